@@ -28,14 +28,19 @@ func TestStoreAway(t *testing.T) {
 	if err := writeSynced(before, "here"); err != nil {
 		t.Fatal(err)
 	}
-	signal := func(s unix.Signal) {
+	freeze := func() {
 		for _, o := range osds {
-			if err := o.cmd.Process.Signal(s); err != nil {
+			c.freeze(o)
+		}
+	}
+	thaw := func() {
+		for _, o := range osds {
+			if err := o.cmd.Process.Signal(unix.SIGCONT); err != nil {
 				t.Error(err)
 			}
 		}
 	}
-	signal(unix.SIGSTOP)
+	freeze()
 	for range 20 {
 		if err := os.Mkdir(filepath.Join(dir, "new"), 0o755); !errors.Is(err, syscall.EIO) {
 			t.Errorf("a directory made while no OSD answers: %v, want EIO", err)
@@ -55,14 +60,14 @@ func TestStoreAway(t *testing.T) {
 	if out := c.run("status", point); !strings.Contains(out, "cannot be reached") {
 		t.Errorf("status of the mount:\n%s", out)
 	}
-	signal(unix.SIGCONT)
+	thaw()
 	c.eventually("the mount goes on", func() bool { return writeSynced(filepath.Join(dir, "after"), "here") == nil })
 	if b, err := os.ReadFile(before); err != nil || string(b) != "here" {
 		t.Errorf("what was synced before: %q, %v", b, err)
 	}
 
 	// A mount that is stopped while no OSD answers leaves no dead one behind.
-	signal(unix.SIGSTOP)
+	freeze()
 	if err := os.Mkdir(filepath.Join(dir, "new"), 0o755); !errors.Is(err, syscall.EIO) {
 		t.Errorf("a directory made while no OSD answers again: %v, want EIO", err)
 	}
@@ -70,7 +75,7 @@ func TestStoreAway(t *testing.T) {
 	if mounts, err := os.ReadFile("/proc/self/mounts"); err != nil || strings.Contains(string(mounts), " "+point+" ") {
 		t.Errorf("the mount is still there: %v\n%s", err, c.tail(d))
 	}
-	signal(unix.SIGCONT)
+	thaw()
 }
 
 // TestPowerOfAllComesBack: everything was killed at once, and the OSDs start before

@@ -201,6 +201,21 @@ func (c *cluster) kill(d *daemon) {
 	<-d.done
 }
 
+// freeze stops a daemon until it is sent SIGCONT, and returns when all its threads stand still.
+func (c *cluster) freeze(d *daemon) {
+	c.t.Helper()
+	if err := d.cmd.Process.Signal(unix.SIGSTOP); err != nil {
+		c.t.Fatalf("freeze %s: %v", d.name, err)
+	}
+	c.eventually(d.name+" is frozen", func() bool {
+		threads, err := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/stat", d.cmd.Process.Pid))
+		return err == nil && !slices.ContainsFunc(threads, func(path string) bool {
+			b, err := os.ReadFile(path)
+			return err == nil && !bytes.Contains(b, []byte(") T "))
+		})
+	})
+}
+
 // stop ends a daemon in good order.
 func (c *cluster) stop(d *daemon) {
 	c.t.Helper()
@@ -483,7 +498,7 @@ func TestLoseOSDs(t *testing.T) {
 		m.goesOn(c, "with "+osd.name+" again")
 	}
 	frozen := osds[1]
-	frozen.cmd.Process.Signal(unix.SIGSTOP)
+	c.freeze(frozen)
 	m.goesOn(c, "with "+frozen.name+" frozen")
 	frozen.cmd.Process.Signal(unix.SIGCONT)
 	c.healthy(3)

@@ -102,7 +102,7 @@ func TestFenced(t *testing.T) {
 		}
 	}
 	goOn("at first", 0, 1, 2)
-	mounts[0].cmd.Process.Signal(unix.SIGSTOP)
+	c.freeze(mounts[0])
 	c.net.part(mounts[1].name)
 	goOn("while a host is frozen and one cut off", 2)
 	mounts[0].cmd.Process.Signal(unix.SIGCONT)

@@ -292,7 +292,7 @@ func TestLocksOutliveTheLeader(t *testing.T) {
 	if frozen.name != "mount.mx1" {
 		t.Fatalf("%s is not the mount", frozen.name)
 	}
-	frozen.cmd.Process.Signal(unix.SIGSTOP)
+	c.freeze(frozen)
 	start := time.Now()
 	pb.do("ok", "write posix 0 0")
 	t.Logf("a frozen host's lock was free after %v", time.Since(start))
@@ -329,7 +329,7 @@ func TestLocksOfOneHost(t *testing.T) {
 		pa.do("ok", "write posix 0 0")
 		pa.do("ok", "unlock posix 0 0")
 		for _, o := range c.all[1:4] {
-			o.cmd.Process.Signal(unix.SIGSTOP)
+			c.freeze(o)
 		}
 		for range 10 {
 			pa.do("ok", "write posix 0 0")
@@ -361,7 +361,7 @@ func TestLocksOfOneHost(t *testing.T) {
 	pa.do("ok", "write posix 0 0")
 	pa.do("ok", "unlock posix 0 0")
 	pa.do("ok", "write posix 0 0")
-	c.all[4].cmd.Process.Signal(unix.SIGSTOP)
+	c.freeze(c.all[4])
 	pb := startLocker(t, filepath.Join(b, account, "f"))
 	pb.do("ok", "write posix 0 0")
 	c.all[4].cmd.Process.Signal(unix.SIGCONT)
