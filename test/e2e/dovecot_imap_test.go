@@ -125,6 +125,7 @@ func TestDovecotIMAP(t *testing.T) {
 			t.Errorf("%s holds %d files, not %d", dir, len(maildirFiles(t, dir)), want)
 		}
 	}
+	selectBox(t, c, "INBOX") // Dovecot ends the connection when the mailbox that is selected goes
 	for _, name := range []string{"Archive.2003", "Archive", "Moved"} {
 		ok(t, "DELETE", c.Delete(name).Wait())
 	}
