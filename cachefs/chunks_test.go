@@ -172,3 +172,36 @@ func TestPunchHoles(t *testing.T) {
 		t.Errorf("%+v is left", list)
 	}
 }
+
+// TestWriteOverUploaded: a chunk that is written over before its commit is named first, or nobody
+// would free it. Who reads during that commit has the new bytes, as in TestReadBehindWrite.
+func TestWriteOverUploaded(t *testing.T) {
+	b := newFS(t, Options{})
+	_, h := b.create("f")
+	defer h.Release()
+	data := random(rand.New(rand.NewSource(1)), objstore.ChunkSize)
+	b.write(h, data, 0)
+	over := random(rand.New(rand.NewSource(2)), 1<<20)
+	copy(data, over)
+	named := map[objstore.ChunkID]bool{}
+	b.store.FailWith(func(_ string, c any) error {
+		w, ok := c.(objstore.Write)
+		if !ok {
+			return nil
+		}
+		for _, e := range w.Extents {
+			named[e.Chunk] = true
+		}
+		got := make([]byte, len(over))
+		if _, err := h.Read(b.ctx, got, 0); err != nil || !slices.Equal(got, over) {
+			t.Errorf("a read got ahead of the write that waits for this commit: %v", err)
+		}
+		return nil
+	})
+	b.write(h, over, 0)
+	b.store.FailWith(nil)
+	if stored := b.store.Count("PutChunk"); len(named) == 0 || len(named) != stored {
+		t.Errorf("%d chunks are named of %d stored", len(named), stored)
+	}
+	b.want(h, data)
+}

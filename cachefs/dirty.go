@@ -118,6 +118,11 @@ func (l segList) overlap(lo, hi uint64) segList {
 	return l[i:j]
 }
 
+// uploaded says whether some of the list is in the data pool, or on its way there.
+func (l segList) uploaded() bool {
+	return slices.ContainsFunc(l, func(s seg) bool { return s.b.state >= uploading })
+}
+
 // cutOut removes [lo, hi) from the list and returns the bodies that nothing
 // shows any more.
 func (l *segList) cutOut(lo, hi uint64) (dead []*body) {

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"sync"
 	"sync/atomic"
 
@@ -254,21 +253,15 @@ func (h *Handle) Write(ctx context.Context, p []byte, off uint64, o WriteOptions
 	if err := f.dropPrivileges(ctx, o); err != nil {
 		return 0, err
 	}
-	// Chunks that were stored and never named have their room for long: nobody knows of them.
-	if f.isUploaded(off, off+uint64(len(p))) {
-		if err := f.flush(ctx, f.fs.promise()); err != nil {
-			return 0, err
-		}
-	}
 	if err := f.fs.acquireMem(ctx, int64(len(p))); err != nil {
 		return 0, err
 	}
-	added, ranges, err := h.accept(ctx, p, off, o)
+	added, due, err := h.accept(ctx, p, off, o)
 	f.fs.budget.release(int64(len(p)) - added)
 	if err != nil {
 		return 0, err
 	}
-	if ranges >= maxRanges {
+	if due {
 		if err := f.flush(ctx, f.fs.promise()); err != nil {
 			return 0, err
 		}
@@ -282,26 +275,29 @@ func (h *Handle) Write(ctx context.Context, p []byte, off uint64, o WriteOptions
 }
 
 // accept has the file take over the bytes of a write, of which the kernel's page has shown them since before it
-// asked. It returns by how many bytes the memory charged grew, and how many dirty ranges there are.
-func (h *Handle) accept(ctx context.Context, p []byte, off uint64, o WriteOptions) (added int64, ranges int, err error) {
+// asked. It returns by how many bytes the memory charged grew, and whether a commit is due.
+func (h *Handle) accept(ctx context.Context, p []byte, off uint64, o WriteOptions) (added int64, due bool, err error) {
 	f := h.f
 	f.arriving.RLock()
 	defer f.arriving.RUnlock()
 	f.checkLease()
 	if err := f.refresh(ctx); err != nil {
-		return 0, 0, err
+		return 0, false, err
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if err := h.fenced(); err != nil {
-		return 0, 0, err
+		return 0, false, err
 	}
 	if o.Append {
 		off = f.size
 	}
 	h.wrote.Store(true)
+	// A chunk that is stored and never named keeps its room until the session ends: it has
+	// to be named before more writes hide all of it.
+	due = f.dirty.overlap(off, off+uint64(len(p))).uploaded()
 	added = f.put(p, off)
-	return added, len(f.dirty), nil
+	return added, due || len(f.dirty) >= maxRanges, nil
 }
 
 // awaitWrites returns when the bytes of all writes are here that came before. The kernel's page may be dropped
@@ -344,13 +340,6 @@ func (f *file) put(p []byte, off uint64) (added int64) {
 	f.mtime = now()
 	f.setPending(true)
 	return added
-}
-
-// isUploaded says whether some of [lo, hi) is in the data pool, or on its way there, and not committed.
-func (f *file) isUploaded(lo, hi uint64) bool {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	return slices.ContainsFunc(f.dirty.overlap(lo, hi), func(s seg) bool { return s.b.state >= uploading })
 }
 
 // upload sends the block at off to the data pool if it is full. Under mu.
