@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -130,9 +131,13 @@ func (p *postfix) delivered(t *testing.T, limit time.Duration) {
 	})
 }
 
+// queueClock are warnings on Postfix's queue, which is not on the mount. Newer kernels stamp files by
+// a finer clock than that of time(2): at the turn of a second a file can seem to be from the next.
+var queueClock = regexp.MustCompile(`postfix/cleanup\[\d+\]: warning: (file system clock is 1 seconds ahead|resetting file time stamps)`)
+
 func (p *postfix) checkLog(t *testing.T) {
 	t.Helper()
-	cleanLog(t, p.log, nil, "fatal:", "panic:", "error:", "warning:", "status=deferred", "status=bounced")
+	cleanLog(t, p.log, queueClock, "fatal:", "panic:", "error:", "warning:", "status=deferred", "status=bounced")
 }
 
 func TestPostfixVirtual(t *testing.T) {
