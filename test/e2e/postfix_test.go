@@ -113,7 +113,8 @@ postlog   unix-dgram n - n - 1 postlogd
 func (p *postfix) delivered(t *testing.T, limit time.Duration) {
 	t.Helper()
 	waitFor(t, "Postfix to deliver what it has queued", limit, func() bool {
-		for _, dir := range []string{"incoming", "active", "deferred"} {
+		// Mail that is tried again goes back to active, perhaps between two looks.
+		for _, dir := range []string{"incoming", "active", "deferred", "active"} {
 			left := 0
 			// Hashed queue directories are directories of directories; a file
 			// that goes away meanwhile is being delivered.
