@@ -77,9 +77,7 @@ func TestOutsidePool(t *testing.T) {
 		}
 	}
 	c.stop(bd)
-	if err := unix.Kill(provider.cmd.Process.Pid, unix.SIGSTOP); err != nil {
-		t.Fatal(err)
-	}
+	c.freeze(provider)
 	b, _ = c.mount("mx2", cached...)
 	if got, err := os.ReadFile(dir(b) + "/large"); err != nil || !bytes.Equal(got, large) {
 		t.Errorf("with the provider away: %d bytes, %v", len(got), err)
