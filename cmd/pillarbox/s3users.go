@@ -44,7 +44,7 @@ func (u *s3Users) look(ctx context.Context, found func() bool) error {
 	}
 	u.at, u.byID, u.byKey = time.Now(), map[string]*s3.User{}, map[string]s3Secret{}
 	for _, m := range list {
-		user := &s3.User{ID: m.ID, Name: m.Name, Email: m.Email, Uid: m.Uid, Gid: m.Gid, Suspended: m.Suspended, Grants: m.Grants, Quota: m.Quota}
+		user := gatewayUser(m)
 		u.byID[m.ID] = user
 		for access, secret := range m.Keys {
 			u.byKey[access] = s3Secret{user, secret}
