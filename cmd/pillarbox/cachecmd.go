@@ -11,6 +11,7 @@ import (
 	"github.com/dustin/go-humanize"
 	"github.com/urfave/cli/v2"
 
+	"pillarbox/cmd/internal/terminal"
 	"pillarbox/objstore"
 	"pillarbox/objstore/client"
 )
@@ -64,7 +65,9 @@ func runCacheStats(c *cli.Context) error {
 
 func writeCaches(w io.Writer, list []cacheReport) error {
 	t := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
-	row := func(name, format string, args ...any) { fmt.Fprintf(t, name+"\t"+format+"\n", args...) }
+	row := func(name, format string, args ...any) {
+		fmt.Fprintf(t, "%s\t%s\n", name, terminal.Escape(fmt.Sprintf(format, args...)))
+	}
 	answered := func(name string, hits, misses uint64, of string) {
 		if p := part(hits, misses); p != nil {
 			row("  "+name, "%.1f%% of %s served from the cache", 100**p, of)

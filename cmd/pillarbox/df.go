@@ -7,6 +7,8 @@ import (
 
 	"github.com/dustin/go-humanize"
 	"github.com/urfave/cli/v2"
+
+	"pillarbox/cmd/internal/terminal"
 )
 
 func dfCommand() *cli.Command {
@@ -32,7 +34,7 @@ func writeSpace(w io.Writer, st *statusReport) error {
 	}
 	fmt.Fprintln(tw, "SIZE\tUSED\tAVAIL\tUSE%\tMOUNTED ON")
 	fmt.Fprintf(tw, "%s\t%s\t%s\t%.0f%%\t%s\n\n", humanize.IBytes(st.Bytes.Total), humanize.IBytes(st.Bytes.Used),
-		humanize.IBytes(st.Bytes.Avail), percent, st.Mountpoint)
+		humanize.IBytes(st.Bytes.Avail), percent, terminal.Quote(st.Mountpoint))
 	fmt.Fprintln(tw, "POOL\tKIND\tREPLICAS\tMINIMUM\tGROUPS")
 	for _, p := range st.Pools {
 		groups := "-"

@@ -16,6 +16,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"pillarbox/cmd/internal/mailimport"
+	"pillarbox/cmd/internal/terminal"
 )
 
 // exitMismatch is import's own: the copy is not what the source is.
@@ -57,7 +58,7 @@ func runImport(c *cli.Context) error {
 		return usageError("import: %w", err)
 	}
 	if onMount(o.Dst) != nil && onMount(filepath.Dir(o.Dst)) != nil {
-		fmt.Fprintf(c.App.ErrWriter, "note: %s is not on a Pillarbox mount; the mail will not be stored in Pillarbox\n", o.Dst)
+		fmt.Fprintf(c.App.ErrWriter, "note: %s is not on a Pillarbox mount; the mail will not be stored in Pillarbox\n", terminal.Quote(o.Dst))
 	}
 	ctx, stop := signal.NotifyContext(c.Context, os.Interrupt, unix.SIGTERM, unix.SIGHUP)
 	defer stop()
@@ -106,7 +107,7 @@ func printImport(w io.Writer, format string, rep *mailimport.Report, o *mailimpo
 		}
 	}
 	if rep.Gone > 0 {
-		line("%d were copied by an earlier run and have been removed since; remove %s to have them copied again", rep.Gone, rep.Journal)
+		line("%d were copied by an earlier run and have been removed since; remove %s to have them copied again", rep.Gone, terminal.Quote(rep.Journal))
 	}
 	if rep.SplitLinks > 0 {
 		line("%d hard links became copies because they span accounts", rep.SplitLinks)
@@ -117,10 +118,10 @@ func printImport(w io.Writer, format string, rep *mailimport.Report, o *mailimpo
 	}
 	slices.Sort(names)
 	for _, name := range names {
-		line("the destination does not accept the attribute %s: skipped on %d entries", name, rep.Refused[name])
+		line("the destination does not accept the attribute %s: skipped on %d entries", terminal.Quote(name), rep.Refused[name])
 	}
 	for _, e := range rep.Errors {
-		line("  %s", e)
+		line("  %s", terminal.Escape(e))
 	}
 	if n := rep.Failed + rep.Mismatches - int64(len(rep.Errors)); n > 0 {
 		line("  and %d more", n)

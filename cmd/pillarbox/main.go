@@ -19,6 +19,8 @@ import (
 	"strings"
 
 	"github.com/urfave/cli/v2"
+
+	"pillarbox/cmd/internal/terminal"
 )
 
 // memoryLimit is what the garbage collector aims to stay below, in bytes,
@@ -56,7 +58,7 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 		return exitOK
 	}
 	if line := oneLine(err); line != "" {
-		fmt.Fprintf(stderr, "pillarbox: %s\n", line)
+		fmt.Fprintf(stderr, "pillarbox: %s\n", terminal.Escape(line))
 	}
 	return exitCode(err)
 }

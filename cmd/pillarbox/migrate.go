@@ -15,6 +15,7 @@ import (
 
 	"pillarbox/cachefs"
 	"pillarbox/cmd/internal/poolmove"
+	"pillarbox/cmd/internal/terminal"
 	"pillarbox/objstore"
 )
 
@@ -205,11 +206,11 @@ func (s *stack) command(ctx context.Context, words []string, options map[string]
 
 func writeMigrated(w io.Writer, rep *poolmove.Report) error {
 	for _, k := range rep.Kept {
-		fmt.Fprintf(w, "skipped %s: it has its own pool assignment\n", k)
+		fmt.Fprintf(w, "skipped %s: it has its own pool assignment\n", terminal.Quote(k))
 	}
 	for _, f := range rep.Failed {
-		fmt.Fprintf(w, "%s: %s\n", f.Path, f.Error)
+		fmt.Fprintf(w, "%s: %s\n", terminal.Quote(f.Path), terminal.Escape(f.Error))
 	}
-	_, err := fmt.Fprintf(w, "%s: %d chunks, %s moved to pool %s\n", rep.Path, rep.Chunks, humanize.IBytes(uint64(rep.Bytes)), rep.Pool)
+	_, err := fmt.Fprintf(w, "%s: %d chunks, %s moved to pool %s\n", terminal.Quote(rep.Path), rep.Chunks, humanize.IBytes(uint64(rep.Bytes)), rep.Pool)
 	return err
 }

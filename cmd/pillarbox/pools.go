@@ -15,6 +15,7 @@ import (
 	"github.com/dustin/go-humanize"
 	"github.com/urfave/cli/v2"
 
+	"pillarbox/cmd/internal/terminal"
 	"pillarbox/mon"
 	"pillarbox/objstore"
 	"pillarbox/objstore/client"
@@ -293,7 +294,7 @@ func writePools(w io.Writer, st *mon.Status) error {
 	}
 	m := &objstore.Map{Pools: st.Pools}
 	for _, r := range st.Rules {
-		fmt.Fprintf(tw, "%s\t%s\n", r.Path, m.Pool(r.Pool).Name)
+		fmt.Fprintf(tw, "%s\t%s\n", terminal.Quote(r.Path), m.Pool(r.Pool).Name)
 	}
 	return tw.Flush()
 }
@@ -344,7 +345,7 @@ func getChosen(c *cli.Context, path string) error {
 		if ans.Rule != "" {
 			rule = "assigned to " + ans.Rule
 		}
-		_, err := fmt.Fprintf(w, "%s (%s)\n", ans.Pool, rule)
+		_, err := fmt.Fprintf(w, "%s (%s)\n", ans.Pool, terminal.Escape(rule))
 		return err
 	})
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/urfave/cli/v2"
 	"golang.org/x/sys/unix"
 
+	"pillarbox/cmd/internal/terminal"
 	"pillarbox/fusefs"
 	"pillarbox/objstore"
 )
@@ -193,7 +194,7 @@ func writeProfile(w io.Writer, p *profiled, rows int) error {
 	for _, r := range p.Rows[:min(rows, len(p.Rows))] {
 		fmt.Fprintf(t, "%s\t%.1f%%\t%d\t%s\t%s\t%d\t %s", shortTime(r.Total), 100*float64(r.Total)/float64(max(all, 1)), r.Count, shortTime(r.Mean), shortTime(r.P99), r.Failed, r.Op)
 		if r.Of != "" {
-			fmt.Fprintf(t, "\t  %s", r.Of)
+			fmt.Fprintf(t, "\t  %s", terminal.Quote(r.Of))
 		}
 		fmt.Fprintln(t)
 	}

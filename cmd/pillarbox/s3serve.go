@@ -12,8 +12,6 @@ import (
 	"os/signal"
 	"path/filepath"
 	"runtime/debug"
-	"strconv"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -241,29 +239,7 @@ func (g *s3Server) note(a s3.Access) {
 
 // logAccess writes a line in the format of S3's server access logs.
 func (g *s3Server) logAccess(a s3.Access) {
-	dash := func(s string) string {
-		if s == "" {
-			return "-"
-		}
-		return s
-	}
-	quote := func(s string) string {
-		if s == "" {
-			return "-"
-		}
-		return strconv.QuoteToASCII(s)
-	}
-	number := func(n int64) string {
-		if n < 0 {
-			return "-"
-		}
-		return strconv.FormatInt(n, 10)
-	}
-	line := fmt.Sprintf("- %s [%s] %s %s %s REST.%s.%s %s %s %d %s %d %s %d - %s %s %s %s %s - %s %s - -\n",
-		dash(a.Bucket), a.Time.UTC().Format("02/Jan/2006:15:04:05 +0000"), dash(a.Remote), dash(a.User), a.ID, a.Method, a.Operation,
-		dash(strings.ReplaceAll(quote(a.Key), `"`, "")), quote(a.Method+" "+a.URI+" HTTP/1.1"), a.Status, dash(a.Code), a.Sent, number(a.Size),
-		a.Took.Milliseconds(), quote(a.Referer), quote(a.UserAgent), dash(a.Version), a.ID, dash(a.SigKind), dash(a.SigHow), dash(a.Host))
-	if _, err := g.access.WriteString(line); err != nil {
+	if _, err := g.access.WriteString(a.LogLine()); err != nil {
 		g.log.Warn("write the S3 access log", "err", err)
 	}
 }

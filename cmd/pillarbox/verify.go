@@ -10,6 +10,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"pillarbox/cmd/internal/terminal"
 	"pillarbox/objstore"
 	"pillarbox/objstore/pool"
 	"pillarbox/objstore/ship"
@@ -132,7 +133,7 @@ func (v *verifier) run(ctx context.Context, name string, opt upOptions, remove b
 	}
 	shipped := v.shipped(ctx, store, opt.keyFile)
 	if shipped != nil {
-		fmt.Fprintf(v.out, "%v\n", shipped)
+		fmt.Fprintf(v.out, "%s\n", terminal.Escape(shipped.Error()))
 	}
 	left, err := v.leftovers(ctx, store, remove)
 	if err != nil {
@@ -203,7 +204,7 @@ func (v *verifier) file(ctx context.Context, ino objstore.Ino, path string) erro
 				return nil // removed or written anew meanwhile
 			} else if err != nil {
 				v.bad++
-				fmt.Fprintf(v.out, "%s: at %d: %v\n", path, e.Off, err)
+				fmt.Fprintf(v.out, "%s: at %d: %s\n", terminal.Quote(path), e.Off, terminal.Escape(err.Error()))
 			}
 		}
 		a, err := v.s.sealed.GetAttr(ctx, ino)

@@ -13,6 +13,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"pillarbox/cmd/internal/terminal"
 	"pillarbox/objstore"
 	"pillarbox/objstore/client"
 )
@@ -154,7 +155,7 @@ func whereIs(m *objstore.Map, meta location, e *objstore.Extent) whereExtent {
 }
 
 func writeWhere(w io.Writer, a *whereAnswer) error {
-	fmt.Fprintf(w, "%s: inode %v of volume %d, %d bytes\nmetadata: %v\n", a.Path, a.Inode, a.Volume, a.Size, a.Meta)
+	fmt.Fprintf(w, "%s: inode %v of volume %d, %d bytes\nmetadata: %v\n", terminal.Quote(a.Path), a.Inode, a.Volume, a.Size, a.Meta)
 	if len(a.Extents) == 0 {
 		return nil
 	}

@@ -8,6 +8,8 @@ import (
 	"strings"
 	"text/tabwriter"
 	"time"
+
+	"pillarbox/cmd/internal/terminal"
 )
 
 // Report is what a run found.
@@ -102,9 +104,9 @@ func (r *Report) WriteJSON(w io.Writer) error {
 // WriteText writes the report as tables, one per number of workers.
 func (r *Report) WriteText(w io.Writer) error {
 	var b strings.Builder
-	fmt.Fprintf(&b, "A = %s\n", r.Dir)
+	fmt.Fprintf(&b, "A = %s\n", terminal.Quote(r.Dir))
 	if r.Versus != "" {
-		fmt.Fprintf(&b, "B = %s\n", r.Versus)
+		fmt.Fprintf(&b, "B = %s\n", terminal.Quote(r.Versus))
 	}
 	fmt.Fprintf(&b, "%s; %d messages of %.1f KiB on average in each mailbox\n", r.System, r.Messages, float64(r.MeanSize)/1024)
 	workers := -1
@@ -128,7 +130,7 @@ func (r *Report) WriteText(w io.Writer) error {
 		return err
 	}
 	for _, n := range r.Notes {
-		fmt.Fprintf(&b, "\nNote: %s\n", n)
+		fmt.Fprintf(&b, "\nNote: %s\n", terminal.Escape(n))
 	}
 	_, err := io.WriteString(w, b.String())
 	return err
