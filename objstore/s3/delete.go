@@ -21,6 +21,9 @@ func (q *request) deleteObject() error {
 	if err != nil {
 		return err
 	}
+	if err := q.b.ns.Sync(q.ctx, objstore.VolumeRoot(d.volume)); err != nil {
+		return err
+	}
 	h := q.w.Header()
 	if d.marker {
 		h.Set("X-Amz-Delete-Marker", "true")
@@ -50,13 +53,13 @@ func deleteConditions(match, modified, size string) (c conditions, err error) {
 
 // deleted says what a removal did.
 type deleted struct {
-	marker  bool   // a delete marker was made, or removed
-	version string // the marker's, or the one removed
+	marker  bool              // a delete marker was made, or removed
+	version string            // the marker's, or the one removed
+	volume  objstore.VolumeID // must be synced before the response
 }
 
 // remove removes a key's object, or puts a delete marker, or removes a version.
 func (q *request) remove(key, id string, cond conditions) (d deleted, err error) {
-	b, ctx := q.b, q.ctx
 	action := "s3:DeleteObject"
 	if id != "" {
 		action = "s3:DeleteObjectVersion"
@@ -64,63 +67,77 @@ func (q *request) remove(key, id string, cond conditions) (d deleted, err error)
 	if err := q.mayWrite(action, key, nil); err != nil {
 		return d, err
 	}
-	if id != "" {
-		v, err := b.byID(ctx, key, id)
-		if err != nil {
-			return d, err
-		}
-		d.version = id
-		if v == nil {
-			return d, cond.check(b, ctx, nil)
-		}
-		d.marker = v.Marker
-		if err := cond.check(b, ctx, v); err != nil {
-			return d, err
-		}
-		if err := q.mayDestroy(v); err != nil {
-			return d, err
-		}
-		if !b.versioned() {
-			return deleted{}, b.removeOnly(ctx, v)
-		}
-		return d, b.removeVersion(ctx, v)
+	if !q.b.versioned() {
+		return q.removeUnversioned(key, id, cond)
 	}
-	if b.versioned() {
-		if cond.match != "" { // where there never was an object no condition asks for a marker
-			if cur, err := b.latest(ctx, key); err != nil || cur == nil {
-				return d, err
-			}
+	err = q.b.withKey(q.ctx, key, func(ctx context.Context) (err error) {
+		if id != "" {
+			d, err = q.removeByID(ctx, key, id, cond)
+		} else {
+			d, err = q.addMarker(ctx, key, cond)
 		}
-		m, err := q.mark(key, func(cur *version) error { return cond.check(b, ctx, cur) })
-		if err != nil {
-			return d, err
-		}
-		return deleted{true, m.id()}, nil
-	}
-	for range maxTries {
-		v, err := b.current(ctx, key)
-		if err != nil {
-			return d, err
-		}
-		if err := cond.check(b, ctx, v); err != nil {
-			return d, err
-		}
-		if v == nil {
-			return d, nil
-		}
-		if err := q.mayDestroy(v); err != nil {
-			return d, err
-		}
-		err = b.removeOnly(ctx, v)
-		if errors.Is(err, objstore.Exist) {
-			continue
-		}
-		return d, err
-	}
-	return d, errBusy(b, key)
+		return err
+	})
+	d.volume = q.b.dir.Volume()
+	return d, err
 }
 
-// removeOnly removes the object of a bucket that keeps no versions.
+// removeByID removes one version. The caller holds the key's lock.
+func (q *request) removeByID(ctx context.Context, key, id string, cond conditions) (deleted, error) {
+	d := deleted{version: id}
+	h, err := q.b.readHistory(ctx, key)
+	if err != nil {
+		return d, err
+	}
+	v := h.byID(id)
+	if err := cond.check(q.b, ctx, v); err != nil || v == nil {
+		return d, err
+	}
+	if err := q.mayDestroy(v); err != nil {
+		return d, err
+	}
+	d.marker = v.Marker
+	return d, q.b.removeVersion(ctx, v)
+}
+
+// addMarker hides a key behind a delete marker. The caller holds the key's lock.
+func (q *request) addMarker(ctx context.Context, key string, cond conditions) (deleted, error) {
+	if cond.match != "" { // a conditional delete of a key without versions adds no marker
+		if h, err := q.b.readHistory(ctx, key); err != nil || h.newest() == nil {
+			return deleted{}, err
+		}
+	}
+	m, err := q.b.mark(ctx, key, q.userID(), func(newest *version) error { return cond.check(q.b, ctx, newest) })
+	if err != nil {
+		return deleted{}, err
+	}
+	return deleted{marker: true, version: m.id()}, nil
+}
+
+func (q *request) removeUnversioned(key, id string, cond conditions) (deleted, error) {
+	b, ctx := q.b, q.ctx
+	d := deleted{volume: b.dir.Volume()}
+	err := b.retry(key, func() error {
+		v, err := b.current(ctx, key)
+		if err != nil {
+			return err
+		}
+		if id != "" && (v == nil || v.id() != id) {
+			v, d.version = nil, id
+		}
+		if err := cond.check(b, ctx, v); err != nil || v == nil {
+			return err
+		}
+		if err := q.mayDestroy(v); err != nil {
+			return err
+		}
+		d.volume = v.dir.Volume()
+		return b.removeOnly(ctx, v)
+	})
+	return d, err
+}
+
+// removeOnly takes the key's name from an object.
 func (b *bucket) removeOnly(ctx context.Context, v *version) error {
 	if v.attr.IsDir() {
 		parts, _, _ := nicePath(v.key)
@@ -186,7 +203,15 @@ func (q *request) deleteObjects() error {
 		return fail("MalformedXML")
 	}
 	out := deleteResultXML{Xmlns: xmlns}
+	unsynced, synced := map[objstore.VolumeID]bool{}, time.Now()
 	for _, o := range doc.Objects {
+		// Sync reports lost changes only for one lease time.
+		if time.Since(synced) > objstore.LeaseTime/4 {
+			if err := q.syncVolumes(unsynced); err != nil {
+				return err
+			}
+			synced = time.Now()
+		}
 		cond, err := deleteConditions(o.ETag, o.LastModifiedTime, o.Size)
 		var d deleted
 		switch {
@@ -201,6 +226,7 @@ func (q *request) deleteObjects() error {
 			out.Errors = append(out.Errors, deleteErrorXML{o.Key, o.VersionId, e.Code, e.Message})
 			continue
 		}
+		unsynced[d.volume] = true
 		if doc.Quiet {
 			continue
 		}
@@ -210,5 +236,19 @@ func (q *request) deleteObjects() error {
 		}
 		out.Deleted = append(out.Deleted, x)
 	}
+	if err := q.syncVolumes(unsynced); err != nil {
+		return err
+	}
 	return q.answerXML(http.StatusOK, &out)
+}
+
+// syncVolumes commits the changes to a set of volumes and empties the set.
+func (q *request) syncVolumes(set map[objstore.VolumeID]bool) error {
+	for vol := range set {
+		if err := q.b.ns.Sync(q.ctx, objstore.VolumeRoot(vol)); err != nil {
+			return err
+		}
+	}
+	clear(set)
+	return nil
 }

@@ -72,6 +72,7 @@ type Gateway struct {
 	usage usage
 
 	listings listings
+	keyLocks keyLocks
 }
 
 // New makes a gateway to a namespace.

@@ -2,6 +2,7 @@ package s3
 
 import (
 	"fmt"
+	"maps"
 	"net/http"
 	"strconv"
 	"strings"
@@ -47,8 +48,22 @@ func (q *request) find(b *bucket, key, id string) (*version, error) {
 	return nil, e
 }
 
-// getObject serves GET and HEAD.
+// getObject serves GET and HEAD. It starts over if the version it found is removed
+// before the response begins, because another version may have replaced it.
 func (q *request) getObject() error {
+	h := q.w.Header()
+	initial := h.Clone()
+	for try := 0; ; try++ {
+		err := q.sendObject()
+		if !isGone(err) || q.w.status != 0 || try == maxTries {
+			return err
+		}
+		clear(h)
+		maps.Copy(h, initial)
+	}
+}
+
+func (q *request) sendObject() error {
 	v, err := q.theVersion()
 	if err != nil {
 		return err

@@ -305,15 +305,47 @@ func (l *Lifecycle) bucket(ctx context.Context, b *bucket) error {
 	return l.uploads(q, x.Rules)
 }
 
-// object applies the rules to a key's versions, newest first.
-func (l *Lifecycle) object(q *request, rules []lifecycleRule, key string, list []*version) error {
-	cur := list[0]
-	remove := func(v *version) error {
-		if q.mayDestroy(v) != nil {
-			return nil
-		}
-		return q.b.removeVersion(q.ctx, v)
+// object applies the rules to a key. The listed versions may be outdated, so it
+// decides again under the key's lock before it removes anything.
+func (l *Lifecycle) object(q *request, rules []lifecycleRule, key string, listed []*version) error {
+	if remove, expire := l.expired(q, rules, key, listed); len(remove) == 0 && !expire {
+		return nil
 	}
+	b := q.b
+	if err := b.refreshVersioning(q.ctx); err != nil {
+		return err
+	}
+	return b.withKey(q.ctx, key, func(ctx context.Context) error {
+		h, err := b.readHistory(ctx, key)
+		if err != nil || len(h.versions) == 0 {
+			return err
+		}
+		remove, expire := l.expired(q, rules, key, h.versions)
+		for _, v := range remove {
+			if q.mayDestroy(v) != nil {
+				continue
+			}
+			if err := b.removeVersion(ctx, v); err != nil {
+				return err
+			}
+		}
+		switch {
+		case !expire:
+		case b.versioned():
+			_, err = b.mark(ctx, key, q.userID(), func(*version) error { return nil })
+		default:
+			if err = b.removeOnly(ctx, h.newest()); errors.Is(err, objstore.Exist) {
+				return nil // overwritten meanwhile
+			}
+		}
+		return err
+	})
+}
+
+// expired returns the versions to remove from list, which is sorted newest first,
+// and whether the current version has expired.
+func (l *Lifecycle) expired(q *request, rules []lifecycleRule, key string, list []*version) (remove []*version, expire bool) {
+	cur := list[0]
 	for i := range rules {
 		r := &rules[i]
 		if e := r.Expiration; e != nil {
@@ -321,7 +353,7 @@ func (l *Lifecycle) object(q *request, rules []lifecycleRule, key string, list [
 				alone := len(list) == 1
 				old := e.Days != nil && q.now.After(l.due(cur.modified(), *e.Days))
 				if alone && r.covers(key, cur.Tags, 0) && (e.ExpiredObjectDeleteMarker != nil && *e.ExpiredObjectDeleteMarker || old) {
-					return remove(cur)
+					return []*version{cur}, false
 				}
 			} else if r.covers(key, cur.Tags, cur.attr.Size) {
 				over := e.Days != nil && q.now.After(l.due(cur.modified(), *e.Days))
@@ -330,11 +362,7 @@ func (l *Lifecycle) object(q *request, rules []lifecycleRule, key string, list [
 					over = err == nil && q.now.After(t)
 				}
 				if over {
-					if q.b.versioned() {
-						_, err := q.mark(key, nil)
-						return err
-					}
-					return q.b.removeOnly(q.ctx, cur)
+					return remove, true
 				}
 			}
 		}
@@ -349,13 +377,11 @@ func (l *Lifecycle) object(q *request, rules []lifecycleRule, key string, list [
 				if j <= keep || !r.covers(key, v.Tags, v.attr.Size) || q.now.Before(l.due(list[j-1].modified(), *n.Days)) {
 					continue
 				}
-				if err := remove(v); err != nil && !isGone(err) {
-					return err
-				}
+				remove = append(remove, v)
 			}
 		}
 	}
-	return nil
+	return remove, false
 }
 
 func (l *Lifecycle) uploads(q *request, rules []lifecycleRule) error {

@@ -44,24 +44,12 @@ func (b *bucket) versions(w *walker) iter.Seq2[string, []*version] {
 			if !w.hit(f.key) {
 				continue
 			}
-			cur, err := b.current(w.ctx, f.key)
-			if err == nil {
-				var list []*version
-				if list, err = b.earlier(w.ctx, f.key); err == nil {
-					if cur != nil {
-						list = slices.DeleteFunc(list, func(v *version) bool { return v.attr.Ino == cur.attr.Ino })
-						list = slices.Insert(list, 0, cur)
-					}
-					if len(list) > 0 {
-						list[0].latest = true
-						if !yield(f.key, list) {
-							return
-						}
-					}
-				}
-			}
+			h, err := b.snapshot(w.ctx, f.key)
 			if err != nil {
 				w.err = err
+				return
+			}
+			if len(h.versions) > 0 && !yield(f.key, h.versions) {
 				return
 			}
 		}

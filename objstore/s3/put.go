@@ -252,11 +252,8 @@ func (q *request) writeDir(key string, o *object, body *body, cond conditions) (
 // commit names a file that is complete. See the package comment.
 func (q *request) commit(key string, o *object, p *pending, cond conditions) (*version, error) {
 	b, ctx := q.b, q.ctx
-	switch b.rec.Versioning {
-	case "Enabled":
-		o.Version = newVersion()
-	case "Suspended":
-		o.Version = versionAt(moment()) + nullName
+	if err := b.refreshVersioning(ctx); err != nil {
+		return nil, err
 	}
 	a, err := b.ns.GetAttr(ctx, p.ino)
 	if err != nil {
@@ -264,48 +261,58 @@ func (q *request) commit(key string, o *object, p *pending, cond conditions) (*v
 	}
 	o.Size, o.Mtime = a.Size, a.Mtime
 	o.fit()
-	if err := writeRecord(ctx, b.ns, p.ino, objectAttr, o); err != nil {
+	var v *version
+	err = b.withKey(ctx, key, func(ctx context.Context) error {
+		err := b.retry(key, func() (err error) {
+			v, err = b.install(ctx, key, o, p.ino, cond)
+			return err
+		})
+		if err != nil {
+			return err
+		}
+		return b.dropReplacedNull(ctx, key)
+	})
+	return v, err
+}
+
+// install makes one attempt to give a file the key's name. The caller holds the key's lock.
+func (b *bucket) install(ctx context.Context, key string, o *object, ino objstore.Ino, cond conditions) (*version, error) {
+	if !b.versioned() {
+		// Without a lock, nothing slow may come between locate and Link.
+		if err := writeRecord(ctx, b.ns, ino, objectAttr, o); err != nil {
+			return nil, err
+		}
+	}
+	at, err := b.locate(ctx, key)
+	if err != nil {
 		return nil, err
 	}
-	for range maxTries {
-		at, err := b.locate(ctx, key)
-		if err != nil {
+	var cur *version
+	if at.exists() {
+		if cur, err = b.load(ctx, key, at); err != nil {
 			return nil, err
 		}
-		var cur *version
-		if at.exists() {
-			if cur, err = b.load(ctx, key, at); isGone(err) {
-				continue
-			} else if err != nil {
-				return nil, err
-			}
-		}
-		if err := cond.check(b, ctx, cur); err != nil {
-			return nil, err
-		}
-		if cur != nil && (b.rec.Versioning == "Enabled" || b.rec.Versioning == "Suspended" && !isNull(cur.Version)) {
-			if err := b.archive(ctx, cur); isGone(err) {
-				continue
-			} else if err != nil {
-				return nil, err
-			}
-		}
-		if b.rec.Versioning == "Suspended" {
-			if err := b.dropNull(ctx, key); err != nil {
-				return nil, err
-			}
-		}
-		a, err := b.ns.Link(ctx, objstore.Link{Ino: p.ino, Parent: at.dir, Name: at.name, Over: at.attr.Ino})
-		if errors.Is(err, objstore.Exist) || isGone(err) {
-			continue
-		}
-		if err != nil {
-			return nil, fmt.Errorf("name object %s/%s: %w", b.name, key, err)
-		}
-		at.attr = a
-		return &version{key: key, place: at, object: *o, latest: true}, nil
 	}
-	return nil, errBusy(b, key)
+	if err := cond.check(b, ctx, cur); err != nil {
+		return nil, err
+	}
+	if b.versioned() {
+		newest, err := b.newestLocked(ctx, key, cur)
+		if err != nil {
+			return nil, err
+		}
+		o.Version = b.nextVersion(newest)
+		if err := writeRecord(ctx, b.ns, ino, objectAttr, o); err != nil {
+			return nil, err
+		}
+		if err := b.retire(ctx, cur); err != nil {
+			return nil, err
+		}
+	}
+	if at.attr, err = b.ns.Link(ctx, objstore.Link{Ino: ino, Parent: at.dir, Name: at.name, Over: at.attr.Ino}); err != nil {
+		return nil, fmt.Errorf("name object %s/%s: %w", b.name, key, err)
+	}
+	return &version{key: key, place: at, object: *o, latest: true}, nil
 }
 
 // saveObject keeps what was changed about a version.

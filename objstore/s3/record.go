@@ -79,6 +79,7 @@ type bucket struct {
 	rec  bucketRecord
 
 	listings *listings // the gateway's
+	keyLocks *keyLocks // likewise
 }
 
 func (b *bucket) versioned() bool { return b.rec.Versioning != "" }
@@ -96,7 +97,7 @@ func (g *Gateway) loadBucket(ctx context.Context, name string) (*bucket, error) 
 	if err != nil {
 		return nil, fmt.Errorf("look for bucket %s: %w", name, err)
 	}
-	b := &bucket{ns: g.ns, name: name, dir: a.Ino, own: a.Ino.IsVolumeRoot(), listings: &g.listings}
+	b := &bucket{ns: g.ns, name: name, dir: a.Ino, own: a.Ino.IsVolumeRoot(), listings: &g.listings, keyLocks: &g.keyLocks}
 	b.rec.Created = time.Unix(0, a.Mtime).UTC() // unless S3 made it
 	if _, err := readRecord(ctx, g.ns, a.Ino, bucketAttr, &b.rec); err != nil {
 		return nil, err

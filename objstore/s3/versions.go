@@ -4,7 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"slices"
+	"strconv"
 	"strings"
 
 	"pillarbox/objstore"
@@ -14,11 +16,30 @@ import (
 // markers, which are empty files, have names in a directory of the key's below
 // versionsDir: their version ids, which sort newest first. The version that S3
 // calls null, made while the bucket kept none, has a name that ends in nullName.
+//
+// A change takes several steps, so it runs under the key's lock (withKey). One step
+// decides what GET serves, and a version gains its new name before it loses the old
+// one. An interrupted change therefore leaves only obsolete names (see history).
 
 const nullName = "null"
 
-// newVersion makes a version id.
-func newVersion() string { return versionAt(moment()) + randomHex(4) }
+// nextVersion makes the ID of a version that follows newest, which may be nil.
+// The ID sorts as the newer one even if the gateways' clocks differ.
+func (b *bucket) nextVersion(newest *version) string {
+	at := moment()
+	if newest != nil {
+		name := newest.storedName()
+		if n, err := strconv.ParseUint(name[:min(len(name), 16)], 16, 63); err == nil && n > 0 {
+			at = max(at, math.MaxInt64-int64(n)+1)
+		}
+	}
+	if b.suspended() {
+		return versionAt(at) + nullName
+	}
+	return versionAt(at) + randomHex(4)
+}
+
+func (b *bucket) suspended() bool { return b.rec.Versioning == "Suspended" }
 
 // versionAt is how the ids of versions made at a time begin.
 func versionAt(nanos int64) string { return fmt.Sprintf("%016x", uint64(1<<63-1)-uint64(nanos)) }
@@ -90,44 +111,9 @@ func (b *bucket) earlier(ctx context.Context, key string) ([]*version, error) {
 		if err != nil {
 			return nil, err
 		}
-		full.latest = false
-		full.Version = v.name
 		out = append(out, full)
 	}
 	return out, nil
-}
-
-// byID finds a version by the id that S3 tells; nil: there is none.
-func (b *bucket) byID(ctx context.Context, key, id string) (*version, error) {
-	cur, err := b.current(ctx, key)
-	if err != nil || cur != nil && cur.id() == id {
-		return cur, err
-	}
-	list, err := b.earlier(ctx, key)
-	if err != nil {
-		return nil, err
-	}
-	for i, v := range list {
-		if v.id() == id {
-			v.latest = cur == nil && i == 0
-			return v, nil
-		}
-	}
-	return nil, nil
-}
-
-// latest is the newest version, which may be a delete marker; nil: none at all.
-func (b *bucket) latest(ctx context.Context, key string) (*version, error) {
-	cur, err := b.current(ctx, key)
-	if err != nil || cur != nil || !b.versioned() {
-		return cur, err
-	}
-	list, err := b.earlier(ctx, key)
-	if err != nil || len(list) == 0 {
-		return nil, err
-	}
-	list[0].latest = true
-	return list[0], nil
 }
 
 // archive gives a version that is about to lose the key's name one among the
@@ -139,7 +125,7 @@ func (b *bucket) archive(ctx context.Context, v *version) error {
 	}
 	_, err = b.ns.Link(ctx, objstore.Link{Ino: v.attr.Ino, Parent: dir, Name: v.storedName()})
 	if errors.Is(err, objstore.Exist) {
-		return nil // by somebody who then was not the first
+		return nil // left by an interrupted change
 	}
 	return err
 }
@@ -153,80 +139,84 @@ func (b *bucket) versionsOf(ctx context.Context, key string) (objstore.Ino, erro
 	return dir, err
 }
 
-// dropNull removes the null version from among the earlier ones.
-func (b *bucket) dropNull(ctx context.Context, key string) error {
-	list, err := b.earlier(ctx, key)
-	if err != nil {
-		return err
+// retire archives cur, which may be nil, unless a new null version replaces it.
+func (b *bucket) retire(ctx context.Context, cur *version) error {
+	if cur == nil || b.suspended() && isNull(cur.Version) {
+		return nil
 	}
-	for _, v := range list {
-		if isNull(v.Version) {
-			if err := b.ns.Remove(ctx, objstore.Remove{Parent: v.dir, Name: v.name, Only: v.attr.Ino}); err != nil && !isGone(err) {
-				return err
-			}
+	return b.archive(ctx, cur)
+}
+
+// tidy removes a key's obsolete names and returns its versions. The caller holds the key's lock.
+func (b *bucket) tidy(ctx context.Context, key string) (history, error) {
+	h, err := b.readHistory(ctx, key)
+	if err != nil {
+		return h, err
+	}
+	for _, v := range h.obsolete {
+		if err := b.unarchive(ctx, v); err != nil {
+			return h, err
 		}
 	}
-	return nil
+	return h, nil
+}
+
+// dropReplacedNull removes the previous null version after a new one was stored.
+func (b *bucket) dropReplacedNull(ctx context.Context, key string) error {
+	if !b.suspended() {
+		return nil
+	}
+	_, err := b.tidy(ctx, key)
+	return err
 }
 
 // mark puts a delete marker before the key's versions and takes its name away.
-func (q *request) mark(key string, check func(*version) error) (*version, error) {
-	b, ctx := q.b, q.ctx
-	suspended := b.rec.Versioning == "Suspended"
-	m := &version{key: key, latest: true, object: object{Marker: true, Owner: q.userID(), Version: newVersion()}}
-	if suspended {
-		m.Version = versionAt(moment()) + nullName
-	}
-	for range maxTries {
+// The caller holds the key's lock.
+func (b *bucket) mark(ctx context.Context, key, owner string, check func(newest *version) error) (*version, error) {
+	m := &version{key: key, latest: true, object: object{Marker: true, Owner: owner}}
+	err := b.retry(key, func() error {
 		cur, err := b.current(ctx, key)
 		if err != nil {
-			return nil, err
+			return err
 		}
-		if check != nil {
-			seen := cur
-			if seen == nil {
-				if seen, err = b.latest(ctx, key); err != nil {
-					return nil, err
-				}
+		if m.attr.Ino == 0 {
+			newest, err := b.newestLocked(ctx, key, cur)
+			if err != nil {
+				return err
 			}
-			if err := check(seen); err != nil {
-				return nil, err
+			if err := check(newest); err != nil {
+				return err
 			}
+			m.Version = b.nextVersion(newest)
 		}
-		if cur != nil && !(suspended && isNull(cur.Version)) {
-			if err := b.archive(ctx, cur); err != nil {
-				if isGone(err) {
-					continue
-				}
-				return nil, err
-			}
-		}
-		if suspended {
-			if err := b.dropNull(ctx, key); err != nil {
-				return nil, err
-			}
+		if err := b.retire(ctx, cur); err != nil {
+			return err
 		}
 		if m.attr.Ino == 0 {
 			if err := b.putMarker(ctx, m); err != nil {
-				if isGone(err) {
-					continue
-				}
-				return nil, err
+				return err
 			}
 		}
 		if cur == nil {
-			return m, nil
+			return nil
 		}
-		err = b.ns.Remove(ctx, objstore.Remove{Parent: cur.dir, Name: cur.name, Only: cur.attr.Ino})
-		if errors.Is(err, objstore.Exist) || isGone(err) {
-			continue
-		}
-		if err == nil {
-			b.prune(ctx, dirsOf(key, cur.place))
-		}
-		return m, err
+		return b.removeOnly(ctx, cur)
+	})
+	if err != nil {
+		return nil, err
 	}
-	return nil, errBusy(b, key)
+	return m, b.dropReplacedNull(ctx, key)
+}
+
+// retry repeats a step that lost a race against the mount, or against the removal
+// of an empty directory by a request for another key.
+func (b *bucket) retry(key string, step func() error) error {
+	for range maxTries {
+		if err := step(); !errors.Is(err, objstore.Exist) && !isGone(err) {
+			return err
+		}
+	}
+	return errBusy(b, key)
 }
 
 func errBusy(b *bucket, key string) error {
@@ -255,72 +245,50 @@ func (b *bucket) putMarker(ctx context.Context, m *version) error {
 	return nil
 }
 
-// removeVersion removes one version for good. If it was the latest, or a marker
-// that hid the others, the one before it becomes the latest. Others may do the
-// same at once: it is done only when neither the key's name nor one among the
-// earlier ones leads to the version.
+// removeVersion removes one version permanently. If it was the latest, the one before
+// it becomes the latest. The caller holds the key's lock.
 func (b *bucket) removeVersion(ctx context.Context, v *version) error {
 	defer b.prune(ctx, versionsPath(v.key))
-	gone := v.attr.Ino
-	for range maxTries {
-		list, err := b.earlier(ctx, v.key)
+	if !v.latest && !isNull(v.Version) { // no obsolete name depends on it
+		return b.unarchive(ctx, v)
+	}
+	return b.retry(v.key, func() error {
+		h, err := b.tidy(ctx, v.key)
 		if err != nil {
 			return err
 		}
-		for _, e := range list {
-			if e.attr.Ino == gone {
-				if err := b.unarchive(ctx, e); err != nil {
-					return err
-				}
-			}
-		}
-		list = slices.DeleteFunc(list, func(e *version) bool { return e.attr.Ino == gone })
-		cur, err := b.current(ctx, v.key)
-		if err != nil || cur != nil && cur.attr.Ino != gone {
-			return err
-		}
-		again, err := b.succeed(ctx, v.key, cur, list)
-		switch {
-		case errors.Is(err, objstore.Exist) || isGone(err):
-		case err != nil || again == 0:
-			return err
+		switch i := slices.IndexFunc(h.versions, func(e *version) bool { return e.attr.Ino == v.attr.Ino }); {
+		case i < 0:
+			return nil
+		case i == 0 && len(h.versions) > 1 && !h.versions[1].Marker:
+			return b.promote(ctx, h)
+		case h.versions[i] == h.cur:
+			return b.removeOnly(ctx, h.cur)
 		default:
-			gone = again
+			return b.unarchive(ctx, h.versions[i])
 		}
-	}
-	return errBusy(b, v.key)
+	})
 }
 
-// succeed gives the key's name, which cur has or nobody, to the newest of the
-// earlier versions. again is one that somebody removed meanwhile, and that has to
-// be removed once more.
-func (b *bucket) succeed(ctx context.Context, key string, cur *version, list []*version) (again objstore.Ino, err error) {
-	hidden := len(list) == 0 || list[0].Marker
-	switch {
-	case cur == nil && hidden:
-		return 0, nil
-	case hidden:
-		if err := b.ns.Remove(ctx, objstore.Remove{Parent: cur.dir, Name: cur.name, Only: cur.attr.Ino}); err != nil {
-			return 0, err
+// promote replaces the latest version or delete marker with the version before it.
+func (b *bucket) promote(ctx context.Context, h history) (err error) {
+	top, next := h.versions[0], h.versions[1]
+	p := top.place
+	if top != h.cur {
+		if p, err = b.locate(ctx, top.key); err != nil {
+			return err
 		}
-		b.prune(ctx, dirsOf(key, cur.place))
-		return 0, nil
+		p.attr.Ino = 0 // never replace a file that appeared meanwhile
 	}
-	var p place
-	if cur != nil {
-		p = cur.place
-	} else if p, err = b.locate(ctx, key); err != nil || p.exists() {
-		return 0, err
-	}
-	next := list[0]
 	if _, err := b.ns.Link(ctx, objstore.Link{Ino: next.attr.Ino, Parent: p.dir, Name: p.name, Over: p.attr.Ino}); err != nil {
-		return 0, err
+		return err
 	}
-	err = b.ns.Remove(ctx, objstore.Remove{Parent: next.dir, Name: next.name, Only: next.attr.Ino})
-	if isGone(err) {
-		return next.attr.Ino, nil
+	if top != h.cur {
+		if err := b.unarchive(ctx, top); err != nil {
+			return err
+		}
 	}
-	return 0, err
+	return b.unarchive(ctx, next)
 }
 
 func (b *bucket) unarchive(ctx context.Context, v *version) error {
