@@ -206,7 +206,7 @@ func findS3User(users map[string]*S3User, id string) (*S3User, error) {
 
 // cmdS3UserCreate: s3 user create ID; it answers with the user's first key.
 func (m *Monitor) cmdS3UserCreate(ctx context.Context, args []string, options map[string]string) (any, error) {
-	u := S3User{ID: args[0], Name: options["display-name"], Email: strings.ToLower(options["email"]), Created: time.Now().UTC().Truncate(time.Second)}
+	u := S3User{ID: args[0], Name: options["display-name"], Email: strings.ToLower(options["email"]), Created: time.Now().UTC()}
 	if u.Name == "" {
 		u.Name = u.ID
 	}

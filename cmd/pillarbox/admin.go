@@ -257,11 +257,7 @@ func (a *admin) serveCommand(w http.ResponseWriter, r *http.Request) {
 	ctx, cancel := context.WithTimeout(r.Context(), 5*time.Second)
 	defer cancel()
 	var out adminAnswer
-	var answer any
-	err := checkGrant(ctx, a.s.client, c.Words)
-	if err == nil {
-		answer, err = a.s.mon.Command(ctx, c.Words, c.Options)
-	}
+	answer, err := storeCommand(ctx, a.s, c)
 	if err == nil {
 		out.Answer, err = json.Marshal(answer)
 	}

@@ -1,21 +1,17 @@
 package main
 
 import (
-	"context"
 	"fmt"
 	"io"
 	"os"
-	"slices"
 	"strconv"
 	"strings"
-	"text/tabwriter"
 	"time"
 
 	"github.com/dustin/go-humanize"
 	"github.com/urfave/cli/v2"
 
 	"pillarbox/mon"
-	"pillarbox/objstore"
 )
 
 const (
@@ -75,7 +71,10 @@ func s3Command() *cli.Command {
 					}, keyFlags...), where...),
 					Action: func(c *cli.Context) error { return s3NewKey(c, "s3 user create") },
 				},
-				{Name: "ls", Usage: "list users", Flags: where, Action: s3ListUsers},
+				{
+					Name: "ls", Usage: "list users with their grants and the buckets that they can reach", Action: s3ListUsers,
+					Flags: append([]cli.Flag{&cli.BoolFlag{Name: "public", Usage: "list only the buckets that an ACL or policy opens to all users"}}, where...),
+				},
 				changed("s3 user suspend", "refuse a user's requests", "USER"),
 				changed("s3 user enable", "re-enable a suspended user", "USER"),
 				changed("s3 user rm", "remove a user without deleting its buckets", "USER"),
@@ -89,7 +88,7 @@ func s3Command() *cli.Command {
 				Name: "set", Usage: "set a quota in bytes or with a unit (10GiB); 0 means unlimited", ArgsUsage: "USER SIZE", Flags: where, Action: s3SetQuota,
 			}}},
 			{
-				Name: "grant", Usage: "set a user's access (read, write or none) to a top-level directory not created through S3, such as a mail domain",
+				Name: "grant", Usage: "set a user's access (read, write or none) to a top-level directory and the mail in it; renaming the directory ends the access",
 				ArgsUsage: "DIRECTORY USER RIGHT", Flags: where, Action: s3Grant,
 			},
 		},
@@ -122,47 +121,14 @@ func s3Give(c *cli.Context, words []string, options map[string]string, answer an
 	return show(c, answer, text)
 }
 
-func s3Change(c *cli.Context, words []string) error {
+func s3Change(c *cli.Context, words []string) error { return s3ChangeWith(c, words, nil) }
+
+func s3ChangeWith(c *cli.Context, words []string, options map[string]string) error {
 	var done mon.Changed
-	return s3Give(c, words, nil, &done, func(w io.Writer) error {
+	return s3Give(c, words, options, &done, func(w io.Writer) error {
 		_, err := fmt.Fprintf(w, "done%s\n", noteOf(done))
 		return err
 	})
-}
-
-func s3Grant(c *cli.Context) error {
-	args, err := operands(c, "DIRECTORY", "USER", "RIGHT")
-	if err != nil {
-		return err
-	}
-	words := append([]string{"s3", "grant"}, args...)
-	if c.String("data") == "" { // else the process that has the store looks
-		s, err := openStore(c)
-		if err != nil {
-			return err
-		}
-		defer s.close()
-		if err := checkGrant(c.Context, s.store, words); err != nil {
-			return err
-		}
-	}
-	return s3Change(c, words)
-}
-
-// checkGrant refuses a command that opens a directory which is not there. What was opened
-// can be closed when it is gone.
-func checkGrant(ctx context.Context, store objstore.Store, words []string) error {
-	if len(words) != 5 || words[0] != "s3" || words[1] != "grant" || words[4] == "none" {
-		return nil
-	}
-	a, err := store.Lookup(ctx, objstore.VolumeRoot(objstore.RootVolume), words[2])
-	if err == nil && !a.IsDir() {
-		err = objstore.NotDir
-	}
-	if err != nil {
-		return fmt.Errorf("/%s: %w", words[2], err)
-	}
-	return nil
 }
 
 func s3NewKey(c *cli.Context, words string) error {
@@ -210,33 +176,4 @@ func s3SetQuota(c *cli.Context) error {
 		return usageError("size %q: must be a number of bytes or a size such as 10GiB", args[1])
 	}
 	return s3Change(c, []string{"s3", "quota", "set", args[0], strconv.FormatUint(n, 10)})
-}
-
-func s3ListUsers(c *cli.Context) error {
-	var users []mon.S3User
-	return s3Give(c, []string{"s3", "user", "ls"}, nil, &users, func(w io.Writer) error {
-		t := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
-		fmt.Fprintln(t, "USER\tNAME\tEMAIL\tSTATE\tQUOTA\tKEYS\tGRANTS")
-		for _, u := range users {
-			state := "active"
-			if u.Suspended {
-				state = "suspended"
-			}
-			quota := "none"
-			if u.Quota > 0 {
-				quota = humanize.IBytes(u.Quota)
-			}
-			var keys, grants []string
-			for k := range u.Keys {
-				keys = append(keys, k)
-			}
-			for b, right := range u.Grants {
-				grants = append(grants, b+":"+right)
-			}
-			slices.Sort(keys)
-			slices.Sort(grants)
-			fmt.Fprintf(t, "%s\t%s\t%s\t%s\t%s\t%s\t%s\n", u.ID, u.Name, u.Email, state, quota, strings.Join(keys, ","), strings.Join(grants, ","))
-		}
-		return t.Flush()
-	})
 }

@@ -33,6 +33,8 @@ type s3Options struct {
 	accessLog string
 	cert, key string
 	day       time.Duration
+
+	bindGrant func(ctx context.Context, user, name string, dir objstore.Ino) error // not a flag; see s3.Options
 }
 
 func parseS3(c *cli.Context, addrFlag string) (s3Options, error) {
@@ -115,6 +117,7 @@ func runS3(c *cli.Context) error {
 	fetch := func(ctx context.Context) (users []mon.S3User, err error) {
 		return users, s.mons.Command(ctx, mon.S3KeysCommand, nil, &users)
 	}
+	opt.bindGrant = s.bindGrant
 	g, err := serveS3(c.Context, opt, s3Namespace{FS: s.fs}, fetch, log)
 	if err != nil {
 		return errors.Join(err, s.close())
@@ -169,7 +172,10 @@ func serveS3(ctx context.Context, opt s3Options, ns s3.Namespace, fetch func(con
 	if g.listener, err = net.Listen("tcp", opt.addr); err != nil {
 		return nil, fmt.Errorf("serve S3 on %s: %w", opt.addr, err)
 	}
+	gate.BindGrant = opt.bindGrant
 	gateway := s3.New(ns, gate)
+	binder := s3Binder{gateway, fetch, log}
+	bound := binder.bind(ctx, s3BindWait)
 	g.http = &http.Server{
 		Handler: g.health(ns, gateway), TLSConfig: cfg, ReadHeaderTimeout: s3HeaderTime, IdleTimeout: s3IdleTime, MaxHeaderBytes: s3HeaderBytes,
 		ErrorLog: slog.NewLogLogger(log.Handler(), slog.LevelDebug), BaseContext: func(net.Listener) context.Context { return context.WithoutCancel(ctx) },
@@ -185,6 +191,9 @@ func serveS3(ctx context.Context, opt s3Options, ns s3.Namespace, fetch func(con
 	g.stop = stop
 	life := &s3.Lifecycle{Gateway: gateway, Every: min(time.Hour, max(opt.day/4, time.Second)), Day: opt.day}
 	g.work.Go(func() { life.Run(run) })
+	if !bound {
+		g.work.Go(func() { binder.retry(run) })
+	}
 	log.Info("serving S3", "addr", g.addr())
 	return g, nil
 }

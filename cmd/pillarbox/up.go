@@ -195,11 +195,14 @@ func up(ctx context.Context, opt upOptions, log *slog.Logger, hooks upHooks) (er
 // upS3 serves S3 beside the mount; nil: it does not.
 func upS3(ctx context.Context, opt s3Options, s *stack, log *slog.Logger) (*s3Server, error) {
 	if opt.addr == s3Off {
+		bindWithoutGateway(ctx, s, log)
 		return nil, nil
 	}
+	opt.bindGrant = s.bindGrant
 	g, err := serveS3(ctx, opt, s3Namespace{s.fs, s.mount}, s.mon.S3Keys, log)
 	if errors.Is(err, unix.EADDRINUSE) && !opt.asked {
 		log.Warn("S3 is not served: the port is in use; choose another with --s3", "addr", opt.addr)
+		bindWithoutGateway(ctx, s, log)
 		return nil, nil
 	}
 	return g, err

@@ -26,7 +26,7 @@ func (q *request) userID() string {
 }
 
 func (q *request) isOwner() bool {
-	return q.user != nil && q.user.ID == q.b.rec.Owner && q.user.ID != ""
+	return q.user != nil && q.user.ID == q.b.rec.Owner && q.user.ID != "" && !q.b.namesake
 }
 
 // mayBucket says whether the request may do something with its bucket.
@@ -36,7 +36,11 @@ func (q *request) mayBucket(action string, perm permission) error {
 
 // mayWrite says whether it may make or remove an object.
 func (q *request) mayWrite(action, key string, extra map[string][]string) error {
-	return q.may(action, arnPrefix+q.b.name+"/"+key, permWrite, q.b.rec.Owner, q.b.rec.Grants, extra)
+	err := q.may(action, arnPrefix+q.b.name+"/"+key, permWrite, q.b.rec.Owner, q.b.rec.Grants, extra)
+	if err != nil || action != "s3:PutObject" {
+		return err
+	}
+	return q.b.checkUpload(q.ctx, key)
 }
 
 // mayObject says whether it may do something with an object that exists.
@@ -63,6 +67,9 @@ func (q *request) mayObjectIn(b *bucket, action string, v *version, perm permiss
 // the owner, a grant of the admin or the ACL each suffice.
 func (q *request) may(action, resource string, perm permission, owner string, grants []grant, extra map[string][]string) error {
 	b := q.b
+	if b.namesake && (b.right != rightRead || perm != permRead) {
+		return fail("AccessDenied")
+	}
 	verdict := undecided
 	if len(b.rec.Policy) > 0 {
 		p, err := parsePolicy(b.rec.Policy)
@@ -88,12 +95,12 @@ func (q *request) may(action, resource string, perm permission, owner string, gr
 		if owner != "" && q.user.ID == owner {
 			return nil
 		}
-		switch q.user.Grants[b.name] {
-		case "write":
+		switch b.right {
+		case rightWrite:
 			if perm == permRead || perm == permWrite {
 				return nil
 			}
-		case "read":
+		case rightRead:
 			if perm == permRead {
 				return nil
 			}

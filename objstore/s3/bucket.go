@@ -66,7 +66,7 @@ func (q *request) listBuckets() error {
 		if err != nil {
 			return err
 		}
-		if b.rec.Owner != q.user.ID && q.user.Grants[name] == "" {
+		if q.admit(b, true); (b.rec.Owner != q.user.ID || b.namesake) && b.right == "" {
 			continue
 		}
 		if len(doc.Buckets) == most {
@@ -132,6 +132,7 @@ func (q *request) createBucket() error {
 	if err != nil {
 		return fmt.Errorf("make bucket %s: %w", q.bucket, err)
 	}
+	rec.Bound = &binding{Dir: a.Ino, OwnerCreated: q.user.Created}
 	b := &bucket{ns: q.g.ns, name: q.bucket, dir: a.Ino, own: true, rec: rec, listings: &q.g.listings}
 	if err := b.save(q.ctx); err != nil {
 		return err
@@ -145,7 +146,7 @@ func (q *request) createAgain(grants []grant) (err error) {
 	if q.b, err = q.g.loadBucket(q.ctx, q.bucket); err != nil {
 		return err
 	}
-	if !q.isOwner() {
+	if q.admit(q.b, false); !q.isOwner() {
 		return fail("BucketAlreadyExists")
 	}
 	if !slices.Equal(grants, q.b.rec.Grants) {
@@ -167,11 +168,17 @@ func (q *request) deleteBucket() error {
 	if b.rec.Owner == "" || !b.own {
 		return fail("AccessDenied")
 	}
+	b.showMail = true // hidden files count as contents
 	empty, err := b.isEmpty(q.ctx)
 	if err != nil {
 		return err
 	}
-	if !empty {
+	if !empty || b.domain {
+		return fail("BucketNotEmpty")
+	}
+	if held, err := holdsMailbox(q.ctx, b.ns, "", objstore.Attr{Ino: b.dir}); err != nil {
+		return err
+	} else if held {
 		return fail("BucketNotEmpty")
 	}
 	if err := b.removeTree(q.ctx, b.dir, 0, sysDir); err != nil {

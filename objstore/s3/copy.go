@@ -24,12 +24,14 @@ func (q *request) source() (*bucket, *version, error) {
 	if !ok || key == "" {
 		return nil, nil, failWith("InvalidArgument", "The copy source must be a bucket and a key.")
 	}
-	b := q.b
+	same := *q.b // a copy, because a read grant applies only to the source
+	b := &same
 	if name != q.b.name {
 		if b, err = q.g.loadBucket(q.ctx, name); err != nil {
 			return nil, nil, err
 		}
 	}
+	q.admit(b, true)
 	if want := q.r.Header.Get("X-Amz-Source-Expected-Bucket-Owner"); want != "" && want != b.rec.Owner {
 		return nil, nil, fail("AccessDenied")
 	}

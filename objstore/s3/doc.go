@@ -13,6 +13,11 @@
 //	.s3/versions/...  versions that are not the latest, and delete markers (versions.go)
 //	.s3/uploads/ID/   parts of multipart uploads (multipart.go)
 //
+// # Access
+//
+// Mail is hidden from every caller without a grant (mail.go). Grants and bucket
+// records apply to one inode, not to a name (binding.go).
+//
 // # Atomicity
 //
 // An object is written as a file without a name and gets its name in one step,

@@ -15,6 +15,8 @@ import (
 	"strings"
 	"time"
 	"unicode/utf8"
+
+	"pillarbox/objstore"
 )
 
 // User is somebody with keys.
@@ -24,6 +26,12 @@ type User struct {
 	Suspended       bool              // no key works
 	Grants          map[string]string // by bucket: "read" or "write", for directories that S3 did not make
 	Quota           uint64            // bytes over all the user's buckets; 0: no limit
+
+	// GrantDirs binds grants to directories, by the names in Grants. Inode 0 means
+	// that the directory was gone. A grant without an entry is not yet bound.
+	GrantDirs map[string]objstore.Ino
+	// Created distinguishes the user from earlier users with the same ID.
+	Created time.Time
 }
 
 // ErrNoKey and ErrNoUser say that there is none such.
@@ -62,6 +70,9 @@ type Options struct {
 	Region  string       // what clients are told; us-east-1
 	Log     *slog.Logger // slog.Default()
 	Access  func(Access) // called for every request; may be nil
+
+	// BindGrant stores the directory of a grant that has none; may be nil.
+	BindGrant func(ctx context.Context, user, name string, dir objstore.Ino) error
 }
 
 // Gateway is an http.Handler that speaks S3.
@@ -73,6 +84,8 @@ type Gateway struct {
 
 	listings listings
 	keyLocks keyLocks
+	mboxes   mboxCache
+	pins     grantPins
 }
 
 // New makes a gateway to a namespace.
@@ -266,6 +279,7 @@ func (q *request) serve() (err error) {
 		if q.b, err = q.g.loadBucket(q.ctx, q.bucket); err != nil {
 			return err
 		}
+		q.admit(q.b, q.r.Method == http.MethodGet || q.r.Method == http.MethodHead)
 		q.corsHeaders()
 		if want := q.r.Header.Get("X-Amz-Expected-Bucket-Owner"); want != "" && want != q.b.rec.Owner {
 			return fail("AccessDenied")

@@ -177,6 +177,12 @@ func (q *request) listObjects() error {
 			break
 		}
 		if cp, ok := p.group(f.key); ok {
+			// Hidden mail must not reveal its directory.
+			if _, err := q.b.load(q.ctx, f.key, f.place); isGone(err) {
+				continue
+			} else if err != nil {
+				return err
+			}
 			doc.CommonPrefixes = append(doc.CommonPrefixes, prefixXML{p.encode(cp)})
 			w.skip, last = cp, cp
 			n++

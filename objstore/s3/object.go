@@ -36,6 +36,7 @@ func (q *request) newObject() (*object, error) {
 		return nil, failWith("InvalidStorageClass", "The only storage class is STANDARD.")
 	}
 	o := &object{Headers: map[string]string{}, Owner: q.userID(), Redirect: h.Get("X-Amz-Website-Redirect-Location")}
+	o.Bucket, o.Foreign = q.b.dir, q.b.right == rightWrite && !q.isOwner()
 	for _, name := range kept {
 		v := h.Get(name)
 		if name == "Content-Encoding" {

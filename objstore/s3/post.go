@@ -55,6 +55,7 @@ func (q *request) postObject() error {
 	} else if fields["signature"] != "" || fields["x-amz-signature"] != "" || fields["awsaccesskeyid"] != "" {
 		return failWith("InvalidArgument", "A signature without a policy.")
 	}
+	q.admit(q.b, false)
 	q.fieldsToHeaders(fields)
 	if err := q.mayWrite("s3:PutObject", q.key, q.tagExtras()); err != nil {
 		return err

@@ -54,7 +54,7 @@ func (q *request) checkQuota(more uint64) error {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	if q.now.Sub(u.at) > usageFor {
-		n, err := q.g.count(q.ctx, owner.ID)
+		n, err := q.g.count(q.ctx, owner)
 		if err != nil {
 			return fmt.Errorf("count what %s has: %w", owner.ID, err)
 		}
@@ -68,7 +68,7 @@ func (q *request) checkQuota(more uint64) error {
 }
 
 // count adds up all files in a user's buckets: objects, versions and parts.
-func (g *Gateway) count(ctx context.Context, user string) (total uint64, err error) {
+func (g *Gateway) count(ctx context.Context, user *User) (total uint64, err error) {
 	var names []string
 	if err := readDir(ctx, g.ns, topDir, false, func(e objstore.DirEntry) bool { names = append(names, e.Name); return true }); err != nil {
 		return 0, err
@@ -82,7 +82,7 @@ func (g *Gateway) count(ctx context.Context, user string) (total uint64, err err
 		if err != nil {
 			return 0, err
 		}
-		if b.rec.Owner != user {
+		if b.rec.Owner != user.ID || !b.rec.Bound.holds(b.dir, user, g.right(ctx, user, name, b.dir)) {
 			continue
 		}
 		n, err := b.size(ctx, b.dir)

@@ -40,6 +40,9 @@ type object struct {
 	Until    time.Time         `json:"until,omitzero"`
 	Hold     bool              `json:"hold,omitempty"`
 	Redirect string            `json:"redirect,omitempty"`
+
+	Bucket  objstore.Ino `json:"bucket,omitempty"`  // directory of the bucket that received the upload
+	Foreign bool         `json:"foreign,omitempty"` // written through a mount or under a grant, so possibly mail
 }
 
 type tag struct {
@@ -68,6 +71,7 @@ type bucketRecord struct {
 	Lifecycle  []byte       `json:"lifecycle,omitempty"`
 	Block      *publicBlock `json:"block,omitempty"`
 	Ownership  string       `json:"ownership,omitempty"`
+	Bound      *binding     `json:"bound,omitempty"`
 }
 
 // bucket is one that a request is about.
@@ -78,8 +82,17 @@ type bucket struct {
 	own  bool // a volume of its own
 	rec  bucketRecord
 
-	listings *listings // the gateway's
-	keyLocks *keyLocks // likewise
+	listings *listings  // the gateway's
+	keyLocks *keyLocks  // likewise
+	mboxes   *mboxCache // the gateway's
+
+	domain  bool // see isDomain
+	markers markerCache
+
+	// Set by request.admit.
+	right    string // the caller's grant
+	showMail bool
+	namesake bool // the caller has the owner's name, but is a later user
 }
 
 func (b *bucket) versioned() bool { return b.rec.Versioning != "" }
@@ -97,9 +110,12 @@ func (g *Gateway) loadBucket(ctx context.Context, name string) (*bucket, error) 
 	if err != nil {
 		return nil, fmt.Errorf("look for bucket %s: %w", name, err)
 	}
-	b := &bucket{ns: g.ns, name: name, dir: a.Ino, own: a.Ino.IsVolumeRoot(), listings: &g.listings, keyLocks: &g.keyLocks}
+	b := &bucket{ns: g.ns, name: name, dir: a.Ino, own: a.Ino.IsVolumeRoot(), listings: &g.listings, keyLocks: &g.keyLocks, mboxes: &g.mboxes}
 	b.rec.Created = time.Unix(0, a.Mtime).UTC() // unless S3 made it
 	if _, err := readRecord(ctx, g.ns, a.Ino, bucketAttr, &b.rec); err != nil {
+		return nil, err
+	}
+	if err := g.checkRecord(ctx, b, a.Uid); err != nil {
 		return nil, err
 	}
 	return b, nil
@@ -113,7 +129,7 @@ func (b *bucket) save(ctx context.Context) error {
 }
 
 // readRecord decodes an attribute; ok is false if there is none.
-func readRecord(ctx context.Context, ns Namespace, ino objstore.Ino, name string, v any) (ok bool, err error) {
+func readRecord(ctx context.Context, ns Tree, ino objstore.Ino, name string, v any) (ok bool, err error) {
 	data, err := ns.GetXattr(ctx, ino, name)
 	if errors.Is(err, objstore.NoAttr) {
 		return false, nil
@@ -167,7 +183,8 @@ type version struct {
 }
 
 // load reads what is kept of a file. Where the file was changed since, by
-// another way than S3, what was known of its contents is forgotten.
+// another way than S3, what was known of its contents is forgotten. It returns
+// errMail for mail that the caller may not see.
 func (b *bucket) load(ctx context.Context, key string, p place) (*version, error) {
 	v := &version{key: key, place: p, latest: true}
 	if p.attr.HasXattr {
@@ -179,9 +196,17 @@ func (b *bucket) load(ctx context.Context, key string, p place) (*version, error
 		v.attr.Size, v.attr.Mtime = 0, v.Mtime
 	} else if v.Size != p.attr.Size || v.Mtime != p.attr.Mtime {
 		v.ETag, v.Sum, v.Parts = "", nil, nil
+		v.Foreign = true
 	}
 	if v.Owner == "" {
 		v.Owner = b.rec.Owner
+	}
+	if !b.showMail {
+		if mail, err := b.isMail(ctx, v); err != nil {
+			return nil, err
+		} else if mail {
+			return nil, errMail
+		}
 	}
 	return v, nil
 }

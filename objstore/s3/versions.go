@@ -74,6 +74,9 @@ func (b *bucket) current(ctx context.Context, key string) (*version, error) {
 			return nil, err
 		}
 		v, err := b.load(ctx, key, p)
+		if errors.Is(err, errMail) {
+			return nil, nil
+		}
 		if isGone(err) { // replaced between the two looks
 			continue
 		}

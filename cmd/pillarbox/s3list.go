@@ -1,0 +1,167 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+	"text/tabwriter"
+	"time"
+
+	"github.com/dustin/go-humanize"
+	"github.com/urfave/cli/v2"
+
+	"pillarbox/cmd/internal/terminal"
+	"pillarbox/mon"
+	"pillarbox/objstore/s3"
+)
+
+const (
+	// s3PublicPerUser limits the public buckets in each user's JSON entry, which
+	// keeps the output linear in the number of users and buckets.
+	s3PublicPerUser = 20
+	s3SurveyWait    = 20 * time.Second // for each page of buckets
+)
+
+// listedS3User is an entry of s3 user ls.
+type listedS3User struct {
+	mon.S3User
+	s3.Reach
+	Public      []string `json:"public_buckets,omitempty"`
+	PublicCount int      `json:"public_bucket_count,omitempty"`
+	Unknown     bool     `json:"buckets_unknown,omitempty"` // the buckets could not be read
+}
+
+func s3ListUsers(c *cli.Context) error {
+	users, err := fetchS3Users(c)
+	if err != nil {
+		return err
+	}
+	buckets, err := surveyBuckets(c)
+	if err != nil && c.Bool("public") {
+		return err
+	}
+	reaches, public := s3.Reaches(gatewayUsers(users), buckets)
+	if c.Bool("public") {
+		return show(c, append([]string{}, public...), func(w io.Writer) error {
+			for _, name := range public {
+				if _, err := fmt.Fprintln(w, terminal.Quote(name)); err != nil {
+					return err
+				}
+			}
+			return nil
+		})
+	}
+	if err != nil {
+		fmt.Fprintf(c.App.ErrWriter, "warning: buckets and stale grants are not shown: %s\n", terminal.Escape(err.Error()))
+		clear(reaches)
+	}
+	list := make([]listedS3User, len(users))
+	for i, u := range users {
+		list[i] = listedS3User{u, reaches[i], public[:min(len(public), s3PublicPerUser)], len(public), err != nil}
+	}
+	return show(c, list, func(w io.Writer) error { return writeS3Users(w, list, public) })
+}
+
+// fetchS3Users returns all users, without their secrets.
+func fetchS3Users(c *cli.Context) (users []mon.S3User, err error) {
+	words := []string{"s3", "user", "ls"}
+	if data := c.String("data"); data != "" {
+		err = commandAt(c.Context, data, words, nil, &users)
+	} else {
+		err = askMons(c, words, nil, &users)
+	}
+	return users, err
+}
+
+// surveyBuckets reads the access settings of all top-level directories.
+func surveyBuckets(c *cli.Context) (buckets []s3.BucketInfo, _ error) {
+	read := func(ctx context.Context, after uint64) (page s3.SurveyPage, err error) {
+		err = commandAt(ctx, c.String("data"), []string{"s3", "survey", strconv.FormatUint(after, 10)}, nil, &page)
+		return page, err
+	}
+	if c.String("data") == "" {
+		s, err := openStore(c)
+		if err != nil {
+			return nil, err
+		}
+		defer s.close()
+		read = func(ctx context.Context, after uint64) (s3.SurveyPage, error) { return s3.Survey(ctx, s.store, after) }
+	}
+	for after := uint64(0); ; {
+		ctx, cancel := context.WithTimeout(c.Context, s3SurveyWait)
+		page, err := read(ctx, after)
+		cancel()
+		if err != nil {
+			return nil, err
+		}
+		buckets = append(buckets, page.Buckets...)
+		if after = page.Next; after == 0 {
+			return buckets, nil
+		}
+	}
+}
+
+func writeS3Users(w io.Writer, users []listedS3User, public []string) error {
+	t := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
+	fmt.Fprintln(t, "USER\tNAME\tEMAIL\tSTATE\tQUOTA\tKEYS\tGRANTS\tBUCKETS\tSHARED")
+	for _, u := range users {
+		state := "active"
+		if u.Suspended {
+			state = "suspended"
+		}
+		quota := "none"
+		if u.Quota > 0 {
+			quota = humanize.IBytes(u.Quota)
+		}
+		grants := joinNames(slices.Sorted(maps.Keys(u.Grants)), func(name string) string {
+			return ":" + u.Grants[name] + markIn(u.StaleGrants, name, "(stale)")
+		})
+		owned := joinNames(u.Buckets, func(name string) string { return markIn(u.MailDomains, name, "(mail)") })
+		shared := joinNames(u.Shared, nil)
+		if u.Unknown {
+			owned, shared = "?", "?"
+		}
+		// A long cell would pad every other row to its width, so it ends the aligned part of its row.
+		cells := []string{u.ID, terminal.Quote(u.Name), terminal.Quote(u.Email), state, quota, strings.Join(slices.Sorted(maps.Keys(u.Keys)), ","), grants, owned, shared}
+		if i := slices.IndexFunc(cells, func(s string) bool { return len(s) > maxAlignedCell }); i >= 0 {
+			cells = append(cells[:i], strings.Join(cells[i:], "  "))
+		}
+		fmt.Fprintln(t, strings.Join(cells, "\t"))
+	}
+	if len(public) > 0 {
+		fmt.Fprintf(t, "\nOpen to all users by ACL or policy: %s\n", joinNames(public, nil))
+	}
+	return t.Flush()
+}
+
+const maxAlignedCell = 256
+
+// joinNames returns a comma-separated list of names, each followed by its
+// suffix, or "-" if there are none.
+func joinNames(names []string, suffix func(string) string) string {
+	if len(names) == 0 {
+		return "-"
+	}
+	list := make([]string, len(names))
+	for i, name := range names {
+		if list[i] = terminal.Quote(name); strings.ContainsAny(name, ",:( ") {
+			list[i] = strconv.Quote(name)
+		}
+		if suffix != nil {
+			list[i] += suffix(name)
+		}
+	}
+	return strings.Join(list, ",")
+}
+
+// markIn returns mark if the sorted list contains name.
+func markIn(sorted []string, name, mark string) string {
+	if _, found := slices.BinarySearch(sorted, name); found {
+		return mark
+	}
+	return ""
+}

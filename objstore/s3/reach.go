@@ -1,0 +1,156 @@
+package s3
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"pillarbox/objstore"
+)
+
+// Tree is the part of a store that Survey reads.
+type Tree interface {
+	GetAttr(ctx context.Context, ino objstore.Ino) (objstore.Attr, error)
+	ReadDir(ctx context.Context, dir objstore.Ino, after uint64, max int, attrs bool) ([]objstore.DirEntry, error)
+	GetXattr(ctx context.Context, ino objstore.Ino, name string) ([]byte, error)
+}
+
+// BucketInfo summarizes the access settings of a top-level directory.
+type BucketInfo struct {
+	Name   string       `json:"name"`
+	Dir    objstore.Ino `json:"dir"`
+	Uid    uint32       `json:"uid"`
+	Owner  string       `json:"owner,omitempty"`
+	Bound  *binding     `json:"bound,omitempty"`
+	Shared []string     `json:"shared,omitempty"` // users that the ACL or policy allows something
+	Public bool         `json:"public,omitempty"` // the ACL or policy allows all users something
+}
+
+// SurveyPage is one part of a survey.
+type SurveyPage struct {
+	Buckets []BucketInfo `json:"buckets"`
+	Next    uint64       `json:"next"` // continues the survey; 0 on the last page
+}
+
+const surveyPageSize = 256
+
+// Survey describes the top-level directories. Pass 0 for the first page.
+func Survey(ctx context.Context, tree Tree, after uint64) (page SurveyPage, _ error) {
+	entries, err := tree.ReadDir(ctx, topDir, after, surveyPageSize, false)
+	if err != nil {
+		return page, fmt.Errorf("list the buckets: %w", err)
+	}
+	if len(entries) == surveyPageSize {
+		page.Next = entries[len(entries)-1].Cookie
+	}
+	for _, e := range entries {
+		if e.Type != objstore.ModeDir || strings.HasPrefix(e.Name, ".") {
+			continue
+		}
+		info, err := describe(ctx, tree, e)
+		if isGone(err) {
+			continue
+		}
+		if err != nil {
+			return page, fmt.Errorf("bucket %q: %w", e.Name, err)
+		}
+		page.Buckets = append(page.Buckets, info)
+	}
+	return page, nil
+}
+
+// describe disregards conditions and Deny statements, so it may overstate access.
+func describe(ctx context.Context, tree Tree, e objstore.DirEntry) (BucketInfo, error) {
+	info := BucketInfo{Name: e.Name, Dir: e.Ino}
+	a, err := tree.GetAttr(ctx, e.Ino)
+	if err != nil || !a.HasXattr {
+		return info, err
+	}
+	var rec bucketRecord
+	if _, err := readRecord(ctx, tree, e.Ino, bucketAttr, &rec); err != nil {
+		return info, err
+	}
+	info.Uid, info.Owner, info.Bound = a.Uid, rec.Owner, rec.Bound
+	var block publicBlock
+	if rec.Block != nil {
+		block = *rec.Block
+	}
+	for _, g := range rec.Grants {
+		switch {
+		case rec.Ownership == ownerEnforced:
+		case g.Group == "":
+			info.Shared = append(info.Shared, g.User)
+		case !block.IgnorePublicACLs:
+			info.Public = true
+		}
+	}
+	if len(rec.Policy) > 0 {
+		p, err := parsePolicy(rec.Policy)
+		if err != nil {
+			return info, err
+		}
+		restricted := block.RestrictPublicBuckets && p.public()
+		for _, s := range p.Statement {
+			if s.Effect == "Allow" && !restricted {
+				info.Public = info.Public || slices.Contains(s.Principal, "*")
+				info.Shared = append(info.Shared, s.Principal...)
+			}
+		}
+	}
+	slices.Sort(info.Shared)
+	info.Shared = slices.Compact(info.Shared)
+	return info, nil
+}
+
+// Reach lists what one user can access besides public buckets. Lists are sorted.
+type Reach struct {
+	Buckets     []string `json:"buckets,omitempty"`        // owned
+	MailDomains []string `json:"mail_domains,omitempty"`   // owned buckets that became mail domains
+	Shared      []string `json:"shared_buckets,omitempty"` // through a bucket's ACL or policy
+	StaleGrants []string `json:"stale_grants,omitempty"`   // grants whose directory no longer has that name
+}
+
+// Reaches returns the reach of each user, in the order given, and the buckets
+// that every user can reach.
+func Reaches(users []*User, buckets []BucketInfo) (reaches []Reach, public []string) {
+	reaches = make([]Reach, len(users))
+	index := make(map[string]int, len(users))
+	for i, u := range users {
+		index[u.ID] = i
+	}
+	dirs := make(map[string]objstore.Ino, len(buckets))
+	byName := func(a, b BucketInfo) int { return strings.Compare(a.Name, b.Name) }
+	for _, b := range slices.SortedFunc(slices.Values(buckets), byName) {
+		dirs[b.Name] = b.Dir
+		owned := false
+		if i, ok := index[b.Owner]; ok {
+			if owned = b.Bound.holds(b.Dir, users[i], users[i].right(b.Name, b.Dir)); owned {
+				reaches[i].Buckets = append(reaches[i].Buckets, b.Name)
+				if isDomain(b.Name, b.Uid, users[i]) {
+					reaches[i].MailDomains = append(reaches[i].MailDomains, b.Name)
+				}
+			}
+		}
+		if !owned && b.Bound != nil && b.Bound.Dir != b.Dir {
+			continue // a copied record
+		}
+		if b.Public {
+			public = append(public, b.Name)
+		}
+		for _, id := range b.Shared {
+			if i, ok := index[id]; ok && id != b.Owner {
+				reaches[i].Shared = append(reaches[i].Shared, b.Name)
+			}
+		}
+	}
+	for i, u := range users {
+		for name := range u.Grants {
+			if dir, ok := dirs[name]; !ok || u.right(name, dir) == "" {
+				reaches[i].StaleGrants = append(reaches[i].StaleGrants, name)
+			}
+		}
+		slices.Sort(reaches[i].StaleGrants)
+	}
+	return reaches, public
+}
