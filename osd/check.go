@@ -36,7 +36,8 @@ type CheckProblem struct {
 	Volume   objstore.VolumeID
 	Kind     string
 	Ino      objstore.Ino
-	Name     string `json:",omitempty"`
+	Name     string   `json:",omitempty"`
+	Paths    []string `json:",omitempty"` // of the inode, from the root of the store
 	Detail   string
 	Repaired bool
 }
@@ -45,6 +46,9 @@ func (p CheckProblem) String() string {
 	s := fmt.Sprintf("volume %d: %s: inode %v", p.Volume, p.Kind, p.Ino)
 	if p.Name != "" {
 		s += fmt.Sprintf(" name %q", p.Name)
+	}
+	for _, path := range p.Paths {
+		s += fmt.Sprintf(" path %q", path)
 	}
 	s += ": " + p.Detail
 	if p.Repaired {
@@ -107,6 +111,7 @@ func (o *OSD) Check(ctx context.Context, opt CheckOptions) (*CheckReport, error)
 	if err := c.orphanChunks(); err != nil {
 		return nil, err
 	}
+	c.addPaths(ctx)
 	return c.rep, nil
 }
 

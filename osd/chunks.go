@@ -252,6 +252,7 @@ func (o *OSD) ReadChunk(ctx context.Context, pg uint32, id objstore.ChunkID, off
 		}
 	}
 	o.log.Error("damaged chunk", "chunk", id.String(), "err", err)
+	o.scrubber.Report(id)
 	return err
 }
 
@@ -274,6 +275,9 @@ func (o *OSD) missing(pg uint32, id objstore.ChunkID, err error) error {
 		return err
 	}
 	o.log.Error("missing chunk", "chunk", id.String(), "err", err)
+	if o.Map().OutsideOf(id) == nil {
+		o.scrubber.Report(id)
+	}
 	return fmt.Errorf("chunk %v is referenced but missing: %w", id, objstore.Corrupt)
 }
 
@@ -287,7 +291,11 @@ func stale(err error) error {
 func (o *OSD) chunkGone(pg uint32, id objstore.ChunkID) bool {
 	var err error
 	if id.Resident() {
-		_, _, err = o.groups[pg].Load().locateBody(id)
+		g := o.groups[pg].Load()
+		if g == nil {
+			return true
+		}
+		_, _, err = g.locateBody(id)
 	} else {
 		_, err = o.table.locate(id)
 	}

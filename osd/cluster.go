@@ -3,12 +3,10 @@ package osd
 import (
 	"context"
 	"fmt"
-	"slices"
 	"time"
 
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
-	"go.etcd.io/raft/v3/tracker"
 
 	"pillarbox/objstore"
 )
@@ -230,55 +228,4 @@ func (g *group) canLead() error {
 		return g.elsewhere()
 	}
 	return nil
-}
-
-// Stats are what an OSD tells of itself.
-type Stats struct {
-	Epoch     uint64 // of the map that it goes by
-	Groups    int    // replicas of placement groups
-	Leads     int    // of those, it leads
-	Degraded  int    // of those it leads, lack a live voter that the map wants
-	Missing   int    // replicas of chunks that recovery has found lacking and not made yet
-	Lost      int    // of these, shards that nobody has
-	Copied    int    // replicas of chunks that recovery has made in this run
-	Moved     int64  // bytes of these
-	Seen      int    // chunks that recovery has been through in the pass under way
-	Bad       int    // chunks that the last scrub found damaged and could not heal
-	Unasked   int    // placement groups that it leads and nobody has asked what to ship of, though somebody should
-	Unchecked bool   // recovery has not been through all chunks since the map changed
-
-	Replicas []Differing // placement groups that the last scrub found different replicas of
-}
-
-// Stats counts.
-func (o *OSD) Stats() (s Stats) {
-	m := o.Map()
-	s.Epoch, s.Unchecked = m.Epoch, o.recovery.checked.Load() < m.Epoch
-	last := o.lastScrub()
-	s.Bad, s.Replicas = last.Bad, last.Replicas
-	s.Moved, s.Seen = o.recovery.bytes.Load(), int(o.recovery.seen.Load())
-	s.Lost = int(o.recovery.lost.Load())
-	s.Missing, s.Copied = int(o.recovery.missing.Load()), int(o.recovery.copied.Load())
-	for _, g := range o.hosted() {
-		s.Groups++
-		want := m.Acting(m.Meta(), g.id)
-		g.mu.RLock()
-		if g.leads {
-			s.Leads++
-			if m.HasFlag(objstore.FlagShipped) && g.unasked() > missedTicks {
-				s.Unasked++
-			}
-			alive := 0
-			g.rn.WithProgress(func(id uint64, _ raft.ProgressType, p tracker.Progress) {
-				if !p.IsLearner && g.present(id) && slices.Contains(want, osdID(id)) {
-					alive++
-				}
-			})
-			if alive < len(want) {
-				s.Degraded++
-			}
-		}
-		g.mu.RUnlock()
-	}
-	return s
 }

@@ -28,61 +28,24 @@ const (
 	compareTime  = 20 * time.Second
 )
 
-// Differing is a placement group whose replicas are not all the same.
-type Differing struct {
-	PG       uint32 `json:"pg"`
-	What     string `json:"what"`
-	Replaced bool   `json:"replaced,omitempty"` // the wrong ones, by the state of the others
-}
-
-func (d Differing) String() string { return fmt.Sprintf("placement group %d: %s", d.PG, d.What) }
-
-// compareGroups compares the replicas of the groups that this OSD leads and want is true
-// of, and notes what it finds. Every OSD reads rate bytes per second at most for it; 0:
-// no limit.
-func (o *OSD) compareGroups(ctx context.Context, rate int, want func(pg uint32) bool) error {
-	if o.opt.Peers == nil {
-		return nil
+// CompareReplicas implements scrub.Store.
+func (s scrubStore) CompareReplicas(ctx context.Context, pg uint32, rate int, report func(complete bool, d *Differing)) error {
+	o := s.o
+	g, err := o.group(pg)
+	if err != nil {
+		return err
 	}
-	for _, g := range o.hosted() {
-		if !want(g.id) {
-			continue
-		}
-		err := o.compareGroup(ctx, g, rate)
-		if ctx.Err() != nil {
-			return context.Cause(ctx)
-		}
-		if err != nil && !errors.Is(err, objstore.Elsewhere) {
-			o.log.Warn("replicas not compared", "pg", g.id, "err", err)
-		}
-	}
-	return nil
-}
-
-// led are the groups that this OSD leads.
-func (o *OSD) led() map[uint32]bool {
-	pgs := map[uint32]bool{}
-	for _, g := range o.hosted() {
-		g.mu.RLock()
-		pgs[g.id] = g.leads
-		g.mu.RUnlock()
-	}
-	return pgs
-}
-
-// compareGroup compares a group's replicas and has wrong ones replaced.
-func (o *OSD) compareGroup(ctx context.Context, g *group, rate int) error {
 	c, err := o.compare(ctx, g, rate)
 	if err != nil || c == nil {
 		return err
 	}
 	if len(c.differ) == 0 {
-		o.scrubs.compared(g.id, len(c.away) == 0, nil)
+		report(len(c.away) == 0, nil)
 		return nil
 	}
 	d := Differing{PG: g.id, What: c.what()}
 	o.log.Error("replicas differ", "pg", g.id, "what", d.What)
-	o.scrubs.compared(g.id, len(c.away) == 0, &d)
+	report(len(c.away) == 0, &d)
 	what := d.What
 	if err := c.replace(ctx); err != nil {
 		d.What = fmt.Sprintf("%s; not replaced: %v", what, err)
@@ -90,7 +53,7 @@ func (o *OSD) compareGroup(ctx context.Context, g *group, rate int) error {
 		d.Replaced = true
 		o.log.Warn("replaced replicas that differed", "pg", g.id, "what", what)
 	}
-	o.scrubs.compared(g.id, false, &d)
+	report(false, &d)
 	return nil
 }
 

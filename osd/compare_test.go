@@ -335,8 +335,8 @@ func TestNoFalseAlarm(t *testing.T) {
 				groups += s.Groups
 				scrubs++
 				mu.Unlock()
-				if len(o.lastScrub().Replicas) > 0 {
-					t.Errorf("osd.%d: %+v, %v", o.opt.ID, o.lastScrub(), err)
+				if len(o.scrubber.Last().Replicas) > 0 {
+					t.Errorf("osd.%d: %+v, %v", o.opt.ID, o.scrubber.Last(), err)
 				}
 			}
 		}

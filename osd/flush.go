@@ -146,6 +146,7 @@ func (o *OSD) flushOnce(ctx context.Context) error {
 	}
 	if err != nil {
 		o.flushErr = fmt.Errorf("flush: %w", err)
+		o.flushFailure.Store(new(o.flushErr))
 		for _, g := range o.hosted() {
 			g.mu.Lock()
 			g.fail(o.flushErr)

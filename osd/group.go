@@ -75,6 +75,8 @@ type group struct {
 	locks   lockTable
 	heard   map[uint64]int64 // ticks of the OSD when a member last spoke to this one; its own: when this began
 
+	commitMarks [2]uint64 // committed, as sampled at the last two full seconds; the older first
+
 	followed   uint64 // index up to which who follows the group has it (follow.go)
 	followedAt int64  // ticks when it asked last
 }
@@ -102,6 +104,7 @@ func newGroup(o *OSD, id uint32, rec groupRecord) (*group, error) {
 	g.room = sync.NewCond(&g.mu)
 	g.hard, g.members = rec, rec.members
 	g.executed, g.committed, g.last, g.term = rec.applied, rec.applied, rec.applied, rec.appliedTerm
+	g.commitMarks = [2]uint64{rec.applied, rec.applied}
 	g.st = state{group: id, active: &layer{}, base: o.flushed()}
 	if rec.applied == 0 {
 		return g, nil // a new member: it gets everything from the leader

@@ -26,6 +26,7 @@ func (o *OSD) ReadKept(id objstore.ChunkID, off uint32, p []byte) error {
 		}
 		// What goes while it is read is no damage.
 		if now, lost := o.table.locate(id); lost == nil && now == loc {
+			o.scrubber.Report(id)
 			return err
 		}
 	}

@@ -281,6 +281,9 @@ func (g *group) tick(m *objstore.Map, now int64) error {
 			return err
 		}
 	}
+	if now%10 == 0 {
+		g.commitMarks = [2]uint64{g.commitMarks[1], g.committed}
+	}
 	// Groups take turns: each looks at its members about once a second.
 	if (now+int64(g.id))%10 != 0 || g.role != raft.StateLeader {
 		return nil

@@ -34,6 +34,7 @@ import (
 
 	"github.com/dgraph-io/badger/v4"
 	"github.com/dgraph-io/badger/v4/options"
+	"github.com/jonboulle/clockwork"
 	"go.etcd.io/raft/v3/raftpb"
 	"golang.org/x/sync/errgroup"
 
@@ -41,6 +42,7 @@ import (
 	"pillarbox/objstore/ec"
 	"pillarbox/objstore/volume"
 	"pillarbox/osd/chunkstore"
+	"pillarbox/osd/scrub"
 	"pillarbox/osd/wal"
 )
 
@@ -142,6 +144,7 @@ type OSD struct {
 	full      fullness
 
 	flushNoSpace atomic.Pointer[error] // of the latest flush that was postponed
+	flushFailure atomic.Pointer[error] // flushErr, for readers that cannot wait for flushMu
 
 	pendMu  sync.Mutex
 	pending map[*group]struct{}
@@ -156,7 +159,7 @@ type OSD struct {
 	recovery  recovery
 	codes     ec.Codes
 	subs      subscriptions
-	scrubs    scrubs
+	scrubber  *scrub.Scrubber
 	healing   sync.Mutex    // one resident body at a time; before flushMu
 	settled   chan struct{} // closed when what the last run left is cleared up
 
@@ -193,6 +196,7 @@ func Open(ctx context.Context, opt Options) (*OSD, error) {
 	}
 	o.recovery.now, o.reap.ask = make(chan struct{}, 1), make(chan chan struct{})
 	o.table.init()
+	o.scrubber = scrub.New(scrubStore{o}, opt.Dir, clockwork.NewRealClock(), o.log)
 	if opt.Peers == nil {
 		o.table.unnamed = make(map[objstore.ChunkID]struct{})
 	}
@@ -223,6 +227,8 @@ func Open(ctx context.Context, opt Options) (*OSD, error) {
 		close(o.settled)
 	} else {
 		o.run.Go(func() error { return o.reapLoop(runCtx, left) })
+		o.run.Go(func() error { o.scrubber.RunSchedule(runCtx); return nil })
+		o.run.Go(func() error { o.scrubber.RunRepairs(runCtx); return nil })
 	}
 	o.run.Go(func() error { return o.countFiles(runCtx) })
 	if opt.Peers != nil {
@@ -230,7 +236,6 @@ func Open(ctx context.Context, opt Options) (*OSD, error) {
 		o.run.Go(func() error { return o.pullLoop(runCtx) })
 		o.run.Go(func() error { return o.leaveLoop(runCtx) })
 		o.run.Go(func() error { return o.recoverLoop(runCtx) })
-		o.run.Go(func() error { return o.scrubLoop(runCtx) })
 		o.run.Go(func() error { return o.leftoverLoop(runCtx) })
 	}
 	return o, nil

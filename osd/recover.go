@@ -415,7 +415,7 @@ func (o *OSD) heal(ctx context.Context, id objstore.ChunkID) ([]byte, error) {
 	m := o.Map()
 	err := fmt.Errorf("chunk %v is damaged here, and no other OSD has it: %w", id, objstore.Corrupt)
 	pool := m.PoolOf(id)
-	if pool == nil {
+	if pool == nil || o.opt.Peers == nil {
 		return nil, err
 	}
 	if pool.Coding != nil {

@@ -228,8 +228,8 @@ func TestScrubHeals(t *testing.T) {
 	if err != nil || s.Chunks < 1 || s.Healed != 1 || s.Bad != 0 {
 		t.Fatalf("scrub: %+v, %v", s, err)
 	}
-	if !reflect.DeepEqual(o.lastScrub(), s) || s.Ended.IsZero() {
-		t.Errorf("remembered %+v of %+v", o.lastScrub(), s)
+	if !reflect.DeepEqual(o.scrubber.Last(), s) || s.Ended.IsZero() {
+		t.Errorf("remembered %+v of %+v", o.scrubber.Last(), s)
 	}
 	got, err := o.FetchChunk(t.Context(), id)
 	if err != nil || !slices.Equal(got, data) {

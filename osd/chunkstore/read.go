@@ -101,6 +101,9 @@ func (s *Store) pread(seg *segment, p []byte, at int64) error {
 	if errors.Is(err, io.EOF) {
 		return &CorruptError{File: seg.path, Offset: at, Why: "the segment is cut short"}
 	}
+	if errors.Is(err, unix.EIO) { // a bad sector: repairable like a wrong checksum
+		return &CorruptError{File: seg.path, Offset: at, Why: "the disk reports an I/O error"}
+	}
 	if err != nil {
 		return fmt.Errorf("read %s at %d: %w", seg.path, at, err)
 	}

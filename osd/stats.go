@@ -1,0 +1,89 @@
+package osd
+
+import (
+	"errors"
+	"slices"
+
+	"go.etcd.io/raft/v3"
+	"go.etcd.io/raft/v3/tracker"
+
+	"pillarbox/objstore"
+)
+
+// Stats are what an OSD tells of itself.
+type Stats struct {
+	Epoch     uint64 // of the map that it goes by
+	Groups    int    // replicas of placement groups
+	Leads     int    // of those, it leads
+	Degraded  int    // of those it leads, lack an up-to-date voter that the map wants
+	Missing   int    // replicas of chunks that recovery has found lacking and not made yet
+	Lost      int    // of these, shards that nobody has
+	Copied    int    // replicas of chunks that recovery has made in this run
+	Moved     int64  // bytes of these
+	Seen      int    // chunks that recovery has been through in the pass under way
+	Bad       int    // chunks that a read or a scrub found damaged, and that are not repaired
+	Unasked   int    // placement groups that it leads and nobody has asked what to ship of, though somebody should
+	Unchecked bool   // recovery has not been through all chunks since the map changed
+
+	Replicas []Differing // placement groups that the last scrub found different replicas of
+
+	Receiving int            // replicas that wait for a snapshot from their leader
+	Damaged   []objstore.Ino // the files that own the Bad chunks
+	Failure   error          // why the OSD, or one of its groups, refuses all requests
+}
+
+// Stats counts.
+func (o *OSD) Stats() (s Stats) {
+	m := o.Map()
+	s.Epoch, s.Unchecked = m.Epoch, o.opt.Peers != nil && o.recovery.checked.Load() < m.Epoch
+	damage := o.scrubber.Damage()
+	s.Bad, s.Damaged, s.Replicas = damage.Chunks, damage.Inodes, o.scrubber.Last().Replicas
+	s.Moved, s.Seen = o.recovery.bytes.Load(), int(o.recovery.seen.Load())
+	s.Lost = int(o.recovery.lost.Load())
+	s.Missing, s.Copied = int(o.recovery.missing.Load()), int(o.recovery.copied.Load())
+	if err := o.flushFailure.Load(); err != nil {
+		s.Failure = *err
+	}
+	for _, g := range o.hosted() {
+		g.count(m, &s)
+	}
+	return s
+}
+
+// count adds the group to s.
+func (g *group) count(m *objstore.Map, s *Stats) {
+	want := m.Acting(m.Meta(), g.id)
+	g.mu.RLock()
+	defer g.mu.RUnlock()
+	s.Groups++
+	switch {
+	case g.err != nil && !errors.Is(g.err, objstore.Elsewhere): // Elsewhere: a snapshot replaces it
+		if s.Failure == nil {
+			s.Failure = g.err
+		}
+	case g.pulling || g.last == 0:
+		if slices.Contains(want, g.osd.opt.ID) {
+			s.Receiving++
+		}
+	case g.leads:
+		s.Leads++
+		if m.HasFlag(objstore.FlagShipped) && g.unasked() > missedTicks {
+			s.Unasked++
+		}
+		if g.currentVoters(want) < len(want) {
+			s.Degraded++
+		}
+	}
+}
+
+// currentVoters counts the OSDs among osds that vote, respond, and have every
+// entry that was committed a second or two ago. The delay keeps a follower that
+// is a few messages behind a busy leader from counting as missing.
+func (g *group) currentVoters(osds []int) (n int) {
+	g.rn.WithProgress(func(id uint64, _ raft.ProgressType, p tracker.Progress) {
+		if !p.IsLearner && g.present(id) && p.State == tracker.StateReplicate && p.Match >= g.commitMarks[0] && slices.Contains(osds, osdID(id)) {
+			n++
+		}
+	})
+	return n
+}
