@@ -34,6 +34,10 @@ type Report struct {
 	Differ   []string `json:"differ,omitempty"`   // placement groups that scrub found different replicas of, and what differs
 	Replaced []string `json:"replaced,omitempty"` // those whose wrong replicas it had replaced
 
+	Receiving int            `json:"receiving,omitempty"` // replicas that wait for a snapshot
+	Damaged   []objstore.Ino `json:"damaged,omitempty"`   // files with Bad chunks; at most MaxDamaged
+	Failure   string         `json:"failure,omitempty"`   // why it refuses requests
+
 	Unrenewed string `json:"unrenewed,omitempty"` // why its certificate cannot be renewed
 
 	Map *objstore.Map `json:"map,omitempty"` // that it goes by, if the monitors have told it an older one since
@@ -42,6 +46,9 @@ type Report struct {
 
 	Pools map[int]PoolUse `json:"pools,omitempty"` // what it holds of each data pool
 }
+
+// MaxDamaged is the most files that a Report lists.
+const MaxDamaged = 100
 
 const (
 	prefixBeat = "pillarbox/beat/"
@@ -253,6 +260,7 @@ func (m *Monitor) Judge(ctx context.Context) error {
 		case <-ctx.Done():
 			return nil
 		}
+		m.watchLeaders(ctx)
 		s := m.etcd.Server
 		if s.Leader() != s.MemberID() {
 			since = time.Time{}

@@ -298,7 +298,7 @@ func recovered(cm *objstore.Map, reports map[int]Report) error {
 		switch {
 		case !there || r.Epoch < cm.Epoch:
 			return fmt.Errorf("osd.%d has not reported its recovery state yet: %w", o.ID, objstore.NotPermitted)
-		case r.Unchecked || r.Missing > 0 || r.Degraded > 0:
+		case r.Unchecked || r.Missing > 0 || r.Degraded > 0 || r.Receiving > 0:
 			return fmt.Errorf("osd.%d is still recovering data: %w", o.ID, objstore.NotPermitted)
 		}
 		led += r.Leads

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"time"
 
 	"pillarbox/objstore"
 )
@@ -39,6 +40,9 @@ type OSDStatus struct {
 	Report *Report `json:"report,omitempty"` // nil: it is not there
 }
 
+// CodeDamage is the health code for chunks that have no good copy.
+const CodeDamage = "OSD_SCRUB_ERRORS"
+
 // The severities of health.
 const (
 	HealthOK   = "HEALTH_OK"
@@ -64,17 +68,7 @@ func (m *Monitor) Status(ctx context.Context) (*Status, error) {
 	if err != nil {
 		return nil, err
 	}
-	st := &Status{FSID: cm.FSID, Epoch: cm.Epoch, Mons: cm.Mons, Pools: cm.Pools, Rules: cm.Rules, Flags: cm.Flags, Ratios: cm.Ratios.Used(), Checks: []HealthCheck{}}
-	for _, o := range cm.OSDs {
-		s := OSDStatus{OSDInfo: o}
-		if r, ok := there[o.ID]; ok {
-			s.Report = &r
-			st.Total += r.Total
-			st.Free += r.Free
-		}
-		st.OSDs = append(st.OSDs, s)
-	}
-	slices.SortFunc(st.OSDs, func(a, b OSDStatus) int { return a.ID - b.ID })
+	st := newStatus(cm, there)
 	var away, ending []string
 	for _, mon := range cm.Mons {
 		why, ok := mons[mon.Name]
@@ -96,13 +90,38 @@ func (m *Monitor) Status(ctx context.Context) (*Status, error) {
 	if newest := newerMap(cm, there); newest != nil {
 		st.note("MON_FORGOT", HealthErr, "the monitors have an older cluster map than the OSDs (%d reason)", []string{forgotten(cm, newest).Error()})
 	}
-	st.check(cm)
+	st.check(cm, m.outage.observe(time.Now(), leaderless(cm, there) > 0))
 	return st, nil
 }
 
-// check fills in health.
-func (st *Status) check(cm *objstore.Map) {
-	var down, near, tooFull, full, degraded, moving, unknown, bad, differ, unasked []string
+// SingleNodeStatus is the status of a single-node store whose OSD gave report r.
+// Such a store accepts mail until only the OSD's reserve is free.
+func SingleNodeStatus(cm *objstore.Map, r Report) *Status {
+	cm = cm.Clone()
+	cm.Ratios = objstore.Ratios{BackfillFull: 1, Full: 1}
+	st := newStatus(cm, map[int]Report{cm.OSDs[0].ID: r})
+	st.check(cm, 0)
+	return st
+}
+
+func newStatus(cm *objstore.Map, there map[int]Report) *Status {
+	st := &Status{FSID: cm.FSID, Epoch: cm.Epoch, Health: HealthOK, Mons: cm.Mons, Pools: cm.Pools, Rules: cm.Rules, Flags: cm.Flags, Ratios: cm.Ratios.Used(), Checks: []HealthCheck{}}
+	for _, o := range cm.OSDs {
+		s := OSDStatus{OSDInfo: o}
+		if r, ok := there[o.ID]; ok {
+			s.Report = &r
+			st.Total += r.Total
+			st.Free += r.Free
+		}
+		st.OSDs = append(st.OSDs, s)
+	}
+	slices.SortFunc(st.OSDs, func(a, b OSDStatus) int { return a.ID - b.ID })
+	return st
+}
+
+// check fills in health. outage is how long some groups have had no leader.
+func (st *Status) check(cm *objstore.Map, outage time.Duration) {
+	var down, failed, near, tooFull, full, degraded, moving, unknown, bad, differ, unasked []string
 	led := 0
 	for _, o := range st.OSDs {
 		name := fmt.Sprintf("osd.%d", o.ID)
@@ -110,7 +129,17 @@ func (st *Status) check(cm *objstore.Map) {
 			down = append(down, name+" on host "+o.Host+" is down")
 		}
 		r := o.Report
-		if r == nil || r.Total == 0 {
+		if r == nil {
+			if o.Up {
+				unknown = append(unknown, name+" is marked up but sends no heartbeats")
+			}
+			continue
+		}
+		if r.Failure != "" {
+			failed = append(failed, name+": "+r.Failure)
+		}
+		if r.Total == 0 {
+			unknown = append(unknown, name+" cannot read the size of its disk")
 			continue
 		}
 		how := fmt.Sprintf("%s is %.0f %% full", name, 100*(1-float64(r.Free)/float64(r.Total)))
@@ -127,7 +156,10 @@ func (st *Status) check(cm *objstore.Map) {
 			unknown = append(unknown, fmt.Sprintf("%s has not reported on epoch %d yet", name, cm.Epoch))
 		}
 		if r.Degraded > 0 {
-			degraded = append(degraded, fmt.Sprintf("%d placement groups led by %s are missing replicas", r.Degraded, name))
+			degraded = append(degraded, fmt.Sprintf("%d placement groups led by %s have replicas that are missing or catching up", r.Degraded, name))
+		}
+		if r.Receiving > 0 {
+			degraded = append(degraded, fmt.Sprintf("%s is catching up: it has yet to receive %d placement groups", name, r.Receiving))
 		}
 		if r.Lost > 0 {
 			degraded = append(degraded, fmt.Sprintf("%s has %d shards to reconstruct", name, r.Lost))
@@ -146,17 +178,23 @@ func (st *Status) check(cm *objstore.Map) {
 			moving = append(moving, name+" is scanning for misplaced chunks")
 		}
 	}
+	availability := HealthWarn
 	if n := cm.Meta().PGs - led; n > 0 && len(st.OSDs) > 0 {
 		unknown = append(unknown, fmt.Sprintf("%d of %d placement groups have no leader", n, cm.Meta().PGs))
+		if outage >= leaderlessLimit {
+			availability = HealthErr
+			unknown = append(unknown, st.whyLeaderless(cm, n)...)
+		}
 	}
+	st.note("OSD_FAILED", HealthErr, "%d OSDs have failed and refuse requests", failed)
 	st.note("OSD_DOWN", HealthWarn, "%d OSDs down", down)
 	st.note("OSD_NEARFULL", HealthWarn, "%d OSDs near full", near)
 	st.note("OSD_BACKFILLFULL", HealthWarn, "%d OSDs too full for recovery", tooFull)
 	st.note("OSD_FULL", HealthErr, "%d OSDs full", full)
 	st.note("POOL_FULL", HealthErr, "%d pools with full placement groups", fullPools(cm))
-	st.note("OSD_SCRUB_ERRORS", HealthErr, "%d OSDs have damaged chunks", bad)
+	st.note(CodeDamage, HealthErr, "%d OSDs have damaged chunks", bad)
 	st.note("PG_INCONSISTENT", HealthErr, "%d placement groups with replicas that differ", differ)
-	st.note("PG_AVAILABILITY", HealthWarn, "volume availability is reduced or unknown (%d reasons)", unknown)
+	st.note("PG_AVAILABILITY", availability, "volume availability is reduced or unknown (%d reasons)", unknown)
 	for i := range cm.Pools {
 		if p := &cm.Pools[i]; p.Kind == objstore.DataPool && len(down) > 0 {
 			if groups, lacking := st.lacking(cm, p); groups > 0 {
@@ -192,12 +230,22 @@ func (st *Status) check(cm *objstore.Map) {
 		}
 	}
 	st.note("POOL_TOO_FEW_OSDS", HealthWarn, "%d pools have too few OSDs", few)
-	st.Health = HealthOK
-	for _, c := range st.Checks {
-		if st.Health == HealthOK || c.Severity == HealthErr {
-			st.Health = c.Severity
+	st.note("POOL_NO_REDUNDANCY", HealthWarn, "%d pools cannot survive the failure of an OSD", fragilePools(cm))
+}
+
+// fragilePools lists the pools that one failed OSD makes unavailable. With a
+// single OSD no setting could prevent that.
+func fragilePools(cm *objstore.Map) (list []string) {
+	for _, p := range cm.Pools {
+		switch {
+		case len(cm.OSDs) < 2 || p.Outside != nil:
+		case p.Size == 1:
+			list = append(list, fmt.Sprintf("pool %s has size 1: a failed disk loses mail; run 'pillarbox pool set %[1]s size 3'", p.Name))
+		case p.Size == 2 && p.Kind == objstore.MetaPool:
+			list = append(list, fmt.Sprintf("pool %s has size 2: a majority needs both replicas; run 'pillarbox pool set %[1]s size 3'", p.Name))
 		}
 	}
+	return list
 }
 
 // fullPools tells the pools with placement groups that take nothing that grows:
@@ -254,6 +302,22 @@ func (st *Status) lacking(cm *objstore.Map, p *objstore.Pool) (groups, places in
 
 func (st *Status) note(code, severity, summary string, detail []string) {
 	if len(detail) > 0 {
-		st.Checks = append(st.Checks, HealthCheck{code, severity, fmt.Sprintf(summary, len(detail)), detail})
+		st.Add(HealthCheck{code, severity, fmt.Sprintf(summary, len(detail)), detail})
+	}
+}
+
+// Add raises a health check. The details of checks with the same code are merged.
+func (st *Status) Add(c HealthCheck) {
+	if st.Health == "" || st.Health == HealthOK || c.Severity == HealthErr {
+		st.Health = c.Severity
+	}
+	i := slices.IndexFunc(st.Checks, func(o HealthCheck) bool { return o.Code == c.Code })
+	if i < 0 {
+		st.Checks = append(st.Checks, c)
+		return
+	}
+	st.Checks[i].Detail = append(st.Checks[i].Detail, c.Detail...)
+	if c.Severity == HealthErr {
+		st.Checks[i].Severity = HealthErr
 	}
 }

@@ -39,6 +39,7 @@ type Monitor struct {
 	restored bool // see Options
 
 	unrenewed atomic.Pointer[string] // see Unrenewed
+	outage    outageTimer
 
 	run    context.Context // of the watches; ends with Close
 	cancel context.CancelCauseFunc

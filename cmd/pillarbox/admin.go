@@ -16,10 +16,11 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"pillarbox/cmd/internal/health"
+	"pillarbox/mon"
 	"pillarbox/objstore"
 	"pillarbox/objstore/pack"
 	"pillarbox/objstore/pool/layer"
-	"pillarbox/objstore/volume"
 )
 
 // The admin API of a mount is HTTP with JSON on the unix socket admin.sock, for
@@ -90,8 +91,10 @@ func startAdmin(ctx context.Context, d *dataDir, s *stack, opt upOptions, log *s
 	a.s, a.opt = s, opt
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /status", a.serveStatus)
+	mux.HandleFunc("GET /health", a.serveHealth)
 	if s.mon != nil {
 		mux.HandleFunc("POST /command", a.serveCommand)
+		mux.HandleFunc("POST /scrub", a.serveScrub)
 	}
 	mux.HandleFunc("POST /rewrapped", a.serveRewrapped)
 	mux.HandleFunc("GET /stats", a.serveStats)
@@ -283,47 +286,30 @@ func (a *admin) serveProfile(w http.ResponseWriter, r *http.Request) {
 func (a *admin) status(ctx context.Context) *statusReport {
 	st := &statusReport{
 		FSID: a.s.cmap.FSID, Version: version(), Pid: os.Getpid(), Uptime: time.Since(a.since).Seconds(),
-		Problems: []string{}, Mountpoint: a.s.mount.Point(), Data: a.opt.data, Conf: a.opt.conf, Depth: a.s.cmap.VolumeDepth,
-	}
-	problem := func(err error) {
-		if err != nil {
-			st.Problems = append(st.Problems, oneLine(err))
-		}
+		Mountpoint: a.s.mount.Point(), Data: a.opt.data, Conf: a.opt.conf, Depth: a.s.cmap.VolumeDepth,
 	}
 	m := a.s.client.Map()
 	st.Epoch, st.Pools, st.PGs, st.OSDs = m.Epoch, m.Pools, m.Meta().PGs, countOSDs(m)
-	if a.s.osd != nil {
-		problem(a.osdHealth())
-		for _, err := range a.s.ship.health() {
-			problem(err)
-		}
-		problem(a.s.refused(ctx))
-	}
-	if cl := a.s.client.Stats(); cl.GroupsAway > 0 {
-		problem(fmt.Errorf("%d of %d metadata placement groups are unreachable; %d OSDs are not responding", cl.GroupsAway, cl.Groups, cl.OSDsSilent))
-	}
-	sf, err := a.s.client.StatFS(ctx)
-	problem(err)
-	if err == nil {
+	if sf, err := a.s.client.StatFS(ctx); err == nil {
 		st.Bytes = byteCounts{Total: sf.Total, Used: sf.Total - sf.Free, Avail: sf.Avail}
 		if files := sf.Files - sf.FilesFree; files > 0 {
 			st.Files = &files
-		}
-		if sf.Avail == 0 {
-			problem(errors.New("the store is full"))
 		}
 	}
 	st.Outside = a.s.pools.Pools()
 	st.Shipped = a.s.ship.report()
 	st.Packed = a.s.packed()
-	for _, p := range st.Outside {
-		problem(p.Problem())
-	}
-	st.Health = "ok"
-	if len(st.Problems) > 0 {
+	checks := a.s.health(ctx, a.opt)
+	health.NameDamage(ctx, checks, a.s.fs)
+	st.setHealth(checks)
+	return st
+}
+
+func (st *statusReport) setHealth(checks *mon.Status) {
+	st.Health, st.Problems = "ok", health.Lines(checks)
+	if checks.Health != mon.HealthOK {
 		st.Health = "error"
 	}
-	return st
 }
 
 func countOSDs(m *objstore.Map) osdCounts {
@@ -337,14 +323,4 @@ func countOSDs(m *objstore.Map) osdCounts {
 		}
 	}
 	return n
-}
-
-// osdHealth is the error that made the OSD refuse service, if one did.
-func (a *admin) osdHealth() error {
-	for pg := range a.s.osd.Groups() {
-		if err := a.s.osd.View(uint32(pg), func(volume.View) error { return nil }); err != nil {
-			return fmt.Errorf("osd.0: %w", err)
-		}
-	}
-	return nil
 }

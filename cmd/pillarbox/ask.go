@@ -51,20 +51,24 @@ const maxAnswer = 16 << 20
 
 // askAdmin makes a request to the admin API of a data directory.
 func askAdmin(ctx context.Context, data, method, what string, request, answer any) error {
-	data, err := absolute(data)
+	dir, err := adminDir(data)
 	if err != nil {
 		return err
 	}
-	if !isCopy(data) {
-		d, err := findDataDir(data)
-		if err != nil {
-			return err
-		}
-		if d.info == nil {
-			return failure(exitNotRunning, "there is no store in %s", data)
-		}
+	return askSocket(ctx, dir, method, what, request, answer)
+}
+
+// adminDir resolves the data directory of a store or a log shipper.
+func adminDir(data string) (string, error) {
+	data, err := absolute(data)
+	if err != nil || isCopy(data) {
+		return data, err
 	}
-	return askSocket(ctx, data, method, what, request, answer)
+	d, err := findDataDir(data)
+	if err == nil && d.info == nil {
+		err = failure(exitNotRunning, "there is no store in %s", data)
+	}
+	return data, err
 }
 
 // askMount makes a request to the process behind a mount point.

@@ -127,10 +127,11 @@ func (s *stack) openKeys(d *dataDir, opt upOptions, log *slog.Logger) (err error
 
 // rightKeys refuses the key file of another store: new accounts would get keys that the right file does not open.
 func (s *stack) rightKeys(ctx context.Context, opt upOptions) error {
-	if opt.keyFile == "" {
+	// Without a key file the result goes to health, if the store has ever had one.
+	if opt.keyFile == "" && (s.dir == nil || s.dir.info.Format < sealedStoreFormat) {
 		return nil
 	}
-	if err := s.sealed.Fits(ctx); errors.Is(err, objstore.NoKey) {
+	if err := s.sealed.Fits(ctx); errors.Is(err, objstore.NoKey) && opt.keyFile != "" {
 		return failure(exitFailure, "%s is not the key file of this store: %w", opt.keyFile, err)
 	}
 	return nil

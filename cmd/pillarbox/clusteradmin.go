@@ -1,10 +1,12 @@
 package main
 
 import (
+	"context"
 	"fmt"
 	"io"
 	"log/slog"
 	"maps"
+	"net/http"
 	"slices"
 	"strings"
 	"text/tabwriter"
@@ -12,6 +14,7 @@ import (
 	"github.com/dustin/go-humanize"
 	"github.com/urfave/cli/v2"
 
+	"pillarbox/cmd/internal/health"
 	"pillarbox/mon"
 	"pillarbox/objstore"
 )
@@ -121,7 +124,7 @@ func clusterCommands() []*cli.Command {
 		changing("unset", "clear a cluster flag", "FLAG"),
 		poolCommand(),
 		{Name: "token", Usage: "create one-time tokens for joining a cluster", Subcommands: []*cli.Command{tokenCreateCommand()}},
-		{Name: "health", Usage: "show cluster health; exit with 1 unless it is HEALTH_OK", ArgsUsage: "[detail]", Flags: adminFlags(), Action: health},
+		{Name: "health", Usage: "show the health of a cluster or single-node store; exit with 1 unless it is HEALTH_OK", ArgsUsage: "[detail]", Flags: reportFlags(), Action: runHealth},
 	}
 }
 
@@ -133,17 +136,41 @@ func giveStatus(c *cli.Context, text func(io.Writer, *mon.Status) error) error {
 	return give(c, []string{"status"}, nil, &st, func(w io.Writer) error { return text(w, &st) })
 }
 
-func health(c *cli.Context) error {
+func runHealth(c *cli.Context) error {
 	detail := c.Args().First() == "detail"
 	if c.NArg() > 1 || c.NArg() == 1 && !detail {
 		return usageError("pillarbox health accepts only the optional argument 'detail'")
 	}
 	var st mon.Status
-	err := give(c, []string{"status"}, nil, &st, func(w io.Writer) error { return writeHealth(w, &st, detail) })
+	var err error
+	if data := c.String("data"); data != "" {
+		err = askAdmin(c.Context, data, http.MethodGet, "/health", nil, &st)
+	} else if err = askMons(c, []string{"status"}, nil, &st); err == nil && detail {
+		err = nameDamage(c, &st)
+	}
+	if err == nil {
+		err = show(c, &st, func(w io.Writer) error { return writeHealth(w, &st, detail) })
+	}
 	if err == nil && st.Health != mon.HealthOK {
 		return failure(exitFailure, "%s", st.Health)
 	}
 	return err
+}
+
+// nameDamage adds the paths of a cluster's damaged files to its status.
+func nameDamage(c *cli.Context, st *mon.Status) error {
+	if len(health.DamagedInodes(st)) == 0 {
+		return nil
+	}
+	s, err := openStore(c)
+	if err != nil {
+		return warn(c.App.ErrWriter, "cannot look up the paths of damaged files: "+oneLine(err))
+	}
+	defer s.close()
+	ctx, cancel := context.WithTimeout(c.Context, healthTime)
+	defer cancel()
+	health.NameDamage(ctx, st, s.store)
+	return nil
 }
 
 func writeHealth(w io.Writer, st *mon.Status, detail bool) error {

@@ -48,7 +48,7 @@ func upCluster(ctx context.Context, opt upOptions, log *slog.Logger, hooks upHoo
 	adm, err := startAdmin(ctx, d, s, opt, log)
 	var shown locals
 	if err == nil {
-		shown, err = serveLocals(opt, log, newMountMetrics(s), s.pools)
+		shown, err = serveLocals(opt, log, newMountMetrics(s), s.healthMetrics(opt, log), s.pools)
 	}
 	if err == nil {
 		err = errors.Join(d.noteMounted(), hooks.ready(nil))

@@ -30,7 +30,7 @@ var examples = map[string][]string{
 		"pillarbox status --data /var/lib/pillarbox --format json",
 		"pillarbox status --watch",
 	},
-	"pillarbox health": {"pillarbox health detail"},
+	"pillarbox health": {"pillarbox health detail", "pillarbox health detail --data /var/lib/pillarbox"},
 	"pillarbox df":     {"pillarbox df /mail"},
 	"pillarbox stats":  {"pillarbox stats --interval 5s /mail"},
 	"pillarbox where":  {"pillarbox where /mail/example.org/alice/Maildir/dovecot.index"},
@@ -82,6 +82,7 @@ var examples = map[string][]string{
 	"pillarbox scrub": {
 		"pillarbox scrub",
 		"pillarbox scrub 0 2",
+		"pillarbox scrub --data /var/lib/pillarbox",
 	},
 	"pillarbox verify": {"pillarbox verify --data /var/lib/pillarbox --key-file mail.keys --pool cloud=cloud.json cloud"},
 	"pillarbox ship": {

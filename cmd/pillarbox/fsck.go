@@ -13,6 +13,7 @@ import (
 	"github.com/urfave/cli/v2"
 	"golang.org/x/term"
 
+	"pillarbox/cmd/internal/terminal"
 	"pillarbox/mon"
 	"pillarbox/objstore"
 	"pillarbox/osd"
@@ -119,7 +120,7 @@ func printFsck(w io.Writer, format string, rep *osd.CheckReport) error {
 		return enc.Encode(rep)
 	}
 	for _, p := range rep.Problems {
-		fmt.Fprintln(w, p)
+		fmt.Fprintln(w, terminal.Escape(p.String()))
 	}
 	if rep.Leftovers > 0 {
 		fmt.Fprintf(w, "the store was not closed cleanly: the next start will remove %d orphaned chunks\n", rep.Leftovers)

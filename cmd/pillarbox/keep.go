@@ -65,6 +65,6 @@ func (s *stack) refused(ctx context.Context) error {
 	if err != nil {
 		account = fmt.Sprint("volume ", first.Chunk.Ino.Volume())
 	}
-	return fmt.Errorf("POOL_REFUSED: the provider rejected %d large bodies, which exist only on this disk; the first is inode %d in %s: %w",
+	return objstore.PoolRefused.Errorf("the provider rejected %d large bodies, which exist only on this disk; the first is inode %d in %s: %w",
 		len(list), uint64(first.Chunk.Ino), account, first.Err)
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 	"github.com/urfave/cli/v2"
 
+	"pillarbox/cmd/internal/health"
 	"pillarbox/guard"
 	"pillarbox/mon"
 	"pillarbox/objstore/s3"
@@ -152,7 +153,7 @@ func osdMetrics(o *osd.OSD, log *slog.Logger) prometheus.Collector {
 		"total":    desc("pillarbox_osd_disk_bytes", "disk size in bytes"),
 		"free":     desc("pillarbox_osd_disk_free_bytes", "disk bytes available to the store"),
 	}, func(ctx context.Context, set func(string, float64, ...string)) error {
-		r := reportOf(ctx, o)
+		r := health.Report(ctx, o)
 		set("groups", float64(r.Groups))
 		set("leads", float64(r.Leads))
 		set("degraded", float64(r.Degraded))
@@ -205,8 +206,6 @@ func packMetrics(s *stack, log *slog.Logger) prometheus.Collector {
 // monMetrics are of the cluster, as a monitor sees it.
 func monMetrics(m *mon.Monitor, log *slog.Logger) prometheus.Collector {
 	return newGauges(log, map[string]*prometheus.Desc{
-		"health": desc("pillarbox_health", "0: HEALTH_OK, 1: HEALTH_WARN, 2: HEALTH_ERR"),
-		"check":  desc("pillarbox_health_check", "1 for each active health code", "code"),
 		"epoch":  desc("pillarbox_map_epoch", "epoch of the cluster map"),
 		"mons":   desc("pillarbox_mons", "monitors in the map"),
 		"quorum": desc("pillarbox_mons_in_quorum", "monitors that are up"),
@@ -219,10 +218,6 @@ func monMetrics(m *mon.Monitor, log *slog.Logger) prometheus.Collector {
 		st, err := m.Status(ctx)
 		if err != nil {
 			return err
-		}
-		set("health", map[string]float64{mon.HealthOK: 0, mon.HealthWarn: 1, mon.HealthErr: 2}[st.Health])
-		for _, c := range st.Checks {
-			set("check", 1, c.Code)
 		}
 		set("epoch", float64(st.Epoch))
 		set("mons", float64(len(st.Mons)))

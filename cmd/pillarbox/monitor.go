@@ -295,7 +295,7 @@ func runMon(ctx context.Context, dir, metricsAddr string, alone bool, opt mon.Op
 		return fmt.Errorf("serve: %w", err)
 	}
 	s := monrpc.NewServer(m, cfg, log)
-	shown, err := serveMetrics(metricsAddr, log, monMetrics(m, log), droppedMetrics(s.Dropped))
+	shown, err := serveMetrics(metricsAddr, log, monMetrics(m, log), healthMetrics(m.Status, log), droppedMetrics(s.Dropped))
 	if err != nil {
 		return err
 	}

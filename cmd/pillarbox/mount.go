@@ -10,12 +10,18 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"syscall"
 
 	"github.com/urfave/cli/v2"
 	"golang.org/x/sys/unix"
+
+	"pillarbox/cmd/internal/health"
+	"pillarbox/cmd/internal/terminal"
+	"pillarbox/mon"
+	"pillarbox/objstore"
 )
 
 func mountCommand() *cli.Command {
@@ -46,13 +52,17 @@ func mountCommand() *cli.Command {
 			if within(opt.logFile, opt.point) && !within(opt.data, opt.point) {
 				return usageError("--log-file %s is inside the mount point; choose another path", opt.logFile)
 			}
-			if c.Bool("f") { // mount -f: everything but the mount
-				return nil
+			if err := opt.warnIgnored(c); err != nil || c.Bool("f") { // mount -f: everything but the mount
+				return err
 			}
+			_, missing := os.Stat(filepath.Join(opt.data, storeFile))
 			if err := mountInBackground(opt); err != nil {
 				return err
 			}
-			return noteCache(c, opt)
+			if opt.data != "" && missing != nil {
+				fmt.Fprintf(c.App.ErrWriter, "pillarbox: created a new, empty store in %s\n", terminal.Quote(opt.data))
+			}
+			return errors.Join(noteMissingFlags(c, opt), noteCache(c, opt))
 		},
 	}
 }
@@ -128,6 +138,22 @@ func remount(opt upOptions, pretend bool) error {
 		return failure(exitMount, "remount %s: %w", opt.point, err)
 	}
 	return nil
+}
+
+// noteMissingFlags prints the health checks that a forgotten flag causes.
+func noteMissingFlags(c *cli.Context, opt upOptions) error {
+	var st mon.Status
+	if err := askMount(c.Context, opt.point, http.MethodGet, "/health", nil, &st); err != nil {
+		return warn(c.App.ErrWriter, "mounted, but the health is unknown: "+oneLine(err))
+	}
+	st.Checks = slices.DeleteFunc(st.Checks, func(ch mon.HealthCheck) bool {
+		return !slices.Contains([]objstore.HealthCode{objstore.KeyMissing, objstore.PoolNoCredentials, objstore.PoolNotShipped}, objstore.HealthCode(ch.Code))
+	})
+	var errs []error
+	for _, line := range health.Lines(&st) {
+		errs = append(errs, warn(c.App.ErrWriter, line))
+	}
+	return errors.Join(errs...)
 }
 
 // noteCache says where who mounts sees it that the disk cache cannot be used: the mount

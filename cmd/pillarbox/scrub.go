@@ -1,7 +1,6 @@
 package main
 
 import (
-	"encoding/json"
 	"fmt"
 	"io"
 	"log/slog"
@@ -22,9 +21,9 @@ func scrubCommand() *cli.Command {
 		Name:      "scrub",
 		Usage:     "verify replicas and chunks on OSDs and repair damage",
 		ArgsUsage: "[OSD...]",
-		Description: "Scrubs the given OSDs, or all OSDs that are up, and waits for the result. Exits with 9 if a damaged chunk has " +
+		Description: "Scrubs the given OSDs, all OSDs that are up, or a running single-node store, and waits for the result. Exits with 9 if a damaged chunk has " +
 			"no good copy or metadata replicas differ. OSDs also scrub automatically about once a week.",
-		Flags:  adminFlags(),
+		Flags:  reportFlags(),
 		Action: runScrub,
 	}
 }
@@ -43,22 +42,63 @@ type scrubAnswer struct {
 	Error string `json:"error,omitempty"`
 }
 
+func (a *scrubAnswer) set(s osd.Scrubbed, err error) {
+	a.Ended, a.Chunks, a.Healed, a.Bad, a.Groups, a.Replicas = s.Ended, s.Chunks, s.Healed, s.Bad, s.Groups, s.Replicas
+	if err != nil {
+		a.Error = err.Error()
+	}
+}
+
 func runScrub(c *cli.Context) error {
+	scrub := scrubCluster
+	if c.String("data") != "" {
+		scrub = scrubNode
+	}
+	answers, err := scrub(c)
+	if err == nil {
+		err = show(c, answers, func(w io.Writer) error { return writeScrubs(w, answers) })
+	}
+	if err != nil {
+		return err
+	}
+	return scrubVerdict(answers)
+}
+
+func scrubNode(c *cli.Context) (answers []scrubAnswer, err error) {
+	for _, arg := range c.Args().Slice() {
+		if arg != "0" && arg != "osd.0" {
+			return nil, usageError("no OSD %q: a single-node store has only osd.0", arg)
+		}
+	}
+	dir, err := adminDir(c.String("data"))
+	if err != nil {
+		return nil, err
+	}
+	err = followAdmin(c.Context, dir, "/scrub", nil, func(a *scrubAnswer) bool {
+		if a != nil {
+			answers = append(answers, *a)
+		}
+		return a != nil
+	})
+	return answers, err
+}
+
+func scrubCluster(c *cli.Context) ([]scrubAnswer, error) {
 	log := slog.New(slog.NewTextHandler(c.App.ErrWriter, &slog.HandlerOptions{Level: slog.LevelError}))
 	self, err := openMember(c.String("conf"), log)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	defer self.mons.Close()
 	m, err := self.mons.Map(c.Context)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	var answers []scrubAnswer
 	for _, arg := range c.Args().Slice() {
 		id, err := strconv.Atoi(strings.TrimPrefix(arg, "osd."))
 		if err != nil || m.OSD(id) == nil {
-			return usageError("no OSD %q", arg)
+			return nil, usageError("no OSD %q", arg)
 		}
 		answers = append(answers, scrubAnswer{OSD: id})
 	}
@@ -72,35 +112,22 @@ func runScrub(c *cli.Context) error {
 	conns := osdrpc.NewConns(osdrpc.Options{Self: -1, TLS: self.tls, Log: log})
 	defer conns.Close()
 	if err := conns.SetMap(m); err != nil {
-		return err
+		return nil, err
 	}
 	var g errgroup.Group
 	for i := range answers {
 		a := &answers[i]
 		g.Go(func() error {
 			conn, err := conns.Conn(a.OSD)
-			if err == nil {
-				s, serr := conn.Scrub(c.Context)
-				a.Ended, a.Chunks, a.Healed, a.Bad, a.Groups, a.Replicas, err = s.Ended, s.Chunks, s.Healed, s.Bad, s.Groups, s.Replicas, serr
-			}
 			if err != nil {
 				a.Error = err.Error()
+			} else {
+				a.set(conn.Scrub(c.Context))
 			}
 			return nil
 		})
 	}
-	g.Wait()
-	if c.String("format") == "json" {
-		enc := json.NewEncoder(c.App.Writer)
-		enc.SetIndent("", "  ")
-		err = enc.Encode(answers)
-	} else {
-		err = writeScrubs(c.App.Writer, answers)
-	}
-	if err != nil {
-		return err
-	}
-	return scrubVerdict(answers)
+	return answers, g.Wait()
 }
 
 func writeScrubs(w io.Writer, answers []scrubAnswer) error {
@@ -141,7 +168,7 @@ func scrubVerdict(answers []scrubAnswer) error {
 	}
 	switch {
 	case bad > 0:
-		return failure(exitDamaged, "%d chunks are damaged, and no other OSD has a good copy", bad)
+		return failure(exitDamaged, "%d chunks are damaged, and no other OSD has a good copy; 'pillarbox health detail' lists the files", bad)
 	case differ > 0:
 		return failure(exitDamaged, "%d placement groups have replicas that differ", differ)
 	case failed > 0:

@@ -116,6 +116,8 @@ type shipping struct {
 	osd   *osd.OSD
 	*ship.Shipper
 
+	suspended error // why a store that was shipped before is not shipped now
+
 	started chan struct{} // closed once Shipper has its final value
 }
 
@@ -125,7 +127,7 @@ func (sh *shipping) waits() uint64 { return sh.Behind() + uint64(sh.osd.KeptUse(
 // planShipping says where a store is shipped to, before anything is opened.
 func planShipping(d *dataDir, opt upOptions, cm *objstore.Map, log *slog.Logger) (*shipping, error) {
 	sh := &shipping{files: opt.pools, started: make(chan struct{})}
-	if opt.ship.to == shipOff || opt.keyFile == "" {
+	if opt.ship.to == shipOff {
 		return sh, nil
 	}
 	st, err := ship.LoadState(d.path)
@@ -147,6 +149,7 @@ func planShipping(d *dataDir, opt upOptions, cm *objstore.Map, log *slog.Logger)
 		return nil, usageError("--ship %s: this store is shipped to pool %s; to start over with another pool, remove ship.json and ship.pos in %s", opt.ship.to, st.Pool, d.path)
 	case opt.pools[st.Pool] == "":
 		log.Warn("log shipping is suspended because the pool's credentials are missing; add --pool NAME=FILE", "pool", st.Pool)
+		sh.suspended = objstore.PoolNotShipped.Errorf("new mail has no off-site copy: restart with --pool %s=FILE and --key-file, or with --ship off", st.Pool)
 		return sh, nil
 	}
 	if sh.pool = cm.PoolNamed(st.Pool); sh.pool == nil || sh.pool.Outside == nil {
@@ -293,8 +296,8 @@ func (sh *shipping) arm(ctx context.Context, log *slog.Logger) error {
 
 // health says what is wrong with shipping.
 func (sh *shipping) health() []error {
-	if sh == nil || sh.Shipper == nil {
-		return nil
+	if sh.Shipper == nil {
+		return []error{sh.suspended}
 	}
 	return []error{sh.stuck(), sh.backlog()}
 }
@@ -302,9 +305,12 @@ func (sh *shipping) health() []error {
 func (sh *shipping) stuck() error {
 	since, err := sh.Health()
 	if err == nil || time.Since(since) < shipPatience && errors.Is(err, objstore.Unavailable) { // it may be back soon
+		if !sh.Whole() {
+			return objstore.PoolBehind.Errorf("the initial upload to pool %s is incomplete, so the store cannot be rebuilt from it yet", sh.state.Pool)
+		}
 		return nil
 	}
-	return fmt.Errorf("POOL_BEHIND: nothing was shipped to pool %s for %v, %s pending: %w", sh.state.Pool, time.Since(since).Round(time.Second), humanize.IBytes(sh.waits()), err)
+	return objstore.PoolBehind.Errorf("nothing was shipped to pool %s for %v, %s pending: %w", sh.state.Pool, time.Since(since).Round(time.Second), humanize.IBytes(sh.waits()), err)
 }
 
 // backlog says when what waits is at its limit, or will soon be.
@@ -314,9 +320,9 @@ func (sh *shipping) backlog() error {
 	case limit == 0 || behind < limit/2:
 		return nil
 	case behind < limit:
-		return fmt.Errorf("POOL_BACKLOG: %s pending for pool %s; new mail will be rejected at %s", humanize.IBytes(behind), sh.state.Pool, humanize.IBytes(limit))
+		return objstore.PoolBacklog.Errorf("%s pending for pool %s; new mail will be rejected at %s", humanize.IBytes(behind), sh.state.Pool, humanize.IBytes(limit))
 	}
-	return fmt.Errorf("POOL_BACKLOG_FULL: new mail is rejected: %s pending for pool %s, the limit is %s", humanize.IBytes(behind), sh.state.Pool, humanize.IBytes(limit))
+	return objstore.PoolBacklogFull.Errorf("new mail is rejected: %s pending for pool %s, the limit is %s", humanize.IBytes(behind), sh.state.Pool, humanize.IBytes(limit))
 }
 
 // guarded is an outside store where chunks are removed only when what was shipped

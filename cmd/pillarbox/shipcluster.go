@@ -14,6 +14,7 @@ import (
 	"github.com/urfave/cli/v2"
 	"golang.org/x/sync/errgroup"
 
+	"pillarbox/cmd/internal/health"
 	"pillarbox/cmd/internal/mirror"
 	"pillarbox/mon"
 	"pillarbox/objstore"
@@ -211,6 +212,7 @@ func (s *clusterShip) run(ctx context.Context) (err error) {
 	adm := newAdmin(s.log)
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /status", func(w http.ResponseWriter, r *http.Request) { adm.answer(w, s.status(r.Context(), adm.since)) })
+	mux.HandleFunc("GET /health", func(w http.ResponseWriter, r *http.Request) { adm.answer(w, s.health(r.Context())) })
 	defer func() { err = errors.Join(err, adm.close()) }()
 	if err := adm.listen(ctx, s.dir, mux); err != nil {
 		return err
@@ -335,38 +337,42 @@ func (s *clusterShip) look(ctx context.Context) (json.RawMessage, error) {
 func (s *clusterShip) status(ctx context.Context, since time.Time) *statusReport {
 	cm := s.mirror.Map()
 	st := &statusReport{
-		FSID: cm.FSID, Version: version(), Pid: os.Getpid(), Uptime: time.Since(since).Seconds(), Health: "ok", Problems: []string{},
+		FSID: cm.FSID, Version: version(), Pid: os.Getpid(), Uptime: time.Since(since).Seconds(),
 		Data: s.opt.data, Conf: s.opt.conf, Depth: cm.VolumeDepth, Epoch: cm.Epoch, PGs: cm.Meta().PGs, Pools: cm.Pools, OSDs: countOSDs(cm), Outside: s.pools.Pools(),
 		Packed: s.client.Load().packed(),
 	}
-	var problems []error
-	disk, err := s.osd.Space(ctx)
-	if err != nil {
-		problems = append(problems, err)
-	}
-	st.Bytes = byteCounts{Total: disk.Total, Used: disk.Total - disk.Free, Avail: disk.Free} // of this host's copy
-	if !cm.HasFlag(objstore.FlagShipped) {
-		problems = append(problems, errors.New("POOL_BEHIND: the flag 'shipped' is not set: mail hosts remove bodies that a rebuild would need; run 'pillarbox set shipped'"))
-	}
-	if since, err := s.mirror.Health(); err != nil && time.Since(since) > shipPatience {
-		problems = append(problems, fmt.Errorf("POOL_BEHIND: the local copy of the cluster has not been fully updated for %v: %w", time.Since(since).Round(time.Second), err))
+	if disk, err := s.osd.Space(ctx); err == nil {
+		st.Bytes = byteCounts{Total: disk.Total, Used: disk.Total - disk.Free, Avail: disk.Free} // of this host's copy
 	}
 	if s.ships.Load() {
-		problems = append(problems, s.ship.health()...)
 		st.Shipped = s.ship.report()
 		if at := s.mirror.Shipped(); st.Shipped.Whole && !at.IsZero() {
 			st.Shipped.AsOf = &at
 		}
-	} else {
-		problems = append(problems, errors.New("POOL_BEHIND: nothing is shipped yet: the cluster is being copied to this host"))
 	}
-	for _, p := range st.Outside {
+	st.setHealth(s.health(ctx))
+	return st
+}
+
+// health evaluates log shipping and the local copy of the cluster.
+func (s *clusterShip) health(ctx context.Context) *mon.Status {
+	cm := s.mirror.Map()
+	var problems []error
+	if !cm.HasFlag(objstore.FlagShipped) {
+		problems = append(problems, objstore.PoolBehind.Errorf("the flag 'shipped' is not set: mail hosts remove bodies that a rebuild would need; run 'pillarbox set shipped'"))
+	}
+	if since, err := s.mirror.Health(); err != nil && time.Since(since) > shipPatience {
+		problems = append(problems, objstore.PoolBehind.Errorf("the local copy of the cluster has not been fully updated for %v: %w", time.Since(since).Round(time.Second), err))
+	}
+	if s.ships.Load() {
+		problems = append(problems, s.ship.health()...)
+	} else {
+		problems = append(problems, objstore.PoolBehind.Errorf("nothing is shipped yet: the cluster is being copied to this host"))
+	}
+	for _, p := range s.pools.Pools() {
 		problems = append(problems, p.Problem())
 	}
-	for _, err := range problems {
-		if err != nil {
-			st.Health, st.Problems = "error", append(st.Problems, oneLine(err))
-		}
-	}
+	st := mon.SingleNodeStatus(s.osd.Map(), health.Report(ctx, s.osd))
+	health.Raise(st, problems...)
 	return st
 }

@@ -16,6 +16,7 @@ import (
 	"golang.org/x/sync/errgroup"
 	"golang.org/x/sys/unix"
 
+	"pillarbox/cmd/internal/health"
 	"pillarbox/mon"
 	"pillarbox/mon/monrpc"
 	"pillarbox/mon/pki"
@@ -312,7 +313,7 @@ func (mem *member) serveOSD(ctx context.Context, opt osdOptions, log *slog.Logge
 	})
 	g.Go(func() error {
 		mem.mons.Beat(ctx, func() mon.Report {
-			r := reportOf(ctx, o)
+			r := health.Report(ctx, o)
 			r.Dropped = s.Dropped.Counts()
 			if why := unrenewed.Load(); why != nil {
 				r.Unrenewed = *why
@@ -332,28 +333,4 @@ func (mem *member) serveOSD(ctx context.Context, opt osdOptions, log *slog.Logge
 	log.Info("serving", "osd", id, "addr", mem.conf.Addr, "fsid", mem.conf.FSID)
 	notifyReady(log)
 	return g.Wait()
-}
-
-// reportOf is what an OSD tells the monitors.
-func reportOf(ctx context.Context, o *osd.OSD) mon.Report {
-	st := o.Stats()
-	r := mon.Report{Epoch: st.Epoch, Groups: st.Groups, Leads: st.Leads, Degraded: st.Degraded, Missing: uint64(st.Missing), Lost: uint64(st.Lost), Bad: st.Bad, Unasked: st.Unasked, Unchecked: st.Unchecked, Moved: uint64(st.Moved)}
-	if st.Unchecked {
-		r.Seen = uint64(st.Seen)
-	}
-	if d, err := o.Space(ctx); err == nil {
-		r.Total, r.Free = d.Total, d.Free
-	}
-	for _, d := range st.Replicas {
-		if d.Replaced {
-			r.Replaced = append(r.Replaced, d.String())
-		} else {
-			r.Differ = append(r.Differ, d.String())
-		}
-	}
-	r.Pools = map[int]mon.PoolUse{}
-	for id, u := range o.PoolUse() {
-		r.Pools[id] = mon.PoolUse{Chunks: uint64(u.Chunks), Bytes: uint64(u.Bytes)}
-	}
-	return r
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/urfave/cli/v2"
 	"golang.org/x/sys/unix"
 
+	"pillarbox/cmd/internal/health"
 	"pillarbox/mon"
 	"pillarbox/objstore"
 	"pillarbox/objstore/seal"
@@ -83,7 +84,7 @@ func upCommand() *cli.Command {
 				return upInBackground(c.Context, opt, os.NewFile(uintptr(fd), "ready"))
 			}
 			log, err := newLog(c.App.ErrWriter, opt.logFormat, opt.debug)
-			if err != nil {
+			if err := errors.Join(err, opt.warnIgnored(c)); err != nil {
 				return err
 			}
 			return up(c.Context, opt, log, upHooks{
@@ -167,7 +168,7 @@ func up(ctx context.Context, opt upOptions, log *slog.Logger, hooks upHooks) (er
 	}
 	var shown locals
 	if err == nil {
-		parts := []prometheus.Collector{osdMetrics(s.osd, log), newMountMetrics(s), s.pools, shipMetrics(s.ship, log), packMetrics(s, log)}
+		parts := []prometheus.Collector{osdMetrics(s.osd, log), newMountMetrics(s), s.healthMetrics(opt, log), s.pools, shipMetrics(s.ship, log), packMetrics(s, log)}
 		if gateway != nil {
 			parts = append(parts, gateway.metrics)
 		}
@@ -180,6 +181,9 @@ func up(ctx context.Context, opt upOptions, log *slog.Logger, hooks upHooks) (er
 		return errors.Join(err, shown.close(), gateway.close(), adm.close(), shutdown(s, opt, log, signals))
 	}
 	debug.FreeOSMemory() // opening a store leaves much behind that is not needed again
+	for _, line := range health.Lines(s.health(ctx, opt)) {
+		log.Warn("health check failed", "check", line)
+	}
 	log.Info("serving", "mountpoint", opt.point, "data", opt.data, "fsid", d.info.FSID)
 	select {
 	case sig := <-signals:

@@ -16,7 +16,11 @@ const MasterAttr = "trusted.pillarbox.master"
 // Fits checks that the key file belongs to this store. Any file fits a store in
 // which encryption was never enabled. It returns NoKey for another store's file.
 func (s *Store) Fits(ctx context.Context) error {
-	return s.checkKeys(ctx, s.keys(true), false)
+	err := s.checkKeys(ctx, s.keys(true), false)
+	if s.path == "" && errors.Is(err, objstore.NoKey) {
+		s.metEncrypted.Store(true)
+	}
+	return err
 }
 
 // checkKeys compares keys with the store's master key. With claim set, they

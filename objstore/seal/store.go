@@ -42,6 +42,9 @@ type Store struct {
 	opened opened
 	bodies atomic.Uint64 // sealed bodies named in this session
 
+	failed       failedReads
+	metEncrypted atomic.Bool // an encrypted volume was found while there is no key file
+
 	near  Bodies                      // keeps sealed bodies on this host; nil: none
 	local func(objstore.ChunkID) bool // of which chunks it need not; never nil where near is not
 	fills singleflight.Group          // bodies being read whole, to be kept
@@ -149,6 +152,7 @@ func (s *Store) warn(vol objstore.VolumeID, err error) {
 func (s *Store) unwrap(vol objstore.VolumeID, value []byte) ([]byte, error) {
 	if s.path == "" {
 		if _, ok, err := WrappedBy(value); ok || err != nil {
+			s.metEncrypted.Store(true)
 			return nil, fmt.Errorf("volume %d is encrypted, and this host has no key file (--key-file): %w", vol, errors.Join(err, objstore.NoKey))
 		}
 	}
@@ -226,6 +230,7 @@ func (s *Store) ReadChunk(ctx context.Context, id objstore.ChunkID, off uint32, 
 	} else {
 		err = s.readSealed(ctx, v.key, id, int(off), p)
 	}
+	s.failed.note(id, off, len(p), err)
 	if err != nil {
 		return fmt.Errorf("read sealed chunk %v: %w", id, err)
 	}

@@ -28,7 +28,11 @@ func (c *cluster) unchanged(when string, sums map[string][32]byte) {
 // rot damages chunks of an OSD that have one of the marks in them, and says how many.
 func (c *cluster) rot(osd string, marks [][]byte) (rotten int) {
 	c.t.Helper()
-	err := filepath.WalkDir(c.path(osd+"/osd/chunks"), func(path string, e fs.DirEntry, err error) error {
+	dirs, _ := filepath.Glob(c.path(osd + "/osd*/chunks")) // osd.0 in a single-node store
+	if len(dirs) != 1 {
+		c.t.Fatalf("segment directories of %s: %q", osd, dirs)
+	}
+	err := filepath.WalkDir(dirs[0], func(path string, e fs.DirEntry, err error) error {
 		if err != nil || e.IsDir() {
 			return err
 		}

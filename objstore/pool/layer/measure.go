@@ -3,7 +3,6 @@ package layer
 import (
 	"context"
 	"errors"
-	"fmt"
 	"slices"
 	"strings"
 	"sync"
@@ -43,9 +42,9 @@ type Stats struct {
 func (s *Stats) Problem() error {
 	switch {
 	case s.Away != "":
-		return fmt.Errorf("POOL_AWAY: pool %q fails every request: %s", s.Pool, s.Away)
+		return objstore.PoolAway.Errorf("pool %q fails every request: %s", s.Pool, s.Away)
 	case time.Now().Before(s.Slowed):
-		return fmt.Errorf("POOL_SLOW: pool %q is rate limited: %d requests were throttled", s.Pool, s.Throttled)
+		return objstore.PoolSlow.Errorf("pool %q is rate limited: %d requests were throttled", s.Pool, s.Throttled)
 	}
 	return nil
 }

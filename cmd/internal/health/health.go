@@ -1,0 +1,140 @@
+// Package health applies the monitors' health model to what runs on one host:
+// a single-node store, a cluster's mount, or a log shipper.
+package health
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"pillarbox/cmd/internal/terminal"
+	"pillarbox/mon"
+	"pillarbox/objstore"
+	"pillarbox/osd"
+)
+
+type rule struct{ severity, summary string }
+
+var rules = map[objstore.HealthCode]rule{
+	objstore.KeyMissing:        {mon.HealthErr, "encrypted mail can be neither read nor delivered"},
+	objstore.PGAvailability:    {mon.HealthErr, "this host cannot reach all of the store"},
+	objstore.PoolAway:          {mon.HealthErr, "an external pool is unreachable"},
+	objstore.PoolBacklog:       {mon.HealthWarn, "the log shipping backlog is half full"},
+	objstore.PoolBacklogFull:   {mon.HealthErr, "the log shipping backlog is full"},
+	objstore.PoolBehind:        {mon.HealthWarn, "log shipping is behind"},
+	objstore.PoolDamaged:       {mon.HealthErr, "bodies in an external pool are damaged or missing"},
+	objstore.PoolFull:          {mon.HealthErr, "the store rejects new data"},
+	objstore.PoolNoCredentials: {mon.HealthErr, "an external pool cannot be opened"},
+	objstore.PoolNotShipped:    {mon.HealthWarn, "log shipping is suspended"},
+	objstore.PoolRefused:       {mon.HealthWarn, "the provider rejects some bodies"},
+	objstore.PoolSlow:          {mon.HealthWarn, "the provider throttles requests"},
+}
+
+// Raise adds a check to st for each error that is not nil. An error without a
+// health code means that the state of the store is unknown.
+func Raise(st *mon.Status, errs ...error) {
+	for _, err := range errs {
+		if err == nil {
+			continue
+		}
+		p := &objstore.Problem{Code: objstore.PGAvailability, Err: err}
+		errors.As(err, &p)
+		r := rules[p.Code]
+		st.Add(mon.HealthCheck{Code: string(p.Code), Severity: r.severity, Summary: r.summary, Detail: []string{terminal.Escape(p.Err.Error())}})
+	}
+}
+
+// Lines returns each detail of each check as "CODE: detail".
+func Lines(st *mon.Status) []string {
+	lines := []string{}
+	for _, c := range st.Checks {
+		for _, detail := range c.Detail {
+			lines = append(lines, c.Code+": "+detail)
+		}
+	}
+	return lines
+}
+
+// Level is the value of the pillarbox_health metric.
+func Level(st *mon.Status) int {
+	return slices.Index([]string{mon.HealthOK, mon.HealthWarn, mon.HealthErr}, st.Health)
+}
+
+// Report is an OSD's state as the monitors and the metrics take it.
+func Report(ctx context.Context, o *osd.OSD) mon.Report {
+	st := o.Stats()
+	r := mon.Report{
+		Epoch: st.Epoch, Groups: st.Groups, Leads: st.Leads, Degraded: st.Degraded, Receiving: st.Receiving,
+		Missing: uint64(st.Missing), Lost: uint64(st.Lost), Moved: uint64(st.Moved), Unchecked: st.Unchecked,
+		Bad: st.Bad, Damaged: st.Damaged[:min(len(st.Damaged), mon.MaxDamaged)], Unasked: st.Unasked,
+		Pools: map[int]mon.PoolUse{},
+	}
+	if st.Failure != nil {
+		r.Failure = terminal.Escape(st.Failure.Error())
+	}
+	if st.Unchecked {
+		r.Seen = uint64(st.Seen)
+	}
+	if d, err := o.Space(ctx); err == nil {
+		r.Total, r.Free = d.Total, d.Free
+	}
+	for _, d := range st.Replicas {
+		if d.Replaced {
+			r.Replaced = append(r.Replaced, d.String())
+		} else {
+			r.Differ = append(r.Differ, d.String())
+		}
+	}
+	for id, u := range o.PoolUse() {
+		r.Pools[id] = mon.PoolUse{Chunks: uint64(u.Chunks), Bytes: uint64(u.Bytes)}
+	}
+	return r
+}
+
+// DamagedInodes lists the files that the OSDs in st report as damaged.
+func DamagedInodes(st *mon.Status) (inos []objstore.Ino) {
+	for _, o := range st.OSDs {
+		if o.Report != nil {
+			inos = append(inos, o.Report.Damaged...)
+		}
+	}
+	return inos
+}
+
+// NameDamage adds the paths of damaged files to the check that reports them.
+func NameDamage(ctx context.Context, st *mon.Status, tree objstore.Tree) {
+	if inos := DamagedInodes(st); len(inos) > 0 {
+		st.Add(mon.HealthCheck{Code: mon.CodeDamage, Severity: mon.HealthErr, Detail: Describe(ctx, tree, inos)})
+	}
+}
+
+// Describe returns one line for each name of each damaged file.
+func Describe(ctx context.Context, tree objstore.Tree, inos []objstore.Ino) (lines []string) {
+	inos = slices.Clone(inos)
+	for i, ino := range inos {
+		if ino == objstore.PackIno(ino.Volume()) {
+			inos[i] = objstore.VolumeRoot(ino.Volume())
+		}
+	}
+	slices.Sort(inos)
+	inos = slices.Compact(inos)
+	paths, err := objstore.Paths(ctx, tree, inos)
+	for _, ino := range inos {
+		what := "damaged file "
+		if ino.IsVolumeRoot() {
+			what = "damaged pack of small messages in "
+		}
+		for _, p := range paths[ino] {
+			lines = append(lines, what+terminal.Quote(p))
+		}
+		switch {
+		case len(paths[ino]) > 0:
+		case err != nil:
+			lines = append(lines, fmt.Sprintf("damaged inode %d, path unknown: %s", uint64(ino), terminal.Escape(err.Error())))
+		default:
+			lines = append(lines, fmt.Sprintf("damaged inode %d, which has been deleted", uint64(ino)))
+		}
+	}
+	return lines
+}

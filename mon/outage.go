@@ -1,0 +1,94 @@
+package mon
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"pillarbox/objstore"
+)
+
+// leaderlessLimit is how long groups may lack a leader before health calls it an
+// error. An election takes up to four seconds.
+const leaderlessLimit = 15 * time.Second
+
+// outageTimer measures how long some placement groups have been without a leader.
+type outageTimer struct {
+	mu    sync.Mutex
+	since time.Time // zero while every group has one
+}
+
+func (t *outageTimer) observe(now time.Time, leaderless bool) time.Duration {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if !leaderless {
+		t.since = time.Time{}
+		return 0
+	}
+	if t.since.IsZero() {
+		t.since = now
+	}
+	return now.Sub(t.since)
+}
+
+// watchLeaders updates the outage timer. Every monitor keeps its own, because
+// any of them may be asked for the status.
+func (m *Monitor) watchLeaders(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, judgeEvery)
+	defer cancel()
+	reports, err := m.reports(ctx)
+	if err != nil {
+		return // no quorum, so Status fails as well
+	}
+	if cm, err := m.Map(ctx); err == nil {
+		m.outage.observe(time.Now(), leaderless(cm, reports) > 0)
+	}
+}
+
+// leaderless counts the metadata groups that no OSD reports leading.
+func leaderless(cm *objstore.Map, reports map[int]Report) int {
+	if len(cm.OSDs) == 0 {
+		return 0
+	}
+	n := cm.Meta().PGs
+	for _, r := range reports {
+		n -= r.Leads
+	}
+	return n
+}
+
+// whyLeaderless explains why n groups cannot elect a leader.
+func (st *Status) whyLeaderless(cm *objstore.Map, n int) (causes []string) {
+	broken := map[int]string{}
+	for _, o := range st.OSDs {
+		if o.Report == nil {
+			broken[o.ID] = fmt.Sprintf("osd.%d is down", o.ID)
+		} else if o.Report.Failure != "" {
+			broken[o.ID] = fmt.Sprintf("osd.%d has failed", o.ID)
+		}
+	}
+	noQuorum := 0
+	for pg := range uint32(cm.Meta().PGs) {
+		acting := cm.Acting(cm.Meta(), pg)
+		working := slices.DeleteFunc(slices.Clone(acting), func(id int) bool { return broken[id] != "" })
+		if 2*len(working) <= len(acting) {
+			noQuorum++
+		}
+	}
+	var names []string
+	for _, id := range slices.Sorted(maps.Keys(broken)) {
+		names = append(names, broken[id])
+	}
+	if noQuorum > 0 {
+		causes = append(causes, fmt.Sprintf("%d placement groups have lost quorum: %s", min(n, noQuorum), strings.Join(names, ", ")))
+	}
+	if n > noQuorum {
+		causes = append(causes, fmt.Sprintf("%d placement groups cannot elect a leader although most of their OSDs are up: "+
+			"check the network between the OSDs, and start any OSD that was marked out before its data had moved", n-noQuorum))
+	}
+	return causes
+}
