@@ -9,7 +9,7 @@ import "pillarbox/objstore"
 // that is being served may keep it busy with one.
 func (fs *FS) dropPages(inos ...objstore.Ino) {
 	s := &fs.shared
-	if s.kernel == nil || len(inos) == 0 {
+	if s.kernel() == nil || len(inos) == 0 {
 		return
 	}
 	done := make(chan struct{})
@@ -27,7 +27,7 @@ func (fs *FS) dropPages(inos ...objstore.Ino) {
 	s.mu.Unlock()
 	fs.wg.Go(func() {
 		for _, ino := range inos {
-			s.kernel.Drop(ino)
+			s.kernel().Drop(ino)
 		}
 		for _, b := range before {
 			<-b

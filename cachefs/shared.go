@@ -6,6 +6,7 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"pillarbox/objstore"
@@ -73,14 +74,22 @@ func (fs *FS) lost(v objstore.VolumeID) (times uint64, last time.Time) {
 }
 
 // SetKernel says which mount the FS serves. It is called before the first request.
-func (fs *FS) SetKernel(k Kernel) { fs.shared.kernel = k }
+func (fs *FS) SetKernel(k Kernel) { fs.shared.mount.Store(&k) }
+
+// kernel returns the Kernel, or nil. Invalidations may arrive while it is being set.
+func (s *shared) kernel() Kernel {
+	if k := s.mount.Load(); k != nil {
+		return *k
+	}
+	return nil
+}
 
 // maxVersions is of how many files that are closed the version is remembered.
 const maxVersions = 1 << 16
 
 // shared is what an FS knows of a store that others change, too.
 type shared struct {
-	kernel Kernel
+	mount  atomic.Pointer[Kernel]
 	locks  Locker   // nil: a store without locks
 	leases Leaser   // nil: a store without leases
 	vols   sync.Map // objstore.VolumeID: the minute in which something was asked of it last (int64)
@@ -93,7 +102,7 @@ type shared struct {
 
 // setDirty notes whether a file has something to commit.
 func (s *shared) setDirty(f *file, yes bool) {
-	if s.kernel == nil {
+	if s.kernel() == nil {
 		return
 	}
 	s.mu.Lock()
@@ -119,7 +128,7 @@ func (s *shared) setDirty(f *file, yes bool) {
 // as on one host, though nobody closed the file or synced it. Not so what is being synced by the only one who
 // has it open: he tells nobody of it before that is done, and others would wait for him with the directory locked.
 func (fs *FS) order(ctx context.Context, c objstore.Change) error {
-	if fs.shared.kernel == nil {
+	if fs.shared.kernel() == nil {
 		return nil
 	}
 	fs.shared.mu.Lock()
@@ -206,10 +215,10 @@ func (fs *FS) Idle(since time.Duration) (idle []objstore.VolumeID) {
 		}
 		return true
 	})
-	if len(old) == 0 || fs.shared.kernel == nil {
+	if len(old) == 0 || fs.shared.kernel() == nil {
 		return nil
 	}
-	watched, ok := fs.shared.kernel.Watched()
+	watched, ok := fs.shared.kernel().Watched()
 	if !ok {
 		return nil
 	}
@@ -237,7 +246,7 @@ func (fs *FS) Idle(since time.Duration) (idle []objstore.VolumeID) {
 // Unseen implements client.Watcher. A request that the kernel has a directory locked for may wait for what waits
 // for this: then what was kept ends by itself.
 func (fs *FS) Unseen(ctx context.Context, v objstore.VolumeID) error {
-	k := fs.shared.kernel
+	k := fs.shared.kernel()
 	if k == nil {
 		return nil
 	}
@@ -276,7 +285,7 @@ func (fs *FS) Known(in func(objstore.VolumeID) bool) (vols []objstore.VolumeID) 
 // Told implements client.Watcher.
 func (fs *FS) Told(p objstore.Push, ack func(objstore.Ack)) {
 	a := objstore.Ack{Seq: p.Seq}
-	k := fs.shared.kernel
+	k := fs.shared.kernel()
 	var drop []objstore.Ino
 	var shown time.Time
 	for _, e := range p.Events {
@@ -341,7 +350,7 @@ func (f *file) closed() {
 	f.mu.Lock()
 	v, ok := version{f.seen, f.csize}, f.loaded && f.fresh == f.changes.Load()
 	f.mu.Unlock()
-	if ok && f.fs.shared.dropped(f.ino) && f.fs.shared.kernel != nil {
+	if ok && f.fs.shared.dropped(f.ino) && f.fs.shared.kernel() != nil {
 		f.fs.shared.close(f.ino, v)
 	}
 }

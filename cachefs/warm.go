@@ -166,7 +166,7 @@ func (fs *FS) walkDir(ctx context.Context, dir objstore.Ino, see func(*objstore.
 // DropPages makes the kernel forget the pages of a file, where others change the
 // store, too. What was written through a map and not synced is written first.
 func (fs *FS) DropPages(ino objstore.Ino) {
-	if k := fs.shared.kernel; k != nil {
+	if k := fs.shared.kernel(); k != nil {
 		k.Drop(ino)
 	}
 }

@@ -2,9 +2,10 @@ package scrub
 
 import (
 	"encoding/json"
-	"errors"
 	"fmt"
 	"os"
+
+	"pillarbox/objstore/durable"
 )
 
 func load[T Result | savedDamage](name string, into *T) error {
@@ -18,19 +19,10 @@ func load[T Result | savedDamage](name string, into *T) error {
 	return nil
 }
 
-// save replaces a file. A crash leaves the old or the new content.
 func save[T Result | savedDamage](name string, value T) error {
 	b, err := json.Marshal(value)
 	if err != nil {
 		return err
 	}
-	f, err := os.OpenFile(name+".tmp", os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
-	if err != nil {
-		return err
-	}
-	_, err = f.Write(b)
-	if err := errors.Join(err, f.Sync(), f.Close()); err != nil {
-		return err
-	}
-	return os.Rename(f.Name(), name)
+	return durable.Replace(name, b)
 }

@@ -1,0 +1,83 @@
+package stack
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"sync"
+
+	"pillarbox/mon/member"
+	"pillarbox/objstore"
+	"pillarbox/objstore/fault"
+	"pillarbox/osd/osdrpc"
+)
+
+// Cluster is a session with a cluster's monitors and OSDs.
+type Cluster struct {
+	Member *member.Member
+	Conns  *osdrpc.Conns
+	Map    *objstore.Map // at the time of Dial
+
+	session uint64
+	log     *slog.Logger
+	life    context.Context
+	stop    context.CancelFunc
+	tasks   sync.WaitGroup
+}
+
+// Dial connects to the cluster whose credentials are in confDir. ctx bounds only the call.
+func Dial(ctx context.Context, confDir string, log *slog.Logger) (_ *Cluster, err error) {
+	c := &Cluster{log: log}
+	if c.Member, err = member.Open(confDir, log); err != nil {
+		return nil, err
+	}
+	c.life, c.stop = context.WithCancel(context.WithoutCancel(ctx))
+	defer func() {
+		if err != nil {
+			err = fault.Opening(errors.Join(err, c.Close()))
+		}
+	}()
+	if c.Map, err = c.Member.Mons.Map(ctx); err != nil {
+		return nil, err
+	}
+	if fsid := c.Member.Conf.FSID; c.Map.FSID != fsid {
+		return nil, fault.Foreign.Errorf("%s belongs to cluster %s, but the monitors belong to cluster %s; check --conf", confDir, fsid, c.Map.FSID)
+	}
+	var signature []byte
+	if c.session, signature, err = c.Member.Mons.NewSession(ctx); err != nil {
+		return nil, err
+	}
+	c.Conns = osdrpc.NewConns(osdrpc.Options{Self: -1, TLS: c.Member.TLS, Log: log, Signature: signature})
+	if err := c.Conns.SetMap(c.Map); err != nil {
+		return nil, err
+	}
+	return c, nil
+}
+
+// Follow passes each new cluster map to apply and renews the certificate, until
+// Close. Call it at most once. Open calls it for a Backend of this cluster.
+func (c *Cluster) Follow(apply func(*objstore.Map)) {
+	c.tasks.Go(func() { member.KeepRenewing(c.life, c.Member.Renew, c.log, func(string) {}) })
+	c.tasks.Go(func() {
+		c.Member.Watch(c.life, func(m *objstore.Map) error {
+			defer apply(m)
+			return c.Conns.SetMap(m)
+		})
+	})
+}
+
+// Backend returns the cluster as the backend of one Stack.
+func (c *Cluster) Backend() Backend {
+	return Backend{Map: c.Map, Session: c.session, OSDs: c.Conns, Follow: c.Follow}
+}
+
+// Close disconnects. Close a Stack that uses the cluster first.
+func (c *Cluster) Close() error {
+	c.stop()
+	c.tasks.Wait()
+	var err error
+	if c.Conns != nil {
+		err = c.Conns.Close()
+	}
+	return errors.Join(err, c.Member.Close())
+}

@@ -1,0 +1,211 @@
+// Package stack assembles the client side of a store: the client, encryption,
+// the disk cache and the file layer. Mounts, S3 gateways, admin commands and the
+// client library all open a store through Open, on a single node and in a cluster.
+//
+// Programs that only need files should use package mailstore instead.
+package stack
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"os"
+	"time"
+
+	"pillarbox/cachefs"
+	"pillarbox/cachefs/diskcache"
+	"pillarbox/objstore"
+	"pillarbox/objstore/client"
+	"pillarbox/objstore/fault"
+	"pillarbox/objstore/pool/layer"
+	"pillarbox/objstore/pool/poolconf"
+	"pillarbox/objstore/seal"
+)
+
+// Backend is what a Stack runs on: a Cluster, or an OSD in this process.
+type Backend struct {
+	Map     *objstore.Map
+	Session uint64
+	OSDs    client.Router
+
+	// Follow subscribes to new cluster maps. It is nil for a single-node store,
+	// which has no other clients and therefore needs no leases.
+	Follow func(apply func(*objstore.Map))
+
+	// Pools opens external pools and counts their requests in Metrics. If it is
+	// nil, Open uses Options.Pools.
+	Pools   poolconf.Opener
+	Metrics *layer.Metrics
+}
+
+// Options configure Open. The zero value is valid.
+type Options struct {
+	KeyFile string         // the master keys of encrypted accounts
+	Pools   poolconf.Files // credentials of external pools
+	Cache   CacheOptions
+
+	DirSync      bool          // every change waits for stable storage
+	DirtyPerFile int64         // bytes that one file may buffer; 0 for the default
+	Timeout      time.Duration // of one operation with its retries; 0 for 30 s
+	Idle         time.Duration // after which the lease on an unused account ends; 0 for 10 min
+
+	// MetadataOnly is for short admin commands. The stack then takes no leases,
+	// so that mail hosts never wait for it, and leaves external pools alone.
+	MetadataOnly bool
+
+	Log *slog.Logger
+}
+
+// Stack is an open store. Each layer uses the one before it.
+type Stack struct {
+	Client *client.Client
+	Store  *seal.Store // the client with encryption
+	FS     *cachefs.FS
+
+	Cache    *diskcache.Cache // nil without CacheOptions.Dir
+	Memory   Memory
+	OpenPool poolconf.Opener
+	Pools    *layer.Metrics
+
+	cluster *Cluster // set by Connect
+}
+
+// cachefs discovers leases and locks by type assertion, and would silently run without them.
+var (
+	_ cachefs.Leaser = (*seal.Store)(nil)
+	_ cachefs.Locker = (*seal.Store)(nil)
+)
+
+// Connect dials a cluster and opens a Stack that owns the connection.
+func Connect(ctx context.Context, confDir string, opt Options) (*Stack, error) {
+	if opt.Log == nil {
+		opt.Log = slog.Default()
+	}
+	c, err := Dial(ctx, confDir, opt.Log)
+	if err != nil {
+		return nil, err
+	}
+	s, err := Open(ctx, c.Backend(), opt)
+	if err != nil {
+		return nil, errors.Join(err, c.Close())
+	}
+	s.cluster = c
+	return s, nil
+}
+
+// Cluster returns the connection that Connect made, or nil.
+func (s *Stack) Cluster() *Cluster { return s.cluster }
+
+// Open assembles a Stack. It refuses a key file that belongs to another store,
+// because accounts created with it would be unreadable on other hosts. ctx
+// bounds only the call.
+func Open(ctx context.Context, b Backend, opt Options) (_ *Stack, err error) {
+	if opt.Log == nil {
+		opt.Log = slog.Default()
+	}
+	s := &Stack{OpenPool: b.Pools, Pools: b.Metrics}
+	if b.Pools == nil {
+		s.Pools = layer.NewMetrics()
+		s.OpenPool = opt.Pools.Opener(b.Map.FSID, s.Pools)
+	}
+	if s.Memory, err = opt.Cache.Shares(); err != nil {
+		return nil, err
+	}
+	defer func() {
+		if err != nil {
+			err = fault.Opening(errors.Join(err, s.Close()))
+		}
+	}()
+	if err := s.openClient(ctx, b, opt); err != nil {
+		return nil, err
+	}
+	if s.Store, err = seal.New(s.Client, opt.KeyFile, opt.Log); err != nil {
+		return nil, err
+	}
+	if err := s.openFS(ctx, b, opt); err != nil {
+		return nil, err
+	}
+	if b.Follow != nil && !opt.MetadataOnly {
+		s.FS.SetKernel(noKernel{}) // a mount replaces it
+		s.Client.SetWatcher(s.Store.Watcher(s.FS))
+	}
+	if opt.KeyFile != "" {
+		if err := s.Store.Fits(ctx); errors.Is(err, objstore.NoKey) {
+			return nil, fmt.Errorf("%s is not the key file of this store: %w", opt.KeyFile, err)
+		}
+	}
+	return s, nil
+}
+
+func (s *Stack) openClient(ctx context.Context, b Backend, opt Options) (err error) {
+	o := client.Options{
+		Log: opt.Log, Timeout: opt.Timeout, Idle: opt.Idle, Cache: s.Memory.Metadata,
+		// Store is set before the first account is created or written.
+		Found: func(ctx context.Context, vol objstore.VolumeID, parent objstore.Ino) ([]objstore.Change, error) {
+			return s.Store.Found(ctx, vol, parent)
+		},
+		Sealed: func(ctx context.Context, vol objstore.VolumeID) (bool, error) { return s.Store.Sealed(ctx, vol) },
+	}
+	if !opt.MetadataOnly {
+		o.Outside = s.OpenPool
+	}
+	if b.Follow != nil {
+		o.Follow = func(c *client.Client) { b.Follow(c.SetMap) }
+		if o.Host, err = os.Hostname(); err != nil {
+			return fmt.Errorf("get the host name: %w", err)
+		}
+	}
+	s.Client, err = client.New(ctx, b.Map, b.Session, b.OSDs, o)
+	return err
+}
+
+func (s *Stack) openFS(ctx context.Context, b Backend, opt Options) (err error) {
+	o := cachefs.Options{
+		DirSync: opt.DirSync, DirtyMax: s.Memory.Dirty, DirtyPerFile: opt.DirtyPerFile, BodyMax: s.Memory.Bodies,
+		Local: s.Client.Local, Ahead: opt.Cache.Ahead, Log: opt.Log, Base: ctx,
+	}
+	if opt.Cache.Dir != "" {
+		if b.Follow == nil && !b.Map.HasOutside() {
+			return fault.Usage.Errorf("--cache-dir: the store has no external pool (--pool), so all bodies are already local; omit --cache-dir")
+		}
+		if s.Cache, err = diskcache.Open(opt.Cache.disk(b.Map.FSID, s.Memory, opt.Log)); err != nil {
+			return err
+		}
+		o.Bodies = s.Store.Bodies(s.Cache, s.Client.Local)
+	}
+	s.FS, err = cachefs.New(s.Store, o)
+	return err
+}
+
+// Close flushes buffered writes to stable storage and closes every layer.
+func (s *Stack) Close() error {
+	var errs []error
+	if s.FS != nil {
+		if err := s.FS.Close(); err != nil {
+			errs = append(errs, fmt.Errorf("flush: %w", err))
+		}
+	}
+	if s.Client != nil {
+		if err := s.Client.Close(); err != nil {
+			errs = append(errs, fmt.Errorf("close the client: %w", err))
+		}
+	}
+	if s.Cache != nil {
+		errs = append(errs, s.Cache.Close())
+	}
+	if s.cluster != nil {
+		errs = append(errs, s.cluster.Close())
+	}
+	return errors.Join(errs...)
+}
+
+// noKernel is the cachefs.Kernel of a client that has no mount.
+type noKernel struct{}
+
+func (noKernel) Drop(objstore.Ino)                               {}
+func (noKernel) Stale(objstore.Event) (until time.Time)          { return until }
+func (noKernel) Happened(objstore.Event)                         {}
+func (noKernel) Kept(objstore.VolumeID) (until time.Time)        { return until }
+func (noKernel) Forget(objstore.VolumeID) bool                   { return true }
+func (noKernel) Watched() (map[objstore.VolumeID]struct{}, bool) { return nil, true }

@@ -1,0 +1,33 @@
+// Package durable writes small files so that they survive a crash.
+package durable
+
+import (
+	"errors"
+	"os"
+	"path/filepath"
+)
+
+// Write creates or truncates a file with mode 0600, writes data and syncs it.
+func Write(name string, data []byte) error {
+	f, err := os.OpenFile(name, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
+	if err != nil {
+		return err
+	}
+	_, err = f.Write(data)
+	return errors.Join(err, f.Sync(), f.Close())
+}
+
+// Replace replaces a file atomically, through name + ".tmp".
+func Replace(name string, data []byte) error {
+	if err := Write(name+".tmp", data); err != nil {
+		return err
+	}
+	if err := os.Rename(name+".tmp", name); err != nil {
+		return err
+	}
+	dir, err := os.Open(filepath.Dir(name))
+	if err != nil {
+		return err
+	}
+	return errors.Join(dir.Sync(), dir.Close())
+}
