@@ -17,6 +17,7 @@ import (
 	"strconv"
 	"strings"
 
+	"go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"go.etcd.io/etcd/client/pkg/v3/fileutil"
 	"go.etcd.io/etcd/server/v3/storage/wal"
@@ -244,6 +245,9 @@ func (t *tree) expected(bucket, key string, value []byte) bool {
 		return bytes.Equal(value, binary.BigEndian.AppendUint64(nil, 1))
 	}
 	switch bucket {
+	case "alarm": // Open clears this one
+		var a etcdserverpb.AlarmMember
+		return proto.Unmarshal([]byte(key), &a) == nil && a.Alarm == etcdserverpb.AlarmType_NOSPACE && len(value) == 0
 	case "lease":
 		return len(key) == 8
 	case "members_removed":
@@ -276,14 +280,17 @@ func (t *tree) revision(key, value []byte, at int64) error {
 	}
 	name := string(kv.Key)
 	fleeting := strings.HasPrefix(name, prefixToken) || strings.HasPrefix(name, prefixBeat) || strings.HasPrefix(name, prefixMon)
-	if name != keyMap && name != keySession && name != keyCA && name != keyS3 && !fleeting || gone && !fleeting {
+	removable := fleeting || isS3Entry(name)
+	if !removable && (gone || name != keyMap && name != keySession && name != keyCA && name != keyS3) {
 		return t.damage(at, "revision %d: unknown key %q", rev, name)
 	}
 	if gone {
 		delete(t.latest, name)
 		return nil
 	}
-	if _, err := unseal(name, kv.Value); err != nil {
+	if _, err := unseal(name, kv.Value); errors.Is(err, objstore.Unsupported) {
+		return err
+	} else if err != nil {
 		return t.damage(at, "revision %d: %v", rev, err)
 	}
 	if kv.ModRevision != rev || kv.CreateRevision < 1 || kv.CreateRevision > rev || kv.Version < 1 || (kv.Version == 1) != (kv.CreateRevision == rev) || (kv.Lease != 0) != fleeting || len(kv.ProtoReflect().GetUnknown()) > 0 {
@@ -292,6 +299,7 @@ func (t *tree) revision(key, value []byte, at int64) error {
 	if before := t.latest[name]; before != nil && (kv.Version != before.Version+1 || kv.CreateRevision != before.CreateRevision) {
 		return t.damage(at, "revision %d: version %d of %s follows version %d", rev, kv.Version, name, before.Version)
 	}
+	kv.Value = nil // only the versions are compared
 	t.latest[name] = &kv
 	return nil
 }
@@ -500,8 +508,9 @@ func (t *tree) filled(page []byte, at int64, end int) error {
 // The monitor's values are stored in an envelope: format (1), CRC-32C of format,
 // key and value (4, big-endian), value.
 const (
-	valueFormat = 1
-	sealSize    = 5
+	valueFormat   = 1
+	indexedFormat = 2 // of keyS3 only: the users are in the indexed layout
+	sealSize      = 5
 )
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
@@ -512,8 +521,10 @@ func sealSum(format byte, key string, value []byte) uint32 {
 }
 
 // seal puts a value of key into its envelope.
-func seal(key string, value []byte) string {
-	b := binary.BigEndian.AppendUint32([]byte{valueFormat}, sealSum(valueFormat, key, value))
+func seal(key string, value []byte) string { return sealAs(valueFormat, key, value) }
+
+func sealAs(format byte, key string, value []byte) string {
+	b := binary.BigEndian.AppendUint32([]byte{format}, sealSum(format, key, value))
 	return string(append(b, value...))
 }
 
@@ -526,7 +537,7 @@ func unseal(key string, b []byte) ([]byte, error) {
 		}
 		return nil, fmt.Errorf("checksum of the value of %s: %w", key, objstore.Corrupt)
 	}
-	if b[0] != valueFormat {
+	if b[0] != valueFormat && (key != keyS3 || b[0] != indexedFormat) {
 		return nil, fmt.Errorf("value of %s has format %d, this Pillarbox reads %d: %w", key, b[0], valueFormat, objstore.Unsupported)
 	}
 	return b[sealSize:], nil

@@ -68,18 +68,16 @@ var commands = []command{
 	{[]string{"pool", "rule", "set"}, 3, 3, (*Monitor).cmdRuleSet},
 	{[]string{"pool", "rule", "rm"}, 1, 2, (*Monitor).cmdRuleRemove},
 	{[]string{"s3", "user", "create"}, 1, 1, (*Monitor).cmdS3UserCreate},
-	{[]string{"s3", "user", "ls"}, 0, 0, (*Monitor).cmdS3UserList},
+	{s3ListCommand, 0, 0, (*Monitor).cmdS3UserList},
 	{[]string{"s3", "user", "rm"}, 1, 1, (*Monitor).cmdS3UserRemove},
-	{[]string{"s3", "user", "suspend"}, 1, 1, onS3User(func(_ map[string]*S3User, u *S3User, _ []string) error { u.Suspended = true; return nil })},
-	{[]string{"s3", "user", "enable"}, 1, 1, onS3User(func(_ map[string]*S3User, u *S3User, _ []string) error { u.Suspended = false; return nil })},
+	{[]string{"s3", "user", "suspend"}, 1, 1, suspendS3User(true)},
+	{[]string{"s3", "user", "enable"}, 1, 1, suspendS3User(false)},
 	{[]string{"s3", "key", "create"}, 1, 1, (*Monitor).cmdS3KeyCreate},
 	{[]string{"s3", "key", "rm"}, 1, 1, (*Monitor).cmdS3KeyRemove},
 	{[]string{"s3", "quota", "set"}, 2, 2, (*Monitor).cmdS3Quota},
 	{[]string{"s3", "grant"}, 3, 3, (*Monitor).cmdS3Grant},
 	{s3BindWords, 3, 3, (*Monitor).cmdS3Bind},
-	{S3KeysCommand, 0, 0, func(m *Monitor, ctx context.Context, _ []string, _ map[string]string) (any, error) {
-		return m.S3Keys(ctx)
-	}},
+	{S3KeysCommand, 0, 0, (*Monitor).cmdS3Keys},
 }
 
 // osdArg reads osd.3 or 3.

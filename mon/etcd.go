@@ -49,10 +49,12 @@ func etcdConfig(dir string, peer *Peer, zl *zap.Logger) *embed.Config {
 	cfg.ZapLoggerBuilder = embed.NewZapLoggerBuilder(zl)
 	// A single member elects itself after one to five ticks.
 	cfg.TickMs, cfg.ElectionMs = 50, 250
-	// A map and a counter: little history, little memory.
+	// Little history, little memory. Monitor.reclaim also compacts by size.
 	cfg.SnapshotCount, cfg.SnapshotCatchUpEntries = 1000, 100
 	cfg.AutoCompactionMode, cfg.AutoCompactionRetention = embed.CompactorModeRevision, "100"
-	cfg.QuotaBackendBytes = 256 << 20
+	cfg.QuotaBackendBytes = quotaBytes
+	// One transaction converts the largest S3 user table to the indexed layout.
+	cfg.MaxTxnOps, cfg.MaxRequestBytes = 1<<17, 10<<20
 	cfg.MaxConcurrentStreams = 64
 	if peer != nil {
 		peer.configure(cfg)

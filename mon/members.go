@@ -1,6 +1,7 @@
 package mon
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -17,6 +18,10 @@ import (
 
 // prefixMon begins the keys that say which monitors are there, by name.
 const prefixMon = "pillarbox/mon/"
+
+// featureS3Index follows the address in a monitor's key if it reads the indexed
+// layout of S3 users. The first release ignores that line of the value.
+const featureS3Index = "s3-index"
 
 // monTTL is how long a monitor may be silent before it counts as down, in seconds.
 const monTTL = 5
@@ -145,7 +150,7 @@ func (m *Monitor) present(ctx context.Context, info objstore.MonInfo, p *presenc
 		p.announced = true
 		m.log.Info("in the quorum", "name", info.Name)
 	}
-	say := info.Addr
+	say := info.Addr + " " + featureS3Index
 	if why := m.unrenewed.Load(); why != nil && *why != "" {
 		say += "\n" + *why
 	}
@@ -183,4 +188,32 @@ func (m *Monitor) monsThere(ctx context.Context) (map[string]string, error) {
 		there[strings.TrimPrefix(string(kv.Key), prefixMon)] = why
 	}
 	return there, nil
+}
+
+// monsWithout returns the other monitors that are down or lack a feature.
+func (m *Monitor) monsWithout(ctx context.Context, feature string) (names []string, err error) {
+	list, err := m.client.MemberList(ctx)
+	if err != nil {
+		return nil, fmt.Errorf("list the monitors: %w", m.cause(err))
+	}
+	for _, mem := range list.Members {
+		if mem.ID == uint64(m.etcd.Server.MemberID()) {
+			continue
+		}
+		key := prefixMon + mem.Name
+		res, err := m.client.Get(ctx, key)
+		if err != nil {
+			return nil, fmt.Errorf("look for monitors: %w", m.cause(err))
+		}
+		var said []byte
+		if len(res.Kvs) > 0 {
+			if said, err = unseal(key, res.Kvs[0].Value); err != nil {
+				return nil, fmt.Errorf("look for monitors: %w", err)
+			}
+		}
+		if line, _, _ := strings.Cut(string(said), "\n"); !slices.Contains(strings.Fields(line), feature) {
+			names = append(names, cmp.Or(mem.Name, strings.Join(mem.PeerURLs, ",")))
+		}
+	}
+	return names, nil
 }

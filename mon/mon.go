@@ -41,6 +41,12 @@ type Monitor struct {
 	unrenewed atomic.Pointer[string] // see Unrenewed
 	outage    outageTimer
 
+	reclaiming  gate
+	liveBytes   atomic.Int64 // of the database after the last compaction
+	defragAfter atomic.Int64 // Unix nanoseconds; set when defragmenting fails
+	changingS3  gate         // spares this monitor's changes of S3 users from conflicts
+	s3Budget    int64        // maxS3Bytes, except in tests
+
 	run    context.Context // of the watches; ends with Close
 	cancel context.CancelCauseFunc
 
@@ -66,14 +72,24 @@ func Open(ctx context.Context, opt Options) (*Monitor, error) {
 	}
 	m := &Monitor{log: log, etcd: e, client: v3client.New(e.Server), outAfter: opt.OutAfter, restored: opt.Restored}
 	m.run, m.cancel = context.WithCancelCause(context.WithoutCancel(ctx))
+	m.reclaiming, m.changingS3, m.s3Budget = make(gate, 1), make(gate, 1), maxS3Bytes
 	if err := m.bootstrap(ctx, opt); err != nil {
 		return nil, errors.Join(fmt.Errorf("open the monitor in %s: %w", opt.Dir, err), m.Close())
 	}
+	m.watches.Go(m.watchSpace)
 	return m, nil
 }
 
 // bootstrap writes the map of a new store; an old one is only looked at.
 func (m *Monitor) bootstrap(ctx context.Context, opt Options) error {
+	if err := m.reclaim(ctx); err != nil {
+		return err
+	}
+	// An existing store needs no write, which a monitor with a full database would refuse.
+	if res, err := m.client.Get(ctx, keyMap); err == nil && len(res.Kvs) > 0 {
+		_, err = parseMap(res.Kvs[0].Value)
+		return err
+	}
 	fresh, err := newMap(opt)
 	if err != nil {
 		return err
@@ -148,15 +164,22 @@ func (m *Monitor) Map(ctx context.Context) (*objstore.Map, error) {
 
 // get returns the map and the revision of the last change of its key.
 func (m *Monitor) get(ctx context.Context) (*objstore.Map, int64, error) {
+	cm, changed, _, err := m.read(ctx)
+	return cm, changed, err
+}
+
+// read also returns the database's current revision. A watch starts there,
+// because the revision of the last change may have been compacted.
+func (m *Monitor) read(ctx context.Context) (cm *objstore.Map, changed, now int64, err error) {
 	res, err := m.client.Get(ctx, keyMap)
 	if err != nil {
-		return nil, 0, fmt.Errorf("read the cluster map: %w", m.cause(err))
+		return nil, 0, 0, fmt.Errorf("read the cluster map: %w", m.cause(err))
 	}
 	if len(res.Kvs) == 0 {
-		return nil, 0, fmt.Errorf("read the cluster map: it is missing: %w", objstore.Corrupt)
+		return nil, 0, 0, fmt.Errorf("read the cluster map: it is missing: %w", objstore.Corrupt)
 	}
-	cm, err := parseMap(res.Kvs[0].Value)
-	return cm, res.Kvs[0].ModRevision, err
+	cm, err = parseMap(res.Kvs[0].Value)
+	return cm, res.Kvs[0].ModRevision, res.Header.Revision, err
 }
 
 func parseMap(sealed []byte) (*objstore.Map, error) {
@@ -252,9 +275,16 @@ func (m *Monitor) session(ctx context.Context, skip uint64) (uint64, error) {
 // swap sets a key unless it has changed since revision rev. On return it is in
 // the log and in the database, so that a log that loses it is found out.
 func (m *Monitor) swap(ctx context.Context, key string, rev int64, value []byte) (bool, error) {
-	res, err := m.client.Txn(ctx).
-		If(clientv3.Compare(clientv3.ModRevision(key), "=", rev)).
-		Then(clientv3.OpPut(key, seal(key, value))).Commit()
+	return m.commit(ctx, key, rev, clientv3.OpPut(key, seal(key, value)))
+}
+
+// commit is swap for several writes. It reclaims space first, so that no loop of
+// commands can write history faster than it is compacted.
+func (m *Monitor) commit(ctx context.Context, key string, rev int64, ops ...clientv3.Op) (bool, error) {
+	if err := m.reclaim(ctx); err != nil {
+		return false, err
+	}
+	res, err := m.client.Txn(ctx).If(clientv3.Compare(clientv3.ModRevision(key), "=", rev)).Then(ops...).Commit()
 	if err != nil {
 		return false, m.cause(err)
 	}

@@ -1,18 +1,13 @@
 package mon
 
 import (
+	"cmp"
 	"context"
-	"crypto/aes"
-	"crypto/cipher"
-	"crypto/hkdf"
 	"crypto/rand"
-	"crypto/sha256"
 	"encoding/base64"
 	"encoding/json"
 	"fmt"
-	"maps"
 	"net/mail"
-	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -20,108 +15,19 @@ import (
 	"pillarbox/objstore"
 )
 
-// keyS3 holds all S3 users, for the gateways.
-const keyS3 = "pillarbox/s3"
+// Limits of one S3 user.
+const (
+	maxS3Keys      = 1000
+	maxS3Grants    = 10000
+	maxS3UserBytes = 1 << 20
+	maxS3Email     = 254
+)
 
 // S3Key is a new access key, shown once.
 type S3Key struct {
 	User   string `json:"user"`
 	Access string `json:"access_key"`
 	Secret string `json:"secret_key"`
-}
-
-// s3Table reads all users and the revision of their key; secrets are sealed.
-func (m *Monitor) s3Table(ctx context.Context) (map[string]*S3User, int64, error) {
-	res, err := m.client.Get(ctx, keyS3)
-	if err != nil {
-		return nil, 0, fmt.Errorf("read the S3 users: %w", m.cause(err))
-	}
-	users := map[string]*S3User{}
-	if len(res.Kvs) == 0 {
-		return users, 0, nil
-	}
-	b, err := unseal(keyS3, res.Kvs[0].Value)
-	if err != nil {
-		return nil, 0, fmt.Errorf("read the S3 users: %w", err)
-	}
-	if err := json.Unmarshal(b, &users); err != nil {
-		return nil, 0, fmt.Errorf("read the S3 users: %w: %w", objstore.Corrupt, err)
-	}
-	return users, res.Kvs[0].ModRevision, nil
-}
-
-// changeS3 changes the users with fn, which may be called several times.
-func (m *Monitor) changeS3(ctx context.Context, fn func(map[string]*S3User) error) error {
-	for {
-		users, rev, err := m.s3Table(ctx)
-		if err != nil {
-			return err
-		}
-		if err := fn(users); err != nil {
-			return err
-		}
-		b, err := json.Marshal(users)
-		if err != nil {
-			return fmt.Errorf("encode the S3 users: %w", err)
-		}
-		if ok, err := m.swap(ctx, keyS3, rev, b); err != nil {
-			return fmt.Errorf("save the S3 users: %w", err)
-		} else if ok {
-			return nil
-		}
-	}
-}
-
-// s3Cipher seals secrets with a key made of the cluster's CA key, so that a copy
-// of the users alone is worth nothing.
-func (m *Monitor) s3Cipher(ctx context.Context) (cipher.AEAD, error) {
-	ca, err := m.CA(ctx)
-	if err != nil {
-		return nil, err
-	}
-	_, pem, err := ca.PEM()
-	if err != nil {
-		return nil, err
-	}
-	key, err := hkdf.Key(sha256.New, pem, nil, "pillarbox s3 secrets", 32)
-	if err != nil {
-		return nil, fmt.Errorf("key of the S3 secrets: %w", err)
-	}
-	block, err := aes.NewCipher(key)
-	if err != nil {
-		return nil, fmt.Errorf("key of the S3 secrets: %w", err)
-	}
-	return cipher.NewGCMWithRandomNonce(block)
-}
-
-// S3Keys are all users with their secrets in clear, for a gateway.
-func (m *Monitor) S3Keys(ctx context.Context) ([]S3User, error) {
-	users, _, err := m.s3Table(ctx)
-	if err != nil || len(users) == 0 {
-		return []S3User{}, err
-	}
-	c, err := m.s3Cipher(ctx)
-	if err != nil {
-		return nil, err
-	}
-	list := []S3User{}
-	for _, id := range slices.Sorted(maps.Keys(users)) {
-		u := *users[id]
-		keys := map[string]string{}
-		for access, sealed := range u.Keys {
-			b, err := base64.StdEncoding.DecodeString(sealed)
-			if err == nil {
-				b, err = c.Open(nil, nil, b, []byte(access))
-			}
-			if err != nil {
-				return nil, fmt.Errorf("secret of S3 key %s: %w: %w", access, objstore.Corrupt, err)
-			}
-			keys[access] = string(b)
-		}
-		u.Keys = keys
-		list = append(list, u)
-	}
-	return list, nil
 }
 
 // KeepS3 takes over users with their secrets in clear, of a store that this one
@@ -134,21 +40,25 @@ func (m *Monitor) KeepS3(ctx context.Context, list []S3User) error {
 	if err != nil {
 		return err
 	}
-	return m.changeS3(ctx, func(users map[string]*S3User) error {
-		for _, u := range list {
-			keys := map[string]string{}
-			for access, secret := range u.Keys {
-				keys[access] = sealSecret(c, access, secret)
+	for len(list) > 0 {
+		batch := map[string]*S3User{}
+		for size := 0; len(list) > 0 && size < s3PageBytes; list = list[1:] {
+			u := list[0]
+			u.Keys = map[string]string{}
+			for access, secret := range list[0].Keys {
+				u.Keys[access] = sealSecret(c, access, secret)
 			}
-			u.Keys = keys
-			users[u.ID] = &u
+			b, err := json.Marshal(u)
+			if err != nil {
+				return fmt.Errorf("encode S3 user %q: %w", u.ID, err)
+			}
+			batch[u.ID], size = &u, size+len(b)
 		}
-		return nil
-	})
-}
-
-func sealSecret(c cipher.AEAD, access, secret string) string {
-	return base64.StdEncoding.EncodeToString(c.Seal(nil, nil, []byte(secret), []byte(access)))
+		if err := m.changeS3(ctx, func(s *s3Store) error { s.changes = batch; return nil }); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // checkS3Name refuses ids of users and access keys that would garble what is
@@ -187,21 +97,46 @@ func (m *Monitor) newS3Key(ctx context.Context, user string, options map[string]
 	return k, sealSecret(c, k.Access, k.Secret), nil
 }
 
-func keyOwner(users map[string]*S3User, access string) *S3User {
-	for _, u := range users {
-		if _, ok := u.Keys[access]; ok {
-			return u
-		}
+// unused fails if a user has this ID, access key or email address.
+func (s *s3Store) unused(ctx context.Context, by S3Index, name string) error {
+	u, err := s.find(ctx, by, name)
+	switch {
+	case u == nil:
+		return err
+	case by == S3ByID:
+		return fmt.Errorf("S3 user %q: %w", name, objstore.Exist)
+	case by == S3ByEmail:
+		return fmt.Errorf("email %q, of S3 user %q: %w", name, u.ID, objstore.Exist)
 	}
-	return nil
+	return fmt.Errorf("access key %q: %w", name, objstore.Exist)
 }
 
-func findS3User(users map[string]*S3User, id string) (*S3User, error) {
-	u := users[id]
-	if u == nil {
-		return nil, fmt.Errorf("S3 user %q: %w", id, objstore.NotFound)
+// update changes a user with fn. A user that is already over a limit may stay so.
+func (s *s3Store) update(ctx context.Context, id string, fn func(*S3User) error) error {
+	u, err := s.find(ctx, S3ByID, id)
+	if err != nil {
+		return err
 	}
-	return u, nil
+	if u == nil {
+		return fmt.Errorf("S3 user %q: %w", id, objstore.NotFound)
+	}
+	keys, grants := len(u.Keys), len(u.Grants)
+	if err := fn(u); err != nil {
+		return err
+	}
+	b, err := json.Marshal(u)
+	switch {
+	case err != nil:
+		return fmt.Errorf("encode S3 user %q: %w", id, err)
+	case len(u.Keys) > max(keys, maxS3Keys):
+		return fmt.Errorf("S3 user %q has reached the limit of %d access keys; remove one first: %w", id, maxS3Keys, objstore.Invalid)
+	case len(u.Grants) > max(grants, maxS3Grants):
+		return fmt.Errorf("S3 user %q has reached the limit of %d grants; remove one first: %w", id, maxS3Grants, objstore.Invalid)
+	case len(b) > maxS3UserBytes && len(u.Keys)+len(u.Grants) > keys+grants:
+		return fmt.Errorf("S3 user %q has reached the limit of %d MiB of keys and grants; remove some first: %w", id, maxS3UserBytes>>20, objstore.Invalid)
+	}
+	s.changes[id] = u
+	return nil
 }
 
 // cmdS3UserCreate: s3 user create ID; it answers with the user's first key.
@@ -212,6 +147,9 @@ func (m *Monitor) cmdS3UserCreate(ctx context.Context, args []string, options ma
 	}
 	if err := checkS3Name("user", u.ID); err != nil {
 		return nil, err
+	}
+	if len(u.Email) > maxS3Email {
+		return nil, fmt.Errorf("the email address has %d bytes, the limit is %d: %w", len(u.Email), maxS3Email, objstore.Invalid)
 	}
 	if _, err := mail.ParseAddress(u.Email); u.Email != "" && err != nil || len(u.Name) > 256 {
 		return nil, fmt.Errorf("display name %q or email %q: %w", u.Name, u.Email, objstore.Invalid)
@@ -230,77 +168,36 @@ func (m *Monitor) cmdS3UserCreate(ctx context.Context, args []string, options ma
 		return nil, err
 	}
 	u.Keys = map[string]string{k.Access: sealed}
-	return k, m.changeS3(ctx, func(users map[string]*S3User) error {
-		if users[u.ID] != nil {
-			return fmt.Errorf("S3 user %q: %w", u.ID, objstore.Exist)
-		}
-		for _, o := range users {
-			if u.Email != "" && o.Email == u.Email {
-				return fmt.Errorf("email %q, of S3 user %q: %w", u.Email, o.ID, objstore.Exist)
-			}
-		}
-		if keyOwner(users, k.Access) != nil {
-			return fmt.Errorf("access key %q: %w", k.Access, objstore.Exist)
-		}
-		users[u.ID] = &u
-		return nil
+	return k, m.changeS3(ctx, func(s *s3Store) error {
+		s.changes[u.ID] = &u
+		return cmp.Or(s.unused(ctx, S3ByID, u.ID), s.unused(ctx, S3ByEmail, u.Email), s.unused(ctx, S3ByKey, k.Access))
 	})
 }
 
-// cmdS3UserList: s3 user ls; access keys come without their secrets.
-func (m *Monitor) cmdS3UserList(ctx context.Context, _ []string, _ map[string]string) (any, error) {
-	users, _, err := m.s3Table(ctx)
-	if err != nil {
-		return nil, err
-	}
-	list := []S3User{}
-	for _, id := range slices.Sorted(maps.Keys(users)) {
-		u := *users[id]
-		keys := map[string]string{}
-		for access := range u.Keys {
-			keys[access] = ""
-		}
-		u.Keys = keys
-		list = append(list, u)
-	}
-	return list, nil
-}
-
-// onS3User changes one user.
-func onS3User(fn func(users map[string]*S3User, u *S3User, args []string) error) func(*Monitor, context.Context, []string, map[string]string) (any, error) {
+// suspendS3User: s3 user suspend|enable ID
+func suspendS3User(suspended bool) func(*Monitor, context.Context, []string, map[string]string) (any, error) {
 	return func(m *Monitor, ctx context.Context, args []string, _ map[string]string) (any, error) {
-		return Changed{}, m.changeS3(ctx, func(users map[string]*S3User) error {
-			u, err := findS3User(users, args[0])
-			if err != nil {
-				return err
-			}
-			return fn(users, u, args)
-		})
+		return Changed{}, m.changeS3User(ctx, args[0], func(u *S3User) error { u.Suspended = suspended; return nil })
 	}
 }
 
 // cmdS3UserRemove: s3 user rm ID; doing it again changes nothing.
 func (m *Monitor) cmdS3UserRemove(ctx context.Context, args []string, _ map[string]string) (any, error) {
 	var done Changed
-	err := m.changeS3(ctx, func(users map[string]*S3User) error {
-		if done.Note = ""; users[args[0]] == nil {
-			done.Note = fmt.Sprintf("there was no S3 user %q", args[0])
+	err := m.changeS3(ctx, func(s *s3Store) error {
+		done.Note = fmt.Sprintf("there was no S3 user %q", args[0])
+		u, err := s.find(ctx, S3ByID, args[0])
+		if u != nil {
+			done.Note, s.changes[u.ID] = "", nil
 		}
-		delete(users, args[0])
-		return nil
+		return err
 	})
 	return done, err
 }
 
 // changeS3User changes one user with fn, which may be called several times.
 func (m *Monitor) changeS3User(ctx context.Context, id string, fn func(*S3User) error) error {
-	return m.changeS3(ctx, func(users map[string]*S3User) error {
-		u, err := findS3User(users, id)
-		if err != nil {
-			return err
-		}
-		return fn(u)
-	})
+	return m.changeS3(ctx, func(s *s3Store) error { return s.update(ctx, id, fn) })
 }
 
 // cmdS3Quota: s3 quota set USER BYTES
@@ -309,13 +206,7 @@ func (m *Monitor) cmdS3Quota(ctx context.Context, args []string, _ map[string]st
 	if err != nil {
 		return nil, fmt.Errorf("quota %q: must be a number of bytes, 0 for no limit: %w", args[1], objstore.Invalid)
 	}
-	return Changed{}, m.changeS3(ctx, func(users map[string]*S3User) error {
-		u, err := findS3User(users, args[0])
-		if err == nil {
-			u.Quota = n
-		}
-		return err
-	})
+	return Changed{}, m.changeS3User(ctx, args[0], func(u *S3User) error { u.Quota = n; return nil })
 }
 
 // cmdS3KeyCreate: s3 key create USER
@@ -324,32 +215,31 @@ func (m *Monitor) cmdS3KeyCreate(ctx context.Context, args []string, options map
 	if err != nil {
 		return nil, err
 	}
-	return k, m.changeS3(ctx, func(users map[string]*S3User) error {
-		u, err := findS3User(users, args[0])
-		if err != nil {
-			return err
-		}
-		if keyOwner(users, k.Access) != nil {
-			return fmt.Errorf("access key %q: %w", k.Access, objstore.Exist)
-		}
-		if u.Keys == nil {
-			u.Keys = map[string]string{}
-		}
-		u.Keys[k.Access] = sealed
-		return nil
+	return k, m.changeS3(ctx, func(s *s3Store) error {
+		return s.update(ctx, args[0], func(u *S3User) error {
+			if err := s.unused(ctx, S3ByKey, k.Access); err != nil {
+				return err
+			}
+			if u.Keys == nil {
+				u.Keys = map[string]string{}
+			}
+			u.Keys[k.Access] = sealed
+			return nil
+		})
 	})
 }
 
 // cmdS3KeyRemove: s3 key rm ACCESS_KEY; doing it again changes nothing.
 func (m *Monitor) cmdS3KeyRemove(ctx context.Context, args []string, _ map[string]string) (any, error) {
 	var done Changed
-	err := m.changeS3(ctx, func(users map[string]*S3User) error {
+	err := m.changeS3(ctx, func(s *s3Store) error {
 		done.Note = fmt.Sprintf("there was no access key %q", args[0])
-		if u := keyOwner(users, args[0]); u != nil {
-			done.Note = ""
+		u, err := s.find(ctx, S3ByKey, args[0])
+		if u != nil {
 			delete(u.Keys, args[0])
+			done.Note, s.changes[u.ID] = "", u
 		}
-		return nil
+		return err
 	})
 	return done, err
 }

@@ -21,7 +21,7 @@ func (m *Monitor) Watch(ctx context.Context) (<-chan *objstore.Map, error) {
 	}
 	ctx, cancel := context.WithCancelCause(ctx)
 	unlink := context.AfterFunc(m.run, func() { cancel(ErrClosed) })
-	cm, rev, err := m.get(ctx)
+	cm, _, rev, err := m.read(ctx)
 	if err != nil {
 		unlink()
 		cancel(nil)
@@ -55,7 +55,7 @@ func (m *Monitor) follow(ctx context.Context, next *objstore.Map, rev int64, out
 			case ctx.Err() != nil:
 				return
 			case res.CompactRevision > 0: // fell so far behind that history is gone
-				cm, at, err := m.get(ctx)
+				cm, _, at, err := m.read(ctx)
 				if err != nil {
 					m.log.Error("cannot follow the cluster map", "err", err)
 					return

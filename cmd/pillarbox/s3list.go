@@ -36,7 +36,7 @@ type listedS3User struct {
 }
 
 func s3ListUsers(c *cli.Context) error {
-	users, err := fetchS3Users(c)
+	users, err := listS3Users(c)
 	if err != nil {
 		return err
 	}
@@ -64,17 +64,6 @@ func s3ListUsers(c *cli.Context) error {
 		list[i] = listedS3User{u, reaches[i], public[:min(len(public), s3PublicPerUser)], len(public), err != nil}
 	}
 	return show(c, list, func(w io.Writer) error { return writeS3Users(w, list, public) })
-}
-
-// fetchS3Users returns all users, without their secrets.
-func fetchS3Users(c *cli.Context) (users []mon.S3User, err error) {
-	words := []string{"s3", "user", "ls"}
-	if data := c.String("data"); data != "" {
-		err = commandAt(c.Context, data, words, nil, &users)
-	} else {
-		err = askMons(c, words, nil, &users)
-	}
-	return users, err
 }
 
 // surveyBuckets reads the access settings of all top-level directories.

@@ -114,11 +114,8 @@ func runS3(c *cli.Context) error {
 		return err
 	}
 	s.fs.SetKernel(noKernel{})
-	fetch := func(ctx context.Context) (users []mon.S3User, err error) {
-		return users, s.mons.Command(ctx, mon.S3KeysCommand, nil, &users)
-	}
 	opt.bindGrant = s.bindGrant
-	g, err := serveS3(c.Context, opt, s3Namespace{FS: s.fs}, fetch, log)
+	g, err := serveS3(c.Context, opt, s3Namespace{FS: s.fs}, s.mons.Command, log)
 	if err != nil {
 		return errors.Join(err, s.close())
 	}
@@ -148,9 +145,9 @@ type s3Server struct {
 func (g *s3Server) addr() string { return g.listener.Addr().String() }
 
 // serveS3 begins to serve.
-func serveS3(ctx context.Context, opt s3Options, ns s3.Namespace, fetch func(context.Context) ([]mon.S3User, error), log *slog.Logger) (_ *s3Server, err error) {
+func serveS3(ctx context.Context, opt s3Options, ns s3.Namespace, users mon.S3Client, log *slog.Logger) (_ *s3Server, err error) {
 	g := &s3Server{log: log, metrics: newS3Metrics(), served: make(chan error, 1)}
-	gate := s3.Options{Users: &s3Users{fetch: fetch}, Domains: opt.domains, Region: opt.region, Log: log, Access: g.note}
+	gate := s3.Options{Users: newS3Users(users), Domains: opt.domains, Region: opt.region, Log: log, Access: g.note}
 	if opt.accessLog != "" {
 		if g.access, err = os.OpenFile(opt.accessLog, os.O_WRONLY|os.O_CREATE|os.O_APPEND, 0o640); err != nil {
 			return nil, fmt.Errorf("open the S3 access log: %w", err)
@@ -174,7 +171,7 @@ func serveS3(ctx context.Context, opt s3Options, ns s3.Namespace, fetch func(con
 	}
 	gate.BindGrant = opt.bindGrant
 	gateway := s3.New(ns, gate)
-	binder := s3Binder{gateway, fetch, log}
+	binder := s3Binder{gateway, users.Keys, log}
 	bound := binder.bind(ctx, s3BindWait)
 	g.http = &http.Server{
 		Handler: g.health(ns, gateway), TLSConfig: cfg, ReadHeaderTimeout: s3HeaderTime, IdleTimeout: s3IdleTime, MaxHeaderBytes: s3HeaderBytes,

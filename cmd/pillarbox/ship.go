@@ -221,6 +221,7 @@ func (s *stack) startShipping(ctx context.Context, d *dataDir, opt upOptions, se
 		return fmt.Errorf("open pool %q: %w", sh.pool.Name, err)
 	}
 	info := *d.info
+	var about aboutCache
 	sh.osd = s.osd
 	sh.Shipper = ship.Start(ctx, s.osd, ship.Options{
 		Store: store, State: sh.state, Bodies: s.keeper, FSID: info.FSID, Log: log,
@@ -230,11 +231,7 @@ func (s *stack) startShipping(ctx context.Context, d *dataDir, opt upOptions, se
 			if err != nil {
 				return nil, err
 			}
-			users, err := s.mon.S3Keys(ctx)
-			if err != nil {
-				return nil, err
-			}
-			return json.Marshal(shipped{info.FSID, info.VolumeDepth, info.Created, sh.state.Pool, session, cm, users})
+			return about.encode(ctx, s.mon.S3Client(), shipped{info.FSID, info.VolumeDepth, info.Created, sh.state.Pool, session, cm, nil})
 		},
 	})
 	select {

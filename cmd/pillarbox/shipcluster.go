@@ -98,6 +98,7 @@ type clusterShip struct {
 	session uint64
 	asked   time.Time // for the session
 	about   json.RawMessage
+	encoded aboutCache
 }
 
 func shipCluster(ctx context.Context, opt upOptions, log *slog.Logger) (err error) {
@@ -326,11 +327,7 @@ func (s *clusterShip) look(ctx context.Context) (json.RawMessage, error) {
 	if err != nil {
 		return nil, err
 	}
-	var users []mon.S3User
-	if err := s.self.mons.Command(ctx, mon.S3KeysCommand, nil, &users); err != nil {
-		return nil, err
-	}
-	return json.Marshal(shipped{cm.FSID, cm.VolumeDepth, s.began, s.ship.pool.Name, s.session, cm, users})
+	return s.encoded.encode(ctx, s.self.mons.Command, shipped{cm.FSID, cm.VolumeDepth, s.began, s.ship.pool.Name, s.session, cm, nil})
 }
 
 // status is what 'pillarbox status --data' shows.

@@ -203,7 +203,7 @@ func upS3(ctx context.Context, opt s3Options, s *stack, log *slog.Logger) (*s3Se
 		return nil, nil
 	}
 	opt.bindGrant = s.bindGrant
-	g, err := serveS3(ctx, opt, s3Namespace{s.fs, s.mount}, s.mon.S3Keys, log)
+	g, err := serveS3(ctx, opt, s3Namespace{s.fs, s.mount}, s.mon.S3Client(), log)
 	if errors.Is(err, unix.EADDRINUSE) && !opt.asked {
 		log.Warn("S3 is not served: the port is in use; choose another with --s3", "addr", opt.addr)
 		bindWithoutGateway(ctx, s, log)

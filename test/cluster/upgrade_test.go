@@ -1,14 +1,17 @@
 package cluster
 
 import (
+	"bytes"
 	"crypto/sha256"
 	"fmt"
 	"maps"
 	"os"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
+	"pillarbox/mon"
 	"pillarbox/test/harness"
 	"pillarbox/test/mailset"
 )
@@ -140,4 +143,132 @@ func TestUpgradeCluster(t *testing.T) {
 	first.verify(a)
 	first.verify(b)
 	t.Logf("compared %d messages; the longest delivery took %v", first.count(), first.longest.Round(time.Millisecond))
+}
+
+// TestUpgradeFullMonitor opens a store whose monitor database the released
+// program filled with S3 users, and converts the users to the indexed layout.
+func TestUpgradeFullMonitor(t *testing.T) {
+	c := releasedCluster(t)
+	released, point, addr := c.bin, t.TempDir(), harness.FreePort(t)
+	data := []string{"--data", c.path("node")}
+	d := c.start("node", "up", "--data", c.path("node"), "--s3", addr, point)
+	awaitMount(d, point)
+	m := c.load(point, 1, 1)
+	m.goesOn(c, "before the users")
+	m.end()
+	var keys []mon.S3Key
+	for {
+		key, err := c.createUser(len(keys), data...)
+		if err != nil {
+			if !strings.Contains(err.Error(), "database space exceeded") {
+				t.Fatal(err)
+			}
+			break
+		}
+		keys = append(keys, key)
+	}
+	c.stop(d)
+	if _, err := c.try("fsck", "--data", c.path("node")); err == nil {
+		t.Fatal("the released program opens the full store")
+	}
+
+	c.bin = harness.Binary(t)
+	c.run("fsck", "--data", c.path("node"))
+	c.upgrade(d)
+	awaitMount(d, point)
+	m.verify(point)
+	c.run("s3", "user", "rm", fmt.Sprint("user", len(keys)), "--data", c.path("node")) // the refused user may exist
+	c.wantUsers(len(keys), data...)
+	c.stop(d)
+	if fi, err := os.Stat(c.path("node/mon/member/snap/db")); err != nil || fi.Size() > 64<<20 {
+		t.Fatalf("the database was not defragmented: %v, %v", fi, err)
+	}
+	c.bin = released
+	c.run("fsck", "--data", c.path("node")) // a downgrade works until the table grows
+
+	c.upgrade(d)
+	awaitMount(d, point)
+	added, err := c.createUser(len(keys), data...)
+	if err != nil {
+		t.Fatal(err)
+	}
+	c.wantUsers(len(keys)+1, data...)
+	for _, key := range []mon.S3Key{keys[0], keys[len(keys)-1], added} {
+		c.wantLogin(addr, key)
+	}
+	c.stop(d)
+	c.bin = released
+	_, err = c.try("fsck", "--repair", "--data", c.path("node"))
+	if err == nil || !strings.Contains(err.Error(), "has format") {
+		t.Errorf("the released program does not refuse the indexed layout: %v", err)
+	}
+	t.Log(err)
+	c.bin = harness.Binary(t)
+	c.run("fsck", "--data", c.path("node"))
+}
+
+// TestUpgradeS3Users checks that the users keep the released layout until the
+// last monitor is upgraded, and that old and new gateways work throughout.
+func TestUpgradeS3Users(t *testing.T) {
+	c := releasedCluster(t)
+	released, conf := c.bin, []string{"--conf", c.admin}
+	c.found(1)
+	for _, pool := range []string{"meta", "data"} {
+		c.run("pool", "set", pool, "size", "1", "--force", "--conf", c.admin)
+	}
+	mons := []*daemon{c.all[0], c.addMon("mon.b"), c.addMon("mon.c")}
+	gateways := []string{c.gateway("client.old")}
+	c.bin = harness.Binary(t)
+	gateways = append(gateways, c.gateway("client.new"))
+	n := 0
+	add := func(count int) {
+		t.Helper()
+		var key mon.S3Key
+		for range count {
+			var err error
+			if key, err = c.createUser(n, conf...); err != nil {
+				t.Fatal(err)
+			}
+			n++
+		}
+		c.wantUsers(n, conf...)
+		for _, addr := range gateways {
+			c.wantLogin(addr, key)
+		}
+	}
+	converted := func() bool {
+		db, err := os.ReadFile(c.path("mon.c/mon/member/snap/db"))
+		if err != nil {
+			t.Fatal(err)
+		}
+		return bytes.Contains(db, []byte("pillarbox/s3/user/"))
+	}
+	add(2)
+	for _, d := range mons[:2] {
+		c.stop(d)
+		c.upgrade(d)
+		c.healthy(1)
+	}
+	add(100)
+	c.stop(mons[2])
+	if converted() {
+		t.Fatal("the users were converted beside a released monitor")
+	}
+	add(1)
+	c.bin = released
+	c.restart(mons[2])
+	c.healthy(1)
+	c.wantUsers(n, conf...)
+	c.stop(mons[2])
+	if converted() {
+		t.Fatal("the users were converted while a monitor was down")
+	}
+	c.upgrade(mons[2])
+	harness.Eventually(t, "the users are converted", func() bool {
+		add(1)
+		return converted()
+	})
+	add(2)
+	c.bin = released
+	c.wantUsers(n, conf...)
 }

@@ -1,0 +1,320 @@
+package mon
+
+import (
+	"context"
+	"crypto/rand"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"pillarbox/objstore"
+)
+
+// S3 users are stored in one of two layouts. A store starts with the table
+// layout, which the first release reads: keyS3 holds all users. When the table
+// outgrows maxS3Table, one transaction converts it to the indexed layout: keyS3
+// becomes an empty marker of indexedFormat, and each user, access key and email
+// address gets a key below prefixS3.
+const (
+	keyS3       = "pillarbox/s3"
+	prefixS3    = keyS3 + "/"
+	keyS3Serial = prefixS3 + "serial" // rewritten by every change in the indexed layout
+
+	maxS3Table      = 64 << 10
+	maxMixedS3Table = 1400 << 10 // while the table cannot be converted; the first release accepts requests of 1.5 MiB
+	maxS3Bytes      = 240 << 20  // of the database; all users must fit into a log shipping manifest
+
+	s3PageUsers = 2000
+	s3PageBytes = 1 << 20
+)
+
+// S3Index is a property that identifies an S3 user.
+type S3Index string
+
+// The indexes of S3 users.
+const (
+	S3ByID    S3Index = "user"
+	S3ByKey   S3Index = "key"
+	S3ByEmail S3Index = "email"
+)
+
+func (by S3Index) key(name string) string { return prefixS3 + string(by) + "/" + name }
+
+func (by S3Index) matches(u *S3User, name string) bool {
+	switch by {
+	case S3ByKey:
+		_, ok := u.Keys[name]
+		return ok
+	case S3ByEmail:
+		return name != "" && u.Email == name
+	}
+	return u.ID == name
+}
+
+// s3Store is one attempt to read or change the users. Secrets are encrypted.
+type s3Store struct {
+	m       *Monitor
+	table   map[string]*S3User // nil in the indexed layout
+	size    int                // of the encoded table
+	guard   string             // the key that every change rewrites
+	rev     int64              // of guard
+	version string             // differs after every change
+	changes map[string]*S3User // to commit, by ID; nil removes the user
+}
+
+// openS3 is a linearizable read, so the store's later reads can be local.
+func (m *Monitor) openS3(ctx context.Context) (*s3Store, error) {
+	res, err := m.client.Txn(ctx).Then(clientv3.OpGet(keyS3), clientv3.OpGet(keyS3Serial)).Commit()
+	if err != nil {
+		return nil, fmt.Errorf("read the S3 users: %w", m.cause(err))
+	}
+	s := &s3Store{m: m, guard: keyS3, table: map[string]*S3User{}, version: "0", changes: map[string]*S3User{}}
+	tables, serials := res.Responses[0].GetResponseRange().Kvs, res.Responses[1].GetResponseRange().Kvs
+	if len(tables) == 0 {
+		return s, nil
+	}
+	kv := tables[0]
+	b, err := unseal(keyS3, kv.Value)
+	if err != nil {
+		return nil, fmt.Errorf("read the S3 users: %w", err)
+	}
+	if kv.Value[0] != indexedFormat {
+		if err := json.Unmarshal(b, &s.table); err != nil {
+			return nil, fmt.Errorf("read the S3 users: %w: %w", objstore.Corrupt, err)
+		}
+		s.size = len(b)
+	} else if len(serials) == 0 {
+		return nil, fmt.Errorf("read the S3 users: %s is missing: %w", keyS3Serial, objstore.Corrupt)
+	} else {
+		s.table, s.guard, kv = nil, keyS3Serial, serials[0]
+	}
+	// The checksum tells equal revisions apart after a restore from a backup.
+	s.rev, s.version = kv.ModRevision, fmt.Sprintf("%d-%08x", kv.ModRevision, sealSum(0, "", kv.Value))
+	return s, nil
+}
+
+func decodeS3User(key string, sealed []byte) (*S3User, error) {
+	b, err := unseal(key, sealed)
+	if err != nil {
+		return nil, fmt.Errorf("read the S3 users: %w", err)
+	}
+	u := &S3User{}
+	if err := json.Unmarshal(b, u); err != nil {
+		return nil, fmt.Errorf("read %q: %w: %w", key, objstore.Corrupt, err)
+	}
+	return u, nil
+}
+
+// find returns a stored user, or nil if there is none.
+func (s *s3Store) find(ctx context.Context, by S3Index, name string) (*S3User, error) {
+	if s.table != nil {
+		for _, u := range s.table {
+			if by.matches(u, name) {
+				return u, nil
+			}
+		}
+		return nil, nil
+	}
+	key := by.key(name)
+	res, err := s.m.client.Get(ctx, key, clientv3.WithSerializable())
+	if err != nil {
+		return nil, fmt.Errorf("read the S3 users: %w", s.m.cause(err))
+	}
+	if len(res.Kvs) == 0 {
+		return nil, nil
+	}
+	if by == S3ByID {
+		return decodeS3User(key, res.Kvs[0].Value)
+	}
+	id, err := unseal(key, res.Kvs[0].Value)
+	if err != nil {
+		return nil, fmt.Errorf("read the S3 users: %w", err)
+	}
+	u, err := s.find(ctx, S3ByID, string(id))
+	if u == nil || !by.matches(u, name) { // changed between the two reads
+		return nil, err
+	}
+	return u, nil
+}
+
+// page returns the next users by ID, or none at the end.
+func (s *s3Store) page(ctx context.Context, after string) ([]S3User, error) {
+	list := []S3User{}
+	if s.table != nil {
+		for _, id := range slices.Sorted(maps.Keys(s.table)) {
+			if id > after {
+				list = append(list, *s.table[id])
+			}
+		}
+		return list, nil
+	}
+	res, err := s.m.client.Get(ctx, S3ByID.key(after)+"\x00", clientv3.WithRange(clientv3.GetPrefixRangeEnd(S3ByID.key(""))),
+		clientv3.WithLimit(s3PageUsers), clientv3.WithSerializable())
+	if err != nil {
+		return nil, fmt.Errorf("list the S3 users: %w", s.m.cause(err))
+	}
+	size := 0
+	for _, kv := range res.Kvs {
+		u, err := decodeS3User(string(kv.Key), kv.Value)
+		if err != nil {
+			return nil, err
+		}
+		list = append(list, *u)
+		if size += len(kv.Value); size >= s3PageBytes {
+			break
+		}
+	}
+	return list, nil
+}
+
+// changeS3 commits the changes that fn records. fn may be called several times.
+func (m *Monitor) changeS3(ctx context.Context, fn func(*s3Store) error) error {
+	if err := m.changingS3.enter(ctx); err != nil {
+		return fmt.Errorf("change the S3 users: %w", err)
+	}
+	defer m.changingS3.leave()
+	for {
+		s, err := m.openS3(ctx)
+		if err != nil {
+			return err
+		}
+		if err := fn(s); err != nil || len(s.changes) == 0 {
+			return err
+		}
+		writes := s.indexedWrites
+		if s.table != nil {
+			writes = s.tableWrites
+		}
+		ops, err := writes(ctx)
+		if err != nil {
+			return err
+		}
+		if ok, err := m.commit(ctx, s.guard, s.rev, ops...); err != nil {
+			return fmt.Errorf("save the S3 users: %w", err)
+		} else if ok {
+			return nil
+		}
+	}
+}
+
+// tableWrites rewrites the table, or converts it if it has grown too large.
+func (s *s3Store) tableWrites(ctx context.Context) ([]clientv3.Op, error) {
+	maps.Copy(s.table, s.changes)
+	maps.DeleteFunc(s.table, func(_ string, u *S3User) bool { return u == nil })
+	b, err := json.Marshal(s.table)
+	if err != nil {
+		return nil, fmt.Errorf("encode the S3 users: %w", err)
+	}
+	ops := []clientv3.Op{clientv3.OpPut(keyS3, seal(keyS3, b))}
+	// A table that does not grow is kept, so that users can be removed before a downgrade.
+	if len(b) <= max(maxS3Table, s.size) {
+		return ops, nil
+	}
+	lacking, err := s.m.monsWithout(ctx, featureS3Index)
+	switch {
+	case err != nil:
+		return nil, err
+	case len(lacking) > 0 && len(b) > maxMixedS3Table:
+		return nil, fmt.Errorf("the S3 user table is full: to store more users, start or upgrade %s: %w", strings.Join(lacking, ", "), objstore.NoSpace)
+	case len(lacking) > 0:
+		return ops, nil
+	}
+	// The marker comes first, so that it is the first new value an older program reads.
+	ops = []clientv3.Op{clientv3.OpPut(keyS3, sealAs(indexedFormat, keyS3, nil)), nextS3Serial()}
+	for _, u := range s.table {
+		entries, err := s3Entries(u)
+		if err != nil {
+			return nil, err
+		}
+		for key, value := range entries {
+			ops = append(ops, clientv3.OpPut(key, value))
+		}
+	}
+	return ops, nil
+}
+
+// indexedWrites writes the keys that differ from the stored ones.
+func (s *s3Store) indexedWrites(ctx context.Context) ([]clientv3.Op, error) {
+	ops, grows := []clientv3.Op{nextS3Serial()}, false
+	for id, u := range s.changes {
+		stored, err := s.find(ctx, S3ByID, id)
+		if err != nil {
+			return nil, err
+		}
+		before, err := s3Entries(stored)
+		if err != nil {
+			return nil, err
+		}
+		after, err := s3Entries(u)
+		if err != nil {
+			return nil, err
+		}
+		for key := range before {
+			if _, ok := after[key]; !ok {
+				ops = append(ops, clientv3.OpDelete(key))
+			}
+		}
+		for key, value := range after {
+			if before[key] != value {
+				ops = append(ops, clientv3.OpPut(key, value))
+			}
+		}
+		if u != nil && (stored == nil || len(u.Keys) > len(stored.Keys) || len(u.Grants) > len(stored.Grants)) {
+			grows = true
+		}
+	}
+	if grows {
+		return ops, s.m.checkS3Space(ctx)
+	}
+	return ops, nil
+}
+
+// checkS3Space keeps S3 users from taking the space that the cluster map needs.
+func (m *Monitor) checkS3Space(ctx context.Context) error {
+	if m.etcd.Server.Backend().SizeInUse() <= m.s3Budget {
+		return nil
+	}
+	if err := m.compact(ctx); err != nil {
+		return err
+	}
+	if m.etcd.Server.Backend().SizeInUse() <= m.s3Budget {
+		return nil
+	}
+	return fmt.Errorf("the S3 users fill their %d MiB of the monitor's database; remove users, keys or grants: %w", m.s3Budget>>20, objstore.NoSpace)
+}
+
+func nextS3Serial() clientv3.Op {
+	return clientv3.OpPut(keyS3Serial, seal(keyS3Serial, []byte(rand.Text())))
+}
+
+// s3Entries returns a user's keys and values in the indexed layout; none for nil.
+func s3Entries(u *S3User) (map[string]string, error) {
+	if u == nil {
+		return nil, nil
+	}
+	b, err := json.Marshal(u)
+	if err != nil {
+		return nil, fmt.Errorf("encode S3 user %q: %w", u.ID, err)
+	}
+	entries := map[string]string{}
+	add := func(key string, value []byte) { entries[key] = seal(key, value) }
+	add(S3ByID.key(u.ID), b)
+	for access := range u.Keys {
+		add(S3ByKey.key(access), []byte(u.ID))
+	}
+	if u.Email != "" {
+		add(S3ByEmail.key(u.Email), []byte(u.ID))
+	}
+	return entries, nil
+}
+
+// isS3Entry reports whether a key belongs to the indexed layout.
+func isS3Entry(key string) bool {
+	return key == keyS3Serial || slices.ContainsFunc([]S3Index{S3ByID, S3ByKey, S3ByEmail}, func(by S3Index) bool {
+		return strings.HasPrefix(key, by.key(""))
+	})
+}
