@@ -47,6 +47,10 @@ type Monitor struct {
 	changingS3  gate         // spares this monitor's changes of S3 users from conflicts
 	s3Budget    int64        // maxS3Bytes, except in tests
 
+	marking     sync.Mutex
+	marked      bool // see markIndexed
+	onIndexedS3 func() error
+
 	run    context.Context // of the watches; ends with Close
 	cancel context.CancelCauseFunc
 
@@ -70,13 +74,13 @@ func Open(ctx context.Context, opt Options) (*Monitor, error) {
 	if err != nil {
 		return nil, err
 	}
-	m := &Monitor{log: log, etcd: e, client: v3client.New(e.Server), outAfter: opt.OutAfter, restored: opt.Restored}
+	m := &Monitor{log: log, etcd: e, client: v3client.New(e.Server), outAfter: opt.OutAfter, restored: opt.Restored, onIndexedS3: opt.OnIndexedS3}
 	m.run, m.cancel = context.WithCancelCause(context.WithoutCancel(ctx))
 	m.reclaiming, m.changingS3, m.s3Budget = make(gate, 1), make(gate, 1), maxS3Bytes
 	if err := m.bootstrap(ctx, opt); err != nil {
 		return nil, errors.Join(fmt.Errorf("open the monitor in %s: %w", opt.Dir, err), m.Close())
 	}
-	m.watches.Go(m.watchSpace)
+	m.watches.Go(m.maintain)
 	return m, nil
 }
 

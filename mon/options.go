@@ -20,6 +20,9 @@ type Options struct {
 	OutAfter    time.Duration // how long an OSD is down before its data go elsewhere; OutAfter
 	Peer        *Peer         // nil: the only monitor, for now, which opens no socket
 	Log         *slog.Logger
+
+	// OnIndexedS3, if set, is called when HasIndexedS3 becomes true, and again after each Open.
+	OnIndexedS3 func() error
 }
 
 // Seed is what a new monitor begins with when its store exists already.

@@ -15,7 +15,7 @@ import (
 // them and returns all users, which S3Client accepts as a response to each.
 const (
 	optAfter   = "after"   // return one page of the users with a greater ID
-	optBy      = "by"      // return the user that has optName in this S3Index
+	optBy      = "by"      // return the user that has optName in this S3Index; with optAfter, page through it
 	optName    = "name"    // see optBy
 	optVersion = "version" // return a string that differs after every change
 
@@ -58,14 +58,17 @@ func (m *Monitor) cmdS3UserList(ctx context.Context, _ []string, options map[str
 
 func (s *s3Store) query(ctx context.Context, options map[string]string) ([]S3User, error) {
 	if after, ok := options[optAfter]; ok {
-		return s.page(ctx, after)
+		if S3Index(options[optBy]) == s3Unbound {
+			return s.page(ctx, s3Unbound, after)
+		}
+		return s.page(ctx, S3ByID, after)
 	}
 	switch by := S3Index(options[optBy]); by {
 	case "":
 		return s.all(ctx)
 	case S3ByID, S3ByKey, S3ByEmail:
 		if s.table != nil && s.size <= maxS3Table {
-			return s.page(ctx, "") // lets a gateway serve every user during a short outage
+			return s.page(ctx, S3ByID, "") // lets a gateway serve every user during a short outage
 		}
 		u, err := s.find(ctx, by, options[optName])
 		if u == nil {
@@ -81,7 +84,7 @@ func (s *s3Store) query(ctx context.Context, options map[string]string) ([]S3Use
 func (s *s3Store) all(ctx context.Context) ([]S3User, error) {
 	size := 0
 	return allPages(func(after string) ([]S3User, error) {
-		page, err := s.page(ctx, after)
+		page, err := s.page(ctx, S3ByID, after)
 		if err != nil {
 			return nil, err
 		}
@@ -114,7 +117,7 @@ func (m *Monitor) S3Keys(ctx context.Context) ([]S3User, error) {
 	if err != nil {
 		return []S3User{}, err
 	}
-	list, err := allPages(func(after string) ([]S3User, error) { return s.page(ctx, after) })
+	list, err := allPages(func(after string) ([]S3User, error) { return s.page(ctx, S3ByID, after) })
 	if err != nil {
 		return nil, err
 	}
@@ -155,14 +158,23 @@ func (c S3Client) Find(ctx context.Context, by S3Index, name string) (users []S3
 
 // List returns all users without their secrets, sorted by ID. A user that
 // changes meanwhile appears in its old or new state.
-func (c S3Client) List(ctx context.Context) ([]S3User, error) { return c.pages(ctx, s3ListCommand) }
+func (c S3Client) List(ctx context.Context) ([]S3User, error) {
+	return c.pages(ctx, s3ListCommand, S3ByID)
+}
 
 // Keys is like List, but includes the secrets.
-func (c S3Client) Keys(ctx context.Context) ([]S3User, error) { return c.pages(ctx, S3KeysCommand) }
+func (c S3Client) Keys(ctx context.Context) ([]S3User, error) {
+	return c.pages(ctx, S3KeysCommand, S3ByID)
+}
 
-func (c S3Client) pages(ctx context.Context, words []string) ([]S3User, error) {
+// Unbound is like Keys, but may omit users whose grants are all bound to directories.
+func (c S3Client) Unbound(ctx context.Context) ([]S3User, error) {
+	return c.pages(ctx, S3KeysCommand, s3Unbound)
+}
+
+func (c S3Client) pages(ctx context.Context, words []string, by S3Index) ([]S3User, error) {
 	return allPages(func(after string) (page []S3User, err error) {
-		err = c(ctx, words, map[string]string{optAfter: after}, &page)
+		err = c(ctx, words, map[string]string{optBy: string(by), optAfter: after}, &page)
 		return page, err
 	})
 }

@@ -17,7 +17,7 @@ import (
 // S3 users are stored in one of two layouts. A store starts with the table
 // layout, which the first release reads: keyS3 holds all users. When the table
 // outgrows maxS3Table, one transaction converts it to the indexed layout: keyS3
-// becomes an empty marker of indexedFormat, and each user, access key and email
+// becomes an empty value of indexedFormat, and each user, access key and email
 // address gets a key below prefixS3.
 const (
 	keyS3       = "pillarbox/s3"
@@ -40,6 +40,8 @@ const (
 	S3ByID    S3Index = "user"
 	S3ByKey   S3Index = "key"
 	S3ByEmail S3Index = "email"
+
+	s3Unbound S3Index = "unbound" // by ID, the users with a grant that is not bound to a directory
 )
 
 func (by S3Index) key(name string) string { return prefixS3 + string(by) + "/" + name }
@@ -141,8 +143,9 @@ func (s *s3Store) find(ctx context.Context, by S3Index, name string) (*S3User, e
 	return u, nil
 }
 
-// page returns the next users by ID, or none at the end.
-func (s *s3Store) page(ctx context.Context, after string) ([]S3User, error) {
+// page returns the next users of the index S3ByID or s3Unbound, or none at the
+// end. The table layout has no indexes and returns all users for both.
+func (s *s3Store) page(ctx context.Context, by S3Index, after string) ([]S3User, error) {
 	list := []S3User{}
 	if s.table != nil {
 		for _, id := range slices.Sorted(maps.Keys(s.table)) {
@@ -152,13 +155,24 @@ func (s *s3Store) page(ctx context.Context, after string) ([]S3User, error) {
 		}
 		return list, nil
 	}
-	res, err := s.m.client.Get(ctx, S3ByID.key(after)+"\x00", clientv3.WithRange(clientv3.GetPrefixRangeEnd(S3ByID.key(""))),
+	res, err := s.m.client.Get(ctx, by.key(after)+"\x00", clientv3.WithRange(clientv3.GetPrefixRangeEnd(by.key(""))),
 		clientv3.WithLimit(s3PageUsers), clientv3.WithSerializable())
 	if err != nil {
 		return nil, fmt.Errorf("list the S3 users: %w", s.m.cause(err))
 	}
 	size := 0
 	for _, kv := range res.Kvs {
+		if by != S3ByID {
+			id := strings.TrimPrefix(string(kv.Key), by.key(""))
+			user, err := s.m.client.Get(ctx, S3ByID.key(id), clientv3.WithSerializable())
+			if err != nil {
+				return nil, fmt.Errorf("list the S3 users: %w", s.m.cause(err))
+			}
+			if len(user.Kvs) == 0 { // removed meanwhile
+				continue
+			}
+			kv = user.Kvs[0]
+		}
 		u, err := decodeS3User(string(kv.Key), kv.Value)
 		if err != nil {
 			return nil, err
@@ -223,7 +237,10 @@ func (s *s3Store) tableWrites(ctx context.Context) ([]clientv3.Op, error) {
 	case len(lacking) > 0:
 		return ops, nil
 	}
-	// The marker comes first, so that it is the first new value an older program reads.
+	if err := s.m.markIndexed(); err != nil {
+		return nil, err
+	}
+	// keyS3 comes first, so that it is the first new value an older program reads.
 	ops = []clientv3.Op{clientv3.OpPut(keyS3, sealAs(indexedFormat, keyS3, nil)), nextS3Serial()}
 	for _, u := range s.table {
 		entries, err := s3Entries(u)
@@ -309,12 +326,18 @@ func s3Entries(u *S3User) (map[string]string, error) {
 	if u.Email != "" {
 		add(S3ByEmail.key(u.Email), []byte(u.ID))
 	}
+	for name := range u.Grants {
+		if _, bound := u.GrantDirs[name]; !bound {
+			add(s3Unbound.key(u.ID), []byte(u.ID))
+			break
+		}
+	}
 	return entries, nil
 }
 
 // isS3Entry reports whether a key belongs to the indexed layout.
 func isS3Entry(key string) bool {
-	return key == keyS3Serial || slices.ContainsFunc([]S3Index{S3ByID, S3ByKey, S3ByEmail}, func(by S3Index) bool {
+	return key == keyS3Serial || slices.ContainsFunc([]S3Index{S3ByID, S3ByKey, S3ByEmail, s3Unbound}, func(by S3Index) bool {
 		return strings.HasPrefix(key, by.key(""))
 	})
 }

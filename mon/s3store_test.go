@@ -160,6 +160,24 @@ func TestManyS3Users(t *testing.T) {
 	}
 }
 
+func TestUnboundS3Users(t *testing.T) {
+	dir, users := t.TempDir(), numberedUsers(500)
+	users[3].Grants = map[string]string{"example.org": "read"}
+	m := open(t, dir)
+	must(t, m.KeepS3(t.Context(), users))
+	unbound, err := m.S3Client().Unbound(t.Context())
+	if err != nil || !reflect.DeepEqual(unbound, users[3:4]) {
+		t.Fatalf("%d users have unbound grants, want 1: %v", len(unbound), err)
+	}
+	_, err = m.Command(t.Context(), S3BindCommand(users[3].ID, "example.org", 9), nil)
+	must(t, err)
+	if unbound, err = m.S3Client().Unbound(t.Context()); err != nil || len(unbound) > 0 {
+		t.Errorf("after binding, %d users have unbound grants: %v", len(unbound), err)
+	}
+	must(t, m.Close())
+	must(t, Check(dir))
+}
+
 // TestIndexedS3Fixture opens a monitor that stored numberedUsers(500) in the indexed layout.
 func TestIndexedS3Fixture(t *testing.T) {
 	dir := t.TempDir()

@@ -37,9 +37,9 @@ func (g gate) enter(ctx context.Context) error {
 
 func (g gate) leave() { <-g }
 
-// watchSpace reclaims space until the monitor closes. It covers heartbeats, and
+// maintain runs until the monitor closes. It reacts to heartbeats, and to the
 // writes and alarms of other monitors; commit covers this monitor's commands.
-func (m *Monitor) watchSpace() {
+func (m *Monitor) maintain() {
 	tick := time.NewTicker(reclaimEvery)
 	defer tick.Stop()
 	for {
@@ -49,8 +49,8 @@ func (m *Monitor) watchSpace() {
 		case <-tick.C:
 		}
 		ctx, cancel := context.WithTimeout(m.run, reclaimTime)
-		if err := m.reclaim(ctx); err != nil && m.run.Err() == nil {
-			m.log.Warn("cannot reclaim space in the monitor's database", "err", err)
+		if err := errors.Join(m.noticeIndexed(ctx), m.reclaim(ctx)); err != nil && m.run.Err() == nil {
+			m.log.Warn("cannot maintain the monitor's database", "err", err)
 		}
 		cancel()
 	}

@@ -55,7 +55,7 @@ func openStack(ctx context.Context, d *dataDir, opt upOptions, log *slog.Logger)
 			err = withCode(errors.Join(err, s.close()))
 		}
 	}()
-	s.mon, err = mon.Open(ctx, mon.Options{Dir: d.file(monDir), FSID: d.info.FSID, VolumeDepth: d.info.VolumeDepth, Log: log})
+	s.mon, err = mon.Open(ctx, mon.Options{Dir: d.file(monDir), FSID: d.info.FSID, VolumeDepth: d.info.VolumeDepth, Log: log, OnIndexedS3: d.raiseFormat})
 	if err != nil {
 		return nil, err
 	}

@@ -66,16 +66,20 @@ func readConf(dir string) (*clusterConf, error) {
 	if err := json.Unmarshal(b, c); err != nil {
 		return nil, failure(exitDamaged, "%s is damaged: %w", name, err)
 	}
-	if c.Format > confFormat {
+	if c.Format = baseFormat(c.Format, confFormat); c.Format > confFormat {
 		return nil, failure(exitNewer, "%s has format %d, but this version supports up to %d; use a newer Pillarbox", name, c.Format, confFormat)
 	}
 	return c, nil
 }
 
 // save writes cluster.json, whole or not at all.
-func (c *clusterConf) save(dir string) error {
+func (c *clusterConf) save(dir string) (err error) {
 	c.Format = confFormat
-	b, err := json.MarshalIndent(c, "", "  ")
+	stored := *c
+	if stored.Format, err = storedFormat(dir, c.Format); err != nil {
+		return err
+	}
+	b, err := json.MarshalIndent(stored, "", "  ")
 	if err != nil {
 		return err
 	}

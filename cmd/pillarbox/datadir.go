@@ -109,7 +109,7 @@ func parseStoreInfo(name string, b []byte) (*storeInfo, error) {
 	}{&s.Format}); err != nil {
 		return nil, failure(exitDamaged, "%s is damaged: %w", name, err)
 	}
-	if s.Format > keptStoreFormat {
+	if baseFormat(s.Format, keptStoreFormat) > keptStoreFormat {
 		return nil, failure(exitNewer, "%s has format %d, but this version supports up to %d; use a newer Pillarbox", name, s.Format, keptStoreFormat)
 	}
 	dec := json.NewDecoder(bytes.NewReader(b))
@@ -117,6 +117,7 @@ func parseStoreInfo(name string, b []byte) (*storeInfo, error) {
 	if err := dec.Decode(s); err != nil {
 		return nil, failure(exitDamaged, "%s is damaged: %w", name, err)
 	}
+	s.Format = baseFormat(s.Format, keptStoreFormat)
 	if s.Format < 1 || s.FSID == "" || s.VolumeDepth < 1 {
 		return nil, failure(exitDamaged, "%s is damaged: format, fsid or volume_depth is missing", name)
 	}
@@ -226,6 +227,15 @@ func (d *dataDir) writeInfo(s *storeInfo) error {
 }
 
 func (d *dataDir) saveInfo(s *storeInfo) error {
+	savingFormat.Lock()
+	defer savingFormat.Unlock()
+	return d.saveInfoLocked(*s)
+}
+
+func (d *dataDir) saveInfoLocked(s storeInfo) (err error) {
+	if s.Format, err = storedFormat(d.path, s.Format); err != nil {
+		return err
+	}
 	b, err := json.MarshalIndent(s, "", "  ")
 	if err != nil {
 		return fmt.Errorf("encode %s: %w", storeFile, err)

@@ -284,6 +284,8 @@ func runMon(ctx context.Context, dir, metricsAddr string, alone bool, opt mon.Op
 	}
 	opt.Dir, opt.FSID, opt.Cluster = filepath.Join(dir, monDir), conf.FSID, true
 	opt.Peer = &mon.Peer{Name: conf.Name, Addr: conf.PeerAddr, TLS: dir, Initial: conf.Initial, Alone: alone}
+	saved := *conf
+	opt.OnIndexedS3 = func() error { return saved.save(dir) }
 	log.Info("starting; a majority of the monitors is needed", "name", conf.Name)
 	m, err := mon.Open(ctx, opt)
 	if err != nil {

@@ -135,5 +135,5 @@ func (b s3Binder) retry(ctx context.Context) {
 // bindWithoutGateway binds in a single-node store that does not serve S3.
 func bindWithoutGateway(ctx context.Context, s *stack, log *slog.Logger) {
 	gateway := s3.New(s3Namespace{s.fs, s.mount}, s3.Options{Users: newS3Users(s.mon.S3Client()), Log: log, BindGrant: s.bindGrant})
-	s3Binder{gateway, s.mon.S3Keys, log}.bind(ctx, s3BindWait)
+	s3Binder{gateway, s.mon.S3Client().Unbound, log}.bind(ctx, s3BindWait)
 }

@@ -171,7 +171,7 @@ func serveS3(ctx context.Context, opt s3Options, ns s3.Namespace, users mon.S3Cl
 	}
 	gate.BindGrant = opt.bindGrant
 	gateway := s3.New(ns, gate)
-	binder := s3Binder{gateway, users.Keys, log}
+	binder := s3Binder{gateway, users.Unbound, log}
 	bound := binder.bind(ctx, s3BindWait)
 	g.http = &http.Server{
 		Handler: g.health(ns, gateway), TLSConfig: cfg, ReadHeaderTimeout: s3HeaderTime, IdleTimeout: s3IdleTime, MaxHeaderBytes: s3HeaderBytes,

@@ -3,9 +3,11 @@ package cluster
 import (
 	"bytes"
 	"crypto/sha256"
+	"errors"
 	"fmt"
 	"maps"
 	"os"
+	"os/exec"
 	"slices"
 	"strings"
 	"testing"
@@ -158,7 +160,11 @@ func TestUpgradeFullMonitor(t *testing.T) {
 	m.end()
 	var keys []mon.S3Key
 	for {
-		key, err := c.createUser(len(keys), data...)
+		args := data
+		if len(keys) < 8 { // a table of 1 MB fills the database with fewer commands
+			args = append([]string{"--email", fmt.Sprint(strings.Repeat("a", 120_000), len(keys), "@example.org")}, data...)
+		}
+		key, err := c.createUser(len(keys), args...)
 		if err != nil {
 			if !strings.Contains(err.Error(), "database space exceeded") {
 				t.Fatal(err)
@@ -198,11 +204,7 @@ func TestUpgradeFullMonitor(t *testing.T) {
 	}
 	c.stop(d)
 	c.bin = released
-	_, err = c.try("fsck", "--repair", "--data", c.path("node"))
-	if err == nil || !strings.Contains(err.Error(), "has format") {
-		t.Errorf("the released program does not refuse the indexed layout: %v", err)
-	}
-	t.Log(err)
+	c.wantTooNew("up", "--data", c.path("node"), "--s3", "off", point)
 	c.bin = harness.Binary(t)
 	c.run("fsck", "--data", c.path("node"))
 }
@@ -271,4 +273,22 @@ func TestUpgradeS3Users(t *testing.T) {
 	add(2)
 	c.bin = released
 	c.wantUsers(n, conf...)
+	for _, d := range mons {
+		harness.Eventually(t, d.name+" raises its format", func() bool {
+			b, err := os.ReadFile(c.path(d.name + "/cluster.json"))
+			return err == nil && bytes.Contains(b, []byte(`"format": 11`))
+		})
+	}
+	c.stop(mons[0])
+	c.wantTooNew(mons[0].args...)
+	c.upgrade(mons[0])
+	c.healthy(1)
+}
+
+func (c *cluster) wantTooNew(args ...string) {
+	c.t.Helper()
+	_, err := c.try(args...)
+	if exit := (*exec.ExitError)(nil); !errors.As(err, &exit) || exit.ExitCode() != 6 || !strings.Contains(err.Error(), "has format 11") {
+		c.t.Errorf("the released program does not refuse the format: %v", err)
+	}
 }

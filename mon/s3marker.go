@@ -1,0 +1,68 @@
+package mon
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+
+	clientv3 "go.etcd.io/etcd/client/v3"
+)
+
+// indexedMarker is an empty file in the directory of a monitor that may hold
+// the indexed layout of S3 users.
+const indexedMarker = "s3-indexed"
+
+// HasIndexedS3 reports whether the monitor in dir may hold the indexed layout of
+// S3 users. The first release would report such a monitor as damaged, so the
+// caller gives the enclosing directory a format that it refuses.
+func HasIndexedS3(dir string) (bool, error) {
+	_, err := os.Stat(filepath.Join(dir, indexedMarker))
+	if errors.Is(err, fs.ErrNotExist) {
+		return false, nil
+	}
+	return err == nil, err
+}
+
+// markIndexed creates the marker and calls Options.OnIndexedS3, until both have succeeded once.
+func (m *Monitor) markIndexed() error {
+	m.marking.Lock()
+	defer m.marking.Unlock()
+	if m.marked {
+		return nil
+	}
+	err := createDurably(m.etcd.Config().Dir, indexedMarker)
+	if err == nil && m.onIndexedS3 != nil {
+		err = m.onIndexedS3()
+	}
+	if err != nil {
+		return fmt.Errorf("record the format of the S3 users: %w", err)
+	}
+	m.marked = true
+	return nil
+}
+
+func createDurably(dir, name string) error {
+	if err := os.WriteFile(filepath.Join(dir, name), nil, 0o600); err != nil {
+		return err
+	}
+	d, err := os.Open(dir)
+	if err != nil {
+		return err
+	}
+	return errors.Join(d.Sync(), d.Close())
+}
+
+// noticeIndexed marks this monitor after another one has converted the users.
+func (m *Monitor) noticeIndexed(ctx context.Context) error {
+	res, err := m.client.Get(ctx, keyS3Serial, clientv3.WithSerializable(), clientv3.WithCountOnly())
+	if err != nil {
+		return fmt.Errorf("read the S3 users: %w", m.cause(err))
+	}
+	if res.Count == 0 {
+		return nil
+	}
+	return m.markIndexed()
+}
