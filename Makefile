@@ -91,7 +91,7 @@ test-full: runner lint test-full-deps
 	$(RUNNER) -race "$(RACE)" $(PACKAGES)
 
 test-upgrade: runner $(RELEASED)
-	$(RUNNER) -run '^TestUpgrade' ./test/cluster
+	$(RUNNER) -run '^TestUpgrade' ./test/cluster ./test/s3
 
 vet:
 	@unformatted=$$(gofmt -l $$(git ls-files --cached --others --exclude-standard '*.go')); \

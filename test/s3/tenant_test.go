@@ -26,7 +26,7 @@ type deployment struct {
 	where []string // the flags that select the store
 }
 
-// onBothModes runs a test on a single-node store and on a cluster.
+// onBothModes runs a test on a single-node store and, in the full tier, on a cluster.
 func onBothModes(t *testing.T, test func(*deployment), gatewayFlags ...string) {
 	t.Run("single", func(t *testing.T) {
 		addr := harness.FreePort(t)
@@ -34,6 +34,7 @@ func onBothModes(t *testing.T, test func(*deployment), gatewayFlags ...string) {
 		test(&deployment{t, harness.Binary(t), node.Mount, addr, []string{"--data", node.Data}})
 	})
 	t.Run("cluster", func(t *testing.T) {
+		harness.Long(t)
 		c, conf := harness.StartCluster(t), t.TempDir()+"/client"
 		c.Join("a", conf)
 		d := &deployment{t: t, bin: harness.Binary(t), where: []string{"--conf", c.Conf}}
