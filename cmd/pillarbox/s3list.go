@@ -56,7 +56,7 @@ func s3ListUsers(c *cli.Context) error {
 		})
 	}
 	if err != nil {
-		fmt.Fprintf(c.App.ErrWriter, "warning: buckets and stale grants are not shown: %s\n", terminal.Escape(err.Error()))
+		_, _ = fmt.Fprintf(c.App.ErrWriter, "warning: buckets and stale grants are not shown: %s\n", terminal.Escape(err.Error()))
 		clear(reaches)
 	}
 	list := make([]listedS3User, len(users))
@@ -96,7 +96,8 @@ func surveyBuckets(c *cli.Context) (buckets []s3.BucketInfo, _ error) {
 
 func writeS3Users(w io.Writer, users []listedS3User, public []string) error {
 	t := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
-	fmt.Fprintln(t, "USER\tNAME\tEMAIL\tSTATE\tQUOTA\tKEYS\tGRANTS\tBUCKETS\tSHARED")
+	// Flush reports write errors.
+	_, _ = fmt.Fprintln(t, "USER\tNAME\tEMAIL\tSTATE\tQUOTA\tKEYS\tGRANTS\tBUCKETS\tSHARED")
 	for _, u := range users {
 		state := "active"
 		if u.Suspended {
@@ -119,10 +120,10 @@ func writeS3Users(w io.Writer, users []listedS3User, public []string) error {
 		if i := slices.IndexFunc(cells, func(s string) bool { return len(s) > maxAlignedCell }); i >= 0 {
 			cells = append(cells[:i], strings.Join(cells[i:], "  "))
 		}
-		fmt.Fprintln(t, strings.Join(cells, "\t"))
+		_, _ = fmt.Fprintln(t, strings.Join(cells, "\t"))
 	}
 	if len(public) > 0 {
-		fmt.Fprintf(t, "\nOpen to all users by ACL or policy: %s\n", joinNames(public, nil))
+		_, _ = fmt.Fprintf(t, "\nOpen to all users by ACL or policy: %s\n", joinNames(public, nil))
 	}
 	return t.Flush()
 }

@@ -218,6 +218,7 @@ func checkReusedNames(alice, vmail tenant) {
 	listed := d.listed("alice")
 	d.equal("stale grants", listed.StaleGrants, "example.org", "reused")
 	d.equal("public buckets", listed.Public, "paths")
+	d.equal("--public", strings.Fields(d.admin("user", "ls", "--public")), "paths")
 	d.equal("grant", []string{listed.Grants["example.org"]}, "read")
 	d.equal("shared buckets", d.listed("vmail").Shared, "carols")
 	d.equal("owned buckets", d.listed("carol").Buckets, "carols", "copied", "restored")

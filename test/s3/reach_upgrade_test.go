@@ -29,6 +29,11 @@ func releasedStore(t *testing.T) (alice tenant, data string) {
 	d.sh("rmdir gone.example")
 	alice.awaitRead("kept.example", message)
 	alice.reads("example.net", message, "secret")
+	current := *d
+	current.bin = harness.Binary(t)
+	if u := current.listed("alice"); !u.Unknown || len(u.Grants) != 3 || len(u.StaleGrants) != 0 {
+		t.Errorf("s3 user ls on a running store of the first release: %+v", u)
+	}
 	d.must(up.Stop())
 	return alice, data
 }

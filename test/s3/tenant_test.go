@@ -93,6 +93,7 @@ type listedUser struct {
 	Shared      []string `json:"shared_buckets"`
 	Public      []string `json:"public_buckets"`
 	StaleGrants []string `json:"stale_grants"`
+	Unknown     bool     `json:"buckets_unknown"`
 }
 
 func (d *deployment) listed(id string) listedUser {
