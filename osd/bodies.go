@@ -1,7 +1,6 @@
 package osd
 
 import (
-	"context"
 	"errors"
 	"fmt"
 
@@ -35,27 +34,6 @@ func (o *OSD) fetchBody(id objstore.ChunkID) ([]byte, error) {
 		}
 	}
 	return body, err
-}
-
-// healBody replaces a damaged resident chunk by another member's copy, which it
-// returns.
-func (o *OSD) healBody(ctx context.Context, id objstore.ChunkID) ([]byte, error) {
-	o.healing.Lock()
-	defer o.healing.Unlock()
-	b, err := o.fetchBody(id)
-	if !errors.Is(err, objstore.Corrupt) || o.opt.Peers == nil {
-		return b, err // somebody has healed it meanwhile, or nobody can
-	}
-	m := o.Map()
-	b, osd, ok := o.goodCopy(ctx, id, m.Acting(m.Meta(), m.Group(id.Ino.Volume())))
-	if !ok {
-		return nil, fmt.Errorf("no other OSD has a good copy: %w", err)
-	}
-	if err := o.replaceBody(id, b); err != nil {
-		return nil, fmt.Errorf("heal chunk %v: %w", id, err)
-	}
-	o.log.Warn("healed a damaged chunk", "chunk", id.String(), "from", osd)
-	return b, nil
 }
 
 // replaceBody puts a resident chunk into a segment anew, and lets go of where it

@@ -31,7 +31,7 @@ func (o *OSD) SetMap(m *objstore.Map) error {
 			break
 		}
 	}
-	kick(o.recovery.now)
+	o.recovery.MapChanged()
 	o.flushMu.Lock()
 	defer o.flushMu.Unlock()
 	if o.flushErr != nil {

@@ -498,7 +498,7 @@ func (o *OSD) push(ctx context.Context, sessions []uint64, p objstore.Push) (bus
 func (g *group) expireHolders(now int64) error {
 	g.holders.removed(g.committed, func(session uint64) {
 		g.locks.drop(session)
-		g.osd.lookForOrphans(g.id) // what it had open
+		g.osd.orphans.CheckGroup(g.id) // what it had open
 	})
 	over := g.holders.over(now, g.osd.subs.alive)
 	if len(over) == 0 {
@@ -521,4 +521,11 @@ func (g *group) expireHolders(now int64) error {
 	}
 	g.osd.kickSync()
 	return nil
+}
+
+// has says whether a session may change something in the group.
+func (h *holders) has(session uint64) bool {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return h.known == nil || h.known[session] != nil
 }

@@ -62,7 +62,7 @@ func TestLeftovers(t *testing.T) {
 		}
 	}
 	scrub()
-	o.lookForOrphans(pg)
+	o.orphans.CheckGroup(pg)
 	harness.Eventually(f.t, "what the dead left is gone", func() bool {
 		return f.has(0, ofDead)+f.has(1, ofDead)+f.has(2, ofDead) == 0 && !isThere(lost)
 	})

@@ -39,9 +39,9 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"pillarbox/objstore"
-	"pillarbox/objstore/ec"
 	"pillarbox/objstore/volume"
 	"pillarbox/osd/chunkstore"
+	"pillarbox/osd/recovery"
 	"pillarbox/osd/scrub"
 	"pillarbox/osd/wal"
 )
@@ -110,7 +110,7 @@ func (o *Options) Validate() error {
 	if o.Log == nil {
 		o.Log = slog.Default()
 	}
-	o.LeftoverAfter = cmp.Or(o.LeftoverAfter, leftoverAfter)
+	o.LeftoverAfter = cmp.Or(o.LeftoverAfter, recovery.DefaultGrace)
 	return nil
 }
 
@@ -150,18 +150,16 @@ type OSD struct {
 	pending map[*group]struct{}
 	late    map[*group]struct{} // have entries for members who need not hear of them at once
 
-	syncing   sync.Mutex // held while the log is synced and the groups told; before group.mu
-	syncNow   chan struct{}
-	flushNow  chan struct{}
-	reapNow   chan struct{}
-	reap      reaper
-	leftovers leftoverWatch
-	recovery  recovery
-	codes     ec.Codes
-	subs      subscriptions
-	scrubber  *scrub.Scrubber
-	healing   sync.Mutex    // one resident body at a time; before flushMu
-	settled   chan struct{} // closed when what the last run left is cleared up
+	syncing  sync.Mutex // held while the log is synced and the groups told; before group.mu
+	syncNow  chan struct{}
+	flushNow chan struct{}
+	reapNow  chan struct{}
+	reap     reaper
+	orphans  *recovery.Collector
+	recovery *recovery.Recoverer
+	subs     subscriptions
+	scrubber *scrub.Scrubber
+	settled  chan struct{} // closed when what the last run left is cleared up
 
 	counts      fileCount
 	flushMu     sync.Mutex       // one flush at a time
@@ -192,11 +190,15 @@ func Open(ctx context.Context, opt Options) (*OSD, error) {
 	o := &OSD{
 		opt: opt, log: opt.Log.With("osd", opt.ID), pending: make(map[*group]struct{}),
 		syncNow: make(chan struct{}, 1), flushNow: make(chan struct{}, 1), reapNow: make(chan struct{}, 1),
-		leftovers: leftoverWatch{now: make(chan struct{}, 1)}, settled: make(chan struct{}),
+		settled: make(chan struct{}),
 	}
-	o.recovery.now, o.reap.ask = make(chan struct{}, 1), make(chan chan struct{})
+	o.reap.ask = make(chan chan struct{})
 	o.table.init()
-	o.scrubber = scrub.New(scrubStore{o}, opt.Dir, clockwork.NewRealClock(), o.log)
+	clock := clockwork.NewRealClock()
+	o.scrubber = scrub.New(scrubStore{o}, opt.Dir, clock, o.log)
+	recoveryOpt := recovery.Options{ID: opt.ID, SingleNode: opt.Peers == nil, Clock: clock, Log: o.log}
+	o.recovery = recovery.New(recoveryStore{o}, recoveryOpt)
+	o.orphans = recovery.NewCollector(recoveryStore{o}, opt.LeftoverAfter, recoveryOpt)
 	if opt.Peers == nil {
 		o.table.unnamed = make(map[objstore.ChunkID]struct{})
 	}
@@ -235,8 +237,8 @@ func Open(ctx context.Context, opt Options) (*OSD, error) {
 		o.run.Go(func() error { return o.tickLoop(runCtx) })
 		o.run.Go(func() error { return o.pullLoop(runCtx) })
 		o.run.Go(func() error { return o.leaveLoop(runCtx) })
-		o.run.Go(func() error { return o.recoverLoop(runCtx) })
-		o.run.Go(func() error { return o.leftoverLoop(runCtx) })
+		o.run.Go(func() error { o.recovery.Run(runCtx); return nil })
+		o.run.Go(func() error { o.orphans.Run(runCtx); return nil })
 	}
 	return o, nil
 }

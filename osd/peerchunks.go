@@ -73,3 +73,23 @@ func (o *OSD) WantedChunks(ctx context.Context, pg uint32, ids []objstore.ChunkI
 		return wanted, nil
 	})
 }
+
+// Leftovers implements Peer. A chunk is left over when no extent names it and
+// nobody is left who could.
+func (o *OSD) Leftovers(ctx context.Context, pg uint32, ids []objstore.ChunkID) ([]bool, error) {
+	wanted, err := o.WantedChunks(ctx, pg, ids)
+	if err != nil {
+		return nil, err
+	}
+	g, err := o.group(pg)
+	if err != nil {
+		return nil, err
+	}
+	left := make([]bool, len(ids))
+	for i, id := range ids {
+		left[i] = !wanted[i] && !g.holders.has(id.Session())
+	}
+	g.mu.RLock()
+	defer g.mu.RUnlock()
+	return left, g.canLead() // the holders were a leader's all the while
+}

@@ -116,7 +116,7 @@ func (o *OSD) sendBodies(ctx context.Context, base snapshot, pg uint32, send fun
 			if o.chunkGone(pg, id) {
 				return nil
 			}
-			b, err = o.healBody(ctx, id)
+			b, err = o.recovery.Repair(ctx, id)
 		}
 		if err != nil {
 			return err

@@ -40,7 +40,7 @@ func (o *OSD) ledNow(g *group) {
 	o.reap.led[g.id] = struct{}{}
 	o.reap.mu.Unlock()
 	kick(o.reapNow)
-	o.lookForOrphans(g.id)
+	o.orphans.CheckGroup(g.id)
 }
 
 func (o *OSD) noteFreed(vol objstore.VolumeID) {

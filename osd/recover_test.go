@@ -128,7 +128,7 @@ func TestTooFullForRecovery(t *testing.T) {
 	chunks, groups := f.has(3, ids...), len(f.osds[3].hosted())
 	f.setMap(func(m *objstore.Map) { m.OSDs[0].In, m.OSDs[3].Full = false, objstore.BackfillFull })
 	harness.Eventually(f.t, "the others have theirs, and osd.3 is passed over", func() bool {
-		return f.has(1, ids...)+f.has(2, ids...) == 2*len(ids) && f.osds[0].recovery.held.Load() > 0
+		return f.has(1, ids...)+f.has(2, ids...) == 2*len(ids) && f.osds[0].recovery.Progress().Blocked > 0
 	})
 	if now, hosts := f.has(3, ids...), len(f.osds[3].hosted()); now != chunks || hosts != groups {
 		t.Errorf("%d chunks and %d groups, before %d and %d", now, hosts, chunks, groups)

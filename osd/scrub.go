@@ -34,9 +34,7 @@ type scrubStore struct{ o *OSD }
 func (s scrubStore) EachChunk(ctx context.Context, fn func([]objstore.ChunkID) error) error {
 	all := func(objstore.ChunkID) bool { return true }
 	return s.o.eachChunk(ctx, all, func(ids []objstore.ChunkID) error {
-		if s.o.opt.Peers != nil {
-			s.o.noteLeftovers(ctx, ids)
-		}
+		s.o.orphans.CheckChunks(ctx, ids)
 		return fn(ids)
 	})
 }
@@ -50,11 +48,7 @@ func (s scrubStore) Verify(ctx context.Context, id objstore.ChunkID) (int, error
 }
 
 func (s scrubStore) Repair(ctx context.Context, id objstore.ChunkID) (int, error) {
-	repair := s.o.heal
-	if id.Resident() {
-		repair = s.o.healBody
-	}
-	data, err := repair(ctx, id)
+	data, err := s.o.recovery.Repair(ctx, id)
 	return len(data), err
 }
 

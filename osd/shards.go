@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 
 	"pillarbox/objstore"
 	"pillarbox/objstore/ec"
@@ -99,98 +98,4 @@ func (o *OSD) checkShard(id objstore.ChunkID, data []byte) error {
 	}
 	_, err := ec.Verify(data)
 	return err
-}
-
-// gatherShards fetches shards of a chunk from OSDs, in this order, until there
-// are enough to make all others. Unavailable.
-func (o *OSD) gatherShards(ctx context.Context, pool *objstore.Pool, id objstore.ChunkID, osds []int) ([][]byte, error) {
-	payloads := make([][]byte, pool.Size)
-	have := 0
-	var errs []error
-	for _, osd := range osds {
-		b, err := o.fetchFrom(ctx, osd, id)
-		var h ec.Header
-		if err == nil {
-			h, err = ec.Verify(b)
-		}
-		if err == nil && (h.K != pool.Coding.K || h.M != pool.Coding.M) {
-			err = fmt.Errorf("a shard of %d+%d: %w", h.K, h.M, objstore.Corrupt)
-		}
-		if err != nil {
-			errs = append(errs, fmt.Errorf("osd.%d: %w", osd, err))
-			continue
-		}
-		if payloads[h.Index] == nil {
-			payloads[h.Index] = b
-			have++
-		}
-		if have == pool.Coding.K {
-			return payloads, nil
-		}
-	}
-	return nil, fmt.Errorf("%d shards of chunk %v are left, %d are needed: %w: %v", have, id, pool.Coding.K, objstore.Unavailable, errors.Join(errs...))
-}
-
-// fetchFrom fetches what an OSD, which may be this one, has of a chunk.
-func (o *OSD) fetchFrom(ctx context.Context, osd int, id objstore.ChunkID) ([]byte, error) {
-	if osd == o.opt.ID {
-		return o.FetchChunk(ctx, id)
-	}
-	peer, err := o.opt.Peers.Peer(osd)
-	if err != nil {
-		return nil, err
-	}
-	ctx, cancel := context.WithTimeout(ctx, recoverTimeout)
-	defer cancel()
-	return peer.FetchChunk(ctx, id)
-}
-
-// rebuild makes all shards of a chunk from those that OSDs have.
-func (o *OSD) rebuild(ctx context.Context, pool *objstore.Pool, id objstore.ChunkID, osds []int) ([][]byte, error) {
-	code, err := o.codes.Of(pool)
-	if err != nil {
-		return nil, err
-	}
-	payloads, err := o.gatherShards(ctx, pool, id, osds)
-	if err != nil {
-		return nil, err
-	}
-	if err := code.Repair(payloads); err != nil {
-		return nil, fmt.Errorf("chunk %v: %w", id, err)
-	}
-	return payloads, nil
-}
-
-// healShard replaces a damaged shard by one made from others.
-func (o *OSD) healShard(ctx context.Context, m *objstore.Map, pool *objstore.Pool, id objstore.ChunkID) ([]byte, error) {
-	acting := m.Acting(pool, pool.ChunkPG(id))
-	shard, err := o.shardOf(id)
-	if err != nil {
-		return nil, err
-	}
-	if shard < 0 { // it cannot be read which one it is
-		shard = slices.Index(acting, o.opt.ID)
-	}
-	if shard < 0 || shard >= pool.Size {
-		return nil, fmt.Errorf("chunk %v is damaged here, and belongs elsewhere: %w", id, objstore.Corrupt)
-	}
-	payloads, err := o.rebuild(ctx, pool, id, append(o.others(m, acting, true), o.others(m, acting, false)...))
-	if err != nil {
-		return nil, err
-	}
-	if err := o.putBack(id, payloads[shard], tagOf(shard)); err != nil {
-		return nil, err
-	}
-	o.log.Warn("healed a damaged shard", "chunk", id.String(), "shard", shard)
-	return payloads[shard], nil
-}
-
-// others lists the other OSDs that are up and among some, or not among them.
-func (o *OSD) others(m *objstore.Map, some []int, among bool) (ids []int) {
-	for _, osd := range m.OSDs {
-		if osd.Up && osd.ID != o.opt.ID && slices.Contains(some, osd.ID) == among {
-			ids = append(ids, osd.ID)
-		}
-	}
-	return ids
 }

@@ -35,12 +35,11 @@ type Stats struct {
 // Stats counts.
 func (o *OSD) Stats() (s Stats) {
 	m := o.Map()
-	s.Epoch, s.Unchecked = m.Epoch, o.opt.Peers != nil && o.recovery.checked.Load() < m.Epoch
+	p := o.recovery.Progress()
+	s.Epoch, s.Unchecked = m.Epoch, o.opt.Peers != nil && p.CleanEpoch < m.Epoch
 	damage := o.scrubber.Damage()
 	s.Bad, s.Damaged, s.Replicas = damage.Chunks, damage.Inodes, o.scrubber.Last().Replicas
-	s.Moved, s.Seen = o.recovery.bytes.Load(), int(o.recovery.seen.Load())
-	s.Lost = int(o.recovery.lost.Load())
-	s.Missing, s.Copied = int(o.recovery.missing.Load()), int(o.recovery.copied.Load())
+	s.Moved, s.Seen, s.Lost, s.Missing, s.Copied = p.Bytes, p.Scanned, p.Lost, p.Missing, p.Copied
 	if err := o.flushFailure.Load(); err != nil {
 		s.Failure = *err
 	}

@@ -1,0 +1,87 @@
+package recovery
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"time"
+
+	"github.com/jonboulle/clockwork"
+
+	"pillarbox/objstore"
+)
+
+const (
+	// BatchSize is the largest number of chunks in one request to a peer.
+	BatchSize = 1000
+
+	requestTimeout = 20 * time.Second
+)
+
+// Peer is the part of osd.Peer that this package uses.
+type Peer interface {
+	HasChunks(ctx context.Context, ids []objstore.ChunkID) ([]bool, error)
+	HeldShards(ctx context.Context, ids []objstore.ChunkID) ([]int, error)
+	PutChunk(ctx context.Context, id objstore.ChunkID, data []byte) error
+	FetchChunk(ctx context.Context, id objstore.ChunkID) ([]byte, error)
+	WantedChunks(ctx context.Context, pg uint32, ids []objstore.ChunkID) ([]bool, error)
+	Leftovers(ctx context.Context, pg uint32, ids []objstore.ChunkID) ([]bool, error)
+}
+
+// Cluster gives access to the cluster map and the OSDs.
+type Cluster interface {
+	// Map returns the current cluster map.
+	Map() *objstore.Map
+	// Local returns the local OSD.
+	Local() Peer
+	// Peer connects to an OSD. It is never called in a single-node store.
+	Peer(id int) (Peer, error)
+}
+
+// Options configure a Recoverer or a Collector.
+type Options struct {
+	ID         int  // of the local OSD
+	SingleNode bool // there are no other OSDs
+	Clock      clockwork.Clock
+	Log        *slog.Logger
+}
+
+// byGroup sorts chunks by the metadata placement groups of their volumes.
+func byGroup(m *objstore.Map, ids []objstore.ChunkID) map[uint32][]objstore.ChunkID {
+	byPG := map[uint32][]objstore.ChunkID{}
+	for _, id := range ids {
+		pg := m.Group(id.Ino.Volume())
+		byPG[pg] = append(byPG[pg], id)
+	}
+	return byPG
+}
+
+// leaderQuery is a request that only the leader of a metadata placement group serves.
+type leaderQuery func(p Peer, ctx context.Context, pg uint32, ids []objstore.ChunkID) ([]bool, error)
+
+// queryLeader tries the members of a metadata placement group until one responds.
+func queryLeader(ctx context.Context, c Cluster, self int, m *objstore.Map, pg uint32, ids []objstore.ChunkID, query leaderQuery) (response []bool, err error) {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+	err = fmt.Errorf("the group has no OSDs: %w", objstore.Unavailable)
+	for _, osd := range m.Acting(m.Meta(), pg) {
+		peer := c.Local()
+		if osd != self {
+			if peer, err = c.Peer(osd); err != nil {
+				continue
+			}
+		}
+		if response, err = query(peer, ctx, pg, ids); err == nil && len(response) == len(ids) {
+			return response, nil
+		}
+	}
+	return nil, err
+}
+
+// signal wakes the goroutine that receives from c, without waiting.
+func signal(c chan struct{}) {
+	select {
+	case c <- struct{}{}:
+	default:
+	}
+}
