@@ -15,6 +15,7 @@ import (
 const (
 	commitBytes   = 1 << 20 // bodies that travel in one change
 	commitExtents = 512     // extents that travel in one change
+	commitSpans   = 64      // layout spans in one change; the OSD logs each span's whole extent list
 	maxLayouts    = 8       // layouts kept per file
 )
 
@@ -221,10 +222,13 @@ func (f *file) tryCommit(ctx context.Context, s snapshot, p objstore.Promise, in
 
 // batch is how many pieces one change takes.
 func batch(ps []piece) int {
-	bytes := 0
+	bytes, spans := 0, 0
 	for i, q := range ps {
 		bytes += len(q.Data)
-		if i > 0 && (bytes > commitBytes || i >= commitExtents) {
+		if i == 0 || q.Off/layoutSpan != ps[i-1].Off/layoutSpan {
+			spans++
+		}
+		if i > 0 && (bytes > commitBytes || i >= commitExtents || spans > commitSpans) {
 			return i
 		}
 	}

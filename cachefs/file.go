@@ -290,7 +290,9 @@ func (h *Handle) accept(ctx context.Context, p []byte, off uint64, o WriteOption
 		return 0, false, err
 	}
 	if o.Append {
-		off = f.size
+		if off = f.size; off > maxOffset-uint64(len(p)) {
+			return 0, false, fmt.Errorf("append to inode %v at %d: %w", f.ino, off, objstore.TooBig)
+		}
 	}
 	h.wrote.Store(true)
 	// A chunk that is stored and never named keeps its room until the session ends: it has

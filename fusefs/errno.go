@@ -10,6 +10,7 @@ import (
 
 	"pillarbox/cachefs"
 	"pillarbox/objstore"
+	"pillarbox/objstore/locks"
 )
 
 // errnos is the one place where a kind of failure becomes an errno.
@@ -78,6 +79,8 @@ func (r *raw) status(op string, node uint64, err error) fuse.Status {
 		errno = errnos[k]
 	case errors.Is(err, cachefs.ErrNoData):
 		errno = syscall.ENXIO
+	case errors.Is(err, locks.ErrTooMany):
+		errno = syscall.ENOLCK
 	}
 	later := k == objstore.Unavailable || errors.Is(err, cachefs.ErrLost) ||
 		k == objstore.NoKey && !errors.Is(err, objstore.ErrKeyDestroyed)

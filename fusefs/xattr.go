@@ -49,7 +49,7 @@ func (r *raw) GetXAttr(_ <-chan struct{}, in *fuse.InHeader, name string, dest [
 func (r *raw) ListXAttr(_ <-chan struct{}, in *fuse.InHeader, dest []byte) (uint32, fuse.Status) {
 	names, err := r.fs.ListXattr(r.ctx, objstore.Ino(in.NodeId))
 	if err != nil {
-		return 0, r.status("listxattr", in.NodeId, err)
+		return 0, r.xattrStatus("listxattr", in.NodeId, err)
 	}
 	var v []byte
 	for _, n := range names {

@@ -18,7 +18,7 @@ import (
 // session says first what it has made.
 
 // ApplyMade makes changes that the session of ctx's lease has made in volumes that are lent to it,
-// in their order and in one entry of the log. told hears what came of them once they are in order; p holds when
+// in their order and in as few log entries as fit them. told hears what came of them once they are in order; p holds when
 // ApplyMade returns. Unavailable: the session has to say first what it has (Hold), unless it says these changes again (r.Made).
 func (o *OSD) ApplyMade(ctx context.Context, pg uint32, r objstore.Request, list []objstore.Made, p objstore.Promise, told func([]objstore.Outcome)) error {
 	g, err := o.group(pg)
@@ -78,21 +78,33 @@ func (g *group) applyMade(ctx context.Context, lease objstore.Lease, r objstore.
 	if err != nil {
 		return nil, nil, moment{}, err
 	}
-	all := &together{View: &g.st, keys: map[string][]byte{}}
-	out := make([]objstore.Outcome, len(list))
-	for i, m := range list {
-		r.Seq = m.Seq
-		out[i] = g.applyOne(all, r, m)
+	var logged volume.Delta
+	out := make([]objstore.Outcome, 0, len(list))
+	for len(out) < len(list) {
+		all := &together{View: &g.st, keys: map[string][]byte{}}
+		for len(out) < len(list) && all.size < madeEntryBytes {
+			m := list[len(out)]
+			r.Seq = m.Seq
+			out = append(out, g.applyOne(all, r, m))
+		}
+		delta := all.delta()
+		if len(delta) == 0 {
+			continue
+		}
+		g.patient = p == objstore.Ordered
+		_, err := g.propose(delta)
+		g.patient = false
+		if err != nil {
+			return nil, nil, moment{}, err
+		}
+		logged = append(logged, delta...)
 	}
-	delta := all.delta()
-	if len(delta) == 0 {
-		return nil, out, g.moment(g.executed), nil
-	}
-	g.patient = p == objstore.Ordered
-	index, err := g.propose(delta)
-	g.patient = false
-	return delta, out, g.moment(index), err
+	return logged, out, g.moment(g.executed), nil
 }
+
+// madeEntryBytes is the size at which a batch continues in a new log entry. A small
+// change, such as a truncation, can write megabytes of keys.
+const madeEntryBytes = 2 << 20
 
 // applyOne adds one change to others of the same entry. Called with mu held.
 func (g *group) applyOne(all *together, r objstore.Request, m objstore.Made) objstore.Outcome {
@@ -117,6 +129,7 @@ func (g *group) applyOne(all *together, r objstore.Request, m objstore.Made) obj
 type together struct {
 	volume.View
 	keys map[string][]byte
+	size int // bytes of keys and values
 }
 
 // Get implements volume.View.
@@ -165,7 +178,11 @@ func (t *together) Scan(prefix, after []byte, fn func(key, value []byte) bool) e
 
 func (t *together) add(d volume.Delta) {
 	for _, w := range d {
+		if old, ok := t.keys[string(w.Key)]; ok {
+			t.size -= len(w.Key) + len(old)
+		}
 		t.keys[string(w.Key)] = w.Value
+		t.size += len(w.Key) + len(w.Value)
 	}
 }
 

@@ -104,6 +104,9 @@ func bytesOf(w objstore.Write) (n int) {
 	return n
 }
 
+// extentOverhead bounds the encoded size of an extent without its data.
+const extentOverhead = 64
+
 // keep makes a change one whose bytes are not the caller's.
 func keep(ch objstore.Change) (_ objstore.Change, bytesHeld int) {
 	switch ch := ch.(type) {
@@ -112,7 +115,7 @@ func keep(ch objstore.Change) (_ objstore.Change, bytesHeld int) {
 		for i := range ch.Extents {
 			ch.Extents[i].Data = bytes.Clone(ch.Extents[i].Data)
 		}
-		return ch, bytesOf(ch)
+		return ch, bytesOf(ch) + extentOverhead*len(ch.Extents)
 	case objstore.SetXattr:
 		ch.Value = bytes.Clone(ch.Value)
 		return ch, len(ch.Value)

@@ -187,10 +187,13 @@ func (c *Client) LostLock(ino objstore.Ino) bool {
 }
 
 // Lock tests, sets or clears a lock. A request that waits ends with ctx, and
-// then leaves the owner what it had. Deadlock.
+// then leaves the owner what it had. Deadlock, locks.ErrTooMany.
 func (c *Client) Lock(ctx context.Context, r locks.Request) (locks.Answer, error) {
 	r.Lock.Owner.Session = c.session.ID
 	pg := c.pg(r.Ino)
+	if !c.locks.admits(r, func(ino objstore.Ino) bool { return c.pg(ino) == pg }) {
+		return locks.Answer{}, fmt.Errorf("lock inode %v: this host holds %d locks in placement group %d: %w", r.Ino, maxGroupLocks, pg, locks.ErrTooMany)
+	}
 	if r.Op == locks.Wait {
 		r.Wait = c.locks.nextWait()
 	}

@@ -5,6 +5,7 @@
 package locks
 
 import (
+	"errors"
 	"slices"
 
 	"pillarbox/objstore"
@@ -29,7 +30,16 @@ func (l Lock) overlaps(start, end uint64) bool { return l.Start <= end && start 
 
 // Table holds locks by inode. The zero value is ready. It is not safe for
 // concurrent use.
-type Table struct{ inos map[objstore.Ino][]Lock }
+type Table struct {
+	inos map[objstore.Ino][]Lock
+	n    int
+}
+
+// ErrTooMany reports that a request would exceed the limit on held locks.
+var ErrTooMany = errors.New("too many file locks")
+
+// Len returns the number of locks in the table.
+func (t *Table) Len() int { return t.n }
 
 // Conflict finds a lock of another owner that l cannot be beside.
 func (t *Table) Conflict(ino objstore.Ino, l Lock) (Lock, bool) {
@@ -69,7 +79,7 @@ func (t *Table) Set(ino objstore.Ino, l Lock) {
 		l.Start, l.End = min(l.Start, have.Start), max(l.End, have.End)
 		list = slices.Delete(list, i, i+1)
 	}
-	t.inos[ino] = append(list, l)
+	t.put(ino, append(list, l))
 }
 
 // Clear takes a range from what the owner has, and says whether there was any.
@@ -115,6 +125,7 @@ func (t *Table) Drop(session uint64, in func(objstore.Ino) bool) (did bool) {
 }
 
 func (t *Table) put(ino objstore.Ino, list []Lock) {
+	t.n += len(list) - len(t.inos[ino])
 	if len(list) == 0 {
 		delete(t.inos, ino)
 	} else {

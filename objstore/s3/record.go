@@ -148,6 +148,9 @@ func writeRecord(ctx context.Context, ns Namespace, ino objstore.Ino, name strin
 	if err != nil {
 		return fmt.Errorf("encode %s: %w", name, err)
 	}
+	if len(data) > objstore.MaxXattr {
+		return failWith("MetadataTooLarge", fmt.Sprintf("The metadata and configuration need %d bytes together; the limit is %d.", len(data), objstore.MaxXattr))
+	}
 	if err := ns.SetXattr(ctx, objstore.SetXattr{Ino: ino, Name: name, Value: data}); err != nil {
 		return fmt.Errorf("write %s of inode %v: %w", name, ino, err)
 	}

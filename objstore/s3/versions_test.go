@@ -198,3 +198,20 @@ func TestVersionOrderIgnoresClockSkew(t *testing.T) {
 		t.Errorf("the new version sorts as the older one: %v", ids)
 	}
 }
+
+func TestOversizedConfigurationIsRefused(t *testing.T) {
+	o := newOpenBucket(t)
+	put := func(rules int) *httptest.ResponseRecorder {
+		rule := "<Rule><Prefix>logs/2026/</Prefix><Status>Enabled</Status><Expiration><Days>30</Days></Expiration></Rule>"
+		return o.do("PUT", "/b?lifecycle", "<LifecycleConfiguration>"+strings.Repeat(rule, rules)+"</LifecycleConfiguration>")
+	}
+	if w := put(300); w.Code != http.StatusOK {
+		t.Fatalf("300 rules: %d %s", w.Code, w.Body)
+	}
+	if w := put(maxRules); w.Code != http.StatusBadRequest || !strings.Contains(w.Body.String(), "the limit is 65536") {
+		t.Errorf("%d rules: %d %s", maxRules, w.Code, w.Body)
+	}
+	if n := strings.Count(o.do("GET", "/b?lifecycle", "").Body.String(), "<Rule>"); n != 300 {
+		t.Errorf("%d rules are left, want 300", n)
+	}
+}

@@ -181,16 +181,24 @@ func getXattr(v View, ino objstore.Ino, name string) ([]byte, error) {
 	return val[1:], nil
 }
 
-// ListXattr returns the names of all extended attributes, sorted. Stale.
+// maxXattrList is the size of the longest list that listxattr(2) can return.
+const maxXattrList = 64 << 10
+
+// ListXattr returns the names of all extended attributes, sorted. Stale, TooBig.
 func ListXattr(v View, ino objstore.Ino) ([]string, error) {
 	var in inode
 	err := readInode(v, ino, &in)
 	var out []string
 	if err == nil && in.HasXattr {
+		size := 0
 		err = v.Scan(appendInoKey(nil, kXattr, ino), nil, func(key, _ []byte) bool {
 			out = append(out, string(key[inoKeyLen:]))
-			return true
+			size += len(key) - inoKeyLen + 1
+			return size <= maxXattrList
 		})
+		if err == nil && size > maxXattrList {
+			err = fmt.Errorf("the names exceed %d bytes: %w", maxXattrList, objstore.TooBig)
+		}
 	}
 	if err != nil {
 		return nil, fmt.Errorf("list attributes of %v: %w", ino, err)

@@ -52,7 +52,7 @@ func (s *sender) send(ms []osd.RaftMessage) {
 		if s.off || s.stopped || len(s.queue) >= maxQueued || s.bytes+n > maxQueuedBytes {
 			break
 		}
-		if n > maxMessage-batchBytes {
+		if n > maxMessage { // take sends a large message alone
 			s.log.Error("raft message too large to send", "pg", m.PG, "to", osdName(s.conn.id), "bytes", n)
 			continue
 		}
