@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"slices"
 	"time"
 
 	"pillarbox/objstore"
@@ -28,11 +27,11 @@ func (o *OSD) Apply(ctx context.Context, pg uint32, r objstore.Request, c objsto
 	}
 	switch c.(type) {
 	case objstore.Purge, objstore.FreeChunks: // of which whoever decides about the volume need not know
-		err = o.noteHolder(ctx, g, c.Volume())
+		err = g.clients.Track(ctx, c.Volume())
 	default:
 		if r.Made != 0 {
-			err = o.repeats(ctx, g, r.Session)
-		} else if err = o.hold(ctx, g, c.Volume()); err == nil && grows(c) {
+			err = g.clients.AdmitReplay(ctx, r.Session)
+		} else if err = g.clients.Admit(ctx, c.Volume()); err == nil && grows(c) {
 			err = o.makeRoom()
 		}
 	}
@@ -40,7 +39,7 @@ func (o *OSD) Apply(ctx context.Context, pg uint32, r objstore.Request, c objsto
 		return objstore.Result{}, err
 	}
 	if purge, ok := c.(objstore.Purge); ok {
-		if c, err = o.unlessOpen(ctx, g, r.Session, purge); err != nil {
+		if c, err = g.clients.ExcludeOpen(ctx, r.Session, purge); err != nil {
 			return objstore.Result{}, err
 		}
 	}
@@ -52,7 +51,7 @@ func (o *OSD) Apply(ctx context.Context, pg uint32, r objstore.Request, c objsto
 		res.Next = 0 // it has to ask, and hears when there is no room
 	}
 	if len(delta) > 0 {
-		defer g.holders.count(c.Volume(), -1)
+		defer g.clients.Responded(c.Volume())
 	}
 	o.table.named(c)
 	o.afterApply(delta)
@@ -72,7 +71,7 @@ func (o *OSD) Apply(ctx context.Context, pg uint32, r objstore.Request, c objsto
 			return objstore.Result{}, err
 		}
 	}
-	_, err = o.tell(ctx, g, r.Session, objstore.Push{
+	_, err = g.clients.Invalidate(ctx, r.Session, objstore.Push{
 		Volume: c.Volume(), Events: objstore.EventsOf(c, res), Index: res.Index, Attrs: objstore.AttrsOf(res),
 	})
 	return res, err
@@ -93,20 +92,6 @@ func (g *group) place(res *objstore.Result, c objstore.Change) {
 	}
 }
 
-// unlessOpen takes out of a purge what other clients have open.
-func (o *OSD) unlessOpen(ctx context.Context, g *group, self uint64, c objstore.Purge) (objstore.Purge, error) {
-	events := make([]objstore.Event, len(c.Inos))
-	for i, ino := range c.Inos {
-		events[i] = objstore.Event{Kind: objstore.Purged, Ino: ino}
-	}
-	busy, err := o.tell(ctx, g, self, objstore.Push{Volume: c.Vol, Events: events})
-	if err != nil || len(busy) == 0 {
-		return c, err
-	}
-	c.Inos = slices.DeleteFunc(slices.Clone(c.Inos), func(ino objstore.Ino) bool { return busy[ino] })
-	return c, nil
-}
-
 // apply works a change out and logs it.
 func (g *group) apply(ctx context.Context, r objstore.Request, c objstore.Change, p objstore.Promise) (delta volume.Delta, res objstore.Result, at moment, err error) {
 	g.mu.Lock()
@@ -122,17 +107,18 @@ func (g *group) apply(ctx context.Context, r objstore.Request, c objstore.Change
 		return nil, res, at, fmt.Errorf("%w: %w", objstore.Unavailable, context.Cause(ctx))
 	}
 	// Others go on when the lease is over, which is logged under mu.
-	lease, leased := objstore.LeaseOf(ctx)
-	if leased {
-		if err := g.osd.under(lease); err != nil {
+	var lease *objstore.Lease
+	if l, ok := objstore.LeaseOf(ctx); ok {
+		if err := g.osd.sessions.Check(l); err != nil {
 			return nil, res, at, err
 		}
+		lease = &l
 	}
 	if r.Session != 0 {
 		if before, made, err := g.seen.result(&g.st, r); made || err != nil {
 			return nil, before, g.moment(g.executed), err
 		}
-		if p == objstore.Ordered && !g.owns(c.Volume(), r) {
+		if p == objstore.Ordered && !g.clients.MayAckEarly(c.Volume(), r) {
 			return nil, res, at, fmt.Errorf("volume %d: %w", c.Volume(), objstore.Shared)
 		}
 	}
@@ -144,29 +130,19 @@ func (g *group) apply(ctx context.Context, r objstore.Request, c objstore.Change
 	if r.Session != 0 {
 		logged = g.seen.keep(delta, r, res, g.osd.ticks.Load())
 	}
-	var own owner
-	changed := false
-	if leased && r.Made == 0 { // else the owner stays until he has said all: others have said nothing yet
-		logged, own, changed = g.own(logged, c, lease.Session)
-	}
 	g.patient = p == objstore.Ordered && r.Session != 0
-	index, err := g.propose(logged)
+	entry, err := g.clients.Propose(lease, r, c, logged)
 	g.patient = false
-	if err == nil {
-		g.holders.count(c.Volume(), 1)
-	}
-	if err == nil && changed {
-		own.index = index
-		g.holders.setOwner(c.Volume(), own)
-	}
-	if err == nil && leased {
-		res.Own = own.session == lease.Session
-		if res.Own && r.Borrow {
-			res.Next = g.lendTo(c.Volume(), lease)
+	if err == nil && lease != nil {
+		res.Own = entry.Owner
+		if entry.Delegated {
+			if next, err := volume.Next(&g.st, c.Volume()); err == nil {
+				res.Next = next
+			}
 		}
 		g.place(&res, c)
 	}
-	return delta, res, g.moment(index), err
+	return delta, res, g.moment(entry.Index), err
 }
 
 // Sync waits until everything a group has logged so far is committed. Unavailable: the
@@ -179,7 +155,7 @@ func (o *OSD) Sync(ctx context.Context, pg uint32) error {
 	at := g.moment(g.executed)
 	unlock()
 	if lease, ok := objstore.LeaseOf(ctx); ok {
-		if err := o.heard(g, lease); err != nil {
+		if err := g.clients.CheckActive(lease.Session); err != nil {
 			return err
 		}
 	}

@@ -9,10 +9,11 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"pillarbox/objstore"
+	"pillarbox/osd/coherence"
 )
 
-// tickEvery is raft's unit of time.
-const tickEvery = 100 * time.Millisecond
+// tickEvery is the unit of time of raft and of leases.
+const tickEvery = coherence.Tick
 
 // Map is the cluster map the OSD goes by.
 func (o *OSD) Map() *objstore.Map { return o.cmap.Load() }
@@ -66,7 +67,7 @@ func (o *OSD) tickLoop(ctx context.Context) error {
 		}
 		o.ticked.Store(int64(time.Since(started)))
 		now, m := o.ticks.Add(1), o.Map()
-		o.lapse(now)
+		o.sessions.Expire(now)
 		for _, g := range o.hosted() {
 			g.mu.Lock()
 			err := g.tick(m, now)

@@ -15,6 +15,7 @@ import (
 
 	"pillarbox/objstore"
 	"pillarbox/objstore/volume"
+	"pillarbox/osd/coherence"
 )
 
 // Members of a placement group apply the same log, so that at the same entry of it they
@@ -258,7 +259,7 @@ func describeKey(key []byte) string {
 		return volume.Describe(key)
 	case key[0] == digestBody:
 		return volume.Describe(key[1:])
-	case key[0] == holderPrefix, key[0] == ownerPrefix:
+	case key[0] == coherence.SessionPrefix, key[0] == coherence.OwnerPrefix:
 		return "the mark of a client"
 	}
 	return "the result kept for a client"

@@ -13,6 +13,7 @@ import (
 
 	"pillarbox/objstore"
 	"pillarbox/objstore/volume"
+	"pillarbox/osd/coherence"
 	"pillarbox/osd/wal"
 )
 
@@ -71,8 +72,7 @@ type group struct {
 	patient bool                       // nobody waits for what is being proposed
 	reads   readQueue
 	seen    sessions
-	holders holders
-	locks   lockTable
+	clients *coherence.Group // has its own locks, which come after mu
 	heard   map[uint64]int64 // ticks of the OSD when a member last spoke to this one; its own: when this began
 
 	commitMarks [2]uint64 // committed, as sampled at the last two full seconds; the older first
@@ -101,6 +101,7 @@ type unsynced struct {
 
 func newGroup(o *OSD, id uint32, rec groupRecord) (*group, error) {
 	g := &group{id: id, osd: o, storage: raft.NewMemoryStorage(), led: make(chan struct{}), pinned: map[*pin]struct{}{}, news: map[uint64]*raftpb.Message{}, heard: map[uint64]int64{o.member(): o.ticks.Load()}}
+	g.clients = o.sessions.NewGroup(id, coherenceReplica{g})
 	g.room = sync.NewCond(&g.mu)
 	g.hard, g.members = rec, rec.members
 	g.executed, g.committed, g.last, g.term = rec.applied, rec.applied, rec.applied, rec.appliedTerm

@@ -14,6 +14,7 @@ import (
 	"pillarbox/objstore"
 	"pillarbox/objstore/client"
 	"pillarbox/objstore/locks"
+	"pillarbox/osd/coherence"
 	"pillarbox/test/harness"
 )
 
@@ -21,12 +22,7 @@ import (
 // of volume 1.
 func (f *fabric) forgets(pg uint32, session uint64) {
 	for _, o := range f.all() {
-		h := &o.groups[pg].Load().holders
-		h.mu.Lock()
-		if k := h.known[session]; k != nil {
-			delete(k.vols, 1)
-		}
-		h.mu.Unlock()
+		o.groups[pg].Load().clients.UntrackForTest(session, 1)
 	}
 }
 
@@ -52,10 +48,7 @@ func TestLentLocks(t *testing.T) {
 		return r
 	}
 	asked := func(o *OSD) (pids []uint32) { // whose locks the leader knows
-		l := &o.groups[pg].Load().locks
-		l.mu.Lock()
-		defer l.mu.Unlock()
-		for _, h := range l.queue.All(func(objstore.Ino) bool { return true }) {
+		for _, h := range o.groups[pg].Load().clients.HeldLocks() {
 			pids = append(pids, h.Pid)
 		}
 		return pids
@@ -126,10 +119,7 @@ func TestRecall(t *testing.T) {
 		return a
 	}
 	forgets := func(l *listener) {
-		h := &o.groups[pg].Load().holders
-		h.mu.Lock()
-		h.known[l.sub.session].vols[1] -= 2 * forgetTicks
-		h.mu.Unlock()
+		o.groups[pg].Load().clients.BackdateForTest(l.sub.Session(), 1)
 		if err := o.Forget(l.ctx(t), pg, []objstore.VolumeID{1}); err != nil {
 			t.Fatal(err)
 		}
@@ -170,10 +160,7 @@ func TestRecall(t *testing.T) {
 	loan = lock(a, true, locks.Try, 2).Loan
 	forgets(a)
 	harness.Eventually(f.t, "the loan has ended", func() bool {
-		h := &o.groups[pg].Load().holders
-		h.mu.Lock()
-		defer h.mu.Unlock()
-		return len(h.lent) == 0
+		return len(o.groups[pg].Load().clients.Delegations()) == 0
 	})
 	if loan == 0 || !slices.Contains(recalled(a), loan) {
 		t.Errorf("loan %d, %v were recalled", loan, recalled(a))
@@ -195,7 +182,7 @@ func TestRecall(t *testing.T) {
 	if err := <-got; err != nil {
 		t.Errorf("the lock of who is silent is kept: %v", err)
 	}
-	if waited := o.ticks.Load() - start; waited < lapseTicks-2 || waited > 2*leaseTicks {
+	if waited := o.ticks.Load() - start; waited < coherence.TimeoutTicks-2 || waited > 2*coherence.LeaseTicks {
 		t.Errorf("waited for %d ticks", waited)
 	}
 }
@@ -212,7 +199,7 @@ func TestNoLockBeforeWhatWasMadeWithoutAsking(t *testing.T) {
 	lock := func(l *listener, wait time.Duration) (locks.Answer, error) {
 		ctx, cancel := context.WithTimeout(l.ctx(t), wait)
 		defer cancel()
-		r := lockRequest(locks.Test, l.sub.session)
+		r := lockRequest(locks.Test, l.sub.Session())
 		r.Borrow = true
 		return o.Lock(ctx, pg, r)
 	}

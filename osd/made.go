@@ -11,7 +11,7 @@ import (
 	"pillarbox/objstore/volume"
 )
 
-// A session that a volume is lent to (loans.go) works its changes out itself, answers who asked
+// A session that a volume is lent to (coherence/delegation.go) works its changes out itself, answers who asked
 // for them, and tells the leader, many at a time. The leader works them out again, with
 // the same code over the same state, and so with the same result. NFS calls that a
 // write delegation. Before anybody else learns something of the volume the loan is recalled, and the
@@ -35,9 +35,9 @@ func (o *OSD) ApplyMade(ctx context.Context, pg uint32, r objstore.Request, list
 		}
 	}
 	if r.Made != 0 {
-		err = o.repeats(ctx, g, r.Session)
+		err = g.clients.AdmitReplay(ctx, r.Session)
 	} else {
-		err = errors.Join(o.under(lease), o.heard(g, lease))
+		err = errors.Join(o.sessions.Check(lease), g.clients.CheckActive(lease.Session))
 	}
 	if err != nil {
 		return err
@@ -73,7 +73,7 @@ func (g *group) applyMade(ctx context.Context, lease objstore.Lease, r objstore.
 		err = fmt.Errorf("%w: %w", objstore.Unavailable, context.Cause(ctx))
 	}
 	if err == nil {
-		err = g.osd.under(lease)
+		err = g.osd.sessions.Check(lease)
 	}
 	if err != nil {
 		return nil, nil, moment{}, err
@@ -113,7 +113,7 @@ func (g *group) applyOne(all *together, r objstore.Request, m objstore.Made) obj
 	if made || err != nil {
 		return objstore.Outcome{Ino: before.Attr.Ino, Err: err}
 	}
-	if g.holders.ownerOf(vol) != r.Session {
+	if g.clients.Owner(vol) != r.Session {
 		return objstore.Outcome{Err: fmt.Errorf("volume %d: %w", vol, objstore.Shared)}
 	}
 	delta, res, err := volume.Apply(all, m.Change, m.When)
@@ -192,21 +192,4 @@ func (t *together) delta() volume.Delta {
 		d = append(d, volume.Write{Key: []byte(k), Value: v})
 	}
 	return d
-}
-
-// lendTo says which is a volume's next number if the session that has just changed it may go on
-// without asking; else 0. Called with mu held.
-func (g *group) lendTo(vol objstore.VolumeID, lease objstore.Lease) uint64 {
-	g.holders.mu.Lock()
-	o := g.holders.owners[vol]
-	g.holders.mu.Unlock()
-	// A next leader must find the owner, and so wait for it.
-	if o.session != lease.Session || o.over || o.index > g.committed || g.osd.lend(g, vol, lease) == 0 {
-		return 0
-	}
-	next, err := volume.Next(&g.st, vol)
-	if err != nil {
-		return 0
-	}
-	return next
 }

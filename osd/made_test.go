@@ -391,12 +391,9 @@ func TestPurgeWhileRecalled(t *testing.T) {
 	b, found := f.host(12), make(chan map[string]objstore.Ino, 1)
 	go func() { found <- seen(t, b) }()
 	harness.Eventually(f.t, "the volume is recalled", func() bool {
-		h := &o.groups[pg].Load().holders
-		h.mu.Lock()
-		defer h.mu.Unlock()
-		return h.lent[1] != nil && h.lent[1].recalled
+		return o.groups[pg].Load().clients.Delegations()[1]
 	})
-	ctx := objstore.WithLease(t.Context(), objstore.Lease{Session: 11, Stream: o.subs.get(11).id})
+	ctx := objstore.WithLease(t.Context(), objstore.Lease{Session: 11, Stream: o.sessions.Stream(11).ID()})
 	if _, err := o.Apply(ctx, pg, objstore.Request{Session: 11, Seq: 1 << 40}, objstore.Purge{Vol: 1, Inos: []objstore.Ino{orphan}}, objstore.Committed); err != nil {
 		t.Fatal(err)
 	}
@@ -419,7 +416,7 @@ func TestSaidAgainAfterOthersCame(t *testing.T) {
 	a, b := listen(t, o, 11), listen(t, o, 12)
 	apply := func(l *listener, seq uint64, name string, p objstore.Promise) objstore.Result {
 		t.Helper()
-		r, err := o.Apply(l.ctx(t), pg, objstore.Request{Session: l.sub.session, Seq: seq}, create(name), p)
+		r, err := o.Apply(l.ctx(t), pg, objstore.Request{Session: l.sub.Session(), Seq: seq}, create(name), p)
 		if err != nil {
 			t.Fatal(err)
 		}

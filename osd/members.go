@@ -153,7 +153,7 @@ func (g *group) noteLeads() {
 	if g.role != raft.StateLeader || g.leads || g.committed < g.barrier {
 		return
 	}
-	if err := errors.Join(g.seen.load(&g.st), g.holders.load(&g.st, g.osd.ticks.Load())); err != nil {
+	if err := errors.Join(g.seen.load(&g.st), g.clients.Lead(&g.st)); err != nil {
 		g.fail(fmt.Errorf("group %d: %w", g.id, err))
 		return
 	}
@@ -173,12 +173,7 @@ func (g *group) stepDown() {
 	g.leads = false
 	g.reign++
 	clear(g.news)
-	g.locks.clear()
-	for _, session := range g.holders.stepDown() {
-		if s := g.osd.subs.get(session); s != nil {
-			s.send(Pushed{Lost: []uint32{g.id}})
-		}
-	}
+	g.clients.StepDown()
 	for _, w := range g.waiters {
 		w.done <- g.elsewhere()
 	}
@@ -277,8 +272,11 @@ func (g *group) tick(m *objstore.Map, now int64) error {
 		return err
 	}
 	if g.leads {
-		if err := g.expireHolders(now); err != nil {
-			return err
+		if err := g.clients.Expire(now); err != nil {
+			g.osd.log.Debug("end leases", "pg", g.id, "err", err) // the next tick tries again, if this member leads then
+			if g.err != nil {
+				return g.err
+			}
 		}
 	}
 	if now%10 == 0 {

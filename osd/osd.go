@@ -12,6 +12,9 @@
 // chunk locations down in one go and releases the log before them. What a
 // crash leaves is the database of the last flush and the log since then.
 //
+// Three components own their state and see the OSD through small adapters:
+// packages coherence (clients.go), recovery (recover.go) and scrub (scrub.go).
+//
 // Goroutines: one syncs the log and tells the groups (sync.go), one flushes
 // (flush.go), one removes chunks nobody names any more (reap.go). Open starts
 // them, Close ends them and waits. A failed write or sync is final: the OSD
@@ -41,6 +44,7 @@ import (
 	"pillarbox/objstore"
 	"pillarbox/objstore/volume"
 	"pillarbox/osd/chunkstore"
+	"pillarbox/osd/coherence"
 	"pillarbox/osd/recovery"
 	"pillarbox/osd/scrub"
 	"pillarbox/osd/wal"
@@ -157,7 +161,7 @@ type OSD struct {
 	reap     reaper
 	orphans  *recovery.Collector
 	recovery *recovery.Recoverer
-	subs     subscriptions
+	sessions *coherence.Sessions
 	scrubber *scrub.Scrubber
 	settled  chan struct{} // closed when what the last run left is cleared up
 
@@ -195,6 +199,7 @@ func Open(ctx context.Context, opt Options) (*OSD, error) {
 	o.reap.ask = make(chan chan struct{})
 	o.table.init()
 	clock := clockwork.NewRealClock()
+	o.sessions = coherence.NewSessions(opt.ID, coherenceHost{o}, clock, o.log)
 	o.scrubber = scrub.New(scrubStore{o}, opt.Dir, clock, o.log)
 	recoveryOpt := recovery.Options{ID: opt.ID, SingleNode: opt.Peers == nil, Clock: clock, Log: o.log}
 	o.recovery = recovery.New(recoveryStore{o}, recoveryOpt)

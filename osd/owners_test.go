@@ -16,6 +16,7 @@ import (
 	"pillarbox/objstore/client"
 	"pillarbox/objstore/locks"
 	"pillarbox/objstore/volume"
+	"pillarbox/osd/coherence"
 	"pillarbox/test/harness"
 )
 
@@ -264,7 +265,7 @@ func TestOwnerLost(t *testing.T) {
 	if got := seen(t, b); len(got) != 1 || got["first"] == 0 {
 		t.Errorf("found %v", got)
 	}
-	if waited := now.ticks.Load() - began; waited < leaseTicks/2 {
+	if waited := now.ticks.Load() - began; waited < coherence.LeaseTicks/2 {
 		t.Errorf("others went on after %d ticks", waited)
 	}
 	again := listen(t, now, 11)
@@ -293,7 +294,7 @@ func TestOwnerLeftDuringFailover(t *testing.T) {
 	if got := seen(t, f.host(12)); len(got) != 1 {
 		t.Errorf("found %v", got)
 	}
-	if waited := now.ticks.Load() - began; waited > leaseTicks/2 {
+	if waited := now.ticks.Load() - began; waited > coherence.LeaseTicks/2 {
 		t.Errorf("others went on after %d ticks", waited)
 	}
 }
@@ -353,10 +354,7 @@ func TestForgotten(t *testing.T) {
 		if _, err := a.Apply(t.Context(), objstore.SetAttr{Ino: objstore.VolumeRoot(1), Set: objstore.SetMode, Mode: 0o700}, objstore.Committed); err != nil {
 			t.Fatal(err)
 		}
-		h := &o.groups[pg].Load().holders
-		h.mu.Lock()
-		defer h.mu.Unlock()
-		return h.owners[1].session == 11
+		return o.groups[pg].Load().clients.Owner(1) == 11
 	}
 	for range 20 {
 		if own() {
@@ -364,10 +362,7 @@ func TestForgotten(t *testing.T) {
 		}
 		time.Sleep(10 * time.Millisecond)
 	}
-	h := &o.groups[pg].Load().holders
-	h.mu.Lock()
-	h.known[12].vols[1] -= 2 * forgetTicks
-	h.mu.Unlock()
+	o.groups[pg].Load().clients.BackdateForTest(12, 1)
 	harness.Eventually(f.t, "it is its own", own)
 	idle.Store(false)
 	seen(t, b)
@@ -384,10 +379,10 @@ func TestOwnerKeys(t *testing.T) {
 	g := o.groups[0].Load()
 	var delta volume.Delta
 	for vol := range objstore.VolumeID(1 << 9) {
-		if got, ok := parseOwnerKey(ownerKey(vol)); !ok || got != vol {
+		if got, ok := coherence.ParseOwnerKey(coherence.OwnerKey(vol)); !ok || got != vol {
 			t.Fatalf("the owner of volume %d is that of %d, %v", vol, got, ok)
 		}
-		delta = append(delta, volume.Write{Key: ownerKey(vol), Value: make([]byte, 8)})
+		delta = append(delta, volume.Write{Key: coherence.OwnerKey(vol), Value: make([]byte, 8)})
 	}
 	g.mu.Lock()
 	_, err := g.propose(delta)

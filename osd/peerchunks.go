@@ -87,9 +87,9 @@ func (o *OSD) Leftovers(ctx context.Context, pg uint32, ids []objstore.ChunkID) 
 	}
 	left := make([]bool, len(ids))
 	for i, id := range ids {
-		left[i] = !wanted[i] && !g.holders.has(id.Session())
+		left[i] = !wanted[i] && !g.clients.MayChange(id.Session())
 	}
 	g.mu.RLock()
 	defer g.mu.RUnlock()
-	return left, g.canLead() // the holders were a leader's all the while
+	return left, g.canLead() // the sessions were a leader's all the while
 }

@@ -12,7 +12,7 @@ import (
 
 // read runs a question to a group's state for a client: what it answers is
 // committed, and no other leader had answered a change when it was asked that this
-// one does not know (mayAnswer).
+// one does not know (BeginRead).
 func read[T any](ctx context.Context, o *OSD, pg uint32, vol objstore.VolumeID, ask func(volume.View) (T, error)) (answer T, err error) {
 	answer, _, err = readAt(ctx, o, pg, vol, ask)
 	return answer, err
@@ -24,10 +24,7 @@ func readAt[T any](ctx context.Context, o *OSD, pg uint32, vol objstore.VolumeID
 	if err != nil {
 		return answer, 0, err
 	}
-	if err := g.mayAnswer(ctx); err != nil {
-		return answer, 0, err
-	}
-	if err := o.hold(ctx, g, vol); err != nil {
+	if err := g.clients.BeginRead(ctx, vol); err != nil {
 		return answer, 0, err
 	}
 	g.mu.RLock()
@@ -42,7 +39,7 @@ func readAt[T any](ctx context.Context, o *OSD, pg uint32, vol objstore.VolumeID
 		// Who is to have uncommitted changes committed knows them. Not so the ids of bodies,
 		// which may still become those of others.
 		_, bodies := any(answer).([]objstore.Extent)
-		final = !bodies && g.tells(ctx, vol)
+		final = !bodies && g.clients.WillReplay(ctx, vol)
 	}
 	g.mu.RUnlock()
 	if err != nil || final {
@@ -69,25 +66,6 @@ type readQueue struct {
 	led     time.Time    // a majority confirmed that this member led then, or later
 	waiting []chan error // for the question under way
 	next    []chan error // came later
-}
-
-// trustTime is how long who has a lease is answered without asking again whether this member
-// leads: half of what a next leader waits for him, should he not say what he has.
-const trustTime = objstore.LeaseTime / 2
-
-// mayAnswer returns when what this member answers is good. So it is if it leads, and also if
-// another led by now: that one answers no change, and grants no lock, before it has heard the
-// session of ctx's lease, or that lease is over.
-func (g *group) mayAnswer(ctx context.Context) error {
-	if lease, ok := objstore.LeaseOf(ctx); ok && g.osd.under(lease) == nil && g.osd.heard(g, lease) == nil {
-		g.mu.RLock()
-		good := time.Since(g.reads.led) < trustTime && g.holders.recordOf(lease.Session) <= g.committed
-		g.mu.RUnlock()
-		if good {
-			return nil
-		}
-	}
-	return g.confirm(ctx)
 }
 
 // confirm returns when this member was the leader at a moment after the call (the ReadIndex

@@ -10,6 +10,7 @@ import (
 
 	"pillarbox/objstore"
 	"pillarbox/objstore/volume"
+	"pillarbox/osd/coherence"
 	"pillarbox/osd/wal"
 )
 
@@ -20,7 +21,7 @@ import (
 // in order, it is the state; what it has already is made again, to the same end.
 // Keys that are no volume's stay here: they are about the clients of this store.
 
-func isVolumes(key []byte) bool { return len(key) > 0 && key[0] < ownerPrefix }
+func isVolumes(key []byte) bool { return len(key) > 0 && key[0] < coherence.OwnerPrefix }
 
 // ReadLog reads what was logged durably from one position to another, as many
 // deltas as have about room bytes, and returns where to go on. NotFound: the log is

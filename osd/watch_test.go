@@ -12,6 +12,7 @@ import (
 	"pillarbox/objstore"
 	"pillarbox/objstore/locks"
 	"pillarbox/objstore/volume"
+	"pillarbox/osd/coherence"
 	"pillarbox/test/harness"
 )
 
@@ -84,7 +85,7 @@ func (l *listener) events() int {
 }
 
 func (l *listener) ctx(t *testing.T) context.Context {
-	return objstore.WithLease(t.Context(), objstore.Lease{Session: l.sub.session, Stream: l.sub.ID()})
+	return objstore.WithLease(t.Context(), objstore.Lease{Session: l.sub.Session(), Stream: l.sub.ID()})
 }
 
 // leader waits until a group is led by the OSD that is given the lead for good:
@@ -270,7 +271,7 @@ func TestFrozenListener(t *testing.T) {
 	if err := <-done; err != nil {
 		t.Fatal(err)
 	}
-	if waited := o.ticks.Load() - start; waited < lapseTicks-2 {
+	if waited := o.ticks.Load() - start; waited < coherence.TimeoutTicks-2 {
 		t.Errorf("waited for %d ticks only", waited)
 	}
 	if _, err := o.Apply(t.Context(), pg, objstore.Request{}, create("y"), objstore.Committed); err != nil {
@@ -379,14 +380,14 @@ func TestDeafListener(t *testing.T) {
 	if _, err := o.Apply(t.Context(), pg, req, create("x"), objstore.Committed); err != nil {
 		t.Fatal(err)
 	}
-	if waited := o.ticks.Load() - start; waited > leaseTicks {
+	if waited := o.ticks.Load() - start; waited > coherence.LeaseTicks {
 		t.Errorf("waited for %d ticks", waited)
 	}
 	if err := <-done; err != nil {
 		t.Errorf("whose author gave up: %v", err)
 	}
 	if err := o.View(pg, func(v volume.View) error {
-		if b, err := v.Get(holderKey(11)); err != nil || b != nil {
+		if b, err := v.Get(coherence.SessionKey(11)); err != nil || b != nil {
 			t.Errorf("its record is there when others go on: %v, %v", b, err)
 		}
 		return nil
@@ -603,9 +604,10 @@ func TestStalledAnswersNoBeat(t *testing.T) {
 	}
 	defer sub.Close()
 	queued := func() int {
-		sub.mu.Lock()
-		defer sub.mu.Unlock()
-		return len(sub.queue)
+		ctx, cancel := context.WithCancel(t.Context())
+		cancel()
+		list, _ := sub.Next(ctx) // fails only if nothing is queued
+		return len(list)
 	}
 	g := o.hosted()[0]
 	g.mu.Lock()

@@ -1,0 +1,137 @@
+package coherence
+
+import (
+	"context"
+	"fmt"
+
+	"pillarbox/objstore"
+	"pillarbox/objstore/volume"
+)
+
+// confirmationTime is how long a leader serves a client with a lease without
+// confirming its leadership again. It is half the time for which a new leader
+// waits for that client to reclaim.
+const confirmationTime = objstore.LeaseTime / 2
+
+// BeginRead returns when the replica may serve a read of a volume.
+func (g *Group) BeginRead(ctx context.Context, vol objstore.VolumeID) error {
+	if err := g.confirm(ctx); err != nil {
+		return err
+	}
+	return g.Admit(ctx, vol)
+}
+
+// confirm returns when the replica's state is current for the session in ctx. A
+// recent confirmation suffices for a session with a committed record, even if
+// another replica has become the leader since: that leader completes no change and
+// grants no lock until the session has reclaimed or its lease has expired.
+func (g *Group) confirm(ctx context.Context) error {
+	if lease, ok := objstore.LeaseOf(ctx); ok && g.sessions.Check(lease) == nil && g.CheckActive(lease.Session) == nil {
+		g.replica.RLock()
+		st := g.replica.Status()
+		current := g.sessions.clock.Since(st.Confirmed) < confirmationTime && g.recordIndex(lease.Session) <= st.Committed
+		g.replica.RUnlock()
+		if current {
+			return nil
+		}
+	}
+	return g.replica.Confirm(ctx)
+}
+
+// Admit is Track, and then recalls another session's delegation of the volume and
+// waits until it has ended.
+func (g *Group) Admit(ctx context.Context, vol objstore.VolumeID) error {
+	if err := g.Track(ctx, vol); err != nil {
+		return err
+	}
+	lease, _ := objstore.LeaseOf(ctx)
+	return g.awaitDelegation(ctx, vol, lease.Session)
+}
+
+// Track waits for the volume's owner to replay its changes, and records that the
+// session in ctx, if any, is about to cache the volume. Unavailable means that the
+// session's stream has ended, or that the session must Reclaim first.
+func (g *Group) Track(ctx context.Context, vol objstore.VolumeID) error {
+	if err := g.awaitReplay(ctx, vol); err != nil {
+		return err
+	}
+	lease, ok := objstore.LeaseOf(ctx)
+	if !ok {
+		return nil
+	}
+	if err := g.sessions.Check(lease); err != nil {
+		return err
+	}
+	now := g.now()
+	state := g.trackIfActive(lease.Session, vol, now)
+	if state == unknown {
+		g.replica.Lock()
+		defer g.replica.Unlock()
+		if err := g.replica.CanLead(); err != nil {
+			return err
+		}
+		state = g.trackIfActive(lease.Session, vol, now)
+	}
+	switch state {
+	case active:
+		return nil
+	case unknown:
+		return g.addSession(lease.Session, vol, now)
+	}
+	return g.notReclaimed(lease.Session)
+}
+
+func (g *Group) trackIfActive(session uint64, vol objstore.VolumeID, now int64) leaseState {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	state := g.state(session, now)
+	if state == active {
+		g.clients[session].use(now, vol)
+	}
+	return state
+}
+
+// addSession logs the record of a new session. Every later response waits for this
+// entry too. It needs the replica's exclusive lock.
+func (g *Group) addSession(session uint64, vol objstore.VolumeID, now int64) error {
+	added := &client{reclaimed: true}
+	added.use(now, vol)
+	g.mu.Lock()
+	g.clients[session] = added
+	g.wake()
+	g.mu.Unlock()
+
+	index, err := g.replica.Propose(volume.Delta{{Key: SessionKey(session), Value: []byte{1}}})
+
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if err != nil {
+		delete(g.clients, session)
+		g.wake()
+	} else if c := g.clients[session]; c != nil {
+		c.record = index
+	}
+	return err
+}
+
+// AdmitReplay checks that a session may replay changes that the previous leader
+// acknowledged before commit. A session replays before it calls Reclaim. Fenced
+// means that its lease has expired.
+func (g *Group) AdmitReplay(ctx context.Context, session uint64) error {
+	lease, ok := objstore.LeaseOf(ctx)
+	if !ok || lease.Session != session {
+		return fmt.Errorf("change replayed without a lease: %w", objstore.Invalid)
+	}
+	if err := g.sessions.Check(lease); err != nil {
+		return err
+	}
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if g.clients == nil { // only the leader knows whether a lease has expired
+		return fmt.Errorf("osd.%d: %w", g.sessions.osd, &objstore.LeaderError{PG: g.pg, Leader: -1})
+	}
+	if state := g.state(session, g.now()); state != unreclaimed && state != active {
+		return fmt.Errorf("osd.%d: the lease of session %d in placement group %d has expired: %w", g.sessions.osd, session, g.pg, objstore.Fenced)
+	}
+	return nil
+}

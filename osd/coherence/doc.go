@@ -1,0 +1,24 @@
+// Package coherence keeps the caches and file locks of clients consistent with the
+// metadata that an OSD serves (Gray and Cheriton, Leases, 1989).
+//
+// An OSD has one Sessions, which holds the invalidation stream and the lease of
+// each client (sessions.go). Each replica of a placement group has one Group,
+// which is active while the replica leads:
+//
+//	leases.go      which sessions use the group, their expiry, and reclaim after a leader change
+//	admit.go       the checks that a request passes before it reads or changes a volume
+//	change.go      logging a change, and invalidating the caches of other sessions
+//	owners.go      which session may have its changes acknowledged before commit
+//	delegation.go  which session grants locks and executes changes locally, and recall
+//	locks.go       the lock table
+//
+// The OSD serves a read after BeginRead. A change passes Admit, is logged by
+// Propose, and ends with Invalidate and Responded.
+//
+// The package reaches the OSD through Host and the Raft group through Replica. It
+// starts no goroutines: the OSD calls Sessions.Expire and Group.Expire every Tick.
+//
+// The lock order is the Replica's lock, Group.mu, the lock table's mu, Sessions.mu,
+// Subscription.mu. Methods that need the Replica's lock say so. Methods that take a
+// context may wait and must be called without it, except for WillReplay.
+package coherence
