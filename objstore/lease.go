@@ -94,6 +94,9 @@ func DirsOf(c Change) (dirs [2]Ino) {
 		if c.NewParent != c.OldParent {
 			dirs[1] = c.NewParent
 		}
+	case SetAttr, Write, Share, MoveChunk, Pack, SetXattr, RemoveXattr, Purge, ReserveVolume, InitVolume, AttachVolume,
+		SealVolume, DropVolume, PendVolume, Reparent, FreeChunks:
+		// These change no name, except for AttachVolume, whose result omits the directory.
 	}
 	return dirs
 }
@@ -160,6 +163,8 @@ func EventsOf(c Change, r Result) []Event {
 		return []Event{{Kind: Touched, Ino: c.Ino}}
 	case RemoveXattr:
 		return []Event{{Kind: Touched, Ino: c.Ino}}
+	case Purge, ReserveVolume, InitVolume, SealVolume, DropVolume, PendVolume, FreeChunks:
+		// These cause no invalidation. The OSD sends Purged events before it applies a Purge.
 	}
 	return nil
 }

@@ -173,6 +173,10 @@ func grows(c objstore.Change) bool {
 				return true
 			}
 		}
+	case objstore.Remove, objstore.Rename, objstore.SetAttr, objstore.MoveChunk, objstore.Pack, objstore.RemoveXattr,
+		objstore.Purge, objstore.InitVolume, objstore.SealVolume, objstore.DropVolume, objstore.PendVolume,
+		objstore.Reparent, objstore.FreeChunks:
+		// A full store accepts these.
 	}
 	return false
 }

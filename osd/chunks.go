@@ -202,6 +202,11 @@ func (t *chunkTable) named(c objstore.Change) {
 		named(c.To)
 	case objstore.Pack:
 		named(c.To)
+	case objstore.Create, objstore.Link, objstore.Remove, objstore.Rename, objstore.SetAttr, objstore.Share,
+		objstore.SetXattr, objstore.RemoveXattr, objstore.Purge, objstore.ReserveVolume, objstore.InitVolume,
+		objstore.AttachVolume, objstore.SealVolume, objstore.DropVolume, objstore.PendVolume, objstore.Reparent,
+		objstore.FreeChunks:
+		// These reference no new chunk.
 	}
 }
 

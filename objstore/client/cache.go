@@ -330,6 +330,10 @@ func (c *cache) changed(q question, from *stream, ch objstore.Change, r objstore
 	case objstore.InitVolume, objstore.SealVolume, objstore.DropVolume:
 		c.drop(q.vol)
 		return
+	case objstore.Create, objstore.Link, objstore.Remove, objstore.Rename, objstore.SetAttr, objstore.Write,
+		objstore.Share, objstore.MoveChunk, objstore.Pack, objstore.SetXattr, objstore.RemoveXattr,
+		objstore.ReserveVolume, objstore.AttachVolume, objstore.PendVolume, objstore.Reparent, objstore.FreeChunks:
+		// The events of these cover everything that they make stale.
 	}
 	if known {
 		c.became(q.of, ch, r)

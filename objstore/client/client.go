@@ -321,6 +321,11 @@ func (c *Client) Apply(ctx context.Context, ch objstore.Change, p objstore.Promi
 				c.moved(ctx, ch, res)
 			}
 			return res, err
+		case objstore.Link, objstore.SetAttr, objstore.Write, objstore.Share, objstore.MoveChunk, objstore.Pack,
+			objstore.SetXattr, objstore.RemoveXattr, objstore.Purge, objstore.ReserveVolume, objstore.InitVolume,
+			objstore.AttachVolume, objstore.SealVolume, objstore.DropVolume, objstore.PendVolume, objstore.Reparent,
+			objstore.FreeChunks:
+			// These take one step, as in any other volume.
 		}
 	}
 	res, err := c.apply(ctx, ch, p)

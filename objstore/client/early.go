@@ -119,6 +119,8 @@ func keep(ch objstore.Change) (_ objstore.Change, bytesHeld int) {
 	case objstore.SetXattr:
 		ch.Value = bytes.Clone(ch.Value)
 		return ch, len(ch.Value)
+	case objstore.Create, objstore.Link, objstore.Remove, objstore.Rename, objstore.RemoveXattr, objstore.SetAttr:
+		// These contain no slices.
 	}
 	return ch, 0
 }

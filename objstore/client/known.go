@@ -59,6 +59,8 @@ func (c *cache) foresee(from *stream, next uint64, ch objstore.Change, now int64
 		if ch.Set&objstore.SetSize != 0 {
 			c.setSpan(vc, ch.Ino, span{0, math.MaxUint64, f.Extents})
 		}
+	case objstore.Create, objstore.Link, objstore.Remove, objstore.Rename, objstore.SetXattr:
+		// These change no extents.
 	}
 	c.bound()
 	return f, nil

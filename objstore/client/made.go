@@ -88,6 +88,8 @@ func (l *lending) named(ch objstore.Change, r objstore.Result) (second bool) {
 		delete(l.young, ino)
 		_, remove := ch.(objstore.Remove)
 		return second && !remove
+	case objstore.SetXattr, objstore.Write, objstore.SetAttr:
+		// These change no name.
 	}
 	return false
 }

@@ -314,6 +314,10 @@ func (s *Store) Apply(ctx context.Context, c objstore.Change, p objstore.Promise
 		if ch.Name == KeyAttr {
 			return objstore.Result{}, fmt.Errorf("remove the key of inode %v: %w", ch.Ino, objstore.NotPermitted)
 		}
+	case objstore.Create, objstore.Link, objstore.Remove, objstore.Rename, objstore.SetAttr, objstore.Share,
+		objstore.Pack, objstore.Purge, objstore.ReserveVolume, objstore.InitVolume, objstore.AttachVolume,
+		objstore.SealVolume, objstore.DropVolume, objstore.PendVolume, objstore.Reparent, objstore.FreeChunks:
+		// These carry neither file data nor keys.
 	}
 	r, err := s.Base.Apply(ctx, c, p)
 	if err == nil {
