@@ -15,7 +15,7 @@ import (
 )
 
 // Changes of a volume that only this client knows are answered before they are committed:
-// by the leader as soon as they are in order (osd/owners.go), or, where the volume is lent to
+// by the leader as soon as they are in order (osd/coherence/owners.go), or, where the volume is lent to
 // this client, by itself (made.go). They are kept here until they are committed, and said again
 // to the next leader if this one dies before. That works because they are said in the order
 // in which they were made: one that the leader is to answer early is on its way alone, so that

@@ -12,7 +12,7 @@ import (
 )
 
 // heldLocks are the locks that this client's processes have: to be told to a new leader, and
-// to go by in volumes that no other client knows, whose locks the leader lends (osd/loans.go).
+// to go by in volumes that no other client knows, whose locks the leader lends (osd/coherence/delegation.go).
 // A volume is given back only by saying what there is in it, so that the leader's
 // table is never gone by where it lacks something. The mutex is a leaf.
 type heldLocks struct {
