@@ -7,6 +7,7 @@ import (
 	"io/fs"
 	"syscall"
 
+	"pillarbox/cachefs"
 	"pillarbox/objstore"
 )
 
@@ -19,6 +20,11 @@ var (
 	// ErrNoKey reports that the key file is absent or lacks the master key that an
 	// account needs. Such an error also matches ErrTemporary.
 	ErrNoKey = errors.New("encryption key not available")
+
+	// ErrLost reports that an outage discarded changes before they were durable.
+	// Repeat the changes; calling Sync again does not restore them. Such an error
+	// also matches ErrTemporary.
+	ErrLost = errors.New("unsynced changes were lost")
 )
 
 // failure is an error in the terms of this package. It keeps the text of its cause
@@ -42,6 +48,7 @@ func denied(reason string) error {
 // temporaryCauses are the causes that a temporary error also matches.
 var temporaryCauses = []struct{ cause, match error }{
 	{objstore.NoKey, ErrNoKey},
+	{cachefs.ErrLost, ErrLost},
 	{objstore.NoSpace, syscall.ENOSPC},
 	{objstore.Quota, syscall.EDQUOT},
 	{objstore.Corrupt, syscall.EIO},
@@ -78,12 +85,17 @@ var permanentKinds = map[objstore.Kind]syscall.Errno{
 	objstore.TooBig:       syscall.EFBIG,
 }
 
+// uncertain reports whether a request failed in an outage, and may have taken effect.
+func uncertain(err error) bool {
+	return errors.Is(err, objstore.Unavailable) || errors.Is(err, objstore.Fenced)
+}
+
 // classify translates an error of the lower layers. An unknown error is temporary,
 // so that it never bounces mail.
 func classify(err error) error {
 	var kind objstore.Kind
 	errors.As(err, &kind)
-	if errors.Is(err, ErrTemporary) || errors.Is(err, objstore.Unavailable) || errors.Is(err, objstore.Fenced) {
+	if errors.Is(err, ErrTemporary) || uncertain(err) {
 		return temporary(err) // even if a single attempt failed for another reason
 	}
 	if f, ok := errors.AsType[*failure](err); ok {

@@ -11,6 +11,7 @@ import (
 	"time"
 	"unicode/utf8"
 
+	"pillarbox/cachefs"
 	"pillarbox/objstore"
 )
 
@@ -61,7 +62,7 @@ func TestTemporaryErrors(t *testing.T) {
 		{objstore.NoSpace, syscall.ENOSPC},
 		{objstore.NoKey, ErrNoKey},
 		{objstore.Corrupt, syscall.EIO},
-		{objstore.Fenced, ErrTemporary},
+		{fmt.Errorf("%w: %w", cachefs.ErrLost, objstore.Fenced), ErrLost},
 		{errors.New("unknown"), ErrTemporary},
 		{errors.Join(objstore.NotFound, objstore.Unavailable), ErrTemporary},
 		{fmt.Errorf("%w: %w", objstore.Unavailable, context.DeadlineExceeded), context.DeadlineExceeded},

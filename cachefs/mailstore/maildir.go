@@ -37,7 +37,8 @@ type DeliverOptions struct {
 // Folders and messages take their permissions from the Maildir.
 //
 // A failed delivery leaves no message. If an outage interrupts the last step, Deliver
-// tries to remove the message. Should that fail too, a retry may deliver a duplicate.
+// tries to remove the message, for up to [Options.Timeout]. Should that fail too, the
+// error says so, and a retry may deliver a duplicate.
 // Cancellation and errors from r are handled as in [Store.Put].
 func (s *Store) Deliver(ctx context.Context, maildir string, r io.Reader, opt *DeliverOptions) (string, error) {
 	name, err := s.deliver(ctx, maildir, r, cmp.Or(opt, &DeliverOptions{}))
@@ -137,17 +138,33 @@ func (s *Store) markFolder(ctx context.Context, box location, mode uint32, owner
 // again, because the sender will retry.
 func (s *Store) publishMessage(ctx context.Context, u *upload, name string) error {
 	err := u.publish(name, 0)
-	if errors.Is(err, objstore.Unavailable) || errors.Is(err, objstore.Fenced) {
-		ctx := context.WithoutCancel(ctx)
-		undo := s.files.Remove(ctx, objstore.Remove{Parent: u.dir, Name: name, Only: u.handle.Ino()})
-		if undo == nil {
-			undo = s.stack.Client.Sync(ctx, u.dir.Volume())
-		}
-		if undo != nil && !objstore.Gone(undo) {
-			err = fmt.Errorf("the message may have been delivered: %w", err)
-		}
+	if uncertain(err) && !s.withdraw(ctx, u, name) {
+		err = fmt.Errorf("the message may have been delivered: %w", err)
 	}
 	return dataError(err)
+}
+
+// withdraw removes a message's name, and reports whether the message is known to be
+// gone. It waits up to one timeout for the cluster to return.
+func (s *Store) withdraw(ctx context.Context, u *upload, name string) bool {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), s.timeout)
+	defer cancel()
+	for range attempts(ctx) {
+		losses := s.losses(u.dir.Volume())
+		err := s.files.Remove(ctx, objstore.Remove{Parent: u.dir, Name: name, Only: u.handle.Ino()})
+		if err == nil || objstore.Gone(err) {
+			err = s.files.SyncDir(ctx, u.dir, losses)
+		}
+		if err == nil {
+			// A mail reader may have moved the message to cur.
+			a, err := s.files.GetAttr(ctx, u.handle.Ino())
+			return err == nil && a.Nlink == 0 || objstore.Gone(err)
+		}
+		if !uncertain(err) {
+			break
+		}
+	}
+	return false
 }
 
 // folderDir returns the directory of a Maildir++ folder, or "" for the inbox.

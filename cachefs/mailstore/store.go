@@ -22,6 +22,9 @@
 // Calls that take a name return an [*fs.PathError]. If it matches [ErrTemporary],
 // the call can succeed later. Other errors match [fs.ErrNotExist], [fs.ErrExist],
 // [fs.ErrPermission], [fs.ErrInvalid] or a [syscall.Errno], as in package os.
+//
+// Cancellation does not interrupt a change that has been sent. If an outage does, the
+// call fails with a temporary error although the change may have taken effect.
 package mailstore
 
 import (
@@ -64,6 +67,7 @@ type Options struct {
 type Store struct {
 	stack    *stack.Stack
 	files    *cachefs.FS
+	timeout  time.Duration
 	unsynced unsynced
 
 	mu     sync.Mutex // guards closed, and orders calls.Add before calls.Wait
@@ -93,7 +97,7 @@ func Connect(ctx context.Context, confDir string, opt *Options) (*Store, error) 
 	if err != nil {
 		return nil, pathError("connect", confDir, temporary(withContext(ctx, err)))
 	}
-	return &Store{stack: st, files: st.FS, unsynced: unsynced{turn: make(chan struct{}, 1)}}, nil
+	return &Store{stack: st, files: st.FS, timeout: timeout, unsynced: unsynced{turn: make(chan struct{}, 1)}}, nil
 }
 
 // Close waits for requests in progress, syncs, and stops all background work. Later

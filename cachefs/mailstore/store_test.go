@@ -9,10 +9,12 @@ import (
 	"os"
 	"runtime"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
 	"pillarbox/cachefs/mailstore"
+	"pillarbox/objstore"
 	"pillarbox/test/harness"
 	"pillarbox/test/provider"
 )
@@ -112,15 +114,18 @@ func TestOutageInLastStep(t *testing.T) {
 }
 
 // TestSyncInOutage checks that Sync does not report success for a change that the
-// cluster does not have.
+// cluster does not have. At full size the outage outlasts the lease.
 func TestSyncInOutage(t *testing.T) {
 	ctx := t.Context()
 	admin, osd := oneMachineCluster(t)
 	s := open(t, admin, nil)
 	ok(t, s.MkdirAll(ctx, "a/b", nil))
 	put(t, s, "a/b/old", "text")
-	ok(t, s.Rename(ctx, "a/b/old", "a/b/older"))
+	ok(t, s.Rename(ctx, "a/b/old", "a/b/older")) // a first rename always waits for the OSD
 	ok(t, s.Sync(ctx))
+	// With both names cached, the client can rename without the OSD.
+	ok(t, errOf(s.Stat(ctx, "a/b/older")))
+	fails(t, errOf(s.Stat(ctx, "a/b/new")), fs.ErrNotExist)
 
 	osd.Freeze()
 	renamed := make(chan error)
@@ -135,14 +140,44 @@ func TestSyncInOutage(t *testing.T) {
 			}
 			cancel()
 		}
+		time.Sleep(harness.Scale(0, 3*objstore.LeaseTime))
 		osd.Thaw()
 	case <-harness.After(3 * time.Second):
 		t.Log("the rename waits for the OSD")
 		osd.Thaw()
 		ok(t, <-renamed)
 	}
-	ok(t, s.Sync(ctx))
+	var err error
+	harness.Eventually(t, "the outcome of the rename", func() bool {
+		err = s.Sync(ctx)
+		return err == nil || errors.Is(err, mailstore.ErrLost)
+	})
+	if err != nil {
+		t.Log(err)
+		ok(t, s.Sync(ctx)) // a loss is reported once
+		if err := s.Rename(ctx, "a/b/older", "a/b/new"); !errors.Is(err, fs.ErrNotExist) {
+			ok(t, err)
+		}
+	}
 	equal(t, names(t, open(t, admin, nil).FS(ctx), "a/b"), "new")
+}
+
+func TestFullStore(t *testing.T) {
+	harness.Long(t)
+	ctx, disk := t.Context(), t.TempDir()
+	ok(t, syscall.Mount("tmpfs", disk, "tmpfs", 0, "size=1g"))
+	t.Cleanup(func() { ok(t, syscall.Unmount(disk, 0)) })
+	s := open(t, harness.StartClusterIn(t, disk).Conf, nil)
+	ok(t, s.MkdirAll(ctx, "a/b", nil))
+	message := noise(20 << 20)
+	for delivered := range 50 {
+		if _, err := s.Deliver(ctx, "a/b/Maildir", strings.NewReader(message), nil); err != nil {
+			fails(t, err, mailstore.ErrTemporary, syscall.ENOSPC)
+			equal(t, len(strings.Fields(names(t, s.FS(ctx), "a/b/Maildir/new"))), delivered)
+			return
+		}
+	}
+	t.Error("the store never became full")
 }
 
 func TestEncryption(t *testing.T) {

@@ -58,7 +58,7 @@ func (s *Store) change(ino objstore.Ino, apply func() error) error {
 // Rename, Remove, SetXattr and RemoveXattr need it.
 //
 // An outage can discard changes that were not synced. The next Sync or Close then
-// fails, once for the whole Store, and the program must repeat those changes.
+// fails with [ErrLost], once for the whole Store. After any other error, call Sync again.
 func (s *Store) Sync(ctx context.Context) error {
 	if err := s.use(ctx, func() error { return s.sync(ctx) }); err != nil {
 		return fmt.Errorf("sync the store: %w", temporary(err))
@@ -73,18 +73,17 @@ func (s *Store) sync(ctx context.Context) error {
 	case <-ctx.Done():
 		return ctx.Err()
 	}
-	var failed error
+	var lost, failed error
 	for vol, losses := range s.unsynced.take() {
-		if failed == nil || errors.Is(failed, cachefs.ErrLost) {
-			err := s.files.SyncDir(ctx, objstore.VolumeRoot(vol), losses)
-			if err == nil {
-				continue
-			}
-			if failed = err; errors.Is(err, cachefs.ErrLost) {
-				continue
-			}
+		if failed == nil {
+			failed = s.files.SyncDir(ctx, objstore.VolumeRoot(vol), losses)
 		}
-		s.unsynced.add(vol, losses) // the outcome is open, so the next Sync must cover it
+		if errors.Is(failed, cachefs.ErrLost) {
+			lost, failed = failed, nil
+		}
+		if failed != nil {
+			s.unsynced.add(vol, losses) // the next Sync must cover it
+		}
 	}
-	return failed
+	return errors.Join(lost, failed)
 }
