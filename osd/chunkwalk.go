@@ -10,6 +10,7 @@ import (
 	"github.com/dgraph-io/badger/v4"
 
 	"pillarbox/objstore"
+	"pillarbox/osd/chunkstore"
 	"pillarbox/osd/recovery"
 )
 
@@ -71,4 +72,27 @@ func (o *OSD) holdBase() (base snapshot, release func()) {
 		base.txn.Discard()
 		o.holdTS(ts, -1)
 	}
+}
+
+// pooledChunks lists every pooled chunk the OSD has.
+func (o *OSD) pooledChunks(fn func(objstore.ChunkID)) error {
+	o.table.mu.RLock()
+	defer o.table.mu.RUnlock()
+	for _, some := range []map[objstore.ChunkID]chunkstore.Loc{o.table.recent, o.table.writing[0]} {
+		for id := range some {
+			fn(id)
+		}
+	}
+	it := o.table.base.txn.NewIterator(badger.IteratorOptions{Prefix: []byte{keyChunk}})
+	defer it.Close()
+	for it.Rewind(); it.Valid(); it.Next() {
+		id, ok := parseChunkKey(it.Item().Key())
+		if !ok {
+			return fmt.Errorf("chunk key %x: %w", it.Item().Key(), objstore.Corrupt)
+		}
+		if !id.Resident() {
+			fn(id)
+		}
+	}
+	return nil
 }

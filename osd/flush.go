@@ -38,7 +38,7 @@ func (o *OSD) afterApply(delta volume.Delta) {
 	}
 	for _, w := range delta {
 		if vol, ok := volume.ParseFreedKey(w.Key); ok && w.Value != nil {
-			o.noteFreed(vol)
+			o.reaper.CheckVolume(vol)
 			return
 		}
 	}

@@ -113,7 +113,7 @@ func (o *OSD) makeRoom() error {
 		return err
 	}
 	if !o.opt.Follows { // else nothing is freed here
-		o.awaitReaped()
+		o.reaper.Drain(o.life)
 	}
 	if err := o.flushHeld(o.life); err != nil && !errors.Is(err, errNoRoom) {
 		return err

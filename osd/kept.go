@@ -36,7 +36,7 @@ func (o *OSD) ReadKept(id objstore.ChunkID, off uint32, p []byte) error {
 func (o *OSD) Kept(ctx context.Context) ([]objstore.ChunkID, error) {
 	var ids []objstore.ChunkID
 	err := o.pooledChunks(func(id objstore.ChunkID) {
-		if o.isOutside(id) {
+		if o.Map().OutsideOf(id) != nil {
 			ids = append(ids, id)
 		}
 	})

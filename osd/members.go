@@ -164,7 +164,8 @@ func (g *group) noteLeads() {
 	default:
 		close(g.led)
 	}
-	g.osd.ledNow(g)
+	g.osd.reaper.CheckGroup(g.id)
+	g.osd.orphans.CheckGroup(g.id)
 }
 
 // stepDown undoes what this member executed as leader and nobody committed, and

@@ -12,8 +12,9 @@
 // chunk locations down in one go and releases the log before them. What a
 // crash leaves is the database of the last flush and the log since then.
 //
-// Three components own their state and see the OSD through small adapters:
-// packages coherence (clients.go), recovery (recover.go) and scrub (scrub.go).
+// Four components own their state and see the OSD through small adapters:
+// packages coherence (clients.go), reap (reap.go), recovery (recover.go) and
+// scrub (scrub.go).
 //
 // Goroutines: one syncs the log and tells the groups (sync.go), one flushes
 // (flush.go), one removes chunks nobody names any more (reap.go). Open starts
@@ -45,6 +46,7 @@ import (
 	"pillarbox/objstore/volume"
 	"pillarbox/osd/chunkstore"
 	"pillarbox/osd/coherence"
+	"pillarbox/osd/reap"
 	"pillarbox/osd/recovery"
 	"pillarbox/osd/scrub"
 	"pillarbox/osd/wal"
@@ -157,8 +159,7 @@ type OSD struct {
 	syncing  sync.Mutex // held while the log is synced and the groups told; before group.mu
 	syncNow  chan struct{}
 	flushNow chan struct{}
-	reapNow  chan struct{}
-	reap     reaper
+	reaper   *reap.Reaper
 	orphans  *recovery.Collector
 	recovery *recovery.Recoverer
 	sessions *coherence.Sessions
@@ -193,14 +194,13 @@ func Open(ctx context.Context, opt Options) (*OSD, error) {
 	}
 	o := &OSD{
 		opt: opt, log: opt.Log.With("osd", opt.ID), pending: make(map[*group]struct{}),
-		syncNow: make(chan struct{}, 1), flushNow: make(chan struct{}, 1), reapNow: make(chan struct{}, 1),
-		settled: make(chan struct{}),
+		syncNow: make(chan struct{}, 1), flushNow: make(chan struct{}, 1), settled: make(chan struct{}),
 	}
-	o.reap.ask = make(chan chan struct{})
 	o.table.init()
 	clock := clockwork.NewRealClock()
 	o.sessions = coherence.NewSessions(opt.ID, coherenceHost{o}, clock, o.log)
 	o.scrubber = scrub.New(scrubStore{o}, opt.Dir, clock, o.log)
+	o.reaper = reap.New(reapStore{o}, reap.Options{ID: opt.ID, SingleNode: opt.Peers == nil, Clock: clock, Log: o.log})
 	recoveryOpt := recovery.Options{ID: opt.ID, SingleNode: opt.Peers == nil, Clock: clock, Log: o.log}
 	o.recovery = recovery.New(recoveryStore{o}, recoveryOpt)
 	o.orphans = recovery.NewCollector(recoveryStore{o}, opt.LeftoverAfter, recoveryOpt)
@@ -225,15 +225,24 @@ func Open(ctx context.Context, opt Options) (*OSD, error) {
 	if err := o.elect(ctx); err != nil {
 		return nil, errors.Join(fmt.Errorf("open osd.%d: %w", opt.ID, err), o.Close())
 	}
-	left, err := o.gather()
-	if err != nil {
-		return nil, errors.Join(fmt.Errorf("open osd.%d: %w", opt.ID, err), o.Close())
+	var suspects reap.Suspects
+	if o.unclean && opt.Peers == nil && !opt.Follows { // elsewhere the sessions outlive a crash
+		var err error
+		if suspects, err = o.reaper.FindSuspects(); err != nil {
+			return nil, errors.Join(fmt.Errorf("open osd.%d: %w", opt.ID, err), o.Close())
+		}
 	}
 	o.run.Go(func() error { return o.flushLoop(runCtx) })
 	if opt.Follows {
 		close(o.settled)
 	} else {
-		o.run.Go(func() error { return o.reapLoop(runCtx, left) })
+		o.run.Go(func() error {
+			if o.reaper.CleanUp(runCtx, suspects) {
+				close(o.settled)
+				o.reaper.Run(runCtx)
+			}
+			return nil
+		})
 		o.run.Go(func() error { o.scrubber.RunSchedule(runCtx); return nil })
 		o.run.Go(func() error { o.scrubber.RunRepairs(runCtx); return nil })
 	}

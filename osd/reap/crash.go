@@ -1,0 +1,109 @@
+package reap
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"pillarbox/objstore"
+	"pillarbox/objstore/volume"
+)
+
+const purgeBatch = 256 // inodes per change
+
+// Suspects are what a crash of a single-node store may have orphaned: the unlinked
+// inodes that its client had open, and chunks that it stored but never referenced.
+// The zero value is empty.
+type Suspects struct {
+	inodes map[objstore.VolumeID][]objstore.Ino
+	chunks []objstore.ChunkID
+}
+
+// FindSuspects must run before a new client can add inodes or chunks.
+func (r *Reaper) FindSuspects() (Suspects, error) {
+	s := Suspects{inodes: make(map[objstore.VolumeID][]objstore.Ino)}
+	for pg := range uint32(r.store.Map().Meta().PGs) {
+		err := r.store.View(pg, func(v volume.View) error {
+			vols, err := volume.Volumes(v)
+			if err != nil {
+				return err
+			}
+			for _, vol := range vols {
+				inos, err := volume.Orphans(v, vol, 1<<20)
+				if err != nil {
+					return err
+				}
+				s.inodes[vol] = inos
+			}
+			return nil
+		})
+		if err != nil {
+			return s, fmt.Errorf("look for orphans: %w", err)
+		}
+	}
+	err := r.store.EachPooled(func(id objstore.ChunkID) { s.chunks = append(s.chunks, id) })
+	return s, err
+}
+
+// CleanUp finishes the work of the OSD's previous run, and must precede Run. It
+// logs failures, and returns false only if the end of ctx interrupted it.
+func (r *Reaper) CleanUp(ctx context.Context, s Suspects) bool {
+	err := r.removeSuspects(ctx, s)
+	if err != nil && ctx.Err() != nil {
+		return false
+	}
+	if err != nil {
+		r.opt.Log.Error("clean up after the last run", "err", err)
+	}
+	r.findExternal()
+	return true
+}
+
+func (r *Reaper) removeSuspects(ctx context.Context, s Suspects) error {
+	for vol, inos := range s.inodes {
+		for len(inos) > 0 {
+			n := min(len(inos), purgeBatch)
+			res, err := r.store.Apply(ctx, r.store.Map().Group(vol), objstore.Purge{Vol: vol, Inos: inos[:n]})
+			if err != nil {
+				return fmt.Errorf("purge orphans of volume %d: %w", vol, err)
+			}
+			if res.Orphan == 0 {
+				inos = inos[n:]
+			}
+		}
+		if err := r.removeFreed(ctx, vol); err != nil {
+			return err
+		}
+	}
+	return r.RemoveUnreferenced(ctx, s.chunks)
+}
+
+// RemoveUnreferenced removes those of the local chunks that no extent references.
+// No client may be left that could still reference them.
+//
+// It keeps the freed chunks of external pools. Older metadata that references them
+// may still await log shipping, and the client removes them later.
+func (r *Reaper) RemoveUnreferenced(ctx context.Context, ids []objstore.ChunkID) error {
+	for _, id := range ids {
+		if err := ctx.Err(); err != nil {
+			return err
+		}
+		var keep bool
+		err := r.store.View(r.store.Map().Group(id.Ino.Volume()), func(v volume.View) (err error) {
+			keep, err = volume.References(v, id)
+			if err == nil && !keep && r.isExternal(id) {
+				keep, err = volume.IsFreed(v, id)
+			}
+			return err
+		})
+		if err != nil && !errors.Is(err, objstore.Stale) {
+			return fmt.Errorf("ask for the owner of chunk %v: %w", id, err)
+		}
+		if !keep {
+			if err := r.store.Drop([]objstore.ChunkID{id}); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
