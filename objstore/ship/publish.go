@@ -85,6 +85,14 @@ func (s *Shipper) refresh(ctx context.Context) error {
 	if err := s.swept(ctx); err != nil {
 		return err
 	}
+	return s.refreshAbout(ctx)
+}
+
+// refreshAbout publishes a new manifest if Options.About has changed.
+func (s *Shipper) refreshAbout(ctx context.Context) error {
+	if s.man == nil {
+		return nil
+	}
 	about, err := s.opt.About(ctx)
 	if err != nil || bytes.Equal(about, s.man.About) {
 		return err

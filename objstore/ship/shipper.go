@@ -46,7 +46,7 @@ type Options struct {
 	State  *State
 	Bodies Bodies
 	Keys   func() (*seal.MasterKeys, error)
-	// About tells what else a rebuilt store has to know, as JSON.
+	// About tells what else a rebuilt store has to know, as JSON. It must work until Close returns.
 	About func(ctx context.Context) (json.RawMessage, error)
 	FSID  string
 	Log   *slog.Logger
@@ -412,8 +412,11 @@ func (s *Shipper) once(ctx context.Context, last bool) error {
 			s.lose()
 		}
 	}
-	if err := s.confirm(ctx, began); err != nil || last {
+	if err := s.confirm(ctx, began); err != nil {
 		return err
+	}
+	if last {
+		return s.refreshAbout(ctx)
 	}
 	if err := s.finishPicture(ctx); err != nil {
 		return err
