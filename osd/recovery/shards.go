@@ -276,7 +276,7 @@ func (r *Recoverer) plan(c *codedChunk) (j *shardJob, done bool) {
 	// An OSD that has its own shard is done, except for the coordinator, which
 	// follows the chunk until no shard is missing.
 	in, _ := c.placed(c.local)
-	return nil, in && c.acting[c.local] == r.opt.ID && !(coordinates && lacking)
+	return nil, in && c.acting[c.local] == r.opt.ID && (!coordinates || !lacking)
 }
 
 // deferToStrays cancels the reconstruction of shards that exist outside the acting
