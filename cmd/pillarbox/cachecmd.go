@@ -5,14 +5,14 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net/http"
 	"text/tabwriter"
 
 	"github.com/dustin/go-humanize"
 	"github.com/urfave/cli/v2"
 
+	"pillarbox/cmd/internal/adminapi"
+	"pillarbox/cmd/internal/mountpoint"
 	"pillarbox/cmd/internal/terminal"
-	"pillarbox/objstore"
 	"pillarbox/objstore/client"
 )
 
@@ -35,7 +35,7 @@ func cacheCommand() *cli.Command {
 // cacheReport is how the caches of one mount do.
 type cacheReport struct {
 	Mountpoint string `json:"mountpoint"`
-	*mountStats
+	*adminapi.MountStats
 }
 
 func runCacheStats(c *cli.Context) error {
@@ -45,18 +45,19 @@ func runCacheStats(c *cli.Context) error {
 	}
 	if len(points) == 0 {
 		var err error
-		if points, err = ourMounts(); err != nil {
+		if points, err = mountpoint.Live(); err != nil {
 			return err
 		}
 	}
 	var list []cacheReport
 	var failed error
 	for _, p := range points {
-		r := cacheReport{p, &mountStats{}}
-		if err := askMount(c.Context, p, http.MethodGet, "/stats", nil, r.mountStats); err != nil {
+		stats, err := adminapi.Stats.Call(c.Context, adminapi.Mount(p), adminapi.None{})
+		if err != nil {
 			failed = errors.Join(failed, err)
 			continue
 		}
+		r := cacheReport{p, stats}
 		r.Ops = nil // that is what stats is for
 		list = append(list, r)
 	}
@@ -107,71 +108,22 @@ func writeCaches(w io.Writer, list []cacheReport) error {
 	return t.Flush()
 }
 
-// cacheDropped is what was forgotten.
-type cacheDropped struct {
-	Bodies int   `json:"bodies"` // in the disk cache
-	Bytes  int64 `json:"bytes"`  // of disk that they took
-	Files  int   `json:"files"`  // that were looked at
-}
-
-func (a *admin) serveDrop(w http.ResponseWriter, r *http.Request) {
-	var q treeRequest
-	if err := json.NewDecoder(http.MaxBytesReader(w, r.Body, maxAnswer)).Decode(&q); err != nil {
-		http.Error(w, err.Error(), http.StatusBadRequest)
-		return
-	}
-	if a.s.osd != nil && a.s.cache == nil {
-		http.Error(w, "a single-node store without --cache-dir has no cache to drop", http.StatusBadRequest)
-		return
-	}
-	var out cacheDropped
-	vols, whole, inos := map[objstore.VolumeID]bool{}, map[objstore.VolumeID]bool{}, map[objstore.Ino]bool{}
-	err := a.s.fs.Walk(r.Context(), q.Inos, func(at *objstore.Attr) error {
-		vols[at.Ino.Volume()] = true
-		if at.Ino.IsVolumeRoot() {
-			whole[at.Ino.Volume()] = true
-		}
-		if at.Mode&objstore.ModeType == objstore.ModeRegular {
-			out.Files++
-			a.s.fs.DropPages(at.Ino)
-			if !whole[at.Ino.Volume()] {
-				inos[at.Ino] = true
-			}
-		}
-		return nil
-	})
-	a.s.client.Forget(func(v objstore.VolumeID) bool { return vols[v] })
-	if err == nil && a.s.cache != nil {
-		a.s.cache.Wait() // for what is on its way into it
-		out.Bodies, out.Bytes, err = a.s.cache.Drop(func(ino objstore.Ino) bool { return whole[ino.Volume()] || inos[ino] })
-	}
-	if err != nil {
-		http.Error(w, oneLine(err), http.StatusInternalServerError)
-		return
-	}
-	a.answer(w, out)
-}
-
 func runCacheDrop(c *cli.Context) error {
 	format := c.String("format")
 	if c.NArg() == 0 {
 		return usageError("pillarbox cache drop needs a PATH")
 	}
-	trees, err := treesOf(c.Args().Slice())
+	trees, err := adminapi.GroupByMount(c.Args().Slice())
 	if err != nil {
 		return err
 	}
-	var all cacheDropped
-	for dir, inos := range trees {
-		body, derr := openAdmin(c.Context, dir, http.MethodPost, "/drop", treeRequest{Inos: inos})
-		if derr == nil {
-			var d cacheDropped
-			derr = errors.Join(json.NewDecoder(body).Decode(&d), body.Close())
-			all = cacheDropped{all.Bodies + d.Bodies, all.Bytes + d.Bytes, all.Files + d.Files}
-		}
+	var all adminapi.Dropped
+	for _, files := range trees {
+		d, derr := adminapi.Drop.Call(c.Context, files.Mount, adminapi.TreeRequest{Inos: files.Inos})
+		all = adminapi.Dropped{Bodies: all.Bodies + d.Bodies, Bytes: all.Bytes + d.Bytes, Files: all.Files + d.Files}
 		err = errors.Join(err, derr)
 	}
-	if err != nil && all == (cacheDropped{}) {
+	if err != nil && all == (adminapi.Dropped{}) {
 		return err
 	}
 	if format == "json" {

@@ -4,9 +4,7 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"log/slog"
 	"maps"
-	"net/http"
 	"slices"
 	"strings"
 	"text/tabwriter"
@@ -14,8 +12,11 @@ import (
 	"github.com/dustin/go-humanize"
 	"github.com/urfave/cli/v2"
 
+	"pillarbox/cmd/internal/adminapi"
 	"pillarbox/cmd/internal/health"
+	"pillarbox/cmd/internal/terminal"
 	"pillarbox/mon"
+	"pillarbox/mon/member"
 	"pillarbox/objstore"
 )
 
@@ -38,20 +39,19 @@ func giveAs(c *cli.Context, words []string, options map[string]string, answer an
 
 // askMons sends a command to the monitors.
 func askMons(c *cli.Context, words []string, options map[string]string, answer any) error {
-	log := slog.New(slog.NewTextHandler(c.App.ErrWriter, &slog.HandlerOptions{Level: slog.LevelError}))
-	self, err := openMember(c.String("conf"), log)
+	self, err := member.Open(c.String("conf"), errorLog(c))
 	if err != nil {
 		return err
 	}
-	defer self.mons.Close()
-	if err := self.mons.Command(c.Context, words, options, answer); err != nil {
+	defer self.Close()
+	if err := self.Mons.Command(c.Context, words, options, answer); err != nil {
 		return err
 	}
-	if m, err := self.mons.Map(c.Context); err == nil {
-		self.learn(m, log)
+	if m, err := self.Mons.Map(c.Context); err == nil {
+		self.Learn(m)
 	}
-	if err := self.renew(c.Context); err != nil {
-		log.Error("the admin's certificate cannot be renewed", "err", err)
+	if err := self.Renew(c.Context); err != nil {
+		errorLog(c).Error("the admin's certificate cannot be renewed", "err", err)
 	}
 	return nil
 }
@@ -141,15 +141,15 @@ func runHealth(c *cli.Context) error {
 	if c.NArg() > 1 || c.NArg() == 1 && !detail {
 		return usageError("pillarbox health accepts only the optional argument 'detail'")
 	}
-	var st mon.Status
+	st := &mon.Status{}
 	var err error
 	if data := c.String("data"); data != "" {
-		err = askAdmin(c.Context, data, http.MethodGet, "/health", nil, &st)
-	} else if err = askMons(c, []string{"status"}, nil, &st); err == nil && detail {
-		err = nameDamage(c, &st)
+		st, err = adminapi.Health.Call(c.Context, adminapi.Store(data), adminapi.None{})
+	} else if err = askMons(c, []string{"status"}, nil, st); err == nil && detail {
+		err = nameDamage(c, st)
 	}
 	if err == nil {
-		err = show(c, &st, func(w io.Writer) error { return writeHealth(w, &st, detail) })
+		err = show(c, st, func(w io.Writer) error { return writeHealth(w, st, detail) })
 	}
 	if err == nil && st.Health != mon.HealthOK {
 		return failure(exitFailure, "%s", st.Health)
@@ -162,14 +162,14 @@ func nameDamage(c *cli.Context, st *mon.Status) error {
 	if len(health.DamagedInodes(st)) == 0 {
 		return nil
 	}
-	s, err := openStore(c)
+	s, err := connect(c)
 	if err != nil {
-		return warn(c.App.ErrWriter, "cannot look up the paths of damaged files: "+oneLine(err))
+		return warn(c.App.ErrWriter, "cannot look up the paths of damaged files: "+terminal.OneLine(err))
 	}
-	defer s.close()
-	ctx, cancel := context.WithTimeout(c.Context, healthTime)
+	defer s.Close()
+	ctx, cancel := context.WithTimeout(c.Context, adminapi.HealthTimeout)
 	defer cancel()
-	health.NameDamage(ctx, st, s.store)
+	health.NameDamage(ctx, st, s.Client)
 	return nil
 }
 

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"log/slog"
 	"os"
 	"os/signal"
 	"text/tabwriter"
@@ -16,6 +15,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"pillarbox/mon"
+	"pillarbox/mon/member"
 	"pillarbox/objstore"
 	"pillarbox/objstore/client"
 )
@@ -98,19 +98,18 @@ func writeCluster(w io.Writer, st *mon.Status) error {
 
 // watchStatus shows the status, then a line for whatever changes, until Ctrl-C.
 func watchStatus(c *cli.Context) error {
-	log := slog.New(slog.NewTextHandler(c.App.ErrWriter, &slog.HandlerOptions{Level: slog.LevelError}))
-	self, err := openMember(c.String("conf"), log)
+	self, err := member.Open(c.String("conf"), errorLog(c))
 	if err != nil {
 		return err
 	}
-	defer self.mons.Close()
+	defer self.Close()
 	ctx, stop := signal.NotifyContext(c.Context, os.Interrupt, unix.SIGTERM, unix.SIGHUP)
 	defer stop()
 	var last *mon.Status
 	at := time.Now()
 	for {
 		st := &mon.Status{}
-		if err := self.mons.Command(ctx, []string{"status"}, nil, st); err != nil {
+		if err := self.Mons.Command(ctx, []string{"status"}, nil, st); err != nil {
 			if ctx.Err() != nil {
 				return nil
 			}

@@ -8,6 +8,7 @@ import (
 	"github.com/dustin/go-humanize"
 	"github.com/urfave/cli/v2"
 
+	"pillarbox/cmd/internal/adminapi"
 	"pillarbox/cmd/internal/terminal"
 )
 
@@ -26,7 +27,7 @@ func dfCommand() *cli.Command {
 	}
 }
 
-func writeSpace(w io.Writer, st *statusReport) error {
+func writeSpace(w io.Writer, st *adminapi.StatusReport) error {
 	tw := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
 	percent := 0.0
 	if st.Bytes.Total > 0 {

@@ -4,6 +4,8 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+
+	"pillarbox/objstore/fault"
 )
 
 // The exit codes of every subcommand but fsck, whose are those of fsck(8).
@@ -61,7 +63,7 @@ func failure(code int, format string, args ...any) error {
 	return &exitError{code: code, err: fmt.Errorf(format, args...)}
 }
 
-func usageError(format string, args ...any) error { return failure(exitUsage, format, args...) }
+func usageError(format string, args ...any) error { return fault.Usage.Errorf(format, args...) }
 
 func exitCode(err error) int {
 	var e *exitError
@@ -71,10 +73,13 @@ func exitCode(err error) int {
 	case errors.As(err, &e):
 		return e.code
 	}
-	return exitFailure
-}
-
-// oneLine is an error's text on a single line.
-func oneLine(err error) string {
-	return strings.Join(strings.FieldsFunc(err.Error(), func(r rune) bool { return r == '\n' || r == '\r' }), "; ")
+	code, ok := map[fault.Class]int{
+		fault.Usage: exitUsage, fault.Mountpoint: exitMountpoint, fault.MountInUse: exitInUse, fault.Locked: exitLocked,
+		fault.Newer: exitNewer, fault.Foreign: exitForeign, fault.MountFailed: exitMount, fault.Damaged: exitDamaged,
+		fault.NotRunning: exitNotRunning,
+	}[fault.Of(err)]
+	if !ok {
+		return exitFailure
+	}
+	return code
 }

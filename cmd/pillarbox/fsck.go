@@ -1,21 +1,17 @@
 package main
 
 import (
-	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"io"
-	"log/slog"
 	"os"
 
 	"github.com/schollz/progressbar/v3"
 	"github.com/urfave/cli/v2"
 	"golang.org/x/term"
 
+	"pillarbox/cmd/internal/node"
 	"pillarbox/cmd/internal/terminal"
-	"pillarbox/mon"
-	"pillarbox/objstore"
 	"pillarbox/osd"
 )
 
@@ -67,26 +63,7 @@ func fsckCommand() *cli.Command {
 }
 
 func runFsck(c *cli.Context) (*osd.CheckReport, error) {
-	path, err := absolute(c.String("data"))
-	if err != nil {
-		return nil, err
-	}
-	d, err := findDataDir(path)
-	if err != nil {
-		return nil, err
-	}
-	if d.info == nil {
-		return nil, fmt.Errorf("%s holds no store; check the path of the data directory", d.path)
-	}
-	if err := d.takeLock(); err != nil {
-		return nil, err
-	}
-	defer d.release()
-	if err := mon.Check(d.file(monDir)); err != nil {
-		return nil, err
-	}
-	log := slog.New(slog.NewTextHandler(c.App.ErrWriter, &slog.HandlerOptions{Level: slog.LevelError}))
-	opt := osd.CheckOptions{Deep: !c.Bool("quick")}
+	opt := osd.CheckOptions{Deep: !c.Bool("quick"), Repair: c.Bool("repair")}
 	if term.IsTerminal(int(os.Stderr.Fd())) {
 		bar := progressbar.NewOptions(-1, progressbar.OptionSetWriter(os.Stderr), progressbar.OptionSetDescription("checking volumes"), progressbar.OptionClearOnFinish())
 		opt.Step = func(done, total int) {
@@ -94,23 +71,7 @@ func runFsck(c *cli.Context) (*osd.CheckReport, error) {
 			bar.Set(done)
 		}
 	}
-	rep, m, err := checkOnce(c.Context, osd.Options{Dir: d.file(osdDir), ReadOnly: true, Log: log}, opt)
-	if err != nil || len(rep.Problems) == 0 || !c.Bool("repair") {
-		return rep, err
-	}
-	opt.Repair = true
-	rep, _, err = checkOnce(c.Context, osd.Options{Dir: d.file(osdDir), Map: m, Log: log}, opt)
-	return rep, err
-}
-
-// checkOnce opens the OSD, checks it and closes it.
-func checkOnce(ctx context.Context, o osd.Options, opt osd.CheckOptions) (*osd.CheckReport, *objstore.Map, error) {
-	store, err := osd.Open(ctx, o)
-	if err != nil {
-		return nil, nil, err
-	}
-	rep, err := store.Check(ctx, opt)
-	return rep, store.Map(), errors.Join(err, store.Close())
+	return node.Check(c.Context, c.String("data"), opt, errorLog(c))
 }
 
 func printFsck(w io.Writer, format string, rep *osd.CheckReport) error {

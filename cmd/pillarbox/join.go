@@ -2,18 +2,13 @@ package main
 
 import (
 	"bufio"
-	"context"
-	"errors"
 	"fmt"
 	"io"
-	"io/fs"
-	"os"
-	"path/filepath"
 	"strings"
 
 	"github.com/urfave/cli/v2"
 
-	"pillarbox/mon/monrpc"
+	"pillarbox/mon/member"
 	"pillarbox/mon/pki"
 	"pillarbox/objstore"
 )
@@ -32,14 +27,14 @@ func joinCommand() *cli.Command {
 				return err
 			}
 			dir := c.String("conf")
-			if err := unusedConf(dir); err != nil {
+			if err := member.CheckUnused(dir); err != nil {
 				return err
 			}
-			j, err := joinCluster(c.Context, dir, t, objstore.OSDInfo{}, &clusterConf{})
+			conf, err := member.Join(c.Context, dir, t, objstore.OSDInfo{}, member.Conf{})
 			if err != nil {
 				return err
 			}
-			_, err = fmt.Fprintf(c.App.Writer, "%s of cluster %s; credentials are in %s\n", j.Identity.Name, j.Map.FSID, dir)
+			_, err = fmt.Fprintf(c.App.Writer, "%s of cluster %s; credentials are in %s\n", conf.Name, conf.FSID, dir)
 			return err
 		},
 	}
@@ -58,14 +53,14 @@ func tokenCreateCommand() *cli.Command {
 				if c.Args().First() != string(pki.Client) {
 					return usageError("--dir applies only to client tokens")
 				}
-				dir, err := lookUp(c, c.String("dir"))
+				dir, _, err := lookUp(c, c.String("dir"))
 				if err != nil {
 					return err
 				}
-				if dir.path == "/" {
+				if dir.Path == "/" {
 					return usageError("--dir /: omit --dir to give the client access to the whole store")
 				}
-				words[2] = string(pki.ClientOf(dir.chain[0]))
+				words[2] = string(pki.ClientOf(dir.Chain[0]))
 			}
 			var t struct {
 				Token   string `json:"token"`
@@ -97,39 +92,4 @@ func tokenArg(c *cli.Context) (pki.Token, error) {
 		return t, usageError("%w", err)
 	}
 	return t, nil
-}
-
-// unusedConf refuses a directory that already belongs to a cluster.
-func unusedConf(dir string) error {
-	_, err := os.Stat(filepath.Join(dir, clusterFile))
-	switch {
-	case err == nil:
-		return failure(exitForeign, "%s already belongs to a cluster; use another directory", dir)
-	case errors.Is(err, fs.ErrNotExist):
-		return nil
-	}
-	return err
-}
-
-// joinCluster trades the token and keeps what it gets in dir.
-func joinCluster(ctx context.Context, dir string, t pki.Token, o objstore.OSDInfo, conf *clusterConf) (*monrpc.Joined, error) {
-	j, err := monrpc.Join(ctx, t, o, conf.PeerAddr)
-	if err != nil {
-		return nil, err
-	}
-	conf.FSID, conf.Name, conf.Mons = j.Map.FSID, j.Identity.Name, monAddrs(j.Map)
-	conf.Initial = j.Initial
-	if j.OSD >= 0 {
-		conf.OSD, conf.UUID = &j.OSD, o.UUID
-	}
-	if len(conf.Mons) == 0 {
-		conf.Mons = t.Addrs
-	}
-	if err := j.Credentials.Save(dir); err != nil {
-		return nil, err
-	}
-	if err := conf.save(dir); err != nil {
-		return nil, fmt.Errorf("save the configuration: %w", err)
-	}
-	return j, nil
 }

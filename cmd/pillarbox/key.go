@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net/http"
 	"os"
 	"path/filepath"
 	"text/tabwriter"
@@ -13,6 +12,7 @@ import (
 	"github.com/urfave/cli/v2"
 	"golang.org/x/sys/unix"
 
+	"pillarbox/cmd/internal/adminapi"
 	"pillarbox/objstore"
 	"pillarbox/objstore/seal"
 )
@@ -118,7 +118,7 @@ func keyForget(c *cli.Context) error {
 		if n := needed[m.String()]; n > 0 {
 			return fmt.Errorf("%d accounts in %s need master key %s, and without it their mail is lost: run 'pillarbox key rewrap' first", n, args[1], m)
 		}
-		if err := askMount(c.Context, args[1], http.MethodPost, "/rewrapped", nil, new(struct{})); err != nil {
+		if _, err := adminapi.Rewrapped.Call(c.Context, adminapi.Mount(args[1]), adminapi.None{}); err != nil {
 			return fmt.Errorf("cannot remove master key %s because a rebuild may need it: %w", m, err)
 		}
 		return seal.WriteKeys(c.String("key-file"), keys.Without(m.ID))

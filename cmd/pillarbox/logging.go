@@ -7,11 +7,12 @@ import (
 	"github.com/urfave/cli/v2"
 )
 
-func logFlags() []cli.Flag {
-	return []cli.Flag{
-		&cli.BoolFlag{Name: "debug", Usage: "enable debug logging"},
-		&cli.StringFlag{Name: "log-format", Value: "text", Usage: "log `FORMAT`: text or json"},
-	}
+func logFlags() []cli.Flag { return []cli.Flag{debugFlag(), logFormatFlag()} }
+
+func debugFlag() cli.Flag { return &cli.BoolFlag{Name: "debug", Usage: "enable debug logging"} }
+
+func logFormatFlag() cli.Flag {
+	return &cli.StringFlag{Name: "log-format", Value: "text", Usage: "log `FORMAT`: text or json"}
 }
 
 // newLog makes the log; format is text or json.

@@ -1,51 +1,29 @@
 // Command pillarbox stores mail on an object store and shows it as ordinary
 // mail directories.
 //
-// main.go finds the subcommand; each lives in a file of its own. Only this
-// package assembles the store's parts (assemble.go). Every failure ends as one
-// line on stderr and a documented exit code (exit.go).
+// This package parses flags and prints. main.go finds the subcommand; each lives
+// in a file of its own. Every failure ends as one line on stderr and a documented
+// exit code (exit.go).
 package main
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"os"
 	"path/filepath"
-	"runtime"
-	"runtime/debug"
 	"slices"
 	"strings"
 
 	"github.com/urfave/cli/v2"
 
 	"pillarbox/cmd/internal/terminal"
+	"pillarbox/cmd/internal/tuning"
+	"pillarbox/cmd/internal/version"
 )
 
-// memoryLimit is what the garbage collector aims to stay below, in bytes,
-// unless GOMEMLIMIT says otherwise.
-const memoryLimit = 384 << 20
-
-// limitMemory leaves room for what a mount may keep, and as much again, where it is
-// more than usual: a limit below what is kept would have the collector run all the time.
-func limitMemory(kept int64) {
-	if os.Getenv("GOMEMLIMIT") == "" {
-		debug.SetMemoryLimit(max(memoryLimit, 2*kept))
-	}
-}
-
-// spareProcessors is for a process that serves a mount. FUSE requests block threads in the kernel; with a
-// processor to spare for each thread that returns, none has to queue for one: this halves the CPU time of a
-// delivery on a machine with two cores. A daemon that only talks to others takes a tenth more with it.
-func spareProcessors() {
-	if os.Getenv("GOMAXPROCS") == "" {
-		runtime.GOMAXPROCS(max(8, 4*runtime.NumCPU()))
-	}
-}
-
 func main() {
-	limitMemory(0)
+	tuning.LimitMemory(0)
 	calmWatchdog()
 	os.Exit(run(context.Background(), os.Args, os.Stdout, os.Stderr))
 }
@@ -57,7 +35,7 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 	if err == nil {
 		return exitOK
 	}
-	if line := oneLine(err); line != "" {
+	if line := terminal.OneLine(err); line != "" {
 		fmt.Fprintf(stderr, "pillarbox: %s\n", terminal.Escape(line))
 	}
 	return exitCode(err)
@@ -68,7 +46,7 @@ func newApp(stdout, stderr io.Writer) *cli.App {
 		Name:            "pillarbox",
 		HelpName:        "pillarbox",
 		Usage:           "a distributed object store mounted as a Maildir file system",
-		Version:         version(),
+		Version:         version.String(),
 		Writer:          stdout,
 		ErrWriter:       stderr,
 		HideHelpCommand: true,
@@ -125,8 +103,7 @@ func finishCommands(parent string, list []*cli.Command) {
 }
 
 func onUsageError(c *cli.Context, err error, _ bool) error {
-	var code *exitError
-	if errors.As(err, &code) {
+	if exitCode(err) != exitFailure {
 		return err
 	}
 	name := c.App.HelpName

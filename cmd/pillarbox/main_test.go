@@ -17,6 +17,9 @@ import (
 	"pillarbox/test/harness"
 
 	"golang.org/x/sys/unix"
+
+	"pillarbox/cmd/internal/datadir"
+	"pillarbox/cmd/internal/mountpoint"
 )
 
 // The tests run the program as a process: this test binary, told by the
@@ -82,12 +85,12 @@ func place(t *testing.T) (data, point string) {
 }
 
 func cleanUp(t *testing.T, data, point string) {
-	if pid, err := holder(data); err == nil && pid != 0 && pid != os.Getpid() {
+	if pid, err := datadir.Holder(data); err == nil && pid != 0 && pid != os.Getpid() {
 		t.Errorf("process %d was left behind", pid)
 		_ = unix.Kill(pid, unix.SIGKILL)
-		harness.Eventually(t, "the lock is free", func() bool { pid, _ := holder(data); return pid == 0 })
+		harness.Eventually(t, "the lock is free", func() bool { pid, _ := datadir.Holder(data); return pid == 0 })
 	}
-	for mnt, err := mountAt(point); mnt != nil && err == nil; mnt, err = mountAt(point) {
+	for mnt, err := mountpoint.At(point); mnt != nil && err == nil; mnt, err = mountpoint.At(point) {
 		if err := unix.Unmount(point, unix.MNT_DETACH); err != nil {
 			t.Error(err)
 			return
@@ -95,10 +98,10 @@ func cleanUp(t *testing.T, data, point string) {
 	}
 }
 
-// daemon is a running "pillarbox up".
-type daemon struct{ *harness.Process }
+// upProcess is a running "pillarbox up".
+type upProcess struct{ *harness.Process }
 
-func startUp(t *testing.T, data, point string, more ...string) *daemon {
+func startUp(t *testing.T, data, point string, more ...string) *upProcess {
 	t.Helper()
 	stdout, err := os.Create(filepath.Join(t.TempDir(), "stdout"))
 	if err != nil {
@@ -107,7 +110,7 @@ func startUp(t *testing.T, data, point string, more ...string) *daemon {
 	defer stdout.Close()
 	cmd := command(t, append([]string{"up", "--data", data, point}, more...)...)
 	cmd.Stdout = stdout
-	d := &daemon{harness.Daemon(t, cmd)}
+	d := &upProcess{harness.Daemon(t, cmd)}
 	d.Await("the store is up", func() bool {
 		out, err := os.ReadFile(stdout.Name())
 		return err == nil && bytes.Contains(out, []byte("Pillarbox is up"))
@@ -116,7 +119,7 @@ func startUp(t *testing.T, data, point string, more ...string) *daemon {
 }
 
 // stop sends a signal and returns the exit code.
-func (d *daemon) stop(t *testing.T, sig os.Signal) int {
+func (d *upProcess) stop(t *testing.T, sig os.Signal) int {
 	t.Helper()
 	if err := d.Cmd.Process.Signal(sig); err != nil {
 		t.Fatal(err)
@@ -219,11 +222,11 @@ func TestBadInputChangesNothing(t *testing.T) {
 		}, nil},
 		{"locked", exitLocked, func(t *testing.T, d, _ string) {
 			write(t, d+"/store.json", goodStore)
-			own := &dataDir{path: d}
-			if err := errors.Join(own.takeLock(), own.writePid()); err != nil {
+			own := &datadir.Dir{Path: d}
+			if err := errors.Join(own.Lock(), own.WritePid()); err != nil {
 				t.Fatal(err)
 			}
-			t.Cleanup(func() { own.release() })
+			t.Cleanup(func() { own.Unlock() })
 		}, nil},
 		{"newer", exitNewer, func(t *testing.T, d, _ string) {
 			write(t, d+"/store.json", `{"format":4,"something":"else"}`)

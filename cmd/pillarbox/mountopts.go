@@ -1,126 +1,263 @@
 package main
 
 import (
+	"fmt"
+	"math"
+	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/dustin/go-humanize"
+	"github.com/urfave/cli/v2"
+
+	"pillarbox/cmd/internal/metrics"
+	"pillarbox/cmd/internal/mountpoint"
+	"pillarbox/cmd/internal/node"
+	"pillarbox/objstore"
 )
 
-// parseMountOptions reads what follows -o: options of this program, and those
-// that mount(8) passes on from /etc/fstab. What would change the meaning of the
-// mount and is not supported is refused.
-func (o *upOptions) parseMountOptions(list string) error {
-	if list == "" {
+// upOptions are those of up and mount.
+type upOptions struct {
+	node.MountOptions
+	given []setting
+
+	debug, remount     bool
+	logFormat, logFile string // the file only in the background
+
+	// Values whose validity or meaning depends on other options; see mountcheck.go.
+	cacheSize, cacheFree, cacheAhead string
+	backlog, packAfter               string
+}
+
+const (
+	s3Addr         = "127.0.0.1:7480" // the port of Ceph's gateway
+	defaultBacklog = "10GiB"
+)
+
+// mountOptions declares every option of up and mount.
+func mountOptions(logFile cli.Flag) []option {
+	return slices.Concat(storeMountOptions(), kernelOptions(), cacheOptions(), []option{
+		{
+			flag: &cli.StringFlag{Name: "s3", Value: s3Addr, Usage: "with --data: `HOST:PORT` to serve S3 on, or off"},
+			set:  text(func(o *upOptions) *string { return &o.S3.Addr }),
+			ignored: func(o *upOptions) string {
+				return when(o.Conf != "" && o.S3.Addr != "", "with --conf; run 'pillarbox s3' to serve S3")
+			},
+		},
+	}, s3Options(), shipOptions(), []option{
+		{flag: metricsFlag(), flagWins: true, set: func(o *upOptions, v string) error { o.Metrics = v; return metrics.CheckAddr("metrics", v) }},
+		{flag: pprofFlag(), flagWins: true, set: func(o *upOptions, v string) error { o.Pprof = v; return metrics.CheckAddr("pprof", v) }},
+		{flag: debugFlag(), set: boolean(func(o *upOptions) *bool { return &o.debug })},
+		{flag: logFormatFlag(), set: text(func(o *upOptions) *string { return &o.logFormat })},
+		{flag: logFile, set: file(func(o *upOptions) *string { return &o.logFile })},
+	})
+}
+
+func storeMountOptions() []option {
+	return []option{
+		{
+			flag: &cli.StringFlag{Name: "data", Usage: "data `DIR` of a single-node store; created if missing"},
+			set:  func(o *upOptions, v string) error { o.Data = trimSource(v); return nil },
+		},
+		{
+			flag: &cli.StringFlag{Name: "conf", Usage: "mount a cluster with the client credentials in `DIR`, from 'pillarbox join' (instead of --data)"},
+			set:  text(func(o *upOptions) *string { return &o.Conf }),
+		},
+		{
+			flag: &cli.IntFlag{Name: "volume-depth", Usage: "for a new store: accounts are the directories `N` levels below the mount point (default: 2, /<domain>/<user>)"},
+			set: func(o *upOptions, v string) (err error) {
+				if o.VolumeDepth, err = strconv.Atoi(v); err != nil || o.VolumeDepth < 1 || o.VolumeDepth > objstore.MaxVolumeDepth {
+					return usageError("--volume-depth: must be 1 to %d", objstore.MaxVolumeDepth)
+				}
+				return nil
+			},
+			ignored: func(o *upOptions) string {
+				return when(o.Conf != "", "with --conf; 'pillarbox init' sets a cluster's volume depth")
+			},
+		},
+		{
+			flag:    &cli.BoolFlag{Name: "dirsync", Usage: "make every rename, unlink, create and chmod wait until it is on stable storage"},
+			aliases: []string{"sync"}, set: boolean(func(o *upOptions) *bool { return &o.Stack.DirSync }),
+		},
+		{
+			flag: &cli.BoolFlag{Name: "nonempty", Usage: "mount over a directory that is not empty"},
+			set:  boolean(func(o *upOptions) *bool { return &o.NonEmpty }),
+		},
+		{
+			name: "timeout",
+			set: func(o *upOptions, v string) (err error) {
+				if o.Stack.Timeout, err = time.ParseDuration(v); err != nil || o.Stack.Timeout < time.Second {
+					return usageError("mount option timeout=%s: must be a duration of 1s or more, such as 30s", v)
+				}
+				return nil
+			},
+			ignored: func(o *upOptions) string { return when(o.Conf == "", "with --data") },
+		},
+		{flag: keyFileFlag(), set: text(func(o *upOptions) *string { return &o.Stack.KeyFile })},
+		{
+			flag: &cli.BoolFlag{Name: "encrypt", Usage: "with --key-file: encrypt new accounts; enabled automatically by --data with --pool, unless --encrypt=false"},
+			set:  boolean(func(o *upOptions) *bool { return &o.Encrypt }),
+		},
+		{flag: poolFlag(), set: func(o *upOptions, v string) error { return addPool(&o.Stack, v) }},
+	}
+}
+
+func kernelOptions() []option {
+	readOnly := func(o *upOptions) *bool { return &o.ReadOnly }
+	noExec := func(o *upOptions) *bool { return &o.NoExec }
+	suid := func(o *upOptions) *bool { return &o.Suid }
+	dev := func(o *upOptions) *bool { return &o.Dev }
+	return []option{
+		{name: "ro", set: always(readOnly, true)}, {name: "rw", set: always(readOnly, false)},
+		{name: "noexec", set: always(noExec, true)}, {name: "exec", set: always(noExec, false)},
+		{name: "suid", set: onOff("suid", suid)}, {name: "nosuid", set: always(suid, false)},
+		{name: "dev", set: onOff("dev", dev)}, {name: "nodev", set: always(dev, false)},
+		{name: "remount", set: always(func(o *upOptions) *bool { return &o.remount }, true)},
+	}
+}
+
+func cacheOptions() []option {
+	needsDir := func(o *upOptions) string { return when(o.Stack.Cache.Dir == "", "without --cache-dir") }
+	return []option{
+		{
+			flag: &cli.StringFlag{Name: "cache-dir", Usage: "cache message bodies from a cluster or external pool in this existing local `DIR`"},
+			set:  text(func(o *upOptions) *string { return &o.Stack.Cache.Dir }),
+		},
+		{
+			flag: &cli.StringFlag{Name: "cache-size", Value: "10GiB", Usage: "maximum `SIZE` of the disk cache"},
+			set:  text(func(o *upOptions) *string { return &o.cacheSize }), ignored: needsDir,
+		},
+		{
+			flag: &cli.StringFlag{Name: "cache-free", Value: "1GiB", Usage: "minimum free space (`SIZE`) to leave on the cache disk"},
+			set:  text(func(o *upOptions) *string { return &o.cacheFree }), ignored: needsDir,
+		},
+		{
+			flag: &cli.StringFlag{Name: "cache-ahead", Value: "4MiB", Usage: "prefetch this `SIZE` into the disk cache: the newest messages when a mailbox is opened, the next ones as it is read; 0 disables prefetching"},
+			set:  text(func(o *upOptions) *string { return &o.cacheAhead }), ignored: needsDir,
+		},
+		{
+			flag: &cli.StringFlag{Name: "cache-memory", Value: "192MiB", Usage: "maximum `SIZE` of the mount's memory for cached metadata, cached bodies and uncommitted writes"},
+			set: func(o *upOptions, v string) (err error) {
+				if o.Stack.Cache.Memory = 0; v != "" {
+					o.Stack.Cache.Memory, err = parseCacheSize("memory", v)
+				}
+				return err
+			},
+		},
+	}
+}
+
+// s3Options are also those of `pillarbox s3`.
+func s3Options() []option {
+	options := []option{
+		{
+			flag: &cli.StringSliceFlag{Name: "s3-domain", Usage: "domain `NAME` for virtual-hosted-style requests (bucket.NAME); may be repeated"},
+			set:  func(o *upOptions, v string) error { o.S3.Domains = append(o.S3.Domains, v); return nil },
+		},
+		{flag: &cli.StringFlag{Name: "s3-region", Value: "us-east-1", Usage: "`REGION` reported to S3 clients"}, set: text(func(o *upOptions) *string { return &o.S3.Region })},
+		{flag: &cli.StringFlag{Name: "s3-access-log", Usage: "write an S3 server access log to `FILE`"}, set: file(func(o *upOptions) *string { return &o.S3.AccessLog })},
+		{flag: &cli.StringFlag{Name: "s3-tls-cert", Usage: "TLS certificate `FILE` (PEM); without it the gateway uses plain HTTP"}, set: file(func(o *upOptions) *string { return &o.S3.TLSCert })},
+		{flag: &cli.StringFlag{Name: "s3-tls-key", Usage: "TLS private key `FILE`"}, set: file(func(o *upOptions) *string { return &o.S3.TLSKey })},
+		{
+			flag: &cli.DurationFlag{Name: "s3-lifecycle-day", Value: 24 * time.Hour, Hidden: true, Usage: "length of a day in lifecycle rules, for tests"},
+			set: func(o *upOptions, v string) (err error) {
+				if o.S3.LifecycleDay, err = time.ParseDuration(v); err != nil {
+					return usageError("mount option s3-lifecycle-day=%s: %w", v, err)
+				}
+				return nil
+			},
+		},
+	}
+	for i := range options {
+		options[i].ignored = func(o *upOptions) string {
+			if o.Conf != "" {
+				return "with --conf; run 'pillarbox s3' to serve S3"
+			}
+			return when(o.S3.Addr == "", "with --s3 off")
+		}
+	}
+	return options
+}
+
+func shipOptions() []option {
+	return []option{
+		{
+			flag:     &cli.StringFlag{Name: "durability", Value: "local", Usage: "with --pool: durability `LEVEL` of an acknowledged message: local (on this disk, uploaded about a second later) or remote (in the external pool)"},
+			flagWins: true,
+			set: func(o *upOptions, v string) error {
+				if o.Ship.Remote = v == "remote"; !o.Ship.Remote && v != "local" && v != "" {
+					return usageError("--durability %s: must be local or remote", v)
+				}
+				return nil
+			},
+		},
+		{
+			flag:     &cli.StringFlag{Name: "backlog", Value: defaultBacklog, Usage: "reject new mail (ENOSPC) when the log shipping backlog reaches `SIZE`, or off"},
+			flagWins: true, set: text(func(o *upOptions) *string { return &o.backlog }),
+		},
+		{
+			flag:     &cli.StringFlag{Name: "ship", Usage: "with --data: `NAME` of the external pool for log shipping and 'pillarbox rebuild', or off (default: the first --pool)"},
+			flagWins: true, set: text(func(o *upOptions) *string { return &o.Ship.Pool }),
+		},
+		{
+			flag:     &cli.StringFlag{Name: "pack-after", Usage: "with --data and --pool: pack small messages unmodified for `TIME` into larger objects and move them to the external pool, or off (default: 720h with --cache-dir, otherwise off)"},
+			flagWins: true, set: text(func(o *upOptions) *string { return &o.packAfter }),
+		},
+	}
+}
+
+type setter = func(*upOptions, string) error
+
+func text(field func(*upOptions) *string) setter {
+	return func(o *upOptions, v string) error { *field(o) = v; return nil }
+}
+
+func file(field func(*upOptions) *string) setter {
+	return func(o *upOptions, v string) (err error) {
+		if *field(o) = v; v != "" {
+			if *field(o), err = filepath.Abs(v); err != nil {
+				return fmt.Errorf("%s: %w", v, err)
+			}
+		}
 		return nil
 	}
-	for _, opt := range strings.Split(list, ",") {
-		name, value, _ := strings.Cut(opt, "=")
-		if err := o.parseMountOption(name, value); err != nil {
-			return err
-		}
-	}
-	return nil
 }
 
-func (o *upOptions) parseMountOption(name, value string) error {
-	switch name {
-	case "data":
-		o.data = trimSource(value)
-	case "conf":
-		o.conf = value
-	case "ro":
-		o.readOnly = true
-	case "rw":
-		o.readOnly = false
-	case "remount":
-		o.remount = true
-	case "volume-depth", "volume_depth":
-		n, err := strconv.Atoi(value)
-		if err != nil || n < 1 {
-			return usageError("mount option %s=%s: must be a positive integer", name, value)
-		}
-		o.volumeDepth = n
-	case "dirsync", "sync":
-		o.dirSync = true
-	case "timeout":
-		d, err := time.ParseDuration(value)
-		if err != nil || d < time.Second {
-			return usageError("mount option %s=%s: must be a duration of 1s or more, such as 30s", name, value)
-		}
-		o.timeout = d
-	case "cache-dir", "cache_dir":
-		o.cache.dir = value
-	case "cache-size", "cache_size":
-		o.cache.size = value
-	case "cache-free", "cache_free":
-		o.cache.free = value
-	case "cache-ahead", "cache_ahead":
-		o.cache.ahead = value
-	case "cache-memory", "cache_memory":
-		o.cache.memory = value
-	case "metrics":
-		o.metrics = value
-	case "pprof":
-		o.pprof = value
-	case "nonempty":
-		o.nonempty = true
-	case "debug":
-		o.debug = true
-	case "log-file", "log_file":
-		o.logFile = value
-	case "log-format", "log_format":
-		o.logFormat = value
-	case "key-file", "key_file":
-		o.keyFile = value
-	case "encrypt":
-		o.encrypt = true
-	case "durability":
-		o.ship.durability = value
-	case "backlog":
-		o.ship.backlog = value
-	case "pack-after", "pack_after":
-		o.pack = value
-	case "ship":
-		o.ship.to = value
-	case "pool":
-		o.poolArgs = append(o.poolArgs, value)
-	case "suid":
-		return switchOption(&o.suid, name, value)
-	case "nosuid":
-		o.suid = false
-	case "dev":
-		return switchOption(&o.dev, name, value)
-	case "nodev":
-		o.dev = false
-	case "noexec":
-		o.noExec = true
-	case "exec":
-		o.noExec = false
-	case "", "defaults", "auto", "noauto", "nofail", "nouser", "_netdev", "async",
-		"noatime", "relatime", "nodiratime", "lazytime", "allow_other", "default_permissions":
-		// true already, or meant for mount(8)
-	default:
-		if strings.HasPrefix(name, "x-") || name == "comment" {
-			return nil
-		}
-		if flag := strings.ReplaceAll(name, "_", "-"); flag == "s3" || strings.HasPrefix(flag, "s3-") {
-			o.s3Args = append(o.s3Args, [2]string{flag, value})
-			return nil
-		}
-		return usageError("unknown mount option %q", name)
-	}
-	return nil
+func boolean(field func(*upOptions) *bool) setter {
+	return func(o *upOptions, v string) error { *field(o) = v == "true"; return nil }
 }
 
-// switchOption sets what is on without a value, and with on or off. mount(8) does not pass
-// on the bare words suid and dev, which it takes for granted.
-func switchOption(set *bool, name, value string) error {
-	if value != "" && value != "on" && value != "off" {
-		return usageError("mount option %s=%s: must be on or off", name, value)
+func always(field func(*upOptions) *bool, value bool) setter {
+	return func(o *upOptions, _ string) error { *field(o) = value; return nil }
+}
+
+// onOff is for suid and dev. mount(8) does not pass on the bare words, which it takes for granted.
+func onOff(name string, field func(*upOptions) *bool) setter {
+	return func(o *upOptions, v string) error {
+		if v != "" && v != "on" && v != off {
+			return usageError("mount option %s=%s: must be on or off", name, v)
+		}
+		*field(o) = v != off
+		return nil
 	}
-	*set = value != "off"
-	return nil
+}
+
+func when(applies bool, reason string) string {
+	if applies {
+		return reason
+	}
+	return ""
+}
+
+func parseCacheSize(name, value string) (int64, error) {
+	n, err := humanize.ParseBytes(value)
+	if err != nil || n == 0 || n > math.MaxInt64 {
+		return 0, usageError("--cache-%s %q: must be a size such as 100GiB", name, value)
+	}
+	return int64(n), nil
 }
 
 // trimSource turns the source of a mount into its data directory.
-func trimSource(s string) string { return strings.TrimPrefix(s, sourcePrefix) }
+func trimSource(s string) string { return strings.TrimPrefix(s, mountpoint.SourcePrefix) }

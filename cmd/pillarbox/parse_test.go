@@ -12,26 +12,6 @@ import (
 	"pillarbox/objstore"
 )
 
-func TestParseMountinfo(t *testing.T) {
-	for line, want := range map[string]mountEntry{
-		`36 35 98:0 /mnt1 /mnt\0402 rw,noatime master:1 - ext3 /dev/root rw,errors=continue`:            {`/mnt 2`, "ext3", "/dev/root"},
-		`40 35 0:40 / /mail rw,nosuid - fuse.pillarbox pillarbox:/a\134b\011c\043 rw,user_id=0`:         {"/mail", fsType, "pillarbox:/a\\b\tc#"},
-		`41 35 0:40 / /mail rw shared:1 master:2 unbindable - fuse.pillarbox pillarbox:/x rw,user_id=0`: {"/mail", fsType, "pillarbox:/x"},
-	} {
-		if got, ok := parseMountinfo(line); !ok || got != want {
-			t.Errorf("%s: %+v, %v", line, got, ok)
-		}
-	}
-	for _, line := range []string{"", "1 2 3", "36 35 98:0 /mnt1 /mnt2 rw,noatime"} {
-		if got, ok := parseMountinfo(line); ok {
-			t.Errorf("%q: %+v", line, got)
-		}
-	}
-	if got := unescape(`\04`); got != `\04` {
-		t.Errorf("a cut escape: %q", got)
-	}
-}
-
 func TestArrange(t *testing.T) {
 	app := newApp(io.Discard, io.Discard)
 	for _, c := range []struct{ in, want []string }{
@@ -49,18 +29,18 @@ func TestArrange(t *testing.T) {
 }
 
 func TestMountOptions(t *testing.T) {
-	var o upOptions
-	if err := o.parseMountOptions("ro,dirsync,_netdev,x-systemd.automount,noexec,suid,nosuid,volume_depth=3,timeout=10s,data=pillarbox:/srv"); err != nil {
+	o, err := parsed("-o", "ro,dirsync,_netdev,x-systemd.automount,noexec,suid,nosuid,volume_depth=3,data=pillarbox:/srv")
+	if err != nil {
 		t.Fatal(err)
 	}
-	if !o.readOnly || !o.dirSync || !o.noExec || o.suid || o.volumeDepth != 3 || o.data != "/srv" || o.timeout != 10*time.Second {
+	if !o.ReadOnly || !o.Stack.DirSync || !o.NoExec || o.Suid || o.VolumeDepth != 3 || o.Data != "/srv" {
 		t.Errorf("%+v", o)
 	}
-	if err := o.parseMountOptions("suid=on,dev,dev=off"); err != nil || !o.suid || o.dev {
+	if o, err = parsed("-o", "data=,conf=/etc/c,timeout=10s,suid=on,dev,dev=off"); err != nil || !o.Suid || o.Dev || o.Stack.Timeout != 10*time.Second {
 		t.Errorf("%+v: %v", o, err)
 	}
-	for _, bad := range []string{"nope=1", "suid=yes", "volume_depth=x", "volume_depth=0", "timeout=10", "timeout=1ms"} {
-		if err := o.parseMountOptions(bad); exitCode(err) != exitUsage {
+	for _, bad := range []string{"nope=1", "suid=yes", "volume_depth=x", "volume_depth=0", "timeout=10", "timeout=1ms", "cache-memory=31MiB", "cache-memory=lots", "cache-memory=0"} {
+		if _, err := parsed("-o", bad); exitCode(err) != exitUsage {
 			t.Errorf("%s: %v", bad, err)
 		}
 	}
@@ -87,29 +67,28 @@ func TestPackAfter(t *testing.T) {
 		{args: slices.Concat(cache, []string{"--pack-after", "1h"}), bad: true},
 	} {
 		opt, err := parsed(c.args...)
-		if exitCode(err) == exitUsage != c.bad || !c.bad && opt.packAfter != c.want {
-			t.Errorf("%v: %v, %v", c.args, opt.packAfter, err)
+		if exitCode(err) == exitUsage != c.bad || !c.bad && opt.PackAfter != c.want {
+			t.Errorf("%v: %+v, %v", c.args, opt, err)
 		}
 		if c.bad {
 			continue
 		}
-		args := slices.Concat(opt.pools.args(), opt.packArgs(), []string{"--key-file", "/keys"})
-		if opt.cache.dir != "" {
-			args = append(args, cache...)
-		}
-		if opt, err := parsed(args...); err != nil || opt.packAfter != c.want {
-			t.Errorf("%v, again with %v: %v, %v", c.args, args, opt.packAfter, err)
+		args := opt.args()[3:]
+		if opt, err := parsed(args...); err != nil || opt.PackAfter != c.want {
+			t.Errorf("%v, again with %v: %v, %v", c.args, args, opt.PackAfter, err)
 		}
 	}
 }
 
 // parsed are the options of up in a store of one host.
-func parsed(args ...string) (opt upOptions, err error) {
-	app := &cli.App{Commands: []*cli.Command{{Name: "up", Flags: upCommand().Flags, Action: func(c *cli.Context) (err error) {
-		opt, err = parseUp(c)
+func parsed(args ...string) (opt *upOptions, err error) {
+	options := mountOptions(&cli.StringFlag{Name: "log-file"})
+	app := &cli.App{Commands: []*cli.Command{{Name: "up", Flags: append(flagsOf(options), optionListFlag()), Action: func(c *cli.Context) (err error) {
+		opt, err = parseUp(c, options)
 		return err
 	}}}, ExitErrHandler: func(*cli.Context, error) {}}
-	return opt, app.Run(slices.Concat([]string{"p", "up", "--data", "/data"}, args, []string{"/mnt"}))
+	err = app.Run(slices.Concat([]string{"p", "up", "--data", "/data"}, args, []string{"/mnt"}))
+	return opt, err
 }
 
 // TestEncryptedForThePool: who has mail go outside need not say that it is to be encrypted, for no other does; also by way of
@@ -126,23 +105,12 @@ func TestEncryptedForThePool(t *testing.T) {
 		{slices.Concat(keys, pool, []string{"--encrypt=false"}), false},
 	} {
 		opt, err := parsed(c.args...)
-		if err != nil || opt.encrypt != c.want {
-			t.Errorf("%v: %v, %v", c.args, opt.encrypt, err)
+		if err != nil || opt.Encrypt != c.want {
+			t.Errorf("%v: %v, %v", c.args, opt.Encrypt, err)
 		}
 		args := opt.args()
-		if again, err := parsed(args[3:]...); err != nil || again.encrypt != c.want {
-			t.Errorf("%v, again with %v: %v, %v", c.args, args, again.encrypt, err)
-		}
-	}
-}
-
-func TestWithin(t *testing.T) {
-	for _, c := range []struct {
-		path, dir string
-		want      bool
-	}{{"/a/b", "/a", true}, {"/a", "/a", true}, {"/a", "/", true}, {"/ab", "/a", false}, {"/a", "/a/b", false}, {"/a/..b", "/a", true}} {
-		if got := within(c.path, c.dir); got != c.want {
-			t.Errorf("within(%s, %s) = %v", c.path, c.dir, got)
+		if again, err := parsed(args[3:]...); err != nil || again.Encrypt != c.want {
+			t.Errorf("%v, again with %v: %v, %v", c.args, args, again.Encrypt, err)
 		}
 	}
 }

@@ -1,13 +1,9 @@
 package main
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"io"
-	"log/slog"
-	"maps"
-	"slices"
 	"strconv"
 	"strings"
 	"text/tabwriter"
@@ -15,12 +11,11 @@ import (
 	"github.com/dustin/go-humanize"
 	"github.com/urfave/cli/v2"
 
+	"pillarbox/cmd/internal/poolmove"
 	"pillarbox/cmd/internal/terminal"
 	"pillarbox/mon"
 	"pillarbox/objstore"
-	"pillarbox/objstore/client"
-	"pillarbox/objstore/pool/types"
-	"pillarbox/osd/osdrpc"
+	"pillarbox/objstore/pool/poolconf"
 )
 
 func poolCommand() *cli.Command {
@@ -58,7 +53,7 @@ func poolCreateCommand() *cli.Command {
 			&cli.StringFlag{Name: "failure-domain", Usage: "place each replica or shard in a different `DOMAIN`: osd, host or rack (default: host)"},
 			&cli.StringFlag{Name: "chunk-size", Usage: "split large files into chunks of `SIZE`, 64KiB to 4MiB (default: 4MiB)"},
 			&cli.IntFlag{Name: "pgs", Usage: "`N` placement groups (default: 128)"},
-			&cli.StringFlag{Name: "type", Value: replicatedType, Usage: "pool `TYPE`: replicated, erasure, or an external storage type: " + strings.Join(slices.Sorted(maps.Keys(types.All())), ", ")},
+			&cli.StringFlag{Name: "type", Value: replicatedType, Usage: "pool `TYPE`: replicated, erasure, or an external storage type: " + poolconf.TypeNames()},
 			&cli.StringFlag{Name: "config", Usage: "configuration `FILE` of an external pool"},
 		),
 		Action: func(c *cli.Context) error {
@@ -88,7 +83,7 @@ func poolCreateCommand() *cli.Command {
 				if err != nil {
 					return err
 				}
-				if options["outside"], err = outsideOption(c.Context, c.String("type"), c.String("config"), st.FSID); err != nil {
+				if options["outside"], err = poolconf.Claim(c.Context, c.String("type"), c.String("config"), st.FSID); err != nil {
 					return err
 				}
 			}
@@ -128,16 +123,11 @@ func setPool(c *cli.Context) error {
 	if _, err := operands(c, "PATH", "POOL"); err != nil {
 		return err
 	}
-	dir, err := lookUp(c, args[0])
+	dir, _, err := lookUp(c, args[0])
 	if err != nil {
 		return err
 	}
-	return giveChange(c, dir.rule(args[1]), nil)
-}
-
-// rule is the monitors' command that chooses a pool for a directory.
-func (d *directory) rule(pool string) []string {
-	return []string{"pool", "rule", "set", strconv.FormatUint(uint64(d.chain[0]), 10), d.path, pool}
+	return giveChange(c, dir.AssignCommand(args[1]), nil)
 }
 
 func unsetPool(c *cli.Context) error {
@@ -145,107 +135,25 @@ func unsetPool(c *cli.Context) error {
 	if err != nil {
 		return err
 	}
-	dir, err := lookUp(c, args[0])
+	dir, _, err := lookUp(c, args[0])
 	if errors.Is(err, objstore.NotFound) { // it was removed since
 		return giveChange(c, []string{"pool", "rule", "rm", args[0]}, nil)
 	}
 	if err != nil {
 		return err
 	}
-	return giveChange(c, []string{"pool", "rule", "rm", dir.path, strconv.FormatUint(uint64(dir.chain[0]), 10)}, nil)
+	return giveChange(c, []string{"pool", "rule", "rm", dir.Path, strconv.FormatUint(uint64(dir.Chain[0]), 10)}, nil)
 }
 
-// directory is one of the root volume's, or an account.
-type directory struct {
-	path  string
-	chain []objstore.Ino // it, its parent and so on, up to the root
-	cmap  *objstore.Map
-}
-
-// lookUp finds an account, or a directory above accounts.
-func lookUp(c *cli.Context, path string) (*directory, error) {
-	s, err := openStore(c)
+// lookUp finds an account, or a directory above accounts, and the cluster map.
+func lookUp(c *cli.Context, path string) (*poolmove.Directory, *objstore.Map, error) {
+	s, err := connect(c)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
-	defer s.close()
-	return findDirectory(c.Context, s.store, s.cmap, path)
-}
-
-func findDirectory(ctx context.Context, store objstore.Store, m *objstore.Map, path string) (*directory, error) {
-	if err := checkStorePath(path); err != nil {
-		return nil, err
-	}
-	d := &directory{path: "/", chain: []objstore.Ino{objstore.VolumeRoot(objstore.RootVolume)}, cmap: m}
-	for name := range strings.SplitSeq(path, "/") {
-		if name == "" {
-			continue
-		}
-		a, err := store.Lookup(ctx, d.chain[0], name)
-		if errors.Is(err, objstore.NotFound) {
-			return nil, fmt.Errorf("%s: no such directory; create it on a mount first: %w", path, objstore.NotFound)
-		}
-		if err != nil {
-			return nil, fmt.Errorf("%s: %w", path, err)
-		}
-		if !a.IsDir() || a.Ino.Volume() != objstore.RootVolume && !a.Ino.IsVolumeRoot() {
-			return nil, usageError("%s is neither an account nor a directory above accounts", path)
-		}
-		d.path = strings.TrimSuffix(d.path, "/") + "/" + name
-		d.chain = append([]objstore.Ino{a.Ino}, d.chain...)
-	}
-	return d, nil
-}
-
-func checkStorePath(path string) error {
-	if !strings.HasPrefix(path, "/") {
-		return usageError("%q: a path in the store must begin with /", path)
-	}
-	return nil
-}
-
-// adminStore is a cluster's store as an admin's command opens it.
-type adminStore struct {
-	self  *member
-	cmap  *objstore.Map
-	conns *osdrpc.Conns
-	store *client.Client
-}
-
-func openStore(c *cli.Context) (_ *adminStore, err error) {
-	log := slog.New(slog.NewTextHandler(c.App.ErrWriter, &slog.HandlerOptions{Level: slog.LevelError}))
-	s := &adminStore{}
-	if s.self, err = openMember(c.String("conf"), log); err != nil {
-		return nil, err
-	}
-	defer func() {
-		if err != nil {
-			s.close()
-		}
-	}()
-	if s.cmap, err = s.self.mons.Map(c.Context); err != nil {
-		return nil, err
-	}
-	s.conns = osdrpc.NewConns(osdrpc.Options{Self: -1, TLS: s.self.tls, Log: log})
-	if err := s.conns.SetMap(s.cmap); err != nil {
-		return nil, err
-	}
-	session, _, err := s.self.mons.NewSession(c.Context)
-	if err != nil {
-		return nil, err
-	}
-	s.store, err = client.New(c.Context, s.cmap, session, s.conns, client.Options{Log: log})
-	return s, err
-}
-
-func (s *adminStore) close() {
-	if s.store != nil {
-		s.store.Close()
-	}
-	if s.conns != nil {
-		s.conns.Close()
-	}
-	s.self.mons.Close()
+	defer s.Close()
+	dir, err := poolmove.FindDirectory(c.Context, s.Client, path)
+	return dir, s.Client.Map(), err
 }
 
 // poolList is the answer of pool ls.
@@ -329,14 +237,14 @@ func getPool(c *cli.Context) error {
 }
 
 func getChosen(c *cli.Context, path string) error {
-	dir, err := lookUp(c, path)
+	dir, cm, err := lookUp(c, path)
 	if err != nil {
 		return err
 	}
-	ans := chosenPool{Path: dir.path, Pool: dir.cmap.Data().Name}
-	for _, ino := range dir.chain {
-		if r := dir.cmap.Rule(ino); r != nil {
-			ans.Pool, ans.Rule = dir.cmap.Pool(r.Pool).Name, r.Path
+	ans := chosenPool{Path: dir.Path, Pool: cm.Data().Name}
+	for _, ino := range dir.Chain {
+		if r := cm.Rule(ino); r != nil {
+			ans.Pool, ans.Rule = cm.Pool(r.Pool).Name, r.Path
 			break
 		}
 	}

@@ -1,37 +1,26 @@
 package main
 
 import (
+	"cmp"
+	"context"
+	"encoding/json"
 	"fmt"
 	"io"
 	"os"
 	"strconv"
 	"strings"
-	"time"
 
 	"github.com/dustin/go-humanize"
 	"github.com/urfave/cli/v2"
 
+	"pillarbox/cmd/internal/adminapi"
+	"pillarbox/cmd/internal/daemon"
+	"pillarbox/cmd/internal/gateway"
 	"pillarbox/mon"
 )
 
-const (
-	s3Addr        = "127.0.0.1:7480" // the port of Ceph's gateway
-	s3Off         = "off"
-	s3Drain       = 30 * time.Second // how long requests may go on when a gateway ends
-	s3UsersFresh  = 5 * time.Second  // how old the users known may be
-	s3HealthTime  = 3 * time.Second
-	s3HeaderTime  = 20 * time.Second
-	s3IdleTime    = 2 * time.Minute
-	s3HeaderBytes = 64 << 10
-
-	// A request that streams a body costs less than 64 MiB of a gateway's memory:
-	// what is buffered of it, the same again on its way, and what waits for the
-	// garbage collector, which therefore runs earlier than usual.
-	s3PerRequest = 8 << 20
-	s3Garbage    = 25 // percent
-)
-
 func s3Command() *cli.Command {
+	serving := s3Options()
 	where := []cli.Flag{
 		confFlag(),
 		&cli.StringFlag{Name: "data", Usage: "data `DIR` of a running single-node store (instead of --conf)"},
@@ -52,12 +41,12 @@ func s3Command() *cli.Command {
 	}
 	return &cli.Command{
 		Name: "s3", Usage: "run a cluster's S3 gateway in the foreground, or manage S3 users",
-		Flags: append([]cli.Flag{confFlag(), metricsFlag(), keyFileFlag(), poolFlag(), &cli.StringFlag{Name: "addr", Value: s3Addr, Usage: "`HOST:PORT` to serve on"}}, append(s3Flags(), logFlags()...)...),
+		Flags: append([]cli.Flag{confFlag(), metricsFlag(), keyFileFlag(), poolFlag(), &cli.StringFlag{Name: "addr", Value: s3Addr, Usage: "`HOST:PORT` to serve on"}}, append(flagsOf(serving), logFlags()...)...),
 		Action: func(c *cli.Context) error {
 			if _, err := operands(c); err != nil {
 				return err
 			}
-			return runS3(c)
+			return runS3(c, serving)
 		},
 		Subcommands: []*cli.Command{
 			{Name: "user", Usage: "manage S3 users", Subcommands: []*cli.Command{
@@ -95,37 +84,83 @@ func s3Command() *cli.Command {
 	}
 }
 
-// s3Flags are those of everything that serves S3.
-func s3Flags() []cli.Flag {
-	return []cli.Flag{
-		&cli.StringSliceFlag{Name: "s3-domain", Usage: "domain `NAME` for virtual-hosted-style requests (bucket.NAME); may be repeated"},
-		&cli.StringFlag{Name: "s3-region", Value: "us-east-1", Usage: "`REGION` reported to S3 clients"},
-		&cli.StringFlag{Name: "s3-access-log", Usage: "write an S3 server access log to `FILE`"},
-		&cli.StringFlag{Name: "s3-tls-cert", Usage: "TLS certificate `FILE` (PEM); without it the gateway uses plain HTTP"},
-		&cli.StringFlag{Name: "s3-tls-key", Usage: "TLS private key `FILE`"},
-		&cli.DurationFlag{Name: "s3-lifecycle-day", Value: 24 * time.Hour, Hidden: true, Usage: "length of a day in lifecycle rules, for tests"},
+func runS3(c *cli.Context, options []option) error {
+	var o upOptions
+	if err := o.apply(c, options); err != nil {
+		return err
 	}
+	o.S3.Addr = c.String("addr")
+	store, err := storeOptions(c)
+	if err := cmp.Or(o.S3.Validate("addr"), err); err != nil {
+		return err
+	}
+	common, err := daemonOptions(c)
+	if err != nil {
+		return err
+	}
+	return daemon.RunGateway(c.Context, daemon.GatewayOptions{
+		Conf: store.Conf, Stack: store.Stack, S3: o.S3, Metrics: common.Metrics, Log: common.Log,
+		Ready: func(addr string) {
+			fmt.Fprintf(c.App.Writer, "Pillarbox serves S3 on %s. Press Ctrl-C to finish active requests and exit.\n", addr)
+		},
+	})
 }
 
 func lastWord(s string) string { return s[strings.LastIndexByte(s, ' ')+1:] }
 
-// s3Give gives a command about S3 to a cluster's monitors or a store of one host.
-func s3Give(c *cli.Context, words []string, options map[string]string, answer any, text func(io.Writer) error) error {
-	data := c.String("data")
-	if data == "" {
-		return give(c, words, options, answer, text)
+// s3Commands sends commands to a cluster's monitors or a single-node store.
+func s3Commands(c *cli.Context) mon.S3Client {
+	return func(ctx context.Context, words []string, options map[string]string, answer any) error {
+		if c.String("data") == "" {
+			return askMons(c, words, options, answer)
+		}
+		r, err := adminapi.Command.Call(ctx, adminapi.Store(c.String("data")), adminapi.CommandRequest{Words: words, Options: options})
+		if err := cmp.Or(err, r.Err()); err != nil {
+			return err
+		}
+		return json.Unmarshal(r.Answer, answer)
 	}
-	if err := commandAt(c.Context, data, words, options, answer); err != nil {
+}
+
+// withTreeCommands calls fn with s3Commands and the commands that read the file tree.
+func withTreeCommands(c *cli.Context, fn func(mon.S3Client) error) error {
+	if c.String("data") != "" {
+		return fn(s3Commands(c))
+	}
+	s, err := connect(c)
+	if err != nil {
+		return err
+	}
+	defer s.Close()
+	return fn(gateway.Commands(s.Client, s.Cluster().Member.Mons.Command))
+}
+
+// s3Give gives a command about S3 and shows the answer.
+func s3Give(c *cli.Context, words []string, options map[string]string, answer any, text func(io.Writer) error) error {
+	if err := s3Commands(c)(c.Context, words, options, answer); err != nil {
 		return err
 	}
 	return show(c, answer, text)
 }
 
-func s3Change(c *cli.Context, words []string) error { return s3ChangeWith(c, words, nil) }
+func s3Grant(c *cli.Context) error {
+	args, err := operands(c, "DIRECTORY", "USER", "RIGHT")
+	if err != nil {
+		return err
+	}
+	return withTreeCommands(c, func(commands mon.S3Client) error {
+		return s3ChangeWith(c, commands, append([]string{"s3", "grant"}, args...))
+	})
+}
 
-func s3ChangeWith(c *cli.Context, words []string, options map[string]string) error {
+func s3Change(c *cli.Context, words []string) error { return s3ChangeWith(c, s3Commands(c), words) }
+
+func s3ChangeWith(c *cli.Context, commands mon.S3Client, words []string) error {
 	var done mon.Changed
-	return s3Give(c, words, options, &done, func(w io.Writer) error {
+	if err := commands(c.Context, words, nil, &done); err != nil {
+		return err
+	}
+	return show(c, &done, func(w io.Writer) error {
 		_, err := fmt.Fprintf(w, "done%s\n", noteOf(done))
 		return err
 	})

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"context"
 	"fmt"
 	"io"
 	"maps"
@@ -9,11 +8,11 @@ import (
 	"strconv"
 	"strings"
 	"text/tabwriter"
-	"time"
 
 	"github.com/dustin/go-humanize"
 	"github.com/urfave/cli/v2"
 
+	"pillarbox/cmd/internal/gateway"
 	"pillarbox/cmd/internal/terminal"
 	"pillarbox/mon"
 	"pillarbox/objstore/s3"
@@ -23,7 +22,6 @@ const (
 	// s3PublicPerUser limits the public buckets in each user's JSON entry, which
 	// keeps the output linear in the number of users and buckets.
 	s3PublicPerUser = 20
-	s3SurveyWait    = 20 * time.Second // for each page of buckets
 )
 
 // listedS3User is an entry of s3 user ls.
@@ -36,15 +34,19 @@ type listedS3User struct {
 }
 
 func s3ListUsers(c *cli.Context) error {
-	users, err := listS3Users(c)
+	users, err := s3Commands(c).List(c.Context)
 	if err != nil {
 		return err
 	}
-	buckets, err := surveyBuckets(c)
+	var buckets []s3.BucketInfo
+	err = withTreeCommands(c, func(commands mon.S3Client) (err error) {
+		buckets, err = gateway.Buckets(c.Context, commands)
+		return err
+	})
 	if err != nil && c.Bool("public") {
 		return err
 	}
-	reaches, public := s3.Reaches(gatewayUsers(users), buckets)
+	reaches, public := s3.Reaches(gateway.Users(users), buckets)
 	if c.Bool("public") {
 		return show(c, append([]string{}, public...), func(w io.Writer) error {
 			for _, name := range public {
@@ -64,34 +66,6 @@ func s3ListUsers(c *cli.Context) error {
 		list[i] = listedS3User{u, reaches[i], public[:min(len(public), s3PublicPerUser)], len(public), err != nil}
 	}
 	return show(c, list, func(w io.Writer) error { return writeS3Users(w, list, public) })
-}
-
-// surveyBuckets reads the access settings of all top-level directories.
-func surveyBuckets(c *cli.Context) (buckets []s3.BucketInfo, _ error) {
-	read := func(ctx context.Context, after uint64) (page s3.SurveyPage, err error) {
-		err = commandAt(ctx, c.String("data"), []string{"s3", "survey", strconv.FormatUint(after, 10)}, nil, &page)
-		return page, err
-	}
-	if c.String("data") == "" {
-		s, err := openStore(c)
-		if err != nil {
-			return nil, err
-		}
-		defer s.close()
-		read = func(ctx context.Context, after uint64) (s3.SurveyPage, error) { return s3.Survey(ctx, s.store, after) }
-	}
-	for after := uint64(0); ; {
-		ctx, cancel := context.WithTimeout(c.Context, s3SurveyWait)
-		page, err := read(ctx, after)
-		cancel()
-		if err != nil {
-			return nil, err
-		}
-		buckets = append(buckets, page.Buckets...)
-		if after = page.Next; after == 0 {
-			return buckets, nil
-		}
-	}
 }
 
 func writeS3Users(w io.Writer, users []listedS3User, public []string) error {

@@ -3,17 +3,15 @@ package main
 import (
 	"fmt"
 	"io"
-	"log/slog"
 	"strconv"
 	"strings"
 	"text/tabwriter"
-	"time"
 
 	"github.com/urfave/cli/v2"
 	"golang.org/x/sync/errgroup"
 
-	"pillarbox/osd"
-	"pillarbox/osd/osdrpc"
+	"pillarbox/cachefs/stack"
+	"pillarbox/cmd/internal/adminapi"
 )
 
 func scrubCommand() *cli.Command {
@@ -25,27 +23,6 @@ func scrubCommand() *cli.Command {
 			"no good copy or metadata replicas differ. OSDs also scrub automatically about once a week.",
 		Flags:  reportFlags(),
 		Action: runScrub,
-	}
-}
-
-// scrubAnswer is what one OSD's scrub came to.
-type scrubAnswer struct {
-	OSD    int       `json:"osd"`
-	Ended  time.Time `json:"ended,omitzero"`
-	Chunks int       `json:"chunks"`
-	Healed int       `json:"healed"`
-	Bad    int       `json:"bad"`
-	Groups int       `json:"groups"`
-	// Replicas are the placement groups among those it led with replicas that were not the same.
-	Replicas []osd.Differing `json:"replicas,omitempty"`
-
-	Error string `json:"error,omitempty"`
-}
-
-func (a *scrubAnswer) set(s osd.Scrubbed, err error) {
-	a.Ended, a.Chunks, a.Healed, a.Bad, a.Groups, a.Replicas = s.Ended, s.Chunks, s.Healed, s.Bad, s.Groups, s.Replicas
-	if err != nil {
-		a.Error = err.Error()
 	}
 }
 
@@ -64,17 +41,13 @@ func runScrub(c *cli.Context) error {
 	return scrubVerdict(answers)
 }
 
-func scrubNode(c *cli.Context) (answers []scrubAnswer, err error) {
+func scrubNode(c *cli.Context) (answers []adminapi.ScrubResult, err error) {
 	for _, arg := range c.Args().Slice() {
 		if arg != "0" && arg != "osd.0" {
 			return nil, usageError("no OSD %q: a single-node store has only osd.0", arg)
 		}
 	}
-	dir, err := adminDir(c.String("data"))
-	if err != nil {
-		return nil, err
-	}
-	err = followAdmin(c.Context, dir, "/scrub", nil, func(a *scrubAnswer) bool {
+	err = adminapi.Scrub.Follow(c.Context, adminapi.Store(c.String("data")), adminapi.None{}, func(a *adminapi.ScrubResult) bool {
 		if a != nil {
 			answers = append(answers, *a)
 		}
@@ -83,46 +56,37 @@ func scrubNode(c *cli.Context) (answers []scrubAnswer, err error) {
 	return answers, err
 }
 
-func scrubCluster(c *cli.Context) ([]scrubAnswer, error) {
-	log := slog.New(slog.NewTextHandler(c.App.ErrWriter, &slog.HandlerOptions{Level: slog.LevelError}))
-	self, err := openMember(c.String("conf"), log)
+func scrubCluster(c *cli.Context) ([]adminapi.ScrubResult, error) {
+	cluster, err := stack.Dial(c.Context, c.String("conf"), errorLog(c))
 	if err != nil {
 		return nil, err
 	}
-	defer self.mons.Close()
-	m, err := self.mons.Map(c.Context)
-	if err != nil {
-		return nil, err
-	}
-	var answers []scrubAnswer
+	defer cluster.Close()
+	m := cluster.Map
+	var answers []adminapi.ScrubResult
 	for _, arg := range c.Args().Slice() {
 		id, err := strconv.Atoi(strings.TrimPrefix(arg, "osd."))
 		if err != nil || m.OSD(id) == nil {
 			return nil, usageError("no OSD %q", arg)
 		}
-		answers = append(answers, scrubAnswer{OSD: id})
+		answers = append(answers, adminapi.ScrubResult{OSD: id})
 	}
 	if len(answers) == 0 {
 		for _, o := range m.OSDs {
 			if o.Up {
-				answers = append(answers, scrubAnswer{OSD: o.ID})
+				answers = append(answers, adminapi.ScrubResult{OSD: o.ID})
 			}
 		}
-	}
-	conns := osdrpc.NewConns(osdrpc.Options{Self: -1, TLS: self.tls, Log: log})
-	defer conns.Close()
-	if err := conns.SetMap(m); err != nil {
-		return nil, err
 	}
 	var g errgroup.Group
 	for i := range answers {
 		a := &answers[i]
 		g.Go(func() error {
-			conn, err := conns.Conn(a.OSD)
+			conn, err := cluster.Conns.Conn(a.OSD)
 			if err != nil {
 				a.Error = err.Error()
 			} else {
-				a.set(conn.Scrub(c.Context))
+				a.Set(conn.Scrub(c.Context))
 			}
 			return nil
 		})
@@ -130,7 +94,7 @@ func scrubCluster(c *cli.Context) ([]scrubAnswer, error) {
 	return answers, g.Wait()
 }
 
-func writeScrubs(w io.Writer, answers []scrubAnswer) error {
+func writeScrubs(w io.Writer, answers []adminapi.ScrubResult) error {
 	t := tabwriter.NewWriter(w, 0, 8, 2, ' ', 0)
 	fmt.Fprintln(t, "OSD\tCHUNKS\tHEALED\tDAMAGED\tGROUPS COMPARED\t")
 	for _, a := range answers {
@@ -153,7 +117,7 @@ func writeScrubs(w io.Writer, answers []scrubAnswer) error {
 	return nil
 }
 
-func scrubVerdict(answers []scrubAnswer) error {
+func scrubVerdict(answers []adminapi.ScrubResult) error {
 	bad, differ, failed := 0, 0, 0
 	for _, a := range answers {
 		bad += a.Bad

@@ -4,7 +4,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
-	"net/http"
 	"os"
 	"os/signal"
 	"strings"
@@ -15,6 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"pillarbox/cachefs/diskcache"
+	"pillarbox/cmd/internal/adminapi"
 	"pillarbox/fusefs"
 	"pillarbox/objstore/client"
 )
@@ -73,15 +73,10 @@ func runStats(c *cli.Context) error {
 	case interval < 10*time.Millisecond || count < 0:
 		return usageError("--interval must be 10ms or more, and --count must be positive")
 	}
-	dir, err := adminOf(args[0])
-	if err != nil {
-		return err
-	}
 	ctx, stop := signal.NotifyContext(c.Context, unix.SIGINT, unix.SIGTERM)
 	defer stop()
-	ask := func() (*mountStats, error) {
-		st := &mountStats{}
-		return st, askSocket(ctx, dir, http.MethodGet, "/stats", nil, st)
+	ask := func() (*adminapi.MountStats, error) {
+		return adminapi.Stats.Call(ctx, adminapi.Mount(args[0]), adminapi.None{})
 	}
 	before, err := ask()
 	if err != nil {
@@ -117,7 +112,7 @@ func runStats(c *cli.Context) error {
 }
 
 // between is what a mount did between two moments.
-func between(a, b *mountStats) *statsLine {
+func between(a, b *adminapi.MountStats) *statsLine {
 	l := &statsLine{Time: b.Time, Seconds: b.Time.Sub(a.Time).Seconds(), Dirty: b.Files.Dirty, Ops: map[string]uint64{}}
 	rate := func(from, to uint64) float64 { return float64(to-from) / max(l.Seconds, 1e-9) }
 	var all fusefs.Times

@@ -3,12 +3,13 @@ package main
 import (
 	"fmt"
 	"io"
-	"net/http"
 	"text/tabwriter"
 	"time"
 
 	"github.com/dustin/go-humanize"
 	"github.com/urfave/cli/v2"
+
+	"pillarbox/cmd/internal/adminapi"
 )
 
 func reportFlags() []cli.Flag {
@@ -42,24 +43,22 @@ func statusCommand() *cli.Command {
 }
 
 // report asks a running store, or the one behind a mount point, and writes the answer, as text or JSON.
-func report(c *cli.Context, text func(io.Writer, *statusReport) error) error {
-	st := &statusReport{}
-	var err error
+func report(c *cli.Context, text func(io.Writer, *adminapi.StatusReport) error) error {
+	target, names := adminapi.Store(c.String("data")), []string(nil)
 	if c.String("data") == "" {
-		var args []string
-		if args, err = operands(c, "MOUNTPOINT"); err == nil {
-			err = askMount(c.Context, args[0], http.MethodGet, "/status", nil, st)
-		}
-	} else if _, err = operands(c); err == nil {
-		err = askAdmin(c.Context, c.String("data"), http.MethodGet, "/status", nil, st)
+		target, names = adminapi.Mount(c.Args().First()), []string{"MOUNTPOINT"}
 	}
+	if _, err := operands(c, names...); err != nil {
+		return err
+	}
+	st, err := adminapi.Status.Call(c.Context, target, adminapi.None{})
 	if err != nil {
 		return err
 	}
 	return show(c, st, func(w io.Writer) error { return text(w, st) })
 }
 
-func writeStatus(w io.Writer, st *statusReport) error {
+func writeStatus(w io.Writer, st *adminapi.StatusReport) error {
 	tw := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
 	row := func(name, format string, args ...any) { fmt.Fprintf(tw, name+"\t"+format+"\n", args...) }
 	row("health", "%s", st.Health)

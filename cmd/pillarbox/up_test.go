@@ -10,11 +10,15 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"pillarbox/cmd/internal/adminapi"
+	"pillarbox/cmd/internal/datadir"
+	"pillarbox/cmd/internal/mountpoint"
 )
 
 func notMounted(t *testing.T, point string) {
 	t.Helper()
-	if mnt, err := mountAt(point); err != nil || mnt != nil {
+	if mnt, err := mountpoint.At(point); err != nil || mnt != nil {
 		t.Errorf("still mounted: %+v, %v", mnt, err)
 	}
 }
@@ -35,12 +39,12 @@ func TestUpServesUntilSignal(t *testing.T) {
 		}
 		notMounted(t, point)
 	}
-	for name, mode := range map[string]os.FileMode{"": 0o700, storeFile: 0o600, lockFile: 0o600} {
+	for name, mode := range map[string]os.FileMode{"": 0o700, datadir.StoreFile: 0o600, datadir.LockFile: 0o600} {
 		if st, err := os.Stat(filepath.Join(data, name)); err != nil || st.Mode().Perm() != mode {
 			t.Errorf("%s: %v, %v", name, st.Mode(), err)
 		}
 	}
-	if _, err := os.Lstat(filepath.Join(data, sockFile)); err == nil {
+	if _, err := os.Lstat(filepath.Join(data, datadir.SocketFile)); err == nil {
 		t.Error("the admin socket is left behind")
 	}
 }
@@ -135,20 +139,20 @@ func TestKillLeavesADeadMountThatTheNextStartRemoves(t *testing.T) {
 	name := filepath.Join(point, "example.org/alice/mail")
 	write(t, name, "kept")
 	d.Kill()
-	if mnt, err := mountAt(point); err != nil || mnt == nil || !isDead(point) {
+	if mnt, err := mountpoint.At(point); err != nil || mnt == nil || !mountpoint.IsDead(point) {
 		t.Fatalf("no dead mount: %+v, %v", mnt, err)
 	}
 	expect(t, exitNotRunning, "status", "--data", data)
 
 	// Until there is a new mount the dead one stays: it refuses mail, while the directory
 	// below would take it.
-	db := filepath.Join(data, monDir, "member", "snap", "db")
+	db := filepath.Join(data, datadir.MonDir, "member", "snap", "db")
 	if err := os.Rename(db, db+".away"); err != nil {
 		t.Fatal(err)
 	}
 	write(t, db, "damaged")
 	expect(t, exitDamaged, "up", "--data", data, point)
-	if !isDead(point) {
+	if !mountpoint.IsDead(point) {
 		t.Error("a start that failed has taken the dead mount away")
 	}
 	if err := os.Rename(db+".away", db); err != nil {
@@ -174,10 +178,10 @@ func TestMountAndUmount(t *testing.T) {
 	for i := range 2 {
 		args := []string{"--data", data, point}
 		if i == 1 { // as mount(8) calls it
-			args = []string{sourcePrefix + data, point, "-v", "-t", "pillarbox"}
+			args = []string{mountpoint.SourcePrefix + data, point, "-v", "-t", "pillarbox"}
 		}
 		expect(t, exitOK, append([]string{"mount", "-o", "noatime,_netdev,dirsync"}, args...)...)
-		if isDead(point) {
+		if mountpoint.IsDead(point) {
 			t.Fatal("mount returned before the mount answers")
 		}
 		if i == 0 {
@@ -187,11 +191,11 @@ func TestMountAndUmount(t *testing.T) {
 			t.Errorf("read %q", got)
 		}
 		out, _ := expect(t, exitOK, "status", "--data", data, "--format", "json")
-		var st statusReport
+		var st adminapi.StatusReport
 		if err := json.Unmarshal([]byte(out), &st); err != nil {
 			t.Fatal(err)
 		}
-		if st.Health != "ok" || st.Mountpoint != point || st.Data != filepath.Clean(data) || st.OSDs != (osdCounts{1, 1, 1}) || st.PGs != 64 || st.Bytes.Avail == 0 {
+		if st.Health != "ok" || st.Mountpoint != point || st.Data != filepath.Clean(data) || st.OSDs != (adminapi.OSDCounts{Total: 1, Up: 1, In: 1}) || st.PGs != 64 || st.Bytes.Avail == 0 {
 			t.Errorf("status: %s", out)
 		}
 		if out, _ := expect(t, exitOK, "status", point); !strings.Contains(out, data) {
@@ -205,7 +209,7 @@ func TestMountAndUmount(t *testing.T) {
 		}
 		expect(t, exitOK, "umount", point)
 		notMounted(t, point)
-		if pid, err := holder(data); pid != 0 || err != nil {
+		if pid, err := datadir.Holder(data); pid != 0 || err != nil {
 			t.Errorf("process %d lives after umount: %v", pid, err)
 		}
 	}
@@ -219,8 +223,8 @@ func TestMountAndUmount(t *testing.T) {
 func TestPartsOfTwoStores(t *testing.T) {
 	data, point := place(t)
 	startUp(t, data, point).stop(t, unix.SIGTERM)
-	name := filepath.Join(data, storeFile)
-	var info storeInfo
+	name := filepath.Join(data, datadir.StoreFile)
+	var info datadir.Info
 	good := read(t, name)
 	if err := json.Unmarshal([]byte(good), &info); err != nil || !info.Complete {
 		t.Fatalf("%s: %v", good, err)
@@ -228,11 +232,11 @@ func TestPartsOfTwoStores(t *testing.T) {
 	write(t, name, strings.Replace(good, info.FSID, "11111111-2222-4333-8444-555555555555", 1))
 	expect(t, exitForeign, "mount", "--data", data, point)
 	write(t, name, good)
-	if err := os.Rename(filepath.Join(data, osdDir), filepath.Join(data, "lost")); err != nil {
+	if err := os.Rename(filepath.Join(data, datadir.OSDDir), filepath.Join(data, "lost")); err != nil {
 		t.Fatal(err)
 	}
 	expect(t, exitDamaged, "mount", "--data", data, point)
-	if err := os.Rename(filepath.Join(data, "lost"), filepath.Join(data, osdDir)); err != nil {
+	if err := os.Rename(filepath.Join(data, "lost"), filepath.Join(data, datadir.OSDDir)); err != nil {
 		t.Fatal(err)
 	}
 	wals, err := filepath.Glob(filepath.Join(data, "mon/member/wal/*.wal"))
@@ -266,7 +270,7 @@ func TestService(t *testing.T) {
 	if err != nil || string(b[:n]) != "READY=1" {
 		t.Errorf("systemd hears %q, %v", b[:n], err)
 	}
-	if mnt, err := mountAt(point); err != nil || mnt == nil {
+	if mnt, err := mountpoint.At(point); err != nil || mnt == nil {
 		t.Errorf("ready without a mount: %v", err)
 	}
 	if code := d.stop(t, unix.SIGTERM); code != exitOK {

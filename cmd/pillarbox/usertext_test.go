@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"pillarbox/cmd/internal/adminapi"
 	"pillarbox/cmd/internal/mailimport"
 	"pillarbox/cmd/internal/poolmove"
 )
@@ -29,7 +30,7 @@ func TestReportsEscapeNames(t *testing.T) {
 		writeMigrated(&moved, &poolmove.Report{
 			Path: awkwardName, Kept: []string{awkwardName}, Failed: []poolmove.Failure{{Path: awkwardName, Error: awkwardName}},
 		}),
-		writeCaches(&caches, []cacheReport{{Mountpoint: awkwardName, mountStats: &mountStats{}}}),
+		writeCaches(&caches, []cacheReport{{Mountpoint: awkwardName, MountStats: &adminapi.MountStats{}}}),
 	)
 	if err != nil {
 		t.Fatal(err)

@@ -5,10 +5,8 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"net/http"
 	"os"
 	"os/signal"
-	"path/filepath"
 
 	"github.com/dustin/go-humanize"
 	"github.com/schollz/progressbar/v3"
@@ -16,7 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"pillarbox/cachefs"
-	"pillarbox/objstore"
+	"pillarbox/cmd/internal/adminapi"
 )
 
 func warmupCommand() *cli.Command {
@@ -34,73 +32,6 @@ func warmupCommand() *cli.Command {
 	}
 }
 
-// treeRequest names what a request to a mount is about.
-type treeRequest struct {
-	Inos []objstore.Ino
-	Max  uint64 // bytes of bodies; 0: what the disk cache may have
-}
-
-// warmLine is how far a warmup is; one comes from time to time, and at the end.
-type warmLine struct {
-	Warmed cachefs.Warmed
-	Done   bool
-	Error  string
-}
-
-// treesOf sorts paths by the mounts that they lie in, whose directories with the
-// admin socket are the keys.
-func treesOf(paths []string) (map[string][]objstore.Ino, error) {
-	trees := map[string][]objstore.Ino{}
-	for _, path := range paths {
-		var st unix.Stat_t
-		if err := unix.Lstat(path, &st); err != nil {
-			return nil, fmt.Errorf("%s: %w", path, err)
-		}
-		at, err := absolute(path)
-		if err != nil {
-			return nil, err
-		}
-		var mnt *mountEntry
-		for ; mnt == nil; at = filepath.Dir(at) {
-			if mnt, err = mountAt(at); err != nil {
-				return nil, err
-			}
-			if at == "/" {
-				break
-			}
-		}
-		dir, ok := mnt.dataDir()
-		if !ok {
-			return nil, failure(exitInUse, "%s is not on a Pillarbox mount", path)
-		}
-		trees[dir] = append(trees[dir], objstore.Ino(st.Ino))
-	}
-	return trees, nil
-}
-
-func (a *admin) serveWarmup(w http.ResponseWriter, r *http.Request) {
-	var q treeRequest
-	if err := json.NewDecoder(http.MaxBytesReader(w, r.Body, maxAnswer)).Decode(&q); err != nil {
-		http.Error(w, err.Error(), http.StatusBadRequest)
-		return
-	}
-	if q.Max == 0 {
-		if q.Max = 1 << 62; a.s.cache != nil {
-			q.Max = uint64(a.s.cache.Stats().Size)
-		}
-	}
-	var warming cachefs.Warming
-	a.goOn(w, r, func(ctx context.Context) error { return a.s.fs.Warm(ctx, &warming, q.Max, q.Inos...) }, func(done bool, err error) any {
-		out := warmLine{Warmed: warming.So(q.Max), Done: done}
-		if err != nil {
-			out.Error = oneLine(err)
-		} else if c := a.s.cache; done && c != nil && c.Stats().Away != "" {
-			out.Error = "no bodies were cached because the disk cache cannot be used: " + c.Stats().Away
-		}
-		return out
-	})
-}
-
 func runWarmup(c *cli.Context) error {
 	format, max := c.String("format"), uint64(0)
 	if c.NArg() == 0 {
@@ -112,7 +43,7 @@ func runWarmup(c *cli.Context) error {
 			return usageError("--bytes %q: must be a size such as 10GiB", s)
 		}
 	}
-	trees, err := treesOf(c.Args().Slice())
+	trees, err := adminapi.GroupByMount(c.Args().Slice())
 	if err != nil {
 		return err
 	}
@@ -120,8 +51,8 @@ func runWarmup(c *cli.Context) error {
 	defer stop()
 	bar := progressbar.NewOptions(-1, progressbar.OptionSetWriter(os.Stderr), progressbar.OptionClearOnFinish(), progressbar.OptionSetVisibility(isTerminal(os.Stderr)))
 	var all cachefs.Warmed
-	for dir, inos := range trees {
-		got, werr := warmAt(ctx, dir, treeRequest{inos, max}, func(w cachefs.Warmed) {
+	for _, files := range trees {
+		got, werr := warmAt(ctx, files.Mount, adminapi.TreeRequest{Inos: files.Inos, Max: max}, func(w cachefs.Warmed) {
 			bar.Describe(fmt.Sprintf("%d messages, %s fetched, %s already cached", w.Files, humanize.IBytes(w.Bytes), humanize.IBytes(w.Near)))
 			_ = bar.Add(1) // it only draws
 		})
@@ -143,9 +74,9 @@ func runWarmup(c *cli.Context) error {
 	return err
 }
 
-func warmAt(ctx context.Context, dir string, q treeRequest, show func(cachefs.Warmed)) (cachefs.Warmed, error) {
-	var line warmLine
-	err := followAdmin(ctx, dir, "/warmup", q, func(l warmLine) bool {
+func warmAt(ctx context.Context, mount adminapi.Target, q adminapi.TreeRequest, show func(cachefs.Warmed)) (cachefs.Warmed, error) {
+	var line adminapi.WarmupLine
+	err := adminapi.Warmup.Follow(ctx, mount, q, func(l adminapi.WarmupLine) bool {
 		line = l
 		show(l.Warmed)
 		return l.Done

@@ -59,15 +59,17 @@ func ReadConf(dir string) (*Conf, error) {
 	if err := json.Unmarshal(b, c); err != nil {
 		return nil, fault.Damaged.Errorf("%s is damaged: %w", name, err)
 	}
-	if c.Format > confFormat {
+	if c.Format = BaseFormat(c.Format, confFormat); c.Format > confFormat {
 		return nil, fault.Newer.Errorf("%s has format %d, but this version supports up to %d; use a newer Pillarbox", name, c.Format, confFormat)
 	}
 	return c, nil
 }
 
 // Save replaces the configuration in dir, creating dir if necessary.
-func (c Conf) Save(dir string) error {
-	c.Format = confFormat
+func (c Conf) Save(dir string) (err error) {
+	if c.Format, err = StoredFormat(dir, confFormat); err != nil {
+		return err
+	}
 	b, err := json.MarshalIndent(c, "", "  ")
 	if err != nil {
 		return err

@@ -1,0 +1,53 @@
+package daemon
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"os"
+	"os/signal"
+
+	"golang.org/x/sys/unix"
+
+	"pillarbox/cachefs/stack"
+	"pillarbox/cmd/internal/gateway"
+	"pillarbox/cmd/internal/metrics"
+	"pillarbox/cmd/internal/tuning"
+)
+
+// bufferPerRequest bounds the buffered part of an upload, in bytes.
+const bufferPerRequest = 8 << 20
+
+// GatewayOptions configure RunGateway.
+type GatewayOptions struct {
+	Conf    string
+	Stack   stack.Options
+	S3      gateway.Options
+	Metrics string
+	Log     *slog.Logger
+	Ready   func(addr string)
+}
+
+// RunGateway serves a cluster over S3. On SIGINT, SIGTERM or SIGHUP it finishes active requests and returns.
+func RunGateway(ctx context.Context, opt GatewayOptions) (err error) {
+	tuning.ForGateway()
+	signals := make(chan os.Signal, 2)
+	signal.Notify(signals, unix.SIGINT, unix.SIGTERM, unix.SIGHUP)
+	defer signal.Stop(signals)
+	opt.Stack.DirtyPerFile, opt.Stack.Log = bufferPerRequest, opt.Log
+	s, err := stack.Connect(ctx, opt.Conf, opt.Stack)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, s.Close()) }()
+	g, err := gateway.Serve(ctx, opt.S3, gateway.Backend{FS: s.FS, Monitors: s.Cluster().Member.Mons.Command, Log: opt.Log})
+	if err != nil {
+		return err
+	}
+	exporter, err := metrics.Serve(opt.Metrics, opt.Log, g.Metrics(), s.Pools)
+	if err == nil {
+		opt.Ready(g.Addr())
+		opt.Log.Info("shutting down: finishing active requests", "signal", (<-signals).String())
+	}
+	return errors.Join(err, g.Close(), exporter.Close())
+}

@@ -1,0 +1,121 @@
+package daemon
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"pillarbox/cmd/internal/datadir"
+	"pillarbox/cmd/internal/metrics"
+	"pillarbox/guard"
+	"pillarbox/mon"
+	"pillarbox/mon/member"
+	"pillarbox/mon/monrpc"
+	"pillarbox/mon/pki"
+	"pillarbox/objstore"
+	"pillarbox/objstore/fault"
+)
+
+// MonitorOptions configure RunMonitor.
+type MonitorOptions struct {
+	Common
+	Dir string
+
+	Token, Addr, PeerAddr string // for the first start of an additional monitor
+
+	OutAfter time.Duration
+	Alone    bool // all other monitors are permanently lost
+	Restored bool // the directory comes from a backup
+}
+
+// RunMonitor joins the cluster if necessary, and serves.
+func RunMonitor(ctx context.Context, opt MonitorOptions) (err error) {
+	conf, err := joinMonitor(ctx, opt)
+	if err != nil {
+		return err
+	}
+	d, err := datadir.LockDaemon(opt.Dir)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, d.Unlock()) }()
+	cfg, err := pki.Open(opt.Dir)
+	if err != nil {
+		return err
+	}
+	opt.Log.Info("starting; a majority of the monitors is needed", "name", conf.Name)
+	m, err := mon.Open(ctx, mon.Options{
+		Dir: d.File(datadir.MonDir), FSID: conf.FSID, Cluster: true, OutAfter: opt.OutAfter, Restored: opt.Restored, Log: opt.Log,
+		Peer:        &mon.Peer{Name: conf.Name, Addr: conf.PeerAddr, TLS: opt.Dir, Initial: conf.Initial, Alone: opt.Alone},
+		OnIndexedS3: func() error { return conf.Save(opt.Dir) },
+	})
+	if err != nil {
+		return fault.Opening(err)
+	}
+	defer func() { err = errors.Join(err, m.Close()) }()
+	l, err := net.Listen("tcp", mon.BindAddr(conf.Addr))
+	if err != nil {
+		return fmt.Errorf("serve: %w", err)
+	}
+	server := monrpc.NewServer(m, cfg, opt.Log)
+	exporter, err := metrics.Serve(opt.Metrics, opt.Log, metrics.Collector{Log: opt.Log, Gather: monitorMetrics(m, server.Dropped)})
+	if err != nil {
+		return errors.Join(err, l.Close())
+	}
+	defer func() { err = errors.Join(err, exporter.Close()) }()
+
+	renew := func(ctx context.Context) error {
+		return pki.Renew(opt.Dir, func(request []byte) ([]byte, error) {
+			return m.Renew(ctx, request, pki.Identity{Role: pki.Mon, Name: conf.Name})
+		})
+	}
+	g, ctx := errgroup.WithContext(ctx)
+	g.Go(func() error { return server.Serve(l) })
+	g.Go(func() error { member.KeepRenewing(ctx, renew, opt.Log, m.Unrenewed); return nil })
+	g.Go(func() error { return m.Serve(ctx, objstore.MonInfo{Name: conf.Name, Addr: conf.Addr}) })
+	g.Go(func() error { <-ctx.Done(); server.Stop(); return nil })
+	opt.Log.Info("serving", "name", conf.Name, "addr", conf.Addr, "fsid", conf.FSID)
+	opt.Ready()
+	return g.Wait()
+}
+
+func monitorMetrics(m *mon.Monitor, dropped *guard.Counter) func(context.Context, metrics.Sink) error {
+	return func(ctx context.Context, sink metrics.Sink) error {
+		sink.Dropped(dropped)
+		st, err := m.Status(ctx)
+		if err != nil {
+			sink.Health(&mon.Status{Health: mon.HealthErr})
+			return err
+		}
+		sink.Health(st)
+		sink.Cluster(st)
+		return nil
+	}
+}
+
+// joinMonitor returns the monitor's configuration, using the token on a first start.
+func joinMonitor(ctx context.Context, opt MonitorOptions) (*member.Conf, error) {
+	if member.CheckUnused(opt.Dir) != nil {
+		conf, err := member.ReadConf(opt.Dir)
+		if err == nil && opt.Addr != "" && opt.Addr != conf.Addr {
+			err = fault.Usage.Errorf("%s listens on %s and cannot change its address; remove it ('pillarbox mon rm %[1]s') and join a new monitor with an empty directory", conf.Name, conf.Addr)
+		}
+		return conf, err
+	}
+	if opt.Token == "" {
+		return nil, fault.Usage.Errorf("%s holds no monitor: create the first with 'pillarbox init', or join an additional one with --token ('pillarbox token create mon mon.NAME')", opt.Dir)
+	}
+	token, err := pki.ParseToken(opt.Token)
+	if err != nil {
+		return nil, fault.Usage.Errorf("%w", err)
+	}
+	peerAddr, err := peerAddress(opt.Addr, opt.PeerAddr)
+	if err != nil {
+		return nil, err
+	}
+	return member.Join(ctx, opt.Dir, token, objstore.OSDInfo{}, member.Conf{Addr: opt.Addr, PeerAddr: peerAddr})
+}

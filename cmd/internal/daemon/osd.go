@@ -1,0 +1,196 @@
+package daemon
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"os"
+	"path/filepath"
+	"sync/atomic"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"pillarbox/cmd/internal/datadir"
+	"pillarbox/cmd/internal/health"
+	"pillarbox/cmd/internal/metrics"
+	"pillarbox/mon"
+	"pillarbox/mon/member"
+	"pillarbox/objstore"
+	"pillarbox/objstore/fault"
+	"pillarbox/osd"
+	"pillarbox/osd/osdrpc"
+)
+
+// osdData is the subdirectory with an OSD's data.
+const osdData = "osd"
+
+// OSDOptions configure RunOSD.
+type OSDOptions struct {
+	Common
+	Dir, Addr string
+
+	// For the first start. Host defaults to the host name, Weight to the disk size in TiB.
+	Token, Host, Rack string
+	Weight            float64
+
+	LeftoverAfter time.Duration // see osd.Options
+	Lost          []int
+	Restored      bool // the directory comes from a backup
+}
+
+type osdDaemon struct {
+	opt  OSDOptions
+	self *member.Member
+	info objstore.OSDInfo // as announced to the monitors
+}
+
+// RunOSD joins the cluster if necessary, and serves.
+func RunOSD(ctx context.Context, opt OSDOptions) (err error) {
+	if err := os.MkdirAll(opt.Dir, 0o700); err != nil {
+		return err
+	}
+	dir, err := datadir.LockDaemon(opt.Dir)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, dir.Unlock()) }()
+	if err := joinOSD(ctx, opt); err != nil {
+		return err
+	}
+	self, err := member.Open(opt.Dir, opt.Log)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, self.Close()) }()
+	if self.Conf.OSD == nil {
+		return fault.Foreign.Errorf("%s belongs to %s, which is not an OSD; check --data", opt.Dir, self.Conf.Name)
+	}
+	if opt.Addr != "" && opt.Addr != self.Conf.Addr {
+		self.Conf.Addr = opt.Addr
+		if err := self.Save(); err != nil {
+			return err
+		}
+	}
+	if err := checkAddr("addr", self.Conf.Addr); err != nil {
+		return err
+	}
+	l, err := net.Listen("tcp", mon.BindAddr(self.Conf.Addr))
+	if err != nil {
+		return fmt.Errorf("serve: %w", err)
+	}
+	defer func() { _ = l.Close() }() // the server closes it too
+	return (&osdDaemon{opt: opt, self: self}).open(ctx, l)
+}
+
+// open announces the OSD, opens it and serves on l.
+func (d *osdDaemon) open(ctx context.Context, l net.Listener) (err error) {
+	conf, log := d.self.Conf, d.opt.Log
+	m, err := d.boot(ctx)
+	if err != nil {
+		return err
+	}
+	var opened atomic.Pointer[osd.OSD]
+	conns := osdrpc.NewConns(osdrpc.Options{Self: d.info.ID, TLS: d.self.TLS, Log: log, OnLost: func(peer int) {
+		if o := opened.Load(); o != nil {
+			o.PeerLost(peer)
+		}
+	}})
+	defer func() { err = errors.Join(err, conns.Close()) }()
+	founder := m.Founder == conf.UUID && !conf.Founded
+	o, err := osd.Open(ctx, osd.Options{
+		Dir: filepath.Join(d.opt.Dir, osdData), ID: d.info.ID, Map: m, Log: log, Peers: conns,
+		Founder: founder, LeftoverAfter: d.opt.LeftoverAfter, Lost: d.opt.Lost,
+	})
+	if errors.Is(err, osd.ErrForeign) {
+		err = fault.Foreign.Errorf("%w", err)
+	}
+	if err != nil {
+		return fault.Opening(err)
+	}
+	opened.Store(o)
+	defer func() { err = errors.Join(err, d.close(o)) }()
+	if founder {
+		conf.Founded = true
+		if err := d.self.Save(); err != nil {
+			return err
+		}
+	}
+	if err := conns.SetMap(o.Map()); err != nil { // it may be newer than m
+		return err
+	}
+	return d.serve(ctx, o, conns, l)
+}
+
+func (d *osdDaemon) close(o *osd.OSD) error {
+	if err := o.Close(); err != nil {
+		return fmt.Errorf("close the OSD: %w", err)
+	}
+	d.self.Conf.Running = ""
+	if err := d.self.Save(); err != nil { // the disk may be full
+		d.opt.Log.Warn("cannot record the clean shutdown; a copy of this directory will be rejected", "err", err)
+	}
+	return nil
+}
+
+func (d *osdDaemon) serve(ctx context.Context, o *osd.OSD, conns *osdrpc.Conns, l net.Listener) (err error) {
+	log := d.opt.Log
+	server, err := osdrpc.NewServer(o, osdrpc.ServerOptions{TLS: d.self.TLS, Log: log, Heard: conns.Retry})
+	if err != nil {
+		return err
+	}
+	exporter, err := metrics.Serve(d.opt.Metrics, log, metrics.Collector{Log: log, Gather: func(ctx context.Context, sink metrics.Sink) error {
+		sink.OSD(health.Report(ctx, o))
+		sink.Dropped(server.Dropped)
+		return nil
+	}})
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, exporter.Close()) }()
+
+	var renewalFailure atomic.Pointer[string]
+	renewalFailure.Store(new(string))
+	g, ctx := errgroup.WithContext(ctx)
+	report := func() mon.Report {
+		r := health.Report(ctx, o)
+		r.Dropped, r.Unrenewed = server.Dropped.Counts(), *renewalFailure.Load()
+		if newest := d.self.Mons.Told(); newest > 0 && newest < r.Epoch { // the monitors were restored from a backup
+			r.Map = o.Map()
+		}
+		return r
+	}
+	log.Info("serving", "osd", d.info.ID, "addr", d.self.Conf.Addr, "fsid", d.self.Conf.FSID)
+	g.Go(func() error { return server.Serve(l) })
+	g.Go(func() error { return d.followMap(ctx, o, conns) })
+	g.Go(func() error {
+		member.KeepRenewing(ctx, d.self.Renew, log, func(failure string) { renewalFailure.Store(&failure) })
+		return nil
+	})
+	g.Go(func() error { d.self.Mons.Beat(ctx, report); return nil })
+	g.Go(func() error { <-ctx.Done(); server.Stop(); return nil })
+	d.opt.Ready()
+	return g.Wait()
+}
+
+// followMap applies new maps. It fails if a copy of this OSD has started elsewhere.
+func (d *osdDaemon) followMap(ctx context.Context, o *osd.OSD, conns *osdrpc.Conns) (superseded error) {
+	ctx, stop := context.WithCancel(ctx)
+	defer stop()
+	d.self.Watch(ctx, func(m *objstore.Map) error {
+		err := errors.Join(conns.SetMap(m), o.SetMap(m))
+		switch me := m.OSD(d.info.ID); {
+		case me == nil:
+		case me.Starts > d.info.Starts:
+			superseded = fault.Foreign.Errorf("osd.%d was started at %s with a copy of %s, which is out of date now", me.ID, me.Addr, d.opt.Dir)
+			stop()
+		case !me.Up: // marked down by mistake
+			if _, err := d.self.Mons.Boot(ctx, d.info); err != nil {
+				d.opt.Log.Warn("cannot re-register with the monitors", "err", err)
+			}
+		}
+		return err
+	})
+	return superseded
+}

@@ -1,0 +1,242 @@
+package daemon
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"pillarbox/cachefs/stack"
+	"pillarbox/cmd/internal/adminapi"
+	"pillarbox/cmd/internal/datadir"
+	"pillarbox/cmd/internal/health"
+	"pillarbox/cmd/internal/mirror"
+	"pillarbox/cmd/internal/shipping"
+	"pillarbox/mon"
+	"pillarbox/objstore"
+	"pillarbox/objstore/fault"
+	"pillarbox/objstore/pack"
+	"pillarbox/objstore/pool"
+	"pillarbox/objstore/pool/layer"
+	"pillarbox/objstore/pool/poolconf"
+	"pillarbox/objstore/volume"
+	"pillarbox/osd"
+)
+
+const (
+	deleteInterval  = 5 * time.Second  // between checks for bodies to delete from external pools
+	sessionInterval = 10 * time.Minute // between requests for the newest session ID
+	sessionStep     = 1024             // the shipped ID is rounded up to this, so that it seldom changes
+)
+
+// ShipperOptions configure RunShipper.
+type ShipperOptions struct {
+	Conf, Dir string // the credentials, and the resolved directory for the cluster's copy
+	KeyFile   string
+	Pools     poolconf.Files
+	Pool      string        // the destination; see shipping.Options
+	PackAfter time.Duration // 0 leaves small messages on the OSDs
+	Log       *slog.Logger
+}
+
+// shipper keeps a local copy of a cluster's metadata and ships its log.
+type shipper struct {
+	opt     ShipperOptions
+	started time.Time
+	cluster *stack.Cluster
+	osd     *osd.OSD
+	mirror  *mirror.Mirror
+	ship    *shipping.Shipping
+	pools   *layer.Metrics
+	open    poolconf.Opener
+	packer  atomic.Pointer[pack.Packer]
+
+	session   uint64 // for describe
+	sessionAt time.Time
+}
+
+// RunShipper ships a cluster to an external pool.
+func RunShipper(ctx context.Context, opt ShipperOptions) (err error) {
+	defer func() { err = fault.Opening(err) }()
+	s := &shipper{opt: opt, started: time.Now(), pools: layer.NewMetrics()}
+	if s.cluster, err = stack.Dial(ctx, opt.Conf, opt.Log); err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, s.cluster.Close()) }()
+	cm := s.cluster.Map
+	if !cm.HasFlag(objstore.FlagShipped) {
+		return fmt.Errorf("run 'pillarbox set %s' first; otherwise mail hosts delete bodies from external pools that a rebuild may need", objstore.FlagShipped)
+	}
+	keyCheck, err := stack.Connect(ctx, opt.Conf, stack.Options{KeyFile: opt.KeyFile, MetadataOnly: true, Log: opt.Log})
+	if err != nil {
+		return err
+	}
+	if err := keyCheck.Close(); err != nil {
+		return err
+	}
+	dir, err := lockMirrorDir(opt.Dir, cm.FSID)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, dir.Unlock()) }()
+	if s.ship, err = shipping.Plan(dir.Path, shipping.Options{Pool: opt.Pool}, opt.Pools, cm, opt.Log); err != nil {
+		return err
+	}
+	if !s.ship.Enabled() {
+		return fault.Usage.Errorf("--pool NAME=FILE is missing for the pool that this cluster was shipped to before")
+	}
+	s.open = opt.Pools.Opener(cm.FSID, s.pools)
+	local, err := singleNodeMap(cm)
+	if err != nil {
+		return err
+	}
+	s.osd, err = osd.Open(ctx, s.ship.OSDOptions(osd.Options{Dir: dir.File(datadir.OSDDir), Map: local, Follows: true, Log: opt.Log}))
+	if errors.Is(err, osd.ErrForeign) {
+		err = fault.Foreign.Errorf("%w", err)
+	}
+	if err != nil {
+		return err
+	}
+	defer func() {
+		if closeErr := s.osd.Close(); closeErr != nil {
+			err = errors.Join(err, fmt.Errorf("close the copy: %w", closeErr))
+		}
+	}()
+	if s.mirror, err = mirror.New(s.osd, s.cluster.Conns, cm, opt.Log); err != nil {
+		return err
+	}
+	s.cluster.Follow(s.mirror.SetMap)
+
+	admin := adminapi.NewServer(opt.Log)
+	adminapi.Status.Serve(admin, s.status)
+	adminapi.Health.Serve(admin, func(ctx context.Context, _ adminapi.None) (*mon.Status, error) { return s.health(ctx), nil })
+	if err := admin.Listen(ctx, dir); err != nil {
+		return err
+	}
+	return errors.Join(s.run(ctx), admin.Close())
+}
+
+func (s *shipper) run(ctx context.Context) (err error) {
+	log, fsid := s.opt.Log, s.cluster.Map.FSID
+	log.Info("updating the local copy of the cluster", "fsid", fsid)
+	var tasks sync.WaitGroup
+	ctx, cancel := context.WithCancel(ctx)
+	defer func() { cancel(); tasks.Wait() }()
+	if err := s.mirror.Begin(ctx); err != nil {
+		return err
+	}
+	err = s.ship.Start(ctx, shipping.Source{
+		OSD: s.osd, Log: s.mirror, Bodies: uploadedBodies{}, FSID: fsid, KeyFile: s.opt.KeyFile, Open: s.open,
+		About: &shipping.AboutCache{Describe: s.describe, Users: s.cluster.Member.Mons.Command, AllowStale: true},
+	})
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, s.ship.Close()) }()
+	log.Info("shipping", "fsid", fsid, "pool", s.ship.Pool.Name)
+	tasks.Go(func() { s.mirror.Run(ctx) })
+	tasks.Go(func() { s.deleteFreed(ctx) })
+	if s.opt.PackAfter > 0 {
+		// While this host holds a lease on an account, its mail host gets no delegation.
+		client, connectErr := stack.Connect(ctx, s.opt.Conf, stack.Options{KeyFile: s.opt.KeyFile, Pools: s.opt.Pools, Idle: time.Minute, Log: log})
+		if connectErr != nil {
+			return fmt.Errorf("open the cluster to pack small mail: %w", connectErr)
+		}
+		s.packer.Store(shipping.StartPacking(ctx, client, s.osd, s.opt.PackAfter, log))
+		defer func() {
+			s.packer.Load().Close()
+			err = errors.Join(err, client.Close())
+		}()
+	}
+	select {
+	case <-s.ship.Fenced():
+		return s.ship.FencedError()
+	case <-ctx.Done():
+		return nil
+	}
+}
+
+// uploadedBodies stands for a cluster's large bodies. Mail hosts upload them
+// before any metadata references them.
+type uploadedBodies struct{}
+
+func (uploadedBodies) Send(context.Context, volume.Delta, func(context.Context) error) error {
+	return nil
+}
+func (uploadedBodies) Rest(context.Context, func(context.Context) error) error { return nil }
+
+// deleteFreed deletes the bodies of removed mail from external pools until ctx ends.
+func (s *shipper) deleteFreed(ctx context.Context) {
+	stores := map[int]pool.Store{}
+	remove := func(ctx context.Context, p *objstore.Pool, names []string) error {
+		if stores[p.ID] == nil {
+			store, err := s.open(ctx, p)
+			if err != nil {
+				return fmt.Errorf("open pool %q: %w", p.Name, err)
+			}
+			stores[p.ID] = s.ship.Guard(store)
+		}
+		return stores[p.ID].Delete(ctx, names)
+	}
+	tick := time.NewTicker(deleteInterval)
+	defer tick.Stop()
+	for {
+		select {
+		case <-tick.C:
+		case <-ctx.Done():
+			return
+		}
+		if err := s.mirror.Empty(ctx, remove); err != nil && ctx.Err() == nil {
+			s.opt.Log.Warn("remove freed bodies from external pools", "err", err)
+		}
+	}
+}
+
+func (s *shipper) describe(ctx context.Context) (shipping.About, error) {
+	if time.Since(s.sessionAt) > sessionInterval {
+		n, _, err := s.cluster.Member.Mons.NewSession(ctx)
+		if err != nil {
+			return shipping.About{}, err
+		}
+		s.session, s.sessionAt = (n+sessionStep-1)/sessionStep*sessionStep, time.Now()
+	}
+	cm, err := singleNodeMap(s.mirror.Map())
+	if err != nil {
+		return shipping.About{}, err
+	}
+	return shipping.About{FSID: cm.FSID, VolumeDepth: cm.VolumeDepth, Created: s.started.UTC().Truncate(time.Second), Pool: s.ship.Pool.Name, Session: s.session, Map: cm}, nil
+}
+
+func (s *shipper) status(ctx context.Context, _ adminapi.None) (*adminapi.StatusReport, error) {
+	st := adminapi.NewStatusReport(s.mirror.Map(), s.started, s.health(ctx))
+	st.Data, st.Conf, st.Outside = s.opt.Dir, s.opt.Conf, s.pools.Pools()
+	st.Shipped, st.Packed = s.ship.Report(), shipping.Packed(s.packer.Load())
+	if disk, err := s.osd.Space(ctx); err == nil {
+		st.Bytes = adminapi.ByteCounts{Total: disk.Total, Used: disk.Total - disk.Free, Avail: disk.Free} // of the local copy
+	}
+	if at := s.mirror.Shipped(); st.Shipped != nil && st.Shipped.Whole && !at.IsZero() {
+		st.Shipped.AsOf = &at
+	}
+	return st, nil
+}
+
+func (s *shipper) health(ctx context.Context) *mon.Status {
+	st := mon.SingleNodeStatus(s.osd.Map(), health.Report(ctx, s.osd))
+	if !s.mirror.Map().HasFlag(objstore.FlagShipped) {
+		health.Raise(st, objstore.PoolBehind.Errorf("the flag 'shipped' is not set: mail hosts remove bodies that a rebuild would need; run 'pillarbox set shipped'"))
+	}
+	if since, err := s.mirror.Health(); err != nil && time.Since(since) > shipping.StallLimit {
+		health.Raise(st, objstore.PoolBehind.Errorf("the local copy of the cluster has not been fully updated for %v: %w", time.Since(since).Round(time.Second), err))
+	}
+	if s.ship.Shipper() == nil {
+		health.Raise(st, objstore.PoolBehind.Errorf("nothing is shipped yet: the cluster is being copied to this host"))
+	}
+	health.Raise(st, s.ship.Problems()...)
+	for _, p := range s.pools.Pools() {
+		health.Raise(st, p.Problem())
+	}
+	return st
+}

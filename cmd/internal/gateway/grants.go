@@ -1,0 +1,120 @@
+package gateway
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"slices"
+	"strconv"
+	"time"
+
+	"pillarbox/mon"
+	"pillarbox/objstore"
+	"pillarbox/objstore/s3"
+)
+
+const (
+	bindWait  = 5 * time.Second // how long binding old grants may delay a start
+	bindRetry = 30 * time.Second
+)
+
+// User converts a monitor's user record to the gateway's.
+func User(m mon.S3User) *s3.User {
+	return &s3.User{
+		ID: m.ID, Name: m.Name, Email: m.Email, Uid: m.Uid, Gid: m.Gid, Suspended: m.Suspended, Quota: m.Quota,
+		Grants: m.Grants, GrantDirs: m.GrantDirs, Created: m.Created,
+	}
+}
+
+// Users converts a list of records.
+func Users(list []mon.S3User) []*s3.User {
+	users := make([]*s3.User, len(list))
+	for i, m := range list {
+		users[i] = User(m)
+	}
+	return users
+}
+
+// Commands adds the S3 commands that read the file tree to those of the
+// monitors: "s3 grant" is bound to its directory, and "s3 survey POSITION"
+// returns a page of buckets.
+func Commands(store objstore.Store, monitors mon.S3Client) mon.S3Client {
+	return func(ctx context.Context, words []string, options map[string]string, answer any) (err error) {
+		switch {
+		case len(words) == 5 && slices.Equal(words[:2], []string{"s3", "grant"}) && words[4] != "none":
+			a, err := store.Lookup(ctx, objstore.VolumeRoot(objstore.RootVolume), words[2])
+			if err == nil && !a.IsDir() {
+				err = objstore.NotDir
+			}
+			if err != nil {
+				return fmt.Errorf("/%s: %w", words[2], err)
+			}
+			options = map[string]string{mon.S3GrantDirOption: strconv.FormatUint(uint64(a.Ino), 10)}
+		case len(words) == 3 && slices.Equal(words[:2], []string{"s3", "survey"}):
+			return survey(ctx, store, words[2], answer)
+		}
+		return monitors(ctx, words, options, answer)
+	}
+}
+
+func survey(ctx context.Context, store objstore.Store, position string, answer any) error {
+	after, err := strconv.ParseUint(position, 10, 64)
+	if err != nil {
+		return fmt.Errorf("survey position %q: %w", position, objstore.Invalid)
+	}
+	page, err := s3.Survey(ctx, store, after)
+	if err != nil {
+		return err
+	}
+	b, err := json.Marshal(page)
+	if err != nil {
+		return err
+	}
+	return json.Unmarshal(b, answer)
+}
+
+// Buckets reads the access settings of all top-level directories through Commands.
+func Buckets(ctx context.Context, commands mon.S3Client) (buckets []s3.BucketInfo, _ error) {
+	for after := uint64(0); ; {
+		var page s3.SurveyPage
+		pageCtx, cancel := context.WithTimeout(ctx, 20*time.Second)
+		err := commands(pageCtx, []string{"s3", "survey", strconv.FormatUint(after, 10)}, nil, &page)
+		cancel()
+		if err != nil {
+			return nil, err
+		}
+		buckets = append(buckets, page.Buckets...)
+		if after = page.Next; after == 0 {
+			return buckets, nil
+		}
+	}
+}
+
+// BindOnce binds the grants and bucket records of an older release to their
+// directories. It is for a single-node store that does not serve S3.
+func (b Backend) BindOnce(ctx context.Context) { b.bind(ctx, b.gateway(s3.Options{}), bindWait) }
+
+// bind makes one attempt and reports whether it succeeded.
+func (b Backend) bind(ctx context.Context, g *s3.Gateway, limit time.Duration) bool {
+	attempt, cancel := context.WithTimeout(ctx, limit)
+	defer cancel()
+	list, err := b.Monitors.Unbound(attempt)
+	if err == nil {
+		err = g.Bind(attempt, Users(list))
+	}
+	if err != nil && ctx.Err() == nil {
+		b.Log.Warn("not all S3 grants and buckets are bound to their directories yet; do not reuse their names", "err", err)
+	}
+	return err == nil
+}
+
+// keepBinding binds until it succeeds or ctx ends.
+func (b Backend) keepBinding(ctx context.Context, g *s3.Gateway) {
+	for !b.bind(ctx, g, time.Hour) {
+		select {
+		case <-ctx.Done():
+			return
+		case <-time.After(bindRetry):
+		}
+	}
+}

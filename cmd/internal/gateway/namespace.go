@@ -1,0 +1,86 @@
+package gateway
+
+import (
+	"context"
+
+	"pillarbox/cachefs"
+	"pillarbox/fusefs"
+	"pillarbox/objstore"
+	"pillarbox/objstore/s3"
+)
+
+// namespace implements s3.Namespace. It invalidates the kernel's caches if the
+// same process also serves a mount.
+type namespace struct {
+	*cachefs.FS
+	mount *fusefs.Mounted // may be nil
+}
+
+type file struct{ *cachefs.Handle }
+
+func (f file) Write(ctx context.Context, p []byte, off uint64) (int, error) {
+	return f.Handle.Write(ctx, p, off, cachefs.WriteOptions{})
+}
+
+func (n namespace) Open(ctx context.Context, ino objstore.Ino) (s3.File, error) {
+	h, err := n.FS.Open(ctx, ino)
+	if err != nil {
+		return nil, err
+	}
+	return file{h}, nil
+}
+
+func (n namespace) Create(ctx context.Context, c objstore.Create) (objstore.Attr, s3.File, error) {
+	a, h, err := n.FS.Create(ctx, c)
+	if err != nil {
+		return a, nil, err
+	}
+	return a, file{h}, nil
+}
+
+// change runs fn, which changes directories a and b, and notifies the mount.
+func (n namespace) change(a, b objstore.Ino, fn func() (objstore.Event, error)) error {
+	if n.mount == nil {
+		_, err := fn()
+		return err
+	}
+	done := n.mount.Change(a, b)
+	e, err := fn()
+	if err != nil {
+		done()
+		return err
+	}
+	done(e)
+	return nil
+}
+
+func (n namespace) Make(ctx context.Context, c objstore.Create) (a objstore.Attr, err error) {
+	return a, n.change(c.Parent, c.Parent, func() (objstore.Event, error) {
+		a, err = n.FS.Make(ctx, c)
+		return objstore.Event{Kind: objstore.Created, Ino: a.Ino, Type: objstore.ModeDir, Dir: c.Parent, Name: c.Name}, err
+	})
+}
+
+func (n namespace) MakeAccount(ctx context.Context, c objstore.Create) (a objstore.Attr, err error) {
+	return a, n.change(c.Parent, c.Parent, func() (objstore.Event, error) {
+		a, err = n.FS.MakeAccount(ctx, c)
+		return objstore.Event{Kind: objstore.Created, Ino: a.Ino, Type: objstore.ModeDir, Dir: c.Parent, Name: c.Name}, err
+	})
+}
+
+func (n namespace) Link(ctx context.Context, c objstore.Link) (a objstore.Attr, err error) {
+	return a, n.change(c.Parent, c.Parent, func() (objstore.Event, error) {
+		a, err = n.FS.Link(ctx, c)
+		return objstore.Event{Kind: objstore.Created, Ino: c.Ino, Type: objstore.ModeRegular, Dir: c.Parent, Name: c.Name}, err
+	})
+}
+
+func (n namespace) Remove(ctx context.Context, c objstore.Remove) error {
+	return n.change(c.Parent, c.Parent, func() (objstore.Event, error) {
+		typ := objstore.ModeRegular
+		if c.Dir {
+			typ = objstore.ModeDir
+		}
+		return objstore.Event{Kind: objstore.Removed, Ino: c.Only, Type: typ, Dir: c.Parent, Name: c.Name}, n.FS.Remove(ctx, c)
+	})
+}

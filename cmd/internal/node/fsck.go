@@ -1,0 +1,43 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+
+	"pillarbox/cmd/internal/datadir"
+	"pillarbox/mon"
+	"pillarbox/objstore"
+	"pillarbox/osd"
+)
+
+// Check verifies a stopped single-node store. It opens the store for writing
+// only if there is something to repair.
+func Check(ctx context.Context, data string, opt osd.CheckOptions, log *slog.Logger) (_ *osd.CheckReport, err error) {
+	d, err := datadir.FindStore(data)
+	if err != nil {
+		return nil, err
+	}
+	if err := d.Lock(); err != nil {
+		return nil, err
+	}
+	defer func() { err = errors.Join(err, d.Unlock()) }()
+	if err := mon.Check(d.File(datadir.MonDir)); err != nil {
+		return nil, err
+	}
+	var cm *objstore.Map // the OSD's own copy
+	pass := func(repair bool) (*osd.CheckReport, error) {
+		o, err := osd.Open(ctx, osd.Options{Dir: d.File(datadir.OSDDir), Map: cm, ReadOnly: !repair, Log: log})
+		if err != nil {
+			return nil, err
+		}
+		cm = o.Map()
+		report, err := o.Check(ctx, osd.CheckOptions{Deep: opt.Deep, Step: opt.Step, Repair: repair})
+		return report, errors.Join(err, o.Close())
+	}
+	report, err := pass(false)
+	if err != nil || len(report.Problems) == 0 || !opt.Repair {
+		return report, err
+	}
+	return pass(true)
+}

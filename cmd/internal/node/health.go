@@ -1,0 +1,88 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"pillarbox/cmd/internal/health"
+	"pillarbox/mon"
+	"pillarbox/objstore"
+)
+
+// health evaluates a single-node store, or what a cluster's mount knows of itself.
+func (s *Store) health(ctx context.Context) *mon.Status {
+	m := s.Client.Map()
+	st := &mon.Status{FSID: m.FSID, Epoch: m.Epoch, Health: mon.HealthOK, Checks: []mon.HealthCheck{}}
+	if s.Local != nil {
+		st = mon.SingleNodeStatus(m, health.Report(ctx, s.Local.OSD))
+		health.Raise(st, s.Local.Shipping.Problems()...)
+		health.Raise(st, s.refusedUploads(ctx))
+		health.Raise(st, s.missingCredentials(m)...)
+	}
+	if c := s.Client.Stats(); c.GroupsAway > 0 {
+		health.Raise(st, fmt.Errorf("%d of %d metadata placement groups are unreachable; %d OSDs are not responding", c.GroupsAway, c.Groups, c.OSDsSilent))
+	}
+	if space, err := s.Client.StatFS(ctx); err != nil {
+		health.Raise(st, err)
+	} else if space.Avail == 0 {
+		health.Raise(st, objstore.PoolFull.Errorf("the store is full"))
+	}
+	if lacks, err := s.Store.LacksKeyFile(ctx); lacks {
+		health.Raise(st, objstore.KeyMissing.Errorf("the store is encrypted, but was started without --key-file"))
+	} else if !errors.Is(err, objstore.NotPermitted) { // a restricted client may not read the root
+		health.Raise(st, err)
+	}
+	for _, p := range s.Pools.Pools() {
+		health.Raise(st, p.Problem())
+	}
+	var external []objstore.Ino
+	for _, id := range s.Store.Damaged(ctx) {
+		if m.OutsideOf(id) != nil { // OSDs report the others
+			external = append(external, id.Ino)
+		}
+	}
+	for _, line := range health.Describe(ctx, s.FS, external) {
+		health.Raise(st, objstore.PoolDamaged.Errorf("%s", line))
+	}
+	return st
+}
+
+// healthDetail is health with the paths of damaged files.
+func (s *Store) healthDetail(ctx context.Context) *mon.Status {
+	st := s.health(ctx)
+	health.NameDamage(ctx, st, s.FS)
+	return st
+}
+
+func (s *Store) missingCredentials(m *objstore.Map) (errs []error) {
+	files := s.opt.Stack.Pools
+	for _, p := range m.Pools {
+		if p.Outside == nil || files[p.Name] != "" {
+			continue
+		}
+		if err := files.Check(&p); err != nil {
+			errs = append(errs, objstore.PoolNoCredentials.Errorf("pool %s needs --pool %[1]s=FILE: %w", p.Name, err))
+		}
+	}
+	return errs
+}
+
+// refusedUploads names the first body that the provider rejects. The others mostly have the same cause.
+func (s *Store) refusedUploads(ctx context.Context) error {
+	list := s.Local.staging.Refused()
+	if len(list) == 0 {
+		return nil
+	}
+	ino := list[0].Chunk.Ino
+	return objstore.PoolRefused.Errorf("the provider rejected %d large bodies, which exist only on this disk; the first is inode %d in %s: %w",
+		len(list), uint64(ino), s.accountName(ctx, ino.Volume()), list[0].Err)
+}
+
+func (s *Store) accountName(ctx context.Context, vol objstore.VolumeID) string {
+	path, err := s.FS.PathOf(ctx, objstore.VolumeRoot(vol))
+	if err != nil {
+		return fmt.Sprint("volume ", vol)
+	}
+	return path
+}

@@ -1,0 +1,102 @@
+// Package node opens a store on a mail host and serves it as a mount. One Store
+// type and one serve loop cover both modes. A single-node store differs only in
+// that it also runs the monitor, the OSD and log shipping (Local).
+package node
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"pillarbox/cachefs/stack"
+	"pillarbox/cmd/internal/datadir"
+	"pillarbox/cmd/internal/shipping"
+	"pillarbox/mon"
+	"pillarbox/objstore"
+)
+
+// StoreOptions select and configure a store.
+type StoreOptions struct {
+	Data string // the directory of a single-node store
+	Conf string // a cluster's credentials; used if Data is empty
+
+	Stack stack.Options // with a Log
+
+	// For a single-node store.
+	Ship      shipping.Options
+	PackAfter time.Duration // 0 keeps small messages on the local disk
+}
+
+// Store is an open store.
+type Store struct {
+	*stack.Stack
+	Local *Local // nil in a cluster
+
+	Command   mon.S3Client // sends any command to the monitors
+	latestMap func(context.Context) (*objstore.Map, error)
+
+	opt StoreOptions
+	dir *datadir.Dir // to unlock in Close; may be nil
+}
+
+// Open opens an existing store without mounting it. A single-node store must be stopped.
+func Open(ctx context.Context, opt StoreOptions) (*Store, error) {
+	if opt.Data == "" {
+		return open(ctx, nil, opt)
+	}
+	d, err := datadir.FindStore(opt.Data)
+	if err != nil {
+		return nil, err
+	}
+	if err := d.Lock(); err != nil {
+		return nil, err
+	}
+	s, err := open(ctx, d, opt)
+	if err != nil {
+		return nil, errors.Join(err, d.Unlock())
+	}
+	s.dir = d
+	return s, nil
+}
+
+// open opens a cluster, or the single-node store in d, which the caller has locked.
+func open(ctx context.Context, d *datadir.Dir, opt StoreOptions) (s *Store, err error) {
+	s = &Store{opt: opt}
+	if opt.Data == "" {
+		if s.Stack, err = stack.Connect(ctx, opt.Conf, opt.Stack); err != nil {
+			return nil, err
+		}
+		mons := s.Cluster().Member.Mons
+		s.Command, s.latestMap = mons.Command, mons.Map
+		return s, nil
+	}
+	var backend stack.Backend
+	if s.Local, backend, err = openLocal(ctx, d, opt); err != nil {
+		return nil, err
+	}
+	s.Command, s.latestMap = s.Local.mon.S3Client(), s.Local.mon.Map
+	if s.Stack, err = stack.Open(ctx, backend, opt.Stack); err != nil {
+		return nil, errors.Join(err, s.Local.close(false))
+	}
+	// Shipping starts after the key check, because it writes with the master key.
+	if err := s.Local.start(ctx, s.Stack, backend.Session, opt); err != nil {
+		return nil, errors.Join(err, s.Close())
+	}
+	return s, nil
+}
+
+// Close flushes and closes the store. Its mount must have ended.
+func (s *Store) Close() error {
+	if s.Local == nil {
+		return s.Stack.Close()
+	}
+	if s.Local.packer != nil {
+		s.Local.packer.Close()
+	}
+	err := s.Stack.Close()
+	err = errors.Join(err, s.Local.close(err == nil))
+	if s.dir != nil {
+		err = errors.Join(err, s.dir.Unlock())
+	}
+	return err
+}

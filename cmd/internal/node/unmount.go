@@ -1,0 +1,132 @@
+package node
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strconv"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"pillarbox/cmd/internal/datadir"
+	"pillarbox/cmd/internal/mountpoint"
+	"pillarbox/fusefs"
+	"pillarbox/objstore/fault"
+)
+
+// drainTimeout is how long open writers may continue when the mount stops.
+const drainTimeout = 5 * time.Second
+
+// Stop ends the process that serves a mount point and waits for its flush. It
+// also removes a dead mount.
+func Stop(point string, timeout time.Duration) error {
+	e, err := mountpoint.At(point)
+	if err != nil {
+		return err
+	}
+	dir, ours := e.Dir()
+	if !ours {
+		return fault.MountInUse.Errorf("%s is not a Pillarbox mount point", point)
+	}
+	if mountpoint.IsDead(point) {
+		if err := mountpoint.Detach(point); err != nil {
+			return fmt.Errorf("unmount the dead mount %s: %w", point, err)
+		}
+		return nil
+	}
+	pid, err := datadir.Holder(dir)
+	if err != nil {
+		return err
+	}
+	if pid == 0 {
+		return fmt.Errorf("unmount %s: no process holds its data directory %s", point, dir)
+	}
+	if err := datadir.StopHolder(dir, pid, timeout); err != nil {
+		return fmt.Errorf("unmount %s: %w", point, err)
+	}
+	e, err = mountpoint.At(point)
+	if _, remains := e.Dir(); remains {
+		return fmt.Errorf("unmount %s: process %d ended, but the mount is still there", point, pid)
+	}
+	return err
+}
+
+// shutdown unmounts, flushes and closes the store. Another signal exits the process at once.
+func (m *mount) shutdown(signals <-chan os.Signal) error {
+	defer onSignal(signals, func(sig os.Signal) {
+		m.log.Error("second signal received, exiting immediately; unsynced changes may be lost", "signal", sig.String())
+		_ = m.fuse.UnmountLazily() // if this fails, the next start removes the dead mount
+		os.Exit(1)
+	})()
+	m.unmount()
+	err := m.Close()
+	if err == nil {
+		m.log.Info("flushed and closed", "mountpoint", m.opt.Point)
+	}
+	return err
+}
+
+// unmount drains and ends the mount. Files that are still open are flushed. Their
+// next call fails, as does any call through a bind mount.
+func (m *mount) unmount() {
+	point := m.opt.Point
+	open := m.fuse.Drain(drainTimeout)
+	dev, err := fusefs.Device(point) // sends no request to the store, which may be unreachable
+	select {
+	case <-m.fuse.Done():
+		return
+	default:
+	}
+	if err != nil || dev != m.dev {
+		m.log.Warn("the mount was detached while files were open; disconnecting the programs that use them", "mountpoint", point)
+	} else {
+		if open > 0 {
+			m.log.Warn("the mount is busy: flushing it and disconnecting the programs that have files open", "mountpoint", point, "files", open)
+			if err := syncMount(point); err != nil {
+				m.log.Warn("flushing memory maps of open files", "err", err)
+			}
+		}
+		err := m.fuse.Disconnect()
+		if err == nil {
+			return
+		}
+		m.log.Error("cannot unmount; unmounting lazily", "mountpoint", point, "err", err)
+		if err := m.fuse.UnmountLazily(); err != nil {
+			m.log.Error("cannot unmount lazily; the next start will remove the dead mount", "err", err)
+		}
+	}
+	if err := abortFUSE(unix.Minor(m.dev)); err != nil {
+		m.log.Warn("cannot disconnect the programs that have files open; waiting for them", "err", err)
+	}
+	m.fuse.Wait()
+}
+
+// syncMount makes the kernel write back dirty memory maps. It uses a child
+// process, because a process that is killed while it waits for its own response never exits.
+func syncMount(point string) error {
+	if out, err := exec.Command("sync", "--file-system", point).CombinedOutput(); err != nil {
+		return fmt.Errorf("sync: %w: %s", err, bytes.TrimSpace(out))
+	}
+	return nil
+}
+
+// abortFUSE aborts the FUSE connection of a device. It mounts the control file
+// system temporarily if the host has not.
+func abortFUSE(minor uint32) (err error) {
+	dir, conn := "/sys/fs/fuse/connections", strconv.FormatUint(uint64(minor), 10)
+	if _, missing := os.Stat(filepath.Join(dir, conn)); missing != nil {
+		if dir, err = os.MkdirTemp("", "pillarbox-fusectl-"); err != nil {
+			return err
+		}
+		defer func() { err = errors.Join(err, os.Remove(dir)) }()
+		if err := unix.Mount("fusectl", dir, "fusectl", unix.MS_NOSUID|unix.MS_NODEV|unix.MS_NOEXEC, ""); err != nil {
+			return fmt.Errorf("mount fusectl: %w", err)
+		}
+		defer func() { err = errors.Join(err, unix.Unmount(dir, unix.MNT_DETACH)) }()
+	}
+	return os.WriteFile(filepath.Join(dir, conn, "abort"), []byte("1"), 0)
+}

@@ -1,0 +1,40 @@
+package shipping
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"testing"
+
+	"pillarbox/mon"
+)
+
+func TestShippedUsersFollowChanges(t *testing.T) {
+	var current []mon.S3User
+	var session uint64
+	var failure error
+	cache := AboutCache{
+		Describe: func(context.Context) (About, error) { return About{Session: session}, failure },
+		// Like a monitor of the first release, it always responds with all users.
+		Users: func(_ context.Context, _ []string, _ map[string]string, answer any) error {
+			b, err := json.Marshal(current)
+			return errors.Join(err, json.Unmarshal(b, answer))
+		},
+	}
+	for i, users := range [][]mon.S3User{{{ID: "a"}}, {{ID: "a"}}, {{ID: "a"}, {ID: "b"}}, {}} {
+		current, session = users, uint64(i)
+		b, err := cache.Encode(t.Context())
+		var got About
+		if err := errors.Join(err, json.Unmarshal(b, &got)); err != nil || len(got.S3) != len(users) || got.Session != session {
+			t.Errorf("step %d: %s, %v", i, b, err)
+		}
+	}
+	failure = errors.New("no monitor is reachable")
+	if _, err := cache.Encode(t.Context()); !errors.Is(err, failure) {
+		t.Errorf("during an outage: %v", err)
+	}
+	cache.AllowStale = true
+	if b, err := cache.Encode(t.Context()); err != nil || len(b) == 0 {
+		t.Errorf("during an outage, with AllowStale: %s, %v", b, err)
+	}
+}

@@ -1,0 +1,260 @@
+// Package shipping connects log shipping (package ship) to a data directory: it
+// chooses the pool, enforces the durability level and the backlog limit, reports
+// health, and rebuilds a store from what was shipped.
+package shipping
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"maps"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/dustin/go-humanize"
+
+	"pillarbox/objstore"
+	"pillarbox/objstore/fault"
+	"pillarbox/objstore/pool"
+	"pillarbox/objstore/pool/poolconf"
+	"pillarbox/objstore/seal"
+	"pillarbox/objstore/ship"
+	"pillarbox/osd"
+)
+
+// Off is the Options.Pool that turns log shipping off.
+const Off = "off"
+
+// StallLimit is how long shipping may make no progress before health reports it.
+const StallLimit = 30 * time.Second
+
+const (
+	remoteTimeout = 2 * time.Minute // for a change that waits for the provider
+	startTimeout  = 5 * time.Second // for the provider's first response
+)
+
+// Options select the destination and the guarantees.
+type Options struct {
+	Pool    string // "" for the pool used before, or else the first one by name
+	Remote  bool   // a commit waits until the provider has it
+	Backlog uint64 // bytes awaiting upload at which new mail is refused; 0 for no limit
+}
+
+// Shipping is the log shipping of one directory. Until Start, and if it is not
+// Enabled, its methods do and report nothing.
+type Shipping struct {
+	Pool *objstore.Pool // the destination, if Enabled
+
+	opt       Options
+	log       *slog.Logger
+	state     *ship.State
+	suspended error // why a directory that was shipped before is not shipped now
+
+	osd     *osd.OSD // set before shipper
+	shipper atomic.Pointer[ship.Shipper]
+	armed   atomic.Bool // commits wait for the provider
+	bounded atomic.Bool // the backlog limit applies
+}
+
+// Plan decides where a directory is shipped, before its OSD is opened.
+func Plan(dir string, opt Options, files poolconf.Files, cm *objstore.Map, log *slog.Logger) (*Shipping, error) {
+	s := &Shipping{opt: opt, log: log}
+	if opt.Pool == Off {
+		return s, nil
+	}
+	st, err := ship.LoadState(dir)
+	switch {
+	case errors.Is(err, objstore.NotFound):
+		if len(files) == 0 {
+			return s, nil
+		}
+		name := opt.Pool
+		if name == "" {
+			name = slices.Min(slices.Collect(maps.Keys(files)))
+		}
+		if st, err = ship.NewState(dir, name, 1); err != nil {
+			return nil, err
+		}
+	case err != nil:
+		return nil, err
+	case opt.Pool != "" && opt.Pool != st.Pool:
+		return nil, fault.Usage.Errorf("--ship %s: this store is shipped to pool %s; to start over with another pool, remove ship.json and ship.pos in %s", opt.Pool, st.Pool, dir)
+	case files[st.Pool] == "":
+		log.Warn("log shipping is suspended because the pool's credentials are missing; add --pool NAME=FILE", "pool", st.Pool)
+		s.suspended = objstore.PoolNotShipped.Errorf("new mail has no off-site copy: restart with --pool %s=FILE and --key-file, or with --ship off", st.Pool)
+		return s, nil
+	}
+	if s.Pool = cm.PoolNamed(st.Pool); s.Pool == nil || s.Pool.Outside == nil {
+		return nil, fault.Usage.Errorf("this store has no external pool %q for log shipping; check --ship and --pool", st.Pool)
+	}
+	s.state = st
+	return s, nil
+}
+
+// Enabled reports whether the directory is to be shipped.
+func (s *Shipping) Enabled() bool { return s.state != nil }
+
+// Shipper returns the running shipper, or nil.
+func (s *Shipping) Shipper() *ship.Shipper { return s.shipper.Load() }
+
+// OSDOptions makes an OSD retain its log until it is shipped, and apply the Options.
+func (s *Shipping) OSDOptions(o osd.Options) osd.Options {
+	if !s.Enabled() {
+		return o
+	}
+	o.Keep, o.Grow = new(s.state.Pos.To), s.mayGrow
+	o.Shipped = func(ctx context.Context, upTo uint64) error {
+		if !s.armed.Load() {
+			return nil
+		}
+		ctx, cancel := context.WithTimeout(ctx, remoteTimeout)
+		defer cancel()
+		return s.Shipper().Wait(ctx, upTo)
+	}
+	return o
+}
+
+// Source is what Start ships.
+type Source struct {
+	OSD     *osd.OSD
+	Log     ship.Source // the OSD, or the mirror that feeds it
+	Bodies  ship.Bodies
+	About   *AboutCache
+	FSID    string
+	KeyFile string
+	Open    poolconf.Opener
+}
+
+// Start begins shipping.
+func (s *Shipping) Start(ctx context.Context, src Source) error {
+	if !s.Enabled() {
+		return nil
+	}
+	store, err := src.Open(ctx, s.Pool)
+	if err != nil {
+		return fmt.Errorf("open pool %q: %w", s.Pool.Name, err)
+	}
+	s.osd = src.OSD
+	s.shipper.Store(ship.Start(ctx, src.Log, ship.Options{
+		Store: store, State: s.state, Bodies: src.Bodies, About: src.About.Encode, FSID: src.FSID, Log: s.log,
+		Keys: func() (*seal.MasterKeys, error) { return seal.ReadKeys(src.KeyFile) },
+	}))
+	return nil
+}
+
+// AwaitProvider waits briefly for the provider's first response, and fails if
+// another host has taken the store over.
+func (s *Shipping) AwaitProvider(ctx context.Context) error {
+	shipper := s.Shipper()
+	if shipper == nil {
+		return nil
+	}
+	select {
+	case <-shipper.Tried():
+	case <-time.After(startTimeout):
+		s.log.Warn("the external pool has not responded yet; mounting without waiting for it", "pool", s.Pool.Name)
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	}
+	select {
+	case <-shipper.Fenced():
+		return s.FencedError()
+	default:
+		return nil
+	}
+}
+
+// Fenced returns a channel that is closed when another host takes the store over.
+func (s *Shipping) Fenced() <-chan struct{} {
+	if shipper := s.Shipper(); shipper != nil {
+		return shipper.Fenced()
+	}
+	return nil
+}
+
+// FencedError explains why a fenced store stops.
+func (s *Shipping) FencedError() error {
+	return fault.Foreign.Errorf("this store was rebuilt elsewhere from pool %s: it must not be served here any more", s.Pool.Name)
+}
+
+// Arm enforces Options.Remote from now on. It first waits until the provider has the whole store.
+func (s *Shipping) Arm(ctx context.Context) error {
+	shipper := s.Shipper()
+	if !s.opt.Remote {
+		return nil
+	}
+	if shipper == nil {
+		return fault.Usage.Errorf("--durability remote needs log shipping: %w", s.suspended)
+	}
+	for {
+		attempt, cancel := context.WithTimeout(ctx, StallLimit)
+		err := shipper.Settle(attempt)
+		cancel()
+		if ctx.Err() != nil {
+			return context.Cause(ctx)
+		}
+		if err == nil || errors.Is(err, objstore.Fenced) {
+			s.armed.Store(err == nil)
+			return err
+		}
+		if _, failure := shipper.Health(); failure != nil {
+			s.log.Error("the external pool is unreachable; operations that need it will fail until it responds", "pool", s.Pool.Name, "err", failure)
+			s.armed.Store(true)
+			return nil
+		}
+		s.log.Info("uploading the whole store to the external pool before mounting", "objects", shipper.Stats().Objects)
+	}
+}
+
+// Bound enforces Options.Backlog from now on. The writes of a start come before it.
+func (s *Shipping) Bound() { s.bounded.Store(s.opt.Backlog > 0 && s.Shipper() != nil) }
+
+// pending counts the bytes of log and large bodies that await upload.
+func (s *Shipping) pending() uint64 { return s.Shipper().Behind() + uint64(s.osd.KeptUse().Bytes) }
+
+// mayGrow treats a full backlog like a full disk: mail servers defer new mail,
+// and users can still read and delete.
+func (s *Shipping) mayGrow() error {
+	if !s.bounded.Load() || s.pending() < s.opt.Backlog {
+		return nil
+	}
+	return fmt.Errorf("%s pending for pool %s, the limit is %s: %w", humanize.IBytes(s.pending()), s.Pool.Name, humanize.IBytes(s.opt.Backlog), objstore.NoSpace)
+}
+
+// Guard returns a pool that deletes bodies only once the shipped data no longer
+// references them, and only while no other host has taken the store over.
+func (s *Shipping) Guard(store pool.Store) pool.Store {
+	if shipper := s.Shipper(); shipper != nil {
+		return guarded{store, shipper}
+	}
+	return store
+}
+
+type guarded struct {
+	pool.Store
+	shipper *ship.Shipper
+}
+
+func (g guarded) Delete(ctx context.Context, names []string) error {
+	ctx, cancel := context.WithTimeout(ctx, remoteTimeout)
+	defer cancel()
+	if err := g.shipper.Settle(ctx); err != nil {
+		return fmt.Errorf("before chunks are removed: %w", err)
+	}
+	return g.Store.Delete(ctx, names)
+}
+
+// Close ships what is left and stops.
+func (s *Shipping) Close() error {
+	shipper := s.Shipper()
+	if shipper == nil {
+		return nil
+	}
+	s.armed.Store(false) // no caller is left to wait
+	if err := shipper.Close(); err != nil {
+		return fmt.Errorf("cannot stop log shipping cleanly: %w", err)
+	}
+	return nil
+}

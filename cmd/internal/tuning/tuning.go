@@ -1,0 +1,36 @@
+// Package tuning adjusts the Go runtime. The environment variables GOMEMLIMIT,
+// GOMAXPROCS and GOGC take precedence.
+package tuning
+
+import (
+	"os"
+	"runtime"
+	"runtime/debug"
+)
+
+const minMemoryLimit = 384 << 20
+
+// LimitMemory sets the garbage collector's soft limit to at least twice the
+// bytes that caches may hold. A lower limit would make it run all the time.
+func LimitMemory(cached int64) {
+	if os.Getenv("GOMEMLIMIT") == "" {
+		debug.SetMemoryLimit(max(minMemoryLimit, 2*cached))
+	}
+}
+
+// ForMount adds logical processors. FUSE requests block threads in the kernel,
+// and with spare processors a returning thread need not queue for one. This
+// halves the CPU time of a delivery on two cores, but costs other daemons 10%.
+func ForMount() {
+	if os.Getenv("GOMAXPROCS") == "" {
+		runtime.GOMAXPROCS(max(8, 4*runtime.NumCPU()))
+	}
+}
+
+// ForGateway collects garbage early, so that a request that streams a body
+// costs less than 64 MiB.
+func ForGateway() {
+	if os.Getenv("GOGC") == "" {
+		debug.SetGCPercent(25)
+	}
+}

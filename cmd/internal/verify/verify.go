@@ -1,0 +1,152 @@
+// Package verify checks that an external pool holds every body and all shipped
+// data of a store, and finds orphaned objects.
+package verify
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"pillarbox/cmd/internal/node"
+	"pillarbox/objstore"
+	"pillarbox/objstore/fault"
+	"pillarbox/objstore/pool"
+	"pillarbox/objstore/ship"
+)
+
+const (
+	// minOrphanAge spares the new objects of another store that wrongly uses the same prefix.
+	minOrphanAge = 7 * 24 * time.Hour
+	span         = 1 << 30 // bytes of a file whose extents are read at once
+)
+
+// Options configure Run.
+type Options struct {
+	Pool    string
+	KeyFile string
+	Remove  bool // delete old orphaned objects; only in a stopped store
+	Damaged func(path string, offset uint64, err error)
+}
+
+// Report is the result of Run.
+type Report struct {
+	Chunks, Bad, Orphans int
+	Bytes                uint64
+
+	Compared    bool  // the shipped data was compared with the store
+	ShippedKeys int   // in the shipped data
+	ShippedErr  error // why the shipped data is unreadable or differs
+}
+
+type verifier struct {
+	Report
+	s          *node.Store
+	opt        Options
+	pool       *objstore.Pool
+	referenced map[string]bool // object names
+}
+
+// Run reads every body that the store has in an external pool.
+func Run(ctx context.Context, s *node.Store, opt Options) (*Report, error) {
+	v := &verifier{s: s, opt: opt, pool: s.Client.Map().PoolNamed(opt.Pool), referenced: map[string]bool{}}
+	if v.pool == nil || v.pool.Outside == nil {
+		return nil, fault.Usage.Errorf("there is no external pool %q", opt.Pool)
+	}
+	if err := v.dir(ctx, objstore.VolumeRoot(objstore.RootVolume), "/"); err != nil {
+		return nil, err
+	}
+	open := s.OpenPool
+	if s.Local != nil {
+		open = s.Local.OpenPool
+	}
+	store, err := open(ctx, v.pool)
+	if err != nil {
+		return nil, err
+	}
+	if err := s.Client.EmptyOutside(ctx); err != nil {
+		return nil, err
+	}
+	v.ShippedErr = v.compareShipped(ctx, store)
+	return &v.Report, v.orphans(ctx, store)
+}
+
+func (v *verifier) dir(ctx context.Context, dir objstore.Ino, path string) error {
+	for e, err := range objstore.Entries(ctx, v.s.Store, dir) {
+		switch {
+		case err != nil:
+			return fmt.Errorf("%s: %w", path, err)
+		case e.Type == objstore.ModeDir:
+			err = v.dir(ctx, e.Ino, path+e.Name+"/")
+		case e.Type == objstore.ModeRegular:
+			err = v.file(ctx, e.Ino, path+e.Name)
+		}
+		if err != nil && !v.deleted(err) {
+			return err
+		}
+	}
+	return nil
+}
+
+// deleted reports that a file was deleted during the scan of a cluster. In a
+// stopped store the error ends the run, or the file's objects would count as orphans.
+func (v *verifier) deleted(err error) bool { return v.s.Local == nil && objstore.Gone(err) }
+
+// moved reports that an extent was rewritten during the scan of a cluster.
+func (v *verifier) moved(ctx context.Context, ino objstore.Ino, e objstore.Extent) bool {
+	if v.s.Local != nil {
+		return false
+	}
+	now, err := v.s.Store.Extents(ctx, ino, e.Off, uint64(e.Len))
+	return err == nil && !slices.ContainsFunc(now, func(n objstore.Extent) bool { return n.Chunk == e.Chunk })
+}
+
+func (v *verifier) file(ctx context.Context, ino objstore.Ino, path string) error {
+	for off := uint64(0); ; {
+		extents, err := v.s.Store.Extents(ctx, ino, off, span)
+		if err != nil {
+			return fmt.Errorf("%s: %w", path, err)
+		}
+		for _, e := range extents {
+			if e.Kind != objstore.Pooled || e.Chunk.Pool() != v.pool.ID {
+				continue
+			}
+			v.referenced[pool.Name(e.Chunk)] = true
+			v.Chunks++
+			v.Bytes += uint64(e.Len)
+			if err := v.s.Store.ReadChunk(ctx, e.Chunk, e.ChunkOff, make([]byte, e.Len)); err != nil {
+				if v.deleted(err) || v.moved(ctx, ino, e) {
+					return nil
+				}
+				v.Bad++
+				v.opt.Damaged(path, e.Off, err)
+			}
+		}
+		a, err := v.s.Store.GetAttr(ctx, ino)
+		if err != nil {
+			return fmt.Errorf("%s: %w", path, err)
+		}
+		if off += span; off >= a.Size {
+			return nil
+		}
+	}
+}
+
+// orphans counts the objects that nothing references, and deletes old ones on request.
+func (v *verifier) orphans(ctx context.Context, store pool.Store) error {
+	var old []string
+	err := pool.Each(ctx, store, func(o pool.Object) error {
+		_, body := pool.ParseName(o.Name)
+		if ours := body || v.Compared && ship.Is(o.Name); ours && !v.referenced[o.Name] {
+			v.Orphans++
+			if time.Since(o.Modified) > minOrphanAge {
+				old = append(old, o.Name)
+			}
+		}
+		return nil
+	})
+	if err == nil && v.opt.Remove {
+		err = store.Delete(ctx, old)
+	}
+	return err
+}

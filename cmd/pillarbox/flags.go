@@ -1,0 +1,113 @@
+package main
+
+import (
+	"fmt"
+	"io"
+	"log/slog"
+	"strings"
+	"time"
+
+	"github.com/urfave/cli/v2"
+
+	"pillarbox/cachefs/stack"
+	"pillarbox/cmd/internal/daemon"
+	"pillarbox/cmd/internal/metrics"
+	"pillarbox/cmd/internal/mountpoint"
+	"pillarbox/cmd/internal/node"
+	"pillarbox/mon/member"
+	"pillarbox/objstore/pool/poolconf"
+)
+
+// The flags that several commands share.
+
+func confFlag() cli.Flag {
+	return &cli.StringFlag{Name: "conf", Value: member.DefaultDir, EnvVars: []string{"PILLARBOX_CONF"}, Usage: "configuration `DIR` with the cluster's client or admin credentials"}
+}
+
+func metricsFlag() cli.Flag {
+	return &cli.StringFlag{Name: "metrics", Usage: "serve Prometheus metrics over HTTP on `HOST:PORT` (loopback only)"}
+}
+
+func pprofFlag() cli.Flag {
+	return &cli.StringFlag{Name: "pprof", Usage: "serve Go profiles for 'go tool pprof' on `HOST:PORT` (loopback only)"}
+}
+
+func poolFlag() cli.Flag {
+	return &cli.StringSliceFlag{Name: "pool", Usage: "external pool and its credentials file (mode 0600), as `NAME=FILE`; may be repeated. A single-node store creates the pool if needed and then writes new data to it"}
+}
+
+// addPool parses one value of --pool.
+func addPool(o *stack.Options, value string) error {
+	name, path, ok := strings.Cut(value, "=")
+	if !ok || name == "" || path == "" {
+		return usageError("--pool %q: must be NAME=FILE", value)
+	}
+	path, err := mountpoint.Resolve(path)
+	if err != nil {
+		return fmt.Errorf("--pool %s: %w", name, err)
+	}
+	if o.Pools == nil {
+		o.Pools = poolconf.Files{}
+	}
+	o.Pools[name] = path
+	return nil
+}
+
+// resolve replaces a path, unless it is empty, with its absolute form.
+func resolve(path *string) (err error) {
+	if *path != "" {
+		*path, err = mountpoint.Resolve(*path)
+	}
+	return err
+}
+
+// storeOptions reads --data, --conf, --key-file and --pool for a command that opens a store.
+func storeOptions(c *cli.Context) (node.StoreOptions, error) {
+	o := node.StoreOptions{Data: c.String("data"), Conf: c.String("conf"), Stack: stack.Options{KeyFile: c.String("key-file"), Log: errorLog(c)}}
+	for _, value := range c.StringSlice("pool") {
+		if err := addPool(&o.Stack, value); err != nil {
+			return o, err
+		}
+	}
+	return o, resolve(&o.Stack.KeyFile)
+}
+
+// connect opens the cluster of --conf for a command that reads only metadata.
+func connect(c *cli.Context) (*stack.Stack, error) {
+	return stack.Connect(c.Context, c.String("conf"), stack.Options{MetadataOnly: true, Log: errorLog(c)})
+}
+
+// daemonOptions reads --metrics, --pprof and the log flags.
+func daemonOptions(c *cli.Context) (o daemon.Common, err error) {
+	o = daemon.Common{Metrics: c.String("metrics"), Pprof: c.String("pprof")}
+	if err := metrics.CheckAddr("metrics", o.Metrics); err != nil {
+		return o, err
+	}
+	log, err := newLog(c.App.ErrWriter, c.String("log-format"), c.Bool("debug"))
+	o.Log, o.Ready = log, func() { notifyReady(log) }
+	return o, err
+}
+
+// errorLog is the log of a command that is not a daemon.
+func errorLog(c *cli.Context) *slog.Logger {
+	return slog.New(slog.NewTextHandler(c.App.ErrWriter, &slog.HandlerOptions{Level: slog.LevelError}))
+}
+
+func warn(w io.Writer, text string) error {
+	_, err := fmt.Fprintln(w, "pillarbox: warning:", text)
+	return err
+}
+
+// off turns --s3, --backlog and --pack-after off.
+const off = "off"
+
+func parsePackAfter(value string) (time.Duration, error) {
+	if value == off {
+		return 0, nil
+	}
+	d, err := time.ParseDuration(value)
+	if err != nil || d < time.Second {
+		return 0, usageError("--pack-after %s: must be off, or a duration of 1s or more, such as 720h", value)
+	}
+	return d, nil
+}

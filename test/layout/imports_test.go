@@ -1,0 +1,87 @@
+// Package layout checks the structure that ARCHITECTURE.md describes.
+package layout
+
+import (
+	"os/exec"
+	"slices"
+	"strings"
+	"testing"
+)
+
+// layers lists the packages from the bottom up. A package may import only from
+// its own line and the lines before it. An entry covers the packages below it,
+// unless a longer entry does.
+var layers = [][]string{
+	{"objstore", "guard"},
+	{"objstore/client", "objstore/seal", "objstore/pool", "objstore/s3", "objstore/ship", "objstore/keep", "objstore/pack"},
+	{"osd", "mon", "cachefs"},
+	{"osd/osdrpc", "mon/monrpc", "mon/member", "fusefs"},
+	{"cachefs/stack"},
+	{"cachefs/mailstore", "cmd/internal"},
+	{"cmd/internal/node", "cmd/internal/daemon"},
+	{"cmd/internal/verify"},
+	{"cmd/pillarbox"},
+	{"test"},
+}
+
+// forbidden lists, for a package and those below it, imports that the layers alone would allow.
+var forbidden = map[string][]string{
+	"osd":               {"mon/member", "cachefs", "fusefs", "objstore/s3"},
+	"mon":               {"osd", "cachefs", "fusefs", "objstore/client", "objstore/s3"},
+	"fusefs":            {"osd", "mon", "objstore/client"},
+	"cachefs":           {"fusefs", "github.com/hanwen/go-fuse/v2"},
+	"cmd/internal":      {"github.com/urfave/cli/v2"},
+	"cmd/pillarbox":     {"osd/osdrpc", "mon/monrpc", "cachefs/diskcache", "objstore/ship", "objstore/keep", "net/http"},
+	"cmd/internal/node": {"cmd/internal/daemon"},
+}
+
+func within(pkg, dir string) bool { return pkg == dir || strings.HasPrefix(pkg, dir+"/") }
+
+func layerOf(t *testing.T, pkg string) (layer int) {
+	longest := ""
+	for i, dirs := range layers {
+		for _, dir := range dirs {
+			if within(pkg, dir) && len(dir) > len(longest) {
+				layer, longest = i, dir
+			}
+		}
+	}
+	if longest == "" {
+		t.Errorf("%s belongs to no layer", pkg)
+	}
+	return layer
+}
+
+func TestImportsPointDownwards(t *testing.T) {
+	out, err := exec.Command("go", "list", "-f", `{{.ImportPath}} {{join .Imports " "}}`, "pillarbox/...").Output()
+	if err != nil || !strings.Contains(string(out), "pillarbox/cmd/pillarbox ") {
+		t.Fatalf("go list: %v\n%s", err, out)
+	}
+	for line := range strings.Lines(string(out)) {
+		fields := strings.Fields(line)
+		pkg := strings.TrimPrefix(fields[0], "pillarbox/")
+		for _, path := range fields[1:] {
+			imported, ours := strings.CutPrefix(path, "pillarbox/")
+			if ours && layerOf(t, imported) > layerOf(t, pkg) {
+				t.Errorf("%s imports %s, which is in a higher layer", pkg, imported)
+			}
+			for dir, list := range forbidden {
+				if within(pkg, dir) && slices.ContainsFunc(list, func(f string) bool { return within(imported, f) }) {
+					t.Errorf("%s must not import %s", pkg, imported)
+				}
+			}
+			if domain, _, _ := strings.Cut(path, "/"); pkg == "objstore" && (strings.Contains(domain, ".") || ours && imported != "objstore/crush") {
+				t.Errorf("objstore may import only objstore/crush and the standard library, not %s", path)
+			}
+		}
+	}
+}
+
+// The client, encryption and the caches are assembled in one place.
+func TestOneAssembly(t *testing.T) {
+	out, err := exec.Command("grep", "-rlE", "--include=*.go", "--exclude=*_test.go", "--exclude-dir=.*", "--exclude-dir=storetest",
+		`\b(client|seal|cachefs)\.New\(|\bdiskcache\.Open\(`, "../../cmd", "../../cachefs", "../../fusefs").Output()
+	if got := strings.Fields(string(out)); err != nil || !slices.Equal(got, []string{"../../cachefs/stack/stack.go"}) {
+		t.Errorf("stores are assembled in %q (%v); use stack.Open", got, err)
+	}
+}
