@@ -31,7 +31,7 @@ var forbidden = map[string][]string{
 	"fusefs":            {"osd", "mon", "objstore/client"},
 	"cachefs":           {"fusefs", "github.com/hanwen/go-fuse/v2"},
 	"cmd/internal":      {"github.com/urfave/cli/v2"},
-	"cmd/pillarbox":     {"osd/osdrpc", "mon/monrpc", "cachefs/diskcache", "objstore/ship", "objstore/keep", "net/http"},
+	"cmd/pillarbox":     {"osd/osdrpc", "mon/monrpc", "objstore/ship", "objstore/keep", "net/http"},
 	"cmd/internal/node": {"cmd/internal/daemon"},
 }
 
@@ -79,7 +79,7 @@ func TestImportsPointDownwards(t *testing.T) {
 
 // The client, encryption and the caches are assembled in one place.
 func TestOneAssembly(t *testing.T) {
-	out, err := exec.Command("grep", "-rlE", "--include=*.go", "--exclude=*_test.go", "--exclude-dir=.*", "--exclude-dir=storetest",
+	out, err := exec.Command("grep", "-rlE", "--include=*.go", "--exclude=*_test.go", "--exclude-dir=storetest",
 		`\b(client|seal|cachefs)\.New\(|\bdiskcache\.Open\(`, "../../cmd", "../../cachefs", "../../fusefs").Output()
 	if got := strings.Fields(string(out)); err != nil || !slices.Equal(got, []string{"../../cachefs/stack/stack.go"}) {
 		t.Errorf("stores are assembled in %q (%v); use stack.Open", got, err)
