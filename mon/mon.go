@@ -47,9 +47,9 @@ type Monitor struct {
 	changingS3  gate         // spares this monitor's changes of S3 users from conflicts
 	s3Budget    int64        // maxS3Bytes, except in tests
 
-	marking     sync.Mutex
-	marked      bool // see markIndexed
-	onIndexedS3 func() error
+	marking sync.Mutex
+	marked  bool // see markIndexed
+	format  FormatFile
 
 	run    context.Context // of the watches; ends with Close
 	cancel context.CancelCauseFunc
@@ -74,7 +74,7 @@ func Open(ctx context.Context, opt Options) (*Monitor, error) {
 	if err != nil {
 		return nil, err
 	}
-	m := &Monitor{log: log, etcd: e, client: v3client.New(e.Server), outAfter: opt.OutAfter, restored: opt.Restored, onIndexedS3: opt.OnIndexedS3}
+	m := &Monitor{log: log, etcd: e, client: v3client.New(e.Server), outAfter: opt.OutAfter, restored: opt.Restored, format: opt.Format}
 	m.run, m.cancel = context.WithCancelCause(context.WithoutCancel(ctx))
 	m.reclaiming, m.changingS3, m.s3Budget = make(gate, 1), make(gate, 1), maxS3Bytes
 	if err := m.bootstrap(ctx, opt); err != nil {

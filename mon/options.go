@@ -21,9 +21,12 @@ type Options struct {
 	Peer        *Peer         // nil: the only monitor, for now, which opens no socket
 	Log         *slog.Logger
 
-	// OnIndexedS3, if set, is called when HasIndexedS3 becomes true, and again after each Open.
-	OnIndexedS3 func() error
+	// Format, if set, is rewritten when HasIndexedS3 becomes true, and again after each Open.
+	Format FormatFile
 }
+
+// FormatFile is the file with the format version of the directory around a monitor.
+type FormatFile interface{ Rewrite() error }
 
 // Seed is what a new monitor begins with when its store exists already.
 type Seed struct {

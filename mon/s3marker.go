@@ -26,7 +26,7 @@ func HasIndexedS3(dir string) (bool, error) {
 	return err == nil, err
 }
 
-// markIndexed creates the marker and calls Options.OnIndexedS3, until both have succeeded once.
+// markIndexed creates the marker and rewrites Options.Format, until both have succeeded once.
 func (m *Monitor) markIndexed() error {
 	m.marking.Lock()
 	defer m.marking.Unlock()
@@ -34,8 +34,8 @@ func (m *Monitor) markIndexed() error {
 		return nil
 	}
 	err := createDurably(m.etcd.Config().Dir, indexedMarker)
-	if err == nil && m.onIndexedS3 != nil {
-		err = m.onIndexedS3()
+	if err == nil && m.format != nil {
+		err = m.format.Rewrite()
 	}
 	if err != nil {
 		return fmt.Errorf("record the format of the S3 users: %w", err)

@@ -29,6 +29,9 @@ type CheckReport struct {
 	Outside   int // of the chunks: those of outside pools; 'verify' looks there
 	Kept      int // of these: those that are still here
 	Problems  []CheckProblem
+
+	// Paths are the names of the inodes in Problems, from the root of the store.
+	Paths map[objstore.Ino][]string `json:",omitempty"`
 }
 
 // CheckProblem is one thing that is wrong. Repaired says that it is no longer.
@@ -36,8 +39,7 @@ type CheckProblem struct {
 	Volume   objstore.VolumeID
 	Kind     string
 	Ino      objstore.Ino
-	Name     string   `json:",omitempty"`
-	Paths    []string `json:",omitempty"` // of the inode, from the root of the store
+	Name     string `json:",omitempty"`
 	Detail   string
 	Repaired bool
 }
@@ -46,9 +48,6 @@ func (p CheckProblem) String() string {
 	s := fmt.Sprintf("volume %d: %s: inode %v", p.Volume, p.Kind, p.Ino)
 	if p.Name != "" {
 		s += fmt.Sprintf(" name %q", p.Name)
-	}
-	for _, path := range p.Paths {
-		s += fmt.Sprintf(" path %q", path)
 	}
 	s += ": " + p.Detail
 	if p.Repaired {

@@ -17,9 +17,7 @@ func (c *checker) addPaths(ctx context.Context) {
 	if err != nil {
 		c.o.log.Warn("some paths cannot be found", "err", err)
 	}
-	for i, p := range c.rep.Problems {
-		c.rep.Problems[i].Paths = paths[p.Ino]
-	}
+	c.rep.Paths = paths
 }
 
 // localTree reads directories from an OSD that has every placement group.

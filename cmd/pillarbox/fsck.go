@@ -82,6 +82,9 @@ func printFsck(w io.Writer, format string, rep *osd.CheckReport) error {
 	}
 	for _, p := range rep.Problems {
 		fmt.Fprintln(w, terminal.Escape(p.String()))
+		for _, path := range rep.Paths[p.Ino] {
+			fmt.Fprintf(w, "    in %q\n", path)
+		}
 	}
 	if rep.Leftovers > 0 {
 		fmt.Fprintf(w, "the store was not closed cleanly: the next start will remove %d orphaned chunks\n", rep.Leftovers)

@@ -50,8 +50,8 @@ func RunMonitor(ctx context.Context, opt MonitorOptions) (err error) {
 	opt.Log.Info("starting; a majority of the monitors is needed", "name", conf.Name)
 	m, err := mon.Open(ctx, mon.Options{
 		Dir: d.File(datadir.MonDir), FSID: conf.FSID, Cluster: true, OutAfter: opt.OutAfter, Restored: opt.Restored, Log: opt.Log,
-		Peer:        &mon.Peer{Name: conf.Name, Addr: conf.PeerAddr, TLS: opt.Dir, Initial: conf.Initial, Alone: opt.Alone},
-		OnIndexedS3: func() error { return conf.Save(opt.Dir) },
+		Peer:   &mon.Peer{Name: conf.Name, Addr: conf.PeerAddr, TLS: opt.Dir, Initial: conf.Initial, Alone: opt.Alone},
+		Format: confFile{conf, opt.Dir},
 	})
 	if err != nil {
 		return fault.Opening(err)
@@ -82,6 +82,14 @@ func RunMonitor(ctx context.Context, opt MonitorOptions) (err error) {
 	opt.Ready()
 	return g.Wait()
 }
+
+// confFile implements mon.FormatFile.
+type confFile struct {
+	conf *member.Conf
+	dir  string
+}
+
+func (f confFile) Rewrite() error { return f.conf.Save(f.dir) }
 
 func monitorMetrics(m *mon.Monitor, dropped *guard.Counter) func(context.Context, metrics.Sink) error {
 	return func(ctx context.Context, sink metrics.Sink) error {

@@ -56,8 +56,11 @@ func parseInfo(name string, b []byte) (*Info, error) {
 // Initialize writes the store.json of a new store.
 func (d *Dir) Initialize(info Info) error {
 	d.Info = &info
-	return d.Update(func(*Info) {})
+	return d.Rewrite()
 }
+
+// Rewrite saves store.json with the format that the monitor now needs. It implements mon.FormatFile.
+func (d *Dir) Rewrite() error { return d.Update(func(*Info) {}) }
 
 // Update changes store.json durably, and is safe for concurrent use. It leaves d.Info unchanged.
 func (d *Dir) Update(change func(*Info)) (err error) {

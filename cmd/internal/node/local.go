@@ -50,8 +50,7 @@ func openLocal(ctx context.Context, d *datadir.Dir, opt StoreOptions) (_ *Local,
 		}
 	}()
 	l.mon, err = mon.Open(ctx, mon.Options{
-		Dir: d.File(datadir.MonDir), FSID: d.Info.FSID, VolumeDepth: d.Info.VolumeDepth, Log: log,
-		OnIndexedS3: func() error { return d.Update(func(*datadir.Info) {}) }, // Update adds it to the format
+		Dir: d.File(datadir.MonDir), FSID: d.Info.FSID, VolumeDepth: d.Info.VolumeDepth, Format: d, Log: log,
 	})
 	if err != nil {
 		return nil, b, err
