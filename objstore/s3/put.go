@@ -325,5 +325,5 @@ func (b *bucket) saveObject(ctx context.Context, v *version) error {
 		o.Version = ""
 	}
 	o.fit()
-	return writeRecord(ctx, b.ns, v.attr.Ino, objectAttr, &o)
+	return commitRecord(ctx, b.ns, v.attr.Ino, objectAttr, &o)
 }

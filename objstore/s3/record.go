@@ -125,7 +125,16 @@ const topDir = objstore.Ino(1)
 
 // save keeps the bucket's record.
 func (b *bucket) save(ctx context.Context) error {
-	return writeRecord(ctx, b.ns, b.dir, bucketAttr, &b.rec)
+	return commitRecord(ctx, b.ns, b.dir, bucketAttr, &b.rec)
+}
+
+// commitRecord writes a record and waits for stable storage, so that a crash
+// cannot bring back access that was revoked or lift a legal hold.
+func commitRecord[R bucketRecord | object](ctx context.Context, ns Namespace, ino objstore.Ino, name string, record *R) error {
+	if err := writeRecord(ctx, ns, ino, name, record); err != nil {
+		return err
+	}
+	return ns.Sync(ctx, ino)
 }
 
 // readRecord decodes an attribute; ok is false if there is none.
