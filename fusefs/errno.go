@@ -86,7 +86,7 @@ func (r *raw) status(op string, node uint64, err error) fuse.Status {
 		k == objstore.NoKey && !errors.Is(err, objstore.ErrKeyDestroyed)
 	if errno == syscall.EIO {
 		if silent, tell := r.away.tell(k, time.Now()); tell {
-			r.log.Error("input/output error", "op", op, "inode", objstore.Ino(node).String(), "err", err, "like_it_before", silent)
+			r.log.Error("input/output error", "op", op, "inode", objstore.Ino(node).String(), "err", err, "suppressed", silent)
 		}
 	}
 	if later {

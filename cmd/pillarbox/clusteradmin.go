@@ -139,7 +139,7 @@ func giveStatus(c *cli.Context, text func(io.Writer, *mon.Status) error) error {
 func runHealth(c *cli.Context) error {
 	detail := c.Args().First() == "detail"
 	if c.NArg() > 1 || c.NArg() == 1 && !detail {
-		return usageError("pillarbox health accepts only the optional argument 'detail'")
+		return usageError("pillarbox health accepts only the optional argument 'detail'; for a mount, run 'pillarbox status MOUNTPOINT'")
 	}
 	st := &mon.Status{}
 	var err error

@@ -24,6 +24,11 @@ func TestS3UsersThatAreNotThere(t *testing.T) {
 		}
 	}
 	expect(t, exitUsage, "s3", "key", "rm", "--data", data)
+	for dir, want := range map[string]string{"/example.org": "without a slash", "example.org/bob": "without a slash", "exmaple.org": "check the name"} {
+		if _, stderr := expect(t, exitFailure, "s3", "grant", dir, "alice", "read", "--data", data); !strings.Contains(stderr, want) {
+			t.Errorf("s3 grant %s: %q, want %q", dir, stderr, want)
+		}
+	}
 	if code := d.stop(t, unix.SIGTERM); code != exitOK {
 		t.Errorf("exit code %d\n%s", code, d.Log())
 	}

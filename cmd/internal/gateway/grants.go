@@ -3,9 +3,11 @@ package gateway
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"pillarbox/mon"
@@ -42,19 +44,33 @@ func Commands(store objstore.Store, monitors mon.S3Client) mon.S3Client {
 	return func(ctx context.Context, words []string, options map[string]string, answer any) (err error) {
 		switch {
 		case len(words) == 5 && slices.Equal(words[:2], []string{"s3", "grant"}) && words[4] != "none":
-			a, err := store.Lookup(ctx, objstore.VolumeRoot(objstore.RootVolume), words[2])
-			if err == nil && !a.IsDir() {
-				err = objstore.NotDir
-			}
+			dir, err := findTopLevel(ctx, store, words[2])
 			if err != nil {
-				return fmt.Errorf("/%s: %w", words[2], err)
+				return err
 			}
-			options = map[string]string{mon.S3GrantDirOption: strconv.FormatUint(uint64(a.Ino), 10)}
+			options = map[string]string{mon.S3GrantDirOption: strconv.FormatUint(uint64(dir), 10)}
 		case len(words) == 3 && slices.Equal(words[:2], []string{"s3", "survey"}):
 			return survey(ctx, store, words[2], answer)
 		}
 		return monitors(ctx, words, options, answer)
 	}
+}
+
+func findTopLevel(ctx context.Context, store objstore.Store, name string) (objstore.Ino, error) {
+	if strings.Contains(name, "/") {
+		return 0, fmt.Errorf("%q: give the name of a top-level directory, without a slash: %w", name, objstore.Invalid)
+	}
+	a, err := store.Lookup(ctx, objstore.VolumeRoot(objstore.RootVolume), name)
+	switch {
+	case errors.Is(err, objstore.NotFound):
+		return 0, fmt.Errorf("/%s: check the name, or create the directory on a mount first: %w", name, objstore.NotFound)
+	case err == nil && !a.IsDir():
+		err = objstore.NotDir
+	}
+	if err != nil {
+		return 0, fmt.Errorf("/%s: %w", name, err)
+	}
+	return a.Ino, nil
 }
 
 func survey(ctx context.Context, store objstore.Store, position string, answer any) error {
