@@ -150,19 +150,16 @@ func (s *Shipper) finishPicture(ctx context.Context) error {
 	if p == nil {
 		return nil
 	}
-	select {
-	case <-p.started:
-		if p.fresh && !p.begun {
-			if err := s.begin(p.from); err != nil {
-				return err
-			}
-			p.begun = true
+	// Read done before started. In the other order, a checkpoint that starts and
+	// ends between the two reads would be published without a run.
+	done := closed(p.done)
+	if p.fresh && !p.begun && closed(p.started) {
+		if err := s.begin(p.from); err != nil {
+			return err
 		}
-	default:
+		p.begun = true
 	}
-	select {
-	case <-p.done:
-	default:
+	if !done {
 		return nil
 	}
 	if p.err != nil {
@@ -202,6 +199,16 @@ func (s *Shipper) finishPicture(ctx context.Context) error {
 	s.mu.Unlock()
 	s.log.Info("checkpoint uploaded", "objects", len(p.parts), "bytes", p.bytes)
 	return nil
+}
+
+// closed reports whether c is closed.
+func closed(c <-chan struct{}) bool {
+	select {
+	case <-c:
+		return true
+	default:
+		return false
+	}
 }
 
 // dropPicture ends a checkpoint that failed.

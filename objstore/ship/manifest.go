@@ -120,6 +120,10 @@ func (s *sealer) putManifest(ctx context.Context, store pool.Store, epoch uint32
 	if err != nil {
 		return fmt.Errorf("encode a manifest: %w", err)
 	}
+	// An invalid manifest would replace the last good one and stop shipping and rebuilds.
+	if _, err := parseManifest(b); err != nil {
+		return fmt.Errorf("refuse to upload an invalid manifest: %w", err)
+	}
 	return s.put(ctx, store, manifestName(epoch), b)
 }
 
