@@ -67,10 +67,18 @@ func (s healthStore) await(want ...string) (out string) {
 	return out
 }
 
+// wantMetric waits until the metrics contain line. Health follows periodic
+// reports, so a single sample may show a transient state.
 func (s healthStore) wantMetric(line string) {
 	s.t.Helper()
-	if text := get(s.t, "http://"+s.metrics+"/metrics"); !strings.Contains(text, "\n"+line+"\n") {
-		s.t.Errorf("the metrics lack %s", line)
+	for expired := range harness.Poll() {
+		text := get(s.t, "http://"+s.metrics+"/metrics")
+		if strings.Contains(text, "\n"+line+"\n") {
+			return
+		}
+		if expired {
+			s.t.Fatalf("the metrics lack %s:\n%s", line, text)
+		}
 	}
 }
 
