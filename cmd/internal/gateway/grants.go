@@ -58,7 +58,8 @@ func Commands(store objstore.Store, monitors mon.S3Client) mon.S3Client {
 
 func findTopLevel(ctx context.Context, store objstore.Store, name string) (objstore.Ino, error) {
 	if strings.Contains(name, "/") {
-		return 0, fmt.Errorf("%q: give the name of a top-level directory, without a slash: %w", name, objstore.Invalid)
+		path := "/" + strings.TrimPrefix(name, "/")
+		return 0, fmt.Errorf("%s: give the name of a top-level directory, without a slash: %w", path, objstore.Invalid)
 	}
 	a, err := store.Lookup(ctx, objstore.VolumeRoot(objstore.RootVolume), name)
 	switch {
