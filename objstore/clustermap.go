@@ -19,7 +19,8 @@ const (
 	CodedFormat    = 4 // erasure-coded data pools, of which OSDs know what they hold
 	RatiosFormat   = 5 // ratios of full disks
 	BackfillFormat = 6 // a ratio of those too full for recovery
-	MapFormat      = BackfillFormat
+	GrowthFormat   = 7 // a pool has split its placement groups, or has a device class
+	MapFormat      = GrowthFormat
 )
 
 // PoolKind says what a pool holds.
@@ -78,12 +79,17 @@ type Pool struct {
 	Kind          PoolKind `json:"kind"`
 	Size          int      `json:"size"`                     // replicas wanted, or shards
 	MinSize       int      `json:"min_size"`                 // replicas a write must reach
-	PGs           int      `json:"pgs"`                      // placement groups; fixed for life in a meta pool
+	PGs           int      `json:"pgs"`                      // placement groups
 	ChunkSize     int      `json:"chunk_size,omitempty"`     // file bytes that a new chunk covers at most; of a data pool
 	FailureDomain string   `json:"failure_domain,omitempty"` // osd, host or rack: no two replicas share one; empty: host
 	Coding        *Coding  `json:"coding,omitempty"`         // nil: replicated
 	Upmaps        []Upmap  `json:"upmaps,omitempty"`
 	Outside       *Outside `json:"outside,omitempty"` // of a data pool: where else than on OSDs its chunks lie
+
+	// These are zero until the pool gains placement groups; see pgs.go.
+	FirstPGs  int `json:"first_pgs,omitempty"`  // PGs when the pool was created
+	TargetPGs int `json:"target_pgs,omitempty"` // the monitors raise PGs to this; 0: no split is pending
+	PlacedPGs int `json:"placed_pgs,omitempty"` // groups from this number on are placed as their ancestors; 0: none is
 }
 
 // Outside is a store of others that a data pool lies in: clients, who have the
@@ -226,6 +232,9 @@ func (m *Map) NeededFormat() int {
 		if p.Coding != nil {
 			needed = max(needed, CodedFormat)
 		}
+		if p.FirstPGs != 0 {
+			needed = max(needed, GrowthFormat)
+		}
 		if p.Kind == DataPool {
 			pools++
 		}
@@ -265,6 +274,9 @@ func (m *Map) poolFault() string {
 		}
 		if p.Size < 1 || p.Size > maxSize || p.MinSize < 1 || p.MinSize > p.Size {
 			return fmt.Sprintf("pool %q has size %d and min_size %d", p.Name, p.Size, p.MinSize)
+		}
+		if why := p.growthFault(); why != "" {
+			return why
 		}
 		switch p.Kind {
 		case MetaPool:
@@ -393,17 +405,15 @@ func (m *Map) HasFlag(flag string) bool { return slices.Contains(m.Flags, flag) 
 // ChunkPG is the placement group of a data pool that a chunk lies in.
 func (p *Pool) ChunkPG(id ChunkID) uint32 {
 	h := mix64(uint64(id.Ino) ^ mix64(uint64(id.Index)<<1|1) ^ mix64(id.Version))
-	return uint32(h % uint64(p.PGs))
+	return p.fold(h, p.PGs)
 }
 
 // Group is the placement group of the meta pool that a volume lives in, by
-// arithmetic alone and the same for the life of the store. The root volume's
+// arithmetic alone. It changes only when that group splits. The root volume's
 // is 0. The map must be valid.
 func (m *Map) Group(v VolumeID) uint32 {
-	if v == RootVolume {
-		return 0
-	}
-	return uint32(mix64(uint64(v)) % uint64(m.Meta().PGs))
+	meta := m.Meta()
+	return meta.fold(v.Hash(), meta.PGs)
 }
 
 // mix64 is the finalizer of splitmix64: every bit of x reaches every bit of the

@@ -65,7 +65,7 @@ func (m *Map) Acting(pool *Pool, pg uint32) []int {
 	if pool.Outside != nil {
 		return nil // no OSD does
 	}
-	p := m.place()
+	p, pg := m.place(), pool.PlacedAs(pg)
 	x := mix64(uint64(pool.ID)<<32 | uint64(pg))
 	set := p.tree.Select(x, pool.Size, pool.Domain(), pool.Coding != nil)
 	for _, pair := range p.upmaps[pool.ID][pg] {

@@ -64,7 +64,7 @@ func spoil(t *testing.T, o *OSD, pg uint32, vol objstore.VolumeID) {
 	t.Helper()
 	var wrong []kv
 	spoilt := map[string]bool{}
-	_, err := o.flushed().scan(pg, nil, nil, func(key, value []byte) bool {
+	_, err := o.flushed().scan(spanOf(o.Map(), pg), nil, nil, func(key, value []byte) bool {
 		what, _, _ := strings.Cut(volume.Describe(key), fmt.Sprintf(" %d:", vol))
 		switch {
 		case spoilt[what]:

@@ -168,7 +168,7 @@ func (g *group) picture(ctx context.Context, index uint64) (st *state, release f
 		ts := base.txn.ReadTs()
 		g.osd.holdTS(ts, +1)
 		base.txn = g.osd.db.NewTransactionAt(ts, false)
-		st = &state{group: g.id, active: &layer{}, base: base}
+		st = &state{span: g.st.span, active: &layer{}, base: base}
 		release = func() {
 			base.txn.Discard()
 			g.osd.holdTS(ts, -1)

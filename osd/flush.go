@@ -553,10 +553,11 @@ func (b *batch) group(f frozenGroup, collect func([]kv)) error {
 		applied: l.last, appliedTerm: l.term, term: g.hard.term, vote: g.hard.vote,
 		members: g.hard.members, membersIndex: g.hard.membersIndex, since: g.hard.since,
 	}
+	sp := g.st.span
 	g.mu.RUnlock()
 	var err error
 	l.keys.Scan(func(key string, value []byte) bool {
-		err = b.put(g.id, volume.Write{Key: []byte(key), Value: value}, collect)
+		err = b.put(sp, volume.Write{Key: []byte(key), Value: value}, collect)
 		return err == nil
 	})
 	if err != nil {
@@ -572,7 +573,7 @@ func (b *batch) group(f frozenGroup, collect func([]kv)) error {
 const looseMax = 1 << 20
 
 // put writes down one key of a group's state, or one body.
-func (b *batch) put(group uint32, w volume.Write, collect func([]kv)) error {
+func (b *batch) put(sp span, w volume.Write, collect func([]kv)) error {
 	o := b.osd
 	id, body := volume.ParseBodyKey(w.Key)
 	switch {
@@ -596,12 +597,12 @@ func (b *batch) put(group uint32, w volume.Write, collect func([]kv)) error {
 			b.forget(id, loc, collect)
 		}
 	case w.Value == nil:
-		full := stateKey(group, w.Key)
+		full := sp.key(w.Key)
 		if _, gone := o.base.txn.Get(full); !errors.Is(gone, badger.ErrKeyNotFound) {
 			collect([]kv{{full, nil}})
 		}
 	default:
-		collect([]kv{{stateKey(group, w.Key), w.Value}})
+		collect([]kv{{sp.key(w.Key), w.Value}})
 	}
 	return nil
 }

@@ -106,7 +106,7 @@ func newGroup(o *OSD, id uint32, rec groupRecord) (*group, error) {
 	g.hard, g.members = rec, rec.members
 	g.executed, g.committed, g.last, g.term = rec.applied, rec.applied, rec.applied, rec.appliedTerm
 	g.commitMarks = [2]uint64{rec.applied, rec.applied}
-	g.st = state{group: id, active: &layer{}, base: o.flushed()}
+	g.st = state{span: spanOf(o.Map(), id), active: &layer{}, base: o.flushed()}
 	if rec.applied == 0 {
 		return g, nil // a new member: it gets everything from the leader
 	}

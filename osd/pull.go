@@ -72,7 +72,7 @@ func (o *OSD) PullGroup(ctx context.Context, pg uint32, send func(GroupPiece) er
 	if err := send(GroupPiece{Head: head}); err != nil {
 		return err
 	}
-	if _, err := base.scan(pg, nil, nil, func(key, value []byte) bool {
+	if _, err := base.scan(spanOf(o.Map(), pg), nil, nil, func(key, value []byte) bool {
 		err = ctx.Err()
 		if err == nil {
 			err = send(GroupPiece{Key: append([]byte(nil), key...), Value: append([]byte(nil), value...)})
@@ -310,7 +310,7 @@ func (in *install) take(p GroupPiece) error {
 		in.kvs = append(in.kvs, kv{chunkKey(id), encodeLoc(nil, loc)})
 		in.size += 64
 	} else {
-		in.kvs = append(in.kvs, kv{stateKey(in.pg, p.Key), p.Value})
+		in.kvs = append(in.kvs, kv{spanOf(in.osd.Map(), in.pg).key(p.Key), p.Value})
 		in.size += len(p.Key) + len(p.Value)
 	}
 	if in.size < installBatch {
@@ -374,8 +374,8 @@ func (in *install) wipe() error {
 // wipeGroup removes a group's keys and bodies from the database. Under flushMu.
 func (o *OSD) wipeGroup(pg uint32) error {
 	b := newBatch(o)
-	if _, err := o.base.scan(pg, nil, nil, func(key, _ []byte) bool {
-		b.add([]kv{{stateKey(pg, key), nil}})
+	if _, err := o.base.scan(spanOf(o.Map(), pg), nil, nil, func(key, _ []byte) bool {
+		b.add([]kv{{spanOf(o.Map(), pg).key(key), nil}})
 		return b.err == nil
 	}); err != nil {
 		return err

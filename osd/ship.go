@@ -90,7 +90,7 @@ func (o *OSD) Picture(ctx context.Context, begin func(from uint64) error, fn fun
 	}
 	for _, g := range o.hosted() {
 		var failed error
-		_, err := base.scan(g.id, nil, nil, func(key, value []byte) bool {
+		_, err := base.scan(spanOf(o.Map(), g.id), nil, nil, func(key, value []byte) bool {
 			if failed = ctx.Err(); failed == nil && isVolumes(key) {
 				failed = fn(volume.Write{Key: append([]byte(nil), key...), Value: append([]byte{}, value...)})
 			}
@@ -156,7 +156,7 @@ func (o *OSD) Restore(d volume.Delta) error {
 			}
 		}
 		pg := o.Map().Group(objstore.VolumeID(binary.BigEndian.Uint32(w.Key)))
-		if err := b.put(pg, w, b.add); err != nil {
+		if err := b.put(spanOf(o.Map(), pg), w, b.add); err != nil {
 			return err
 		}
 	}

@@ -73,7 +73,7 @@ func (s snapshot) get(key []byte) ([]byte, error) {
 // state is a group's keys: the layer being written, the one being flushed, and
 // the database below. It is a volume.View. The group's mu guards it.
 type state struct {
-	group  uint32
+	span   span
 	active *layer
 	frozen *layer // nil unless a flush is under way
 	base   snapshot
@@ -92,7 +92,7 @@ func (s *state) Get(key []byte) ([]byte, error) {
 	if id, ok := volume.ParseBodyKey(key); ok {
 		return s.base.body(id)
 	}
-	return s.base.get(stateKey(s.group, key))
+	return s.base.get(s.span.key(key))
 }
 
 // body reads a resident chunk whole.
@@ -159,7 +159,7 @@ func (c *cursor) next() {
 // newest value of each key winning.
 func (s *state) Scan(prefix, after []byte, fn func(key, value []byte) bool) error {
 	return s.scanOver(func(fn func(key, value []byte) bool) (more bool, err error) {
-		return s.base.scan(s.group, prefix, after, fn)
+		return s.base.scan(s.span, prefix, after, fn)
 	}, prefix, after, fn)
 }
 
@@ -204,30 +204,4 @@ func (s *state) scanOver(below func(fn func(key, value []byte) bool) (more bool,
 		emit("", false)
 	}
 	return err
-}
-
-// scan walks the database's keys of a group; more is false if fn ended it.
-func (s snapshot) scan(group uint32, prefix, after []byte, fn func(key, value []byte) bool) (more bool, err error) {
-	full := stateKey(group, prefix)
-	it := s.txn.NewIterator(badger.IteratorOptions{Prefix: full})
-	defer it.Close()
-	from := full
-	if after != nil && bytes.Compare(after, prefix) > 0 {
-		from = stateKey(group, after)
-	}
-	for it.Seek(from); it.ValidForPrefix(full); it.Next() {
-		item := it.Item()
-		key := item.Key()[3:]
-		if after != nil && bytes.Equal(key, after) {
-			continue
-		}
-		more := true
-		if err := item.Value(func(v []byte) error { more = fn(key, v); return nil }); err != nil {
-			return false, fmt.Errorf("scan the database at key %x: %w", item.Key(), err)
-		}
-		if !more {
-			return false, nil
-		}
-	}
-	return true, nil
 }

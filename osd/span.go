@@ -1,0 +1,95 @@
+package osd
+
+import (
+	"bytes"
+	"encoding/binary"
+	"fmt"
+	"math"
+
+	"github.com/dgraph-io/badger/v4"
+
+	"pillarbox/objstore"
+)
+
+// span identifies the keys of one placement group.
+//
+// A volume's keys are stored under the number of the group that held the volume
+// when the pool was created, so a split rewrites none of them. Groups with a common
+// ancestor share that prefix and tell their volumes apart by hash. A group's other
+// keys, which describe its clients, are stored under its own number.
+type span struct {
+	pg     uint32
+	first  uint32 // number of groups that the pool was created with
+	stride uint32 // the group holds the volumes with Hash()%stride == pg
+}
+
+// spanOf returns the span that a cluster map gives a group. A replica's own span
+// may be older or newer.
+func spanOf(m *objstore.Map, pg uint32) span {
+	return span{pg: pg, first: uint32(m.Meta().InitialPGs()), stride: m.Meta().Stride(pg)}
+}
+
+// holds reports whether a volume belongs to the group.
+func (s span) holds(v objstore.VolumeID) bool { return v.Hash()%uint64(s.stride) == uint64(s.pg) }
+
+// volumeOfKey returns the volume that a key or key prefix belongs to.
+func volumeOfKey(key []byte) (objstore.VolumeID, bool) {
+	if len(key) < 4 || !isVolumes(key) {
+		return 0, false
+	}
+	return objstore.VolumeID(binary.BigEndian.Uint32(key)), true
+}
+
+// key returns the database key of one of the group's keys.
+func (s span) key(key []byte) []byte {
+	if isVolumes(key) {
+		return stateKey(s.pg%s.first, key)
+	}
+	return stateKey(s.pg, key)
+}
+
+// scan calls fn in order with the flushed keys of a span that have a prefix and
+// follow after. More is false if fn ended the scan.
+func (s snapshot) scan(sp span, prefix, after []byte, fn func(key, value []byte) bool) (more bool, err error) {
+	if len(prefix) > 0 {
+		return s.scanPrefix(sp, sp.key(prefix), after, fn)
+	}
+	if len(after) == 0 || isVolumes(after) {
+		if more, err = s.scanPrefix(sp, stateKey(sp.pg%sp.first, nil), after, fn); !more || err != nil || sp.pg < sp.first {
+			return more, err
+		}
+	}
+	return s.scanPrefix(sp, stateKey(sp.pg, nil), after, fn)
+}
+
+// scanPrefix is scan within one prefix of the database.
+func (s snapshot) scanPrefix(sp span, full, after []byte, fn func(key, value []byte) bool) (more bool, err error) {
+	it := s.txn.NewIterator(badger.IteratorOptions{Prefix: full})
+	defer it.Close()
+	group := uint32(binary.BigEndian.Uint16(full[1:]))
+	from := full
+	if bytes.Compare(after, full[3:]) > 0 {
+		from = stateKey(group, after)
+	}
+	for it.Seek(from); it.ValidForPrefix(full); {
+		item := it.Item()
+		key := item.Key()[3:]
+		vol, inVolume := volumeOfKey(key)
+		switch {
+		case !inVolume && group != sp.pg: // the ancestor's clients
+			return true, nil
+		case inVolume && sp.stride > sp.first && !sp.holds(vol) && vol < math.MaxUint32:
+			it.Seek(stateKey(group, binary.BigEndian.AppendUint32(nil, uint32(vol)+1)))
+			continue
+		case after == nil || !bytes.Equal(key, after):
+			if err := item.Value(func(v []byte) error { more = fn(key, v); return nil }); err != nil {
+				return false, fmt.Errorf("scan the database at key %x: %w", item.Key(), err)
+			}
+			if !more {
+				return false, nil
+			}
+		}
+		it.Next()
+	}
+	return true, nil
+}
