@@ -38,6 +38,9 @@ type Report struct {
 	Damaged   []objstore.Ino `json:"damaged,omitempty"`   // files with Bad chunks; at most MaxDamaged
 	Failure   string         `json:"failure,omitempty"`   // why it refuses requests
 
+	MapFormat int    `json:"map_format,omitempty"` // the newest that it reads; 0 from the first release
+	Run       string `json:"run,omitempty"`        // OSDInfo.Run of the process that reports
+
 	Unrenewed string `json:"unrenewed,omitempty"` // why its certificate cannot be renewed
 
 	Map *objstore.Map `json:"map,omitempty"` // that it goes by, if the monitors have told it an older one since
@@ -93,6 +96,7 @@ type JoinRequest struct {
 	Request   []byte // for a certificate; PEM
 	OSD       objstore.OSDInfo
 	PeerAddr  string // of a monitor
+	MapFormat int    // the newest that the program reads; 0 from the first release
 }
 
 // Joined answers it.
@@ -108,6 +112,13 @@ type Joined struct {
 func (m *Monitor) Join(ctx context.Context, r JoinRequest) (*Joined, error) {
 	t, err := m.lookToken(ctx, r.TokenHash)
 	if err != nil {
+		return nil, err
+	}
+	cm, err := m.Map(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if err := admit(cm, r.MapFormat); err != nil {
 		return nil, err
 	}
 	j := &Joined{Identity: pki.Identity{Role: t.Role, Name: t.Name}, OSD: -1}
@@ -156,11 +167,20 @@ func checkOSD(o objstore.OSDInfo) error {
 // refused: an empty disk must not be taken for a full one. So is a copy of it, or one
 // from a backup: it would vote on what it has forgotten that it acknowledged.
 func (m *Monitor) Boot(ctx context.Context, b objstore.OSDInfo) (*objstore.Map, error) {
+	return m.BootWithFormat(ctx, b, objstore.MapFormat)
+}
+
+// BootWithFormat is Boot for an OSD that reads maps up to the given format, which
+// is 0 for the first release. Unsupported: the map is newer.
+func (m *Monitor) BootWithFormat(ctx context.Context, b objstore.OSDInfo, format int) (*objstore.Map, error) {
 	there, err := m.reports(ctx)
 	if err != nil {
 		return nil, err
 	}
 	return m.Update(ctx, func(cm *objstore.Map) error {
+		if err := admit(cm, format); err != nil {
+			return err
+		}
 		o := cm.OSD(b.ID)
 		switch {
 		case o == nil:

@@ -105,7 +105,7 @@ func findOSD(cm *objstore.Map, arg string) (*objstore.OSDInfo, error) {
 // still needs option force.
 func (m *Monitor) change(ctx context.Context, options map[string]string, fn func(*objstore.Map) error) (any, error) {
 	same := false
-	cm, err := m.Update(ctx, func(cm *objstore.Map) error {
+	cm, err := m.update(ctx, options[force] == "true", func(cm *objstore.Map) error {
 		was := cm.Clone()
 		if err := fn(cm); err != nil {
 			return err

@@ -150,7 +150,7 @@ func (m *Monitor) present(ctx context.Context, info objstore.MonInfo, p *presenc
 		p.announced = true
 		m.log.Info("in the quorum", "name", info.Name)
 	}
-	say := info.Addr + " " + featureS3Index
+	say := strings.Join(append([]string{info.Addr, featureS3Index}, m.formatWords()...), " ")
 	if why := m.unrenewed.Load(); why != nil && *why != "" {
 		say += "\n" + *why
 	}
@@ -192,6 +192,19 @@ func (m *Monitor) monsThere(ctx context.Context) (map[string]string, error) {
 
 // monsWithout returns the other monitors that are down or lack a feature.
 func (m *Monitor) monsWithout(ctx context.Context, feature string) (names []string, err error) {
+	peers, err := m.peerWords(ctx)
+	for name, words := range peers {
+		if !slices.Contains(words, feature) {
+			names = append(names, name)
+		}
+	}
+	slices.Sort(names)
+	return names, err
+}
+
+// peerWords returns the words that each other monitor announces; none if it is down.
+func (m *Monitor) peerWords(ctx context.Context) (map[string][]string, error) {
+	peers := map[string][]string{}
 	list, err := m.client.MemberList(ctx)
 	if err != nil {
 		return nil, fmt.Errorf("list the monitors: %w", m.cause(err))
@@ -211,9 +224,8 @@ func (m *Monitor) monsWithout(ctx context.Context, feature string) (names []stri
 				return nil, fmt.Errorf("look for monitors: %w", err)
 			}
 		}
-		if line, _, _ := strings.Cut(string(said), "\n"); !slices.Contains(strings.Fields(line), feature) {
-			names = append(names, cmp.Or(mem.Name, strings.Join(mem.PeerURLs, ",")))
-		}
+		line, _, _ := strings.Cut(string(said), "\n")
+		peers[cmp.Or(mem.Name, strings.Join(mem.PeerURLs, ","))] = strings.Fields(line)
 	}
-	return names, nil
+	return peers, nil
 }

@@ -40,6 +40,7 @@ type Monitor struct {
 
 	unrenewed atomic.Pointer[string] // see Unrenewed
 	outage    outageTimer
+	outdated  outdatedClients
 
 	reclaiming  gate
 	liveBytes   atomic.Int64 // of the database after the last compaction
@@ -196,14 +197,20 @@ func parseMap(sealed []byte) (*objstore.Map, error) {
 
 // Update changes the map with fn and gives it the next epoch; it returns the
 // new map. fn may be called several times, for others change it, too. An error
-// of fn is returned and changes nothing.
+// of fn is returned and changes nothing. NotPermitted: the change needs a map
+// format that a daemon or a connected client may be unable to read.
 func (m *Monitor) Update(ctx context.Context, fn func(*objstore.Map) error) (*objstore.Map, error) {
+	return m.update(ctx, false, fn)
+}
+
+// update is Update. If forced, it may raise the format beyond what clients read.
+func (m *Monitor) update(ctx context.Context, forced bool, fn func(*objstore.Map) error) (*objstore.Map, error) {
 	for {
 		cm, rev, err := m.current(ctx)
 		if err != nil {
 			return nil, err
 		}
-		epoch := cm.Epoch
+		epoch, format := cm.Epoch, cm.Format
 		if err := fn(cm); err != nil {
 			return nil, err
 		}
@@ -211,6 +218,11 @@ func (m *Monitor) Update(ctx context.Context, fn func(*objstore.Map) error) (*ob
 		cm.Format = max(cm.Format, cm.NeededFormat())
 		if err := cm.Validate(); err != nil {
 			return nil, err
+		}
+		if cm.Format > max(format, baseFormat) {
+			if err := m.checkFormat(ctx, cm, forced); err != nil {
+				return nil, err
+			}
 		}
 		b, err := json.Marshal(cm)
 		if err != nil {

@@ -162,7 +162,7 @@ func pause(ctx context.Context, d time.Duration) {
 // Map is the cluster map.
 func (c *Client) Map(ctx context.Context) (m *objstore.Map, err error) {
 	err = c.call(ctx, "get the cluster map", func(ctx context.Context, mc monv1.MonClient) error {
-		w, err := mc.Watch(ctx, &monv1.WatchRequest{})
+		w, err := mc.Watch(ctx, &monv1.WatchRequest{MapFormat: objstore.MapFormat})
 		if err != nil {
 			return err
 		}
@@ -205,7 +205,7 @@ func (c *Client) Watch(ctx context.Context, fn func(*objstore.Map)) {
 }
 
 func (c *Client) follow(ctx context.Context, mc monv1.MonClient, epoch *uint64, fn func(*objstore.Map)) error {
-	w, err := mc.Watch(ctx, &monv1.WatchRequest{})
+	w, err := mc.Watch(ctx, &monv1.WatchRequest{MapFormat: objstore.MapFormat})
 	if err != nil {
 		return err
 	}
@@ -254,7 +254,7 @@ func (c *Client) Renew(ctx context.Context, request []byte) (cert []byte, err er
 // Boot says that an OSD is up at an address, and returns the map that says so.
 func (c *Client) Boot(ctx context.Context, o objstore.OSDInfo) (m *objstore.Map, err error) {
 	err = c.call(ctx, "announce the OSD", func(ctx context.Context, mc monv1.MonClient) error {
-		r, err := mc.Boot(ctx, &monv1.BootRequest{Id: int32(o.ID), Uuid: o.UUID, Addr: o.Addr, Starts: o.Starts, Run: o.Run})
+		r, err := mc.Boot(ctx, &monv1.BootRequest{Id: int32(o.ID), Uuid: o.UUID, Addr: o.Addr, Starts: o.Starts, Run: o.Run, MapFormat: objstore.MapFormat})
 		if err == nil {
 			m, err = objstore.ParseMap(r.Map)
 		}
@@ -355,6 +355,7 @@ func Join(ctx context.Context, t pki.Token, o objstore.OSDInfo, peerAddr string)
 		attempt, cancel := context.WithTimeout(ctx, attemptTime)
 		r, err := monv1.NewMonClient(conn).Join(attempt, &monv1.JoinRequest{
 			Secret: t.Secret, Request: request, Uuid: o.UUID, Host: o.Host, Rack: o.Rack, Weight: o.Weight, PeerUrl: peerAddr,
+			MapFormat: objstore.MapFormat,
 		})
 		cancel()
 		conn.Close()

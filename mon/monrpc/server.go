@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"net"
 	"slices"
 	"strconv"
 	"strings"
@@ -17,6 +18,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/keepalive"
+	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
 
 	"pillarbox/guard"
@@ -158,8 +160,8 @@ func (s *Server) Join(ctx context.Context, r *monv1.JoinRequest) (*monv1.JoinRep
 	}
 	j, err := s.mon.Join(ctx, mon.JoinRequest{
 		TokenHash: pki.Token{Secret: r.Secret}.Hash(), Request: r.Request,
-		PeerAddr: r.PeerUrl,
-		OSD:      objstore.OSDInfo{UUID: r.Uuid, Host: r.Host, Rack: r.Rack, Weight: r.Weight, In: true},
+		PeerAddr: r.PeerUrl, MapFormat: int(r.MapFormat),
+		OSD: objstore.OSDInfo{UUID: r.Uuid, Host: r.Host, Rack: r.Rack, Weight: r.Weight, In: true},
 	})
 	if err != nil {
 		return nil, err
@@ -196,8 +198,11 @@ func (s *Server) Renew(ctx context.Context, r *monv1.RenewRequest) (*monv1.Renew
 }
 
 // Watch implements monv1.MonServer.
-func (s *Server) Watch(_ *monv1.WatchRequest, out grpc.ServerStreamingServer[monv1.MapReply]) error {
+func (s *Server) Watch(r *monv1.WatchRequest, out grpc.ServerStreamingServer[monv1.MapReply]) error {
 	id, _ := out.Context().Value(callerKey{}).(pki.Identity)
+	if id.Role != pki.OSD && id.Role != pki.Mon {
+		defer s.mon.TrackClient(clientName(out.Context(), id), int(r.MapFormat))()
+	}
 	maps, err := s.mon.Watch(out.Context())
 	if err != nil {
 		return err
@@ -212,6 +217,16 @@ func (s *Server) Watch(_ *monv1.WatchRequest, out grpc.ServerStreamingServer[mon
 		}
 	}
 	return fmt.Errorf("watch the cluster map: %w", objstore.Unavailable)
+}
+
+// clientName includes the address, because several hosts can share credentials.
+func clientName(ctx context.Context, id pki.Identity) string {
+	if p, ok := peer.FromContext(ctx); ok {
+		if host, _, err := net.SplitHostPort(p.Addr.String()); err == nil {
+			return id.Name + " at " + host
+		}
+	}
+	return id.Name
 }
 
 // Session implements monv1.MonServer.
@@ -241,7 +256,7 @@ func (s *Server) Boot(ctx context.Context, r *monv1.BootRequest) (*monv1.MapRepl
 	if int(r.Id) != id || len(r.Uuid) != 36 || r.Addr == "" || len(r.Addr) > 255 || len(r.Run) > 64 {
 		return nil, bad(fmt.Errorf("boot of osd.%d by osd.%d at %q: %w", r.Id, id, r.Addr, objstore.Invalid))
 	}
-	m, err := s.mon.Boot(ctx, objstore.OSDInfo{ID: id, UUID: r.Uuid, Addr: r.Addr, Starts: r.Starts, Run: r.Run})
+	m, err := s.mon.BootWithFormat(ctx, objstore.OSDInfo{ID: id, UUID: r.Uuid, Addr: r.Addr, Starts: r.Starts, Run: r.Run}, int(r.MapFormat))
 	if err != nil {
 		return nil, err
 	}

@@ -156,6 +156,7 @@ func (d *osdDaemon) serve(ctx context.Context, o *osd.OSD, conns *osdrpc.Conns, 
 	report := func() mon.Report {
 		r := health.Report(ctx, o)
 		r.Dropped, r.Unrenewed = server.Dropped.Counts(), *renewalFailure.Load()
+		r.MapFormat, r.Run = objstore.MapFormat, d.info.Run
 		if newest := d.self.Mons.Told(); newest > 0 && newest < r.Epoch { // the monitors were restored from a backup
 			r.Map = o.Map()
 		}

@@ -32,7 +32,8 @@ type JoinRequest struct {
 	Host          string                 `protobuf:"bytes,4,opt,name=host,proto3" json:"host,omitempty"`       // where an OSD stands
 	Rack          string                 `protobuf:"bytes,5,opt,name=rack,proto3" json:"rack,omitempty"`
 	Weight        float64                `protobuf:"fixed64,6,opt,name=weight,proto3" json:"weight,omitempty"`
-	PeerUrl       string                 `protobuf:"bytes,7,opt,name=peer_url,json=peerUrl,proto3" json:"peer_url,omitempty"` // of a monitor
+	PeerUrl       string                 `protobuf:"bytes,7,opt,name=peer_url,json=peerUrl,proto3" json:"peer_url,omitempty"`        // of a monitor
+	MapFormat     uint32                 `protobuf:"varint,8,opt,name=map_format,json=mapFormat,proto3" json:"map_format,omitempty"` // the newest that the caller reads; 0 from the first release
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -114,6 +115,13 @@ func (x *JoinRequest) GetPeerUrl() string {
 		return x.PeerUrl
 	}
 	return ""
+}
+
+func (x *JoinRequest) GetMapFormat() uint32 {
+	if x != nil {
+		return x.MapFormat
+	}
+	return 0
 }
 
 type JoinReply struct {
@@ -306,6 +314,7 @@ func (x *RenewReply) GetCertificate() []byte {
 
 type WatchRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
+	MapFormat     uint32                 `protobuf:"varint,1,opt,name=map_format,json=mapFormat,proto3" json:"map_format,omitempty"` // as in JoinRequest
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -338,6 +347,13 @@ func (x *WatchRequest) ProtoReflect() protoreflect.Message {
 // Deprecated: Use WatchRequest.ProtoReflect.Descriptor instead.
 func (*WatchRequest) Descriptor() ([]byte, []int) {
 	return file_mon_monrpc_monv1_mon_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *WatchRequest) GetMapFormat() uint32 {
+	if x != nil {
+		return x.MapFormat
+	}
+	return 0
 }
 
 type MapReply struct {
@@ -480,8 +496,10 @@ type BootRequest struct {
 	Host          string                 `protobuf:"bytes,4,opt,name=host,proto3" json:"host,omitempty"`
 	Rack          string                 `protobuf:"bytes,5,opt,name=rack,proto3" json:"rack,omitempty"`
 	Weight        float64                `protobuf:"fixed64,6,opt,name=weight,proto3" json:"weight,omitempty"`
-	Starts        uint64                 `protobuf:"varint,7,opt,name=starts,proto3" json:"starts,omitempty"` // how often the directory was started, this time included
-	Run           string                 `protobuf:"bytes,8,opt,name=run,proto3" json:"run,omitempty"`        // a word that tells this start from others
+	Starts        uint64                 `protobuf:"varint,7,opt,name=starts,proto3" json:"starts,omitempty"`                              // how often the directory was started, this time included
+	Run           string                 `protobuf:"bytes,8,opt,name=run,proto3" json:"run,omitempty"`                                     // a word that tells this start from others
+	MapFormat     uint32                 `protobuf:"varint,9,opt,name=map_format,json=mapFormat,proto3" json:"map_format,omitempty"`       // as in JoinRequest
+	DeviceClass   string                 `protobuf:"bytes,10,opt,name=device_class,json=deviceClass,proto3" json:"device_class,omitempty"` // for an OSD that has none yet
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -568,6 +586,20 @@ func (x *BootRequest) GetStarts() uint64 {
 func (x *BootRequest) GetRun() string {
 	if x != nil {
 		return x.Run
+	}
+	return ""
+}
+
+func (x *BootRequest) GetMapFormat() uint32 {
+	if x != nil {
+		return x.MapFormat
+	}
+	return 0
+}
+
+func (x *BootRequest) GetDeviceClass() string {
+	if x != nil {
+		return x.DeviceClass
 	}
 	return ""
 }
@@ -752,7 +784,7 @@ var File_mon_monrpc_monv1_mon_proto protoreflect.FileDescriptor
 
 const file_mon_monrpc_monv1_mon_proto_rawDesc = "" +
 	"\n" +
-	"\x1amon/monrpc/monv1/mon.proto\x12\x10pillarbox.mon.v1\"\xae\x01\n" +
+	"\x1amon/monrpc/monv1/mon.proto\x12\x10pillarbox.mon.v1\"\xcd\x01\n" +
 	"\vJoinRequest\x12\x16\n" +
 	"\x06secret\x18\x01 \x01(\tR\x06secret\x12\x18\n" +
 	"\arequest\x18\x02 \x01(\fR\arequest\x12\x12\n" +
@@ -760,7 +792,9 @@ const file_mon_monrpc_monv1_mon_proto_rawDesc = "" +
 	"\x04host\x18\x04 \x01(\tR\x04host\x12\x12\n" +
 	"\x04rack\x18\x05 \x01(\tR\x04rack\x12\x16\n" +
 	"\x06weight\x18\x06 \x01(\x01R\x06weight\x12\x19\n" +
-	"\bpeer_url\x18\a \x01(\tR\apeerUrl\"\xc9\x01\n" +
+	"\bpeer_url\x18\a \x01(\tR\apeerUrl\x12\x1d\n" +
+	"\n" +
+	"map_format\x18\b \x01(\rR\tmapFormat\"\xc9\x01\n" +
 	"\tJoinReply\x12\x12\n" +
 	"\x04role\x18\x01 \x01(\tR\x04role\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x0e\n" +
@@ -774,14 +808,16 @@ const file_mon_monrpc_monv1_mon_proto_rawDesc = "" +
 	"\arequest\x18\x01 \x01(\fR\arequest\".\n" +
 	"\n" +
 	"RenewReply\x12 \n" +
-	"\vcertificate\x18\x01 \x01(\fR\vcertificate\"\x0e\n" +
-	"\fWatchRequest\"\x1c\n" +
+	"\vcertificate\x18\x01 \x01(\fR\vcertificate\"-\n" +
+	"\fWatchRequest\x12\x1d\n" +
+	"\n" +
+	"map_format\x18\x01 \x01(\rR\tmapFormat\"\x1c\n" +
 	"\bMapReply\x12\x10\n" +
 	"\x03map\x18\x01 \x01(\fR\x03map\"\x10\n" +
 	"\x0eSessionRequest\"<\n" +
 	"\fSessionReply\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x1c\n" +
-	"\tsignature\x18\x02 \x01(\fR\tsignature\"\xaf\x01\n" +
+	"\tsignature\x18\x02 \x01(\fR\tsignature\"\xf1\x01\n" +
 	"\vBootRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x05R\x02id\x12\x12\n" +
 	"\x04uuid\x18\x02 \x01(\tR\x04uuid\x12\x12\n" +
@@ -790,7 +826,11 @@ const file_mon_monrpc_monv1_mon_proto_rawDesc = "" +
 	"\x04rack\x18\x05 \x01(\tR\x04rack\x12\x16\n" +
 	"\x06weight\x18\x06 \x01(\x01R\x06weight\x12\x16\n" +
 	"\x06starts\x18\a \x01(\x04R\x06starts\x12\x10\n" +
-	"\x03run\x18\b \x01(\tR\x03run\"%\n" +
+	"\x03run\x18\b \x01(\tR\x03run\x12\x1d\n" +
+	"\n" +
+	"map_format\x18\t \x01(\rR\tmapFormat\x12!\n" +
+	"\fdevice_class\x18\n" +
+	" \x01(\tR\vdeviceClass\"%\n" +
 	"\vBeatRequest\x12\x16\n" +
 	"\x06report\x18\x01 \x01(\fR\x06report\"\v\n" +
 	"\tBeatReply\"\xab\x01\n" +

@@ -1,0 +1,149 @@
+package mon
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"net/url"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+
+	"pillarbox/objstore"
+)
+
+// baseFormat is the newest map format that every release reads. Programs of the
+// first release do not announce a format.
+const baseFormat = objstore.BackfillFormat
+
+// featureMapFormat is announced by a monitor that reads a map format.
+func featureMapFormat(format int) string { return "map-format-" + strconv.Itoa(format) }
+
+// clientWord begins the words of a monitor's key that name its outdated clients.
+const clientWord = "client="
+
+// outdatedClient is a mount, gateway or log shipper that does not read objstore.MapFormat.
+type outdatedClient struct {
+	name   string
+	format int
+}
+
+// outdatedClients counts the map watches of each outdated client of one monitor.
+type outdatedClients struct {
+	mu      sync.Mutex // a leaf
+	watches map[outdatedClient]int
+}
+
+// TrackClient records that a client follows the map and reads up to the given
+// format, which is 0 for the first release. Call done when the client disconnects.
+func (m *Monitor) TrackClient(name string, format int) (done func()) {
+	c, all := outdatedClient{name, max(format, baseFormat)}, &m.outdated
+	if c.format >= objstore.MapFormat {
+		return func() {}
+	}
+	all.mu.Lock()
+	defer all.mu.Unlock()
+	if all.watches == nil {
+		all.watches = map[outdatedClient]int{}
+	}
+	all.watches[c]++
+	return func() {
+		all.mu.Lock()
+		defer all.mu.Unlock()
+		if all.watches[c]--; all.watches[c] == 0 {
+			delete(all.watches, c)
+		}
+	}
+}
+
+// formatWords tells the other monitors which formats this monitor and its clients read.
+func (m *Monitor) formatWords() (words []string) {
+	for format := baseFormat + 1; format <= objstore.MapFormat; format++ {
+		words = append(words, featureMapFormat(format))
+	}
+	m.outdated.mu.Lock()
+	defer m.outdated.mu.Unlock()
+	for c := range m.outdated.watches {
+		words = append(words, fmt.Sprintf("%s%d,%s", clientWord, c.format, url.QueryEscape(c.name)))
+	}
+	slices.Sort(words)
+	return words
+}
+
+// clientsWithout returns the clients of all monitors that do not read a format.
+func (m *Monitor) clientsWithout(ctx context.Context, format int) ([]string, error) {
+	peers, err := m.peerWords(ctx)
+	if err != nil {
+		return nil, err
+	}
+	names := map[string]bool{}
+	for _, word := range slices.Concat(append(slices.Collect(maps.Values(peers)), m.formatWords())...) {
+		value, ok := strings.CutPrefix(word, clientWord)
+		if !ok {
+			continue
+		}
+		number, escaped, _ := strings.Cut(value, ",")
+		if reads, err := strconv.Atoi(number); err == nil && reads >= format {
+			continue
+		}
+		name, err := url.QueryUnescape(escaped)
+		if err != nil {
+			name = escaped
+		}
+		names[name] = true
+	}
+	return slices.Sorted(maps.Keys(names)), nil
+}
+
+// osdsWithout returns the OSDs that are not known to read a format, each with the reason.
+func osdsWithout(cm *objstore.Map, reports map[int]Report, format int) (names []string) {
+	for _, o := range cm.OSDs {
+		r, reporting := reports[o.ID]
+		switch {
+		case o.UUID == "" && o.Addr == "": // the OSD of a single-node store is in this process
+		case reporting && r.MapFormat < format:
+			names = append(names, fmt.Sprintf("osd.%d (older release)", o.ID))
+		case !reporting || r.Run != o.Run:
+			names = append(names, fmt.Sprintf("osd.%d (not reporting)", o.ID))
+		}
+	}
+	return names
+}
+
+// checkFormat refuses to raise the map to cm.Format while a daemon may be unable
+// to read it. Unless forced, connected clients must read it too.
+func (m *Monitor) checkFormat(ctx context.Context, cm *objstore.Map, forced bool) error {
+	daemons, err := m.monsWithout(ctx, featureMapFormat(cm.Format))
+	if err != nil {
+		return err
+	}
+	for i := range daemons {
+		daemons[i] += " (down or older release)"
+	}
+	reports, err := m.reports(ctx)
+	if err != nil {
+		return err
+	}
+	if daemons = append(daemons, osdsWithout(cm, reports, cm.Format)...); len(daemons) > 0 {
+		return fmt.Errorf("this change needs cluster map format %d, which these daemons are not known to support: %s; upgrade, start or remove them: %w",
+			cm.Format, strings.Join(daemons, ", "), objstore.NotPermitted)
+	}
+	if forced {
+		return nil
+	}
+	clients, err := m.clientsWithout(ctx, cm.Format)
+	if err != nil || len(clients) == 0 {
+		return err
+	}
+	return fmt.Errorf("this change needs cluster map format %d, which these connected clients cannot read: %s; upgrade or stop them, or use --force: %w",
+		cm.Format, strings.Join(clients, ", "), objstore.NotPermitted)
+}
+
+// admit refuses a program that reads up to the given format if the map is newer.
+func admit(cm *objstore.Map, format int) error {
+	if format = max(format, baseFormat); cm.Format > format {
+		return fmt.Errorf("the cluster map has format %d, but this program reads up to %d; upgrade it: %w", cm.Format, format, objstore.Unsupported)
+	}
+	return nil
+}
