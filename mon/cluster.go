@@ -201,6 +201,9 @@ func (m *Monitor) BootWithFormat(ctx context.Context, b objstore.OSDInfo, format
 		}
 		o.UUID, o.Addr, o.Up, o.DownAt = b.UUID, b.Addr, true, 0
 		o.Starts, o.Run = b.Starts, b.Run
+		if o.Class == objstore.NoClass {
+			o.Class = b.Class
+		}
 		if o.AutoOut {
 			o.In, o.AutoOut = true, false
 		}

@@ -55,6 +55,8 @@ var commands = []command{
 	{[]string{"osd", "reweight"}, 2, 2, (*Monitor).cmdReweight},
 	{[]string{"osd", "crush", "reweight"}, 2, 2, (*Monitor).cmdCrushReweight},
 	{[]string{"osd", "crush", "move"}, 2, -1, (*Monitor).cmdMove},
+	{[]string{"osd", "crush", "set-device-class"}, 2, -1, (*Monitor).cmdSetClass},
+	{[]string{"osd", "crush", "rm-device-class"}, 1, -1, (*Monitor).cmdRemoveClass},
 	{[]string{"osd", "set-nearfull-ratio"}, 1, 1, ratio(func(r *objstore.Ratios) *float64 { return &r.NearFull })},
 	{[]string{"osd", "set-backfillfull-ratio"}, 1, 1, ratio(func(r *objstore.Ratios) *float64 { return &r.BackfillFull })},
 	{[]string{"osd", "set-full-ratio"}, 1, 1, ratio(func(r *objstore.Ratios) *float64 { return &r.Full })},
@@ -135,12 +137,12 @@ func stopsWrites(was, cm *objstore.Map) error {
 	for i := range cm.Pools {
 		p := &cm.Pools[i]
 		before := was.Pool(p.ID)
-		if before == nil || p.Outside != nil || was.Domains(before.Domain()) < before.MinSize {
+		if before == nil || p.Outside != nil || was.PoolDomains(before) < before.MinSize {
 			continue
 		}
-		if left := cm.Domains(p.Domain()); left < p.MinSize {
+		if left := cm.PoolDomains(p); left < p.MinSize {
 			return fmt.Errorf("pool %q would have %d failure domains (%s) to write to and needs %d: its mail would become unavailable; use --force to override: %w",
-				p.Name, left, p.Domain(), p.MinSize, objstore.NotPermitted)
+				p.Name, left, p.DomainName(), p.MinSize, objstore.NotPermitted)
 		}
 	}
 	return nil

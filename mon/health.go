@@ -226,7 +226,7 @@ func (st *Status) check(cm *objstore.Map, outage time.Duration) {
 			}
 		}
 		if short > 0 {
-			few = append(few, fmt.Sprintf("pool %s of size %d: %d of %d placement groups have too few failure domains (%s)", p.Name, p.Size, short, p.PGs, p.Domain()))
+			few = append(few, fmt.Sprintf("pool %s of size %d: %d of %d placement groups have too few failure domains (%s)", p.Name, p.Size, short, p.PGs, p.DomainName()))
 		}
 	}
 	st.note("POOL_TOO_FEW_OSDS", HealthWarn, "%d pools have too few OSDs", few)

@@ -59,9 +59,12 @@ func (m *Monitor) cmdPoolCreate(ctx context.Context, args []string, options map[
 			}
 			return nil
 		}
-		if have := cm.Domains(p.Domain()); p.Coding != nil && have < p.Size && options[force] != "true" {
+		if have := cm.PoolDomains(p); p.Coding != nil && have < p.Size && options[force] != "true" {
 			return fmt.Errorf("pool %q: %d+%d needs %d failure domains (%s), the map has %d; add OSDs or use --force: %w",
-				p.Name, p.Coding.K, p.Coding.M, p.Size, p.Domain(), have, objstore.NotPermitted)
+				p.Name, p.Coding.K, p.Coding.M, p.Size, p.DomainName(), have, objstore.NotPermitted)
+		}
+		if err := checkClassDomains(cm, p); err != nil && options[force] != "true" {
+			return err
 		}
 		for p.ID = 1; cm.Pool(p.ID) != nil; p.ID++ {
 		}
@@ -75,6 +78,10 @@ func (m *Monitor) cmdPoolCreate(ctx context.Context, args []string, options map[
 
 func newPool(name string, options map[string]string) (*objstore.Pool, error) {
 	p := &objstore.Pool{Name: name, Kind: objstore.DataPool, Size: defaultSize, PGs: defaultPGs, ChunkSize: objstore.ChunkSize, FailureDomain: options["failure_domain"]}
+	var err error
+	if p.Class, err = poolClass(options["class"]); err != nil {
+		return nil, err
+	}
 	var code objstore.Coding
 	for key, to := range map[string]*int{"size": &p.Size, "min_size": &p.MinSize, "pgs": &p.PGs, "chunk_size": &p.ChunkSize, "k": &code.K, "m": &code.M} {
 		s := options[key]
@@ -127,7 +134,7 @@ func samePool(a, b objstore.Pool) bool {
 		return false
 	}
 	coding := a.Coding == b.Coding || a.Coding != nil && b.Coding != nil && *a.Coding == *b.Coding
-	return coding && a.Kind == b.Kind && a.Size == b.Size && a.MinSize == b.MinSize && a.PGs == b.PGs && a.ChunkSize == b.ChunkSize && a.Domain() == b.Domain()
+	return coding && a.Kind == b.Kind && a.Size == b.Size && a.MinSize == b.MinSize && a.PGs == b.PGs && a.ChunkSize == b.ChunkSize && a.Domain() == b.Domain() && a.Class == b.Class
 }
 
 // cmdPoolRemove: pool rm NAME. A pool that may still hold something of worth is
@@ -185,7 +192,7 @@ func unused(cm *objstore.Map, p *objstore.Pool, reports map[int]Report) error {
 	return nil
 }
 
-// cmdPoolSet: pool set NAME size|min_size|failure_domain|chunk_size VALUE
+// cmdPoolSet: pool set NAME size|min_size|failure_domain|class|chunk_size VALUE
 func (m *Monitor) cmdPoolSet(ctx context.Context, args []string, options map[string]string) (any, error) {
 	return m.change(ctx, options, func(cm *objstore.Map) error {
 		p, err := findPool(cm, args[0])
@@ -193,10 +200,13 @@ func (m *Monitor) cmdPoolSet(ctx context.Context, args []string, options map[str
 			return err
 		}
 		forced := options[force] == "true"
+		if args[1] == "class" {
+			return setPoolClass(cm, p, args[2], forced)
+		}
 		if args[1] == "failure_domain" {
-			was := p.Domain()
+			was, had := p.Domain(), cm.PoolDomains(p)
 			p.FailureDomain = args[2]
-			if cm.Domains(was) >= p.Size && cm.Domains(p.Domain()) > cm.Domains(was) && !forced {
+			if had >= p.Size && cm.PoolDomains(p) > had && !forced {
 				return fmt.Errorf("pool %q: two replicas could be lost with one %s; use --force to override: %w", p.Name, was, objstore.NotPermitted)
 			}
 			return nil
@@ -210,7 +220,7 @@ func (m *Monitor) cmdPoolSet(ctx context.Context, args []string, options map[str
 			if p.Coding != nil {
 				return fmt.Errorf("pool %q is erasure-coded; its size follows from k and m: %w", p.Name, objstore.Invalid)
 			}
-			have := cm.Domains(p.Domain())
+			have := cm.PoolDomains(p)
 			if n < p.Size && (n < 2 || n < have) && !forced {
 				return fmt.Errorf("pool %q can hold %d replicas, and fewer increase the risk of data loss; use --force to override: %w", p.Name, min(p.Size, have), objstore.NotPermitted)
 			}
@@ -233,7 +243,7 @@ func (m *Monitor) cmdPoolSet(ctx context.Context, args []string, options map[str
 			}
 			p.ChunkSize = n
 		default:
-			return fmt.Errorf("%q: must be size, min_size, failure_domain or chunk_size: %w", args[1], objstore.Invalid)
+			return fmt.Errorf("%q: must be size, min_size, failure_domain, class or chunk_size: %w", args[1], objstore.Invalid)
 		}
 		return nil
 	})

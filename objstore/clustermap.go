@@ -57,6 +57,8 @@ type OSDInfo struct {
 	// the directory, or one from a backup, lacks what the OSD has acknowledged since.
 	Starts uint64 `json:"starts,omitempty"`
 	Run    string `json:"run,omitempty"`
+
+	Class DeviceClass `json:"class,omitempty"`
 }
 
 // Coding says how a pool keeps its chunks safe.
@@ -85,6 +87,8 @@ type Pool struct {
 	Coding        *Coding  `json:"coding,omitempty"`         // nil: replicated
 	Upmaps        []Upmap  `json:"upmaps,omitempty"`
 	Outside       *Outside `json:"outside,omitempty"` // of a data pool: where else than on OSDs its chunks lie
+
+	Class DeviceClass `json:"class,omitempty"` // only OSDs of this class hold the pool
 
 	// These are zero until the pool gains placement groups; see pgs.go.
 	FirstPGs  int `json:"first_pgs,omitempty"`  // PGs when the pool was created
@@ -213,6 +217,9 @@ func (m *Map) fault() string {
 	if why := m.poolFault(); why != "" {
 		return why
 	}
+	if why := m.classFault(); why != "" {
+		return why
+	}
 	return m.ruleFault()
 }
 
@@ -232,7 +239,7 @@ func (m *Map) NeededFormat() int {
 		if p.Coding != nil {
 			needed = max(needed, CodedFormat)
 		}
-		if p.FirstPGs != 0 {
+		if p.FirstPGs != 0 || p.Class != NoClass {
 			needed = max(needed, GrowthFormat)
 		}
 		if p.Kind == DataPool {

@@ -1,15 +1,13 @@
 package objstore
 
 import (
-	"slices"
-
 	"pillarbox/objstore/crush"
 )
 
 // placement is what follows from a map by computation, kept because it costs
-// something: the CRUSH tree and the upmaps of each pool.
+// something: the CRUSH tree of each class in use and the upmaps of each pool.
 type placement struct {
-	tree   *crush.Tree
+	trees  map[DeviceClass]*crush.Tree
 	upmaps map[int]map[uint32][][2]int
 }
 
@@ -17,9 +15,29 @@ func (m *Map) place() *placement {
 	if p := m.placed.Load(); p != nil {
 		return p
 	}
-	p := &placement{upmaps: map[int]map[uint32][][2]int{}}
+	p := &placement{trees: map[DeviceClass]*crush.Tree{}, upmaps: map[int]map[uint32][][2]int{}}
+	for _, pool := range m.Pools {
+		if p.trees[pool.Class] == nil {
+			p.trees[pool.Class] = m.buildTree(&pool)
+		}
+		ups := map[uint32][][2]int{}
+		for _, u := range pool.Upmaps {
+			ups[u.PG] = u.Pairs
+		}
+		p.upmaps[pool.ID] = ups
+	}
+	m.placed.Store(p)
+	return p
+}
+
+// buildTree builds the CRUSH tree of the OSDs that a pool accepts. Buckets keep their
+// names, so a class that all OSDs have places data exactly as no class does.
+func (m *Map) buildTree(pool *Pool) *crush.Tree {
 	var devices []crush.Device
 	for _, o := range m.OSDs {
+		if !pool.Accepts(&o) {
+			continue
+		}
 		keep := o.Reweight
 		if keep == 0 {
 			keep = 1
@@ -29,16 +47,15 @@ func (m *Map) place() *placement {
 		}
 		devices = append(devices, crush.Device{ID: o.ID, Host: o.Host, Rack: o.Rack, Weight: o.Weight, Keep: keep})
 	}
-	p.tree = crush.New(devices)
-	for _, pool := range m.Pools {
-		ups := map[uint32][][2]int{}
-		for _, u := range pool.Upmaps {
-			ups[u.PG] = u.Pairs
-		}
-		p.upmaps[pool.ID] = ups
+	return crush.New(devices)
+}
+
+// tree returns the CRUSH tree for a pool, which need not be one of the map's.
+func (m *Map) tree(p *placement, pool *Pool) *crush.Tree {
+	if t := p.trees[pool.Class]; t != nil {
+		return t
 	}
-	m.placed.Store(p)
-	return p
+	return m.buildTree(pool)
 }
 
 // Domain is the pool's failure domain.
@@ -67,7 +84,7 @@ func (m *Map) Acting(pool *Pool, pg uint32) []int {
 	}
 	p, pg := m.place(), pool.PlacedAs(pg)
 	x := mix64(uint64(pool.ID)<<32 | uint64(pg))
-	set := p.tree.Select(x, pool.Size, pool.Domain(), pool.Coding != nil)
+	set := m.tree(p, pool).Select(x, pool.Size, pool.Domain(), pool.Coding != nil)
 	for _, pair := range p.upmaps[pool.ID][pg] {
 		m.replace(pool, set, pair[0], pair[1])
 	}
@@ -76,21 +93,15 @@ func (m *Map) Acting(pool *Pool, pg uint32) []int {
 
 // Domains is how many failure domains of a kind data can be placed in.
 func (m *Map) Domains(d crush.Domain) int {
-	var found []int // an OSD of each
-	for _, o := range m.OSDs {
-		if o.In && o.Weight > 0 && !slices.ContainsFunc(found, func(id int) bool { return m.share(d, id, o.ID) }) {
-			found = append(found, o.ID)
-		}
-	}
-	return len(found)
+	return m.PoolDomains(&Pool{FailureDomain: string(d)})
 }
 
 // replace carries out one pair of an upmap, unless the map has changed so that
-// it would do harm: the new OSD is out, or shares a failure domain with another.
+// it would do harm: the new OSD is out, has another class, or shares a failure domain with another.
 func (m *Map) replace(pool *Pool, set []int, from, to int) {
 	at := -1
 	o := m.OSD(to)
-	if o == nil || !o.In || o.Weight <= 0 {
+	if o == nil || !o.In || o.Weight <= 0 || !pool.Accepts(o) {
 		return
 	}
 	for i, id := range set {

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -111,9 +112,11 @@ func osdAdminCommands() []*cli.Command {
 		changing("osd set-backfillfull-ratio", "set the disk usage at which recovery skips an OSD (default: 0.90)", "RATIO"),
 		changing("osd set-full-ratio", "set the disk usage at which an OSD rejects new data (default: 0.95)", "RATIO"),
 		changing("osd rm", "remove an OSD that is down and out", "OSD", forceFlag()),
-		{Name: "crush", Usage: "change the location or weight of an OSD", Subcommands: []*cli.Command{
+		{Name: "crush", Usage: "change the location, weight or device class of an OSD", Subcommands: []*cli.Command{
 			changing("osd crush reweight", "set an OSD's weight", "OSD WEIGHT", forceFlag()),
 			changing("osd crush move", "move an OSD to host=NAME, rack=NAME or both", "OSD LOCATION...", forceFlag()),
+			changing("osd crush set-device-class", "set the device class of OSDs: ssd or hdd", "CLASS OSD...", forceFlag()),
+			changing("osd crush rm-device-class", "remove the device class of OSDs", "OSD...", forceFlag()),
 		}},
 	}
 }
@@ -247,7 +250,7 @@ func reweight(o objstore.OSDInfo) float64 {
 
 func writeTree(w io.Writer, st *mon.Status) error {
 	tw := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
-	fmt.Fprintln(tw, "ID\tWEIGHT\tNAME\tSTATUS\tREWEIGHT")
+	fmt.Fprintln(tw, "ID\tWEIGHT\tNAME\tSTATUS\tREWEIGHT\tCLASS")
 	osds := slices.Clone(st.OSDs)
 	slices.SortStableFunc(osds, func(a, b mon.OSDStatus) int {
 		return strings.Compare(a.Rack+"\x00"+a.Host, b.Rack+"\x00"+b.Host)
@@ -260,14 +263,14 @@ func writeTree(w io.Writer, st *mon.Status) error {
 		}
 		return sum
 	}
-	fmt.Fprintf(tw, "\t%.5f\troot default\t\t\n", weight(func(mon.OSDStatus) bool { return true }))
+	fmt.Fprintf(tw, "\t%.5f\troot default\t\t\t\n", weight(func(mon.OSDStatus) bool { return true }))
 	rack, host := "\x00", "\x00"
 	for _, o := range osds {
 		indent := "  "
 		if o.Rack != rack {
 			rack, host = o.Rack, "\x00"
 			if rack != "" {
-				fmt.Fprintf(tw, "\t%.5f\t  rack %s\t\t\n", weight(func(p mon.OSDStatus) bool { return p.Rack == rack }), rack)
+				fmt.Fprintf(tw, "\t%.5f\t  rack %s\t\t\t\n", weight(func(p mon.OSDStatus) bool { return p.Rack == rack }), rack)
 			}
 		}
 		if rack != "" {
@@ -275,16 +278,16 @@ func writeTree(w io.Writer, st *mon.Status) error {
 		}
 		if o.Host != host {
 			host = o.Host
-			fmt.Fprintf(tw, "\t%.5f\t%shost %s\t\t\n", weight(func(p mon.OSDStatus) bool { return p.Rack == rack && p.Host == host }), indent, host)
+			fmt.Fprintf(tw, "\t%.5f\t%shost %s\t\t\t\n", weight(func(p mon.OSDStatus) bool { return p.Rack == rack && p.Host == host }), indent, host)
 		}
-		fmt.Fprintf(tw, "%d\t%.5f\t%s  osd.%d\t%s\t%.5f\n", o.ID, o.Weight, indent, o.ID, upDown(o), reweight(o.OSDInfo))
+		fmt.Fprintf(tw, "%d\t%.5f\t%s  osd.%d\t%s\t%.5f\t%s\n", o.ID, o.Weight, indent, o.ID, upDown(o), reweight(o.OSDInfo), cmp.Or(o.Class, "-"))
 	}
 	return tw.Flush()
 }
 
 func writeOSDDF(w io.Writer, st *mon.Status) error {
 	tw := tabwriter.NewWriter(w, 0, 0, 2, ' ', tabwriter.AlignRight)
-	fmt.Fprintf(tw, "%s\n", "ID\tWEIGHT\tREWEIGHT\tSIZE\tFREE\tUSE %\tPGS\tLEADS\tSTATUS\t")
+	fmt.Fprintf(tw, "%s\n", "ID\tWEIGHT\tREWEIGHT\tSIZE\tFREE\tUSE %\tPGS\tLEADS\tSTATUS\tCLASS\t")
 	for _, o := range st.OSDs {
 		r := o.Report
 		if r == nil {
@@ -294,7 +297,7 @@ func writeOSDDF(w io.Writer, st *mon.Status) error {
 		if r.Total > 0 {
 			use = 100 * (1 - float64(r.Free)/float64(r.Total))
 		}
-		fmt.Fprintf(tw, "%d\t%.5f\t%.5f\t%s\t%s\t%.1f\t%d\t%d\t%s\t\n", o.ID, o.Weight, reweight(o.OSDInfo), humanize.IBytes(r.Total), humanize.IBytes(r.Free), use, r.Groups, r.Leads, upDown(o))
+		fmt.Fprintf(tw, "%d\t%.5f\t%.5f\t%s\t%s\t%.1f\t%d\t%d\t%s\t%s\t\n", o.ID, o.Weight, reweight(o.OSDInfo), humanize.IBytes(r.Total), humanize.IBytes(r.Free), use, r.Groups, r.Leads, upDown(o), cmp.Or(o.Class, "-"))
 	}
 	return tw.Flush()
 }

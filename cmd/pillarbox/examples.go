@@ -52,7 +52,10 @@ var examples = map[string][]string{
 	"pillarbox osd out":        {"pillarbox osd out 3 4"},
 	"pillarbox osd reweight":   {"pillarbox osd reweight 3 0.8"},
 	"pillarbox osd crush move": {"pillarbox osd crush move 3 host=s2 rack=r1"},
-	"pillarbox token":          {"pillarbox token create osd"},
+	"pillarbox osd crush set-device-class": {
+		"pillarbox osd crush set-device-class ssd 0 1 2",
+	},
+	"pillarbox token": {"pillarbox token create osd"},
 	"pillarbox token create": {
 		"pillarbox token create osd",
 		"pillarbox token create mon mon.b",
@@ -70,6 +73,7 @@ var examples = map[string][]string{
 	},
 	"pillarbox pool set": {
 		"pillarbox pool set data size 3",
+		"pillarbox pool set meta class ssd",
 		"pillarbox pool set /example.org archive",
 	},
 	"pillarbox pool migrate": {"pillarbox pool migrate /example.org archive"},

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -25,7 +26,7 @@ func poolCommand() *cli.Command {
 		{Name: "ls", Usage: "list pools and their directory assignments", Flags: adminFlags(), Action: listPools},
 		{Name: "get", Usage: "show a pool's settings, or the pool for a directory's new bodies", ArgsUsage: "POOL | /PATH", Flags: adminFlags(), Action: getPool},
 		{
-			Name: "set", Usage: "set a pool's size, min_size, failure_domain or chunk_size, or assign a pool to a directory",
+			Name: "set", Usage: "set a pool's size, min_size, failure_domain, class or chunk_size, or assign a pool to a directory",
 			ArgsUsage: "POOL SETTING VALUE | /PATH POOL", Flags: adminFlags(forceFlag()), Action: setPool,
 		},
 		poolMigrateCommand(),
@@ -34,7 +35,7 @@ func poolCommand() *cli.Command {
 }
 
 // poolOptions are the flags of pool create, by the monitors' names for them.
-var poolOptions = map[string]string{"size": "size", "min-size": "min_size", "failure-domain": "failure_domain", "pgs": "pgs", "k": "k", "m": "m"}
+var poolOptions = map[string]string{"size": "size", "min-size": "min_size", "failure-domain": "failure_domain", "class": "class", "pgs": "pgs", "k": "k", "m": "m"}
 
 // The types of pools on OSDs; all others are outside.
 const (
@@ -51,6 +52,7 @@ func poolCreateCommand() *cli.Command {
 			&cli.IntFlag{Name: "m", Usage: "with --type erasure: `N` coding shards; the pool survives the loss of N OSDs"},
 			&cli.IntFlag{Name: "min-size", Usage: "`N` replicas or shards that a write must reach (default: more than half; k+1)"},
 			&cli.StringFlag{Name: "failure-domain", Usage: "place each replica or shard in a different `DOMAIN`: osd, host or rack (default: host)"},
+			&cli.StringFlag{Name: "class", Usage: "use only OSDs of this device `CLASS`: ssd, hdd or any (default: any)"},
 			&cli.StringFlag{Name: "chunk-size", Usage: "split large files into chunks of `SIZE`, 64KiB to 4MiB (default: 4MiB)"},
 			&cli.IntFlag{Name: "pgs", Usage: "`N` placement groups (default: 128)"},
 			&cli.StringFlag{Name: "type", Value: replicatedType, Usage: "pool `TYPE`: replicated, erasure, or an external storage type: " + poolconf.TypeNames()},
@@ -78,6 +80,9 @@ func poolCreateCommand() *cli.Command {
 				return usageError("--type erasure, --k and --m must be used together and without --size; the size is k+m")
 			}
 			if outside := c.String("type") != replicatedType && !coded; outside || c.IsSet("config") {
+				if outside && c.IsSet("class") {
+					return usageError("--class applies only to replicated and erasure-coded pools")
+				}
 				var st mon.Status
 				err := askMons(c, []string{"status"}, nil, &st)
 				if err != nil {
@@ -192,10 +197,10 @@ func chunksOf(p *objstore.Pool) string {
 
 func writePools(w io.Writer, st *mon.Status) error {
 	tw := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
-	fmt.Fprintln(tw, "ID\tNAME\tKIND\tSIZE\tMIN_SIZE\tPGS\tCHUNKS\tFAILURE DOMAIN")
+	fmt.Fprintln(tw, "ID\tNAME\tKIND\tSIZE\tMIN_SIZE\tPGS\tCHUNKS\tFAILURE DOMAIN\tCLASS")
 	for i := range st.Pools {
 		p := &st.Pools[i]
-		fmt.Fprintf(tw, "%d\t%s\t%s\t%s\t%d\t%d\t%s\t%s\n", p.ID, p.Name, p.Kind, redundancy(p), p.MinSize, p.PGs, chunksOf(p), p.Domain())
+		fmt.Fprintf(tw, "%d\t%s\t%s\t%s\t%d\t%d\t%s\t%s\t%s\n", p.ID, p.Name, p.Kind, redundancy(p), p.MinSize, p.PGs, chunksOf(p), p.Domain(), cmp.Or(p.Class, "any"))
 	}
 	if len(st.Rules) > 0 {
 		fmt.Fprintln(tw, "\nDIRECTORY\tPOOL")
@@ -231,7 +236,7 @@ func getPool(c *cli.Context) error {
 		return fmt.Errorf("pool %q: %w", args[0], objstore.NotFound)
 	}
 	return show(c, pool, func(w io.Writer) error {
-		_, err := fmt.Fprintf(w, "id: %d\nkind: %s\nsize: %s\nmin_size: %d\npgs: %d\nfailure_domain: %s\nchunk_size: %s\n", pool.ID, pool.Kind, redundancy(pool), pool.MinSize, pool.PGs, pool.Domain(), chunksOf(pool))
+		_, err := fmt.Fprintf(w, "id: %d\nkind: %s\nsize: %s\nmin_size: %d\npgs: %d\nfailure_domain: %s\nchunk_size: %s\nclass: %s\n", pool.ID, pool.Kind, redundancy(pool), pool.MinSize, pool.PGs, pool.Domain(), chunksOf(pool), cmp.Or(pool.Class, "any"))
 		return err
 	})
 }

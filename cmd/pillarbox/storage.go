@@ -7,6 +7,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"pillarbox/cmd/internal/daemon"
+	"pillarbox/objstore"
 )
 
 func osdCommand() *cli.Command {
@@ -19,6 +20,7 @@ func osdCommand() *cli.Command {
 			&cli.StringFlag{Name: "token", Usage: "one-time join `TOKEN` for the first start", EnvVars: []string{"PILLARBOX_TOKEN"}},
 			&cli.StringFlag{Name: "host", Usage: "host `NAME` for failure domains (default: the system's host name)"},
 			&cli.StringFlag{Name: "rack", Usage: "`NAME` of the rack"},
+			&cli.StringFlag{Name: "class", Usage: "device `CLASS` for an OSD that has none yet: ssd or hdd"},
 			&cli.Float64Flag{Name: "weight", Usage: "relative `WEIGHT` for data placement (default: the disk size in TiB)"},
 			&cli.DurationFlag{Name: "leftover-after", Value: time.Hour, Usage: "remove a dead client's orphaned chunks this `TIME` after scrub finds them"},
 			&cli.IntSliceFlag{Name: "lost", Usage: "force placement groups that lost quorum to continue without these OSD `IDS`. May lose acknowledged writes. Remove the OSDs with 'osd rm' first"},
@@ -42,6 +44,11 @@ func osdCommand() *cli.Command {
 				Common: common, Dir: c.String("data"), Addr: c.String("addr"),
 				Token: c.String("token"), Host: c.String("host"), Rack: c.String("rack"), Weight: c.Float64("weight"),
 				LeftoverAfter: c.Duration("leftover-after"), Lost: c.IntSlice("lost"), Restored: c.Bool("restored"),
+			}
+			if c.IsSet("class") {
+				if opt.Class, err = objstore.ParseDeviceClass(c.String("class")); err != nil {
+					return usageError("--class %q: must be ssd or hdd", c.String("class"))
+				}
 			}
 			if opt.LeftoverAfter < time.Second {
 				return usageError("--leftover-after %v: must be at least 1s", opt.LeftoverAfter)

@@ -115,7 +115,7 @@ func PoolSpace(m *objstore.Map, pool *objstore.Pool, disks map[int]objstore.Disk
 	var weights float64
 	in := 0
 	for _, o := range m.OSDs {
-		if o.In {
+		if o.In && pool.Accepts(&o) {
 			weights += weight(o)
 			in++
 		}
@@ -129,7 +129,7 @@ func PoolSpace(m *objstore.Map, pool *objstore.Pool, disks map[int]objstore.Disk
 	var raw, rawFree float64
 	for _, o := range m.OSDs {
 		d, ok := disks[o.ID]
-		if !o.In || !ok {
+		if !o.In || !ok || !pool.Accepts(&o) {
 			continue
 		}
 		raw, rawFree = raw+float64(d.Total), rawFree+float64(d.Free)

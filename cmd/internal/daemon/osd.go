@@ -35,6 +35,8 @@ type OSDOptions struct {
 	Token, Host, Rack string
 	Weight            float64
 
+	Class objstore.DeviceClass // applies if the OSD has none yet
+
 	LeftoverAfter time.Duration // see osd.Options
 	Lost          []int
 	Restored      bool // the directory comes from a backup
@@ -91,6 +93,10 @@ func (d *osdDaemon) open(ctx context.Context, l net.Listener) (err error) {
 	if err != nil {
 		return err
 	}
+	if me := m.OSD(d.info.ID); me != nil && d.opt.Class != objstore.NoClass && me.Class != d.opt.Class {
+		log.Warn("--class was not applied; upgrade the monitors if needed, and run 'pillarbox osd crush set-device-class'", "flag", d.opt.Class, "class", me.Class)
+	}
+	d.info.Class = objstore.NoClass // registering again must not undo rm-device-class
 	var opened atomic.Pointer[osd.OSD]
 	conns := osdrpc.NewConns(osdrpc.Options{Self: d.info.ID, TLS: d.self.TLS, Log: log, OnLost: func(peer int) {
 		if o := opened.Load(); o != nil {

@@ -106,7 +106,7 @@ func (d *osdDaemon) announce(ctx context.Context) (*objstore.Map, error) {
 	if err := d.self.Save(); err != nil {
 		return nil, err
 	}
-	d.info = objstore.OSDInfo{ID: *conf.OSD, UUID: conf.UUID, Addr: conf.Addr, Starts: conf.Starts + 1, Run: conf.Run}
+	d.info = objstore.OSDInfo{ID: *conf.OSD, UUID: conf.UUID, Addr: conf.Addr, Starts: conf.Starts + 1, Run: conf.Run, Class: d.opt.Class}
 	for attempt := 0; ; attempt++ {
 		m, err := d.self.Mons.Map(ctx)
 		if err == nil && m.Epoch < conf.Epoch {
