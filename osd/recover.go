@@ -24,6 +24,14 @@ func (s recoveryStore) EachPooled(ctx context.Context, fn func([]objstore.ChunkI
 
 func (s recoveryStore) Shard(id objstore.ChunkID) (int, error) { return s.o.shardOf(id) }
 
+func (s recoveryStore) Size(id objstore.ChunkID) int64 {
+	loc, err := s.o.table.locate(id)
+	if err != nil {
+		return 0
+	}
+	return int64(loc.Len)
+}
+
 func (s recoveryStore) Drop(ids []objstore.ChunkID) error { return s.o.table.drop(ids) }
 
 func (s recoveryStore) Replace(id objstore.ChunkID, data []byte, shard int) error {

@@ -200,6 +200,11 @@ func (o *fakeOSD) Shard(id objstore.ChunkID) (int, error) {
 	return held[0], err
 }
 
+func (o *fakeOSD) Size(id objstore.ChunkID) (n int64) {
+	o.with(func() { n = int64(len(o.chunks[id])) })
+	return n
+}
+
 func (o *fakeOSD) PutChunk(_ context.Context, id objstore.ChunkID, data []byte) error {
 	return o.ReplaceBody(id, data)
 }

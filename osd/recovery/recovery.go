@@ -30,6 +30,8 @@ type Store interface {
 	// Shard returns the index of the local shard of a chunk, or -1 if there is
 	// none or its header is damaged.
 	Shard(id objstore.ChunkID) (int, error)
+	// Size returns the size of a local pooled chunk or shard, or 0 if there is none.
+	Size(id objstore.ChunkID) int64
 	// Drop removes local pooled chunks and ignores unknown ones.
 	Drop(ids []objstore.ChunkID) error
 	// Replace durably overwrites a damaged pooled chunk. Shard is the index of
@@ -54,8 +56,8 @@ type Recoverer struct {
 	repairing sync.Mutex // held while a small body is repaired; before the Store's locks
 
 	// See Progress.
-	missing, lost, blocked, copied, bytes, scanned atomic.Int64
-	cleanEpoch                                     atomic.Uint64
+	missing, missingBytes, lost, blocked, copied, bytes, scanned atomic.Int64
+	cleanEpoch                                                   atomic.Uint64
 }
 
 // Progress describes the state of recovery.
@@ -67,6 +69,8 @@ type Progress struct {
 	Copied     int    // replicas and shards created since the OSD started
 	Bytes      int64  // their total size
 	CleanEpoch uint64 // the latest map epoch for which a pass found all chunks in place
+
+	MissingBytes int64 // total size of the Missing replicas and shards
 }
 
 // New returns a Recoverer. Repairs work at once; passes start with Run.
@@ -79,6 +83,7 @@ func (r *Recoverer) Progress() Progress {
 	return Progress{
 		CleanEpoch: r.cleanEpoch.Load(), Bytes: r.bytes.Load(), Scanned: int(r.scanned.Load()), Lost: int(r.lost.Load()),
 		Missing: int(r.missing.Load()), Copied: int(r.copied.Load()), Blocked: int(r.blocked.Load()),
+		MissingBytes: r.missingBytes.Load(),
 	}
 }
 

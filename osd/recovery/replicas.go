@@ -135,8 +135,11 @@ func (r *Recoverer) runCopyJobs(ctx context.Context, m *objstore.Map, jobs []cop
 		return false, err
 	}
 	jobs = slices.DeleteFunc(jobs, func(j copyJob) bool { return !referenced[j.id] })
+	sizes := make(map[objstore.ChunkID]int64, len(jobs))
 	for _, j := range jobs {
 		r.missing.Add(int64(len(j.to)))
+		sizes[j.id] = int64(len(j.to)) * r.store.Size(j.id)
+		r.missingBytes.Add(sizes[j.id])
 	}
 	var g errgroup.Group
 	g.SetLimit(maxTransfers)
@@ -144,6 +147,7 @@ func (r *Recoverer) runCopyJobs(ctx context.Context, m *objstore.Map, jobs []cop
 	for _, j := range jobs {
 		g.Go(func() error {
 			defer r.missing.Add(-int64(len(j.to)))
+			defer r.missingBytes.Add(-sizes[j.id])
 			if err := r.copyChunk(ctx, j); err != nil && ctx.Err() == nil {
 				failed.Store(true)
 				r.opt.Log.Warn("recovery of a chunk failed; retrying", "chunk", j.id.String(), "err", err)

@@ -315,8 +315,11 @@ func (r *Recoverer) runShardJobs(ctx context.Context, m *objstore.Map, jobs []*s
 		return false, err
 	}
 	jobs = slices.DeleteFunc(jobs, func(j *shardJob) bool { return !referenced[j.id] })
+	sizes := make(map[objstore.ChunkID]int64, len(jobs))
 	for _, j := range jobs {
 		r.missing.Add(j.size())
+		sizes[j.id] = j.size() * r.store.Size(j.id)
+		r.missingBytes.Add(sizes[j.id])
 		r.lost.Add(int64(len(j.rebuild)))
 	}
 	var g errgroup.Group
@@ -324,6 +327,7 @@ func (r *Recoverer) runShardJobs(ctx context.Context, m *objstore.Map, jobs []*s
 	for _, j := range jobs {
 		g.Go(func() error {
 			defer r.missing.Add(-j.size())
+			defer r.missingBytes.Add(-sizes[j.id])
 			defer r.lost.Add(-int64(len(j.rebuild)))
 			if err := r.runShardJob(ctx, m, j); err != nil && ctx.Err() == nil {
 				r.opt.Log.Warn("recovery of a chunk's shards failed; retrying", "chunk", j.id.String(), "err", err)
