@@ -76,6 +76,7 @@ func (o *OSD) tickLoop(ctx context.Context) error {
 				continue // sticks to the group
 			}
 			o.leaveIfGone(ctx, g, m, now)
+			o.discardObsoleteStage(ctx, g)
 		}
 	}
 }
@@ -155,12 +156,13 @@ func (g *group) step(ctx context.Context, m *raftpb.Message) {
 			if g.last > 0 && !g.pulling {
 				g.osd.log.Error("the log lacks entries that this OSD acknowledged: its directory is outdated, or its disk lost synced writes", "pg", g.id, "has", g.last, "had", m.GetCommit())
 			}
+			g.catchUp.voteFrom = max(g.catchUp.voteFrom, m.GetCommit())
 			g.osd.startPull(g, m)
 			return
 		}
 		fallthrough
-	case raftpb.MsgVote, raftpb.MsgPreVote:
-		if g.last == 0 && m.GetType() != raftpb.MsgHeartbeat {
+	case raftpb.MsgVote, raftpb.MsgPreVote, raftpb.MsgVoteResp, raftpb.MsgPreVoteResp, raftpb.MsgTimeoutNow:
+		if !g.mayVote() && m.GetType() != raftpb.MsgHeartbeat {
 			return // without a log it does not know what it may have promised before
 		}
 		fallthrough

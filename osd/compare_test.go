@@ -82,11 +82,11 @@ func spoil(t *testing.T, o *OSD, pg uint32, vol objstore.VolumeID) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	err = o.groupBodies(o.flushed(), pg, func(id objstore.ChunkID, _ chunkstore.Loc) error {
+	err = o.flushed().eachBody(spanOf(o.Map(), pg), nil, func(id objstore.ChunkID, _ chunkstore.Loc) bool {
 		if len(wrong) == 2 {
 			wrong = append(wrong, kv{chunkKey(id), nil})
 		}
-		return nil
+		return true
 	})
 	if err != nil || len(wrong) != 3 {
 		t.Fatalf("%d keys to spoil, %v", len(wrong), err)

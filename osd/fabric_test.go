@@ -40,7 +40,11 @@ type fabric struct {
 	pulls    atomic.Int64  // how often an OSD took over a group's whole state
 	ends     map[int]*endpoint
 	seq      atomic.Uint64 // of changes without a request
+
+	snapshots atomic.Pointer[snapshotOpener] // replaces OSD.OpenSnapshot
 }
+
+type snapshotOpener func(ctx context.Context, leader *OSD, pg uint32) (Snapshot, error)
 
 type endpoint struct {
 	f     *fabric
@@ -99,6 +103,18 @@ func (e *endpoint) PullGroup(ctx context.Context, from int, pg uint32, take func
 	}
 	e.f.pulls.Add(1)
 	return o.PullGroup(ctx, pg, take)
+}
+
+func (e *endpoint) OpenSnapshot(ctx context.Context, from int, pg uint32) (Snapshot, error) {
+	o := e.f.reach(e.id, from)
+	if o == nil {
+		return nil, objstore.Unavailable
+	}
+	e.f.pulls.Add(1)
+	if open := e.f.snapshots.Load(); open != nil {
+		return (*open)(ctx, o, pg)
+	}
+	return o.OpenSnapshot(ctx, pg)
 }
 
 func (e *endpoint) Peer(id int) (Peer, error) {

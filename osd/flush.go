@@ -145,16 +145,21 @@ func (o *OSD) flushOnce(ctx context.Context) error {
 		return err
 	}
 	if err != nil {
-		o.flushErr = fmt.Errorf("flush: %w", err)
-		o.flushFailure.Store(new(o.flushErr))
-		for _, g := range o.hosted() {
-			g.mu.Lock()
-			g.fail(o.flushErr)
-			g.mu.Unlock()
-		}
-		return o.flushErr
+		return o.failFlush(err)
 	}
 	return nil
+}
+
+// failFlush makes the OSD refuse all further changes. Called with flushMu held.
+func (o *OSD) failFlush(err error) error {
+	o.flushErr = fmt.Errorf("flush: %w", err)
+	o.flushFailure.Store(new(o.flushErr))
+	for _, g := range o.hosted() {
+		g.mu.Lock()
+		g.fail(o.flushErr)
+		g.mu.Unlock()
+	}
+	return o.flushErr
 }
 
 func (o *OSD) flushLocked(ctx context.Context) error {
@@ -348,12 +353,7 @@ func (g *group) compact() {
 		})
 		to = keep
 	}
-	for p := range g.pinned {
-		if p.index < to && to-p.index < maxPinned {
-			to = p.index
-		}
-	}
-	to = g.keepFollowed(to)
+	to = g.keepFollowed(g.keepPinned(to))
 	if first, err := g.storage.FirstIndex(); err != nil || to < first {
 		return
 	}
@@ -507,7 +507,7 @@ func (b *batch) countFiles(e kv) error {
 	}
 	had, err := inodes(e.key, old)
 	if err != nil {
-		return err
+		had = 0 // a damaged record must not prevent its own replacement
 	}
 	has, err := inodes(e.key, e.value)
 	if b.files == nil {

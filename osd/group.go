@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"sync/atomic"
 
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
@@ -67,7 +68,9 @@ type group struct {
 	stays   int64 // ticks of the OSD until which the lead is not handed over
 	hurry   int   // ticks until standing for election, the leader being dead; 0: no
 	pulling bool  // the state is on its way here from the leader
+	catchUp catchUp
 	pinned  map[*pin]struct{}
+	hasPins atomic.Bool                // needs no lock
 	news    map[uint64]*raftpb.Message // for followers, to be sent at the next tick (post)
 	patient bool                       // nobody waits for what is being proposed
 	reads   readQueue

@@ -22,6 +22,9 @@ const (
 	keyGarbage = 'G' // location(12): a forgotten chunk whose space is not given back yet
 	keyMark    = 'L' // the flush mark
 	keyStore   = 'M' // whose store this is
+
+	keyTransfer = 'R' // group(2): an unfinished snapshot transfer or removal
+	keyStaged   = 'T' // group(2) item key: a difference between the replica and a snapshot
 )
 
 func stateKey(group uint32, key []byte) []byte {
@@ -94,13 +97,22 @@ type storeRecord struct {
 }
 
 // diskFormat is the version of everything an OSD writes; see docs/format.md.
-const diskFormat = 1
+const diskFormat = 2
+
+// format returns the oldest version that describes the database, so that an older
+// program can open it whenever that is safe. Called with flushMu held.
+func (o *OSD) format() int {
+	if len(o.transfers) > 0 {
+		return 2
+	}
+	return 1
+}
 
 // ErrNewer says that a directory was written by a newer program.
 var ErrNewer = errors.New("written by a newer version")
 
-func encodeStoreRecord(m *objstore.Map, id int) ([]byte, error) {
-	return json.Marshal(storeRecord{diskFormat, id, m})
+func encodeStoreRecord(m *objstore.Map, id, format int) ([]byte, error) {
+	return json.Marshal(storeRecord{format, id, m})
 }
 
 func decodeStoreRecord(b []byte) (*objstore.Map, int, error) {

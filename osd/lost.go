@@ -34,6 +34,7 @@ func (o *OSD) forgetLost() error {
 		end = lsn
 		o.log.Warn("forcing a placement group to continue without its lost members", "pg", g.id, "before", osdIDs(g.members.GetVoters()), "now", osdIDs(m.GetVoters()))
 		g.members, g.hard.members, g.hard.membersIndex, g.hardDirty = m, m, index, true
+		g.catchUp.voteFrom = 0 // the admin accepts the loss
 	}
 	if end == 0 {
 		return nil

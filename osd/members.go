@@ -281,6 +281,7 @@ func (g *group) tick(m *objstore.Map, now int64) error {
 		}
 	}
 	if now%10 == 0 {
+		g.expirePins()
 		g.commitMarks = [2]uint64{g.commitMarks[1], g.committed}
 	}
 	// Groups take turns: each looks at its members about once a second.
@@ -337,7 +338,7 @@ func (g *group) peerLost(peer uint64) error {
 // retrySnapshots offers the state anew to members that should be pulling it and
 // are not: they failed to, or the log has moved on since they had it.
 func (g *group) retrySnapshots() {
-	if len(g.pinned) > 0 {
+	if g.sending() {
 		return
 	}
 	var stuck []uint64

@@ -138,7 +138,7 @@ type OSD struct {
 	makeMu sync.Mutex        // while a group is made or removed; before group.mu
 	terms  map[uint32]uint64 // of groups without a state here that may not go back in time
 	since  map[uint32]wal.LSN
-	pulls  chan pullJob
+	pulls  pullQueue
 	leaves chan *group
 	holdMu sync.Mutex
 	holds  map[uint64]int // timestamps of the database that are being read; holdMu
@@ -167,12 +167,13 @@ type OSD struct {
 	settled  chan struct{} // closed when what the last run left is cleared up
 
 	counts      fileCount
-	flushMu     sync.Mutex       // one flush at a time
-	released    wal.LSN          // the log before is not needed; flushMu
-	discardTS   uint64           // holdMu
-	garbage     []chunkstore.Loc // forgotten durably, to be punched; flushMu
-	flushErr    error            // sticky; flushMu
-	life        context.Context  // ends with Close
+	flushMu     sync.Mutex          // one flush at a time
+	released    wal.LSN             // the log before is not needed; flushMu
+	discardTS   uint64              // holdMu
+	garbage     []chunkstore.Loc    // forgotten durably, to be punched; flushMu
+	transfers   map[uint32]struct{} // groups that have a transfer record; flushMu
+	flushErr    error               // sticky; flushMu
+	life        context.Context     // ends with Close
 	cancel      context.CancelCauseFunc
 	run         *errgroup.Group
 	files       sync.RWMutex // held shared by what walks the database for others; first of all locks
@@ -208,7 +209,12 @@ func Open(ctx context.Context, opt Options) (*OSD, error) {
 		o.table.unnamed = make(map[objstore.ChunkID]struct{})
 	}
 	o.cmap.Store(opt.Map)
-	if err := o.open(); err != nil {
+	var removing []span
+	err := o.open()
+	if err == nil {
+		removing, err = o.recoverTransfers(ctx)
+	}
+	if err != nil {
 		o.closeFiles()
 		return nil, fmt.Errorf("open osd.%d: %w", opt.ID, err)
 	}
@@ -224,6 +230,11 @@ func Open(ctx context.Context, opt Options) (*OSD, error) {
 	o.run.Go(func() error { return o.syncLoop(runCtx) })
 	if err := o.elect(ctx); err != nil {
 		return nil, errors.Join(fmt.Errorf("open osd.%d: %w", opt.ID, err), o.Close())
+	}
+	for _, sp := range removing {
+		if err := o.resumeRemoval(runCtx, sp); err != nil {
+			return nil, errors.Join(fmt.Errorf("open osd.%d: %w", opt.ID, err), o.Close())
+		}
 	}
 	var suspects reap.Suspects
 	if o.unclean && opt.Peers == nil && !opt.Follows { // elsewhere the sessions outlive a crash
@@ -267,6 +278,9 @@ func (o *OSD) open() error {
 		return err
 	}
 	o.base = snapshot{txn: o.db.NewTransactionAt(o.ts, false), chunks: o.chunks}
+	if err := o.findTransfers(); err != nil {
+		return err
+	}
 	if err := o.checkStore(); err != nil {
 		return err
 	}
@@ -451,7 +465,7 @@ func (o *OSD) claim() error {
 
 // record writes down the map, and whatever goes with it.
 func (o *OSD) record(kvs []kv) error {
-	v, err := encodeStoreRecord(o.Map(), o.opt.ID)
+	v, err := encodeStoreRecord(o.Map(), o.opt.ID, o.format())
 	if err != nil {
 		return err
 	}
@@ -493,7 +507,7 @@ func (o *OSD) makeGroups() error {
 	n := o.opt.Map.Meta().PGs
 	o.groups = make([]atomic.Pointer[group], n)
 	o.terms, o.since, o.holds = map[uint32]uint64{}, map[uint32]wal.LSN{}, map[uint64]int{}
-	o.pulls, o.leaves = make(chan pullJob, n), make(chan *group, n)
+	o.pulls, o.leaves = newPullQueue(n), make(chan *group, n)
 	for i := range uint32(n) {
 		v, err := o.base.get(groupKey(i))
 		if err != nil {

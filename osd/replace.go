@@ -43,11 +43,11 @@ func (o *OSD) Replace(ctx context.Context, pg uint32, from int) error {
 		err = fmt.Errorf("placement group %d: replace the replica by its own: %w", pg, objstore.Invalid)
 	case g.role == raft.StateLeader:
 		err = g.elsewhere()
-	case g.pulling:
+	case g.busy():
 		err = fmt.Errorf("placement group %d is being replaced: %w", pg, objstore.Unavailable)
 	default:
 		g.pulling = true
-		o.pulls <- pullJob{g, &raftpb.Message{ // never full: one for each group
+		o.pulls.jobs <- pullJob{g, &raftpb.Message{ // never full: one for each group
 			Type: raftpb.MsgSnap.Enum(), From: proto.Uint64(memberID(from)), To: proto.Uint64(o.member()),
 			Snapshot: &raftpb.Snapshot{Metadata: &raftpb.SnapshotMetadata{}},
 		}, done}

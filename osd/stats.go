@@ -28,6 +28,7 @@ type Stats struct {
 	Replicas []Differing // placement groups that the last scrub found different replicas of
 
 	Receiving int            // replicas that wait for a snapshot from their leader
+	BytesLeft int64          // of small bodies that these replicas are known to lack
 	Damaged   []objstore.Ino // the files that own the Bad chunks
 	Failure   error          // why the OSD, or one of its groups, refuses all requests
 }
@@ -55,12 +56,15 @@ func (g *group) count(m *objstore.Map, s *Stats) {
 	g.mu.RLock()
 	defer g.mu.RUnlock()
 	s.Groups++
+	if g.pulling || g.catchUp.staged != 0 {
+		s.BytesLeft += g.catchUp.bytesLeft.Load()
+	}
 	switch {
 	case g.err != nil && !errors.Is(g.err, objstore.Elsewhere): // Elsewhere: a snapshot replaces it
 		if s.Failure == nil {
 			s.Failure = g.err
 		}
-	case g.pulling || g.last == 0:
+	case g.pulling || !g.mayVote():
 		if slices.Contains(want, g.osd.opt.ID) {
 			s.Receiving++
 		}

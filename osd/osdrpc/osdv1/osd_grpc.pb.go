@@ -987,6 +987,7 @@ const (
 	Peer_Leftovers_FullMethodName    = "/pillarbox.osd.v1.Peer/Leftovers"
 	Peer_Members_FullMethodName      = "/pillarbox.osd.v1.Peer/Members"
 	Peer_PullGroup_FullMethodName    = "/pillarbox.osd.v1.Peer/PullGroup"
+	Peer_Snapshot_FullMethodName     = "/pillarbox.osd.v1.Peer/Snapshot"
 	Peer_Digest_FullMethodName       = "/pillarbox.osd.v1.Peer/Digest"
 	Peer_Replace_FullMethodName      = "/pillarbox.osd.v1.Peer/Replace"
 	Peer_Advance_FullMethodName      = "/pillarbox.osd.v1.Peer/Advance"
@@ -1008,6 +1009,9 @@ type PeerClient interface {
 	Leftovers(ctx context.Context, in *WantedChunksRequest, opts ...grpc.CallOption) (*Answers, error)
 	Members(ctx context.Context, in *GroupRequest, opts ...grpc.CallOption) (*MembersResponse, error)
 	PullGroup(ctx context.Context, in *GroupRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[GroupPieces], error)
+	// Snapshot answers each request with one response. The first request opens a
+	// snapshot of a group, which lasts as long as the stream.
+	Snapshot(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[SnapshotRequest, SnapshotResponse], error)
 	// Digest tells what a member's state was at an entry of the group's log.
 	Digest(ctx context.Context, in *DigestRequest, opts ...grpc.CallOption) (*DigestResponse, error)
 	// Replace answers when the member has the state of another, the leader.
@@ -1115,6 +1119,19 @@ func (c *peerClient) PullGroup(ctx context.Context, in *GroupRequest, opts ...gr
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type Peer_PullGroupClient = grpc.ServerStreamingClient[GroupPieces]
 
+func (c *peerClient) Snapshot(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[SnapshotRequest, SnapshotResponse], error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	stream, err := c.cc.NewStream(ctx, &Peer_ServiceDesc.Streams[1], Peer_Snapshot_FullMethodName, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	x := &grpc.GenericClientStream[SnapshotRequest, SnapshotResponse]{ClientStream: stream}
+	return x, nil
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type Peer_SnapshotClient = grpc.BidiStreamingClient[SnapshotRequest, SnapshotResponse]
+
 func (c *peerClient) Digest(ctx context.Context, in *DigestRequest, opts ...grpc.CallOption) (*DigestResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(DigestResponse)
@@ -1147,7 +1164,7 @@ func (c *peerClient) Advance(ctx context.Context, in *GroupRequest, opts ...grpc
 
 func (c *peerClient) Raft(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[RaftBatch, Beat], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	stream, err := c.cc.NewStream(ctx, &Peer_ServiceDesc.Streams[1], Peer_Raft_FullMethodName, cOpts...)
+	stream, err := c.cc.NewStream(ctx, &Peer_ServiceDesc.Streams[2], Peer_Raft_FullMethodName, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -1173,6 +1190,9 @@ type PeerServer interface {
 	Leftovers(context.Context, *WantedChunksRequest) (*Answers, error)
 	Members(context.Context, *GroupRequest) (*MembersResponse, error)
 	PullGroup(*GroupRequest, grpc.ServerStreamingServer[GroupPieces]) error
+	// Snapshot answers each request with one response. The first request opens a
+	// snapshot of a group, which lasts as long as the stream.
+	Snapshot(grpc.BidiStreamingServer[SnapshotRequest, SnapshotResponse]) error
 	// Digest tells what a member's state was at an entry of the group's log.
 	Digest(context.Context, *DigestRequest) (*DigestResponse, error)
 	// Replace answers when the member has the state of another, the leader.
@@ -1214,6 +1234,9 @@ func (UnimplementedPeerServer) Members(context.Context, *GroupRequest) (*Members
 }
 func (UnimplementedPeerServer) PullGroup(*GroupRequest, grpc.ServerStreamingServer[GroupPieces]) error {
 	return status.Error(codes.Unimplemented, "method PullGroup not implemented")
+}
+func (UnimplementedPeerServer) Snapshot(grpc.BidiStreamingServer[SnapshotRequest, SnapshotResponse]) error {
+	return status.Error(codes.Unimplemented, "method Snapshot not implemented")
 }
 func (UnimplementedPeerServer) Digest(context.Context, *DigestRequest) (*DigestResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Digest not implemented")
@@ -1385,6 +1408,13 @@ func _Peer_PullGroup_Handler(srv interface{}, stream grpc.ServerStream) error {
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type Peer_PullGroupServer = grpc.ServerStreamingServer[GroupPieces]
 
+func _Peer_Snapshot_Handler(srv interface{}, stream grpc.ServerStream) error {
+	return srv.(PeerServer).Snapshot(&grpc.GenericServerStream[SnapshotRequest, SnapshotResponse]{ServerStream: stream})
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type Peer_SnapshotServer = grpc.BidiStreamingServer[SnapshotRequest, SnapshotResponse]
+
 func _Peer_Digest_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(DigestRequest)
 	if err := dec(in); err != nil {
@@ -1499,6 +1529,12 @@ var Peer_ServiceDesc = grpc.ServiceDesc{
 			StreamName:    "PullGroup",
 			Handler:       _Peer_PullGroup_Handler,
 			ServerStreams: true,
+		},
+		{
+			StreamName:    "Snapshot",
+			Handler:       _Peer_Snapshot_Handler,
+			ServerStreams: true,
+			ClientStreams: true,
 		},
 		{
 			StreamName:    "Raft",

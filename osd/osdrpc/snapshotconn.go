@@ -1,0 +1,109 @@
+package osdrpc
+
+import (
+	"context"
+	"errors"
+	"io"
+
+	"google.golang.org/grpc"
+
+	"pillarbox/objstore"
+	"pillarbox/osd"
+	"pillarbox/osd/osdrpc/osdv1"
+)
+
+var _ osd.SnapshotPeers = (*Conns)(nil)
+
+// OpenSnapshot implements osd.SnapshotPeers.
+func (c *Conns) OpenSnapshot(ctx context.Context, from int, pg uint32) (osd.Snapshot, error) {
+	conn, err := c.conn(from)
+	if err != nil {
+		return nil, err
+	}
+	return conn.OpenSnapshot(ctx, pg)
+}
+
+// remoteSnapshot is a snapshot on another OSD. A failed call ends it.
+type remoteSnapshot struct {
+	c      *Conn
+	stream grpc.BidiStreamingClient[osdv1.SnapshotRequest, osdv1.SnapshotResponse]
+	cancel context.CancelFunc
+	head   osd.GroupHead
+}
+
+// OpenSnapshot opens a snapshot of a group that the OSD leads; see osd.SnapshotPeers.
+func (c *Conn) OpenSnapshot(ctx context.Context, pg uint32) (osd.Snapshot, error) {
+	life, cancel := context.WithCancel(context.WithoutCancel(ctx))
+	s := &remoteSnapshot{c: c, cancel: cancel}
+	if err := s.open(ctx, life, pg); err != nil {
+		cancel()
+		return nil, err
+	}
+	return s, nil
+}
+
+func (s *remoteSnapshot) open(ctx, life context.Context, pg uint32) (err error) {
+	defer context.AfterFunc(ctx, s.cancel)()
+	if s.stream, err = osdv1.NewPeerClient(s.c.bulk).Snapshot(life); err != nil {
+		return s.c.fail(ctx, err)
+	}
+	resp, err := s.call(ctx, &osdv1.SnapshotRequest{Request: &osdv1.SnapshotRequest_Open{Open: &osdv1.GroupRequest{Pg: pg}}})
+	if err != nil {
+		return err
+	}
+	var d decoder
+	p := d.piece(resp.GetHead())
+	if d.err != nil || p.Head == nil {
+		return s.c.bad("a snapshot without a valid head")
+	}
+	s.head = *p.Head
+	return nil
+}
+
+func (s *remoteSnapshot) call(ctx context.Context, req *osdv1.SnapshotRequest) (*osdv1.SnapshotResponse, error) {
+	defer context.AfterFunc(ctx, s.cancel)()
+	if err := s.stream.Send(req); err != nil && !errors.Is(err, io.EOF) { // after EOF, Recv returns the cause
+		return nil, s.c.fail(ctx, err)
+	}
+	resp, err := s.stream.Recv()
+	return resp, s.c.fail(ctx, err)
+}
+
+func (s *remoteSnapshot) Head() osd.GroupHead { return s.head }
+
+func (s *remoteSnapshot) Close() { s.cancel() }
+
+func (s *remoteSnapshot) Ranges(ctx context.Context, after []byte) ([]osd.ItemRange, error) {
+	resp, err := s.call(ctx, &osdv1.SnapshotRequest{Request: &osdv1.SnapshotRequest_Ranges{Ranges: &osdv1.ItemBounds{After: after}}})
+	if err != nil {
+		return nil, err
+	}
+	ranges := make([]osd.ItemRange, len(resp.GetRanges()))
+	for i, r := range resp.GetRanges() {
+		if len(r.GetSum()) != len(ranges[i].Sum) || len(r.GetLast()) > maxKey {
+			return nil, s.c.bad("a range with a digest of %d bytes and a key of %d", len(r.GetSum()), len(r.GetLast()))
+		}
+		ranges[i] = osd.ItemRange{Last: r.GetLast(), Sum: [32]byte(r.GetSum())}
+	}
+	return ranges, nil
+}
+
+func (s *remoteSnapshot) Items(ctx context.Context, after, last []byte) ([]osd.Item, bool, error) {
+	resp, err := s.call(ctx, &osdv1.SnapshotRequest{Request: &osdv1.SnapshotRequest_Items{Items: &osdv1.ItemBounds{After: after, Last: last}}})
+	if err != nil {
+		return nil, false, err
+	}
+	items := make([]osd.Item, len(resp.GetItems()))
+	for i, it := range resp.GetItems() {
+		if len(it.GetKey()) > maxKey {
+			return nil, false, s.c.bad("a key of %d bytes", len(it.GetKey()))
+		}
+		items[i] = osd.Item{Key: it.GetKey(), Value: it.GetValue()}
+	}
+	return items, resp.GetMore(), nil
+}
+
+func (s *remoteSnapshot) Bodies(ctx context.Context, ids []objstore.ChunkID) ([][]byte, error) {
+	resp, err := s.call(ctx, &osdv1.SnapshotRequest{Request: &osdv1.SnapshotRequest_Bodies{Bodies: &osdv1.ChunkList{Ids: chunksToWire(ids)}}})
+	return resp.GetBodies(), err
+}

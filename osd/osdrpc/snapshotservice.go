@@ -1,0 +1,94 @@
+package osdrpc
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+
+	"google.golang.org/grpc"
+
+	"pillarbox/objstore"
+	"pillarbox/osd"
+	"pillarbox/osd/osdrpc/osdv1"
+)
+
+// SnapshotBackend is an optional extension of Backend. Peers of a Backend without it
+// fall back to PullGroup.
+type SnapshotBackend interface {
+	OpenSnapshot(ctx context.Context, pg uint32) (osd.Snapshot, error)
+}
+
+var _ SnapshotBackend = (*osd.OSD)(nil)
+
+// Snapshot serves one snapshot until the peer ends the stream.
+func (p *peerService) Snapshot(stream grpc.BidiStreamingServer[osdv1.SnapshotRequest, osdv1.SnapshotResponse]) error {
+	backend, ok := p.s.backend.(SnapshotBackend)
+	if !ok {
+		return fmt.Errorf("this OSD sends only whole placement groups: %w", objstore.Unsupported)
+	}
+	req, err := stream.Recv()
+	if err != nil {
+		return err
+	}
+	if req.GetOpen() == nil {
+		return fmt.Errorf("the first request must open a snapshot: %w", objstore.Invalid)
+	}
+	snap, err := backend.OpenSnapshot(stream.Context(), req.GetOpen().GetPg())
+	if err != nil {
+		return err
+	}
+	defer snap.Close()
+	resp := &osdv1.SnapshotResponse{Head: pieceToWire(osd.GroupPiece{Head: new(snap.Head())})}
+	for {
+		if err := stream.Send(resp); err != nil {
+			return err
+		}
+		if req, err = stream.Recv(); errors.Is(err, io.EOF) {
+			return nil
+		} else if err != nil {
+			return err
+		}
+		if resp, err = answerSnapshot(stream.Context(), snap, req); err != nil {
+			return err
+		}
+	}
+}
+
+func answerSnapshot(ctx context.Context, snap osd.Snapshot, req *osdv1.SnapshotRequest) (*osdv1.SnapshotResponse, error) {
+	var d decoder
+	key := func(b []byte) []byte { return d.bytes("key", b, maxKey, objstore.Invalid) }
+	resp := &osdv1.SnapshotResponse{}
+	switch r := req.GetRequest().(type) {
+	case *osdv1.SnapshotRequest_Ranges:
+		after := key(r.Ranges.GetAfter())
+		if d.err != nil {
+			return nil, d.err
+		}
+		ranges, err := snap.Ranges(ctx, after)
+		for _, r := range ranges {
+			resp.Ranges = append(resp.Ranges, &osdv1.ItemRange{Last: r.Last, Sum: r.Sum[:]})
+		}
+		return resp, err
+	case *osdv1.SnapshotRequest_Items:
+		after, last := key(r.Items.GetAfter()), key(r.Items.GetLast())
+		if d.err != nil {
+			return nil, d.err
+		}
+		items, more, err := snap.Items(ctx, after, last)
+		for _, it := range items {
+			resp.Items = append(resp.Items, &osdv1.Item{Key: it.Key, Value: it.Value})
+		}
+		resp.More = more
+		return resp, err
+	case *osdv1.SnapshotRequest_Bodies:
+		ids := d.chunks(r.Bodies.GetIds(), osd.MaxChunkList)
+		if d.err != nil {
+			return nil, d.err
+		}
+		bodies, err := snap.Bodies(ctx, ids)
+		resp.Bodies = bodies
+		return resp, err
+	}
+	return nil, fmt.Errorf("unexpected request to an open snapshot: %w", objstore.Invalid)
+}
