@@ -38,6 +38,8 @@ type Report struct {
 	Damaged   []objstore.Ino `json:"damaged,omitempty"`   // files with Bad chunks; at most MaxDamaged
 	Failure   string         `json:"failure,omitempty"`   // why it refuses requests
 
+	Quorums []objstore.Quorum `json:"quorums,omitempty"` // of the groups that it leads
+
 	MapFormat int    `json:"map_format,omitempty"` // the newest that it reads; 0 from the first release
 	Run       string `json:"run,omitempty"`        // OSDInfo.Run of the process that reports
 
@@ -200,7 +202,7 @@ func (m *Monitor) BootWithFormat(ctx context.Context, b objstore.OSDInfo, format
 			cm.Founder = b.UUID
 		}
 		o.UUID, o.Addr, o.Up, o.DownAt = b.UUID, b.Addr, true, 0
-		o.Starts, o.Run = b.Starts, b.Run
+		o.Starts, o.Run, o.UpAt = b.Starts, b.Run, time.Now().Unix()
 		if o.Class == objstore.NoClass {
 			o.Class = b.Class
 		}

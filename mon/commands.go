@@ -52,6 +52,7 @@ var commands = []command{
 	{[]string{"osd", "in"}, 1, -1, onOSDs(func(o *objstore.OSDInfo) { o.In, o.AutoOut = true, false })},
 	{[]string{"osd", "out"}, 1, -1, onOSDs(func(o *objstore.OSDInfo) { o.In, o.AutoOut = false, false })},
 	{[]string{"osd", "down"}, 1, -1, onOSDs(markDown)},
+	{[]string{"osd", "ok-to-stop"}, 1, -1, (*Monitor).cmdOKToStop},
 	{[]string{"osd", "reweight"}, 2, 2, (*Monitor).cmdReweight},
 	{[]string{"osd", "crush", "reweight"}, 2, 2, (*Monitor).cmdCrushReweight},
 	{[]string{"osd", "crush", "move"}, 2, -1, (*Monitor).cmdMove},

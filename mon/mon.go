@@ -37,6 +37,7 @@ type Monitor struct {
 	client   *clientv3.Client
 	outAfter time.Duration
 	restored bool // see Options
+	started  time.Time
 
 	unrenewed atomic.Pointer[string] // see Unrenewed
 	outage    outageTimer
@@ -75,7 +76,7 @@ func Open(ctx context.Context, opt Options) (*Monitor, error) {
 	if err != nil {
 		return nil, err
 	}
-	m := &Monitor{log: log, etcd: e, client: v3client.New(e.Server), outAfter: opt.OutAfter, restored: opt.Restored, format: opt.Format}
+	m := &Monitor{log: log, etcd: e, client: v3client.New(e.Server), outAfter: opt.OutAfter, restored: opt.Restored, format: opt.Format, started: time.Now()}
 	m.run, m.cancel = context.WithCancelCause(context.WithoutCancel(ctx))
 	m.reclaiming, m.changingS3, m.s3Budget = make(gate, 1), make(gate, 1), maxS3Bytes
 	if err := m.bootstrap(ctx, opt); err != nil {

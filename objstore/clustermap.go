@@ -59,6 +59,7 @@ type OSDInfo struct {
 	Run    string `json:"run,omitempty"`
 
 	Class DeviceClass `json:"class,omitempty"`
+	UpAt  int64       `json:"up_at,omitempty"` // when it was last marked up, in seconds since 1970; 0: unknown
 }
 
 // Coding says how a pool keeps its chunks safe.

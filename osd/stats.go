@@ -4,9 +4,6 @@ import (
 	"errors"
 	"slices"
 
-	"go.etcd.io/raft/v3"
-	"go.etcd.io/raft/v3/tracker"
-
 	"pillarbox/objstore"
 )
 
@@ -24,6 +21,8 @@ type Stats struct {
 	Bad       int    // chunks that a read or a scrub found damaged, and that are not repaired
 	Unasked   int    // placement groups that it leads and nobody has asked what to ship of, though somebody should
 	Unchecked bool   // recovery has not been through all chunks since the map changed
+
+	Quorums []objstore.Quorum // of the groups that it leads
 
 	Replicas []Differing // placement groups that the last scrub found different replicas of
 
@@ -73,20 +72,10 @@ func (g *group) count(m *objstore.Map, s *Stats) {
 		if m.HasFlag(objstore.FlagShipped) && g.unasked() > missedTicks {
 			s.Unasked++
 		}
-		if g.currentVoters(want) < len(want) {
+		q := g.quorum()
+		s.addQuorum(q)
+		if slices.ContainsFunc(want, func(id int) bool { return !slices.Contains(q.Current, id) }) {
 			s.Degraded++
 		}
 	}
-}
-
-// currentVoters counts the OSDs among osds that vote, respond, and have every
-// entry that was committed a second or two ago. The delay keeps a follower that
-// is a few messages behind a busy leader from counting as missing.
-func (g *group) currentVoters(osds []int) (n int) {
-	g.rn.WithProgress(func(id uint64, _ raft.ProgressType, p tracker.Progress) {
-		if !p.IsLearner && g.present(id) && p.State == tracker.StateReplicate && p.Match >= g.commitMarks[0] && slices.Contains(osds, osdID(id)) {
-			n++
-		}
-	})
-	return n
 }

@@ -104,6 +104,7 @@ func osdAdminCommands() []*cli.Command {
 	return []*cli.Command{
 		{Name: "tree", Usage: "show racks, hosts and OSDs", Flags: adminFlags(), Action: func(c *cli.Context) error { return giveStatus(c, writeTree) }},
 		{Name: "df", Usage: "show the disk usage of each OSD", Flags: adminFlags(), Action: func(c *cli.Context) error { return giveStatus(c, writeOSDDF) }},
+		okToStopCommand(),
 		changing("osd in", "mark OSDs in, so that they receive data", "OSD..."),
 		changing("osd out", "mark OSDs out and move their data to other OSDs", "OSD...", forceFlag()),
 		changing("osd down", "mark OSDs down; a running OSD comes up again", "OSD..."),

@@ -49,6 +49,7 @@ var examples = map[string][]string{
 		"pillarbox osd --data /srv/disk0 --addr s2:7110 --token TOKEN",
 		"pillarbox osd tree",
 	},
+	"pillarbox osd ok-to-stop": {"pillarbox osd ok-to-stop 3 4"},
 	"pillarbox osd out":        {"pillarbox osd out 3 4"},
 	"pillarbox osd reweight":   {"pillarbox osd reweight 3 0.8"},
 	"pillarbox osd crush move": {"pillarbox osd crush move 3 host=s2 rack=r1"},

@@ -21,6 +21,7 @@ const (
 	exitMount      = 8  // the kernel refused the mount: no /dev/fuse, or not root
 	exitDamaged    = 9  // the store is damaged
 	exitNotRunning = 10 // no Pillarbox runs on the data directory
+	exitUnsafe     = 11 // osd ok-to-stop: mail may become unavailable
 )
 
 // exitMeaning is the table that --help shows; docs tell the same.
@@ -37,6 +38,7 @@ func exitMeaning() []string {
 		exitMount:      "mount failed: no /dev/fuse, or not root",
 		exitDamaged:    "store damaged",
 		exitNotRunning: "no Pillarbox process is running on the data directory",
+		exitUnsafe:     "osd ok-to-stop: stopping the OSDs is not known to be safe",
 	}
 }
 

@@ -68,7 +68,7 @@ func Report(ctx context.Context, o *osd.OSD) mon.Report {
 		Epoch: st.Epoch, Groups: st.Groups, Leads: st.Leads, Degraded: st.Degraded, Receiving: st.Receiving,
 		Missing: uint64(st.Missing), Lost: uint64(st.Lost), Moved: uint64(st.Moved), Unchecked: st.Unchecked,
 		Bad: st.Bad, Damaged: st.Damaged[:min(len(st.Damaged), mon.MaxDamaged)], Unasked: st.Unasked,
-		Pools: map[int]mon.PoolUse{},
+		Pools: map[int]mon.PoolUse{}, Quorums: st.Quorums,
 	}
 	if st.Failure != nil {
 		r.Failure = terminal.Escape(st.Failure.Error())

@@ -1,0 +1,53 @@
+package main
+
+import (
+	"fmt"
+	"io"
+	"strings"
+
+	"github.com/urfave/cli/v2"
+
+	"pillarbox/mon"
+)
+
+func okToStopCommand() *cli.Command {
+	return &cli.Command{
+		Name: "ok-to-stop", ArgsUsage: "OSD...", Flags: adminFlags(),
+		Usage: "check that all mail stays available if these OSDs stop together; exit with 11 if not, or if that is unknown",
+		Action: func(c *cli.Context) error {
+			osds, err := operands(c, "OSD...")
+			if err != nil {
+				return err
+			}
+			var v mon.StopVerdict
+			err = give(c, append([]string{"osd", "ok-to-stop"}, osds...), nil, &v, func(w io.Writer) error { return writeVerdict(w, &v) })
+			if err == nil && !v.OK {
+				return failure(exitUnsafe, "it is not safe to stop %s now", osdNames(v.OSDs))
+			}
+			return err
+		},
+	}
+}
+
+func writeVerdict(w io.Writer, v *mon.StopVerdict) error {
+	text := ""
+	if v.OK {
+		text = "ok to stop " + osdNames(v.OSDs) + "\n"
+	}
+	for _, r := range v.Reasons {
+		text += fmt.Sprintf("%s: %s\n", r.Code, r.Message)
+	}
+	for _, warning := range v.Warnings {
+		text += "warning: " + warning + "\n"
+	}
+	_, err := io.WriteString(w, text)
+	return err
+}
+
+func osdNames(ids []int) string {
+	names := make([]string, len(ids))
+	for i, id := range ids {
+		names[i] = fmt.Sprint("osd.", id)
+	}
+	return strings.Join(names, ", ")
+}

@@ -1,0 +1,292 @@
+package mon
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"pillarbox/objstore"
+)
+
+// StopVerdict is the response to 'osd ok-to-stop'.
+type StopVerdict struct {
+	OK       bool         `json:"ok_to_stop"`
+	OSDs     []int        `json:"osds"`
+	Epoch    uint64       `json:"epoch"`
+	Reasons  []StopReason `json:"reasons"`  // empty if OK
+	Warnings []string     `json:"warnings"` // limits of the verdict
+}
+
+// StopReason is one reason not to stop the OSDs.
+type StopReason struct {
+	Code    StopCode `json:"code"`
+	Message string   `json:"message"`
+	Pool    string   `json:"pool,omitempty"`
+	PGs     []uint32 `json:"pgs,omitempty"`
+}
+
+// StopCode classifies a StopReason. The values are stable.
+type StopCode string
+
+// The codes of StopReason.
+const (
+	StopUnknown    StopCode = "unknown"    // reports are missing, stale or insufficient
+	StopQuorum     StopCode = "quorum"     // metadata groups would lose their majority
+	StopMinSize    StopCode = "min_size"   // data groups would have too few OSDs
+	StopRecovering StopCode = "recovering" // some chunks may lack copies
+)
+
+// oldOSDSettleTime is how long an OSD of the first release must have been up before
+// it counts as caught up. It does not report snapshot transfers.
+const oldOSDSettleTime = time.Minute
+
+// cmdOKToStop: osd ok-to-stop OSD...
+func (m *Monitor) cmdOKToStop(ctx context.Context, args []string, _ map[string]string) (any, error) {
+	reports, err := m.reports(ctx)
+	if err != nil {
+		return nil, err
+	}
+	cm, err := m.Map(ctx)
+	if err != nil {
+		return nil, err
+	}
+	c := stopCheck{cm: cm, reports: reports, now: time.Now(), monStart: m.started}
+	for _, arg := range args {
+		o, err := findOSD(cm, arg)
+		if err != nil {
+			return nil, err
+		}
+		c.stop = append(c.stop, o.ID)
+	}
+	return c.decide(), nil
+}
+
+// stopCheck decides whether all mail stays readable and writable without some OSDs.
+type stopCheck struct {
+	cm            *objstore.Map
+	reports       map[int]Report
+	stop          []int
+	now, monStart time.Time
+
+	verdict StopVerdict
+}
+
+func (c *stopCheck) decide() StopVerdict {
+	slices.Sort(c.stop)
+	c.stop = slices.Compact(c.stop)
+	c.verdict = StopVerdict{OSDs: c.stop, Epoch: c.cm.Epoch, Reasons: []StopReason{}, Warnings: []string{}}
+	if c.checkReports(); len(c.verdict.Reasons) > 0 {
+		return c.verdict // the other checks would rest on outdated reports
+	}
+	c.checkMetadata()
+	for i := range c.cm.Pools {
+		if p := &c.cm.Pools[i]; p.Kind == objstore.DataPool && p.Outside == nil {
+			c.checkPool(p)
+		}
+	}
+	if slices.ContainsFunc(c.stop, func(id int) bool { return c.cm.OSD(id).Up }) {
+		c.checkRecovery()
+	}
+	c.verdict.OK = len(c.verdict.Reasons) == 0
+	return c.verdict
+}
+
+func (c *stopCheck) refuse(code StopCode, format string, args ...any) {
+	c.verdict.Reasons = append(c.verdict.Reasons, StopReason{Code: code, Message: fmt.Sprintf(format, args...)})
+}
+
+// refuseGroups adds a reason if pgs is not empty.
+func (c *stopCheck) refuseGroups(code StopCode, p *objstore.Pool, pgs []uint32, problem string) {
+	if len(pgs) == 0 {
+		return
+	}
+	slices.Sort(pgs)
+	pgs = slices.Compact(pgs)
+	message := fmt.Sprintf("pool %s: %d of %d placement groups %s", p.Name, len(pgs), p.PGs, problem)
+	c.verdict.Reasons = append(c.verdict.Reasons, StopReason{Code: code, Message: message, Pool: p.Name, PGs: pgs})
+}
+
+// serves reports whether an OSD serves requests now. An empty place has ID -1.
+func (c *stopCheck) serves(id int) bool {
+	o := c.cm.OSD(id)
+	return o != nil && o.Up && c.reports[id].Failure == ""
+}
+
+// remains reports whether an OSD serves requests after the stop.
+func (c *stopCheck) remains(id int) bool { return c.serves(id) && !slices.Contains(c.stop, id) }
+
+func countOSDs(ids []int, match func(id int) bool) (n int) {
+	for _, id := range ids {
+		if match(id) {
+			n++
+		}
+	}
+	return n
+}
+
+func majority(ids []int, match func(id int) bool) bool { return countOSDs(ids, match) > len(ids)/2 }
+
+// checkReports requires a report on the current map from every OSD that is up. A
+// start changes the map, so no report from before a restart passes.
+func (c *stopCheck) checkReports() {
+	for _, o := range c.cm.OSDs {
+		switch r, reporting := c.reports[o.ID]; {
+		case !o.Up:
+		case !reporting:
+			c.refuse(StopUnknown, "osd.%d is marked up but sends no heartbeats", o.ID)
+		case r.Epoch != c.cm.Epoch:
+			c.refuse(StopUnknown, "osd.%d has not reported on epoch %d yet", o.ID, c.cm.Epoch)
+		}
+	}
+}
+
+func (c *stopCheck) checkMetadata() {
+	meta := c.cm.Meta()
+	reported := map[uint32]bool{}
+	var lost, unreported []uint32
+	for _, o := range c.cm.OSDs {
+		if !o.Up {
+			continue
+		}
+		for _, q := range c.reports[o.ID].Quorums {
+			votes := func(id int) bool { return c.remains(id) && slices.Contains(q.Current, id) }
+			if !majority(q.Voters, votes) || len(q.Outgoing) > 0 && !majority(q.Outgoing, votes) {
+				lost = append(lost, q.PGs...)
+			}
+			for _, pg := range q.PGs {
+				reported[pg] = true
+			}
+		}
+	}
+	for pg := range uint32(meta.PGs) {
+		// Clients look for the leader on the acting set, and the voters may change to it at any time.
+		if !majority(c.cm.Acting(meta, pg), c.remains) {
+			lost = append(lost, pg)
+		}
+		if !reported[pg] {
+			unreported = append(unreported, pg)
+		}
+	}
+	c.refuseGroups(StopQuorum, meta, lost, "would lack a majority of caught-up replicas")
+	if len(unreported) > 0 {
+		c.checkOldLeaders(unreported)
+	}
+}
+
+// checkOldLeaders judges the groups that no leader has described. An OSD of the first
+// release only counts its groups, so it proves nothing unless all counts are those
+// of a cluster at rest. Then the voters of each group are its acting set.
+func (c *stopCheck) checkOldLeaders(pgs []uint32) {
+	meta := c.cm.Meta()
+	var old []string
+	led := 0
+	for _, o := range c.cm.OSDs {
+		if r := c.reports[o.ID]; o.Up && r.MapFormat == 0 {
+			old, led = append(old, fmt.Sprint("osd.", o.ID)), led+r.Leads
+		}
+	}
+	if led < len(pgs) {
+		c.refuseGroups(StopUnknown, meta, pgs, "have no known leader")
+		return
+	}
+	replicas, leads, involved := map[int]int{}, map[int]int{}, map[int]bool{}
+	for pg := range uint32(meta.PGs) {
+		_, unreported := slices.BinarySearch(pgs, pg)
+		for i, id := range c.cm.Acting(meta, pg) {
+			replicas[id]++
+			involved[id] = involved[id] || unreported
+			if unreported && i == 0 {
+				leads[id]++
+			}
+		}
+	}
+	for _, o := range c.cm.OSDs {
+		if !o.Up && !involved[o.ID] {
+			continue
+		}
+		if why := c.unsettled(o, replicas[o.ID], leads[o.ID]); why != "" {
+			c.refuse(StopUnknown, "osd.%d %s, and OSDs of an older release do not report which replicas have caught up", o.ID, why)
+		}
+	}
+	c.verdict.Warnings = append(c.verdict.Warnings, fmt.Sprintf("%d placement groups are led by OSDs of an older release (%s), which do not report replication lag",
+		len(pgs), strings.Join(old, ", ")))
+}
+
+// unsettled describes how an OSD differs from one at rest, or returns "". A leader
+// hands a group back to its first OSD only after that OSD has caught up.
+func (c *stopCheck) unsettled(o objstore.OSDInfo, replicas, leads int) string {
+	r, upSince := c.reports[o.ID], time.Unix(o.UpAt, 0)
+	if o.UpAt == 0 { // it registered with an older monitor
+		upSince = c.monStart
+	}
+	switch {
+	case !c.serves(o.ID):
+		return "is down or has failed"
+	case r.Receiving > 0:
+		return "is catching up"
+	case r.Groups != replicas:
+		return fmt.Sprintf("has %d metadata replicas instead of %d", r.Groups, replicas)
+	case r.MapFormat != 0:
+		return ""
+	case r.Degraded > 0:
+		return "leads degraded placement groups"
+	case r.Leads != leads:
+		return fmt.Sprintf("leads %d placement groups instead of %d", r.Leads, leads)
+	case c.now.Sub(upSince) < oldOSDSettleTime:
+		return "is not known to have been up for a minute"
+	}
+	return ""
+}
+
+func (c *stopCheck) checkPool(p *objstore.Pool) {
+	needed := 1 // to read a chunk
+	if p.Coding != nil {
+		needed = p.Coding.K
+	}
+	// A write skips slow OSDs, so a recent chunk may be on only min_size of them.
+	spare := max(p.MinSize-needed, 1)
+	var small, full, thin []uint32
+	affected := false
+	for pg := range uint32(p.PGs) {
+		acting := c.cm.Acting(p, pg)
+		before, after := countOSDs(acting, c.serves), countOSDs(acting, c.remains)
+		writable := func(up func(int) bool) bool {
+			return countOSDs(acting, func(id int) bool { return up(id) && !c.cm.FullOSD(id) }) >= p.MinSize
+		}
+		affected = affected || after < before
+		switch {
+		case after < p.MinSize:
+			small = append(small, pg)
+		case writable(c.serves) && !writable(c.remains):
+			full = append(full, pg)
+		case before-after > spare:
+			thin = append(thin, pg)
+		}
+	}
+	c.refuseGroups(StopMinSize, p, small, fmt.Sprintf("would have fewer OSDs than min_size %d", p.MinSize))
+	c.refuseGroups(StopMinSize, p, full, fmt.Sprintf("would have fewer OSDs with free space than min_size %d", p.MinSize))
+	c.refuseGroups(StopMinSize, p, thin, fmt.Sprintf("would lose more than %d OSDs, too many to read a recent chunk that reached only min_size %d", spare, p.MinSize))
+	if affected && len(small) == 0 && p.MinSize == needed {
+		c.verdict.Warnings = append(c.verdict.Warnings, fmt.Sprintf("pool %s has min_size %d: a recent chunk that skipped a slow OSD may be unreadable during the stop", p.Name, p.MinSize))
+	}
+}
+
+// checkRecovery requires every chunk to be on all running OSDs of its acting set.
+func (c *stopCheck) checkRecovery() {
+	if c.cm.HasFlag(objstore.FlagNoRecover) {
+		c.refuse(StopUnknown, "the norecover flag is set, so no OSD checks for missing chunks; run 'pillarbox unset norecover'")
+	}
+	for _, o := range c.cm.OSDs {
+		switch r := c.reports[o.ID]; {
+		case !o.Up:
+		case r.Missing > 0:
+			c.refuse(StopRecovering, "osd.%d has %d chunks to recover or rebalance", o.ID, r.Missing)
+		case r.Unchecked:
+			c.refuse(StopRecovering, "osd.%d has not finished checking for missing or misplaced chunks", o.ID)
+		case r.Bad > 0 && !slices.Contains(c.stop, o.ID):
+			c.refuse(StopRecovering, "osd.%d has %d damaged chunks; see 'pillarbox health detail'", o.ID, r.Bad)
+		}
+	}
+}
