@@ -344,7 +344,7 @@ func (m *Monitor) judge(ctx context.Context, missing map[int]bool) error {
 	}
 	full := fullness(cm, there)
 	if len(down)+len(out)+len(full) == 0 {
-		return nil
+		return m.splitNext(ctx, cm, there)
 	}
 	_, err = m.Update(ctx, func(cm *objstore.Map) error {
 		for i := range cm.OSDs {

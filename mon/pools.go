@@ -134,7 +134,7 @@ func samePool(a, b objstore.Pool) bool {
 		return false
 	}
 	coding := a.Coding == b.Coding || a.Coding != nil && b.Coding != nil && *a.Coding == *b.Coding
-	return coding && a.Kind == b.Kind && a.Size == b.Size && a.MinSize == b.MinSize && a.PGs == b.PGs && a.ChunkSize == b.ChunkSize && a.Domain() == b.Domain() && a.Class == b.Class
+	return coding && a.Kind == b.Kind && a.Size == b.Size && a.MinSize == b.MinSize && (a.PGs == b.PGs || a.InitialPGs() == b.PGs) && a.ChunkSize == b.ChunkSize && a.Domain() == b.Domain() && a.Class == b.Class
 }
 
 // cmdPoolRemove: pool rm NAME. A pool that may still hold something of worth is
@@ -192,7 +192,7 @@ func unused(cm *objstore.Map, p *objstore.Pool, reports map[int]Report) error {
 	return nil
 }
 
-// cmdPoolSet: pool set NAME size|min_size|failure_domain|class|chunk_size VALUE
+// cmdPoolSet: pool set NAME size|min_size|pgs|failure_domain|class|chunk_size VALUE
 func (m *Monitor) cmdPoolSet(ctx context.Context, args []string, options map[string]string) (any, error) {
 	return m.change(ctx, options, func(cm *objstore.Map) error {
 		p, err := findPool(cm, args[0])
@@ -237,13 +237,15 @@ func (m *Monitor) cmdPoolSet(ctx context.Context, args []string, options map[str
 				return fmt.Errorf("pool %q: a write stored on only %d of %d OSDs can be lost if they fail; use --force to override: %w", p.Name, n, p.Size, objstore.NotPermitted)
 			}
 			p.MinSize = n
+		case "pgs":
+			return setPGs(cm, p, n, forced)
 		case "chunk_size":
 			if p.Kind != objstore.DataPool {
 				return fmt.Errorf("pool %q is the metadata pool and stores no chunks: %w", p.Name, objstore.Invalid)
 			}
 			p.ChunkSize = n
 		default:
-			return fmt.Errorf("%q: must be size, min_size, failure_domain, class or chunk_size: %w", args[1], objstore.Invalid)
+			return fmt.Errorf("%q: must be size, min_size, pgs, failure_domain, class or chunk_size: %w", args[1], objstore.Invalid)
 		}
 		return nil
 	})

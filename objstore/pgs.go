@@ -1,6 +1,10 @@
 package objstore
 
-import "fmt"
+import (
+	"context"
+	"fmt"
+	"math/bits"
+)
 
 // A pool gains placement groups by linear hashing. With n groups at the start of a
 // round, group n splits off group 0, then n+1 splits off group 1, and so on until
@@ -83,4 +87,33 @@ func (p *Pool) growthFault() string {
 			p.Name, p.FirstPGs, p.PlacedPGs, p.PGs, p.TargetPGs)
 	}
 	return ""
+}
+
+// Splits returns how often the volumes or chunks of a group have been divided.
+func (p *Pool) Splits(pg uint32) int { return bits.Len32(p.Stride(pg)/uint32(p.InitialPGs())) - 1 }
+
+type splitsKey struct{}
+
+// WithSplits states, for the requests made with ctx, how often the sender believes
+// that their metadata group has split. A leader refuses a lease, and a request for
+// its log or state, from a sender that disagrees about which volumes the group holds.
+func WithSplits(ctx context.Context, splits int) context.Context {
+	if splits == SplitsOf(ctx) {
+		return ctx
+	}
+	return context.WithValue(ctx, splitsKey{}, splits)
+}
+
+// SplitsOf returns the value given to WithSplits, or 0.
+func SplitsOf(ctx context.Context) int {
+	splits, _ := ctx.Value(splitsKey{}).(int)
+	return splits
+}
+
+// CheckSplits fails with Elsewhere unless SplitsOf(ctx) is the group's actual count.
+func CheckSplits(ctx context.Context, pg uint32, splits int) error {
+	if sender := SplitsOf(ctx); sender != splits {
+		return fmt.Errorf("placement group %d has split %d times, but %d times in the sender's cluster map: %w", pg, splits, sender, Elsewhere)
+	}
+	return nil
 }

@@ -22,8 +22,8 @@ func (o *OSD) Apply(ctx context.Context, pg uint32, r objstore.Request, c objsto
 	if err != nil {
 		return objstore.Result{}, err
 	}
-	if o.Map().Group(c.Volume()) != pg {
-		return objstore.Result{}, fmt.Errorf("a change of volume %d sent to placement group %d: %w", c.Volume(), pg, objstore.Invalid)
+	if err := g.checkHolds(c.Volume()); err != nil {
+		return objstore.Result{}, err
 	}
 	switch c.(type) {
 	case objstore.Purge, objstore.FreeChunks: // of which whoever decides about the volume need not know

@@ -20,7 +20,7 @@ func (o *OSD) fetchBody(id objstore.ChunkID) ([]byte, error) {
 	}
 	body, loc, err := g.locateBody(id)
 	switch {
-	case errors.Is(err, objstore.Stale):
+	case errors.Is(err, objstore.Stale), errors.Is(err, objstore.Elsewhere):
 		return nil, fmt.Errorf("chunk %v: %w", id, objstore.NotFound)
 	case err != nil || body != nil:
 		return body, err

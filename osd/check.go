@@ -77,7 +77,7 @@ func (o *OSD) Check(ctx context.Context, opt CheckOptions) (*CheckReport, error)
 	}
 	c := &checker{o: o, opt: opt, rep: &CheckReport{}, wanted: make(map[objstore.ChunkID]struct{}), named: make(map[objstore.VolumeID]bool)}
 	var todo []objstore.VolumeID
-	for pg := range o.groups {
+	for pg := range o.Groups() {
 		vols, err := view(o, uint32(pg), volume.Volumes)
 		if err != nil {
 			return nil, err

@@ -304,7 +304,7 @@ func (o *OSD) chunkGone(pg uint32, id objstore.ChunkID) bool {
 	} else {
 		_, err = o.table.locate(id)
 	}
-	return objstore.Gone(err)
+	return objstore.Gone(err) || errors.Is(err, objstore.Elsewhere)
 }
 
 // locateBody finds a resident chunk: its bytes if they are in memory, else its place. Stale.
@@ -315,6 +315,9 @@ func (g *group) locateBody(id objstore.ChunkID) ([]byte, chunkstore.Loc, error) 
 }
 
 func (s *state) locateBody(id objstore.ChunkID) ([]byte, chunkstore.Loc, error) {
+	if err := s.span.check(id.Ino.Volume()); err != nil {
+		return nil, chunkstore.Loc{}, err
+	}
 	key := string(volume.BodyKey(id))
 	for _, l := range []*layer{s.active, s.frozen} {
 		if l == nil {

@@ -44,10 +44,13 @@ func (o *OSD) Forget(ctx context.Context, pg uint32, vols []objstore.VolumeID) e
 // that the wait would never end.
 func (o *OSD) Lock(ctx context.Context, pg uint32, r locks.Request) (locks.Answer, error) {
 	lease, ok := objstore.LeaseOf(ctx)
-	if !ok || r.Lock.Start > r.Lock.End || r.Op < locks.Test || r.Op > locks.Unlock || o.Map().Group(r.Ino.Volume()) != pg {
+	if !ok || r.Lock.Start > r.Lock.End || r.Op < locks.Test || r.Op > locks.Unlock {
 		return locks.Answer{}, fmt.Errorf("lock inode %v: %w", r.Ino, objstore.Invalid)
 	}
 	g, err := o.group(pg)
+	if err == nil {
+		err = g.checkHolds(r.Ino.Volume())
+	}
 	if err != nil {
 		return locks.Answer{}, err
 	}
@@ -88,7 +91,7 @@ func (r coherenceReplica) SessionRemoved() { r.g.osd.orphans.CheckGroup(r.g.id) 
 
 func (r coherenceReplica) Status() coherence.Status {
 	g := r.g
-	return coherence.Status{Logged: g.executed, Committed: g.committed, Generation: g.reign, SoleVoter: g.soleVoter(), Confirmed: g.reads.led}
+	return coherence.Status{Logged: g.executed, Committed: g.committed, Generation: g.reign, SoleVoter: g.soleVoter(), Confirmed: g.reads.led, Splits: g.st.span.splits()}
 }
 
 func (r coherenceReplica) Propose(delta volume.Delta) (uint64, error) { return r.g.propose(delta) }

@@ -110,8 +110,8 @@ func (o *OSD) stepOne(ctx context.Context, from int, m RaftMessage) error {
 // groupFor is the group a message is for; nil when there is none and the message
 // is no reason to make one.
 func (o *OSD) groupFor(pg uint32, m *raftpb.Message) (*group, error) {
-	if int(pg) >= len(o.groups) {
-		return nil, fmt.Errorf("placement group %d of %d: %w", pg, len(o.groups), objstore.Invalid)
+	if err := o.checkGroup(pg); err != nil {
+		return nil, err
 	}
 	if g := o.groups[pg].Load(); g != nil {
 		return g, nil
@@ -123,6 +123,9 @@ func (o *OSD) groupFor(pg uint32, m *raftpb.Message) (*group, error) {
 	}
 	o.makeMu.Lock()
 	defer o.makeMu.Unlock()
+	if o.coveredByAncestor(pg) { // first: a flush adds the child before it narrows the parent
+		return nil, nil
+	}
 	if g := o.groups[pg].Load(); g != nil {
 		return g, nil
 	}
@@ -133,7 +136,7 @@ func (o *OSD) groupFor(pg uint32, m *raftpb.Message) (*group, error) {
 	if err := g.start(); err != nil {
 		return nil, err
 	}
-	o.groups[pg].Store(g)
+	o.addReplica(g)
 	o.log.Debug("a new replica", "pg", pg)
 	return g, nil
 }
@@ -185,28 +188,6 @@ func (o *OSD) PeerLost(id int) {
 			o.log.Warn("a peer is lost", "peer", id, "pg", g.id, "err", err)
 		}
 	}
-}
-
-// hosted lists the groups that this OSD has a replica of.
-func (o *OSD) hosted() []*group {
-	out := make([]*group, 0, len(o.groups))
-	for i := range o.groups {
-		if g := o.groups[i].Load(); g != nil {
-			out = append(out, g)
-		}
-	}
-	return out
-}
-
-// group finds a placement group. A LeaderError when this OSD has no replica.
-func (o *OSD) group(id uint32) (*group, error) {
-	if int(id) >= len(o.groups) {
-		return nil, fmt.Errorf("placement group %d of %d: %w", id, len(o.groups), objstore.Invalid)
-	}
-	if g := o.groups[id].Load(); g != nil {
-		return g, nil
-	}
-	return nil, &objstore.LeaderError{PG: id, Leader: -1}
 }
 
 // leading finds a placement group that this OSD leads; its mu is held shared

@@ -168,7 +168,7 @@ func (g *group) picture(ctx context.Context, index uint64) (st *state, release f
 		ts := base.txn.ReadTs()
 		g.osd.holdTS(ts, +1)
 		base.txn = g.osd.db.NewTransactionAt(ts, false)
-		st = &state{span: g.st.span, active: &layer{}, base: base}
+		st = &state{span: g.flushedSpan(), active: &layer{}, base: base}
 		release = func() {
 			base.txn.Discard()
 			g.osd.holdTS(ts, -1)
@@ -181,6 +181,7 @@ func (g *group) picture(ctx context.Context, index uint64) (st *state, release f
 	for i := 0; i < len(entries) && err == nil; i++ {
 		var delta volume.Delta
 		delta, err = deltaOf(entries[i])
+		err = errors.Join(err, st.noteSplit(entries[i]))
 		for _, w := range delta {
 			st.active.put(w)
 		}

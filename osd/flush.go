@@ -198,6 +198,9 @@ func (o *OSD) flushLocked(ctx context.Context) error {
 	if err := b.commit(); err != nil {
 		return err
 	}
+	if err := o.startChildren(frozen); err != nil {
+		return err
+	}
 	o.finishFlush(frozen)
 	flushed := wal.Record{Type: recFlush, Payload: binary.BigEndian.AppendUint64(nil, o.ts)}
 	if _, _, err := o.wal.Append(flushed); err != nil {
@@ -287,6 +290,7 @@ func (g *group) thaw() {
 	if over.last > 0 {
 		under.last, under.term = over.last, over.term
 	}
+	under.splits = append(under.splits, over.splits...)
 	g.st.active, g.st.frozen = under, nil
 	g.hardDirty = true
 	g.osd.unflushed.Add(int64(under.meta + under.bodies - before))
@@ -321,7 +325,7 @@ func (o *OSD) finishFlush(frozen []frozenGroup) {
 		g.st.base = o.base
 		if l := took[g]; l != nil {
 			g.st.frozen = nil
-			g.hard.applied, g.hard.appliedTerm = l.last, l.term
+			g.hard.applied, g.hard.appliedTerm, g.hard.stride = l.last, l.term, l.strideAfter(g.hard.stride)
 			o.unflushed.Add(-int64(l.meta + l.bodies))
 			g.compact()
 		}
@@ -551,7 +555,7 @@ func (b *batch) group(f frozenGroup, collect func([]kv)) error {
 	g.mu.RLock()
 	rec := groupRecord{
 		applied: l.last, appliedTerm: l.term, term: g.hard.term, vote: g.hard.vote,
-		members: g.hard.members, membersIndex: g.hard.membersIndex, since: g.hard.since,
+		members: g.hard.members, membersIndex: g.hard.membersIndex, since: g.hard.since, stride: l.strideAfter(g.hard.stride),
 	}
 	sp := g.st.span
 	g.mu.RUnlock()
@@ -565,7 +569,7 @@ func (b *batch) group(f frozenGroup, collect func([]kv)) error {
 	}
 	// In several transactions if need be, the record in the last: what a crash
 	// lets in of the others the log does again, to the same end.
-	collect([]kv{{groupKey(g.id), rec.encode()}})
+	collect(append(stageChildren(g.id, l, collect), kv{groupKey(g.id), rec.encode()}))
 	return nil
 }
 

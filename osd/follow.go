@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"iter"
+	"slices"
 
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
@@ -27,7 +28,15 @@ type Entry struct{ Index, Term uint64 }
 // volume's key does.
 const followPrefix = 0xfc
 
-var followKey = []byte{followPrefix, 0, 0, 0, 0}
+// followKey returns the key of a source group's position, and the local group that
+// holds it. The copy never splits: it keeps a source group in its ancestor.
+func (o *OSD) followKey(pg uint32) (key []byte, local uint32) {
+	key, local = []byte{followPrefix, 0, 0, 0, 0}, pg%uint32(o.Groups())
+	if local != pg {
+		binary.BigEndian.PutUint16(key[1:], uint16(pg))
+	}
+	return key, local
+}
 
 const (
 	changesRoom = 2 << 20 // bytes of changes in an answer, about
@@ -53,13 +62,15 @@ func (o *OSD) Changes(ctx context.Context, pg uint32, after Entry) (c Changed, e
 	if err := g.confirm(ctx); err != nil {
 		return c, err
 	}
-	entries, more, err := g.behind(after)
+	entries, sp, more, err := g.behind(ctx, after)
 	c.Last, c.More = after, more
 	for _, e := range entries {
 		d, err := deltaOf(e)
 		if err != nil {
 			return Changed{}, fmt.Errorf("placement group %d: %w", pg, err)
 		}
+		// A child's state is copied whole, and may already be newer than these entries.
+		d = slices.DeleteFunc(d, func(w volume.Write) bool { return !sp.has(w.Key) })
 		c.Delta, c.Last = append(c.Delta, volumes(d)...), Entry{e.GetIndex(), e.GetTerm()}
 	}
 	return c, err
@@ -67,24 +78,28 @@ func (o *OSD) Changes(ctx context.Context, pg uint32, after Entry) (c Changed, e
 
 // behind are committed entries behind one, as many as fit an answer. It notes that
 // somebody follows.
-func (g *group) behind(after Entry) (entries []*raftpb.Entry, more bool, err error) {
+func (g *group) behind(ctx context.Context, after Entry) (entries []*raftpb.Entry, sp span, more bool, err error) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if err := g.canLead(); err != nil {
-		return nil, false, err
+		return nil, sp, false, err
+	}
+	sp = g.st.span
+	if err := objstore.CheckSplits(ctx, g.id, sp.splits()); err != nil {
+		return nil, sp, false, err
 	}
 	if term, err := g.storage.Term(after.Index); err != nil || term != after.Term || after.Index > g.committed {
-		return nil, false, fmt.Errorf("placement group %d: the log does not lead on from entry %d: %w", g.id, after.Index, objstore.Stale)
+		return nil, sp, false, fmt.Errorf("placement group %d: the log does not lead on from entry %d: %w", g.id, after.Index, objstore.Stale)
 	}
 	g.followed, g.followedAt = after.Index, g.osd.ticks.Load()
 	if after.Index == g.committed {
-		return nil, false, nil
+		return nil, sp, false, nil
 	}
 	entries, err = g.storage.Entries(after.Index+1, g.committed+1, changesRoom)
 	if err != nil {
-		return nil, false, fmt.Errorf("placement group %d: read the log: %w", g.id, err)
+		return nil, sp, false, fmt.Errorf("placement group %d: read the log: %w", g.id, err)
 	}
-	return entries, entries[len(entries)-1].GetIndex() < g.committed, nil
+	return entries, sp, entries[len(entries)-1].GetIndex() < g.committed, nil
 }
 
 // volumes is what a delta does to volumes.
@@ -103,6 +118,9 @@ func (o *OSD) State(ctx context.Context, pg uint32, send func(GroupPiece) error)
 	err := o.PullGroup(ctx, pg, func(p GroupPiece) error {
 		if p.Head != nil {
 			head = *p.Head
+			if err := objstore.CheckSplits(ctx, pg, spanOf(o.Map(), pg).withStride(head.Stride).splits()); err != nil {
+				return err
+			}
 		} else if !isVolumes(p.Key) {
 			return nil
 		}
@@ -147,8 +165,9 @@ func (g *group) beginFollowed() {
 
 // Followed is the entry up to which this store has followed a group; zero: none.
 func (o *OSD) Followed(pg uint32) (e Entry, err error) {
-	err = o.View(pg, func(v volume.View) error {
-		b, err := v.Get(followKey)
+	key, local := o.followKey(pg)
+	err = o.View(local, func(v volume.View) error {
+		b, err := v.Get(key)
 		if err == nil && len(b) == 16 {
 			e = Entry{binary.BigEndian.Uint64(b), binary.BigEndian.Uint64(b[8:])}
 		}
@@ -160,11 +179,12 @@ func (o *OSD) Followed(pg uint32) (e Entry, err error) {
 // Follow logs what a group did up to an entry; zero: there is more to come before the
 // state is one.
 func (o *OSD) Follow(pg uint32, d volume.Delta, last Entry) error {
-	g, err := o.group(pg)
+	key, local := o.followKey(pg)
+	g, err := o.group(local)
 	if err != nil {
 		return err
 	}
-	note := volume.Write{Key: followKey}
+	note := volume.Write{Key: key}
 	if last != (Entry{}) {
 		note.Value = binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(nil, last.Index), last.Term)
 	}
@@ -178,14 +198,15 @@ func (o *OSD) Follow(pg uint32, d volume.Delta, last Entry) error {
 }
 
 // FollowState makes a group's state what pull sends, as State does, and logs what was
-// different.
+// different. Ctx says how often the source group has split; see objstore.WithSplits.
 func (o *OSD) FollowState(ctx context.Context, pg uint32, pull func(take func(GroupPiece) error) error) error {
 	o.files.RLock()
 	defer o.files.RUnlock()
 	if o.filesClosed {
 		return ErrClosed
 	}
-	g, err := o.group(pg)
+	_, local := o.followKey(pg)
+	g, err := o.group(local)
 	if err != nil {
 		return err
 	}
@@ -198,6 +219,7 @@ func (o *OSD) FollowState(ctx context.Context, pg uint32, pull func(take func(Gr
 		return fmt.Errorf("placement group %d: %w", pg, err)
 	}
 	defer release()
+	st.span.pg, st.span.stride = pg, st.span.first<<objstore.SplitsOf(ctx)
 	next, stop := iter.Pull2(st.inOrder(&err))
 	defer stop()
 	f := &following{osd: o, pg: pg, next: next}

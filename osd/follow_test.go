@@ -22,11 +22,12 @@ func (f *fabric) follow(o *OSD) (whole int) {
 				if err != nil {
 					f.t.Fatal(err)
 				}
-				c, err := leader.Changes(f.t.Context(), pg, at)
+				ctx := objstore.WithSplits(f.t.Context(), f.m.Meta().Splits(pg))
+				c, err := leader.Changes(ctx, pg, at)
 				switch {
 				case errors.Is(err, objstore.Stale):
 					whole++
-					err = o.FollowState(f.t.Context(), pg, func(take func(GroupPiece) error) error { return leader.State(f.t.Context(), pg, take) })
+					err = o.FollowState(ctx, pg, func(take func(GroupPiece) error) error { return leader.State(ctx, pg, take) })
 				case err == nil && c.Last == at:
 					return true
 				case err == nil:

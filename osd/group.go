@@ -78,6 +78,7 @@ type group struct {
 	clients *coherence.Group // has its own locks, which come after mu
 	heard   map[uint64]int64 // ticks of the OSD when a member last spoke to this one; its own: when this began
 
+	campaign    int       // ticks for which a new child stands for election (split.go)
 	commitMarks [2]uint64 // committed, as sampled at the last two full seconds; the older first
 
 	followed   uint64 // index up to which who follows the group has it (follow.go)
@@ -109,7 +110,7 @@ func newGroup(o *OSD, id uint32, rec groupRecord) (*group, error) {
 	g.hard, g.members = rec, rec.members
 	g.executed, g.committed, g.last, g.term = rec.applied, rec.applied, rec.applied, rec.appliedTerm
 	g.commitMarks = [2]uint64{rec.applied, rec.applied}
-	g.st = state{span: spanOf(o.Map(), id), active: &layer{}, base: o.flushed()}
+	g.st = state{span: spanOf(o.Map(), id).withStride(rec.stride), active: &layer{}, base: o.flushed()}
 	if rec.applied == 0 {
 		return g, nil // a new member: it gets everything from the leader
 	}
@@ -363,6 +364,9 @@ func (g *group) applyCommitted(m *raftpb.Message) error {
 			return err
 		}
 	}
+	if len(g.st.active.splits) > 0 {
+		kick(g.osd.flushNow) // the child's volumes are unavailable until the flush
+	}
 	g.noteLeads()
 	n := 0
 	for _, w := range g.waiters {
@@ -383,6 +387,9 @@ func (g *group) execute(e *raftpb.Entry) error {
 	if err != nil {
 		return err
 	}
+	if err := g.st.noteSplit(e); err != nil {
+		return err
+	}
 	g.merge(delta)
 	g.executed = e.GetIndex()
 	g.st.active.last, g.st.active.term = e.GetIndex(), e.GetTerm()
@@ -401,12 +408,22 @@ func (g *group) merge(delta volume.Delta) {
 
 // propose logs a delta and applies it. Called with mu held.
 func (g *group) propose(delta volume.Delta) (index uint64, err error) {
-	if g.err != nil {
-		return 0, g.err
+	for _, w := range delta {
+		if err := g.st.span.checkKey(w.Key); err != nil {
+			return 0, err
+		}
 	}
 	data := delta.AppendTo(append(g.scratch[:0], entryVersion))
 	if cap(data) <= maxScratch {
 		g.scratch = data // raft copies what is proposed
+	}
+	return g.proposeEntry(data)
+}
+
+// proposeEntry logs an entry and executes it. It needs mu.
+func (g *group) proposeEntry(data []byte) (index uint64, err error) {
+	if g.err != nil {
+		return 0, g.err
 	}
 	if len(data) > wal.MaxPayload-64 {
 		return 0, fmt.Errorf("group %d: a change of %d bytes: %w", g.id, len(data), objstore.TooBig)
@@ -426,13 +443,9 @@ func (g *group) propose(delta volume.Delta) (index uint64, err error) {
 		return 0, g.fail(fmt.Errorf("group %d: proposal did not become entry %d", g.id, g.catch))
 	}
 	// The state takes the logged bytes, as a replica would, not the caller's.
-	logged, err := decodeDelta(g.caught.GetData())
-	if err != nil {
+	if err := g.execute(g.caught); err != nil {
 		return 0, g.fail(err)
 	}
-	g.merge(logged)
-	g.executed = g.caught.GetIndex()
-	g.st.active.last, g.st.active.term = g.executed, g.caught.GetTerm()
 	return g.executed, nil
 }
 
@@ -520,6 +533,11 @@ func decodeEntry(b []byte) (*raftpb.Entry, error) {
 func deltaOf(e *raftpb.Entry) (volume.Delta, error) {
 	if e.GetType() != raftpb.EntryNormal || len(e.GetData()) == 0 {
 		return nil, nil
+	}
+	if s, err := splitOf(e); err != nil {
+		return nil, err
+	} else if s != nil {
+		return s.removed, nil
 	}
 	delta, err := decodeDelta(e.GetData())
 	if err != nil {

@@ -135,7 +135,12 @@ type groupRecord struct {
 	membersIndex         uint64  // the entry that made them so
 	since                wal.LSN // what the log says of the group before this is void
 	state                groupState
+	stride               uint32 // see span; 0 unless the group has split or is a child
 }
+
+// holdsVolumes reports whether the volumes in the record's span belong to this replica.
+// A replica without a log holds them only if it has inherited them from its parent.
+func (r groupRecord) holdsVolumes() bool { return r.applied > 0 || r.stride > 0 }
 
 // groupState says whether a group's keys are a state.
 type groupState uint8
@@ -147,11 +152,16 @@ const (
 )
 
 // encode: version (1), state (1), 8 bytes each of applied, its term, term, vote,
-// since, entry of the members, then the members as raft's protobuf message.
+// since, entry of the members, the stride (4) in version 3, then the members as
+// raft's protobuf message.
 func (r groupRecord) encode() []byte {
 	b := []byte{2, byte(r.state)}
 	for _, v := range []uint64{r.applied, r.appliedTerm, r.term, r.vote, uint64(r.since), r.membersIndex} {
 		b = binary.BigEndian.AppendUint64(b, v)
+	}
+	if r.stride != 0 {
+		b = binary.BigEndian.AppendUint32(b, r.stride)
+		b[0] = 3
 	}
 	members, err := proto.MarshalOptions{}.MarshalAppend(b, r.members)
 	if err != nil {
@@ -161,15 +171,19 @@ func (r groupRecord) encode() []byte {
 }
 
 func decodeGroupRecord(b []byte) (r groupRecord, err error) {
-	if len(b) < 50 || b[0] != 2 || b[1] > byte(groupLeft) {
+	if len(b) < 50 || b[0] != 2 && (b[0] != 3 || len(b) < 54) || b[1] > byte(groupLeft) {
 		return r, fmt.Errorf("group record of %d bytes: %w", len(b), objstore.Corrupt)
 	}
 	r.state = groupState(b[1])
 	for i, p := range []*uint64{&r.applied, &r.appliedTerm, &r.term, &r.vote, (*uint64)(&r.since), &r.membersIndex} {
 		*p = binary.BigEndian.Uint64(b[2+8*i:])
 	}
+	members := b[50:]
+	if b[0] == 3 {
+		r.stride, members = binary.BigEndian.Uint32(members), members[4:]
+	}
 	r.members = &raftpb.ConfState{}
-	if err := proto.Unmarshal(b[50:], r.members); err != nil {
+	if err := proto.Unmarshal(members, r.members); err != nil {
 		return r, fmt.Errorf("members in a group record: %w: %w", objstore.Corrupt, err)
 	}
 	return r, nil

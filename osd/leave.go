@@ -79,9 +79,10 @@ func (o *OSD) beginRemoval(g *group, term uint64) (span, error) {
 		g.mu.Unlock()
 		return span{}, fmt.Errorf("placement group %d is being replaced or removed: %w", g.id, objstore.Unavailable)
 	}
-	sp := g.st.span
+	sp := g.storedSpan()
 	rec := groupRecord{state: groupLeft, term: max(term, g.hard.term), members: &raftpb.ConfState{}, since: o.wal.End()}
 	g.retire("is being removed")
+	g.reserve(sp)
 	g.catchUp.bytesLeft.Store(0)
 	g.mu.Unlock()
 	o.terms[g.id] = rec.term
@@ -131,7 +132,8 @@ func (o *OSD) resumeRemoval(ctx context.Context, sp span) error {
 		return err
 	}
 	g.retire("is being removed") // not shared yet, so it needs no locks
-	o.groups[sp.pg].Store(g)
+	g.reserve(sp)
+	o.addReplica(g)
 	o.run.Go(func() error {
 		if err := o.removeReplica(ctx, sp); err != nil && ctx.Err() == nil {
 			o.log.Error("cannot remove the replica of a placement group", "pg", sp.pg, "err", err)

@@ -29,11 +29,6 @@ func (o *OSD) ApplyMade(ctx context.Context, pg uint32, r objstore.Request, list
 	if !ok || lease.Session != r.Session {
 		return fmt.Errorf("changes of a session under no lease of its own: %w", objstore.Invalid)
 	}
-	for _, m := range list {
-		if o.Map().Group(m.Change.Volume()) != pg {
-			return fmt.Errorf("a change of volume %d sent to placement group %d: %w", m.Change.Volume(), pg, objstore.Invalid)
-		}
-	}
 	if r.Made != 0 {
 		err = g.clients.AdmitReplay(ctx, r.Session)
 	} else {
@@ -74,6 +69,9 @@ func (g *group) applyMade(ctx context.Context, lease objstore.Lease, r objstore.
 	}
 	if err == nil {
 		err = g.osd.sessions.Check(lease)
+	}
+	for i := 0; err == nil && i < len(list); i++ {
+		err = g.st.span.check(list[i].Change.Volume())
 	}
 	if err != nil {
 		return nil, nil, moment{}, err

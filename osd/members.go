@@ -171,9 +171,20 @@ func (g *group) noteLeads() {
 // stepDown undoes what this member executed as leader and nobody committed, and
 // sends those who wait for it to the next leader. Called with mu held.
 func (g *group) stepDown() {
+	clear(g.news)
+	g.stopServing()
+	if g.executed > g.committed {
+		if err := g.rebuild(); err != nil {
+			g.fail(fmt.Errorf("group %d: undo what was not committed: %w", g.id, err))
+		}
+	}
+}
+
+// stopServing ends the leadership generation: requests in progress fail, and clients
+// must reclaim their leases. It needs mu.
+func (g *group) stopServing() {
 	g.leads = false
 	g.reign++
-	clear(g.news)
 	g.clients.StepDown()
 	for _, w := range g.waiters {
 		w.done <- g.elsewhere()
@@ -181,11 +192,6 @@ func (g *group) stepDown() {
 	g.waiters = nil
 	g.reads.fail(g.elsewhere())
 	g.room.Broadcast()
-	if g.executed > g.committed {
-		if err := g.rebuild(); err != nil {
-			g.fail(fmt.Errorf("group %d: undo what was not committed: %w", g.id, err))
-		}
-	}
 }
 
 // rebuild makes the state again as of the last committed entry: the layers that
@@ -204,6 +210,7 @@ func (g *group) rebuild() error {
 		}
 	}
 	g.st.active = &layer{}
+	g.st.span = g.st.span.withStride(g.st.frozen.strideAfter(g.hard.stride))
 	g.executed = from
 	if from >= g.committed {
 		return nil
@@ -269,8 +276,13 @@ func (g *group) tick(m *objstore.Map, now int64) error {
 			}
 		}
 	}
-	if err := g.process(); err != nil {
+	if err := errors.Join(g.campaignForChild(), g.process()); err != nil {
 		return err
+	}
+	if g.leads {
+		if err := g.splitIfDue(m); err != nil && now%100 == 0 {
+			g.osd.log.Warn("cannot split the placement group; retrying", "pg", g.id, "err", err)
+		}
 	}
 	if g.leads {
 		if err := g.clients.Expire(now); err != nil {

@@ -135,6 +135,8 @@ type OSD struct {
 	ticks   atomic.Int64
 	ticked  atomic.Int64 // when the last tick began, in nanoseconds since started
 
+	groupsEnd atomic.Uint32 // no group from this number on has a replica here
+
 	makeMu sync.Mutex        // while a group is made or removed; before group.mu
 	terms  map[uint32]uint64 // of groups without a state here that may not go back in time
 	since  map[uint32]wal.LSN
@@ -299,8 +301,8 @@ func (o *OSD) open() error {
 				return o.checkFlushed(r.Payload)
 			}
 			replayed++
-			if int(r.Group) >= len(o.groups) {
-				return fmt.Errorf("log record of group %d, the store has %d: %w", r.Group, len(o.groups), objstore.Corrupt)
+			if o.checkGroup(r.Group) != nil {
+				return fmt.Errorf("log record of group %d, the store has %d: %w", r.Group, o.Groups(), objstore.Corrupt)
 			}
 			if lsn < o.since[r.Group] {
 				return nil
@@ -437,7 +439,7 @@ func (o *OSD) checkStore() error {
 		return nil
 	case have.FSID != o.opt.Map.FSID || id != o.opt.ID:
 		return fmt.Errorf("%s is osd.%d of store %s, not osd.%d of %s: %w", o.opt.Dir, id, have.FSID, o.opt.ID, o.opt.Map.FSID, ErrForeign)
-	case have.Meta().PGs != o.opt.Map.Meta().PGs:
+	case have.Meta().InitialPGs() != o.opt.Map.Meta().InitialPGs():
 		return fmt.Errorf("%s has %d placement groups, the map says %d: %w", o.opt.Dir, have.Meta().PGs, o.opt.Map.Meta().PGs, ErrForeign)
 	case have.Epoch > o.opt.Map.Epoch && o.opt.Peers != nil: // the monitors have forgotten it
 		o.opt.Map = have
@@ -452,7 +454,7 @@ func (o *OSD) checkStore() error {
 // claim makes a new directory this OSD's.
 func (o *OSD) claim() error {
 	var kvs []kv
-	for i := range o.opt.Map.Meta().PGs {
+	for i := range o.opt.Map.Meta().InitialPGs() {
 		if !o.opt.Founder && o.opt.Peers != nil {
 			break
 		}
@@ -504,17 +506,21 @@ func (o *OSD) loadMark() (mark, error) {
 }
 
 func (o *OSD) makeGroups() error {
-	n := o.opt.Map.Meta().PGs
+	const n = objstore.MaxPGs
 	o.groups = make([]atomic.Pointer[group], n)
 	o.terms, o.since, o.holds = map[uint32]uint64{}, map[uint32]wal.LSN{}, map[uint64]int{}
 	o.pulls, o.leaves = newPullQueue(n), make(chan *group, n)
-	for i := range uint32(n) {
-		v, err := o.base.get(groupKey(i))
-		if err != nil {
-			return err
+	it := o.base.txn.NewIterator(badger.IteratorOptions{Prefix: []byte{keyGroup}})
+	defer it.Close()
+	for it.Rewind(); it.Valid(); it.Next() {
+		key := it.Item().Key()
+		if len(key) != 3 || binary.BigEndian.Uint16(key[1:]) >= n {
+			return fmt.Errorf("group key %x: %w", key, objstore.Corrupt)
 		}
-		if v == nil {
-			continue
+		i := uint32(binary.BigEndian.Uint16(key[1:]))
+		v, err := it.Item().ValueCopy(nil)
+		if err != nil {
+			return fmt.Errorf("read the record of group %d: %w", i, err)
 		}
 		rec, err := decodeGroupRecord(v)
 		if err != nil {
@@ -529,7 +535,7 @@ func (o *OSD) makeGroups() error {
 		if err != nil {
 			return err
 		}
-		o.groups[i].Store(g)
+		o.addReplica(g)
 	}
 	return nil
 }
@@ -542,7 +548,7 @@ func (o *OSD) replayed(id uint32) (*group, error) {
 	}
 	g, err := newGroup(o, id, groupRecord{term: o.terms[id], members: &raftpb.ConfState{}})
 	if err == nil {
-		o.groups[id].Store(g)
+		o.addReplica(g)
 	}
 	return g, err
 }
@@ -658,6 +664,3 @@ func (o *OSD) View(pg uint32, fn func(volume.View) error) error {
 	}
 	return fn(&g.st)
 }
-
-// Groups is the number of placement groups.
-func (o *OSD) Groups() int { return len(o.groups) }

@@ -64,7 +64,7 @@ func (o *OSD) SmallBodiesOf(ctx context.Context, vol objstore.VolumeID, after ob
 // Packs lists the packs of all volumes that files name.
 func (o *OSD) Packs(ctx context.Context) ([]volume.PackUse, error) {
 	var out []volume.PackUse
-	for pg := range o.groups {
+	for pg := range o.Groups() {
 		vols, err := view(o, uint32(pg), volume.Volumes)
 		if err != nil {
 			return nil, err

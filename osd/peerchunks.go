@@ -55,15 +55,16 @@ func (o *OSD) DropChunks(_ context.Context, ids []objstore.ChunkID) error {
 // that no change has named yet is not, so the caller has to know that its
 // session is over.
 func (o *OSD) WantedChunks(ctx context.Context, pg uint32, ids []objstore.ChunkID) ([]bool, error) {
-	m := o.Map()
-	for _, id := range ids {
-		if m.Group(id.Ino.Volume()) != pg {
-			return nil, fmt.Errorf("chunk %v is none of placement group %d: %w", id, pg, objstore.Invalid)
-		}
+	g, err := o.group(pg)
+	if err != nil {
+		return nil, err
 	}
 	return read(ctx, o, pg, objstore.RootVolume, func(v volume.View) ([]bool, error) {
 		wanted := make([]bool, len(ids))
 		for i, id := range ids {
+			if err := g.st.span.check(id.Ino.Volume()); err != nil {
+				return nil, err
+			}
 			w, err := volume.References(v, id)
 			if err != nil && !errors.Is(err, objstore.Stale) {
 				return nil, err

@@ -29,6 +29,7 @@ type GroupHead struct {
 	Index, Term  uint64
 	Members      *raftpb.ConfState
 	MembersIndex uint64
+	Stride       uint32 // the group holds 1/Stride of the volumes; 0 if it has never split
 }
 
 // Peers reaches the other OSDs of the cluster. Its methods may be called from

@@ -66,7 +66,9 @@ func (g *group) busy() bool { return g.pulling || g.catchUp.cleaning }
 
 // mayVote reports whether the member's log has all that it may have acknowledged.
 // Called with mu held.
-func (g *group) mayVote() bool { return g.last > 0 && g.last >= g.catchUp.voteFrom }
+func (g *group) mayVote() bool {
+	return (g.last > 0 || g.hard.holdsVolumes()) && g.last >= g.catchUp.voteFrom // an heir has acknowledged nothing
+}
 
 // startPull gets the group's state from the leader that sent a message which
 // shows that it is needed. Called with mu held.

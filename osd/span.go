@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"fmt"
 	"math"
+	"math/bits"
 
 	"github.com/dgraph-io/badger/v4"
 
@@ -31,6 +32,52 @@ func spanOf(m *objstore.Map, pg uint32) span {
 
 // holds reports whether a volume belongs to the group.
 func (s span) holds(v objstore.VolumeID) bool { return v.Hash()%uint64(s.stride) == uint64(s.pg) }
+
+// check fails unless the group holds a volume: with Elsewhere if a split may have moved it.
+// Every access to a
+// group's state passes it: the shared prefix may contain another group's keys,
+// and an outdated answer could make the caller delete a chunk that is in use.
+func (s span) check(v objstore.VolumeID) error {
+	if s.holds(v) {
+		return nil
+	}
+	kind := objstore.Elsewhere
+	if v.Hash()%uint64(s.first) != uint64(s.pg%s.first) {
+		kind = objstore.Invalid // no split explains it
+	}
+	return fmt.Errorf("volume %d is not in placement group %d: %w", v, s.pg, kind)
+}
+
+// checkKey is check for the volume of a key or key prefix, if it has one.
+func (s span) checkKey(key []byte) error {
+	if v, ok := volumeOfKey(key); ok && s.stride > s.first {
+		return s.check(v)
+	}
+	return nil
+}
+
+// has reports whether a key belongs to the group.
+func (s span) has(key []byte) bool {
+	v, ok := volumeOfKey(key)
+	return !ok || s.holds(v)
+}
+
+// contains reports whether the span includes the volumes of a group.
+func (s span) contains(pg uint32) bool { return pg%s.stride == s.pg }
+
+// valid reports whether splits can produce the span.
+func (s span) valid() bool {
+	return s.pg < s.stride && s.stride == s.first<<s.splits() && s.stride/2 < objstore.MaxPGs
+}
+
+// withStride returns the span with the stride of a group record.
+func (s span) withStride(stride uint32) span {
+	s.stride = max(stride, s.first)
+	return s
+}
+
+// splits returns how often the group's volumes have been divided.
+func (s span) splits() int { return bits.Len32(s.stride/s.first) - 1 }
 
 // volumeOfKey returns the volume that a key or key prefix belongs to.
 func volumeOfKey(key []byte) (objstore.VolumeID, bool) {

@@ -22,6 +22,7 @@ type layer struct {
 	frees  bool // a chunk body is removed
 	last   uint64
 	term   uint64
+	splits []*split // the flush creates their children
 }
 
 func (l *layer) put(w volume.Write) (bodyBytes int) {
@@ -81,6 +82,9 @@ type state struct {
 
 // Get implements volume.View.
 func (s *state) Get(key []byte) ([]byte, error) {
+	if err := s.span.checkKey(key); err != nil {
+		return nil, err
+	}
 	if v, ok := s.active.keys.Get(string(key)); ok {
 		return v, nil
 	}
@@ -158,6 +162,9 @@ func (c *cursor) next() {
 // Scan implements volume.View: a merge of the layers over the database, the
 // newest value of each key winning.
 func (s *state) Scan(prefix, after []byte, fn func(key, value []byte) bool) error {
+	if err := s.span.checkKey(prefix); err != nil {
+		return err
+	}
 	return s.scanOver(func(fn func(key, value []byte) bool) (more bool, err error) {
 		return s.base.scan(s.span, prefix, after, fn)
 	}, prefix, after, fn)
@@ -185,7 +192,7 @@ func (s *state) scanOver(below func(fn func(key, value []byte) bool) (more bool,
 					c.next()
 				}
 			}
-			if value != nil && !fn([]byte(key), value) {
+			if k := []byte(key); value != nil && s.span.has(k) && !fn(k, value) { // layers may predate a split
 				return false, false
 			}
 			if bounded && key == limit {

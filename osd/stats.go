@@ -63,7 +63,7 @@ func (g *group) count(m *objstore.Map, s *Stats) {
 		if s.Failure == nil {
 			s.Failure = g.err
 		}
-	case g.pulling || !g.mayVote():
+	case g.pulling || g.last == 0 || !g.mayVote():
 		if slices.Contains(want, g.osd.opt.ID) {
 			s.Receiving++
 		}

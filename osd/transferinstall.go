@@ -34,12 +34,15 @@ func (t *transfer) install(ctx context.Context) (*group, error) {
 // transaction. From then on the staged items, if there are any, must be applied before
 // a member starts.
 func (t *transfer) switchOver() (rec groupRecord, staged bool, err error) {
-	o, old := t.g.osd, t.g
+	o, old, sp := t.g.osd, t.g, t.stage.record.span
+	o.makeMu.Lock()
+	defer o.makeMu.Unlock()
 	o.flushMu.Lock()
 	defer o.flushMu.Unlock()
 	if err := o.canWrite(); err != nil {
 		return rec, false, err
 	}
+	var heirs []heir
 	old.mu.Lock()
 	switch {
 	case old.err != nil:
@@ -48,29 +51,39 @@ func (t *transfer) switchOver() (rec groupRecord, staged bool, err error) {
 		err = errCameBefore
 	case old.hard.applied != t.applied:
 		err = errReplicaMoved
+	case o.overlaps(sp):
+		err = fmt.Errorf("the snapshot of placement group %d predates a split: %w", old.id, objstore.Unavailable)
 	default:
 		rec = groupRecord{
 			applied: t.head.Index, appliedTerm: t.head.Term, term: max(t.term, t.head.Term, old.hard.term),
-			members: t.head.Members, membersIndex: t.head.MembersIndex, since: o.wal.End(),
+			members: t.head.Members, membersIndex: t.head.MembersIndex, since: o.wal.End(), stride: t.head.Stride,
 		}
 		if rec.term == old.hard.term {
 			rec.vote = old.hard.vote
 		}
+		heirs = old.heirs(sp)
 		old.retire("is being replaced")
+		old.reserve(sp)
 	}
 	old.mu.Unlock()
 	if err != nil {
 		return rec, false, err
 	}
 	_, staged = o.transfers[old.id]
-	return rec, staged, o.writeBatch(func(b *batch) (err error) {
-		var writes []kv
-		if staged {
-			writes, err = o.setTransfer(old.id, &transferRecord{phase: phaseApplying, index: t.head.Index, span: t.stage.record.span})
+	err = o.writeBatch(func(b *batch) error {
+		writes, err := o.heirWrites(heirs)
+		if staged && err == nil {
+			var more []kv
+			more, err = o.setTransfer(old.id, &transferRecord{phase: phaseApplying, index: t.head.Index, span: sp})
+			writes = append(writes, more...)
 		}
 		b.add(append(writes, kv{groupKey(old.id), rec.encode()}))
 		return err
 	})
+	if err == nil {
+		err = o.startHeirs(heirs)
+	}
+	return rec, staged, err
 }
 
 // retire stops a member for good and drops its unflushed changes. The caller holds mu
@@ -94,7 +107,7 @@ func (o *OSD) adopt(pg uint32, rec groupRecord) (*group, error) {
 	if err := g.start(); err != nil {
 		return nil, err
 	}
-	o.groups[pg].Store(g)
+	o.addReplica(g)
 	return g, nil
 }
 
@@ -215,7 +228,7 @@ func (o *OSD) loadTransfer(pg uint32) (transferRecord, error) {
 		return transferRecord{}, err
 	}
 	r, err := decodeTransferRecord(v)
-	if err == nil && (r.span.pg != pg || int(pg) >= o.Groups()) {
+	if err == nil && (r.span.pg != pg || o.checkGroup(pg) != nil) {
 		err = fmt.Errorf("the transfer record names group %d of %d: %w", r.span.pg, o.Groups(), objstore.Corrupt)
 	}
 	return r, err

@@ -107,10 +107,14 @@ func (t *transfer) begin(ctx context.Context, head GroupHead) error {
 			return err
 		}
 	}
-	t.stage = &stage{g: g, record: transferRecord{index: head.Index, span: spanOf(o.Map(), g.id)}}
+	sp := spanOf(o.Map(), g.id).withStride(head.Stride)
+	if !sp.valid() {
+		return t.invalid(fmt.Sprint("stride ", head.Stride))
+	}
+	t.stage = &stage{g: g, record: transferRecord{index: head.Index, span: sp}}
 	g.mu.Lock()
 	t.applied = g.hard.applied
-	if g.last > 0 && !g.mayVote() {
+	if (g.last > 0 || g.hard.holdsVolumes()) && !g.mayVote() {
 		t.stage.record.lostLog, g.catchUp.voteFrom = true, head.Index
 	}
 	g.mu.Unlock()

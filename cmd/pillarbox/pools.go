@@ -26,7 +26,7 @@ func poolCommand() *cli.Command {
 		{Name: "ls", Usage: "list pools and their directory assignments", Flags: adminFlags(), Action: listPools},
 		{Name: "get", Usage: "show a pool's settings, or the pool for a directory's new bodies", ArgsUsage: "POOL | /PATH", Flags: adminFlags(), Action: getPool},
 		{
-			Name: "set", Usage: "set a pool's size, min_size, failure_domain, class or chunk_size, or assign a pool to a directory",
+			Name: "set", Usage: "set a pool's size, min_size, pgs, failure_domain, class or chunk_size, or assign a pool to a directory",
 			ArgsUsage: "POOL SETTING VALUE | /PATH POOL", Flags: adminFlags(forceFlag()), Action: setPool,
 		},
 		poolMigrateCommand(),

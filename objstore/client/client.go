@@ -55,6 +55,7 @@ type Client struct {
 
 	mapMu   sync.Mutex // held while the map is replaced; before peersMu
 	now     atomic.Pointer[epoch]
+	layout  atomic.Pointer[layout]
 	leaders sync.Map   // meta placement group (uint32) -> OSD that last was its leader (int)
 	peersMu sync.Mutex // before a peer's
 	peers   map[int]*peer
@@ -147,7 +148,7 @@ func (c *Client) Close() error {
 	return err
 }
 
-func (c *Client) pg(ino objstore.Ino) uint32 { return c.now.Load().Group(ino.Volume()) }
+func (c *Client) pg(ino objstore.Ino) uint32 { return c.group(ino.Volume()) }
 
 // Map is the cluster map that the client goes by, not to be changed.
 func (c *Client) Map() *objstore.Map { return c.now.Load().Map }
@@ -166,10 +167,9 @@ func (c *Client) Local(id objstore.ChunkID) bool {
 func (c *Client) Session() objstore.Session { return c.session }
 
 // question begins one that the leader of a volume is to answer, who has to know first what was changed here.
-func (c *Client) question(ctx context.Context, ino objstore.Ino) (pg uint32, q question, err error) {
-	pg = c.pg(ino)
+func (c *Client) question(ctx context.Context, ino objstore.Ino) (q question, err error) {
 	q = c.cache.ask(ino.Volume()) // before: of what is changed here from now on the leader may not know when it answers
-	return pg, q, c.heard(ctx, pg, ino.Volume())
+	return q, c.heard(ctx, ino.Volume())
 }
 
 func (c *Client) lookup(ctx context.Context, dir objstore.Ino, name string) (objstore.DirEntry, error) {
@@ -184,13 +184,15 @@ func (c *Client) lookup(ctx context.Context, dir objstore.Ino, name string) (obj
 	} else if absent {
 		return objstore.DirEntry{}, fmt.Errorf("%q in directory %v: %w", name, dir, objstore.NotFound)
 	}
-	pg, q, err := c.question(ctx, dir)
+	q, err := c.question(ctx, dir)
 	if err != nil {
 		return objstore.DirEntry{}, err
 	}
-	e, err := ask(ctx, c, pg, func(ctx context.Context, osd OSD) (objstore.DirEntry, error) { return osd.Lookup(ctx, pg, dir, name) })
+	e, err := askVolume(ctx, c, dir.Volume(), func(ctx context.Context, osd OSD, pg uint32) (objstore.DirEntry, error) {
+		return osd.Lookup(ctx, pg, dir, name)
+	})
 	if absent := errors.Is(err, objstore.NotFound); err == nil || absent {
-		c.cache.looked(q, c.under(pg), dir, name, e, absent)
+		c.cache.looked(q, c.under(c.pg(dir)), dir, name, e, absent)
 	}
 	return e, err
 }
@@ -219,13 +221,13 @@ func (c *Client) GetAttr(ctx context.Context, ino objstore.Ino) (objstore.Attr, 
 	if a, ok := c.cache.attr(ino); ok {
 		return a, nil
 	}
-	pg, q, err := c.question(ctx, ino)
+	q, err := c.question(ctx, ino)
 	if err != nil {
 		return objstore.Attr{}, err
 	}
-	a, err := ask(ctx, c, pg, func(ctx context.Context, osd OSD) (objstore.Attr, error) { return osd.GetAttr(ctx, pg, ino) })
+	a, err := askVolume(ctx, c, ino.Volume(), func(ctx context.Context, osd OSD, pg uint32) (objstore.Attr, error) { return osd.GetAttr(ctx, pg, ino) })
 	if err == nil {
-		c.cache.gotAttr(q, c.under(pg), a)
+		c.cache.gotAttr(q, c.under(c.pg(ino)), a)
 	}
 	return a, err
 }
@@ -235,28 +237,28 @@ func (c *Client) ReadDir(ctx context.Context, dir objstore.Ino, after uint64, ma
 	if list, ok := c.cache.list(dir, after, max, attrs); ok {
 		return list, nil
 	}
-	pg, q, err := c.question(ctx, dir)
+	q, err := c.question(ctx, dir)
 	if err != nil {
 		return nil, err
 	}
-	n := c.cache.asking(c.under(pg), max)
-	list, err := ask(ctx, c, pg, func(ctx context.Context, osd OSD) ([]objstore.DirEntry, error) {
+	n := c.cache.asking(c.under(c.pg(dir)), max)
+	list, err := askVolume(ctx, c, dir.Volume(), func(ctx context.Context, osd OSD, pg uint32) ([]objstore.DirEntry, error) {
 		list, _, err := osd.ReadDir(ctx, pg, dir, after, n, attrs)
 		return list, err
 	})
 	if err == nil {
-		c.cache.listed(q, c.under(pg), dir, listing{after, list, len(list) < n})
+		c.cache.listed(q, c.under(c.pg(dir)), dir, listing{after, list, len(list) < n})
 	}
 	return list[:min(max, len(list))], err
 }
 
 // Readlink implements objstore.Store.
 func (c *Client) Readlink(ctx context.Context, ino objstore.Ino) (string, error) {
-	pg, _, err := c.question(ctx, ino)
+	_, err := c.question(ctx, ino)
 	if err != nil {
 		return "", err
 	}
-	return ask(ctx, c, pg, func(ctx context.Context, osd OSD) (string, error) { return osd.Readlink(ctx, pg, ino) })
+	return askVolume(ctx, c, ino.Volume(), func(ctx context.Context, osd OSD, pg uint32) (string, error) { return osd.Readlink(ctx, pg, ino) })
 }
 
 // GetXattr implements objstore.Store.
@@ -264,11 +266,11 @@ func (c *Client) GetXattr(ctx context.Context, ino objstore.Ino, name string) ([
 	if a, ok := c.cache.attr(ino); ok && !a.HasXattr {
 		return nil, fmt.Errorf("attribute %q of inode %v: %w", name, ino, objstore.NoAttr)
 	}
-	pg, _, err := c.question(ctx, ino)
+	_, err := c.question(ctx, ino)
 	if err != nil {
 		return nil, err
 	}
-	return ask(ctx, c, pg, func(ctx context.Context, osd OSD) ([]byte, error) { return osd.GetXattr(ctx, pg, ino, name) })
+	return askVolume(ctx, c, ino.Volume(), func(ctx context.Context, osd OSD, pg uint32) ([]byte, error) { return osd.GetXattr(ctx, pg, ino, name) })
 }
 
 // ListXattr implements objstore.Store.
@@ -276,11 +278,11 @@ func (c *Client) ListXattr(ctx context.Context, ino objstore.Ino) ([]string, err
 	if a, ok := c.cache.attr(ino); ok && !a.HasXattr {
 		return nil, nil
 	}
-	pg, _, err := c.question(ctx, ino)
+	_, err := c.question(ctx, ino)
 	if err != nil {
 		return nil, err
 	}
-	return ask(ctx, c, pg, func(ctx context.Context, osd OSD) ([]string, error) { return osd.ListXattr(ctx, pg, ino) })
+	return askVolume(ctx, c, ino.Volume(), func(ctx context.Context, osd OSD, pg uint32) ([]string, error) { return osd.ListXattr(ctx, pg, ino) })
 }
 
 // Extents implements objstore.Store.
@@ -288,15 +290,15 @@ func (c *Client) Extents(ctx context.Context, ino objstore.Ino, off, n uint64) (
 	if list, ok := c.cache.extents(ino, off, n); ok {
 		return list, nil
 	}
-	pg, q, err := c.question(ctx, ino)
+	q, err := c.question(ctx, ino)
 	if err != nil {
 		return nil, err
 	}
-	list, err := ask(ctx, c, pg, func(ctx context.Context, osd OSD) ([]objstore.Extent, error) {
+	list, err := askVolume(ctx, c, ino.Volume(), func(ctx context.Context, osd OSD, pg uint32) ([]objstore.Extent, error) {
 		return osd.Extents(ctx, pg, ino, off, n)
 	})
 	if err == nil {
-		c.cache.gotExtents(q, c.under(pg), ino, span{off, off + n, list})
+		c.cache.gotExtents(q, c.under(c.pg(ino)), ino, span{off, off + n, list})
 	}
 	return list, err
 }

@@ -117,9 +117,14 @@ func (c *Client) SetMap(m *objstore.Map) {
 	if was != nil {
 		e.past = append([]*objstore.Map{was.Map}, was.past[:min(len(was.past), pastEpochs-1)]...)
 	}
+	if was == nil {
+		c.layout.Store(layoutOf(m.Meta()))
+		c.early.first = uint32(m.Meta().InitialPGs())
+	}
 	c.now.Store(e)
 	if was != nil {
 		close(was.ended)
+		c.followSplits(m.Meta())
 	}
 	var silent []*peer
 	c.peersMu.Lock()

@@ -26,6 +26,7 @@ type early struct {
 	mu    sync.Mutex
 	lanes map[objstore.VolumeID]*lane
 	pgs   map[uint32]*answered
+	first uint32                     // groups from this number on have split off others
 	loans uint64                     // how many there were
 	lost  map[objstore.VolumeID]loss // changes that were answered, and lost since
 
@@ -144,21 +145,21 @@ type passage struct {
 }
 
 // enter begins a change, once none is on its way that is answered early.
-func (c *Client) enter(ctx context.Context, pg uint32, ch objstore.Change, p objstore.Promise) (*passage, error) {
+func (c *Client) enter(ctx context.Context, ch objstore.Change, p objstore.Promise) (*passage, error) {
 	e := &c.early
 	if apart(ch) {
-		return &passage{promise: objstore.Committed}, c.heard(ctx, pg, ch.Volume())
+		return &passage{promise: objstore.Committed}, c.heard(ctx, ch.Volume())
 	}
 	e.mu.Lock()
 	l := e.lane(ch.Volume())
 	l.ask()
 	e.mu.Unlock()
-	err := c.heard(ctx, pg, ch.Volume())
+	err := c.heard(ctx, ch.Volume())
 	for err == nil {
 		e.mu.Lock()
 		before := l.alone
 		if before == nil {
-			if p == objstore.Ordered && l.own && l.waiting == 0 && mayBeEarly(ch) && e.room(pg) {
+			if p == objstore.Ordered && l.own && l.waiting == 0 && mayBeEarly(ch) && e.room(c.group(ch.Volume())) {
 				l.alone = make(chan struct{})
 			} else {
 				p = objstore.Committed
@@ -285,6 +286,9 @@ func (e *early) group(pg uint32) *answered {
 			e.pgs = map[uint32]*answered{}
 		}
 		a = &answered{more: make(chan struct{}, 1)}
+		if pg >= e.first {
+			a.seqs.init(pg)
+		}
 		e.pgs[pg] = a
 	}
 	return a
@@ -295,6 +299,15 @@ func (c *Client) numbers(pg uint32) *sequence {
 	c.early.mu.Lock()
 	defer c.early.mu.Unlock()
 	return &c.early.group(pg).seqs
+}
+
+// beginRequest allots a request number in the group that holds a volume.
+func (c *Client) beginRequest(v objstore.VolumeID) (pg uint32, seqs *sequence, seq uint64) {
+	c.early.mu.Lock()
+	defer c.early.mu.Unlock()
+	pg = c.group(v)
+	seqs = &c.early.group(pg).seqs
+	return pg, seqs, seqs.begin()
 }
 
 // answered takes in a change's result; turn is the one of the locks that it was asked in, which
@@ -360,16 +373,16 @@ func (c *Client) dropTo(a *answered, at uint64) {
 	c.drop(a, n)
 }
 
-// commit returns when all changes of a placement group are committed that were answered
+// commit returns when all changes of a volume's placement group are committed that were answered
 // before.
-func (c *Client) commit(ctx context.Context, pg uint32) error {
+func (c *Client) commit(ctx context.Context, v objstore.VolumeID) error {
 	c.early.mu.Lock()
-	a := c.early.pgs[pg]
+	a := c.early.pgs[c.group(v)]
 	if a == nil || len(a.list) == 0 {
 		c.early.mu.Unlock()
 		return nil
 	}
-	w := a.await(a.list[len(a.list)-1].at, true)
+	w := a.await(v, a.list[len(a.list)-1].at, true)
 	c.early.mu.Unlock()
 	return c.awaited(ctx, a, w)
 }
@@ -377,16 +390,21 @@ func (c *Client) commit(ctx context.Context, pg uint32) error {
 // commitAll is commit of everything, at the client's end.
 func (c *Client) commitAll() error {
 	c.early.mu.Lock()
-	var pgs []uint32
-	for pg, a := range c.early.pgs {
-		if len(a.list) > 0 {
-			pgs = append(pgs, pg)
+	vols := map[objstore.VolumeID]struct{}{} // not groups, which may split meanwhile
+	for _, a := range c.early.pgs {
+		for _, s := range a.list {
+			vols[s.change.Volume()] = struct{}{}
 		}
 	}
 	c.early.mu.Unlock()
 	var errs []error
-	for _, pg := range pgs {
-		if err := c.commit(c.writing, pg); err != nil {
+	failed := map[uint32]bool{}
+	for v := range vols {
+		if failed[c.group(v)] {
+			continue
+		}
+		if err := c.commit(c.writing, v); err != nil {
+			failed[c.group(v)] = true
 			errs = append(errs, fmt.Errorf("commit the last changes: %w", err))
 		}
 	}
@@ -460,13 +478,11 @@ func (c *Client) loseEarly(pg uint32) {
 
 // Sync implements objstore.Store. Of changes that are lost already Lost tells.
 func (c *Client) Sync(ctx context.Context, v objstore.VolumeID) error {
-	e := c.now.Load()
-	pg := e.Group(v)
-	if e.only != nil {
-		return e.only.Sync(ctx, pg)
+	if e := c.now.Load(); e.only != nil {
+		return e.only.Sync(ctx, e.Group(v))
 	}
 	if err := c.early.settle(ctx, v); err != nil {
 		return err
 	}
-	return c.commit(ctx, pg)
+	return c.commit(ctx, v)
 }

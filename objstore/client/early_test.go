@@ -33,12 +33,13 @@ func TestAnsweredAgain(t *testing.T) {
 // committed with all else.
 func TestSyncOfWhatIsOnItsWay(t *testing.T) {
 	c := &Client{}
+	c.layout.Store(layoutOf(&objstore.Pool{PGs: 1}))
 	e := &c.early
 	e.mu.Lock()
 	e.lane(7).own = true
 	e.mu.Unlock()
 	ch := objstore.Create{Parent: objstore.VolumeRoot(7)}
-	way, err := c.enter(t.Context(), 1, ch, objstore.Ordered)
+	way, err := c.enter(t.Context(), ch, objstore.Ordered)
 	if err != nil || way.promise != objstore.Ordered {
 		t.Fatalf("%+v, %v", way, err)
 	}
@@ -58,12 +59,12 @@ func TestSyncOfWhatIsOnItsWay(t *testing.T) {
 func TestRefused(t *testing.T) {
 	c := &Client{opt: Options{Log: slog.New(slog.DiscardHandler)}}
 	a, s := &answered{}, &said{at: 1, change: objstore.Create{Parent: objstore.VolumeRoot(7)}}
-	recall := a.await(1, false)
+	recall := a.await(7, 1, false)
 	c.refused(a, s, 0, objstore.Shared)
 	if lost, _ := c.Lost(7); lost != 1 || len(recall.done) > 0 {
 		t.Errorf("%d lost, and %d errors told to a recall", lost, len(recall.done))
 	}
-	author := a.await(2, true)
+	author := a.await(7, 2, true)
 	author.author, s.at = true, 2
 	c.refused(a, s, 0, objstore.Shared)
 	if lost, _ := c.Lost(7); lost != 1 || len(author.done) != 1 {

@@ -197,19 +197,19 @@ func (c *Client) Lock(ctx context.Context, r locks.Request) (locks.Answer, error
 	if r.Op == locks.Wait {
 		r.Wait = c.locks.nextWait()
 	}
-	if err := c.convert(ctx, pg, r); err != nil {
+	if err := c.convert(ctx, r); err != nil {
 		return locks.Answer{}, err
 	}
-	return c.lock(ctx, pg, r)
+	return c.lock(ctx, r)
 }
 
-func (c *Client) lock(ctx context.Context, pg uint32, r locks.Request) (locks.Answer, error) {
+func (c *Client) lock(ctx context.Context, r locks.Request) (locks.Answer, error) {
 	for {
-		a, here, err := c.lockHere(ctx, pg, &r)
+		a, here, err := c.lockHere(ctx, &r)
 		if here {
 			return a, err
 		}
-		a, again, err := c.lockThere(ctx, pg, r)
+		a, again, err := c.lockThere(ctx, r)
 		if !again {
 			return a, err
 		}
@@ -218,9 +218,10 @@ func (c *Client) lock(ctx context.Context, pg uint32, r locks.Request) (locks.An
 
 // lockHere carries a request out if the leader has lent this client the volume's locks. Who waits for
 // long goes on at the leader, who can be asked for cycles through other volumes.
-func (c *Client) lockHere(ctx context.Context, pg uint32, r *locks.Request) (_ locks.Answer, here bool, _ error) {
+func (c *Client) lockHere(ctx context.Context, r *locks.Request) (_ locks.Answer, here bool, _ error) {
 	var long <-chan time.Time
 	for tooLong := false; ; {
+		pg := c.pg(r.Ino)
 		a, changed, here, stale, err := c.locks.try(r, c.under(pg), tooLong)
 		if stale {
 			c.sayLocksAgain(pg)
@@ -245,9 +246,9 @@ func (c *Client) lockHere(ctx context.Context, pg uint32, r *locks.Request) (_ l
 }
 
 // lockThere has the leader carry a request out. again: who does so may have changed since.
-func (c *Client) lockThere(ctx context.Context, pg uint32, r locks.Request) (a locks.Answer, again bool, err error) {
+func (c *Client) lockThere(ctx context.Context, r locks.Request) (a locks.Answer, again bool, err error) {
 	if r.Op != locks.Wait {
-		return c.tryLock(context.WithoutCancel(ctx), pg, r)
+		return c.tryLock(context.WithoutCancel(ctx), r)
 	}
 	defer c.locks.back(r.Ino.Volume())
 	if !r.Lock.Owner.Flock {
@@ -256,7 +257,7 @@ func (c *Client) lockThere(ctx context.Context, pg uint32, r locks.Request) (a l
 		defer stop()
 	}
 	for {
-		if a, again, err = c.tryLock(ctx, pg, r); err != nil || again || a.Granted {
+		if a, again, err = c.tryLock(ctx, r); err != nil || again || a.Granted {
 			return a, again, err
 		}
 	}
@@ -265,11 +266,13 @@ func (c *Client) lockThere(ctx context.Context, pg uint32, r locks.Request) (a l
 // tryLock asks the leader once, and takes note of what it grants. When an answer
 // does not come, or nobody waits for it any more, the leader is told anew which
 // locks there are: what was asked for before comes too late from then on.
-func (c *Client) tryLock(ctx context.Context, pg uint32, r locks.Request) (_ locks.Answer, again bool, _ error) {
+func (c *Client) tryLock(ctx context.Context, r locks.Request) (_ locks.Answer, again bool, _ error) {
 	r.Borrow = true
 	var at asked
 	unsure := false // an attempt got no answer: it may yet be carried out
-	a, err := ask(ctx, c, pg, func(ctx context.Context, osd OSD) (locks.Answer, error) {
+	pg := c.pg(r.Ino)
+	a, err := askVolume(ctx, c, r.Ino.Volume(), func(ctx context.Context, osd OSD, now uint32) (locks.Answer, error) {
+		pg = now
 		w, ok := osd.(Watchable)
 		if !ok {
 			return locks.Answer{}, fmt.Errorf("lock inode %v: the kernel has the locks of this store: %w", r.Ino, objstore.Unsupported)
@@ -311,7 +314,7 @@ func (c *Client) sayLocksAgain(pg uint32) {
 // convert lets a lock of flock(2) go before one of the other kind is asked for,
 // as the system call does: two who have it to read and wait to write would wait
 // for ever.
-func (c *Client) convert(ctx context.Context, pg uint32, r locks.Request) error {
+func (c *Client) convert(ctx context.Context, r locks.Request) error {
 	if !r.Lock.Owner.Flock || r.Op != locks.Try && r.Op != locks.Wait {
 		return nil
 	}
@@ -319,7 +322,7 @@ func (c *Client) convert(ctx context.Context, pg uint32, r locks.Request) error 
 		if l.Write == r.Lock.Write {
 			continue
 		}
-		if _, err := c.lock(ctx, pg, locks.Request{Op: locks.Unlock, Ino: r.Ino, Lock: l}); err != nil {
+		if _, err := c.lock(ctx, locks.Request{Op: locks.Unlock, Ino: r.Ino, Lock: l}); err != nil {
 			return err
 		}
 	}

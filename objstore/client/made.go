@@ -96,14 +96,15 @@ func (l *lending) named(ch objstore.Change, r objstore.Result) (second bool) {
 
 // wait is for the leader to hear of changes, or to commit them.
 type wait struct {
-	at        uint64 // all up to this place
+	at        uint64            // all up to this place
+	vol       objstore.VolumeID // that the caller cares about; the wait follows it through a split
 	committed bool
 	author    bool // of the change at this place
 	done      chan error
 }
 
-func (a *answered) await(at uint64, committed bool) *wait {
-	w := &wait{at: at, committed: committed, done: make(chan error, 1)}
+func (a *answered) await(vol objstore.VolumeID, at uint64, committed bool) *wait {
+	w := &wait{vol: vol, at: at, committed: committed, done: make(chan error, 1)}
 	a.waits = append(a.waits, w)
 	return w
 }
@@ -144,27 +145,27 @@ func (c *Client) awaited(ctx context.Context, a *answered, w *wait) error {
 }
 
 // heard returns when the leader has heard of all changes that were made here in a volume.
-func (c *Client) heard(ctx context.Context, pg uint32, vol objstore.VolumeID) error {
+func (c *Client) heard(ctx context.Context, vol objstore.VolumeID) error {
 	c.early.mu.Lock()
 	l := c.early.lanes[vol]
 	if l == nil || l.untold == 0 {
 		c.early.mu.Unlock()
 		return nil
 	}
-	a := c.early.group(pg)
+	a := c.early.group(c.group(vol))
 	at := uint64(0)
 	for _, s := range a.untold {
 		if s.change.Volume() == vol {
 			at = s.at
 		}
 	}
-	w := a.await(at, false)
+	w := a.await(vol, at, false)
 	c.early.mu.Unlock()
 	return c.awaited(ctx, a, w)
 }
 
 // written returns when all bodies are committed that were written here beside a volume.
-func (c *Client) written(ctx context.Context, pg uint32, vol objstore.VolumeID) error {
+func (c *Client) written(ctx context.Context, vol objstore.VolumeID) error {
 	c.early.mu.Lock()
 	l := c.early.lanes[vol]
 	some := l != nil && l.bodies > 0
@@ -172,7 +173,7 @@ func (c *Client) written(ctx context.Context, pg uint32, vol objstore.VolumeID) 
 	if !some {
 		return nil
 	}
-	return c.commit(ctx, pg)
+	return c.commit(ctx, vol)
 }
 
 // heardOf takes in that the leader has the changes up to a place. Under early.mu.
@@ -187,14 +188,15 @@ func (c *Client) heardOf(a *answered, at uint64) {
 }
 
 // applyHere makes a change if its volume is lent to this client, and all is known that it depends on.
-func (c *Client) applyHere(ctx context.Context, pg uint32, ch objstore.Change, p objstore.Promise) (r objstore.Result, here bool, err error) {
+func (c *Client) applyHere(ctx context.Context, ch objstore.Change, p objstore.Promise) (r objstore.Result, here bool, err error) {
+	pg := c.group(ch.Volume())
 	from := c.under(pg)
 	if from == nil || !mayBeEarly(ch) || p == objstore.Ordered && pooled(ch) || c.pinned(ctx, pg) != c.fences(pg) {
 		return r, false, nil
 	}
 	c.early.mu.Lock()
 	l := c.early.lanes[ch.Volume()]
-	if l == nil || l.from != from || l.asking > 0 || !c.early.room(pg) {
+	if l == nil || l.from != from || l.asking > 0 || !c.early.room(pg) || c.group(ch.Volume()) != pg {
 		c.early.mu.Unlock()
 		return r, false, nil
 	}
@@ -221,7 +223,7 @@ func (c *Client) applyHere(ctx context.Context, pg uint32, ch objstore.Change, p
 	c.add(pg, a, s)
 	var w *wait
 	if public := l.named(ch, f.Result) || f.Attr.IsDir(); public || p == objstore.Committed {
-		w = a.await(s.at, p == objstore.Committed)
+		w = a.await(ch.Volume(), s.at, p == objstore.Committed)
 		w.author = true
 	}
 	wake := len(a.untold) == 1 || a.many()
@@ -439,9 +441,8 @@ func (c *Client) refused(a *answered, s *said, ino objstore.Ino, err error) {
 
 // endLoans of a placement group, before another leader hears what there is. Under early.mu.
 func (c *Client) endLoans(pg uint32) {
-	m := c.now.Load()
 	for v, l := range c.early.lanes {
-		if m.Group(v) == pg {
+		if c.group(v) == pg {
 			l.end()
 		}
 	}
@@ -467,7 +468,7 @@ func (c *Client) recalled(v objstore.VolumeID, l loan, back func([]locks.Held)) 
 	of(func(l *lane) { l.end() })
 	for wait := (pause{}); ; {
 		e := c.now.Load()
-		if c.heard(c.life, e.Group(v), v) == nil {
+		if c.heard(c.life, v) == nil {
 			back(c.locks.giveBack(v, l))
 			return
 		}

@@ -14,6 +14,7 @@ func TestQuestionBesideAChange(t *testing.T) {
 	c := &Client{}
 	c.opt.Timeout = time.Minute
 	c.now.Store(&epoch{Map: &objstore.Map{Pools: []objstore.Pool{{Kind: objstore.MetaPool, PGs: 1}}}})
+	c.layout.Store(layoutOf(c.Map().Meta()))
 	c.cache.on.Store(true)
 	const vol = 7
 	ino := objstore.VolumeRoot(vol)
@@ -26,7 +27,7 @@ func TestQuestionBesideAChange(t *testing.T) {
 
 	asked := make(chan question)
 	go func() {
-		_, q, err := c.question(t.Context(), ino)
+		q, err := c.question(t.Context(), ino)
 		if err != nil {
 			t.Error(err)
 		}

@@ -204,21 +204,20 @@ func (c *Client) lacks(ctx context.Context, dir objstore.Ino, name string) (bool
 	if s == nil {
 		return false, nil
 	}
-	pg := c.pg(dir)
 	var index uint64
-	err := c.heard(ctx, pg, dir.Volume())
+	err := c.heard(ctx, dir.Volume())
 	if err != nil {
 		c.cache.gotNames(q, s, dir, nil, nil, 0, name)
 		return false, err
 	}
-	list, err := ask(ctx, c, pg, func(ctx context.Context, osd OSD) (list []objstore.DirEntry, err error) {
+	list, err := askVolume(ctx, c, dir.Volume(), func(ctx context.Context, osd OSD, pg uint32) (list []objstore.DirEntry, err error) {
 		list, index, err = osd.ReadDir(ctx, pg, dir, 0, namesMax+1, false)
 		return list, err
 	})
 	if err != nil {
 		index = 0
 	}
-	absent := c.cache.gotNames(q, s, dir, c.under(pg), list, index, name)
+	absent := c.cache.gotNames(q, s, dir, c.under(c.pg(dir)), list, index, name)
 	if kindOf(err) == objstore.Unavailable {
 		return false, err // to ask for the name would mean to wait once more
 	}

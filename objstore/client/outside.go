@@ -145,7 +145,7 @@ func (c *Client) EmptyOutside(ctx context.Context) error {
 	if !e.HasOutside() {
 		return nil
 	}
-	for pg := range uint32(e.Meta().PGs) {
+	for _, pg := range c.layout.Load().groups() {
 		for {
 			ids, err := ask(ctx, c, pg, func(ctx context.Context, osd OSD) ([]objstore.ChunkID, error) { return osd.Freed(ctx, pg, freedBatch) })
 			if err != nil {

@@ -26,10 +26,12 @@ func (c *Client) ReadChunk(ctx context.Context, id objstore.ChunkID, off uint32,
 	}
 	if id.Resident() {
 		// What has a number that was given here may become other bytes until it is committed.
-		if err := c.written(ctx, pg, id.Ino.Volume()); err != nil {
+		if err := c.written(ctx, id.Ino.Volume()); err != nil {
 			return err
 		}
-		err := c.toLeader(ctx, pg, func(ctx context.Context, osd OSD) error { return osd.ReadChunk(ctx, pg, id, off, p) })
+		_, err := askVolume(ctx, c, id.Ino.Volume(), func(ctx context.Context, osd OSD, pg uint32) (struct{}, error) {
+			return struct{}{}, osd.ReadChunk(ctx, pg, id, off, p)
+		})
 		if err != nil {
 			c.cache.forgetExtents(id)
 		}

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"slices"
-	"sync"
 	"time"
 
 	"pillarbox/objstore"
@@ -128,28 +127,29 @@ func (c *Client) members(e *epoch, pg uint32, round int) []int {
 
 // apply has a change made once, however often it is sent, by its volume's group.
 func (c *Client) apply(ctx context.Context, ch objstore.Change, p objstore.Promise) (objstore.Result, error) {
-	e := c.now.Load()
-	pg := e.Group(ch.Volume())
-	if e.only != nil {
-		return e.only.Apply(ctx, pg, objstore.Request{}, ch, p)
+	vol := ch.Volume()
+	if e := c.now.Load(); e.only != nil {
+		return e.only.Apply(ctx, e.Group(vol), objstore.Request{}, ch, p)
 	}
 	ctx, cancel := c.limited(ctx)
 	defer cancel()
-	if r, here, err := c.applyHere(ctx, pg, ch, p); here {
+	if r, here, err := c.applyHere(ctx, ch, p); here {
 		return r, err
 	}
 	c.early.asked.Add(1)
-	way, err := c.enter(ctx, pg, ch, p)
+	way, err := c.enter(ctx, ch, p)
 	if err != nil {
 		return objstore.Result{}, err
 	}
-	seqs := c.numbers(pg)
-	seq := seqs.begin()
+	pg, seqs, seq := c.beginRequest(vol)
 	way.seq = seq
 	q := c.cache.begin(ch.Volume())
 	fences := c.pinned(ctx, pg)
 	send := func(p objstore.Promise) (objstore.Result, error) {
-		return ask(ctx, c, pg, func(ctx context.Context, osd OSD) (objstore.Result, error) {
+		return askVolume(ctx, c, vol, func(ctx context.Context, osd OSD, now uint32) (objstore.Result, error) {
+			if now != pg {
+				pg, seqs = now, c.numbers(now)
+			}
 			if c.fences(pg) != fences {
 				return objstore.Result{}, fmt.Errorf("the lease expired before the change was applied: %w", objstore.Fenced)
 			}
@@ -175,45 +175,4 @@ func (c *Client) apply(ctx context.Context, ch objstore.Change, p objstore.Promi
 		r.Chunks = nil // their ids may still become those of other bytes
 	}
 	return r, err
-}
-
-// sequence numbers a session's changes in a placement group.
-type sequence struct {
-	mu   sync.Mutex // a leaf
-	last uint64
-	low  uint64 // all up to it are over
-	over map[uint64]struct{}
-}
-
-// begin allots a number.
-func (s *sequence) begin() uint64 {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.last++
-	return s.last
-}
-
-// end notes that the change is not sent again: its answer came, or its caller
-// was told that none will.
-func (s *sequence) end(seq uint64) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.over == nil {
-		s.over = make(map[uint64]struct{})
-	}
-	s.over[seq] = struct{}{}
-	for {
-		if _, ok := s.over[s.low+1]; !ok {
-			return
-		}
-		s.low++
-		delete(s.over, s.low)
-	}
-}
-
-// ack is the lowest number that is not over.
-func (s *sequence) ack() uint64 {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.low + 1
 }

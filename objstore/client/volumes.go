@@ -249,11 +249,13 @@ func (c *Client) discard(ctx context.Context, vol objstore.VolumeID) error {
 
 // orphans lists some inode without a name that a volume has, if any.
 func (c *Client) orphans(ctx context.Context, vol objstore.VolumeID) ([]objstore.Ino, error) {
-	pg, _, err := c.question(ctx, objstore.VolumeRoot(vol))
+	_, err := c.question(ctx, objstore.VolumeRoot(vol))
 	if err != nil {
 		return nil, err
 	}
-	return ask(ctx, c, pg, func(ctx context.Context, osd OSD) ([]objstore.Ino, error) { return osd.Orphans(ctx, pg, vol, 1) })
+	return askVolume(ctx, c, vol, func(ctx context.Context, osd OSD, pg uint32) ([]objstore.Ino, error) {
+		return osd.Orphans(ctx, pg, vol, 1)
+	})
 }
 
 func (c *Client) pending(ctx context.Context) ([]objstore.VolumeID, error) {

@@ -91,9 +91,9 @@ func (c *Client) forgetIdle(to Watcher) {
 		case <-c.life.Done():
 			return
 		}
-		m, byPG, idle := c.now.Load(), map[uint32][]objstore.VolumeID{}, map[objstore.VolumeID]bool{}
+		m, byPG, idle := c.layout.Load(), map[uint32][]objstore.VolumeID{}, map[objstore.VolumeID]bool{}
 		for _, v := range to.Idle(max(c.opt.Idle, 2*c.opt.Timeout)) { // what was asked before is answered
-			byPG[m.Group(v)], idle[v] = append(byPG[m.Group(v)], v), true
+			byPG[m.group(v)], idle[v] = append(byPG[m.group(v)], v), true
 		}
 		if len(idle) == 0 {
 			continue
@@ -197,7 +197,9 @@ func (c *Client) leased(ctx context.Context, pg uint32, id int, osd OSD) (_ cont
 		// The turn comes first: were it one that begins only now, the leader could take
 		// the request before what is said in that turn, and then forget it.
 		lease.Turn = c.locks.turnOf(pg)
-		if c.goesBy(pg, s) {
+		splits := c.layout.Load().splits(pg)
+		if c.goesBy(pg, s) && splits == c.layout.Load().splits(pg) {
+			ctx = objstore.WithSplits(ctx, splits)
 			break
 		}
 		if err := c.resume(objstore.WithLease(ctx, lease), pg, s, w, to); err != nil {
@@ -249,7 +251,7 @@ func (c *Client) under(pg uint32) *stream {
 // have changed it without this client knowing.
 func (c *Client) Leased(v objstore.VolumeID) bool {
 	e := c.now.Load()
-	return e.only != nil || !c.cache.on.Load() || c.under(e.Group(v)) != nil
+	return e.only != nil || !c.cache.on.Load() || c.under(c.group(v)) != nil
 }
 
 // Loan is the number of the loan by which this client alone knows a volume; 0: there is none. Others learn
@@ -259,7 +261,7 @@ func (c *Client) Loan(v objstore.VolumeID) uint64 {
 	if e.only != nil {
 		return 0
 	}
-	from := c.under(e.Group(v))
+	from := c.under(c.group(v))
 	c.early.mu.Lock()
 	defer c.early.mu.Unlock()
 	if l := c.early.lanes[v]; l != nil && from != nil && l.from == from && !l.recalled {
@@ -290,7 +292,7 @@ func (c *Client) Pin(ctx context.Context, v objstore.VolumeID) context.Context {
 	if e.only != nil {
 		return ctx
 	}
-	return context.WithValue(ctx, pinKey{}, c.fences(e.Group(v)))
+	return context.WithValue(ctx, pinKey{}, c.fences(c.group(v)))
 }
 
 // pinned is how often the lease was over when a change with ctx was begun.
@@ -330,7 +332,8 @@ func (c *Client) resume(ctx context.Context, pg uint32, s *stream, w Watchable, 
 		h.from.lost[pg]++
 	}
 	c.watch.mu.Unlock()
-	in := func(v objstore.VolumeID) bool { return c.now.Load().Group(v) == pg }
+	in := func(v objstore.VolumeID) bool { return c.group(v) == pg }
+	ctx = objstore.WithSplits(ctx, c.layout.Load().splits(pg))
 	c.watch.mu.Lock()
 	learned, lost := h.learned, s.lost[pg]
 	c.watch.mu.Unlock()
@@ -498,8 +501,7 @@ func (c *Client) void(to Watcher, pgs []uint32) {
 	if len(pgs) == 0 {
 		return
 	}
-	m := c.now.Load()
-	in := func(v objstore.VolumeID) bool { return slices.Contains(pgs, m.Group(v)) }
+	in := func(v objstore.VolumeID) bool { return slices.Contains(pgs, c.group(v)) }
 	c.cache.void(in)
 	to.Void(in, false)
 }

@@ -76,6 +76,10 @@ func (g *Group) Track(ctx context.Context, vol objstore.VolumeID) error {
 	case active:
 		return nil
 	case unknown:
+		// A child would inherit the record of a session that does not know to reclaim it.
+		if err := objstore.CheckSplits(ctx, g.pg, g.replica.Status().Splits); err != nil {
+			return err
+		}
 		return g.addSession(lease.Session, vol, now)
 	}
 	return g.notReclaimed(lease.Session)

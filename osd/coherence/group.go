@@ -47,6 +47,7 @@ type Status struct {
 	Generation uint64    // how often the replica has lost the leadership
 	SoleVoter  bool      // no other member takes part in commits
 	Confirmed  time.Time // a majority confirmed the leadership at this time or later
+	Splits     int       // how often the group's volumes have been divided
 }
 
 // Group is the client state of one placement group. The leader keeps it in memory.
@@ -62,6 +63,7 @@ type Group struct {
 
 	mu          sync.Mutex
 	clients     map[uint64]*client // every session in the replicated state; nil unless leading
+	splits      int                // Status.Splits, which does not change while leading
 	owners      map[objstore.VolumeID]owner
 	delegations map[objstore.VolumeID]*delegation
 	inFlight    map[objstore.VolumeID]int // logged changes that await their response
@@ -77,9 +79,10 @@ func (t *Sessions) NewGroup(pg uint32, replica Replica) *Group {
 // has one lease period to Reclaim. Lead needs the replica's exclusive lock.
 func (g *Group) Lead(v volume.View) error {
 	now := g.now()
+	splits := g.replica.Status().Splits
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	g.clients, g.delegations = map[uint64]*client{}, nil
+	g.clients, g.delegations, g.splits = map[uint64]*client{}, nil, splits
 	g.wake()
 	if err := g.loadOwners(v); err != nil {
 		return err

@@ -187,7 +187,7 @@ func (g *Group) Reclaim(ctx context.Context, vols []objstore.VolumeID, held []lo
 			return false, err
 		}
 	}
-	state, err := g.activate(lease, vols, held, g.now())
+	state, err := g.activate(ctx, lease, vols, held, g.now())
 	if err != nil {
 		return false, err
 	}
@@ -205,10 +205,14 @@ func (g *Group) Reclaim(ctx context.Context, vols []objstore.VolumeID, held []lo
 
 // activate makes a session active unless it is unknown or has ended. It restores the
 // session's locks before other requests can proceed.
-func (g *Group) activate(lease objstore.Lease, vols []objstore.VolumeID, held []locks.Held, now int64) (leaseState, error) {
+func (g *Group) activate(ctx context.Context, lease objstore.Lease, vols []objstore.VolumeID, held []locks.Held, now int64) (leaseState, error) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	state := g.state(lease.Session, now)
+	// Otherwise the session would omit locks, or trust this lease for another group's volumes.
+	if err := objstore.CheckSplits(ctx, g.pg, g.splits); err != nil {
+		return state, err
+	}
 	if state != unreclaimed && state != active {
 		return state, nil
 	}

@@ -437,7 +437,7 @@ func (c *Conn) PullGroup(ctx context.Context, pg uint32, take func(osd.GroupPiec
 
 // State is PullGroup for who follows the group: see osd.OSD.State.
 func (c *Conn) State(ctx context.Context, pg uint32, take func(osd.GroupPiece) error) error {
-	return c.takeGroup(ctx, pg, osdv1.NewOSDClient(c.bulk).State, take)
+	return c.takeGroup(sendSplits(ctx), pg, osdv1.NewOSDClient(c.bulk).State, take)
 }
 
 type groupStream = grpc.ServerStreamingClient[osdv1.GroupPieces]

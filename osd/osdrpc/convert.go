@@ -262,7 +262,7 @@ func (d *decoder) raft(m *osdv1.RaftBatch) []osd.RaftMessage {
 func pieceToWire(p osd.GroupPiece) *osdv1.GroupPiece {
 	m := &osdv1.GroupPiece{Key: p.Key, Value: p.Value}
 	if p.Head != nil {
-		m.Head = &osdv1.GroupHead{Index: p.Head.Index, Term: p.Head.Term, Members: p.Head.Members, MembersIndex: p.Head.MembersIndex}
+		m.Head = &osdv1.GroupHead{Index: p.Head.Index, Term: p.Head.Term, Members: p.Head.Members, MembersIndex: p.Head.MembersIndex, Stride: p.Head.Stride}
 	}
 	return m
 }
@@ -275,7 +275,7 @@ func (d *decoder) piece(m *osdv1.GroupPiece) osd.GroupPiece {
 			d.fail(objstore.Invalid, "head without members or with a key")
 		}
 		d.list("members", len(c.GetVoters())+len(c.GetLearners())+len(c.GetVotersOutgoing())+len(c.GetLearnersNext()), maxMembers)
-		p.Head = &osd.GroupHead{Index: h.GetIndex(), Term: h.GetTerm(), Members: c, MembersIndex: h.GetMembersIndex()}
+		p.Head = &osd.GroupHead{Index: h.GetIndex(), Term: h.GetTerm(), Members: c, MembersIndex: h.GetMembersIndex(), Stride: h.GetStride()}
 	} else if len(p.Key) == 0 {
 		d.fail(objstore.Invalid, "piece without a key")
 	}

@@ -202,5 +202,11 @@ func (o *osdService) Changes(ctx context.Context, m *osdv1.ChangesRequest) (*osd
 }
 
 func (o *osdService) State(m *osdv1.GroupRequest, stream grpc.ServerStreamingServer[osdv1.GroupPieces]) error {
-	return sendGroup(m.GetPg(), stream, o.of(stream.Context()).State)
+	ctx, err := receiveSplits(stream.Context())
+	if err != nil {
+		return err
+	}
+	return sendGroup(m.GetPg(), stream, func(_ context.Context, pg uint32, send func(osd.GroupPiece) error) error {
+		return o.of(ctx).State(ctx, pg, send)
+	})
 }

@@ -31,12 +31,16 @@ func nameLease(ctx context.Context) context.Context {
 	if l, ok := objstore.LeaseOf(ctx); ok {
 		ctx = metadata.AppendToOutgoingContext(ctx, leaseKey, fmt.Sprintf("%x.%x.%x", l.Session, l.Stream, l.Turn))
 	}
-	return ctx
+	return sendSplits(ctx)
 }
 
 // receiveLease puts the lease that the metadata names into ctx. Invalid; Unavailable: who
 // is bound to a directory names one that is not his, or not any more.
 func (s *Server) receiveLease(ctx context.Context) (context.Context, error) {
+	ctx, err := receiveSplits(ctx)
+	if err != nil {
+		return nil, err
+	}
 	md, _ := metadata.FromIncomingContext(ctx)
 	v := md.Get(leaseKey)
 	if len(v) == 0 {
@@ -44,7 +48,6 @@ func (s *Server) receiveLease(ctx context.Context) (context.Context, error) {
 	}
 	var l objstore.Lease
 	parts := strings.Split(v[0], ".")
-	var err error
 	for i, to := range []*uint64{&l.Session, &l.Stream, &l.Turn} {
 		if i < len(parts) && err == nil {
 			*to, err = strconv.ParseUint(parts[i], 16, 64)

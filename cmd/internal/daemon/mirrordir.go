@@ -50,6 +50,7 @@ func singleNodeMap(cm *objstore.Map) (*objstore.Map, error) {
 	for i := range m.Pools {
 		p := &m.Pools[i]
 		p.Size, p.MinSize, p.Coding, p.Upmaps = 1, 1, nil, nil
+		p.PGs, p.FirstPGs, p.TargetPGs, p.PlacedPGs = p.InitialPGs(), 0, 0, 0
 	}
 	m.Format = m.NeededFormat()
 	return m, m.Validate()

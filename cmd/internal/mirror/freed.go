@@ -94,7 +94,7 @@ func (m *Mirror) freedOutside() (map[objstore.VolumeID][]objstore.ChunkID, error
 	defer m.freeMu.Unlock()
 	for vol := range m.freed {
 		var ids []objstore.ChunkID
-		err := m.o.View(cm.Group(vol), func(v volume.View) (err error) {
+		err := m.o.View(m.o.Map().Group(vol), func(v volume.View) (err error) {
 			ids, err = volume.FreedChunks(v, vol, -1)
 			return err
 		})

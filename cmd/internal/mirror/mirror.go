@@ -39,7 +39,7 @@ type Mirror struct {
 	conns *osdrpc.Conns
 	log   *slog.Logger
 	now   atomic.Pointer[objstore.Map]
-	leads []atomic.Int64 // OSD that was asked last, by group
+	leads []atomic.Int32 // OSD that was asked last, by group
 
 	mu     sync.Mutex                     // held during a round, and while a picture begins; before the others
 	owed   bool                           // an account was made or removed since all groups were last asked with success
@@ -59,9 +59,9 @@ type Mirror struct {
 
 // New makes a Mirror in o, which was opened to follow.
 func New(o *osd.OSD, conns *osdrpc.Conns, cm *objstore.Map, log *slog.Logger) (*Mirror, error) {
-	m := &Mirror{o: o, conns: conns, log: log, leads: make([]atomic.Int64, o.Groups()), freed: map[objstore.VolumeID]struct{}{}, owed: true}
+	m := &Mirror{o: o, conns: conns, log: log, leads: make([]atomic.Int32, objstore.MaxPGs), freed: map[objstore.VolumeID]struct{}{}, owed: true}
 	m.now.Store(cm)
-	for pg := range m.leads {
+	for pg := range o.Groups() {
 		if err := m.noteVolumes(uint32(pg)); err != nil {
 			return nil, err
 		}
@@ -139,9 +139,9 @@ func (m *Mirror) round(ctx context.Context) (ended bool, err error) {
 	defer m.mu.Unlock()
 	defer func() { m.whole = ended }()
 	for range passes {
-		began := time.Now()
-		away := m.others(ctx)
-		accounts, err := m.catchUp(ctx, m.now.Load().Group(objstore.RootVolume))
+		began, cm := time.Now(), m.now.Load() // one map, so that the groups cover every volume
+		away := m.others(ctx, cm)
+		accounts, err := m.catchUp(ctx, cm, cm.Group(objstore.RootVolume))
 		m.owed = m.owed || accounts
 		if err != nil {
 			return false, errors.Join(err, away)
@@ -156,21 +156,21 @@ func (m *Mirror) round(ctx context.Context) (ended bool, err error) {
 		if away == nil {
 			m.all = began
 		}
-		err = m.end(ctx)
+		err = m.end(ctx, cm)
 		return err == nil, errors.Join(err, away)
 	}
 	return false, fmt.Errorf("the account list keeps changing: %w", objstore.Unavailable)
 }
 
 // others asks all groups but the root volume's.
-func (m *Mirror) others(ctx context.Context) error {
+func (m *Mirror) others(ctx context.Context, cm *objstore.Map) error {
 	var g errgroup.Group
 	g.SetLimit(atOnce)
-	root := m.now.Load().Group(objstore.RootVolume)
-	errs := make([]error, len(m.leads))
-	for pg := range uint32(len(m.leads)) {
+	root := cm.Group(objstore.RootVolume)
+	errs := make([]error, cm.Meta().PGs)
+	for pg := range uint32(cm.Meta().PGs) {
 		if pg != root {
-			g.Go(func() error { _, errs[pg] = m.catchUp(ctx, pg); return nil })
+			g.Go(func() error { _, errs[pg] = m.catchUp(ctx, cm, pg); return nil })
 		}
 	}
 	g.Wait()
@@ -182,11 +182,13 @@ func (m *Mirror) others(ctx context.Context) error {
 }
 
 // end notes that all that was logged until now belongs together.
-func (m *Mirror) end(ctx context.Context) error {
-	for pg := range uint32(len(m.leads)) {
+func (m *Mirror) end(ctx context.Context, cm *objstore.Map) error {
+	for pg := range uint32(cm.Meta().PGs) {
 		if at, err := m.o.Followed(pg); err != nil || at == (osd.Entry{}) {
 			return errors.Join(fmt.Errorf("placement group %d is not fully copied yet: %w", pg, objstore.Unavailable), err)
 		}
+	}
+	for pg := range uint32(m.o.Groups()) {
 		if err := m.o.Sync(ctx, pg); err != nil {
 			return err
 		}
@@ -197,7 +199,8 @@ func (m *Mirror) end(ctx context.Context) error {
 
 // catchUp brings one group up to what its leader has committed, and says whether an
 // account was made or removed.
-func (m *Mirror) catchUp(ctx context.Context, pg uint32) (accounts bool, err error) {
+func (m *Mirror) catchUp(ctx context.Context, cm *objstore.Map, pg uint32) (accounts bool, err error) {
+	ctx = objstore.WithSplits(ctx, cm.Meta().Splits(pg))
 	for more := true; more; {
 		at, err := m.o.Followed(pg)
 		if err != nil {
@@ -217,7 +220,7 @@ func (m *Mirror) catchUp(ctx context.Context, pg uint32) (accounts bool, err err
 				return m.o.FollowState(ctx, pg, func(take func(osd.GroupPiece) error) error { return leader.State(ctx, pg, take) })
 			})
 			if err == nil {
-				err = m.noteVolumes(pg)
+				err = m.noteVolumes(cm.Meta().Ancestor(pg, m.o.Groups()))
 			}
 		} else if err == nil {
 			if more = c.More; c.Last != at {
@@ -243,7 +246,7 @@ func (m *Mirror) ask(ctx context.Context, pg uint32, question func(*osdrpc.Conn)
 			err = question(conn)
 		}
 		if !errors.Is(err, objstore.Elsewhere) && !errors.Is(err, objstore.Unavailable) || ctx.Err() != nil {
-			m.leads[pg].Store(int64(id))
+			m.leads[pg].Store(int32(id))
 			return err
 		}
 		var other *objstore.LeaderError

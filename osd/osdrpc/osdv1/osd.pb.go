@@ -5849,6 +5849,7 @@ type GroupHead struct {
 	Term          uint64                 `protobuf:"varint,2,opt,name=term,proto3" json:"term,omitempty"`
 	Members       *raftpb.ConfState      `protobuf:"bytes,3,opt,name=members,proto3" json:"members,omitempty"`
 	MembersIndex  uint64                 `protobuf:"varint,4,opt,name=members_index,json=membersIndex,proto3" json:"members_index,omitempty"`
+	Stride        uint32                 `protobuf:"varint,5,opt,name=stride,proto3" json:"stride,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5907,6 +5908,13 @@ func (x *GroupHead) GetMembers() *raftpb.ConfState {
 func (x *GroupHead) GetMembersIndex() uint64 {
 	if x != nil {
 		return x.MembersIndex
+	}
+	return 0
+}
+
+func (x *GroupHead) GetStride() uint32 {
+	if x != nil {
+		return x.Stride
 	}
 	return 0
 }
@@ -6807,12 +6815,13 @@ const file_osd_osdrpc_osdv1_osd_proto_rawDesc = "" +
 	"GroupPiece\x12/\n" +
 	"\x04head\x18\x01 \x01(\v2\x1b.pillarbox.osd.v1.GroupHeadR\x04head\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\fR\x03key\x12\x14\n" +
-	"\x05value\x18\x03 \x01(\fR\x05value\"\x87\x01\n" +
+	"\x05value\x18\x03 \x01(\fR\x05value\"\x9f\x01\n" +
 	"\tGroupHead\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\x12\x12\n" +
 	"\x04term\x18\x02 \x01(\x04R\x04term\x12+\n" +
 	"\amembers\x18\x03 \x01(\v2\x11.raftpb.ConfStateR\amembers\x12#\n" +
-	"\rmembers_index\x18\x04 \x01(\x04R\fmembersIndex\"\xf7\x01\n" +
+	"\rmembers_index\x18\x04 \x01(\x04R\fmembersIndex\x12\x16\n" +
+	"\x06stride\x18\x05 \x01(\rR\x06stride\"\xf7\x01\n" +
 	"\x0fSnapshotRequest\x124\n" +
 	"\x04open\x18\x01 \x01(\v2\x1e.pillarbox.osd.v1.GroupRequestH\x00R\x04open\x126\n" +
 	"\x06ranges\x18\x02 \x01(\v2\x1c.pillarbox.osd.v1.ItemBoundsH\x00R\x06ranges\x124\n" +
