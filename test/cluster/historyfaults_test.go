@@ -18,7 +18,12 @@ import (
 // TestHistories has clients on three hosts act at random on the same few names while
 // OSDs and hosts are killed, frozen and cut off. What those of each host were told, with
 // when, must be what one filesystem could have said that all changes were made in.
-func TestHistories(t *testing.T) {
+func TestHistories(t *testing.T) { testHistories(t, false) }
+
+// TestHistoriesThroughSplits is TestHistories with each fault in the middle of a split.
+func TestHistoriesThroughSplits(t *testing.T) { testHistories(t, true) }
+
+func testHistories(t *testing.T, splits bool) {
 	harness.Long(t)
 	seed := harness.Seed(t)
 	b := &broken{cluster: bareCluster(t), r: rand.New(rand.NewPCG(seed, 0))}
@@ -43,6 +48,9 @@ func TestHistories(t *testing.T) {
 	b.r.Shuffle(len(faults), func(i, j int) { faults[i], faults[j] = faults[j], faults[i] })
 	for round := range *historyRounds {
 		h.newDirs(b, hosts[0], round+1)
+		if splits {
+			b.beginSplit(b.groupCount("meta") + 32)
+		}
 		t.Logf("%s: %s", time.Now().Format(time.TimeOnly), faults[round%len(faults)]())
 		h.goAbout(300, time.Duration(2+b.r.IntN(3))*time.Second)
 		if round%4 == 3 { // longer than a lease
