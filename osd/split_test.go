@@ -61,13 +61,13 @@ func (f *fabric) putBody(vol objstore.VolumeID, name string) {
 // sameContents waits until every OSD stores the same keys and bodies as the first.
 func (f *fabric) sameContents() {
 	f.t.Helper()
-	f.sameEverywhere()
 	all := f.all()
 	for _, o := range all[1:] {
 		harness.Eventually(f.t, fmt.Sprintf("osd.%d stores what osd.%d does", o.opt.ID, all[0].opt.ID), func() bool {
 			return maps.EqualFunc(dump(f.t, o), dump(f.t, all[0]), slices.Equal)
 		})
 	}
+	f.sameEverywhere()
 }
 
 func TestSplitKeepsEveryKey(t *testing.T) {
