@@ -50,6 +50,9 @@ type Report struct {
 	Dropped map[string]uint64 `json:"dropped,omitempty"` // what came to its port and was not for it, by reason (package guard)
 
 	Pools map[int]PoolUse `json:"pools,omitempty"` // what it holds of each data pool
+
+	Misplaced int               `json:"misplaced,omitempty"` // of Degraded, groups that are moving and have all replicas meanwhile
+	Files     map[uint32]uint64 `json:"files,omitempty"`     // inodes in each group that it leads; nil until they are counted
 }
 
 // MaxDamaged is the most files that a Report lists.

@@ -90,7 +90,17 @@ func (m *Monitor) Status(ctx context.Context) (*Status, error) {
 	if newest := newerMap(cm, there); newest != nil {
 		st.note("MON_FORGOT", HealthErr, "the monitors have an older cluster map than the OSDs (%d reason)", []string{forgotten(cm, newest).Error()})
 	}
-	st.check(cm, m.outage.observe(time.Now(), leaderless(cm, there) > 0))
+	step, err := readValue[BalancerStep](ctx, m, keyBalancerStep)
+	if err != nil {
+		return nil, err
+	}
+	st.check(cm, m.outage.observe(time.Now(), leaderless(cm, there) > 0), step.Epoch == cm.Epoch)
+	if few := poolsWithFewPGs(cm); len(few) > 0 {
+		// Groups cannot split during an upgrade, and the warning would hold up the next restart.
+		if down, outdated, err := m.unreadyDaemons(ctx, there); err != nil || len(down)+len(outdated) == 0 {
+			st.note("POOL_TOO_FEW_PGS", HealthWarn, "%d pools have too few placement groups", few)
+		}
+	}
 	return st, nil
 }
 
@@ -100,7 +110,7 @@ func SingleNodeStatus(cm *objstore.Map, r Report) *Status {
 	cm = cm.Clone()
 	cm.Ratios = objstore.Ratios{BackfillFull: 1, Full: 1}
 	st := newStatus(cm, map[int]Report{cm.OSDs[0].ID: r})
-	st.check(cm, 0)
+	st.check(cm, 0, false)
 	return st
 }
 
@@ -120,8 +130,10 @@ func newStatus(cm *objstore.Map, there map[int]Report) *Status {
 }
 
 // check fills in health. outage is how long some groups have had no leader.
-func (st *Status) check(cm *objstore.Map, outage time.Duration) {
-	var down, failed, near, tooFull, full, degraded, moving, unknown, bad, differ, unasked []string
+// balancing means that the balancer made the last change of the map.
+func (st *Status) check(cm *objstore.Map, outage time.Duration, balancing bool) {
+	var down, failed, near, tooFull, full, moving, unknown, bad, differ, unasked []string
+	degraded, misplaced := st.incompleteGroups(balancing)
 	led := 0
 	for _, o := range st.OSDs {
 		name := fmt.Sprintf("osd.%d", o.ID)
@@ -152,14 +164,10 @@ func (st *Status) check(cm *objstore.Map, outage time.Duration) {
 			near = append(near, how)
 		}
 		led += r.Leads
-		if r.Epoch < cm.Epoch {
+		if balancing && r.Epoch == cm.Epoch-1 {
+			misplaced = append(misplaced, name+" has not reported on the balancer's step yet")
+		} else if r.Epoch < cm.Epoch {
 			unknown = append(unknown, fmt.Sprintf("%s has not reported on epoch %d yet", name, cm.Epoch))
-		}
-		if r.Degraded > 0 {
-			degraded = append(degraded, fmt.Sprintf("%d placement groups led by %s have replicas that are missing or catching up", r.Degraded, name))
-		}
-		if r.Receiving > 0 {
-			degraded = append(degraded, fmt.Sprintf("%s is catching up: it has yet to receive %d placement groups", name, r.Receiving))
 		}
 		if r.Lost > 0 {
 			degraded = append(degraded, fmt.Sprintf("%s has %d shards to reconstruct", name, r.Lost))
@@ -203,6 +211,7 @@ func (st *Status) check(cm *objstore.Map, outage time.Duration) {
 		}
 	}
 	st.note("PG_DEGRADED", HealthWarn, "degraded placement groups (%d reasons)", degraded)
+	st.note("PG_MISPLACED", HealthWarn, "placement groups are moving with full redundancy (%d reasons)", misplaced)
 	st.note("CHUNKS_MISPLACED", HealthWarn, "%d OSDs have chunks to move", moving)
 	st.note("POOL_BEHIND", HealthWarn, "log shipping is stalled for volumes on %d OSDs", unasked)
 	odd := slices.DeleteFunc(slices.Clone(st.Flags), func(f string) bool { return f == objstore.FlagShipped }) // which is as it should be
@@ -231,6 +240,31 @@ func (st *Status) check(cm *objstore.Map, outage time.Duration) {
 	}
 	st.note("POOL_TOO_FEW_OSDS", HealthWarn, "%d pools have too few OSDs", few)
 	st.note("POOL_NO_REDUNDANCY", HealthWarn, "%d pools cannot survive the failure of an OSD", fragilePools(cm))
+}
+
+// incompleteGroups describes the metadata groups that lack replicas, and those that
+// only move. An OSD that receives a group cannot tell which it is, but the leader can.
+func (st *Status) incompleteGroups(balancing bool) (degraded, misplaced []string) {
+	var receiving []string
+	for _, o := range st.OSDs {
+		r := o.Report
+		if r == nil {
+			continue
+		}
+		if n := r.Degraded - r.Misplaced; n > 0 {
+			degraded = append(degraded, fmt.Sprintf("%d placement groups led by osd.%d have replicas that are missing or catching up", n, o.ID))
+		}
+		if r.Misplaced > 0 {
+			misplaced = append(misplaced, fmt.Sprintf("%d placement groups led by osd.%d are moving to other OSDs", r.Misplaced, o.ID))
+		}
+		if r.Receiving > 0 {
+			receiving = append(receiving, fmt.Sprintf("osd.%d is catching up: it has yet to receive %d placement groups", o.ID, r.Receiving))
+		}
+	}
+	if len(degraded) == 0 && (balancing || len(misplaced) > 0) {
+		return nil, append(misplaced, receiving...)
+	}
+	return append(degraded, receiving...), misplaced
 }
 
 // fragilePools lists the pools that one failed OSD makes unavailable. With a

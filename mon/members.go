@@ -8,6 +8,7 @@ import (
 	"net"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -103,8 +104,11 @@ func (m *Monitor) Announce(ctx context.Context, info objstore.MonInfo) error {
 // voter, says that it is there, and, when it leads, judges the OSDs. It fails when the
 // monitor is removed from the quorum.
 func (m *Monitor) Serve(ctx context.Context, info objstore.MonInfo) error {
+	var balancer sync.WaitGroup
+	defer balancer.Wait()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
+	balancer.Go(func() { m.runBalancer(ctx) })
 	done := make(chan error, 1)
 	go func() { done <- m.Judge(ctx) }()
 	var p presence

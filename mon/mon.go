@@ -17,6 +17,7 @@ import (
 	"go.etcd.io/etcd/server/v3/embed"
 	"go.etcd.io/etcd/server/v3/etcdserver/api/v3client"
 
+	"pillarbox/mon/balance"
 	"pillarbox/objstore"
 )
 
@@ -41,6 +42,7 @@ type Monitor struct {
 
 	unrenewed atomic.Pointer[string] // see Unrenewed
 	outage    outageTimer
+	mapAge    epochTimer
 	outdated  outdatedClients
 
 	reclaiming  gate
@@ -212,6 +214,7 @@ func (m *Monitor) update(ctx context.Context, forced bool, fn func(*objstore.Map
 			return nil, err
 		}
 		epoch, format := cm.Epoch, cm.Format
+		prev := cm.Clone()
 		if err := fn(cm); err != nil {
 			return nil, err
 		}
@@ -220,6 +223,7 @@ func (m *Monitor) update(ctx context.Context, forced bool, fn func(*objstore.Map
 		if err := cm.Validate(); err != nil {
 			return nil, err
 		}
+		balance.Carry(prev, cm)
 		if cm.Format > max(format, baseFormat) {
 			if err := m.checkFormat(ctx, cm, forced); err != nil {
 				return nil, err

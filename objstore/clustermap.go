@@ -3,6 +3,7 @@ package objstore
 import (
 	"encoding/json"
 	"fmt"
+	"maps"
 	"slices"
 	"sync/atomic"
 
@@ -95,6 +96,11 @@ type Pool struct {
 	FirstPGs  int `json:"first_pgs,omitempty"`  // PGs when the pool was created
 	TargetPGs int `json:"target_pgs,omitempty"` // the monitors raise PGs to this; 0: no split is pending
 	PlacedPGs int `json:"placed_pgs,omitempty"` // groups from this number on are placed as their ancestors; 0: none is
+
+	// Leaders names the preferred leader of some metadata groups. It needs no map format:
+	// a client that ignores it is redirected, and the monitors set it only while every
+	// daemon understands it.
+	Leaders map[uint32]int `json:"leaders,omitempty"`
 }
 
 // Outside is a store of others that a data pool lies in: clients, who have the
@@ -148,7 +154,7 @@ func (m *Map) Clone() *Map {
 	c.Rules, c.Ratios = slices.Clone(m.Rules), m.Ratios
 	for i := range c.Pools {
 		p := &c.Pools[i]
-		p.Upmaps = slices.Clone(p.Upmaps)
+		p.Upmaps, p.Leaders = slices.Clone(p.Upmaps), maps.Clone(p.Leaders)
 		if p.Coding != nil {
 			coding := *p.Coding
 			p.Coding = &coding
@@ -330,6 +336,9 @@ func (m *Map) Meta() *Pool {
 
 // OSD is what the map says of an OSD, nil if it does not know it.
 func (m *Map) OSD(id int) *OSDInfo {
+	if id >= 0 && id < len(m.OSDs) && m.OSDs[id].ID == id { // true until an OSD is removed
+		return &m.OSDs[id]
+	}
 	for i := range m.OSDs {
 		if m.OSDs[i].ID == id {
 			return &m.OSDs[i]

@@ -1,6 +1,8 @@
 package objstore
 
 import (
+	"slices"
+
 	"pillarbox/objstore/crush"
 )
 
@@ -87,6 +89,11 @@ func (m *Map) Acting(pool *Pool, pg uint32) []int {
 	set := m.tree(p, pool).Select(x, pool.Size, pool.Domain(), pool.Coding != nil)
 	for _, pair := range p.upmaps[pool.ID][pg] {
 		m.replace(pool, set, pair[0], pair[1])
+	}
+	if leader, ok := pool.Leaders[pg]; ok && pool.Kind == MetaPool {
+		if at := slices.Index(set, leader); at > 0 {
+			set[0], set[at] = leader, set[0]
+		}
 	}
 	return set
 }

@@ -26,6 +26,8 @@ type Stats struct {
 
 	Replicas []Differing // placement groups that the last scrub found different replicas of
 
+	Misplaced int // of Degraded, groups that have enough up-to-date voters on other OSDs
+
 	Receiving int            // replicas that wait for a snapshot from their leader
 	BytesLeft int64          // of small bodies that these replicas are known to lack
 	Damaged   []objstore.Ino // the files that own the Bad chunks
@@ -76,6 +78,31 @@ func (g *group) count(m *objstore.Map, s *Stats) {
 		s.addQuorum(q)
 		if slices.ContainsFunc(want, func(id int) bool { return !slices.Contains(q.Current, id) }) {
 			s.Degraded++
+			if len(q.Current) >= len(want) {
+				s.Misplaced++
+			}
 		}
 	}
+}
+
+// LedFiles returns the number of inodes in each group that this OSD leads, as of the
+// last flush. It is nil until they are counted.
+func (o *OSD) LedFiles() map[uint32]uint64 {
+	files := map[uint32]uint64{}
+	for _, g := range o.hosted() {
+		g.mu.RLock()
+		if g.leads {
+			files[g.id] = 0
+		}
+		g.mu.RUnlock()
+	}
+	o.counts.mu.Lock()
+	defer o.counts.mu.Unlock()
+	if !o.counts.known {
+		return nil
+	}
+	for pg := range files {
+		files[pg] = uint64(max(o.counts.of[pg], 0))
+	}
+	return files
 }

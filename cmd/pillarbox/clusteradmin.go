@@ -127,6 +127,7 @@ func clusterCommands() []*cli.Command {
 		changing("set", "set a cluster flag: noout, nodown, noscrub, norecover, norebalance or shipped", "FLAG"),
 		changing("unset", "clear a cluster flag", "FLAG"),
 		poolCommand(),
+		balancerCommand(),
 		{Name: "token", Usage: "create one-time tokens for joining a cluster", Subcommands: []*cli.Command{tokenCreateCommand()}},
 		{Name: "health", Usage: "show the health of a cluster or single-node store; exit with 1 unless it is HEALTH_OK", ArgsUsage: "[detail]", Flags: reportFlags(), Action: runHealth},
 	}

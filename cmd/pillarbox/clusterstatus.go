@@ -73,7 +73,7 @@ func writeCluster(w io.Writer, st *mon.Status) error {
 		}
 		if o.Report != nil {
 			leads += o.Report.Leads
-			degraded += o.Report.Degraded
+			degraded += o.Report.Degraded - o.Report.Misplaced
 		}
 	}
 	for _, p := range st.Pools {
@@ -88,6 +88,9 @@ func writeCluster(w io.Writer, st *mon.Status) error {
 	fmt.Fprintf(tw, "mon\t%d: %d in the quorum, epoch %d\n", len(st.Mons), len(st.Mons)-len(st.Away), st.Epoch)
 	fmt.Fprintf(tw, "osd\t%d: %d up, %d in\n", len(st.OSDs), up, in)
 	fmt.Fprintf(tw, "pools\t%d, %d placement groups\n", len(st.Pools), groups)
+	for _, line := range growthProgress(st.Pools) {
+		fmt.Fprintf(tw, "\t%s\n", line)
+	}
 	fmt.Fprintf(tw, "volumes\t%d groups with a leader, %d degraded\n", leads, degraded)
 	if p := progressOf(st); p.left > 0 || p.looking {
 		fmt.Fprintf(tw, "recovery\t%v\n", p)

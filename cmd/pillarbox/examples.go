@@ -15,6 +15,10 @@ var examples = map[string][]string{
 		"pillarbox mount --data /var/lib/pillarbox /mail",
 		"pillarbox mount --conf /etc/pillarbox --cache-dir /var/cache/pillarbox /mail",
 	},
+	"pillarbox balancer": {
+		"pillarbox balancer status",
+		"pillarbox balancer off",
+	},
 	"pillarbox umount": {"pillarbox umount /mail"},
 	"pillarbox import": {
 		"pillarbox import --dry-run /var/vmail /mail",

@@ -23,7 +23,7 @@ func categories() []category {
 	return []category{
 		{"Mounts and mail", []string{"up", "mount", "umount", "import", "s3"}},
 		{"Monitoring", []string{"status", "health", "df", "stats", "where", "pg"}},
-		{"Cluster administration", []string{"init", "mon", "osd", "token", "join", "pool", "set", "unset"}},
+		{"Cluster administration", []string{"init", "mon", "osd", "token", "join", "pool", "balancer", "set", "unset"}},
 		{"Integrity and disaster recovery", []string{"fsck", "scrub", "verify", "ship", "rebuild"}},
 		{"Encryption", []string{"key", "destroy-keys"}},
 		{"Cache and performance", []string{"cache", "warmup", "profile", "bench"}},

@@ -49,7 +49,7 @@ func singleNodeMap(cm *objstore.Map) (*objstore.Map, error) {
 	m.OSDs = []objstore.OSDInfo{{ID: 0, Host: host, Weight: 1, Up: true, In: true}}
 	for i := range m.Pools {
 		p := &m.Pools[i]
-		p.Size, p.MinSize, p.Coding, p.Upmaps = 1, 1, nil, nil
+		p.Size, p.MinSize, p.Coding, p.Upmaps, p.Leaders = 1, 1, nil, nil, nil
 		p.PGs, p.FirstPGs, p.TargetPGs, p.PlacedPGs = p.InitialPGs(), 0, 0, 0
 	}
 	m.Format = m.NeededFormat()

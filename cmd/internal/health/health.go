@@ -69,6 +69,7 @@ func Report(ctx context.Context, o *osd.OSD) mon.Report {
 		Missing: uint64(st.Missing), Lost: uint64(st.Lost), Moved: uint64(st.Moved), Unchecked: st.Unchecked,
 		Bad: st.Bad, Damaged: st.Damaged[:min(len(st.Damaged), mon.MaxDamaged)], Unasked: st.Unasked,
 		Pools: map[int]mon.PoolUse{}, Quorums: st.Quorums,
+		Misplaced: st.Misplaced, Files: o.LedFiles(),
 	}
 	if st.Failure != nil {
 		r.Failure = terminal.Escape(st.Failure.Error())

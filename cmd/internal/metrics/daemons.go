@@ -39,7 +39,7 @@ func (s Sink) Cluster(st *mon.Status) {
 func (s Sink) OSD(r mon.Report) {
 	s.Gauge("pillarbox_osd_groups", "metadata placement groups with a replica on this OSD", float64(r.Groups))
 	s.Gauge("pillarbox_osd_groups_led", "metadata placement groups that this OSD leads", float64(r.Leads))
-	s.Gauge("pillarbox_osd_groups_degraded", "degraded metadata placement groups that this OSD leads", float64(r.Degraded))
+	s.Gauge("pillarbox_osd_groups_degraded", "degraded metadata placement groups that this OSD leads", float64(r.Degraded-r.Misplaced))
 	s.Gauge("pillarbox_osd_chunks_missing", "chunks awaiting recovery or rebalancing", float64(r.Missing))
 	s.Gauge("pillarbox_osd_chunks_bad", "damaged chunks that are not repaired", float64(r.Bad))
 	s.Gauge("pillarbox_osd_groups_inconsistent", "inconsistent placement groups that scrub could not repair", float64(len(r.Differ)))

@@ -1,0 +1,284 @@
+package mon
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"pillarbox/mon/balance"
+	"pillarbox/objstore"
+)
+
+const (
+	// The balancer's state is outside the map, because a monitor of the first release
+	// drops unknown fields when it changes the map.
+	keyBalancerMode = "pillarbox/balancer/mode"
+	keyBalancerStep = "pillarbox/balancer/step"
+
+	balanceEvery   = time.Second
+	balanceTimeout = 30 * time.Second
+	// balanceDelay is how long the map must be unchanged before balancing starts, so that
+	// an admin can add several disks first. It is also the pause after an empty plan.
+	balanceDelay = time.Minute
+)
+
+// balancerMode is the value of keyBalancerMode.
+type balancerMode struct {
+	Off   bool   `json:"off,omitempty"`
+	Epoch uint64 `json:"epoch"` // of the map when the mode was set; this map needs no delay
+}
+
+// BalancerStep is a change of the map that the balancer made.
+type BalancerStep struct {
+	balance.Step
+	Epoch uint64    `json:"epoch"`
+	Time  time.Time `json:"time"`
+}
+
+// epochTimer measures how long the map has been unchanged.
+type epochTimer struct {
+	mu    sync.Mutex // a leaf
+	epoch uint64
+	since time.Time
+}
+
+func (t *epochTimer) observe(now time.Time, epoch uint64) time.Duration {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if epoch > t.epoch {
+		t.epoch, t.since = epoch, now
+	}
+	return now.Sub(t.since)
+}
+
+// balancerView is everything that decides the balancer's next step.
+type balancerView struct {
+	cm       *objstore.Map
+	reports  map[int]Report
+	mode     balancerMode
+	last     BalancerStep
+	age      time.Duration // of the map
+	monsDown []string
+	outdated []string // daemons that ignore Pool.Leaders
+}
+
+func (m *Monitor) balancerView(ctx context.Context) (v balancerView, err error) {
+	if v.reports, err = m.reports(ctx); err != nil {
+		return v, err
+	}
+	if v.cm, err = m.Map(ctx); err != nil {
+		return v, err
+	}
+	v.age = m.mapAge.observe(time.Now(), v.cm.Epoch)
+	if v.mode, err = readValue[balancerMode](ctx, m, keyBalancerMode); err != nil {
+		return v, err
+	}
+	if v.last, err = readValue[BalancerStep](ctx, m, keyBalancerStep); err != nil {
+		return v, err
+	}
+	v.monsDown, v.outdated, err = m.unreadyDaemons(ctx, v.reports)
+	return v, err
+}
+
+// unreadyDaemons returns the monitors that are down, and the running daemons of the first release.
+func (m *Monitor) unreadyDaemons(ctx context.Context, reports map[int]Report) (down, outdated []string, err error) {
+	peers, err := m.peerWords(ctx)
+	for _, name := range slices.Sorted(maps.Keys(peers)) {
+		if len(peers[name]) == 0 {
+			down = append(down, name)
+		} else if !slices.Contains(peers[name], featureMapFormat(objstore.GrowthFormat)) {
+			outdated = append(outdated, name)
+		}
+	}
+	for _, id := range slices.Sorted(maps.Keys(reports)) {
+		if reports[id].MapFormat < objstore.GrowthFormat {
+			outdated = append(outdated, fmt.Sprint("osd.", id))
+		}
+	}
+	return down, outdated, err
+}
+
+// obstacle returns the reason why no step may start, or "".
+func (v *balancerView) obstacle() string {
+	for _, flag := range []string{objstore.FlagNoRebalance, objstore.FlagNoRecover} {
+		if v.cm.HasFlag(flag) {
+			return "the flag " + flag + " is set"
+		}
+	}
+	switch {
+	case len(v.outdated) > 0:
+		return "these daemons run an older release: " + strings.Join(v.outdated, ", ")
+	case len(v.monsDown) > 0:
+		return v.monsDown[0] + " is down"
+	case len(v.cm.OSDs) == 0:
+		return "the cluster has no OSDs"
+	}
+	for _, o := range v.cm.OSDs {
+		r, reporting := v.reports[o.ID]
+		switch {
+		case !o.Up && !o.In:
+		case !o.Up || !reporting:
+			return fmt.Sprintf("osd.%d is down", o.ID)
+		case r.Failure != "":
+			return fmt.Sprintf("osd.%d has failed", o.ID)
+		case r.Epoch != v.cm.Epoch:
+			return fmt.Sprintf("osd.%d has not reported on epoch %d yet", o.ID, v.cm.Epoch)
+		case r.Unchecked || r.Missing > 0 || r.Degraded > 0 || r.Receiving > 0:
+			return fmt.Sprintf("osd.%d is moving or recovering data", o.ID)
+		}
+	}
+	if leaderless(v.cm, v.reports) != 0 {
+		return "placement groups are changing their leaders"
+	}
+	return ""
+}
+
+// scope returns the work that the balancer may do now.
+func (v *balancerView) scope() balance.Scope {
+	underWay := v.cm.Epoch == v.last.Epoch && v.last.Placed+v.last.Moved+v.last.Leaders > 0
+	if !v.mode.Off && (underWay || v.age >= balanceDelay || v.cm.Epoch == v.mode.Epoch) {
+		return balance.Everything
+	}
+	return balance.PlaceOnly
+}
+
+// usage converts the reports. OSDs do not count the bytes of the metadata pool, so
+// it is charged with all used space that no data pool accounts for.
+func (v *balancerView) usage() balance.Usage {
+	u := balance.Usage{Files: map[uint32]uint64{}, Disks: map[int]balance.Disk{}}
+	for id, r := range v.reports {
+		maps.Copy(u.Files, r.Files)
+		used := r.Total - min(r.Total, r.Free)
+		limit := uint64(v.cm.Ratios.Used().BackfillFull * float64(r.Total))
+		d := balance.Disk{Room: limit - min(limit, used), Pools: map[int]uint64{}}
+		for pool, use := range r.Pools {
+			d.Pools[pool] = use.Bytes
+			used -= min(used, use.Bytes)
+		}
+		d.Pools[v.cm.Meta().ID] = used
+		u.Disks[id] = d
+	}
+	return u
+}
+
+// emptyPlan identifies the last plan that found nothing to do.
+type emptyPlan struct {
+	epoch uint64
+	mode  balancerMode
+	scope balance.Scope
+	at    time.Time
+}
+
+// runBalancer runs on every monitor until ctx ends. Only the leader takes steps.
+func (m *Monitor) runBalancer(ctx context.Context) {
+	tick := time.NewTicker(balanceEvery)
+	defer tick.Stop()
+	var idle emptyPlan
+	for {
+		select {
+		case <-tick.C:
+		case <-ctx.Done():
+			return
+		}
+		attempt, cancel := context.WithTimeout(ctx, balanceTimeout)
+		err := m.balanceOnce(attempt, &idle)
+		cancel()
+		switch {
+		case err == nil || ctx.Err() != nil:
+		case errors.Is(err, errPlanOutdated) || errors.Is(err, objstore.Unavailable):
+			m.log.Debug("the balancer will try again", "err", err)
+		default:
+			m.log.Warn("the balancer cannot take a step", "err", err)
+		}
+	}
+}
+
+var errPlanOutdated = errors.New("the cluster changed while the step was planned")
+
+func (m *Monitor) balanceOnce(ctx context.Context, idle *emptyPlan) error {
+	v, err := m.balancerView(ctx)
+	if err != nil {
+		return err
+	}
+	if len(v.outdated) > 0 && len(v.cm.Meta().Leaders) > 0 {
+		return m.dropLeaders(ctx, v.outdated)
+	}
+	if s := m.etcd.Server; s.Leader() != s.MemberID() || v.obstacle() != "" {
+		return nil
+	}
+	scope := v.scope()
+	if idle.epoch == v.cm.Epoch && idle.mode == v.mode && idle.scope == scope && time.Since(idle.at) < balanceDelay {
+		return nil
+	}
+	usage := v.usage()
+	step, pools := balance.Plan(v.cm, usage, scope)
+	if step.Empty() {
+		if len(usage.Files) >= v.cm.Meta().PGs { // otherwise the counts are about to arrive
+			*idle = emptyPlan{v.cm.Epoch, v.mode, scope, time.Now()}
+		}
+		return nil
+	}
+	next, err := m.Update(ctx, func(cm *objstore.Map) error {
+		mode, err := readValue[balancerMode](ctx, m, keyBalancerMode)
+		if err == nil && (cm.Epoch != v.cm.Epoch || mode != v.mode) {
+			err = errPlanOutdated
+		}
+		cm.Pools = pools
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	m.log.Info("the balancer took a step", "epoch", next.Epoch, "step", step.String())
+	return writeValue(ctx, m, keyBalancerStep, BalancerStep{step, next.Epoch, time.Now().UTC().Truncate(time.Second)})
+}
+
+// dropLeaders removes all leader preferences. An older OSD ignores them and an older
+// monitor serves the map without them, so OSDs would pass leadership back and forth.
+func (m *Monitor) dropLeaders(ctx context.Context, outdated []string) error {
+	_, err := m.Update(ctx, func(cm *objstore.Map) error {
+		cm.Meta().Leaders = nil
+		return nil
+	})
+	if err == nil {
+		m.log.Info("removed the leader preferences, because daemons run an older release", "daemons", outdated)
+	}
+	return err
+}
+
+// readValue decodes the JSON value of a key. A missing key yields the zero value.
+func readValue[T balancerMode | BalancerStep](ctx context.Context, m *Monitor, key string) (value T, err error) {
+	res, err := m.client.Get(ctx, key)
+	if err != nil {
+		return value, fmt.Errorf("read %s: %w", key, m.cause(err))
+	}
+	if len(res.Kvs) == 0 {
+		return value, nil
+	}
+	b, err := unseal(key, res.Kvs[0].Value)
+	if err != nil {
+		return value, err
+	}
+	if err := json.Unmarshal(b, &value); err != nil {
+		return value, fmt.Errorf("decode %s: %w: %w", key, err, objstore.Corrupt)
+	}
+	return value, nil
+}
+
+func writeValue[T balancerMode | BalancerStep](ctx context.Context, m *Monitor, key string, value T) error {
+	b, err := json.Marshal(value)
+	if err != nil {
+		return fmt.Errorf("encode %s: %w", key, err)
+	}
+	if _, err := m.client.Put(ctx, key, seal(key, b)); err != nil {
+		return fmt.Errorf("write %s: %w", key, m.cause(err))
+	}
+	m.etcd.Server.Backend().ForceCommit()
+	return nil
+}

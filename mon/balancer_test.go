@@ -1,0 +1,220 @@
+package mon
+
+import (
+	"encoding/json"
+	"fmt"
+	"strings"
+	"testing"
+
+	"pillarbox/objstore"
+)
+
+// balancedCluster is a real monitor whose OSDs exist only as reports.
+type balancedCluster struct {
+	t    *testing.T
+	m    *Monitor
+	idle emptyPlan
+}
+
+func newBalancedCluster(t *testing.T, osds int) *balancedCluster {
+	c := &balancedCluster{t: t, m: open(t, t.TempDir())}
+	c.update(func(cm *objstore.Map) {
+		cm.OSDs = nil
+		for id := range osds {
+			cm.OSDs = append(cm.OSDs, objstore.OSDInfo{ID: id, Host: fmt.Sprint("host", id), Weight: 1, Up: true, In: true})
+		}
+		for i := range cm.Pools {
+			cm.Pools[i].Size, cm.Pools[i].MinSize = 3, 2
+		}
+	})
+	return c
+}
+
+func (c *balancedCluster) update(fn func(*objstore.Map)) {
+	c.t.Helper()
+	if _, err := c.m.Update(c.t.Context(), func(cm *objstore.Map) error { fn(cm); return nil }); err != nil {
+		c.t.Fatal(err)
+	}
+	c.report(func(*Report) {})
+}
+
+func (c *balancedCluster) current() *objstore.Map {
+	c.t.Helper()
+	cm, err := c.m.Map(c.t.Context())
+	if err != nil {
+		c.t.Fatal(err)
+	}
+	return cm
+}
+
+// report makes every OSD report a clean state, except as fn changes it for osd.0.
+// The reports have no lease, so a slow machine does not expire them.
+func (c *balancedCluster) report(fn func(*Report)) {
+	c.t.Helper()
+	cm := c.current()
+	for _, o := range cm.OSDs {
+		r := Report{Epoch: cm.Epoch, Total: 1 << 40, Free: 1 << 40, MapFormat: objstore.MapFormat, Files: map[uint32]uint64{}}
+		for pg := range uint32(cm.Meta().PGs) {
+			if cm.Acting(cm.Meta(), pg)[0] == o.ID {
+				r.Leads++
+				r.Files[pg] = 0
+			}
+		}
+		if o.ID == 0 {
+			fn(&r)
+		}
+		b, err := json.Marshal(r)
+		if key := fmt.Sprint(prefixBeat, o.ID); err == nil {
+			_, err = c.m.client.Put(c.t.Context(), key, seal(key, b))
+		}
+		if err != nil {
+			c.t.Fatal(err)
+		}
+	}
+}
+
+// steps runs the balancer once and reports whether it changed the map.
+func (c *balancedCluster) steps() bool {
+	c.t.Helper()
+	before := c.current().Epoch
+	if err := c.m.balanceOnce(c.t.Context(), &c.idle); err != nil {
+		c.t.Fatal(err)
+	}
+	return c.current().Epoch > before
+}
+
+func (c *balancedCluster) converge() {
+	for c.steps() {
+		c.report(func(*Report) {})
+	}
+}
+
+func (c *balancedCluster) balancer(word string) *BalancerStatus {
+	c.t.Helper()
+	st, err := c.m.Command(c.t.Context(), []string{"balancer", word}, nil)
+	if err != nil {
+		c.t.Fatal(err)
+	}
+	return st.(*BalancerStatus)
+}
+
+// health returns each detail as "CODE: detail".
+func (c *balancedCluster) health() (text string) {
+	c.t.Helper()
+	st, err := c.m.Status(c.t.Context())
+	if err != nil {
+		c.t.Fatal(err)
+	}
+	for _, check := range st.Checks {
+		text += check.Code + ": " + strings.Join(check.Detail, "; ") + "\n"
+	}
+	return text
+}
+
+func TestBalancerWaits(t *testing.T) {
+	c := newBalancedCluster(t, 6)
+	if st := c.balancer("status"); c.steps() || !st.Active || !strings.Contains(st.Reason, "balancing starts in") {
+		t.Errorf("right after a map change: %+v", st)
+	}
+	waits := func(reason string) {
+		t.Helper()
+		if st := c.balancer("on"); c.steps() || st.State != BalancerWaiting || !strings.Contains(st.Reason, reason) {
+			t.Errorf("%+v, want no step because of %q", st, reason)
+		}
+	}
+	for _, tc := range []struct {
+		reason string
+		change func(*Report)
+	}{
+		{"has not reported", func(r *Report) { r.Epoch-- }},
+		{"moving or recovering", func(r *Report) { r.Unchecked = true }},
+		{"moving or recovering", func(r *Report) { r.Missing = 1 }},
+		{"moving or recovering", func(r *Report) { r.Degraded, r.Misplaced = 1, 1 }},
+		{"moving or recovering", func(r *Report) { r.Receiving = 1 }},
+		{"has failed", func(r *Report) { r.Failure = "I/O error" }},
+		{"leaders", func(r *Report) { r.Leads-- }},
+		{"older release: osd.0", func(r *Report) { r.MapFormat = 0 }},
+	} {
+		c.report(tc.change)
+		waits(tc.reason)
+	}
+	for _, flag := range []string{objstore.FlagNoRebalance, objstore.FlagNoRecover} {
+		c.update(func(cm *objstore.Map) { cm.Flags = []string{flag} })
+		waits(flag)
+	}
+	c.update(func(cm *objstore.Map) { cm.Flags, cm.OSDs[2].Up = nil, false })
+	waits("osd.2 is down")
+	c.update(func(cm *objstore.Map) { cm.OSDs[2].Up = true })
+	c.balancer("on")
+	if st := c.balancer("off"); st.Active || c.steps() {
+		t.Errorf("turned off: %+v", st)
+	}
+	if c.balancer("on"); !c.steps() || c.steps() {
+		t.Error("want exactly one step until the OSDs report on it")
+	}
+	c.report(func(*Report) {})
+	c.converge()
+	st := c.balancer("status")
+	if st.State != BalancerIdle || st.LastStep == nil || st.Pools[0].Usable < 0.95 || st.Pools[1].Usable < 0.95 {
+		t.Errorf("at the end: %+v", st)
+	}
+	if cm := c.current(); cm.Format != objstore.FirstMapFormat {
+		t.Errorf("balancing raised the map format to %d", cm.Format)
+	}
+}
+
+func TestOlderOSDRemovesLeaderPreferences(t *testing.T) {
+	c := newBalancedCluster(t, 3)
+	c.balancer("off")
+	c.update(func(cm *objstore.Map) { cm.Meta().Leaders = map[uint32]int{3: cm.Acting(cm.Meta(), 3)[1]} })
+	if c.steps() {
+		t.Fatal("the preference was removed without cause")
+	}
+	c.report(func(r *Report) { r.MapFormat, r.Degraded = 0, 1 })
+	if !c.steps() || len(c.current().Meta().Leaders) > 0 || c.steps() {
+		t.Errorf("preferences with an older OSD: %v", c.current().Meta().Leaders)
+	}
+}
+
+func TestRecommendAndPlaceGroups(t *testing.T) {
+	c := newBalancedCluster(t, 8)
+	if got := c.health(); got != "" {
+		t.Errorf("eight OSDs: %s", got)
+	}
+	c = newBalancedCluster(t, 12)
+	if got := c.health(); !strings.HasPrefix(got, "POOL_TOO_FEW_PGS") || !strings.HasSuffix(got, "'pillarbox pool set meta pgs 128'\n") {
+		t.Errorf("twelve OSDs: %s", got)
+	}
+	c.report(func(r *Report) { r.MapFormat = 0 })
+	if got := c.health(); got != "" {
+		t.Errorf("during an upgrade: %s", got)
+	}
+	c.report(func(*Report) {})
+	c.balancer("off")
+	c.update(func(cm *objstore.Map) { p := cm.Meta(); p.FirstPGs, p.PlacedPGs, p.PGs = 64, 64, 128 })
+	c.converge()
+	if st := c.balancer("status"); st.State != BalancerIdle || st.Pools[0].PlacedPGs != 128 || st.Pools[1].Upmaps > 0 || c.health() != "" {
+		t.Errorf("after a split with the balancer off: %+v, %s", st, c.health())
+	}
+}
+
+func TestMovesAreNotDegraded(t *testing.T) {
+	c := newBalancedCluster(t, 6)
+	expect := func(code string, change func(*Report)) {
+		t.Helper()
+		c.report(change)
+		if got := c.health(); !strings.HasPrefix(got, code) || code == "PG_MISPLACED" && strings.Count(got, "\n") > 1 {
+			t.Errorf("health %q, want %s", got, code)
+		}
+	}
+	expect("PG_DEGRADED", func(r *Report) { r.Receiving = 1 })
+	expect("PG_DEGRADED", func(r *Report) { r.Degraded, r.Misplaced = 2, 1 })
+	expect("PG_MISPLACED", func(r *Report) { r.Degraded, r.Misplaced, r.Receiving = 2, 2, 1 })
+	c.report(func(*Report) {})
+	if c.balancer("on"); !c.steps() {
+		t.Fatal("no step")
+	}
+	expect("PG_MISPLACED", func(r *Report) { r.Epoch-- })
+	expect("PG_MISPLACED", func(r *Report) { r.Receiving = 1 })
+	expect("PG_DEGRADED", func(r *Report) { r.Degraded = 1 })
+}

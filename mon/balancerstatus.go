@@ -1,0 +1,122 @@
+package mon
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"pillarbox/mon/balance"
+	"pillarbox/objstore"
+)
+
+// BalancerState says what the balancer is doing.
+type BalancerState string
+
+// The states of the balancer.
+const (
+	BalancerIdle    BalancerState = "idle"    // no step is left to take
+	BalancerWorking BalancerState = "working" // a step is under way or about to start
+	BalancerWaiting BalancerState = "waiting" // see BalancerStatus.Reason
+)
+
+// BalancerStatus is the response to the balancer commands.
+type BalancerStatus struct {
+	Active   bool          `json:"active"` // false after 'balancer off'
+	State    BalancerState `json:"state"`
+	Reason   string        `json:"reason,omitempty"`
+	LastStep *BalancerStep `json:"last_step,omitempty"`
+	Pools    []PoolBalance `json:"pools"`
+}
+
+// PoolBalance describes the placement of a pool that is stored on OSDs.
+type PoolBalance struct {
+	Name           string  `json:"name"`
+	PGs            int     `json:"pgs"`
+	TargetPGs      int     `json:"target_pgs"` // above PGs while groups split
+	PlacedPGs      int     `json:"placed_pgs"` // below PGs until all split groups are placed
+	RecommendedPGs int     `json:"recommended_pgs"`
+	Upmaps         int     `json:"upmaps"`
+	Usable         float64 `json:"usable"` // see balance.Usable
+}
+
+func (m *Monitor) cmdBalancerStatus(ctx context.Context, _ []string, _ map[string]string) (any, error) {
+	v, err := m.balancerView(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return v.status(), nil
+}
+
+// switchBalancer returns the command 'balancer on' or 'balancer off'.
+func switchBalancer(on bool) func(*Monitor, context.Context, []string, map[string]string) (any, error) {
+	return func(m *Monitor, ctx context.Context, args []string, options map[string]string) (any, error) {
+		cm, err := m.Map(ctx)
+		if err != nil {
+			return nil, err
+		}
+		if err := writeValue(ctx, m, keyBalancerMode, balancerMode{Off: !on, Epoch: cm.Epoch}); err != nil {
+			return nil, err
+		}
+		return m.cmdBalancerStatus(ctx, args, options)
+	}
+}
+
+func (v *balancerView) status() *BalancerStatus {
+	st, usage := &BalancerStatus{Active: !v.mode.Off, Pools: []PoolBalance{}}, v.usage()
+	st.State, st.Reason = v.state(usage)
+	if v.last.Epoch > 0 {
+		st.LastStep = &v.last
+	}
+	for i := range v.cm.Pools {
+		if p := &v.cm.Pools[i]; p.Outside == nil {
+			st.Pools = append(st.Pools, PoolBalance{
+				Name: p.Name, PGs: p.PGs, TargetPGs: max(p.PGs, p.TargetPGs), PlacedPGs: p.Placed(),
+				RecommendedPGs: balance.RecommendedPGs(v.cm, p), Upmaps: len(p.Upmaps), Usable: balance.Usable(v.cm, p, usage),
+			})
+		}
+	}
+	return st
+}
+
+func (v *balancerView) state(usage balance.Usage) (BalancerState, string) {
+	if why := v.obstacle(); why != "" {
+		if v.last.Epoch == v.cm.Epoch && len(v.outdated)+len(v.monsDown) == 0 {
+			return BalancerWorking, why
+		}
+		return BalancerWaiting, why
+	}
+	if step, _ := balance.Plan(v.cm, usage, v.scope()); !step.Empty() {
+		return BalancerWorking, ""
+	}
+	for _, p := range v.cm.Pools {
+		switch {
+		case p.TargetPGs > p.PGs:
+			return BalancerWaiting, fmt.Sprintf("pool %s is splitting its placement groups", p.Name)
+		case p.Placed() < p.PGs:
+			return BalancerWaiting, fmt.Sprintf("the OSDs for the next placement group of pool %s are too full", p.Name)
+		}
+	}
+	if v.mode.Off {
+		return BalancerIdle, ""
+	}
+	if len(usage.Files) < v.cm.Meta().PGs {
+		return BalancerWaiting, "the OSDs have not counted the files of all placement groups"
+	}
+	if v.scope() == balance.PlaceOnly {
+		if step, _ := balance.Plan(v.cm, usage, balance.Everything); !step.Empty() {
+			return BalancerWaiting, fmt.Sprintf("the cluster map changed; balancing starts in %v", (balanceDelay - v.age).Round(time.Second))
+		}
+	}
+	return BalancerIdle, ""
+}
+
+// poolsWithFewPGs returns the details of POOL_TOO_FEW_PGS.
+func poolsWithFewPGs(cm *objstore.Map) (list []string) {
+	for i := range cm.Pools {
+		p := &cm.Pools[i]
+		if n := balance.RecommendedPGs(cm, p); n > max(p.PGs, p.TargetPGs) {
+			list = append(list, fmt.Sprintf("pool %s has %d placement groups, too few to fill its OSDs evenly; run 'pillarbox pool set %[1]s pgs %[3]d'", p.Name, p.PGs, n))
+		}
+	}
+	return list
+}
