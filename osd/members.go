@@ -280,16 +280,16 @@ func (g *group) tick(m *objstore.Map, now int64) error {
 		return err
 	}
 	if g.leads {
-		if err := g.splitIfDue(m); err != nil && now%100 == 0 {
-			g.osd.log.Warn("cannot split the placement group; retrying", "pg", g.id, "err", err)
-		}
-	}
-	if g.leads {
 		if err := g.clients.Expire(now); err != nil {
 			g.osd.log.Debug("end leases", "pg", g.id, "err", err) // the next tick tries again, if this member leads then
 			if g.err != nil {
 				return g.err
 			}
+		}
+	}
+	if g.leads { // after Expire, so that the child inherits no closed session
+		if err := g.splitIfDue(m); err != nil && now%100 == 0 {
+			g.osd.log.Warn("cannot split the placement group; retrying", "pg", g.id, "err", err)
 		}
 	}
 	if now%10 == 0 {

@@ -396,3 +396,33 @@ func FuzzSplitEntry(f *testing.F) {
 		}
 	})
 }
+
+// testdata/split.tar.zst is the directory of a cluster's only OSD after kill -9. Its 4
+// groups had split to 8 and been flushed. The splits to 11 groups are in the log only.
+// Volumes 1 to 24 each hold the files "flushed" and "logged", written by putBody.
+func TestSplitFixture(t *testing.T) {
+	f := newFabric(t, 1)
+	f.stop(0)
+	f.dir = t.TempDir()
+	harness.Unpack(t, "testdata/split.tar.zst", f.dir)
+	o := f.start(0) // with the first map: the OSD must go by its own
+	f.m = o.Map()
+	if n := f.m.Meta().PGs; n != 11 {
+		t.Fatalf("the OSD's map has %d groups", n)
+	}
+	harness.Eventually(t, "all groups have split", f.whole)
+	for v := objstore.VolumeID(1); v <= 24; v++ {
+		names := f.names(objstore.VolumeRoot(v))
+		for _, name := range []string{"flushed", "logged"} {
+			extents, err := o.Extents(t.Context(), f.m.Group(v), names[name], 0, 3000)
+			if err != nil || len(extents) != 1 {
+				t.Fatalf("volume %d, file %s: %v, %v", v, name, extents, err)
+			}
+			want := fmt.Sprint(v, name)
+			got := make([]byte, len(want))
+			if err := o.ReadChunk(t.Context(), f.m.Group(v), extents[0].Chunk, 0, got); err != nil || string(got) != want {
+				t.Errorf("volume %d, file %s: %q, %v", v, name, got, err)
+			}
+		}
+	}
+}
