@@ -6,8 +6,6 @@ import (
 	"fmt"
 	"sync"
 
-	"github.com/dgraph-io/badger/v4"
-
 	"pillarbox/objstore"
 	"pillarbox/objstore/volume"
 	"pillarbox/osd/chunkstore"
@@ -26,7 +24,7 @@ type chunkTable struct {
 	unnamed  map[objstore.ChunkID]struct{}          // stored in this run, and no change has named them yet; nil where an OSD has peers, whose groups name its chunks
 	base     snapshot
 	replaced []chunkstore.Loc              // of copies that another took the place of since the last flush
-	use      [objstore.MaxDataPool]PoolUse // by pool, less one; as of the start only where somebody asks (count)
+	use      [objstore.MaxDataPool]PoolUse // by pool, less one
 }
 
 // PoolUse is what an OSD holds of a data pool.
@@ -52,31 +50,22 @@ func (o *OSD) PoolUse() map[int]PoolUse {
 	return use
 }
 
-// count begins the account of what the OSD holds.
-func (t *chunkTable) count() error {
+// count sets the usage at the start, from the totals and the unflushed chunks.
+func (t *chunkTable) count(flushed *totals) error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	for id, loc := range t.recent {
-		t.note(id, loc, 1)
+	for i := range t.use {
+		t.use[i] = flushed.Pools[i+1]
 	}
-	it := t.base.txn.NewIterator(badger.IteratorOptions{Prefix: []byte{keyChunk}, PrefetchValues: true, PrefetchSize: 1000})
-	defer it.Close()
-	for it.Rewind(); it.Valid(); it.Next() {
-		id, ok := parseChunkKey(it.Item().Key())
-		if !ok {
-			return fmt.Errorf("chunk key %x: %w", it.Item().Key(), objstore.Corrupt)
-		}
-		if _, again := t.recent[id]; again || id.Resident() {
-			continue
-		}
-		err := it.Item().Value(func(v []byte) error {
-			loc, err := decodeLoc(v)
-			t.note(id, loc, 1)
-			return err
-		})
+	for id, loc := range t.recent {
+		old, again, err := t.base.locate(id)
 		if err != nil {
-			return fmt.Errorf("where chunk %v lies: %w", id, err)
+			return err
 		}
+		if again {
+			t.note(id, old, -1)
+		}
+		t.note(id, loc, 1)
 	}
 	return nil
 }
@@ -181,6 +170,7 @@ func (o *OSD) storeChunk(id objstore.ChunkID, data []byte, tag uint8) error {
 		t.unnamed[id] = struct{}{}
 	}
 	delete(t.dropped, id)
+	o.recovery.Stored(id, positionOf(loc))
 	return nil
 }
 

@@ -5,122 +5,153 @@ import (
 	"context"
 	"encoding/binary"
 	"fmt"
-	"sync"
+	"time"
 
 	"github.com/dgraph-io/badger/v4"
 
+	"pillarbox/objstore"
 	"pillarbox/objstore/volume"
 )
 
-// fileCount is how many inodes the volumes of each group have, as of the last flush.
-// Every volume keeps its own number, so a start adds these up once, beside what it
-// serves meanwhile, and from then on each flush adds what it changed.
-type fileCount struct {
-	mu    sync.Mutex // a leaf
-	of    map[uint32]int64
-	known bool // what there was at the start is in
+const recountRetry = time.Minute
+
+// ledInodes returns the number of flushed inodes in the groups that this OSD leads,
+// or 0 while it is unknown. Until the recount after a split, the parent's number
+// includes the new group, so the sum over all OSDs stays right.
+func (o *OSD) ledInodes() uint64 {
+	t := o.totals.Load()
+	if t == nil {
+		return 0
+	}
+	var n int64
+	for _, g := range o.hosted() {
+		g.mu.RLock()
+		if g.leads {
+			n += t.Inodes[g.id]
+		}
+		g.mu.RUnlock()
+	}
+	return uint64(max(n, 0))
 }
 
-func (f *fileCount) add(changed map[uint32]int64) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	if f.of == nil {
-		f.of = map[uint32]int64{}
-	}
-	for pg, n := range changed {
-		f.of[pg] += n
+// recountLoop runs recount when the totals are new, and when groups have split.
+func (o *OSD) recountLoop(ctx context.Context) error {
+	for {
+		var retry <-chan time.Time
+		wake := o.recountNow
+		if err := o.recount(ctx); err != nil && ctx.Err() == nil {
+			o.log.Warn("cannot count the inodes; retrying", "err", err)
+			retry, wake = time.After(recountRetry), nil
+		}
+		select {
+		case <-wake:
+		case <-retry:
+		case <-ctx.Done():
+			return nil
+		}
 	}
 }
 
-// recordOf says whether a key of the database is that of a volume's record, and of which group.
-func recordOf(key []byte) (pg uint32, ok bool) {
-	if len(key) < 3 || key[0] != keyState || !volume.IsRecordKey(key[3:]) {
-		return 0, false
-	}
-	return uint32(binary.BigEndian.Uint16(key[1:])), true
-}
-
-// inodes is what a volume's record counts for, 0 if there is none.
-func inodes(key, record []byte) (int64, error) {
-	if record == nil {
-		return 0, nil
-	}
-	n, err := volume.Inodes(key[3:], record)
-	return int64(n), err
-}
-
-// countFiles adds up what the database has at this moment.
-func (o *OSD) countFiles(ctx context.Context) error {
+// recount visits every volume in a snapshot, to count the inodes by group and to
+// complete the cleanup index. It does nothing if both are current.
+func (o *OSD) recount(ctx context.Context) error {
 	o.flushMu.Lock()
-	ts := o.ts
-	o.counts.mu.Lock()
-	o.counts.of = map[uint32]int64{}
-	o.counts.mu.Unlock()
+	m, t, ts := o.Map(), o.totals.Load().clone(), o.ts
+	if t.Groups == m.Meta().PGs && t.Indexed {
+		o.flushMu.Unlock()
+		return nil
+	}
+	t.recountGroups, t.recountDelta = m.Meta().PGs, map[uint32]int64{}
+	o.totals.Store(t)
 	o.holdTS(ts, +1)
 	o.flushMu.Unlock()
 	defer o.holdTS(ts, -1)
 	txn := o.db.NewTransactionAt(ts, false)
 	defer txn.Discard()
-	found, err := scanFiles(ctx, txn)
-	switch {
-	case ctx.Err() != nil:
-		return nil
-	case err != nil:
-		o.log.Warn("inodes are not counted", "err", err)
-		return nil
+
+	found := &totals{Inodes: map[uint32]int64{}, Groups: m.Meta().PGs}
+	var suspects [][]byte // keys whose index entries may be wrong
+	if !t.Indexed {
+		suspects = indexedKeys(txn)
 	}
-	o.counts.add(found)
-	o.counts.mu.Lock()
-	o.counts.known = true
-	o.counts.mu.Unlock()
+	err := eachVolume(ctx, txn, func(it *badger.Iterator, prefix []byte, vol objstore.VolumeID) error {
+		for _, p := range volume.CleanupPrefixes(vol) {
+			if t.Indexed {
+				break
+			}
+			full := append(bytes.Clone(prefix), p...)
+			for it.Seek(full); it.ValidForPrefix(full); it.Next() {
+				suspects = append(suspects, it.Item().KeyCopy(nil))
+			}
+		}
+		record, _, _ := volume.RecordKey(volume.CleanupPrefixes(vol)[0])
+		full := append(bytes.Clone(prefix), record...)
+		if it.Seek(full); !it.Valid() || !bytes.Equal(it.Item().Key(), full) {
+			return nil
+		}
+		return it.Item().Value(func(v []byte) error {
+			if err := found.addVolume(m, record, v, 1); err != nil {
+				o.log.Warn("the inode count omits a damaged volume", "volume", vol, "err", err)
+			}
+			return nil
+		})
+	})
+	if err != nil {
+		return err
+	}
+	return o.finishRecount(found, suspects)
+}
+
+// finishRecount commits the result of recount, with the changes since its snapshot.
+func (o *OSD) finishRecount(found *totals, suspects [][]byte) error {
+	o.flushMu.Lock()
+	defer o.flushMu.Unlock()
+	if o.flushErr != nil {
+		return o.flushErr
+	}
+	if err := o.roomToFlush(); err != nil {
+		return err
+	}
+	entries, err := cleanupEntries(o.base, suspects)
+	if err != nil {
+		return err
+	}
+	b := newBatch(o)
+	for _, e := range entries {
+		b.add([]kv{e})
+	}
+	t := b.totals
+	for pg, n := range t.recountDelta {
+		found.Inodes[pg] += n
+	}
+	t.Inodes, t.Groups, t.Indexed, t.recountGroups, t.recountDelta = found.Inodes, found.Groups, true, 0, nil
+	if err := b.commit(); err != nil {
+		return err
+	}
+	o.finishFlush(nil)
 	return nil
 }
 
-// scanFiles goes from one volume's record to the next.
-func scanFiles(ctx context.Context, txn *badger.Txn) (map[uint32]int64, error) {
-	found := map[uint32]int64{}
+// eachVolume calls fn for every volume in the database, with the prefix of its keys.
+// Fn may move the iterator.
+func eachVolume(ctx context.Context, txn *badger.Txn, fn func(it *badger.Iterator, prefix []byte, vol objstore.VolumeID) error) error {
 	it := txn.NewIterator(badger.IteratorOptions{Prefix: []byte{keyState}})
 	defer it.Close()
 	for it.Rewind(); it.Valid() && ctx.Err() == nil; {
 		key := it.Item().KeyCopy(nil)
-		record, next, ok := volume.RecordKey(key[3:])
-		if !ok {
-			return nil, fmt.Errorf("short key %x", key)
+		if len(key) < 7 {
+			return fmt.Errorf("short key %x: %w", key, objstore.Corrupt)
 		}
-		full := append(key[:3:3], record...)
-		if it.Seek(full); it.Valid() && bytes.Equal(it.Item().Key(), full) {
-			pg, _ := recordOf(full)
-			err := it.Item().Value(func(v []byte) error {
-				n, err := inodes(full, v)
-				found[pg] += n
-				return err
-			})
-			if err != nil {
-				return nil, err
-			}
+		prefix := key[:3:3]
+		vol, ok := volumeOfKey(key[3:])
+		if !ok { // the keys of clients follow those of all volumes
+			it.Seek(append(prefix, 0xff))
+			continue
 		}
-		it.Seek(append(key[:3:3], next...))
-	}
-	return found, nil
-}
-
-// led is how many inodes the groups have that this OSD leads, 0 while it is not known.
-func (f *fileCount) led(groups []*group) uint64 {
-	var n int64
-	for _, g := range groups {
-		g.mu.RLock()
-		leads := g.leads
-		g.mu.RUnlock()
-		if leads {
-			f.mu.Lock()
-			n += f.of[g.id]
-			f.mu.Unlock()
+		if err := fn(it, prefix, vol); err != nil {
+			return err
 		}
+		it.Seek(binary.BigEndian.AppendUint32(prefix, uint32(vol)+1))
 	}
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	if !f.known {
-		return 0
-	}
-	return uint64(max(n, 0))
+	return ctx.Err()
 }

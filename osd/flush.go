@@ -425,15 +425,15 @@ type batch struct {
 	size  int64
 	ts    uint64
 	freed []chunkstore.Loc // to be punched once all is committed
-	files map[uint32]int64 // inodes more, by group
 	loose int              // bytes of bodies appended since the last sync
 	err   error
 
 	appended []chunkstore.Loc // bodies written to segments
+	totals   *totals          // as of the latest write; nil while the OSD opens without valid ones
 }
 
 func newBatch(o *OSD) *batch {
-	return &batch{osd: o, ts: o.ts, txn: o.db.NewTransactionAt(o.ts, true)}
+	return &batch{osd: o, ts: o.ts, txn: o.db.NewTransactionAt(o.ts, true), totals: o.totals.Load().clone()}
 }
 
 func (b *batch) add(kvs []kv) {
@@ -445,11 +445,11 @@ func (b *batch) add(kvs []kv) {
 		size += int64(len(e.key)+len(e.value)) + 32
 	}
 	n := int64(len(kvs))
-	if b.count > 0 && (b.count+n > b.osd.db.MaxBatchCount()-16 || b.size+size > b.osd.db.MaxBatchSize()-4096) {
+	if b.count > 0 && (b.count+n > b.osd.db.MaxBatchCount()-16 || b.size+size+b.totals.maxSize() > b.osd.db.MaxBatchSize()-4096) {
 		b.next()
 	}
 	for _, e := range kvs {
-		if b.err = b.countFiles(e); b.err != nil {
+		if b.err = b.account(e); b.err != nil {
 			return
 		}
 		if e.value == nil {
@@ -476,6 +476,9 @@ func (b *batch) next() {
 			return
 		}
 	}
+	if b.err = b.writeTotals(); b.err != nil {
+		return
+	}
 	b.ts++
 	if b.err = b.txn.CommitAt(b.ts, nil); b.err != nil {
 		b.err = fmt.Errorf("commit to the database: %w", b.err)
@@ -494,31 +497,8 @@ func (b *batch) commit() error {
 	}
 	b.osd.ts = b.ts - 1
 	b.osd.advance()
-	b.osd.counts.add(b.files)
+	b.adoptTotals()
 	return nil
-}
-
-// countFiles notes how many inodes more a group has when one of its keys, which the batch
-// has once, is written.
-func (b *batch) countFiles(e kv) error {
-	pg, ok := recordOf(e.key)
-	if !ok {
-		return nil
-	}
-	old, err := b.osd.base.get(e.key)
-	if err != nil {
-		return err
-	}
-	had, err := inodes(e.key, old)
-	if err != nil {
-		had = 0 // a damaged record must not prevent its own replacement
-	}
-	has, err := inodes(e.key, e.value)
-	if b.files == nil {
-		b.files = map[uint32]int64{}
-	}
-	b.files[pg] += has - had
-	return err
 }
 
 // table writes down pooled chunks stored and removed, and ends the notes of

@@ -143,7 +143,7 @@ func (o *OSD) roomToFlush() error { return o.full.roomFor(o.unflushed.Load() + d
 
 // Space is the disk's size and what the store may still use of it.
 func (o *OSD) Space(context.Context) (objstore.Disk, error) {
-	d := objstore.Disk{Files: o.counts.led(o.hosted())}
+	d := objstore.Disk{Files: o.ledInodes()}
 	f := &o.full
 	f.mu.Lock()
 	defer f.mu.Unlock()

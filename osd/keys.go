@@ -22,6 +22,8 @@ const (
 	keyGarbage = 'G' // location(12): a forgotten chunk whose space is not given back yet
 	keyMark    = 'L' // the flush mark
 	keyStore   = 'M' // whose store this is
+	keyTotals  = 'N' // see totals
+	keyCleanup = 'W' // the rest of a keyState key: see cleanup.go
 
 	keyTransfer = 'R' // group(2): an unfinished snapshot transfer or removal
 	keyStaged   = 'T' // group(2) item key: a difference between the replica and a snapshot

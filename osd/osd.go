@@ -168,7 +168,8 @@ type OSD struct {
 	scrubber *scrub.Scrubber
 	settled  chan struct{} // closed when what the last run left is cleared up
 
-	counts      fileCount
+	totals      atomic.Pointer[totals] // of base; changes under flushMu
+	recountNow  chan struct{}
 	flushMu     sync.Mutex          // one flush at a time
 	released    wal.LSN             // the log before is not needed; flushMu
 	discardTS   uint64              // holdMu
@@ -199,6 +200,7 @@ func Open(ctx context.Context, opt Options) (*OSD, error) {
 		opt: opt, log: opt.Log.With("osd", opt.ID), pending: make(map[*group]struct{}),
 		syncNow: make(chan struct{}, 1), flushNow: make(chan struct{}, 1), settled: make(chan struct{}),
 	}
+	o.recountNow = make(chan struct{}, 1)
 	o.table.init()
 	clock := clockwork.NewRealClock()
 	o.sessions = coherence.NewSessions(opt.ID, coherenceHost{o}, clock, o.log)
@@ -259,7 +261,7 @@ func Open(ctx context.Context, opt Options) (*OSD, error) {
 		o.run.Go(func() error { o.scrubber.RunSchedule(runCtx); return nil })
 		o.run.Go(func() error { o.scrubber.RunRepairs(runCtx); return nil })
 	}
-	o.run.Go(func() error { return o.countFiles(runCtx) })
+	o.run.Go(func() error { return o.recountLoop(runCtx) })
 	if opt.Peers != nil {
 		o.run.Go(func() error { return o.tickLoop(runCtx) })
 		o.run.Go(func() error { return o.pullLoop(runCtx) })
@@ -280,6 +282,9 @@ func (o *OSD) open() error {
 		return err
 	}
 	o.base = snapshot{txn: o.db.NewTransactionAt(o.ts, false), chunks: o.chunks}
+	if err := o.loadTotals(); err != nil {
+		return err
+	}
 	if err := o.findTransfers(); err != nil {
 		return err
 	}
@@ -323,9 +328,14 @@ func (o *OSD) open() error {
 	if o.opt.ReadOnly {
 		return o.replayInto()
 	}
-	// It looks at every chunk's key, and else nobody asks.
-	if o.opt.Peers != nil || o.opt.Kept || o.unclean && o.Map().HasOutside() {
-		if err := o.table.count(); err != nil {
+	if err := o.ensureTotals(); err != nil {
+		return err
+	}
+	if err := o.table.count(o.totals.Load()); err != nil {
+		return err
+	}
+	if o.opt.Peers != nil {
+		if err := o.recovery.Resume(); err != nil {
 			return err
 		}
 	}

@@ -7,6 +7,7 @@ import (
 
 	"pillarbox/objstore"
 	"pillarbox/objstore/volume"
+	"pillarbox/osd/chunkstore"
 )
 
 // What an OSD answers its peers about chunks.
@@ -22,7 +23,7 @@ func (o *OSD) HasChunks(_ context.Context, ids []objstore.ChunkID) ([]bool, erro
 		}
 		has[i] = err == nil
 	}
-	return has, nil
+	return has, o.chunks.Sync(chunkstore.Pooled) // the peer will not ask again
 }
 
 // FetchChunk implements Peer.

@@ -65,7 +65,7 @@ func TestPoolUse(t *testing.T) {
 		t.Errorf("3 chunks of 1 MiB take %d KiB", blocks/2)
 	}
 	o.table.use = [objstore.MaxDataPool]PoolUse{}
-	if err := o.table.count(); err != nil { // as a start does
+	if err := o.table.count(o.totals.Load()); err != nil { // as a start does
 		t.Fatal(err)
 	}
 	uses(want)

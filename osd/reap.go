@@ -7,6 +7,8 @@ import (
 
 	"pillarbox/objstore"
 	"pillarbox/objstore/volume"
+	"pillarbox/osd/reap"
+	"pillarbox/osd/recovery"
 )
 
 // reapStore implements reap.Store.
@@ -22,7 +24,24 @@ func (s reapStore) Apply(ctx context.Context, pg uint32, c objstore.Change) (obj
 	return s.o.Apply(ctx, pg, objstore.Request{}, c, objstore.Ordered)
 }
 
-func (s reapStore) EachPooled(fn func(objstore.ChunkID)) error { return s.o.pooledChunks(fn) }
+func (s reapStore) CleanupVolumes(pg uint32) ([]objstore.VolumeID, error) {
+	return s.o.cleanupVolumes(pg)
+}
+
+func (s reapStore) Pooled() reap.ChunkWalk {
+	end := s.o.pooledEnd()
+	return func(ctx context.Context, fn func([]objstore.ChunkID) error) error {
+		return s.o.eachPooled(ctx, func(chunks []recovery.Chunk) error {
+			var ids []objstore.ChunkID
+			for _, c := range chunks {
+				if c.Position < end {
+					ids = append(ids, c.ID)
+				}
+			}
+			return fn(ids)
+		})
+	}
+}
 
 func (s reapStore) Drop(ids []objstore.ChunkID) error { return s.o.table.drop(ids) }
 

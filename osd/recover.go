@@ -2,8 +2,13 @@ package osd
 
 import (
 	"context"
+	"errors"
+	"io/fs"
+	"os"
+	"path/filepath"
 
 	"pillarbox/objstore"
+	"pillarbox/objstore/durable"
 	"pillarbox/objstore/volume"
 	"pillarbox/osd/chunkstore"
 	"pillarbox/osd/recovery"
@@ -18,26 +23,39 @@ func (s recoveryStore) Local() recovery.Peer { return s.o }
 
 func (s recoveryStore) Peer(id int) (recovery.Peer, error) { return s.o.opt.Peers.Peer(id) }
 
-func (s recoveryStore) EachPooled(ctx context.Context, fn func([]objstore.ChunkID) error) error {
-	return s.o.eachChunk(ctx, func(id objstore.ChunkID) bool { return !id.Resident() }, fn)
+func (s recoveryStore) EachPooled(ctx context.Context, fn func([]recovery.Chunk) error) error {
+	return s.o.eachPooled(ctx, fn)
 }
+
+func (s recoveryStore) End() uint64 { return s.o.pooledEnd() }
+
+// checkpointPath names the file in which recovery keeps its pending work.
+func (o *OSD) checkpointPath() string { return filepath.Join(o.opt.Dir, "recovery.json") }
+
+// discardCheckpoint durably empties the checkpoint, so that recovery checks all chunks.
+func (o *OSD) discardCheckpoint() error {
+	if _, err := os.Stat(o.checkpointPath()); errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	return durable.Replace(o.checkpointPath(), nil)
+}
+
+func (s recoveryStore) SaveCheckpoint(data []byte) error {
+	return durable.Replace(s.o.checkpointPath(), data)
+}
+
+func (s recoveryStore) LoadCheckpoint() ([]byte, error) { return os.ReadFile(s.o.checkpointPath()) }
 
 func (s recoveryStore) Shard(id objstore.ChunkID) (int, error) { return s.o.shardOf(id) }
 
-func (s recoveryStore) Size(id objstore.ChunkID) int64 {
+func (s recoveryStore) Stat(id objstore.ChunkID) (recovery.Chunk, error) {
 	loc, err := s.o.table.locate(id)
-	if err != nil {
-		return 0
-	}
-	return int64(loc.Len)
+	return chunkAt(id, loc), err
 }
 
 func (s recoveryStore) Drop(ids []objstore.ChunkID) error { return s.o.table.drop(ids) }
 
 func (s recoveryStore) Replace(id objstore.ChunkID, data []byte, shard int) error {
-	if err := s.o.table.drop([]objstore.ChunkID{id}); err != nil {
-		return err
-	}
 	if err := s.o.storeChunk(id, data, tagOf(shard)); err != nil {
 		return err
 	}
@@ -49,23 +67,22 @@ func (s recoveryStore) ReplaceBody(id objstore.ChunkID, data []byte) error {
 }
 
 func (s recoveryStore) Unlinked(pg uint32) (map[objstore.Ino]bool, error) {
-	return view(s.o, pg, func(v volume.View) (map[objstore.Ino]bool, error) {
-		found := map[objstore.Ino]bool{}
-		vols, err := volume.Volumes(v)
-		if err != nil {
+	vols, err := s.o.cleanupVolumes(pg)
+	if err != nil {
+		return nil, err
+	}
+	found := map[objstore.Ino]bool{}
+	for _, vol := range vols {
+		inos, err := view(s.o, pg, func(v volume.View) ([]objstore.Ino, error) { return volume.Orphans(v, vol, recovery.MaxOrphans) })
+		// Elsewhere: the volume has another group or leader, which checks it.
+		if err != nil && !errors.Is(err, objstore.Elsewhere) {
 			return nil, err
 		}
-		for _, vol := range vols {
-			inos, err := volume.Orphans(v, vol, recovery.MaxOrphans)
-			if err != nil {
-				return nil, err
-			}
-			for _, ino := range inos {
-				found[ino] = true
-			}
+		for _, ino := range inos {
+			found[ino] = true
 		}
-		return found, nil
-	})
+	}
+	return found, nil
 }
 
 func (s recoveryStore) Purge(ctx context.Context, pg uint32, c objstore.Purge) (more bool, err error) {

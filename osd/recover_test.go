@@ -275,3 +275,28 @@ func TestLeftoversKeepNothingWaiting(t *testing.T) {
 	}
 	lookedThrough(f)
 }
+
+func TestIncompleteWriteIsRepairedWithoutAMapChange(t *testing.T) {
+	f := newFabric(t, 3)
+	harness.Eventually(t, "three voters everywhere", f.whole)
+	f.makeVolumes(0, 1)
+	harness.Eventually(t, "a checkpoint", func() bool { return !f.osds[1].Stats().Unchecked })
+	f.stop(1)
+	f.start(1)
+	harness.Eventually(t, "three voters everywhere", f.whole)
+	beforeCrash, _ := f.putOn(1, 1, 1)
+	checkpoint, err := os.ReadFile(f.osds[1].checkpointPath())
+	if err != nil {
+		t.Fatal(err)
+	}
+	path := f.osds[1].checkpointPath()
+	f.kill(1)
+	if err := os.WriteFile(path, checkpoint, 0o600); err != nil { // a killed process saves none
+		t.Fatal(err)
+	}
+	f.start(1)
+	running, _ := f.putOn(1, 2, 2)
+	harness.Eventually(t, "every chunk on every OSD", func() bool {
+		return f.has(0, beforeCrash, running)+f.has(1, beforeCrash, running)+f.has(2, beforeCrash, running) == 6
+	})
+}

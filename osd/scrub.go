@@ -35,6 +35,7 @@ func (s scrubStore) EachChunk(ctx context.Context, fn func([]objstore.ChunkID) e
 	all := func(objstore.ChunkID) bool { return true }
 	return s.o.eachChunk(ctx, all, func(ids []objstore.ChunkID) error {
 		s.o.orphans.CheckChunks(ctx, ids)
+		s.o.recovery.Recheck(ids)
 		return fn(ids)
 	})
 }

@@ -7,6 +7,7 @@ import (
 
 	"pillarbox/objstore"
 	"pillarbox/objstore/ec"
+	"pillarbox/osd/chunkstore"
 )
 
 // What an OSD stores of a chunk in an erasure-coded pool is one shard with its
@@ -61,7 +62,7 @@ func (o *OSD) HeldShards(_ context.Context, ids []objstore.ChunkID) ([]int, erro
 			return nil, err
 		}
 	}
-	return held, nil
+	return held, o.chunks.Sync(chunkstore.Pooled) // the peer will not ask again
 }
 
 // shardOf says which shard of a chunk is here, -1 if none is. It is read where

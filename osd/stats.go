@@ -20,7 +20,7 @@ type Stats struct {
 	Seen      int    // chunks that recovery has been through in the pass under way
 	Bad       int    // chunks that a read or a scrub found damaged, and that are not repaired
 	Unasked   int    // placement groups that it leads and nobody has asked what to ship of, though somebody should
-	Unchecked bool   // recovery has not been through all chunks since the map changed
+	Unchecked bool   // recovery has yet to confirm chunks, after a map change or an incomplete write
 
 	Quorums []objstore.Quorum // of the groups that it leads
 
@@ -38,7 +38,7 @@ type Stats struct {
 func (o *OSD) Stats() (s Stats) {
 	m := o.Map()
 	p := o.recovery.Progress()
-	s.Epoch, s.Unchecked = m.Epoch, o.opt.Peers != nil && p.CleanEpoch < m.Epoch
+	s.Epoch, s.Unchecked = m.Epoch, o.opt.Peers != nil && (p.CleanEpoch < m.Epoch || p.Degraded)
 	damage := o.scrubber.Damage()
 	s.Bad, s.Damaged, s.Replicas = damage.Chunks, damage.Inodes, o.scrubber.Last().Replicas
 	s.Moved, s.Seen, s.Lost, s.Missing, s.Copied = p.Bytes, p.Scanned, p.Lost, p.Missing, p.Copied
@@ -96,13 +96,12 @@ func (o *OSD) LedFiles() map[uint32]uint64 {
 		}
 		g.mu.RUnlock()
 	}
-	o.counts.mu.Lock()
-	defer o.counts.mu.Unlock()
-	if !o.counts.known {
+	t := o.totals.Load()
+	if t == nil || t.Groups != o.Map().Meta().PGs {
 		return nil
 	}
 	for pg := range files {
-		files[pg] = uint64(max(o.counts.of[pg], 0))
+		files[pg] = uint64(max(t.Inodes[pg], 0))
 	}
 	return files
 }

@@ -37,6 +37,10 @@ type Conf struct {
 	// that a copy taken in between is detected.
 	Running string `json:"running,omitempty"`
 	Epoch   uint64 `json:"epoch,omitempty"` // of the newest cluster map it received
+	// History is the start of each Run; see objstore.OSDInfo.History. BootID
+	// identifies the kernel under which the OSD last started.
+	History string `json:"history,omitempty"`
+	BootID  string `json:"boot_id,omitempty"`
 
 	Addr string `json:"addr,omitempty"` // where a monitor or OSD listens
 

@@ -16,33 +16,29 @@ const purgeBatch = 256 // inodes per change
 // The zero value is empty.
 type Suspects struct {
 	inodes map[objstore.VolumeID][]objstore.Ino
-	chunks []objstore.ChunkID
+	chunks ChunkWalk
 }
 
 // FindSuspects must run before a new client can add inodes or chunks.
 func (r *Reaper) FindSuspects() (Suspects, error) {
 	s := Suspects{inodes: make(map[objstore.VolumeID][]objstore.Ino)}
 	for pg := range uint32(r.store.Map().Meta().PGs) {
-		err := r.store.View(pg, func(v volume.View) error {
-			vols, err := volume.Volumes(v)
-			if err != nil {
-				return err
-			}
-			for _, vol := range vols {
-				inos, err := volume.Orphans(v, vol, 1<<20)
-				if err != nil {
-					return err
-				}
-				s.inodes[vol] = inos
-			}
-			return nil
-		})
+		vols, err := r.store.CleanupVolumes(pg)
 		if err != nil {
 			return s, fmt.Errorf("look for orphans: %w", err)
 		}
+		for _, vol := range vols {
+			err := r.store.View(pg, func(v volume.View) (err error) {
+				s.inodes[vol], err = volume.Orphans(v, vol, 1<<20)
+				return err
+			})
+			if err != nil {
+				return s, fmt.Errorf("look for orphans of volume %d: %w", vol, err)
+			}
+		}
 	}
-	err := r.store.EachPooled(func(id objstore.ChunkID) { s.chunks = append(s.chunks, id) })
-	return s, err
+	s.chunks = r.store.Pooled()
+	return s, nil
 }
 
 // CleanUp finishes the work of the OSD's previous run, and must precede Run. It
@@ -75,7 +71,10 @@ func (r *Reaper) removeSuspects(ctx context.Context, s Suspects) error {
 			return err
 		}
 	}
-	return r.RemoveUnreferenced(ctx, s.chunks)
+	if s.chunks == nil {
+		return nil
+	}
+	return s.chunks(ctx, func(ids []objstore.ChunkID) error { return r.RemoveUnreferenced(ctx, ids) })
 }
 
 // RemoveUnreferenced removes those of the local chunks that no extent references.

@@ -31,14 +31,14 @@ func (r *Reaper) freedOnOSDs(v volume.View, vol objstore.VolumeID) ([]objstore.C
 	return internal[:min(len(internal), batchSize)], nil
 }
 
-// findExternal marks all volumes of a single-node store, because the previous run
-// may have left freed chunks in any of them. In a cluster, CheckGroup finds these.
+// findExternal marks the volumes of a single-node store in which the previous run
+// may have left freed chunks. In a cluster, CheckGroup finds these.
 func (r *Reaper) findExternal() {
 	if !r.opt.SingleNode || !r.store.Map().HasOutside() {
 		return
 	}
 	for pg := range uint32(r.store.Map().Meta().PGs) {
-		vols, err := r.volumesOf(pg)
+		vols, err := r.store.CleanupVolumes(pg)
 		if err != nil {
 			r.opt.Log.Error("look for chunks to remove from external pools", "group", pg, "err", err)
 			continue

@@ -37,13 +37,19 @@ type Store interface {
 	Sync(ctx context.Context, pg uint32) error
 	// Apply makes a change, without waiting for its commit.
 	Apply(ctx context.Context, pg uint32, c objstore.Change) (objstore.Result, error)
-	// EachPooled calls fn with every local pooled chunk.
-	EachPooled(fn func(objstore.ChunkID)) error
+	// CleanupVolumes lists the volumes of a led group that may have unlinked inodes
+	// or freed chunks.
+	CleanupVolumes(pg uint32) ([]objstore.VolumeID, error)
+	// Pooled returns at once with a walk over the pooled chunks that the OSD has now.
+	Pooled() ChunkWalk
 	// Drop removes local pooled chunks and ignores unknown ones.
 	Drop(ids []objstore.ChunkID) error
 	// DropOn is Drop on another OSD. It is never called in a single-node store.
 	DropOn(ctx context.Context, osd int, ids []objstore.ChunkID) error
 }
+
+// ChunkWalk calls fn with batches of chunks.
+type ChunkWalk func(ctx context.Context, fn func([]objstore.ChunkID) error) error
 
 // Options configure a Reaper.
 type Options struct {
@@ -63,7 +69,7 @@ type Reaper struct {
 
 	mu       sync.Mutex                     // a leaf
 	volumes  map[objstore.VolumeID]struct{} // have freed chunks
-	groups   map[uint32]struct{}            // newly led; all their volumes must be checked
+	groups   map[uint32]struct{}            // newly led
 	external map[objstore.VolumeID]struct{} // may have freed chunks in external pools
 }
 
@@ -151,7 +157,7 @@ func (r *Reaper) round(ctx context.Context) {
 		}
 	}
 	for pg := range groups {
-		all, err := r.volumesOf(pg)
+		all, err := r.store.CleanupVolumes(pg)
 		if err != nil {
 			continue // the next leader checks the group
 		}
@@ -162,14 +168,6 @@ func (r *Reaper) round(ctx context.Context) {
 	for vol := range volumes {
 		reap(vol)
 	}
-}
-
-func (r *Reaper) volumesOf(pg uint32) (vols []objstore.VolumeID, err error) {
-	err = r.store.View(pg, func(v volume.View) (err error) {
-		vols, err = volume.Volumes(v)
-		return err
-	})
-	return vols, err
 }
 
 // removeFreed removes a volume's freed chunks from the OSDs, once the change that

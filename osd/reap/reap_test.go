@@ -92,13 +92,17 @@ func (s *fakeStore) Apply(_ context.Context, _ uint32, c objstore.Change) (objst
 	return res, err
 }
 
-func (s *fakeStore) EachPooled(fn func(objstore.ChunkID)) error {
+func (s *fakeStore) CleanupVolumes(uint32) ([]objstore.VolumeID, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for id := range s.chunks[0] {
-		fn(id)
-	}
-	return nil
+	return volume.Volumes(s.state)
+}
+
+func (s *fakeStore) Pooled() ChunkWalk {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	ids := slices.Collect(maps.Keys(s.chunks[0]))
+	return func(_ context.Context, fn func([]objstore.ChunkID) error) error { return fn(ids) }
 }
 
 func (s *fakeStore) Drop(ids []objstore.ChunkID) error { return s.DropOn(s.t.Context(), 0, ids) }

@@ -2,8 +2,10 @@ package recovery
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
+	"sync"
 	"time"
 
 	"github.com/jonboulle/clockwork"
@@ -71,11 +73,74 @@ func queryLeader(ctx context.Context, c Cluster, self int, m *objstore.Map, pg u
 				continue
 			}
 		}
-		if response, err = query(peer, ctx, pg, ids); err == nil && len(response) == len(ids) {
+		if response, err = query(peer, ctx, pg, ids); err == nil {
+			err = checkLength(osd, len(response), len(ids))
+		}
+		if err == nil {
 			return response, nil
 		}
 	}
 	return nil, err
+}
+
+// queryLeaders asks the metadata leader of each chunk. After an error, the result
+// lacks the chunks of the groups that did not respond.
+func queryLeaders(ctx context.Context, c Cluster, self int, m *objstore.Map, ids []objstore.ChunkID, query leaderQuery) (map[objstore.ChunkID]bool, error) {
+	result := make(map[objstore.ChunkID]bool, len(ids))
+	var errs []error
+	for pg, ids := range byGroup(m, ids) {
+		response, err := queryLeader(ctx, c, self, m, pg, ids, query)
+		if err != nil {
+			errs = append(errs, fmt.Errorf("ask placement group %d for %d chunks: %w", pg, len(ids), err))
+			continue
+		}
+		for i, id := range ids {
+			result[id] = response[i]
+		}
+	}
+	return result, errors.Join(errs...)
+}
+
+// queryPeers asks OSDs in parallel about their chunks. The result is indexed by OSD,
+// and lacks those that did not respond.
+func queryPeers[T bool | int](ctx context.Context, c Cluster, log *slog.Logger, ask map[int][]objstore.ChunkID, query func(Peer, context.Context, []objstore.ChunkID) ([]T, error)) map[int]map[objstore.ChunkID]T {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+	result := make(map[int]map[objstore.ChunkID]T, len(ask))
+	var mu sync.Mutex
+	var wg sync.WaitGroup
+	for osd, ids := range ask {
+		wg.Go(func() {
+			var response []T
+			peer, err := c.Peer(osd)
+			if err == nil {
+				response, err = query(peer, ctx, ids)
+			}
+			if err == nil {
+				err = checkLength(osd, len(response), len(ids))
+			}
+			if err != nil {
+				log.Debug("recovery: ask for chunks", "peer", osd, "err", err)
+				return
+			}
+			byID := make(map[objstore.ChunkID]T, len(ids))
+			for i, id := range ids {
+				byID[id] = response[i]
+			}
+			mu.Lock()
+			defer mu.Unlock()
+			result[osd] = byID
+		})
+	}
+	wg.Wait()
+	return result
+}
+
+func checkLength(osd, got, want int) error {
+	if got != want {
+		return fmt.Errorf("osd.%d responded for %d of %d chunks: %w", osd, got, want, objstore.Corrupt)
+	}
+	return nil
 }
 
 // signal wakes the goroutine that receives from c, without waiting.

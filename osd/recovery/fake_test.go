@@ -29,6 +29,7 @@ type fakeCluster struct {
 	unreferenced map[objstore.ChunkID]bool
 	unlinked     map[objstore.Ino]bool
 	purgeErr     error
+	asked        int // chunks in HasChunks and HeldShards requests
 }
 
 type fakeOSD struct {
@@ -38,6 +39,10 @@ type fakeOSD struct {
 	damaged     map[objstore.ChunkID]bool
 	unreachable bool
 	passes      int
+	positions   map[objstore.ChunkID]uint64
+	end         uint64
+	checkpoint  []byte
+	stop        func()
 }
 
 // newCluster has a data pool of three replicas, or one with the given coding.
@@ -52,7 +57,7 @@ func newCluster(t *testing.T, osds int, coding *objstore.Coding) *fakeCluster {
 	}
 	for id := range osds {
 		c.m.OSDs = append(c.m.OSDs, objstore.OSDInfo{ID: id, Host: fmt.Sprint("h", id), Weight: 1, Up: true, In: true})
-		o := &fakeOSD{fakeCluster: c, chunks: map[objstore.ChunkID][]byte{}, damaged: map[objstore.ChunkID]bool{}}
+		o := &fakeOSD{fakeCluster: c, chunks: map[objstore.ChunkID][]byte{}, damaged: map[objstore.ChunkID]bool{}, positions: map[objstore.ChunkID]uint64{}}
 		o.Recoverer = New(o, c.options(id))
 		c.osds = append(c.osds, o)
 	}
@@ -67,6 +72,37 @@ func (c *fakeCluster) options(id int) Options {
 func (c *fakeCluster) start(run func(context.Context)) {
 	go run(c.t.Context())
 	synctest.Wait()
+}
+
+// Run resumes and runs the Recoverer.
+func (o *fakeOSD) Run(ctx context.Context) {
+	if err := o.Resume(); err != nil {
+		o.t.Error(err)
+	}
+	o.Recoverer.Run(ctx)
+}
+
+// boot runs a new Recoverer until stop is called.
+func (o *fakeOSD) boot(id, limit int) {
+	r := New(o, o.options(id))
+	r.backlog.limit = limit
+	o.with(func() { o.Recoverer, o.unreachable = r, false })
+	ctx, cancel := context.WithCancel(o.t.Context())
+	o.stop = func() {
+		cancel()
+		synctest.Wait()
+		o.with(func() { o.unreachable = true })
+	}
+	go o.Run(ctx)
+	synctest.Wait()
+}
+
+// kill stops the Recoverer without a final checkpoint.
+func (o *fakeOSD) kill() {
+	var saved []byte
+	o.with(func() { saved = o.checkpoint })
+	o.stop()
+	o.with(func() { o.checkpoint = saved })
 }
 
 func (c *fakeCluster) advance(d time.Duration) {
@@ -108,7 +144,9 @@ func (c *fakeCluster) chunk(n uint64) (id objstore.ChunkID, acting []int, outsid
 func (c *fakeCluster) put(id objstore.ChunkID, data []byte, osds ...int) {
 	c.with(func() {
 		for _, osd := range osds {
-			c.osds[osd].chunks[id] = data
+			o := c.osds[osd]
+			o.chunks[id], o.positions[id] = data, o.end
+			o.end++
 		}
 	})
 }
@@ -182,27 +220,51 @@ func each[T any](c *fakeCluster, ids []objstore.ChunkID, fn func(objstore.ChunkI
 func (o *fakeOSD) Local() Peer { return o }
 
 func (o *fakeOSD) HasChunks(_ context.Context, ids []objstore.ChunkID) ([]bool, error) {
+	o.with(func() { o.asked += len(ids) })
 	return each(o.fakeCluster, ids, func(id objstore.ChunkID) bool { return o.chunks[id] != nil }), nil
 }
 
 func (o *fakeOSD) HeldShards(_ context.Context, ids []objstore.ChunkID) ([]int, error) {
+	o.with(func() { o.asked += len(ids) })
+	return o.shards(ids), nil
+}
+
+func (o *fakeOSD) shards(ids []objstore.ChunkID) []int {
 	return each(o.fakeCluster, ids, func(id objstore.ChunkID) int {
 		h, err := ec.ParseHeader(o.chunks[id])
 		if err != nil {
 			return -1
 		}
 		return h.Index
-	}), nil
+	})
 }
 
 func (o *fakeOSD) Shard(id objstore.ChunkID) (int, error) {
-	held, err := o.HeldShards(o.t.Context(), []objstore.ChunkID{id})
-	return held[0], err
+	return o.shards([]objstore.ChunkID{id})[0], nil
 }
 
-func (o *fakeOSD) Size(id objstore.ChunkID) (n int64) {
-	o.with(func() { n = int64(len(o.chunks[id])) })
-	return n
+func (o *fakeOSD) Stat(id objstore.ChunkID) (Chunk, error) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if o.chunks[id] == nil {
+		return Chunk{}, objstore.NotFound
+	}
+	return Chunk{id, o.positions[id], int64(len(o.chunks[id]))}, nil
+}
+
+func (o *fakeOSD) End() (end uint64) {
+	o.with(func() { end = o.end })
+	return end
+}
+
+func (o *fakeOSD) SaveCheckpoint(data []byte) error {
+	o.with(func() { o.checkpoint = data })
+	return nil
+}
+
+func (o *fakeOSD) LoadCheckpoint() (data []byte, err error) {
+	o.with(func() { data = o.checkpoint })
+	return data, nil
 }
 
 func (o *fakeOSD) PutChunk(_ context.Context, id objstore.ChunkID, data []byte) error {
@@ -214,7 +276,11 @@ func (o *fakeOSD) Replace(id objstore.ChunkID, data []byte, _ int) error {
 }
 
 func (o *fakeOSD) ReplaceBody(id objstore.ChunkID, data []byte) error {
-	o.with(func() { o.chunks[id], o.damaged[id] = data, false })
+	o.with(func() {
+		o.chunks[id], o.damaged[id], o.positions[id] = data, false, o.end
+		o.Stored(id, o.end)
+		o.end++
+	})
 	return nil
 }
 
@@ -230,10 +296,15 @@ func (o *fakeOSD) FetchChunk(_ context.Context, id objstore.ChunkID) ([]byte, er
 	return slices.Clone(o.chunks[id]), nil
 }
 
-func (o *fakeOSD) EachPooled(_ context.Context, fn func([]objstore.ChunkID) error) error {
-	var ids []objstore.ChunkID
-	o.with(func() { o.passes, ids = o.passes+1, slices.Collect(maps.Keys(o.chunks)) })
-	return fn(ids)
+func (o *fakeOSD) EachPooled(_ context.Context, fn func([]Chunk) error) error {
+	var chunks []Chunk
+	o.with(func() {
+		o.passes++
+		for id, data := range o.chunks {
+			chunks = append(chunks, Chunk{id, o.positions[id], int64(len(data))})
+		}
+	})
+	return fn(chunks)
 }
 
 func (o *fakeOSD) Drop(ids []objstore.ChunkID) error {

@@ -117,20 +117,7 @@ func (c *Collector) CheckChunks(ctx context.Context, ids []objstore.ChunkID) {
 // orphaned asks the metadata leaders which chunks are orphaned. After an error,
 // the result lacks the chunks of the groups that did not respond.
 func (c *Collector) orphaned(ctx context.Context, ids []objstore.ChunkID) (map[objstore.ChunkID]bool, error) {
-	m := c.store.Map()
-	orphaned := map[objstore.ChunkID]bool{}
-	var errs []error
-	for pg, ids := range byGroup(m, ids) {
-		response, err := queryLeader(ctx, c.store, c.opt.ID, m, pg, ids, Peer.Leftovers)
-		if err != nil {
-			errs = append(errs, fmt.Errorf("ask placement group %d for %d chunks: %w", pg, len(ids), err))
-			continue
-		}
-		for i, id := range ids {
-			orphaned[id] = response[i]
-		}
-	}
-	return orphaned, errors.Join(errs...)
+	return queryLeaders(ctx, c.store, c.opt.ID, c.store.Map(), ids, Peer.Leftovers)
 }
 
 // collectChunks performs the second check of chunks whose grace period has ended.

@@ -2,9 +2,6 @@ package recovery
 
 import (
 	"context"
-	"fmt"
-	"maps"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -14,24 +11,42 @@ import (
 )
 
 const (
-	interval      = 10 * time.Minute
-	settleDelay   = time.Second // map changes come in bursts
-	retryInterval = 5 * time.Second
-	fullInterval  = time.Minute // after full OSDs blocked a pass; a map change starts one earlier
-	maxTransfers  = 2           // concurrent; low, because clients have priority
+	settleDelay    = time.Second      // map changes come in bursts
+	maxSettleDelay = 10 * time.Second // however long the burst
+	storeDelay     = 3 * time.Second  // lets a client finish the other replicas of a new chunk
+	retryInterval  = 5 * time.Second
+	fullInterval   = time.Minute      // for chunks that a full OSD blocks; a map change is noticed earlier
+	maxBackoff     = 10 * time.Minute // for chunks that no file references
+	patience       = 2 * time.Minute  // with an OSD that should make a transfer
+	releaseDelay   = time.Minute      // until a dropped surplus copy is forgotten
+	saveInterval   = time.Minute
+
+	maxTasks      = 1 << 17 // chunks that are tracked individually
+	transferBatch = 256
+	maxTransfers  = 2 // concurrent; low, because clients have priority
 )
+
+// Chunk is a local pooled chunk or shard.
+type Chunk struct {
+	ID       objstore.ChunkID
+	Position uint64 // grows with each chunk that the OSD stores
+	Size     int64
+}
 
 // Store is the part of an OSD that a Recoverer uses.
 type Store interface {
 	Cluster
 	// EachPooled calls fn with batches of at most BatchSize local pooled chunks.
 	// It may miss chunks that are added or removed during the call.
-	EachPooled(ctx context.Context, fn func([]objstore.ChunkID) error) error
+	EachPooled(ctx context.Context, fn func([]Chunk) error) error
+	// Stat describes a local pooled chunk. It fails with NotFound.
+	Stat(id objstore.ChunkID) (Chunk, error)
+	// End returns a position that follows all chunks. Each chunk stored before it
+	// in this run has been passed to Stored.
+	End() uint64
 	// Shard returns the index of the local shard of a chunk, or -1 if there is
 	// none or its header is damaged.
 	Shard(id objstore.ChunkID) (int, error)
-	// Size returns the size of a local pooled chunk or shard, or 0 if there is none.
-	Size(id objstore.ChunkID) int64
 	// Drop removes local pooled chunks and ignores unknown ones.
 	Drop(ids []objstore.ChunkID) error
 	// Replace durably overwrites a damaged pooled chunk. Shard is the index of
@@ -39,12 +54,18 @@ type Store interface {
 	Replace(id objstore.ChunkID, data []byte, shard int) error
 	// ReplaceBody durably overwrites a damaged small body, unless it was removed.
 	ReplaceBody(id objstore.ChunkID, data []byte) error
+	// SaveCheckpoint durably replaces the checkpoint.
+	SaveCheckpoint(data []byte) error
+	// LoadCheckpoint returns no data or fs.ErrNotExist if there is no checkpoint.
+	LoadCheckpoint() ([]byte, error)
 }
 
 // Recoverer moves pooled chunks to the OSDs that the cluster map assigns to them.
-// Chunks are immutable, so recovery only copies the missing ones. Every OSD runs
-// passes over its own chunks: after each map change, and periodically. A pass
-// that a restart interrupts starts over.
+// Chunks are immutable, so recovery only copies the missing ones.
+//
+// Every OSD checks each chunk that it stores, and follows it until it is in place.
+// It checks the chunk again only when the placement of its group changes, or when
+// scrub reads it. Recovery therefore depends on no report from the writer.
 //
 // Its methods are safe for concurrent use.
 type Recoverer struct {
@@ -52,179 +73,196 @@ type Recoverer struct {
 	opt        Options
 	codes      ec.Codes
 	mapChanged chan struct{}
+	inbox      inbox
+
+	backlog backlog // owned by Run
+	saved   []byte  // the latest checkpoint; owned by Run
 
 	repairing sync.Mutex // held while a small body is repaired; before the Store's locks
 
 	// See Progress.
-	missing, missingBytes, lost, blocked, copied, bytes, scanned atomic.Int64
-	cleanEpoch                                                   atomic.Uint64
+	copied, bytes, scanned atomic.Int64
+	published              atomic.Pointer[Progress]
 }
 
 // Progress describes the state of recovery.
 type Progress struct {
-	Missing    int    // replicas and shards that the current pass has yet to create
+	Missing    int    // replicas and shards that the local OSD has yet to create
 	Lost       int    // the missing shards that no OSD has and that must be reconstructed
-	Blocked    int    // replicas and shards that the current pass found missing on full OSDs
-	Scanned    int    // chunks that the current pass has checked
+	Blocked    int    // replicas and shards that are missing on full OSDs
+	Scanned    int    // chunks that the latest sweep has passed
 	Copied     int    // replicas and shards created since the OSD started
 	Bytes      int64  // their total size
-	CleanEpoch uint64 // the latest map epoch for which a pass found all chunks in place
+	CleanEpoch uint64 // the latest map epoch for which all chunks were found in place
 
 	MissingBytes int64 // total size of the Missing replicas and shards
+	// Degraded means that a chunk is not confirmed on an OSD that is up. New chunks
+	// can cause this after CleanEpoch has reached the current epoch.
+	Degraded bool
 }
 
-// New returns a Recoverer. Repairs work at once; passes start with Run.
+// New returns a Recoverer. Repairs work at once; checks start with Resume and Run.
 func New(store Store, opt Options) *Recoverer {
-	return &Recoverer{store: store, opt: opt, mapChanged: make(chan struct{}, 1)}
+	r := &Recoverer{store: store, opt: opt, mapChanged: make(chan struct{}, 1), inbox: newInbox(), backlog: newBacklog()}
+	r.published.Store(&Progress{})
+	return r
 }
 
 // Progress returns the current counters.
 func (r *Recoverer) Progress() Progress {
-	return Progress{
-		CleanEpoch: r.cleanEpoch.Load(), Bytes: r.bytes.Load(), Scanned: int(r.scanned.Load()), Lost: int(r.lost.Load()),
-		Missing: int(r.missing.Load()), Copied: int(r.copied.Load()), Blocked: int(r.blocked.Load()),
-		MissingBytes: r.missingBytes.Load(),
+	p := *r.published.Load()
+	p.Scanned, p.Copied, p.Bytes = int(r.scanned.Load()), int(r.copied.Load()), r.bytes.Load()
+	return p
+}
+
+// MapChanged schedules the checks that a new map requires. It does not wait.
+func (r *Recoverer) MapChanged() { signal(r.mapChanged) }
+
+// Stored schedules the check of a chunk that the OSD has just stored. It does not wait.
+func (r *Recoverer) Stored(id objstore.ChunkID, position uint64) {
+	if !r.opt.SingleNode {
+		r.inbox.add(id, position)
 	}
 }
 
-// MapChanged schedules a pass. It does not wait.
-func (r *Recoverer) MapChanged() { signal(r.mapChanged) }
+// Recheck schedules a check of chunks that are believed to be in place. Scrub passes
+// all chunks to it, which finds replicas that a disk lost silently. It does not wait.
+func (r *Recoverer) Recheck(ids []objstore.ChunkID) {
+	for _, id := range ids {
+		if !id.Resident() {
+			r.Stored(id, noPosition)
+		}
+	}
+}
 
-// Run runs passes until ctx ends.
+// Run performs the checks that are due until ctx ends.
 func (r *Recoverer) Run(ctx context.Context) {
-	timer := r.opt.Clock.NewTimer(settleDelay)
+	defer r.checkpoint()
+	clock := r.opt.Clock
+	next := clock.Now().Add(settleDelay) // of the next round; zero: none is needed
+	var settleBy, saveAt time.Time
+	timer := clock.NewTimer(settleDelay)
 	defer timer.Stop()
 	for {
 		select {
 		case <-r.mapChanged:
-			timer.Reset(settleDelay)
-			continue
+			settleBy = earlier(settleBy, clock.Now().Add(maxSettleDelay))
+			next = earlier(settleBy, clock.Now().Add(settleDelay))
+		case <-r.inbox.filled:
+			next = earlier(next, clock.Now().Add(storeDelay))
 		case <-timer.Chan():
+			if !saveAt.IsZero() && !saveAt.After(clock.Now()) {
+				r.checkpoint()
+				saveAt = time.Time{}
+			}
+			due, changed := r.round(ctx)
+			if changed || !settleBy.IsZero() || r.saved == nil {
+				saveAt = earlier(saveAt, clock.Now().Add(saveInterval))
+			}
+			next, settleBy = earlier(due, saveAt), time.Time{}
 		case <-ctx.Done():
 			return
 		}
-		next := interval
-		epoch := r.store.Map().Epoch
-		clean, err := r.pass(ctx)
-		if ctx.Err() != nil {
-			return
+		if !next.IsZero() {
+			timer.Reset(max(clock.Until(next), time.Millisecond))
 		}
-		if err != nil {
-			r.opt.Log.Warn("recovery", "err", err)
+	}
+}
+
+// round performs the checks that are due, for at most saveInterval. It returns the
+// time of the next round, and whether it did any work.
+func (r *Recoverer) round(ctx context.Context) (next time.Time, worked bool) {
+	b, clock := &r.backlog, r.opt.Clock
+	for start := clock.Now(); ctx.Err() == nil; worked = true {
+		r.refresh()
+		if m := b.layout.m; m.HasFlag(objstore.FlagNoRecover) {
+			r.published.Store(&Progress{CleanEpoch: m.Epoch})
+			break
 		}
+		next = r.publish()
+		checks, transfers := b.dueChunks(clock.Now())
 		switch {
-		case err == nil && !clean && r.blocked.Load() > 0:
-			next = fullInterval
-		case err != nil || !clean:
-			next = retryInterval
+		case clock.Since(start) >= saveInterval:
+			return next, true
+		case b.startSweeps(clock.Now(), len(transfers) == 0):
+			r.sweep(ctx)
+		case len(checks)+len(transfers) == 0:
+			return next, worked
 		default:
-			r.cleanEpoch.Store(epoch)
+			r.checkListed(ctx, checks, false)
+			r.checkListed(ctx, transfers, true)
 		}
-		timer.Reset(next)
+	}
+	return time.Time{}, worked
+}
+
+// refresh adds new chunks and the effects of a new map to the backlog.
+func (r *Recoverer) refresh() {
+	b, now := &r.backlog, r.opt.Clock.Now()
+	fresh := task{verdict: verdict{state: unchecked}, due: now.Add(storeDelay)}
+	stored, overflow := r.inbox.take()
+	if b.layout != nil {
+		fresh.epoch = b.layout.m.Epoch
+	}
+	if m := r.store.Map(); b.layout == nil || m.Epoch != b.layout.m.Epoch { // it knows the pools of stored
+		b.setLayout(newLayout(m, r.opt.ID), now)
+	}
+	for id, position := range stored {
+		if t := b.chunks[id]; t != nil && t.state != released {
+			t.position, t.due = min(t.position, position), earlier(t.due, fresh.due)
+			continue
+		}
+		fresh.position = position
+		b.put(id, fresh)
+	}
+	if fresh.position = overflow; overflow != noPosition {
+		b.sweeps.add(allGroups, fresh)
 	}
 }
 
-// pass checks every pooled chunk once. Clean means that all of them are in place,
-// as far as the OSDs that are up can tell.
-func (r *Recoverer) pass(ctx context.Context) (clean bool, err error) {
-	m := r.store.Map()
-	if m.HasFlag(objstore.FlagNoRecover) {
-		return true, nil
+// publish updates Progress and returns the time at which a task is due.
+func (r *Recoverer) publish() time.Time {
+	s := r.backlog.summarize()
+	p := Progress{
+		Missing: s.missing, MissingBytes: s.bytes, Lost: s.lost, Blocked: s.blocked,
+		Degraded: s.degraded, CleanEpoch: r.published.Load().CleanEpoch,
 	}
-	defer r.missing.Store(0)
+	if s.clean {
+		p.CleanEpoch = r.backlog.layout.m.Epoch
+	}
+	r.published.Store(&p)
+	return s.next
+}
+
+// sweep walks the local chunks and checks those that the started sweeps cover. It
+// makes no transfers, so that it does not hold a database snapshot for long.
+func (r *Recoverer) sweep(ctx context.Context) {
+	b := &r.backlog
+	var batch []*inspection
+	check := func() {
+		r.check(ctx, batch, false)
+		batch = nil
+		r.refresh()
+		r.publish()
+	}
 	r.scanned.Store(0)
-	r.blocked.Store(0)
-	clean = true
-	err = r.store.EachPooled(ctx, func(ids []objstore.ChunkID) error {
-		defer r.scanned.Add(int64(len(ids)))
-		if r.store.Map().Epoch != m.Epoch { // the earlier batches need another pass
-			m = r.store.Map()
-			clean = false
+	err := r.store.EachPooled(ctx, func(chunks []Chunk) error {
+		for _, c := range chunks {
+			g, ok := b.layout.groupOf(c.ID)
+			t, listed := b.sweeping.covering(g, c.Position), b.chunks[c.ID]
+			if !ok || t == nil || listed != nil && (listed.position != noPosition || listed.state == released) {
+				continue
+			}
+			if batch = append(batch, &inspection{Chunk: c, before: *t}); len(batch) == BatchSize {
+				check()
+			}
 		}
-		done, err := r.recoverBatch(ctx, m, ids)
-		clean = clean && done
-		return err
+		r.scanned.Add(int64(len(chunks)))
+		return ctx.Err()
 	})
-	return clean, err
-}
-
-// recoverBatch recovers some chunks. Clean means that they need no further work.
-// It skips chunks of unknown pools, because a pool may be newer than the map.
-func (r *Recoverer) recoverBatch(ctx context.Context, m *objstore.Map, ids []objstore.ChunkID) (clean bool, err error) {
-	var replicated, coded []objstore.ChunkID
-	for _, id := range ids {
-		switch pool := m.PoolOf(id); {
-		case pool == nil:
-		case pool.Coding != nil:
-			coded = append(coded, id)
-		default:
-			replicated = append(replicated, id)
-		}
+	check()
+	if err != nil && ctx.Err() == nil {
+		r.opt.Log.Warn("recovery cannot list the local chunks; retrying", "err", err)
 	}
-	if clean, err = r.recoverReplicas(ctx, m, replicated); err != nil {
-		return false, err
-	}
-	done, err := r.recoverShards(ctx, m, coded)
-	return clean && done, err
-}
-
-// dropSurplus removes local chunks that are complete on the OSDs they belong to.
-func (r *Recoverer) dropSurplus(m *objstore.Map, ids []objstore.ChunkID) error {
-	if len(ids) == 0 || m.HasFlag(objstore.FlagNoRebalance) {
-		return nil
-	}
-	return r.store.Drop(ids)
-}
-
-// stillClean reports whether a clean batch stays clean although some of its chunks
-// wait for other OSDs. It does if none of them is referenced: no OSD recovers
-// such chunks, and scrub eventually removes them.
-func (r *Recoverer) stillClean(ctx context.Context, m *objstore.Map, clean bool, waiting []objstore.ChunkID) (bool, error) {
-	if !clean || len(waiting) == 0 {
-		return clean, nil
-	}
-	referenced, err := r.referenced(ctx, m, waiting)
-	if err != nil {
-		return false, err
-	}
-	return !slices.Contains(slices.Collect(maps.Values(referenced)), true), nil
-}
-
-// referenced asks the metadata leaders which chunks files still reference.
-func (r *Recoverer) referenced(ctx context.Context, m *objstore.Map, ids []objstore.ChunkID) (map[objstore.ChunkID]bool, error) {
-	referenced := make(map[objstore.ChunkID]bool, len(ids))
-	for pg, ids := range byGroup(m, ids) {
-		response, err := queryLeader(ctx, r.store, r.opt.ID, m, pg, ids, Peer.WantedChunks)
-		if err != nil {
-			return nil, fmt.Errorf("ask placement group %d for %d chunks: %w", pg, len(ids), err)
-		}
-		for i, id := range ids {
-			referenced[id] = response[i]
-		}
-	}
-	return referenced, nil
-}
-
-// send stores a chunk or a shard on an OSD.
-func (r *Recoverer) send(ctx context.Context, id objstore.ChunkID, data []byte, osd int) error {
-	peer, err := r.store.Peer(osd)
-	if err == nil {
-		err = peer.PutChunk(ctx, id, data)
-	}
-	if err != nil {
-		return fmt.Errorf("osd.%d: %w", osd, err)
-	}
-	r.copied.Add(1)
-	r.bytes.Add(int64(len(data)))
-	return nil
-}
-
-// otherOSDs lists the other OSDs that are up and either in set or outside it.
-func (r *Recoverer) otherOSDs(m *objstore.Map, set []int, inSet bool) (ids []int) {
-	for _, osd := range m.OSDs {
-		if osd.Up && osd.ID != r.opt.ID && slices.Contains(set, osd.ID) == inSet {
-			ids = append(ids, osd.ID)
-		}
-	}
-	return ids
+	b.endSweeps(err == nil, r.opt.Clock.Now())
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"pillarbox/objstore"
 	"pillarbox/objstore/ec"
@@ -24,23 +25,26 @@ func TestSchedule(t *testing.T) {
 				t.Fatalf("%s: %d passes and clean at epoch %d, want %d and %d", when, got, clean, passes, epoch)
 			}
 		}
+		id, acting, _ := c.chunk(1)
+		c.put(id, body, acting...)
 		c.start(o.Run)
 		c.advance(settleDelay)
 		expect("after the start", 1, 1)
-		c.advance(interval - 1)
-		expect("before the interval ends", 1, 1)
-		c.advance(1)
-		expect("after the interval", 2, 1)
+		c.advance(24 * time.Hour)
+		expect("after an idle day", 1, 1)
 		for range 3 {
-			c.changeMap(func(*objstore.Map) {})
+			c.changeMap(func(m *objstore.Map) { m.OSDs[1].Run += "x" })
 			c.advance(settleDelay - 1)
 		}
-		expect("during a burst of map changes", 2, 1)
+		expect("during a burst of map changes", 1, 1)
 		c.advance(1)
-		expect("after the burst", 3, 4)
-		c.changeMap(func(m *objstore.Map) { m.Flags = []string{objstore.FlagNoRecover} })
+		expect("after the burst", 2, 4)
+		c.changeMap(func(m *objstore.Map) { m.Flags, m.OSDs[1].Run = []string{objstore.FlagNoRecover}, "y" })
 		c.advance(settleDelay)
-		expect("with norecover", 3, 5)
+		expect("with norecover", 2, 5)
+		c.changeMap(func(m *objstore.Map) { m.Flags = nil })
+		c.advance(settleDelay)
+		expect("after norecover", 3, 6)
 	})
 }
 

@@ -6,8 +6,6 @@ import (
 	"fmt"
 	"slices"
 
-	"golang.org/x/sync/errgroup"
-
 	"pillarbox/objstore"
 	"pillarbox/objstore/ec"
 )
@@ -19,11 +17,10 @@ import (
 
 // codedChunk is a chunk with a local shard, and the known locations of its other shards.
 type codedChunk struct {
-	id     objstore.ChunkID
-	pool   *objstore.Pool
-	acting []int       // the OSD that each shard belongs on, or -1
-	local  int         // the index of the local shard
-	held   map[int]int // the shard on the local OSD and on each OSD that responded, or -1
+	*inspection // its acting set has the OSD that each shard belongs on, or -1
+	pool        *objstore.Pool
+	local       int         // the index of the local shard
+	held        map[int]int // the shard on the local OSD and on each OSD that responded, or -1
 }
 
 // placed reports whether a shard is on its OSD, and whether that is known.
@@ -58,6 +55,16 @@ func (c *codedChunk) coordinator() int {
 		}
 	}
 	return coordinator
+}
+
+// firstMisplaced returns the first OSD in the acting set that has another OSD's shard, or -1.
+func (c *codedChunk) firstMisplaced() int {
+	for shard, osd := range c.acting {
+		if held, known := c.held[osd]; known && held >= 0 && held != shard {
+			return osd
+		}
+	}
+	return -1
 }
 
 // exists reports whether any OSD is known to have a shard.
@@ -107,16 +114,6 @@ func (c *codedChunk) inCycle(shard int) bool {
 	return false
 }
 
-// stray reports whether an OSD outside the acting set is known to have a shard.
-func (c *codedChunk) stray(shard int) bool {
-	for osd, held := range c.held {
-		if held == shard && !slices.Contains(c.acting, osd) {
-			return true
-		}
-	}
-	return false
-}
-
 // shardJob is the local OSD's work for one chunk.
 type shardJob struct {
 	*codedChunk
@@ -124,146 +121,104 @@ type shardJob struct {
 	rebuild []int // shards to reconstruct
 }
 
-func (j *shardJob) size() int64 {
-	n := int64(len(j.rebuild))
+func (j *shardJob) size() int {
+	n := len(j.rebuild)
 	if j.send {
 		n++
 	}
 	return n
 }
 
-// recoverShards is recoverBatch for erasure-coded pools.
-func (r *Recoverer) recoverShards(ctx context.Context, m *objstore.Map, ids []objstore.ChunkID) (clean bool, err error) {
-	if len(ids) == 0 {
-		return true, nil
-	}
-	list, clean, err := r.locateShards(ctx, m, ids)
-	if err != nil {
-		return false, err
-	}
-	var surplus, waiting []objstore.ChunkID
+// inspectShards sets the verdicts of chunks in erasure-coded pools.
+func (r *Recoverer) inspectShards(ctx context.Context, m *objstore.Map, batch []*inspection) {
 	var jobs []*shardJob
-	for _, c := range list {
-		j, done := r.plan(c)
-		switch {
-		case done && !slices.Contains(c.acting, r.opt.ID):
-			surplus = append(surplus, c.id)
+	for _, c := range r.locateShards(ctx, m, batch) {
+		switch j, inPlace := r.plan(c); {
+		case inPlace && !slices.Contains(c.acting, r.opt.ID):
+			c.state = released
 		case j != nil:
 			jobs = append(jobs, j)
-		case !done:
-			waiting = append(waiting, c.id)
+		case !inPlace && c.state != blocked:
+			c.state = max(c.state, awaited)
 		}
 	}
-	if err := r.dropSurplus(m, surplus); err != nil {
-		return false, err
+	r.deferToStrays(ctx, m, jobs)
+	for _, j := range jobs {
+		if j.size() == 0 {
+			j.state = max(j.state, awaited)
+			continue
+		}
+		j.state, j.missing, j.lost = lacking, j.size(), len(j.rebuild)
+		j.transfer = func(ctx context.Context) error { return r.runShardJob(ctx, j) }
 	}
-	if clean, err = r.stillClean(ctx, m, clean, waiting); err != nil || len(jobs) == 0 {
-		return clean, err
-	}
-	others := r.deferToStrays(ctx, m, jobs)
-	some, err := r.runShardJobs(ctx, m, jobs)
-	return clean && !others && !some, err // the next pass checks the outcome
 }
 
-// locateShards asks the acting sets which shards they have. Clean is false if an
-// OSD did not respond.
-func (r *Recoverer) locateShards(ctx context.Context, m *objstore.Map, ids []objstore.ChunkID) (list []*codedChunk, clean bool, err error) {
-	ask := map[int][]*codedChunk{}
-	for _, id := range ids {
-		local, err := r.store.Shard(id)
+// locateShards asks the acting sets which shards they have, and sets the state of
+// the chunks that have an OSD that is down, silent or full. An OSD that lacks a shard
+// and is too full to receive it counts as not having responded.
+func (r *Recoverer) locateShards(ctx context.Context, m *objstore.Map, batch []*inspection) (list []*codedChunk) {
+	ask := map[int][]objstore.ChunkID{}
+	for _, c := range batch {
+		local, err := r.store.Shard(c.ID)
 		if err != nil {
-			return nil, false, err
+			r.opt.Log.Warn("recovery cannot read a shard; retrying", "chunk", c.ID.String(), "err", err)
+			c.state = failed
+			continue
 		}
-		pool := m.PoolOf(id)
+		pool := m.PoolOf(c.ID)
 		if local < 0 || local >= pool.Size {
 			continue // removed since the listing, or damaged and left to scrub
 		}
-		c := &codedChunk{id: id, pool: pool, acting: m.Acting(pool, pool.ChunkPG(id)), local: local, held: map[int]int{r.opt.ID: local}}
-		list = append(list, c)
+		list = append(list, &codedChunk{inspection: c, pool: pool, local: local, held: map[int]int{r.opt.ID: local}})
 		for _, osd := range c.acting {
 			if osd >= 0 && osd != r.opt.ID && m.OSD(osd).Up {
-				ask[osd] = append(ask[osd], c)
+				ask[osd] = append(ask[osd], c.ID)
 			}
 		}
 	}
-	return list, r.queryShards(ctx, m, ask), nil
-}
-
-// queryShards asks OSDs in parallel which shards they have. It returns false if
-// one did not respond. An OSD that lacks a shard and is too full to receive it
-// counts as not having responded.
-func (r *Recoverer) queryShards(ctx context.Context, m *objstore.Map, ask map[int][]*codedChunk) (all bool) {
-	type response struct {
-		osd  int
-		held []int
-	}
-	responses := make(chan response, len(ask))
-	for osd, list := range ask {
-		go func() {
-			held, err := r.shardsOn(ctx, osd, list)
-			if err != nil {
-				r.opt.Log.Debug("recovery: ask for shards", "peer", osd, "err", err)
+	held := queryPeers(ctx, r.store, r.opt.Log, ask, Peer.HeldShards)
+	for _, c := range list {
+		for _, osd := range c.acting {
+			switch shard, known := held[osd][c.ID]; {
+			case osd < 0 || osd == r.opt.ID:
+			case !m.OSD(osd).Up:
+				c.state = max(c.state, parked)
+			case !known:
+				c.state = max(c.state, failed)
+			case shard < 0 && m.NoBackfill(osd):
+				c.state = max(c.state, blocked)
+				c.blocked++
+			case shard >= len(c.acting):
+				c.held[osd] = -1
+			default:
+				c.held[osd] = shard
 			}
-			responses <- response{osd, held}
-		}()
-	}
-	all = true
-	for range ask {
-		a := <-responses
-		all = all && a.held != nil
-		for i, shard := range a.held {
-			c := ask[a.osd][i]
-			if shard < 0 && m.NoBackfill(a.osd) {
-				r.blocked.Add(1)
-				all = false
-				continue
-			}
-			if shard >= len(c.acting) {
-				shard = -1
-			}
-			c.held[a.osd] = shard
 		}
 	}
-	return all
+	return list
 }
 
-func (r *Recoverer) shardsOn(ctx context.Context, osd int, list []*codedChunk) ([]int, error) {
-	peer, err := r.store.Peer(osd)
-	if err != nil {
-		return nil, err
-	}
-	ids := make([]objstore.ChunkID, len(list))
-	for i, c := range list {
-		ids[i] = c.id
-	}
-	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
-	defer cancel()
-	held, err := peer.HeldShards(ctx, ids)
-	if err == nil && len(held) != len(ids) {
-		err = fmt.Errorf("osd.%d responded for %d of %d chunks: %w", osd, len(held), len(ids), objstore.Corrupt)
-	}
-	return held, err
-}
-
-// plan returns the local OSD's job for a chunk, or nil. Done means that no OSD is
+// plan returns the local OSD's job for a chunk, or nil. InPlace means that no OSD is
 // known to have work left for it.
-func (r *Recoverer) plan(c *codedChunk) (j *shardJob, done bool) {
+func (r *Recoverer) plan(c *codedChunk) (j *shardJob, inPlace bool) {
 	if c.complete() {
 		return nil, true
 	}
 	j = &shardJob{codedChunk: c}
 	coordinates := c.coordinator() == r.opt.ID
-	cyclic, lacking := -1, false
+	rebuilds := coordinates || c.before.takeover
+	breaksCycles := coordinates || c.before.takeover && c.firstMisplaced() == r.opt.ID
+	cyclic, absent := -1, false
 	for shard := range c.acting {
 		in, known := c.placed(shard)
-		lacking = lacking || known && !in
+		absent = absent || known && !in
 		switch {
 		case in || !known:
 		case c.accepts(shard) && shard == c.local:
 			j.send = true
-		case c.accepts(shard) && coordinates && !c.exists(shard):
+		case c.accepts(shard) && rebuilds && !c.exists(shard):
 			j.rebuild = append(j.rebuild, shard)
-		case coordinates && cyclic < 0 && c.inCycle(shard):
+		case breaksCycles && cyclic < 0 && c.inCycle(shard):
 			cyclic = shard
 		}
 	}
@@ -273,72 +228,33 @@ func (r *Recoverer) plan(c *codedChunk) (j *shardJob, done bool) {
 	if j.size() > 0 {
 		return j, false
 	}
-	// An OSD that has its own shard is done, except for the coordinator, which
-	// follows the chunk until no shard is missing.
 	in, _ := c.placed(c.local)
-	return nil, in && c.acting[c.local] == r.opt.ID && (!coordinates || !lacking)
+	return nil, in && c.acting[c.local] == r.opt.ID && !absent
 }
 
 // deferToStrays cancels the reconstruction of shards that exist outside the acting
-// set, because the OSDs there will send them. It reports whether it found any.
-func (r *Recoverer) deferToStrays(ctx context.Context, m *objstore.Map, jobs []*shardJob) (some bool) {
-	ask := map[int][]*codedChunk{}
+// set, because the OSDs there will send them.
+func (r *Recoverer) deferToStrays(ctx context.Context, m *objstore.Map, jobs []*shardJob) {
+	ask := map[int][]objstore.ChunkID{}
 	for _, j := range jobs {
-		if len(j.rebuild) == 0 {
+		if len(j.rebuild) == 0 || j.before.takeover {
 			continue
 		}
 		for _, osd := range r.otherOSDs(m, j.acting, false) {
-			ask[osd] = append(ask[osd], j.codedChunk)
+			ask[osd] = append(ask[osd], j.ID)
 		}
 	}
-	r.queryShards(ctx, m, ask) // an OSD that does not respond cannot be relied on to send its shard
-	for _, j := range jobs {
-		j.rebuild = slices.DeleteFunc(j.rebuild, func(shard int) bool {
-			stray := j.stray(shard)
-			some = some || stray
-			return stray
-		})
-	}
-	return some
-}
-
-// runShardJobs runs the jobs, except for chunks that were removed while an OSD was
-// down. It reports whether it ran any.
-func (r *Recoverer) runShardJobs(ctx context.Context, m *objstore.Map, jobs []*shardJob) (some bool, err error) {
-	jobs = slices.DeleteFunc(jobs, func(j *shardJob) bool { return j.size() == 0 })
-	ids := make([]objstore.ChunkID, len(jobs))
-	for i, j := range jobs {
-		ids[i] = j.id
-	}
-	referenced, err := r.referenced(ctx, m, ids)
-	if err != nil {
-		return false, err
-	}
-	jobs = slices.DeleteFunc(jobs, func(j *shardJob) bool { return !referenced[j.id] })
-	sizes := make(map[objstore.ChunkID]int64, len(jobs))
-	for _, j := range jobs {
-		r.missing.Add(j.size())
-		sizes[j.id] = j.size() * r.store.Size(j.id)
-		r.missingBytes.Add(sizes[j.id])
-		r.lost.Add(int64(len(j.rebuild)))
-	}
-	var g errgroup.Group
-	g.SetLimit(maxTransfers)
-	for _, j := range jobs {
-		g.Go(func() error {
-			defer r.missing.Add(-j.size())
-			defer r.missingBytes.Add(-sizes[j.id])
-			defer r.lost.Add(-int64(len(j.rebuild)))
-			if err := r.runShardJob(ctx, m, j); err != nil && ctx.Err() == nil {
-				r.opt.Log.Warn("recovery of a chunk's shards failed; retrying", "chunk", j.id.String(), "err", err)
+	// An OSD that does not respond cannot be relied on to send its shard.
+	for _, held := range queryPeers(ctx, r.store, r.opt.Log, ask, Peer.HeldShards) {
+		for _, j := range jobs {
+			if stray, known := held[j.ID]; known {
+				j.rebuild = slices.DeleteFunc(j.rebuild, func(shard int) bool { return shard == stray })
 			}
-			return nil
-		})
+		}
 	}
-	return len(jobs) > 0, g.Wait()
 }
 
-func (r *Recoverer) runShardJob(ctx context.Context, m *objstore.Map, j *shardJob) error {
+func (r *Recoverer) runShardJob(ctx context.Context, j *shardJob) error {
 	var errs []error
 	if j.send {
 		errs = append(errs, r.sendShard(ctx, j.codedChunk))
@@ -350,12 +266,12 @@ func (r *Recoverer) runShardJob(ctx context.Context, m *objstore.Map, j *shardJo
 				from = append(from, osd)
 			}
 		}
-		shards, err := r.reconstruct(ctx, j.pool, j.id, from)
+		shards, err := r.reconstruct(ctx, j.pool, j.ID, from)
 		if err != nil {
 			return errors.Join(append(errs, err)...)
 		}
 		for _, shard := range j.rebuild {
-			errs = append(errs, r.send(ctx, j.id, shards[shard], j.acting[shard]))
+			errs = append(errs, r.send(ctx, j.ID, shards[shard], j.acting[shard]))
 		}
 	}
 	return errors.Join(errs...)
@@ -363,16 +279,16 @@ func (r *Recoverer) runShardJob(ctx context.Context, m *objstore.Map, j *shardJo
 
 // sendShard copies the local shard to its OSD.
 func (r *Recoverer) sendShard(ctx context.Context, c *codedChunk) error {
-	data, err := r.readOrRepair(ctx, c.id)
+	data, err := r.readOrRepair(ctx, c.ID)
 	if err != nil {
 		return err
 	}
 	h, err := ec.Verify(data)
 	if err == nil && h.Index != c.local {
-		err = fmt.Errorf("chunk %v: shard %d took the place of %d: %w", c.id, h.Index, c.local, objstore.Unavailable)
+		err = fmt.Errorf("chunk %v: shard %d took the place of %d: %w", c.ID, h.Index, c.local, objstore.Unavailable)
 	}
 	if err != nil {
 		return err
 	}
-	return r.send(ctx, c.id, data, c.acting[c.local])
+	return r.send(ctx, c.ID, data, c.acting[c.local])
 }

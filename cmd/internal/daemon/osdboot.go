@@ -63,6 +63,7 @@ func diskWeight(dir string) (float64, error) {
 
 // boot checks that the directory is the OSD's current one, and marks the OSD up.
 func (d *osdDaemon) boot(ctx context.Context) (*objstore.Map, error) {
+	continueHistory(d.self.Conf, d.opt.Restored, bootID())
 	if err := d.refuseCopy(); err != nil {
 		return nil, err
 	}
@@ -101,7 +102,7 @@ func (d *osdDaemon) refuseCopy() error {
 func (d *osdDaemon) announce(ctx context.Context) (*objstore.Map, error) {
 	conf, log := d.self.Conf, d.opt.Log
 	if conf.Run == "" { // otherwise the last start never learned whether it was counted
-		conf.Run = mon.NewFSID()
+		conf.Run = conf.History + "." + mon.NewFSID()
 	}
 	if err := d.self.Save(); err != nil {
 		return nil, err

@@ -1,0 +1,198 @@
+package osd
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+
+	"github.com/dgraph-io/badger/v4"
+
+	"pillarbox/objstore"
+	"pillarbox/objstore/volume"
+)
+
+const totalsFormat = 1
+
+// totals is the value of keyTotals. It summarizes the database, so that a start need
+// not read all keys. Every transaction writes it. It is valid only if it comes from
+// the last transaction, because older programs change the database without it.
+type totals struct {
+	Format int             `json:"format"`
+	Pools  map[int]PoolUse `json:"pools"`
+	// Inodes is indexed by group, for a metadata pool of Groups groups. Groups is 0
+	// until the inodes are counted.
+	Inodes  map[uint32]int64 `json:"inodes"`
+	Groups  int              `json:"groups"`
+	Indexed bool             `json:"indexed"` // the keyCleanup index is complete
+
+	// While recount runs: its group count, and the changes since its snapshot.
+	recountGroups int
+	recountDelta  map[uint32]int64
+}
+
+func (t *totals) clone() *totals {
+	if t == nil {
+		return nil
+	}
+	c := *t
+	c.Pools, c.Inodes, c.recountDelta = maps.Clone(t.Pools), maps.Clone(t.Inodes), maps.Clone(t.recountDelta)
+	return &c
+}
+
+// maxSize is an upper bound of the record's size.
+func (t *totals) maxSize() int64 {
+	if t == nil {
+		return 0
+	}
+	return int64(128 + 72*len(t.Pools) + 32*len(t.Inodes))
+}
+
+// loadTotals reads the totals if they are valid. It must precede the first transaction.
+func (o *OSD) loadTotals() error {
+	item, err := o.base.txn.Get([]byte{keyTotals})
+	if errors.Is(err, badger.ErrKeyNotFound) || err == nil && item.Version() != o.ts {
+		return nil
+	}
+	if err == nil {
+		err = item.Value(func(v []byte) error {
+			var t totals
+			if json.Unmarshal(v, &t) == nil && t.Format == totalsFormat && t.Pools != nil && t.Inodes != nil {
+				o.totals.Store(&t)
+			}
+			return nil
+		})
+	}
+	if err != nil {
+		return fmt.Errorf("read the totals: %w", err)
+	}
+	return nil
+}
+
+// ensureTotals starts new totals if there are no valid ones. It counts the chunks at
+// once, because a pool that seems empty can be removed. The rest is left to recount.
+func (o *OSD) ensureTotals() error {
+	if o.totals.Load() != nil {
+		return nil
+	}
+	if err := o.discardCheckpoint(); err != nil { // it is outdated for the same reason
+		return fmt.Errorf("discard the recovery checkpoint: %w", err)
+	}
+	t := &totals{Format: totalsFormat, Pools: map[int]PoolUse{}, Inodes: map[uint32]int64{}}
+	it := o.base.txn.NewIterator(badger.IteratorOptions{Prefix: []byte{keyChunk}})
+	defer it.Close()
+	for it.Rewind(); it.Valid(); it.Next() {
+		id, ok := parseChunkKey(it.Item().Key())
+		if !ok {
+			return fmt.Errorf("chunk key %x: %w", it.Item().Key(), objstore.Corrupt)
+		}
+		if id.Resident() {
+			continue
+		}
+		if err := it.Item().Value(func(v []byte) error { return t.addChunk(id, v, 1) }); err != nil {
+			return err
+		}
+	}
+	o.totals.Store(t)
+	return nil
+}
+
+// addChunk adds (n = 1) or subtracts (n = -1) the value of a pooled chunk's key, unless it is nil.
+func (t *totals) addChunk(id objstore.ChunkID, value []byte, n int64) error {
+	if value == nil {
+		return nil
+	}
+	loc, err := decodeLoc(value)
+	if err != nil {
+		return fmt.Errorf("location of chunk %v: %w", id, err)
+	}
+	u := t.Pools[id.Pool()]
+	t.Pools[id.Pool()] = PoolUse{u.Chunks + n, u.Bytes + n*int64(loc.Len)}
+	return nil
+}
+
+// addVolume is addChunk for a volume's record.
+func (t *totals) addVolume(m *objstore.Map, key, record []byte, n int64) error {
+	if record == nil {
+		return nil
+	}
+	inodes, err := volume.Inodes(key, record)
+	if err != nil {
+		return err
+	}
+	vol, _ := volumeOfKey(key)
+	add := func(counts map[uint32]int64, groups int) {
+		if groups == 0 {
+			return
+		}
+		pg := m.Meta().Ancestor(m.Group(vol), groups)
+		if counts[pg] += n * int64(inodes); counts[pg] == 0 {
+			delete(counts, pg)
+		}
+	}
+	add(t.Inodes, t.Groups)
+	add(t.recountDelta, t.recountGroups)
+	return nil
+}
+
+// volumeKeyOf returns the volume's key within a database key, or nil.
+func volumeKeyOf(key []byte) []byte {
+	if len(key) < 7 || key[0] != keyState || !isVolumes(key[3:]) {
+		return nil
+	}
+	return key[3:]
+}
+
+// account updates the totals and the cleanup index for a write that follows.
+func (b *batch) account(e kv) error {
+	var add func(value []byte, n int64) error
+	id, chunk := parseChunkKey(e.key)
+	switch key := volumeKeyOf(e.key); {
+	case b.totals == nil:
+		return nil
+	case volume.IsCleanupKey(key):
+		b.count, b.size = b.count+1, b.size+int64(len(e.key))+32
+		if e.value == nil {
+			return b.txn.Delete(cleanupKey(e.key))
+		}
+		return b.txn.Set(cleanupKey(e.key), []byte{})
+	case volume.IsRecordKey(key):
+		add = func(record []byte, n int64) error { return b.totals.addVolume(b.osd.Map(), key, record, n) }
+	case chunk && !id.Resident():
+		add = func(loc []byte, n int64) error { return b.totals.addChunk(id, loc, n) }
+	default:
+		return nil
+	}
+	old, err := snapshot{txn: b.txn}.get(e.key)
+	if err != nil {
+		return err
+	}
+	// A damaged value must not prevent its own replacement.
+	if add(old, -1) != nil && !chunk {
+		b.totals.Groups, b.totals.Inodes = 0, map[uint32]int64{}
+	}
+	return add(e.value, 1)
+}
+
+// writeTotals adds the totals to the current transaction.
+func (b *batch) writeTotals() error {
+	if b.totals == nil {
+		return nil
+	}
+	v, err := json.Marshal(b.totals)
+	if err == nil {
+		err = b.txn.Set([]byte{keyTotals}, v)
+	}
+	if err != nil {
+		return fmt.Errorf("write the totals: %w", err)
+	}
+	return nil
+}
+
+// adoptTotals makes the totals of a committed batch current.
+func (b *batch) adoptTotals() {
+	b.osd.totals.Store(b.totals)
+	if b.totals != nil && b.totals.Groups != b.osd.Map().Meta().PGs {
+		kick(b.osd.recountNow)
+	}
+}

@@ -1,0 +1,136 @@
+package osd
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"os"
+	"slices"
+	"testing"
+
+	"pillarbox/objstore"
+	"pillarbox/test/harness"
+)
+
+func awaitRecount(t testing.TB, o *OSD) {
+	t.Helper()
+	harness.Eventually(t, "the totals are complete", func() bool {
+		totals := o.totals.Load()
+		return totals.Indexed && totals.Groups == o.Map().Meta().PGs
+	})
+}
+
+// actAsFirstRelease makes an OSD write neither totals nor the cleanup index.
+func actAsFirstRelease(t *testing.T, o *OSD) {
+	t.Helper()
+	awaitRecount(t, o)
+	o.flushMu.Lock()
+	defer o.flushMu.Unlock()
+	o.totals.Store(nil)
+}
+
+func TestTotalsSurviveRestarts(t *testing.T) {
+	for name, c := range map[string]struct{ downgrade, crash bool }{
+		"clean": {}, "crash": {crash: true}, "downgrade": {downgrade: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			dir := t.TempDir()
+			o := open(t, dir)
+			unlinked := map[objstore.VolumeID]objstore.Ino{}
+			unlink := func(vol objstore.VolumeID) {
+				unlinked[vol] = apply(t, o, objstore.Create{Parent: objstore.VolumeRoot(vol), Mode: objstore.ModeRegular}, objstore.Committed).Attr.Ino
+			}
+			put := func(n uint64, size int) {
+				ino := apply(t, o, objstore.Create{Parent: objstore.VolumeRoot(1), Name: fmt.Sprint(n), Mode: objstore.ModeRegular}, objstore.Ordered).Attr.Ino
+				id := objstore.ChunkID{Ino: ino, Version: objstore.PooledVersion(1, 1, n)}
+				for range 2 { // the second copy replaces one that may be flushed
+					if err := errors.Join(o.flush(t.Context()), o.PutChunk(t.Context(), id, make([]byte, size))); err != nil {
+						t.Fatal(err)
+					}
+				}
+				extents := []objstore.Extent{{Len: uint32(size), Kind: objstore.Pooled, Chunk: id}}
+				apply(t, o, objstore.Write{Ino: ino, Size: uint64(size), Extents: extents}, objstore.Committed)
+			}
+			expectCleanup := func(want ...objstore.VolumeID) {
+				t.Helper()
+				var got []objstore.VolumeID
+				for pg := range uint32(o.Groups()) {
+					vols, err := o.cleanupVolumes(pg)
+					if err != nil {
+						t.Fatal(err)
+					}
+					got = append(got, vols...)
+				}
+				if slices.Sort(got); !slices.Equal(got, want) {
+					t.Fatalf("volumes to clean up: %v, want %v", got, want)
+				}
+			}
+			for vol := range objstore.VolumeID(20) {
+				initVolume(t, o, vol)
+			}
+			awaitRecount(t, o)
+			unlink(3)
+			unlink(4)
+			expectCleanup(3, 4)
+			put(1, 1000)
+			expectCleanup(3, 4)
+			if c.downgrade {
+				actAsFirstRelease(t, o)
+			}
+			apply(t, o, objstore.Purge{Vol: 3, Inos: []objstore.Ino{unlinked[3]}}, objstore.Committed)
+			unlink(5)
+			put(2, 500)
+			if c.crash {
+				crash(t, o)
+			} else if err := o.Close(); err != nil {
+				t.Fatal(err)
+			}
+			if err := os.WriteFile(o.checkpointPath(), []byte("x"), 0o600); err != nil {
+				t.Fatal(err)
+			}
+
+			o = open(t, dir)
+			if got, want := o.PoolUse(), (map[int]PoolUse{1: {2, 1500}}); !maps.Equal(got, want) {
+				t.Errorf("pool usage %v, want %v", got, want)
+			}
+			if b, err := os.ReadFile(o.checkpointPath()); err != nil || (len(b) == 0) != c.downgrade {
+				t.Errorf("the recovery checkpoint is %q, %v", b, err)
+			}
+			awaitRecount(t, o)
+			if c.crash { // the start purges unlinked files
+				files(t, 22, o)
+				expectCleanup()
+			} else {
+				files(t, 24, o)
+				expectCleanup(4, 5)
+			}
+		})
+	}
+}
+
+// A crash can end a batch after any of its transactions.
+func TestTotalsMatchAPartialBatch(t *testing.T) {
+	dir := t.TempDir()
+	o := open(t, dir)
+	awaitRecount(t, o)
+	o.flushMu.Lock()
+	b := newBatch(o)
+	for n := range uint64(2) {
+		b.next()
+		id := objstore.ChunkID{Ino: objstore.MakeIno(1, 2), Version: objstore.PooledVersion(1, 1, n)}
+		b.add([]kv{{chunkKey(id), []byte{0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 7}}})
+	}
+	o.flushErr = ErrClosed
+	o.flushMu.Unlock()
+	crash(t, o)
+	o, err := Open(t.Context(), Options{Dir: dir, ReadOnly: true})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if got := o.totals.Load(); got == nil || got.Pools[1] != (PoolUse{1, 7}) {
+		t.Errorf("totals %+v, want one chunk of 7 bytes", got)
+	}
+	if err := o.Close(); err != nil {
+		t.Error(err)
+	}
+}
