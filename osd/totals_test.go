@@ -134,3 +134,22 @@ func TestTotalsMatchAPartialBatch(t *testing.T) {
 		t.Error(err)
 	}
 }
+
+func TestInodeCountsFollowASplit(t *testing.T) {
+	f := newFabric(t, 3)
+	vols := f.splitVolumes()
+	f.setMap(withPGs(7))
+	want := map[uint32]uint64{f.m.Group(objstore.RootVolume): 1}
+	for _, vol := range vols {
+		f.putBody(vol, "m")
+		want[f.m.Group(vol)] += 2
+	}
+	harness.Eventually(t, "each group has its own inodes", func() bool {
+		got := map[uint32]uint64{}
+		for _, o := range f.all() {
+			maps.Copy(got, o.LedFiles())
+		}
+		maps.DeleteFunc(got, func(_ uint32, n uint64) bool { return n == 0 })
+		return maps.Equal(got, want)
+	})
+}
