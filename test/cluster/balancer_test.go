@@ -164,6 +164,18 @@ func TestBalancer(t *testing.T) {
 	mount, d = c.mount("mx2")
 	m.verify(mount)
 	c.stop(d)
+
+	// Groups now wait to move to a dead OSD, and keep all their replicas meanwhile.
+	c.run("osd", "in", "4", "--conf", c.admin)
+	harness.Eventually(t, "metadata groups are misplaced, and none lacks a replica", func() bool {
+		misplaced, degraded := 0, 0
+		for _, o := range adminJSON[mon.Status](c, "status").OSDs {
+			if o.Report != nil {
+				misplaced, degraded = misplaced+o.Report.Misplaced, degraded+o.Report.Degraded
+			}
+		}
+		return misplaced > 0 && misplaced == degraded
+	})
 }
 
 // TestGrowFromThreeToEightOSDs adds OSDs and placement groups while one mount delivers
@@ -204,9 +216,9 @@ func TestGrowFromThreeToEightOSDs(t *testing.T) {
 	c.stop(d)
 }
 
-// TestBalancerWithFirstRelease balances under a released mount, and then returns an
+// TestUpgradeBalancer balances under a released mount, and then returns an
 // OSD and the monitor to the released program.
-func TestBalancerWithFirstRelease(t *testing.T) {
+func TestUpgradeBalancer(t *testing.T) {
 	harness.Long(t)
 	c := newCluster(t, 4)
 	monitor, osd := c.all[0], c.all[1]
