@@ -5,8 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
-	"slices"
 	"time"
 
 	"go.etcd.io/raft/v3/raftpb"
@@ -15,10 +13,11 @@ import (
 )
 
 // leaveIfGone queues a replica for leave if the map places the group elsewhere and no
-// member has sent a message for a while.
+// leader has sent a message for a while. Other messages do not count: members that were
+// removed together keep asking each other for votes.
 func (o *OSD) leaveIfGone(ctx context.Context, g *group, m *objstore.Map, now int64) {
 	g.mu.RLock()
-	idle := !g.leads && !g.busy() && g.rn != nil && (now+int64(g.id))%leaveAfter == 0 && now-slices.Max(slices.Collect(maps.Values(g.heard))) > leaveAfter
+	idle := !g.leads && !g.busy() && g.rn != nil && (now+int64(g.id))%leaveAfter == 0 && now-max(g.heard[o.member()], g.heard[g.leader]) > leaveAfter
 	g.mu.RUnlock()
 	if !idle || o.opt.Peers == nil {
 		return
