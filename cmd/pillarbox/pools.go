@@ -92,9 +92,28 @@ func poolCreateCommand() *cli.Command {
 					return err
 				}
 			}
-			return giveChange(c, []string{"pool", "create", c.Args().First()}, options)
+			if err := giveChange(c, []string{"pool", "create", c.Args().First()}, options); err != nil {
+				return err
+			}
+			return confirmClass(c, c.Args().First())
 		},
 	}
+}
+
+// confirmClass detects a monitor of the first release, which ignores --class.
+func confirmClass(c *cli.Context, name string) error {
+	class := c.String("class")
+	if class == "" || class == "any" {
+		return nil
+	}
+	var st mon.Status
+	if err := askMons(c, []string{"status"}, nil, &st); err != nil {
+		return err
+	}
+	if p := (&objstore.Map{Pools: st.Pools}).PoolNamed(name); p != nil && string(p.Class) != class {
+		return fmt.Errorf("pool %q was created without a device class; upgrade the monitors and run 'pillarbox pool set POOL class'", name)
+	}
+	return nil
 }
 
 // chunkSize reads a size of chunks, and writes it as the monitors want it, in bytes.
