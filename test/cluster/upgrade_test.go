@@ -10,10 +10,12 @@ import (
 	"os/exec"
 	"slices"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
 	"pillarbox/mon"
+	"pillarbox/objstore"
 	"pillarbox/test/harness"
 	"pillarbox/test/mailset"
 )
@@ -290,5 +292,137 @@ func (c *cluster) wantTooNew(args ...string) {
 	_, err := c.try(args...)
 	if exit := (*exec.ExitError)(nil); !errors.As(err, &exit) || exit.ExitCode() != 6 || !strings.Contains(err.Error(), "has format 11") {
 		c.t.Errorf("the released program does not refuse the format: %v", err)
+	}
+}
+
+// TestUpgradeMapFormat upgrades a cluster as ok-to-stop allows, and tries to enable
+// map format 7 at each step. It then shows what the released program does with that map.
+func TestUpgradeMapFormat(t *testing.T) {
+	c := releasedCluster(t)
+	released := c.bin
+	c.found(3)
+	monitors, osds := []*daemon{c.all[0], c.addMon("mon.b"), c.addMon("mon.c")}, slices.Clone(c.all[1:4])
+	c.healthy(3)
+	point, oldMount := c.mount("old", "timeout=15s")
+	c.gateway("client.s3")
+	oldGateway := c.all[len(c.all)-1]
+	all := c.load(point, 1, 1)
+	all.end()
+	deliver := func(name string) error {
+		return all.deliver(point, "example.org/user0/Maildir", name, []byte(oldText(len(name), 200_000)))
+	}
+	mustDeliver := func(name string) {
+		t.Helper()
+		if err := deliver(name); err != nil {
+			t.Fatal(err)
+		}
+	}
+	refused := func(why string, args ...string) {
+		t.Helper()
+		harness.Eventually(t, "a refusal that names "+why, func() bool {
+			_, err := c.try(append(args, "--conf", c.admin)...)
+			if err == nil {
+				t.Fatalf("%v was accepted in spite of %s", args, why)
+			}
+			return strings.Contains(err.Error(), ": "+why+";")
+		})
+	}
+	enable := []string{"pool", "set", "data", "class", "hdd"}
+	c.bin = harness.Binary(t)
+	c.refused("created without a device class", "pool", "create", "cold", "--class", "hdd")
+	for _, d := range monitors[:2] {
+		c.stop(d)
+		c.upgrade(d)
+		c.healthy(3)
+	}
+	refused("mon.c (down or older release), osd.0 (older release), osd.1 (older release), osd.2 (older release)", append(enable, "--force")...)
+	c.stop(monitors[2])
+	c.upgrade(monitors[2])
+	c.healthy(3)
+	c.adminCommand("osd", "crush", "set-device-class", "hdd", "0", "1", "2")
+	for i, d := range osds {
+		if v := c.awaitOKToStop(d.name); len(v.Warnings) == 0 {
+			t.Errorf("no warning about the released OSDs before %s stops", d.name)
+		}
+		if i == 2 {
+			refused("osd.2 (older release)", append(enable, "--force")...)
+		}
+		c.stop(d)
+		mustDeliver("without " + d.name)
+		c.awaitStopReason(mon.StopQuorum, osds[(i+1)%3].name)
+		c.upgrade(d)
+	}
+	c.healthy(3)
+	refused("client.old at 127.0.0.1, client.s3 at 127.0.0.1", enable...)
+	c.adminCommand(append(enable, "--force")...)
+
+	// A running mount keeps its last map, which works until the metadata moves away.
+	mustDeliver("with format 7")
+	c.osdArgs = []string{"--class", "ssd"}
+	for i := 3; i < 6; i++ {
+		c.addOSD(i)
+	}
+	c.adminCommand("pool", "set", "meta", "class", "ssd")
+	c.awaitClasses(objstore.SSD, objstore.HDD)
+	if err := deliver("after the move"); !errors.Is(err, syscall.EIO) { // as in any outage of that release
+		t.Errorf("delivery through a mount with an outdated map: %v", err)
+	}
+	if log := oldMount.Log(); !strings.Contains(log, "cluster map has format 7") {
+		t.Errorf("the released mount does not log the format:\n%s", log)
+	}
+	oldMount.Kill()
+	oldGateway.Kill()
+	c.stop(osds[0])
+	c.stop(monitors[0])
+	token := c.run("token", "create", "osd", "--conf", c.admin)
+	c.bin = released
+	for _, args := range [][]string{
+		{"up", "--conf", c.path("client.old"), t.TempDir()}, oldGateway.args, osds[0].args, monitors[0].args,
+		{"osd", "--data", c.path("osd.6"), "--addr", harness.FreePort(t), "--token", token},
+	} {
+		if _, err := c.try(args...); err == nil || !strings.Contains(err.Error(), "has format 7") {
+			t.Errorf("the released program does not refuse the map: %v", err)
+		}
+	}
+	if st := c.monStatus(); len(st.OSDs) != 6 {
+		t.Errorf("the released OSD has joined: %+v", st.OSDs)
+	}
+	c.upgrade(monitors[0])
+	c.upgrade(osds[0])
+	c.healthy(6)
+	point, _ = c.mount("new")
+	all.verify(point)
+}
+
+// TestUpgradeNodeMapFormat checks that the released program refuses a single-node
+// store with map format 7 and leaves it intact.
+func TestUpgradeNodeMapFormat(t *testing.T) {
+	c := releasedCluster(t)
+	released := c.bin
+	all, d := c.upgradeNode()
+	c.stop(d)
+	m, err := mon.Open(t.Context(), mon.Options{Dir: c.path("node/mon")})
+	if err != nil {
+		t.Fatal(err)
+	}
+	_, err = m.Command(t.Context(), strings.Fields("osd crush set-device-class ssd 0"), nil)
+	if err == nil {
+		_, err = m.Command(t.Context(), strings.Fields("pool set meta class ssd"), nil)
+	}
+	if err := errors.Join(err, m.Close()); err != nil {
+		t.Fatal(err)
+	}
+	c.bin = released
+	_, err = c.try(d.args...)
+	if exit := (*exec.ExitError)(nil); !errors.As(err, &exit) || exit.ExitCode() != 6 || !strings.Contains(err.Error(), "has format 7") {
+		t.Errorf("the released program does not refuse the store: %v", err)
+	}
+	c.upgrade(d)
+	awaitMount(d, c.path("mnt"))
+	all.verify(c.path("mnt"))
+	c.stop(d)
+	c.bin = released // fsck reads the OSD's copy of the map, which the start has updated
+	if _, err := c.try("fsck", "--repair", "--data", c.path("node")); err == nil || !strings.Contains(err.Error(), "has format 7") {
+		t.Errorf("the released fsck does not refuse the store: %v", err)
 	}
 }

@@ -89,6 +89,10 @@ func TestRollingRestart(t *testing.T) {
 	progress("after the restarts")
 	end()
 	ok(t, "the clients", work.Wait())
+	for stored := 0; stored < int(byPostfix.sent.Load()); { // a long queue may take longer than one wait
+		before := stored
+		harness.Eventually(t, "Postfix delivers from its queue", func() bool { stored = len(maildirFiles(t, virtual)); return stored > before })
+	}
 	p.delivered(t)
 
 	check := newCheck(set[:byPostfix.sent.Load()])
