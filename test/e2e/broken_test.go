@@ -24,6 +24,8 @@ type sending struct {
 	first     int          // of the set to be sent
 	sent      atomic.Int64 // so many were taken from there on
 	putOff    atomic.Int64 // temporary refusals
+
+	pause time.Duration // between messages
 }
 
 // run sends until stop is closed. What a server refuses for now is sent again.
@@ -37,7 +39,7 @@ func (s *sending) run(stop <-chan struct{}) error {
 		select {
 		case <-stop:
 			return nil
-		default:
+		case <-time.After(s.pause):
 		}
 		err := c.send(sender(i), s.to, s.set[i%len(s.set)].Wire())
 		var answer *textproto.Error

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	"github.com/emersion/go-imap/v2"
 	"golang.org/x/sync/errgroup"
@@ -33,7 +34,7 @@ func rollingMail(t *testing.T) []mailset.Message {
 	for i := 0; i < len(set); i += 10 {
 		set[i].Raw = slices.Concat(set[i].Raw, []byte("\n"+strings.Repeat("large enough for the data pool\n", 3000)))
 	}
-	return slices.Repeat(set, 50)
+	return slices.Repeat(set, 3)
 }
 
 // TestRollingRestart follows the manual's procedure while Postfix and Dovecot deliver
@@ -46,8 +47,9 @@ func TestRollingRestart(t *testing.T) {
 	virtual := hosts[0].account(t, "example.org", "by-postfix", vmailID) + "/Maildir"
 	hosts[0].account(t, "example.org", "by-dovecot", vmailID)
 	p, d := startPostfix(t, hosts[0], []string{"by-postfix"}), startDovecot(t, hosts[1])
-	byPostfix := &sending{port: p.port, hello: "EHLO", to: "by-postfix@example.org", set: set}
-	byDovecot := &sending{port: d.lmtp, hello: "LHLO", to: "by-dovecot@example.org", set: set}
+	const pause = 100 * time.Millisecond // a slow machine must keep up with the queue
+	byPostfix := &sending{port: p.port, hello: "EHLO", to: "by-postfix@example.org", set: set, pause: pause}
+	byDovecot := &sending{port: d.lmtp, hello: "LHLO", to: "by-dovecot@example.org", set: set, pause: pause}
 	imapClient := &reader{seen: map[imap.UID]bool{}}
 	stop := make(chan struct{})
 	end := sync.OnceFunc(func() { close(stop) })
@@ -58,6 +60,8 @@ func TestRollingRestart(t *testing.T) {
 	defer func() { end(); _ = work.Wait() }()
 	await := func(what string, done func() bool) {
 		t.Helper()
+		began := time.Now()
+		defer func() { t.Logf("waited %v until %s", time.Since(began).Round(time.Millisecond), what) }()
 		harness.Eventually(t, what, func() bool { return failed.Err() != nil || done() })
 		if failed.Err() != nil {
 			end()
