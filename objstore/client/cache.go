@@ -40,12 +40,14 @@ type nameKey struct {
 
 // cache is a client's. The zero value is ready. The mutex is a leaf.
 type cache struct {
-	on    atomic.Bool // the client is told of changes
-	mu    sync.Mutex
-	vols  map[objstore.VolumeID]*cachedVolume
-	max   int64 // bytes of memory, about
-	size  int64 // of all volumes
-	found [cachedKinds]Found
+	on     atomic.Bool // the client is told of changes
+	mu     sync.Mutex
+	vols   map[objstore.VolumeID]*cachedVolume
+	max    int64 // bytes of memory, about
+	size   int64 // of all volumes
+	found  [cachedKinds]Found
+	uses   uint64            // the clock of eviction
+	latest objstore.VolumeID // the volume used last
 }
 
 type cachedVolume struct {
@@ -62,6 +64,9 @@ type cachedVolume struct {
 	whole    map[objstore.Ino]struct{} // directories of which all names are known
 	lists    map[objstore.Ino]listing
 	sets     map[objstore.Ino]*nameSet
+
+	lastUse     uint64 // in cache.uses
+	trimmedSize int64  // size after the last retain
 }
 
 // question is a moment in a volume's history.
@@ -84,6 +89,7 @@ func (c *cache) volume(v objstore.VolumeID) *cachedVolume {
 		c.vols[v] = vc
 		c.grow(vc, volumeCost)
 	}
+	c.use(v, vc)
 	return vc
 }
 
@@ -93,6 +99,7 @@ func (c *cache) good(v objstore.VolumeID) *cachedVolume {
 	if vc == nil || vc.from == nil || !vc.from.live() {
 		return nil
 	}
+	c.use(v, vc)
 	return vc
 }
 
@@ -224,18 +231,6 @@ func (c *cache) drop(v objstore.VolumeID) {
 	if vc := c.vols[v]; vc != nil {
 		c.size -= vc.size
 		delete(c.vols, v)
-	}
-}
-
-// bound forgets volumes, any of them, when all have become too much. Under mu.
-func (c *cache) bound() {
-	if c.size <= c.max {
-		return
-	}
-	for v := range c.vols {
-		if c.drop(v); c.size <= c.max/2 {
-			return
-		}
 	}
 }
 

@@ -188,7 +188,7 @@ func (c *cache) gotNames(q question, s *nameSet, dir objstore.Ino, from *stream,
 			s.names[e.Name] = nameState{true, index}
 		}
 	}
-	c.bound()
+	defer c.bound()
 	_, heard := q.of.names[nameKey{dir, name}] // since it was asked for
 	return !heard && s.lacks(name)
 }

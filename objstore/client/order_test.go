@@ -2,6 +2,7 @@ package client
 
 import (
 	"fmt"
+	"maps"
 	"math/rand/v2"
 	"slices"
 	"testing"
@@ -140,7 +141,20 @@ func (h *history) look(c *cache) {
 // TestCacheOrder has changes of this client and of others, and answers to questions,
 // come in any order: what the cache serves is never older than a change that was
 // heard of, nor than what it served before.
-func TestCacheOrder(t *testing.T) {
+func TestCacheOrder(t *testing.T) { checkCacheOrder(t, func(*cache, *rand.Rand) {}) }
+
+// The same holds when eviction discards part of a volume at any moment.
+func TestCacheOrderWithEviction(t *testing.T) {
+	checkCacheOrder(t, func(c *cache, r *rand.Rand) {
+		if vc := c.vols[7]; vc != nil && r.IntN(40) == 0 {
+			names := maps.Clone(vc.names)
+			delete(names, nameKey{objstore.VolumeRoot(7), fmt.Sprint("n", r.IntN(3))})
+			c.retain(vc, names)
+		}
+	})
+}
+
+func checkCacheOrder(t *testing.T, evict func(*cache, *rand.Rand)) {
 	const runs = 1000
 	kept, listed := 0, 0
 	for seed := range uint64(runs) {
@@ -204,6 +218,7 @@ func TestCacheOrder(t *testing.T) {
 				coming[i]()
 				coming = slices.Delete(coming, i, i+1)
 			}
+			evict(c, r)
 			h.look(c)
 		}
 		if a, ok := c.attr(dir); ok && a.Mtime > 0 {

@@ -1,0 +1,101 @@
+package client
+
+import "pillarbox/objstore"
+
+// Volumes are evicted whole, except for the root volume. It holds the name of every
+// account and every path leads through it, so it loses only the names of accounts
+// that are no longer cached.
+
+const (
+	evictionSample = 16 // volumes that compete for each eviction
+	rootShare      = 8  // a full cache trims the root volume above 1/rootShare of its size
+)
+
+// use marks a volume as used now. The caller holds mu.
+func (c *cache) use(v objstore.VolumeID, vc *cachedVolume) {
+	c.uses++
+	vc.lastUse, c.latest = c.uses, v
+}
+
+// bound evicts until the cache is within its limit. The caller holds mu.
+func (c *cache) bound() {
+	for c.size > c.max && len(c.vols) > 0 {
+		// A trim walks the whole volume, so it waits until the volume has doubled.
+		if root := c.vols[objstore.RootVolume]; root != nil && root.size > max(c.max/rootShare, 2*root.trimmedSize) {
+			c.retain(root, c.activePaths(root))
+		} else {
+			c.drop(c.victim())
+		}
+	}
+}
+
+// victim returns the volume of a random sample with the largest product of size and
+// idle time. The size matters because a busy account's cache grows without limit, and
+// would otherwise displace all quieter accounts. The root volume is the last resort.
+func (c *cache) victim() objstore.VolumeID {
+	victim, worst, sampled := objstore.RootVolume, 0.0, 0
+	consider := func(v objstore.VolumeID, vc *cachedVolume) {
+		if v == objstore.RootVolume || vc == nil {
+			return
+		}
+		if waste := float64(vc.size) * float64(c.uses-vc.lastUse+1); waste >= worst {
+			victim, worst = v, waste
+		}
+	}
+	consider(c.latest, c.vols[c.latest]) // it has probably just grown
+	for v, vc := range c.vols {
+		consider(v, vc)
+		if sampled++; sampled == evictionSample {
+			break
+		}
+	}
+	return victim
+}
+
+// activePaths returns the names in the root volume that lead to cached accounts.
+func (c *cache) activePaths(root *cachedVolume) map[nameKey]objstore.DirEntry {
+	paths := map[nameKey]objstore.DirEntry{}
+	nameOf := map[objstore.Ino]nameKey{}
+	var dirs []objstore.Ino
+	for k, e := range root.names {
+		if v := e.Ino.Volume(); v == objstore.RootVolume {
+			nameOf[e.Ino] = k
+		} else if c.vols[v] != nil {
+			paths[k], dirs = e, append(dirs, k.dir)
+		}
+	}
+	for _, dir := range dirs {
+		for k, ok := nameOf[dir]; ok; k, ok = nameOf[dir] {
+			delete(nameOf, dir)
+			paths[k], dir = root.names[k], k.dir
+		}
+	}
+	return paths
+}
+
+// retain reduces a volume to some of its names, with the attributes of their inodes
+// and directories. It builds new maps, because maps do not shrink. The caller holds mu.
+func (c *cache) retain(vc *cachedVolume, names map[nameKey]objstore.DirEntry) {
+	// Results that are in flight may be older than the discarded entries.
+	vc.gen++
+	vc.answered = vc.gen
+
+	size := volumeCost
+	if vc.order.last != nil {
+		size += orderCost
+	}
+	attrs := map[objstore.Ino]knownAttr{}
+	for k, e := range names {
+		size += nameCost + len(k.name)
+		for _, ino := range [...]objstore.Ino{k.dir, e.Ino} {
+			if a, ok := vc.attrs[ino]; ok {
+				attrs[ino] = a
+			}
+		}
+	}
+	vc.names, vc.attrs = names, attrs
+	vc.absent, vc.spans, vc.whole = map[nameKey]struct{}{}, map[objstore.Ino]span{}, map[objstore.Ino]struct{}{}
+	vc.lists, vc.sets = nil, nil
+	c.grow(vc, size+attrCost*len(attrs)-int(vc.size))
+	vc.trimmedSize = vc.size
+}
