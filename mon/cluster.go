@@ -43,6 +43,8 @@ type Report struct {
 	MapFormat int    `json:"map_format,omitempty"` // the newest that it reads; 0 from the first release
 	Run       string `json:"run,omitempty"`        // OSDInfo.Run of the process that reports
 
+	Scrub *ScrubReport `json:"scrub,omitempty"` // nil from OSDs of earlier releases
+
 	Unrenewed string `json:"unrenewed,omitempty"` // why its certificate cannot be renewed
 
 	Map *objstore.Map `json:"map,omitempty"` // that it goes by, if the monitors have told it an older one since

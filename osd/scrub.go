@@ -21,7 +21,20 @@ type Differing = scrub.Inconsistency
 // resident ones too, as fast as it can. It replaces replicas that differ from the
 // majority's, and chunks that are damaged by another OSD's copy.
 func (o *OSD) Scrub(ctx context.Context) (Scrubbed, error) {
-	s, err := o.scrubber.Scrub(ctx)
+	return o.scrubbed(o.scrubber.Scrub(ctx))
+}
+
+// ResumeScrub is Scrub, but continues an unfinished scrub if there is one.
+func (o *OSD) ResumeScrub(ctx context.Context) (Scrubbed, error) {
+	return o.scrubbed(o.scrubber.Resume(ctx))
+}
+
+// ScrubState returns the last finished scrub, and the unfinished one or nil.
+func (o *OSD) ScrubState() (Scrubbed, *scrub.Progress) {
+	return o.scrubber.Last(), o.scrubber.Progress()
+}
+
+func (o *OSD) scrubbed(s Scrubbed, err error) (Scrubbed, error) {
 	if err != nil {
 		return s, fmt.Errorf("scrub osd.%d: %w", o.opt.ID, err)
 	}
@@ -31,9 +44,8 @@ func (o *OSD) Scrub(ctx context.Context) (Scrubbed, error) {
 // scrubStore implements scrub.Store. CompareReplicas is in compare.go.
 type scrubStore struct{ o *OSD }
 
-func (s scrubStore) EachChunk(ctx context.Context, fn func([]objstore.ChunkID) error) error {
-	all := func(objstore.ChunkID) bool { return true }
-	return s.o.eachChunk(ctx, all, func(ids []objstore.ChunkID) error {
+func (s scrubStore) EachChunk(ctx context.Context, after objstore.ChunkID, counted func(int), fn func([]objstore.ChunkID) error) error {
+	return s.o.eachChunkAfter(ctx, after, counted, func(ids []objstore.ChunkID) error {
 		s.o.orphans.CheckChunks(ctx, ids)
 		s.o.recovery.Recheck(ids)
 		return fn(ids)
@@ -66,15 +78,14 @@ func (s scrubStore) Removed(id objstore.ChunkID) bool {
 	return err == nil && !referenced || objstore.Gone(err) || errors.Is(err, objstore.Elsewhere)
 }
 
-func (s scrubStore) LedGroups() (pgs []uint32) {
+func (s scrubStore) Groups() (groups []scrub.Group) {
+	meta := s.o.Map().Meta()
 	for _, g := range s.o.hosted() {
 		g.mu.RLock()
-		if g.leads {
-			pgs = append(pgs, g.id)
-		}
+		groups = append(groups, scrub.Group{PG: g.id, Parent: meta.Ancestor(g.id, max(int(g.id), meta.InitialPGs())), Leads: g.leads})
 		g.mu.RUnlock()
 	}
-	return pgs
+	return groups
 }
 
 func (s scrubStore) Paused() bool { return s.o.Map().HasFlag(objstore.FlagNoScrub) }

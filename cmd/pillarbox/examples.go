@@ -91,6 +91,8 @@ var examples = map[string][]string{
 	"pillarbox scrub": {
 		"pillarbox scrub",
 		"pillarbox scrub 0 2",
+		"pillarbox scrub --status",
+		"pillarbox scrub --resume 2",
 		"pillarbox scrub --data /var/lib/pillarbox",
 	},
 	"pillarbox verify": {"pillarbox verify --data /var/lib/pillarbox --key-file mail.keys --pool cloud=cloud.json cloud"},

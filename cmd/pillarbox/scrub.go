@@ -1,6 +1,7 @@
 package main
 
 import (
+	"context"
 	"fmt"
 	"io"
 	"strconv"
@@ -12,6 +13,7 @@ import (
 
 	"pillarbox/cachefs/stack"
 	"pillarbox/cmd/internal/adminapi"
+	"pillarbox/mon"
 )
 
 func scrubCommand() *cli.Command {
@@ -20,22 +22,28 @@ func scrubCommand() *cli.Command {
 		Usage:     "verify replicas and chunks on OSDs and repair damage",
 		ArgsUsage: "[OSD...]",
 		Description: "Scrubs the given OSDs, all OSDs that are up, or a running single-node store, and waits for the result. Exits with 9 if a damaged chunk has " +
-			"no good copy or metadata replicas differ. OSDs also scrub automatically about once a week.",
-		Flags:  reportFlags(),
+			"no good copy or metadata replicas differ. OSDs also scrub automatically about once a week, and resume an interrupted scrub in the background.",
+		Flags: append(reportFlags(),
+			&cli.BoolFlag{Name: "resume", Usage: "continue an unfinished scrub at full speed instead of starting again"},
+			&cli.BoolFlag{Name: "status", Usage: "show the progress of scrubs without starting one"},
+		),
 		Action: runScrub,
 	}
 }
 
 func runScrub(c *cli.Context) error {
+	if c.Bool("status") && c.Bool("resume") {
+		return usageError("--status cannot be combined with --resume")
+	}
 	scrub := scrubCluster
 	if c.String("data") != "" {
 		scrub = scrubNode
 	}
 	answers, err := scrub(c)
-	if err == nil {
-		err = show(c, answers, func(w io.Writer) error { return writeScrubs(w, answers) })
+	if err != nil || c.Bool("status") {
+		return err
 	}
-	if err != nil {
+	if err := show(c, answers, func(w io.Writer) error { return writeScrubs(w, answers) }); err != nil {
 		return err
 	}
 	return scrubVerdict(answers)
@@ -47,7 +55,12 @@ func scrubNode(c *cli.Context) (answers []adminapi.ScrubResult, err error) {
 			return nil, usageError("no OSD %q: a single-node store has only osd.0", arg)
 		}
 	}
-	err = adminapi.Scrub.Follow(c.Context, adminapi.Store(c.String("data")), adminapi.None{}, func(a *adminapi.ScrubResult) bool {
+	status := nodeStatus(c.String("data"))
+	if c.Bool("status") {
+		return nil, showScrubStatus(c, status, nil)
+	}
+	defer followScrubs(c.Context, status, nil)()
+	err = adminapi.Scrub.Follow(c.Context, adminapi.Store(c.String("data")), adminapi.ScrubRequest{Resume: c.Bool("resume")}, func(a *adminapi.ScrubResult) bool {
 		if a != nil {
 			answers = append(answers, *a)
 		}
@@ -64,13 +77,23 @@ func scrubCluster(c *cli.Context) ([]adminapi.ScrubResult, error) {
 	defer cluster.Close()
 	m := cluster.Map
 	var answers []adminapi.ScrubResult
+	var named []int
 	for _, arg := range c.Args().Slice() {
 		id, err := strconv.Atoi(strings.TrimPrefix(arg, "osd."))
 		if err != nil || m.OSD(id) == nil {
 			return nil, usageError("no OSD %q", arg)
 		}
 		answers = append(answers, adminapi.ScrubResult{OSD: id})
+		named = append(named, id)
 	}
+	status := func(ctx context.Context) (*mon.Status, error) {
+		st := &mon.Status{}
+		return st, cluster.Member.Mons.Command(ctx, []string{"status"}, nil, st)
+	}
+	if c.Bool("status") {
+		return nil, showScrubStatus(c, status, named)
+	}
+	defer followScrubs(c.Context, status, named)()
 	if len(answers) == 0 {
 		for _, o := range m.OSDs {
 			if o.Up {
@@ -85,6 +108,8 @@ func scrubCluster(c *cli.Context) ([]adminapi.ScrubResult, error) {
 			conn, err := cluster.Conns.Conn(a.OSD)
 			if err != nil {
 				a.Error = err.Error()
+			} else if c.Bool("resume") {
+				a.Set(conn.ResumeScrub(c.Context))
 			} else {
 				a.Set(conn.Scrub(c.Context))
 			}
@@ -104,6 +129,11 @@ func writeScrubs(w io.Writer, answers []adminapi.ScrubResult) error {
 		return err
 	}
 	for _, a := range answers {
+		if len(a.Skipped) > 0 {
+			if _, err := fmt.Fprintf(w, "INCOMPLETE osd.%d did not compare placement groups %v: a replica was unreachable or leadership moved\n", a.OSD, a.Skipped); err != nil {
+				return err
+			}
+		}
 		for _, d := range a.Replicas {
 			how := "DIFFERENT"
 			if d.Replaced {
@@ -136,7 +166,7 @@ func scrubVerdict(answers []adminapi.ScrubResult) error {
 	case differ > 0:
 		return failure(exitDamaged, "%d placement groups have replicas that differ", differ)
 	case failed > 0:
-		return fmt.Errorf("%d of %d OSDs could not be scrubbed", failed, len(answers))
+		return fmt.Errorf("%d of %d OSDs could not be scrubbed; 'pillarbox scrub --resume OSD...' continues where they stopped", failed, len(answers))
 	}
 	return nil
 }

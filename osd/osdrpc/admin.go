@@ -14,12 +14,23 @@ type adminServer struct {
 	s *Server
 }
 
-func (a *adminServer) Scrub(ctx context.Context, _ *osdv1.ScrubRequest) (*osdv1.Scrubbed, error) {
-	s, err := a.s.backend.Scrub(ctx)
+// scrubResumer is a Backend that can continue an unfinished scrub. Others start again.
+type scrubResumer interface {
+	ResumeScrub(ctx context.Context) (osd.Scrubbed, error)
+}
+
+var _ scrubResumer = (*osd.OSD)(nil)
+
+func (a *adminServer) Scrub(ctx context.Context, req *osdv1.ScrubRequest) (*osdv1.Scrubbed, error) {
+	scrub := a.s.backend.Scrub
+	if r, ok := a.s.backend.(scrubResumer); ok && req.GetResume() {
+		scrub = r.ResumeScrub
+	}
+	s, err := scrub(ctx)
 	if err != nil {
 		return nil, err
 	}
-	m := &osdv1.Scrubbed{Ended: s.Ended.Unix(), Chunks: uint64(s.Chunks), Healed: uint64(s.Healed), Bad: uint64(s.Bad), Groups: uint64(s.Groups)}
+	m := &osdv1.Scrubbed{Ended: s.Ended.Unix(), Chunks: uint64(s.Chunks), Healed: uint64(s.Healed), Bad: uint64(s.Bad), Groups: uint64(s.Groups), Skipped: s.Skipped}
 	for _, d := range s.Replicas {
 		m.Replicas = append(m.Replicas, &osdv1.Differing{Pg: d.PG, What: []byte(d.What), Replaced: d.Replaced})
 	}
@@ -29,11 +40,20 @@ func (a *adminServer) Scrub(ctx context.Context, _ *osdv1.ScrubRequest) (*osdv1.
 // Scrub has the OSD compare replicas, read all its chunks and heal what is damaged, and
 // waits for it. NotPermitted: the caller is no admin.
 func (c *Conn) Scrub(ctx context.Context) (osd.Scrubbed, error) {
-	m, err := osdv1.NewAdminClient(c.short).Scrub(ctx, &osdv1.ScrubRequest{})
+	return c.scrub(ctx, &osdv1.ScrubRequest{})
+}
+
+// ResumeScrub is Scrub, but continues an unfinished scrub if there is one.
+func (c *Conn) ResumeScrub(ctx context.Context) (osd.Scrubbed, error) {
+	return c.scrub(ctx, &osdv1.ScrubRequest{Resume: true})
+}
+
+func (c *Conn) scrub(ctx context.Context, req *osdv1.ScrubRequest) (osd.Scrubbed, error) {
+	m, err := osdv1.NewAdminClient(c.short).Scrub(ctx, req)
 	if err != nil {
 		return osd.Scrubbed{}, c.fail(ctx, err)
 	}
-	s := osd.Scrubbed{Ended: time.Unix(m.GetEnded(), 0), Chunks: int(m.GetChunks()), Healed: int(m.GetHealed()), Bad: int(m.GetBad()), Groups: int(m.GetGroups())}
+	s := osd.Scrubbed{Ended: time.Unix(m.GetEnded(), 0), Chunks: int(m.GetChunks()), Healed: int(m.GetHealed()), Bad: int(m.GetBad()), Groups: int(m.GetGroups()), Skipped: m.GetSkipped()}
 	for _, d := range m.GetReplicas() {
 		s.Replicas = append(s.Replicas, osd.Differing{PG: d.GetPg(), What: string(d.GetWhat()), Replaced: d.GetReplaced()})
 	}

@@ -8,7 +8,7 @@ import (
 	"pillarbox/objstore/durable"
 )
 
-func load[T Result | savedDamage](name string, into *T) error {
+func load[T savedState | savedDamage](name string, into *T) error {
 	b, err := os.ReadFile(name)
 	if err != nil {
 		return err
@@ -19,7 +19,7 @@ func load[T Result | savedDamage](name string, into *T) error {
 	return nil
 }
 
-func save[T Result | savedDamage](name string, value T) error {
+func save[T savedState | savedDamage](name string, value T) error {
 	b, err := json.Marshal(value)
 	if err != nil {
 		return err

@@ -12,7 +12,6 @@ import (
 	"fmt"
 	"io/fs"
 	"log/slog"
-	"math/rand/v2"
 	"path/filepath"
 	"slices"
 	"sync"
@@ -23,26 +22,21 @@ import (
 	"pillarbox/objstore"
 )
 
-const (
-	interval      = 7 * 24 * time.Hour
-	firstWithin   = 24 * time.Hour // of the first start
-	retryInterval = time.Hour
-	scheduledRate = 16 << 20 // bytes per second
-	resultFile    = "scrub.json"
-)
+const resultFile = "scrub.json"
 
 // Store is the part of an OSD that a Scrubber uses.
 type Store interface {
-	// EachChunk calls fn with batches of all chunks on the OSD.
-	EachChunk(ctx context.Context, fn func([]objstore.ChunkID) error) error
+	// EachChunk calls fn with batches of the chunks that follow after, in a fixed
+	// order that begins after the zero ID. It first passes their number to counted.
+	EachChunk(ctx context.Context, after objstore.ChunkID, counted func(int), fn func([]objstore.ChunkID) error) error
 	// Verify reads a chunk and returns its size. It fails with NotFound or Corrupt.
 	Verify(ctx context.Context, id objstore.ChunkID) (int, error)
 	// Repair replaces a damaged chunk with good data from other OSDs and returns its size.
 	Repair(ctx context.Context, id objstore.ChunkID) (int, error)
 	// Removed reports whether the OSD neither has the chunk nor should have it.
 	Removed(id objstore.ChunkID) bool
-	// LedGroups lists the placement groups that the OSD leads.
-	LedGroups() []uint32
+	// Groups lists the placement groups with a replica on the OSD, in ascending order.
+	Groups() []Group
 	// CompareReplicas compares the metadata replicas of a group, reading at most
 	// rate bytes per second, and replaces those that differ. It calls report when
 	// the comparison ends and again after a replacement. Complete means that every
@@ -50,6 +44,13 @@ type Store interface {
 	CompareReplicas(ctx context.Context, pg uint32, rate int, report func(complete bool, d *Inconsistency)) error
 	// Paused reports whether scheduled scrubs are turned off.
 	Paused() bool
+}
+
+// Group is a metadata placement group.
+type Group struct {
+	PG     uint32
+	Parent uint32 // the group that it split off, or PG
+	Leads  bool
 }
 
 // Result is the outcome of one scrub.
@@ -61,6 +62,17 @@ type Result struct {
 
 	Groups   int             `json:"groups,omitempty"` // placement groups whose replicas were all compared
 	Replicas []Inconsistency `json:"replicas,omitempty"`
+
+	// Skipped lists the placement groups that were due and not fully compared, because
+	// a replica did not respond or leadership moved. The scrub is complete if there are none.
+	Skipped []uint32 `json:"skipped,omitempty"`
+}
+
+// savedState is the content of resultFile. Earlier releases ignore Unfinished, and
+// drop it when they finish a scrub.
+type savedState struct {
+	Result
+	Unfinished *position `json:"unfinished,omitempty"`
 }
 
 // Inconsistency describes a placement group whose replicas differ.
@@ -93,18 +105,25 @@ type Scrubber struct {
 
 	running sync.Mutex // held during a scrub; before mu
 
-	mu   sync.Mutex // a leaf
-	last Result
+	requestEnded chan struct{} // wakes the schedule
+
+	mu            sync.Mutex // a leaf
+	last          Result
+	unfinished    *position
+	active        bool // a pass is working on unfinished
+	requests      int  // calls of Scrub and Resume in progress
+	stopScheduled context.CancelCauseFunc
 }
 
 // New loads the results that earlier runs saved in dir.
 func New(store Store, dir string, clock clockwork.Clock, log *slog.Logger) *Scrubber {
-	s := &Scrubber{store: store, clock: clock, log: log, file: filepath.Join(dir, resultFile)}
-	err := load(s.file, &s.last)
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+	s := &Scrubber{store: store, clock: clock, log: log, file: filepath.Join(dir, resultFile), requestEnded: make(chan struct{}, 1)}
+	var saved savedState
+	if err := load(s.file, &saved); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		log.Warn("cannot read the last scrub result; scrubbing now", "err", err)
-		s.last = Result{Ended: clock.Now().Add(-interval)}
+		saved = savedState{Result: Result{Ended: clock.Now().Add(-interval)}}
 	}
+	s.last, s.unfinished = saved.Result, saved.Unfinished
 	s.damage = loadDamage(dir, s.last.Bad, log)
 	return s
 }
@@ -116,136 +135,130 @@ func (s *Scrubber) Last() Result {
 	return s.last
 }
 
-// RunSchedule scrubs once a week until ctx ends. A scrub that a restart
-// interrupted starts over. Groups whose replicas differ are compared hourly,
-// because the replica that decides the majority may have returned.
-func (s *Scrubber) RunSchedule(ctx context.Context) {
-	wait := rand.N(firstWithin)
-	if !s.Last().Ended.IsZero() {
-		wait = s.untilDue()
+// Progress returns the state of the unfinished scrub, or nil if there is none.
+func (s *Scrubber) Progress() *Progress {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	p := s.unfinished
+	if p == nil {
+		return nil
 	}
-	for s.sleep(ctx, wait) == nil {
-		wait = retryInterval
-		if s.store.Paused() {
-			continue
-		}
-		if err := s.runDue(ctx); err == nil {
-			wait = s.untilDue()
-		} else if ctx.Err() == nil {
-			s.log.Warn("scrub failed; retrying in an hour", "err", err)
-		}
+	return &Progress{
+		Started: p.Started, Running: s.active, Groups: len(p.Done), TotalGroups: len(p.Done) + len(p.Pending),
+		Chunks: p.Chunks, TotalChunks: p.Total,
 	}
-}
-
-func (s *Scrubber) untilDue() time.Duration {
-	last := s.Last()
-	wait := max(0, s.clock.Until(last.Ended.Add(interval)))
-	if len(last.unrepaired()) > 0 {
-		wait = min(wait, retryInterval)
-	}
-	return wait
-}
-
-func (s *Scrubber) runDue(ctx context.Context) error {
-	s.running.Lock()
-	defer s.running.Unlock()
-	last := s.Last()
-	if s.clock.Since(last.Ended) < interval {
-		return s.compare(ctx, last.unrepaired(), scheduledRate)
-	}
-	_, err := s.scrub(ctx, scheduledRate)
-	return err
 }
 
 // Scrub compares the replicas of the groups that the OSD leads and verifies
-// every chunk, at full speed.
-func (s *Scrubber) Scrub(ctx context.Context) (Result, error) {
+// every chunk, at full speed. It replaces an unfinished scrub.
+func (s *Scrubber) Scrub(ctx context.Context) (Result, error) { return s.request(ctx, false) }
+
+// Resume is Scrub, but continues an unfinished scrub if there is one.
+func (s *Scrubber) Resume(ctx context.Context) (Result, error) { return s.request(ctx, true) }
+
+func (s *Scrubber) request(ctx context.Context, resume bool) (Result, error) {
+	defer s.preempt()()
 	s.running.Lock()
 	defer s.running.Unlock()
-	return s.scrub(ctx, 0)
+	if ctx.Err() != nil {
+		return Result{}, context.Cause(ctx)
+	}
+	return s.scrub(ctx, &pass{s: s}, resume)
 }
 
-// scrub reads at most rate bytes per second; 0 means no limit.
-func (s *Scrubber) scrub(ctx context.Context, rate int) (Result, error) {
-	led := s.store.LedGroups()
+// scrub runs a pass. The caller holds running.
+func (s *Scrubber) scrub(ctx context.Context, p *pass, resume bool) (Result, error) {
+	s.begin(p, resume)
+	err := p.run(ctx)
+	r := Result{Chunks: p.Chunks, Healed: p.Healed, Bad: p.Bad, Groups: p.Compared}
 	s.mu.Lock()
-	s.last.Groups = 0
+	s.active = false
+	if err == nil {
+		r.Ended, r.Replicas = s.clock.Now().Round(time.Second), s.last.Replicas
+		r.Skipped = slices.Sorted(slices.Values(slices.Concat(p.Skipped, p.Pending)))
+		s.last, s.unfinished = r, nil
+	}
+	s.mu.Unlock()
+	if err != nil {
+		return r, err
+	}
+	if len(r.Skipped) > 0 {
+		s.log.Warn("scrub incomplete: some placement groups were not compared", "pgs", r.Skipped)
+	}
+	s.damage.setUnlisted(p.Unlisted)
+	return r, s.save()
+}
+
+// begin sets the position at which a pass starts.
+func (s *Scrubber) begin(p *pass, resume bool) {
+	groups := s.store.Groups()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.active = true
+	if resume && s.unfinished != nil {
+		p.position = *s.unfinished
+		return
+	}
+	p.Started = s.clock.Now().Round(time.Second)
 	// The leaders of other groups report their own differences.
 	s.last.Replicas = slices.DeleteFunc(slices.Clone(s.last.Replicas), func(d Inconsistency) bool {
-		return d.Replaced || !slices.Contains(led, d.PG)
+		return d.Replaced || !slices.ContainsFunc(groups, func(g Group) bool { return g.PG == d.PG && g.Leads })
 	})
-	s.mu.Unlock()
+}
 
-	var r Result
-	if err := s.compare(ctx, led, rate); err != nil {
-		return r, err
-	}
-	if err := s.verifyChunks(ctx, rate, &r); err != nil {
-		return r, err
-	}
-	r.Ended = s.clock.Now().Round(time.Second)
+func (s *Scrubber) publish(p position) {
 	s.mu.Lock()
-	r.Groups, r.Replicas = s.last.Groups, s.last.Replicas
-	s.last = r
+	defer s.mu.Unlock()
+	s.unfinished = &p
+}
+
+// save writes the damage list first, so that a saved position is never past
+// damage that a crash could forget. The caller holds running.
+func (s *Scrubber) save() error {
+	s.mu.Lock()
+	state := savedState{s.last, s.unfinished}
 	s.mu.Unlock()
-	return r, errors.Join(s.damage.save(), save(s.file, r))
-}
-
-func (s *Scrubber) compare(ctx context.Context, pgs []uint32, rate int) error {
-	for _, pg := range pgs {
-		err := s.store.CompareReplicas(ctx, pg, rate, func(complete bool, d *Inconsistency) {
-			s.mu.Lock()
-			defer s.mu.Unlock()
-			s.last.Replicas = slices.DeleteFunc(slices.Clone(s.last.Replicas), func(d Inconsistency) bool { return d.PG == pg })
-			if d != nil {
-				s.last.Replicas = append(s.last.Replicas, *d)
-			}
-			if complete {
-				s.last.Groups++
-			}
-		})
-		if ctx.Err() != nil {
-			return context.Cause(ctx)
-		}
-		if err != nil && !errors.Is(err, objstore.Elsewhere) {
-			s.log.Warn("replicas not compared", "pg", pg, "err", err)
-		}
+	if err := s.damage.save(); err != nil {
+		return err
 	}
-	return nil
+	return save(s.file, state)
 }
 
-func (s *Scrubber) verifyChunks(ctx context.Context, rate int, r *Result) error {
-	unlisted := 0
-	err := s.store.EachChunk(ctx, func(ids []objstore.ChunkID) error {
-		for _, id := range ids {
-			state, size, err := s.check(ctx, id)
-			if err != nil {
-				return err
-			}
-			switch state {
-			case removed:
-				continue
-			case repaired:
-				r.Healed++
-			case damaged:
-				r.Bad++
-				if !s.damage.add(id, s.clock.Now().Add(repairInterval)) {
-					unlisted++
-				}
-			}
-			r.Chunks++
-			if rate > 0 {
-				if err := s.sleep(ctx, time.Duration(size)*time.Second/time.Duration(rate)); err != nil {
-					return err
-				}
-			}
+// comparison is how far the comparison of a group's replicas got.
+type comparison int
+
+const (
+	unreplicated comparison = iota // there is only one replica
+	notLeader
+	incomplete
+	compared
+)
+
+// compare reads at most rate bytes per second; 0 means no limit. It fails only when ctx ends.
+func (s *Scrubber) compare(ctx context.Context, pg uint32, rate int) (outcome comparison, _ error) {
+	err := s.store.CompareReplicas(ctx, pg, rate, func(complete bool, d *Inconsistency) {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		s.last.Replicas = slices.DeleteFunc(slices.Clone(s.last.Replicas), func(d Inconsistency) bool { return d.PG == pg })
+		if d != nil {
+			s.last.Replicas = append(s.last.Replicas, *d)
 		}
-		return nil
+		if complete {
+			outcome = compared
+		} else if outcome != compared {
+			outcome = incomplete
+		}
 	})
-	if err == nil {
-		s.damage.setUnlisted(unlisted)
+	switch {
+	case ctx.Err() != nil:
+		return incomplete, context.Cause(ctx)
+	case errors.Is(err, objstore.Elsewhere):
+		return notLeader, nil
+	case err != nil:
+		s.log.Warn("replicas not compared", "pg", pg, "err", err)
+		return incomplete, nil
 	}
-	return err
+	return outcome, nil
 }
 
 type chunkState int

@@ -1,6 +1,7 @@
 package scrub
 
 import (
+	"cmp"
 	"context"
 	"log/slog"
 	"maps"
@@ -40,9 +41,12 @@ func (f *fakeStore) with(fn func()) {
 	fn()
 }
 
-func (f *fakeStore) EachChunk(_ context.Context, fn func([]objstore.ChunkID) error) error {
+func (f *fakeStore) EachChunk(_ context.Context, after objstore.ChunkID, counted func(int), fn func([]objstore.ChunkID) error) error {
 	var ids []objstore.ChunkID
 	f.with(func() { f.walks, ids = f.walks+1, slices.Collect(maps.Keys(f.chunks)) })
+	ids = slices.DeleteFunc(ids, func(id objstore.ChunkID) bool { return id.Ino <= after.Ino })
+	slices.SortFunc(ids, func(a, b objstore.ChunkID) int { return cmp.Compare(a.Ino, b.Ino) })
+	counted(len(ids))
 	return fn(ids)
 }
 
@@ -73,7 +77,7 @@ func (f *fakeStore) Removed(id objstore.ChunkID) bool {
 	return err == objstore.NotFound
 }
 
-func (f *fakeStore) LedGroups() []uint32 { return []uint32{7} }
+func (f *fakeStore) Groups() []Group { return []Group{{PG: 7, Parent: 7, Leads: true}} }
 
 func (f *fakeStore) CompareReplicas(_ context.Context, pg uint32, _ int, report func(bool, *Inconsistency)) error {
 	var d *Inconsistency

@@ -52,7 +52,7 @@ var (
 
 	Warmup  = Stream[TreeRequest, WarmupLine]{endpoint{http.MethodPost, "/warmup"}}
 	Migrate = Stream[MigrateRequest, MigrateLine]{endpoint{http.MethodPost, "/migrate"}}
-	Scrub   = Stream[None, *ScrubResult]{endpoint{http.MethodPost, "/scrub"}} // nil until the end
+	Scrub   = Stream[ScrubRequest, *ScrubResult]{endpoint{http.MethodPost, "/scrub"}} // nil until the end
 )
 
 // Failure carries an error in a response.
@@ -132,6 +132,11 @@ type MigrateLine struct {
 	Failure
 }
 
+// ScrubRequest starts a scrub.
+type ScrubRequest struct {
+	Resume bool `json:"resume,omitempty"` // continue an unfinished scrub
+}
+
 // ScrubResult is the outcome of one OSD's scrub.
 type ScrubResult struct {
 	OSD      int             `json:"osd"`
@@ -141,12 +146,14 @@ type ScrubResult struct {
 	Bad      int             `json:"bad"`
 	Groups   int             `json:"groups"`
 	Replicas []osd.Differing `json:"replicas,omitempty"`
+	Skipped  []uint32        `json:"skipped,omitempty"` // placement groups that were not compared
 	Error    string          `json:"error,omitempty"`
 }
 
 // Set fills in what an OSD's Scrub returned.
 func (r *ScrubResult) Set(s osd.Scrubbed, err error) {
 	r.Ended, r.Chunks, r.Healed, r.Bad, r.Groups, r.Replicas = s.Ended, s.Chunks, s.Healed, s.Bad, s.Groups, s.Replicas
+	r.Skipped = s.Skipped
 	if err != nil {
 		r.Error = err.Error()
 	}

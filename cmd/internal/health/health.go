@@ -71,6 +71,11 @@ func Report(ctx context.Context, o *osd.OSD) mon.Report {
 		Pools: map[int]mon.PoolUse{}, Quorums: st.Quorums,
 		Misplaced: st.Misplaced, Files: o.LedFiles(),
 	}
+	last, p := o.ScrubState()
+	r.Scrub = &mon.ScrubReport{Ended: last.Ended, Skipped: len(last.Skipped)}
+	if s := r.Scrub; p != nil {
+		s.Started, s.Running, s.Groups, s.TotalGroups, s.Chunks, s.TotalChunks = p.Started, p.Running, p.Groups, p.TotalGroups, p.Chunks, p.TotalChunks
+	}
 	if st.Failure != nil {
 		r.Failure = terminal.Escape(st.Failure.Error())
 	}

@@ -61,11 +61,15 @@ func (m *mount) command(ctx context.Context, c adminapi.CommandRequest) (r admin
 	return r, nil
 }
 
-func (m *mount) scrub(none) (adminapi.Job[*adminapi.ScrubResult], error) {
+func (m *mount) scrub(req adminapi.ScrubRequest) (adminapi.Job[*adminapi.ScrubResult], error) {
+	scrub := m.Local.OSD.Scrub
+	if req.Resume {
+		scrub = m.Local.OSD.ResumeScrub
+	}
 	var result adminapi.ScrubResult
 	return adminapi.Job[*adminapi.ScrubResult]{
 		Run: func(ctx context.Context) error {
-			result.Set(m.Local.OSD.Scrub(ctx))
+			result.Set(scrub(ctx))
 			return nil
 		},
 		Line: func(done bool, _ error) *adminapi.ScrubResult {

@@ -29,6 +29,7 @@ const (
 
 type ScrubRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
+	Resume        bool                   `protobuf:"varint,1,opt,name=resume,proto3" json:"resume,omitempty"` // continue an unfinished scrub
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -63,6 +64,13 @@ func (*ScrubRequest) Descriptor() ([]byte, []int) {
 	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{0}
 }
 
+func (x *ScrubRequest) GetResume() bool {
+	if x != nil {
+		return x.Resume
+	}
+	return false
+}
+
 type Scrubbed struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Ended         int64                  `protobuf:"varint,1,opt,name=ended,proto3" json:"ended,omitempty"` // seconds since 1970
@@ -71,6 +79,7 @@ type Scrubbed struct {
 	Bad           uint64                 `protobuf:"varint,4,opt,name=bad,proto3" json:"bad,omitempty"`
 	Groups        uint64                 `protobuf:"varint,5,opt,name=groups,proto3" json:"groups,omitempty"`
 	Replicas      []*Differing           `protobuf:"bytes,6,rep,name=replicas,proto3" json:"replicas,omitempty"`
+	Skipped       []uint32               `protobuf:"varint,7,rep,packed,name=skipped,proto3" json:"skipped,omitempty"` // placement groups
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -143,6 +152,13 @@ func (x *Scrubbed) GetGroups() uint64 {
 func (x *Scrubbed) GetReplicas() []*Differing {
 	if x != nil {
 		return x.Replicas
+	}
+	return nil
+}
+
+func (x *Scrubbed) GetSkipped() []uint32 {
+	if x != nil {
+		return x.Skipped
 	}
 	return nil
 }
@@ -6402,15 +6418,17 @@ var File_osd_osdrpc_osdv1_osd_proto protoreflect.FileDescriptor
 const file_osd_osdrpc_osdv1_osd_proto_rawDesc = "" +
 	"\n" +
 	"\x1aosd/osdrpc/osdv1/osd.proto\x12\x10pillarbox.osd.v1\x1a\n" +
-	"raft.proto\"\x0e\n" +
-	"\fScrubRequest\"\xb3\x01\n" +
+	"raft.proto\"&\n" +
+	"\fScrubRequest\x12\x16\n" +
+	"\x06resume\x18\x01 \x01(\bR\x06resume\"\xcd\x01\n" +
 	"\bScrubbed\x12\x14\n" +
 	"\x05ended\x18\x01 \x01(\x03R\x05ended\x12\x16\n" +
 	"\x06chunks\x18\x02 \x01(\x04R\x06chunks\x12\x16\n" +
 	"\x06healed\x18\x03 \x01(\x04R\x06healed\x12\x10\n" +
 	"\x03bad\x18\x04 \x01(\x04R\x03bad\x12\x16\n" +
 	"\x06groups\x18\x05 \x01(\x04R\x06groups\x127\n" +
-	"\breplicas\x18\x06 \x03(\v2\x1b.pillarbox.osd.v1.DifferingR\breplicas\"K\n" +
+	"\breplicas\x18\x06 \x03(\v2\x1b.pillarbox.osd.v1.DifferingR\breplicas\x12\x18\n" +
+	"\askipped\x18\a \x03(\rR\askipped\"K\n" +
 	"\tDiffering\x12\x0e\n" +
 	"\x02pg\x18\x01 \x01(\rR\x02pg\x12\x12\n" +
 	"\x04what\x18\x02 \x01(\fR\x04what\x12\x1a\n" +

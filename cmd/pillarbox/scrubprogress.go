@@ -1,0 +1,141 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"slices"
+	"sync"
+	"text/tabwriter"
+	"time"
+
+	"github.com/urfave/cli/v2"
+
+	"pillarbox/cmd/internal/adminapi"
+	"pillarbox/mon"
+)
+
+// statusSource fetches the status of a cluster or of a single-node store.
+type statusSource func(context.Context) (*mon.Status, error)
+
+func nodeStatus(data string) statusSource {
+	return func(ctx context.Context) (*mon.Status, error) {
+		return adminapi.Health.Call(ctx, adminapi.Store(data), adminapi.None{})
+	}
+}
+
+// scrubState is one OSD in the output of scrub --status.
+type scrubState struct {
+	OSD   int    `json:"osd"`
+	State string `json:"state"`
+	mon.ScrubReport
+}
+
+// scrubStates describes the given OSDs, or all if there are none.
+func scrubStates(st *mon.Status, osds []int) []scrubState {
+	states := []scrubState{}
+	for _, o := range st.OSDs {
+		if len(osds) > 0 && !slices.Contains(osds, o.ID) {
+			continue
+		}
+		s := scrubState{OSD: o.ID, State: "unknown"}
+		if o.Up && o.Report != nil && o.Report.Scrub != nil {
+			s.ScrubReport = *o.Report.Scrub
+			switch {
+			case s.Running:
+				s.State = "running"
+			case !s.Started.IsZero():
+				s.State = "interrupted"
+			default:
+				s.State = "idle"
+			}
+		}
+		states = append(states, s)
+	}
+	return states
+}
+
+func showScrubStatus(c *cli.Context, source statusSource, osds []int) error {
+	st, err := source(c.Context)
+	if err != nil {
+		return err
+	}
+	states := scrubStates(st, osds)
+	return show(c, states, func(w io.Writer) error { return writeScrubStates(w, states) })
+}
+
+func writeScrubStates(w io.Writer, states []scrubState) error {
+	when := func(t time.Time) string {
+		if t.IsZero() {
+			return "-"
+		}
+		return t.Local().Format(time.DateTime)
+	}
+	part := func(done, total int) string {
+		if total == 0 {
+			return "-"
+		}
+		return fmt.Sprintf("%d/%d", done, total)
+	}
+	text := "OSD\tSTATE\tSTARTED\tGROUPS\tCHUNKS\tLAST FINISHED\n"
+	for _, s := range states {
+		last := when(s.Ended)
+		if s.Skipped > 0 {
+			last += fmt.Sprintf(", incomplete: %d groups skipped", s.Skipped)
+		}
+		text += fmt.Sprintf("osd.%d\t%s\t%s\t%s\t%s\t%s\n", s.OSD, s.State, when(s.Started), part(s.Groups, s.TotalGroups), part(s.Chunks, s.TotalChunks), last)
+	}
+	t := tabwriter.NewWriter(w, 0, 8, 2, ' ', 0)
+	if _, err := io.WriteString(t, text); err != nil {
+		return err
+	}
+	return t.Flush()
+}
+
+// followScrubs draws a progress bar on a terminal until stop is called.
+func followScrubs(ctx context.Context, source statusSource, osds []int) (stop func()) {
+	b := newBar("scrubbing")
+	if b.p == nil {
+		return func() {}
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	var drawing sync.WaitGroup
+	drawing.Go(func() {
+		defer b.close()
+		started := map[int]mon.ScrubReport{}
+		for {
+			select {
+			case <-ctx.Done():
+				return
+			case <-time.After(time.Second):
+			}
+			// The scrub itself reports failures.
+			if st, err := source(ctx); err == nil {
+				b.show(sumScrubs(started, scrubStates(st, osds)))
+			}
+		}
+	})
+	return func() { cancel(); drawing.Wait() }
+}
+
+// sumScrubs updates seen and returns the content of the progress bar. OSDs that have
+// finished stay in the sum.
+func sumScrubs(seen map[int]mon.ScrubReport, states []scrubState) (what string, done, total int64) {
+	for _, s := range states {
+		if r, ok := seen[s.OSD]; s.Running {
+			seen[s.OSD] = s.ScrubReport
+		} else if ok && s.State == "idle" {
+			r.Groups, r.Chunks = r.TotalGroups, r.TotalChunks
+			seen[s.OSD] = r
+		}
+	}
+	var groups, totalGroups int64
+	for _, r := range seen {
+		groups, totalGroups = groups+int64(r.Groups), totalGroups+int64(r.TotalGroups)
+		done, total = done+int64(r.Chunks), total+int64(r.TotalChunks)
+	}
+	if total == 0 {
+		return "comparing replicas", groups, totalGroups
+	}
+	return "verifying chunks", done, total
+}
