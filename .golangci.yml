@@ -3,7 +3,7 @@ version: "2"
 run:
   tests: true
   allow-serial-runners: true
-  build-tags: [beside, ceph, crushtool]
+  build-tags: [beside, ceph, crushtool, scale]
 linters:
   default: standard
 issues:

@@ -40,7 +40,7 @@ SHELL = /bin/bash
 .SHELLFLAGS = -eu -o pipefail -c
 .DEFAULT_GOAL = build
 
-.PHONY: build install-deps test-deps test-full-deps run runner test test-full test-upgrade docs vet unit fuzz posix crash cluster s3 outside soak e2e bench bench-beside bench-mail bench-s3 test-ceph lint crush-compare proto clean
+.PHONY: build install-deps test-deps test-full-deps run runner test test-full test-upgrade docs vet unit fuzz posix crash cluster s3 outside soak e2e bench bench-beside bench-mail bench-s3 bench-scale test-ceph lint crush-compare proto clean
 
 build:
 	go build -buildvcs=auto $(if $(TAGS),-tags $(TAGS)) -o bin/pillarbox ./cmd/pillarbox
@@ -149,6 +149,12 @@ bench-beside: test-deps
 # turns: LMTP by 16 connections, and 50 IMAP clients. LOAD="-load-rounds 10" measures longer.
 bench-mail: test-deps
 	go test -tags beside -count=1 -timeout 120m -v -run '^TestMailBeside$$' ./test/e2e $(LOAD)
+
+# Compares the costs of a small and a large cluster; see docs/sizing.md.
+# SCALE="-accounts 200 -messages 2000" sets the small one's size.
+bench-scale: test-deps
+	@command -v ss >/dev/null || apt-get install -y --no-install-recommends iproute2
+	go test -tags scale -count=1 -timeout 0 -v ./test/scale $(SCALE)
 
 # Runs the conformance suite of outside pools, and mail servers over a store with one,
 # against Ceph's gateway and Ceph itself, which it sets up and takes away again.
