@@ -2,7 +2,6 @@ package mon
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"maps"
@@ -16,23 +15,12 @@ import (
 )
 
 const (
-	// The balancer's state is outside the map, because a monitor of the first release
-	// drops unknown fields when it changes the map.
-	keyBalancerMode = "pillarbox/balancer/mode"
-	keyBalancerStep = "pillarbox/balancer/step"
-
 	balanceEvery   = time.Second
 	balanceTimeout = 30 * time.Second
 	// balanceDelay is how long the map must be unchanged before balancing starts, so that
 	// an admin can add several disks first. It is also the pause after an empty plan.
 	balanceDelay = time.Minute
 )
-
-// balancerMode is the value of keyBalancerMode.
-type balancerMode struct {
-	Off   bool   `json:"off,omitempty"`
-	Epoch uint64 `json:"epoch"` // of the map when the mode was set; this map needs no delay
-}
 
 // BalancerStep is a change of the map that the balancer made.
 type BalancerStep struct {
@@ -61,8 +49,6 @@ func (t *epochTimer) observe(now time.Time, epoch uint64) time.Duration {
 type balancerView struct {
 	cm       *objstore.Map
 	reports  map[int]Report
-	mode     balancerMode
-	last     BalancerStep
 	age      time.Duration // of the map
 	monsDown []string
 	outdated []string // daemons that ignore Pool.Leaders
@@ -76,12 +62,6 @@ func (m *Monitor) balancerView(ctx context.Context) (v balancerView, err error) 
 		return v, err
 	}
 	v.age = m.mapAge.observe(time.Now(), v.cm.Epoch)
-	if v.mode, err = readValue[balancerMode](ctx, m, keyBalancerMode); err != nil {
-		return v, err
-	}
-	if v.last, err = readValue[BalancerStep](ctx, m, keyBalancerStep); err != nil {
-		return v, err
-	}
 	v.monsDown, v.outdated, err = m.unreadyDaemons(ctx, v.reports)
 	return v, err
 }
@@ -141,8 +121,9 @@ func (v *balancerView) obstacle() string {
 
 // scope returns the work that the balancer may do now.
 func (v *balancerView) scope() balance.Scope {
-	underWay := v.cm.Epoch == v.last.Epoch && v.last.Placed+v.last.Moved+v.last.Leaders > 0
-	if !v.mode.Off && (underWay || v.age >= balanceDelay || v.cm.Epoch == v.mode.Epoch) {
+	b := v.cm.Balancer
+	underWay := v.cm.Epoch == b.StepEpoch && b.Placed+b.Moved+b.Leaders > 0
+	if !b.Off && (underWay || v.age >= balanceDelay || v.cm.Epoch == b.OnEpoch) {
 		return balance.Everything
 	}
 	return balance.PlaceOnly
@@ -170,7 +151,6 @@ func (v *balancerView) usage() balance.Usage {
 // emptyPlan identifies the last plan that found nothing to do.
 type emptyPlan struct {
 	epoch uint64
-	mode  balancerMode
 	scope balance.Scope
 	at    time.Time
 }
@@ -213,30 +193,32 @@ func (m *Monitor) balanceOnce(ctx context.Context, idle *emptyPlan) error {
 		return nil
 	}
 	scope := v.scope()
-	if idle.epoch == v.cm.Epoch && idle.mode == v.mode && idle.scope == scope && time.Since(idle.at) < balanceDelay {
+	if idle.epoch == v.cm.Epoch && idle.scope == scope && time.Since(idle.at) < balanceDelay {
 		return nil
 	}
 	usage := v.usage()
 	step, pools := balance.Plan(v.cm, usage, scope)
 	if step.Empty() {
 		if len(usage.Files) >= v.cm.Meta().PGs { // otherwise the counts are about to arrive
-			*idle = emptyPlan{v.cm.Epoch, v.mode, scope, time.Now()}
+			*idle = emptyPlan{v.cm.Epoch, scope, time.Now()}
 		}
 		return nil
 	}
 	next, err := m.Update(ctx, func(cm *objstore.Map) error {
-		mode, err := readValue[balancerMode](ctx, m, keyBalancerMode)
-		if err == nil && (cm.Epoch != v.cm.Epoch || mode != v.mode) {
-			err = errPlanOutdated
+		if cm.Epoch != v.cm.Epoch {
+			return errPlanOutdated
 		}
-		cm.Pools = pools
-		return err
+		cm.Pools, cm.Balancer = pools, objstore.Balancer{
+			Off: cm.Balancer.Off, StepEpoch: cm.Epoch + 1, StepTime: time.Now().Unix(),
+			Placed: step.Placed, Moved: step.Moved, Leaders: step.Leaders, Removed: step.Removed,
+		}
+		return nil
 	})
 	if err != nil {
 		return err
 	}
 	m.log.Info("the balancer took a step", "epoch", next.Epoch, "step", step.String())
-	return writeValue(ctx, m, keyBalancerStep, BalancerStep{step, next.Epoch, time.Now().UTC().Truncate(time.Second)})
+	return nil
 }
 
 // dropLeaders removes all leader preferences. An older OSD ignores them and an older
@@ -250,35 +232,4 @@ func (m *Monitor) dropLeaders(ctx context.Context, outdated []string) error {
 		m.log.Info("removed the leader preferences, because daemons run an older release", "daemons", outdated)
 	}
 	return err
-}
-
-// readValue decodes the JSON value of a key. A missing key yields the zero value.
-func readValue[T balancerMode | BalancerStep](ctx context.Context, m *Monitor, key string) (value T, err error) {
-	res, err := m.client.Get(ctx, key)
-	if err != nil {
-		return value, fmt.Errorf("read %s: %w", key, m.cause(err))
-	}
-	if len(res.Kvs) == 0 {
-		return value, nil
-	}
-	b, err := unseal(key, res.Kvs[0].Value)
-	if err != nil {
-		return value, err
-	}
-	if err := json.Unmarshal(b, &value); err != nil {
-		return value, fmt.Errorf("decode %s: %w: %w", key, err, objstore.Corrupt)
-	}
-	return value, nil
-}
-
-func writeValue[T balancerMode | BalancerStep](ctx context.Context, m *Monitor, key string, value T) error {
-	b, err := json.Marshal(value)
-	if err != nil {
-		return fmt.Errorf("encode %s: %w", key, err)
-	}
-	if _, err := m.client.Put(ctx, key, seal(key, b)); err != nil {
-		return fmt.Errorf("write %s: %w", key, m.cause(err))
-	}
-	m.etcd.Server.Backend().ForceCommit()
-	return nil
 }

@@ -6,18 +6,22 @@ import (
 	"strings"
 	"testing"
 
+	clientv3 "go.etcd.io/etcd/client/v3"
+
 	"pillarbox/objstore"
 )
 
 // balancedCluster is a real monitor whose OSDs exist only as reports.
 type balancedCluster struct {
 	t    *testing.T
+	dir  string
 	m    *Monitor
 	idle emptyPlan
 }
 
 func newBalancedCluster(t *testing.T, osds int) *balancedCluster {
-	c := &balancedCluster{t: t, m: open(t, t.TempDir())}
+	c := &balancedCluster{t: t, dir: t.TempDir()}
+	c.m = open(t, c.dir)
 	c.update(func(cm *objstore.Map) {
 		cm.OSDs = nil
 		for id := range osds {
@@ -48,10 +52,14 @@ func (c *balancedCluster) current() *objstore.Map {
 }
 
 // report makes every OSD report a clean state, except as fn changes it for osd.0.
-// The reports have no lease, so a slow machine does not expire them.
+// The reports have a long lease, so a slow machine does not expire them.
 func (c *balancedCluster) report(fn func(*Report)) {
 	c.t.Helper()
 	cm := c.current()
+	lease, err := c.m.client.Grant(c.t.Context(), 3600)
+	if err != nil {
+		c.t.Fatal(err)
+	}
 	for _, o := range cm.OSDs {
 		r := Report{Epoch: cm.Epoch, Total: 1 << 40, Free: 1 << 40, MapFormat: objstore.MapFormat, Files: map[uint32]uint64{}}
 		for pg := range uint32(cm.Meta().PGs) {
@@ -65,7 +73,7 @@ func (c *balancedCluster) report(fn func(*Report)) {
 		}
 		b, err := json.Marshal(r)
 		if key := fmt.Sprint(prefixBeat, o.ID); err == nil {
-			_, err = c.m.client.Put(c.t.Context(), key, seal(key, b))
+			_, err = c.m.client.Put(c.t.Context(), key, seal(key, b), clientv3.WithLease(lease.ID))
 		}
 		if err != nil {
 			c.t.Fatal(err)
@@ -98,6 +106,14 @@ func (c *balancedCluster) balancer(word string) *BalancerStatus {
 	return st.(*BalancerStatus)
 }
 
+// turn switches the balancer, and lets the OSDs report on the resulting map.
+func (c *balancedCluster) turn(word string) *BalancerStatus {
+	c.t.Helper()
+	c.balancer(word)
+	c.report(func(*Report) {})
+	return c.balancer("status")
+}
+
 // health returns each detail as "CODE: detail".
 func (c *balancedCluster) health() (text string) {
 	c.t.Helper()
@@ -116,9 +132,10 @@ func TestBalancerWaits(t *testing.T) {
 	if st := c.balancer("status"); c.steps() || !st.Active || !strings.Contains(st.Reason, "balancing starts in") {
 		t.Errorf("right after a map change: %+v", st)
 	}
+	c.turn("on")
 	waits := func(reason string) {
 		t.Helper()
-		if st := c.balancer("on"); c.steps() || st.State != BalancerWaiting || !strings.Contains(st.Reason, reason) {
+		if st := c.balancer("status"); c.steps() || st.State != BalancerWaiting || !strings.Contains(st.Reason, reason) {
 			t.Errorf("%+v, want no step because of %q", st, reason)
 		}
 	}
@@ -140,16 +157,18 @@ func TestBalancerWaits(t *testing.T) {
 	}
 	for _, flag := range []string{objstore.FlagNoRebalance, objstore.FlagNoRecover} {
 		c.update(func(cm *objstore.Map) { cm.Flags = []string{flag} })
+		c.turn("on")
 		waits(flag)
 	}
 	c.update(func(cm *objstore.Map) { cm.Flags, cm.OSDs[2].Up = nil, false })
+	c.turn("on")
 	waits("osd.2 is down")
 	c.update(func(cm *objstore.Map) { cm.OSDs[2].Up = true })
-	c.balancer("on")
-	if st := c.balancer("off"); st.Active || c.steps() {
+	c.turn("on")
+	if st := c.turn("off"); st.Active || c.steps() {
 		t.Errorf("turned off: %+v", st)
 	}
-	if c.balancer("on"); !c.steps() || c.steps() {
+	if c.turn("on"); !c.steps() || c.steps() {
 		t.Error("want exactly one step until the OSDs report on it")
 	}
 	c.report(func(*Report) {})
@@ -165,7 +184,7 @@ func TestBalancerWaits(t *testing.T) {
 
 func TestOlderOSDRemovesLeaderPreferences(t *testing.T) {
 	c := newBalancedCluster(t, 3)
-	c.balancer("off")
+	c.turn("off")
 	c.update(func(cm *objstore.Map) { cm.Meta().Leaders = map[uint32]int{3: cm.Acting(cm.Meta(), 3)[1]} })
 	if c.steps() {
 		t.Fatal("the preference was removed without cause")
@@ -190,7 +209,7 @@ func TestRecommendAndPlaceGroups(t *testing.T) {
 		t.Errorf("during an upgrade: %s", got)
 	}
 	c.report(func(*Report) {})
-	c.balancer("off")
+	c.turn("off")
 	c.update(func(cm *objstore.Map) { p := cm.Meta(); p.FirstPGs, p.PlacedPGs, p.PGs = 64, 64, 128 })
 	c.converge()
 	if st := c.balancer("status"); st.State != BalancerIdle || st.Pools[0].PlacedPGs != 128 || st.Pools[1].Upmaps > 0 || c.health() != "" {
@@ -211,10 +230,25 @@ func TestMovesAreNotDegraded(t *testing.T) {
 	expect("PG_DEGRADED", func(r *Report) { r.Degraded, r.Misplaced = 2, 1 })
 	expect("PG_MISPLACED", func(r *Report) { r.Degraded, r.Misplaced, r.Receiving = 2, 2, 1 })
 	c.report(func(*Report) {})
-	if c.balancer("on"); !c.steps() {
+	if c.turn("on"); !c.steps() {
 		t.Fatal("no step")
 	}
 	expect("PG_MISPLACED", func(r *Report) { r.Epoch-- })
 	expect("PG_MISPLACED", func(r *Report) { r.Receiving = 1 })
 	expect("PG_DEGRADED", func(r *Report) { r.Degraded = 1 })
+}
+
+func TestBalancerStateSurvivesRestart(t *testing.T) {
+	c := newBalancedCluster(t, 6)
+	if c.turn("on"); !c.steps() {
+		t.Fatal("no step")
+	}
+	c.turn("off")
+	if err := c.m.Close(); err != nil {
+		t.Fatal(err)
+	}
+	c.m = open(t, c.dir)
+	if st := c.balancer("status"); st.Active || st.LastStep == nil || st.LastStep.Moved == 0 {
+		t.Errorf("after a restart: %+v", st)
+	}
 }

@@ -3,6 +3,8 @@ package mon
 import (
 	"context"
 	"fmt"
+	"slices"
+	"strings"
 	"time"
 
 	"pillarbox/mon/balance"
@@ -50,11 +52,21 @@ func (m *Monitor) cmdBalancerStatus(ctx context.Context, _ []string, _ map[strin
 // switchBalancer returns the command 'balancer on' or 'balancer off'.
 func switchBalancer(on bool) func(*Monitor, context.Context, []string, map[string]string) (any, error) {
 	return func(m *Monitor, ctx context.Context, args []string, options map[string]string) (any, error) {
-		cm, err := m.Map(ctx)
+		v, err := m.balancerView(ctx)
 		if err != nil {
 			return nil, err
 		}
-		if err := writeValue(ctx, m, keyBalancerMode, balancerMode{Off: !on, Epoch: cm.Epoch}); err != nil {
+		if on && v.scope() == balance.Everything || !on && v.cm.Balancer.Off {
+			return v.status(), nil
+		}
+		if i := slices.IndexFunc(v.outdated, func(name string) bool { return strings.HasPrefix(name, "mon.") }); i >= 0 && !on {
+			return nil, fmt.Errorf("%s runs an older release and would lose this setting; upgrade the monitors first: %w", v.outdated[i], objstore.NotPermitted)
+		}
+		_, err = m.Update(ctx, func(cm *objstore.Map) error {
+			cm.Balancer.Off, cm.Balancer.OnEpoch = !on, cm.Epoch+1
+			return nil
+		})
+		if err != nil {
 			return nil, err
 		}
 		return m.cmdBalancerStatus(ctx, args, options)
@@ -62,10 +74,11 @@ func switchBalancer(on bool) func(*Monitor, context.Context, []string, map[strin
 }
 
 func (v *balancerView) status() *BalancerStatus {
-	st, usage := &BalancerStatus{Active: !v.mode.Off, Pools: []PoolBalance{}}, v.usage()
+	st, usage := &BalancerStatus{Active: !v.cm.Balancer.Off, Pools: []PoolBalance{}}, v.usage()
 	st.State, st.Reason = v.state(usage)
-	if v.last.Epoch > 0 {
-		st.LastStep = &v.last
+	if b := v.cm.Balancer; b.StepEpoch > 0 {
+		step := balance.Step{Placed: b.Placed, Moved: b.Moved, Leaders: b.Leaders, Removed: b.Removed}
+		st.LastStep = &BalancerStep{step, b.StepEpoch, time.Unix(b.StepTime, 0).UTC()}
 	}
 	for i := range v.cm.Pools {
 		if p := &v.cm.Pools[i]; p.Outside == nil {
@@ -80,7 +93,7 @@ func (v *balancerView) status() *BalancerStatus {
 
 func (v *balancerView) state(usage balance.Usage) (BalancerState, string) {
 	if why := v.obstacle(); why != "" {
-		if v.last.Epoch == v.cm.Epoch && len(v.outdated)+len(v.monsDown) == 0 {
+		if v.cm.Balancer.StepEpoch == v.cm.Epoch && len(v.outdated)+len(v.monsDown) == 0 {
 			return BalancerWorking, why
 		}
 		return BalancerWaiting, why
@@ -96,7 +109,7 @@ func (v *balancerView) state(usage balance.Usage) (BalancerState, string) {
 			return BalancerWaiting, fmt.Sprintf("the OSDs for the next placement group of pool %s are too full", p.Name)
 		}
 	}
-	if v.mode.Off {
+	if v.cm.Balancer.Off {
 		return BalancerIdle, ""
 	}
 	if len(usage.Files) < v.cm.Meta().PGs {

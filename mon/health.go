@@ -90,11 +90,7 @@ func (m *Monitor) Status(ctx context.Context) (*Status, error) {
 	if newest := newerMap(cm, there); newest != nil {
 		st.note("MON_FORGOT", HealthErr, "the monitors have an older cluster map than the OSDs (%d reason)", []string{forgotten(cm, newest).Error()})
 	}
-	step, err := readValue[BalancerStep](ctx, m, keyBalancerStep)
-	if err != nil {
-		return nil, err
-	}
-	st.check(cm, m.outage.observe(time.Now(), leaderless(cm, there) > 0), step.Epoch == cm.Epoch)
+	st.check(cm, m.outage.observe(time.Now(), leaderless(cm, there) > 0), cm.Balancer.StepEpoch == cm.Epoch)
 	if few := poolsWithFewPGs(cm); len(few) > 0 {
 		// Groups cannot split during an upgrade, and the warning would hold up the next restart.
 		if down, outdated, err := m.unreadyDaemons(ctx, there); err != nil || len(down)+len(outdated) == 0 {

@@ -143,6 +143,7 @@ type Map struct {
 	Rules       []PoolRule `json:"rules,omitempty"`
 	Flags       []string   `json:"flags,omitempty"`
 	Ratios      Ratios     `json:"ratios,omitzero"`
+	Balancer    Balancer   `json:"balancer,omitzero"`
 
 	placed atomic.Pointer[placement]
 }
@@ -151,7 +152,7 @@ type Map struct {
 func (m *Map) Clone() *Map {
 	c := &Map{FSID: m.FSID, Epoch: m.Epoch, Format: m.Format, VolumeDepth: m.VolumeDepth, Founder: m.Founder}
 	c.Mons, c.OSDs, c.Pools, c.Flags = slices.Clone(m.Mons), slices.Clone(m.OSDs), slices.Clone(m.Pools), slices.Clone(m.Flags)
-	c.Rules, c.Ratios = slices.Clone(m.Rules), m.Ratios
+	c.Rules, c.Ratios, c.Balancer = slices.Clone(m.Rules), m.Ratios, m.Balancer
 	for i := range c.Pools {
 		p := &c.Pools[i]
 		p.Upmaps, p.Leaders = slices.Clone(p.Upmaps), maps.Clone(p.Leaders)
