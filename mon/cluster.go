@@ -43,7 +43,9 @@ type Report struct {
 	MapFormat int    `json:"map_format,omitempty"` // the newest that it reads; 0 from the first release
 	Run       string `json:"run,omitempty"`        // OSDInfo.Run of the process that reports
 
-	Scrub *ScrubReport `json:"scrub,omitempty"` // nil from OSDs of earlier releases
+	Scrub          *ScrubReport `json:"scrub,omitempty"`           // nil from OSDs of earlier releases
+	ReceivingBytes uint64       `json:"receiving_bytes,omitempty"` // of small bodies that the Receiving replicas are known to lack
+	MissingBytes   uint64       `json:"missing_bytes,omitempty"`   // of the Missing chunks
 
 	Unrenewed string `json:"unrenewed,omitempty"` // why its certificate cannot be renewed
 

@@ -29,9 +29,11 @@ type Stats struct {
 	Misplaced int // of Degraded, groups that have enough up-to-date voters on other OSDs
 
 	Receiving int            // replicas that wait for a snapshot from their leader
-	BytesLeft int64          // of small bodies that these replicas are known to lack
 	Damaged   []objstore.Ino // the files that own the Bad chunks
 	Failure   error          // why the OSD, or one of its groups, refuses all requests
+
+	ReceivingBytes int64 // of small bodies that the Receiving replicas are known to lack
+	MissingBytes   int64 // of the Missing chunks
 }
 
 // Stats counts.
@@ -42,6 +44,7 @@ func (o *OSD) Stats() (s Stats) {
 	damage := o.scrubber.Damage()
 	s.Bad, s.Damaged, s.Replicas = damage.Chunks, damage.Inodes, o.scrubber.Last().Replicas
 	s.Moved, s.Seen, s.Lost, s.Missing, s.Copied = p.Bytes, p.Scanned, p.Lost, p.Missing, p.Copied
+	s.MissingBytes = p.MissingBytes
 	if err := o.flushFailure.Load(); err != nil {
 		s.Failure = *err
 	}
@@ -58,7 +61,7 @@ func (g *group) count(m *objstore.Map, s *Stats) {
 	defer g.mu.RUnlock()
 	s.Groups++
 	if g.pulling || g.catchUp.staged != 0 {
-		s.BytesLeft += g.catchUp.bytesLeft.Load()
+		s.ReceivingBytes += g.catchUp.bytesLeft.Load()
 	}
 	switch {
 	case g.err != nil && !errors.Is(g.err, objstore.Elsewhere): // Elsewhere: a snapshot replaces it

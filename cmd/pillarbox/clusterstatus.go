@@ -29,6 +29,10 @@ type progress struct {
 	looking bool   // there may be more
 	looked  uint64 // percent of the chunks looked at
 	moved   uint64 // bytes, since the OSDs started
+
+	leftBytes      uint64 // of the chunks left
+	receiving      int    // metadata replicas that wait for a snapshot
+	receivingBytes uint64 // of small bodies that they are known to lack
 }
 
 func progressOf(st *mon.Status) (p progress) {
@@ -39,6 +43,9 @@ func progressOf(st *mon.Status) (p progress) {
 			continue
 		}
 		p.left, p.moved, p.looking = p.left+r.Missing, p.moved+r.Moved, p.looking || r.Unchecked
+		p.leftBytes += r.MissingBytes
+		p.receiving += r.Receiving
+		p.receivingBytes += r.ReceivingBytes
 		var chunks uint64
 		for _, u := range r.Pools {
 			chunks += u.Chunks
@@ -56,10 +63,24 @@ func progressOf(st *mon.Status) (p progress) {
 }
 
 func (p progress) String() string {
-	if p.looking {
-		return fmt.Sprintf("%d chunks to go, %d %% scanned", p.left, p.looked)
+	s := fmt.Sprintf("%d chunks to go", p.left)
+	if p.leftBytes > 0 {
+		s += fmt.Sprintf(" (%s)", humanize.IBytes(p.leftBytes))
 	}
-	return fmt.Sprintf("%d chunks to go", p.left)
+	if p.looking {
+		s += fmt.Sprintf(", %d %% scanned", p.looked)
+	}
+	return s
+}
+
+// catchUp describes the snapshot transfers. The bytes are a lower bound, because a
+// replica finds its missing bodies while it compares itself with the leader.
+func (p progress) catchUp() string {
+	s := fmt.Sprintf("%d metadata replicas to go", p.receiving)
+	if p.receivingBytes > 0 {
+		s += fmt.Sprintf(" (at least %s)", humanize.IBytes(p.receivingBytes))
+	}
+	return s
 }
 
 func writeCluster(w io.Writer, st *mon.Status) error {
@@ -92,7 +113,11 @@ func writeCluster(w io.Writer, st *mon.Status) error {
 		fmt.Fprintf(tw, "\t%s\n", line)
 	}
 	fmt.Fprintf(tw, "volumes\t%d groups with a leader, %d degraded\n", leads, degraded)
-	if p := progressOf(st); p.left > 0 || p.looking {
+	p := progressOf(st)
+	if p.receiving > 0 {
+		fmt.Fprintf(tw, "catch-up\t%s\n", p.catchUp())
+	}
+	if p.left > 0 || p.looking {
 		fmt.Fprintf(tw, "recovery\t%v\n", p)
 	}
 	fmt.Fprintf(tw, "space\t%s, %s used, %s free (raw)\n", humanize.IBytes(st.Total), humanize.IBytes(st.Total-st.Free), humanize.IBytes(st.Free))
@@ -171,6 +196,9 @@ func writeChanges(w io.Writer, was, is *mon.Status, at time.Time, passed time.Du
 		line("epoch %d", is.Epoch)
 	}
 	then, now := progressOf(was), progressOf(is)
+	if now.catchUp() != then.catchUp() {
+		line("catch-up: %s", now.catchUp())
+	}
 	moved := now.moved - min(now.moved, then.moved) // less: an OSD started anew
 	if moved > 0 || now.left != then.left {
 		line("recovery: %v, %s/s", now, humanize.IBytes(uint64(float64(moved)/passed.Seconds())))

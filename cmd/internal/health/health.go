@@ -70,6 +70,7 @@ func Report(ctx context.Context, o *osd.OSD) mon.Report {
 		Bad: st.Bad, Damaged: st.Damaged[:min(len(st.Damaged), mon.MaxDamaged)], Unasked: st.Unasked,
 		Pools: map[int]mon.PoolUse{}, Quorums: st.Quorums,
 		Misplaced: st.Misplaced, Files: o.LedFiles(),
+		ReceivingBytes: uint64(st.ReceivingBytes), MissingBytes: uint64(st.MissingBytes),
 	}
 	last, p := o.ScrubState()
 	r.Scrub = &mon.ScrubReport{Ended: last.Ended, Skipped: len(last.Skipped)}
