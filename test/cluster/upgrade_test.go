@@ -426,3 +426,21 @@ func TestUpgradeNodeMapFormat(t *testing.T) {
 		t.Errorf("the released fsck does not refuse the store: %v", err)
 	}
 }
+
+// TestUpgradeUnfinishedTransfer checks that the released program refuses an OSD that
+// was stopped during a snapshot transfer.
+func TestUpgradeUnfinishedTransfer(t *testing.T) {
+	c := releasedCluster(t)
+	point := t.TempDir()
+	d := c.start("node", "up", "--data", c.path("node"), "--s3", "off", point)
+	awaitMount(d, point)
+	c.stop(d)
+	dir := c.path("node/osd.0")
+	if err := errors.Join(os.RemoveAll(dir), os.Mkdir(dir, 0o700)); err != nil {
+		t.Fatal(err)
+	}
+	harness.Unpack(t, "../../osd/testdata/transfers-2.tar.zst", dir)
+	if _, err := c.try("fsck", "--data", c.path("node")); err == nil || !strings.Contains(err.Error(), "the OSD's format is 2, this program knows 1") {
+		t.Errorf("the released program does not refuse the format: %v", err)
+	}
+}

@@ -1,0 +1,21 @@
+package osdrpc
+
+import (
+	"errors"
+	"testing"
+
+	"pillarbox/objstore"
+)
+
+// TestSnapshotIsOptional checks the error that makes a peer fall back to PullGroup.
+// The cluster tests cover transfers between real OSDs.
+func TestSnapshotIsOptional(t *testing.T) {
+	a := newAuthority(t)
+	_, addr := serve(t, a, 3, "", &fake{}, ServerOptions{})
+	if _, err := connect(t, addr, 3, a.config(t, "osd", "osd.4")).OpenSnapshot(t.Context(), 1); !errors.Is(err, objstore.Unsupported) {
+		t.Errorf("a backend without snapshots: %v", err)
+	}
+	if _, err := connect(t, addr, 3, a.config(t, "client", "client.mx1")).OpenSnapshot(t.Context(), 1); !errors.Is(err, objstore.NotPermitted) {
+		t.Errorf("a client opens a snapshot: %v", err)
+	}
+}

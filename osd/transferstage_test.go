@@ -1,0 +1,338 @@
+package osd
+
+import (
+	"bytes"
+	"context"
+	"encoding/binary"
+	"errors"
+	"maps"
+	"math/rand/v2"
+	"testing"
+
+	"go.etcd.io/raft/v3"
+	"go.etcd.io/raft/v3/raftpb"
+
+	"pillarbox/objstore"
+	"pillarbox/objstore/volume"
+	"pillarbox/test/harness"
+)
+
+// wholePeers connects a receiver to a leader as the first release's Peers did. It
+// carries no Raft messages, so the test decides when transfers happen.
+type wholePeers struct{ leader *OSD }
+
+func (wholePeers) Send(int, []RaftMessage) {}
+
+func (wholePeers) Peer(int) (Peer, error) { return nil, objstore.Unavailable }
+
+func (p wholePeers) PullGroup(ctx context.Context, _ int, pg uint32, take func(GroupPiece) error) error {
+	return p.leader.PullGroup(ctx, pg, take)
+}
+
+// diffPeers adds SnapshotPeers.
+type diffPeers struct {
+	wholePeers
+	spy *snapshotSpy
+}
+
+func (p diffPeers) OpenSnapshot(ctx context.Context, _ int, pg uint32) (Snapshot, error) {
+	snap, err := p.leader.OpenSnapshot(ctx, pg)
+	return spiedSnapshot{snap, p.spy, context.WithoutCancel(ctx)}, err
+}
+
+func openReceiver(t *testing.T, dir string, peers Peers) *OSD {
+	t.Helper()
+	opt := testOptions(dir)
+	opt.ID, opt.Peers = 1, peers
+	o, err := Open(t.Context(), opt)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() {
+		if err := o.Close(); err != nil {
+			t.Error(err)
+		}
+	})
+	return o
+}
+
+// stageSnapshot stages the leader's state of a group without installing it.
+func stageSnapshot(t *testing.T, o *OSD, pg uint32) *transfer {
+	t.Helper()
+	g, err := o.groupFor(pg, &raftpb.Message{Type: raftpb.MsgSnap.Enum()})
+	if err != nil {
+		t.Fatal(err)
+	}
+	tr := &transfer{g: g}
+	if err := tr.receive(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	return tr
+}
+
+func installSnapshot(t *testing.T, o *OSD, pg uint32) *transfer {
+	t.Helper()
+	tr := stageSnapshot(t, o, pg)
+	if _, err := tr.install(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	return tr
+}
+
+// commitDelta logs raw writes on a leader.
+func commitDelta(t *testing.T, o *OSD, pg uint32, d volume.Delta) {
+	t.Helper()
+	g := o.groups[pg].Load()
+	g.mu.Lock()
+	_, err := g.propose(d)
+	g.mu.Unlock()
+	if err = errors.Join(err, o.flush(t.Context())); err != nil {
+		t.Fatal(err)
+	}
+	harness.Eventually(t, "the delta is flushed", func() bool {
+		err := o.flush(t.Context())
+		g.mu.RLock()
+		defer g.mu.RUnlock()
+		return err == nil && g.hard.applied == g.last
+	})
+}
+
+// volumesOf returns the first n volumes of a group.
+func volumesOf(pg uint32, n int) (vols []objstore.VolumeID) {
+	for v := objstore.VolumeID(1); len(vols) < n; v++ {
+		if testMap("test").Group(v) == pg {
+			vols = append(vols, v)
+		}
+	}
+	return vols
+}
+
+func testKey(vol objstore.VolumeID, i int) []byte {
+	return binary.BigEndian.AppendUint32(append(binary.BigEndian.AppendUint32(nil, uint32(vol)), 'a'), uint32(i))
+}
+
+func testBodyKey(vol objstore.VolumeID, i int) []byte {
+	return volume.BodyKey(objstore.ChunkID{Ino: objstore.MakeIno(vol, uint64(i)), Version: 1 << 63})
+}
+
+// filled returns writes of keys, some with empty values, and of bodies.
+func filled(vol objstore.VolumeID, keys, bodies int) (d volume.Delta) {
+	for i := range keys {
+		d = append(d, volume.Write{Key: testKey(vol, i), Value: bytes.Repeat([]byte{byte(i)}, i%3)})
+	}
+	for i := range bodies {
+		d = append(d, volume.Write{Key: testBodyKey(vol, i), Value: bytes.Repeat([]byte{byte(i)}, 1+i)})
+	}
+	return d
+}
+
+// randomChanges returns runs of puts and deletes of keys and bodies.
+func randomChanges(r *rand.Rand, vols []objstore.VolumeID, keys int, have map[string]string) (d volume.Delta) {
+	for range 1 + r.IntN(8) {
+		vol, from, remove := vols[r.IntN(len(vols))], 1+r.IntN(keys+300), r.IntN(2) == 0
+		for i := range 1 + r.IntN(200) {
+			w := volume.Write{Key: testKey(vol, from+i)}
+			if !remove {
+				w.Value = bytes.Repeat([]byte{byte(r.Uint32())}, r.IntN(4))
+			}
+			d = append(d, w)
+		}
+		i := r.IntN(60)
+		w := volume.Write{Key: testBodyKey(vol, i)}
+		if _, ok := have["\xff"+string(w.Key)]; !ok {
+			w.Value = bytes.Repeat([]byte{byte(i)}, 1+i)
+		}
+		d = append(d, w)
+	}
+	return d
+}
+
+func countBodies(items map[string]string) (n int) {
+	for key := range items {
+		if key[0] == digestBody {
+			n++
+		}
+	}
+	return n
+}
+
+// TestTransferWritesTheDifference changes a group at random, abandons some transfers, and
+// checks that each installed snapshot equals the leader's state.
+func TestTransferWritesTheDifference(t *testing.T) {
+	for _, kind := range []string{"digests", "whole"} {
+		t.Run(kind, func(t *testing.T) {
+			const pg, keys = 1, 12_000 // three volumes fill more than one page of ranges
+			r, dir, vols := harness.Rand(t), t.TempDir(), volumesOf(pg, 3)
+			leader, spy := open(t, t.TempDir()), &snapshotSpy{}
+			var peers Peers = wholePeers{leader}
+			if kind == "digests" {
+				peers = diffPeers{wholePeers{leader}, spy}
+			}
+			for _, vol := range vols {
+				commitDelta(t, leader, pg, filled(vol, keys, 30))
+			}
+			o := openReceiver(t, dir, peers)
+			installSnapshot(t, o, pg)
+			have := storedItems(t, o, pg)
+			for round := range harness.Scale(2, 40) {
+				abandon := round%2 == 1
+				if abandon {
+					commitDelta(t, leader, pg, randomChanges(r, vols, keys, have))
+					stageSnapshot(t, o, pg)
+				}
+				commitDelta(t, leader, pg, randomChanges(r, vols, keys, storedItems(t, leader, pg)))
+				want, differing := storedItems(t, leader, pg), int64(0)
+				for key, value := range want {
+					if old, ok := have[key]; !ok || old != value {
+						differing++
+					}
+				}
+				spy.items.Store(0)
+				tr := installSnapshot(t, o, pg)
+				if have = storedItems(t, o, pg); !maps.Equal(have, want) {
+					t.Fatalf("round %d: %d items, the leader has %d", round, len(have), len(want))
+				}
+				if !abandon && tr.keys+tr.bodies != differing || spy.items.Load() > keys/2 {
+					t.Errorf("round %d: %d items differ; %d were sent, %d keys and %d bodies written", round, differing, spy.items.Load(), tr.keys, tr.bodies)
+				}
+			}
+			crash(t, o)
+			wantBodies(t, openReceiver(t, dir, peers), countBodies(have))
+		})
+	}
+}
+
+// oneBatch is a context that lets writeBatches commit once.
+type oneBatch struct {
+	context.Context
+	calls int
+}
+
+func (c *oneBatch) Err() error {
+	if c.calls++; c.calls > 1 {
+		return context.Canceled
+	}
+	return nil
+}
+
+// TestKillWhileInstalling kills the receiver after the switch, and amid the staged items.
+func TestKillWhileInstalling(t *testing.T) {
+	const pg = 1
+	leader, dir := open(t, t.TempDir()), t.TempDir()
+	peers := diffPeers{wholePeers{leader}, &snapshotSpy{}}
+	for round, vol := range volumesOf(pg, 2) {
+		commitDelta(t, leader, pg, filled(vol, 2*batchItems, 10))
+		o := openReceiver(t, dir, peers)
+		tr := stageSnapshot(t, o, pg)
+		if _, _, err := tr.switchOver(); err != nil {
+			t.Fatal(err)
+		}
+		if round == 1 {
+			if err := o.applyStaged(&oneBatch{Context: t.Context()}, spanOf(o.Map(), pg)); !errors.Is(err, context.Canceled) {
+				t.Fatalf("one batch applied everything: %v", err)
+			}
+		}
+		crash(t, o)
+		o = openReceiver(t, dir, peers)
+		g := o.groups[pg].Load()
+		g.mu.RLock()
+		applied := g.hard.applied
+		g.mu.RUnlock()
+		if applied != tr.head.Index || !maps.Equal(storedItems(t, o, pg), storedItems(t, leader, pg)) {
+			t.Fatalf("round %d: the replica at entry %d is not the snapshot of entry %d", round, applied, tr.head.Index)
+		}
+		wantBodies(t, o, 10*(round+1))
+		crash(t, o)
+	}
+}
+
+// TestLeavingFreesEverything leaves a group that has a replica or only staged bodies, and
+// kills the OSD during the removal.
+func TestLeavingFreesEverything(t *testing.T) {
+	const pg = 1
+	leader, vols := open(t, t.TempDir()), volumesOf(pg, 2)
+	peers := diffPeers{wholePeers{leader}, &snapshotSpy{}}
+	commitDelta(t, leader, pg, filled(vols[0], 2*batchItems, 10))
+	for _, installed := range []bool{false, true} {
+		dir := t.TempDir()
+		o := openReceiver(t, dir, peers)
+		if installed {
+			installSnapshot(t, o, pg)
+			commitDelta(t, leader, pg, filled(vols[1], 1, 10))
+		}
+		stageSnapshot(t, o, pg)
+		crash(t, o)
+		o = openReceiver(t, dir, peers)
+		sp, err := o.beginRemoval(o.groups[pg].Load(), 5)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if err := o.removeReplica(&oneBatch{Context: t.Context()}, sp); !errors.Is(err, context.Canceled) {
+			t.Fatalf("one batch removed everything: %v", err)
+		}
+		crash(t, o)
+		o = openReceiver(t, dir, peers)
+		harness.Eventually(t, "the removal ends", func() bool { return o.groups[pg].Load() == nil })
+		crash(t, o)
+		o = openReceiver(t, dir, peers)
+		if n := len(storedItems(t, o, pg)); n > 0 {
+			t.Errorf("%d items are left", n)
+		}
+		wantBodies(t, o, 0)
+	}
+}
+
+// TestTransferFixture opens a database of format 2. Group 1 is being installed, group 2 is
+// being removed, and group 3 is staged. Each has 100 keys and 10 bodies.
+func TestTransferFixture(t *testing.T) {
+	leader, dir, spy := open(t, t.TempDir()), t.TempDir(), &snapshotSpy{}
+	for pg := uint32(1); pg <= 3; pg++ {
+		commitDelta(t, leader, pg, filled(volumesOf(pg, 1)[0], 100, 10))
+	}
+	harness.Unpack(t, "testdata/transfers-2.tar.zst", dir)
+	o := openReceiver(t, dir, diffPeers{wholePeers{leader}, spy})
+	harness.Eventually(t, "the removal ends", func() bool { return o.groups[2].Load() == nil })
+	installSnapshot(t, o, 3)
+	for _, pg := range []uint32{1, 3} {
+		if !maps.Equal(storedItems(t, o, pg), storedItems(t, leader, pg)) {
+			t.Errorf("group %d differs from the leader's", pg)
+		}
+	}
+	if n := spy.items.Load() + spy.bodies.Load(); n > 0 {
+		t.Errorf("%d staged items were sent again", n)
+	}
+	wantBodies(t, o, 20)
+}
+
+// TestPinBudget checks that a pin holds only while the log after it fits the budget.
+func TestPinBudget(t *testing.T) {
+	g := &group{osd: &OSD{}, storage: raft.NewMemoryStorage(), pinned: map[*pin]struct{}{}}
+	data := make([]byte, pinBudget/64-entryOverhead)
+	for i := range uint64(100) {
+		if err := g.storage.Append([]*raftpb.Entry{{Index: new(i + 1), Data: data}}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	g.pinLog(10)
+	for to, want := range map[uint64]uint64{5: 5, 74: 10, 75: 75} {
+		if got := g.keepPinned(to); got != want {
+			t.Errorf("compaction to %d stops at %d, want %d", to, got, want)
+		}
+	}
+}
+
+func FuzzTransferRecords(f *testing.F) {
+	body := append([]byte{digestBody}, testBodyKey(1, 1)...)
+	f.Add([]byte("key"), transferRecord{phase: phaseApplying, index: 7, span: span{1, 4, 8}}.encode())
+	f.Add([]byte("key"), []byte{byte(stagedPut)})
+	f.Add(body, []byte{byte(stagedWant), 0, 0, 1, 0})
+	f.Add(body, stagedItem{op: stagedBody}.encode())
+	f.Fuzz(func(t *testing.T, key, value []byte) {
+		if r, err := decodeTransferRecord(value); err == nil && !bytes.Equal(r.encode(), value) {
+			t.Errorf("record %x encodes as %x", value, r.encode())
+		}
+		if s, err := decodeStagedItem(key, value); err == nil && !bytes.Equal(s.encode(), value) {
+			t.Errorf("staged item %x encodes as %x", value, s.encode())
+		}
+	})
+}
