@@ -88,6 +88,10 @@ func failureToWire(err error) *osdv1.Failure {
 	return f
 }
 
+// unknownCall begins the text with which an OSD refuses a method that it lacks. The
+// refusal passes through errToWire, which keeps the status code only in the text.
+const unknownCall = "rpc error: code = Unimplemented desc = "
+
 // errFromWire turns the status of a failed call back.
 func errFromWire(ctx context.Context, osd int, err error) error {
 	if err == nil {
@@ -99,7 +103,11 @@ func errFromWire(ctx context.Context, osd int, err error) error {
 	}
 	for _, d := range st.Details() {
 		if f, ok := d.(*osdv1.Failure); ok {
-			return &answer{osd: osd, text: string(f.GetText()), kind: kindFromWire(f)}
+			a := &answer{osd: osd, text: string(f.GetText()), kind: kindFromWire(f)}
+			if a.kind == nil && strings.HasPrefix(a.text, unknownCall) {
+				a.kind = objstore.Unsupported
+			}
+			return a
 		}
 	}
 	switch {
