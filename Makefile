@@ -151,7 +151,7 @@ bench-mail: test-deps
 	go test -tags beside -count=1 -timeout 120m -v -run '^TestMailBeside$$' ./test/e2e $(LOAD)
 
 # Compares the costs of a small and a large cluster; see docs/sizing.md.
-# SCALE="-accounts 200 -messages 2000" sets the small one's size.
+# SCALE="-accounts 400 -messages 4000 -operations 200 -rounds 1" is a quick run.
 bench-scale: test-deps
 	@command -v ss >/dev/null || apt-get install -y --no-install-recommends iproute2
 	go test -tags scale -count=1 -timeout 0 -v ./test/scale $(SCALE)

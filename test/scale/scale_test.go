@@ -42,6 +42,9 @@ func TestScale(t *testing.T) {
 	if *accounts < 1 || *messages < 1 || *messages%*accounts != 0 || *factor < 1 || *operations < 1 || *rounds < 1 || *idleTime <= 0 {
 		t.Fatal("all sizes must be positive, and -messages must be a multiple of -accounts")
 	}
+	if visits := 2 * *rounds * *operations; visits > *accounts {
+		t.Fatalf("%d deliveries and lookups need as many accounts, or the small store answers from its cache; lower -operations or -rounds", visits)
+	}
 	dir := *keep
 	if dir == "" {
 		dir = t.TempDir()
