@@ -46,10 +46,11 @@ func singleNodeMap(cm *objstore.Map) (*objstore.Map, error) {
 	}
 	m := cm.Clone()
 	m.Founder, m.Mons, m.Flags, m.Ratios = "", nil, nil, objstore.Ratios{}
+	m.Balancer = objstore.Balancer{}
 	m.OSDs = []objstore.OSDInfo{{ID: 0, Host: host, Weight: 1, Up: true, In: true}}
 	for i := range m.Pools {
 		p := &m.Pools[i]
-		p.Size, p.MinSize, p.Coding, p.Upmaps, p.Leaders = 1, 1, nil, nil, nil
+		p.Size, p.MinSize, p.Coding, p.Upmaps, p.Leaders, p.Class = 1, 1, nil, nil, nil, ""
 		p.PGs, p.FirstPGs, p.TargetPGs, p.PlacedPGs = p.InitialPGs(), 0, 0, 0
 	}
 	m.Format = m.NeededFormat()
