@@ -99,12 +99,14 @@ func (v *balancerView) obstacle() string {
 	case len(v.cm.OSDs) == 0:
 		return "the cluster has no OSDs"
 	}
-	for _, o := range v.cm.OSDs {
-		r, reporting := v.reports[o.ID]
-		switch {
-		case !o.Up && !o.In:
-		case !o.Up || !reporting:
+	for _, o := range v.cm.OSDs { // first, because it makes other OSDs report degraded groups
+		if _, reporting := v.reports[o.ID]; o.Up && !reporting || !o.Up && o.In {
 			return fmt.Sprintf("osd.%d is down", o.ID)
+		}
+	}
+	for _, o := range v.cm.OSDs {
+		switch r := v.reports[o.ID]; {
+		case !o.Up:
 		case r.Failure != "":
 			return fmt.Sprintf("osd.%d has failed", o.ID)
 		case r.Epoch != v.cm.Epoch:

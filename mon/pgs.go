@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"strconv"
 
 	"pillarbox/objstore"
 )
@@ -15,6 +16,24 @@ const (
 	// maxReplicasPerOSD guards against a mistyped count, which cannot be undone.
 	maxReplicasPerOSD = 1000
 )
+
+// cmdSetPGs: pool set POOL pgs N
+func (m *Monitor) cmdSetPGs(ctx context.Context, pool, count string, options map[string]string) (Changed, error) {
+	n, err := strconv.Atoi(count)
+	if err != nil {
+		return Changed{}, fmt.Errorf("pgs %q: must be a number: %w", count, objstore.Invalid)
+	}
+	result, err := m.change(ctx, options, func(cm *objstore.Map) error {
+		p, err := findPool(cm, pool)
+		if err != nil {
+			return err
+		}
+		return setPGs(cm, p, n, options[force] == "true")
+	})
+	done, _ := result.(Changed)
+	done.Note = cmp.Or(done.Note, "follow the progress with 'pillarbox balancer status'")
+	return done, err
+}
 
 // setPGs raises a pool's number of placement groups. New groups are placed as their
 // parents, so no data moves until the balancer places them. A data pool has no state

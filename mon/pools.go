@@ -194,6 +194,9 @@ func unused(cm *objstore.Map, p *objstore.Pool, reports map[int]Report) error {
 
 // cmdPoolSet: pool set NAME size|min_size|pgs|failure_domain|class|chunk_size VALUE
 func (m *Monitor) cmdPoolSet(ctx context.Context, args []string, options map[string]string) (any, error) {
+	if args[1] == "pgs" {
+		return m.cmdSetPGs(ctx, args[0], args[2], options)
+	}
 	return m.change(ctx, options, func(cm *objstore.Map) error {
 		p, err := findPool(cm, args[0])
 		if err != nil {
@@ -237,8 +240,6 @@ func (m *Monitor) cmdPoolSet(ctx context.Context, args []string, options map[str
 				return fmt.Errorf("pool %q: a write stored on only %d of %d OSDs can be lost if they fail; use --force to override: %w", p.Name, n, p.Size, objstore.NotPermitted)
 			}
 			p.MinSize = n
-		case "pgs":
-			return setPGs(cm, p, n, forced)
 		case "chunk_size":
 			if p.Kind != objstore.DataPool {
 				return fmt.Errorf("pool %q is the metadata pool and stores no chunks: %w", p.Name, objstore.Invalid)

@@ -254,8 +254,12 @@ func getPool(c *cli.Context) error {
 	if pool == nil {
 		return fmt.Errorf("pool %q: %w", args[0], objstore.NotFound)
 	}
+	pgs := strconv.Itoa(pool.PGs)
+	if pool.TargetPGs != 0 {
+		pgs += fmt.Sprintf(" (splitting to %d)", pool.TargetPGs)
+	}
 	return show(c, pool, func(w io.Writer) error {
-		_, err := fmt.Fprintf(w, "id: %d\nkind: %s\nsize: %s\nmin_size: %d\npgs: %d\nfailure_domain: %s\nchunk_size: %s\nclass: %s\n", pool.ID, pool.Kind, redundancy(pool), pool.MinSize, pool.PGs, pool.Domain(), chunksOf(pool), cmp.Or(pool.Class, "any"))
+		_, err := fmt.Fprintf(w, "id: %d\nkind: %s\nsize: %s\nmin_size: %d\npgs: %s\nfailure_domain: %s\nchunk_size: %s\nclass: %s\n", pool.ID, pool.Kind, redundancy(pool), pool.MinSize, pgs, pool.Domain(), chunksOf(pool), cmp.Or(pool.Class, "any"))
 		return err
 	})
 }
