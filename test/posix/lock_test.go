@@ -3,8 +3,11 @@ package posix
 import (
 	"fmt"
 	"testing"
+	"time"
 
 	"golang.org/x/sys/unix"
+
+	"pillarbox/test/harness"
 )
 
 // TestFcntlLocks has processes lock ranges of one file.
@@ -110,9 +113,25 @@ func TestFcntlLocks(t *testing.T) {
 		wantErr(t, "b", b.lock(unix.F_SETLK, fb, unix.F_WRLCK, 1, 1).err())
 		a.start(lockCall(unix.F_SETLKW, fa, unix.F_WRLCK, 1, 1))
 		a.blocked()
-		wantErr(t, "b waits for a, who waits for b", b.lock(unix.F_SETLKW, fb, unix.F_WRLCK, 0, 1).err(), unix.EDEADLK)
-		b.lock(unix.F_SETLK, fb, unix.F_UNLCK, 0, 0)
-		wantErr(t, "a, once b gave up", a.wait().err())
+		b.start(lockCall(unix.F_SETLKW, fb, unix.F_WRLCK, 0, 1))
+		// The request that closes the cycle fails. On a cluster, the first one may still
+		// be on its way to the lock table, and the second may overtake it.
+		victim, victimFD, other := b, fb, a
+		var refused result
+		select {
+		case refused = <-b.results:
+		case refused = <-a.results:
+			if clusterConf == "" {
+				t.Fatalf("the first waiter returned: %v", refused.err())
+			}
+			t.Log("the second request overtook the first")
+			victim, victimFD, other = a, fa, b
+		case <-time.After(harness.Timeout):
+			t.Fatal("the deadlock was not detected")
+		}
+		wantErr(t, "the request that closes the cycle", refused.err(), unix.EDEADLK)
+		victim.lock(unix.F_SETLK, victimFD, unix.F_UNLCK, 0, 0)
+		wantErr(t, "the other request, once the first gave up", other.wait().err())
 	})
 	p.sub(t, "of an unlinked and of a renamed file", func(t *testing.T, dir string) {
 		a, b := spawn(t, nil), spawn(t, nil)
