@@ -26,6 +26,7 @@ import (
 type fabric struct {
 	silence  sync.RWMutex // locked: no host tells what it has changed (ApplyMade)
 	shown    atomic.Int64 // until when programs may see what was kept of volumes that are lent
+	open     atomic.Bool  // the hosts have every unlinked file open
 	slow     atomic.Int64 // how long a message takes by which a host says changes again
 	refuse   atomic.Int64 // the replay message with this number, counted from now, gets Elsewhere
 	t        *testing.T

@@ -252,6 +252,7 @@ func TestMadeHereModel(t *testing.T) {
 	harness.Eventually(f.t, "three voters everywhere", f.whole)
 	f.makeVolumes(0, 1)
 	pg, root := f.m.Group(1), objstore.VolumeRoot(1)
+	f.open.Store(true) // the model keeps unlinked files, which a new leader purges after a minute
 	hosts := []*client.Client{f.host(11, 1), f.host(12, 1)}
 	var model volume.MapView
 	now := int64(1)

@@ -77,10 +77,20 @@ type host struct {
 	idle *atomic.Bool // it does not use volume 1 any more
 
 	shown *atomic.Int64 // until when, in nanoseconds since 1970; see client.Watcher
+	open  *atomic.Bool  // it has every unlinked file open
 }
 
-func (host) Told(p objstore.Push, ack func(objstore.Ack)) { ack(objstore.Ack{Seq: p.Seq}) }
-func (host) Void(func(objstore.VolumeID) bool, bool)      {}
+func (h host) Told(p objstore.Push, ack func(objstore.Ack)) {
+	a := objstore.Ack{Seq: p.Seq}
+	for _, e := range p.Events {
+		if e.Kind == objstore.Purged && h.open.Load() {
+			a.Busy = append(a.Busy, e.Ino)
+		}
+	}
+	ack(a)
+}
+
+func (host) Void(func(objstore.VolumeID) bool, bool) {}
 func (h host) Known(in func(objstore.VolumeID) bool) []objstore.VolumeID {
 	return slices.DeleteFunc(slices.Clone(h.vols), func(v objstore.VolumeID) bool { return !in(v) })
 }
@@ -116,7 +126,7 @@ func (f *fabric) client(session uint64, opt client.Options, vols ...objstore.Vol
 	if err != nil {
 		f.t.Fatal(err)
 	}
-	c.SetWatcher(host{vols, idle, &f.shown})
+	c.SetWatcher(host{vols, idle, &f.shown, &f.open})
 	f.t.Cleanup(func() {
 		if err := c.Close(); err != nil {
 			f.t.Error(err)
