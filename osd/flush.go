@@ -236,12 +236,13 @@ func (o *OSD) freeze(cut wal.LSN) ([]frozenGroup, wal.LSN) {
 			frozen = append(frozen, frozenGroup{g, g.st.frozen, g.moment(g.st.frozen.last)})
 			g.room.Broadcast()
 		}
-		// A follower's log is ahead of its state.
-		for len(g.tail) > 0 && g.tail[0].index <= max(g.executed, g.hard.applied) {
+		// Executed entries stay listed until they are flushed, because a deposed leader undoes them.
+		for len(g.tail) > 0 && g.tail[0].index <= g.hard.applied {
 			g.tail = g.tail[1:]
 		}
-		if len(g.tail) > 0 {
-			cut = min(cut, g.tail[0].lsn)
+		// A follower's log is ahead of its state.
+		if i := slices.IndexFunc(g.tail, func(p place) bool { return p.index > g.executed }); i >= 0 {
+			cut = min(cut, g.tail[i].lsn)
 		}
 		g.mu.Unlock()
 	}

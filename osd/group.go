@@ -53,7 +53,7 @@ type group struct {
 	hardDirty bool // term or vote changed since the last flush
 	waiters   []waiter
 	unsynced  []unsynced
-	tail      []place // of entries that are not in the state
+	tail      []place // of entries that are not flushed
 	err       error   // sticky
 
 	// The group among its peers (members.go).
