@@ -21,7 +21,8 @@ const (
 	RatiosFormat   = 5 // ratios of full disks
 	BackfillFormat = 6 // a ratio of those too full for recovery
 	GrowthFormat   = 7 // a pool has split its placement groups, or has a device class
-	MapFormat      = GrowthFormat
+	PolicyFormat   = 8 // volumes may hold trash or quotas
+	MapFormat      = PolicyFormat
 )
 
 // PoolKind says what a pool holds.
