@@ -50,7 +50,7 @@ func TestWithMount(t *testing.T) {
 	}{
 		{"fs", testFS}, {"coherence", testCoherence}, {"owners", testOwners}, {"refusals", testRefusals},
 		{"symlinks", testSymlinks}, {"xattrs", testXattrs}, {"failed-put", testFailedPut},
-		{"concurrency", testConcurrency}, {"deliver", testDeliver}, {"restricted", testRestricted},
+		{"concurrency", testConcurrency}, {"first-delivery", testFirstDelivery}, {"deliver", testDeliver}, {"restricted", testRestricted},
 	} {
 		t.Run(sub.name, func(t *testing.T) {
 			home := sub.name + ".test/user"
@@ -259,6 +259,25 @@ func testConcurrency(t *testing.T, ctx context.Context, s site) {
 	}
 	wg.Wait()
 	equal(t, len(strings.Fields(names(t, os.DirFS(s.mount), s.domain+"/new-account/.Lists/new"))), workers*rounds)
+}
+
+// testFirstDelivery has two clients race to create the same folders.
+func testFirstDelivery(t *testing.T, ctx context.Context, s site) {
+	const workers = 6
+	stores := []*mailstore.Store{s.Store, open(t, s.admin, nil)}
+	for round := range harness.Scale(10, 200) {
+		folder := fmt.Sprint("Folder", round)
+		var wg sync.WaitGroup
+		for w := range workers {
+			wg.Go(func() {
+				if _, err := stores[w%len(stores)].Deliver(ctx, s.home, strings.NewReader("x"), &mailstore.DeliverOptions{Folder: folder}); err != nil {
+					t.Error(err)
+				}
+			})
+		}
+		wg.Wait()
+		equal(t, len(strings.Fields(names(t, s.FS(ctx), s.home+"/."+folder+"/new"))), workers)
+	}
 }
 
 func testDeliver(t *testing.T, ctx context.Context, s site) {

@@ -239,6 +239,7 @@ func (c *cache) looked(q question, from *stream, dir objstore.Ino, name string, 
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.asked(q, dir, name, absent)
+	c.reconcile(q.vol, nameKey{dir, name}, e.Ino)
 	if !c.keeps(q, from) {
 		return
 	}
@@ -249,6 +250,28 @@ func (c *cache) looked(q question, from *stream, dir objstore.Ino, name string, 
 		c.setName(q.of, dir, e)
 	}
 	c.bound()
+}
+
+// reconcile handles a lookup response that contradicts the cache; ino is 0 if the name
+// is absent. Another client's change is then in progress, and either state may be the
+// newer one. Neither is kept, nor is a response that is still on its way, so that the
+// next lookup cannot return to the state before the change. It needs mu.
+func (c *cache) reconcile(vol objstore.VolumeID, k nameKey, ino objstore.Ino) {
+	vc := c.vols[vol]
+	if vc == nil {
+		return
+	}
+	cached, present := vc.names[k]
+	_, absent := vc.absent[k]
+	_, whole := vc.whole[k.dir]
+	if cached.Ino == ino || !present && !absent && !whole {
+		return
+	}
+	delete(vc.names, k)
+	delete(vc.absent, k)
+	delete(vc.whole, k.dir)
+	c.dropList(vc, k.dir)
+	vc.gen++
 }
 
 // gotAttr keeps attributes.
