@@ -47,6 +47,8 @@ type Report struct {
 	ReceivingBytes uint64       `json:"receiving_bytes,omitempty"` // of small bodies that the Receiving replicas are known to lack
 	MissingBytes   uint64       `json:"missing_bytes,omitempty"`   // of the Missing chunks
 
+	Trash TrashReport `json:"trash,omitzero"`
+
 	Unrenewed string `json:"unrenewed,omitempty"` // why its certificate cannot be renewed
 
 	Map *objstore.Map `json:"map,omitempty"` // that it goes by, if the monitors have told it an older one since

@@ -197,6 +197,7 @@ func (st *Status) check(cm *objstore.Map, outage time.Duration, balancing bool) 
 	st.note("OSD_FULL", HealthErr, "%d OSDs full", full)
 	st.note("POOL_FULL", HealthErr, "%d pools with full placement groups", fullPools(cm))
 	st.note(CodeDamage, HealthErr, "%d OSDs have damaged chunks", bad)
+	st.checkTrash()
 	st.note("PG_INCONSISTENT", HealthErr, "%d placement groups with replicas that differ", differ)
 	st.note("PG_AVAILABILITY", availability, "volume availability is reduced or unknown (%d reasons)", unknown)
 	for i := range cm.Pools {

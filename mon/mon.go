@@ -142,6 +142,7 @@ func newMap(opt Options) (*objstore.Map, error) {
 				{ID: 1, Name: "data", Kind: objstore.DataPool, Size: 3, MinSize: 2, PGs: 128, ChunkSize: objstore.ChunkSize},
 			},
 		}
+		startTrash(m, opt.TrashRetention)
 		return m, m.Validate()
 	}
 	m := &objstore.Map{
@@ -152,6 +153,7 @@ func newMap(opt Options) (*objstore.Map, error) {
 			{ID: 1, Name: "data", Kind: objstore.DataPool, Size: 1, MinSize: 1, PGs: 128, ChunkSize: objstore.ChunkSize},
 		},
 	}
+	startTrash(m, opt.TrashRetention)
 	return m, m.Validate()
 }
 

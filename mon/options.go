@@ -21,6 +21,8 @@ type Options struct {
 	Peer        *Peer         // nil: the only monitor, for now, which opens no socket
 	Log         *slog.Logger
 
+	TrashRetention time.Duration // of a new store; 0: no trash
+
 	// Format, if set, is rewritten when HasIndexedS3 becomes true, and again after each Open.
 	Format FormatFile
 }

@@ -145,6 +145,7 @@ type Map struct {
 	Flags       []string   `json:"flags,omitempty"`
 	Ratios      Ratios     `json:"ratios,omitzero"`
 	Balancer    Balancer   `json:"balancer,omitzero"`
+	Trash       TrashRules `json:"trash,omitempty"`
 
 	placed atomic.Pointer[placement]
 }
@@ -154,6 +155,7 @@ func (m *Map) Clone() *Map {
 	c := &Map{FSID: m.FSID, Epoch: m.Epoch, Format: m.Format, VolumeDepth: m.VolumeDepth, Founder: m.Founder}
 	c.Mons, c.OSDs, c.Pools, c.Flags = slices.Clone(m.Mons), slices.Clone(m.OSDs), slices.Clone(m.Pools), slices.Clone(m.Flags)
 	c.Rules, c.Ratios, c.Balancer = slices.Clone(m.Rules), m.Ratios, m.Balancer
+	c.Trash = slices.Clone(m.Trash)
 	for i := range c.Pools {
 		p := &c.Pools[i]
 		p.Upmaps, p.Leaders = slices.Clone(p.Upmaps), maps.Clone(p.Leaders)
@@ -229,6 +231,9 @@ func (m *Map) fault() string {
 	if why := m.classFault(); why != "" {
 		return why
 	}
+	if why := m.Trash.fault(); why != "" {
+		return why
+	}
 	return m.ruleFault()
 }
 
@@ -257,6 +262,9 @@ func (m *Map) NeededFormat() int {
 	}
 	if pools > 1 || len(m.Rules) > 0 {
 		needed = max(needed, PoolsMapFormat)
+	}
+	if len(m.Trash) > 0 {
+		needed = max(needed, PolicyFormat)
 	}
 	return needed
 }

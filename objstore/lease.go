@@ -95,7 +95,7 @@ func DirsOf(c Change) (dirs [2]Ino) {
 			dirs[1] = c.NewParent
 		}
 	case SetAttr, Write, Share, MoveChunk, Pack, SetXattr, RemoveXattr, Purge, ReserveVolume, InitVolume, AttachVolume,
-		SealVolume, DropVolume, PendVolume, Reparent, FreeChunks:
+		SealVolume, DropVolume, PendVolume, Reparent, FreeChunks, EmptyTrash:
 		// These change no name, except for AttachVolume, whose result omits the directory.
 	}
 	return dirs
@@ -163,7 +163,7 @@ func EventsOf(c Change, r Result) []Event {
 		return []Event{{Kind: Touched, Ino: c.Ino}}
 	case RemoveXattr:
 		return []Event{{Kind: Touched, Ino: c.Ino}}
-	case Purge, ReserveVolume, InitVolume, SealVolume, DropVolume, PendVolume, FreeChunks:
+	case Purge, ReserveVolume, InitVolume, SealVolume, DropVolume, PendVolume, FreeChunks, EmptyTrash:
 		// These cause no invalidation. The OSD sends Purged events before it applies a Purge.
 	}
 	return nil

@@ -26,7 +26,7 @@ func (o *OSD) Apply(ctx context.Context, pg uint32, r objstore.Request, c objsto
 		return objstore.Result{}, err
 	}
 	switch c.(type) {
-	case objstore.Purge, objstore.FreeChunks: // of which whoever decides about the volume need not know
+	case objstore.Purge, objstore.FreeChunks, objstore.EmptyTrash: // of which whoever decides about the volume need not know
 		err = g.clients.Track(ctx, c.Volume())
 	default:
 		if r.Made != 0 {
@@ -55,6 +55,9 @@ func (o *OSD) Apply(ctx context.Context, pg uint32, r objstore.Request, c objsto
 	}
 	o.table.named(c)
 	o.afterApply(delta)
+	if _, ok := c.(objstore.DropVolume); ok {
+		o.expirer.Changed(c.Volume())
+	}
 	if purge, ok := c.(objstore.Purge); ok {
 		if err := o.reapUnwritten(pg, purge.Inos); err != nil {
 			return objstore.Result{}, err
@@ -122,7 +125,7 @@ func (g *group) apply(ctx context.Context, r objstore.Request, c objstore.Change
 			return nil, res, at, fmt.Errorf("volume %d: %w", c.Volume(), objstore.Shared)
 		}
 	}
-	delta, res, err = volume.Apply(&g.st, c, cmp.Or(r.Made, time.Now().UnixNano()))
+	delta, res, err = volume.ApplyWithTrash(&g.st, c, cmp.Or(r.Made, time.Now().UnixNano()), g.osd.trashPolicy())
 	if err != nil || len(delta) == 0 {
 		return nil, res, g.moment(g.executed), err
 	}
@@ -175,7 +178,7 @@ func grows(c objstore.Change) bool {
 		}
 	case objstore.Remove, objstore.Rename, objstore.SetAttr, objstore.MoveChunk, objstore.Pack, objstore.RemoveXattr,
 		objstore.Purge, objstore.InitVolume, objstore.SealVolume, objstore.DropVolume, objstore.PendVolume,
-		objstore.Reparent, objstore.FreeChunks:
+		objstore.Reparent, objstore.FreeChunks, objstore.EmptyTrash:
 		// A full store accepts these.
 	}
 	return false

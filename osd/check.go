@@ -148,8 +148,13 @@ func (c *checker) volume(ctx context.Context, vol objstore.VolumeID) error {
 		if err != nil {
 			return err
 		}
-		c.rep.Inodes += int(files)
-		c.rep.Bytes += bytes
+		trash, err := volume.SummarizeTrash(v, vol)
+		if err != nil && !errors.Is(err, objstore.Corrupt) && !errors.Is(err, objstore.Stale) { // Check has reported those
+			return err
+		}
+		c.named[vol] = c.named[vol] || trash.Dropped
+		c.rep.Inodes += int(files + trash.Inodes)
+		c.rep.Bytes += bytes + trash.Bytes
 		if vol == objstore.RootVolume {
 			if err := c.names(v, objstore.VolumeRoot(vol)); err != nil {
 				return err

@@ -44,15 +44,22 @@ func cleanupEntries(base snapshot, keys [][]byte) ([]kv, error) {
 }
 
 // cleanupVolumes lists the volumes of a led group that may have unlinked inodes or
-// freed chunks. It holds the group's lock only to read the unflushed keys.
+// freed chunks.
 func (o *OSD) cleanupVolumes(pg uint32) ([]objstore.VolumeID, error) {
+	return o.findVolumes(pg, volume.IsCleanupKey, true)
+}
+
+// findVolumes lists the volumes of a led group that may have a matching key. Indexed
+// says that the cleanup index covers those keys. It holds the group's lock only to
+// read the unflushed keys.
+func (o *OSD) findVolumes(pg uint32, match func(key []byte) bool, indexed bool) ([]objstore.VolumeID, error) {
 	g, unlock, err := o.leading(pg)
 	if err != nil {
 		return nil, err
 	}
 	sp, found := g.st.span, map[objstore.VolumeID]bool{}
 	note := func(key []byte) {
-		if vol, ok := volumeOfKey(key); ok && volume.IsCleanupKey(key) && sp.holds(vol) {
+		if vol, ok := volumeOfKey(key); ok && match(key) && sp.holds(vol) {
 			found[vol] = true
 		}
 	}
@@ -73,7 +80,7 @@ func (o *OSD) cleanupVolumes(pg uint32) ([]objstore.VolumeID, error) {
 	t := o.totals.Load()
 	base, release := o.holdBase()
 	defer release()
-	if t == nil || !t.Indexed { // until recount has finished
+	if !indexed || t == nil || !t.Indexed { // recount completes the index
 		all, err := volume.Volumes(&state{span: sp, active: &layer{}, base: base})
 		if err != nil {
 			return nil, err

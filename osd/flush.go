@@ -36,10 +36,13 @@ func (o *OSD) afterApply(delta volume.Delta) {
 	if o.unflushed.Load() > flushSoft {
 		kick(o.flushNow)
 	}
+	freed := false
 	for _, w := range delta {
-		if vol, ok := volume.ParseFreedKey(w.Key); ok && w.Value != nil {
+		if vol, ok := volume.ParseTrashKey(w.Key); ok {
+			o.expirer.Changed(vol)
+		} else if vol, ok := volume.ParseFreedKey(w.Key); ok && w.Value != nil && !freed {
 			o.reaper.CheckVolume(vol)
-			return
+			freed = true
 		}
 	}
 }

@@ -99,6 +99,11 @@ func (o *OSD) roomToGrow() error {
 			return err
 		}
 	}
+	return o.diskRoom()
+}
+
+// diskRoom is roomToGrow for the disk alone.
+func (o *OSD) diskRoom() error {
 	ratios := objstore.Ratios{NearFull: 1, Full: 1}
 	if o.opt.Peers != nil {
 		ratios = o.Map().Ratios
@@ -107,11 +112,19 @@ func (o *OSD) roomToGrow() error {
 }
 
 // makeRoom is roomToGrow for who would be refused: what was freed, and has its room
-// until the next flush, gives it back before.
+// until the next flush, gives it back before. Then the trash gives way.
 func (o *OSD) makeRoom() error {
 	if err := o.roomToGrow(); !errors.Is(err, objstore.NoSpace) {
 		return err
 	}
+	if err := o.reclaim(); err != nil {
+		return err
+	}
+	return o.evictForRoom()
+}
+
+// reclaim returns the space of freed chunks to the disk.
+func (o *OSD) reclaim() error {
 	if !o.opt.Follows { // else nothing is freed here
 		o.reaper.Drain(o.life)
 	}
@@ -121,7 +134,7 @@ func (o *OSD) makeRoom() error {
 	o.full.mu.Lock()
 	o.full.refresh()
 	o.full.mu.Unlock()
-	return o.roomToGrow()
+	return nil
 }
 
 // roomFor is nil when n bytes are free on the disk at this moment; the reserve

@@ -114,7 +114,7 @@ func (g *group) applyOne(all *together, r objstore.Request, m objstore.Made) obj
 	if g.clients.Owner(vol) != r.Session {
 		return objstore.Outcome{Err: fmt.Errorf("volume %d: %w", vol, objstore.Shared)}
 	}
-	delta, res, err := volume.Apply(all, m.Change, m.When)
+	delta, res, err := volume.ApplyWithTrash(all, m.Change, m.When, g.osd.trashPolicy())
 	if err != nil {
 		return objstore.Outcome{Err: err}
 	}

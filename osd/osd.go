@@ -49,6 +49,7 @@ import (
 	"pillarbox/osd/reap"
 	"pillarbox/osd/recovery"
 	"pillarbox/osd/scrub"
+	"pillarbox/osd/trash"
 	"pillarbox/osd/wal"
 )
 
@@ -162,6 +163,8 @@ type OSD struct {
 	syncNow  chan struct{}
 	flushNow chan struct{}
 	reaper   *reap.Reaper
+	expirer  *trash.Expirer
+	evicting sync.Mutex // held by a write that evicts trash; before syncing
 	orphans  *recovery.Collector
 	recovery *recovery.Recoverer
 	sessions *coherence.Sessions
@@ -206,6 +209,7 @@ func Open(ctx context.Context, opt Options) (*OSD, error) {
 	o.sessions = coherence.NewSessions(opt.ID, coherenceHost{o}, clock, o.log)
 	o.scrubber = scrub.New(scrubStore{o}, opt.Dir, clock, o.log)
 	o.reaper = reap.New(reapStore{o}, reap.Options{ID: opt.ID, SingleNode: opt.Peers == nil, Clock: clock, Log: o.log})
+	o.expirer = trash.New(trashStore{reapStore{o}}, clock, o.log)
 	recoveryOpt := recovery.Options{ID: opt.ID, SingleNode: opt.Peers == nil, Clock: clock, Log: o.log}
 	o.recovery = recovery.New(recoveryStore{o}, recoveryOpt)
 	o.orphans = recovery.NewCollector(recoveryStore{o}, opt.LeftoverAfter, recoveryOpt)
@@ -258,6 +262,7 @@ func Open(ctx context.Context, opt Options) (*OSD, error) {
 			}
 			return nil
 		})
+		o.run.Go(func() error { o.expirer.Run(runCtx); return nil })
 		o.run.Go(func() error { o.scrubber.RunSchedule(runCtx); return nil })
 		o.run.Go(func() error { o.scrubber.RunRepairs(runCtx); return nil })
 	}

@@ -350,7 +350,8 @@ func (c *cache) changed(q question, from *stream, ch objstore.Change, r objstore
 		return
 	case objstore.Create, objstore.Link, objstore.Remove, objstore.Rename, objstore.SetAttr, objstore.Write,
 		objstore.Share, objstore.MoveChunk, objstore.Pack, objstore.SetXattr, objstore.RemoveXattr,
-		objstore.ReserveVolume, objstore.AttachVolume, objstore.PendVolume, objstore.Reparent, objstore.FreeChunks:
+		objstore.ReserveVolume, objstore.AttachVolume, objstore.PendVolume, objstore.Reparent, objstore.FreeChunks,
+		objstore.EmptyTrash:
 		// The events of these cover everything that they make stale.
 	}
 	if known {

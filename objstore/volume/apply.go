@@ -11,10 +11,15 @@ import (
 // change, nothing is to be written. now is nanoseconds since 1970. The Delta is
 // the caller's; only values that are bodies alias the Change.
 func Apply(v View, c objstore.Change, now int64) (Delta, objstore.Result, error) {
+	return ApplyWithTrash(v, c, now, TrashPolicy{})
+}
+
+// ApplyWithTrash is Apply that moves removed names to the trash as the policy says.
+func ApplyWithTrash(v View, c objstore.Change, now int64, policy TrashPolicy) (Delta, objstore.Result, error) {
 	if c == nil {
 		return nil, objstore.Result{}, describe(c, objstore.Invalid)
 	}
-	t, res, err := apply(v, c, now)
+	t, res, err := apply(v, c, now, policy)
 	if err != nil {
 		return nil, objstore.Result{}, describe(c, err)
 	}
@@ -29,7 +34,7 @@ func Apply(v View, c objstore.Change, now int64) (Delta, objstore.Result, error)
 }
 
 // apply returns a nil tx when there is nothing to write.
-func apply(v View, c objstore.Change, now int64) (*tx, objstore.Result, error) {
+func apply(v View, c objstore.Change, now int64, policy TrashPolicy) (*tx, objstore.Result, error) {
 	missing := objstore.Stale
 	switch c := c.(type) {
 	case objstore.InitVolume:
@@ -45,6 +50,7 @@ func apply(v View, c objstore.Change, now int64) (*tx, objstore.Result, error) {
 	if err != nil {
 		return nil, objstore.Result{}, err
 	}
+	t.policy = policy
 	var res objstore.Result
 	switch c := c.(type) {
 	case objstore.Create:
@@ -71,6 +77,8 @@ func apply(v View, c objstore.Change, now int64) (*tx, objstore.Result, error) {
 		res, err = t.removeXattr(c)
 	case objstore.Purge:
 		res, err = t.purge(c)
+	case objstore.EmptyTrash:
+		res, err = t.emptyTrash(c)
 	case objstore.ReserveVolume:
 		res, err = t.reserveVolume(c)
 	case objstore.AttachVolume:

@@ -102,6 +102,7 @@ type auditor struct {
 	borrows  map[objstore.Ino]struct{}   // whose records these are
 	counted  map[objstore.ChunkID]uint64 // as the counts of sharers have it
 	recookie []place
+	trash    trashAudit
 
 	count, blocks, highest uint64
 	unread                 bool // some record could not be read, so blocks is not to be trusted
@@ -121,8 +122,8 @@ var errFull = errors.New("enough writes for one repair")
 
 func (a *auditor) run() error {
 	steps := []func() error{
-		a.readSharers, a.readRegions, a.readXattrs, a.readOrphans, a.readInodes, a.strays,
-		a.readNames, a.readListing, a.links, a.loops, a.sharers, a.freedNotes, a.counters,
+		a.readSharers, a.readRegions, a.readXattrs, a.readOrphans, a.readTrash, a.readInodes, a.strays,
+		a.readNames, a.readListing, a.links, a.loops, a.sharers, a.freedNotes, a.counters, a.checkTrashCounters,
 	}
 	for _, step := range steps {
 		if err := step(); err != nil {
@@ -246,6 +247,9 @@ func (a *auditor) readInodes() error {
 			a.dirs[ino] = &dirInfo{parent: in.Parent}
 		}
 		if err := a.extents(&in); err != nil {
+			return err
+		}
+		if err := a.checkTrashRefs(in); err != nil {
 			return err
 		}
 		if _, has := a.xattrs[ino]; has != in.HasXattr {

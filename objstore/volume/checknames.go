@@ -252,7 +252,7 @@ func (a *auditor) linksOf(ino objstore.Ino, info inodeInfo) error {
 			return err
 		}
 	}
-	if noted == (want == 0) {
+	if noted == (want == 0) || want == 0 && a.trash.refs[ino] > 0 {
 		return nil
 	}
 	return a.problem(Problem{Kind: ProblemOrphan, Ino: ino, Detail: fmt.Sprintf("noted: %v, links: %d", noted, want)}, func(f *fixer) error {

@@ -24,6 +24,8 @@ func Describe(key []byte) string {
 	switch key[4] {
 	case kVolume:
 		return fmt.Sprintf("the record of volume %d", vol)
+	case kTrash:
+		return fmt.Sprintf("a trash entry of volume %d", vol)
 	case kPending:
 		return "the mark of a volume being made or removed"
 	}

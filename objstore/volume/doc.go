@@ -10,6 +10,7 @@
 //	extent.go         extents: their encoding, and how new ones displace old ones
 //	tx.go, apply.go   one change under way
 //	names.go, rename.go, attr.go, write.go, purge.go, lifecycle.go   the changes
+//	trash*.go         what the trash keeps, its records and its emptying
 //	read.go           lookups and listings
 //	upkeep.go         what scrub and the freeing of chunks ask
 //	describe.go       keys in words
@@ -26,6 +27,7 @@
 //	c dir cookie           the same entry in the order of a listing
 //	a ino name             an extended attribute
 //	o ino                  an orphan: an inode without a name
+//	t time ino             a trash entry: a removed name and its directory
 //	f chunk                a data-pool chunk that nobody needs any more
 //	b chunk                the body of a chunk that lives with the volume
 //	p vol                  root volume only: a volume being made or removed

@@ -42,7 +42,7 @@ func Foresee(k Known, next uint64, c objstore.Change, now int64) (f Foreseen, er
 	default:
 		return f, ErrUnknown
 	}
-	t, res, err := apply(v, c, now)
+	t, res, err := apply(v, c, now, TrashPolicy{})
 	if err != nil {
 		return f, describe(c, err)
 	}

@@ -20,6 +20,7 @@ const (
 	kVolume  = 'v'
 	kShared  = 's'
 	kRegion  = 'x'
+	kTrash   = 't'
 )
 
 const (

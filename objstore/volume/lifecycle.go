@@ -187,6 +187,10 @@ func dropVolume(v View, c objstore.DropVolume, now int64) (*tx, objstore.Result,
 	if !t.vol.sealed || c.Vol == objstore.RootVolume {
 		return nil, objstore.Result{}, objstore.NotPermitted
 	}
+	if t.vol.trash.entries > 0 {
+		t.vol.dropped, t.volDirty = true, !t.vol.dropped
+		return t, objstore.Result{}, nil
+	}
 	more := objstore.Result{Orphan: objstore.VolumeRoot(c.Vol)}
 	any, err := t.dropInodes()
 	if err != nil || any {
@@ -246,7 +250,7 @@ func (t *tx) dropInodes() (bool, error) {
 // inodes are gone.
 func (t *tx) dropStrays() (done bool, err error) {
 	left := purgeBudget
-	for _, typ := range []byte{kCookie, kDirent, kOrphan, kXattr, kRegion, kShared} {
+	for _, typ := range []byte{kCookie, kDirent, kOrphan, kXattr, kRegion, kTrash, kShared} {
 		if typ == kShared && len(t.shares) > 0 {
 			return false, nil // what these regions named is counted down first
 		}

@@ -166,6 +166,9 @@ func (t *tx) remove(c objstore.Remove) (res objstore.Result, err error) {
 	case c.Only != 0 && c.Only != e.ino:
 		return res, objstore.Exist
 	}
+	if err = t.trashName(parent, c.Name, e); err != nil {
+		return res, err
+	}
 	res, err = t.unname(e, c.Sealed)
 	if err != nil {
 		return res, err

@@ -1,13 +1,17 @@
 package volume
 
-import "pillarbox/objstore"
+import (
+	"slices"
+
+	"pillarbox/objstore"
+)
 
 // purgeBudget is about how many chunks and records one Purge or DropVolume takes away.
 const purgeBudget = 1000
 
 func (t *tx) purge(c objstore.Purge) (res objstore.Result, err error) {
 	left := purgeBudget
-	for _, ino := range c.Inos {
+	for i, ino := range c.Inos {
 		if ino.Volume() != c.Vol {
 			return res, objstore.Invalid
 		}
@@ -16,6 +20,12 @@ func (t *tx) purge(c objstore.Purge) (res objstore.Result, err error) {
 			return res, err
 		}
 		if in == nil || in.gone || in.Nlink > 0 {
+			continue
+		}
+		if in.trashRefs > 0 {
+			if !slices.Contains(c.Inos[:i], ino) {
+				t.del(t.inoKey(kOrphan, ino))
+			}
 			continue
 		}
 		if left <= 0 {

@@ -19,32 +19,57 @@ type volRecord struct {
 	bytes   uint64 // mapped bytes of all inodes, in whole blocks
 	sealed  bool
 	nextVol objstore.VolumeID // root volume: the next volume to allot
+
+	trash   trashCounters // inodes and bytes include the trash
+	dropped bool          // the account was removed, and the volume stays for its trash
 }
+
+// Flags of a volume's record.
+const (
+	volSealed  = 1
+	volTrash   = 2 // the trash counters follow
+	volDropped = 4
+)
 
 // firstNumber keeps real cookies above those of "." and "..", and real inodes
 // behind the volume's root.
 const firstNumber = 3
 
-const volRecordMax = 2 + 4*binary.MaxVarintLen64
+const volRecordMax = 2 + 7*binary.MaxVarintLen64
 
 func (r *volRecord) appendTo(b []byte) []byte {
 	flags := byte(0)
 	if r.sealed {
-		flags = 1
+		flags = volSealed
+	}
+	if r.trash != (trashCounters{}) {
+		flags |= volTrash
+	}
+	if r.dropped {
+		flags |= volDropped
 	}
 	b = append(b, recordV1, flags)
 	b = binary.AppendUvarint(b, r.next)
 	b = binary.AppendUvarint(b, r.inodes)
 	b = binary.AppendUvarint(b, r.bytes)
-	return binary.AppendUvarint(b, uint64(r.nextVol))
+	b = binary.AppendUvarint(b, uint64(r.nextVol))
+	if flags&volTrash != 0 {
+		b = binary.AppendUvarint(b, r.trash.entries)
+		b = binary.AppendUvarint(b, r.trash.inodes)
+		b = binary.AppendUvarint(b, r.trash.bytes)
+	}
+	return b
 }
 
 func decodeVolume(key, val []byte) (volRecord, error) {
 	r := reader{b: val}
 	ver, flags := r.byte(), r.byte()
-	rec := volRecord{sealed: flags&1 != 0, next: r.uvarint(), inodes: r.uvarint(), bytes: r.uvarint()}
+	rec := volRecord{sealed: flags&volSealed != 0, dropped: flags&volDropped != 0, next: r.uvarint(), inodes: r.uvarint(), bytes: r.uvarint()}
 	rec.nextVol = objstore.VolumeID(r.uvarint32())
-	if r.bad || ver != recordV1 || flags > 1 || len(r.b) != 0 || rec.next < firstNumber {
+	if flags&volTrash != 0 {
+		rec.trash = trashCounters{entries: r.uvarint(), inodes: r.uvarint(), bytes: r.uvarint()}
+	}
+	if r.bad || ver != recordV1 || flags > volSealed|volTrash|volDropped || len(r.b) != 0 || rec.next < firstNumber {
 		return volRecord{}, corrupt(key, "bad volume record")
 	}
 	return rec, nil
@@ -60,12 +85,16 @@ type inode struct {
 	shared bool // some of its chunks may have a count of sharers
 	dirty  bool
 	gone   bool // to be deleted instead of written
+
+	trashRefs uint32        // trash entries that refer to it
+	counted   trashCounters // its trashShare when it was read
 }
 
 const (
-	inodeFixedMax = 2 + 5*binary.MaxVarintLen32 + 3*binary.MaxVarintLen64 + 3*8 + binary.MaxVarintLen32
+	inodeFixedMax = 2 + 6*binary.MaxVarintLen32 + 3*binary.MaxVarintLen64 + 3*8 + binary.MaxVarintLen32
 	flagXattr     = 1
 	flagShared    = 2
+	flagTrash     = 4 // the number of trash entries follows the flags
 )
 
 func (in *inode) maxLen() int {
@@ -84,7 +113,11 @@ func (in *inode) appendTo(b []byte) []byte {
 	if in.shared {
 		flags |= flagShared
 	}
-	b = append(b, recordV1, flags)
+	if in.trashRefs == 0 {
+		b = append(b, recordV1, flags)
+	} else {
+		b = binary.AppendUvarint(append(b, recordV1, flags|flagTrash), uint64(in.trashRefs))
+	}
 	b = binary.AppendUvarint(b, uint64(in.Mode))
 	b = binary.AppendUvarint(b, uint64(in.Nlink))
 	b = binary.AppendUvarint(b, uint64(in.Uid))
@@ -116,6 +149,9 @@ func decodeInode(in *inode, ino objstore.Ino, key, val []byte) error {
 	*in = inode{}
 	in.Ino = ino
 	in.HasXattr, in.shared = flags&flagXattr != 0, flags&flagShared != 0
+	if flags&flagTrash != 0 {
+		in.trashRefs = r.uvarint32()
+	}
 	in.Mode, in.Nlink = r.uvarint32(), r.uvarint32()
 	in.Uid, in.Gid, in.Rdev = r.uvarint32(), r.uvarint32(), r.uvarint32()
 	in.Size, in.Blocks = r.uvarint(), r.uvarint()
@@ -128,9 +164,10 @@ func decodeInode(in *inode, ino objstore.Ino, key, val []byte) error {
 	case objstore.ModeRegular:
 		in.raw, r.b = r.b, nil
 	}
-	if r.bad || ver != recordV1 || flags > flagXattr|flagShared || len(r.b) != 0 || !validType(in.Mode) || in.Size > objstore.MaxFileSize {
+	if r.bad || ver != recordV1 || flags > flagXattr|flagShared|flagTrash || len(r.b) != 0 || !validType(in.Mode) || in.Size > objstore.MaxFileSize {
 		return corrupt(key, "bad inode record")
 	}
+	in.counted = in.trashShare()
 	return nil
 }
 

@@ -31,6 +31,9 @@ func (t *tx) rename(c objstore.Rename) (res objstore.Result, err error) {
 	if c.Exchange {
 		return t.exchange(m)
 	}
+	if err = t.trashRename(m); err != nil {
+		return res, err
+	}
 	if m.over {
 		switch {
 		case m.old.isDir() && !m.new.isDir():

@@ -13,6 +13,8 @@ type tx struct {
 	now int64
 	id  objstore.VolumeID
 
+	policy TrashPolicy
+
 	vol      volRecord
 	volDirty bool
 
@@ -247,6 +249,7 @@ func (t *tx) finish() (Delta, error) {
 		return nil, t.err
 	}
 	t.finishShares()
+	t.countTrash()
 	for _, in := range t.inodes {
 		switch {
 		case in.gone:

@@ -165,7 +165,7 @@ func Volumes(v View) ([]objstore.VolumeID, error) {
 }
 
 // Usage is how many inodes a volume has, orphans included, and how many bytes
-// their extents take in whole blocks. NotFound.
+// their extents take in whole blocks. It leaves out the trash. NotFound.
 func Usage(v View, vol objstore.VolumeID) (files, bytes uint64, err error) {
 	rec, ok, err := loadVolume(v, vol, nil)
 	if err == nil && !ok {
@@ -174,7 +174,7 @@ func Usage(v View, vol objstore.VolumeID) (files, bytes uint64, err error) {
 	if err != nil {
 		return 0, 0, fmt.Errorf("get usage of volume %d: %w", vol, err)
 	}
-	return rec.inodes, rec.bytes, nil
+	return rec.inodes - min(rec.inodes, rec.trash.inodes), rec.bytes - min(rec.bytes, rec.trash.bytes), nil
 }
 
 // RecordKey is the key of the record of the volume that a key is of, and a prefix behind

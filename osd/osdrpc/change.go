@@ -62,6 +62,8 @@ func changeToWire(c objstore.Change) (*osdv1.Change, error) {
 		m.Change = &osdv1.Change_RemoveXattr{RemoveXattr: &osdv1.RemoveXattr{Ino: uint64(c.Ino), Name: []byte(c.Name)}}
 	case objstore.Purge:
 		m.Change = &osdv1.Change_Purge{Purge: &osdv1.Purge{Vol: uint32(c.Vol), Inos: inosToWire(c.Inos)}}
+	case objstore.EmptyTrash:
+		m.Change = &osdv1.Change_EmptyTrash{EmptyTrash: emptyTrashToWire(c)}
 	case objstore.FreeChunks:
 		m.Change = &osdv1.Change_FreeChunks{FreeChunks: &osdv1.FreeChunks{Vol: uint32(c.Vol), Chunks: chunksToWire(c.Chunks)}}
 	default:
@@ -151,6 +153,8 @@ func (d *decoder) change(m *osdv1.Change) objstore.Change {
 		return objstore.RemoveXattr{Ino: objstore.Ino(m.RemoveXattr.GetIno()), Name: d.xattrName(m.RemoveXattr.GetName())}
 	case *osdv1.Change_Purge:
 		return objstore.Purge{Vol: d.volume(m.Purge.GetVol()), Inos: d.inos(m.Purge.GetInos(), maxList)}
+	case *osdv1.Change_EmptyTrash:
+		return d.emptyTrash(m.EmptyTrash)
 	case *osdv1.Change_FreeChunks:
 		return objstore.FreeChunks{Vol: d.volume(m.FreeChunks.GetVol()), Chunks: d.chunks(m.FreeChunks.GetChunks(), maxList)}
 	}

@@ -80,6 +80,10 @@ var foreign = map[string]func(context.Context, *Conn) error{
 	"ListXattr": func(ctx context.Context, c *Conn) error { _, err := c.ListXattr(ctx, 1, file(bob)); return err },
 	"Extents":   func(ctx context.Context, c *Conn) error { _, err := c.Extents(ctx, 1, file(bob), 0, 1); return err },
 	"Orphans":   func(ctx context.Context, c *Conn) error { _, err := c.Orphans(ctx, 1, bob, 1); return err },
+	"Trash": func(ctx context.Context, c *Conn) error {
+		_, err := c.Trash(ctx, 1, alice, objstore.TrashID{}, 1)
+		return err
+	},
 	"ReadChunk": func(ctx context.Context, c *Conn) error {
 		return c.ReadChunk(ctx, 1, objstore.ChunkID{Ino: file(bob)}, 0, make([]byte, 5))
 	},
@@ -160,7 +164,7 @@ func TestBoundIsRefused(t *testing.T) {
 	for _, ch := range []objstore.Change{ // names and accounts themselves, also where they are seen
 		objstore.Create{Parent: mine, Name: "file"}, objstore.Remove{Parent: mine, Name: "dir", Dir: true},
 		objstore.ReserveVolume{Parent: mine, Name: "new"}, objstore.InitVolume{Vol: 77, Parent: mine},
-		objstore.Reparent{Vol: bob, From: other, To: mine}, objstore.SealVolume{Vol: alice}, objstore.DropVolume{Vol: alice},
+		objstore.Reparent{Vol: bob, From: other, To: mine}, objstore.SealVolume{Vol: alice}, objstore.EmptyTrash{Vol: alice}, objstore.DropVolume{Vol: alice},
 	} {
 		_, err := c.Apply(ctx, 1, objstore.Request{Session: 8}, ch, objstore.Committed)
 		refused(reflect.TypeOf(ch).Name(), err)

@@ -72,6 +72,8 @@ func Report(ctx context.Context, o *osd.OSD) mon.Report {
 		Misplaced: st.Misplaced, Files: o.LedFiles(),
 		ReceivingBytes: uint64(st.ReceivingBytes), MissingBytes: uint64(st.MissingBytes),
 	}
+	trash := o.TrashStatus()
+	r.Trash = mon.TrashReport{Counting: !trash.Counted, Bytes: trash.Bytes, Evicted: trash.Eviction.Time, EvictedThrough: trash.Eviction.Deleted}
 	last, p := o.ScrubState()
 	r.Scrub = &mon.ScrubReport{Ended: last.Ended, Skipped: len(last.Skipped)}
 	if s := r.Scrub; p != nil {

@@ -2432,6 +2432,7 @@ type Change struct {
 	//	*Change_MoveChunk
 	//	*Change_Reparent
 	//	*Change_Pack
+	//	*Change_EmptyTrash
 	Change        isChange_Change `protobuf_oneof:"change"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2654,6 +2655,15 @@ func (x *Change) GetPack() *Pack {
 	return nil
 }
 
+func (x *Change) GetEmptyTrash() *EmptyTrash {
+	if x != nil {
+		if x, ok := x.Change.(*Change_EmptyTrash); ok {
+			return x.EmptyTrash
+		}
+	}
+	return nil
+}
+
 type isChange_Change interface {
 	isChange_Change()
 }
@@ -2738,6 +2748,10 @@ type Change_Pack struct {
 	Pack *Pack `protobuf:"bytes,20,opt,name=pack,proto3,oneof"`
 }
 
+type Change_EmptyTrash struct {
+	EmptyTrash *EmptyTrash `protobuf:"bytes,30,opt,name=empty_trash,json=emptyTrash,proto3,oneof"`
+}
+
 func (*Change_Create) isChange_Change() {}
 
 func (*Change_Link) isChange_Change() {}
@@ -2777,6 +2791,8 @@ func (*Change_MoveChunk) isChange_Change() {}
 func (*Change_Reparent) isChange_Change() {}
 
 func (*Change_Pack) isChange_Change() {}
+
+func (*Change_EmptyTrash) isChange_Change() {}
 
 type Create struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -4214,6 +4230,290 @@ func (x *FreeChunks) GetChunks() []*ChunkID {
 	return nil
 }
 
+type TrashID struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Deleted       int64                  `protobuf:"varint,1,opt,name=deleted,proto3" json:"deleted,omitempty"`
+	Ino           uint64                 `protobuf:"varint,2,opt,name=ino,proto3" json:"ino,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TrashID) Reset() {
+	*x = TrashID{}
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[61]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TrashID) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TrashID) ProtoMessage() {}
+
+func (x *TrashID) ProtoReflect() protoreflect.Message {
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[61]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TrashID.ProtoReflect.Descriptor instead.
+func (*TrashID) Descriptor() ([]byte, []int) {
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{61}
+}
+
+func (x *TrashID) GetDeleted() int64 {
+	if x != nil {
+		return x.Deleted
+	}
+	return 0
+}
+
+func (x *TrashID) GetIno() uint64 {
+	if x != nil {
+		return x.Ino
+	}
+	return 0
+}
+
+type EmptyTrash struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Vol           uint32                 `protobuf:"varint,1,opt,name=vol,proto3" json:"vol,omitempty"`
+	Entries       []*TrashID             `protobuf:"bytes,2,rep,name=entries,proto3" json:"entries,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *EmptyTrash) Reset() {
+	*x = EmptyTrash{}
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[62]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *EmptyTrash) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*EmptyTrash) ProtoMessage() {}
+
+func (x *EmptyTrash) ProtoReflect() protoreflect.Message {
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[62]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use EmptyTrash.ProtoReflect.Descriptor instead.
+func (*EmptyTrash) Descriptor() ([]byte, []int) {
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{62}
+}
+
+func (x *EmptyTrash) GetVol() uint32 {
+	if x != nil {
+		return x.Vol
+	}
+	return 0
+}
+
+func (x *EmptyTrash) GetEntries() []*TrashID {
+	if x != nil {
+		return x.Entries
+	}
+	return nil
+}
+
+type TrashRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Pg            uint32                 `protobuf:"varint,1,opt,name=pg,proto3" json:"pg,omitempty"`
+	Volume        uint32                 `protobuf:"varint,2,opt,name=volume,proto3" json:"volume,omitempty"`
+	After         *TrashID               `protobuf:"bytes,3,opt,name=after,proto3" json:"after,omitempty"`
+	Max           uint32                 `protobuf:"varint,4,opt,name=max,proto3" json:"max,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TrashRequest) Reset() {
+	*x = TrashRequest{}
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[63]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TrashRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TrashRequest) ProtoMessage() {}
+
+func (x *TrashRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[63]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TrashRequest.ProtoReflect.Descriptor instead.
+func (*TrashRequest) Descriptor() ([]byte, []int) {
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{63}
+}
+
+func (x *TrashRequest) GetPg() uint32 {
+	if x != nil {
+		return x.Pg
+	}
+	return 0
+}
+
+func (x *TrashRequest) GetVolume() uint32 {
+	if x != nil {
+		return x.Volume
+	}
+	return 0
+}
+
+func (x *TrashRequest) GetAfter() *TrashID {
+	if x != nil {
+		return x.After
+	}
+	return nil
+}
+
+func (x *TrashRequest) GetMax() uint32 {
+	if x != nil {
+		return x.Max
+	}
+	return 0
+}
+
+type TrashEntry struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Id            *TrashID               `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	Parent        uint64                 `protobuf:"varint,2,opt,name=parent,proto3" json:"parent,omitempty"`
+	Name          []byte                 `protobuf:"bytes,3,opt,name=name,proto3" json:"name,omitempty"`
+	Attr          *Attr                  `protobuf:"bytes,4,opt,name=attr,proto3" json:"attr,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TrashEntry) Reset() {
+	*x = TrashEntry{}
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[64]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TrashEntry) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TrashEntry) ProtoMessage() {}
+
+func (x *TrashEntry) ProtoReflect() protoreflect.Message {
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[64]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TrashEntry.ProtoReflect.Descriptor instead.
+func (*TrashEntry) Descriptor() ([]byte, []int) {
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{64}
+}
+
+func (x *TrashEntry) GetId() *TrashID {
+	if x != nil {
+		return x.Id
+	}
+	return nil
+}
+
+func (x *TrashEntry) GetParent() uint64 {
+	if x != nil {
+		return x.Parent
+	}
+	return 0
+}
+
+func (x *TrashEntry) GetName() []byte {
+	if x != nil {
+		return x.Name
+	}
+	return nil
+}
+
+func (x *TrashEntry) GetAttr() *Attr {
+	if x != nil {
+		return x.Attr
+	}
+	return nil
+}
+
+type TrashResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Entries       []*TrashEntry          `protobuf:"bytes,1,rep,name=entries,proto3" json:"entries,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TrashResponse) Reset() {
+	*x = TrashResponse{}
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[65]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TrashResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TrashResponse) ProtoMessage() {}
+
+func (x *TrashResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[65]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TrashResponse.ProtoReflect.Descriptor instead.
+func (*TrashResponse) Descriptor() ([]byte, []int) {
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{65}
+}
+
+func (x *TrashResponse) GetEntries() []*TrashEntry {
+	if x != nil {
+		return x.Entries
+	}
+	return nil
+}
+
 type HoldRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Pg            uint32                 `protobuf:"varint,1,opt,name=pg,proto3" json:"pg,omitempty"`
@@ -4225,7 +4525,7 @@ type HoldRequest struct {
 
 func (x *HoldRequest) Reset() {
 	*x = HoldRequest{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[61]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4237,7 +4537,7 @@ func (x *HoldRequest) String() string {
 func (*HoldRequest) ProtoMessage() {}
 
 func (x *HoldRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[61]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4250,7 +4550,7 @@ func (x *HoldRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HoldRequest.ProtoReflect.Descriptor instead.
 func (*HoldRequest) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{61}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *HoldRequest) GetPg() uint32 {
@@ -4284,7 +4584,7 @@ type ForgetRequest struct {
 
 func (x *ForgetRequest) Reset() {
 	*x = ForgetRequest{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[62]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4296,7 +4596,7 @@ func (x *ForgetRequest) String() string {
 func (*ForgetRequest) ProtoMessage() {}
 
 func (x *ForgetRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[62]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4309,7 +4609,7 @@ func (x *ForgetRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForgetRequest.ProtoReflect.Descriptor instead.
 func (*ForgetRequest) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{62}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *ForgetRequest) GetPg() uint32 {
@@ -4336,7 +4636,7 @@ type HeldLock struct {
 
 func (x *HeldLock) Reset() {
 	*x = HeldLock{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[63]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4348,7 +4648,7 @@ func (x *HeldLock) String() string {
 func (*HeldLock) ProtoMessage() {}
 
 func (x *HeldLock) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[63]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4361,7 +4661,7 @@ func (x *HeldLock) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HeldLock.ProtoReflect.Descriptor instead.
 func (*HeldLock) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{63}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *HeldLock) GetIno() uint64 {
@@ -4393,7 +4693,7 @@ type FileLock struct {
 
 func (x *FileLock) Reset() {
 	*x = FileLock{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[64]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4405,7 +4705,7 @@ func (x *FileLock) String() string {
 func (*FileLock) ProtoMessage() {}
 
 func (x *FileLock) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[64]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4418,7 +4718,7 @@ func (x *FileLock) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FileLock.ProtoReflect.Descriptor instead.
 func (*FileLock) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{64}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *FileLock) GetSession() uint64 {
@@ -4484,7 +4784,7 @@ type LockRequest struct {
 
 func (x *LockRequest) Reset() {
 	*x = LockRequest{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[65]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4496,7 +4796,7 @@ func (x *LockRequest) String() string {
 func (*LockRequest) ProtoMessage() {}
 
 func (x *LockRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[65]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4509,7 +4809,7 @@ func (x *LockRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockRequest.ProtoReflect.Descriptor instead.
 func (*LockRequest) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{65}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *LockRequest) GetPg() uint32 {
@@ -4562,7 +4862,7 @@ type WaitsRequest struct {
 
 func (x *WaitsRequest) Reset() {
 	*x = WaitsRequest{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[66]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4574,7 +4874,7 @@ func (x *WaitsRequest) String() string {
 func (*WaitsRequest) ProtoMessage() {}
 
 func (x *WaitsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[66]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4587,7 +4887,7 @@ func (x *WaitsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WaitsRequest.ProtoReflect.Descriptor instead.
 func (*WaitsRequest) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{66}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{71}
 }
 
 type WaitsResponse struct {
@@ -4599,7 +4899,7 @@ type WaitsResponse struct {
 
 func (x *WaitsResponse) Reset() {
 	*x = WaitsResponse{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[67]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4611,7 +4911,7 @@ func (x *WaitsResponse) String() string {
 func (*WaitsResponse) ProtoMessage() {}
 
 func (x *WaitsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[67]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4624,7 +4924,7 @@ func (x *WaitsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WaitsResponse.ProtoReflect.Descriptor instead.
 func (*WaitsResponse) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{67}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *WaitsResponse) GetWaiting() []*Waiting {
@@ -4645,7 +4945,7 @@ type Waiting struct {
 
 func (x *Waiting) Reset() {
 	*x = Waiting{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[68]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4657,7 +4957,7 @@ func (x *Waiting) String() string {
 func (*Waiting) ProtoMessage() {}
 
 func (x *Waiting) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[68]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4670,7 +4970,7 @@ func (x *Waiting) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Waiting.ProtoReflect.Descriptor instead.
 func (*Waiting) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{68}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *Waiting) GetOwner() *LockOwner {
@@ -4705,7 +5005,7 @@ type LockOwner struct {
 
 func (x *LockOwner) Reset() {
 	*x = LockOwner{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[69]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4717,7 +5017,7 @@ func (x *LockOwner) String() string {
 func (*LockOwner) ProtoMessage() {}
 
 func (x *LockOwner) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[69]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4730,7 +5030,7 @@ func (x *LockOwner) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockOwner.ProtoReflect.Descriptor instead.
 func (*LockOwner) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{69}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *LockOwner) GetSession() uint64 {
@@ -4765,7 +5065,7 @@ type LockAnswer struct {
 
 func (x *LockAnswer) Reset() {
 	*x = LockAnswer{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[70]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4777,7 +5077,7 @@ func (x *LockAnswer) String() string {
 func (*LockAnswer) ProtoMessage() {}
 
 func (x *LockAnswer) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[70]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4790,7 +5090,7 @@ func (x *LockAnswer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockAnswer.ProtoReflect.Descriptor instead.
 func (*LockAnswer) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{70}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *LockAnswer) GetGranted() bool {
@@ -4823,7 +5123,7 @@ type HoldResponse struct {
 
 func (x *HoldResponse) Reset() {
 	*x = HoldResponse{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[71]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4835,7 +5135,7 @@ func (x *HoldResponse) String() string {
 func (*HoldResponse) ProtoMessage() {}
 
 func (x *HoldResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[71]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4848,7 +5148,7 @@ func (x *HoldResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HoldResponse.ProtoReflect.Descriptor instead.
 func (*HoldResponse) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{71}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *HoldResponse) GetKnown() bool {
@@ -4872,7 +5172,7 @@ type FromWatcher struct {
 
 func (x *FromWatcher) Reset() {
 	*x = FromWatcher{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[72]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4884,7 +5184,7 @@ func (x *FromWatcher) String() string {
 func (*FromWatcher) ProtoMessage() {}
 
 func (x *FromWatcher) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[72]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4897,7 +5197,7 @@ func (x *FromWatcher) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FromWatcher.ProtoReflect.Descriptor instead.
 func (*FromWatcher) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{72}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *FromWatcher) GetSession() uint64 {
@@ -4946,7 +5246,7 @@ type Ack struct {
 
 func (x *Ack) Reset() {
 	*x = Ack{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[73]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4958,7 +5258,7 @@ func (x *Ack) String() string {
 func (*Ack) ProtoMessage() {}
 
 func (x *Ack) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[73]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4971,7 +5271,7 @@ func (x *Ack) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Ack.ProtoReflect.Descriptor instead.
 func (*Ack) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{73}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *Ack) GetSeq() uint64 {
@@ -5008,7 +5308,7 @@ type ToWatcher struct {
 
 func (x *ToWatcher) Reset() {
 	*x = ToWatcher{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[74]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5020,7 +5320,7 @@ func (x *ToWatcher) String() string {
 func (*ToWatcher) ProtoMessage() {}
 
 func (x *ToWatcher) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[74]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5033,7 +5333,7 @@ func (x *ToWatcher) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ToWatcher.ProtoReflect.Descriptor instead.
 func (*ToWatcher) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{74}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *ToWatcher) GetStream() uint64 {
@@ -5078,7 +5378,7 @@ type Push struct {
 
 func (x *Push) Reset() {
 	*x = Push{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[75]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5090,7 +5390,7 @@ func (x *Push) String() string {
 func (*Push) ProtoMessage() {}
 
 func (x *Push) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[75]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5103,7 +5403,7 @@ func (x *Push) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Push.ProtoReflect.Descriptor instead.
 func (*Push) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{75}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *Push) GetSeq() uint64 {
@@ -5163,7 +5463,7 @@ type Event struct {
 
 func (x *Event) Reset() {
 	*x = Event{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[76]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5175,7 +5475,7 @@ func (x *Event) String() string {
 func (*Event) ProtoMessage() {}
 
 func (x *Event) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[76]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5188,7 +5488,7 @@ func (x *Event) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Event.ProtoReflect.Descriptor instead.
 func (*Event) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{76}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *Event) GetKind() uint32 {
@@ -5249,7 +5549,7 @@ type ChunkList struct {
 
 func (x *ChunkList) Reset() {
 	*x = ChunkList{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[77]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5261,7 +5561,7 @@ func (x *ChunkList) String() string {
 func (*ChunkList) ProtoMessage() {}
 
 func (x *ChunkList) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[77]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5274,7 +5574,7 @@ func (x *ChunkList) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChunkList.ProtoReflect.Descriptor instead.
 func (*ChunkList) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{77}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *ChunkList) GetIds() []*ChunkID {
@@ -5294,7 +5594,7 @@ type WantedChunksRequest struct {
 
 func (x *WantedChunksRequest) Reset() {
 	*x = WantedChunksRequest{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[78]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5306,7 +5606,7 @@ func (x *WantedChunksRequest) String() string {
 func (*WantedChunksRequest) ProtoMessage() {}
 
 func (x *WantedChunksRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[78]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5319,7 +5619,7 @@ func (x *WantedChunksRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WantedChunksRequest.ProtoReflect.Descriptor instead.
 func (*WantedChunksRequest) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{78}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *WantedChunksRequest) GetPg() uint32 {
@@ -5347,7 +5647,7 @@ type Shards struct {
 
 func (x *Shards) Reset() {
 	*x = Shards{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[79]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5359,7 +5659,7 @@ func (x *Shards) String() string {
 func (*Shards) ProtoMessage() {}
 
 func (x *Shards) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[79]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5372,7 +5672,7 @@ func (x *Shards) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Shards.ProtoReflect.Descriptor instead.
 func (*Shards) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{79}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *Shards) GetHeld() []byte {
@@ -5392,7 +5692,7 @@ type Answers struct {
 
 func (x *Answers) Reset() {
 	*x = Answers{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[80]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5404,7 +5704,7 @@ func (x *Answers) String() string {
 func (*Answers) ProtoMessage() {}
 
 func (x *Answers) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[80]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5417,7 +5717,7 @@ func (x *Answers) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Answers.ProtoReflect.Descriptor instead.
 func (*Answers) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{80}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *Answers) GetYes() []bool {
@@ -5436,7 +5736,7 @@ type FetchChunkResponse struct {
 
 func (x *FetchChunkResponse) Reset() {
 	*x = FetchChunkResponse{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[81]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5448,7 +5748,7 @@ func (x *FetchChunkResponse) String() string {
 func (*FetchChunkResponse) ProtoMessage() {}
 
 func (x *FetchChunkResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[81]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5461,7 +5761,7 @@ func (x *FetchChunkResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FetchChunkResponse.ProtoReflect.Descriptor instead.
 func (*FetchChunkResponse) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{81}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *FetchChunkResponse) GetData() []byte {
@@ -5481,7 +5781,7 @@ type MembersResponse struct {
 
 func (x *MembersResponse) Reset() {
 	*x = MembersResponse{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[82]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5493,7 +5793,7 @@ func (x *MembersResponse) String() string {
 func (*MembersResponse) ProtoMessage() {}
 
 func (x *MembersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[82]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5506,7 +5806,7 @@ func (x *MembersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MembersResponse.ProtoReflect.Descriptor instead.
 func (*MembersResponse) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{82}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *MembersResponse) GetTerm() uint64 {
@@ -5535,7 +5835,7 @@ type DigestRequest struct {
 
 func (x *DigestRequest) Reset() {
 	*x = DigestRequest{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[83]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5547,7 +5847,7 @@ func (x *DigestRequest) String() string {
 func (*DigestRequest) ProtoMessage() {}
 
 func (x *DigestRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[83]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5560,7 +5860,7 @@ func (x *DigestRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DigestRequest.ProtoReflect.Descriptor instead.
 func (*DigestRequest) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{83}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *DigestRequest) GetPg() uint32 {
@@ -5602,7 +5902,7 @@ type DigestResponse struct {
 
 func (x *DigestResponse) Reset() {
 	*x = DigestResponse{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[84]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5614,7 +5914,7 @@ func (x *DigestResponse) String() string {
 func (*DigestResponse) ProtoMessage() {}
 
 func (x *DigestResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[84]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5627,7 +5927,7 @@ func (x *DigestResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DigestResponse.ProtoReflect.Descriptor instead.
 func (*DigestResponse) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{84}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *DigestResponse) GetSum() []byte {
@@ -5661,7 +5961,7 @@ type KeySum struct {
 
 func (x *KeySum) Reset() {
 	*x = KeySum{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[85]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5673,7 +5973,7 @@ func (x *KeySum) String() string {
 func (*KeySum) ProtoMessage() {}
 
 func (x *KeySum) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[85]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5686,7 +5986,7 @@ func (x *KeySum) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeySum.ProtoReflect.Descriptor instead.
 func (*KeySum) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{85}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *KeySum) GetKey() []byte {
@@ -5713,7 +6013,7 @@ type ReplaceRequest struct {
 
 func (x *ReplaceRequest) Reset() {
 	*x = ReplaceRequest{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[86]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5725,7 +6025,7 @@ func (x *ReplaceRequest) String() string {
 func (*ReplaceRequest) ProtoMessage() {}
 
 func (x *ReplaceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[86]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5738,7 +6038,7 @@ func (x *ReplaceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplaceRequest.ProtoReflect.Descriptor instead.
 func (*ReplaceRequest) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{86}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *ReplaceRequest) GetPg() uint32 {
@@ -5764,7 +6064,7 @@ type GroupPieces struct {
 
 func (x *GroupPieces) Reset() {
 	*x = GroupPieces{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[87]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5776,7 +6076,7 @@ func (x *GroupPieces) String() string {
 func (*GroupPieces) ProtoMessage() {}
 
 func (x *GroupPieces) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[87]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5789,7 +6089,7 @@ func (x *GroupPieces) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupPieces.ProtoReflect.Descriptor instead.
 func (*GroupPieces) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{87}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *GroupPieces) GetPieces() []*GroupPiece {
@@ -5810,7 +6110,7 @@ type GroupPiece struct {
 
 func (x *GroupPiece) Reset() {
 	*x = GroupPiece{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[88]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5822,7 +6122,7 @@ func (x *GroupPiece) String() string {
 func (*GroupPiece) ProtoMessage() {}
 
 func (x *GroupPiece) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[88]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5835,7 +6135,7 @@ func (x *GroupPiece) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupPiece.ProtoReflect.Descriptor instead.
 func (*GroupPiece) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{88}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *GroupPiece) GetHead() *GroupHead {
@@ -5872,7 +6172,7 @@ type GroupHead struct {
 
 func (x *GroupHead) Reset() {
 	*x = GroupHead{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[89]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5884,7 +6184,7 @@ func (x *GroupHead) String() string {
 func (*GroupHead) ProtoMessage() {}
 
 func (x *GroupHead) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[89]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5897,7 +6197,7 @@ func (x *GroupHead) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupHead.ProtoReflect.Descriptor instead.
 func (*GroupHead) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{89}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *GroupHead) GetIndex() uint64 {
@@ -5950,7 +6250,7 @@ type SnapshotRequest struct {
 
 func (x *SnapshotRequest) Reset() {
 	*x = SnapshotRequest{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[90]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5962,7 +6262,7 @@ func (x *SnapshotRequest) String() string {
 func (*SnapshotRequest) ProtoMessage() {}
 
 func (x *SnapshotRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[90]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5975,7 +6275,7 @@ func (x *SnapshotRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotRequest.ProtoReflect.Descriptor instead.
 func (*SnapshotRequest) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{90}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *SnapshotRequest) GetRequest() isSnapshotRequest_Request {
@@ -6059,7 +6359,7 @@ type ItemBounds struct {
 
 func (x *ItemBounds) Reset() {
 	*x = ItemBounds{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[91]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6071,7 +6371,7 @@ func (x *ItemBounds) String() string {
 func (*ItemBounds) ProtoMessage() {}
 
 func (x *ItemBounds) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[91]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6084,7 +6384,7 @@ func (x *ItemBounds) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ItemBounds.ProtoReflect.Descriptor instead.
 func (*ItemBounds) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{91}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *ItemBounds) GetAfter() []byte {
@@ -6114,7 +6414,7 @@ type SnapshotResponse struct {
 
 func (x *SnapshotResponse) Reset() {
 	*x = SnapshotResponse{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[92]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6126,7 +6426,7 @@ func (x *SnapshotResponse) String() string {
 func (*SnapshotResponse) ProtoMessage() {}
 
 func (x *SnapshotResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[92]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6139,7 +6439,7 @@ func (x *SnapshotResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotResponse.ProtoReflect.Descriptor instead.
 func (*SnapshotResponse) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{92}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *SnapshotResponse) GetHead() *GroupPiece {
@@ -6187,7 +6487,7 @@ type ItemRange struct {
 
 func (x *ItemRange) Reset() {
 	*x = ItemRange{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[93]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6199,7 +6499,7 @@ func (x *ItemRange) String() string {
 func (*ItemRange) ProtoMessage() {}
 
 func (x *ItemRange) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[93]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6212,7 +6512,7 @@ func (x *ItemRange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ItemRange.ProtoReflect.Descriptor instead.
 func (*ItemRange) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{93}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *ItemRange) GetLast() []byte {
@@ -6239,7 +6539,7 @@ type Item struct {
 
 func (x *Item) Reset() {
 	*x = Item{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[94]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6251,7 +6551,7 @@ func (x *Item) String() string {
 func (*Item) ProtoMessage() {}
 
 func (x *Item) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[94]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6264,7 +6564,7 @@ func (x *Item) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Item.ProtoReflect.Descriptor instead.
 func (*Item) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{94}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{99}
 }
 
 func (x *Item) GetKey() []byte {
@@ -6290,7 +6590,7 @@ type RaftBatch struct {
 
 func (x *RaftBatch) Reset() {
 	*x = RaftBatch{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[95]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6302,7 +6602,7 @@ func (x *RaftBatch) String() string {
 func (*RaftBatch) ProtoMessage() {}
 
 func (x *RaftBatch) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[95]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6315,7 +6615,7 @@ func (x *RaftBatch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaftBatch.ProtoReflect.Descriptor instead.
 func (*RaftBatch) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{95}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{100}
 }
 
 func (x *RaftBatch) GetMessages() []*RaftMessage {
@@ -6335,7 +6635,7 @@ type RaftMessage struct {
 
 func (x *RaftMessage) Reset() {
 	*x = RaftMessage{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[96]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6347,7 +6647,7 @@ func (x *RaftMessage) String() string {
 func (*RaftMessage) ProtoMessage() {}
 
 func (x *RaftMessage) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[96]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6360,7 +6660,7 @@ func (x *RaftMessage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaftMessage.ProtoReflect.Descriptor instead.
 func (*RaftMessage) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{96}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{101}
 }
 
 func (x *RaftMessage) GetPg() uint32 {
@@ -6385,7 +6685,7 @@ type Beat struct {
 
 func (x *Beat) Reset() {
 	*x = Beat{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[97]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6397,7 +6697,7 @@ func (x *Beat) String() string {
 func (*Beat) ProtoMessage() {}
 
 func (x *Beat) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[97]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6410,7 +6710,7 @@ func (x *Beat) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Beat.ProtoReflect.Descriptor instead.
 func (*Beat) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{97}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{102}
 }
 
 var File_osd_osdrpc_osdv1_osd_proto protoreflect.FileDescriptor
@@ -6580,7 +6880,7 @@ const file_osd_osdrpc_osdv1_osd_proto_rawDesc = "" +
 	"\aOutcome\x12\x10\n" +
 	"\x03ino\x18\x01 \x01(\x04R\x03ino\x12\x12\n" +
 	"\x04next\x18\x02 \x01(\x04R\x04next\x123\n" +
-	"\afailure\x18\x03 \x01(\v2\x19.pillarbox.osd.v1.FailureR\afailure\"\xa2\t\n" +
+	"\afailure\x18\x03 \x01(\v2\x19.pillarbox.osd.v1.FailureR\afailure\"\xe3\t\n" +
 	"\x06Change\x122\n" +
 	"\x06create\x18\x01 \x01(\v2\x18.pillarbox.osd.v1.CreateH\x00R\x06create\x12,\n" +
 	"\x04link\x18\x02 \x01(\v2\x16.pillarbox.osd.v1.LinkH\x00R\x04link\x122\n" +
@@ -6608,7 +6908,9 @@ const file_osd_osdrpc_osdv1_osd_proto_rawDesc = "" +
 	"\n" +
 	"move_chunk\x18\x12 \x01(\v2\x1b.pillarbox.osd.v1.MoveChunkH\x00R\tmoveChunk\x128\n" +
 	"\breparent\x18\x13 \x01(\v2\x1a.pillarbox.osd.v1.ReparentH\x00R\breparent\x12,\n" +
-	"\x04pack\x18\x14 \x01(\v2\x16.pillarbox.osd.v1.PackH\x00R\x04packB\b\n" +
+	"\x04pack\x18\x14 \x01(\v2\x16.pillarbox.osd.v1.PackH\x00R\x04pack\x12?\n" +
+	"\vempty_trash\x18\x1e \x01(\v2\x1c.pillarbox.osd.v1.EmptyTrashH\x00R\n" +
+	"emptyTrashB\b\n" +
 	"\x06change\"\x98\x01\n" +
 	"\x06Create\x12\x16\n" +
 	"\x06parent\x18\x01 \x01(\x04R\x06parent\x12\x12\n" +
@@ -6724,7 +7026,27 @@ const file_osd_osdrpc_osdv1_osd_proto_rawDesc = "" +
 	"\n" +
 	"FreeChunks\x12\x10\n" +
 	"\x03vol\x18\x01 \x01(\rR\x03vol\x121\n" +
-	"\x06chunks\x18\x02 \x03(\v2\x19.pillarbox.osd.v1.ChunkIDR\x06chunks\"i\n" +
+	"\x06chunks\x18\x02 \x03(\v2\x19.pillarbox.osd.v1.ChunkIDR\x06chunks\"5\n" +
+	"\aTrashID\x12\x18\n" +
+	"\adeleted\x18\x01 \x01(\x03R\adeleted\x12\x10\n" +
+	"\x03ino\x18\x02 \x01(\x04R\x03ino\"S\n" +
+	"\n" +
+	"EmptyTrash\x12\x10\n" +
+	"\x03vol\x18\x01 \x01(\rR\x03vol\x123\n" +
+	"\aentries\x18\x02 \x03(\v2\x19.pillarbox.osd.v1.TrashIDR\aentries\"y\n" +
+	"\fTrashRequest\x12\x0e\n" +
+	"\x02pg\x18\x01 \x01(\rR\x02pg\x12\x16\n" +
+	"\x06volume\x18\x02 \x01(\rR\x06volume\x12/\n" +
+	"\x05after\x18\x03 \x01(\v2\x19.pillarbox.osd.v1.TrashIDR\x05after\x12\x10\n" +
+	"\x03max\x18\x04 \x01(\rR\x03max\"\x8f\x01\n" +
+	"\n" +
+	"TrashEntry\x12)\n" +
+	"\x02id\x18\x01 \x01(\v2\x19.pillarbox.osd.v1.TrashIDR\x02id\x12\x16\n" +
+	"\x06parent\x18\x02 \x01(\x04R\x06parent\x12\x12\n" +
+	"\x04name\x18\x03 \x01(\fR\x04name\x12*\n" +
+	"\x04attr\x18\x04 \x01(\v2\x16.pillarbox.osd.v1.AttrR\x04attr\"G\n" +
+	"\rTrashResponse\x126\n" +
+	"\aentries\x18\x01 \x03(\v2\x1c.pillarbox.osd.v1.TrashEntryR\aentries\"i\n" +
 	"\vHoldRequest\x12\x0e\n" +
 	"\x02pg\x18\x01 \x01(\rR\x02pg\x12\x18\n" +
 	"\avolumes\x18\x02 \x03(\rR\avolumes\x120\n" +
@@ -6867,7 +7189,7 @@ const file_osd_osdrpc_osdv1_osd_proto_rawDesc = "" +
 	"\vRaftMessage\x12\x0e\n" +
 	"\x02pg\x18\x01 \x01(\rR\x02pg\x12!\n" +
 	"\x03msg\x18\x02 \x01(\v2\x0f.raftpb.MessageR\x03msg\"\x06\n" +
-	"\x04Beat2\xbd\r\n" +
+	"\x04Beat2\x87\x0e\n" +
 	"\x03OSD\x12E\n" +
 	"\x06Lookup\x12\x1f.pillarbox.osd.v1.LookupRequest\x1a\x1a.pillarbox.osd.v1.DirEntry\x12A\n" +
 	"\aGetAttr\x12\x1e.pillarbox.osd.v1.InodeRequest\x1a\x16.pillarbox.osd.v1.Attr\x12N\n" +
@@ -6877,7 +7199,8 @@ const file_osd_osdrpc_osdv1_osd_proto_rawDesc = "" +
 	"\tListXattr\x12\x1e.pillarbox.osd.v1.InodeRequest\x1a#.pillarbox.osd.v1.ListXattrResponse\x12N\n" +
 	"\aExtents\x12 .pillarbox.osd.v1.ExtentsRequest\x1a!.pillarbox.osd.v1.ExtentsResponse\x12L\n" +
 	"\aPending\x12\x1e.pillarbox.osd.v1.GroupRequest\x1a!.pillarbox.osd.v1.PendingResponse\x12N\n" +
-	"\aOrphans\x12 .pillarbox.osd.v1.OrphansRequest\x1a!.pillarbox.osd.v1.OrphansResponse\x12D\n" +
+	"\aOrphans\x12 .pillarbox.osd.v1.OrphansRequest\x1a!.pillarbox.osd.v1.OrphansResponse\x12H\n" +
+	"\x05Trash\x12\x1e.pillarbox.osd.v1.TrashRequest\x1a\x1f.pillarbox.osd.v1.TrashResponse\x12D\n" +
 	"\x05Freed\x12\x1e.pillarbox.osd.v1.FreedRequest\x1a\x1b.pillarbox.osd.v1.ChunkList\x12A\n" +
 	"\x05Apply\x12\x1e.pillarbox.osd.v1.ApplyRequest\x1a\x18.pillarbox.osd.v1.Result\x12M\n" +
 	"\tApplyMade\x12\".pillarbox.osd.v1.ApplyMadeRequest\x1a\x1a.pillarbox.osd.v1.Outcomes0\x01\x12>\n" +
@@ -6924,7 +7247,7 @@ func file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP() []byte {
 	return file_osd_osdrpc_osdv1_osd_proto_rawDescData
 }
 
-var file_osd_osdrpc_osdv1_osd_proto_msgTypes = make([]protoimpl.MessageInfo, 98)
+var file_osd_osdrpc_osdv1_osd_proto_msgTypes = make([]protoimpl.MessageInfo, 103)
 var file_osd_osdrpc_osdv1_osd_proto_goTypes = []any{
 	(*ScrubRequest)(nil),        // 0: pillarbox.osd.v1.ScrubRequest
 	(*Scrubbed)(nil),            // 1: pillarbox.osd.v1.Scrubbed
@@ -6987,45 +7310,50 @@ var file_osd_osdrpc_osdv1_osd_proto_goTypes = []any{
 	(*PendVolume)(nil),          // 58: pillarbox.osd.v1.PendVolume
 	(*Reparent)(nil),            // 59: pillarbox.osd.v1.Reparent
 	(*FreeChunks)(nil),          // 60: pillarbox.osd.v1.FreeChunks
-	(*HoldRequest)(nil),         // 61: pillarbox.osd.v1.HoldRequest
-	(*ForgetRequest)(nil),       // 62: pillarbox.osd.v1.ForgetRequest
-	(*HeldLock)(nil),            // 63: pillarbox.osd.v1.HeldLock
-	(*FileLock)(nil),            // 64: pillarbox.osd.v1.FileLock
-	(*LockRequest)(nil),         // 65: pillarbox.osd.v1.LockRequest
-	(*WaitsRequest)(nil),        // 66: pillarbox.osd.v1.WaitsRequest
-	(*WaitsResponse)(nil),       // 67: pillarbox.osd.v1.WaitsResponse
-	(*Waiting)(nil),             // 68: pillarbox.osd.v1.Waiting
-	(*LockOwner)(nil),           // 69: pillarbox.osd.v1.LockOwner
-	(*LockAnswer)(nil),          // 70: pillarbox.osd.v1.LockAnswer
-	(*HoldResponse)(nil),        // 71: pillarbox.osd.v1.HoldResponse
-	(*FromWatcher)(nil),         // 72: pillarbox.osd.v1.FromWatcher
-	(*Ack)(nil),                 // 73: pillarbox.osd.v1.Ack
-	(*ToWatcher)(nil),           // 74: pillarbox.osd.v1.ToWatcher
-	(*Push)(nil),                // 75: pillarbox.osd.v1.Push
-	(*Event)(nil),               // 76: pillarbox.osd.v1.Event
-	(*ChunkList)(nil),           // 77: pillarbox.osd.v1.ChunkList
-	(*WantedChunksRequest)(nil), // 78: pillarbox.osd.v1.WantedChunksRequest
-	(*Shards)(nil),              // 79: pillarbox.osd.v1.Shards
-	(*Answers)(nil),             // 80: pillarbox.osd.v1.Answers
-	(*FetchChunkResponse)(nil),  // 81: pillarbox.osd.v1.FetchChunkResponse
-	(*MembersResponse)(nil),     // 82: pillarbox.osd.v1.MembersResponse
-	(*DigestRequest)(nil),       // 83: pillarbox.osd.v1.DigestRequest
-	(*DigestResponse)(nil),      // 84: pillarbox.osd.v1.DigestResponse
-	(*KeySum)(nil),              // 85: pillarbox.osd.v1.KeySum
-	(*ReplaceRequest)(nil),      // 86: pillarbox.osd.v1.ReplaceRequest
-	(*GroupPieces)(nil),         // 87: pillarbox.osd.v1.GroupPieces
-	(*GroupPiece)(nil),          // 88: pillarbox.osd.v1.GroupPiece
-	(*GroupHead)(nil),           // 89: pillarbox.osd.v1.GroupHead
-	(*SnapshotRequest)(nil),     // 90: pillarbox.osd.v1.SnapshotRequest
-	(*ItemBounds)(nil),          // 91: pillarbox.osd.v1.ItemBounds
-	(*SnapshotResponse)(nil),    // 92: pillarbox.osd.v1.SnapshotResponse
-	(*ItemRange)(nil),           // 93: pillarbox.osd.v1.ItemRange
-	(*Item)(nil),                // 94: pillarbox.osd.v1.Item
-	(*RaftBatch)(nil),           // 95: pillarbox.osd.v1.RaftBatch
-	(*RaftMessage)(nil),         // 96: pillarbox.osd.v1.RaftMessage
-	(*Beat)(nil),                // 97: pillarbox.osd.v1.Beat
-	(*raftpb.ConfState)(nil),    // 98: raftpb.ConfState
-	(*raftpb.Message)(nil),      // 99: raftpb.Message
+	(*TrashID)(nil),             // 61: pillarbox.osd.v1.TrashID
+	(*EmptyTrash)(nil),          // 62: pillarbox.osd.v1.EmptyTrash
+	(*TrashRequest)(nil),        // 63: pillarbox.osd.v1.TrashRequest
+	(*TrashEntry)(nil),          // 64: pillarbox.osd.v1.TrashEntry
+	(*TrashResponse)(nil),       // 65: pillarbox.osd.v1.TrashResponse
+	(*HoldRequest)(nil),         // 66: pillarbox.osd.v1.HoldRequest
+	(*ForgetRequest)(nil),       // 67: pillarbox.osd.v1.ForgetRequest
+	(*HeldLock)(nil),            // 68: pillarbox.osd.v1.HeldLock
+	(*FileLock)(nil),            // 69: pillarbox.osd.v1.FileLock
+	(*LockRequest)(nil),         // 70: pillarbox.osd.v1.LockRequest
+	(*WaitsRequest)(nil),        // 71: pillarbox.osd.v1.WaitsRequest
+	(*WaitsResponse)(nil),       // 72: pillarbox.osd.v1.WaitsResponse
+	(*Waiting)(nil),             // 73: pillarbox.osd.v1.Waiting
+	(*LockOwner)(nil),           // 74: pillarbox.osd.v1.LockOwner
+	(*LockAnswer)(nil),          // 75: pillarbox.osd.v1.LockAnswer
+	(*HoldResponse)(nil),        // 76: pillarbox.osd.v1.HoldResponse
+	(*FromWatcher)(nil),         // 77: pillarbox.osd.v1.FromWatcher
+	(*Ack)(nil),                 // 78: pillarbox.osd.v1.Ack
+	(*ToWatcher)(nil),           // 79: pillarbox.osd.v1.ToWatcher
+	(*Push)(nil),                // 80: pillarbox.osd.v1.Push
+	(*Event)(nil),               // 81: pillarbox.osd.v1.Event
+	(*ChunkList)(nil),           // 82: pillarbox.osd.v1.ChunkList
+	(*WantedChunksRequest)(nil), // 83: pillarbox.osd.v1.WantedChunksRequest
+	(*Shards)(nil),              // 84: pillarbox.osd.v1.Shards
+	(*Answers)(nil),             // 85: pillarbox.osd.v1.Answers
+	(*FetchChunkResponse)(nil),  // 86: pillarbox.osd.v1.FetchChunkResponse
+	(*MembersResponse)(nil),     // 87: pillarbox.osd.v1.MembersResponse
+	(*DigestRequest)(nil),       // 88: pillarbox.osd.v1.DigestRequest
+	(*DigestResponse)(nil),      // 89: pillarbox.osd.v1.DigestResponse
+	(*KeySum)(nil),              // 90: pillarbox.osd.v1.KeySum
+	(*ReplaceRequest)(nil),      // 91: pillarbox.osd.v1.ReplaceRequest
+	(*GroupPieces)(nil),         // 92: pillarbox.osd.v1.GroupPieces
+	(*GroupPiece)(nil),          // 93: pillarbox.osd.v1.GroupPiece
+	(*GroupHead)(nil),           // 94: pillarbox.osd.v1.GroupHead
+	(*SnapshotRequest)(nil),     // 95: pillarbox.osd.v1.SnapshotRequest
+	(*ItemBounds)(nil),          // 96: pillarbox.osd.v1.ItemBounds
+	(*SnapshotResponse)(nil),    // 97: pillarbox.osd.v1.SnapshotResponse
+	(*ItemRange)(nil),           // 98: pillarbox.osd.v1.ItemRange
+	(*Item)(nil),                // 99: pillarbox.osd.v1.Item
+	(*RaftBatch)(nil),           // 100: pillarbox.osd.v1.RaftBatch
+	(*RaftMessage)(nil),         // 101: pillarbox.osd.v1.RaftMessage
+	(*Beat)(nil),                // 102: pillarbox.osd.v1.Beat
+	(*raftpb.ConfState)(nil),    // 103: raftpb.ConfState
+	(*raftpb.Message)(nil),      // 104: raftpb.Message
 }
 var file_osd_osdrpc_osdv1_osd_proto_depIdxs = []int32{
 	2,   // 0: pillarbox.osd.v1.Scrubbed.replicas:type_name -> pillarbox.osd.v1.Differing
@@ -7065,119 +7393,127 @@ var file_osd_osdrpc_osdv1_osd_proto_depIdxs = []int32{
 	47,  // 34: pillarbox.osd.v1.Change.move_chunk:type_name -> pillarbox.osd.v1.MoveChunk
 	59,  // 35: pillarbox.osd.v1.Change.reparent:type_name -> pillarbox.osd.v1.Reparent
 	48,  // 36: pillarbox.osd.v1.Change.pack:type_name -> pillarbox.osd.v1.Pack
-	19,  // 37: pillarbox.osd.v1.Write.extents:type_name -> pillarbox.osd.v1.Extent
-	20,  // 38: pillarbox.osd.v1.MoveChunk.from:type_name -> pillarbox.osd.v1.ChunkID
-	20,  // 39: pillarbox.osd.v1.MoveChunk.to:type_name -> pillarbox.osd.v1.ChunkID
-	20,  // 40: pillarbox.osd.v1.Pack.to:type_name -> pillarbox.osd.v1.ChunkID
-	49,  // 41: pillarbox.osd.v1.Pack.moves:type_name -> pillarbox.osd.v1.PackMove
-	20,  // 42: pillarbox.osd.v1.PackMove.from:type_name -> pillarbox.osd.v1.ChunkID
-	20,  // 43: pillarbox.osd.v1.FreeChunks.chunks:type_name -> pillarbox.osd.v1.ChunkID
-	63,  // 44: pillarbox.osd.v1.HoldRequest.locks:type_name -> pillarbox.osd.v1.HeldLock
-	64,  // 45: pillarbox.osd.v1.HeldLock.lock:type_name -> pillarbox.osd.v1.FileLock
-	64,  // 46: pillarbox.osd.v1.LockRequest.lock:type_name -> pillarbox.osd.v1.FileLock
-	68,  // 47: pillarbox.osd.v1.WaitsResponse.waiting:type_name -> pillarbox.osd.v1.Waiting
-	69,  // 48: pillarbox.osd.v1.Waiting.owner:type_name -> pillarbox.osd.v1.LockOwner
-	69,  // 49: pillarbox.osd.v1.Waiting.blockers:type_name -> pillarbox.osd.v1.LockOwner
-	64,  // 50: pillarbox.osd.v1.LockAnswer.holder:type_name -> pillarbox.osd.v1.FileLock
-	73,  // 51: pillarbox.osd.v1.FromWatcher.ack:type_name -> pillarbox.osd.v1.Ack
-	63,  // 52: pillarbox.osd.v1.Ack.locks:type_name -> pillarbox.osd.v1.HeldLock
-	75,  // 53: pillarbox.osd.v1.ToWatcher.push:type_name -> pillarbox.osd.v1.Push
-	76,  // 54: pillarbox.osd.v1.Push.events:type_name -> pillarbox.osd.v1.Event
-	10,  // 55: pillarbox.osd.v1.Push.attrs:type_name -> pillarbox.osd.v1.Attr
-	20,  // 56: pillarbox.osd.v1.ChunkList.ids:type_name -> pillarbox.osd.v1.ChunkID
-	20,  // 57: pillarbox.osd.v1.WantedChunksRequest.ids:type_name -> pillarbox.osd.v1.ChunkID
-	85,  // 58: pillarbox.osd.v1.DigestResponse.keys:type_name -> pillarbox.osd.v1.KeySum
-	88,  // 59: pillarbox.osd.v1.GroupPieces.pieces:type_name -> pillarbox.osd.v1.GroupPiece
-	89,  // 60: pillarbox.osd.v1.GroupPiece.head:type_name -> pillarbox.osd.v1.GroupHead
-	98,  // 61: pillarbox.osd.v1.GroupHead.members:type_name -> raftpb.ConfState
-	6,   // 62: pillarbox.osd.v1.SnapshotRequest.open:type_name -> pillarbox.osd.v1.GroupRequest
-	91,  // 63: pillarbox.osd.v1.SnapshotRequest.ranges:type_name -> pillarbox.osd.v1.ItemBounds
-	91,  // 64: pillarbox.osd.v1.SnapshotRequest.items:type_name -> pillarbox.osd.v1.ItemBounds
-	77,  // 65: pillarbox.osd.v1.SnapshotRequest.bodies:type_name -> pillarbox.osd.v1.ChunkList
-	88,  // 66: pillarbox.osd.v1.SnapshotResponse.head:type_name -> pillarbox.osd.v1.GroupPiece
-	93,  // 67: pillarbox.osd.v1.SnapshotResponse.ranges:type_name -> pillarbox.osd.v1.ItemRange
-	94,  // 68: pillarbox.osd.v1.SnapshotResponse.items:type_name -> pillarbox.osd.v1.Item
-	96,  // 69: pillarbox.osd.v1.RaftBatch.messages:type_name -> pillarbox.osd.v1.RaftMessage
-	99,  // 70: pillarbox.osd.v1.RaftMessage.msg:type_name -> raftpb.Message
-	8,   // 71: pillarbox.osd.v1.OSD.Lookup:input_type -> pillarbox.osd.v1.LookupRequest
-	7,   // 72: pillarbox.osd.v1.OSD.GetAttr:input_type -> pillarbox.osd.v1.InodeRequest
-	11,  // 73: pillarbox.osd.v1.OSD.ReadDir:input_type -> pillarbox.osd.v1.ReadDirRequest
-	7,   // 74: pillarbox.osd.v1.OSD.Readlink:input_type -> pillarbox.osd.v1.InodeRequest
-	14,  // 75: pillarbox.osd.v1.OSD.GetXattr:input_type -> pillarbox.osd.v1.GetXattrRequest
-	7,   // 76: pillarbox.osd.v1.OSD.ListXattr:input_type -> pillarbox.osd.v1.InodeRequest
-	17,  // 77: pillarbox.osd.v1.OSD.Extents:input_type -> pillarbox.osd.v1.ExtentsRequest
-	6,   // 78: pillarbox.osd.v1.OSD.Pending:input_type -> pillarbox.osd.v1.GroupRequest
-	22,  // 79: pillarbox.osd.v1.OSD.Orphans:input_type -> pillarbox.osd.v1.OrphansRequest
-	23,  // 80: pillarbox.osd.v1.OSD.Freed:input_type -> pillarbox.osd.v1.FreedRequest
-	32,  // 81: pillarbox.osd.v1.OSD.Apply:input_type -> pillarbox.osd.v1.ApplyRequest
-	35,  // 82: pillarbox.osd.v1.OSD.ApplyMade:input_type -> pillarbox.osd.v1.ApplyMadeRequest
-	6,   // 83: pillarbox.osd.v1.OSD.Sync:input_type -> pillarbox.osd.v1.GroupRequest
-	27,  // 84: pillarbox.osd.v1.OSD.ReadChunk:input_type -> pillarbox.osd.v1.ReadChunkRequest
-	29,  // 85: pillarbox.osd.v1.OSD.PutChunk:input_type -> pillarbox.osd.v1.PutChunkRequest
-	30,  // 86: pillarbox.osd.v1.OSD.Space:input_type -> pillarbox.osd.v1.SpaceRequest
-	61,  // 87: pillarbox.osd.v1.OSD.Hold:input_type -> pillarbox.osd.v1.HoldRequest
-	62,  // 88: pillarbox.osd.v1.OSD.Forget:input_type -> pillarbox.osd.v1.ForgetRequest
-	65,  // 89: pillarbox.osd.v1.OSD.Lock:input_type -> pillarbox.osd.v1.LockRequest
-	66,  // 90: pillarbox.osd.v1.OSD.Waits:input_type -> pillarbox.osd.v1.WaitsRequest
-	24,  // 91: pillarbox.osd.v1.OSD.Changes:input_type -> pillarbox.osd.v1.ChangesRequest
-	6,   // 92: pillarbox.osd.v1.OSD.State:input_type -> pillarbox.osd.v1.GroupRequest
-	72,  // 93: pillarbox.osd.v1.OSD.Watch:input_type -> pillarbox.osd.v1.FromWatcher
-	77,  // 94: pillarbox.osd.v1.Peer.HasChunks:input_type -> pillarbox.osd.v1.ChunkList
-	77,  // 95: pillarbox.osd.v1.Peer.HeldShards:input_type -> pillarbox.osd.v1.ChunkList
-	20,  // 96: pillarbox.osd.v1.Peer.FetchChunk:input_type -> pillarbox.osd.v1.ChunkID
-	77,  // 97: pillarbox.osd.v1.Peer.DropChunks:input_type -> pillarbox.osd.v1.ChunkList
-	78,  // 98: pillarbox.osd.v1.Peer.WantedChunks:input_type -> pillarbox.osd.v1.WantedChunksRequest
-	78,  // 99: pillarbox.osd.v1.Peer.Leftovers:input_type -> pillarbox.osd.v1.WantedChunksRequest
-	6,   // 100: pillarbox.osd.v1.Peer.Members:input_type -> pillarbox.osd.v1.GroupRequest
-	6,   // 101: pillarbox.osd.v1.Peer.PullGroup:input_type -> pillarbox.osd.v1.GroupRequest
-	90,  // 102: pillarbox.osd.v1.Peer.Snapshot:input_type -> pillarbox.osd.v1.SnapshotRequest
-	83,  // 103: pillarbox.osd.v1.Peer.Digest:input_type -> pillarbox.osd.v1.DigestRequest
-	86,  // 104: pillarbox.osd.v1.Peer.Replace:input_type -> pillarbox.osd.v1.ReplaceRequest
-	6,   // 105: pillarbox.osd.v1.Peer.Advance:input_type -> pillarbox.osd.v1.GroupRequest
-	95,  // 106: pillarbox.osd.v1.Peer.Raft:input_type -> pillarbox.osd.v1.RaftBatch
-	0,   // 107: pillarbox.osd.v1.Admin.Scrub:input_type -> pillarbox.osd.v1.ScrubRequest
-	9,   // 108: pillarbox.osd.v1.OSD.Lookup:output_type -> pillarbox.osd.v1.DirEntry
-	10,  // 109: pillarbox.osd.v1.OSD.GetAttr:output_type -> pillarbox.osd.v1.Attr
-	12,  // 110: pillarbox.osd.v1.OSD.ReadDir:output_type -> pillarbox.osd.v1.ReadDirResponse
-	13,  // 111: pillarbox.osd.v1.OSD.Readlink:output_type -> pillarbox.osd.v1.ReadlinkResponse
-	15,  // 112: pillarbox.osd.v1.OSD.GetXattr:output_type -> pillarbox.osd.v1.GetXattrResponse
-	16,  // 113: pillarbox.osd.v1.OSD.ListXattr:output_type -> pillarbox.osd.v1.ListXattrResponse
-	18,  // 114: pillarbox.osd.v1.OSD.Extents:output_type -> pillarbox.osd.v1.ExtentsResponse
-	21,  // 115: pillarbox.osd.v1.OSD.Pending:output_type -> pillarbox.osd.v1.PendingResponse
-	26,  // 116: pillarbox.osd.v1.OSD.Orphans:output_type -> pillarbox.osd.v1.OrphansResponse
-	77,  // 117: pillarbox.osd.v1.OSD.Freed:output_type -> pillarbox.osd.v1.ChunkList
-	34,  // 118: pillarbox.osd.v1.OSD.Apply:output_type -> pillarbox.osd.v1.Result
-	37,  // 119: pillarbox.osd.v1.OSD.ApplyMade:output_type -> pillarbox.osd.v1.Outcomes
-	5,   // 120: pillarbox.osd.v1.OSD.Sync:output_type -> pillarbox.osd.v1.Done
-	28,  // 121: pillarbox.osd.v1.OSD.ReadChunk:output_type -> pillarbox.osd.v1.ReadChunkResponse
-	5,   // 122: pillarbox.osd.v1.OSD.PutChunk:output_type -> pillarbox.osd.v1.Done
-	31,  // 123: pillarbox.osd.v1.OSD.Space:output_type -> pillarbox.osd.v1.SpaceResponse
-	71,  // 124: pillarbox.osd.v1.OSD.Hold:output_type -> pillarbox.osd.v1.HoldResponse
-	5,   // 125: pillarbox.osd.v1.OSD.Forget:output_type -> pillarbox.osd.v1.Done
-	70,  // 126: pillarbox.osd.v1.OSD.Lock:output_type -> pillarbox.osd.v1.LockAnswer
-	67,  // 127: pillarbox.osd.v1.OSD.Waits:output_type -> pillarbox.osd.v1.WaitsResponse
-	25,  // 128: pillarbox.osd.v1.OSD.Changes:output_type -> pillarbox.osd.v1.ChangesResponse
-	87,  // 129: pillarbox.osd.v1.OSD.State:output_type -> pillarbox.osd.v1.GroupPieces
-	74,  // 130: pillarbox.osd.v1.OSD.Watch:output_type -> pillarbox.osd.v1.ToWatcher
-	80,  // 131: pillarbox.osd.v1.Peer.HasChunks:output_type -> pillarbox.osd.v1.Answers
-	79,  // 132: pillarbox.osd.v1.Peer.HeldShards:output_type -> pillarbox.osd.v1.Shards
-	81,  // 133: pillarbox.osd.v1.Peer.FetchChunk:output_type -> pillarbox.osd.v1.FetchChunkResponse
-	5,   // 134: pillarbox.osd.v1.Peer.DropChunks:output_type -> pillarbox.osd.v1.Done
-	80,  // 135: pillarbox.osd.v1.Peer.WantedChunks:output_type -> pillarbox.osd.v1.Answers
-	80,  // 136: pillarbox.osd.v1.Peer.Leftovers:output_type -> pillarbox.osd.v1.Answers
-	82,  // 137: pillarbox.osd.v1.Peer.Members:output_type -> pillarbox.osd.v1.MembersResponse
-	87,  // 138: pillarbox.osd.v1.Peer.PullGroup:output_type -> pillarbox.osd.v1.GroupPieces
-	92,  // 139: pillarbox.osd.v1.Peer.Snapshot:output_type -> pillarbox.osd.v1.SnapshotResponse
-	84,  // 140: pillarbox.osd.v1.Peer.Digest:output_type -> pillarbox.osd.v1.DigestResponse
-	5,   // 141: pillarbox.osd.v1.Peer.Replace:output_type -> pillarbox.osd.v1.Done
-	5,   // 142: pillarbox.osd.v1.Peer.Advance:output_type -> pillarbox.osd.v1.Done
-	97,  // 143: pillarbox.osd.v1.Peer.Raft:output_type -> pillarbox.osd.v1.Beat
-	1,   // 144: pillarbox.osd.v1.Admin.Scrub:output_type -> pillarbox.osd.v1.Scrubbed
-	108, // [108:145] is the sub-list for method output_type
-	71,  // [71:108] is the sub-list for method input_type
-	71,  // [71:71] is the sub-list for extension type_name
-	71,  // [71:71] is the sub-list for extension extendee
-	0,   // [0:71] is the sub-list for field type_name
+	62,  // 37: pillarbox.osd.v1.Change.empty_trash:type_name -> pillarbox.osd.v1.EmptyTrash
+	19,  // 38: pillarbox.osd.v1.Write.extents:type_name -> pillarbox.osd.v1.Extent
+	20,  // 39: pillarbox.osd.v1.MoveChunk.from:type_name -> pillarbox.osd.v1.ChunkID
+	20,  // 40: pillarbox.osd.v1.MoveChunk.to:type_name -> pillarbox.osd.v1.ChunkID
+	20,  // 41: pillarbox.osd.v1.Pack.to:type_name -> pillarbox.osd.v1.ChunkID
+	49,  // 42: pillarbox.osd.v1.Pack.moves:type_name -> pillarbox.osd.v1.PackMove
+	20,  // 43: pillarbox.osd.v1.PackMove.from:type_name -> pillarbox.osd.v1.ChunkID
+	20,  // 44: pillarbox.osd.v1.FreeChunks.chunks:type_name -> pillarbox.osd.v1.ChunkID
+	61,  // 45: pillarbox.osd.v1.EmptyTrash.entries:type_name -> pillarbox.osd.v1.TrashID
+	61,  // 46: pillarbox.osd.v1.TrashRequest.after:type_name -> pillarbox.osd.v1.TrashID
+	61,  // 47: pillarbox.osd.v1.TrashEntry.id:type_name -> pillarbox.osd.v1.TrashID
+	10,  // 48: pillarbox.osd.v1.TrashEntry.attr:type_name -> pillarbox.osd.v1.Attr
+	64,  // 49: pillarbox.osd.v1.TrashResponse.entries:type_name -> pillarbox.osd.v1.TrashEntry
+	68,  // 50: pillarbox.osd.v1.HoldRequest.locks:type_name -> pillarbox.osd.v1.HeldLock
+	69,  // 51: pillarbox.osd.v1.HeldLock.lock:type_name -> pillarbox.osd.v1.FileLock
+	69,  // 52: pillarbox.osd.v1.LockRequest.lock:type_name -> pillarbox.osd.v1.FileLock
+	73,  // 53: pillarbox.osd.v1.WaitsResponse.waiting:type_name -> pillarbox.osd.v1.Waiting
+	74,  // 54: pillarbox.osd.v1.Waiting.owner:type_name -> pillarbox.osd.v1.LockOwner
+	74,  // 55: pillarbox.osd.v1.Waiting.blockers:type_name -> pillarbox.osd.v1.LockOwner
+	69,  // 56: pillarbox.osd.v1.LockAnswer.holder:type_name -> pillarbox.osd.v1.FileLock
+	78,  // 57: pillarbox.osd.v1.FromWatcher.ack:type_name -> pillarbox.osd.v1.Ack
+	68,  // 58: pillarbox.osd.v1.Ack.locks:type_name -> pillarbox.osd.v1.HeldLock
+	80,  // 59: pillarbox.osd.v1.ToWatcher.push:type_name -> pillarbox.osd.v1.Push
+	81,  // 60: pillarbox.osd.v1.Push.events:type_name -> pillarbox.osd.v1.Event
+	10,  // 61: pillarbox.osd.v1.Push.attrs:type_name -> pillarbox.osd.v1.Attr
+	20,  // 62: pillarbox.osd.v1.ChunkList.ids:type_name -> pillarbox.osd.v1.ChunkID
+	20,  // 63: pillarbox.osd.v1.WantedChunksRequest.ids:type_name -> pillarbox.osd.v1.ChunkID
+	90,  // 64: pillarbox.osd.v1.DigestResponse.keys:type_name -> pillarbox.osd.v1.KeySum
+	93,  // 65: pillarbox.osd.v1.GroupPieces.pieces:type_name -> pillarbox.osd.v1.GroupPiece
+	94,  // 66: pillarbox.osd.v1.GroupPiece.head:type_name -> pillarbox.osd.v1.GroupHead
+	103, // 67: pillarbox.osd.v1.GroupHead.members:type_name -> raftpb.ConfState
+	6,   // 68: pillarbox.osd.v1.SnapshotRequest.open:type_name -> pillarbox.osd.v1.GroupRequest
+	96,  // 69: pillarbox.osd.v1.SnapshotRequest.ranges:type_name -> pillarbox.osd.v1.ItemBounds
+	96,  // 70: pillarbox.osd.v1.SnapshotRequest.items:type_name -> pillarbox.osd.v1.ItemBounds
+	82,  // 71: pillarbox.osd.v1.SnapshotRequest.bodies:type_name -> pillarbox.osd.v1.ChunkList
+	93,  // 72: pillarbox.osd.v1.SnapshotResponse.head:type_name -> pillarbox.osd.v1.GroupPiece
+	98,  // 73: pillarbox.osd.v1.SnapshotResponse.ranges:type_name -> pillarbox.osd.v1.ItemRange
+	99,  // 74: pillarbox.osd.v1.SnapshotResponse.items:type_name -> pillarbox.osd.v1.Item
+	101, // 75: pillarbox.osd.v1.RaftBatch.messages:type_name -> pillarbox.osd.v1.RaftMessage
+	104, // 76: pillarbox.osd.v1.RaftMessage.msg:type_name -> raftpb.Message
+	8,   // 77: pillarbox.osd.v1.OSD.Lookup:input_type -> pillarbox.osd.v1.LookupRequest
+	7,   // 78: pillarbox.osd.v1.OSD.GetAttr:input_type -> pillarbox.osd.v1.InodeRequest
+	11,  // 79: pillarbox.osd.v1.OSD.ReadDir:input_type -> pillarbox.osd.v1.ReadDirRequest
+	7,   // 80: pillarbox.osd.v1.OSD.Readlink:input_type -> pillarbox.osd.v1.InodeRequest
+	14,  // 81: pillarbox.osd.v1.OSD.GetXattr:input_type -> pillarbox.osd.v1.GetXattrRequest
+	7,   // 82: pillarbox.osd.v1.OSD.ListXattr:input_type -> pillarbox.osd.v1.InodeRequest
+	17,  // 83: pillarbox.osd.v1.OSD.Extents:input_type -> pillarbox.osd.v1.ExtentsRequest
+	6,   // 84: pillarbox.osd.v1.OSD.Pending:input_type -> pillarbox.osd.v1.GroupRequest
+	22,  // 85: pillarbox.osd.v1.OSD.Orphans:input_type -> pillarbox.osd.v1.OrphansRequest
+	63,  // 86: pillarbox.osd.v1.OSD.Trash:input_type -> pillarbox.osd.v1.TrashRequest
+	23,  // 87: pillarbox.osd.v1.OSD.Freed:input_type -> pillarbox.osd.v1.FreedRequest
+	32,  // 88: pillarbox.osd.v1.OSD.Apply:input_type -> pillarbox.osd.v1.ApplyRequest
+	35,  // 89: pillarbox.osd.v1.OSD.ApplyMade:input_type -> pillarbox.osd.v1.ApplyMadeRequest
+	6,   // 90: pillarbox.osd.v1.OSD.Sync:input_type -> pillarbox.osd.v1.GroupRequest
+	27,  // 91: pillarbox.osd.v1.OSD.ReadChunk:input_type -> pillarbox.osd.v1.ReadChunkRequest
+	29,  // 92: pillarbox.osd.v1.OSD.PutChunk:input_type -> pillarbox.osd.v1.PutChunkRequest
+	30,  // 93: pillarbox.osd.v1.OSD.Space:input_type -> pillarbox.osd.v1.SpaceRequest
+	66,  // 94: pillarbox.osd.v1.OSD.Hold:input_type -> pillarbox.osd.v1.HoldRequest
+	67,  // 95: pillarbox.osd.v1.OSD.Forget:input_type -> pillarbox.osd.v1.ForgetRequest
+	70,  // 96: pillarbox.osd.v1.OSD.Lock:input_type -> pillarbox.osd.v1.LockRequest
+	71,  // 97: pillarbox.osd.v1.OSD.Waits:input_type -> pillarbox.osd.v1.WaitsRequest
+	24,  // 98: pillarbox.osd.v1.OSD.Changes:input_type -> pillarbox.osd.v1.ChangesRequest
+	6,   // 99: pillarbox.osd.v1.OSD.State:input_type -> pillarbox.osd.v1.GroupRequest
+	77,  // 100: pillarbox.osd.v1.OSD.Watch:input_type -> pillarbox.osd.v1.FromWatcher
+	82,  // 101: pillarbox.osd.v1.Peer.HasChunks:input_type -> pillarbox.osd.v1.ChunkList
+	82,  // 102: pillarbox.osd.v1.Peer.HeldShards:input_type -> pillarbox.osd.v1.ChunkList
+	20,  // 103: pillarbox.osd.v1.Peer.FetchChunk:input_type -> pillarbox.osd.v1.ChunkID
+	82,  // 104: pillarbox.osd.v1.Peer.DropChunks:input_type -> pillarbox.osd.v1.ChunkList
+	83,  // 105: pillarbox.osd.v1.Peer.WantedChunks:input_type -> pillarbox.osd.v1.WantedChunksRequest
+	83,  // 106: pillarbox.osd.v1.Peer.Leftovers:input_type -> pillarbox.osd.v1.WantedChunksRequest
+	6,   // 107: pillarbox.osd.v1.Peer.Members:input_type -> pillarbox.osd.v1.GroupRequest
+	6,   // 108: pillarbox.osd.v1.Peer.PullGroup:input_type -> pillarbox.osd.v1.GroupRequest
+	95,  // 109: pillarbox.osd.v1.Peer.Snapshot:input_type -> pillarbox.osd.v1.SnapshotRequest
+	88,  // 110: pillarbox.osd.v1.Peer.Digest:input_type -> pillarbox.osd.v1.DigestRequest
+	91,  // 111: pillarbox.osd.v1.Peer.Replace:input_type -> pillarbox.osd.v1.ReplaceRequest
+	6,   // 112: pillarbox.osd.v1.Peer.Advance:input_type -> pillarbox.osd.v1.GroupRequest
+	100, // 113: pillarbox.osd.v1.Peer.Raft:input_type -> pillarbox.osd.v1.RaftBatch
+	0,   // 114: pillarbox.osd.v1.Admin.Scrub:input_type -> pillarbox.osd.v1.ScrubRequest
+	9,   // 115: pillarbox.osd.v1.OSD.Lookup:output_type -> pillarbox.osd.v1.DirEntry
+	10,  // 116: pillarbox.osd.v1.OSD.GetAttr:output_type -> pillarbox.osd.v1.Attr
+	12,  // 117: pillarbox.osd.v1.OSD.ReadDir:output_type -> pillarbox.osd.v1.ReadDirResponse
+	13,  // 118: pillarbox.osd.v1.OSD.Readlink:output_type -> pillarbox.osd.v1.ReadlinkResponse
+	15,  // 119: pillarbox.osd.v1.OSD.GetXattr:output_type -> pillarbox.osd.v1.GetXattrResponse
+	16,  // 120: pillarbox.osd.v1.OSD.ListXattr:output_type -> pillarbox.osd.v1.ListXattrResponse
+	18,  // 121: pillarbox.osd.v1.OSD.Extents:output_type -> pillarbox.osd.v1.ExtentsResponse
+	21,  // 122: pillarbox.osd.v1.OSD.Pending:output_type -> pillarbox.osd.v1.PendingResponse
+	26,  // 123: pillarbox.osd.v1.OSD.Orphans:output_type -> pillarbox.osd.v1.OrphansResponse
+	65,  // 124: pillarbox.osd.v1.OSD.Trash:output_type -> pillarbox.osd.v1.TrashResponse
+	82,  // 125: pillarbox.osd.v1.OSD.Freed:output_type -> pillarbox.osd.v1.ChunkList
+	34,  // 126: pillarbox.osd.v1.OSD.Apply:output_type -> pillarbox.osd.v1.Result
+	37,  // 127: pillarbox.osd.v1.OSD.ApplyMade:output_type -> pillarbox.osd.v1.Outcomes
+	5,   // 128: pillarbox.osd.v1.OSD.Sync:output_type -> pillarbox.osd.v1.Done
+	28,  // 129: pillarbox.osd.v1.OSD.ReadChunk:output_type -> pillarbox.osd.v1.ReadChunkResponse
+	5,   // 130: pillarbox.osd.v1.OSD.PutChunk:output_type -> pillarbox.osd.v1.Done
+	31,  // 131: pillarbox.osd.v1.OSD.Space:output_type -> pillarbox.osd.v1.SpaceResponse
+	76,  // 132: pillarbox.osd.v1.OSD.Hold:output_type -> pillarbox.osd.v1.HoldResponse
+	5,   // 133: pillarbox.osd.v1.OSD.Forget:output_type -> pillarbox.osd.v1.Done
+	75,  // 134: pillarbox.osd.v1.OSD.Lock:output_type -> pillarbox.osd.v1.LockAnswer
+	72,  // 135: pillarbox.osd.v1.OSD.Waits:output_type -> pillarbox.osd.v1.WaitsResponse
+	25,  // 136: pillarbox.osd.v1.OSD.Changes:output_type -> pillarbox.osd.v1.ChangesResponse
+	92,  // 137: pillarbox.osd.v1.OSD.State:output_type -> pillarbox.osd.v1.GroupPieces
+	79,  // 138: pillarbox.osd.v1.OSD.Watch:output_type -> pillarbox.osd.v1.ToWatcher
+	85,  // 139: pillarbox.osd.v1.Peer.HasChunks:output_type -> pillarbox.osd.v1.Answers
+	84,  // 140: pillarbox.osd.v1.Peer.HeldShards:output_type -> pillarbox.osd.v1.Shards
+	86,  // 141: pillarbox.osd.v1.Peer.FetchChunk:output_type -> pillarbox.osd.v1.FetchChunkResponse
+	5,   // 142: pillarbox.osd.v1.Peer.DropChunks:output_type -> pillarbox.osd.v1.Done
+	85,  // 143: pillarbox.osd.v1.Peer.WantedChunks:output_type -> pillarbox.osd.v1.Answers
+	85,  // 144: pillarbox.osd.v1.Peer.Leftovers:output_type -> pillarbox.osd.v1.Answers
+	87,  // 145: pillarbox.osd.v1.Peer.Members:output_type -> pillarbox.osd.v1.MembersResponse
+	92,  // 146: pillarbox.osd.v1.Peer.PullGroup:output_type -> pillarbox.osd.v1.GroupPieces
+	97,  // 147: pillarbox.osd.v1.Peer.Snapshot:output_type -> pillarbox.osd.v1.SnapshotResponse
+	89,  // 148: pillarbox.osd.v1.Peer.Digest:output_type -> pillarbox.osd.v1.DigestResponse
+	5,   // 149: pillarbox.osd.v1.Peer.Replace:output_type -> pillarbox.osd.v1.Done
+	5,   // 150: pillarbox.osd.v1.Peer.Advance:output_type -> pillarbox.osd.v1.Done
+	102, // 151: pillarbox.osd.v1.Peer.Raft:output_type -> pillarbox.osd.v1.Beat
+	1,   // 152: pillarbox.osd.v1.Admin.Scrub:output_type -> pillarbox.osd.v1.Scrubbed
+	115, // [115:153] is the sub-list for method output_type
+	77,  // [77:115] is the sub-list for method input_type
+	77,  // [77:77] is the sub-list for extension type_name
+	77,  // [77:77] is the sub-list for extension extendee
+	0,   // [0:77] is the sub-list for field type_name
 }
 
 func init() { file_osd_osdrpc_osdv1_osd_proto_init() }
@@ -7206,8 +7542,9 @@ func file_osd_osdrpc_osdv1_osd_proto_init() {
 		(*Change_MoveChunk)(nil),
 		(*Change_Reparent)(nil),
 		(*Change_Pack)(nil),
+		(*Change_EmptyTrash)(nil),
 	}
-	file_osd_osdrpc_osdv1_osd_proto_msgTypes[90].OneofWrappers = []any{
+	file_osd_osdrpc_osdv1_osd_proto_msgTypes[95].OneofWrappers = []any{
 		(*SnapshotRequest_Open)(nil),
 		(*SnapshotRequest_Ranges)(nil),
 		(*SnapshotRequest_Items)(nil),
@@ -7219,7 +7556,7 @@ func file_osd_osdrpc_osdv1_osd_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_osd_osdrpc_osdv1_osd_proto_rawDesc), len(file_osd_osdrpc_osdv1_osd_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   98,
+			NumMessages:   103,
 			NumExtensions: 0,
 			NumServices:   3,
 		},

@@ -33,6 +33,7 @@ const (
 	OSD_Extents_FullMethodName   = "/pillarbox.osd.v1.OSD/Extents"
 	OSD_Pending_FullMethodName   = "/pillarbox.osd.v1.OSD/Pending"
 	OSD_Orphans_FullMethodName   = "/pillarbox.osd.v1.OSD/Orphans"
+	OSD_Trash_FullMethodName     = "/pillarbox.osd.v1.OSD/Trash"
 	OSD_Freed_FullMethodName     = "/pillarbox.osd.v1.OSD/Freed"
 	OSD_Apply_FullMethodName     = "/pillarbox.osd.v1.OSD/Apply"
 	OSD_ApplyMade_FullMethodName = "/pillarbox.osd.v1.OSD/ApplyMade"
@@ -64,6 +65,7 @@ type OSDClient interface {
 	Extents(ctx context.Context, in *ExtentsRequest, opts ...grpc.CallOption) (*ExtentsResponse, error)
 	Pending(ctx context.Context, in *GroupRequest, opts ...grpc.CallOption) (*PendingResponse, error)
 	Orphans(ctx context.Context, in *OrphansRequest, opts ...grpc.CallOption) (*OrphansResponse, error)
+	Trash(ctx context.Context, in *TrashRequest, opts ...grpc.CallOption) (*TrashResponse, error)
 	Freed(ctx context.Context, in *FreedRequest, opts ...grpc.CallOption) (*ChunkList, error)
 	Apply(ctx context.Context, in *ApplyRequest, opts ...grpc.CallOption) (*Result, error)
 	// ApplyMade tells what came of changes once they are in order, and ends when its promise holds.
@@ -178,6 +180,16 @@ func (c *oSDClient) Orphans(ctx context.Context, in *OrphansRequest, opts ...grp
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(OrphansResponse)
 	err := c.cc.Invoke(ctx, OSD_Orphans_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *oSDClient) Trash(ctx context.Context, in *TrashRequest, opts ...grpc.CallOption) (*TrashResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(TrashResponse)
+	err := c.cc.Invoke(ctx, OSD_Trash_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -360,6 +372,7 @@ type OSDServer interface {
 	Extents(context.Context, *ExtentsRequest) (*ExtentsResponse, error)
 	Pending(context.Context, *GroupRequest) (*PendingResponse, error)
 	Orphans(context.Context, *OrphansRequest) (*OrphansResponse, error)
+	Trash(context.Context, *TrashRequest) (*TrashResponse, error)
 	Freed(context.Context, *FreedRequest) (*ChunkList, error)
 	Apply(context.Context, *ApplyRequest) (*Result, error)
 	// ApplyMade tells what came of changes once they are in order, and ends when its promise holds.
@@ -416,6 +429,9 @@ func (UnimplementedOSDServer) Pending(context.Context, *GroupRequest) (*PendingR
 }
 func (UnimplementedOSDServer) Orphans(context.Context, *OrphansRequest) (*OrphansResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Orphans not implemented")
+}
+func (UnimplementedOSDServer) Trash(context.Context, *TrashRequest) (*TrashResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method Trash not implemented")
 }
 func (UnimplementedOSDServer) Freed(context.Context, *FreedRequest) (*ChunkList, error) {
 	return nil, status.Error(codes.Unimplemented, "method Freed not implemented")
@@ -638,6 +654,24 @@ func _OSD_Orphans_Handler(srv interface{}, ctx context.Context, dec func(interfa
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(OSDServer).Orphans(ctx, req.(*OrphansRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _OSD_Trash_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(TrashRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(OSDServer).Trash(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: OSD_Trash_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(OSDServer).Trash(ctx, req.(*TrashRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -911,6 +945,10 @@ var OSD_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Orphans",
 			Handler:    _OSD_Orphans_Handler,
+		},
+		{
+			MethodName: "Trash",
+			Handler:    _OSD_Trash_Handler,
 		},
 		{
 			MethodName: "Freed",

@@ -1,0 +1,89 @@
+package mon
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"pillarbox/objstore"
+)
+
+// TrashReport describes the trash of the groups that an OSD leads.
+type TrashReport struct {
+	Counting bool   `json:"counting,omitempty"` // Bytes is incomplete
+	Bytes    uint64 `json:"bytes,omitempty"`    // of one copy
+
+	// After a recent eviction: its time, and when the newest evicted file was deleted.
+	Evicted        time.Time `json:"evicted,omitzero"`
+	EvictedThrough time.Time `json:"evicted_through,omitzero"`
+}
+
+// TrashBytes returns the size of one copy of all trash, or nil if it is unknown.
+func (st *Status) TrashBytes() *uint64 {
+	var sum uint64
+	led := 0
+	for _, o := range st.OSDs {
+		if r := o.Report; r != nil && !r.Trash.Counting {
+			sum, led = sum+r.Trash.Bytes, led+r.Leads
+		}
+	}
+	if led != (&objstore.Map{Pools: st.Pools}).Meta().PGs {
+		return nil
+	}
+	return &sum
+}
+
+func (st *Status) checkTrash() {
+	var detail []string
+	for _, o := range st.OSDs {
+		if o.Report == nil || o.Report.Trash.Evicted.IsZero() {
+			continue
+		}
+		t := o.Report.Trash
+		detail = append(detail, fmt.Sprintf("at %s, osd.%d removed mail that was deleted up to %s; add space or shorten the retention",
+			t.Evicted.UTC().Format(time.RFC3339), o.ID, t.EvictedThrough.UTC().Format(time.RFC3339)))
+	}
+	st.note("TRASH_EVICTED", HealthWarn, "trash was removed before the end of its retention for lack of space (OSDs: %d)", detail)
+}
+
+// startTrash gives a new store's map its trash rule.
+func startTrash(cm *objstore.Map, retention time.Duration) {
+	if retention > 0 {
+		cm.Trash.Set(objstore.TrashRule{Dir: objstore.VolumeRoot(objstore.RootVolume), Path: "/", Seconds: int64(retention / time.Second)})
+		cm.Format = cm.NeededFormat()
+	}
+}
+
+// cmdTrashSet is "trash set INODE PATH SECONDS". The caller has looked up the path.
+func (m *Monitor) cmdTrashSet(ctx context.Context, args []string, options map[string]string) (any, error) {
+	ino, inoErr := strconv.ParseUint(args[0], 10, 64)
+	seconds, secondsErr := strconv.ParseInt(args[2], 10, 64)
+	if inoErr != nil || secondsErr != nil || ino == 0 || !strings.HasPrefix(args[1], "/") {
+		return nil, fmt.Errorf("trash rule %q: %w", args, objstore.Invalid)
+	}
+	return m.change(ctx, options, func(cm *objstore.Map) error {
+		rule := objstore.TrashRule{Dir: objstore.Ino(ino), Path: args[1], Seconds: seconds}
+		// Turning off a trash that was never on must not raise the format.
+		if seconds > 0 || len(cm.Trash) > 0 || rule.Path != "/" {
+			cm.Trash.Set(rule)
+		}
+		return nil
+	})
+}
+
+// cmdTrashUnset is "trash unset INODE PATH". The rule of a removed directory matches by its path.
+func (m *Monitor) cmdTrashUnset(ctx context.Context, args []string, options map[string]string) (any, error) {
+	ino, err := strconv.ParseUint(args[0], 10, 64)
+	if err != nil {
+		return nil, fmt.Errorf("inode %q: %w", args[0], objstore.Invalid)
+	}
+	return m.change(ctx, options, func(cm *objstore.Map) error {
+		cm.Trash = slices.DeleteFunc(cm.Trash, func(r objstore.TrashRule) bool {
+			return r.Dir == objstore.Ino(ino) || ino == 0 && r.Path == args[1]
+		})
+		return nil
+	})
+}

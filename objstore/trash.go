@@ -1,0 +1,110 @@
+package objstore
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"time"
+)
+
+// Retention times of the trash.
+const (
+	DefaultTrashRetention = 7 * 24 * time.Hour // of a new store
+	MaxTrashRetention     = 36500 * 24 * time.Hour
+)
+
+// TrashRule sets how long deleted files are kept in the store, a domain or an account.
+// A domain is a directory that directly contains accounts.
+type TrashRule struct {
+	Dir     Ino    `json:"dir"`
+	Path    string `json:"path"`              // of the directory when the rule was made
+	Seconds int64  `json:"retention_seconds"` // 0 turns the trash off
+}
+
+// Retention returns the rule's retention time.
+func (r TrashRule) Retention() time.Duration { return time.Duration(r.Seconds) * time.Second }
+
+// TrashRules are sorted by directory.
+type TrashRules []TrashRule
+
+func (rules TrashRules) search(dir Ino) (int, bool) {
+	return slices.BinarySearchFunc(rules, dir, func(r TrashRule, dir Ino) int { return cmp.Compare(r.Dir, dir) })
+}
+
+// Set adds a rule, or replaces the rule of the same directory.
+func (rules *TrashRules) Set(r TrashRule) {
+	if i, found := rules.search(r.Dir); found {
+		(*rules)[i] = r
+	} else {
+		*rules = slices.Insert(*rules, i, r)
+	}
+}
+
+// Nearest returns the rule of the first directory that has one, or else the store's.
+func (rules TrashRules) Nearest(dirs ...Ino) TrashRule {
+	for _, dir := range dirs {
+		if i, found := rules.search(dir); found {
+			return rules[i]
+		}
+	}
+	if i, found := rules.search(VolumeRoot(RootVolume)); found {
+		return rules[i]
+	}
+	return TrashRule{Dir: VolumeRoot(RootVolume), Path: "/"}
+}
+
+// Retention returns how long a volume in a domain keeps its trash entries. The root
+// volume records removed accounts, so its entries must outlast all others.
+func (rules TrashRules) Retention(vol VolumeID, domain Ino) (longest time.Duration) {
+	if vol != RootVolume {
+		return rules.Nearest(VolumeRoot(vol), domain).Retention()
+	}
+	for _, r := range rules {
+		longest = max(longest, r.Retention())
+	}
+	return longest
+}
+
+func (rules TrashRules) fault() string {
+	for i, r := range rules {
+		switch {
+		case i > 0 && rules[i-1].Dir >= r.Dir:
+			return fmt.Sprintf("the trash rule for %q is repeated or out of order", r.Path)
+		case r.Dir.Volume() != RootVolume && !r.Dir.IsVolumeRoot():
+			return fmt.Sprintf("the trash rule for %q is inside an account", r.Path)
+		case r.Seconds < 0 || r.Seconds > int64(MaxTrashRetention/time.Second):
+			return fmt.Sprintf("the trash rule for %q has a retention of %d seconds", r.Path, r.Seconds)
+		}
+	}
+	return ""
+}
+
+// TrashID identifies a trash entry within its volume, and orders the entries.
+type TrashID struct {
+	Deleted int64 // nanoseconds since 1970, by the leader's clock
+	Ino     Ino
+}
+
+// TrashEntry records a name that was removed. The inode stays while an entry refers
+// to it. In the root volume, Ino may be the root of a removed account.
+type TrashEntry struct {
+	TrashID
+	Parent Ino
+	Name   string // empty while a large file is being freed
+	// Attr holds the inode's attributes. For a removed account it has only Ino and
+	// the file type.
+	Attr Attr
+}
+
+// MaxTrashBatch is the most entries in one EmptyTrash or one page of a listing.
+const MaxTrashBatch = 1000
+
+// EmptyTrash removes trash entries, and frees the inodes that nothing else refers to.
+// It ignores missing entries. Result.Orphan is not 0 if the change must be repeated.
+type EmptyTrash struct {
+	Vol     VolumeID
+	Entries []TrashID
+}
+
+// Volume implements Change.
+func (c EmptyTrash) Volume() VolumeID { return c.Vol }

@@ -1,0 +1,151 @@
+package volume
+
+import "pillarbox/objstore"
+
+// TrashPolicy decides whether removed names go to the trash. With the zero value none
+// does. A policy affects neither a change's result nor the volume's next number, so
+// Foresee needs none.
+type TrashPolicy struct {
+	Rules objstore.TrashRules
+	Now   int64 // the leader's time; a change's own time may come from a client
+}
+
+// trashName records the removal of a name if the policy keeps it. It must precede unname.
+func (t *tx) trashName(dir *inode, name string, e dirent) error {
+	if len(t.policy.Rules) == 0 {
+		return nil
+	}
+	var in *inode // nil for an account
+	if e.ino.Volume() == t.id {
+		var err error
+		if in, err = t.child(e.ino); err != nil {
+			return err
+		}
+	}
+	// Directories are always kept, because they give the other entries their paths.
+	if !e.isDir() {
+		if keep, err := t.worthKeeping(dir, name, in); err != nil || !keep {
+			return err
+		}
+	}
+	if on, err := t.trashEnabled(e.isDir()); err != nil || !on {
+		return err
+	}
+	// Two names of an inode may go at the same reading of the clock.
+	id := objstore.TrashID{Deleted: t.policy.Now, Ino: e.ino}
+	for ; in != nil && in.trashRefs > 0; id.Deleted++ {
+		if val, err := t.v.Get(appendTrashKey(t.scratch[:0], t.id, id)); err != nil {
+			return err
+		} else if val == nil {
+			break
+		}
+	}
+	t.put(appendTrashKey(t.grab(trashKeyLen), t.id, id), appendTrashRecord(t.grab(trashHead+len(name)), dir.Ino, e.typ, name))
+	t.vol.trash.entries++
+	t.volDirty = true
+	if in != nil {
+		in.trashRefs++
+		in.dirty = true
+	}
+	return nil
+}
+
+func (t *tx) trashEnabled(forDir bool) (bool, error) {
+	rules := t.policy.Rules
+	switch {
+	case t.id == objstore.RootVolume && forDir:
+		return rules.Retention(t.id, 0) > 0, nil
+	case t.id == objstore.RootVolume, len(rules) == 1 && rules[0].Dir == objstore.VolumeRoot(objstore.RootVolume):
+		return rules.Nearest().Seconds > 0, nil
+	}
+	root, err := t.child(objstore.VolumeRoot(t.id))
+	if err != nil {
+		return false, err
+	}
+	return rules.Retention(t.id, root.Parent) > 0, nil
+}
+
+// trashRename records the directories that lose their name in a rename: one that is
+// replaced, and one that Dovecot is about to delete.
+func (t *tx) trashRename(m moving) error {
+	if !m.old.isDir() {
+		return nil
+	}
+	if m.over {
+		if err := t.trashName(m.to, m.c.NewName, m.new); err != nil {
+			return err
+		}
+	}
+	if IsDeletionName(m.c.NewName) && m.old.ino.Volume() == t.id {
+		return t.trashName(m.from, m.c.OldName, m.old)
+	}
+	return nil
+}
+
+func (t *tx) emptyTrash(c objstore.EmptyTrash) (res objstore.Result, err error) {
+	if len(c.Entries) > objstore.MaxTrashBatch {
+		return res, objstore.Invalid
+	}
+	left, seen := purgeBudget, make(map[objstore.TrashID]bool, len(c.Entries))
+	for _, id := range c.Entries {
+		if seen[id] {
+			continue
+		}
+		seen[id] = true
+		if done, err := t.removeFromTrash(id, &left); err != nil || !done {
+			return objstore.Result{Orphan: id.Ino}, err
+		}
+	}
+	return res, nil
+}
+
+// removeFromTrash removes one entry, and reports whether the budget in left sufficed.
+func (t *tx) removeFromTrash(id objstore.TrashID, left *int) (done bool, err error) {
+	key := appendTrashKey(t.grab(trashKeyLen), t.id, id)
+	val, err := t.v.Get(key)
+	if err != nil || val == nil {
+		return true, err
+	}
+	if *left <= 0 {
+		return false, nil
+	}
+	var in *inode
+	if id.Ino.Volume() == t.id {
+		if in, err = t.inode(id.Ino); err != nil {
+			return false, err
+		}
+	}
+	if in != nil && in.Nlink == 0 && in.trashRefs == 1 {
+		// An orphan may still be open. Its client purges it.
+		orphan, err := t.v.Get(appendInoKey(t.scratch[:0], kOrphan, in.Ino))
+		if err != nil {
+			return false, err
+		}
+		if orphan == nil {
+			if done, err = t.purgeInode(in, left); err != nil || !done {
+				// Without a name, the rest of the file cannot be restored.
+				t.put(key, appendTrashRecord(t.grab(trashHead), 0, in.Mode&objstore.ModeType, ""))
+				return false, err
+			}
+		}
+	}
+	if in != nil && in.trashRefs > 0 {
+		in.trashRefs--
+		in.dirty = true
+	}
+	t.del(key)
+	t.vol.trash.entries -= min(1, t.vol.trash.entries)
+	t.volDirty = true
+	return true, nil
+}
+
+// countTrash applies the changes of the transaction's inodes to the trash counters.
+func (t *tx) countTrash() {
+	for _, in := range t.inodes {
+		if now, was := in.trashShare(), in.counted; now != was {
+			c := &t.vol.trash
+			c.inodes, c.bytes = c.inodes+now.inodes-was.inodes, c.bytes+now.bytes-was.bytes
+			t.volDirty = true
+		}
+	}
+}

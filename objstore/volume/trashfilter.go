@@ -1,0 +1,85 @@
+package volume
+
+import (
+	"strings"
+	"time"
+
+	"pillarbox/objstore"
+)
+
+// moveTime is the longest time between the link and the unlink that move a message.
+const moveTime = 10 * time.Second
+
+// IsDeletionName reports whether Dovecot gives this name to a folder that it deletes.
+func IsDeletionName(name string) bool { return strings.HasPrefix(name, "..DOVECOT-") }
+
+// worthKeeping reports whether the trash should record the unlink of a file.
+func (t *tx) worthKeeping(dir *inode, name string, in *inode) (bool, error) {
+	typ := in.Mode & objstore.ModeType
+	if typ != objstore.ModeRegular && typ != objstore.ModeSymlink || t.wasMoved(name, in) || isTemporaryName(name) {
+		return false, nil
+	}
+	temporary, err := t.hasPath(dir, "tmp")
+	if err == nil && !temporary && isPartName(name) {
+		temporary, err = t.hasPath(dir, ".s3", "uploads", "")
+	}
+	return !temporary, err
+}
+
+// wasMoved reports whether an unlink is the last step of moving a message: another
+// name remains, and the file was just linked or has the Maildir flag T. An IMAP client
+// without MOVE copies a message and sets that flag. A file that already has a trash
+// entry is losing its names one by one, which also changes its ctime.
+func (t *tx) wasMoved(name string, in *inode) bool {
+	if in.Nlink < 2 {
+		return false
+	}
+	_, flags, _ := strings.Cut(name, ":2,")
+	return strings.Contains(flags, "T") || in.trashRefs == 0 && t.now-in.Ctime < int64(moveTime)
+}
+
+// isTemporaryName recognizes lock files, temporary files and caches. It must not match
+// a Maildir name, which starts with a digit and may end in any host name.
+func isTemporaryName(name string) bool {
+	if seconds, _, ok := strings.Cut(name, "."); ok && len(seconds) >= 9 && isNumber(seconds) {
+		return false
+	}
+	for _, prefix := range [...]string{".temp.", "temp.", ".nfs", "dovecot.index.cache", "dovecot.index.thread", "maildirsize"} {
+		if strings.HasPrefix(name, prefix) {
+			return true
+		}
+	}
+	for _, suffix := range [...]string{".lock", ".newlock", ".tmp", ".log.2"} {
+		if strings.HasSuffix(name, suffix) {
+			return true
+		}
+	}
+	return strings.Contains(name, ".lock.") // Exim links a dotlock from NAME.lock.HOST.TIME.PID
+}
+
+// isPartName recognizes the parts of an S3 multipart upload.
+func isPartName(name string) bool { return len(name) == 5 && isNumber(name) }
+
+func isNumber(s string) bool { return strings.Trim(s, "0123456789") == "" }
+
+// hasPath reports whether a directory's path ends in the given names. An empty name
+// matches any.
+func (t *tx) hasPath(dir *inode, names ...string) (bool, error) {
+	for i := len(names) - 1; ; i-- {
+		if dir.Ino.IsVolumeRoot() {
+			return false, nil
+		}
+		if names[i] != "" {
+			if e, _, err := t.entry(dir.Parent, names[i]); err != nil || e.ino != dir.Ino {
+				return false, err
+			}
+		}
+		if i == 0 {
+			return true, nil
+		}
+		var err error
+		if dir, err = t.child(dir.Parent); err != nil {
+			return false, err
+		}
+	}
+}

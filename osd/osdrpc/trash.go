@@ -1,0 +1,79 @@
+package osdrpc
+
+import (
+	"context"
+	"fmt"
+
+	"pillarbox/objstore"
+	"pillarbox/objstore/client"
+	"pillarbox/osd/osdrpc/osdv1"
+)
+
+func trashIDToWire(id objstore.TrashID) *osdv1.TrashID {
+	return &osdv1.TrashID{Deleted: id.Deleted, Ino: uint64(id.Ino)}
+}
+
+func trashIDFromWire(m *osdv1.TrashID) objstore.TrashID {
+	return objstore.TrashID{Deleted: m.GetDeleted(), Ino: objstore.Ino(m.GetIno())}
+}
+
+func emptyTrashToWire(c objstore.EmptyTrash) *osdv1.EmptyTrash {
+	m := &osdv1.EmptyTrash{Vol: uint32(c.Vol)}
+	for _, id := range c.Entries {
+		m.Entries = append(m.Entries, trashIDToWire(id))
+	}
+	return m
+}
+
+func (d *decoder) emptyTrash(m *osdv1.EmptyTrash) objstore.EmptyTrash {
+	c := objstore.EmptyTrash{Vol: d.volume(m.GetVol())}
+	d.list("trash entries", len(m.GetEntries()), objstore.MaxTrashBatch)
+	for _, id := range m.GetEntries() {
+		c.Entries = append(c.Entries, trashIDFromWire(id))
+	}
+	return c
+}
+
+// Trash implements client.TrashLister.
+func (c *Conn) Trash(ctx context.Context, pg uint32, vol objstore.VolumeID, after objstore.TrashID, limit int) ([]objstore.TrashEntry, error) {
+	m, err := c.osd().Trash(ctx, &osdv1.TrashRequest{Pg: pg, Volume: uint32(vol), After: trashIDToWire(after), Max: uint32(limit)})
+	if err != nil {
+		return nil, c.fail(ctx, err)
+	}
+	var d decoder
+	var list []objstore.TrashEntry
+	d.list("trash entries", len(m.GetEntries()), limit)
+	for _, e := range m.GetEntries() {
+		list = append(list, objstore.TrashEntry{
+			TrashID: trashIDFromWire(e.GetId()), Parent: objstore.Ino(e.GetParent()), Name: d.name(e.GetName()), Attr: attrFromWire(e.GetAttr()),
+		})
+	}
+	if d.err != nil {
+		return nil, c.bad("%v", d.err)
+	}
+	return list, nil
+}
+
+func (o *osdService) Trash(ctx context.Context, m *osdv1.TrashRequest) (*osdv1.TrashResponse, error) {
+	var d decoder
+	vol := d.volume(m.GetVolume())
+	d.list("trash entries", int(m.GetMax()), objstore.MaxTrashBatch)
+	if d.err != nil {
+		return nil, d.err
+	}
+	lister, ok := o.of(ctx).(client.TrashLister)
+	if !ok {
+		return nil, fmt.Errorf("list the trash: use a mount that is not restricted to a directory: %w", objstore.NotPermitted)
+	}
+	list, err := lister.Trash(ctx, m.GetPg(), vol, trashIDFromWire(m.GetAfter()), int(m.GetMax()))
+	if err != nil {
+		return nil, err
+	}
+	res := &osdv1.TrashResponse{}
+	for _, e := range list {
+		res.Entries = append(res.Entries, &osdv1.TrashEntry{
+			Id: trashIDToWire(e.TrashID), Parent: uint64(e.Parent), Name: []byte(e.Name), Attr: attrToWire(&e.Attr),
+		})
+	}
+	return res, nil
+}

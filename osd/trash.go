@@ -1,0 +1,73 @@
+package osd
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"pillarbox/objstore"
+	"pillarbox/objstore/volume"
+	"pillarbox/osd/trash"
+)
+
+const (
+	// An eviction frees 1/evictionShare of the disk, within these bounds.
+	evictionShare   = 1000
+	minEvictionStep = 4 << 20
+	maxEvictionStep = 256 << 20
+
+	// evictionTime limits how long a write waits for evictions.
+	evictionTime = 5 * time.Second
+)
+
+// Trash lists a page of a volume's trash; see volume.Trash.
+func (o *OSD) Trash(ctx context.Context, pg uint32, vol objstore.VolumeID, after objstore.TrashID, limit int) ([]objstore.TrashEntry, error) {
+	return read(ctx, o, pg, vol, func(v volume.View) ([]objstore.TrashEntry, error) { return volume.Trash(v, vol, after, limit) })
+}
+
+// TrashStatus describes the trash of the groups that the OSD leads.
+func (o *OSD) TrashStatus() trash.Status { return o.expirer.Status() }
+
+func (o *OSD) trashPolicy() volume.TrashPolicy {
+	return volume.TrashPolicy{Rules: o.Map().Trash, Now: time.Now().UnixNano()}
+}
+
+// evictForRoom evicts trash until the disk has room to grow, or no trash is left.
+func (o *OSD) evictForRoom() error {
+	ctx, cancel := context.WithTimeout(o.life, evictionTime)
+	defer cancel()
+	o.evicting.Lock()
+	defer o.evicting.Unlock()
+	for {
+		if err := o.diskRoom(); !errors.Is(err, objstore.NoSpace) || o.opt.Follows || !o.expirer.Evict(ctx) {
+			return o.roomToGrow()
+		}
+		if err := o.reclaim(); err != nil {
+			return err
+		}
+	}
+}
+
+// trashStore implements trash.Store.
+type trashStore struct{ reapStore }
+
+func (s trashStore) Led() map[uint32]trash.Generation {
+	led, groups := map[uint32]trash.Generation{}, s.Map().Meta().PGs
+	for _, g := range s.o.hosted() {
+		g.mu.RLock()
+		if g.canLead() == nil {
+			led[g.id] = trash.Generation{Leadership: g.reign, Stride: g.st.span.stride, Groups: groups}
+		}
+		g.mu.RUnlock()
+	}
+	return led
+}
+
+func (s trashStore) Volumes(pg uint32) ([]objstore.VolumeID, error) {
+	return s.o.findVolumes(pg, volume.IsRecordKey, false)
+}
+
+func (s trashStore) EvictionStep() uint64 {
+	disk, _ := s.o.Space(s.o.life) // an unknown size gives the smallest step
+	return min(max(disk.Total/evictionShare, minEvictionStep), maxEvictionStep)
+}

@@ -1,0 +1,196 @@
+// Package trash removes trash entries from the volumes that an OSD leads: when their
+// retention ends (expirer.go), and early when disks fill up (evict.go). It keeps an
+// index of the volumes with trash in memory (index.go).
+package trash
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"sync"
+	"time"
+
+	"github.com/jonboulle/clockwork"
+
+	"pillarbox/objstore"
+	"pillarbox/objstore/volume"
+)
+
+const (
+	tick = time.Second
+	// passCost spaces the passes over a large index: this much per volume.
+	passCost = time.Millisecond
+)
+
+// Store is the part of an OSD that an Expirer uses.
+type Store interface {
+	Map() *objstore.Map
+	// Led returns the groups that the OSD leads.
+	Led() map[uint32]Generation
+	// Volumes lists the volumes of a led group that may have trash.
+	Volumes(pg uint32) ([]objstore.VolumeID, error)
+	// View calls fn with the state of a led group, which does not change meanwhile.
+	View(pg uint32, fn func(volume.View) error) error
+	// Apply makes a change, without waiting for its commit.
+	Apply(ctx context.Context, pg uint32, c objstore.Change) (objstore.Result, error)
+	// EvictionStep is how many bytes to evict at a time.
+	EvictionStep() uint64
+}
+
+// Expirer expires and evicts trash. Its methods are safe for concurrent use.
+type Expirer struct {
+	store Store
+	clock clockwork.Clock
+	log   *slog.Logger
+
+	refreshing sync.Mutex // before a group's lock
+
+	mu       sync.Mutex // a leaf
+	groups   map[uint32]*group
+	changed  map[objstore.VolumeID]struct{}
+	counted  bool // groups has all led groups
+	eviction Eviction
+}
+
+// New returns an Expirer, which starts its work with Run.
+func New(store Store, clock clockwork.Clock, log *slog.Logger) *Expirer {
+	return &Expirer{store: store, clock: clock, log: log, groups: map[uint32]*group{}, changed: map[objstore.VolumeID]struct{}{}}
+}
+
+// Status describes the trash of the groups that an OSD leads.
+type Status struct {
+	Counted  bool // Bytes is known
+	Bytes    uint64
+	Eviction Eviction // zero unless there was one recently
+}
+
+// Status is up to a second out of date.
+func (e *Expirer) Status() Status {
+	s := Status{Counted: !e.possible()}
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	s.Counted = s.Counted || e.counted
+	for _, g := range e.groups {
+		s.Bytes += g.bytes
+	}
+	if e.clock.Since(e.eviction.Time) < evictionNotice {
+		s.Eviction = e.eviction
+	}
+	return s
+}
+
+// possible reports whether the store's format allows trash.
+func (e *Expirer) possible() bool { return e.store.Map().Format >= objstore.PolicyFormat }
+
+// Run works until ctx ends.
+func (e *Expirer) Run(ctx context.Context) {
+	var nextPass time.Time
+	for {
+		if e.possible() {
+			e.refresh(ctx)
+			if now := e.clock.Now(); !now.Before(nextPass) {
+				nextPass = now.Add(time.Duration(e.expire(ctx)) * passCost)
+			}
+			if underPressure(e.store.Map()) {
+				e.Evict(ctx)
+			}
+		}
+		select {
+		case <-e.clock.After(tick):
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+// expire removes the entries whose retention has ended. It returns the size of the index.
+func (e *Expirer) expire(ctx context.Context) int {
+	rules, now := e.store.Map().Trash, e.clock.Now()
+	rootCutoff := now.Add(-rules.Retention(objstore.RootVolume, 0)).UnixNano()
+	cutoff := func(l located) int64 {
+		if l.vol == objstore.RootVolume {
+			return rootCutoff
+		}
+		return now.Add(-rules.Retention(l.vol, l.Domain)).UnixNano()
+	}
+	due, total := e.find(func(l located) bool { return l.Oldest <= cutoff(l) })
+	for _, l := range due {
+		// The account may have moved to a domain with a longer retention.
+		var err error
+		if l.TrashSummary, err = e.summarize(l.pg, l.vol); err == nil {
+			last := cutoff(l)
+			err = e.remove(ctx, l, func(entry objstore.TrashEntry) verdict {
+				if entry.Deleted > last {
+					return stop
+				}
+				return take
+			})
+		}
+		e.report(ctx, "cannot remove expired trash", err)
+	}
+	return total
+}
+
+type verdict int
+
+const (
+	take verdict = iota
+	skip
+	stop
+)
+
+// remove goes through a volume's entries, oldest first, and removes those that judge
+// takes. It drops a removed account whose trash is then empty.
+func (e *Expirer) remove(ctx context.Context, l located, judge func(objstore.TrashEntry) verdict) error {
+	const page = 64
+	var after objstore.TrashID
+	for more := true; more; {
+		var entries []objstore.TrashEntry
+		err := e.store.View(l.pg, func(v volume.View) (err error) {
+			entries, err = volume.Trash(v, l.vol, after, page)
+			return err
+		})
+		if err != nil {
+			return err
+		}
+		change := objstore.EmptyTrash{Vol: l.vol}
+		more = len(entries) == page
+		for _, entry := range entries {
+			v := judge(entry)
+			if v == stop {
+				more = false
+				break
+			}
+			if after = entry.TrashID; v == take {
+				change.Entries = append(change.Entries, after)
+			}
+		}
+		if len(change.Entries) > 0 {
+			if err := e.applyWhole(ctx, l.pg, change); err != nil {
+				return err
+			}
+		}
+	}
+	s, err := e.summarize(l.pg, l.vol)
+	if err != nil || !s.Dropped || s.Entries > 0 {
+		return err
+	}
+	defer e.Changed(l.vol)
+	return e.applyWhole(ctx, l.pg, objstore.DropVolume{Vol: l.vol})
+}
+
+// applyWhole repeats a change until it has nothing left to free.
+func (e *Expirer) applyWhole(ctx context.Context, pg uint32, c objstore.Change) error {
+	for {
+		if res, err := e.store.Apply(ctx, pg, c); err != nil || res.Orphan == 0 {
+			return err
+		}
+	}
+}
+
+// report logs an error, unless another leader takes over the work.
+func (e *Expirer) report(ctx context.Context, message string, err error) {
+	if err != nil && ctx.Err() == nil && !errors.Is(err, objstore.Elsewhere) {
+		e.log.Warn(message, "err", err)
+	}
+}
