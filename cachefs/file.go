@@ -25,6 +25,7 @@ type file struct {
 	fences  atomic.Uint64 // how often locks or data of it were lost; see Handle.fenced. Changes under mu
 	changes atomic.Uint64 // how often it may have been changed elsewhere
 	syncs   atomic.Int32  // under way, by Fsync
+	isNew   atomic.Bool   // open since its creation, and not exempt from quotas
 
 	// commitMu is held while the file's committed state changes, store calls
 	// included. The layouts are what the metadata holds, by layoutSpan.
@@ -49,6 +50,7 @@ type file struct {
 	fresh    uint64     // of changes: csize and size are known as of then
 	seen     int64      // mtime of the committed state
 	gen      uint64     // of the committed state; caches of another gen are void
+	credit   uint64     // bytes that may be written before the quotas are checked again
 	win      window     // committed extents
 	body     []byte     // the whole committed body of a small file
 }
@@ -238,7 +240,7 @@ func (f *file) drop() {
 }
 
 // Write copies p into the file at off, or at its end. It returns an error of
-// an earlier background upload instead, once. NoSpace, TooBig.
+// an earlier background upload instead, once. NoSpace, Quota, TooBig.
 func (h *Handle) Write(ctx context.Context, p []byte, off uint64, o WriteOptions) (int, error) {
 	f := h.f
 	if err := errors.Join(h.fenced(), h.given(), f.takeErr()); err != nil {
@@ -249,6 +251,9 @@ func (h *Handle) Write(ctx context.Context, p []byte, off uint64, o WriteOptions
 	}
 	if len(p) == 0 {
 		return 0, nil
+	}
+	if err := f.chargeQuota(ctx, off, uint64(len(p)), o); err != nil {
+		return 0, err
 	}
 	if err := f.dropPrivileges(ctx, o); err != nil {
 		return 0, err

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"pillarbox/objstore"
+	"pillarbox/objstore/quota"
 )
 
 // Lookup finds a name. The attributes include what open files have not committed.
@@ -124,6 +125,7 @@ func (fs *FS) Create(ctx context.Context, c objstore.Create) (objstore.Attr, *Ha
 	if err != nil {
 		return objstore.Attr{}, nil, err
 	}
+	h.f.isNew.Store(!quota.Exempt(c))
 	if c.Name == "" {
 		fs.table.setOrphan(r.Attr.Ino, true)
 	}

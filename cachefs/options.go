@@ -6,6 +6,7 @@ import (
 	"log/slog"
 
 	"pillarbox/objstore"
+	"pillarbox/objstore/quota"
 )
 
 // Bodies keeps bytes of chunks near. Its methods may be called from any goroutine,
@@ -35,6 +36,9 @@ type Options struct {
 	Local        func(objstore.ChunkID) bool // chunks that are on this host anyway, so that Bodies is not for them; nil: none are
 	Log          *slog.Logger                // slog.Default()
 	Base         context.Context             // of background work; context.Background(). Its cancellation is ignored: Close ends the work
+
+	// Quotas returns the quotas that apply to an inode. If it is nil, none do.
+	Quotas func(context.Context, objstore.Ino) quota.Status
 }
 
 func (o Options) withDefaults() Options {
@@ -52,6 +56,9 @@ func (o Options) withDefaults() Options {
 	}
 	if o.Local == nil {
 		o.Local = func(objstore.ChunkID) bool { return false }
+	}
+	if o.Quotas == nil {
+		o.Quotas = func(context.Context, objstore.Ino) quota.Status { return quota.Status{} }
 	}
 	if o.Log == nil {
 		o.Log = slog.Default()

@@ -156,7 +156,7 @@ func (r *raw) SetAttr(cancel <-chan struct{}, in *fuse.SetAttrIn, out *fuse.Attr
 
 // StatFs implements fuse.RawFileSystem.
 func (r *raw) StatFs(_ <-chan struct{}, in *fuse.InHeader, out *fuse.StatfsOut) fuse.Status {
-	st, err := r.fs.StatFS(r.ctx)
+	st, err := r.fs.StatFSAt(r.ctx, objstore.Ino(in.NodeId))
 	if err != nil {
 		return r.status("statfs", in.NodeId, err)
 	}

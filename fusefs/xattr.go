@@ -53,7 +53,7 @@ func (r *raw) ListXAttr(_ <-chan struct{}, in *fuse.InHeader, dest []byte) (uint
 	}
 	var v []byte
 	for _, n := range names {
-		if in.Uid == 0 || !strings.HasPrefix(n, "trusted.") {
+		if xattrName(n).Ok() && (in.Uid == 0 || !strings.HasPrefix(n, "trusted.")) {
 			v = append(append(v, n...), 0)
 		}
 	}

@@ -17,10 +17,28 @@ const aboveTime = 2 * time.Second
 // in itself, what is none in 0. The leader of its volume is asked for it, wherever that
 // is. Stale: it was removed.
 func (o *OSD) Above(ctx context.Context, dir objstore.Ino) (objstore.Ino, error) {
+	pg := o.Map().Group(dir.Volume())
+	var a objstore.Attr
+	err := o.askLeader(ctx, pg, func(ctx context.Context, peer Peer) (err error) {
+		a, err = peer.GetAttr(ctx, pg, dir)
+		return err
+	})
+	switch {
+	case err != nil:
+		return 0, fmt.Errorf("where directory %v is: %w", dir, err)
+	case !a.IsDir():
+		return 0, nil
+	case a.Nlink == 0:
+		return 0, fmt.Errorf("directory %v: %w", dir, objstore.Stale)
+	}
+	return a.Parent, nil
+}
+
+// askLeader sends a request to the replicas of a group until it succeeds or fails with Stale.
+func (o *OSD) askLeader(ctx context.Context, pg uint32, request func(context.Context, Peer) error) error {
 	ctx, cancel := context.WithTimeout(objstore.WithoutLease(ctx), aboveTime)
 	defer cancel()
 	m := o.Map()
-	pg := m.Group(dir.Volume())
 	// A group can be led by one that the map does not want there any more, such as this one.
 	ask := []int{o.opt.ID}
 	for _, id := range m.Acting(m.Meta(), pg) {
@@ -35,22 +53,17 @@ func (o *OSD) Above(ctx context.Context, dir objstore.Ino) (objstore.Ino, error)
 		if ask[i] != o.opt.ID {
 			peer, err = o.opt.Peers.Peer(ask[i])
 		}
-		var a objstore.Attr
 		if err == nil {
-			a, err = peer.GetAttr(ctx, pg, dir)
+			err = request(ctx, peer)
 		}
 		var hint *objstore.LeaderError
 		switch {
-		case err == nil && a.IsDir() && a.Nlink == 0:
-			return 0, fmt.Errorf("directory %v: %w", dir, objstore.Stale)
-		case err == nil && !a.IsDir():
-			return 0, nil
 		case err == nil || errors.Is(err, objstore.Stale):
-			return a.Parent, err
+			return err
 		case errors.As(err, &hint) && hint.Leader >= 0 && !slices.Contains(ask[:i+1], hint.Leader):
 			ask = slices.Insert(ask, i+1, hint.Leader)
 		}
 		failed = append(failed, err)
 	}
-	return 0, fmt.Errorf("where directory %v is: %w: %v", dir, objstore.Unavailable, errors.Join(failed...))
+	return fmt.Errorf("%w: %v", objstore.Unavailable, errors.Join(failed...))
 }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"pillarbox/objstore"
+	"pillarbox/objstore/quota"
 	"pillarbox/objstore/volume"
 )
 
@@ -43,11 +44,14 @@ func (o *OSD) Apply(ctx context.Context, pg uint32, r objstore.Request, c objsto
 			return objstore.Result{}, err
 		}
 	}
-	delta, res, at, err := g.apply(ctx, r, c, p)
+	delta, res, at, err := g.apply(ctx, r, c, p, o.quotaRefusal(ctx, pg, r, c))
 	if err != nil {
 		return objstore.Result{}, err
 	}
-	if res.Next != 0 && o.roomToGrow() != nil {
+	if dir := quota.ChangedBy(c); dir != 0 {
+		o.domains.Forget(dir)
+	}
+	if res.Next != 0 && (o.roomToGrow() != nil || o.nearQuota(pg, c.Volume())) {
 		res.Next = 0 // it has to ask, and hears when there is no room
 	}
 	if len(delta) > 0 {
@@ -95,8 +99,8 @@ func (g *group) place(res *objstore.Result, c objstore.Change) {
 	}
 }
 
-// apply works a change out and logs it.
-func (g *group) apply(ctx context.Context, r objstore.Request, c objstore.Change, p objstore.Promise) (delta volume.Delta, res objstore.Result, at moment, err error) {
+// apply works a change out and logs it. A new and valid change fails with refusal, unless that is nil.
+func (g *group) apply(ctx context.Context, r objstore.Request, c objstore.Change, p objstore.Promise, refusal error) (delta volume.Delta, res objstore.Result, at moment, err error) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if err := g.waitRoom(); err != nil {
@@ -128,6 +132,9 @@ func (g *group) apply(ctx context.Context, r objstore.Request, c objstore.Change
 	delta, res, err = volume.ApplyWithTrash(&g.st, c, cmp.Or(r.Made, time.Now().UnixNano()), g.osd.trashPolicy())
 	if err != nil || len(delta) == 0 {
 		return nil, res, g.moment(g.executed), err
+	}
+	if refusal != nil {
+		return nil, objstore.Result{}, at, refusal
 	}
 	logged := delta
 	if r.Session != 0 {

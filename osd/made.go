@@ -50,6 +50,7 @@ func (o *OSD) ApplyMade(ctx context.Context, pg uint32, r objstore.Request, list
 			out[i].Next = 0 // it has to ask, and hears that there is no room
 		}
 	}
+	o.endDelegationsNearQuota(pg, list, out)
 	told(out)
 	if p == objstore.Ordered {
 		return nil

@@ -46,6 +46,7 @@ import (
 	"pillarbox/objstore/volume"
 	"pillarbox/osd/chunkstore"
 	"pillarbox/osd/coherence"
+	"pillarbox/osd/domains"
 	"pillarbox/osd/reap"
 	"pillarbox/osd/recovery"
 	"pillarbox/osd/scrub"
@@ -169,6 +170,7 @@ type OSD struct {
 	recovery *recovery.Recoverer
 	sessions *coherence.Sessions
 	scrubber *scrub.Scrubber
+	domains  *domains.Cache
 	settled  chan struct{} // closed when what the last run left is cleared up
 
 	totals      atomic.Pointer[totals] // of base; changes under flushMu
@@ -207,6 +209,7 @@ func Open(ctx context.Context, opt Options) (*OSD, error) {
 	o.table.init()
 	clock := clockwork.NewRealClock()
 	o.sessions = coherence.NewSessions(opt.ID, coherenceHost{o}, clock, o.log)
+	o.domains = domains.New(o.loadDomain)
 	o.scrubber = scrub.New(scrubStore{o}, opt.Dir, clock, o.log)
 	o.reaper = reap.New(reapStore{o}, reap.Options{ID: opt.ID, SingleNode: opt.Peers == nil, Clock: clock, Log: o.log})
 	o.expirer = trash.New(trashStore{reapStore{o}}, clock, o.log)
@@ -603,6 +606,7 @@ func (o *OSD) elect(ctx context.Context) error {
 // Close flushes, stops and closes everything. A later call returns the same.
 func (o *OSD) Close() error {
 	o.closeOnce.Do(func() {
+		o.domains.Close()
 		var errs []error
 		if !o.opt.ReadOnly {
 			if err := o.closingFlush(); err != nil {

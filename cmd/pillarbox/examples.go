@@ -25,6 +25,12 @@ var examples = map[string][]string{
 		"pillarbox import /var/vmail /mail",
 		"pillarbox import --mbox maildirs /var/mail /mail/example.org",
 	},
+	"pillarbox quota": {"pillarbox quota get /mail/example.org/alice", "pillarbox quota ls /mail"},
+	"pillarbox quota set": {
+		"pillarbox quota set /mail/example.org/alice 5GiB",
+		"pillarbox quota set --files 2000000 /mail/example.org 1TiB",
+	},
+	"pillarbox usage":          {"pillarbox usage --top 20 /mail"},
 	"pillarbox s3":             {"pillarbox s3 --addr 0.0.0.0:7480 --s3-tls-cert cert.pem --s3-tls-key key.pem"},
 	"pillarbox s3 user create": {"pillarbox s3 user create --data /var/lib/pillarbox alice"},
 	"pillarbox s3 quota set":   {"pillarbox s3 quota set alice 10GiB"},

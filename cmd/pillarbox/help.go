@@ -21,8 +21,8 @@ type category struct {
 // categories lists every visible top-level command in display order.
 func categories() []category {
 	return []category{
-		{"Mounts and mail", []string{"up", "mount", "umount", "import", "s3"}},
-		{"Monitoring", []string{"status", "health", "df", "stats", "where", "pg"}},
+		{"Mounts and mail", []string{"up", "mount", "umount", "import", "quota", "s3"}},
+		{"Monitoring", []string{"status", "health", "df", "usage", "stats", "where", "pg"}},
 		{"Cluster administration", []string{"init", "mon", "osd", "token", "join", "pool", "balancer", "set", "unset"}},
 		{"Integrity and disaster recovery", []string{"fsck", "scrub", "verify", "ship", "rebuild"}},
 		{"Encryption", []string{"key", "destroy-keys"}},

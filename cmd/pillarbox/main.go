@@ -53,6 +53,7 @@ func newApp(stdout, stderr io.Writer) *cli.App {
 		HideVersion:     true,
 		Commands: append([]*cli.Command{
 			upCommand(), helperCmd(), mountCommand(), umountCommand(), statusCommand(), statsCommand(), profileCommand(), warmupCommand(), cacheCommand(), dfCommand(),
+			quotaCommand(), usageCommand(),
 			importCommand(), benchCommand(), fsckCommand(), helpCommand(), versionCommand(),
 			initCommand(), monCommand(), osdCommand(), joinCommand(), scrubCommand(), whereCommand(), pgCommand(), s3Command(), keyCommand(), destroyKeysCommand(), verifyCommand(), shipCommand(), rebuildCommand(),
 		}, clusterCommands()...),

@@ -118,7 +118,9 @@ func toError(err error) *Error {
 		return e
 	case errors.As(err, &big):
 		return fail("EntityTooLarge")
-	case errors.Is(err, objstore.NoSpace), errors.Is(err, objstore.Quota):
+	case errors.Is(err, objstore.Quota):
+		return failWith("QuotaExceeded", "The quota of the account or of its domain is exceeded.")
+	case errors.Is(err, objstore.NoSpace):
 		return fail("InsufficientCapacity")
 	case errors.Is(err, objstore.NoKey):
 		return failWith("AccessDenied", "The object is encrypted, and its key is not here.")

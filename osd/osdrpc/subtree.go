@@ -12,6 +12,7 @@ import (
 	"pillarbox/mon/pki"
 	"pillarbox/objstore"
 	"pillarbox/objstore/locks"
+	"pillarbox/objstore/quota"
 	"pillarbox/osd"
 )
 
@@ -299,6 +300,9 @@ func (t *subtree) Apply(ctx context.Context, pg uint32, r objstore.Request, c ob
 
 // mayChange refuses what is not done to files in one of the client's accounts.
 func (t *subtree) mayChange(ctx context.Context, c objstore.Change) error {
+	if dir := quota.ChangedBy(c); dir != 0 {
+		return t.refused("change the quota of", dir)
+	}
 	switch c.(type) {
 	case objstore.Create, objstore.Link, objstore.Remove, objstore.Rename, objstore.SetAttr, objstore.Write, objstore.Share,
 		objstore.MoveChunk, objstore.Pack, objstore.SetXattr, objstore.RemoveXattr, objstore.Purge:

@@ -17,6 +17,7 @@ import (
 	"pillarbox/objstore"
 	"pillarbox/objstore/client"
 	"pillarbox/objstore/locks"
+	"pillarbox/objstore/quota"
 	"pillarbox/osd"
 	"pillarbox/osd/osdrpc/osdv1"
 	"pillarbox/test/harness"
@@ -102,6 +103,11 @@ var foreign = map[string]func(context.Context, *Conn) error{
 	"ApplyMade": func(ctx context.Context, c *Conn) error {
 		return c.ApplyMade(ctx, 1, objstore.Request{Session: 8}, []objstore.Made{{Change: objstore.SetAttr{Ino: file(bob)}}}, objstore.Committed, func([]objstore.Outcome) {})
 	},
+	"Usage": func(ctx context.Context, c *Conn) error {
+		_, err := c.Usage(ctx, 1, []objstore.VolumeID{alice, bob})
+		return err
+	},
+	"Quotas":  func(ctx context.Context, c *Conn) error { _, err := c.Quotas(ctx, 1, file(bob)); return err },
 	"Changes": func(ctx context.Context, c *Conn) error { _, err := c.Changes(ctx, 1, osd.Entry{}); return err },
 	"State": func(ctx context.Context, c *Conn) error {
 		return c.State(ctx, 1, func(osd.GroupPiece) error { return nil })
@@ -165,6 +171,7 @@ func TestBoundIsRefused(t *testing.T) {
 		objstore.Create{Parent: mine, Name: "file"}, objstore.Remove{Parent: mine, Name: "dir", Dir: true},
 		objstore.ReserveVolume{Parent: mine, Name: "new"}, objstore.InitVolume{Vol: 77, Parent: mine},
 		objstore.Reparent{Vol: bob, From: other, To: mine}, objstore.SealVolume{Vol: alice}, objstore.EmptyTrash{Vol: alice}, objstore.DropVolume{Vol: alice},
+		objstore.SetXattr{Ino: objstore.VolumeRoot(alice), Name: quota.Attr}, objstore.RemoveXattr{Ino: objstore.VolumeRoot(alice), Name: quota.Attr},
 	} {
 		_, err := c.Apply(ctx, 1, objstore.Request{Session: 8}, ch, objstore.Committed)
 		refused(reflect.TypeOf(ch).Name(), err)

@@ -26,6 +26,7 @@ func (m *mount) adminServer() *adminapi.Server {
 	adminapi.Warmup.Serve(s, m.warmup)
 	adminapi.Drop.Serve(s, m.drop)
 	adminapi.ServeProfile(s, m.profile)
+	m.serveQuotas(s)
 	if m.Local != nil {
 		adminapi.Command.Serve(s, m.command)
 		adminapi.Migrate.Serve(s, m.migrate)

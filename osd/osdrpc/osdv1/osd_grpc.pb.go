@@ -41,6 +41,8 @@ const (
 	OSD_ReadChunk_FullMethodName = "/pillarbox.osd.v1.OSD/ReadChunk"
 	OSD_PutChunk_FullMethodName  = "/pillarbox.osd.v1.OSD/PutChunk"
 	OSD_Space_FullMethodName     = "/pillarbox.osd.v1.OSD/Space"
+	OSD_Usage_FullMethodName     = "/pillarbox.osd.v1.OSD/Usage"
+	OSD_Quotas_FullMethodName    = "/pillarbox.osd.v1.OSD/Quotas"
 	OSD_Hold_FullMethodName      = "/pillarbox.osd.v1.OSD/Hold"
 	OSD_Forget_FullMethodName    = "/pillarbox.osd.v1.OSD/Forget"
 	OSD_Lock_FullMethodName      = "/pillarbox.osd.v1.OSD/Lock"
@@ -74,6 +76,8 @@ type OSDClient interface {
 	ReadChunk(ctx context.Context, in *ReadChunkRequest, opts ...grpc.CallOption) (*ReadChunkResponse, error)
 	PutChunk(ctx context.Context, in *PutChunkRequest, opts ...grpc.CallOption) (*Done, error)
 	Space(ctx context.Context, in *SpaceRequest, opts ...grpc.CallOption) (*SpaceResponse, error)
+	Usage(ctx context.Context, in *UsageRequest, opts ...grpc.CallOption) (*UsageResponse, error)
+	Quotas(ctx context.Context, in *InodeRequest, opts ...grpc.CallOption) (*QuotasResponse, error)
 	// Hold is made under the lease that the metadata names.
 	Hold(ctx context.Context, in *HoldRequest, opts ...grpc.CallOption) (*HoldResponse, error)
 	Forget(ctx context.Context, in *ForgetRequest, opts ...grpc.CallOption) (*Done, error)
@@ -275,6 +279,26 @@ func (c *oSDClient) Space(ctx context.Context, in *SpaceRequest, opts ...grpc.Ca
 	return out, nil
 }
 
+func (c *oSDClient) Usage(ctx context.Context, in *UsageRequest, opts ...grpc.CallOption) (*UsageResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(UsageResponse)
+	err := c.cc.Invoke(ctx, OSD_Usage_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *oSDClient) Quotas(ctx context.Context, in *InodeRequest, opts ...grpc.CallOption) (*QuotasResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(QuotasResponse)
+	err := c.cc.Invoke(ctx, OSD_Quotas_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *oSDClient) Hold(ctx context.Context, in *HoldRequest, opts ...grpc.CallOption) (*HoldResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(HoldResponse)
@@ -381,6 +405,8 @@ type OSDServer interface {
 	ReadChunk(context.Context, *ReadChunkRequest) (*ReadChunkResponse, error)
 	PutChunk(context.Context, *PutChunkRequest) (*Done, error)
 	Space(context.Context, *SpaceRequest) (*SpaceResponse, error)
+	Usage(context.Context, *UsageRequest) (*UsageResponse, error)
+	Quotas(context.Context, *InodeRequest) (*QuotasResponse, error)
 	// Hold is made under the lease that the metadata names.
 	Hold(context.Context, *HoldRequest) (*HoldResponse, error)
 	Forget(context.Context, *ForgetRequest) (*Done, error)
@@ -453,6 +479,12 @@ func (UnimplementedOSDServer) PutChunk(context.Context, *PutChunkRequest) (*Done
 }
 func (UnimplementedOSDServer) Space(context.Context, *SpaceRequest) (*SpaceResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Space not implemented")
+}
+func (UnimplementedOSDServer) Usage(context.Context, *UsageRequest) (*UsageResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method Usage not implemented")
+}
+func (UnimplementedOSDServer) Quotas(context.Context, *InodeRequest) (*QuotasResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method Quotas not implemented")
 }
 func (UnimplementedOSDServer) Hold(context.Context, *HoldRequest) (*HoldResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Hold not implemented")
@@ -795,6 +827,42 @@ func _OSD_Space_Handler(srv interface{}, ctx context.Context, dec func(interface
 	return interceptor(ctx, in, info, handler)
 }
 
+func _OSD_Usage_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(UsageRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(OSDServer).Usage(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: OSD_Usage_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(OSDServer).Usage(ctx, req.(*UsageRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _OSD_Quotas_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(InodeRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(OSDServer).Quotas(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: OSD_Quotas_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(OSDServer).Quotas(ctx, req.(*InodeRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _OSD_Hold_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(HoldRequest)
 	if err := dec(in); err != nil {
@@ -973,6 +1041,14 @@ var OSD_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Space",
 			Handler:    _OSD_Space_Handler,
+		},
+		{
+			MethodName: "Usage",
+			Handler:    _OSD_Usage_Handler,
+		},
+		{
+			MethodName: "Quotas",
+			Handler:    _OSD_Quotas_Handler,
 		},
 		{
 			MethodName: "Hold",

@@ -1,0 +1,104 @@
+package node
+
+import (
+	"context"
+	"fmt"
+
+	"pillarbox/cmd/internal/adminapi"
+	"pillarbox/mon"
+	"pillarbox/objstore"
+	"pillarbox/objstore/quota"
+)
+
+func (m *mount) serveQuotas(s *adminapi.Server) {
+	adminapi.GetQuota.Serve(s, func(ctx context.Context, dir quota.Dir) (adminapi.Result[quota.Entry], error) {
+		return adminapi.ResultOf(m.getQuota(ctx, dir))
+	})
+	adminapi.SetQuota.Serve(s, func(ctx context.Context, c adminapi.QuotaChange) (adminapi.Result[quota.Entry], error) {
+		return adminapi.ResultOf(m.setQuota(ctx, c))
+	})
+	adminapi.ListQuotas.Serve(s, func(ctx context.Context, dir quota.Dir) (adminapi.Result[[]quota.Entry], error) {
+		return adminapi.ResultOf(quota.List(ctx, m.Client, dir))
+	})
+	adminapi.Usage.Serve(s, func(ctx context.Context, r adminapi.UsageRequest) (adminapi.Result[quota.Report], error) {
+		return adminapi.ResultOf(quota.Largest(ctx, m.Client, r.Dir, r.Top))
+	})
+}
+
+func (s *Store) getQuota(ctx context.Context, dir quota.Dir) (quota.Entry, error) {
+	if err := s.checkQuotaDir(ctx, dir); err != nil {
+		return quota.Entry{}, err
+	}
+	return quota.Describe(ctx, s.Client, dir)
+}
+
+func (s *Store) setQuota(ctx context.Context, c adminapi.QuotaChange) (quota.Entry, error) {
+	var limit quota.Amount
+	var err error
+	if c.Bytes == nil || c.Files == nil { // otherwise a damaged quota can be replaced
+		limit, err = quota.Get(ctx, s.Client, c.Dir.Ino)
+	}
+	if c.Bytes != nil {
+		limit.Bytes = *c.Bytes
+	}
+	if c.Files != nil {
+		limit.Files = *c.Files
+	}
+	if err == nil && limit != (quota.Amount{}) { // a domain that has moved can still lose its quota
+		if err := s.checkQuotaDir(ctx, c.Dir); err != nil {
+			return quota.Entry{}, err
+		}
+		err = s.enableQuotas(ctx)
+	}
+	if err == nil {
+		err = quota.Set(ctx, s.Client, c.Dir.Ino, limit)
+	}
+	if err != nil {
+		return quota.Entry{}, fmt.Errorf("change the quota of %s: %w", c.Dir.Path, err)
+	}
+	return quota.Describe(ctx, s.Client, c.Dir)
+}
+
+// checkQuotaDir fails unless dir is an account, or a directory one level above the accounts.
+func (s *Store) checkQuotaDir(ctx context.Context, dir quota.Dir) error {
+	if dir.IsAccount() {
+		return nil
+	}
+	accountDepth, depth := s.Client.Map().VolumeDepth, 0
+	refusal := fmt.Errorf("%s is neither an account nor a domain; accounts are the directories at depth %d below the mount point: %w",
+		dir.Path, accountDepth, objstore.Invalid)
+	for ino := dir.Ino; ino != objstore.VolumeRoot(objstore.RootVolume); depth++ {
+		a, err := s.Client.GetAttr(ctx, ino)
+		if err != nil {
+			return fmt.Errorf("%s: %w", dir.Path, err)
+		}
+		if !a.IsDir() || ino.Volume() != objstore.RootVolume || depth >= accountDepth {
+			return refusal
+		}
+		ino = a.Parent
+	}
+	if depth != accountDepth-1 {
+		return refusal
+	}
+	return nil
+}
+
+// enableQuotas raises the format of a single-node store. A cluster's needs an admin.
+func (s *Store) enableQuotas(ctx context.Context) error {
+	if s.Client.Map().Format >= objstore.PolicyFormat {
+		return nil
+	}
+	if s.Local == nil {
+		return fmt.Errorf("quotas are not enabled in this cluster; run 'pillarbox quota enable' with an admin's credentials: %w", objstore.NotPermitted)
+	}
+	if err := s.Command(ctx, mon.EnableQuotasCommand, nil, &mon.Changed{}); err != nil {
+		return err
+	}
+	cm, err := s.latestMap(ctx)
+	if err != nil {
+		return err
+	}
+	err = s.Local.OSD.SetMap(cm)
+	s.Client.SetMap(cm)
+	return err
+}

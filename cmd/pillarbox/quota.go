@@ -1,0 +1,180 @@
+package main
+
+import (
+	"fmt"
+	"io"
+	"math"
+	"strconv"
+	"text/tabwriter"
+
+	"github.com/dustin/go-humanize"
+	"github.com/urfave/cli/v2"
+
+	"pillarbox/cmd/internal/adminapi"
+	"pillarbox/cmd/internal/terminal"
+	"pillarbox/objstore"
+	"pillarbox/objstore/quota"
+)
+
+func quotaCommand() *cli.Command {
+	return &cli.Command{Name: "quota", Usage: "limit the bytes and files of accounts and domains", Subcommands: []*cli.Command{
+		{
+			Name: "set", Usage: "set the quota of an account or domain on a mount", ArgsUsage: "PATH [SIZE]",
+			Description: "SIZE is a number of bytes or a size such as 5GiB. A limit of 0 means unlimited. A limit that is not given stays as it is.",
+			Flags:       []cli.Flag{&cli.Uint64Flag{Name: "files", Usage: "allow `N` files and directories", DefaultText: "unchanged"}, formatFlag()},
+			Action:      runQuotaSet,
+		},
+		{Name: "get", Usage: "show the quota and usage of an account or domain on a mount", ArgsUsage: "PATH", Flags: []cli.Flag{formatFlag()}, Action: runQuotaGet},
+		{Name: "ls", Usage: "list the quotas at or below a directory on a mount, or all quotas", ArgsUsage: "[PATH]", Flags: reportFlags(), Action: runQuotaList},
+		{Name: "rm", Usage: "remove the quota of an account or domain on a mount", ArgsUsage: "PATH", Flags: []cli.Flag{formatFlag()}, Action: runQuotaRemove},
+		changing("quota enable", "allow quotas in a cluster from an older release; older programs can then no longer connect", "", forceFlag()),
+	}}
+}
+
+func usageCommand() *cli.Command {
+	return &cli.Command{
+		Name: "usage", Usage: "list accounts by size, at or below a directory on a mount or in the whole store", ArgsUsage: "[PATH]",
+		Flags:  append(reportFlags(), &cli.IntFlag{Name: "top", Usage: "list only the `N` largest accounts", DefaultText: "all"}),
+		Action: runUsage,
+	}
+}
+
+func runQuotaSet(c *cli.Context) error {
+	var change adminapi.QuotaChange
+	names := []string{"PATH"}
+	if c.IsSet("files") {
+		change.Files = new(c.Uint64("files"))
+	}
+	if c.NArg() > 1 || change.Files == nil {
+		names = append(names, "SIZE")
+	}
+	args, err := operands(c, names...)
+	if err != nil {
+		return err
+	}
+	if len(args) > 1 {
+		n, err := humanize.ParseBytes(args[1])
+		if err != nil || n > math.MaxInt64 {
+			return usageError("size %q: must be a number of bytes or a size such as 5GiB", args[1])
+		}
+		change.Bytes = &n
+	}
+	return changeQuota(c, change)
+}
+
+func runQuotaRemove(c *cli.Context) error {
+	if _, err := operands(c, "PATH"); err != nil {
+		return err
+	}
+	return changeQuota(c, adminapi.QuotaChange{Bytes: new(uint64), Files: new(uint64)})
+}
+
+func changeQuota(c *cli.Context, change adminapi.QuotaChange) error {
+	mount, dir, err := findQuotaDir(c.Args().First())
+	if err != nil {
+		return err
+	}
+	change.Dir = dir
+	e, err := adminapi.Unpack(adminapi.SetQuota.Call(c.Context, mount, change))
+	if err != nil {
+		return err
+	}
+	return show(c, e, func(w io.Writer) error { return writeUsage(w, e) })
+}
+
+func runQuotaGet(c *cli.Context) error {
+	args, err := operands(c, "PATH")
+	if err != nil {
+		return err
+	}
+	mount, dir, err := findQuotaDir(args[0])
+	if err != nil {
+		return err
+	}
+	e, err := adminapi.Unpack(adminapi.GetQuota.Call(c.Context, mount, dir))
+	if err != nil {
+		return err
+	}
+	return show(c, e, func(w io.Writer) error { return writeUsage(w, e) })
+}
+
+func runQuotaList(c *cli.Context) error {
+	list, err := surveyStore(c,
+		func(t adminapi.Target, dir quota.Dir) ([]quota.Entry, error) {
+			return adminapi.Unpack(adminapi.ListQuotas.Call(c.Context, t, dir))
+		},
+		func(s quota.Store, dir quota.Dir) ([]quota.Entry, error) { return quota.List(c.Context, s, dir) })
+	if err != nil {
+		return err
+	}
+	return show(c, list, func(w io.Writer) error { return writeUsage(w, list...) })
+}
+
+func runUsage(c *cli.Context) error {
+	top := c.Int("top")
+	if c.IsSet("top") && top < 1 {
+		return usageError("--top %d: must be 1 or more", top)
+	}
+	r, err := surveyStore(c,
+		func(t adminapi.Target, dir quota.Dir) (quota.Report, error) {
+			return adminapi.Unpack(adminapi.Usage.Call(c.Context, t, adminapi.UsageRequest{Dir: dir, Top: top}))
+		},
+		func(s quota.Store, dir quota.Dir) (quota.Report, error) { return quota.Largest(c.Context, s, dir, top) })
+	if err != nil {
+		return err
+	}
+	total := quota.Entry{Dir: quota.Dir{Path: fmt.Sprintf("total (accounts: %d)", r.Count)}, Usage: quota.Usage{Used: r.Total}}
+	return show(c, r, func(w io.Writer) error { return writeUsage(w, append(r.Accounts, total)...) })
+}
+
+// surveyStore asks the mount that holds PATH or the store in --data. Without either, it
+// reads the cluster of --conf.
+func surveyStore[T any](c *cli.Context, ask func(adminapi.Target, quota.Dir) (T, error), read func(quota.Store, quota.Dir) (T, error)) (none T, _ error) {
+	root := quota.Dir{Ino: objstore.VolumeRoot(objstore.RootVolume), Path: "/"}
+	switch data := c.String("data"); {
+	case data != "" && c.Args().Present():
+		return none, usageError("PATH cannot be combined with --data")
+	case data != "":
+		return ask(adminapi.Store(data), root)
+	case c.Args().Present():
+		args, err := operands(c, "PATH")
+		if err != nil {
+			return none, err
+		}
+		mount, dir, err := findQuotaDir(args[0])
+		if err != nil {
+			return none, err
+		}
+		return ask(mount, dir)
+	}
+	s, err := connect(c)
+	if err != nil {
+		return none, err
+	}
+	defer func() { _ = s.Close() }() // nothing was written
+	return read(s.Client, root)
+}
+
+func findQuotaDir(path string) (adminapi.Target, quota.Dir, error) {
+	files, err := adminapi.GroupByMount([]string{path})
+	if err != nil {
+		return nil, quota.Dir{}, err
+	}
+	return files[0].Mount, quota.Dir{Ino: files[0].Inos[0], Path: path}, nil
+}
+
+func writeUsage(w io.Writer, list ...quota.Entry) error {
+	t := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
+	fmt.Fprintln(t, "USED\tQUOTA\tUSE%\tFILES\tMAX FILES\tPATH")
+	for _, e := range list {
+		bytes, percent, files := "-", "-", "-"
+		if e.Limit.Bytes != 0 {
+			bytes, percent = humanize.IBytes(e.Limit.Bytes), fmt.Sprintf("%.0f%%", 100*float64(e.Used.Bytes)/float64(e.Limit.Bytes))
+		}
+		if e.Limit.Files != 0 {
+			files = strconv.FormatUint(e.Limit.Files, 10)
+		}
+		fmt.Fprintf(t, "%s\t%s\t%s\t%d\t%s\t%s\n", humanize.IBytes(e.Used.Bytes), bytes, percent, e.Used.Files, files, terminal.Quote(e.Path))
+	}
+	return t.Flush()
+}

@@ -1,0 +1,65 @@
+package quota
+
+import (
+	"bytes"
+	"errors"
+	"testing"
+
+	"pillarbox/objstore"
+)
+
+func TestExempt(t *testing.T) {
+	for name, want := range map[string]bool{
+		"dovecot.index.log.newlock": true, "dovecot-uidlist.tmp": true, ".dovecot.lda-dupes": true, "subscriptions.lock": true,
+		"mailboxes.lockb62f7e2f4b6f9a56": true, "1700000000.P2.mx.locksmith.example": false,
+		"maildirfolder": true, "courierimapuiddb": true, "1700000000.M1P2_imapuid_0.mx": true,
+		"": false, "notes": false, "1700000000.M1P2.dovecot": false, "1700000000.M1P2.courier.example.org,S=10": false,
+	} {
+		if got := Exempt(objstore.Create{Name: name, Mode: objstore.ModeRegular}); got != want {
+			t.Errorf("%q: exempt is %v", name, got)
+		}
+	}
+}
+
+func TestRestrict(t *testing.T) {
+	store := objstore.StatFS{Total: 1000, Free: 900, Avail: 800, Files: 100, FilesFree: 90}
+	for _, c := range []struct {
+		name   string
+		status Status
+		want   objstore.StatFS
+	}{
+		{"no quota", Status{Account: Usage{Used: Amount{5, 5}}}, store},
+		{"exceeded", Status{Account: Usage{Amount{70, 7}, Amount{50, 5}}}, objstore.StatFS{Total: 50, Files: 5}},
+		{
+			"larger than the store", Status{Account: Usage{Amount{70, 7}, Amount{Bytes: 5000}}},
+			objstore.StatFS{Total: 5000, Free: 4930, Avail: 800, Files: 100, FilesFree: 90},
+		},
+		{
+			"fuller domain", Status{Usage{Amount{10, 1}, Amount{Bytes: 50}}, Usage{Amount{195, 8}, Amount{200, 20}}},
+			objstore.StatFS{Total: 50, Free: 40, Avail: 5, Files: 20, FilesFree: 12},
+		},
+	} {
+		if got := c.status.Restrict(store); got != c.want {
+			t.Errorf("%s: %+v, want %+v", c.name, got, c.want)
+		}
+	}
+}
+
+func TestStoredForm(t *testing.T) {
+	got, err := Decode([]byte("\x01\x00\x00\x00\x01\x40\x00\x00\x00\x00\x00\x00\x00\x00\x00\x01\x00"), nil)
+	if want := (Amount{Bytes: 5 << 30, Files: 256}); err != nil || got != want {
+		t.Errorf("%+v, %v, want %+v", got, err, want)
+	}
+}
+
+func FuzzDecode(f *testing.F) {
+	f.Add(encode(Amount{5 << 30, 1000}))
+	f.Add(bytes.Repeat([]byte{2}, attrLen))
+	f.Add([]byte{})
+	f.Fuzz(func(t *testing.T, value []byte) {
+		limit, err := Decode(value, nil)
+		if err == nil && !bytes.Equal(encode(limit), value) || err != nil && !errors.Is(err, objstore.Corrupt) {
+			t.Errorf("%x: %+v, %v", value, limit, err)
+		}
+	})
+}

@@ -1,0 +1,170 @@
+package quota
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"path"
+	"slices"
+	"strings"
+
+	"golang.org/x/sync/errgroup"
+
+	"pillarbox/objstore"
+)
+
+// Store is the client that reports are read from.
+type Store interface {
+	objstore.Store
+	Usage(ctx context.Context, accounts []objstore.VolumeID) (map[objstore.VolumeID]Usage, error)
+}
+
+// Dir is an account or a directory above accounts.
+type Dir struct {
+	Ino  objstore.Ino `json:"inode"`
+	Path string       `json:"path"` // only for display
+}
+
+// IsAccount reports whether d is the top directory of an account.
+func (d Dir) IsAccount() bool {
+	return d.Ino.IsVolumeRoot() && d.Ino.Volume() != objstore.RootVolume
+}
+
+// Entry is one line of a report.
+type Entry struct {
+	Dir
+	Usage
+}
+
+// Report lists the largest accounts.
+type Report struct {
+	Accounts []Entry `json:"accounts"`
+	Count    int     `json:"total_accounts"` // including those that are not listed
+	Total    Amount  `json:"total_used"`
+}
+
+// Largest lists the n largest accounts at or below top. If n is 0, it lists all.
+func Largest(ctx context.Context, s Store, top Dir, n int) (Report, error) {
+	accounts, _, err := survey(ctx, s, top)
+	if err != nil {
+		return Report{}, err
+	}
+	slices.SortFunc(accounts, func(a, b Entry) int {
+		return cmp.Or(cmp.Compare(b.Used.Bytes, a.Used.Bytes), strings.Compare(a.Path, b.Path))
+	})
+	r := Report{Accounts: accounts, Count: len(accounts)}
+	for _, a := range accounts {
+		r.Total.Add(a.Used)
+	}
+	if n > 0 && n < len(accounts) {
+		r.Accounts = accounts[:n]
+	}
+	return r, nil
+}
+
+// List returns the accounts and domains at or below top that have a quota, by path.
+func List(ctx context.Context, s Store, top Dir) ([]Entry, error) {
+	accounts, dirs, err := survey(ctx, s, top)
+	if err != nil {
+		return nil, err
+	}
+	err = each(ctx, dirs, func(ctx context.Context, d *directory) (err error) {
+		d.Limit, err = Get(ctx, s, d.Ino)
+		return err
+	})
+	if err != nil {
+		return nil, err
+	}
+	for _, d := range dirs {
+		accounts = append(accounts, d.Entry)
+	}
+	list := slices.DeleteFunc(accounts, func(e Entry) bool { return e.Limit == Amount{} })
+	slices.SortFunc(list, func(a, b Entry) int { return strings.Compare(a.Path, b.Path) })
+	return list, nil
+}
+
+// Describe returns the usage and quota of one account or domain.
+func Describe(ctx context.Context, s Store, dir Dir) (e Entry, err error) {
+	accounts, dirs, err := survey(ctx, s, dir)
+	switch {
+	case err != nil:
+		return e, err
+	case dir.IsAccount():
+		return accounts[0], nil
+	}
+	e = dirs[0].Entry
+	e.Limit, err = Get(ctx, s, dir.Ino)
+	return e, err
+}
+
+// directory is a directory of the root volume. Used is the sum of its own accounts.
+type directory struct {
+	Entry
+	children []Dir
+}
+
+// survey finds the accounts and the other directories at or below top, and their usage.
+func survey(ctx context.Context, s Store, top Dir) (accounts []Entry, dirs []*directory, err error) {
+	if !top.IsAccount() && top.Ino.Volume() != objstore.RootVolume {
+		return nil, nil, fmt.Errorf("%s is inside an account; give the account's top directory: %w", top.Path, objstore.Invalid)
+	}
+	accounts = []Entry{}
+	var vols []objstore.VolumeID
+	for level := []Dir{top}; len(level) > 0; {
+		first := len(dirs)
+		for _, d := range level {
+			if d.IsAccount() {
+				accounts, vols = append(accounts, Entry{Dir: d}), append(vols, d.Ino.Volume())
+			} else {
+				dirs = append(dirs, &directory{Entry: Entry{Dir: d}})
+			}
+		}
+		if err := each(ctx, dirs[first:], func(ctx context.Context, d *directory) error { return d.list(ctx, s) }); err != nil {
+			return nil, nil, err
+		}
+		level = nil
+		for _, d := range dirs[first:] {
+			level = append(level, d.children...)
+		}
+	}
+	usage, err := s.Usage(ctx, vols)
+	if err != nil {
+		return nil, nil, fmt.Errorf("read the usage of %s: %w", top.Path, err)
+	}
+	for i := range accounts {
+		accounts[i].Usage = usage[accounts[i].Ino.Volume()]
+	}
+	for _, d := range dirs {
+		for _, child := range d.children {
+			d.Used.Add(usage[child.Ino.Volume()].Used) // the root volume is not in the map
+		}
+	}
+	return accounts, dirs, nil
+}
+
+func (d *directory) list(ctx context.Context, s Store) error {
+	for e, err := range objstore.Entries(ctx, s, d.Ino) {
+		if err != nil {
+			return err
+		}
+		if e.Type == objstore.ModeDir {
+			d.children = append(d.children, Dir{Ino: e.Ino, Path: path.Join(d.Path, e.Name)})
+		}
+	}
+	return nil
+}
+
+// each calls fn concurrently. It ignores directories that have been removed meanwhile.
+func each(ctx context.Context, dirs []*directory, fn func(context.Context, *directory) error) error {
+	tasks, ctx := errgroup.WithContext(ctx)
+	tasks.SetLimit(parallel)
+	for _, d := range dirs {
+		tasks.Go(func() error {
+			if err := fn(ctx, d); err != nil && !objstore.Gone(err) {
+				return fmt.Errorf("%s: %w", d.Path, err)
+			}
+			return nil
+		})
+	}
+	return tasks.Wait()
+}

@@ -1,0 +1,118 @@
+package osdrpc
+
+import (
+	"context"
+
+	"pillarbox/objstore"
+	"pillarbox/objstore/quota"
+	"pillarbox/osd/osdrpc/osdv1"
+)
+
+var (
+	_ quota.Reader = (*Conn)(nil)
+	_ quota.Reader = (*subtree)(nil)
+)
+
+// Usage implements quota.Reader.
+func (c *Conn) Usage(ctx context.Context, pg uint32, accounts []objstore.VolumeID) ([]quota.Usage, error) {
+	req := &osdv1.UsageRequest{Pg: pg, Volumes: make([]uint32, len(accounts))}
+	for i, vol := range accounts {
+		req.Volumes[i] = uint32(vol)
+	}
+	m, err := c.osd().Usage(ctx, req)
+	if err != nil {
+		return nil, c.fail(ctx, err)
+	}
+	if len(m.GetAccounts()) != len(accounts) {
+		return nil, c.bad("usage of %d accounts instead of %d", len(m.GetAccounts()), len(accounts))
+	}
+	list := make([]quota.Usage, len(accounts))
+	for i, u := range m.GetAccounts() {
+		list[i] = usageFromWire(u)
+	}
+	return list, nil
+}
+
+// Quotas implements quota.Reader.
+func (c *Conn) Quotas(ctx context.Context, pg uint32, ino objstore.Ino) (quota.Status, error) {
+	m, err := c.osd().Quotas(ctx, &osdv1.InodeRequest{Pg: pg, Ino: uint64(ino)})
+	if err != nil {
+		return quota.Status{}, c.fail(ctx, err)
+	}
+	return quota.Status{Account: usageFromWire(m.GetAccount()), Domain: usageFromWire(m.GetDomain())}, nil
+}
+
+func (o *osdService) Usage(ctx context.Context, m *osdv1.UsageRequest) (*osdv1.UsageResponse, error) {
+	var d decoder
+	var accounts []objstore.VolumeID
+	if d.list("accounts", len(m.GetVolumes()), quota.MaxBatch) {
+		for _, vol := range m.GetVolumes() {
+			accounts = append(accounts, d.volume(vol))
+		}
+	}
+	if d.err != nil {
+		return nil, d.err
+	}
+	r, err := quota.ReaderOf(o.of(ctx))
+	if err != nil {
+		return nil, err
+	}
+	list, err := r.Usage(ctx, m.GetPg(), accounts)
+	if err != nil {
+		return nil, err
+	}
+	res := &osdv1.UsageResponse{}
+	for _, u := range list {
+		res.Accounts = append(res.Accounts, usageToWire(u))
+	}
+	return res, nil
+}
+
+func (o *osdService) Quotas(ctx context.Context, m *osdv1.InodeRequest) (*osdv1.QuotasResponse, error) {
+	r, err := quota.ReaderOf(o.of(ctx))
+	if err != nil {
+		return nil, err
+	}
+	s, err := r.Quotas(ctx, m.GetPg(), objstore.Ino(m.GetIno()))
+	if err != nil {
+		return nil, err
+	}
+	return &osdv1.QuotasResponse{Account: usageToWire(s.Account), Domain: usageToWire(s.Domain)}, nil
+}
+
+// Usage is limited to the client's own accounts.
+func (t *subtree) Usage(ctx context.Context, pg uint32, accounts []objstore.VolumeID) ([]quota.Usage, error) {
+	for _, vol := range accounts {
+		if err := t.account(ctx, "read the usage of", vol); err != nil {
+			return nil, err
+		}
+	}
+	r, err := quota.ReaderOf(t.s.backend)
+	if err != nil {
+		return nil, err
+	}
+	return r.Usage(ctx, pg, accounts)
+}
+
+// Quotas includes the domain of the client's account, because the client enforces its quota too.
+func (t *subtree) Quotas(ctx context.Context, pg uint32, ino objstore.Ino) (quota.Status, error) {
+	if err := t.inside(ctx, "read the quotas of", ino); err != nil {
+		return quota.Status{}, err
+	}
+	r, err := quota.ReaderOf(t.s.backend)
+	if err != nil {
+		return quota.Status{}, err
+	}
+	return r.Quotas(ctx, pg, ino)
+}
+
+func usageToWire(u quota.Usage) *osdv1.DirUsage {
+	return &osdv1.DirUsage{Bytes: u.Used.Bytes, Files: u.Used.Files, MaxBytes: u.Limit.Bytes, MaxFiles: u.Limit.Files}
+}
+
+func usageFromWire(m *osdv1.DirUsage) quota.Usage {
+	return quota.Usage{
+		Used:  quota.Amount{Bytes: m.GetBytes(), Files: m.GetFiles()},
+		Limit: quota.Amount{Bytes: m.GetMaxBytes(), Files: m.GetMaxFiles()},
+	}
+}

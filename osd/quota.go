@@ -1,0 +1,90 @@
+package osd
+
+import (
+	"context"
+	"fmt"
+
+	"pillarbox/objstore"
+	"pillarbox/objstore/quota"
+	"pillarbox/objstore/volume"
+)
+
+// A client with a delegation creates files without asking, so an account keeps its
+// delegation only while it has room for everything that a client may leave uncommitted.
+const (
+	delegationBytes = 8 << 20
+	delegationFiles = 4096
+)
+
+// Quotas implements quota.Reader.
+func (o *OSD) Quotas(ctx context.Context, pg uint32, ino objstore.Ino) (s quota.Status, err error) {
+	domain := ino
+	if ino.Volume() == objstore.RootVolume {
+		limit, err := view(o, pg, func(v volume.View) (quota.Amount, error) { return limitOf(v, ino) })
+		if err != nil || limit == (quota.Amount{}) {
+			return s, err
+		}
+	} else if s.Account, domain, err = o.accountQuota(pg, ino.Volume()); err != nil {
+		return s, err
+	}
+	s.Domain = o.domains.Get(ctx, domain)
+	return s, nil
+}
+
+// accountQuota returns an account's usage and its domain.
+func (o *OSD) accountQuota(pg uint32, vol objstore.VolumeID) (u quota.Usage, domain objstore.Ino, err error) {
+	err = o.View(pg, func(v volume.View) error {
+		root, err := volume.GetAttr(v, objstore.VolumeRoot(vol))
+		if err == nil {
+			u, err = usageOf(v, vol)
+		}
+		domain = root.Parent
+		return err
+	})
+	return u, domain, err
+}
+
+func (o *OSD) quotasApply(vol objstore.VolumeID) bool {
+	return vol != objstore.RootVolume && o.Map().Format >= objstore.PolicyFormat
+}
+
+// quotaRefusal returns an error if c creates a file in an account that has used up a
+// quota. It returns nil if the usage is unknown, and for a replay, which was acknowledged.
+func (o *OSD) quotaRefusal(ctx context.Context, pg uint32, r objstore.Request, c objstore.Change) error {
+	create, ok := c.(objstore.Create)
+	if !ok || r.Made != 0 || !o.quotasApply(c.Volume()) || quota.Exempt(create) {
+		return nil
+	}
+	s, err := o.Quotas(ctx, pg, create.Parent)
+	if room := s.Room(); err == nil && (room.Bytes == 0 || room.Files == 0) {
+		return fmt.Errorf("create %q in %v: %w", create.Name, create.Parent, objstore.Quota)
+	}
+	return nil
+}
+
+// nearQuota reports whether an account is too close to a quota for a delegation.
+func (o *OSD) nearQuota(pg uint32, vol objstore.VolumeID) bool {
+	if !o.quotasApply(vol) {
+		return false
+	}
+	account, domain, err := o.accountQuota(pg, vol)
+	if err != nil {
+		return false
+	}
+	room := quota.Status{Account: account, Domain: o.domains.Last(domain)}.Room()
+	return room.Bytes < delegationBytes || room.Files < delegationFiles
+}
+
+// endDelegationsNearQuota tells the client to send the next changes of such accounts to the leader.
+func (o *OSD) endDelegationsNearQuota(pg uint32, list []objstore.Made, out []objstore.Outcome) {
+	near := map[objstore.VolumeID]bool{}
+	for i, m := range list {
+		vol := m.Change.Volume()
+		if _, known := near[vol]; !known {
+			near[vol] = o.nearQuota(pg, vol)
+		}
+		if near[vol] {
+			out[i].Next = 0
+		}
+	}
+}

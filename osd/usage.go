@@ -1,0 +1,109 @@
+package osd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"pillarbox/objstore"
+	"pillarbox/objstore/quota"
+	"pillarbox/objstore/volume"
+	"pillarbox/osd/domains"
+)
+
+var _ quota.Reader = (*OSD)(nil)
+
+// refreshPerAccount spaces the sums of a large domain: 10 seconds for 100,000 accounts.
+const refreshPerAccount = 100 * time.Microsecond
+
+// Usage implements quota.Reader.
+func (o *OSD) Usage(_ context.Context, pg uint32, accounts []objstore.VolumeID) ([]quota.Usage, error) {
+	return view(o, pg, func(v volume.View) (list []quota.Usage, err error) {
+		list = make([]quota.Usage, len(accounts))
+		for i, vol := range accounts {
+			if list[i], err = usageOf(v, vol); err != nil && !objstore.Gone(err) {
+				return nil, err
+			}
+		}
+		return list, nil
+	})
+}
+
+func usageOf(v volume.View, vol objstore.VolumeID) (u quota.Usage, err error) {
+	if u.Used.Files, u.Used.Bytes, err = volume.Usage(v, vol); err != nil {
+		return u, err
+	}
+	u.Limit, err = limitOf(v, objstore.VolumeRoot(vol))
+	return u, err
+}
+
+func limitOf(v volume.View, dir objstore.Ino) (quota.Amount, error) {
+	limit, err := quota.Decode(volume.GetXattr(v, dir, quota.Attr))
+	if err != nil {
+		return limit, fmt.Errorf("quota of directory %v: %w", dir, err)
+	}
+	return limit, nil
+}
+
+// loadDomain implements domains.Loader. The leader of the root volume sums a domain,
+// and the other OSDs fetch its result.
+func (o *OSD) loadDomain(ctx context.Context, domain objstore.Ino) (u quota.Usage, refresh time.Duration, err error) {
+	pg := o.Map().Group(objstore.RootVolume)
+	u.Limit, err = view(o, pg, func(v volume.View) (quota.Amount, error) { return limitOf(v, domain) })
+	if errors.Is(err, objstore.Elsewhere) || errors.Is(err, objstore.Unavailable) {
+		err = o.readFromLeader(ctx, pg, func(ctx context.Context, r quota.Reader) error {
+			s, err := r.Quotas(ctx, pg, domain)
+			u = s.Domain
+			return err
+		})
+		return u, domains.Refresh, err
+	}
+	if err != nil || u.Limit == (quota.Amount{}) {
+		return u, domains.Refresh, err
+	}
+	accounts, err := o.accountsIn(pg, domain)
+	if err != nil {
+		return u, 0, err
+	}
+	all, err := quota.ReadAll(ctx, accounts, o.Map().Group, o.groupUsage)
+	for _, account := range all {
+		u.Used.Add(account.Used)
+	}
+	return u, max(domains.Refresh, time.Duration(len(accounts))*refreshPerAccount), err
+}
+
+func (o *OSD) accountsIn(pg uint32, domain objstore.Ino) (accounts []objstore.VolumeID, _ error) {
+	const pageSize = 1000
+	for after := uint64(0); ; {
+		page, err := view(o, pg, func(v volume.View) ([]objstore.DirEntry, error) {
+			return volume.ReadDir(v, domain, after, pageSize, false)
+		})
+		for _, e := range page {
+			if after = e.Cookie; e.Ino.Volume() != objstore.RootVolume {
+				accounts = append(accounts, e.Ino.Volume())
+			}
+		}
+		if err != nil || len(page) < pageSize {
+			return accounts, err
+		}
+	}
+}
+
+func (o *OSD) groupUsage(ctx context.Context, pg uint32, batch []objstore.VolumeID) (list []quota.Usage, err error) {
+	err = o.readFromLeader(ctx, pg, func(ctx context.Context, r quota.Reader) (err error) {
+		list, err = r.Usage(ctx, pg, batch)
+		return err
+	})
+	return list, err
+}
+
+func (o *OSD) readFromLeader(ctx context.Context, pg uint32, read func(context.Context, quota.Reader) error) error {
+	return o.askLeader(ctx, pg, func(ctx context.Context, peer Peer) error {
+		r, err := quota.ReaderOf(peer)
+		if err != nil {
+			return err
+		}
+		return read(ctx, r)
+	})
+}
