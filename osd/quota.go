@@ -20,7 +20,7 @@ const (
 func (o *OSD) Quotas(ctx context.Context, pg uint32, ino objstore.Ino) (s quota.Status, err error) {
 	domain := ino
 	if ino.Volume() == objstore.RootVolume {
-		limit, err := view(o, pg, func(v volume.View) (quota.Amount, error) { return limitOf(v, ino) })
+		limit, err := view(o, pg, func(v volume.View) (quota.Amount, error) { return volume.Quota(v, ino) })
 		if err != nil || limit == (quota.Amount{}) {
 			return s, err
 		}

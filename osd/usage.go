@@ -3,7 +3,6 @@ package osd
 import (
 	"context"
 	"errors"
-	"fmt"
 	"time"
 
 	"pillarbox/objstore"
@@ -34,23 +33,15 @@ func usageOf(v volume.View, vol objstore.VolumeID) (u quota.Usage, err error) {
 	if u.Used.Files, u.Used.Bytes, err = volume.Usage(v, vol); err != nil {
 		return u, err
 	}
-	u.Limit, err = limitOf(v, objstore.VolumeRoot(vol))
+	u.Limit, err = volume.Quota(v, objstore.VolumeRoot(vol))
 	return u, err
-}
-
-func limitOf(v volume.View, dir objstore.Ino) (quota.Amount, error) {
-	limit, err := quota.Decode(volume.GetXattr(v, dir, quota.Attr))
-	if err != nil {
-		return limit, fmt.Errorf("quota of directory %v: %w", dir, err)
-	}
-	return limit, nil
 }
 
 // loadDomain implements domains.Loader. The leader of the root volume sums a domain,
 // and the other OSDs fetch its result.
 func (o *OSD) loadDomain(ctx context.Context, domain objstore.Ino) (u quota.Usage, refresh time.Duration, err error) {
 	pg := o.Map().Group(objstore.RootVolume)
-	u.Limit, err = view(o, pg, func(v volume.View) (quota.Amount, error) { return limitOf(v, domain) })
+	u.Limit, err = view(o, pg, func(v volume.View) (quota.Amount, error) { return volume.Quota(v, domain) })
 	if errors.Is(err, objstore.Elsewhere) || errors.Is(err, objstore.Unavailable) {
 		err = o.readFromLeader(ctx, pg, func(ctx context.Context, r quota.Reader) error {
 			s, err := r.Quotas(ctx, pg, domain)

@@ -95,14 +95,9 @@ func encode(limit Amount) []byte {
 	return binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64([]byte{attrVersion}, limit.Bytes), limit.Files)
 }
 
-// Decode turns the result of reading Attr into a limit. An absent attribute means no limit.
-func Decode(value []byte, err error) (Amount, error) {
-	switch {
-	case errors.Is(err, objstore.NoAttr):
-		return Amount{}, nil
-	case err != nil:
-		return Amount{}, err
-	case len(value) != attrLen || value[0] != attrVersion:
+// Decode parses the value of Attr.
+func Decode(value []byte) (Amount, error) {
+	if len(value) != attrLen || value[0] != attrVersion {
 		return Amount{}, fmt.Errorf("attribute %s is damaged or from a newer release: %w", Attr, objstore.Corrupt)
 	}
 	return Amount{Bytes: binary.BigEndian.Uint64(value[1:]), Files: binary.BigEndian.Uint64(value[9:])}, nil
@@ -110,7 +105,14 @@ func Decode(value []byte, err error) (Amount, error) {
 
 // Get returns the quota of an account or a domain.
 func Get(ctx context.Context, s objstore.Store, dir objstore.Ino) (Amount, error) {
-	return Decode(s.GetXattr(ctx, dir, Attr))
+	value, err := s.GetXattr(ctx, dir, Attr)
+	switch {
+	case errors.Is(err, objstore.NoAttr):
+		return Amount{}, nil
+	case err != nil:
+		return Amount{}, err
+	}
+	return Decode(value)
 }
 
 // Set replaces the quota of an account or a domain. A zero limit removes it. Any other

@@ -46,7 +46,7 @@ func TestRestrict(t *testing.T) {
 }
 
 func TestStoredForm(t *testing.T) {
-	got, err := Decode([]byte("\x01\x00\x00\x00\x01\x40\x00\x00\x00\x00\x00\x00\x00\x00\x00\x01\x00"), nil)
+	got, err := Decode([]byte("\x01\x00\x00\x00\x01\x40\x00\x00\x00\x00\x00\x00\x00\x00\x00\x01\x00"))
 	if want := (Amount{Bytes: 5 << 30, Files: 256}); err != nil || got != want {
 		t.Errorf("%+v, %v, want %+v", got, err, want)
 	}
@@ -57,7 +57,7 @@ func FuzzDecode(f *testing.F) {
 	f.Add(bytes.Repeat([]byte{2}, attrLen))
 	f.Add([]byte{})
 	f.Fuzz(func(t *testing.T, value []byte) {
-		limit, err := Decode(value, nil)
+		limit, err := Decode(value)
 		if err == nil && !bytes.Equal(encode(limit), value) || err != nil && !errors.Is(err, objstore.Corrupt) {
 			t.Errorf("%x: %+v, %v", value, limit, err)
 		}
