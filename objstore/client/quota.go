@@ -13,13 +13,21 @@ import (
 // quotaTimeout bounds the delay of a write or statfs during an outage.
 const quotaTimeout = 2 * time.Second
 
+type unleasedKey struct{}
+
+// unleased marks requests for which the leader records no lease. The client must not
+// record one either, or it would take that lease for expired after a leader change.
+func unleased(ctx context.Context) context.Context {
+	return context.WithValue(ctx, unleasedKey{}, true)
+}
+
 // Quotas returns the quotas that apply to an inode. It returns none if the leader does
 // not respond, because an outage must not look like an exceeded quota.
 func (c *Client) Quotas(ctx context.Context, ino objstore.Ino) quota.Status {
 	if c.Map().Format < objstore.PolicyFormat {
 		return quota.Status{}
 	}
-	ctx, cancel := context.WithTimeout(ctx, quotaTimeout)
+	ctx, cancel := context.WithTimeout(unleased(ctx), quotaTimeout)
 	defer cancel()
 	s, err := askVolume(ctx, c, ino.Volume(), func(ctx context.Context, osd OSD, pg uint32) (quota.Status, error) {
 		r, err := quota.ReaderOf(osd)
@@ -45,7 +53,7 @@ func (c *Client) Usage(ctx context.Context, accounts []objstore.VolumeID) (map[o
 }
 
 func (c *Client) groupUsage(ctx context.Context, pg uint32, batch []objstore.VolumeID) ([]quota.Usage, error) {
-	return ask(ctx, c, pg, func(ctx context.Context, osd OSD) ([]quota.Usage, error) {
+	return ask(unleased(ctx), c, pg, func(ctx context.Context, osd OSD) ([]quota.Usage, error) {
 		if slices.ContainsFunc(batch, func(v objstore.VolumeID) bool { return c.group(v) != pg }) {
 			return nil, errMoved
 		}

@@ -185,7 +185,7 @@ func (c *Client) leased(ctx context.Context, pg uint32, id int, osd OSD) (_ cont
 	c.watch.mu.Lock()
 	to := c.watch.to
 	c.watch.mu.Unlock()
-	if !ok || to == nil {
+	if !ok || to == nil || ctx.Value(unleasedKey{}) != nil {
 		return ctx, func() {}, nil
 	}
 	s, err := c.stream(ctx, id, w)

@@ -266,6 +266,9 @@ func TestQuotaCluster(t *testing.T) {
 
 	s.mail, _ = c.mountBound("mx3", "/c.org/dave")
 	s.await("c.org/dave", unix.EDQUOT)
+	if st := s.df("c.org/dave"); st.Blocks*4096 != 1<<20 {
+		t.Errorf("df on a restricted host: %+v", st)
+	}
 	if _, err := c.try("quota", "set", s.mail+"/c.org/dave", "1TiB"); err == nil || !strings.Contains(err.Error(), "not permitted") {
 		t.Errorf("a restricted client sets a quota: %v", err)
 	}
