@@ -294,8 +294,15 @@ func TestUpgradeQuota(t *testing.T) {
 	const account = "example.org/user0"
 	t.Run("single", func(t *testing.T) {
 		c := releasedCluster(t)
-		_, d := c.upgradeNode()
-		s := &quotaSite{cluster: c, adminMount: c.path("mnt"), mail: c.path("mnt")}
+		point := t.TempDir()
+		s := &quotaSite{cluster: c, adminMount: point, mail: point}
+		d := c.start("node", "up", "--data", c.path("node"), "--s3", "off", point)
+		awaitMount(d, point)
+		s.mkdir(account)
+		s.must(s.send(account, 2000))
+		c.stop(d)
+		c.upgrade(d)
+		awaitMount(d, point)
 		s.quota("set", account, "1KiB")
 		s.refuses(account, 1)
 		c.stop(d)
