@@ -59,6 +59,9 @@ func (o *OSD) ReadLog(from, upTo uint64, room int) (deltas []volume.Delta, next 
 // KeepLog says that the log from a position on will be read.
 func (o *OSD) KeepLog(from uint64) { o.wal.Keep(wal.LSN(from)) }
 
+// HoldLog retains the log from a position on for one backup, independently of KeepLog.
+func (o *OSD) HoldLog(from uint64) (release func()) { return o.wal.Hold(wal.LSN(from)) }
+
 // LoggedTo is how far the log is durable.
 func (o *OSD) LoggedTo() uint64 { return uint64(o.wal.Synced()) }
 

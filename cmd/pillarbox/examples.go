@@ -106,9 +106,15 @@ var examples = map[string][]string{
 		"pillarbox set shipped",
 		"pillarbox ship --data /var/lib/pillarbox-copy --key-file mail.keys --pool cloud=cloud.json",
 	},
+	"pillarbox backup": {
+		"pillarbox backup --data /var/lib/pillarbox --key-file mail.keys --to /backup --retention 30d",
+		"pillarbox backup --work-dir /var/lib/pillarbox-backup --key-file mail.keys --to offsite.json",
+		"pillarbox backup verify --from /backup --key-file mail.keys",
+	},
 	"pillarbox rebuild": {
 		"pillarbox rebuild --from cloud.json --key-file mail.keys --dry-run",
 		"pillarbox rebuild --from cloud.json --key-file mail.keys --data /var/lib/pillarbox",
+		"pillarbox rebuild --from /backup --key-file mail.keys --at 2d --account example.org/alice --to /srv/alice",
 	},
 	"pillarbox key": {
 		"pillarbox key create --key-file mail.keys",

@@ -36,6 +36,10 @@ func poolFlag() cli.Flag {
 	return &cli.StringSliceFlag{Name: "pool", Usage: "external pool and its credentials file (mode 0600), as `NAME=FILE`; may be repeated. A single-node store creates the pool if needed and then writes new data to it"}
 }
 
+func retentionFlag() cli.Flag {
+	return &cli.StringFlag{Name: "retention", Usage: "keep shipped history for 'pillarbox rebuild --at' for `DURATION`, such as 14d, or off (default: the previous setting, initially off)"}
+}
+
 // addPool parses one value of --pool.
 func addPool(o *stack.Options, value string) error {
 	name, path, ok := strings.Cut(value, "=")

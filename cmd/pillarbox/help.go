@@ -24,7 +24,7 @@ func categories() []category {
 		{"Mounts and mail", []string{"up", "mount", "umount", "import", "quota", "s3"}},
 		{"Monitoring", []string{"status", "health", "df", "usage", "stats", "where", "pg"}},
 		{"Cluster administration", []string{"init", "mon", "osd", "token", "join", "pool", "balancer", "set", "unset"}},
-		{"Integrity and disaster recovery", []string{"fsck", "scrub", "verify", "ship", "rebuild"}},
+		{"Integrity and disaster recovery", []string{"fsck", "scrub", "verify", "backup", "ship", "rebuild"}},
 		{"Encryption", []string{"key", "destroy-keys"}},
 		{"Cache and performance", []string{"cache", "warmup", "profile", "bench"}},
 		{"General", []string{"help", "version"}},

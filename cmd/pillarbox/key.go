@@ -121,7 +121,10 @@ func keyForget(c *cli.Context) error {
 		if _, err := adminapi.Rewrapped.Call(c.Context, adminapi.Mount(args[1]), adminapi.None{}); err != nil {
 			return fmt.Errorf("cannot remove master key %s because a rebuild may need it: %w", m, err)
 		}
-		return seal.WriteKeys(c.String("key-file"), keys.Without(m.ID))
+		if err := seal.WriteKeys(c.String("key-file"), keys.Without(m.ID)); err != nil {
+			return err
+		}
+		return warn(c.App.ErrWriter, "backups and shipped history from before 'key rewrap' still need this key; keep an older copy of the key file until they expire")
 	}
 	return fmt.Errorf("no master key %s in %s", args[0], c.String("key-file"))
 }
@@ -245,7 +248,10 @@ func destroyKeysCommand() *cli.Command {
 			if err != nil {
 				return err
 			}
-			return destroyKeys(args[0], c.Bool("yes"))
+			if err := destroyKeys(args[0], c.Bool("yes")); err != nil {
+				return err
+			}
+			return warn(c.App.ErrWriter, "earlier backups and shipped history still contain the account's key until they expire; see docs/backup.md")
 		},
 	}
 }

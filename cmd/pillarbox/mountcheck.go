@@ -88,8 +88,15 @@ func (o *upOptions) checkShipping() (err error) {
 			return usageError("--backlog %q: must be a size such as %s, or off", o.backlog, defaultBacklog)
 		}
 	}
+	if o.Ship.Retention, err = parseRetention(o.retention); err != nil {
+		return err
+	}
 	backlog, pool := o.backlog != "" && o.backlog != defaultBacklog, o.Ship.Pool
 	switch {
+	case o.retention != "" && o.Conf != "":
+		return usageError("--retention applies only to single-node stores; for a cluster, pass it to 'pillarbox ship'")
+	case o.retention != "" && o.retention != off && (len(o.Stack.Pools) == 0 || pool == shipping.Off):
+		return usageError("--retention needs log shipping (--pool NAME=FILE); without it, use 'pillarbox backup'")
 	case backlog && len(o.Stack.Pools) == 0:
 		return usageError("--backlog needs --pool NAME=FILE")
 	case (o.Ship.Remote || pool != "" || backlog) && o.Conf != "":

@@ -1,34 +1,48 @@
 package main
 
 import (
+	"cmp"
+	"errors"
 	"fmt"
+	"io"
 	"log/slog"
+	"time"
 
-	"github.com/dustin/go-humanize"
 	"github.com/urfave/cli/v2"
 
 	"pillarbox/cmd/internal/shipping"
+	"pillarbox/cmd/internal/terminal"
 )
 
 func rebuildCommand() *cli.Command {
 	return &cli.Command{
-		Name: "rebuild", Usage: "restore a single-node store from an external pool", ArgsUsage: " ",
+		Name: "rebuild", Usage: "restore a single-node store or one account from shipped data or a backup", ArgsUsage: " ",
 		Description: "DIR must be empty or hold an interrupted rebuild, which then restarts from the beginning. Afterwards, run " +
-			"'pillarbox up' with the usual options. The rebuild fences the old host: it stops if it is running and cannot " +
-			"serve the store again.",
+			"'pillarbox up' with the usual options. A rebuild of the store from shipped data fences the old host: it stops if it " +
+			"is running and cannot serve the store again. Restoring a backup or one account does not affect the live store.",
 		Flags: []cli.Flag{
-			&cli.StringFlag{Name: "from", Usage: "pool configuration `FILE`, as passed to --pool"},
+			&cli.StringFlag{Name: "from", Usage: "pool configuration `FILE`, as passed to --pool, or the location of backups"},
 			&cli.StringFlag{Name: "key-file", Usage: "`FILE` with the master keys"},
+			&cli.StringFlag{Name: "at", Usage: "restore the state at `TIME`, such as \"2026-03-01 14:30\" (local time) or 90m (ago); from backups, the latest that is not after it"},
 			&cli.StringFlag{Name: "data", Usage: "data `DIR` to create"},
 			&cli.BoolFlag{Name: "dry-run", Usage: "read all shipped data and report whether a rebuild would succeed, without fencing the old host (instead of --data)"},
+			&cli.StringFlag{Name: "account", Usage: "restore only the account at `PATH` below the mount point, as plain files (instead of --data)"},
+			&cli.StringFlag{Name: "to", Usage: "with --account: new or empty `DIR` for the files"},
+			&cli.StringSliceFlag{Name: "pool", Usage: "with --account and shipped data: another external pool that holds its bodies, as `NAME=FILE`"},
+			formatFlag(),
 		},
 		Before: needs("from", "key-file"),
 		Action: func(c *cli.Context) error {
 			if _, err := operands(c); err != nil {
 				return err
 			}
-			if c.Bool("dry-run") == (c.String("data") != "") {
-				return usageError("rebuild needs --data DIR, or --dry-run")
+			switch account, data, dry := c.String("account") != "", c.String("data") != "", c.Bool("dry-run"); {
+			case account != (c.String("to") != ""):
+				return usageError("--account PATH and --to DIR must be used together")
+			case account && (data || dry):
+				return usageError("--account cannot be combined with --data or --dry-run")
+			case !account && data == dry:
+				return usageError("rebuild needs --data DIR, or --dry-run, or --account PATH with --to DIR")
 			}
 			return runRebuild(c)
 		},
@@ -36,28 +50,61 @@ func rebuildCommand() *cli.Command {
 }
 
 func runRebuild(c *cli.Context) error {
+	store, err := storeOptions(c)
+	if err != nil {
+		return err
+	}
+	opt := shipping.RebuildOptions{
+		From: c.String("from"), KeyFile: c.String("key-file"), Dir: store.Data, Account: c.String("account"), To: c.String("to"), Pools: store.Stack.Pools,
+		Log: slog.New(slog.NewTextHandler(c.App.ErrWriter, &slog.HandlerOptions{Level: slog.LevelWarn})),
+	}
+	opt.At, err = parseAt(c.String("at"), time.Now())
+	if err := cmp.Or(err, resolve(&opt.Dir), resolve(&opt.To)); err != nil {
+		return err
+	}
 	activity := "fetching"
 	if c.Bool("dry-run") {
 		activity = "reading"
 	}
+	defer interruptible(c)()
 	bar := newBar(activity)
-	opt := shipping.RebuildOptions{
-		PoolFile: c.String("from"), KeyFile: c.String("key-file"), Dir: c.String("data"),
-		Progress: func(done, total int64) { bar.show(activity, done, total) },
-		Log:      slog.New(slog.NewTextHandler(c.App.ErrWriter, &slog.HandlerOptions{Level: slog.LevelWarn})),
-	}
-	if err := resolve(&opt.Dir); err != nil {
+	opt.Progress = func(done, total int64) { bar.show(activity, done, total) }
+	r, err := shipping.Rebuild(c.Context, opt)
+	if bar.close(); err != nil {
 		return err
 	}
-	r, err := shipping.Rebuild(c.Context, opt)
-	bar.close()
-	switch size := humanize.IBytes(uint64(r.Bytes)); {
-	case err != nil:
-	case opt.Dir == "":
-		_, err = fmt.Fprintf(c.App.Writer, "store %s of host %s: the shipped data is complete, %s\n", r.FSID, r.Host, size)
-	default:
-		_, err = fmt.Fprintf(c.App.Writer, "rebuilt store %s in %s: %s of metadata and small bodies; large ones stay in the pool.\nStart it with: pillarbox up --data %s --key-file %s --pool %s=%s ... MOUNTPOINT\n",
-			r.FSID, opt.Dir, size, shellQuote(opt.Dir), shellQuote(opt.KeyFile), r.Pool, shellQuote(opt.PoolFile))
+	if r.Account != nil && len(r.Account.Damaged) > 0 {
+		err = failure(exitDamaged, "%d files could not be restored", len(r.Account.Damaged))
+	} else if r.Account == nil && r.Lost > 0 {
+		err = failure(exitDamaged, "%d chunks are missing or damaged in the backup; their files are unreadable", r.Lost)
 	}
-	return err
+	return errors.Join(err, show(c, r, func(w io.Writer) error { _, err := io.WriteString(w, rebuiltText(opt, r)); return err }))
+}
+
+func rebuiltText(opt shipping.RebuildOptions, r shipping.Rebuilt) (text string) {
+	backup, size := r.Pool == "", formatSize(r.Bytes)
+	if backup {
+		text = "read the backup of " + formatTime(r.AsOf) + "\n"
+	} else if !r.AsOf.IsZero() {
+		text = "the last change included was shipped at " + formatTime(r.AsOf) + "\n"
+	}
+	up := fmt.Sprintf("Start it with: pillarbox up --data %s --key-file %s", shellQuote(opt.Dir), shellQuote(opt.KeyFile))
+	switch {
+	case r.Account != nil:
+		for _, path := range r.Account.Damaged {
+			text += "not restored, because its data is missing: " + terminal.Quote(path) + "\n"
+		}
+		return text + fmt.Sprintf("restored %d files, %s, in %s\n", r.Account.Files, formatSize(r.Account.Bytes), terminal.Quote(opt.To))
+	case opt.Dir == "" && backup:
+		return text + fmt.Sprintf("store %s of host %s: %s\n", r.FSID, r.Host, size)
+	case opt.Dir == "":
+		if !r.Oldest.IsZero() {
+			text += "the history begins at " + formatTime(r.Oldest) + "\n"
+		}
+		return text + fmt.Sprintf("store %s of host %s: the shipped data is complete, %s\n", r.FSID, r.Host, size)
+	case backup:
+		return text + fmt.Sprintf("restored store %s as a new store in %s: %s, all on the local disk.\n%s ... MOUNTPOINT\n", r.FSID, opt.Dir, size, up)
+	}
+	return text + fmt.Sprintf("rebuilt store %s in %s: %s of metadata and small bodies; large ones stay in the pool.\n%s --pool %s=%s ... MOUNTPOINT\n",
+		r.FSID, opt.Dir, size, up, r.Pool, shellQuote(opt.From))
 }

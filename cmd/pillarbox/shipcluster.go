@@ -22,6 +22,7 @@ func shipCommand() *cli.Command {
 			&cli.StringSliceFlag{Name: "pool", Usage: "external pool and its credentials file (mode 0600), as `NAME=FILE`; repeat for every external pool of the cluster"},
 			&cli.StringFlag{Name: "ship", Usage: "`NAME` of the pool for log shipping (default: the first --pool)"},
 			&cli.StringFlag{Name: "pack-after", Value: off, Usage: "pack small messages unmodified for `TIME` into larger objects and move them from the OSDs to the external pool, or off"},
+			retentionFlag(),
 		}, logFlags()...),
 		Before: needs("data", "key-file"),
 		Action: func(c *cli.Context) error {
@@ -37,6 +38,9 @@ func shipCommand() *cli.Command {
 				return err
 			}
 			if opt.PackAfter, err = parsePackAfter(c.String("pack-after")); err != nil {
+				return err
+			}
+			if opt.Retention, err = parseRetention(c.String("retention")); err != nil {
 				return err
 			}
 			if len(opt.Pools) == 0 || opt.Pool == shipping.Off || opt.Pool != "" && opt.Pools[opt.Pool] == "" {

@@ -89,6 +89,9 @@ func writeStatus(w io.Writer, st *adminapi.StatusReport) error {
 		if sh.AsOf != nil {
 			row("", "complete as of %s ago", time.Since(*sh.AsOf).Round(time.Second))
 		}
+		if !sh.Oldest.IsZero() {
+			row("history", "since %s, retention %v", formatTime(sh.Oldest), time.Duration(sh.Retention)*time.Second)
+		}
 	}
 	if st.Files != nil {
 		row("files", "%d", *st.Files)

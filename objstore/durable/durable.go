@@ -25,7 +25,12 @@ func Replace(name string, data []byte) error {
 	if err := os.Rename(name+".tmp", name); err != nil {
 		return err
 	}
-	dir, err := os.Open(filepath.Dir(name))
+	return SyncDir(filepath.Dir(name))
+}
+
+// SyncDir makes the entries of a directory durable.
+func SyncDir(path string) error {
+	dir, err := os.Open(path)
 	if err != nil {
 		return err
 	}

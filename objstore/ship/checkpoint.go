@@ -43,7 +43,7 @@ func (s *Shipper) due() bool {
 	if time.Now().Before(s.rest) {
 		return false
 	}
-	return s.man == nil || !s.running() || len(s.man.Closed) > maxClosed || s.grown > max(s.opt.Grow, s.man.Checkpoint.Bytes)
+	return s.man == nil || !s.running() || len(s.man.Closed) > maxClosed || s.grown > max(s.opt.Grow, s.man.Checkpoint.Bytes) || s.aged()
 }
 
 func (s *Shipper) startPicture(ctx context.Context) {
@@ -183,8 +183,12 @@ func (s *Shipper) finishPicture(ctx context.Context) error {
 		begin = kept[0]
 	}
 	m.Open.First, m.Open.From, m.Open.Before = begin.seq, begin.from, bytes.Clone(begin.before[:])
-	if m.Garbage = s.garbage(m); s.man != nil {
-		m.Ends = s.man.Ends
+	if s.man != nil {
+		open := s.man.Open
+		if open.Number == m.Open.Number && open.Epoch == m.Open.Epoch {
+			open.Last = s.seq - 1
+		}
+		m.succeed(s.man, open)
 	}
 	var err error
 	if m.About, err = s.opt.About(ctx); err != nil {
@@ -222,26 +226,4 @@ func (s *Shipper) dropPicture(ctx context.Context, p *picture) error {
 	}
 	left := Span{Epoch: s.opt.State.Epoch, Number: p.number, Last: uint64(max(len(p.parts), 1) - 1)}
 	return errors.Join(fmt.Errorf("make a checkpoint: %w", p.err), s.opt.Store.Delete(ctx, left.names()))
-}
-
-// garbage is what is needed no longer once m is outside.
-func (s *Shipper) garbage(m *Manifest) []Span {
-	if s.man == nil {
-		return nil
-	}
-	old := append([]Span(nil), s.man.Garbage...)
-	if n := len(s.man.Checkpoint.Parts); n > 0 {
-		old = append(old, Span{Epoch: s.man.Checkpoint.Epoch, Number: s.man.Checkpoint.Number, Last: uint64(n - 1)})
-	}
-	for _, r := range s.man.Closed {
-		old = append(old, Span{Epoch: r.Epoch, Number: r.Number, Run: true, First: r.First, Last: r.Last})
-	}
-	open := s.man.Open
-	if open.Number == m.Open.Number && open.Epoch == m.Open.Epoch {
-		open.Last = m.Open.First - 1
-	}
-	if open.Last >= open.First {
-		old = append(old, Span{Epoch: open.Epoch, Number: open.Number, Run: true, First: open.First, Last: open.Last})
-	}
-	return old
 }

@@ -151,7 +151,7 @@ func (s *Shipper) resume(ctx context.Context) error {
 		}
 		var r *record
 		if err == nil {
-			r, err = parseRecord(b)
+			r, err = parseRunObject(b, open.Timed)
 		}
 		if err == nil {
 			err = s.same(r, name, at)

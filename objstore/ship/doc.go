@@ -31,6 +31,9 @@
 // create an object only if there is none, the look is spared: the rebuild makes the next object of the run, an
 // empty one, and the old host finds it in its way.
 //
+// With a retention, replaced checkpoints and their runs stay as history (history.go). A
+// backup is a checkpoint with copies of all large bodies, in a place of its own (backup.go).
+//
 // A Shipper has two goroutines: one writes runs and manifests, one the parts of a
 // checkpoint. Shipping never holds up changes but those that Wait.
 package ship

@@ -11,6 +11,7 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"time"
 
 	"github.com/klauspost/compress/zstd"
 
@@ -177,15 +178,33 @@ type record struct {
 	before   Salt   // of the object before in the run
 	from, to uint64 // positions in the log
 	delta    volume.Delta
+	time     time.Time // no change in delta is later; zero unless the run is Timed
 }
 
 const recordHead = saltSize + 16
 
 func (r *record) encode() []byte {
-	b := append([]byte(nil), r.before[:]...)
+	var b []byte
+	if !r.time.IsZero() {
+		b = binary.BigEndian.AppendUint64(b, uint64(r.time.UnixNano()))
+	}
+	b = append(b, r.before[:]...)
 	b = binary.BigEndian.AppendUint64(b, r.from)
 	b = binary.BigEndian.AppendUint64(b, r.to)
 	return r.delta.AppendTo(b)
+}
+
+// parseRunObject parses an object of a run. In a timed run, the record follows a timestamp.
+func parseRunObject(b []byte, timed bool) (*record, error) {
+	const timeSize = 8
+	if !timed {
+		return parseRecord(b)
+	}
+	r, err := parseRecord(b[min(len(b), timeSize):])
+	if err == nil {
+		r.time = time.Unix(0, int64(binary.BigEndian.Uint64(b))).UTC()
+	}
+	return r, err
 }
 
 // parseRecord reads what encode wrote. Corrupt.

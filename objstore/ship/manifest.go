@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"time"
 
 	"pillarbox/objstore"
 	"pillarbox/objstore/pool"
@@ -15,6 +16,7 @@ import (
 const (
 	firstFormat   = 1
 	createdFormat = 2
+	historyFormat = 3 // there is a retention, or a timed run
 )
 
 // Manifest says what makes the state, and what else a store is. It is written
@@ -28,6 +30,12 @@ type Manifest struct {
 	Open       Run        `json:"open"`           // the run that goes on; Last says nothing
 	Garbage    []Span     `json:"garbage"`        // to be removed, if they are still there
 	Ends       []Span     `json:"ends,omitempty"` // objects that end runs of earlier epochs; they stay
+
+	// The retained history; see history.go.
+	Retention time.Duration `json:"retention,omitempty"`
+	Since     time.Time     `json:"since,omitzero"`    // Generation.Since of Checkpoint, Closed and Open
+	History   []Generation  `json:"history,omitempty"` // oldest first
+	Forks     []Fork        `json:"forks,omitempty"`
 }
 
 // Checkpoint is a picture of the state.
@@ -49,6 +57,10 @@ type Run struct {
 
 	// Created: its objects are made only where there is none, so that an empty one ends it.
 	Created bool `json:"created,omitempty"`
+
+	// Timed: it was shipped with a retention. Its objects have timestamps, and the
+	// chunks that they free stay in their pools until the objects are deleted.
+	Timed bool `json:"timed,omitempty"`
 }
 
 // Span is a series of names: parts of a checkpoint, or objects of a run.
@@ -58,6 +70,7 @@ type Span struct {
 	Run    bool   `json:"run"`
 	First  uint64 `json:"first"`
 	Last   uint64 `json:"last"`
+	Timed  bool   `json:"timed,omitempty"` // see Run.Timed
 }
 
 func (s Span) names() (list []string) {
@@ -78,13 +91,13 @@ func parseManifest(b []byte) (*Manifest, error) {
 	}{&m.Format}); err != nil {
 		return nil, fmt.Errorf("manifest: %w: %w", objstore.Corrupt, err)
 	}
-	if m.Format > createdFormat {
-		return nil, fmt.Errorf("manifest of format %d, this program knows %d: %w", m.Format, createdFormat, objstore.Unsupported)
+	if m.Format > historyFormat {
+		return nil, fmt.Errorf("manifest of format %d, this program knows %d: %w", m.Format, historyFormat, objstore.Unsupported)
 	}
 	if err := json.Unmarshal(b, m); err != nil {
 		return nil, fmt.Errorf("manifest: %w: %w", objstore.Corrupt, err)
 	}
-	for _, r := range append([]Run{m.Open}, m.Closed...) {
+	for _, r := range m.runs() {
 		if r.First == 0 || len(r.Before) != saltSize {
 			return nil, fmt.Errorf("manifest: run %d from %d: %w", r.Number, r.First, objstore.Corrupt)
 		}
@@ -115,6 +128,11 @@ func (s *sealer) getManifest(ctx context.Context, store pool.Store, epoch uint32
 func (s *sealer) putManifest(ctx context.Context, store pool.Store, epoch uint32, m *Manifest) error {
 	if m.Format = firstFormat; m.Open.Created {
 		m.Format = createdFormat
+	}
+	if m.hasHistory() {
+		m.Format = historyFormat
+	} else {
+		m.Forks = nil
 	}
 	b, err := json.Marshal(m)
 	if err != nil {

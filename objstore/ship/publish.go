@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"time"
 
 	"golang.org/x/sync/errgroup"
 )
@@ -14,6 +15,7 @@ func (s *Shipper) publish(ctx context.Context, m *Manifest) error {
 	if err := s.alone(ctx); err != nil {
 		return err
 	}
+	m.retain(s.opt.State.Retention, s.timestamp())
 	put, cancel := context.WithTimeout(ctx, objectTime)
 	defer cancel()
 	if err := s.sealer.putManifest(put, s.opt.Store, s.opt.State.Epoch, m); err != nil {
@@ -26,7 +28,7 @@ func (s *Shipper) publish(ctx context.Context, m *Manifest) error {
 	}
 	s.man = m
 	s.mu.Lock()
-	s.whole = true
+	s.whole, s.oldest = true, m.Oldest()
 	s.mu.Unlock()
 	s.collect(ctx)
 	return nil
@@ -40,12 +42,13 @@ func (s *Shipper) collect(ctx context.Context) {
 	}
 	w := &sweep{spans: s.man.Garbage, done: make(chan struct{})}
 	s.sweep = w
+	forks := s.man.Forks
 	s.wg.Go(func() {
 		defer close(w.done)
 		var g errgroup.Group
 		g.SetLimit(partsAtOnce)
 		for _, span := range w.spans {
-			g.Go(func() error { return s.opt.Store.Delete(ctx, span.names()) })
+			g.Go(func() error { return s.remove(ctx, span, forks) })
 		}
 		w.err = g.Wait()
 	})
@@ -84,6 +87,11 @@ func (s *Shipper) refresh(ctx context.Context) error {
 	}
 	if err := s.swept(ctx); err != nil {
 		return err
+	}
+	if m := *s.man; s.running() && m.Open.Number == s.run.Number && m.outdated(time.Now()) {
+		if err := s.publish(ctx, &m); err != nil {
+			return err
+		}
 	}
 	return s.refreshAbout(ctx)
 }

@@ -28,12 +28,18 @@ type Found struct {
 	// everything anew and did not finish; or the provider gives an old manifest.
 	Newer bool
 
+	// AsOf, after Read: the time of the last change that was read, if it has one.
+	AsOf time.Time
+
+	at     time.Time // see At
+	cut    Fork      // where Read stopped because of at
 	store  pool.Store
 	keys   *seal.MasterKeys
 	sealer *sealer
 	newest uint32 // epoch
 	runs   []Run  // that Read has read, all closed
 	ends   []Span
+	open   Run // of the manifest, with the Last that Read found
 }
 
 // Find looks for what was shipped to a pool. NotFound: nothing was. NoKey.
@@ -68,7 +74,45 @@ func Find(ctx context.Context, store pool.Store, keys *seal.MasterKeys) (*Found,
 // the bytes read so far and, as far as known, in all. Corrupt: something is missing, damaged, or not
 // what it was.
 func (f *Found) Read(ctx context.Context, fn func(volume.Delta) error, progress func(done, total int64)) error {
-	c, done := f.Manifest.Checkpoint, int64(0)
+	g, done := f.generation(), int64(0)
+	err := f.readCheckpoint(ctx, g.Checkpoint, func(d volume.Delta, size int) error {
+		done += int64(size)
+		progress(done, max(done, g.Checkpoint.Bytes))
+		return fn(d)
+	})
+	if err != nil {
+		return err
+	}
+	f.runs, f.ends, f.open, f.AsOf = nil, nil, Run{}, time.Time{}
+	apply := func(rec *record, size int) error {
+		if !f.at.IsZero() && rec.time.After(f.at) {
+			return errLater
+		}
+		done, f.AsOf = done+int64(size), rec.time
+		progress(done, done)
+		return fn(rec.delta)
+	}
+	for _, r := range g.Runs {
+		last, err := f.readRun(ctx, r, apply)
+		if err != nil && !errors.Is(err, errLater) {
+			return err
+		}
+		f.cut = Fork{Epoch: r.Epoch, Run: r.Number, Seq: last + 1}
+		if r.Last = last; r.Last >= r.First {
+			f.runs = append(f.runs, r)
+		}
+		if err != nil {
+			break
+		}
+	}
+	if f.Taken && f.open.First == 0 { // the old host's run must be ended all the same
+		_, err := f.readRun(ctx, f.Manifest.openRun(), func(*record, int) error { return nil })
+		return err
+	}
+	return nil
+}
+
+func (f *Found) readCheckpoint(ctx context.Context, c Checkpoint, fn func(d volume.Delta, size int) error) error {
 	for i, ref := range c.Parts {
 		name := partName(c.Epoch, c.Number, i)
 		b, err := f.sealer.getRef(ctx, f.store, name, ref)
@@ -77,40 +121,22 @@ func (f *Found) Read(ctx context.Context, fn func(volume.Delta) error, progress 
 		}
 		d, err := volume.ParseDelta(b)
 		if err == nil {
-			err = fn(d)
+			err = fn(d, ref.Size)
 		}
 		if err != nil {
 			return fmt.Errorf("object %s: %w", name, err)
 		}
-		done += int64(ref.Size)
-		progress(done, max(done, c.Bytes))
 	}
-	f.runs, f.ends = nil, nil
-	for _, r := range f.Manifest.Closed {
-		last, err := f.readRun(ctx, r, false, fn, func(n int64) { done += n; progress(done, done) })
-		if err != nil {
-			return err
-		}
-		if last != r.Last {
-			return fmt.Errorf("object %s is missing: %w", runName(r.Epoch, r.Number, last+1), objstore.Corrupt)
-		}
-		f.runs = append(f.runs, r)
-	}
-	open := f.Manifest.Open
-	last, err := f.readRun(ctx, open, true, fn, func(n int64) { done += n; progress(done, done) })
-	if err != nil {
-		return err
-	}
-	if open.Last = last; open.Last >= open.First {
-		f.runs = append(f.runs, open)
-	}
-	return f.lookBeyond(ctx, open)
+	return nil
 }
 
-// readRun reads a run's objects, and says which was the last.
-func (f *Found) readRun(ctx context.Context, r Run, open bool, fn func(volume.Delta) error, progress func(int64)) (last uint64, err error) {
-	before := r.Before
-	for seq := r.First; open || seq <= r.Last; seq++ {
+// errLater ends the reading of a run at the first object after Found.at.
+var errLater = errors.New("the object is later than the requested time")
+
+// readRun calls fn for a run's objects, and says which was the last that fn accepted.
+func (f *Found) readRun(ctx context.Context, r Run, fn func(rec *record, size int) error) (last uint64, err error) {
+	before, open := r.Before, r.Last == openEnd
+	for seq := r.First; seq <= r.Last; seq++ {
 		name := runName(r.Epoch, r.Number, seq)
 		b, salt, err := f.sealer.get(ctx, f.store, name)
 		if errors.Is(err, objstore.NotFound) && open && r.Created && f.Taken {
@@ -118,28 +144,30 @@ func (f *Found) readRun(ctx context.Context, r Run, open bool, fn func(volume.De
 				b, salt, err = f.sealer.get(ctx, f.store, name)
 			}
 		}
-		if errors.Is(err, objstore.NotFound) {
-			return seq - 1, nil
-		}
-		if err != nil {
+		missing := errors.Is(err, objstore.NotFound)
+		switch {
+		case missing && !open:
+			return 0, fmt.Errorf("object %s is missing: %w", name, objstore.Corrupt)
+		case err != nil && !missing:
 			return 0, err
+		case len(b) == 0 && open:
+			if !missing {
+				f.ends = append(f.ends, Span{Epoch: r.Epoch, Number: r.Number, Run: true, First: seq, Last: seq})
+			}
+			f.open, f.open.Last = r, seq-1
+			return seq - 1, f.lookBeyond(ctx, f.open)
 		}
-		if len(b) == 0 && open {
-			f.ends = append(f.ends, Span{Epoch: r.Epoch, Number: r.Number, Run: true, First: seq, Last: seq})
-			return seq - 1, nil
-		}
-		rec, err := parseRecord(b)
+		rec, err := parseRunObject(b, r.Timed)
 		if err == nil && !bytes.Equal(rec.before[:], before) {
 			err = fmt.Errorf("it does not follow the previous object: one of them was replaced or rolled back: %w", objstore.Corrupt)
 		}
 		if err == nil {
-			err = fn(rec.delta)
+			err = fn(rec, len(b))
 		}
 		if err != nil {
-			return 0, fmt.Errorf("object %s: %w", name, err)
+			return seq - 1, fmt.Errorf("object %s: %w", name, err)
 		}
 		before = salt[:]
-		progress(int64(len(b)))
 	}
 	return r.Last, nil
 }
@@ -218,11 +246,21 @@ func (f *Found) TakeOver(ctx context.Context, st *State, from uint64, about json
 	if err := superseded(ctx, f.store, st.Epoch); err != nil {
 		return err
 	}
-	st.Runs = 1
+	old := f.Manifest
+	st.Runs, st.Retention = 1, old.Retention
 	m := &Manifest{
-		About: about, Checkpoint: f.Manifest.Checkpoint, Closed: f.runs, Garbage: f.Manifest.Garbage, Ends: append(slices.Clone(f.Manifest.Ends), f.ends...),
+		About: about, Checkpoint: f.generation().Checkpoint, Closed: f.runs,
 		Open: Run{Epoch: st.Epoch, Number: 1, First: 1, Before: make([]byte, saltSize), From: from},
 	}
+	if f.at.IsZero() {
+		m.Garbage, m.Ends, m.Since, m.History, m.Forks = old.Garbage, old.Ends, old.Since, old.History, old.Forks
+	} else { // the changes after f.at remain in the history
+		m.succeed(old, f.open)
+		f.cut.Next = st.Epoch
+		m.Forks = append(slices.Clone(m.Forks), f.cut)
+	}
+	m.Ends = slices.Concat(m.Ends, f.ends)
+	m.retain(old.Retention, roundUp(time.Now()))
 	if err := f.sealer.putManifest(ctx, f.store, st.Epoch, m); err != nil {
 		return err
 	}
@@ -245,7 +283,11 @@ func (f *Found) Names() map[string]bool {
 			names[runName(r.Epoch, r.Number, seq)] = true
 		}
 	}
-	for _, s := range slices.Concat(f.Manifest.Garbage, f.Manifest.Ends, f.ends) { // the former are about to go
+	spans := slices.Concat(f.Manifest.Garbage, f.Manifest.Ends, f.ends) // the first are about to go
+	for _, g := range f.Manifest.History {
+		spans = append(spans, g.spans()...)
+	}
+	for _, s := range spans {
 		for _, name := range s.names() {
 			names[name] = true
 		}

@@ -73,6 +73,9 @@ func (s *Shipper) next(ctx context.Context, upTo uint64) error {
 		if err := s.opt.Bodies.Send(ctx, p.rec.delta, s.own); err != nil {
 			return err
 		}
+		if s.run.Timed {
+			p.rec.time = s.timestamp()
+		}
 		p.name = runName(s.opt.State.Epoch, s.run.Number, s.seq)
 		if p.obj, p.salt, err = s.sealer.seal(p.name, p.rec.encode()); err != nil {
 			return err
@@ -137,6 +140,7 @@ func (s *Shipper) begin(from uint64) error {
 		return err
 	}
 	s.run = Run{Epoch: s.opt.State.Epoch, Number: s.opt.State.Runs, First: 1, Before: make([]byte, saltSize), From: from, Created: s.creates}
+	s.run.Timed = s.opt.State.Retention > 0
 	s.seq, s.before, s.pending, s.ends = 1, Salt{}, nil, nil
 	s.mu.Lock()
 	s.pos, s.sure = from, 0

@@ -51,6 +51,10 @@ type Options struct {
 	FSID  string
 	Log   *slog.Logger
 
+	// Release deletes chunks from their external pools once the history no longer
+	// needs them. While State.Retention is set, nothing else may delete them.
+	Release func(ctx context.Context, ids []objstore.ChunkID) error
+
 	Every time.Duration // between objects where nobody waits; default 1 s
 	Grow  int64         // bytes in runs from which on a new checkpoint is due, at least; default 64 MiB
 }
@@ -85,7 +89,8 @@ type Shipper struct {
 	checked time.Time
 	counted int64 // objects when it was checked
 	mark    Mark
-	creates bool // the store heeds what Create asks of it
+	creates bool      // the store heeds what Create asks of it
+	stamped time.Time // the last result of timestamp
 
 	mu        sync.Mutex           // a leaf
 	wrapped   seal.MasterID        // the master key that the owner mark needs; zero: not known
@@ -100,6 +105,7 @@ type Shipper struct {
 	since     time.Time
 	changed   chan struct{} // closed when any of these changes
 	stats     Stats
+	oldest    time.Time // see Oldest
 
 	now    chan struct{}
 	tried  chan struct{} // closed when the outside store was first asked

@@ -7,6 +7,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"time"
 
 	"pillarbox/objstore"
 )
@@ -23,6 +24,8 @@ type State struct {
 
 	Runs        uint32 `json:"runs"` // last number used, so that none is used twice
 	Checkpoints uint32 `json:"checkpoints"`
+
+	Retention time.Duration `json:"retention,omitempty"` // of history; 0 keeps only the newest state
 
 	Pos Position `json:"-"`
 	dir string
@@ -43,7 +46,11 @@ const (
 	PosFile   = "ship.pos"
 )
 
-const stateFormat = 1
+// Older programs refuse retentionFormat. They would delete the bodies that the history needs.
+const (
+	stateFormat     = 1
+	retentionFormat = 2
+)
 
 // LoadState reads what dir says; NotFound if it says nothing.
 func LoadState(dir string) (*State, error) {
@@ -58,8 +65,8 @@ func LoadState(dir string) (*State, error) {
 	if err := json.Unmarshal(b, s); err != nil || s.Epoch == 0 || s.ID == "" {
 		return nil, fmt.Errorf("%s is damaged: %w", filepath.Join(dir, StateFile), errors.Join(objstore.Corrupt, err))
 	}
-	if s.Format > stateFormat {
-		return nil, fmt.Errorf("%s has format %d, this program knows %d: %w", filepath.Join(dir, StateFile), s.Format, stateFormat, objstore.Unsupported)
+	if s.Format > retentionFormat {
+		return nil, fmt.Errorf("%s has format %d, this program knows %d: %w", filepath.Join(dir, StateFile), s.Format, retentionFormat, objstore.Unsupported)
 	}
 	if b, err = os.ReadFile(filepath.Join(dir, PosFile)); err == nil {
 		if json.Unmarshal(b, &s.Pos) != nil || len(s.Pos.Before) != saltSize {
@@ -71,12 +78,15 @@ func LoadState(dir string) (*State, error) {
 
 // NewState makes the state of a directory that begins an epoch.
 func NewState(dir, pool string, epoch uint32) (*State, error) {
-	s := &State{Format: stateFormat, Pool: pool, Epoch: epoch, ID: NewID(), dir: dir}
+	s := &State{Pool: pool, Epoch: epoch, ID: NewID(), dir: dir}
 	return s, s.Save()
 }
 
 // Save writes everything; it is on stable storage on return.
 func (s *State) Save() error {
+	if s.Format = stateFormat; s.Retention > 0 {
+		s.Format = retentionFormat
+	}
 	b, err := json.MarshalIndent(s, "", "  ")
 	if err == nil {
 		err = s.savePosition()

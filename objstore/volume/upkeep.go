@@ -236,6 +236,23 @@ func Chunks(v View, vol objstore.VolumeID, fn func(id objstore.ChunkID) bool) er
 
 // Chunks calls fn for every chunk that the files in a delta name, as often as they do.
 func (d Delta) Chunks(fn func(id objstore.ChunkID)) error {
+	return d.Extents(func(ext []objstore.Extent) {
+		eachChunk(ext, func(id objstore.ChunkID) bool { fn(id); return true })
+	})
+}
+
+// Freed returns the chunks whose removal a delta requests or confirms.
+func (d Delta) Freed() (ids []objstore.ChunkID) {
+	for _, w := range d {
+		if id, ok := parseChunkKey(w.Key, kFreed); ok {
+			ids = append(ids, id)
+		}
+	}
+	return ids
+}
+
+// Extents calls fn with the extents of each file record in a delta.
+func (d Delta) Extents(fn func([]objstore.Extent)) error {
 	for _, w := range d {
 		if w.Value == nil || len(w.Key) < inoKeyLen {
 			continue
@@ -255,7 +272,7 @@ func (d Delta) Chunks(fn func(id objstore.ChunkID)) error {
 		if err != nil {
 			return fmt.Errorf("list chunks that a change names: %w", err)
 		}
-		eachChunk(ext, func(id objstore.ChunkID) bool { fn(id); return true })
+		fn(ext)
 	}
 	return nil
 }

@@ -27,7 +27,15 @@ func (l *Log) Keep(lsn LSN) {
 }
 
 // GiveUp lets go of what is kept for a reader.
-func (l *Log) GiveUp() { l.Keep(noKeep) }
+func (l *Log) GiveUp() { l.Keep(noKeep); l.Hold(noKeep) }
+
+// Hold is Keep for a second reader, and lasts until release is called.
+func (l *Log) Hold(lsn LSN) (release func()) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.hold = lsn
+	return func() { l.Hold(noKeep) }
+}
 
 // Synced is how far the log is on stable storage.
 func (l *Log) Synced() LSN {

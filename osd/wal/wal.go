@@ -94,6 +94,7 @@ type Log struct {
 	readOnly bool
 	room     atomic.Int64 // see Room
 	keep     LSN          // records from here on are kept for a reader; noKeep: there is none
+	hold     LSN          // the same for a backup
 
 	// SyncHook, when set before use, is called before each fdatasync; tests fail it.
 	SyncHook func() error
@@ -114,7 +115,7 @@ type Options struct {
 // before its sync returned, is cut off; damage to anything that was durable is
 // a *CorruptError.
 func Open(o Options, from LSN, replay func(LSN, Record) error) (*Log, error) {
-	l := &Log{dir: o.Dir, log: o.Log, readOnly: o.ReadOnly, keep: noKeep}
+	l := &Log{dir: o.Dir, log: o.Log, readOnly: o.ReadOnly, keep: noKeep, hold: noKeep}
 	if o.Keep != nil {
 		l.keep = *o.Keep
 	}
@@ -405,7 +406,10 @@ func (l *Log) Release(lsn LSN) error {
 		l.log.Warn("what is to be shipped outside has waited too long; the write-ahead log gives it up", "bytes", l.end-l.keep)
 		l.keep = noKeep
 	}
-	lsn = min(lsn, l.keep)
+	if l.hold != noKeep && l.end > l.hold+maxKept {
+		l.hold = noKeep
+	}
+	lsn = min(lsn, l.keep, l.hold)
 	for len(l.segs) > 1 && l.segs[1].start()+headerSize <= lsn && l.segs[1].start() <= l.synced && !l.syncing {
 		s := l.segs[0]
 		if err := s.f.Close(); err != nil {

@@ -444,3 +444,31 @@ func TestUpgradeUnfinishedTransfer(t *testing.T) {
 		t.Errorf("the released program does not refuse the format: %v", err)
 	}
 }
+
+// TestUpgradeRetention enables a retention on a store of the released program,
+// which must then refuse both the data directory and the pool.
+func TestUpgradeRetention(t *testing.T) {
+	r := newRestoreTest(releasedCluster(t))
+	released, files := r.bin, map[string]string{}
+	args := append([]string{"--encrypt", "--durability", "remote"}, r.pool...)
+	point, d := r.up("node", args...)
+	r.write(point, map[string]string{"cur/1": oldText(1, 200_000)}, files)
+	r.stop(d)
+
+	r.bin = harness.Binary(t)
+	_, d = r.up("node", append(args, "--retention", "1d")...)
+	time.Sleep(2 * time.Millisecond) // timestamps are rounded up
+	before := time.Now().Format(time.RFC3339Nano)
+	r.must(os.Truncate(point+"/cur/1", 0))
+	r.stop(d)
+
+	r.bin = released
+	r.refused(6, "has format 2", append([]string{"up", "--data", r.path("node"), point}, args...)...)
+	r.refused(6, "manifest of format 3", "rebuild", "--from", r.path("cloud.json"), "--data", r.path("rebuilt"))
+
+	r.bin = harness.Binary(t)
+	r.run(r.with("rebuild", "--from", r.path("cloud.json"), "--at", before, "--data", r.path("rebuilt"))...)
+	point, d = r.up("rebuilt", r.pool...)
+	r.sameText(point, files)
+	r.stop(d)
+}

@@ -89,6 +89,9 @@ type ShipReport struct {
 	InsideBytes int64  `json:"inside_bytes"`
 	Whole       bool   `json:"whole"` // a rebuild is possible
 
+	Retention int64     `json:"retention_seconds,omitempty"`
+	Oldest    time.Time `json:"oldest,omitzero"` // the earliest time that a rebuild can restore
+
 	AsOf *time.Time `json:"as_of,omitempty"` // in a cluster: everything committed by then is shipped
 }
 

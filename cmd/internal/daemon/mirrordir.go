@@ -1,15 +1,19 @@
 package daemon
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"os"
+	"time"
 
 	"pillarbox/cmd/internal/datadir"
+	"pillarbox/cmd/internal/shipping"
 	"pillarbox/objstore"
 	"pillarbox/objstore/durable"
 	"pillarbox/objstore/fault"
 	"pillarbox/objstore/ship"
+	"pillarbox/osd"
 )
 
 // lockMirrorDir locks the directory of a shipper's copy of the cluster. It also
@@ -38,6 +42,25 @@ func lockMirrorDir(path, fsid string) (d *datadir.Dir, err error) {
 	return d, nil
 }
 
+// openMirror opens the OSD that holds the copy of a cluster.
+func openMirror(ctx context.Context, dir *datadir.Dir, cm *objstore.Map, opt osd.Options) (_ *osd.OSD, err error) {
+	opt.Dir, opt.Follows = dir.File(datadir.OSDDir), true
+	if opt.Map, err = singleNodeMap(cm); err != nil {
+		return nil, err
+	}
+	o, err := osd.Open(ctx, opt)
+	if errors.Is(err, osd.ErrForeign) {
+		err = fault.Foreign.Errorf("%w", err)
+	}
+	return o, err
+}
+
+// describeCluster describes the single-node store that is rebuilt from a cluster.
+func describeCluster(cm *objstore.Map, session uint64, created time.Time) (shipping.About, error) {
+	local, err := singleNodeMap(cm)
+	return shipping.About{FSID: cm.FSID, VolumeDepth: cm.VolumeDepth, Created: created.UTC().Truncate(time.Second), Session: session, Map: local}, err
+}
+
 // singleNodeMap returns the map of a single-node store that is rebuilt from the cluster.
 func singleNodeMap(cm *objstore.Map) (*objstore.Map, error) {
 	host, err := os.Hostname()
@@ -53,6 +76,8 @@ func singleNodeMap(cm *objstore.Map) (*objstore.Map, error) {
 		p.Size, p.MinSize, p.Coding, p.Upmaps, p.Leaders, p.Class = 1, 1, nil, nil, nil, ""
 		p.PGs, p.FirstPGs, p.TargetPGs, p.PlacedPGs = p.InitialPGs(), 0, 0, 0
 	}
-	m.Format = m.NeededFormat()
+	if m.Format < objstore.PolicyFormat { // from then on, the volumes need the format
+		m.Format = m.NeededFormat()
+	}
 	return m, m.Validate()
 }

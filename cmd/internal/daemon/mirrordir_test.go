@@ -30,3 +30,17 @@ func TestSingleNodeMapDropsClusterPlacement(t *testing.T) {
 		}
 	}
 }
+
+// Volumes may hold quotas or trash although the map shows no sign of them.
+func TestSingleNodeMapKeepsPolicyFormat(t *testing.T) {
+	m, err := singleNodeMap(&objstore.Map{
+		FSID: "test", Epoch: 9, Format: objstore.PolicyFormat, VolumeDepth: 2,
+		Pools: []objstore.Pool{
+			{ID: 0, Name: "meta", Kind: objstore.MetaPool, PGs: 64},
+			{ID: 1, Name: "data", Kind: objstore.DataPool, PGs: 128, ChunkSize: objstore.ChunkSize},
+		},
+	})
+	if err != nil || m.Format != objstore.PolicyFormat {
+		t.Errorf("got %+v, %v", m, err)
+	}
+}

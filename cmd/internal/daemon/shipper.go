@@ -11,7 +11,6 @@ import (
 
 	"pillarbox/cachefs/stack"
 	"pillarbox/cmd/internal/adminapi"
-	"pillarbox/cmd/internal/datadir"
 	"pillarbox/cmd/internal/health"
 	"pillarbox/cmd/internal/mirror"
 	"pillarbox/cmd/internal/shipping"
@@ -37,8 +36,9 @@ type ShipperOptions struct {
 	Conf, Dir string // the credentials, and the resolved directory for the cluster's copy
 	KeyFile   string
 	Pools     poolconf.Files
-	Pool      string        // the destination; see shipping.Options
-	PackAfter time.Duration // 0 leaves small messages on the OSDs
+	Pool      string         // the destination; see shipping.Options
+	PackAfter time.Duration  // 0 leaves small messages on the OSDs
+	Retention *time.Duration // see shipping.Options
 	Log       *slog.Logger
 }
 
@@ -82,22 +82,14 @@ func RunShipper(ctx context.Context, opt ShipperOptions) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, dir.Unlock()) }()
-	if s.ship, err = shipping.Plan(dir.Path, shipping.Options{Pool: opt.Pool}, opt.Pools, cm, opt.Log); err != nil {
+	if s.ship, err = shipping.Plan(dir.Path, shipping.Options{Pool: opt.Pool, Retention: opt.Retention}, opt.Pools, cm, opt.Log); err != nil {
 		return err
 	}
 	if !s.ship.Enabled() {
 		return fault.Usage.Errorf("--pool NAME=FILE is missing for the pool that this cluster was shipped to before")
 	}
 	s.open = opt.Pools.Opener(cm.FSID, s.pools)
-	local, err := singleNodeMap(cm)
-	if err != nil {
-		return err
-	}
-	s.osd, err = osd.Open(ctx, s.ship.OSDOptions(osd.Options{Dir: dir.File(datadir.OSDDir), Map: local, Follows: true, Log: opt.Log}))
-	if errors.Is(err, osd.ErrForeign) {
-		err = fault.Foreign.Errorf("%w", err)
-	}
-	if err != nil {
+	if s.osd, err = openMirror(ctx, dir, cm, s.ship.OSDOptions(osd.Options{Log: opt.Log})); err != nil {
 		return err
 	}
 	defer func() {
@@ -129,7 +121,7 @@ func (s *shipper) run(ctx context.Context) (err error) {
 		return err
 	}
 	err = s.ship.Start(ctx, shipping.Source{
-		OSD: s.osd, Log: s.mirror, Bodies: uploadedBodies{}, FSID: fsid, KeyFile: s.opt.KeyFile, Open: s.open,
+		OSD: s.osd, Log: s.mirror, Bodies: uploadedBodies{}, FSID: fsid, KeyFile: s.opt.KeyFile, Open: s.open, Map: s.mirror.Map,
 		About: &shipping.AboutCache{Describe: s.describe, Users: s.cluster.Member.Mons.Command, AllowStale: true},
 	})
 	if err != nil {
@@ -173,7 +165,7 @@ func (s *shipper) deleteFreed(ctx context.Context) {
 	stores := map[int]pool.Store{}
 	remove := func(ctx context.Context, p *objstore.Pool, names []string) error {
 		if stores[p.ID] == nil {
-			store, err := s.open(ctx, p)
+			store, err := s.ship.Retaining(s.open)(ctx, p)
 			if err != nil {
 				return fmt.Errorf("open pool %q: %w", p.Name, err)
 			}
@@ -203,11 +195,9 @@ func (s *shipper) describe(ctx context.Context) (shipping.About, error) {
 		}
 		s.session, s.sessionAt = (n+sessionStep-1)/sessionStep*sessionStep, time.Now()
 	}
-	cm, err := singleNodeMap(s.mirror.Map())
-	if err != nil {
-		return shipping.About{}, err
-	}
-	return shipping.About{FSID: cm.FSID, VolumeDepth: cm.VolumeDepth, Created: s.started.UTC().Truncate(time.Second), Pool: s.ship.Pool.Name, Session: s.session, Map: cm}, nil
+	about, err := describeCluster(s.mirror.Map(), s.session, s.started)
+	about.Pool = s.ship.Pool.Name
+	return about, err
 }
 
 func (s *shipper) status(ctx context.Context, _ adminapi.None) (*adminapi.StatusReport, error) {

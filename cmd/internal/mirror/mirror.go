@@ -215,13 +215,9 @@ func (m *Mirror) catchUp(ctx context.Context, cm *objstore.Map, pg uint32) (acco
 		})
 		if errors.Is(err, objstore.Stale) {
 			m.log.Debug("required log entries are no longer retained; resynchronizing the placement group", "pg", pg, "from", at.Index)
-			accounts = true
-			err = m.ask(ctx, pg, func(leader *osdrpc.Conn) error {
-				return m.o.FollowState(ctx, pg, func(take func(osd.GroupPiece) error) error { return leader.State(ctx, pg, take) })
-			})
-			if err == nil {
-				err = m.noteVolumes(cm.Meta().Ancestor(pg, m.o.Groups()))
-			}
+			var changed bool
+			changed, err = m.resync(ctx, cm, pg)
+			accounts = accounts || changed
 		} else if err == nil {
 			if more = c.More; c.Last != at {
 				err = m.o.Follow(pg, c.Delta, c.Last)

@@ -31,6 +31,7 @@ func (m *mount) adminServer() *adminapi.Server {
 		adminapi.Command.Serve(s, m.command)
 		adminapi.Migrate.Serve(s, m.migrate)
 		adminapi.Scrub.Serve(s, m.scrub)
+		adminapi.Backup.Serve(s, m.backup)
 	}
 	return s
 }

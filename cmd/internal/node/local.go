@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"sync"
 	"sync/atomic"
 
 	"pillarbox/cachefs/stack"
@@ -36,6 +37,9 @@ type Local struct {
 	staged  atomic.Bool   // store.json has datadir.StagedFormat
 	started chan struct{} // closed once shipping has started, or is known to be off
 	packer  *pack.Packer  // may be nil
+
+	about     *shipping.AboutCache
+	backingUp sync.Mutex
 }
 
 // openLocal opens the monitor and the OSD, creating them in a new store.
@@ -67,7 +71,7 @@ func openLocal(ctx context.Context, d *datadir.Dir, opt StoreOptions) (_ *Local,
 	}
 	b.OSDs, b.Pools, b.Metrics = client.Embedded(l.OSD), l.openStaged, layer.NewMetrics()
 	l.OpenPool = opt.Stack.Pools.Opener(b.Map.FSID, b.Metrics)
-	staging := keep.Options{Disk: l.OSD, Open: l.OpenPool, Before: l.OSD.KeptUse().Chunks > 0, Log: log}
+	staging := keep.Options{Disk: l.OSD, Open: l.Shipping.Retaining(l.OpenPool), Before: l.OSD.KeptUse().Chunks > 0, Log: log}
 	if l.Shipping.Enabled() {
 		staging.Ready = func() error { return l.Shipping.Shipper().Ready() }
 		if !opt.Ship.Remote {
@@ -122,11 +126,16 @@ func (l *Local) start(ctx context.Context, s *stack.Stack, session uint64, opt S
 	}
 	describe := func(ctx context.Context) (shipping.About, error) {
 		cm, err := l.mon.Map(ctx)
-		return shipping.About{FSID: info.FSID, VolumeDepth: info.VolumeDepth, Created: info.Created, Pool: l.Shipping.Pool.Name, Session: session, Map: cm}, err
+		about := shipping.About{FSID: info.FSID, VolumeDepth: info.VolumeDepth, Created: info.Created, Session: session, Map: cm}
+		if l.Shipping.Enabled() {
+			about.Pool = l.Shipping.Pool.Name
+		}
+		return about, err
 	}
+	l.about = &shipping.AboutCache{Describe: describe, Users: l.mon.S3Client()}
 	err := l.Shipping.Start(ctx, shipping.Source{
 		OSD: l.OSD, Log: l.OSD, Bodies: l.staging, FSID: info.FSID, KeyFile: keyFile, Open: l.OpenPool,
-		About: &shipping.AboutCache{Describe: describe, Users: l.mon.S3Client()},
+		About: l.about, Map: s.Client.Map,
 	})
 	if err == nil {
 		err = l.Shipping.AwaitProvider(ctx)

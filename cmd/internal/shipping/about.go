@@ -90,9 +90,14 @@ func Find(ctx context.Context, store pool.Store, keyFile string) (*ship.Found, *
 	if err != nil {
 		return nil, nil, err
 	}
+	about, err := parseAbout(found.Manifest.About)
+	return found, about, err
+}
+
+func parseAbout(b json.RawMessage) (*About, error) {
 	about := &About{}
-	if err := json.Unmarshal(found.Manifest.About, about); err != nil || about.Map == nil {
-		return nil, nil, fmt.Errorf("cannot identify the store from the shipped data: %w", errors.Join(objstore.Corrupt, err))
+	if err := json.Unmarshal(b, about); err != nil || about.Map == nil {
+		return nil, fmt.Errorf("cannot identify the store from the shipped data: %w", errors.Join(objstore.Corrupt, err))
 	}
-	return found, about, about.Map.Validate()
+	return about, about.Map.Validate()
 }

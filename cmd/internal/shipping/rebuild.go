@@ -7,8 +7,10 @@ import (
 	"fmt"
 	"log/slog"
 	"os"
+	"time"
 
 	"pillarbox/cmd/internal/datadir"
+	"pillarbox/cmd/internal/export"
 	"pillarbox/mon"
 	"pillarbox/objstore"
 	"pillarbox/objstore/durable"
@@ -24,37 +26,60 @@ import (
 // have used them after its last upload.
 const skippedSessions = 4096
 
-// RebuildOptions configure Rebuild.
+// RebuildOptions configure Rebuild. Without Dir and Account, it only reads.
 type RebuildOptions struct {
-	PoolFile, KeyFile string
-	Dir               string // resolved; "" reads everything without fencing the old host
-	Progress          func(done, total int64)
-	Log               *slog.Logger
+	From    string // a pool configuration file, or a backup directory
+	KeyFile string
+	At      time.Time // zero for the newest state
+
+	Dir string // resolved: the data directory to create
+
+	Account string         // a path in the store
+	To      string         // resolved: the directory for the account's files
+	Pools   poolconf.Files // further external pools that hold the account's bodies
+
+	Progress func(done, total int64)
+	Log      *slog.Logger
 }
 
 // Rebuilt describes what Rebuild read.
 type Rebuilt struct {
-	FSID, Pool string
-	Host       string // that shipped it
-	Bytes      int64
+	FSID    string         `json:"fsid"`
+	Host    string         `json:"host"`           // that shipped it
+	Pool    string         `json:"pool,omitempty"` // of log shipping; "" for a backup
+	Bytes   int64          `json:"bytes"`
+	AsOf    time.Time      `json:"as_of,omitzero"`  // of the backup, or of the last change if that is known
+	Oldest  time.Time      `json:"oldest,omitzero"` // of the shipped history
+	Lost    int            `json:"lost_chunks"`
+	Account *export.Report `json:"account,omitempty"`
 }
 
-// Rebuild restores a single-node store from shipped data and fences the old host.
+// Rebuild restores a single-node store or one account. Only the rebuild of a
+// store from shipped data fences the old host; all others leave the source unchanged.
 func Rebuild(ctx context.Context, opt RebuildOptions) (_ Rebuilt, err error) {
 	defer func() { err = fault.Opening(err) }()
-	location, err := poolconf.OpenFile(ctx, opt.PoolFile)
+	location, err := openLocation(ctx, opt.From)
 	if err != nil {
 		return Rebuilt{}, err
 	}
-	found, about, err := Find(ctx, location, opt.KeyFile)
+	r := &rebuild{opt: opt}
+	s, err := r.find(ctx, location)
 	if err != nil {
 		return Rebuilt{}, err
 	}
-	r := &rebuild{opt: opt, result: Rebuilt{FSID: about.FSID, Pool: about.Pool, Host: found.Mark.Host}}
-	if opt.Dir == "" {
-		err = r.read(ctx, found, func(volume.Delta) error { return nil })
-	} else {
-		err = r.restore(ctx, pool.Owned(location, about.FSID))
+	r.result = Rebuilt{FSID: s.about.FSID, Host: s.host}
+	if s.found != nil {
+		r.result.Pool, r.result.Oldest = s.about.Pool, s.found.Manifest.Oldest()
+	}
+	switch {
+	case opt.Account != "":
+		err = r.restoreAccount(ctx, s)
+	case opt.Dir != "":
+		err = r.restoreStore(ctx, s, location)
+	default:
+		if err = r.read(ctx, s, func(volume.Delta) error { return nil }); err == nil {
+			err = r.fetchChunks(ctx, s, s.chunks, func(context.Context, objstore.ChunkID, []byte) error { return nil })
+		}
 	}
 	return r.result, err
 }
@@ -64,55 +89,67 @@ type rebuild struct {
 	result Rebuilt
 }
 
-func (r *rebuild) read(ctx context.Context, found *ship.Found, apply func(volume.Delta) error) error {
-	return found.Read(ctx, apply, func(done, total int64) {
-		r.result.Bytes = done
-		r.opt.Progress(done, total)
-	})
+func (r *rebuild) read(ctx context.Context, s *snapshot, apply func(volume.Delta) error) (err error) {
+	r.result.Bytes, r.result.AsOf, err = s.read(ctx, apply)
+	return err
 }
 
-func (r *rebuild) restore(ctx context.Context, store pool.Store) (err error) {
+func (r *rebuild) restoreStore(ctx context.Context, s *snapshot, location pool.Store) (err error) {
 	d, err := prepareDir(r.opt.Dir)
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, d.Unlock()) }()
-	claimed, _, err := Find(ctx, store, r.opt.KeyFile) // this time with the check of the pool's owner
+	if s.found != nil {
+		s, err = r.takeOver(ctx, d, pool.Owned(location, s.about.FSID))
+	} else {
+		s.about.Map = detachedMap(s.about.Map)
+		s.about.FSID = s.about.Map.FSID
+		err = r.fill(ctx, d, s)
+	}
 	if err != nil {
 		return err
-	}
-	state, err := claimed.Claim(ctx, d.Path, r.result.Pool)
-	if err != nil {
-		return fmt.Errorf("take the store over: %w", err)
-	}
-	// The old host is fenced now, so this manifest has everything that it wrote.
-	found, about, err := Find(ctx, store, r.opt.KeyFile)
-	if err != nil {
-		return err
-	}
-	if found.Mark.Epoch != claimed.Mark.Epoch {
-		return fmt.Errorf("another rebuild of this store has just finished: %w", objstore.Fenced)
-	}
-	found.Taken = true
-	about.Session += skippedSessions
-	if err := r.fill(ctx, d, found, about); err != nil {
-		return err
-	}
-	if found.Newer {
-		r.opt.Log.Warn("the pool has objects newer than its manifest: the old host did not finish a full upload, or the provider returned a stale manifest; using the earlier state")
-	}
-	b, err := json.Marshal(about)
-	if err != nil {
-		return err
-	}
-	if err := found.TakeOver(ctx, state, 0, b); err != nil {
-		return fmt.Errorf("take the store over: %w", err)
 	}
 	// The mark goes before store.json appears, so that no later rebuild clears a store.
 	if err := os.Remove(d.File(datadir.RebuildMark)); err != nil {
 		return err
 	}
-	return d.Initialize(datadir.Info{Format: datadir.EncryptedFormat, FSID: about.FSID, Created: about.Created, VolumeDepth: about.VolumeDepth, Complete: true})
+	return d.Initialize(datadir.Info{Format: datadir.EncryptedFormat, FSID: s.about.FSID, Created: s.about.Created, VolumeDepth: s.about.VolumeDepth, Complete: true})
+}
+
+// takeOver fences the old host, and fills the directory with what it shipped.
+func (r *rebuild) takeOver(ctx context.Context, d *datadir.Dir, store pool.Store) (*snapshot, error) {
+	claimed, err := r.findShipped(ctx, store) // this time with the check of the pool's owner
+	if err != nil {
+		return nil, err
+	}
+	state, err := claimed.found.Claim(ctx, d.Path, r.result.Pool)
+	if err != nil {
+		return nil, fmt.Errorf("take the store over: %w", err)
+	}
+	// The old host is fenced now, so this manifest has everything that it wrote.
+	s, err := r.findShipped(ctx, store)
+	if err != nil {
+		return nil, err
+	}
+	if s.found.Mark.Epoch != claimed.found.Mark.Epoch {
+		return nil, fmt.Errorf("another rebuild of this store has just finished: %w", objstore.Fenced)
+	}
+	s.found.Taken = true
+	if err := r.fill(ctx, d, s); err != nil {
+		return nil, err
+	}
+	if s.found.Newer {
+		r.opt.Log.Warn("the pool has objects newer than its manifest: the old host did not finish a full upload, or the provider returned a stale manifest; using the earlier state")
+	}
+	b, err := json.Marshal(s.about)
+	if err != nil {
+		return nil, err
+	}
+	if err := s.found.TakeOver(ctx, state, 0, b); err != nil {
+		return nil, fmt.Errorf("take the store over: %w", err)
+	}
+	return s, nil
 }
 
 // prepareDir creates and locks the directory, or clears what an interrupted rebuild left in it.
@@ -140,7 +177,9 @@ func prepareDir(path string) (d *datadir.Dir, err error) {
 }
 
 // fill creates the monitor and the OSD.
-func (r *rebuild) fill(ctx context.Context, d *datadir.Dir, found *ship.Found, about *About) error {
+func (r *rebuild) fill(ctx context.Context, d *datadir.Dir, s *snapshot) error {
+	about := s.about
+	about.Session += skippedSessions
 	m, err := mon.Open(ctx, mon.Options{
 		Dir: d.File(datadir.MonDir), FSID: about.FSID, VolumeDepth: about.VolumeDepth, Log: r.opt.Log,
 		Seed: &mon.Seed{Map: about.Map, Session: about.Session},
@@ -152,22 +191,34 @@ func (r *rebuild) fill(ctx context.Context, d *datadir.Dir, found *ship.Found, a
 		return err
 	}
 	opt := osd.Options{Dir: d.File(datadir.OSDDir), Map: about.Map, Keep: new(uint64), Log: r.opt.Log}
-	o, err := osd.Open(ctx, opt)
+	o, err := r.loadOSD(ctx, s, opt, func(d volume.Delta) volume.Delta { return d })
 	if err != nil {
 		return err
 	}
-	if err := errors.Join(r.read(ctx, found, o.Restore), o.Close()); err != nil {
-		return err
+	if s.found == nil { // a shipped store reads large bodies from their pools
+		err = r.copyChunks(ctx, s, o)
+	}
+	return errors.Join(err, o.Close())
+}
+
+// loadOSD creates an OSD with the selected writes of a snapshot, and returns it open.
+func (r *rebuild) loadOSD(ctx context.Context, s *snapshot, opt osd.Options, selected func(volume.Delta) volume.Delta) (*osd.OSD, error) {
+	o, err := osd.Open(ctx, opt)
+	if err != nil {
+		return nil, err
+	}
+	if err := errors.Join(r.read(ctx, s, func(d volume.Delta) error { return o.Restore(selected(d)) }), o.Close()); err != nil {
+		return nil, err
 	}
 	// A second start removes the files that were open and unlinked when the old host stopped.
 	opt.Unclean = true
 	if o, err = osd.Open(ctx, opt); err != nil {
-		return err
+		return nil, err
 	}
 	select {
 	case <-o.Settled():
+		return o, nil
 	case <-ctx.Done():
-		err = context.Cause(ctx)
+		return nil, errors.Join(context.Cause(ctx), o.Close())
 	}
-	return errors.Join(err, o.Close())
 }

@@ -51,6 +51,7 @@ func (s *Shipping) Report() *adminapi.ShipReport {
 	return &adminapi.ShipReport{
 		Pool: s.Pool.Name, Objects: n.Objects, Bytes: n.Bytes, Checkpoints: n.Checkpoints, Whole: shipper.Whole(),
 		Behind: s.pending(), Bodies: staged.Chunks, BodyBytes: staged.Bytes, Inside: local.Chunks, InsideBytes: local.Bytes,
+		Retention: int64(s.retention.Seconds()), Oldest: shipper.Oldest(),
 	}
 }
 

@@ -1,6 +1,6 @@
 // Package shipping connects log shipping (package ship) to a data directory: it
 // chooses the pool, enforces the durability level and the backlog limit, reports
-// health, and rebuilds a store from what was shipped.
+// health, writes backups, and restores a store or an account.
 package shipping
 
 import (
@@ -40,6 +40,9 @@ type Options struct {
 	Pool    string // "" for the pool used before, or else the first one by name
 	Remote  bool   // a commit waits until the provider has it
 	Backlog uint64 // bytes awaiting upload at which new mail is refused; 0 for no limit
+
+	// Retention is how long earlier states stay restorable: 0 for not at all, nil for the saved setting.
+	Retention *time.Duration
 }
 
 // Shipping is the log shipping of one directory. Until Start, and if it is not
@@ -50,7 +53,8 @@ type Shipping struct {
 	opt       Options
 	log       *slog.Logger
 	state     *ship.State
-	suspended error // why a directory that was shipped before is not shipped now
+	suspended error         // why a directory that was shipped before is not shipped now
+	retention time.Duration // applies even while shipping is off or suspended
 
 	osd     *osd.OSD // set before shipper
 	shipper atomic.Pointer[ship.Shipper]
@@ -61,11 +65,18 @@ type Shipping struct {
 // Plan decides where a directory is shipped, before its OSD is opened.
 func Plan(dir string, opt Options, files poolconf.Files, cm *objstore.Map, log *slog.Logger) (*Shipping, error) {
 	s := &Shipping{opt: opt, log: log}
-	if opt.Pool == Off {
-		return s, nil
-	}
 	st, err := ship.LoadState(dir)
+	if err == nil {
+		if err := s.setRetention(st); err != nil {
+			return nil, err
+		}
+	}
 	switch {
+	case opt.Pool == Off:
+		if s.retention > 0 {
+			log.Warn("deleted bodies stay in external pools to protect the retained history; end this with --retention off")
+		}
+		return s, nil
 	case errors.Is(err, objstore.NotFound):
 		if len(files) == 0 {
 			return s, nil
@@ -75,6 +86,9 @@ func Plan(dir string, opt Options, files poolconf.Files, cm *objstore.Map, log *
 			name = slices.Min(slices.Collect(maps.Keys(files)))
 		}
 		if st, err = ship.NewState(dir, name, 1); err != nil {
+			return nil, err
+		}
+		if err := s.setRetention(st); err != nil {
 			return nil, err
 		}
 	case err != nil:
@@ -125,6 +139,7 @@ type Source struct {
 	FSID    string
 	KeyFile string
 	Open    poolconf.Opener
+	Map     func() *objstore.Map
 }
 
 // Start begins shipping.
@@ -138,7 +153,7 @@ func (s *Shipping) Start(ctx context.Context, src Source) error {
 	}
 	s.osd = src.OSD
 	s.shipper.Store(ship.Start(ctx, src.Log, ship.Options{
-		Store: store, State: s.state, Bodies: src.Bodies, About: src.About.Encode, FSID: src.FSID, Log: s.log,
+		Store: store, State: s.state, Bodies: src.Bodies, About: src.About.Encode, FSID: src.FSID, Log: s.log, Release: releaser(src),
 		Keys: func() (*seal.MasterKeys, error) { return seal.ReadKeys(src.KeyFile) },
 	}))
 	return nil

@@ -68,6 +68,11 @@ func Run(ctx context.Context, s *node.Store, opt Options) (*Report, error) {
 		return nil, err
 	}
 	v.ShippedErr = v.compareShipped(ctx, store)
+	if s.Local != nil {
+		if err := s.Local.Shipping.RetainedChunks(ctx, open, opt.KeyFile, func(id objstore.ChunkID) { v.referenced[pool.Name(id)] = true }); err != nil {
+			return nil, fmt.Errorf("find the bodies of the retained history: %w", err)
+		}
+	}
 	return &v.Report, v.orphans(ctx, store)
 }
 

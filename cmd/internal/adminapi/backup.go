@@ -1,0 +1,35 @@
+package adminapi
+
+import (
+	"time"
+
+	"pillarbox/objstore/fault"
+)
+
+// BackupRequest starts a backup. Its paths are absolute.
+type BackupRequest struct {
+	To        string // a directory or a pool configuration file
+	KeyFile   string
+	Retention time.Duration // 0 prunes nothing
+}
+
+// BackupLine is the progress of a backup; see ship.BackupOptions.Progress.
+type BackupLine struct {
+	Copied, Total int64
+	Done          bool
+	Report        *BackupReport
+	Failure
+	Class fault.Class // of the failure
+}
+
+// BackupReport describes a complete backup.
+type BackupReport struct {
+	Time       time.Time `json:"time"`
+	Host       string    `json:"host"`
+	Bytes      int64     `json:"bytes"`
+	Added      int64     `json:"added_bytes"`
+	Unreadable int       `json:"unreadable"` // chunks that were damaged in the store
+
+	Pruned      int   `json:"pruned,omitempty"` // backups
+	PrunedBytes int64 `json:"pruned_bytes,omitempty"`
+}

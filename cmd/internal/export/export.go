@@ -1,0 +1,169 @@
+// Package export copies a tree from a store that is not mounted into a directory.
+package export
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+
+	"golang.org/x/sys/unix"
+
+	"pillarbox/cachefs"
+	"pillarbox/objstore"
+	"pillarbox/objstore/durable"
+	"pillarbox/objstore/fault"
+)
+
+// internalXattrs begins the attributes that belong to the store, such as an account's key.
+const internalXattrs = "trusted.pillarbox."
+
+// Report counts what Tree has written.
+type Report struct {
+	Files   int64    `json:"files"`
+	Bytes   int64    `json:"bytes"`
+	Damaged []string `json:"damaged"` // files that were left out because their data is missing
+}
+
+// CheckEmpty refuses a destination unless it is an empty directory or can be created.
+func CheckEmpty(dir string) error {
+	entries, err := os.ReadDir(dir)
+	if errors.Is(err, fs.ErrNotExist) {
+		_, err = os.Stat(filepath.Dir(dir))
+	}
+	if err == nil && len(entries) > 0 {
+		err = fault.Usage.Errorf("%s is not empty; restore into a new directory", dir)
+	}
+	return err
+}
+
+// Tree durably copies a directory with its owners, modes, times, extended attributes and links.
+func Tree(ctx context.Context, from *cachefs.FS, top objstore.Ino, dir string) (*Report, error) {
+	e := &exporter{fs: from, linked: map[objstore.Ino]string{}, buf: make([]byte, objstore.ChunkSize), Report: Report{Damaged: []string{}}}
+	if err := e.copy(ctx, top, dir); err != nil {
+		return nil, err
+	}
+	return &e.Report, durable.SyncDir(filepath.Dir(dir))
+}
+
+type exporter struct {
+	Report
+	fs     *cachefs.FS
+	linked map[objstore.Ino]string // the first path of each file that has several
+	buf    []byte
+}
+
+func (e *exporter) copy(ctx context.Context, ino objstore.Ino, path string) error {
+	if err := context.Cause(ctx); err != nil {
+		return err
+	}
+	if first, ok := e.linked[ino]; ok {
+		return os.Link(first, path)
+	}
+	a, err := e.fs.GetAttr(ctx, ino)
+	if err != nil {
+		return fmt.Errorf("%s: %w", path, err)
+	}
+	switch a.Mode & objstore.ModeType {
+	case objstore.ModeDir:
+		return e.dir(ctx, a, path)
+	case objstore.ModeRegular:
+		if err = e.file(ctx, a, path); errors.Is(err, objstore.Corrupt) {
+			e.Damaged = append(e.Damaged, path)
+			return os.Remove(path)
+		}
+	case objstore.ModeSymlink:
+		var target string
+		if target, err = e.fs.Readlink(ctx, ino); err == nil {
+			err = os.Symlink(target, path)
+		}
+	default:
+		err = unix.Mknod(path, a.Mode, int(a.Rdev))
+	}
+	if err == nil {
+		err = e.setAttrs(ctx, a, path)
+	}
+	if err != nil {
+		return fmt.Errorf("restore %s: %w", path, err)
+	}
+	if e.Files++; a.Nlink > 1 {
+		e.linked[ino] = path
+	}
+	return nil
+}
+
+// dir fills a directory before it gets its owner, so that no user can interfere.
+func (e *exporter) dir(ctx context.Context, a objstore.Attr, path string) error {
+	if err := os.MkdirAll(path, 0o700); err != nil {
+		return err
+	}
+	for entry, err := range objstore.Entries(ctx, e.fs, a.Ino) {
+		if err == nil {
+			err = e.copy(ctx, entry.Ino, filepath.Join(path, entry.Name))
+		}
+		if err != nil {
+			return err
+		}
+	}
+	if err := e.setAttrs(ctx, a, path); err != nil {
+		return fmt.Errorf("restore %s: %w", path, err)
+	}
+	return durable.SyncDir(path)
+}
+
+func (e *exporter) file(ctx context.Context, a objstore.Attr, path string) (err error) {
+	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, f.Close()) }()
+	h, err := e.fs.Open(ctx, a.Ino)
+	if err != nil {
+		return err
+	}
+	defer h.Release()
+	for off := uint64(0); off < a.Size; off += uint64(len(e.buf)) {
+		n, err := h.Read(ctx, e.buf[:min(a.Size-off, uint64(len(e.buf)))], off)
+		if err == nil {
+			_, err = f.Write(e.buf[:n])
+		}
+		if err != nil {
+			return err
+		}
+	}
+	e.Bytes += int64(a.Size)
+	return f.Sync()
+}
+
+func (e *exporter) setAttrs(ctx context.Context, a objstore.Attr, path string) error {
+	// Only root can give files away. Other users get a copy that they own.
+	if err := os.Lchown(path, int(a.Uid), int(a.Gid)); err != nil && os.Geteuid() == 0 {
+		return err
+	}
+	if a.Mode&objstore.ModeType != objstore.ModeSymlink {
+		if err := unix.Chmod(path, a.Mode&^objstore.ModeType); err != nil {
+			return err
+		}
+	}
+	names, err := e.fs.ListXattr(ctx, a.Ino)
+	if err != nil {
+		return err
+	}
+	for _, name := range names {
+		if strings.HasPrefix(name, internalXattrs) {
+			continue
+		}
+		value, err := e.fs.GetXattr(ctx, a.Ino, name)
+		if err == nil {
+			err = unix.Lsetxattr(path, name, value, 0)
+		}
+		if err != nil && !errors.Is(err, unix.ENOTSUP) {
+			return fmt.Errorf("extended attribute %q: %w", name, err)
+		}
+	}
+	times := []unix.Timespec{unix.NsecToTimespec(a.Atime), unix.NsecToTimespec(a.Mtime)}
+	return unix.UtimesNanoAt(unix.AT_FDCWD, path, times, unix.AT_SYMLINK_NOFOLLOW)
+}

@@ -1,0 +1,63 @@
+package node
+
+import (
+	"context"
+	"fmt"
+	"sync/atomic"
+
+	"pillarbox/cmd/internal/adminapi"
+	"pillarbox/cmd/internal/mountpoint"
+	"pillarbox/cmd/internal/shipping"
+	"pillarbox/objstore/fault"
+	"pillarbox/objstore/seal"
+)
+
+// backup runs in the store's process, because only that can read its log.
+func (m *mount) backup(req adminapi.BackupRequest) (adminapi.Job[adminapi.BackupLine], error) {
+	var done, total atomic.Int64
+	var report *adminapi.BackupReport
+	return adminapi.Job[adminapi.BackupLine]{
+		Run: func(ctx context.Context) (err error) {
+			if err := m.checkBackup(req); err != nil {
+				return err
+			}
+			l := m.Local
+			if !l.backingUp.TryLock() {
+				return fault.Locked.Errorf("another backup of this store is running")
+			}
+			defer l.backingUp.Unlock()
+			store := shipping.BackupStore{OSD: l.OSD, Dir: l.dir.Path, Client: m.Client, About: l.about, Log: m.log}
+			report, err = shipping.Backup(ctx, store, req, func(n, of int64) {
+				done.Store(n)
+				total.Store(of)
+			})
+			return err
+		},
+		Line: func(last bool, err error) adminapi.BackupLine {
+			line := adminapi.BackupLine{Copied: done.Load(), Total: total.Load(), Done: last, Failure: adminapi.FailureOf(err), Class: fault.Of(err)}
+			if last {
+				line.Report = report
+			}
+			return line
+		},
+	}, nil
+}
+
+func (m *mount) checkBackup(req adminapi.BackupRequest) error {
+	if mountpoint.Within(req.To, m.fuse.Point()) || mountpoint.Within(req.To, m.Local.dir.Path) {
+		return fault.Usage.Errorf("%s is inside the store that is being backed up", req.To)
+	}
+	own := m.Store.opt.Stack.KeyFile
+	if own == "" {
+		return nil
+	}
+	keys, err := seal.ReadKeys(own)
+	if err != nil {
+		return err
+	}
+	given, err := seal.ReadKeys(req.KeyFile)
+	if err == nil && keys.Find(given.Newest().ID) == nil {
+		err = fmt.Errorf("%s is not the key file of this store, which uses %s", req.KeyFile, own)
+	}
+	return err
+}

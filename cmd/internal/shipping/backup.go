@@ -1,0 +1,158 @@
+package shipping
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"time"
+
+	"pillarbox/cmd/internal/adminapi"
+	"pillarbox/objstore"
+	"pillarbox/objstore/client"
+	"pillarbox/objstore/fault"
+	"pillarbox/objstore/seal"
+	"pillarbox/objstore/ship"
+	"pillarbox/objstore/volume"
+	"pillarbox/osd"
+)
+
+// BackupStore is the running store that Backup reads.
+type BackupStore struct {
+	OSD    *osd.OSD // of a single-node store, or the local copy of a cluster
+	Dir    string   // the locked directory that holds the OSD
+	Client *client.Client
+	About  *AboutCache
+	Log    *slog.Logger
+
+	// Update brings the copy of a cluster up to date. It is nil for a single-node store.
+	Update func(context.Context) error
+}
+
+// backupSource implements ship.BackupSource.
+type backupSource struct {
+	*osd.OSD
+	store   BackupStore
+	updated time.Time // when the copy of a cluster last changed
+}
+
+func (s *backupSource) CatchUp(ctx context.Context) error {
+	if s.store.Update != nil {
+		defer func() { s.updated = time.Now() }()
+		return s.store.Update(ctx)
+	}
+	for pg := range uint32(s.Groups()) {
+		if err := s.Sync(ctx, pg); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (s *backupSource) Position() (uint64, time.Time) {
+	pos := s.LoggedTo()
+	if s.store.Update != nil {
+		return pos, s.updated
+	}
+	return pos, time.Now()
+}
+
+func (s *backupSource) ReadChunk(ctx context.Context, id objstore.ChunkID, off uint32, p []byte) error {
+	return s.store.Client.ReadChunk(ctx, id, off, p)
+}
+
+func (s *backupSource) References(id objstore.ChunkID) (referenced bool, err error) {
+	err = s.View(s.Map().Group(id.Ino.Volume()), func(v volume.View) (err error) {
+		referenced, err = volume.References(v, id)
+		return err
+	})
+	return referenced, err
+}
+
+// Backup writes a backup, and then prunes if the request has a retention. If only
+// the prune fails, it returns both the report and the error.
+func Backup(ctx context.Context, store BackupStore, req adminapi.BackupRequest, progress func(done, total int64)) (*adminapi.BackupReport, error) {
+	keys, err := seal.ReadKeys(req.KeyFile)
+	if err != nil {
+		return nil, err
+	}
+	location, err := openLocation(ctx, req.To)
+	if err != nil {
+		return nil, err
+	}
+	b, err := ship.WriteBackup(ctx, &backupSource{OSD: store.OSD, store: store}, ship.BackupOptions{
+		Store: location, Keys: keys, FSID: store.OSD.Map().FSID, About: store.About.Encode, Writer: store.Dir, Progress: progress, Log: store.Log,
+	})
+	if errors.Is(err, objstore.NoSpace) {
+		err = fmt.Errorf("%w; free some space, for example with 'pillarbox backup prune', and run the backup again", err)
+	}
+	if err != nil {
+		return nil, classify(fmt.Errorf("back up to %s: %w", req.To, err))
+	}
+	report := reportOf(b)
+	if req.Retention == 0 {
+		return report, nil
+	}
+	backups, err := ship.OpenBackups(ctx, location, keys)
+	if err == nil {
+		var p ship.Pruned
+		p, err = backups.Prune(ctx, req.Retention, store.Dir)
+		report.Pruned, report.PrunedBytes = p.Backups, p.Bytes
+	}
+	if err != nil {
+		return report, classify(fmt.Errorf("the backup is complete, but pruning failed: %w", err))
+	}
+	return report, nil
+}
+
+func classify(err error) error {
+	if errors.Is(err, ship.ErrLocked) {
+		return fault.Locked.Errorf("%w", err)
+	}
+	return fault.Opening(err)
+}
+
+func reportOf(b *ship.Backup) *adminapi.BackupReport {
+	return &adminapi.BackupReport{Time: b.Time, Host: b.Host, Bytes: b.Bytes, Added: b.Added, Unreadable: b.Unreadable}
+}
+
+// ListBackups describes the complete backups in a location, oldest first.
+func ListBackups(ctx context.Context, location, keyFile string) ([]*adminapi.BackupReport, error) {
+	backups, err := backupsIn(ctx, location, keyFile)
+	if err != nil {
+		return nil, err
+	}
+	times, err := backups.Times(ctx)
+	if err != nil {
+		return nil, err
+	}
+	list := []*adminapi.BackupReport{}
+	for _, t := range times {
+		b, err := backups.Get(ctx, t)
+		if err != nil {
+			return nil, classify(err)
+		}
+		list = append(list, reportOf(b))
+	}
+	return list, nil
+}
+
+// VerifyBackups checks the latest backup that is not after a time, or all backups if that is zero.
+func VerifyBackups(ctx context.Context, location, keyFile string, at time.Time, progress func(done, total int64)) ([]ship.Verified, error) {
+	backups, err := backupsIn(ctx, location, keyFile)
+	if err != nil {
+		return nil, err
+	}
+	results, err := backups.Verify(ctx, at, progress)
+	return results, classify(err)
+}
+
+// PruneBackups deletes the backups that are no longer within a retention.
+func PruneBackups(ctx context.Context, location, keyFile string, retention time.Duration) (ship.Pruned, error) {
+	backups, err := backupsIn(ctx, location, keyFile)
+	if err != nil {
+		return ship.Pruned{}, err
+	}
+	p, err := backups.Prune(ctx, retention, ship.NewID())
+	return p, classify(err)
+}

@@ -1,0 +1,83 @@
+package shipping
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"pillarbox/objstore"
+	"pillarbox/objstore/pool"
+	"pillarbox/objstore/pool/poolconf"
+	"pillarbox/objstore/ship"
+)
+
+// setRetention applies Options.Retention to a directory's state. The setting is
+// saved, so that commands that open a stopped store respect it too.
+func (s *Shipping) setRetention(st *ship.State) error {
+	if want := s.opt.Retention; want != nil && *want != st.Retention {
+		st.Retention = *want
+		if err := st.Save(); err != nil {
+			return err
+		}
+	}
+	s.retention = st.Retention
+	return nil
+}
+
+// Retaining returns an Opener whose pools delete nothing while there is a
+// retention. The shipper deletes freed bodies later, when their history expires.
+func (s *Shipping) Retaining(open poolconf.Opener) poolconf.Opener {
+	if s.retention == 0 {
+		return open
+	}
+	return func(ctx context.Context, p *objstore.Pool) (pool.Store, error) {
+		store, err := open(ctx, p)
+		return retaining{store}, err
+	}
+}
+
+type retaining struct{ pool.Store }
+
+func (retaining) Delete(context.Context, []string) error { return nil }
+
+// releaser returns the function for ship.Options.Release.
+func releaser(src Source) func(context.Context, []objstore.ChunkID) error {
+	stores := &openPools{open: src.Open, stores: map[string]pool.Store{}}
+	return func(ctx context.Context, ids []objstore.ChunkID) error {
+		cm, names := src.Map(), map[*objstore.Pool][]string{}
+		for _, id := range ids {
+			if p := cm.OutsideOf(id); p != nil {
+				names[p] = append(names[p], pool.Name(id))
+			}
+		}
+		for p, list := range names {
+			store, err := stores.get(ctx, p)
+			if err == nil {
+				err = store.Delete(ctx, list)
+			}
+			if err != nil {
+				return fmt.Errorf("delete expired bodies from pool %q: %w", p.Name, err)
+			}
+		}
+		return nil
+	}
+}
+
+// RetainedChunks calls fn for each chunk that the retained history references.
+func (s *Shipping) RetainedChunks(ctx context.Context, open poolconf.Opener, keyFile string, fn func(objstore.ChunkID)) error {
+	if s.retention == 0 {
+		return nil
+	}
+	if !s.Enabled() {
+		return errors.New("the store has a retention, but log shipping is off or lacks its --pool")
+	}
+	store, err := open(ctx, s.Pool)
+	if err != nil {
+		return err
+	}
+	found, _, err := Find(ctx, store, keyFile)
+	if err != nil {
+		return err
+	}
+	return found.Chunks(ctx, fn)
+}

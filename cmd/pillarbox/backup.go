@@ -1,0 +1,209 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os/signal"
+	"syscall"
+	"text/tabwriter"
+	"time"
+
+	"github.com/dustin/go-humanize"
+	"github.com/urfave/cli/v2"
+
+	"pillarbox/cmd/internal/adminapi"
+	"pillarbox/cmd/internal/daemon"
+	"pillarbox/cmd/internal/shipping"
+	"pillarbox/cmd/internal/terminal"
+)
+
+func backupCommand() *cli.Command {
+	keyFile := func() cli.Flag {
+		return &cli.StringFlag{Name: "key-file", Usage: "`FILE` with the master keys, which also encrypt the backups"}
+	}
+	reading := func(more ...cli.Flag) []cli.Flag {
+		from := &cli.StringFlag{Name: "from", Usage: "`LOCATION` of the backups: a directory or a pool configuration file"}
+		return append([]cli.Flag{from, keyFile(), formatFlag()}, more...)
+	}
+	retention := func() cli.Flag {
+		return &cli.StringFlag{Name: "retention", Usage: "delete the backups that are not needed to restore the last `DURATION`, such as 30d"}
+	}
+	return &cli.Command{
+		Name: "backup", Usage: "write an incremental, encrypted backup of a running store", ArgsUsage: " ",
+		Description: "A backup is a consistent state of the whole store, with the large bodies of every data pool. Only objects that " +
+			"LOCATION lacks are uploaded, so an interrupted backup resumes. Restore with 'pillarbox rebuild'.",
+		Flags: []cli.Flag{
+			&cli.StringFlag{Name: "to", Usage: "`LOCATION` for the backups: an existing directory, or a pool configuration file with its own prefix"},
+			keyFile(), retention(),
+			&cli.StringFlag{Name: "data", Usage: "data `DIR` of a running single-node store (instead of --conf)"}, confFlag(),
+			&cli.StringFlag{Name: "work-dir", Usage: "for a cluster: `DIR` for a copy of its metadata and small bodies; created if missing"},
+			&cli.StringSliceFlag{Name: "pool", Usage: "for a cluster: external pool and its credentials file, as `NAME=FILE`; repeat for each one"},
+			formatFlag(),
+		},
+		Action: runBackup,
+		Subcommands: []*cli.Command{
+			{Name: "ls", Usage: "list the backups in a location", ArgsUsage: " ", Flags: reading(), Before: needs("from", "key-file"), Action: listBackups},
+			{
+				Name: "verify", Usage: "read and authenticate every object of the backups", ArgsUsage: " ", Before: needs("from", "key-file"), Action: verifyBackups,
+				Flags: reading(&cli.StringFlag{Name: "at", Usage: "check only the latest backup that is not after `TIME`"}),
+			},
+			{
+				Name: "prune", Usage: "delete expired backups and the objects of interrupted ones", ArgsUsage: " ",
+				Flags: reading(retention()), Before: needs("from", "key-file", "retention"), Action: pruneBackups,
+			},
+		},
+	}
+}
+
+// interruptible makes Ctrl-C cancel the command's context, so that it can remove its locks and temporary files.
+func interruptible(c *cli.Context) (stop func()) {
+	c.Context, stop = signal.NotifyContext(c.Context, syscall.SIGINT, syscall.SIGTERM)
+	context.AfterFunc(c.Context, stop) // a second signal kills
+	return stop
+}
+
+func runBackup(c *cli.Context) error {
+	if _, err := operands(c); err != nil {
+		return err
+	}
+	if err := needs("to", "key-file")(c); err != nil {
+		return err
+	}
+	store, err := storeOptions(c)
+	if err != nil {
+		return err
+	}
+	opt := daemon.BackupOptions{Conf: store.Conf, Dir: c.String("work-dir"), Stack: store.Stack}
+	opt.To, opt.KeyFile = c.String("to"), store.Stack.KeyFile
+	switch {
+	case store.Data == "" && opt.Dir == "":
+		return usageError("backup needs --data DIR for a single-node store, or --work-dir DIR for a cluster")
+	case store.Data != "" && (opt.Dir != "" || len(store.Stack.Pools) > 0):
+		return usageError("--work-dir and --pool apply only to a cluster, and cannot be combined with --data")
+	}
+	retention, err := parseRetention(cmp.Or(c.String("retention"), off))
+	if err := cmp.Or(err, resolve(&opt.To), resolve(&opt.Dir)); err != nil {
+		return err
+	}
+	opt.Retention = *retention
+	defer interruptible(c)()
+	bar := newBar("reading metadata")
+	opt.Progress = func(done, total int64) {
+		if total == 0 {
+			bar.show("reading metadata: "+humanize.IBytes(uint64(done)), 0, 1)
+		} else {
+			bar.show("copying large bodies", done, total)
+		}
+	}
+	var r *adminapi.BackupReport
+	if store.Data == "" {
+		r, err = daemon.BackUp(c.Context, opt)
+	} else {
+		r, err = backUpNode(c.Context, store.Data, opt)
+	}
+	if bar.close(); r == nil {
+		return err
+	}
+	if r.Unreadable > 0 {
+		err = errors.Join(failure(exitDamaged, "the backup lacks %d chunks that are damaged in the store; find the files with 'pillarbox scrub' or 'pillarbox verify'", r.Unreadable), err)
+	}
+	return errors.Join(err, show(c, r, func(w io.Writer) error {
+		text := fmt.Sprintf("backup %s: %s, of which %s is new\n", formatTime(r.Time), formatSize(r.Bytes), formatSize(r.Added))
+		if opt.Retention > 0 {
+			text += prunedText(r.Pruned, r.PrunedBytes)
+		}
+		_, err := io.WriteString(w, text)
+		return err
+	}))
+}
+
+func backUpNode(ctx context.Context, data string, opt daemon.BackupOptions) (*adminapi.BackupReport, error) {
+	var last adminapi.BackupLine
+	err := adminapi.Backup.Follow(ctx, adminapi.Store(data), opt.BackupRequest, func(l adminapi.BackupLine) bool {
+		last = l
+		opt.Progress(l.Copied, l.Total)
+		return l.Done
+	})
+	if err = cmp.Or(err, last.Err()); last.Class != "" {
+		err = last.Class.Errorf("%w", err)
+	}
+	return last.Report, err
+}
+
+func formatSize(n int64) string { return humanize.IBytes(uint64(n)) }
+
+func prunedText(backups int, bytes int64) string {
+	return fmt.Sprintf("pruned %d backups, %s\n", backups, formatSize(bytes))
+}
+
+func listBackups(c *cli.Context) error {
+	if _, err := operands(c); err != nil {
+		return err
+	}
+	list, err := shipping.ListBackups(c.Context, c.String("from"), c.String("key-file"))
+	if err != nil {
+		return err
+	}
+	return show(c, list, func(w io.Writer) error {
+		t := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
+		text := "TIME\tHOST\tSIZE\tADDED\tUNREADABLE\n"
+		for _, b := range list {
+			text += fmt.Sprintf("%s\t%s\t%s\t%s\t%d\n", formatTime(b.Time), terminal.Escape(b.Host), formatSize(b.Bytes), formatSize(b.Added), b.Unreadable)
+		}
+		_, err := io.WriteString(t, text)
+		return cmp.Or(err, t.Flush())
+	})
+}
+
+func verifyBackups(c *cli.Context) error {
+	if _, err := operands(c); err != nil {
+		return err
+	}
+	at, err := parseAt(c.String("at"), time.Now())
+	if err != nil {
+		return err
+	}
+	bar := newBar("verifying")
+	results, err := shipping.VerifyBackups(c.Context, c.String("from"), c.String("key-file"), at, func(done, total int64) { bar.show("verifying", done, total) })
+	if bar.close(); err != nil {
+		return err
+	}
+	text, bad := "", 0
+	for _, v := range results {
+		if len(v.Damaged)+v.Unreadable == 0 {
+			text += fmt.Sprintf("backup %s: complete\n", formatTime(v.Time))
+			continue
+		}
+		bad++
+		text += fmt.Sprintf("backup %s: %d objects missing or damaged, %d chunks were unreadable in the store\n", formatTime(v.Time), len(v.Damaged), v.Unreadable)
+		for _, name := range v.Damaged {
+			text += "  " + name + "\n"
+		}
+	}
+	if bad > 0 {
+		err = failure(exitDamaged, "%d of %d backups are incomplete; delete any listed objects, then run a backup to upload them again", bad, len(results))
+	}
+	return errors.Join(err, show(c, results, func(w io.Writer) error { _, err := io.WriteString(w, text); return err }))
+}
+
+func pruneBackups(c *cli.Context) error {
+	if _, err := operands(c); err != nil {
+		return err
+	}
+	retention, err := parseRetention(c.String("retention"))
+	if err != nil {
+		return err
+	}
+	if *retention == 0 {
+		return usageError("--retention off would keep every backup; give a duration such as 30d")
+	}
+	defer interruptible(c)()
+	p, err := shipping.PruneBackups(c.Context, c.String("from"), c.String("key-file"), *retention)
+	if err != nil {
+		return err
+	}
+	return show(c, p, func(w io.Writer) error { _, err := io.WriteString(w, prunedText(p.Backups, p.Bytes)); return err })
+}

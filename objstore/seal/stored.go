@@ -1,0 +1,23 @@
+package seal
+
+// ReadStored returns an encrypted chunk as it is stored, and needs no key. read
+// fills p with the stored bytes at an offset.
+func ReadStored(read func(off uint32, p []byte) error) ([]byte, error) {
+	b := make([]byte, headSize)
+	if err := read(0, b); err != nil {
+		return nil, err
+	}
+	h, err := parseHead(b)
+	if err != nil {
+		return nil, err
+	}
+	table := make([]byte, h.tableSize())
+	if err := read(headSize, table); err != nil {
+		return nil, err
+	}
+	if err := h.table(table); err != nil {
+		return nil, err
+	}
+	b = make([]byte, h.ends[len(h.ends)-1])
+	return b, read(0, b)
+}

@@ -1,0 +1,247 @@
+package ship
+
+import (
+	"context"
+	"crypto/hmac"
+	"crypto/sha256"
+	"encoding/binary"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"pillarbox/objstore"
+	"pillarbox/objstore/pool"
+	"pillarbox/objstore/seal"
+	"pillarbox/objstore/volume"
+)
+
+const (
+	backupFormat = 1
+	backupEpoch  = 0 // of the owner marker; log shipping starts at 1
+
+	backupPrefix = "backups/"
+	partPrefix   = "parts/"
+	bodyPrefix   = "bodies/"
+
+	transfers = 8 // objects that are read or written at once
+)
+
+// Backup is the manifest of one backup. Its parts are named after their contents
+// and its bodies after their chunks, so backups share the objects that are equal.
+type Backup struct {
+	Format int             `json:"format"`
+	Time   time.Time       `json:"time"` // it contains no later change
+	Host   string          `json:"host"`
+	About  json.RawMessage `json:"about"`
+
+	Parts []string `json:"parts"` // deltas that make the state, in order
+	Index []string `json:"index"` // parts that list the bodies
+
+	Bytes      int64 `json:"bytes"`      // of all its objects
+	Added      int64 `json:"added"`      // bytes that were uploaded for it
+	Unreadable int   `json:"unreadable"` // chunks that were damaged in the store
+}
+
+func backupName(t time.Time) string { return fmt.Sprintf(backupPrefix+"%016x", t.UnixNano()) }
+
+// backupPartName hashes with the key, so that a provider cannot confirm guessed contents.
+func (s *sealer) backupPartName(content []byte) string {
+	mac := hmac.New(sha256.New, s.key)
+	mac.Write([]byte("pillarbox backup part 1"))
+	mac.Write(content)
+	sum := mac.Sum(nil)
+	return fmt.Sprintf(partPrefix+"%02x/%x", sum[0], sum[1:20])
+}
+
+// Lengths maps chunks to the number of bytes that a backup holds of them. The
+// number is 0 for an encrypted chunk, which is always complete.
+type Lengths map[objstore.ChunkID]uint32
+
+func bodyName(id objstore.ChunkID, length uint32) string {
+	return fmt.Sprintf(bodyPrefix+"%s-%08x", pool.Name(id), length)
+}
+
+// Backups is a location that holds the backups of one store.
+type Backups struct {
+	store  pool.Store
+	sealer *sealer
+	mark   Mark
+}
+
+// OpenBackups opens a location. It fails with NotFound if no backup was ever started there.
+func OpenBackups(ctx context.Context, store pool.Store, keys *seal.MasterKeys) (*Backups, error) {
+	b, err := getMark(ctx, store, backupEpoch)
+	if errors.Is(err, objstore.NotFound) {
+		return nil, fmt.Errorf("the location holds no backups: %w", objstore.NotFound)
+	}
+	if err != nil {
+		return nil, err
+	}
+	s, m, err := parseMark(b, backupEpoch, keys)
+	if err != nil {
+		return nil, err
+	}
+	return &Backups{store, s, *m}, nil
+}
+
+// inventory maps the names of a location's objects to their sizes.
+type inventory map[string]int64
+
+func listObjects(ctx context.Context, store pool.Store) (inventory, error) {
+	all := inventory{}
+	if err := pool.Each(ctx, store, func(o pool.Object) error { all[o.Name] = o.Size; return nil }); err != nil {
+		return nil, fmt.Errorf("list the backup location: %w", err)
+	}
+	return all, nil
+}
+
+// times returns the times of the complete backups, oldest first.
+func (all inventory) times() (times []time.Time) {
+	for name := range all {
+		var nanos int64
+		if _, err := fmt.Sscanf(name, backupPrefix+"%x", &nanos); err == nil && backupName(time.Unix(0, nanos)) == name {
+			times = append(times, time.Unix(0, nanos).UTC())
+		}
+	}
+	slices.SortFunc(times, time.Time.Compare)
+	return times
+}
+
+// latest returns the index of the last time that is not after t, or -1.
+func latest(times []time.Time, t time.Time) int {
+	i, exact := slices.BinarySearchFunc(times, t, time.Time.Compare)
+	if exact {
+		return i
+	}
+	return i - 1
+}
+
+// Times returns the times of the complete backups, oldest first.
+func (bs *Backups) Times(ctx context.Context) ([]time.Time, error) {
+	all, err := listObjects(ctx, bs.store)
+	return all.times(), err
+}
+
+// until returns the Times that are not after t, at least one. A zero t selects all.
+func (bs *Backups) until(ctx context.Context, t time.Time) ([]time.Time, error) {
+	times, err := bs.Times(ctx)
+	switch {
+	case err != nil:
+		return nil, err
+	case len(times) == 0:
+		return nil, fmt.Errorf("the location holds no complete backup: %w", objstore.NotFound)
+	case t.IsZero():
+		return times, nil
+	case t.Before(times[0]):
+		return nil, tooEarly(t, times[0])
+	}
+	return times[:latest(times, t)+1], nil
+}
+
+// At returns the latest backup that is not after t. A zero t selects the newest.
+func (bs *Backups) At(ctx context.Context, t time.Time) (*Backup, error) {
+	times, err := bs.until(ctx, t)
+	if err != nil {
+		return nil, err
+	}
+	return bs.Get(ctx, times[len(times)-1])
+}
+
+// Get reads the manifest of the backup with one of the Times.
+func (bs *Backups) Get(ctx context.Context, t time.Time) (*Backup, error) {
+	content, err := bs.object(ctx, backupName(t))
+	if err != nil {
+		return nil, err
+	}
+	b, err := parseBackup(content)
+	if err != nil {
+		return nil, fmt.Errorf("object %s: %w", backupName(t), err)
+	}
+	return b, nil
+}
+
+func parseBackup(content []byte) (*Backup, error) {
+	b := &Backup{}
+	err := json.Unmarshal(content, b) // after a type mismatch, it still sets the other fields
+	if b.Format > backupFormat {
+		return nil, fmt.Errorf("backup of format %d, this program knows %d: %w", b.Format, backupFormat, objstore.Unsupported)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("backup manifest: %w: %w", objstore.Corrupt, err)
+	}
+	return b, nil
+}
+
+// object returns the contents of an object that must exist.
+func (bs *Backups) object(ctx context.Context, name string) ([]byte, error) {
+	content, _, err := bs.sealer.get(ctx, bs.store, name)
+	if errors.Is(err, objstore.NotFound) {
+		err = fmt.Errorf("object %s is missing: %w", name, objstore.Corrupt)
+	}
+	return content, err
+}
+
+// Read calls fn with the deltas in the given parts, in order. Progress counts parts.
+func (bs *Backups) Read(ctx context.Context, parts []string, fn func(volume.Delta) error, progress func(done, total int64)) error {
+	done := 0
+	for names := range slices.Chunk(parts, transfers) {
+		var g errgroup.Group
+		deltas := make([]volume.Delta, len(names))
+		for i, name := range names {
+			g.Go(func() error {
+				content, err := bs.object(ctx, name)
+				if err == nil {
+					deltas[i], err = volume.ParseDelta(content)
+				}
+				return err
+			})
+		}
+		if err := g.Wait(); err != nil {
+			return err
+		}
+		if err := fn(merge(deltas)); err != nil {
+			return err
+		}
+		done += len(names)
+		progress(int64(done), int64(len(parts)))
+	}
+	return nil
+}
+
+// Bodies lists the pooled chunks in a backup.
+func (bs *Backups) Bodies(ctx context.Context, b *Backup) (Lengths, error) {
+	all := Lengths{}
+	return all, bs.Read(ctx, b.Index, func(d volume.Delta) error {
+		for _, w := range d {
+			id, ok := volume.ParseBodyKey(w.Key)
+			if !ok || len(w.Value) != 4 {
+				return fmt.Errorf("invalid entry %x in the index of a backup: %w", w.Key, objstore.Corrupt)
+			}
+			all[id] = binary.BigEndian.Uint32(w.Value)
+		}
+		return nil
+	}, func(int64, int64) {})
+}
+
+// Body returns one of a backup's Bodies as its pool stored it. It fails with Corrupt if the backup lacks it.
+func (bs *Backups) Body(ctx context.Context, all Lengths, id objstore.ChunkID) ([]byte, error) {
+	length, ok := all[id]
+	if !ok {
+		return nil, fmt.Errorf("chunk %v was unreadable when the backup was written: %w", id, objstore.Corrupt)
+	}
+	return bs.object(ctx, bodyName(id, length))
+}
+
+// names returns the objects that a backup needs. After an error, it lacks bodies.
+func (bs *Backups) names(ctx context.Context, b *Backup) ([]string, error) {
+	names := slices.Concat(b.Parts, b.Index)
+	bodies, err := bs.Bodies(ctx, b)
+	for id, length := range bodies {
+		names = append(names, bodyName(id, length))
+	}
+	return names, err
+}
