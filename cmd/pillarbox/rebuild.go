@@ -41,6 +41,8 @@ func rebuildCommand() *cli.Command {
 				return usageError("--account PATH and --to DIR must be used together")
 			case account && (data || dry):
 				return usageError("--account cannot be combined with --data or --dry-run")
+			case !account && c.IsSet("pool"):
+				return usageError("--pool applies only to --account; pass it to 'pillarbox up' after the rebuild")
 			case !account && data == dry:
 				return usageError("rebuild needs --data DIR, or --dry-run, or --account PATH with --to DIR")
 			}

@@ -121,7 +121,7 @@ func (r *restoreTest) tree(dir string) map[string]string {
 			tag := make([]byte, 4)
 			_, _ = unix.Lgetxattr(path, "user.tag", tag) // most files have none
 			b, err = os.ReadFile(path)
-			text += fmt.Sprintln(st.Nlink, tag) + string(b)
+			text += fmt.Sprintf("%d %q\n%s", st.Nlink, tag, b)
 		}
 		all[strings.TrimPrefix(path, dir)] = text
 		return err
