@@ -165,7 +165,7 @@ func findQuotaDir(path string) (adminapi.Target, quota.Dir, error) {
 
 func writeUsage(w io.Writer, list ...quota.Entry) error {
 	t := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
-	fmt.Fprintln(t, "USED\tQUOTA\tUSE%\tFILES\tMAX FILES\tPATH")
+	_, _ = fmt.Fprintln(t, "USED\tQUOTA\tUSE%\tFILES\tMAX FILES\tPATH")
 	for _, e := range list {
 		bytes, percent, files := "-", "-", "-"
 		if e.Limit.Bytes != 0 {
@@ -174,7 +174,7 @@ func writeUsage(w io.Writer, list ...quota.Entry) error {
 		if e.Limit.Files != 0 {
 			files = strconv.FormatUint(e.Limit.Files, 10)
 		}
-		fmt.Fprintf(t, "%s\t%s\t%s\t%d\t%s\t%s\n", humanize.IBytes(e.Used.Bytes), bytes, percent, e.Used.Files, files, terminal.Quote(e.Path))
+		_, _ = fmt.Fprintf(t, "%s\t%s\t%s\t%d\t%s\t%s\n", humanize.IBytes(e.Used.Bytes), bytes, percent, e.Used.Files, files, terminal.Quote(e.Path))
 	}
-	return t.Flush()
+	return t.Flush() // reports a failed write
 }
