@@ -80,7 +80,6 @@ func addPGs(p *objstore.Pool, n int) {
 // readyToSplit reports whether the previous batch has finished and every replica
 // can take part in the next one.
 func readyToSplit(cm *objstore.Map, reports map[int]Report) bool {
-	led := 0
 	for _, o := range cm.OSDs {
 		r, reported := reports[o.ID]
 		if !o.In && !o.Up {
@@ -89,9 +88,8 @@ func readyToSplit(cm *objstore.Map, reports map[int]Report) bool {
 		if !reported || r.Epoch < cm.Epoch || r.Degraded+r.Receiving > 0 || r.Failure != "" || o.Full == objstore.Full {
 			return false
 		}
-		led += r.Leads
 	}
-	return led == cm.Meta().PGs
+	return len(reports) > 0 && leaderless(cm, reports) == 0
 }
 
 // splitNext splits the next batch of metadata groups, if one is due.

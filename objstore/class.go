@@ -31,25 +31,29 @@ func (c DeviceClass) valid() bool { return c == NoClass || c == SSD || c == HDD 
 // Accepts reports whether the pool's device class allows an OSD.
 func (p *Pool) Accepts(o *OSDInfo) bool { return p.Class == NoClass || p.Class == o.Class }
 
+// Location identifies a failure domain.
+type Location struct {
+	rack, host string
+	osd        int
+}
+
+// Location returns the OSD's failure domain of the given kind.
+func (o *OSDInfo) Location(d crush.Domain) Location {
+	switch d {
+	case crush.Rack:
+		return Location{rack: o.Rack}
+	case crush.Host:
+		return Location{rack: o.Rack, host: o.Host}
+	}
+	return Location{osd: o.ID}
+}
+
 // PoolDomains returns the number of failure domains that a pool can be placed in.
 func (m *Map) PoolDomains(p *Pool) int {
-	type domain struct {
-		rack, host string
-		osd        int
-	}
-	found := map[domain]bool{}
+	found := map[Location]bool{}
 	for i := range m.OSDs {
-		o := &m.OSDs[i]
-		if !o.In || o.Weight <= 0 || !p.Accepts(o) {
-			continue
-		}
-		switch p.Domain() {
-		case crush.Rack:
-			found[domain{rack: o.Rack}] = true
-		case crush.Host:
-			found[domain{rack: o.Rack, host: o.Host}] = true
-		default:
-			found[domain{osd: o.ID}] = true
+		if o := &m.OSDs[i]; o.In && o.Weight > 0 && p.Accepts(o) {
+			found[o.Location(p.Domain())] = true
 		}
 	}
 	return len(found)

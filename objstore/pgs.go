@@ -90,7 +90,11 @@ func (p *Pool) growthFault() string {
 }
 
 // Splits returns how often the volumes or chunks of a group have been divided.
-func (p *Pool) Splits(pg uint32) int { return bits.Len32(p.Stride(pg)/uint32(p.InitialPGs())) - 1 }
+func (p *Pool) Splits(pg uint32) int { return SplitCount(p.Stride(pg), uint32(p.InitialPGs())) }
+
+// SplitCount returns how often a group with the given stride has split, in a pool that
+// started with first groups.
+func SplitCount(stride, first uint32) int { return bits.Len32(stride/first) - 1 }
 
 type splitsKey struct{}
 

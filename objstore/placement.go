@@ -127,14 +127,5 @@ func (m *Map) replace(pool *Pool, set []int, from, to int) {
 // share says whether two OSDs are in one failure domain.
 func (m *Map) share(d crush.Domain, a, b int) bool {
 	p, q := m.OSD(a), m.OSD(b)
-	if p == nil || q == nil {
-		return false
-	}
-	switch d {
-	case crush.Rack:
-		return p.Rack == q.Rack
-	case crush.Host:
-		return p.Rack == q.Rack && p.Host == q.Host
-	}
-	return a == b
+	return p != nil && q != nil && p.Location(d) == q.Location(d)
 }

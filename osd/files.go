@@ -106,10 +106,7 @@ func (o *OSD) recount(ctx context.Context) error {
 func (o *OSD) finishRecount(found *totals, suspects [][]byte) error {
 	o.flushMu.Lock()
 	defer o.flushMu.Unlock()
-	if o.flushErr != nil {
-		return o.flushErr
-	}
-	if err := o.roomToFlush(); err != nil {
+	if err := o.canWrite(); err != nil {
 		return err
 	}
 	entries, err := cleanupEntries(o.base, suspects)

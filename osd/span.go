@@ -5,7 +5,6 @@ import (
 	"encoding/binary"
 	"fmt"
 	"math"
-	"math/bits"
 
 	"github.com/dgraph-io/badger/v4"
 
@@ -77,7 +76,7 @@ func (s span) withStride(stride uint32) span {
 }
 
 // splits returns how often the group's volumes have been divided.
-func (s span) splits() int { return bits.Len32(s.stride/s.first) - 1 }
+func (s span) splits() int { return objstore.SplitCount(s.stride, s.first) }
 
 // volumeOfKey returns the volume that a key or key prefix belongs to.
 func volumeOfKey(key []byte) (objstore.VolumeID, bool) {

@@ -4,7 +4,6 @@ import (
 	"slices"
 
 	"pillarbox/objstore"
-	"pillarbox/objstore/crush"
 )
 
 // The map is one etcd value, and every daemon and client receives it. A pair takes
@@ -41,24 +40,13 @@ type router struct {
 
 func newRouter(m *objstore.Map, pool *objstore.Pool) router {
 	r := router{coded: pool.Coding != nil, domains: map[int]int{}}
-	type location struct {
-		rack, host string
-		osd        int
-	}
-	numbers := map[location]int{}
+	numbers := map[objstore.Location]int{}
 	for i := range m.OSDs {
 		o := &m.OSDs[i]
 		if !eligible(pool, o) {
 			continue
 		}
-		at := location{rack: o.Rack}
-		switch pool.Domain() {
-		case crush.Host:
-			at.host = o.Host
-		case crush.OSD:
-			at.osd = o.ID
-		case crush.Rack:
-		}
+		at := o.Location(pool.Domain())
 		if numbers[at] == 0 {
 			numbers[at] = len(numbers) + 1
 		}

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math/bits"
 
 	"pillarbox/objstore"
 )
@@ -36,7 +35,7 @@ func (l *layout) group(v objstore.VolumeID) uint32 {
 }
 
 // splits returns how often a group's volumes have been divided.
-func (l *layout) splits(pg uint32) int { return bits.Len32(l.strides[pg]/l.first) - 1 }
+func (l *layout) splits(pg uint32) int { return objstore.SplitCount(l.strides[pg], l.first) }
 
 // split returns the layout after a group has split, and the new group.
 func (l *layout) split(pg uint32) (next *layout, child uint32) {

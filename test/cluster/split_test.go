@@ -92,7 +92,9 @@ func TestSplit(t *testing.T) {
 		}
 	}
 
-	c.run("pool", "set", "data", "pgs", "256", "--conf", c.admin)
+	if out := c.run("pool", "set", "data", "pgs", "256", "--conf", c.admin); !strings.Contains(out, "pillarbox balancer status") {
+		t.Errorf("pool set does not say how to follow the progress: %q", out)
+	}
 	c.beginSplit(128)
 	c.awaitSplit(128, 3)
 	m.goesOn(c, "after the split")
