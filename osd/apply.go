@@ -59,8 +59,8 @@ func (o *OSD) Apply(ctx context.Context, pg uint32, r objstore.Request, c objsto
 	}
 	o.table.named(c)
 	o.afterApply(delta)
-	if _, ok := c.(objstore.DropVolume); ok {
-		o.expirer.Changed(c.Volume())
+	if err := o.afterTrashChange(pg, c); err != nil {
+		return objstore.Result{}, err
 	}
 	if purge, ok := c.(objstore.Purge); ok {
 		if err := o.reapUnwritten(pg, purge.Inos); err != nil {

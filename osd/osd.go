@@ -89,6 +89,10 @@ type Options struct {
 	// changed here but by Follow.
 	Follows bool
 
+	// ExpireTrash removes trash entries when their retention ends. Tools that check or
+	// restore a store leave it off, because they need a state that does not change.
+	ExpireTrash bool
+
 	// Keep, of a store that is shipped outside, is the position in the log from
 	// which on it was not shipped yet; nil: it is not shipped. See ship.go.
 	Keep *uint64
@@ -265,11 +269,13 @@ func Open(ctx context.Context, opt Options) (*OSD, error) {
 			}
 			return nil
 		})
-		o.run.Go(func() error { o.expirer.Run(runCtx); return nil })
 		o.run.Go(func() error { o.scrubber.RunSchedule(runCtx); return nil })
 		o.run.Go(func() error { o.scrubber.RunRepairs(runCtx); return nil })
 	}
 	o.run.Go(func() error { return o.recountLoop(runCtx) })
+	if opt.ExpireTrash {
+		o.run.Go(func() error { o.expirer.Run(runCtx); return nil })
+	}
 	if opt.Peers != nil {
 		o.run.Go(func() error { return o.tickLoop(runCtx) })
 		o.run.Go(func() error { return o.pullLoop(runCtx) })

@@ -32,6 +32,23 @@ func (o *OSD) trashPolicy() volume.TrashPolicy {
 	return volume.TrashPolicy{Rules: o.Map().Trash, Now: time.Now().UnixNano()}
 }
 
+// afterTrashChange does what the change's delta does not show to be due.
+func (o *OSD) afterTrashChange(pg uint32, c objstore.Change) error {
+	if _, ok := c.(objstore.DropVolume); ok {
+		o.expirer.Changed(c.Volume())
+	}
+	emptied, ok := c.(objstore.EmptyTrash)
+	if !ok {
+		return nil
+	}
+	// Not at the purge: a migration may still reference such a chunk in a trashed file.
+	inos := make([]objstore.Ino, len(emptied.Entries))
+	for i, id := range emptied.Entries {
+		inos[i] = id.Ino
+	}
+	return o.reapUnwritten(pg, inos)
+}
+
 // evictForRoom evicts trash until the disk has room to grow, or no trash is left.
 func (o *OSD) evictForRoom() error {
 	ctx, cancel := context.WithTimeout(o.life, evictionTime)

@@ -162,7 +162,7 @@ func verifyBackups(c *cli.Context) error {
 	if _, err := operands(c); err != nil {
 		return err
 	}
-	at, err := parseAt(c.String("at"), time.Now())
+	at, err := parseTime("at", c.String("at"), time.Now())
 	if err != nil {
 		return err
 	}

@@ -222,6 +222,8 @@ type clusterSpace struct {
 	Used  uint64      `json:"used_bytes"`
 	Free  uint64      `json:"free_bytes"`
 	Pools []poolSpace `json:"pools"`
+
+	Trash *uint64 `json:"trash_bytes,omitempty"` // of one copy; nil while a leader has not reported it
 }
 
 // clusterDF shows the space of a cluster.
@@ -229,7 +231,7 @@ func clusterDF(c *cli.Context) error {
 	var st mon.Status
 	var df clusterSpace
 	return giveAs(c, []string{"status"}, nil, &st, func() any {
-		df = clusterSpace{Total: st.Total, Used: st.Total - st.Free, Free: st.Free}
+		df = clusterSpace{Total: st.Total, Used: st.Total - st.Free, Free: st.Free, Trash: st.TrashBytes()}
 		m := &objstore.Map{Pools: st.Pools, Ratios: st.Ratios}
 		disks, used := map[int]objstore.Disk{}, map[int]uint64{}
 		for _, o := range st.OSDs {
@@ -253,8 +255,8 @@ func clusterDF(c *cli.Context) error {
 		if df.Total > 0 {
 			percent = 100 * float64(df.Used) / float64(df.Total)
 		}
-		fmt.Fprintln(tw, "RAW SIZE\tUSED\tFREE\tUSE%")
-		fmt.Fprintf(tw, "%s\t%s\t%s\t%.0f%%\n\n", humanize.IBytes(df.Total), humanize.IBytes(df.Used), humanize.IBytes(df.Free), percent)
+		fmt.Fprintln(tw, "RAW SIZE\tUSED\tFREE\tUSE%\tTRASH (ONE COPY)")
+		fmt.Fprintf(tw, "%s\t%s\t%s\t%.0f%%\t%s\n\n", humanize.IBytes(df.Total), humanize.IBytes(df.Used), humanize.IBytes(df.Free), percent, sizeIfKnown(df.Trash))
 		fmt.Fprintln(tw, "POOL\tKIND\tSIZE\tUSED (RAW)\tCAPACITY\tMAX AVAIL")
 		for i, p := range df.Pools {
 			used := "-"

@@ -33,9 +33,9 @@ func writeSpace(w io.Writer, st *adminapi.StatusReport) error {
 	if st.Bytes.Total > 0 {
 		percent = 100 * float64(st.Bytes.Used) / float64(st.Bytes.Total)
 	}
-	fmt.Fprintln(tw, "SIZE\tUSED\tAVAIL\tUSE%\tMOUNTED ON")
-	fmt.Fprintf(tw, "%s\t%s\t%s\t%.0f%%\t%s\n\n", humanize.IBytes(st.Bytes.Total), humanize.IBytes(st.Bytes.Used),
-		humanize.IBytes(st.Bytes.Avail), percent, terminal.Quote(st.Mountpoint))
+	fmt.Fprintln(tw, "SIZE\tUSED\tAVAIL\tUSE%\tMOUNTED ON\tTRASH")
+	fmt.Fprintf(tw, "%s\t%s\t%s\t%.0f%%\t%s\t%s\n\n", humanize.IBytes(st.Bytes.Total), humanize.IBytes(st.Bytes.Used),
+		humanize.IBytes(st.Bytes.Avail), percent, terminal.Quote(st.Mountpoint), sizeIfKnown(st.Bytes.Trash))
 	fmt.Fprintln(tw, "POOL\tKIND\tREPLICAS\tMINIMUM\tGROUPS")
 	for _, p := range st.Pools {
 		groups := "-"
@@ -57,4 +57,11 @@ func writeSpace(w io.Writer, st *adminapi.StatusReport) error {
 		fmt.Fprintf(tw, "\nPACKED\tOBJECTS\tFILES\tBYTES\nsince the start\t%d\t%d\t%s\n", p.Packs, p.Files, humanize.IBytes(uint64(p.Bytes)))
 	}
 	return tw.Flush()
+}
+
+func sizeIfKnown(n *uint64) string {
+	if n == nil {
+		return "-"
+	}
+	return humanize.IBytes(*n)
 }

@@ -19,6 +19,15 @@ var examples = map[string][]string{
 		"pillarbox balancer status",
 		"pillarbox balancer off",
 	},
+	"pillarbox trash": {
+		"pillarbox trash ls --headers /mail/example.org/alice",
+		"pillarbox trash restore --since 1h /mail/example.org/alice",
+		"pillarbox trash set /mail 30d",
+	},
+	"pillarbox trash restore": {
+		"pillarbox trash restore /mail/example.org/alice/Maildir/.Projects",
+		"pillarbox trash restore --since 2d --until 1d --to Restored /mail/example.org/alice",
+	},
 	"pillarbox umount": {"pillarbox umount /mail"},
 	"pillarbox import": {
 		"pillarbox import --dry-run /var/vmail /mail",

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -111,7 +112,7 @@ func keyForget(c *cli.Context) error {
 		} else if !top {
 			return usageError("%s is not the mount point; specify the mount point so that all accounts are checked", args[1])
 		}
-		needed, err := keysNeeded(args[1])
+		needed, err := keysNeeded(c.Context, args[1])
 		if err != nil {
 			return err
 		}
@@ -140,7 +141,7 @@ func keyList(c *cli.Context) error {
 		if err != nil {
 			return err
 		}
-		if count, err = keysNeeded(args[0]); err != nil {
+		if count, err = keysNeeded(c.Context, args[0]); err != nil {
 			return err
 		}
 	}
@@ -148,9 +149,9 @@ func keyList(c *cli.Context) error {
 }
 
 // keysNeeded counts, by master key, the volumes of a mount that need it.
-func keysNeeded(point string) (map[string]int, error) {
+func keysNeeded(ctx context.Context, point string) (map[string]int, error) {
 	count := map[string]int{}
-	return count, eachVolume(point, func(_ string, _ objstore.VolumeID, value []byte) error {
+	return count, eachKey(ctx, point, func(_ objstore.VolumeID, value []byte, _ func([]byte) error) error {
 		id, ok, err := seal.WrappedBy(value)
 		if ok {
 			count[id.String()]++
@@ -186,7 +187,7 @@ func keyRewrap(c *cli.Context) error {
 		return err
 	}
 	n, all := 0, 0
-	err = eachVolume(args[0], func(path string, vol objstore.VolumeID, value []byte) error {
+	err = eachKey(c.Context, args[0], func(vol objstore.VolumeID, value []byte, replace func([]byte) error) error {
 		id, ok, err := seal.WrappedBy(value)
 		if err != nil || !ok {
 			return err
@@ -204,7 +205,7 @@ func keyRewrap(c *cli.Context) error {
 			return err
 		}
 		n++
-		return setAttr(path, seal.KeyAttr, wrapped)
+		return replace(wrapped)
 	})
 	if err == nil || n > 0 {
 		fmt.Fprintf(c.App.Writer, "%d of %d keys rewrapped\n", n, all)
@@ -240,7 +241,7 @@ func keyEncrypt(c *cli.Context) error {
 func destroyKeysCommand() *cli.Command {
 	return &cli.Command{
 		Name: "destroy-keys", Usage: "destroy an account's key, making its mail permanently unreadable", ArgsUsage: "PATH",
-		Description: "PATH is the directory of an encrypted account on a mount. Backups may still contain copies of the key; see " +
+		Description: "PATH is the directory of an encrypted account on a mount. Its trash is purged, also if the account was removed. Backups may still contain copies of the key; see " +
 			"docs/encryption.md.",
 		Flags: []cli.Flag{&cli.BoolFlag{Name: "yes", Usage: "confirm this irreversible operation"}},
 		Action: func(c *cli.Context) error {
@@ -248,7 +249,7 @@ func destroyKeysCommand() *cli.Command {
 			if err != nil {
 				return err
 			}
-			if err := destroyKeys(args[0], c.Bool("yes")); err != nil {
+			if err := destroyAccountKeys(c.Context, args[0], c.Bool("yes")); err != nil {
 				return err
 			}
 			return warn(c.App.ErrWriter, "earlier backups and shipped history still contain the account's key until they expire; see docs/backup.md")

@@ -56,6 +56,7 @@ func newApp(stdout, stderr io.Writer) *cli.App {
 			quotaCommand(), usageCommand(),
 			importCommand(), benchCommand(), fsckCommand(), helpCommand(), versionCommand(),
 			initCommand(), monCommand(), osdCommand(), joinCommand(), scrubCommand(), whereCommand(), pgCommand(), s3Command(), keyCommand(), destroyKeysCommand(), verifyCommand(), shipCommand(), backupCommand(), rebuildCommand(),
+			trashCommand(),
 		}, clusterCommands()...),
 		Flags:          []cli.Flag{cli.HelpFlag, &cli.BoolFlag{Name: "version", Usage: "print the version and commit"}},
 		ExitErrHandler: func(*cli.Context, error) {}, // run does it

@@ -23,6 +23,7 @@ func initCommand() *cli.Command {
 			&cli.StringFlag{Name: "peer-addr", Usage: "`HOST:PORT` for traffic between monitors (default: the port after --addr)"},
 			&cli.StringFlag{Name: "name", Value: "a", Usage: "`NAME` of the monitor"},
 			&cli.IntFlag{Name: "volume-depth", Value: node.DefaultVolumeDepth, Usage: "accounts are the directories `N` levels below the mount point; cannot be changed later"},
+			&cli.BoolFlag{Name: "no-trash", Usage: "start with the trash off, so that programs of the first release can join"},
 			&cli.StringFlag{Name: "from", Usage: "convert the stopped single-node store in `DIR` into the cluster's first OSD, without copying mail"},
 			&cli.StringFlag{Name: "osd-addr", Usage: "with --from: `HOST:PORT` that the first OSD will listen on"},
 			confFlag(),
@@ -39,6 +40,9 @@ func initCommand() *cli.Command {
 			if c.IsSet("osd-addr") && !c.IsSet("from") || c.IsSet("volume-depth") && c.IsSet("from") {
 				return usageError("--osd-addr requires --from, and --from cannot be combined with --volume-depth")
 			}
+			if c.IsSet("no-trash") && c.IsSet("from") {
+				return usageError("--from keeps the store's trash rules, and cannot be combined with --no-trash")
+			}
 			return initCluster(c, log)
 		},
 	}
@@ -48,7 +52,7 @@ func initCluster(c *cli.Context, log *slog.Logger) error {
 	dir, conf := c.String("data"), c.String("conf")
 	cluster, err := daemon.InitCluster(c.Context, daemon.InitOptions{
 		Dir: dir, AdminDir: conf, Name: c.String("name"), Addr: c.String("addr"), PeerAddr: c.String("peer-addr"),
-		VolumeDepth: c.Int("volume-depth"), From: c.String("from"), OSDAddr: c.String("osd-addr"), Log: log,
+		VolumeDepth: c.Int("volume-depth"), NoTrash: c.Bool("no-trash"), From: c.String("from"), OSDAddr: c.String("osd-addr"), Log: log,
 	})
 	if err != nil {
 		return err

@@ -60,7 +60,7 @@ func runRebuild(c *cli.Context) error {
 		From: c.String("from"), KeyFile: c.String("key-file"), Dir: store.Data, Account: c.String("account"), To: c.String("to"), Pools: store.Stack.Pools,
 		Log: slog.New(slog.NewTextHandler(c.App.ErrWriter, &slog.HandlerOptions{Level: slog.LevelWarn})),
 	}
-	opt.At, err = parseAt(c.String("at"), time.Now())
+	opt.At, err = parseTime("at", c.String("at"), time.Now())
 	if err := cmp.Or(err, resolve(&opt.Dir), resolve(&opt.To)); err != nil {
 		return err
 	}

@@ -29,8 +29,8 @@ func parseRetention(value string) (*time.Duration, error) {
 	return nil, usageError("--retention %q: must be a duration such as 36h or 30d, or off", value)
 }
 
-// parseAt parses --at: a time in the past, or how long ago it was. It returns zero for "".
-func parseAt(value string, now time.Time) (time.Time, error) {
+// parseTime parses a flag such as --at: a time in the past, or how long ago it was. It returns zero for "".
+func parseTime(flag, value string, now time.Time) (time.Time, error) {
 	if value == "" {
 		return time.Time{}, nil
 	}
@@ -41,12 +41,12 @@ func parseAt(value string, now time.Time) (time.Time, error) {
 		switch t, err := time.ParseInLocation(layout, strings.Replace(value, " ", "T", 1), now.Location()); {
 		case err != nil || t.Unix() <= 0:
 		case t.After(now):
-			return time.Time{}, usageError("--at %q is in the future; it is now %s", value, formatTime(now))
+			return time.Time{}, usageError("--%s %q is in the future; it is now %s", flag, value, formatTime(now))
 		default:
 			return t, nil
 		}
 	}
-	return time.Time{}, usageError("--at %q: must be a time such as \"2026-03-01 14:30\" or 2026-03-01T14:30:00Z, or an age such as 90m", value)
+	return time.Time{}, usageError("--%s %q: must be a time such as \"2026-03-01 14:30\" or 2026-03-01T14:30:00Z, or an age such as 90m", flag, value)
 }
 
 // formatTime prints a time so that --at accepts it.

@@ -18,6 +18,8 @@ type store struct {
 	log []byte
 	cut []int // where the log's entries end
 	now int64
+
+	trash objstore.TrashRules
 }
 
 const startTime = 1_000_000
@@ -33,7 +35,7 @@ func newStore(t testing.TB, vols ...objstore.VolumeID) *store {
 func (s *store) apply(c objstore.Change) (objstore.Result, error) {
 	s.t.Helper()
 	foreseen := s.foresee(c)
-	d, res, err := Apply(&s.v, c, s.now)
+	d, res, err := ApplyWithTrash(&s.v, c, s.now, TrashPolicy{s.trash, s.now})
 	defer func() { foreseen.compare(s.t, &s.v, c, res, err) }()
 	if err != nil {
 		if d != nil || !reflect.DeepEqual(res, objstore.Result{}) {
@@ -330,7 +332,7 @@ func BenchmarkDeliver(b *testing.B) {
 	root := objstore.VolumeRoot(1)
 	tmp, fresh, cur := s.dir(root, "tmp"), s.dir(root, "new"), s.dir(root, "cur")
 	step := func(c objstore.Change) {
-		d, _, err := Apply(&s.v, c, s.now)
+		d, _, err := ApplyWithTrash(&s.v, c, s.now, TrashPolicy{s.trash, s.now})
 		if err != nil {
 			b.Fatal(err)
 		}

@@ -220,7 +220,7 @@ func TestGrowFromThreeToEightOSDs(t *testing.T) {
 // OSD and the monitor to the released program.
 func TestUpgradeBalancer(t *testing.T) {
 	harness.Long(t)
-	c := newCluster(t, 4)
+	c := clusterWithoutTrash(t, 4)
 	monitor, osd := c.all[0], c.all[1]
 	released := func(run func()) {
 		c.bin = harness.ReleasedBinary(t, firstRelease)

@@ -151,7 +151,7 @@ func (c *cluster) sums(mount string, f *chunked) map[string][32]byte {
 // TestChunkSizeS3: uploads in parts, copies and parts of objects, in small chunks.
 func TestChunkSizeS3(t *testing.T) {
 	harness.Long(t)
-	c := newCluster(t, 3)
+	c := clusterWithoutTrash(t, 3)
 	c.healthy(3)
 	c.run("pool", "set", "data", "chunk_size", "64K", "--conf", c.admin)
 	var key struct {

@@ -50,6 +50,7 @@ type cluster struct {
 	all   []*daemon
 
 	osdArgs []string // of every OSD, besides the usual ones
+	noTrash bool     // a deletion frees space at once
 	metrics string   // where mon.a serves them
 	net     *network // each daemon has its host in; nil: all are on this one
 }
@@ -73,7 +74,11 @@ func newCluster(t *testing.T, osds int) *cluster {
 // found makes the first monitor and some OSDs.
 func (c *cluster) found(osds int) {
 	c.t.Helper()
-	if _, err := c.tryOn("mon.a", "init", "--data", c.path("mon.a"), "--addr", c.addr("mon.a"), "--peer-addr", c.addr("mon.a"), "--conf", c.admin); err != nil {
+	args := []string{"init", "--data", c.path("mon.a"), "--addr", c.addr("mon.a"), "--peer-addr", c.addr("mon.a"), "--conf", c.admin}
+	if c.noTrash {
+		args = append(args, "--no-trash")
+	}
+	if _, err := c.tryOn("mon.a", args...); err != nil {
 		c.t.Fatal(err)
 	}
 	c.metrics = harness.FreePort(c.t) // served to its own host only

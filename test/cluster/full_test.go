@@ -49,6 +49,7 @@ func (c *cluster) fill(daemon string, part float64) (free func()) {
 // does not goes on, and so does all when there is room again.
 func TestFull(t *testing.T) {
 	c := bareCluster(t)
+	c.noTrash = true // an eviction would leave a health warning
 	for i := range 3 {
 		c.disk(fmt.Sprint("osd.", i))
 	}

@@ -148,6 +148,8 @@ func TestHealthNamesDamagedFiles(t *testing.T) {
 		for _, name := range files {
 			harness.Eventually(t, "the damaged file is removed", func() bool { return os.Remove(name) == nil })
 		}
+		s.await("purge the trash of /example.org/")
+		harness.Run(t, "trash", "purge", "--yes", filepath.Dir(filepath.Dir(files[0])))
 		s.await("HEALTH_OK")
 	})
 }

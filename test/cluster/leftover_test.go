@@ -19,7 +19,7 @@ import (
 func TestLeftovers(t *testing.T) {
 	harness.Long(t)
 	c := bareCluster(t)
-	c.osdArgs = []string{"--leftover-after", "2s"}
+	c.osdArgs, c.noTrash = []string{"--leftover-after", "2s"}, true
 	c.found(3)
 	c.healthy(3)
 	mount, d := c.mount("mx1")

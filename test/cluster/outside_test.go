@@ -20,7 +20,7 @@ import (
 // TestOutsidePool: two hosts keep large bodies in somebody's bucket and read each
 // other's; what one removes is removed there; a host without the credentials has the rest.
 func TestOutsidePool(t *testing.T) {
-	c := newCluster(t, 3)
+	c := clusterWithoutTrash(t, 3)
 	c.healthy(3)
 	bodies, settings := c.provider()
 	provider := c.all[len(c.all)-1]

@@ -105,7 +105,7 @@ func (c *cluster) refused(why string, args ...string) {
 // TestPools makes a second data pool, chooses it for a domain, and loses an OSD.
 func TestPools(t *testing.T) {
 	harness.Long(t)
-	c := newCluster(t, 3)
+	c := clusterWithoutTrash(t, 3)
 	c.healthy(3)
 	mount, d := c.mount("mx1")
 	before := c.files(filepath.Join(mount, "example.org/old"), 2, 1)

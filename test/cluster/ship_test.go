@@ -92,7 +92,7 @@ func (c *cluster) rebuilt(with []string) (point string, up *daemon) {
 // every message comes back on one host.
 func TestShipped(t *testing.T) {
 	harness.Long(t)
-	c := newCluster(t, 3)
+	c := clusterWithoutTrash(t, 3)
 	c.healthy(3)
 	osds := c.all[1:4]
 	bodies, with, ship := c.outside()
@@ -168,7 +168,7 @@ func TestShipped(t *testing.T) {
 // destroyed, and every message comes back.
 func TestPackedCluster(t *testing.T) {
 	harness.Long(t)
-	c := newCluster(t, 3)
+	c := clusterWithoutTrash(t, 3)
 	c.healthy(3)
 	bodies, with, ship := c.outside()
 	c.run("set", "shipped", "--conf", c.admin)

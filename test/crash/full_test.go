@@ -139,6 +139,7 @@ func TestFull(t *testing.T) {
 	harness.Long(t)
 	d := newDisk(t, smallDisk)
 	n := harness.Start(t, harness.Options{Data: filepath.Join(d.dir, "data")})
+	harness.NoTrash(t, n.Mount)
 	dirs, k := makeMaildirs(t, n.Mount), newKept()
 	fill(t, dirs, func(r *rand.Rand, dir, name string) error {
 		return k.deliver(n.Mount, dir, name, randomBody(r, 60000))
@@ -266,6 +267,7 @@ func TestWriteOver(t *testing.T) {
 func TestLargerThanDisk(t *testing.T) {
 	d := newDisk(t, smallDisk)
 	n := harness.Start(t, harness.Options{Data: filepath.Join(d.dir, "data")})
+	harness.NoTrash(t, n.Mount)
 	before := d.free()
 	path := filepath.Join(n.Mount, "file")
 	for range 3 {

@@ -130,3 +130,10 @@ func (n *Node) cleanup() {
 		n.t.Logf("pillarbox printed:\n%s", log[max(0, len(log)-8000):])
 	}
 }
+
+// NoTrash turns a store's trash off, so that a deletion frees space at once. For a
+// cluster, pass "--conf" and the admin's credentials.
+func NoTrash(t testing.TB, mount string, args ...string) {
+	t.Helper()
+	Run(t, append([]string{"trash", "set", mount, "off"}, args...)...)
+}

@@ -35,7 +35,9 @@ func newHost(t *testing.T, kind string, settings map[string]string, args ...stri
 	t.Helper()
 	keys := filepath.Join(t.TempDir(), "keys")
 	(&host{T: t}).run("key", "create", "--key-file", keys)
-	return openHost(t, kind, settings, keys, "", args...)
+	h := openHost(t, kind, settings, keys, "", args...)
+	harness.NoTrash(t, h.node.Mount) // these tests wait for deleted bodies to leave the pool
+	return h
 }
 
 // openHost starts a host on a data directory; none: on a new one.

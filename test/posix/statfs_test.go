@@ -16,6 +16,7 @@ func TestInodes(t *testing.T) {
 		t.Skip("a plain filesystem counts its own way")
 	}
 	p := newPlace(t)
+	harness.NoTrash(t, p.root)
 	counted := func(want uint64) {
 		t.Helper()
 		var st unix.Statfs_t

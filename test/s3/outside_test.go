@@ -41,6 +41,7 @@ func TestOutsidePool(t *testing.T) {
 	run("key", "create", "--key-file", keys)
 	access := []string{"--key-file", keys, "--pool", "cloud=" + config}
 	n := harness.Start(t, harness.Options{Args: append([]string{"--s3", "off", "--encrypt"}, access...)})
+	harness.NoTrash(t, n.Mount)
 	dir := filepath.Join(n.Mount, "example.org", "alice")
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		t.Fatal(err)

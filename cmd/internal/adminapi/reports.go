@@ -74,6 +74,8 @@ type ByteCounts struct {
 	Total uint64 `json:"total"`
 	Used  uint64 `json:"used"`
 	Avail uint64 `json:"avail"`
+
+	Trash *uint64 `json:"trash,omitempty"` // part of Used; known only to a single-node store
 }
 
 // ShipReport describes log shipping since the start of the process.

@@ -57,6 +57,7 @@ func (s *site) accounts(ctx context.Context, n int) error {
 }
 
 func (s *site) dropAccounts() error {
+	defer purgeTrash(s.domain)
 	for _, w := range s.workers {
 		if err := os.RemoveAll(filepath.Dir(w.maildir)); err != nil {
 			return fmt.Errorf("remove the benchmark's account: %w", err)
@@ -68,6 +69,7 @@ func (s *site) dropAccounts() error {
 
 // remove takes away everything the site made.
 func (s *site) remove() error {
+	defer purgeTrash(s.domain)
 	if err := os.RemoveAll(s.domain); err != nil {
 		return fmt.Errorf("remove the benchmark's files, please remove %s by hand: %w", s.domain, err)
 	}

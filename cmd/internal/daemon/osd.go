@@ -106,7 +106,8 @@ func (d *osdDaemon) open(ctx context.Context, l net.Listener) (err error) {
 	defer func() { err = errors.Join(err, conns.Close()) }()
 	founder := m.Founder == conf.UUID && !conf.Founded
 	o, err := osd.Open(ctx, osd.Options{
-		Dir: filepath.Join(d.opt.Dir, osdData), ID: d.info.ID, Map: m, Log: log, Peers: conns,
+		ExpireTrash: true,
+		Dir:         filepath.Join(d.opt.Dir, osdData), ID: d.info.ID, Map: m, Log: log, Peers: conns,
 		Founder: founder, LeftoverAfter: d.opt.LeftoverAfter, Lost: d.opt.Lost,
 	})
 	if errors.Is(err, osd.ErrForeign) {

@@ -142,8 +142,17 @@ func Describe(ctx context.Context, tree objstore.Tree, inos []objstore.Ino) (lin
 		case err != nil:
 			lines = append(lines, fmt.Sprintf("damaged inode %d, path unknown: %s", uint64(ino), terminal.Escape(err.Error())))
 		default:
-			lines = append(lines, fmt.Sprintf("damaged inode %d, which has been deleted", uint64(ino)))
+			lines = append(lines, fmt.Sprintf("damaged inode %d, which has been deleted%s", uint64(ino), purgeHint(ctx, tree, ino)))
 		}
 	}
 	return lines
+}
+
+// purgeHint says where to look for a deleted file that the trash may keep.
+func purgeHint(ctx context.Context, tree objstore.Tree, ino objstore.Ino) string {
+	account, err := objstore.DirPath(ctx, tree, objstore.VolumeRoot(ino.Volume()))
+	if err != nil {
+		return "; purge the trash of removed accounts"
+	}
+	return "; purge the trash of " + terminal.Quote(account)
 }

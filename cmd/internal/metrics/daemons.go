@@ -46,6 +46,9 @@ func (s Sink) OSD(r mon.Report) {
 	s.Gauge("pillarbox_osd_map_epoch", "epoch of this OSD's cluster map", float64(r.Epoch))
 	s.Gauge("pillarbox_osd_disk_bytes", "disk size in bytes", float64(r.Total))
 	s.Gauge("pillarbox_osd_disk_free_bytes", "disk bytes available to the store", float64(r.Free))
+	if !r.Trash.Counting {
+		s.Gauge("pillarbox_osd_trash_bytes", "bytes in the trash of the accounts that this OSD leads", float64(r.Trash.Bytes))
+	}
 }
 
 // Dropped reports the traffic that a daemon's port rejected.

@@ -96,17 +96,24 @@ func DirOf(point string) (string, error) {
 
 // DirOfFile returns the Dir of the mount that contains path.
 func DirOfFile(path string) (string, error) {
+	e, err := Of(path)
+	dir, _ := e.Dir()
+	return dir, err
+}
+
+// Of returns the Pillarbox mount that holds a path, which need not exist or be resolved.
+func Of(path string) (*Entry, error) {
 	at, err := Resolve(path)
 	if err != nil {
-		return "", err
+		return nil, err
 	}
 	for ; ; at = filepath.Dir(at) {
 		e, err := At(at)
-		if dir, ours := e.Dir(); ours || err != nil {
-			return dir, err
+		if _, ours := e.Dir(); ours || err != nil {
+			return e, err
 		}
 		if e != nil || at == "/" {
-			return "", fault.MountInUse.Errorf("%s is not on a Pillarbox mount", path)
+			return nil, fault.MountInUse.Errorf("%s is not on a Pillarbox mount", path)
 		}
 	}
 }

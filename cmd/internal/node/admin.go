@@ -27,6 +27,7 @@ func (m *mount) adminServer() *adminapi.Server {
 	adminapi.Drop.Serve(s, m.drop)
 	adminapi.ServeProfile(s, m.profile)
 	m.serveQuotas(s)
+	m.serveTrash(s)
 	if m.Local != nil {
 		adminapi.Command.Serve(s, m.command)
 		adminapi.Migrate.Serve(s, m.migrate)
@@ -47,6 +48,9 @@ func (m *mount) status(ctx context.Context, _ none) (*adminapi.StatusReport, err
 	}
 	if m.Local != nil {
 		st.Shipped, st.Packed = m.Local.Shipping.Report(), shipping.Packed(m.Local.packer)
+		if trash := m.Local.OSD.TrashStatus(); trash.Counted {
+			st.Bytes.Trash = &trash.Bytes
+		}
 	}
 	return st, nil
 }
@@ -59,7 +63,11 @@ func (m *mount) awaitRewrap(ctx context.Context, _ none) (none, error) {
 }
 
 func (m *mount) command(ctx context.Context, c adminapi.CommandRequest) (r adminapi.CommandResult, _ error) {
-	r.Failure = adminapi.FailureOf(gateway.Commands(m.Client, m.Command)(ctx, c.Words, c.Options, &r.Answer))
+	err := gateway.Commands(m.Client, m.Command)(ctx, c.Words, c.Options, &r.Answer)
+	if err == nil {
+		err = m.adoptLocalMap(ctx)
+	}
+	r.Failure = adminapi.FailureOf(err)
 	return r, nil
 }
 

@@ -55,6 +55,7 @@ func openLocal(ctx context.Context, d *datadir.Dir, opt StoreOptions) (_ *Local,
 	}()
 	l.mon, err = mon.Open(ctx, mon.Options{
 		Dir: d.File(datadir.MonDir), FSID: d.Info.FSID, VolumeDepth: d.Info.VolumeDepth, Format: d, Log: log,
+		TrashRetention: objstore.DefaultTrashRetention,
 	})
 	if err != nil {
 		return nil, b, err
@@ -66,7 +67,8 @@ func openLocal(ctx context.Context, d *datadir.Dir, opt StoreOptions) (_ *Local,
 		return nil, b, err
 	}
 	l.staged.Store(d.Info.Format >= datadir.StagedFormat)
-	if l.OSD, err = osd.Open(ctx, l.Shipping.OSDOptions(osd.Options{Dir: d.File(datadir.OSDDir), Map: b.Map, Kept: l.staged.Load(), Log: log})); err != nil {
+	osdOpt := osd.Options{Dir: d.File(datadir.OSDDir), Map: b.Map, Kept: l.staged.Load(), ExpireTrash: opt.mounted, Log: log}
+	if l.OSD, err = osd.Open(ctx, l.Shipping.OSDOptions(osdOpt)); err != nil {
 		return nil, b, err
 	}
 	b.OSDs, b.Pools, b.Metrics = client.Embedded(l.OSD), l.openStaged, layer.NewMetrics()

@@ -30,7 +30,7 @@ func (s *Store) Migrate(ctx context.Context, req adminapi.MigrateRequest, progre
 	cm := s.Client.Map()
 	move := poolmove.Options{
 		Store: s.Store, Sealed: s.Store.Sealed, Workers: req.Workers, Progress: progress,
-		Map: cm, Dir: dir.Chain[0], Path: dir.Path, Pool: cm.PoolNamed(req.Pool),
+		Map: cm, Dir: dir.Chain[0], Path: dir.Path, Pool: cm.PoolNamed(req.Pool), Trash: s.Client.NewTrashWalk().Entries,
 	}
 	if s.Local != nil {
 		move.Store = invalidating{s.Store, s.FS}

@@ -94,11 +94,5 @@ func (s *Store) enableQuotas(ctx context.Context) error {
 	if err := s.Command(ctx, mon.EnableQuotasCommand, nil, &mon.Changed{}); err != nil {
 		return err
 	}
-	cm, err := s.latestMap(ctx)
-	if err != nil {
-		return err
-	}
-	err = s.Local.OSD.SetMap(cm)
-	s.Client.SetMap(cm)
-	return err
+	return s.adoptLocalMap(ctx)
 }

@@ -99,6 +99,7 @@ func openUntilSignal(ctx context.Context, d *datadir.Dir, opt MountOptions, sign
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	stop := onSignal(signals, func(sig os.Signal) { cancel(fmt.Errorf("interrupted by signal: %v", sig)) })
+	opt.mounted = true
 	s, err := open(ctx, d, opt.StoreOptions)
 	if err != nil {
 		stop()

@@ -25,6 +25,8 @@ type StoreOptions struct {
 	// For a single-node store.
 	Ship      shipping.Options
 	PackAfter time.Duration // 0 keeps small messages on the local disk
+
+	mounted bool // not opened by a tool
 }
 
 // Store is an open store.
@@ -99,4 +101,14 @@ func (s *Store) Close() error {
 		err = errors.Join(err, s.dir.Unlock())
 	}
 	return err
+}
+
+// adoptLocalMap makes a single-node store use its monitor's current map.
+func (s *Store) adoptLocalMap(ctx context.Context) error {
+	cm, err := s.latestMap(ctx)
+	if err != nil {
+		return err
+	}
+	s.Client.SetMap(cm)
+	return s.Local.OSD.SetMap(cm)
 }

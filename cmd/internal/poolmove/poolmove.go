@@ -30,6 +30,9 @@ type Options struct {
 	Dir    objstore.Ino
 	Path   string // of Dir, in the store
 
+	// Trash returns the trashed files and accounts to visit in a directory. It may be nil.
+	Trash func(ctx context.Context, dir objstore.Ino) ([]objstore.DirEntry, error)
+
 	Workers  int                     // files at a time; 0: 4
 	Progress func(done, total int64) // bytes; called by one at a time; nil: nobody looks
 }

@@ -24,6 +24,17 @@ type file struct {
 
 // entries calls fn for everything in a directory.
 func (r *run) entries(ctx context.Context, dir objstore.Ino, path string, fn func(e *objstore.DirEntry, path string) error) error {
+	if r.opt.Trash != nil {
+		list, err := r.opt.Trash(ctx, dir)
+		if err != nil {
+			return fmt.Errorf("%s: %w", path, err)
+		}
+		for i := range list {
+			if err := fn(&list[i], strings.TrimSuffix(path, "/")+"/"+list[i].Name); err != nil {
+				return err
+			}
+		}
+	}
 	for after := uint64(0); ; {
 		list, err := r.opt.Store.ReadDir(ctx, dir, after, page, false)
 		if objstore.Gone(err) {

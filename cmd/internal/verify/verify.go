@@ -10,6 +10,7 @@ import (
 
 	"pillarbox/cmd/internal/node"
 	"pillarbox/objstore"
+	"pillarbox/objstore/client"
 	"pillarbox/objstore/fault"
 	"pillarbox/objstore/pool"
 	"pillarbox/objstore/ship"
@@ -44,12 +45,13 @@ type verifier struct {
 	s          *node.Store
 	opt        Options
 	pool       *objstore.Pool
+	trash      *client.TrashWalk
 	referenced map[string]bool // object names
 }
 
 // Run reads every body that the store has in an external pool.
 func Run(ctx context.Context, s *node.Store, opt Options) (*Report, error) {
-	v := &verifier{s: s, opt: opt, pool: s.Client.Map().PoolNamed(opt.Pool), referenced: map[string]bool{}}
+	v := &verifier{s: s, opt: opt, pool: s.Client.Map().PoolNamed(opt.Pool), trash: s.Client.NewTrashWalk(), referenced: map[string]bool{}}
 	if v.pool == nil || v.pool.Outside == nil {
 		return nil, fault.Usage.Errorf("there is no external pool %q", opt.Pool)
 	}
@@ -78,19 +80,36 @@ func Run(ctx context.Context, s *node.Store, opt Options) (*Report, error) {
 
 func (v *verifier) dir(ctx context.Context, dir objstore.Ino, path string) error {
 	for e, err := range objstore.Entries(ctx, v.s.Store, dir) {
-		switch {
-		case err != nil:
+		if err != nil {
 			return fmt.Errorf("%s: %w", path, err)
-		case e.Type == objstore.ModeDir:
-			err = v.dir(ctx, e.Ino, path+e.Name+"/")
-		case e.Type == objstore.ModeRegular:
-			err = v.file(ctx, e.Ino, path+e.Name)
 		}
-		if err != nil && !v.deleted(err) {
+		if err := v.entry(ctx, e, path); err != nil {
+			return err
+		}
+	}
+	trashed, err := v.trash.Entries(ctx, dir)
+	if err != nil {
+		return fmt.Errorf("%s: %w", path, err)
+	}
+	for _, e := range trashed {
+		if err := v.entry(ctx, e, path); err != nil && !objstore.Gone(err) { // an entry may expire at any time
 			return err
 		}
 	}
 	return nil
+}
+
+func (v *verifier) entry(ctx context.Context, e objstore.DirEntry, dir string) (err error) {
+	switch e.Type {
+	case objstore.ModeDir:
+		err = v.dir(ctx, e.Ino, dir+e.Name+"/")
+	case objstore.ModeRegular:
+		err = v.file(ctx, e.Ino, dir+e.Name)
+	}
+	if err != nil && v.deleted(err) {
+		return nil
+	}
+	return err
 }
 
 // deleted reports that a file was deleted during the scan of a cluster. In a

@@ -1,0 +1,62 @@
+package adminapi
+
+import (
+	"net/http"
+
+	"pillarbox/objstore"
+)
+
+// The routes of the trash.
+var (
+	TrashRules    = Route[None, TrashSettings]{endpoint{http.MethodGet, "/trash/rules"}, 0}
+	ListTrash     = Route[TrashRequest, Result[[]TrashEntry]]{endpoint{http.MethodPost, "/trash/list"}, 0}
+	StatTrashed   = Route[objstore.Ino, Result[TrashedInode]]{endpoint{http.MethodPost, "/trash/stat"}, 0}
+	ReadTrashed   = Route[ByteRange, Result[[]byte]]{endpoint{http.MethodPost, "/trash/read"}, 0}
+	EmptyTrash    = Route[objstore.EmptyTrash, Result[None]]{endpoint{http.MethodPost, "/trash/empty"}, 0}
+	SetTrashedKey = Route[VolumeKey, Result[None]]{endpoint{http.MethodPost, "/trash/key"}, 0}
+
+	// CopyXattrs copies all extended attributes except an account's key. Some cannot be
+	// set through the kernel.
+	CopyXattrs = Route[InodePair, Result[None]]{endpoint{http.MethodPost, "/trash/xattrs"}, 0}
+)
+
+// TrashSettings are the trash rules and what is needed to change them.
+type TrashSettings struct {
+	Rules       objstore.TrashRules
+	FSID        string
+	VolumeDepth int
+	SingleNode  bool
+}
+
+// TrashRequest asks for the page of a volume's trash that follows an entry.
+type TrashRequest struct {
+	Volume objstore.VolumeID
+	After  objstore.TrashID
+}
+
+// TrashEntry carries an entry's name as bytes, because it need not be UTF-8.
+type TrashEntry struct {
+	Entry objstore.TrashEntry
+	Name  []byte
+}
+
+// TrashedInode describes an inode that may have no name.
+type TrashedInode struct {
+	Attr objstore.Attr
+	Key  []byte // the wrapped key, if it is the top of an encrypted volume
+}
+
+// ByteRange is a part of a file or of a link's target. The response may be shorter.
+type ByteRange struct {
+	Ino      objstore.Ino
+	Off, Len uint64
+}
+
+// VolumeKey is a wrapped key.
+type VolumeKey struct {
+	Volume objstore.VolumeID
+	Key    []byte
+}
+
+// InodePair is the source and the target of a copy.
+type InodePair struct{ From, To objstore.Ino }

@@ -1,0 +1,97 @@
+package node
+
+import (
+	"context"
+	"errors"
+
+	"pillarbox/cmd/internal/adminapi"
+	"pillarbox/objstore"
+	"pillarbox/objstore/seal"
+)
+
+func (m *mount) serveTrash(s *adminapi.Server) {
+	adminapi.TrashRules.Serve(s, func(ctx context.Context, _ none) (adminapi.TrashSettings, error) {
+		cm, err := m.latestMap(ctx)
+		if err != nil {
+			return adminapi.TrashSettings{}, err
+		}
+		return adminapi.TrashSettings{Rules: cm.Trash, FSID: cm.FSID, VolumeDepth: cm.VolumeDepth, SingleNode: m.Local != nil}, nil
+	})
+	adminapi.ListTrash.Serve(s, func(ctx context.Context, r adminapi.TrashRequest) (adminapi.Result[[]adminapi.TrashEntry], error) {
+		entries, err := m.Client.Trash(ctx, r.Volume, r.After)
+		page := make([]adminapi.TrashEntry, len(entries))
+		for i, e := range entries {
+			page[i].Name, e.Name = []byte(e.Name), ""
+			page[i].Entry = e
+		}
+		return adminapi.ResultOf(page, err)
+	})
+	adminapi.StatTrashed.Serve(s, func(ctx context.Context, ino objstore.Ino) (adminapi.Result[adminapi.TrashedInode], error) {
+		return adminapi.ResultOf(m.statTrashed(ctx, ino))
+	})
+	adminapi.ReadTrashed.Serve(s, func(ctx context.Context, r adminapi.ByteRange) (adminapi.Result[[]byte], error) {
+		return adminapi.ResultOf(m.readTrashed(ctx, r))
+	})
+	adminapi.EmptyTrash.Serve(s, func(ctx context.Context, c objstore.EmptyTrash) (adminapi.Result[none], error) {
+		for {
+			if res, err := m.Store.Store.Apply(ctx, c, objstore.Committed); err != nil || res.Orphan == 0 {
+				return adminapi.ResultOf(none{}, err)
+			}
+		}
+	})
+	adminapi.SetTrashedKey.Serve(s, func(ctx context.Context, k adminapi.VolumeKey) (adminapi.Result[none], error) {
+		return adminapi.ResultOf(none{}, m.FS.SetXattr(ctx, objstore.SetXattr{Ino: objstore.VolumeRoot(k.Volume), Name: seal.KeyAttr, Value: k.Key}))
+	})
+	adminapi.CopyXattrs.Serve(s, func(ctx context.Context, p adminapi.InodePair) (adminapi.Result[none], error) {
+		return adminapi.ResultOf(none{}, m.copyXattrs(ctx, p.From, p.To))
+	})
+}
+
+func (s *Store) statTrashed(ctx context.Context, ino objstore.Ino) (inode adminapi.TrashedInode, err error) {
+	if inode.Attr, err = s.Client.GetAttr(ctx, ino); err != nil {
+		return inode, err
+	}
+	if inode.Key, err = s.Client.GetXattr(ctx, ino, seal.KeyAttr); errors.Is(err, objstore.NoAttr) {
+		err = nil
+	}
+	return inode, err
+}
+
+func (s *Store) readTrashed(ctx context.Context, r adminapi.ByteRange) ([]byte, error) {
+	a, err := s.FS.GetAttr(ctx, r.Ino)
+	if err != nil {
+		return nil, err
+	}
+	if a.Mode&objstore.ModeType == objstore.ModeSymlink {
+		target, err := s.FS.Readlink(ctx, r.Ino)
+		return []byte(target), err
+	}
+	h, err := s.FS.Open(ctx, r.Ino)
+	if err != nil {
+		return nil, err
+	}
+	defer h.Release()
+	data := make([]byte, min(r.Len, objstore.ChunkSize))
+	n, err := h.Read(ctx, data, r.Off)
+	return data[:n], err
+}
+
+func (s *Store) copyXattrs(ctx context.Context, from, to objstore.Ino) error {
+	names, err := s.Client.ListXattr(ctx, from)
+	if err != nil {
+		return err
+	}
+	for _, name := range names {
+		if name == seal.KeyAttr {
+			continue
+		}
+		value, err := s.Client.GetXattr(ctx, from, name)
+		if err == nil {
+			err = s.FS.SetXattr(ctx, objstore.SetXattr{Ino: to, Name: name, Value: value})
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}

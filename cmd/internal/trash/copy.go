@@ -1,0 +1,83 @@
+package trash
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"strings"
+
+	"golang.org/x/sys/unix"
+
+	"pillarbox/cmd/internal/adminapi"
+	"pillarbox/objstore"
+)
+
+// copyFile gives a copy of a trashed file a name. The copy appears complete or not at
+// all. The error is unix.EEXIST itself if the name is taken.
+func (m *Mount) copyFile(ctx context.Context, f *file, dirPath, name string) error {
+	dir, err := m.openDir(dirPath)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = dir.Close() }() // the caller syncs it
+	if f.Attr.Mode&objstore.ModeType == objstore.ModeSymlink {
+		return m.copySymlink(ctx, f, dir, name)
+	}
+	return m.createFile(ctx, dir, name, f.Attr, func(out *os.File) error { return m.read(ctx, out, f, f.Attr.Size) })
+}
+
+// createFile writes a file without a name, and then links it.
+func (m *Mount) createFile(ctx context.Context, dir *os.File, name string, like objstore.Attr, fill func(*os.File) error) error {
+	out, err := openAt(dir, ".", unix.O_TMPFILE|unix.O_WRONLY, 0o600)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = out.Close() }() // Sync has reported the write errors
+	if err := fill(out); err != nil {
+		return err
+	}
+	if err := errors.Join(out.Sync(), m.copyMetadata(ctx, out, like)); err != nil {
+		return err
+	}
+	self := fmt.Sprint("/proc/self/fd/", out.Fd())
+	if err := unix.UtimesNano(self, timesOf(like)); err != nil {
+		return fmt.Errorf("set the times: %w", err)
+	}
+	return unix.Linkat(unix.AT_FDCWD, self, int(dir.Fd()), name, unix.AT_SYMLINK_FOLLOW)
+}
+
+func timesOf(a objstore.Attr) []unix.Timespec {
+	return []unix.Timespec{unix.NsecToTimespec(a.Atime), unix.NsecToTimespec(a.Mtime)}
+}
+
+// copyMetadata sets the owner, the mode and the extended attributes.
+func (m *Mount) copyMetadata(ctx context.Context, to *os.File, from objstore.Attr) error {
+	if err := to.Chown(int(from.Uid), int(from.Gid)); err != nil {
+		return err
+	}
+	if err := unix.Fchmod(int(to.Fd()), from.Mode&0o7777); err != nil || !from.HasXattr {
+		return os.NewSyscallError("chmod", err)
+	}
+	var st unix.Stat_t
+	if err := unix.Fstat(int(to.Fd()), &st); err != nil {
+		return os.NewSyscallError("stat", err)
+	}
+	_, err := adminapi.Unpack(adminapi.CopyXattrs.Call(ctx, m.Target, adminapi.InodePair{From: from.Ino, To: objstore.Ino(st.Ino)}))
+	return err
+}
+
+func (m *Mount) copySymlink(ctx context.Context, f *file, dir *os.File, name string) error {
+	var target strings.Builder
+	err := m.read(ctx, &target, f, objstore.MaxSymlink)
+	if err == nil {
+		err = unix.Symlinkat(target.String(), int(dir.Fd()), name)
+	}
+	if err == nil {
+		err = unix.Fchownat(int(dir.Fd()), name, int(f.Attr.Uid), int(f.Attr.Gid), unix.AT_SYMLINK_NOFOLLOW)
+	}
+	if err == nil {
+		err = unix.UtimesNanoAt(int(dir.Fd()), name, timesOf(f.Attr), unix.AT_SYMLINK_NOFOLLOW)
+	}
+	return err
+}

@@ -1,0 +1,163 @@
+package trash
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+
+	"golang.org/x/sys/unix"
+
+	"pillarbox/objstore"
+)
+
+// maildirParts are in the order of their creation. Dovecot takes a directory with cur
+// for a complete folder.
+var maildirParts = []string{"tmp", "new", "cur"}
+
+// ensure creates a removed directory and those above it, unless their names exist.
+func (r *restore) ensure(ctx context.Context, d *directory) error {
+	err, tried := r.ready[d]
+	if tried || d.parent == nil {
+		return err
+	}
+	if err = r.ensure(ctx, d.parent); err == nil {
+		if err, tried = r.ready[d]; tried { // as a part of its folder
+			return err
+		}
+		r.ready[d] = nil
+		err = r.create(ctx, d)
+	}
+	if r.ready[d] = err; err == nil {
+		r.gone.finish(d)
+	}
+	return err
+}
+
+func (r *restore) create(ctx context.Context, d *directory) error {
+	if r.DryRun {
+		if _, _, err := lstat(d.path); isMissing(err) {
+			r.result.Directories++
+		}
+		return nil
+	}
+	if !d.removed() {
+		if filepath.Dir(d.path) == d.parent.path {
+			return nil
+		}
+		return r.makeLike(ctx, d.parent.path, lostDir, filepath.Base(d.path))
+	}
+	made, err := r.makeDir(ctx, d.parent.path, filepath.Base(d.path), d.attr)
+	if err == nil {
+		err = r.checkEncryption(ctx, d.attr.Ino.Volume(), d.path)
+	}
+	if made && errors.Is(err, errNotEncrypted) {
+		return errors.Join(err, r.inDir(d.parent.path, func(dir *os.File) error {
+			return unix.Unlinkat(int(dir.Fd()), filepath.Base(d.path), unix.AT_REMOVEDIR)
+		}))
+	}
+	if err == nil && made {
+		r.result.Directories++
+		err = r.restoreControl(ctx, d)
+	}
+	for _, part := range maildirParts {
+		i := slices.IndexFunc(d.children, func(c *directory) bool { return filepath.Base(c.path) == part })
+		if err == nil && i >= 0 && d.isMaildir() {
+			err = r.ensure(ctx, d.children[i])
+		}
+	}
+	if err == nil && made { // before its entry leaves the trash
+		err = errors.Join(r.inDir(d.path, (*os.File).Sync), r.inDir(d.parent.path, (*os.File).Sync))
+	}
+	return err
+}
+
+// restoreControl gives a new directory its mail server's files. Dovecot rebuilds a
+// Maildir's indexes, and it marks the index of a folder that it deletes as unusable.
+func (r *restore) restoreControl(ctx context.Context, d *directory) error {
+	for _, f := range d.control {
+		if f.isIndex() && (d.isMaildir() || d.byServer) {
+			continue
+		}
+		if err := r.copyFile(ctx, f, d.path, f.Name); err != nil && !errors.Is(err, unix.EEXIST) {
+			return fmt.Errorf("restore %s: %w", f.path(), err)
+		}
+	}
+	return nil
+}
+
+// makeDir creates a directory with the owner, mode and extended attributes of another.
+func (r *restore) makeDir(ctx context.Context, parent, name string, like objstore.Attr) (made bool, _ error) {
+	err := r.inDir(parent, func(dir *os.File) error {
+		if err := unix.Mkdirat(int(dir.Fd()), name, 0o700); errors.Is(err, unix.EEXIST) {
+			return nil
+		} else if err != nil {
+			return &os.PathError{Op: "mkdir", Path: filepath.Join(parent, name), Err: err}
+		}
+		made = true
+		sub, err := openAt(dir, name, unix.O_DIRECTORY, 0)
+		if err != nil {
+			return err
+		}
+		return errors.Join(r.copyMetadata(ctx, sub, like), sub.Close())
+	})
+	return made, err
+}
+
+// makeLike creates nested directories with the owner and mode of the existing one.
+func (r *restore) makeLike(ctx context.Context, existing string, names ...string) error {
+	like, err := attrOf(existing)
+	for _, name := range names {
+		if err == nil {
+			_, err = r.makeDir(ctx, existing, name, like)
+		}
+		existing = filepath.Join(existing, name)
+	}
+	return err
+}
+
+// attrOf returns a live file's owner and mode.
+func attrOf(path string) (objstore.Attr, error) {
+	var st unix.Stat_t
+	if err := unix.Lstat(path, &st); err != nil {
+		return objstore.Attr{}, &os.PathError{Op: "stat", Path: path, Err: err}
+	}
+	return objstore.Attr{Mode: st.Mode, Uid: st.Uid, Gid: st.Gid}, nil
+}
+
+var errNotEncrypted = errors.New("the mail is encrypted, but the account to restore it to is not; " +
+	"run 'pillarbox key encrypt' on the domain and move any unencrypted account away")
+
+// checkEncryption keeps a restore from storing encrypted mail as plain text.
+func (r *restore) checkEncryption(ctx context.Context, from objstore.VolumeID, dir string) error {
+	if r.DryRun {
+		return nil
+	}
+	ino, _, err := lstat(dir)
+	if err != nil || ino.Volume() == from {
+		return err
+	}
+	source, err := r.isEncrypted(ctx, from)
+	if err != nil || !source {
+		return err
+	}
+	if target, err := r.isEncrypted(ctx, ino.Volume()); err != nil || target {
+		return err
+	}
+	return errNotEncrypted
+}
+
+func (r *restore) isEncrypted(ctx context.Context, vol objstore.VolumeID) (bool, error) {
+	encrypted, known := r.encrypted[vol]
+	if !known {
+		root, err := r.inode(ctx, objstore.VolumeRoot(vol))
+		if err != nil {
+			return false, fmt.Errorf("read the key of volume %d: %w", vol, err)
+		}
+		encrypted = root.Key != nil
+		r.encrypted[vol] = encrypted
+	}
+	return encrypted, nil
+}

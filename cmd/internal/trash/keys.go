@@ -1,0 +1,43 @@
+package trash
+
+import (
+	"context"
+	"errors"
+
+	"pillarbox/cmd/internal/adminapi"
+	"pillarbox/objstore"
+)
+
+// RemovedAccount is an encrypted account that exists only in the trash.
+type RemovedAccount struct {
+	Path   string
+	Volume objstore.VolumeID
+	Key    []byte // the value of seal.KeyAttr
+}
+
+// RemovedKeys lists the removed encrypted accounts at or below the path.
+func (m *Mount) RemovedKeys(ctx context.Context) (list []RemovedAccount, _ error) {
+	_, accounts, err := m.rootTree(ctx)
+	if err != nil {
+		return nil, err
+	}
+	for _, a := range accounts {
+		if !a.top.removed() || !m.selects(Period{}, a.top.path, a.top.deleted) {
+			continue
+		}
+		inode, err := m.inode(ctx, objstore.VolumeRoot(a.volume))
+		if err != nil && !errors.Is(err, objstore.Stale) {
+			return nil, err
+		}
+		if inode.Key != nil {
+			list = append(list, RemovedAccount{a.top.path, a.volume, inode.Key})
+		}
+	}
+	return list, nil
+}
+
+// SetKey rewraps or destroys the key of a removed account.
+func (m *Mount) SetKey(ctx context.Context, vol objstore.VolumeID, key []byte) error {
+	_, err := adminapi.Unpack(adminapi.SetTrashedKey.Call(ctx, m.Target, adminapi.VolumeKey{Volume: vol, Key: key}))
+	return err
+}

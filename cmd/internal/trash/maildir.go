@@ -1,0 +1,177 @@
+package trash
+
+import (
+	"context"
+	"errors"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+	"unicode"
+
+	"github.com/emersion/go-imap/utf7"
+	"golang.org/x/sys/unix"
+
+	"pillarbox/cmd/internal/mountpoint"
+	"pillarbox/objstore"
+	"pillarbox/objstore/fault"
+)
+
+const flagsMark = ":2,"
+
+// Folder is the Maildir folder that restored messages go to.
+type Folder struct {
+	path string // of a folder's directory
+	name string // of a Maildir++ folder's directory in each message's own Maildir; "." for INBOX
+}
+
+// ParseFolder takes a folder's name as an IMAP client shows it, or an absolute path.
+func ParseFolder(s string) (Folder, error) {
+	if filepath.IsAbs(s) {
+		path, err := mountpoint.Resolve(s)
+		return Folder{path: path}, err
+	}
+	if strings.EqualFold(s, "INBOX") {
+		return Folder{name: "."}, nil
+	}
+	levels := strings.ReplaceAll(strings.TrimPrefix(s, "."), "/", ".")
+	name, err := utf7.Encoding.NewEncoder().String("." + levels)
+	if err != nil || objstore.CheckName(name) != nil || strings.ContainsFunc(s, unicode.IsControl) || slices.Contains(strings.Split(levels, "."), "") {
+		return Folder{}, fault.Usage.Errorf("folder %q: must be a name such as Restored or Archive/2026, or an absolute path", s)
+	}
+	return Folder{name: name}, nil
+}
+
+func (f Folder) isSet() bool { return f != Folder{} }
+
+func (f Folder) check(m *Mount) error {
+	if f.path == "" {
+		return nil
+	}
+	parent, _, err := lstat(filepath.Dir(f.path))
+	if err != nil {
+		return err
+	}
+	self, _, _ := lstat(f.path) // it may be an account itself
+	if !mountpoint.Within(f.path, m.top.Name()) || parent.Volume() == objstore.RootVolume && self.Volume() == objstore.RootVolume {
+		return fault.Usage.Errorf("folder %s is not in an account below %s", f.path, m.top.Name())
+	}
+	return nil
+}
+
+// folder is a live Maildir folder that receives messages.
+type folder struct {
+	path     string
+	messages map[string]bool          // names without flags
+	letters  map[*directory]letterMap // by the folder that messages come from
+	err      error
+}
+
+// planMessage is plan for a message. Its flags may differ from those of a message that
+// exists, and its keyword letters are valid only in its old folder.
+func (r *restore) planMessage(ctx context.Context, j *job) error {
+	source := j.file.dir.parent
+	path, err := r.prepareFolder(ctx, j.file.dir)
+	if err != nil {
+		return err
+	}
+	j.dir = filepath.Join(path, filepath.Base(j.dir))
+	to := r.folders[path]
+	if to == nil {
+		to = &folder{path: path, messages: map[string]bool{}, letters: map[*directory]letterMap{}}
+		r.folders[path], to.err = to, r.readFolder(to)
+	}
+	base, flags, hasFlags := strings.Cut(j.name, flagsMark)
+	if to.err != nil {
+		return to.err
+	} else if to.messages[base] {
+		return unix.EEXIST
+	}
+	to.messages[base] = true
+	if !r.KeepDeleted {
+		flags = strings.ReplaceAll(flags, "T", "")
+	}
+	if strings.ContainsFunc(flags, isKeywordLetter) && !r.DryRun && (source.removed() || source.path != path) {
+		if flags, err = r.translateKeywords(ctx, flags, source, to); err != nil {
+			return err
+		}
+	}
+	if hasFlags {
+		j.name = base + flagsMark + flags
+	}
+	return nil
+}
+
+// prepareFolder creates the folder for the messages of a cur or new directory, and returns its path.
+func (r *restore) prepareFolder(ctx context.Context, dir *directory) (path string, err error) {
+	maildir := dir.parent
+	if !r.To.isSet() {
+		return maildir.path, r.ensure(ctx, dir)
+	}
+	if path = r.To.path; path == "" {
+		if strings.HasPrefix(filepath.Base(maildir.path), ".") && maildir.parent != nil && !r.isMaildirTop(maildir) {
+			maildir = maildir.parent
+		}
+		path, err = filepath.Join(maildir.path, r.To.name), r.ensure(ctx, maildir)
+	}
+	if err != nil || r.DryRun || r.folders[path] != nil {
+		return path, err
+	}
+	err = r.makeLike(ctx, filepath.Dir(path), filepath.Base(path))
+	if err == nil && strings.HasPrefix(filepath.Base(path), ".") {
+		err = r.markFolder(ctx, path)
+	}
+	for _, part := range maildirParts {
+		if err == nil {
+			err = r.makeLike(ctx, path, part)
+		}
+	}
+	return path, err
+}
+
+// isMaildirTop tells a Maildir such as ~/.maildir from a Maildir++ folder.
+func (r *restore) isMaildirTop(d *directory) bool {
+	_, _, err := lstat(filepath.Join(d.parent.path, "cur"))
+	return err != nil && !d.parent.isMaildir()
+}
+
+// markFolder creates the empty file that identifies a Maildir++ folder.
+func (r *restore) markFolder(ctx context.Context, path string) error {
+	like, err := fileAttrIn(path)
+	if err != nil {
+		return err
+	}
+	err = r.inDir(path, func(dir *os.File) error {
+		return r.createFile(ctx, dir, "maildirfolder", like, func(*os.File) error { return nil })
+	})
+	if errors.Is(err, unix.EEXIST) {
+		return nil
+	}
+	return err
+}
+
+// fileAttrIn returns the attributes for a new file in a directory.
+func fileAttrIn(dir string) (objstore.Attr, error) {
+	a, err := attrOf(dir)
+	a.Mode, a.Mtime = a.Mode&0o666, time.Now().UnixNano()
+	a.Atime = a.Mtime
+	return a, err
+}
+
+func (r *restore) readFolder(f *folder) error {
+	for _, part := range []string{"new", "cur"} { // messages move in this order
+		err := r.inDir(filepath.Join(f.path, part), func(dir *os.File) error {
+			names, err := dir.Readdirnames(-1)
+			for _, name := range names {
+				base, _, _ := strings.Cut(name, flagsMark)
+				f.messages[base] = true
+			}
+			return err
+		})
+		if err != nil && !errors.Is(err, unix.ENOENT) {
+			return err
+		}
+	}
+	return nil
+}

@@ -1,0 +1,154 @@
+// Package trash lists, restores and purges deleted files. The mount's process supplies
+// the entries and their contents. Everything else goes through the kernel, as a mail server's own
+// calls do, so caches, quotas and inotify need no special case.
+package trash
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"golang.org/x/sys/unix"
+
+	"pillarbox/cmd/internal/adminapi"
+	"pillarbox/cmd/internal/mountpoint"
+	"pillarbox/objstore"
+	"pillarbox/objstore/fault"
+)
+
+// Mount is a path on a mount. The path need not exist.
+type Mount struct {
+	Path   string // absolute, without symbolic links
+	Target adminapi.Target
+
+	top *os.File // the root of the store
+}
+
+// Open finds the mount of a path.
+func Open(path string) (*Mount, error) {
+	path, err := mountpoint.Resolve(path)
+	if err != nil {
+		return nil, err
+	}
+	e, err := mountpoint.Of(path)
+	if err != nil {
+		return nil, err
+	}
+	if ino, _, err := lstat(e.Point); err != nil {
+		return nil, err
+	} else if ino != objstore.VolumeRoot(objstore.RootVolume) {
+		return nil, fault.Usage.Errorf("%s is a bind mount of a subdirectory; give the path on the original mount", e.Point)
+	}
+	dir, _ := e.Dir()
+	top, err := os.Open(e.Point)
+	return &Mount{Path: path, Target: func() (string, error) { return dir, nil }, top: top}, err
+}
+
+// Close releases the mount.
+func (m *Mount) Close() { _ = m.top.Close() } // it was only read
+
+// lstat returns an inode's number, and its link count if it is a directory.
+func lstat(path string) (ino objstore.Ino, dirLinks uint64, err error) {
+	var st unix.Stat_t
+	if err := unix.Lstat(path, &st); err != nil {
+		return 0, 0, &os.PathError{Op: "stat", Path: path, Err: err}
+	}
+	if st.Mode&unix.S_IFMT == unix.S_IFDIR {
+		dirLinks = uint64(st.Nlink) //nolint:unconvert // 32 bits on some architectures
+	}
+	return objstore.Ino(st.Ino), dirLinks, nil
+}
+
+func isMissing(err error) bool {
+	return errors.Is(err, unix.ENOENT) || errors.Is(err, unix.ENOTDIR) || errors.Is(err, unix.ESTALE)
+}
+
+func (m *Mount) entries(ctx context.Context, vol objstore.VolumeID) (all []objstore.TrashEntry, _ error) {
+	for req := (adminapi.TrashRequest{Volume: vol}); ; {
+		page, err := adminapi.Unpack(adminapi.ListTrash.Call(ctx, m.Target, req))
+		if err != nil {
+			return nil, err
+		}
+		for _, e := range page {
+			e.Entry.Name, req.After = string(e.Name), e.Entry.TrashID
+			all = append(all, e.Entry)
+		}
+		if len(page) < objstore.MaxTrashBatch {
+			return all, nil
+		}
+	}
+}
+
+func (m *Mount) inode(ctx context.Context, ino objstore.Ino) (adminapi.TrashedInode, error) {
+	return adminapi.Unpack(adminapi.StatTrashed.Call(ctx, m.Target, ino))
+}
+
+func (m *Mount) remove(ctx context.Context, vol objstore.VolumeID, ids []objstore.TrashID) error {
+	for batch := range slices.Chunk(ids, objstore.MaxTrashBatch) {
+		if _, err := adminapi.Unpack(adminapi.EmptyTrash.Call(ctx, m.Target, objstore.EmptyTrash{Vol: vol, Entries: batch})); err != nil {
+			return fmt.Errorf("remove entries from the trash: %w", err)
+		}
+	}
+	return nil
+}
+
+// read copies a trashed file, or the target of a trashed symbolic link, up to limit bytes.
+func (m *Mount) read(ctx context.Context, w io.Writer, f *file, limit uint64) error {
+	for off, end := uint64(0), min(limit, f.Attr.Size); off < end; {
+		data, err := adminapi.Unpack(adminapi.ReadTrashed.Call(ctx, m.Target, adminapi.ByteRange{Ino: f.Ino, Off: off, Len: end - off}))
+		switch {
+		case errors.Is(err, objstore.Stale):
+			return errors.New("the file is no longer in the trash")
+		case err == nil && len(data) == 0:
+			return fmt.Errorf("only %d of %d bytes could be read", off, f.Attr.Size)
+		case err == nil:
+			_, err = w.Write(data)
+		}
+		if err != nil {
+			return err
+		}
+		off += uint64(len(data))
+	}
+	return nil
+}
+
+// openDir opens a directory of the mount. It follows no symbolic link, because users
+// can create links to other accounts.
+func (m *Mount) openDir(path string) (*os.File, error) {
+	dir, err := openAt(m.top, ".", unix.O_DIRECTORY, 0)
+	for name := range strings.SplitSeq(strings.TrimPrefix(path, m.top.Name()), "/") {
+		if err == nil && name != "" {
+			parent := dir
+			dir, err = openAt(parent, name, unix.O_DIRECTORY, 0)
+			_ = parent.Close() // it was only read
+		}
+	}
+	return dir, err
+}
+
+func openAt(dir *os.File, name string, flags int, mode uint32) (*os.File, error) {
+	path := filepath.Join(dir.Name(), name)
+	// O_NONBLOCK keeps a FIFO in place of a file from blocking the call.
+	fd, err := unix.Openat(int(dir.Fd()), name, flags|unix.O_NOFOLLOW|unix.O_CLOEXEC|unix.O_NONBLOCK, mode)
+	if err == nil {
+		err = unix.SetNonblock(fd, false) // else the runtime polls the descriptor
+	}
+	if err != nil {
+		return nil, &os.PathError{Op: "open", Path: path, Err: err}
+	}
+	return os.NewFile(uintptr(fd), path), nil
+}
+
+// inDir calls fn with a directory of the mount.
+func (m *Mount) inDir(path string, fn func(dir *os.File) error) error {
+	dir, err := m.openDir(path)
+	if err != nil {
+		return err
+	}
+	return errors.Join(fn(dir), dir.Close())
+}

@@ -1,0 +1,168 @@
+package trash
+
+import (
+	"context"
+	"errors"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"golang.org/x/sync/errgroup"
+	"golang.org/x/sys/unix"
+
+	"pillarbox/objstore"
+)
+
+const (
+	copyWorkers = 8
+	// A batch of files is copied and synced before its entries leave the trash, so it
+	// bounds the extra space that a restore needs.
+	batchFiles = 256
+	batchBytes = 32 << 20
+)
+
+// RestoreOptions configure Restore.
+type RestoreOptions struct {
+	Period
+	To          Folder // the zero value restores each file to its own directory
+	KeepDeleted bool   // keep the Maildir flag T, which an IMAP expunge leaves behind
+	DryRun      bool
+	Progress    func(done, total int64) // files, of the accounts reached so far
+}
+
+// Restored is the outcome of Restore. Each Item has the path that it was restored to.
+type Restored struct {
+	Restored []Item `json:"restored"`
+	Existing []Item `json:"existing"` // left in the trash, because the name is taken
+	Failed   []Item `json:"failed"`   // left in the trash
+
+	Directories int `json:"directories"` // created
+}
+
+type restore struct {
+	*Mount
+	RestoreOptions
+	result  Restored
+	gone    removal
+	total   int64
+	ready   map[*directory]error // directories that exist, or why not
+	folders map[string]*folder   // by path
+	claimed map[string]bool      // paths of other files
+
+	encrypted map[objstore.VolumeID]bool
+}
+
+// Restore copies the entries at or below the path out of the trash, and removes them
+// from it. It replaces nothing. Of several entries with one name, it takes the newest.
+func (m *Mount) Restore(ctx context.Context, opt RestoreOptions) (Restored, error) {
+	r := &restore{
+		Mount: m, RestoreOptions: opt, result: Restored{Restored: []Item{}, Existing: []Item{}, Failed: []Item{}}, gone: removal{}, ready: map[*directory]error{},
+		encrypted: map[objstore.VolumeID]bool{},
+	}
+	if err := opt.To.check(m); err != nil {
+		return r.result, err
+	}
+	err := m.eachTree(ctx, func(t *tree) error { return r.tree(ctx, t) })
+	return r.result, err
+}
+
+// job is a file and the place that it goes to.
+type job struct {
+	*file
+	dir, name string
+	err       error
+}
+
+func (r *restore) tree(ctx context.Context, t *tree) error {
+	r.folders, r.claimed = map[string]*folder{}, map[string]bool{}
+	files := slices.DeleteFunc(slices.Clone(t.files), func(f *file) bool {
+		return f.isControl() || !r.selects(r.Period, f.path(), f.Deleted) || r.To.isSet() && !f.isMessage()
+	})
+	r.total += int64(len(files))
+	var batch []*job
+	var size uint64
+	for _, f := range files {
+		batch, size = append(batch, r.plan(ctx, f)), size+f.Attr.Size
+		if len(batch) == batchFiles || size >= batchBytes {
+			if err := r.run(ctx, batch); err != nil {
+				return err
+			}
+			batch, size = nil, 0
+		}
+	}
+	for _, d := range t.dirs {
+		// The directories of S3 uploads are of no use without their parts.
+		if r.To.isSet() || d.finished || !r.selects(r.Period, d.path, d.deleted) || strings.Contains(d.path, "/.s3/uploads/") {
+			continue
+		}
+		if err := r.ensure(ctx, d); err != nil {
+			r.result.Failed = append(r.result.Failed, Item{Folder: d.path, Path: d.path, Error: err.Error()})
+		}
+	}
+	return r.run(ctx, batch)
+}
+
+// plan prepares the directory of a file and chooses its name.
+func (r *restore) plan(ctx context.Context, f *file) *job {
+	j := &job{file: f, dir: f.dir.path, name: f.Name}
+	if f.isMessage() {
+		j.err = r.planMessage(ctx, j)
+	} else if j.err = r.ensure(ctx, f.dir); j.err == nil {
+		if _, err := os.Lstat(f.path()); err == nil || r.claimed[f.path()] {
+			j.err = unix.EEXIST
+		}
+		r.claimed[f.path()] = true
+	}
+	if j.err == nil {
+		j.err = r.checkEncryption(ctx, f.Ino.Volume(), j.dir)
+	}
+	return j
+}
+
+// run copies the files of a batch, makes them durable, and removes their entries.
+func (r *restore) run(ctx context.Context, batch []*job) error {
+	var copies errgroup.Group
+	copies.SetLimit(copyWorkers)
+	for _, j := range batch {
+		if j.err == nil && !r.DryRun {
+			copies.Go(func() error {
+				j.err = r.copyFile(ctx, j.file, j.dir, j.name)
+				return nil
+			})
+		}
+	}
+	_ = copies.Wait() // the jobs hold the errors
+	if err := context.Cause(ctx); err != nil {
+		return err
+	}
+	written := map[string]bool{}
+	for _, j := range batch {
+		it := j.item()
+		if it.Name, it.Path = j.name, filepath.Join(j.dir, j.name); j.isMessage() {
+			it.Folder = filepath.Dir(j.dir)
+		}
+		switch {
+		case j.err == nil:
+			r.result.Restored, written[j.dir] = append(r.result.Restored, it), true
+			r.gone.file(j.file)
+		case j.err == unix.EEXIST: //nolint:errorlint // a wrapped EEXIST is about another name
+			r.result.Existing = append(r.result.Existing, it)
+		default:
+			it.Error = j.err.Error()
+			r.result.Failed = append(r.result.Failed, it)
+		}
+	}
+	r.Progress(int64(len(r.result.Restored)+len(r.result.Existing)+len(r.result.Failed)), r.total)
+	if r.DryRun {
+		return nil
+	}
+	var failed error
+	for dir := range written {
+		failed = errors.Join(failed, r.inDir(dir, (*os.File).Sync))
+	}
+	if failed != nil {
+		return failed
+	}
+	return r.gone.commit(ctx, r.Mount)
+}

@@ -1,0 +1,172 @@
+package main
+
+import (
+	"fmt"
+	"io"
+	"text/tabwriter"
+	"time"
+
+	"github.com/dustin/go-humanize"
+	"github.com/urfave/cli/v2"
+
+	"pillarbox/cmd/internal/terminal"
+	"pillarbox/cmd/internal/trash"
+)
+
+func trashCommand() *cli.Command {
+	flags := func(more ...cli.Flag) []cli.Flag {
+		return append(append([]cli.Flag{
+			&cli.StringFlag{Name: "since", Usage: "select files deleted at or after `TIME`: an age such as 1h or 2d, or \"2026-03-01 14:30\""},
+			&cli.StringFlag{Name: "until", Usage: "select files deleted at or before `TIME`"},
+		}, more...), formatFlag())
+	}
+	dryRun := func() cli.Flag {
+		return &cli.BoolFlag{Name: "dry-run", Usage: "show what would be done, and change nothing"}
+	}
+	return &cli.Command{
+		Name: "trash", Usage: "list, restore and purge deleted mail, and set how long it is kept",
+		Description: "PATH is a path on a mount. For ls, restore and purge, it need not exist any more.",
+		Subcommands: append([]*cli.Command{
+			{
+				Name: "ls", Usage: "list the deleted files at or below a path", ArgsUsage: "PATH",
+				Flags:  flags(&cli.BoolFlag{Name: "headers", Usage: "show the sender and subject of each message"}),
+				Action: withTrash(listTrash),
+			},
+			{
+				Name: "restore", Usage: "restore the deleted files and folders at or below a path", ArgsUsage: "PATH",
+				Description: "Restored files keep their names, flags, keywords, owners and times. Existing files are never replaced, " +
+					"so the command can be repeated.",
+				Flags: flags(dryRun(),
+					&cli.StringFlag{Name: "to", Usage: "restore only messages, into this Maildir++ `FOLDER` of their account or the folder at an absolute path"},
+					&cli.BoolFlag{Name: "keep-deleted-flag", Usage: `keep the \Deleted flag that IMAP clients set before an expunge`}),
+				Action: withTrash(restoreTrash),
+			},
+			{
+				Name: "purge", Usage: "permanently remove the deleted files at or below a path", ArgsUsage: "PATH",
+				Flags:  flags(dryRun(), &cli.BoolFlag{Name: "yes", Usage: "confirm this irreversible operation"}),
+				Action: withTrash(purgeTrash),
+			},
+		}, trashRuleCommands()...),
+	}
+}
+
+// withTrash is the action of a command that takes a PATH and a period.
+func withTrash(run func(*cli.Context, *trash.Mount, trash.Period) error) cli.ActionFunc {
+	return func(c *cli.Context) error {
+		args, err := operands(c, "PATH")
+		if err != nil {
+			return err
+		}
+		var p trash.Period
+		now := time.Now()
+		if p.Since, err = parseTime("since", c.String("since"), now); err != nil {
+			return err
+		}
+		if p.Until, err = parseTime("until", c.String("until"), now); err != nil {
+			return err
+		}
+		if !p.Until.IsZero() && p.Until.Before(p.Since) {
+			return usageError("--until %s is before --since %s", formatTime(p.Until), formatTime(p.Since))
+		}
+		m, err := trash.Open(args[0])
+		if err != nil {
+			return err
+		}
+		defer m.Close()
+		defer interruptible(c)()
+		return run(c, m, p)
+	}
+}
+
+func listTrash(c *cli.Context, m *trash.Mount, p trash.Period) error {
+	items, err := m.List(c.Context, p, c.Bool("headers"))
+	if err != nil {
+		return err
+	}
+	return show(c, items, func(w io.Writer) error {
+		t := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
+		last := "NAME"
+		if c.Bool("headers") {
+			last = "FROM\tSUBJECT"
+		}
+		fmt.Fprintln(t, "DELETED\tSIZE\tFOLDER\t"+last)
+		for _, it := range items {
+			switch last = terminal.Quote(it.Name); {
+			case it.Error != "":
+				last = "-\t" + last + ": " + terminal.Escape(it.Error)
+			case it.From+it.Subject != "":
+				last = terminal.Escape(it.From) + "\t" + terminal.Escape(it.Subject)
+			case c.Bool("headers"):
+				last = "-\t" + last
+			}
+			fmt.Fprintf(t, "%s\t%s\t%s\t%s\n", it.Deleted.Format(time.DateTime), humanize.IBytes(it.Size), terminal.Quote(it.Folder), last)
+		}
+		return t.Flush()
+	})
+}
+
+func restoreTrash(c *cli.Context, m *trash.Mount, p trash.Period) (err error) {
+	bar := newBar("restoring")
+	opt := trash.RestoreOptions{
+		Period: p, KeepDeleted: c.Bool("keep-deleted-flag"), DryRun: c.Bool("dry-run"),
+		Progress: func(done, total int64) { bar.show("restoring", done, total) },
+	}
+	if c.IsSet("to") {
+		if opt.To, err = trash.ParseFolder(c.String("to")); err != nil {
+			return err
+		}
+	}
+	r, err := m.Restore(c.Context, opt)
+	bar.close()
+	if err != nil {
+		if len(r.Restored) > 0 && !opt.DryRun {
+			return fmt.Errorf("the restore stopped; repeat the command to continue (files restored: %d): %w", len(r.Restored), err)
+		}
+		return err
+	}
+	if err := show(c, r, func(w io.Writer) error { return writeRestored(w, r, opt.DryRun) }); err != nil || len(r.Failed) == 0 {
+		return err
+	}
+	return failure(exitFailure, "some files could not be restored and are still in the trash (failed: %d)", len(r.Failed))
+}
+
+func writeRestored(w io.Writer, r trash.Restored, dryRun bool) error {
+	var size uint64
+	verb := "restored"
+	for _, it := range r.Restored {
+		if size += it.Size; dryRun {
+			fmt.Fprintf(w, "would restore %s\n", terminal.Quote(it.Path))
+		}
+	}
+	if dryRun {
+		verb = "to restore"
+	}
+	for _, it := range r.Existing {
+		fmt.Fprintf(w, "skipped %s: it exists\n", terminal.Quote(it.Path))
+	}
+	for _, it := range r.Failed {
+		fmt.Fprintf(w, "failed %s: %s\n", terminal.Quote(it.Path), terminal.Escape(it.Error))
+	}
+	_, err := fmt.Fprintf(w, "files %s: %d (%s); directories: %d; skipped: %d\n", verb, len(r.Restored), humanize.IBytes(size), r.Directories, len(r.Existing))
+	return err
+}
+
+func purgeTrash(c *cli.Context, m *trash.Mount, p trash.Period) error {
+	dryRun := c.Bool("dry-run") || !c.Bool("yes")
+	purged, err := m.Purge(c.Context, p, dryRun)
+	if err != nil {
+		return err
+	}
+	amount := fmt.Sprintf("%d (%s)", purged.Files, humanize.IBytes(purged.Bytes))
+	if !c.Bool("yes") && !c.Bool("dry-run") {
+		return usageError("this permanently removes the deleted files at %s: %s; add --yes to confirm", terminal.Quote(m.Path), amount)
+	}
+	return show(c, purged, func(w io.Writer) error {
+		verb := "purged"
+		if dryRun {
+			verb = "to purge"
+		}
+		_, err := fmt.Fprintf(w, "files %s: %s\n", verb, amount)
+		return err
+	})
+}
