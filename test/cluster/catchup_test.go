@@ -140,6 +140,7 @@ func (c *cluster) miss(d *daemon, id int, deliver func()) {
 
 // TestCatchUpWrites checks that a returning OSD writes at most three times what it missed.
 func TestCatchUpWrites(t *testing.T) {
+	harness.Long(t)
 	sizes := os.Getenv(catchUpEnv)
 	if sizes == "" {
 		sizes = strconv.Itoa(harness.Scale(70, 520))

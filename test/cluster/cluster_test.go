@@ -423,9 +423,9 @@ func TestLoseOSDs(t *testing.T) {
 	osds := c.all[1:4]
 	c.healthy(3)
 	mount, d := c.mount("mx1")
-	m := c.load(mount, 4, 1)
+	m := c.load(mount, harness.Scale(2, 4), 1)
 	m.goesOn(c, "at first")
-	for _, osd := range osds {
+	for _, osd := range osds[:harness.Scale(1, 3)] {
 		osd.Kill()
 		killed := time.Now()
 		harness.Eventually(c.t, "it is marked down", func() bool {

@@ -195,6 +195,7 @@ func clusterHealth(c *cluster) healthStore {
 }
 
 func TestHealthWithoutQuorum(t *testing.T) {
+	harness.Long(t)
 	c := newCluster(t, 3)
 	c.healthy(3)
 	c.all[2].Kill()
@@ -214,6 +215,7 @@ func TestHealthOfPoolsWithoutRedundancy(t *testing.T) {
 
 // At the first HEALTH_OK after its return, an OSD holds every message that it missed.
 func TestHealthWaitsForCatchUp(t *testing.T) {
+	harness.Long(t)
 	c := newCluster(t, 3)
 	c.healthy(3)
 	absent := c.all[3]

@@ -151,6 +151,7 @@ func (c *cluster) osdDaemons() []*daemon {
 
 // TestLimitsOnCluster writes while an OSD is down, then makes the quorum depend on that OSD.
 func TestLimitsOnCluster(t *testing.T) {
+	harness.Long(t)
 	c := newCluster(t, 3)
 	c.healthy(3)
 	osds := c.osdDaemons()

@@ -50,6 +50,7 @@ func (c *cluster) awaitStopReason(code mon.StopCode, osds ...string) {
 // TestOKToStop stops an OSD as soon as the command allows it, and then reads mail
 // that only the OSD restarted before can complete.
 func TestOKToStop(t *testing.T) {
+	harness.Long(t)
 	c := newCluster(t, 3)
 	osds := c.all[1:4]
 	c.refused("osd.7", "osd", "ok-to-stop", "7")

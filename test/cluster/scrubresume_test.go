@@ -19,6 +19,7 @@ import (
 
 // TestScrubResumesAfterKill kills an OSD during a scrub, which a frozen peer holds up.
 func TestScrubResumesAfterKill(t *testing.T) {
+	harness.Long(t)
 	c := harness.StartCluster(t)
 	type state struct {
 		State          string

@@ -71,6 +71,7 @@ func (c *cluster) openFile(path string) *os.File {
 // Both pools gain groups while mail is delivered. No delivery fails, locks stay held,
 // and existing accounts end up in the new groups.
 func TestSplit(t *testing.T) {
+	harness.Long(t)
 	const accounts = 6
 	c := newCluster(t, 3)
 	c.healthy(3)

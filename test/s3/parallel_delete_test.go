@@ -190,6 +190,7 @@ func TestParallelVersionDeletes(t *testing.T) {
 }
 
 func TestParallelVersionDeletesOnCluster(t *testing.T) {
+	harness.Long(t)
 	c := harness.StartCluster(t)
 	var user struct {
 		Access string `json:"access_key"`
