@@ -9,7 +9,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/dustin/go-humanize"
 	"github.com/schollz/progressbar/v3"
 	"github.com/urfave/cli/v2"
 	"golang.org/x/sys/unix"
@@ -95,7 +94,7 @@ func benchOptions(c *cli.Context) (bench.Options, error) {
 		}
 	}
 	size := func(flag string) int {
-		n, err := humanize.ParseBytes(c.String(flag))
+		n, err := parseSize(c.String(flag))
 		if err != nil || n > 1<<40 {
 			errs = append(errs, fmt.Errorf("--%s %q: must be a size such as 75KiB", flag, c.String(flag)))
 		}

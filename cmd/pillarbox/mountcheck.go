@@ -5,7 +5,6 @@ import (
 	"io"
 	"time"
 
-	"github.com/dustin/go-humanize"
 	"github.com/urfave/cli/v2"
 
 	"pillarbox/cmd/internal/mountpoint"
@@ -84,7 +83,7 @@ func (o *upOptions) checkKeys() error {
 
 func (o *upOptions) checkShipping() (err error) {
 	if o.backlog != off {
-		if o.Ship.Backlog, err = humanize.ParseBytes(cmp.Or(o.backlog, defaultBacklog)); err != nil || o.Ship.Backlog == 0 {
+		if o.Ship.Backlog, err = parseSize(cmp.Or(o.backlog, defaultBacklog)); err != nil || o.Ship.Backlog == 0 {
 			return usageError("--backlog %q: must be a size such as %s, or off", o.backlog, defaultBacklog)
 		}
 	}

@@ -9,7 +9,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/dustin/go-humanize"
 	"github.com/urfave/cli/v2"
 
 	"pillarbox/cmd/internal/metrics"
@@ -253,7 +252,7 @@ func when(applies bool, reason string) string {
 }
 
 func parseCacheSize(name, value string) (int64, error) {
-	n, err := humanize.ParseBytes(value)
+	n, err := parseSize(value)
 	if err != nil || n == 0 || n > math.MaxInt64 {
 		return 0, usageError("--cache-%s %q: must be a size such as 100GiB", name, value)
 	}

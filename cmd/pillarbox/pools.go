@@ -123,7 +123,7 @@ func chunkSize(text string) (string, error) {
 	if strings.HasSuffix(unit, "K") || strings.HasSuffix(unit, "M") {
 		unit += "IB"
 	}
-	n, err := humanize.ParseBytes(unit)
+	n, err := parseSize(unit)
 	if err != nil || n < objstore.MinChunkSize || n > objstore.ChunkSize || n&(n-1) != 0 {
 		return "", usageError("chunk size %q: must be 64KiB, 128KiB, 256KiB, 512KiB, 1MiB, 2MiB or 4MiB", text)
 	}

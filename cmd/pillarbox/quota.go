@@ -53,7 +53,7 @@ func runQuotaSet(c *cli.Context) error {
 		return err
 	}
 	if len(args) > 1 {
-		n, err := humanize.ParseBytes(args[1])
+		n, err := parseSize(args[1])
 		if err != nil || n > math.MaxInt64 {
 			return usageError("size %q: must be a number of bytes or a size such as 5GiB", args[1])
 		}

@@ -10,7 +10,6 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/dustin/go-humanize"
 	"github.com/urfave/cli/v2"
 
 	"pillarbox/cmd/internal/adminapi"
@@ -206,7 +205,7 @@ func s3SetQuota(c *cli.Context) error {
 	if err != nil {
 		return err
 	}
-	n, err := humanize.ParseBytes(args[1])
+	n, err := parseSize(args[1])
 	if err != nil {
 		return usageError("size %q: must be a number of bytes or a size such as 10GiB", args[1])
 	}

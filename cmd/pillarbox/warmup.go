@@ -39,7 +39,7 @@ func runWarmup(c *cli.Context) error {
 	}
 	if s := c.String("bytes"); s != "" {
 		var err error
-		if max, err = humanize.ParseBytes(s); err != nil || max == 0 {
+		if max, err = parseSize(s); err != nil || max == 0 {
 			return usageError("--bytes %q: must be a size such as 10GiB", s)
 		}
 	}
