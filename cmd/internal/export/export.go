@@ -73,7 +73,7 @@ func (e *exporter) copy(ctx context.Context, ino objstore.Ino, path string) erro
 	case objstore.ModeRegular:
 		if err = e.file(ctx, a, path); errors.Is(err, objstore.Corrupt) {
 			e.Damaged = append(e.Damaged, path)
-			return os.Remove(path)
+			return nil
 		}
 	case objstore.ModeSymlink:
 		var target string
@@ -119,7 +119,11 @@ func (e *exporter) file(ctx context.Context, a objstore.Attr, path string) (err 
 	if err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, f.Close()) }()
+	defer func() {
+		if err = errors.Join(err, f.Close()); err != nil { // a partial file could pass for the message
+			err = errors.Join(err, os.Remove(path))
+		}
+	}()
 	h, err := e.fs.Open(ctx, a.Ino)
 	if err != nil {
 		return err
