@@ -74,7 +74,7 @@ var commands = []command{
 	{[]string{"pool", "rule", "set"}, 3, 3, (*Monitor).cmdRuleSet},
 	{[]string{"pool", "rule", "rm"}, 1, 2, (*Monitor).cmdRuleRemove},
 	{[]string{"trash", "set"}, 3, 3, (*Monitor).cmdTrashSet},
-	{[]string{"trash", "unset"}, 2, 2, (*Monitor).cmdTrashUnset},
+	{[]string{"trash", "unset"}, 1, 1, (*Monitor).cmdTrashUnset},
 	{EnableQuotasCommand, 0, 0, (*Monitor).cmdEnableQuotas},
 	{[]string{"s3", "user", "create"}, 1, 1, (*Monitor).cmdS3UserCreate},
 	{s3ListCommand, 0, 0, (*Monitor).cmdS3UserList},

@@ -74,16 +74,14 @@ func (m *Monitor) cmdTrashSet(ctx context.Context, args []string, options map[st
 	})
 }
 
-// cmdTrashUnset is "trash unset INODE PATH". The rule of a removed directory matches by its path.
+// cmdTrashUnset is "trash unset INODE".
 func (m *Monitor) cmdTrashUnset(ctx context.Context, args []string, options map[string]string) (any, error) {
 	ino, err := strconv.ParseUint(args[0], 10, 64)
 	if err != nil {
 		return nil, fmt.Errorf("inode %q: %w", args[0], objstore.Invalid)
 	}
 	return m.change(ctx, options, func(cm *objstore.Map) error {
-		cm.Trash = slices.DeleteFunc(cm.Trash, func(r objstore.TrashRule) bool {
-			return r.Dir == objstore.Ino(ino) || ino == 0 && r.Path == args[1]
-		})
+		cm.Trash = slices.DeleteFunc(cm.Trash, func(r objstore.TrashRule) bool { return r.Dir == objstore.Ino(ino) })
 		return nil
 	})
 }

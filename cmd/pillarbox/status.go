@@ -90,7 +90,7 @@ func writeStatus(w io.Writer, st *adminapi.StatusReport) error {
 			row("", "complete as of %s ago", time.Since(*sh.AsOf).Round(time.Second))
 		}
 		if !sh.Oldest.IsZero() {
-			row("history", "since %s, retention %v", formatTime(sh.Oldest), time.Duration(sh.Retention)*time.Second)
+			row("history", "since %s, retention %v", formatTime(sh.Oldest), formatRetention(time.Duration(sh.Retention)*time.Second))
 		}
 	}
 	if st.Files != nil {

@@ -18,6 +18,9 @@ import (
 
 func trashRuleCommands() []*cli.Command {
 	const cluster = " In a cluster, this needs the admin's credentials (--conf)."
+	yes := func() cli.Flag {
+		return &cli.BoolFlag{Name: "yes", Usage: "confirm that a shorter retention removes mail from the trash"}
+	}
 	return []*cli.Command{
 		{
 			Name: "get", Usage: "show the retention that applies at a path, and the rules below it", ArgsUsage: "PATH",
@@ -26,37 +29,45 @@ func trashRuleCommands() []*cli.Command {
 		{
 			Name: "set", Usage: "set how long the store, a domain or an account keeps deleted mail", ArgsUsage: "PATH RETENTION",
 			Description: "RETENTION is a duration such as 36h or 30d, or off. It also applies to mail that is already in the trash." + cluster,
-			Flags:       adminFlags(forceFlag()), Action: withTrashSettings(setRetention, "PATH", "RETENTION"),
+			Flags:       adminFlags(yes(), forceFlag()), Action: withTrashSettings(setRetention, "PATH", "RETENTION"),
 		},
 		{
 			Name: "unset", Usage: "remove the retention rule of a path, so that the rule above it applies", ArgsUsage: "PATH",
-			Description: "Without a rule for the mount point, the trash is off." + cluster,
-			Flags:       adminFlags(), Action: withTrashSettings(unsetRetention, "PATH"),
+			Description: "The rule above also applies to mail that is already in the trash." + cluster,
+			Flags:       adminFlags(yes()), Action: withTrashSettings(unsetRetention, "PATH"),
 		},
 	}
 }
 
-func withTrashSettings(run func(*cli.Context, trash.Settings) error, names ...string) cli.ActionFunc {
+func withTrashSettings(run func(*cli.Context, *trash.Mount, trash.Settings) error, names ...string) cli.ActionFunc {
 	return func(c *cli.Context) error {
 		args, err := operands(c, names...)
 		if err != nil {
 			return err
 		}
-		s, err := trash.ReadSettings(c.Context, args[0])
+		m, err := trash.Open(args[0])
 		if err != nil {
 			return err
 		}
-		return run(c, s)
+		defer m.Close()
+		s, err := m.Settings(c.Context)
+		if err != nil {
+			return err
+		}
+		return run(c, m, s)
 	}
 }
 
-func getRetention(c *cli.Context, s trash.Settings) error {
-	rules := s.Applicable()
-	return show(c, rules, func(w io.Writer) error {
+func getRetention(c *cli.Context, _ *trash.Mount, s trash.Settings) error {
+	return show(c, s.Applicable, func(w io.Writer) error {
 		t := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
 		fmt.Fprintln(t, "RETENTION\tSET ON")
-		for _, r := range rules {
-			fmt.Fprintf(t, "%s\t%s\n", formatRetention(r.Retention()), terminal.Quote(r.Path))
+		for _, r := range s.Applicable {
+			path := terminal.Quote(r.Path)
+			if r.Removed {
+				path += " (removed)"
+			}
+			fmt.Fprintf(t, "%s\t%s\n", formatRetention(r.Retention()), path)
 		}
 		return t.Flush()
 	})
@@ -73,40 +84,60 @@ func formatRetention(d time.Duration) string {
 	return d.String()
 }
 
-func setRetention(c *cli.Context, s trash.Settings) error {
+func setRetention(c *cli.Context, m *trash.Mount, s trash.Settings) error {
 	value := c.Args().Get(1)
 	retention, ok := parseSpan(value)
 	if value != off && (!ok || retention < time.Second || retention > objstore.MaxTrashRetention) {
 		return usageError("retention %q: must be a duration from 1s to %s, such as 36h or 30d, or off", value, formatRetention(objstore.MaxTrashRetention))
 	}
-	words, err := s.SetCommand(retention)
+	change, err := s.Set(retention)
 	if err != nil {
 		return err
 	}
-	return changeTrashRules(c, s, words)
+	return changeTrashRules(c, m, s, change)
 }
 
-func unsetRetention(c *cli.Context, s trash.Settings) error {
-	return changeTrashRules(c, s, s.UnsetCommand())
+func unsetRetention(c *cli.Context, m *trash.Mount, s trash.Settings) error {
+	change, err := s.Unset()
+	if err != nil {
+		return err
+	}
+	return changeTrashRules(c, m, s, change)
 }
 
-func changeTrashRules(c *cli.Context, s trash.Settings, words []string) error {
-	if s.SingleNode {
-		r, err := adminapi.Command.Call(c.Context, s.Target, adminapi.CommandRequest{Words: words})
-		if err := cmp.Or(err, r.Err()); err != nil {
+func changeTrashRules(c *cli.Context, m *trash.Mount, s trash.Settings, change trash.RuleChange) (err error) {
+	if change.Shortens && !c.Bool("yes") {
+		older, err := m.Purge(c.Context, trash.Period{Until: time.Now().Add(-change.Retention)}, true)
+		if err != nil {
 			return err
 		}
-	} else {
-		var cm objstore.Map
-		if err := askMons(c, []string{"map"}, nil, &cm); err != nil {
-			return err
+		if older.Files > 0 {
+			return usageError("the retention %s can permanently remove files that are in the trash now: %d; add --yes to confirm",
+				formatRetention(change.Retention), older.Files)
 		}
-		if cm.FSID != s.FSID {
-			return usageError("the credentials in %s belong to another cluster than the mount; see --conf", c.String("conf"))
-		}
-		if err := askMons(c, words, map[string]string{"force": fmt.Sprint(c.Bool("force"))}, &mon.Changed{}); err != nil {
+	}
+	if change.Words != nil {
+		if err := sendTrashRule(c, m, s, change.Words); err != nil {
 			return err
 		}
 	}
-	return withTrashSettings(getRetention, c.Args().Slice()...)(c)
+	if s, err = m.Settings(c.Context); err != nil {
+		return err
+	}
+	return getRetention(c, m, s)
+}
+
+func sendTrashRule(c *cli.Context, m *trash.Mount, s trash.Settings, words []string) error {
+	if s.SingleNode {
+		r, err := adminapi.Command.Call(c.Context, m.Target, adminapi.CommandRequest{Words: words})
+		return cmp.Or(err, r.Err())
+	}
+	var cm objstore.Map
+	if err := askMons(c, []string{"map"}, nil, &cm); err != nil {
+		return err
+	}
+	if cm.FSID != s.FSID {
+		return usageError("the credentials in %s belong to another cluster than the mount; see --conf", c.String("conf"))
+	}
+	return askMons(c, words, map[string]string{"force": fmt.Sprint(c.Bool("force"))}, &mon.Changed{})
 }

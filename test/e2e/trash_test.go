@@ -17,8 +17,7 @@ import (
 // trashSite is an encrypted store on one node or in a cluster.
 type trashSite struct {
 	*site
-	keys  string
-	admin []string // selects the store for an admin's command
+	keys string
 }
 
 func newTrashSite(t *testing.T, clustered bool) trashSite {
@@ -33,7 +32,6 @@ func newTrashSite(t *testing.T, clustered bool) trashSite {
 	c := harness.StartCluster(t)
 	c.Join("mx", base+"/client")
 	harness.Start(t, harness.Options{Conf: base + "/client", Mount: s.mail, Args: s.args})
-	s.admin = []string{"--conf", c.Conf}
 	return s
 }
 
@@ -234,9 +232,18 @@ func TestTrashCommands(t *testing.T) {
 
 	remove(home+"/expires", "x")
 	remove(other+"/stays", "x")
-	wantOutput(t, false, "1s", "trash", "set", filepath.Dir(home), "1s")
+	wantOutput(t, true, "no rule applies above", "trash", "unset", s.mail)
+	wantOutput(t, true, "add --yes", "trash", "set", s.mail, "off")
+	wantOutput(t, false, "1s", "trash", "set", "--yes", filepath.Dir(home), "1s")
 	harness.Eventually(t, "the domain's trash expires", func() bool { return len(listTrash(t, home)) == 0 })
 	wantOutput(t, false, "7d", "trash", "unset", filepath.Dir(home))
+	harness.Run(t, "trash", "set", home, "90d")
+	ok(t, "renaming the account", os.Rename(home, home+"2"))
+	wantOutput(t, false, home+"2\n", "trash", "get", s.mail)
+	ok(t, "renaming it back", os.Rename(home+"2", home))
+	ok(t, "removing the account", os.RemoveAll(home))
+	wantOutput(t, false, home+" (removed)", "trash", "get", s.mail)
+	harness.Run(t, "trash", "purge", "--yes", home)
 	harness.Eventually(t, "df shows the trash", func() bool {
 		return strings.HasSuffix(strings.Split(harness.Run(t, "df", s.mail), "\n")[1], " 512 B")
 	})

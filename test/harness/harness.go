@@ -131,9 +131,8 @@ func (n *Node) cleanup() {
 	}
 }
 
-// NoTrash turns a store's trash off, so that a deletion frees space at once. For a
-// cluster, pass "--conf" and the admin's credentials.
-func NoTrash(t testing.TB, mount string, args ...string) {
+// NoTrash turns a single-node store's trash off, so that a deletion frees space at once.
+func NoTrash(t testing.TB, mount string) {
 	t.Helper()
-	Run(t, append([]string{"trash", "set", mount, "off"}, args...)...)
+	Run(t, "trash", "set", "--yes", mount, "off")
 }

@@ -29,6 +29,9 @@ func (m *mount) serveTrash(s *adminapi.Server) {
 	adminapi.StatTrashed.Serve(s, func(ctx context.Context, ino objstore.Ino) (adminapi.Result[adminapi.TrashedInode], error) {
 		return adminapi.ResultOf(m.statTrashed(ctx, ino))
 	})
+	adminapi.PathOfDir.Serve(s, func(ctx context.Context, dir objstore.Ino) (adminapi.Result[string], error) {
+		return adminapi.ResultOf(m.FS.PathOf(ctx, dir))
+	})
 	adminapi.ReadTrashed.Serve(s, func(ctx context.Context, r adminapi.ByteRange) (adminapi.Result[[]byte], error) {
 		return adminapi.ResultOf(m.readTrashed(ctx, r))
 	})

@@ -7,78 +7,38 @@ import (
 	"io"
 	"os"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"pillarbox/cmd/internal/maildir"
 )
 
 const (
-	keywordsFile = "dovecot-keywords"
-	keywordsLock = "dovecot-uidlist.lock" // Dovecot holds it to change keywordsFile
+	keywordsLock = "dovecot-uidlist.lock" // Dovecot holds it to change maildir.KeywordsFile
 	lockTimeout  = 2 * time.Minute
-	maxKeywords  = 1 << 20 // bytes of keywordsFile
+	maxKeywords  = 1 << 20 // bytes of maildir.KeywordsFile
 )
-
-// keywords holds the names of a folder's keyword letters a to z.
-type keywords [26]string
 
 // letterMap translates the keyword letters of one folder to those of another.
 type letterMap map[rune]rune
 
 func isKeywordLetter(r rune) bool { return r >= 'a' && r <= 'z' }
 
-// parseKeywords reads lines of an index and a name. Like Dovecot, it skips other lines.
-func parseKeywords(text string) (k keywords) {
-	for line := range strings.Lines(text) {
-		number, name, _ := strings.Cut(strings.TrimRight(line, "\r\n"), " ")
-		if i, err := strconv.Atoi(number); err == nil && i >= 0 && i < len(k) {
-			k[i] = name
-		}
-	}
-	return k
-}
-
-func (k *keywords) String() string {
-	var text strings.Builder
-	for i, name := range k {
-		if name != "" {
-			fmt.Fprintf(&text, "%d %s\n", i, name)
-		}
-	}
-	return text.String()
-}
-
-// add returns the index of a keyword, which it adds if necessary, preferably at the
-// given index. It returns -1 if all letters are taken.
-func (k *keywords) add(name string, preferred int) int {
-	i := slices.IndexFunc(k[:], func(have string) bool { return strings.EqualFold(have, name) })
-	if i >= 0 {
-		return i
-	}
-	if i = preferred; k[i] != "" {
-		i = slices.Index(k[:], "")
-	}
-	if i >= 0 {
-		k[i] = name
-	}
-	return i
-}
-
-func readKeywords(dir *os.File) (keywords, error) {
-	f, err := openAt(dir, keywordsFile, unix.O_RDONLY, 0)
+func readKeywords(dir *os.File) (maildir.Keywords, error) {
+	f, err := openAt(dir, maildir.KeywordsFile, unix.O_RDONLY, 0)
 	if errors.Is(err, unix.ENOENT) {
-		return keywords{}, nil
+		return maildir.Keywords{}, nil
 	}
 	if err != nil {
-		return keywords{}, err
+		return maildir.Keywords{}, err
 	}
 	text, err := io.ReadAll(io.LimitReader(f, maxKeywords))
-	return parseKeywords(string(text)), errors.Join(err, f.Close())
+	return maildir.ParseKeywords(string(text)), errors.Join(err, f.Close())
 }
 
-func (r *restore) keywordsOf(ctx context.Context, d *directory) (k keywords, err error) {
+func (r *restore) keywordsOf(ctx context.Context, d *directory) (k maildir.Keywords, err error) {
 	if !d.removed() {
 		err = r.inDir(d.path, func(dir *os.File) (err error) {
 			k, err = readKeywords(dir)
@@ -87,10 +47,10 @@ func (r *restore) keywordsOf(ctx context.Context, d *directory) (k keywords, err
 		return k, err
 	}
 	var text strings.Builder
-	if i := slices.IndexFunc(d.control, func(f *file) bool { return f.Name == keywordsFile }); i >= 0 {
+	if i := slices.IndexFunc(d.control, func(f *file) bool { return f.Name == maildir.KeywordsFile }); i >= 0 {
 		err = r.read(ctx, &text, d.control[i], maxKeywords)
 	}
-	return parseKeywords(text.String()), err
+	return maildir.ParseKeywords(text.String()), err
 }
 
 // translateKeywords returns a message's flags with the keyword letters of its new folder.
@@ -130,7 +90,7 @@ func (r *restore) addKeyword(ctx context.Context, path, name string, letter rune
 				return err
 			}
 			before := k
-			if i = k.add(name, int(letter-'a')); i < 0 {
+			if i = k.Add(name, int(letter-'a')); i < 0 {
 				return fmt.Errorf("%s already has %d keywords; restore to a new folder with --to", path, len(k))
 			}
 			if k == before {
@@ -145,15 +105,15 @@ func (r *restore) addKeyword(ctx context.Context, path, name string, letter rune
 	return 'a' + rune(i), nil
 }
 
-func (r *restore) writeKeywords(ctx context.Context, dir *os.File, k keywords) error {
-	const temporary = keywordsFile + ".lock" // as Dovecot names it
+func (r *restore) writeKeywords(ctx context.Context, dir *os.File, k maildir.Keywords) error {
+	const temporary = maildir.KeywordsFile + ".lock" // as Dovecot names it
 	like, err := fileAttrIn(dir.Name())
 	if err != nil {
 		return err
 	}
 	// Dovecot reads the file again only if its time has changed by a second.
 	fd, old := int(dir.Fd()), unix.Stat_t{}
-	if unix.Fstatat(fd, keywordsFile, &old, unix.AT_SYMLINK_NOFOLLOW) == nil {
+	if unix.Fstatat(fd, maildir.KeywordsFile, &old, unix.AT_SYMLINK_NOFOLLOW) == nil {
 		like.Mtime = max(like.Mtime, old.Mtim.Nano()+int64(time.Second))
 	}
 	_ = unix.Unlinkat(fd, temporary, 0) // only a crash leaves one
@@ -164,7 +124,7 @@ func (r *restore) writeKeywords(ctx context.Context, dir *os.File, k keywords) e
 	if err != nil {
 		return err
 	}
-	return os.NewSyscallError("rename", unix.Renameat(fd, temporary, fd, keywordsFile))
+	return os.NewSyscallError("rename", unix.Renameat(fd, temporary, fd, maildir.KeywordsFile))
 }
 
 func withKeywordsLock(ctx context.Context, dir *os.File, fn func() error) error {

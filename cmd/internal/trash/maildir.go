@@ -10,15 +10,13 @@ import (
 	"time"
 	"unicode"
 
-	"github.com/emersion/go-imap/utf7"
 	"golang.org/x/sys/unix"
 
+	"pillarbox/cmd/internal/maildir"
 	"pillarbox/cmd/internal/mountpoint"
 	"pillarbox/objstore"
 	"pillarbox/objstore/fault"
 )
-
-const flagsMark = ":2,"
 
 // Folder is the Maildir folder that restored messages go to.
 type Folder struct {
@@ -36,8 +34,8 @@ func ParseFolder(s string) (Folder, error) {
 		return Folder{name: "."}, nil
 	}
 	levels := strings.ReplaceAll(strings.TrimPrefix(s, "."), "/", ".")
-	name, err := utf7.Encoding.NewEncoder().String("." + levels)
-	if err != nil || objstore.CheckName(name) != nil || strings.ContainsFunc(s, unicode.IsControl) || slices.Contains(strings.Split(levels, "."), "") {
+	name := maildir.EncodeName("." + levels)
+	if objstore.CheckName(name) != nil || strings.ContainsFunc(s, unicode.IsControl) || slices.Contains(strings.Split(levels, "."), "") {
 		return Folder{}, fault.Usage.Errorf("folder %q: must be a name such as Restored or Archive/2026, or an absolute path", s)
 	}
 	return Folder{name: name}, nil
@@ -82,7 +80,7 @@ func (r *restore) planMessage(ctx context.Context, j *job) error {
 		to = &folder{path: path, messages: map[string]bool{}, letters: map[*directory]letterMap{}}
 		r.folders[path], to.err = to, r.readFolder(to)
 	}
-	base, flags, hasFlags := strings.Cut(j.name, flagsMark)
+	base, flags, hasFlags := strings.Cut(j.name, maildir.FlagsMark)
 	if to.err != nil {
 		return to.err
 	} else if to.messages[base] {
@@ -98,34 +96,34 @@ func (r *restore) planMessage(ctx context.Context, j *job) error {
 		}
 	}
 	if hasFlags {
-		j.name = base + flagsMark + flags
+		j.name = base + maildir.FlagsMark + flags
 	}
 	return nil
 }
 
 // prepareFolder creates the folder for the messages of a cur or new directory, and returns its path.
 func (r *restore) prepareFolder(ctx context.Context, dir *directory) (path string, err error) {
-	maildir := dir.parent
+	top := dir.parent
 	if !r.To.isSet() {
-		return maildir.path, r.ensure(ctx, dir)
+		return top.path, r.ensure(ctx, dir)
 	}
 	if path = r.To.path; path == "" {
-		if strings.HasPrefix(filepath.Base(maildir.path), ".") && maildir.parent != nil && !r.isMaildirTop(maildir) {
-			maildir = maildir.parent
+		if strings.HasPrefix(filepath.Base(top.path), ".") && top.parent != nil && !r.isMaildirTop(top) {
+			top = top.parent
 		}
-		path, err = filepath.Join(maildir.path, r.To.name), r.ensure(ctx, maildir)
+		path, err = filepath.Join(top.path, r.To.name), r.ensure(ctx, top)
 	}
 	if err != nil || r.DryRun || r.folders[path] != nil {
 		return path, err
 	}
 	err = r.makeLike(ctx, filepath.Dir(path), filepath.Base(path))
-	if err == nil && strings.HasPrefix(filepath.Base(path), ".") {
-		err = r.markFolder(ctx, path)
-	}
 	for _, part := range maildirParts {
 		if err == nil {
 			err = r.makeLike(ctx, path, part)
 		}
+	}
+	if err == nil && strings.HasPrefix(filepath.Base(path), ".") {
+		err = r.markFolder(ctx, path)
 	}
 	return path, err
 }
@@ -164,7 +162,7 @@ func (r *restore) readFolder(f *folder) error {
 		err := r.inDir(filepath.Join(f.path, part), func(dir *os.File) error {
 			names, err := dir.Readdirnames(-1)
 			for _, name := range names {
-				base, _, _ := strings.Cut(name, flagsMark)
+				base, _, _ := strings.Cut(name, maildir.FlagsMark)
 				f.messages[base] = true
 			}
 			return err

@@ -3,6 +3,7 @@ package trash
 import (
 	"context"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -13,67 +14,98 @@ import (
 	"pillarbox/objstore/fault"
 )
 
+// Rule is a trash rule with its directory's current path on the mount.
+type Rule struct {
+	objstore.TrashRule
+	Removed bool `json:"removed,omitempty"` // the directory is gone; the rule covers only its trash
+}
+
 // Settings are a store's trash rules, seen from a path on a mount.
 type Settings struct {
 	adminapi.TrashSettings
-	Target adminapi.Target
+	// Applicable has the rule that applies at the path, and then the rules below it.
+	Applicable []Rule
 
-	point string
-	path  string         // from the root of the store
+	mount *Mount
 	ino   objstore.Ino   // 0 unless the path is a directory
-	above []objstore.Ino // the existing directories from the path upwards
+	above []objstore.Ino // the existing directories above the path, nearest first
 }
 
-// ReadSettings reads the trash rules of the store that holds a path.
-func ReadSettings(ctx context.Context, path string) (s Settings, _ error) {
-	m, err := Open(path)
-	if err != nil {
-		return s, err
-	}
-	defer m.Close()
-	s.Target, s.point, s.path = m.Target, m.top.Name(), filepath.Join("/", strings.TrimPrefix(m.Path, m.top.Name()))
-	for dir := m.Path; ; dir = filepath.Dir(dir) {
-		if ino, links, err := lstat(dir); err != nil && !isMissing(err) {
+// Settings reads the store's trash rules.
+func (m *Mount) Settings(ctx context.Context) (s Settings, err error) {
+	s.mount = m
+	for dir := m.Path; mountpoint.Within(dir, m.top.Name()); dir = filepath.Dir(dir) {
+		switch ino, links, err := lstat(dir); {
+		case err != nil && !isMissing(err):
 			return s, err
-		} else if links > 0 {
-			if s.above = append(s.above, ino); dir == m.Path {
-				s.ino = ino
-			}
+		case links > 0 && dir == m.Path:
+			s.ino = ino
+		case links > 0:
+			s.above = append(s.above, ino)
 		}
-		if dir == s.point {
+		if dir == "/" {
 			break
 		}
 	}
-	s.TrashSettings, err = adminapi.TrashRules.Call(ctx, m.Target, adminapi.None{})
-	return s, err
-}
-
-// Applicable returns the rule that applies at the path, and then the rules below it.
-// Their paths are on the mount.
-func (s Settings) Applicable() []objstore.TrashRule {
-	rules := []objstore.TrashRule{s.Rules.Nearest(s.above...)}
-	for _, r := range s.Rules {
-		if r.Dir != rules[0].Dir && mountpoint.Within(r.Path, s.path) {
-			rules = append(rules, r)
+	if s.TrashSettings, err = adminapi.TrashRules.Call(ctx, m.Target, adminapi.None{}); err != nil {
+		return s, err
+	}
+	nearest := s.Rules.Nearest(append([]objstore.Ino{s.ino}, s.above...)...)
+	for i, r := range append([]objstore.TrashRule{nearest}, s.Rules...) {
+		rule, err := m.locate(ctx, r)
+		if err != nil {
+			return s, err
+		}
+		if i == 0 || r.Dir != nearest.Dir && mountpoint.Within(rule.Path, m.Path) {
+			s.Applicable = append(s.Applicable, rule)
 		}
 	}
-	for i := range rules {
-		rules[i].Path = filepath.Join(s.point, rules[i].Path)
-	}
-	return rules
+	return s, nil
 }
 
-// SetCommand returns the monitor command that sets the path's retention.
-func (s Settings) SetCommand(retention time.Duration) ([]string, error) {
-	isDomain := s.ino != 0 && s.ino.Volume() == objstore.RootVolume && strings.Count(s.path, "/") == s.VolumeDepth-1
+// locate finds a rule's directory, which may have been renamed or removed.
+func (m *Mount) locate(ctx context.Context, r objstore.TrashRule) (Rule, error) {
+	r.Path = filepath.Join(m.top.Name(), r.Path)
+	if ino, _, _ := lstat(r.Path); ino == r.Dir {
+		return Rule{TrashRule: r}, nil
+	}
+	path, err := adminapi.Unpack(adminapi.PathOfDir.Call(ctx, m.Target, r.Dir))
+	if objstore.Gone(err) {
+		return Rule{r, true}, nil
+	}
+	r.Path = filepath.Join(m.top.Name(), path)
+	return Rule{TrashRule: r}, err
+}
+
+// RuleChange is a command for the monitors.
+type RuleChange struct {
+	Words     []string
+	Retention time.Duration // at the path afterwards
+	Shortens  bool
+}
+
+// Set returns the change that sets the path's retention.
+func (s Settings) Set(retention time.Duration) (RuleChange, error) {
+	path := filepath.Join("/", strings.TrimPrefix(s.mount.Path, s.mount.top.Name()))
+	isDomain := s.ino != 0 && s.ino.Volume() == objstore.RootVolume && strings.Count(path, "/") == s.VolumeDepth-1
 	if !s.ino.IsVolumeRoot() && !isDomain {
-		return nil, fault.Usage.Errorf("%s is not the mount point, an existing domain or an existing account; accounts are the directories at depth %d",
-			filepath.Join(s.point, s.path), s.VolumeDepth)
+		return RuleChange{}, fault.Usage.Errorf("%s is not the mount point, an existing domain or an existing account; accounts are the directories at depth %d",
+			s.mount.Path, s.VolumeDepth)
 	}
-	return []string{"trash", "set", strconv.FormatUint(uint64(s.ino), 10), s.path, strconv.FormatInt(int64(retention/time.Second), 10)}, nil
+	words := []string{"trash", "set", strconv.FormatUint(uint64(s.ino), 10), path, strconv.FormatInt(int64(retention/time.Second), 10)}
+	return RuleChange{words, retention, retention < s.Applicable[0].Retention()}, nil
 }
 
-// UnsetCommand returns the monitor command that removes the path's rule.
-func (s Settings) UnsetCommand() []string {
-	return []string{"trash", "unset", strconv.FormatUint(uint64(s.ino), 10), s.path}
+// Unset returns the change that removes the path's rule, or else that of a removed
+// directory with this path.
+func (s Settings) Unset() (RuleChange, error) {
+	if s.ino == objstore.VolumeRoot(objstore.RootVolume) {
+		return RuleChange{}, fault.Usage.Errorf("no rule applies above the mount point; give it a retention, or off, with 'pillarbox trash set'")
+	}
+	i := slices.IndexFunc(s.Applicable, func(r Rule) bool { return r.Path == s.mount.Path })
+	if i < 0 {
+		return RuleChange{Retention: s.Applicable[0].Retention()}, nil
+	}
+	rule, inherited := s.Applicable[i], s.Rules.Nearest(s.above...).Retention()
+	return RuleChange{[]string{"trash", "unset", strconv.FormatUint(uint64(rule.Dir), 10)}, inherited, inherited < rule.Retention()}, nil
 }

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"pillarbox/cmd/internal/maildir"
 	"pillarbox/objstore"
 	"pillarbox/objstore/volume"
 )
@@ -54,7 +55,7 @@ func (f *file) isMessage() bool {
 // isControl reports whether a mail server derives the file from a folder's contents.
 // Such a file is valid only in the directory that it was made for.
 func (f *file) isControl() bool {
-	return f.isIndex() || slices.ContainsFunc([]string{"dovecot-uidlist", keywordsFile, "dovecot-uidvalidity", "courierimapuiddb"},
+	return f.isIndex() || slices.ContainsFunc([]string{"dovecot-uidlist", maildir.KeywordsFile, "dovecot-uidvalidity", "courierimapuiddb"},
 		func(prefix string) bool { return strings.HasPrefix(f.Name, prefix) })
 }
 
