@@ -40,6 +40,8 @@ require (
 
 require github.com/emersion/go-imap v1.2.1
 
+require github.com/ulikunitz/xz v0.5.18
+
 require (
 	github.com/Azure/azure-sdk-for-go/sdk/internal v1.12.0 // indirect
 	github.com/AzureAD/microsoft-authentication-library-for-go v1.7.2 // indirect

@@ -32,9 +32,10 @@ func importCommand() *cli.Command {
 			"failure, 2 usage error, 3 verification found differences.",
 		Flags: []cli.Flag{
 			&cli.IntFlag{Name: "workers", Value: 8, Usage: "copy `N` files in parallel"},
-			&cli.StringFlag{Name: "mbox", Value: string(mailimport.Folders), Usage: "`LAYOUT` for several mbox files in one directory: folders (one Maildir++) or maildirs (one Maildir each)"},
+			&cli.StringFlag{Name: "mbox", Value: string(mailimport.Folders), Usage: "`LAYOUT` of mbox files: folders (one Maildir++ per user), account (SRC is one user's) or maildirs (one Maildir each, for a spool)"},
+			&cli.BoolFlag{Name: "delete", Usage: "remove files that an earlier run imported and SRC no longer has; other files in DST stay"},
 			&cli.BoolFlag{Name: "no-verify", Usage: "skip the final verification"},
-			&cli.BoolFlag{Name: "dry-run", Usage: "count what would be imported, change nothing"},
+			&cli.BoolFlag{Name: "dry-run", Usage: "show the formats, folders and message counts, and change nothing"},
 			&cli.StringFlag{Name: "state", Usage: "the journal `FILE` (default: one for SRC and DST in $XDG_STATE_HOME/pillarbox or ~/.local/state/pillarbox)"},
 			&cli.StringFlag{Name: "format", Value: "text", Usage: "output `FORMAT`: text or json"},
 		},
@@ -53,7 +54,7 @@ func runImport(c *cli.Context) error {
 	}
 	o := mailimport.Defaults(args[0], args[1])
 	o.Workers, o.Mbox, o.State = c.Int("workers"), mailimport.Layout(c.String("mbox")), c.String("state")
-	o.NoVerify, o.DryRun = c.Bool("no-verify"), c.Bool("dry-run")
+	o.NoVerify, o.DryRun, o.Delete = c.Bool("no-verify"), c.Bool("dry-run"), c.Bool("delete")
 	if err := o.Validate(); err != nil {
 		return usageError("import: %w", err)
 	}
@@ -66,7 +67,7 @@ func runImport(c *cli.Context) error {
 	o.Progress = bar.show
 	rep, err := mailimport.Run(ctx, o)
 	bar.close()
-	if rep != nil && (err == nil || format == "json" || rep.Copied+rep.Present+rep.Failed > 0) {
+	if rep != nil && (err == nil || o.DryRun && rep.Failed > 0 || format == "json" || rep.Copied+rep.Present+rep.Failed+rep.Mismatches > 0) {
 		if e := printImport(c.App.Writer, format, rep, &o); e != nil {
 			return errors.Join(err, e)
 		}
@@ -95,6 +96,9 @@ func printImport(w io.Writer, format string, rep *mailimport.Report, o *mailimpo
 		return enc.Encode(rep)
 	}
 	line := func(format string, args ...any) { fmt.Fprintf(w, format+"\n", args...) }
+	if err := writeImportDetails(w, rep, o.DryRun); err != nil {
+		return err
+	}
 	line("found: %d directories, %d files, %d hard links, %d symlinks, %d messages in %d mbox files, %s",
 		rep.Directories, rep.Files, rep.HardLinks, rep.Symlinks, rep.Messages, rep.Mboxes, humanize.IBytes(uint64(rep.Bytes)))
 	if rep.LocksLeft+rep.Special+rep.Internal > 0 {
@@ -108,6 +112,15 @@ func printImport(w io.Writer, format string, rep *mailimport.Report, o *mailimpo
 	}
 	if rep.Gone > 0 {
 		line("%d were copied by an earlier run and have been removed since; remove %s to have them copied again", rep.Gone, terminal.Quote(rep.Journal))
+	}
+	if rep.Extra > 0 {
+		line("imported earlier but no longer in the source: %d; remove them with --delete", rep.Extra)
+	}
+	if rep.Deleted > 0 && !o.DryRun {
+		line("deleted: %d", rep.Deleted)
+	}
+	if rep.Renamed > 0 {
+		line("messages whose names get their colon back: %d", rep.Renamed)
 	}
 	if rep.SplitLinks > 0 {
 		line("%d hard links became copies because they span accounts", rep.SplitLinks)
@@ -123,7 +136,7 @@ func printImport(w io.Writer, format string, rep *mailimport.Report, o *mailimpo
 	for _, e := range rep.Errors {
 		line("  %s", terminal.Escape(e))
 	}
-	if n := rep.Failed + rep.Mismatches - int64(len(rep.Errors)); n > 0 {
+	if n := rep.Failed + rep.Mismatches - min(rep.Extra, rep.Mismatches) - int64(len(rep.Errors)); n > 0 {
 		line("  and %d more", n)
 	}
 	return nil

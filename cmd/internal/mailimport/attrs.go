@@ -60,17 +60,25 @@ func sized(get func([]byte) (int, error)) ([]byte, error) {
 // alone when this is not root's process; an attribute that the destination does
 // not take is counted by refused.
 func (a *attrs) apply(path string, symlink bool, refused func(name string)) error {
+	sameGroup := true
 	if err := unix.Lchown(path, int(a.uid), int(a.gid)); err != nil {
 		if os.Geteuid() == 0 || !errors.Is(err, unix.EPERM) {
 			return at("chown", path, err)
 		}
+		sameGroup = unix.Lchown(path, -1, int(a.gid)) == nil
 	}
 	if !symlink {
-		if err := unix.Chmod(path, a.mode); err != nil {
+		// The path may have inherited an ACL. Setting the source's ACL restores the mode.
+		_ = unix.Lremovexattr(path, accessACL) // it normally has none
+		if err := unix.Chmod(path, a.safeMode(false, sameGroup)); err != nil {
 			return at("chmod", path, err)
 		}
 	}
 	for name, value := range a.xattrs {
+		if name == accessACL && !sameGroup {
+			refused(name)
+			continue
+		}
 		switch err := unix.Lsetxattr(path, name, value, 0); {
 		case err == nil:
 		case errors.Is(err, unix.ENOTSUP), errors.Is(err, unix.EPERM), errors.Is(err, unix.E2BIG):
@@ -91,8 +99,13 @@ func (a *attrs) differs(path string, symlink bool, refused func(name string) boo
 		return "", at("lstat", path, err)
 	}
 	var diff []string
-	if !symlink && st.Mode&0o7777 != a.mode {
-		diff = append(diff, fmt.Sprintf("mode %o, not %o", st.Mode&0o7777, a.mode))
+	hasACL := false
+	if _, ok := a.xattrs[accessACL]; ok {
+		_, err := unix.Lgetxattr(path, accessACL, nil)
+		hasACL = err == nil
+	}
+	if mode := a.safeMode(hasACL, st.Gid == a.gid || os.Geteuid() == 0); !symlink && st.Mode&0o7777 != mode {
+		diff = append(diff, fmt.Sprintf("mode %o, not %o", st.Mode&0o7777, mode))
 	}
 	if os.Geteuid() == 0 && (st.Uid != a.uid || st.Gid != a.gid) {
 		diff = append(diff, fmt.Sprintf("owner %d:%d, not %d:%d", st.Uid, st.Gid, a.uid, a.gid))

@@ -2,7 +2,7 @@
 // as they are, mbox files as Maildirs.
 //
 // Run goes through the source three times: to count it (walk.go says what
-// everything becomes), to copy it (place.go, links.go), and to compare it with
+// everything becomes; mboxtree.go groups mbox files by user), to copy it (place.go), and to compare it with
 // the copy byte for byte (verify.go). Every file is written to a temporary name
 // in its directory, given its owner, mode, attributes and times, fsynced and
 // renamed, so that a name in the destination always means a whole file.
@@ -12,7 +12,7 @@
 // since. Without its last lines nothing is copied twice either: what is there
 // already with the same contents is taken as done. Messages of an mbox get names
 // that follow from the path, the offset and the contents alone. Nothing that
-// the import did not make is ever replaced.
+// the import did not make is ever replaced or, by extras.go, removed.
 //
 // Ownership: one goroutine walks, hands files and messages to Options.Workers
 // others, and alone touches directories and hard links. run's counters and the

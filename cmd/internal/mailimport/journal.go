@@ -28,7 +28,7 @@ import (
 //	S                                 all above is on stable storage, names too
 //
 // PATH is relative to DST and quoted as in Go, MTIME in nanoseconds. A last
-// line cut short is dropped.
+// line cut short is dropped. A SIZE of -1 says that the import has removed the file.
 
 // record is what the journal knows of a path.
 type record struct {
@@ -36,6 +36,7 @@ type record struct {
 	crc         uint32
 	kind        byte
 	durable     bool // a line S follows
+	line        int
 }
 
 type pathKey [16]byte
@@ -135,10 +136,12 @@ func (j *journal) load(path, head string) error {
 			}
 			waiting = waiting[:0]
 		default:
-			k, r, err := parseRecord(payload)
+			name, r, err := parseRecord(payload)
 			if err != nil {
 				return fmt.Errorf("the journal %s, line %d: %w", path, n, err)
 			}
+			k := keyOf(keyPrefix(r.kind) + name)
+			r.line = n
 			j.known[k] = r
 			waiting = append(waiting, k)
 		}
@@ -150,24 +153,47 @@ func unseal(line string) (string, bool) {
 	return payload, ok && strings.HasSuffix(line, "\n") && sum == fmt.Sprintf("%08x", crc32.Checksum([]byte(payload), castagnoli))
 }
 
-func parseRecord(payload string) (pathKey, record, error) {
+func parseRecord(payload string) (string, record, error) {
 	r := record{kind: payload[0]}
 	bad := fmt.Errorf("record %q is not understood", payload)
 	if len(payload) < 2 || !strings.ContainsRune("FXBR", rune(r.kind)) {
-		return pathKey{}, r, bad
+		return "", r, bad
 	}
 	quoted, err := strconv.QuotedPrefix(payload[2:])
 	if err != nil {
-		return pathKey{}, r, bad
+		return "", r, bad
 	}
 	path, err := strconv.Unquote(quoted)
 	if err != nil {
-		return pathKey{}, r, bad
+		return "", r, bad
 	}
 	if _, err := fmt.Sscan(payload[2+len(quoted):], &r.size, &r.mtime, &r.crc); err != nil {
-		return pathKey{}, r, bad
+		return "", r, bad
 	}
-	return keyOf(keyPrefix(r.kind) + path), r, nil
+	return path, r, nil
+}
+
+// eachEarlier calls fn with the latest record of each file and mbox of the earlier runs.
+func (j *journal) eachEarlier(fn func(path string, r record) error) error {
+	st, err := j.f.Stat()
+	if err != nil {
+		return fmt.Errorf("read the journal: %w", err)
+	}
+	lines := bufio.NewScanner(io.NewSectionReader(j.f, 0, st.Size()))
+	for n := 1; lines.Scan(); n++ {
+		payload, ok := unseal(lines.Text() + "\n")
+		if !ok || n == 1 || payload == "S" {
+			continue
+		}
+		path, r, err := parseRecord(payload)
+		if err == nil && r.kind != 'R' && j.known[keyOf(keyPrefix(r.kind)+path)].line == n {
+			err = fn(path, r)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return lines.Err()
 }
 
 // keyPrefix keeps the kinds of names apart.
@@ -238,7 +264,12 @@ func (j *journal) syncLocked() error {
 	var g errgroup.Group
 	g.SetLimit(8)
 	for d := range j.dirs {
-		g.Go(func() error { return syncPath(d) })
+		g.Go(func() error {
+			if err := syncPath(d); !errors.Is(err, os.ErrNotExist) { // --delete removes directories
+				return err
+			}
+			return nil
+		})
 	}
 	if err := g.Wait(); err != nil {
 		return err

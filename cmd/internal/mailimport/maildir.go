@@ -10,7 +10,6 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
-	"sync/atomic"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -58,48 +57,42 @@ func (r *run) chown(path string, e *entry) error {
 	return at("chown", path, err)
 }
 
-// sharedFile is an mbox that several jobs read; the last one closes it. If jobs
-// are dropped, as a run ends early, the garbage collector does.
-type sharedFile struct {
-	*os.File
-	users atomic.Int32
-}
-
-func (f *sharedFile) release() error {
-	if f.users.Add(-1) > 0 {
+// messages calls job, in a worker, for each message of an mbox, and then for the files
+// that hold the folder's state.
+func (r *run) messages(e *entry, p *pool, job func(it *item, b *buffers) error) error {
+	m, err := openMbox(e)
+	if err != nil {
+		return r.soft(err)
+	}
+	var stop error // of the workers
+	submit := func(it *item, bytes int64) error {
+		r.inSource(it.rel)
+		m.users.Add(1)
+		stop = p.do(func(b *buffers) error { return r.count(bytes, errors.Join(job(it, b), m.release())) })
+		if stop != nil {
+			return errors.Join(stop, m.release())
+		}
 		return nil
 	}
-	return f.Close()
-}
-
-// messages calls job, in a worker, for each message of an mbox.
-func (r *run) messages(e *entry, p *pool, job func(it *item, b *buffers) error) error {
-	file, err := os.Open(e.src)
-	if err != nil {
-		return r.soft(fmt.Errorf("open an mbox: %w", err))
-	}
-	f := &sharedFile{File: file}
-	f.users.Add(1)
-	var stop error // of the workers
-	err = indexMbox(f, e.st.Size, func(seg segment) error {
-		if seg.Internal {
+	var state folderState
+	err = indexMbox(m, m.Size(), func(seg segment) error {
+		if state.base = seg.Base; seg.Internal {
 			return nil
 		}
-		f.users.Add(1)
-		stop = p.do(func(b *buffers) error {
-			it, err := r.message(e, f, &seg)
-			if err == nil {
-				err = job(it, b)
-			}
-			return r.count(seg.Next-seg.From, errors.Join(err, f.release()))
-		})
-		if stop != nil {
-			err := f.release()
-			return errors.Join(stop, err)
+		seg.Flags += state.letters(seg.Keywords)
+		it, err := r.message(e, m, &seg)
+		if err != nil {
+			return err
 		}
-		return nil
+		state.addUID(seg.UID, filepath.Base(it.rel))
+		return submit(it, seg.Next-seg.From)
 	})
-	err = errors.Join(err, f.release())
+	for _, it := range state.files(e) {
+		if err == nil {
+			err = submit(it, 0)
+		}
+	}
+	err = errors.Join(err, m.release())
 	if stop != nil {
 		return stop
 	}
@@ -156,7 +149,8 @@ func (r *run) copyMbox(e *entry, p *pool) error {
 }
 
 // noteMbox refuses an mbox whose old part has changed since an earlier run: its
-// messages would come a second time, under other names.
+// messages would come a second time, under other names. With Options.Delete the earlier
+// ones are removed afterwards.
 func (r *run) noteMbox(e *entry) error {
 	f, err := os.Open(e.src)
 	if err != nil {
@@ -166,19 +160,54 @@ func (r *run) noteMbox(e *entry) error {
 	sum := crc32.New(castagnoli)
 	rec, known := r.j.mbox(e.rel)
 	if known {
-		if _, err := io.CopyN(sum, f, rec.size); err != nil && err != io.EOF {
+		if _, err := io.CopyN(sum, f, min(rec.size, e.st.Size)); err != nil && err != io.EOF {
 			return fmt.Errorf("read an mbox: %w", err)
 		}
-		if e.st.Size < rec.size || sum.Sum32() != rec.crc {
-			return fmt.Errorf("mbox %s was changed since an earlier run imported from it: remove the Maildir %s and the journal %s, then run again",
-				e.src, r.dst(e.rel), r.opt.State)
+		rewritten := e.st.Size < rec.size || sum.Sum32() != rec.crc
+		if rewritten && !r.opt.Delete {
+			return fmt.Errorf("mbox %s was changed since an earlier run imported from it; use --delete to replace that run's messages", e.src)
 		}
-		if e.st.Size == rec.size {
+		if !rewritten && e.st.Size == rec.size {
 			return nil
 		}
 	}
-	if _, err := io.CopyN(sum, f, e.st.Size-rec.size); err != nil {
+	if _, err := io.CopyN(sum, f, max(e.st.Size-rec.size, 0)); err != nil {
 		return fmt.Errorf("read an mbox: %w", err)
 	}
 	return r.j.add('B', e.rel, "", e.st.Size, mtimeOf(&e.st), sum.Sum32())
+}
+
+// subscriptionsFile is nil if the user has no subscriptions.
+func (e *entry) subscriptionsFile() *item {
+	if len(e.subscriptions) == 0 {
+		return nil
+	}
+	return generated(e, "subscriptions", strings.Join(e.subscriptions, "\n")+"\n")
+}
+
+// makeInbox makes the top of a Maildir++.
+func (r *run) makeInbox(e *entry, p *pool) error {
+	if err := r.makeMaildir(e); err != nil || e.subscriptionsFile() == nil {
+		return r.soft(err)
+	}
+	return p.do(func(b *buffers) error { return r.soft(r.place(e.subscriptionsFile(), b, 'F')) })
+}
+
+// completeMaildir adds the directories that a Maildir of the source lacks.
+func (r *run) completeMaildir(e *entry) error {
+	for _, name := range maildirParts {
+		if _, err := os.Lstat(filepath.Join(e.src, name)); err == nil {
+			continue
+		}
+		path := filepath.Join(r.dst(e.rel), name)
+		if err := os.Mkdir(path, 0o700); errors.Is(err, fs.ErrExist) {
+			continue
+		} else if err != nil {
+			return fmt.Errorf("complete a Maildir: %w", err)
+		}
+		if err := r.chown(path, e); err != nil {
+			return err
+		}
+	}
+	return nil
 }

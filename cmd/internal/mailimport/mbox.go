@@ -6,8 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"slices"
-	"strconv"
 	"time"
 )
 
@@ -25,6 +23,11 @@ type segment struct {
 	Flags    string    // for Maildir, in order
 	Old      bool      // a mail reader has seen it in the mailbox
 	Internal bool      // a mail reader's notes, not a message
+
+	Keywords []string
+	UID      uint32
+	Base     *uidBase // set if an IMAP server managed the mbox
+	Doubts   []doubt  // about the lines up to Next
 }
 
 // errNotMbox says that a file does not begin with a line "From ".
@@ -38,19 +41,22 @@ type mboxScanner struct {
 	r      io.ReaderAt
 	size   int64
 	br     *bufio.Reader
-	strict bool   // separators must have a date
+	strict bool   // the first separator has a date
 	line   []byte // the last one read, cut to linePrefix
 	at     int64  // where it begins
 	pos    int64  // where the one behind it begins
 	again  bool   // next gives the same line once more
+
+	patches bool     // the first separator is that of a Git patch
+	base    *uidBase // from the first message
+	ahead   []byte   // for peek
 }
 
 var fromSpace = []byte("From ")
 
 // indexMbox finds the messages of an mbox of size bytes, in order; every byte
-// belongs to one of them or to what separates them. A line "From " separates
-// only behind an empty line, and only with a date if the first one has one. A
-// Content-Length counts only if it leads to the end or to such a line.
+// belongs to one of them or to what separates them. judge decides which lines
+// separate. A Content-Length counts only if it leads to the end or to such a line.
 func indexMbox(r io.ReaderAt, size int64, fn func(segment) error) error {
 	if size == 0 {
 		return nil
@@ -60,10 +66,11 @@ func indexMbox(r io.ReaderAt, size int64, fn func(segment) error) error {
 	if err := s.next(); err != nil {
 		return err
 	}
-	if !bytes.HasPrefix(s.line, fromSpace) {
+	if !isFromLine(s.line) {
 		return errNotMbox
 	}
 	_, s.strict = fromDate(s.line)
+	s.patches = bytes.Contains(s.line, gitDate)
 	for {
 		seg, err := s.message()
 		if err != nil {
@@ -114,29 +121,38 @@ func (s *mboxScanner) next() error {
 
 // message finds the end of the message whose separator was just read.
 func (s *mboxScanner) message() (segment, error) {
-	seg := segment{From: s.at, Start: s.pos, Body: s.size, Unquote: true}
+	seg := segment{From: s.at, Start: s.pos, Unquote: true}
 	seg.Date, _ = fromDate(s.line)
-	head := header{length: -1}
-	for {
-		switch err := s.next(); {
-		case err == io.EOF:
-			seg.End, seg.Next, seg.Body = s.size, s.size, s.size
-			head.fill(&seg)
-			return seg, nil
-		case err != nil:
-			return seg, err
-		}
-		if blank(s.line) {
+	var head header
+	ended := false
+	for !ended {
+		err := s.next()
+		if err == nil && blank(s.line) {
 			break
 		}
-		head.add(s.line)
+		if ended = err == io.EOF; err == nil {
+			ended, err = s.separates(&seg, false)
+		}
+		if !ended && err != nil {
+			return seg, err
+		} else if !ended {
+			head.add(s.line)
+		}
+	}
+	if seg.From == 0 {
+		s.base = head.base()
+	}
+	seg.Base = s.base
+	if head.fill(&seg); ended { // at the end of the file, at is its size
+		seg.End, seg.Next, seg.Body = s.at, s.at, s.at
+		return seg, nil
 	}
 	seg.Body = s.pos
-	head.fill(&seg)
-	if fits, err := s.byLength(&seg, head.length); fits || err != nil {
+	if fits, err := s.byLength(&seg, head.contentLength()); fits || err != nil {
 		return seg, err
 	}
-	return seg, s.byLines(&seg)
+	err := s.byLines(&seg)
+	return seg, err
 }
 
 // byLines ends the message at the next separator.
@@ -153,9 +169,12 @@ func (s *mboxScanner) byLines(seg *segment) error {
 			return nil
 		case err != nil:
 			return err
-		case empty && s.separator(s.line):
-			seg.End, seg.Next = end, s.at
-			return nil
+		}
+		if separates, err := s.separates(seg, empty); separates || err != nil {
+			if seg.End, seg.Next = s.at, s.at; empty {
+				seg.End = end
+			}
+			return err
 		}
 		if empty = blank(s.line); empty {
 			end = s.at
@@ -169,7 +188,7 @@ func (s *mboxScanner) byLength(seg *segment, length int64) (bool, error) {
 		return false, nil
 	}
 	end := seg.Body + length
-	buf := make([]byte, 512)
+	buf := make([]byte, 2)
 	n, err := s.r.ReadAt(buf, end)
 	if err != nil && err != io.EOF {
 		return false, err
@@ -178,12 +197,12 @@ func (s *mboxScanner) byLength(seg *segment, length int64) (bool, error) {
 	next := end
 	for _, nl := range []string{"\r\n", "\n"} {
 		if bytes.HasPrefix(rest, []byte(nl)) {
-			rest, next = rest[len(nl):], next+int64(len(nl))
+			next += int64(len(nl))
 			break
 		}
 	}
-	if next != s.size && !s.separator(rest) {
-		return false, nil
+	if separates, err := s.separatesAt(next); next != s.size && !separates || err != nil {
+		return false, err
 	}
 	if next == end && end > seg.Body && next != s.size { // a separator begins a line
 		var last [1]byte
@@ -206,23 +225,19 @@ func (s *mboxScanner) byLength(seg *segment, length int64) (bool, error) {
 	return true, nil
 }
 
-func (s *mboxScanner) separator(line []byte) bool {
-	if !bytes.HasPrefix(line, fromSpace) {
-		return false
-	}
-	_, dated := fromDate(line)
-	return dated || !s.strict
-}
-
 func blank(line []byte) bool { return string(line) == "\n" || string(line) == "\r\n" }
 
 // writeMessage writes a message as it was before it came into the mbox.
 func (seg *segment) writeMessage(w io.Writer, r io.ReaderAt) error {
-	if !seg.Unquote {
-		return copyRange(w, r, seg.Start, seg.End)
+	writeHeader := copyRange
+	if seg.Base != nil {
+		writeHeader = copyHeader
 	}
-	if err := copyRange(w, r, seg.Start, min(seg.Body, seg.End)); err != nil || seg.Body >= seg.End {
+	if err := writeHeader(w, r, seg.Start, min(seg.Body, seg.End)); err != nil || seg.Body >= seg.End {
 		return err
+	}
+	if !seg.Unquote {
+		return copyRange(w, r, seg.Body, seg.End)
 	}
 	br := bufio.NewReaderSize(io.NewSectionReader(r, seg.Body, seg.End-seg.Body), 64<<10)
 	lineStart := true
@@ -268,60 +283,4 @@ func copyRange(w io.Writer, r io.ReaderAt, from, to int64) error {
 		err = io.ErrUnexpectedEOF
 	}
 	return err
-}
-
-// header is what the import looks at in a message's header.
-type header struct {
-	length   int64 // Content-Length; -1: none
-	flags    []byte
-	old      bool
-	imap     bool // a mail reader keeps its notes in this message
-	internal bool // ... and nothing else
-}
-
-func (h *header) add(line []byte) {
-	name, value, ok := bytes.Cut(line, []byte(":"))
-	if !ok {
-		return
-	}
-	value = bytes.TrimSpace(value)
-	switch string(bytes.ToLower(name)) {
-	case "content-length":
-		if n, err := strconv.ParseInt(string(value), 10, 64); err == nil && n >= 0 {
-			h.length = n
-		}
-	case "status":
-		for _, c := range value {
-			switch c {
-			case 'R':
-				h.flags, h.old = append(h.flags, 'S'), true
-			case 'O':
-				h.old = true
-			}
-		}
-	case "x-status":
-		for _, c := range value {
-			switch c {
-			case 'A':
-				h.flags = append(h.flags, 'R')
-			case 'F':
-				h.flags = append(h.flags, 'F')
-			case 'D':
-				h.flags = append(h.flags, 'T')
-			case 'T':
-				h.flags = append(h.flags, 'D')
-			}
-		}
-	case "x-imap":
-		h.imap = true
-	case "subject":
-		h.internal = bytes.Contains(value, []byte("DON'T DELETE THIS MESSAGE")) && bytes.Contains(value, []byte("FOLDER INTERNAL DATA"))
-	}
-}
-
-func (h *header) fill(seg *segment) {
-	slices.Sort(h.flags)
-	seg.Flags = string(slices.Compact(h.flags))
-	seg.Old = h.old || len(h.flags) > 0
-	seg.Internal = h.internal && h.imap && seg.From == 0
 }

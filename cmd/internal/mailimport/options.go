@@ -17,12 +17,13 @@ type Layout string
 
 // The layouts.
 const (
-	// Folders: several mbox files of one directory become one Maildir++, in
-	// which "inbox", "INBOX" or "mbox" is the inbox and NAME is the folder
-	// .NAME; a single one becomes a Maildir of its name.
+	// Folders: the mbox files of one user, in a directory and below it, become one
+	// Maildir++. A lone mbox without signs of a mail program becomes a Maildir of its name.
 	Folders Layout = "folders"
 	// Maildirs: each becomes a Maildir of its name, as for a mail spool.
 	Maildirs Layout = "maildirs"
+	// Account is Folders for a source that is known to hold one user's mail.
+	Account Layout = "account"
 )
 
 // Options say what to import. Start from Defaults.
@@ -32,6 +33,7 @@ type Options struct {
 	Mbox     Layout // of several mbox files in one directory
 	NoVerify bool   // do not compare at the end
 	DryRun   bool   // only count
+	Delete   bool   // remove what earlier runs imported and the source no longer has
 	State    string // path of the journal; empty: one for Src and Dst below $XDG_STATE_HOME
 
 	// Progress, if set, hears how many bytes of a stage are done. Called from
@@ -49,8 +51,8 @@ func (o *Options) Validate() error {
 	switch {
 	case o.Workers < 1 || o.Workers > 1024:
 		return fmt.Errorf("%d workers: must be 1 to 1024", o.Workers)
-	case o.Mbox != Folders && o.Mbox != Maildirs:
-		return fmt.Errorf("mbox layout %q: must be %s or %s", o.Mbox, Folders, Maildirs)
+	case o.Mbox != Folders && o.Mbox != Maildirs && o.Mbox != Account:
+		return fmt.Errorf("mbox layout %q: must be %s, %s or %s", o.Mbox, Folders, Account, Maildirs)
 	case o.Src == "" || o.Dst == "":
 		return errors.New("source or destination is empty")
 	}
@@ -75,8 +77,10 @@ func (o *Options) Validate() error {
 		return fmt.Errorf("source %s and destination %s overlap; choose separate directories", src, dst)
 	}
 	o.Src, o.Dst = src, dst
-	if o.State == "" && !o.DryRun {
-		o.State, err = defaultState(src, dst)
+	if o.State == "" {
+		if o.State, err = defaultState(src, dst); o.DryRun { // it needs no journal
+			return nil
+		}
 	}
 	return err
 }
@@ -135,6 +139,12 @@ type Report struct {
 	Verified    int64          `json:"verified"` // files, messages, links and directories compared
 	Mismatches  int64          `json:"mismatches"`
 	Errors      []string       `json:"errors"` // the first ones
+
+	Renamed   int64     `json:"renamed"` // Maildir messages whose colon was restored
+	Extra     int64     `json:"extra"`   // imported earlier and no longer in the source
+	Deleted   int64     `json:"deleted"` // the same, with Options.Delete
+	Notices   []Notice  `json:"notices"`
+	Mailboxes []Mailbox `json:"mailboxes,omitempty"` // the mbox files; in a dry run all folders
 }
 
 // maxErrors is how many errors a report tells.

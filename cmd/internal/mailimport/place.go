@@ -34,6 +34,8 @@ type item struct {
 	target string // of a symlink; else empty
 	attrs  attrs
 	write  func(w io.Writer, buf []byte) error // its contents
+
+	generated bool // a mail server's file for a converted mbox
 }
 
 // item makes one of a file or symlink of the source.
@@ -86,13 +88,17 @@ func (r *run) place(it *item, b *buffers, kind byte) error {
 	switch {
 	case errors.Is(err, unix.ENOENT):
 		if same && rec.durable {
-			r.tally(&r.rep.Gone)
+			r.tallyItem(it, &r.rep.Gone)
 			return nil
 		}
 	case err != nil:
 		return at("lstat", dst, err)
 	case same:
-		r.tally(&r.rep.Present)
+		r.tallyItem(it, &r.rep.Present)
+		changed := st.Mode&0o7777 != it.attrs.mode || st.Uid != it.attrs.uid || st.Gid != it.attrs.gid
+		if r.opt.Delete && changed && st.Size == rec.size && mtimeOf(&st) == rec.mtime {
+			return it.attrs.apply(dst, it.target != "", r.refused)
+		}
 		return nil
 	case known && st.Size == rec.size && mtimeOf(&st) == rec.mtime:
 		// Ours, and the source has changed since.
@@ -102,7 +108,7 @@ func (r *run) place(it *item, b *buffers, kind byte) error {
 	if err := r.write(it, dst, b); err != nil {
 		return err
 	}
-	r.tally(&r.rep.Copied)
+	r.tallyItem(it, &r.rep.Copied)
 	return r.j.add(kind, it.rel, filepath.Dir(dst), it.size, it.mtime, 0)
 }
 
@@ -120,8 +126,15 @@ func (r *run) adopt(it *item, st *unix.Stat_t, b *buffers, kind byte) error {
 	if err := it.attrs.apply(dst, it.target != "", r.refused); err != nil {
 		return err
 	}
-	r.tally(&r.rep.Present)
+	r.tallyItem(it, &r.rep.Present)
 	return r.j.add(kind, it.rel, filepath.Dir(dst), it.size, it.mtime, 0)
+}
+
+// tallyItem counts an item of the source.
+func (r *run) tallyItem(it *item, n *int64) {
+	if !it.generated {
+		r.tally(n)
+	}
 }
 
 // write puts the item in place by way of a temporary name.

@@ -25,6 +25,7 @@ type run struct {
 
 	mu          sync.Mutex // guards what follows
 	rep         Report
+	current     map[pathKey]bool // paths that the source has; only if there was an earlier run
 	stage       string
 	done, total int64 // bytes
 }
@@ -36,8 +37,8 @@ func Run(ctx context.Context, o Options) (*Report, error) {
 	if err := o.Validate(); err != nil {
 		return nil, err
 	}
-	r := &run{opt: o, split: map[string]bool{}}
-	r.rep = Report{Source: o.Src, Destination: o.Dst, Refused: map[string]int{}, Errors: []string{}}
+	r := &run{opt: o, split: map[string]bool{}, current: map[pathKey]bool{}}
+	r.rep = Report{Source: o.Src, Destination: o.Dst, Refused: map[string]int{}, Errors: []string{}, Notices: []Notice{}}
 	err := r.all(ctx)
 	if err == nil && r.rep.Failed > 0 {
 		err = ErrFailed
@@ -53,7 +54,7 @@ func (r *run) all(ctx context.Context) error {
 		return err
 	}
 	if r.opt.DryRun {
-		return nil
+		return r.previewExtras(ctx)
 	}
 	j, err := openJournal(r.opt.State, r.opt.Src, r.opt.Dst)
 	if err != nil {
@@ -70,61 +71,8 @@ func (r *run) all(ctx context.Context) error {
 	if r.opt.NoVerify || r.rep.Failed > 0 {
 		return nil
 	}
+	r.rep.Mismatches += r.rep.Extra
 	return r.verify(ctx)
-}
-
-// scan counts, and finds out whether the source can be read as what it is.
-func (r *run) scan(ctx context.Context) error {
-	fail := func(err error) {
-		if r.opt.DryRun { // else copying meets it again
-			r.failed(err)
-		}
-	}
-	return walk(ctx, &r.opt, fail, func(e *entry) error {
-		c := &r.rep
-		switch e.kind {
-		case dirKind:
-			c.Directories++
-		case fileKind:
-			c.Files++
-			c.Bytes += e.bytes()
-		case linkKind:
-			c.HardLinks++
-		case symlinkKind:
-			c.Symlinks++
-		case lockKind:
-			c.LocksLeft++
-		case specialKind:
-			c.Special++
-		case mboxKind:
-			c.Mboxes++
-			c.Bytes += e.bytes()
-			err := r.countMessages(e)
-			if err != nil && e.rel == "." {
-				return err
-			}
-			if err != nil {
-				fail(err)
-			}
-		}
-		return nil
-	})
-}
-
-func (r *run) countMessages(e *entry) error {
-	f, err := os.Open(e.src)
-	if err != nil {
-		return fmt.Errorf("count messages: %w", err)
-	}
-	defer f.Close()
-	return at("mbox", e.src, indexMbox(f, e.st.Size, func(seg segment) error {
-		if seg.Internal {
-			r.rep.Internal++
-		} else {
-			r.rep.Messages++
-		}
-		return nil
-	}))
 }
 
 func (r *run) checkSpace() error {
@@ -210,7 +158,7 @@ func (r *run) copy(ctx context.Context) error {
 	r.begin("copy")
 	var dirs, links []*entry
 	p := r.workers(ctx)
-	err := p.wait(walk(p.ctx, &r.opt, r.failed, func(e *entry) error {
+	err := p.wait(r.walk(p.ctx, r.failed, func(e *entry) error {
 		switch e.kind {
 		case dirKind:
 			dirs = append(dirs, e)
@@ -220,7 +168,9 @@ func (r *run) copy(ctx context.Context) error {
 		case linkKind:
 			links = append(links, e)
 		case inboxKind:
-			return r.soft(r.makeMaildir(e))
+			return r.makeInbox(e, p)
+		case partsKind:
+			return r.soft(r.completeMaildir(e))
 		case mboxKind:
 			return r.copyMbox(e, p)
 		}
@@ -237,6 +187,9 @@ func (r *run) copy(ctx context.Context) error {
 		if ctx.Err() != nil {
 			return context.Cause(ctx)
 		}
+	}
+	if err := r.handleExtras(ctx); err != nil {
+		return err
 	}
 	slices.Reverse(dirs)
 	for _, e := range dirs {

@@ -13,17 +13,21 @@ import (
 func (r *run) verify(ctx context.Context) error {
 	r.begin("verify")
 	p := r.workers(ctx)
-	return p.wait(walk(p.ctx, &r.opt, r.failed, func(e *entry) error {
+	return p.wait(r.newWalker(p.ctx, r.failed, func(e *entry) error {
 		switch e.kind {
 		case dirKind:
 			return r.soft(r.checkDir(e))
 		case fileKind, symlinkKind, linkKind:
 			return p.do(func(b *buffers) error { return r.count(e.bytes(), r.checkEntry(e, b)) })
+		case inboxKind:
+			if it := e.subscriptionsFile(); it != nil {
+				return p.do(func(b *buffers) error { return r.soft(r.check(it, b)) })
+			}
 		case mboxKind:
 			return r.messages(e, p, r.check)
 		}
 		return nil
-	}))
+	}).run())
 }
 
 func (r *run) checkDir(e *entry) error {
@@ -68,7 +72,7 @@ func (r *run) checkLink(e *entry) error {
 
 // check compares a file or symlink.
 func (r *run) check(it *item, b *buffers) error {
-	r.tally(&r.rep.Verified)
+	r.tallyItem(it, &r.rep.Verified)
 	dst := r.dst(it.rel)
 	var st unix.Stat_t
 	if err := unix.Lstat(dst, &st); errors.Is(err, unix.ENOENT) {

@@ -3,10 +3,8 @@ package mailimport
 import (
 	"context"
 	"fmt"
-	"io/fs"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 
 	"golang.org/x/sys/unix"
@@ -23,6 +21,7 @@ const (
 	inboxKind        // dst becomes the root of a Maildir++, without an mbox of its own
 	lockKind         // left out
 	specialKind      // left out
+	partsKind        // the directory just visited is a Maildir, which may lack cur, new or tmp
 )
 
 // entry is something found in the source and where it goes.
@@ -32,6 +31,10 @@ type entry struct {
 	rel   string // path below the destination; "." is the destination
 	first string // of a link: rel of the file's first name
 	st    unix.Stat_t
+
+	inMaildir     bool
+	folder        string   // of an mbox: its name in IMAP
+	subscriptions []string // of inboxKind
 }
 
 // bytes is what the entry adds to the work.
@@ -57,10 +60,30 @@ type walker struct {
 	names map[inode]string // of files with several
 	visit func(*entry) error
 	fail  func(error) // what could not be looked at
+	note  func(Notice)
+
+	converted map[string]bool // source paths that an mbox conversion has covered
 }
 
-func walk(ctx context.Context, o *Options, fail func(error), visit func(*entry) error) error {
-	w := &walker{ctx: ctx, opt: o, names: map[inode]string{}, visit: visit, fail: fail}
+func (r *run) newWalker(ctx context.Context, fail func(error), visit func(*entry) error) *walker {
+	return &walker{ctx: ctx, opt: &r.opt, names: map[inode]string{}, converted: map[string]bool{}, visit: visit, fail: fail, note: func(Notice) {}}
+}
+
+// walk goes through the source, and notes the paths that it has.
+func (r *run) walk(ctx context.Context, fail func(error), visit func(*entry) error) error {
+	return r.newWalker(ctx, fail, func(e *entry) error {
+		if e.kind != lockKind && e.kind != specialKind {
+			r.inSource(e.rel)
+		}
+		if it := e.subscriptionsFile(); it != nil {
+			r.inSource(it.rel)
+		}
+		return visit(e)
+	}).run()
+}
+
+func (w *walker) run() error {
+	o := w.opt
 	e := &entry{src: o.Src, rel: "."}
 	if err := unix.Lstat(o.Src, &e.st); err != nil {
 		return fmt.Errorf("source: lstat %s: %w", o.Src, err)
@@ -69,8 +92,8 @@ func walk(ctx context.Context, o *Options, fail func(error), visit func(*entry) 
 	case unix.S_IFDIR:
 		return w.dir(e, false)
 	case unix.S_IFREG:
-		e.kind = mboxKind
-		return visit(e)
+		e.kind, e.folder = mboxKind, "INBOX"
+		return w.visit(e)
 	}
 	return fmt.Errorf("source %s is neither a directory nor an mbox file", o.Src)
 }
@@ -88,19 +111,22 @@ func (w *walker) dir(e *entry, inMaildir bool) error {
 	if err := w.visit(e); err != nil {
 		return err
 	}
-	inMaildir = inMaildir || isMaildir(list)
-	var mboxes []string
-	if !inMaildir {
-		mboxes = w.mboxes(e.src, list)
+	if isMaildir(e.src, list) {
+		inMaildir, err = true, w.visit(&entry{kind: partsKind, src: e.src, rel: e.rel, st: e.st})
+	} else if err = nil; !inMaildir {
+		err = w.convert(e, list)
 	}
-	if err := w.place(e, mboxes, list); err != nil {
+	if err != nil {
 		return err
 	}
 	for _, d := range list {
-		if slices.Contains(mboxes, d.Name()) {
+		path := filepath.Join(e.src, d.Name())
+		if w.converted[path] {
 			continue
 		}
-		if err := w.child(e, d.Name(), inMaildir); err != nil {
+		if isClutter(d.Name()) && (!d.IsDir() || d.Name() == "__MACOSX") {
+			w.note(Notice{Kind: Skipped, Path: path, Reason: "metadata of another system, not mail"})
+		} else if err := w.child(e, d.Name(), inMaildir); err != nil {
 			return err
 		}
 	}
@@ -108,7 +134,7 @@ func (w *walker) dir(e *entry, inMaildir bool) error {
 }
 
 func (w *walker) child(parent *entry, name string, inMaildir bool) error {
-	e := &entry{src: filepath.Join(parent.src, name), rel: filepath.Join(parent.rel, name)}
+	e := &entry{src: filepath.Join(parent.src, name), rel: filepath.Join(parent.rel, name), inMaildir: inMaildir}
 	if err := unix.Lstat(e.src, &e.st); err != nil {
 		w.fail(fmt.Errorf("lstat %s: %w", e.src, err))
 		return nil
@@ -125,6 +151,12 @@ func (w *walker) child(parent *entry, name string, inMaildir bool) error {
 		return w.visit(e)
 	}
 	box := filepath.Base(parent.src)
+	if inMaildir && (box == "cur" || box == "new") {
+		// Both spellings may exist, and then both are copied.
+		if fixed := maildirName(name); fixed != name && unix.Access(filepath.Join(parent.src, fixed), unix.F_OK) != nil {
+			e.rel = filepath.Join(parent.rel, fixed)
+		}
+	}
 	if strings.HasSuffix(name, ".lock") && (!inMaildir || box != "cur" && box != "new") {
 		e.kind = lockKind
 		return w.visit(e)
@@ -137,100 +169,4 @@ func (w *walker) child(parent *entry, name string, inMaildir bool) error {
 		}
 	}
 	return w.visit(e)
-}
-
-func isMaildir(list []fs.DirEntry) bool {
-	found := 0
-	for _, d := range list {
-		if n := d.Name(); d.IsDir() && (n == "cur" || n == "new" || n == "tmp") {
-			found++
-		}
-	}
-	return found == 3
-}
-
-// mboxes are the names of the files that begin with a dated separator.
-func (w *walker) mboxes(dir string, list []fs.DirEntry) []string {
-	var found []string
-	for _, d := range list {
-		if !d.Type().IsRegular() || strings.HasSuffix(d.Name(), ".lock") {
-			continue
-		}
-		ok, err := isMbox(filepath.Join(dir, d.Name()))
-		if err != nil {
-			w.fail(fmt.Errorf("look for an mbox: %w", err))
-		}
-		if ok {
-			found = append(found, d.Name())
-		}
-	}
-	return found
-}
-
-func isMbox(path string) (bool, error) {
-	f, err := os.Open(path)
-	if err != nil {
-		return false, err
-	}
-	defer f.Close()
-	b := make([]byte, 512)
-	n, err := f.ReadAt(b, 0)
-	if n == 0 || err != nil && n == len(b) {
-		return false, nil
-	}
-	line, _, _ := strings.Cut(string(b[:n]), "\n")
-	_, ok := fromDate([]byte(line))
-	return ok, nil
-}
-
-// place visits the mbox files of a directory, each with its Maildir.
-func (w *walker) place(dir *entry, mboxes []string, list []fs.DirEntry) error {
-	taken := map[string]string{}
-	for _, d := range list {
-		if !slices.Contains(mboxes, d.Name()) {
-			taken[d.Name()] = d.Name()
-		}
-	}
-	folders := w.opt.Mbox == Folders && len(mboxes) > 1
-	if folders {
-		for _, name := range []string{"cur", "new", "tmp"} {
-			if taken[name] != "" {
-				w.fail(fmt.Errorf("the mbox files in %s would become a Maildir, but there is a %q already", dir.src, name))
-				return nil
-			}
-		}
-		if err := w.visit(&entry{kind: inboxKind, src: dir.src, rel: dir.rel, st: dir.st}); err != nil {
-			return err
-		}
-	}
-	for _, name := range mboxes {
-		to := name
-		if folders {
-			to = folderName(name)
-		}
-		if other, ok := taken[to]; ok {
-			w.fail(fmt.Errorf("mbox %s and %s would both become %q", filepath.Join(dir.src, name), other, to))
-			continue
-		}
-		taken[to] = name
-		e := &entry{kind: mboxKind, src: filepath.Join(dir.src, name), rel: filepath.Join(dir.rel, to)}
-		if err := unix.Lstat(e.src, &e.st); err != nil {
-			w.fail(fmt.Errorf("lstat %s: %w", e.src, err))
-			continue
-		}
-		if err := w.visit(e); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// folderName is the directory in a Maildir++ of the mbox called name. A dot
-// would make it a folder of a folder.
-func folderName(name string) string {
-	switch name {
-	case "inbox", "INBOX", "mbox":
-		return "."
-	}
-	return "." + strings.ReplaceAll(strings.TrimPrefix(name, "."), ".", "_")
 }
