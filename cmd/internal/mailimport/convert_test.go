@@ -104,7 +104,15 @@ func TestFolderLayouts(t *testing.T) {
 			"alice/.Work.a=1 alice=1 bob/mail/.Sent=1 bob/mail=0 root=1", ""},
 		"a home":      {Folders, []string{"mbox", one, "Maildir/cur/1700000000.a", one, "docs/", ""}, "Maildir=1 mbox=1", ""},
 		"beside dbox": {Folders, []string{"root", one, "bob/mailboxes/INBOX/dbox-Mails/", "", "bob/storage/m.1", "x"}, "root=1", ""},
-		"account":     {Account, []string{"Work/2023", one, "Lists/inbox", one}, ".=0 .Lists.inbox=1 .Work.2023=1", ""},
+		"dot directories": {Folders, []string{"inbox", one, ".Archive/2020", one, ".config/empty", "", "~old", one},
+			".=1 .Archive.2020=1 ._old=1", "unconverted:empty warning:2020 warning:~old"},
+		"homes and stray files": {Folders, []string{"alice/mail/Sent", one, "bob/INBOX.mbox/mbox", one, "a", one, "b", one},
+			".=0 .a=1 .b=1 alice/mail/.Sent=1 alice/mail=0 bob=1", ""},
+		"users or folders":    {Folders, []string{"alice/Sent", one, "a", one}, ".=0 .a=1 .alice.Sent=1", "warning:src"},
+		"a folder named mbox": {Account, []string{"mbox", one}, ".=0 .mbox=1", ""},
+		"mail that no server sees": {Folders, []string{"cur/1700000000.a", one, "old", one, "7.a:2,S", mail("x"), "maildirsize", "1", ".R&D/new/2.a", one},
+			".=1 .R&D=1", "unconverted:7.a:2,S unconverted:old warning:.R&D"},
+		"account": {Account, []string{"Work/2023", one, "Lists/inbox", one}, ".=0 .Lists.inbox=1 .Work.2023=1", ""},
 		"names": {Folders, []string{"Entwu\u0308rfe", one, "R&D", one, "Gel&APY-scht", one, "caf\xe9", one, "v1.2", one, "door.lock", one},
 			".=0 .Entw&APw-rfe=1 .Gel&APY-scht=1 .R&-D=1 .caf&AOk-=1 .door_lock=1 .v1_2=1", "warning:door.lock warning:v1.2"},
 		"spool": {Maildirs, []string{"alice", one, "carol", "", "dave", "\n", "carol.lock", ""}, "alice=1 carol=0 dave=0", "skipped:carol.lock"},
@@ -194,6 +202,7 @@ func TestMessageBoundaries(t *testing.T) {
 		"prose and a forward": {first + "\nFrom my colleague:\n" + second, 1, "warning:inbox:7"},
 		"patch":               {first + "\nFrom 1a2b Mon Sep 17 00:00:00 2001\n" + second, 1, "warning:inbox:7"},
 		"series of patches":   {strings.Repeat("From 1a2b Mon Sep 17 00:00:00 2001\n"+second+"\n", 2), 2, ""},
+		"wrong length":        {sep + "Content-Length: 80\n\n" + sep + second + "more\n", 2, "warning:inbox:4"},
 		"no header":           {first + "\n" + sep + "text\n", 2, "warning:inbox:7"},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -225,10 +234,10 @@ func TestReaderState(t *testing.T) {
 
 func TestServerState(t *testing.T) {
 	o := source(t, "inbox", sep+"X-IMAPbase: 1500000000 0000000009 todo\nX-UID: 7\nStatus: RO\nX-Keywords: todo\n later\n"+mail("one")+"\n"+
-		sep+"X-UID: 9\n"+mail("two")+"\n"+sep+"X-UID: 3\n"+mail("arrived since")+"\n",
+		sep+"X-UID: 9\n"+mail("two")+"\n"+sep+"X-UID: 3\n"+mail("arrived since")+">From here\n\n",
 		"Work/R&-D", sep+"X-IMAP: 77 5\nSubject: DON'T DELETE THIS MESSAGE -- FOLDER INTERNAL DATA\n\n", ".subscriptions", "V\t2\n\nWork\tR&-D\nINBOX\n")
 	imported(t, o)
-	wantMails(t, o.Dst, map[string]string{mail("one"): "cur:2,Sab", mail("two"): "new:", mail("arrived since"): "new:"})
+	wantMails(t, o.Dst, map[string]string{mail("one"): "cur:2,Sab", mail("two"): "new:", mail("arrived since") + ">From here\n": "new:"})
 	var uids []string
 	for line := range strings.Lines(read(t, o.Dst+"/dovecot-uidlist")) {
 		uid, _, _ := strings.Cut(strings.TrimSpace(line), " :")
@@ -238,6 +247,18 @@ func TestServerState(t *testing.T) {
 	wantText(t, "an empty folder", read(t, o.Dst+"/.Work.R&-D/dovecot-uidlist"), "3 V77 N6\n")
 	wantText(t, "keywords", read(t, o.Dst+"/dovecot-keywords"), "0 todo\n1 later\n")
 	wantText(t, "subscriptions", read(t, o.Dst+"/subscriptions"), "Work.R&-D\nINBOX\n")
+}
+
+func TestSpoolFileThenFolders(t *testing.T) {
+	o := source(t, "spool", sep+"X-Keywords: first\n"+mail("one"), "mail/inbox", sep+"X-Keywords: second\n"+mail("two"))
+	must(t, os.Chown(o.Src+"/spool", 1234, 1234))
+	imported(t, options(t, o.Src+"/spool", o.Dst))
+	if owner := describe(t, o.Dst)["."]; !strings.Contains(owner, " 1234:1234 ") {
+		t.Errorf("the new Maildir is %s", owner)
+	}
+	if rep, err := Run(t.Context(), options(t, o.Src+"/mail", o.Dst)); !errors.Is(err, ErrFailed) || rep.Copied > 0 {
+		t.Errorf("a message got another folder's keyword: %v, %+v", err, rep)
+	}
 }
 
 func TestSecondPass(t *testing.T) {

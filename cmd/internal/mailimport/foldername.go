@@ -56,6 +56,8 @@ func folderPath(levels []string) string {
 	}
 	if isInbox(levels[0]) {
 		encoded[0] = "INBOX"
+	} else if rest, ok := strings.CutPrefix(encoded[0], "~"); ok { // Dovecot takes it for a home directory
+		encoded[0] = "_" + rest
 	}
 	return strings.Join(encoded, ".")
 }

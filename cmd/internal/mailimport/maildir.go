@@ -19,7 +19,7 @@ import (
 func (r *run) makeMaildir(e *entry) error {
 	root := r.dst(e.rel)
 	dirs := []string{"cur", "new", "tmp"}
-	if _, err := os.Lstat(root); errors.Is(err, fs.ErrNotExist) || e.kind == mboxKind && e.rel != "." {
+	if e.kind == mboxKind && e.rel != "." || e.src == r.opt.Src && e.kind == mboxKind && !r.isMount && isEmptyDir(root) {
 		dirs = append([]string{""}, dirs...)
 	}
 	for _, d := range dirs {
@@ -47,6 +47,11 @@ func (r *run) makeMaildir(e *entry) error {
 		return fmt.Errorf("make a Maildir: %w", err)
 	}
 	return r.chown(mark, e)
+}
+
+func isEmptyDir(path string) bool {
+	list, err := os.ReadDir(path)
+	return err == nil && len(list) == 0
 }
 
 func (r *run) chown(path string, e *entry) error {
@@ -138,7 +143,10 @@ func (c *counter) Write(p []byte) (int, error) {
 
 // copyMbox makes a Maildir of an mbox.
 func (r *run) copyMbox(e *entry, p *pool) error {
-	err := r.noteMbox(e)
+	err := r.checkKeywords(e)
+	if err == nil {
+		err = r.noteMbox(e)
+	}
 	if err == nil {
 		err = r.makeMaildir(e)
 	}

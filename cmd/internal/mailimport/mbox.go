@@ -152,6 +152,9 @@ func (s *mboxScanner) message() (segment, error) {
 		return seg, err
 	}
 	err := s.byLines(&seg)
+	if seg.Next < s.size && seg.Next-seg.Body < head.contentLength() {
+		seg.Doubts = append(seg.Doubts, doubt{seg.Next, doubtLength})
+	}
 	return seg, err
 }
 
@@ -236,7 +239,7 @@ func (seg *segment) writeMessage(w io.Writer, r io.ReaderAt) error {
 	if err := writeHeader(w, r, seg.Start, min(seg.Body, seg.End)); err != nil || seg.Body >= seg.End {
 		return err
 	}
-	if !seg.Unquote {
+	if !seg.Unquote || seg.Base != nil { // the server showed the body as it is, under the same UID
 		return copyRange(w, r, seg.Body, seg.End)
 	}
 	br := bufio.NewReaderSize(io.NewSectionReader(r, seg.Body, seg.End-seg.Body), 64<<10)

@@ -175,7 +175,7 @@ func FuzzMbox(f *testing.F) {
 		texts, segs := parse(t, box)
 		checkSegments(t, box, segs)
 		for i, s := range segs {
-			if lost := int(s.End-s.Start) - len(texts[i]); lost < 0 || lost > 0 && !s.Unquote {
+			if lost := int(s.End-s.Start) - len(texts[i]); lost < 0 || lost > 0 && !s.Unquote && s.Base == nil {
 				t.Fatalf("%+v gave %d bytes", s, len(texts[i]))
 			}
 		}

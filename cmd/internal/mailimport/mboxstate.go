@@ -3,6 +3,7 @@ package mailimport
 import (
 	"fmt"
 	"io"
+	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -72,4 +73,16 @@ func generated(e *entry, name, text string) *item {
 			return err
 		},
 	}
+}
+
+// checkKeywords refuses an mbox whose keyword letters have other meanings in the destination.
+func (r *run) checkKeywords(e *entry) error {
+	rel, want := filepath.Join(e.rel, maildir.KeywordsFile), r.keywords[e.rel]
+	if _, ours := r.j.file(rel); ours || want == "" {
+		return nil
+	}
+	if have, err := os.ReadFile(r.dst(rel)); err == nil && string(have) != want {
+		return fmt.Errorf("mbox %s has other keywords than the existing folder %s; rename the mbox to import it as a new folder", e.src, r.dst(e.rel))
+	}
+	return nil
 }

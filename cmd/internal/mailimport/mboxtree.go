@@ -26,7 +26,10 @@ func (l *listing) has(names ...string) bool {
 }
 
 func (l *listing) hasInbox() bool {
-	return slices.ContainsFunc(slices.Concat(l.mboxes, l.empty), func(name string) bool { return isInbox(mboxName(name)) })
+	return slices.ContainsFunc(l.entries, func(d fs.DirEntry) bool {
+		name := d.Name()
+		return isInbox(mboxName(name)) && (slices.Contains(l.mboxes, name) || slices.Contains(l.empty, name) || d.IsDir() && name != mboxName(name))
+	})
 }
 
 // isUsers reports whether the directory is the top of one user's folders.
@@ -73,6 +76,8 @@ type mailTree struct {
 	all       bool // no directory in it belongs to another user
 	certain   bool // it has an inbox or subscriptions, so it is not a directory of users
 	shared    bool // it is a directory of users, and its plain subdirectories are theirs
+	doubtful  bool // a subdirectory in it may be another user's
+	mboxes    int  // folders that are not empty
 	folders   []folder
 	converted []string // paths that need no copy
 	indexes   []string
@@ -132,12 +137,12 @@ func (w *walker) remaining(l *listing) map[string]string {
 
 // collect adds the folders of a directory, and reports whether it holds nothing else.
 func (w *walker) collect(t *mailTree, l *listing, parent []string) (whole bool) {
-	whole = true
+	whole, t.mboxes = true, t.mboxes+len(l.mboxes)
 	for _, d := range l.entries {
 		name, path := d.Name(), filepath.Join(l.path, d.Name())
 		switch {
 		case slices.Contains(l.mboxes, name) || slices.Contains(l.empty, name):
-			t.folders = append(t.folders, folder{path, l.levelsOf(name, parent)})
+			t.folders = append(t.folders, folder{path, t.levelsOf(l, name, parent)})
 		case isMboxIndex(name) || isClutter(name):
 			t.indexes = append(t.indexes, path)
 		case !d.IsDir() || !w.collectDir(t, path, parent):
@@ -149,12 +154,12 @@ func (w *walker) collect(t *mailTree, l *listing, parent []string) (whole bool) 
 	return whole
 }
 
-func (l *listing) levelsOf(file string, parent []string) []string {
+func (t *mailTree) levelsOf(l *listing, file string, parent []string) []string {
 	name := mboxName(file)
 	switch {
 	case name == "mbox" && len(parent) > 0 && strings.HasSuffix(l.path, ".mbox"): // an export of Apple Mail
 		return parent
-	case name == "mbox" && len(parent) == 0 && !l.hasInbox():
+	case name == "mbox" && len(parent) == 0 && !t.certain && !l.has(".imap"): // to a server it is an ordinary folder
 		name = "INBOX"
 	}
 	return append(slices.Clip(parent), name)
@@ -167,7 +172,7 @@ func (w *walker) collectDir(t *mailTree, path string, parent []string) (whole bo
 		return false // the walk reports the error
 	}
 	name, subfolders := parentName(filepath.Base(path))
-	if !subfolders && (name[0] == '.' || t.shared) {
+	if !subfolders && t.shared {
 		return false
 	}
 	if isMaildir(path, entries) || isDbox(path) || !subfolders && !t.all && st.Uid != t.owner {
@@ -175,14 +180,22 @@ func (w *walker) collectDir(t *mailTree, path string, parent []string) (whole bo
 		return false
 	}
 	l, levels := w.list(path, entries), append(slices.Clip(parent), name)
-	if !subfolders && !t.certain && l.isUsers() {
+	home := !subfolders && (l.isUsers() || len(parent) > 0 && strings.EqualFold(name, "mail"))
+	if home && !t.certain {
 		t.shared = true
 		return false
 	}
+	before := *t
 	if len(entries) == 0 && !subfolders {
 		t.folders = append(t.folders, folder{path, levels})
 	}
-	return w.collect(t, l, levels)
+	whole = w.collect(t, l, levels)
+	if name[0] == '.' && t.mboxes == before.mboxes { // a program's settings
+		*t = before
+		return false
+	}
+	t.doubtful = t.doubtful || !t.all && !subfolders && t.mboxes > before.mboxes && (home || !t.certain)
+	return whole
 }
 
 // convertTree makes one Maildir++ of a user's folders.
@@ -214,12 +227,15 @@ func (w *walker) convertTree(dir *entry, l *listing, t *mailTree) error {
 			owners[st.Uid] = true
 		}
 		to := folderDir(f.levels)
-		if slices.ContainsFunc(f.levels, func(level string) bool { return strings.Contains(level, ".") }) {
-			w.note(Notice{Kind: Warning, Path: f.src, Reason: fmt.Sprintf("the folder is named %s, because Maildir++ allows no dots", displayName(to))})
+		if slices.ContainsFunc(f.levels, func(level string) bool { return strings.Contains(level, ".") }) || f.levels[0][0] == '~' {
+			w.note(Notice{Kind: Warning, Path: f.src, Reason: fmt.Sprintf("the folder is named %s, because Maildir++ allows no dot and no leading tilde", displayName(to))})
 		}
 		if err := w.visitMbox(dir, f.src, to, taken); err != nil {
 			return err
 		}
+	}
+	if t.doubtful {
+		w.note(Notice{Kind: Warning, Path: dir.src, Reason: "its subdirectories become folders of one Maildir; if they belong to different users, import each of them with --mbox account"})
 	}
 	if len(owners) > 1 {
 		w.note(Notice{Kind: Warning, Path: dir.src, Reason: "mbox files of several owners become the folders of one Maildir; for a spool, use --mbox maildirs"})

@@ -32,7 +32,7 @@ func isMaildir(path string, list []fs.DirEntry) bool {
 			return true
 		}
 	}
-	return parts == len(maildirParts) || parts > 0 && (holdsMessages(path+"/cur") || holdsMessages(path+"/new"))
+	return parts == len(maildirParts) || parts > 0 && (parts == len(list) && filepath.Base(path)[0] == '.' || holdsMessages(path+"/cur") || holdsMessages(path+"/new"))
 }
 
 func isDbox(path string) bool {
@@ -91,6 +91,10 @@ func whyUnconverted(e *entry) string {
 	case e.kind == symlinkKind && c.mbox:
 		return "a symbolic link to an mbox; import its target"
 	case e.kind == symlinkKind || err != nil: // the copy reports the error
+		return ""
+	case e.inMaildir && (c.mbox || c.message):
+		return "mail outside cur and new, where no mail server looks"
+	case e.inMaildir:
 		return ""
 	case c.empty:
 		return "an empty file"

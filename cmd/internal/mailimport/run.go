@@ -23,6 +23,8 @@ type run struct {
 	isMount bool            // the destination is a mount point: its attributes are not ours
 	split   map[string]bool // rel of hard links that became copies; written between the pools
 
+	keywords map[string]string // the keywords file of each mbox that needs one, by rel; from the scan
+
 	mu          sync.Mutex // guards what follows
 	rep         Report
 	current     map[pathKey]bool // paths that the source has; only if there was an earlier run
@@ -37,7 +39,7 @@ func Run(ctx context.Context, o Options) (*Report, error) {
 	if err := o.Validate(); err != nil {
 		return nil, err
 	}
-	r := &run{opt: o, split: map[string]bool{}, current: map[pathKey]bool{}}
+	r := &run{opt: o, split: map[string]bool{}, current: map[pathKey]bool{}, keywords: map[string]string{}}
 	r.rep = Report{Source: o.Src, Destination: o.Dst, Refused: map[string]int{}, Errors: []string{}, Notices: []Notice{}}
 	err := r.all(ctx)
 	if err == nil && r.rep.Failed > 0 {

@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"path/filepath"
 	"strings"
+
+	"pillarbox/cmd/internal/maildir"
 )
 
 // NoticeKind says what happened to the file of a Notice.
@@ -89,13 +91,18 @@ func (r *run) countEntry(e *entry) {
 		c.Special++
 		r.note(Notice{Kind: Skipped, Path: e.src, Reason: "a socket, pipe or device"})
 		return
-	case mboxKind, inboxKind, partsKind:
+	case partsKind:
+		if _, ok := maildir.DecodeName(filepath.Base(e.rel)); !ok && strings.HasPrefix(filepath.Base(e.rel), ".") {
+			r.note(Notice{Kind: Warning, Path: e.src, Reason: "the name is not modified UTF-7, so Dovecot can open the folder only with the UTF-8 option of mail_location"})
+		}
+		return
+	case mboxKind, inboxKind:
 		return
 	}
 	if e.inMaildir && filepath.Base(e.rel) != filepath.Base(e.src) && e.kind != dirKind {
 		r.rep.Renamed++
 	}
-	if e.kind != dirKind && !e.inMaildir {
+	if e.kind != dirKind && (!e.inMaildir || e.besideCur) {
 		if reason := whyUnconverted(e); reason != "" {
 			r.note(Notice{Kind: Unconverted, Path: e.src, Reason: reason})
 		}
@@ -154,6 +161,9 @@ func (r *run) scanMbox(e *entry) error {
 	}
 	if strings.Contains(m.format, "UTF-16") {
 		r.note(Notice{Kind: Warning, Path: e.src, Reason: "converted from UTF-16; text in other character sets than UTF-8 may be garbled"})
+	}
+	if text := state.keywords.String(); text != "" {
+		r.keywords[e.rel] = text
 	}
 	r.rep.Messages += messages
 	r.rep.Mailboxes = append(r.rep.Mailboxes, Mailbox{m.format, e.folder, &messages, e.src, r.dst(e.rel)})

@@ -17,6 +17,7 @@ type doubt struct {
 const (
 	doubtSplit    = "a new message starts here, although no empty line precedes it"
 	doubtNoHeader = "a new message starts here, although it has no header"
+	doubtLength   = "a new message starts here, within the Content-Length of the previous one"
 	doubtKept     = "this line may start a message, but was kept as part of the previous one"
 )
 

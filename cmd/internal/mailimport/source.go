@@ -120,8 +120,8 @@ func (d decoded) format(name string) string {
 
 // content is what a file outside a Maildir holds.
 type content struct {
-	mbox, empty bool
-	other       string // describes anything else
+	mbox, message, empty bool
+	other                string // describes anything else
 }
 
 func sniff(path string) (content, error) {
@@ -147,7 +147,7 @@ func sniff(path string) (content, error) {
 	case magic("PK\x03\x04", "7z\xbc\xaf", "Rar!")(text) || bytes.HasPrefix(d.head[min(257, len(d.head)):], []byte("ustar")):
 		return content{other: "an archive; unpack it and import its contents"}, nil
 	case startsHeader(text):
-		return content{other: "a single message, or an mbox without its first From line"}, nil
+		return content{message: true, other: "a single message, or an mbox without its first From line"}, nil
 	}
 	return content{other: "not an mbox"}, nil
 }

@@ -32,9 +32,10 @@ type entry struct {
 	first string // of a link: rel of the file's first name
 	st    unix.Stat_t
 
-	inMaildir     bool
-	folder        string   // of an mbox: its name in IMAP
-	subscriptions []string // of inboxKind
+	inMaildir            bool
+	isMaildir, besideCur bool     // it is a Maildir, or directly in one
+	folder               string   // of an mbox: its name in IMAP
+	subscriptions        []string // of inboxKind
 }
 
 // bytes is what the entry adds to the work.
@@ -111,7 +112,7 @@ func (w *walker) dir(e *entry, inMaildir bool) error {
 	if err := w.visit(e); err != nil {
 		return err
 	}
-	if isMaildir(e.src, list) {
+	if e.isMaildir = isMaildir(e.src, list); e.isMaildir {
 		inMaildir, err = true, w.visit(&entry{kind: partsKind, src: e.src, rel: e.rel, st: e.st})
 	} else if err = nil; !inMaildir {
 		err = w.convert(e, list)
@@ -134,7 +135,7 @@ func (w *walker) dir(e *entry, inMaildir bool) error {
 }
 
 func (w *walker) child(parent *entry, name string, inMaildir bool) error {
-	e := &entry{src: filepath.Join(parent.src, name), rel: filepath.Join(parent.rel, name), inMaildir: inMaildir}
+	e := &entry{src: filepath.Join(parent.src, name), rel: filepath.Join(parent.rel, name), inMaildir: inMaildir, besideCur: parent.isMaildir}
 	if err := unix.Lstat(e.src, &e.st); err != nil {
 		w.fail(fmt.Errorf("lstat %s: %w", e.src, err))
 		return nil
