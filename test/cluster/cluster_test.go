@@ -50,6 +50,7 @@ type cluster struct {
 	all   []*daemon
 
 	osdArgs []string // of every OSD, besides the usual ones
+	evicts  bool     // the test fills disks, so healthy accepts the warning about evicted trash
 	noTrash bool     // a deletion frees space at once
 	metrics string   // where mon.a serves them
 	net     *network // each daemon has its host in; nil: all are on this one
@@ -283,7 +284,8 @@ func (c *cluster) healthy(osds int) {
 				up++
 			}
 		}
-		return st.Health == "HEALTH_OK" && up == osds
+		onlyEvicted := c.evicts && len(st.Checks) == 1 && st.Checks[0].Code == "TRASH_EVICTED"
+		return (st.Health == "HEALTH_OK" || onlyEvicted) && up == osds
 	})
 }
 

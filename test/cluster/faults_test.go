@@ -40,7 +40,7 @@ func TestFaults(t *testing.T) {
 	harness.Long(t)
 	seed := harness.Seed(t)
 	b := &broken{cluster: bareCluster(t), r: rand.New(rand.NewPCG(seed, 0))}
-	b.net = newNetwork(t)
+	b.net, b.evicts = newNetwork(t), true
 	const osds = 4
 	for i := range osds {
 		b.disk(fmt.Sprint("osd.", i))
