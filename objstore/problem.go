@@ -20,6 +20,7 @@ const (
 	PoolNotShipped    HealthCode = "POOL_NOT_SHIPPED"
 	PoolRefused       HealthCode = "POOL_REFUSED"
 	PoolSlow          HealthCode = "POOL_SLOW"
+	PoolVersioned     HealthCode = "POOL_VERSIONED"
 )
 
 // Problem is an error with a health code.

@@ -3,6 +3,7 @@ package pool
 import (
 	"context"
 	"fmt"
+	"maps"
 	"net/http"
 	"slices"
 	"strconv"
@@ -31,7 +32,7 @@ func (t Type) Check(settings map[string]string) error {
 	for name, value := range settings {
 		s, ok := t.Settings[name]
 		if !ok {
-			return fmt.Errorf("unknown setting %q: %w", name, objstore.Invalid)
+			return fmt.Errorf("unknown setting %q (this pool type has %s): %w", name, strings.Join(slices.Sorted(maps.Keys(t.Settings)), ", "), objstore.Invalid)
 		}
 		if s.Check == nil {
 			continue
@@ -42,7 +43,7 @@ func (t Type) Check(settings map[string]string) error {
 	}
 	for name, s := range t.Settings {
 		if s.Needed && settings[name] == "" {
-			return fmt.Errorf("no %s: %w", name, objstore.Invalid)
+			return fmt.Errorf("setting %q is missing: %w", name, objstore.Invalid)
 		}
 	}
 	return nil

@@ -29,6 +29,7 @@ var rules = map[objstore.HealthCode]rule{
 	objstore.PoolNotShipped:    {mon.HealthWarn, "log shipping is suspended"},
 	objstore.PoolRefused:       {mon.HealthWarn, "the provider rejects some bodies"},
 	objstore.PoolSlow:          {mon.HealthWarn, "the provider throttles requests"},
+	objstore.PoolVersioned:     {mon.HealthWarn, "the provider keeps deleted objects"},
 }
 
 // Raise adds a check to st for each error that is not nil. An error without a

@@ -4,6 +4,7 @@ package azurepool
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -33,6 +34,7 @@ const (
 
 // Store is a container, or what is below a prefix of it.
 type Store struct {
+	pool.Versioning
 	client *container.Client
 	name   string // of the container
 	prefix string
@@ -47,9 +49,9 @@ var _ pool.Store = (*Store)(nil)
 func Type() pool.Type {
 	return pool.Type{
 		Settings: map[string]pool.Setting{
-			"account": {Needed: true}, "container": {Needed: true}, "prefix": {Check: pool.Prefix}, "endpoint": {}, "ca_file": {},
+			"account": {Needed: true}, "container": {Needed: true}, "prefix": {Check: pool.Prefix}, "endpoint": {Check: pool.HTTPURL}, "ca_file": {},
 			"access_tier": {Check: pool.OneOf("Hot", "Cool", "Cold")}, // of an archived blob nothing can be read
-			"account_key": {Secret: true}, "sas": {Secret: true},
+			"account_key": {Secret: true}, "sas": {Secret: true}, pool.AllowVersioning: pool.AllowVersioningSetting(),
 		},
 		Open: func(_ context.Context, settings map[string]string) (pool.Store, error) { return Open(settings) },
 	}
@@ -69,6 +71,7 @@ func Open(settings map[string]string) (*Store, error) {
 		Retry: policy.RetryOptions{MaxRetries: -1}, Transport: client, Telemetry: policy.TelemetryOptions{Disabled: true},
 	}}
 	s := &Store{name: settings["container"], prefix: pool.Below(settings["prefix"])}
+	s.Allowed = settings[pool.AllowVersioning] == "true"
 	if t := settings["access_tier"]; t != "" {
 		s.tier = to.Ptr(blob.AccessTier(t))
 	}
@@ -105,10 +108,13 @@ func stranger(err error) bool {
 }
 
 // fail gives an error of the SDK its kind, and one line.
-func fail(what, name string, err error) error {
+func (s *Store) fail(what, name string, err error) error {
 	var answer *azcore.ResponseError
 	if stranger(err) {
 		return fmt.Errorf("%s %s: authenticate: %w: %w", what, name, objstore.NotPermitted, err)
+	}
+	if bloberror.HasCode(err, bloberror.ContainerNotFound) {
+		return fmt.Errorf("%s %s: %w", what, name, &pool.MissingLocation{Setting: "container", Name: s.name})
 	}
 	if !errors.As(err, &answer) {
 		return fmt.Errorf("%s %s: %w: %w", what, name, objstore.Unavailable, pool.Discreet(err))
@@ -132,13 +138,18 @@ func (s *Store) Create(ctx context.Context, name string, data []byte) error {
 
 func (s *Store) put(ctx context.Context, name string, data []byte, only *blob.AccessConditions) error {
 	body := streaming.NopCloser(bytes.NewReader(data))
-	_, err := s.client.NewBlockBlobClient(s.prefix+name).Upload(ctx, body, &blockblob.UploadOptions{Tier: s.tier, AccessConditions: only})
+	opt := &blockblob.UploadOptions{AccessConditions: only}
+	if pool.IsBody(name) {
+		opt.Tier = s.tier
+	}
+	out, err := s.client.NewBlockBlobClient(s.prefix+name).Upload(ctx, body, opt)
 	if bloberror.HasCode(err, bloberror.BlobAlreadyExists) {
 		return fmt.Errorf("put %s: %w", name, objstore.Exist)
 	}
 	if err != nil {
-		return fail("put", name, err)
+		return s.fail("put", name, err)
 	}
+	s.Uploaded(*cmp.Or(out.VersionID, new("")))
 	return nil
 }
 
@@ -146,7 +157,7 @@ func (s *Store) put(ctx context.Context, name string, data []byte, only *blob.Ac
 func (s *Store) Get(ctx context.Context, name string, off int64, p []byte) error {
 	out, err := s.client.NewBlobClient(s.prefix+name).DownloadStream(ctx, &blob.DownloadStreamOptions{Range: blob.HTTPRange{Offset: off, Count: int64(len(p))}})
 	if err != nil {
-		return fail("get", name, err)
+		return s.fail("get", name, err)
 	}
 	defer out.Body.Close()
 	if out.ContentLength == nil || *out.ContentLength != int64(len(p)) {
@@ -171,23 +182,23 @@ func (s *Store) Delete(ctx context.Context, names []string) error {
 func (s *Store) deleteBatch(ctx context.Context, names []string) error {
 	batch, err := s.client.NewBatchBuilder()
 	if err != nil {
-		return fail("delete", s.name, err)
+		return s.fail("delete", s.name, err)
 	}
 	for _, name := range names {
 		if err := batch.Delete(s.prefix+name, nil); err != nil {
-			return fail("delete", name, err)
+			return s.fail("delete", name, err)
 		}
 	}
 	out, err := s.client.SubmitBatch(ctx, batch, nil)
 	if err != nil {
-		return fail("delete", fmt.Sprint(len(names), " objects"), err)
+		return s.fail("delete", fmt.Sprint(len(names), " objects"), err)
 	}
 	if len(out.Responses) != len(names) {
 		return fmt.Errorf("delete %d objects: the store answered for %d: %w", len(names), len(out.Responses), objstore.Unavailable)
 	}
 	for _, r := range out.Responses {
 		if r.Error != nil && !bloberror.HasCode(r.Error, bloberror.BlobNotFound) {
-			return fail("delete", "one of many objects", r.Error)
+			return s.fail("delete", "one of many objects", r.Error)
 		}
 	}
 	return nil
@@ -201,7 +212,7 @@ func (s *Store) List(ctx context.Context, from string) ([]pool.Object, string, e
 	}
 	page, err := s.client.NewListBlobsFlatPager(opt).NextPage(ctx)
 	if err != nil {
-		return nil, "", fail("list", s.name, err)
+		return nil, "", s.fail("list", s.name, err)
 	}
 	if page.Segment == nil {
 		return nil, "", fmt.Errorf("list %s: an answer without a list: %w", s.name, objstore.Unavailable)

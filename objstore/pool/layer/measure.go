@@ -36,7 +36,12 @@ type Stats struct {
 	Received  uint64    `json:"bytes_received"`
 	Away      string    `json:"away,omitempty"`           // why nothing has worked lately
 	Slowed    time.Time `json:"throttled_until,omitzero"` // throttledFor after the store last wanted fewer requests
+	Versioned bool      `json:"versioned,omitempty"`      // see pool.Versioned
 }
+
+// VersionedAdvice explains Stats.Versioned.
+const VersionedAdvice = "the provider keeps deleted mail and the keys of destroyed accounts as old versions; " +
+	`turn versioning off, or expire old versions with a lifecycle rule and set "` + pool.AllowVersioning + `": true`
 
 // Problem is what is wrong with the pool now; nil: nothing.
 func (s *Stats) Problem() error {
@@ -45,6 +50,8 @@ func (s *Stats) Problem() error {
 		return objstore.PoolAway.Errorf("pool %q fails every request: %s", s.Pool, s.Away)
 	case time.Now().Before(s.Slowed):
 		return objstore.PoolSlow.Errorf("pool %q is rate limited: %d requests were throttled", s.Pool, s.Throttled)
+	case s.Versioned:
+		return objstore.PoolVersioned.Errorf("pool %q: %s", s.Pool, VersionedAdvice)
 	}
 	return nil
 }
@@ -109,13 +116,13 @@ func (m *Metrics) Measure(s pool.Store, name string) pool.Store {
 }
 
 // blame is how a request ended, and whether the store is to blame for it.
-func blame(ctx context.Context, err error) (result string, blamed bool) {
+func blame(ctx context.Context, operation string, err error) (result string, blamed bool) {
 	_, throttled := pool.IsThrottled(err)
 	switch {
 	case err == nil:
 		return "ok", false
 	case errors.Is(err, objstore.NotFound):
-		return "not found", false
+		return "not found", operation != "get"
 	case errors.Is(err, objstore.Exist):
 		return "exists", false
 	case throttled:
@@ -132,16 +139,20 @@ func blame(ctx context.Context, err error) (result string, blamed bool) {
 
 // count notes a request; one made in vain sent and received nothing.
 func (s *measured) count(ctx context.Context, operation string, begun time.Time, sent, received int, err error) {
-	result, blamed := blame(ctx, err)
+	result, blamed := blame(ctx, operation, err)
 	if err != nil {
 		sent, received = 0, 0
 	}
+	versioned := pool.Versioned(s.next)
 	s.m.requests.WithLabelValues(s.name, operation, result).Inc()
 	s.m.seconds.WithLabelValues(s.name, operation).Observe(time.Since(begun).Seconds())
 	s.m.bytes.WithLabelValues(s.name, "sent").Add(float64(sent))
 	s.m.bytes.WithLabelValues(s.name, "received").Add(float64(received))
 	s.m.mu.Lock()
 	defer s.m.mu.Unlock()
+	if sent > 0 {
+		s.stats.Versioned = versioned
+	}
 	s.stats.Requests++
 	s.stats.Sent += uint64(sent)
 	s.stats.Received += uint64(received)

@@ -3,6 +3,7 @@ package layer
 import (
 	"context"
 	"errors"
+	"fmt"
 	"math/rand/v2"
 	"time"
 
@@ -15,6 +16,7 @@ const (
 	attemptTime = 30 * time.Second // for one of them
 	firstWait   = 200 * time.Millisecond
 	maxWait     = 10 * time.Second
+	deleteBatch = 1000 // objects in one attempt, at most
 )
 
 // retrying makes requests again.
@@ -48,14 +50,23 @@ func attempt(ctx context.Context, request func(context.Context) error) error {
 	return request(ctx)
 }
 
+// uploadError turns NotFound into an outage. An upload cannot miss its object, but
+// Swift responds with 404 when its lookup of the container fails.
+func uploadError(err error) error {
+	if errors.Is(err, objstore.NotFound) {
+		return fmt.Errorf("the provider did not find the bucket or container (%v): %w", err, objstore.Unavailable)
+	}
+	return err
+}
+
 // Put implements pool.Store.
 func (r *retrying) Put(ctx context.Context, name string, data []byte) error {
-	return r.do(ctx, func(ctx context.Context) error { return r.next.Put(ctx, name, data) })
+	return r.do(ctx, func(ctx context.Context) error { return uploadError(r.next.Put(ctx, name, data)) })
 }
 
 // Create implements pool.Store.
 func (r *retrying) Create(ctx context.Context, name string, data []byte) error {
-	return r.do(ctx, func(ctx context.Context) error { return r.next.Create(ctx, name, data) })
+	return r.do(ctx, func(ctx context.Context) error { return uploadError(r.next.Create(ctx, name, data)) })
 }
 
 // Get implements pool.Store.
@@ -63,9 +74,23 @@ func (r *retrying) Get(ctx context.Context, name string, off int64, p []byte) er
 	return r.do(ctx, func(ctx context.Context) error { return r.next.Get(ctx, name, off, p) })
 }
 
-// Delete implements pool.Store.
+// Delete implements pool.Store. Each batch has its own attempts and time limit, and
+// batches shrink after a timeout, so a slow provider still makes progress.
 func (r *retrying) Delete(ctx context.Context, names []string) error {
-	return r.do(ctx, func(ctx context.Context) error { return r.next.Delete(ctx, names) })
+	for size := deleteBatch; len(names) > 0; names = names[size:] {
+		size = min(size, len(names))
+		err := r.do(ctx, func(ctx context.Context) error {
+			err := r.next.Delete(ctx, names[:size])
+			if err != nil && ctx.Err() != nil {
+				size = max(1, size/4)
+			}
+			return err
+		})
+		if err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // List implements pool.Store.

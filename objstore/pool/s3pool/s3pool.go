@@ -10,6 +10,7 @@ import (
 	"io"
 	"net/http"
 	"os"
+	"slices"
 	"strings"
 	"time"
 
@@ -32,6 +33,7 @@ const (
 
 // Store is a bucket, or what is below a prefix of it.
 type Store struct {
+	pool.Versioning
 	client       *s3.Client
 	bucket       string
 	prefix       string
@@ -46,9 +48,10 @@ var _ pool.Store = (*Store)(nil)
 func Type() pool.Type {
 	return pool.Type{
 		Settings: map[string]pool.Setting{
-			"endpoint": {}, "bucket": {Needed: true}, "prefix": {Check: pool.Prefix}, "region": {},
-			"path_style": {Check: pool.OneOf("true", "false")}, "storage_class": {}, "sse": {}, "ca_file": {}, "profile": {},
+			"endpoint": {Check: pool.HTTPURL}, "bucket": {Needed: true}, "prefix": {Check: pool.Prefix}, "region": {},
+			"path_style": {Check: pool.OneOf("true", "false")}, "storage_class": {Check: readableClass}, "sse": {}, "ca_file": {}, "profile": {},
 			"access_key": {Secret: true}, "secret_key": {Secret: true}, "session_token": {Secret: true},
+			pool.AllowVersioning: pool.AllowVersioningSetting(),
 		},
 		Open: func(ctx context.Context, settings map[string]string) (pool.Store, error) { return Open(ctx, settings) },
 	}
@@ -70,6 +73,9 @@ func Open(ctx context.Context, settings map[string]string) (*Store, error) {
 		options = append(options, config.WithSharedConfigProfile(p))
 	}
 	if key := settings["access_key"]; key != "" {
+		if settings["secret_key"] == "" {
+			return nil, fmt.Errorf(`setting "access_key" needs "secret_key": %w`, objstore.Invalid)
+		}
 		options = append(options, config.WithCredentialsProvider(credentials.NewStaticCredentialsProvider(key, settings["secret_key"], settings["session_token"])))
 	}
 	if path := settings["ca_file"]; path != "" {
@@ -86,12 +92,14 @@ func Open(ctx context.Context, settings map[string]string) (*Store, error) {
 	s := &Store{
 		bucket: settings["bucket"], prefix: pool.Below(settings["prefix"]), storageClass: types.StorageClass(settings["storage_class"]), encryption: types.ServerSideEncryption(settings["sse"]),
 	}
+	s.Allowed = settings[pool.AllowVersioning] == "true"
 	s.client = s3.NewFromConfig(cfg, func(o *s3.Options) {
 		if e := settings["endpoint"]; e != "" {
 			o.BaseEndpoint = aws.String(e)
 			// Stores of others often lack the newer checksums; ours is in the body.
 			o.RequestChecksumCalculation = aws.RequestChecksumCalculationWhenRequired
 			o.ResponseChecksumValidation = aws.ResponseChecksumValidationWhenRequired
+			o.HTTPSignerV4 = portableSigner{o.HTTPSignerV4}
 		}
 		o.UsePathStyle = settings["path_style"] == "true"
 	})
@@ -101,17 +109,29 @@ func Open(ctx context.Context, settings map[string]string) (*Store, error) {
 func (s *Store) key(name string) *string { return aws.String(s.prefix + name) }
 
 // fail gives an error of the SDK its kind.
-func fail(what, name string, err error) error {
+func (s *Store) fail(what, name string, err error) error {
 	var answer *smithyhttp.ResponseError
 	var told smithy.APIError
+	var code string
+	if errors.As(err, &told) {
+		code = told.ErrorCode()
+	}
 	switch {
-	case errors.As(err, &told) && (told.ErrorCode() == "SlowDown" || told.ErrorCode() == "RequestLimitExceeded"):
+	case code == "NoSuchBucket":
+		err = &pool.MissingLocation{Setting: "bucket", Name: s.bucket}
+	case code == "ExpiredToken" || code == "InvalidToken" || code == "TokenRefreshRequired": // these have status 400
+		err = fmt.Errorf("%w: renew session_token: %w", objstore.NotPermitted, err)
+	case code == "InvalidObjectState":
+		err = fmt.Errorf("%w: the object is archived; restore it at the provider, and remove any rule that archives objects: %w", objstore.NotPermitted, err)
+	case code == "AccessDenied" && what == "get":
+		err = fmt.Errorf("%w: reads need s3:GetObject, and s3:ListBucket to recognize a missing object: %w", objstore.NotPermitted, err)
+	case code == "SlowDown" || code == "RequestLimitExceeded":
 		var after time.Duration
 		if errors.As(err, &answer) {
 			after = pool.RetryAfter(answer.HTTPResponse().Header)
 		}
 		err = &pool.Throttled{After: after, Err: err}
-	case errors.As(err, &told) && told.ErrorCode() == "RequestTimeTooSkewed": // the SDK has the time from the answer now
+	case code == "RequestTimeTooSkewed": // the SDK has the time from the answer now
 		err = fmt.Errorf("%w: this host's clock is wrong: %w", objstore.Unavailable, err)
 	case errors.As(err, &answer) && answer.HTTPResponse() != nil:
 		err = pool.StatusError(answer.HTTPStatusCode(), answer.HTTPResponse().Header, err)
@@ -132,18 +152,24 @@ func (s *Store) Create(ctx context.Context, name string, data []byte) error {
 }
 
 func (s *Store) put(ctx context.Context, name string, data []byte, unless *string) error {
-	_, err := s.client.PutObject(ctx, &s3.PutObjectInput{
+	var class types.StorageClass
+	if pool.IsBody(name) {
+		class = s.storageClass
+	}
+	out, err := s.client.PutObject(ctx, &s3.PutObjectInput{
 		Bucket: &s.bucket, Key: s.key(name), Body: bytes.NewReader(data), ContentLength: aws.Int64(int64(len(data))),
-		StorageClass: s.storageClass, ServerSideEncryption: s.encryption, IfNoneMatch: unless,
+		StorageClass: class, ServerSideEncryption: s.encryption, IfNoneMatch: unless,
 	})
-	var answer *smithyhttp.ResponseError
-	switch {
-	case err == nil:
+	if err == nil {
+		s.Uploaded(aws.ToString(out.VersionId))
 		return nil
-	case unless != nil && errors.As(err, &answer) && (answer.HTTPStatusCode() == http.StatusBadRequest || answer.HTTPStatusCode() == http.StatusNotImplemented):
+	}
+	var answer *smithyhttp.ResponseError
+	failed := s.fail("put", name, err)
+	if unless != nil && !errors.Is(failed, objstore.NotPermitted) && errors.As(err, &answer) && (answer.HTTPStatusCode() == http.StatusBadRequest || answer.HTTPStatusCode() == http.StatusNotImplemented) {
 		return fmt.Errorf("create %s: %w: %w", name, objstore.Unsupported, err)
 	}
-	return fail("put", name, err)
+	return failed
 }
 
 // Get implements pool.Store.
@@ -152,7 +178,7 @@ func (s *Store) Get(ctx context.Context, name string, off int64, p []byte) error
 		Bucket: &s.bucket, Key: s.key(name), Range: aws.String(fmt.Sprintf("bytes=%d-%d", off, off+int64(len(p))-1)),
 	})
 	if err != nil {
-		return fail("get", name, err)
+		return s.fail("get", name, err)
 	}
 	defer out.Body.Close()
 	if n := aws.ToInt64(out.ContentLength); n != int64(len(p)) {
@@ -166,21 +192,35 @@ func (s *Store) Get(ctx context.Context, name string, off int64, p []byte) error
 
 // Delete implements pool.Store.
 func (s *Store) Delete(ctx context.Context, names []string) error {
-	for len(names) > 0 {
-		n := min(len(names), deleteBatch)
-		list := make([]types.ObjectIdentifier, n)
-		for i, name := range names[:n] {
-			list[i].Key = s.key(name)
+	for batch := range slices.Chunk(names, deleteBatch) {
+		if err := s.deleteBatch(ctx, batch); err != nil {
+			return err
 		}
-		names = names[n:]
-		out, err := s.client.DeleteObjects(ctx, &s3.DeleteObjectsInput{Bucket: &s.bucket, Delete: &types.Delete{Objects: list, Quiet: aws.Bool(true)}})
-		if err != nil {
-			return fail("delete", fmt.Sprint(n, " objects"), err)
-		}
-		for _, e := range out.Errors {
-			if aws.ToString(e.Code) != "NoSuchKey" {
-				return deleteError(e)
+	}
+	return nil
+}
+
+// deleteBatch deletes objects with one request, or singly if the provider rejects that.
+func (s *Store) deleteBatch(ctx context.Context, names []string) error {
+	list := make([]types.ObjectIdentifier, len(names))
+	for i, name := range names {
+		list[i].Key = s.key(name)
+	}
+	out, err := s.client.DeleteObjects(ctx, &s3.DeleteObjectsInput{Bucket: &s.bucket, Delete: &types.Delete{Objects: list, Quiet: aws.Bool(true)}}, withContentMD5)
+	if batchRejected(err) {
+		return pool.DeleteEach(ctx, names, func(ctx context.Context, name string) error {
+			if _, err := s.client.DeleteObject(ctx, &s3.DeleteObjectInput{Bucket: &s.bucket, Key: s.key(name)}); err != nil {
+				return s.fail("delete", name, err)
 			}
+			return nil
+		})
+	}
+	if err != nil {
+		return s.fail("delete", fmt.Sprint(len(names), " objects"), err)
+	}
+	for _, e := range out.Errors {
+		if aws.ToString(e.Code) != "NoSuchKey" {
+			return deleteError(e)
 		}
 	}
 	return nil
@@ -207,7 +247,7 @@ func (s *Store) List(ctx context.Context, from string) ([]pool.Object, string, e
 	}
 	page, err := s.client.ListObjectsV2(ctx, in)
 	if err != nil {
-		return nil, "", fail("list", s.bucket, err)
+		return nil, "", s.fail("list", s.bucket, err)
 	}
 	list := make([]pool.Object, len(page.Contents))
 	for i, o := range page.Contents {

@@ -16,7 +16,6 @@ import (
 	"time"
 
 	"github.com/ncw/swift/v2"
-	"golang.org/x/sync/errgroup"
 
 	"pillarbox/objstore"
 	"pillarbox/objstore/pool"
@@ -24,14 +23,17 @@ import (
 
 const (
 	deleteBatch = 1000 // objects in a request
-	deleteAtOne = 8    // requests at a time, of a store that removes singly only
 	listPage    = 250
 	rateLimited = 498 // the status of Swift's ratelimit
+
+	// newest makes Swift ask all replicas. Otherwise the first one responds, even if it is stale.
+	newest = "X-Newest"
 )
 
 // Store is a container, or what is below a prefix of it.
 type Store struct {
 	pool.NoCreate
+	pool.Versioning
 	conn      *swift.Connection
 	container string
 	prefix    string
@@ -45,9 +47,9 @@ var _ pool.Store = (*Store)(nil)
 func Type() pool.Type {
 	return pool.Type{
 		Settings: map[string]pool.Setting{
-			"auth_url": {Needed: true}, "auth_version": {Check: pool.OneOf("1", "2", "3")}, "container": {Needed: true}, "prefix": {Check: pool.Prefix},
+			"auth_url": {Needed: true, Check: pool.HTTPURL}, "auth_version": {Check: pool.OneOf("1", "2", "3")}, "container": {Needed: true}, "prefix": {Check: pool.Prefix},
 			"user": {}, "domain": {}, "tenant": {}, "tenant_domain": {}, "region": {}, "ca_file": {}, "application_credential_id": {},
-			"key": {Secret: true}, "application_credential_secret": {Secret: true},
+			"key": {Secret: true}, "application_credential_secret": {Secret: true}, pool.AllowVersioning: pool.AllowVersioningSetting(),
 		},
 		Open: func(_ context.Context, settings map[string]string) (pool.Store, error) { return Open(settings) },
 	}
@@ -65,7 +67,7 @@ func Open(settings map[string]string) (*Store, error) {
 			return nil, fmt.Errorf("auth_version: %w: %w", objstore.Invalid, err)
 		}
 	}
-	return &Store{container: settings["container"], prefix: pool.Below(settings["prefix"]), conn: &swift.Connection{
+	return &Store{Versioning: pool.Versioning{Allowed: settings[pool.AllowVersioning] == "true"}, container: settings["container"], prefix: pool.Below(settings["prefix"]), conn: &swift.Connection{
 		AuthUrl: settings["auth_url"], AuthVersion: version, UserName: settings["user"], ApiKey: settings["key"],
 		Domain: settings["domain"], Tenant: settings["tenant"], TenantDomain: settings["tenant_domain"], Region: settings["region"],
 		ApplicationCredentialId: settings["application_credential_id"], ApplicationCredentialSecret: settings["application_credential_secret"],
@@ -114,7 +116,10 @@ func (s *Store) Put(ctx context.Context, name string, data []byte) error {
 	sum := md5.Sum(data)
 	length := swift.Headers{"Content-Length": strconv.Itoa(len(data))}
 	return request(ctx, "put", name, func(ctx context.Context) error {
-		_, err := s.conn.ObjectPut(ctx, s.container, s.prefix+name, bytes.NewReader(data), true, hex.EncodeToString(sum[:]), "application/octet-stream", length)
+		h, err := s.conn.ObjectPut(ctx, s.container, s.prefix+name, bytes.NewReader(data), true, hex.EncodeToString(sum[:]), "application/octet-stream", length)
+		if err == nil {
+			s.Uploaded(h["X-Object-Version-Id"])
+		}
 		return err
 	})
 }
@@ -122,6 +127,9 @@ func (s *Store) Put(ctx context.Context, name string, data []byte) error {
 // Get implements pool.Store.
 func (s *Store) Get(ctx context.Context, name string, off int64, p []byte) error {
 	part := swift.Headers{"Range": fmt.Sprintf("bytes=%d-%d", off, off+int64(len(p))-1)}
+	if !pool.IsBody(name) {
+		part[newest] = "true"
+	}
 	return request(ctx, "get", name, func(ctx context.Context) error {
 		f, _, err := s.conn.ObjectOpen(ctx, s.container, s.prefix+name, false, part)
 		if err != nil {
@@ -176,34 +184,28 @@ func (s *Store) deleteBatch(ctx context.Context, names []string) error {
 	if bulk || err != nil {
 		return err
 	}
-	g, ctx := errgroup.WithContext(ctx)
-	g.SetLimit(deleteAtOne)
-	for _, name := range full {
-		g.Go(func() error {
-			err := request(ctx, "delete", name, func(ctx context.Context) error { return s.conn.ObjectDelete(ctx, s.container, name) })
-			if errors.Is(err, objstore.NotFound) {
-				return nil
-			}
-			return err
-		})
-	}
-	return g.Wait()
+	return pool.DeleteEach(ctx, full, func(ctx context.Context, name string) error {
+		return request(ctx, "delete", name, func(ctx context.Context) error { return s.conn.ObjectDelete(ctx, s.container, name) })
+	})
 }
 
 // List implements pool.Store.
 func (s *Store) List(ctx context.Context, from string) (list []pool.Object, next string, err error) {
 	var page []swift.Object
 	err = request(ctx, "list", s.container, func(ctx context.Context) (err error) {
-		page, err = s.conn.Objects(ctx, s.container, &swift.ObjectsOpts{Limit: listPage, Prefix: s.prefix, Marker: from})
+		page, err = s.conn.Objects(ctx, s.container, &swift.ObjectsOpts{Limit: listPage, Prefix: s.prefix, Marker: from, Headers: swift.Headers{newest: "true"}})
 		return err
 	})
+	if errors.Is(err, objstore.NotFound) {
+		err = &pool.MissingLocation{Setting: "container", Name: s.container}
+	}
 	if err != nil {
 		return nil, "", err
 	}
 	for _, o := range page {
 		list = append(list, pool.Object{Name: strings.TrimPrefix(o.Name, s.prefix), Size: o.Bytes, Modified: o.LastModified.In(time.UTC)})
 	}
-	if len(page) == listPage {
+	if len(page) > 0 { // Ceph's gateway returns short pages before the end
 		next = page[len(page)-1].Name
 	}
 	return list, next, nil
