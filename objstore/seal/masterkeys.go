@@ -16,6 +16,9 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"golang.org/x/text/encoding/unicode"
+	"golang.org/x/text/transform"
 )
 
 const (
@@ -110,16 +113,16 @@ const keyFileHead = "pillarbox master keys 1"
 // with # are passed over. Errors never show a key.
 func ParseKeys(b []byte) (*MasterKeys, error) {
 	k := &MasterKeys{}
-	sc := bufio.NewScanner(bytes.NewReader(b))
-	for line := 1; sc.Scan(); line++ {
-		text := strings.TrimSpace(sc.Text())
-		if line == 1 {
-			if text != keyFileHead {
-				return nil, fmt.Errorf("not a key file: its first line is not %q", keyFileHead)
-			}
+	sc := bufio.NewScanner(transform.NewReader(bytes.NewReader(b), unicode.BOMOverride(transform.Nop)))
+	for line, headed := 1, false; sc.Scan(); line++ {
+		text := strings.Join(strings.Fields(sc.Text()), " ")
+		if text == "" || text[0] == '#' {
 			continue
 		}
-		if text == "" || text[0] == '#' {
+		if !headed {
+			if headed = text == keyFileHead; !headed {
+				return nil, fmt.Errorf("not a key file: line %d is not %q", line, keyFileHead)
+			}
 			continue
 		}
 		m, err := parseKey(text)
@@ -154,7 +157,7 @@ func parseKey(text string) (*MasterKey, error) {
 		return nil, errors.New("invalid timestamp")
 	}
 	m := newMaster(key, t)
-	if m.ID.String() != f[0] {
+	if !strings.EqualFold(m.ID.String(), f[0]) {
 		return nil, errors.New("id and key do not belong together: the line is damaged")
 	}
 	return m, nil
