@@ -25,7 +25,7 @@ const (
 
 	backupPrefix = "backups/"
 	partPrefix   = "parts/"
-	bodyPrefix   = "bodies/"
+	bodyPrefix   = pool.BackupBodies
 
 	transfers = 8 // objects that are read or written at once
 )

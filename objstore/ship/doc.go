@@ -21,7 +21,7 @@
 // salts, and every object of a run the salt of the one before: another object, or
 // an earlier one of the same name, does not fit. A provider who puts everything
 // back to a state of before cannot be found out by an empty host, but for objects
-// of later runs that he leaves.
+// of later runs that he leaves (stale.go).
 //
 // A host never writes under a name that another epoch, or another run of the
 // program, could write to: objects that come late do no harm. Before freed chunks are

@@ -33,6 +33,7 @@ type Found struct {
 
 	at     time.Time // see At
 	cut    Fork      // where Read stopped because of at
+	survey *Survey   // see CheckCurrent
 	store  pool.Store
 	keys   *seal.MasterKeys
 	sealer *sealer
@@ -135,13 +136,14 @@ var errLater = errors.New("the object is later than the requested time")
 
 // readRun calls fn for a run's objects, and says which was the last that fn accepted.
 func (f *Found) readRun(ctx context.Context, r Run, fn func(rec *record, size int) error) (last uint64, err error) {
-	before, open := r.Before, r.Last == openEnd
+	before, open, retried := r.Before, r.Last == openEnd, uint64(0)
 	for seq := r.First; seq <= r.Last; seq++ {
 		name := runName(r.Epoch, r.Number, seq)
 		b, salt, err := f.sealer.get(ctx, f.store, name)
 		if errors.Is(err, objstore.NotFound) && open && r.Created && f.Taken {
 			if err = f.end(ctx, name); err == nil {
 				b, salt, err = f.sealer.get(ctx, f.store, name)
+				f.Newer = f.Newer || errors.Is(err, objstore.NotFound) // it exists, but is not served
 			}
 		}
 		missing := errors.Is(err, objstore.NotFound)
@@ -151,11 +153,18 @@ func (f *Found) readRun(ctx context.Context, r Run, fn func(rec *record, size in
 		case err != nil && !missing:
 			return 0, err
 		case len(b) == 0 && open:
+			reached := logPosition{r.Epoch, r.Number, seq - 1}
 			if !missing {
-				f.ends = append(f.ends, Span{Epoch: r.Epoch, Number: r.Number, Run: true, First: seq, Last: seq})
+				f.ends, reached.seq = append(f.ends, Span{Epoch: r.Epoch, Number: r.Number, Run: true, First: seq, Last: seq}), seq
 			}
 			f.open, f.open.Last = r, seq-1
-			return seq - 1, f.lookBeyond(ctx, f.open)
+			if err = f.lookBeyond(ctx, f.open); err == nil {
+				err = f.reaches(f.survey, reached)
+			} else if missing && retried != seq { // a running store may have filled the gap meanwhile
+				retried, seq = seq, seq-1
+				continue
+			}
+			return seq - 1, err
 		}
 		rec, err := parseRunObject(b, r.Timed)
 		if err == nil && !bytes.Equal(rec.before[:], before) {
@@ -189,15 +198,8 @@ const beyond = 16
 
 // lookBeyond looks for objects that must not be there if all before them are.
 func (f *Found) lookBeyond(ctx context.Context, open Run) error {
-	there := func(name string) (bool, error) {
-		err := f.store.Get(ctx, name, 0, make([]byte, headSize))
-		if errors.Is(err, objstore.NotFound) {
-			return false, nil
-		}
-		return err == nil, err
-	}
 	for i := range uint64(beyond) {
-		is, err := there(runName(open.Epoch, open.Number, open.Last+2+i))
+		is, err := f.exists(ctx, runName(open.Epoch, open.Number, open.Last+2+i))
 		if err != nil {
 			return err
 		}
@@ -206,7 +208,7 @@ func (f *Found) lookBeyond(ctx context.Context, open Run) error {
 		}
 	}
 	for i := range uint32(4) {
-		is, err := there(runName(open.Epoch, open.Number+1+i, 1))
+		is, err := f.exists(ctx, runName(open.Epoch, open.Number+1+i, 1))
 		if err != nil {
 			return err
 		}

@@ -10,6 +10,10 @@ import (
 	"pillarbox/objstore/volume"
 )
 
+// errLogGap means that the source has discarded log entries that are not shipped yet.
+// A NotFound from the provider must not be mistaken for it.
+var errLogGap = errors.New("cannot read the log")
+
 // running says whether there is a run that objects belong to.
 func (s *Shipper) running() bool { return s.run.First > 0 }
 
@@ -65,6 +69,9 @@ func (s *Shipper) write(ctx context.Context, p *pending) error {
 // outside; none if nothing was logged.
 func (s *Shipper) next(ctx context.Context, upTo uint64) error {
 	deltas, to, err := s.src.ReadLog(s.pos, upTo, PartSize)
+	if errors.Is(err, objstore.NotFound) {
+		return fmt.Errorf("%w: %w", errLogGap, err)
+	}
 	if err != nil || to == s.pos {
 		return err
 	}

@@ -411,7 +411,7 @@ func (s *Shipper) loop(ctx context.Context) {
 func (s *Shipper) once(ctx context.Context, last bool) error {
 	began := time.Now()
 	if s.running() {
-		if err := s.ship(ctx); err != nil && !errors.Is(err, objstore.NotFound) {
+		if err := s.ship(ctx); err != nil && !errors.Is(err, errLogGap) {
 			return err
 		} else if err != nil {
 			s.log.Warn("required log entries are no longer retained; uploading the whole store again", "err", err)
