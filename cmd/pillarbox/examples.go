@@ -91,6 +91,7 @@ var examples = map[string][]string{
 		"pillarbox pool create --type erasure --k 4 --m 2 archive",
 		"pillarbox pool create --type s3 --config cloud.json cloud",
 	},
+	"pillarbox pool check": {"pillarbox pool check cloud.json"},
 	"pillarbox pool set": {
 		"pillarbox pool set data size 3",
 		"pillarbox pool set meta class ssd",

@@ -22,6 +22,7 @@ import (
 func poolCommand() *cli.Command {
 	return &cli.Command{Name: "pool", Usage: "manage pools and assign them to directories", Subcommands: []*cli.Command{
 		poolCreateCommand(),
+		poolCheckCommand(),
 		changing("pool rm", "remove an empty data pool", "POOL", forceFlag()),
 		{Name: "ls", Usage: "list pools and their directory assignments", Flags: adminFlags(), Action: listPools},
 		{Name: "get", Usage: "show a pool's settings, or the pool for a directory's new bodies", ArgsUsage: "POOL | /PATH", Flags: adminFlags(), Action: getPool},

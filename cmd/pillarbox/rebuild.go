@@ -26,6 +26,7 @@ func rebuildCommand() *cli.Command {
 			&cli.StringFlag{Name: "at", Usage: "restore the state at `TIME`, such as \"2026-03-01 14:30\" (local time) or 90m (ago); from backups, the latest that is not after it"},
 			&cli.StringFlag{Name: "data", Usage: "data `DIR` to create"},
 			&cli.BoolFlag{Name: "dry-run", Usage: "read all shipped data and report whether a rebuild would succeed, without fencing the old host (instead of --data)"},
+			&cli.BoolFlag{Name: "allow-stale", Usage: "use the shipped state even if the pool has signs of a newer one; may lose acknowledged mail"},
 			&cli.StringFlag{Name: "account", Usage: "restore only the account at `PATH` below the mount point, as plain files (instead of --data)"},
 			&cli.StringFlag{Name: "to", Usage: "with --account: new or empty `DIR` for the files"},
 			&cli.StringSliceFlag{Name: "pool", Usage: "with --account and shipped data: another external pool that holds its bodies, as `NAME=FILE`"},
@@ -58,7 +59,7 @@ func runRebuild(c *cli.Context) error {
 	}
 	opt := shipping.RebuildOptions{
 		From: c.String("from"), KeyFile: c.String("key-file"), Dir: store.Data, Account: c.String("account"), To: c.String("to"), Pools: store.Stack.Pools,
-		Log: slog.New(slog.NewTextHandler(c.App.ErrWriter, &slog.HandlerOptions{Level: slog.LevelWarn})),
+		AllowStale: c.Bool("allow-stale"), Log: slog.New(slog.NewTextHandler(c.App.ErrWriter, &slog.HandlerOptions{Level: slog.LevelWarn})),
 	}
 	opt.At, err = parseTime("at", c.String("at"), time.Now())
 	if err := cmp.Or(err, resolve(&opt.Dir), resolve(&opt.To)); err != nil {
@@ -103,7 +104,11 @@ func rebuiltText(opt shipping.RebuildOptions, r shipping.Rebuilt) (text string) 
 		if !r.Oldest.IsZero() {
 			text += "the history begins at " + formatTime(r.Oldest) + "\n"
 		}
-		return text + fmt.Sprintf("store %s of host %s: the shipped data is complete, %s\n", r.FSID, r.Host, size)
+		state := "complete"
+		if r.Stale {
+			state = "readable but may be stale"
+		}
+		return text + fmt.Sprintf("store %s of host %s: the shipped data is %s, %s\n", r.FSID, r.Host, state, size)
 	case backup:
 		return text + fmt.Sprintf("restored store %s as a new store in %s: %s, all on the local disk.\n%s ... MOUNTPOINT\n", r.FSID, opt.Dir, size, up)
 	}

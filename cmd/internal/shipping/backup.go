@@ -76,7 +76,7 @@ func Backup(ctx context.Context, store BackupStore, req adminapi.BackupRequest, 
 	if err != nil {
 		return nil, err
 	}
-	location, err := openLocation(ctx, req.To)
+	location, _, err := openLocation(ctx, req.To)
 	if err != nil {
 		return nil, err
 	}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
@@ -14,19 +15,33 @@ import (
 	"pillarbox/objstore/fault"
 	"pillarbox/objstore/pool"
 	"pillarbox/objstore/pool/dirpool"
+	"pillarbox/objstore/pool/layer"
 	"pillarbox/objstore/pool/poolconf"
 	"pillarbox/objstore/seal"
 	"pillarbox/objstore/ship"
 )
 
+// opener opens one directory of a location, or all of it if dir is empty.
+type opener func(ctx context.Context, dir string) (pool.Store, error)
+
 // openLocation opens a backup directory, or the external pool that a configuration file describes.
-func openLocation(ctx context.Context, path string) (pool.Store, error) {
+func openLocation(ctx context.Context, path string) (pool.Store, opener, error) {
+	open, err := locate(path)
+	if err != nil {
+		return nil, nil, err
+	}
+	store, err := open(ctx, "")
+	return store, open, err
+}
+
+// locate reads a configuration file only once, because it may be a pipe.
+func locate(path string) (opener, error) {
 	if st, err := os.Stat(path); err != nil || !st.IsDir() {
-		store, err := poolconf.OpenFile(ctx, path)
+		l, err := poolconf.Load(path)
 		if errors.Is(err, fs.ErrNotExist) {
 			err = fmt.Errorf("%w; give a pool configuration file or an existing backup directory", err)
 		}
-		return store, err
+		return func(ctx context.Context, dir string) (pool.Store, error) { return l.Open(ctx, dir, layer.NewMetrics()) }, err
 	}
 	entries, err := os.ReadDir(path)
 	if err != nil {
@@ -36,12 +51,14 @@ func openLocation(ctx context.Context, path string) (pool.Store, error) {
 	if !marked && slices.ContainsFunc(entries, func(e fs.DirEntry) bool { return e.Name() != "lost+found" }) {
 		return nil, fault.Usage.Errorf("%s is neither empty nor a Pillarbox backup directory", path)
 	}
-	return dirpool.New(path), nil
+	return func(_ context.Context, dir string) (pool.Store, error) {
+		return dirpool.New(filepath.Join(path, dir)), nil
+	}, nil
 }
 
 // backupsIn opens the backups in a directory, or in the pool that a configuration file describes.
 func backupsIn(ctx context.Context, location, keyFile string) (*ship.Backups, error) {
-	store, err := openLocation(ctx, location)
+	store, _, err := openLocation(ctx, location)
 	if err != nil {
 		return nil, err
 	}
@@ -57,7 +74,13 @@ func openBackups(ctx context.Context, store pool.Store, keyFile string) (*ship.B
 	if err != nil {
 		return nil, err
 	}
-	return ship.OpenBackups(ctx, store, keys)
+	backups, err := ship.OpenBackups(ctx, store, keys)
+	if errors.Is(err, objstore.NotFound) { // on Swift, only a listing reveals that the container is missing
+		if _, _, err := store.List(ctx, ""); errors.As(err, new(*pool.MissingLocation)) {
+			return nil, err
+		}
+	}
+	return backups, err
 }
 
 // openPools opens each external pool once. It is safe for concurrent use.

@@ -26,11 +26,16 @@ import (
 // have used them after its last upload.
 const skippedSessions = 4096
 
+// manifestAttempts is how often a rebuild that has fenced the old host asks for a current manifest.
+const manifestAttempts = 10
+
 // RebuildOptions configure Rebuild. Without Dir and Account, it only reads.
 type RebuildOptions struct {
 	From    string // a pool configuration file, or a backup directory
 	KeyFile string
 	At      time.Time // zero for the newest state
+
+	AllowStale bool // use the shipped state even if the pool has signs of a newer one
 
 	Dir string // resolved: the data directory to create
 
@@ -51,23 +56,29 @@ type Rebuilt struct {
 	AsOf    time.Time      `json:"as_of,omitzero"`  // of the backup, or of the last change if that is known
 	Oldest  time.Time      `json:"oldest,omitzero"` // of the shipped history
 	Lost    int            `json:"lost_chunks"`
+	Stale   bool           `json:"stale,omitempty"` // AllowStale was needed
 	Account *export.Report `json:"account,omitempty"`
 }
 
 // Rebuild restores a single-node store or one account. Only the rebuild of a
 // store from shipped data fences the old host; all others leave the source unchanged.
 func Rebuild(ctx context.Context, opt RebuildOptions) (_ Rebuilt, err error) {
-	defer func() { err = fault.Opening(err) }()
-	location, err := openLocation(ctx, opt.From)
+	defer func() {
+		if errors.Is(err, ship.ErrStale) {
+			err = fmt.Errorf("%w; try again when the provider's replicas have caught up, or pass --allow-stale to accept the loss of the newer changes", err)
+		}
+		err = fault.Opening(err)
+	}()
+	location, open, err := openLocation(ctx, opt.From)
 	if err != nil {
 		return Rebuilt{}, err
 	}
 	r := &rebuild{opt: opt}
-	s, err := r.find(ctx, location)
+	s, err := r.find(ctx, location, open)
 	if err != nil {
 		return Rebuilt{}, err
 	}
-	r.result = Rebuilt{FSID: s.about.FSID, Host: s.host}
+	r.result.FSID, r.result.Host = s.about.FSID, s.host
 	if s.found != nil {
 		r.result.Pool, r.result.Oldest = s.about.Pool, s.found.Manifest.Oldest()
 	}
@@ -86,6 +97,7 @@ func Rebuild(ctx context.Context, opt RebuildOptions) (_ Rebuilt, err error) {
 
 type rebuild struct {
 	opt    RebuildOptions
+	survey *ship.Survey // of shipped data
 	result Rebuilt
 }
 
@@ -101,7 +113,7 @@ func (r *rebuild) restoreStore(ctx context.Context, s *snapshot, location pool.S
 	}
 	defer func() { err = errors.Join(err, d.Unlock()) }()
 	if s.found != nil {
-		s, err = r.takeOver(ctx, d, pool.Owned(location, s.about.FSID))
+		s, err = r.takeOver(ctx, d, s, location)
 	} else {
 		s.about.Map = detachedMap(s.about.Map)
 		s.about.FSID = s.about.Map.FSID
@@ -118,10 +130,9 @@ func (r *rebuild) restoreStore(ctx context.Context, s *snapshot, location pool.S
 }
 
 // takeOver fences the old host, and fills the directory with what it shipped.
-func (r *rebuild) takeOver(ctx context.Context, d *datadir.Dir, store pool.Store) (*snapshot, error) {
-	claimed, err := r.findShipped(ctx, store) // this time with the check of the pool's owner
-	if err != nil {
-		return nil, err
+func (r *rebuild) takeOver(ctx context.Context, d *datadir.Dir, claimed *snapshot, store pool.Store) (*snapshot, error) {
+	if err := pool.Claim(ctx, store, claimed.about.FSID); err != nil {
+		return nil, fmt.Errorf("take the store over: %w", err)
 	}
 	state, err := claimed.found.Claim(ctx, d.Path, r.result.Pool)
 	if err != nil {
@@ -129,8 +140,11 @@ func (r *rebuild) takeOver(ctx context.Context, d *datadir.Dir, store pool.Store
 	}
 	// The old host is fenced now, so this manifest has everything that it wrote.
 	s, err := r.findShipped(ctx, store)
+	for attempt := 1; attempt < manifestAttempts && errors.Is(err, ship.ErrStale); attempt++ { // another replica responded
+		s, err = r.findShipped(ctx, store)
+	}
 	if err != nil {
-		return nil, err
+		return nil, fmt.Errorf("the old host is fenced, but the rebuild must be repeated: %w", err)
 	}
 	if s.found.Mark.Epoch != claimed.found.Mark.Epoch {
 		return nil, fmt.Errorf("another rebuild of this store has just finished: %w", objstore.Fenced)
@@ -138,9 +152,6 @@ func (r *rebuild) takeOver(ctx context.Context, d *datadir.Dir, store pool.Store
 	s.found.Taken = true
 	if err := r.fill(ctx, d, s); err != nil {
 		return nil, err
-	}
-	if s.found.Newer {
-		r.opt.Log.Warn("the pool has objects newer than its manifest: the old host did not finish a full upload, or the provider returned a stale manifest; using the earlier state")
 	}
 	b, err := json.Marshal(s.about)
 	if err != nil {

@@ -4,8 +4,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
 	"maps"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -38,9 +40,12 @@ type snapshot struct {
 }
 
 // find selects the state for RebuildOptions.At.
-func (r *rebuild) find(ctx context.Context, location pool.Store) (*snapshot, error) {
+func (r *rebuild) find(ctx context.Context, location pool.Store, open opener) (*snapshot, error) {
 	backups, err := openBackups(ctx, location, r.opt.KeyFile)
 	if errors.Is(err, objstore.NotFound) {
+		if r.survey, err = r.takeSurvey(ctx, open); err != nil {
+			return nil, err
+		}
 		return r.findShipped(ctx, location)
 	}
 	if err != nil {
@@ -65,6 +70,9 @@ func (r *rebuild) find(ctx context.Context, location pool.Store) (*snapshot, err
 
 func (r *rebuild) findShipped(ctx context.Context, location pool.Store) (*snapshot, error) {
 	found, about, err := Find(ctx, location, r.opt.KeyFile)
+	if err == nil {
+		err = r.tolerate(found.CheckCurrent(ctx, r.survey))
+	}
 	if err == nil && !r.opt.At.IsZero() {
 		err = found.At(r.opt.At)
 	}
@@ -92,6 +100,33 @@ func (r *rebuild) findShipped(ctx context.Context, location pool.Store) (*snapsh
 		return seal.ReadStored(func(off uint32, b []byte) error { return store.Get(ctx, pool.Name(id), int64(off), b) })
 	}
 	return s, nil
+}
+
+// takeSurvey lists the shipped objects, without the far more numerous bodies.
+func (r *rebuild) takeSurvey(ctx context.Context, open opener) (*ship.Survey, error) {
+	meta, err := open(ctx, strings.TrimSuffix(ship.Prefix, "/"))
+	if err != nil {
+		return nil, err
+	}
+	survey, err := ship.TakeSurvey(ctx, meta)
+	switch {
+	case errors.Is(err, fs.ErrNotExist): // a directory without shipped data
+		return &ship.Survey{}, nil
+	case errors.Is(err, objstore.NotPermitted):
+		return &ship.Survey{}, r.tolerate(fmt.Errorf("%w: %w", ship.ErrStale, err))
+	}
+	return survey, err
+}
+
+// tolerate drops ship.ErrStale if RebuildOptions.AllowStale is set.
+func (r *rebuild) tolerate(err error) error {
+	if r.opt.AllowStale && errors.Is(err, ship.ErrStale) {
+		if !r.result.Stale {
+			r.opt.Log.Warn("recent mail may be missing; continuing because of --allow-stale", "err", err)
+		}
+		r.result.Stale, err = true, nil
+	}
+	return err
 }
 
 // detachedMap returns the map of an independent store. It has a new identity and

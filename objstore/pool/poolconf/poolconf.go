@@ -4,7 +4,6 @@
 package poolconf
 
 import (
-	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
@@ -41,7 +40,7 @@ func poolType(name string) (pool.Type, error) {
 	return t, nil
 }
 
-// read parses a configuration file: a JSON object of strings, one of which is
+// read parses a configuration file: a JSON object of settings, one of which is
 // "type". Only its owner may be able to read it.
 func read(path string) (_ *objstore.Outside, err error) {
 	f, err := os.Open(path)
@@ -59,10 +58,10 @@ func read(path string) (_ *objstore.Outside, err error) {
 	o := &objstore.Outside{}
 	b, err := io.ReadAll(io.LimitReader(f, 1<<20))
 	if err == nil {
-		err = json.NewDecoder(bytes.NewReader(b)).Decode(&o.Settings)
+		o.Settings, err = parse(b)
 	}
-	if err != nil { // its text could contain a secret
-		return nil, fmt.Errorf("pool configuration: %s must be a JSON object with string values", path)
+	if err != nil {
+		return nil, fmt.Errorf("pool configuration: %s: %w", path, err)
 	}
 	o.Type = o.Settings["type"]
 	delete(o.Settings, "type")
@@ -72,26 +71,33 @@ func read(path string) (_ *objstore.Outside, err error) {
 // Public validates a configuration file and returns its settings without the
 // secrets. If typeName is empty, the file must name the type.
 func Public(typeName, path string) (*objstore.Outside, error) {
+	o, t, err := readValid(typeName, path)
+	if err == nil {
+		maps.DeleteFunc(o.Settings, func(name, _ string) bool { return t.Settings[name].Secret })
+	}
+	return o, err
+}
+
+// readValid reads a configuration file that must be complete.
+func readValid(typeName, path string) (_ *objstore.Outside, t pool.Type, _ error) {
 	o, err := read(path)
 	switch {
 	case err != nil:
-		return nil, err
+		return nil, t, err
 	case typeName == "" && o.Type == "":
-		return nil, fault.Usage.Errorf(`%s has no "type"; supported types: %s`, path, TypeNames())
+		return nil, t, fault.Usage.Errorf(`%s has no "type"; supported types: %s`, path, TypeNames())
 	case o.Type == "":
 		o.Type = typeName
 	case typeName != "" && o.Type != typeName:
-		return nil, fault.Usage.Errorf("%s configures a pool of type %s, not %s", path, o.Type, typeName)
+		return nil, t, fault.Usage.Errorf("%s configures a pool of type %s, not %s", path, o.Type, typeName)
 	}
-	t, err := poolType(o.Type)
+	if t, err = poolType(o.Type); err == nil {
+		err = t.Check(o.Settings)
+	}
 	if err != nil {
-		return nil, err
+		return nil, t, fmt.Errorf("%s: %w", path, err)
 	}
-	if err := t.Check(o.Settings); err != nil {
-		return nil, fmt.Errorf("%s: %w", path, err)
-	}
-	maps.DeleteFunc(o.Settings, func(name, _ string) bool { return t.Settings[name].Secret })
-	return o, nil
+	return o, t, nil
 }
 
 // Claim marks a new pool's location as belonging to a store, which also tests
@@ -118,13 +124,38 @@ func Claim(ctx context.Context, typeName, path, fsid string) (string, error) {
 	return string(b), err
 }
 
-// OpenFile opens the location that a configuration file describes, whichever store owns it.
-func OpenFile(ctx context.Context, path string) (pool.Store, error) {
-	o, err := read(path)
+// Location is the validated content of a configuration file.
+type Location struct {
+	path     string
+	kind     pool.Type
+	settings map[string]string
+}
+
+// Load reads a configuration file, which must name its type.
+func Load(path string) (*Location, error) {
+	o, t, err := readValid("", path)
 	if err != nil {
 		return nil, err
 	}
-	return Files{}.open(ctx, &objstore.Pool{Name: "pool", Outside: o}, layer.NewMetrics())
+	return &Location{path, t, o.Settings}, nil
+}
+
+// Open opens one directory of the location, or all of it if dir is empty. Its requests are counted in m.
+func (l *Location) Open(ctx context.Context, dir string, m *layer.Metrics) (pool.Store, error) {
+	below := *l
+	if dir != "" {
+		below.settings = maps.Clone(l.settings)
+		below.settings["prefix"] = pool.Below(l.settings["prefix"]) + dir
+	}
+	return below.open(ctx, "pool", m)
+}
+
+func (l Location) open(ctx context.Context, name string, m *layer.Metrics) (pool.Store, error) {
+	driver, err := l.kind.Open(ctx, l.settings)
+	if err != nil {
+		return nil, err
+	}
+	return layer.Over(&renewing{Location: l, driver: driver}, name, m), nil
 }
 
 // Opener opens an external pool.
@@ -169,9 +200,5 @@ func (f Files) open(ctx context.Context, p *objstore.Pool, m *layer.Metrics) (po
 	if err != nil {
 		return nil, err
 	}
-	s, err := t.Open(ctx, settings)
-	if err != nil {
-		return nil, err
-	}
-	return layer.Over(s, p.Name, m), nil
+	return Location{f[p.Name], t, settings}.open(ctx, p.Name, m)
 }
