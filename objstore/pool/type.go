@@ -43,7 +43,7 @@ func (t Type) Check(settings map[string]string) error {
 	}
 	for name, s := range t.Settings {
 		if s.Needed && settings[name] == "" {
-			return fmt.Errorf("setting %q is missing: %w", name, objstore.Invalid)
+			return fmt.Errorf("no %s: %w", name, objstore.Invalid)
 		}
 	}
 	return nil

@@ -56,7 +56,7 @@ func TestErrorsNameTheSettingOrLine(t *testing.T) {
 	for text, want := range map[string]string{
 		"":                                       "line 1: expected a JSON object",
 		`{"bucket": "mail"}`:                     `has no "type"`,
-		`{"type": "s3"}`:                         `setting "bucket" is missing`,
+		`{"type": "s3"}`:                         "no bucket",
 		head + "}":                               `line 2: after setting "bucket"`,
 		head + `"sse": "a" "region": "b"}`:       `line 2: after setting "sse"`,
 		head + `"sse": "a"`:                      "line 2: the closing brace is missing",
