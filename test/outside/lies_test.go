@@ -54,6 +54,8 @@ func TestLies(t *testing.T) {
 	lying := maps.Clone(settings)
 	lying["endpoint"] = p.URL
 	h := newHost(t, "s3", lying)
+	h.node.Term() // ships the trash setting now, so that the manifest keeps the size that is listed below
+	h.node.Restart()
 	dir := h.maildir(secret)
 	rnd := rand.New(rand.NewPCG(4, 4))
 	mail := map[string][]byte{}
