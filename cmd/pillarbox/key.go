@@ -1,7 +1,6 @@
 package main
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -112,7 +111,7 @@ func keyForget(c *cli.Context) error {
 		} else if !top {
 			return usageError("%s is not the mount point; specify the mount point so that all accounts are checked", args[1])
 		}
-		needed, err := keysNeeded(c.Context, args[1])
+		needed, err := keysNeeded(c, args[1])
 		if err != nil {
 			return err
 		}
@@ -141,7 +140,7 @@ func keyList(c *cli.Context) error {
 		if err != nil {
 			return err
 		}
-		if count, err = keysNeeded(c.Context, args[0]); err != nil {
+		if count, err = keysNeeded(c, args[0]); err != nil {
 			return err
 		}
 	}
@@ -149,9 +148,9 @@ func keyList(c *cli.Context) error {
 }
 
 // keysNeeded counts, by master key, the volumes of a mount that need it.
-func keysNeeded(ctx context.Context, point string) (map[string]int, error) {
+func keysNeeded(c *cli.Context, point string) (map[string]int, error) {
 	count := map[string]int{}
-	return count, eachKey(ctx, point, func(_ objstore.VolumeID, value []byte, _ func([]byte) error) error {
+	return count, eachKey(c, point, func(_ objstore.VolumeID, value []byte, _ func([]byte) error) error {
 		id, ok, err := seal.WrappedBy(value)
 		if ok {
 			count[id.String()]++
@@ -187,7 +186,7 @@ func keyRewrap(c *cli.Context) error {
 		return err
 	}
 	n, all := 0, 0
-	err = eachKey(c.Context, args[0], func(vol objstore.VolumeID, value []byte, replace func([]byte) error) error {
+	err = eachKey(c, args[0], func(vol objstore.VolumeID, value []byte, replace func([]byte) error) error {
 		id, ok, err := seal.WrappedBy(value)
 		if err != nil || !ok {
 			return err
@@ -249,7 +248,7 @@ func destroyKeysCommand() *cli.Command {
 			if err != nil {
 				return err
 			}
-			if err := destroyAccountKeys(c.Context, args[0], c.Bool("yes")); err != nil {
+			if err := destroyAccountKeys(c, args[0], c.Bool("yes")); err != nil {
 				return err
 			}
 			return warn(c.App.ErrWriter, "earlier backups and shipped history still contain the account's key until they expire; see docs/backup.md")

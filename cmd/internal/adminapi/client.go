@@ -92,6 +92,9 @@ func (rt Stream[Req, Line]) Follow(ctx context.Context, t Target, req Req, take 
 	return receive(ctx, t, rt.endpoint, req, take)
 }
 
+// ErrNoRoute means that a process does not know a request.
+var ErrNoRoute = errors.New("it does not serve this request, or is from an older release")
+
 // errExited means that a response ended before its last line.
 var errExited = errors.New("the mount process exited")
 
@@ -111,6 +114,9 @@ func receive[Req, Line any](ctx context.Context, t Target, e endpoint, req Req, 
 	defer func() { _ = res.Body.Close() }()
 	if res.StatusCode != http.StatusOK {
 		b, _ := io.ReadAll(io.LimitReader(res.Body, 1<<10))
+		if res.StatusCode == http.StatusNotFound {
+			return fmt.Errorf("query the Pillarbox process on %s: %s: %w", dir, res.Status, ErrNoRoute)
+		}
 		return fmt.Errorf("query the Pillarbox process on %s: %s: %s", dir, res.Status, strings.TrimSpace(string(b)))
 	}
 	for dec := json.NewDecoder(res.Body); ; {

@@ -49,6 +49,13 @@ func Open(path string) (*Mount, error) {
 	return &Mount{Path: path, Target: func() (string, error) { return dir, nil }, top: top}, err
 }
 
+// IsOutOfReach reports whether an error means that this mount gives no access to the trash:
+// it is restricted, a bind mount, in another container or from an older release.
+func IsOutOfReach(err error) bool {
+	return slices.ContainsFunc([]error{objstore.NotPermitted, fault.Usage, fault.MountInUse, fault.NotRunning, adminapi.ErrNoRoute},
+		func(kind error) bool { return errors.Is(err, kind) })
+}
+
 // Close releases the mount.
 func (m *Mount) Close() { _ = m.top.Close() } // it was only read
 
