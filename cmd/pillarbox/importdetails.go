@@ -13,13 +13,13 @@ import (
 func writeImportDetails(w io.Writer, rep *mailimport.Report, dryRun bool) error {
 	if dryRun && len(rep.Mailboxes) > 0 {
 		t := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
-		fmt.Fprintln(t, "FORMAT\tMESSAGES\tFOLDER\tSOURCE\tDESTINATION")
+		_, _ = fmt.Fprintln(t, "FORMAT\tMESSAGES\tFOLDER\tSOURCE\tDESTINATION")
 		for _, b := range rep.Mailboxes {
 			count := "-"
 			if b.Messages != nil {
 				count = fmt.Sprint(*b.Messages)
 			}
-			fmt.Fprintf(t, "%s\t%s\t%s\t%s\t%s\n", b.Format, count, terminal.Quote(b.Folder), terminal.Quote(b.Source), terminal.Quote(b.Destination))
+			_, _ = fmt.Fprintf(t, "%s\t%s\t%s\t%s\t%s\n", b.Format, count, terminal.Quote(b.Folder), terminal.Quote(b.Source), terminal.Quote(b.Destination))
 		}
 		if err := t.Flush(); err != nil {
 			return err

@@ -89,7 +89,7 @@ func listTrash(c *cli.Context, m *trash.Mount, p trash.Period) error {
 		if c.Bool("headers") {
 			last = "FROM\tSUBJECT"
 		}
-		fmt.Fprintln(t, "DELETED\tSIZE\tFOLDER\t"+last)
+		_, _ = fmt.Fprintln(t, "DELETED\tSIZE\tFOLDER\t"+last)
 		for _, it := range items {
 			switch last = terminal.Quote(it.Name); {
 			case it.Error != "":
@@ -99,7 +99,7 @@ func listTrash(c *cli.Context, m *trash.Mount, p trash.Period) error {
 			case c.Bool("headers"):
 				last = "-\t" + last
 			}
-			fmt.Fprintf(t, "%s\t%s\t%s\t%s\n", it.Deleted.Format(time.DateTime), humanize.IBytes(it.Size), terminal.Quote(it.Folder), last)
+			_, _ = fmt.Fprintf(t, "%s\t%s\t%s\t%s\n", it.Deleted.Format(time.DateTime), humanize.IBytes(it.Size), terminal.Quote(it.Folder), last)
 		}
 		return t.Flush()
 	})
@@ -135,17 +135,17 @@ func writeRestored(w io.Writer, r trash.Restored, dryRun bool) error {
 	verb := "restored"
 	for _, it := range r.Restored {
 		if size += it.Size; dryRun {
-			fmt.Fprintf(w, "would restore %s\n", terminal.Quote(it.Path))
+			_, _ = fmt.Fprintf(w, "would restore %s\n", terminal.Quote(it.Path))
 		}
 	}
 	if dryRun {
 		verb = "to restore"
 	}
 	for _, it := range r.Existing {
-		fmt.Fprintf(w, "skipped %s: it exists\n", terminal.Quote(it.Path))
+		_, _ = fmt.Fprintf(w, "skipped %s: it exists\n", terminal.Quote(it.Path))
 	}
 	for _, it := range r.Failed {
-		fmt.Fprintf(w, "failed %s: %s\n", terminal.Quote(it.Path), terminal.Escape(it.Error))
+		_, _ = fmt.Fprintf(w, "failed %s: %s\n", terminal.Quote(it.Path), terminal.Escape(it.Error))
 	}
 	_, err := fmt.Fprintf(w, "files %s: %d (%s); directories: %d; skipped: %d\n", verb, len(r.Restored), humanize.IBytes(size), r.Directories, len(r.Existing))
 	return err

@@ -61,13 +61,13 @@ func withTrashSettings(run func(*cli.Context, *trash.Mount, trash.Settings) erro
 func getRetention(c *cli.Context, _ *trash.Mount, s trash.Settings) error {
 	return show(c, s.Applicable, func(w io.Writer) error {
 		t := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
-		fmt.Fprintln(t, "RETENTION\tSET ON")
+		_, _ = fmt.Fprintln(t, "RETENTION\tSET ON")
 		for _, r := range s.Applicable {
 			path := terminal.Quote(r.Path)
 			if r.Removed {
 				path += " (removed)"
 			}
-			fmt.Fprintf(t, "%s\t%s\n", formatRetention(r.Retention()), path)
+			_, _ = fmt.Fprintf(t, "%s\t%s\n", formatRetention(r.Retention()), path)
 		}
 		return t.Flush()
 	})

@@ -66,7 +66,7 @@ func lstat(path string) (ino objstore.Ino, dirLinks uint64, err error) {
 		return 0, 0, &os.PathError{Op: "stat", Path: path, Err: err}
 	}
 	if st.Mode&unix.S_IFMT == unix.S_IFDIR {
-		dirLinks = uint64(st.Nlink) //nolint:unconvert // 32 bits on some architectures
+		dirLinks = uint64(st.Nlink) // 32 bits on some architectures
 	}
 	return objstore.Ino(st.Ino), dirLinks, nil
 }

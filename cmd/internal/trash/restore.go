@@ -142,11 +142,11 @@ func (r *restore) run(ctx context.Context, batch []*job) error {
 		if it.Name, it.Path = j.name, filepath.Join(j.dir, j.name); j.isMessage() {
 			it.Folder = filepath.Dir(j.dir)
 		}
-		switch {
-		case j.err == nil:
+		switch j.err {
+		case nil:
 			r.result.Restored, written[j.dir] = append(r.result.Restored, it), true
 			r.gone.file(j.file)
-		case j.err == unix.EEXIST: //nolint:errorlint // a wrapped EEXIST is about another name
+		case unix.EEXIST: // a wrapped EEXIST is about another name
 			r.result.Existing = append(r.result.Existing, it)
 		default:
 			it.Error = j.err.Error()
