@@ -68,6 +68,9 @@ func Find(ctx context.Context, store pool.Store, keys *seal.MasterKeys) (*Found,
 		}
 		return &Found{Mark: *m, Manifest: man, store: store, keys: keys, sealer: s, newest: newest}, nil
 	}
+	if newest > 0 {
+		return nil, fmt.Errorf("the pool has %s, but no manifest: the first upload did not finish, or the provider is stale or lost the object: %w", ownerName(newest), objstore.NotFound)
+	}
 	return nil, fmt.Errorf("this pool holds no shipped data to rebuild from; check the pool configuration: %w", objstore.NotFound)
 }
 

@@ -163,8 +163,12 @@ func (s *Shipper) Close() error {
 	defer stop.Stop()
 	s.wg.Wait()
 	s.cancel(errClosed)
-	if behind := s.Behind(); behind > 0 {
-		s.log.Warn("log shipping is incomplete and will resume at the next start", "bytes", behind)
+	select {
+	case <-s.fenced: // shipping will not resume
+	default:
+		if behind := s.Behind(); behind > 0 {
+			s.log.Warn("log shipping is incomplete and will resume at the next start", "bytes", behind)
+		}
 	}
 	return nil
 }

@@ -176,6 +176,11 @@ func TestRebuildRefusesStaleManifest(t *testing.T) {
 		t.Errorf("--allow-stale: %s", out)
 	}
 
+	if err := h.pool.Delete(t.Context(), []string{manifest}); err != nil {
+		t.Fatal(err)
+	}
+	refuses(t, "but no manifest", rebuild("--dry-run")...)
+
 	serve(current)
 	if testing.Short() {
 		h.run(rebuild("--dry-run")...)

@@ -65,7 +65,11 @@ type Rebuilt struct {
 func Rebuild(ctx context.Context, opt RebuildOptions) (_ Rebuilt, err error) {
 	defer func() {
 		if errors.Is(err, ship.ErrStale) {
-			err = fmt.Errorf("%w; try again when the provider's replicas have caught up, or pass --allow-stale to accept the loss of the newer changes", err)
+			alternative := "pass --allow-stale to accept the loss of the newer changes"
+			if errors.Is(err, objstore.Corrupt) { // --allow-stale does not skip a missing object
+				alternative = "restore a backup"
+			}
+			err = fmt.Errorf("%w; try again when the provider's replicas have caught up, or %s", err, alternative)
 		}
 		err = fault.Opening(err)
 	}()

@@ -180,7 +180,10 @@ func (c *checker) create(ctx context.Context) error {
 func (c *checker) body(ctx context.Context) error {
 	data := make([]byte, largestRequest)
 	_, _ = rand.Read(data) // never fails
-	return c.roundTrip(ctx, c.track(pool.Name(objstore.ChunkID{})), data)
+	if err := c.roundTrip(ctx, c.track(pool.Name(objstore.ChunkID{})), data); err != nil {
+		return fmt.Errorf("%w; check the storage class or access tier, and any limit on the request size", err)
+	}
+	return nil
 }
 
 func (c *checker) list(ctx context.Context) error {
