@@ -243,8 +243,12 @@ func (o *OSD) freeze(cut wal.LSN) ([]frozenGroup, wal.LSN) {
 		for len(g.tail) > 0 && g.tail[0].index <= g.hard.applied {
 			g.tail = g.tail[1:]
 		}
-		// A follower's log is ahead of its state.
-		if i := slices.IndexFunc(g.tail, func(p place) bool { return p.index > g.executed }); i >= 0 {
+		// A follower's log is ahead of its state, and a failed group's state is not flushed.
+		flushed := g.executed
+		if g.err != nil {
+			flushed = g.hard.applied
+		}
+		if i := slices.IndexFunc(g.tail, func(p place) bool { return p.index > flushed }); i >= 0 {
 			cut = min(cut, g.tail[i].lsn)
 		}
 		g.mu.Unlock()

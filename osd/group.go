@@ -55,6 +55,7 @@ type group struct {
 	unsynced  []unsynced
 	tail      []place // of entries that are not flushed
 	err       error   // sticky
+	gap       error   // during replay: entries are missing, unless a later record replaces them
 
 	// The group among its peers (members.go).
 	role    raft.StateType
@@ -104,23 +105,33 @@ type unsynced struct {
 }
 
 func newGroup(o *OSD, id uint32, rec groupRecord) (*group, error) {
-	g := &group{id: id, osd: o, storage: raft.NewMemoryStorage(), led: make(chan struct{}), pinned: map[*pin]struct{}{}, news: map[uint64]*raftpb.Message{}, heard: map[uint64]int64{o.member(): o.ticks.Load()}}
+	g := &group{id: id, osd: o, led: make(chan struct{}), pinned: map[*pin]struct{}{}, news: map[uint64]*raftpb.Message{}, heard: map[uint64]int64{o.member(): o.ticks.Load()}}
 	g.clients = o.sessions.NewGroup(id, coherenceReplica{g})
 	g.room = sync.NewCond(&g.mu)
 	g.hard, g.members = rec, rec.members
-	g.executed, g.committed, g.last, g.term = rec.applied, rec.applied, rec.applied, rec.appliedTerm
+	g.executed, g.committed = rec.applied, rec.applied
 	g.commitMarks = [2]uint64{rec.applied, rec.applied}
 	g.st = state{span: spanOf(o.Map(), id).withStride(rec.stride), active: &layer{}, base: o.flushed()}
-	if rec.applied == 0 {
-		return g, nil // a new member: it gets everything from the leader
-	}
-	err := g.storage.ApplySnapshot(&raftpb.Snapshot{Metadata: &raftpb.SnapshotMetadata{
-		Index: proto.Uint64(rec.applied), Term: proto.Uint64(rec.appliedTerm), ConfState: rec.members,
-	}})
-	if err != nil {
-		return nil, fmt.Errorf("group %d: %w", id, err)
+	if err := g.resetLog(); err != nil {
+		return nil, err
 	}
 	return g, nil
+}
+
+// resetLog makes the log end at the last flushed entry. It must precede start.
+func (g *group) resetLog() error {
+	g.storage, g.tail = raft.NewMemoryStorage(), nil
+	g.last, g.term = g.hard.applied, g.hard.appliedTerm
+	if g.last == 0 {
+		return nil // a new member: it gets everything from the leader
+	}
+	err := g.storage.ApplySnapshot(&raftpb.Snapshot{Metadata: &raftpb.SnapshotMetadata{
+		Index: proto.Uint64(g.last), Term: proto.Uint64(g.term), ConfState: g.hard.members,
+	}})
+	if err != nil {
+		return fmt.Errorf("group %d: %w", g.id, err)
+	}
+	return nil
 }
 
 // replayRecord takes in one record of the write-ahead log at start.
@@ -147,11 +158,20 @@ func (g *group) replayRecord(lsn wal.LSN, r wal.Record) error {
 		if err != nil {
 			return fmt.Errorf("group %d: %w", g.id, err)
 		}
-		if e.GetIndex() <= g.hard.applied {
-			return nil // a flush has it
-		}
+		// Replay can start among entries that a later leader replaced. A record replaces
+		// all earlier ones from its index on, so only a gap that remains is an error.
 		if e.GetIndex() > g.last+1 {
-			return fmt.Errorf("group %d: entry %d follows %d: %w", g.id, e.GetIndex(), g.last, objstore.Corrupt)
+			if g.gap == nil {
+				g.gap = fmt.Errorf("group %d: entry %d follows %d: %w", g.id, e.GetIndex(), g.last, objstore.Corrupt)
+			}
+			return nil
+		}
+		g.gap = nil
+		if e.GetIndex() <= g.hard.applied { // a flush has it
+			if g.last > g.hard.applied {
+				return g.resetLog()
+			}
+			return nil
 		}
 		if err := g.storage.Append([]*raftpb.Entry{e}); err != nil {
 			return fmt.Errorf("group %d: entry %d: %w", g.id, e.GetIndex(), err)

@@ -335,6 +335,11 @@ func (o *OSD) open() error {
 	if err != nil {
 		return err
 	}
+	for _, g := range o.hosted() {
+		if g.gap != nil {
+			return g.gap
+		}
+	}
 	o.unclean = o.unclean || replayed > 0 || o.opt.Unclean
 	if err := o.findRecent(m); err != nil {
 		return err
