@@ -50,7 +50,11 @@ func testImportMbox(t *testing.T, s *site) {
 			adm(location, "fetch", "mailbox uid flags date.received hdr.message-id size.virtual", "mailbox", "*", "all")
 		lines := strings.Split(strings.ReplaceAll(text, `\Recent`, ""), "\n")
 		for i, line := range lines {
-			lines[i] = strings.Join(strings.Fields(line), " ")
+			fields := strings.Fields(line)
+			if len(fields) == 4 && fields[0] == "Empty" {
+				fields = fields[:3] // an mbox file that never held a message does not record its UIDVALIDITY
+			}
+			lines[i] = strings.Join(fields, " ")
 		}
 		slices.Sort(lines)
 		return strings.Join(lines, "\n")
