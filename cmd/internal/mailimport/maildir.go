@@ -198,6 +198,9 @@ func (r *run) makeInbox(e *entry, p *pool) error {
 	if err := r.makeMaildir(e); err != nil || e.subscriptionsFile() == nil {
 		return r.soft(err)
 	}
+	if err := r.sweep(r.dst(e.rel)); err != nil {
+		return r.soft(err)
+	}
 	return p.do(func(b *buffers) error { return r.soft(r.place(e.subscriptionsFile(), b, 'F')) })
 }
 

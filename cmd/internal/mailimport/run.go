@@ -24,6 +24,7 @@ type run struct {
 	split   map[string]bool // rel of hard links that became copies; written between the pools
 
 	keywords map[string]string // the keywords file of each mbox that needs one, by rel; from the scan
+	swept    map[pathKey]bool  // destination directories; used only by the goroutine that walks
 
 	mu          sync.Mutex // guards what follows
 	rep         Report
@@ -39,7 +40,7 @@ func Run(ctx context.Context, o Options) (*Report, error) {
 	if err := o.Validate(); err != nil {
 		return nil, err
 	}
-	r := &run{opt: o, split: map[string]bool{}, current: map[pathKey]bool{}, keywords: map[string]string{}}
+	r := &run{opt: o, split: map[string]bool{}, current: map[pathKey]bool{}, keywords: map[string]string{}, swept: map[pathKey]bool{}}
 	r.rep = Report{Source: o.Src, Destination: o.Dst, Refused: map[string]int{}, Errors: []string{}, Notices: []Notice{}}
 	err := r.all(ctx)
 	if err == nil && r.rep.Failed > 0 {
@@ -228,11 +229,13 @@ func (r *run) makeDir(e *entry) error {
 	return nil
 }
 
-// sweep removes files that a killed run was writing.
+// sweep removes files that a killed run was writing. Only the first call for a
+// directory does so, because later ones would find this run's own files.
 func (r *run) sweep(dir string) error {
-	if !r.j.resumed {
+	if !r.j.resumed || r.swept[keyOf(dir)] {
 		return nil
 	}
+	r.swept[keyOf(dir)] = true
 	list, err := os.ReadDir(dir)
 	if err != nil {
 		return fmt.Errorf("find temporary files of an interrupted import: %w", err)
