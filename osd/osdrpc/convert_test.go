@@ -36,12 +36,16 @@ func overWire[M proto.Message](t *testing.T, m M) M {
 
 // TestChangeTypes notices a new kind of change that the wire does not carry.
 func TestChangeTypes(t *testing.T) {
-	f, err := parser.ParseFile(token.NewFileSet(), "../../objstore/change.go", nil, 0)
-	if err != nil {
-		t.Fatal(err)
+	var decls []ast.Decl
+	for _, name := range []string{"change.go", "trash.go"} {
+		f, err := parser.ParseFile(token.NewFileSet(), "../../objstore/"+name, nil, 0)
+		if err != nil {
+			t.Fatal(err)
+		}
+		decls = append(decls, f.Decls...)
 	}
 	var want, have []string
-	for _, d := range f.Decls {
+	for _, d := range decls {
 		if fn, ok := d.(*ast.FuncDecl); ok && fn.Recv != nil && fn.Name.Name == "Volume" {
 			want = append(want, fn.Recv.List[0].Type.(*ast.Ident).Name)
 		}
