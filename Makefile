@@ -45,6 +45,8 @@ SHELL = /bin/bash
 build:
 	go build -buildvcs=auto $(if $(TAGS),-tags $(TAGS)) -o bin/pillarbox ./cmd/pillarbox
 
+include deploy/package.mk
+
 install-deps:
 	@test/install.sh run
 
@@ -175,4 +177,4 @@ proto:
 	go generate ./osd/osdrpc/osdv1 ./mon/monrpc/monv1
 
 clean:
-	rm -rf bin .cache
+	rm -rf bin dist .cache

@@ -42,6 +42,8 @@ require github.com/emersion/go-imap v1.2.1
 
 require github.com/ulikunitz/xz v0.5.18
 
+require github.com/pelletier/go-toml/v2 v2.4.3
+
 require (
 	github.com/Azure/azure-sdk-for-go/sdk/internal v1.12.0 // indirect
 	github.com/AzureAD/microsoft-authentication-library-for-go v1.7.2 // indirect

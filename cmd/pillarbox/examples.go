@@ -10,6 +10,7 @@ var examples = map[string][]string{
 	"pillarbox up": {
 		"pillarbox up --data /var/lib/pillarbox /mail",
 		"pillarbox up --data /var/lib/pillarbox --key-file mail.keys --pool cloud=cloud.json /mail",
+		"pillarbox up --settings /etc/pillarbox/pillarbox.toml",
 	},
 	"pillarbox mount": {
 		"pillarbox mount --data /var/lib/pillarbox /mail",
@@ -66,6 +67,7 @@ var examples = map[string][]string{
 	"pillarbox mon rm": {"pillarbox mon rm mon.b"},
 	"pillarbox osd": {
 		"pillarbox osd --data /srv/disk0 --addr s2:7110 --token TOKEN",
+		"pillarbox osd --settings /etc/pillarbox/pillarbox.toml --instance disk0",
 		"pillarbox osd tree",
 	},
 	"pillarbox osd ok-to-stop": {"pillarbox osd ok-to-stop 3 4"},

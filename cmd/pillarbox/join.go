@@ -8,10 +8,19 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"pillarbox/cmd/internal/daemon"
 	"pillarbox/mon/member"
 	"pillarbox/mon/pki"
 	"pillarbox/objstore"
 )
+
+func tokenFileFlag() cli.Flag {
+	return &cli.StringFlag{Name: "token-file", Usage: "`FILE` with the join token; read only if the daemon has not joined yet and --token is not given"}
+}
+
+func joinToken(c *cli.Context) daemon.JoinToken {
+	return daemon.JoinToken{Text: c.String("token"), File: c.String("token-file")}
+}
 
 func joinCommand() *cli.Command {
 	return &cli.Command{

@@ -27,5 +27,5 @@ func newLog(w io.Writer, format string, debug bool) (*slog.Logger, error) {
 	case "json":
 		return slog.New(slog.NewJSONHandler(w, opt)), nil
 	}
-	return nil, usageError("log format %q: must be text or json", format)
+	return nil, usageError("--log-format %q: must be text or json", format)
 }

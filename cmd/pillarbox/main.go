@@ -52,10 +52,10 @@ func newApp(stdout, stderr io.Writer) *cli.App {
 		HideHelpCommand: true,
 		HideVersion:     true,
 		Commands: append([]*cli.Command{
-			upCommand(), helperCmd(), mountCommand(), umountCommand(), statusCommand(), statsCommand(), profileCommand(), warmupCommand(), cacheCommand(), dfCommand(),
+			withSettings(mountTable, upCommand()), helperCmd(), withSettings(mountTable, mountCommand()), umountCommand(), statusCommand(), statsCommand(), profileCommand(), warmupCommand(), cacheCommand(), dfCommand(),
 			quotaCommand(), usageCommand(),
 			importCommand(), benchCommand(), fsckCommand(), helpCommand(), versionCommand(),
-			initCommand(), monCommand(), osdCommand(), joinCommand(), scrubCommand(), whereCommand(), pgCommand(), s3Command(), keyCommand(), destroyKeysCommand(), verifyCommand(), shipCommand(), backupCommand(), rebuildCommand(),
+			initCommand(), withSettings("mon", monCommand()), withSettings("osd", osdCommand()), joinCommand(), scrubCommand(), whereCommand(), pgCommand(), withSettings("s3", s3Command()), keyCommand(), destroyKeysCommand(), verifyCommand(), withSettings("ship", shipCommand()), backupCommand(), rebuildCommand(),
 			trashCommand(),
 		}, clusterCommands()...),
 		Flags:          []cli.Flag{cli.HelpFlag, &cli.BoolFlag{Name: "version", Usage: "print the version and commit"}},

@@ -78,6 +78,7 @@ func monCommand() *cli.Command {
 		Flags: append([]cli.Flag{
 			&cli.StringFlag{Name: "data", Usage: "the monitor's data `DIR`, created by 'pillarbox init' or on first start"},
 			&cli.StringFlag{Name: "token", Usage: "one-time join `TOKEN` for the first start of an additional monitor", EnvVars: []string{"PILLARBOX_TOKEN"}},
+			tokenFileFlag(),
 			&cli.StringFlag{Name: "addr", Usage: "`HOST:PORT` that an additional monitor listens on"},
 			&cli.StringFlag{Name: "peer-addr", Usage: "`HOST:PORT` for traffic between monitors (default: the port after --addr)"},
 			&cli.DurationFlag{Name: "out-after", Value: mon.OutAfter, Usage: "mark an OSD out and recover its data after it has been down for `TIME`"},
@@ -102,7 +103,7 @@ func monCommand() *cli.Command {
 				return err
 			}
 			opt := daemon.MonitorOptions{
-				Common: common, Dir: c.String("data"), Token: c.String("token"), Addr: c.String("addr"), PeerAddr: c.String("peer-addr"),
+				Common: common, Dir: c.String("data"), Token: joinToken(c), Addr: c.String("addr"), PeerAddr: c.String("peer-addr"),
 				OutAfter: c.Duration("out-after"), Alone: c.Bool("alone"), Restored: c.Bool("restored"),
 			}
 			return daemon.UntilSignal(c.Context, common, func(ctx context.Context) error { return daemon.RunMonitor(ctx, opt) })

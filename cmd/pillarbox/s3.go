@@ -100,6 +100,7 @@ func runS3(c *cli.Context, options []option) error {
 	return daemon.RunGateway(c.Context, daemon.GatewayOptions{
 		Conf: store.Conf, Stack: store.Stack, S3: o.S3, Metrics: common.Metrics, Log: common.Log,
 		Ready: func(addr string) {
+			common.Ready()
 			fmt.Fprintf(c.App.Writer, "Pillarbox serves S3 on %s. Press Ctrl-C to finish active requests and exit.\n", addr)
 		},
 	})

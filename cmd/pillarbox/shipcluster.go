@@ -50,7 +50,7 @@ func shipCommand() *cli.Command {
 			if err != nil {
 				return err
 			}
-			opt.Log = common.Log
+			opt.Log, opt.Ready = common.Log, common.Ready
 			return daemon.UntilSignal(c.Context, common, func(ctx context.Context) error { return daemon.RunShipper(ctx, opt) })
 		},
 	}

@@ -18,6 +18,7 @@ func osdCommand() *cli.Command {
 			&cli.StringFlag{Name: "data", Usage: "data `DIR` on the OSD's disk; created if missing"},
 			&cli.StringFlag{Name: "addr", Usage: "`HOST:PORT` that the OSD listens on; must be reachable from other hosts"},
 			&cli.StringFlag{Name: "token", Usage: "one-time join `TOKEN` for the first start", EnvVars: []string{"PILLARBOX_TOKEN"}},
+			tokenFileFlag(),
 			&cli.StringFlag{Name: "host", Usage: "host `NAME` for failure domains (default: the system's host name)"},
 			&cli.StringFlag{Name: "rack", Usage: "`NAME` of the rack"},
 			&cli.StringFlag{Name: "class", Usage: "device `CLASS` for an OSD that has none yet: ssd or hdd"},
@@ -42,7 +43,7 @@ func osdCommand() *cli.Command {
 			}
 			opt := daemon.OSDOptions{
 				Common: common, Dir: c.String("data"), Addr: c.String("addr"),
-				Token: c.String("token"), Host: c.String("host"), Rack: c.String("rack"), Weight: c.Float64("weight"),
+				Token: joinToken(c), Host: c.String("host"), Rack: c.String("rack"), Weight: c.Float64("weight"),
 				LeftoverAfter: c.Duration("leftover-after"), Lost: c.IntSlice("lost"), Restored: c.Bool("restored"),
 			}
 			if c.IsSet("class") {

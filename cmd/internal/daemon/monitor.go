@@ -25,7 +25,9 @@ type MonitorOptions struct {
 	Common
 	Dir string
 
-	Token, Addr, PeerAddr string // for the first start of an additional monitor
+	// For the first start of an additional monitor.
+	Token          JoinToken
+	Addr, PeerAddr string
 
 	OutAfter time.Duration
 	Alone    bool // all other monitors are permanently lost
@@ -114,12 +116,12 @@ func joinMonitor(ctx context.Context, opt MonitorOptions) (*member.Conf, error) 
 		}
 		return conf, err
 	}
-	if opt.Token == "" {
-		return nil, fault.Usage.Errorf("%s holds no monitor: create the first with 'pillarbox init', or join an additional one with --token ('pillarbox token create mon mon.NAME')", opt.Dir)
+	if opt.Token.missing() {
+		return nil, fault.Usage.Errorf("%s holds no monitor: create the first with 'pillarbox init', or join an additional one with --token or --token-file ('pillarbox token create mon mon.NAME')", opt.Dir)
 	}
-	token, err := pki.ParseToken(opt.Token)
+	token, err := opt.Token.read()
 	if err != nil {
-		return nil, fault.Usage.Errorf("%w", err)
+		return nil, err
 	}
 	peerAddr, err := peerAddress(opt.Addr, opt.PeerAddr)
 	if err != nil {

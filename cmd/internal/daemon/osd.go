@@ -32,8 +32,9 @@ type OSDOptions struct {
 	Dir, Addr string
 
 	// For the first start. Host defaults to the host name, Weight to the disk size in TiB.
-	Token, Host, Rack string
-	Weight            float64
+	Token      JoinToken
+	Host, Rack string
+	Weight     float64
 
 	Class objstore.DeviceClass // applies if the OSD has none yet
 

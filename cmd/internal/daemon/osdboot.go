@@ -24,15 +24,15 @@ func joinOSD(ctx context.Context, opt OSDOptions) error {
 	if member.CheckUnused(opt.Dir) != nil {
 		return nil
 	}
-	if opt.Token == "" {
-		return fault.Usage.Errorf("%s has not joined a cluster: pass --token with a token from 'pillarbox token create osd'", opt.Dir)
+	if opt.Token.missing() {
+		return fault.Usage.Errorf("%s has not joined a cluster: pass --token with a token from 'pillarbox token create osd', or name a file that holds it with --token-file", opt.Dir)
 	}
 	if _, err := os.Stat(filepath.Join(opt.Dir, osdData)); !errors.Is(err, fs.ErrNotExist) {
 		return fault.Foreign.Errorf("%s holds another OSD's data but no %s; start a new OSD with an empty directory", opt.Dir, member.ConfFile)
 	}
-	token, err := pki.ParseToken(opt.Token)
+	token, err := opt.Token.read()
 	if err != nil {
-		return fault.Usage.Errorf("%w", err)
+		return err
 	}
 	if err := checkAddr("addr", opt.Addr); err != nil {
 		return err

@@ -40,6 +40,7 @@ type ShipperOptions struct {
 	PackAfter time.Duration  // 0 leaves small messages on the OSDs
 	Retention *time.Duration // see shipping.Options
 	Log       *slog.Logger
+	Ready     func() // called when the shipper answers status requests
 }
 
 // shipper keeps a local copy of a cluster's metadata and ships its log.
@@ -108,6 +109,7 @@ func RunShipper(ctx context.Context, opt ShipperOptions) (err error) {
 	if err := admin.Listen(ctx, dir); err != nil {
 		return err
 	}
+	opt.Ready()
 	return errors.Join(s.run(ctx), admin.Close())
 }
 

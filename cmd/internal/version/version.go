@@ -3,7 +3,8 @@ package version
 
 import "runtime/debug"
 
-const release = "0.1.0-dev"
+// release is replaced by the linker in packages.
+var release = "0.1.0-dev"
 
 // String returns the release and, for a build from a checkout, its commit.
 func String() string {

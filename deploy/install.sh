@@ -1,0 +1,71 @@
+#!/bin/bash
+# Installs or removes Pillarbox's files below $DESTDIR$PREFIX. The Makefile runs it.
+#
+#   deploy/install.sh install PROGRAM
+#   deploy/install.sh uninstall
+set -eu -o pipefail
+umask 022
+
+deploy=$(dirname "$0")
+prefix=${PREFIX%/}
+root=${DESTDIR:-}
+if ! [[ $prefix =~ ^/[A-Za-z0-9_./+-]+$ ]]; then
+	echo "PREFIX must be an absolute path of letters, digits and _ . / + -" >&2
+	exit 2
+fi
+
+# Only these two prefixes are system-wide. Any other one receives all files, so it needs no root.
+case $prefix in
+/usr | /usr/local) system=yes etc=/etc/pillarbox ;;
+*) system='' etc=$prefix/etc/pillarbox ;;
+esac
+to=$root$prefix
+# mount(8) looks for helpers only in /sbin, which is /usr/sbin on current systems.
+helper=$to/sbin/mount.pillarbox
+[ "$prefix" != /usr/local ] || helper=$root/sbin/mount.pillarbox
+
+# copy SOURCE TARGET installs a text file with the paths of this installation.
+copy() {
+	mkdir -p "$(dirname "$2")"
+	sed -e "s|/usr/bin/pillarbox|$prefix/bin/pillarbox|g" -e "s|/etc/pillarbox|$etc|g" "$1" >"$2"
+}
+
+install_files() {
+	# A running daemon keeps the old program, and a reload never sees half of the new one.
+	install -D "$1" "$to/bin/.pillarbox.new"
+	mv "$to/bin/.pillarbox.new" "$to/bin/pillarbox"
+	mkdir -p "$(dirname "$helper")"
+	ln -sf "$prefix/bin/pillarbox" "$helper"
+	for unit in "$deploy"/systemd/*.service; do
+		copy "$unit" "$to/lib/systemd/system/${unit##*/}"
+	done
+	[ -e "$root$etc/pillarbox.toml" ] || copy "$deploy/pillarbox.toml" "$root$etc/pillarbox.toml"
+}
+
+remove_files() {
+	rm -f "$to/bin/pillarbox" "$helper"
+	for unit in "$deploy"/systemd/*.service; do
+		rm -f "$to/lib/systemd/system/${unit##*/}"
+	done
+}
+
+# hook NAME ARGUMENT runs a script of the packages, if this installs into the running system.
+hook() {
+	[ -z "$system" ] || [ -n "$root" ] || sh "$deploy/package/$1.sh" "$2"
+}
+
+case ${1:-} in
+install)
+	install_files "$2"
+	hook postinstall configure
+	;;
+uninstall)
+	hook preremove remove
+	remove_files
+	hook postremove remove
+	;;
+*)
+	echo "usage: $0 install PROGRAM | uninstall" >&2
+	exit 2
+	;;
+esac

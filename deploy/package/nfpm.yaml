@@ -1,0 +1,40 @@
+# The deb and rpm packages. deploy/package.mk sets the variables and fills root/.
+name: pillarbox
+version: ${VERSION}
+version_schema: none
+release: ${RELEASE}
+arch: ${ARCH}
+platform: linux
+section: mail
+priority: optional
+maintainer: Pillarbox developers <root@localhost>
+description: |
+  distributed object store for mail, mounted with FUSE
+  Postfix, Dovecot, Exim, Courier and maildrop use Pillarbox as an ordinary
+  Maildir tree. This package contains the mount, the monitor, the object storage
+  daemon, the S3 gateway, log shipping and the administration commands.
+umask: 0o022
+
+contents:
+  - { src: root/usr/bin/pillarbox, dst: /usr/bin/pillarbox }
+  - { src: /usr/bin/pillarbox, dst: /usr/sbin/mount.pillarbox, type: symlink }
+  - { src: root/usr/lib/systemd/system/*, dst: /usr/lib/systemd/system/ }
+  - { src: root/etc/pillarbox/pillarbox.toml, dst: /etc/pillarbox/pillarbox.toml, type: config|noreplace }
+
+scripts:
+  postinstall: postinstall.sh
+  preremove: preremove.sh
+  postremove: postremove.sh
+
+overrides:
+  deb:
+    depends: ["libc6 (>= ${GLIBC})", passwd, "${RADOS}"]
+    recommends: [ca-certificates]
+  rpm:
+    depends: ["glibc >= ${GLIBC}", shadow-utils, "${RADOS}"]
+    recommends: [ca-certificates]
+
+deb:
+  compression: zstd
+rpm:
+  compression: zstd

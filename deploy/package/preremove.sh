@@ -1,0 +1,19 @@
+#!/bin/sh
+# Stops and disables the services when the package is removed, but not when it is upgraded.
+set -e
+
+# dpkg passes the action, and rpm the number of versions that remain.
+case $1 in
+remove | 0) ;;
+*) exit 0 ;;
+esac
+
+units="pillarbox-mount.service pillarbox-s3.service pillarbox-ship.service pillarbox-mon.service"
+if [ -d /run/systemd/system ]; then
+	# shellcheck disable=SC2086
+	systemctl stop $units 'pillarbox-osd@*.service' || true
+fi
+if command -v systemctl >/dev/null; then
+	# shellcheck disable=SC2086
+	systemctl --no-reload disable $units pillarbox-osd@.service || true
+fi
