@@ -4,6 +4,10 @@
 MNT  ?= /mail
 DATA ?= /var/lib/pillarbox
 
+# Where `make run-cluster` keeps its data and mounts, and the first of its five ports.
+CLUSTER ?= /var/lib/pillarbox-trial
+PORT    ?= 7100
+
 # TAGS=rados builds pools in Ceph without its gateway, which need librados-dev.
 TAGS ?=
 
@@ -70,6 +74,10 @@ $(RELEASED):
 run: install-deps build
 	@mkdir -p $(MNT) 2>/dev/null || true
 	exec bin/pillarbox up --data $(DATA) $(MNT)
+
+.PHONY: run-cluster
+run-cluster: install-deps build
+	@exec deploy/run-cluster.sh bin/pillarbox "$(CLUSTER)" "$(PORT)"
 
 runner: test-deps
 	go build -o bin/test/runner ./test/runner
