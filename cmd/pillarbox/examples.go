@@ -102,6 +102,9 @@ var examples = map[string][]string{
 	"pillarbox pool migrate": {"pillarbox pool migrate /example.org archive"},
 	"pillarbox set":          {"pillarbox set noout"},
 	"pillarbox unset":        {"pillarbox unset noout"},
+	"pillarbox settings": {
+		"pillarbox settings check /etc/pillarbox/pillarbox.toml",
+	},
 	"pillarbox fsck": {
 		"pillarbox fsck --data /var/lib/pillarbox",
 		"pillarbox fsck --data /var/lib/pillarbox --repair",

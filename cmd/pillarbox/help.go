@@ -27,7 +27,7 @@ func categories() []category {
 		{"Integrity and disaster recovery", []string{"fsck", "scrub", "verify", "backup", "ship", "rebuild"}},
 		{"Encryption", []string{"key", "destroy-keys"}},
 		{"Cache and performance", []string{"cache", "warmup", "profile", "bench"}},
-		{"General", []string{"help", "version"}},
+		{"General", []string{"settings", "help", "version"}},
 	}
 }
 

@@ -56,7 +56,7 @@ func newApp(stdout, stderr io.Writer) *cli.App {
 			quotaCommand(), usageCommand(),
 			importCommand(), benchCommand(), fsckCommand(), helpCommand(), versionCommand(),
 			initCommand(), withSettings("mon", monCommand()), withSettings("osd", osdCommand()), joinCommand(), scrubCommand(), whereCommand(), pgCommand(), withSettings("s3", s3Command()), keyCommand(), destroyKeysCommand(), verifyCommand(), withSettings("ship", shipCommand()), backupCommand(), rebuildCommand(),
-			trashCommand(),
+			trashCommand(), settingsCommand(),
 		}, clusterCommands()...),
 		Flags:          []cli.Flag{cli.HelpFlag, &cli.BoolFlag{Name: "version", Usage: "print the version and commit"}},
 		ExitErrHandler: func(*cli.Context, error) {}, // run does it

@@ -52,6 +52,9 @@ func TestRunCluster(t *testing.T) {
 	}
 	must(t, os.WriteFile(dir+"/mail1/example.org/alice/unsynced", []byte("last words"), 0o600))
 	interrupt(p)
+	if testing.Short() {
+		return // a restart waits for leases and elections
+	}
 
 	p = start()
 	expect("/mail2/example.org/alice/unsynced", "last words")
