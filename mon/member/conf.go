@@ -7,6 +7,8 @@ import (
 	"os"
 	"path/filepath"
 
+	"golang.org/x/sys/unix"
+
 	"pillarbox/objstore/durable"
 	"pillarbox/objstore/fault"
 )
@@ -94,4 +96,15 @@ func CheckUnused(dir string) error {
 		return nil
 	}
 	return err
+}
+
+// checkWritable fails if this process can neither write in dir nor create it.
+func checkWritable(dir string) error {
+	switch err := unix.Access(dir, unix.W_OK|unix.X_OK); {
+	case errors.Is(err, unix.ENOENT) && filepath.Dir(dir) != dir:
+		return checkWritable(filepath.Dir(dir))
+	case err != nil:
+		return &fs.PathError{Op: "write to", Path: dir, Err: err}
+	}
+	return nil
 }

@@ -116,6 +116,9 @@ func KeepRenewing(ctx context.Context, renew func(context.Context) error, log *s
 // Join exchanges a token for credentials and saves them in dir. An OSD describes
 // itself in o. Daemons put their addresses in conf; Join fills in the rest.
 func Join(ctx context.Context, dir string, t pki.Token, o objstore.OSDInfo, conf Conf) (*Conf, error) {
+	if err := checkWritable(dir); err != nil { // before the token is used up
+		return nil, err
+	}
 	j, err := monrpc.Join(ctx, t, o, conf.PeerAddr)
 	if err != nil {
 		return nil, err

@@ -19,6 +19,8 @@ import (
 
 	"golang.org/x/text/encoding/unicode"
 	"golang.org/x/text/transform"
+
+	"pillarbox/objstore/durable"
 )
 
 const (
@@ -222,7 +224,7 @@ func WriteKeys(path string, k *MasterKeys) (err error) {
 		}
 	}()
 	_, err = tmp.Write(k.encode())
-	if err = errors.Join(err, tmp.Sync(), tmp.Close()); err != nil {
+	if err = errors.Join(err, durable.KeepOwner(tmp, path), tmp.Sync(), tmp.Close()); err != nil {
 		return fmt.Errorf("write key file: %w", err)
 	}
 	if err = os.Rename(tmp.Name(), path); err != nil {
