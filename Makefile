@@ -57,7 +57,7 @@ install-deps:
 test-deps:
 	@test/install.sh test
 
-test-full-deps: $(RELEASED)
+test-full-deps: $(RELEASED) $(NFPM)
 	@test/install.sh full
 
 $(LINTER):

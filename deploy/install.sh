@@ -24,10 +24,28 @@ to=$root$prefix
 helper=$to/sbin/mount.pillarbox
 [ "$prefix" != /usr/local ] || helper=$root/sbin/mount.pillarbox
 
+# Debian's zsh does not search site-functions below /usr.
+zsh=$to/share/zsh/site-functions/_pillarbox
+[ "$prefix" != /usr ] || [ ! -e /etc/debian_version ] || zsh=$to/share/zsh/vendor-completions/_pillarbox
+bash=$to/share/bash-completion/completions/pillarbox
+fish=$to/share/fish/vendor_completions.d/pillarbox.fish
+
 # copy SOURCE TARGET installs a text file with the paths of this installation.
 copy() {
 	mkdir -p "$(dirname "$2")"
-	sed -e "s|/usr/bin/pillarbox|$prefix/bin/pillarbox|g" -e "s|/etc/pillarbox|$etc|g" "$1" >"$2"
+	sed -e "s|/usr/bin/pillarbox|$prefix/bin/pillarbox|g" -e "s|/usr/share/doc/pillarbox|$prefix/share/doc/pillarbox|g" \
+		-e "s|/etc/pillarbox/pillarbox.toml|$etc/pillarbox.toml|g" "$1" >"$2"
+}
+
+install_man_pages() {
+	pages=$(mktemp -d)
+	trap 'rm -rf "$pages"' EXIT
+	"$1" write-man-pages "$pages"
+	for page in "$pages"/*; do
+		target=$to/share/man/man${page##*.}/${page##*/}
+		copy "$page" "$target"
+		gzip -9nf "$target"
+	done
 }
 
 install_files() {
@@ -39,11 +57,21 @@ install_files() {
 	for unit in "$deploy"/systemd/*.service; do
 		copy "$unit" "$to/lib/systemd/system/${unit##*/}"
 	done
+	install_man_pages "$1"
+	copy "$deploy/completion/pillarbox.bash" "$bash"
+	copy "$deploy/completion/pillarbox.zsh" "$zsh"
+	copy "$deploy/completion/pillarbox.fish" "$fish"
+	install -D -m 0644 -t "$to/share/pillarbox/examples" "$deploy"/examples/* "$deploy/pillarbox.toml"
+	install -D -m 0644 -t "$to/share/doc/pillarbox" "$deploy"/../*.md
+	install -D -m 0644 -t "$to/share/doc/pillarbox/docs" "$deploy"/../docs/*.*
+	install -D -m 0644 -t "$to/share/doc/pillarbox/docs/design" "$deploy"/../docs/design/*.*
 	[ -e "$root$etc/pillarbox.toml" ] || copy "$deploy/pillarbox.toml" "$root$etc/pillarbox.toml"
 }
 
 remove_files() {
-	rm -f "$to/bin/pillarbox" "$helper"
+	rm -f "$to/bin/pillarbox" "$helper" "$bash" "$zsh" "$fish"
+	rm -f "$to"/share/man/man8/{pillarbox,pillarbox-*,mount.pillarbox}.8.gz "$to/share/man/man5/pillarbox.toml.5.gz"
+	rm -rf "$to/share/pillarbox" "$to/share/doc/pillarbox"
 	for unit in "$deploy"/systemd/*.service; do
 		rm -f "$to/lib/systemd/system/${unit##*/}"
 	done

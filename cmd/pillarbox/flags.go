@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"fmt"
 	"io"
 	"log/slog"
@@ -84,7 +85,7 @@ func connect(c *cli.Context) (*stack.Stack, error) {
 // daemonOptions reads --metrics, --pprof and the log flags.
 func daemonOptions(c *cli.Context) (o daemon.Common, err error) {
 	o = daemon.Common{Metrics: c.String("metrics"), Pprof: c.String("pprof")}
-	if err := metrics.CheckAddr("metrics", o.Metrics); err != nil {
+	if err := cmp.Or(metrics.CheckAddr("metrics", o.Metrics), metrics.CheckAddr("pprof", o.Pprof)); err != nil {
 		return o, err
 	}
 	log, err := newLog(c.App.ErrWriter, c.String("log-format"), c.Bool("debug"))

@@ -55,8 +55,10 @@ func newApp(stdout, stderr io.Writer) *cli.App {
 			withSettings(mountTable, upCommand()), helperCmd(), withSettings(mountTable, mountCommand()), umountCommand(), statusCommand(), statsCommand(), profileCommand(), warmupCommand(), cacheCommand(), dfCommand(),
 			quotaCommand(), usageCommand(),
 			importCommand(), benchCommand(), fsckCommand(), helpCommand(), versionCommand(),
-			initCommand(), withSettings("mon", monCommand()), withSettings("osd", osdCommand()), joinCommand(), scrubCommand(), whereCommand(), pgCommand(), withSettings("s3", s3Command()), keyCommand(), destroyKeysCommand(), verifyCommand(), withSettings("ship", shipCommand()), backupCommand(), rebuildCommand(),
-			trashCommand(), settingsCommand(),
+			handingOver("data", initCommand()), withSettings("mon", unprivileged("data", monCommand())), withSettings("osd", unprivileged("data", osdCommand())),
+			handingOver("conf", joinCommand()), scrubCommand(), whereCommand(), pgCommand(), withSettings("s3", unprivileged("conf", s3Command())), keyCommand(), destroyKeysCommand(), verifyCommand(),
+			withSettings("ship", unprivileged("data", shipCommand())), backupCommand(), handingOver("data", rebuildCommand()),
+			trashCommand(), settingsCommand(), manualCommand(), completeCommand(),
 		}, clusterCommands()...),
 		Flags:          []cli.Flag{cli.HelpFlag, &cli.BoolFlag{Name: "version", Usage: "print the version and commit"}},
 		ExitErrHandler: func(*cli.Context, error) {}, // run does it

@@ -95,18 +95,26 @@ func monCommand() *cli.Command {
 			if _, err := operands(c); err != nil {
 				return err
 			}
-			if c.String("data") == "" {
-				return usageError("pillarbox mon needs --data DIR")
-			}
-			common, err := daemonOptions(c)
+			opt, err := parseMonitor(c)
 			if err != nil {
 				return err
 			}
-			opt := daemon.MonitorOptions{
-				Common: common, Dir: c.String("data"), Token: joinToken(c), Addr: c.String("addr"), PeerAddr: c.String("peer-addr"),
-				OutAfter: c.Duration("out-after"), Alone: c.Bool("alone"), Restored: c.Bool("restored"),
-			}
-			return daemon.UntilSignal(c.Context, common, func(ctx context.Context) error { return daemon.RunMonitor(ctx, opt) })
+			return daemon.UntilSignal(c.Context, opt.Common, func(ctx context.Context) error { return daemon.RunMonitor(ctx, opt) })
 		},
 	}
+}
+
+func parseMonitor(c *cli.Context) (opt daemon.MonitorOptions, _ error) {
+	if c.String("data") == "" {
+		return opt, usageError("pillarbox mon needs --data DIR")
+	}
+	common, err := daemonOptions(c)
+	if err != nil {
+		return opt, err
+	}
+	opt = daemon.MonitorOptions{
+		Common: common, Dir: c.String("data"), Token: joinToken(c), Addr: c.String("addr"), PeerAddr: c.String("peer-addr"),
+		OutAfter: c.Duration("out-after"), Alone: c.Bool("alone"), Restored: c.Bool("restored"),
+	}
+	return opt, nil
 }

@@ -7,8 +7,10 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"pillarbox/cmd/internal/datadir"
 	"pillarbox/cmd/internal/mountpoint"
 	"pillarbox/cmd/internal/shipping"
+	"pillarbox/objstore"
 	"pillarbox/objstore/fault"
 )
 
@@ -31,6 +33,9 @@ func parseUp(c *cli.Context, options []option) (*upOptions, error) {
 	}
 	if o.Data != "" {
 		o.Stack.Timeout = 0
+	}
+	if err := datadir.RefuseNested(o.Data); err != nil && o.Data != "" && c.IsSet("settings") {
+		return nil, err
 	}
 	for _, check := range []func() error{o.checkS3, o.checkKeys, o.checkShipping, o.checkPacking, o.checkCache} {
 		if err := check(); err != nil {
@@ -140,6 +145,9 @@ func (o *upOptions) checkCache() (err error) {
 	}
 	if cache.Size, err = parseCacheSize("size", o.cacheSize); err != nil {
 		return err
+	}
+	if cache.Size < 2*objstore.ChunkSize {
+		return usageError("--cache-size %s: smaller than two chunks; must be 8MiB or more", o.cacheSize)
 	}
 	if cache.Free, err = parseCacheSize("free", o.cacheFree); err != nil {
 		return err

@@ -19,7 +19,6 @@ import (
 )
 
 func s3Command() *cli.Command {
-	serving := s3Options()
 	where := []cli.Flag{
 		confFlag(),
 		&cli.StringFlag{Name: "data", Usage: "data `DIR` of a running single-node store (instead of --conf)"},
@@ -40,12 +39,16 @@ func s3Command() *cli.Command {
 	}
 	return &cli.Command{
 		Name: "s3", Usage: "run a cluster's S3 gateway in the foreground, or manage S3 users",
-		Flags: append([]cli.Flag{confFlag(), metricsFlag(), keyFileFlag(), poolFlag(), &cli.StringFlag{Name: "addr", Value: s3Addr, Usage: "`HOST:PORT` to serve on"}}, append(flagsOf(serving), logFlags()...)...),
+		Flags: append([]cli.Flag{confFlag(), metricsFlag(), keyFileFlag(), poolFlag(), &cli.StringFlag{Name: "addr", Value: s3Addr, Usage: "`HOST:PORT` to serve on"}}, append(flagsOf(s3Options()), logFlags()...)...),
 		Action: func(c *cli.Context) error {
 			if _, err := operands(c); err != nil {
 				return err
 			}
-			return runS3(c, serving)
+			opt, err := parseGateway(c)
+			if err != nil {
+				return err
+			}
+			return daemon.RunGateway(c.Context, opt)
 		},
 		Subcommands: []*cli.Command{
 			{Name: "user", Usage: "manage S3 users", Subcommands: []*cli.Command{
@@ -83,27 +86,24 @@ func s3Command() *cli.Command {
 	}
 }
 
-func runS3(c *cli.Context, options []option) error {
+func parseGateway(c *cli.Context) (opt daemon.GatewayOptions, _ error) {
 	var o upOptions
-	if err := o.apply(c, options); err != nil {
-		return err
+	if err := o.apply(c, s3Options()); err != nil {
+		return opt, err
 	}
 	o.S3.Addr = c.String("addr")
 	store, err := storeOptions(c)
 	if err := cmp.Or(o.S3.Validate("addr"), err); err != nil {
-		return err
+		return opt, err
 	}
 	common, err := daemonOptions(c)
-	if err != nil {
-		return err
-	}
-	return daemon.RunGateway(c.Context, daemon.GatewayOptions{
+	return daemon.GatewayOptions{
 		Conf: store.Conf, Stack: store.Stack, S3: o.S3, Metrics: common.Metrics, Log: common.Log,
 		Ready: func(addr string) {
 			common.Ready()
 			fmt.Fprintf(c.App.Writer, "Pillarbox serves S3 on %s. Press Ctrl-C to finish active requests and exit.\n", addr)
 		},
-	})
+	}, err
 }
 
 func lastWord(s string) string { return s[strings.LastIndexByte(s, ' ')+1:] }

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"errors"
 	"fmt"
 	"io"
 
@@ -13,8 +14,8 @@ func settingsCommand() *cli.Command {
 	return &cli.Command{
 		Name: "settings", Usage: "check a settings file",
 		Subcommands: []*cli.Command{{
-			Name: "check", Usage: "check the syntax, keys and value types of a settings file", ArgsUsage: "FILE",
-			Description: "The command starts nothing. A service checks the remaining constraints when it starts, such as whether its directories exist.",
+			Name: "check", Usage: "check the syntax, keys and values of a settings file", ArgsUsage: "FILE",
+			Description: "The command starts nothing. A table may be incomplete, because a host runs only some services. A service checks the rest when it starts, such as its required keys, its files and the address to join with.",
 			Flags:       []cli.Flag{formatFlag()},
 			Action:      checkSettings,
 		}},
@@ -26,8 +27,16 @@ func checkSettings(c *cli.Context) error {
 	if err != nil {
 		return err
 	}
-	if _, err := settings.Load(given[0], settingsSchema()); err != nil {
+	file, err := settings.Load(given[0], settingsSchema())
+	if err != nil {
 		return err
+	}
+	for _, table := range settingsTables() {
+		for _, instance := range append([]string{""}, file.Instances(table.name)...) {
+			if err := checkValues(c, table, given[0], instance); err != nil {
+				return err
+			}
+		}
 	}
 	result := struct {
 		Valid bool `json:"valid"`
@@ -36,4 +45,20 @@ func checkSettings(c *cli.Context) error {
 		_, err := fmt.Fprintln(w, "the settings are valid")
 		return err
 	})
+}
+
+// checkValues has a table's command parse its settings. It reports only the errors that a line of the file causes.
+func checkValues(c *cli.Context, table settingsTable, file, instance string) error {
+	cmd := table.command()
+	cmd.Before, cmd.Action = nil, table.parse
+	args := []string{c.App.Name, cmd.Name, "--settings", file}
+	if instance != "" {
+		args = append(args, "--instance", instance)
+	}
+	app := &cli.App{Commands: []*cli.Command{withSettings(table.name, cmd)}, ErrWriter: io.Discard, ExitErrHandler: func(*cli.Context, error) {}}
+	err := app.RunContext(c.Context, args)
+	if _, inLine := errors.AsType[*settings.LineError](err); inLine {
+		return err
+	}
+	return nil
 }

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"path/filepath"
@@ -23,11 +24,20 @@ const (
 type settingsTable struct {
 	name    string
 	command func() *cli.Command
+	parse   cli.ActionFunc // validates the command's flags, and starts nothing
 }
 
 func settingsTables() []settingsTable {
-	return []settingsTable{{mountTable, upCommand}, {"mon", monCommand}, {"osd", osdCommand}, {"s3", s3Command}, {"ship", shipCommand}}
+	return []settingsTable{
+		{mountTable, upCommand, func(c *cli.Context) error { return errorOf(parseUp(c, allMountOptions())) }},
+		{"mon", monCommand, func(c *cli.Context) error { return errorOf(parseMonitor(c)) }},
+		{"osd", osdCommand, func(c *cli.Context) error { return errorOf(parseOSD(c)) }},
+		{"s3", s3Command, func(c *cli.Context) error { return errorOf(parseGateway(c)) }},
+		{"ship", shipCommand, func(c *cli.Context) error { return cmp.Or(errorOf(daemonOptions(c)), errorOf(parseShipper(c))) }},
+	}
 }
+
+func errorOf[T any](_ T, err error) error { return err }
 
 // refusedKeys gives the reason for each flag that the settings file must not set.
 var refusedKeys = map[string]string{

@@ -29,22 +29,9 @@ func shipCommand() *cli.Command {
 			if _, err := operands(c); err != nil {
 				return err
 			}
-			store, err := storeOptions(c)
+			opt, err := parseShipper(c)
 			if err != nil {
 				return err
-			}
-			opt := daemon.ShipperOptions{Conf: store.Conf, Dir: store.Data, KeyFile: store.Stack.KeyFile, Pools: store.Stack.Pools, Pool: c.String("ship")}
-			if err := resolve(&opt.Dir); err != nil {
-				return err
-			}
-			if opt.PackAfter, err = parsePackAfter(c.String("pack-after")); err != nil {
-				return err
-			}
-			if opt.Retention, err = parseRetention(c.String("retention")); err != nil {
-				return err
-			}
-			if len(opt.Pools) == 0 || opt.Pool == shipping.Off || opt.Pool != "" && opt.Pools[opt.Pool] == "" {
-				return usageError("pillarbox ship needs --pool NAME=FILE for the destination pool")
 			}
 			common, err := daemonOptions(c)
 			if err != nil {
@@ -54,4 +41,28 @@ func shipCommand() *cli.Command {
 			return daemon.UntilSignal(c.Context, common, func(ctx context.Context) error { return daemon.RunShipper(ctx, opt) })
 		},
 	}
+}
+
+func parseShipper(c *cli.Context) (opt daemon.ShipperOptions, _ error) {
+	store, err := storeOptions(c)
+	if err != nil {
+		return opt, err
+	}
+	opt = daemon.ShipperOptions{Conf: store.Conf, Dir: store.Data, KeyFile: store.Stack.KeyFile, Pools: store.Stack.Pools, Pool: c.String("ship")}
+	if err := resolve(&opt.Dir); err != nil {
+		return opt, err
+	}
+	if opt.PackAfter, err = parsePackAfter(c.String("pack-after")); err != nil {
+		return opt, err
+	}
+	if opt.Retention, err = parseRetention(c.String("retention")); err != nil {
+		return opt, err
+	}
+	if opt.Pool == shipping.Off || opt.Pool != "" && opt.Pools[opt.Pool] == "" {
+		return opt, usageError("--ship %s: pillarbox ship needs --pool NAME=FILE for the destination pool", opt.Pool)
+	}
+	if len(opt.Pools) == 0 {
+		return opt, usageError("pillarbox ship needs --pool NAME=FILE for the destination pool")
+	}
+	return opt, nil
 }

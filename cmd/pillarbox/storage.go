@@ -34,27 +34,35 @@ func osdCommand() *cli.Command {
 			if _, err := operands(c); err != nil {
 				return err
 			}
-			if c.String("data") == "" {
-				return usageError("pillarbox osd needs --data DIR")
-			}
-			common, err := daemonOptions(c)
+			opt, err := parseOSD(c)
 			if err != nil {
 				return err
 			}
-			opt := daemon.OSDOptions{
-				Common: common, Dir: c.String("data"), Addr: c.String("addr"),
-				Token: joinToken(c), Host: c.String("host"), Rack: c.String("rack"), Weight: c.Float64("weight"),
-				LeftoverAfter: c.Duration("leftover-after"), Lost: c.IntSlice("lost"), Restored: c.Bool("restored"),
-			}
-			if c.IsSet("class") {
-				if opt.Class, err = objstore.ParseDeviceClass(c.String("class")); err != nil {
-					return usageError("--class %q: must be ssd or hdd", c.String("class"))
-				}
-			}
-			if opt.LeftoverAfter < time.Second {
-				return usageError("--leftover-after %v: must be at least 1s", opt.LeftoverAfter)
-			}
-			return daemon.UntilSignal(c.Context, common, func(ctx context.Context) error { return daemon.RunOSD(ctx, opt) })
+			return daemon.UntilSignal(c.Context, opt.Common, func(ctx context.Context) error { return daemon.RunOSD(ctx, opt) })
 		},
 	}
+}
+
+func parseOSD(c *cli.Context) (opt daemon.OSDOptions, _ error) {
+	if c.String("data") == "" {
+		return opt, usageError("pillarbox osd needs --data DIR")
+	}
+	common, err := daemonOptions(c)
+	if err != nil {
+		return opt, err
+	}
+	opt = daemon.OSDOptions{
+		Common: common, Dir: c.String("data"), Addr: c.String("addr"),
+		Token: joinToken(c), Host: c.String("host"), Rack: c.String("rack"), Weight: c.Float64("weight"),
+		LeftoverAfter: c.Duration("leftover-after"), Lost: c.IntSlice("lost"), Restored: c.Bool("restored"),
+	}
+	if c.IsSet("class") {
+		if opt.Class, err = objstore.ParseDeviceClass(c.String("class")); err != nil {
+			return opt, usageError("--class %q: must be ssd or hdd", c.String("class"))
+		}
+	}
+	if opt.LeftoverAfter < time.Second {
+		return opt, usageError("--leftover-after %v: must be at least 1s", opt.LeftoverAfter)
+	}
+	return opt, nil
 }

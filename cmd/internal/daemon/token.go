@@ -3,7 +3,6 @@ package daemon
 import (
 	"io"
 	"os"
-	"strings"
 
 	"pillarbox/mon/pki"
 	"pillarbox/objstore/fault"
@@ -36,7 +35,7 @@ func (t JoinToken) read() (pki.Token, error) {
 	var token pki.Token
 	text, err := io.ReadAll(io.LimitReader(f, maxTokenSize))
 	if err == nil {
-		token, err = pki.ParseToken(strings.TrimSpace(string(text)))
+		token, err = pki.ParseToken(string(text))
 	}
 	if err != nil {
 		return token, fault.Usage.Errorf("--token-file %s: %w", t.File, err)

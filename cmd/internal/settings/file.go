@@ -28,8 +28,19 @@ type Place struct {
 
 // Errorf returns a usage error that starts with the file and the line.
 func (p Place) Errorf(format string, args ...any) error {
-	return fault.Usage.Errorf("%s:%d: %w", p.File, p.Line, fmt.Errorf(format, args...))
+	return fault.Usage.Errorf("%w", &LineError{p, fmt.Errorf(format, args...)})
 }
+
+// LineError is a fault in a line of a settings file.
+type LineError struct {
+	Place Place
+	Err   error
+}
+
+func (e *LineError) Error() string {
+	return fmt.Sprintf("%s:%d: %v", e.Place.File, e.Place.Line, e.Err)
+}
+func (e *LineError) Unwrap() error { return e.Err }
 
 // section is [table], or [table.instance].
 type section struct{ table, instance string }
