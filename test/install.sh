@@ -109,7 +109,7 @@ test_deps() {
 	have dovecot-core || fresh=yes
 	apt_install dovecot-core dovecot-imapd dovecot-pop3d dovecot-lmtpd \
 		mutt isync rsync attr inotify-tools procps ed util-linux mount tar e2fsprogs iproute2 nftables \
-		awscli s3cmd rclone s3fs python3-boto3 haproxy python3-swift
+		awscli s3cmd rclone s3fs python3-boto3 haproxy python3-swift systemd groff-base
 	if [ -n "$fresh" ] && [ -d /run/systemd/system ]; then
 		systemctl disable --now dovecot.service dovecot.socket haproxy.service >/dev/null 2>&1 || true
 	fi
@@ -172,6 +172,6 @@ fi
 case ${1:-} in
 run) run_deps ;;
 test) test_deps ;;
-full) test_deps; dovecot24 ;;
+full) test_deps; apt_install man-db rpm; dovecot24 ;;
 *) die "usage: test/install.sh run|test|full" ;;
 esac
