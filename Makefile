@@ -84,7 +84,7 @@ runner: test-deps
 
 # The suites that run the real program. They go first because their tests are the longest.
 SUITES = cluster e2e outside crash s3 posix
-PACKAGES = $(SUITES:%=./test/%) ./osd ./...
+PACKAGES = ./test/deploy $(SUITES:%=./test/%) ./osd ./...
 
 # Tests in bubbles of testing/synctest make the race detector itself crash now and then
 # (golang/go#78156), the client's about once in sixty runs: soak has them with it.
@@ -103,13 +103,17 @@ test-full: runner lint test-full-deps
 test-upgrade: runner $(RELEASED)
 	$(RUNNER) -run '^TestUpgrade' ./test/cluster ./test/s3
 
+.PHONY: test-deploy
+test-deploy: runner test-full-deps
+	$(RUNNER) ./test/deploy
+
 vet:
 	@unformatted=$$(gofmt -l $$(git ls-files --cached --others --exclude-standard '*.go')); \
 	if [ -n "$$unformatted" ]; then echo "not formatted with gofmt:" $$unformatted; exit 1; fi
 	go vet ./...
 
 unit: runner
-	$(RUNNER) -race "$(RACE)" $$(go list ./... | grep -v $(SUITES:%=-e /test/%))
+	$(RUNNER) -race "$(RACE)" $$(go list ./... | grep -v -e /test/deploy $(SUITES:%=-e /test/%))
 
 # Go fuzzes one target of one package at a time.
 fuzz:

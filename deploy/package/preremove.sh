@@ -8,6 +8,9 @@ remove | 0) ;;
 *) exit 0 ;;
 esac
 
+# Ansible leaves compiled plugins there when root runs the playbooks.
+rm -rf /usr/share/pillarbox/ansible/filter_plugins/__pycache__
+
 units="pillarbox-mount.service pillarbox-s3.service pillarbox-ship.service pillarbox-mon.service"
 if [ -d /run/systemd/system ]; then
 	# shellcheck disable=SC2086
