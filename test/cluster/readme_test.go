@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-// TestReadme runs the commands of the quick start in docs/cluster.md as they stand there,
+// TestReadme runs the commands for one machine in docs/cluster.md as they stand there,
 // all at once, as who pastes them does: each must wait for what the one before began.
 func TestReadme(t *testing.T) {
 	c := bareCluster(t)
@@ -15,9 +15,9 @@ func TestReadme(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	_, section, found := strings.Cut(string(readme), "\n## Quick start\n")
+	_, section, found := strings.Cut(string(readme), "\n## One machine, step by step\n")
 	if !found {
-		t.Fatal("docs/cluster.md has no quick start")
+		t.Fatal("docs/cluster.md has no steps for one machine")
 	}
 	var script strings.Builder
 	for _, line := range strings.Split(section, "\n") {
