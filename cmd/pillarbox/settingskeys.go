@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 
@@ -129,22 +130,35 @@ func checkDuration(value string) error {
 }
 
 func checkOptionList(list string) error {
-	given, err := parseOptionList(list, allMountOptions())
-	for _, s := range given {
-		if s.key() == "remount" {
-			return errors.New("remount is not allowed in the settings file")
-		}
-		if check := pathCheck(s.flag); check != nil {
-			err = check(s.value)
-		}
-		if err == nil {
-			err = s.set(&upOptions{}, s.value)
+	options := allMountOptions()
+	for item := range strings.SplitSeq(list, ",") {
+		given, err := parseOptionList(item, options)
+		if err == nil && len(given) > 0 {
+			err = checkOption(item, given[0])
 		}
 		if err != nil {
-			break
+			return err
 		}
 	}
-	return err
+	return nil
+}
+
+// switchesWithoutFlag are the options after -o that have no flag and ignore a value.
+var switchesWithoutFlag = []string{"ro", "rw", "exec", "noexec", "nosuid", "nodev"}
+
+func checkOption(item string, s setting) error {
+	switch {
+	case s.key() == "remount":
+		return errors.New("remount is not allowed in the settings file")
+	case strings.Contains(item, "=") && (s.isBool() || slices.Contains(switchesWithoutFlag, s.key())): // "encrypt=false" would turn it on
+		return fmt.Errorf("%q: %s takes no value here", item, s.key())
+	}
+	if check := pathCheck(s.flag); check != nil {
+		if err := check(s.value); err != nil {
+			return err
+		}
+	}
+	return s.set(&upOptions{}, s.value)
 }
 
 func allMountOptions() []option { return mountOptions(&cli.StringFlag{Name: "log-file"}) }

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"unicode/utf8"
 
 	"github.com/pelletier/go-toml/v2"
 	"github.com/pelletier/go-toml/v2/unstable"
@@ -70,10 +71,23 @@ func checkSyntax(name string, text []byte) error {
 	}
 	problem := strings.TrimPrefix(err.Error(), "toml: ")
 	if syntax, ok := errors.AsType[*toml.DecodeError](err); ok {
-		line, _ := syntax.Position()
+		line, column := syntax.Position()
+		if r := runeAt(text, line, column); r >= utf8.RuneSelf && r != utf8.RuneError { // the library shows only its first byte
+			problem = fmt.Sprintf("unexpected character %#U; use plain spaces and quotes", r)
+		}
 		return Place{name, line}.Errorf("invalid TOML: %s", problem)
 	}
 	return fault.Usage.Errorf("%s: invalid TOML: %s", name, problem)
+}
+
+// runeAt returns the character at a line and a byte column, which count from 1.
+func runeAt(text []byte, line, column int) rune {
+	lines := bytes.Split(text, []byte("\n"))
+	if line > len(lines) || column > len(lines[line-1]) {
+		return utf8.RuneError
+	}
+	r, _ := utf8.DecodeRune(lines[line-1][column-1:])
+	return r
 }
 
 // path appends the possibly dotted key of a node to its parent's path.
@@ -187,6 +201,9 @@ func (k Key) values(node *unstable.Node) (values []string, err error) {
 	for _, value := range values {
 		if strings.ContainsFunc(value, func(r rune) bool { return r < ' ' }) {
 			return nil, fmt.Errorf("%q contains a control character", value)
+		}
+		if value != strings.TrimSpace(value) {
+			return nil, fmt.Errorf("%q begins or ends with a space", value)
 		}
 		if k.Check != nil {
 			if err := k.Check(value); err != nil {
