@@ -94,6 +94,8 @@ func (r coherenceReplica) Status() coherence.Status {
 	return coherence.Status{Logged: g.executed, Committed: g.committed, Generation: g.reign, SoleVoter: g.soleVoter(), Confirmed: g.reads.led, Splits: g.st.span.splits()}
 }
 
+func (r coherenceReplica) State() volume.View { return &r.g.st }
+
 func (r coherenceReplica) Propose(delta volume.Delta) (uint64, error) { return r.g.propose(delta) }
 
 func (r coherenceReplica) Confirm(ctx context.Context) error { return r.g.confirm(ctx) }

@@ -75,6 +75,8 @@ func (l *leader) Status() Status   { return l.status }
 func (l *leader) StartSync()       {}
 func (l *leader) SessionRemoved()  { l.removals.Add(1) }
 
+func (l *leader) State() volume.View { return l.state }
+
 func (l *leader) CanLead() error {
 	if l.deposed {
 		return &objstore.LeaderError{PG: testPG, Leader: -1}

@@ -23,6 +23,8 @@ type Replica interface {
 	CanLead() error
 	// Status needs the lock, shared or exclusive.
 	Status() Status
+	// State includes the uncommitted entries. It needs the lock, shared or exclusive.
+	State() volume.View
 	// Propose logs a delta and applies it to the state. It needs the exclusive lock.
 	Propose(volume.Delta) (index uint64, err error)
 

@@ -284,6 +284,7 @@ func (g *Group) Expire(now int64) error {
 		return nil
 	}
 	delta, complete := g.revocations(sessions)
+	delta = append(delta, g.skipLostNumbers(delta)...)
 	if complete { // otherwise the next tick continues
 		for _, session := range sessions {
 			delta = append(delta, volume.Write{Key: SessionKey(session)})

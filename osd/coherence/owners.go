@@ -137,6 +137,31 @@ func (g *Group) revocations(sessions []uint64) (delta volume.Delta, complete boo
 	return delta, true
 }
 
+// lostNumbers exceeds the inode numbers that an owner can have taken in uncommitted changes.
+const lostNumbers = 1 << 14
+
+// skipLostNumbers returns the writes that retire the inode numbers which the revoked owners
+// may have used in lost changes. Their hosts' kernels can still have those inodes open, and
+// would confuse them with new files. It needs the replica's lock.
+func (g *Group) skipLostNumbers(revocations volume.Delta) (delta volume.Delta) {
+	for _, w := range revocations {
+		vol, _ := ParseOwnerKey(w.Key)
+		g.mu.Lock()
+		c := g.clients[g.owners[vol].session]
+		clean := c != nil && c.closed
+		g.mu.Unlock()
+		if clean {
+			continue
+		}
+		skip, err := volume.SkipNumbers(g.replica.State(), vol, lostNumbers)
+		if err != nil { // a damaged volume must not keep the lease alive
+			g.sessions.log.Warn("cannot retire the inode numbers of an expired client", "volume", vol, "err", err)
+		}
+		delta = append(delta, skip...)
+	}
+	return delta
+}
+
 // markRevoked records that the revocations in a delta are logged. The owners stay
 // in memory, so other sessions wait until the session's removal has committed.
 func (g *Group) markRevoked(delta volume.Delta) {
