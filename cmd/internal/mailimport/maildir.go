@@ -13,6 +13,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"pillarbox/cmd/internal/maildir"
 )
 
 // makeMaildir makes the Maildir of an mbox, for the mbox's owner.
@@ -120,7 +122,7 @@ func (r *run) message(e *entry, f io.ReaderAt, seg *segment) (*item, error) {
 	box := sha256.Sum256([]byte(e.rel))
 	dir, name := "new", fmt.Sprintf("%d.M%xO%dH%x.mbox", max(date.Unix(), 0), box[:4], seg.From, sum.Sum(nil)[:8])
 	if seg.Old {
-		dir, name = "cur", name+":2,"+seg.Flags
+		dir, name = "cur", name+maildir.FlagsMark+seg.Flags
 	}
 	ns := date.UnixNano()
 	return &item{
