@@ -209,6 +209,9 @@ func (h *Handle) Seek(ctx context.Context, off uint64, hole bool) (uint64, error
 	f := h.f
 	f.commitMu.Lock()
 	defer f.commitMu.Unlock()
+	if err := f.refresh(ctx); err != nil {
+		return 0, err
+	}
 	f.mu.Lock()
 	size, csize := f.size, f.csize
 	f.mu.Unlock()

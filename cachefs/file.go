@@ -27,6 +27,8 @@ type file struct {
 	syncs   atomic.Int32  // under way, by Fsync
 	isNew   atomic.Bool   // open since its creation, and not exempt from quotas
 
+	recovered atomic.Bool // open since before a crash, so orphan may be wrongly false
+
 	// commitMu is held while the file's committed state changes, store calls
 	// included. The layouts are what the metadata holds, by layoutSpan.
 	commitMu sync.Mutex

@@ -68,9 +68,12 @@ func (fs *FS) Loan(v objstore.VolumeID) uint64 {
 
 func (fs *FS) lost(v objstore.VolumeID) (times uint64, last time.Time) {
 	if l := fs.shared.leases; l != nil {
-		return l.Lost(v)
+		times, last = l.Lost(v)
 	}
-	return 0, last
+	if fs.shared.crashed.After(last) {
+		last = fs.shared.crashed
+	}
+	return fs.shared.crashes + times, last
 }
 
 // SetKernel says which mount the FS serves. It is called before the first request.
@@ -93,6 +96,9 @@ type shared struct {
 	locks  Locker   // nil: a store without locks
 	leases Leaser   // nil: a store without leases
 	vols   sync.Map // objstore.VolumeID: the minute in which something was asked of it last (int64)
+
+	crashes uint64    // added to the losses of every volume; see SetCrashes
+	crashed time.Time // of the crash that this FS recovers from
 
 	mu       sync.Mutex // a leaf
 	versions map[objstore.Ino]version

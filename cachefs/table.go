@@ -80,7 +80,7 @@ func (fs *FS) release(f *file) {
 		f.mu.Lock()
 		f.setBody(nil)
 		f.mu.Unlock()
-		if orphan {
+		if orphan || f.lostItsName() {
 			fs.purger.add(f.ino)
 		}
 	}

@@ -84,6 +84,9 @@ type Options struct {
 	// Unclean says that the state is that of a run which did not end: its files
 	// that were open and have no name are removed.
 	Unclean bool
+	// OpenInodes are still open in a mount that has outlived the previous run. They are
+	// not removed.
+	OpenInodes []objstore.Ino
 
 	// Follows says that the store only follows another one (follow.go): nothing is
 	// changed here but by Follow.
@@ -254,7 +257,7 @@ func Open(ctx context.Context, opt Options) (*OSD, error) {
 	var suspects reap.Suspects
 	if o.unclean && opt.Peers == nil && !opt.Follows { // elsewhere the sessions outlive a crash
 		var err error
-		if suspects, err = o.reaper.FindSuspects(); err != nil {
+		if suspects, err = o.reaper.FindSuspects(opt.OpenInodes...); err != nil {
 			return nil, errors.Join(fmt.Errorf("open osd.%d: %w", opt.ID, err), o.Close())
 		}
 	}

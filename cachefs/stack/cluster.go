@@ -18,15 +18,21 @@ type Cluster struct {
 	Conns  *osdrpc.Conns
 	Map    *objstore.Map // at the time of Dial
 
-	session uint64
-	log     *slog.Logger
-	life    context.Context
-	stop    context.CancelFunc
-	tasks   sync.WaitGroup
+	session   uint64
+	signature []byte
+	log       *slog.Logger
+	life      context.Context
+	stop      context.CancelFunc
+	tasks     sync.WaitGroup
 }
 
 // Dial connects to the cluster whose credentials are in confDir. ctx bounds only the call.
-func Dial(ctx context.Context, confDir string, log *slog.Logger) (_ *Cluster, err error) {
+func Dial(ctx context.Context, confDir string, log *slog.Logger) (*Cluster, error) {
+	return dial(ctx, confDir, log, nil)
+}
+
+// dial continues a session, or starts one if resume is nil.
+func dial(ctx context.Context, confDir string, log *slog.Logger, resume *Session) (_ *Cluster, err error) {
 	c := &Cluster{log: log}
 	if c.Member, err = member.Open(confDir, log); err != nil {
 		return nil, err
@@ -43,11 +49,12 @@ func Dial(ctx context.Context, confDir string, log *slog.Logger) (_ *Cluster, er
 	if fsid := c.Member.Conf.FSID; c.Map.FSID != fsid {
 		return nil, fault.Foreign.Errorf("%s belongs to cluster %s, but the monitors belong to cluster %s; check --conf", confDir, fsid, c.Map.FSID)
 	}
-	var signature []byte
-	if c.session, signature, err = c.Member.Mons.NewSession(ctx); err != nil {
+	if resume != nil {
+		c.session, c.signature = resume.ID, resume.Signature
+	} else if c.session, c.signature, err = c.Member.Mons.NewSession(ctx); err != nil {
 		return nil, err
 	}
-	c.Conns = osdrpc.NewConns(osdrpc.Options{Self: -1, TLS: c.Member.TLS, Log: log, Signature: signature})
+	c.Conns = osdrpc.NewConns(osdrpc.Options{Self: -1, TLS: c.Member.TLS, Log: log, Signature: c.signature})
 	if err := c.Conns.SetMap(c.Map); err != nil {
 		return nil, err
 	}

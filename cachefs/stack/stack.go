@@ -54,6 +54,10 @@ type Options struct {
 	// so that mail hosts never wait for it, and leaves external pools alone.
 	MetadataOnly bool
 
+	// Resume continues the session of a suspended Stack. The new one contacts no OSD until
+	// Client.Reclaim, and so does not check the key file.
+	Resume *Session
+
 	Log *slog.Logger
 }
 
@@ -82,7 +86,7 @@ func Connect(ctx context.Context, confDir string, opt Options) (*Stack, error) {
 	if opt.Log == nil {
 		opt.Log = slog.Default()
 	}
-	c, err := Dial(ctx, confDir, opt.Log)
+	c, err := dial(ctx, confDir, opt.Log, opt.Resume)
 	if err != nil {
 		return nil, err
 	}
@@ -130,7 +134,7 @@ func Open(ctx context.Context, b Backend, opt Options) (_ *Stack, err error) {
 		s.FS.SetKernel(noKernel{}) // a mount replaces it
 		s.Client.SetWatcher(s.Store.Watcher(s.FS))
 	}
-	if opt.KeyFile != "" {
+	if opt.KeyFile != "" && opt.Resume == nil {
 		if err := s.Store.Fits(ctx); errors.Is(err, objstore.NoKey) {
 			return nil, fmt.Errorf("%s is not the key file of this store: %w", opt.KeyFile, err)
 		}
@@ -146,6 +150,9 @@ func (s *Stack) openClient(ctx context.Context, b Backend, opt Options) (err err
 			return s.Store.Found(ctx, vol, parent)
 		},
 		Sealed: func(ctx context.Context, vol objstore.VolumeID) (bool, error) { return s.Store.Sealed(ctx, vol) },
+	}
+	if opt.Resume != nil {
+		o.Resume = opt.Resume.Client
 	}
 	if !opt.MetadataOnly {
 		o.Outside = s.OpenPool

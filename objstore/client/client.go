@@ -80,9 +80,15 @@ type Client struct {
 	end     context.CancelCauseFunc
 	writing context.Context // of chunks on their way; ends later
 	endPuts context.CancelCauseFunc
-	runMu   sync.Mutex // a leaf
-	closed  bool
-	run     sync.WaitGroup
+
+	streaming  context.Context // of the streams; ends with writing, or at Suspend
+	endStreams context.CancelFunc
+	active     context.Context // of the session; Suspend does not end it
+	endSession context.CancelFunc
+
+	runMu  sync.Mutex // a leaf
+	closed bool
+	run    sync.WaitGroup
 }
 
 var _ objstore.Store = (*Client)(nil)
@@ -99,7 +105,13 @@ func New(ctx context.Context, m *objstore.Map, session uint64, osds Router, opt 
 	c.cache.max = opt.Cache
 	c.life, c.end = context.WithCancelCause(context.WithoutCancel(ctx))
 	c.writing, c.endPuts = context.WithCancelCause(context.WithoutCancel(ctx))
+	c.streaming, c.endStreams = context.WithCancel(c.writing)
+	c.active, c.endSession = context.WithCancel(context.WithoutCancel(ctx))
 	c.SetMap(m)
+	if opt.Resume != nil {
+		c.restore(opt.Resume)
+		return c, nil
+	}
 	if opt.Follow != nil {
 		opt.Follow(c)
 	}
@@ -135,12 +147,19 @@ var errClosed = fmt.Errorf("client closed: %w", objstore.Unavailable)
 
 // Close commits what is not committed yet, gives chunks that are on their way to slow
 // replicas a moment more and ends the client. Calls must have returned.
-func (c *Client) Close() error {
+func (c *Client) Close() error { return c.close(false) }
+
+func (c *Client) close(keepSession bool) error {
 	err := c.commitAll()
 	c.runMu.Lock()
 	c.closed = true
 	c.runMu.Unlock()
 	c.end(errClosed)
+	if keepSession {
+		c.endStreams()
+	} else {
+		c.endSession()
+	}
 	grace := time.AfterFunc(c.opt.Slow, func() { c.endPuts(errClosed) })
 	defer grace.Stop()
 	c.run.Wait()

@@ -66,6 +66,9 @@ type Options struct {
 	// Settle is how old a note of an unfinished account must be, at least,
 	// before another client takes its maker for dead; 5 min.
 	Settle time.Duration
+
+	// Resume continues the session of a suspended client; see Client.Reclaim.
+	Resume *State
 }
 
 func (o *Options) setDefaults() {

@@ -438,8 +438,8 @@ func (c *Client) follow(s *stream, w Watchable) {
 	to := c.watch.to
 	c.watch.mu.Unlock()
 	s.beat(time.Now())
-	err := w.Watch(c.writing, c.session.ID, Watching{
-		End: c.life,
+	err := w.Watch(c.streaming, c.session.ID, Watching{
+		End: c.active,
 		Begun: func(id uint64) {
 			c.watch.mu.Lock()
 			delete(c.watch.silent, s.osd)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 
 	"pillarbox/objstore"
 	"pillarbox/objstore/volume"
@@ -19,8 +20,11 @@ type Suspects struct {
 	chunks ChunkWalk
 }
 
-// FindSuspects must run before a new client can add inodes or chunks.
-func (r *Reaper) FindSuspects() (Suspects, error) {
+// FindSuspects must run before a new client can add inodes or chunks. It omits the
+// inodes that are still open.
+func (r *Reaper) FindSuspects(open ...objstore.Ino) (Suspects, error) {
+	open = slices.Sorted(slices.Values(open))
+	isOpen := func(ino objstore.Ino) bool { _, found := slices.BinarySearch(open, ino); return found }
 	s := Suspects{inodes: make(map[objstore.VolumeID][]objstore.Ino)}
 	for pg := range uint32(r.store.Map().Meta().PGs) {
 		vols, err := r.store.CleanupVolumes(pg)
@@ -30,6 +34,7 @@ func (r *Reaper) FindSuspects() (Suspects, error) {
 		for _, vol := range vols {
 			err := r.store.View(pg, func(v volume.View) (err error) {
 				s.inodes[vol], err = volume.Orphans(v, vol, 1<<20)
+				s.inodes[vol] = slices.DeleteFunc(s.inodes[vol], isOpen)
 				return err
 			})
 			if err != nil {

@@ -1,0 +1,105 @@
+package client
+
+import (
+	"maps"
+	"slices"
+	"time"
+
+	"pillarbox/objstore"
+	"pillarbox/objstore/locks"
+)
+
+// A session can move to another process on the same host. The first client commits
+// its changes and disconnects without ending the session. The second one reclaims the
+// leases and locks, as after a leader change. It has one lease period to do so.
+
+// State is what a client needs to continue a session. It crosses releases as JSON.
+type State struct {
+	Strides   []uint32                   `json:"strides"`   // the layout that the other fields refer to
+	Sequences map[uint32]uint64          `json:"sequences"` // the last request number, by group
+	Leases    map[uint32]bool            `json:"leases"`    // by group: whether the client cached anything
+	Chunks    uint64                     `json:"chunks"`    // the number of chunks named
+	Turn      uint64                     `json:"turn"`      // of the last reclaim
+	Locks     []locks.Held               `json:"locks"`
+	Doomed    []objstore.VolumeID        `json:"doomed"` // removed accounts with open files
+	Losses    map[objstore.VolumeID]Loss `json:"losses"`
+}
+
+// Loss is the result of Client.Lost for one volume.
+type Loss struct {
+	Times uint64    `json:"times"`
+	Last  time.Time `json:"last"`
+}
+
+// Commit returns when every acknowledged change is committed.
+func (c *Client) Commit() error { return c.commitAll() }
+
+// Suspend is Close, but leaves the session and its locks to Options.Resume.
+func (c *Client) Suspend() (*State, error) {
+	if err := c.close(true); err != nil {
+		return nil, err
+	}
+	s := &State{
+		Strides: c.layout.Load().strides, Chunks: c.chunks.Load(), Turn: c.locks.turn,
+		Locks: c.locks.queue.All(func(objstore.Ino) bool { return true }), Doomed: slices.Collect(maps.Keys(c.doomed)),
+		Sequences: map[uint32]uint64{}, Leases: map[uint32]bool{}, Losses: map[objstore.VolumeID]Loss{},
+	}
+	for pg, a := range c.early.pgs {
+		s.Sequences[pg] = a.seqs.last
+	}
+	for pg, h := range c.watch.held {
+		if h.from != nil {
+			s.Leases[pg] = h.learned
+		}
+	}
+	for vol, l := range c.early.lost {
+		s.Losses[vol] = Loss{l.times, l.last}
+	}
+	return s, nil
+}
+
+// restore loads the state of a suspended client. It sends no request.
+func (c *Client) restore(s *State) {
+	c.layout.Store(&layout{first: c.early.first, strides: s.Strides})
+	c.chunks.Store(s.Chunks)
+	c.locks.turn = s.Turn
+	for _, l := range s.Locks {
+		c.locks.queue.Set(l.Ino, l.Lock)
+	}
+	for _, vol := range s.Doomed {
+		c.doomed[vol] = struct{}{}
+	}
+	for pg, last := range s.Sequences {
+		seqs := &c.early.group(pg).seqs
+		seqs.last, seqs.low = last, last
+	}
+	previous := &stream{osd: -1, ended: make(chan struct{}), lost: map[uint32]int{}}
+	close(previous.ended)
+	for pg, learned := range s.Leases {
+		h := c.watch.holding(pg)
+		h.from, h.learned = previous, learned
+	}
+	c.early.lost = map[objstore.VolumeID]loss{}
+	for vol, l := range s.Losses {
+		c.early.lost[vol] = loss{l.Times, l.Last}
+	}
+}
+
+// Reclaim starts a client that was created with Options.Resume. Its Watcher must know
+// the open files by now. Until this call the client has sent nothing, so another process
+// can still use the same State.
+func (c *Client) Reclaim() {
+	if c.opt.Resume == nil {
+		return
+	}
+	c.followSplits(c.Map().Meta())
+	if c.opt.Follow != nil {
+		c.opt.Follow(c)
+	}
+	if c.opt.Outside != nil {
+		c.start(c.emptyOutside)
+	}
+	for pg := range c.opt.Resume.Leases {
+		c.resumeLater([]uint32{pg})
+	}
+}
