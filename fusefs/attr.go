@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/hanwen/go-fuse/v2/fuse"
+	"golang.org/x/sys/unix"
 
 	"pillarbox/cachefs"
 	"pillarbox/objstore"
@@ -89,9 +90,12 @@ func (r *raw) keep(l lent, vol objstore.VolumeID, note func(*keptVolume)) time.D
 	if l.loan == 0 || l.vol != vol {
 		return 0
 	}
+	if r.leaving.Load() {
+		return 0
+	}
 	// The loan is not given back before this is forgotten, unless it was given back already.
 	r.kept.add(vol, note)
-	if r.fs.Loan(vol) != l.loan {
+	if r.fs.Loan(vol) != l.loan || r.leaving.Load() {
 		return 0
 	}
 	return lentTimeout
@@ -117,6 +121,14 @@ func (r *raw) GetAttr(_ <-chan struct{}, in *fuse.GetAttrIn, out *fuse.AttrOut) 
 func (r *raw) SetAttr(cancel <-chan struct{}, in *fuse.SetAttrIn, out *fuse.AttrOut) fuse.Status {
 	if r.events.repeated(&in.InHeader) != nil {
 		return r.GetAttr(cancel, &fuse.GetAttrIn{InHeader: in.InHeader}, out)
+	}
+	if fh, ok := in.GetFh(); ok {
+		h, st := r.handles.get(fh, unix.EAGAIN)
+		if h == nil {
+			return st
+		}
+		h.beginWrite()
+		defer h.endWrite()
 	}
 	before, l := r.dirs.slot(in.NodeId).now(), r.lent(objstore.Ino(in.NodeId), "")
 	c := objstore.SetAttr{Ino: objstore.Ino(in.NodeId)}

@@ -30,6 +30,7 @@
 // A node's id is its inode number, so there is no table of nodes; Forget only
 // lets go of directories and special files that lost their last name. go-fuse calls the methods from many goroutines at once; request and
 // reply memory is go-fuse's and is not touched after a method returned. Open
-// files live in one table by handle number. Changes are never cancelled by
+// files live in one table by handle number, which shared memory mirrors for the next
+// process (docs/design/reload.md). Changes are never cancelled by
 // signals, and reads are not either: programs do not expect EINTR from a file.
 package fusefs

@@ -29,7 +29,7 @@ type events struct {
 	command []string
 	point   string
 	log     *slog.Logger
-	dev     uint64        // of the mount; set by start
+	dev     uint64        // of the mount
 	tid     atomic.Uint32 // of the helper's thread; 0: there is none
 	now     atomic.Pointer[objstore.Event]
 	asked   atomic.Pointer[objstore.Event] // whose directory the kernel has been made to look up
@@ -41,7 +41,7 @@ type events struct {
 	stop    chan struct{}
 	done    chan struct{}
 	closed  bool
-	going   bool // start was called
+	going   bool // between start and pause
 }
 
 // event is one that waits since a time.
@@ -54,35 +54,40 @@ type event struct {
 // directory looks at all of it when told of anything.
 const maxEvents = 8192
 
-func newEvents(command []string, point string, log *slog.Logger) *events {
-	return &events{command: command, point: point, log: log, more: make(chan struct{}, 1), stop: make(chan struct{}), done: make(chan struct{})}
+func newEvents(command []string, point string, dev uint64, log *slog.Logger) *events {
+	return &events{command: command, point: point, dev: dev, log: log, more: make(chan struct{}, 1)}
 }
 
-// start has the helper started, once the mount answers. Not before: what go-fuse
-// opens in the mount to make it ready it opens to be inherited, and a helper that
-// had it would keep the mount busy.
-func (e *events) start(dev uint64) {
+// start has the helper started, once the mount answers.
+func (e *events) start() {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	if !e.closed {
-		e.dev, e.going = dev, true
+	if !e.closed && !e.going {
+		e.going = true
+		e.stop, e.done = make(chan struct{}), make(chan struct{})
 		go e.run()
+	}
+}
+
+// pause ends the helper. Events are queued until the next start.
+func (e *events) pause() {
+	e.mu.Lock()
+	done := e.done
+	if e.going {
+		e.going = false
+		close(e.stop)
+	}
+	e.mu.Unlock()
+	if done != nil {
+		<-done
 	}
 }
 
 func (e *events) close() {
 	e.mu.Lock()
-	if e.closed {
-		e.mu.Unlock()
-		return
-	}
 	e.closed = true
-	going := e.going
 	e.mu.Unlock()
-	close(e.stop)
-	if going {
-		<-e.done
-	}
+	e.pause()
 }
 
 // add queues an event. One that says the same as the last is dropped.
@@ -112,6 +117,11 @@ func (e *events) add(ev objstore.Event) {
 // next waits for an event that somebody may watch for.
 func (e *events) next() (ev objstore.Event, ok bool) {
 	for {
+		select {
+		case <-e.stop:
+			return ev, false
+		default:
+		}
 		ev, ok, look := e.take()
 		if ok {
 			return ev, true
@@ -226,8 +236,16 @@ type order struct {
 	Name, New   []byte
 }
 
+func orderOf(dev uint64, ev objstore.Event) order {
+	return order{dev, ev.Kind, ev.Ino, ev.Type, ev.Dir, ev.NewDir, []byte(ev.Name), []byte(ev.NewName)}
+}
+
+func (o order) event() objstore.Event {
+	return objstore.Event{Kind: o.Kind, Ino: o.Ino, Type: o.Type, Dir: o.Dir, NewDir: o.NewDir, Name: string(o.Name), NewName: string(o.New)}
+}
+
 func (e *events) tell(in io.Writer, answers *bufio.Reader, ev objstore.Event) error {
-	b, err := json.Marshal(order{e.dev, ev.Kind, ev.Ino, ev.Type, ev.Dir, ev.NewDir, []byte(ev.Name), []byte(ev.NewName)})
+	b, err := json.Marshal(orderOf(e.dev, ev))
 	if err != nil {
 		return err
 	}

@@ -31,8 +31,20 @@ func (r *raw) Open(_ <-chan struct{}, in *fuse.OpenIn, out *fuse.OpenOut) fuse.S
 		return r.status("open", in.NodeId, err)
 	}
 	r.writers.opened(in.Flags)
-	out.Fh = r.handles.add(h)
-	out.OpenFlags = r.openFlags(in.Flags, h)
+	return r.opened(h, in.Flags, out)
+}
+
+// opened gives the kernel a number for a new handle.
+func (r *raw) opened(h *cachefs.Handle, flags uint32, out *fuse.OpenOut) fuse.Status {
+	var recorded uint64
+	if writable(flags) {
+		recorded = flagWritable
+	}
+	out.OpenFlags = r.openFlags(flags, h)
+	if out.Fh = r.handles.add(h, recorded); out.Fh == 0 {
+		r.writers.closed(flags, false)
+		return fuse.Status(unix.ENFILE)
+	}
 	return fuse.OK
 }
 
@@ -62,16 +74,14 @@ func (r *raw) create(op string, in *fuse.CreateIn, name string, out *fuse.Create
 		return r.status(op, in.NodeId, err)
 	}
 	r.fillEntry(l, &a, true, &out.EntryOut)
-	out.Fh = r.handles.add(h)
-	out.OpenFlags = r.openFlags(in.Flags, h)
-	return fuse.OK
+	return r.opened(h, in.Flags, &out.OpenOut)
 }
 
 // Read implements fuse.RawFileSystem.
 func (r *raw) Read(_ <-chan struct{}, in *fuse.ReadIn, buf []byte) (fuse.ReadResult, fuse.Status) {
-	h := r.handles.get(in.Fh)
+	h, st := r.handles.get(in.Fh, unix.ESTALE)
 	if h == nil {
-		return nil, fuse.EBADF
+		return nil, st
 	}
 	n, err := h.Read(r.ctx, buf, in.Offset)
 	if err != nil {
@@ -83,10 +93,12 @@ func (r *raw) Read(_ <-chan struct{}, in *fuse.ReadIn, buf []byte) (fuse.ReadRes
 // Write implements fuse.RawFileSystem. Pages that the kernel writes back go
 // where they belong even if the handle they come by appends.
 func (r *raw) Write(_ <-chan struct{}, in *fuse.WriteIn, data []byte) (uint32, fuse.Status) {
-	h := r.handles.get(in.Fh)
+	h, st := r.handles.get(in.Fh, unix.ESTALE)
 	if h == nil {
-		return 0, fuse.EBADF
+		return 0, st
 	}
+	h.beginWrite()
+	defer h.endWrite()
 	defer r.grown.write(in)()
 	n, err := h.Write(r.ctx, data, in.Offset, cachefs.WriteOptions{
 		Append:    in.Flags&syscall.O_APPEND != 0 && in.WriteFlags&fuse.WRITE_CACHE == 0,
@@ -98,11 +110,17 @@ func (r *raw) Write(_ <-chan struct{}, in *fuse.WriteIn, data []byte) (uint32, f
 
 // Flush implements fuse.RawFileSystem.
 func (r *raw) Flush(_ <-chan struct{}, in *fuse.FlushIn) fuse.Status {
-	h := r.handles.get(in.Fh)
+	h, st := r.handles.get(in.Fh, unix.EAGAIN)
 	if h == nil {
-		return fuse.EBADF
+		r.unlockFailed(in)
+		return st
 	}
-	err := h.Flush(r.ctx)
+	var err error
+	if r.shared { // a write-behind change dies with the process
+		err = h.Flush(r.ctx)
+	} else {
+		err = h.sync(func() error { return h.Flush(r.ctx) })
+	}
 	owner := locks.Owner{ID: in.LockOwner}
 	if h.Locked() { // close(2) frees the process's locks, whichever descriptor set them
 		err = errors.Join(err, r.unlock(h, owner))
@@ -113,11 +131,11 @@ func (r *raw) Flush(_ <-chan struct{}, in *fuse.FlushIn) fuse.Status {
 
 // Fsync implements fuse.RawFileSystem.
 func (r *raw) Fsync(_ <-chan struct{}, in *fuse.FsyncIn) fuse.Status {
-	h := r.handles.get(in.Fh)
+	h, st := r.handles.get(in.Fh, unix.EAGAIN)
 	if h == nil {
-		return fuse.EBADF
+		return st
 	}
-	return r.status("fsync", in.NodeId, h.Fsync(r.ctx))
+	return r.status("fsync", in.NodeId, h.sync(func() error { return h.Fsync(r.ctx) }))
 }
 
 // Release implements fuse.RawFileSystem.
@@ -125,15 +143,16 @@ func (r *raw) Release(_ <-chan struct{}, in *fuse.ReleaseIn) {
 	if h := r.handles.remove(in.Fh); h != nil {
 		r.freeLocks(in, h)
 		h.Release()
+		r.handles.released(h)
 		r.writers.closed(in.Flags, true)
 	}
 }
 
 // Lseek implements fuse.RawFileSystem.
 func (r *raw) Lseek(_ <-chan struct{}, in *fuse.LseekIn, out *fuse.LseekOut) fuse.Status {
-	h := r.handles.get(in.Fh)
+	h, st := r.handles.get(in.Fh, unix.ESTALE)
 	if h == nil {
-		return fuse.EBADF
+		return st
 	}
 	if in.Whence != unix.SEEK_DATA && in.Whence != unix.SEEK_HOLE {
 		return fuse.EINVAL
@@ -145,20 +164,28 @@ func (r *raw) Lseek(_ <-chan struct{}, in *fuse.LseekIn, out *fuse.LseekOut) fus
 
 // CopyFileRange implements fuse.RawFileSystem.
 func (r *raw) CopyFileRange(_ <-chan struct{}, in *fuse.CopyFileRangeIn) (uint32, fuse.Status) {
-	src, dst := r.handles.get(in.FhIn), r.handles.get(in.FhOut)
-	if src == nil || dst == nil {
-		return 0, fuse.EBADF
+	src, st := r.handles.get(in.FhIn, unix.ESTALE)
+	if src == nil {
+		return 0, st
 	}
-	n, err := src.CopyRange(r.ctx, dst, in.OffIn, in.OffOut, in.Len)
+	dst, st := r.handles.get(in.FhOut, unix.ESTALE)
+	if dst == nil {
+		return 0, st
+	}
+	dst.beginWrite()
+	defer dst.endWrite()
+	n, err := src.CopyRange(r.ctx, dst.Handle, in.OffIn, in.OffOut, in.Len)
 	return uint32(n), r.status("copy_file_range", in.NodeId, err)
 }
 
 // Fallocate implements fuse.RawFileSystem.
 func (r *raw) Fallocate(_ <-chan struct{}, in *fuse.FallocateIn) fuse.Status {
-	h := r.handles.get(in.Fh)
+	h, st := r.handles.get(in.Fh, unix.ESTALE)
 	if h == nil {
-		return fuse.EBADF
+		return st
 	}
+	h.beginWrite()
+	defer h.endWrite()
 	var mode cachefs.AllocMode
 	switch in.Mode {
 	case 0:

@@ -14,6 +14,10 @@ import (
 	"pillarbox/objstore"
 )
 
+// helperGID is the file system group ID of the helper's thread. It identifies the helper of
+// a crashed process, whose thread ID the mount does not know.
+const helperGID = 1<<31 - 3
+
 // Helper is the main function of the process that repeats other hosts' changes;
 // see events.go. It takes orders from in, a line each, and answers each with a
 // line, until in ends. A directory is opened by its number, which works for all
@@ -22,6 +26,9 @@ import (
 func Helper(point string, in io.Reader, out io.Writer) error {
 	runtime.LockOSThread() // the mount knows us by the thread
 	defer runtime.UnlockOSThread()
+	if before, err := unix.SetfsgidRetGid(helperGID); err == nil {
+		defer unix.Setfsgid(before)
+	}
 	if _, err := fmt.Fprintln(out, unix.Gettid()); err != nil {
 		return err
 	}

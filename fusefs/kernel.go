@@ -6,14 +6,12 @@ import (
 	"sync"
 	"time"
 
-	"github.com/hanwen/go-fuse/v2/fuse"
-
 	"pillarbox/objstore"
 )
 
 // kernel tells the kernel what other hosts did.
 type kernel struct {
-	server *fuse.Server
+	server *notifier
 	events *events // may be nil
 	shown  *shown
 	kept   *kept
@@ -79,14 +77,14 @@ func (m *Mounted) Change(a, b objstore.Ino) func(...objstore.Event) {
 		end()
 		for _, e := range list {
 			// Names and inodes that the kernel does not know are no failure.
-			m.server.EntryNotify(uint64(e.Dir), e.Name)
-			m.server.InodeNotify(uint64(e.Dir), 0, 0)
+			m.raw.notifier.EntryNotify(uint64(e.Dir), e.Name)
+			m.raw.notifier.InodeNotify(uint64(e.Dir), 0, 0)
 			if e.NewDir != 0 {
-				m.server.EntryNotify(uint64(e.NewDir), e.NewName)
-				m.server.InodeNotify(uint64(e.NewDir), 0, 0)
+				m.raw.notifier.EntryNotify(uint64(e.NewDir), e.NewName)
+				m.raw.notifier.InodeNotify(uint64(e.NewDir), 0, 0)
 			}
 			if e.Ino != 0 {
-				m.server.InodeNotify(uint64(e.Ino), -1, 0)
+				m.raw.notifier.InodeNotify(uint64(e.Ino), -1, 0)
 			}
 			if m.events != nil {
 				m.events.add(e)
@@ -100,10 +98,7 @@ func (k kernel) Watched() (vols map[objstore.VolumeID]struct{}, ok bool) {
 	if k.events == nil {
 		return nil, true
 	}
-	k.events.mu.Lock()
-	dev := k.events.dev
-	k.events.mu.Unlock()
-	w := lookForWatches(dev)
+	w := lookForWatches(k.events.dev)
 	return w.vols, !w.all
 }
 
@@ -123,6 +118,8 @@ type shown struct {
 	mu    sync.Mutex // a leaf
 	ends  map[dirName]time.Time
 	prune int // at how many those that are over are dropped
+
+	unknownUntil time.Time // the kernel may show any name that an earlier process gave it
 }
 
 type dirName struct {
@@ -174,6 +171,18 @@ func (k *kept) add(vol objstore.VolumeID, note func(*keptVolume)) {
 	}
 }
 
+// until is when everything noted so far has expired.
+func (k *kept) until() (until time.Time) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	for _, v := range k.vols {
+		if v.until.After(until) {
+			until = v.until
+		}
+	}
+	return until
+}
+
 // list is what the kernel may have of a volume; all is false if that is not known.
 func (k *kept) list(vol objstore.VolumeID) (names []dirName, inos []objstore.Ino, all bool) {
 	k.mu.Lock()
@@ -223,5 +232,8 @@ func (s *shown) moved(from, to dirName, keep time.Duration) {
 func (s *shown) until(what dirName) time.Time {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.ends[what]
+	if until := s.ends[what]; until.After(s.unknownUntil) || time.Now().After(s.unknownUntil) {
+		return until
+	}
+	return s.unknownUntil
 }

@@ -8,8 +8,8 @@ import (
 	"syscall"
 
 	"github.com/hanwen/go-fuse/v2/fuse"
+	"golang.org/x/sys/unix"
 
-	"pillarbox/cachefs"
 	"pillarbox/objstore/locks"
 )
 
@@ -151,9 +151,9 @@ func lockRequest(op locks.Op, in *fuse.LkIn) locks.Request {
 
 // GetLk implements fuse.RawFileSystem.
 func (r *raw) GetLk(_ <-chan struct{}, in *fuse.LkIn, out *fuse.LkOut) fuse.Status {
-	h := r.handles.get(in.Fh)
+	h, st := r.handles.get(in.Fh, unix.ESTALE)
 	if h == nil {
-		return fuse.EBADF
+		return st
 	}
 	a, err := h.Lock(r.ctx, lockRequest(locks.Test, in))
 	if err != nil {
@@ -172,20 +172,22 @@ func (r *raw) GetLk(_ <-chan struct{}, in *fuse.LkIn, out *fuse.LkOut) fuse.Stat
 
 // SetLk implements fuse.RawFileSystem.
 func (r *raw) SetLk(cancel <-chan struct{}, in *fuse.LkIn) fuse.Status {
-	return r.setLk(cancel, locks.Try, in)
+	return r.setLk(r.ctx, cancel, locks.Try, in)
 }
 
-// SetLkw implements fuse.RawFileSystem.
-func (r *raw) SetLkw(cancel <-chan struct{}, in *fuse.LkIn) fuse.Status {
-	return r.setLk(cancel, locks.Wait, in)
+// waitForLock serves SETLKW. It returns EINTR if ctx ends first.
+func (r *raw) waitForLock(ctx context.Context, cancel <-chan struct{}, in *fuse.LkIn) fuse.Status {
+	return r.setLk(ctx, cancel, locks.Wait, in)
 }
 
-func (r *raw) setLk(cancel <-chan struct{}, op locks.Op, in *fuse.LkIn) fuse.Status {
-	h := r.handles.get(in.Fh)
+func (r *raw) setLk(ctx context.Context, cancel <-chan struct{}, op locks.Op, in *fuse.LkIn) fuse.Status {
+	h, st := r.handles.get(in.Fh, unix.ESTALE)
 	if h == nil {
-		return fuse.EBADF
+		return st
 	}
-	ctx, stop := context.WithCancel(r.ctx)
+	h.beginLock()
+	defer h.endLock()
+	ctx, stop := context.WithCancel(ctx)
 	defer stop()
 	if op == locks.Wait {
 		go func() { // a signal ends the wait
@@ -215,13 +217,25 @@ func (r *raw) setLk(cancel <-chan struct{}, op locks.Op, in *fuse.LkIn) fuse.Sta
 }
 
 // unlock clears all that an owner has of a file.
-func (r *raw) unlock(h *cachefs.Handle, o locks.Owner) error {
+func (r *raw) unlock(h *handle, o locks.Owner) error {
+	h.beginLock()
+	defer h.endLock()
 	_, err := h.Lock(r.ctx, locks.Request{Op: locks.Unlock, Lock: locks.Lock{Owner: o, End: math.MaxUint64}})
 	return err
 }
 
+// unlockFailed releases the locks that a process has taken through other handles, when it
+// closes a failed one.
+func (r *raw) unlockFailed(in *fuse.FlushIn) {
+	owner := locks.Owner{ID: in.LockOwner}
+	if h := r.handles.find(in.Fh); h != nil && h.Locked() {
+		r.status("flush", in.NodeId, r.unlock(h, owner))
+	}
+	r.owners.flushed(in.NodeId, owner)
+}
+
 // freeLocks clears what ends with a handle.
-func (r *raw) freeLocks(in *fuse.ReleaseIn, h *cachefs.Handle) {
+func (r *raw) freeLocks(in *fuse.ReleaseIn, h *handle) {
 	owners, done := r.owners.remove(in.NodeId, in.Fh)
 	defer done()
 	if !h.Locked() {

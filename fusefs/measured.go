@@ -137,11 +137,6 @@ func (m measured) SetLk(c <-chan struct{}, in *fuse.LkIn) fuse.Status {
 	return m.meter.done(opSetLk, &in.InHeader, time.Now(), m.raw.SetLk(c, in))
 }
 
-// SetLkw implements fuse.RawFileSystem.
-func (m measured) SetLkw(c <-chan struct{}, in *fuse.LkIn) fuse.Status {
-	return m.meter.done(opSetLkw, &in.InHeader, time.Now(), m.raw.SetLkw(c, in))
-}
-
 // StatFs implements fuse.RawFileSystem.
 func (m measured) StatFs(c <-chan struct{}, in *fuse.InHeader, out *fuse.StatfsOut) fuse.Status {
 	return m.meter.done(opStatFs, in, time.Now(), m.raw.StatFs(c, in, out))

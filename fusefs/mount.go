@@ -7,14 +7,16 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
-	"strconv"
+	"runtime"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/hanwen/go-fuse/v2/fuse"
 	"golang.org/x/sys/unix"
 
 	"pillarbox/cachefs"
+	"pillarbox/objstore"
 )
 
 const fsType = "pillarbox"
@@ -73,13 +75,20 @@ func (o Options) Validate() error {
 	return nil
 }
 
-// Mounted is a mount that is up.
+// Mounted is a mount that is up. Pause, Resume and Handover belong to one goroutine.
 type Mounted struct {
 	point  string
-	server *fuse.Server
+	opt    Options
+	conn   *Connection
 	raw    *raw
 	events *events // nil: none
 	done   chan struct{}
+
+	runs     []*run   // the last one serves, unless the mount is paused
+	requests [][]byte // for the next run
+	crashed  bool     // Resume must recover
+	crashes  uint32
+	ending   sync.Once
 }
 
 const (
@@ -98,6 +107,28 @@ func Mount(mountpoint string, fs *cachefs.FS, o Options) (*Mounted, error) {
 	if err != nil {
 		return nil, fmt.Errorf("mount %s: %w", mountpoint, err)
 	}
+	c, err := connect(point, o)
+	if err != nil {
+		return nil, fmt.Errorf("mount %s: %w", point, err)
+	}
+	m, err := newMounted(point, fs, o, c)
+	if err == nil {
+		err = m.Resume()
+	}
+	if err != nil {
+		return nil, errors.Join(fmt.Errorf("mount %s: %w", point, err), unix.Unmount(point, unix.MNT_FORCE|unix.MNT_DETACH), c.Close())
+	}
+	if err := disablePoll(point); err != nil {
+		return nil, errors.Join(fmt.Errorf("mount %s: %w", point, err), m.UnmountLazily())
+	}
+	if err := setReadAhead(c.Dev, o.ReadAhead); err != nil {
+		o.Log.Warn("cannot set the kernel's read-ahead", "mountpoint", point, "err", err)
+	}
+	return m, nil
+}
+
+// newMounted returns a paused mount.
+func newMounted(point string, fs *cachefs.FS, o Options, c *Connection) (_ *Mounted, err error) {
 	r := &raw{
 		RawFileSystem: fuse.NewDefaultRawFileSystem(),
 		fs:            fs,
@@ -106,53 +137,42 @@ func Mount(mountpoint string, fs *cachefs.FS, o Options) (*Mounted, error) {
 		timeout:       o.Timeout,
 		dirTimeout:    o.DirTimeout,
 		shared:        o.Shared,
+		handles:       handles{m: map[uint64]*handle{}, files: map[objstore.Ino]*openFile{}},
+	}
+	if r.handles.journal, err = mapJournal(c.Journal); err != nil {
+		return nil, err
+	}
+	if r.notifier, err = newNotifier(c, o); err != nil {
+		return nil, errors.Join(err, r.handles.journal.unmap())
 	}
 	fs.ExpectForget()
-	server, err := fuse.NewServer(measured{r}, point, o.mountOptions())
-	if err != nil {
-		return nil, fmt.Errorf("mount %s: %w", point, err)
-	}
-	if err := keepFromChildren(); err != nil {
-		return nil, errors.Join(fmt.Errorf("mount %s: %w", point, err), unix.Unmount(point, unix.MNT_DETACH))
-	}
 	if len(o.Helper) > 0 {
-		r.events = newEvents(o.Helper, point, o.Log)
+		r.events = newEvents(o.Helper, point, c.Dev, o.Log)
 	}
 	if o.Shared {
-		fs.SetKernel(kernel{server, r.events, &r.shown, &r.kept})
+		fs.SetKernel(kernel{r.notifier, r.events, &r.shown, &r.kept})
 	}
-	m := &Mounted{point, server, r, r.events, make(chan struct{})}
-	go func() {
-		defer close(m.done)
-		server.Serve()
+	return &Mounted{point: point, opt: o, conn: c, raw: r, events: r.events, done: make(chan struct{})}, nil
+}
+
+// unmounted cleans up after the kernel has ended the connection. The journal stays mapped
+// until the mount is garbage, because a run that was stopped earlier may still use it.
+func (m *Mounted) unmounted() {
+	m.ending.Do(func() {
 		if m.events != nil {
 			m.events.close()
 		}
-	}()
-	if err := server.WaitMount(); err != nil {
-		return nil, errors.Join(fmt.Errorf("mount %s: %w", point, err), m.UnmountLazily())
-	}
-	dev, err := Device(point)
-	if err != nil {
-		return nil, errors.Join(fmt.Errorf("mount %s: %w", point, err), m.UnmountLazily())
-	}
-	if m.events != nil {
-		m.events.start(dev)
-	}
-	if err := setReadAhead(dev, o.ReadAhead); err != nil {
-		o.Log.Warn("cannot set the kernel's read-ahead", "mountpoint", point, "err", err)
-	}
-	return m, nil
+		m.raw.notifier.resume()
+		m.raw.notifier.server.discard()
+		_ = m.conn.Close() // nothing is written through it
+		runtime.AddCleanup(m.raw, func(j *journal) { _ = j.unmap() }, m.raw.handles.journal)
+		close(m.done)
+	})
 }
 
 func (o Options) mountOptions() *fuse.MountOptions {
-	mo := &fuse.MountOptions{
-		Name:              fsType,
-		FsName:            o.Source,
-		DirectMountStrict: true,
-		AllowOther:        true,
-		// The kernel checks permissions, supplementary groups included.
-		Options:              []string{"default_permissions"},
+	return &fuse.MountOptions{
+		Name:                 fsType,
 		MaxWrite:             maxWrite,
 		MaxReadAhead:         o.ReadAhead,
 		MaxBackground:        maxBackground,
@@ -168,39 +188,7 @@ func (o Options) mountOptions() *fuse.MountOptions {
 		// No ASYNC_DIO: what is read beside an asynchronous direct write would stay in
 		// the kernel's cache, which is cleared before such a write only.
 		ExtraCapabilities: fuse.CAP_HANDLE_KILLPRIV_V2 | fuse.CAP_EXPORT_SUPPORT | fuse.CAP_NO_OPENDIR_SUPPORT,
-		Logger:            slog.NewLogLogger(o.Log.Handler(), slog.LevelWarn),
 	}
-	for _, f := range []struct {
-		set  bool
-		name string
-	}{{o.Suid, "suid"}, {o.Dev, "dev"}, {o.NoExec, "noexec"}, {o.ReadOnly, "ro"}} {
-		if f.set {
-			mo.Options = append(mo.Options, f.name)
-		}
-	}
-	return mo
-}
-
-// keepFromChildren marks the connections to the kernel, which go-fuse opens to be
-// inherited. A helper that had one would keep the mount of a killed process alive,
-// and wait in it for answers that never come.
-func keepFromChildren() error {
-	list, err := os.ReadDir("/proc/self/fd")
-	if err != nil {
-		return fmt.Errorf("list open files: %w", err)
-	}
-	for _, e := range list {
-		// The listing's own descriptor is gone by now.
-		if to, err := os.Readlink("/proc/self/fd/" + e.Name()); err != nil || to != "/dev/fuse" {
-			continue
-		}
-		fd, err := strconv.Atoi(e.Name())
-		if err != nil {
-			return fmt.Errorf("list open files: %w", err)
-		}
-		unix.CloseOnExec(fd)
-	}
-	return nil
 }
 
 // Device is the number of a mount. The kernel is not to ask us for more: a process

@@ -3,7 +3,6 @@ package fusefs
 import (
 	"context"
 	"log/slog"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -23,6 +22,8 @@ type raw struct {
 	dirTimeout         time.Duration
 	shared             bool
 	skipOpenDir        atomic.Bool // the kernel can do without OPENDIR
+	leaving            atomic.Bool // a hand-over is near: the kernel caches no more delegated names
+	notifier           *notifier
 	handles            handles
 	writers            writers
 	dirs               dirClock
@@ -47,38 +48,6 @@ func (r *raw) Init(s *fuse.Server) {
 // Forget passes on that the kernel has nothing left of a node. There is nothing
 // to count: it gives back all its lookups at once.
 func (r *raw) Forget(nodeid, _ uint64) { r.fs.Forget(objstore.Ino(nodeid)) }
-
-// handles maps the kernel's handle numbers to open files.
-type handles struct {
-	mu   sync.RWMutex // a leaf
-	m    map[uint64]*cachefs.Handle
-	last uint64
-}
-
-func (t *handles) add(h *cachefs.Handle) uint64 {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if t.m == nil {
-		t.m = map[uint64]*cachefs.Handle{}
-	}
-	t.last++
-	t.m[t.last] = h
-	return t.last
-}
-
-func (t *handles) get(fh uint64) *cachefs.Handle {
-	t.mu.RLock()
-	defer t.mu.RUnlock()
-	return t.m[fh]
-}
-
-func (t *handles) remove(fh uint64) *cachefs.Handle {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	h := t.m[fh]
-	delete(t.m, fh)
-	return h
-}
 
 // dirClock tells whether the names of a directory changed while its attributes
 // were being read. Directories share slots; a collision costs a little caching.

@@ -54,7 +54,7 @@ func TestWatches(t *testing.T) {
 // TestTakeWatched: what happened in accounts that somebody watches comes at once and in
 // order; the rest waits until somebody has looked who watches.
 func TestTakeWatched(t *testing.T) {
-	e := newEvents(nil, "", nil)
+	e := newEvents(nil, "", 0, nil)
 	at := func(vol objstore.VolumeID, name string) objstore.Event {
 		return objstore.Event{Kind: objstore.Created, Dir: objstore.VolumeRoot(vol), Name: name}
 	}

@@ -1,0 +1,146 @@
+package fusefs
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"unsafe"
+
+	"github.com/hanwen/go-fuse/v2/fuse"
+	"golang.org/x/sys/unix"
+)
+
+// Connection is the part of a mount that outlives the process that serves it.
+type Connection struct {
+	Device  *os.File // of /dev/fuse; a request is answered on the descriptor it was read from
+	Journal *os.File // lists the open files
+	Terms
+}
+
+// Terms are what the first process agreed with the kernel. They cross releases as JSON.
+type Terms struct {
+	Dev      uint64 `json:"dev"`  // the mount's device number
+	Init     []byte `json:"init"` // the kernel's INIT request, limited to the agreed features
+	MaxWrite uint32 `json:"max_write"`
+}
+
+// Close closes the descriptors. The kernel aborts the mount when the last one is closed.
+func (c *Connection) Close() error { return errors.Join(c.Device.Close(), c.Journal.Close()) }
+
+// connect mounts the file system and answers the kernel's INIT request.
+func connect(point string, o Options) (_ *Connection, err error) {
+	fd, err := unix.Open("/dev/fuse", unix.O_RDWR|unix.O_CLOEXEC, 0)
+	if err != nil {
+		return nil, fmt.Errorf("open /dev/fuse: %w", err)
+	}
+	c := &Connection{Device: os.NewFile(uintptr(fd), "/dev/fuse")}
+	if c.Journal, err = createJournal(); err != nil {
+		return nil, errors.Join(err, c.Device.Close())
+	}
+	var flags uintptr
+	for flag, set := range map[uintptr]bool{unix.MS_RDONLY: o.ReadOnly, unix.MS_NOSUID: !o.Suid, unix.MS_NODEV: !o.Dev, unix.MS_NOEXEC: o.NoExec} {
+		if set {
+			flags |= flag
+		}
+	}
+	// With default_permissions the kernel checks access, including supplementary groups.
+	data := fmt.Sprintf("fd=%d,rootmode=%o,user_id=%d,group_id=%d,max_read=%d,default_permissions,allow_other",
+		fd, unix.S_IFDIR, os.Geteuid(), os.Getegid(), maxWrite)
+	if err := unix.Mount(o.Source, point, "fuse."+fsType, flags, data); err != nil {
+		return nil, errors.Join(err, c.Close())
+	}
+	if err = c.negotiate(o); err == nil {
+		c.Dev, err = Device(point)
+	}
+	if err != nil {
+		return nil, errors.Join(err, unix.Unmount(point, unix.MNT_DETACH), c.Close())
+	}
+	return c, nil
+}
+
+func (c *Connection) negotiate(o Options) error {
+	request := make([]byte, unix.Getpagesize()*2)
+	n, err := c.Device.Read(request)
+	if err != nil {
+		return fmt.Errorf("read the FUSE INIT request: %w", err)
+	}
+	reply, agreed, err := dryInit(request[:n], o)
+	if err != nil {
+		return err
+	}
+	if _, err := c.Device.Write(reply); err != nil {
+		return fmt.Errorf("answer the FUSE INIT request: %w", err)
+	}
+	in := decode[fuse.InitIn](request[:n])
+	in.Flags, in.Flags2 = agreed.Flags, agreed.Flags2
+	c.Init, c.MaxWrite = encode(in), agreed.MaxWrite
+	return nil
+}
+
+// Check returns an error if this program cannot serve the connection with these options.
+func (c *Connection) Check(o Options) error {
+	_, offered, err := dryInit(c.Init, o.withDefaults())
+	if err != nil {
+		return err
+	}
+	if in := decode[fuse.InitIn](c.Init); offered.Flags64() != in.Flags64() || offered.MaxWrite < c.MaxWrite {
+		return fmt.Errorf("the mount uses FUSE features %#x, but this program supports only %#x of them; unmount and mount again", in.Flags64(), offered.Flags64())
+	}
+	j, err := mapJournal(c.Journal)
+	if err != nil {
+		return err
+	}
+	return j.unmap()
+}
+
+// dryInit returns go-fuse's reply to an INIT request.
+func dryInit(request []byte, o Options) (reply []byte, agreed *fuse.InitOut, err error) {
+	s, err := newServer(fuse.NewDefaultRawFileSystem(), request, o)
+	if err != nil {
+		return nil, nil, err
+	}
+	s.discard()
+	return s.initReply, decode[fuse.InitOut](s.initReply[outHeaderSize:]), nil
+}
+
+const outHeaderSize = 16
+
+// message is a structure of the FUSE protocol.
+type message interface {
+	fuse.InHeader | fuse.OutHeader | fuse.InitIn | fuse.InitOut | fuse.LkIn
+}
+
+// decode treats missing bytes as zeros, because older kernels send shorter structures.
+func decode[T message](b []byte) *T {
+	m := new(T)
+	copy(memoryOf(m), b)
+	return m
+}
+
+func encode[T message](m *T) []byte { return slices.Clone(memoryOf(m)) }
+
+func memoryOf[T message](m *T) []byte {
+	return unsafe.Slice((*byte)(unsafe.Pointer(m)), unsafe.Sizeof(*m))
+}
+
+// errorReply answers a request with an errno, or with success and no data for 0.
+func errorReply(unique uint64, errno unix.Errno) []byte {
+	return encode(&fuse.OutHeader{Length: outHeaderSize, Status: -int32(errno), Unique: unique})
+}
+
+// disablePoll makes the kernel learn that the mount does not implement POLL. Otherwise a
+// Go program that opens files in its own mount can deadlock in its runtime. go-fuse serves
+// this file for that purpose.
+func disablePoll(point string) error {
+	fd, err := unix.Open(filepath.Join(point, ".go-fuse-epoll-hack"), unix.O_RDONLY|unix.O_CLOEXEC, 0)
+	if errors.Is(err, unix.EPERM) {
+		return nil // in some sandboxes
+	}
+	if err != nil {
+		return err
+	}
+	_, _ = unix.Poll([]unix.PollFd{{Fd: int32(fd), Events: unix.POLLIN}}, 0) // only the request matters
+	return unix.Close(fd)
+}

@@ -1,0 +1,130 @@
+package fusefs
+
+import (
+	"github.com/hanwen/go-fuse/v2/fuse"
+	"golang.org/x/sys/unix"
+)
+
+// guarded refuses the changes that a crashed process has left in the kernel's queue:
+//
+//   - A request that the kernel sends again may have been executed already.
+//   - A call of the crashed process's inotify helper must never be executed.
+//
+// Reads, flushes, releases and locks can be repeated, and pass.
+type guarded struct{ measured }
+
+// resentBit marks the ID of a request that the kernel sends again.
+const resentBit = 1 << 63
+
+func (g guarded) refuses(in *fuse.InHeader) bool {
+	return in.Unique&resentBit != 0 || in.Uid == 0 && in.Gid == helperGID && g.events.repeated(in) == nil
+}
+
+// refusesName also drops the name from the kernel's cache once the call has returned.
+func (g guarded) refusesName(in *fuse.InHeader, dir uint64, name string) bool {
+	if !g.refuses(in) {
+		return false
+	}
+	go g.notifier.EntryNotify(dir, name)
+	return true
+}
+
+// Mknod implements fuse.RawFileSystem.
+func (g guarded) Mknod(c <-chan struct{}, in *fuse.MknodIn, name string, out *fuse.EntryOut) fuse.Status {
+	if g.refusesName(&in.InHeader, in.NodeId, name) {
+		return fuse.EAGAIN
+	}
+	return g.measured.Mknod(c, in, name, out)
+}
+
+// Mkdir implements fuse.RawFileSystem.
+func (g guarded) Mkdir(c <-chan struct{}, in *fuse.MkdirIn, name string, out *fuse.EntryOut) fuse.Status {
+	if g.refusesName(&in.InHeader, in.NodeId, name) {
+		return fuse.EAGAIN
+	}
+	return g.measured.Mkdir(c, in, name, out)
+}
+
+// Symlink implements fuse.RawFileSystem.
+func (g guarded) Symlink(c <-chan struct{}, in *fuse.InHeader, target, name string, out *fuse.EntryOut) fuse.Status {
+	if g.refusesName(in, in.NodeId, name) {
+		return fuse.EAGAIN
+	}
+	return g.measured.Symlink(c, in, target, name, out)
+}
+
+// Link implements fuse.RawFileSystem.
+func (g guarded) Link(c <-chan struct{}, in *fuse.LinkIn, name string, out *fuse.EntryOut) fuse.Status {
+	if g.refusesName(&in.InHeader, in.NodeId, name) {
+		g.notifier.InodeNotify(in.Oldnodeid, -1, 0)
+		return fuse.EAGAIN
+	}
+	return g.measured.Link(c, in, name, out)
+}
+
+// Create implements fuse.RawFileSystem.
+func (g guarded) Create(c <-chan struct{}, in *fuse.CreateIn, name string, out *fuse.CreateOut) fuse.Status {
+	if g.refusesName(&in.InHeader, in.NodeId, name) {
+		return fuse.EAGAIN
+	}
+	return g.measured.Create(c, in, name, out)
+}
+
+// Unlink implements fuse.RawFileSystem.
+func (g guarded) Unlink(c <-chan struct{}, in *fuse.InHeader, name string) fuse.Status {
+	if g.refusesName(in, in.NodeId, name) {
+		return fuse.EAGAIN
+	}
+	return g.measured.Unlink(c, in, name)
+}
+
+// Rmdir implements fuse.RawFileSystem.
+func (g guarded) Rmdir(c <-chan struct{}, in *fuse.InHeader, name string) fuse.Status {
+	if g.refusesName(in, in.NodeId, name) {
+		return fuse.EAGAIN
+	}
+	return g.measured.Rmdir(c, in, name)
+}
+
+// Rename implements fuse.RawFileSystem.
+func (g guarded) Rename(c <-chan struct{}, in *fuse.RenameIn, oldName, newName string) fuse.Status {
+	if g.refusesName(&in.InHeader, in.NodeId, oldName) {
+		go g.notifier.EntryNotify(in.Newdir, newName)
+		return fuse.EAGAIN
+	}
+	return g.measured.Rename(c, in, oldName, newName)
+}
+
+// SetAttr implements fuse.RawFileSystem.
+func (g guarded) SetAttr(c <-chan struct{}, in *fuse.SetAttrIn, out *fuse.AttrOut) fuse.Status {
+	if g.refuses(&in.InHeader) {
+		go g.notifier.InodeNotify(in.NodeId, 0, 0)
+		return fuse.EAGAIN
+	}
+	return g.measured.SetAttr(c, in, out)
+}
+
+// SetXAttr implements fuse.RawFileSystem.
+func (g guarded) SetXAttr(c <-chan struct{}, in *fuse.SetXAttrIn, name string, data []byte) fuse.Status {
+	if g.refuses(&in.InHeader) {
+		return fuse.EAGAIN
+	}
+	return g.measured.SetXAttr(c, in, name, data)
+}
+
+// RemoveXAttr implements fuse.RawFileSystem.
+func (g guarded) RemoveXAttr(c <-chan struct{}, in *fuse.InHeader, name string) fuse.Status {
+	if g.refuses(in) {
+		return fuse.EAGAIN
+	}
+	return g.measured.RemoveXAttr(c, in, name)
+}
+
+// Write implements fuse.RawFileSystem. Other data changes name their offsets and can be
+// repeated; an append cannot.
+func (g guarded) Write(c <-chan struct{}, in *fuse.WriteIn, data []byte) (uint32, fuse.Status) {
+	if in.Flags&unix.O_APPEND != 0 && g.refuses(&in.InHeader) {
+		return 0, fuse.Status(unix.ESTALE)
+	}
+	return g.measured.Write(c, in, data)
+}

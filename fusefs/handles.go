@@ -1,0 +1,163 @@
+package fusefs
+
+import (
+	"sync"
+
+	"github.com/hanwen/go-fuse/v2/fuse"
+	"golang.org/x/sys/unix"
+
+	"pillarbox/cachefs"
+	"pillarbox/objstore"
+)
+
+// handles maps the kernel's handle numbers to open files, and mirrors them in the
+// journal. A number is never reused, not even by a later process.
+type handles struct {
+	mu      sync.RWMutex // a leaf
+	m       map[uint64]*handle
+	files   map[objstore.Ino]*openFile
+	journal *journal
+}
+
+type handle struct {
+	*cachefs.Handle
+	file   *openFile
+	record *record
+	failed bool // an earlier process lost its data or its lock
+}
+
+// openFile tracks what a crash would lose of a file. A flag is set in the journal before
+// the operation that could cause the loss.
+type openFile struct {
+	handles int // under handles.mu
+	record  *record
+
+	mu      sync.Mutex // before the client's lock table
+	writes  uint64     // begun
+	writing int
+	locking int
+}
+
+// add registers a new handle. It releases h and returns 0 if too many files are open.
+func (t *handles) add(h *cachefs.Handle, flags uint64) uint64 {
+	t.mu.Lock()
+	t.journal.lastHandle++
+	fh := t.journal.lastHandle
+	r := t.journal.add(fh, h.Ino(), flags)
+	if r != nil && !t.insert(h, r, nil) {
+		t.journal.remove(r)
+		r = nil
+	}
+	t.mu.Unlock()
+	if r == nil {
+		h.Release()
+		return 0
+	}
+	return fh
+}
+
+// insert needs mu. The file's record may be nil. False means that the journal is full.
+func (t *handles) insert(h *cachefs.Handle, r, file *record) bool {
+	f := t.files[h.Ino()]
+	if f == nil {
+		if file == nil {
+			file = t.journal.add(0, h.Ino(), 0)
+		}
+		if file == nil {
+			return false
+		}
+		f = &openFile{record: file}
+		t.files[h.Ino()] = f
+	}
+	f.handles++
+	t.m[r.handle] = &handle{Handle: h, file: f, record: r, failed: r.has(flagFailed)}
+	return true
+}
+
+// get returns a usable handle. For a failed one it returns the temporary error given.
+func (t *handles) get(fh uint64, temporary unix.Errno) (*handle, fuse.Status) {
+	switch h := t.find(fh); {
+	case h == nil:
+		return nil, fuse.EBADF
+	case h.failed:
+		return nil, fuse.Status(temporary)
+	default:
+		return h, fuse.OK
+	}
+}
+
+// find also returns a failed handle.
+func (t *handles) find(fh uint64) *handle {
+	t.mu.RLock()
+	defer t.mu.RUnlock()
+	return t.m[fh]
+}
+
+func (t *handles) remove(fh uint64) *handle {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	h := t.m[fh]
+	if h == nil {
+		return nil
+	}
+	delete(t.m, fh)
+	t.journal.remove(h.record)
+	return h
+}
+
+// released ends a removed handle's use of its file.
+func (t *handles) released(h *handle) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if h.file.handles--; h.file.handles == 0 {
+		t.journal.remove(h.file.record)
+		delete(t.files, h.Ino())
+	}
+}
+
+func (h *handle) beginWrite() {
+	f := h.file
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.writes++
+	f.writing++
+	f.record.flags.Or(flagUnsynced)
+}
+
+func (h *handle) endWrite() {
+	h.file.mu.Lock()
+	defer h.file.mu.Unlock()
+	h.file.writing--
+}
+
+// sync runs an operation that makes the file's earlier writes survive a crash.
+func (h *handle) sync(op func() error) error {
+	f := h.file
+	f.mu.Lock()
+	writes, idle := f.writes, f.writing == 0
+	f.mu.Unlock()
+	err := op()
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if err == nil && idle && f.writes == writes && !h.Dirty() {
+		f.record.flags.And(^uint64(flagUnsynced))
+	}
+	return err
+}
+
+func (h *handle) beginLock() {
+	f := h.file
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.locking++
+	f.record.flags.Or(flagLocked)
+}
+
+func (h *handle) endLock() {
+	f := h.file
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.locking--; f.locking == 0 && !h.Locked() {
+		f.record.flags.And(^uint64(flagLocked))
+	}
+}

@@ -1,0 +1,104 @@
+package fusefs
+
+import (
+	"context"
+	"sync"
+
+	"github.com/hanwen/go-fuse/v2/fuse"
+)
+
+// notifier invalidates the kernel's caches. Dropping pages or names waits for requests
+// that hold the kernel's locks, and a process cannot exit during that wait. Those calls
+// therefore pass a gate, which is closed while the mount is paused. The invalidation stays
+// unacknowledged, and the leader sends it again to the next process.
+type notifier struct {
+	server *server // never serves
+
+	mu     sync.Mutex    // a leaf
+	closed chan struct{} // nil while the gate is open
+	active int
+	idle   chan struct{} // closed when active reaches 0; may be nil
+}
+
+func newNotifier(c *Connection, o Options) (*notifier, error) {
+	s, err := newServer(fuse.NewDefaultRawFileSystem(), c.Init, o)
+	if err != nil {
+		return nil, err
+	}
+	if err := s.redirect(c.Device); err != nil {
+		s.discard()
+		return nil, err
+	}
+	return &notifier{server: s, closed: make(chan struct{})}, nil
+}
+
+// InodeNotify drops an inode's attributes and, unless off is negative, its pages.
+func (n *notifier) InodeNotify(node uint64, off, length int64) {
+	if off >= 0 {
+		n.enter()
+		defer n.leave()
+	}
+	n.server.InodeNotify(node, off, length)
+}
+
+// EntryNotify drops a name.
+func (n *notifier) EntryNotify(dir uint64, name string) {
+	n.enter()
+	defer n.leave()
+	n.server.EntryNotify(dir, name)
+}
+
+func (n *notifier) enter() {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	for n.closed != nil {
+		closed := n.closed
+		n.mu.Unlock()
+		<-closed
+		n.mu.Lock()
+	}
+	n.active++
+}
+
+func (n *notifier) leave() {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if n.active--; n.active == 0 && n.idle != nil {
+		close(n.idle)
+		n.idle = nil
+	}
+}
+
+// pause closes the gate and waits for the calls that have passed it.
+func (n *notifier) pause(ctx context.Context) error {
+	idle := make(chan struct{})
+	n.mu.Lock()
+	if n.closed == nil {
+		n.closed = make(chan struct{})
+	}
+	if n.active == 0 {
+		n.mu.Unlock()
+		return nil
+	}
+	n.idle = idle
+	n.mu.Unlock()
+	return await(ctx, idle)
+}
+
+func (n *notifier) resume() {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if n.closed != nil {
+		close(n.closed)
+		n.closed = nil
+	}
+}
+
+func await(ctx context.Context, done <-chan struct{}) error {
+	select {
+	case <-done:
+		return nil
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	}
+}
