@@ -29,6 +29,7 @@ var examples = map[string][]string{
 		"pillarbox trash restore /mail/example.org/alice/Maildir/.Projects",
 		"pillarbox trash restore --since 2d --until 1d --to Restored /mail/example.org/alice",
 	},
+	"pillarbox reload": {"pillarbox reload /mail", "pillarbox reload --binary /opt/pillarbox/new/pillarbox /mail"},
 	"pillarbox umount": {"pillarbox umount /mail"},
 	"pillarbox import": {
 		"pillarbox import --dry-run /var/vmail /mail",

@@ -20,7 +20,13 @@ const defaultPackAfter = 720 * time.Hour
 
 // parseUp reads the command line of up and mount, and checks how the options combine.
 func parseUp(c *cli.Context, options []option) (*upOptions, error) {
+	return parseMount(c, options, "")
+}
+
+// parseMount is parseUp with a mount point that replaces the operand, unless it is empty.
+func parseMount(c *cli.Context, options []option, point string) (*upOptions, error) {
 	o := &upOptions{}
+	o.Point = point
 	o.Helper = []string{"/proc/self/exe", helperCommand}
 	if err := o.apply(c, options); err != nil {
 		return nil, err
@@ -31,7 +37,7 @@ func parseUp(c *cli.Context, options []option) (*upOptions, error) {
 	if _, err := newLog(io.Discard, o.logFormat, o.debug); err != nil {
 		return nil, err
 	}
-	if o.Data != "" {
+	if o.Timeout = o.Stack.Timeout; o.Data != "" {
 		o.Stack.Timeout = 0
 	}
 	if err := datadir.RefuseNested(o.Data); err != nil && o.Data != "" && c.IsSet("settings") {
@@ -60,8 +66,10 @@ func (o *upOptions) readOperands(c *cli.Context) error {
 	if (o.Data == "") == (o.Conf == "") {
 		return usageError("pillarbox %s needs --data DIR for a single-node store or --conf DIR for a cluster", c.Command.Name)
 	}
-	if o.Point, err = mountpoint.Resolve(args[len(args)-1]); err != nil {
-		return fault.Mountpoint.Errorf("mount point: %w", err)
+	if o.Point == "" {
+		if o.Point, err = mountpoint.Resolve(args[len(args)-1]); err != nil {
+			return fault.Mountpoint.Errorf("mount point: %w", err)
+		}
 	}
 	return cmp.Or(resolve(&o.Data), resolve(&o.Conf))
 }

@@ -92,7 +92,6 @@ func storeMountOptions() []option {
 				}
 				return nil
 			},
-			ignored: func(o *upOptions) string { return when(o.Conf == "", "with --data") },
 		},
 		{flag: keyFileFlag(), set: text(func(o *upOptions) *string { return &o.Stack.KeyFile })},
 		{

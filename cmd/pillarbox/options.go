@@ -3,6 +3,7 @@ package main
 import (
 	"cmp"
 	"fmt"
+	"path/filepath"
 	"slices"
 	"strings"
 
@@ -51,6 +52,24 @@ func (p *option) values(c *cli.Context) []string {
 type setting struct {
 	*option
 	value string
+}
+
+// absolute returns the value with a file name made absolute, for a process in another directory.
+func (s setting) absolute() string {
+	prefix, path := "", s.value
+	switch s.key() {
+	case "pool":
+		name, file, _ := strings.Cut(s.value, "=")
+		prefix, path = name+"=", file
+	case "key-file", "cache-dir", "s3-access-log", "s3-tls-cert", "s3-tls-key":
+	default:
+		return s.value
+	}
+	abs, err := filepath.Abs(path)
+	if err != nil || path == "" {
+		return s.value
+	}
+	return prefix + abs
 }
 
 func flagsOf(options []option) (flags []cli.Flag) {
@@ -142,7 +161,7 @@ func (o *upOptions) args() []string {
 		case s.isBool():
 			args = append(args, "--"+name+"="+s.value)
 		default:
-			args = append(args, "--"+name, s.value)
+			args = append(args, "--"+name, s.absolute())
 		}
 	}
 	if len(list) > 0 {

@@ -75,6 +75,9 @@ func writeStatus(w io.Writer, st *adminapi.StatusReport) error {
 		row("mount point", "%s", st.Mountpoint)
 	}
 	row("running", "for %v, pid %d, version %s", (time.Duration(st.Uptime) * time.Second), st.Pid, st.Version)
+	if st.WorkerPid != 0 {
+		row("worker", "pid %d, crashes since the mount: %d", st.WorkerPid, st.Crashes)
+	}
 	row("osds", "%d: %d up, %d in", st.OSDs.Total, st.OSDs.Up, st.OSDs.In)
 	row("groups", "%d", st.PGs)
 	row("space", "%s, %s used, %s available", humanize.IBytes(st.Bytes.Total), humanize.IBytes(st.Bytes.Used), humanize.IBytes(st.Bytes.Avail))

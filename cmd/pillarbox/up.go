@@ -12,6 +12,7 @@ import (
 
 	"pillarbox/cmd/internal/datadir"
 	"pillarbox/cmd/internal/node"
+	"pillarbox/cmd/internal/supervisor"
 )
 
 func optionListFlag() cli.Flag {
@@ -24,12 +25,16 @@ func upCommand() *cli.Command {
 		Name:      "up",
 		Usage:     "mount a store in the foreground, until Ctrl-C",
 		ArgsUsage: "MOUNTPOINT",
-		Flags:     append(flagsOf(options), optionListFlag(), &cli.IntFlag{Name: "ready-fd", Hidden: true, Value: -1}),
+		Flags:     append(flagsOf(options), optionListFlag(), &cli.IntFlag{Name: "ready-fd", Hidden: true, Value: -1}, &cli.BoolFlag{Name: workerFlag, Hidden: true}),
 		Action: func(c *cli.Context) error {
+			if link, ok := c.Context.Value(linkKey{}).(*supervisor.Link); ok {
+				return work(c, options, link)
+			}
 			opt, err := parseUp(c, options)
 			if err != nil {
 				return err
 			}
+			opt.setWorkerArgs(c)
 			if fd := c.Int("ready-fd"); fd >= 0 {
 				return upInBackground(c.Context, opt, os.NewFile(uintptr(fd), "ready"))
 			}

@@ -13,7 +13,7 @@ func TestWarnsOfIgnoredOptions(t *testing.T) {
 		"--conf DIR --volume-depth 1":                      "option volume-depth has no effect with --conf",
 		"--conf DIR --cache-size 1GiB":                     "option cache-size has no effect without --cache-dir",
 		"--data DIR -o cache_ahead=0":                      "option cache-ahead has no effect without --cache-dir",
-		"--data DIR -o timeout=5s":                         "option timeout has no effect with --data",
+		"--data DIR -o timeout=5s":                         "",
 		"--data DIR --s3 off --s3-domain s3.example.org":   "option s3-domain has no effect with --s3 off",
 		"--data DIR --volume-depth 1 --cache-memory 64MiB": "",
 		"--conf DIR --s3 off --cache-dir /c -o timeout=5s": "",

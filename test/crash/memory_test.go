@@ -94,11 +94,7 @@ func fillBox(mount string, box, count int) error {
 // memory is a line of /proc/<pid>/status of the node's process, in MiB.
 func memory(t *testing.T, n *harness.Node, line string) int {
 	t.Helper()
-	pid, err := os.ReadFile(filepath.Join(n.Data, "lock"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	status, err := os.ReadFile(filepath.Join("/proc", strings.TrimSpace(string(pid)), "status"))
+	status, err := os.ReadFile(filepath.Join("/proc", strconv.Itoa(n.Process().WorkerPid()), "status"))
 	if err != nil {
 		t.Fatal(err)
 	}

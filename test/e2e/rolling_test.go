@@ -93,16 +93,22 @@ func TestRollingRestart(t *testing.T) {
 	progress("after the restarts")
 	end()
 	ok(t, "the clients", work.Wait())
+	checkDelivered(t, p, d, virtual, byPostfix, byDovecot)
+}
+
+// checkDelivered checks that every message has arrived once and without an error.
+func checkDelivered(t *testing.T, p *postfix, d *dovecot, virtual string, byPostfix, byDovecot *sending) {
+	t.Helper()
 	for stored := 0; stored < int(byPostfix.sent.Load()); { // a long queue may take longer than one wait
 		before := stored
 		harness.Eventually(t, "Postfix delivers from its queue", func() bool { stored = len(maildirFiles(t, virtual)); return stored > before })
 	}
 	p.delivered(t)
 
-	check := newCheck(set[:byPostfix.sent.Load()])
+	check := newCheck(byPostfix.set[:byPostfix.sent.Load()])
 	check.maildirs(t, virtual)
 	check.complete(t, 1)
-	check = newCheck(set[:byDovecot.sent.Load()])
+	check = newCheck(byDovecot.set[:byDovecot.sent.Load()])
 	client := d.login(t, byDovecot.to, nil)
 	selectBox(t, client, "INBOX")
 	check.fetchAll(t, client)

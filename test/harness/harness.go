@@ -80,6 +80,9 @@ func Mounted(path string) bool {
 // Log is what the program has printed so far.
 func (n *Node) Log() string { return n.proc.Log() }
 
+// Process is the running program.
+func (n *Node) Process() *Process { return n.proc }
+
 // Kill9 kills the program, which leaves a dead mount.
 func (n *Node) Kill9() {
 	n.t.Helper()

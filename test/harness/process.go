@@ -2,12 +2,15 @@ package harness
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"runtime"
 	"slices"
+	"strconv"
+	"strings"
 	"testing"
 	"time"
 
@@ -134,8 +137,41 @@ func (p *Process) Wait() error {
 	return err
 }
 
-// Signal sends sig, unless the process has exited.
-func (p *Process) Signal(sig os.Signal) { _ = p.Cmd.Process.Signal(sig) }
+// Signal sends sig, unless the process has exited. The signals that freeze and thaw a
+// mount, or dump its stacks, also go to its worker.
+func (p *Process) Signal(sig os.Signal) {
+	if sig == unix.SIGSTOP || sig == unix.SIGCONT || sig == unix.SIGQUIT {
+		if worker := p.WorkerPid(); worker != p.Pid() {
+			_ = unix.Kill(worker, sig.(unix.Signal))
+			if sig == unix.SIGQUIT {
+				time.Sleep(time.Second) // the worker dies with the supervisor
+			}
+		}
+	}
+	_ = p.Cmd.Process.Signal(sig)
+}
+
+// WorkerPid is the id of the process that serves a mount. For other processes it is Pid.
+func (p *Process) WorkerPid() int {
+	if workers := p.workers(); len(workers) > 0 {
+		return workers[0]
+	}
+	return p.Pid()
+}
+
+func (p *Process) workers() (pids []int) {
+	lists, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/children", p.Pid()))
+	for _, list := range lists {
+		b, _ := os.ReadFile(list)
+		for _, child := range strings.Fields(string(b)) {
+			args, _ := os.ReadFile("/proc/" + child + "/cmdline")
+			if pid, err := strconv.Atoi(child); err == nil && bytes.Contains(args, []byte("\x00up\x00--worker\x00")) {
+				pids = append(pids, pid)
+			}
+		}
+	}
+	return pids
+}
 
 // Stop sends SIGTERM and returns the result of the process.
 func (p *Process) Stop() error {
@@ -144,11 +180,25 @@ func (p *Process) Stop() error {
 	return p.Wait()
 }
 
-// Kill sends SIGKILL and waits for the process to exit.
+// Kill sends SIGKILL and waits for the process, and a mount's worker, to exit.
 func (p *Process) Kill() {
 	p.t.Helper()
+	var workers []unix.PollFd
+	for _, pid := range p.workers() {
+		if fd, err := unix.PidfdOpen(pid, 0); err == nil {
+			workers = append(workers, unix.PollFd{Fd: int32(fd), Events: unix.POLLIN})
+		}
+	}
 	p.Signal(unix.SIGKILL)
 	_ = p.Wait() // reports the signal
+	for i := range workers {
+		for {
+			if _, err := unix.Poll(workers[i:i+1], int(Timeout.Milliseconds())); !errors.Is(err, unix.EINTR) {
+				break
+			}
+		}
+		_ = unix.Close(int(workers[i].Fd))
+	}
 }
 
 // Freeze sends SIGSTOP and returns when every thread has stopped.
@@ -156,7 +206,7 @@ func (p *Process) Freeze() {
 	p.t.Helper()
 	p.Signal(unix.SIGSTOP)
 	p.Await("freeze", func() bool {
-		threads, err := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/stat", p.Pid()))
+		threads, err := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/stat", p.WorkerPid()))
 		return err == nil && !slices.ContainsFunc(threads, func(path string) bool {
 			b, err := os.ReadFile(path)
 			return err == nil && !bytes.Contains(b, []byte(") T "))

@@ -136,7 +136,7 @@ func receive[Req, Line any](ctx context.Context, t Target, e endpoint, req Req, 
 }
 
 func send(ctx context.Context, dir string, e endpoint, body []byte) (*http.Response, error) {
-	path, release, err := socketPath(dir)
+	path, release, err := socketPath(dir, e.Socket())
 	if err != nil {
 		return nil, err
 	}

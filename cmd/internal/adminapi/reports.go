@@ -23,6 +23,8 @@ type StatusReport struct {
 	FSID       string          `json:"fsid"`
 	Version    string          `json:"version"`
 	Pid        int             `json:"pid"`
+	WorkerPid  int             `json:"worker_pid,omitempty"` // of a mount, whose Pid is the supervisor's
+	Crashes    uint32          `json:"crashes,omitempty"`    // of its workers, since it was mounted
 	Uptime     float64         `json:"uptime_seconds"`
 	Health     string          `json:"health"` // "ok" or "error"
 	Problems   []string        `json:"problems"`

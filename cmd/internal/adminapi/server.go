@@ -53,16 +53,21 @@ func NewServer(log *slog.Logger) *Server {
 
 // Listen starts serving in a directory that this process has locked.
 func (s *Server) Listen(ctx context.Context, d *datadir.Dir) error {
-	if err := os.Remove(d.File(datadir.SocketFile)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+	return s.ListenAs(ctx, d, datadir.SocketFile)
+}
+
+// ListenAs is Listen with another name for the socket.
+func (s *Server) ListenAs(ctx context.Context, d *datadir.Dir, socket string) error {
+	if err := os.Remove(d.File(socket)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("remove the old admin socket: %w", err)
 	}
-	path, release, err := socketPath(d.Path)
+	path, release, err := socketPath(d.Path, socket)
 	if err != nil {
 		return err
 	}
 	l, err := net.Listen("unix", path)
 	if err == nil {
-		if err = os.Chmod(d.File(datadir.SocketFile), 0o600); err != nil {
+		if err = os.Chmod(d.File(socket), 0o600); err != nil {
 			err = errors.Join(err, l.Close())
 		}
 	}
@@ -99,15 +104,15 @@ func (s *Server) Close() (err error) {
 
 // socketPath returns an address for a directory's admin socket, valid until
 // release. A path that is too long is reached through a descriptor of the directory.
-func socketPath(dir string) (path string, release func(), err error) {
-	if path = filepath.Join(dir, datadir.SocketFile); len(path) <= maxSocketPath {
+func socketPath(dir, socket string) (path string, release func(), err error) {
+	if path = filepath.Join(dir, socket); len(path) <= maxSocketPath {
 		return path, func() {}, nil
 	}
 	f, err := os.OpenFile(dir, os.O_RDONLY|unix.O_DIRECTORY, 0)
 	if err != nil {
 		return "", nil, fmt.Errorf("open data directory: %w", err)
 	}
-	return fmt.Sprintf("/proc/self/fd/%d/%s", f.Fd(), datadir.SocketFile), func() { _ = f.Close() }, nil
+	return fmt.Sprintf("/proc/self/fd/%d/%s", f.Fd(), socket), func() { _ = f.Close() }, nil
 }
 
 func (s *Server) logFailure(err error) {

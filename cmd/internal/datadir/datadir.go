@@ -29,6 +29,8 @@ const (
 	LogDir      = "log"
 	MirrorMark  = "copy"       // the directory holds a log shipper's copy of a cluster
 	RebuildMark = "rebuilding" // a rebuild has not finished
+
+	SupervisorSocketFile = "supervisor.sock"
 )
 
 // Dir is a data directory.

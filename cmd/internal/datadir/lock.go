@@ -29,7 +29,7 @@ func (d *Dir) Lock() error {
 	if err != nil {
 		return fmt.Errorf("lock data directory: %w", err)
 	}
-	switch err = unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB); {
+	switch err = flock(f, unix.LOCK_EX); {
 	case err == nil:
 		d.lock = f
 		return nil
@@ -40,6 +40,31 @@ func (d *Dir) Lock() error {
 	}
 	return errors.Join(err, f.Close())
 }
+
+// flock does not wait for a running process. The worker of a killed mount shares the lock
+// and dies a moment after the recorded process, so flock waits for that one.
+func flock(f *os.File, how int) error {
+	for deadline := time.Now().Add(workerExitTime); ; time.Sleep(10 * time.Millisecond) {
+		err := unix.Flock(int(f.Fd()), how|unix.LOCK_NB)
+		if !errors.Is(err, unix.EWOULDBLOCK) || time.Now().After(deadline) {
+			return err
+		}
+		pid, bad := strconv.Atoi(readPid(f))
+		if bad != nil || !wasMounted(f) || !hasExited(pid) {
+			return unix.Flock(int(f.Fd()), how|unix.LOCK_NB) // the holder may have exited since
+		}
+	}
+}
+
+const workerExitTime = 10 * time.Second
+
+func wasMounted(f *os.File) bool {
+	mounted := mountedRange()
+	return unix.FcntlFlock(f.Fd(), unix.F_OFD_GETLK, mounted) == nil && mounted.Type != unix.F_UNLCK
+}
+
+// LockFile returns the locked file, for a child that must share the lock.
+func (d *Dir) LockFile() *os.File { return d.lock }
 
 // WritePid records this process in the lock file, for umount and for messages.
 func (d *Dir) WritePid() error {
@@ -101,7 +126,7 @@ func Holder(dir string) (int, error) {
 		return 0, err
 	}
 	defer func() { _ = f.Close() }()
-	err = unix.Flock(int(f.Fd()), unix.LOCK_SH|unix.LOCK_NB)
+	err = flock(f, unix.LOCK_SH)
 	if err == nil {
 		return 0, nil
 	}
@@ -152,8 +177,7 @@ func (d *Dir) exitingHolder() (pid int, exiting bool) {
 		return 0, false
 	}
 	defer func() { _ = f.Close() }()
-	mounted := mountedRange()
-	if err := unix.FcntlFlock(f.Fd(), unix.F_OFD_GETLK, mounted); err != nil || mounted.Type == unix.F_UNLCK {
+	if !wasMounted(f) {
 		return 0, false
 	}
 	if pid, err = strconv.Atoi(readPid(f)); err != nil {

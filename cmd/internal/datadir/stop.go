@@ -46,3 +46,8 @@ func awaitProcess(pid int, timeout time.Duration, first func(pidfd int) error) e
 		}
 	}
 }
+
+func hasExited(pid int) bool {
+	err := awaitProcess(pid, time.Millisecond, func(int) error { return nil })
+	return err == nil || errors.Is(err, unix.ESRCH)
+}

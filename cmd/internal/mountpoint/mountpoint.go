@@ -10,6 +10,7 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"strconv"
 	"strings"
 
 	"golang.org/x/sys/unix"
@@ -18,7 +19,7 @@ import (
 )
 
 // Resolve makes a path absolute and resolves the symbolic links in the part
-// that exists. The last element may be a dead mount.
+// that exists. The last element may be a mount that is dead or has no worker.
 func Resolve(path string) (string, error) {
 	abs, err := filepath.Abs(path)
 	if err != nil {
@@ -30,7 +31,7 @@ func Resolve(path string) (string, error) {
 		switch {
 		case err == nil:
 			return filepath.Join(resolved, rest), nil
-		case at != "/" && (errors.Is(err, fs.ErrNotExist) || errors.Is(err, unix.ENOTDIR) || errors.Is(err, unix.ENOTCONN)):
+		case at != "/" && (errors.Is(err, fs.ErrNotExist) || errors.Is(err, unix.ENOTDIR) || errors.Is(err, unix.ENOTCONN) || errors.Is(err, unix.EAGAIN)):
 			rest = filepath.Join(filepath.Base(at), rest)
 		default:
 			return "", fmt.Errorf("resolve %s: %w", path, err)
@@ -152,4 +153,21 @@ func Remount(point string, f Flags, dryRun bool) error {
 		return fault.MountFailed.Errorf("remount %s: %w", point, err)
 	}
 	return nil
+}
+
+// Abort aborts the FUSE connection of a device. It mounts the control file
+// system temporarily if the host has not.
+func Abort(dev uint64) (err error) {
+	dir, conn := "/sys/fs/fuse/connections", strconv.FormatUint(uint64(unix.Minor(dev)), 10)
+	if _, missing := os.Stat(filepath.Join(dir, conn)); missing != nil {
+		if dir, err = os.MkdirTemp("", "pillarbox-fusectl-"); err != nil {
+			return err
+		}
+		defer func() { err = errors.Join(err, os.Remove(dir)) }()
+		if err := unix.Mount("fusectl", dir, "fusectl", unix.MS_NOSUID|unix.MS_NODEV|unix.MS_NOEXEC, ""); err != nil {
+			return fmt.Errorf("mount fusectl: %w", err)
+		}
+		defer func() { err = errors.Join(err, unix.Unmount(dir, unix.MNT_DETACH)) }()
+	}
+	return os.WriteFile(filepath.Join(dir, conn, "abort"), []byte("1"), 0)
 }

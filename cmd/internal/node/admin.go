@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"math"
+	"os"
 	"time"
 
 	"pillarbox/cmd/internal/adminapi"
@@ -40,6 +41,7 @@ func (m *mount) adminServer() *adminapi.Server {
 func (m *mount) status(ctx context.Context, _ none) (*adminapi.StatusReport, error) {
 	st := adminapi.NewStatusReport(m.Client.Map(), m.started, m.healthDetail(ctx))
 	st.Mountpoint, st.Data, st.Conf, st.Outside = m.fuse.Point(), m.opt.Data, m.opt.Conf, m.Pools.Pools()
+	st.Pid, st.WorkerPid, st.Crashes = os.Getppid(), os.Getpid(), m.fuse.Crashes()
 	if space, err := m.Client.StatFS(ctx); err == nil {
 		st.Bytes = adminapi.ByteCounts{Total: space.Total, Used: space.Total - space.Free, Avail: space.Avail}
 		if files := space.Files - space.FilesFree; files > 0 {

@@ -26,7 +26,8 @@ type StoreOptions struct {
 	Ship      shipping.Options
 	PackAfter time.Duration // 0 keeps small messages on the local disk
 
-	mounted bool // not opened by a tool
+	mounted    bool           // not opened by a tool
+	openInodes []objstore.Ino // in a mount that has outlived its previous worker
 }
 
 // Store is an open store.
@@ -88,14 +89,25 @@ func open(ctx context.Context, d *datadir.Dir, opt StoreOptions) (s *Store, err 
 }
 
 // Close flushes and closes the store. Its mount must have ended.
-func (s *Store) Close() error {
+func (s *Store) Close() error { return s.close(s.Stack.Close) }
+
+// Suspend closes the store of a paused mount, and returns what its next worker needs.
+func (s *Store) Suspend() (state *stack.State, err error) {
+	err = s.close(func() (err error) {
+		state, err = s.Stack.Suspend()
+		return err
+	})
+	return state, err
+}
+
+func (s *Store) close(closeStack func() error) error {
 	if s.Local == nil {
-		return s.Stack.Close()
+		return closeStack()
 	}
 	if s.Local.packer != nil {
 		s.Local.packer.Close()
 	}
-	err := s.Stack.Close()
+	err := closeStack()
 	err = errors.Join(err, s.Local.close(err == nil))
 	if s.dir != nil {
 		err = errors.Join(err, s.dir.Unlock())

@@ -2,15 +2,9 @@ package node
 
 import (
 	"bytes"
-	"errors"
 	"fmt"
-	"os"
 	"os/exec"
-	"path/filepath"
-	"strconv"
 	"time"
-
-	"golang.org/x/sys/unix"
 
 	"pillarbox/cmd/internal/datadir"
 	"pillarbox/cmd/internal/mountpoint"
@@ -55,13 +49,8 @@ func Stop(point string, timeout time.Duration) error {
 	return err
 }
 
-// shutdown unmounts, flushes and closes the store. Another signal exits the process at once.
-func (m *mount) shutdown(signals <-chan os.Signal) error {
-	defer onSignal(signals, func(sig os.Signal) {
-		m.log.Error("second signal received, exiting immediately; unsynced changes may be lost", "signal", sig.String())
-		_ = m.fuse.UnmountLazily() // if this fails, the next start removes the dead mount
-		os.Exit(1)
-	})()
+// shutdown unmounts, flushes and closes the store.
+func (m *mount) shutdown() error {
 	m.unmount()
 	err := m.Close()
 	if err == nil {
@@ -81,7 +70,7 @@ func (m *mount) unmount() {
 		return
 	default:
 	}
-	if err != nil || dev != m.dev {
+	if err != nil || dev != m.fuse.Connection().Dev {
 		m.log.Warn("the mount was detached while files were open; disconnecting the programs that use them", "mountpoint", point)
 	} else {
 		if open > 0 {
@@ -99,7 +88,7 @@ func (m *mount) unmount() {
 			m.log.Error("cannot unmount lazily; the next start will remove the dead mount", "err", err)
 		}
 	}
-	if err := abortFUSE(unix.Minor(m.dev)); err != nil {
+	if err := mountpoint.Abort(m.fuse.Connection().Dev); err != nil {
 		m.log.Warn("cannot disconnect the programs that have files open; waiting for them", "err", err)
 	}
 	m.fuse.Wait()
@@ -112,21 +101,4 @@ func syncMount(point string) error {
 		return fmt.Errorf("sync: %w: %s", err, bytes.TrimSpace(out))
 	}
 	return nil
-}
-
-// abortFUSE aborts the FUSE connection of a device. It mounts the control file
-// system temporarily if the host has not.
-func abortFUSE(minor uint32) (err error) {
-	dir, conn := "/sys/fs/fuse/connections", strconv.FormatUint(uint64(minor), 10)
-	if _, missing := os.Stat(filepath.Join(dir, conn)); missing != nil {
-		if dir, err = os.MkdirTemp("", "pillarbox-fusectl-"); err != nil {
-			return err
-		}
-		defer func() { err = errors.Join(err, os.Remove(dir)) }()
-		if err := unix.Mount("fusectl", dir, "fusectl", unix.MS_NOSUID|unix.MS_NODEV|unix.MS_NOEXEC, ""); err != nil {
-			return fmt.Errorf("mount fusectl: %w", err)
-		}
-		defer func() { err = errors.Join(err, unix.Unmount(dir, unix.MNT_DETACH)) }()
-	}
-	return os.WriteFile(filepath.Join(dir, conn, "abort"), []byte("1"), 0)
 }

@@ -1,0 +1,154 @@
+package node
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"os"
+	"time"
+
+	"pillarbox/cachefs/stack"
+	"pillarbox/cmd/internal/supervisor"
+	"pillarbox/fusefs"
+	"pillarbox/objstore/seal"
+)
+
+// pauseTimeout is how long a worker tries to pause for a reload.
+const pauseTimeout = 20 * time.Second
+
+// handover is what a worker passes to its successor, which may be another release.
+type handover struct {
+	Store *stack.State  `json:"store"`
+	Mount *fusefs.State `json:"mount"`
+}
+
+// handOver pauses the mount, closes the store and passes both on. If it is not done, the mount
+// still serves.
+func (m *mount) handOver(ctx context.Context) (done bool, _ error) {
+	pausing, cancel := context.WithTimeout(ctx, pauseTimeout)
+	defer cancel()
+	var since time.Time
+	err := m.closeServers()
+	if err == nil {
+		since, err = m.fuse.Pause(pausing, m.Commit)
+	}
+	if err != nil && !errors.Is(err, fusefs.ErrStopped) {
+		if failed := m.startServers(ctx); failed != nil {
+			m.log.Error("cannot restart the admin socket, the S3 gateway or the metrics", "err", failed)
+		}
+		_ = m.link.Refuse(err) // fails only if the supervisor has died
+		return false, nil
+	}
+	if err == nil {
+		err = m.pass(since)
+	}
+	if err != nil {
+		return true, fmt.Errorf("%w: %w", supervisor.ErrRestart, err)
+	}
+	return true, nil
+}
+
+func (m *mount) pass(paused time.Time) (err error) {
+	if err := m.link.Paused(paused); err != nil {
+		return err
+	}
+	var h handover
+	if h.Store, err = m.Suspend(); err != nil {
+		return err
+	}
+	h.Mount = m.fuse.Handover()
+	state, err := json.Marshal(h)
+	if err != nil {
+		return err
+	}
+	return m.link.Pass(state)
+}
+
+// takeOver continues the mount of a worker that has handed it over or crashed. Until the
+// supervisor has been told that it is ready, it changes nothing that another attempt needs.
+func (m *mount) takeOver(ctx context.Context, signals <-chan os.Signal) error {
+	if err := m.preflight(ctx); err != nil {
+		return err
+	}
+	state, err := m.link.Prepared(m.opt.WorkerArgs)
+	if err != nil {
+		return err
+	}
+	var h handover
+	if state != nil {
+		if err := json.Unmarshal(state, &h); err != nil || h.Store == nil || h.Mount == nil {
+			return errors.Join(errors.New("cannot read the state of the previous worker"), err)
+		}
+	}
+	if err := m.reopen(ctx, h, signals); err != nil {
+		return err
+	}
+	requests, err := m.attach(ctx, h)
+	if err != nil {
+		closed := m.closeServers()
+		_, suspended := m.Suspend() // Close would purge the unlinked files that are open
+		return errors.Join(err, closed, suspended)
+	}
+	if h.Store != nil {
+		m.FS.Resume(h.Store.Files)
+	}
+	m.Client.Reclaim()
+	if err := m.fuse.Resume(requests...); err != nil {
+		return fmt.Errorf("%w: %w", supervisor.ErrRestart, err)
+	}
+	return nil
+}
+
+// preflight checks what it can while the previous worker still serves.
+func (m *mount) preflight(ctx context.Context) error {
+	if err := m.findDir(); err != nil {
+		return err
+	}
+	if err := m.link.Connection.Check(m.fuseOptions(ctx)); err != nil || !m.link.Standby {
+		return err
+	}
+	if m.opt.Data != "" {
+		if m.opt.Stack.KeyFile == "" {
+			return nil
+		}
+		_, err := seal.ReadKeys(m.opt.Stack.KeyFile)
+		return err
+	}
+	// A resumed session sends nothing before it serves, so another one checks the keys.
+	s, err := stack.Connect(ctx, m.opt.Conf, stack.Options{KeyFile: m.opt.Stack.KeyFile, Timeout: m.opt.Stack.Timeout, MetadataOnly: true, Log: m.log})
+	if err != nil {
+		return err
+	}
+	if m.opt.Encrypt {
+		err = s.Store.Encrypt(ctx)
+	}
+	return errors.Join(err, s.Close())
+}
+
+func (m *mount) reopen(ctx context.Context, h handover, signals <-chan os.Signal) (err error) {
+	if err := m.findDir(); err != nil { // the previous worker may have changed store.json
+		return err
+	}
+	opt := m.opt
+	if opt.openInodes, err = m.link.Connection.OpenInodes(); err != nil {
+		return err
+	}
+	if h.Store != nil && h.Store.Session != nil {
+		opt.Stack.Resume, opt.Encrypt = h.Store.Session, false
+	}
+	m.Store, err = openUntilSignal(ctx, m.home, opt, signals)
+	return err
+}
+
+// attach returns when the mount may resume, with the requests to execute first.
+func (m *mount) attach(ctx context.Context, h handover) (requests [][]byte, err error) {
+	m.tune()
+	if m.fuse, err = fusefs.Attach(m.opt.Point, m.FS, m.fuseOptions(ctx), m.link.Connection, h.Mount); err != nil {
+		return nil, err
+	}
+	if err := m.startServers(ctx); err != nil {
+		return nil, err
+	}
+	return m.link.Ready(m.link.Connection)
+}

@@ -1,0 +1,206 @@
+package crash
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"strings"
+	"sync/atomic"
+	"testing"
+
+	"golang.org/x/sync/errgroup"
+	"golang.org/x/sys/unix"
+
+	"pillarbox/test/harness"
+)
+
+// temporary reports whether mail servers retry after an error.
+func temporary(err error) bool { return errors.Is(err, unix.EAGAIN) || errors.Is(err, unix.ESTALE) }
+
+func TestWorkerCrash(t *testing.T) {
+	bothModes(t, "", func(t *testing.T, s *service) {
+		bound, await := s.bind(), watch(t, s.account)
+		synced, unlinked := open(t, s.account+"/synced", "before "), open(t, s.account+"/unlinked", "before ")
+		locked, unlocked := open(t, s.account+"/locked", ""), open(t, s.account+"/unlocked", "")
+		check(t, errors.Join(os.Remove(unlinked.Name()), synced.Sync(), unlinked.Sync(), lock(locked, unix.F_OFD_SETLK, unix.F_WRLCK),
+			lock(unlocked, unix.F_OFD_SETLK, unix.F_WRLCK), lock(unlocked, unix.F_OFD_SETLK, unix.F_UNLCK)))
+		dirty := open(t, s.account+"/dirty", "synced")
+		check(t, dirty.Sync())
+		_, err := dirty.WriteString(" lost")
+		check(t, err)
+		sibling := open(t, dirty.Name(), "")
+		dir, err := os.Open(s.account)
+		check(t, err)
+		fresh := open(t, s.account+"/fresh", "lost") // in a cluster, even its creation may be lost
+		var freshStat unix.Stat_t
+		check(t, unix.Fstat(int(fresh.Fd()), &freshStat))
+
+		s.crash()
+
+		failed, valid := []*os.File{dirty, sibling, fresh}, []*os.File{unlocked}
+		if s.peer == "" { // the kernel holds the locks, and completed changes are in the log
+			valid = append(valid, locked)
+			check(t, dir.Sync())
+		} else {
+			failed = append(failed, locked)
+			if err := dir.Sync(); !temporary(err) {
+				t.Errorf("fsync of a directory that was open at the crash: %v", err)
+			}
+		}
+		check(t, dir.Close())
+		for _, f := range failed {
+			wantFailedHandle(t, f)
+		}
+		for i := range 5 {
+			var st unix.Stat_t
+			other := open(t, fmt.Sprint(s.account, "/other", i), "other")
+			if check(t, unix.Fstat(int(other.Fd()), &st)); st.Ino == freshStat.Ino {
+				t.Errorf("%s has the inode number of a file that is still open", other.Name())
+			}
+			check(t, other.Close())
+		}
+		harness.Eventually(t, "the lost write is gone", func() bool { got, _ := os.ReadFile(dirty.Name()); return string(got) == "synced" })
+		for _, f := range append(valid, synced, unlinked) {
+			_, err := f.WriteString("after")
+			check(t, errors.Join(err, f.Sync()))
+		}
+		wantContent(t, unlinked, "before after")
+		wantFile(t, bound+"/synced", "before after")
+		check(t, os.WriteFile(s.elsewhere()+"/announced", nil, 0o644))
+		await("announced")
+		if s.peer != "" {
+			check(t, lock(open(t, s.peer+"/locked", ""), unix.F_OFD_SETLKW, unix.F_WRLCK))
+		}
+
+		s.mustReload(s.reloader())
+		wantFailedHandle(t, dirty)
+		for _, f := range failed {
+			if err := f.Close(); !temporary(err) {
+				t.Errorf("close of %s: %v", f.Name(), err)
+			}
+		}
+		for _, f := range append(valid, synced, unlinked) {
+			check(t, f.Close())
+		}
+		if out := harness.Run(t, "status", s.mount); !strings.Contains(out, "crashes since the mount: 1") {
+			t.Errorf("status:\n%s", out)
+		}
+		s.finish()
+	})
+}
+
+func wantFailedHandle(t *testing.T, f *os.File) {
+	t.Helper()
+	fd := int(f.Fd())
+	_, wrote := unix.Pwrite(fd, []byte("x"), 0)
+	for call, err := range map[string]error{"write": wrote, "fsync": unix.Fsync(fd), "ftruncate": unix.Ftruncate(fd, 0), "fallocate": unix.Fallocate(fd, 0, 0, 1)} {
+		if !temporary(err) {
+			t.Errorf("%s of %s: %v, want a temporary error", call, f.Name(), err)
+		}
+	}
+}
+
+// TestWorkerCrashUnderLoad checks that every acknowledged delivery survives, and that the
+// kernel's cached names agree with the store afterwards.
+func TestWorkerCrashUnderLoad(t *testing.T) {
+	harness.Long(t)
+	bothModes(t, "", func(t *testing.T, s *service) {
+		var stop atomic.Bool
+		var progress atomic.Int64
+		var load errgroup.Group
+		defer func() { stop.Store(true); _ = load.Wait() }()
+		acknowledged, attempted := make([][]string, workers), make([][]string, workers)
+		for w := range workers {
+			load.Go(func() error {
+				for i := 0; !stop.Load(); i++ {
+					name := fmt.Sprint(w, "-", i)
+					attempted[w] = append(attempted[w], "tmp"+name, name)
+					err := writeFile(s.account+"/tmp"+name, []byte(name), true)
+					if err == nil {
+						err = os.Link(s.account+"/tmp"+name, s.account+"/"+name)
+					}
+					if err == nil {
+						acknowledged[w] = append(acknowledged[w], name)
+						progress.Add(1)
+						err = os.Remove(s.account + "/tmp" + name)
+					}
+					// Before Linux 6.9 the kernel aborts the requests that the worker had read.
+					if err != nil && !temporary(err) && (canResend() || !errors.Is(err, unix.ECONNABORTED)) {
+						return err
+					}
+				}
+				return nil
+			})
+		}
+		for round := 0; ; round++ {
+			before := progress.Load()
+			harness.Eventually(t, "mail is delivered", func() bool { return progress.Load() > before+50 })
+			if round == 4 {
+				break
+			}
+			s.crash()
+		}
+		stop.Store(true)
+		check(t, load.Wait())
+		entries, err := os.ReadDir(s.elsewhere())
+		check(t, err)
+		listed := map[string]bool{}
+		for _, e := range entries {
+			listed[e.Name()] = true
+		}
+		for w := range workers {
+			for _, name := range acknowledged[w] {
+				wantFile(t, s.elsewhere()+"/"+name, name)
+			}
+			for _, name := range attempted[w] {
+				if _, err := os.Lstat(s.account + "/" + name); (err == nil) != listed[name] {
+					t.Errorf("%s: listed is %v, but lstat returns %v", name, listed[name], err)
+				}
+			}
+		}
+		s.finish()
+	})
+}
+
+func canResend() bool {
+	var name unix.Utsname
+	var major, minor int
+	if unix.Uname(&name) != nil {
+		return false
+	}
+	_, _ = fmt.Sscanf(unix.ByteSliceToString(name.Release[:]), "%d.%d", &major, &minor)
+	return major > 6 || major == 6 && minor >= 9
+}
+
+func TestWorkerDoesNotReturn(t *testing.T) {
+	key := t.TempDir() + "/key"
+	harness.Run(t, "key", "create", "--key-file", key)
+	s := startService(t, fmt.Sprintf("data = %q\ns3 = \"off\"\noptions = \"timeout=1s\"\nkey-file = %q", t.TempDir()+"/data", key))
+	f := open(t, s.account+"/file", "synced")
+	check(t, f.Sync())
+	closed := open(t, s.account+"/closed", "")
+	crash := func() {
+		check(t, os.Rename(key, key+".away"))
+		s.crash()
+		if err := os.Mkdir(s.account+"/new", 0o755); !temporary(err) {
+			t.Fatalf("mkdir without a worker: %v", err)
+		}
+	}
+
+	crash()
+	if _, err := f.WriteString("refused"); !temporary(err) {
+		t.Errorf("write without a worker: %v", err)
+	}
+	if err := closed.Close(); !temporary(err) {
+		t.Errorf("close without a worker: %v", err)
+	}
+	s.Await("the log names the cause", func() bool { return strings.Contains(s.Log(), key) })
+	check(t, os.Rename(key+".away", key))
+	s.Await("the mount serves again", func() bool { return harness.Mounted(s.mount) })
+	wantContent(t, f, "synced")
+	check(t, f.Close())
+
+	crash()
+	harness.Run(t, "umount", s.mount)
+	check(t, s.Wait())
+}
