@@ -122,7 +122,7 @@ func TestWorkerCrashUnderLoad(t *testing.T) {
 					if err == nil {
 						acknowledged[w] = append(acknowledged[w], name)
 						progress.Add(1)
-						err = os.Remove(s.account + "/tmp" + name)
+						err = unix.Unlink(s.account + "/tmp" + name) // os.Remove would report the error of a second call
 					}
 					// Before Linux 6.9 the kernel aborts the requests that the worker had read.
 					if err != nil && !temporary(err) && (canResend() || !errors.Is(err, unix.ECONNABORTED)) {
