@@ -163,7 +163,7 @@ func flagNamed(cmd *cli.Command, name string) cli.Flag {
 
 func newManPage(name string, section int, summary string) *manPage {
 	page := &manPage{}
-	fmt.Fprintf(page, ".TH %s %d \"\" \"Pillarbox %s\" \"Pillarbox Manual\"\n.nh\n.ad l\n", roff(strings.ToUpper(name)), section, roff(version.String()))
+	fmt.Fprintf(&page.Builder, ".TH %s %d \"\" \"Pillarbox %s\" \"Pillarbox Manual\"\n.nh\n.ad l\n", roff(strings.ToUpper(name)), section, roff(version.String()))
 	page.section("NAME")
 	page.WriteString(roff(name+" - "+summary) + "\n")
 	return page
