@@ -152,6 +152,20 @@ dovecot24() {
 	touch $dir/.done
 }
 
+# A minimal Debian 12 that test/deploy boots as containers, with Ansible and Puppet.
+host_root() {
+	dir=/var/cache/pillarbox-test/host
+	packages=systemd,systemd-sysv,dbus,openssh-server,openssh-client,python3,python3-apt,sudo,rsyslog,procps,iproute2,fuse3,ansible-core,puppet-agent
+	[ "$(cat $dir/.done 2>/dev/null)" != $packages ] || return 0
+	apt_install mmdebstrap debian-archive-keyring
+	say "installing Debian into $dir"
+	rm -rf $dir
+	mkdir -m 700 $dir # hides its set-uid programs from this machine's users
+	mmdebstrap --variant=apt --dpkgopt='path-exclude=/usr/share/locale/*' --include=$packages bookworm $dir/root >"$cache/apt.log" 2>&1 </dev/null ||
+		{ cat "$cache/apt.log" >&2; die "mmdebstrap failed"; }
+	echo $packages >$dir/.done
+}
+
 # The real mail: some 6,000 messages of the SpamAssassin corpus, one file each.
 mail_set() {
 	[ ! -e "$cache/spam-assassin/.done" ] || return 0
@@ -172,6 +186,6 @@ fi
 case ${1:-} in
 run) run_deps ;;
 test) test_deps ;;
-full) test_deps; apt_install man-db rpm; dovecot24 ;;
+full) test_deps; apt_install man-db rpm; dovecot24; host_root ;;
 *) die "usage: test/install.sh run|test|full" ;;
 esac
