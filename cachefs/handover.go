@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"time"
 
 	"golang.org/x/sync/errgroup"
 
@@ -93,16 +92,6 @@ func (fs *FS) Describe(s *State) {
 		if f.isOrphan() {
 			s.Unlinked = append(s.Unlinked, f.ino)
 		}
-	}
-}
-
-// SetCrashes tells a new FS how often the mount's process has crashed. In a cluster a
-// crash can lose changes of any volume, so SyncDir fails for directories that were opened
-// earlier. Recent is true if the last crash has just happened.
-func (fs *FS) SetCrashes(n uint32, recent bool) {
-	fs.shared.crashes = uint64(n) << 32 // above any count of lost leases
-	if recent {
-		fs.shared.crashed = time.Now()
 	}
 }
 

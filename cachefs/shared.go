@@ -68,12 +68,9 @@ func (fs *FS) Loan(v objstore.VolumeID) uint64 {
 
 func (fs *FS) lost(v objstore.VolumeID) (times uint64, last time.Time) {
 	if l := fs.shared.leases; l != nil {
-		times, last = l.Lost(v)
+		return l.Lost(v)
 	}
-	if fs.shared.crashed.After(last) {
-		last = fs.shared.crashed
-	}
-	return fs.shared.crashes + times, last
+	return 0, last
 }
 
 // SetKernel says which mount the FS serves. It is called before the first request.
@@ -96,9 +93,6 @@ type shared struct {
 	locks  Locker   // nil: a store without locks
 	leases Leaser   // nil: a store without leases
 	vols   sync.Map // objstore.VolumeID: the minute in which something was asked of it last (int64)
-
-	crashes uint64    // added to the losses of every volume; see SetCrashes
-	crashed time.Time // of the crash that this FS recovers from
 
 	mu       sync.Mutex // a leaf
 	versions map[objstore.Ino]version

@@ -149,7 +149,9 @@ func (r *raw) Rename(_ <-chan struct{}, in *fuse.RenameIn, oldName, newName stri
 // can do without is told once, and then keeps listings as the flags here say.
 func (r *raw) OpenDir(_ <-chan struct{}, in *fuse.OpenIn, out *fuse.OpenOut) fuse.Status {
 	if r.shared { // the kernel keeps no listing
-		out.Fh = r.fs.OpenDir(objstore.Ino(in.NodeId))
+		// The handle counts the known losses: by crashes in its upper half, by expired leases in its lower.
+		dir := objstore.Ino(in.NodeId)
+		out.Fh = uint64(r.handles.journal.volume(dir.Volume()).knownLosses())<<32 | r.fs.OpenDir(dir)
 		return fuse.OK
 	}
 	if r.skipOpenDir.Load() {
@@ -164,7 +166,11 @@ func (r *raw) ReleaseDir(*fuse.ReleaseIn) {}
 
 // FsyncDir implements fuse.RawFileSystem.
 func (r *raw) FsyncDir(_ <-chan struct{}, in *fuse.FsyncIn) fuse.Status {
-	return r.status("fsyncdir", in.NodeId, r.fs.SyncDir(r.ctx, objstore.Ino(in.NodeId), in.Fh))
+	dir := objstore.Ino(in.NodeId)
+	if r.shared && uint32(in.Fh>>32) != r.handles.journal.volume(dir.Volume()).losses {
+		return fuse.EAGAIN
+	}
+	return r.status("fsyncdir", in.NodeId, r.fs.SyncDir(r.ctx, dir, uint64(uint32(in.Fh))))
 }
 
 // A listing's offsets are the entries' cookies; these two come before them all.

@@ -68,7 +68,6 @@ func Attach(point string, fs *cachefs.FS, o Options, c *Connection, state *State
 	}
 	m.crashes = r.handles.journal.crashes
 	if r.shared {
-		fs.SetCrashes(m.Crashes(), m.crashed)
 		r.shown.unknownUntil = time.Now().Add(r.dirTimeout + onTheWay)
 	}
 	if err := r.reopenFiles(); err != nil {

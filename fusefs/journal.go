@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"sync/atomic"
+	"time"
 	"unsafe"
 
 	"golang.org/x/sys/unix"
@@ -31,6 +32,7 @@ type journalFile struct {
 	crashes    uint32
 	lastHandle uint64
 	used       uint64 // no record from this index on was ever written
+	volumes    [volumeSlots]volumeRecord
 	records    [maxRecords]record
 }
 
@@ -129,6 +131,9 @@ func (j *journal) list() (handles []*record, files map[objstore.Ino]*record) {
 // recordCrash fails the handles of all files that had unsynced data or locks.
 func (j *journal) recordCrash() {
 	j.crashes++
+	for i := range j.volumes {
+		j.volumes[i].recordCrash(time.Now())
+	}
 	handles, files := j.list()
 	for _, h := range handles {
 		if f := files[h.inode()]; f != nil && f.flags.Load() != 0 {

@@ -30,6 +30,8 @@ type early struct {
 	loans uint64                     // how many there were
 	lost  map[objstore.VolumeID]loss // changes that were answered, and lost since
 
+	counter func(objstore.VolumeID, int) // see Client.CountUncommitted; may be nil
+
 	made, asked, recalls atomic.Uint64
 }
 
@@ -340,6 +342,7 @@ func (c *Client) add(pg uint32, a *answered, s *said) {
 	a.last++
 	s.at = a.last
 	a.list = append(a.list, s)
+	c.early.count(s, 1)
 	a.bytes += s.bytes
 	if !a.carried {
 		a.carried = c.start(func() { c.carry(pg, a) })
@@ -353,6 +356,7 @@ func (c *Client) drop(a *answered, n int) {
 	}
 	for _, s := range a.list[:n] {
 		a.seqs.end(s.seq)
+		c.early.count(s, -1)
 		a.bytes -= s.bytes
 		if s.bodies {
 			c.early.lanes[s.change.Volume()].bodies--

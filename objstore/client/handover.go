@@ -103,3 +103,23 @@ func (c *Client) Reclaim() {
 		c.resumeLater([]uint32{pg})
 	}
 }
+
+// CountUncommitted has count called with 1 before a change is acknowledged without a commit,
+// and with -1 when that change is committed or lost. Count must not call the client.
+func (c *Client) CountUncommitted(count func(v objstore.VolumeID, n int)) {
+	c.early.mu.Lock()
+	defer c.early.mu.Unlock()
+	c.early.counter = count
+	for _, a := range c.early.pgs {
+		for _, s := range a.list {
+			c.early.count(s, 1)
+		}
+	}
+}
+
+// count needs mu.
+func (e *early) count(s *said, n int) {
+	if e.counter != nil {
+		e.counter(s.change.Volume(), n)
+	}
+}

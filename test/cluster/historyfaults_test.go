@@ -24,6 +24,12 @@ func TestHistories(t *testing.T) { testHistories(t, false) }
 func TestHistoriesThroughSplits(t *testing.T) { testHistories(t, true) }
 
 func testHistories(t *testing.T, splits bool) {
+	testHistoriesWith(t, splits, func(b *broken, hosts []*host) []func() string {
+		return []func() string{b.killOSD, b.partMount, b.freezeOSD, func() string { return b.killMount(hosts) }, b.partOSD, b.freezeMount, b.deafOSD, b.muteOSD}
+	})
+}
+
+func testHistoriesWith(t *testing.T, splits bool, faultsOf func(*broken, []*host) []func() string) {
 	harness.Long(t)
 	seed := harness.Seed(t)
 	b := &broken{cluster: bareCluster(t), r: rand.New(rand.NewPCG(seed, 0))}
@@ -44,7 +50,7 @@ func testHistories(t *testing.T, splits bool) {
 		clients.Go(c.run)
 	}
 	h.goOn(b, "at first")
-	faults := []func() string{b.killOSD, b.partMount, b.freezeOSD, func() string { return b.killMount(hosts) }, b.partOSD, b.freezeMount, b.deafOSD, b.muteOSD}
+	faults := faultsOf(b, hosts)
 	b.r.Shuffle(len(faults), func(i, j int) { faults[i], faults[j] = faults[j], faults[i] })
 	for round := range *historyRounds {
 		h.newDirs(b, hosts[0], round+1)

@@ -4,6 +4,8 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"path/filepath"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -40,12 +42,13 @@ func TestWorkerCrash(t *testing.T) {
 		failed, valid := []*os.File{dirty, sibling, fresh}, []*os.File{unlocked}
 		if s.peer == "" { // the kernel holds the locks, and completed changes are in the log
 			valid = append(valid, locked)
-			check(t, dir.Sync())
 		} else {
 			failed = append(failed, locked)
-			if err := dir.Sync(); !temporary(err) {
-				t.Errorf("fsync of a directory that was open at the crash: %v", err)
-			}
+		}
+		synchronized := dir.Sync()
+		_, err = os.Stat(fresh.Name())
+		if synchronized == nil && err != nil || synchronized != nil && (s.peer == "" || !temporary(synchronized)) {
+			t.Errorf("fsync of a directory that was open at the crash: %v; its newest file: %v", synchronized, err)
 		}
 		check(t, dir.Close())
 		for _, f := range failed {
@@ -203,4 +206,41 @@ func TestWorkerDoesNotReturn(t *testing.T) {
 	crash()
 	harness.Run(t, "umount", s.mount)
 	check(t, s.Wait())
+}
+
+// TestKilledWorkerCanExit kills a worker while it waits in the kernel for a page whose read
+// it was serving. It cannot exit before that read is answered.
+func TestKilledWorkerCanExit(t *testing.T) {
+	harness.Long(t)
+	c, conf := harness.StartCluster(t), t.TempDir()+"/conf"
+	c.Join("a", conf)
+	s := startService(t, fmt.Sprintf("conf = %q\noptions = \"timeout=2m\"", conf))
+	content := strings.Repeat("x", 1<<20)
+	check(t, writeFile(s.account+"/large", []byte(content), true))
+	f := open(t, s.account+"/large", "")
+	check(t, unix.Fadvise(int(f.Fd()), 0, 0, unix.FADV_DONTNEED))
+	memory, err := unix.Mmap(int(f.Fd()), 0, len(content), unix.PROT_READ, unix.MAP_SHARED)
+	check(t, err)
+	for _, osd := range c.OSDs {
+		osd.Freeze()
+	}
+	check(t, errors.Join(unix.Madvise(memory, unix.MADV_WILLNEED), unix.Munmap(memory)))
+	s.Await("the worker drops the pages of its expired lease", func() bool {
+		threads, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/stat", s.WorkerPid()))
+		return slices.ContainsFunc(threads, func(path string) bool {
+			stat, _ := os.ReadFile(path)
+			call, _ := os.ReadFile(filepath.Join(path, "../syscall"))
+			return strings.Contains(string(stat), ") D ") && strings.HasPrefix(string(call), fmt.Sprint(unix.SYS_WRITEV, " "))
+		})
+	})
+
+	s.crash()
+
+	for _, osd := range c.OSDs {
+		osd.Thaw()
+	}
+	if !canResend() { // the supervisor has aborted the mount
+		return
+	}
+	harness.Eventually(t, "the mount serves again", func() bool { got, _ := os.ReadFile(f.Name()); return string(got) == content })
 }

@@ -147,6 +147,7 @@ func (m *mount) attach(ctx context.Context, h handover) (requests [][]byte, err 
 	if m.fuse, err = fusefs.Attach(m.opt.Point, m.FS, m.fuseOptions(ctx), m.link.Connection, h.Mount); err != nil {
 		return nil, err
 	}
+	m.Client.CountUncommitted(m.fuse.CountUncommitted)
 	if err := m.startServers(ctx); err != nil {
 		return nil, err
 	}

@@ -100,6 +100,7 @@ func (m *mount) mount(ctx context.Context, signals <-chan os.Signal) (err error)
 	if m.fuse, err = fusefs.Mount(m.opt.Point, m.FS, m.fuseOptions(ctx)); err != nil {
 		return errors.Join(fault.MountFailed.Errorf("%w", err), m.Close())
 	}
+	m.Client.CountUncommitted(m.fuse.CountUncommitted)
 	if err = m.startServers(ctx); err == nil {
 		_, err = m.link.Ready(m.fuse.Connection())
 	}

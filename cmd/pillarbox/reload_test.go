@@ -1,0 +1,36 @@
+package main
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+)
+
+// The worker of a background mount runs in another directory than the command that started it.
+func TestReloadBackgroundMountWithRelativePaths(t *testing.T) {
+	data, point := place(t)
+	t.Chdir(filepath.Dir(data))
+	expect(t, exitOK, "key", "create", "--key-file", "keys")
+	expect(t, exitOK, "mount", "--data", "data", "--key-file", "keys", "--encrypt", "--s3", "off", "mail box")
+	name := filepath.Join(point, "example.org/alice/mail")
+	write(t, name, "hello")
+	if out, _ := expect(t, exitOK, "reload", "mail box"); !strings.Contains(out, "calls waited") {
+		t.Errorf("reload printed %q", out)
+	}
+	if _, stderr := expect(t, exitFailure, "reload", "--binary", "keys", point); !strings.Contains(stderr, "permission denied") {
+		t.Errorf("reload with a file that is not a program: %s", stderr)
+	}
+	if got := read(t, name); got != "hello" {
+		t.Errorf("read %q", got)
+	}
+	expect(t, exitOK, "umount", point)
+	expect(t, exitInUse, "reload", point)
+	expect(t, exitUsage, "reload")
+	if left, _ := filepath.Glob(filepath.Join(data, "*.sock")); len(left) > 0 {
+		t.Errorf("sockets remain: %v", left)
+	}
+	if log, err := os.ReadFile(filepath.Join(data, "log/pillarbox.log")); err != nil || strings.Count(string(log), "msg=serving") != 2 {
+		t.Errorf("the log (%v):\n%s", err, log)
+	}
+}
