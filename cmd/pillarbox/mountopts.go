@@ -108,11 +108,11 @@ func kernelOptions() []option {
 	suid := func(o *upOptions) *bool { return &o.Suid }
 	dev := func(o *upOptions) *bool { return &o.Dev }
 	return []option{
-		{name: "ro", set: always(readOnly, true)}, {name: "rw", set: always(readOnly, false)},
-		{name: "noexec", set: always(noExec, true)}, {name: "exec", set: always(noExec, false)},
-		{name: "suid", set: onOff("suid", suid)}, {name: "nosuid", set: always(suid, false)},
-		{name: "dev", set: onOff("dev", dev)}, {name: "nodev", set: always(dev, false)},
-		{name: "remount", set: always(func(o *upOptions) *bool { return &o.remount }, true)},
+		{name: "ro", bare: true, set: always(readOnly, true)}, {name: "rw", bare: true, set: always(readOnly, false)},
+		{name: "noexec", bare: true, set: always(noExec, true)}, {name: "exec", bare: true, set: always(noExec, false)},
+		{name: "suid", set: onOff("suid", suid)}, {name: "nosuid", bare: true, set: always(suid, false)},
+		{name: "dev", set: onOff("dev", dev)}, {name: "nodev", bare: true, set: always(dev, false)},
+		{name: "remount", bare: true, set: always(func(o *upOptions) *bool { return &o.remount }, true)},
 	}
 }
 

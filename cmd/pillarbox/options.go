@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/urfave/cli/v2"
@@ -16,6 +17,7 @@ import (
 type option struct {
 	flag cli.Flag // nil if it exists only after -o
 	name string   // if flag is nil
+	bare bool     // a switch without a flag, which cannot be turned off
 
 	aliases  []string // further names after -o
 	flagWins bool     // over -o; otherwise -o wins
@@ -132,12 +134,27 @@ func parseOptionList(list string, options []option) (settings []setting, _ error
 		if i < 0 {
 			return nil, usageError("unknown mount option %q", name)
 		}
-		if options[i].isBool() {
-			value = "true"
+		value, err := options[i].listedValue(value)
+		if err != nil {
+			return nil, err
 		}
 		settings = append(settings, setting{&options[i], value})
 	}
 	return settings, nil
+}
+
+// listedValue checks the value that follows a switch after -o. It returns other options' values unchanged.
+func (p *option) listedValue(value string) (string, error) {
+	on := slices.Contains([]string{"", "true", "on", "yes", "1"}, value)
+	switch {
+	case p.bare && !on:
+		return "", usageError("mount option %s=%s: %[1]s takes no value", p.key(), value)
+	case !p.isBool():
+		return value, nil
+	case on || slices.Contains([]string{"false", off, "no", "0"}, value):
+		return strconv.FormatBool(on), nil
+	}
+	return "", usageError("mount option %s=%s: must be on or off", p.key(), value)
 }
 
 // has reports whether an option was given.

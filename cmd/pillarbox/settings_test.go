@@ -112,7 +112,7 @@ func TestBadSettingsNameTheirLine(t *testing.T) {
 			"mountpoint = 'mail'", "data = '~/store'", "volume-depth = 0", "pool = ['p']", "pool = ['p=file']", "cache-size = 'big'", "cache-size = '1KiB'",
 			"cache-size = 10", "cache-free = 'x'", "cache-ahead = 'x'", "cache-memory = '1MiB'", "s3 = 'x'", "s3 = false", "s3-tls-cert = '/c'",
 			"durability = 'x'", "backlog = 'x'", "ship = 'x'", "retention = 'x'", "pack-after = 'x'", "metrics = 'x'", "pprof = 'x'", "log-format = 'x'",
-			"options = 'encrypt=false'", "options = 'ro=0'",
+			"options = 'encrypt=maybe'", "options = 'ro=0'",
 			"options = 'x'", "options = 'timeout=1'", "options = 'remount'", "options = 'key_file=k'", "options = 'cache_size=x'", "o = 'ro'", "ready-fd = 3",
 		},
 		"mon":  {"token = 'x'", "alone = true", "restored = true", "out-after = '10'", "metrics = 'x'", "pprof = 'x'", "token-file = 'DIR/none'", "settings = '/x'"},

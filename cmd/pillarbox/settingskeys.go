@@ -134,7 +134,7 @@ func checkOptionList(list string) error {
 	for item := range strings.SplitSeq(list, ",") {
 		given, err := parseOptionList(item, options)
 		if err == nil && len(given) > 0 {
-			err = checkOption(item, given[0])
+			err = checkOption(given[0])
 		}
 		if err != nil {
 			return err
@@ -143,15 +143,9 @@ func checkOptionList(list string) error {
 	return nil
 }
 
-// switchesWithoutFlag are the options after -o that have no flag and ignore a value.
-var switchesWithoutFlag = []string{"ro", "rw", "exec", "noexec", "nosuid", "nodev"}
-
-func checkOption(item string, s setting) error {
-	switch {
-	case s.key() == "remount":
+func checkOption(s setting) error {
+	if s.key() == "remount" {
 		return errors.New("remount is not allowed in the settings file")
-	case strings.Contains(item, "=") && (s.isBool() || slices.Contains(switchesWithoutFlag, s.key())): // "encrypt=false" would turn it on
-		return fmt.Errorf("%q: %s takes no value here", item, s.key())
 	}
 	if check := pathCheck(s.flag); check != nil {
 		if err := check(s.value); err != nil {
