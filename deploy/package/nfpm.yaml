@@ -28,6 +28,7 @@ contents:
   - { src: root/usr/share/pillarbox, dst: /usr/share/pillarbox, type: tree }
   - { src: root/usr/share/doc/pillarbox, dst: /usr/share/doc/pillarbox, type: tree }
   - { src: root/etc/pillarbox/pillarbox.toml, dst: /etc/pillarbox/pillarbox.toml, type: config|noreplace }
+  - { src: needrestart.conf, dst: /etc/needrestart/conf.d/pillarbox.conf, type: config, packager: deb }
 
 scripts:
   postinstall: postinstall.sh
