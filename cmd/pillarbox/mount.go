@@ -56,7 +56,7 @@ func mountCommand() *cli.Command {
 				return err
 			}
 			_, missing := os.Stat(filepath.Join(opt.Data, datadir.StoreFile))
-			if err := mountInBackground(opt); err != nil {
+			if err := mountInBackground(c, opt); err != nil {
 				return err
 			}
 			if opt.Data != "" && missing != nil {
@@ -104,13 +104,17 @@ const readyLine = "ready"
 
 // mountInBackground starts up as a daemon and waits until it is ready. The
 // child tells through a pipe: "ready", or the line that says why not.
-func mountInBackground(opt *upOptions) error {
+func mountInBackground(c *cli.Context, opt *upOptions) error {
+	args, err := opt.backgroundArgs(c)
+	if err != nil {
+		return err
+	}
 	r, w, err := os.Pipe()
 	if err != nil {
 		return fmt.Errorf("start the background process: %w", err)
 	}
 	defer r.Close()
-	cmd := exec.Command("/proc/self/exe", append(opt.args(), "--ready-fd", "3", "--", opt.Point)...)
+	cmd := exec.Command("/proc/self/exe", append(args, "--ready-fd", "3", "--", opt.Point)...)
 	cmd.Args[0] = "pillarbox"
 	cmd.Stdout, cmd.Stderr = os.Stdout, os.Stderr // until the child has its log file
 	cmd.ExtraFiles = []*os.File{w}

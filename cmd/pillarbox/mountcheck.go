@@ -63,7 +63,10 @@ func (o *upOptions) readOperands(c *cli.Context) error {
 	if len(args) == 2 && o.Data == "" && o.Conf == "" { // otherwise the first operand is only a label
 		o.Data = trimSource(args[0])
 	}
-	if (o.Data == "") == (o.Conf == "") {
+	if o.Data != "" && o.Conf != "" {
+		return usageError("--data and --conf exclude each other: keep data for a single-node store, or conf for a cluster")
+	}
+	if o.Data == "" && o.Conf == "" {
 		return usageError("pillarbox %s needs --data DIR for a single-node store or --conf DIR for a cluster", c.Command.Name)
 	}
 	if o.Point == "" {

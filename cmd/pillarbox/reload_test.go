@@ -1,6 +1,7 @@
 package main
 
 import (
+	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
@@ -12,7 +13,9 @@ func TestReloadBackgroundMountWithRelativePaths(t *testing.T) {
 	data, point := place(t)
 	t.Chdir(filepath.Dir(data))
 	expect(t, exitOK, "key", "create", "--key-file", "keys")
-	expect(t, exitOK, "mount", "--data", "data", "--key-file", "keys", "--encrypt", "--s3", "off", "mail box")
+	settings := fmt.Sprintf("[mount]\ndata = %q\ns3 = 'off'\n", data)
+	write(t, "settings", settings)
+	expect(t, exitOK, "mount", "--settings", "settings", "--key-file", "keys", "--encrypt", "mail box")
 	name := filepath.Join(point, "example.org/alice/mail")
 	write(t, name, "hello")
 	if out, _ := expect(t, exitOK, "reload", "mail box"); !strings.Contains(out, "calls waited") {
@@ -20,6 +23,12 @@ func TestReloadBackgroundMountWithRelativePaths(t *testing.T) {
 	}
 	if _, stderr := expect(t, exitFailure, "reload", "--binary", "keys", point); !strings.Contains(stderr, "permission denied") {
 		t.Errorf("reload with a file that is not a program: %s", stderr)
+	}
+	for line, want := range map[string]string{"bogus = 1": "settings:4: unknown key", "options = 'ro'": "cannot change ro"} {
+		write(t, "settings", settings+line)
+		if _, stderr := expect(t, exitFailure, "reload", point); !strings.Contains(stderr, want) {
+			t.Errorf("reload with %s: %s", line, stderr)
+		}
 	}
 	if got := read(t, name); got != "hello" {
 		t.Errorf("read %q", got)

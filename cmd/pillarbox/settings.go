@@ -1,8 +1,10 @@
 package main
 
 import (
+	"context"
 	"errors"
 	"flag"
+	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
@@ -26,6 +28,7 @@ func withSettings(table string, cmd *cli.Command) *cli.Command {
 		if err != nil {
 			return err
 		}
+		c.Context = context.WithValue(c.Context, overriddenKey{}, overriddenKeys(c))
 		c, origins, err := applySettings(c, list)
 		if err == nil && before != nil {
 			err = before(c)
@@ -36,6 +39,26 @@ func withSettings(table string, cmd *cli.Command) *cli.Command {
 		return origins.explain(err)
 	}
 	return cmd
+}
+
+// overriddenKey is the context key of overriddenKeys, from before the file was applied.
+type overriddenKey struct{}
+
+// backgroundArgs returns the command line of a background mount, without the mount point. It
+// leaves the settings in their file, so that a reload reads them again.
+func (o *upOptions) backgroundArgs(c *cli.Context) ([]string, error) {
+	overridden, ok := c.Context.Value(overriddenKey{}).(map[string]bool)
+	if !ok || !c.IsSet("settings") {
+		return o.args(), nil
+	}
+	file, err := filepath.Abs(c.String("settings"))
+	own := *o
+	own.given = slices.DeleteFunc(slices.Clone(o.given), func(s setting) bool { return !overridden[s.key()] })
+	args := own.args()
+	if !overridden["data"] {
+		args = slices.Delete(args, 1, 3) // the store
+	}
+	return append(args, "--settings", file), err
 }
 
 // readSettings returns the settings that --settings and --instance select.

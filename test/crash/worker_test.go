@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -198,6 +199,9 @@ func TestWorkerDoesNotReturn(t *testing.T) {
 		t.Errorf("close without a worker: %v", err)
 	}
 	s.Await("the log names the cause", func() bool { return strings.Contains(s.Log(), key) })
+	if out, err := exec.Command(s.binary, "status", s.mount).CombinedOutput(); err == nil || !strings.Contains(string(out), key) {
+		t.Errorf("status without a worker: %v: %s", err, out)
+	}
 	check(t, os.Rename(key+".away", key))
 	s.Await("the mount serves again", func() bool { return harness.Mounted(s.mount) })
 	wantContent(t, f, "synced")

@@ -107,7 +107,7 @@ func receive[Req, Line any](ctx context.Context, t Target, e endpoint, req Req, 
 	if err != nil {
 		return fmt.Errorf("encode a request: %w", err)
 	}
-	res, err := send(ctx, dir, e, body)
+	res, err := sendToWorker(ctx, dir, e, body)
 	if err != nil {
 		return err
 	}

@@ -1,20 +1,50 @@
 package adminapi
 
 import (
+	"cmp"
+	"context"
+	"errors"
 	"net/http"
+	"time"
 
 	"pillarbox/cmd/internal/datadir"
+	"pillarbox/objstore/fault"
 )
 
-// Reload replaces a mount's worker. The mount's supervisor serves it, on its own socket.
-var Reload = Route[ReloadRequest, ReloadResult]{endpoint{http.MethodPost, "/reload"}, 0}
+// A mount's supervisor serves these routes, on its own socket.
+var (
+	// Reload replaces the mount's worker.
+	Reload = Route[ReloadRequest, ReloadResult]{endpoint{http.MethodPost, "/reload"}, 0}
+	// Outage says why no worker responds. It is "" if one should respond soon.
+	Outage = Route[None, string]{endpoint{http.MethodGet, "/outage"}, time.Second}
+)
 
 // Socket returns the name of the socket on which a route is served.
 func (e endpoint) Socket() string {
-	if e == Reload.endpoint {
+	if e == Reload.endpoint || e == Outage.endpoint {
 		return datadir.SupervisorSocketFile
 	}
 	return datadir.SocketFile
+}
+
+// workerWait is how long a request waits for a worker that is being replaced.
+const workerWait = 10 * time.Second
+
+// sendToWorker is send, but waits while a mount's worker is being replaced.
+func sendToWorker(ctx context.Context, dir string, e endpoint, body []byte) (*http.Response, error) {
+	for deadline := time.Now().Add(workerWait); ; time.Sleep(100 * time.Millisecond) {
+		res, err := send(ctx, dir, e, body)
+		if !errors.Is(err, fault.NotRunning) || e.Socket() != datadir.SocketFile {
+			return res, err
+		}
+		why, unsupervised := Outage.Call(ctx, func() (string, error) { return dir, nil }, None{})
+		switch {
+		case unsupervised != nil:
+			return nil, err
+		case why != "" || time.Now().After(deadline):
+			return nil, fault.NotRunning.Errorf("the mount of %s does not respond: %s", dir, cmp.Or(why, "its worker is being replaced"))
+		}
+	}
 }
 
 // ReloadRequest selects the new binary.

@@ -39,7 +39,7 @@ func (m *mount) adminServer() *adminapi.Server {
 }
 
 func (m *mount) status(ctx context.Context, _ none) (*adminapi.StatusReport, error) {
-	st := adminapi.NewStatusReport(m.Client.Map(), m.started, m.healthDetail(ctx))
+	st := adminapi.NewStatusReport(m.Client.Map(), m.link.Started, m.healthDetail(ctx))
 	st.Mountpoint, st.Data, st.Conf, st.Outside = m.fuse.Point(), m.opt.Data, m.opt.Conf, m.Pools.Pools()
 	st.Pid, st.WorkerPid, st.Crashes = os.Getppid(), os.Getpid(), m.fuse.Crashes()
 	if space, err := m.Client.StatFS(ctx); err == nil {

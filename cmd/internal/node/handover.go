@@ -11,6 +11,7 @@ import (
 	"pillarbox/cachefs/stack"
 	"pillarbox/cmd/internal/supervisor"
 	"pillarbox/fusefs"
+	"pillarbox/objstore/fault"
 	"pillarbox/objstore/seal"
 )
 
@@ -104,6 +105,10 @@ func (m *mount) takeOver(ctx context.Context, signals <-chan os.Signal) error {
 func (m *mount) preflight(ctx context.Context) error {
 	if err := m.findDir(); err != nil {
 		return err
+	}
+	// The default may differ between releases, so only a given timeout is compared.
+	if m.opt.Flags != m.link.Flags || m.opt.Timeout != 0 && m.opt.Timeout != m.link.Timeout {
+		return fault.Usage.Errorf("a reload cannot change ro, noexec, suid, dev or timeout; restore them, or unmount and mount again")
 	}
 	if err := m.link.Connection.Check(m.fuseOptions(ctx)); err != nil || !m.link.Standby {
 		return err

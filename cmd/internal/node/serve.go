@@ -61,7 +61,7 @@ func Serve(ctx context.Context, opt MountOptions, hooks Hooks) (err error) {
 		takeover = objstore.LeaseTime / 2 // the old binary needs the rest of the lease
 	}
 	return supervisor.Run(ctx, supervisor.Options{
-		Dir: d, Point: opt.Point, Args: opt.WorkerArgs, ReloadArgs: opt.ReloadArgs,
+		Dir: d, Point: opt.Point, Flags: opt.Flags, Args: opt.WorkerArgs, ReloadArgs: opt.ReloadArgs,
 		Timeout: cmp.Or(opt.Timeout, defaultTimeout), Takeover: takeover, Log: opt.Stack.Log,
 		Ready: func() error { return errors.Join(d.NoteMounted(), hooks.Ready(d.Info)) },
 	})

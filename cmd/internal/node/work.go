@@ -10,7 +10,6 @@ import (
 	"os/signal"
 	"runtime/debug"
 	"slices"
-	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"golang.org/x/sys/unix"
@@ -33,7 +32,6 @@ type mount struct {
 	home    *datadir.Dir // locked by the supervisor
 	link    *supervisor.Link
 	log     *slog.Logger
-	started time.Time
 	fuse    *fusefs.Mounted
 	servers []io.Closer
 }
@@ -113,7 +111,6 @@ func (m *mount) mount(ctx context.Context, signals <-chan os.Signal) (err error)
 func (m *mount) tune() {
 	tuning.LimitMemory(m.Memory.Total)
 	tuning.ForMount()
-	m.started = time.Now()
 }
 
 func (m *mount) fuseOptions(ctx context.Context) fusefs.Options {

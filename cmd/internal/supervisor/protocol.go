@@ -10,6 +10,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"pillarbox/cmd/internal/mountpoint"
 	"pillarbox/cmd/internal/terminal"
 	"pillarbox/fusefs"
 	"pillarbox/objstore/fault"
@@ -61,11 +62,14 @@ type message struct {
 
 // Assignment tells a worker what to serve.
 type Assignment struct {
-	Protocol int           `json:"protocol"`
-	Dir      string        `json:"dir"` // locked by the supervisor
-	Point    string        `json:"point"`
-	Terms    *fusefs.Terms `json:"terms,omitempty"` // nil if the worker must mount
-	Standby  bool          `json:"standby"`         // another worker is still serving
+	Protocol int              `json:"protocol"`
+	Dir      string           `json:"dir"` // locked by the supervisor
+	Point    string           `json:"point"`
+	Flags    mountpoint.Flags `json:"flags"`
+	Timeout  time.Duration    `json:"timeout"`
+	Started  time.Time        `json:"started"`
+	Terms    *fusefs.Terms    `json:"terms,omitempty"` // nil if the worker must mount
+	Standby  bool             `json:"standby"`         // another worker is still serving
 }
 
 func failure(k kind, err error) message {

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"pillarbox/cmd/internal/adminapi"
+	"pillarbox/cmd/internal/terminal"
 )
 
 // prepareTimeout bounds a worker's checks, which may have to reach a cluster.
@@ -30,6 +31,17 @@ func (s *supervisor) requestReload(ctx context.Context, r adminapi.ReloadRequest
 	case <-ctx.Done():
 		return adminapi.ReloadResult{}, context.Cause(ctx)
 	}
+}
+
+// describeOutage serves the admin route.
+func (s *supervisor) describeOutage(context.Context, adminapi.None) (string, error) {
+	if s.stopping.Err() != nil {
+		return "the mount is stopping", nil
+	}
+	if err := s.outage.Load(); err != nil {
+		return "its worker crashed and cannot be restarted: " + terminal.OneLine(*err), nil
+	}
+	return "", nil
 }
 
 // reload replaces a serving worker. It returns the worker to supervise from now on, which
@@ -91,7 +103,7 @@ func (s *supervisor) answer(request reloadRequest, w *worker, report adminapi.Re
 func (s *supervisor) replace(old *worker, r release, report *adminapi.ReloadReport) (*worker, error) {
 	next, err := s.prepare(r, true, s.stopping.Done())
 	if err != nil {
-		return old, fmt.Errorf("the new binary cannot take over: %w", err)
+		return old, fmt.Errorf("the new worker cannot take over: %w", err)
 	}
 	old.send(message{Kind: kindHandOver})
 	paused, err := s.receive(old, nil, nil)
@@ -114,7 +126,7 @@ func (s *supervisor) replace(old *worker, r release, report *adminapi.ReloadRepo
 		report.Pause = time.Since(paused.Since).Seconds()
 		return next, nil
 	}
-	err = fmt.Errorf("the new binary cannot take over: %w", err)
+	err = fmt.Errorf("the new worker cannot take over: %w", err)
 	w, failed := s.launch(s.good, passed.State)
 	if failed != nil {
 		return nil, fmt.Errorf("%w; the old binary cannot either: %w", err, failed)

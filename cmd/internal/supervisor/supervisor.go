@@ -15,6 +15,7 @@ import (
 	"os"
 	"os/signal"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -39,6 +40,7 @@ const (
 type Options struct {
 	Dir   *datadir.Dir // locked
 	Point string
+	Flags mountpoint.Flags
 
 	// Args make this program a worker. ReloadArgs do the same for a reload, and may
 	// name a settings file to read again.
@@ -59,11 +61,13 @@ type supervisor struct {
 	stopping  context.Context
 	reloads   chan reloadRequest
 	refuseAt  <-chan time.Time // nil while a worker serves
+	started   time.Time
+	outage    atomic.Pointer[error] // why the last restart failed
 }
 
 // Run mounts a store and serves it until a signal, an unmount or a permanent failure.
 func Run(ctx context.Context, opt Options) (err error) {
-	s := &supervisor{Options: opt, good: release{args: opt.Args}, reloads: make(chan reloadRequest)}
+	s := &supervisor{Options: opt, good: release{args: opt.Args}, reloads: make(chan reloadRequest), started: time.Now()}
 	if s.installed, err = installedPath(); err == nil {
 		s.good.binary, err = os.Open("/proc/self/exe")
 	}
@@ -80,6 +84,7 @@ func Run(ctx context.Context, opt Options) (err error) {
 	defer func() { err = errors.Join(err, s.keeper.Close()) }()
 	admin := adminapi.NewServer(s.Log)
 	adminapi.Reload.Serve(admin, s.requestReload)
+	adminapi.Outage.Serve(admin, s.describeOutage)
 	if err = admin.ListenAs(ctx, s.Dir, adminapi.Reload.Socket()); err == nil {
 		defer func() { err = errors.Join(err, admin.Close()) }()
 		err = s.Ready()
@@ -184,6 +189,7 @@ func (s *supervisor) restart(backoff *time.Duration) (*worker, error) {
 		case request == nil && slices.Contains(permanent, fault.Of(err)):
 			return nil, err
 		case s.stopping.Err() == nil:
+			s.outage.Store(&err)
 			s.Log.Error("cannot restart the mount's worker; retrying", "err", err)
 		}
 	}
@@ -236,7 +242,8 @@ func (s *supervisor) prepare(r release, standby bool, stop <-chan struct{}) (*wo
 	if s.keeper != nil {
 		c = &s.keeper.Connection
 	}
-	w, err := startWorker(r, Assignment{Dir: s.Dir.Path, Point: s.Point, Standby: standby}, s.Dir.LockFile(), c)
+	a := Assignment{Dir: s.Dir.Path, Point: s.Point, Flags: s.Flags, Timeout: s.Timeout, Started: s.started, Standby: standby}
+	w, err := startWorker(r, a, s.Dir.LockFile(), c)
 	if err != nil {
 		return nil, err
 	}
@@ -269,6 +276,7 @@ func (s *supervisor) start(w *worker, state json.RawMessage, stop <-chan struct{
 		}
 	}
 	s.refuseAt = nil
+	s.outage.Store(nil)
 	w.send(message{Kind: kindServe, Requests: s.keeper.StopRefusing()})
 	if w.binary != s.good.binary {
 		_ = s.good.binary.Close() // only read
