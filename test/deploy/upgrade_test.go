@@ -91,9 +91,11 @@ func TestAnsibleUpgrades(t *testing.T) {
 	if after := s1.invocations() + s2.invocations(); after != before {
 		t.Fatalf("services were restarted:\n%s\nbecame\n%s", before, after)
 	}
-	s.inventory(inventory + `pillarbox_osd_settings={"log-format": "json"}` + "\n" + `pillarbox_mount_settings={"metrics": "127.0.0.1:9310", "cache-dir": "/var/cache/mail"}`)
+	s.inventory(inventory + `pillarbox_osd_settings={"log-format": "json"}` + "\n" + `pillarbox_mount_settings={"metrics": "127.0.0.1:9310", "cache-dir": "/var/cache/mail", "options": "noexec"}`)
 	s.control.run(newCertificate)
-	s.apply("site.yml")
+	if out := s.apply("site.yml"); !strings.Contains(out, "only after a restart of pillarbox-mount") {
+		t.Fatalf("the run does not say that noexec needs a restart:\n%s", tail(out))
+	}
 	rolled := s.expectRolled(0, osd, "pillarbox-s3")
 	s.control.run("openssl s_client -connect mx1:7480 -CAfile /root/s3.crt -verify_return_error </dev/null")
 	for _, h := range []*host{s1, s2, s3} {

@@ -250,6 +250,9 @@ class Planner:
             keys = [key for key in osd.changed_keys() if key in JOIN_SETTINGS]
             if keys and osd.member and osd.old_table:
                 self.plan["notes"].append(f"{osd.member['name']} has already joined; change its {' and '.join(keys)} with 'pillarbox osd crush'")
+        for mount in host.of_kind("mount"):
+            if mount.service["running"] and "options" in mount.changed_keys():
+                self.plan["notes"].append(f"{host.name}: timeout and the kernel's mount options, such as ro, apply only after a restart of {mount.unit}")
 
     def choose_admin(self):
         """Chooses the host that runs admin commands. In a new cluster, it gets the first monitor."""
