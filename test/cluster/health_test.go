@@ -179,7 +179,7 @@ func TestHealthOfFailedOSD(t *testing.T) {
 		dir := filepath.Join(s.point, "example.org/alice")
 		writeRandom(t, harness.Rand(t), dir+"/before", 5000)
 		// From now on every write to a file fails with EFBIG.
-		if err := unix.Prlimit(s.osds[0].Pid(), unix.RLIMIT_FSIZE, &unix.Rlimit{}, nil); err != nil {
+		if err := unix.Prlimit(s.osds[0].WorkerPid(), unix.RLIMIT_FSIZE, &unix.Rlimit{}, nil); err != nil {
 			t.Fatal(err)
 		}
 		if err := writeSynced(dir+"/after", "mail"); err == nil && len(s.osds) == 1 {

@@ -39,7 +39,7 @@ func usageOf(t *testing.T, procs ...*harness.Process) (u usage) {
 		check(t, err)
 		u.written += int64(io.WriteBytes)
 		for line := range strings.Lines(string(sockets)) {
-			if m := bytesReceived.FindStringSubmatch(line); m != nil && strings.Contains(line, fmt.Sprintf(",pid=%d,", p.Pid())) {
+			if m := bytesReceived.FindStringSubmatch(line); m != nil && strings.Contains(line, fmt.Sprintf(",pid=%d,", p.WorkerPid())) {
 				n, err := strconv.ParseInt(m[1], 10, 64)
 				check(t, err)
 				u.received += n
@@ -53,7 +53,7 @@ func usageOf(t *testing.T, procs ...*harness.Process) (u usage) {
 func cpuOf(t *testing.T, procs ...*harness.Process) (cpu time.Duration) {
 	for _, p := range procs {
 		var ts unix.Timespec
-		check(t, unix.ClockGettime(int32(^p.Pid()<<3|2), &ts)) // as clock_getcpuclockid(3)
+		check(t, unix.ClockGettime(int32(^p.WorkerPid()<<3|2), &ts)) // as clock_getcpuclockid(3)
 		cpu += time.Duration(ts.Nano())
 	}
 	return cpu
@@ -71,7 +71,7 @@ func memoryOf(t *testing.T, procs ...*harness.Process) (anonymous, mapped float6
 }
 
 func proc(t *testing.T, p *harness.Process) procfs.Proc {
-	found, err := procfs.NewProc(p.Pid())
+	found, err := procfs.NewProc(p.WorkerPid())
 	check(t, err)
 	return found
 }
