@@ -41,7 +41,12 @@ func Open(dir string, log *slog.Logger) (*Member, error) {
 	if err != nil {
 		return nil, err
 	}
-	mons, err := monrpc.NewClient(conf.Mons, cfg, log)
+	addrs := conf.Mons
+	// A monitor that has joined lists only the earlier ones, which may be gone.
+	if conf.PeerAddr != "" && conf.Addr != "" && !slices.Contains(addrs, conf.Addr) {
+		addrs = append([]string{conf.Addr}, addrs...)
+	}
+	mons, err := monrpc.NewClient(addrs, cfg, log)
 	if err != nil {
 		return nil, fault.Damaged.Errorf("%s: %w", filepath.Join(dir, ConfFile), err)
 	}

@@ -368,8 +368,10 @@ func (c *Client) resume(ctx context.Context, pg uint32, s *stream, w Watchable, 
 		said = len(vols)
 	}
 	if !known && learned {
-		c.watch.lost.Add(1)
-		c.opt.Log.Warn("the lease expired; discarding uncommitted changes", "pg", pg, "osd", s.osd)
+		if len(to.Known(in)) > 0 { // a request about no volume, such as a probe, takes no lease
+			c.watch.lost.Add(1)
+			c.opt.Log.Warn("the lease expired; discarding uncommitted changes", "pg", pg, "osd", s.osd)
+		}
 		c.locks.lose(in)
 		c.loseEarly(pg)
 		to.Void(in, true)

@@ -474,6 +474,7 @@ func TestMonitors(t *testing.T) {
 	}
 	a.Kill()
 	harness.Eventually(c.t, "two of three serve", func() bool { _, err := c.try("set", "noout", "--conf", c.admin); return err == nil })
+	c.run("status", "--conf", c.path("mon.b")) // its directory serves as admin credentials
 	others[0].Kill()
 	if out, err := c.try("unset", "noout", "--conf", c.admin); err == nil || !strings.Contains(err.Error(), "quorum") {
 		t.Errorf("one monitor of three takes a change: %q, %v", out, err)
