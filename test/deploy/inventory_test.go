@@ -10,8 +10,8 @@ import (
 func TestAnsibleRefusesBadInventories(t *testing.T) {
 	harness.Long(t)
 	s := newSite(t)
-	s.inventory("[pillarbox_mon]\ns1")
-	s.refuse("site.yml", "unknown group pillarbox_mon; did you mean pillarbox_mons?", "no host in the group pillarbox_osds")
+	s.inventory("[pillarbox_mon]\ns1\n[pillarbox-mounts]\nmx1")
+	s.refuse("site.yml", "unknown group pillarbox_mon; did you mean pillarbox_mons?", "unknown group pillarbox-mounts", "no host in the group pillarbox_osds")
 
 	inventory, messages := storageHosts+"[pillarbox_mounts]\nkeys\npoint\n[pillarbox_osds]\n", []string{}
 	for _, c := range []struct{ line, want string }{

@@ -126,7 +126,7 @@ def read_settings(values, kind, allowed=()):
     name, settings = f"pillarbox_{kind}_settings", dict(values[kind + "_settings"])
     for key, value in settings.items():
         if not isinstance(key, str) or not re.fullmatch(r"[a-z0-9-]+", key):
-            raise Invalid(f"{name}: {key!r} is not a setting; use the long option without dashes in front, such as log-format")
+            raise Invalid(f"{name}: {key!r} is not a setting; write the long option as in log-format: in lower case, with - between words and none in front")
         if key in MANAGED and key not in allowed:
             raise Invalid(f"{name}: the playbook sets {key} itself")
         if not all(isinstance(item, (str, int, float)) for item in (value if isinstance(value, list) else [value])):
@@ -277,7 +277,7 @@ def read_cluster(values_by_host):
 
 
 def check_groups(groups):
-    errors = [unknown("group", name, GROUPS) for name in groups if name.startswith("pillarbox_") and name not in GROUPS]
+    errors = [unknown("group", name, GROUPS) for name in groups if name.lower().startswith(("pillarbox_", "pillarbox-")) and name not in GROUPS]
     errors += [f"the inventory has no host in the group {name}" for name in GROUPS[:2] if not groups.get(name)]
     if len(groups.get("pillarbox_shippers", [])) > 1:
         errors.append("pillarbox_shippers can have only one host")
