@@ -10,6 +10,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"strings"
 	"testing"
 
 	"pillarbox/objstore"
@@ -82,6 +83,9 @@ func (h *host) bodies() map[string][]byte {
 		b := make([]byte, o.Size)
 		err := h.pool.Get(h.Context(), o.Name, 0, b)
 		if errors.Is(err, objstore.NotFound) { // it was removed since
+			return nil
+		}
+		if strings.HasSuffix(o.Name, "/manifest") && errors.Is(err, objstore.Corrupt) { // a shorter one has replaced it
 			return nil
 		}
 		if bytes.Contains(append(b, o.Name...), []byte(secret)) || bytes.Contains(b, []byte("Subject:")) || bytes.Contains(b, []byte("example.org")) {
