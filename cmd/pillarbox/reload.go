@@ -57,6 +57,11 @@ func reload(c *cli.Context) error {
 		return fmt.Errorf("reload %s: %w", point, err)
 	}
 	r := result.Report
+	if r.Warning != "" {
+		if err := warn(c.App.ErrWriter, r.Warning); err != nil {
+			return err
+		}
+	}
 	return show(c, r, func(w io.Writer) error {
 		_, err := fmt.Fprintf(w, "%s now runs %s, version %s (was %s); calls waited %.2f s\n",
 			terminal.Quote(r.Mountpoint), terminal.Quote(r.Binary), terminal.Escape(r.Version), terminal.Escape(r.OldVersion), r.Pause)

@@ -24,11 +24,13 @@ func TestReloadBackgroundMountWithRelativePaths(t *testing.T) {
 	if _, stderr := expect(t, exitFailure, "reload", "--binary", "keys", point); !strings.Contains(stderr, "permission denied") {
 		t.Errorf("reload with a file that is not a program: %s", stderr)
 	}
-	for line, want := range map[string]string{"bogus = 1": "settings:4: unknown key", "options = 'ro'": "cannot change ro"} {
-		write(t, "settings", settings+line)
-		if _, stderr := expect(t, exitFailure, "reload", point); !strings.Contains(stderr, want) {
-			t.Errorf("reload with %s: %s", line, stderr)
-		}
+	write(t, "settings", settings+"bogus = 1")
+	if _, stderr := expect(t, exitFailure, "reload", point); !strings.Contains(stderr, "settings:4: unknown key") {
+		t.Errorf("reload with an unknown key: %s", stderr)
+	}
+	write(t, "settings", settings+"options = 'noexec'")
+	if _, stderr := expect(t, exitOK, "reload", point); !strings.Contains(stderr, "only at the next mount") {
+		t.Errorf("reload with noexec: %q", stderr)
 	}
 	if got := read(t, name); got != "hello" {
 		t.Errorf("read %q", got)
@@ -39,7 +41,7 @@ func TestReloadBackgroundMountWithRelativePaths(t *testing.T) {
 	if left, _ := filepath.Glob(filepath.Join(data, "*.sock")); len(left) > 0 {
 		t.Errorf("sockets remain: %v", left)
 	}
-	if log, err := os.ReadFile(filepath.Join(data, "log/pillarbox.log")); err != nil || strings.Count(string(log), "msg=serving") != 2 {
+	if log, err := os.ReadFile(filepath.Join(data, "log/pillarbox.log")); err != nil || strings.Count(string(log), "msg=reloaded") != 2 {
 		t.Errorf("the log (%v):\n%s", err, log)
 	}
 }

@@ -66,4 +66,5 @@ type ReloadReport struct {
 	Version    string  `json:"version"`
 	WorkerPid  int     `json:"worker_pid"`
 	Pause      float64 `json:"pause_seconds"` // for which no request was served
+	Warning    string  `json:"warning,omitempty"`
 }

@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -11,7 +12,6 @@ import (
 	"pillarbox/cachefs/stack"
 	"pillarbox/cmd/internal/supervisor"
 	"pillarbox/fusefs"
-	"pillarbox/objstore/fault"
 	"pillarbox/objstore/seal"
 )
 
@@ -72,7 +72,11 @@ func (m *mount) takeOver(ctx context.Context, signals <-chan os.Signal) error {
 	if err := m.preflight(ctx); err != nil {
 		return err
 	}
-	state, err := m.link.Prepared(m.opt.WorkerArgs)
+	var warning string
+	if m.opt.Flags != m.link.Flags || cmp.Or(m.opt.Timeout, defaultTimeout) != m.link.Timeout {
+		warning = "changes of ro, noexec, suid, dev and timeout take full effect only at the next mount"
+	}
+	state, err := m.link.Prepared(m.opt.WorkerArgs, warning)
 	if err != nil {
 		return err
 	}
@@ -105,10 +109,6 @@ func (m *mount) takeOver(ctx context.Context, signals <-chan os.Signal) error {
 func (m *mount) preflight(ctx context.Context) error {
 	if err := m.findDir(); err != nil {
 		return err
-	}
-	// The default may differ between releases, so only a given timeout is compared.
-	if m.opt.Flags != m.link.Flags || m.opt.Timeout != 0 && m.opt.Timeout != m.link.Timeout {
-		return fault.Usage.Errorf("a reload cannot change ro, noexec, suid, dev or timeout; restore them, or unmount and mount again")
 	}
 	if err := m.link.Connection.Check(m.fuseOptions(ctx)); err != nil || !m.link.Standby {
 		return err

@@ -84,7 +84,7 @@ func (m *mount) mount(ctx context.Context, signals <-chan os.Signal) (err error)
 	if err := m.findDir(); err != nil {
 		return err
 	}
-	if _, err := m.link.Prepared(m.opt.WorkerArgs); err != nil {
+	if _, err := m.link.Prepared(m.opt.WorkerArgs, ""); err != nil {
 		return err
 	}
 	if m.Store, err = openUntilSignal(ctx, m.home, m.opt, signals); err != nil {

@@ -71,9 +71,10 @@ func (l *Link) call(request message, response kind) (message, error) {
 }
 
 // Prepared reports that the worker's checks have passed, and returns when it may open the
-// store. Args would start the same worker again. State is the previous worker's, or nil.
-func (l *Link) Prepared(args []string) (state json.RawMessage, _ error) {
-	m, err := l.call(message{Kind: kindPrepared, Version: version.String(), Args: args}, kindStart)
+// store. Args would start the same worker again. A warning is for the user of a reload.
+// State is the previous worker's, or nil.
+func (l *Link) Prepared(args []string, warning string) (state json.RawMessage, _ error) {
+	m, err := l.call(message{Kind: kindPrepared, Version: version.String(), Args: args, Warning: warning}, kindStart)
 	return m.State, err
 }
 

@@ -34,7 +34,7 @@ type kind string
 // The messages, in the order of a worker's life. The arrow points to the supervisor or away from it.
 const (
 	kindAssign   kind = "assign"   // -> Assignment
-	kindPrepared kind = "prepared" // <- Version, Args
+	kindPrepared kind = "prepared" // <- Version, Args, Warning
 	kindStart    kind = "start"    // -> State, unless the previous worker crashed
 	kindReady    kind = "ready"    // <- after the first mount: Terms, with the descriptors
 	kindServe    kind = "serve"    // -> Requests
@@ -50,6 +50,7 @@ type message struct {
 	Assignment *Assignment     `json:"assignment,omitempty"`
 	Version    string          `json:"version,omitempty"`
 	Args       []string        `json:"args,omitempty"`
+	Warning    string          `json:"warning,omitempty"`
 	State      json.RawMessage `json:"state,omitempty"`
 	Terms      *fusefs.Terms   `json:"terms,omitempty"`
 	Requests   [][]byte        `json:"requests,omitempty"`

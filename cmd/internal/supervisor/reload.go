@@ -92,7 +92,7 @@ func (s *supervisor) answer(request reloadRequest, w *worker, report adminapi.Re
 	if err != nil {
 		s.Log.Error("reload failed", "binary", request.binary, "err", err)
 	} else {
-		report.Version, report.WorkerPid = w.version, w.process.Pid
+		report.Version, report.WorkerPid, report.Warning = w.version, w.process.Pid, w.warning
 		s.Log.Info("reloaded", "version", w.version, "worker", w.process.Pid, "pause", time.Duration(report.Pause*float64(time.Second)).Round(time.Millisecond))
 	}
 	request.reply <- adminapi.ReloadResult{Report: report, Failure: adminapi.FailureOf(err)}

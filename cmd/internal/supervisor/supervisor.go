@@ -250,7 +250,7 @@ func (s *supervisor) prepare(r release, standby bool, stop <-chan struct{}) (*wo
 	w.killAfter(prepareTimeout)
 	defer w.spare()
 	m, err := s.expect(w, kindPrepared, stop)
-	w.args, w.version = m.Args, m.Version
+	w.args, w.version, w.warning = m.Args, m.Version, m.Warning
 	return w, err
 }
 

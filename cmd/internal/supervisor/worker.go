@@ -47,6 +47,7 @@ type worker struct {
 	process  *os.Process
 	channel  *channel
 	messages chan message // closed when the process has exited
+	warning  string
 	served   bool
 	deadline *time.Timer
 	overdue  atomic.Int64 // the time limit that it was killed for
