@@ -12,6 +12,7 @@ import (
 	"pillarbox/cachefs/stack"
 	"pillarbox/cmd/internal/supervisor"
 	"pillarbox/fusefs"
+	"pillarbox/objstore"
 	"pillarbox/objstore/seal"
 )
 
@@ -102,10 +103,22 @@ func (m *mount) takeOver(ctx context.Context, signals <-chan os.Signal) error {
 	if err := m.fuse.Resume(requests...); err != nil {
 		return fmt.Errorf("%w: %w", supervisor.ErrRestart, err)
 	}
+	_ = m.link.Serving(m.enableEncryption(ctx)) // fails only if the supervisor has died
 	return nil
 }
 
-// preflight checks what it can while the previous worker still serves.
+// enableEncryption changes the store, so it must wait until the reload cannot be undone.
+func (m *mount) enableEncryption(ctx context.Context) error {
+	if !m.opt.Encrypt {
+		return nil
+	}
+	if err := m.Store.Store.Encrypt(ctx); err != nil {
+		return fmt.Errorf("cannot enable encryption: %w", err)
+	}
+	return nil
+}
+
+// preflight checks what it can while the previous worker still serves. It changes nothing.
 func (m *mount) preflight(ctx context.Context) error {
 	if err := m.findDir(); err != nil {
 		return err
@@ -126,9 +139,12 @@ func (m *mount) preflight(ctx context.Context) error {
 		return err
 	}
 	if m.opt.Encrypt {
-		err = s.Store.Encrypt(ctx)
+		_, err = s.Store.GetXattr(ctx, objstore.VolumeRoot(objstore.RootVolume), seal.PolicyAttr)
+		if err != nil && !errors.Is(err, objstore.NoAttr) {
+			return errors.Join(fmt.Errorf("cannot enable encryption: %w", err), s.Close())
+		}
 	}
-	return errors.Join(err, s.Close())
+	return s.Close()
 }
 
 func (m *mount) reopen(ctx context.Context, h handover, signals <-chan os.Signal) (err error) {
@@ -136,11 +152,12 @@ func (m *mount) reopen(ctx context.Context, h handover, signals <-chan os.Signal
 		return err
 	}
 	opt := m.opt
+	opt.Encrypt = false // see enableEncryption
 	if opt.openInodes, err = m.link.Connection.OpenInodes(); err != nil {
 		return err
 	}
-	if h.Store != nil && h.Store.Session != nil {
-		opt.Stack.Resume, opt.Encrypt = h.Store.Session, false
+	if h.Store != nil {
+		opt.Stack.Resume = h.Store.Session
 	}
 	m.Store, err = openUntilSignal(ctx, m.home, opt, signals)
 	return err

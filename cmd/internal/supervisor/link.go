@@ -89,6 +89,9 @@ func (l *Link) Ready(c *fusefs.Connection) (requests [][]byte, _ error) {
 	return m.Requests, err
 }
 
+// Serving ends a takeover. The error names a setting that the worker could not apply.
+func (l *Link) Serving(unapplied error) error { return l.channel.send(failure(kindServing, unapplied)) }
+
 // HandOver receives a value when the worker must pause and pass on its state, or Refuse.
 func (l *Link) HandOver() <-chan message { return l.messages }
 

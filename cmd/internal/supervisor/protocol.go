@@ -38,6 +38,7 @@ const (
 	kindStart    kind = "start"    // -> State, unless the previous worker crashed
 	kindReady    kind = "ready"    // <- after the first mount: Terms, with the descriptors
 	kindServe    kind = "serve"    // -> Requests
+	kindServing  kind = "serving"  // <- except after the first mount: Error, if a setting could not be applied
 	kindHandOver kind = "handover" // ->
 	kindRefused  kind = "refused"  // <- Error; the worker still serves
 	kindPaused   kind = "paused"   // <- Since

@@ -15,6 +15,8 @@ import (
 // prepareTimeout bounds a worker's checks, which may have to reach a cluster.
 const prepareTimeout = 45 * time.Second
 
+var errStopping = errors.New("the mount is stopping")
+
 type reloadRequest struct {
 	binary string
 	reply  chan<- adminapi.ReloadResult // has room for the result
@@ -27,7 +29,7 @@ func (s *supervisor) requestReload(ctx context.Context, r adminapi.ReloadRequest
 	case s.reloads <- reloadRequest{cmp.Or(r.Binary, s.installed), reply}:
 		return <-reply, nil
 	case <-s.stopping.Done():
-		return adminapi.ReloadResult{}, errors.New("the mount is stopping")
+		return adminapi.ReloadResult{}, errStopping
 	case <-ctx.Done():
 		return adminapi.ReloadResult{}, context.Cause(ctx)
 	}
@@ -36,7 +38,7 @@ func (s *supervisor) requestReload(ctx context.Context, r adminapi.ReloadRequest
 // describeOutage serves the admin route.
 func (s *supervisor) describeOutage(context.Context, adminapi.None) (string, error) {
 	if s.stopping.Err() != nil {
-		return "the mount is stopping", nil
+		return errStopping.Error(), nil
 	}
 	if err := s.outage.Load(); err != nil {
 		return "its worker crashed and cannot be restarted: " + terminal.OneLine(*err), nil
@@ -89,6 +91,9 @@ func (s *supervisor) withBinary(request reloadRequest, fn func(release) error) e
 }
 
 func (s *supervisor) answer(request reloadRequest, w *worker, report adminapi.ReloadReport, err error) {
+	if err == nil && w.unapplied != nil {
+		err = fmt.Errorf("version %s serves with the other new settings, but %w; remove the cause and reload again", w.version, w.unapplied)
+	}
 	if err != nil {
 		s.Log.Error("reload failed", "binary", request.binary, "err", err)
 	} else {
@@ -123,7 +128,7 @@ func (s *supervisor) replace(old *worker, r release, report *adminapi.ReloadRepo
 
 	next.killAfter(s.Takeover)
 	if err = s.start(next, passed.State, nil); err == nil {
-		report.Pause = time.Since(paused.Since).Seconds()
+		report.Pause = next.served.Sub(paused.Since).Seconds()
 		return next, nil
 	}
 	err = fmt.Errorf("the new worker cannot take over: %w", err)

@@ -59,6 +59,7 @@ type supervisor struct {
 	good      release // of the last worker that served
 	keeper    *fusefs.Keeper
 	stopping  context.Context
+	stop      context.CancelFunc
 	reloads   chan reloadRequest
 	refuseAt  <-chan time.Time // nil while a worker serves
 	started   time.Time
@@ -86,7 +87,10 @@ func Run(ctx context.Context, opt Options) (err error) {
 	adminapi.Reload.Serve(admin, s.requestReload)
 	adminapi.Outage.Serve(admin, s.describeOutage)
 	if err = admin.ListenAs(ctx, s.Dir, adminapi.Reload.Socket()); err == nil {
-		defer func() { err = errors.Join(err, admin.Close()) }()
+		defer func() {
+			s.stop() // answers the reload requests that wait
+			err = errors.Join(err, admin.Close())
+		}()
 		err = s.Ready()
 	}
 	if err != nil {
@@ -99,14 +103,13 @@ func Run(ctx context.Context, opt Options) (err error) {
 
 // handleSignals ends s.stopping at the first signal, and the process at the second.
 func (s *supervisor) handleSignals(ctx context.Context) (done func()) {
-	var stop context.CancelFunc
-	s.stopping, stop = context.WithCancel(ctx)
+	s.stopping, s.stop = context.WithCancel(ctx)
 	signal.Ignore(unix.SIGPIPE) // mail must not stop when the reader of the output exits
 	signals := make(chan os.Signal, 2)
 	signal.Notify(signals, unix.SIGINT, unix.SIGTERM, unix.SIGHUP)
 	go func() {
 		<-signals
-		stop()
+		s.stop()
 		if sig, ok := <-signals; ok {
 			s.Log.Error("second signal received, exiting immediately; unsynced changes may be lost", "signal", sig.String())
 			s.detach()
@@ -174,6 +177,9 @@ func (s *supervisor) restart(backoff *time.Duration) (*worker, error) {
 		if s.stopping.Err() != nil || s.keeper.Unmounted() {
 			s.Log.Warn("stopping without a worker; the next start replays the log", "mountpoint", s.Point)
 			s.detach()
+			if request != nil {
+				s.answer(*request, nil, adminapi.ReloadReport{}, errStopping)
+			}
 			return nil, nil
 		}
 		var w *worker
@@ -219,7 +225,7 @@ func (s *supervisor) armRefusal() {
 }
 
 func (s *supervisor) refuse() {
-	s.Log.Error("the mount has no worker; calls fail with a temporary error until one serves", "mountpoint", s.Point)
+	s.Log.Error("the mount has no worker; file operations fail with a temporary error until one serves", "mountpoint", s.Point)
 	s.keeper.Refuse()
 }
 
@@ -262,8 +268,9 @@ func (s *supervisor) start(w *worker, state json.RawMessage, stop <-chan struct{
 		return err
 	}
 	w.spare()
-	w.served = true
-	if s.keeper == nil {
+	w.served = time.Now()
+	first := s.keeper == nil
+	if first {
 		if m.Terms == nil || len(m.files) != 2 {
 			err = errors.New("the worker sent no FUSE connection")
 		} else {
@@ -282,7 +289,19 @@ func (s *supervisor) start(w *worker, state json.RawMessage, stop <-chan struct{
 		_ = s.good.binary.Close() // only read
 	}
 	s.good = w.release
+	if !first {
+		s.awaitServing(w)
+	}
 	return nil
+}
+
+// awaitServing waits until a worker has applied the settings that change the store. If the
+// worker exits instead, the next receive reports that.
+func (s *supervisor) awaitServing(w *worker) {
+	m, _ := s.expect(w, kindServing, s.stopping.Done())
+	if w.unapplied = m.err(); w.unapplied != nil {
+		s.Log.Error("the worker serves without one of its settings; remove the cause and reload", "err", w.unapplied)
+	}
 }
 
 // expect returns the worker's next message, which must be of a kind. After an error the worker has exited.
@@ -321,7 +340,7 @@ func (s *supervisor) receive(w *worker, stop <-chan struct{}, reloads <-chan rel
 		case <-s.refuseAt:
 			s.refuse()
 		case <-check.C:
-			if w.served && w.dying() {
+			if !w.served.IsZero() && w.dying() {
 				if dying++; dying == 2 {
 					s.release()
 				}

@@ -33,7 +33,7 @@ func installedPath() (string, error) {
 	if err != nil {
 		return "", err
 	}
-	if path, err := exec.LookPath(os.Args[0]); err == nil && filepath.Base(path) != "mount.pillarbox" {
+	if path, err := exec.LookPath(os.Args[0]); err == nil {
 		if found, err := os.Stat(path); err == nil && os.SameFile(found, running) {
 			return filepath.Abs(path)
 		}
@@ -44,14 +44,15 @@ func installedPath() (string, error) {
 // worker is the process that opens the store and serves the mount.
 type worker struct {
 	release
-	process  *os.Process
-	channel  *channel
-	messages chan message // closed when the process has exited
-	warning  string
-	served   bool
-	deadline *time.Timer
-	overdue  atomic.Int64 // the time limit that it was killed for
-	ended    atomic.Bool
+	process   *os.Process
+	channel   *channel
+	messages  chan message // closed when the process has exited
+	warning   string
+	served    time.Time // when it was told to serve
+	unapplied error     // a setting that it serves without
+	deadline  *time.Timer
+	overdue   atomic.Int64 // the time limit that it was killed for
+	ended     atomic.Bool
 
 	// Valid once messages is closed.
 	crashed bool
