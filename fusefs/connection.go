@@ -29,6 +29,16 @@ type Terms struct {
 // Close closes the descriptors. The kernel aborts the mount when the last one is closed.
 func (c *Connection) Close() error { return errors.Join(c.Device.Close(), c.Journal.Close()) }
 
+// MountFlags returns the flags of mount(2) for ReadOnly, Suid, Dev and NoExec.
+func (o Options) MountFlags() (flags uintptr) {
+	for flag, set := range map[uintptr]bool{unix.MS_RDONLY: o.ReadOnly, unix.MS_NOSUID: !o.Suid, unix.MS_NODEV: !o.Dev, unix.MS_NOEXEC: o.NoExec} {
+		if set {
+			flags |= flag
+		}
+	}
+	return flags
+}
+
 // connect mounts the file system and answers the kernel's INIT request.
 func connect(point string, o Options) (_ *Connection, err error) {
 	fd, err := unix.Open("/dev/fuse", unix.O_RDWR|unix.O_CLOEXEC, 0)
@@ -39,16 +49,10 @@ func connect(point string, o Options) (_ *Connection, err error) {
 	if c.Journal, err = createJournal(); err != nil {
 		return nil, errors.Join(err, c.Device.Close())
 	}
-	var flags uintptr
-	for flag, set := range map[uintptr]bool{unix.MS_RDONLY: o.ReadOnly, unix.MS_NOSUID: !o.Suid, unix.MS_NODEV: !o.Dev, unix.MS_NOEXEC: o.NoExec} {
-		if set {
-			flags |= flag
-		}
-	}
 	// With default_permissions the kernel checks access, including supplementary groups.
 	data := fmt.Sprintf("fd=%d,rootmode=%o,user_id=%d,group_id=%d,max_read=%d,default_permissions,allow_other",
 		fd, unix.S_IFDIR, os.Geteuid(), os.Getegid(), maxWrite)
-	if err := unix.Mount(o.Source, point, "fuse."+fsType, flags, data); err != nil {
+	if err := unix.Mount(o.Source, point, "fuse."+fsType, o.MountFlags(), data); err != nil {
 		return nil, errors.Join(err, c.Close())
 	}
 	if err = c.negotiate(o); err == nil {

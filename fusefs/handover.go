@@ -66,7 +66,6 @@ func Attach(point string, fs *cachefs.FS, o Options, c *Connection, state *State
 	if m.crashed = state == nil; m.crashed {
 		r.handles.journal.recordCrash()
 	}
-	m.crashes = r.handles.journal.crashes
 	if r.shared {
 		r.shown.unknownUntil = time.Now().Add(r.dirTimeout + onTheWay)
 	}
@@ -114,7 +113,7 @@ func (r *raw) reopenFiles() error {
 }
 
 // Crashes returns how often the mount's process has crashed.
-func (m *Mounted) Crashes() uint32 { return m.crashes }
+func (m *Mounted) Crashes() uint32 { return m.raw.handles.journal.crashes }
 
 // Resume serves a paused mount. It first executes the given requests, which another
 // process has read from the device.

@@ -87,7 +87,6 @@ type Mounted struct {
 	runs     []*run   // the last one serves, unless the mount is paused
 	requests [][]byte // for the next run
 	crashed  bool     // Resume must recover
-	crashes  uint32
 	ending   sync.Once
 }
 

@@ -15,6 +15,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"pillarbox/fusefs"
 	"pillarbox/objstore/fault"
 )
 
@@ -140,12 +141,7 @@ func Remount(point string, f Flags, dryRun bool) error {
 	if dryRun {
 		return nil
 	}
-	flags := uintptr(unix.MS_REMOUNT)
-	for flag, set := range map[uintptr]bool{unix.MS_RDONLY: f.ReadOnly, unix.MS_NOSUID: !f.Suid, unix.MS_NODEV: !f.Dev, unix.MS_NOEXEC: f.NoExec} {
-		if set {
-			flags |= flag
-		}
-	}
+	flags := unix.MS_REMOUNT | fusefs.Options{ReadOnly: f.ReadOnly, Suid: f.Suid, Dev: f.Dev, NoExec: f.NoExec}.MountFlags()
 	switch err := unix.Mount("", point, "", flags, ""); {
 	case errors.Is(err, unix.EBUSY):
 		return fault.MountFailed.Errorf("remount %s read-only: files in it are open for writing", point)
