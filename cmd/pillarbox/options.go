@@ -59,11 +59,11 @@ type setting struct {
 // absolute returns the value with a file name made absolute, for a process in another directory.
 func (s setting) absolute() string {
 	prefix, path := "", s.value
-	switch s.key() {
-	case "pool":
+	switch placeholder(s.flag) {
+	case "NAME=FILE":
 		name, file, _ := strings.Cut(s.value, "=")
 		prefix, path = name+"=", file
-	case "key-file", "cache-dir", "s3-access-log", "s3-tls-cert", "s3-tls-key":
+	case "DIR", "FILE":
 	default:
 		return s.value
 	}

@@ -53,3 +53,17 @@ func TestOptionPrecedence(t *testing.T) {
 		t.Errorf("%+v, %v", o, err)
 	}
 }
+
+func TestPathOptionsBecomeAbsolute(t *testing.T) {
+	t.Chdir("/")
+	var got []string
+	for _, p := range allMountOptions() {
+		if value := (setting{&p, "a=b"}).absolute(); value != "a=b" {
+			got = append(got, p.key()+":"+value)
+		}
+	}
+	want := "data:/a=b conf:/a=b key-file:/a=b pool:a=/b cache-dir:/a=b s3-access-log:/a=b s3-tls-cert:/a=b s3-tls-key:/a=b"
+	if strings.Join(got, " ") != want {
+		t.Errorf("got %s, want %s", got, want)
+	}
+}
