@@ -53,21 +53,29 @@ func upCommand() *cli.Command {
 	}
 }
 
-func greet(w io.Writer, opt *upOptions, info *datadir.Info) error {
+// banner announces a mount. Only a terminal gets the hints.
+func banner(opt *upOptions, info *datadir.Info, interactive bool) string {
 	point, data := shellQuote(opt.Point), shellQuote(opt.Data)
-	if info == nil {
-		_, err := fmt.Fprintf(w, "Pillarbox is up: the cluster's mail is in %s. Ctrl-C flushes, unmounts and exits.\n", point)
-		return err
-	}
-	_, err := fmt.Fprintf(w, `Pillarbox is up: the mail lives in %[1]s
-(store %[2]s in %[3]s; accounts are directories %[4]d levels deep)
+	text := fmt.Sprintf("Pillarbox is up: the cluster's mail is in %s.", point)
+	hints := " "
+	if info != nil {
+		text = fmt.Sprintf("Pillarbox is up: the mail lives in %s\n(store %s in %s; accounts are directories %d levels deep)", point, info.FSID, data, info.VolumeDepth)
+		hints = fmt.Sprintf(`
 
 Try next, in another terminal:
   mkdir -p %[1]s/example.org/alice/Maildir/new %[1]s/example.org/alice/Maildir/cur %[1]s/example.org/alice/Maildir/tmp
-  pillarbox status --data %[3]s
+  pillarbox status --data %[2]s
   pillarbox bench %[1]s
-then point Postfix and Dovecot at it. Ctrl-C flushes, unmounts and exits.
-`, point, info.FSID, data, info.VolumeDepth)
+then point Postfix and Dovecot at it. `, point, data)
+	}
+	if !interactive {
+		return text
+	}
+	return text + hints + "Ctrl-C flushes, unmounts and exits."
+}
+
+func greet(w io.Writer, opt *upOptions, info *datadir.Info) error {
+	_, err := fmt.Fprintln(w, banner(opt, info, isTerminal(w)))
 	if errors.Is(err, unix.EPIPE) {
 		return nil // whoever read our output has gone; the mail is served all the same
 	}
