@@ -62,14 +62,14 @@ func mountCommand() *cli.Command {
 			if opt.Data != "" && missing != nil {
 				fmt.Fprintf(c.App.ErrWriter, "pillarbox: created a new, empty store in %s\n", terminal.Quote(opt.Data))
 			}
-			return errors.Join(noteMissingFlags(c, opt), noteCache(c, opt))
+			return errors.Join(noteMissingFlags(c, opt.Point), noteCache(c, opt))
 		},
 	}
 }
 
 // noteMissingFlags prints the health checks that a forgotten flag causes.
-func noteMissingFlags(c *cli.Context, opt *upOptions) error {
-	st, err := adminapi.Health.Call(c.Context, adminapi.Mount(opt.Point), adminapi.None{})
+func noteMissingFlags(c *cli.Context, point string) error {
+	st, err := adminapi.Health.Call(c.Context, adminapi.Mount(point), adminapi.None{})
 	if err != nil {
 		return warn(c.App.ErrWriter, "mounted, but the health is unknown: "+terminal.OneLine(err))
 	}

@@ -21,8 +21,9 @@ func reloadCommand() *cli.Command {
 		Name:      "reload",
 		Usage:     "replace a mount's process with the installed binary, without unmounting",
 		ArgsUsage: "MOUNTPOINT",
-		Description: "Open files, mappings, locks, inotify watches and bind mounts stay valid. Calls wait during a short pause. " +
-			"If the new binary cannot take over, the old one continues and the command exits with 1.",
+		Description: "Open files, mappings, locks, inotify watches and bind mounts stay valid. File operations wait during a short pause. " +
+			"If the new binary cannot take over, the old one continues and the command exits with 1. " +
+			"If the file given with --settings is invalid, the command reloads nothing and exits with 2.",
 		Flags: []cli.Flag{
 			&cli.StringFlag{Name: "binary", Usage: "run this `FILE` (default: the path that the mount was started from)"},
 			&cli.StringFlag{Name: "settings", Usage: "take MOUNTPOINT from the table [" + mountTable + "] of the settings `FILE`"},
@@ -62,8 +63,11 @@ func reload(c *cli.Context) error {
 			return err
 		}
 	}
+	if err := noteMissingFlags(c, point); err != nil {
+		return err
+	}
 	return show(c, r, func(w io.Writer) error {
-		_, err := fmt.Fprintf(w, "%s now runs %s, version %s (was %s); calls waited %.2f s\n",
+		_, err := fmt.Fprintf(w, "%s now runs %s, version %s (was %s); file operations waited %.2f s\n",
 			terminal.Quote(r.Mountpoint), terminal.Quote(r.Binary), terminal.Escape(r.Version), terminal.Escape(r.OldVersion), r.Pause)
 		return err
 	})
