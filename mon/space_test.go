@@ -49,13 +49,20 @@ func TestHistoryIsBounded(t *testing.T) {
 	const valueBytes = 512 << 10
 	m := open(t, t.TempDir())
 	large := strings.Repeat("x", valueBytes)
-	for range harness.Scale(5, 200) * minHistory / valueBytes {
+	db := m.etcd.Server.Backend()
+	for i := range harness.Scale(5, 12) * minHistory / valueBytes {
 		_, err := m.Update(t.Context(), func(cm *objstore.Map) error { cm.OSDs[0].Rack = large; return nil })
 		must(t, err)
+		if size := db.Size(); size > 4*minHistory {
+			t.Fatalf("%d map changes grew the database to %d bytes", i+1, size)
+		}
 	}
-	if size := m.etcd.Server.Backend().Size(); size > 4*minHistory {
-		t.Errorf("map changes grew the database to %d bytes", size)
-	}
+	// A slow leak would stay below that limit, so check what survives a compaction.
+	must(t, m.compact(t.Context()))
+	harness.Eventually(t, "only the current map remains", func() bool {
+		db.ForceCommit() // releases the freed pages
+		return db.SizeInUse() < 2*valueBytes
+	})
 
 	m = open(t, t.TempDir())
 	beats, err := m.BeginBeats(t.Context(), 0)
