@@ -22,7 +22,8 @@ const (
 	BackfillFormat = 6 // a ratio of those too full for recovery
 	GrowthFormat   = 7 // a pool has split its placement groups, or has a device class
 	PolicyFormat   = 8 // volumes may hold trash or quotas
-	MapFormat      = PolicyFormat
+	DenseFormat    = 9 // OSDs store small bodies densely; there may be compression and tier rules
+	MapFormat      = DenseFormat
 )
 
 // PoolKind says what a pool holds.
@@ -147,6 +148,8 @@ type Map struct {
 	Balancer    Balancer   `json:"balancer,omitzero"`
 	Trash       TrashRules `json:"trash,omitempty"`
 
+	Compression Compression `json:"compression,omitzero"`
+
 	placed atomic.Pointer[placement]
 }
 
@@ -155,7 +158,7 @@ func (m *Map) Clone() *Map {
 	c := &Map{FSID: m.FSID, Epoch: m.Epoch, Format: m.Format, VolumeDepth: m.VolumeDepth, Founder: m.Founder}
 	c.Mons, c.OSDs, c.Pools, c.Flags = slices.Clone(m.Mons), slices.Clone(m.OSDs), slices.Clone(m.Pools), slices.Clone(m.Flags)
 	c.Rules, c.Ratios, c.Balancer = slices.Clone(m.Rules), m.Ratios, m.Balancer
-	c.Trash = slices.Clone(m.Trash)
+	c.Trash, c.Compression = slices.Clone(m.Trash), m.Compression
 	for i := range c.Pools {
 		p := &c.Pools[i]
 		p.Upmaps, p.Leaders = slices.Clone(p.Upmaps), maps.Clone(p.Leaders)
@@ -234,6 +237,9 @@ func (m *Map) fault() string {
 	if why := m.Trash.fault(); why != "" {
 		return why
 	}
+	if why := m.Compression.fault(); why != "" {
+		return why
+	}
 	return m.ruleFault()
 }
 
@@ -265,6 +271,9 @@ func (m *Map) NeededFormat() int {
 	}
 	if len(m.Trash) > 0 {
 		needed = max(needed, PolicyFormat)
+	}
+	if m.Compression.Mode != CompressionUnset {
+		needed = max(needed, DenseFormat)
 	}
 	return needed
 }
