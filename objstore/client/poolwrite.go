@@ -22,11 +22,7 @@ func (c *Client) NewChunk(ctx context.Context, ino objstore.Ino, index uint32) (
 	if err != nil {
 		return objstore.ChunkID{}, err
 	}
-	n := c.chunks.Add(1)
-	if n > objstore.MaxChunkCount {
-		return objstore.ChunkID{}, fmt.Errorf("session %d has used up its chunk numbers; mount again: %w", c.session.ID, objstore.NoSpace)
-	}
-	return objstore.ChunkID{Ino: ino, Index: index, Version: objstore.PooledVersion(pool, c.session.ID, n)}, nil
+	return c.NewChunkIn(pool, ino, index)
 }
 
 // ChunkSize implements objstore.Store.

@@ -1,0 +1,17 @@
+package client
+
+import (
+	"fmt"
+
+	"pillarbox/objstore"
+)
+
+// NewChunkIn names a new chunk in the given data pool, whatever pool the inode's
+// directory is assigned to.
+func (c *Client) NewChunkIn(pool int, ino objstore.Ino, index uint32) (objstore.ChunkID, error) {
+	n := c.chunks.Add(1)
+	if n > objstore.MaxChunkCount {
+		return objstore.ChunkID{}, fmt.Errorf("session %d has used up its chunk numbers; mount again: %w", c.session.ID, objstore.NoSpace)
+	}
+	return objstore.ChunkID{Ino: ino, Index: index, Version: objstore.PooledVersion(pool, c.session.ID, n)}, nil
+}
