@@ -19,6 +19,7 @@ import (
 	"sync"
 
 	"pillarbox/objstore"
+	"pillarbox/objstore/chunkmove"
 )
 
 // Options say what is to be moved. All but Workers and Progress must be set.
@@ -60,19 +61,12 @@ const maxFailures = 100
 // run is one Run. mu guards what workers share.
 type run struct {
 	opt   Options
-	locks [64]sync.Mutex // of a chunk that is being moved, by its id; before mu
+	mover chunkmove.Mover
 
 	mu    sync.Mutex
 	rep   Report
 	total int64
-	again bool                        // something changed while it was being moved
-	moved map[objstore.ChunkID]copied // chunks that other files name, too
-}
-
-// copied is a chunk that was stored in place of another.
-type copied struct {
-	to objstore.ChunkID
-	n  uint32 // bytes in it
+	again bool // something changed while it was being moved
 }
 
 // Check says why bodies below a directory cannot go to the pool. NotPermitted:
