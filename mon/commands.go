@@ -68,6 +68,12 @@ var commands = []command{
 	{[]string{"balancer", "status"}, 0, 0, (*Monitor).cmdBalancerStatus},
 	{[]string{"balancer", "on"}, 0, 0, switchBalancer(true)},
 	{[]string{"balancer", "off"}, 0, 0, switchBalancer(false)},
+	{[]string{"compression", "on"}, 0, 0, func(m *Monitor, ctx context.Context, _ []string, options map[string]string) (any, error) {
+		return m.change(ctx, options, setCompression(objstore.CompressionOn))
+	}},
+	{[]string{"compression", "off"}, 0, 0, func(m *Monitor, ctx context.Context, _ []string, options map[string]string) (any, error) {
+		return m.change(ctx, options, setCompression(objstore.CompressionOff))
+	}},
 	{[]string{"pool", "create"}, 1, 1, (*Monitor).cmdPoolCreate},
 	{[]string{"pool", "rm"}, 1, 1, (*Monitor).cmdPoolRemove},
 	{[]string{"pool", "set"}, 3, 3, (*Monitor).cmdPoolSet},

@@ -143,6 +143,7 @@ func newMap(opt Options) (*objstore.Map, error) {
 			},
 		}
 		startTrash(m, opt.TrashRetention)
+		startCompression(m, opt.Compress)
 		return m, m.Validate()
 	}
 	m := &objstore.Map{
@@ -154,6 +155,7 @@ func newMap(opt Options) (*objstore.Map, error) {
 		},
 	}
 	startTrash(m, opt.TrashRetention)
+	startCompression(m, opt.Compress)
 	return m, m.Validate()
 }
 

@@ -22,6 +22,7 @@ type Options struct {
 	Log         *slog.Logger
 
 	TrashRetention time.Duration // of a new store; 0: no trash
+	Compress       bool          // a new store starts with compression on
 
 	// Format, if set, is rewritten when HasIndexedS3 becomes true, and again after each Open.
 	Format FormatFile

@@ -20,6 +20,10 @@ var examples = map[string][]string{
 		"pillarbox balancer status",
 		"pillarbox balancer off",
 	},
+	"pillarbox compression": {
+		"pillarbox compression status",
+		"pillarbox compression on --data /srv/pillarbox",
+	},
 	"pillarbox trash": {
 		"pillarbox trash ls --headers /mail/example.org/alice",
 		"pillarbox trash restore --since 1h /mail/example.org/alice",

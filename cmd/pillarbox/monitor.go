@@ -23,7 +23,8 @@ func initCommand() *cli.Command {
 			&cli.StringFlag{Name: "peer-addr", Usage: "`HOST:PORT` for traffic between monitors (default: the port after --addr)"},
 			&cli.StringFlag{Name: "name", Value: "a", Usage: "`NAME` of the monitor"},
 			&cli.IntFlag{Name: "volume-depth", Value: node.DefaultVolumeDepth, Usage: "accounts are the directories `N` levels below the mount point; cannot be changed later"},
-			&cli.BoolFlag{Name: "no-trash", Usage: "start with the trash off, so that programs of the first release can join"},
+			&cli.BoolFlag{Name: "no-trash", Usage: "start with the trash off"},
+			&cli.BoolFlag{Name: "no-compression", Usage: "compress only encrypted accounts; with --no-trash, programs of the first release can join"},
 			&cli.StringFlag{Name: "from", Usage: "convert the stopped single-node store in `DIR` into the cluster's first OSD, without copying mail"},
 			&cli.StringFlag{Name: "osd-addr", Usage: "with --from: `HOST:PORT` that the first OSD will listen on"},
 			confFlag(),
@@ -43,6 +44,9 @@ func initCommand() *cli.Command {
 			if c.IsSet("no-trash") && c.IsSet("from") {
 				return usageError("--from keeps the store's trash rules, and cannot be combined with --no-trash")
 			}
+			if c.IsSet("no-compression") && c.IsSet("from") {
+				return usageError("--from keeps the store's compression mode, and cannot be combined with --no-compression")
+			}
 			return initCluster(c, log)
 		},
 	}
@@ -52,7 +56,8 @@ func initCluster(c *cli.Context, log *slog.Logger) error {
 	dir, conf := c.String("data"), c.String("conf")
 	cluster, err := daemon.InitCluster(c.Context, daemon.InitOptions{
 		Dir: dir, AdminDir: conf, Name: c.String("name"), Addr: c.String("addr"), PeerAddr: c.String("peer-addr"),
-		VolumeDepth: c.Int("volume-depth"), NoTrash: c.Bool("no-trash"), From: c.String("from"), OSDAddr: c.String("osd-addr"), Log: log,
+		VolumeDepth: c.Int("volume-depth"), NoTrash: c.Bool("no-trash"), NoCompression: c.Bool("no-compression"),
+		From: c.String("from"), OSDAddr: c.String("osd-addr"), Log: log,
 	})
 	if err != nil {
 		return err

@@ -52,6 +52,8 @@ type cluster struct {
 	osdArgs []string // of every OSD, besides the usual ones
 	evicts  bool     // the test fills disks, so healthy accepts the warning about evicted trash
 	noTrash bool     // a deletion frees space at once
+
+	noCompression bool // with noTrash, the map has the format of the first release
 	metrics string   // where mon.a serves them
 	net     *network // each daemon has its host in; nil: all are on this one
 }
@@ -78,6 +80,9 @@ func (c *cluster) found(osds int) {
 	args := []string{"init", "--data", c.path("mon.a"), "--addr", c.addr("mon.a"), "--peer-addr", c.addr("mon.a"), "--conf", c.admin}
 	if c.noTrash {
 		args = append(args, "--no-trash")
+	}
+	if c.noCompression {
+		args = append(args, "--no-compression")
 	}
 	if _, err := c.tryOn("mon.a", args...); err != nil {
 		c.t.Fatal(err)

@@ -20,7 +20,8 @@ type InitOptions struct {
 	Name           string // of the monitor, without "mon."
 	Addr, PeerAddr string
 	VolumeDepth    int
-	NoTrash        bool // which leaves the map readable for the first release
+
+	NoTrash, NoCompression bool // together, they leave the map readable for the first release
 
 	From, OSDAddr string // a stopped single-node store that becomes the first OSD, and its address
 
@@ -53,7 +54,7 @@ func InitCluster(ctx context.Context, opt InitOptions) (c NewCluster, err error)
 	}
 	monOpt := mon.Options{
 		Dir: d.File(datadir.MonDir), FSID: mon.NewFSID(), Cluster: true, VolumeDepth: opt.VolumeDepth, Log: opt.Log,
-		Peer: &mon.Peer{Name: id.Name, Addr: opt.PeerAddr, TLS: opt.Dir},
+		Peer: &mon.Peer{Name: id.Name, Addr: opt.PeerAddr, TLS: opt.Dir}, Compress: !opt.NoCompression,
 	}
 	if !opt.NoTrash {
 		monOpt.TrashRetention = objstore.DefaultTrashRetention

@@ -55,7 +55,7 @@ func openLocal(ctx context.Context, d *datadir.Dir, opt StoreOptions) (_ *Local,
 	}()
 	l.mon, err = mon.Open(ctx, mon.Options{
 		Dir: d.File(datadir.MonDir), FSID: d.Info.FSID, VolumeDepth: d.Info.VolumeDepth, Format: d, Log: log,
-		TrashRetention: objstore.DefaultTrashRetention,
+		TrashRetention: objstore.DefaultTrashRetention, Compress: true,
 	})
 	if err != nil {
 		return nil, b, err
