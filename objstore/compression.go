@@ -23,3 +23,11 @@ func (c Compression) fault() string {
 	}
 	return "unknown compression mode " + string(c.Mode)
 }
+
+// CompressionOnVersion is set in the version of a pooled chunk that was named while
+// the mode was on. It is the highest bit of the session's count.
+const CompressionOnVersion uint64 = 1 << (countBits - 1)
+
+// CompressionOn reports whether a pooled chunk was written with compression on, so
+// that rewriting it would save nothing.
+func (c ChunkID) CompressionOn() bool { return !c.Resident() && c.Version&CompressionOnVersion != 0 }

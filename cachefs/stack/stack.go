@@ -127,6 +127,7 @@ func Open(ctx context.Context, b Backend, opt Options) (_ *Stack, err error) {
 	if s.Store, err = seal.New(s.Client, opt.KeyFile, opt.Log); err != nil {
 		return nil, err
 	}
+	s.Store.FollowMap(s.Client.Map)
 	if err := s.openFS(ctx, b, opt); err != nil {
 		return nil, err
 	}

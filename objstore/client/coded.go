@@ -16,6 +16,7 @@ type codedRead struct {
 	r      chunkRange
 	places []place
 	length int // of the chunk
+	plain  int // see ec.Header
 	parts  []ec.Part
 }
 
@@ -30,29 +31,42 @@ func (c *Client) readCoded(ctx context.Context, pool *objstore.Pool, r chunkRang
 		return &misses{}
 	}
 	cr := &codedRead{c: c, code: code, r: r, places: places}
-	if err := cr.measure(ctx); err != nil {
+	l, err := cr.measure(ctx)
+	if err != nil {
 		return err
 	}
-	if cr.parts, err = code.Parts(cr.length, int(r.off), len(r.p)); err != nil {
+	if l.plain > 0 {
+		return cr.readCompressed(ctx, l)
+	}
+	return cr.readRange(ctx, l, int(r.off), r.p)
+}
+
+// readRange fills p with the coded bytes at off.
+func (cr *codedRead) readRange(ctx context.Context, l codedLayout, off int, p []byte) error {
+	parts, err := cr.code.Parts(l.length, off, len(p))
+	if err != nil {
 		return &misses{final: err}
 	}
+	// A copy, because the slower requests of an earlier range may still use cr.
+	r := chunkRange{cr.r.id, cr.r.pg, uint32(off), p}
+	cr = &codedRead{c: cr.c, code: cr.code, r: r, places: cr.places, length: l.length, plain: l.plain, parts: parts}
 	decode := try{-1, cr.decode}
 	tries := []try{decode}
 	if cr.whole() {
 		tries = []try{{-1, cr.direct}, decode}
 	}
-	got, err := c.gather(ctx, 1, tries)
+	got, err := cr.c.gather(ctx, 1, tries)
 	if err != nil {
 		return err
 	}
 	copy(r.p, got[0].data)
-	c.reads.release(got)
+	cr.c.reads.release(got)
 	return nil
 }
 
 // measure finds out how long the chunk is.
-func (cr *codedRead) measure(ctx context.Context) error {
-	n, ok := cr.c.reads.length(cr.r.id)
+func (cr *codedRead) measure(ctx context.Context) (codedLayout, error) {
+	l, ok := cr.c.reads.layout(cr.r.id)
 	if !ok {
 		var tries []try
 		for _, p := range cr.places {
@@ -67,23 +81,22 @@ func (cr *codedRead) measure(ctx context.Context) error {
 		}
 		got, err := cr.c.gather(ctx, 1, tries)
 		if err != nil {
-			return err
+			return l, err
 		}
 		h, err := ec.ParseHeader(got[0].data)
 		if err != nil {
-			return &misses{corrupt: []error{err}}
+			return l, &misses{corrupt: []error{err}}
 		}
-		n = h.Length
-		cr.c.reads.setLength(cr.r.id, n)
+		l = codedLayout{length: h.Length, plain: h.Plain}
+		cr.c.reads.setLayout(cr.r.id, l)
 	}
-	cr.length = n
-	return nil
+	return l, nil
 }
 
 // header checks what an OSD has as the header of its shard. Corrupt.
 func (cr *codedRead) header(p place, b []byte) (ec.Header, error) {
 	h, err := ec.ParseHeader(b)
-	if err == nil && (h.K != cr.code.K || h.M != cr.code.M || cr.parts != nil && h.Length != cr.length) {
+	if err == nil && (h.K != cr.code.K || h.M != cr.code.M || cr.parts != nil && (h.Length != cr.length || h.Plain != cr.plain)) {
 		err = fmt.Errorf("a shard of %d+%d of a chunk of %d bytes: %w", h.K, h.M, h.Length, objstore.Corrupt)
 	}
 	if err != nil {
@@ -178,10 +191,23 @@ func (cr *codedRead) stretch(ctx context.Context, p place, from, to int) (piece,
 	return piece{h.Index, b}, err
 }
 
-// decode reads the stretch that all parts lie in from any K shards.
+// decode reads the range from any K shards.
 func (cr *codedRead) decode(ctx context.Context) (piece, error) {
-	from, to := cr.parts[0].From, cr.parts[0].To
-	for _, part := range cr.parts {
+	b, parts := cr.c.reads.buffer(len(cr.r.p)), cr.parts
+	// For a short range across two shards, one stretch would be the whole shard.
+	if len(parts) == 2 && parts[1].To+nearby < parts[0].From {
+		if err := cr.decodeParts(ctx, parts[:1], b); err != nil {
+			return piece{}, err
+		}
+		parts = parts[1:]
+	}
+	return piece{data: b}, cr.decodeParts(ctx, parts, b)
+}
+
+// decodeParts reads the stretch that the parts lie in from any K shards, and copies them to b.
+func (cr *codedRead) decodeParts(ctx context.Context, parts []ec.Part, b []byte) error {
+	from, to := parts[0].From, parts[0].To
+	for _, part := range parts {
 		from, to = min(from, part.From), max(to, part.To)
 	}
 	var tries []try
@@ -190,18 +216,17 @@ func (cr *codedRead) decode(ctx context.Context) (piece, error) {
 	}
 	got, err := cr.c.gather(ctx, cr.code.K, tries)
 	if err != nil {
-		return piece{}, err
+		return err
 	}
 	shards := make([][]byte, cr.code.K+cr.code.M)
 	for _, p := range got {
 		shards[p.shard] = p.data
 	}
 	if err := cr.code.Fill(shards); err != nil {
-		return piece{}, err
+		return err
 	}
-	b := cr.c.reads.buffer(len(cr.r.p))
-	for _, part := range cr.parts {
+	for _, part := range parts {
 		copy(b[part.At:], shards[part.Shard][part.From-from:part.To-from])
 	}
-	return piece{data: b}, nil
+	return nil
 }

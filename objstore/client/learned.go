@@ -13,9 +13,9 @@ type readState struct {
 	mu      sync.Mutex // a leaf
 	times   [64]time.Duration
 	n       int
-	bads    map[badReplica]time.Time // until when they are not the first choice
-	lengths map[objstore.ChunkID]int // of chunks of erasure-coded pools
-	buffers sync.Pool                // *[]byte
+	bads    map[badReplica]time.Time         // until when they are not the first choice
+	lengths map[objstore.ChunkID]codedLayout // of chunks of erasure-coded pools
+	buffers sync.Pool                        // *[]byte
 }
 
 type badReplica struct {
@@ -70,20 +70,20 @@ func (s *readState) hedge(least time.Duration) time.Duration {
 	return max(least, 3*times[n/2])
 }
 
-func (s *readState) length(id objstore.ChunkID) (int, bool) {
+func (s *readState) layout(id objstore.ChunkID) (codedLayout, bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	n, ok := s.lengths[id]
-	return n, ok
+	l, ok := s.lengths[id]
+	return l, ok
 }
 
-func (s *readState) setLength(id objstore.ChunkID, n int) {
+func (s *readState) setLayout(id objstore.ChunkID, l codedLayout) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.lengths == nil || len(s.lengths) >= maxLengths {
-		s.lengths = make(map[objstore.ChunkID]int)
+		s.lengths = make(map[objstore.ChunkID]codedLayout)
 	}
-	s.lengths[id] = n
+	s.lengths[id] = l
 }
 
 // buffer is for a read that may not be the one to fill the caller's. One that

@@ -10,8 +10,11 @@ import (
 // directory is assigned to.
 func (c *Client) NewChunkIn(pool int, ino objstore.Ino, index uint32) (objstore.ChunkID, error) {
 	n := c.chunks.Add(1)
-	if n > objstore.MaxChunkCount {
+	if n >= objstore.CompressionOnVersion {
 		return objstore.ChunkID{}, fmt.Errorf("session %d has used up its chunk numbers; mount again: %w", c.session.ID, objstore.NoSpace)
+	}
+	if c.Map().Compression.Mode == objstore.CompressionOn {
+		n |= objstore.CompressionOnVersion
 	}
 	return objstore.ChunkID{Ino: ino, Index: index, Version: objstore.PooledVersion(pool, c.session.ID, n)}, nil
 }

@@ -16,7 +16,7 @@ import (
 const lateWrites = 16
 
 // NewChunk implements objstore.Store. The count is not used up in practice: at a
-// hundred chunks per second it lasts for years.
+// hundred chunks per second it lasts for eight months.
 func (c *Client) NewChunk(ctx context.Context, ino objstore.Ino, index uint32) (objstore.ChunkID, error) {
 	pool, err := c.poolFor(ctx, ino)
 	if err != nil {
@@ -98,7 +98,12 @@ func (c *Client) PutChunk(ctx context.Context, id objstore.ChunkID, data []byte)
 		if err != nil {
 			return err
 		}
-		if w.payloads, err = code.Encode(data); err != nil {
+		encode := code.Encode
+		// The ID decides, not the map, so that a repeated put yields the same shards.
+		if id.CompressionOn() && !id.Sealed() {
+			encode = code.EncodeCompressed
+		}
+		if w.payloads, err = encode(data); err != nil {
 			return fmt.Errorf("put chunk %v: %w", id, err)
 		}
 	} else {

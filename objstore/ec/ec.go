@@ -7,13 +7,14 @@
 // shard. Numbers are big-endian:
 //
 //	0   "PBEC"
-//	4   version, 1
+//	4   version: 1, or 2 if the chunk was compressed before coding (blocks.go)
 //	5   k
 //	6   m
 //	7   index of the shard: below k a data shard
-//	8   length of the chunk in bytes
+//	8   length of the chunk in bytes, after compression
 //	12  CRC-32C of the shard
-//	16  zero (12 bytes)
+//	16  version 2: length of the chunk before compression; else zero
+//	20  zero (8 bytes)
 //	28  CRC-32C of bytes 0 to 27
 package ec
 
@@ -34,6 +35,8 @@ const HeaderSize = 32
 const (
 	magic   = "PBEC"
 	version = 1
+
+	compressedVersion = 2
 )
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
@@ -44,6 +47,7 @@ type Header struct {
 	Index  int
 	Length int    // of the chunk, in bytes
 	Sum    uint32 // CRC-32C of the shard
+	Plain  int    // if not 0, the chunk has this many bytes, and was compressed to Length
 }
 
 // ParseHeader reads the header at the beginning of a payload. Corrupt, or
@@ -54,8 +58,8 @@ func ParseHeader(b []byte) (Header, error) {
 		return Header{}, fmt.Errorf("shard of %d bytes: %w", len(b), objstore.Corrupt)
 	case string(b[:4]) != magic || binary.BigEndian.Uint32(b[28:]) != crc32.Checksum(b[:28], castagnoli):
 		return Header{}, fmt.Errorf("shard header: %w", objstore.Corrupt)
-	case b[4] != version:
-		return Header{}, fmt.Errorf("shard of version %d, this program knows %d: %w", b[4], version, objstore.Unsupported)
+	case b[4] != version && b[4] != compressedVersion:
+		return Header{}, fmt.Errorf("shard of version %d, this program knows %d: %w", b[4], compressedVersion, objstore.Unsupported)
 	}
 	h := Header{
 		K: int(b[5]), M: int(b[6]), Index: int(b[7]),
@@ -63,6 +67,11 @@ func ParseHeader(b []byte) (Header, error) {
 	}
 	if h.K == 0 || h.Index >= h.K+h.M || h.Length > objstore.StoredMax {
 		return Header{}, fmt.Errorf("shard %d of %d+%d of a chunk of %d bytes: %w", h.Index, h.K, h.M, h.Length, objstore.Corrupt)
+	}
+	if b[4] == compressedVersion {
+		if h.Plain = int(binary.BigEndian.Uint32(b[16:])); h.Plain > objstore.StoredMax || h.Length >= h.Plain || h.Length <= h.TableSize() {
+			return Header{}, fmt.Errorf("shard of a chunk of %d bytes, compressed to %d: %w", h.Plain, h.Length, objstore.Corrupt)
+		}
 	}
 	return h, nil
 }
@@ -72,6 +81,10 @@ func (h Header) put(b []byte) {
 	b[4], b[5], b[6], b[7] = version, byte(h.K), byte(h.M), byte(h.Index)
 	binary.BigEndian.PutUint32(b[8:], uint32(h.Length))
 	binary.BigEndian.PutUint32(b[12:], h.Sum)
+	if h.Plain > 0 {
+		b[4] = compressedVersion
+		binary.BigEndian.PutUint32(b[16:], uint32(h.Plain))
+	}
 	binary.BigEndian.PutUint32(b[28:], crc32.Checksum(b[:28], castagnoli))
 }
 
@@ -117,6 +130,10 @@ func (c *Code) Encode(data []byte) ([][]byte, error) {
 	if len(data) > objstore.StoredMax {
 		return nil, fmt.Errorf("a chunk of %d bytes: %w", len(data), objstore.TooBig)
 	}
+	return c.encode(data, 0)
+}
+
+func (c *Code) encode(data []byte, plain int) ([][]byte, error) {
 	payloads := c.blank(len(data))
 	shards := bodies(payloads)
 	for i, rest := 0, data; i < c.K; i++ {
@@ -128,7 +145,7 @@ func (c *Code) Encode(data []byte) ([][]byte, error) {
 		}
 	}
 	for i := range payloads {
-		c.seal(payloads[i], i, len(data))
+		c.seal(payloads[i], i, len(data), plain)
 	}
 	return payloads, nil
 }
@@ -143,8 +160,8 @@ func (c *Code) blank(length int) [][]byte {
 	return payloads
 }
 
-func (c *Code) seal(payload []byte, index, length int) {
-	h := Header{K: c.K, M: c.M, Index: index, Length: length, Sum: crc32.Checksum(payload[HeaderSize:], castagnoli)}
+func (c *Code) seal(payload []byte, index, length, plain int) {
+	h := Header{K: c.K, M: c.M, Index: index, Length: length, Plain: plain, Sum: crc32.Checksum(payload[HeaderSize:], castagnoli)}
 	h.put(payload)
 }
 
@@ -227,7 +244,7 @@ func (c *Code) Repair(payloads [][]byte) error {
 	if err := c.enough(payloads); err != nil {
 		return err
 	}
-	length := -1
+	length, plain := -1, 0
 	for i, p := range payloads {
 		if p == nil {
 			continue
@@ -237,9 +254,9 @@ func (c *Code) Repair(payloads [][]byte) error {
 			return err
 		}
 		if length < 0 {
-			length = h.Length
+			length, plain = h.Length, h.Plain
 		}
-		if h.K != c.K || h.M != c.M || h.Index != i || h.Length != length {
+		if h.K != c.K || h.M != c.M || h.Index != i || h.Length != length || h.Plain != plain {
 			return fmt.Errorf("shard %d of %d+%d of a chunk of %d bytes where %d of %d+%d, %d bytes, should be: %w",
 				h.Index, h.K, h.M, h.Length, i, c.K, c.M, length, objstore.Corrupt)
 		}
@@ -259,7 +276,7 @@ func (c *Code) Repair(payloads [][]byte) error {
 	for i, p := range payloads {
 		if p == nil {
 			payloads[i] = made[i]
-			c.seal(payloads[i], i, length)
+			c.seal(payloads[i], i, length, plain)
 		}
 	}
 	return nil
@@ -280,5 +297,5 @@ func (c *Code) Decode(payloads [][]byte) ([]byte, error) {
 	for _, p := range whole[:c.K] {
 		data = append(data, p[HeaderSize:]...)
 	}
-	return data[:h.Length], nil
+	return expand(h, data[:h.Length])
 }

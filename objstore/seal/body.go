@@ -8,11 +8,9 @@ import (
 	"crypto/sha256"
 	"encoding/binary"
 	"fmt"
-	"sync"
-
-	"github.com/klauspost/compress/zstd"
 
 	"pillarbox/objstore"
+	"pillarbox/objstore/compress"
 )
 
 // The format of a sealed body; docs/format.md has it, too.
@@ -34,22 +32,17 @@ const (
 // bodyLabel separates the keys of bodies from other uses of a volume's key.
 const bodyLabel = "pillarbox body 1"
 
-// codec compresses frames. Its encoder and decoder are made once: they are large.
+// codec seals and opens bodies. The zero value always compresses.
 type codec struct {
-	once sync.Once
-	enc  *zstd.Encoder
-	dec  *zstd.Decoder
-	err  error
+	currentMap func() *objstore.Map
 }
 
-func (c *codec) init() error {
-	c.once.Do(func() {
-		if c.enc, c.err = zstd.NewWriter(nil, zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithWindowSize(frameSize), zstd.WithEncoderCRC(false), zstd.WithLowerEncoderMem(true)); c.err != nil {
-			return
-		}
-		c.dec, c.err = zstd.NewReader(nil, zstd.WithDecoderConcurrency(0), zstd.WithDecoderMaxMemory(1<<20), zstd.WithDecoderMaxWindow(1<<20))
-	})
-	return c.err
+// FollowMap makes the Store obey the compression mode of the current cluster map.
+// Call it before the first request.
+func (s *Store) FollowMap(current func() *objstore.Map) { s.codec.currentMap = current }
+
+func (c *codec) compresses() bool {
+	return c.currentMap == nil || c.currentMap().Compression.Mode != objstore.CompressionOff
 }
 
 // head is what a sealed body begins with.
@@ -140,9 +133,6 @@ func nonce(frame int) []byte {
 
 // sealBody encrypts a body of 1 byte to objstore.ChunkSize.
 func (c *codec) sealBody(volumeKey []byte, id objstore.ChunkID, body []byte) ([]byte, error) {
-	if err := c.init(); err != nil {
-		return nil, err
-	}
 	if len(body) == 0 || len(body) > objstore.ChunkSize {
 		return nil, fmt.Errorf("encrypt a body of %d bytes: %w", len(body), objstore.Invalid)
 	}
@@ -157,13 +147,18 @@ func (c *codec) sealBody(volumeKey []byte, id objstore.ChunkID, body []byte) ([]
 	n := frames(len(body))
 	out := make([]byte, headSize+h.tableSize(), headSize+h.tableSize()+len(body)+n*(flagSize+tagSize))
 	copy(out, h.raw[:])
-	plain := make([]byte, 0, maxFrame)
+	plain, compresses := make([]byte, 0, maxFrame), c.compresses()
 	for i := range n {
 		part := body[i*frameSize : min(len(body), (i+1)*frameSize)]
-		plain = append(plain[:0], flagZstd)
-		plain = c.enc.EncodeAll(part, plain)
-		if len(plain) > flagSize+len(part)-len(part)/8 {
-			plain = append(append(plain[:0], flagRaw), part...)
+		plain = append(plain[:0], flagRaw)
+		compressed := false
+		if compresses {
+			plain, compressed = compress.Append(plain, part)
+		} else {
+			plain = append(plain, part...)
+		}
+		if compressed {
+			plain[0] = flagZstd
 		}
 		was := len(out)
 		out = aead.Seal(out, nonce(i), plain, h.raw[:])
@@ -177,9 +172,6 @@ func (c *codec) sealBody(volumeKey []byte, id objstore.ChunkID, body []byte) ([]
 // open decrypts frames first to last, whose stored bytes are in b, and copies
 // what is in the range of the body that begins at off to p. Corrupt.
 func (c *codec) open(aead cipher.AEAD, h *head, first, last int, b []byte, off int, p []byte) error {
-	if err := c.init(); err != nil {
-		return err
-	}
 	base := h.begin(first)
 	var plain, raw []byte
 	for i := first; i <= last; i++ {
@@ -194,12 +186,12 @@ func (c *codec) open(aead cipher.AEAD, h *head, first, last int, b []byte, off i
 		case flagRaw:
 		case flagZstd:
 			if raw == nil {
-				raw = make([]byte, 0, frameSize)
+				raw = make([]byte, want) // only the last frame is shorter
 			}
-			if raw, err = c.dec.DecodeAll(part, raw[:0]); err != nil {
-				return fmt.Errorf("frame %d does not decompress: %w: %w", i, objstore.Corrupt, err)
+			if err := compress.Expand(raw[:want], part); err != nil {
+				return fmt.Errorf("frame %d: %w", i, err)
 			}
-			part = raw
+			part = raw[:want]
 		default:
 			return fmt.Errorf("frame %d has unknown compression type %d: %w", i, plain[0], objstore.Unsupported)
 		}
