@@ -26,41 +26,54 @@ func (o *OSD) fetchBody(id objstore.ChunkID) ([]byte, error) {
 		return body, err
 	}
 	body = make([]byte, loc.Len)
-	err = o.chunks.Read(loc, id, 0, body)
+	err = o.readChunk(loc, id, 0, body)
 	if errors.Is(err, objstore.Corrupt) {
 		// Freed while it was read is no damage.
-		if _, now, gone := g.locateBody(id); gone != nil || now != loc {
+		if _, _, gone := g.locateBody(id); gone != nil {
 			return nil, fmt.Errorf("chunk %v was removed: %w", id, objstore.NotFound)
 		}
 	}
 	return body, err
 }
 
-// replaceBody puts a resident chunk into a segment anew, and lets go of where it
-// was. One that was removed meanwhile is left alone.
-func (o *OSD) replaceBody(id objstore.ChunkID, body []byte) error {
+// body is a resident chunk with its bytes.
+type body struct {
+	id   objstore.ChunkID
+	data []byte
+}
+
+// replaceBodies stores resident chunks again and frees their old records. It skips
+// chunks that have been removed.
+func (o *OSD) replaceBodies(bodies []body) error {
+	if len(bodies) == 0 {
+		return nil
+	}
 	o.flushMu.Lock()
 	defer o.flushMu.Unlock()
-	if o.flushErr != nil {
-		return o.flushErr
-	}
-	if err := o.roomToFlush(); err != nil {
+	if err := o.canWrite(); err != nil {
 		return err
 	}
-	old, ok, err := o.base.locate(id)
-	if err != nil || !ok {
-		return err
+	type move struct {
+		id       objstore.ChunkID
+		from, to chunkstore.Loc
 	}
-	loc, err := o.chunks.Append(chunkstore.Resident, id, body)
-	if err != nil {
-		return err
+	var moves []move
+	start := o.chunks.Position(chunkstore.Resident)
+	for _, b := range bodies {
+		from, ok, err := o.base.locate(b.id)
+		if ok {
+			var to chunkstore.Loc
+			to, err = o.chunks.Append(chunkstore.Resident, b.id, b.data)
+			moves = append(moves, move{b.id, from, to})
+		}
+		if err != nil {
+			return errors.Join(err, o.chunks.Discard(chunkstore.Resident, start))
+		}
 	}
-	b := newBatch(o)
-	b.add([]kv{{chunkKey(id), encodeLoc(nil, loc)}, {garbageKey(old), []byte{}}})
-	if err := b.commit(); err != nil {
-		return err
-	}
-	o.finishFlush(nil)
-	o.garbage = append(o.garbage, old)
-	return o.chunks.Free([]chunkstore.Loc{old})
+	return o.writeBatch(func(b *batch) error {
+		for _, m := range moves {
+			b.add(append(b.free(m.from), kv{chunkKey(m.id), encodeLoc(nil, m.to)}))
+		}
+		return nil
+	})
 }

@@ -240,7 +240,7 @@ func (c *checker) chunk(v volume.View, vol objstore.VolumeID, id objstore.ChunkI
 	case !c.opt.Deep:
 		return nil
 	}
-	if err := c.o.chunks.Verify(loc, id); errors.Is(err, objstore.Corrupt) {
+	if err := c.o.readChunk(loc, id, 0, make([]byte, loc.Len)); errors.Is(err, objstore.Corrupt) {
 		c.problem(CheckProblem{Volume: vol, Kind: ChunkDamaged, Ino: id.Ino, Detail: err.Error()})
 	} else if err != nil {
 		return err
@@ -285,7 +285,9 @@ func (c *checker) orphanChunks() error {
 
 // residentChunks lists the resident chunks the database knows and no layer deletes.
 func (c *checker) residentChunks(fn func(objstore.ChunkID)) error {
-	it := c.o.base.txn.NewIterator(badger.IteratorOptions{Prefix: []byte{keyChunk}})
+	base, release := c.o.holdBase()
+	defer release()
+	it := base.txn.NewIterator(badger.IteratorOptions{Prefix: []byte{keyChunk}})
 	defer it.Close()
 	for it.Rewind(); it.Valid(); it.Next() {
 		id, ok := parseChunkKey(it.Item().Key())

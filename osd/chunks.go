@@ -227,12 +227,7 @@ func (o *OSD) ReadChunk(ctx context.Context, pg uint32, id objstore.ChunkID, off
 	if err != nil {
 		return o.missing(pg, id, stale(err))
 	}
-	err = o.chunks.Read(loc, id, off, p)
-	if errors.Is(err, objstore.Corrupt) {
-		if now, lost := find(); lost == nil && now != loc { // replaced meanwhile
-			err = o.chunks.Read(now, id, off, p)
-		}
-	}
+	err = o.readChunk(loc, id, off, p)
 	if !errors.Is(err, objstore.Corrupt) {
 		return err
 	}
@@ -249,6 +244,34 @@ func (o *OSD) ReadChunk(ctx context.Context, pg uint32, id objstore.ChunkID, off
 	o.log.Error("damaged chunk", "chunk", id.String(), "err", err)
 	o.scrubber.Report(id)
 	return err
+}
+
+// locate finds a pooled chunk, or a resident one that has been flushed. NotFound.
+func (o *OSD) locate(id objstore.ChunkID) (chunkstore.Loc, error) {
+	if !id.Resident() {
+		return o.table.locate(id)
+	}
+	loc, ok, err := o.flushed().locate(id)
+	if err == nil && !ok {
+		err = fmt.Errorf("chunk %v: %w", id, objstore.NotFound)
+	}
+	return loc, err
+}
+
+// readChunk reads a chunk that was found at loc. It follows the chunk if compaction,
+// conversion or a repair has moved it since.
+func (o *OSD) readChunk(loc chunkstore.Loc, id objstore.ChunkID, off uint32, p []byte) error {
+	for {
+		err := o.chunks.Read(loc, id, off, p)
+		if !errors.Is(err, objstore.Corrupt) {
+			return err
+		}
+		now, lost := o.locate(id)
+		if lost != nil || now == loc {
+			return err
+		}
+		loc = now
+	}
 }
 
 // missing tells a chunk that a newer change replaced, which is Stale, from one
@@ -333,9 +356,18 @@ func (o *OSD) findRecent(m mark) error {
 	o.table.base = o.base
 	err := o.chunks.Scan(chunkstore.Pooled, m.pooled, func(id objstore.ChunkID, loc chunkstore.Loc) error {
 		known, ok, err := o.base.locate(id)
-		if loc.Tag = known.Tag; err == nil && (!ok || known != loc) {
-			loc.Tag = 0 // shardOf will read it
-			o.table.recent[id] = loc
+		if earlier, again := o.table.recent[id]; again {
+			known, ok = earlier, true
+		}
+		// Of two copies, the later one stays. A tag of 0 makes shardOf read the shard.
+		switch t := &o.table; {
+		case err != nil:
+		case !ok:
+			t.recent[id] = loc
+		case positionOf(known) < positionOf(loc):
+			t.recent[id], t.replaced = loc, append(t.replaced, known)
+		case positionOf(known) > positionOf(loc):
+			t.replaced = append(t.replaced, loc)
 		}
 		return err
 	})
@@ -353,5 +385,5 @@ func (o *OSD) findRecent(m mark) error {
 	if err != nil {
 		return err
 	}
-	return o.chunks.Free(leftover)
+	return errors.Join(o.chunks.Free(leftover), o.chunks.TrimZones(m.resident, o.zones.used))
 }

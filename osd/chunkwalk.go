@@ -67,7 +67,7 @@ func (o *OSD) holdBase() (base snapshot, release func()) {
 	defer o.flushMu.Unlock()
 	ts := o.ts
 	o.holdTS(ts, +1)
-	base = snapshot{txn: o.db.NewTransactionAt(ts, false), chunks: o.chunks}
+	base = snapshot{txn: o.db.NewTransactionAt(ts, false), osd: o}
 	return base, func() {
 		base.txn.Discard()
 		o.holdTS(ts, -1)

@@ -52,8 +52,8 @@ func (o *OSD) recountLoop(ctx context.Context) error {
 	}
 }
 
-// recount visits every volume in a snapshot, to count the inodes by group and to
-// complete the cleanup index. It does nothing if both are current.
+// recount visits every volume in a snapshot, to count the inodes by group, and to
+// complete the cleanup index and the logical sizes. It does nothing if all are current.
 func (o *OSD) recount(ctx context.Context) error {
 	o.flushMu.Lock()
 	m, t, ts := o.Map(), o.totals.Load().clone(), o.ts
@@ -69,19 +69,27 @@ func (o *OSD) recount(ctx context.Context) error {
 	txn := o.db.NewTransactionAt(ts, false)
 	defer txn.Discard()
 
-	found := &totals{Inodes: map[uint32]int64{}, Groups: m.Meta().PGs}
+	found := &totals{Inodes: map[uint32]int64{}, Groups: m.Meta().PGs, Space: spaceTable{}}
 	var suspects [][]byte // keys whose index entries may be wrong
 	if !t.Indexed {
 		suspects = indexedKeys(txn)
+		for pool, s := range t.Space { // these changes are in the snapshot too
+			found.Space.addLogical(pool, -s.Logical)
+		}
 	}
 	err := eachVolume(ctx, txn, func(it *badger.Iterator, prefix []byte, vol objstore.VolumeID) error {
-		for _, p := range volume.CleanupPrefixes(vol) {
+		for _, p := range append(volume.CleanupPrefixes(vol), volume.ExtentPrefixes(vol)...) {
 			if t.Indexed {
 				break
 			}
 			full := append(bytes.Clone(prefix), p...)
 			for it.Seek(full); it.ValidForPrefix(full); it.Next() {
-				suspects = append(suspects, it.Item().KeyCopy(nil))
+				key := it.Item().Key()[len(prefix):]
+				if volume.IsCleanupKey(key) {
+					suspects = append(suspects, it.Item().KeyCopy(nil))
+				} else if err := it.Item().Value(func(v []byte) error { found.Space.addFile(key, v, 1); return nil }); err != nil {
+					return err
+				}
 			}
 		}
 		record, _, _ := volume.RecordKey(volume.CleanupPrefixes(vol)[0])
@@ -120,6 +128,9 @@ func (o *OSD) finishRecount(found *totals, suspects [][]byte) error {
 	t := b.totals
 	for pg, n := range t.recountDelta {
 		found.Inodes[pg] += n
+	}
+	for pool, s := range found.Space {
+		t.Space.addLogical(pool, s.Logical)
 	}
 	t.Inodes, t.Groups, t.Indexed, t.recountGroups, t.recountDelta = found.Inodes, found.Groups, true, 0, nil
 	if err := b.commit(); err != nil {

@@ -172,7 +172,7 @@ func (o *OSD) flushLocked(ctx context.Context) error {
 	cut := o.wal.End()
 	frozen, cut := o.freeze(cut)
 	m, pooled, replaced := o.freezeChunks()
-	if len(frozen) == 0 && len(pooled[0])+len(pooled[1])+len(o.garbage) == 0 {
+	if len(frozen) == 0 && len(pooled[0])+len(pooled[1])+len(replaced)+len(o.garbage) == 0 {
 		return nil
 	}
 	frozen, whole, err := o.awaitFrozen(ctx, frozen)
@@ -436,12 +436,17 @@ type batch struct {
 	loose int              // bytes of bodies appended since the last sync
 	err   error
 
-	appended []chunkstore.Loc // bodies written to segments
-	totals   *totals          // as of the latest write; nil while the OSD opens without valid ones
+	start  chunkstore.Position // of the bodies that stage appends
+	totals *totals             // as of the latest write; nil while the OSD opens without valid ones
+
+	zones, changedZones map[chunkstore.Zone]zoneUse // changed by the transaction, and by the batch
 }
 
 func newBatch(o *OSD) *batch {
-	return &batch{osd: o, ts: o.ts, txn: o.db.NewTransactionAt(o.ts, true), totals: o.totals.Load().clone()}
+	return &batch{
+		osd: o, ts: o.ts, txn: o.db.NewTransactionAt(o.ts, true), totals: o.totals.Load().clone(),
+		zones: map[chunkstore.Zone]zoneUse{}, changedZones: map[chunkstore.Zone]zoneUse{},
+	}
 }
 
 func (b *batch) add(kvs []kv) {
@@ -452,8 +457,8 @@ func (b *batch) add(kvs []kv) {
 	for _, e := range kvs {
 		size += int64(len(e.key)+len(e.value)) + 32
 	}
-	n := int64(len(kvs))
-	if b.count > 0 && (b.count+n > b.osd.db.MaxBatchCount()-16 || b.size+size+b.totals.maxSize() > b.osd.db.MaxBatchSize()-4096) {
+	n := int64(len(kvs)) // each may also change two zone records
+	if b.count > 0 && (b.count+3*n > b.osd.db.MaxBatchCount()-16 || b.size+size+2*n*zoneWriteSize+b.totals.maxSize() > b.osd.db.MaxBatchSize()-4096) {
 		b.next()
 	}
 	for _, e := range kvs {
@@ -484,7 +489,7 @@ func (b *batch) next() {
 			return
 		}
 	}
-	if b.err = b.writeTotals(); b.err != nil {
+	if b.err = errors.Join(b.writeTotals(), b.writeZones()); b.err != nil {
 		return
 	}
 	b.ts++
@@ -506,6 +511,7 @@ func (b *batch) commit() error {
 	b.osd.ts = b.ts - 1
 	b.osd.advance()
 	b.adoptTotals()
+	b.osd.zones.update(b.changedZones)
 	return nil
 }
 
@@ -524,15 +530,23 @@ func (b *batch) table(pooled [2]map[objstore.ChunkID]chunkstore.Loc, garbage []c
 }
 
 func (b *batch) forget(id objstore.ChunkID, loc chunkstore.Loc, add func([]kv)) {
-	add([]kv{{chunkKey(id), nil}, {garbageKey(loc), []byte{}}})
+	add(append(b.free(loc), kv{chunkKey(id), nil}))
+}
+
+// free returns the writes that return a record's space once the batch has committed.
+// A record in a zone needs none: compaction returns its space.
+func (b *batch) free(loc chunkstore.Loc) []kv {
+	if loc.Form&chunkstore.InZone != 0 {
+		return nil
+	}
 	b.freed = append(b.freed, loc)
+	return []kv{{garbageKey(loc), []byte{}}}
 }
 
 // forgetCopies gives back the space of chunks that were stored again elsewhere.
 func (b *batch) forgetCopies(replaced []chunkstore.Loc) {
 	for _, loc := range replaced {
-		b.add([]kv{{garbageKey(loc), []byte{}}})
-		b.freed = append(b.freed, loc)
+		b.add(b.free(loc))
 	}
 }
 
@@ -574,7 +588,6 @@ func (b *batch) put(sp span, w volume.Write, collect func([]kv)) error {
 		if err != nil {
 			return err
 		}
-		b.appended = append(b.appended, loc)
 		collect([]kv{{chunkKey(id), encodeLoc(nil, loc)}})
 		if b.loose += len(w.Value); b.loose >= looseMax {
 			b.loose = 0

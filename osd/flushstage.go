@@ -20,6 +20,7 @@ const flushRecordSpace = 4096
 // database writes. Each inner slice must go into one transaction.
 func (b *batch) stage(frozen []frozenGroup) ([][]kv, error) {
 	var writes [][]kv
+	b.start = b.osd.chunks.Position(chunkstore.Resident)
 	for _, f := range frozen {
 		if err := b.group(f, func(w []kv) { writes = append(writes, w) }); err != nil {
 			return nil, err
@@ -49,7 +50,7 @@ func (b *batch) rollBack(frozen []frozenGroup, replaced []chunkstore.Loc, cause 
 		f.g.mu.Unlock()
 	}
 	b.osd.table.thaw(replaced)
-	if err := b.osd.chunks.Free(b.appended); err != nil {
+	if err := b.osd.chunks.Discard(chunkstore.Resident, b.start); err != nil {
 		b.osd.log.Warn("cannot free the chunks of an aborted flush", "err", err)
 	}
 	if errors.Is(cause, errNoRoom) {

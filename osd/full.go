@@ -131,10 +131,24 @@ func (o *OSD) reclaim() error {
 	if err := o.flushHeld(o.life); err != nil && !errors.Is(err, errNoRoom) {
 		return err
 	}
-	o.full.mu.Lock()
-	o.full.refresh()
-	o.full.mu.Unlock()
-	return nil
+	return o.compactForRoom()
+}
+
+// update takes a new look at the free space.
+func (f *fullness) update() {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.refresh()
+}
+
+// free returns the bytes that are free above the reserve.
+func (f *fullness) free() int64 {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if time.Now().After(f.until) {
+		f.refresh()
+	}
+	return int64(f.avail - min(f.avail, f.reserve))
 }
 
 // roomFor is nil when n bytes are free on the disk at this moment; the reserve

@@ -25,6 +25,8 @@ const (
 	keyTotals  = 'N' // see totals
 	keyCleanup = 'W' // the rest of a keyState key: see cleanup.go
 
+	keyZone = 'Z' // segment(4) zone(4): see zones.go
+
 	keyTransfer = 'R' // group(2): an unfinished snapshot transfer or removal
 	keyStaged   = 'T' // group(2) item key: a difference between the replica and a snapshot
 )
@@ -64,14 +66,18 @@ func encodeLoc(b []byte, l chunkstore.Loc) []byte {
 	b = binary.BigEndian.AppendUint32(b, l.Seg)
 	b = binary.BigEndian.AppendUint32(b, l.Off)
 	b = binary.BigEndian.AppendUint32(b, l.Len)
-	if l.Tag != 0 {
+	switch {
+	case l.Form != 0:
+		b = binary.BigEndian.AppendUint16(append(b, l.Tag, byte(l.Form)), l.Skip)
+		b = binary.BigEndian.AppendUint32(b, l.Size)
+	case l.Tag != 0:
 		b = append(b, l.Tag)
 	}
 	return b
 }
 
 func decodeLoc(b []byte) (chunkstore.Loc, error) {
-	if len(b) != 12 && len(b) != 13 {
+	if len(b) != 12 && len(b) != 13 && (len(b) != 20 || b[13] == 0) {
 		return chunkstore.Loc{}, fmt.Errorf("chunk location of %d bytes: %w", len(b), objstore.Corrupt)
 	}
 	l := chunkstore.Loc{
@@ -79,8 +85,11 @@ func decodeLoc(b []byte) (chunkstore.Loc, error) {
 		Off: binary.BigEndian.Uint32(b[4:]),
 		Len: binary.BigEndian.Uint32(b[8:]),
 	}
-	if len(b) == 13 {
+	if len(b) > 12 {
 		l.Tag = b[12]
+	}
+	if len(b) == 20 {
+		l.Form, l.Skip, l.Size = chunkstore.Form(b[13]), binary.BigEndian.Uint16(b[14:]), binary.BigEndian.Uint32(b[16:])
 	}
 	return l, nil
 }
@@ -99,12 +108,15 @@ type storeRecord struct {
 }
 
 // diskFormat is the version of everything an OSD writes; see docs/format.md.
-const diskFormat = 2
+const diskFormat = 3
 
 // format returns the oldest version that describes the database, so that an older
 // program can open it whenever that is safe. Called with flushMu held.
 func (o *OSD) format() int {
-	if len(o.transfers) > 0 {
+	switch {
+	case o.Map().Format >= objstore.DenseFormat:
+		return 3
+	case len(o.transfers) > 0:
 		return 2
 	}
 	return 1

@@ -140,6 +140,7 @@ type OSD struct {
 	chunks  *chunkstore.Store
 	groups  []atomic.Pointer[group] // nil: no replica here
 	table   chunkTable
+	zones   zoneTable
 	cmap    atomic.Pointer[objstore.Map]
 	ticks   atomic.Int64
 	ticked  atomic.Int64 // when the last tick began, in nanoseconds since started
@@ -276,6 +277,8 @@ func Open(ctx context.Context, opt Options) (*OSD, error) {
 		o.run.Go(func() error { o.scrubber.RunRepairs(runCtx); return nil })
 	}
 	o.run.Go(func() error { return o.recountLoop(runCtx) })
+	o.run.Go(func() error { o.compactLoop(runCtx); return nil })
+	o.run.Go(func() error { o.convertLoop(runCtx); return nil })
 	if opt.ExpireTrash {
 		o.run.Go(func() error { o.expirer.Run(runCtx); return nil })
 	}
@@ -298,8 +301,11 @@ func (o *OSD) open() error {
 	if err != nil {
 		return err
 	}
-	o.base = snapshot{txn: o.db.NewTransactionAt(o.ts, false), chunks: o.chunks}
+	o.base = snapshot{txn: o.db.NewTransactionAt(o.ts, false), osd: o}
 	if err := o.loadTotals(); err != nil {
+		return err
+	}
+	if err := o.zones.load(o.base); err != nil {
 		return err
 	}
 	if err := o.findTransfers(); err != nil {
@@ -308,6 +314,7 @@ func (o *OSD) open() error {
 	if err := o.checkStore(); err != nil {
 		return err
 	}
+	o.chunks.SetMode(storageMode(o.Map()))
 	m, err := o.loadMark()
 	if err != nil {
 		return err
@@ -344,6 +351,12 @@ func (o *OSD) open() error {
 		}
 	}
 	o.unclean = o.unclean || replayed > 0 || o.opt.Unclean
+	if !o.opt.ReadOnly { // first, so that findRecent adopts no record that is to be freed
+		if err := o.loadGarbage(); err != nil {
+			return err
+		}
+	}
+	o.chunks.SkipSegments(o.lastSegment(m))
 	if err := o.findRecent(m); err != nil {
 		return err
 	}
@@ -357,11 +370,22 @@ func (o *OSD) open() error {
 		return err
 	}
 	if o.opt.Peers != nil {
-		if err := o.recovery.Resume(); err != nil {
-			return err
-		}
+		return o.recovery.Resume()
 	}
-	return o.loadGarbage()
+	return nil
+}
+
+// lastSegment returns the highest segment ID in the flush mark and in the records of
+// space to be freed. That segment may have been removed.
+func (o *OSD) lastSegment(m mark) uint32 {
+	last := max(m.resident.Seg, m.pooled.Seg)
+	for _, loc := range o.garbage {
+		last = max(last, loc.Seg)
+	}
+	for z := range o.zones.zones {
+		last = max(last, z.Seg)
+	}
+	return last
 }
 
 // checkFlushed compares the database with what the log says was flushed to it.
@@ -499,7 +523,8 @@ func (o *OSD) claim() error {
 
 // record writes down the map, and whatever goes with it.
 func (o *OSD) record(kvs []kv) error {
-	v, err := encodeStoreRecord(o.Map(), o.opt.ID, o.format())
+	m := o.Map() // before the format, which only grows with it
+	v, err := encodeStoreRecord(m, o.opt.ID, o.format())
 	if err != nil {
 		return err
 	}
@@ -508,6 +533,7 @@ func (o *OSD) record(kvs []kv) error {
 	if err := b.commit(); err != nil {
 		return fmt.Errorf("claim the database: %w", err)
 	}
+	o.chunks.SetMode(storageMode(m)) // older programs refuse the directory from now on
 	return nil
 }
 

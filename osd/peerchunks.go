@@ -36,7 +36,7 @@ func (o *OSD) FetchChunk(_ context.Context, id objstore.ChunkID) ([]byte, error)
 		return nil, err
 	}
 	b := make([]byte, loc.Len)
-	if err := o.chunks.Read(loc, id, 0, b); err != nil {
+	if err := o.readChunk(loc, id, 0, b); err != nil {
 		return nil, err
 	}
 	return b, nil

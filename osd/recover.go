@@ -63,7 +63,7 @@ func (s recoveryStore) Replace(id objstore.ChunkID, data []byte, shard int) erro
 }
 
 func (s recoveryStore) ReplaceBody(id objstore.ChunkID, data []byte) error {
-	return s.o.replaceBody(id, data)
+	return s.o.replaceBodies([]body{{id, data}})
 }
 
 func (s recoveryStore) Unlinked(pg uint32) (map[objstore.Ino]bool, error) {

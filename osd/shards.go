@@ -76,7 +76,7 @@ func (o *OSD) shardOf(id objstore.ChunkID) (int, error) {
 		return int(loc.Tag) - 1, err
 	}
 	b := make([]byte, min(ec.HeaderSize, int(loc.Len)))
-	if err = o.chunks.Read(loc, id, 0, b); err == nil {
+	if err = o.readChunk(loc, id, 0, b); err == nil {
 		var h ec.Header
 		if h, err = ec.ParseHeader(b); err == nil {
 			return h.Index, nil

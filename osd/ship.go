@@ -82,7 +82,7 @@ func (o *OSD) Picture(ctx context.Context, begin func(from uint64) error, fn fun
 	err := begin(uint64(o.released))
 	ts := o.ts
 	o.holdTS(ts, +1)
-	base := snapshot{txn: o.db.NewTransactionAt(ts, false), chunks: o.chunks}
+	base := snapshot{txn: o.db.NewTransactionAt(ts, false), osd: o}
 	o.flushMu.Unlock()
 	defer func() {
 		base.txn.Discard()

@@ -49,8 +49,8 @@ func isBody(key []byte) bool {
 
 // snapshot is the database as one flush left it.
 type snapshot struct {
-	txn    *badger.Txn
-	chunks *chunkstore.Store
+	txn *badger.Txn
+	osd *OSD
 }
 
 func (s snapshot) get(key []byte) ([]byte, error) {
@@ -106,7 +106,7 @@ func (s snapshot) body(id objstore.ChunkID) ([]byte, error) {
 		return nil, err
 	}
 	b := make([]byte, loc.Len)
-	if err := s.chunks.Read(loc, id, 0, b); err != nil {
+	if err := s.osd.readChunk(loc, id, 0, b); err != nil {
 		return nil, err
 	}
 	return b, nil

@@ -10,9 +10,10 @@ import (
 
 	"pillarbox/objstore"
 	"pillarbox/objstore/volume"
+	"pillarbox/osd/chunkstore"
 )
 
-const totalsFormat = 1
+const totalsFormat = 2
 
 // totals is the value of keyTotals. It summarizes the database, so that a start need
 // not read all keys. Every transaction writes it. It is valid only if it comes from
@@ -24,7 +25,9 @@ type totals struct {
 	// until the inodes are counted.
 	Inodes  map[uint32]int64 `json:"inodes"`
 	Groups  int              `json:"groups"`
-	Indexed bool             `json:"indexed"` // the keyCleanup index is complete
+	Indexed bool             `json:"indexed"` // the keyCleanup index and the logical sizes are complete
+
+	Space spaceTable `json:"space"`
 
 	// While recount runs: its group count, and the changes since its snapshot.
 	recountGroups int
@@ -37,6 +40,7 @@ func (t *totals) clone() *totals {
 	}
 	c := *t
 	c.Pools, c.Inodes, c.recountDelta = maps.Clone(t.Pools), maps.Clone(t.Inodes), maps.Clone(t.recountDelta)
+	c.Space = maps.Clone(t.Space)
 	return &c
 }
 
@@ -45,7 +49,7 @@ func (t *totals) maxSize() int64 {
 	if t == nil {
 		return 0
 	}
-	return int64(128 + 72*len(t.Pools) + 32*len(t.Inodes))
+	return int64(128 + 72*len(t.Pools) + 112*len(t.Space) + 32*len(t.Inodes))
 }
 
 // loadTotals reads the totals if they are valid. It must precede the first transaction.
@@ -57,7 +61,7 @@ func (o *OSD) loadTotals() error {
 	if err == nil {
 		err = item.Value(func(v []byte) error {
 			var t totals
-			if json.Unmarshal(v, &t) == nil && t.Format == totalsFormat && t.Pools != nil && t.Inodes != nil {
+			if json.Unmarshal(v, &t) == nil && t.Format == totalsFormat && t.Pools != nil && t.Inodes != nil && t.Space != nil {
 				o.totals.Store(&t)
 			}
 			return nil
@@ -78,7 +82,7 @@ func (o *OSD) ensureTotals() error {
 	if err := o.discardCheckpoint(); err != nil { // it is outdated for the same reason
 		return fmt.Errorf("discard the recovery checkpoint: %w", err)
 	}
-	t := &totals{Format: totalsFormat, Pools: map[int]PoolUse{}, Inodes: map[uint32]int64{}}
+	t := &totals{Format: totalsFormat, Pools: map[int]PoolUse{}, Inodes: map[uint32]int64{}, Space: spaceTable{}}
 	it := o.base.txn.NewIterator(badger.IteratorOptions{Prefix: []byte{keyChunk}})
 	defer it.Close()
 	for it.Rewind(); it.Valid(); it.Next() {
@@ -86,36 +90,32 @@ func (o *OSD) ensureTotals() error {
 		if !ok {
 			return fmt.Errorf("chunk key %x: %w", it.Item().Key(), objstore.Corrupt)
 		}
-		if id.Resident() {
-			continue
-		}
-		if err := it.Item().Value(func(v []byte) error { return t.addChunk(id, v, 1) }); err != nil {
+		err := it.Item().Value(func(v []byte) error {
+			loc, err := decodeLoc(v)
+			if err == nil {
+				t.addChunk(id, loc, 1)
+			}
 			return err
+		})
+		if err != nil && !id.Resident() { // a scrub repairs a small body
+			return fmt.Errorf("location of chunk %v: %w", id, err)
 		}
 	}
 	o.totals.Store(t)
 	return nil
 }
 
-// addChunk adds (n = 1) or subtracts (n = -1) the value of a pooled chunk's key, unless it is nil.
-func (t *totals) addChunk(id objstore.ChunkID, value []byte, n int64) error {
-	if value == nil {
-		return nil
+// addChunk adds (n = 1) or subtracts (n = -1) a chunk.
+func (t *totals) addChunk(id objstore.ChunkID, loc chunkstore.Loc, n int64) {
+	t.Space.addRecord(id, loc, n)
+	if !id.Resident() {
+		u := t.Pools[id.Pool()]
+		t.Pools[id.Pool()] = PoolUse{u.Chunks + n, u.Bytes + n*int64(loc.Len)}
 	}
-	loc, err := decodeLoc(value)
-	if err != nil {
-		return fmt.Errorf("location of chunk %v: %w", id, err)
-	}
-	u := t.Pools[id.Pool()]
-	t.Pools[id.Pool()] = PoolUse{u.Chunks + n, u.Bytes + n*int64(loc.Len)}
-	return nil
 }
 
 // addVolume is addChunk for a volume's record.
 func (t *totals) addVolume(m *objstore.Map, key, record []byte, n int64) error {
-	if record == nil {
-		return nil
-	}
 	inodes, err := volume.Inodes(key, record)
 	if err != nil {
 		return err
@@ -143,11 +143,19 @@ func volumeKeyOf(key []byte) []byte {
 	return key[3:]
 }
 
-// account updates the totals and the cleanup index for a write that follows.
+// account updates the totals, the zone records and the cleanup index for a write that
+// follows. A damaged value counts as nothing, so that it can be replaced.
 func (b *batch) account(e kv) error {
 	var add func(value []byte, n int64) error
 	id, chunk := parseChunkKey(e.key)
 	switch key := volumeKeyOf(e.key); {
+	case chunk:
+		add = func(value []byte, n int64) error { return b.countChunk(id, value, n) }
+	case e.key[0] == keyStaged && isBodyItem(e.key[3:]):
+		add = func(value []byte, n int64) error {
+			item, _ := decodeStagedItem(e.key[3:], value)
+			return b.countInZone(item.loc, n)
+		}
 	case b.totals == nil:
 		return nil
 	case volume.IsCleanupKey(key):
@@ -157,21 +165,40 @@ func (b *batch) account(e kv) error {
 		}
 		return b.txn.Set(cleanupKey(e.key), []byte{})
 	case volume.IsRecordKey(key):
-		add = func(record []byte, n int64) error { return b.totals.addVolume(b.osd.Map(), key, record, n) }
-	case chunk && !id.Resident():
-		add = func(loc []byte, n int64) error { return b.totals.addChunk(id, loc, n) }
+		add = func(record []byte, n int64) error {
+			err := b.totals.addVolume(b.osd.Map(), key, record, n)
+			if err != nil && n < 0 {
+				b.totals.Groups, b.totals.Inodes, err = 0, map[uint32]int64{}, nil
+			}
+			return err
+		}
+	case volume.IsExtentKey(key):
+		add = func(record []byte, n int64) error { b.totals.Space.addFile(key, record, n); return nil }
 	default:
 		return nil
 	}
 	old, err := snapshot{txn: b.txn}.get(e.key)
-	if err != nil {
+	if old != nil {
+		err = add(old, -1)
+	}
+	if err != nil || e.value == nil {
 		return err
 	}
-	// A damaged value must not prevent its own replacement.
-	if add(old, -1) != nil && !chunk {
-		b.totals.Groups, b.totals.Inodes = 0, map[uint32]int64{}
-	}
 	return add(e.value, 1)
+}
+
+// countChunk adds (n = 1) or subtracts (n = -1) the value of a chunk's key.
+func (b *batch) countChunk(id objstore.ChunkID, value []byte, n int64) error {
+	loc, err := decodeLoc(value)
+	if err == nil && b.totals != nil {
+		b.totals.addChunk(id, loc, n)
+	}
+	return b.countInZone(loc, n)
+}
+
+func isBodyItem(key []byte) bool {
+	_, body := bodyOfItem(key)
+	return body
 }
 
 // writeTotals adds the totals to the current transaction.

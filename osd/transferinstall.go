@@ -159,8 +159,7 @@ func (b *batch) applyItem(sp span, item stagedItem) (writes []kv, err error) {
 	}
 	old, had, err := b.osd.base.locate(id)
 	if had {
-		writes = append(writes, kv{garbageKey(old), []byte{}})
-		b.freed = append(b.freed, old)
+		writes = b.free(old)
 	}
 	if item.op == stagedBody {
 		return append(writes, kv{chunkKey(id), encodeLoc(nil, item.loc)}), err
@@ -173,8 +172,7 @@ func (b *batch) discardItem(item stagedItem) ([]kv, error) {
 	if item.op != stagedBody {
 		return nil, nil
 	}
-	b.freed = append(b.freed, item.loc)
-	return []kv{{garbageKey(item.loc), []byte{}}}, nil
+	return b.free(item.loc), nil
 }
 
 // discardObsoleteStage frees the staged items of a member that no longer needs a

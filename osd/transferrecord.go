@@ -96,7 +96,7 @@ func decodeStagedItem(key, value []byte) (stagedItem, error) {
 		switch {
 		case s.op == stagedPut && !body, s.op == stagedDelete && len(s.Value) == 0, s.op == stagedWant && body && len(s.Value) == 4:
 			return s, nil
-		case s.op == stagedBody && body && len(s.Value) == 12:
+		case s.op == stagedBody && body && (len(s.Value) == 12 || len(s.Value) == 20):
 			loc, err := decodeLoc(s.Value)
 			return stagedItem{Item: bodyItem(id, loc.Len), op: stagedBody, loc: loc}, err
 		}

@@ -120,17 +120,17 @@ func (s *stage) save() error {
 // appendBodies writes the buffered bodies to a segment. Called with flushMu held.
 func (s *stage) appendBodies() (err error) {
 	chunks := s.g.osd.chunks
-	var appended []chunkstore.Loc
+	start, bodies := chunks.Position(chunkstore.Resident), s.bodies
 	for i := range s.items {
 		item := &s.items[i]
 		if item.op != stagedBody {
 			continue
 		}
 		id, _ := bodyOfItem(item.Key)
-		if item.loc, err = chunks.Append(chunkstore.Resident, id, s.bodies[len(appended)]); err != nil {
-			return errors.Join(err, chunks.Free(appended))
+		if item.loc, err = chunks.Append(chunkstore.Resident, id, bodies[0]); err != nil {
+			return errors.Join(err, chunks.Discard(chunkstore.Resident, start))
 		}
-		appended = append(appended, item.loc)
+		bodies = bodies[1:]
 	}
 	return nil
 }
@@ -149,9 +149,8 @@ func (s *stage) addItems(b *batch) error {
 		}
 	}
 	for _, loc := range s.freed {
-		atomic = append(atomic, kv{garbageKey(loc), []byte{}})
+		atomic = append(atomic, b.free(loc)...)
 	}
-	b.freed = append(b.freed, s.freed...)
 	if len(s.bodies) > 0 {
 		m, err := o.loadMark()
 		if err != nil {

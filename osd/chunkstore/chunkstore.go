@@ -1,8 +1,9 @@
 // Package chunkstore keeps an OSD's chunks in append-only segment files.
 //
-// A record describes itself (chunk id, length, a checksum per 64 KiB), starts
-// at a multiple of 4 KiB and is never changed; freeing one punches a hole, and
-// a segment that holds nothing any more is removed. Where a chunk lies is the
+// A record describes itself (chunk id, length, a checksum per 64 KiB) and is never
+// changed. It may be compressed (packed.go). Small records are stored densely and
+// freed by compaction (zone.go). Other records start at a multiple of 4 KiB, and
+// freeing one punches a hole. An empty segment is removed. Where a chunk lies is the
 // caller's to remember (a Loc); after a crash Scan finds what was appended
 // since the caller last wrote its memory down. The format is described in
 // docs/format.md.
@@ -22,6 +23,7 @@ import (
 	"path/filepath"
 	"sort"
 	"sync"
+	"sync/atomic"
 
 	"golang.org/x/sys/unix"
 
@@ -58,14 +60,30 @@ type Loc struct {
 	Off uint32
 	Len uint32
 	Tag uint8 // the caller's, who remembers it with the rest; not in the record
+
+	// These are 0 unless the record is packed.
+	Form Form
+	Skip uint16 // bytes from Off to the record
+	Size uint32 // bytes of the record, without padding
 }
 
 func (l Loc) String() string { return fmt.Sprintf("%s offset %d", segmentName(l.Seg), l.offset()) }
 
-func (l Loc) offset() int64 { return int64(l.Off) * align }
+func (l Loc) offset() int64 { return int64(l.Off)*align + int64(l.Skip) }
 
 // size is what the record takes in its segment.
-func (l Loc) size() int64 { return int64(recordSize(int(l.Len))) }
+func (l Loc) size() int64 {
+	switch {
+	case l.Form&InZone != 0:
+		return int64(l.Size)
+	case l.Form != 0:
+		return roundUp(int64(l.Size))
+	}
+	return int64(recordSize(int(l.Len)))
+}
+
+// DiskSize returns the bytes that the record takes in its segment.
+func (l Loc) DiskSize() int64 { return l.size() }
 
 // Position is a place in a stream: everything before it has been accounted for.
 type Position struct {
@@ -97,6 +115,7 @@ type Options struct {
 type segment struct {
 	id     uint32
 	stream Stream
+	dense  bool // it consists of zones
 	f      *os.File
 	direct *os.File // writes past the page cache; nil where the filesystem cannot
 	path   string
@@ -131,6 +150,7 @@ type Store struct {
 	readOnly bool
 	log      *slog.Logger
 	streams  [streams]stream
+	mode     atomic.Uint32 // a Mode
 
 	segMu  sync.RWMutex
 	segs   map[uint32]*segment
@@ -209,12 +229,20 @@ func (s *Store) openSegment(name string) error {
 		// A crash while the segment was being made: nothing was ever put in it.
 		return os.Remove(path)
 	}
-	s.segs[id] = &segment{id: id, stream: kind, f: f, path: path, size: st.Size()}
+	s.segs[id] = &segment{id: id, stream: kind, dense: head[denseAt] == 1, f: f, path: path, size: st.Size()}
 	return nil
 }
 
+// SkipSegments keeps new segments from reusing the IDs up to last, which the caller
+// still has records of.
+func (s *Store) SkipSegments(last uint32) {
+	s.segMu.Lock()
+	defer s.segMu.Unlock()
+	s.nextID = max(s.nextID, last+1)
+}
+
 // newSegment makes the stream's next segment. Called with the stream's mu held.
-func (s *Store) newSegment(kind Stream) (*segment, error) {
+func (s *Store) newSegment(kind Stream, dense bool) (*segment, error) {
 	s.segMu.Lock()
 	id := s.nextID
 	s.nextID++
@@ -228,7 +256,7 @@ func (s *Store) newSegment(kind Stream) (*segment, error) {
 		err = s.WriteHook(kind)
 	}
 	if err == nil {
-		_, err = f.WriteAt(encodeSegmentHeader(id, kind), 0)
+		_, err = f.WriteAt(encodeSegmentHeader(id, kind, dense), 0)
 	}
 	if err == nil {
 		err = f.Sync()
@@ -241,7 +269,7 @@ func (s *Store) newSegment(kind Stream) (*segment, error) {
 		os.Remove(path)
 		return nil, fmt.Errorf("make chunk segment %s: %w", path, noSpace(err))
 	}
-	seg := &segment{id: id, stream: kind, f: f, path: path}
+	seg := &segment{id: id, stream: kind, dense: dense, f: f, path: path}
 	if direct, err := os.OpenFile(path, os.O_WRONLY|unix.O_DIRECT, 0); err == nil {
 		seg.direct = direct
 	}
@@ -274,18 +302,39 @@ func (s *Store) Append(kind Stream, id objstore.ChunkID, data []byte) (Loc, erro
 	if len(data) == 0 || len(data) > MaxChunk {
 		return Loc{}, fmt.Errorf("chunk %v of %d bytes: %w", id, len(data), objstore.Invalid)
 	}
+	if form := s.Mode().formFor(kind); form != 0 {
+		return s.appendAs(form, kind, id, data)
+	}
+	loc := Loc{Len: uint32(len(data))}
+	seg, at, err := s.write(kind, id, loc, func(seg *segment, at int64) error { return s.writeRecord(seg, at, id, data) })
+	if err != nil {
+		return Loc{}, err
+	}
+	loc.Seg, loc.Off = seg, uint32(at/align)
+	return loc, nil
+}
+
+// write finds the next place in a stream for a record of the given size and form, and
+// has fill write the record there.
+func (s *Store) write(kind Stream, id objstore.ChunkID, shape Loc, fill func(*segment, int64) error) (segID uint32, at int64, _ error) {
 	st := &s.streams[kind]
-	size := int64(recordSize(len(data)))
+	size, dense := shape.size(), shape.Form&InZone != 0
+	if dense && size > ZoneSize-align {
+		return 0, 0, fmt.Errorf("chunk %v of %d bytes does not fit a zone: %w", id, shape.Len, objstore.Invalid)
+	}
 	st.mu.Lock()
 	if st.err != nil {
 		st.mu.Unlock()
-		return Loc{}, st.err
+		return 0, 0, st.err
 	}
-	if st.active == nil || st.off+size > segmentSize {
-		seg, err := s.newSegment(kind)
+	if rest := ZoneSize - st.off%ZoneSize; dense && size > rest {
+		st.off += rest
+	}
+	if st.active == nil || st.active.dense != dense || st.off+size > segmentSize {
+		seg, err := s.newSegment(kind, dense)
 		if err != nil {
 			st.mu.Unlock()
-			return Loc{}, err
+			return 0, 0, err
 		}
 		st.active, st.off = seg, align
 	}
@@ -294,7 +343,13 @@ func (s *Store) Append(kind Stream, id objstore.ChunkID, data []byte) (Loc, erro
 	st.inflight++
 	st.mu.Unlock()
 
-	err := s.writeRecord(seg, at, id, data)
+	var err error
+	if s.WriteHook != nil {
+		err = s.WriteHook(kind)
+	}
+	if err == nil {
+		err = fill(seg, at)
+	}
 
 	st.mu.Lock()
 	defer st.mu.Unlock()
@@ -303,17 +358,12 @@ func (s *Store) Append(kind Stream, id objstore.ChunkID, data []byte) (Loc, erro
 	st.dirty[seg] = struct{}{}
 	st.cond.Broadcast()
 	if err != nil {
-		return Loc{}, fmt.Errorf("write chunk %v to %s: %w", id, seg.path, noSpace(err))
+		return 0, 0, fmt.Errorf("write chunk %v to %s: %w", id, seg.path, noSpace(err))
 	}
-	return Loc{Seg: seg.id, Off: uint32(at / align), Len: uint32(len(data))}, nil
+	return seg.id, at, nil
 }
 
 func (s *Store) writeRecord(seg *segment, at int64, id objstore.ChunkID, data []byte) error {
-	if s.WriteHook != nil {
-		if err := s.WriteHook(seg.stream); err != nil {
-			return err
-		}
-	}
 	if recordSize(len(data)) <= recordSize(blockSize) {
 		bp := s.bufs.Get().(*[]byte)
 		defer s.bufs.Put(bp)
@@ -361,6 +411,7 @@ func (s *Store) Sync(kind Stream) error {
 	st := &s.streams[kind]
 	st.mu.Lock()
 	defer st.mu.Unlock()
+	st.off = roundUp(st.off) // a torn write of a later record must not reach a durable page
 	need := st.appended
 	for st.synced < need {
 		if st.err != nil {
@@ -414,6 +465,7 @@ func (s *Store) Position(kind Stream) Position {
 	if st.active == nil {
 		return s.endOf(kind)
 	}
+	st.off = roundUp(st.off)
 	return Position{Seg: st.active.id, Off: uint32(st.off / align)}
 }
 

@@ -12,6 +12,7 @@ const (
 	segmentMagic = "PBXCHK01"
 	recordMagic  = 0x4b484350 // "PCHK"
 	fixedHeader  = 40
+	denseAt      = 13 // in a segment's header
 )
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
@@ -37,11 +38,14 @@ func dataOffset(length int) int {
 // recordSize is what a chunk takes in a segment.
 func recordSize(length int) int { return (dataOffset(length) + length + align - 1) &^ (align - 1) }
 
-func encodeSegmentHeader(id uint32, kind Stream) []byte {
+func encodeSegmentHeader(id uint32, kind Stream, dense bool) []byte {
 	b := make([]byte, align)
 	copy(b, segmentMagic)
 	binary.LittleEndian.PutUint32(b[8:], id)
 	b[12] = byte(kind)
+	if dense {
+		b[denseAt] = 1
+	}
 	binary.LittleEndian.PutUint32(b[16:], checksum(b[:16]))
 	return b
 }

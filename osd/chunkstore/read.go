@@ -35,6 +35,9 @@ func (s *Store) Read(loc Loc, id objstore.ChunkID, off uint32, p []byte) error {
 	if err != nil {
 		return err
 	}
+	if loc.Form != 0 {
+		return s.readPacked(seg, loc, id, int(off), p)
+	}
 	bp := s.bufs.Get().(*[]byte)
 	defer s.bufs.Put(bp)
 	buf := *bp
@@ -112,17 +115,17 @@ func (s *Store) pread(seg *segment, p []byte, at int64) error {
 
 // Free gives the space of chunks back to the filesystem. The caller must have
 // forgotten them durably. Segments with nothing left in them are removed.
+// Records that are InZone are left to FreeZone.
 func (s *Store) Free(locs []Loc) error {
 	var errs []error
 	touched := make(map[uint32]*segment)
 	for _, l := range locs {
 		seg, err := s.segment(l.Seg)
-		if err != nil {
+		if err != nil || seg.dense {
 			continue // its segment went when it became empty
 		}
-		err = unix.Fallocate(int(seg.f.Fd()), unix.FALLOC_FL_PUNCH_HOLE|unix.FALLOC_FL_KEEP_SIZE, l.offset(), l.size())
-		if err != nil {
-			errs = append(errs, fmt.Errorf("free %v: %w", l, err))
+		if err := seg.punch(l.offset(), l.offset()+l.size()); err != nil {
+			errs = append(errs, err)
 			continue
 		}
 		touched[l.Seg] = seg
@@ -165,12 +168,20 @@ func (s *Store) removeIfEmpty(seg *segment) error {
 
 // Scan calls fn for every whole record of a stream at or behind from, in order.
 // It is how the caller learns after a crash of chunks that it had not yet
-// written down. Torn records are passed over.
+// written down. Torn records are passed over, and so are dense segments; see TrimZones.
 func (s *Store) Scan(kind Stream, from Position, fn func(objstore.ChunkID, Loc) error) error {
 	for _, seg := range s.sorted(kind, from.Seg) {
+		if seg.dense {
+			continue
+		}
 		at := int64(align)
 		if seg.id == from.Seg {
 			at = max(at, int64(from.Off)*align)
+		}
+		if !s.readOnly && at < seg.size { // a process that crashed may not have synced these
+			if err := s.syncSegments(map[*segment]struct{}{seg: {}}); err != nil {
+				return err
+			}
 		}
 		if err := s.scanSegment(seg, at, fn); err != nil {
 			return err
@@ -180,7 +191,7 @@ func (s *Store) Scan(kind Stream, from Position, fn func(objstore.ChunkID, Loc) 
 }
 
 func (s *Store) scanSegment(seg *segment, at int64, fn func(objstore.ChunkID, Loc) error) error {
-	head := make([]byte, headerSize(MaxChunk))
+	head := make([]byte, packedHeaderSize(MaxChunk))
 	for at < seg.size {
 		next, err := unix.Seek(int(seg.f.Fd()), at, unix.SEEK_DATA)
 		if errors.Is(err, unix.ENXIO) {
@@ -196,6 +207,9 @@ func (s *Store) scanSegment(seg *segment, at int64, fn func(objstore.ChunkID, Lo
 		}
 		id, length, _, ok := decodeHeader(head[:n])
 		loc := Loc{Seg: seg.id, Off: uint32(at / align), Len: length}
+		if h, packed := decodePacked(head[:n]); packed && h.form&InZone == 0 {
+			id, loc, ok = h.id, h.locAt(seg.id, at), true
+		}
 		if ok {
 			switch err := s.Verify(loc, id); {
 			case errors.Is(err, objstore.Corrupt):

@@ -1,0 +1,186 @@
+package osd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/dgraph-io/badger/v4"
+
+	"pillarbox/objstore"
+	"pillarbox/osd/chunkstore"
+)
+
+// Conversion rewrites the records that were written while compression was off. Each
+// location shows whether its record is converted, so the work needs no journal.
+
+const (
+	convertBytes = 4 << 20 // of chunks in one step
+	convertKeys  = 20_000  // examined in one step
+
+	convertEvery = time.Second
+	// convertRetry follows a pass that converted nothing: the remaining records are damaged.
+	convertRetry = 10 * time.Minute
+)
+
+// storageMode returns how an OSD with a map writes its records.
+func storageMode(m *objstore.Map) chunkstore.Mode {
+	switch {
+	case m.Compression.Mode == objstore.CompressionOn:
+		return chunkstore.Compressed
+	case m.Format >= objstore.DenseFormat:
+		return chunkstore.Dense
+	}
+	return chunkstore.Aligned
+}
+
+// unconverted reports whether a chunk's record would gain from being rewritten with
+// compression on. Encrypted chunks gain only from dense storage.
+func unconverted(id objstore.ChunkID, loc chunkstore.Loc) bool {
+	if id.Sealed() {
+		return id.Resident() && loc.Form&chunkstore.InZone == 0
+	}
+	return loc.Form&chunkstore.Tried == 0
+}
+
+func (o *OSD) conversionDue() bool {
+	if o.chunks.Mode() != chunkstore.Compressed {
+		return false
+	}
+	for _, s := range o.totals.Load().Space {
+		if s.Unconverted > 0 {
+			return true
+		}
+	}
+	return false
+}
+
+func (o *OSD) convertLoop(ctx context.Context) {
+	for wait := convertEvery; sleep(ctx, wait) == nil; {
+		if wait = convertEvery; !o.conversionDue() {
+			continue
+		}
+		converted, err := o.convertPass(ctx)
+		switch {
+		case ctx.Err() != nil || errors.Is(err, objstore.NoSpace):
+		case err != nil:
+			o.log.Warn("cannot convert old chunks; retrying", "in", compactRetry, "err", err)
+			wait = compactRetry
+		case !o.conversionDue():
+			o.log.Info("conversion has ended", "chunks", converted)
+		case converted == 0:
+			o.log.Warn("damaged chunks cannot be converted; retrying", "in", convertRetry)
+			wait = convertRetry
+		}
+	}
+}
+
+// convertPass visits every chunk once, and returns how many it converted.
+func (o *OSD) convertPass(ctx context.Context) (converted int, _ error) {
+	for from := []byte{keyChunk}; from != nil && o.conversionDue(); {
+		began := time.Now()
+		ids, next, err := o.findUnconverted(from)
+		if err != nil {
+			return converted, err
+		}
+		n, err := o.convert(ctx, ids)
+		if converted += n; err == nil {
+			err = sleep(ctx, restFactor*time.Since(began))
+		}
+		if err != nil {
+			return converted, err
+		}
+		from = next
+	}
+	return converted, nil
+}
+
+// findUnconverted returns the chunks of one step, starting at a key. Next is nil at the end.
+func (o *OSD) findUnconverted(from []byte) (ids []objstore.ChunkID, next []byte, _ error) {
+	base, release := o.holdBase()
+	defer release()
+	it := base.txn.NewIterator(badger.IteratorOptions{Prefix: []byte{keyChunk}})
+	defer it.Close()
+	keys, size := 0, 0
+	for it.Seek(from); it.Valid(); it.Next() {
+		if keys++; keys > convertKeys || size >= convertBytes || len(ids) == batchFrees {
+			return ids, it.Item().KeyCopy(nil), nil
+		}
+		id, ok := parseChunkKey(it.Item().Key())
+		if !ok {
+			return nil, nil, fmt.Errorf("chunk key %x: %w", it.Item().Key(), objstore.Corrupt)
+		}
+		var loc chunkstore.Loc
+		if err := it.Item().Value(func(v []byte) (err error) { loc, err = decodeLoc(v); return err }); err != nil {
+			return nil, nil, fmt.Errorf("location of chunk %v: %w", id, err)
+		}
+		if unconverted(id, loc) {
+			ids, size = append(ids, id), size+int(loc.Len)
+		}
+	}
+	return ids, nil, nil
+}
+
+// convert rewrites chunks and frees their old records. It skips damaged chunks. A chunk
+// that is removed meanwhile counts as converted.
+func (o *OSD) convert(ctx context.Context, ids []objstore.ChunkID) (converted int, _ error) {
+	if len(ids) == 0 {
+		return 0, nil
+	}
+	if err := o.full.roomFor(o.unflushed.Load() + dbRoom + 2*convertBytes); err != nil {
+		return 0, err
+	}
+	var bodies []body
+	pooled := false
+	for _, id := range ids {
+		pooled = pooled || !id.Resident()
+		loc, err := o.locate(id)
+		data := make([]byte, loc.Len)
+		if err == nil {
+			err = o.readChunk(loc, id, 0, data)
+		}
+		switch {
+		case err == nil && id.Resident():
+			bodies = append(bodies, body{id, data})
+		case err == nil:
+			if err := o.replaceChunk(id, loc, data); err != nil {
+				return converted, err
+			}
+		case errors.Is(err, objstore.Corrupt):
+			if _, now := o.locate(id); now == nil {
+				o.scrubber.Report(id)
+				continue
+			}
+		case !errors.Is(err, objstore.NotFound):
+			return converted, err
+		}
+		converted++
+	}
+	if err := o.replaceBodies(bodies); err != nil || !pooled {
+		return converted, err
+	}
+	return converted, o.flush(ctx)
+}
+
+// replaceChunk stores a pooled chunk again, unless it has left its old location. The
+// next flush frees the record that is not used.
+func (o *OSD) replaceChunk(id objstore.ChunkID, old chunkstore.Loc, data []byte) error {
+	t := &o.table
+	t.moving.RLock()
+	defer t.moving.RUnlock()
+	loc, err := o.chunks.Append(chunkstore.Pooled, id, data)
+	if err != nil {
+		return err
+	}
+	loc.Tag = old.Tag
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if now, _ := t.locateLocked(id); now != old {
+		t.replaced = append(t.replaced, loc)
+		return nil
+	}
+	t.recent[id], t.replaced = loc, append(t.replaced, old)
+	o.recovery.Stored(id, positionOf(loc))
+	return nil
+}
