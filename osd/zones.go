@@ -67,11 +67,7 @@ func (b *batch) countInZone(loc chunkstore.Loc, n int64) (err error) {
 			return err
 		}
 	}
-	u = zoneUse{max(u.used, used), u.live + n*int64(loc.Size)}
-	if u.live < 0 || u.live > u.used {
-		return fmt.Errorf("%v would have %d of %d bytes in use: %w", z, u.live, u.used, objstore.Corrupt)
-	}
-	b.setZone(z, u)
+	b.setZone(z, zoneUse{max(u.used, used), u.live + n*int64(loc.Size)})
 	return nil
 }
 
@@ -86,9 +82,12 @@ func (b *batch) setZone(z chunkstore.Zone, u zoneUse) {
 // writeZones adds the changed zone records to the current transaction.
 func (b *batch) writeZones() (err error) {
 	for z, u := range b.zones {
-		if u.used == 0 {
+		switch {
+		case u.live < 0 || u.live > u.used:
+			err = fmt.Errorf("%d of %d bytes would be in use: %w", u.live, u.used, objstore.Corrupt)
+		case u.used == 0:
 			err = b.txn.Delete(zoneKey(z))
-		} else {
+		default:
 			err = b.txn.Set(zoneKey(z), u.encode())
 		}
 		if err != nil {
