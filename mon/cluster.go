@@ -56,6 +56,7 @@ type Report struct {
 	Dropped map[string]uint64 `json:"dropped,omitempty"` // what came to its port and was not for it, by reason (package guard)
 
 	Pools map[int]PoolUse `json:"pools,omitempty"` // what it holds of each data pool
+	Space *SpaceReport    `json:"space,omitempty"` // nil from OSDs of earlier releases
 
 	Misplaced int               `json:"misplaced,omitempty"` // of Degraded, groups that are moving and have all replicas meanwhile
 	Files     map[uint32]uint64 `json:"files,omitempty"`     // inodes in each group that it leads; nil until they are counted

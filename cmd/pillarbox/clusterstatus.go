@@ -215,6 +215,7 @@ type poolSpace struct {
 	Used  uint64 `json:"used_bytes"` // on disk, with copies and coding; of data pools
 	Total uint64 `json:"total_bytes"`
 	Avail uint64 `json:"max_avail_bytes"` // before the first of its OSDs is full
+	mon.PoolUsage
 }
 
 type clusterSpace struct {
@@ -246,7 +247,7 @@ func clusterDF(c *cli.Context) error {
 		for i := range st.Pools {
 			p := &st.Pools[i]
 			total, _, avail := client.PoolSpace(m, p, disks)
-			df.Pools = append(df.Pools, poolSpace{p.ID, p.Name, string(p.Kind), p.Size, used[p.ID], total, avail})
+			df.Pools = append(df.Pools, poolSpace{p.ID, p.Name, string(p.Kind), p.Size, used[p.ID], total, avail, st.Usage(p)})
 		}
 		return &df
 	}, func(w io.Writer) error {
@@ -257,13 +258,14 @@ func clusterDF(c *cli.Context) error {
 		}
 		fmt.Fprintln(tw, "RAW SIZE\tUSED\tFREE\tUSE%\tTRASH (ONE COPY)")
 		fmt.Fprintf(tw, "%s\t%s\t%s\t%.0f%%\t%s\n\n", humanize.IBytes(df.Total), humanize.IBytes(df.Used), humanize.IBytes(df.Free), percent, sizeIfKnown(df.Trash))
-		fmt.Fprintln(tw, "POOL\tKIND\tSIZE\tUSED (RAW)\tCAPACITY\tMAX AVAIL")
+		fmt.Fprintln(tw, "POOL\tKIND\tSIZE\tUSED (RAW)\tCAPACITY\tMAX AVAIL\t"+usageHeader)
 		for i, p := range df.Pools {
-			used := "-"
+			used := sizeIfKnown(p.Stored)
 			if p.Kind == string(objstore.DataPool) {
 				used = humanize.IBytes(p.Used)
 			}
-			fmt.Fprintf(tw, "%s\t%s\t%s\t%s\t%s\t%s\n", p.Name, p.Kind, redundancy(&st.Pools[i]), used, humanize.IBytes(p.Total), humanize.IBytes(p.Avail))
+			fmt.Fprintf(tw, "%s\t%s\t%s\t%s\t%s\t%s\t%s\n", p.Name, p.Kind, redundancy(&st.Pools[i]), used, humanize.IBytes(p.Total), humanize.IBytes(p.Avail),
+				usageColumns(p.PoolUsage))
 		}
 		return tw.Flush()
 	})

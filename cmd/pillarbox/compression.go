@@ -26,6 +26,7 @@ func compressionCommand() *cli.Command {
 		{Name: "status", Usage: "show the compression mode", Flags: reportFlags(), Action: showCompression},
 		set(objstore.CompressionOn, "compress the mail of all accounts (the default of a new store)"),
 		set(objstore.CompressionOff, "store new mail uncompressed; compressed mail stays readable"),
+		convertCommand(),
 	}}
 }
 

@@ -10,6 +10,7 @@ import (
 
 	"pillarbox/cmd/internal/adminapi"
 	"pillarbox/cmd/internal/terminal"
+	"pillarbox/mon"
 )
 
 func dfCommand() *cli.Command {
@@ -36,13 +37,13 @@ func writeSpace(w io.Writer, st *adminapi.StatusReport) error {
 	fmt.Fprintln(tw, "SIZE\tUSED\tAVAIL\tUSE%\tMOUNTED ON\tTRASH")
 	fmt.Fprintf(tw, "%s\t%s\t%s\t%.0f%%\t%s\t%s\n\n", humanize.IBytes(st.Bytes.Total), humanize.IBytes(st.Bytes.Used),
 		humanize.IBytes(st.Bytes.Avail), percent, terminal.Quote(st.Mountpoint), sizeIfKnown(st.Bytes.Trash))
-	fmt.Fprintln(tw, "POOL\tKIND\tREPLICAS\tMINIMUM\tGROUPS")
+	fmt.Fprintln(tw, "POOL\tKIND\tREPLICAS\tMINIMUM\tGROUPS\t"+usageHeader)
 	for _, p := range st.Pools {
 		groups := "-"
 		if p.PGs > 0 {
 			groups = fmt.Sprint(p.PGs)
 		}
-		fmt.Fprintf(tw, "%s\t%s\t%d\t%d\t%s\n", p.Name, p.Kind, p.Size, p.MinSize, groups)
+		fmt.Fprintf(tw, "%s\t%s\t%d\t%d\t%s\t%s\n", p.Name, p.Kind, p.Size, p.MinSize, groups, usageColumns(st.PoolUsage[p.Name]))
 	}
 	if len(st.Outside) > 0 {
 		fmt.Fprintln(tw, "\nOUTSIDE\tREQUESTS\tFAILED\tTHROTTLED\tSENT\tRECEIVED")
@@ -57,6 +58,16 @@ func writeSpace(w io.Writer, st *adminapi.StatusReport) error {
 		fmt.Fprintf(tw, "\nPACKED\tOBJECTS\tFILES\tBYTES\nsince the start\t%d\t%d\t%s\n", p.Packs, p.Files, humanize.IBytes(uint64(p.Bytes)))
 	}
 	return tw.Flush()
+}
+
+const usageHeader = "LOGICAL\tSTORED\tRATIO"
+
+func usageColumns(u mon.PoolUsage) string {
+	ratio := "-"
+	if u.Ratio != nil {
+		ratio = fmt.Sprintf("%.2f", *u.Ratio)
+	}
+	return sizeIfKnown(u.Logical) + "\t" + sizeIfKnown(u.Stored) + "\t" + ratio
 }
 
 func sizeIfKnown(n *uint64) string {

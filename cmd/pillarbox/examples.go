@@ -23,6 +23,7 @@ var examples = map[string][]string{
 	"pillarbox compression": {
 		"pillarbox compression status",
 		"pillarbox compression on --data /srv/pillarbox",
+		"pillarbox compression convert --data /srv/pillarbox",
 	},
 	"pillarbox trash": {
 		"pillarbox trash ls --headers /mail/example.org/alice",

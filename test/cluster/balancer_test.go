@@ -220,7 +220,9 @@ func TestGrowFromThreeToEightOSDs(t *testing.T) {
 // OSD and the monitor to the released program.
 func TestUpgradeBalancer(t *testing.T) {
 	harness.Long(t)
-	c := clusterWithoutTrash(t, 4)
+	c := bareCluster(t)
+	c.noTrash, c.noCompression = true, true
+	c.found(4)
 	monitor, osd := c.all[0], c.all[1]
 	released := func(run func()) {
 		c.bin = harness.ReleasedBinary(t, firstRelease)

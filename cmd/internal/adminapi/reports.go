@@ -41,6 +41,8 @@ type StatusReport struct {
 	Outside    []layer.Stats   `json:"outside_pools,omitempty"` // since their first use
 	Shipped    *ShipReport     `json:"shipped,omitempty"`
 	Packed     *pack.Stats     `json:"packed,omitempty"` // since the start
+
+	PoolUsage map[string]mon.PoolUsage `json:"pool_usage,omitempty"` // of a single-node store, by pool name
 }
 
 // NewStatusReport fills in the fields that every process reports.

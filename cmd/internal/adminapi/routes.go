@@ -37,7 +37,7 @@ type None struct{}
 // HealthTimeout bounds a health request, which may have to search for paths.
 const HealthTimeout = 10 * time.Second
 
-// The routes. Only single-node stores serve Command, Migrate, Scrub and Backup. A log
+// The routes. Only single-node stores serve Command, Migrate, Convert, Scrub and Backup. A log
 // shipper serves only Status and Health.
 var (
 	Status  = Route[None, *StatusReport]{endpoint{http.MethodGet, "/status"}, 5 * time.Second}
@@ -52,6 +52,7 @@ var (
 
 	Warmup  = Stream[TreeRequest, WarmupLine]{endpoint{http.MethodPost, "/warmup"}}
 	Migrate = Stream[MigrateRequest, MigrateLine]{endpoint{http.MethodPost, "/migrate"}}
+	Convert = Stream[ConvertRequest, ConvertLine]{endpoint{http.MethodPost, "/convert"}}
 	Backup  = Stream[BackupRequest, BackupLine]{endpoint{http.MethodPost, "/backup"}}
 	Scrub   = Stream[ScrubRequest, *ScrubResult]{endpoint{http.MethodPost, "/scrub"}} // nil until the end
 )

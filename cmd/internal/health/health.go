@@ -96,6 +96,8 @@ func Report(ctx context.Context, o *osd.OSD) mon.Report {
 			r.Differ = append(r.Differ, d.String())
 		}
 	}
+	r.Space = &mon.SpaceReport{}
+	r.Space.Pools, r.Space.Counted = o.PoolSpace()
 	for id, u := range o.PoolUse() {
 		r.Pools[id] = mon.PoolUse{Chunks: uint64(u.Chunks), Bytes: uint64(u.Bytes)}
 	}

@@ -32,6 +32,7 @@ func (m *mount) adminServer() *adminapi.Server {
 	if m.Local != nil {
 		adminapi.Command.Serve(s, m.command)
 		adminapi.Migrate.Serve(s, m.migrate)
+		adminapi.Convert.Serve(s, m.convert)
 		adminapi.Scrub.Serve(s, m.scrub)
 		adminapi.Backup.Serve(s, m.backup)
 	}
@@ -39,7 +40,8 @@ func (m *mount) adminServer() *adminapi.Server {
 }
 
 func (m *mount) status(ctx context.Context, _ none) (*adminapi.StatusReport, error) {
-	st := adminapi.NewStatusReport(m.Client.Map(), m.link.Started, m.healthDetail(ctx))
+	checks := m.healthDetail(ctx)
+	st := adminapi.NewStatusReport(m.Client.Map(), m.link.Started, checks)
 	st.Mountpoint, st.Data, st.Conf, st.Outside = m.fuse.Point(), m.opt.Data, m.opt.Conf, m.Pools.Pools()
 	st.Pid, st.WorkerPid, st.Crashes = os.Getppid(), os.Getpid(), m.fuse.Crashes()
 	if space, err := m.Client.StatFS(ctx); err == nil {
@@ -50,6 +52,10 @@ func (m *mount) status(ctx context.Context, _ none) (*adminapi.StatusReport, err
 	}
 	if m.Local != nil {
 		st.Shipped, st.Packed = m.Local.Shipping.Report(), shipping.Packed(m.Local.packer)
+		st.PoolUsage = map[string]mon.PoolUsage{}
+		for _, p := range checks.Pools {
+			st.PoolUsage[p.Name] = checks.Usage(&p)
+		}
 		if trash := m.Local.OSD.TrashStatus(); trash.Counted {
 			st.Bytes.Trash = &trash.Bytes
 		}

@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"sync/atomic"
@@ -15,10 +16,15 @@ import (
 
 // CheckMigration validates a request without opening the store.
 func CheckMigration(req adminapi.MigrateRequest) error {
-	if req.Workers < 1 || req.Workers > 64 {
-		return fault.Usage.Errorf("--workers %d: must be 1 to 64", req.Workers)
+	return cmp.Or(CheckWorkers(req.Workers), poolmove.CheckPath(req.Path))
+}
+
+// CheckWorkers validates the number of files that are rewritten in parallel.
+func CheckWorkers(n int) error {
+	if n < 1 || n > 64 {
+		return fault.Usage.Errorf("--workers %d: must be 1 to 64", n)
 	}
-	return poolmove.CheckPath(req.Path)
+	return nil
 }
 
 // Migrate assigns a pool to a directory and moves the existing bodies there.

@@ -23,7 +23,7 @@ func (r *run) file(ctx context.Context, f file) error {
 
 // part moves a chunk, as far as one change can.
 func (r *run) part(ctx context.Context, f file, p chunkmove.Part) error {
-	moved, err := r.mover.Move(ctx, poolChecked{r.opt.Store, r.opt.Pool}, f.ino, p)
+	moved, err := r.mover.Move(ctx, r.storeFor(p.Chunk), f.ino, p)
 	var unreadable *chunkmove.ReadError
 	switch {
 	case errors.As(err, &unreadable):

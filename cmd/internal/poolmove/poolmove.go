@@ -34,6 +34,9 @@ type Options struct {
 	// Trash returns the trashed files and accounts to visit in a directory. It may be nil.
 	Trash func(ctx context.Context, dir objstore.Ino) ([]objstore.DirEntry, error)
 
+	// Rewrite, if set, chooses the chunks instead of Sealed, Map and Pool.
+	Rewrite Rewriter
+
 	Workers  int                     // files at a time; 0: 4
 	Progress func(done, total int64) // bytes; called by one at a time; nil: nobody looks
 }
@@ -97,7 +100,10 @@ func Run(ctx context.Context, opt Options) (*Report, error) {
 	if opt.Progress == nil {
 		opt.Progress = func(int64, int64) {}
 	}
-	r := &run{opt: opt, rep: Report{Path: opt.Path, Pool: opt.Pool.Name}}
+	r := &run{opt: opt, rep: Report{Path: opt.Path, Failed: []Failure{}}}
+	if opt.Rewrite == nil {
+		r.rep.Pool = opt.Pool.Name
+	}
 	for idle := 0; ; {
 		left, err := r.count(ctx)
 		if err != nil {

@@ -57,7 +57,7 @@ func (r *run) entries(ctx context.Context, dir objstore.Ino, path string, fn fun
 
 // elsewhere says whether another pool was chosen for a directory itself.
 func (r *run) elsewhere(dir objstore.Ino) bool {
-	return dir != r.opt.Dir && r.opt.Map.Rule(dir) != nil
+	return r.opt.Rewrite == nil && dir != r.opt.Dir && r.opt.Map.Rule(dir) != nil
 }
 
 // accounts calls fn for every account from a directory down that goes by its pool.
@@ -132,7 +132,7 @@ func (r *run) count(ctx context.Context) (int64, error) {
 	return n.Load(), err
 }
 
-// extents calls fn for those of a file that are in another pool, a span at a time.
+// extents calls fn for those of a file that are to be moved, a span at a time.
 func (r *run) extents(ctx context.Context, f file, fn func(list []objstore.Extent) error) error {
 	for off := uint64(0); ; off += span {
 		list, err := r.opt.Store.Extents(ctx, f.ino, off, span)
@@ -144,7 +144,7 @@ func (r *run) extents(ctx context.Context, f file, fn func(list []objstore.Exten
 		}
 		kept := list[:0:0]
 		for _, e := range list {
-			if e.Kind == objstore.Pooled && e.Chunk.Pool() != r.opt.Pool.ID {
+			if e.Kind == objstore.Pooled && r.selects(e.Chunk) {
 				kept = append(kept, e)
 			}
 		}
