@@ -44,7 +44,7 @@ SHELL = /bin/bash
 .SHELLFLAGS = -eu -o pipefail -c
 .DEFAULT_GOAL = build
 
-.PHONY: build install-deps test-deps test-full-deps run runner test test-full test-upgrade docs vet unit fuzz posix crash cluster s3 outside soak e2e bench bench-beside bench-mail bench-s3 bench-scale test-ceph lint crush-compare proto clean
+.PHONY: build install-deps test-deps test-full-deps run runner test test-full test-upgrade docs vet unit fuzz posix crash cluster s3 outside soak e2e bench bench-beside bench-mail bench-s3 bench-scale bench-space space test-ceph lint crush-compare proto clean
 
 build:
 	go build -buildvcs=auto $(if $(TAGS),-tags $(TAGS)) -o bin/pillarbox ./cmd/pillarbox
@@ -83,7 +83,7 @@ runner: test-deps
 	go build -o bin/test/runner ./test/runner
 
 # The suites that run the real program. They go first because their tests are the longest.
-SUITES = cluster e2e outside crash s3 posix
+SUITES = cluster e2e outside crash s3 posix space
 PACKAGES = ./test/deploy $(SUITES:%=./test/%) ./osd ./...
 
 # Tests in bubbles of testing/synctest make the race detector itself crash now and then
@@ -169,6 +169,10 @@ bench-mail: test-deps
 bench-scale: test-deps
 	@command -v ss >/dev/null || apt-get install -y --no-install-recommends iproute2
 	go test -tags scale -count=1 -timeout 0 -v ./test/scale $(SCALE)
+
+# Measures the disk space per byte of mail, and the speed beside the first release; see docs/compression.md.
+bench-space: test-deps $(RELEASED)
+	go test -C test/space -tags space -count=1 -timeout 60m -run '^TestBench' $(SPACE)
 
 # Runs the conformance suite of outside pools, and mail servers over a store with one,
 # against Ceph's gateway and Ceph itself, which it sets up and takes away again.

@@ -16,7 +16,8 @@ type Cluster struct {
 	Mon  *Process
 	OSDs [3]*Process
 
-	t *testing.T
+	t      *testing.T
+	osdDir string
 }
 
 // StartCluster starts a cluster that ends with the test, and waits until it is healthy.
@@ -29,18 +30,26 @@ func StartCluster(t *testing.T) *Cluster {
 func StartClusterIn(t *testing.T, osdDir string) *Cluster {
 	t.Helper()
 	dir, bin := t.TempDir(), Binary(t)
-	c := &Cluster{t: t, Conf: filepath.Join(dir, "admin")}
+	c := &Cluster{t: t, osdDir: osdDir, Conf: filepath.Join(dir, "admin")}
 	Run(t, "init", "--data", dir+"/mon", "--addr", FreePort(t), "--peer-addr", FreePort(t), "--conf", c.Conf)
 	c.Mon = Daemon(t, exec.Command(bin, "mon", "--data", dir+"/mon"))
 	c.Mon.Await("the monitor answers", func() bool { health, _ := c.Status(); return health != "" })
 	for i := range c.OSDs {
-		c.OSDs[i] = Daemon(t, exec.Command(bin, "osd", "--data", fmt.Sprint(osdDir, "/osd", i), "--addr", FreePort(t),
-			"--host", fmt.Sprint("h", i), "--weight", "1", "--token", Run(t, "token", "create", "osd", "--conf", c.Conf)))
-		// Ids are assigned in the order of joining.
-		c.OSDs[i].Await(fmt.Sprintf("osd.%d joins", i), func() bool { _, up := c.Status(); return up[i] })
+		c.OSDs[i] = c.StartOSD(i)
 	}
 	c.AwaitHealthy()
 	return c
+}
+
+// StartOSD adds an OSD on a host of its own. IDs are assigned in the order of joining,
+// so id must be the next one.
+func (c *Cluster) StartOSD(id int) *Process {
+	t := c.t
+	t.Helper()
+	p := Daemon(t, exec.Command(Binary(t), "osd", "--data", fmt.Sprint(c.osdDir, "/osd", id), "--addr", FreePort(t),
+		"--host", fmt.Sprint("h", id), "--weight", "1", "--token", Run(t, "token", "create", "osd", "--conf", c.Conf)))
+	p.Await(fmt.Sprintf("osd.%d joins", id), func() bool { st := c.status(); return id < len(st.OSDs) && st.OSDs[id].Up })
+	return p
 }
 
 // Join stores credentials for client.NAME in the directory conf.
@@ -49,16 +58,23 @@ func (c *Cluster) Join(name, conf string) {
 	Run(c.t, "join", "--conf", conf, Run(c.t, "token", "create", "client", "client."+name, "--conf", c.Conf))
 }
 
-// Status returns the health and which OSDs are up, or zero values if no monitor answers.
-func (c *Cluster) Status() (health string, up [3]bool) {
-	var st struct {
-		Health string
-		OSDs   []struct{ Up bool }
-	}
+type clusterStatus struct {
+	Health string
+	OSDs   []struct{ Up bool }
+}
+
+// status returns the zero value if no monitor answers.
+func (c *Cluster) status() (st clusterStatus) {
 	out, err := exec.Command(Binary(c.t), "status", "--format", "json", "--conf", c.Conf).Output()
 	if err != nil || json.Unmarshal(out, &st) != nil {
-		return "", up
+		return clusterStatus{}
 	}
+	return st
+}
+
+// Status returns the health and which OSDs are up, or zero values if no monitor answers.
+func (c *Cluster) Status() (health string, up [3]bool) {
+	st := c.status()
 	for i := range min(len(up), len(st.OSDs)) {
 		up[i] = st.OSDs[i].Up
 	}

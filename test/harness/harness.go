@@ -23,6 +23,8 @@ type Options struct {
 	Data  string   // data directory; a new temporary one if empty
 	Mount string   // mount point; a new temporary one if empty
 	Conf  string   // client credentials: mount that cluster instead of Data
+
+	Binary string // the program; the current build if empty
 }
 
 // Node is a running `pillarbox up`.
@@ -30,6 +32,7 @@ type Node struct {
 	Mount, Data string
 
 	t    testing.TB
+	bin  string
 	args []string
 	proc *Process
 	log  string
@@ -48,6 +51,9 @@ func Main(m *testing.M) int {
 func Start(t testing.TB, o Options) *Node {
 	t.Helper()
 	n := &Node{t: t, Mount: o.Mount, Data: o.Data, log: filepath.Join(t.TempDir(), "log")}
+	if n.bin = o.Binary; n.bin == "" {
+		n.bin = Binary(t)
+	}
 	if n.Data == "" {
 		n.Data = filepath.Join(t.TempDir(), "data")
 	}
@@ -67,7 +73,7 @@ func Start(t testing.TB, o Options) *Node {
 // Restart starts the program again after it ended.
 func (n *Node) Restart() {
 	n.t.Helper()
-	n.proc = Spawn(n.t, exec.Command(Binary(n.t), n.args...), n.log)
+	n.proc = Spawn(n.t, exec.Command(n.bin, n.args...), n.log)
 	n.proc.Await("the mount answers", func() bool { return Mounted(n.Mount) })
 }
 
