@@ -81,6 +81,8 @@ var commands = []command{
 	{[]string{"pool", "rule", "rm"}, 1, 2, (*Monitor).cmdRuleRemove},
 	{[]string{"trash", "set"}, 3, 3, (*Monitor).cmdTrashSet},
 	{[]string{"trash", "unset"}, 1, 1, (*Monitor).cmdTrashUnset},
+	{[]string{"tier", "set"}, 3, 4, (*Monitor).cmdTierSet},
+	{[]string{"tier", "unset"}, 1, 1, (*Monitor).cmdTierUnset},
 	{EnableQuotasCommand, 0, 0, (*Monitor).cmdEnableQuotas},
 	{[]string{"s3", "user", "create"}, 1, 1, (*Monitor).cmdS3UserCreate},
 	{s3ListCommand, 0, 0, (*Monitor).cmdS3UserList},

@@ -152,6 +152,9 @@ func (m *Monitor) cmdPoolRemove(ctx context.Context, args []string, options map[
 		if p.Kind != objstore.DataPool {
 			return fmt.Errorf("pool %q is the metadata pool: %w", p.Name, objstore.NotPermitted)
 		}
+		if err := checkNoTierRule(cm, p); err != nil {
+			return err
+		}
 		if options[force] != "true" {
 			if err := unused(cm, p, reports); err != nil {
 				return fmt.Errorf("cannot remove pool %q: %w; --force removes it and all its data", p.Name, err)

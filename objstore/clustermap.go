@@ -147,6 +147,7 @@ type Map struct {
 	Ratios      Ratios     `json:"ratios,omitzero"`
 	Balancer    Balancer   `json:"balancer,omitzero"`
 	Trash       TrashRules `json:"trash,omitempty"`
+	Tier        TierRules  `json:"tier,omitempty"`
 
 	Compression Compression `json:"compression,omitzero"`
 
@@ -159,6 +160,7 @@ func (m *Map) Clone() *Map {
 	c.Mons, c.OSDs, c.Pools, c.Flags = slices.Clone(m.Mons), slices.Clone(m.OSDs), slices.Clone(m.Pools), slices.Clone(m.Flags)
 	c.Rules, c.Ratios, c.Balancer = slices.Clone(m.Rules), m.Ratios, m.Balancer
 	c.Trash, c.Compression = slices.Clone(m.Trash), m.Compression
+	c.Tier = slices.Clone(m.Tier)
 	for i := range c.Pools {
 		p := &c.Pools[i]
 		p.Upmaps, p.Leaders = slices.Clone(p.Upmaps), maps.Clone(p.Leaders)
@@ -240,6 +242,9 @@ func (m *Map) fault() string {
 	if why := m.Compression.fault(); why != "" {
 		return why
 	}
+	if why := m.tierFault(); why != "" {
+		return why
+	}
 	return m.ruleFault()
 }
 
@@ -273,6 +278,9 @@ func (m *Map) NeededFormat() int {
 		needed = max(needed, PolicyFormat)
 	}
 	if m.Compression.Mode != CompressionUnset {
+		needed = max(needed, DenseFormat)
+	}
+	if len(m.Tier) > 0 {
 		needed = max(needed, DenseFormat)
 	}
 	return needed

@@ -1,9 +1,7 @@
 package objstore
 
 import (
-	"cmp"
 	"fmt"
-	"slices"
 	"time"
 )
 
@@ -27,30 +25,14 @@ func (r TrashRule) Retention() time.Duration { return time.Duration(r.Seconds) *
 // TrashRules are sorted by directory.
 type TrashRules []TrashRule
 
-func (rules TrashRules) search(dir Ino) (int, bool) {
-	return slices.BinarySearchFunc(rules, dir, func(r TrashRule, dir Ino) int { return cmp.Compare(r.Dir, dir) })
-}
+func (r TrashRule) directory() (Ino, string) { return r.Dir, r.Path }
 
 // Set adds a rule, or replaces the rule of the same directory.
-func (rules *TrashRules) Set(r TrashRule) {
-	if i, found := rules.search(r.Dir); found {
-		(*rules)[i] = r
-	} else {
-		*rules = slices.Insert(*rules, i, r)
-	}
-}
+func (rules *TrashRules) Set(r TrashRule) { *rules = withRule(*rules, r) }
 
 // Nearest returns the rule of the first directory that has one, or else the store's.
 func (rules TrashRules) Nearest(dirs ...Ino) TrashRule {
-	for _, dir := range dirs {
-		if i, found := rules.search(dir); found {
-			return rules[i]
-		}
-	}
-	if i, found := rules.search(VolumeRoot(RootVolume)); found {
-		return rules[i]
-	}
-	return TrashRule{Dir: VolumeRoot(RootVolume), Path: "/"}
+	return nearestRule(rules, dirs, TrashRule{Dir: VolumeRoot(RootVolume), Path: "/"})
 }
 
 // Retention returns how long a volume in a domain keeps its trash entries. The root
@@ -66,17 +48,12 @@ func (rules TrashRules) Retention(vol VolumeID, domain Ino) (longest time.Durati
 }
 
 func (rules TrashRules) fault() string {
-	for i, r := range rules {
-		switch {
-		case i > 0 && rules[i-1].Dir >= r.Dir:
-			return fmt.Sprintf("the trash rule for %q is repeated or out of order", r.Path)
-		case r.Dir.Volume() != RootVolume && !r.Dir.IsVolumeRoot():
-			return fmt.Sprintf("the trash rule for %q is inside an account", r.Path)
-		case r.Seconds < 0 || r.Seconds > int64(MaxTrashRetention/time.Second):
+	for _, r := range rules {
+		if r.Seconds < 0 || r.Seconds > int64(MaxTrashRetention/time.Second) {
 			return fmt.Sprintf("the trash rule for %q has a retention of %d seconds", r.Path, r.Seconds)
 		}
 	}
-	return ""
+	return directoryFault("trash", rules)
 }
 
 // TrashID identifies a trash entry within its volume, and orders the entries.

@@ -50,6 +50,7 @@ import (
 	"pillarbox/osd/reap"
 	"pillarbox/osd/recovery"
 	"pillarbox/osd/scrub"
+	"pillarbox/osd/tier"
 	"pillarbox/osd/trash"
 	"pillarbox/osd/wal"
 )
@@ -173,6 +174,7 @@ type OSD struct {
 	flushNow chan struct{}
 	reaper   *reap.Reaper
 	expirer  *trash.Expirer
+	tiers    *tier.Scheduler
 	evicting sync.Mutex // held by a write that evicts trash; before syncing
 	orphans  *recovery.Collector
 	recovery *recovery.Recoverer
@@ -221,6 +223,7 @@ func Open(ctx context.Context, opt Options) (*OSD, error) {
 	o.scrubber = scrub.New(scrubStore{o}, opt.Dir, clock, o.log)
 	o.reaper = reap.New(reapStore{o}, reap.Options{ID: opt.ID, SingleNode: opt.Peers == nil, Clock: clock, Log: o.log})
 	o.expirer = trash.New(trashStore{reapStore{o}}, clock, o.log)
+	o.tiers = tier.New(tierStore{o}, clock, o.log)
 	recoveryOpt := recovery.Options{ID: opt.ID, SingleNode: opt.Peers == nil, Clock: clock, Log: o.log}
 	o.recovery = recovery.New(recoveryStore{o}, recoveryOpt)
 	o.orphans = recovery.NewCollector(recoveryStore{o}, opt.LeftoverAfter, recoveryOpt)

@@ -21,6 +21,7 @@ import (
 	"pillarbox/objstore/pool/layer"
 	"pillarbox/objstore/pool/poolconf"
 	"pillarbox/objstore/seal"
+	"pillarbox/objstore/tier"
 )
 
 // Backend is what a Stack runs on: a Cluster, or an OSD in this process.
@@ -73,6 +74,7 @@ type Stack struct {
 	Pools    *layer.Metrics
 
 	cluster *Cluster // set by Connect
+	tier    *tier.Worker
 }
 
 // cachefs discovers leases and locks by type assertion, and would silently run without them.
@@ -131,6 +133,7 @@ func Open(ctx context.Context, b Backend, opt Options) (_ *Stack, err error) {
 	if err := s.openFS(ctx, b, opt); err != nil {
 		return nil, err
 	}
+	s.tier = s.newTierWorker(b, opt)
 	if b.Follow != nil && !opt.MetadataOnly {
 		s.FS.SetKernel(noKernel{}) // a mount replaces it
 		s.Client.SetWatcher(s.Store.Watcher(s.FS))
@@ -171,7 +174,7 @@ func (s *Stack) openClient(ctx context.Context, b Backend, opt Options) (err err
 func (s *Stack) openFS(ctx context.Context, b Backend, opt Options) (err error) {
 	o := cachefs.Options{
 		DirSync: opt.DirSync, DirtyMax: s.Memory.Dirty, DirtyPerFile: opt.DirtyPerFile, BodyMax: s.Memory.Bodies,
-		Local: s.Client.Local, Ahead: opt.Cache.Ahead, Quotas: s.Client.Quotas, Log: opt.Log, Base: ctx,
+		Local: s.uncached, Ahead: opt.Cache.Ahead, Quotas: s.Client.Quotas, Log: opt.Log, Base: ctx,
 	}
 	if opt.Cache.Dir != "" {
 		if b.Follow == nil && !b.Map.HasOutside() {
@@ -180,7 +183,7 @@ func (s *Stack) openFS(ctx context.Context, b Backend, opt Options) (err error) 
 		if s.Cache, err = diskcache.Open(opt.Cache.disk(b.Map.FSID, s.Memory, opt.Log)); err != nil {
 			return err
 		}
-		o.Bodies = s.Store.Bodies(s.Cache, s.Client.Local)
+		o.Bodies = s.Store.Bodies(s.Cache, s.uncached)
 	}
 	s.FS, err = cachefs.New(s.Store, o)
 	return err

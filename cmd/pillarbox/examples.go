@@ -25,6 +25,11 @@ var examples = map[string][]string{
 		"pillarbox compression on --data /srv/pillarbox",
 		"pillarbox compression convert --data /srv/pillarbox",
 	},
+	"pillarbox tier": {
+		"pillarbox tier set /mail cold 90d",
+		"pillarbox tier set /mail/example.org/alice off",
+		"pillarbox tier ls /mail",
+	},
 	"pillarbox trash": {
 		"pillarbox trash ls --headers /mail/example.org/alice",
 		"pillarbox trash restore --since 1h /mail/example.org/alice",

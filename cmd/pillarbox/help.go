@@ -21,7 +21,7 @@ type category struct {
 // categories lists every visible top-level command in display order.
 func categories() []category {
 	return []category{
-		{"Mounts and mail", []string{"up", "mount", "umount", "reload", "import", "trash", "compression", "quota", "s3"}},
+		{"Mounts and mail", []string{"up", "mount", "umount", "reload", "import", "trash", "tier", "compression", "quota", "s3"}},
 		{"Monitoring", []string{"status", "health", "df", "usage", "stats", "where", "pg"}},
 		{"Cluster administration", []string{"init", "mon", "osd", "token", "join", "pool", "balancer", "set", "unset"}},
 		{"Integrity and disaster recovery", []string{"fsck", "scrub", "verify", "backup", "ship", "rebuild"}},

@@ -117,7 +117,7 @@ func changeTrashRules(c *cli.Context, m *trash.Mount, s trash.Settings, change t
 		}
 	}
 	if change.Words != nil {
-		if err := sendTrashRule(c, m, s, change.Words); err != nil {
+		if err := sendRule(c, m, s, change.Words); err != nil {
 			return err
 		}
 	}
@@ -127,7 +127,7 @@ func changeTrashRules(c *cli.Context, m *trash.Mount, s trash.Settings, change t
 	return getRetention(c, m, s)
 }
 
-func sendTrashRule(c *cli.Context, m *trash.Mount, s trash.Settings, words []string) error {
+func sendRule(c *cli.Context, m *trash.Mount, s trash.Settings, words []string) error {
 	if s.SingleNode {
 		r, err := adminapi.Command.Call(c.Context, m.Target, adminapi.CommandRequest{Words: words})
 		return cmp.Or(err, r.Err())

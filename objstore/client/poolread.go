@@ -157,7 +157,7 @@ func (c *Client) readRound(ctx context.Context, e *epoch, r chunkRange) (done bo
 // own: it counts as named, and its reader, who looks again at what fails, finds out.
 func (c *Client) named(ctx context.Context, r chunkRange) (bool, error) {
 	c.cache.forgetExtents(r.id)
-	if _, _, pack := r.id.Pack(); pack {
+	if _, _, pack := r.id.Pack(); pack || ctx.Value(untrackedKey{}) != nil {
 		return true, nil
 	}
 	extents, err := c.Extents(ctx, r.id.Ino, uint64(r.id.Index)*objstore.ChunkSize, objstore.ChunkSize)

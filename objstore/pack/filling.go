@@ -21,26 +21,16 @@ var errInside = errors.New("bodies of this volume stay inside")
 
 // filling is a pack being made of a volume's bodies.
 type filling struct {
-	p     *Packer
-	vol   objstore.VolumeID
-	must  bool // it is stored however little there is: it makes room for a pack to go
-	data  []byte
-	moves []objstore.PackMove
-	files map[objstore.Ino]bool
-	at    map[part]uint32 // where bytes are in data, that files may share
-}
-
-// part is bytes of a chunk.
-type part struct {
-	id     objstore.ChunkID
-	off, n uint32
+	Builder
+	p    *Packer
+	must bool // it is stored however little there is: it makes room for a pack to go
 }
 
 // volume empties the packs of a volume that are low, and packs its small bodies.
 func (p *Packer) volume(ctx context.Context, vol objstore.VolumeID, low []objstore.ChunkID) error {
-	f := &filling{p: p, vol: vol}
-	f.begin()
-	switch _, err := f.name(ctx); {
+	f := &filling{p: p}
+	f.Builder = Builder{Target: externalOnly{p.opt.Store, p.opt.Outside}, Volume: vol, Stored: f.stored}
+	switch _, err := f.Target.NewChunk(ctx, objstore.PackIno(vol), objstore.PackIndex(1, 1)); {
 	case errors.Is(err, errInside) || errors.Is(err, objstore.NoKey) || objstore.Gone(err):
 		return nil
 	case err != nil:
@@ -55,21 +45,20 @@ func (p *Packer) volume(ctx context.Context, vol objstore.VolumeID, low []objsto
 		return err
 	}
 	if len(f.files) >= p.opt.Least || f.must {
-		errs = append(errs, f.store(ctx))
+		errs = append(errs, f.Flush(ctx))
 	}
 	return errors.Join(errs...)
 }
 
-func (f *filling) begin() {
-	f.must, f.data, f.moves = false, f.data[:0], nil
-	f.files, f.at = map[objstore.Ino]bool{}, map[part]uint32{}
+// externalOnly refuses new chunks in pools that are not external.
+type externalOnly struct {
+	objstore.Store
+	outside func(objstore.ChunkID) bool
 }
 
-// name names the pack.
-func (f *filling) name(ctx context.Context) (objstore.ChunkID, error) {
-	index := objstore.PackIndex(max(len(f.files), 1), max(len(f.data), 1))
-	id, err := f.p.opt.Store.NewChunk(ctx, objstore.PackIno(f.vol), index)
-	if err == nil && !f.p.opt.Outside(id) {
+func (s externalOnly) NewChunk(ctx context.Context, ino objstore.Ino, index uint32) (objstore.ChunkID, error) {
+	id, err := s.Store.NewChunk(ctx, ino, index)
+	if err == nil && !s.outside(id) {
 		err = errInside
 	}
 	return id, err
@@ -90,13 +79,13 @@ func (f *filling) empty(ctx context.Context, packs []objstore.ChunkID) error {
 		}
 	}
 	wanted := func(id objstore.ChunkID) bool { return whole[id] != nil }
-	err := f.p.src.Namers(ctx, f.vol, wanted, func(file volume.FileExtents) error {
+	err := f.p.src.Namers(ctx, f.Volume, wanted, func(file volume.FileExtents) error {
 		for _, e := range file.Extents {
 			b := whole[e.Chunk]
 			if uint64(e.ChunkOff)+uint64(e.Len) > uint64(len(b)) {
 				return fmt.Errorf("inode %v names %d bytes at %d of chunk %v: %w", file.Ino, e.Len, e.ChunkOff, e.Chunk, objstore.Corrupt)
 			}
-			if err := f.add(ctx, file.Ino, e, b[e.ChunkOff:][:e.Len]); err != nil {
+			if err := f.Add(ctx, file.Ino, e, b[e.ChunkOff:][:e.Len]); err != nil {
 				return err
 			}
 			f.must = true
@@ -111,7 +100,7 @@ func (f *filling) empty(ctx context.Context, packs []objstore.ChunkID) error {
 func (f *filling) small(ctx context.Context) error {
 	var first error
 	for after := objstore.Ino(0); ; {
-		ids, err := f.p.src.SmallBodiesOf(ctx, f.vol, after, page)
+		ids, err := f.p.src.SmallBodiesOf(ctx, f.Volume, after, page)
 		if err != nil {
 			return err
 		}
@@ -152,51 +141,19 @@ func (f *filling) file(ctx context.Context, ino objstore.Ino) error {
 		if err := f.p.opt.Store.ReadChunk(ctx, e.Chunk, e.ChunkOff, b); err != nil {
 			return err
 		}
-		if err := f.add(ctx, ino, e, b); err != nil {
+		if err := f.Add(ctx, ino, e, b); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// add takes in the bytes of an extent. A pack that has no room is stored first.
-func (f *filling) add(ctx context.Context, ino objstore.Ino, e objstore.Extent, b []byte) error {
-	k := part{e.Chunk, e.ChunkOff, e.Len}
-	off, again := f.at[k]
-	full := !again && len(f.data)+len(b) > objstore.PackMax || !f.files[ino] && len(f.files) == objstore.PackFilesMax || len(f.moves) == objstore.PackMovesMax
-	if full {
-		if err := f.store(ctx); err != nil {
-			return err
-		}
-	}
-	if full || !again {
-		off = uint32(len(f.data))
-		f.data, f.at[k] = append(f.data, b...), off
-	}
-	f.files[ino] = true
-	f.moves = append(f.moves, objstore.PackMove{Ino: ino, From: e.Chunk, FromOff: e.ChunkOff, Len: e.Len, Off: off})
-	return nil
-}
-
-// store stores the pack and has the files name it, then begins another.
-func (f *filling) store(ctx context.Context) error {
-	id, err := f.name(ctx)
-	if err != nil {
-		return err
-	}
-	s := f.p.opt.Store
-	if err := s.PutChunk(ctx, id, f.data); err != nil {
-		return fmt.Errorf("store a pack of %d bodies: %w", len(f.files), err)
-	}
-	id.Version |= objstore.SealedVersion // as it is known by now
-	if _, err := s.Apply(ctx, objstore.Pack{Vol: f.vol, To: id, Moves: f.moves}, objstore.Committed); err != nil {
-		return err
-	}
+// stored counts a pack.
+func (f *filling) stored(files, bytes int) {
+	f.must = false
 	f.p.mu.Lock()
+	defer f.p.mu.Unlock()
 	f.p.stats.Packs++
-	f.p.stats.Files += int64(len(f.files))
-	f.p.stats.Bytes += int64(len(f.data))
-	f.p.mu.Unlock()
-	f.begin()
-	return nil
+	f.p.stats.Files += int64(files)
+	f.p.stats.Bytes += int64(bytes)
 }

@@ -12,7 +12,8 @@
 // when few are, their bodies are packed anew.
 //
 //	pack.go    what is due
-//	filling.go the making of packs
+//	filling.go the bodies that go into a volume's packs
+//	builder.go the making of packs, which tiering uses too
 package pack
 
 import (

@@ -90,7 +90,7 @@ type source func(ctx context.Context, id objstore.ChunkID, off uint32, p []byte)
 
 // readSealed reads from near, or else from below.
 func (s *Store) readSealed(ctx context.Context, key []byte, id objstore.ChunkID, off int, p []byte) error {
-	if s.near == nil || s.local(id) {
+	if s.near == nil || s.local(id) || givenKey(ctx, id.Ino.Volume()) != nil {
 		return s.openFrom(ctx, s.Base.ReadChunk, key, id, off, p)
 	}
 	err := s.openFrom(ctx, s.readNear, key, id, off, p)

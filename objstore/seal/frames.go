@@ -42,14 +42,29 @@ func (f *opened) put(id objstore.ChunkID, index int, plain []byte) {
 	f.next = (f.next + 1) % keptFrames
 }
 
-// readPack reads a small part of a pack of size bytes.
-func (s *Store) readPack(ctx context.Context, key []byte, id objstore.ChunkID, size, off int, p []byte) error {
+// isPackedMessage reports whether a read covers a small part of a pack.
+func isPackedMessage(id objstore.ChunkID, off uint32, p []byte) bool {
+	_, size, pack := id.Pack()
+	return pack && len(p) < frameSize && int(off)+len(p) <= size
+}
+
+// readPlain reads from a chunk of a volume that is not encrypted.
+func (s *Store) readPlain(ctx context.Context, id objstore.ChunkID, off uint32, p []byte) error {
+	if !isPackedMessage(id, off, p) {
+		return s.Base.ReadChunk(ctx, id, off, p)
+	}
+	return s.readPack(id, int(off), p, func(off int, frame []byte) error { return s.Base.ReadChunk(ctx, id, uint32(off), frame) })
+}
+
+// readPack reads a small part of a pack. It calls read for the frames that are not cached.
+func (s *Store) readPack(id objstore.ChunkID, off int, p []byte, read func(off int, frame []byte) error) error {
+	_, size, _ := id.Pack()
 	for len(p) > 0 {
 		i := off / frameSize
 		plain := s.opened.get(id, i)
 		if plain == nil {
 			plain = make([]byte, min(frameSize, size-i*frameSize))
-			if err := s.readSealed(ctx, key, id, i*frameSize, plain); err != nil {
+			if err := read(i*frameSize, plain); err != nil {
 				return err
 			}
 			s.opened.put(id, i, plain)

@@ -104,6 +104,9 @@ func (s *Store) volume(ctx context.Context, vol objstore.VolumeID) (*volume, err
 	if v != nil {
 		return v, nil
 	}
+	if v := givenKey(ctx, vol); v != nil {
+		return v, nil
+	}
 	v, err := s.findKey(ctx, vol)
 	if err != nil {
 		s.warn(vol, err)
@@ -202,7 +205,7 @@ func (s *Store) PutChunk(ctx context.Context, id objstore.ChunkID, data []byte) 
 		}
 	}
 	err = s.Base.PutChunk(ctx, id, data)
-	if err == nil && v.key != nil {
+	if err == nil && v.key != nil && givenKey(ctx, id.Ino.Volume()) == nil {
 		s.keep(id, data)
 	}
 	return err
@@ -218,15 +221,15 @@ func (s *Store) ReadChunk(ctx context.Context, id objstore.ChunkID, off uint32, 
 		if id.Sealed() {
 			return fmt.Errorf("chunk %v is encrypted, but its volume has no key: %w", id, objstore.Corrupt)
 		}
-		return s.Base.ReadChunk(ctx, id, off, p)
+		return s.readPlain(ctx, id, off, p)
 	}
 	// A chunk that was not named yet is known above by the id that it was put with.
 	id.Version |= objstore.SealedVersion
 	if len(p) == 0 {
 		return nil
 	}
-	if _, size, pack := id.Pack(); pack && len(p) < frameSize && int(off)+len(p) <= size {
-		err = s.readPack(ctx, v.key, id, size, int(off), p)
+	if isPackedMessage(id, off, p) {
+		err = s.readPack(id, int(off), p, func(off int, frame []byte) error { return s.readSealed(ctx, v.key, id, off, frame) })
 	} else {
 		err = s.readSealed(ctx, v.key, id, int(off), p)
 	}

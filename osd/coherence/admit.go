@@ -55,6 +55,11 @@ func (g *Group) Track(ctx context.Context, vol objstore.VolumeID) error {
 	if err := g.awaitReplay(ctx, vol); err != nil {
 		return err
 	}
+	return g.register(ctx, vol)
+}
+
+// register adds the session in ctx, if any, to the group, and tracks the volumes for it.
+func (g *Group) register(ctx context.Context, vols ...objstore.VolumeID) error {
 	lease, ok := objstore.LeaseOf(ctx)
 	if !ok {
 		return nil
@@ -63,14 +68,14 @@ func (g *Group) Track(ctx context.Context, vol objstore.VolumeID) error {
 		return err
 	}
 	now := g.now()
-	state := g.trackIfActive(lease.Session, vol, now)
+	state := g.trackIfActive(lease.Session, vols, now)
 	if state == unknown {
 		g.replica.Lock()
 		defer g.replica.Unlock()
 		if err := g.replica.CanLead(); err != nil {
 			return err
 		}
-		state = g.trackIfActive(lease.Session, vol, now)
+		state = g.trackIfActive(lease.Session, vols, now)
 	}
 	switch state {
 	case active:
@@ -80,26 +85,26 @@ func (g *Group) Track(ctx context.Context, vol objstore.VolumeID) error {
 		if err := objstore.CheckSplits(ctx, g.pg, g.replica.Status().Splits); err != nil {
 			return err
 		}
-		return g.addSession(lease.Session, vol, now)
+		return g.addSession(lease.Session, vols, now)
 	}
 	return g.notReclaimed(lease.Session)
 }
 
-func (g *Group) trackIfActive(session uint64, vol objstore.VolumeID, now int64) leaseState {
+func (g *Group) trackIfActive(session uint64, vols []objstore.VolumeID, now int64) leaseState {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	state := g.state(session, now)
 	if state == active {
-		g.clients[session].use(now, vol)
+		g.clients[session].use(now, vols...)
 	}
 	return state
 }
 
 // addSession logs the record of a new session. Every later response waits for this
 // entry too. It needs the replica's exclusive lock.
-func (g *Group) addSession(session uint64, vol objstore.VolumeID, now int64) error {
+func (g *Group) addSession(session uint64, vols []objstore.VolumeID, now int64) error {
 	added := &client{reclaimed: true}
-	added.use(now, vol)
+	added.use(now, vols...)
 	g.mu.Lock()
 	g.clients[session] = added
 	g.wake()

@@ -13,7 +13,7 @@ import (
 // unless a longer entry does.
 var layers = [][]string{
 	{"objstore", "guard"},
-	{"objstore/client", "objstore/seal", "objstore/pool", "objstore/s3", "objstore/ship", "objstore/keep", "objstore/pack"},
+	{"objstore/client", "objstore/seal", "objstore/pool", "objstore/s3", "objstore/ship", "objstore/keep", "objstore/pack", "objstore/tier"},
 	{"osd", "mon", "cachefs"},
 	{"osd/osdrpc", "mon/monrpc", "mon/member", "fusefs"},
 	{"cachefs/stack"},

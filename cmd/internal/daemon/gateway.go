@@ -44,8 +44,13 @@ func RunGateway(ctx context.Context, opt GatewayOptions) (err error) {
 	if err != nil {
 		return err
 	}
-	exporter, err := metrics.Serve(opt.Metrics, opt.Log, g.Metrics(), s.Pools)
+	tiering := metrics.Collector{Log: opt.Log, Gather: func(_ context.Context, sink metrics.Sink) error {
+		sink.Tier(s.Tiered())
+		return nil
+	}}
+	exporter, err := metrics.Serve(opt.Metrics, opt.Log, g.Metrics(), s.Pools, tiering)
 	if err == nil {
+		defer s.StartTiering(ctx)()
 		opt.Ready(g.Addr())
 		opt.Log.Info("shutting down: finishing active requests", "signal", (<-signals).String())
 	}

@@ -29,6 +29,7 @@ func (m *mount) adminServer() *adminapi.Server {
 	adminapi.ServeProfile(s, m.profile)
 	m.serveQuotas(s)
 	m.serveTrash(s)
+	adminapi.TierRules.Serve(s, m.tierRules)
 	if m.Local != nil {
 		adminapi.Command.Serve(s, m.command)
 		adminapi.Migrate.Serve(s, m.migrate)

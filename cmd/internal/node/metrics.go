@@ -30,6 +30,7 @@ func (m *mount) gather(ctx context.Context, sink metrics.Sink) error {
 	gatherStats(sink, m.stats())
 	sink.Counter("pillarbox_mount_worker_crashes_total", "crashes of the mount's worker since the store was mounted", uint64(m.fuse.Crashes()))
 	sink.Health(m.health(ctx))
+	sink.Tier(m.Tiered())
 	if m.Local == nil {
 		return nil
 	}

@@ -54,7 +54,9 @@ func Work(ctx context.Context, opt MountOptions, link *supervisor.Link) (err err
 		return err
 	}
 	for {
+		stopTiering := m.startTiering(ctx)
 		reload, err := m.wait(ctx, signals)
+		stopTiering()
 		if !reload {
 			return errors.Join(err, m.closeServers(), m.shutdown())
 		}

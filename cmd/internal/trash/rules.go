@@ -50,10 +50,10 @@ func (m *Mount) Settings(ctx context.Context) (s Settings, err error) {
 	if s.TrashSettings, err = adminapi.TrashRules.Call(ctx, m.Target, adminapi.None{}); err != nil {
 		return s, err
 	}
-	nearest := s.Rules.Nearest(append([]objstore.Ino{s.ino}, s.above...)...)
+	nearest := s.Rules.Nearest(s.Dirs()...)
 	for i, r := range append([]objstore.TrashRule{nearest}, s.Rules...) {
-		rule, err := m.locate(ctx, r)
-		if err != nil {
+		rule := Rule{TrashRule: r}
+		if rule.Path, rule.Removed, err = m.Locate(ctx, r.Dir, r.Path); err != nil {
 			return s, err
 		}
 		if i == 0 || r.Dir != nearest.Dir && mountpoint.Within(rule.Path, m.Path) {
@@ -63,18 +63,32 @@ func (m *Mount) Settings(ctx context.Context) (s Settings, err error) {
 	return s, nil
 }
 
-// locate finds a rule's directory, which may have been renamed or removed.
-func (m *Mount) locate(ctx context.Context, r objstore.TrashRule) (Rule, error) {
-	r.Path = filepath.Join(m.top.Name(), r.Path)
-	if ino, _, _ := lstat(r.Path); ino == r.Dir {
-		return Rule{TrashRule: r}, nil
+// Dirs returns the path's directory and the directories above it, nearest first.
+func (s Settings) Dirs() []objstore.Ino { return append([]objstore.Ino{s.ino}, s.above...) }
+
+// Locate returns the current path of a rule's directory, which may have been renamed or
+// removed since it had the given path in the store.
+func (m *Mount) Locate(ctx context.Context, dir objstore.Ino, was string) (path string, removed bool, err error) {
+	was = filepath.Join(m.top.Name(), was)
+	if ino, _, _ := lstat(was); ino == dir {
+		return was, false, nil
 	}
-	path, err := adminapi.Unpack(adminapi.PathOfDir.Call(ctx, m.Target, r.Dir))
+	path, err = adminapi.Unpack(adminapi.PathOfDir.Call(ctx, m.Target, dir))
 	if objstore.Gone(err) {
-		return Rule{r, true}, nil
+		return was, true, nil
 	}
-	r.Path = filepath.Join(m.top.Name(), path)
-	return Rule{TrashRule: r}, err
+	return filepath.Join(m.top.Name(), path), false, err
+}
+
+// RuleTarget returns the path's directory and its path in the store, if it can have a rule.
+func (s Settings) RuleTarget() (dir objstore.Ino, path string, err error) {
+	path = filepath.Join("/", strings.TrimPrefix(s.mount.Path, s.mount.top.Name()))
+	isDomain := s.ino != 0 && s.ino.Volume() == objstore.RootVolume && strings.Count(path, "/") == s.VolumeDepth-1
+	if !s.ino.IsVolumeRoot() && !isDomain {
+		return 0, "", fault.Usage.Errorf("%s is not the mount point, an existing domain or an existing account; accounts are the directories at depth %d",
+			s.mount.Path, s.VolumeDepth)
+	}
+	return s.ino, path, nil
 }
 
 // RuleChange is a command for the monitors.
@@ -86,13 +100,11 @@ type RuleChange struct {
 
 // Set returns the change that sets the path's retention.
 func (s Settings) Set(retention time.Duration) (RuleChange, error) {
-	path := filepath.Join("/", strings.TrimPrefix(s.mount.Path, s.mount.top.Name()))
-	isDomain := s.ino != 0 && s.ino.Volume() == objstore.RootVolume && strings.Count(path, "/") == s.VolumeDepth-1
-	if !s.ino.IsVolumeRoot() && !isDomain {
-		return RuleChange{}, fault.Usage.Errorf("%s is not the mount point, an existing domain or an existing account; accounts are the directories at depth %d",
-			s.mount.Path, s.VolumeDepth)
+	dir, path, err := s.RuleTarget()
+	if err != nil {
+		return RuleChange{}, err
 	}
-	words := []string{"trash", "set", strconv.FormatUint(uint64(s.ino), 10), path, strconv.FormatInt(int64(retention/time.Second), 10)}
+	words := []string{"trash", "set", strconv.FormatUint(uint64(dir), 10), path, strconv.FormatInt(int64(retention/time.Second), 10)}
 	return RuleChange{words, retention, retention < s.Applicable[0].Retention()}, nil
 }
 

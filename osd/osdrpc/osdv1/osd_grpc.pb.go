@@ -37,6 +37,8 @@ const (
 	OSD_Freed_FullMethodName     = "/pillarbox.osd.v1.OSD/Freed"
 	OSD_Apply_FullMethodName     = "/pillarbox.osd.v1.OSD/Apply"
 	OSD_ApplyMade_FullMethodName = "/pillarbox.osd.v1.OSD/ApplyMade"
+	OSD_ColdFiles_FullMethodName = "/pillarbox.osd.v1.OSD/ColdFiles"
+	OSD_Relocate_FullMethodName  = "/pillarbox.osd.v1.OSD/Relocate"
 	OSD_Sync_FullMethodName      = "/pillarbox.osd.v1.OSD/Sync"
 	OSD_ReadChunk_FullMethodName = "/pillarbox.osd.v1.OSD/ReadChunk"
 	OSD_PutChunk_FullMethodName  = "/pillarbox.osd.v1.OSD/PutChunk"
@@ -72,6 +74,9 @@ type OSDClient interface {
 	Apply(ctx context.Context, in *ApplyRequest, opts ...grpc.CallOption) (*Result, error)
 	// ApplyMade tells what came of changes once they are in order, and ends when its promise holds.
 	ApplyMade(ctx context.Context, in *ApplyMadeRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[Outcomes], error)
+	// ColdFiles and Relocate serve tiering workers. Neither recalls a delegation.
+	ColdFiles(ctx context.Context, in *ColdFilesRequest, opts ...grpc.CallOption) (*ColdFilesResponse, error)
+	Relocate(ctx context.Context, in *RelocateRequest, opts ...grpc.CallOption) (*Result, error)
 	Sync(ctx context.Context, in *GroupRequest, opts ...grpc.CallOption) (*Done, error)
 	ReadChunk(ctx context.Context, in *ReadChunkRequest, opts ...grpc.CallOption) (*ReadChunkResponse, error)
 	PutChunk(ctx context.Context, in *PutChunkRequest, opts ...grpc.CallOption) (*Done, error)
@@ -239,6 +244,26 @@ func (c *oSDClient) ApplyMade(ctx context.Context, in *ApplyMadeRequest, opts ..
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type OSD_ApplyMadeClient = grpc.ServerStreamingClient[Outcomes]
 
+func (c *oSDClient) ColdFiles(ctx context.Context, in *ColdFilesRequest, opts ...grpc.CallOption) (*ColdFilesResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ColdFilesResponse)
+	err := c.cc.Invoke(ctx, OSD_ColdFiles_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *oSDClient) Relocate(ctx context.Context, in *RelocateRequest, opts ...grpc.CallOption) (*Result, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(Result)
+	err := c.cc.Invoke(ctx, OSD_Relocate_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *oSDClient) Sync(ctx context.Context, in *GroupRequest, opts ...grpc.CallOption) (*Done, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(Done)
@@ -401,6 +426,9 @@ type OSDServer interface {
 	Apply(context.Context, *ApplyRequest) (*Result, error)
 	// ApplyMade tells what came of changes once they are in order, and ends when its promise holds.
 	ApplyMade(*ApplyMadeRequest, grpc.ServerStreamingServer[Outcomes]) error
+	// ColdFiles and Relocate serve tiering workers. Neither recalls a delegation.
+	ColdFiles(context.Context, *ColdFilesRequest) (*ColdFilesResponse, error)
+	Relocate(context.Context, *RelocateRequest) (*Result, error)
 	Sync(context.Context, *GroupRequest) (*Done, error)
 	ReadChunk(context.Context, *ReadChunkRequest) (*ReadChunkResponse, error)
 	PutChunk(context.Context, *PutChunkRequest) (*Done, error)
@@ -467,6 +495,12 @@ func (UnimplementedOSDServer) Apply(context.Context, *ApplyRequest) (*Result, er
 }
 func (UnimplementedOSDServer) ApplyMade(*ApplyMadeRequest, grpc.ServerStreamingServer[Outcomes]) error {
 	return status.Error(codes.Unimplemented, "method ApplyMade not implemented")
+}
+func (UnimplementedOSDServer) ColdFiles(context.Context, *ColdFilesRequest) (*ColdFilesResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ColdFiles not implemented")
+}
+func (UnimplementedOSDServer) Relocate(context.Context, *RelocateRequest) (*Result, error) {
+	return nil, status.Error(codes.Unimplemented, "method Relocate not implemented")
 }
 func (UnimplementedOSDServer) Sync(context.Context, *GroupRequest) (*Done, error) {
 	return nil, status.Error(codes.Unimplemented, "method Sync not implemented")
@@ -755,6 +789,42 @@ func _OSD_ApplyMade_Handler(srv interface{}, stream grpc.ServerStream) error {
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type OSD_ApplyMadeServer = grpc.ServerStreamingServer[Outcomes]
 
+func _OSD_ColdFiles_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ColdFilesRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(OSDServer).ColdFiles(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: OSD_ColdFiles_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(OSDServer).ColdFiles(ctx, req.(*ColdFilesRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _OSD_Relocate_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(RelocateRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(OSDServer).Relocate(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: OSD_Relocate_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(OSDServer).Relocate(ctx, req.(*RelocateRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _OSD_Sync_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(GroupRequest)
 	if err := dec(in); err != nil {
@@ -1025,6 +1095,14 @@ var OSD_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Apply",
 			Handler:    _OSD_Apply_Handler,
+		},
+		{
+			MethodName: "ColdFiles",
+			Handler:    _OSD_ColdFiles_Handler,
+		},
+		{
+			MethodName: "Relocate",
+			Handler:    _OSD_Relocate_Handler,
 		},
 		{
 			MethodName: "Sync",

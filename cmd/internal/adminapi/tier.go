@@ -1,0 +1,22 @@
+package adminapi
+
+import (
+	"net/http"
+
+	"pillarbox/objstore"
+)
+
+// TierRules returns the store's tier rules.
+var TierRules = Route[None, TierSettings]{endpoint{http.MethodGet, "/tier/rules"}, 0}
+
+// TierSettings are the tier rules and the pools that they can name.
+type TierSettings struct {
+	Rules objstore.TierRules
+	Pools map[int]TierPool // by ID
+}
+
+// TierPool describes a data pool.
+type TierPool struct {
+	Name     string
+	External bool
+}

@@ -1,0 +1,71 @@
+package client
+
+import (
+	"context"
+	"fmt"
+
+	"pillarbox/objstore"
+)
+
+// Relocator is an OSD that serves tiering workers.
+type Relocator interface {
+	ColdFiles(ctx context.Context, pg uint32, q objstore.ColdQuery) (objstore.ColdPage, error)
+	Relocate(ctx context.Context, pg uint32, r objstore.Request, c objstore.Relocation) (objstore.Result, error)
+}
+
+// Fence identifies the lease under which ColdFiles listed a page.
+type Fence uint64
+
+var errNoTiering = fmt.Errorf("tiering: %w", objstore.Unsupported)
+
+// Groups lists the placement groups of the metadata pool.
+func (c *Client) Groups() []uint32 { return c.layout.Load().groups() }
+
+// ColdFiles asks a group's leader for files that a tier rule wants moved. The client
+// caches nothing of the response, and no other host loses a delegation.
+func (c *Client) ColdFiles(ctx context.Context, pg uint32, q objstore.ColdQuery) (page objstore.ColdPage, fence Fence, err error) {
+	q.Worker = c.session.ID
+	page, err = ask(ctx, c, pg, func(ctx context.Context, osd OSD) (objstore.ColdPage, error) {
+		relocator, ok := osd.(Relocator)
+		if !ok {
+			return objstore.ColdPage{}, errNoTiering
+		}
+		fence = Fence(c.fences(pg))
+		return relocator.ColdFiles(ctx, pg, q)
+	})
+	return page, fence, err
+}
+
+// Relocate commits a change for files that ColdFiles has listed. It bypasses the volume's
+// delegation and the metadata cache, which the leader invalidates like those of other hosts.
+// Fenced means that the lease has expired since, so the new chunk may have been collected.
+func (c *Client) Relocate(ctx context.Context, fence Fence, ch objstore.Relocation) (objstore.Result, error) {
+	vol := ch.Volume()
+	var r objstore.Request
+	if c.now.Load().only == nil {
+		_, seqs, seq := c.beginRequest(vol)
+		defer seqs.end(seq)
+		r = objstore.Request{Session: c.session.ID, Seq: seq}
+	}
+	return askVolume(ctx, c, vol, func(ctx context.Context, osd OSD, pg uint32) (objstore.Result, error) {
+		relocator, ok := osd.(Relocator)
+		if !ok {
+			return objstore.Result{}, errNoTiering
+		}
+		if Fence(c.fences(pg)) != fence {
+			return objstore.Result{}, fmt.Errorf("the lease expired before the change was applied: %w", objstore.Fenced)
+		}
+		if r.Session != 0 {
+			r.Ack = c.numbers(pg).ack()
+		}
+		return relocator.Relocate(ctx, pg, r, ch)
+	})
+}
+
+type untrackedKey struct{}
+
+// Untracked keeps ReadChunk from reading metadata, which would recall a delegation. A
+// chunk that was freed is then reported as Corrupt instead of Stale.
+func Untracked(ctx context.Context) context.Context {
+	return context.WithValue(ctx, untrackedKey{}, true)
+}

@@ -1,0 +1,105 @@
+package osdrpc
+
+import (
+	"context"
+	"fmt"
+
+	"pillarbox/objstore"
+	"pillarbox/objstore/client"
+	"pillarbox/osd/osdrpc/osdv1"
+)
+
+var _ client.Relocator = (*Conn)(nil)
+
+// ColdFiles implements client.Relocator.
+func (c *Conn) ColdFiles(ctx context.Context, pg uint32, q objstore.ColdQuery) (objstore.ColdPage, error) {
+	req := &osdv1.ColdFilesRequest{Pg: pg, Worker: q.Worker, From: uint32(q.From), HasKeys: q.HasKeys}
+	for _, id := range q.External {
+		req.External = append(req.External, uint32(id))
+	}
+	m, err := c.osd().ColdFiles(ctx, req)
+	if err != nil {
+		return objstore.ColdPage{}, c.fail(ctx, err)
+	}
+	var d decoder
+	page := objstore.ColdPage{Volume: d.volume(m.GetVolume()), Pool: int(m.GetPool()), Key: d.value(m.GetKey()), Next: d.volume(m.GetNext())}
+	d.list("files", len(m.GetFiles()), objstore.MaxColdFiles)
+	for _, f := range m.GetFiles() {
+		page.Files = append(page.Files, objstore.ColdFile{Ino: objstore.Ino(f.GetIno()), Extents: d.extents(f.GetExtents())})
+	}
+	if d.err != nil {
+		return objstore.ColdPage{}, c.bad("%v", d.err)
+	}
+	return page, nil
+}
+
+// Relocate implements client.Relocator.
+func (c *Conn) Relocate(ctx context.Context, pg uint32, r objstore.Request, ch objstore.Relocation) (objstore.Result, error) {
+	change, err := changeToWire(ch)
+	if err != nil {
+		return objstore.Result{}, err
+	}
+	m, err := c.osd().Relocate(ctx, &osdv1.RelocateRequest{Pg: pg, Request: requestToWire(r), Change: change})
+	if err != nil {
+		return objstore.Result{}, c.fail(ctx, err)
+	}
+	var d decoder
+	res := d.result(m)
+	if d.err != nil {
+		return objstore.Result{}, c.bad("%v", d.err)
+	}
+	return res, nil
+}
+
+func (o *osdService) relocator(ctx context.Context) (client.Relocator, error) {
+	r, ok := o.of(ctx).(client.Relocator)
+	if !ok {
+		return nil, fmt.Errorf("a client that is restricted to a directory cannot move cold files: %w", objstore.NotPermitted)
+	}
+	return r, nil
+}
+
+func (o *osdService) ColdFiles(ctx context.Context, m *osdv1.ColdFilesRequest) (*osdv1.ColdFilesResponse, error) {
+	var d decoder
+	q := objstore.ColdQuery{Worker: m.GetWorker(), From: d.volume(m.GetFrom()), HasKeys: m.GetHasKeys()}
+	d.list("pools", len(m.GetExternal()), objstore.MaxDataPool)
+	if d.err != nil {
+		return nil, d.err
+	}
+	for _, id := range m.GetExternal() {
+		q.External = append(q.External, int(id))
+	}
+	r, err := o.relocator(ctx)
+	if err != nil {
+		return nil, err
+	}
+	page, err := r.ColdFiles(ctx, m.GetPg(), q)
+	if err != nil {
+		return nil, err
+	}
+	res := &osdv1.ColdFilesResponse{Volume: uint32(page.Volume), Pool: uint32(page.Pool), Key: page.Key, Next: uint32(page.Next)}
+	for _, f := range page.Files {
+		res.Files = append(res.Files, &osdv1.ColdFile{Ino: uint64(f.Ino), Extents: extentsToWire(f.Extents)})
+	}
+	return res, nil
+}
+
+func (o *osdService) Relocate(ctx context.Context, m *osdv1.RelocateRequest) (*osdv1.Result, error) {
+	var d decoder
+	c, ok := d.change(m.GetChange()).(objstore.Relocation)
+	if d.err == nil && !ok {
+		d.fail(objstore.Invalid, "the change is not a relocation")
+	}
+	if d.err != nil {
+		return nil, d.err
+	}
+	r, err := o.relocator(ctx)
+	if err != nil {
+		return nil, err
+	}
+	res, err := r.Relocate(ctx, m.GetPg(), requestFromWire(m.GetRequest()), c)
+	if err != nil {
+		return nil, err
+	}
+	return resultToWire(&res), nil
+}

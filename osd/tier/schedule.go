@@ -1,0 +1,284 @@
+// Package tier selects, on a metadata leader, the files that tier rules want moved.
+// Clients move them (objstore/tier), because OSDs hold no keys.
+//
+// The schedule lives in memory and advances only within the workers' requests. A volume is
+// first searched for anything that is due. If there is something, the volume is reserved
+// for one worker and listed. Reservations only avoid duplicate work: a move is safe
+// whatever else happens to the file.
+package tier
+
+import (
+	"errors"
+	"log/slog"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/jonboulle/clockwork"
+
+	"pillarbox/objstore"
+	"pillarbox/objstore/seal"
+	"pillarbox/objstore/volume"
+)
+
+const (
+	scanBatch   = 500    // inodes per hold of the group's lock
+	scanBudget  = 20_000 // inodes per request
+	volumeCost  = 10     // of starting on a volume, in inodes
+	pageBytes   = 64 << 20
+	pageExtents = 4096
+
+	minReservation = 10 * time.Second
+)
+
+// Store is the part of an OSD that a Scheduler uses. Volumes and View fail unless the OSD
+// leads the group.
+type Store interface {
+	Map() *objstore.Map
+	// Volumes lists a group's volumes in ascending order.
+	Volumes(pg uint32) ([]objstore.VolumeID, error)
+	View(pg uint32, fn func(volume.View) error) error
+}
+
+// Scheduler hands out tiering work. Its methods are safe for concurrent use.
+type Scheduler struct {
+	store Store
+	clock clockwork.Clock
+	log   *slog.Logger
+
+	mu     sync.Mutex // a leaf
+	groups map[uint32]*group
+}
+
+type group struct {
+	mu       sync.Mutex // held during a request; before the Store's locks
+	volumes  []objstore.VolumeID
+	listed   time.Time
+	accounts map[objstore.VolumeID]*account
+}
+
+// account is the schedule of one volume.
+type account struct {
+	domain    objstore.Ino
+	rule      objstore.TierRule // at the last scan
+	notBefore time.Time         // of the next scan under that rule
+	scan      *scan             // nil between scans
+}
+
+type scan struct {
+	selection
+	key   []byte
+	after objstore.Ino
+	due   bool      // the search has found something
+	next  time.Time // when the cutoff advances
+
+	listing  bool // the search has ended
+	worker   uint64
+	reserved time.Time // until then
+}
+
+// New returns a Scheduler that has scanned nothing yet.
+func New(store Store, clock clockwork.Clock, log *slog.Logger) *Scheduler {
+	return &Scheduler{store: store, clock: clock, log: log, groups: map[uint32]*group{}}
+}
+
+// Page returns the next work in a group. It may reflect uncommitted changes.
+func (s *Scheduler) Page(pg uint32, q objstore.ColdQuery) (objstore.ColdPage, error) {
+	s.mu.Lock()
+	g := s.groups[pg]
+	if g == nil {
+		g = &group{accounts: map[objstore.VolumeID]*account{}}
+		s.groups[pg] = g
+	}
+	s.mu.Unlock()
+
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	r := request{Scheduler: s, pg: pg, query: q, cm: s.store.Map(), now: s.clock.Now(), budget: scanBudget}
+	page, err := r.run(g)
+	if err != nil { // the group has split or has another leader
+		g.volumes, g.listed = nil, time.Time{}
+		clear(g.accounts)
+	}
+	return page, err
+}
+
+// request is one call of Page.
+type request struct {
+	*Scheduler
+	pg     uint32
+	query  objstore.ColdQuery
+	cm     *objstore.Map
+	now    time.Time
+	budget int
+}
+
+func (r *request) run(g *group) (page objstore.ColdPage, err error) {
+	if err := r.refresh(g); err != nil {
+		return page, err
+	}
+	i, _ := slices.BinarySearch(g.volumes, max(r.query.From, objstore.RootVolume+1))
+	for ; i < len(g.volumes) && r.budget > 0 && len(page.Files) == 0; i++ {
+		vol := g.volumes[i]
+		if r.cm.Group(vol) != r.pg {
+			continue
+		}
+		a := g.accounts[vol]
+		if a == nil {
+			a = &account{}
+			g.accounts[vol] = a
+		}
+		unfinished, err := r.visit(vol, a, &page)
+		switch {
+		case errors.Is(err, objstore.Elsewhere) || errors.Is(err, objstore.Unavailable):
+			return objstore.ColdPage{}, err
+		case err != nil:
+			if !objstore.Gone(err) {
+				r.log.Warn("cannot scan an account for tiering", "volume", vol, "err", err)
+			}
+			a.scan, a.notBefore = nil, r.now.Add(objstore.MaxTierPoll)
+			a.rule = r.cm.Tier.Nearest(objstore.VolumeRoot(vol), a.domain)
+		case unfinished:
+			page.Next = vol
+			return page, nil
+		}
+	}
+	if i < len(g.volumes) {
+		page.Next = g.volumes[i]
+	}
+	return page, nil
+}
+
+// refresh lists the group's volumes, at most twice per polling interval.
+func (r *request) refresh(g *group) (err error) {
+	if !g.listed.IsZero() && (r.query.From != 0 || r.now.Sub(g.listed) < r.cm.Tier.Poll()/2) {
+		return nil
+	}
+	if g.volumes, err = r.store.Volumes(r.pg); err != nil {
+		return err
+	}
+	g.listed = r.now
+	maps.DeleteFunc(g.accounts, func(vol objstore.VolumeID, _ *account) bool {
+		_, exists := slices.BinarySearch(g.volumes, vol)
+		return !exists
+	})
+	return nil
+}
+
+// visit advances a volume's scan, if one is due and the worker can act on it.
+func (r *request) visit(vol objstore.VolumeID, a *account, page *objstore.ColdPage) (unfinished bool, err error) {
+	if a.rule != r.cm.Tier.Nearest(objstore.VolumeRoot(vol), a.domain) {
+		a.scan, a.notBefore = nil, time.Time{}
+	}
+	if a.scan == nil && !r.now.Before(a.notBefore) {
+		r.budget -= volumeCost
+		if err := r.store.View(r.pg, func(v volume.View) error { return r.begin(v, vol, a) }); err != nil {
+			return false, err
+		}
+	}
+	s := a.scan
+	if s == nil || !r.capable(s) || s.worker != r.query.Worker && r.now.Before(s.reserved) {
+		return false, nil
+	}
+	for !s.listing {
+		if r.budget <= 0 {
+			return true, nil
+		}
+		if err := r.search(vol, s); err != nil {
+			return false, err
+		}
+	}
+	if !s.due {
+		a.scan, a.notBefore = nil, s.next
+		return false, nil
+	}
+	if s.worker != r.query.Worker { // the previous worker may have left a pack unwritten
+		s.worker, s.after = r.query.Worker, objstore.MakeIno(vol, 0)
+	}
+	again := min(a.rule.Interval(), objstore.MaxTierPoll)
+	s.reserved = r.now.Add(max(again, minReservation))
+	if err := r.list(vol, s, page); err != nil || s.after != 0 {
+		return true, err
+	}
+	a.scan, a.notBefore = nil, r.now.Add(again) // the next scan finds what failed to move
+	return false, nil
+}
+
+// begin finds a volume's rule and starts a scan, unless no worker could move anything.
+func (r *request) begin(v volume.View, vol objstore.VolumeID, a *account) error {
+	root, err := volume.GetAttr(v, objstore.VolumeRoot(vol))
+	if err != nil {
+		return err
+	}
+	a.domain, a.rule = root.Parent, r.cm.Tier.Nearest(root.Ino, root.Parent)
+	a.notBefore = r.now.Add(max(r.cm.Tier.Poll(), time.Second)) // the account may move to another domain
+	if a.rule.Off() {
+		return nil
+	}
+	key, err := volume.GetXattr(v, root.Ino, seal.KeyAttr)
+	switch {
+	case errors.Is(err, objstore.NoAttr):
+		if r.cm.Pool(a.rule.Pool).Outside != nil {
+			return nil
+		}
+	case err != nil:
+		return err
+	default:
+		if _, usable, err := seal.WrappedBy(key); !usable {
+			return err
+		}
+	}
+	cutoff := cutoffAt(r.now, a.rule, vol)
+	chosen, err := newSelection(v, r.cm, vol, a.rule.Pool, cutoff)
+	if err == nil {
+		a.scan = &scan{selection: chosen, key: key, after: objstore.MakeIno(vol, 0), next: cutoff.Add(a.rule.Age() + a.rule.Interval())}
+	}
+	return err
+}
+
+func (r *request) capable(s *scan) bool {
+	return (len(s.key) == 0 || r.query.HasKeys) && (r.cm.Pool(s.pool).Outside == nil || slices.Contains(r.query.External, s.pool))
+}
+
+// advance scans one batch of inodes.
+func (r *request) advance(s *scan, visit func(objstore.ColdFile) bool) error {
+	return r.store.View(r.pg, func(v volume.View) (err error) {
+		var scanned int
+		s.after, scanned, err = volume.SelectExtents(v, s.after, scanBatch, s.wants, visit)
+		r.budget -= scanned
+		return err
+	})
+}
+
+// search looks for due extents in one batch. It ends at the first that needs a pack.
+func (r *request) search(vol objstore.VolumeID, s *scan) error {
+	err := r.advance(s, func(f objstore.ColdFile) bool {
+		s.due, s.merge = true, slices.ContainsFunc(f.Extents, objstore.Extent.Packable)
+		return !s.merge
+	})
+	if err == nil && (s.merge || s.after == 0) {
+		s.listing, s.after = true, objstore.MakeIno(vol, 0)
+	}
+	return err
+}
+
+// list fills a page. It leaves s.after at 0 at the end of the volume.
+func (r *request) list(vol objstore.VolumeID, s *scan, page *objstore.ColdPage) error {
+	*page = objstore.ColdPage{Volume: vol, Pool: s.pool, Key: s.key}
+	bytes, extents, room := 0, 0, true
+	for room && s.after != 0 && r.budget > 0 {
+		err := r.advance(s, func(f objstore.ColdFile) bool {
+			page.Files = append(page.Files, f)
+			for _, e := range f.Extents {
+				bytes, extents = bytes+int(e.Len), extents+1
+			}
+			room = len(page.Files) < objstore.MaxColdFiles && bytes < pageBytes && extents < pageExtents
+			return room
+		})
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
