@@ -30,7 +30,7 @@ func tierCommand() *cli.Command {
 				Name: "set", Usage: "move files to a pool once they have been unmodified for some time", ArgsUsage: "PATH {POOL AGE | off}",
 				Description: "AGE is a duration such as 36h or 30d. Mounts and gateways move the files in the background. " +
 					"Only encrypted accounts move to an external pool. With off, files stay where they are." + cluster,
-				Flags: adminFlags(forceFlag()),
+				Flags: adminFlags(forceFlag(), &cli.BoolFlag{Name: "yes", Usage: "confirm that mail in a pool on OSDs is not covered by log shipping"}),
 				Action: func(c *cli.Context) error {
 					if c.NArg() == 2 && c.Args().Get(1) == off {
 						return withTrashSettings(setTierRule, "PATH", off)(c)
@@ -55,6 +55,9 @@ func listTierRules(c *cli.Context, m *trash.Mount, s trash.Settings) error {
 	if slices.ContainsFunc(rules, func(r tiering.Rule) bool { return r.External }) {
 		_, _ = fmt.Fprintln(c.App.ErrWriter, "note: only encrypted accounts move to an external pool")
 	}
+	if slices.ContainsFunc(rules, func(r tiering.Rule) bool { return r.Unshipped }) {
+		_, _ = fmt.Fprintln(c.App.ErrWriter, "warning: log shipping does not cover mail that has moved to a pool on OSDs; keep backups of it")
+	}
 	return show(c, rules, func(w io.Writer) error {
 		t := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
 		_, _ = fmt.Fprintln(t, "AGE\tPOOL\tSET ON")
@@ -75,9 +78,17 @@ func setTierRule(c *cli.Context, m *trash.Mount, s trash.Settings) error {
 	if value != off && (!ok || age < time.Second || age > objstore.MaxTierAge) {
 		return usageError("age %q: must be a duration from 1s to %s, such as 36h or 30d, or off", value, formatRetention(objstore.MaxTierAge))
 	}
-	words, err := tiering.Set(s, c.Args().Get(1), age)
+	pool := c.Args().Get(1)
+	words, err := tiering.Set(s, pool, age)
 	if err != nil {
 		return err
+	}
+	if age > 0 && !c.Bool("yes") {
+		if unshipped, err := tiering.Unshipped(c.Context, m, pool); err != nil {
+			return err
+		} else if unshipped {
+			return usageError("this store uses log shipping, and a rebuild cannot restore mail that has moved to pool %q; name an external pool, or add --yes to confirm", pool)
+		}
 	}
 	if err := sendRule(c, m, s, words); err != nil {
 		return err

@@ -233,7 +233,9 @@ func (s *Store) ReadChunk(ctx context.Context, id objstore.ChunkID, off uint32, 
 	} else {
 		err = s.readSealed(ctx, v.key, id, int(off), p)
 	}
-	s.failed.note(id, off, len(p), err)
+	if givenKey(ctx, id.Ino.Volume()) == nil { // without a lease, a freed chunk looks damaged
+		s.failed.note(id, off, len(p), err)
+	}
 	if err != nil {
 		return fmt.Errorf("read sealed chunk %v: %w", id, err)
 	}

@@ -13,6 +13,8 @@ var TierRules = Route[None, TierSettings]{endpoint{http.MethodGet, "/tier/rules"
 type TierSettings struct {
 	Rules objstore.TierRules
 	Pools map[int]TierPool // by ID
+
+	Shipped bool // the store uses log shipping
 }
 
 // TierPool describes a data pool.

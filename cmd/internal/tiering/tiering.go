@@ -22,6 +22,9 @@ type Rule struct {
 	External bool         `json:"external,omitempty"`
 	Seconds  int64        `json:"age_seconds"`       // 0: tiering is off
 	Removed  bool         `json:"removed,omitempty"` // the directory is gone
+
+	// Unshipped means that the moved mail leaves the off-site copy of log shipping.
+	Unshipped bool `json:"unshipped,omitempty"`
 }
 
 // Applicable returns the rule that applies at the mount's path, and then the rules below it.
@@ -33,6 +36,7 @@ func Applicable(ctx context.Context, m *trash.Mount, at trash.Settings) (list []
 	nearest := s.Rules.Nearest(at.Dirs()...)
 	for i, r := range append([]objstore.TierRule{nearest}, s.Rules...) {
 		rule := Rule{Dir: r.Dir, Pool: s.Pools[r.Pool].Name, External: s.Pools[r.Pool].External, Seconds: r.Seconds}
+		rule.Unshipped = s.Shipped && !r.Off() && !rule.External
 		if rule.Path, rule.Removed, err = m.Locate(ctx, r.Dir, r.Path); err != nil {
 			return nil, err
 		}
@@ -41,6 +45,17 @@ func Applicable(ctx context.Context, m *trash.Mount, at trash.Settings) (list []
 		}
 	}
 	return list, nil
+}
+
+// Unshipped reports whether mail that moves to the pool leaves the off-site copy of log shipping.
+func Unshipped(ctx context.Context, m *trash.Mount, pool string) (bool, error) {
+	s, err := adminapi.TierRules.Call(ctx, m.Target, adminapi.None{})
+	for _, p := range s.Pools {
+		if p.Name == pool {
+			return s.Shipped && !p.External, nil
+		}
+	}
+	return false, err
 }
 
 // Set returns the monitor command that sets the path's rule. An age of 0 turns tiering off.

@@ -1,0 +1,220 @@
+package cluster
+
+import (
+	"bytes"
+	"encoding/json"
+	"fmt"
+	"math/rand/v2"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	"pillarbox/objstore"
+	"pillarbox/test/harness"
+	"pillarbox/test/mailset"
+)
+
+// coldMail holds message bodies by their path below a mount.
+type coldMail map[string][]byte
+
+// add writes n real messages and a large one into an account, and dates them back by a week.
+func (m coldMail) add(t *testing.T, point, account string, n int) {
+	t.Helper()
+	set, err := mailset.Load()
+	succeeds(t, err)
+	succeeds(t, os.MkdirAll(filepath.Join(point, account), 0o700))
+	large := make([]byte, 300_000)
+	_, _ = rand.NewChaCha8([32]byte{byte(len(m))}).Read(large)
+	old := time.Now().Add(-7 * 24 * time.Hour)
+	for i := range n + 1 {
+		name, body := fmt.Sprintf("%s/%d", account, i), large
+		if i > 0 {
+			body = set[len(m)].Stored()
+		}
+		m[name] = body
+		succeeds(t, os.WriteFile(filepath.Join(point, name), body, 0o600))
+		succeeds(t, os.Chtimes(filepath.Join(point, name), old, old))
+	}
+}
+
+func (m coldMail) verify(t *testing.T, point string) {
+	t.Helper()
+	for name, want := range m {
+		if got, err := os.ReadFile(filepath.Join(point, name)); err != nil || !bytes.Equal(got, want) {
+			t.Fatalf("%s: read %d of %d bytes: %v", name, len(got), len(want), err)
+		}
+	}
+}
+
+// size returns the bytes of the messages that are too large for their inode.
+func (m coldMail) size() (n uint64) {
+	for _, body := range m {
+		if len(body) > 512 {
+			n += uint64(len(body))
+		}
+	}
+	return n
+}
+
+func succeeds(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+// counter returns a metric without labels.
+func counter(t *testing.T, addr, name string) uint64 {
+	t.Helper()
+	match := regexp.MustCompile(`(?m)^` + name + ` (\S+)$`).FindStringSubmatch(get(t, "http://"+addr+"/metrics"))
+	if match == nil {
+		t.Fatalf("no metric %s", name)
+	}
+	value, err := strconv.ParseFloat(match[1], 64)
+	succeeds(t, err)
+	return uint64(value)
+}
+
+// awaitPool waits until a sample of the messages, and every large one, lies in a pool.
+func (c *cluster) awaitPool(point string, mail coldMail, pool string) {
+	c.t.Helper()
+	for name, body := range mail {
+		if len(body) > objstore.ResidentMax || len(body) > 512 && strings.HasSuffix(name, "7") {
+			harness.Eventually(c.t, name+" is in pool "+pool, func() bool { return c.pooled(filepath.Join(point, name))[pool] == 1 })
+		}
+	}
+}
+
+// TestTiering moves plain and encrypted mail to a 4+2 pool beside a busy mail host, frees
+// the space of expunged mail, and reads the rest with two OSDs down.
+func TestTiering(t *testing.T) {
+	c := clusterWithoutTrash(t, 6)
+	c.run("pool", "set", "meta", "size", "5", "--conf", c.admin)
+	c.run("pool", "create", "cold", "--type", "erasure", "--k", "4", "--m", "2", "--pgs", "8", "--conf", c.admin)
+	c.healthy(6)
+	keys, n, mail := c.path("keys"), harness.Scale(60, 1200), coldMail{}
+	c.run("key", "create", "--key-file", keys)
+	point, first := c.mount("mover")
+	mail.add(t, point, "example.org/plain", n)
+	stays := coldMail{}
+	stays.add(t, point, "example.org/stays", 7)
+	c.stop(first)
+	point, first = c.mount("mover", "key-file="+keys, "encrypt")
+	mail.add(t, point, "example.org/encrypted", n)
+	c.stop(first)
+
+	// The mail host is restricted, so another host has to move its mail.
+	hostMetrics, moverMetrics := harness.FreePort(t), harness.FreePort(t)
+	_, bound := c.mountBound("mx", "/example.org")
+	c.stop(bound)
+	host, hostDaemon := c.mount("mx", "key-file="+keys, "metrics="+hostMetrics)
+	point, mover := c.mount("mover", "key-file="+keys, "metrics="+moverMetrics)
+	c.run("tier", "set", "--conf", c.admin, point+"/example.org/stays", "off")
+	delivered := 0
+	deliver := func() {
+		for _, account := range []string{"plain", "encrypted"} {
+			succeeds(t, os.WriteFile(fmt.Sprintf("%s/example.org/%s/new%d", host, account, delivered), nil, 0o600))
+		}
+		delivered++
+	}
+	mail.verify(t, host) // the host now caches extents that the move makes stale
+	harness.Eventually(t, "the host has delegations", func() bool {
+		deliver()
+		return counter(t, hostMetrics, "pillarbox_client_changes_made_total") > 4
+	})
+	c.run("tier", "set", "--conf", c.admin, point, "cold", "4s")
+	harness.Eventually(t, "all cold mail has moved", func() bool {
+		deliver()
+		return counter(t, moverMetrics, "pillarbox_tier_bytes_total") >= mail.size()
+	})
+	made := counter(t, hostMetrics, "pillarbox_client_changes_made_total")
+	deliver()
+	if recalls := counter(t, hostMetrics, "pillarbox_client_recalls_total"); recalls != 0 {
+		t.Errorf("the mail host lost %d delegations", recalls)
+	}
+	if counter(t, hostMetrics, "pillarbox_client_changes_made_total") == made {
+		t.Error("the mail host no longer executes changes locally")
+	}
+	if moved := counter(t, hostMetrics, "pillarbox_tier_bytes_total") + counter(t, hostMetrics, "pillarbox_tier_failures_total"); moved != 0 {
+		t.Error("the restricted mount ran a worker")
+	}
+	if failures := counter(t, moverMetrics, "pillarbox_tier_failures_total"); failures != 0 {
+		t.Errorf("%d failures:\n%s", failures, c.tail(mover))
+	}
+	c.awaitPool(host, mail, "cold")
+	for name := range stays {
+		if pools := c.pooled(filepath.Join(host, name)); pools["cold"] != 0 {
+			t.Errorf("%s moved although its rule is off", name)
+		}
+	}
+	mail.verify(t, host)
+	c.refused("the tier rule for", "pool", "rm", "cold", "--force")
+
+	var full uint64
+	harness.Eventually(t, "df shows the cold pool", func() bool { full = c.poolUse()["cold"]; return full > 900_000 })
+	for name, body := range mail {
+		if strings.HasSuffix(name, "7") {
+			continue
+		}
+		if len(body) <= objstore.ResidentMax || strings.HasSuffix(name, "plain/0") {
+			succeeds(t, os.Remove(filepath.Join(host, name)))
+			delete(mail, name)
+		}
+	}
+	harness.Eventually(t, "the expunged mail is freed", func() bool { return c.poolUse()["cold"] < mail.size()*3/2+100_000 })
+	t.Logf("the cold pool shrank from %d to %d bytes, for %d bytes of mail", full, c.poolUse()["cold"], mail.size())
+	c.stop(hostDaemon)
+	c.stop(mover)
+
+	c.all[1].Kill()
+	c.all[4].Kill()
+	point, _ = c.mount("mover", "key-file="+keys)
+	mail.verify(t, point)
+}
+
+// TestTieringSurvivesKills kills the mount while it moves mail, and backs up the result.
+func TestTieringSurvivesKills(t *testing.T) {
+	c := newCluster(t, 3)
+	c.run("pool", "create", "cold", "--type", "erasure", "--k", "2", "--m", "1", "--pgs", "8", "--conf", c.admin)
+	c.healthy(3)
+	keys, addr, mail := c.path("keys"), harness.FreePort(t), coldMail{}
+	c.run("key", "create", "--key-file", keys)
+	point, d := c.mount("mx")
+	for i := range harness.Scale(8, 30) {
+		mail.add(t, point, fmt.Sprint("example.org/user", i), 20)
+	}
+	c.stop(d)
+	for round := range 2 {
+		point, d = c.mount("mx", "metrics="+addr)
+		if round == 0 {
+			c.run("tier", "set", "--conf", c.admin, point+"/example.org", "cold", "4s")
+		}
+		harness.Eventually(t, "the worker has begun", func() bool { return counter(t, addr, "pillarbox_tier_bytes_total") > 0 })
+		t.Logf("killing the mount after %d of %d bytes", counter(t, addr, "pillarbox_tier_bytes_total"), mail.size())
+		d.Kill()
+		harness.Eventually(t, "the mount is dead", func() bool { return !mounted(point) })
+	}
+	point, _ = c.mount("mx")
+	c.run("reload", point)
+	c.awaitPool(point, mail, "cold")
+	mail.verify(t, point)
+
+	var rules []struct{ Path, Pool string }
+	succeeds(t, json.Unmarshal([]byte(c.run("tier", "ls", "--format", "json", point+"/example.org/user0")), &rules))
+	if len(rules) != 1 || rules[0].Path != point+"/example.org" || rules[0].Pool != "cold" {
+		t.Errorf("tier ls: %+v", rules)
+	}
+
+	backup, data := c.path("backup"), c.path("restored")
+	succeeds(t, os.Mkdir(backup, 0o700))
+	c.run("backup", "--conf", c.path("client.mx"), "--work-dir", c.path("work"), "--key-file", keys, "--to", backup)
+	c.run("rebuild", "--from", backup, "--key-file", keys, "--data", data)
+	restored := harness.Start(t, harness.Options{Data: data, Args: []string{"--s3", "off", "--key-file", keys}})
+	mail.verify(t, restored.Mount)
+	restored.Term()
+	restored.Fsck()
+}
