@@ -4,7 +4,9 @@ import (
 	"bytes"
 	"encoding/json"
 	"fmt"
+	"maps"
 	"math/rand/v2"
+	"net"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -100,58 +102,54 @@ func TestTiering(t *testing.T) {
 	c.run("key", "create", "--key-file", keys)
 	point, first := c.mount("mover")
 	mail.add(t, point, "example.org/plain", n)
-	stays := coldMail{}
+	plain, stays := maps.Clone(mail), coldMail{}
 	stays.add(t, point, "example.org/stays", 7)
 	c.stop(first)
 	point, first = c.mount("mover", "key-file="+keys, "encrypt")
 	mail.add(t, point, "example.org/encrypted", n)
 	c.stop(first)
 
-	// The mail host is restricted, so another host has to move its mail.
+	// The mail host has no keys, so the other host has to move the encrypted account.
 	hostMetrics, moverMetrics := harness.FreePort(t), harness.FreePort(t)
-	_, bound := c.mountBound("mx", "/example.org")
-	c.stop(bound)
-	host, hostDaemon := c.mount("mx", "key-file="+keys, "metrics="+hostMetrics)
+	host, hostDaemon := c.mount("mx", "metrics="+hostMetrics)
 	point, mover := c.mount("mover", "key-file="+keys, "metrics="+moverMetrics)
 	c.run("tier", "set", "--conf", c.admin, point+"/example.org/stays", "off")
-	delivered := 0
-	deliver := func() {
+	folders := 0
+	work := func() {
 		for _, account := range []string{"plain", "encrypted"} {
-			succeeds(t, os.WriteFile(fmt.Sprintf("%s/example.org/%s/new%d", host, account, delivered), nil, 0o600))
+			succeeds(t, os.Mkdir(fmt.Sprintf("%s/example.org/%s/folder%d", host, account, folders), 0o700))
 		}
-		delivered++
+		folders++
 	}
-	mail.verify(t, host) // the host now caches extents that the move makes stale
+	plain.verify(t, host) // the host now caches extents that the move makes stale
 	harness.Eventually(t, "the host has delegations", func() bool {
-		deliver()
+		work()
 		return counter(t, hostMetrics, "pillarbox_client_changes_made_total") > 4
 	})
 	c.run("tier", "set", "--conf", c.admin, point, "cold", "4s")
 	harness.Eventually(t, "all cold mail has moved", func() bool {
-		deliver()
-		return counter(t, moverMetrics, "pillarbox_tier_bytes_total") >= mail.size()
+		work()
+		return counter(t, moverMetrics, "pillarbox_tier_bytes_total")+counter(t, hostMetrics, "pillarbox_tier_bytes_total") >= mail.size()
 	})
 	made := counter(t, hostMetrics, "pillarbox_client_changes_made_total")
-	deliver()
+	work()
 	if recalls := counter(t, hostMetrics, "pillarbox_client_recalls_total"); recalls != 0 {
 		t.Errorf("the mail host lost %d delegations", recalls)
 	}
 	if counter(t, hostMetrics, "pillarbox_client_changes_made_total") == made {
 		t.Error("the mail host no longer executes changes locally")
 	}
-	if moved := counter(t, hostMetrics, "pillarbox_tier_bytes_total") + counter(t, hostMetrics, "pillarbox_tier_failures_total"); moved != 0 {
-		t.Error("the restricted mount ran a worker")
-	}
 	if failures := counter(t, moverMetrics, "pillarbox_tier_failures_total"); failures != 0 {
 		t.Errorf("%d failures:\n%s", failures, c.tail(mover))
 	}
-	c.awaitPool(host, mail, "cold")
+	plain.verify(t, host)
+	c.awaitPool(point, mail, "cold")
 	for name := range stays {
 		if pools := c.pooled(filepath.Join(host, name)); pools["cold"] != 0 {
 			t.Errorf("%s moved although its rule is off", name)
 		}
 	}
-	mail.verify(t, host)
+	mail.verify(t, point)
 	c.refused("the tier rule for", "pool", "rm", "cold", "--force")
 
 	var full uint64
@@ -161,7 +159,7 @@ func TestTiering(t *testing.T) {
 			continue
 		}
 		if len(body) <= objstore.ResidentMax || strings.HasSuffix(name, "plain/0") {
-			succeeds(t, os.Remove(filepath.Join(host, name)))
+			succeeds(t, os.Remove(filepath.Join(point, name)))
 			delete(mail, name)
 		}
 	}
@@ -188,8 +186,13 @@ func TestTieringSurvivesKills(t *testing.T) {
 		mail.add(t, point, fmt.Sprint("example.org/user", i), 20)
 	}
 	c.stop(d)
+	_, restricted := c.mountBound("restricted", "/example.org")
 	for round := range 2 {
 		point, d = c.mount("mx", "metrics="+addr)
+		d.Await("the mount serves metrics", func() bool {
+			conn, err := new(net.Dialer).DialContext(t.Context(), "tcp", addr)
+			return err == nil && conn.Close() == nil
+		})
 		if round == 0 {
 			c.run("tier", "set", "--conf", c.admin, point+"/example.org", "cold", "4s")
 		}
@@ -203,6 +206,9 @@ func TestTieringSurvivesKills(t *testing.T) {
 	c.awaitPool(point, mail, "cold")
 	mail.verify(t, point)
 
+	if log := restricted.Log(); strings.Contains(log, "tiering") {
+		t.Errorf("the restricted mount ran a worker:\n%s", log)
+	}
 	var rules []struct{ Path, Pool string }
 	succeeds(t, json.Unmarshal([]byte(c.run("tier", "ls", "--format", "json", point+"/example.org/user0")), &rules))
 	if len(rules) != 1 || rules[0].Path != point+"/example.org" || rules[0].Pool != "cold" {
