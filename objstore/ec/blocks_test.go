@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"math/rand/v2"
+	"os"
 	"slices"
 	"testing"
 
@@ -99,4 +100,20 @@ func FuzzBlocks(f *testing.F) {
 			t.Fatalf("%d bytes instead of %d: %v", len(data), plain, err)
 		}
 	})
+}
+
+// TestVersion2Fixture decodes shards 1 and 2 of a 2+1 chunk. Do not regenerate them.
+func TestVersion2Fixture(t *testing.T) {
+	shards := make([][]byte, 3)
+	for i, name := range []string{"testdata/v2-shard1", "testdata/v2-shard2"} {
+		var err error
+		if shards[i+1], err = os.ReadFile(name); err != nil {
+			t.Fatal(err)
+		}
+	}
+	// The second block is too short to compress.
+	want := append(bytes.Repeat([]byte("a line of mail\r\n"), 4096), "end"...)
+	if got, err := mustCode(t, 2, 1).Decode(shards); err != nil || !bytes.Equal(got, want) {
+		t.Errorf("%d bytes, %v", len(got), err)
+	}
 }

@@ -44,3 +44,17 @@ func TestSingleNodeMapKeepsPolicyFormat(t *testing.T) {
 		t.Errorf("got %+v, %v", m, err)
 	}
 }
+
+func TestSingleNodeMapKeepsCompression(t *testing.T) {
+	on := objstore.Compression{Mode: objstore.CompressionOn}
+	m, err := singleNodeMap(&objstore.Map{
+		FSID: "test", Epoch: 9, Format: objstore.DenseFormat, VolumeDepth: 2, Compression: on,
+		Pools: []objstore.Pool{
+			{ID: 0, Name: "meta", Kind: objstore.MetaPool, Size: 3, MinSize: 2, PGs: 64},
+			{ID: 1, Name: "data", Kind: objstore.DataPool, Size: 3, MinSize: 2, PGs: 128, ChunkSize: objstore.ChunkSize},
+		},
+	})
+	if err != nil || m.Format != objstore.DenseFormat || m.Compression != on {
+		t.Errorf("%+v, %v", m, err)
+	}
+}
