@@ -122,7 +122,7 @@ func TestCompressionOnSingleNode(t *testing.T) {
 	c.start("mon.a", "mon", "--data", c.path("mon.a"))
 	harness.Eventually(t, "a cluster made from the store has its mode", func() bool {
 		out, _ := c.try("compression", "status", "--conf", c.admin) // fails until the monitor is up
-		return out == "compression  on"
+		return strings.TrimSpace(out) == "compression  on"
 	})
 }
 
