@@ -81,6 +81,14 @@ var foreign = map[string]func(context.Context, *Conn) error{
 	"ListXattr": func(ctx context.Context, c *Conn) error { _, err := c.ListXattr(ctx, 1, file(bob)); return err },
 	"Extents":   func(ctx context.Context, c *Conn) error { _, err := c.Extents(ctx, 1, file(bob), 0, 1); return err },
 	"Orphans":   func(ctx context.Context, c *Conn) error { _, err := c.Orphans(ctx, 1, bob, 1); return err },
+	"ColdFiles": func(ctx context.Context, c *Conn) error {
+		_, err := c.ColdFiles(ctx, 1, objstore.ColdQuery{})
+		return err
+	},
+	"Relocate": func(ctx context.Context, c *Conn) error {
+		_, err := c.Relocate(ctx, 1, objstore.Request{}, objstore.Pack{Vol: alice})
+		return err
+	},
 	"Trash": func(ctx context.Context, c *Conn) error {
 		_, err := c.Trash(ctx, 1, alice, objstore.TrashID{}, 1)
 		return err

@@ -8,6 +8,7 @@
 package tier
 
 import (
+	"bytes"
 	"errors"
 	"log/slog"
 	"maps"
@@ -171,11 +172,12 @@ func (r *request) visit(vol objstore.VolumeID, a *account, page *objstore.ColdPa
 	if a.rule != r.cm.Tier.Nearest(objstore.VolumeRoot(vol), a.domain) {
 		a.scan, a.notBefore = nil, time.Time{}
 	}
-	if a.scan == nil && !r.now.Before(a.notBefore) {
-		r.budget -= volumeCost
-		if err := r.store.View(r.pg, func(v volume.View) error { return r.begin(v, vol, a) }); err != nil {
-			return false, err
-		}
+	if r.now.Before(a.notBefore) {
+		return false, nil
+	}
+	r.budget -= volumeCost
+	if err := r.store.View(r.pg, func(v volume.View) error { return r.prepare(v, vol, a) }); err != nil {
+		return false, err
 	}
 	s := a.scan
 	if s == nil || !r.capable(s) || s.worker != r.query.Worker && r.now.Before(s.reserved) {
@@ -205,34 +207,31 @@ func (r *request) visit(vol objstore.VolumeID, a *account, page *objstore.ColdPa
 	return false, nil
 }
 
-// begin finds a volume's rule and starts a scan, unless no worker could move anything.
-func (r *request) begin(v volume.View, vol objstore.VolumeID, a *account) error {
+// prepare starts a scan, or checks that the one in progress still has the right rule and key.
+// It leaves no scan if no worker could move anything.
+func (r *request) prepare(v volume.View, vol objstore.VolumeID, a *account) error {
 	root, err := volume.GetAttr(v, objstore.VolumeRoot(vol))
 	if err != nil {
 		return err
 	}
-	a.domain, a.rule = root.Parent, r.cm.Tier.Nearest(root.Ino, root.Parent)
-	a.notBefore = r.now.Add(max(r.cm.Tier.Poll(), time.Second)) // the account may move to another domain
-	if a.rule.Off() {
+	key, err := volume.GetXattr(v, root.Ino, seal.KeyAttr)
+	if err != nil && !errors.Is(err, objstore.NoAttr) {
+		return err
+	}
+	rule := r.cm.Tier.Nearest(root.Ino, root.Parent)
+	if a.scan != nil && rule == a.rule && bytes.Equal(key, a.scan.key) {
 		return nil
 	}
-	key, err := volume.GetXattr(v, root.Ino, seal.KeyAttr)
-	switch {
-	case errors.Is(err, objstore.NoAttr):
-		if r.cm.Pool(a.rule.Pool).Outside != nil {
-			return nil
-		}
-	case err != nil:
-		return err
-	default:
-		if _, usable, err := seal.WrappedBy(key); !usable {
-			return err
-		}
+	a.domain, a.rule, a.scan = root.Parent, rule, nil
+	removed := root.Nlink == 0 || root.Parent == root.Ino
+	if rule.Off() || removed || bytes.Equal(key, seal.Destroyed()) || len(key) == 0 && r.cm.Pool(rule.Pool).Outside != nil {
+		a.notBefore = r.now.Add(r.cm.Tier.Poll()) // the account may move to another domain
+		return nil
 	}
-	cutoff := cutoffAt(r.now, a.rule, vol)
-	chosen, err := newSelection(v, r.cm, vol, a.rule.Pool, cutoff)
+	cutoff := cutoffAt(r.now, rule, vol)
+	chosen, err := newSelection(v, r.cm, vol, rule.Pool, cutoff)
 	if err == nil {
-		a.scan = &scan{selection: chosen, key: key, after: objstore.MakeIno(vol, 0), next: cutoff.Add(a.rule.Age() + a.rule.Interval())}
+		a.scan = &scan{selection: chosen, key: key, after: objstore.MakeIno(vol, 0), next: cutoff.Add(rule.Age() + rule.Interval())}
 	}
 	return err
 }
@@ -266,14 +265,14 @@ func (r *request) search(vol objstore.VolumeID, s *scan) error {
 // list fills a page. It leaves s.after at 0 at the end of the volume.
 func (r *request) list(vol objstore.VolumeID, s *scan, page *objstore.ColdPage) error {
 	*page = objstore.ColdPage{Volume: vol, Pool: s.pool, Key: s.key}
-	bytes, extents, room := 0, 0, true
+	size, extents, room := 0, 0, true
 	for room && s.after != 0 && r.budget > 0 {
 		err := r.advance(s, func(f objstore.ColdFile) bool {
 			page.Files = append(page.Files, f)
 			for _, e := range f.Extents {
-				bytes, extents = bytes+int(e.Len), extents+1
+				size, extents = size+int(e.Len), extents+1
 			}
-			room = len(page.Files) < objstore.MaxColdFiles && bytes < pageBytes && extents < pageExtents
+			room = len(page.Files) < objstore.MaxColdFiles && size < pageBytes && extents < pageExtents
 			return room
 		})
 		if err != nil {

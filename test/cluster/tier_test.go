@@ -3,6 +3,7 @@ package cluster
 import (
 	"bytes"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"maps"
 	"math/rand/v2"
@@ -10,6 +11,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -174,7 +176,7 @@ func TestTiering(t *testing.T) {
 	mail.verify(t, point)
 }
 
-// TestTieringSurvivesKills kills the mount while it moves mail, and backs up the result.
+// TestTieringSurvivesKills kills the mount while it moves mail, and then backs up and migrates the packs.
 func TestTieringSurvivesKills(t *testing.T) {
 	c := newCluster(t, 3)
 	c.run("pool", "create", "cold", "--type", "erasure", "--k", "2", "--m", "1", "--pgs", "8", "--conf", c.admin)
@@ -223,4 +225,48 @@ func TestTieringSurvivesKills(t *testing.T) {
 	mail.verify(t, restored.Mount)
 	restored.Term()
 	restored.Fsck()
+
+	c.run("tier", "unset", "--conf", c.admin, point+"/example.org")
+	c.run("pool", "migrate", "--conf", c.admin, "/example.org", "data")
+	c.awaitPool(point, mail, "data")
+	mail.verify(t, point)
+}
+
+// TestTieringBesideWrites rewrites and reads files that are always due, under a delegation,
+// while two hosts move them and an OSD fails.
+func TestTieringBesideWrites(t *testing.T) {
+	harness.Long(t)
+	c := clusterWithoutTrash(t, 3)
+	c.run("pool", "create", "cold", "--pgs", "8", "--conf", c.admin)
+	c.healthy(3)
+	addr, mail, rnd := harness.FreePort(t), coldMail{}, harness.Rand(t)
+	point, _ := c.mount("mx1", "metrics="+addr)
+	other, _ := c.mount("mx2")
+	for i := range 6 {
+		mail.add(t, point, fmt.Sprint("example.org/user", i), 30)
+	}
+	c.run("tier", "set", "--conf", c.admin, point, "cold", "1s")
+	names, old := slices.Sorted(maps.Keys(mail)), time.Now().Add(-time.Hour)
+	change := func() {
+		for until := time.Now().Add(5 * time.Second); time.Now().Before(until); {
+			name := names[rnd.IntN(len(names))]
+			coldMail{name: mail[name]}.verify(t, point)
+			f, err := os.OpenFile(filepath.Join(point, name), os.O_WRONLY, 0)
+			succeeds(t, err)
+			patch, off := bytes.Repeat([]byte{byte(rnd.Uint32())}, 600), rnd.IntN(len(mail[name])+1)
+			_, err = f.WriteAt(patch, int64(off))
+			succeeds(t, errors.Join(err, f.Close(), os.Chtimes(f.Name(), old, old)))
+			mail[name] = slices.Concat(mail[name][:off], patch, mail[name][min(off+len(patch), len(mail[name])):])
+		}
+	}
+	change()
+	c.all[1].Kill()
+	change()
+	c.restart(c.all[1])
+	change()
+	if packs := counter(t, addr, "pillarbox_tier_packs_total"); packs == 0 {
+		t.Error("the writing host moved nothing")
+	}
+	mail.verify(t, other)
+	c.healthy(3)
 }
