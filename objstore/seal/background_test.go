@@ -30,7 +30,7 @@ func (m *metered) GetXattr(ctx context.Context, ino objstore.Ino, name string) (
 // TestPackWithGivenKey reads two adjacent messages of a pack as a tiering worker would.
 func TestPackWithGivenKey(t *testing.T) {
 	_, first, keyFile := encrypted(t)
-	wrapped, err := first.Base.GetXattr(t.Context(), objstore.VolumeRoot(0), seal.KeyAttr)
+	wrapped, err := first.GetXattr(t.Context(), objstore.VolumeRoot(0), seal.KeyAttr)
 	if err != nil {
 		t.Fatal(err)
 	}
