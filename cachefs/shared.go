@@ -94,10 +94,11 @@ type shared struct {
 	leases Leaser   // nil: a store without leases
 	vols   sync.Map // objstore.VolumeID: the minute in which something was asked of it last (int64)
 
-	mu       sync.Mutex // a leaf
-	versions map[objstore.Ino]version
-	dirty    map[objstore.VolumeID]map[*file]struct{}
-	dropping map[objstore.Ino]chan struct{} // of which the kernel may still have pages that are void; closed when it has not
+	mu           sync.Mutex // a leaf
+	versions     map[objstore.VolumeID]map[objstore.Ino]version
+	versionCount int
+	dirty        map[objstore.VolumeID]map[*file]struct{}
+	dropping     map[objstore.Ino]chan struct{} // of which the kernel may still have pages that are void; closed when it has not
 }
 
 // setDirty notes whether a file has something to commit.
@@ -173,7 +174,26 @@ type version struct {
 func (s *shared) close(ino objstore.Ino, v version) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	remember(&s.versions, maxVersions, ino, v)
+	if s.versions == nil || s.versionCount >= maxVersions {
+		s.versions, s.versionCount = map[objstore.VolumeID]map[objstore.Ino]version{}, 0
+	}
+	files := s.versions[ino.Volume()]
+	if files == nil {
+		files = map[objstore.Ino]version{}
+		s.versions[ino.Volume()] = files
+	}
+	if _, known := files[ino]; !known {
+		s.versionCount++
+	}
+	files[ino] = v
+}
+
+// forgetVersions makes the next open of each closed file in a volume drop its pages.
+func (s *shared) forgetVersions(vol objstore.VolumeID) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.versionCount -= len(s.versions[vol])
+	delete(s.versions, vol)
 }
 
 // remember notes something of an inode. When that is known of so many, all else is forgotten.
@@ -188,8 +208,11 @@ func remember[V any](m *map[objstore.Ino]V, most int, ino objstore.Ino, v V) {
 func (s *shared) reopen(ino objstore.Ino, v version) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	before, ok := s.versions[ino]
-	delete(s.versions, ino)
+	before, ok := s.versions[ino.Volume()][ino]
+	if ok {
+		delete(s.versions[ino.Volume()], ino)
+		s.versionCount--
+	}
 	return ok && before == v
 }
 
@@ -231,13 +254,7 @@ func (fs *FS) Idle(since time.Duration) (idle []objstore.VolumeID) {
 	for v, last := range old {
 		if fs.shared.vols.CompareAndDelete(v, last) {
 			idle = append(idle, v)
-		}
-	}
-	fs.shared.mu.Lock()
-	defer fs.shared.mu.Unlock()
-	for ino := range fs.shared.versions {
-		if _, ok := old[ino.Volume()]; ok {
-			delete(fs.shared.versions, ino)
+			fs.shared.forgetVersions(v)
 		}
 	}
 	return idle
@@ -250,13 +267,18 @@ func (fs *FS) Unseen(ctx context.Context, v objstore.VolumeID) error {
 	if k == nil {
 		return nil
 	}
-	left := time.Until(k.Kept(v))
+	return fs.awaitForgotten(ctx, k.Kept(v), func() bool { return k.Forget(v) })
+}
+
+// awaitForgotten returns when forget has succeeded, or the kernel's entries have expired.
+func (fs *FS) awaitForgotten(ctx context.Context, expiry time.Time, forget func() bool) error {
+	left := time.Until(expiry)
 	if left <= 0 {
 		return nil
 	}
 	forgotten := make(chan struct{})
 	fs.wg.Go(func() {
-		if k.Forget(v) {
+		if forget() {
 			close(forgotten)
 		}
 	})
@@ -289,6 +311,9 @@ func (fs *FS) Told(p objstore.Push, ack func(objstore.Ack)) {
 	var drop []objstore.Ino
 	var shown time.Time
 	for _, e := range p.Events {
+		if p.Notice {
+			break
+		}
 		switch e.Kind {
 		case objstore.Modified:
 			drop = append(drop, e.Ino)

@@ -62,13 +62,16 @@ type lent struct {
 	vol  objstore.VolumeID
 	loan uint64
 	name dirName // that the kernel is told of; none: of an inode alone
+
+	drops uint64 // keptDirs.drops at that moment
+	peek  bool   // the kernel may keep nothing
 }
 
 // lent is asked for before what the kernel is to be told: of an inode, or of a name in it.
 func (r *raw) lent(ino objstore.Ino, name string) lent {
 	l := lent{vol: ino.Volume(), name: dirName{ino, name}}
 	if r.shared {
-		l.loan = r.fs.Loan(l.vol)
+		l.loan, l.drops = r.fs.Loan(l.vol), r.keptDirs.drops.Load()
 	}
 	return l
 }
@@ -94,7 +97,7 @@ func (r *raw) keep(l lent, vol objstore.VolumeID, note func(*keptVolume)) time.D
 		return 0
 	}
 	// The loan is not given back before this is forgotten, unless it was given back already.
-	r.kept.add(vol, note)
+	r.kept.add(vol, lentTimeout+onTheWay, note)
 	if r.fs.Loan(vol) != l.loan || r.leaving.Load() {
 		return 0
 	}
@@ -103,15 +106,16 @@ func (r *raw) keep(l lent, vol objstore.VolumeID, note func(*keptVolume)) time.D
 
 // GetAttr implements fuse.RawFileSystem.
 func (r *raw) GetAttr(_ <-chan struct{}, in *fuse.GetAttrIn, out *fuse.AttrOut) fuse.Status {
-	before, l := r.dirs.slot(in.NodeId).now(), r.lent(objstore.Ino(in.NodeId), "")
-	a, err := r.fs.GetAttr(r.ctx, objstore.Ino(in.NodeId))
+	before := r.dirs.slot(in.NodeId).now()
+	ctx, l := r.beginRead(&in.InHeader, "")
+	a, err := r.fs.GetAttr(ctx, objstore.Ino(in.NodeId))
 	if err != nil {
 		return r.status("getattr", in.NodeId, err)
 	}
 	r.grown.settle(&in.InHeader, a.Size)
 	fillAttr(&a, &out.Attr)
 	out.SetTimeout(r.attrTimeout(l, &a, before.unchanged()))
-	if r.shared && a.IsDir() && before.unchanged() && r.fs.Leased(a.Ino.Volume()) {
+	if r.shared && a.IsDir() && before.unchanged() && r.keepsDir(l, func(k *keptVolume) { k.inos[a.Ino] = struct{}{} }) {
 		out.SetTimeout(r.dirTimeout)
 	}
 	return fuse.OK

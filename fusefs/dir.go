@@ -1,6 +1,7 @@
 package fusefs
 
 import (
+	"context"
 	"errors"
 
 	"github.com/hanwen/go-fuse/v2/fuse"
@@ -20,9 +21,10 @@ func (r *raw) Lookup(_ <-chan struct{}, in *fuse.InHeader, name string, out *fus
 		return r.lookupDot(in, name, out)
 	}
 	dir := objstore.Ino(in.NodeId)
-	before, l := r.dirs.any.now(), r.lent(dir, name)
-	a, err := r.fs.Lookup(r.ctx, dir, name)
-	keep := r.shared && err == nil && a.IsDir()
+	before := r.dirs.any.now()
+	ctx, l := r.beginRead(in, name)
+	a, err := r.fs.Lookup(ctx, dir, name)
+	keep := r.shared && !l.peek && err == nil && a.IsDir()
 	if keep {
 		// Who takes the name away after this waits for it, and who did before is seen.
 		r.shown.add(dirName{dir, name}, r.dirTimeout)
@@ -36,7 +38,7 @@ func (r *raw) Lookup(_ <-chan struct{}, in *fuse.InHeader, name string, out *fus
 		return r.status("lookup", in.NodeId, err)
 	}
 	r.fillEntry(l, &a, before.unchanged(), out)
-	if keep && a.IsDir() && r.fs.Leased(dir.Volume()) {
+	if keep && a.IsDir() && r.keepsDir(l, func(k *keptVolume) { k.names[l.name] = struct{}{} }) {
 		out.SetEntryTimeout(r.dirTimeout)
 	}
 	return fuse.OK
@@ -129,9 +131,9 @@ func (r *raw) Rename(_ <-chan struct{}, in *fuse.RenameIn, oldName, newName stri
 	if r.shared {
 		from, to := dirName{objstore.Ino(in.NodeId), oldName}, dirName{objstore.Ino(in.Newdir), newName}
 		note := func() {
-			r.shown.moved(from, to, r.dirTimeout)
+			r.dirMoved(from, to)
 			if in.Flags&unix.RENAME_EXCHANGE != 0 {
-				r.shown.moved(to, from, r.dirTimeout)
+				r.dirMoved(to, from)
 			}
 		}
 		note()
@@ -188,7 +190,8 @@ const (
 
 // ReadDir implements fuse.RawFileSystem.
 func (r *raw) ReadDir(_ <-chan struct{}, in *fuse.ReadIn, out *fuse.DirEntryList) fuse.Status {
-	err := r.list(in, out, entryGuess, false, func(e *objstore.DirEntry) (bool, error) {
+	ctx, _ := r.beginRead(&in.InHeader, "")
+	err := r.list(ctx, in, out, entryGuess, false, func(e *objstore.DirEntry) (bool, error) {
 		return out.AddDirEntry(fuse.DirEntry{Name: e.Name, Ino: uint64(e.Ino), Mode: e.Type, Off: e.Cookie}), nil
 	})
 	return r.status("readdir", in.NodeId, err)
@@ -196,11 +199,12 @@ func (r *raw) ReadDir(_ <-chan struct{}, in *fuse.ReadIn, out *fuse.DirEntryList
 
 // ReadDirPlus implements fuse.RawFileSystem.
 func (r *raw) ReadDirPlus(_ <-chan struct{}, in *fuse.ReadIn, out *fuse.DirEntryList) fuse.Status {
-	before, l := r.dirs.any.now(), r.lent(objstore.Ino(in.NodeId), "")
-	err := r.list(in, out, entryPlusGuess, true, func(e *objstore.DirEntry) (bool, error) {
+	before := r.dirs.any.now()
+	ctx, l := r.beginRead(&in.InHeader, "")
+	err := r.list(ctx, in, out, entryPlusGuess, true, func(e *objstore.DirEntry) (bool, error) {
 		if e.Cookie > offsetDotDot && e.Attr == nil {
 			// Another volume's root, or removed just now: then the bare name goes out.
-			if a, err := r.fs.GetAttr(r.ctx, e.Ino); err == nil {
+			if a, err := r.fs.GetAttr(ctx, e.Ino); err == nil {
 				e.Attr = &a
 			} else if !errors.Is(err, objstore.Stale) {
 				return false, err
@@ -217,10 +221,10 @@ func (r *raw) ReadDirPlus(_ <-chan struct{}, in *fuse.ReadIn, out *fuse.DirEntry
 }
 
 // list feeds add with the entries behind the request's offset until the reply is full.
-func (r *raw) list(in *fuse.ReadIn, out *fuse.DirEntryList, guess int, attrs bool, add func(*objstore.DirEntry) (bool, error)) error {
+func (r *raw) list(ctx context.Context, in *fuse.ReadIn, out *fuse.DirEntryList, guess int, attrs bool, add func(*objstore.DirEntry) (bool, error)) error {
 	dir, after := objstore.Ino(in.NodeId), in.Offset
 	if after < offsetDotDot {
-		a, err := r.fs.GetAttr(r.ctx, dir)
+		a, err := r.fs.GetAttr(ctx, dir)
 		if err != nil {
 			return err
 		}
@@ -237,7 +241,7 @@ func (r *raw) list(in *fuse.ReadIn, out *fuse.DirEntryList, guess int, attrs boo
 	after = max(after, offsetDotDot)
 	for {
 		n := (int(in.Size)-len(out.Bytes()))/guess + 1
-		entries, err := r.fs.ReadDir(r.ctx, dir, after, n, attrs)
+		entries, err := r.fs.ReadDir(ctx, dir, after, n, attrs)
 		if err != nil {
 			return err
 		}
@@ -253,7 +257,7 @@ func (r *raw) list(in *fuse.ReadIn, out *fuse.DirEntryList, guess int, attrs boo
 			added++
 		}
 		ends := len(entries) < n && added == len(entries)
-		if attrs {
+		if attrs && !objstore.Peeks(ctx) {
 			r.fs.Listed(dir, after == offsetDotDot, ends, entries[:added])
 		}
 		if ends || added < len(entries) {
@@ -266,9 +270,10 @@ func (r *raw) list(in *fuse.ReadIn, out *fuse.DirEntryList, guess int, attrs boo
 // lookupDot is how the kernel finds its way from a file handle (exportfs) to what it does not know any
 // more. So nobody there has it open, and without a name it is only waiting to be purged.
 func (r *raw) lookupDot(in *fuse.InHeader, name string, out *fuse.EntryOut) fuse.Status {
-	a, err := r.fs.GetAttr(r.ctx, objstore.Ino(in.NodeId))
+	ctx, _ := r.beginRead(in, name)
+	a, err := r.fs.GetAttr(ctx, objstore.Ino(in.NodeId))
 	if err == nil && name == ".." {
-		a, err = r.fs.GetAttr(r.ctx, a.Parent)
+		a, err = r.fs.GetAttr(ctx, a.Parent)
 	}
 	if err != nil {
 		return r.status("lookup", in.NodeId, err)

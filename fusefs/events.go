@@ -29,8 +29,9 @@ type events struct {
 	command []string
 	point   string
 	log     *slog.Logger
-	dev     uint64        // of the mount
-	tid     atomic.Uint32 // of the helper's thread; 0: there is none
+	prepare func(*objstore.Event) // runs before each event is repeated
+	dev     uint64                // of the mount
+	tid     atomic.Uint32         // of the helper's thread; 0: there is none
 	now     atomic.Pointer[objstore.Event]
 	asked   atomic.Pointer[objstore.Event] // whose directory the kernel has been made to look up
 
@@ -217,6 +218,7 @@ func (e *events) serve() error {
 		if !ok {
 			return nil
 		}
+		e.prepare(&ev)
 		e.now.Store(&ev)
 		err := e.tell(in, lines, ev)
 		e.now.Store(nil)
@@ -287,11 +289,11 @@ func (r *raw) lookupAgain(ev *objstore.Event, in *fuse.InHeader, name string, ou
 	return 0, false // on the way to a directory whose path the kernel has dropped
 }
 
-// renameAgain answers the helper's RENAME. Of a directory, the kernel may have gone
-// by a name that it keeps, of another directory by now perhaps, and would keep
+// renameAgain answers the helper's RENAME. Of a directory, or under a recent delegation, the kernel may have gone
+// by a name that it keeps, of another inode by now perhaps, and would keep
 // what it makes of it: told that this was stale, it asks for the name first.
 func (r *raw) renameAgain(ev *objstore.Event) fuse.Status {
-	if ev.Type == objstore.ModeDir && r.events.asked.Swap(ev) != ev {
+	if (ev.Type == objstore.ModeDir || r.mayKeepNames(ev)) && r.events.asked.Swap(ev) != ev {
 		return fuse.Status(syscall.ESTALE)
 	}
 	return fuse.OK
@@ -303,7 +305,7 @@ func (r *raw) entryAgain(ev *objstore.Event, out *fuse.EntryOut) fuse.Status {
 		r.fillEntry(lent{}, &objstore.Attr{Ino: ev.Ino, Mode: objstore.ModeDir | 0o700, Nlink: 2}, false, out)
 		return fuse.OK
 	}
-	a, err := r.fs.GetAttr(r.ctx, ev.Ino)
+	a, err := r.fs.GetAttr(objstore.WithPeek(r.ctx), ev.Ino)
 	if err != nil {
 		if ev.Kind == objstore.Created {
 			return fuse.ENOENT // gone since

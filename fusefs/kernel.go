@@ -15,6 +15,7 @@ type kernel struct {
 	events *events // may be nil
 	shown  *shown
 	kept   *kept
+	dirs   *keptDirs
 }
 
 // Drop implements cachefs.Kernel. An inode that the kernel does not know is no
@@ -43,19 +44,14 @@ func (k kernel) Stale(e objstore.Event) (until time.Time) {
 }
 
 // Kept implements cachefs.Kernel.
-func (k kernel) Kept(v objstore.VolumeID) (until time.Time) {
-	k.kept.mu.Lock()
-	defer k.kept.mu.Unlock()
-	if of := k.kept.vols[v]; of != nil {
-		until = of.until
-	}
-	return until
-}
+func (k kernel) Kept(v objstore.VolumeID) (until time.Time) { return k.kept.expiry(v) }
 
 // Forget implements cachefs.Kernel. Names come first: the kernel waits for who looks one up in the same
 // directory, after which it knows the inodes that it has been told of.
-func (k kernel) Forget(v objstore.VolumeID) bool {
-	names, inos, all := k.kept.list(v)
+func (k kernel) Forget(v objstore.VolumeID) bool { return k.forget(k.kept, v) }
+
+func (k kernel) forget(table *kept, v objstore.VolumeID) bool {
+	names, inos, all := table.list(v)
 	if !all {
 		return false
 	}
@@ -142,12 +138,10 @@ type keptVolume struct {
 	before       *keptVolume
 }
 
-const keptTime = lentTimeout + onTheWay
-
 // keptMost is how many names or inodes of a volume are noted; with more it is waited until all is over.
 const keptMost = 4096
 
-func (k *kept) add(vol objstore.VolumeID, note func(*keptVolume)) {
+func (k *kept) add(vol objstore.VolumeID, keptTime time.Duration, note func(*keptVolume)) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	now := time.Now()
@@ -169,6 +163,16 @@ func (k *kept) add(vol objstore.VolumeID, note func(*keptVolume)) {
 	if v.until = now.Add(keptTime); !v.many() {
 		note(v)
 	}
+}
+
+// expiry is when everything noted of a volume has expired.
+func (k *kept) expiry(vol objstore.VolumeID) (until time.Time) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	if of := k.vols[vol]; of != nil {
+		until = of.until
+	}
+	return until
 }
 
 // until is when everything noted so far has expired.
@@ -222,10 +226,11 @@ func (s *shown) add(what dirName, keep time.Duration) {
 // moved notes that what the kernel may show under one name it may show under
 // another. It is called before the name changes and after, since it may be asked
 // for meanwhile.
-func (s *shown) moved(from, to dirName, keep time.Duration) {
-	if !s.until(from).IsZero() {
+func (s *shown) moved(from, to dirName, keep time.Duration) (shown bool) {
+	if shown = !s.until(from).IsZero(); shown {
 		s.add(to, keep)
 	}
+	return shown
 }
 
 // until is when the kernel does not show something any more; zero: it never did.

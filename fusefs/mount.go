@@ -147,9 +147,10 @@ func newMounted(point string, fs *cachefs.FS, o Options, c *Connection) (_ *Moun
 	fs.ExpectForget()
 	if len(o.Helper) > 0 {
 		r.events = newEvents(o.Helper, point, c.Dev, o.Log)
+		r.events.prepare = r.prepareEvent
 	}
 	if o.Shared {
-		fs.SetKernel(kernel{r.notifier, r.events, &r.shown, &r.kept})
+		fs.SetKernel(kernel{r.notifier, r.events, &r.shown, &r.kept, &r.keptDirs})
 	}
 	return &Mounted{point: point, opt: o, conn: c, raw: r, events: r.events, done: make(chan struct{})}, nil
 }

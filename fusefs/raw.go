@@ -30,6 +30,7 @@ type raw struct {
 	grown              grown
 	shown              shown // names of directories
 	kept               kept  // of volumes that are lent to this host
+	keptDirs           keptDirs
 	owners             lockOwners
 	events             *events // nil: nobody else changes the store
 	meter              meter

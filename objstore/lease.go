@@ -68,6 +68,7 @@ type Push struct {
 	Index  uint64 // see Result; 0: not told
 	Attrs  []Attr // what the change made of inodes that the events are about
 	Recall bool   // nothing was changed: the client gives back the loan of the volume's locks with the number Seq
+	Notice bool   // nobody waits for the acknowledgement, and caches are not affected: the events are for inotify
 }
 
 // Ack is the answer to a Push: nothing that was known of before is served any

@@ -28,7 +28,7 @@ func (o *OSD) Apply(ctx context.Context, pg uint32, r objstore.Request, c objsto
 	}
 	switch c.(type) {
 	case objstore.Purge, objstore.FreeChunks, objstore.EmptyTrash: // of which whoever decides about the volume need not know
-		err = g.clients.Track(ctx, c.Volume())
+		err = g.clients.TrackCleanup(ctx, c.Volume())
 	default:
 		if r.Made != 0 {
 			err = g.clients.AdmitReplay(ctx, r.Session)
@@ -68,7 +68,8 @@ func (o *OSD) Apply(ctx context.Context, pg uint32, r objstore.Request, c objsto
 		}
 	}
 	if p == objstore.Ordered && r.Session != 0 {
-		return res, nil // nobody else knows the volume
+		g.clients.Notify(r.Session, c.Volume(), objstore.EventsOf(c, res))
+		return res, nil // nobody else caches the volume
 	}
 	if o.opt.Peers != nil {
 		ctx = o.life // others hear of what is made also when its author has given up, or died

@@ -39,6 +39,18 @@ func (o *OSD) Forget(ctx context.Context, pg uint32, vols []objstore.VolumeID) e
 	return g.clients.Forget(ctx, vols)
 }
 
+// Release makes the session in ctx an observer of a volume; see coherence.Group.Release.
+func (o *OSD) Release(ctx context.Context, pg uint32, vol objstore.VolumeID) error {
+	g, err := o.group(pg)
+	if err == nil {
+		err = g.checkHolds(vol)
+	}
+	if err != nil {
+		return err
+	}
+	return g.clients.Release(ctx, vol)
+}
+
 // Lock tests, sets or clears a lock for the session in ctx. A waiting request
 // returns as not granted after a while, and the client repeats it. Deadlock means
 // that the wait would never end.

@@ -80,7 +80,7 @@ func (g *group) applyMade(ctx context.Context, lease objstore.Lease, r objstore.
 	var logged volume.Delta
 	out := make([]objstore.Outcome, 0, len(list))
 	for len(out) < len(list) {
-		all := &together{View: &g.st, keys: map[string][]byte{}}
+		all := &together{View: &g.st, keys: map[string][]byte{}, events: map[objstore.VolumeID][]objstore.Event{}}
 		for len(out) < len(list) && all.size < madeEntryBytes {
 			m := list[len(out)]
 			r.Seq = m.Seq
@@ -95,6 +95,9 @@ func (g *group) applyMade(ctx context.Context, lease objstore.Lease, r objstore.
 		g.patient = false
 		if err != nil {
 			return nil, nil, moment{}, err
+		}
+		for vol, events := range all.events {
+			g.clients.Notify(r.Session, vol, events)
 		}
 		logged = append(logged, delta...)
 	}
@@ -120,6 +123,7 @@ func (g *group) applyOne(all *together, r objstore.Request, m objstore.Made) obj
 		return objstore.Outcome{Err: err}
 	}
 	all.add(g.seen.keep(delta, r, res, g.osd.ticks.Load()))
+	all.events[vol] = append(all.events[vol], objstore.EventsOf(m.Change, res)...)
 	next, err := volume.Next(all, vol)
 	return objstore.Outcome{Ino: res.Attr.Ino, Next: next, Err: err}
 }
@@ -129,6 +133,8 @@ type together struct {
 	volume.View
 	keys map[string][]byte
 	size int // bytes of keys and values
+
+	events map[objstore.VolumeID][]objstore.Event
 }
 
 // Get implements volume.View.

@@ -24,7 +24,11 @@ func readAt[T any](ctx context.Context, o *OSD, pg uint32, vol objstore.VolumeID
 	if err != nil {
 		return answer, 0, err
 	}
-	if err := g.clients.BeginRead(ctx, vol); err != nil {
+	begin := g.clients.BeginRead
+	if objstore.Peeks(ctx) {
+		begin = g.clients.BeginPeek
+	}
+	if err := begin(ctx, vol); err != nil {
 		return answer, 0, err
 	}
 	g.mu.RLock()

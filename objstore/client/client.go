@@ -55,6 +55,7 @@ type Client struct {
 
 	mapMu   sync.Mutex // held while the map is replaced; before peersMu
 	now     atomic.Pointer[epoch]
+	present presences
 	layout  atomic.Pointer[layout]
 	leaders sync.Map   // meta placement group (uint32) -> OSD that last was its leader (int)
 	peersMu sync.Mutex // before a peer's
@@ -187,11 +188,17 @@ func (c *Client) Session() objstore.Session { return c.session }
 
 // question begins one that the leader of a volume is to answer, who has to know first what was changed here.
 func (c *Client) question(ctx context.Context, ino objstore.Ino) (q question, err error) {
+	if objstore.Peeks(ctx) { // the zero question is never cached
+		return q, c.heard(ctx, ino.Volume())
+	}
 	q = c.cache.ask(ino.Volume()) // before: of what is changed here from now on the leader may not know when it answers
 	return q, c.heard(ctx, ino.Volume())
 }
 
 func (c *Client) lookup(ctx context.Context, dir objstore.Ino, name string) (objstore.DirEntry, error) {
+	if objstore.Peeks(ctx) {
+		return c.lookupThere(ctx, dir, name)
+	}
 	if e, absent, ok := c.cache.lookup(dir, name); ok {
 		if absent {
 			return e, fmt.Errorf("%q in directory %v: %w", name, dir, objstore.NotFound)
@@ -203,6 +210,11 @@ func (c *Client) lookup(ctx context.Context, dir objstore.Ino, name string) (obj
 	} else if absent {
 		return objstore.DirEntry{}, fmt.Errorf("%q in directory %v: %w", name, dir, objstore.NotFound)
 	}
+	return c.lookupThere(ctx, dir, name)
+}
+
+// lookupThere asks the leader for a name.
+func (c *Client) lookupThere(ctx context.Context, dir objstore.Ino, name string) (objstore.DirEntry, error) {
 	q, err := c.question(ctx, dir)
 	if err != nil {
 		return objstore.DirEntry{}, err
@@ -237,8 +249,10 @@ func (c *Client) Lookup(ctx context.Context, dir objstore.Ino, name string) (obj
 
 // GetAttr implements objstore.Store.
 func (c *Client) GetAttr(ctx context.Context, ino objstore.Ino) (objstore.Attr, error) {
-	if a, ok := c.cache.attr(ino); ok {
-		return a, nil
+	if !objstore.Peeks(ctx) { // a cache hit would count as a use of the volume
+		if a, ok := c.cache.attr(ino); ok {
+			return a, nil
+		}
 	}
 	q, err := c.question(ctx, ino)
 	if err != nil {
@@ -253,8 +267,10 @@ func (c *Client) GetAttr(ctx context.Context, ino objstore.Ino) (objstore.Attr, 
 
 // ReadDir implements objstore.Store.
 func (c *Client) ReadDir(ctx context.Context, dir objstore.Ino, after uint64, max int, attrs bool) ([]objstore.DirEntry, error) {
-	if list, ok := c.cache.list(dir, after, max, attrs); ok {
-		return list, nil
+	if !objstore.Peeks(ctx) {
+		if list, ok := c.cache.list(dir, after, max, attrs); ok {
+			return list, nil
+		}
 	}
 	q, err := c.question(ctx, dir)
 	if err != nil {

@@ -1,6 +1,10 @@
 package client
 
-import "pillarbox/objstore"
+import (
+	"time"
+
+	"pillarbox/objstore"
+)
 
 // Volumes are evicted whole, except for the root volume. It holds the name of every
 // account and every path leads through it, so it loses only the names of accounts
@@ -14,7 +18,7 @@ const (
 // use marks a volume as used now. The caller holds mu.
 func (c *cache) use(v objstore.VolumeID, vc *cachedVolume) {
 	c.uses++
-	vc.lastUse, c.latest = c.uses, v
+	vc.lastUse, vc.usedAt, c.latest = c.uses, time.Since(started), v
 }
 
 // bound evicts until the cache is within its limit. The caller holds mu.

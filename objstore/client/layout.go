@@ -67,7 +67,17 @@ var errMoved = fmt.Errorf("the volume has moved to another placement group: %w",
 
 // askVolume is ask for the group that holds a volume. It follows the volume
 // through splits.
-func askVolume[T any](ctx context.Context, c *Client, v objstore.VolumeID, request func(context.Context, OSD, uint32) (T, error)) (T, error) {
+func askVolume[T any](ctx context.Context, c *Client, v objstore.VolumeID, request func(context.Context, OSD, uint32) (T, error)) (none T, _ error) {
+	done, err := c.beginUse(ctx, v)
+	if err != nil {
+		return none, err
+	}
+	defer done()
+	return askGroupOf(ctx, c, v, request)
+}
+
+// askGroupOf is askVolume for a request that does not count as a use of the volume.
+func askGroupOf[T any](ctx context.Context, c *Client, v objstore.VolumeID, request func(context.Context, OSD, uint32) (T, error)) (T, error) {
 	for {
 		pg := c.group(v)
 		response, err := ask(ctx, c, pg, func(ctx context.Context, osd OSD) (none T, _ error) {

@@ -145,8 +145,12 @@ func (c *Client) apply(ctx context.Context, ch objstore.Change, p objstore.Promi
 	way.seq = seq
 	q := c.cache.begin(ch.Volume())
 	fences := c.pinned(ctx, pg)
+	askLeader := askVolume[objstore.Result]
+	if apart(ch) { // it runs in the background, and caches nothing
+		askLeader = askGroupOf
+	}
 	send := func(p objstore.Promise) (objstore.Result, error) {
-		return askVolume(ctx, c, vol, func(ctx context.Context, osd OSD, now uint32) (objstore.Result, error) {
+		return askLeader(ctx, c, vol, func(ctx context.Context, osd OSD, now uint32) (objstore.Result, error) {
 			if now != pg {
 				pg, seqs = now, c.numbers(now)
 			}

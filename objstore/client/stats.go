@@ -35,6 +35,7 @@ type Stats struct {
 	Made       uint64 `json:"made"`        // changes that this client worked out by itself, in volumes that were lent to it
 	Asked      uint64 `json:"asked"`       // those that a leader did
 	Recalls    uint64 `json:"recalls"`     // volumes that were to be given back
+	Releases   uint64 `json:"releases"`    // volumes that this client left to others, because it was idle there
 	Groups     int    `json:"groups"`      // placement groups of volumes
 	GroupsAway int    `json:"groups_away"` // those of them that cannot be reached: operations fail without waiting
 	OSDsSilent int    `json:"osds_silent"` // OSDs that do not answer this client
@@ -43,6 +44,7 @@ type Stats struct {
 // Stats tells how the client is doing.
 func (c *Client) Stats() Stats {
 	s := Stats{Pushes: c.watch.pushes.Load(), LeasesLost: c.watch.lost.Load(), Made: c.early.made.Load(), Asked: c.early.asked.Load(), Recalls: c.early.recalls.Load()}
+	s.Releases = c.present.releases.Load()
 	c.cache.mu.Lock()
 	s.Names, s.Attrs, s.Extents = c.cache.found[cachedNames], c.cache.found[cachedAttrs], c.cache.found[cachedExtents]
 	s.Bytes, s.MaxBytes = c.cache.size, c.cache.max

@@ -47,7 +47,7 @@ func (c *Client) Relocate(ctx context.Context, fence Fence, ch objstore.Relocati
 		defer seqs.end(seq)
 		r = objstore.Request{Session: c.session.ID, Seq: seq}
 	}
-	return askVolume(ctx, c, vol, func(ctx context.Context, osd OSD, pg uint32) (objstore.Result, error) {
+	return askGroupOf(ctx, c, vol, func(ctx context.Context, osd OSD, pg uint32) (objstore.Result, error) {
 		relocator, ok := osd.(Relocator)
 		if !ok {
 			return objstore.Result{}, errNoTiering

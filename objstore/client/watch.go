@@ -91,6 +91,7 @@ func (c *Client) forgetIdle(to Watcher) {
 		case <-c.life.Done():
 			return
 		}
+		c.present.prune(c.opt.Idle)
 		m, byPG, idle := c.layout.Load(), map[uint32][]objstore.VolumeID{}, map[objstore.VolumeID]bool{}
 		for _, v := range to.Idle(max(c.opt.Idle, 2*c.opt.Timeout)) { // what was asked before is answered
 			byPG[m.group(v)], idle[v] = append(byPG[m.group(v)], v), true
@@ -155,6 +156,8 @@ type stream struct {
 	ended chan struct{}
 	lost  map[uint32]int // under watches.mu: placement groups that it must be told anew what is known of, or another, and how often that came up
 	until atomic.Int64   // what it told is good, in nanoseconds since started
+
+	noRelease atomic.Bool // the OSD is of a release that has no observers
 }
 
 // started is the zero of streams' times, which must not jump as the clock may.
@@ -452,8 +455,11 @@ func (c *Client) follow(s *stream, w Watchable) {
 		Beat: s.beat,
 		Push: func(p objstore.Push, ack func(objstore.Ack)) {
 			c.watch.pushes.Add(1)
-			c.cache.told(&p, s)
+			if !p.Notice {
+				c.cache.told(&p, s)
+			}
 			to.Told(p, ack)
+			c.releaseIfIdle(&p, s, to)
 		},
 		Recall: func(v objstore.VolumeID, number uint64, back func([]locks.Held)) {
 			c.start(func() { c.recalled(v, loan{s, number}, back) })

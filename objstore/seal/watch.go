@@ -60,3 +60,14 @@ func (w watcher) Known(in func(objstore.VolumeID) bool) []objstore.VolumeID {
 	}
 	return list
 }
+
+// DropCaches implements client.CacheDropper. Void has dropped the key.
+func (w watcher) DropCaches(ctx context.Context, v objstore.VolumeID) error {
+	next, ok := w.next.(interface {
+		DropCaches(context.Context, objstore.VolumeID) error
+	})
+	if !ok {
+		return objstore.Unsupported
+	}
+	return next.DropCaches(ctx, v)
+}

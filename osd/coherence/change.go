@@ -61,20 +61,24 @@ func (g *Group) addInFlight(vol objstore.VolumeID, n int) {
 }
 
 // Invalidate sends p to every session besides self that may have cached the volume.
-// It returns when each has acknowledged or lost its lease. Open holds the inodes
-// of Purged events that a client has open.
+// It returns when each has acknowledged or lost its lease. Observers receive a notice,
+// except of Purged events. Open holds the inodes of those events that a client has open.
 func (g *Group) Invalidate(ctx context.Context, self uint64, p objstore.Push) (open map[objstore.Ino]bool, err error) {
 	if len(p.Events) == 0 {
 		return nil, nil
 	}
-	sessions, err := g.awaitOthers(ctx, p.Volume, self)
+	sessions, observers, err := g.awaitOthers(ctx, p.Volume, self)
+	if p.Events[0].Kind == objstore.Purged {
+		sessions, observers = append(sessions, observers...), nil
+	}
+	g.sessions.notify(observers, p.Volume, p.Events)
 	if err != nil || len(sessions) == 0 {
 		return nil, err
 	}
 	if open, err = g.sessions.broadcast(ctx, sessions, p); err != nil {
 		return nil, err
 	}
-	_, err = g.awaitOthers(ctx, p.Volume, self) // some may have timed out instead of acknowledging
+	_, _, err = g.awaitOthers(ctx, p.Volume, self) // some may have timed out instead of acknowledging
 	return open, err
 }
 

@@ -10,6 +10,7 @@
 //	change.go      logging a change, and invalidating the caches of other sessions
 //	owners.go      which session may have its changes acknowledged before commit
 //	delegation.go  which session grants locks and executes changes locally, and recall
+//	release.go     sessions that have dropped their cache of a volume and only observe it
 //	locks.go       the lock table
 //
 // The OSD serves a read after BeginRead. A change passes Admit, is logged by

@@ -31,7 +31,9 @@ func (g *Group) HeldLocks() []locks.Held {
 func (g *Group) BackdateForTest(session uint64, vol objstore.VolumeID) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	g.clients[session].volumes[vol] -= 2 * IdleTicks
+	u := g.clients[session].volumes[vol]
+	u.last -= 2 * IdleTicks
+	g.clients[session].volumes[vol] = u
 }
 
 // UntrackForTest stops a session's invalidations for a volume, without any checks.

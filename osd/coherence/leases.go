@@ -29,20 +29,26 @@ func SessionKey(session uint64) []byte {
 
 // client is a session's state in one group.
 type client struct {
-	reclaimed bool                        // it has called Reclaim, or first used the group under this leader
-	closed    bool                        // it ended cleanly, and has no cache and no locks
-	record    uint64                      // index of the entry that added its record; 0 under an earlier leader
-	removal   uint64                      // index of the entry that removes its record, or 0; others wait for that commit
-	deadline  int64                       // the tick at which its lease expires unless it reclaims
-	volumes   map[objstore.VolumeID]int64 // the volumes it may have cached, and the tick of their last use
+	reclaimed bool                            // it has called Reclaim, or first used the group under this leader
+	closed    bool                            // it ended cleanly, and has no cache and no locks
+	record    uint64                          // index of the entry that added its record; 0 under an earlier leader
+	removal   uint64                          // index of the entry that removes its record, or 0; others wait for that commit
+	deadline  int64                           // the tick at which its lease expires unless it reclaims
+	volumes   map[objstore.VolumeID]volumeUse // the volumes it may have cached, or observes
+}
+
+type volumeUse struct {
+	last     int64 // tick
+	released bool  // the session is an observer; see release.go
+	nextAsk  int64 // the first tick for another askToRelease
 }
 
 func (c *client) use(now int64, vols ...objstore.VolumeID) {
 	if c.volumes == nil {
-		c.volumes = map[objstore.VolumeID]int64{}
+		c.volumes = map[objstore.VolumeID]volumeUse{}
 	}
 	for _, v := range vols {
-		c.volumes[v] = now
+		c.volumes[v] = volumeUse{last: now, nextAsk: c.volumes[v].nextAsk}
 	}
 }
 
@@ -121,13 +127,13 @@ func (g *Group) recordIndex(session uint64) uint64 {
 // the record, it accepts the session's reclaim.
 func (g *Group) others(vol objstore.VolumeID, self uint64, now int64) (sessions []uint64, waitUntil int64) {
 	for session, c := range g.clients {
-		switch _, cached := c.volumes[vol]; {
+		switch u, tracked := c.volumes[vol]; {
 		case session == self || c.closed:
 		case !c.reclaimed:
 			waitUntil = max(waitUntil, c.deadline, now+1)
 		case c.removal != 0 || !g.sessions.connected(session):
 			waitUntil = max(waitUntil, now+1)
-		case cached:
+		case tracked && !u.released:
 			sessions = append(sessions, session)
 		}
 	}
@@ -142,25 +148,26 @@ func (g *Group) exclusive(vol objstore.VolumeID, session uint64) bool {
 	return g.clients != nil && len(others) == 0 && waitUntil == 0
 }
 
-// awaitOthers lists the sessions besides self that may have cached a volume, once
-// no lease in the group is unreclaimed or expiring.
-func (g *Group) awaitOthers(ctx context.Context, vol objstore.VolumeID, self uint64) ([]uint64, error) {
+// awaitOthers lists the sessions besides self that may have cached a volume, and its
+// observers, once no lease in the group is unreclaimed or expiring.
+func (g *Group) awaitOthers(ctx context.Context, vol objstore.VolumeID, self uint64) (sessions, observers []uint64, _ error) {
 	for {
 		now := g.now()
 		g.mu.Lock()
 		sessions, waitUntil := g.others(vol, self, now)
+		observers := g.sessionsWith(vol, self, func(u volumeUse) bool { return u.released })
 		changed, leads := g.changed, g.clients != nil
 		g.mu.Unlock()
 		if leads && waitUntil == 0 {
-			return sessions, nil
+			return sessions, observers, nil
 		}
 		if leads {
 			if err := g.sleep(ctx, waitUntil-now, changed); err != nil {
-				return nil, err
+				return nil, nil, err
 			}
 		}
 		if err := g.checkLeader(); err != nil {
-			return nil, err
+			return nil, nil, err
 		}
 	}
 }
@@ -255,7 +262,7 @@ func (g *Group) forgetIdle(session uint64, vols []objstore.VolumeID, before int6
 		return nil
 	}
 	for _, vol := range vols {
-		if used, ok := c.volumes[vol]; ok && used < before {
+		if used, ok := c.volumes[vol]; ok && used.last < before {
 			delete(c.volumes, vol)
 			forgotten = append(forgotten, vol)
 		}

@@ -3,6 +3,7 @@ package coherence
 import (
 	"context"
 	"fmt"
+	"slices"
 	"sync"
 	"time"
 
@@ -39,7 +40,9 @@ func (g *Group) Lock(ctx context.Context, lease objstore.Lease, r locks.Request)
 		}
 		a, changed, err := g.locks.try(&r, lease.Turn, generation, valid)
 		if err == nil && changed == nil && r.Borrow {
-			a.Loan = g.delegate(r.Ino.Volume(), lease)
+			if a.Loan = g.delegate(r.Ino.Volume(), lease); a.Loan == 0 {
+				g.askToRelease(r.Ino.Volume(), lease.Session)
+			}
 		}
 		if err != nil || changed == nil {
 			return a, err
@@ -72,7 +75,7 @@ func (g *Group) admitLock(ctx context.Context, vol objstore.VolumeID, session ui
 	if err := g.awaitCommit(ctx, record); err != nil {
 		return err
 	}
-	_, err := g.awaitOthers(ctx, vol, session)
+	_, _, err := g.awaitOthers(ctx, vol, session)
 	return err
 }
 
@@ -141,6 +144,21 @@ func (t *lockTable) reclaim(lease objstore.Lease, held []locks.Held) error {
 	t.turns[lease.Session] = lease.Turn
 	t.replace(lease.Session, func(objstore.Ino) bool { return true }, held)
 	return nil
+}
+
+// overtaken reports whether the session has reclaimed since it sent a request.
+func (t *lockTable) overtaken(lease objstore.Lease) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return lease.Turn < t.turns[lease.Session]
+}
+
+// heldIn reports whether a session has a lock in a volume.
+func (t *lockTable) heldIn(session uint64, vol objstore.VolumeID) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	held := t.queue.All(func(ino objstore.Ino) bool { return ino.Volume() == vol })
+	return slices.ContainsFunc(held, func(h locks.Held) bool { return h.Owner.Session == session })
 }
 
 // restoreVolume replaces a session's locks in one volume.

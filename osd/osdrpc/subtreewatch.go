@@ -20,7 +20,7 @@ func (t *subtree) shown(ctx context.Context, p *objstore.Push) (*objstore.Push, 
 			return p, err
 		}
 	}
-	out := &objstore.Push{Seq: p.Seq, Volume: p.Volume, Index: p.Index, Recall: p.Recall}
+	out := &objstore.Push{Seq: p.Seq, Volume: p.Volume, Index: p.Index, Recall: p.Recall, Notice: p.Notice}
 	for _, e := range p.Events {
 		e, err := t.event(ctx, e)
 		if err != nil {

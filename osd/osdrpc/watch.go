@@ -31,13 +31,13 @@ func nameLease(ctx context.Context) context.Context {
 	if l, ok := objstore.LeaseOf(ctx); ok {
 		ctx = metadata.AppendToOutgoingContext(ctx, leaseKey, fmt.Sprintf("%x.%x.%x", l.Session, l.Stream, l.Turn))
 	}
-	return sendSplits(ctx)
+	return sendPeek(sendSplits(ctx))
 }
 
 // receiveLease puts the lease that the metadata names into ctx. Invalid; Unavailable: who
 // is bound to a directory names one that is not his, or not any more.
 func (s *Server) receiveLease(ctx context.Context) (context.Context, error) {
-	ctx, err := receiveSplits(ctx)
+	ctx, err := receiveSplits(receivePeek(ctx))
 	if err != nil {
 		return nil, err
 	}
@@ -326,7 +326,7 @@ func (o *osdService) Watch(stream grpc.BidiStreamingServer[osdv1.FromWatcher, os
 }
 
 func pushToWire(p *objstore.Push) *osdv1.Push {
-	m := &osdv1.Push{Seq: p.Seq, Volume: uint32(p.Volume), Index: p.Index, Recall: p.Recall}
+	m := &osdv1.Push{Seq: p.Seq, Volume: uint32(p.Volume), Index: p.Index, Recall: p.Recall, Notice: p.Notice}
 	for i := range p.Attrs {
 		m.Attrs = append(m.Attrs, attrToWire(&p.Attrs[i]))
 	}
@@ -340,7 +340,7 @@ func pushToWire(p *objstore.Push) *osdv1.Push {
 }
 
 func (d *decoder) push(m *osdv1.Push) objstore.Push {
-	p := objstore.Push{Seq: m.GetSeq(), Volume: d.volume(m.GetVolume()), Index: m.GetIndex(), Recall: m.GetRecall()}
+	p := objstore.Push{Seq: m.GetSeq(), Volume: d.volume(m.GetVolume()), Index: m.GetIndex(), Recall: m.GetRecall(), Notice: m.GetNotice()}
 	if !d.list("events", len(m.GetEvents()), maxList) || !d.list("attributes", len(m.GetAttrs()), maxList) {
 		return p
 	}

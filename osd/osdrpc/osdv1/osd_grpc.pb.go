@@ -47,6 +47,7 @@ const (
 	OSD_Quotas_FullMethodName    = "/pillarbox.osd.v1.OSD/Quotas"
 	OSD_Hold_FullMethodName      = "/pillarbox.osd.v1.OSD/Hold"
 	OSD_Forget_FullMethodName    = "/pillarbox.osd.v1.OSD/Forget"
+	OSD_Release_FullMethodName   = "/pillarbox.osd.v1.OSD/Release"
 	OSD_Lock_FullMethodName      = "/pillarbox.osd.v1.OSD/Lock"
 	OSD_Waits_FullMethodName     = "/pillarbox.osd.v1.OSD/Waits"
 	OSD_Changes_FullMethodName   = "/pillarbox.osd.v1.OSD/Changes"
@@ -86,6 +87,7 @@ type OSDClient interface {
 	// Hold is made under the lease that the metadata names.
 	Hold(ctx context.Context, in *HoldRequest, opts ...grpc.CallOption) (*HoldResponse, error)
 	Forget(ctx context.Context, in *ForgetRequest, opts ...grpc.CallOption) (*Done, error)
+	Release(ctx context.Context, in *ReleaseRequest, opts ...grpc.CallOption) (*Done, error)
 	Lock(ctx context.Context, in *LockRequest, opts ...grpc.CallOption) (*LockAnswer, error)
 	// Waits tells who waits for whose locks in the groups that the OSD leads.
 	Waits(ctx context.Context, in *WaitsRequest, opts ...grpc.CallOption) (*WaitsResponse, error)
@@ -344,6 +346,16 @@ func (c *oSDClient) Forget(ctx context.Context, in *ForgetRequest, opts ...grpc.
 	return out, nil
 }
 
+func (c *oSDClient) Release(ctx context.Context, in *ReleaseRequest, opts ...grpc.CallOption) (*Done, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(Done)
+	err := c.cc.Invoke(ctx, OSD_Release_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *oSDClient) Lock(ctx context.Context, in *LockRequest, opts ...grpc.CallOption) (*LockAnswer, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(LockAnswer)
@@ -438,6 +450,7 @@ type OSDServer interface {
 	// Hold is made under the lease that the metadata names.
 	Hold(context.Context, *HoldRequest) (*HoldResponse, error)
 	Forget(context.Context, *ForgetRequest) (*Done, error)
+	Release(context.Context, *ReleaseRequest) (*Done, error)
 	Lock(context.Context, *LockRequest) (*LockAnswer, error)
 	// Waits tells who waits for whose locks in the groups that the OSD leads.
 	Waits(context.Context, *WaitsRequest) (*WaitsResponse, error)
@@ -525,6 +538,9 @@ func (UnimplementedOSDServer) Hold(context.Context, *HoldRequest) (*HoldResponse
 }
 func (UnimplementedOSDServer) Forget(context.Context, *ForgetRequest) (*Done, error) {
 	return nil, status.Error(codes.Unimplemented, "method Forget not implemented")
+}
+func (UnimplementedOSDServer) Release(context.Context, *ReleaseRequest) (*Done, error) {
+	return nil, status.Error(codes.Unimplemented, "method Release not implemented")
 }
 func (UnimplementedOSDServer) Lock(context.Context, *LockRequest) (*LockAnswer, error) {
 	return nil, status.Error(codes.Unimplemented, "method Lock not implemented")
@@ -969,6 +985,24 @@ func _OSD_Forget_Handler(srv interface{}, ctx context.Context, dec func(interfac
 	return interceptor(ctx, in, info, handler)
 }
 
+func _OSD_Release_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ReleaseRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(OSDServer).Release(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: OSD_Release_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(OSDServer).Release(ctx, req.(*ReleaseRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _OSD_Lock_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(LockRequest)
 	if err := dec(in); err != nil {
@@ -1135,6 +1169,10 @@ var OSD_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Forget",
 			Handler:    _OSD_Forget_Handler,
+		},
+		{
+			MethodName: "Release",
+			Handler:    _OSD_Release_Handler,
 		},
 		{
 			MethodName: "Lock",
