@@ -19,7 +19,8 @@ const aboveTime = 2 * time.Second
 func (o *OSD) Above(ctx context.Context, dir objstore.Ino) (objstore.Ino, error) {
 	pg := o.Map().Group(dir.Volume())
 	var a objstore.Attr
-	err := o.askLeader(ctx, pg, func(ctx context.Context, peer Peer) (err error) {
+	// A restricted client's replay needs this answer, so it must not wait for that replay.
+	err := o.askLeader(objstore.WithPeek(ctx), pg, func(ctx context.Context, peer Peer) (err error) {
 		a, err = peer.GetAttr(ctx, pg, dir)
 		return err
 	})

@@ -21,13 +21,9 @@ func (g *Group) BeginRead(ctx context.Context, vol objstore.VolumeID) error {
 	return g.Admit(ctx, vol)
 }
 
-// BeginPeek is BeginRead for objstore.WithPeek: it neither tracks the volume nor recalls it.
-func (g *Group) BeginPeek(ctx context.Context, vol objstore.VolumeID) error {
-	if err := g.confirm(ctx); err != nil {
-		return err
-	}
-	return g.awaitReplay(ctx, vol)
-}
+// BeginPeek is BeginRead for objstore.WithPeek. It neither tracks the volume, nor waits for
+// a recall or for the owner's replay.
+func (g *Group) BeginPeek(ctx context.Context, _ objstore.VolumeID) error { return g.confirm(ctx) }
 
 // confirm returns when the replica's state is current for the session in ctx. A
 // recent confirmation suffices for a session with a committed record, even if
