@@ -66,9 +66,9 @@ type cachedVolume struct {
 	lists    map[objstore.Ino]listing
 	sets     map[objstore.Ino]*nameSet
 
-	lastUse     uint64        // in cache.uses
-	usedAt      time.Duration // since started
-	trimmedSize int64         // size after the last retain
+	lastUse     uint64 // in cache.uses
+	usedAt      time.Time
+	trimmedSize int64 // size after the last retain
 }
 
 // question is a moment in a volume's history.

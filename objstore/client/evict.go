@@ -18,7 +18,7 @@ const (
 // use marks a volume as used now. The caller holds mu.
 func (c *cache) use(v objstore.VolumeID, vc *cachedVolume) {
 	c.uses++
-	vc.lastUse, vc.usedAt, c.latest = c.uses, time.Since(started), v
+	vc.lastUse, vc.usedAt, c.latest = c.uses, time.Now(), v
 }
 
 // bound evicts until the cache is within its limit. The caller holds mu.

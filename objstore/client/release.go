@@ -45,29 +45,33 @@ const (
 	releaseTimeout = time.Second
 )
 
-// presence is a client's activity in one volume. Times count from started.
+// presence is a client's activity in one volume.
 type presence struct {
-	inFlight  int           // requests to the leader
-	requests  uint64        // ever begun
-	lastUse   time.Duration // when the last one ended, or a release was abandoned
+	inFlight  int       // requests to the leader
+	requests  uint64    // ever begun
+	lastUse   time.Time // when the last one ended, or a release was abandoned
 	releasing bool
 	gate      chan struct{} // while the leader is being told; closed afterwards
 
-	releasedAt   time.Duration // 0 unless the volume is released
+	releasedAt   time.Time     // zero unless the volume is released
 	patience     time.Duration // replaces idleMin until patientUntil
-	patientUntil time.Duration
+	patientUntil time.Time
 }
 
-func (p *presence) idleTime(now time.Duration) time.Duration {
-	if now < p.patientUntil {
+func (p *presence) idleTime(now time.Time) time.Duration {
+	if now.Before(p.patientUntil) {
 		return p.patience
 	}
 	return idleMin
 }
 
+func (p *presence) unusedFor() time.Duration {
+	return min(time.Since(p.lastUse), time.Since(p.releasedAt))
+}
+
 // backOff delays the next release, because the last one came too early.
-func (p *presence) backOff(now time.Duration) {
-	p.patience, p.patientUntil = min(idleGrowth*p.idleTime(now), idleMax), now+patienceTime
+func (p *presence) backOff(now time.Time) {
+	p.patience, p.patientUntil = min(idleGrowth*p.idleTime(now), idleMax), now.Add(patienceTime)
 }
 
 // presences has the presence in each volume. The mutex is a leaf.
@@ -94,9 +98,8 @@ func (all *presences) of(v objstore.VolumeID) *presence {
 func (all *presences) prune(unused time.Duration) {
 	all.mu.Lock()
 	defer all.mu.Unlock()
-	before := time.Since(started) - unused
 	maps.DeleteFunc(all.vols, func(_ objstore.VolumeID, p *presence) bool {
-		return p.inFlight == 0 && !p.releasing && max(p.lastUse, p.releasedAt) < before
+		return p.inFlight == 0 && !p.releasing && p.unusedFor() > unused
 	})
 }
 
@@ -111,16 +114,16 @@ func (c *Client) beginUse(ctx context.Context, v objstore.VolumeID) (done func()
 	p.inFlight++
 	p.requests++
 	gate := p.gate
-	if now := time.Since(started); p.releasedAt != 0 && now-p.releasedAt < worthwhile {
+	if now := time.Now(); now.Sub(p.releasedAt) < worthwhile {
 		p.backOff(now)
 	}
-	p.releasedAt = 0
+	p.releasedAt = time.Time{}
 	all.mu.Unlock()
 	done = func() {
 		all.mu.Lock()
 		defer all.mu.Unlock()
 		p.inFlight--
-		p.lastUse = time.Since(started)
+		p.lastUse = time.Now()
 	}
 	if gate != nil {
 		if err := over(ctx, gate); err != nil {
@@ -142,9 +145,9 @@ func (c *Client) releaseIfIdle(push *objstore.Push, from *stream, to Watcher) {
 	tracked := !push.Notice && (len(push.Events) == 0 || push.Events[0].Kind != objstore.Purged)
 	cacheUse := c.cache.usedAt(v)
 	all.mu.Lock()
-	p, now := all.of(v), time.Since(started)
-	idle := p.inFlight == 0 && !p.releasing && (p.releasedAt == 0 || tracked) &&
-		now-max(p.lastUse, cacheUse, p.releasedAt) >= p.idleTime(now)
+	p, now := all.of(v), time.Now()
+	idle := p.inFlight == 0 && !p.releasing && (p.releasedAt.IsZero() || tracked) &&
+		min(p.unusedFor(), now.Sub(cacheUse)) >= p.idleTime(now)
 	requests := p.requests
 	p.releasing = p.releasing || idle
 	all.mu.Unlock()
@@ -156,7 +159,7 @@ func (c *Client) releaseIfIdle(push *objstore.Push, from *stream, to Watcher) {
 		all.mu.Lock()
 		defer all.mu.Unlock()
 		if p.releasing = false; !released {
-			p.lastUse = time.Since(started)
+			p.lastUse = time.Now()
 		}
 	})
 }
@@ -176,11 +179,11 @@ func (c *Client) release(v objstore.VolumeID, p *presence, requests uint64, to W
 	all, gate := &c.present, make(chan struct{})
 	all.mu.Lock()
 	if p.requests != requests {
-		p.backOff(time.Since(started))
+		p.backOff(time.Now())
 		all.mu.Unlock()
 		return false
 	}
-	p.gate, p.releasedAt = gate, time.Since(started)
+	p.gate, p.releasedAt = gate, time.Now()
 	all.mu.Unlock()
 
 	err := c.sendRelease(v)
@@ -218,14 +221,14 @@ func (c *Client) sendRelease(v objstore.VolumeID) error {
 	return err
 }
 
-// usedAt returns when a volume's cache was last used, or 0.
-func (c *cache) usedAt(v objstore.VolumeID) time.Duration {
+// usedAt returns when a volume's cache was last used, or the zero time.
+func (c *cache) usedAt(v objstore.VolumeID) time.Time {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if vc := c.vols[v]; vc != nil {
 		return vc.usedAt
 	}
-	return 0
+	return time.Time{}
 }
 
 // usedIn reports whether this client holds or grants locks in a volume.

@@ -42,6 +42,7 @@ type histories struct {
 	began time.Time
 	dirs  atomic.Pointer[[]string] // below a mount; of the present round
 	over  atomic.Bool
+	turns *turns // nil if all hosts work at the same time
 
 	mu    sync.Mutex
 	done  map[string][]porcupine.Operation
@@ -116,8 +117,8 @@ func (c *historian) note(key string, a act, r reply, from, to int64) {
 // run acts at random until it is over.
 func (c *historian) run() {
 	for !c.over.Load() {
-		if c.on.dead.Load() {
-			time.Sleep(10 * time.Millisecond)
+		if c.on.dead.Load() || !c.turns.allows(c.on) {
+			time.Sleep(5 * time.Millisecond)
 			continue
 		}
 		c.on.use.RLock()

@@ -18,18 +18,27 @@ import (
 // TestHistories has clients on three hosts act at random on the same few names while
 // OSDs and hosts are killed, frozen and cut off. What those of each host were told, with
 // when, must be what one filesystem could have said that all changes were made in.
-func TestHistories(t *testing.T) { testHistories(t, false) }
+func TestHistories(t *testing.T) { testHistories(t, simultaneously) }
 
 // TestHistoriesThroughSplits is TestHistories with each fault in the middle of a split.
-func TestHistoriesThroughSplits(t *testing.T) { testHistories(t, true) }
+func TestHistoriesThroughSplits(t *testing.T) { testHistories(t, throughSplits) }
 
-func testHistories(t *testing.T, splits bool) {
-	testHistoriesWith(t, splits, func(b *broken, hosts []*host) []func() string {
+// historyMode is how the clients of a history test work.
+type historyMode int
+
+const (
+	simultaneously historyMode = iota
+	throughSplits
+	inTurns
+)
+
+func testHistories(t *testing.T, mode historyMode) {
+	testHistoriesWith(t, mode, func(b *broken, hosts []*host) []func() string {
 		return []func() string{b.killOSD, b.partMount, b.freezeOSD, func() string { return b.killMount(hosts) }, b.partOSD, b.freezeMount, b.deafOSD, b.muteOSD}
 	})
 }
 
-func testHistoriesWith(t *testing.T, splits bool, faultsOf func(*broken, []*host) []func() string) {
+func testHistoriesWith(t *testing.T, mode historyMode, faultsOf func(*broken, []*host) []func() string) {
 	harness.Long(t)
 	seed := harness.Seed(t)
 	b := &broken{cluster: bareCluster(t), r: rand.New(rand.NewPCG(seed, 0))}
@@ -43,18 +52,26 @@ func testHistoriesWith(t *testing.T, splits bool, faultsOf func(*broken, []*host
 		point, d := b.cluster.mount(fmt.Sprint("mx", i), "timeout=10s")
 		hosts, b.mounts = append(hosts, &host{id: i, point: point}), append(b.mounts, d)
 	}
+	if mode == inTurns {
+		h.turns = &turns{}
+	}
 	h.newDirs(b, hosts[0], 0)
 	var clients sync.WaitGroup
+	if mode == inTurns {
+		clients.Go(func() { h.passTurns(rand.New(rand.NewPCG(seed, historyClients+1))) })
+	}
 	for id := range historyClients {
 		c := &historian{histories: h, id: id, on: hosts[id%historyHosts], r: rand.New(rand.NewPCG(seed, uint64(id)+1))}
 		clients.Go(c.run)
 	}
 	h.goOn(b, "at first")
+	h.awaitReleases(b, 20)
 	faults := faultsOf(b, hosts)
 	b.r.Shuffle(len(faults), func(i, j int) { faults[i], faults[j] = faults[j], faults[i] })
 	for round := range *historyRounds {
 		h.newDirs(b, hosts[0], round+1)
-		if splits {
+		h.awaitReleases(b, 2)
+		if mode == throughSplits {
 			b.beginSplit(b.groupCount("meta") + 32)
 		}
 		t.Logf("%s: %s", time.Now().Format(time.TimeOnly), faults[round%len(faults)]())
@@ -68,6 +85,7 @@ func testHistoriesWith(t *testing.T, splits bool, faultsOf func(*broken, []*host
 		b.repair = nil
 		h.goOn(b, "after it was repaired")
 	}
+	h.awaitReleases(b, 2)
 	h.over.Store(true)
 	clients.Wait()
 	b.healthy(3)
@@ -83,9 +101,18 @@ func testHistoriesWith(t *testing.T, splits bool, faultsOf func(*broken, []*host
 // newDirs makes directories of two accounts, and has the clients go over to them.
 func (h *histories) newDirs(b *broken, on *host, round int) {
 	h.t.Helper()
-	var dirs []string
-	for i := range historyDirs {
-		key := fmt.Sprintf("example.org/user%d/%d.%d", i%2, round, i)
+	if h.turns != nil {
+		h.newTurnAccounts(b, on, round)
+		return
+	}
+	dirs := makeHistoryDirs(b, on, historyDirs, func(i int) string { return fmt.Sprintf("example.org/user%d/%d.%d", i%2, round, i) })
+	h.dirs.Store(&dirs)
+}
+
+func makeHistoryDirs(b *broken, on *host, n int, keyOf func(int) string) (dirs []string) {
+	b.t.Helper()
+	for i := range n {
+		key := keyOf(i)
 		dir := filepath.Join(on.point, key)
 		harness.Eventually(b.t, "a directory is made", func() bool {
 			err := os.MkdirAll(dir, 0o755)
@@ -98,7 +125,7 @@ func (h *histories) newDirs(b *broken, on *host, round int) {
 		})
 		dirs = append(dirs, key)
 	}
-	h.dirs.Store(&dirs)
+	return dirs
 }
 
 // goOn waits until every client has clear replies.

@@ -10,7 +10,7 @@ import (
 
 // TestHistoriesThroughReloads is TestHistories with reloads and crashed workers as the faults.
 func TestHistoriesThroughReloads(t *testing.T) {
-	testHistoriesWith(t, false, func(b *broken, hosts []*host) []func() string {
+	testHistoriesWith(t, simultaneously, func(b *broken, hosts []*host) []func() string {
 		return []func() string{
 			func() string { return b.reloadAll(hosts) },
 			func() string {

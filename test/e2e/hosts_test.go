@@ -12,6 +12,7 @@ import (
 
 	"pillarbox/test/harness"
 
+	"github.com/emersion/go-imap/v2"
 	"github.com/emersion/go-imap/v2/imapclient"
 )
 
@@ -56,6 +57,55 @@ func (c *cluster) hosts(n int) (sites []*site) {
 		}
 	})
 	return sites
+}
+
+// releases is how often the host's mount has left an account to another host.
+func (s *site) releases(t *testing.T) uint64 {
+	t.Helper()
+	return harness.ClientStats(t, filepath.Join(s.base, "conf")).Releases
+}
+
+// takeOver repeats some work until the active host executes changes locally, and the
+// idle host has released an account. A plain directory has no delegations.
+func takeOver(t *testing.T, active, idle *site, work func()) {
+	t.Helper()
+	if plain() {
+		work()
+		return
+	}
+	made := func() uint64 { return harness.ClientStats(t, filepath.Join(active.base, "conf")).Made }
+	releases := idle.releases(t)
+	harness.Eventually(t, "the delegation to follow the active host", func() bool {
+		before := made()
+		work()
+		return made() > before && idle.releases(t) > releases
+	})
+}
+
+// toggleDraft sets and clears a flag of the last message in the selected mailbox.
+func toggleDraft(t *testing.T, c *imapclient.Client) {
+	t.Helper()
+	uids := search(t, c, &imap.SearchCriteria{})
+	for _, op := range []imap.StoreFlagsOp{imap.StoreFlagsAdd, imap.StoreFlagsDel} {
+		ok(t, "STORE", storeFlags(c, imap.UIDSetNum(slices.Max(uids)), op, imap.FlagDraft))
+	}
+}
+
+// takeTurns has each of two hosts change flags in a user's INBOX until it has the delegation.
+// The other host's session stays open.
+func takeTurns(t *testing.T, hosts []*site, servers []*dovecot, user string) {
+	t.Helper()
+	var sessions [2]*imapclient.Client
+	for h := range sessions {
+		sessions[h] = servers[h].login(t, user, nil)
+		selectBox(t, sessions[h], "INBOX")
+	}
+	for h, c := range sessions {
+		takeOver(t, hosts[h], hosts[1-h], func() { toggleDraft(t, c) })
+	}
+	for _, c := range sessions {
+		ok(t, "LOGOUT", c.Logout().Wait())
+	}
 }
 
 // mountAgain mounts the store of a host whose mount was killed.
@@ -118,9 +168,10 @@ func TestIdleAcrossHosts(t *testing.T) {
 		return time.Now()
 	}
 	var idlers []*idler
+	var homes []string
 	for k := range clients {
 		name := fmt.Sprint("user", k)
-		hosts[0].account(t, "idle.test", name, vmailID)
+		homes = append(homes, hosts[0].account(t, "idle.test", name, vmailID))
 		c := &idler{user: name + "@idle.test", heard: make(chan heard, 10*rounds)}
 		deliver(c.user, 0)
 		defer c.idle(t, db)()
@@ -128,6 +179,13 @@ func TestIdleAcrossHosts(t *testing.T) {
 	}
 	var took []time.Duration
 	for i := 1; i <= rounds; i++ {
+		if i == 1 || i == rounds { // the client in IDLE must hear of mail after its host has released the account
+			lock := filepath.Join(homes[i%clients], "busy.lock")
+			takeOver(t, hosts[0], hosts[1], func() {
+				ok(t, "creating a lock file", os.WriteFile(lock, nil, 0o600))
+				ok(t, "removing a lock file", os.Remove(lock))
+			})
+		}
 		var acked []time.Time
 		for _, c := range idlers {
 			acked = append(acked, deliver(c.user, i))

@@ -30,12 +30,21 @@ func TestTwoHostsThroughFaults(t *testing.T) {
 	end := sync.OnceFunc(func() { close(stop) })
 	var work errgroup.Group
 	defer func() { end(); _ = work.Wait() }()
-	var servers []*dovecot
+	servers := []*dovecot{startDovecot(t, hosts[0]), startDovecot(t, hosts[1])}
+	// A second account is handed over before and after the faults, so that one host observes it throughout.
+	const quietUser = "quiet@example.org"
+	hosts[0].account(t, "example.org", "quiet", vmailID)
+	quietMail := 0
+	handOver := func() {
+		inject(t, servers[quietMail%2].lmtp, "LHLO", 1, set[quietMail:quietMail+1], func(int) string { return quietUser })
+		quietMail++
+		takeTurns(t, hosts, servers, quietUser)
+	}
+	handOver()
 	var mail []*sending
-	for i, s := range hosts {
-		d := startDovecot(t, s)
+	for i, d := range servers {
 		from := &sending{port: d.lmtp, hello: "LHLO", to: togetherUser, set: set[:(i+1)*len(set)/2], first: i * len(set) / 2}
-		servers, mail = append(servers, d), append(mail, from)
+		mail = append(mail, from)
 		work.Go(func() error { return from.run(stop) })
 		work.Go(func() error { return w.follow(d, stop) })
 	}
@@ -69,6 +78,7 @@ func TestTwoHostsThroughFaults(t *testing.T) {
 	end()
 	ok(t, "working through it all", work.Wait())
 	cl.AwaitHealthy()
+	handOver()
 
 	var shown [2][]imap.UID
 	for h, d := range servers {
@@ -85,6 +95,11 @@ func TestTwoHostsThroughFaults(t *testing.T) {
 			}
 		}
 		shown[h] = search(t, c, &imap.SearchCriteria{})
+		quiet := d.login(t, quietUser, nil)
+		selectBox(t, quiet, "INBOX")
+		if n := len(search(t, quiet, &imap.SearchCriteria{})); n != quietMail {
+			t.Errorf("host %d shows %d messages of %s, want %d", h, n, quietUser, quietMail)
+		}
 		cleanLog(t, d.log, slow, "Corrupted", "Panic:", "Fatal:")
 	}
 	if fmt.Sprint(shown[0]) != fmt.Sprint(shown[1]) {

@@ -55,7 +55,7 @@ func newTogether(set []mailset.Message) *together {
 // locks, fsync and mmap and its indexes on the mount, while both deliver to it by LMTP and
 // Postfix does on a third, and sessions on both flag, move and expunge. No UID may
 // ever mean another message, no message be lost or doubled, no flag be forgotten, and
-// no index be damaged.
+// no index be damaged. In the end the hosts take turns, so that the delegation moves.
 func TestTwoHosts(t *testing.T) {
 	hosts := newHosts(t, 3)
 	set := loadMail(t, harness.Scale(30, *togetherMail))
@@ -87,6 +87,7 @@ func TestTwoHosts(t *testing.T) {
 	close(w.delivered)
 	ok(t, "working at once", sessions.Wait())
 	ok(t, "delivering on three hosts", err)
+	takeTurns(t, hosts, servers, togetherUser)
 	w.verify(t, servers)
 	for _, d := range servers {
 		d.checkLog(t)

@@ -1,0 +1,72 @@
+package harness
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"net"
+	"net/http"
+	"os"
+	"path/filepath"
+	"testing"
+)
+
+// ClientCounters are the delegation counters of client.Stats, whose tests import this package.
+type ClientCounters struct {
+	Made     uint64 `json:"made"`
+	Recalls  uint64 `json:"recalls"`
+	Releases uint64 `json:"releases"`
+}
+
+// ClientStats returns the counters of the only mount that uses a configuration directory.
+// It waits for a mount that is starting. A reload resets the counters.
+func ClientStats(t testing.TB, conf string) ClientCounters {
+	t.Helper()
+	for expired := range Poll() {
+		stats, err := clientStats(t.Context(), conf)
+		if err == nil {
+			return stats
+		}
+		if expired {
+			t.Fatalf("read the counters of the mount of %s: %v", conf, err)
+		}
+	}
+	return ClientCounters{}
+}
+
+func clientStats(ctx context.Context, conf string) (none ClientCounters, _ error) {
+	sockets, err := filepath.Glob(filepath.Join(conf, "mounts/*/admin.sock"))
+	if err != nil {
+		return none, err
+	}
+	if len(sockets) != 1 {
+		return none, fmt.Errorf("found %d admin sockets", len(sockets))
+	}
+	dir, err := os.Open(filepath.Dir(sockets[0])) // the full path may not fit into a socket address
+	if err != nil {
+		return none, err
+	}
+	defer func() { _ = dir.Close() }()
+	transport := &http.Transport{DisableKeepAlives: true, DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
+		return new(net.Dialer).DialContext(ctx, "unix", fmt.Sprintf("/proc/self/fd/%d/admin.sock", dir.Fd()))
+	}}
+	request, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://mount/stats", http.NoBody)
+	if err != nil {
+		return none, err
+	}
+	response, err := (&http.Client{Transport: transport, Timeout: Timeout}).Do(request)
+	if err != nil {
+		return none, err
+	}
+	defer func() { _ = response.Body.Close() }()
+	var body struct {
+		Client *ClientCounters `json:"client"`
+	}
+	if err := json.NewDecoder(response.Body).Decode(&body); err != nil {
+		return none, err
+	}
+	if body.Client == nil {
+		return none, fmt.Errorf("the response (%s) has no client counters", response.Status)
+	}
+	return *body.Client, nil
+}
