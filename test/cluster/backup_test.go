@@ -215,7 +215,8 @@ func TestRansomwareOnNode(t *testing.T) {
 	r.survive(store, r.path("backups"), func() { r.must(syncDir(point)) }, d)
 
 	r.must(filepath.WalkDir(r.path("backups"), func(path string, e fs.DirEntry, err error) error {
-		if b, _ := os.ReadFile(path); strings.Contains(string(b), "message ") || strings.Contains(string(b), "example.org") {
+		b, _ := os.ReadFile(path)
+		if text := string(harness.Searchable(t, b)); strings.Contains(text, "message ") || strings.Contains(text, "example.org") {
 			t.Errorf("%s is not encrypted", path)
 		}
 		return err

@@ -10,6 +10,8 @@ import (
 	"testing"
 
 	"golang.org/x/sys/unix"
+
+	"pillarbox/test/harness"
 )
 
 // TestEncrypted: two hosts with the key read and write the same encrypted
@@ -103,7 +105,7 @@ func (c *cluster) quiet(text string) {
 		if errors.Is(err, fs.ErrNotExist) {
 			return nil
 		}
-		if bytes.Contains(b, []byte(text)) {
+		if bytes.Contains(harness.Searchable(c.t, b), []byte(text)) {
 			c.t.Errorf("%s holds %q", path, text)
 		}
 		return err

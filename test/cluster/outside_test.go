@@ -72,7 +72,8 @@ func TestOutsidePool(t *testing.T) {
 	// What mx2 has read it has near, sealed, also after a start, and with the provider away.
 	harness.Eventually(c.t, "the bodies are in the disk cache", func() bool { return len(bodiesIn(cache)) == 3 })
 	for _, path := range bodiesIn(cache) {
-		if b, err := os.ReadFile(path); err != nil || bytes.Contains(b, large[:13]) || bytes.Contains(b, small) {
+		b, err := os.ReadFile(path)
+		if b = harness.Searchable(t, b); err != nil || bytes.Contains(b, large[:13]) || bytes.Contains(b, small) {
 			t.Errorf("%s in the cache of encrypted mail: %v, or plain text", path, err)
 		}
 	}

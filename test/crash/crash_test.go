@@ -99,7 +99,7 @@ func TestKill9AfterFlush(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer f.Close()
-	if _, err := f.Write(make([]byte, size)); err != nil {
+	if _, err := f.Write(harness.Incompressible(0, size)); err != nil {
 		t.Fatal(err)
 	}
 	if err := errors.Join(f.Sync(), os.Remove(f.Name())); err != nil {

@@ -221,7 +221,7 @@ func TestWriteOver(t *testing.T) {
 	d := newDisk(t, smallDisk)
 	n := harness.Start(t, harness.Options{Data: filepath.Join(d.dir, "data")})
 	const size, piece = 96 << 20, 1 << 20
-	body := make([]byte, piece)
+	body := harness.Incompressible(0, piece)
 	write := func(what string, f *os.File, round int) {
 		t.Helper()
 		for off := int64(0); off < size; off += piece {
@@ -275,7 +275,7 @@ func TestLargerThanDisk(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		piece := make([]byte, 1<<20)
+		piece := harness.Incompressible(0, 1<<20)
 		for i := 0; err == nil; i++ {
 			if i > smallDisk>>20 {
 				t.Fatal("the disk is never full")

@@ -18,7 +18,7 @@ func TestTrashGivesWay(t *testing.T) {
 	d := newDisk(t, smallDisk)
 	n := harness.Start(t, harness.Options{Data: filepath.Join(d.dir, "data")})
 	dirs, k := makeMaildirs(t, n.Mount), newKept()
-	body := func(i int) []byte { return bytes.Repeat([]byte{byte(i)}, size) }
+	body := func(i int) []byte { return harness.Incompressible(byte(i), size) }
 	path := func(i int) string { return filepath.Join(n.Mount, dirs[i%len(dirs)], "new", fmt.Sprint("m", i)) }
 	for i := range messages {
 		if err := k.deliver(n.Mount, dirs[i%len(dirs)], fmt.Sprint("m", i), body(i)); err != nil {

@@ -66,6 +66,7 @@ func lookThrough(t *testing.T, dir string, texts [][]byte) (found bool) {
 		if os.IsNotExist(err) { // recycled meanwhile
 			return nil
 		}
+		b = harness.Searchable(t, b)
 		for _, text := range texts {
 			if bytes.Contains(b, text) {
 				t.Logf("%s holds %q", path, text)

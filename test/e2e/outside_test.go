@@ -176,6 +176,7 @@ func unreadable(t *testing.T, kind string, settings map[string]string, set []mai
 		} else {
 			others++
 		}
+		b = harness.Searchable(t, b)
 		for _, text := range secrets {
 			if bytes.Contains(b, []byte(text)) || strings.Contains(o.Name, text) {
 				t.Errorf("object %s shows %q", o.Name, text)

@@ -226,7 +226,7 @@ func TestSpace(t *testing.T) {
 	if size < disk*9/10 || size > disk || used < 0 || used > disk/2 || avail < disk/4 || used+avail > size {
 		t.Errorf("df shows size %d, used %d, available %d of a disk of %d", size, used, avail, disk)
 	}
-	text := bytes.Repeat([]byte("0123456789abcdef"), 4<<20/16)
+	text := harness.Incompressible(0, 4<<20)
 	for i := range 16 {
 		for j := range text[:64] {
 			text[j] = byte(i * j)

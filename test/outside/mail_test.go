@@ -88,7 +88,8 @@ func (h *host) bodies() map[string][]byte {
 		if strings.HasSuffix(o.Name, "/manifest") && errors.Is(err, objstore.Corrupt) { // a shorter one has replaced it
 			return nil
 		}
-		if bytes.Contains(append(b, o.Name...), []byte(secret)) || bytes.Contains(b, []byte("Subject:")) || bytes.Contains(b, []byte("example.org")) {
+		text := harness.Searchable(h, b)
+		if bytes.Contains(append(text, o.Name...), []byte(secret)) || bytes.Contains(text, []byte("Subject:")) || bytes.Contains(text, []byte("example.org")) {
 			h.Errorf("object %s shows what it is", o.Name)
 		}
 		if _, ok := pool.ParseName(o.Name); ok {

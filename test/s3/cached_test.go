@@ -73,7 +73,7 @@ func TestCacheOfOneHost(t *testing.T) {
 		t.Errorf("the cache has %q", got)
 	}
 	for _, path := range kept() {
-		if b, err := os.ReadFile(path); err != nil || bytes.Contains(b, mail[:20]) {
+		if b, err := os.ReadFile(path); err != nil || bytes.Contains(harness.Searchable(t, b), mail[:20]) {
 			t.Errorf("%s: %v, or plain text", path, err)
 		}
 	}

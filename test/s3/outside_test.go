@@ -88,7 +88,7 @@ func TestOutsidePool(t *testing.T) {
 	}
 	for _, key := range objects() {
 		b, err := os.ReadFile(filepath.Join(provider.node.Mount, "bodies", key))
-		if err != nil || bytes.Contains(b, []byte("nobody may")) || bytes.Contains(b, []byte("Subject:")) {
+		if b = harness.Searchable(t, b); err != nil || bytes.Contains(b, []byte("nobody may")) || bytes.Contains(b, []byte("Subject:")) {
 			t.Errorf("object %s shows what it is (%v)", key, err)
 		}
 	}

@@ -290,6 +290,7 @@ func (b *burning) grep(bucket string) {
 		}
 		n++
 		body, err := os.ReadFile(path)
+		body = harness.Searchable(b.t, body)
 		for _, text := range []string{"Vogelsang", "Subject", "alice", "bob", "example.org", "Maildir", ".host", "cloud", "user.note"} {
 			if bytes.Contains(body, []byte(text)) || strings.Contains(strings.TrimPrefix(path, bucket), text) {
 				b.t.Errorf("%s shows %q", path, text)
