@@ -107,8 +107,8 @@ func TestPackedMail(t *testing.T) {
 	var st packStatus
 	harness.Eventually(t, "small mail to be packed", func() bool { st = h.packStatus(); return st.Packed.Files >= int64(small-2*packLeast) })
 	chunks := filepath.Join(h.node.Data, "osd.0", "chunks")
-	// Compression alone saves about half.
-	harness.Eventually(t, "the disk to have its space back", func() bool { return used(t, chunks) < size/4 })
+	// Compression alone would save more than half.
+	harness.Eventually(t, "the disk to have its space back", func() bool { return used(t, chunks) < size/8 })
 	objects, packed := h.packs()
 	t.Logf("%d messages, %d of them small, %d bytes: %d packed into %d objects of %d bytes; %d bytes left here; %d requests in all",
 		len(mail), small, size, st.Packed.Files, len(objects), packed, used(t, chunks), st.Pools[0].Requests)
