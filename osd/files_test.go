@@ -52,6 +52,7 @@ func TestInodesAreCounted(t *testing.T) {
 	for apply(t, o, objstore.DropVolume{Vol: 39}, objstore.Ordered).Orphan != 0 {
 	}
 	files(t, 139, o)
+	<-o.Settled() // until then, Close leaves the database open for the next process
 	if err := o.Close(); err != nil {
 		t.Fatal(err)
 	}
