@@ -57,13 +57,19 @@ type mailbox struct {
 // newAccount creates an account on host a. Each account has its own back-off.
 func (s *handoverSite) newAccount(t *testing.T) (a, b mailbox) {
 	t.Helper()
-	s.accounts++
-	a = mailbox{t, s.a, fmt.Sprint("example.org/user", s.accounts)}
-	for _, dir := range []string{"tmp", "new", "cur", "work"} {
-		succeeds(t, os.MkdirAll(a.path(dir), 0o755))
-	}
-	succeeds(t, writeSynced(a.path("work/message"), "message"))
+	a = s.newAccountOn(t, s.a)
 	return a, a.on(s.b)
+}
+
+func (s *handoverSite) newAccountOn(t *testing.T, host *mailHost) mailbox {
+	t.Helper()
+	s.accounts++
+	m := mailbox{t, host, fmt.Sprint("example.org/user", s.accounts)}
+	for _, dir := range []string{"tmp", "new", "cur", "work"} {
+		succeeds(t, os.MkdirAll(m.path(dir), 0o755))
+	}
+	succeeds(t, writeSynced(m.path("work/message"), "message"))
+	return m
 }
 
 func (m mailbox) on(host *mailHost) mailbox     { return mailbox{m.t, host, m.account} }
@@ -333,9 +339,9 @@ func (s *handoverSite) testDirectories(t *testing.T) {
 		func(b mailbox) error { return os.Rename(b.path("cur/box"), b.path("cur/other")) },
 		func(b mailbox) error { return os.Remove(b.path("cur/box")) },
 	} {
-		a, b := s.newAccount(t)
-		succeeds(t, os.Mkdir(a.path("cur/made"), 0o755))
-		succeeds(t, b.toggleFlag()) // without a delegation, A's kernel caches directories for longer
+		b := s.newAccountOn(t, s.b) // a recall would clear A's kernel cache before the release does
+		a := b.on(s.a)
+		succeeds(t, os.Mkdir(b.path("cur/made"), 0o755))
 		cur, err := os.Open(a.path("cur"))
 		succeeds(t, err)
 		t.Cleanup(func() { _ = cur.Close() })
