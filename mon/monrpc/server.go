@@ -184,6 +184,12 @@ func mapFor(id pki.Identity, m *objstore.Map) *objstore.Map {
 	for i := range m.Rules {
 		m.Rules[i].Path = ""
 	}
+	for i := range m.Trash {
+		m.Trash[i].Path = ""
+	}
+	for i := range m.Tier {
+		m.Tier[i].Path = ""
+	}
 	return m
 }
 

@@ -1,6 +1,7 @@
 package monrpc
 
 import (
+	"encoding/json"
 	"reflect"
 	"slices"
 	"strings"
@@ -32,6 +33,8 @@ func TestBoundClient(t *testing.T) {
 	}
 
 	m := &objstore.Map{Epoch: 7, Rules: []objstore.PoolRule{{Dir: 5, Pool: 2, Path: "/other.org"}}}
+	m.Trash.Set(objstore.TrashRule{Dir: 5, Path: "/other.org"})
+	m.Tier.Set(objstore.TierRule{Dir: 5, Path: "/other.org"})
 	if got := mapFor(pki.Identity{Role: pki.Client, Name: "client.a"}, m); got != m {
 		t.Error("others see another map")
 	}
@@ -39,5 +42,8 @@ func TestBoundClient(t *testing.T) {
 	got := mapFor(pki.Identity{Role: pki.ClientOf(6), Name: "client.a"}, m)
 	if got.Epoch != 7 || !reflect.DeepEqual(got.Rules, want) || m.Rules[0].Path == "" {
 		t.Errorf("%+v", got.Rules)
+	}
+	if b, err := json.Marshal(got); err != nil || strings.Contains(string(b), "other.org") {
+		t.Errorf("the map names another tenant: %s, %v", b, err)
 	}
 }
