@@ -3,6 +3,7 @@ package space
 import (
 	"encoding/json"
 	"fmt"
+	"slices"
 	"testing"
 	"time"
 
@@ -34,19 +35,21 @@ func coldCluster(t *testing.T, set mail, encrypted bool) int64 {
 	dir := t.TempDir()
 	c := harness.StartClusterIn(t, dir)
 	osds := append(c.OSDs[:], c.StartOSD(3), c.StartOSD(4), c.StartOSD(5))
+	harness.Run(t, "balancer", "off", "--conf", c.Conf)
 	harness.Run(t, "pool", "create", "cold", "--type", "erasure", "--k", "4", "--m", "2", "--conf", c.Conf)
 	c.AwaitHealthy()
 	n := harness.Start(t, harness.Options{Conf: c.Conf, Args: encryption(t, encrypted)})
 	set.deliver(t, n.Mount)
 	harness.Run(t, "tier", "set", "--conf", c.Conf, n.Mount, "cold", "1s")
-	harness.Eventually(t, "the mail is in the cold pool", func() bool { return logicalBytes(t, c.Conf, "cold") >= set.bytes() })
+	moving := slices.DeleteFunc(slices.Clone(set), func(m message) bool { return !encrypted && len(m.body) <= 512 }) // these are inline
+	harness.Eventually(t, "the mail is in the cold pool", func() bool { return logicalBytes(t, c.Conf, "cold") >= moving.bytes() })
 	var last int64
 	harness.Eventually(t, "the hot copies are freed", func() bool {
 		time.Sleep(6 * time.Second) // longer than the interval of flushes
 		before := last
 		last = 0
 		for i := range osds {
-			last += diskUse(t, fmt.Sprintf("%s/osd%d/osd.%d/chunks", dir, i, i))
+			last += diskUse(t, fmt.Sprintf("%s/osd%d/osd/chunks", dir, i))
 		}
 		return last == before
 	})
