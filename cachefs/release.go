@@ -8,10 +8,10 @@ import (
 	"pillarbox/objstore"
 )
 
-// DirCache is a Kernel that caches directory names and attributes without a delegation.
+// DirCache is a Kernel that caches directory attributes without a delegation.
 type DirCache interface {
-	// DropDirs returns when a volume's cached directories expire, and a function that drops
-	// them earlier. That function waits for directory locks, and returns false if it fails.
+	// DropDirs returns when a volume's cached attributes expire, and a function that drops
+	// them earlier. That function returns false if it fails.
 	DropDirs(v objstore.VolumeID) (expiry time.Time, drop func() bool)
 }
 

@@ -42,7 +42,13 @@ func (r *raw) fillEntry(l lent, a *objstore.Attr, keep bool, out *fuse.EntryOut)
 	out.NodeId = uint64(a.Ino)
 	out.Generation = generation
 	fillAttr(a, &out.Attr)
-	out.SetEntryTimeout(r.keepsName(l))
+	if a.IsDir() && l.loan != 0 {
+		// Invalidating this name would break getcwd and mounts below it, so it expires instead.
+		r.shown.add(l.name, r.dirTimeout)
+		out.SetEntryTimeout(r.keep(l, l.vol, func(*keptVolume) {}))
+	} else {
+		out.SetEntryTimeout(r.keepsName(l))
+	}
 	out.SetAttrTimeout(r.attrTimeout(l, a, keep))
 }
 
@@ -115,7 +121,7 @@ func (r *raw) GetAttr(_ <-chan struct{}, in *fuse.GetAttrIn, out *fuse.AttrOut) 
 	r.grown.settle(&in.InHeader, a.Size)
 	fillAttr(&a, &out.Attr)
 	out.SetTimeout(r.attrTimeout(l, &a, before.unchanged()))
-	if r.shared && a.IsDir() && before.unchanged() && r.keepsDir(l, func(k *keptVolume) { k.inos[a.Ino] = struct{}{} }) {
+	if r.shared && a.IsDir() && before.unchanged() && r.keepsDir(l, a.Ino) {
 		out.SetTimeout(r.dirTimeout)
 	}
 	return fuse.OK

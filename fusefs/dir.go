@@ -38,7 +38,7 @@ func (r *raw) Lookup(_ <-chan struct{}, in *fuse.InHeader, name string, out *fus
 		return r.status("lookup", in.NodeId, err)
 	}
 	r.fillEntry(l, &a, before.unchanged(), out)
-	if keep && a.IsDir() && r.keepsDir(l, func(k *keptVolume) { k.names[l.name] = struct{}{} }) {
+	if keep && a.IsDir() && r.fs.Leased(dir.Volume()) {
 		out.SetEntryTimeout(r.dirTimeout)
 	}
 	return fuse.OK
@@ -131,9 +131,9 @@ func (r *raw) Rename(_ <-chan struct{}, in *fuse.RenameIn, oldName, newName stri
 	if r.shared {
 		from, to := dirName{objstore.Ino(in.NodeId), oldName}, dirName{objstore.Ino(in.Newdir), newName}
 		note := func() {
-			r.dirMoved(from, to)
+			r.shown.moved(from, to, r.dirTimeout)
 			if in.Flags&unix.RENAME_EXCHANGE != 0 {
-				r.dirMoved(to, from)
+				r.shown.moved(to, from, r.dirTimeout)
 			}
 		}
 		note()

@@ -33,7 +33,7 @@ func (k kernel) Stale(e objstore.Event) (until time.Time) {
 			k.server.InodeNotify(uint64(ino), -1, 0)
 		}
 	}
-	if e.Kind != objstore.Removed && e.Kind != objstore.Moved || e.Type != objstore.ModeDir && e.Type != 0 {
+	if !e.UnnamesDir() {
 		return until
 	}
 	until = k.shown.until(dirName{e.Dir, e.Name})
@@ -191,7 +191,7 @@ func (k *kept) until() (until time.Time) {
 func (k *kept) list(vol objstore.VolumeID) (names []dirName, inos []objstore.Ino, all bool) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	for v := k.vols[vol]; v != nil; v = v.before {
+	for v := k.vols[vol]; v != nil && time.Now().Before(v.until); v = v.before {
 		if v.many() {
 			return nil, nil, false
 		}
@@ -226,11 +226,10 @@ func (s *shown) add(what dirName, keep time.Duration) {
 // moved notes that what the kernel may show under one name it may show under
 // another. It is called before the name changes and after, since it may be asked
 // for meanwhile.
-func (s *shown) moved(from, to dirName, keep time.Duration) (shown bool) {
-	if shown = !s.until(from).IsZero(); shown {
+func (s *shown) moved(from, to dirName, keep time.Duration) {
+	if !s.until(from).IsZero() {
 		s.add(to, keep)
 	}
-	return shown
 }
 
 // until is when the kernel does not show something any more; zero: it never did.

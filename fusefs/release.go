@@ -10,11 +10,11 @@ import (
 	"pillarbox/objstore"
 )
 
-// Before this host releases a volume to another one, the kernel must drop the names and
+// Before this host releases a volume to another one, the kernel must drop the
 // attributes of the volume's directories, which it caches even without a delegation.
 // Afterwards the inotify helper's requests must not take the volume back.
 
-// keptDirs notes the directory names and attributes that the kernel may cache.
+// keptDirs notes the directory attributes that the kernel may cache.
 type keptDirs struct {
 	kept
 	drops atomic.Uint64 // counts the calls of DropDirs
@@ -29,21 +29,14 @@ func (k kernel) DropDirs(v objstore.VolumeID) (expiry time.Time, drop func() boo
 	return k.dirs.expiry(v), func() bool { return k.forget(&k.dirs.kept, v) }
 }
 
-// keepsDir reports whether the kernel may cache a directory's name or attributes that
-// were read since l. DropDirs either finds the note, or has been noticed here.
-func (r *raw) keepsDir(l lent, note func(*keptVolume)) bool {
+// keepsDir reports whether the kernel may cache a directory's attributes that were
+// read since l. DropDirs either finds the note, or has been noticed here.
+func (r *raw) keepsDir(l lent, dir objstore.Ino) bool {
 	if l.peek {
 		return false
 	}
-	r.keptDirs.add(l.vol, r.dirTimeout+onTheWay, note)
+	r.keptDirs.add(l.vol, r.dirTimeout+onTheWay, func(k *keptVolume) { k.inos[dir] = struct{}{} })
 	return r.keptDirs.drops.Load() == l.drops && r.fs.Leased(l.vol)
-}
-
-// dirMoved notes that the kernel keeps a renamed directory's entry under its new name.
-func (r *raw) dirMoved(from, to dirName) {
-	if r.shown.moved(from, to, r.dirTimeout) {
-		r.keptDirs.add(to.dir.Volume(), r.dirTimeout+onTheWay, func(k *keptVolume) { k.names[to] = struct{}{} })
-	}
 }
 
 // beginRead starts a request that reads the inode in the header, or a name in it.

@@ -60,6 +60,12 @@ type Event struct {
 	NewName string
 }
 
+// UnnamesDir reports whether the event may take a name away from a directory. Kernels
+// cache such names even in volumes that their host has released.
+func (e Event) UnnamesDir() bool {
+	return (e.Kind == Removed || e.Kind == Moved) && (e.Type == ModeDir || e.Type == 0)
+}
+
 // Push tells a client what another one changed in a volume.
 type Push struct {
 	Seq    uint64 // to be acknowledged with it

@@ -68,8 +68,12 @@ func (o *OSD) Apply(ctx context.Context, pg uint32, r objstore.Request, c objsto
 		}
 	}
 	if p == objstore.Ordered && r.Session != 0 {
-		g.clients.Notify(r.Session, c.Volume(), objstore.EventsOf(c, res))
-		return res, nil // nobody else caches the volume
+		events := objstore.EventsOf(c, res)
+		if !g.clients.AwaitsObservers(r.Session, c.Volume(), events) {
+			g.clients.Notify(r.Session, c.Volume(), events)
+			return res, nil // nobody else caches the volume
+		}
+		p = objstore.Committed
 	}
 	if o.opt.Peers != nil {
 		ctx = o.life // others hear of what is made also when its author has given up, or died

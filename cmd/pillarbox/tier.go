@@ -27,7 +27,7 @@ func tierCommand() *cli.Command {
 				Flags: []cli.Flag{formatFlag()}, Action: withTrashSettings(listTierRules, "PATH"),
 			},
 			{
-				Name: "set", Usage: "move files to a pool once they have been unmodified for some time", ArgsUsage: "PATH {POOL AGE | off}",
+				Name: "set", Usage: "move files to a pool once they have been unmodified for some time", ArgsUsage: "PATH POOL AGE | PATH off",
 				Description: "AGE is a duration such as 36h or 30d. Mounts and gateways move the files in the background. " +
 					"Only encrypted accounts move to an external pool. With off, files stay where they are." + cluster,
 				Flags: adminFlags(forceFlag(), &cli.BoolFlag{Name: "yes", Usage: "confirm that mail in a pool on OSDs is not covered by log shipping"}),

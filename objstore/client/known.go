@@ -2,6 +2,7 @@ package client
 
 import (
 	"math"
+	"slices"
 
 	"pillarbox/objstore"
 	"pillarbox/objstore/volume"
@@ -47,8 +48,11 @@ func (c *cache) foresee(from *stream, next uint64, ch objstore.Change, now int64
 	if f, err = volume.Foresee(known{vc}, next, ch, now); err != nil {
 		return f, err
 	}
-	vc.gen++
 	events := objstore.EventsOf(ch, f.Result)
+	if slices.ContainsFunc(events, objstore.Event.UnnamesDir) { // it may have to wait for observers
+		return f, volume.ErrUnknown
+	}
+	vc.gen++
 	c.touched(vc, events, 0, follows(ch, f.Result))
 	c.madeHere(vc, events)
 	c.became(vc, ch, f.Result)

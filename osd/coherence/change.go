@@ -61,14 +61,14 @@ func (g *Group) addInFlight(vol objstore.VolumeID, n int) {
 }
 
 // Invalidate sends p to every session besides self that may have cached the volume.
-// It returns when each has acknowledged or lost its lease. Observers receive a notice,
-// except of Purged events. Open holds the inodes of those events that a client has open.
+// It returns when each has acknowledged or lost its lease. Observers receive a notice
+// instead, if that suffices. Open holds the inodes of Purged events that a client has open.
 func (g *Group) Invalidate(ctx context.Context, self uint64, p objstore.Push) (open map[objstore.Ino]bool, err error) {
 	if len(p.Events) == 0 {
 		return nil, nil
 	}
 	sessions, observers, err := g.awaitOthers(ctx, p.Volume, self)
-	if p.Events[0].Kind == objstore.Purged {
+	if slices.ContainsFunc(p.Events, concernsObservers) {
 		sessions, observers = append(sessions, observers...), nil
 	}
 	g.sessions.notify(observers, p.Volume, p.Events)

@@ -3,14 +3,16 @@ package coherence
 import (
 	"context"
 	"fmt"
+	"slices"
 
 	"pillarbox/objstore"
 )
 
 // A client that is idle in a volume that another client changes releases it: it drops its
 // caches and becomes an observer. An observer does not prevent a delegation, and changes do
-// not wait for it. It may still have open files and watches, so purges ask it first, and it
-// receives notices of all other changes. Its next read or change ends the release.
+// not wait for it. It may still have open files and watches, and its kernel may cache
+// directory names. Purges and changes of such names therefore do wait for it, and it receives
+// notices of all other changes. Its next read or change ends the release.
 
 // Release makes the session in ctx an observer of a volume. The session sends no other
 // request for the volume until Release returns or it has reclaimed. Release has no effect
@@ -67,13 +69,34 @@ func (g *Group) sessionsWith(vol objstore.VolumeID, self uint64, match func(volu
 	return sessions
 }
 
-// Notify sends notices of changes that were acknowledged without an invalidation, and does
-// not wait. They also go to a session that has just ended its release and awaits a recall.
-func (g *Group) Notify(self uint64, vol objstore.VolumeID, events []objstore.Event) {
+// concernsObservers reports whether observers must acknowledge an event.
+func concernsObservers(e objstore.Event) bool { return e.Kind == objstore.Purged || e.UnnamesDir() }
+
+// AwaitsObservers reports whether an owner's change needs Invalidate instead of Notify.
+func (g *Group) AwaitsObservers(self uint64, vol objstore.VolumeID, events []objstore.Event) bool {
+	return slices.ContainsFunc(events, concernsObservers) && len(g.otherUsers(vol, self)) > 0
+}
+
+// otherUsers includes a session that has just ended its release and awaits a recall.
+func (g *Group) otherUsers(vol objstore.VolumeID, self uint64) []uint64 {
 	g.mu.Lock()
-	sessions := g.sessionsWith(vol, self, func(volumeUse) bool { return true })
-	g.mu.Unlock()
-	g.sessions.notify(sessions, vol, events)
+	defer g.mu.Unlock()
+	return g.sessionsWith(vol, self, func(volumeUse) bool { return true })
+}
+
+// PredatesObservers marks a client of the first release. It would rename directories under
+// a delegation without waiting, so for this client every observer counts as caching.
+func (s *Subscription) PredatesObservers() { s.predatesObservers.Store(true) }
+
+func (t *Sessions) predatesObservers(session uint64) bool {
+	s := t.Stream(session)
+	return s != nil && s.predatesObservers.Load()
+}
+
+// Notify sends notices of changes that were acknowledged without an invalidation, and does
+// not wait.
+func (g *Group) Notify(self uint64, vol objstore.VolumeID, events []objstore.Event) {
+	g.sessions.notify(g.otherUsers(vol, self), vol, events)
 }
 
 func (t *Sessions) notify(sessions []uint64, vol objstore.VolumeID, events []objstore.Event) {

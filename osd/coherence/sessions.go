@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"log/slog"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/jonboulle/clockwork"
@@ -141,6 +142,8 @@ type Subscription struct {
 	id      uint64
 	session uint64
 	gone    chan struct{} // closed when the stream ends
+
+	predatesObservers atomic.Bool
 
 	mu       sync.Mutex // a leaf
 	lastSeen int64      // tick

@@ -116,7 +116,7 @@ func (c *Conn) Watch(ctx context.Context, session uint64, w client.Watching) err
 		defer sending.Unlock()
 		stream.Send(m) // receiving tells what is wrong
 	}
-	send(&osdv1.FromWatcher{Session: session, Signature: c.signature})
+	send(&osdv1.FromWatcher{Session: session, Signature: c.signature, KnowsObservers: true})
 	m, err := stream.Recv()
 	if err != nil {
 		return c.fail(ctx, err)
@@ -273,6 +273,9 @@ func (o *osdService) Watch(stream grpc.BidiStreamingServer[osdv1.FromWatcher, os
 	sub, err := see.Subscribe(first.GetSession())
 	if err != nil {
 		return err
+	}
+	if !first.GetKnowsObservers() {
+		sub.PredatesObservers()
 	}
 	if bound {
 		defer o.s.streams.begin(sub.ID(), ownStream{first.GetSession(), state.PeerCertificates[0]})()

@@ -350,30 +350,35 @@ func (s *handoverSite) testDirectories(t *testing.T) {
 		succeeds(t, err)
 		mtime(a)
 		b.takeFrom(a)
-		succeeds(t, change(b))
+		succeeds(t, writeSynced(b.path("cur/mail"), ""))
 		want := mtime(b)
 		st, err := cur.Stat() // no path walk, which would end the release first
 		succeeds(t, err)
 		if !st.ModTime().Equal(want) {
 			t.Errorf("the directory's mtime is %v on the idle host, want %v", st.ModTime(), want)
 		}
+		_, err = os.Stat(a.path("cur/box"))
+		succeeds(t, err)
+		b.takeFrom(a)
+		succeeds(t, change(b))
 		a.wantAbsent("cur/box")
 	}
 }
 
-// testWorkingDirectory checks that a directory in use survives the loss of its kernel entry.
+// testWorkingDirectory checks that a recall and a release leave a directory in use its path.
 func (s *handoverSite) testWorkingDirectory(t *testing.T) {
 	a, b := s.newAccount(t)
+	time.Sleep(1500 * time.Millisecond) // until then, a recall drops the names that were absent before their mkdir
+	a.takeOver()
 	dir, err := os.Open(a.path("cur"))
 	succeeds(t, err)
 	defer func() { _ = dir.Close() }()
 	b.takeFrom(a)
 	b.deliver("mail")
-	succeeds(t, unix.Faccessat(int(dir.Fd()), "../new/mail", unix.F_OK, 0))
-	a.wantAbsent("cur/mail") // the lookup of cur restores its path
 	if got, err := os.Readlink(fmt.Sprint("/proc/self/fd/", dir.Fd())); err != nil || got != a.path("cur") {
 		t.Errorf("the path of an open directory is %q after a release: %v", got, err)
 	}
+	succeeds(t, unix.Faccessat(int(dir.Fd()), "../new/mail", unix.F_OK, 0))
 }
 
 func (s *handoverSite) testHeldLock(t *testing.T) {

@@ -5426,16 +5426,17 @@ func (x *HoldResponse) GetKnown() bool {
 	return false
 }
 
-// FromWatcher: the first one has only session, and signature.
+// FromWatcher: the first one has only session, signature and knows_observers.
 type FromWatcher struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Session       uint64                 `protobuf:"varint,1,opt,name=session,proto3" json:"session,omitempty"`
-	Beat          uint64                 `protobuf:"varint,2,opt,name=beat,proto3" json:"beat,omitempty"`
-	Ack           *Ack                   `protobuf:"bytes,3,opt,name=ack,proto3" json:"ack,omitempty"`
-	Bye           bool                   `protobuf:"varint,4,opt,name=bye,proto3" json:"bye,omitempty"`
-	Signature     []byte                 `protobuf:"bytes,5,opt,name=signature,proto3" json:"signature,omitempty"` // of the monitors, that the session is the caller's
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state          protoimpl.MessageState `protogen:"open.v1"`
+	Session        uint64                 `protobuf:"varint,1,opt,name=session,proto3" json:"session,omitempty"`
+	Beat           uint64                 `protobuf:"varint,2,opt,name=beat,proto3" json:"beat,omitempty"`
+	Ack            *Ack                   `protobuf:"bytes,3,opt,name=ack,proto3" json:"ack,omitempty"`
+	Bye            bool                   `protobuf:"varint,4,opt,name=bye,proto3" json:"bye,omitempty"`
+	Signature      []byte                 `protobuf:"bytes,5,opt,name=signature,proto3" json:"signature,omitempty"`                                  // of the monitors, that the session is the caller's
+	KnowsObservers bool                   `protobuf:"varint,6,opt,name=knows_observers,json=knowsObservers,proto3" json:"knows_observers,omitempty"` // the client leaves changes of directory names to the leader
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *FromWatcher) Reset() {
@@ -5501,6 +5502,13 @@ func (x *FromWatcher) GetSignature() []byte {
 		return x.Signature
 	}
 	return nil
+}
+
+func (x *FromWatcher) GetKnowsObservers() bool {
+	if x != nil {
+		return x.KnowsObservers
+	}
+	return false
 }
 
 type Ack struct {
@@ -7645,13 +7653,14 @@ const file_osd_osdrpc_osdv1_osd_proto_rawDesc = "" +
 	"\x06holder\x18\x02 \x01(\v2\x1a.pillarbox.osd.v1.FileLockR\x06holder\x12\x12\n" +
 	"\x04loan\x18\x03 \x01(\x04R\x04loan\"$\n" +
 	"\fHoldResponse\x12\x14\n" +
-	"\x05known\x18\x01 \x01(\bR\x05known\"\x94\x01\n" +
+	"\x05known\x18\x01 \x01(\bR\x05known\"\xbd\x01\n" +
 	"\vFromWatcher\x12\x18\n" +
 	"\asession\x18\x01 \x01(\x04R\asession\x12\x12\n" +
 	"\x04beat\x18\x02 \x01(\x04R\x04beat\x12'\n" +
 	"\x03ack\x18\x03 \x01(\v2\x15.pillarbox.osd.v1.AckR\x03ack\x12\x10\n" +
 	"\x03bye\x18\x04 \x01(\bR\x03bye\x12\x1c\n" +
-	"\tsignature\x18\x05 \x01(\fR\tsignature\"]\n" +
+	"\tsignature\x18\x05 \x01(\fR\tsignature\x12'\n" +
+	"\x0fknows_observers\x18\x06 \x01(\bR\x0eknowsObservers\"]\n" +
 	"\x03Ack\x12\x10\n" +
 	"\x03seq\x18\x01 \x01(\x04R\x03seq\x12\x12\n" +
 	"\x04busy\x18\x02 \x03(\x04R\x04busy\x120\n" +
