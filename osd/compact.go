@@ -16,6 +16,7 @@ const (
 	// the emptiest first, while the OSD has more garbage than it tolerates.
 	alwaysFloor = 2
 	excessFloor = 32
+	fullFloor   = 128 // where trash would be evicted otherwise; a compacted zone has less padding
 
 	// The OSD tolerates garbage up to these fractions of its live bodies and its free space.
 	liveShare = 10
@@ -25,20 +26,15 @@ const (
 	restFactor = 2
 
 	compactEvery = time.Second
-	compactRetry = time.Minute
 
 	// compactForRoomTime limits how long a write waits for compaction on a full disk.
 	compactForRoomTime = 2 * time.Second
 )
 
 func (o *OSD) compactLoop(ctx context.Context) {
-	for wait := compactEvery; sleep(ctx, wait) == nil; {
-		wait = compactEvery
-		err := o.compact(ctx, func(worked time.Duration) bool { return sleep(ctx, restFactor*worked) == nil })
-		if err != nil && ctx.Err() == nil && !errors.Is(err, objstore.NoSpace) {
-			o.log.Warn("cannot compact the chunk segments; retrying", "in", compactRetry, "err", err)
-			wait = compactRetry
-		}
+	for sleep(ctx, compactEvery) == nil {
+		// It fails only if the disk is full or the OSD has failed, which the flush reports.
+		_ = o.compact(ctx, func(worked time.Duration) bool { return sleep(ctx, restFactor*worked) == nil })
 	}
 }
 
@@ -66,8 +62,16 @@ func (o *OSD) compact(ctx context.Context, more func(worked time.Duration) bool)
 		zones := o.zones.worst(floor)
 		for _, z := range zones {
 			began := time.Now()
-			if err := errors.Join(ctx.Err(), o.compactZone(z)); err != nil || !more(time.Since(began)) {
+			err := o.compactZone(z)
+			if errors.Is(err, objstore.NoSpace) || o.flushFailure.Load() != nil {
 				return err
+			}
+			if err != nil {
+				o.log.Warn("cannot compact a zone; its space stays in use", "zone", z.String(), "err", err)
+				o.zones.pin(z)
+			}
+			if ctx.Err() != nil || !more(time.Since(began)) {
+				return ctx.Err()
 			}
 			if o.compactionFloor() != floor {
 				break
@@ -79,13 +83,21 @@ func (o *OSD) compact(ctx context.Context, more func(worked time.Duration) bool)
 	}
 }
 
+// compactionFloor returns the floor for zoneTable.worst.
 func (o *OSD) compactionFloor() int64 {
-	all := o.zones.sum()
-	if all.garbage() > min(all.live/liveShare, (o.full.free()-o.unflushed.Load())/freeShare) {
+	all, free := o.zones.sum(), o.full.free()-o.unflushed.Load()
+	me := o.Map().OSD(o.opt.ID)
+	switch {
+	case free <= 0 || me != nil && (me.Full == objstore.BackfillFull || me.Full == objstore.Full):
+		return fullFloor
+	case all.garbage() > min(all.live/liveShare, free/freeShare):
 		return excessFloor
 	}
 	return alwaysFloor
 }
+
+// compactionDue reports whether compaction can return more space.
+func (o *OSD) compactionDue() bool { return len(o.zones.worst(o.compactionFloor())) > 0 }
 
 // compactZone moves a zone's live records and frees it. A crash before the move commits
 // leaves copies that the next start trims. After that, it leaves a zone without live records.

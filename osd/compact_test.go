@@ -195,7 +195,7 @@ func TestFullDiskCompactsForRoom(t *testing.T) {
 	require(t, os.WriteFile(filepath.Join(dir, "other"), make([]byte, o.full.free()+256<<10), 0o600))
 	o.full.update()
 	wantNoSpace(t, o.makeRoom())
-	m.expunge(t, 16) // far less garbage than a disk with room tolerates
+	m.expunge(t, 40) // far less garbage than a disk with room tolerates
 	require(t, o.makeRoom())
 	require(t, m.verify())
 }
@@ -257,5 +257,19 @@ func TestConversionResumes(t *testing.T) {
 			t.Errorf("%d bytes became %d: %+v", before, after, pools)
 		}
 		checkClean(t, m.o)
+	}
+}
+
+func TestConversionLeavesANewerRecordAlone(t *testing.T) {
+	dir := t.TempDir()
+	o, id := openCompressed(t, dir), objstore.ChunkID{Ino: objstore.MakeIno(1, 3), Version: objstore.PooledVersion(1, 1, 1)}
+	require(t, o.PutChunk(t.Context(), id, []byte("one shard")))
+	old, err := o.locate(id)
+	require(t, errors.Join(err, o.PutChunk(t.Context(), id, []byte("another shard")), o.replaceChunk(id, old, []byte("one shard"))))
+	crash(t, o)
+	o, err = Open(t.Context(), Options{Dir: dir, ReadOnly: true})
+	require(t, err)
+	if got, err := o.FetchChunk(t.Context(), id); errors.Join(err, o.Close()) != nil || string(got) != "another shard" {
+		t.Errorf("after a crash the chunk is %q: %v", got, err)
 	}
 }

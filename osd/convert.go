@@ -20,8 +20,8 @@ const (
 	convertKeys  = 20_000  // examined in one step
 
 	convertEvery = time.Second
-	// convertRetry follows a pass that converted nothing: the remaining records are damaged.
-	convertRetry = 10 * time.Minute
+	// convertRetry follows a pass that failed, or found only damaged records.
+	convertRetry = 5 * time.Minute
 )
 
 // storageMode returns how an OSD with a map writes its records.
@@ -65,8 +65,8 @@ func (o *OSD) convertLoop(ctx context.Context) {
 		switch {
 		case ctx.Err() != nil || errors.Is(err, objstore.NoSpace):
 		case err != nil:
-			o.log.Warn("cannot convert old chunks; retrying", "in", compactRetry, "err", err)
-			wait = compactRetry
+			o.log.Warn("cannot convert old chunks; retrying", "in", convertRetry, "err", err)
+			wait = convertRetry
 		case !o.conversionDue():
 			o.log.Info("conversion has ended", "chunks", converted)
 		case converted == 0:
@@ -167,8 +167,12 @@ func (o *OSD) convert(ctx context.Context, ids []objstore.ChunkID) (converted in
 // next flush frees the record that is not used.
 func (o *OSD) replaceChunk(id objstore.ChunkID, old chunkstore.Loc, data []byte) error {
 	t := &o.table
-	t.moving.RLock()
-	defer t.moving.RUnlock()
+	// After a crash the later record wins, so this one must not follow a newer shard's.
+	t.moving.Lock()
+	defer t.moving.Unlock()
+	if now, _ := t.locate(id); now != old {
+		return nil
+	}
 	loc, err := o.chunks.Append(chunkstore.Pooled, id, data)
 	if err != nil {
 		return err
@@ -176,7 +180,7 @@ func (o *OSD) replaceChunk(id objstore.ChunkID, old chunkstore.Loc, data []byte)
 	loc.Tag = old.Tag
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if now, _ := t.locateLocked(id); now != old {
+	if now, _ := t.locateLocked(id); now != old { // removed meanwhile
 		t.replaced = append(t.replaced, loc)
 		return nil
 	}

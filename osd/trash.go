@@ -7,6 +7,7 @@ import (
 
 	"pillarbox/objstore"
 	"pillarbox/objstore/volume"
+	"pillarbox/osd/chunkstore"
 	"pillarbox/osd/trash"
 )
 
@@ -56,7 +57,11 @@ func (o *OSD) evictForRoom() error {
 	o.evicting.Lock()
 	defer o.evicting.Unlock()
 	for {
-		if err := o.diskRoom(); !errors.Is(err, objstore.NoSpace) || o.opt.Follows || !o.expirer.Evict(ctx) {
+		if err := o.diskRoom(); !errors.Is(err, objstore.NoSpace) || o.opt.Follows || ctx.Err() != nil {
+			return o.roomToGrow()
+		}
+		// Garbage goes before the trash, unless the disk is too full even for compaction.
+		if compacts := o.compactionDue() && o.full.roomFor(o.unflushed.Load()+dbRoom+chunkstore.ZoneSize) == nil; !compacts && !o.expirer.Evict(ctx) {
 			return o.roomToGrow()
 		}
 		if err := o.reclaim(); err != nil {

@@ -160,7 +160,8 @@ func (t *zoneTable) sum() zoneUse {
 }
 
 const (
-	// minGarbage is the least that is worth the compaction of a zone with live records.
+	// minGarbage is the least that is worth the compaction of a zone with live records,
+	// unless the disk is full.
 	minGarbage = 128 << 10
 	// worstZones is how many zones one search of the table returns.
 	worstZones = 64
@@ -174,7 +175,7 @@ func (t *zoneTable) worst(floor int64) (found []chunkstore.Zone) {
 		return nil
 	}
 	for z, u := range t.zones {
-		if !t.pinned[z] && (u.live == 0 || u.garbage() >= max(minGarbage, u.used/floor)) {
+		if !t.pinned[z] && (u.live == 0 || u.garbage() >= max(min(minGarbage, chunkstore.ZoneSize/floor), u.used/floor)) {
 			found = append(found, z)
 		}
 	}

@@ -131,7 +131,7 @@ func (h *packedHeader) intact(record, scratch []byte) bool {
 	return true
 }
 
-// FreeZone returns a zone's space to the filesystem. The caller must have called
+// FreeZone durably returns a zone's space to the filesystem. The caller must have called
 // CopyZone, and must have durably forgotten every record in the zone.
 func (s *Store) FreeZone(z Zone) error {
 	seg, err := s.segment(z.Seg)
@@ -140,6 +140,14 @@ func (s *Store) FreeZone(z Zone) error {
 	}
 	start, end := z.bounds()
 	if err := seg.punch(start, end); err != nil {
+		return err
+	}
+	st := &s.streams[Resident]
+	st.mu.Lock()
+	st.appended++
+	st.dirty[seg] = struct{}{}
+	st.mu.Unlock()
+	if err := s.Sync(Resident); err != nil {
 		return err
 	}
 	return s.removeIfEmpty(seg)
