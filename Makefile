@@ -154,15 +154,19 @@ bench-s3: test-deps
 # Compares a store of one host and a cluster of three OSDs with ext4, go-fuse's loopback,
 # ceph-fuse and GlusterFS on one disk and in turns; docs/performance.md has a result.
 # Sets up those two, which go again. BESIDE="-beside-workers 1,8,32" measures more.
-bench-beside: test-deps
-	@command -v ceph-fuse >/dev/null || apt-get install -y --no-install-recommends ceph-mon ceph-osd ceph-mgr ceph-mds ceph-common ceph-fuse
+bench-beside: test-deps cephfs-deps
 	@command -v glusterd >/dev/null || apt-get install -y --no-install-recommends glusterfs-server
 	go test -tags beside -count=1 -timeout 120m -v -run '^TestBeside$$' ./test/cluster $(BESIDE)
 
-# Gives real Dovecots on ext4, on a store of one host and on a cluster the same load, in
-# turns: LMTP by 16 connections, and 50 IMAP clients. LOAD="-load-rounds 10" measures longer.
-bench-mail: test-deps
-	go test -tags beside -count=1 -timeout 120m -v -run '^TestMailBeside$$' ./test/e2e $(LOAD)
+# Measures real Dovecot servers: on one host beside ext4, and with LMTP and IMAP on two hosts
+# beside ceph-fuse. MAIL_BENCH selects a part, and LOAD="-load-rounds 10" measures longer.
+MAIL_BENCH ?= TwoHosts|Beside|Requests
+bench-mail: test-deps cephfs-deps
+	go test -tags beside -count=1 -timeout 120m -v -run '^TestMail($(MAIL_BENCH))$$' ./test/e2e $(LOAD)
+
+.PHONY: cephfs-deps
+cephfs-deps:
+	@command -v ceph-fuse >/dev/null || apt-get install -y --no-install-recommends ceph-mon ceph-osd ceph-mgr ceph-mds ceph-common ceph-fuse
 
 # Compares the costs of a small and a large cluster; see docs/sizing.md.
 # SCALE="-accounts 400 -messages 4000 -operations 200 -rounds 1" is a quick run.

@@ -58,7 +58,9 @@ func TestBeside(t *testing.T) {
 	end := neighbour(t, other)
 	c.beside(ours, one)
 	end()
-	c.beside(ours, newCephFuse(c))
+	cephFuse := dir("ceph-fuse")
+	harness.StartCephFS(t).Mount(cephFuse)
+	c.beside(ours, cephFuse)
 	c.beside(ours, newGluster(c))
 }
 
@@ -170,73 +172,6 @@ func besideRun(t *testing.T, cmd *exec.Cmd) string {
 		t.Fatalf("%s: %v\n%s", strings.Join(cmd.Args, " "), err, out)
 	}
 	return string(out)
-}
-
-const besideCephConf = `[global]
-fsid = 6c1f3b52-0c55-4b7e-9a52-1f0f0a7e3c77
-mon host = v2:%[2]s
-auth cluster required = none
-auth service required = none
-auth client required = none
-ms mon client mode = crc
-run dir = %[1]s
-log file = %[1]s/$name.log
-admin socket = %[1]s/$name.$pid.asok
-osd pool default size = 3
-osd pool default min size = 2
-osd pool default pg num = 32
-osd crush chooseleaf type = 0
-mon data = %[1]s/mon
-mgr data = %[1]s/mgr
-mds data = %[1]s/mds
-osd data = %[1]s/osd.$id
-osd objectstore = bluestore
-bluestore block size = 21474836480
-`
-
-// newCephFuse mounts a CephFS of three OSDs.
-func newCephFuse(c *cluster) string {
-	c.t.Helper()
-	dir := c.path("ceph")
-	conf := filepath.Join(dir, "ceph.conf")
-	for _, d := range []string{"", "mon", "mgr", "mds", "osd.0", "osd.1", "osd.2", "ceph-fuse"} {
-		if err := os.Mkdir(filepath.Join(dir, d), 0o755); err != nil {
-			c.t.Fatal(err)
-		}
-	}
-	mon := harness.FreePort(c.t)
-	if err := os.WriteFile(conf, fmt.Appendf(nil, besideCephConf, dir, mon), 0o644); err != nil {
-		c.t.Fatal(err)
-	}
-	run := func(name string, args ...string) string {
-		c.t.Helper()
-		return besideRun(c.t, exec.Command(name, append([]string{"-c", conf}, args...)...))
-	}
-	start := func(name string, args ...string) {
-		c.t.Helper()
-		c.program("ceph/"+filepath.Base(name+strings.Join(args, "")), append([]string{name, "-c", conf, "-f"}, args...)...)
-	}
-	monmap := filepath.Join(dir, "monmap")
-	besideRun(c.t, exec.Command("monmaptool", "--create", "--fsid", "6c1f3b52-0c55-4b7e-9a52-1f0f0a7e3c77", "--addv", "a", "[v2:"+mon+"]", monmap))
-	run("ceph-mon", "-i", "a", "--mkfs", "--monmap", monmap)
-	start("ceph-mon", "-i", "a")
-	start("ceph-mgr", "-i", "x")
-	for i := range 3 {
-		id := fmt.Sprintf("2f3c5a0e-64b5-4b55-8a55-6f40a9cf5a0%d", i)
-		run("ceph", "osd", "new", id)
-		run("ceph-osd", "-i", fmt.Sprint(i), "--mkfs", "--osd-uuid", id)
-		start("ceph-osd", "-i", fmt.Sprint(i))
-	}
-	start("ceph-mds", "-i", "m")
-	harness.Eventually(c.t, "Ceph's OSDs are up", func() bool { return strings.Contains(run("ceph", "osd", "stat"), "3 up") })
-	run("ceph", "osd", "pool", "create", "meta")
-	run("ceph", "osd", "pool", "create", "data")
-	run("ceph", "fs", "new", "mail", "meta", "data")
-	harness.Eventually(c.t, "Ceph's MDS is active", func() bool { return strings.Contains(run("ceph", "mds", "stat"), "up:active") })
-	point := filepath.Join(dir, "ceph-fuse")
-	start("ceph-fuse", point)
-	c.mounted(point)
-	return point
 }
 
 // newGluster mounts a GlusterFS volume of three replicas. Its bricks must not

@@ -67,7 +67,7 @@ func TestMailBeside(t *testing.T) {
 			inject(t, s.lmtp, "LHLO", lmtpConns, roundOf(set, round, *loadMessages), loadUser)
 			s.rates[0] = append(s.rates[0], float64(*loadMessages)/time.Since(began).Seconds())
 			began = time.Now()
-			s.clients(t, set, uint64(round))
+			s.clients(t, set, uint64(round), loadUser)
 			s.rates[1] = append(s.rates[1], float64(loadIMAP**loadCommands)/time.Since(began).Seconds())
 		}
 	}
@@ -125,12 +125,12 @@ func roundOf(set []mailset.Message, round, n int) (some []mailset.Message) {
 }
 
 // clients runs all IMAP clients to their end. What they do follows from the round alone.
-func (s *server) clients(t *testing.T, set []mailset.Message, round uint64) {
+func (s *server) clients(t *testing.T, set []mailset.Message, round uint64, user func(int) string) {
 	t.Helper()
 	var group errgroup.Group
 	for i := range loadIMAP {
 		group.Go(func() error {
-			c, err := s.dial(loadUser(i), nil)
+			c, err := s.dial(user(i), nil)
 			if err != nil {
 				return err
 			}
@@ -141,7 +141,7 @@ func (s *server) clients(t *testing.T, set []mailset.Message, round uint64) {
 			l := &imapLoad{c, rand.New(rand.NewPCG(round, uint64(i))), set}
 			for range *loadCommands {
 				if err := l.command(); err != nil && !expunged(err) {
-					return fmt.Errorf("%s on %s: %w", loadUser(i), s.where, err)
+					return fmt.Errorf("%s on %s: %w", user(i), s.where, err)
 				}
 			}
 			return c.Logout().Wait()
