@@ -26,6 +26,9 @@ const (
 	turnPause = 300 * time.Millisecond
 	// soloMessages is the number of messages that a single client handles in a round.
 	soloMessages = 50
+	// cephTick makes Ceph's MDS flush its journal sooner. With the default, each rename of a
+	// message that another client delivered waits 5 seconds.
+	cephTick = "mds tick interval = 0.02"
 )
 
 // mailHost is a mount with a Dovecot server.
@@ -108,7 +111,7 @@ func rateOf(n int, work func()) float64 {
 // that with both on one mount, and with two ceph-fuse mounts.
 func TestMailTwoHosts(t *testing.T) {
 	set := loadMail(t, 0)
-	c, ceph := harness.StartCluster(t), harness.StartCephFS(t)
+	c, ceph := harness.StartCluster(t), harness.StartCephFS(t, cephTick)
 	a, b := clusterHost(t, c, "a"), clusterHost(t, c, "b")
 	layouts := [layoutCount]*layout{
 		twoMounts:     {"two.test", a, b},

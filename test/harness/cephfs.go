@@ -44,8 +44,8 @@ type CephFS struct {
 	conf string
 }
 
-// StartCephFS starts a file system that ends with the test.
-func StartCephFS(t *testing.T) *CephFS {
+// StartCephFS starts a file system that ends with the test. Settings are more lines of ceph.conf.
+func StartCephFS(t *testing.T, settings ...string) *CephFS {
 	t.Helper()
 	dir, mon := t.TempDir(), FreePort(t)
 	c := &CephFS{t: t, conf: filepath.Join(dir, "ceph.conf")}
@@ -54,7 +54,8 @@ func StartCephFS(t *testing.T) *CephFS {
 			t.Fatal(err)
 		}
 	}
-	if err := os.WriteFile(c.conf, fmt.Appendf(nil, cephFSConf, dir, mon), 0o644); err != nil {
+	conf := fmt.Sprintf(cephFSConf, dir, mon) + strings.Join(settings, "\n") + "\n"
+	if err := os.WriteFile(c.conf, []byte(conf), 0o644); err != nil {
 		t.Fatal(err)
 	}
 	monmap := filepath.Join(dir, "monmap")
