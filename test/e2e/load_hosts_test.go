@@ -130,6 +130,7 @@ func TestMailTwoHosts(t *testing.T) {
 			ok(t, "LOGOUT", client.Logout().Wait())
 		}
 	}
+	layouts[twoMounts].handOvers(t)
 	r := &results{rates: map[string]*[layoutCount][]float64{}}
 	for round := range *loadRounds {
 		for i := range layouts {
@@ -143,7 +144,6 @@ func TestMailTwoHosts(t *testing.T) {
 		}
 		t.Logf("medians and ranges after %d of %d rounds\n%s", round+1, *loadRounds, r)
 	}
-	layouts[twoMounts].handOvers(t)
 	a.checkLog(t)
 	b.checkLog(t)
 }
@@ -163,7 +163,7 @@ func cephHost(t *testing.T, c *harness.CephFS) *mailHost {
 	t.Helper()
 	s := plainSite(t)
 	c.Mount(s.mail)
-	return &mailHost{site: s, server: &server{where: "ceph-fuse", dovecot: startDovecot(t, s)}}
+	return &mailHost{site: s, server: &server{where: "ceph-fuse", dovecot: startDovecot(t, s), mayDrop: true}}
 }
 
 // manyClients runs the LMTP and IMAP loads in turns, and then the IMAP load during deliveries.

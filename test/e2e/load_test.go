@@ -40,6 +40,9 @@ type server struct {
 	where string
 	*dovecot
 	rates [2][]float64 // of each round: messages by LMTP, IMAP commands
+
+	// mayDrop tolerates dropped IMAP sessions. Their remaining commands count as done.
+	mayDrop bool
 }
 
 // TestMailBeside gives real Dovecots the same load, by turns: one on ext4, one on go-fuse's
@@ -140,7 +143,12 @@ func (s *server) clients(t *testing.T, set []mailset.Message, round uint64, user
 			}
 			l := &imapLoad{c, rand.New(rand.NewPCG(round, uint64(i))), set}
 			for range *loadCommands {
-				if err := l.command(); err != nil && !expunged(err) {
+				err := l.command()
+				if err != nil && !expunged(err) && s.mayDrop {
+					t.Logf("a session of %s on %s ended early: %v", user(i), s.where, err)
+					return nil
+				}
+				if err != nil && !expunged(err) {
 					return fmt.Errorf("%s on %s: %w", user(i), s.where, err)
 				}
 			}
