@@ -83,7 +83,7 @@ func (r *results) String() string {
 				continue
 			}
 			var each []float64
-			for round, rate := range rounds {
+			for round, rate := range rounds[:min(len(rounds), len(r.rates[name][twoMounts]))] {
 				each = append(each, r.rates[name][twoMounts][round]/rate)
 			}
 			rates[layout] = fmt.Sprintf("%.1f", median(rounds))
@@ -132,9 +132,13 @@ func TestMailTwoHosts(t *testing.T) {
 	}
 	layouts[twoMounts].handOvers(t)
 	r := &results{rates: map[string]*[layoutCount][]float64{}}
+	defer func() {
+		if t.Failed() {
+			t.Logf("results until the failure\n%s", r)
+		}
+	}()
 	for round := range *loadRounds {
-		for i := range layouts {
-			index := (i + round) % layoutCount
+		for _, index := range [...]int{round % 2, 1 - round%2, twoCephMounts} {
 			l, record := layouts[index], r.recorder(index)
 			l.manyClients(t, set, round, record)
 			l.oneClient(t, set, round, record)
@@ -186,7 +190,11 @@ func (l *layout) manyClients(t *testing.T, set []mailset.Message, round int, rec
 	}
 	record("IMAP during deliveries", rateOf(commands, imapLoad))
 	stop()
-	ok(t, "delivering during the IMAP load", group.Wait())
+	if err := group.Wait(); err != nil && l.mx.mayDrop {
+		t.Logf("a delivery on %s failed: %v", l.mx.where, err)
+	} else {
+		ok(t, "delivering during the IMAP load", err)
+	}
 	all := slices.Concat(latencies[:]...)
 	if len(all) == 0 {
 		t.Fatal("no message was delivered during the IMAP load; raise -load-commands")
