@@ -132,7 +132,13 @@ func (s *server) clients(t *testing.T, set []mailset.Message, round uint64, user
 	t.Helper()
 	var group errgroup.Group
 	for i := range loadIMAP {
-		group.Go(func() error {
+		group.Go(func() (err error) {
+			defer func() {
+				if err != nil && s.mayDrop {
+					t.Logf("a session on %s ended early: %v", s.where, err)
+					err = nil
+				}
+			}()
 			c, err := s.dial(user(i), nil)
 			if err != nil {
 				return err
@@ -143,12 +149,7 @@ func (s *server) clients(t *testing.T, set []mailset.Message, round uint64, user
 			}
 			l := &imapLoad{c, rand.New(rand.NewPCG(round, uint64(i))), set}
 			for range *loadCommands {
-				err := l.command()
-				if err != nil && !expunged(err) && s.mayDrop {
-					t.Logf("a session of %s on %s ended early: %v", user(i), s.where, err)
-					return nil
-				}
-				if err != nil && !expunged(err) {
+				if err := l.command(); err != nil && !expunged(err) {
 					return fmt.Errorf("%s on %s: %w", user(i), s.where, err)
 				}
 			}
