@@ -42,7 +42,7 @@ func convertCommand() *cli.Command {
 	}
 }
 
-func convertStore(c *cli.Context, req adminapi.ConvertRequest) (_ *adminapi.ConvertReport, err error) {
+func convertStore(c *cli.Context, req adminapi.ConvertRequest) (*adminapi.ConvertReport, error) {
 	bar := newBar(string(adminapi.Rewriting))
 	defer bar.close()
 	progress := func(p adminapi.ConvertProgress) { bar.show(string(p.Phase), p.Done, p.Total) }
@@ -57,16 +57,7 @@ func convertStore(c *cli.Context, req adminapi.ConvertRequest) (_ *adminapi.Conv
 			return last.Report, cmp.Or(err, last.Err())
 		}
 	}
-	opt, err := storeOptions(c)
-	if err != nil {
-		return nil, err
-	}
-	s, err := node.Open(c.Context, opt)
-	if err != nil {
-		return nil, err
-	}
-	defer func() { err = errors.Join(err, s.Close()) }()
-	return s.Convert(c.Context, req, progress)
+	return withStore(c, func(s *node.Store) (*adminapi.ConvertReport, error) { return s.Convert(c.Context, req, progress) })
 }
 
 func writeConverted(w io.Writer, rep *adminapi.ConvertReport) error {

@@ -43,7 +43,7 @@ func writeSpace(w io.Writer, st *adminapi.StatusReport) error {
 		if p.PGs > 0 {
 			groups = fmt.Sprint(p.PGs)
 		}
-		fmt.Fprintf(tw, "%s\t%s\t%d\t%d\t%s\t%s\n", p.Name, p.Kind, p.Size, p.MinSize, groups, usageColumns(st.PoolUsage[p.Name]))
+		fmt.Fprintf(tw, "%s\t%s\t%s\t%d\t%s\t%s\n", p.Name, p.Kind, redundancy(&p), p.MinSize, groups, usageColumns(st.PoolUsage[p.Name]))
 	}
 	if len(st.Outside) > 0 {
 		fmt.Fprintln(tw, "\nOUTSIDE\tREQUESTS\tFAILED\tTHROTTLED\tSENT\tRECEIVED")

@@ -47,7 +47,7 @@ func poolMigrateCommand() *cli.Command {
 	}
 }
 
-func migrate(c *cli.Context, req adminapi.MigrateRequest) (_ *poolmove.Report, err error) {
+func migrate(c *cli.Context, req adminapi.MigrateRequest) (*poolmove.Report, error) {
 	bar := newBar("moving")
 	defer bar.close()
 	progress := func(done, total int64) { bar.show("moving", done, total) }
@@ -62,16 +62,7 @@ func migrate(c *cli.Context, req adminapi.MigrateRequest) (_ *poolmove.Report, e
 			return last.Report, cmp.Or(err, last.Err())
 		}
 	}
-	opt, err := storeOptions(c)
-	if err != nil {
-		return nil, err
-	}
-	s, err := node.Open(c.Context, opt)
-	if err != nil {
-		return nil, err
-	}
-	defer func() { err = errors.Join(err, s.Close()) }()
-	return s.Migrate(c.Context, req, progress)
+	return withStore(c, func(s *node.Store) (*poolmove.Report, error) { return s.Migrate(c.Context, req, progress) })
 }
 
 func writeMigrated(w io.Writer, rep *poolmove.Report) error {

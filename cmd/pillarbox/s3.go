@@ -101,7 +101,8 @@ func parseGateway(c *cli.Context) (opt daemon.GatewayOptions, _ error) {
 		Conf: store.Conf, Stack: store.Stack, S3: o.S3, Metrics: common.Metrics, Log: common.Log,
 		Ready: func(addr string) {
 			common.Ready()
-			fmt.Fprintf(c.App.Writer, "Pillarbox serves S3 on %s. Press Ctrl-C to finish active requests and exit.\n", addr)
+			hint := when(isTerminal(c.App.Writer), " Press Ctrl-C to finish active requests and exit.")
+			fmt.Fprintf(c.App.Writer, "Pillarbox serves S3 on %s.%s\n", addr, hint)
 		},
 	}, err
 }

@@ -58,7 +58,6 @@ func coldCluster(t *testing.T, set mail, encrypted bool) int64 {
 	for _, osd := range osds {
 		check(t, osd.Stop())
 	}
-	t.Log(last, diskUse(t, dir), set.bytes())
 	return diskUse(t, dir)
 }
 

@@ -95,7 +95,7 @@ func (s *Store) awaitConversion(ctx context.Context, epoch uint64, progress func
 		progress(adminapi.ConvertProgress{Phase: adminapi.Waiting, Done: total - c.Left, Total: total})
 		switch {
 		case len(c.Down) > 0:
-			return fmt.Errorf("these OSDs are down, so their progress is unknown: %s: %w", strings.Join(c.Down, ", "), objstore.Unavailable)
+			return fmt.Errorf("%w: these OSDs are down, so their progress is unknown: %s; start them or mark them out", objstore.Unavailable, strings.Join(c.Down, ", "))
 		case c.Left == 0 && !c.Counting:
 			return nil
 		}
