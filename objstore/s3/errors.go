@@ -46,6 +46,7 @@ var codes = map[string]codeInfo{
 	"BucketAlreadyExists":                  {409, "The requested bucket name is not available."},
 	"BucketAlreadyOwnedByYou":              {409, "The bucket that you tried to create already exists, and you own it."},
 	"BucketNotEmpty":                       {409, "The bucket that you tried to delete is not empty."},
+	"ClientClosedRequest":                  {499, "The client closed the connection before the response was complete."},
 	"EntityTooLarge":                       {400, "Your proposed upload exceeds the maximum allowed object size."},
 	"EntityTooSmall":                       {400, "Your proposed upload is smaller than the minimum allowed object size."},
 	"ExpiredToken":                         {400, "The provided token has expired."},

@@ -122,6 +122,7 @@ type recorder struct {
 	http.ResponseWriter
 	status int
 	sent   int64
+	broken bool // a write to the client has failed
 }
 
 func (w *recorder) WriteHeader(status int) {
@@ -137,6 +138,7 @@ func (w *recorder) Write(p []byte) (int, error) {
 	}
 	n, err := w.ResponseWriter.Write(p)
 	w.sent += int64(n)
+	w.broken = w.broken || isConnectionError(err)
 	return n, err
 }
 
@@ -296,6 +298,10 @@ func (q *request) serve() (err error) {
 // answerError tells a failure, and returns its code.
 func (q *request) answerError(err error) string {
 	e := toError(err)
+	if q.hungUp(err) {
+		q.g.log.Debug("an S3 client closed its connection", "id", q.id, "method", q.r.Method, "bucket", q.bucket, "key", q.key, "err", err)
+		e = fail("ClientClosedRequest")
+	}
 	if e.Status >= 500 && e.Code != "NotImplemented" {
 		q.g.log.Error("an S3 request failed", "id", q.id, "method", q.r.Method, "bucket", q.bucket, "key", q.key, "err", err)
 	}
