@@ -113,6 +113,10 @@ test_deps() {
 	if [ -n "$fresh" ] && [ -d /run/systemd/system ]; then
 		systemctl disable --now dovecot.service dovecot.socket haproxy.service >/dev/null 2>&1 || true
 	fi
+	if ! have prometheus; then
+		apt_install prometheus
+		[ ! -d /run/systemd/system ] || systemctl disable --now prometheus.service >/dev/null 2>&1 || true
+	fi
 	unpack postfix exim4-base exim4-daemon-light \
 		courier-imap courier-base courier-authlib libcourier-unicode4 maildrop
 	for group in postdrop; do getent group $group >/dev/null || groupadd --system $group; done

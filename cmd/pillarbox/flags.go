@@ -27,7 +27,11 @@ func confFlag() cli.Flag {
 }
 
 func metricsFlag() cli.Flag {
-	return &cli.StringFlag{Name: "metrics", Usage: "serve Prometheus metrics over HTTP on `HOST:PORT` (loopback only)"}
+	return &cli.StringFlag{Name: "metrics", Usage: "serve Prometheus metrics on `HOST:PORT`"}
+}
+
+func metricsConfigFlag() cli.Flag {
+	return &cli.StringFlag{Name: "metrics-config", Usage: "with --metrics: use TLS and authentication as this Prometheus web configuration `FILE` says"}
 }
 
 func pprofFlag() cli.Flag {
@@ -99,8 +103,8 @@ func connect(c *cli.Context) (*stack.Stack, error) {
 
 // daemonOptions reads --metrics, --pprof and the log flags.
 func daemonOptions(c *cli.Context) (o daemon.Common, err error) {
-	o = daemon.Common{Metrics: c.String("metrics"), Pprof: c.String("pprof")}
-	if err := cmp.Or(metrics.CheckAddr("metrics", o.Metrics), metrics.CheckAddr("pprof", o.Pprof)); err != nil {
+	o = daemon.Common{Metrics: metrics.Endpoint{Addr: c.String("metrics"), Config: c.String("metrics-config")}, Pprof: c.String("pprof")}
+	if err := cmp.Or(o.Metrics.Check(), metrics.CheckProfileAddr(o.Pprof)); err != nil {
 		return o, err
 	}
 	log, err := newLog(c.App.ErrWriter, c.String("log-format"), c.Bool("debug"))

@@ -90,6 +90,7 @@ func monCommand() *cli.Command {
 			&cli.BoolFlag{Name: "alone", Usage: "force this monitor to form a quorum alone; use for one start, only if all other monitors are permanently lost"},
 			&cli.BoolFlag{Name: "restored", Usage: "fetch the newest cluster map from the OSDs; use for one start after restoring the directory from a backup"},
 			metricsFlag(),
+			metricsConfigFlag(),
 			pprofFlag(),
 		}, logFlags()...),
 		Subcommands: []*cli.Command{

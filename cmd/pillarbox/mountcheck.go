@@ -43,7 +43,7 @@ func parseMount(c *cli.Context, options []option, point string) (*upOptions, err
 	if err := datadir.RefuseNested(o.Data); err != nil && o.Data != "" && c.IsSet("settings") {
 		return nil, err
 	}
-	for _, check := range []func() error{o.checkS3, o.checkKeys, o.checkShipping, o.checkPacking, o.checkCache} {
+	for _, check := range []func() error{o.checkS3, o.checkKeys, o.checkShipping, o.checkPacking, o.checkCache, o.Metrics.Check} {
 		if err := check(); err != nil {
 			return nil, err
 		}

@@ -46,8 +46,9 @@ func mountOptions(logFile cli.Flag) []option {
 			},
 		},
 	}, s3Options(), shipOptions(), []option{
-		{flag: metricsFlag(), flagWins: true, set: func(o *upOptions, v string) error { o.Metrics = v; return metrics.CheckAddr("metrics", v) }},
-		{flag: pprofFlag(), flagWins: true, set: func(o *upOptions, v string) error { o.Pprof = v; return metrics.CheckAddr("pprof", v) }},
+		{flag: metricsFlag(), flagWins: true, set: func(o *upOptions, v string) error { o.Metrics.Addr = v; return metrics.CheckAddr(v) }},
+		{flag: metricsConfigFlag(), flagWins: true, set: file(func(o *upOptions) *string { return &o.Metrics.Config })},
+		{flag: pprofFlag(), flagWins: true, set: func(o *upOptions, v string) error { o.Pprof = v; return metrics.CheckProfileAddr(v) }},
 		{flag: debugFlag(), set: boolean(func(o *upOptions) *bool { return &o.debug })},
 		{flag: logFormatFlag(), set: text(func(o *upOptions) *string { return &o.logFormat })},
 		{flag: logFile, set: file(func(o *upOptions) *string { return &o.logFile })},

@@ -14,9 +14,10 @@ func TestOptionsReachBackgroundProcess(t *testing.T) {
 		"data": "/other", "volume-depth": "3", "key-file": "/k2", "pool": "b=/b.json", "cache-dir": "/c2", "cache-size": "1GiB",
 		"cache-free": "2GiB", "cache-ahead": "0", "cache-memory": "64MiB", "s3": "off", "s3-domain": "s3.example.org", "s3-region": "eu",
 		"s3-access-log": "/log", "s3-tls-cert": "/cert2", "s3-tls-key": "/key2", "s3-lifecycle-day": "1s", "durability": "remote",
-		"backlog": "1GiB", "ship": "a", "pack-after": "1h", "retention": "7d", "metrics": "127.0.0.1:1", "pprof": "127.0.0.1:2", "log-format": "json", "log-file": "/l",
+		"backlog": "1GiB", "ship": "a", "pack-after": "1h", "retention": "7d", "metrics": "127.0.0.1:1", "metrics-config": "/web.yml",
+		"pprof": "127.0.0.1:2", "log-format": "json", "log-file": "/l",
 	}
-	base := strings.Fields("--key-file /k --pool a=/a.json --encrypt=false --cache-dir /c --s3-tls-cert /cert --s3-tls-key /key")
+	base := strings.Fields("--key-file /k --pool a=/a.json --encrypt=false --cache-dir /c --s3-tls-cert /cert --s3-tls-key /key --metrics 127.0.0.1:3")
 	parse := func(args ...string) (*upOptions, []string) {
 		t.Helper()
 		o, err := parsed(args...)
@@ -32,6 +33,10 @@ func TestOptionsReachBackgroundProcess(t *testing.T) {
 		name := p.key()
 		if name == "conf" || name == "timeout" { // for clusters; see TestMountOptions
 			continue
+		}
+		base := base
+		if name == "metrics" { // as a flag, it wins over -o
+			base = base[: len(base)-2 : len(base)-2]
 		}
 		item := strings.TrimSuffix(name+"="+values[name], "=")
 		want, child := parse(append(base, "-o", strings.ReplaceAll(name, "-", "_")+item[len(name):])...)
@@ -49,7 +54,7 @@ func TestOptionsReachBackgroundProcess(t *testing.T) {
 
 func TestOptionPrecedence(t *testing.T) {
 	o, err := parsed("--metrics", "127.0.0.1:1", "--s3-region", "flag", "-o", "metrics=127.0.0.1:2,s3-region=list")
-	if err != nil || o.Metrics != "127.0.0.1:1" || o.S3.Region != "list" {
+	if err != nil || o.Metrics.Addr != "127.0.0.1:1" || o.S3.Region != "list" {
 		t.Errorf("%+v, %v", o, err)
 	}
 }

@@ -39,7 +39,7 @@ func s3Command() *cli.Command {
 	}
 	return &cli.Command{
 		Name: "s3", Usage: "run a cluster's S3 gateway in the foreground, or manage S3 users",
-		Flags: append([]cli.Flag{confFlag(), metricsFlag(), keyFileFlag(), poolFlag(), &cli.StringFlag{Name: "addr", Value: s3Addr, Usage: "`HOST:PORT` to serve on"}}, append(flagsOf(s3Options()), logFlags()...)...),
+		Flags: append([]cli.Flag{confFlag(), metricsFlag(), metricsConfigFlag(), keyFileFlag(), poolFlag(), &cli.StringFlag{Name: "addr", Value: s3Addr, Usage: "`HOST:PORT` to serve on"}}, append(flagsOf(s3Options()), logFlags()...)...),
 		Action: func(c *cli.Context) error {
 			if _, err := operands(c); err != nil {
 				return err

@@ -68,7 +68,7 @@ options = "ro,s3_region=file,s3-domain=file.example"
 			o, err := parseUp(c, allMountOptions())
 			if err == nil {
 				got = fmt.Sprintf("%s data=%s conf=%s pools=%v %s dirsync=%v ro=%v %s %v", o.Point, o.Data, o.Conf,
-					slices.Sorted(maps.Keys(o.Stack.Pools)), o.Metrics, o.Stack.DirSync, o.ReadOnly, o.S3.Region, o.S3.Domains)
+					slices.Sorted(maps.Keys(o.Stack.Pools)), o.Metrics.Addr, o.Stack.DirSync, o.ReadOnly, o.S3.Region, o.S3.Domains)
 			}
 			return err
 		})

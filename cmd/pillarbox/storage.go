@@ -27,6 +27,7 @@ func osdCommand() *cli.Command {
 			&cli.IntSliceFlag{Name: "lost", Usage: "force placement groups that lost quorum to continue without these OSD `IDS`. May lose acknowledged writes. Remove the OSDs with 'osd rm' first"},
 			&cli.BoolFlag{Name: "restored", Usage: "accept a directory restored from a backup; use for one start, only if no newer copy exists. May lose acknowledged writes"},
 			metricsFlag(),
+			metricsConfigFlag(),
 			pprofFlag(),
 		}, logFlags()...),
 		Subcommands: osdAdminCommands(),

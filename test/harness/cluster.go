@@ -18,6 +18,7 @@ type Cluster struct {
 
 	t      *testing.T
 	osdDir string
+	flags  func() []string
 }
 
 // StartCluster starts a cluster that ends with the test, and waits until it is healthy.
@@ -29,10 +30,16 @@ func StartCluster(t *testing.T) *Cluster {
 // StartClusterIn is StartCluster with the OSDs' data below osdDir.
 func StartClusterIn(t *testing.T, osdDir string) *Cluster {
 	t.Helper()
+	return StartClusterWith(t, osdDir, func() []string { return nil })
+}
+
+// StartClusterWith is StartClusterIn with further flags. It calls flags once for each daemon.
+func StartClusterWith(t *testing.T, osdDir string, flags func() []string) *Cluster {
+	t.Helper()
 	dir, bin := t.TempDir(), Binary(t)
-	c := &Cluster{t: t, osdDir: osdDir, Conf: filepath.Join(dir, "admin")}
+	c := &Cluster{t: t, osdDir: osdDir, flags: flags, Conf: filepath.Join(dir, "admin")}
 	Run(t, "init", "--data", dir+"/mon", "--addr", FreePort(t), "--peer-addr", FreePort(t), "--conf", c.Conf)
-	c.Mon = Daemon(t, exec.Command(bin, "mon", "--data", dir+"/mon"))
+	c.Mon = Daemon(t, exec.Command(bin, append([]string{"mon", "--data", dir + "/mon"}, flags()...)...))
 	c.Mon.Await("the monitor answers", func() bool { health, _ := c.Status(); return health != "" })
 	for i := range c.OSDs {
 		c.OSDs[i] = c.StartOSD(i)
@@ -46,8 +53,9 @@ func StartClusterIn(t *testing.T, osdDir string) *Cluster {
 func (c *Cluster) StartOSD(id int) *Process {
 	t := c.t
 	t.Helper()
-	p := Daemon(t, exec.Command(Binary(t), "osd", "--data", fmt.Sprint(c.osdDir, "/osd", id), "--addr", FreePort(t),
-		"--host", fmt.Sprint("h", id), "--weight", "1", "--token", Run(t, "token", "create", "osd", "--conf", c.Conf)))
+	args := []string{"osd", "--data", fmt.Sprint(c.osdDir, "/osd", id), "--addr", FreePort(t),
+		"--host", fmt.Sprint("h", id), "--weight", "1", "--token", Run(t, "token", "create", "osd", "--conf", c.Conf)}
+	p := Daemon(t, exec.Command(Binary(t), append(args, c.flags()...)...))
 	p.Await(fmt.Sprintf("osd.%d joins", id), func() bool { st := c.status(); return id < len(st.OSDs) && st.OSDs[id].Up })
 	return p
 }

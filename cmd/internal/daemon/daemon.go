@@ -19,9 +19,10 @@ import (
 
 // Common are the options of every daemon.
 type Common struct {
-	Metrics, Pprof string // loopback addresses; "" for none
-	Log            *slog.Logger
-	Ready          func() // called when the daemon serves
+	Metrics metrics.Endpoint
+	Pprof   string // a loopback address; "" for none
+	Log     *slog.Logger
+	Ready   func() // called when the daemon serves
 }
 
 // UntilSignal calls run with a context that SIGINT and SIGTERM cancel, and serves

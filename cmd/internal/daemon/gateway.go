@@ -23,7 +23,7 @@ type GatewayOptions struct {
 	Conf    string
 	Stack   stack.Options
 	S3      gateway.Options
-	Metrics string
+	Metrics metrics.Endpoint
 	Log     *slog.Logger
 	Ready   func(addr string)
 }

@@ -1,8 +1,9 @@
-// Package metrics serves Prometheus metrics and Go profiles on loopback
-// addresses. docs/monitoring.md explains every metric.
+// Package metrics serves Prometheus metrics and Go profiles. docs/monitoring.md
+// explains every metric.
 package metrics
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -16,24 +17,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
 	"pillarbox/cmd/internal/version"
-	"pillarbox/objstore/fault"
 )
-
-// CheckAddr refuses an address that other hosts could reach, because the
-// endpoints have neither TLS nor authentication. It accepts "".
-func CheckAddr(flag, addr string) error {
-	if addr == "" {
-		return nil
-	}
-	host, _, err := net.SplitHostPort(addr)
-	if err != nil {
-		return fault.Usage.Errorf("--%s %q: must be HOST:PORT", flag, addr)
-	}
-	if ip := net.ParseIP(host); host != "localhost" && (ip == nil || !ip.IsLoopback()) {
-		return fault.Usage.Errorf("--%s %q: must be a loopback address; use a TLS proxy for remote access", flag, addr)
-	}
-	return nil
-}
 
 // Server is an HTTP endpoint. A nil Server serves nothing and may be closed.
 type Server struct {
@@ -41,10 +25,16 @@ type Server struct {
 	served chan error
 }
 
-// Serve serves /metrics. It returns nil if addr is empty.
-func Serve(addr string, log *slog.Logger, parts ...prometheus.Collector) (*Server, error) {
-	if err := CheckAddr("metrics", addr); err != nil || addr == "" {
+// Serve serves /metrics. It returns nil if the endpoint has no address.
+func Serve(at Endpoint, log *slog.Logger, parts ...prometheus.Collector) (*Server, error) {
+	if at.Addr == "" {
+		return nil, nil
+	}
+	if err := cmp.Or(CheckAddr(at.Addr), at.checkConfig()); err != nil {
 		return nil, err
+	}
+	if host, _, _ := net.SplitHostPort(at.Addr); at.Config == "" && !isLoopback(host) {
+		log.Warn("other hosts can read the metrics without TLS or authentication; see --metrics-config", "addr", at.Addr)
 	}
 	reg := prometheus.NewRegistry()
 	info := prometheus.NewGauge(prometheus.GaugeOpts{Name: "pillarbox_build_info", ConstLabels: prometheus.Labels{"version": version.String()}})
@@ -56,12 +46,12 @@ func Serve(addr string, log *slog.Logger, parts ...prometheus.Collector) (*Serve
 	}
 	mux := http.NewServeMux()
 	mux.Handle("GET /metrics", promhttp.HandlerFor(reg, promhttp.HandlerOpts{ErrorLog: slog.NewLogLogger(log.Handler(), slog.LevelWarn)}))
-	return listen("metrics", addr, mux, log)
+	return listen("metrics", at, mux, log)
 }
 
 // ServeProfiles serves /debug/pprof. It returns nil if addr is empty.
 func ServeProfiles(addr string, log *slog.Logger) (*Server, error) {
-	if err := CheckAddr("pprof", addr); err != nil || addr == "" {
+	if err := CheckProfileAddr(addr); err != nil || addr == "" {
 		return nil, err
 	}
 	mux := http.NewServeMux()
@@ -71,16 +61,19 @@ func ServeProfiles(addr string, log *slog.Logger) (*Server, error) {
 	mux.HandleFunc("GET /debug/pprof/symbol", pprof.Symbol)
 	mux.HandleFunc("POST /debug/pprof/symbol", pprof.Symbol)
 	mux.HandleFunc("GET /debug/pprof/trace", pprof.Trace)
-	return listen("profiles of this process", addr, mux, log)
+	return listen("profiles of this process", Endpoint{Addr: addr}, mux, log)
 }
 
-func listen(what, addr string, h http.Handler, log *slog.Logger) (*Server, error) {
-	l, err := net.Listen("tcp", addr)
+func listen(what string, at Endpoint, h http.Handler, log *slog.Logger) (*Server, error) {
+	l, err := net.Listen("tcp", at.Addr)
 	if err != nil {
 		return nil, fmt.Errorf("serve %s: %w", what, err)
 	}
-	s := &Server{&http.Server{Handler: h, ReadHeaderTimeout: 10 * time.Second, IdleTimeout: time.Minute}, make(chan error, 1)}
-	go func() { s.served <- s.http.Serve(l) }()
+	s := &Server{served: make(chan error, 1), http: &http.Server{
+		Handler: h, ReadHeaderTimeout: 10 * time.Second, IdleTimeout: time.Minute,
+		ErrorLog: slog.NewLogLogger(log.Handler(), slog.LevelDebug), // any host can cause a failed handshake
+	}}
+	go func() { s.served <- at.serve(s.http, l, log) }()
 	log.Info("serving "+what, "addr", l.Addr().String())
 	return s, nil
 }

@@ -90,7 +90,17 @@ func (m *mount) takeOver(ctx context.Context, signals <-chan os.Signal) error {
 	if err := m.reopen(ctx, h, signals); err != nil {
 		return err
 	}
-	requests, err := m.attach(ctx, h)
+	var requests [][]byte
+	var unapplied error
+	if err = m.attach(ctx, h); err == nil {
+		// A reload can fall back to the old settings. After a crash or such a fallback, mail comes first.
+		if unapplied = m.startOptional(ctx); m.link.Standby {
+			err = unapplied
+		}
+	}
+	if err == nil {
+		requests, err = m.link.Ready(m.link.Connection)
+	}
 	if err != nil {
 		closed := m.closeServers()
 		_, suspended := m.Suspend() // Close would purge the unlinked files that are open
@@ -103,7 +113,7 @@ func (m *mount) takeOver(ctx context.Context, signals <-chan os.Signal) error {
 	if err := m.fuse.Resume(requests...); err != nil {
 		return fmt.Errorf("%w: %w", supervisor.ErrRestart, err)
 	}
-	_ = m.link.Serving(m.enableEncryption(ctx)) // fails only if the supervisor has died
+	_ = m.link.Serving(errors.Join(unapplied, m.enableEncryption(ctx))) // fails only if the supervisor has died
 	return nil
 }
 
@@ -163,15 +173,12 @@ func (m *mount) reopen(ctx context.Context, h handover, signals <-chan os.Signal
 	return err
 }
 
-// attach returns when the mount may resume, with the requests to execute first.
-func (m *mount) attach(ctx context.Context, h handover) (requests [][]byte, err error) {
+// attach connects the store to the kernel's mount, and starts the admin API.
+func (m *mount) attach(ctx context.Context, h handover) (err error) {
 	m.tune()
 	if m.fuse, err = fusefs.Attach(m.opt.Point, m.FS, m.fuseOptions(ctx), m.link.Connection, h.Mount); err != nil {
-		return nil, err
+		return err
 	}
 	m.Client.CountUncommitted(m.fuse.CountUncommitted)
-	if err := m.startServers(ctx); err != nil {
-		return nil, err
-	}
-	return m.link.Ready(m.link.Connection)
+	return m.startAdmin(ctx)
 }

@@ -8,6 +8,7 @@ import (
 
 	"pillarbox/cmd/internal/datadir"
 	"pillarbox/cmd/internal/gateway"
+	"pillarbox/cmd/internal/metrics"
 	"pillarbox/cmd/internal/mountpoint"
 	"pillarbox/cmd/internal/supervisor"
 	"pillarbox/objstore"
@@ -27,8 +28,9 @@ type MountOptions struct {
 	S3         gateway.Options // of a single-node store; an empty Addr turns it off
 	S3Required bool            // fail if its port is in use
 
-	Metrics, Pprof string   // loopback addresses; "" for none
-	Helper         []string // the command that runs fusefs.Helper
+	Metrics metrics.Endpoint
+	Pprof   string   // a loopback address; "" for none
+	Helper  []string // the command that runs fusefs.Helper
 
 	Timeout time.Duration // calls fail after this time without a worker; 0 for 30 s
 

@@ -168,26 +168,32 @@ func onSignal(signals <-chan os.Signal, fn func(os.Signal)) (stop func()) {
 	return func() { close(stopped); <-done }
 }
 
-// startServers starts the admin API, the S3 gateway, metrics and profiles.
+// startServers starts the admin API and the optional servers.
 func (m *mount) startServers(ctx context.Context) error {
+	if err := m.startAdmin(ctx); err != nil {
+		return err
+	}
+	return m.startOptional(ctx)
+}
+
+func (m *mount) startAdmin(ctx context.Context) error {
 	admin := m.adminServer()
 	m.servers = append(m.servers, admin)
-	if err := admin.Listen(ctx, m.home); err != nil {
-		return err
-	}
+	return admin.Listen(ctx, m.home)
+}
+
+// startOptional starts as many as it can of the servers that mail does not depend on: the
+// S3 gateway, metrics and profiles.
+func (m *mount) startOptional(ctx context.Context) error {
 	collectors := []prometheus.Collector{metrics.Collector{Gather: m.gather, Log: m.log}, m.Pools}
-	if g, err := m.serveS3(ctx); err != nil {
-		return err
-	} else if g != nil {
+	g, s3Err := m.serveS3(ctx)
+	if g != nil {
 		m.servers, collectors = append(m.servers, g), append(collectors, g.Metrics())
 	}
-	exporter, err := metrics.Serve(m.opt.Metrics, m.log, collectors...)
-	if err != nil {
-		return err
-	}
-	profiles, err := metrics.ServeProfiles(m.opt.Pprof, m.log)
+	exporter, metricsErr := metrics.Serve(m.opt.Metrics, m.log, collectors...)
+	profiles, profilesErr := metrics.ServeProfiles(m.opt.Pprof, m.log)
 	m.servers = append(m.servers, exporter, profiles)
-	return err
+	return errors.Join(s3Err, metricsErr, profilesErr)
 }
 
 func (m *mount) closeServers() (err error) {

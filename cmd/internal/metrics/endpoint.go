@@ -1,0 +1,75 @@
+package metrics
+
+import (
+	"errors"
+	"log/slog"
+	"net"
+	"net/http"
+	"regexp"
+
+	"github.com/prometheus/exporter-toolkit/web"
+
+	"pillarbox/objstore/fault"
+)
+
+// Endpoint says where and how metrics are served.
+type Endpoint struct {
+	Addr   string // HOST:PORT; "" for none
+	Config string // a Prometheus web configuration file; "" for plain HTTP
+}
+
+// CheckAddr validates the value of --metrics. The host is required, so that the
+// metrics never reach other machines by omission.
+func CheckAddr(addr string) error {
+	if host, _, err := net.SplitHostPort(addr); addr != "" && (err != nil || host == "") {
+		return fault.Usage.Errorf("--metrics %q: must be HOST:PORT, such as 127.0.0.1:9310, or 0.0.0.0:9310 for all interfaces", addr)
+	}
+	return nil
+}
+
+// CheckProfileAddr validates the value of --pprof.
+func CheckProfileAddr(addr string) error {
+	switch host, _, err := net.SplitHostPort(addr); {
+	case addr == "":
+		return nil
+	case err != nil:
+		return fault.Usage.Errorf("--pprof %q: must be HOST:PORT", addr)
+	case !isLoopback(host):
+		return fault.Usage.Errorf("--pprof %q: must be a loopback address, because profiles expose the internals of the process", addr)
+	}
+	return nil
+}
+
+func isLoopback(host string) bool { return host == "localhost" || net.ParseIP(host).IsLoopback() }
+
+// Check validates the options without reading the file. A damaged file must not stop
+// a mount from restarting after a crash, so only Serve reads it.
+func (e Endpoint) Check() error {
+	if e.Addr == "" && e.Config != "" {
+		return fault.Usage.Errorf("--metrics-config needs --metrics")
+	}
+	return CheckAddr(e.Addr)
+}
+
+// quotedValue matches the excerpt in a YAML error, which may be part of a password.
+var quotedValue = regexp.MustCompile("(?s) `.*?` into")
+
+func (e Endpoint) checkConfig() error {
+	if err := web.Validate(e.Config); err != nil {
+		return fault.Usage.Errorf("--metrics-config %q: %s", e.Config, quotedValue.ReplaceAllString(err.Error(), " into"))
+	}
+	return nil
+}
+
+// serve runs a server on l until the server is closed.
+func (e Endpoint) serve(server *http.Server, l net.Listener, log *slog.Logger) error {
+	if e.Config == "" {
+		return server.Serve(l)
+	}
+	err := web.Serve(l, server, &web.FlagConfig{WebConfigFile: &e.Config}, log)
+	if !errors.Is(err, http.ErrServerClosed) { // the file has changed since it was checked
+		log.Error("cannot serve metrics", "err", err)
+		_ = l.Close() // the server may have closed it
+	}
+	return err
+}
