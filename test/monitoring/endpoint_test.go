@@ -95,7 +95,11 @@ func TestProtectedEndpoint(t *testing.T) {
 
 	check(t, os.WriteFile(web.path, []byte("basic_auth_users: ["), 0o600))
 	want("a damaged file", 0, url, "")
-	check(t, unix.Kill(n.Process().WorkerPid(), unix.SIGKILL))
+	worker := n.Process().WorkerPid()
+	if out, err := exec.CommandContext(t.Context(), harness.Binary(t), "reload", n.Mount).CombinedOutput(); err == nil || n.Process().WorkerPid() != worker {
+		t.Errorf("a reload must reject the file and keep the worker: %s", out)
+	}
+	check(t, unix.Kill(worker, unix.SIGKILL))
 	harness.Eventually(t, "the mount serves mail after a crash, despite the damaged file", func() bool {
 		return strings.Contains(n.Log(), "serves without one of its settings") && os.MkdirAll(n.Mount+"/example.org", 0o700) == nil
 	})

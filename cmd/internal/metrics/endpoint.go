@@ -43,7 +43,7 @@ func CheckProfileAddr(addr string) error {
 func isLoopback(host string) bool { return host == "localhost" || net.ParseIP(host).IsLoopback() }
 
 // Check validates the options without reading the file. A damaged file must not stop
-// a mount from restarting after a crash, so only Serve reads it.
+// a mount from restarting after a crash.
 func (e Endpoint) Check() error {
 	if e.Addr == "" && e.Config != "" {
 		return fault.Usage.Errorf("--metrics-config needs --metrics")
@@ -54,9 +54,10 @@ func (e Endpoint) Check() error {
 // quotedValue matches the excerpt in a YAML error, which may be part of a password.
 var quotedValue = regexp.MustCompile("(?s) `.*?` into")
 
-func (e Endpoint) checkConfig() error {
+// CheckConfig reads the file and the certificate that it names.
+func (e Endpoint) CheckConfig() error {
 	if err := web.Validate(e.Config); err != nil {
-		return fault.Usage.Errorf("--metrics-config %q: %s", e.Config, quotedValue.ReplaceAllString(err.Error(), " into"))
+		return fault.Usage.Errorf("--metrics-config %q: %s; expected a Prometheus web configuration in YAML (UTF-8, no tabs)", e.Config, quotedValue.ReplaceAllString(err.Error(), " into"))
 	}
 	return nil
 }
@@ -66,6 +67,7 @@ func (e Endpoint) serve(server *http.Server, l net.Listener, log *slog.Logger) e
 	if e.Config == "" {
 		return server.Serve(l)
 	}
+	log = log.With("file", e.Config)
 	err := web.Serve(l, server, &web.FlagConfig{WebConfigFile: &e.Config}, log)
 	if !errors.Is(err, http.ErrServerClosed) { // the file has changed since it was checked
 		log.Error("cannot serve metrics", "err", err)

@@ -30,7 +30,7 @@ func Serve(at Endpoint, log *slog.Logger, parts ...prometheus.Collector) (*Serve
 	if at.Addr == "" {
 		return nil, nil
 	}
-	if err := cmp.Or(CheckAddr(at.Addr), at.checkConfig()); err != nil {
+	if err := cmp.Or(CheckAddr(at.Addr), at.CheckConfig()); err != nil {
 		return nil, err
 	}
 	if host, _, _ := net.SplitHostPort(at.Addr); at.Config == "" && !isLoopback(host) {

@@ -136,6 +136,9 @@ func (m *mount) preflight(ctx context.Context) error {
 	if err := m.link.Connection.Check(m.fuseOptions(ctx)); err != nil || !m.link.Standby {
 		return err
 	}
+	if err := m.opt.Metrics.CheckConfig(); err != nil {
+		return err
+	}
 	if m.opt.Data != "" {
 		if m.opt.Stack.KeyFile == "" {
 			return nil
