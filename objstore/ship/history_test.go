@@ -75,6 +75,7 @@ func (l *timeline) steps(n int) (at time.Time) {
 		l.states[at] = maps.Clone(l.src.state)
 		time.Sleep(10 * time.Second)
 	}
+	synctest.Wait() // the shipper wakes at the same instant, and may delete what the caller reads
 	return at
 }
 
