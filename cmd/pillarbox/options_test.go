@@ -67,7 +67,7 @@ func TestPathOptionsBecomeAbsolute(t *testing.T) {
 			got = append(got, p.key()+":"+value)
 		}
 	}
-	want := "data:/a=b conf:/a=b key-file:/a=b pool:a=/b cache-dir:/a=b s3-access-log:/a=b s3-tls-cert:/a=b s3-tls-key:/a=b"
+	want := "data:/a=b conf:/a=b key-file:/a=b pool:a=/b cache-dir:/a=b s3-access-log:/a=b s3-tls-cert:/a=b s3-tls-key:/a=b metrics-config:/a=b"
 	if strings.Join(got, " ") != want {
 		t.Errorf("got %s, want %s", got, want)
 	}
