@@ -35,6 +35,10 @@ type Options struct {
 	ReadOnly   bool            // refuse changes through the mount; what others change shows
 	Log        *slog.Logger    // slog.Default()
 	Base       context.Context // values for requests; context.Background(). Its cancellation is ignored: Unmount ends the mount
+
+	// ServeOnly promises that this process never opens a file in the mount. Mount then makes
+	// no request to it either: a process that is killed while it waits for its own response never exits.
+	ServeOnly bool
 }
 
 func (o Options) withDefaults() Options {
@@ -117,8 +121,10 @@ func Mount(mountpoint string, fs *cachefs.FS, o Options) (*Mounted, error) {
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("mount %s: %w", point, err), unix.Unmount(point, unix.MNT_FORCE|unix.MNT_DETACH), c.Close())
 	}
-	if err := disablePoll(point); err != nil {
-		return nil, errors.Join(fmt.Errorf("mount %s: %w", point, err), m.UnmountLazily())
+	if !o.ServeOnly {
+		if err := disablePoll(point); err != nil {
+			return nil, errors.Join(fmt.Errorf("mount %s: %w", point, err), m.UnmountLazily())
+		}
 	}
 	if err := setReadAhead(c.Dev, o.ReadAhead); err != nil {
 		o.Log.Warn("cannot set the kernel's read-ahead", "mountpoint", point, "err", err)

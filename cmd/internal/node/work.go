@@ -119,7 +119,7 @@ func (m *mount) fuseOptions(ctx context.Context) fusefs.Options {
 	o := m.opt
 	return fusefs.Options{
 		Helper: o.Helper, Source: mountpoint.SourcePrefix + m.home.Path, Shared: o.Data == "",
-		Suid: o.Suid, Dev: o.Dev, NoExec: o.NoExec, ReadOnly: o.ReadOnly, Log: m.log, Base: ctx,
+		Suid: o.Suid, Dev: o.Dev, NoExec: o.NoExec, ReadOnly: o.ReadOnly, Log: m.log, Base: ctx, ServeOnly: true,
 	}
 }
 
