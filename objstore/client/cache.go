@@ -66,6 +66,8 @@ type cachedVolume struct {
 	lists    map[objstore.Ino]listing
 	sets     map[objstore.Ino]*nameSet
 
+	prefetched map[objstore.Ino]struct{} // directories; see prefetch
+
 	lastUse     uint64 // in cache.uses
 	usedAt      time.Time
 	trimmedSize int64 // size after the last retain
@@ -458,7 +460,7 @@ func (c *cache) touched(vc *cachedVolume, events []objstore.Event, index uint64,
 		switch {
 		case known:
 			c.forgetAttr(vc, e.Ino, index) // a name less, or replaced
-		case index == 0 && !absent && !whole:
+		case index == 0 && !absent && !whole && !vc.sets[dir].lacks(name):
 			clear(vc.attrs) // any of them may have been replaced; where the index is told, that is, too
 		}
 		delete(vc.names, k)

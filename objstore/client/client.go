@@ -199,7 +199,14 @@ func (c *Client) lookup(ctx context.Context, dir objstore.Ino, name string) (obj
 	if objstore.Peeks(ctx) {
 		return c.lookupThere(ctx, dir, name)
 	}
-	if e, absent, ok := c.cache.lookup(dir, name); ok {
+	e, absent, ok := c.cache.lookup(dir, name)
+	if !ok && c.cache.startPrefetch(dir) {
+		if err := c.prefetch(ctx, dir); err != nil {
+			return objstore.DirEntry{}, err
+		}
+		e, absent, ok = c.cache.lookup(dir, name)
+	}
+	if ok {
 		if absent {
 			return e, fmt.Errorf("%q in directory %v: %w", name, dir, objstore.NotFound)
 		}
@@ -272,11 +279,16 @@ func (c *Client) ReadDir(ctx context.Context, dir objstore.Ino, after uint64, ma
 			return list, nil
 		}
 	}
+	list, err := c.readDirThere(ctx, dir, after, c.cache.asking(c.under(c.pg(dir)), max), attrs)
+	return list[:min(max, len(list))], err
+}
+
+// readDirThere asks the leader for n entries of a directory, and caches them.
+func (c *Client) readDirThere(ctx context.Context, dir objstore.Ino, after uint64, n int, attrs bool) ([]objstore.DirEntry, error) {
 	q, err := c.question(ctx, dir)
 	if err != nil {
 		return nil, err
 	}
-	n := c.cache.asking(c.under(c.pg(dir)), max)
 	list, err := askVolume(ctx, c, dir.Volume(), func(ctx context.Context, osd OSD, pg uint32) ([]objstore.DirEntry, error) {
 		list, _, err := osd.ReadDir(ctx, pg, dir, after, n, attrs)
 		return list, err
@@ -284,7 +296,7 @@ func (c *Client) ReadDir(ctx context.Context, dir objstore.Ino, after uint64, ma
 	if err == nil {
 		c.cache.listed(q, c.under(c.pg(dir)), dir, listing{after, list, len(list) < n})
 	}
-	return list[:min(max, len(list))], err
+	return list, err
 }
 
 // Readlink implements objstore.Store.

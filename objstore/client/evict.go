@@ -99,7 +99,7 @@ func (c *cache) retain(vc *cachedVolume, names map[nameKey]objstore.DirEntry) {
 	}
 	vc.names, vc.attrs = names, attrs
 	vc.absent, vc.spans, vc.whole = map[nameKey]struct{}{}, map[objstore.Ino]span{}, map[objstore.Ino]struct{}{}
-	vc.lists, vc.sets = nil, nil
+	vc.lists, vc.sets, vc.prefetched = nil, nil, nil
 	c.grow(vc, size+attrCost*len(attrs)-int(vc.size))
 	vc.trimmedSize = vc.size
 }

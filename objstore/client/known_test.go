@@ -1,0 +1,25 @@
+package client
+
+import (
+	"testing"
+
+	"pillarbox/objstore"
+)
+
+// A new name replaces no file, so the attributes of other files stay cached. Without them,
+// the following changes could not be executed locally.
+func TestLocalCreateKeepsAttributes(t *testing.T) {
+	const vol = 7
+	c, from := newCache(1 << 20)
+	dir, index := objstore.VolumeRoot(vol), objstore.MakeIno(vol, 2)
+	c.gotAttr(c.ask(vol), from, objstore.Attr{Ino: dir, Mode: objstore.ModeDir | 0o700, Nlink: 2})
+	c.gotAttr(c.ask(vol), from, objstore.Attr{Ino: index, Mode: objstore.ModeRegular, Nlink: 1})
+	c.vols[vol].sets = map[objstore.Ino]*nameSet{dir: {listed: true, index: 1, names: map[string]nameState{"index": {there: true, index: 1}}}}
+
+	if _, err := c.foresee(from, 3, objstore.Create{Parent: dir, Name: "message", Mode: objstore.ModeRegular}, 1); err != nil {
+		t.Fatal(err)
+	}
+	if _, cached := c.attr(index); !cached {
+		t.Error("creating a file dropped the attributes of another file")
+	}
+}
