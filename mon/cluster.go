@@ -43,6 +43,8 @@ type Report struct {
 	MapFormat int    `json:"map_format,omitempty"` // the newest that it reads; 0 from the first release
 	Run       string `json:"run,omitempty"`        // OSDInfo.Run of the process that reports
 
+	Revocation bool `json:"revocation,omitempty"` // it enforces Map.Revoked
+
 	Scrub          *ScrubReport `json:"scrub,omitempty"`           // nil from OSDs of earlier releases
 	ReceivingBytes uint64       `json:"receiving_bytes,omitempty"` // of small bodies that the Receiving replicas are known to lack
 	MissingBytes   uint64       `json:"missing_bytes,omitempty"`   // of the Missing chunks
@@ -153,11 +155,14 @@ func (m *Monitor) Join(ctx context.Context, r JoinRequest) (*Joined, error) {
 		}
 		j.Identity.Name = "osd." + strconv.Itoa(j.OSD)
 	}
-	if j.Cert, j.CA, err = m.sign(ctx, r.Request, j.Identity); err != nil {
+	if j.Map, err = m.Map(ctx); err != nil {
 		return nil, err
 	}
-	j.Map, err = m.Map(ctx)
-	return j, err
+	if j.Cert, j.CA, err = m.sign(ctx, r.Request, j.Identity, j.Map.Epoch); err != nil {
+		return nil, err
+	}
+	m.auditJoin(ctx, j.Identity, r.TokenHash)
+	return j, nil
 }
 
 // checkOSD refuses what an OSD may not say of itself.

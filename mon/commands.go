@@ -23,14 +23,21 @@ type Changed struct {
 // answer is encoded as JSON for the admin's program. Doing a command again
 // changes nothing. Invalid: no such command, or not so. NotPermitted: it could
 // lose data, and option force is not set.
-func (m *Monitor) Command(ctx context.Context, words []string, options map[string]string) (any, error) {
-	for _, c := range commands {
+func (m *Monitor) Command(ctx context.Context, words []string, options map[string]string) (answer any, err error) {
+	for i, c := range slices.Concat(unaudited, commands) {
 		n := len(c.words)
 		if len(words) >= n && slices.Equal(words[:n], c.words) {
 			if got := len(words) - n; got < c.min || c.max >= 0 && got > c.max {
 				return nil, fmt.Errorf("%s: %d arguments: %w", strings.Join(c.words, " "), got, objstore.Invalid)
 			}
-			return c.do(m, ctx, words[n:], options)
+			if i < len(unaudited) {
+				return c.do(m, ctx, words[n:], options)
+			}
+			err = m.audited(ctx, auditedText(words, options), func() (err error) {
+				answer, err = c.do(m, ctx, words[n:], options)
+				return err
+			})
+			return answer, err
 		}
 	}
 	return nil, fmt.Errorf("no command %q: %w", strings.Join(words, " "), objstore.Invalid)
@@ -45,14 +52,36 @@ type command struct {
 	do       func(m *Monitor, ctx context.Context, args []string, options map[string]string) (any, error)
 }
 
-var commands = []command{
+// typed adapts a command whose response has a type.
+func typed[T any](do func(*Monitor, context.Context, []string, map[string]string) (T, error)) func(*Monitor, context.Context, []string, map[string]string) (any, error) {
+	return func(m *Monitor, ctx context.Context, args []string, options map[string]string) (any, error) {
+		return do(m, ctx, args, options)
+	}
+}
+
+// unaudited are the commands that only read, or that programs send by themselves.
+var unaudited = []command{
 	{[]string{"status"}, 0, 0, (*Monitor).cmdStatus},
 	{[]string{"map"}, 0, 0, func(m *Monitor, ctx context.Context, _ []string, _ map[string]string) (any, error) { return m.Map(ctx) }},
+	{[]string{"osd", "ok-to-stop"}, 1, -1, (*Monitor).cmdOKToStop},
+	{[]string{"balancer", "status"}, 0, 0, (*Monitor).cmdBalancerStatus},
+	{s3ListCommand, 0, 0, (*Monitor).cmdS3UserList},
+	{s3BindWords, 3, 3, (*Monitor).cmdS3Bind},
+	{S3KeysCommand, 0, 0, (*Monitor).cmdS3Keys},
+	{[]string{"auth", "ls"}, 0, 0, typed((*Monitor).cmdAuthList)},
+	{[]string{"token", "ls"}, 0, 0, typed((*Monitor).cmdTokenList)},
+	{[]string{"client", "ls"}, 0, 0, typed((*Monitor).cmdClientList)},
+	{auditListWords, 0, 1, typed((*Monitor).cmdAuditList)},
+	{auditAddWords, 2, 2, typed((*Monitor).cmdAuditAdd)},
+}
+
+var commands = []command{
+	{[]string{"auth", "revoke"}, 1, 1, typed((*Monitor).cmdAuthRevoke)},
+	{[]string{"token", "rm"}, 1, 1, typed((*Monitor).cmdTokenRemove)},
 	{[]string{"token", "create"}, 1, 2, (*Monitor).cmdToken},
 	{[]string{"osd", "in"}, 1, -1, onOSDs(func(o *objstore.OSDInfo) { o.In, o.AutoOut = true, false })},
 	{[]string{"osd", "out"}, 1, -1, onOSDs(func(o *objstore.OSDInfo) { o.In, o.AutoOut = false, false })},
 	{[]string{"osd", "down"}, 1, -1, onOSDs(markDown)},
-	{[]string{"osd", "ok-to-stop"}, 1, -1, (*Monitor).cmdOKToStop},
 	{[]string{"osd", "reweight"}, 2, 2, (*Monitor).cmdReweight},
 	{[]string{"osd", "crush", "reweight"}, 2, 2, (*Monitor).cmdCrushReweight},
 	{[]string{"osd", "crush", "move"}, 2, -1, (*Monitor).cmdMove},
@@ -65,7 +94,6 @@ var commands = []command{
 	{[]string{"mon", "rm"}, 1, 1, (*Monitor).cmdMonRemove},
 	{[]string{"set"}, 1, 1, flag(true)},
 	{[]string{"unset"}, 1, 1, flag(false)},
-	{[]string{"balancer", "status"}, 0, 0, (*Monitor).cmdBalancerStatus},
 	{[]string{"balancer", "on"}, 0, 0, switchBalancer(true)},
 	{[]string{"balancer", "off"}, 0, 0, switchBalancer(false)},
 	{[]string{"compression", "on"}, 0, 0, func(m *Monitor, ctx context.Context, _ []string, options map[string]string) (any, error) {
@@ -85,7 +113,6 @@ var commands = []command{
 	{[]string{"tier", "unset"}, 1, 1, (*Monitor).cmdTierUnset},
 	{EnableQuotasCommand, 0, 0, (*Monitor).cmdEnableQuotas},
 	{[]string{"s3", "user", "create"}, 1, 1, (*Monitor).cmdS3UserCreate},
-	{s3ListCommand, 0, 0, (*Monitor).cmdS3UserList},
 	{[]string{"s3", "user", "rm"}, 1, 1, (*Monitor).cmdS3UserRemove},
 	{[]string{"s3", "user", "suspend"}, 1, 1, suspendS3User(true)},
 	{[]string{"s3", "user", "enable"}, 1, 1, suspendS3User(false)},
@@ -93,8 +120,6 @@ var commands = []command{
 	{[]string{"s3", "key", "rm"}, 1, 1, (*Monitor).cmdS3KeyRemove},
 	{[]string{"s3", "quota", "set"}, 2, 2, (*Monitor).cmdS3Quota},
 	{[]string{"s3", "grant"}, 3, 3, (*Monitor).cmdS3Grant},
-	{s3BindWords, 3, 3, (*Monitor).cmdS3Bind},
-	{S3KeysCommand, 0, 0, (*Monitor).cmdS3Keys},
 }
 
 // osdArg reads osd.3 or 3.
@@ -121,6 +146,14 @@ func findOSD(cm *objstore.Map, arg string) (*objstore.OSDInfo, error) {
 // change updates the map and answers with its epoch. What would have writes stand
 // still needs option force.
 func (m *Monitor) change(ctx context.Context, options map[string]string, fn func(*objstore.Map) error) (any, error) {
+	done, err := m.changeMap(ctx, options, fn)
+	if err != nil {
+		return nil, err
+	}
+	return done, nil
+}
+
+func (m *Monitor) changeMap(ctx context.Context, options map[string]string, fn func(*objstore.Map) error) (Changed, error) {
 	same := false
 	cm, err := m.update(ctx, options[force] == "true", func(cm *objstore.Map) error {
 		was := cm.Clone()
@@ -134,7 +167,7 @@ func (m *Monitor) change(ctx context.Context, options map[string]string, fn func
 		return stopsWrites(was, cm)
 	})
 	if err != nil {
-		return nil, err
+		return Changed{}, err
 	}
 	done := Changed{Epoch: cm.Epoch}
 	if same {
@@ -279,26 +312,26 @@ func (m *Monitor) cmdRemove(ctx context.Context, args []string, options map[stri
 	if err != nil {
 		return nil, err
 	}
-	return m.change(ctx, options, func(cm *objstore.Map) error {
-		id, err := osdArg(args[0])
-		if err != nil {
-			return err
-		}
+	id, err := osdArg(args[0])
+	if err != nil {
+		return nil, err
+	}
+	return m.removeDaemon(ctx, "osd."+strconv.Itoa(id), options, func(cm *objstore.Map) (bool, error) {
 		o := cm.OSD(id)
 		switch {
 		case o == nil:
-			return nil
+			return false, nil
 		case o.Up:
-			return fmt.Errorf("osd.%d is up; stop it first: %w", id, objstore.NotPermitted)
+			return false, fmt.Errorf("osd.%d is up; stop it first: %w", id, objstore.NotPermitted)
 		case o.In && options[force] != "true":
-			return fmt.Errorf("osd.%d is in: run 'pillarbox osd out' and wait for recovery, or use --force: %w", id, objstore.NotPermitted)
+			return false, fmt.Errorf("osd.%d is in: run 'pillarbox osd out' and wait for recovery, or use --force: %w", id, objstore.NotPermitted)
 		case options[force] != "true":
 			if err := recovered(cm, reports); err != nil {
-				return fmt.Errorf("osd.%d may have the last copy of some data and cannot rejoin after removal: %w; wait until 'pillarbox health' shows recovery is complete, or use --force", id, err)
+				return false, fmt.Errorf("osd.%d may have the last copy of some data and cannot rejoin after removal: %w; wait until 'pillarbox health' shows recovery is complete, or use --force", id, err)
 			}
 		}
 		cm.OSDs = slices.DeleteFunc(cm.OSDs, func(o objstore.OSDInfo) bool { return o.ID == id })
-		return nil
+		return true, nil
 	})
 }
 
@@ -358,5 +391,5 @@ func (m *Monitor) cmdToken(ctx context.Context, args []string, options map[strin
 	if err != nil {
 		return nil, err
 	}
-	return map[string]string{"token": t.String(), "expires": time.Now().Add(ttl).UTC().Format(time.RFC3339)}, nil
+	return map[string]string{"token": t.String(), "id": t.Hash()[:tokenIDLength], "expires": time.Now().Add(ttl).UTC().Format(time.RFC3339)}, nil
 }

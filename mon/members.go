@@ -68,10 +68,12 @@ func (m *Monitor) cmdMonRemove(ctx context.Context, args []string, options map[s
 	if err != nil {
 		return nil, fmt.Errorf("list the monitors: %w", m.cause(err))
 	}
+	wasMember := false
 	for _, mem := range list.Members {
 		if mem.Name != name {
 			continue
 		}
+		wasMember = true
 		if len(list.Members) == 1 {
 			return nil, fmt.Errorf("%s is the only monitor: %w", name, objstore.NotPermitted)
 		}
@@ -80,9 +82,10 @@ func (m *Monitor) cmdMonRemove(ctx context.Context, args []string, options map[s
 			return nil, fmt.Errorf("remove monitor %s: %w", name, m.cause(err))
 		}
 	}
-	return m.change(ctx, options, func(cm *objstore.Map) error {
+	return m.removeDaemon(ctx, name, options, func(cm *objstore.Map) (bool, error) {
+		before := len(cm.Mons)
 		cm.Mons = slices.DeleteFunc(cm.Mons, func(o objstore.MonInfo) bool { return o.Name == name })
-		return nil
+		return wasMember || len(cm.Mons) < before, nil
 	})
 }
 
@@ -154,7 +157,7 @@ func (m *Monitor) present(ctx context.Context, info objstore.MonInfo, p *presenc
 		p.announced = true
 		m.log.Info("in the quorum", "name", info.Name)
 	}
-	say := strings.Join(append([]string{info.Addr, featureS3Index}, m.formatWords()...), " ")
+	say := strings.Join(append([]string{info.Addr, featureS3Index, featureRevocation}, m.formatWords()...), " ")
 	if why := m.unrenewed.Load(); why != nil && *why != "" {
 		say += "\n" + *why
 	}

@@ -44,12 +44,16 @@ type Monitor struct {
 	outage    outageTimer
 	mapAge    epochTimer
 	outdated  outdatedClients
+	contacts  contacts
 
 	reclaiming  gate
 	liveBytes   atomic.Int64 // of the database after the last compaction
 	defragAfter atomic.Int64 // Unix nanoseconds; set when defragmenting fails
 	changingS3  gate         // spares this monitor's changes of S3 users from conflicts
 	s3Budget    int64        // maxS3Bytes, except in tests
+	auditLimit  int64        // maxAuditEntries, except in tests
+
+	recordLeased atomic.Bool // recordLease exists
 
 	marking sync.Mutex
 	marked  bool // see markIndexed
@@ -81,10 +85,12 @@ func Open(ctx context.Context, opt Options) (*Monitor, error) {
 	m := &Monitor{log: log, etcd: e, client: v3client.New(e.Server), outAfter: opt.OutAfter, restored: opt.Restored, format: opt.Format, started: time.Now()}
 	m.run, m.cancel = context.WithCancelCause(context.WithoutCancel(ctx))
 	m.reclaiming, m.changingS3, m.s3Budget = make(gate, 1), make(gate, 1), maxS3Bytes
+	m.contacts.saving, m.auditLimit = make(gate, 1), maxAuditEntries
 	if err := m.bootstrap(ctx, opt); err != nil {
 		return nil, errors.Join(fmt.Errorf("open the monitor in %s: %w", opt.Dir, err), m.Close())
 	}
 	m.watches.Go(m.maintain)
+	m.watches.Go(m.keepContacts)
 	return m, nil
 }
 
@@ -104,7 +110,8 @@ func (m *Monitor) bootstrap(ctx context.Context, opt Options) error {
 	}
 	session := uint64(0)
 	if opt.Seed != nil {
-		fresh, session = opt.Seed.Map, opt.Seed.Session
+		fresh, session = opt.Seed.Map.Clone(), opt.Seed.Session
+		fresh.Revoked = nil // they concern another certificate authority
 		if err := fresh.Validate(); err != nil {
 			return err
 		}

@@ -2,6 +2,7 @@ package mon
 
 import (
 	"context"
+	"crypto/x509"
 	"encoding/json"
 	"fmt"
 	"slices"
@@ -120,7 +121,11 @@ func (m *Monitor) Issue(ctx context.Context, id pki.Identity) (*pki.Credentials,
 	if err != nil {
 		return nil, err
 	}
-	cert, ca, err := m.sign(ctx, request, id)
+	cm, err := m.Map(ctx)
+	if err != nil {
+		return nil, err
+	}
+	cert, ca, err := m.sign(ctx, request, id, cm.Epoch)
 	if err != nil {
 		return nil, err
 	}
@@ -129,18 +134,35 @@ func (m *Monitor) Issue(ctx context.Context, id pki.Identity) (*pki.Credentials,
 
 // Renew makes a certificate for who has one.
 func (m *Monitor) Renew(ctx context.Context, request []byte, id pki.Identity) ([]byte, error) {
-	cert, _, err := m.sign(ctx, request, id)
+	cert, _, err := m.sign(ctx, request, id, 0)
+	return cert, err
+}
+
+// RenewCertificate is Renew for the holder of a certificate, unless that is revoked.
+func (m *Monitor) RenewCertificate(ctx context.Context, request []byte, old *x509.Certificate) ([]byte, error) {
+	id, err := pki.Holder(old)
+	if err != nil {
+		return nil, err
+	}
+	cm, err := m.Map(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if err := pki.CheckRevoked(old, cm.Revoked); err != nil {
+		return nil, err
+	}
+	cert, _, err := m.sign(ctx, request, id, pki.JoinEpoch(old))
 	return cert, err
 }
 
 // sign makes a certificate; a monitor's shows the authority with it, for those
 // who know only its fingerprint.
-func (m *Monitor) sign(ctx context.Context, request []byte, id pki.Identity) (cert, caCert []byte, err error) {
+func (m *Monitor) sign(ctx context.Context, request []byte, id pki.Identity, joined uint64) (cert, caCert []byte, err error) {
 	ca, err := m.CA(ctx)
 	if err != nil {
 		return nil, nil, err
 	}
-	if cert, err = ca.Sign(request, id); err != nil {
+	if cert, err = ca.SignJoined(request, id, joined); err != nil {
 		return nil, nil, fmt.Errorf("%w: %w", objstore.Invalid, err)
 	}
 	if caCert, _, err = ca.PEM(); err != nil {
@@ -149,7 +171,7 @@ func (m *Monitor) sign(ctx context.Context, request []byte, id pki.Identity) (ce
 	if id.Role == pki.Mon {
 		cert = slices.Concat(cert, caCert)
 	}
-	return cert, caCert, nil
+	return cert, caCert, m.noteIssued(ctx, cert)
 }
 
 // NewToken makes a one-time token for a role, and a name unless it is an OSD's.
@@ -209,26 +231,14 @@ func (m *Monitor) NewToken(ctx context.Context, role pki.Role, name string, ttl 
 
 // lookToken is what a token permits. NotPermitted: it does not exist any more.
 func (m *Monitor) lookToken(ctx context.Context, hash string) (token, error) {
-	key := prefixToken + hash
-	res, err := m.client.Get(ctx, key)
+	found, err := readRecords[token](ctx, m, prefixToken+hash)
 	if err != nil {
-		return token{}, fmt.Errorf("look for the token: %w", m.cause(err))
+		return token{}, fmt.Errorf("look for the token: %w", err)
 	}
-	if len(res.Kvs) != 1 {
+	if len(found) != 1 || time.Now().After(found[0].value.Expires) {
 		return token{}, errNoToken
 	}
-	b, err := unseal(key, res.Kvs[0].Value)
-	if err != nil {
-		return token{}, err
-	}
-	var t token
-	if err := json.Unmarshal(b, &t); err != nil {
-		return token{}, fmt.Errorf("the token: %w: %w", objstore.Corrupt, err)
-	}
-	if time.Now().After(t.Expires) {
-		return token{}, errNoToken
-	}
-	return t, nil
+	return found[0].value, nil
 }
 
 var errNoToken = fmt.Errorf("the token is unknown, used or expired; create another with 'pillarbox token create': %w", objstore.NotPermitted)

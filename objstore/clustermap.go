@@ -150,6 +150,7 @@ type Map struct {
 	Tier        TierRules  `json:"tier,omitempty"`
 
 	Compression Compression `json:"compression,omitzero"`
+	Revoked     Revocations `json:"revoked,omitempty"`
 
 	placed atomic.Pointer[placement]
 }
@@ -160,7 +161,7 @@ func (m *Map) Clone() *Map {
 	c.Mons, c.OSDs, c.Pools, c.Flags = slices.Clone(m.Mons), slices.Clone(m.OSDs), slices.Clone(m.Pools), slices.Clone(m.Flags)
 	c.Rules, c.Ratios, c.Balancer = slices.Clone(m.Rules), m.Ratios, m.Balancer
 	c.Trash, c.Compression = slices.Clone(m.Trash), m.Compression
-	c.Tier = slices.Clone(m.Tier)
+	c.Tier, c.Revoked = slices.Clone(m.Tier), maps.Clone(m.Revoked)
 	for i := range c.Pools {
 		p := &c.Pools[i]
 		p.Upmaps, p.Leaders = slices.Clone(p.Upmaps), maps.Clone(p.Leaders)

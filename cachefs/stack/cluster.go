@@ -4,8 +4,10 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"os"
 	"sync"
 
+	"pillarbox/mon"
 	"pillarbox/mon/member"
 	"pillarbox/objstore"
 	"pillarbox/objstore/fault"
@@ -59,6 +61,12 @@ func dial(ctx context.Context, confDir string, log *slog.Logger, resume *Session
 		return nil, err
 	}
 	return c, nil
+}
+
+// Describe sets how the monitors list this process; it adds the host name. Call it before Follow.
+func (c *Cluster) Describe(p mon.Program) {
+	p.Host, _ = os.Hostname() // the monitors also record the address
+	c.Member.Mons.Describe(p)
 }
 
 // Follow passes each new cluster map to apply and renews the certificate, until

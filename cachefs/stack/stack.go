@@ -15,6 +15,7 @@ import (
 
 	"pillarbox/cachefs"
 	"pillarbox/cachefs/diskcache"
+	"pillarbox/mon"
 	"pillarbox/objstore"
 	"pillarbox/objstore/client"
 	"pillarbox/objstore/fault"
@@ -59,6 +60,9 @@ type Options struct {
 	// Client.Reclaim, and so does not check the key file.
 	Resume *Session
 
+	// Program, if it has a Kind, is how Connect presents this process to 'pillarbox client ls'.
+	Program mon.Program
+
 	Log *slog.Logger
 }
 
@@ -92,6 +96,7 @@ func Connect(ctx context.Context, confDir string, opt Options) (*Stack, error) {
 	if err != nil {
 		return nil, err
 	}
+	c.Describe(opt.Program)
 	s, err := Open(ctx, c.Backend(), opt)
 	if err != nil {
 		return nil, errors.Join(err, c.Close())

@@ -112,7 +112,7 @@ func osdAdminCommands() []*cli.Command {
 		changing("osd set-nearfull-ratio", "set the disk usage that raises OSD_NEARFULL (default: 0.85)", "RATIO"),
 		changing("osd set-backfillfull-ratio", "set the disk usage at which recovery skips an OSD (default: 0.90)", "RATIO"),
 		changing("osd set-full-ratio", "set the disk usage at which an OSD rejects new data (default: 0.95)", "RATIO"),
-		changing("osd rm", "remove an OSD that is down and out", "OSD", forceFlag()),
+		changing("osd rm", "remove an OSD that is down and out, and revoke its credentials", "OSD", forceFlag()),
 		{Name: "crush", Usage: "change the location, weight or device class of an OSD", Subcommands: []*cli.Command{
 			changing("osd crush reweight", "set an OSD's weight", "OSD WEIGHT", forceFlag()),
 			changing("osd crush move", "move an OSD to host=NAME, rack=NAME or both", "OSD LOCATION...", forceFlag()),
@@ -128,7 +128,7 @@ func clusterCommands() []*cli.Command {
 		changing("unset", "clear a cluster flag", "FLAG"),
 		poolCommand(),
 		balancerCommand(),
-		{Name: "token", Usage: "create one-time tokens for joining a cluster", Subcommands: []*cli.Command{tokenCreateCommand()}},
+		tokenCommand(), authCommand(), clientCommand(), auditCommand(),
 		{Name: "health", Usage: "show the health of a cluster or single-node store; exit with 1 unless it is HEALTH_OK", ArgsUsage: "[detail]", Flags: reportFlags(), Action: runHealth},
 	}
 }

@@ -16,6 +16,9 @@ var examples = map[string][]string{
 		"pillarbox mount --data /var/lib/pillarbox /mail",
 		"pillarbox mount --conf /etc/pillarbox --cache-dir /var/cache/pillarbox /mail",
 	},
+	"pillarbox auth":   {"pillarbox auth ls", "pillarbox auth revoke client.mx7"},
+	"pillarbox client": {"pillarbox client ls"},
+	"pillarbox audit":  {"pillarbox audit ls --since 7d", "pillarbox audit ls --data /var/lib/pillarbox --last 20"},
 	"pillarbox balancer": {
 		"pillarbox balancer status",
 		"pillarbox balancer off",

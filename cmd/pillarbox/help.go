@@ -23,7 +23,8 @@ func categories() []category {
 	return []category{
 		{"Mounts and mail", []string{"up", "mount", "umount", "reload", "import", "trash", "tier", "compression", "quota", "s3"}},
 		{"Monitoring", []string{"status", "health", "df", "usage", "stats", "where", "pg"}},
-		{"Cluster administration", []string{"init", "mon", "osd", "token", "join", "pool", "balancer", "set", "unset"}},
+		{"Cluster administration", []string{"init", "mon", "osd", "pool", "balancer", "set", "unset"}},
+		{"Access control", []string{"token", "join", "auth", "client", "audit"}},
 		{"Integrity and disaster recovery", []string{"fsck", "scrub", "verify", "backup", "ship", "rebuild"}},
 		{"Encryption", []string{"key", "destroy-keys"}},
 		{"Cache and performance", []string{"cache", "warmup", "profile", "bench"}},

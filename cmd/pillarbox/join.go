@@ -73,6 +73,7 @@ func tokenCreateCommand() *cli.Command {
 			}
 			var t struct {
 				Token   string `json:"token"`
+				ID      string `json:"id,omitempty"`
 				Expires string `json:"expires"`
 			}
 			return give(c, words, map[string]string{"ttl": c.String("ttl")}, &t, func(w io.Writer) error {

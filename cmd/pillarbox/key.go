@@ -30,12 +30,12 @@ func keyCommand() *cli.Command {
 			{Name: "create", Before: needs("key-file"), Usage: "create a key file with a new master key", Flags: file, ArgsUsage: " ", Action: keyCreate},
 			{Name: "ls", Before: needs("key-file"), Usage: "list master keys and the number of accounts on a mount that use each", Flags: file, ArgsUsage: "[MOUNTPOINT]", Action: keyList},
 			{Name: "rotate", Before: needs("key-file"), Usage: "add a master key for new accounts and for 'key rewrap'", Flags: file, ArgsUsage: " ", Action: keyRotate},
-			{Name: "rewrap", Before: needs("key-file"), Usage: "re-encrypt account keys with the newest master key; bodies are unchanged", Flags: file, ArgsUsage: "MOUNTPOINT", Action: keyRewrap},
+			{Name: "rewrap", Before: needs("key-file"), Usage: "re-encrypt account keys with the newest master key; bodies are unchanged", Flags: file, ArgsUsage: "MOUNTPOINT", Action: audited("key rewrap", keyRewrap)},
 			{Name: "import", Before: needs("key-file"), Usage: "add the master keys of another key file, to recover accounts created with it", Flags: file, ArgsUsage: "OTHER", Action: keyImport},
-			{Name: "forget", Before: needs("key-file"), Usage: "remove a master key that no account on the mount uses", Flags: file, ArgsUsage: "ID MOUNTPOINT", Action: keyForget},
+			{Name: "forget", Before: needs("key-file"), Usage: "remove a master key that no account on the mount uses", Flags: file, ArgsUsage: "ID MOUNTPOINT", Action: audited("key forget", keyForget)},
 			{
 				Name: "encrypt", Usage: "enable encryption for new accounts under a directory", ArgsUsage: "DIRECTORY",
-				Flags: []cli.Flag{&cli.BoolFlag{Name: "off", Usage: "disable encryption for new accounts instead"}}, Action: keyEncrypt,
+				Flags: []cli.Flag{&cli.BoolFlag{Name: "off", Usage: "disable encryption for new accounts instead"}}, Action: audited("key encrypt", keyEncrypt),
 			},
 		},
 	}
@@ -243,7 +243,7 @@ func destroyKeysCommand() *cli.Command {
 		Description: "PATH is the directory of an encrypted account on a mount. Its trash is purged, also if the account was removed. Backups may still contain copies of the key; see " +
 			"docs/encryption.md.",
 		Flags: []cli.Flag{&cli.BoolFlag{Name: "yes", Usage: "confirm this irreversible operation"}},
-		Action: func(c *cli.Context) error {
+		Action: audited("destroy-keys", func(c *cli.Context) error {
 			args, err := operands(c, "PATH")
 			if err != nil {
 				return err
@@ -252,7 +252,7 @@ func destroyKeysCommand() *cli.Command {
 				return err
 			}
 			return warn(c.App.ErrWriter, "earlier backups and shipped history still contain the account's key until they expire; see docs/backup.md")
-		},
+		}),
 	}
 }
 

@@ -17,6 +17,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"pillarbox/cmd/internal/adminapi"
 	"pillarbox/cmd/internal/terminal"
 	"pillarbox/cmd/internal/tuning"
 	"pillarbox/cmd/internal/version"
@@ -31,7 +32,7 @@ func main() {
 // run is the whole program; it returns the exit code.
 func run(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 	app := newApp(stdout, stderr)
-	err := runApp(ctx, app, args)
+	err := runApp(adminapi.WithActor(ctx, invokingUser()), app, args)
 	if err == nil {
 		return exitOK
 	}

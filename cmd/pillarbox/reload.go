@@ -54,6 +54,7 @@ func reload(c *cli.Context) error {
 	if err != nil {
 		return err
 	}
+	adminapi.Record(c.Context, adminapi.Mount(point), result.Failure.Err(), "reload", point)
 	if err := result.Failure.Err(); err != nil {
 		return fmt.Errorf("reload %s: %w", point, err)
 	}

@@ -28,7 +28,8 @@ type Client struct {
 	log *slog.Logger
 	tls *tls.Config
 
-	told atomic.Uint64 // see Told
+	told    atomic.Uint64                 // see Told
+	program atomic.Pointer[monv1.Program] // see Describe
 
 	mu    sync.Mutex
 	addrs []string
@@ -183,29 +184,42 @@ func (c *Client) Told() uint64 { return c.told.Load() }
 // Watch calls fn with the map and each newer one, until ctx ends, going from
 // monitor to monitor as need be.
 func (c *Client) Watch(ctx context.Context, fn func(*objstore.Map)) {
-	epoch, told := uint64(0), false
+	epoch, told, refused := uint64(0), false, false
 	for ctx.Err() == nil {
 		mc, conn, err := c.current()
 		if err == nil {
 			err = c.follow(ctx, mc, &epoch, func(m *objstore.Map) {
-				told = false
+				told, refused = false, false
 				fn(m)
 			})
 		}
 		if ctx.Err() != nil {
 			return
 		}
+		reason, _ := fromWire(err)
+		if errors.Is(reason, objstore.NotPermitted) && !refused {
+			c.log.Error("the monitors reject this process", "err", reason)
+			told, refused = true, true
+		}
 		if !told { // else it would be said five times a second for as long as none answers
 			c.log.Warn("lost the monitor; trying the next", "err", err)
 			told = true
 		}
 		c.next(conn)
-		pause(ctx, 200*time.Millisecond)
+		pause(ctx, retryDelay(reason))
 	}
 }
 
+// retryDelay is long after a refusal, which only new credentials can end.
+func retryDelay(err error) time.Duration {
+	if errors.Is(err, objstore.NotPermitted) {
+		return 5 * time.Second
+	}
+	return 200 * time.Millisecond
+}
+
 func (c *Client) follow(ctx context.Context, mc monv1.MonClient, epoch *uint64, fn func(*objstore.Map)) error {
-	w, err := mc.Watch(ctx, &monv1.WatchRequest{MapFormat: objstore.MapFormat})
+	w, err := mc.Watch(ctx, &monv1.WatchRequest{MapFormat: objstore.MapFormat, Program: c.program.Load()})
 	if err != nil {
 		return err
 	}
@@ -279,7 +293,7 @@ func (c *Client) Beat(ctx context.Context, report func() mon.Report) {
 		err, _ = fromWire(err)
 		c.log.Debug("the monitor is not accepting heartbeats", "err", err)
 		c.next(conn)
-		pause(ctx, 200*time.Millisecond)
+		pause(ctx, retryDelay(err))
 	}
 }
 
@@ -310,7 +324,8 @@ func beatWith(ctx context.Context, mc monv1.MonClient, report func() mon.Report)
 // Command gives a command; the answer is decoded into answer unless that is nil.
 func (c *Client) Command(ctx context.Context, words []string, options map[string]string, answer any) error {
 	return c.call(ctx, "send a command", func(ctx context.Context, mc monv1.MonClient) error {
-		r, err := mc.Command(ctx, &monv1.CommandRequest{Words: words, Options: options})
+		actor, _ := mon.ActorOf(ctx)
+		r, err := mc.Command(ctx, &monv1.CommandRequest{Words: words, Options: options, User: clip(actor.User)})
 		if err != nil || answer == nil {
 			return err
 		}

@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"maps"
 	"net"
 	"slices"
 	"strconv"
@@ -18,7 +19,6 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/keepalive"
-	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
 
 	"pillarbox/guard"
@@ -46,6 +46,7 @@ type Server struct {
 	Dropped *guard.Counter // what came to the port and was not for it
 	mon     *mon.Monitor
 	log     *slog.Logger
+	gate    guard.Gate
 }
 
 // NewServer makes a server; Serve starts it and Stop ends it.
@@ -53,8 +54,10 @@ func NewServer(m *mon.Monitor, cfg *tls.Config, log *slog.Logger) *Server {
 	cfg = cfg.Clone()
 	cfg.ClientAuth = tls.VerifyClientCertIfGiven // who joins has none yet
 	s := &Server{mon: m, log: log, Dropped: guard.New(log)}
+	m.FollowLocalMap(s.gate.SetMap)
 	s.Server = grpc.NewServer(append(s.Dropped.Options(),
-		grpc.Creds(s.Dropped.Creds(cfg)),
+		// A revoked caller may connect, so that authorize can tell it the reason.
+		grpc.Creds(s.gate.Creds(s.Dropped.Creds(cfg), func(net.Addr, error) error { return nil })),
 		grpc.MaxRecvMsgSize(maxMessage), grpc.MaxSendMsgSize(maxMessage), grpc.MaxConcurrentStreams(256),
 		grpc.ConnectionTimeout(handshakeMax),
 		grpc.KeepaliveParams(keepalive.ServerParameters{Time: pingEvery, Timeout: silence - pingEvery}),
@@ -103,6 +106,9 @@ func authorize(ctx context.Context, method string) (context.Context, error) {
 // authorize refuses a call of a role that may not make it, and counts that.
 func (s *Server) authorize(ctx context.Context, method string) (context.Context, error) {
 	known, err := authorize(ctx, method)
+	if cert := certificateOf(ctx); err == nil && cert != nil {
+		err = s.gate.Check(cert)
+	}
 	switch {
 	case errors.Is(err, objstore.Unsupported):
 		s.Dropped.DropCall(ctx, guard.Unknown, err)
@@ -118,7 +124,9 @@ func (s *Server) unary(ctx context.Context, req any, info *grpc.UnaryServerInfo,
 	if err != nil {
 		return nil, toWire(err)
 	}
-	ctx, cancel := context.WithTimeout(ctx, callTime)
+	defer s.trackCaller(ctx)()
+	id, _ := ctx.Value(callerKey{}).(pki.Identity)
+	ctx, cancel := context.WithTimeout(mon.WithActor(ctx, mon.Actor{Name: id.Name, Addr: addressOf(ctx)}), callTime)
 	defer cancel()
 	res, err := next(ctx, req)
 	s.Dropped.Refuse(ctx, err)
@@ -138,6 +146,7 @@ func (s *Server) stream(srv any, ss grpc.ServerStream, info *grpc.StreamServerIn
 	if err != nil {
 		return toWire(err)
 	}
+	defer s.trackCaller(ctx)()
 	err = next(srv, authorized{ss, ctx})
 	s.Dropped.Refuse(ctx, err)
 	return toWire(err)
@@ -190,6 +199,7 @@ func mapFor(id pki.Identity, m *objstore.Map) *objstore.Map {
 	for i := range m.Tier {
 		m.Tier[i].Path = ""
 	}
+	maps.DeleteFunc(m.Revoked, func(name string, _ objstore.Revocation) bool { return !strings.HasPrefix(name, "osd.") })
 	return m
 }
 
@@ -199,7 +209,7 @@ func (s *Server) Renew(ctx context.Context, r *monv1.RenewRequest) (*monv1.Renew
 	if len(r.Request) > 1<<14 {
 		return nil, bad(fmt.Errorf("renew the certificate of %s: %w", id, objstore.Invalid))
 	}
-	cert, err := s.mon.Renew(ctx, r.Request, id)
+	cert, err := s.mon.RenewCertificate(ctx, r.Request, certificateOf(ctx))
 	return &monv1.RenewReply{Certificate: cert}, err
 }
 
@@ -208,6 +218,7 @@ func (s *Server) Watch(r *monv1.WatchRequest, out grpc.ServerStreamingServer[mon
 	id, _ := out.Context().Value(callerKey{}).(pki.Identity)
 	if id.Role != pki.OSD && id.Role != pki.Mon {
 		defer s.mon.TrackClient(clientName(out.Context(), id), int(r.MapFormat))()
+		s.trackProgram(out.Context(), id, r)
 	}
 	maps, err := s.mon.Watch(out.Context())
 	if err != nil {
@@ -227,10 +238,8 @@ func (s *Server) Watch(r *monv1.WatchRequest, out grpc.ServerStreamingServer[mon
 
 // clientName includes the address, because several hosts can share credentials.
 func clientName(ctx context.Context, id pki.Identity) string {
-	if p, ok := peer.FromContext(ctx); ok {
-		if host, _, err := net.SplitHostPort(p.Addr.String()); err == nil {
-			return id.Name + " at " + host
-		}
+	if addr := addressOf(ctx); addr != "" {
+		return id.Name + " at " + addr
 	}
 	return id.Name
 }
@@ -309,12 +318,14 @@ func (s *Server) Command(ctx context.Context, r *monv1.CommandRequest) (*monv1.C
 	if len(r.Words) > maxWords || len(r.Options) > maxWords || slices.ContainsFunc(r.Words, func(w string) bool { return len(w) > maxWord }) {
 		return nil, bad(fmt.Errorf("a command of %d words: %w", len(r.Words), objstore.Invalid))
 	}
-	if id, _ := ctx.Value(callerKey{}).(pki.Identity); id.Role == pki.Client && !slices.Equal(r.Words, mon.S3KeysCommand) && !mon.IsS3BindCommand(r.Words) {
+	if id, _ := ctx.Value(callerKey{}).(pki.Identity); id.Role == pki.Client && !slices.Equal(r.Words, mon.S3KeysCommand) && !mon.IsS3BindCommand(r.Words) && !mon.IsAuditAddCommand(r.Words) {
 		err := fmt.Errorf("%s may not call %s; this command needs an admin's credentials: %w", id, monv1.Mon_Command_FullMethodName, objstore.NotPermitted)
 		s.Dropped.DropCall(ctx, guard.Role, err)
 		return nil, err
 	}
-	answer, err := s.mon.Command(ctx, r.Words, r.Options)
+	actor, _ := mon.ActorOf(ctx)
+	actor.User = r.User
+	answer, err := s.mon.Command(mon.WithActor(ctx, actor), r.Words, r.Options)
 	if err != nil {
 		return nil, err
 	}

@@ -144,11 +144,16 @@ func ParseCA(cert, key []byte) (*CA, error) {
 // Sign makes a certificate for the key that a request proves to have. Who it is
 // for is the caller's to say, not the request's. PEM in and out.
 func (ca *CA) Sign(request []byte, id Identity) ([]byte, error) {
-	now := time.Now()
-	return ca.sign(request, id, now.Add(-time.Hour), minTime(now.Add(certLifetime), ca.cert.NotAfter))
+	return ca.SignJoined(request, id, 0)
 }
 
-func (ca *CA) sign(request []byte, id Identity, from, until time.Time) ([]byte, error) {
+// SignJoined is Sign for a holder that joined at a map epoch; see JoinEpoch.
+func (ca *CA) SignJoined(request []byte, id Identity, joined uint64) ([]byte, error) {
+	now := time.Now()
+	return ca.sign(request, id, joined, now.Add(-time.Hour), minTime(now.Add(certLifetime), ca.cert.NotAfter))
+}
+
+func (ca *CA) sign(request []byte, id Identity, joined uint64, from, until time.Time) ([]byte, error) {
 	if err := id.Check(); err != nil {
 		return nil, err
 	}
@@ -164,7 +169,7 @@ func (ca *CA) sign(request []byte, id Identity, from, until time.Time) ([]byte, 
 		return nil, fmt.Errorf("certificate request: %w", err)
 	}
 	der, err := x509.CreateCertificate(rand.Reader, &x509.Certificate{
-		SerialNumber: serial(), Subject: pkix.Name{OrganizationalUnit: []string{string(id.Role)}, CommonName: id.Name},
+		SerialNumber: serial(), Subject: pkix.Name{OrganizationalUnit: []string{string(id.Role)}, CommonName: id.Name, SerialNumber: epochAttribute(joined)},
 		NotBefore: from, NotAfter: until,
 		KeyUsage: x509.KeyUsageDigitalSignature, ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth},
 		DNSNames: dnsNames(id), // for libraries that insist on a host's name
@@ -291,15 +296,24 @@ func Load(dir string) (*Credentials, error) {
 
 // Identity is whom the certificate is for.
 func (c *Credentials) Identity() (Identity, error) {
-	block, _ := pem.Decode(c.Cert)
+	cert, err := ParseCertificate(c.Cert)
+	if err != nil {
+		return Identity{}, err
+	}
+	return identityOf(cert)
+}
+
+// ParseCertificate parses the first certificate of a PEM file.
+func ParseCertificate(text []byte) (*x509.Certificate, error) {
+	block, _ := pem.Decode(text)
 	if block == nil {
-		return Identity{}, errors.New("no certificate")
+		return nil, errors.New("no certificate")
 	}
 	cert, err := x509.ParseCertificate(block.Bytes)
 	if err != nil {
-		return Identity{}, fmt.Errorf("certificate: %w", err)
+		return nil, fmt.Errorf("certificate: %w", err)
 	}
-	return identityOf(cert)
+	return cert, nil
 }
 
 func identityOf(cert *x509.Certificate) (Identity, error) {

@@ -227,7 +227,7 @@ func TestRenew(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if c.Cert, err = ca.sign(request, who, time.Now().Add(left-time.Hour), time.Now().Add(left)); err != nil {
+		if c.Cert, err = ca.sign(request, who, 0, time.Now().Add(left-time.Hour), time.Now().Add(left)); err != nil {
 			t.Fatal(err)
 		}
 		if err := c.Save(dir); err != nil {

@@ -222,6 +222,13 @@ func (s *Subscription) Close() {
 	s.end()
 }
 
+// Evict ends the lease at once, as a timeout would. It is for a revoked client, which
+// can no longer commit anything, and has no claim to a coherent cache.
+func (s *Subscription) Evict() {
+	s.table.remove(s)
+	s.end()
+}
+
 func (s *Subscription) end() {
 	s.mu.Lock()
 	defer s.mu.Unlock()

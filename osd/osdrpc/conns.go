@@ -9,6 +9,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"pillarbox/mon/pki"
 	"pillarbox/objstore"
 	"pillarbox/objstore/client"
 	"pillarbox/osd"
@@ -40,6 +41,8 @@ type Conns struct {
 	epoch uint64
 	conns atomic.Pointer[map[int]*Conn] // never nil; what it points to is never changed
 
+	revoked atomic.Pointer[objstore.Revocations] // set before the first dial
+
 	life   sync.RWMutex // a leaf; for what starts goroutines
 	closed bool
 	wg     sync.WaitGroup
@@ -70,6 +73,7 @@ func (c *Conns) SetMap(m *objstore.Map) error {
 	if c.ctx.Err() != nil || m.Epoch <= c.epoch {
 		return nil
 	}
+	c.revoked.Store(&m.Revoked)
 	before, now := *c.conns.Load(), make(map[int]*Conn, len(m.OSDs))
 	for _, o := range m.OSDs {
 		if o.ID == c.opt.Self || o.Addr == "" {
@@ -104,12 +108,28 @@ func closeExcept(conns, others map[int]*Conn) error {
 
 func (c *Conns) dial(id int, addr string) (*Conn, error) {
 	s := newSender(c.ctx, c.opt.Log, func() { c.lost(id) })
-	conn, err := dial(addr, id, c.opt.TLS, s.dialed)
+	conn, err := dial(addr, id, c.refusingRevoked(), s.dialed)
 	if err != nil {
 		return nil, err
 	}
 	s.conn, conn.sender, conn.signature = conn, s, c.opt.Signature
 	return conn, nil
+}
+
+// refusingRevoked keeps a removed OSD from posing as the one that has its ID now.
+func (c *Conns) refusingRevoked() *tls.Config {
+	cfg := c.opt.TLS.Clone()
+	if cfg == nil {
+		return nil
+	}
+	before := cfg.VerifyConnection
+	cfg.VerifyConnection = func(s tls.ConnectionState) error {
+		if err := pki.CheckRevoked(s.PeerCertificates[0], *c.revoked.Load()); err != nil || before == nil {
+			return err
+		}
+		return before(s)
+	}
+	return cfg
 }
 
 // spawn starts a goroutine that Close waits for.

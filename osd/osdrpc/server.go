@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/tls"
 	"log/slog"
+	"net"
 	"strings"
 	"time"
 
@@ -61,6 +62,7 @@ type ServerOptions struct {
 type Server struct {
 	*grpc.Server
 	Dropped *guard.Counter // what came to the port and was not for it
+	Gate    guard.Gate     // needs each cluster map, the first one before Serve
 	backend Backend
 	log     *slog.Logger
 	heard   func(from int)
@@ -118,7 +120,11 @@ func NewServer(b Backend, opt ServerOptions) (*Server, error) {
 	}
 	s.Dropped = guard.New(s.log)
 	s.Server = grpc.NewServer(append(s.Dropped.Options(),
-		grpc.Creds(s.Dropped.Creds(cfg)),
+		// To a revoked client the OSD is unreachable, so that its mail is deferred and not bounced.
+		grpc.Creds(s.Gate.Creds(s.Dropped.Creds(cfg), func(from net.Addr, err error) error {
+			s.Dropped.Drop(guard.Handshake, from.String(), err)
+			return err
+		})),
 		grpc.ForceServerCodecV2(newCodec()),
 		grpc.ChainUnaryInterceptor(s.guardUnary),
 		grpc.ChainStreamInterceptor(s.guardStream),

@@ -274,6 +274,11 @@ func (o *osdService) Watch(stream grpc.BidiStreamingServer[osdv1.FromWatcher, os
 	if err != nil {
 		return err
 	}
+	defer func() {
+		if len(state.PeerCertificates) > 0 && o.s.Gate.Check(state.PeerCertificates[0]) != nil {
+			sub.Evict()
+		}
+	}()
 	if !first.GetKnowsObservers() {
 		sub.PredatesObservers()
 	}

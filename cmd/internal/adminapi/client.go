@@ -32,6 +32,18 @@ func Mount(point string) Target {
 	return func() (string, error) { return mountpoint.DirOf(point) }
 }
 
+// MountOf is the process that serves a path, which need not exist.
+func MountOf(path string) Target {
+	return func() (string, error) {
+		e, err := mountpoint.Of(path)
+		if err != nil {
+			return "", err
+		}
+		dir, _ := e.Dir()
+		return dir, nil
+	}
+}
+
 // Store is the single-node store or log shipper that runs on a data directory.
 func Store(data string) Target {
 	return func() (string, error) {
@@ -148,6 +160,7 @@ func send(ctx context.Context, dir string, e endpoint, body []byte) (*http.Respo
 	if err != nil {
 		return nil, err
 	}
+	sendActor(req)
 	res, err := (&http.Client{Transport: transport}).Do(req)
 	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, unix.ECONNREFUSED) {
 		return nil, fault.NotRunning.Errorf("no Pillarbox process is running on %s", dir)

@@ -132,7 +132,7 @@ func handle[Req any](s *Server, e endpoint, fn func(http.ResponseWriter, *http.R
 			}
 		}
 		if err == nil {
-			err = fn(w, r, req)
+			err = fn(w, receiveActor(r), req)
 		}
 		switch {
 		case errors.Is(err, fault.Usage):

@@ -13,6 +13,8 @@ import (
 	"pillarbox/cmd/internal/gateway"
 	"pillarbox/cmd/internal/metrics"
 	"pillarbox/cmd/internal/tuning"
+	"pillarbox/cmd/internal/version"
+	"pillarbox/mon"
 )
 
 // bufferPerRequest bounds the buffered part of an upload, in bytes.
@@ -35,6 +37,7 @@ func RunGateway(ctx context.Context, opt GatewayOptions) (err error) {
 	signal.Notify(signals, unix.SIGINT, unix.SIGTERM, unix.SIGHUP)
 	defer signal.Stop(signals)
 	opt.Stack.DirtyPerFile, opt.Stack.Log = bufferPerRequest, opt.Log
+	opt.Stack.Program = mon.Program{Kind: mon.GatewayClient, Place: opt.S3.Addr, Version: version.String()}
 	s, err := stack.Connect(ctx, opt.Conf, opt.Stack)
 	if err != nil {
 		return err

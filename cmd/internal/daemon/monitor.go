@@ -70,11 +70,7 @@ func RunMonitor(ctx context.Context, opt MonitorOptions) (err error) {
 	}
 	defer func() { err = errors.Join(err, exporter.Close()) }()
 
-	renew := func(ctx context.Context) error {
-		return pki.Renew(opt.Dir, func(request []byte) ([]byte, error) {
-			return m.Renew(ctx, request, pki.Identity{Role: pki.Mon, Name: conf.Name})
-		})
-	}
+	renew := func(ctx context.Context) error { return renewMonitor(ctx, m, opt.Dir) }
 	g, ctx := errgroup.WithContext(ctx)
 	g.Go(func() error { return server.Serve(l) })
 	g.Go(func() error { member.KeepRenewing(ctx, renew, opt.Log, m.Unrenewed); return nil })
@@ -83,6 +79,20 @@ func RunMonitor(ctx context.Context, opt MonitorOptions) (err error) {
 	opt.Log.Info("serving", "name", conf.Name, "addr", conf.Addr, "fsid", conf.FSID)
 	opt.Ready()
 	return g.Wait()
+}
+
+// renewMonitor renews a monitor's own certificate if that is due, and lists it as in use.
+func renewMonitor(ctx context.Context, m *mon.Monitor, dir string) error {
+	creds, err := pki.Load(dir)
+	if err != nil {
+		return err
+	}
+	cert, err := pki.ParseCertificate(creds.Cert)
+	if err != nil {
+		return err
+	}
+	m.TrackCredential(cert, "")()
+	return pki.Renew(dir, func(request []byte) ([]byte, error) { return m.RenewCertificate(ctx, request, cert) })
 }
 
 // confFile implements mon.FormatFile.

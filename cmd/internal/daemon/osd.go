@@ -15,6 +15,7 @@ import (
 	"pillarbox/cmd/internal/datadir"
 	"pillarbox/cmd/internal/health"
 	"pillarbox/cmd/internal/metrics"
+	"pillarbox/guard"
 	"pillarbox/mon"
 	"pillarbox/mon/member"
 	"pillarbox/objstore"
@@ -148,6 +149,7 @@ func (d *osdDaemon) serve(ctx context.Context, o *osd.OSD, conns *osdrpc.Conns, 
 	if err != nil {
 		return err
 	}
+	server.Gate.SetMap(o.Map())
 	exporter, err := metrics.Serve(d.opt.Metrics, log, metrics.Collector{Log: log, Gather: func(ctx context.Context, sink metrics.Sink) error {
 		sink.OSD(health.Report(ctx, o))
 		sink.Dropped(server.Dropped)
@@ -164,7 +166,7 @@ func (d *osdDaemon) serve(ctx context.Context, o *osd.OSD, conns *osdrpc.Conns, 
 	report := func() mon.Report {
 		r := health.Report(ctx, o)
 		r.Dropped, r.Unrenewed = server.Dropped.Counts(), *renewalFailure.Load()
-		r.MapFormat, r.Run = objstore.MapFormat, d.info.Run
+		r.MapFormat, r.Run, r.Revocation = objstore.MapFormat, d.info.Run, true
 		if newest := d.self.Mons.Told(); newest > 0 && newest < r.Epoch { // the monitors were restored from a backup
 			r.Map = o.Map()
 		}
@@ -172,7 +174,7 @@ func (d *osdDaemon) serve(ctx context.Context, o *osd.OSD, conns *osdrpc.Conns, 
 	}
 	log.Info("serving", "osd", d.info.ID, "addr", d.self.Conf.Addr, "fsid", d.self.Conf.FSID)
 	g.Go(func() error { return server.Serve(l) })
-	g.Go(func() error { return d.followMap(ctx, o, conns) })
+	g.Go(func() error { return d.followMap(ctx, o, conns, &server.Gate) })
 	g.Go(func() error {
 		member.KeepRenewing(ctx, d.self.Renew, log, func(failure string) { renewalFailure.Store(&failure) })
 		return nil
@@ -184,10 +186,11 @@ func (d *osdDaemon) serve(ctx context.Context, o *osd.OSD, conns *osdrpc.Conns, 
 }
 
 // followMap applies new maps. It fails if a copy of this OSD has started elsewhere.
-func (d *osdDaemon) followMap(ctx context.Context, o *osd.OSD, conns *osdrpc.Conns) (superseded error) {
+func (d *osdDaemon) followMap(ctx context.Context, o *osd.OSD, conns *osdrpc.Conns, gate *guard.Gate) (superseded error) {
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
 	d.self.Watch(ctx, func(m *objstore.Map) error {
+		gate.SetMap(m)
 		err := errors.Join(conns.SetMap(m), o.SetMap(m))
 		switch me := m.OSD(d.info.ID); {
 		case me == nil:

@@ -14,6 +14,7 @@ import (
 	"pillarbox/cmd/internal/health"
 	"pillarbox/cmd/internal/mirror"
 	"pillarbox/cmd/internal/shipping"
+	"pillarbox/cmd/internal/version"
 	"pillarbox/mon"
 	"pillarbox/objstore"
 	"pillarbox/objstore/fault"
@@ -67,6 +68,7 @@ func RunShipper(ctx context.Context, opt ShipperOptions) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, s.cluster.Close()) }()
+	s.cluster.Describe(mon.Program{Kind: mon.ShipperClient, Place: opt.Dir, Version: version.String()})
 	cm := s.cluster.Map
 	if !cm.HasFlag(objstore.FlagShipped) {
 		return fmt.Errorf("run 'pillarbox set %s' first; otherwise mail hosts delete bodies from external pools that a rebuild may need", objstore.FlagShipped)

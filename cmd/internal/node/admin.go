@@ -27,6 +27,10 @@ func (m *mount) adminServer() *adminapi.Server {
 	adminapi.Warmup.Serve(s, m.warmup)
 	adminapi.Drop.Serve(s, m.drop)
 	adminapi.ServeProfile(s, m.profile)
+	adminapi.Audit.Serve(s, func(ctx context.Context, r adminapi.AuditRequest) (none, error) {
+		m.audit(ctx, r)
+		return none{}, nil
+	})
 	m.serveQuotas(s)
 	m.serveTrash(s)
 	adminapi.TierRules.Serve(s, m.tierRules)

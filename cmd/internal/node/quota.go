@@ -15,7 +15,9 @@ func (m *mount) serveQuotas(s *adminapi.Server) {
 		return adminapi.ResultOf(m.getQuota(ctx, dir))
 	})
 	adminapi.SetQuota.Serve(s, func(ctx context.Context, c adminapi.QuotaChange) (adminapi.Result[quota.Entry], error) {
-		return adminapi.ResultOf(m.setQuota(ctx, c))
+		entry, err := m.setQuota(ctx, c)
+		m.audit(ctx, adminapi.AuditRequest{Command: quotaCommand(c), Result: mon.AuditResultOf(err)})
+		return adminapi.ResultOf(entry, err)
 	})
 	adminapi.ListQuotas.Serve(s, func(ctx context.Context, dir quota.Dir) (adminapi.Result[[]quota.Entry], error) {
 		return adminapi.ResultOf(quota.List(ctx, m.Client, dir))

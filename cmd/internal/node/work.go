@@ -21,7 +21,9 @@ import (
 	"pillarbox/cmd/internal/mountpoint"
 	"pillarbox/cmd/internal/supervisor"
 	"pillarbox/cmd/internal/tuning"
+	"pillarbox/cmd/internal/version"
 	"pillarbox/fusefs"
+	"pillarbox/mon"
 	"pillarbox/objstore/fault"
 )
 
@@ -129,6 +131,7 @@ func openUntilSignal(ctx context.Context, d *datadir.Dir, opt MountOptions, sign
 	defer cancel(nil)
 	stop := onSignal(signals, func(sig os.Signal) { cancel(fmt.Errorf("interrupted by signal: %v", sig)) })
 	opt.mounted = true
+	opt.Stack.Program = mon.Program{Kind: mon.MountClient, Place: opt.Point, Version: version.String()}
 	s, err := open(ctx, d, opt.StoreOptions)
 	if err != nil {
 		stop()

@@ -12,6 +12,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -58,6 +59,18 @@ func IsOutOfReach(err error) bool {
 
 // Close releases the mount.
 func (m *Mount) Close() { _ = m.top.Close() } // it was only read
+
+// record adds a restore or a purge of so many files to the audit log.
+func (m *Mount) record(ctx context.Context, verb string, p Period, files int, err error) {
+	words := []string{"trash", verb, m.Path}
+	if !p.Since.IsZero() {
+		words = append(words, "--since="+p.Since.Format(time.RFC3339))
+	}
+	if !p.Until.IsZero() {
+		words = append(words, "--until="+p.Until.Format(time.RFC3339))
+	}
+	adminapi.Record(ctx, m.Target, err, append(words, fmt.Sprintf("(files:%d)", files))...)
+}
 
 // lstat returns an inode's number, and its link count if it is a directory.
 func lstat(path string) (ino objstore.Ino, dirLinks uint64, err error) {

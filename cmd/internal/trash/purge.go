@@ -32,5 +32,8 @@ func (m *Mount) Purge(ctx context.Context, p Period, dryRun bool) (total Purged,
 		}
 		return gone.commit(ctx, m)
 	})
+	if !dryRun {
+		m.record(ctx, "purge", p, total.Files, err)
+	}
 	return total, err
 }

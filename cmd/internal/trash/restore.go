@@ -64,6 +64,9 @@ func (m *Mount) Restore(ctx context.Context, opt RestoreOptions) (Restored, erro
 		return r.result, err
 	}
 	err := m.eachTree(ctx, func(t *tree) error { return r.tree(ctx, t) })
+	if !opt.DryRun {
+		m.record(ctx, "restore", opt.Period, len(r.result.Restored), err)
+	}
 	return r.result, err
 }
 

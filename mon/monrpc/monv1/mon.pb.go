@@ -315,6 +315,7 @@ func (x *RenewReply) GetCertificate() []byte {
 type WatchRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	MapFormat     uint32                 `protobuf:"varint,1,opt,name=map_format,json=mapFormat,proto3" json:"map_format,omitempty"` // as in JoinRequest
+	Program       *Program               `protobuf:"bytes,2,opt,name=program,proto3" json:"program,omitempty"`                       // of a client that is to be listed
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -356,6 +357,81 @@ func (x *WatchRequest) GetMapFormat() uint32 {
 	return 0
 }
 
+func (x *WatchRequest) GetProgram() *Program {
+	if x != nil {
+		return x.Program
+	}
+	return nil
+}
+
+type Program struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Kind          string                 `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`
+	Host          string                 `protobuf:"bytes,2,opt,name=host,proto3" json:"host,omitempty"`
+	Place         string                 `protobuf:"bytes,3,opt,name=place,proto3" json:"place,omitempty"`
+	Version       string                 `protobuf:"bytes,4,opt,name=version,proto3" json:"version,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Program) Reset() {
+	*x = Program{}
+	mi := &file_mon_monrpc_monv1_mon_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Program) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Program) ProtoMessage() {}
+
+func (x *Program) ProtoReflect() protoreflect.Message {
+	mi := &file_mon_monrpc_monv1_mon_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Program.ProtoReflect.Descriptor instead.
+func (*Program) Descriptor() ([]byte, []int) {
+	return file_mon_monrpc_monv1_mon_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *Program) GetKind() string {
+	if x != nil {
+		return x.Kind
+	}
+	return ""
+}
+
+func (x *Program) GetHost() string {
+	if x != nil {
+		return x.Host
+	}
+	return ""
+}
+
+func (x *Program) GetPlace() string {
+	if x != nil {
+		return x.Place
+	}
+	return ""
+}
+
+func (x *Program) GetVersion() string {
+	if x != nil {
+		return x.Version
+	}
+	return ""
+}
+
 type MapReply struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Map           []byte                 `protobuf:"bytes,1,opt,name=map,proto3" json:"map,omitempty"` // JSON
@@ -365,7 +441,7 @@ type MapReply struct {
 
 func (x *MapReply) Reset() {
 	*x = MapReply{}
-	mi := &file_mon_monrpc_monv1_mon_proto_msgTypes[5]
+	mi := &file_mon_monrpc_monv1_mon_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -377,7 +453,7 @@ func (x *MapReply) String() string {
 func (*MapReply) ProtoMessage() {}
 
 func (x *MapReply) ProtoReflect() protoreflect.Message {
-	mi := &file_mon_monrpc_monv1_mon_proto_msgTypes[5]
+	mi := &file_mon_monrpc_monv1_mon_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -390,7 +466,7 @@ func (x *MapReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MapReply.ProtoReflect.Descriptor instead.
 func (*MapReply) Descriptor() ([]byte, []int) {
-	return file_mon_monrpc_monv1_mon_proto_rawDescGZIP(), []int{5}
+	return file_mon_monrpc_monv1_mon_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *MapReply) GetMap() []byte {
@@ -408,7 +484,7 @@ type SessionRequest struct {
 
 func (x *SessionRequest) Reset() {
 	*x = SessionRequest{}
-	mi := &file_mon_monrpc_monv1_mon_proto_msgTypes[6]
+	mi := &file_mon_monrpc_monv1_mon_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -420,7 +496,7 @@ func (x *SessionRequest) String() string {
 func (*SessionRequest) ProtoMessage() {}
 
 func (x *SessionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mon_monrpc_monv1_mon_proto_msgTypes[6]
+	mi := &file_mon_monrpc_monv1_mon_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -433,7 +509,7 @@ func (x *SessionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SessionRequest.ProtoReflect.Descriptor instead.
 func (*SessionRequest) Descriptor() ([]byte, []int) {
-	return file_mon_monrpc_monv1_mon_proto_rawDescGZIP(), []int{6}
+	return file_mon_monrpc_monv1_mon_proto_rawDescGZIP(), []int{7}
 }
 
 type SessionReply struct {
@@ -446,7 +522,7 @@ type SessionReply struct {
 
 func (x *SessionReply) Reset() {
 	*x = SessionReply{}
-	mi := &file_mon_monrpc_monv1_mon_proto_msgTypes[7]
+	mi := &file_mon_monrpc_monv1_mon_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -458,7 +534,7 @@ func (x *SessionReply) String() string {
 func (*SessionReply) ProtoMessage() {}
 
 func (x *SessionReply) ProtoReflect() protoreflect.Message {
-	mi := &file_mon_monrpc_monv1_mon_proto_msgTypes[7]
+	mi := &file_mon_monrpc_monv1_mon_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -471,7 +547,7 @@ func (x *SessionReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SessionReply.ProtoReflect.Descriptor instead.
 func (*SessionReply) Descriptor() ([]byte, []int) {
-	return file_mon_monrpc_monv1_mon_proto_rawDescGZIP(), []int{7}
+	return file_mon_monrpc_monv1_mon_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *SessionReply) GetId() uint64 {
@@ -506,7 +582,7 @@ type BootRequest struct {
 
 func (x *BootRequest) Reset() {
 	*x = BootRequest{}
-	mi := &file_mon_monrpc_monv1_mon_proto_msgTypes[8]
+	mi := &file_mon_monrpc_monv1_mon_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -518,7 +594,7 @@ func (x *BootRequest) String() string {
 func (*BootRequest) ProtoMessage() {}
 
 func (x *BootRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mon_monrpc_monv1_mon_proto_msgTypes[8]
+	mi := &file_mon_monrpc_monv1_mon_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -531,7 +607,7 @@ func (x *BootRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BootRequest.ProtoReflect.Descriptor instead.
 func (*BootRequest) Descriptor() ([]byte, []int) {
-	return file_mon_monrpc_monv1_mon_proto_rawDescGZIP(), []int{8}
+	return file_mon_monrpc_monv1_mon_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *BootRequest) GetId() int32 {
@@ -613,7 +689,7 @@ type BeatRequest struct {
 
 func (x *BeatRequest) Reset() {
 	*x = BeatRequest{}
-	mi := &file_mon_monrpc_monv1_mon_proto_msgTypes[9]
+	mi := &file_mon_monrpc_monv1_mon_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -625,7 +701,7 @@ func (x *BeatRequest) String() string {
 func (*BeatRequest) ProtoMessage() {}
 
 func (x *BeatRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mon_monrpc_monv1_mon_proto_msgTypes[9]
+	mi := &file_mon_monrpc_monv1_mon_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -638,7 +714,7 @@ func (x *BeatRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BeatRequest.ProtoReflect.Descriptor instead.
 func (*BeatRequest) Descriptor() ([]byte, []int) {
-	return file_mon_monrpc_monv1_mon_proto_rawDescGZIP(), []int{9}
+	return file_mon_monrpc_monv1_mon_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *BeatRequest) GetReport() []byte {
@@ -656,7 +732,7 @@ type BeatReply struct {
 
 func (x *BeatReply) Reset() {
 	*x = BeatReply{}
-	mi := &file_mon_monrpc_monv1_mon_proto_msgTypes[10]
+	mi := &file_mon_monrpc_monv1_mon_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -668,7 +744,7 @@ func (x *BeatReply) String() string {
 func (*BeatReply) ProtoMessage() {}
 
 func (x *BeatReply) ProtoReflect() protoreflect.Message {
-	mi := &file_mon_monrpc_monv1_mon_proto_msgTypes[10]
+	mi := &file_mon_monrpc_monv1_mon_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -681,20 +757,21 @@ func (x *BeatReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BeatReply.ProtoReflect.Descriptor instead.
 func (*BeatReply) Descriptor() ([]byte, []int) {
-	return file_mon_monrpc_monv1_mon_proto_rawDescGZIP(), []int{10}
+	return file_mon_monrpc_monv1_mon_proto_rawDescGZIP(), []int{11}
 }
 
 type CommandRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Words         []string               `protobuf:"bytes,1,rep,name=words,proto3" json:"words,omitempty"`                                                                               // "osd", "out", "3"
 	Options       map[string]string      `protobuf:"bytes,2,rep,name=options,proto3" json:"options,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // "force": "true"
+	User          string                 `protobuf:"bytes,3,opt,name=user,proto3" json:"user,omitempty"`                                                                                 // for the audit log
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *CommandRequest) Reset() {
 	*x = CommandRequest{}
-	mi := &file_mon_monrpc_monv1_mon_proto_msgTypes[11]
+	mi := &file_mon_monrpc_monv1_mon_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -706,7 +783,7 @@ func (x *CommandRequest) String() string {
 func (*CommandRequest) ProtoMessage() {}
 
 func (x *CommandRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mon_monrpc_monv1_mon_proto_msgTypes[11]
+	mi := &file_mon_monrpc_monv1_mon_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -719,7 +796,7 @@ func (x *CommandRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommandRequest.ProtoReflect.Descriptor instead.
 func (*CommandRequest) Descriptor() ([]byte, []int) {
-	return file_mon_monrpc_monv1_mon_proto_rawDescGZIP(), []int{11}
+	return file_mon_monrpc_monv1_mon_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *CommandRequest) GetWords() []string {
@@ -736,6 +813,13 @@ func (x *CommandRequest) GetOptions() map[string]string {
 	return nil
 }
 
+func (x *CommandRequest) GetUser() string {
+	if x != nil {
+		return x.User
+	}
+	return ""
+}
+
 type CommandReply struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Answer        []byte                 `protobuf:"bytes,1,opt,name=answer,proto3" json:"answer,omitempty"` // JSON
@@ -745,7 +829,7 @@ type CommandReply struct {
 
 func (x *CommandReply) Reset() {
 	*x = CommandReply{}
-	mi := &file_mon_monrpc_monv1_mon_proto_msgTypes[12]
+	mi := &file_mon_monrpc_monv1_mon_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -757,7 +841,7 @@ func (x *CommandReply) String() string {
 func (*CommandReply) ProtoMessage() {}
 
 func (x *CommandReply) ProtoReflect() protoreflect.Message {
-	mi := &file_mon_monrpc_monv1_mon_proto_msgTypes[12]
+	mi := &file_mon_monrpc_monv1_mon_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -770,7 +854,7 @@ func (x *CommandReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommandReply.ProtoReflect.Descriptor instead.
 func (*CommandReply) Descriptor() ([]byte, []int) {
-	return file_mon_monrpc_monv1_mon_proto_rawDescGZIP(), []int{12}
+	return file_mon_monrpc_monv1_mon_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *CommandReply) GetAnswer() []byte {
@@ -808,10 +892,16 @@ const file_mon_monrpc_monv1_mon_proto_rawDesc = "" +
 	"\arequest\x18\x01 \x01(\fR\arequest\".\n" +
 	"\n" +
 	"RenewReply\x12 \n" +
-	"\vcertificate\x18\x01 \x01(\fR\vcertificate\"-\n" +
+	"\vcertificate\x18\x01 \x01(\fR\vcertificate\"b\n" +
 	"\fWatchRequest\x12\x1d\n" +
 	"\n" +
-	"map_format\x18\x01 \x01(\rR\tmapFormat\"\x1c\n" +
+	"map_format\x18\x01 \x01(\rR\tmapFormat\x123\n" +
+	"\aprogram\x18\x02 \x01(\v2\x19.pillarbox.mon.v1.ProgramR\aprogram\"a\n" +
+	"\aProgram\x12\x12\n" +
+	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x12\n" +
+	"\x04host\x18\x02 \x01(\tR\x04host\x12\x14\n" +
+	"\x05place\x18\x03 \x01(\tR\x05place\x12\x18\n" +
+	"\aversion\x18\x04 \x01(\tR\aversion\"\x1c\n" +
 	"\bMapReply\x12\x10\n" +
 	"\x03map\x18\x01 \x01(\fR\x03map\"\x10\n" +
 	"\x0eSessionRequest\"<\n" +
@@ -833,10 +923,11 @@ const file_mon_monrpc_monv1_mon_proto_rawDesc = "" +
 	" \x01(\tR\vdeviceClass\"%\n" +
 	"\vBeatRequest\x12\x16\n" +
 	"\x06report\x18\x01 \x01(\fR\x06report\"\v\n" +
-	"\tBeatReply\"\xab\x01\n" +
+	"\tBeatReply\"\xbf\x01\n" +
 	"\x0eCommandRequest\x12\x14\n" +
 	"\x05words\x18\x01 \x03(\tR\x05words\x12G\n" +
-	"\aoptions\x18\x02 \x03(\v2-.pillarbox.mon.v1.CommandRequest.OptionsEntryR\aoptions\x1a:\n" +
+	"\aoptions\x18\x02 \x03(\v2-.pillarbox.mon.v1.CommandRequest.OptionsEntryR\aoptions\x12\x12\n" +
+	"\x04user\x18\x03 \x01(\tR\x04user\x1a:\n" +
 	"\fOptionsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"&\n" +
@@ -863,44 +954,46 @@ func file_mon_monrpc_monv1_mon_proto_rawDescGZIP() []byte {
 	return file_mon_monrpc_monv1_mon_proto_rawDescData
 }
 
-var file_mon_monrpc_monv1_mon_proto_msgTypes = make([]protoimpl.MessageInfo, 14)
+var file_mon_monrpc_monv1_mon_proto_msgTypes = make([]protoimpl.MessageInfo, 15)
 var file_mon_monrpc_monv1_mon_proto_goTypes = []any{
 	(*JoinRequest)(nil),    // 0: pillarbox.mon.v1.JoinRequest
 	(*JoinReply)(nil),      // 1: pillarbox.mon.v1.JoinReply
 	(*RenewRequest)(nil),   // 2: pillarbox.mon.v1.RenewRequest
 	(*RenewReply)(nil),     // 3: pillarbox.mon.v1.RenewReply
 	(*WatchRequest)(nil),   // 4: pillarbox.mon.v1.WatchRequest
-	(*MapReply)(nil),       // 5: pillarbox.mon.v1.MapReply
-	(*SessionRequest)(nil), // 6: pillarbox.mon.v1.SessionRequest
-	(*SessionReply)(nil),   // 7: pillarbox.mon.v1.SessionReply
-	(*BootRequest)(nil),    // 8: pillarbox.mon.v1.BootRequest
-	(*BeatRequest)(nil),    // 9: pillarbox.mon.v1.BeatRequest
-	(*BeatReply)(nil),      // 10: pillarbox.mon.v1.BeatReply
-	(*CommandRequest)(nil), // 11: pillarbox.mon.v1.CommandRequest
-	(*CommandReply)(nil),   // 12: pillarbox.mon.v1.CommandReply
-	nil,                    // 13: pillarbox.mon.v1.CommandRequest.OptionsEntry
+	(*Program)(nil),        // 5: pillarbox.mon.v1.Program
+	(*MapReply)(nil),       // 6: pillarbox.mon.v1.MapReply
+	(*SessionRequest)(nil), // 7: pillarbox.mon.v1.SessionRequest
+	(*SessionReply)(nil),   // 8: pillarbox.mon.v1.SessionReply
+	(*BootRequest)(nil),    // 9: pillarbox.mon.v1.BootRequest
+	(*BeatRequest)(nil),    // 10: pillarbox.mon.v1.BeatRequest
+	(*BeatReply)(nil),      // 11: pillarbox.mon.v1.BeatReply
+	(*CommandRequest)(nil), // 12: pillarbox.mon.v1.CommandRequest
+	(*CommandReply)(nil),   // 13: pillarbox.mon.v1.CommandReply
+	nil,                    // 14: pillarbox.mon.v1.CommandRequest.OptionsEntry
 }
 var file_mon_monrpc_monv1_mon_proto_depIdxs = []int32{
-	13, // 0: pillarbox.mon.v1.CommandRequest.options:type_name -> pillarbox.mon.v1.CommandRequest.OptionsEntry
-	0,  // 1: pillarbox.mon.v1.Mon.Join:input_type -> pillarbox.mon.v1.JoinRequest
-	2,  // 2: pillarbox.mon.v1.Mon.Renew:input_type -> pillarbox.mon.v1.RenewRequest
-	4,  // 3: pillarbox.mon.v1.Mon.Watch:input_type -> pillarbox.mon.v1.WatchRequest
-	6,  // 4: pillarbox.mon.v1.Mon.Session:input_type -> pillarbox.mon.v1.SessionRequest
-	8,  // 5: pillarbox.mon.v1.Mon.Boot:input_type -> pillarbox.mon.v1.BootRequest
-	9,  // 6: pillarbox.mon.v1.Mon.Beat:input_type -> pillarbox.mon.v1.BeatRequest
-	11, // 7: pillarbox.mon.v1.Mon.Command:input_type -> pillarbox.mon.v1.CommandRequest
-	1,  // 8: pillarbox.mon.v1.Mon.Join:output_type -> pillarbox.mon.v1.JoinReply
-	3,  // 9: pillarbox.mon.v1.Mon.Renew:output_type -> pillarbox.mon.v1.RenewReply
-	5,  // 10: pillarbox.mon.v1.Mon.Watch:output_type -> pillarbox.mon.v1.MapReply
-	7,  // 11: pillarbox.mon.v1.Mon.Session:output_type -> pillarbox.mon.v1.SessionReply
-	5,  // 12: pillarbox.mon.v1.Mon.Boot:output_type -> pillarbox.mon.v1.MapReply
-	10, // 13: pillarbox.mon.v1.Mon.Beat:output_type -> pillarbox.mon.v1.BeatReply
-	12, // 14: pillarbox.mon.v1.Mon.Command:output_type -> pillarbox.mon.v1.CommandReply
-	8,  // [8:15] is the sub-list for method output_type
-	1,  // [1:8] is the sub-list for method input_type
-	1,  // [1:1] is the sub-list for extension type_name
-	1,  // [1:1] is the sub-list for extension extendee
-	0,  // [0:1] is the sub-list for field type_name
+	5,  // 0: pillarbox.mon.v1.WatchRequest.program:type_name -> pillarbox.mon.v1.Program
+	14, // 1: pillarbox.mon.v1.CommandRequest.options:type_name -> pillarbox.mon.v1.CommandRequest.OptionsEntry
+	0,  // 2: pillarbox.mon.v1.Mon.Join:input_type -> pillarbox.mon.v1.JoinRequest
+	2,  // 3: pillarbox.mon.v1.Mon.Renew:input_type -> pillarbox.mon.v1.RenewRequest
+	4,  // 4: pillarbox.mon.v1.Mon.Watch:input_type -> pillarbox.mon.v1.WatchRequest
+	7,  // 5: pillarbox.mon.v1.Mon.Session:input_type -> pillarbox.mon.v1.SessionRequest
+	9,  // 6: pillarbox.mon.v1.Mon.Boot:input_type -> pillarbox.mon.v1.BootRequest
+	10, // 7: pillarbox.mon.v1.Mon.Beat:input_type -> pillarbox.mon.v1.BeatRequest
+	12, // 8: pillarbox.mon.v1.Mon.Command:input_type -> pillarbox.mon.v1.CommandRequest
+	1,  // 9: pillarbox.mon.v1.Mon.Join:output_type -> pillarbox.mon.v1.JoinReply
+	3,  // 10: pillarbox.mon.v1.Mon.Renew:output_type -> pillarbox.mon.v1.RenewReply
+	6,  // 11: pillarbox.mon.v1.Mon.Watch:output_type -> pillarbox.mon.v1.MapReply
+	8,  // 12: pillarbox.mon.v1.Mon.Session:output_type -> pillarbox.mon.v1.SessionReply
+	6,  // 13: pillarbox.mon.v1.Mon.Boot:output_type -> pillarbox.mon.v1.MapReply
+	11, // 14: pillarbox.mon.v1.Mon.Beat:output_type -> pillarbox.mon.v1.BeatReply
+	13, // 15: pillarbox.mon.v1.Mon.Command:output_type -> pillarbox.mon.v1.CommandReply
+	9,  // [9:16] is the sub-list for method output_type
+	2,  // [2:9] is the sub-list for method input_type
+	2,  // [2:2] is the sub-list for extension type_name
+	2,  // [2:2] is the sub-list for extension extendee
+	0,  // [0:2] is the sub-list for field type_name
 }
 
 func init() { file_mon_monrpc_monv1_mon_proto_init() }
@@ -914,7 +1007,7 @@ func file_mon_monrpc_monv1_mon_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_mon_monrpc_monv1_mon_proto_rawDesc), len(file_mon_monrpc_monv1_mon_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   14,
+			NumMessages:   15,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -1,0 +1,108 @@
+package main
+
+import (
+	"cmp"
+	"io"
+	"strings"
+	"text/tabwriter"
+	"time"
+
+	"github.com/urfave/cli/v2"
+
+	"pillarbox/cmd/internal/terminal"
+	"pillarbox/mon"
+)
+
+func authCommand() *cli.Command {
+	revoke := changing("auth revoke", "revoke all certificates and unused tokens of a name", "NAME",
+		&cli.BoolFlag{Name: "force", Usage: "revoke even your own name, or an OSD that is in the cluster"})
+	revoke.Description = "Monitors and OSDs close the holder's connections and end its leases and locks. " +
+		"The name can join again with a new token; the revoked certificates stay invalid."
+	return &cli.Command{Name: "auth", Usage: "list and revoke the credentials of a cluster", Subcommands: []*cli.Command{
+		listing("auth ls", "list the certificates that the monitors have issued or seen, and the revoked names",
+			[]string{"NAME", "ROLE", "STATE", "KEY", "EXPIRES", "LAST SEEN", "FROM"}, credentialRow),
+		revoke,
+	}}
+}
+
+func credentialRow(c mon.Credential) []string {
+	state := string(c.State)
+	if c.State == mon.CredentialRevoked {
+		state += " " + timeCell(c.Revoked, time.DateTime)
+	}
+	return []string{c.Name, string(c.Role), state, c.KeyID, timeCell(c.Expires, time.DateOnly), timeCell(c.LastSeen, time.DateTime), c.Addr}
+}
+
+func tokenCommand() *cli.Command {
+	return &cli.Command{Name: "token", Usage: "manage the one-time tokens for joining a cluster", Subcommands: []*cli.Command{
+		tokenCreateCommand(),
+		listing("token ls", "list the unused tokens by ID", []string{"ID", "ROLE", "NAME", "EXPIRES"}, func(t mon.TokenInfo) []string {
+			return []string{t.ID, string(t.Role), t.Name, timeCell(t.Expires, time.DateTime)}
+		}),
+		{Name: "rm", Usage: "invalidate an unused token", ArgsUsage: "ID", Flags: adminFlags(), Action: removeToken},
+	}}
+}
+
+func removeToken(c *cli.Context) error {
+	args, err := operands(c, "ID")
+	if err != nil {
+		return err
+	}
+	if err := mon.CheckTokenID(args[0]); err != nil { // a token given by mistake must not reach the audit log
+		return usageError("%w", err)
+	}
+	return give(c, []string{"token", "rm", args[0]}, nil, &struct{}{}, func(w io.Writer) error {
+		_, err := io.WriteString(w, "removed token "+args[0]+"\n")
+		return err
+	})
+}
+
+func clientCommand() *cli.Command {
+	return &cli.Command{Name: "client", Usage: "show the clients of a cluster", Subcommands: []*cli.Command{
+		listing("client ls", "list the mounts, gateways and other clients of the last 30 days",
+			[]string{"NAME", "KIND", "HOST", "PLACE", "ADDRESS", "VERSION", "STATE", "LAST CONTACT"}, clientRow),
+	}}
+}
+
+func clientRow(c mon.ClientInfo) []string {
+	state := "disconnected"
+	if c.Connected {
+		state = "connected"
+	}
+	return []string{c.Name, string(c.Kind), c.Host, c.Place, c.Addr, c.Version, state, timeCell(c.LastContact, time.DateTime)}
+}
+
+// listing is a subcommand that prints the monitors' response as a table.
+func listing[T mon.Credential | mon.TokenInfo | mon.ClientInfo](words, usage string, header []string, row func(T) []string) *cli.Command {
+	return &cli.Command{Name: lastWord(words), Usage: usage, Flags: adminFlags(), Action: func(c *cli.Context) error {
+		if _, err := operands(c); err != nil {
+			return err
+		}
+		var list []T
+		return give(c, strings.Fields(words), nil, &list, func(w io.Writer) error { return writeRows(w, header, list, row) })
+	}}
+}
+
+// writeRows prints a table whose cells may hold text from other hosts.
+func writeRows[T mon.Credential | mon.TokenInfo | mon.ClientInfo | mon.AuditEntry](w io.Writer, header []string, list []T, row func(T) []string) error {
+	lines := []string{strings.Join(header, "\t")}
+	for _, item := range list {
+		cells := row(item)
+		for i, cell := range cells {
+			cells[i] = cmp.Or(terminal.Escape(cell), "-")
+		}
+		lines = append(lines, strings.Join(cells, "\t"))
+	}
+	table := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
+	if _, err := io.WriteString(table, strings.Join(lines, "\n")+"\n"); err != nil {
+		return err
+	}
+	return table.Flush()
+}
+
+func timeCell(t time.Time, layout string) string {
+	if t.IsZero() {
+		return ""
+	}
+	return t.Local().Format(layout)
+}

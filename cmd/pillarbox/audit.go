@@ -1,0 +1,83 @@
+package main
+
+import (
+	"cmp"
+	"io"
+	"os"
+	"os/user"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/urfave/cli/v2"
+
+	"pillarbox/cmd/internal/adminapi"
+	"pillarbox/cmd/internal/mountpoint"
+	"pillarbox/mon"
+)
+
+func auditCommand() *cli.Command {
+	return &cli.Command{Name: "audit", Usage: "show the log of admin changes", Subcommands: []*cli.Command{{
+		Name: "ls", Usage: "list who changed what and when, oldest first",
+		Flags: append(reportFlags(),
+			&cli.StringFlag{Name: "since", Usage: "list changes at or after `TIME`: an age such as 1h or 2d, or \"2026-03-01 14:30\""},
+			&cli.UintFlag{Name: "last", Usage: "list only the newest `N` changes", DefaultText: "all"},
+		),
+		Action: listAudit,
+	}}}
+}
+
+func listAudit(c *cli.Context) error {
+	if _, err := operands(c); err != nil {
+		return err
+	}
+	since, err := parseTime("since", c.String("since"), time.Now())
+	if err != nil {
+		return err
+	}
+	entries, err := s3Commands(c).AuditLog(c.Context, since, int(c.Uint("last")))
+	if err != nil {
+		return err
+	}
+	return show(c, entries, func(w io.Writer) error {
+		return writeRows(w, []string{"TIME", "NAME", "FROM", "USER", "RESULT", "COMMAND"}, entries, func(e mon.AuditEntry) []string {
+			return []string{timeCell(e.Time, time.DateTime), e.Name, e.Addr, e.User, string(e.Result), e.Command}
+		})
+	})
+}
+
+// invokingUser names the person who runs this command, as USER@HOST.
+func invokingUser() string {
+	name := os.Getenv("SUDO_USER")
+	if name == "" {
+		name = "uid " + strconv.Itoa(os.Getuid())
+		if u, err := user.Current(); err == nil {
+			name = u.Username
+		}
+	}
+	host, _ := os.Hostname()
+	return name + "@" + cmp.Or(host, "unknown")
+}
+
+// audited wraps a command that changes a store without the monitors. Its last operand is a
+// path on the mount that records the change. Usage errors change nothing, and are left out.
+func audited(words string, action cli.ActionFunc) cli.ActionFunc {
+	return func(c *cli.Context) error {
+		err := action(c)
+		if c.NArg() == 0 || err != nil && exitCode(err) == exitUsage {
+			return err
+		}
+		args := c.Args().Slice()
+		path, unresolved := mountpoint.Resolve(args[len(args)-1])
+		if unresolved != nil {
+			return err
+		}
+		text := slices.Concat(strings.Fields(words), args[:len(args)-1], []string{path})
+		if c.Bool("off") {
+			text = append(text, "--off")
+		}
+		adminapi.Record(c.Context, adminapi.MountOf(path), err, text...)
+		return err
+	}
+}

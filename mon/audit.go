@@ -1,0 +1,261 @@
+package mon
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"pillarbox/mon/pki"
+	"pillarbox/objstore"
+)
+
+// The audit log has two parts, so that a mail host's entries cannot displace the monitors' own.
+const (
+	prefixAuditOwn      = prefixRecord + "audit/mon/"
+	prefixAuditReported = prefixRecord + "audit/host/"
+
+	maxAuditEntries = 50_000 // of each part
+	maxAuditText    = 1024   // bytes of an entry's command
+	maxActorText    = 128
+	auditPage       = 500
+)
+
+// Actor is the source of a change.
+type Actor struct {
+	Name string `json:"name,omitempty"` // of the certificate; empty on a single-node store
+	Addr string `json:"addr,omitempty"`
+	User string `json:"user,omitempty"` // as the calling program states it
+}
+
+type actorKey struct{}
+
+// WithActor attributes the commands in ctx to an actor. Only such commands are audited.
+func WithActor(ctx context.Context, a Actor) context.Context {
+	return context.WithValue(ctx, actorKey{}, a)
+}
+
+// ActorOf returns the argument of WithActor.
+func ActorOf(ctx context.Context) (Actor, bool) {
+	a, ok := ctx.Value(actorKey{}).(Actor)
+	return a, ok
+}
+
+// AuditResult is the outcome of a change.
+type AuditResult string
+
+// The outcomes.
+const (
+	AuditDone    AuditResult = "done"
+	AuditFailed  AuditResult = "failed"
+	AuditUnknown AuditResult = "unknown" // the change began, and no outcome was recorded
+)
+
+// AuditResultOf classifies the error of a change.
+func AuditResultOf(err error) AuditResult {
+	switch {
+	case err == nil:
+		return AuditDone
+	case errors.Is(err, objstore.Unavailable), errors.Is(err, context.DeadlineExceeded), errors.Is(err, context.Canceled):
+		return AuditUnknown
+	}
+	return AuditFailed
+}
+
+// AuditEntry records one change.
+type AuditEntry struct {
+	ID   string    `json:"id"` // sorts by time
+	Time time.Time `json:"time"`
+	Actor
+	Command  string      `json:"command"`
+	Result   AuditResult `json:"result"`
+	Reported bool        `json:"reported,omitempty"` // by the host that made the change
+}
+
+var (
+	// auditListWords return a page of entries, newest first. The optional argument
+	// is the ID of the last entry of the previous page.
+	auditListWords = []string{"audit", "ls"}
+	auditAddWords  = []string{"audit", "add"}
+)
+
+// AuditAddCommand reports a change that did not pass through the monitors.
+func AuditAddCommand(command string, result AuditResult) []string {
+	return append(slices.Clone(auditAddWords), shorten(command, maxAuditText), string(result))
+}
+
+// IsAuditAddCommand reports whether words are the result of AuditAddCommand.
+func IsAuditAddCommand(words []string) bool {
+	return len(words) >= len(auditAddWords) && slices.Equal(words[:len(auditAddWords)], auditAddWords)
+}
+
+// CommandText joins words, and quotes those that would be ambiguous.
+func CommandText(words ...string) string {
+	quoted := slices.Clone(words)
+	for i, w := range words {
+		if q := strconv.Quote(w); w == "" || q[1:len(q)-1] != w || strings.Contains(w, " ") {
+			quoted[i] = q
+		}
+	}
+	return strings.Join(quoted, " ")
+}
+
+// auditedText is a command with its options, without secrets.
+func auditedText(words []string, options map[string]string) string {
+	words = slices.Clone(words)
+	for _, name := range slices.Sorted(maps.Keys(options)) {
+		switch value := options[name]; {
+		case value == "" || name == force && value != "true":
+		case name == force:
+			words = append(words, "--force")
+		case strings.Contains(name, "secret"):
+			words = append(words, "--"+name+"=REDACTED")
+		default:
+			words = append(words, "--"+name+"="+value)
+		}
+	}
+	return CommandText(words...)
+}
+
+func shorten(text string, limit int) string {
+	if len(text) > limit {
+		text = text[:limit-len("...")] + "..."
+	}
+	return strings.ToValidUTF8(text, "?")
+}
+
+func newAuditEntry(actor Actor, command string, result AuditResult) AuditEntry {
+	now := time.Now().UTC()
+	actor.User = shorten(actor.User, maxActorText)
+	return AuditEntry{
+		ID: fmt.Sprintf("%016x-%s", now.UnixNano(), rand.Text()[:4]), Time: now,
+		Actor: actor, Command: shorten(command, maxAuditText), Result: result,
+	}
+}
+
+// audited runs a change of the actor in ctx. It saves the entry first, so that no change goes unrecorded.
+func (m *Monitor) audited(ctx context.Context, command string, change func() error) error {
+	actor, ok := ActorOf(ctx)
+	if !ok {
+		return change()
+	}
+	e := newAuditEntry(actor, command, AuditUnknown)
+	if err := m.saveAudit(ctx, e); err != nil {
+		return err
+	}
+	err := change()
+	e.Result = AuditResultOf(err)
+	if err := m.finishAudit(ctx, e); err != nil {
+		m.log.Warn("cannot record the outcome of a change", "err", err)
+	}
+	return err
+}
+
+// auditJoin does not fail the join, whose token is already used.
+func (m *Monitor) auditJoin(ctx context.Context, id pki.Identity, tokenHash string) {
+	actor, _ := ActorOf(ctx)
+	actor.Name = id.Name
+	command := fmt.Sprintf("join as %s with token %.*s", id.Role, tokenIDLength, tokenHash)
+	if err := m.finishAudit(ctx, newAuditEntry(actor, command, AuditDone)); err != nil {
+		m.log.Warn("cannot record a join", "err", err)
+	}
+}
+
+// finishAudit saves an entry with its outcome. It also logs it, for log collectors.
+func (m *Monitor) finishAudit(ctx context.Context, e AuditEntry) error {
+	m.log.Info("audit", "name", e.Name, "addr", e.Addr, "user", e.User, "command", e.Command, "result", e.Result)
+	return m.saveAudit(ctx, e)
+}
+
+// saveAudit writes an entry, and deletes the oldest ones above the limit.
+func (m *Monitor) saveAudit(ctx context.Context, e AuditEntry) error {
+	prefix := prefixAuditOwn
+	if e.Reported {
+		prefix = prefixAuditReported
+	}
+	put, err := putRecord(prefix+e.ID, e)
+	if err != nil {
+		return err
+	}
+	const mostRemoved = 4
+	oldest, err := m.client.Get(ctx, prefix, clientv3.WithPrefix(), clientv3.WithKeysOnly(), clientv3.WithLimit(mostRemoved), clientv3.WithSerializable())
+	if err != nil {
+		return fmt.Errorf("write the audit log: %w", m.cause(err))
+	}
+	ops := []clientv3.Op{put}
+	for i, kv := range oldest.Kvs {
+		if key := string(kv.Key); oldest.Count-int64(i) > m.auditLimit && key != prefix+e.ID {
+			ops = append(ops, clientv3.OpDelete(key))
+		}
+	}
+	if err := m.write(ctx, ops...); err != nil {
+		return fmt.Errorf("write the audit log: %w", err)
+	}
+	return nil
+}
+
+func (m *Monitor) cmdAuditAdd(ctx context.Context, args []string, _ map[string]string) (struct{}, error) {
+	actor, _ := ActorOf(ctx)
+	e := newAuditEntry(actor, args[0], AuditResult(args[1]))
+	if !slices.Contains([]AuditResult{AuditDone, AuditFailed, AuditUnknown}, e.Result) {
+		return struct{}{}, fmt.Errorf("audit result %q: %w", e.Result, objstore.Invalid)
+	}
+	e.Reported = true
+	return struct{}{}, m.finishAudit(ctx, e)
+}
+
+func (m *Monitor) cmdAuditList(ctx context.Context, args []string, _ map[string]string) ([]AuditEntry, error) {
+	page := []AuditEntry{}
+	for _, prefix := range []string{prefixAuditOwn, prefixAuditReported} {
+		end := clientv3.GetPrefixRangeEnd(prefix)
+		if len(args) > 0 {
+			end = prefix + args[0]
+		}
+		// A descending range with a limit would load every value.
+		keys, err := m.client.Get(ctx, prefix, clientv3.WithRange(end), clientv3.WithKeysOnly())
+		if err != nil {
+			return nil, fmt.Errorf("read the audit log: %w", m.cause(err))
+		}
+		if len(keys.Kvs) == 0 {
+			continue
+		}
+		records, err := readRecords[AuditEntry](ctx, m, string(keys.Kvs[max(0, len(keys.Kvs)-auditPage)].Key), clientv3.WithRange(end))
+		if err != nil {
+			return nil, err
+		}
+		for _, r := range records {
+			page = append(page, r.value)
+		}
+	}
+	slices.SortFunc(page, func(a, b AuditEntry) int { return cmp.Compare(b.ID, a.ID) })
+	return page[:min(len(page), auditPage)], nil
+}
+
+// AuditLog returns the entries since a time, oldest first. Unless last is 0, it returns only so many.
+func (c S3Client) AuditLog(ctx context.Context, since time.Time, last int) ([]AuditEntry, error) {
+	entries := []AuditEntry{}
+	for words, more := auditListWords, true; more; {
+		var page []AuditEntry
+		if err := c(ctx, words, nil, &page); err != nil {
+			return nil, err
+		}
+		more = len(page) == auditPage
+		for _, e := range page {
+			if e.Time.Before(since) || last > 0 && len(entries) == last {
+				more = false
+				break
+			}
+			entries, words = append(entries, e), append(slices.Clone(auditListWords), e.ID)
+		}
+	}
+	slices.Reverse(entries)
+	return entries, nil
+}

@@ -1,0 +1,89 @@
+package mon
+
+import (
+	"cmp"
+	"context"
+	"crypto/sha256"
+	"encoding/hex"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	clientv3 "go.etcd.io/etcd/client/v3"
+)
+
+// prefixClient is followed by a client's ID, a slash, and the monitor that had the contact.
+const prefixClient = prefixRecord + "client/"
+
+const (
+	// contactLost is the age at which a connected client's record shows that its monitor has stopped.
+	contactLost = 2*contactEvery + 15*time.Second
+	// clientRetention is how long a client is listed after its last contact.
+	clientRetention = 30 * 24 * time.Hour
+)
+
+// ClientKind is the job of a client.
+type ClientKind string
+
+// The kinds of client.
+const (
+	MountClient   ClientKind = "mount"
+	GatewayClient ClientKind = "gateway"
+	ShipperClient ClientKind = "ship"
+	LibraryClient ClientKind = "library"
+	UnknownClient ClientKind = "unknown" // of the first release
+)
+
+// Program is how a client describes itself. The monitors cannot verify it.
+type Program struct {
+	Kind    ClientKind `json:"kind"`
+	Host    string     `json:"host"`
+	Place   string     `json:"place,omitempty"` // a mount point, a listening address or a data directory
+	Version string     `json:"version"`
+}
+
+// ClientInfo is a process that follows the cluster map, or did so recently.
+type ClientInfo struct {
+	Name string `json:"name"` // of its certificate
+	Program
+	Addr        string    `json:"addr"`
+	LastContact time.Time `json:"last_contact"`
+	Connected   bool      `json:"connected"`
+}
+
+// id stays the same when the client restarts or is upgraded.
+func (c ClientInfo) id() string {
+	sum := sha256.Sum256(fmt.Appendf(nil, "%q", []string{c.Name, string(c.Kind), cmp.Or(c.Host, c.Addr), c.Place}))
+	return hex.EncodeToString(sum[:12])
+}
+
+// cmdClientList also deletes the records that have passed clientRetention.
+func (m *Monitor) cmdClientList(ctx context.Context, _ []string, _ map[string]string) ([]ClientInfo, error) {
+	if err := m.saveContacts(ctx); err != nil {
+		return nil, err
+	}
+	records, err := readRecords[ClientInfo](ctx, m, prefixClient, clientv3.WithPrefix())
+	if err != nil {
+		return nil, err
+	}
+	var outdated []clientv3.Op
+	byID := map[string]ClientInfo{}
+	for _, r := range records {
+		c, age := r.value, time.Since(r.value.LastContact)
+		if age > clientRetention {
+			outdated = append(outdated, clientv3.OpDelete(r.key))
+			continue
+		}
+		c.Connected = c.Connected && age < contactLost
+		// A monitor may notice the end of a connection after the client has reached another monitor.
+		if other, ok := byID[c.id()]; !ok || c.Connected && !other.Connected || c.Connected == other.Connected && c.LastContact.After(other.LastContact) {
+			byID[c.id()] = c
+		}
+	}
+	list := slices.AppendSeq([]ClientInfo{}, maps.Values(byID))
+	slices.SortFunc(list, func(a, b ClientInfo) int {
+		return cmp.Or(cmp.Compare(a.Name, b.Name), cmp.Compare(a.Host, b.Host), cmp.Compare(a.Place, b.Place), cmp.Compare(a.Addr, b.Addr))
+	})
+	return list, m.write(ctx, outdated...)
+}

@@ -1,0 +1,165 @@
+package mon
+
+import (
+	"context"
+	"crypto/x509"
+	"fmt"
+	"maps"
+	"sync"
+	"time"
+
+	clientv3 "go.etcd.io/etcd/client/v3"
+)
+
+const (
+	seenEvery    = time.Hour        // how often the use of a credential is saved
+	contactEvery = 30 * time.Second // how often the contact with a connected client is saved
+)
+
+// contacts collects the callers of one monitor, so that their requests need no write.
+// The mutex is a leaf.
+type contacts struct {
+	saving gate // orders the writes of saveContacts
+
+	mu          sync.Mutex
+	credentials map[string]*contact[Credential] // by key
+	clients     map[string]*contact[ClientInfo]
+}
+
+// contact is a record that is saved after each change, and periodically while it has connections.
+type contact[T Credential | ClientInfo] struct {
+	value       T
+	connections int
+	changes     uint64 // since the last save
+	saved       time.Time
+}
+
+func contactOf[T Credential | ClientInfo](table *map[string]*contact[T], key string) *contact[T] {
+	if *table == nil {
+		*table = map[string]*contact[T]{}
+	}
+	if (*table)[key] == nil {
+		(*table)[key] = &contact[T]{}
+	}
+	return (*table)[key]
+}
+
+// TrackCredential records that a certificate is in use from an address, until done is called.
+func (m *Monitor) TrackCredential(cert *x509.Certificate, addr string) (done func()) {
+	credential, all := credentialOf(cert, addr), &m.contacts
+	all.mu.Lock()
+	defer all.mu.Unlock()
+	c := contactOf(&all.credentials, credential.key())
+	if c.value.Expires.After(credential.Expires) { // a connection from before the renewal
+		credential.Expires = c.value.Expires
+	}
+	if !c.value.Expires.Equal(credential.Expires) || time.Since(c.saved) > seenEvery {
+		c.changes++
+	}
+	c.value = credential
+	c.connections++
+	return func() {
+		all.mu.Lock()
+		defer all.mu.Unlock()
+		c.connections--
+	}
+}
+
+// TrackConnection records that a client is connected, until done is called.
+func (m *Monitor) TrackConnection(client ClientInfo) (done func()) {
+	all := &m.contacts
+	all.mu.Lock()
+	defer all.mu.Unlock()
+	c := contactOf(&all.clients, fmt.Sprintf("%s%s/%s", prefixClient, client.id(), m.etcd.Server.MemberID()))
+	c.value = client
+	c.connections++
+	c.changes++
+	return func() {
+		all.mu.Lock()
+		defer all.mu.Unlock()
+		c.connections--
+		c.changes++
+	}
+}
+
+// contactBatch is the writes of one saveContacts.
+type contactBatch struct {
+	now   time.Time
+	ops   []clientv3.Op
+	saved []func() // to call under contacts.mu after the commit
+}
+
+// addDue adds the contacts that are due to a batch, and forgets those that have ended.
+func addDue[T Credential | ClientInfo](b *contactBatch, table map[string]*contact[T], every time.Duration, stamp func(*contact[T]) T) error {
+	maps.DeleteFunc(table, func(_ string, c *contact[T]) bool {
+		return c.connections == 0 && c.changes == 0 && b.now.Sub(c.saved) > every
+	})
+	for key, c := range table {
+		changes := c.changes
+		if changes == 0 && b.now.Sub(c.saved) <= every {
+			continue
+		}
+		op, err := putRecord(key, stamp(c))
+		if err != nil {
+			return err
+		}
+		b.ops, b.saved = append(b.ops, op), append(b.saved, func() { c.changes, c.saved = c.changes-changes, b.now })
+	}
+	return nil
+}
+
+func (all *contacts) due() (*contactBatch, error) {
+	all.mu.Lock()
+	defer all.mu.Unlock()
+	b := &contactBatch{now: time.Now()}
+	stamp := b.now.UTC().Truncate(time.Second)
+	err := addDue(b, all.credentials, seenEvery, func(c *contact[Credential]) Credential {
+		c.value.LastSeen = stamp
+		return c.value
+	})
+	if err != nil {
+		return nil, err
+	}
+	return b, addDue(b, all.clients, contactEvery, func(c *contact[ClientInfo]) ClientInfo {
+		c.value.LastContact, c.value.Connected = stamp, c.connections > 0
+		return c.value
+	})
+}
+
+// saveContacts writes the contacts that are due. After a failure they remain due.
+func (m *Monitor) saveContacts(ctx context.Context) error {
+	all := &m.contacts
+	if err := all.saving.enter(ctx); err != nil {
+		return err
+	}
+	defer all.saving.leave()
+	b, err := all.due()
+	if err == nil {
+		err = m.write(ctx, b.ops...)
+	}
+	if err != nil {
+		return fmt.Errorf("record the monitor's contacts: %w", err)
+	}
+	all.mu.Lock()
+	defer all.mu.Unlock()
+	for _, saved := range b.saved {
+		saved()
+	}
+	return nil
+}
+
+// keepContacts saves the contacts until the monitor closes.
+func (m *Monitor) keepContacts() {
+	tick := time.NewTicker(time.Second)
+	defer tick.Stop()
+	for {
+		select {
+		case <-m.run.Done():
+			return
+		case <-tick.C:
+		}
+		if err := m.saveContacts(m.run); err != nil {
+			m.log.Debug("cannot save the contacts yet", "err", err) // health reports a lost quorum
+		}
+	}
+}

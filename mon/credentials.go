@@ -1,0 +1,98 @@
+package mon
+
+import (
+	"cmp"
+	"context"
+	"crypto/sha256"
+	"crypto/x509"
+	"encoding/hex"
+	"slices"
+	"time"
+
+	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"pillarbox/mon/pki"
+)
+
+// prefixCredential is followed by the holder's name, a slash and the key's ID.
+const prefixCredential = prefixRecord + "auth/"
+
+// CredentialState says whether a certificate gives access.
+type CredentialState string
+
+// The states of a Credential.
+const (
+	CredentialValid   CredentialState = "valid"
+	CredentialExpired CredentialState = "expired"
+	CredentialRevoked CredentialState = "revoked"
+)
+
+// Credential is a certificate that the monitors have issued or seen. All revoked
+// certificates of a name are one Credential, with only Name, State and Revoked.
+type Credential struct {
+	Name      string          `json:"name"`
+	State     CredentialState `json:"state,omitempty"`
+	Role      pki.Role        `json:"role,omitempty"`
+	KeyID     string          `json:"key_id,omitempty"` // stays the same at renewal
+	JoinEpoch uint64          `json:"join_epoch,omitempty"`
+	Expires   time.Time       `json:"expires,omitzero"`
+	LastSeen  time.Time       `json:"last_seen,omitzero"` // to within seenEvery
+	Addr      string          `json:"addr,omitempty"`     // at that time
+	Revoked   time.Time       `json:"revoked,omitzero"`
+}
+
+func credentialOf(cert *x509.Certificate, addr string) Credential {
+	id, _ := pki.Holder(cert) // the authority signs only valid identities
+	sum := sha256.Sum256(cert.RawSubjectPublicKeyInfo)
+	return Credential{
+		Name: id.Name, Role: id.Role, KeyID: hex.EncodeToString(sum[:6]), JoinEpoch: pki.JoinEpoch(cert),
+		Expires: cert.NotAfter, Addr: addr,
+	}
+}
+
+func (c Credential) key() string { return prefixCredential + c.Name + "/" + c.KeyID }
+
+// noteIssued records a new certificate. If the write fails, keepContacts repeats it.
+func (m *Monitor) noteIssued(ctx context.Context, certPEM []byte) error {
+	cert, err := pki.ParseCertificate(certPEM)
+	if err != nil {
+		return err
+	}
+	actor, _ := ActorOf(ctx)
+	m.TrackCredential(cert, actor.Addr)()
+	if err := m.saveContacts(ctx); err != nil {
+		m.log.Warn("cannot record a new certificate yet", "name", cert.Subject.CommonName, "err", err)
+	}
+	return nil
+}
+
+func (m *Monitor) cmdAuthList(ctx context.Context, _ []string, _ map[string]string) ([]Credential, error) {
+	if err := m.saveContacts(ctx); err != nil {
+		return nil, err
+	}
+	records, err := readRecords[Credential](ctx, m, prefixCredential, clientv3.WithPrefix())
+	if err != nil {
+		return nil, err
+	}
+	cm, err := m.Map(ctx)
+	if err != nil {
+		return nil, err
+	}
+	list := []Credential{}
+	for _, r := range records {
+		c := r.value
+		if c.State = CredentialValid; time.Now().After(c.Expires) {
+			c.State = CredentialExpired
+		}
+		if cm.Revoked.Check(c.Name, c.JoinEpoch) == nil {
+			list = append(list, c)
+		}
+	}
+	for name, r := range cm.Revoked {
+		list = append(list, Credential{Name: name, State: CredentialRevoked, Revoked: r.Time})
+	}
+	slices.SortFunc(list, func(a, b Credential) int {
+		return cmp.Or(cmp.Compare(a.Name, b.Name), a.Expires.Compare(b.Expires), cmp.Compare(a.KeyID, b.KeyID))
+	})
+	return list, nil
+}

@@ -1,0 +1,72 @@
+package monrpc
+
+import (
+	"context"
+	"crypto/x509"
+	"net"
+	"strings"
+	"time"
+
+	"google.golang.org/grpc/peer"
+
+	"pillarbox/guard"
+	"pillarbox/mon"
+	"pillarbox/mon/monrpc/monv1"
+	"pillarbox/mon/pki"
+)
+
+// certificateOf returns the caller's certificate, or nil.
+func certificateOf(ctx context.Context) *x509.Certificate {
+	state, err := guard.Connection(ctx)
+	if err != nil || len(state.PeerCertificates) == 0 {
+		return nil
+	}
+	return state.PeerCertificates[0]
+}
+
+// addressOf returns the caller's IP address.
+func addressOf(ctx context.Context) string {
+	if p, ok := peer.FromContext(ctx); ok {
+		if host, _, err := net.SplitHostPort(p.Addr.String()); err == nil {
+			return host
+		}
+	}
+	return ""
+}
+
+// trackCaller records the use of the caller's certificate, until done is called.
+func (s *Server) trackCaller(ctx context.Context) (done func()) {
+	if cert := certificateOf(ctx); cert != nil {
+		return s.mon.TrackCredential(cert, addressOf(ctx))
+	}
+	return func() {}
+}
+
+// lastingWatch tells the mounts and gateways of the first release from its commands,
+// which also watch the map to read it once.
+const lastingWatch = 2 * time.Second
+
+// trackProgram lists a watcher of the map as a client until ctx ends.
+func (s *Server) trackProgram(ctx context.Context, id pki.Identity, r *monv1.WatchRequest) {
+	p := r.GetProgram()
+	client := mon.ClientInfo{Name: id.Name, Addr: addressOf(ctx), Program: mon.Program{
+		Kind: mon.ClientKind(clip(p.GetKind())), Host: clip(p.GetHost()), Place: clip(p.GetPlace()), Version: clip(p.GetVersion()),
+	}}
+	track := func() { context.AfterFunc(ctx, s.mon.TrackConnection(client)) }
+	switch {
+	case client.Kind != "":
+		track()
+	case r.GetMapFormat() == 0:
+		client.Kind = mon.UnknownClient
+		timer := time.AfterFunc(lastingWatch, track)
+		context.AfterFunc(ctx, func() { timer.Stop() })
+	}
+}
+
+// clip makes text fit a string field of a message.
+func clip(text string) string { return strings.ToValidUTF8(text[:min(len(text), 255)], "?") }
+
+// Describe makes the monitors list this process as a client while it is in Watch.
+func (c *Client) Describe(p mon.Program) {
+	c.program.Store(&monv1.Program{Kind: clip(string(p.Kind)), Host: clip(p.Host), Place: clip(p.Place), Version: clip(p.Version)})
+}

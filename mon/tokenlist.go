@@ -1,0 +1,59 @@
+package mon
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"pillarbox/mon/pki"
+	"pillarbox/objstore"
+)
+
+// tokenIDLength is how many digits of its hash identify a token. They do not reveal it.
+const tokenIDLength = 12
+
+// TokenInfo describes an unused token.
+type TokenInfo struct {
+	ID      string    `json:"id"`
+	Role    pki.Role  `json:"role"`
+	Name    string    `json:"name,omitempty"`
+	Expires time.Time `json:"expires"`
+}
+
+func (m *Monitor) cmdTokenList(ctx context.Context, _ []string, _ map[string]string) ([]TokenInfo, error) {
+	records, err := readRecords[token](ctx, m, prefixToken, clientv3.WithRange(endOfTokens))
+	list := []TokenInfo{}
+	for _, r := range records {
+		if t := r.value; time.Now().Before(t.Expires) {
+			list = append(list, TokenInfo{r.key[len(prefixToken):][:tokenIDLength], t.Role, t.Name, t.Expires.Truncate(time.Second)})
+		}
+	}
+	slices.SortStableFunc(list, func(a, b TokenInfo) int { return a.Expires.Compare(b.Expires) })
+	return list, err
+}
+
+// CheckTokenID fails unless id has the form of a token's ID. The error omits id, which may be a token.
+func CheckTokenID(id string) error {
+	if len(id) != tokenIDLength || strings.Trim(id, "0123456789abcdef") != "" {
+		return fmt.Errorf("a token ID has %d hexadecimal digits; see 'pillarbox token ls': %w", tokenIDLength, objstore.Invalid)
+	}
+	return nil
+}
+
+func (m *Monitor) cmdTokenRemove(ctx context.Context, args []string, _ map[string]string) (struct{}, error) {
+	if err := CheckTokenID(args[0]); err != nil {
+		return struct{}{}, err
+	}
+	res, err := m.client.Delete(ctx, prefixToken+args[0], clientv3.WithPrefix())
+	switch {
+	case err != nil:
+		err = fmt.Errorf("remove token %s: %w", args[0], m.cause(err))
+	case res.Deleted == 0:
+		err = fmt.Errorf("token %s is unknown, used or expired; 'pillarbox audit ls' shows who has joined: %w", args[0], objstore.NotFound)
+	}
+	return struct{}{}, err
+}
