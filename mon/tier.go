@@ -54,7 +54,7 @@ func (m *Monitor) cmdTierUnset(ctx context.Context, args []string, options map[s
 func checkNoTierRule(cm *objstore.Map, p *objstore.Pool) error {
 	for _, r := range cm.Tier {
 		if !r.Off() && r.Pool == p.ID {
-			return fmt.Errorf("cannot remove pool %q: the tier rule for %q names it; run 'pillarbox tier unset' on that directory of a mount: %w", p.Name, r.Path, objstore.NotPermitted)
+			return fmt.Errorf("cannot remove pool %q: the tier rule for %q names it; remove the rule with 'pillarbox tier unset PATH', where PATH is on a mount: %w", p.Name, r.Path, objstore.NotPermitted)
 		}
 	}
 	return nil

@@ -21,6 +21,7 @@ const (
 	PoolRefused       HealthCode = "POOL_REFUSED"
 	PoolSlow          HealthCode = "POOL_SLOW"
 	PoolVersioned     HealthCode = "POOL_VERSIONED"
+	ServiceDown       HealthCode = "SERVICE_DOWN"
 )
 
 // Problem is an error with a health code.

@@ -31,7 +31,7 @@ func metricsFlag() cli.Flag {
 }
 
 func metricsConfigFlag() cli.Flag {
-	return &cli.StringFlag{Name: "metrics-config", Usage: "with --metrics: use TLS and authentication as this Prometheus web configuration `FILE` says"}
+	return &cli.StringFlag{Name: "metrics-config", Usage: "with --metrics: read TLS and authentication settings from this Prometheus web configuration `FILE`"}
 }
 
 func pprofFlag() cli.Flag {

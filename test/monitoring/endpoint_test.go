@@ -103,8 +103,18 @@ func TestProtectedEndpoint(t *testing.T) {
 	harness.Eventually(t, "the mount serves mail after a crash, despite the damaged file", func() bool {
 		return strings.Contains(n.Log(), "serves without one of its settings") && os.MkdirAll(n.Mount+"/example.org", 0o700) == nil
 	})
+	degraded := func() bool {
+		out, _ := exec.Command(harness.Binary(t), "status", n.Mount).CombinedOutput() // the exit code follows health
+		return strings.Contains(string(out), "SERVICE_DOWN")
+	}
+	if !degraded() {
+		t.Error("health does not report the missing metrics")
+	}
 	web.setPassword(t, password)
 	harness.Run(t, "reload", n.Mount)
+	if degraded() {
+		t.Error("health reports SERVICE_DOWN after a reload")
+	}
 	want("after a reload", http.StatusOK, url, password)
 	if log := n.Log(); strings.Contains(log, password) || strings.Contains(log, "without TLS") {
 		t.Errorf("log: %s", log)

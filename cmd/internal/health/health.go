@@ -30,6 +30,7 @@ var rules = map[objstore.HealthCode]rule{
 	objstore.PoolRefused:       {mon.HealthWarn, "the provider rejects some bodies"},
 	objstore.PoolSlow:          {mon.HealthWarn, "the provider throttles requests"},
 	objstore.PoolVersioned:     {mon.HealthWarn, "the provider keeps deleted objects"},
+	objstore.ServiceDown:       {mon.HealthWarn, "the mount runs without its S3 gateway, metrics or profiles"},
 }
 
 // Raise adds a check to st for each error that is not nil. An error without a

@@ -90,17 +90,7 @@ func (m *mount) takeOver(ctx context.Context, signals <-chan os.Signal) error {
 	if err := m.reopen(ctx, h, signals); err != nil {
 		return err
 	}
-	var requests [][]byte
-	var unapplied error
-	if err = m.attach(ctx, h); err == nil {
-		// A reload can fall back to the old settings. After a crash or such a fallback, mail comes first.
-		if unapplied = m.startOptional(ctx); m.link.Standby {
-			err = unapplied
-		}
-	}
-	if err == nil {
-		requests, err = m.link.Ready(m.link.Connection)
-	}
+	requests, err := m.becomeReady(ctx, h)
 	if err != nil {
 		closed := m.closeServers()
 		_, suspended := m.Suspend() // Close would purge the unlinked files that are open
@@ -113,8 +103,20 @@ func (m *mount) takeOver(ctx context.Context, signals <-chan os.Signal) error {
 	if err := m.fuse.Resume(requests...); err != nil {
 		return fmt.Errorf("%w: %w", supervisor.ErrRestart, err)
 	}
-	_ = m.link.Serving(errors.Join(unapplied, m.enableEncryption(ctx))) // fails only if the supervisor has died
+	_ = m.link.Serving(errors.Join(m.serverFailure(), m.enableEncryption(ctx))) // fails only if the supervisor has died
 	return nil
+}
+
+// becomeReady starts the servers, tells the supervisor, and returns the requests that are pending.
+func (m *mount) becomeReady(ctx context.Context, h handover) ([][]byte, error) {
+	if err := m.attach(ctx, h); err != nil {
+		return nil, err
+	}
+	// A reload can fall back to the old settings. After a crash or such a fallback, mail comes first.
+	if err := m.startOptional(ctx); err != nil && m.link.Standby {
+		return nil, err
+	}
+	return m.link.Ready(m.link.Connection)
 }
 
 // enableEncryption changes the store, so it must wait until the reload cannot be undone.

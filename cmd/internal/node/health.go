@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"pillarbox/cmd/internal/health"
+	"pillarbox/cmd/internal/terminal"
 	"pillarbox/mon"
 	"pillarbox/objstore"
 )
@@ -19,6 +20,9 @@ func (s *Store) health(ctx context.Context) *mon.Status {
 		health.Raise(st, s.Local.Shipping.Problems()...)
 		health.Raise(st, s.refusedUploads(ctx))
 		health.Raise(st, s.missingCredentials(m)...)
+	}
+	if err := s.serverFailure(); err != nil {
+		health.Raise(st, objstore.ServiceDown.Errorf("%s", terminal.OneLine(err)))
 	}
 	if c := s.Client.Stats(); c.GroupsAway > 0 {
 		health.Raise(st, fmt.Errorf("%d of %d metadata placement groups are unreachable; %d OSDs are not responding", c.GroupsAway, c.Groups, c.OSDsSilent))
@@ -46,6 +50,13 @@ func (s *Store) health(ctx context.Context) *mon.Status {
 		health.Raise(st, objstore.PoolDamaged.Errorf("%s", line))
 	}
 	return st
+}
+
+func (s *Store) serverFailure() error {
+	if err := s.unstarted.Load(); err != nil {
+		return *err
+	}
+	return nil
 }
 
 // healthDetail is health with the paths of damaged files.

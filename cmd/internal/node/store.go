@@ -6,6 +6,7 @@ package node
 import (
 	"context"
 	"errors"
+	"sync/atomic"
 	"time"
 
 	"pillarbox/cachefs/stack"
@@ -37,6 +38,8 @@ type Store struct {
 
 	Command   mon.S3Client // sends any command to the monitors
 	latestMap func(context.Context) (*objstore.Map, error)
+
+	unstarted atomic.Pointer[error] // why a mount lacks some of its optional servers
 
 	opt StoreOptions
 	dir *datadir.Dir // to unlock in Close; may be nil

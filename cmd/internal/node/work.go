@@ -196,7 +196,9 @@ func (m *mount) startOptional(ctx context.Context) error {
 	exporter, metricsErr := metrics.Serve(m.opt.Metrics, m.log, collectors...)
 	profiles, profilesErr := metrics.ServeProfiles(m.opt.Pprof, m.log)
 	m.servers = append(m.servers, exporter, profiles)
-	return errors.Join(s3Err, metricsErr, profilesErr)
+	err := errors.Join(s3Err, metricsErr, profilesErr)
+	m.unstarted.Store(&err)
+	return err
 }
 
 func (m *mount) closeServers() (err error) {
