@@ -50,6 +50,8 @@ type ClientInfo struct {
 	Addr        string    `json:"addr"`
 	LastContact time.Time `json:"last_contact"`
 	Connected   bool      `json:"connected"`
+	JoinEpoch   uint64    `json:"join_epoch,omitempty"` // of its certificate
+	Revoked     bool      `json:"revoked,omitempty"`
 }
 
 // id stays the same when the client restarts or is upgraded.
@@ -67,6 +69,10 @@ func (m *Monitor) cmdClientList(ctx context.Context, _ []string, _ map[string]st
 	if err != nil {
 		return nil, err
 	}
+	cm, err := m.Map(ctx)
+	if err != nil {
+		return nil, err
+	}
 	var outdated []clientv3.Op
 	byID := map[string]ClientInfo{}
 	for _, r := range records {
@@ -75,7 +81,7 @@ func (m *Monitor) cmdClientList(ctx context.Context, _ []string, _ map[string]st
 			outdated = append(outdated, clientv3.OpDelete(r.key))
 			continue
 		}
-		c.Connected = c.Connected && age < contactLost
+		c.Connected, c.Revoked = c.Connected && age < contactLost, cm.Revoked.Check(c.Name, c.JoinEpoch) != nil
 		// A monitor may notice the end of a connection after the client has reached another monitor.
 		if other, ok := byID[c.id()]; !ok || c.Connected && !other.Connected || c.Connected == other.Connected && c.LastContact.After(other.LastContact) {
 			byID[c.id()] = c

@@ -6,6 +6,7 @@ import (
 	"crypto/sha256"
 	"crypto/x509"
 	"encoding/hex"
+	"maps"
 	"slices"
 	"time"
 
@@ -27,8 +28,8 @@ const (
 	CredentialRevoked CredentialState = "revoked"
 )
 
-// Credential is a certificate that the monitors have issued or seen. All revoked
-// certificates of a name are one Credential, with only Name, State and Revoked.
+// Credential is a certificate that the monitors have issued or seen. A revoked name without
+// a known certificate has only Name, State and Revoked.
 type Credential struct {
 	Name      string          `json:"name"`
 	State     CredentialState `json:"state,omitempty"`
@@ -78,21 +79,25 @@ func (m *Monitor) cmdAuthList(ctx context.Context, _ []string, _ map[string]stri
 	if err != nil {
 		return nil, err
 	}
-	list := []Credential{}
+	list, unlisted := []Credential{}, maps.Clone(cm.Revoked)
 	for _, r := range records {
 		c := r.value
-		if c.State = CredentialValid; time.Now().After(c.Expires) {
+		switch {
+		case cm.Revoked.Check(c.Name, c.JoinEpoch) != nil:
+			c.State, c.Revoked = CredentialRevoked, cm.Revoked[c.Name].Time
+			delete(unlisted, c.Name)
+		case time.Now().After(c.Expires):
 			c.State = CredentialExpired
+		default:
+			c.State = CredentialValid
 		}
-		if cm.Revoked.Check(c.Name, c.JoinEpoch) == nil {
-			list = append(list, c)
-		}
+		list = append(list, c)
 	}
-	for name, r := range cm.Revoked {
+	for name, r := range unlisted {
 		list = append(list, Credential{Name: name, State: CredentialRevoked, Revoked: r.Time})
 	}
 	slices.SortFunc(list, func(a, b Credential) int {
-		return cmp.Or(cmp.Compare(a.Name, b.Name), a.Expires.Compare(b.Expires), cmp.Compare(a.KeyID, b.KeyID))
+		return cmp.Or(cmp.Compare(a.Name, b.Name), cmp.Compare(a.JoinEpoch, b.JoinEpoch), a.Expires.Compare(b.Expires), cmp.Compare(a.KeyID, b.KeyID))
 	})
 	return list, nil
 }

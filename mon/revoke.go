@@ -108,9 +108,9 @@ func (m *Monitor) cmdAuthRevoke(ctx context.Context, args []string, options map[
 		return done, err
 	}
 	if done.Note = l.warning(name); done.Note == "" && !known {
-		done.Note = "the monitors know no valid certificate of " + name + "; check the name with 'pillarbox auth ls'"
+		done.Note = "the monitors have never seen a certificate of " + name + "; if that is a typo, the intended host still has access; see 'pillarbox auth ls'"
 	}
-	if err := m.forget(ctx, name); err != nil {
+	if err := m.removeTokens(ctx, name); err != nil {
 		return done, fmt.Errorf("%s is revoked, but its unused tokens remain; repeat the command: %w", name, err)
 	}
 	return done, nil
@@ -136,13 +136,13 @@ func (m *Monitor) isKnown(ctx context.Context, name string) (bool, error) {
 	return len(records) > 0, err
 }
 
-// forget deletes the records and the unused tokens of a revoked name.
-func (m *Monitor) forget(ctx context.Context, name string) error {
+// removeTokens deletes the unused tokens of a name.
+func (m *Monitor) removeTokens(ctx context.Context, name string) error {
 	tokens, err := readRecords[token](ctx, m, prefixToken, clientv3.WithRange(endOfTokens))
 	if err != nil {
 		return err
 	}
-	ops := []clientv3.Op{clientv3.OpDelete(prefixCredential+name+"/", clientv3.WithPrefix())}
+	var ops []clientv3.Op
 	for _, t := range tokens {
 		if t.value.Name == name {
 			ops = append(ops, clientv3.OpDelete(t.key))

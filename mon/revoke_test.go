@@ -79,6 +79,13 @@ func TestRevokeCoversRenewedCertificates(t *testing.T) {
 		t.Errorf("revoking a known name notes %q", done.Note)
 	}
 	again, _ := joinClient(t, m, "client.mx1")
+	var states []CredentialState
+	for _, c := range give[[]Credential](t, m, "auth ls") {
+		states = append(states, c.State)
+	}
+	if want := []CredentialState{CredentialRevoked, CredentialRevoked, CredentialValid, CredentialValid}; !slices.Equal(states, want) {
+		t.Errorf("auth ls shows %v, want %v", states, want)
+	}
 	for cert, revoked := range map[*x509.Certificate]bool{first: true, renewed: true, second: true, other: false, again: false} {
 		if _, err := m.RenewCertificate(t.Context(), request, cert); errors.Is(err, objstore.NotPermitted) != revoked || !revoked && err != nil {
 			t.Errorf("renewing %s: %v; revoked: %v", cert.Subject, err, revoked)
@@ -112,7 +119,7 @@ func TestRevokeRefusals(t *testing.T) {
 	if revoked := mapOf(t, m).Revoked; len(revoked) > 0 {
 		t.Errorf("refused commands revoked %v", revoked)
 	}
-	if done := give[Changed](t, m, "auth revoke client.typo"); !strings.Contains(done.Note, "no valid certificate of client.typo") {
+	if done := give[Changed](t, m, "auth revoke client.typo"); !strings.Contains(done.Note, "never seen a certificate of client.typo") {
 		t.Errorf("revoking an unknown name notes %q", done.Note)
 	}
 }

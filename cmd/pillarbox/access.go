@@ -2,7 +2,9 @@ package main
 
 import (
 	"cmp"
+	"fmt"
 	"io"
+	"strconv"
 	"strings"
 	"text/tabwriter"
 	"time"
@@ -14,15 +16,32 @@ import (
 )
 
 func authCommand() *cli.Command {
-	revoke := changing("auth revoke", "revoke all certificates and unused tokens of a name", "NAME",
-		&cli.BoolFlag{Name: "force", Usage: "revoke even your own name, or an OSD that is in the cluster"})
-	revoke.Description = "Monitors and OSDs close the holder's connections and end its leases and locks. " +
-		"The name can join again with a new token; the revoked certificates stay invalid."
 	return &cli.Command{Name: "auth", Usage: "list and revoke the credentials of a cluster", Subcommands: []*cli.Command{
 		listing("auth ls", "list the certificates that the monitors have issued or seen, and the revoked names",
 			[]string{"NAME", "ROLE", "STATE", "KEY", "EXPIRES", "LAST SEEN", "FROM"}, credentialRow),
-		revoke,
+		{
+			Name: "revoke", Usage: "revoke all certificates and unused tokens of a name", ArgsUsage: "NAME",
+			Description: "Monitors and OSDs close the holder's connections and end its leases and locks. " +
+				"The name can join again with a new token; the revoked certificates stay invalid.",
+			Flags:  adminFlags(&cli.BoolFlag{Name: "force", Usage: "revoke even your own name, or an OSD that is in the cluster"}),
+			Action: revokeName,
+		},
 	}}
+}
+
+func revokeName(c *cli.Context) error {
+	args, err := operands(c, "NAME")
+	if err != nil {
+		return err
+	}
+	var done mon.Changed
+	options := map[string]string{"force": strconv.FormatBool(c.Bool("force"))}
+	return give(c, []string{"auth", "revoke", args[0]}, options, &done, func(w io.Writer) error {
+		if _, err := fmt.Fprintf(w, "revoked %s; epoch %d\n", args[0], done.Epoch); err != nil || done.Note == "" {
+			return err
+		}
+		return warn(c.App.ErrWriter, done.Note)
+	})
 }
 
 func credentialRow(c mon.Credential) []string {
@@ -66,8 +85,11 @@ func clientCommand() *cli.Command {
 
 func clientRow(c mon.ClientInfo) []string {
 	state := "disconnected"
-	if c.Connected {
+	switch {
+	case c.Connected:
 		state = "connected"
+	case c.Revoked:
+		state = "revoked"
 	}
 	return []string{c.Name, string(c.Kind), c.Host, c.Place, c.Addr, c.Version, state, timeCell(c.LastContact, time.DateTime)}
 }

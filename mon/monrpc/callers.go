@@ -49,7 +49,7 @@ const lastingWatch = 2 * time.Second
 // trackProgram lists a watcher of the map as a client until ctx ends.
 func (s *Server) trackProgram(ctx context.Context, id pki.Identity, r *monv1.WatchRequest) {
 	p := r.GetProgram()
-	client := mon.ClientInfo{Name: id.Name, Addr: addressOf(ctx), Program: mon.Program{
+	client := mon.ClientInfo{Name: id.Name, Addr: addressOf(ctx), JoinEpoch: pki.JoinEpoch(certificateOf(ctx)), Program: mon.Program{
 		Kind: mon.ClientKind(clip(p.GetKind())), Host: clip(p.GetHost()), Place: clip(p.GetPlace()), Version: clip(p.GetVersion()),
 	}}
 	track := func() { context.AfterFunc(ctx, s.mon.TrackConnection(client)) }

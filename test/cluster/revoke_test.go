@@ -142,7 +142,9 @@ func TestRevokeMailHost(t *testing.T) {
 	if err := os.WriteFile(filepath.Join(a, index+".new"), nil, 0o600); !errors.Is(err, unix.EAGAIN) {
 		t.Errorf("a delivery on the revoked host fails with %v, want EAGAIN so that mail is deferred", err)
 	}
-	c.awaitClient("client.mx1", false)
+	if got := c.awaitClient("client.mx1", false); !got.Revoked {
+		t.Errorf("client ls shows the revoked host as %+v", got)
+	}
 	mountA.Await("the mount logs the reason", func() bool { return strings.Contains(mountA.Log(), "were revoked at") })
 	lockA.kill()
 	lockB.kill()
@@ -224,7 +226,7 @@ func TestUpgradeRevokesReleasedCertificate(t *testing.T) {
 		if c.healthy(3); i > 0 {
 			continue
 		}
-		if out := c.run("auth", "revoke", "client.offline", "--conf", c.admin); !strings.Contains(out, "until they are upgraded: osd.0, osd.1, osd.2") {
+		if out := c.run("auth", "revoke", "client.offline", "--format", "json", "--conf", c.admin); !strings.Contains(out, "until they are upgraded: osd.0, osd.1, osd.2") {
 			t.Errorf("revoking before the OSDs are upgraded prints %q", out)
 		}
 	}
