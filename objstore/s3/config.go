@@ -117,10 +117,6 @@ func (q *request) getRequestPayment() error {
 	return q.answerXML(http.StatusOK, &paymentXML{Xmlns: xmlns, Payer: "BucketOwner"})
 }
 
-func (q *request) getEncryption() error {
-	return fail("ServerSideEncryptionConfigurationNotFoundError")
-}
-
 type versioningXML struct {
 	XMLName   xml.Name `xml:"VersioningConfiguration"`
 	Xmlns     string   `xml:"xmlns,attr,omitempty"`

@@ -75,7 +75,7 @@ func (q *request) copyObject() error {
 	if err != nil {
 		return err
 	}
-	if src.name == q.b.name && v.key == q.key && v.latest && !replace && q.r.Header.Get("X-Amz-Storage-Class") == "" && o.Redirect == "" {
+	if src.name == q.b.name && v.key == q.key && v.latest && !replace && q.r.Header.Get("X-Amz-Storage-Class") == "" && o.Redirect == "" && q.param(sseHeader) == "" {
 		return failWith("InvalidRequest", "This copy request is illegal because it is trying to copy an object to itself without changing the object's metadata, storage class, website redirect location or encryption attributes.")
 	}
 	if !replace {

@@ -148,6 +148,7 @@ func (q *request) objectHeaders(v *version, etag string, sum *checksum) {
 		h.Set("X-Amz-Tagging-Count", strconv.Itoa(n))
 	}
 	q.versionHeader(v)
+	q.encryptionHeader(v.attr.Ino)
 	if v.Mode != "" {
 		h.Set("X-Amz-Object-Lock-Mode", v.Mode)
 		h.Set("X-Amz-Object-Lock-Retain-Until-Date", v.Until.UTC().Format(xmlTime))

@@ -66,6 +66,10 @@ func (q *request) createUpload() error {
 	if err != nil {
 		return fmt.Errorf("begin an upload: %w", err)
 	}
+	if err := q.requireEncrypted(top); err != nil {
+		return err
+	}
+	q.encryptionHeader(top)
 	u.id = fmt.Sprintf("%016x", q.now.UnixNano()) + randomHex(8)
 	a, err := makeDir(q.ctx, q.b.ns, top, u.id, false)
 	if err == nil {

@@ -27,10 +27,8 @@ var kept = []string{"Content-Type", "Cache-Control", "Content-Disposition", "Con
 // newObject takes what a request says of an object that it makes.
 func (q *request) newObject() (*object, error) {
 	h := q.r.Header
-	for name := range h {
-		if strings.HasPrefix(name, "X-Amz-Server-Side-Encryption") {
-			return nil, failWith("NotImplemented", "Encryption by S3's headers is not offered.")
-		}
+	if err := q.checkEncryption(); err != nil {
+		return nil, err
 	}
 	if c := q.param("X-Amz-Storage-Class"); c != "" && c != "STANDARD" {
 		return nil, failWith("InvalidStorageClass", "The only storage class is STANDARD.")

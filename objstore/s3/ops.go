@@ -58,6 +58,8 @@ func init() {
 		{"DELETE", onBucket, "tagging", "DeleteBucketTagging", "s3:PutBucketTagging", ownerOnly, (*request).deleteBucketTags},
 		{"GET", onBucket, "requestPayment", "GetBucketRequestPayment", "s3:GetBucketRequestPayment", ownerOnly, (*request).getRequestPayment},
 		{"GET", onBucket, "encryption", "GetBucketEncryption", "s3:GetEncryptionConfiguration", ownerOnly, (*request).getEncryption},
+		{"PUT", onBucket, "encryption", "PutBucketEncryption", "s3:PutEncryptionConfiguration", ownerOnly, (*request).putEncryption},
+		{"DELETE", onBucket, "encryption", "DeleteBucketEncryption", "s3:PutEncryptionConfiguration", ownerOnly, (*request).deleteEncryption},
 		{"GET", onBucket, "uploads", "ListMultipartUploads", "s3:ListBucketMultipartUploads", permRead, (*request).listUploads},
 		{"GET", onBucket, "versions", "ListObjectVersions", "s3:ListBucketVersions", permRead, (*request).listVersions},
 		{"POST", onBucket, "delete", "DeleteObjects", "", "", (*request).deleteObjects},

@@ -77,6 +77,7 @@ func noUpload(err error) error {
 
 // keepPart names a part's file; it replaces one of the same number.
 func (q *request) keepPart(u *upload, p *pending, number int, algorithm string) (*object, error) {
+	q.encryptionHeader(p.ino)
 	ns := q.b.ns
 	a, err := ns.GetAttr(q.ctx, p.ino)
 	if err != nil {

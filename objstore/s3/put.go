@@ -64,6 +64,7 @@ func (q *request) versionHeader(v *version) {
 
 // madeHeader tells the version of an object just made.
 func (q *request) madeHeader(v *version) {
+	q.encryptionHeader(v.attr.Ino)
 	if q.b.rec.Versioning == "Enabled" {
 		q.w.Header().Set("X-Amz-Version-Id", v.id())
 	}
