@@ -133,7 +133,7 @@ func (q *request) createBucket() error {
 		return fmt.Errorf("make bucket %s: %w", q.bucket, err)
 	}
 	rec.Bound = &binding{Dir: a.Ino, OwnerCreated: q.user.Created}
-	b := &bucket{ns: q.g.ns, name: q.bucket, dir: a.Ino, own: true, rec: rec, listings: &q.g.listings}
+	b := &bucket{ns: q.g.ns, name: q.bucket, dir: a.Ino, own: true, rec: rec}
 	if err := b.save(q.ctx); err != nil {
 		return err
 	}

@@ -82,7 +82,6 @@ type Gateway struct {
 	log   *slog.Logger
 	usage usage
 
-	listings listings
 	keyLocks keyLocks
 	mboxes   mboxCache
 	pins     grantPins

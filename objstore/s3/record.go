@@ -82,8 +82,7 @@ type bucket struct {
 	own  bool // a volume of its own
 	rec  bucketRecord
 
-	listings *listings  // the gateway's
-	keyLocks *keyLocks  // likewise
+	keyLocks *keyLocks  // the gateway's
 	mboxes   *mboxCache // the gateway's
 
 	domain  bool // see isDomain
@@ -110,7 +109,7 @@ func (g *Gateway) loadBucket(ctx context.Context, name string) (*bucket, error) 
 	if err != nil {
 		return nil, fmt.Errorf("look for bucket %s: %w", name, err)
 	}
-	b := &bucket{ns: g.ns, name: name, dir: a.Ino, own: a.Ino.IsVolumeRoot(), listings: &g.listings, keyLocks: &g.keyLocks, mboxes: &g.mboxes}
+	b := &bucket{ns: g.ns, name: name, dir: a.Ino, own: a.Ino.IsVolumeRoot(), keyLocks: &g.keyLocks, mboxes: &g.mboxes}
 	b.rec.Created = time.Unix(0, a.Mtime).UTC() // unless S3 made it
 	if _, err := readRecord(ctx, g.ns, a.Ino, bucketAttr, &b.rec); err != nil {
 		return nil, err
@@ -204,9 +203,14 @@ func (b *bucket) load(ctx context.Context, key string, p place) (*version, error
 			return nil, err
 		}
 	}
-	if p.attr.IsDir() {
+	return b.finishLoad(ctx, v)
+}
+
+// finishLoad is the part of load that follows reading the record.
+func (b *bucket) finishLoad(ctx context.Context, v *version) (*version, error) {
+	if v.attr.IsDir() {
 		v.attr.Size, v.attr.Mtime = 0, v.Mtime
-	} else if v.Size != p.attr.Size || v.Mtime != p.attr.Mtime {
+	} else if v.Size != v.attr.Size || v.Mtime != v.attr.Mtime {
 		v.ETag, v.Sum, v.Parts = "", nil, nil
 		v.Foreign = true
 	}

@@ -57,22 +57,6 @@ type named struct {
 
 // entries reads a directory, in the order of keys.
 func (w *walker) entries(dir objstore.Ino) []named {
-	a, err := w.b.ns.GetAttr(w.ctx, dir)
-	if err != nil {
-		if !isGone(err) {
-			w.err = err
-		}
-		return nil
-	}
-	if list, ok := w.b.listings.get(dir, a.Mtime); ok {
-		return list
-	}
-	list := w.read(dir)
-	w.b.listings.put(dir, a.Mtime, list)
-	return list
-}
-
-func (w *walker) read(dir objstore.Ino) []named {
 	var list []named
 	err := readDir(w.ctx, w.b.ns, dir, true, func(e objstore.DirEntry) bool {
 		n := named{e.Name, e}
