@@ -15,6 +15,7 @@ import (
 	"golang.org/x/term"
 
 	"pillarbox/cmd/internal/bench"
+	"pillarbox/cmd/internal/units"
 )
 
 func benchCommand() *cli.Command {
@@ -94,7 +95,7 @@ func benchOptions(c *cli.Context) (bench.Options, error) {
 		}
 	}
 	size := func(flag string) int {
-		n, err := parseSize(c.String(flag))
+		n, err := units.ParseSize(c.String(flag))
 		if err != nil || n > 1<<40 {
 			errs = append(errs, fmt.Errorf("--%s %q: must be a size such as 75KiB", flag, c.String(flag)))
 		}

@@ -12,6 +12,7 @@ import (
 
 	"pillarbox/cmd/internal/adminapi"
 	"pillarbox/cmd/internal/mountpoint"
+	"pillarbox/cmd/internal/summary"
 	"pillarbox/cmd/internal/terminal"
 	"pillarbox/objstore/client"
 )
@@ -70,7 +71,7 @@ func writeCaches(w io.Writer, list []cacheReport) error {
 		fmt.Fprintf(t, "%s\t%s\n", name, terminal.Escape(fmt.Sprintf(format, args...)))
 	}
 	answered := func(name string, hits, misses uint64, of string) {
-		if p := part(hits, misses); p != nil {
+		if p := summary.HitRate(hits, misses); p != nil {
 			row("  "+name, "%.1f%% of %s served from the cache", 100**p, of)
 			return
 		}

@@ -14,74 +14,14 @@ import (
 	"github.com/urfave/cli/v2"
 	"golang.org/x/sys/unix"
 
+	"pillarbox/cmd/internal/summary"
 	"pillarbox/mon"
 	"pillarbox/mon/member"
 	"pillarbox/objstore"
-	"pillarbox/objstore/client"
 )
 
 // watchEvery is how often a status that is watched is looked at.
 const watchEvery = time.Second
-
-// progress is how far recovery is in a cluster.
-type progress struct {
-	left    uint64 // chunks found that are not where they belong yet
-	looking bool   // there may be more
-	looked  uint64 // percent of the chunks looked at
-	moved   uint64 // bytes, since the OSDs started
-
-	leftBytes      uint64 // of the chunks left
-	receiving      int    // metadata replicas that wait for a snapshot
-	receivingBytes uint64 // of small bodies that they are known to lack
-}
-
-func progressOf(st *mon.Status) (p progress) {
-	var all, seen uint64
-	for _, o := range st.OSDs {
-		r := o.Report
-		if r == nil {
-			continue
-		}
-		p.left, p.moved, p.looking = p.left+r.Missing, p.moved+r.Moved, p.looking || r.Unchecked
-		p.leftBytes += r.MissingBytes
-		p.receiving += r.Receiving
-		p.receivingBytes += r.ReceivingBytes
-		var chunks uint64
-		for _, u := range r.Pools {
-			chunks += u.Chunks
-		}
-		all += chunks
-		if r.Unchecked {
-			chunks = min(chunks, r.Seen)
-		}
-		seen += chunks
-	}
-	if p.looked = 100; p.looking && all > 0 {
-		p.looked = min(99, 100*seen/all)
-	}
-	return p
-}
-
-func (p progress) String() string {
-	s := fmt.Sprintf("%d chunks to go", p.left)
-	if p.leftBytes > 0 {
-		s += fmt.Sprintf(" (%s)", humanize.IBytes(p.leftBytes))
-	}
-	if p.looking {
-		s += fmt.Sprintf(", %d %% scanned", p.looked)
-	}
-	return s
-}
-
-// catchUp describes the snapshot transfers. The bytes are a lower bound, because a
-// replica finds its missing bodies while it compares itself with the leader.
-func (p progress) catchUp() string {
-	s := fmt.Sprintf("%d metadata replicas to go", p.receiving)
-	if p.receivingBytes > 0 {
-		s += fmt.Sprintf(" (at least %s)", humanize.IBytes(p.receivingBytes))
-	}
-	return s
-}
 
 func writeCluster(w io.Writer, st *mon.Status) error {
 	up, in, leads, degraded, groups := 0, 0, 0, 0, 0
@@ -113,11 +53,11 @@ func writeCluster(w io.Writer, st *mon.Status) error {
 		fmt.Fprintf(tw, "\t%s\n", line)
 	}
 	fmt.Fprintf(tw, "volumes\t%d groups with a leader, %d degraded\n", leads, degraded)
-	p := progressOf(st)
-	if p.receiving > 0 {
-		fmt.Fprintf(tw, "catch-up\t%s\n", p.catchUp())
+	p := summary.RecoveryOf(st)
+	if p.Replicas > 0 {
+		fmt.Fprintf(tw, "catch-up\t%s\n", p.CatchUp())
 	}
-	if p.left > 0 || p.looking {
+	if p.Chunks > 0 || p.Scanning {
 		fmt.Fprintf(tw, "recovery\t%v\n", p)
 	}
 	fmt.Fprintf(tw, "space\t%s, %s used, %s free (raw)\n", humanize.IBytes(st.Total), humanize.IBytes(st.Total-st.Free), humanize.IBytes(st.Free))
@@ -195,60 +135,23 @@ func writeChanges(w io.Writer, was, is *mon.Status, at time.Time, passed time.Du
 	if was.Epoch != is.Epoch {
 		line("epoch %d", is.Epoch)
 	}
-	then, now := progressOf(was), progressOf(is)
-	if now.catchUp() != then.catchUp() {
-		line("catch-up: %s", now.catchUp())
+	then, now := summary.RecoveryOf(was), summary.RecoveryOf(is)
+	if now.CatchUp() != then.CatchUp() {
+		line("catch-up: %s", now.CatchUp())
 	}
-	moved := now.moved - min(now.moved, then.moved) // less: an OSD started anew
-	if moved > 0 || now.left != then.left {
+	moved := now.Moved - min(now.Moved, then.Moved) // less: an OSD started anew
+	if moved > 0 || now.Chunks != then.Chunks {
 		line("recovery: %v, %s/s", now, humanize.IBytes(uint64(float64(moved)/passed.Seconds())))
 	}
 	return errors.Join(errs...)
 }
 
-// poolSpace is a pool with its room, for df.
-type poolSpace struct {
-	ID    int    `json:"id"`
-	Name  string `json:"name"`
-	Kind  string `json:"kind"`
-	Size  int    `json:"size"`
-	Used  uint64 `json:"used_bytes"` // on disk, with copies and coding; of data pools
-	Total uint64 `json:"total_bytes"`
-	Avail uint64 `json:"max_avail_bytes"` // before the first of its OSDs is full
-	mon.PoolUsage
-}
-
-type clusterSpace struct {
-	Total uint64      `json:"total_bytes"` // of all disks
-	Used  uint64      `json:"used_bytes"`
-	Free  uint64      `json:"free_bytes"`
-	Pools []poolSpace `json:"pools"`
-
-	Trash *uint64 `json:"trash_bytes,omitempty"` // of one copy; nil while a leader has not reported it
-}
-
 // clusterDF shows the space of a cluster.
 func clusterDF(c *cli.Context) error {
 	var st mon.Status
-	var df clusterSpace
+	var df summary.Space
 	return giveAs(c, []string{"status"}, nil, &st, func() any {
-		df = clusterSpace{Total: st.Total, Used: st.Total - st.Free, Free: st.Free, Trash: st.TrashBytes()}
-		m := &objstore.Map{Pools: st.Pools, Ratios: st.Ratios}
-		disks, used := map[int]objstore.Disk{}, map[int]uint64{}
-		for _, o := range st.OSDs {
-			m.OSDs = append(m.OSDs, o.OSDInfo)
-			if o.Report != nil {
-				disks[o.ID] = objstore.Disk{Total: o.Report.Total, Free: o.Report.Free}
-				for id, u := range o.Report.Pools {
-					used[id] += u.Bytes
-				}
-			}
-		}
-		for i := range st.Pools {
-			p := &st.Pools[i]
-			total, _, avail := client.PoolSpace(m, p, disks)
-			df.Pools = append(df.Pools, poolSpace{p.ID, p.Name, string(p.Kind), p.Size, used[p.ID], total, avail, st.Usage(p)})
-		}
+		df = summary.SpaceOf(&st)
 		return &df
 	}, func(w io.Writer) error {
 		tw := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)

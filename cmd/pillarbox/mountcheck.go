@@ -10,6 +10,7 @@ import (
 	"pillarbox/cmd/internal/datadir"
 	"pillarbox/cmd/internal/mountpoint"
 	"pillarbox/cmd/internal/shipping"
+	"pillarbox/cmd/internal/units"
 	"pillarbox/objstore"
 	"pillarbox/objstore/fault"
 )
@@ -99,7 +100,7 @@ func (o *upOptions) checkKeys() error {
 
 func (o *upOptions) checkShipping() (err error) {
 	if o.backlog != off {
-		if o.Ship.Backlog, err = parseSize(cmp.Or(o.backlog, defaultBacklog)); err != nil || o.Ship.Backlog == 0 {
+		if o.Ship.Backlog, err = units.ParseSize(cmp.Or(o.backlog, defaultBacklog)); err != nil || o.Ship.Backlog == 0 {
 			return usageError("--backlog %q: must be a size such as %s, or off", o.backlog, defaultBacklog)
 		}
 	}

@@ -14,6 +14,7 @@ import (
 	"pillarbox/cmd/internal/metrics"
 	"pillarbox/cmd/internal/mountpoint"
 	"pillarbox/cmd/internal/node"
+	"pillarbox/cmd/internal/units"
 	"pillarbox/objstore"
 )
 
@@ -252,7 +253,7 @@ func when(applies bool, reason string) string {
 }
 
 func parseCacheSize(name, value string) (int64, error) {
-	n, err := parseSize(value)
+	n, err := units.ParseSize(value)
 	if err != nil || n == 0 || n > math.MaxInt64 {
 		return 0, usageError("--cache-%s %q: must be a size such as 100GiB", name, value)
 	}

@@ -7,9 +7,6 @@ import (
 	"time"
 
 	"github.com/urfave/cli/v2"
-
-	"pillarbox/mon"
-	"pillarbox/objstore"
 )
 
 func TestArrange(t *testing.T) {
@@ -112,23 +109,5 @@ func TestEncryptedForThePool(t *testing.T) {
 		if again, err := parsed(args[3:]...); err != nil || again.Encrypt != c.want {
 			t.Errorf("%v, again with %v: %v, %v", c.args, args, again.Encrypt, err)
 		}
-	}
-}
-
-func TestProgress(t *testing.T) {
-	var st mon.Status
-	for i, r := range []*mon.Report{
-		nil,
-		{Missing: 3, Moved: 1000, Pools: map[int]mon.PoolUse{1: {Chunks: 60}}},
-		{Missing: 2, Moved: 500, Unchecked: true, Seen: 10, Pools: map[int]mon.PoolUse{1: {Chunks: 30}, 2: {Chunks: 10}}},
-	} {
-		st.OSDs = append(st.OSDs, mon.OSDStatus{OSDInfo: objstore.OSDInfo{ID: i}, Report: r})
-	}
-	if p := progressOf(&st); p != (progress{left: 5, looking: true, looked: 70, moved: 1500}) || p.String() != "5 chunks to go, 70 % scanned" {
-		t.Errorf("progress %+v: %v", p, p)
-	}
-	st.OSDs = nil
-	if p := progressOf(&st); p != (progress{looked: 100}) {
-		t.Errorf("progress of nothing %+v", p)
 	}
 }

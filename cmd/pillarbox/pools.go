@@ -14,6 +14,7 @@ import (
 
 	"pillarbox/cmd/internal/poolmove"
 	"pillarbox/cmd/internal/terminal"
+	"pillarbox/cmd/internal/units"
 	"pillarbox/mon"
 	"pillarbox/objstore"
 	"pillarbox/objstore/pool/poolconf"
@@ -124,7 +125,7 @@ func chunkSize(text string) (string, error) {
 	if strings.HasSuffix(unit, "K") || strings.HasSuffix(unit, "M") {
 		unit += "IB"
 	}
-	n, err := parseSize(unit)
+	n, err := units.ParseSize(unit)
 	if err != nil || n < objstore.MinChunkSize || n > objstore.ChunkSize || n&(n-1) != 0 {
 		return "", usageError("chunk size %q: must be 64KiB, 128KiB, 256KiB, 512KiB, 1MiB, 2MiB or 4MiB", text)
 	}

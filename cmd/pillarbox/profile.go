@@ -13,6 +13,7 @@ import (
 
 	"pillarbox/cmd/internal/adminapi"
 	"pillarbox/cmd/internal/terminal"
+	"pillarbox/cmd/internal/units"
 	"pillarbox/fusefs"
 )
 
@@ -81,7 +82,7 @@ func writeProfile(w io.Writer, p *adminapi.Profile, rows int) error {
 	}
 	fmt.Fprintln(t)
 	for _, r := range p.Rows[:min(rows, len(p.Rows))] {
-		fmt.Fprintf(t, "%s\t%.1f%%\t%d\t%s\t%s\t%d\t %s", shortTime(r.Total), 100*float64(r.Total)/float64(max(all, 1)), r.Count, shortTime(r.Mean), shortTime(r.P99), r.Failed, r.Op)
+		fmt.Fprintf(t, "%s\t%.1f%%\t%d\t%s\t%s\t%d\t %s", units.ShortTime(r.Total), 100*float64(r.Total)/float64(max(all, 1)), r.Count, units.ShortTime(r.Mean), units.ShortTime(r.P99), r.Failed, r.Op)
 		if r.Of != "" {
 			fmt.Fprintf(t, "\t  %s", terminal.Quote(r.Of))
 		}

@@ -12,6 +12,7 @@ import (
 
 	"pillarbox/cmd/internal/adminapi"
 	"pillarbox/cmd/internal/terminal"
+	"pillarbox/cmd/internal/units"
 	"pillarbox/objstore"
 	"pillarbox/objstore/quota"
 )
@@ -53,7 +54,7 @@ func runQuotaSet(c *cli.Context) error {
 		return err
 	}
 	if len(args) > 1 {
-		n, err := parseSize(args[1])
+		n, err := units.ParseSize(args[1])
 		if err != nil || n > math.MaxInt64 {
 			return usageError("size %q: must be a number of bytes or a size such as 5GiB", args[1])
 		}

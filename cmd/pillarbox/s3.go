@@ -15,6 +15,7 @@ import (
 	"pillarbox/cmd/internal/adminapi"
 	"pillarbox/cmd/internal/daemon"
 	"pillarbox/cmd/internal/gateway"
+	"pillarbox/cmd/internal/units"
 	"pillarbox/mon"
 )
 
@@ -207,7 +208,7 @@ func s3SetQuota(c *cli.Context) error {
 	if err != nil {
 		return err
 	}
-	n, err := parseSize(args[1])
+	n, err := units.ParseSize(args[1])
 	if err != nil {
 		return usageError("size %q: must be a number of bytes or a size such as 10GiB", args[1])
 	}

@@ -15,6 +15,7 @@ import (
 
 	"pillarbox/cachefs"
 	"pillarbox/cmd/internal/adminapi"
+	"pillarbox/cmd/internal/units"
 )
 
 func warmupCommand() *cli.Command {
@@ -39,7 +40,7 @@ func runWarmup(c *cli.Context) error {
 	}
 	if s := c.String("bytes"); s != "" {
 		var err error
-		if max, err = parseSize(s); err != nil || max == 0 {
+		if max, err = units.ParseSize(s); err != nil || max == 0 {
 			return usageError("--bytes %q: must be a size such as 10GiB", s)
 		}
 	}

@@ -1,0 +1,51 @@
+package summary
+
+import (
+	"pillarbox/mon"
+	"pillarbox/objstore"
+	"pillarbox/objstore/client"
+)
+
+// Space is the space of the OSDs that report, and of each pool.
+type Space struct {
+	Total uint64      `json:"total_bytes"` // of all disks
+	Used  uint64      `json:"used_bytes"`
+	Free  uint64      `json:"free_bytes"`
+	Pools []PoolSpace `json:"pools"` // in the order of mon.Status.Pools
+
+	Trash *uint64 `json:"trash_bytes,omitempty"` // of one copy; nil while a leader has not reported it
+}
+
+// PoolSpace is the space of one pool.
+type PoolSpace struct {
+	ID    int    `json:"id"`
+	Name  string `json:"name"`
+	Kind  string `json:"kind"`
+	Size  int    `json:"size"`
+	Used  uint64 `json:"used_bytes"` // on disk, with copies and coding; of data pools
+	Total uint64 `json:"total_bytes"`
+	Avail uint64 `json:"max_avail_bytes"` // before the first of its OSDs is full
+	mon.PoolUsage
+}
+
+// SpaceOf adds up the OSDs' reports.
+func SpaceOf(st *mon.Status) Space {
+	s := Space{Total: st.Total, Used: st.Total - st.Free, Free: st.Free, Trash: st.TrashBytes()}
+	m := &objstore.Map{Pools: st.Pools, Ratios: st.Ratios}
+	disks, used := map[int]objstore.Disk{}, map[int]uint64{}
+	for _, o := range st.OSDs {
+		m.OSDs = append(m.OSDs, o.OSDInfo)
+		if o.Report != nil {
+			disks[o.ID] = objstore.Disk{Total: o.Report.Total, Free: o.Report.Free}
+			for id, u := range o.Report.Pools {
+				used[id] += u.Bytes
+			}
+		}
+	}
+	for i := range st.Pools {
+		p := &st.Pools[i]
+		total, _, avail := client.PoolSpace(m, p, disks)
+		s.Pools = append(s.Pools, PoolSpace{p.ID, p.Name, string(p.Kind), p.Size, used[p.ID], total, avail, st.Usage(p)})
+	}
+	return s
+}
