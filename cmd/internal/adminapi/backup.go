@@ -1,10 +1,14 @@
 package adminapi
 
 import (
+	"net/http"
 	"time"
 
 	"pillarbox/objstore/fault"
 )
+
+// LastBackup describes the store's latest backup. The value is nil if none is recorded.
+var LastBackup = Route[None, Result[*BackupReport]]{endpoint{http.MethodGet, "/backup/last"}, 5 * time.Second}
 
 // BackupRequest starts a backup. Its paths are absolute.
 type BackupRequest struct {

@@ -34,6 +34,7 @@ func (m *mount) adminServer() *adminapi.Server {
 	m.serveQuotas(s)
 	m.serveTrash(s)
 	adminapi.TierRules.Serve(s, m.tierRules)
+	adminapi.LastBackup.Serve(s, m.lastBackup)
 	if m.Local != nil {
 		adminapi.Command.Serve(s, m.command)
 		adminapi.Migrate.Serve(s, m.migrate)

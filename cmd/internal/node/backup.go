@@ -43,6 +43,10 @@ func (m *mount) backup(req adminapi.BackupRequest) (adminapi.Job[adminapi.Backup
 	}, nil
 }
 
+func (m *mount) lastBackup(ctx context.Context, _ none) (adminapi.Result[*adminapi.BackupReport], error) {
+	return adminapi.ResultOf(shipping.LastBackup(ctx, m.Client))
+}
+
 func (m *mount) checkBackup(req adminapi.BackupRequest) error {
 	if mountpoint.Within(req.To, m.fuse.Point()) || mountpoint.Within(req.To, m.Local.dir.Path) {
 		return fault.Usage.Errorf("%s is inside the store that is being backed up", req.To)

@@ -90,6 +90,9 @@ func Backup(ctx context.Context, store BackupStore, req adminapi.BackupRequest, 
 		return nil, classify(fmt.Errorf("back up to %s: %w", req.To, err))
 	}
 	report := reportOf(b)
+	if err := recordBackup(ctx, store.Client, report); err != nil {
+		store.Log.Error("the backup is complete, but the dashboard will not show it", "err", err)
+	}
 	if req.Retention == 0 {
 		return report, nil
 	}
