@@ -27,6 +27,8 @@ type Item struct {
 	From    string `json:"from,omitempty"`
 	Subject string `json:"subject,omitempty"`
 	Error   string `json:"error,omitempty"` // why the file could not be read or restored
+
+	file *file // set by List
 }
 
 func (f *file) item() Item {
@@ -47,10 +49,8 @@ func (m *Mount) List(ctx context.Context, p Period, headers bool) ([]Item, error
 				continue
 			}
 			it := f.item()
-			if headers && f.isMessage() && f.Attr.Mode&objstore.ModeType == objstore.ModeRegular {
-				if err := m.readHeaders(ctx, f, &it); err != nil {
-					it.Error = err.Error()
-				}
+			if it.file = f; headers {
+				m.ReadHeaders(ctx, &it)
 			}
 			items = append(items, it)
 		}
@@ -58,6 +58,16 @@ func (m *Mount) List(ctx context.Context, p Period, headers bool) ([]Item, error
 	})
 	slices.SortStableFunc(items, func(a, b Item) int { return a.Deleted.Compare(b.Deleted) })
 	return items, err
+}
+
+// ReadHeaders fills in the sender and subject of an item from List, or its Error.
+// It ignores files that are not messages.
+func (m *Mount) ReadHeaders(ctx context.Context, it *Item) {
+	if f := it.file; f.isMessage() && f.Attr.Mode&objstore.ModeType == objstore.ModeRegular {
+		if err := m.readHeaders(ctx, f, it); err != nil {
+			it.Error = err.Error()
+		}
+	}
 }
 
 func (m *Mount) readHeaders(ctx context.Context, f *file, it *Item) error {

@@ -27,6 +27,7 @@ type RestoreOptions struct {
 	Period
 	To          Folder // the zero value restores each file to its own directory
 	KeepDeleted bool   // keep the Maildir flag T, which an IMAP expunge leaves behind
+	Shallow     bool   // restore only the files whose Item.Folder is the path, without subfolders
 	DryRun      bool
 	Progress    func(done, total int64) // files, of the accounts reached so far
 }
@@ -80,7 +81,8 @@ type job struct {
 func (r *restore) tree(ctx context.Context, t *tree) error {
 	r.folders, r.claimed = map[string]*folder{}, map[string]bool{}
 	files := slices.DeleteFunc(slices.Clone(t.files), func(f *file) bool {
-		return f.isControl() || !r.selects(r.Period, f.path(), f.Deleted) || r.To.isSet() && !f.isMessage()
+		return f.isControl() || !r.selects(r.Period, f.path(), f.Deleted) || r.To.isSet() && !f.isMessage() ||
+			r.Shallow && f.item().Folder != r.Path
 	})
 	r.total += int64(len(files))
 	var batch []*job
@@ -96,7 +98,7 @@ func (r *restore) tree(ctx context.Context, t *tree) error {
 	}
 	for _, d := range t.dirs {
 		// The directories of S3 uploads are of no use without their parts.
-		if r.To.isSet() || d.finished || !r.selects(r.Period, d.path, d.deleted) || strings.Contains(d.path, "/.s3/uploads/") {
+		if r.To.isSet() || r.Shallow || d.finished || !r.selects(r.Period, d.path, d.deleted) || strings.Contains(d.path, "/.s3/uploads/") {
 			continue
 		}
 		if err := r.ensure(ctx, d); err != nil {
