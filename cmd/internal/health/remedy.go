@@ -1,0 +1,57 @@
+package health
+
+// remedies are the short forms of the entries in docs/health.md. Backquotes enclose commands.
+var remedies = map[string]string{
+	"CERT_ENDING":         "Check that the daemon can reach the monitors and write to its directory. After expiry it must join again.",
+	"CHUNKS_MISPLACED":    "No action is needed while recovery makes progress. Otherwise look for the flag `norecover` and for down or full OSDs.",
+	"KEY_MISSING":         "Restart the mount with `--key-file`. Until then, mail for encrypted accounts is deferred.",
+	"MON_DOWN":            "Check the monitor's log and both of its ports, then restart or replace it.",
+	"MON_FORGOT":          "Restart the monitor once with `--restored`.",
+	"OSDMAP_FLAGS":        "Run `pillarbox unset FLAG` when maintenance is over.",
+	"OSD_BACKFILLFULL":    "Add OSDs or delete mail. Recovery then resumes.",
+	"OSD_DOWN":            "Check the OSD's process, network and disk, then restart or replace it. By default, re-replication starts after 10 minutes.",
+	"OSD_FAILED":          "Check the disk with `dmesg` and `smartctl`, then restart or replace the OSD.",
+	"OSD_FULL":            "Add OSDs, purge the trash or delete mail, until usage is one percentage point below the full ratio.",
+	"OSD_NEARFULL":        "Add OSDs, or check the balance with `pillarbox balancer status`. Mail is still accepted.",
+	"OSD_SCRUB_ERRORS":    "Start any OSDs that are down and run `pillarbox scrub`. Check the disk. `pillarbox health detail` lists the damaged files: delete each one, purge it from the trash and restore it from a backup.",
+	"PG_AVAILABILITY":     "Start the down OSDs and check the network between the hosts. An election takes only a few seconds; accounts in a group without a leader are unavailable.",
+	"PG_DEGRADED":         "Avoid further restarts and start the down OSDs. If recovery stalls, look for the flags `noout` and `norecover` and for full OSDs.",
+	"PG_INCONSISTENT":     "Clear the flag `norecover`, free disk space, or give the pool `meta` three replicas, as the detail says. Then run `pillarbox scrub`.",
+	"PG_MISPLACED":        "No action is needed. If it persists, look for down or full OSDs.",
+	"POOL_AWAY":           "Check the network, and the provider's endpoint, credentials and quota.",
+	"POOL_BACKLOG":        "Resolve any other pool problems and check the upload bandwidth. Mail is still accepted.",
+	"POOL_BACKLOG_FULL":   "Restore access to the provider, or restart with a larger `--backlog`. Delivery resumes as the backlog drains.",
+	"POOL_BEHIND":         "Check that `pillarbox ship` is running and can reach the provider. During the initial upload, wait.",
+	"POOL_DAMAGED":        "Run `pillarbox verify` to find all damaged bodies, and restore them from the provider's versions or a backup.",
+	"POOL_FULL":           "Add OSDs, purge the trash or delete mail. New mail is deferred until there is space.",
+	"POOL_NOT_SHIPPED":    "Restart the store with `--pool` and `--key-file`, or with `--ship off` to run without log shipping.",
+	"POOL_NO_CREDENTIALS": "Restart the store with `--pool NAME=FILE`.",
+	"POOL_NO_REDUNDANCY":  "Run `pillarbox pool set POOL size 3` for each listed pool.",
+	"POOL_REFUSED":        "Make sure that the provider and any proxy accept requests of 9 MiB. Uploads are retried every ten minutes.",
+	"POOL_SLOW":           "If this persists, raise the provider's rate limit, enlarge the disk cache or pause migrations.",
+	"POOL_TOO_FEW_OSDS":   "Add hosts, or correct the locations that `pillarbox osd tree` shows.",
+	"POOL_TOO_FEW_PGS":    "Run the command in the detail to raise the number of placement groups.",
+	"POOL_VERSIONED":      "Turn the bucket's versioning off, or expire old versions and set `allow_versioning` in the pool file.",
+	"TRASH_EVICTED":       "Add space, or shorten the retention with `pillarbox trash set`.",
+}
+
+const enlargeDisk = "Enlarge the store's file system, purge the trash or delete mail."
+
+// singleNodeRemedies replace the remedies that apply only to clusters.
+var singleNodeRemedies = map[string]string{
+	"OSD_FAILED":       "Check the disk with `dmesg` and `smartctl`, then restart the store. Until then, mail is deferred.",
+	"OSD_FULL":         enlargeDisk,
+	"OSD_NEARFULL":     enlargeDisk + " Mail is still accepted.",
+	"OSD_SCRUB_ERRORS": "Check the disk. Delete each listed file, purge it from the trash and restore it from a backup.",
+	"PG_AVAILABILITY":  "Read the store's log, check its disk, and restart the store.",
+	"POOL_BEHIND":      "Check the network, and the provider's endpoint, credentials and quota. During the initial upload, wait.",
+	"POOL_FULL":        enlargeDisk + " New mail is deferred until there is space.",
+}
+
+// Remedy says what to do about a health code. It returns "" for a code of a newer release.
+func Remedy(code string, singleNode bool) string {
+	if text, ok := singleNodeRemedies[code]; ok && singleNode {
+		return text
+	}
+	return remedies[code]
+}
