@@ -43,10 +43,14 @@ require github.com/emersion/go-imap v1.2.1
 require github.com/ulikunitz/xz v0.5.18
 
 require (
+	github.com/chromedp/cdproto v0.160.1
+	github.com/chromedp/chromedp v0.24.0
 	github.com/pelletier/go-toml/v2 v2.4.3
 	github.com/prometheus/exporter-toolkit v0.15.1
 	golang.org/x/crypto v0.58.0
 )
+
+require github.com/go-json-experiment/json v0.0.0-20260213210345-44df1a37e875 // indirect
 
 require (
 	github.com/Azure/azure-sdk-for-go/sdk/internal v1.12.0 // indirect

@@ -23,6 +23,10 @@ var examples = map[string][]string{
 		"pillarbox balancer status",
 		"pillarbox balancer off",
 	},
+	"pillarbox dashboard": {
+		"pillarbox dashboard /mail",
+		"pillarbox dashboard --addr 0.0.0.0:7490 --tls-cert dashboard.crt --tls-key dashboard.key /mail",
+	},
 	"pillarbox compression": {
 		"pillarbox compression status",
 		"pillarbox compression on --data /srv/pillarbox",

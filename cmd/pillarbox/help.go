@@ -22,7 +22,7 @@ type category struct {
 func categories() []category {
 	return []category{
 		{"Mounts and mail", []string{"up", "mount", "umount", "reload", "import", "trash", "tier", "compression", "quota", "s3"}},
-		{"Monitoring", []string{"status", "health", "df", "usage", "stats", "where", "pg"}},
+		{"Monitoring", []string{"status", "health", "dashboard", "df", "usage", "stats", "where", "pg"}},
 		{"Cluster administration", []string{"init", "mon", "osd", "pool", "balancer", "set", "unset"}},
 		{"Access control", []string{"token", "join", "auth", "client", "audit"}},
 		{"Integrity and disaster recovery", []string{"fsck", "scrub", "verify", "backup", "ship", "rebuild"}},

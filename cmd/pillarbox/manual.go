@@ -122,7 +122,7 @@ func settingsPage() string {
 		cmd, keys := table.command(), schema.Tables[table.name].Keys
 		page.subsection("[" + table.name + "]")
 		page.text("The options of pillarbox-" + cmd.Name + "(8).")
-		usages := map[string]string{mountpointKey: "the directory to mount on", optionsKey: "mount options as after -o, separated by commas"}
+		usages := map[string]string{mountpointKey: "the directory of the mount", optionsKey: "mount options as after -o, separated by commas"}
 		for _, f := range flagDocs(cmd) {
 			usages[strings.TrimLeft(strings.Fields(f.syntax)[0], "-")] = f.usage
 		}

@@ -74,7 +74,7 @@ func readSettings(c *cli.Context, table string) ([]settings.Setting, error) {
 		return nil, err
 	}
 	list, err := file.Settings(table, c.String("instance"))
-	if err == nil && table == mountTable && c.NArg() == 0 && !slices.ContainsFunc(list, func(s settings.Setting) bool { return s.Key == mountpointKey }) {
+	if err == nil && hasMountpoint(table) && c.NArg() == 0 && !slices.ContainsFunc(list, func(s settings.Setting) bool { return s.Key == mountpointKey }) {
 		err = usageError("%s: set %s in [%s], or pass MOUNTPOINT", c.String("settings"), mountpointKey, table)
 	}
 	return list, err

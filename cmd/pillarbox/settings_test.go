@@ -106,6 +106,8 @@ func TestBadSettingsNameTheirLine(t *testing.T) {
 		"osd":   {"data = 'DIR/osd'"},
 		"s3":    {"conf = 'DIR/s3'"},
 		"ship":  {"conf = 'DIR/ship-conf'", "data = 'DIR/ship'", "key-file = 'DIR/k'", "pool = ['p=DIR/p']"},
+
+		"dashboard": {"mountpoint = 'DIR/missing'"},
 	}
 	bad := map[string][]string{
 		"mount": {
@@ -119,6 +121,8 @@ func TestBadSettingsNameTheirLine(t *testing.T) {
 		"osd":  {"token = 'x'", "lost = [1]", "restored = true", "class = 'x'", "leftover-after = '1ms'", "weight = '1'", "token-file = '/dev/null'", "instance = 'a'"},
 		"s3":   {"addr = 'x'", "s3-tls-key = '/k'", "metrics = 'x'", "log-format = 'x'"},
 		"ship": {"pack-after = 'x'", "retention = 'x'", "ship = 'x'"},
+
+		"dashboard": {"mountpoint = 'mail'", "addr = 'x'", "addr = '0.0.0.0:7490'", "tls-key = '/k'", "interval = '1ms'", "state-dir = 'x'", "log-format = 'x'"},
 	}
 	for _, table := range settingsTables() {
 		for _, line := range bad[table.name] {

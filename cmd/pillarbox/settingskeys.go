@@ -34,8 +34,11 @@ func settingsTables() []settingsTable {
 		{"osd", osdCommand, func(c *cli.Context) error { return errorOf(parseOSD(c)) }},
 		{"s3", s3Command, func(c *cli.Context) error { return errorOf(parseGateway(c)) }},
 		{"ship", shipCommand, func(c *cli.Context) error { return cmp.Or(errorOf(daemonOptions(c)), errorOf(parseShipper(c))) }},
+		{dashboardTable, dashboardCommand, func(c *cli.Context) error { return errorOf(parseDashboard(c)) }},
 	}
 }
+
+func hasMountpoint(table string) bool { return table == mountTable || table == dashboardTable }
 
 func errorOf[T any](_ T, err error) error { return err }
 
@@ -59,8 +62,10 @@ func settingsSchema() settings.Schema {
 				keys[name] = settingsKey(f)
 			}
 		}
-		if table.name == mountTable {
+		if hasMountpoint(table.name) {
 			keys[mountpointKey] = settings.Key{Check: checkAbsolute}
+		}
+		if table.name == mountTable {
 			keys[optionsKey] = settings.Key{Check: checkOptionList}
 		}
 		schema.Tables[table.name] = settings.Table{Keys: keys, Instances: table.name == "osd"}

@@ -1,0 +1,137 @@
+package dashboard
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"math"
+	"net/http"
+	"net/url"
+	"strconv"
+	"strings"
+	"time"
+
+	"pillarbox/cmd/internal/adminapi"
+	"pillarbox/cmd/internal/units"
+	"pillarbox/objstore/quota"
+)
+
+// accountTimeout bounds the requests for one account's page.
+const accountTimeout = time.Minute
+
+type accountPage struct {
+	frame
+	Name  accountName
+	Usage *accountRow // nil if the account does not exist or cannot be read
+	Err   error       // why it cannot be read
+
+	Form     quotaForm
+	QuotaErr error
+	Saved    bool
+
+	Restore *restoreStatus
+	Trash   *trashView // nil during a restore
+}
+
+type quotaForm struct{ Size, Files string }
+
+type accountHandler func(http.ResponseWriter, *http.Request, accountName)
+
+func (s *server) withAccount(next accountHandler) http.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) {
+		name, err := parseAccountName(r.URL.Query().Get("name"), s.store.depth)
+		if err != nil {
+			s.refuse(w, http.StatusBadRequest, err)
+			return
+		}
+		ctx, cancel := context.WithTimeout(r.Context(), accountTimeout)
+		defer cancel()
+		next(w, r.WithContext(ctx), name)
+	}
+}
+
+func (s *server) account(w http.ResponseWriter, r *http.Request, name accountName) {
+	page := s.readAccount(r, name)
+	page.Saved = r.URL.Query().Has("saved")
+	s.render(w, http.StatusOK, "account", page)
+}
+
+func (s *server) readAccount(r *http.Request, name accountName) *accountPage {
+	page := &accountPage{frame: s.frameOf(s.poller.current(time.Now()), "Accounts"), Name: name, Restore: s.restores.status(name)}
+	page.Title = name.String()
+	dir, err := s.store.findAccount(name)
+	if err == nil {
+		var e quota.Entry
+		if e, err = adminapi.Unpack(adminapi.GetQuota.Call(r.Context(), s.store.mount, dir)); err == nil {
+			page.Usage, page.Form.Size = new(newAccountRow(name, e.Usage)), exactSize(e.Limit.Bytes)
+		}
+		if e.Limit.Files != 0 {
+			page.Form.Files = strconv.FormatUint(e.Limit.Files, 10)
+		}
+	}
+	if !errors.Is(err, errNoAccount) {
+		page.Err = err
+	}
+	if page.Restore == nil || !page.Restore.Running {
+		query := r.URL.Query()
+		query.Del("saved")
+		page.Trash = s.store.readTrash(r.Context(), name, &url.URL{Path: "/account", RawQuery: query.Encode()})
+	}
+	return page
+}
+
+var errNoAccount = errors.New("the account does not exist")
+
+func (s *store) findAccount(name accountName) (dir quota.Dir, err error) {
+	m, err := s.openPath(name, "")
+	if err != nil {
+		return dir, err
+	}
+	defer m.Close()
+	dir.Path = m.Path
+	if dir.Ino, err = inodeOf(m.Path); errors.Is(err, fs.ErrNotExist) || err == nil && !dir.IsAccount() {
+		err = errNoAccount
+	}
+	return dir, err
+}
+
+func (s *server) setQuota(w http.ResponseWriter, r *http.Request, name accountName) {
+	form := quotaForm{r.PostFormValue("size"), r.PostFormValue("files")}
+	limit, err := form.parse()
+	if !r.PostForm.Has("size") || !r.PostForm.Has("files") { // an unreadable form must not remove the quota
+		err = errors.New("the form is incomplete or too large")
+	}
+	if err == nil {
+		err = s.store.setQuota(adminapi.WithActor(r.Context(), actorOf(r)), name, limit)
+	}
+	if err != nil {
+		page := s.readAccount(r, name)
+		page.Form, page.QuotaErr = form, err
+		s.render(w, http.StatusUnprocessableEntity, "account", page)
+		return
+	}
+	s.log.Info("set a quota", "account", string(name), "bytes", limit.Bytes, "files", limit.Files, "from", remoteHost(r))
+	s.index.invalidate()
+	http.Redirect(w, r, name.URL()+"&saved", http.StatusSeeOther)
+}
+
+func (s *store) setQuota(ctx context.Context, name accountName, limit quota.Amount) error {
+	dir, err := s.findAccount(name)
+	if err == nil {
+		_, err = adminapi.Unpack(adminapi.SetQuota.Call(ctx, s.mount, adminapi.QuotaChange{Dir: dir, Bytes: &limit.Bytes, Files: &limit.Files}))
+	}
+	return err
+}
+
+// parse takes an empty field as no limit.
+func (f quotaForm) parse() (limit quota.Amount, err error) {
+	if limit.Bytes, err = units.ParseSize(cmp.Or(strings.TrimSpace(f.Size), "0")); err != nil || limit.Bytes > math.MaxInt64 {
+		return limit, fmt.Errorf("size %q: must be a number of bytes or a size such as 5 GiB", f.Size)
+	}
+	if limit.Files, err = strconv.ParseUint(cmp.Or(strings.TrimSpace(f.Files), "0"), 10, 63); err != nil {
+		return limit, fmt.Errorf("files %q: must be a whole number", f.Files)
+	}
+	return limit, nil
+}

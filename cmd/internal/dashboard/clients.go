@@ -1,0 +1,35 @@
+package dashboard
+
+import (
+	"context"
+	"net/http"
+	"os"
+	"time"
+
+	"pillarbox/mon"
+)
+
+type clientsPage struct {
+	frame
+	Clients []mon.ClientInfo
+	Err     error
+}
+
+func (s *server) clients(w http.ResponseWriter, r *http.Request) {
+	snap := s.poller.current(time.Now())
+	page := &clientsPage{frame: s.frameOf(snap, "Clients")}
+	if s.store.singleNode() {
+		own := mon.ClientInfo{Name: s.store.point}
+		own.Kind = "mount"
+		own.Host, page.Err = os.Hostname()
+		if snap.mount != nil {
+			own.Version, own.LastContact, own.Connected = snap.mount.Version, snap.time, true
+		}
+		page.Clients = []mon.ClientInfo{own}
+	} else {
+		ctx, cancel := context.WithTimeout(r.Context(), readTimeout)
+		defer cancel()
+		page.Err = s.store.admin.Mons.Command(ctx, []string{"client", "ls"}, nil, &page.Clients)
+	}
+	s.render(w, http.StatusOK, "clients", page)
+}

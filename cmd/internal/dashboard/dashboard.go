@@ -1,0 +1,181 @@
+// Package dashboard serves the web dashboard of a single-node store or a cluster.
+//
+// One goroutine polls the store through the calls that the command line uses, and
+// publishes immutable snapshots. Handlers render pages from the latest snapshot. Only
+// the account pages and the list of clients send requests of their own.
+package dashboard
+
+import (
+	"context"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net"
+	"net/http"
+	"path/filepath"
+	"sync"
+	"time"
+
+	"pillarbox/cmd/internal/datadir"
+	"pillarbox/objstore/fault"
+)
+
+// Options configure Run.
+type Options struct {
+	Point string // the mount point
+	Conf  string // an admin's credentials; used if the mount belongs to a cluster
+
+	Addr            string
+	TLSCert, TLSKey string // PEM files; "" for plain HTTP
+	StateDir        string
+	TokenFile       string // "" for the file "token" in StateDir
+	Interval        time.Duration
+
+	Log   *slog.Logger
+	Ready func()
+}
+
+// Check validates the options without reading files.
+func (o Options) Check() error {
+	switch host, _, err := net.SplitHostPort(o.Addr); {
+	case err != nil || host == "":
+		return fault.Usage.Errorf("--addr %q: must be HOST:PORT, such as 127.0.0.1:7490, or 0.0.0.0:7490 for all interfaces", o.Addr)
+	case (o.TLSCert == "") != (o.TLSKey == ""):
+		return fault.Usage.Errorf("--tls-cert and --tls-key must be used together")
+	case o.TLSCert == "" && !isLoopback(host):
+		return needsTLS(o.Addr)
+	case o.StateDir == "":
+		return fault.Usage.Errorf("--state-dir must name a directory")
+	case o.Interval < 100*time.Millisecond || o.Interval > time.Minute:
+		return fault.Usage.Errorf("--interval %v: must be from 100ms to 1m", o.Interval)
+	}
+	return nil
+}
+
+func needsTLS(addr string) error {
+	return fault.Usage.Errorf("--addr %q is not a loopback address, so it needs TLS; give --tls-cert and --tls-key", addr)
+}
+
+func isLoopback(host string) bool { return host == "localhost" || net.ParseIP(host).IsLoopback() }
+
+// Run serves the dashboard until ctx ends.
+func Run(ctx context.Context, opt Options) (err error) {
+	if err := opt.Check(); err != nil {
+		return err
+	}
+	st, err := openStore(ctx, opt)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, st.close()) }()
+	dir := &datadir.Dir{Path: opt.StateDir}
+	if err := dir.Create(); err != nil {
+		return err
+	}
+	if dir, err = datadir.LockDaemon(dir.Path); err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, dir.Unlock()) }()
+	if opt.TokenFile == "" {
+		opt.TokenFile = filepath.Join(opt.StateDir, "token")
+	}
+	token, err := loadToken(opt.TokenFile)
+	if err != nil {
+		return err
+	}
+	past, err := openHistory(dir.File("history-"+st.fsid+".json"), opt.Log)
+	if err != nil {
+		return err
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	work := &background{ctx: ctx}
+	defer work.wait()
+	defer cancel()
+	p := &poller{store: st, history: past, interval: opt.Interval, log: opt.Log}
+	s, err := newServer(opt, st, p, work, token)
+	if err != nil {
+		return err
+	}
+	l, err := listen(opt)
+	if err != nil {
+		return err
+	}
+	work.start(p.run)
+	work.start(st.followMonitors)
+	work.start(st.renewCertificate)
+	return serve(ctx, opt, l, s.handler())
+}
+
+func listen(opt Options) (net.Listener, error) {
+	var config *tls.Config
+	if opt.TLSCert != "" {
+		cert, err := tls.LoadX509KeyPair(opt.TLSCert, opt.TLSKey)
+		if err != nil {
+			return nil, fault.Usage.Errorf("--tls-cert %q, --tls-key %q: %w", opt.TLSCert, opt.TLSKey, err)
+		}
+		config = &tls.Config{Certificates: []tls.Certificate{cert}, MinVersion: tls.VersionTLS12}
+	}
+	l, err := net.Listen("tcp", opt.Addr)
+	if err != nil {
+		return nil, fmt.Errorf("serve the dashboard: %w", err)
+	}
+	if config != nil {
+		return tls.NewListener(l, config), nil
+	}
+	if addr, ok := l.Addr().(*net.TCPAddr); !ok || !addr.IP.IsLoopback() { // "localhost" can resolve to anything
+		return nil, errors.Join(needsTLS(l.Addr().String()), l.Close())
+	}
+	return l, nil
+}
+
+func serve(ctx context.Context, opt Options, l net.Listener, h http.Handler) error {
+	server := &http.Server{
+		Handler: h, ReadTimeout: 30 * time.Second, IdleTimeout: time.Minute, MaxHeaderBytes: 64 << 10,
+		BaseContext: func(net.Listener) context.Context { return ctx },
+		ErrorLog:    slog.NewLogLogger(opt.Log.Handler(), slog.LevelDebug), // any host can cause a failed handshake
+	}
+	defer context.AfterFunc(ctx, func() { _ = server.Close() })() // Serve reports the outcome
+	scheme := "http"
+	if opt.TLSCert != "" {
+		scheme = "https"
+	}
+	opt.Log.Info("serving the dashboard", "url", scheme+"://"+l.Addr().String(), "token_file", opt.TokenFile)
+	opt.Ready()
+	if err := server.Serve(l); !errors.Is(err, http.ErrServerClosed) {
+		return fmt.Errorf("serve the dashboard: %w", err)
+	}
+	return nil
+}
+
+// background runs the work that outlives a request.
+type background struct {
+	ctx   context.Context
+	mu    sync.Mutex // orders start and wait
+	tasks sync.WaitGroup
+}
+
+// start runs fn in a goroutine, unless the dashboard is stopping.
+func (b *background) start(fn func(context.Context)) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.ctx.Err() == nil {
+		b.tasks.Go(func() { fn(b.ctx) })
+	}
+}
+
+// wait returns when all work has ended. The context must be cancelled.
+func (b *background) wait() {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.tasks.Wait()
+}
+
+// await waits until done is closed, but no longer than a user should wait for a page.
+func await(ctx context.Context, done <-chan struct{}) {
+	select {
+	case <-done:
+	case <-ctx.Done():
+	case <-time.After(2 * time.Second):
+	}
+}

@@ -1,0 +1,99 @@
+package dashboard
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"log/slog"
+	"os"
+	"slices"
+	"time"
+
+	"pillarbox/cmd/internal/summary"
+	"pillarbox/mon"
+	"pillarbox/objstore/durable"
+	"pillarbox/objstore/fault"
+)
+
+const (
+	historyFormat  = 1
+	sampleInterval = time.Hour
+	historySpan    = 90 * day
+)
+
+// usageSample is the raw space of the OSDs that are in.
+type usageSample struct {
+	Time time.Time `json:"time"`
+	Used uint64    `json:"used_bytes"`
+	OSDs int       `json:"osds"`
+}
+
+// sampleOf fails while an OSD does not report or data is being copied. The sum would then mislead.
+func sampleOf(st *mon.Status, now time.Time) (s usageSample, ok bool) {
+	if st == nil {
+		return s, false
+	}
+	if r := summary.RecoveryOf(st); r.Chunks > 0 || r.Replicas > 0 {
+		return s, false
+	}
+	s.Time = now.UTC().Truncate(time.Second)
+	for _, o := range st.OSDs {
+		if !o.In {
+			continue
+		}
+		if o.Report == nil || o.Report.Total == 0 {
+			return s, false
+		}
+		s.Used += o.Report.Total - o.Report.Free
+		s.OSDs++
+	}
+	return s, s.OSDs > 0
+}
+
+// history keeps hourly samples in a file. It belongs to the poller.
+type history struct {
+	file    string
+	samples []usageSample // oldest first; replaced, never modified
+}
+
+type historyFile struct {
+	Format  int           `json:"format"`
+	Samples []usageSample `json:"samples"`
+}
+
+// openHistory sets a damaged file aside, because the dashboard is more important than its history.
+func openHistory(file string, log *slog.Logger) (*history, error) {
+	h := &history{file: file}
+	data, err := os.ReadFile(file)
+	if errors.Is(err, fs.ErrNotExist) {
+		return h, nil
+	} else if err != nil {
+		return nil, fmt.Errorf("read the history of used space: %w", err)
+	}
+	var stored historyFile
+	switch err := json.Unmarshal(data, &stored); {
+	case stored.Format > historyFormat:
+		return nil, fault.Newer.Errorf("%s has format %d, and this release reads up to %d; upgrade Pillarbox or remove the file", file, stored.Format, historyFormat)
+	case err != nil:
+		log.Warn("the history of used space is damaged; starting a new one", "kept_as", file+".damaged", "err", err)
+		return h, os.Rename(file, file+".damaged")
+	}
+	h.samples = stored.Samples
+	return h, nil
+}
+
+// add records a sample if one is due.
+func (h *history) add(s usageSample) error {
+	if n := len(h.samples); n > 0 && s.Time.Sub(h.samples[n-1].Time).Abs() < sampleInterval {
+		return nil
+	}
+	h.samples = append(slices.DeleteFunc(slices.Clone(h.samples), func(old usageSample) bool {
+		return s.Time.Sub(old.Time) > historySpan || old.Time.After(s.Time) // the clock was set back
+	}), s)
+	data, err := json.Marshal(historyFile{historyFormat, h.samples})
+	if err != nil {
+		return err
+	}
+	return durable.Replace(h.file, data)
+}

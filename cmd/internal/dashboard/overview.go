@@ -1,0 +1,198 @@
+package dashboard
+
+import (
+	"fmt"
+	"net/http"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/dustin/go-humanize"
+
+	"pillarbox/cmd/internal/terminal"
+	"pillarbox/mon"
+	"pillarbox/objstore"
+)
+
+const (
+	oldBackup = 2 * day
+	soonDays  = 30
+)
+
+// card is one figure of the overview.
+type card struct {
+	ID, Title string
+	Tone      tone // "" is neutral
+	Value     string
+	Bar       *bar
+	Lines     []string // backquotes enclose commands
+}
+
+// bar is a horizontal gauge.
+type bar struct {
+	Percent float64
+	Tone    tone
+}
+
+func (c card) unknown(lines ...string) card {
+	c.Tone, c.Value, c.Lines = toneUnknown, "Unknown", lines
+	return c
+}
+
+const noReading = "The state of the store cannot be read."
+
+type overviewPage struct {
+	frame
+	Redundancy string
+	Cards      []card
+}
+
+func (s *server) overview(w http.ResponseWriter, _ *http.Request) {
+	now := time.Now()
+	snap := s.poller.current(now)
+	s.render(w, http.StatusOK, "overview", &overviewPage{
+		frame: s.frameOf(snap, "Overview"), Redundancy: describeRedundancy(snap.status, s.store.singleNode()),
+		Cards: []card{capacityCard(snap.status), growthCard(snap, now), recoveryCard(snap), backupCard(snap, now)},
+	})
+}
+
+func describeRedundancy(st *mon.Status, singleNode bool) string {
+	if singleNode {
+		return "A single-node store has no redundancy: only backups and log shipping protect mail if its disk fails."
+	} else if st == nil {
+		return ""
+	}
+	var levels []string
+	for i := range st.Pools {
+		if level := redundancy(&st.Pools[i]); !slices.Contains(levels, level) {
+			levels = append(levels, level)
+		}
+	}
+	up := len(slices.DeleteFunc(slices.Clone(st.OSDs), func(o mon.OSDStatus) bool { return !o.Up }))
+	return fmt.Sprintf("%d of %d OSDs and %d of %d monitors are up. Configured redundancy: %s.",
+		up, len(st.OSDs), len(st.Mons)-len(st.Away), len(st.Mons), strings.Join(levels, "; "))
+}
+
+func capacityCard(st *mon.Status) card {
+	c := card{ID: "capacity", Title: "Capacity"}
+	if st == nil || st.Total == 0 {
+		return c.unknown(noReading)
+	}
+	c.Bar = fillBar(st.Total, st.Free, st.Ratios)
+	c.Value = fmt.Sprintf("%.0f%% used", c.Bar.Percent)
+	c.Lines = []string{fmt.Sprintf("%s of %s raw, %s free.", humanize.IBytes(st.Total-st.Free), humanize.IBytes(st.Total), humanize.IBytes(st.Free))}
+	if slices.ContainsFunc(st.OSDs, func(o mon.OSDStatus) bool { return o.In && o.Report == nil }) {
+		c.Lines = append(c.Lines, "OSDs that are down are not counted.")
+	} else if trash := st.TrashBytes(); trash != nil {
+		c.Lines = append(c.Lines, fmt.Sprintf("The trash holds %s.", humanize.IBytes(*trash)))
+	}
+	return c
+}
+
+func fillBar(total, free uint64, ratios objstore.Ratios) *bar {
+	b := &bar{Percent: 100 * float64(total-free) / float64(total)}
+	switch ratios.Fullness(total, free, "") {
+	case objstore.Full:
+		b.Tone = toneError
+	case objstore.NearFull, objstore.BackfillFull:
+		b.Tone = toneWarn
+	}
+	return b
+}
+
+func growthCard(snap *snapshot, now time.Time) card {
+	c := card{ID: "growth", Title: "More disks needed"}
+	if snap.status == nil {
+		return c.unknown(noReading)
+	}
+	room, known := headroom(snap.status)
+	rate, span := growthRate(snap.usage, now)
+	limit := fmt.Sprintf("%.0f%%", 100*snap.status.Ratios.NearFull)
+	trend := fmt.Sprintf("Growing by %s a day over the last %s.", humanize.IBytes(uint64(max(rate, 0))), roughly(span))
+	switch days := room / rate; {
+	case !known:
+		return c.unknown("The forecast needs a report from every OSD.")
+	case room == 0:
+		c.Tone, c.Value, c.Lines = toneWarn, "Now", []string{"The fullest disk has reached " + limit + "."}
+	case span < minGrowthSpan:
+		c.Value, c.Lines = "Not enough data", []string{"The forecast needs 24 hours of history, and has " + plural(int(span.Hours()), "hour") + "."}
+	case rate <= 0:
+		c.Value, c.Lines = "Not growing", []string{"Used space has not grown over the last " + roughly(span) + "."}
+	case days > 5*365:
+		c.Value, c.Lines = "In over 5 years", []string{trend}
+	default:
+		left := time.Duration(days * float64(day))
+		c.Value = "In " + roughly(left)
+		c.Lines = []string{trend, fmt.Sprintf("The fullest disk reaches %s around %s.", limit, now.Add(left).Format("2 Jan 2006"))}
+		if days < soonDays {
+			c.Tone = toneWarn
+		}
+	}
+	return c
+}
+
+func recoveryCard(snap *snapshot) card {
+	c, r := card{ID: "recovery", Title: "Recovery"}, snap.recovery
+	switch {
+	case snap.status == nil:
+		return c.unknown(noReading)
+	case r.waiting() > 0:
+		c.Bar = &bar{Percent: 100 * float64(r.peak-r.waiting()) / float64(r.peak)}
+		c.Tone, c.Value = toneWarn, fmt.Sprintf("%d%% done", int(c.Bar.Percent))
+		if r.Chunks > 0 {
+			c.Lines = append(c.Lines, fmt.Sprintf("%v, at %s/s.", r.Recovery, humanize.IBytes(uint64(r.rate))))
+		}
+		if r.Replicas > 0 {
+			c.Lines = append(c.Lines, r.CatchUp()+".")
+		}
+	case r.Scanning:
+		c.Value, c.Bar, c.Lines = "Scanning", &bar{Percent: float64(r.Scanned)}, []string{"The OSDs are looking for chunks to copy."}
+	case hasCheck(snap.status, "PG_DEGRADED") || hasCheck(snap.status, "OSD_DOWN"):
+		c.Tone, c.Value, c.Lines = toneWarn, "Waiting", []string{"Replicas are missing. Recovery starts when the OSDs return or are marked out."}
+	default:
+		c.Value, c.Lines = "Idle", []string{"No data is waiting to be copied."}
+	}
+	return c
+}
+
+func hasCheck(st *mon.Status, code string) bool {
+	return slices.ContainsFunc(st.Checks, func(c mon.HealthCheck) bool { return c.Code == code })
+}
+
+func backupCard(snap *snapshot, now time.Time) card {
+	c := card{ID: "backup", Title: "Last backup"}
+	switch b := snap.backup; {
+	case snap.time.IsZero():
+		return c.unknown(noReading)
+	case snap.backupErr != nil:
+		c = c.unknown(sentence(terminal.OneLine(snap.backupErr)) + ".")
+	case b == nil:
+		c = c.unknown("No run of `pillarbox backup` is recorded.")
+	default:
+		c.Value, c.Lines = ago(b.Time, now), []string{fmt.Sprintf("%s at %s.", humanize.IBytes(uint64(b.Bytes)), timestamp(b.Time))}
+		if now.Sub(b.Time) > oldBackup {
+			c.Tone = toneWarn
+		}
+		if b.Unreadable > 0 {
+			c.Tone, c.Lines = toneError, append(c.Lines, "It lacks "+plural(b.Unreadable, "damaged chunk")+".")
+		}
+	}
+	c.Lines = append(c.Lines, "Log shipping: "+shippingState(&snap.reading)+".")
+	return c
+}
+
+func shippingState(r *reading) string {
+	switch {
+	case r.status == nil || r.mount == nil:
+		return "unknown"
+	case hasCheck(r.status, string(objstore.PoolNotShipped)):
+		return "suspended"
+	case hasCheck(r.status, string(objstore.PoolBehind)):
+		return "behind"
+	case r.mount.Shipped != nil:
+		return fmt.Sprintf("on, %s pending", humanize.IBytes(r.mount.Shipped.Behind))
+	case slices.Contains(r.status.Flags, objstore.FlagShipped):
+		return "on; only the shipping host knows its lag"
+	}
+	return "off"
+}

@@ -1,0 +1,157 @@
+package dashboard
+
+import (
+	"errors"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"pillarbox/cmd/internal/adminapi"
+	"pillarbox/mon"
+	"pillarbox/objstore"
+	"pillarbox/objstore/fault"
+)
+
+var testTime = time.Date(2026, 3, 10, 12, 0, 0, 0, time.UTC)
+
+// statusWith has one OSD of 1000 bytes for each amount of used space.
+func statusWith(used ...uint64) *mon.Status {
+	st := &mon.Status{Health: mon.HealthOK, Ratios: objstore.Ratios{}.Used()}
+	for i, n := range used {
+		st.OSDs = append(st.OSDs, mon.OSDStatus{OSDInfo: objstore.OSDInfo{ID: i, Up: true, In: true}, Report: &mon.Report{Total: 1000, Free: 1000 - n}})
+	}
+	return st
+}
+
+func TestHealthIsNeverOKWhenUnknown(t *testing.T) {
+	failed := errors.New("timeout")
+	warning := &mon.Status{Checks: []mon.HealthCheck{{Code: "OSD_DOWN", Severity: mon.HealthWarn}}}
+	for name, c := range map[string]struct {
+		reading
+		want tone
+	}{
+		"healthy":               {reading{status: statusWith(1)}, toneOK},
+		"no reading":            {reading{}, toneUnknown},
+		"no monitor":            {reading{statusErr: failed}, toneUnknown},
+		"no mount":              {reading{status: statusWith(1), mountErr: failed}, toneUnknown},
+		"warning":               {reading{status: warning}, toneWarn},
+		"warning, no mount":     {reading{status: warning, mountErr: failed}, toneUnknown},
+		"error of the mount":    {reading{status: statusWith(1), mountChecks: []mon.HealthCheck{{Code: "KEY_MISSING", Severity: mon.HealthErr}}}, toneError},
+		"code of a new release": {reading{status: &mon.Status{Checks: []mon.HealthCheck{{Code: "NEW", Severity: "NEW"}}}}, toneError},
+	} {
+		h := healthOf(&c.reading, false)
+		if h.Tone != c.want || slices.ContainsFunc(h.Problems, func(p problem) bool { return p.Remedy == "" }) {
+			t.Errorf("%s: %+v, want %s with remedies", name, h, c.want)
+		}
+	}
+	p := &poller{interval: 5 * time.Second}
+	p.latest.Store(&snapshot{reading: reading{time: testTime, status: statusWith(1)}})
+	for age, want := range map[time.Duration]tone{10 * time.Second: toneOK, 21 * time.Second: toneUnknown} {
+		if got := healthOf(&p.current(testTime.Add(age)).reading, false).Tone; got != want {
+			t.Errorf("a reading that is %v old: %s, want %s", age, got, want)
+		}
+	}
+}
+
+func TestGrowthForecast(t *testing.T) {
+	at := func(daysAgo float64, used uint64, osds int) usageSample {
+		return usageSample{testTime.Add(-time.Duration(daysAgo * float64(day))), used, osds}
+	}
+	steady := []usageSample{at(2, 830, 2), at(0, 850, 2)}
+	down := statusWith(425, 425)
+	down.OSDs[1].Report = nil
+	for _, c := range []struct {
+		status  *mon.Status
+		samples []usageSample
+		want    string
+	}{
+		{statusWith(425, 425), nil, "Not enough data"},
+		{statusWith(425, 425), []usageSample{at(0.9, 1, 2), at(0, 850, 2)}, "Not enough data"},
+		{statusWith(425, 425), []usageSample{at(20, 1, 2), at(10, 850, 2)}, "Not enough data"},
+		{statusWith(425, 425), []usageSample{at(2, 900, 2), at(0, 850, 2)}, "Not growing"},
+		{statusWith(425, 425), steady, "In 3 months"},
+		{statusWith(680, 170), steady, "In 21 days"}, // the fuller OSD decides
+		{statusWith(425, 425), []usageSample{at(3, 10, 1), at(2, 830, 2), at(0, 850, 2)}, "In 3 months"},
+		{statusWith(425, 425), []usageSample{at(400, 849, 2), at(0, 850, 2)}, "In over 5 years"},
+		{statusWith(860, 10), nil, "Now"},
+		{down, steady, "Unknown"},
+	} {
+		if got := growthCard(&snapshot{reading: reading{status: c.status}, usage: c.samples}, testTime); got.Value != c.want {
+			t.Errorf("%v: %+v, want %q", c.samples, got, c.want)
+		}
+	}
+	if s, ok := sampleOf(down, testTime); ok {
+		t.Errorf("recorded %+v while an OSD is down", s)
+	}
+}
+
+func TestHistoryFile(t *testing.T) {
+	file, log := filepath.Join(t.TempDir(), "history.json"), slog.New(slog.DiscardHandler)
+	open := func(content string) (*history, error) {
+		if err := os.WriteFile(file, []byte(content), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		return openHistory(file, log)
+	}
+	fixture, err := os.ReadFile("testdata/history-1.json")
+	if err != nil {
+		t.Fatal(err)
+	}
+	h, err := open(string(fixture))
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, after := range []time.Duration{0, time.Minute, time.Hour} {
+		err = errors.Join(err, h.add(usageSample{testTime.Add(after), 2000, 3}))
+	}
+	again, openErr := openHistory(file, log)
+	if err != nil || openErr != nil || len(again.samples) != 4 || again.samples[1].Used != 1500 {
+		t.Fatalf("after a restart: %+v, %v, %v", again, err, openErr)
+	}
+	if err := h.add(usageSample{testTime.Add(historySpan), 2000, 3}); err != nil || len(h.samples) != 3 {
+		t.Errorf("after 90 days: %+v, %v", h.samples, err)
+	}
+	if _, err := open(`{"format": 2, "samples": "other"}`); !errors.Is(err, fault.Newer) {
+		t.Errorf("a newer format: %v", err)
+	}
+	h, err = open(string(fixture[:40]))
+	if _, kept := os.Stat(file + ".damaged"); err != nil || kept != nil || len(h.samples) != 0 {
+		t.Errorf("a damaged file: %+v, %v, %v", h, err, kept)
+	}
+}
+
+func TestRecoveryProgress(t *testing.T) {
+	snap := &snapshot{}
+	for i, step := range []struct {
+		missing uint64
+		want    string
+	}{{0, "Idle"}, {40, "0% done"}, {10, "75% done 10 chunks to go, at 1.0 KiB/s."}, {0, "Idle"}, {4, "0% done"}} {
+		st := statusWith(1)
+		st.OSDs[0].Report.Missing, st.OSDs[0].Report.Moved = step.missing, uint64(i)*1024
+		snap = snap.advance(&reading{time: testTime.Add(time.Duration(i) * time.Second), status: st})
+		if c := recoveryCard(snap); !strings.HasPrefix(c.Value+" "+c.Lines[0], step.want) {
+			t.Errorf("step %d: %+v, want %q", i, c, step.want)
+		}
+	}
+}
+
+func TestBackupAge(t *testing.T) {
+	for _, c := range []struct {
+		backup *adminapi.BackupReport
+		value  string
+		tone   tone
+	}{
+		{nil, "Unknown", toneUnknown},
+		{&adminapi.BackupReport{Time: testTime.Add(-5 * time.Hour)}, "5 hours ago", ""},
+		{&adminapi.BackupReport{Time: testTime.Add(-3 * day)}, "3 days ago", toneWarn},
+		{&adminapi.BackupReport{Time: testTime, Unreadable: 1}, "Just now", toneError},
+	} {
+		if got := backupCard(&snapshot{reading: reading{time: testTime, backup: c.backup}}, testTime); got.Value != c.value || got.Tone != c.tone {
+			t.Errorf("%+v, want %q in tone %q", got, c.value, c.tone)
+		}
+	}
+}

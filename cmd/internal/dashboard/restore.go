@@ -1,0 +1,150 @@
+package dashboard
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"maps"
+	"net/http"
+	"net/url"
+	"strconv"
+	"sync"
+	"time"
+
+	"pillarbox/cmd/internal/adminapi"
+	"pillarbox/cmd/internal/trash"
+)
+
+const (
+	outcomeLifetime = 10 * time.Minute // on the account's page
+	maxFailures     = 20               // that the page lists
+)
+
+// selection is the part of an account's trash that a button restores.
+type selection struct {
+	account accountName
+	path    string // below the account; "" for all of it
+	shallow bool   // without subfolders
+	period  trash.Period
+}
+
+func (s selection) url() string {
+	query := url.Values{"name": {string(s.account)}, "path": {s.path}, "shallow": {strconv.FormatBool(s.shallow)}}
+	for key, t := range map[string]time.Time{"since": s.period.Since, "until": s.period.Until} {
+		if !t.IsZero() {
+			query.Set(key, t.UTC().Format(time.RFC3339Nano))
+		}
+	}
+	return "/account/restore?" + query.Encode()
+}
+
+func parseSelection(account accountName, rawQuery string) (selection, error) {
+	query, err := url.ParseQuery(rawQuery) // a dropped parameter would widen the selection
+	if err != nil {
+		return selection{}, err
+	}
+	s := selection{account: account, path: query.Get("path"), shallow: query.Get("shallow") == "true"}
+	for key, t := range map[string]*time.Time{"since": &s.period.Since, "until": &s.period.Until} {
+		if !query.Has(key) {
+			continue
+		}
+		if *t, err = time.Parse(time.RFC3339Nano, query.Get(key)); err != nil {
+			return s, fmt.Errorf("%s %q: must be a time in the format of RFC 3339", key, query.Get(key))
+		}
+	}
+	return s, nil
+}
+
+func (s *server) restore(w http.ResponseWriter, r *http.Request, name accountName) {
+	sel, err := parseSelection(name, r.URL.RawQuery)
+	var m *trash.Mount
+	if err == nil {
+		m, err = s.store.openPath(name, sel.path)
+	}
+	if err != nil {
+		s.refuse(w, http.StatusBadRequest, err)
+		return
+	}
+	done, err := s.restores.start(m, sel, actorOf(r))
+	if err != nil {
+		s.refuse(w, http.StatusConflict, err)
+		return
+	}
+	await(r.Context(), done)
+	s.index.invalidate()
+	http.Redirect(w, r, name.URL(), http.StatusSeeOther)
+}
+
+// restoreStatus is the progress or the outcome of a restore.
+type restoreStatus struct {
+	Running     bool
+	Done, Total int64 // files
+
+	Ended                      time.Time
+	Restored, Existing, Failed int
+	Failures                   []trash.Item // the first ones
+	Err                        error
+}
+
+// Progress is the gauge of a running restore.
+func (s restoreStatus) Progress() *bar {
+	return &bar{Percent: 100 * float64(s.Done) / float64(max(s.Total, 1))}
+}
+
+// restores runs restores in the background, one at a time for each account, so that
+// they continue when the browser leaves.
+type restores struct {
+	work *background
+	log  *slog.Logger
+
+	mu        sync.Mutex
+	byAccount map[accountName]*restoreStatus
+}
+
+// start takes over m. The channel is closed when the restore has ended.
+func (r *restores) start(m *trash.Mount, sel selection, actor string) (<-chan struct{}, error) {
+	status, done := &restoreStatus{Running: true}, make(chan struct{})
+	r.mu.Lock()
+	last := r.byAccount[sel.account]
+	busy := last != nil && last.Running
+	if !busy {
+		r.byAccount[sel.account] = status
+	}
+	r.mu.Unlock()
+	if busy {
+		m.Close()
+		return nil, errors.New("another restore is running in this account; wait until it has ended")
+	}
+	r.work.start(func(ctx context.Context) {
+		defer close(done)
+		defer m.Close()
+		result, err := m.Restore(adminapi.WithActor(ctx, actor), trash.RestoreOptions{
+			Period: sel.period, Shallow: sel.shallow,
+			Progress: func(done, total int64) {
+				r.mu.Lock()
+				defer r.mu.Unlock()
+				status.Done, status.Total = done, total
+			},
+		})
+		r.log.Info("restored from the trash", "path", m.Path, "files", len(result.Restored), "failed", len(result.Failed), "by", actor, "err", err)
+		r.mu.Lock()
+		defer r.mu.Unlock()
+		*status = restoreStatus{
+			Ended: time.Now(), Restored: len(result.Restored), Existing: len(result.Existing), Failed: len(result.Failed),
+			Failures: result.Failed[:min(len(result.Failed), maxFailures)], Err: err,
+		}
+	})
+	return done, nil
+}
+
+// status describes an account's running or recent restore, or returns nil.
+func (r *restores) status(name accountName) *restoreStatus {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	maps.DeleteFunc(r.byAccount, func(_ accountName, s *restoreStatus) bool { return !s.Running && time.Since(s.Ended) > outcomeLifetime })
+	if s := r.byAccount[name]; s != nil {
+		return new(*s)
+	}
+	return nil
+}
