@@ -129,6 +129,18 @@ func (b *browser) await(selector string, texts ...string) {
 	}
 }
 
+// reloadUntil is await for the list of accounts, which is cached and does not refresh itself.
+func (b *browser) reloadUntil(url, selector, want string) {
+	b.t.Helper()
+	for expired := range harness.Poll() {
+		if b.open(url); strings.Contains(b.text(selector), want) {
+			return
+		} else if expired {
+			b.t.Fatalf("%s does not show %q. The page is:\n%s", selector, want, b.text("body"))
+		}
+	}
+}
+
 // expect is await for a page that must already show the texts.
 func (b *browser) expect(selector string, texts ...string) {
 	b.t.Helper()

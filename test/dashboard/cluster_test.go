@@ -32,10 +32,13 @@ func TestCluster(t *testing.T) {
 	b.logIn(d)
 	b.await("#growth", "Growing by "+humanize.IBytes(perDay)+" a day over the last 7 days")
 	restoreFolder(t, b, d, n.Mount)
+	if log := harness.Run(t, "audit", "ls", "--conf", c.Conf); strings.Count(log, "dashboard login from 127.0.0.1") != 2 {
+		t.Errorf("the audit log does not name the dashboard for the quota and the restore:\n%s", log)
+	}
 	backUp(t, "--conf", client, "--work-dir", t.TempDir())
 
 	b.click(`nav [href="/"]`)
-	b.await("#backup", "Just now")
+	b.await("#backup", "B at ") // its size and time
 	b.await(".u-legend", "Operations", "P99", "Used")
 	if *screenshots != "" { // give the charts something to show
 		for i, end := 0, time.Now().Add(30*time.Second); time.Now().Before(end); i++ {
@@ -140,7 +143,6 @@ func restoreFolder(t *testing.T, b *browser, d *dashboard, mount string) {
 	if exists(inbox) || !exists(maildir+"/.Projects/tmp") {
 		t.Error("the restore did not bring back exactly the folder")
 	}
-	b.open(d.url + "/accounts")
-	b.await("#accounts", "5.0 GiB")
+	b.reloadUntil(d.url+"/accounts", "#accounts", "5.0 GiB")
 	b.screenshot("accounts")
 }

@@ -25,7 +25,7 @@ func TestSingleNode(t *testing.T) {
 	b.await("#health", "Healthy", "no redundancy")
 	b.expect("#backup", "Unknown")
 	backUp(t, "--data", n.Data)
-	b.await("#backup", "Just now")
+	b.await("#backup", "B at ") // its size and time
 	b.screenshot("single-node")
 	for page, want := range map[string]string{"/hosts": "osd.0", "/pools": "1 copy", "/clients": n.Mount} {
 		b.open(d.url + page)
@@ -64,13 +64,7 @@ func hostileNames(t *testing.T, b *browser, d *dashboard, mount string) {
 		account := mount + "/hostile.example/" + name
 		message := deliver(t, account+"/Maildir/."+name, 0, markup, subject+" =?utf-8?q?=E2=80=AE=1B?=", 10)
 		check(t, os.Remove(message))
-		for expired := range harness.Poll() { // the list is cached briefly
-			if b.open(d.url + "/accounts?q=hostile"); strings.Contains(b.text("#accounts"), shown) {
-				break
-			} else if expired {
-				t.Fatalf("%q is not listed:\n%s", name, b.text("body"))
-			}
-		}
+		b.reloadUntil(d.url+"/accounts?q=hostile", "#accounts", shown)
 		injected := b.count(".injected")
 		b.clickInRow("#accounts", shown)
 		b.expect("h1", shown)
@@ -103,7 +97,7 @@ func restoreSelections(t *testing.T, b *browser, d *dashboard, mount string) {
 	inbox := deliver(t, account+"/Maildir", 0, "bob@example.org", "Inbox", 10)
 	sub := deliver(t, account+"/Maildir/.Entw&APw-rfe", 1, "bob@example.org", "Draft", 10)
 	check(t, os.RemoveAll(account))
-	b.open(d.url + "/accounts?q=example.org/carol")
+	b.reloadUntil(d.url+"/accounts?q=example.org/carol", "#unlisted", "open its trash")
 	b.click("#unlisted")
 	b.expect("#missing", "does not exist")
 	b.expect("#folders", "INBOX", "Entwürfe")

@@ -19,8 +19,7 @@ func (s *server) clients(w http.ResponseWriter, r *http.Request) {
 	snap := s.poller.current(time.Now())
 	page := &clientsPage{frame: s.frameOf(snap, "Clients")}
 	if s.store.singleNode() {
-		own := mon.ClientInfo{Name: s.store.point}
-		own.Kind = "mount"
+		own := mon.ClientInfo{Name: "local", Program: mon.Program{Kind: mon.MountClient, Place: s.store.point}}
 		own.Host, page.Err = os.Hostname()
 		if snap.mount != nil {
 			own.Version, own.LastContact, own.Connected = snap.mount.Version, snap.time, true
