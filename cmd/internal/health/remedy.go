@@ -32,6 +32,7 @@ var remedies = map[string]string{
 	"POOL_TOO_FEW_OSDS":   "Add hosts, or correct the locations that `pillarbox osd tree` shows.",
 	"POOL_TOO_FEW_PGS":    "Run the command in the detail to raise the number of placement groups.",
 	"POOL_VERSIONED":      "Turn the bucket's versioning off, or expire old versions and set `allow_versioning` in the pool file.",
+	"SERVICE_DOWN":        "Remove the cause that the detail names, and run `pillarbox reload`. The mount still serves mail.",
 	"TRASH_EVICTED":       "Add space, or shorten the retention with `pillarbox trash set`.",
 }
 
