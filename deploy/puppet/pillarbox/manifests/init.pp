@@ -15,7 +15,7 @@ class pillarbox (
   Pillarbox::Settings $settings = {
     'mount' => { 'mountpoint' => '/mail', 'data' => '/var/lib/pillarbox/store' },
   },
-  Array[Pattern[/\A(mount|mon|s3|ship|osd@[\w-]+)\z/]] $services = ['mount'],
+  Array[Pattern[/\A(mount|mon|s3|ship|dashboard|osd@[\w-]+)\z/]] $services = ['mount'],
   String[1] $version = 'installed',
   Optional[Pattern[/\A\//]] $package_file = undef,
   Boolean $restart_daemons = false,
