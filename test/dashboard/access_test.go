@@ -66,7 +66,7 @@ func TestAccess(t *testing.T) {
 	harness.Run(t, "quota", "set", n.Mount+"/example.org/alice", "1GiB")
 	check(t, os.Mkdir(n.Mount+"/example.org/bob", 0o700))
 	check(t, os.Symlink("../alice/Maildir", n.Mount+"/example.org/bob/Maildir"))
-	const setQuota, restore, form = "/account/quota?name=example.org/alice", "/account/restore?name=example.org/alice", "size=1&files=1"
+	const setQuota, restore, form = "/account/quota?name=example.org/alice", "/account/restore?name=example.org/alice", "size=1B&files=1"
 	d := startDashboard(t, n.Mount)
 	c := &client{t: t, url: d.url}
 
@@ -95,7 +95,7 @@ func TestAccess(t *testing.T) {
 	for _, query := range []string{"", "example.org", "example.org/..", "example.org/bob&path=../alice", "example.org/bob&path=Maildir", "example.org/alice&since=x"} {
 		c.expect(http.StatusBadRequest, "POST", "/account/restore?name="+query, "", nil)
 	}
-	for _, form := range []string{"", "size=-1&files=", "size=1,5GB&files=", "size=&files=1.5", "size=&files=&more=" + strings.Repeat("x", 20_000)} {
+	for _, form := range []string{"", "size=5&files=", "size=-1&files=", "size=1,5GB&files=", "size=&files=1.5", "size=&files=&more=" + strings.Repeat("x", 20_000)} {
 		c.expect(http.StatusUnprocessableEntity, "POST", setQuota, form, nil)
 	}
 	c.expect(http.StatusUnprocessableEntity, "POST", "/account/quota?name=example.org/nobody", form, nil)

@@ -37,7 +37,7 @@ func TestSingleNode(t *testing.T) {
 
 	// A form on another site cannot use the login.
 	b.open("data:text/html," + url.PathEscape(`<form method=post action="`+d.url+`/account/quota?name=example.org/carol">`+
-		`<input name=size value=1><input name=files value=1><button id=forged>x</button></form>`))
+		`<input name=size value=1B><input name=files value=1><button id=forged>x</button></form>`))
 	if status := b.click("#forged"); status != http.StatusForbidden {
 		t.Errorf("a cross-site form got status %d", status)
 	}
@@ -71,13 +71,18 @@ func hostileNames(t *testing.T, b *browser, d *dashboard, mount string) {
 		b.expect("#messages", subject+` \u202e\x1b`, markup)
 		b.fill("#size", markup)
 		b.click("#save")
-		b.expect("#refused", "must be a number of bytes")
+		b.expect("#refused", "must be a number with a unit")
 		if injected += b.count(".injected"); injected > 0 {
 			t.Errorf("%q became markup", name)
 		}
 		if name == markup {
 			b.screenshot("hostile")
 		}
+		b.fill("#files", "1")
+		b.fill("#size", "unlimited")
+		b.click("#save")
+		b.expect("#over", "cannot receive mail")
+		b.fill("#files", "")
 		b.fill("#size", "3MB")
 		b.click("#save")
 		b.clickInRow("#messages", "script")

@@ -1,7 +1,6 @@
 package dashboard
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -125,13 +124,23 @@ func (s *store) setQuota(ctx context.Context, name accountName, limit quota.Amou
 	return err
 }
 
-// parse takes an empty field as no limit.
+// parse takes an empty field, 0 and "unlimited" as no limit.
 func (f quotaForm) parse() (limit quota.Amount, err error) {
-	if limit.Bytes, err = units.ParseSize(cmp.Or(strings.TrimSpace(f.Size), "0")); err != nil || limit.Bytes > math.MaxInt64 {
-		return limit, fmt.Errorf("size %q: must be a number of bytes or a size such as 5 GiB", f.Size)
+	size, files := limitText(f.Size), limitText(f.Files)
+	limit.Bytes, err = units.ParseSize(size)
+	// A forgotten unit would leave a quota of a few bytes, and the account's mail would be refused.
+	if err != nil || limit.Bytes > math.MaxInt64 || limit.Bytes > 0 && strings.TrimRight(size, "0123456789") != size {
+		return limit, fmt.Errorf("size %q: must be a number with a unit, such as 5 GiB", f.Size)
 	}
-	if limit.Files, err = strconv.ParseUint(cmp.Or(strings.TrimSpace(f.Files), "0"), 10, 63); err != nil {
+	if limit.Files, err = strconv.ParseUint(files, 10, 63); err != nil {
 		return limit, fmt.Errorf("files %q: must be a whole number", f.Files)
 	}
 	return limit, nil
+}
+
+func limitText(field string) string {
+	if field = strings.TrimSpace(field); field == "" || strings.EqualFold(field, "unlimited") {
+		return "0"
+	}
+	return field
 }

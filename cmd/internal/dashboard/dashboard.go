@@ -10,9 +10,11 @@ import (
 	"crypto/tls"
 	"errors"
 	"fmt"
+	"io/fs"
 	"log/slog"
 	"net"
 	"net/http"
+	"os"
 	"path/filepath"
 	"sync"
 	"time"
@@ -79,6 +81,9 @@ func Run(ctx context.Context, opt Options) (err error) {
 	defer func() { err = errors.Join(err, dir.Unlock()) }()
 	if opt.TokenFile == "" {
 		opt.TokenFile = filepath.Join(opt.StateDir, "token")
+	}
+	if _, err := os.Stat(opt.TokenFile); errors.Is(err, fs.ErrNotExist) {
+		opt.Log.Info("creating a login token", "file", opt.TokenFile)
 	}
 	token, err := loadToken(opt.TokenFile)
 	if err != nil {

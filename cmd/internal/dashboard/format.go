@@ -100,5 +100,5 @@ func exactSize(n uint64) string {
 			return fmt.Sprint(n/unit.size, " ", unit.name)
 		}
 	}
-	return strconv.FormatUint(n, 10)
+	return strconv.FormatUint(n, 10) + " B"
 }
