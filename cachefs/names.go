@@ -58,12 +58,17 @@ func (fs *FS) ReadDir(ctx context.Context, dir objstore.Ino, after uint64, max i
 	if !attrs {
 		return fs.store.ReadDir(ctx, dir, after, max, false)
 	}
+	return fs.withCurrentAttrs(ctx, func() ([]objstore.DirEntry, error) { return fs.store.ReadDir(ctx, dir, after, max, true) })
+}
+
+// withCurrentAttrs calls read and adds the uncommitted changes of open files to its result.
+func (fs *FS) withCurrentAttrs(ctx context.Context, read func() ([]objstore.DirEntry, error)) ([]objstore.DirEntry, error) {
 	var before [clockSlots]uint64
 	any := fs.clock.any.Load()
 	for i := range before {
 		before[i] = fs.clock.slot[i].Load()
 	}
-	list, err := fs.store.ReadDir(ctx, dir, after, max, true)
+	list, err := read()
 	if err != nil {
 		return nil, err
 	}

@@ -163,7 +163,7 @@ func (q *request) listObjects() error {
 	}
 	owners := !v2 || q.query.Get("fetch-owner") == "true"
 	last := ""
-	w := &walker{ctx: q.ctx, b: q.b, prefix: p.prefix, after: after}
+	w := &walker{ctx: q.ctx, b: q.b, prefix: p.prefix, after: after, page: p}
 	if cp, ok := p.group(after); ok && strings.HasPrefix(after, p.prefix) && after >= cp {
 		w.skip = cp // a page that ended with a common prefix goes on behind it
 	}
@@ -178,7 +178,7 @@ func (q *request) listObjects() error {
 		}
 		if cp, ok := p.group(f.key); ok {
 			// Hidden mail must not reveal its directory.
-			if _, err := q.b.load(q.ctx, f.key, f.place); isGone(err) {
+			if _, err := q.b.loadFound(q.ctx, f); isGone(err) {
 				continue
 			} else if err != nil {
 				return err
@@ -217,7 +217,7 @@ func (q *request) listObjects() error {
 
 // contents tells about one key; ok is false if it is gone.
 func (q *request) contents(f found, p page, owner bool) (c contentsXML, ok bool, err error) {
-	v, err := q.b.load(q.ctx, f.key, f.place)
+	v, err := q.b.loadFound(q.ctx, f)
 	if err == nil {
 		_, err = q.b.etag(q.ctx, v)
 	}

@@ -69,9 +69,9 @@ func (q *request) listVersions() error {
 		Xmlns: xmlns, Name: q.b.name, Prefix: p.encode(p.prefix), KeyMarker: p.encode(keyMarker), VersionIdMarker: idMarker,
 		Delimiter: p.encode(p.delimiter), EncodingType: p.encoding, MaxKeys: p.max,
 	}
-	w := &walker{ctx: q.ctx, b: q.b, prefix: p.prefix, after: keyMarker}
+	w := &walker{ctx: q.ctx, b: q.b, prefix: p.prefix, after: keyMarker, page: p}
 	if idMarker != "" && keyMarker != "" {
-		w.after = keyMarker[:len(keyMarker)-1] + string([]byte{keyMarker[len(keyMarker)-1] - 1}) // the key itself is wanted, too
+		w.after, w.from = "", keyMarker // the key itself is wanted, too
 	}
 	if cp, ok := p.group(keyMarker); ok && strings.HasPrefix(keyMarker, p.prefix) {
 		w.skip = cp
@@ -80,10 +80,7 @@ func (q *request) listVersions() error {
 	lastKey, lastID := "", ""
 pages:
 	for key, list := range q.b.versions(w) {
-		if idMarker != "" && key <= keyMarker {
-			if key < keyMarker {
-				continue
-			}
+		if idMarker != "" && key == keyMarker {
 			i := slices.IndexFunc(list, func(v *version) bool { return v.id() == idMarker })
 			list = list[i+1:]
 		}

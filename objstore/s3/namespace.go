@@ -7,7 +7,8 @@ import (
 )
 
 // Namespace is the tree of files as a mount sees it. What its methods do and how
-// they fail is said at cachefs.FS, which has all of them.
+// they fail is said at cachefs.FS, which has all of them. Listings are much faster
+// if it also implements objstore.RangeReader.
 type Namespace interface {
 	Lookup(ctx context.Context, dir objstore.Ino, name string) (objstore.Attr, error)
 	GetAttr(ctx context.Context, ino objstore.Ino) (objstore.Attr, error)

@@ -3,9 +3,9 @@ package s3
 import (
 	"context"
 	"encoding/hex"
+	"encoding/json"
 	"errors"
 	"iter"
-	"slices"
 	"strings"
 	"unicode/utf8"
 
@@ -24,7 +24,9 @@ type walker struct {
 	b      *bucket
 	prefix string
 	after  string // keys up to this one are not wanted
+	from   string // nor those before this one
 	skip   string // nor those that begin with this; empty: none
+	page   page   // sizes the reads; may be zero
 	err    error
 }
 
@@ -33,7 +35,7 @@ func (w *walker) wanted(p string) bool {
 	if !strings.HasPrefix(p, w.prefix) && !strings.HasPrefix(w.prefix, p) {
 		return false
 	}
-	if p <= w.after && !strings.HasPrefix(w.after, p) {
+	if p <= w.after && !strings.HasPrefix(w.after, p) || p < w.from && !strings.HasPrefix(w.from, p) {
 		return false
 	}
 	return w.skip == "" || !strings.HasPrefix(p, w.skip)
@@ -41,41 +43,171 @@ func (w *walker) wanted(p string) bool {
 
 // hit says whether a key is.
 func (w *walker) hit(key string) bool {
-	return strings.HasPrefix(key, w.prefix) && key > w.after && (w.skip == "" || !strings.HasPrefix(key, w.skip))
+	return strings.HasPrefix(key, w.prefix) && key > w.after && key >= w.from && (w.skip == "" || !strings.HasPrefix(key, w.skip))
+}
+
+// seek returns a lower bound for the wanted keys at or after key. ok is false if there are none.
+func (w *walker) seek(key string) (_ string, ok bool) {
+	key = max(key, w.prefix, w.after, w.from)
+	if w.skip != "" && strings.HasPrefix(key, w.skip) {
+		end := []byte(w.skip)
+		for len(end) > 0 && end[len(end)-1] == 0xff {
+			end = end[:len(end)-1]
+		}
+		if len(end) == 0 {
+			return "", false
+		}
+		end[len(end)-1]++
+		key = string(end)
+	}
+	return key, strings.HasPrefix(key, w.prefix)
 }
 
 // found is one key and what has it.
 type found struct {
 	key   string
 	place place
+	// record is the value of objectAttr if it came with the directory entry.
+	record []byte
 }
 
-type named struct {
-	sort string // with a slash, if it is a directory's
-	e    objstore.DirEntry
+// loadFound is load for a key from a walker. It usually needs no request.
+func (b *bucket) loadFound(ctx context.Context, f found) (*version, error) {
+	v := &version{key: f.key, place: f.place, latest: true}
+	// A record without a current ETag is about to be rewritten, so it is read again.
+	if json.Unmarshal(f.record, &v.object) != nil || v.ETag == "" || isFile(&v.attr) && (v.Size != v.attr.Size || v.Mtime != v.attr.Mtime) {
+		return b.load(ctx, f.key, f.place)
+	}
+	return b.finishLoad(ctx, v)
 }
 
-// entries reads a directory, in the order of keys.
-func (w *walker) entries(dir objstore.Ino) []named {
-	var list []named
-	err := readDir(w.ctx, w.b.ns, dir, true, func(e objstore.DirEntry) bool {
-		n := named{e.Name, e}
-		switch e.Type {
-		case objstore.ModeDir:
-			n.sort += "/"
-		case objstore.ModeRegular:
-		default:
+// layout maps keys to the names in one kind of tree.
+type layout struct {
+	pathOrder bool
+	// bound returns a sort key that is at most that of the entry leading to a key,
+	// and a prefix of it. The key is relative to the directory.
+	bound func(key string) string
+	// part returns the piece of a key that an entry stands for.
+	part func(e objstore.DirEntry) (string, bool)
+}
+
+func pathLayout() layout {
+	return layout{
+		pathOrder: true,
+		bound: func(key string) string {
+			if i := strings.IndexByte(key, '/'); i >= 0 {
+				key = key[:i+1]
+			}
+			return key[:min(len(key), objstore.MaxName+1)]
+		},
+		part: func(e objstore.DirEntry) (string, bool) {
+			if e.Type == objstore.ModeDir {
+				return e.Name + "/", utf8.ValidString(e.Name)
+			}
+			return e.Name, e.Type == objstore.ModeRegular && utf8.ValidString(e.Name)
+		},
+	}
+}
+
+func oddLayout() layout {
+	return layout{
+		bound: func(key string) string { return hex.EncodeToString([]byte(key[:min(len(key), pieceLen)])) },
+		part: func(e objstore.DirEntry) (string, bool) {
+			piece, err := hex.DecodeString(strings.TrimSuffix(e.Name, "+"))
+			return string(piece), err == nil
+		},
+	}
+}
+
+// entry is a directory entry with the key, or the start of the keys, that it stands for.
+type entry struct {
+	objstore.DirEntry
+	key       string
+	record    []byte // the value of objectAttr; empty if it has none
+	hasRecord bool   // whether record was read
+}
+
+const (
+	// defaultBatch is the size of a directory's first read if the page size is unknown.
+	defaultBatch = 16
+	// batchGrowth is the size of a later read, as a multiple of the entries that
+	// the previous one contributed. Reads thus shrink while most keys are skipped.
+	batchGrowth = 4
+)
+
+// firstBatch returns how many entries to read first from the directory at path.
+func (w *walker) firstBatch(path string) int {
+	if _, grouped := w.page.group(path); grouped {
+		return 1 // any key shows that the common prefix exists
+	}
+	if w.page.max == 0 {
+		return defaultBatch
+	}
+	return w.page.max + 2 // with the marker, and the key that shows truncation
+}
+
+// entries yields the entries of a directory that can lead to wanted keys, in key order.
+// The keys below the directory begin with path.
+func (w *walker) entries(dir objstore.Ino, path string, l layout) iter.Seq[entry] {
+	return func(yield func(entry) bool) {
+		r := objstore.DirRange{Dir: dir, PathOrder: l.pathOrder, Xattr: objectAttr}
+		if rest, ok := strings.CutPrefix(w.prefix, path); ok {
+			r.Prefix = l.bound(rest)
+		}
+		for position, batch := path, w.firstBatch(path); ; {
+			next, ok := w.seek(position)
+			rest, below := strings.CutPrefix(next, path)
+			if !ok || !below {
+				return
+			}
+			r.From, r.Limit = max(r.From, l.bound(rest)), min(batch, objstore.MaxRangeEntries)
+			read, err := readRange(w.ctx, w.b.ns, r)
+			if err != nil {
+				if !isGone(err) {
+					w.err = err
+				}
+				return
+			}
+			used := 0
+			for i, e := range read.Entries {
+				part, ok := l.part(e)
+				if ok {
+					position = path + part
+				}
+				if ok && !w.wanted(position) {
+					continue
+				}
+				used++
+				found := entry{DirEntry: e, key: position}
+				if read.Xattrs != nil && e.Attr != nil {
+					found.record, found.hasRecord = read.Xattrs[i], true
+				}
+				if ok && (!yield(found) || w.err != nil) {
+					return
+				}
+			}
+			if !read.More {
+				return
+			}
+			r.From, batch = r.SortKey(read.Entries[len(read.Entries)-1])+"\x00", batchGrowth*max(used, 1)
+		}
+	}
+}
+
+// offer yields an entry of dir unless it is gone, and reports whether the walk continues.
+func (w *walker) offer(dir objstore.Ino, e entry, yield func(found) bool) bool {
+	if e.Attr == nil { // in another volume, or changed during the read
+		a, err := w.b.ns.GetAttr(w.ctx, e.Ino)
+		if isGone(err) {
 			return true
 		}
-		list = append(list, n)
-		return true
-	})
-	if err != nil && !isGone(err) {
-		w.err = err
-		return nil
+		if err != nil {
+			w.err = err
+			return false
+		}
+		e.Attr = &a
 	}
-	slices.SortFunc(list, func(a, b named) int { return strings.Compare(a.sort, b.sort) })
-	return list
+	return yield(found{e.key, place{dir, e.Name, *e.Attr}, e.record})
 }
 
 // paths yields the objects that have paths.
@@ -84,47 +216,31 @@ func (w *walker) paths() iter.Seq[found] {
 }
 
 func (w *walker) walkPaths(dir objstore.Ino, path string, yield func(found) bool) bool {
-	for _, n := range w.entries(dir) {
-		key := path + n.sort
-		if path == "" && n.e.Name == sysDir || !utf8.ValidString(n.e.Name) || len(key) > maxKey || !w.wanted(key) {
+	for e := range w.entries(dir, path, pathLayout()) {
+		if path == "" && e.Name == sysDir || len(e.key) > maxKey {
 			continue
 		}
-		if n.e.Type == objstore.ModeRegular {
-			if w.hit(key) && !yield(found{key, place{dir, n.e.Name, w.attr(n.e)}}) {
-				return false
-			}
-			continue
-		}
-		if w.hit(key) && (n.e.Attr == nil || n.e.Attr.HasXattr) {
-			_, err := w.b.ns.GetXattr(w.ctx, n.e.Ino, objectAttr)
-			if err == nil && !yield(found{key, place{dir, n.e.Name, w.attr(n.e)}}) {
-				return false
-			}
-			if err != nil && !errors.Is(err, objstore.NoAttr) && !isGone(err) {
-				w.err = err
-				return false
-			}
-		}
-		if w.wanted(key) && !w.walkPaths(n.e.Ino, key, yield) {
+		isDir := e.Type == objstore.ModeDir
+		if w.hit(e.key) && (!isDir || w.isObject(e)) && !w.offer(dir, e, yield) {
 			return false
 		}
-		if w.err != nil {
+		if isDir && w.err == nil && w.wanted(e.key) && !w.walkPaths(e.Ino, e.key, yield) {
 			return false
 		}
 	}
 	return w.err == nil
 }
 
-// attr is an entry's; one of another volume is asked for when it is loaded.
-func (w *walker) attr(e objstore.DirEntry) objstore.Attr {
-	if e.Attr != nil {
-		return *e.Attr
+// isObject reports whether a directory was uploaded as an object.
+func (w *walker) isObject(e entry) bool {
+	if e.hasRecord || e.Attr != nil && !e.Attr.HasXattr {
+		return len(e.record) > 0
 	}
-	a, err := w.b.ns.GetAttr(w.ctx, e.Ino)
-	if err != nil && !isGone(err) {
+	_, err := w.b.ns.GetXattr(w.ctx, e.Ino, objectAttr)
+	if err != nil && !errors.Is(err, objstore.NoAttr) && !isGone(err) {
 		w.err = err
 	}
-	return a
+	return err == nil
 }
 
 // odd yields what is below a directory of sysDir that is laid out as oddPath
@@ -142,22 +258,12 @@ func (w *walker) odd(top string, dirs bool) iter.Seq[found] {
 }
 
 func (w *walker) walkOdd(dir objstore.Ino, path string, dirs bool, yield func(found) bool) bool {
-	list := slices.Clone(w.entries(dir))
-	slices.SortFunc(list, func(a, b named) int { return strings.Compare(a.e.Name, b.e.Name) })
-	for _, n := range list {
-		name, more := strings.CutSuffix(n.e.Name, "+")
-		piece, err := hex.DecodeString(name)
-		if err != nil {
-			continue
-		}
-		key := path + string(piece)
-		if more {
-			if w.wanted(key) && !w.walkOdd(n.e.Ino, key, dirs, yield) {
+	for e := range w.entries(dir, path, oddLayout()) {
+		if strings.HasSuffix(e.Name, "+") {
+			if !w.walkOdd(e.Ino, e.key, dirs, yield) {
 				return false
 			}
-			continue
-		}
-		if (n.e.Type == objstore.ModeDir) == dirs && w.hit(key) && !yield(found{key, place{dir, n.e.Name, w.attr(n.e)}}) {
+		} else if (e.Type == objstore.ModeDir) == dirs && w.hit(e.key) && !w.offer(dir, e, yield) {
 			return false
 		}
 	}

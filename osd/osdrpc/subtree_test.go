@@ -73,6 +73,10 @@ var foreign = map[string]func(context.Context, *Conn) error{
 		_, _, err := c.ReadDir(ctx, 1, other, 0, 9, true)
 		return err
 	},
+	"ReadDirRange": func(ctx context.Context, c *Conn) error {
+		_, err := c.ReadDirRange(ctx, 1, objstore.DirRange{Dir: file(bob), Limit: 9})
+		return err
+	},
 	"Readlink": func(ctx context.Context, c *Conn) error { _, err := c.Readlink(ctx, 1, file(bob)); return err },
 	"GetXattr": func(ctx context.Context, c *Conn) error {
 		_, err := c.GetXattr(ctx, 1, file(bob), "user.x")

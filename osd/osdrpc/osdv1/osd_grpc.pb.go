@@ -24,35 +24,36 @@ import (
 const _ = grpc.SupportPackageIsVersion9
 
 const (
-	OSD_Lookup_FullMethodName    = "/pillarbox.osd.v1.OSD/Lookup"
-	OSD_GetAttr_FullMethodName   = "/pillarbox.osd.v1.OSD/GetAttr"
-	OSD_ReadDir_FullMethodName   = "/pillarbox.osd.v1.OSD/ReadDir"
-	OSD_Readlink_FullMethodName  = "/pillarbox.osd.v1.OSD/Readlink"
-	OSD_GetXattr_FullMethodName  = "/pillarbox.osd.v1.OSD/GetXattr"
-	OSD_ListXattr_FullMethodName = "/pillarbox.osd.v1.OSD/ListXattr"
-	OSD_Extents_FullMethodName   = "/pillarbox.osd.v1.OSD/Extents"
-	OSD_Pending_FullMethodName   = "/pillarbox.osd.v1.OSD/Pending"
-	OSD_Orphans_FullMethodName   = "/pillarbox.osd.v1.OSD/Orphans"
-	OSD_Trash_FullMethodName     = "/pillarbox.osd.v1.OSD/Trash"
-	OSD_Freed_FullMethodName     = "/pillarbox.osd.v1.OSD/Freed"
-	OSD_Apply_FullMethodName     = "/pillarbox.osd.v1.OSD/Apply"
-	OSD_ApplyMade_FullMethodName = "/pillarbox.osd.v1.OSD/ApplyMade"
-	OSD_ColdFiles_FullMethodName = "/pillarbox.osd.v1.OSD/ColdFiles"
-	OSD_Relocate_FullMethodName  = "/pillarbox.osd.v1.OSD/Relocate"
-	OSD_Sync_FullMethodName      = "/pillarbox.osd.v1.OSD/Sync"
-	OSD_ReadChunk_FullMethodName = "/pillarbox.osd.v1.OSD/ReadChunk"
-	OSD_PutChunk_FullMethodName  = "/pillarbox.osd.v1.OSD/PutChunk"
-	OSD_Space_FullMethodName     = "/pillarbox.osd.v1.OSD/Space"
-	OSD_Usage_FullMethodName     = "/pillarbox.osd.v1.OSD/Usage"
-	OSD_Quotas_FullMethodName    = "/pillarbox.osd.v1.OSD/Quotas"
-	OSD_Hold_FullMethodName      = "/pillarbox.osd.v1.OSD/Hold"
-	OSD_Forget_FullMethodName    = "/pillarbox.osd.v1.OSD/Forget"
-	OSD_Release_FullMethodName   = "/pillarbox.osd.v1.OSD/Release"
-	OSD_Lock_FullMethodName      = "/pillarbox.osd.v1.OSD/Lock"
-	OSD_Waits_FullMethodName     = "/pillarbox.osd.v1.OSD/Waits"
-	OSD_Changes_FullMethodName   = "/pillarbox.osd.v1.OSD/Changes"
-	OSD_State_FullMethodName     = "/pillarbox.osd.v1.OSD/State"
-	OSD_Watch_FullMethodName     = "/pillarbox.osd.v1.OSD/Watch"
+	OSD_Lookup_FullMethodName       = "/pillarbox.osd.v1.OSD/Lookup"
+	OSD_GetAttr_FullMethodName      = "/pillarbox.osd.v1.OSD/GetAttr"
+	OSD_ReadDir_FullMethodName      = "/pillarbox.osd.v1.OSD/ReadDir"
+	OSD_ReadDirRange_FullMethodName = "/pillarbox.osd.v1.OSD/ReadDirRange"
+	OSD_Readlink_FullMethodName     = "/pillarbox.osd.v1.OSD/Readlink"
+	OSD_GetXattr_FullMethodName     = "/pillarbox.osd.v1.OSD/GetXattr"
+	OSD_ListXattr_FullMethodName    = "/pillarbox.osd.v1.OSD/ListXattr"
+	OSD_Extents_FullMethodName      = "/pillarbox.osd.v1.OSD/Extents"
+	OSD_Pending_FullMethodName      = "/pillarbox.osd.v1.OSD/Pending"
+	OSD_Orphans_FullMethodName      = "/pillarbox.osd.v1.OSD/Orphans"
+	OSD_Trash_FullMethodName        = "/pillarbox.osd.v1.OSD/Trash"
+	OSD_Freed_FullMethodName        = "/pillarbox.osd.v1.OSD/Freed"
+	OSD_Apply_FullMethodName        = "/pillarbox.osd.v1.OSD/Apply"
+	OSD_ApplyMade_FullMethodName    = "/pillarbox.osd.v1.OSD/ApplyMade"
+	OSD_ColdFiles_FullMethodName    = "/pillarbox.osd.v1.OSD/ColdFiles"
+	OSD_Relocate_FullMethodName     = "/pillarbox.osd.v1.OSD/Relocate"
+	OSD_Sync_FullMethodName         = "/pillarbox.osd.v1.OSD/Sync"
+	OSD_ReadChunk_FullMethodName    = "/pillarbox.osd.v1.OSD/ReadChunk"
+	OSD_PutChunk_FullMethodName     = "/pillarbox.osd.v1.OSD/PutChunk"
+	OSD_Space_FullMethodName        = "/pillarbox.osd.v1.OSD/Space"
+	OSD_Usage_FullMethodName        = "/pillarbox.osd.v1.OSD/Usage"
+	OSD_Quotas_FullMethodName       = "/pillarbox.osd.v1.OSD/Quotas"
+	OSD_Hold_FullMethodName         = "/pillarbox.osd.v1.OSD/Hold"
+	OSD_Forget_FullMethodName       = "/pillarbox.osd.v1.OSD/Forget"
+	OSD_Release_FullMethodName      = "/pillarbox.osd.v1.OSD/Release"
+	OSD_Lock_FullMethodName         = "/pillarbox.osd.v1.OSD/Lock"
+	OSD_Waits_FullMethodName        = "/pillarbox.osd.v1.OSD/Waits"
+	OSD_Changes_FullMethodName      = "/pillarbox.osd.v1.OSD/Changes"
+	OSD_State_FullMethodName        = "/pillarbox.osd.v1.OSD/State"
+	OSD_Watch_FullMethodName        = "/pillarbox.osd.v1.OSD/Watch"
 )
 
 // OSDClient is the client API for OSD service.
@@ -64,6 +65,7 @@ type OSDClient interface {
 	Lookup(ctx context.Context, in *LookupRequest, opts ...grpc.CallOption) (*DirEntry, error)
 	GetAttr(ctx context.Context, in *InodeRequest, opts ...grpc.CallOption) (*Attr, error)
 	ReadDir(ctx context.Context, in *ReadDirRequest, opts ...grpc.CallOption) (*ReadDirResponse, error)
+	ReadDirRange(ctx context.Context, in *ReadDirRangeRequest, opts ...grpc.CallOption) (*ReadDirRangeResponse, error)
 	Readlink(ctx context.Context, in *InodeRequest, opts ...grpc.CallOption) (*ReadlinkResponse, error)
 	GetXattr(ctx context.Context, in *GetXattrRequest, opts ...grpc.CallOption) (*GetXattrResponse, error)
 	ListXattr(ctx context.Context, in *InodeRequest, opts ...grpc.CallOption) (*ListXattrResponse, error)
@@ -131,6 +133,16 @@ func (c *oSDClient) ReadDir(ctx context.Context, in *ReadDirRequest, opts ...grp
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(ReadDirResponse)
 	err := c.cc.Invoke(ctx, OSD_ReadDir_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *oSDClient) ReadDirRange(ctx context.Context, in *ReadDirRangeRequest, opts ...grpc.CallOption) (*ReadDirRangeResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ReadDirRangeResponse)
+	err := c.cc.Invoke(ctx, OSD_ReadDirRange_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -427,6 +439,7 @@ type OSDServer interface {
 	Lookup(context.Context, *LookupRequest) (*DirEntry, error)
 	GetAttr(context.Context, *InodeRequest) (*Attr, error)
 	ReadDir(context.Context, *ReadDirRequest) (*ReadDirResponse, error)
+	ReadDirRange(context.Context, *ReadDirRangeRequest) (*ReadDirRangeResponse, error)
 	Readlink(context.Context, *InodeRequest) (*ReadlinkResponse, error)
 	GetXattr(context.Context, *GetXattrRequest) (*GetXattrResponse, error)
 	ListXattr(context.Context, *InodeRequest) (*ListXattrResponse, error)
@@ -478,6 +491,9 @@ func (UnimplementedOSDServer) GetAttr(context.Context, *InodeRequest) (*Attr, er
 }
 func (UnimplementedOSDServer) ReadDir(context.Context, *ReadDirRequest) (*ReadDirResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ReadDir not implemented")
+}
+func (UnimplementedOSDServer) ReadDirRange(context.Context, *ReadDirRangeRequest) (*ReadDirRangeResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ReadDirRange not implemented")
 }
 func (UnimplementedOSDServer) Readlink(context.Context, *InodeRequest) (*ReadlinkResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Readlink not implemented")
@@ -628,6 +644,24 @@ func _OSD_ReadDir_Handler(srv interface{}, ctx context.Context, dec func(interfa
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(OSDServer).ReadDir(ctx, req.(*ReadDirRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _OSD_ReadDirRange_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ReadDirRangeRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(OSDServer).ReadDirRange(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: OSD_ReadDirRange_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(OSDServer).ReadDirRange(ctx, req.(*ReadDirRangeRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -1093,6 +1127,10 @@ var OSD_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "ReadDir",
 			Handler:    _OSD_ReadDir_Handler,
+		},
+		{
+			MethodName: "ReadDirRange",
+			Handler:    _OSD_ReadDirRange_Handler,
 		},
 		{
 			MethodName: "Readlink",

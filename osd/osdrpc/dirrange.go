@@ -1,0 +1,92 @@
+package osdrpc
+
+import (
+	"context"
+	"fmt"
+
+	"pillarbox/objstore"
+	"pillarbox/objstore/client"
+	"pillarbox/osd"
+	"pillarbox/osd/osdrpc/osdv1"
+)
+
+// A backend without the method would silently make clients read whole directories.
+var (
+	_ client.RangeReader = (*osd.OSD)(nil)
+	_ client.RangeReader = (*Conn)(nil)
+	_ client.RangeReader = (*subtree)(nil)
+)
+
+// ReadDirRange implements client.RangeReader. An OSD of the first release returns Unsupported.
+func (c *Conn) ReadDirRange(ctx context.Context, pg uint32, r objstore.DirRange) (objstore.DirPage, error) {
+	m, err := c.osd().ReadDirRange(ctx, &osdv1.ReadDirRangeRequest{
+		Pg: pg, Dir: uint64(r.Dir), From: []byte(r.From), Prefix: []byte(r.Prefix), PathOrder: r.PathOrder, Xattr: []byte(r.Xattr),
+		Limit: uint32(min(max(r.Limit, 0), objstore.MaxRangeEntries+1)),
+	})
+	if err != nil {
+		return objstore.DirPage{}, c.fail(ctx, err)
+	}
+	n := len(m.GetEntries())
+	if n > r.Limit || n != len(m.GetXattrs()) || n == 0 && m.GetMore() {
+		return objstore.DirPage{}, c.bad("a page of %d entries and %d attributes for a limit of %d", n, len(m.GetXattrs()), r.Limit)
+	}
+	var d decoder
+	page := objstore.DirPage{Entries: make([]objstore.DirEntry, n), Xattrs: make([][]byte, n), More: m.GetMore()}
+	previous := ""
+	for i, e := range m.GetEntries() {
+		page.Entries[i], page.Xattrs[i] = d.entry(e), d.value(m.GetXattrs()[i])
+		key := r.SortKey(page.Entries[i])
+		if key < r.From || key <= previous {
+			return objstore.DirPage{}, c.bad("entries out of order")
+		}
+		previous = key
+	}
+	if d.err != nil {
+		return objstore.DirPage{}, c.bad("%v", d.err)
+	}
+	return page, nil
+}
+
+func (o *osdService) ReadDirRange(ctx context.Context, m *osdv1.ReadDirRangeRequest) (*osdv1.ReadDirRangeResponse, error) {
+	var d decoder
+	r := objstore.DirRange{
+		Dir: objstore.Ino(m.GetDir()), Limit: int(m.GetLimit()), PathOrder: m.GetPathOrder(), Xattr: d.xattrName(m.GetXattr()),
+		From:   string(d.bytes("start of a range", m.GetFrom(), maxKey, objstore.NameTooLong)),
+		Prefix: string(d.bytes("prefix of a range", m.GetPrefix(), maxKey, objstore.NameTooLong)),
+	}
+	if d.err != nil {
+		return nil, d.err
+	}
+	page, err := readDirRange(ctx, o.of(ctx), m.GetPg(), r)
+	if err != nil {
+		return nil, err
+	}
+	res := &osdv1.ReadDirRangeResponse{Entries: make([]*osdv1.DirEntry, len(page.Entries)), Xattrs: page.Xattrs, More: page.More}
+	for i := range page.Entries {
+		res.Entries[i] = entryToWire(&page.Entries[i])
+	}
+	return res, nil
+}
+
+func readDirRange(ctx context.Context, b clientBackend, pg uint32, r objstore.DirRange) (objstore.DirPage, error) {
+	reader, ok := b.(client.RangeReader)
+	if !ok {
+		return objstore.DirPage{}, fmt.Errorf("read a range of directory %v: %w", r.Dir, objstore.Unsupported)
+	}
+	return reader.ReadDirRange(ctx, pg, r)
+}
+
+// ReadDirRange serves only the client's accounts. Outside accounts, some names and
+// extended attributes are hidden from the client, so it must use ReadDir.
+func (t *subtree) ReadDirRange(ctx context.Context, pg uint32, r objstore.DirRange) (objstore.DirPage, error) {
+	p, err := t.place(ctx, r.Dir)
+	switch {
+	case err != nil:
+		return objstore.DirPage{}, err
+	case p == elsewhere:
+		return objstore.DirPage{}, t.refused("list", r.Dir)
+	case r.Dir.Volume() == objstore.RootVolume:
+		return objstore.DirPage{}, fmt.Errorf("read a range of directory %v, which is in no account: %w", r.Dir, objstore.Unsupported)
+	}
+	return readDirRange(ctx, t.s.backend, pg, r)
+}
