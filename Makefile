@@ -44,7 +44,7 @@ SHELL = /bin/bash
 .SHELLFLAGS = -eu -o pipefail -c
 .DEFAULT_GOAL = build
 
-.PHONY: build install-deps test-deps test-full-deps run runner test test-full test-upgrade docs vet unit fuzz posix crash cluster s3 outside soak e2e bench bench-beside bench-mail bench-s3 bench-scale bench-space space test-ceph lint crush-compare proto clean
+.PHONY: build install-deps test-deps test-full-deps run runner test test-full test-upgrade docs vet unit fuzz posix crash cluster s3 outside soak e2e bench bench-beside bench-mail bench-s3 bench-s3-list bench-scale bench-space space test-ceph lint crush-compare proto clean
 
 build:
 	go build -buildvcs=auto $(if $(TAGS),-tags $(TAGS)) -o bin/pillarbox ./cmd/pillarbox
@@ -150,6 +150,10 @@ lint: vet $(LINTER)
 bench-s3: test-deps
 	@command -v radosgw >/dev/null || apt-get install -y --no-install-recommends ceph-mon ceph-osd ceph-mgr ceph-common radosgw
 	go test -tags ceph -count=1 -timeout 60m -v -run '^TestBesideCeph$$' ./test/s3
+
+# Times pages of S3 listings in a small bucket, a large one and a cluster; see docs/performance.md.
+bench-s3-list: test-deps
+	go test -tags scale -count=1 -timeout 60m -v -run '^TestBenchListings$$' ./test/s3 $(LIST)
 
 # Compares a store of one host and a cluster of three OSDs with ext4, go-fuse's loopback,
 # ceph-fuse and GlusterFS on one disk and in turns; docs/performance.md has a result.

@@ -1,6 +1,7 @@
 package s3
 
 import (
+	"context"
 	"encoding/xml"
 	"iter"
 	"net/http"
@@ -44,7 +45,7 @@ func (b *bucket) versions(w *walker) iter.Seq2[string, []*version] {
 			if !w.hit(f.key) {
 				continue
 			}
-			h, err := b.snapshot(w.ctx, f.key)
+			h, err := b.historyOf(w.ctx, f)
 			if err != nil {
 				w.err = err
 				return
@@ -54,6 +55,21 @@ func (b *bucket) versions(w *walker) iter.Seq2[string, []*version] {
 			}
 		}
 	}
+}
+
+// historyOf is snapshot for a key from a walker. If the key has no earlier versions and
+// still names the same file, the record from the walk is its whole history.
+func (b *bucket) historyOf(ctx context.Context, f found) (history, error) {
+	now, err := b.stampOf(ctx, f.key)
+	if err != nil {
+		return history{}, err
+	}
+	if now == (stamp{cur: f.place.attr.Ino}) {
+		if v, err := b.loadFound(ctx, f); !isGone(err) {
+			return history{cur: v, versions: []*version{v}}, err
+		}
+	}
+	return b.snapshot(ctx, f.key)
 }
 
 func (q *request) listVersions() error {
