@@ -130,6 +130,10 @@ func (h *Handle) Allocate(ctx context.Context, off, n uint64, mode AllocMode) er
 	if off > objstore.MaxFileSize || n > objstore.MaxFileSize-off {
 		return fmt.Errorf("allocate up to %d: %w", off+n, objstore.TooBig)
 	}
+	ctx, err := h.Pin(ctx)
+	if err != nil {
+		return err
+	}
 	f.commitMu.Lock()
 	defer f.commitMu.Unlock()
 	if _, err := f.flushLocked(ctx, objstore.Ordered); err != nil {
@@ -165,15 +169,12 @@ func (f *file) punch(ctx context.Context, lo, hi uint64) error {
 	f.mu.Lock()
 	csize := f.csize
 	f.mu.Unlock()
-	defer func() {
-		f.layouts = nil
-		f.mu.Lock()
-		f.invalidate()
-		f.mu.Unlock()
-	}()
+	defer f.forgetExtents()
 	for hi = min(hi, csize); lo < hi; {
-		to := min(hi, lo+windowSpan)
-		list, err := f.fs.store.Extents(ctx, f.ino, lo, to-lo)
+		block := lo - lo%objstore.ChunkSize
+		to := min(hi, block+windowSpan)
+		blocks := (to - block + objstore.ChunkSize - 1) / objstore.ChunkSize
+		list, err := f.fs.store.Extents(ctx, f.ino, block, blocks*objstore.ChunkSize)
 		if err != nil {
 			return err
 		}
@@ -185,7 +186,9 @@ func (f *file) punch(ctx context.Context, lo, hi uint64) error {
 			}
 		}
 		if len(w.Extents) > 0 {
-			_, err = f.fs.store.Apply(ctx, w, f.fs.promise())
+			if _, err = f.fs.store.Apply(ctx, w, f.fs.promise()); err == nil {
+				err = f.rewrite(ctx, remnants(list, lo, to), csize)
+			}
 		} else { // a hole may be long
 			to, err = f.nextData(ctx, to, csize)
 		}

@@ -103,6 +103,17 @@ func (h *Handle) fenced() error {
 	return fmt.Errorf("inode %v: %w: %w", h.f.ino, ErrLost, objstore.Fenced)
 }
 
+// Pin returns the context for a change through the handle that bypasses the write buffer.
+// The change fails if the file's locks are lost before it is made.
+func (h *Handle) Pin(ctx context.Context) (context.Context, error) {
+	// The order matters: a lock is first held, then lost, and then its handles are fenced.
+	pinned := h.f.pin(ctx)
+	if l := h.f.fs.shared.locks; l != nil && (l.Locked(h.f.ino) || l.LostLock(h.f.ino)) {
+		ctx = pinned
+	}
+	return ctx, h.fenced()
+}
+
 // ErrLost says that what was written is lost, for the lease was over. Under no lock it may be written again.
 var ErrLost = errors.New("uncommitted writes were lost when the lease expired")
 

@@ -132,10 +132,15 @@ func (r *raw) SetAttr(cancel <-chan struct{}, in *fuse.SetAttrIn, out *fuse.Attr
 	if r.events.repeated(&in.InHeader) != nil {
 		return r.GetAttr(cancel, &fuse.GetAttrIn{InHeader: in.InHeader}, out)
 	}
+	ctx := r.ctx
 	if fh, ok := in.GetFh(); ok {
 		h, st := r.handles.get(fh, unix.EAGAIN)
 		if h == nil {
 			return st
+		}
+		var err error
+		if ctx, err = h.Pin(ctx); err != nil {
+			return r.status("setattr", in.NodeId, err)
 		}
 		h.beginWrite()
 		defer h.endWrite()
@@ -167,7 +172,7 @@ func (r *raw) SetAttr(cancel <-chan struct{}, in *fuse.SetAttrIn, out *fuse.Attr
 	// which it has no flag to tell: before fallocate and copy_file_range by who
 	// may not keep them, and for a chown that names neither owner nor group.
 	drop := in.Valid&fuse.FATTR_KILL_SUIDGID != 0 || c.Set == 0
-	a, err := r.fs.SetAttr(r.ctx, c, drop, cachefs.Caller{Uid: in.Caller.Uid, Gid: in.Caller.Gid})
+	a, err := r.fs.SetAttr(ctx, c, drop, cachefs.Caller{Uid: in.Caller.Uid, Gid: in.Caller.Gid})
 	if err != nil {
 		return r.status("setattr", in.NodeId, err)
 	}
