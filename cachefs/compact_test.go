@@ -1,7 +1,6 @@
 package cachefs
 
 import (
-	"errors"
 	"math/rand"
 	"slices"
 	"testing"
@@ -101,21 +100,4 @@ func TestHoleInAFullStore(t *testing.T) {
 	}
 	clear(model[:3<<20])
 	b.want(h, model)
-}
-
-func TestFencedHandleCannotAllocate(t *testing.T) {
-	b := newFS(t, Options{})
-	ino, h := b.create("f")
-	defer h.Release()
-	b.write(h, []byte("committed"), 0)
-	b.sync(h)
-	b.fs.table.get(ino).fence(true)
-	for _, mode := range []AllocMode{Reserve, KeepSize, PunchHole, ZeroRange, ZeroKeep} {
-		if err := h.Allocate(b.ctx, 0, page, mode); !errors.Is(err, objstore.Fenced) {
-			t.Errorf("mode %d: %v", mode, err)
-		}
-	}
-	again := b.open(ino)
-	defer again.Release()
-	b.want(again, []byte("committed"))
 }

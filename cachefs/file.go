@@ -293,7 +293,7 @@ func (h *Handle) accept(ctx context.Context, p []byte, off uint64, o WriteOption
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if err := h.fenced(); err != nil {
+	if err := h.fencedLocked(); err != nil {
 		return 0, false, err
 	}
 	if o.Append {

@@ -36,7 +36,8 @@ func (h *Handle) Lock(ctx context.Context, r locks.Request) (locks.Answer, error
 	var failed error
 	if lets := r.Op == locks.Unlock || r.Op != locks.Test && !r.Lock.Write; lets && h.f.isDirty() && !h.f.isOrphan() {
 		flush := h.f.flush
-		if r.Op == locks.Unlock {
+		// Every close unlocks. One that releases nothing must not discard a lock holder's writes.
+		if holds := h.f.fs.opt.HoldsLock; r.Op == locks.Unlock && (holds == nil || holds(r.Ino, r.Lock.Owner)) {
 			flush = h.f.flushOrGiveUp
 		}
 		failed = errors.Join(flush(context.WithoutCancel(ctx), h.f.fs.promise()), h.fenced()) // a signal ends a wait, nothing else
@@ -97,6 +98,14 @@ func (h *Handle) fenced() error {
 	}
 	h.f.mu.Lock()
 	defer h.f.mu.Unlock()
+	return h.fencedLocked()
+}
+
+// fencedLocked is fenced under file.mu.
+func (h *Handle) fencedLocked() error {
+	if h.f.fences.Load() == h.born {
+		return nil
+	}
 	if h.f.lockless {
 		return fmt.Errorf("inode %v: its locks were lost when the lease expired: %w", h.f.ino, objstore.Fenced)
 	}

@@ -6,6 +6,7 @@ import (
 	"log/slog"
 
 	"pillarbox/objstore"
+	"pillarbox/objstore/locks"
 	"pillarbox/objstore/quota"
 )
 
@@ -39,6 +40,9 @@ type Options struct {
 
 	// Quotas returns the quotas that apply to an inode. If it is nil, none do.
 	Quotas func(context.Context, objstore.Ino) quota.Status
+
+	// HoldsLock reports whether an owner on this host has a lock of an inode. If it is nil, every owner may.
+	HoldsLock func(objstore.Ino, locks.Owner) bool
 }
 
 func (o Options) withDefaults() Options {

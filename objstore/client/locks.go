@@ -171,6 +171,12 @@ func (c *Client) Locked(ino objstore.Ino) bool {
 	return c.locks.queue.Any(ino)
 }
 
+// HoldsLock reports whether an owner on this client has a lock of the inode.
+func (c *Client) HoldsLock(ino objstore.Ino, owner locks.Owner) bool {
+	owner.Session = c.session.ID
+	return len(c.locks.of(locks.Request{Ino: ino, Lock: locks.Lock{Owner: owner}})) > 0
+}
+
 // found ends LostLock: those who had locks in some volumes know.
 func (h *heldLocks) found(in func(objstore.VolumeID) bool) {
 	h.mu.Lock()
