@@ -45,10 +45,25 @@ func (q *request) listBuckets() error {
 		most = n
 	}
 	doc := bucketsXML{Xmlns: xmlns, Owner: q.ownerXML(q.user.ID), Prefix: q.query.Get("prefix")}
-	after := q.query.Get("continuation-token")
+	err := q.eachBucket(doc.Prefix, q.query.Get("continuation-token"), func(b *bucket) bool {
+		if len(doc.Buckets) == most {
+			doc.ContinuationToken = doc.Buckets[most-1].Name
+			return false
+		}
+		doc.Buckets = append(doc.Buckets, bucketXML{b.name, b.rec.Created.UTC().Format(xmlTime)})
+		return true
+	})
+	if err != nil {
+		return err
+	}
+	return q.answerXML(http.StatusOK, &doc)
+}
+
+// eachBucket calls fn for the user's own and granted buckets, by name, until it returns false.
+func (q *request) eachBucket(prefix, after string, fn func(*bucket) bool) error {
 	var names []string
 	err := readDir(q.ctx, q.g.ns, topDir, false, func(e objstore.DirEntry) bool {
-		if e.Type == objstore.ModeDir && e.Name > after && strings.HasPrefix(e.Name, doc.Prefix) {
+		if e.Type == objstore.ModeDir && e.Name > after && strings.HasPrefix(e.Name, prefix) {
 			names = append(names, e.Name)
 		}
 		return true
@@ -69,13 +84,11 @@ func (q *request) listBuckets() error {
 		if q.admit(b, true); (b.rec.Owner != q.user.ID || b.namesake) && b.right == "" {
 			continue
 		}
-		if len(doc.Buckets) == most {
-			doc.ContinuationToken = doc.Buckets[most-1].Name
+		if !fn(b) {
 			break
 		}
-		doc.Buckets = append(doc.Buckets, bucketXML{name, b.rec.Created.UTC().Format(xmlTime)})
 	}
-	return q.answerXML(http.StatusOK, &doc)
+	return nil
 }
 
 var bucketName = regexp.MustCompile(`^[a-z0-9][a-z0-9.-]{1,61}[a-z0-9]$`)
@@ -89,7 +102,7 @@ func (q *request) createBucket() error {
 	if q.user == nil {
 		return fail("AccessDenied")
 	}
-	if !validBucketName(q.bucket) {
+	if !q.swift && !validBucketName(q.bucket) { // Swift has its own rule
 		return fail("InvalidBucketName")
 	}
 	doc, err := q.document()

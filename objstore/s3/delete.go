@@ -245,7 +245,7 @@ func (q *request) deleteObjects() error {
 // syncVolumes commits the changes to a set of volumes and empties the set.
 func (q *request) syncVolumes(set map[objstore.VolumeID]bool) error {
 	for vol := range set {
-		if err := q.b.ns.Sync(q.ctx, objstore.VolumeRoot(vol)); err != nil {
+		if err := q.g.ns.Sync(q.ctx, objstore.VolumeRoot(vol)); err != nil {
 			return err
 		}
 	}

@@ -29,4 +29,10 @@
 // gateway.go parses it, auth.go finds out whose it is, ops.go has the table of
 // operations, access.go decides whether this user may, and a handler in the file
 // of its group answers.
+//
+// # Swift
+//
+// The files swift*.go serve the OpenStack Swift API. They translate each request
+// into S3 requests (swiftRequest.open), so both APIs share the access checks and
+// the code that changes objects. Package internal/swift has the wire formats.
 package s3

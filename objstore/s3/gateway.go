@@ -73,6 +73,9 @@ type Options struct {
 
 	// BindGrant stores the directory of a grant that has none; may be nil.
 	BindGrant func(ctx context.Context, user, name string, dir objstore.Ino) error
+	// VolumeUsage returns a volume's counters, from which the Swift API estimates
+	// the size of a large container; may be nil.
+	VolumeUsage func(ctx context.Context, vol objstore.VolumeID) (files, bytes uint64, err error)
 }
 
 // Gateway is an http.Handler that speaks S3.
@@ -114,6 +117,7 @@ type request struct {
 	user   *User // nil: anonymous
 	b      *bucket
 	size   int64 // of the object, for the log
+	swift  bool  // the client uses the Swift API
 }
 
 // recorder notes what was answered.
@@ -183,7 +187,7 @@ func (q *request) patience() {
 func (q *request) access(code string) Access {
 	a := Access{
 		Time: q.now, Remote: q.remote(), ID: q.id, Bucket: q.bucket, Key: q.key, Method: q.r.Method, URI: unsigned(q.r.RequestURI),
-		Status: q.w.status, Code: code, Sent: q.w.sent, Size: q.size, Took: time.Since(q.now), Referer: q.r.Referer(),
+		Status: q.w.status, Code: code, Sent: q.w.sent, Size: q.size, Took: time.Since(q.now), Referer: unsigned(q.r.Referer()),
 		UserAgent: q.r.UserAgent(), Version: q.query.Get("versionId"), Host: q.r.Host, SigKind: q.signed.kind, SigHow: q.signed.how, Operation: "Unknown",
 	}
 	if q.op != nil {
@@ -209,8 +213,9 @@ func unsigned(uri string) string {
 		if err != nil {
 			plain = name
 		}
-		switch strings.ToLower(plain) {
-		case "signature", "x-amz-signature", "x-amz-security-token":
+		// "amp;" remains from a link that was escaped for HTML once too often.
+		switch strings.TrimPrefix(strings.ToLower(plain), "amp;") {
+		case "signature", "x-amz-signature", "x-amz-security-token", "temp_url_sig", "x-auth-token":
 			params[i] = name + "=..."
 		}
 	}
@@ -244,6 +249,9 @@ func (q *request) serve() (err error) {
 	if err != nil {
 		return fail("InvalidURI")
 	}
+	if serve := q.swiftEndpoint(); serve != nil {
+		return q.serveSwift(serve)
+	}
 	path := strings.TrimPrefix(q.r.URL.Path, "/")
 	if q.bucket = q.g.hostBucket(q.r.Host); q.bucket != "" {
 		q.key = path
@@ -273,25 +281,30 @@ func (q *request) serve() (err error) {
 	if q.op.do == nil {
 		return fail("NotImplemented")
 	}
-	if q.bucket == "" {
-		return q.op.do(q)
-	}
-	if q.op.name != "CreateBucket" {
-		if q.b, err = q.g.loadBucket(q.ctx, q.bucket); err != nil {
-			return err
-		}
-		q.admit(q.b, q.r.Method == http.MethodGet || q.r.Method == http.MethodHead)
-		q.corsHeaders()
-		if want := q.r.Header.Get("X-Amz-Expected-Bucket-Owner"); want != "" && want != q.b.rec.Owner {
-			return fail("AccessDenied")
-		}
-		if q.op.perm != "" {
-			if err := q.mayBucket(q.op.action, q.op.perm); err != nil {
-				return err
-			}
-		}
+	if err := q.enter(); err != nil {
+		return err
 	}
 	return q.op.do(q)
+}
+
+// enter loads the request's bucket and checks the permission that the operation
+// needs on it. S3 and Swift requests both pass through it.
+func (q *request) enter() (err error) {
+	if q.bucket == "" || q.op.name == "CreateBucket" {
+		return nil
+	}
+	if q.b, err = q.g.loadBucket(q.ctx, q.bucket); err != nil {
+		return err
+	}
+	q.admit(q.b, q.r.Method == http.MethodGet || q.r.Method == http.MethodHead)
+	q.corsHeaders()
+	if want := q.r.Header.Get("X-Amz-Expected-Bucket-Owner"); want != "" && want != q.b.rec.Owner {
+		return fail("AccessDenied")
+	}
+	if q.op.perm != "" {
+		return q.mayBucket(q.op.action, q.op.perm)
+	}
+	return nil
 }
 
 // answerError tells a failure, and returns its code.
@@ -300,6 +313,9 @@ func (q *request) answerError(err error) string {
 	if q.hungUp(err) {
 		q.g.log.Debug("an S3 client closed its connection", "id", q.id, "method", q.r.Method, "bucket", q.bucket, "key", q.key, "err", err)
 		e = fail("ClientClosedRequest")
+	}
+	if q.swift {
+		e = swiftError(e)
 	}
 	if e.Status >= 500 && e.Code != "NotImplemented" {
 		q.g.log.Error("an S3 request failed", "id", q.id, "method", q.r.Method, "bucket", q.bucket, "key", q.key, "err", err)
@@ -325,6 +341,10 @@ func (q *request) answerError(err error) string {
 	}
 	if q.r.Method == http.MethodHead || e.Status == http.StatusNotModified {
 		q.w.WriteHeader(e.Status)
+		return e.Code
+	}
+	if q.swift {
+		q.sendSwiftError(e)
 		return e.Code
 	}
 	q.answerXML(e.Status, &errorXML{

@@ -48,13 +48,16 @@ func (q *request) find(b *bucket, key, id string) (*version, error) {
 	return nil, e
 }
 
-// getObject serves GET and HEAD. It starts over if the version it found is removed
-// before the response begins, because another version may have replaced it.
-func (q *request) getObject() error {
+// getObject serves GET and HEAD.
+func (q *request) getObject() error { return q.sendCurrent(q.sendObject) }
+
+// sendCurrent runs send again if the version it found is removed before the
+// response begins, because another version may have replaced it.
+func (q *request) sendCurrent(send func() error) error {
 	h := q.w.Header()
 	initial := h.Clone()
 	for try := 0; ; try++ {
-		err := q.sendObject()
+		err := send()
 		if !isGone(err) || q.w.status != 0 || try == maxTries {
 			return err
 		}
@@ -63,15 +66,20 @@ func (q *request) getObject() error {
 	}
 }
 
-func (q *request) sendObject() error {
-	v, err := q.theVersion()
-	if err != nil {
-		return err
+// readable returns the requested version and its ETag, if the caller may read it.
+func (q *request) readable() (v *version, etag string, err error) {
+	if v, err = q.theVersion(); err != nil {
+		return nil, "", err
 	}
 	if err := q.mayObject(versionAction(q, "s3:GetObject"), v, permRead); err != nil {
-		return err
+		return nil, "", err
 	}
-	etag, err := q.b.etag(q.ctx, v)
+	etag, err = q.b.etag(q.ctx, v)
+	return v, etag, err
+}
+
+func (q *request) sendObject() error {
+	v, etag, err := q.readable()
 	if err != nil {
 		return err
 	}

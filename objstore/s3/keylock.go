@@ -61,6 +61,11 @@ func (b *bucket) withKey(ctx context.Context, key string, fn func(context.Contex
 	if !b.versioned() {
 		return fn(ctx)
 	}
+	return b.exclusive(ctx, key, fn)
+}
+
+// exclusive runs fn under a lock that all gateways respect.
+func (b *bucket) exclusive(ctx context.Context, key string, fn func(context.Context) error) error {
 	k := lockedKey{b.dir, key}
 	if err := b.keyLocks.lock(ctx, k); err != nil {
 		return err

@@ -40,6 +40,7 @@ type object struct {
 	Until    time.Time         `json:"until,omitzero"`
 	Hold     bool              `json:"hold,omitempty"`
 	Redirect string            `json:"redirect,omitempty"`
+	Manifest string            `json:"manifest,omitempty"` // X-Object-Manifest of a Swift dynamic large object
 
 	Bucket  objstore.Ino `json:"bucket,omitempty"`  // directory of the bucket that received the upload
 	Foreign bool         `json:"foreign,omitempty"` // written through a mount or under a grant, so possibly mail
@@ -129,7 +130,7 @@ func (b *bucket) save(ctx context.Context) error {
 
 // commitRecord writes a record and waits for stable storage, so that a crash
 // cannot bring back access that was revoked or lift a legal hold.
-func commitRecord[R bucketRecord | object](ctx context.Context, ns Namespace, ino objstore.Ino, name string, record *R) error {
+func commitRecord[R bucketRecord | object | swiftMetadata](ctx context.Context, ns Namespace, ino objstore.Ino, name string, record *R) error {
 	if err := writeRecord(ctx, ns, ino, name, record); err != nil {
 		return err
 	}

@@ -43,7 +43,7 @@ func RunGateway(ctx context.Context, opt GatewayOptions) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, s.Close()) }()
-	g, err := gateway.Serve(ctx, opt.S3, gateway.Backend{FS: s.FS, Monitors: s.Cluster().Member.Mons.Command, Log: opt.Log})
+	g, err := gateway.Serve(ctx, opt.S3, gateway.Backend{FS: s.FS, Client: s.Client, Monitors: s.Cluster().Member.Mons.Command, Log: opt.Log})
 	if err != nil {
 		return err
 	}

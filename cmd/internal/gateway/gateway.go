@@ -21,6 +21,7 @@ import (
 	"pillarbox/fusefs"
 	"pillarbox/mon"
 	"pillarbox/objstore"
+	"pillarbox/objstore/client"
 	"pillarbox/objstore/fault"
 	"pillarbox/objstore/s3"
 )
@@ -56,6 +57,7 @@ func (o Options) Validate(addrFlag string) error {
 // Backend is the store that a gateway serves.
 type Backend struct {
 	FS       *cachefs.FS
+	Client   *client.Client  // for the usage of volumes; may be nil
 	Mount    *fusefs.Mounted // if this process also mounts FS
 	Monitors mon.S3Client
 	Log      *slog.Logger
@@ -65,6 +67,12 @@ func (b Backend) gateway(o s3.Options) *s3.Gateway {
 	o.Users, o.Log = newUserCache(b.Monitors), b.Log
 	o.BindGrant = func(ctx context.Context, user, name string, dir objstore.Ino) error {
 		return b.Monitors(ctx, mon.S3BindCommand(user, name, dir), nil, &mon.Changed{})
+	}
+	if b.Client != nil {
+		o.VolumeUsage = func(ctx context.Context, vol objstore.VolumeID) (files, bytes uint64, err error) {
+			all, err := b.Client.Usage(ctx, []objstore.VolumeID{vol})
+			return all[vol].Used.Files, all[vol].Used.Bytes, err
+		}
 	}
 	return s3.New(namespace{b.FS, b.Mount}, o)
 }

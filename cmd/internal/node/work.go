@@ -214,7 +214,7 @@ func (m *mount) serveS3(ctx context.Context) (*gateway.Server, error) {
 	if m.Local == nil {
 		return nil, nil
 	}
-	backend := gateway.Backend{FS: m.FS, Mount: m.fuse, Monitors: m.Command, Log: m.log}
+	backend := gateway.Backend{FS: m.FS, Client: m.Client, Mount: m.fuse, Monitors: m.Command, Log: m.log}
 	if m.opt.S3.Addr != "" {
 		g, err := gateway.Serve(ctx, m.opt.S3, backend)
 		if !errors.Is(err, unix.EADDRINUSE) || m.opt.S3Required {

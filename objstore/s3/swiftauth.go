@@ -1,0 +1,203 @@
+package s3
+
+import (
+	"cmp"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"mime"
+	"net/http"
+	"path"
+	"strconv"
+	"strings"
+	"time"
+
+	"pillarbox/objstore/s3/internal/swift"
+)
+
+// This file authenticates Swift requests, by token or by TempURL, and serves /info.
+
+const tokenLifetime = 24 * time.Hour
+
+func swiftToken(h http.Header) string {
+	return cmp.Or(h.Get("X-Auth-Token"), h.Get("X-Storage-Token"))
+}
+
+func swiftCredentials(h http.Header) (user, key string) {
+	return cmp.Or(h.Get("X-Auth-User"), h.Get("X-Storage-User")), cmp.Or(h.Get("X-Auth-Key"), h.Get("X-Storage-Pass"))
+}
+
+// identity distinguishes a user from earlier users with the same ID.
+func (u *User) identity() string { return u.ID + " " + u.Created.UTC().Format(time.RFC3339Nano) }
+
+// login serves /auth/v1.0.
+func (s *swiftRequest) login() error {
+	s.op = &operation{name: "SwiftAuth"}
+	if s.r.Method != http.MethodGet && s.r.Method != http.MethodHead {
+		return fail("MethodNotAllowed")
+	}
+	denied := failWith("Unauthorized", "X-Auth-User must be the access key of an enabled user, and X-Auth-Key its secret key.")
+	access, given := swiftCredentials(s.r.Header)
+	if access == "" {
+		return denied
+	}
+	user, secret, err := s.g.lookKey(s.ctx, access)
+	if hasCode(err, "InvalidAccessKeyId") || err == nil && !same(secret, given) {
+		return denied
+	}
+	if err != nil {
+		return err
+	}
+	s.user = user
+	scheme := "http"
+	if s.r.TLS != nil || strings.EqualFold(s.r.Header.Get("X-Forwarded-Proto"), "https") {
+		scheme = "https"
+	}
+	token, h := swift.NewToken(access, secret, user.identity(), s.now.Add(tokenLifetime)).Text(), s.w.Header()
+	h.Set("X-Storage-Url", scheme+"://"+s.r.Host+swift.AccountPrefix+user.ID)
+	h.Set("X-Auth-Token", token)
+	h.Set("X-Storage-Token", token)
+	h.Set("X-Auth-Token-Expires", strconv.Itoa(int(tokenLifetime/time.Second)))
+	h.Set("Cache-Control", "no-store")
+	return s.done(http.StatusOK)
+}
+
+// authenticate sets the request's user, who must be the account's.
+func (s *swiftRequest) authenticate(account string) error {
+	if s.query.Has(swift.SignatureParam) {
+		return s.checkTempURL(account)
+	}
+	denied := failWith("Unauthorized", "The token is missing, invalid or expired. Get a new one from /auth/v1.0.")
+	token, err := swift.ParseToken(swiftToken(s.r.Header))
+	if err != nil {
+		return denied
+	}
+	user, secret, err := s.g.lookKey(s.ctx, token.AccessKey)
+	if hasCode(err, "InvalidAccessKeyId") || err == nil && !token.Valid(secret, user.identity(), s.now) {
+		return denied
+	}
+	if err != nil {
+		return err
+	}
+	s.user, s.signed = user, signed{user: user, kind: "SwiftToken", how: "AuthHeader"}
+	if user.ID != account {
+		return failWith("AccessDenied", "The token belongs to another account. Shared containers are reached through your own account.")
+	}
+	return nil
+}
+
+// checkTempURL lets a request with a valid signature act as the account's user.
+func (s *swiftRequest) checkTempURL(account string) error {
+	signature, err := swift.ParseTempURL(s.query)
+	if err != nil {
+		return failWith("Unauthorized", fmt.Sprintf("Invalid temporary URL: %v.", err))
+	}
+	denied := failWith("Unauthorized", "The temporary URL is invalid or has expired.")
+	user, err := s.g.opt.Users.ByID(s.ctx, account)
+	if errors.Is(err, ErrNoUser) || err == nil && (user.Suspended || s.key == "" || s.r.Method == "COPY") {
+		return denied
+	}
+	if err != nil {
+		return err
+	}
+	use := swift.Use{Method: s.r.Method, User: account, Path: s.path, Remote: s.remote(), Time: s.now}
+	meta, err := s.g.accountMetadata(s.ctx, user)
+	if err != nil {
+		return err
+	}
+	if !signature.Allows(use, meta.tempURLKeys()) {
+		keys, err := s.containerKeys(user)
+		if err != nil {
+			return err
+		}
+		if !signature.Allows(use, keys) {
+			return denied
+		}
+		s.scope = s.bucket
+	}
+	s.user, s.tempURL, s.signed = user, true, signed{user: user, kind: "SwiftTempURL", how: "QueryString"}
+	// These would reach objects that the signature does not cover.
+	if s.r.Header.Get("X-Copy-From") != "" || s.r.Header.Get(manifestHeader) != "" || s.query.Has("multipart-manifest") {
+		return failWith("InvalidRequest", "A temporary URL does not allow X-Copy-From, X-Object-Manifest or multipart-manifest.")
+	}
+	return nil
+}
+
+// containerKeys returns the container's TempURL keys if user owns it. Otherwise
+// an owner could sign requests in the name of any user.
+func (s *swiftRequest) containerKeys(user *User) ([]string, error) {
+	q := &request{g: s.g, ctx: s.ctx, user: user}
+	var err error
+	if q.b, err = s.g.loadBucket(s.ctx, s.bucket); hasCode(err, "NoSuchBucket") {
+		return nil, nil
+	} else if err != nil {
+		return nil, err
+	}
+	if q.admit(q.b, false); !q.isOwner() {
+		return nil, nil
+	}
+	meta, err := q.containerMetadata()
+	return meta.tempURLKeys(), err
+}
+
+// tempURLHeaders hides private metadata from the holder of a URL, and names the download.
+func (s *swiftRequest) tempURLHeaders() {
+	h := s.w.Header()
+	for name := range h {
+		if strings.HasPrefix(name, objectMetaPrefix) && !strings.HasPrefix(name, objectMetaPrefix+"Public-") {
+			delete(h, name)
+		}
+	}
+	kind, name := "attachment", s.query.Get("filename")
+	switch {
+	case s.query.Has("inline"):
+		kind = "inline"
+	case name == "" && h.Get("Content-Disposition") != "":
+		return
+	}
+	h.Set("Content-Disposition", mime.FormatMediaType(kind, map[string]string{"filename": cmp.Or(name, path.Base(s.key))}))
+}
+
+type swiftInfo struct {
+	Swift struct {
+		MaxFileSize      int64 `json:"max_file_size"`
+		MaxContainerName int   `json:"max_container_name_length"`
+		MaxObjectName    int   `json:"max_object_name_length"`
+		MaxMetadata      int   `json:"max_meta_overall_size"`
+		AccountListing   int   `json:"account_listing_limit"`
+		ContainerListing int   `json:"container_listing_limit"`
+	} `json:"swift"`
+	BulkDelete struct {
+		MaxDeletes int `json:"max_deletes_per_request"`
+	} `json:"bulk_delete"`
+	SLO struct {
+		MaxSegments    int `json:"max_manifest_segments"`
+		MaxManifest    int `json:"max_manifest_size"`
+		MinSegmentSize int `json:"min_segment_size"`
+	} `json:"slo"`
+	DLO struct {
+		MaxSegments int `json:"max_segments"`
+	} `json:"dlo"`
+	TempURL struct {
+		Methods []string `json:"methods"`
+		Digests []string `json:"allowed_digests"`
+	} `json:"tempurl"`
+}
+
+// info serves /info.
+func (s *swiftRequest) info() error {
+	s.op = &operation{name: "SwiftInfo"}
+	var i swiftInfo
+	i.Swift.MaxFileSize, i.Swift.MaxMetadata = maxPut, maxMetadata
+	i.Swift.MaxContainerName, i.Swift.MaxObjectName = swift.MaxContainerName, swift.MaxObjectName
+	i.Swift.AccountListing, i.Swift.ContainerListing = swift.MaxListing, swift.MaxListing
+	i.BulkDelete.MaxDeletes = swift.MaxBulkDelete
+	i.SLO.MaxSegments, i.SLO.MaxManifest, i.SLO.MinSegmentSize = swift.MaxSegments, swift.MaxManifest, 1
+	i.DLO.MaxSegments = maxParts
+	i.TempURL.Methods, i.TempURL.Digests = []string{"GET", "HEAD", "PUT", "POST", "DELETE"}, []string{"sha1", "sha256", "sha512"}
+	body, err := json.Marshal(i)
+	if err != nil {
+		return err
+	}
+	return s.sendDocument(http.StatusOK, swift.JSON, body)
+}
