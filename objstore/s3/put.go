@@ -222,7 +222,11 @@ func (q *request) writeDir(key string, o *object, body *body, cond conditions) (
 	parts, _, _ := nicePath(key)
 	o.ETag, o.Mtime = emptyMD5, moment()
 	for try := 0; ; try++ {
-		dir, ok, err := makePath(q.ctx, q.b.ns, q.b.dir, parts, true)
+		// A file that already holds the key is replaced. A directory would only hide it.
+		dir, ok, err := objstore.Ino(0), false, error(nil)
+		if cur == nil || cur.attr.IsDir() {
+			dir, ok, err = makePath(q.ctx, q.b.ns, q.b.dir, parts, true)
+		}
 		if err == nil && !ok {
 			p, err := q.b.begin(q.ctx, key, "")
 			if err != nil {
