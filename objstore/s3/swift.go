@@ -144,7 +144,7 @@ func (s *swiftRequest) storage() error {
 
 // Features that the gateway lacks. Ignoring them would break what the client relies on.
 var (
-	unsupportedParams  = []string{"extract-archive", "version-id", "versions", "version_marker", "part-number"}
+	unsupportedParams  = []string{"extract-archive", "version-id", "part-number"}
 	unsupportedHeaders = []string{ // by prefix
 		"X-Delete-At", "X-Delete-After", "X-Symlink-", "X-Storage-Policy", "X-Versions-", "X-History-Location",
 		"X-Container-Read", "X-Container-Write", "X-Container-Sync-", "X-Account-Access-Control",

@@ -355,6 +355,7 @@ func TestSwiftObjectLock(t *testing.T) {
 	s.as("alice", 201, "PUT /c/slo?multipart-manifest=put", `[{"path":"seg/1"}]`)
 	s.as("alice", 201, "PUT /c/dlo", "", "X-Object-Manifest: seg/")
 	s.as("alice", 201, "PUT /seg/1", "changed")
+	s.as("alice", 400, "GET /c?versions=true", "")
 	for _, path := range []string{"/c/plain", "/c/slo", "/c/dlo"} {
 		s.as("alice", 200, "GET "+path, "").is("kept")
 		version := path + "?versionId=" + s.send(200, "GET "+path, "").Header().Get("X-Amz-Version-Id")

@@ -89,7 +89,7 @@ func (s *swiftRequest) dynamicContents(manifest string, replaced swift.Path) (c 
 	w := &walker{ctx: s.ctx, b: list.b, prefix: prefix.Object}
 	for f := range w.keys() {
 		path := swift.Path{Container: prefix.Container, Object: f.key}
-		v, err := list.b.load(s.ctx, f.key, f.place)
+		v, err := list.b.loadFound(s.ctx, f)
 		if errors.Is(err, errMail) || path == replaced || err == nil && v.isDynamic() { // a manifest is not a segment
 			continue
 		}

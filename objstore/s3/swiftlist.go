@@ -39,13 +39,13 @@ func (t tally) setHeaders(h http.Header, kind string) {
 // estimates them from the volume's counters. It also returns how many keys it read.
 func (q *request) tally(limit int) (t tally, read int, _ error) {
 	if t.estimated = limit == 0; !t.estimated {
-		w := &walker{ctx: q.ctx, b: q.b}
+		w := &walker{ctx: q.ctx, b: q.b, page: page{max: limit}}
 		for f := range w.keys() {
 			if t.estimated = read == limit; t.estimated {
 				break
 			}
 			read++
-			if v, err := q.b.load(q.ctx, f.key, f.place); err == nil {
+			if v, err := q.b.loadFound(q.ctx, f); err == nil {
 				t.objects, t.bytes = t.objects+1, t.bytes+v.attr.Size
 			} else if !isGone(err) {
 				return t, read, err
@@ -147,6 +147,10 @@ func (s *swiftRequest) getContainer() error {
 		if err != nil {
 			return err
 		}
+		// "swift delete --all" asks for versions. Without versioning, the objects are all there is.
+		if s.query.Has("versions") && q.b.versioned() {
+			return unsupported("Listing the versions of a versioned bucket")
+		}
 		if entries, err = q.swiftEntries(p); err != nil {
 			return err
 		}
@@ -181,8 +185,8 @@ func (s *swiftRequest) getContainer() error {
 
 // swiftEntries returns a page of the bucket. Clients take a short page for the last one.
 func (q *request) swiftEntries(p swift.Page) (entries []swift.Entry, _ error) {
-	groups := page{prefix: p.Prefix, delimiter: p.Delimiter}
-	w := &walker{ctx: q.ctx, b: q.b, prefix: p.Prefix, after: p.Marker}
+	groups := page{prefix: p.Prefix, delimiter: p.Delimiter, max: min(p.Limit, maxKeys)}
+	w := &walker{ctx: q.ctx, b: q.b, prefix: p.Prefix, after: p.Marker, page: groups}
 	if group, ok := groups.group(p.Marker); ok && group == p.Marker && strings.HasPrefix(group, p.Prefix) {
 		w.skip = group
 	}
@@ -194,7 +198,7 @@ func (q *request) swiftEntries(p swift.Page) (entries []swift.Entry, _ error) {
 			break
 		}
 		group, grouped := groups.group(f.key)
-		v, err := q.b.load(q.ctx, f.key, f.place) // also for a group, which hidden mail must not reveal
+		v, err := q.b.loadFound(q.ctx, f) // also for a group, which hidden mail must not reveal
 		etag := ""
 		if err == nil && !grouped {
 			etag, err = q.b.etag(q.ctx, v)

@@ -36,7 +36,10 @@ func (s *site) check(err error) {
 // swiftClient runs a program with the Swift credentials in its environment.
 func (s *site) swiftClient(args ...string) string {
 	s.t.Helper()
-	out, err := s.client("env", append([]string{"ST_AUTH=" + s.url() + "/auth/v1.0", "ST_USER=" + s.access, "ST_KEY=" + s.secret, "RESTIC_PASSWORD=test"}, args...)...)
+	s.t.Setenv("ST_AUTH", s.url()+"/auth/v1.0")
+	s.t.Setenv("ST_USER", s.access)
+	s.t.Setenv("ST_KEY", s.secret)
+	out, err := s.client(args[0], args[1:]...)
 	s.check(err)
 	return strings.TrimSpace(out)
 }
@@ -105,7 +108,12 @@ func TestSwiftCommand(t *testing.T) {
 		s.same(filepath.Join(mounted, name), data)
 		s.wantInS3("photos", name, data)
 	}
-	s.wantText(s.swift("upload", "photos", "slo", "--segment-size", "1M", "--use-slo", "--skip-identical"), "Skipped")
+	before, err := os.Stat(filepath.Join(mounted, "slo"))
+	s.check(err)
+	s.swift("upload", "photos", "slo", "--segment-size", "1M", "--use-slo", "--skip-identical")
+	if after, err := os.Stat(filepath.Join(mounted, "slo")); err != nil || !os.SameFile(before, after) {
+		t.Errorf("the client did not recognize its manifest: %v", err)
+	}
 
 	// The client verifies ETags, also of a multipart upload and of a large object changed on the mount.
 	c, bucket, key := s.s3Client(), aws.String("photos"), aws.String("multipart")
@@ -155,6 +163,7 @@ func TestSwiftCommand(t *testing.T) {
 
 func TestSwiftRestic(t *testing.T) {
 	s := newSite(t)
+	t.Setenv("RESTIC_PASSWORD", "test")
 	restic := func(args ...string) {
 		t.Helper()
 		s.swiftClient(append([]string{"/usr/bin/restic", "--no-cache", "--repo", "swift:backup:/host"}, args...)...)
