@@ -13,6 +13,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/aws/aws-sdk-go-v2/aws"
 	"github.com/aws/aws-sdk-go-v2/credentials"
@@ -225,6 +226,30 @@ func TestSwiftPaths(t *testing.T) {
 	}
 }
 
+// TestSwiftMail reads a mailbox only with a grant, and keeps account metadata across a restart.
+func TestSwiftMail(t *testing.T) {
+	s := newSite(t)
+	conn := s.swiftConnection()
+	const key, mail = "bob/Maildir/new/1700000000.M1P1.mx", "Subject: hello\n\nhello\n"
+	path := filepath.Join(s.node.Mount, "example.org", key)
+	s.check(os.MkdirAll(filepath.Dir(path), 0o700))
+	s.check(os.WriteFile(path, []byte(mail), 0o600))
+	s.check(conn.AccountUpdate(t.Context(), swift.Headers{"X-Account-Meta-Temp-Url-Key": "key"}))
+	link := conn.ObjectTempUrl("example.org", key, "key", "GET", time.Now().Add(time.Hour))
+	if status, _ := s.httpGet(link, ""); status != http.StatusForbidden {
+		t.Errorf("without a grant: status %d", status)
+	}
+	s.pillarbox("s3", "grant", "example.org", "alice", "read")
+	s.node.Kill9()
+	s.node.Restart()
+	if status, body := s.httpGet(link, ""); status != http.StatusOK || body != mail {
+		t.Errorf("with a grant: status %d, %q", status, body)
+	}
+	if err := conn.ObjectDelete(t.Context(), "example.org", key); !errors.Is(err, swift.Forbidden) {
+		t.Errorf("a delete with a read grant: %v", err)
+	}
+}
+
 // TestSwiftOnCluster uses a token and a TempURL key from one gateway on another.
 func TestSwiftOnCluster(t *testing.T) {
 	c := harness.StartCluster(t)
@@ -244,7 +269,7 @@ func TestSwiftOnCluster(t *testing.T) {
 	two, _ := start("gw2")
 	conn, data := one.swiftConnection(), random(3<<20)
 	one.write("slo", data)
-	one.swift("upload", "shared", "slo", "--segment-size", "1M", "--use-slo")
+	one.swift("upload", "--use-slo", "--segment-size", "1M", "--segment-container", "shared", "shared", "slo")
 	one.check(conn.AccountUpdate(t.Context(), swift.Headers{"X-Account-Meta-Temp-Url-Key": "old"}))
 	object := two.url() + "/v1/AUTH_alice/shared/slo"
 	want := func(status int, url, token string) {
