@@ -49,6 +49,10 @@ func Largest(ctx context.Context, s Store, top Dir, n int) (Report, error) {
 	if err != nil {
 		return Report{}, err
 	}
+	if top.Ino == objstore.VolumeRoot(objstore.RootVolume) {
+		internal := path.Join(top.Path, objstore.SwiftAccountsDir)
+		accounts = slices.DeleteFunc(accounts, func(e Entry) bool { return e.Path == internal })
+	}
 	slices.SortFunc(accounts, func(a, b Entry) int {
 		return cmp.Or(cmp.Compare(b.Used.Bytes, a.Used.Bytes), strings.Compare(a.Path, b.Path))
 	})

@@ -36,7 +36,7 @@ func (s *swiftRequest) login() error {
 	if s.r.Method != http.MethodGet && s.r.Method != http.MethodHead {
 		return fail("MethodNotAllowed")
 	}
-	denied := failWith("Unauthorized", "X-Auth-User must be the access key of an enabled user, and X-Auth-Key its secret key.")
+	denied := failWith("Unauthorized", "Wrong access key or secret key, or a suspended user.")
 	access, given := swiftCredentials(s.r.Header)
 	if access == "" {
 		return denied

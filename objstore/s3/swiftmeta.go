@@ -19,7 +19,7 @@ const (
 	swiftAttr = "trusted.pillarbox.swift" // swiftMetadata, as JSON
 	// accountsDir is a top-level volume with one directory for each account that has
 	// metadata. Its name is not a valid bucket name.
-	accountsDir = ".swift"
+	accountsDir = objstore.SwiftAccountsDir
 )
 
 // swiftMetadata is the metadata of an account or a container. It applies only while

@@ -8,12 +8,14 @@ import (
 	"testing"
 
 	"github.com/chromedp/chromedp"
+	"github.com/ncw/swift/v2"
 
 	"pillarbox/test/harness"
 )
 
 func TestSingleNode(t *testing.T) {
-	n := harness.Start(t, harness.Options{Args: []string{"--s3", "off"}})
+	gateway := harness.FreePort(t)
+	n := harness.Start(t, harness.Options{Args: []string{"--s3", gateway}})
 	d := startDashboard(t, n.Mount)
 	b := startBrowser(t, d.url)
 	b.open(d.url + "/accounts")
@@ -32,6 +34,7 @@ func TestSingleNode(t *testing.T) {
 		b.expect("table", want)
 	}
 
+	openBucket(t, b, d, n.Data, gateway)
 	hostileNames(t, b, d, n.Mount)
 	restoreSelections(t, b, d, n.Mount)
 
@@ -122,4 +125,21 @@ func restoreSelections(t *testing.T, b *browser, d *dashboard, mount string) {
 	}
 	b.click("#restore-all")
 	b.await("#empty", "no files")
+}
+
+// openBucket finds a bucket among the accounts, but not the volume with Swift's account metadata.
+func openBucket(t *testing.T, b *browser, d *dashboard, data, gateway string) {
+	const access, secret = "ALICEACCESSKEY", "alice-secret-key"
+	secretFile := t.TempDir() + "/secret"
+	check(t, os.WriteFile(secretFile, []byte(secret), 0o600))
+	harness.Run(t, "s3", "user", "create", "alice", "--access-key", access, "--secret-key-file", secretFile, "--data", data)
+	conn := &swift.Connection{UserName: access, ApiKey: secret, AuthUrl: "http://" + gateway + "/auth/v1.0"}
+	check(t, conn.AccountUpdate(t.Context(), swift.Headers{"X-Account-Meta-Color": "red"}))
+	check(t, conn.ContainerCreate(t.Context(), "photos", nil))
+	b.reloadUntil(d.url+"/accounts", "#accounts", "photos")
+	if list := b.text("#accounts"); strings.Contains(list, ".swift") {
+		t.Errorf("the accounts include an internal volume:\n%s", list)
+	}
+	b.clickInRow("#accounts", "photos")
+	b.expect("h1", "photos")
 }

@@ -40,7 +40,7 @@ type accountHandler func(http.ResponseWriter, *http.Request, accountName)
 
 func (s *server) withAccount(next accountHandler) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
-		name, err := parseAccountName(r.URL.Query().Get("name"), s.store.depth)
+		name, err := s.store.parseName(r.URL.Query().Get("name"))
 		if err != nil {
 			s.refuse(w, http.StatusBadRequest, err)
 			return

@@ -14,6 +14,7 @@ import (
 	"pillarbox/cmd/internal/terminal"
 	"pillarbox/cmd/internal/trash"
 	"pillarbox/objstore"
+	"pillarbox/objstore/quota"
 )
 
 // accountName is an account's path below the mount point, such as example.org/alice.
@@ -34,6 +35,16 @@ func parseAccountName(s string, depth int) (accountName, error) {
 		return "", fmt.Errorf("%q is not an account; accounts are the directories at depth %d below the mount point", s, depth)
 	}
 	return accountName(s), nil
+}
+
+// parseName also accepts a bucket, which has a quota and a trash as an account does.
+func (s *store) parseName(text string) (accountName, error) {
+	if objstore.CheckName(text) == nil {
+		if ino, err := inodeOf(filepath.Join(s.point, text)); err == nil && (quota.Dir{Ino: ino}).IsAccount() {
+			return accountName(text), nil
+		}
+	}
+	return parseAccountName(text, s.depth)
 }
 
 // isRelativePath reports whether a path consists of file names, without "." and "..".
