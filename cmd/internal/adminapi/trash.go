@@ -13,6 +13,7 @@ var (
 	StatTrashed   = Route[objstore.Ino, Result[TrashedInode]]{endpoint{http.MethodPost, "/trash/stat"}, 0}
 	PathOfDir     = Route[objstore.Ino, Result[string]]{endpoint{http.MethodPost, "/trash/path"}, 0}
 	ReadTrashed   = Route[ByteRange, Result[[]byte]]{endpoint{http.MethodPost, "/trash/read"}, 0}
+	SeekTrashed   = Route[ByteRange, Result[ByteRange]]{endpoint{http.MethodPost, "/trash/seek"}, 0}
 	EmptyTrash    = Route[objstore.EmptyTrash, Result[None]]{endpoint{http.MethodPost, "/trash/empty"}, 0}
 	SetTrashedKey = Route[VolumeKey, Result[None]]{endpoint{http.MethodPost, "/trash/key"}, 0}
 

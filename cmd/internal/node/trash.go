@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 
+	"pillarbox/cachefs"
 	"pillarbox/cmd/internal/adminapi"
 	"pillarbox/objstore"
 	"pillarbox/objstore/seal"
@@ -34,6 +35,9 @@ func (m *mount) serveTrash(s *adminapi.Server) {
 	})
 	adminapi.ReadTrashed.Serve(s, func(ctx context.Context, r adminapi.ByteRange) (adminapi.Result[[]byte], error) {
 		return adminapi.ResultOf(m.readTrashed(ctx, r))
+	})
+	adminapi.SeekTrashed.Serve(s, func(ctx context.Context, r adminapi.ByteRange) (adminapi.Result[adminapi.ByteRange], error) {
+		return adminapi.ResultOf(m.seekTrashed(ctx, r))
 	})
 	adminapi.EmptyTrash.Serve(s, func(ctx context.Context, c objstore.EmptyTrash) (adminapi.Result[none], error) {
 		for {
@@ -77,6 +81,24 @@ func (s *Store) readTrashed(ctx context.Context, r adminapi.ByteRange) ([]byte, 
 	data := make([]byte, min(r.Len, objstore.ChunkSize))
 	n, err := h.Read(ctx, data, r.Off)
 	return data[:n], err
+}
+
+// seekTrashed returns a file's first run of data at or after r.Off. Its length is 0 if there is none.
+func (s *Store) seekTrashed(ctx context.Context, r adminapi.ByteRange) (adminapi.ByteRange, error) {
+	run := adminapi.ByteRange{Ino: r.Ino}
+	h, err := s.FS.Open(ctx, r.Ino)
+	if err != nil {
+		return run, err
+	}
+	defer h.Release()
+	if run.Off, err = h.Seek(ctx, r.Off, false); errors.Is(err, cachefs.ErrNoData) {
+		return run, nil
+	} else if err != nil {
+		return run, err
+	}
+	end, err := h.Seek(ctx, run.Off, true)
+	run.Len = end - run.Off
+	return run, err
 }
 
 func (s *Store) copyXattrs(ctx context.Context, from, to objstore.Ino) error {

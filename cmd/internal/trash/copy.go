@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"strings"
 
@@ -24,7 +25,27 @@ func (m *Mount) copyFile(ctx context.Context, f *file, dirPath, name string) err
 	if f.Attr.Mode&objstore.ModeType == objstore.ModeSymlink {
 		return m.copySymlink(ctx, f, dir, name)
 	}
-	return m.createFile(ctx, dir, name, f.Attr, func(out *os.File) error { return m.read(ctx, out, f, f.Attr.Size) })
+	return m.createFile(ctx, dir, name, f.Attr, func(out *os.File) error { return m.copyData(ctx, out, f) })
+}
+
+// copyData copies a trashed file's contents, and preserves its holes.
+func (m *Mount) copyData(ctx context.Context, out *os.File, f *file) error {
+	if f.Attr.Size <= max(f.Attr.Blocks*512, objstore.ResidentMax) {
+		return m.read(ctx, out, f, f.Attr.Size)
+	}
+	for off := uint64(0); ; {
+		run, err := adminapi.Unpack(adminapi.SeekTrashed.Call(ctx, m.Target, adminapi.ByteRange{Ino: f.Ino, Off: off}))
+		if err != nil {
+			return err
+		}
+		if run.Len == 0 {
+			return out.Truncate(int64(f.Attr.Size))
+		}
+		off = run.Off + run.Len
+		if err := m.readRange(ctx, io.NewOffsetWriter(out, int64(run.Off)), f, run.Off, off); err != nil {
+			return err
+		}
+	}
 }
 
 // createFile writes a file without a name, and then links it.

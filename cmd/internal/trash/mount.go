@@ -119,7 +119,11 @@ func (m *Mount) remove(ctx context.Context, vol objstore.VolumeID, ids []objstor
 
 // read copies a trashed file, or the target of a trashed symbolic link, up to limit bytes.
 func (m *Mount) read(ctx context.Context, w io.Writer, f *file, limit uint64) error {
-	for off, end := uint64(0), min(limit, f.Attr.Size); off < end; {
+	return m.readRange(ctx, w, f, 0, min(limit, f.Attr.Size))
+}
+
+func (m *Mount) readRange(ctx context.Context, w io.Writer, f *file, off, end uint64) error {
+	for off < end {
 		data, err := adminapi.Unpack(adminapi.ReadTrashed.Call(ctx, m.Target, adminapi.ByteRange{Ino: f.Ino, Off: off, Len: end - off}))
 		switch {
 		case errors.Is(err, objstore.Stale):
