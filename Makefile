@@ -44,7 +44,7 @@ SHELL = /bin/bash
 .SHELLFLAGS = -eu -o pipefail -c
 .DEFAULT_GOAL = build
 
-.PHONY: build install-deps test-deps test-full-deps run runner test test-full test-upgrade docs vet unit fuzz posix crash cluster s3 outside soak e2e bench bench-beside bench-mail bench-s3 bench-s3-list bench-scale bench-space space test-ceph lint crush-compare proto clean
+.PHONY: build install-deps test-deps test-full-deps run runner test test-full test-upgrade docs vet unit fuzz posix crash cluster s3 image outside soak e2e bench bench-beside bench-mail bench-s3 bench-s3-list bench-scale bench-space space test-ceph lint crush-compare proto clean
 
 build:
 	go build -buildvcs=auto $(if $(TAGS),-tags $(TAGS)) -o bin/pillarbox ./cmd/pillarbox
@@ -83,7 +83,7 @@ runner: test-deps
 	go build -o bin/test/runner ./test/runner
 
 # The suites that run the real program. They go first because their tests are the longest.
-SUITES = cluster e2e outside crash s3 posix space monitoring dashboard
+SUITES = cluster e2e outside crash s3 posix space monitoring image dashboard
 PACKAGES = ./test/deploy $(SUITES:%=./test/%) ./osd ./...
 
 # Tests in bubbles of testing/synctest make the race detector itself crash now and then
@@ -181,6 +181,12 @@ bench-scale: test-deps
 # Measures the disk space per byte of mail, and the speed beside the first release; see docs/compression.md.
 bench-space: test-deps $(RELEASED)
 	go test -C test/space -tags space -count=1 -timeout 60m -run '^TestBench' $(SPACE)
+
+# Compares block images with a loop device on the local disk; see docs/performance.md.
+# FIO="-seconds 30" measures longer.
+.PHONY: bench-image
+bench-image: test-deps
+	go test -C test/image -tags fio -count=1 -timeout 60m -v -run '^TestBench$$' $(FIO)
 
 # Runs the conformance suite of outside pools, and mail servers over a store with one,
 # against Ceph's gateway and Ceph itself, which it sets up and takes away again.

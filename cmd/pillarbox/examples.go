@@ -37,6 +37,11 @@ var examples = map[string][]string{
 		"pillarbox tier set /mail/example.org/alice off",
 		"pillarbox tier ls /mail",
 	},
+	"pillarbox image": {
+		"pillarbox image create /mail/images/vms/disk0 10GiB",
+		"pillarbox image map /mail/images/vms/disk0",
+		"pillarbox image unmap /dev/loop0",
+	},
 	"pillarbox trash": {
 		"pillarbox trash ls --headers /mail/example.org/alice",
 		"pillarbox trash restore --since 1h /mail/example.org/alice",

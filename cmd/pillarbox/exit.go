@@ -32,7 +32,7 @@ func exitMeaning() []string {
 		exitUsage:      "unknown command or flag, missing or bad argument",
 		exitMountpoint: "mount point missing, not a directory, not empty, or overlapping the data directory",
 		exitInUse:      "mount point in use; umount: not a Pillarbox mount",
-		exitLocked:     "data directory in use by another process",
+		exitLocked:     "data directory, image or loop device in use",
 		exitNewer:      "data directory written by a newer Pillarbox",
 		exitForeign:    "data directory is not a Pillarbox store, or belongs to another store",
 		exitMount:      "mount failed: no /dev/fuse, or not root",

@@ -60,7 +60,7 @@ func newApp(stdout, stderr io.Writer) *cli.App {
 			handingOver("conf", joinCommand()), scrubCommand(), whereCommand(), pgCommand(), withSettings("s3", unprivileged("conf", s3Command())), keyCommand(), destroyKeysCommand(), verifyCommand(),
 			withSettings("ship", unprivileged("data", shipCommand())), backupCommand(), handingOver("data", rebuildCommand()),
 			compressionCommand(), withSettings(dashboardTable, dashboardCommand()),
-			trashCommand(), tierCommand(), settingsCommand(), manualCommand(), completeCommand(),
+			trashCommand(), imageCommand(), tierCommand(), settingsCommand(), manualCommand(), completeCommand(),
 		}, clusterCommands()...),
 		Flags:          []cli.Flag{cli.HelpFlag, &cli.BoolFlag{Name: "version", Usage: "print the version and commit"}},
 		ExitErrHandler: func(*cli.Context, error) {}, // run does it

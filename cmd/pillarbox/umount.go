@@ -4,6 +4,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"pillarbox/cmd/internal/datadir"
+	"pillarbox/cmd/internal/image"
 	"pillarbox/cmd/internal/mountpoint"
 	"pillarbox/cmd/internal/node"
 )
@@ -15,6 +16,7 @@ func umountCommand() *cli.Command {
 		ArgsUsage: "MOUNTPOINT",
 		Flags: []cli.Flag{
 			&cli.DurationFlag{Name: "timeout", Value: datadir.FlushTimeout, Usage: "maximum `TIME` to wait for the flush"},
+			&cli.BoolFlag{Name: "force", Usage: "unmount even if images are mapped; their devices fail"},
 		},
 		Action: func(c *cli.Context) error {
 			args, err := operands(c, "MOUNTPOINT")
@@ -24,6 +26,11 @@ func umountCommand() *cli.Command {
 			point, err := mountpoint.Resolve(args[0])
 			if err != nil {
 				return failure(exitInUse, "%w", err)
+			}
+			if !c.Bool("force") {
+				if err := image.CheckUnmapped(point); err != nil {
+					return err
+				}
 			}
 			return node.Stop(point, c.Duration("timeout"))
 		},

@@ -33,6 +33,9 @@ func (m *mount) adminServer() *adminapi.Server {
 	})
 	m.serveQuotas(s)
 	m.serveTrash(s)
+	adminapi.ShareRange.Serve(s, func(ctx context.Context, c objstore.Share) (adminapi.Result[none], error) {
+		return adminapi.ResultOf(none{}, m.FS.Share(ctx, c))
+	})
 	adminapi.TierRules.Serve(s, m.tierRules)
 	adminapi.LastBackup.Serve(s, m.lastBackup)
 	if m.Local != nil {
