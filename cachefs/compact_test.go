@@ -51,6 +51,26 @@ func TestOverwritesUseBoundedSpace(t *testing.T) {
 	}
 }
 
+func TestOverwriteOfUploadedChunksLeavesNoOrphans(t *testing.T) {
+	const chunk = 64 * page
+	b, r := newFS(t, Options{}), rand.New(rand.NewSource(1))
+	b.store.SetChunkSize(chunk)
+	_, h := b.create("f")
+	defer h.Release()
+	model := random(r, objstore.ChunkSize)
+	b.write(h, model, 0)
+	b.sync(h)
+	for range 5 {
+		b.write(h, model, 0) // a whole block could be uploaded before any flush
+		b.write(h, model[:4*chunk], 0)
+		b.sync(h)
+	}
+	if got := b.stored(); got != len(model) {
+		t.Errorf("%d bytes are stored for a file of %d", got, len(model))
+	}
+	b.want(h, model)
+}
+
 func TestHolesFreePartsOfChunks(t *testing.T) {
 	const size, piece = 2 * objstore.ChunkSize, 64 * page
 	var ascending []int

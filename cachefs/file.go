@@ -55,6 +55,8 @@ type file struct {
 	credit   uint64     // bytes that may be written before the quotas are checked again
 	win      window     // committed extents
 	body     []byte     // the whole committed body of a small file
+
+	smallChunks bool // under mu: the last upload was cut into several chunks
 }
 
 // Handle is an open file. Its methods may be called from any goroutine.
@@ -353,6 +355,11 @@ func (f *file) put(p []byte, off uint64) (added int64) {
 
 // upload sends the block at off to the data pool if it is full. Under mu.
 func (f *file) upload(off uint64) {
+	// One write can hide a small chunk before a commit names it, which orphans the chunk until
+	// the session ends. A file that is rewritten in place, such as an image, would grow without bound.
+	if f.smallChunks && off < f.csize {
+		return
+	}
 	if i := f.dirty.find(off); i < len(f.dirty) && f.dirty[i].off == off && f.dirty[i].b.state == growing {
 		f.send(f.dirty[i])
 	}
@@ -380,6 +387,7 @@ func (f *file) send(s seg) {
 			return
 		}
 		b.state, b.chunks, b.each = stored, ids, each
+		f.smallChunks = each < objstore.ChunkSize
 		f.settle(b)
 	})
 }
