@@ -4,6 +4,7 @@ package units
 import (
 	"errors"
 	"regexp"
+	"strconv"
 	"strings"
 	"time"
 
@@ -18,7 +19,11 @@ func ParseSize(text string) (uint64, error) {
 	if strings.Contains(text, ",") && !groupedDigits.MatchString(text) {
 		return 0, errors.New("use a decimal point")
 	}
-	return humanize.ParseBytes(text)
+	size, err := humanize.ParseBytes(text)
+	if errors.Is(err, strconv.ErrSyntax) {
+		err = errors.New("it does not begin with an unsigned number")
+	}
+	return size, err
 }
 
 // ShortTime prints a duration with about three digits.
