@@ -3,6 +3,7 @@ package cluster
 import (
 	"encoding/json"
 	"errors"
+	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
@@ -39,8 +40,8 @@ func TestStoreAway(t *testing.T) {
 		}
 	}
 	freeze()
-	for range 20 {
-		if err := os.Mkdir(filepath.Join(dir, "new"), 0o755); !errors.Is(err, syscall.EAGAIN) {
+	for i := range 20 { // a change that timed out may still be applied, so each has its own name
+		if err := os.Mkdir(filepath.Join(dir, fmt.Sprint("new", i)), 0o755); !errors.Is(err, syscall.EAGAIN) {
 			t.Errorf("a directory made while no OSD answers: %v, want EAGAIN", err)
 		}
 		if err := writeSynced(filepath.Join(dir, "during"), "lost"); !errors.Is(err, syscall.EAGAIN) {
@@ -65,8 +66,9 @@ func TestStoreAway(t *testing.T) {
 	}
 
 	// A mount that is stopped while no OSD answers leaves no dead one behind.
+	// The change is outside the account, where the delegation would queue it and the stop would report its loss.
 	freeze()
-	if err := os.Mkdir(filepath.Join(dir, "new"), 0o755); !errors.Is(err, syscall.EAGAIN) {
+	if err := os.Mkdir(filepath.Join(point, "example.net"), 0o755); !errors.Is(err, syscall.EAGAIN) {
 		t.Errorf("a directory made while no OSD answers again: %v, want EAGAIN", err)
 	}
 	c.stop(d)
