@@ -167,7 +167,9 @@ func (p *post) did(err error) bool {
 		return true
 	}
 	errno := syscall.Errno(0)
-	if !errors.As(err, &errno) || errno != syscall.EIO && errno != syscall.EAGAIN && errno != syscall.ENOSPC {
+	call, _ := errors.AsType[*os.PathError](err)
+	deferredWrite := call != nil && call.Op == "write" && call.Err == syscall.ESTALE // write's result in an outage
+	if !errors.As(err, &errno) || errno != syscall.EIO && errno != syscall.EAGAIN && errno != syscall.ENOSPC && !deferredWrite {
 		p.t.Error(err)
 	}
 	p.note(func() { p.failed[errno]++ })
