@@ -242,6 +242,7 @@ func TestSwiftMail(t *testing.T) {
 	s.pillarbox("s3", "grant", "example.org", "alice", "read")
 	s.node.Kill9()
 	s.node.Restart()
+	harness.Eventually(t, "the gateway serves", func() bool { return s.swiftConnection().Authenticate(t.Context()) == nil })
 	if status, body := s.httpGet(link, ""); status != http.StatusOK || body != mail {
 		t.Errorf("with a grant: status %d, %q", status, body)
 	}
