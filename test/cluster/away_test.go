@@ -66,7 +66,11 @@ func TestStoreAway(t *testing.T) {
 	}
 
 	// A mount that is stopped while no OSD answers leaves no dead one behind.
-	// The change is outside the account, where the delegation would queue it and the stop would report its loss.
+	// The stop succeeds only if no change awaits confirmation. A file's fsync can return before the mkdir
+	// that timed out is confirmed, so sync the directory. The next change is outside the delegated account.
+	if err := syncDir(dir); err != nil {
+		t.Fatal(err)
+	}
 	freeze()
 	if err := os.Mkdir(filepath.Join(point, "example.net"), 0o755); !errors.Is(err, syscall.EAGAIN) {
 		t.Errorf("a directory made while no OSD answers again: %v, want EAGAIN", err)
