@@ -13,7 +13,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 )
 
-// prefixClient is followed by a client's ID, a slash, and the monitor that had the contact.
+// prefixClient is followed by the certificate's name, a slash, the client's ID and the monitor that had the contact.
 const prefixClient = prefixRecord + "client/"
 
 const (

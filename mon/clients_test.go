@@ -1,6 +1,7 @@
 package mon
 
 import (
+	"fmt"
 	"testing"
 	"time"
 )
@@ -12,7 +13,7 @@ func TestClientList(t *testing.T) {
 	}
 	fromOtherMonitor := func(c ClientInfo, age time.Duration, connected bool) {
 		c.LastContact, c.Connected = time.Now().Add(-age), connected
-		op, err := putRecord(prefixClient+c.id()+"/other", c)
+		op, err := putRecord(prefixClient+c.Name+"/"+c.id()+"-other", c)
 		if err == nil {
 			err = m.write(t.Context(), op)
 		}
@@ -36,6 +37,28 @@ func TestClientList(t *testing.T) {
 	for i, c := range list {
 		if c.Connected != want[i] || c.Version != "2" || c.LastContact.IsZero() {
 			t.Errorf("client ls shows %+v, want version 2 and connected: %v", c, want[i])
+		}
+	}
+}
+
+func TestOneNameHasLimitedRecords(t *testing.T) {
+	m := open(t, t.TempDir())
+	connect := func(name, host string) {
+		m.TrackConnection(ClientInfo{Name: name, Program: Program{Kind: MountClient, Host: host}})()
+	}
+	connect("client.mx1", "other")
+	connect("client.mx", "oldest")
+	give[[]ClientInfo](t, m, "client ls") // saves both
+	for i := range maxNameRecords {
+		connect("client.mx", fmt.Sprint("host", i))
+	}
+	list := give[[]ClientInfo](t, m, "client ls")
+	if len(list) != maxNameRecords+1 || list[maxNameRecords].Host != "other" {
+		t.Fatalf("client ls shows %d clients, want %d of client.mx and one of client.mx1", len(list), maxNameRecords)
+	}
+	for _, c := range list {
+		if c.Host == "oldest" {
+			t.Error("the oldest record remains")
 		}
 	}
 }

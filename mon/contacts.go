@@ -5,6 +5,8 @@ import (
 	"crypto/x509"
 	"fmt"
 	"maps"
+	"path"
+	"slices"
 	"sync"
 	"time"
 
@@ -14,6 +16,10 @@ import (
 const (
 	seenEvery    = time.Hour        // how often the use of a credential is saved
 	contactEvery = 30 * time.Second // how often the contact with a connected client is saved
+
+	// maxNameRecords limits the certificates, and the clients, that are recorded under one name.
+	// A host chooses its own keys and host names, and must not fill the database with them.
+	maxNameRecords = 1000
 )
 
 // contacts collects the callers of one monitor, so that their requests need no write.
@@ -70,7 +76,7 @@ func (m *Monitor) TrackConnection(client ClientInfo) (done func()) {
 	all := &m.contacts
 	all.mu.Lock()
 	defer all.mu.Unlock()
-	c := contactOf(&all.clients, fmt.Sprintf("%s%s/%s", prefixClient, client.id(), m.etcd.Server.MemberID()))
+	c := contactOf(&all.clients, fmt.Sprintf("%s%s/%s-%s", prefixClient, client.Name, client.id(), m.etcd.Server.MemberID()))
 	c.value = client
 	c.connections++
 	c.changes++
@@ -87,6 +93,7 @@ type contactBatch struct {
 	now   time.Time
 	ops   []clientv3.Op
 	saved []func() // to call under contacts.mu after the commit
+	grown []string // key prefixes of the names that may have a new record
 }
 
 // addDue adds the contacts that are due to a batch, and forgets those that have ended.
@@ -102,6 +109,9 @@ func addDue[T Credential | ClientInfo](b *contactBatch, table map[string]*contac
 		op, err := putRecord(key, stamp(c))
 		if err != nil {
 			return err
+		}
+		if name, _ := path.Split(key); c.saved.IsZero() && !slices.Contains(b.grown, name) {
+			b.grown = append(b.grown, name)
 		}
 		b.ops, b.saved = append(b.ops, op), append(b.saved, func() { c.changes, c.saved = c.changes-changes, b.now })
 	}
@@ -136,6 +146,9 @@ func (m *Monitor) saveContacts(ctx context.Context) error {
 	b, err := all.due()
 	if err == nil {
 		err = m.write(ctx, b.ops...)
+	}
+	if err == nil {
+		err = m.trimRecords(ctx, b.grown, maxNameRecords)
 	}
 	if err != nil {
 		return fmt.Errorf("record the monitor's contacts: %w", err)

@@ -95,3 +95,18 @@ func (m *Monitor) grantRecordLease(ctx context.Context) error {
 	m.recordLeased.Store(true)
 	return nil
 }
+
+// trimRecords deletes all but the most recently written records below each prefix.
+func (m *Monitor) trimRecords(ctx context.Context, prefixes []string, keep int) error {
+	var ops []clientv3.Op
+	for _, prefix := range prefixes {
+		res, err := m.client.Get(ctx, prefix, clientv3.WithPrefix(), clientv3.WithKeysOnly(), clientv3.WithSort(clientv3.SortByModRevision, clientv3.SortDescend))
+		if err != nil {
+			return fmt.Errorf("read %s: %w", prefix, m.cause(err))
+		}
+		for _, kv := range res.Kvs[min(keep, len(res.Kvs)):] {
+			ops = append(ops, clientv3.OpDelete(string(kv.Key)))
+		}
+	}
+	return m.write(ctx, ops...)
+}
