@@ -24,23 +24,35 @@ type Changed struct {
 // changes nothing. Invalid: no such command, or not so. NotPermitted: it could
 // lose data, and option force is not set.
 func (m *Monitor) Command(ctx context.Context, words []string, options map[string]string) (answer any, err error) {
-	for i, c := range slices.Concat(unaudited, commands) {
-		n := len(c.words)
-		if len(words) >= n && slices.Equal(words[:n], c.words) {
-			if got := len(words) - n; got < c.min || c.max >= 0 && got > c.max {
-				return nil, fmt.Errorf("%s: %d arguments: %w", strings.Join(c.words, " "), got, objstore.Invalid)
-			}
-			if i < len(unaudited) {
-				return c.do(m, ctx, words[n:], options)
-			}
-			err = m.audited(ctx, auditedText(words, options), func() (err error) {
-				answer, err = c.do(m, ctx, words[n:], options)
-				return err
-			})
-			return answer, err
+	c, audit := findCommand(commands, words), true
+	if c == nil {
+		c, audit = findCommand(unaudited, words), false
+	}
+	if c == nil {
+		return nil, fmt.Errorf("no command %q: %w", strings.Join(words, " "), objstore.Invalid)
+	}
+	args := words[len(c.words):]
+	if len(args) < c.min || c.max >= 0 && len(args) > c.max {
+		return nil, fmt.Errorf("%s: %d arguments: %w", strings.Join(c.words, " "), len(args), objstore.Invalid)
+	}
+	if !audit {
+		return c.do(m, ctx, args, options)
+	}
+	err = m.audited(ctx, auditedText(words, options), func() (err error) {
+		answer, err = c.do(m, ctx, args, options)
+		return err
+	})
+	return answer, err
+}
+
+// findCommand returns the command that words begin with, or nil.
+func findCommand(table []command, words []string) *command {
+	for i, c := range table {
+		if n := len(c.words); len(words) >= n && slices.Equal(words[:n], c.words) {
+			return &table[i]
 		}
 	}
-	return nil, fmt.Errorf("no command %q: %w", strings.Join(words, " "), objstore.Invalid)
+	return nil
 }
 
 // S3KeysCommand is what a gateway, which is a client, may ask for.

@@ -106,7 +106,7 @@ func listing[T mon.Credential | mon.TokenInfo | mon.ClientInfo](words, usage str
 }
 
 // writeRows prints a table whose cells may hold text from other hosts.
-func writeRows[T mon.Credential | mon.TokenInfo | mon.ClientInfo | mon.AuditEntry](w io.Writer, header []string, list []T, row func(T) []string) error {
+func writeRows[T any](w io.Writer, header []string, list []T, row func(T) []string) error {
 	lines := []string{strings.Join(header, "\t")}
 	for _, item := range list {
 		cells := row(item)

@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"io"
 	"strings"
-	"text/tabwriter"
 
 	"github.com/dustin/go-humanize"
 	"github.com/urfave/cli/v2"
@@ -117,15 +116,8 @@ func listImages(c *cli.Context, args []string) error {
 		return err
 	}
 	return show(c, list, func(w io.Writer) error {
-		t := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
-		_, _ = fmt.Fprintln(t, "SIZE\tUSED\tSTATE\tDEVICE\tPATH")
-		for _, i := range list {
-			devices := strings.Join(i.Devices, ",")
-			if devices == "" {
-				devices = "-"
-			}
-			_, _ = fmt.Fprintf(t, "%s\t%s\t%s\t%s\t%s\n", humanize.IBytes(i.Size), humanize.IBytes(i.Used), i.State, devices, terminal.Quote(i.Path))
-		}
-		return t.Flush()
+		return writeRows(w, []string{"SIZE", "USED", "STATE", "DEVICE", "PATH"}, list, func(i image.Info) []string {
+			return []string{humanize.IBytes(i.Size), humanize.IBytes(i.Used), string(i.State), strings.Join(i.Devices, ","), terminal.Quote(i.Path)}
+		})
 	})
 }

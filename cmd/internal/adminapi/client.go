@@ -39,9 +39,14 @@ func MountOf(path string) Target {
 		if err != nil {
 			return "", err
 		}
-		dir, _ := e.Dir()
-		return dir, nil
+		return MountAt(e)()
 	}
+}
+
+// MountAt is the process that serves an entry of the mount table.
+func MountAt(e *mountpoint.Entry) Target {
+	dir, _ := e.Dir()
+	return func() (string, error) { return dir, nil }
 }
 
 // Store is the single-node store or log shipper that runs on a data directory.

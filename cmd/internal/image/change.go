@@ -104,7 +104,7 @@ func (f *file) share(ctx context.Context, src *file, from *unix.Stat_t, progress
 		}
 		progress(off, from.Size)
 		c.Off, c.SrcOff, c.Len = uint64(off), uint64(off), uint64(min(from.Size-off, objstore.MaxShare-off%objstore.MaxShare))
-		if _, err := adminapi.Unpack(adminapi.ShareRange.Call(ctx, f.target, c)); err != nil {
+		if _, err := adminapi.Unpack(adminapi.ShareRange.Call(ctx, adminapi.MountAt(f.mount), c)); err != nil {
 			return fmt.Errorf("clone %s: %w", src.path, err)
 		}
 	}

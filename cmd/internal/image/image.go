@@ -65,13 +65,8 @@ func locate(path string) (l location, err error) {
 	return l, err
 }
 
-func (l location) target() (string, error) {
-	dir, _ := l.mount.Dir()
-	return dir, nil
-}
-
 func (l location) audit(ctx context.Context, err error, verb string, args ...string) {
-	adminapi.Record(ctx, l.target, err, append([]string{"image", verb, l.path}, args...)...)
+	adminapi.Record(ctx, adminapi.MountAt(l.mount), err, append([]string{"image", verb, l.path}, args...)...)
 }
 
 // file is an open image.

@@ -45,9 +45,8 @@ func Open(path string) (*Mount, error) {
 	} else if ino != objstore.VolumeRoot(objstore.RootVolume) {
 		return nil, fault.Usage.Errorf("%s is a bind mount of a subdirectory; give the path on the original mount", e.Point)
 	}
-	dir, _ := e.Dir()
 	top, err := os.Open(e.Point)
-	return &Mount{Path: path, Target: func() (string, error) { return dir, nil }, top: top}, err
+	return &Mount{Path: path, Target: adminapi.MountAt(e), top: top}, err
 }
 
 // IsOutOfReach reports whether an error means that this mount gives no access to the trash:
@@ -69,7 +68,7 @@ func (m *Mount) record(ctx context.Context, verb string, p Period, files int, er
 	if !p.Until.IsZero() {
 		words = append(words, "--until="+p.Until.Format(time.RFC3339))
 	}
-	adminapi.Record(ctx, m.Target, err, append(words, fmt.Sprintf("(files:%d)", files))...)
+	adminapi.Record(ctx, m.Target, err, append(words, fmt.Sprintf("files=%d", files))...)
 }
 
 // lstat returns an inode's number, and its link count if it is a directory.
