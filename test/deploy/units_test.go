@@ -2,6 +2,7 @@ package deploy
 
 import (
 	"fmt"
+	"strings"
 	"testing"
 
 	"pillarbox/test/harness"
@@ -43,6 +44,7 @@ func migrateToPackage(h *host) {
 		install -D -m 0644 /usr/share/pillarbox/examples/systemd-drop-in.conf /etc/systemd/system/dovecot.service.d/pillarbox.conf
 		systemctl daemon-reload; systemctl start dovecot`)
 	h.expect("cat /mail/example.org/alice/message", "hello")
+	expectDashboard(h)
 
 	before := h.invocations()
 	h.repack("1.1", "")
@@ -100,8 +102,29 @@ END
 	})
 	h.expect("ps -o user:9= -C pillarbox | grep -c pillarbox", "6")
 	h.expect("ss -Hltn sport = :80 | wc -l", "1")
+	expectDashboard(h)
 
 	h.run("dpkg --purge pillarbox")
 	h.expect("systemctl list-units --plain --no-legend --state=active,failed 'pillarbox*.service'; find /etc/systemd -name 'pillarbox*'", "")
 	h.run("test -s /etc/pillarbox/mail.keys; test -s /etc/pillarbox/cluster.json")
+}
+
+// fetchPage logs in to the dashboard and prints a page.
+const fetchPage = `import sys, urllib.parse, urllib.request
+browser = urllib.request.build_opener(urllib.request.HTTPCookieProcessor())
+form = urllib.parse.urlencode({"token": open("/var/lib/pillarbox-dashboard/token").read().strip()})
+browser.open("http://127.0.0.1:7490/login", form.encode())
+sys.stdout.buffer.write(browser.open("http://127.0.0.1:7490" + sys.argv[1]).read())
+`
+
+// expectDashboard starts the service with the packaged settings and looks for the account.
+func expectDashboard(h *host) {
+	h.write("/root/fetch.py", fetchPage)
+	h.run("systemctl enable --now pillarbox-dashboard")
+	harness.Eventually(h.t, "the dashboard lists the account", func() bool {
+		return strings.Contains(h.run("python3 /root/fetch.py /accounts"), "example.org/alice")
+	})
+	if page := h.run("python3 /root/fetch.py /"); !strings.Contains(page, "% used") {
+		h.t.Errorf("the overview shows no capacity:\n%s", page)
+	}
 }
