@@ -16,7 +16,8 @@ const (
 	sseHeader    = "X-Amz-Server-Side-Encryption"
 	sseAlgorithm = "AES256"
 
-	enableEncryption = "To enable encryption, the administrator starts the store with --key-file and --encrypt. This applies to buckets and accounts created afterwards."
+	enableEncryption = "To enable encryption, the administrator mounts the store with --key-file and --encrypt, and starts each separate gateway with --key-file. " +
+		"This applies to buckets and accounts created afterwards."
 )
 
 // EncryptionReporter is an optional interface of a Namespace. Without it, the gateway
