@@ -128,6 +128,36 @@ func (p page) group(key string) (string, bool) {
 	return key[:len(p.prefix)+i+len(p.delimiter)], true
 }
 
+// list calls add for each object, with its ETag computed, and once for each common prefix,
+// with a nil version. It ends before the first key for which stop is true, and reports
+// whether there was such a key.
+func (w *walker) list(stop func(key string) bool, add func(name string, v *version)) (stopped bool, _ error) {
+	for f := range w.keys() {
+		if !w.hit(f.key) { // skipped after the walker looked ahead
+			continue
+		}
+		if stop(f.key) {
+			return true, w.err
+		}
+		group, grouped := w.page.group(f.key)
+		v, err := w.b.loadFound(w.ctx, f) // also for a group, which hidden mail must not reveal
+		if err == nil && !grouped {
+			_, err = w.b.etag(w.ctx, v)
+		}
+		switch {
+		case isGone(err):
+		case err != nil:
+			return false, err
+		case grouped:
+			w.skip = group
+			add(group, nil)
+		default:
+			add(f.key, v)
+		}
+	}
+	return false, w.err
+}
+
 func (q *request) listObjects() error {
 	p, err := q.page("max-keys")
 	if err != nil {
@@ -168,40 +198,20 @@ func (q *request) listObjects() error {
 		w.skip = cp // a page that ended with a common prefix goes on behind it
 	}
 	n := 0
-	for f := range w.keys() {
-		if !w.hit(f.key) { // skipped since the merge looked ahead
-			continue
+	full := func(string) bool { return n == p.max }
+	more, err := w.list(full, func(name string, v *version) {
+		if v == nil {
+			doc.CommonPrefixes = append(doc.CommonPrefixes, prefixXML{p.encode(name)})
+		} else {
+			doc.Contents = append(doc.Contents, q.contents(v, p, owners))
 		}
-		if n == p.max {
-			doc.IsTruncated = p.max > 0
-			break
-		}
-		if cp, ok := p.group(f.key); ok {
-			// Hidden mail must not reveal its directory.
-			if _, err := q.b.loadFound(q.ctx, f); isGone(err) {
-				continue
-			} else if err != nil {
-				return err
-			}
-			doc.CommonPrefixes = append(doc.CommonPrefixes, prefixXML{p.encode(cp)})
-			w.skip, last = cp, cp
-			n++
-			continue
-		}
-		c, ok, err := q.contents(f, p, owners)
-		if err != nil {
-			return err
-		}
-		if !ok {
-			continue
-		}
-		doc.Contents = append(doc.Contents, c)
-		last = f.key
+		last = name
 		n++
+	})
+	if err != nil {
+		return err
 	}
-	if w.err != nil {
-		return w.err
-	}
+	doc.IsTruncated = more && p.max > 0
 	if doc.IsTruncated {
 		if v2 {
 			doc.NextContinuationToken = base64.RawURLEncoding.EncodeToString([]byte(last))
@@ -215,19 +225,9 @@ func (q *request) listObjects() error {
 	return q.answerXML(http.StatusOK, &doc)
 }
 
-// contents tells about one key; ok is false if it is gone.
-func (q *request) contents(f found, p page, owner bool) (c contentsXML, ok bool, err error) {
-	v, err := q.b.loadFound(q.ctx, f)
-	if err == nil {
-		_, err = q.b.etag(q.ctx, v)
-	}
-	if isGone(err) {
-		return c, false, nil
-	}
-	if err != nil {
-		return c, false, err
-	}
-	c = contentsXML{Key: p.encode(f.key), LastModified: v.modified().Format(xmlTime), ETag: `"` + v.etagOrEmpty() + `"`, Size: v.attr.Size, StorageClass: "STANDARD"}
+// contents describes one object of a listing.
+func (q *request) contents(v *version, p page, owner bool) contentsXML {
+	c := contentsXML{Key: p.encode(v.key), LastModified: v.modified().Format(xmlTime), ETag: `"` + v.etagOrEmpty() + `"`, Size: v.attr.Size, StorageClass: "STANDARD"}
 	if v.Sum != nil {
 		c.ChecksumAlgorithm, c.ChecksumType = v.Sum.Algorithm, v.Sum.kind()
 	}
@@ -235,7 +235,7 @@ func (q *request) contents(f found, p page, owner bool) (c contentsXML, ok bool,
 		o := q.ownerXML(v.Owner)
 		c.Owner = &o
 	}
-	return c, true, nil
+	return c
 }
 
 func (v *version) etagOrEmpty() string {

@@ -190,37 +190,22 @@ func (q *request) swiftEntries(p swift.Page) (entries []swift.Entry, _ error) {
 	if group, ok := groups.group(p.Marker); ok && group == p.Marker && strings.HasPrefix(group, p.Prefix) {
 		w.skip = group
 	}
-	for f := range w.keys() {
-		if !w.hit(f.key) { // skipped after the walker looked ahead
-			continue
-		}
-		if len(entries) == p.Limit || p.Ended(f.key) {
-			break
-		}
-		group, grouped := groups.group(f.key)
-		v, err := q.b.loadFound(q.ctx, f) // also for a group, which hidden mail must not reveal
-		etag := ""
-		if err == nil && !grouped {
-			etag, err = q.b.etag(q.ctx, v)
-		}
-		switch {
-		case isGone(err):
-		case err != nil:
-			return nil, err
-		case grouped:
-			if w.skip = group; !p.NoSubdirs {
-				entries = append(entries, swift.NewSubdir(group))
+	full := func(key string) bool { return len(entries) == p.Limit || p.Ended(key) }
+	_, err := w.list(full, func(name string, v *version) {
+		if v == nil {
+			if !p.NoSubdirs {
+				entries = append(entries, swift.NewSubdir(name))
 			}
-		default:
-			o := swift.Object{
-				Name: f.key, Hash: swiftETag(etag), Bytes: v.attr.Size, LastModified: swift.ListingTime(v.modified()),
-				ContentType: cmp.Or(v.Headers["Content-Type"], defaultContentType),
-			}
-			if v.isStatic() {
-				o.SLOETag = `"` + o.Hash + `"`
-			}
-			entries = append(entries, o)
+			return
 		}
-	}
-	return entries, w.err
+		o := swift.Object{
+			Name: name, Hash: swiftETag(v.etagOrEmpty()), Bytes: v.attr.Size, LastModified: swift.ListingTime(v.modified()),
+			ContentType: cmp.Or(v.Headers["Content-Type"], defaultContentType),
+		}
+		if v.isStatic() {
+			o.SLOETag = `"` + o.Hash + `"`
+		}
+		entries = append(entries, o)
+	})
+	return entries, err
 }

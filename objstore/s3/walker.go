@@ -26,7 +26,7 @@ type walker struct {
 	after  string // keys up to this one are not wanted
 	from   string // nor those before this one
 	skip   string // nor those that begin with this; empty: none
-	page   page   // sizes the reads; may be zero
+	page   page   // groups the keys and sizes the reads; may be zero
 	err    error
 }
 
