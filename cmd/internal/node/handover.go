@@ -9,6 +9,8 @@ import (
 	"os"
 	"time"
 
+	"golang.org/x/sys/unix"
+
 	"pillarbox/cachefs/stack"
 	"pillarbox/cmd/internal/supervisor"
 	"pillarbox/fusefs"
@@ -18,6 +20,9 @@ import (
 
 // pauseTimeout is how long a worker tries to pause for a reload.
 const pauseTimeout = 20 * time.Second
+
+// reloadSpace is twice the free disk space that opening a single-node store needs, because closing it also writes.
+const reloadSpace = 48 << 20
 
 // handover is what a worker passes to its successor, which may be another release.
 type handover struct {
@@ -142,6 +147,9 @@ func (m *mount) preflight(ctx context.Context) error {
 		return err
 	}
 	if m.opt.Data != "" {
+		if err := checkReloadSpace(m.opt.Data); err != nil {
+			return err
+		}
 		if m.opt.Stack.KeyFile == "" {
 			return nil
 		}
@@ -160,6 +168,20 @@ func (m *mount) preflight(ctx context.Context) error {
 		}
 	}
 	return s.Close()
+}
+
+// checkReloadSpace fails if a single-node store's disk is so full that, once the store is
+// closed, no worker could open it again.
+func checkReloadSpace(dir string) error {
+	var st unix.Statfs_t
+	if err := unix.Statfs(dir, &st); err != nil {
+		return fmt.Errorf("check the free space in %s: %w", dir, err)
+	}
+	if free := st.Bavail * uint64(st.Bsize); free < reloadSpace {
+		return fmt.Errorf("the disk of %s has %d MiB free and a reload needs %d MiB; free some space and reload again: %w",
+			dir, free>>20, reloadSpace>>20, objstore.NoSpace)
+	}
+	return nil
 }
 
 func (m *mount) reopen(ctx context.Context, h handover, signals <-chan os.Signal) (err error) {
