@@ -313,7 +313,7 @@ func (m *Monitor) swap(ctx context.Context, key string, rev int64, value []byte)
 // commit is swap for several writes. It reclaims space first, so that no loop of
 // commands can write history faster than it is compacted.
 func (m *Monitor) commit(ctx context.Context, key string, rev int64, ops ...clientv3.Op) (bool, error) {
-	if err := m.reclaim(ctx); err != nil {
+	if err := m.prepareWrite(ctx); err != nil {
 		return false, err
 	}
 	res, err := m.client.Txn(ctx).If(clientv3.Compare(clientv3.ModRevision(key), "=", rev)).Then(ops...).Commit()

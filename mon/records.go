@@ -69,7 +69,7 @@ func (m *Monitor) write(ctx context.Context, ops ...clientv3.Op) error {
 	if len(ops) == 0 {
 		return nil
 	}
-	if err := m.reclaim(ctx); err != nil {
+	if err := m.prepareWrite(ctx); err != nil {
 		return err
 	}
 	if err := m.grantRecordLease(ctx); err != nil {

@@ -69,6 +69,9 @@ func (m *Monitor) reclaim(ctx context.Context) error {
 	if !m.reclaimDue() {
 		return nil
 	}
+	if err := m.checkDisk(); err != nil {
+		return err
+	}
 	if err := m.compact(ctx); err != nil {
 		return err
 	}

@@ -1,0 +1,38 @@
+package mon
+
+import (
+	"context"
+	"fmt"
+
+	"golang.org/x/sys/unix"
+
+	"pillarbox/objstore"
+)
+
+// minDiskFree covers a new segment of etcd's log and the pages of a transaction.
+const minDiskFree = 4 << 20
+
+// prepareWrite must precede a write to the database.
+func (m *Monitor) prepareWrite(ctx context.Context) error {
+	if err := m.checkDisk(); err != nil {
+		return err
+	}
+	return m.reclaim(ctx)
+}
+
+// checkDisk fails if the disk of a single-node store is too full for a write.
+// A failed write makes etcd end the process, which also serves the mount.
+func (m *Monitor) checkDisk() error {
+	cfg := m.etcd.Config()
+	if len(cfg.ListenPeerUrls) > 0 { // in a cluster, the other monitors take over
+		return nil
+	}
+	var st unix.Statfs_t
+	if err := unix.Statfs(cfg.Dir, &st); err != nil {
+		return fmt.Errorf("check the free space in %s: %w", cfg.Dir, err)
+	}
+	if st.Bavail*uint64(st.Bsize) < minDiskFree {
+		return fmt.Errorf("the monitor needs %d MiB free on the disk of %s; free some space and try again: %w", minDiskFree>>20, cfg.Dir, objstore.NoSpace)
+	}
+	return nil
+}
