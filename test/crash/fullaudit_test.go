@@ -26,7 +26,7 @@ type auditedStore struct {
 	maildir string
 	account string
 	worker  int
-	want    []string // the commands in the audit log
+	want    []string // the successful commands in the audit log
 }
 
 func newAuditedStore(t *testing.T) *auditedStore {
@@ -74,10 +74,10 @@ func (s *auditedStore) check(when string) {
 	text := harness.Run(t, "audit", "ls", "--data", s.Data)
 	var got []string
 	for _, e := range entries {
-		if e.Result != mon.AuditDone || !strings.Contains(text, e.Command) {
-			t.Errorf("%s: %+v is not done, or is missing in the text format", when, e)
+		if e.Result == mon.AuditUnknown || !strings.Contains(text, e.Command) {
+			t.Errorf("%s: %+v has no outcome, or is missing in the text format", when, e)
 		}
-		if e.Command != "quota enable" { // the first quota implies it
+		if e.Result == mon.AuditDone && e.Command != "quota enable" { // the first quota implies it
 			got = append(got, e.Command)
 		}
 	}
@@ -90,26 +90,19 @@ func (s *auditedStore) check(when string) {
 	}
 }
 
-// changeThroughMount makes changes that a full store records in the mount's log instead of the audit log.
-func (s *auditedStore) changeThroughMount() {
-	t := s.t
-	t.Helper()
-	for command, args := range map[string][]string{
-		"trash purge ": {"trash", "purge", "--yes", s.Mount},
-		"quota set ":   {"quota", "set", "--files", "2000", s.account},
-	} {
-		result := mon.AuditDone
-		if out, err := s.try(args...); err != nil {
-			if result = mon.AuditFailed; args[0] == "trash" || !strings.Contains(out, "no space") {
-				t.Errorf("%q: %v: %s", args, err, out)
-			}
-		}
-		s.Process().Await("the mount logs "+command, func() bool {
-			return slices.ContainsFunc(strings.Split(s.Log(), "\n"), func(line string) bool {
-				return strings.Contains(line, "cannot add a change to the audit log") && strings.Contains(line, command) &&
-					strings.Contains(line, "result="+string(result))
-			})
-		})
+// purgeTrash needs no free space.
+func (s *auditedStore) purgeTrash() {
+	s.t.Helper()
+	harness.Run(s.t, "trash", "purge", "--yes", s.Mount)
+}
+
+// tryChange runs a command that may fail only for lack of space.
+func (s *auditedStore) tryChange(entry string, args ...string) {
+	s.t.Helper()
+	if out, err := s.try(args...); err == nil {
+		s.want = append(s.want, entry)
+	} else if !strings.Contains(out, "no space") {
+		s.t.Fatalf("%q: %v: %s", args, err, out)
 	}
 }
 
@@ -157,24 +150,36 @@ func TestAuditWithOnlyReserveFree(t *testing.T) {
 	}
 	s.disk.run("fallocate", "--length", fmt.Sprint(int64(st.Bavail)*st.Bsize-80<<20), filler) // the reserve is 96 MiB
 	s.awaitFull(true)
-	s.changeThroughMount()
+	s.purgeTrash()
+	s.want = append(s.want, "trash purge ")
+	s.tryChange("quota set ", "quota", "set", "--files", "2000", s.account)
 	s.createUser("full")
 	harness.NoTrash(t, s.Mount)
 	s.want = append(s.want, "trash set ")
 	s.check("on a full store")
 	harness.Run(t, "reload", s.Mount)
+	s.want = append(s.want, "reload")
 	s.worker = s.Process().WorkerPid()
 	s.check("after a reload on a full store")
 	s.free(filler)
 }
 
-// TestMountChangesWithNoByteFree covers the changes that need no monitor, on a disk that another program has filled.
-func TestMountChangesWithNoByteFree(t *testing.T) {
+// TestAuditWithNoByteFree covers a disk that another program has filled.
+func TestAuditWithNoByteFree(t *testing.T) {
 	harness.Long(t)
 	s := newAuditedStore(t)
 	hog := s.disk.hog()
 	s.awaitFull(true)
-	s.changeThroughMount()
+	s.purgeTrash()
+	s.Process().Await("the mount logs the purge", func() bool {
+		return slices.ContainsFunc(strings.Split(s.Log(), "\n"), func(line string) bool {
+			return strings.Contains(line, "cannot add a change to the audit log") && strings.Contains(line, "trash purge")
+		})
+	})
+	for i := range 40 { // more than fit in the free pages of the monitor's database
+		name := fmt.Sprint("full", i)
+		s.tryChange("s3 user create "+name, "s3", "user", "create", name, "--data", s.Data)
+	}
 	if out, err := s.try("reload", s.Mount); err == nil || !strings.Contains(out, "a reload needs 48 MiB") {
 		t.Errorf("reload: %v: %s; want a refusal", err, out)
 	}

@@ -7,7 +7,6 @@ import (
 
 	"pillarbox/cmd/internal/adminapi"
 	"pillarbox/mon"
-	"pillarbox/objstore"
 )
 
 // auditTimeout limits the wait for the monitors, which the change itself did not need.
@@ -17,27 +16,10 @@ const auditTimeout = 3 * time.Second
 func (m *mount) audit(ctx context.Context, r adminapi.AuditRequest) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), auditTimeout)
 	defer cancel()
-	err := m.checkMonitorSpace(ctx)
-	if err == nil {
-		err = m.Command(ctx, mon.AuditAddCommand(r.Command, r.Result), nil, &none{})
-	}
-	if err != nil {
+	if err := m.Command(ctx, mon.AuditAddCommand(r.Command, r.Result), nil, &none{}); err != nil {
 		actor, _ := mon.ActorOf(ctx)
 		m.log.Warn("cannot add a change to the audit log", "user", actor.User, "command", r.Command, "result", r.Result, "err", err)
 	}
-}
-
-// checkMonitorSpace fails if a single-node store is full. Its monitor would end the process
-// at a failed write, and that must not happen when an admin purges the trash to free space.
-func (s *Store) checkMonitorSpace(ctx context.Context) error {
-	if s.Local == nil {
-		return nil
-	}
-	space, err := s.Client.StatFS(ctx)
-	if err == nil && space.Avail == 0 {
-		return objstore.NoSpace
-	}
-	return err
 }
 
 // quotaCommand spells a change as the command that makes it.
