@@ -36,6 +36,13 @@ func (o *OSD) Replace(ctx context.Context, pg uint32, from int) error {
 	}
 	done := make(chan error, 1)
 	g.mu.Lock()
+	for g.err == nil && g.busy() { // a refusal would make a second scrub report the group as unrepaired
+		g.mu.Unlock()
+		if err := sleep(ctx, replaceWait); err != nil {
+			return fmt.Errorf("placement group %d is being replaced: %w: %w", pg, objstore.Unavailable, err)
+		}
+		g.mu.Lock()
+	}
 	switch {
 	case g.err != nil:
 		err = g.err
@@ -43,8 +50,6 @@ func (o *OSD) Replace(ctx context.Context, pg uint32, from int) error {
 		err = fmt.Errorf("placement group %d: replace the replica by its own: %w", pg, objstore.Invalid)
 	case g.role == raft.StateLeader:
 		err = g.elsewhere()
-	case g.busy():
-		err = fmt.Errorf("placement group %d is being replaced: %w", pg, objstore.Unavailable)
 	default:
 		g.pulling = true
 		o.pulls.jobs <- pullJob{g, &raftpb.Message{ // never full: one for each group
