@@ -1,6 +1,7 @@
 package e2e
 
 import (
+	"context"
 	"encoding/json"
 	"fmt"
 	"sync"
@@ -28,7 +29,7 @@ func TestTwoHostsThroughFaults(t *testing.T) {
 	w.twice = true // where an answer was lost
 	stop := make(chan struct{})
 	end := sync.OnceFunc(func() { close(stop) })
-	var work errgroup.Group
+	work, failed := errgroup.WithContext(t.Context())
 	defer func() { end(); _ = work.Wait() }()
 	servers := []*dovecot{startDovecot(t, hosts[0]), startDovecot(t, hosts[1])}
 	// A second account is handed over before and after the faults, so that one host observes it throughout.
@@ -52,7 +53,10 @@ func TestTwoHostsThroughFaults(t *testing.T) {
 		t.Helper()
 		for i, s := range on {
 			from := s.sent.Load()
-			harness.Eventually(t, fmt.Sprintf("mail to go on %s (%d)", when, i), func() bool { return s.sent.Load() >= from+10 })
+			harness.Eventually(t, fmt.Sprintf("mail to go on %s (%d)", when, i), func() bool {
+				ok(t, "a client "+when, context.Cause(failed))
+				return s.sent.Load() >= from+10
+			})
 		}
 	}
 	goesOn("at first", mail...)
