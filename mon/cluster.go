@@ -53,6 +53,8 @@ type Report struct {
 
 	Unrenewed string `json:"unrenewed,omitempty"` // why its certificate cannot be renewed
 
+	Quarantined []string `json:"quarantined,omitempty"` // directories with damaged databases that it has replaced
+
 	Map *objstore.Map `json:"map,omitempty"` // that it goes by, if the monitors have told it an older one since
 
 	Dropped map[string]uint64 `json:"dropped,omitempty"` // what came to its port and was not for it, by reason (package guard)

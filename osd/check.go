@@ -5,8 +5,6 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/dgraph-io/badger/v4"
-
 	"pillarbox/objstore"
 	"pillarbox/objstore/volume"
 	"pillarbox/osd/chunkstore"
@@ -32,6 +30,9 @@ type CheckReport struct {
 
 	// Paths are the names of the inodes in Problems, from the root of the store.
 	Paths map[objstore.Ino][]string `json:",omitempty"`
+
+	// Quarantine is the directory in which Salvage has kept the damaged database.
+	Quarantine string `json:",omitempty"`
 }
 
 // CheckProblem is one thing that is wrong. Repaired says that it is no longer.
@@ -287,15 +288,9 @@ func (c *checker) orphanChunks() error {
 func (c *checker) residentChunks(fn func(objstore.ChunkID)) error {
 	base, release := c.o.holdBase()
 	defer release()
-	it := base.txn.NewIterator(badger.IteratorOptions{Prefix: []byte{keyChunk}})
-	defer it.Close()
-	for it.Rewind(); it.Valid(); it.Next() {
-		id, ok := parseChunkKey(it.Item().Key())
-		if !ok {
-			return fmt.Errorf("chunk key %x: %w", it.Item().Key(), objstore.Corrupt)
-		}
+	return base.scanChunks(objstore.ChunkID{}, func(id objstore.ChunkID, _ []byte) error {
 		if !id.Resident() {
-			continue
+			return nil
 		}
 		g, err := c.o.group(c.o.opt.Map.Group(id.Ino.Volume()))
 		if err != nil {
@@ -306,8 +301,8 @@ func (c *checker) residentChunks(fn func(objstore.ChunkID)) error {
 		} else if !errors.Is(err, objstore.Stale) {
 			return err
 		}
-	}
-	return nil
+		return nil
+	})
 }
 
 // dropResident deletes a resident chunk that nothing names, through the log.

@@ -4,11 +4,8 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"maps"
 	"slices"
-
-	"github.com/dgraph-io/badger/v4"
 
 	"pillarbox/objstore"
 	"pillarbox/osd/recovery"
@@ -37,12 +34,12 @@ func (o *OSD) eachChunkAfter(ctx context.Context, after objstore.ChunkID, counte
 	defer release()
 
 	n := 0
-	if err := mergeChunks(base.txn, recent, after, func(objstore.ChunkID) error { n++; return ctx.Err() }); err != nil {
+	if err := mergeChunks(base, recent, after, func(objstore.ChunkID) error { n++; return ctx.Err() }); err != nil {
 		return err
 	}
 	counted(n)
 	var batch []objstore.ChunkID
-	return mergeChunks(base.txn, recent, after, func(id objstore.ChunkID) error {
+	return mergeChunks(base, recent, after, func(id objstore.ChunkID) error {
 		n--
 		if batch = append(batch, id); len(batch) < recovery.BatchSize && n > 0 {
 			return nil
@@ -55,29 +52,29 @@ func (o *OSD) eachChunkAfter(ctx context.Context, after objstore.ChunkID, counte
 
 // mergeChunks calls fn once for each chunk that follows after and is in the database or
 // in the sorted list recent.
-func mergeChunks(txn *badger.Txn, recent []objstore.ChunkID, after objstore.ChunkID, fn func(objstore.ChunkID) error) error {
-	it := txn.NewIterator(badger.IteratorOptions{Prefix: []byte{keyChunk}})
-	defer it.Close()
-	for it.Seek(chunkKey(after)); it.Valid() || len(recent) > 0; {
-		var id objstore.ChunkID
-		if it.Valid() {
-			var ok bool
-			if id, ok = parseChunkKey(it.Item().Key()); !ok {
-				return fmt.Errorf("chunk key %x: %w", it.Item().Key(), objstore.Corrupt)
+func mergeChunks(base snapshot, recent []objstore.ChunkID, after objstore.ChunkID, fn func(objstore.ChunkID) error) error {
+	emit := func(ids ...objstore.ChunkID) error {
+		for _, id := range ids {
+			if compareChunks(id, after) <= 0 {
+				continue
+			}
+			after = id
+			if err := fn(id); err != nil {
+				return err
 			}
 		}
-		if !it.Valid() || len(recent) > 0 && compareChunks(recent[0], id) < 0 {
-			id, recent = recent[0], recent[1:]
-		} else {
-			it.Next()
-		}
-		if compareChunks(id, after) <= 0 {
-			continue
-		}
-		after = id
-		if err := fn(id); err != nil {
+		return nil
+	}
+	err := base.scanChunks(after, func(id objstore.ChunkID, _ []byte) error {
+		n, _ := slices.BinarySearchFunc(recent, id, compareChunks)
+		if err := emit(recent[:n]...); err != nil {
 			return err
 		}
+		recent = recent[n:]
+		return emit(id)
+	})
+	if err != nil {
+		return err
 	}
-	return nil
+	return emit(recent...)
 }

@@ -3,11 +3,8 @@ package osd
 import (
 	"context"
 	"errors"
-	"fmt"
 	"maps"
 	"slices"
-
-	"github.com/dgraph-io/badger/v4"
 
 	"pillarbox/objstore"
 	"pillarbox/osd/chunkstore"
@@ -34,22 +31,19 @@ func (o *OSD) eachChunk(ctx context.Context, want func(objstore.ChunkID) bool, f
 	ids := slices.Collect(maps.Keys(recent))
 	base, release := o.holdBase()
 	defer release()
-	it := base.txn.NewIterator(badger.IteratorOptions{Prefix: []byte{keyChunk}})
-	defer it.Close()
-	for it.Rewind(); it.Valid(); it.Next() {
-		id, ok := parseChunkKey(it.Item().Key())
-		if !ok {
-			return fmt.Errorf("chunk key %x: %w", it.Item().Key(), objstore.Corrupt)
-		}
+	err := base.scanChunks(objstore.ChunkID{}, func(id objstore.ChunkID, _ []byte) error {
 		if !want(id) || recent[id] {
-			continue
+			return nil
 		}
-		if ids = append(ids, id); len(ids) >= recovery.BatchSize {
-			if err := errors.Join(ctx.Err(), fn(ids)); err != nil {
-				return err
-			}
-			ids = nil
+		if ids = append(ids, id); len(ids) < recovery.BatchSize {
+			return nil
 		}
+		full := ids
+		ids = nil
+		return errors.Join(ctx.Err(), fn(full))
+	})
+	if err != nil {
+		return err
 	}
 	for len(ids) > 0 {
 		n := min(len(ids), recovery.BatchSize)
@@ -67,11 +61,8 @@ func (o *OSD) holdBase() (base snapshot, release func()) {
 	defer o.flushMu.Unlock()
 	ts := o.ts
 	o.holdTS(ts, +1)
-	base = snapshot{txn: o.db.NewTransactionAt(ts, false), osd: o}
-	return base, func() {
-		base.txn.Discard()
-		o.holdTS(ts, -1)
-	}
+	base = snapshot{db: o.db.Snapshot(ts), osd: o}
+	return base, func() { o.holdTS(ts, -1) }
 }
 
 // pooledChunks lists every pooled chunk the OSD has.
@@ -83,16 +74,10 @@ func (o *OSD) pooledChunks(fn func(objstore.ChunkID)) error {
 			fn(id)
 		}
 	}
-	it := o.table.base.txn.NewIterator(badger.IteratorOptions{Prefix: []byte{keyChunk}})
-	defer it.Close()
-	for it.Rewind(); it.Valid(); it.Next() {
-		id, ok := parseChunkKey(it.Item().Key())
-		if !ok {
-			return fmt.Errorf("chunk key %x: %w", it.Item().Key(), objstore.Corrupt)
-		}
+	return o.table.base.scanChunks(objstore.ChunkID{}, func(id objstore.ChunkID, _ []byte) error {
 		if !id.Resident() {
 			fn(id)
 		}
-	}
-	return nil
+		return nil
+	})
 }

@@ -5,10 +5,9 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/dgraph-io/badger/v4"
-
 	"pillarbox/objstore"
 	"pillarbox/objstore/volume"
+	"pillarbox/osd/internal/kvdb"
 )
 
 // The cleanup index has a keyCleanup entry for each key that marks an unlinked inode
@@ -19,13 +18,12 @@ import (
 func cleanupKey(key []byte) []byte { return append([]byte{keyCleanup}, key[1:]...) }
 
 // indexedKeys returns the database keys that the index has entries for.
-func indexedKeys(txn *badger.Txn) (keys [][]byte) {
-	it := txn.NewIterator(badger.IteratorOptions{Prefix: []byte{keyCleanup}})
-	defer it.Close()
-	for it.Rewind(); it.Valid(); it.Next() {
-		keys = append(keys, append([]byte{keyState}, it.Item().Key()[1:]...))
-	}
-	return keys
+func indexedKeys(db *kvdb.Snapshot) (keys [][]byte, err error) {
+	err = db.Scan([]byte{keyCleanup}, nil, func(key, _ []byte) error {
+		keys = append(keys, append([]byte{keyState}, key[1:]...))
+		return nil
+	})
+	return keys, err
 }
 
 // cleanupEntries returns the writes that make the index right for some database keys.
@@ -91,10 +89,12 @@ func (o *OSD) findVolumes(pg uint32, match func(key []byte) bool, indexed bool) 
 		return slices.Sorted(maps.Keys(found)), nil
 	}
 	prefix := cleanupKey(sp.key(make([]byte, 4))[:3])
-	it := base.txn.NewIterator(badger.IteratorOptions{Prefix: prefix})
-	defer it.Close()
-	for it.Rewind(); it.Valid(); it.Next() {
-		note(bytes.TrimPrefix(it.Item().Key(), prefix))
+	err = base.db.Scan(prefix, nil, func(key, _ []byte) error {
+		note(bytes.TrimPrefix(key, prefix))
+		return nil
+	})
+	if err != nil {
+		return nil, err
 	}
 	return slices.Sorted(maps.Keys(found)), nil
 }

@@ -104,7 +104,7 @@ func (o *OSD) compactionDue() bool { return len(o.zones.worst(o.compactionFloor(
 func (o *OSD) compactZone(z chunkstore.Zone) error {
 	o.flushMu.Lock()
 	defer o.flushMu.Unlock()
-	u, err := o.base.zone(z)
+	u, err := readZone(o.base.get, z)
 	if err != nil || u.used == 0 { // another caller was faster
 		return err
 	}
@@ -131,7 +131,7 @@ func (o *OSD) compactZone(z chunkstore.Zone) error {
 		})
 	}
 	if err == nil {
-		u, err = o.base.zone(z)
+		u, err = readZone(o.base.get, z)
 	}
 	if err != nil {
 		return err

@@ -6,10 +6,9 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/dgraph-io/badger/v4"
-
 	"pillarbox/objstore"
 	"pillarbox/osd/chunkstore"
+	"pillarbox/osd/internal/kvdb"
 )
 
 // Conversion rewrites the records that were written while compression was off. Each
@@ -100,26 +99,23 @@ func (o *OSD) convertPass(ctx context.Context) (converted int, _ error) {
 func (o *OSD) findUnconverted(from []byte) (ids []objstore.ChunkID, next []byte, _ error) {
 	base, release := o.holdBase()
 	defer release()
-	it := base.txn.NewIterator(badger.IteratorOptions{Prefix: []byte{keyChunk}})
-	defer it.Close()
 	keys, size := 0, 0
-	for it.Seek(from); it.Valid(); it.Next() {
+	first, _ := parseChunkKey(from)
+	err := base.scanChunks(first, func(id objstore.ChunkID, value []byte) error {
 		if keys++; keys > convertKeys || size >= convertBytes || len(ids) == batchFrees {
-			return ids, it.Item().KeyCopy(nil), nil
+			next = chunkKey(id)
+			return kvdb.ErrStop
 		}
-		id, ok := parseChunkKey(it.Item().Key())
-		if !ok {
-			return nil, nil, fmt.Errorf("chunk key %x: %w", it.Item().Key(), objstore.Corrupt)
-		}
-		var loc chunkstore.Loc
-		if err := it.Item().Value(func(v []byte) (err error) { loc, err = decodeLoc(v); return err }); err != nil {
-			return nil, nil, fmt.Errorf("location of chunk %v: %w", id, err)
+		loc, err := decodeLoc(value)
+		if err != nil {
+			return fmt.Errorf("location of chunk %v: %w", id, err)
 		}
 		if unconverted(id, loc) {
 			ids, size = append(ids, id), size+int(loc.Len)
 		}
-	}
-	return ids, nil, nil
+		return nil
+	})
+	return ids, next, err
 }
 
 // convert rewrites chunks and frees their old records. It skips damaged chunks. A chunk

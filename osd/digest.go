@@ -9,11 +9,11 @@ import (
 	"fmt"
 	"hash"
 
-	"github.com/dgraph-io/badger/v4"
 	"go.etcd.io/raft/v3/raftpb"
 
 	"pillarbox/objstore"
 	"pillarbox/objstore/volume"
+	"pillarbox/osd/internal/kvdb"
 )
 
 // digestBytes is how much of keys and values is in a digest, about.
@@ -123,25 +123,22 @@ func (s *state) nextVolume(behind []byte) (vol objstore.VolumeID, found bool, er
 // scanBodies walks the resident chunks that the database has of a volume, by the keys of
 // their bodies, without values; more is false if fn ended it.
 func (s snapshot) scanBodies(vol objstore.VolumeID, after []byte, fn func(key, value []byte) bool) (more bool, err error) {
-	it := s.txn.NewIterator(badger.IteratorOptions{Prefix: []byte{keyChunk}})
-	defer it.Close()
 	from := objstore.ChunkID{Ino: objstore.MakeIno(vol, 0)}
 	if id, ok := volume.ParseBodyKey(after); ok && id.Ino.Volume() == vol {
 		from = id
 	}
-	for it.Seek(chunkKey(from)); it.Valid(); it.Next() {
-		id, ok := parseChunkKey(it.Item().Key())
-		if !ok {
-			return false, fmt.Errorf("chunk key %x: %w", it.Item().Key(), objstore.Corrupt)
-		}
+	more = true
+	err = s.scanChunks(from, func(id objstore.ChunkID, _ []byte) error {
 		if id.Ino.Volume() != vol {
-			break
+			return kvdb.ErrStop
 		}
 		if key := volume.BodyKey(id); id.Resident() && bytes.Compare(key, after) > 0 && !fn(key, []byte{}) {
-			return false, nil
+			more = false
+			return kvdb.ErrStop
 		}
-	}
-	return true, nil
+		return nil
+	})
+	return more && err == nil, err
 }
 
 // picture is the group's state as it was when the log entry at index was in it and none
@@ -165,14 +162,10 @@ func (g *group) picture(ctx context.Context, index uint64) (st *state, release f
 		}
 		// No flush ends while mu is held, so the database still has what base is as of.
 		base := g.st.base
-		ts := base.txn.ReadTs()
+		ts := base.db.Version()
 		g.osd.holdTS(ts, +1)
-		base.txn = g.osd.db.NewTransactionAt(ts, false)
 		st = &state{span: g.flushedSpan(), active: &layer{}, base: base}
-		release = func() {
-			base.txn.Discard()
-			g.osd.holdTS(ts, -1)
-		}
+		release = func() { g.osd.holdTS(ts, -1) }
 		if index == from {
 			return nil, nil
 		}

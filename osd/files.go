@@ -2,15 +2,15 @@ package osd
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/binary"
 	"fmt"
 	"time"
 
-	"github.com/dgraph-io/badger/v4"
-
 	"pillarbox/objstore"
 	"pillarbox/objstore/volume"
+	"pillarbox/osd/internal/kvdb"
 )
 
 const recountRetry = time.Minute
@@ -66,43 +66,51 @@ func (o *OSD) recount(ctx context.Context) error {
 	o.holdTS(ts, +1)
 	o.flushMu.Unlock()
 	defer o.holdTS(ts, -1)
-	txn := o.db.NewTransactionAt(ts, false)
-	defer txn.Discard()
+	db := o.db.Snapshot(ts)
 
 	found := &totals{Inodes: map[uint32]int64{}, Groups: m.Meta().PGs, Space: spaceTable{}}
 	var suspects [][]byte // keys whose index entries may be wrong
 	if !t.Indexed {
-		suspects = indexedKeys(txn)
+		var err error
+		if suspects, err = indexedKeys(db); err != nil {
+			return err
+		}
 		for pool, s := range t.Space { // these changes are in the snapshot too
 			found.Space.addLogical(pool, -s.Logical)
 		}
 	}
-	err := eachVolume(ctx, txn, func(it *badger.Iterator, prefix []byte, vol objstore.VolumeID) error {
+	err := eachVolume(ctx, db, func(it *kvdb.Iterator, prefix []byte, vol objstore.VolumeID) error {
 		for _, p := range append(volume.CleanupPrefixes(vol), volume.ExtentPrefixes(vol)...) {
 			if t.Indexed {
 				break
 			}
 			full := append(bytes.Clone(prefix), p...)
-			for it.Seek(full); it.ValidForPrefix(full); it.Next() {
-				key := it.Item().Key()[len(prefix):]
+			for it.Seek(full); it.Valid() && bytes.HasPrefix(it.Key(), full); it.Next() {
+				key := it.Key()[len(prefix):]
 				if volume.IsCleanupKey(key) {
-					suspects = append(suspects, it.Item().KeyCopy(nil))
-				} else if err := it.Item().Value(func(v []byte) error { found.Space.addFile(key, v, 1); return nil }); err != nil {
+					suspects = append(suspects, bytes.Clone(it.Key()))
+					continue
+				}
+				v, err := it.Value()
+				if err != nil {
 					return err
 				}
+				found.Space.addFile(key, v, 1)
 			}
 		}
 		record, _, _ := volume.RecordKey(volume.CleanupPrefixes(vol)[0])
 		full := append(bytes.Clone(prefix), record...)
-		if it.Seek(full); !it.Valid() || !bytes.Equal(it.Item().Key(), full) {
-			return nil
+		if it.Seek(full); !it.Valid() || !bytes.Equal(it.Key(), full) {
+			return it.Err()
 		}
-		return it.Item().Value(func(v []byte) error {
-			if err := found.addVolume(m, record, v, 1); err != nil {
-				o.log.Warn("the inode count omits a damaged volume", "volume", vol, "err", err)
-			}
-			return nil
-		})
+		v, err := it.Value()
+		if err != nil {
+			return err
+		}
+		if err := found.addVolume(m, record, v, 1); err != nil {
+			o.log.Warn("the inode count omits a damaged volume", "volume", vol, "err", err)
+		}
+		return nil
 	})
 	if err != nil {
 		return err
@@ -142,11 +150,11 @@ func (o *OSD) finishRecount(found *totals, suspects [][]byte) error {
 
 // eachVolume calls fn for every volume in the database, with the prefix of its keys.
 // Fn may move the iterator.
-func eachVolume(ctx context.Context, txn *badger.Txn, fn func(it *badger.Iterator, prefix []byte, vol objstore.VolumeID) error) error {
-	it := txn.NewIterator(badger.IteratorOptions{Prefix: []byte{keyState}})
+func eachVolume(ctx context.Context, db *kvdb.Snapshot, fn func(it *kvdb.Iterator, prefix []byte, vol objstore.VolumeID) error) error {
+	it := db.Iterator([]byte{keyState})
 	defer it.Close()
-	for it.Rewind(); it.Valid() && ctx.Err() == nil; {
-		key := it.Item().KeyCopy(nil)
+	for it.Seek(nil); it.Valid() && ctx.Err() == nil; {
+		key := bytes.Clone(it.Key())
 		if len(key) < 7 {
 			return fmt.Errorf("short key %x: %w", key, objstore.Corrupt)
 		}
@@ -161,5 +169,5 @@ func eachVolume(ctx context.Context, txn *badger.Txn, fn func(it *badger.Iterato
 		}
 		it.Seek(binary.BigEndian.AppendUint32(prefix, uint32(vol)+1))
 	}
-	return ctx.Err()
+	return cmp.Or(it.Err(), ctx.Err())
 }

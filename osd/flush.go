@@ -9,13 +9,13 @@ import (
 	"slices"
 	"time"
 
-	"github.com/dgraph-io/badger/v4"
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/tracker"
 
 	"pillarbox/objstore"
 	"pillarbox/objstore/volume"
 	"pillarbox/osd/chunkstore"
+	"pillarbox/osd/internal/kvdb"
 	"pillarbox/osd/wal"
 )
 
@@ -155,14 +155,19 @@ func (o *OSD) flushOnce(ctx context.Context) error {
 
 // failFlush makes the OSD refuse all further changes. Called with flushMu held.
 func (o *OSD) failFlush(err error) error {
-	o.flushErr = fmt.Errorf("flush: %w", err)
+	o.fail(fmt.Errorf("flush: %w", err))
+	return o.flushErr
+}
+
+// fail stops the OSD's groups for good. Called with flushMu held.
+func (o *OSD) fail(err error) {
+	o.flushErr = err
 	o.flushFailure.Store(new(o.flushErr))
 	for _, g := range o.hosted() {
 		g.mu.Lock()
 		g.fail(o.flushErr)
 		g.mu.Unlock()
 	}
-	return o.flushErr
 }
 
 func (o *OSD) flushLocked(ctx context.Context) error {
@@ -418,7 +423,7 @@ func (o *OSD) holdTS(ts uint64, n int) {
 	}
 	if discard > o.discardTS {
 		o.discardTS = discard
-		o.db.SetDiscardTs(discard)
+		o.db.DiscardBefore(discard)
 	}
 }
 
@@ -428,7 +433,7 @@ type kv struct{ key, value []byte } // a nil value deletes
 // What add gets in one call stays in one transaction.
 type batch struct {
 	osd   *OSD
-	txn   *badger.Txn
+	txn   *kvdb.Txn
 	count int64
 	size  int64
 	ts    uint64
@@ -444,7 +449,7 @@ type batch struct {
 
 func newBatch(o *OSD) *batch {
 	return &batch{
-		osd: o, ts: o.ts, txn: o.db.NewTransactionAt(o.ts, true), totals: o.totals.Load().clone(),
+		osd: o, ts: o.ts, txn: o.db.Begin(o.ts), totals: o.totals.Load().clone(),
 		zones: map[chunkstore.Zone]zoneUse{}, changedZones: map[chunkstore.Zone]zoneUse{},
 	}
 }
@@ -458,19 +463,15 @@ func (b *batch) add(kvs []kv) {
 		size += int64(len(e.key)+len(e.value)) + 32
 	}
 	n := int64(len(kvs)) // each may also change two zone records
-	if b.count > 0 && (b.count+3*n > b.osd.db.MaxBatchCount()-16 || b.size+size+2*n*zoneWriteSize+b.totals.maxSize() > b.osd.db.MaxBatchSize()-4096) {
+	maxCount, maxSize := b.osd.db.Limits()
+	if b.count > 0 && (b.count+3*n > maxCount-16 || b.size+size+2*n*zoneWriteSize+b.totals.maxSize() > maxSize-4096) {
 		b.next()
 	}
 	for _, e := range kvs {
 		if b.err = b.account(e); b.err != nil {
 			return
 		}
-		if e.value == nil {
-			b.err = b.txn.Delete(e.key)
-		} else {
-			b.err = b.txn.Set(e.key, e.value)
-		}
-		if b.err != nil {
+		if b.err = b.txn.Put(e.key, e.value); b.err != nil {
 			b.err = fmt.Errorf("write key %x: %w", e.key, b.err)
 			return
 		}
@@ -493,18 +494,16 @@ func (b *batch) next() {
 		return
 	}
 	b.ts++
-	if b.err = b.txn.CommitAt(b.ts, nil); b.err != nil {
-		b.err = fmt.Errorf("commit to the database: %w", b.err)
+	if b.err = b.txn.Commit(); b.err != nil {
 		return
 	}
-	b.txn = b.osd.db.NewTransactionAt(b.ts, true)
+	b.txn = b.osd.db.Begin(b.ts)
 	b.count, b.size = 0, 0
 }
 
 // commit ends the batch and moves the OSD's base to it.
 func (b *batch) commit() error {
 	b.next()
-	b.txn.Discard()
 	if b.err != nil {
 		return b.err
 	}
@@ -603,9 +602,11 @@ func (b *batch) put(sp span, w volume.Write, collect func([]kv)) error {
 		}
 	case w.Value == nil:
 		full := sp.key(w.Key)
-		if _, gone := o.base.txn.Get(full); !errors.Is(gone, badger.ErrKeyNotFound) {
+		old, err := o.base.get(full)
+		if old != nil {
 			collect([]kv{{full, nil}})
 		}
+		return err
 	default:
 		collect([]kv{{sp.key(w.Key), w.Value}})
 	}
@@ -614,14 +615,13 @@ func (b *batch) put(sp span, w volume.Write, collect func([]kv)) error {
 
 // loadGarbage reads the notes of space that a crash kept from being given back.
 func (o *OSD) loadGarbage() error {
-	it := o.base.txn.NewIterator(badger.IteratorOptions{Prefix: []byte{keyGarbage}})
-	defer it.Close()
-	for it.Rewind(); it.Valid(); it.Next() {
-		loc, err := decodeLoc(it.Item().Key()[1:])
-		if err != nil {
-			return err
-		}
+	err := o.base.db.Scan([]byte{keyGarbage}, nil, func(key, _ []byte) error {
+		loc, err := decodeLoc(key[1:])
 		o.garbage = append(o.garbage, loc)
+		return err
+	})
+	if err != nil {
+		return err
 	}
 	return o.chunks.Free(o.garbage)
 }

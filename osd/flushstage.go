@@ -41,7 +41,6 @@ func (b *batch) stage(frozen []frozenGroup) ([][]kv, error) {
 // rollBack undoes a flush whose staging ran out of space. The write-ahead log
 // still holds every change, and the next flush includes them.
 func (b *batch) rollBack(frozen []frozenGroup, replaced []chunkstore.Loc, cause error) error {
-	b.txn.Discard()
 	for _, f := range frozen {
 		f.g.mu.Lock()
 		if f.g.st.frozen == f.l {

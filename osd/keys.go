@@ -113,11 +113,16 @@ const diskFormat = 3
 // format returns the oldest version that describes the database, so that an older
 // program can open it whenever that is safe. Called with flushMu held.
 func (o *OSD) format() int {
-	switch {
-	case o.Map().Format >= objstore.DenseFormat:
+	if len(o.transfers) > 0 {
+		return max(mapDiskFormat(o.Map()), 2)
+	}
+	return mapDiskFormat(o.Map())
+}
+
+// mapDiskFormat returns the oldest version that a cluster map allows.
+func mapDiskFormat(m *objstore.Map) int {
+	if m.Format >= objstore.DenseFormat {
 		return 3
-	case len(o.transfers) > 0:
-		return 2
 	}
 	return 1
 }

@@ -4,7 +4,7 @@
 //
 //	wal/     the write-ahead log all volume groups share (package wal)
 //	chunks/  file bodies in segment files (package chunkstore)
-//	db/      badger: the groups' keys and where each chunk lies
+//	db/      the groups' keys and where each chunk lies (package kvdb)
 //
 // A change of a volume goes through its placement group (group.go): worked out
 // by package volume against the group's state, logged through raft, applied to
@@ -36,8 +36,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/dgraph-io/badger/v4"
-	"github.com/dgraph-io/badger/v4/options"
 	"github.com/jonboulle/clockwork"
 	"go.etcd.io/raft/v3/raftpb"
 	"golang.org/x/sync/errgroup"
@@ -47,6 +45,7 @@ import (
 	"pillarbox/osd/chunkstore"
 	"pillarbox/osd/coherence"
 	"pillarbox/osd/domains"
+	"pillarbox/osd/internal/kvdb"
 	"pillarbox/osd/reap"
 	"pillarbox/osd/recovery"
 	"pillarbox/osd/scrub"
@@ -113,6 +112,8 @@ type Options struct {
 	// least, from when scrub found it on; orphans are kept that long, or a minute.
 	// Default: an hour.
 	LeftoverAfter time.Duration
+
+	salvaging bool // opened by Salvage
 }
 
 // Validate checks the options and fills in defaults.
@@ -132,19 +133,17 @@ func (o *Options) Validate() error {
 
 // OSD is an open object storage daemon.
 type OSD struct {
-	opt     Options
-	log     *slog.Logger
-	db      *badger.DB
-	dbFiles *dbFiles // as found
-	clone   string   // read-only: the copy of the database that db has open
-	wal     *wal.Log
-	chunks  *chunkstore.Store
-	groups  []atomic.Pointer[group] // nil: no replica here
-	table   chunkTable
-	zones   zoneTable
-	cmap    atomic.Pointer[objstore.Map]
-	ticks   atomic.Int64
-	ticked  atomic.Int64 // when the last tick began, in nanoseconds since started
+	opt    Options
+	log    *slog.Logger
+	db     *kvdb.DB
+	wal    *wal.Log
+	chunks *chunkstore.Store
+	groups []atomic.Pointer[group] // nil: no replica here
+	table  chunkTable
+	zones  zoneTable
+	cmap   atomic.Pointer[objstore.Map]
+	ticks  atomic.Int64
+	ticked atomic.Int64 // when the last tick began, in nanoseconds since started
 
 	groupsEnd atomic.Uint32 // no group from this number on has a replica here
 
@@ -250,6 +249,7 @@ func Open(ctx context.Context, opt Options) (*OSD, error) {
 		return nil, errors.Join(fmt.Errorf("open osd.%d: %w", opt.ID, err), o.Close())
 	}
 	o.run.Go(func() error { return o.syncLoop(runCtx) })
+	o.run.Go(func() error { o.watchDatabase(runCtx); return nil })
 	if err := o.elect(ctx); err != nil {
 		return nil, errors.Join(fmt.Errorf("open osd.%d: %w", opt.ID, err), o.Close())
 	}
@@ -259,14 +259,14 @@ func Open(ctx context.Context, opt Options) (*OSD, error) {
 		}
 	}
 	var suspects reap.Suspects
-	if o.unclean && opt.Peers == nil && !opt.Follows { // elsewhere the sessions outlive a crash
+	if o.unclean && opt.Peers == nil && !opt.Follows && !opt.salvaging { // elsewhere the sessions outlive a crash
 		var err error
 		if suspects, err = o.reaper.FindSuspects(opt.OpenInodes...); err != nil {
 			return nil, errors.Join(fmt.Errorf("open osd.%d: %w", opt.ID, err), o.Close())
 		}
 	}
 	o.run.Go(func() error { return o.flushLoop(runCtx) })
-	if opt.Follows {
+	if opt.Follows || opt.salvaging { // the reaper must not act on records that are yet to be repaired
 		close(o.settled)
 	} else {
 		o.run.Go(func() error {
@@ -300,11 +300,11 @@ func (o *OSD) open() error {
 		return err
 	}
 	var err error
-	o.chunks, err = chunkstore.Open(chunkstore.Options{Dir: filepath.Join(o.opt.Dir, "chunks"), ReadOnly: o.opt.ReadOnly, Log: o.log})
+	o.chunks, err = chunkstore.Open(chunkstore.Options{Dir: filepath.Join(o.opt.Dir, chunksDir), ReadOnly: o.opt.ReadOnly, Log: o.log})
 	if err != nil {
 		return err
 	}
-	o.base = snapshot{txn: o.db.NewTransactionAt(o.ts, false), osd: o}
+	o.base = snapshot{db: o.db.Snapshot(o.ts), osd: o}
 	if err := o.loadTotals(); err != nil {
 		return err
 	}
@@ -327,7 +327,7 @@ func (o *OSD) open() error {
 	}
 	o.released = m.lsn
 	replayed := 0
-	o.wal, err = wal.Open(wal.Options{Dir: filepath.Join(o.opt.Dir, "wal"), ReadOnly: o.opt.ReadOnly, Keep: (*wal.LSN)(o.opt.Keep), Log: o.log}, m.lsn,
+	o.wal, err = wal.Open(wal.Options{Dir: filepath.Join(o.opt.Dir, walDir), ReadOnly: o.opt.ReadOnly, Keep: (*wal.LSN)(o.opt.Keep), Log: o.log}, m.lsn,
 		func(lsn wal.LSN, r wal.Record) error {
 			if r.Type == recFlush {
 				return o.checkFlushed(r.Payload)
@@ -397,10 +397,7 @@ func (o *OSD) checkFlushed(payload []byte) error {
 	if len(payload) != 8 {
 		return fmt.Errorf("flush record of %d bytes: %w", len(payload), objstore.Corrupt)
 	}
-	if want := binary.BigEndian.Uint64(payload); o.ts < want {
-		return o.dbFiles.lost(o.ts, want)
-	}
-	return nil
+	return o.db.Reaches(binary.BigEndian.Uint64(payload))
 }
 
 // replayInto applies the log to the state without raft, for a read-only look.
@@ -424,9 +421,8 @@ func (o *OSD) replayInto() error {
 }
 
 func (o *OSD) openDB() error {
-	dir := filepath.Join(o.opt.Dir, "db")
 	if !o.opt.ReadOnly {
-		if err := errors.Join(os.MkdirAll(dir, 0o700), removeClones(o.opt.Dir)); err != nil {
+		if err := os.MkdirAll(o.opt.Dir, 0o700); err != nil {
 			return fmt.Errorf("create database: %w", err)
 		}
 	}
@@ -436,42 +432,15 @@ func (o *OSD) openDB() error {
 	if err := o.full.roomFor(openRoom); err != nil && !o.opt.ReadOnly {
 		return err
 	}
-	var err error
-	if o.dbFiles, err = checkDB(dir); err != nil {
+	if err := refuseUnfinishedSalvage(o.opt.Dir); err != nil && !o.opt.salvaging {
 		return err
 	}
-	opt := o.dbOptions(dir).WithReadOnly(o.opt.ReadOnly)
-	// Memtable logs are there only when the last run did not close.
-	crashed, err := filesIn(dir, ".mem")
+	db, err := kvdb.Open(kvdb.Options{Dir: filepath.Join(o.opt.Dir, dbDir), ReadOnly: o.opt.ReadOnly, Log: o.log})
 	if err != nil {
 		return err
 	}
-	o.unclean = len(crashed) > 0
-	if o.opt.ReadOnly && o.unclean {
-		if o.clone, err = cloneDB(o.opt.Dir, dir); err != nil {
-			return err
-		}
-		opt = opt.WithDir(o.clone).WithValueDir(o.clone).WithReadOnly(false)
-	}
-	db, err := badger.OpenManaged(opt)
-	if err != nil {
-		return fmt.Errorf("open database %s: %w", dir, err)
-	}
-	o.db = db
-	if o.ts = db.MaxVersion(); o.ts < o.dbFiles.newest {
-		return o.dbFiles.lost(o.ts, o.dbFiles.newest)
-	}
+	o.db, o.ts, o.unclean = db, db.Version(), db.Unclean()
 	return nil
-}
-
-func (o *OSD) dbOptions(dir string) badger.Options {
-	return badger.DefaultOptions(dir).
-		WithLogger(badgerLogger{o.log}).
-		WithSyncWrites(true).WithDetectConflicts(false).WithMetricsEnabled(false).
-		WithMemTableSize(32 << 20).WithNumMemtables(2).WithNumCompactors(2).
-		WithBlockCacheSize(32 << 20).WithIndexCacheSize(16 << 20).
-		WithValueThreshold(1 << 20).WithValueLogFileSize(16 << 20). // values stay in the tree: bodies live in segments
-		WithChecksumVerificationMode(options.OnBlockRead)           // every block read is verified: damage is an error, not an answer
 }
 
 // checkStore makes sure that the directory is this store's, claiming a new one,
@@ -547,7 +516,7 @@ var ErrForeign = errors.New("not this store's")
 func (o *OSD) advance() {
 	o.ts++
 	o.baseMu.Lock()
-	o.base.txn = o.db.NewTransactionAt(o.ts, false)
+	o.base.db = o.db.Snapshot(o.ts)
 	o.baseMu.Unlock()
 }
 
@@ -571,18 +540,11 @@ func (o *OSD) makeGroups() error {
 	o.groups = make([]atomic.Pointer[group], n)
 	o.terms, o.since, o.holds = map[uint32]uint64{}, map[uint32]wal.LSN{}, map[uint64]int{}
 	o.pulls, o.leaves = newPullQueue(n), make(chan *group, n)
-	it := o.base.txn.NewIterator(badger.IteratorOptions{Prefix: []byte{keyGroup}})
-	defer it.Close()
-	for it.Rewind(); it.Valid(); it.Next() {
-		key := it.Item().Key()
+	return o.base.db.Scan([]byte{keyGroup}, nil, func(key, v []byte) error {
 		if len(key) != 3 || binary.BigEndian.Uint16(key[1:]) >= n {
 			return fmt.Errorf("group key %x: %w", key, objstore.Corrupt)
 		}
 		i := uint32(binary.BigEndian.Uint16(key[1:]))
-		v, err := it.Item().ValueCopy(nil)
-		if err != nil {
-			return fmt.Errorf("read the record of group %d: %w", i, err)
-		}
 		rec, err := decodeGroupRecord(v)
 		if err != nil {
 			return fmt.Errorf("group %d: %w", i, err)
@@ -590,15 +552,15 @@ func (o *OSD) makeGroups() error {
 		o.since[i] = rec.since
 		if rec.state != groupWhole {
 			o.terms[i] = rec.term
-			continue
+			return nil
 		}
 		g, err := newGroup(o, i, rec)
 		if err != nil {
 			return err
 		}
 		o.addReplica(g)
-	}
-	return nil
+		return nil
+	})
 }
 
 // replayed is the group that a record of the log is of. One that the database
@@ -704,9 +666,6 @@ func (o *OSD) closeFiles() error {
 	}
 	if o.db != nil && !o.abandonDB {
 		errs = append(errs, o.db.Close())
-	}
-	if o.clone != "" {
-		errs = append(errs, os.RemoveAll(o.clone))
 	}
 	return errors.Join(errs...)
 }

@@ -2,13 +2,10 @@ package osd
 
 import (
 	"context"
-	"encoding/binary"
-	"fmt"
-
-	"github.com/dgraph-io/badger/v4"
 
 	"pillarbox/objstore"
 	"pillarbox/objstore/volume"
+	"pillarbox/osd/internal/kvdb"
 )
 
 // What package pack asks of a store of one host: where small bodies lie that could
@@ -41,24 +38,17 @@ func (o *OSD) SmallBodiesOf(ctx context.Context, vol objstore.VolumeID, after ob
 	if after != 0 {
 		from = after + 1
 	}
-	// The first three bytes of an inode number are its volume's.
-	prefix := append([]byte{keyChunk}, binary.BigEndian.AppendUint64(nil, uint64(from))[:3]...)
-	it := base.txn.NewIterator(badger.IteratorOptions{Prefix: prefix})
-	defer it.Close()
 	var out []objstore.ChunkID
-	for it.Seek(chunkKey(objstore.ChunkID{Ino: from})); it.Valid() && len(out) < max && ctx.Err() == nil; it.Next() {
-		id, ok := parseChunkKey(it.Item().Key())
-		if !ok {
-			return nil, fmt.Errorf("chunk key %x: %w", it.Item().Key(), objstore.Corrupt)
-		}
-		if id.Ino.Volume() != vol {
-			break
+	err := base.scanChunks(objstore.ChunkID{Ino: from}, func(id objstore.ChunkID, _ []byte) error {
+		if id.Ino.Volume() != vol || len(out) >= max {
+			return kvdb.ErrStop
 		}
 		if id.Resident() && id.Sealed() {
 			out = append(out, id)
 		}
-	}
-	return out, ctx.Err()
+		return ctx.Err()
+	})
+	return out, err
 }
 
 // Packs lists the packs of all volumes that files name.

@@ -5,8 +5,6 @@ import (
 	"fmt"
 	"maps"
 
-	"github.com/dgraph-io/badger/v4"
-
 	"pillarbox/objstore"
 	"pillarbox/osd/chunkstore"
 	"pillarbox/osd/recovery"
@@ -47,26 +45,18 @@ func (o *OSD) eachPooled(ctx context.Context, fn func([]recovery.Chunk) error) e
 	}
 	base, release := o.holdBase()
 	defer release()
-	it := base.txn.NewIterator(badger.IteratorOptions{Prefix: []byte{keyChunk}})
-	defer it.Close()
-	for it.Rewind(); it.Valid(); it.Next() {
-		if err := ctx.Err(); err != nil {
-			return err
+	err := base.scanChunks(objstore.ChunkID{}, func(id objstore.ChunkID, value []byte) error {
+		if _, newer := unflushed[id]; newer || id.Resident() || ctx.Err() != nil {
+			return ctx.Err()
 		}
-		id, ok := parseChunkKey(it.Item().Key())
-		if !ok {
-			return fmt.Errorf("chunk key %x: %w", it.Item().Key(), objstore.Corrupt)
-		}
-		if _, newer := unflushed[id]; newer || id.Resident() {
-			continue
-		}
-		var loc chunkstore.Loc
-		if err := it.Item().Value(func(v []byte) (err error) { loc, err = decodeLoc(v); return err }); err != nil {
+		loc, err := decodeLoc(value)
+		if err != nil {
 			return fmt.Errorf("location of chunk %v: %w", id, err)
 		}
-		if err := add(id, loc); err != nil {
-			return err
-		}
+		return add(id, loc)
+	})
+	if err != nil {
+		return err
 	}
 	for id, loc := range unflushed {
 		if err := add(id, loc); err != nil {

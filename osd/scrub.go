@@ -35,6 +35,9 @@ func (o *OSD) ScrubState() (Scrubbed, *scrub.Progress) {
 }
 
 func (o *OSD) scrubbed(s Scrubbed, err error) (Scrubbed, error) {
+	if damage := MetadataDamage(o.db.Err()); damage != nil {
+		err = damage
+	}
 	if err != nil {
 		return s, fmt.Errorf("scrub osd.%d: %w", o.opt.ID, err)
 	}
@@ -50,6 +53,15 @@ func (s scrubStore) EachChunk(ctx context.Context, after objstore.ChunkID, count
 		s.o.recovery.Recheck(ids)
 		return fn(ids)
 	})
+}
+
+func (s scrubStore) VerifyDatabase(done func(bytes int) error) error {
+	s.o.files.RLock()
+	defer s.o.files.RUnlock()
+	if s.o.filesClosed {
+		return ErrClosed
+	}
+	return s.o.db.Verify(done)
 }
 
 func (s scrubStore) Verify(ctx context.Context, id objstore.ChunkID) (int, error) {

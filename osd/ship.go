@@ -6,8 +6,6 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/dgraph-io/badger/v4"
-
 	"pillarbox/objstore"
 	"pillarbox/objstore/volume"
 	"pillarbox/osd/coherence"
@@ -82,12 +80,9 @@ func (o *OSD) Picture(ctx context.Context, begin func(from uint64) error, fn fun
 	err := begin(uint64(o.released))
 	ts := o.ts
 	o.holdTS(ts, +1)
-	base := snapshot{txn: o.db.NewTransactionAt(ts, false), osd: o}
+	base := snapshot{db: o.db.Snapshot(ts), osd: o}
 	o.flushMu.Unlock()
-	defer func() {
-		base.txn.Discard()
-		o.holdTS(ts, -1)
-	}()
+	defer o.holdTS(ts, -1)
 	if err != nil {
 		return err
 	}
@@ -107,31 +102,19 @@ func (o *OSD) Picture(ctx context.Context, begin func(from uint64) error, fn fun
 }
 
 func (o *OSD) bodiesOf(ctx context.Context, base snapshot, fn func(volume.Write) error) error {
-	it := base.txn.NewIterator(badger.IteratorOptions{Prefix: []byte{keyChunk}})
-	defer it.Close()
-	for it.Rewind(); it.Valid(); it.Next() {
-		if err := ctx.Err(); err != nil {
-			return err
-		}
-		id, ok := parseChunkKey(it.Item().Key())
-		if !ok {
-			return fmt.Errorf("chunk key %x: %w", it.Item().Key(), objstore.Corrupt)
-		}
-		if !id.Resident() {
-			continue
+	return base.scanChunks(objstore.ChunkID{}, func(id objstore.ChunkID, _ []byte) error {
+		if !id.Resident() || ctx.Err() != nil {
+			return ctx.Err()
 		}
 		b, err := base.body(id)
 		if err != nil && o.chunkGone(o.Map().Group(id.Ino.Volume()), id) {
-			continue
-		}
-		if err == nil {
-			err = fn(volume.Write{Key: volume.BodyKey(id), Value: b})
+			return nil
 		}
 		if err != nil {
 			return err
 		}
-	}
-	return nil
+		return fn(volume.Write{Key: volume.BodyKey(id), Value: b})
+	})
 }
 
 // Restore puts keys and bodies that were shipped into a store that nobody uses

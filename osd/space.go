@@ -69,9 +69,7 @@ func (o *OSD) PoolSpace() (pools map[int]objstore.PoolSpace, counted bool) {
 	}
 	meta := pools[metaSpace]
 	meta.Stored += o.zones.sum().used
-	for _, level := range o.db.Levels() {
-		meta.Stored += level.Size
-	}
+	meta.Stored += o.db.Size()
 	delete(pools, metaSpace)
 	pools[o.Map().Meta().ID] = meta
 	return pools, t.Indexed

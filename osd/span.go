@@ -6,8 +6,6 @@ import (
 	"fmt"
 	"math"
 
-	"github.com/dgraph-io/badger/v4"
-
 	"pillarbox/objstore"
 )
 
@@ -110,16 +108,15 @@ func (s snapshot) scan(sp span, prefix, after []byte, fn func(key, value []byte)
 
 // scanPrefix is scan within one prefix of the database.
 func (s snapshot) scanPrefix(sp span, full, after []byte, fn func(key, value []byte) bool) (more bool, err error) {
-	it := s.txn.NewIterator(badger.IteratorOptions{Prefix: full})
+	it := s.db.Iterator(full)
 	defer it.Close()
 	group := uint32(binary.BigEndian.Uint16(full[1:]))
 	from := full
 	if bytes.Compare(after, full[3:]) > 0 {
 		from = stateKey(group, after)
 	}
-	for it.Seek(from); it.ValidForPrefix(full); {
-		item := it.Item()
-		key := item.Key()[3:]
+	for it.Seek(from); it.Valid(); {
+		key := it.Key()[3:]
 		vol, inVolume := volumeOfKey(key)
 		switch {
 		case !inVolume && group != sp.pg: // the ancestor's clients
@@ -128,14 +125,15 @@ func (s snapshot) scanPrefix(sp span, full, after []byte, fn func(key, value []b
 			it.Seek(stateKey(group, binary.BigEndian.AppendUint32(nil, uint32(vol)+1)))
 			continue
 		case after == nil || !bytes.Equal(key, after):
-			if err := item.Value(func(v []byte) error { more = fn(key, v); return nil }); err != nil {
-				return false, fmt.Errorf("scan the database at key %x: %w", item.Key(), err)
+			value, err := it.Value()
+			if err != nil {
+				return false, err
 			}
-			if !more {
+			if !fn(key, value) {
 				return false, nil
 			}
 		}
 		it.Next()
 	}
-	return true, nil
+	return it.Err() == nil, it.Err()
 }

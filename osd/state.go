@@ -2,15 +2,14 @@ package osd
 
 import (
 	"bytes"
-	"errors"
 	"fmt"
 
-	"github.com/dgraph-io/badger/v4"
 	"github.com/tidwall/btree"
 
 	"pillarbox/objstore"
 	"pillarbox/objstore/volume"
 	"pillarbox/osd/chunkstore"
+	"pillarbox/osd/internal/kvdb"
 )
 
 // layer holds what a run of log entries did to a group's keys; a nil value is a
@@ -49,26 +48,22 @@ func isBody(key []byte) bool {
 
 // snapshot is the database as one flush left it.
 type snapshot struct {
-	txn *badger.Txn
+	db  *kvdb.Snapshot
 	osd *OSD
 }
 
-func (s snapshot) get(key []byte) ([]byte, error) {
-	item, err := s.txn.Get(key)
-	if errors.Is(err, badger.ErrKeyNotFound) {
-		return nil, nil
-	}
-	if err != nil {
-		return nil, fmt.Errorf("read the database at key %x: %w", key, err)
-	}
-	v, err := item.ValueCopy(nil)
-	if err != nil {
-		return nil, fmt.Errorf("read the database at key %x: %w", key, err)
-	}
-	if v == nil {
-		v = []byte{}
-	}
-	return v, nil
+func (s snapshot) get(key []byte) ([]byte, error) { return s.db.Get(key) }
+
+// scanChunks calls fn in order for the chunks from one on, with their encoded locations.
+// Fn may return kvdb.ErrStop.
+func (s snapshot) scanChunks(from objstore.ChunkID, fn func(id objstore.ChunkID, loc []byte) error) error {
+	return s.db.Scan([]byte{keyChunk}, chunkKey(from), func(key, value []byte) error {
+		id, ok := parseChunkKey(key)
+		if !ok {
+			return fmt.Errorf("chunk key %x: %w", key, objstore.Corrupt)
+		}
+		return fn(id, value)
+	})
 }
 
 // state is a group's keys: the layer being written, the one being flushed, and

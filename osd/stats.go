@@ -34,6 +34,8 @@ type Stats struct {
 
 	ReceivingBytes int64 // of small bodies that the Receiving replicas are known to lack
 	MissingBytes   int64 // of the Missing chunks
+
+	Quarantined []string // directories with damaged databases that the OSD has replaced
 }
 
 // Stats counts.
@@ -48,6 +50,7 @@ func (o *OSD) Stats() (s Stats) {
 	if err := o.flushFailure.Load(); err != nil {
 		s.Failure = *err
 	}
+	s.Quarantined, _ = Quarantined(o.opt.Dir) // a disk that fails shows as Failure
 	for _, g := range o.hosted() {
 		g.count(m, &s)
 	}

@@ -2,11 +2,8 @@ package osd
 
 import (
 	"encoding/json"
-	"errors"
 	"fmt"
 	"maps"
-
-	"github.com/dgraph-io/badger/v4"
 
 	"pillarbox/objstore"
 	"pillarbox/objstore/volume"
@@ -54,21 +51,13 @@ func (t *totals) maxSize() int64 {
 
 // loadTotals reads the totals if they are valid. It must precede the first transaction.
 func (o *OSD) loadTotals() error {
-	item, err := o.base.txn.Get([]byte{keyTotals})
-	if errors.Is(err, badger.ErrKeyNotFound) || err == nil && item.Version() != o.ts {
-		return nil
-	}
-	if err == nil {
-		err = item.Value(func(v []byte) error {
-			var t totals
-			if json.Unmarshal(v, &t) == nil && t.Format == totalsFormat && t.Pools != nil && t.Inodes != nil && t.Space != nil {
-				o.totals.Store(&t)
-			}
-			return nil
-		})
-	}
+	v, version, err := o.base.db.GetVersion([]byte{keyTotals})
 	if err != nil {
 		return fmt.Errorf("read the totals: %w", err)
+	}
+	var t totals
+	if version == o.ts && json.Unmarshal(v, &t) == nil && t.Format == totalsFormat && t.Pools != nil && t.Inodes != nil && t.Space != nil {
+		o.totals.Store(&t)
 	}
 	return nil
 }
@@ -83,23 +72,17 @@ func (o *OSD) ensureTotals() error {
 		return fmt.Errorf("discard the recovery checkpoint: %w", err)
 	}
 	t := &totals{Format: totalsFormat, Pools: map[int]PoolUse{}, Inodes: map[uint32]int64{}, Space: spaceTable{}}
-	it := o.base.txn.NewIterator(badger.IteratorOptions{Prefix: []byte{keyChunk}})
-	defer it.Close()
-	for it.Rewind(); it.Valid(); it.Next() {
-		id, ok := parseChunkKey(it.Item().Key())
-		if !ok {
-			return fmt.Errorf("chunk key %x: %w", it.Item().Key(), objstore.Corrupt)
-		}
-		err := it.Item().Value(func(v []byte) error {
-			loc, err := decodeLoc(v)
-			if err == nil {
-				t.addChunk(id, loc, 1)
-			}
-			return err
-		})
-		if err != nil && !id.Resident() { // a scrub repairs a small body
+	err := o.base.scanChunks(objstore.ChunkID{}, func(id objstore.ChunkID, value []byte) error {
+		loc, err := decodeLoc(value)
+		if err == nil {
+			t.addChunk(id, loc, 1)
+		} else if !id.Resident() { // a scrub repairs a small body
 			return fmt.Errorf("location of chunk %v: %w", id, err)
 		}
+		return nil
+	})
+	if err != nil {
+		return err
 	}
 	o.totals.Store(t)
 	return nil
@@ -161,9 +144,9 @@ func (b *batch) account(e kv) error {
 	case volume.IsCleanupKey(key):
 		b.count, b.size = b.count+1, b.size+int64(len(e.key))+32
 		if e.value == nil {
-			return b.txn.Delete(cleanupKey(e.key))
+			return b.txn.Put(cleanupKey(e.key), nil)
 		}
-		return b.txn.Set(cleanupKey(e.key), []byte{})
+		return b.txn.Put(cleanupKey(e.key), []byte{})
 	case volume.IsRecordKey(key):
 		add = func(record []byte, n int64) error {
 			err := b.totals.addVolume(b.osd.Map(), key, record, n)
@@ -177,7 +160,7 @@ func (b *batch) account(e kv) error {
 	default:
 		return nil
 	}
-	old, err := snapshot{txn: b.txn}.get(e.key)
+	old, err := b.txn.Get(e.key)
 	if old != nil {
 		err = add(old, -1)
 	}
@@ -208,7 +191,7 @@ func (b *batch) writeTotals() error {
 	}
 	v, err := json.Marshal(b.totals)
 	if err == nil {
-		err = b.txn.Set([]byte{keyTotals}, v)
+		err = b.txn.Put([]byte{keyTotals}, v)
 	}
 	if err != nil {
 		return fmt.Errorf("write the totals: %w", err)

@@ -28,7 +28,6 @@ func (o *OSD) canWrite() error {
 func (o *OSD) writeBatch(fill func(*batch) error) error {
 	b := newBatch(o)
 	if err := fill(b); err != nil {
-		b.txn.Discard()
 		return o.failFlush(err)
 	}
 	if err := b.commit(); err != nil {

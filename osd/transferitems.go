@@ -7,8 +7,6 @@ import (
 	"fmt"
 	"hash"
 
-	"github.com/dgraph-io/badger/v4"
-
 	"pillarbox/objstore"
 	"pillarbox/objstore/volume"
 	"pillarbox/osd/chunkstore"
@@ -62,7 +60,7 @@ func (s snapshot) items(sp span, after []byte, fn func(Item) bool) error {
 // eachBody calls fn in order with the small bodies of a span that follow the body key
 // after, until fn returns false. It visits only the volumes that have keys in the span.
 func (s snapshot) eachBody(sp span, after []byte, fn func(objstore.ChunkID, chunkstore.Loc) bool) error {
-	it := s.txn.NewIterator(badger.IteratorOptions{Prefix: []byte{keyChunk}})
+	it := s.db.Iterator([]byte{keyChunk})
 	defer it.Close()
 	keys := &state{span: sp, active: &layer{}, base: s}
 	resume, resumed := volume.ParseBodyKey(after)
@@ -81,9 +79,9 @@ func (s snapshot) eachBody(sp span, after []byte, fn func(objstore.ChunkID, chun
 			from = resume
 		}
 		for it.Seek(chunkKey(from)); it.Valid(); it.Next() {
-			id, ok := parseChunkKey(it.Item().Key())
+			id, ok := parseChunkKey(it.Key())
 			if !ok {
-				return fmt.Errorf("chunk key %x: %w", it.Item().Key(), objstore.Corrupt)
+				return fmt.Errorf("chunk key %x: %w", it.Key(), objstore.Corrupt)
 			}
 			if id.Ino.Volume() != vol {
 				break
@@ -91,13 +89,20 @@ func (s snapshot) eachBody(sp span, after []byte, fn func(objstore.ChunkID, chun
 			if !id.Resident() || resumed && id == resume {
 				continue
 			}
-			var loc chunkstore.Loc
-			if err := it.Item().Value(func(v []byte) (err error) { loc, err = decodeLoc(v); return err }); err != nil {
+			value, err := it.Value()
+			if err != nil {
+				return err
+			}
+			loc, err := decodeLoc(value)
+			if err != nil {
 				return fmt.Errorf("location of chunk %v: %w", id, err)
 			}
 			if !fn(id, loc) {
 				return nil
 			}
+		}
+		if err := it.Err(); err != nil {
+			return err
 		}
 	}
 }

@@ -1,13 +1,13 @@
 package osd
 
 import (
+	"bytes"
 	"encoding/binary"
 	"fmt"
 
-	"github.com/dgraph-io/badger/v4"
-
 	"pillarbox/objstore"
 	"pillarbox/osd/chunkstore"
+	"pillarbox/osd/internal/kvdb"
 )
 
 // transferPhase says what an OSD must do with a group's staged items.
@@ -106,7 +106,7 @@ func decodeStagedItem(key, value []byte) (stagedItem, error) {
 
 // stagedCursor reads a group's staged items in order.
 type stagedCursor struct {
-	it   *badger.Iterator
+	it   *kvdb.Iterator
 	item stagedItem
 	ok   bool // item is valid
 	err  error
@@ -114,7 +114,7 @@ type stagedCursor struct {
 
 // staged returns a cursor at the first staged item that follows after. The caller closes it.
 func (s snapshot) staged(pg uint32, after []byte) *stagedCursor {
-	c := &stagedCursor{it: s.txn.NewIterator(badger.IteratorOptions{Prefix: stagedKey(pg, nil)})}
+	c := &stagedCursor{it: s.db.Iterator(stagedKey(pg, nil))}
 	c.it.Seek(append(stagedKey(pg, after), 0))
 	c.load()
 	return c
@@ -122,11 +122,12 @@ func (s snapshot) staged(pg uint32, after []byte) *stagedCursor {
 
 func (c *stagedCursor) load() {
 	if c.ok = c.it.Valid(); !c.ok {
+		c.err = c.it.Err()
 		return
 	}
 	var value []byte
-	if value, c.err = c.it.Item().ValueCopy(nil); c.err == nil {
-		c.item, c.err = decodeStagedItem(c.it.Item().KeyCopy(nil)[3:], value)
+	if value, c.err = c.it.Value(); c.err == nil {
+		c.item, c.err = decodeStagedItem(bytes.Clone(c.it.Key()[3:]), bytes.Clone(value))
 	}
 	c.ok = c.err == nil
 }
@@ -141,16 +142,13 @@ func (c *stagedCursor) close() { c.it.Close() }
 // findTransfers notes which groups have a transfer record.
 func (o *OSD) findTransfers() error {
 	o.transfers = map[uint32]struct{}{}
-	it := o.base.txn.NewIterator(badger.IteratorOptions{Prefix: []byte{keyTransfer}})
-	defer it.Close()
-	for it.Rewind(); it.Valid(); it.Next() {
-		key := it.Item().Key()
+	return o.base.db.Scan([]byte{keyTransfer}, nil, func(key, _ []byte) error {
 		if len(key) != 3 {
 			return fmt.Errorf("transfer key %x: %w", key, objstore.Corrupt)
 		}
 		o.transfers[uint32(binary.BigEndian.Uint16(key[1:]))] = struct{}{}
-	}
-	return nil
+		return nil
+	})
 }
 
 // setTransfer returns the writes that store a group's transfer record, or delete it if

@@ -67,11 +67,10 @@ func (o *OSD) openSnapshot(ctx context.Context, pg uint32) (*leaderSnapshot, err
 	ts, p := o.ts, g.pinLog(g.hard.applied)
 	o.holdTS(ts, +1)
 	s := &leaderSnapshot{
-		g: g, span: g.flushedSpan(), base: snapshot{txn: o.db.NewTransactionAt(ts, false), osd: o},
+		g: g, span: g.flushedSpan(), base: snapshot{db: o.db.Snapshot(ts), osd: o},
 		head: GroupHead{Index: g.hard.applied, Term: g.hard.appliedTerm, Members: g.hard.members, MembersIndex: g.hard.membersIndex, Stride: g.hard.stride},
 	}
 	s.close = sync.OnceFunc(func() {
-		s.base.txn.Discard()
 		o.holdTS(ts, -1)
 		g.mu.Lock()
 		defer g.mu.Unlock()

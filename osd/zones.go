@@ -7,8 +7,6 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/dgraph-io/badger/v4"
-
 	"pillarbox/objstore"
 	"pillarbox/osd/chunkstore"
 )
@@ -43,9 +41,9 @@ func decodeZone(key, value []byte) (z chunkstore.Zone, u zoneUse, _ error) {
 	return z, u, fmt.Errorf("invalid zone record %x: %w", key, objstore.Corrupt)
 }
 
-// zone returns a zone's record, or the zero value if there is none.
-func (s snapshot) zone(z chunkstore.Zone) (u zoneUse, _ error) {
-	v, err := s.get(zoneKey(z))
+// readZone returns a zone's record, or the zero value if there is none.
+func readZone(get func(key []byte) ([]byte, error), z chunkstore.Zone) (u zoneUse, _ error) {
+	v, err := get(zoneKey(z))
 	if v != nil {
 		_, u, err = decodeZone(zoneKey(z), v)
 	}
@@ -63,7 +61,7 @@ func (b *batch) countInZone(loc chunkstore.Loc, n int64) (err error) {
 	z, used := loc.Zone()
 	u, pending := b.zones[z]
 	if !pending {
-		if u, err = (snapshot{txn: b.txn}).zone(z); err != nil {
+		if u, err = readZone(b.txn.Get, z); err != nil {
 			return err
 		}
 	}
@@ -86,9 +84,9 @@ func (b *batch) writeZones() (err error) {
 		case u.live < 0 || u.live > u.used:
 			err = fmt.Errorf("%d of %d bytes would be in use: %w", u.live, u.used, objstore.Corrupt)
 		case u.used == 0:
-			err = b.txn.Delete(zoneKey(z))
+			err = b.txn.Put(zoneKey(z), nil)
 		default:
-			err = b.txn.Set(zoneKey(z), u.encode())
+			err = b.txn.Put(zoneKey(z), u.encode())
 		}
 		if err != nil {
 			return fmt.Errorf("write the record of %v: %w", z, err)
@@ -111,17 +109,13 @@ type zoneTable struct {
 func (t *zoneTable) load(base snapshot) error {
 	t.zones, t.pinned = map[chunkstore.Zone]zoneUse{}, map[chunkstore.Zone]bool{}
 	all := map[chunkstore.Zone]zoneUse{}
-	it := base.txn.NewIterator(badger.IteratorOptions{Prefix: []byte{keyZone}})
-	defer it.Close()
-	for it.Rewind(); it.Valid(); it.Next() {
-		err := it.Item().Value(func(v []byte) error {
-			z, u, err := decodeZone(it.Item().Key(), v)
-			all[z] = u
-			return err
-		})
-		if err != nil {
-			return err
-		}
+	err := base.db.Scan([]byte{keyZone}, nil, func(key, value []byte) error {
+		z, u, err := decodeZone(key, value)
+		all[z] = u
+		return err
+	})
+	if err != nil {
+		return err
 	}
 	t.update(all)
 	return nil

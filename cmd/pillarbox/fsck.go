@@ -33,7 +33,7 @@ func fsckCommand() *cli.Command {
 			"not run.",
 		Flags: []cli.Flag{
 			&cli.StringFlag{Name: "data", Usage: "the store's data `DIR`"},
-			&cli.BoolFlag{Name: "repair", Usage: "repair directory entries and counts, and remove orphaned chunks"},
+			&cli.BoolFlag{Name: "repair", Usage: "repair directory entries and counts, remove orphaned chunks, and salvage a damaged database"},
 			&cli.BoolFlag{Name: "quick", Usage: "do not read the chunks to verify their checksums"},
 			&cli.StringFlag{Name: "format", Value: "text", Usage: "output `FORMAT`: text or json"},
 		},
@@ -86,6 +86,9 @@ func printFsck(w io.Writer, format string, rep *osd.CheckReport) error {
 			fmt.Fprintf(w, "    in %q\n", path)
 		}
 	}
+	if rep.Quarantine != "" {
+		fmt.Fprintf(w, "the database was salvaged; %q has the damaged one, this report and the bodies of lost files\n", rep.Quarantine)
+	}
 	if rep.Leftovers > 0 {
 		fmt.Fprintf(w, "the store was not closed cleanly: the next start will remove %d orphaned chunks\n", rep.Leftovers)
 	}
@@ -112,6 +115,8 @@ func fsckVerdict(rep *osd.CheckReport) error {
 	switch {
 	case left > 0:
 		return failure(fsckLeft, "%d problems are left", left)
+	case rep.Quarantine != "":
+		return failure(fsckRepaired, "the database was repaired, and no mail is lost")
 	case len(rep.Problems) > 0:
 		return failure(fsckRepaired, "%d problems were repaired", len(rep.Problems))
 	}

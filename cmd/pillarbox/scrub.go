@@ -150,6 +150,9 @@ func writeScrubs(w io.Writer, answers []adminapi.ScrubResult) error {
 func scrubVerdict(answers []adminapi.ScrubResult) error {
 	bad, differ, failed := 0, 0, 0
 	for _, a := range answers {
+		if a.Damaged {
+			return failure(exitDamaged, "the metadata of osd.%d is damaged; see 'pillarbox health detail'", a.OSD)
+		}
 		bad += a.Bad
 		for _, d := range a.Replicas {
 			if !d.Replaced {

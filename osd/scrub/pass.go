@@ -62,7 +62,10 @@ func (p *pass) run(ctx context.Context) error {
 	p.findGroups()
 	p.s.publish(p.position)
 	p.save()
-	err := p.compareGroups(ctx)
+	err := p.verifyDatabase(ctx)
+	if err == nil {
+		err = p.compareGroups(ctx)
+	}
 	if err == nil {
 		err = p.verifyChunks(ctx)
 	}

@@ -150,6 +150,7 @@ type ScrubResult struct {
 	Replicas []osd.Differing `json:"replicas,omitempty"`
 	Skipped  []uint32        `json:"skipped,omitempty"` // placement groups that were not compared
 	Error    string          `json:"error,omitempty"`
+	Damaged  bool            `json:"damaged,omitempty"` // Error reports damage to the OSD's metadata
 }
 
 // Set fills in what an OSD's Scrub returned.
@@ -157,6 +158,6 @@ func (r *ScrubResult) Set(s osd.Scrubbed, err error) {
 	r.Ended, r.Chunks, r.Healed, r.Bad, r.Groups, r.Replicas = s.Ended, s.Chunks, s.Healed, s.Bad, s.Groups, s.Replicas
 	r.Skipped = s.Skipped
 	if err != nil {
-		r.Error = err.Error()
+		r.Error, r.Damaged = err.Error(), errors.Is(err, objstore.Corrupt)
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -48,6 +49,8 @@ type osdDaemon struct {
 	opt  OSDOptions
 	self *member.Member
 	info objstore.OSDInfo // as announced to the monitors
+
+	ready func() // calls opt.Ready once
 }
 
 // RunOSD joins the cluster if necessary, and serves.
@@ -80,17 +83,28 @@ func RunOSD(ctx context.Context, opt OSDOptions) (err error) {
 	if err := checkAddr("addr", self.Conf.Addr); err != nil {
 		return err
 	}
-	l, err := net.Listen("tcp", mon.BindAddr(self.Conf.Addr))
+	d := &osdDaemon{opt: opt, self: self, ready: sync.OnceFunc(opt.Ready)}
+	for {
+		err := d.open(ctx)
+		damage := osd.MetadataDamage(err)
+		if damage == nil || ctx.Err() != nil {
+			return err
+		}
+		if err := d.discardDamaged(ctx, damage); err != nil {
+			return err
+		}
+		d.opt.Class, d.opt.Lost, d.opt.Restored = objstore.NoClass, nil, false // these apply to one start
+	}
+}
+
+// open announces the OSD, opens it and serves.
+func (d *osdDaemon) open(ctx context.Context) (err error) {
+	conf, log := d.self.Conf, d.opt.Log
+	l, err := net.Listen("tcp", mon.BindAddr(conf.Addr))
 	if err != nil {
 		return fmt.Errorf("serve: %w", err)
 	}
 	defer func() { _ = l.Close() }() // the server closes it too
-	return (&osdDaemon{opt: opt, self: self}).open(ctx, l)
-}
-
-// open announces the OSD, opens it and serves on l.
-func (d *osdDaemon) open(ctx context.Context, l net.Listener) (err error) {
-	conf, log := d.self.Conf, d.opt.Log
 	m, err := d.boot(ctx)
 	if err != nil {
 		return err
@@ -181,7 +195,8 @@ func (d *osdDaemon) serve(ctx context.Context, o *osd.OSD, conns *osdrpc.Conns, 
 	})
 	g.Go(func() error { d.self.Mons.Beat(ctx, report); return nil })
 	g.Go(func() error { <-ctx.Done(); server.Stop(); return nil })
-	d.opt.Ready()
+	g.Go(func() error { return stopOnDamage(ctx, o) })
+	d.ready()
 	return g.Wait()
 }
 

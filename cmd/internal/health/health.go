@@ -84,6 +84,9 @@ func Report(ctx context.Context, o *osd.OSD) mon.Report {
 	if st.Failure != nil {
 		r.Failure = terminal.Escape(st.Failure.Error())
 	}
+	for _, dir := range st.Quarantined {
+		r.Quarantined = append(r.Quarantined, terminal.Quote(dir))
+	}
 	if st.Unchecked {
 		r.Seen = uint64(st.Seen)
 	}

@@ -3,6 +3,7 @@ package node
 import (
 	"context"
 	"errors"
+	"fmt"
 	"log/slog"
 
 	"pillarbox/cmd/internal/datadir"
@@ -36,8 +37,35 @@ func Check(ctx context.Context, data string, opt osd.CheckOptions, log *slog.Log
 		return report, errors.Join(err, o.Close())
 	}
 	report, err := pass(false)
+	if damage, ok := errors.AsType[*osd.DatabaseError](osd.MetadataDamage(err)); ok {
+		if !opt.Repair {
+			return nil, adviseRepair(err)
+		}
+		return salvage(ctx, d, opt, damage, log)
+	}
 	if err != nil || len(report.Problems) == 0 || !opt.Repair {
 		return report, err
 	}
 	return pass(true)
+}
+
+// salvage takes the cluster map from the monitor, because the OSD's copy may be lost.
+func salvage(ctx context.Context, d *datadir.Dir, opt osd.CheckOptions, damage error, log *slog.Logger) (*osd.CheckReport, error) {
+	m, err := openMonitor(ctx, d, log)
+	if err != nil {
+		return nil, err
+	}
+	cm, err := m.Map(ctx)
+	if err = errors.Join(err, m.Close()); err != nil {
+		return nil, err
+	}
+	return osd.Salvage(ctx, osd.Options{Dir: d.File(datadir.OSDDir), Map: cm, Log: log}, opt, damage)
+}
+
+// adviseRepair adds the remedy to an error that reports a damaged database.
+func adviseRepair(err error) error {
+	if _, ok := errors.AsType[*osd.DatabaseError](osd.MetadataDamage(err)); ok {
+		return fmt.Errorf("%w; restore a backup, or run 'pillarbox fsck --repair' to salvage the rest", err)
+	}
+	return err
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"maps"
 	"slices"
 	"sync"
@@ -53,11 +54,7 @@ func openLocal(ctx context.Context, d *datadir.Dir, opt StoreOptions) (_ *Local,
 			err = fault.Opening(errors.Join(err, l.close(false)))
 		}
 	}()
-	l.mon, err = mon.Open(ctx, mon.Options{
-		Dir: d.File(datadir.MonDir), FSID: d.Info.FSID, VolumeDepth: d.Info.VolumeDepth, Format: d, Log: log,
-		TrashRetention: objstore.DefaultTrashRetention, Compress: true,
-	})
-	if err != nil {
+	if l.mon, err = openMonitor(ctx, d, log); err != nil {
 		return nil, b, err
 	}
 	if b.Map, err = l.createPools(ctx, opt.Stack.Pools); err != nil {
@@ -69,7 +66,7 @@ func openLocal(ctx context.Context, d *datadir.Dir, opt StoreOptions) (_ *Local,
 	l.staged.Store(d.Info.Format >= datadir.StagedFormat)
 	osdOpt := osd.Options{Dir: d.File(datadir.OSDDir), Map: b.Map, Kept: l.staged.Load(), ExpireTrash: opt.mounted, OpenInodes: opt.openInodes, Log: log}
 	if l.OSD, err = osd.Open(ctx, l.Shipping.OSDOptions(osdOpt)); err != nil {
-		return nil, b, err
+		return nil, b, adviseRepair(err)
 	}
 	b.OSDs, b.Pools, b.Metrics = client.Embedded(l.OSD), l.openStaged, layer.NewMetrics()
 	l.OpenPool = opt.Stack.Pools.Opener(b.Map.FSID, b.Metrics)
@@ -83,6 +80,13 @@ func openLocal(ctx context.Context, d *datadir.Dir, opt StoreOptions) (_ *Local,
 	l.staging = keep.New(staging)
 	b.Session, err = l.mon.NewSession(ctx)
 	return l, b, err
+}
+
+func openMonitor(ctx context.Context, d *datadir.Dir, log *slog.Logger) (*mon.Monitor, error) {
+	return mon.Open(ctx, mon.Options{
+		Dir: d.File(datadir.MonDir), FSID: d.Info.FSID, VolumeDepth: d.Info.VolumeDepth, Format: d, Log: log,
+		TrashRetention: objstore.DefaultTrashRetention, Compress: true,
+	})
 }
 
 // createPools creates the external pools that the store lacks, and returns the

@@ -1,4 +1,4 @@
-package osd
+package kvdb
 
 import (
 	"bytes"
@@ -36,17 +36,17 @@ func cloneDB(osdDir, db string) (clone string, err error) {
 }
 
 // copySparse copies a file and leaves out blocks of zeros.
-func copySparse(from, to string) error {
+func copySparse(from, to string) (err error) {
 	src, err := os.Open(from)
 	if err != nil {
 		return err
 	}
-	defer src.Close()
+	defer func() { _ = src.Close() }() // read-only
 	dst, err := os.OpenFile(to, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
 	if err != nil {
 		return err
 	}
-	defer dst.Close()
+	defer func() { err = errors.Join(err, dst.Close()) }()
 	buf, zero := make([]byte, 1<<20), make([]byte, 1<<20)
 	for at := int64(0); ; {
 		n, err := io.ReadFull(src, buf)

@@ -1,4 +1,4 @@
-package osd
+package kvdb
 
 import (
 	"bytes"
@@ -14,12 +14,8 @@ import (
 	"strings"
 
 	"github.com/dgraph-io/badger/v4"
-	"github.com/dgraph-io/badger/v4/options"
-	"github.com/dgraph-io/badger/v4/pb"
 	"github.com/dgraph-io/badger/v4/table"
 	"github.com/dgraph-io/badger/v4/y"
-	"golang.org/x/sys/unix"
-	"google.golang.org/protobuf/proto"
 
 	"pillarbox/objstore"
 )
@@ -50,6 +46,8 @@ func (e *DatabaseError) Unwrap() error { return objstore.Corrupt }
 type dbFiles struct {
 	dir    string
 	newest uint64 // the last transaction found
+	// lastTable is the highest ID in the MANIFEST.
+	lastTable uint64
 	// torn is the newest memtable log and where its last whole transaction
 	// ends; what follows may be what a power cut tore.
 	torn    string
@@ -76,8 +74,9 @@ func checkDB(dir string) (*dbFiles, error) {
 	if err := d.keyRegistry(); err != nil {
 		return nil, err
 	}
-	for id, t := range manifest.Tables {
-		last, err := d.table(id, t.Compression)
+	for id := range manifest.Tables {
+		d.lastTable = max(d.lastTable, id)
+		last, err := d.table(id)
 		if err != nil {
 			return nil, err
 		}
@@ -124,7 +123,7 @@ func (d *dbFiles) manifest() (m badger.Manifest, err error) {
 	if err != nil {
 		return m, err
 	}
-	defer f.Close()
+	defer func() { _ = f.Close() }() // read-only
 	defer recovered(&err, path)
 	m, end, err := badger.ReplayManifestFile(f, 0, badger.DefaultOptions(d.dir).WithLogger(nil))
 	if err != nil {
@@ -140,10 +139,10 @@ func (d *dbFiles) manifest() (m badger.Manifest, err error) {
 	return m, nil
 }
 
-// recovered makes damage of a panic in badger's decoding.
+// recovered turns a panic in decoding, or an I/O error in a mapped file, into damage.
 func recovered(err *error, path string) {
 	if r := recover(); r != nil {
-		*err = &DatabaseError{path, -1, fmt.Sprintf("it does not decode (%.200v)", r)}
+		*err = &DatabaseError{path, -1, fmt.Sprintf("it cannot be read or decoded (%.200v)", r)}
 	}
 }
 
@@ -165,73 +164,8 @@ func (d *dbFiles) keyRegistry() error {
 }
 
 // table verifies a table whole and returns its last transaction.
-func (d *dbFiles) table(id uint64, compression options.CompressionType) (last uint64, err error) {
-	path := table.NewFilename(id, d.dir)
-	data, err := mapFile(path)
-	if errors.Is(err, fs.ErrNotExist) {
-		return 0, &DatabaseError{path, -1, "it is missing, and " + badger.ManifestFilename + " lists it"}
-	}
-	if err != nil {
-		return 0, fmt.Errorf("check the database: %w", err)
-	}
-	defer unix.Munmap(data)
-	defer recovered(&err, path)
-	if err := checkIndex(path, data); err != nil {
-		return 0, err
-	}
-	t, err := table.OpenInMemoryTable(data, id, &table.Options{BlockSize: 4096, Compression: compression, ChkMode: options.OnTableAndBlockRead})
-	if err == nil {
-		err = t.VerifyChecksum()
-	}
-	if err != nil {
-		return 0, &DatabaseError{path, -1, err.Error()}
-	}
-	return t.MaxVersion(), nil
-}
-
-// checkIndex verifies a table's index, which lies at its end: index, its
-// length (4), its checksum, the checksum's length (4). Badger ends the process
-// over a broken one.
-func checkIndex(path string, data []byte) error {
-	cut := func(n int) (tail []byte, ok bool) {
-		if n < 0 || n > len(data) {
-			return nil, false
-		}
-		tail, data = data[len(data)-n:], data[:len(data)-n]
-		return tail, true
-	}
-	field := func() ([]byte, bool) {
-		n, ok := cut(4)
-		if !ok {
-			return nil, false
-		}
-		return cut(int(binary.BigEndian.Uint32(n)))
-	}
-	sum, ok := field()
-	at := int64(len(data))
-	var want pb.Checksum
-	if !ok || len(sum) > 64 || proto.Unmarshal(sum, &want) != nil {
-		return &DatabaseError{path, at, "the index's checksum does not decode; the file may be cut short"}
-	}
-	index, ok := field()
-	if !ok || y.VerifyChecksum(index, &want) != nil {
-		return &DatabaseError{path, int64(len(data)), "checksum of the index"}
-	}
-	return nil
-}
-
-// mapFile maps a file to read it once; empty files are empty slices.
-func mapFile(path string) ([]byte, error) {
-	f, err := os.Open(path)
-	if err != nil {
-		return nil, err
-	}
-	defer f.Close()
-	st, err := f.Stat()
-	if err != nil || st.Size() == 0 {
-		return nil, err
-	}
-	return unix.Mmap(int(f.Fd()), 0, int(st.Size()), unix.PROT_READ, unix.MAP_SHARED)
+func (d *dbFiles) table(id uint64) (last uint64, err error) {
+	return verifyFile(table.NewFilename(id, d.dir))
 }
 
 // logs checks the memtable logs that a crash left: those that were full are
@@ -276,11 +210,11 @@ type tableLog struct {
 }
 
 func readTableLog(path string) (l tableLog, err error) {
-	data, err := mapFile(path)
+	data, free, err := readDisk(path)
 	if err != nil {
 		return l, fmt.Errorf("check the database: %w", err)
 	}
-	defer unix.Munmap(data)
+	defer free()
 	at := min(tableLogHeader, len(data))
 	l.end = int64(at)
 	for {
@@ -347,7 +281,7 @@ func (d *dbFiles) unlisted(m badger.Manifest) error {
 		if _, listed := m.Tables[id]; listed || !ok {
 			continue
 		}
-		last, err := d.table(id, options.Snappy)
+		last, err := d.table(id)
 		if errors.Is(err, objstore.Corrupt) {
 			continue // not finished
 		}

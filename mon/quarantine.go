@@ -1,0 +1,18 @@
+package mon
+
+import "fmt"
+
+// checkQuarantine names the OSDs that have replaced a damaged database. Recovery can be
+// over in seconds, so the warning lasts until the admin removes the damaged files.
+func (st *Status) checkQuarantine() {
+	var replaced []string
+	for _, o := range st.OSDs {
+		if o.Report == nil {
+			continue
+		}
+		for _, dir := range o.Report.Quarantined {
+			replaced = append(replaced, fmt.Sprintf("osd.%d on host %s had a damaged database; check its disk, then remove %s", o.ID, o.Host, dir))
+		}
+	}
+	st.note("OSD_DATABASE_REPLACED", HealthWarn, "%d damaged databases were replaced", replaced)
+}

@@ -1,0 +1,39 @@
+package chunkstore
+
+import (
+	"bytes"
+
+	"pillarbox/objstore"
+)
+
+// ScanZones is Scan for all dense segments. It also finds records that were deleted
+// and not yet compacted away.
+func (s *Store) ScanZones(fn func(objstore.ChunkID, Loc) error) error {
+	scratch := make([]byte, blockSize)
+	for _, seg := range s.sorted(Resident, 0) {
+		for z := (Zone{Seg: seg.id}); seg.dense && int64(z.Index)*ZoneSize < seg.size; z.Index++ {
+			start, end := z.bounds()
+			data, err := readZone(seg, start, end)
+			if err != nil {
+				return err
+			}
+			for at := 0; ; {
+				skip := bytes.Index(data[at:], []byte(packedMagic))
+				if skip < 0 {
+					break
+				}
+				at += skip
+				h, ok := decodePacked(data[at:])
+				if !ok || at+h.size > len(data) || !h.intact(data[at:][:h.size], scratch) {
+					at++
+					continue
+				}
+				if err := fn(h.id, h.locAt(seg.id, start+int64(at))); err != nil {
+					return err
+				}
+				at += h.size
+			}
+		}
+	}
+	return nil
+}

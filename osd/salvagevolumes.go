@@ -1,0 +1,167 @@
+package osd
+
+import (
+	"context"
+	"encoding/binary"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"pillarbox/objstore"
+	"pillarbox/objstore/volume"
+	"pillarbox/osd/internal/kvdb"
+)
+
+// Kinds of problems that only Salvage reports. They count as not repaired.
+const (
+	RecordsLost  = "lost records"  // the account was in a damaged part of the database
+	FileLost     = "lost file"     // only its name was left
+	FileDoubtful = "doubtful file" // it may have returned to an earlier state
+)
+
+// volumeSalvage repairs the volumes of a salvaged database.
+type volumeSalvage struct {
+	*kvdb.Salvaged
+	o        *OSD
+	problems []CheckProblem
+}
+
+func (s *volumeSalvage) run(ctx context.Context, opt CheckOptions) (*CheckReport, error) {
+	volumes := []objstore.VolumeID{objstore.RootVolume} // even if nothing is left of it
+	for pg := range s.o.Groups() {
+		found, err := view(s.o, uint32(pg), volume.Volumes)
+		if err != nil {
+			return nil, err
+		}
+		volumes = append(volumes, found...)
+	}
+	slices.Sort(volumes)
+	volumes = slices.Compact(volumes)
+	for _, vol := range volumes {
+		if err := s.salvage(ctx, vol, volumes[len(volumes)-1]); err != nil {
+			return nil, err
+		}
+	}
+	if err := s.nameAccounts(ctx, volumes[1:]); err != nil {
+		return nil, err
+	}
+	opt.Repair = true
+	report, err := s.o.Check(ctx, opt)
+	if err != nil {
+		return nil, err
+	}
+	s.noteDoubtful(ctx)
+	report.Problems = append(s.problems, report.Problems...)
+	for i := range report.Problems {
+		if p := &report.Problems[i]; p.Kind == volume.ProblemDangling {
+			p.Kind, p.Repaired = FileLost, false
+		}
+	}
+	(&checker{o: s.o, rep: report}).addPaths(ctx)
+	return report, nil
+}
+
+// salvage restores the directories of a volume that was in a gap.
+func (s *volumeSalvage) salvage(ctx context.Context, vol, highest objstore.VolumeID) error {
+	m := s.o.Map()
+	prefix := spanOf(m, m.Group(vol)).key(binary.BigEndian.AppendUint32(nil, uint32(vol)))
+	i := slices.IndexFunc(s.Gaps, func(g kvdb.Gap) bool { return g.Overlaps(prefix) })
+	if i < 0 {
+		return nil
+	}
+	where := s.Gaps[i].File
+	if at := s.Gaps[i].Offset; at >= 0 {
+		where += fmt.Sprintf(" at offset %d", at)
+	}
+	s.problems = append(s.problems, CheckProblem{
+		Volume: vol, Kind: RecordsLost, Ino: objstore.VolumeRoot(vol),
+		Detail: "files may be missing or outdated because of damage in " + where + "; compare with a backup",
+	})
+	return s.change(ctx, vol, func(v volume.View) (volume.Delta, error) {
+		delta, found, err := volume.Salvage(v, vol, highest, time.Now().UnixNano())
+		s.note(found)
+		return delta, err
+	})
+}
+
+func (s *volumeSalvage) nameAccounts(ctx context.Context, volumes []objstore.VolumeID) error {
+	accounts := map[objstore.VolumeID]bool{}
+	for _, vol := range volumes {
+		err := s.o.View(s.o.Map().Group(vol), func(v volume.View) error {
+			exists, needs, err := volume.NeedsName(v, vol)
+			if exists {
+				accounts[vol] = needs
+			}
+			return err
+		})
+		if err != nil {
+			return err
+		}
+	}
+	var parents map[objstore.VolumeID]objstore.Ino
+	err := s.change(ctx, objstore.RootVolume, func(v volume.View) (delta volume.Delta, err error) {
+		var found []volume.Problem
+		delta, parents, found, err = volume.SalvageAccounts(v, accounts)
+		s.note(found)
+		return delta, err
+	})
+	for _, vol := range slices.Sorted(maps.Keys(parents)) {
+		if err != nil {
+			break
+		}
+		err = s.change(ctx, vol, func(v volume.View) (volume.Delta, error) { return volume.SetParent(v, vol, parents[vol]) })
+	}
+	return err
+}
+
+func (s *volumeSalvage) note(found []volume.Problem) {
+	for _, p := range found {
+		s.problems = append(s.problems, CheckProblem{
+			Volume: p.Ino.Volume(), Kind: p.Kind, Ino: p.Ino, Name: p.Name, Detail: p.Detail, Repaired: p.Kind != volume.ProblemAccount,
+		})
+	}
+}
+
+// change commits the writes that fn derives from a volume's group.
+func (s *volumeSalvage) change(ctx context.Context, vol objstore.VolumeID, fn func(volume.View) (volume.Delta, error)) error {
+	pg := s.o.Map().Group(vol)
+	delta, err := view(s.o, pg, fn)
+	if err != nil {
+		return err
+	}
+	g, err := s.o.group(pg)
+	if err != nil {
+		return err
+	}
+	for part := range slices.Chunk(delta, layerKeys/2) {
+		g.mu.Lock()
+		if err = g.waitRoom(); err == nil {
+			_, err = g.propose(part)
+		}
+		at := g.moment(g.executed)
+		g.mu.Unlock()
+		if err == nil {
+			err = g.wait(ctx, at)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// noteDoubtful reports the files for which a lost record may have held a later state.
+func (s *volumeSalvage) noteDoubtful(ctx context.Context) {
+	seen := map[objstore.Ino]bool{}
+	for _, key := range s.Doubtful {
+		ino, ok := volume.KeyInode(volumeKeyOf(key))
+		if !ok || seen[ino] {
+			continue
+		}
+		seen[ino] = true
+		if _, err := (localTree{s.o}).GetAttr(ctx, ino); !objstore.Gone(err) {
+			s.problems = append(s.problems, CheckProblem{Volume: ino.Volume(), Kind: FileDoubtful, Ino: ino, Detail: "its latest changes may be lost"})
+		}
+	}
+}
