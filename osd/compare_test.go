@@ -154,7 +154,7 @@ func TestAReplicaThatDiffersIsReplaced(t *testing.T) {
 	}
 }
 
-// TestRotInADatabase: what badger cannot read it leaves out without a word.
+// TestRotInADatabase: an OSD with a damaged table fails, and gets its replicas back from the others.
 func TestRotInADatabase(t *testing.T) {
 	f := newFabric(t, 3)
 	harness.Eventually(f.t, "three voters everywhere", f.whole)
@@ -165,7 +165,7 @@ func TestRotInADatabase(t *testing.T) {
 	f.stop(victim) // which brings everything from its memory to a table
 	f.start(victim)
 	harness.Eventually(f.t, "whole again", f.whole)
-	tables, err := filesIn(filepath.Join(f.osds[victim].opt.Dir, "db"), ".sst")
+	tables, err := filepath.Glob(filepath.Join(f.osds[victim].opt.Dir, "db/*.sst"))
 	if err != nil || len(tables) == 0 {
 		t.Fatalf("%d tables, %v", len(tables), err)
 	}
@@ -186,14 +186,23 @@ func TestRotInADatabase(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	s, err := f.leader(pg).Scrub(t.Context())
-	if err != nil || !slices.ContainsFunc(s.Replicas, func(d Differing) bool {
-		return d.PG == pg && d.Replaced && strings.Contains(d.What, fmt.Sprintf("on osd.%d: ", victim))
-	}) {
-		t.Fatalf("scrub: %+v, %v", s, err)
+	o := f.osds[victim]
+	_, err = o.Scrub(t.Context())
+	damage := MetadataDamage(err)
+	if damage == nil {
+		t.Fatalf("scrub: %v", err)
 	}
+	harness.Eventually(t, "the OSD reports its failure", func() bool { return MetadataDamage(o.Stats().Failure) != nil })
+	if _, err := o.GetAttr(t.Context(), pg, objstore.VolumeRoot(1)); !errors.Is(err, objstore.Unavailable) {
+		t.Errorf("the damaged OSD answers with %v", err)
+	}
+	f.kill(victim)
+	if _, err := DiscardMetadata(o.opt.Dir, damage); err != nil {
+		t.Fatal(err)
+	}
+	f.start(victim)
 	harness.Eventually(f.t, "whole again", f.whole)
-	if s, err = f.leader(pg).Scrub(t.Context()); err != nil || len(s.Replicas) > 0 {
+	if s, err := f.leader(pg).Scrub(t.Context()); err != nil || len(s.Replicas) > 0 {
 		t.Errorf("scrub again: %+v, %v", s, err)
 	}
 }

@@ -3,12 +3,14 @@ package osd
 import (
 	"context"
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
 	"time"
 
 	"pillarbox/objstore"
+	"pillarbox/objstore/seal"
 	"pillarbox/objstore/volume"
 	"pillarbox/osd/internal/kvdb"
 )
@@ -17,6 +19,7 @@ import (
 const (
 	RecordsLost  = "lost records"  // the account was in a damaged part of the database
 	FileLost     = "lost file"     // only its name was left
+	KeyLost      = "lost key"      // no file of the encrypted account can be read
 	FileDoubtful = "doubtful file" // it may have returned to an earlier state
 )
 
@@ -81,7 +84,22 @@ func (s *volumeSalvage) salvage(ctx context.Context, vol, highest objstore.Volum
 	return s.change(ctx, vol, func(v volume.View) (volume.Delta, error) {
 		delta, found, err := volume.Salvage(v, vol, highest, time.Now().UnixNano())
 		s.note(found)
-		return delta, err
+		return delta, errors.Join(err, s.noteLostKey(v, vol))
+	})
+}
+
+func (s *volumeSalvage) noteLostKey(v volume.View, vol objstore.VolumeID) error {
+	root := objstore.VolumeRoot(vol)
+	if _, err := volume.GetXattr(v, root, seal.KeyAttr); !errors.Is(err, objstore.NoAttr) && !objstore.Gone(err) {
+		return err
+	}
+	return volume.Chunks(v, vol, func(id objstore.ChunkID) bool {
+		if id.Sealed() {
+			s.problems = append(s.problems, CheckProblem{
+				Volume: vol, Kind: KeyLost, Ino: root, Detail: "the account's encrypted mail cannot be read; remove the account and restore it from a backup",
+			})
+		}
+		return !id.Sealed()
 	})
 }
 

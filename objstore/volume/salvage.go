@@ -19,7 +19,7 @@ const (
 	skippedVolumes = 1 << 12
 )
 
-// ProblemAccount is the kind of problem in which an account has lost its name or its contents.
+// ProblemAccount is the kind of problem in which an account has lost its name.
 const ProblemAccount = "account"
 
 // KeyInode returns the file or directory that a key describes.
@@ -168,7 +168,7 @@ func SalvageAccounts(root View, accounts map[objstore.VolumeID]bool) (_ Delta, p
 		}
 		parents[vol] = top
 		f.putEntry(top, fmt.Sprintf("lost-account-%d", vol), dirent{ino: objstore.VolumeRoot(vol), typ: objstore.ModeDir, cookie: f.number()})
-		found = append(found, Problem{Kind: ProblemAccount, Ino: objstore.VolumeRoot(vol), Detail: "its name is lost; move its contents to the right account"})
+		found = append(found, Problem{Kind: ProblemAccount, Ino: objstore.VolumeRoot(vol), Detail: "its name is lost; rename it before the mail server creates the account again"})
 	}
 	if f.volDirty {
 		f.set(appendPrefix(nil, objstore.RootVolume, kVolume), f.vol.appendTo(nil))
