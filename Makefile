@@ -44,7 +44,7 @@ SHELL = /bin/bash
 .SHELLFLAGS = -eu -o pipefail -c
 .DEFAULT_GOAL = build
 
-.PHONY: build install-deps test-deps test-full-deps run runner test test-full test-upgrade docs vet unit fuzz posix crash cluster s3 image outside soak e2e bench bench-beside bench-mail bench-s3 bench-s3-list bench-scale bench-space space test-ceph lint crush-compare proto clean
+.PHONY: boot build install-deps test-deps test-full-deps run runner test test-full test-upgrade docs vet unit fuzz posix crash cluster s3 image outside soak e2e bench bench-beside bench-mail bench-s3 bench-s3-list bench-scale bench-space space test-ceph lint crush-compare proto clean
 
 build:
 	go build -buildvcs=auto $(if $(TAGS),-tags $(TAGS)) -o bin/pillarbox ./cmd/pillarbox
@@ -54,8 +54,14 @@ include deploy/package.mk
 install-deps:
 	@test/install.sh run
 
-test-deps:
+test-deps: modules
 	@test/install.sh test
+
+# Tests run the go command without a network. They need the whole module graph, and a
+# build downloads only a part of it.
+.PHONY: modules
+modules:
+	go mod download
 
 test-full-deps: $(RELEASED) $(NFPM)
 	@test/install.sh full
@@ -83,7 +89,7 @@ runner: test-deps
 	go build -o bin/test/runner ./test/runner
 
 # The suites that run the real program. They go first because their tests are the longest.
-SUITES = cluster e2e outside crash s3 posix space monitoring image dashboard
+SUITES = cluster e2e outside crash s3 posix space monitoring image dashboard boot
 PACKAGES = ./test/deploy $(SUITES:%=./test/%) ./osd ./...
 
 # Tests in bubbles of testing/synctest make the race detector itself crash now and then
