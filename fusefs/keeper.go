@@ -131,11 +131,7 @@ func (k *Keeper) StopRefusing() (requests [][]byte) {
 }
 
 // Unmounted reports whether the kernel has ended the connection.
-func (k *Keeper) Unmounted() bool {
-	fds := []unix.PollFd{{Fd: int32(k.Device.Fd())}}
-	_, err := unix.Poll(fds, 0)
-	return err == nil && fds[0].Revents&unix.POLLERR != 0
-}
+func (k *Keeper) Unmounted() bool { return k.Ended() }
 
 // Close ends the connection, unless another process still has it.
 func (k *Keeper) Close() error {

@@ -10,7 +10,6 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
-	"strconv"
 	"strings"
 
 	"golang.org/x/sys/unix"
@@ -149,21 +148,4 @@ func Remount(point string, f Flags, dryRun bool) error {
 		return fault.MountFailed.Errorf("remount %s: %w", point, err)
 	}
 	return nil
-}
-
-// Abort aborts the FUSE connection of a device. It mounts the control file
-// system temporarily if the host has not.
-func Abort(dev uint64) (err error) {
-	dir, conn := "/sys/fs/fuse/connections", strconv.FormatUint(uint64(unix.Minor(dev)), 10)
-	if _, missing := os.Stat(filepath.Join(dir, conn)); missing != nil {
-		if dir, err = os.MkdirTemp("", "pillarbox-fusectl-"); err != nil {
-			return err
-		}
-		defer func() { err = errors.Join(err, os.Remove(dir)) }()
-		if err := unix.Mount("fusectl", dir, "fusectl", unix.MS_NOSUID|unix.MS_NODEV|unix.MS_NOEXEC, ""); err != nil {
-			return fmt.Errorf("mount fusectl: %w", err)
-		}
-		defer func() { err = errors.Join(err, unix.Unmount(dir, unix.MNT_DETACH)) }()
-	}
-	return os.WriteFile(filepath.Join(dir, conn, "abort"), []byte("1"), 0)
 }

@@ -65,10 +65,9 @@ func (m *mount) unmount() {
 	point := m.opt.Point
 	open := m.fuse.Drain(drainTimeout)
 	dev, err := fusefs.Device(point) // sends no request to the store, which may be unreachable
-	select {
-	case <-m.fuse.Done():
+	if m.fuse.Connection().Ended() { // another mount may have the path and the device number by now
+		m.fuse.Wait()
 		return
-	default:
 	}
 	if err != nil || dev != m.fuse.Connection().Dev {
 		m.log.Warn("the mount was detached while files were open; disconnecting the programs that use them", "mountpoint", point)
@@ -88,7 +87,7 @@ func (m *mount) unmount() {
 			m.log.Error("cannot unmount lazily; the next start will remove the dead mount", "err", err)
 		}
 	}
-	if err := mountpoint.Abort(m.fuse.Connection().Dev); err != nil {
+	if err := mountpoint.Abort(m.fuse.Connection()); err != nil {
 		m.log.Warn("cannot disconnect the programs that have files open; waiting for them", "err", err)
 	}
 	m.fuse.Wait()

@@ -356,8 +356,11 @@ func (s *supervisor) release() {
 		s.refuse()
 		return
 	}
+	if s.keeper.Unmounted() { // no request is pending; the worker is only slow to exit
+		return
+	}
 	s.Log.Error("the crashed worker cannot exit while the mount is connected; aborting the mount", "mountpoint", s.Point)
-	if err := mountpoint.Abort(s.keeper.Dev); err != nil {
+	if err := mountpoint.Abort(&s.keeper.Connection); err != nil {
 		s.Log.Error("cannot abort the mount", "err", err)
 	}
 }
