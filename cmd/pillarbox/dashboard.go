@@ -40,7 +40,8 @@ func parseDashboard(c *cli.Context) (dashboard.Options, error) {
 	common, err := daemonOptions(c)
 	opt := dashboard.Options{
 		Point: c.Args().First(), Conf: c.String("conf"), Addr: c.String("addr"), TLSCert: c.String("tls-cert"), TLSKey: c.String("tls-key"),
-		StateDir: c.String("state-dir"), TokenFile: c.String("token-file"), Interval: c.Duration("interval"), Log: common.Log, Ready: common.Ready,
+		StateDir: c.String("state-dir"), TokenFile: c.String("token-file"), Interval: c.Duration("interval"),
+		Log: common.Log, Waiter: common.Waiter, Ready: common.Ready,
 	}
 	if err != nil {
 		return opt, err

@@ -16,6 +16,7 @@ import (
 	"pillarbox/cmd/internal/metrics"
 	"pillarbox/cmd/internal/mountpoint"
 	"pillarbox/cmd/internal/node"
+	"pillarbox/cmd/internal/service"
 	"pillarbox/mon/member"
 	"pillarbox/objstore/pool/poolconf"
 )
@@ -108,7 +109,7 @@ func daemonOptions(c *cli.Context) (o daemon.Common, err error) {
 		return o, err
 	}
 	log, err := newLog(c.App.ErrWriter, c.String("log-format"), c.Bool("debug"))
-	o.Log, o.Ready = log, func() { notifyReady(log) }
+	o.Log, o.Waiter, o.Ready = log, service.NewWaiter(log), func() { service.Ready(log) }
 	return o, err
 }
 

@@ -21,6 +21,7 @@ import (
 	"pillarbox/cmd/internal/health"
 	"pillarbox/cmd/internal/mountpoint"
 	"pillarbox/cmd/internal/node"
+	"pillarbox/cmd/internal/service"
 	"pillarbox/cmd/internal/terminal"
 	"pillarbox/mon"
 	"pillarbox/objstore"
@@ -33,7 +34,8 @@ func mountCommand() *cli.Command {
 		Usage:     "mount a store in the background",
 		ArgsUsage: "MOUNTPOINT",
 		Description: "Exits with 0 when the mount is ready. To mount from /etc/fstab, link /sbin/mount.pillarbox to this program and " +
-			"add:\n\n    pillarbox:DIR  MOUNTPOINT  pillarbox  _netdev  0  0",
+			"add the line below. For a cluster, see 'fstab and mount options' in the manual.\n\n" +
+			"    pillarbox:DIR  MOUNTPOINT  pillarbox  _netdev,nofail,x-systemd.mount-timeout=infinity,x-systemd.requires-mounts-for=DIR  0  0",
 		Flags: append(flagsOf(options), optionListFlag(),
 			// mount(8) passes these to every helper.
 			&cli.BoolFlag{Name: "s", Hidden: true}, &cli.BoolFlag{Name: "f", Hidden: true}, &cli.BoolFlag{Name: "n", Hidden: true},
@@ -56,10 +58,11 @@ func mountCommand() *cli.Command {
 				return err
 			}
 			_, missing := os.Stat(filepath.Join(opt.Data, datadir.StoreFile))
+			creates := opt.Data != "" && missing != nil && datadir.CheckStoreMounted(opt.Data) == nil
 			if err := mountInBackground(c, opt); err != nil {
 				return err
 			}
-			if opt.Data != "" && missing != nil {
+			if creates {
 				fmt.Fprintf(c.App.ErrWriter, "pillarbox: created a new, empty store in %s\n", terminal.Quote(opt.Data))
 			}
 			return errors.Join(noteMissingFlags(c, opt.Point), noteCache(c, opt))
@@ -100,14 +103,23 @@ func noteCache(c *cli.Context, opt *upOptions) error {
 	return err
 }
 
-const readyLine = "ready"
+const (
+	readyLine    = "ready"
+	statusPrefix = "status: "
+
+	// waitFlag tells the background process that systemd runs its parent.
+	waitFlag = "wait-for-dependencies"
+)
 
 // mountInBackground starts up as a daemon and waits until it is ready. The
-// child tells through a pipe: "ready", or the line that says why not.
+// child tells through a pipe: "ready", or the line that says why not. Status lines may precede it.
 func mountInBackground(c *cli.Context, opt *upOptions) error {
 	args, err := opt.backgroundArgs(c)
 	if err != nil {
 		return err
+	}
+	if service.Managed() {
+		args = append(args, "--"+waitFlag)
 	}
 	r, w, err := os.Pipe()
 	if err != nil {
@@ -124,7 +136,11 @@ func mountInBackground(c *cli.Context, opt *upOptions) error {
 	if err != nil {
 		return fmt.Errorf("start the background process: %w", err)
 	}
-	line, err := bufio.NewReader(r).ReadString('\n')
+	lines := bufio.NewReader(r)
+	line, err := lines.ReadString('\n')
+	for ; strings.HasPrefix(line, statusPrefix); line, err = lines.ReadString('\n') {
+		fmt.Fprint(c.App.ErrWriter, "pillarbox: ", strings.TrimPrefix(line, statusPrefix))
+	}
 	if line = strings.TrimSuffix(line, "\n"); line == readyLine {
 		if mountpoint.IsDead(opt.Point) {
 			return fmt.Errorf("the background process exited as soon as the mount was up; see the log %s", opt.logFile)
@@ -142,7 +158,7 @@ func mountInBackground(c *cli.Context, opt *upOptions) error {
 }
 
 // upInBackground is the child of mountInBackground.
-func upInBackground(ctx context.Context, opt *upOptions, ready *os.File) error {
+func upInBackground(ctx context.Context, opt *upOptions, ready *os.File, wait bool) error {
 	unix.CloseOnExec(int(ready.Fd()))
 	log, err := newLog(os.Stderr, opt.logFormat, opt.debug)
 	if err := errors.Join(err, os.Chdir("/")); err != nil { // all paths are absolute by now
@@ -150,6 +166,12 @@ func upInBackground(ctx context.Context, opt *upOptions, ready *os.File) error {
 	}
 	opt.Stack.Log = log
 	logging, told := false, false
+	if wait {
+		opt.Waiter = &service.Waiter{Log: log, Report: func(status string) error {
+			_, err := ready.WriteString(statusPrefix + status + "\n") // fails if the parent has been stopped
+			return err
+		}}
+	}
 	err = node.Serve(ctx, opt.MountOptions, node.Hooks{
 		Locked: func() error {
 			err := logToFile(opt.logFile)

@@ -99,7 +99,7 @@ func parseGateway(c *cli.Context) (opt daemon.GatewayOptions, _ error) {
 	}
 	common, err := daemonOptions(c)
 	return daemon.GatewayOptions{
-		Conf: store.Conf, Stack: store.Stack, S3: o.S3, Metrics: common.Metrics, Log: common.Log,
+		Conf: store.Conf, Stack: store.Stack, S3: o.S3, Metrics: common.Metrics, Log: common.Log, Waiter: common.Waiter,
 		Ready: func(addr string) {
 			common.Ready()
 			hint := when(isTerminal(c.App.Writer), " Press Ctrl-C to finish active requests and exit.")

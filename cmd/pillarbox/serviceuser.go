@@ -3,13 +3,18 @@ package main
 import (
 	"github.com/urfave/cli/v2"
 
+	"pillarbox/cmd/internal/datadir"
 	"pillarbox/cmd/internal/serviceuser"
 )
 
 // unprivileged makes a daemon run as the service user if that user owns the directory of dirFlag.
+// Like handingOver, it first checks that the directory's file system is mounted.
 func unprivileged(dirFlag string, cmd *cli.Command) *cli.Command {
 	action := cmd.Action
 	cmd.Action = func(c *cli.Context) error {
+		if err := datadir.CheckMounted(c.String(dirFlag)); err != nil {
+			return err
+		}
 		if err := serviceuser.Become(c.String(dirFlag)); err != nil {
 			return err
 		}
@@ -24,6 +29,9 @@ func unprivileged(dirFlag string, cmd *cli.Command) *cli.Command {
 func handingOver(dirFlag string, cmd *cli.Command) *cli.Command {
 	action := cmd.Action
 	cmd.Action = func(c *cli.Context) error {
+		if err := datadir.CheckMounted(c.String(dirFlag)); err != nil {
+			return err
+		}
 		if err := action(c); err != nil {
 			return err
 		}

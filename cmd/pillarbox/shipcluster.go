@@ -37,7 +37,7 @@ func shipCommand() *cli.Command {
 			if err != nil {
 				return err
 			}
-			opt.Log, opt.Ready = common.Log, common.Ready
+			opt.Log, opt.Waiter, opt.Ready = common.Log, common.Waiter, common.Ready
 			return daemon.UntilSignal(c.Context, common, func(ctx context.Context) error { return daemon.RunShipper(ctx, opt) })
 		},
 	}

@@ -12,6 +12,7 @@ import (
 
 	"pillarbox/cmd/internal/datadir"
 	"pillarbox/cmd/internal/node"
+	"pillarbox/cmd/internal/service"
 	"pillarbox/cmd/internal/supervisor"
 )
 
@@ -25,7 +26,7 @@ func upCommand() *cli.Command {
 		Name:      "up",
 		Usage:     "mount a store in the foreground, until Ctrl-C",
 		ArgsUsage: "MOUNTPOINT",
-		Flags:     append(flagsOf(options), optionListFlag(), &cli.IntFlag{Name: "ready-fd", Hidden: true, Value: -1}, &cli.BoolFlag{Name: workerFlag, Hidden: true}),
+		Flags:     append(flagsOf(options), optionListFlag(), &cli.IntFlag{Name: "ready-fd", Hidden: true, Value: -1}, &cli.BoolFlag{Name: waitFlag, Hidden: true}, &cli.BoolFlag{Name: workerFlag, Hidden: true}),
 		Action: func(c *cli.Context) error {
 			if link, ok := c.Context.Value(linkKey{}).(*supervisor.Link); ok {
 				return work(c, options, link)
@@ -36,19 +37,25 @@ func upCommand() *cli.Command {
 			}
 			opt.setWorkerArgs(c)
 			if fd := c.Int("ready-fd"); fd >= 0 {
-				return upInBackground(c.Context, opt, os.NewFile(uintptr(fd), "ready"))
+				return upInBackground(c.Context, opt, os.NewFile(uintptr(fd), "ready"), c.Bool(waitFlag))
 			}
 			opt.Stack.Log, err = newLog(c.App.ErrWriter, opt.logFormat, opt.debug)
 			if err := errors.Join(err, opt.warnIgnored(c)); err != nil {
 				return err
 			}
-			return node.Serve(c.Context, opt.MountOptions, node.Hooks{
+			opt.Waiter = service.NewWaiter(opt.Stack.Log)
+			err = node.Serve(c.Context, opt.MountOptions, node.Hooks{
 				Locked: func() error { return nil },
 				Ready: func(info *datadir.Info) error {
-					notifyReady(opt.Stack.Log)
+					service.Ready(opt.Stack.Log)
 					return greet(c.App.Writer, opt, info)
 				},
 			})
+			if errors.Is(err, service.ErrStopped) {
+				opt.Stack.Log.Info("stopped by a signal before the mount was up")
+				return nil
+			}
+			return err
 		},
 	}
 }

@@ -260,6 +260,7 @@ func TestService(t *testing.T) {
 	}
 	defer l.Close()
 	t.Setenv("NOTIFY_SOCKET", name)
+	t.Setenv("INVOCATION_ID", "") // systemd would also get progress messages
 	data, point := place(t)
 	d := startUp(t, data, point)
 	if err := l.SetReadDeadline(time.Now().Add(time.Minute)); err != nil {

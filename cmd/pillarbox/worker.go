@@ -9,6 +9,7 @@ import (
 
 	"pillarbox/cmd/internal/node"
 	"pillarbox/cmd/internal/supervisor"
+	"pillarbox/cmd/internal/tuning"
 )
 
 // workerFlag follows "up" in the command line of a mount's worker.
@@ -17,10 +18,14 @@ const workerFlag = "worker"
 // linkKey is the context key of a worker's link to its supervisor.
 type linkKey struct{}
 
+func isWorker(args []string) bool {
+	return len(args) > 2 && args[1] == "up" && args[2] == "--"+workerFlag
+}
+
 // runApp runs a command line. A worker reports its result to the supervisor, including
 // errors in its flags and settings.
 func runApp(ctx context.Context, app *cli.App, args []string) error {
-	if len(args) < 3 || args[1] != "up" || args[2] != "--"+workerFlag {
+	if !isWorker(args) {
 		return app.RunContext(ctx, arrange(app, args))
 	}
 	link, err := supervisor.Join()
@@ -39,7 +44,10 @@ func work(c *cli.Context, options []option, link *supervisor.Link) error {
 		return err
 	}
 	opt.setWorkerArgs(c)
-	return node.Work(c.Context, opt.MountOptions, link)
+	if err := tuning.IOFlusherError(); err != nil {
+		opt.Stack.Log.Debug("running without PR_SET_IO_FLUSHER, which needs CAP_SYS_RESOURCE; only block images depend on it", "reason", err)
+	}
+	return opt.MarkUnreachable(node.Work(c.Context, opt.MountOptions, link))
 }
 
 func (o *upOptions) setWorkerArgs(c *cli.Context) {

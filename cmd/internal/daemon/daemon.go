@@ -14,6 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"pillarbox/cmd/internal/metrics"
+	"pillarbox/cmd/internal/service"
 	"pillarbox/objstore/fault"
 )
 
@@ -22,7 +23,8 @@ type Common struct {
 	Metrics metrics.Endpoint
 	Pprof   string // a loopback address; "" for none
 	Log     *slog.Logger
-	Ready   func() // called when the daemon serves
+	Waiter  *service.Waiter // nil to fail if a dependency is not up
+	Ready   func()          // called when the daemon serves
 }
 
 // UntilSignal calls run with a context that SIGINT and SIGTERM cancel, and serves

@@ -12,6 +12,7 @@ import (
 	"pillarbox/cachefs/stack"
 	"pillarbox/cmd/internal/gateway"
 	"pillarbox/cmd/internal/metrics"
+	"pillarbox/cmd/internal/service"
 	"pillarbox/cmd/internal/tuning"
 	"pillarbox/cmd/internal/version"
 	"pillarbox/mon"
@@ -27,6 +28,7 @@ type GatewayOptions struct {
 	S3      gateway.Options
 	Metrics metrics.Endpoint
 	Log     *slog.Logger
+	Waiter  *service.Waiter // nil to fail if the cluster is unreachable
 	Ready   func(addr string)
 }
 
@@ -38,7 +40,11 @@ func RunGateway(ctx context.Context, opt GatewayOptions) (err error) {
 	defer signal.Stop(signals)
 	opt.Stack.DirtyPerFile, opt.Stack.Log = bufferPerRequest, opt.Log
 	opt.Stack.Program = mon.Program{Kind: mon.GatewayClient, Place: opt.S3.Addr, Version: version.String()}
-	s, err := stack.Connect(ctx, opt.Conf, opt.Stack)
+	s, err := connectGateway(ctx, opt)
+	if errors.Is(err, service.ErrStopped) {
+		opt.Log.Info("stopped by a signal")
+		return nil
+	}
 	if err != nil {
 		return err
 	}
@@ -58,4 +64,15 @@ func RunGateway(ctx context.Context, opt GatewayOptions) (err error) {
 		opt.Log.Info("shutting down: finishing active requests", "signal", (<-signals).String())
 	}
 	return errors.Join(err, g.Close(), exporter.Close())
+}
+
+// connectGateway opens the cluster. A signal cancels that.
+func connectGateway(ctx context.Context, opt GatewayOptions) (s *stack.Stack, err error) {
+	ctx, stop := signal.NotifyContext(ctx, unix.SIGINT, unix.SIGTERM, unix.SIGHUP)
+	defer stop()
+	err = opt.Waiter.Retry(ctx, func() (err error) {
+		s, err = stack.Connect(ctx, opt.Conf, opt.Stack)
+		return service.ClusterUnreachable(err)
+	})
+	return s, err
 }

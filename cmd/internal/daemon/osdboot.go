@@ -7,13 +7,12 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"time"
 
 	"golang.org/x/sys/unix"
 
+	"pillarbox/cmd/internal/service"
 	"pillarbox/mon"
 	"pillarbox/mon/member"
-	"pillarbox/mon/monrpc"
 	"pillarbox/mon/pki"
 	"pillarbox/objstore"
 	"pillarbox/objstore/fault"
@@ -99,8 +98,8 @@ func (d *osdDaemon) refuseCopy() error {
 // announce reports another start of this directory. Of two copies, the monitors
 // let only one start. It waits for the monitors, which may start later after a
 // power failure.
-func (d *osdDaemon) announce(ctx context.Context) (*objstore.Map, error) {
-	conf, log := d.self.Conf, d.opt.Log
+func (d *osdDaemon) announce(ctx context.Context) (m *objstore.Map, err error) {
+	conf := d.self.Conf
 	if conf.Run == "" { // otherwise the last start never learned whether it was counted
 		conf.Run = conf.History + "." + mon.NewFSID()
 	}
@@ -108,31 +107,32 @@ func (d *osdDaemon) announce(ctx context.Context) (*objstore.Map, error) {
 		return nil, err
 	}
 	d.info = objstore.OSDInfo{ID: *conf.OSD, UUID: conf.UUID, Addr: conf.Addr, Starts: conf.Starts + 1, Run: conf.Run, Class: d.opt.Class}
-	for attempt := 0; ; attempt++ {
-		m, err := d.self.Mons.Map(ctx)
-		if err == nil && m.Epoch < conf.Epoch {
-			// The monitors accept no boot until heartbeats have brought them the newer
-			// map. They then mark the OSD down, and followMap boots it.
-			log.Error("the monitors have an outdated cluster map from a backup; restart the monitor with --restored", "epoch", m.Epoch, "newest", conf.Epoch)
-			return m, nil
-		}
-		if err == nil {
-			m, err = d.self.Mons.Boot(ctx, d.info)
-		}
-		switch {
-		case err == nil:
-			conf.Starts, conf.Run = d.info.Starts, ""
-			return m, d.self.Save()
-		case errors.Is(err, objstore.NotPermitted):
-			return nil, fault.Foreign.Errorf("%s cannot be used: %w; replace the OSD using an empty directory and a new token", d.opt.Dir, err)
-		case !errors.Is(err, monrpc.ErrAway) || ctx.Err() != nil:
-			return nil, err
-		case attempt == 0:
-			log.Warn("waiting for the monitors", "err", err)
-		}
-		select {
-		case <-time.After(time.Second):
-		case <-ctx.Done():
-		}
+	err = (&service.Waiter{Log: d.opt.Log}).Retry(ctx, func() (err error) {
+		m, err = d.register(ctx)
+		return service.Unreachable("", err) // only the monitors
+	})
+	return m, err
+}
+
+// register is one attempt of announce.
+func (d *osdDaemon) register(ctx context.Context) (*objstore.Map, error) {
+	conf := d.self.Conf
+	m, err := d.self.Mons.Map(ctx)
+	if err == nil && m.Epoch < conf.Epoch {
+		// The monitors accept no boot until heartbeats have brought them the newer
+		// map. They then mark the OSD down, and followMap boots it.
+		d.opt.Log.Error("the monitors have an outdated cluster map from a backup; restart the monitor with --restored", "epoch", m.Epoch, "newest", conf.Epoch)
+		return m, nil
 	}
+	if err == nil {
+		m, err = d.self.Mons.Boot(ctx, d.info)
+	}
+	switch {
+	case errors.Is(err, objstore.NotPermitted):
+		return nil, fault.Foreign.Errorf("%s cannot be used: %w; replace the OSD using an empty directory and a new token", d.opt.Dir, err)
+	case err != nil:
+		return nil, err
+	}
+	conf.Starts, conf.Run = d.info.Starts, ""
+	return m, d.self.Save()
 }

@@ -13,6 +13,7 @@ import (
 	"pillarbox/cmd/internal/adminapi"
 	"pillarbox/cmd/internal/health"
 	"pillarbox/cmd/internal/mirror"
+	"pillarbox/cmd/internal/service"
 	"pillarbox/cmd/internal/shipping"
 	"pillarbox/cmd/internal/version"
 	"pillarbox/mon"
@@ -41,7 +42,8 @@ type ShipperOptions struct {
 	PackAfter time.Duration  // 0 leaves small messages on the OSDs
 	Retention *time.Duration // see shipping.Options
 	Log       *slog.Logger
-	Ready     func() // called when the shipper answers status requests
+	Waiter    *service.Waiter // nil to fail if the cluster is unreachable
+	Ready     func()          // called when the shipper answers status requests
 }
 
 // shipper keeps a local copy of a cluster's metadata and ships its log.
@@ -64,7 +66,11 @@ type shipper struct {
 func RunShipper(ctx context.Context, opt ShipperOptions) (err error) {
 	defer func() { err = fault.Opening(err) }()
 	s := &shipper{opt: opt, started: time.Now(), pools: layer.NewMetrics()}
-	if s.cluster, err = stack.Dial(ctx, opt.Conf, opt.Log); err != nil {
+	err = opt.Waiter.Retry(ctx, func() (err error) {
+		s.cluster, err = stack.Dial(ctx, opt.Conf, opt.Log)
+		return service.ClusterUnreachable(err)
+	})
+	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, s.cluster.Close()) }()
@@ -73,11 +79,14 @@ func RunShipper(ctx context.Context, opt ShipperOptions) (err error) {
 	if !cm.HasFlag(objstore.FlagShipped) {
 		return fmt.Errorf("run 'pillarbox set %s' first; otherwise mail hosts delete bodies from external pools that a rebuild may need", objstore.FlagShipped)
 	}
-	keyCheck, err := stack.Connect(ctx, opt.Conf, stack.Options{KeyFile: opt.KeyFile, MetadataOnly: true, Log: opt.Log})
+	err = opt.Waiter.Retry(ctx, func() error {
+		keyCheck, err := stack.Connect(ctx, opt.Conf, stack.Options{KeyFile: opt.KeyFile, MetadataOnly: true, Log: opt.Log})
+		if err == nil {
+			err = keyCheck.Close()
+		}
+		return service.ClusterUnreachable(err)
+	})
 	if err != nil {
-		return err
-	}
-	if err := keyCheck.Close(); err != nil {
 		return err
 	}
 	dir, err := lockMirrorDir(opt.Dir, cm.FSID)

@@ -20,6 +20,7 @@ import (
 	"time"
 
 	"pillarbox/cmd/internal/datadir"
+	"pillarbox/cmd/internal/service"
 	"pillarbox/objstore/fault"
 )
 
@@ -34,8 +35,9 @@ type Options struct {
 	TokenFile       string // "" for the file "token" in StateDir
 	Interval        time.Duration
 
-	Log   *slog.Logger
-	Ready func()
+	Log    *slog.Logger
+	Waiter *service.Waiter // nil to fail if the mount is not up
+	Ready  func()
 }
 
 // Check validates the options without reading files.
@@ -66,7 +68,14 @@ func Run(ctx context.Context, opt Options) (err error) {
 	if err := opt.Check(); err != nil {
 		return err
 	}
-	st, err := openStore(ctx, opt)
+	var st *store
+	err = opt.Waiter.Retry(ctx, func() (err error) {
+		st, err = openStore(ctx, opt)
+		if errors.Is(err, fault.MountInUse) || errors.Is(err, fault.NotRunning) {
+			return service.Pending("the mount", err)
+		}
+		return err
+	})
 	if err != nil {
 		return err
 	}

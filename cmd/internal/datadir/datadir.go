@@ -31,6 +31,8 @@ const (
 	RebuildMark = "rebuilding" // a rebuild has not finished
 
 	SupervisorSocketFile = "supervisor.sock"
+
+	mountsDir = "mounts" // in a cluster's configuration directory
 )
 
 // Dir is a data directory.
@@ -114,13 +116,17 @@ func (d *Dir) checkUnused(entries []fs.DirEntry) error {
 	if d.Has(RebuildMark) {
 		return fault.Foreign.Errorf("data directory %s holds an interrupted rebuild: run 'pillarbox rebuild' again", d.Path)
 	}
-	harmless := []string{LockFile, StoreFile + ".tmp", LogDir, "lost+found"} // an interrupted first start leaves these
 	for _, e := range entries {
-		if !slices.Contains(harmless, e.Name()) {
+		if !harmless(e.Name()) {
 			return fault.Foreign.Errorf("data directory %s is not a Pillarbox store: it holds %s but no %s", d.Path, e.Name(), StoreFile)
 		}
 	}
 	return nil
+}
+
+// harmless reports whether an unused directory may hold an entry. An interrupted first start leaves these.
+func harmless(name string) bool {
+	return slices.Contains([]string{LockFile, StoreFile + ".tmp", LogDir, "lost+found"}, name)
 }
 
 func (d *Dir) checkParts() error {

@@ -104,7 +104,7 @@ func LockDaemon(path string) (*Dir, error) {
 // cluster's mount. Several mounts may share one configuration directory.
 func ForClusterMount(confDir, point string) *Dir {
 	sum := sha256.Sum256([]byte(point))
-	return &Dir{Path: filepath.Join(confDir, "mounts", hex.EncodeToString(sum[:8]))}
+	return &Dir{Path: filepath.Join(confDir, mountsDir, hex.EncodeToString(sum[:8]))}
 }
 
 func readPid(f *os.File) string {

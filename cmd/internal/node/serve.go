@@ -10,6 +10,7 @@ import (
 	"pillarbox/cmd/internal/gateway"
 	"pillarbox/cmd/internal/metrics"
 	"pillarbox/cmd/internal/mountpoint"
+	"pillarbox/cmd/internal/service"
 	"pillarbox/cmd/internal/supervisor"
 	"pillarbox/objstore"
 )
@@ -34,6 +35,9 @@ type MountOptions struct {
 
 	Timeout time.Duration // calls fail after this time without a worker; 0 for 30 s
 
+	// Waiter, unless nil, waits for the directory's file system, the cluster or an external pool.
+	Waiter *service.Waiter
+
 	// WorkerArgs make this program call Work with the same options. ReloadArgs do so for a
 	// reload, and may read a settings file again.
 	WorkerArgs, ReloadArgs []string
@@ -48,6 +52,9 @@ type Hooks struct {
 // Serve mounts a store until a signal or an unmount ends it. This process supervises
 // the one that calls Work.
 func Serve(ctx context.Context, opt MountOptions, hooks Hooks) (err error) {
+	if err := awaitFilesystem(ctx, &opt); err != nil {
+		return err
+	}
 	d, err := prepare(opt)
 	if d != nil {
 		defer func() { err = errors.Join(err, d.Unlock()) }()
@@ -58,13 +65,16 @@ func Serve(ctx context.Context, opt MountOptions, hooks Hooks) (err error) {
 	if err := hooks.Locked(); err != nil {
 		return err
 	}
+	if opt.Data != "" {
+		d.RecordLocation(opt.Stack.Log)
+	}
 	takeover := datadir.FlushTimeout
 	if opt.Data == "" {
 		takeover = objstore.LeaseTime / 2 // the old binary needs the rest of the lease
 	}
 	return supervisor.Run(ctx, supervisor.Options{
 		Dir: d, Point: opt.Point, Flags: opt.Flags, Args: opt.WorkerArgs, ReloadArgs: opt.ReloadArgs,
-		Timeout: cmp.Or(opt.Timeout, defaultTimeout), Takeover: takeover, Log: opt.Stack.Log,
+		Timeout: cmp.Or(opt.Timeout, defaultTimeout), Takeover: takeover, Waiter: opt.Waiter, Log: opt.Stack.Log,
 		Ready: func() error { return errors.Join(d.NoteMounted(), hooks.Ready(d.Info)) },
 	})
 }

@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"pillarbox/cmd/internal/mountpoint"
+	"pillarbox/cmd/internal/service"
 	"pillarbox/cmd/internal/terminal"
 	"pillarbox/fusefs"
 	"pillarbox/objstore/fault"
@@ -43,7 +44,7 @@ const (
 	kindRefused  kind = "refused"  // <- Error; the worker still serves
 	kindPaused   kind = "paused"   // <- Since
 	kindState    kind = "state"    // <- State; the worker exits
-	kindExit     kind = "exit"     // <- Error and Class, if any; an exit without this is a crash
+	kindExit     kind = "exit"     // <- Error, Class and Dependency, if any; an exit without this is a crash
 )
 
 type message struct {
@@ -58,6 +59,7 @@ type message struct {
 	Since      time.Time       `json:"since,omitzero"`
 	Error      string          `json:"error,omitempty"`
 	Class      fault.Class     `json:"class,omitempty"`
+	Dependency string          `json:"dependency,omitempty"` // see service.Pending
 
 	files []*os.File
 }
@@ -78,7 +80,7 @@ func failure(k kind, err error) message {
 	if err == nil {
 		return message{Kind: k}
 	}
-	return message{Kind: k, Error: terminal.OneLine(err), Class: fault.Of(err)}
+	return message{Kind: k, Error: terminal.OneLine(err), Class: fault.Of(err), Dependency: service.Dependency(err)}
 }
 
 func (m message) err() error {
@@ -88,7 +90,7 @@ func (m message) err() error {
 	case m.Class != "":
 		return m.Class.Errorf("%s", m.Error)
 	}
-	return errors.New(m.Error)
+	return service.Pending(m.Dependency, errors.New(m.Error))
 }
 
 // channel carries messages as JSON over a Unix socket.

@@ -23,6 +23,7 @@ import (
 	"pillarbox/cmd/internal/adminapi"
 	"pillarbox/cmd/internal/datadir"
 	"pillarbox/cmd/internal/mountpoint"
+	"pillarbox/cmd/internal/service"
 	"pillarbox/fusefs"
 	"pillarbox/objstore/fault"
 )
@@ -48,6 +49,8 @@ type Options struct {
 
 	Timeout  time.Duration // calls fail after this time without a worker
 	Takeover time.Duration // a reload gives up on a new worker that takes longer to open the store
+
+	Waiter *service.Waiter // repeats the first start while other hosts are unreachable; may be nil
 
 	Ready func() error // called once, when the mount responds
 	Log   *slog.Logger
@@ -78,7 +81,11 @@ func Run(ctx context.Context, opt Options) (err error) {
 	defer func() { _ = s.good.binary.Close() }()
 	defer s.handleSignals(ctx)()
 
-	w, err := s.launch(s.good, nil)
+	var w *worker
+	err = s.Waiter.Retry(s.stopping, func() (err error) {
+		w, err = s.launch(s.good, nil)
+		return err
+	})
 	if err != nil {
 		return err
 	}

@@ -25,6 +25,9 @@ const supervisorName = "pillarbox-test-sandbox"
 // sandbox gets an empty one.
 const stateDir = "/var/lib/pillarbox-test"
 
+// locationDir is where the product records the file systems of stores. Each sandbox gets an empty one.
+const locationDir = "/var/lib/pillarbox-locations"
+
 // Command prepares argv to run in a sandbox. It fails if argv fails or leaves a
 // process or a mount behind. The calling program must have called Init.
 func Command(ctx context.Context, argv ...string) *exec.Cmd {
@@ -63,6 +66,8 @@ func supervise(argv []string) (err error) {
 		os.Chmod(tmp, 0o777|os.ModeSticky),
 		os.MkdirAll(stateDir, 0o755),
 		unix.Mount("tmpfs", stateDir, "tmpfs", 0, "mode=755"),
+		os.MkdirAll(locationDir, 0o700),
+		unix.Mount("tmpfs", locationDir, "tmpfs", 0, "mode=700"),
 		enableLoopback(),
 		unix.Prctl(unix.PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0),
 	); err != nil {

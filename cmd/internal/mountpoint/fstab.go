@@ -1,0 +1,47 @@
+package mountpoint
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+)
+
+// FstabPath returns the path of the file that mount(8) reads.
+func FstabPath() string { return cmp.Or(os.Getenv("LIBMOUNT_FSTAB"), "/etc/fstab") }
+
+// Configured lists the mount points in fstab. It does not resolve them, because
+// an unrelated network file system may hang.
+func Configured() ([]string, error) {
+	text, err := os.ReadFile(FstabPath())
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return nil, fmt.Errorf("list the configured file systems: %w", err)
+	}
+	return parseFstab(string(text)), nil
+}
+
+// parseFstab skips comments, swap areas, Pillarbox mounts and malformed lines; see fstab(5).
+func parseFstab(text string) (points []string) {
+	for line := range strings.Lines(text) {
+		f := strings.Fields(line)
+		if len(f) >= 3 && !strings.HasPrefix(f[0], "#") && filepath.IsAbs(f[1]) && f[2] != "swap" && f[2] != "pillarbox" {
+			points = append(points, filepath.Clean(unescape(f[1])))
+		}
+	}
+	return points
+}
+
+// Containing returns the mount point of the file system that holds a path, which need not exist.
+func Containing(path string) (string, error) {
+	entries, err := Table(os.Getpid())
+	point := "/"
+	for _, e := range entries {
+		if len(e.Point) > len(point) && Within(path, e.Point) {
+			point = e.Point
+		}
+	}
+	return point, err
+}
