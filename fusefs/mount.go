@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"os"
 	"path/filepath"
 	"runtime"
 	"strings"
@@ -126,7 +125,7 @@ func Mount(mountpoint string, fs *cachefs.FS, o Options) (*Mounted, error) {
 			return nil, errors.Join(fmt.Errorf("mount %s: %w", point, err), m.UnmountLazily())
 		}
 	}
-	if err := setReadAhead(c.Dev, o.ReadAhead); err != nil {
+	if err := setReadAhead(c, o.ReadAhead); err != nil {
 		o.Log.Warn("cannot set the kernel's read-ahead", "mountpoint", point, "err", err)
 	}
 	return m, nil
@@ -209,9 +208,9 @@ func Device(point string) (uint64, error) {
 
 // setReadAhead raises the kernel's limit for this mount, which starts at 128 KiB
 // whatever FUSE asks for.
-func setReadAhead(dev uint64, bytes int) error {
-	path := fmt.Sprintf("/sys/class/bdi/%d:%d/read_ahead_kb", unix.Major(dev), unix.Minor(dev))
-	return os.WriteFile(path, fmt.Appendf(nil, "%d", bytes>>10), 0)
+func setReadAhead(c *Connection, bytes int) error {
+	path := fmt.Sprintf("/sys/class/bdi/%d:%d/read_ahead_kb", unix.Major(c.Dev), unix.Minor(c.Dev))
+	return c.WriteControl(path, fmt.Sprint(bytes>>10))
 }
 
 // Point is the mount point as an absolute path.
