@@ -19,6 +19,9 @@ type TrashReport struct {
 	// After a recent eviction: its time, and when the newest evicted file was deleted.
 	Evicted        time.Time `json:"evicted,omitzero"`
 	EvictedThrough time.Time `json:"evicted_through,omitzero"`
+
+	// DelaySeconds is how much longer than its retention some trash is kept, if that is a day or more.
+	DelaySeconds int64 `json:"delay_seconds,omitempty"`
 }
 
 // TrashBytes returns the size of one copy of all trash, or nil if it is unknown.
@@ -37,6 +40,22 @@ func (st *Status) TrashBytes() *uint64 {
 }
 
 func (st *Status) checkTrash() {
+	st.checkEviction()
+	st.checkExpiry()
+}
+
+func (st *Status) checkExpiry() {
+	var detail []string
+	for _, o := range st.OSDs {
+		if o.Report != nil && o.Report.Trash.DelaySeconds > 0 {
+			detail = append(detail, fmt.Sprintf("osd.%d keeps deleted mail at least %d hours longer than its retention, because a clock was wrong or the store was stopped",
+				o.ID, o.Report.Trash.DelaySeconds/3600))
+		}
+	}
+	st.note("TRASH_EXPIRY_DELAYED", HealthWarn, "trash expires late, because the clock cannot confirm its age (OSDs: %d)", detail)
+}
+
+func (st *Status) checkEviction() {
 	var detail []string
 	for _, o := range st.OSDs {
 		if o.Report == nil || o.Report.Trash.Evicted.IsZero() {

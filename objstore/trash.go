@@ -58,7 +58,7 @@ func (rules TrashRules) fault() string {
 
 // TrashID identifies a trash entry within its volume, and orders the entries.
 type TrashID struct {
-	Deleted int64 // nanoseconds since 1970, by the leader's clock
+	Deleted int64 // nanoseconds since 1970, by the leader's retention clock
 	Ino     Ino
 }
 

@@ -30,7 +30,7 @@ func (o *OSD) Trash(ctx context.Context, pg uint32, vol objstore.VolumeID, after
 func (o *OSD) TrashStatus() trash.Status { return o.expirer.Status() }
 
 func (o *OSD) trashPolicy() volume.TrashPolicy {
-	return volume.TrashPolicy{Rules: o.Map().Trash, Now: time.Now().UnixNano()}
+	return volume.TrashPolicy{Rules: o.Map().Trash, Now: o.clock.Now().UnixNano()}
 }
 
 // afterTrashChange does what the change's delta does not show to be due.

@@ -113,7 +113,7 @@ func runBackup(c *cli.Context) error {
 	return errors.Join(err, show(c, r, func(w io.Writer) error {
 		text := fmt.Sprintf("backup %s: %s, of which %s is new\n", formatTime(r.Time), formatSize(r.Bytes), formatSize(r.Added))
 		if opt.Retention > 0 {
-			text += prunedText(r.Pruned, r.PrunedBytes)
+			text += prunedText(r.Pruned, r.PrunedBytes, r.Held)
 		}
 		_, err := io.WriteString(w, text)
 		return err
@@ -135,8 +135,12 @@ func backUpNode(ctx context.Context, data string, opt daemon.BackupOptions) (*ad
 
 func formatSize(n int64) string { return humanize.IBytes(uint64(n)) }
 
-func prunedText(backups int, bytes int64) string {
-	return fmt.Sprintf("pruned %d backups, %s\n", backups, formatSize(bytes))
+func prunedText(backups int, bytes int64, held int) string {
+	text := fmt.Sprintf("pruned %d backups, %s\n", backups, formatSize(bytes))
+	if held > 0 {
+		text += fmt.Sprintf("kept %d more: the longest interval between backups does not count as age, in case the clock jumped\n", held)
+	}
+	return text
 }
 
 func listBackups(c *cli.Context) error {
@@ -205,5 +209,8 @@ func pruneBackups(c *cli.Context) error {
 	if err != nil {
 		return err
 	}
-	return show(c, p, func(w io.Writer) error { _, err := io.WriteString(w, prunedText(p.Backups, p.Bytes)); return err })
+	return show(c, p, func(w io.Writer) error {
+		_, err := io.WriteString(w, prunedText(p.Backups, p.Bytes, p.Held))
+		return err
+	})
 }

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"pillarbox/internal/wallclock"
 	"pillarbox/objstore"
 )
 
@@ -116,6 +117,7 @@ func (q *request) putLifecycle() error {
 		return fmt.Errorf("encode the lifecycle: %w", err)
 	}
 	q.b.rec.Lifecycle = b
+	q.g.startLifecycleClock(q.ctx)
 	return q.saved(http.StatusOK)
 }
 
@@ -240,11 +242,14 @@ type Lifecycle struct {
 	Gateway *Gateway
 	Every   time.Duration // between two rounds
 	Day     time.Duration // what rules call a day: 24 h, but in tests
+
+	clock *wallclock.Shared // nil until the store has a record of running time
 }
 
 // Run makes a round now and then, until ctx ends. Several gateways may do it at
 // once: what one has removed, another does not find.
 func (l *Lifecycle) Run(ctx context.Context) {
+	_ = l.syncClock(ctx) // so that the wait for the first round counts; the round reports an error
 	for {
 		select {
 		case <-ctx.Done():
@@ -259,6 +264,9 @@ func (l *Lifecycle) Run(ctx context.Context) {
 
 // Round looks at every bucket once.
 func (l *Lifecycle) Round(ctx context.Context) error {
+	if err := l.syncClock(ctx); err != nil {
+		return err
+	}
 	var names []string
 	err := readDir(ctx, l.Gateway.ns, topDir, false, func(e objstore.DirEntry) bool {
 		if e.Type == objstore.ModeDir {
@@ -291,7 +299,7 @@ func (l *Lifecycle) bucket(ctx context.Context, b *bucket) error {
 	if err != nil {
 		return err
 	}
-	now := time.Now()
+	now := l.confirmedNow(ctx, b, x.Rules)
 	q := &request{g: l.Gateway, ctx: ctx, b: b, now: now, user: &User{ID: b.rec.Owner}, r: &http.Request{Header: http.Header{}}}
 	w := &walker{ctx: ctx, b: b}
 	for key, list := range b.versions(w) {

@@ -137,6 +137,10 @@ func (w *backupWriter) write(ctx context.Context, l *lock) (_ *Backup, err error
 		return nil, err
 	}
 	b.Format = backupFormat
+	times := w.stored.times()
+	if b.Follows = times[latest(times, b.Time)+1:]; len(b.Follows) > 0 {
+		w.opt.Log.Warn("an earlier backup has a later time than this one; check the clock", "earlier", times[len(times)-1], "this", b.Time)
+	}
 	b.Host, _ = os.Hostname() // informational
 	if b.About, err = w.opt.About(ctx); err != nil {
 		return nil, err

@@ -38,6 +38,9 @@ type Backup struct {
 	Host   string          `json:"host"`
 	About  json.RawMessage `json:"about"`
 
+	// Follows lists the earlier backups that have a later Time. It is empty unless a clock was wrong.
+	Follows []time.Time `json:"follows,omitempty"`
+
 	Parts []string `json:"parts"` // deltas that make the state, in order
 	Index []string `json:"index"` // parts that list the bodies
 
@@ -99,7 +102,7 @@ func listObjects(ctx context.Context, store pool.Store) (inventory, error) {
 	return all, nil
 }
 
-// times returns the times of the complete backups, oldest first.
+// times returns the times of the complete backups, sorted. See also Backups.inOrder.
 func (all inventory) times() (times []time.Time) {
 	for name := range all {
 		var nanos int64
@@ -120,29 +123,64 @@ func latest(times []time.Time, t time.Time) int {
 	return i - 1
 }
 
-// Times returns the times of the complete backups, oldest first.
+// Times returns the times of the complete backups, in the order in which they were written.
 func (bs *Backups) Times(ctx context.Context) ([]time.Time, error) {
 	all, err := listObjects(ctx, bs.store)
-	return all.times(), err
+	if err != nil {
+		return nil, err
+	}
+	return bs.inOrder(ctx, all.times())
 }
 
-// until returns the Times that are not after t, at least one. A zero t selects all.
+// inOrder puts sorted times into the order in which their backups were written. A
+// backup whose manifest is unusable is placed by its time.
+func (bs *Backups) inOrder(ctx context.Context, sorted []time.Time) ([]time.Time, error) {
+	follows := make([][]time.Time, len(sorted))
+	g, ctx := errgroup.WithContext(ctx)
+	g.SetLimit(transfers)
+	for i := range len(sorted) - 1 { // none has a later time than the last
+		g.Go(func() error {
+			b, err := bs.Get(ctx, sorted[i])
+			if err == nil {
+				follows[i] = b.Follows
+			} else if !errors.Is(err, objstore.Corrupt) && !errors.Is(err, objstore.Unsupported) {
+				return err
+			}
+			return nil
+		})
+	}
+	if err := g.Wait(); err != nil {
+		return nil, err
+	}
+	var ordered []time.Time
+	for i, t := range slices.Backward(sorted) {
+		at := len(ordered)
+		for at > 0 && !slices.ContainsFunc(follows[i], ordered[at-1].Equal) {
+			at--
+		}
+		ordered = slices.Insert(ordered, at, t)
+	}
+	return ordered, nil
+}
+
+// until returns the times that are not after t, sorted and at least one. A zero t selects all Times.
 func (bs *Backups) until(ctx context.Context, t time.Time) ([]time.Time, error) {
-	times, err := bs.Times(ctx)
+	all, err := listObjects(ctx, bs.store)
+	times := all.times()
 	switch {
 	case err != nil:
 		return nil, err
 	case len(times) == 0:
 		return nil, fmt.Errorf("the location holds no complete backup: %w", objstore.NotFound)
 	case t.IsZero():
-		return times, nil
+		return bs.inOrder(ctx, times)
 	case t.Before(times[0]):
 		return nil, tooEarly(t, times[0])
 	}
 	return times[:latest(times, t)+1], nil
 }
 
-// At returns the latest backup that is not after t. A zero t selects the newest.
+// At returns the latest backup that is not after t. A zero t selects the one written last.
 func (bs *Backups) At(ctx context.Context, t time.Time) (*Backup, error) {
 	times, err := bs.until(ctx, t)
 	if err != nil {

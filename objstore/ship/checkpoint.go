@@ -183,6 +183,11 @@ func (s *Shipper) finishPicture(ctx context.Context) error {
 		begin = kept[0]
 	}
 	m.Open.First, m.Open.From, m.Open.Before = begin.seq, begin.from, bytes.Clone(begin.before[:])
+	// A generation is consistent only with all objects that were written during its checkpoint.
+	m.Since = s.timestamp()
+	for _, e := range kept {
+		m.Since = later(m.Since, e.time)
+	}
 	if s.man != nil {
 		open := s.man.Open
 		if open.Number == m.Open.Number && open.Epoch == m.Open.Epoch {
@@ -197,7 +202,7 @@ func (s *Shipper) finishPicture(ctx context.Context) error {
 	if err := s.publish(ctx, m); err != nil {
 		return err
 	}
-	s.ends, s.grown, s.picture = kept, 0, nil
+	s.ends, s.grown, s.picture, s.stamped = kept, 0, nil, m.Since
 	s.mu.Lock()
 	s.stats.Checkpoints++
 	s.mu.Unlock()

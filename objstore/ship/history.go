@@ -13,6 +13,24 @@ import (
 	"pillarbox/objstore/volume"
 )
 
+// maxSetBack is how far the clock may go back within a generation.
+const maxSetBack = time.Minute
+
+// RetentionClock measures the age of the history.
+type RetentionClock interface {
+	// Now returns the time that a new object gets.
+	Now() time.Time
+	// Cutoff returns the latest result of Now that is certain to be at least retention old,
+	// or the zero time.
+	Cutoff(retention time.Duration) time.Time
+}
+
+type trustedClock struct{}
+
+func (trustedClock) Now() time.Time { return time.Now() }
+
+func (trustedClock) Cutoff(retention time.Duration) time.Time { return time.Now().Add(-retention) }
+
 // Generation is a checkpoint with the runs that lead on from it. It can restore
 // any time from Since until the Since of the next generation.
 type Generation struct {
@@ -81,29 +99,31 @@ func (m *Manifest) succeed(old *Manifest, open Run) {
 	m.History = append(slices.Clone(old.History), old.newest(open))
 }
 
-// expired counts the oldest generations that no time within the retention needs.
-func (m *Manifest) expired(now time.Time) (n int) {
-	for all := m.generations(); n < len(m.History); n++ {
-		if m.Retention > 0 && !all[n].Since.IsZero() && now.Sub(all[n+1].Since) < m.Retention {
-			break
+// expired counts the oldest generations that no time after cutoff needs. It looks at all
+// of them, so that a Since from a clock that was ahead does not stop expiry.
+func (m *Manifest) expired(cutoff time.Time) (n int) {
+	all := m.generations()
+	for i := range m.History {
+		if m.Retention == 0 || i == n && all[i].Since.IsZero() || !cutoff.IsZero() && !all[i+1].Since.After(cutoff) {
+			n = i + 1
 		}
 	}
 	return n
 }
 
 // outdated reports whether history has expired, or the last of it has been deleted.
-func (m *Manifest) outdated(now time.Time) bool {
-	return m.expired(now) > 0 || m.Format == historyFormat && !m.hasHistory()
+func (m *Manifest) outdated(cutoff time.Time) bool {
+	return m.expired(cutoff) > 0 || m.Format == historyFormat && !m.hasHistory()
 }
 
 // retain applies a retention to a manifest that is about to be published.
-func (m *Manifest) retain(retention time.Duration, now time.Time) {
+func (m *Manifest) retain(retention time.Duration, now, cutoff time.Time) {
 	if m.Retention = retention; retention == 0 {
 		m.Since = time.Time{}
 	} else if m.Since.IsZero() {
 		m.Since = now
 	}
-	all, n := m.generations(), m.expired(now)
+	all, n := m.generations(), m.expired(cutoff)
 	m.History, m.Garbage = m.History[n:], slices.Clone(m.Garbage)
 	for i := range n {
 		// Neighbors share the run objects of a checkpoint's upload. A fork shares more.
@@ -149,14 +169,16 @@ func without(spans []Span, x Span) (rest []Span) {
 	return rest
 }
 
-// timestamp returns the time, but never an earlier one than before. A generation
-// is consistent only with all objects that were written before its Since.
-func (s *Shipper) timestamp() time.Time {
-	if now := roundUp(time.Now()); now.After(s.stamped) {
-		s.stamped = now
+func (s *Shipper) timestamp() time.Time { return roundUp(s.opt.Clock.Now()) }
+
+func later(a, b time.Time) time.Time {
+	if b.After(a) {
+		return b
 	}
-	return s.stamped
+	return a
 }
+
+func (s *Shipper) cutoff() time.Time { return s.opt.Clock.Cutoff(s.opt.State.Retention) }
 
 // roundUp rounds a time up to the millisecond, which is how commands print it.
 func roundUp(t time.Time) time.Time {
@@ -164,10 +186,13 @@ func roundUp(t time.Time) time.Time {
 }
 
 // aged reports whether the current generation should be replaced so that its
-// deleted mail can expire.
+// deleted mail can expire. It is also replaced after the clock was set back,
+// because a rebuild to a time stops at the first object with a later time.
 func (s *Shipper) aged() bool {
 	if retention := s.opt.State.Retention; retention > 0 {
-		return len(s.ends)+len(s.man.Closed) > 0 && time.Since(s.man.Since) > retention
+		now := s.timestamp()
+		setBack := later(s.stamped, s.man.Since).Sub(now) > maxSetBack
+		return setBack || len(s.ends)+len(s.man.Closed) > 0 && now.Sub(s.man.Since) > retention
 	}
 	return slices.ContainsFunc(s.man.Closed, func(r Run) bool { return r.Timed })
 }
@@ -223,14 +248,20 @@ func tooEarly(t, oldest time.Time) error {
 	return fmt.Errorf("cannot restore %s: the earliest time available is %s: %w", t.Format(time.RFC3339), oldest.In(t.Location()).Format(time.RFC3339Nano), objstore.NotFound)
 }
 
-// generation returns the generation that Read uses.
+// generation returns the generation that Read uses. For a time, that is the one that
+// began closest before it: after a wrong clock, the generations are not sorted by Since.
 func (f *Found) generation() Generation {
 	all := f.Manifest.generations()
-	i := len(all) - 1
-	for !f.at.IsZero() && all[i].Since.After(f.at) {
-		i--
+	if f.at.IsZero() {
+		return all[len(all)-1]
 	}
-	return all[i]
+	best := all[0] // At has checked that it is early enough
+	for _, g := range all {
+		if !g.Since.After(f.at) && !g.Since.Before(best.Since) {
+			best = g
+		}
+	}
+	return best
 }
 
 // Chunks calls fn, possibly several times, for each chunk that any restorable state references.

@@ -8,8 +8,13 @@ import (
 	"time"
 )
 
-// deleteBatch is how many objects a prune deletes between checks of its lock.
-const deleteBatch = 1000
+const (
+	// deleteBatch is how many objects a prune deletes between checks of its lock.
+	deleteBatch = 1000
+
+	// trustedInterval is the longest interval between backups that is never taken for a jump of the clock.
+	trustedInterval = time.Hour
+)
 
 func isBackupObject(name string) bool {
 	return slices.ContainsFunc([]string{backupPrefix, partPrefix, bodyPrefix}, func(p string) bool { return strings.HasPrefix(name, p) })
@@ -19,6 +24,31 @@ func isBackupObject(name string) bool {
 type Pruned struct {
 	Backups int   `json:"backups"`
 	Bytes   int64 `json:"bytes"`
+	// Held counts the expired backups that stay, because a wrong clock could explain their age.
+	Held int `json:"held,omitempty"`
+}
+
+// expiredBackups counts the first backups that no time within the retention needs, and
+// the further ones that only seem so. Times are in the order of writing.
+//
+// A clock that is ahead now, or was behind earlier, adds its error to one interval
+// between backups. The longest interval since a backup therefore does not count as age.
+func expiredBackups(times []time.Time, now time.Time, retention time.Duration) (expired, held int) {
+	var longest time.Duration
+	next, seeming := now, 0
+	for i, t := range slices.Backward(times) {
+		if interval := next.Sub(t); interval > trustedInterval {
+			longest = max(longest, interval)
+		}
+		if now.Sub(t) >= retention {
+			seeming = max(seeming, i)
+		}
+		if now.Sub(t.Add(longest)) >= retention {
+			return i, seeming - i
+		}
+		next = t
+	}
+	return 0, seeming
 }
 
 // Prune deletes the backups that no time within the retention needs, and the
@@ -30,8 +60,11 @@ func (bs *Backups) Prune(ctx context.Context, retention time.Duration, writer st
 		if err != nil {
 			return err
 		}
-		times := unused.times()
-		expired := max(latest(times, time.Now().Add(-retention)), 0)
+		times, err := bs.inOrder(ctx, unused.times())
+		if err != nil {
+			return err
+		}
+		expired, held := expiredBackups(times, time.Now(), retention)
 		for _, t := range times[expired:] {
 			b, err := bs.Get(ctx, t)
 			var names []string
@@ -66,7 +99,7 @@ func (bs *Backups) Prune(ctx context.Context, retention time.Duration, writer st
 				return fmt.Errorf("delete expired objects: %w", err)
 			}
 		}
-		p.Backups = expired
+		p.Backups, p.Held = expired, held
 		return nil
 	})
 	return p, err

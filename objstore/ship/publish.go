@@ -5,7 +5,6 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"time"
 
 	"golang.org/x/sync/errgroup"
 )
@@ -15,7 +14,7 @@ func (s *Shipper) publish(ctx context.Context, m *Manifest) error {
 	if err := s.alone(ctx); err != nil {
 		return err
 	}
-	m.retain(s.opt.State.Retention, s.timestamp())
+	m.retain(s.opt.State.Retention, s.timestamp(), s.cutoff())
 	put, cancel := context.WithTimeout(ctx, objectTime)
 	defer cancel()
 	if err := s.sealer.putManifest(put, s.opt.Store, s.opt.State.Epoch, m); err != nil {
@@ -88,7 +87,7 @@ func (s *Shipper) refresh(ctx context.Context) error {
 	if err := s.swept(ctx); err != nil {
 		return err
 	}
-	if m := *s.man; s.running() && m.Open.Number == s.run.Number && m.outdated(time.Now()) {
+	if m := *s.man; s.running() && m.Open.Number == s.run.Number && m.outdated(s.cutoff()) {
 		if err := s.publish(ctx, &m); err != nil {
 			return err
 		}

@@ -30,7 +30,7 @@ func (s *Shipper) ship(ctx context.Context) error {
 			if err := s.write(ctx, p); err != nil {
 				return fmt.Errorf("write object %s: %w", p.name, err)
 			}
-			s.ends = append(s.ends, end{s.seq, p.rec.from, p.rec.to, s.before})
+			s.ends = append(s.ends, end{s.seq, p.rec.from, p.rec.to, s.before, p.rec.time})
 			s.before = p.salt
 			s.seq++
 			s.grown += int64(len(p.obj))
@@ -82,6 +82,7 @@ func (s *Shipper) next(ctx context.Context, upTo uint64) error {
 		}
 		if s.run.Timed {
 			p.rec.time = s.timestamp()
+			s.stamped = later(s.stamped, p.rec.time)
 		}
 		p.name = runName(s.opt.State.Epoch, s.run.Number, s.seq)
 		if p.obj, p.salt, err = s.sealer.seal(p.name, p.rec.encode()); err != nil {

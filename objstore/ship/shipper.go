@@ -55,6 +55,9 @@ type Options struct {
 	// needs them. While State.Retention is set, nothing else may delete them.
 	Release func(ctx context.Context, ids []objstore.ChunkID) error
 
+	// Clock stamps the history and decides when it expires. The default trusts the wall clock.
+	Clock RetentionClock
+
 	Every time.Duration // between objects where nobody waits; default 1 s
 	Grow  int64         // bytes in runs from which on a new checkpoint is due, at least; default 64 MiB
 }
@@ -90,7 +93,7 @@ type Shipper struct {
 	counted int64 // objects when it was checked
 	mark    Mark
 	creates bool      // the store heeds what Create asks of it
-	stamped time.Time // the last result of timestamp
+	stamped time.Time // the latest time on an object that this process added to the current generation
 
 	mu        sync.Mutex           // a leaf
 	wrapped   seal.MasterID        // the master key that the owner mark needs; zero: not known
@@ -123,6 +126,7 @@ type end struct {
 	seq      uint64
 	from, to uint64
 	before   Salt
+	time     time.Time // zero unless the run is timed
 }
 
 // pending is an object on its way: tried again byte for byte, for the attempt
@@ -139,6 +143,9 @@ type pending struct {
 func Start(ctx context.Context, src Source, opt Options) *Shipper {
 	if opt.Every == 0 {
 		opt.Every = time.Second
+	}
+	if opt.Clock == nil {
+		opt.Clock = trustedClock{}
 	}
 	if opt.Grow == 0 {
 		opt.Grow = 64 << 20

@@ -29,13 +29,14 @@ func (t *tx) worthKeeping(dir *inode, name string, in *inode) (bool, error) {
 // wasMoved reports whether an unlink is the last step of moving a message: another
 // name remains, and the file was just linked or has the Maildir flag T. An IMAP client
 // without MOVE copies a message and sets that flag. A file that already has a trash
-// entry is losing its names one by one, which also changes its ctime.
+// entry is losing its names one by one, which also changes its ctime. A ctime in the future
+// comes from a wrong clock, and says nothing about a move.
 func (t *tx) wasMoved(name string, in *inode) bool {
 	if in.Nlink < 2 {
 		return false
 	}
 	_, flags, _ := strings.Cut(name, ":2,")
-	return strings.Contains(flags, "T") || in.trashRefs == 0 && t.now-in.Ctime < int64(moveTime)
+	return strings.Contains(flags, "T") || in.trashRefs == 0 && time.Duration(t.now-in.Ctime).Abs() < moveTime
 }
 
 // isTemporaryName recognizes lock files, temporary files and caches. It must not match

@@ -165,6 +165,11 @@ func sendGroup(pg uint32, stream grpc.ServerStreamingServer[osdv1.GroupPieces], 
 	return flush()
 }
 
+// clockObserver is a Backend that compares its peers' clocks with its own.
+type clockObserver interface {
+	ObserveClock(peer int, t time.Time)
+}
+
 // Raft hands another OSD's messages on. What a group makes of them does not end
 // the stream, for all groups share it.
 func (p *peerService) Raft(stream grpc.BidiStreamingServer[osdv1.RaftBatch, osdv1.Beat]) error {
@@ -187,6 +192,7 @@ func (p *peerService) Raft(stream grpc.BidiStreamingServer[osdv1.RaftBatch, osdv
 		p.sendBeats(ctx, stream)
 	}()
 	var complained time.Time
+	clocks, _ := p.s.backend.(clockObserver)
 	for {
 		m, err := stream.Recv()
 		if err != nil {
@@ -196,6 +202,10 @@ func (p *peerService) Raft(stream grpc.BidiStreamingServer[osdv1.RaftBatch, osdv
 		ms := d.raft(m)
 		if d.err != nil {
 			return d.err
+		}
+		// Before Step, so that a new leader knows the clocks of its voters.
+		if clocks != nil && m.GetSentAt() != 0 {
+			clocks.ObserveClock(from, time.Unix(0, m.GetSentAt()))
 		}
 		if err := p.s.backend.Step(ctx, from, ms); err != nil && time.Since(complained) > time.Minute {
 			complained = time.Now()

@@ -173,7 +173,9 @@ func (s *sender) stream() (lasted time.Duration, err error) {
 func (s *sender) pump(ctx context.Context, stream grpc.BidiStreamingClient[osdv1.RaftBatch, osdv1.Beat]) {
 	for {
 		for batch := s.take(); len(batch) > 0; batch = s.take() {
-			if stream.Send(raftToWire(batch)) != nil {
+			m := raftToWire(batch)
+			m.SentAt = time.Now().UnixNano()
+			if stream.Send(m) != nil {
 				return // listen has the reason
 			}
 		}

@@ -7,6 +7,7 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"math"
 	"sync"
 	"time"
 
@@ -20,6 +21,8 @@ const (
 	tick = time.Second
 	// passCost spaces the passes over a large index: this much per volume.
 	passCost = time.Millisecond
+	// minDelay is the shortest delay of expiry that Status reports.
+	minDelay = 24 * time.Hour
 )
 
 // Store is the part of an OSD that an Expirer uses.
@@ -37,10 +40,25 @@ type Store interface {
 	EvictionStep() uint64
 }
 
+// RetentionClock measures the age of trash entries.
+type RetentionClock interface {
+	// Now returns the time that a new entry gets.
+	Now() time.Time
+	// Cutoff returns the latest deletion time that is certain to be at least retention ago,
+	// or the zero time.
+	Cutoff(retention time.Duration) time.Time
+}
+
+// trustedClock is a RetentionClock that takes a wall clock to be correct.
+type trustedClock struct{ clockwork.Clock }
+
+func (c trustedClock) Cutoff(retention time.Duration) time.Time { return c.Now().Add(-retention) }
+
 // Expirer expires and evicts trash. Its methods are safe for concurrent use.
 type Expirer struct {
 	store Store
 	clock clockwork.Clock
+	ages  RetentionClock
 	log   *slog.Logger
 
 	refreshing sync.Mutex // before a group's lock
@@ -50,11 +68,17 @@ type Expirer struct {
 	changed  map[objstore.VolumeID]struct{}
 	counted  bool // groups has all led groups
 	eviction Eviction
+	delay    time.Duration // see Status
 }
 
-// New returns an Expirer, which starts its work with Run.
+// New returns an Expirer that trusts clock. It starts its work with Run.
 func New(store Store, clock clockwork.Clock, log *slog.Logger) *Expirer {
-	return &Expirer{store: store, clock: clock, log: log, groups: map[uint32]*group{}, changed: map[objstore.VolumeID]struct{}{}}
+	return NewWithRetentionClock(store, clock, trustedClock{clock}, log)
+}
+
+// NewWithRetentionClock is New with another clock for the age of entries.
+func NewWithRetentionClock(store Store, clock clockwork.Clock, ages RetentionClock, log *slog.Logger) *Expirer {
+	return &Expirer{store: store, clock: clock, ages: ages, log: log, groups: map[uint32]*group{}, changed: map[objstore.VolumeID]struct{}{}}
 }
 
 // Status describes the trash of the groups that an OSD leads.
@@ -62,6 +86,10 @@ type Status struct {
 	Counted  bool // Bytes is known
 	Bytes    uint64
 	Eviction Eviction // zero unless there was one recently
+
+	// Delay is how much longer than its retention an entry is kept at least, because a
+	// clock was wrong or the store was stopped. It is 0 for less than a day.
+	Delay time.Duration
 }
 
 // Status is up to a second out of date.
@@ -69,7 +97,7 @@ func (e *Expirer) Status() Status {
 	s := Status{Counted: !e.possible()}
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	s.Counted = s.Counted || e.counted
+	s.Counted, s.Delay = s.Counted || e.counted, e.delay
 	for _, g := range e.groups {
 		s.Bytes += g.bytes
 	}
@@ -105,15 +133,21 @@ func (e *Expirer) Run(ctx context.Context) {
 
 // expire removes the entries whose retention has ended. It returns the size of the index.
 func (e *Expirer) expire(ctx context.Context) int {
-	rules, now := e.store.Map().Trash, e.clock.Now()
-	rootCutoff := now.Add(-rules.Retention(objstore.RootVolume, 0)).UnixNano()
-	cutoff := func(l located) int64 {
-		if l.vol == objstore.RootVolume {
-			return rootCutoff
+	rules, now := e.store.Map().Trash, e.ages.Now()
+	retention := func(l located) time.Duration { return rules.Retention(l.vol, l.Domain) }
+	cutoffs := e.cutoffs(rules)
+	cutoff := func(l located) int64 { return cutoffs[retention(l)] }
+	var delay time.Duration
+	due, total := e.find(func(l located) bool {
+		if l.Entries == 0 || l.Oldest <= cutoff(l) {
+			return true
 		}
-		return now.Add(-rules.Retention(l.vol, l.Domain)).UnixNano()
-	}
-	due, total := e.find(func(l located) bool { return l.Oldest <= cutoff(l) })
+		// The entry is overdue, or its deletion time is in the future.
+		deleted := time.Unix(0, l.Oldest)
+		delay = max(delay, now.Sub(deleted.Add(retention(l))), deleted.Sub(now))
+		return false
+	})
+	e.noteDelay(delay)
 	for _, l := range due {
 		// The account may have moved to a domain with a longer retention.
 		var err error
@@ -129,6 +163,35 @@ func (e *Expirer) expire(ctx context.Context) int {
 		e.report(ctx, "cannot remove expired trash", err)
 	}
 	return total
+}
+
+// cutoffs returns the latest expired deletion time for each retention in rules.
+func (e *Expirer) cutoffs(rules objstore.TrashRules) map[time.Duration]int64 {
+	cutoffs := map[time.Duration]int64{0: math.MaxInt64} // "off" depends on no clock
+	for _, rule := range rules {
+		retention := rule.Retention()
+		if _, known := cutoffs[retention]; known {
+			continue
+		}
+		cutoffs[retention] = math.MinInt64
+		if t := e.ages.Cutoff(retention); !t.IsZero() {
+			cutoffs[retention] = t.UnixNano()
+		}
+	}
+	return cutoffs
+}
+
+func (e *Expirer) noteDelay(delay time.Duration) {
+	if delay < minDelay {
+		delay = 0
+	}
+	e.mu.Lock()
+	first := e.delay == 0 && delay > 0
+	e.delay = delay
+	e.mu.Unlock()
+	if first {
+		e.log.Warn("trash is kept longer than its retention, because a clock was wrong or the store was stopped", "delay", delay.Round(time.Minute))
+	}
 }
 
 type verdict int

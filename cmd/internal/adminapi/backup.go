@@ -36,4 +36,5 @@ type BackupReport struct {
 
 	Pruned      int   `json:"pruned,omitempty"` // backups
 	PrunedBytes int64 `json:"pruned_bytes,omitempty"`
+	Held        int   `json:"held,omitempty"` // see ship.Pruned
 }

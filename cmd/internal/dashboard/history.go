@@ -20,6 +20,9 @@ const (
 	historyFormat  = 1
 	sampleInterval = time.Hour
 	historySpan    = 90 * day
+
+	// maxDropped limits the samples that one new sample displaces, so that a wrong clock cannot erase the history.
+	maxDropped = 2
 )
 
 // usageSample is the raw space of the OSDs that are in.
@@ -83,14 +86,28 @@ func openHistory(file string, log *slog.Logger) (*history, error) {
 	return h, nil
 }
 
+// recent returns the samples within the historySpan that ends at now.
+func (h *history) recent(now time.Time) []usageSample {
+	return slices.DeleteFunc(slices.Clone(h.samples), func(s usageSample) bool {
+		return s.Time.After(now) || now.Sub(s.Time) > historySpan
+	})
+}
+
 // add records a sample if one is due.
 func (h *history) add(s usageSample) error {
-	if n := len(h.samples); n > 0 && s.Time.Sub(h.samples[n-1].Time).Abs() < sampleInterval {
+	if slices.ContainsFunc(h.samples, func(old usageSample) bool { return s.Time.Sub(old.Time).Abs() < sampleInterval }) {
 		return nil
 	}
-	h.samples = append(slices.DeleteFunc(slices.Clone(h.samples), func(old usageSample) bool {
-		return s.Time.Sub(old.Time) > historySpan || old.Time.After(s.Time) // the clock was set back
-	}), s)
+	kept := h.samples
+	for range min(maxDropped, len(kept)) {
+		if last := len(kept) - 1; kept[last].Time.After(s.Time) { // the clock was set back
+			kept = kept[:last]
+		} else if s.Time.Sub(kept[0].Time) > historySpan {
+			kept = kept[1:]
+		}
+	}
+	h.samples = append(slices.Clone(kept), s)
+	slices.SortFunc(h.samples, func(a, b usageSample) int { return a.Time.Compare(b.Time) })
 	data, err := json.Marshal(historyFile{historyFormat, h.samples})
 	if err != nil {
 		return err

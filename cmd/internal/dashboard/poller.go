@@ -57,7 +57,7 @@ func (p *poller) run(ctx context.Context) {
 				p.log.Warn("cannot save the history of used space", "err", err)
 			}
 		}
-		next.usage, last = p.history.samples, next
+		next.usage, last = p.history.recent(next.time), next
 		p.latest.Store(next)
 		select {
 		case <-tick.C:

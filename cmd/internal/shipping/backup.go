@@ -100,7 +100,7 @@ func Backup(ctx context.Context, store BackupStore, req adminapi.BackupRequest, 
 	if err == nil {
 		var p ship.Pruned
 		p, err = backups.Prune(ctx, req.Retention, store.Dir)
-		report.Pruned, report.PrunedBytes = p.Backups, p.Bytes
+		report.Pruned, report.PrunedBytes, report.Held = p.Backups, p.Bytes, p.Held
 	}
 	if err != nil {
 		return report, classify(fmt.Errorf("the backup is complete, but pruning failed: %w", err))

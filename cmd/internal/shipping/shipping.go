@@ -154,7 +154,7 @@ func (s *Shipping) Start(ctx context.Context, src Source) error {
 	s.osd = src.OSD
 	s.shipper.Store(ship.Start(ctx, src.Log, ship.Options{
 		Store: store, State: s.state, Bodies: src.Bodies, About: src.About.Encode, FSID: src.FSID, Log: s.log, Release: releaser(src),
-		Keys: func() (*seal.MasterKeys, error) { return seal.ReadKeys(src.KeyFile) },
+		Keys: func() (*seal.MasterKeys, error) { return seal.ReadKeys(src.KeyFile) }, Clock: src.OSD.RetentionClock(),
 	}))
 	return nil
 }

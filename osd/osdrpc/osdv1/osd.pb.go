@@ -7018,8 +7018,10 @@ func (x *Item) GetValue() []byte {
 }
 
 type RaftBatch struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Messages      []*RaftMessage         `protobuf:"bytes,1,rep,name=messages,proto3" json:"messages,omitempty"`
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Messages []*RaftMessage         `protobuf:"bytes,1,rep,name=messages,proto3" json:"messages,omitempty"`
+	// The wall clock of the sender, in nanoseconds since 1970. Older releases send 0.
+	SentAt        int64 `protobuf:"varint,2,opt,name=sent_at,json=sentAt,proto3" json:"sent_at,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -7059,6 +7061,13 @@ func (x *RaftBatch) GetMessages() []*RaftMessage {
 		return x.Messages
 	}
 	return nil
+}
+
+func (x *RaftBatch) GetSentAt() int64 {
+	if x != nil {
+		return x.SentAt
+	}
+	return 0
 }
 
 type RaftMessage struct {
@@ -7914,9 +7923,10 @@ const file_osd_osdrpc_osdv1_osd_proto_rawDesc = "" +
 	"\x03sum\x18\x02 \x01(\fR\x03sum\".\n" +
 	"\x04Item\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\fR\x05value\"F\n" +
+	"\x05value\x18\x02 \x01(\fR\x05value\"_\n" +
 	"\tRaftBatch\x129\n" +
-	"\bmessages\x18\x01 \x03(\v2\x1d.pillarbox.osd.v1.RaftMessageR\bmessages\"@\n" +
+	"\bmessages\x18\x01 \x03(\v2\x1d.pillarbox.osd.v1.RaftMessageR\bmessages\x12\x17\n" +
+	"\asent_at\x18\x02 \x01(\x03R\x06sentAt\"@\n" +
 	"\vRaftMessage\x12\x0e\n" +
 	"\x02pg\x18\x01 \x01(\rR\x02pg\x12!\n" +
 	"\x03msg\x18\x02 \x01(\v2\x0f.raftpb.MessageR\x03msg\"\x06\n" +

@@ -1,0 +1,38 @@
+package osd
+
+import (
+	"log/slog"
+	"os"
+	"path/filepath"
+	"time"
+
+	"pillarbox/internal/wallclock"
+	"pillarbox/osd/trash"
+)
+
+// clockFile holds the OSD's running time; see package wallclock.
+const clockFile = "clock"
+
+// openClock must run before the OSD writes to its WAL, whose file times tell when the previous run ended.
+func openClock(dir string, log *slog.Logger) *wallclock.Clock {
+	var lastRun time.Time
+	segments, _ := os.ReadDir(filepath.Join(dir, "wal")) // an unknown time only delays expiry
+	for _, s := range segments {
+		if info, err := s.Info(); err == nil && info.ModTime().After(lastRun) {
+			lastRun = info.ModTime()
+		}
+	}
+	return wallclock.Open(wallclock.Options{Path: filepath.Join(dir, clockFile), Log: log, LastRun: lastRun})
+}
+
+// RetentionClock returns the clock that measures the age of trash and of shipped history.
+func (o *OSD) RetentionClock() trash.RetentionClock { return o.clock }
+
+// ObserveClock records the time that a peer's clock has just shown. The OSDs of a host
+// share a clock, so each host counts once.
+func (o *OSD) ObserveClock(peer int, t time.Time) {
+	m := o.Map()
+	if self, other := m.OSD(o.opt.ID), m.OSD(peer); self != nil && other != nil && other.Host != self.Host {
+		o.clock.Observe(other.Host, t)
+	}
+}
