@@ -50,6 +50,8 @@ type Clock struct {
 	hosts hosts
 	// unsavedBack is set while the file lacks a backward jump.
 	unsavedBack bool
+	// awaited is set if data has waited for expiry since the last save.
+	awaited bool
 }
 
 // source returns the wall time, and the monotonic time since the source was created.
@@ -108,6 +110,7 @@ func (c *Clock) Now() time.Time {
 func (c *Clock) Cutoff(retention time.Duration) time.Time {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	c.awaited = c.awaited || retention > 0
 	if earliest, _, ok := c.hosts.bounds(c.read(), c.line.running); ok {
 		return earliest.Add(-retention)
 	}
@@ -122,16 +125,22 @@ func (c *Clock) Observe(host string, t time.Time) {
 	c.hosts.observe(host, t, c.line.running)
 }
 
-// Run keeps the file current until ctx ends.
+// Run saves the timeline at the start, when ctx ends, and in between while Cutoff is in use.
 func (c *Clock) Run(ctx context.Context) {
+	c.save()
 	defer c.save()
 	// The intervals start short, so that a process that keeps crashing still makes progress.
 	for wait := minSaveInterval; ; wait = min(2*wait, maxSaveInterval) {
-		c.save()
 		select {
 		case <-time.After(wait):
 		case <-ctx.Done():
 			return
+		}
+		c.mu.Lock()
+		awaited := c.awaited
+		c.mu.Unlock()
+		if awaited {
+			c.save()
 		}
 	}
 }
@@ -143,7 +152,7 @@ func (c *Clock) save() {
 	c.mu.Lock()
 	c.read()
 	b := c.line.encode()
-	c.unsavedBack = false
+	c.unsavedBack, c.awaited = false, false
 	c.mu.Unlock()
 	err := durable.Replace(c.opt.Path, b)
 	if err != nil && !c.failing {

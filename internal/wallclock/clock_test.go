@@ -2,12 +2,14 @@ package wallclock
 
 import (
 	"bytes"
+	"context"
 	"fmt"
 	"log/slog"
 	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"testing"
+	"testing/synctest"
 	"time"
 )
 
@@ -105,6 +107,27 @@ func TestFrequentRestarts(t *testing.T) {
 	if ran < week || ran > week+time.Hour || len(h.line.segments) > maxSegments {
 		t.Errorf("expired after running for %v, with %d segments", ran, len(h.line.segments))
 	}
+}
+
+// A process that is killed keeps most of its running time, and an idle one writes nothing.
+func TestRunSaves(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		opt := Options{Path: filepath.Join(t.TempDir(), "clock"), Log: slog.New(slog.DiscardHandler)}
+		c := Open(opt)
+		ctx, stop := context.WithCancel(t.Context())
+		go c.Run(ctx)
+		saved := func() time.Duration { synctest.Wait(); return Open(opt).base }
+		if time.Sleep(2 * time.Second); saved() != 0 {
+			t.Errorf("an idle clock saved %v", saved())
+		}
+		c.Cutoff(week)
+		if time.Sleep(2 * time.Second); saved() != 3*time.Second {
+			t.Errorf("after 4s, %v is saved", saved())
+		}
+		if stop(); saved() != 4*time.Second {
+			t.Errorf("after a stop at 4s, %v is saved", saved())
+		}
+	})
 }
 
 func TestWithoutRecord(t *testing.T) {

@@ -63,7 +63,7 @@ type Expirer struct {
 
 	refreshing sync.Mutex // before a group's lock
 
-	mu       sync.Mutex // a leaf
+	mu       sync.Mutex // a leaf, but for the lock of ages
 	groups   map[uint32]*group
 	changed  map[objstore.VolumeID]struct{}
 	counted  bool // groups has all led groups
@@ -135,8 +135,14 @@ func (e *Expirer) Run(ctx context.Context) {
 func (e *Expirer) expire(ctx context.Context) int {
 	rules, now := e.store.Map().Trash, e.ages.Now()
 	retention := func(l located) time.Duration { return rules.Retention(l.vol, l.Domain) }
-	cutoffs := e.cutoffs(rules)
-	cutoff := func(l located) int64 { return cutoffs[retention(l)] }
+	cutoffs := map[time.Duration]int64{}
+	cutoff := func(l located) int64 {
+		r := retention(l)
+		if _, known := cutoffs[r]; !known {
+			cutoffs[r] = e.cutoff(r)
+		}
+		return cutoffs[r]
+	}
 	var delay time.Duration
 	due, total := e.find(func(l located) bool {
 		if l.Entries == 0 || l.Oldest <= cutoff(l) {
@@ -165,20 +171,15 @@ func (e *Expirer) expire(ctx context.Context) int {
 	return total
 }
 
-// cutoffs returns the latest expired deletion time for each retention in rules.
-func (e *Expirer) cutoffs(rules objstore.TrashRules) map[time.Duration]int64 {
-	cutoffs := map[time.Duration]int64{0: math.MaxInt64} // "off" depends on no clock
-	for _, rule := range rules {
-		retention := rule.Retention()
-		if _, known := cutoffs[retention]; known {
-			continue
-		}
-		cutoffs[retention] = math.MinInt64
-		if t := e.ages.Cutoff(retention); !t.IsZero() {
-			cutoffs[retention] = t.UnixNano()
-		}
+// cutoff returns the latest deletion time that has expired.
+func (e *Expirer) cutoff(retention time.Duration) int64 {
+	if retention == 0 { // "off" depends on no clock
+		return math.MaxInt64
 	}
-	return cutoffs
+	if t := e.ages.Cutoff(retention); !t.IsZero() {
+		return t.UnixNano()
+	}
+	return math.MinInt64
 }
 
 func (e *Expirer) noteDelay(delay time.Duration) {
