@@ -118,9 +118,9 @@ func TestHistoryAfterClockAhead(t *testing.T) {
 	})
 }
 
-func TestGenerationFromClockBehind(t *testing.T) {
+func TestGenerationsFromWrongClocks(t *testing.T) {
 	since := func(s int64) Generation { return Generation{Since: time.Unix(s, 0)} }
-	f := &Found{Manifest: &Manifest{History: []Generation{since(10), since(20), since(2)}, Since: time.Unix(40, 0)}}
+	f := &Found{Manifest: &Manifest{History: []Generation{since(999), since(10), since(20), since(2)}, Since: time.Unix(40, 0)}}
 	for at, want := range map[int64]int64{15: 10, 25: 20, 45: 40} {
 		must(t, f.At(time.Unix(at, 0)))
 		if got := f.generation().Since.Unix(); got != want {

@@ -87,11 +87,10 @@ func (m *Manifest) hasHistory() bool {
 
 // Oldest returns the earliest time that can be restored, or zero without a retention.
 func (m *Manifest) Oldest() time.Time {
-	if len(m.History) > 0 {
-		return m.History[0].Since
-	}
-	return m.Since
+	return slices.MinFunc(m.generations(), bySince).Since
 }
+
+func bySince(a, b Generation) int { return a.Since.Compare(b.Since) }
 
 // succeed moves the current generation of old, which ends with open, into the history of m.
 func (m *Manifest) succeed(old *Manifest, open Run) {
@@ -255,7 +254,7 @@ func (f *Found) generation() Generation {
 	if f.at.IsZero() {
 		return all[len(all)-1]
 	}
-	best := all[0] // At has checked that it is early enough
+	best := slices.MinFunc(all, bySince) // At has checked that it is early enough
 	for _, g := range all {
 		if !g.Since.After(f.at) && !g.Since.Before(best.Since) {
 			best = g
