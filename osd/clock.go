@@ -16,7 +16,7 @@ const clockFile = "clock"
 // openClock must run before the OSD writes to its WAL, whose file times tell when the previous run ended.
 func openClock(dir string, log *slog.Logger) *wallclock.Clock {
 	var lastRun time.Time
-	segments, _ := os.ReadDir(filepath.Join(dir, "wal")) // an unknown time only delays expiry
+	segments, _ := os.ReadDir(filepath.Join(dir, walDir)) // an unknown time only delays expiry
 	for _, s := range segments {
 		if info, err := s.Info(); err == nil && info.ModTime().After(lastRun) {
 			lastRun = info.ModTime()

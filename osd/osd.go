@@ -40,6 +40,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 	"golang.org/x/sync/errgroup"
 
+	"pillarbox/internal/wallclock"
 	"pillarbox/objstore"
 	"pillarbox/objstore/volume"
 	"pillarbox/osd/chunkstore"
@@ -173,6 +174,7 @@ type OSD struct {
 	flushNow chan struct{}
 	reaper   *reap.Reaper
 	expirer  *trash.Expirer
+	clock    *wallclock.Clock
 	tiers    *tier.Scheduler
 	evicting sync.Mutex // held by a write that evicts trash; before syncing
 	orphans  *recovery.Collector
@@ -221,7 +223,8 @@ func Open(ctx context.Context, opt Options) (*OSD, error) {
 	o.domains = domains.New(o.loadDomain)
 	o.scrubber = scrub.New(scrubStore{o}, opt.Dir, clock, o.log)
 	o.reaper = reap.New(reapStore{o}, reap.Options{ID: opt.ID, SingleNode: opt.Peers == nil, Clock: clock, Log: o.log})
-	o.expirer = trash.New(trashStore{reapStore{o}}, clock, o.log)
+	o.clock = openClock(opt.Dir, o.log)
+	o.expirer = trash.NewWithRetentionClock(trashStore{reapStore{o}}, clock, o.clock, o.log)
 	o.tiers = tier.New(tierStore{o}, clock, o.log)
 	recoveryOpt := recovery.Options{ID: opt.ID, SingleNode: opt.Peers == nil, Clock: clock, Log: o.log}
 	o.recovery = recovery.New(recoveryStore{o}, recoveryOpt)
@@ -282,6 +285,7 @@ func Open(ctx context.Context, opt Options) (*OSD, error) {
 	o.run.Go(func() error { return o.recountLoop(runCtx) })
 	o.run.Go(func() error { o.compactLoop(runCtx); return nil })
 	o.run.Go(func() error { o.convertLoop(runCtx); return nil })
+	o.run.Go(func() error { o.clock.Run(runCtx); return nil })
 	if opt.ExpireTrash {
 		o.run.Go(func() error { o.expirer.Run(runCtx); return nil })
 	}

@@ -76,6 +76,7 @@ func Report(ctx context.Context, o *osd.OSD) mon.Report {
 	}
 	trash := o.TrashStatus()
 	r.Trash = mon.TrashReport{Counting: !trash.Counted, Bytes: trash.Bytes, Evicted: trash.Eviction.Time, EvictedThrough: trash.Eviction.Deleted}
+	r.Trash.DelaySeconds = int64(trash.Delay.Seconds())
 	last, p := o.ScrubState()
 	r.Scrub = &mon.ScrubReport{Ended: last.Ended, Skipped: len(last.Skipped)}
 	if s := r.Scrub; p != nil {

@@ -35,6 +35,7 @@ var remedies = map[string]string{
 	"POOL_VERSIONED":        "Turn the bucket's versioning off, or expire old versions and set `allow_versioning` in the pool file.",
 	"SERVICE_DOWN":          "Remove the cause that the detail names, and run `pillarbox reload`. The mount still serves mail.",
 	"TRASH_EVICTED":         "Add space, or shorten the retention with `pillarbox trash set`.",
+	"TRASH_EXPIRY_DELAYED":  "Check the clocks. If they are correct, wait, or run `pillarbox trash purge`.",
 }
 
 const enlargeDisk = "Enlarge the store's file system, purge the trash or delete mail."
