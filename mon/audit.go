@@ -72,7 +72,7 @@ func AuditResultOf(err error) AuditResult {
 
 // AuditEntry records one change.
 type AuditEntry struct {
-	ID   string    `json:"id"` // sorts by time
+	ID   string    `json:"id"` // sorts in the order of writing
 	Time time.Time `json:"time"`
 	Actor
 	Command  string      `json:"command"`
@@ -132,13 +132,36 @@ func shorten(text string, limit int) string {
 	return strings.ToValidUTF8(text, "?")
 }
 
-func newAuditEntry(actor Actor, command string, result AuditResult) AuditEntry {
-	now := time.Now().UTC()
+// newAuditEntry makes an entry whose ID sorts after all earlier ones, whatever the clocks
+// showed. The IDs decide which entries are deleted first.
+func (m *Monitor) newAuditEntry(ctx context.Context, actor Actor, command string, result AuditResult) (AuditEntry, error) {
+	now := m.now().UTC()
+	position := now.UnixNano()
+	for _, prefix := range []string{prefixAuditOwn, prefixAuditReported} {
+		later, err := m.client.Get(ctx, fmt.Sprintf("%s%016x", prefix, position), clientv3.WithRange(clientv3.GetPrefixRangeEnd(prefix)), clientv3.WithKeysOnly())
+		if err != nil {
+			return AuditEntry{}, fmt.Errorf("write the audit log: %w", m.cause(err))
+		}
+		if n := len(later.Kvs); n > 0 {
+			position = max(position, auditPosition(string(later.Kvs[n-1].Key[len(prefix):]))+1)
+		}
+	}
 	actor.User = shorten(actor.User, maxActorText)
 	return AuditEntry{
-		ID: fmt.Sprintf("%016x-%s", now.UnixNano(), rand.Text()[:4]), Time: now,
+		ID: fmt.Sprintf("%016x-%s", position, rand.Text()[:4]), Time: now,
 		Actor: actor, Command: shorten(command, maxAuditText), Result: result,
+	}, nil
+}
+
+// auditPosition returns the number that begins an ID, or 0. As Unix nanoseconds, it
+// is no earlier than the time of this entry or any before it.
+func auditPosition(id string) int64 {
+	digits, _, _ := strings.Cut(id, "-")
+	position, err := strconv.ParseInt(digits, 16, 64)
+	if err != nil {
+		return 0
 	}
+	return position
 }
 
 // audited runs a change of the actor in ctx. It saves the entry first, so that no change goes unrecorded.
@@ -147,11 +170,14 @@ func (m *Monitor) audited(ctx context.Context, command string, change func() err
 	if !ok {
 		return change()
 	}
-	e := newAuditEntry(actor, command, AuditUnknown)
+	e, err := m.newAuditEntry(ctx, actor, command, AuditUnknown)
+	if err != nil {
+		return err
+	}
 	if err := m.saveAudit(ctx, e); err != nil {
 		return err
 	}
-	err := change()
+	err = change()
 	e.Result = AuditResultOf(err)
 	if err := m.finishAudit(ctx, e); err != nil {
 		m.log.Warn("cannot record the outcome of a change", "err", err)
@@ -164,7 +190,11 @@ func (m *Monitor) auditJoin(ctx context.Context, id pki.Identity, tokenHash stri
 	actor, _ := ActorOf(ctx)
 	actor.Name = id.Name
 	command := fmt.Sprintf("join as %s with token %.*s", id.Role, tokenIDLength, tokenHash)
-	if err := m.finishAudit(ctx, newAuditEntry(actor, command, AuditDone)); err != nil {
+	e, err := m.newAuditEntry(ctx, actor, command, AuditDone)
+	if err == nil {
+		err = m.finishAudit(ctx, e)
+	}
+	if err != nil {
 		m.log.Warn("cannot record a join", "err", err)
 	}
 }
@@ -204,7 +234,10 @@ func (m *Monitor) saveAudit(ctx context.Context, e AuditEntry) error {
 
 func (m *Monitor) cmdAuditAdd(ctx context.Context, args []string, _ map[string]string) (struct{}, error) {
 	actor, _ := ActorOf(ctx)
-	e := newAuditEntry(actor, args[0], AuditResult(args[1]))
+	e, err := m.newAuditEntry(ctx, actor, args[0], AuditResult(args[1]))
+	if err != nil {
+		return struct{}{}, err
+	}
 	if !slices.Contains([]AuditResult{AuditDone, AuditFailed, AuditUnknown}, e.Result) {
 		return struct{}{}, fmt.Errorf("audit result %q: %w", e.Result, objstore.Invalid)
 	}
@@ -249,11 +282,15 @@ func (c S3Client) AuditLog(ctx context.Context, since time.Time, last int) ([]Au
 		}
 		more = len(page) == auditPage
 		for _, e := range page {
-			if e.Time.Before(since) || last > 0 && len(entries) == last {
+			early := e.Time.Before(since) // perhaps only by a wrong clock
+			if early && time.Unix(0, auditPosition(e.ID)).Before(since) || last > 0 && len(entries) == last {
 				more = false
 				break
 			}
-			entries, words = append(entries, e), append(slices.Clone(auditListWords), e.ID)
+			if !early {
+				entries = append(entries, e)
+			}
+			words = append(slices.Clone(auditListWords), e.ID)
 		}
 	}
 	slices.Reverse(entries)

@@ -74,9 +74,9 @@ func (m *Monitor) cmdClientList(ctx context.Context, _ []string, _ map[string]st
 		return nil, err
 	}
 	var outdated []clientv3.Op
-	byID := map[string]ClientInfo{}
+	byID, now := map[string]ClientInfo{}, m.now()
 	for _, r := range records {
-		c, age := r.value, time.Since(r.value.LastContact)
+		c, age := r.value, now.Sub(r.value.LastContact)
 		if age > clientRetention {
 			outdated = append(outdated, clientv3.OpDelete(r.key))
 			continue

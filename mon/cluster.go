@@ -51,6 +51,8 @@ type Report struct {
 
 	Trash TrashReport `json:"trash,omitzero"`
 
+	Latency *LatencyReport `json:"latency,omitempty"` // nil from OSDs of earlier releases
+
 	Unrenewed string `json:"unrenewed,omitempty"` // why its certificate cannot be renewed
 
 	Map *objstore.Map `json:"map,omitempty"` // that it goes by, if the monitors have told it an older one since
@@ -217,7 +219,7 @@ func (m *Monitor) BootWithFormat(ctx context.Context, b objstore.OSDInfo, format
 			cm.Founder = b.UUID
 		}
 		o.UUID, o.Addr, o.Up, o.DownAt = b.UUID, b.Addr, true, 0
-		o.Starts, o.Run, o.UpAt = b.Starts, b.Run, time.Now().Unix()
+		o.Starts, o.Run, o.UpAt = b.Starts, b.Run, m.now().Unix()
 		if o.Class == objstore.NoClass {
 			o.Class = b.Class
 		}
@@ -309,6 +311,7 @@ func (m *Monitor) Judge(ctx context.Context) error {
 		if since.IsZero() {
 			since = time.Now()
 			clear(missing)
+			clear(m.slowTimers)
 		}
 		if time.Since(since) < settleTime {
 			continue
@@ -334,6 +337,7 @@ func (m *Monitor) judge(ctx context.Context, missing map[int]bool) error {
 		return m.adopt(ctx, newest)
 	}
 	now := time.Now()
+	downFor := m.downTimer.observe(now, cm)
 	down, out := []int{}, []int{}
 	in := 0
 	for _, o := range cm.OSDs {
@@ -350,7 +354,7 @@ func (m *Monitor) judge(ctx context.Context, missing map[int]bool) error {
 			down = append(down, o.ID) // missed twice
 		case o.Up:
 			missing[o.ID] = true
-		case o.In && o.DownAt > 0 && now.Sub(time.Unix(o.DownAt, 0)) > m.outAfter && !cm.HasFlag(objstore.FlagNoOut):
+		case o.In && downFor[o.ID] > m.outAfter && !cm.HasFlag(objstore.FlagNoOut):
 			if float64(in-1) >= minIn*float64(len(cm.OSDs)) {
 				out = append(out, o.ID)
 				in--
@@ -359,13 +363,16 @@ func (m *Monitor) judge(ctx context.Context, missing map[int]bool) error {
 	}
 	full := fullness(cm, there)
 	if len(down)+len(out)+len(full) == 0 {
+		if changes := m.slowTimers.changes(now, cm, there); len(changes) > 0 {
+			return m.markSlow(ctx, changes)
+		}
 		return m.splitNext(ctx, cm, there)
 	}
 	_, err = m.Update(ctx, func(cm *objstore.Map) error {
 		for i := range cm.OSDs {
 			o := &cm.OSDs[i]
 			if slices.Contains(down, o.ID) {
-				markDown(o)
+				markDown(o, m.now())
 			}
 			if slices.Contains(out, o.ID) && !o.Up {
 				o.In, o.AutoOut = false, true

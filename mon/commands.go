@@ -93,7 +93,7 @@ var commands = []command{
 	{[]string{"token", "create"}, 1, 2, (*Monitor).cmdToken},
 	{[]string{"osd", "in"}, 1, -1, onOSDs(func(o *objstore.OSDInfo) { o.In, o.AutoOut = true, false })},
 	{[]string{"osd", "out"}, 1, -1, onOSDs(func(o *objstore.OSDInfo) { o.In, o.AutoOut = false, false })},
-	{[]string{"osd", "down"}, 1, -1, onOSDs(markDown)},
+	{[]string{"osd", "down"}, 1, -1, (*Monitor).cmdOSDDown},
 	{[]string{"osd", "reweight"}, 2, 2, (*Monitor).cmdReweight},
 	{[]string{"osd", "crush", "reweight"}, 2, 2, (*Monitor).cmdCrushReweight},
 	{[]string{"osd", "crush", "move"}, 2, -1, (*Monitor).cmdMove},
@@ -223,9 +223,13 @@ func onOSDs(fn func(*objstore.OSDInfo)) func(*Monitor, context.Context, []string
 	}
 }
 
-func markDown(o *objstore.OSDInfo) {
+func (m *Monitor) cmdOSDDown(ctx context.Context, args []string, options map[string]string) (any, error) {
+	return onOSDs(func(o *objstore.OSDInfo) { markDown(o, m.now()) })(m, ctx, args, options)
+}
+
+func markDown(o *objstore.OSDInfo, now time.Time) {
 	if o.Up {
-		o.Up, o.DownAt = false, time.Now().Unix()
+		o.Up, o.DownAt = false, now.Unix()
 	}
 }
 
@@ -403,5 +407,5 @@ func (m *Monitor) cmdToken(ctx context.Context, args []string, options map[strin
 	if err != nil {
 		return nil, err
 	}
-	return map[string]string{"token": t.String(), "id": t.Hash()[:tokenIDLength], "expires": time.Now().Add(ttl).UTC().Format(time.RFC3339)}, nil
+	return map[string]string{"token": t.String(), "id": t.Hash()[:tokenIDLength], "expires": m.now().Add(ttl).UTC().Format(time.RFC3339)}, nil
 }

@@ -118,11 +118,11 @@ func addDue[T Credential | ClientInfo](b *contactBatch, table map[string]*contac
 	return nil
 }
 
-func (all *contacts) due() (*contactBatch, error) {
+func (all *contacts) due(date time.Time) (*contactBatch, error) {
 	all.mu.Lock()
 	defer all.mu.Unlock()
 	b := &contactBatch{now: time.Now()}
-	stamp := b.now.UTC().Truncate(time.Second)
+	stamp := date.UTC().Truncate(time.Second)
 	err := addDue(b, all.credentials, seenEvery, func(c *contact[Credential]) Credential {
 		c.value.LastSeen = stamp
 		return c.value
@@ -143,7 +143,7 @@ func (m *Monitor) saveContacts(ctx context.Context) error {
 		return err
 	}
 	defer all.saving.leave()
-	b, err := all.due()
+	b, err := all.due(m.now())
 	if err == nil {
 		err = m.write(ctx, b.ops...)
 	}

@@ -79,14 +79,14 @@ func (m *Monitor) cmdAuthList(ctx context.Context, _ []string, _ map[string]stri
 	if err != nil {
 		return nil, err
 	}
-	list, unlisted := []Credential{}, maps.Clone(cm.Revoked)
+	list, unlisted, now := []Credential{}, maps.Clone(cm.Revoked), m.now()
 	for _, r := range records {
 		c := r.value
 		switch {
 		case cm.Revoked.Check(c.Name, c.JoinEpoch) != nil:
 			c.State, c.Revoked = CredentialRevoked, cm.Revoked[c.Name].Time
 			delete(unlisted, c.Name)
-		case time.Now().After(c.Expires):
+		case now.After(c.Expires):
 			c.State = CredentialExpired
 		default:
 			c.State = CredentialValid

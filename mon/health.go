@@ -91,6 +91,8 @@ func (m *Monitor) Status(ctx context.Context) (*Status, error) {
 		st.note("MON_FORGOT", HealthErr, "the monitors have an older cluster map than the OSDs (%d reason)", []string{forgotten(cm, newest).Error()})
 	}
 	st.check(cm, m.outage.observe(time.Now(), leaderless(cm, there) > 0), cm.Balancer.StepEpoch == cm.Epoch)
+	st.checkSlow(cm, there)
+	st.checkClocks(m.clocks.read(time.Now()))
 	if few := poolsWithFewPGs(cm); len(few) > 0 {
 		// Groups cannot split during an upgrade, and the warning would hold up the next restart.
 		if down, outdated, err := m.unreadyDaemons(ctx, there); err != nil || len(down)+len(outdated) == 0 {

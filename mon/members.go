@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"os"
 	"slices"
 	"strings"
 	"sync"
@@ -107,6 +108,8 @@ func (m *Monitor) Announce(ctx context.Context, info objstore.MonInfo) error {
 // voter, says that it is there, and, when it leads, judges the OSDs. It fails when the
 // monitor is removed from the quorum.
 func (m *Monitor) Serve(ctx context.Context, info objstore.MonInfo) error {
+	host, _ := os.Hostname() // health also names the monitor
+	m.clocks.setSelf(ClockOwner{Name: info.Name, Host: host, Daemon: true})
 	var balancer sync.WaitGroup
 	defer balancer.Wait()
 	ctx, cancel := context.WithCancel(ctx)

@@ -46,6 +46,10 @@ type Monitor struct {
 	outdated  outdatedClients
 	contacts  contacts
 
+	clocks     clockTable
+	downTimer  downTimer
+	slowTimers slowTimers
+
 	reclaiming  gate
 	liveBytes   atomic.Int64 // of the database after the last compaction
 	defragAfter atomic.Int64 // Unix nanoseconds; set when defragmenting fails
@@ -86,6 +90,7 @@ func Open(ctx context.Context, opt Options) (*Monitor, error) {
 	m.run, m.cancel = context.WithCancelCause(context.WithoutCancel(ctx))
 	m.reclaiming, m.changingS3, m.s3Budget = make(gate, 1), make(gate, 1), maxS3Bytes
 	m.contacts.saving, m.auditLimit = make(gate, 1), maxAuditEntries
+	m.slowTimers = slowTimers{}
 	if err := m.bootstrap(ctx, opt); err != nil {
 		return nil, errors.Join(fmt.Errorf("open the monitor in %s: %w", opt.Dir, err), m.Close())
 	}
@@ -293,7 +298,7 @@ func (m *Monitor) session(ctx context.Context, skip uint64) (uint64, error) {
 		if last+skip >= maxSession {
 			return 0, fmt.Errorf("new session: all %d ids are used up: %w", uint64(maxSession), objstore.NoSpace)
 		}
-		next := max(last+1, sessionFloor(time.Now())) + skip
+		next := max(last+1, sessionFloor(m.now())) + skip
 		ok, err := m.swap(ctx, keySession, res.Kvs[0].ModRevision, strconv.AppendUint(nil, next, 10))
 		if err != nil {
 			return 0, fmt.Errorf("new session: %w", err)

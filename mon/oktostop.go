@@ -52,7 +52,8 @@ func (m *Monitor) cmdOKToStop(ctx context.Context, args []string, _ map[string]s
 	if err != nil {
 		return nil, err
 	}
-	c := stopCheck{cm: cm, reports: reports, now: time.Now(), monStart: m.started}
+	now := m.now()
+	c := stopCheck{cm: cm, reports: reports, now: now, monStart: now.Add(-time.Since(m.started))}
 	for _, arg := range args {
 		o, err := findOSD(cm, arg)
 		if err != nil {

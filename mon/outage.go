@@ -35,8 +35,8 @@ func (t *outageTimer) observe(now time.Time, leaderless bool) time.Duration {
 	return now.Sub(t.since)
 }
 
-// watchLeaders updates the outage timer. Every monitor keeps its own, because
-// any of them may be asked for the status.
+// watchLeaders updates the outage and down timers. Every monitor keeps its own, because
+// any of them may be asked for the status, or become the leader.
 func (m *Monitor) watchLeaders(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, judgeEvery)
 	defer cancel()
@@ -46,6 +46,7 @@ func (m *Monitor) watchLeaders(ctx context.Context) {
 	}
 	if cm, err := m.Map(ctx); err == nil {
 		m.outage.observe(time.Now(), leaderless(cm, reports) > 0)
+		m.downTimer.observe(time.Now(), cm)
 	}
 }
 

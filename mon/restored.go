@@ -64,7 +64,7 @@ func (m *Monitor) adopt(ctx context.Context, newest *objstore.Map) error {
 	next := newest.Clone()
 	next.Epoch, next.Mons = newest.Epoch+1, cm.Mons
 	for i := range next.OSDs {
-		markDown(&next.OSDs[i])
+		markDown(&next.OSDs[i], m.now())
 	}
 	if err := next.Validate(); err != nil {
 		return fmt.Errorf("take the cluster map from the OSDs: %w", err)

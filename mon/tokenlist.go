@@ -26,9 +26,9 @@ type TokenInfo struct {
 
 func (m *Monitor) cmdTokenList(ctx context.Context, _ []string, _ map[string]string) ([]TokenInfo, error) {
 	records, err := readRecords[token](ctx, m, prefixToken, clientv3.WithRange(endOfTokens))
-	list := []TokenInfo{}
+	list, now := []TokenInfo{}, m.now()
 	for _, r := range records {
-		if t := r.value; time.Now().Before(t.Expires) {
+		if t := r.value; now.Before(t.Expires) {
 			list = append(list, TokenInfo{r.key[len(prefixToken):][:tokenIDLength], t.Role, t.Name, t.Expires.Truncate(time.Second)})
 		}
 	}

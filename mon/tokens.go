@@ -213,7 +213,7 @@ func (m *Monitor) NewToken(ctx context.Context, role pki.Role, name string, ttl 
 		return pki.Token{}, fmt.Errorf("no monitor has an address to join at: %w", objstore.Unavailable)
 	}
 	t := pki.NewToken(print, addrs)
-	b, err := json.Marshal(token{role, name, time.Now().Add(ttl).UTC()})
+	b, err := json.Marshal(token{role, name, m.now().Add(ttl).UTC()})
 	if err != nil {
 		return pki.Token{}, fmt.Errorf("encode a token: %w", err)
 	}
@@ -235,7 +235,7 @@ func (m *Monitor) lookToken(ctx context.Context, hash string) (token, error) {
 	if err != nil {
 		return token{}, fmt.Errorf("look for the token: %w", err)
 	}
-	if len(found) != 1 || time.Now().After(found[0].value.Expires) {
+	if len(found) != 1 || m.now().After(found[0].value.Expires) {
 		return token{}, errNoToken
 	}
 	return found[0].value, nil

@@ -63,6 +63,11 @@ type OSDInfo struct {
 
 	Class DeviceClass `json:"class,omitempty"`
 	UpAt  int64       `json:"up_at,omitempty"` // when it was last marked up, in seconds since 1970; 0: unknown
+
+	// The monitors set these while the OSD is much slower than its peers. They need no map
+	// format: AvoidLeading is set only while every running OSD understands it.
+	Slow         bool `json:"slow,omitempty"`
+	AvoidLeading bool `json:"avoid_leading,omitempty"` // it leads a group only if no other member can
 }
 
 // Coding says how a pool keeps its chunks safe.

@@ -79,6 +79,8 @@ type group struct {
 	clients *coherence.Group // has its own locks, which come after mu
 	heard   map[uint64]int64 // ticks of the OSD when a member last spoke to this one; its own: when this began
 
+	slow []uint64 // members that the map marked slow at the leader's last reconfigure
+
 	campaign    int       // ticks for which a new child stands for election (split.go)
 	commitMarks [2]uint64 // committed, as sampled at the last two full seconds; the older first
 

@@ -67,18 +67,23 @@ func (g *group) post(m *raftpb.Message) {
 
 // first says whether a member hears of an entry at once that somebody waits for: if a commit needs it. The others
 // hear of it up to lazySync later, with all that came since (EPaxos calls that thrifty). Those who are furthest
-// come first, so that one that is slow is passed over as soon as another has overtaken it.
+// come first, so that one that is slow is passed over as soon as another has overtaken it. Members that the
+// map marks slow come last.
 func (g *group) first(member uint64) bool {
 	voters := g.members.GetVoters()
 	if len(g.members.GetVotersOutgoing()) > 0 || !slices.Contains(voters, g.osd.member()) {
 		return true
 	}
-	match, before := g.progress(member).Match, 0
+	match, slow, before := g.progress(member).Match, slices.Contains(g.slow, member), 0
 	g.rn.WithProgress(func(id uint64, t raft.ProgressType, p tracker.Progress) {
 		if id == member || id == g.osd.member() || t != raft.ProgressTypePeer || p.State != tracker.StateReplicate || !g.present(id) {
 			return
 		}
-		if p.Match > match || p.Match == match && id^uint64(g.id) < member^uint64(g.id) {
+		if slices.Contains(g.slow, id) != slow {
+			if slow {
+				before++
+			}
+		} else if p.Match > match || p.Match == match && id^uint64(g.id) < member^uint64(g.id) {
 			before++
 		}
 	})
@@ -388,6 +393,10 @@ func (g *group) keepsUp(id uint64) bool {
 // goes to the first OSD of the group that is up. Called with mu held, by the
 // leader's tick.
 func (g *group) reconfigure(m *objstore.Map) {
+	g.slow = slices.DeleteFunc(append(g.slow[:0], g.members.GetVoters()...), func(id uint64) bool {
+		o := m.OSD(osdID(id))
+		return o == nil || !o.Slow
+	})
 	if len(g.members.GetVotersOutgoing()) > 0 {
 		return // a change is under way
 	}
@@ -508,9 +517,17 @@ func (g *group) liveEnough(m *objstore.Map, next []uint64) bool {
 }
 
 // handOver gives the lead to the first of the wanted members that can take it,
-// if that is not this one.
+// if that is not this one. Members that must avoid leading come last.
 func (g *group) handOver(m *objstore.Map, want []uint64) bool {
+	var preferred, avoided []uint64
 	for _, id := range want {
+		if o := m.OSD(osdID(id)); o != nil && o.AvoidLeading {
+			avoided = append(avoided, id)
+		} else {
+			preferred = append(preferred, id)
+		}
+	}
+	for _, id := range append(preferred, avoided...) {
 		if id == g.osd.member() {
 			return false
 		}

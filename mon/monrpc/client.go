@@ -182,14 +182,17 @@ func (c *Client) Map(ctx context.Context) (m *objstore.Map, err error) {
 func (c *Client) Told() uint64 { return c.told.Load() }
 
 // Watch calls fn with the map and each newer one, until ctx ends, going from
-// monitor to monitor as need be.
+// monitor to monitor as need be. Meanwhile the monitors can read this process's clock.
 func (c *Client) Watch(ctx context.Context, fn func(*objstore.Map)) {
+	clock := clockSharer{client: c, stop: map[string]context.CancelFunc{}}
+	defer clock.running.Wait()
 	epoch, told, refused := uint64(0), false, false
 	for ctx.Err() == nil {
 		mc, conn, err := c.current()
 		if err == nil {
 			err = c.follow(ctx, mc, &epoch, func(m *objstore.Map) {
 				told, refused = false, false
+				clock.setMap(ctx, m)
 				fn(m)
 			})
 		}

@@ -19,6 +19,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/keepalive"
+	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
 	"pillarbox/guard"
@@ -65,6 +66,7 @@ func NewServer(m *mon.Monitor, cfg *tls.Config, log *slog.Logger) *Server {
 		grpc.ChainUnaryInterceptor(s.unary), grpc.ChainStreamInterceptor(s.stream),
 	)...)
 	monv1.RegisterMonServer(s.Server, s)
+	monv1.RegisterClockServer(s.Server, clockServer{mon: m})
 	return s
 }
 
@@ -73,6 +75,7 @@ var may = map[string][]pki.Role{
 	monv1.Mon_Join_FullMethodName:    nil,
 	monv1.Mon_Renew_FullMethodName:   {pki.Mon, pki.OSD, pki.Client, pki.BoundClient, pki.Admin},
 	monv1.Mon_Watch_FullMethodName:   {pki.Mon, pki.OSD, pki.Client, pki.BoundClient, pki.Admin},
+	monv1.Clock_Share_FullMethodName: {pki.Mon, pki.OSD, pki.Client, pki.BoundClient, pki.Admin},
 	monv1.Mon_Session_FullMethodName: {pki.Client, pki.BoundClient, pki.Admin},
 	monv1.Mon_Boot_FullMethodName:    {pki.OSD},
 	monv1.Mon_Beat_FullMethodName:    {pki.OSD},
@@ -219,6 +222,9 @@ func (s *Server) Watch(r *monv1.WatchRequest, out grpc.ServerStreamingServer[mon
 	if id.Role != pki.OSD && id.Role != pki.Mon {
 		defer s.mon.TrackClient(clientName(out.Context(), id), int(r.MapFormat))()
 		s.trackProgram(out.Context(), id, r)
+	}
+	if err := out.SetHeader(metadata.Pairs(clockHeader, "1")); err != nil {
+		return err
 	}
 	maps, err := s.mon.Watch(out.Context())
 	if err != nil {

@@ -79,6 +79,9 @@ func (id Identity) Check() error {
 const (
 	caLifetime   = 20 * 365 * 24 * time.Hour
 	certLifetime = 5 * 365 * 24 * time.Hour
+
+	// backdating keeps a new certificate valid if the issuer's clock is ahead, or a peer's is behind.
+	backdating = 365 * 24 * time.Hour
 )
 
 // CA is a certificate authority with its key. Only monitors have one.
@@ -96,7 +99,7 @@ func NewCA(fsid string) (*CA, error) {
 	now := time.Now()
 	t := &x509.Certificate{
 		SerialNumber: serial(), Subject: pkix.Name{CommonName: "Pillarbox " + fsid},
-		NotBefore: now.Add(-time.Hour), NotAfter: now.Add(caLifetime),
+		NotBefore: now.Add(-backdating), NotAfter: now.Add(caLifetime),
 		IsCA: true, BasicConstraintsValid: true, MaxPathLenZero: true, KeyUsage: x509.KeyUsageCertSign | x509.KeyUsageCRLSign,
 	}
 	der, err := x509.CreateCertificate(rand.Reader, t, t, key.Public(), key)
@@ -150,7 +153,7 @@ func (ca *CA) Sign(request []byte, id Identity) ([]byte, error) {
 // SignJoined is Sign for a holder that joined at a map epoch; see JoinEpoch.
 func (ca *CA) SignJoined(request []byte, id Identity, joined uint64) ([]byte, error) {
 	now := time.Now()
-	return ca.sign(request, id, joined, now.Add(-time.Hour), minTime(now.Add(certLifetime), ca.cert.NotAfter))
+	return ca.sign(request, id, joined, now.Add(-backdating), minTime(now.Add(certLifetime), ca.cert.NotAfter))
 }
 
 func (ca *CA) sign(request []byte, id Identity, joined uint64, from, until time.Time) ([]byte, error) {
@@ -379,7 +382,7 @@ func Renew(dir string, sign func(request []byte) (cert []byte, err error)) error
 		return fmt.Errorf("certificate and key in %s: %w", dir, err)
 	}
 	from, until := pair.Leaf.NotBefore, pair.Leaf.NotAfter
-	if time.Until(until) > until.Sub(from)/5 {
+	if time.Until(until) > min(until.Sub(from), certLifetime)/5 {
 		return nil
 	}
 	request, err := requestFor(pair.PrivateKey)
@@ -388,7 +391,11 @@ func Renew(dir string, sign func(request []byte) (cert []byte, err error)) error
 	}
 	cert, err := sign(request)
 	if err == nil {
-		_, err = tls.X509KeyPair(cert, c.Key)
+		pair, err = tls.X509KeyPair(cert, c.Key)
+	}
+	if now := time.Now(); err == nil && (now.Before(pair.Leaf.NotBefore) || now.After(pair.Leaf.NotAfter)) {
+		err = fmt.Errorf("the new certificate is valid only from %s to %s; check the clocks of this host and the monitors",
+			pair.Leaf.NotBefore.Format(time.DateOnly), pair.Leaf.NotAfter.Format(time.DateOnly))
 	}
 	if err == nil {
 		err = writeFile(filepath.Join(dir, CertFile), cert)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"net"
 	"time"
 
@@ -70,11 +71,18 @@ func RunMonitor(ctx context.Context, opt MonitorOptions) (err error) {
 	}
 	defer func() { err = errors.Join(err, exporter.Close()) }()
 
+	peers, err := monrpc.NewClient([]string{conf.Addr}, cfg, slog.New(slog.DiscardHandler))
+	if err != nil {
+		return errors.Join(err, l.Close())
+	}
+	defer func() { err = errors.Join(err, peers.Close()) }()
+
 	renew := func(ctx context.Context) error { return renewMonitor(ctx, m, opt.Dir) }
 	g, ctx := errgroup.WithContext(ctx)
 	g.Go(func() error { return server.Serve(l) })
 	g.Go(func() error { member.KeepRenewing(ctx, renew, opt.Log, m.Unrenewed); return nil })
 	g.Go(func() error { return m.Serve(ctx, objstore.MonInfo{Name: conf.Name, Addr: conf.Addr}) })
+	g.Go(func() error { peers.Watch(ctx, func(*objstore.Map) {}); return nil }) // lets the other monitors read the clock
 	g.Go(func() error { <-ctx.Done(); server.Stop(); return nil })
 	opt.Log.Info("serving", "name", conf.Name, "addr", conf.Addr, "fsid", conf.FSID)
 	opt.Ready()

@@ -14,6 +14,7 @@ import (
 
 	"pillarbox/cmd/internal/datadir"
 	"pillarbox/cmd/internal/health"
+	"pillarbox/cmd/internal/latency"
 	"pillarbox/cmd/internal/metrics"
 	"pillarbox/guard"
 	"pillarbox/mon"
@@ -163,8 +164,10 @@ func (d *osdDaemon) serve(ctx context.Context, o *osd.OSD, conns *osdrpc.Conns, 
 	var renewalFailure atomic.Pointer[string]
 	renewalFailure.Store(new(string))
 	g, ctx := errgroup.WithContext(ctx)
+	meter := &latency.Meter{Self: d.info.ID, Dir: d.opt.Dir, Map: o.Map, Peers: conns}
 	report := func() mon.Report {
 		r := health.Report(ctx, o)
+		r.Latency = meter.Report()
 		r.Dropped, r.Unrenewed = server.Dropped.Counts(), *renewalFailure.Load()
 		r.MapFormat, r.Run, r.Revocation = objstore.MapFormat, d.info.Run, true
 		if newest := d.self.Mons.Told(); newest > 0 && newest < r.Epoch { // the monitors were restored from a backup
@@ -179,6 +182,7 @@ func (d *osdDaemon) serve(ctx context.Context, o *osd.OSD, conns *osdrpc.Conns, 
 		member.KeepRenewing(ctx, d.self.Renew, log, func(failure string) { renewalFailure.Store(&failure) })
 		return nil
 	})
+	g.Go(func() error { meter.Run(ctx); return nil })
 	g.Go(func() error { d.self.Mons.Beat(ctx, report); return nil })
 	g.Go(func() error { <-ctx.Done(); server.Stop(); return nil })
 	d.opt.Ready()

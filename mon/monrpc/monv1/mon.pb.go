@@ -760,6 +760,94 @@ func (*BeatReply) Descriptor() ([]byte, []int) {
 	return file_mon_monrpc_monv1_mon_proto_rawDescGZIP(), []int{11}
 }
 
+type ClockQuery struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ClockQuery) Reset() {
+	*x = ClockQuery{}
+	mi := &file_mon_monrpc_monv1_mon_proto_msgTypes[12]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ClockQuery) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ClockQuery) ProtoMessage() {}
+
+func (x *ClockQuery) ProtoReflect() protoreflect.Message {
+	mi := &file_mon_monrpc_monv1_mon_proto_msgTypes[12]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ClockQuery.ProtoReflect.Descriptor instead.
+func (*ClockQuery) Descriptor() ([]byte, []int) {
+	return file_mon_monrpc_monv1_mon_proto_rawDescGZIP(), []int{12}
+}
+
+type ClockReading struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Host          string                 `protobuf:"bytes,1,opt,name=host,proto3" json:"host,omitempty"`                                // in the first message
+	UnixMillis    int64                  `protobuf:"varint,2,opt,name=unix_millis,json=unixMillis,proto3" json:"unix_millis,omitempty"` // in the others
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ClockReading) Reset() {
+	*x = ClockReading{}
+	mi := &file_mon_monrpc_monv1_mon_proto_msgTypes[13]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ClockReading) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ClockReading) ProtoMessage() {}
+
+func (x *ClockReading) ProtoReflect() protoreflect.Message {
+	mi := &file_mon_monrpc_monv1_mon_proto_msgTypes[13]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ClockReading.ProtoReflect.Descriptor instead.
+func (*ClockReading) Descriptor() ([]byte, []int) {
+	return file_mon_monrpc_monv1_mon_proto_rawDescGZIP(), []int{13}
+}
+
+func (x *ClockReading) GetHost() string {
+	if x != nil {
+		return x.Host
+	}
+	return ""
+}
+
+func (x *ClockReading) GetUnixMillis() int64 {
+	if x != nil {
+		return x.UnixMillis
+	}
+	return 0
+}
+
 type CommandRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Words         []string               `protobuf:"bytes,1,rep,name=words,proto3" json:"words,omitempty"`                                                                               // "osd", "out", "3"
@@ -771,7 +859,7 @@ type CommandRequest struct {
 
 func (x *CommandRequest) Reset() {
 	*x = CommandRequest{}
-	mi := &file_mon_monrpc_monv1_mon_proto_msgTypes[12]
+	mi := &file_mon_monrpc_monv1_mon_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -783,7 +871,7 @@ func (x *CommandRequest) String() string {
 func (*CommandRequest) ProtoMessage() {}
 
 func (x *CommandRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mon_monrpc_monv1_mon_proto_msgTypes[12]
+	mi := &file_mon_monrpc_monv1_mon_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -796,7 +884,7 @@ func (x *CommandRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommandRequest.ProtoReflect.Descriptor instead.
 func (*CommandRequest) Descriptor() ([]byte, []int) {
-	return file_mon_monrpc_monv1_mon_proto_rawDescGZIP(), []int{12}
+	return file_mon_monrpc_monv1_mon_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *CommandRequest) GetWords() []string {
@@ -829,7 +917,7 @@ type CommandReply struct {
 
 func (x *CommandReply) Reset() {
 	*x = CommandReply{}
-	mi := &file_mon_monrpc_monv1_mon_proto_msgTypes[13]
+	mi := &file_mon_monrpc_monv1_mon_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -841,7 +929,7 @@ func (x *CommandReply) String() string {
 func (*CommandReply) ProtoMessage() {}
 
 func (x *CommandReply) ProtoReflect() protoreflect.Message {
-	mi := &file_mon_monrpc_monv1_mon_proto_msgTypes[13]
+	mi := &file_mon_monrpc_monv1_mon_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -854,7 +942,7 @@ func (x *CommandReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommandReply.ProtoReflect.Descriptor instead.
 func (*CommandReply) Descriptor() ([]byte, []int) {
-	return file_mon_monrpc_monv1_mon_proto_rawDescGZIP(), []int{13}
+	return file_mon_monrpc_monv1_mon_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *CommandReply) GetAnswer() []byte {
@@ -923,7 +1011,13 @@ const file_mon_monrpc_monv1_mon_proto_rawDesc = "" +
 	" \x01(\tR\vdeviceClass\"%\n" +
 	"\vBeatRequest\x12\x16\n" +
 	"\x06report\x18\x01 \x01(\fR\x06report\"\v\n" +
-	"\tBeatReply\"\xbf\x01\n" +
+	"\tBeatReply\"\f\n" +
+	"\n" +
+	"ClockQuery\"C\n" +
+	"\fClockReading\x12\x12\n" +
+	"\x04host\x18\x01 \x01(\tR\x04host\x12\x1f\n" +
+	"\vunix_millis\x18\x02 \x01(\x03R\n" +
+	"unixMillis\"\xbf\x01\n" +
 	"\x0eCommandRequest\x12\x14\n" +
 	"\x05words\x18\x01 \x03(\tR\x05words\x12G\n" +
 	"\aoptions\x18\x02 \x03(\v2-.pillarbox.mon.v1.CommandRequest.OptionsEntryR\aoptions\x12\x12\n" +
@@ -940,7 +1034,9 @@ const file_mon_monrpc_monv1_mon_proto_rawDesc = "" +
 	"\aSession\x12 .pillarbox.mon.v1.SessionRequest\x1a\x1e.pillarbox.mon.v1.SessionReply\x12A\n" +
 	"\x04Boot\x12\x1d.pillarbox.mon.v1.BootRequest\x1a\x1a.pillarbox.mon.v1.MapReply\x12D\n" +
 	"\x04Beat\x12\x1d.pillarbox.mon.v1.BeatRequest\x1a\x1b.pillarbox.mon.v1.BeatReply(\x01\x12K\n" +
-	"\aCommand\x12 .pillarbox.mon.v1.CommandRequest\x1a\x1e.pillarbox.mon.v1.CommandReplyB\x1cZ\x1apillarbox/mon/monrpc/monv1b\x06proto3"
+	"\aCommand\x12 .pillarbox.mon.v1.CommandRequest\x1a\x1e.pillarbox.mon.v1.CommandReply2R\n" +
+	"\x05Clock\x12I\n" +
+	"\x05Share\x12\x1e.pillarbox.mon.v1.ClockReading\x1a\x1c.pillarbox.mon.v1.ClockQuery(\x010\x01B\x1cZ\x1apillarbox/mon/monrpc/monv1b\x06proto3"
 
 var (
 	file_mon_monrpc_monv1_mon_proto_rawDescOnce sync.Once
@@ -954,7 +1050,7 @@ func file_mon_monrpc_monv1_mon_proto_rawDescGZIP() []byte {
 	return file_mon_monrpc_monv1_mon_proto_rawDescData
 }
 
-var file_mon_monrpc_monv1_mon_proto_msgTypes = make([]protoimpl.MessageInfo, 15)
+var file_mon_monrpc_monv1_mon_proto_msgTypes = make([]protoimpl.MessageInfo, 17)
 var file_mon_monrpc_monv1_mon_proto_goTypes = []any{
 	(*JoinRequest)(nil),    // 0: pillarbox.mon.v1.JoinRequest
 	(*JoinReply)(nil),      // 1: pillarbox.mon.v1.JoinReply
@@ -968,29 +1064,33 @@ var file_mon_monrpc_monv1_mon_proto_goTypes = []any{
 	(*BootRequest)(nil),    // 9: pillarbox.mon.v1.BootRequest
 	(*BeatRequest)(nil),    // 10: pillarbox.mon.v1.BeatRequest
 	(*BeatReply)(nil),      // 11: pillarbox.mon.v1.BeatReply
-	(*CommandRequest)(nil), // 12: pillarbox.mon.v1.CommandRequest
-	(*CommandReply)(nil),   // 13: pillarbox.mon.v1.CommandReply
-	nil,                    // 14: pillarbox.mon.v1.CommandRequest.OptionsEntry
+	(*ClockQuery)(nil),     // 12: pillarbox.mon.v1.ClockQuery
+	(*ClockReading)(nil),   // 13: pillarbox.mon.v1.ClockReading
+	(*CommandRequest)(nil), // 14: pillarbox.mon.v1.CommandRequest
+	(*CommandReply)(nil),   // 15: pillarbox.mon.v1.CommandReply
+	nil,                    // 16: pillarbox.mon.v1.CommandRequest.OptionsEntry
 }
 var file_mon_monrpc_monv1_mon_proto_depIdxs = []int32{
 	5,  // 0: pillarbox.mon.v1.WatchRequest.program:type_name -> pillarbox.mon.v1.Program
-	14, // 1: pillarbox.mon.v1.CommandRequest.options:type_name -> pillarbox.mon.v1.CommandRequest.OptionsEntry
+	16, // 1: pillarbox.mon.v1.CommandRequest.options:type_name -> pillarbox.mon.v1.CommandRequest.OptionsEntry
 	0,  // 2: pillarbox.mon.v1.Mon.Join:input_type -> pillarbox.mon.v1.JoinRequest
 	2,  // 3: pillarbox.mon.v1.Mon.Renew:input_type -> pillarbox.mon.v1.RenewRequest
 	4,  // 4: pillarbox.mon.v1.Mon.Watch:input_type -> pillarbox.mon.v1.WatchRequest
 	7,  // 5: pillarbox.mon.v1.Mon.Session:input_type -> pillarbox.mon.v1.SessionRequest
 	9,  // 6: pillarbox.mon.v1.Mon.Boot:input_type -> pillarbox.mon.v1.BootRequest
 	10, // 7: pillarbox.mon.v1.Mon.Beat:input_type -> pillarbox.mon.v1.BeatRequest
-	12, // 8: pillarbox.mon.v1.Mon.Command:input_type -> pillarbox.mon.v1.CommandRequest
-	1,  // 9: pillarbox.mon.v1.Mon.Join:output_type -> pillarbox.mon.v1.JoinReply
-	3,  // 10: pillarbox.mon.v1.Mon.Renew:output_type -> pillarbox.mon.v1.RenewReply
-	6,  // 11: pillarbox.mon.v1.Mon.Watch:output_type -> pillarbox.mon.v1.MapReply
-	8,  // 12: pillarbox.mon.v1.Mon.Session:output_type -> pillarbox.mon.v1.SessionReply
-	6,  // 13: pillarbox.mon.v1.Mon.Boot:output_type -> pillarbox.mon.v1.MapReply
-	11, // 14: pillarbox.mon.v1.Mon.Beat:output_type -> pillarbox.mon.v1.BeatReply
-	13, // 15: pillarbox.mon.v1.Mon.Command:output_type -> pillarbox.mon.v1.CommandReply
-	9,  // [9:16] is the sub-list for method output_type
-	2,  // [2:9] is the sub-list for method input_type
+	14, // 8: pillarbox.mon.v1.Mon.Command:input_type -> pillarbox.mon.v1.CommandRequest
+	13, // 9: pillarbox.mon.v1.Clock.Share:input_type -> pillarbox.mon.v1.ClockReading
+	1,  // 10: pillarbox.mon.v1.Mon.Join:output_type -> pillarbox.mon.v1.JoinReply
+	3,  // 11: pillarbox.mon.v1.Mon.Renew:output_type -> pillarbox.mon.v1.RenewReply
+	6,  // 12: pillarbox.mon.v1.Mon.Watch:output_type -> pillarbox.mon.v1.MapReply
+	8,  // 13: pillarbox.mon.v1.Mon.Session:output_type -> pillarbox.mon.v1.SessionReply
+	6,  // 14: pillarbox.mon.v1.Mon.Boot:output_type -> pillarbox.mon.v1.MapReply
+	11, // 15: pillarbox.mon.v1.Mon.Beat:output_type -> pillarbox.mon.v1.BeatReply
+	15, // 16: pillarbox.mon.v1.Mon.Command:output_type -> pillarbox.mon.v1.CommandReply
+	12, // 17: pillarbox.mon.v1.Clock.Share:output_type -> pillarbox.mon.v1.ClockQuery
+	10, // [10:18] is the sub-list for method output_type
+	2,  // [2:10] is the sub-list for method input_type
 	2,  // [2:2] is the sub-list for extension type_name
 	2,  // [2:2] is the sub-list for extension extendee
 	0,  // [0:2] is the sub-list for field type_name
@@ -1007,9 +1107,9 @@ func file_mon_monrpc_monv1_mon_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_mon_monrpc_monv1_mon_proto_rawDesc), len(file_mon_monrpc_monv1_mon_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   15,
+			NumMessages:   17,
 			NumExtensions: 0,
-			NumServices:   1,
+			NumServices:   2,
 		},
 		GoTypes:           file_mon_monrpc_monv1_mon_proto_goTypes,
 		DependencyIndexes: file_mon_monrpc_monv1_mon_proto_depIdxs,

@@ -361,3 +361,103 @@ var Mon_ServiceDesc = grpc.ServiceDesc{
 	},
 	Metadata: "mon/monrpc/monv1/mon.proto",
 }
+
+const (
+	Clock_Share_FullMethodName = "/pillarbox.mon.v1.Clock/Share"
+)
+
+// ClockClient is the client API for Clock service.
+//
+// For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
+type ClockClient interface {
+	// Share lets the monitor read the caller's clock. The caller first sends its host name,
+	// and then answers each query with the time.
+	Share(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[ClockReading, ClockQuery], error)
+}
+
+type clockClient struct {
+	cc grpc.ClientConnInterface
+}
+
+func NewClockClient(cc grpc.ClientConnInterface) ClockClient {
+	return &clockClient{cc}
+}
+
+func (c *clockClient) Share(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[ClockReading, ClockQuery], error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	stream, err := c.cc.NewStream(ctx, &Clock_ServiceDesc.Streams[0], Clock_Share_FullMethodName, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	x := &grpc.GenericClientStream[ClockReading, ClockQuery]{ClientStream: stream}
+	return x, nil
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type Clock_ShareClient = grpc.BidiStreamingClient[ClockReading, ClockQuery]
+
+// ClockServer is the server API for Clock service.
+// All implementations must embed UnimplementedClockServer
+// for forward compatibility.
+type ClockServer interface {
+	// Share lets the monitor read the caller's clock. The caller first sends its host name,
+	// and then answers each query with the time.
+	Share(grpc.BidiStreamingServer[ClockReading, ClockQuery]) error
+	mustEmbedUnimplementedClockServer()
+}
+
+// UnimplementedClockServer must be embedded to have
+// forward compatible implementations.
+//
+// NOTE: this should be embedded by value instead of pointer to avoid a nil
+// pointer dereference when methods are called.
+type UnimplementedClockServer struct{}
+
+func (UnimplementedClockServer) Share(grpc.BidiStreamingServer[ClockReading, ClockQuery]) error {
+	return status.Error(codes.Unimplemented, "method Share not implemented")
+}
+func (UnimplementedClockServer) mustEmbedUnimplementedClockServer() {}
+func (UnimplementedClockServer) testEmbeddedByValue()               {}
+
+// UnsafeClockServer may be embedded to opt out of forward compatibility for this service.
+// Use of this interface is not recommended, as added methods to ClockServer will
+// result in compilation errors.
+type UnsafeClockServer interface {
+	mustEmbedUnimplementedClockServer()
+}
+
+func RegisterClockServer(s grpc.ServiceRegistrar, srv ClockServer) {
+	// If the following call panics, it indicates UnimplementedClockServer was
+	// embedded by pointer and is nil.  This will cause panics if an
+	// unimplemented method is ever invoked, so we test this at initialization
+	// time to prevent it from happening at runtime later due to I/O.
+	if t, ok := srv.(interface{ testEmbeddedByValue() }); ok {
+		t.testEmbeddedByValue()
+	}
+	s.RegisterService(&Clock_ServiceDesc, srv)
+}
+
+func _Clock_Share_Handler(srv interface{}, stream grpc.ServerStream) error {
+	return srv.(ClockServer).Share(&grpc.GenericServerStream[ClockReading, ClockQuery]{ServerStream: stream})
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type Clock_ShareServer = grpc.BidiStreamingServer[ClockReading, ClockQuery]
+
+// Clock_ServiceDesc is the grpc.ServiceDesc for Clock service.
+// It's only intended for direct use with grpc.RegisterService,
+// and not to be introspected or modified (even as a copy)
+var Clock_ServiceDesc = grpc.ServiceDesc{
+	ServiceName: "pillarbox.mon.v1.Clock",
+	HandlerType: (*ClockServer)(nil),
+	Methods:     []grpc.MethodDesc{},
+	Streams: []grpc.StreamDesc{
+		{
+			StreamName:    "Share",
+			Handler:       _Clock_Share_Handler,
+			ServerStreams: true,
+			ClientStreams: true,
+		},
+	},
+	Metadata: "mon/monrpc/monv1/mon.proto",
+}
