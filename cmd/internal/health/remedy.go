@@ -4,6 +4,7 @@ package health
 var remedies = map[string]string{
 	"CERT_ENDING":           "Check that the daemon can reach the monitors and write to its directory. After expiry it must join again.",
 	"CHUNKS_MISPLACED":      "No action is needed while recovery makes progress. Otherwise look for the flag `norecover` and for down or full OSDs.",
+	"CLOCK_SKEW":            "Set the clock of each listed host, and check that it runs NTP.",
 	"KEY_MISSING":           "Restart the mount with `--key-file`. Until then, mail for encrypted accounts is deferred.",
 	"MON_DOWN":              "Check the monitor's log and both of its ports, then restart or replace it.",
 	"MON_FORGOT":            "Restart the monitor once with `--restored`.",
@@ -15,6 +16,7 @@ var remedies = map[string]string{
 	"OSD_FULL":              "Add OSDs, purge the trash or delete mail, until usage is one percentage point below the full ratio.",
 	"OSD_NEARFULL":          "Add OSDs, or check the balance with `pillarbox balancer status`. Mail is still accepted.",
 	"OSD_SCRUB_ERRORS":      "Start any OSDs that are down and run `pillarbox scrub`. Check the disk. `pillarbox health detail` lists the damaged files: delete each one, purge it from the trash and restore it from a backup.",
+	"OSD_SLOW":              "Check the OSD's disk, and its host's load, swapping and network. If it stays slow, run `pillarbox osd out` or replace it.",
 	"PG_AVAILABILITY":       "Start the down OSDs and check the network between the hosts. An election takes only a few seconds; accounts in a group without a leader are unavailable.",
 	"PG_DEGRADED":           "Avoid further restarts and start the down OSDs. If recovery stalls, look for the flags `noout` and `norecover` and for full OSDs.",
 	"PG_INCONSISTENT":       "Clear the flag `norecover`, free disk space, or give the pool `meta` three replicas, as the detail says. Then run `pillarbox scrub`.",
