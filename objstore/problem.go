@@ -8,6 +8,9 @@ type HealthCode string
 
 // The codes. They are stable.
 const (
+	CacheDisabled     HealthCode = "CACHE_DISABLED"
+	CertEnding        HealthCode = "CERT_ENDING"
+	ImageFailed       HealthCode = "IMAGE_FAILED"
 	KeyMissing        HealthCode = "KEY_MISSING"
 	PGAvailability    HealthCode = "PG_AVAILABILITY"
 	PoolAway          HealthCode = "POOL_AWAY"

@@ -26,8 +26,17 @@ func (o *OSD) HasChunks(_ context.Context, ids []objstore.ChunkID) ([]bool, erro
 	return has, o.chunks.Sync(chunkstore.Pooled) // the peer will not ask again
 }
 
-// FetchChunk implements Peer.
+// FetchChunk implements Peer. A failed OSD still serves the chunks that it can read. Its
+// errors are Unavailable, because they do not prove that it lacks a good copy.
 func (o *OSD) FetchChunk(_ context.Context, id objstore.ChunkID) ([]byte, error) {
+	data, err := o.fetchChunk(id)
+	if err != nil && o.flushFailure.Load() != nil {
+		return nil, fmt.Errorf("%w: osd.%d has failed: %w", objstore.Unavailable, o.opt.ID, err)
+	}
+	return data, err
+}
+
+func (o *OSD) fetchChunk(id objstore.ChunkID) ([]byte, error) {
 	if id.Resident() {
 		return o.fetchBody(id)
 	}

@@ -29,11 +29,14 @@ type Stats struct {
 	Misplaced int // of Degraded, groups that have enough up-to-date voters on other OSDs
 
 	Receiving int            // replicas that wait for a snapshot from their leader
-	Damaged   []objstore.Ino // the files that own the Bad chunks
+	Damaged   []objstore.Ino // the files that own the LostChunks
 	Failure   error          // why the OSD, or one of its groups, refuses all requests
 
 	ReceivingBytes int64 // of small bodies that the Receiving replicas are known to lack
 	MissingBytes   int64 // of the Missing chunks
+
+	LostChunks int    // of Bad, chunks that are known to have no good copy on any OSD
+	Unrepaired string // why one of the other Bad chunks is not repaired
 }
 
 // Stats counts.
@@ -43,6 +46,7 @@ func (o *OSD) Stats() (s Stats) {
 	s.Epoch, s.Unchecked = m.Epoch, o.opt.Peers != nil && (p.CleanEpoch < m.Epoch || p.Degraded)
 	damage := o.scrubber.Damage()
 	s.Bad, s.Damaged, s.Replicas = damage.Chunks, damage.Inodes, o.scrubber.Last().Replicas
+	s.LostChunks, s.Unrepaired = damage.Lost, damage.Cause
 	s.Moved, s.Seen, s.Lost, s.Missing, s.Copied = p.Bytes, p.Scanned, p.Lost, p.Missing, p.Copied
 	s.MissingBytes = p.MissingBytes
 	if err := o.flushFailure.Load(); err != nil {
@@ -50,6 +54,9 @@ func (o *OSD) Stats() (s Stats) {
 	}
 	for _, g := range o.hosted() {
 		g.count(m, &s)
+	}
+	if s.Failure != nil && s.Bad > 0 { // its own copies may be intact once the disk works again
+		s.LostChunks, s.Damaged, s.Unrepaired = 0, nil, "the OSD has failed"
 	}
 	return s
 }

@@ -21,8 +21,8 @@ func scrubCommand() *cli.Command {
 		Name:      "scrub",
 		Usage:     "verify replicas and chunks on OSDs and repair damage",
 		ArgsUsage: "[OSD...]",
-		Description: "Scrubs the given OSDs, all OSDs that are up, or a running single-node store, and waits for the result. Exits with 9 if a damaged chunk has " +
-			"no good copy or metadata replicas differ. OSDs also scrub automatically about once a week, and resume an interrupted scrub in the background.",
+		Description: "Scrubs the given OSDs, all OSDs that are up, or a running single-node store, and waits for the result. Exits with 9 if a damaged chunk " +
+			"cannot be repaired or metadata replicas differ. OSDs also scrub automatically about once a week, and resume an interrupted scrub in the background.",
 		Flags: append(reportFlags(),
 			&cli.BoolFlag{Name: "resume", Usage: "continue an unfinished scrub at full speed instead of starting again"},
 			&cli.BoolFlag{Name: "status", Usage: "show the progress of scrubs without starting one"},
@@ -162,7 +162,7 @@ func scrubVerdict(answers []adminapi.ScrubResult) error {
 	}
 	switch {
 	case bad > 0:
-		return failure(exitDamaged, "%d chunks are damaged, and no other OSD has a good copy; 'pillarbox health detail' lists the files", bad)
+		return failure(exitDamaged, "%d chunks are damaged and could not be repaired; 'pillarbox health detail' says whether any mail is lost", bad)
 	case differ > 0:
 		return failure(exitDamaged, "%d placement groups have replicas that differ", differ)
 	case failed > 0:

@@ -101,11 +101,13 @@ func (s *Store) readBlocks(seg *segment, loc Loc, id objstore.ChunkID, stored su
 
 func (s *Store) pread(seg *segment, p []byte, at int64) error {
 	_, err := seg.f.ReadAt(p, at)
+	if errors.Is(err, unix.EIO) {
+		if err = retryRead(seg, p, at); errors.Is(err, objstore.Corrupt) {
+			return err
+		}
+	}
 	if errors.Is(err, io.EOF) {
 		return &CorruptError{File: seg.path, Offset: at, Why: "the segment is cut short"}
-	}
-	if errors.Is(err, unix.EIO) { // a bad sector: repairable like a wrong checksum
-		return &CorruptError{File: seg.path, Offset: at, Why: "the disk reports an I/O error"}
 	}
 	if err != nil {
 		return fmt.Errorf("read %s at %d: %w", seg.path, at, err)

@@ -13,47 +13,57 @@ import (
 // Repair replaces a damaged local chunk, shard or small body with good data from
 // other OSDs, and returns that data. Chunks are immutable, so any copy that
 // passes its checksum is right.
+//
+// It fails with Corrupt only if every other OSD has responded that it has no good
+// copy, and with Unavailable if one may exist. If it cannot store the good data, it
+// returns both the data and the error.
 func (r *Recoverer) Repair(ctx context.Context, id objstore.ChunkID) ([]byte, error) {
-	if id.Resident() {
-		return r.repairBody(ctx, id)
-	}
 	m := r.store.Map()
-	err := fmt.Errorf("chunk %v is damaged here, and no other OSD has it: %w", id, objstore.Corrupt)
-	pool := m.PoolOf(id)
-	if pool == nil || r.opt.SingleNode {
-		return nil, err
+	if id.Resident() {
+		return r.repairBody(ctx, m, id)
 	}
-	if pool.Coding != nil {
+	pool := m.PoolOf(id)
+	switch {
+	case r.opt.SingleNode:
+		return nil, r.searchAll(ctx, m, id, nil, func([]int) error { return errNoGoodCopy })
+	case pool == nil:
+		return nil, unrepaired(id, fmt.Errorf("pool %d is not in epoch %d of the cluster map", id.Pool(), m.Epoch))
+	case pool.Coding != nil:
 		return r.repairShard(ctx, m, pool, id)
 	}
-	data, osd, ok := r.goodCopy(ctx, id, m.Acting(pool, pool.ChunkPG(id)))
-	if !ok {
-		return nil, err
-	}
-	if err := r.store.Replace(id, data, -1); err != nil {
-		return nil, err
-	}
-	r.opt.Log.Warn("healed a damaged chunk", "chunk", id.String(), "from", osd)
-	return data, nil
+	return r.repairCopy(ctx, m, id, m.Acting(pool, pool.ChunkPG(id)), func(data []byte) error { return r.store.Replace(id, data, -1) })
 }
 
 // repairBody copies a small body from another replica of its metadata group.
-func (r *Recoverer) repairBody(ctx context.Context, id objstore.ChunkID) ([]byte, error) {
+func (r *Recoverer) repairBody(ctx context.Context, m *objstore.Map, id objstore.ChunkID) ([]byte, error) {
 	r.repairing.Lock()
 	defer r.repairing.Unlock()
 	data, err := r.store.Local().FetchChunk(ctx, id)
-	if !errors.Is(err, objstore.Corrupt) || r.opt.SingleNode {
-		return data, err // another caller has repaired it, or there is no other replica
+	replace := func(data []byte) error { return r.store.ReplaceBody(id, data) }
+	switch {
+	case err == nil:
+		return data, nil // another caller has repaired it
+	case errors.Is(err, objstore.NotFound):
+		replace = func([]byte) error { return errors.New("this replica has no record of the body; run 'pillarbox scrub'") }
+	case !errors.Is(err, objstore.Corrupt):
+		return nil, unrepaired(id, err)
 	}
-	m := r.store.Map()
-	data, osd, ok := r.goodCopy(ctx, id, m.Acting(m.Meta(), m.Group(id.Ino.Volume())))
-	if !ok {
-		return nil, fmt.Errorf("no other OSD has a good copy: %w", err)
+	return r.repairCopy(ctx, m, id, m.Acting(m.Meta(), m.Group(id.Ino.Volume())), replace)
+}
+
+// repairCopy passes another OSD's copy of a chunk to replace.
+func (r *Recoverer) repairCopy(ctx context.Context, m *objstore.Map, id objstore.ChunkID, acting []int, replace func([]byte) error) (data []byte, _ error) {
+	var source int
+	if err := r.searchAll(ctx, m, id, acting, func(osds []int) (err error) {
+		data, source, err = r.goodCopy(ctx, id, osds)
+		return err
+	}); err != nil {
+		return nil, err
 	}
-	if err := r.store.ReplaceBody(id, data); err != nil {
-		return nil, fmt.Errorf("heal chunk %v: %w", id, err)
+	if err := replace(data); err != nil {
+		return data, unrepaired(id, fmt.Errorf("osd.%d has a good copy, but it cannot be stored here: %w", source, err))
 	}
-	r.opt.Log.Warn("healed a damaged chunk", "chunk", id.String(), "from", osd)
+	r.opt.Log.Warn("healed a damaged chunk", "chunk", id.String(), "from", source)
 	return data, nil
 }
 
@@ -62,20 +72,26 @@ func (r *Recoverer) repairShard(ctx context.Context, m *objstore.Map, pool *objs
 	acting := m.Acting(pool, pool.ChunkPG(id))
 	shard, err := r.store.Shard(id)
 	if err != nil {
-		return nil, err
+		return nil, unrepaired(id, err)
 	}
 	if shard < 0 { // its index is unreadable
 		shard = slices.Index(acting, r.opt.ID)
 	}
-	if shard < 0 || shard >= pool.Size {
-		return nil, fmt.Errorf("chunk %v is damaged here, and belongs elsewhere: %w", id, objstore.Corrupt)
-	}
-	shards, err := r.reconstruct(ctx, pool, id, append(r.otherOSDs(m, acting, true), r.otherOSDs(m, acting, false)...))
-	if err != nil {
+	var shards [][]byte
+	if err := r.searchAll(ctx, m, id, acting, func(osds []int) (err error) {
+		shards, err = r.reconstruct(ctx, pool, id, osds)
+		return err
+	}); err != nil {
 		return nil, err
+	}
+	if shard < 0 || shard >= pool.Size { // it belongs elsewhere, and the other shards suffice
+		if err := r.store.Drop([]objstore.ChunkID{id}); err != nil {
+			return nil, unrepaired(id, err)
+		}
+		return nil, fmt.Errorf("the damaged surplus shard of chunk %v was removed: %w", id, objstore.NotFound)
 	}
 	if err := r.store.Replace(id, shards[shard], shard); err != nil {
-		return nil, err
+		return shards[shard], unrepaired(id, fmt.Errorf("other OSDs have enough good shards, but the result cannot be stored here: %w", err))
 	}
 	r.opt.Log.Warn("healed a damaged shard", "chunk", id.String(), "shard", shard)
 	return shards[shard], nil
@@ -90,17 +106,20 @@ func (r *Recoverer) readOrRepair(ctx context.Context, id objstore.ChunkID) ([]by
 	return data, err
 }
 
-// goodCopy fetches a chunk from the first other OSD in osds that has it intact.
-func (r *Recoverer) goodCopy(ctx context.Context, id objstore.ChunkID, osds []int) (data []byte, osd int, ok bool) {
+// goodCopy fetches a chunk from the first of osds that has it intact. It fails with
+// errNoGoodCopy if all of them deny having one.
+func (r *Recoverer) goodCopy(ctx context.Context, id objstore.ChunkID, osds []int) (data []byte, source int, _ error) {
+	why := errNoGoodCopy
 	for _, osd := range osds {
-		if osd == r.opt.ID {
-			continue
+		data, err := r.fetch(ctx, osd, id)
+		if err == nil {
+			return data, osd, nil
 		}
-		if data, err := r.fetch(ctx, osd, id); err == nil {
-			return data, osd, true
+		if !deniesCopy(err) {
+			why = fmt.Errorf("osd.%d may have a good copy: %w", osd, err)
 		}
 	}
-	return nil, 0, false
+	return nil, 0, why
 }
 
 // fetch reads a chunk or a shard from an OSD, which may be the local one.
@@ -134,11 +153,13 @@ func (r *Recoverer) reconstruct(ctx context.Context, pool *objstore.Pool, id obj
 }
 
 // fetchShards reads shards from osds, in order, until it has enough to compute
-// the rest. It fails with Unavailable if there are too few.
+// the rest. It fails with Unavailable if there are too few, and also with
+// errNoGoodCopy if all of osds have responded.
 func (r *Recoverer) fetchShards(ctx context.Context, pool *objstore.Pool, id objstore.ChunkID, osds []int) ([][]byte, error) {
 	shards := make([][]byte, pool.Size)
 	have := 0
 	var errs []error
+	why := errNoGoodCopy
 	for _, osd := range osds {
 		b, err := r.fetch(ctx, osd, id)
 		var h ec.Header
@@ -149,6 +170,9 @@ func (r *Recoverer) fetchShards(ctx context.Context, pool *objstore.Pool, id obj
 			err = fmt.Errorf("a shard of %d+%d: %w", h.K, h.M, objstore.Corrupt)
 		}
 		if err != nil {
+			if !deniesCopy(err) {
+				why = fmt.Errorf("osd.%d may have a good shard", osd)
+			}
 			errs = append(errs, fmt.Errorf("osd.%d: %w", osd, err))
 			continue
 		}
@@ -160,5 +184,5 @@ func (r *Recoverer) fetchShards(ctx context.Context, pool *objstore.Pool, id obj
 			return shards, nil
 		}
 	}
-	return nil, fmt.Errorf("%d shards of chunk %v are left, %d are needed: %w: %v", have, id, pool.Coding.K, objstore.Unavailable, errors.Join(errs...))
+	return nil, fmt.Errorf("%d shards of chunk %v are left, %d are needed: %w: %w: %v", have, id, pool.Coding.K, why, objstore.Unavailable, errors.Join(errs...))
 }

@@ -1,6 +1,7 @@
 package scrub
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"io/fs"
@@ -18,13 +19,15 @@ const (
 	damageFile     = "damage.json"
 	maxListed      = 10000
 	reviewInterval = 5 * time.Second  // between checks for chunks that were deleted
-	repairInterval = 10 * time.Minute // between attempts to repair one chunk
+	repairInterval = 10 * time.Minute // the longest time between attempts to repair one chunk
 )
 
 // Damage is the unrepaired damage that reads and scrubs have found.
 type Damage struct {
 	Chunks int
-	Inodes []objstore.Ino // that own them, sorted; incomplete if there are very many
+	Lost   int            // those of Chunks that are known to have no good copy
+	Inodes []objstore.Ino // that own the lost chunks, sorted
+	Cause  string         // why one of the other chunks is not repaired; "" if there is none
 }
 
 // Damage returns the known damage.
@@ -32,9 +35,20 @@ func (s *Scrubber) Damage() Damage {
 	l := s.damage
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	d := Damage{Chunks: len(l.retryAt) + l.unlisted}
-	for id := range l.retryAt {
-		d.Inodes = append(d.Inodes, id.Ino)
+	d := Damage{Chunks: len(l.chunks) + l.unlisted}
+	for id, c := range l.chunks {
+		if c.lost {
+			d.Lost, d.Inodes = d.Lost+1, append(d.Inodes, id.Ino)
+		} else {
+			d.Cause = max(d.Cause, c.cause) // any one, but the same each time
+		}
+	}
+	switch {
+	case d.Cause != "":
+	case d.Lost < len(l.chunks):
+		d.Cause = "their repair is in progress"
+	case l.unlisted > 0:
+		d.Cause = "the list of damaged chunks is incomplete; run 'pillarbox scrub'"
 	}
 	slices.Sort(d.Inodes)
 	d.Inodes = slices.Compact(d.Inodes)
@@ -42,7 +56,7 @@ func (s *Scrubber) Damage() Damage {
 }
 
 // Report records that a read found a chunk damaged or missing. It does not block.
-func (s *Scrubber) Report(id objstore.ChunkID) { s.damage.add(id, time.Time{}) }
+func (s *Scrubber) Report(id objstore.ChunkID) { s.damage.add(id) }
 
 // RunRepairs repairs reported chunks, forgets deleted ones and saves the damage
 // list, until ctx ends.
@@ -64,20 +78,29 @@ func (s *Scrubber) RunRepairs(ctx context.Context) {
 
 func (s *Scrubber) review(ctx context.Context) error {
 	var first error
-	for id, retryAt := range s.damage.snapshot() {
-		switch now := s.clock.Now(); {
+	for id, c := range s.damage.snapshot() {
+		switch {
 		case ctx.Err() != nil:
 			return nil
 		case s.store.Removed(id):
 			s.damage.remove(id)
-		case !now.Before(retryAt):
-			s.damage.postpone(id, now.Add(repairInterval))
-			if _, _, err := s.check(ctx, id); first == nil && ctx.Err() == nil {
-				first = err
+		case !s.clock.Now().Before(c.retryAt):
+			if _, _, err := s.check(ctx, id); err != nil && ctx.Err() == nil {
+				s.damage.failed(id, false, err, s.clock.Now())
+				first = cmp.Or(first, err)
 			}
 		}
 	}
 	return first
+}
+
+// damagedChunk is the outcome of the last attempt to repair a chunk. It is not saved:
+// after a restart, a chunk counts as lost only when an attempt has confirmed that.
+type damagedChunk struct {
+	lost    bool
+	cause   string
+	delay   time.Duration // before the next attempt
+	retryAt time.Time
 }
 
 // damageList holds the damaged chunks.
@@ -88,8 +111,8 @@ type damageList struct {
 	saving sync.Mutex // before mu
 
 	mu       sync.Mutex
-	retryAt  map[objstore.ChunkID]time.Time // the next attempt to repair each
-	unlisted int                            // found by the last scrub and not in retryAt
+	chunks   map[objstore.ChunkID]damagedChunk
+	unlisted int // found by the last scrub and not in chunks
 	dirty    bool
 }
 
@@ -100,7 +123,7 @@ type savedDamage struct {
 
 // loadDamage reads the list. Without one, the count of the last scrub stands in for it.
 func loadDamage(dir string, scrubbed int, log *slog.Logger) *damageList {
-	l := &damageList{file: filepath.Join(dir, damageFile), added: make(chan struct{}, 1), retryAt: map[objstore.ChunkID]time.Time{}}
+	l := &damageList{file: filepath.Join(dir, damageFile), added: make(chan struct{}, 1), chunks: map[objstore.ChunkID]damagedChunk{}}
 	var saved savedDamage
 	if err := load(l.file, &saved); err != nil {
 		saved = savedDamage{Unlisted: scrubbed}
@@ -111,39 +134,54 @@ func loadDamage(dir string, scrubbed int, log *slog.Logger) *damageList {
 	}
 	l.unlisted = saved.Unlisted
 	for _, id := range saved.Chunks {
-		l.retryAt[id] = time.Time{}
+		l.chunks[id] = damagedChunk{}
 	}
+	l.added <- struct{}{} // check them at once
 	return l
 }
 
-// add lists a chunk. It returns false if the list is full.
-func (l *damageList) add(id objstore.ChunkID, retryAt time.Time) bool {
+// add lists a chunk for repair, unless the list is full.
+func (l *damageList) add(id objstore.ChunkID) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if _, listed := l.retryAt[id]; listed || len(l.retryAt) >= maxListed {
-		return listed
+	if _, listed := l.chunks[id]; !listed {
+		l.put(id, damagedChunk{})
 	}
-	l.retryAt[id], l.dirty = retryAt, true
-	select {
-	case l.added <- struct{}{}:
-	default:
-	}
-	return true
 }
 
-func (l *damageList) postpone(id objstore.ChunkID, retryAt time.Time) {
+// failed records a failed attempt to repair a chunk. It returns false if the list is full.
+// Unless the chunk is lost, the first retries come soon: an unreachable OSD may return.
+func (l *damageList) failed(id objstore.ChunkID, lost bool, cause error, now time.Time) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if _, listed := l.retryAt[id]; listed {
-		l.retryAt[id] = retryAt
+	delay := min(max(2*l.chunks[id].delay, reviewInterval), repairInterval)
+	if lost {
+		delay = repairInterval
 	}
+	return l.put(id, damagedChunk{lost: lost, cause: cause.Error(), delay: delay, retryAt: now.Add(delay)})
+}
+
+// put needs mu.
+func (l *damageList) put(id objstore.ChunkID, c damagedChunk) bool {
+	if _, listed := l.chunks[id]; !listed {
+		if len(l.chunks) >= maxListed {
+			return false
+		}
+		l.dirty = true
+		select {
+		case l.added <- struct{}{}:
+		default:
+		}
+	}
+	l.chunks[id] = c
+	return true
 }
 
 func (l *damageList) remove(id objstore.ChunkID) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if _, listed := l.retryAt[id]; listed {
-		delete(l.retryAt, id)
+	if _, listed := l.chunks[id]; listed {
+		delete(l.chunks, id)
 		l.dirty = true
 	}
 }
@@ -155,10 +193,10 @@ func (l *damageList) setUnlisted(n int) {
 	l.unlisted = n
 }
 
-func (l *damageList) snapshot() map[objstore.ChunkID]time.Time {
+func (l *damageList) snapshot() map[objstore.ChunkID]damagedChunk {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return maps.Clone(l.retryAt)
+	return maps.Clone(l.chunks)
 }
 
 // save writes the list if it has changed.
@@ -170,7 +208,7 @@ func (l *damageList) save() error {
 		l.mu.Unlock()
 		return nil
 	}
-	saved := savedDamage{Chunks: slices.Collect(maps.Keys(l.retryAt)), Unlisted: l.unlisted}
+	saved := savedDamage{Chunks: slices.Collect(maps.Keys(l.chunks)), Unlisted: l.unlisted}
 	l.dirty = false
 	l.mu.Unlock()
 	err := save(l.file, saved)

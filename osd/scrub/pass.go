@@ -173,9 +173,9 @@ func (p *pass) verifyChunk(ctx context.Context, id objstore.ChunkID) error {
 		p.Healed++
 	case damaged:
 		p.Bad++
-		if !p.s.damage.add(id, p.s.clock.Now().Add(repairInterval)) {
-			p.Unlisted++
-		}
+	case unlisted:
+		p.Bad++
+		p.Unlisted++
 	}
 	if state != removed {
 		p.Chunks++

@@ -29,9 +29,11 @@ type Store interface {
 	// EachChunk calls fn with batches of the chunks that follow after, in a fixed
 	// order that begins after the zero ID. It first passes their number to counted.
 	EachChunk(ctx context.Context, after objstore.ChunkID, counted func(int), fn func([]objstore.ChunkID) error) error
-	// Verify reads a chunk and returns its size. It fails with NotFound or Corrupt.
+	// Verify reads a chunk and returns its size. It fails with NotFound or Corrupt,
+	// and also with Unavailable if the whole disk has failed.
 	Verify(ctx context.Context, id objstore.ChunkID) (int, error)
 	// Repair replaces a damaged chunk with good data from other OSDs and returns its size.
+	// Corrupt without Unavailable means that no good copy exists.
 	Repair(ctx context.Context, id objstore.ChunkID) (int, error)
 	// Removed reports whether the OSD neither has the chunk nor should have it.
 	Removed(id objstore.ChunkID) bool
@@ -58,7 +60,7 @@ type Result struct {
 	Ended  time.Time `json:"ended"`
 	Chunks int       `json:"chunks"` // read
 	Healed int       `json:"healed"` // damaged and repaired
-	Bad    int       `json:"bad"`    // damaged, with no good copy on another OSD
+	Bad    int       `json:"bad"`    // damaged and not repaired
 
 	Groups   int             `json:"groups,omitempty"` // placement groups whose replicas were all compared
 	Replicas []Inconsistency `json:"replicas,omitempty"`
@@ -268,13 +270,14 @@ const (
 	removed
 	repaired
 	damaged
+	unlisted // damaged, and the damage list is full
 )
 
-// check verifies a chunk and repairs it if necessary. A chunk that is not
-// damaged afterwards leaves the damage list.
+// check verifies a chunk, repairs it if necessary, and updates the damage list.
 func (s *Scrubber) check(ctx context.Context, id objstore.ChunkID) (state chunkState, size int, err error) {
 	size, err = s.store.Verify(ctx, id)
-	if errors.Is(err, objstore.Corrupt) {
+	local := err
+	if errors.Is(err, objstore.Corrupt) || errors.Is(err, objstore.NotFound) && !s.store.Removed(id) {
 		state = repaired
 		size, err = s.store.Repair(ctx, id)
 	} else if err != nil && !errors.Is(err, objstore.NotFound) {
@@ -287,11 +290,23 @@ func (s *Scrubber) check(ctx context.Context, id objstore.ChunkID) (state chunkS
 	case s.store.Removed(id): // space that is freed during a read looks damaged
 		state = removed
 	default:
-		s.log.Error("scrub: damaged chunk", "chunk", id.String(), "err", err)
+		lost := provesLoss(local) && provesLoss(err)
+		if !lost && provesLoss(err) {
+			err = local
+		}
+		s.log.Error("scrub: damaged chunk", "chunk", id.String(), "lost", lost, "err", err)
+		if !s.damage.failed(id, lost, err, s.clock.Now()) {
+			return unlisted, 0, nil
+		}
 		return damaged, 0, nil
 	}
 	s.damage.remove(id)
 	return state, size, nil
+}
+
+// provesLoss reports whether an error of Verify or Repair rules out a good copy on the OSDs that it covers.
+func provesLoss(err error) bool {
+	return (errors.Is(err, objstore.Corrupt) || errors.Is(err, objstore.NotFound)) && !errors.Is(err, objstore.Unavailable)
 }
 
 func (s *Scrubber) sleep(ctx context.Context, d time.Duration) error {

@@ -163,8 +163,8 @@ func TestDamageLastsUntilRepairedOrDeleted(t *testing.T) {
 			return d.Chunks == len(want) && slices.Equal(d.Inodes, want)
 		})
 	}
-	expect(0, 3, 4)
 	stop := run(t, s.RunRepairs)
+	expect(reviewInterval, 3, 4)
 	store.with(func() { delete(store.chunks, chunk(3)) })
 	expect(reviewInterval, 4)
 	store.with(func() { store.chunks[chunk(4)] = repairable }) // an OSD with a good copy is back
@@ -176,7 +176,8 @@ func TestDamageLastsUntilRepairedOrDeleted(t *testing.T) {
 	expect(0, 1)
 	stop()
 	s = New(store, dir, clock, quiet)
-	expect(0, 1)
+	run(t, s.RunRepairs)
+	expect(reviewInterval, 1)
 }
 
 func TestUnlistedDamageLastsUntilNextScrub(t *testing.T) {

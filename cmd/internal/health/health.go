@@ -17,6 +17,9 @@ import (
 type rule struct{ severity, summary string }
 
 var rules = map[objstore.HealthCode]rule{
+	objstore.CacheDisabled:     {mon.HealthWarn, "the mount runs without its disk cache"},
+	objstore.CertEnding:        {mon.HealthWarn, "the mount's certificate is expiring and cannot be renewed"},
+	objstore.ImageFailed:       {mon.HealthErr, "block devices of images fail every request"},
 	objstore.KeyMissing:        {mon.HealthErr, "encrypted mail can be neither read nor delivered"},
 	objstore.PGAvailability:    {mon.HealthErr, "this host cannot reach all of the store"},
 	objstore.PoolAway:          {mon.HealthErr, "an external pool is unreachable"},
@@ -77,7 +80,7 @@ func Report(ctx context.Context, o *osd.OSD) mon.Report {
 	trash := o.TrashStatus()
 	r.Trash = mon.TrashReport{Counting: !trash.Counted, Bytes: trash.Bytes, Evicted: trash.Eviction.Time, EvictedThrough: trash.Eviction.Deleted}
 	last, p := o.ScrubState()
-	r.Scrub = &mon.ScrubReport{Ended: last.Ended, Skipped: len(last.Skipped)}
+	r.Scrub = &mon.ScrubReport{Ended: last.Ended, Skipped: len(last.Skipped), Lost: st.LostChunks, Unrepaired: terminal.Escape(st.Unrepaired)}
 	if s := r.Scrub; p != nil {
 		s.Started, s.Running, s.Groups, s.TotalGroups, s.Chunks, s.TotalChunks = p.Started, p.Running, p.Groups, p.TotalGroups, p.Chunks, p.TotalChunks
 	}
@@ -105,10 +108,10 @@ func Report(ctx context.Context, o *osd.OSD) mon.Report {
 	return r
 }
 
-// DamagedInodes lists the files that the OSDs in st report as damaged.
+// DamagedInodes lists the files that the OSDs in st report as damaged, with no good copy.
 func DamagedInodes(st *mon.Status) (inos []objstore.Ino) {
 	for _, o := range st.OSDs {
-		if o.Report != nil {
+		if o.Report != nil && o.Report.LostChunks() > 0 {
 			inos = append(inos, o.Report.Damaged...)
 		}
 	}

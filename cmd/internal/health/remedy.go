@@ -2,8 +2,11 @@ package health
 
 // remedies are the short forms of the entries in docs/health.md. Backquotes enclose commands.
 var remedies = map[string]string{
-	"CERT_ENDING":         "Check that the daemon can reach the monitors and write to its directory. After expiry it must join again.",
+	"CACHE_DISABLED":      "Check the disk, permissions and other users of the cache directory. The mount retries every 30 seconds and still serves mail.",
+	"CERT_ENDING":         "Check that the daemon or mount can reach the monitors and write to its directory. After expiry it must join again.",
 	"CHUNKS_MISPLACED":    "No action is needed while recovery makes progress. Otherwise look for the flag `norecover` and for down or full OSDs.",
+	"CHUNKS_UNREPAIRED":   "Do not delete mail. Remove the cause that the detail names: start the down OSDs, or replace the failed disk. Then run `pillarbox scrub`.",
+	"IMAGE_FAILED":        "Unmount the device, run `pillarbox image unmap --force DEVICE`, and map the image again.",
 	"KEY_MISSING":         "Restart the mount with `--key-file`. Until then, mail for encrypted accounts is deferred.",
 	"MON_DOWN":            "Check the monitor's log and both of its ports, then restart or replace it.",
 	"MON_FORGOT":          "Restart the monitor once with `--restored`.",
@@ -13,7 +16,7 @@ var remedies = map[string]string{
 	"OSD_FAILED":          "Check the disk with `dmesg` and `smartctl`, then restart or replace the OSD.",
 	"OSD_FULL":            "Add OSDs, purge the trash or delete mail, until usage is one percentage point below the full ratio.",
 	"OSD_NEARFULL":        "Add OSDs, or check the balance with `pillarbox balancer status`. Mail is still accepted.",
-	"OSD_SCRUB_ERRORS":    "Start any OSDs that are down and run `pillarbox scrub`. Check the disk. `pillarbox health detail` lists the damaged files: delete each one, purge it from the trash and restore it from a backup.",
+	"OSD_SCRUB_ERRORS":    "Check the disks and run `pillarbox scrub`. Restore the files that `pillarbox health detail` still lists from a backup. Delete and purge a damaged file only after you have checked its restored copy.",
 	"PG_AVAILABILITY":     "Start the down OSDs and check the network between the hosts. An election takes only a few seconds; accounts in a group without a leader are unavailable.",
 	"PG_DEGRADED":         "Avoid further restarts and start the down OSDs. If recovery stalls, look for the flags `noout` and `norecover` and for full OSDs.",
 	"PG_INCONSISTENT":     "Clear the flag `norecover`, free disk space, or give the pool `meta` three replicas, as the detail says. Then run `pillarbox scrub`.",
@@ -32,7 +35,7 @@ var remedies = map[string]string{
 	"POOL_TOO_FEW_OSDS":   "Add hosts, or correct the locations that `pillarbox osd tree` shows.",
 	"POOL_TOO_FEW_PGS":    "Run the command in the detail to raise the number of placement groups.",
 	"POOL_VERSIONED":      "Turn the bucket's versioning off, or expire old versions and set `allow_versioning` in the pool file.",
-	"SERVICE_DOWN":        "Remove the cause that the detail names, and run `pillarbox reload`. The mount still serves mail.",
+	"SERVICE_DOWN":        "Remove the cause that the detail names. The mount retries every 5 seconds and still serves mail.",
 	"TRASH_EVICTED":       "Add space, or shorten the retention with `pillarbox trash set`.",
 }
 
@@ -40,13 +43,14 @@ const enlargeDisk = "Enlarge the store's file system, purge the trash or delete 
 
 // singleNodeRemedies replace the remedies that apply only to clusters.
 var singleNodeRemedies = map[string]string{
-	"OSD_FAILED":       "Check the disk with `dmesg` and `smartctl`, then restart the store. Until then, mail is deferred.",
-	"OSD_FULL":         enlargeDisk,
-	"OSD_NEARFULL":     enlargeDisk + " Mail is still accepted.",
-	"OSD_SCRUB_ERRORS": "Check the disk. Delete each listed file, purge it from the trash and restore it from a backup.",
-	"PG_AVAILABILITY":  "Read the store's log, check its disk, and restart the store.",
-	"POOL_BEHIND":      "Check the network, and the provider's endpoint, credentials and quota. During the initial upload, wait.",
-	"POOL_FULL":        enlargeDisk + " New mail is deferred until there is space.",
+	"OSD_FAILED":        "Check the disk with `dmesg` and `smartctl`, then restart the store. Until then, mail is deferred.",
+	"OSD_FULL":          enlargeDisk,
+	"OSD_NEARFULL":      enlargeDisk + " Mail is still accepted.",
+	"OSD_SCRUB_ERRORS":  "Check the disk and run `pillarbox scrub`. Restore the files that are still listed from a backup. Delete and purge a damaged file only after you have checked its restored copy.",
+	"CHUNKS_UNREPAIRED": "Do not delete mail. Check the disk with `dmesg` and `smartctl`. When it works again, restart the store and run `pillarbox scrub`.",
+	"PG_AVAILABILITY":   "Read the store's log, check its disk, and restart the store.",
+	"POOL_BEHIND":       "Check the network, and the provider's endpoint, credentials and quota. During the initial upload, wait.",
+	"POOL_FULL":         enlargeDisk + " New mail is deferred until there is space.",
 }
 
 // Remedy says what to do about a health code. It returns "" for a code of a newer release.

@@ -1,0 +1,48 @@
+package mon
+
+import (
+	"cmp"
+	"fmt"
+)
+
+// CodeUnrepaired is the health code for damaged chunks that may have a good copy.
+const CodeUnrepaired = "CHUNKS_UNREPAIRED"
+
+// LostChunks returns how many of the Bad chunks are known to have no good copy. An OSD
+// of an earlier release does not establish that, and a failed OSD cannot.
+func (r *Report) LostChunks() int {
+	if r.Scrub == nil || r.Failure != "" {
+		return 0
+	}
+	return r.Scrub.Lost
+}
+
+// checkDamage reports lost chunks, and separately those whose state is unknown.
+func (st *Status) checkDamage() {
+	var lost, unrepaired []string
+	for _, o := range st.OSDs {
+		r := o.Report
+		if r == nil {
+			continue
+		}
+		if n := r.LostChunks(); n > 0 {
+			lost = append(lost, fmt.Sprintf("osd.%d has %d damaged chunks with no good copy on another OSD", o.ID, n))
+		}
+		if n := r.Bad - r.LostChunks(); n > 0 {
+			unrepaired = append(unrepaired, fmt.Sprintf("osd.%d has %d unreadable chunks that are not known to be lost: %s", o.ID, n, r.whyUnrepaired()))
+		}
+	}
+	st.note(CodeDamage, HealthErr, "%d OSDs have damaged chunks", lost)
+	st.note(CodeUnrepaired, HealthErr, "%d OSDs have chunks that await repair", unrepaired)
+}
+
+func (r *Report) whyUnrepaired() string {
+	if r.Failure != "" {
+		return "the OSD has failed"
+	}
+	var why string
+	if r.Scrub != nil {
+		why = r.Scrub.Unrepaired
+	}
+	return cmp.Or(why, "the OSD runs an earlier release; upgrade it")
+}

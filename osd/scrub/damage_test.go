@@ -1,0 +1,57 @@
+package scrub
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/jonboulle/clockwork"
+
+	"pillarbox/objstore"
+)
+
+// failingStore fails each Verify and Repair with the given errors.
+type failingStore struct {
+	*fakeStore
+	verify, repair error
+}
+
+func (s *failingStore) Verify(context.Context, objstore.ChunkID) (int, error) { return 0, s.verify }
+func (s *failingStore) Repair(context.Context, objstore.ChunkID) (int, error) { return 0, s.repair }
+
+func TestOnlyConfirmedLossNamesFiles(t *testing.T) {
+	store := &failingStore{fakeStore: &fakeStore{chunks: map[objstore.ChunkID]health{chunk(1): lost}}}
+	clock, dir := clockwork.NewFakeClock(), t.TempDir()
+	s := New(store, dir, clock, quiet)
+	expect := func(lostChunks int, cause string) {
+		t.Helper()
+		if d := s.Damage(); d.Chunks != 1 || d.Lost != lostChunks || len(d.Inodes) != lostChunks || !strings.Contains(d.Cause, cause) {
+			t.Fatalf("%+v, want %d lost and cause %q", d, lostChunks, cause)
+		}
+	}
+	attempt := func(verify, repair error) {
+		t.Helper()
+		store.verify, store.repair = verify, repair
+		clock.Advance(repairInterval)
+		if err := s.review(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+	}
+	s.Report(chunk(1))
+	expect(0, "in progress")
+	attempt(objstore.Corrupt, objstore.Corrupt)
+	expect(1, "")
+	attempt(objstore.Corrupt, fmt.Errorf("osd.2 is down: %w", objstore.Unavailable))
+	expect(0, "osd.2 is down")
+	attempt(fmt.Errorf("dead disk: %w: %w", objstore.Unavailable, objstore.Corrupt), objstore.Corrupt)
+	expect(0, "dead disk")
+	attempt(objstore.NotFound, objstore.Corrupt)
+	expect(1, "")
+
+	if err := s.damage.save(); err != nil {
+		t.Fatal(err)
+	}
+	s = New(store, dir, clock, quiet)
+	expect(0, "in progress") // the disk may have been repaired meanwhile
+}
