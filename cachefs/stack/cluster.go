@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"os"
 	"sync"
+	"sync/atomic"
 
 	"pillarbox/mon"
 	"pillarbox/mon/member"
@@ -26,6 +27,8 @@ type Cluster struct {
 	life      context.Context
 	stop      context.CancelFunc
 	tasks     sync.WaitGroup
+
+	renewalFailure atomic.Pointer[string]
 }
 
 // Dial connects to the cluster whose credentials are in confDir. ctx bounds only the call.
@@ -72,13 +75,23 @@ func (c *Cluster) Describe(p mon.Program) {
 // Follow passes each new cluster map to apply and renews the certificate, until
 // Close. Call it at most once. Open calls it for a Backend of this cluster.
 func (c *Cluster) Follow(apply func(*objstore.Map)) {
-	c.tasks.Go(func() { member.KeepRenewing(c.life, c.Member.Renew, c.log, func(string) {}) })
+	c.tasks.Go(func() {
+		member.KeepRenewing(c.life, c.Member.Renew, c.log, func(failure string) { c.renewalFailure.Store(&failure) })
+	})
 	c.tasks.Go(func() {
 		c.Member.Watch(c.life, func(m *objstore.Map) error {
 			defer apply(m)
 			return c.Conns.SetMap(m)
 		})
 	})
+}
+
+// RenewalFailure returns why the last attempt to renew the certificate failed, or "".
+func (c *Cluster) RenewalFailure() string {
+	if failure := c.renewalFailure.Load(); failure != nil {
+		return *failure
+	}
+	return ""
 }
 
 // Backend returns the cluster as the backend of one Stack.

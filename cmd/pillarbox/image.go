@@ -3,6 +3,7 @@ package main
 import (
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 
 	"github.com/dustin/go-humanize"
@@ -99,8 +100,12 @@ func unmapImage(c *cli.Context, args []string) error {
 	return showChange(c, m, err)
 }
 
+func imageWarning(c *cli.Context) func(error) {
+	return func(err error) { _ = warn(c.App.ErrWriter, terminal.OneLine(err)) }
+}
+
 func mapImage(c *cli.Context, args []string) error {
-	m, err := image.Map(c.Context, args[0], image.MapOptions{ReadOnly: c.Bool("read-only"), Wait: c.Duration("wait")})
+	m, err := image.Map(c.Context, args[0], image.MapOptions{ReadOnly: c.Bool("read-only"), Wait: c.Duration("wait"), Warn: imageWarning(c)})
 	if err != nil {
 		return err
 	}
@@ -111,13 +116,17 @@ func mapImage(c *cli.Context, args []string) error {
 }
 
 func listImages(c *cli.Context, args []string) error {
-	list, err := image.List(args[0])
+	list, err := image.List(c.Context, args[0], imageWarning(c))
 	if err != nil {
 		return err
 	}
 	return show(c, list, func(w io.Writer) error {
 		return writeRows(w, []string{"SIZE", "USED", "STATE", "DEVICE", "PATH"}, list, func(i image.Info) []string {
-			return []string{humanize.IBytes(i.Size), humanize.IBytes(i.Used), string(i.State), strings.Join(i.Devices, ","), terminal.Quote(i.Path)}
+			devices := slices.Clone(i.Devices)
+			for _, d := range i.FailedDevices {
+				devices = append(devices, d+"(failed)")
+			}
+			return []string{humanize.IBytes(i.Size), humanize.IBytes(i.Used), string(i.State), strings.Join(devices, ","), terminal.Quote(i.Path)}
 		})
 	})
 }

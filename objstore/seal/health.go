@@ -29,9 +29,10 @@ func (s *Store) LacksKeyFile(ctx context.Context) (bool, error) {
 	return s.policy(ctx, root)
 }
 
-// Damaged lists the encrypted chunks that were corrupt or missing when this
-// process last read them, and that a file still uses.
+// Damaged lists the encrypted chunks that were corrupt or missing when they
+// were last read, and that a file still uses.
 func (s *Store) Damaged(ctx context.Context) []objstore.ChunkID {
+	defer s.failed.save()
 	return slices.DeleteFunc(s.failed.list(), func(id objstore.ChunkID) bool {
 		if _, _, pack := id.Pack(); pack {
 			return false // other files than id.Ino use it
@@ -45,42 +46,111 @@ func (s *Store) Damaged(ctx context.Context) []objstore.ChunkID {
 	})
 }
 
-const maxFailedReads = 100
+// FailedRead is a place where a read found a chunk corrupt or missing.
+type FailedRead struct {
+	Chunk  objstore.ChunkID `json:"chunk"`
+	Offset uint32           `json:"offset"`
+}
+
+// KeepFailedReads adds the failed reads of an earlier process to those that Damaged reports.
+// From now on each change is passed to save. After an error, Damaged calls save again.
+func (s *Store) KeepFailedReads(known []FailedRead, save func([]FailedRead) error) {
+	f := &s.failed
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	for _, r := range known {
+		f.put(r)
+	}
+	f.saveTo, f.dirty = save, len(f.offsets) != len(known)
+}
+
+// ForgetFailedRead removes a chunk that no file uses from those that Damaged reports.
+func (s *Store) ForgetFailedRead(id objstore.ChunkID) {
+	s.failed.forget(id)
+	s.failed.save()
+}
+
+const maxFailedReads = 1000
 
 // failedReads remembers where reads found damage, until the same read succeeds.
 type failedReads struct {
 	used atomic.Bool // spares healthy stores the lock
 
+	saving sync.Mutex // before mu
+
 	mu      sync.Mutex
 	offsets map[objstore.ChunkID]uint32
+	saveTo  func([]FailedRead) error // may be nil
+	dirty   bool
 }
 
+// note records the outcome of a read. A change is saved before the read returns.
 func (f *failedReads) note(id objstore.ChunkID, off uint32, n int, err error) {
 	corrupt := errors.Is(err, objstore.Corrupt)
 	if !corrupt && (err != nil || !f.used.Load()) {
 		return
 	}
 	f.mu.Lock()
-	defer f.mu.Unlock()
-	switch at, known := f.offsets[id]; {
-	case corrupt && len(f.offsets) < maxFailedReads:
-		if !f.used.Swap(true) {
-			f.offsets = map[objstore.ChunkID]uint32{}
-		}
-		f.offsets[id] = off
+	at, known := f.offsets[id]
+	changed := false
+	switch {
+	case corrupt && !known:
+		changed = f.put(FailedRead{id, off})
 	case !corrupt && known && off <= at && int(at-off) < n:
 		delete(f.offsets, id)
+		changed = true
 	}
+	f.dirty = f.dirty || changed
+	f.mu.Unlock()
+	if changed {
+		f.save()
+	}
+}
+
+// put needs mu. It returns false if the list is full.
+func (f *failedReads) put(r FailedRead) bool {
+	if len(f.offsets) >= maxFailedReads {
+		return false
+	}
+	if !f.used.Swap(true) {
+		f.offsets = map[objstore.ChunkID]uint32{}
+	}
+	f.offsets[r.Chunk] = r.Offset
+	return true
 }
 
 func (f *failedReads) forget(id objstore.ChunkID) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	delete(f.offsets, id)
+	f.dirty = true
 }
 
 func (f *failedReads) list() []objstore.ChunkID {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return slices.Collect(maps.Keys(f.offsets))
+}
+
+// save passes the list to saveTo if it has changed.
+func (f *failedReads) save() {
+	f.saving.Lock()
+	defer f.saving.Unlock()
+	f.mu.Lock()
+	saveTo := f.saveTo
+	if !f.dirty || saveTo == nil {
+		f.mu.Unlock()
+		return
+	}
+	reads := make([]FailedRead, 0, len(f.offsets))
+	for id, off := range f.offsets {
+		reads = append(reads, FailedRead{id, off})
+	}
+	f.dirty = false
+	f.mu.Unlock()
+	if saveTo(reads) != nil {
+		f.mu.Lock()
+		f.dirty = true
+		f.mu.Unlock()
+	}
 }

@@ -102,13 +102,16 @@ func TestFencing(t *testing.T) {
 	// Neither a free image, a new mapping nor a new worker revives the old devices.
 	again := a.attach("write")
 	old["write"].hasFailed()
+	a.reportsFailed(old["write"], old["discard"])
 	harness.Run(t, "reload", a.Mount)
+	a.reportsFailed(old["write"], old["discard"])
 	for _, d := range old {
 		d.hasFailed()
 		refused(t, exitFailure, "--force", "image", "unmap", d.path)
 		d.unmap("--force")
 	}
 	again.holds(fresh, 0)
+	a.reportsFailed()
 	refused(t, exitInUse, "another host", "image", "map", "--wait", "0", b.path("write"))
 	again.unmap()
 }

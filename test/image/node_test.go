@@ -148,10 +148,12 @@ func TestMountEnds(t *testing.T) {
 		end()
 		h.Restart()
 		old.hasFailed()
+		h.reportsFailed(old)
 		refused(t, exitFailure, "--force", "image", "unmap", old.path)
 		old.unmap("--force")
 		d := h.attach("a")
 		d.holds(data, 0)
+		h.reportsFailed()
 		d.unmap()
 	}
 }
@@ -169,7 +171,9 @@ func TestWorkerCrash(t *testing.T) {
 	harness.Eventually(t, "a new worker serves", func() bool { return unix.Kill(worker, 0) != nil && harness.Mounted(h.Mount) })
 	flushed.holds(data, 0)
 	unflushed.hasFailed()
+	h.reportsFailed(unflushed)
 	unflushed.unmap("--force")
+	h.reportsFailed()
 	flushed.unmap()
 }
 

@@ -75,8 +75,34 @@ func TestHealthOfLostExternalBody(t *testing.T) {
 	if _, err := os.ReadFile(name); !errors.Is(err, unix.EIO) {
 		t.Fatalf("read of a lost body: %v, want EIO", err)
 	}
-	h.awaitHealth("ERR POOL_DAMAGED")
-	h.awaitHealth("damaged file " + strings.TrimPrefix(name, h.node.Mount))
+	reported := func() {
+		t.Helper()
+		h.awaitHealth("ERR POOL_DAMAGED")
+		h.awaitHealth("damaged file " + strings.TrimPrefix(name, h.node.Mount))
+	}
+	h.node.Kill9() // before any health request
+	h.node.Restart()
+	reported()
+	h.run("reload", h.node.Mount)
+	reported()
+
+	// Verify finds the damage again after the list has become unreadable.
+	h.node.Term()
+	list := filepath.Join(h.node.Data, "pool-damage.json")
+	if err := os.WriteFile(list, []byte("[{"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	pool, _, _ := strings.Cut(h.access[3], "=")
+	verify := exec.Command(harness.Binary(t), append(append([]string{"verify", "--data", h.node.Data}, h.access...), pool)...)
+	if out, err := verify.CombinedOutput(); err == nil || !strings.Contains(string(out), "1 missing or damaged") {
+		t.Fatalf("verify: %v\n%s", err, out)
+	}
+	h.node.Restart()
+	reported()
+	h.awaitHealth("then remove " + list + ".unreadable")
+	if err := os.Remove(list + ".unreadable"); err != nil {
+		t.Fatal(err)
+	}
 	if err := os.Remove(name); err != nil {
 		t.Fatal(err)
 	}

@@ -2,7 +2,7 @@
 //
 // A loop device keeps its file open, and with it the flock that Map takes. That lock
 // excludes other hosts, and the mount fails the open file for good if the lock is lost with
-// the host's lease. No process has to stay behind, and the package stores no state.
+// the host's lease. No process has to stay behind. The mount runs a Tracker to report failed devices.
 package image
 
 import (
@@ -11,6 +11,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"time"
 
 	"github.com/dustin/go-humanize"
@@ -40,6 +41,11 @@ type Info struct {
 	Used    uint64   `json:"used"` // allocated bytes, including those shared with clones
 	State   State    `json:"state"`
 	Devices []string `json:"devices"` // on this host
+
+	// FailedDevices are attached on this host, fail every request, and are not in Devices. Only List sets them.
+	FailedDevices []string `json:"failed_devices,omitempty"`
+
+	inode objstore.Ino
 }
 
 // State says how any host has an image mapped.
@@ -170,7 +176,7 @@ func (f *file) info() (Info, error) {
 	if err != nil {
 		return Info{}, err
 	}
-	info := Info{Path: f.path, Size: uint64(st.Size), Used: uint64(st.Blocks) * sectorSize, State: ReadWrite}
+	info := Info{Path: f.path, Size: uint64(st.Size), Used: uint64(st.Blocks) * sectorSize, State: ReadWrite, inode: objstore.Ino(st.Ino)}
 	if info.Devices, err = f.devices(); err != nil {
 		return info, err
 	}
@@ -185,12 +191,33 @@ func (f *file) info() (Info, error) {
 	return info, errors.Join(err, unix.Flock(f.fd(), unix.LOCK_UN))
 }
 
-// List describes an image, or the images in a directory.
-func List(path string) ([]Info, error) {
+// List describes an image, or the images in a directory. It calls warn if the mount
+// cannot tell which devices have failed.
+func List(ctx context.Context, path string, warn func(error)) ([]Info, error) {
 	l, err := locate(path)
 	if err != nil {
 		return nil, err
 	}
+	list, err := l.list()
+	if err != nil {
+		return nil, err
+	}
+	failed, err := adminapi.FailedDevices.Call(ctx, adminapi.MountAt(l.mount), adminapi.None{})
+	if err != nil {
+		warn(fmt.Errorf("cannot tell which devices have failed: %w", err))
+	}
+	for _, d := range failed {
+		for i := range list {
+			if info := &list[i]; info.inode == d.Inode {
+				info.Devices = slices.DeleteFunc(info.Devices, func(device string) bool { return device == d.Device })
+				info.FailedDevices = append(info.FailedDevices, d.Device)
+			}
+		}
+	}
+	return list, nil
+}
+
+func (l location) list() ([]Info, error) {
 	entries, err := os.ReadDir(l.path)
 	if errors.Is(err, unix.ENOTDIR) {
 		info, err := l.describe()

@@ -11,8 +11,10 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"pillarbox/cmd/internal/adminapi"
 	"pillarbox/cmd/internal/mountpoint"
 	"pillarbox/fusefs"
+	"pillarbox/objstore"
 	"pillarbox/objstore/fault"
 )
 
@@ -37,6 +39,7 @@ type Mapping struct {
 type MapOptions struct {
 	ReadOnly bool
 	Wait     time.Duration // for a conflicting mapping to end
+	Warn     func(error)   // gets the reason why health cannot watch the device; may be nil
 }
 
 // Map attaches an image to a free loop device. An image has either one writable mapping
@@ -65,7 +68,22 @@ func Map(ctx context.Context, path string, o MapOptions) (Mapping, error) {
 	if err != nil {
 		return Mapping{}, fmt.Errorf("map %s: %w", l.path, err)
 	}
+	if err := f.track(ctx, device); err != nil && o.Warn != nil {
+		o.Warn(fmt.Errorf("health may not report a failure of %s: %w", device, err))
+	}
 	return Mapping{device, l.path, o.ReadOnly}, nil
+}
+
+// track registers a device with the Tracker of its mount.
+func (f *file) track(ctx context.Context, device string) error {
+	st, err := f.stat()
+	if err != nil {
+		return err
+	}
+	_, err = adminapi.TrackDevice.Call(ctx, adminapi.MountAt(f.mount), adminapi.ImageDevice{
+		Device: device, Attachment: readAttribute(sysDirOf(device), "diskseq"), Path: f.path, Inode: objstore.Ino(st.Ino),
+	})
+	return err
 }
 
 func attach(config *unix.LoopConfig) (device string, err error) {

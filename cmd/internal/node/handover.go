@@ -42,7 +42,7 @@ func (m *mount) handOver(ctx context.Context) (done bool, _ error) {
 	}
 	if err != nil && !errors.Is(err, fusefs.ErrStopped) {
 		if failed := m.startServers(ctx); failed != nil {
-			m.log.Error("cannot restart the admin socket, the S3 gateway or the metrics", "err", failed)
+			m.log.Error("cannot restart the admin socket, the S3 gateway or the metrics; retrying", "err", failed)
 		}
 		_ = m.link.Refuse(err) // fails only if the supervisor has died
 		return false, nil
@@ -206,6 +206,6 @@ func (m *mount) attach(ctx context.Context, h handover) (err error) {
 	if m.fuse, err = fusefs.Attach(m.opt.Point, m.FS, m.fuseOptions(ctx), m.link.Connection, h.Mount); err != nil {
 		return err
 	}
-	m.Client.CountUncommitted(m.fuse.CountUncommitted)
+	m.connect()
 	return m.startAdmin(ctx)
 }

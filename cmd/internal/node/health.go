@@ -21,9 +21,6 @@ func (s *Store) health(ctx context.Context) *mon.Status {
 		health.Raise(st, s.refusedUploads(ctx))
 		health.Raise(st, s.missingCredentials(m)...)
 	}
-	if err := s.serverFailure(); err != nil {
-		health.Raise(st, objstore.ServiceDown.Errorf("%s", terminal.OneLine(err)))
-	}
 	if c := s.Client.Stats(); c.GroupsAway > 0 {
 		health.Raise(st, fmt.Errorf("%d of %d metadata placement groups are unreachable; %d OSDs are not responding", c.GroupsAway, c.Groups, c.OSDsSilent))
 	}
@@ -40,16 +37,32 @@ func (s *Store) health(ctx context.Context) *mon.Status {
 	for _, p := range s.Pools.Pools() {
 		health.Raise(st, p.Problem())
 	}
-	var external []objstore.Ino
-	for _, id := range s.Store.Damaged(ctx) {
-		if m.OutsideOf(id) != nil { // OSDs report the others
-			external = append(external, id.Ino)
+	health.Raise(st, s.poolDamage(ctx)...)
+	health.Raise(st, s.hostProblems()...)
+	return st
+}
+
+// hostProblems returns the faults that affect only this host.
+func (s *Store) hostProblems() (errs []error) {
+	if err := s.serverFailure(); err != nil {
+		errs = append(errs, objstore.ServiceDown.Errorf("%s", terminal.OneLine(err)))
+	}
+	if s.images != nil {
+		for _, d := range s.images.Failed() {
+			errs = append(errs, objstore.ImageFailed.Errorf("%s of image %s has failed", d.Device, terminal.Quote(d.Path)))
 		}
 	}
-	for _, line := range health.Describe(ctx, s.FS, external) {
-		health.Raise(st, objstore.PoolDamaged.Errorf("%s", line))
+	if s.Local == nil {
+		if why := s.Cluster().RenewalFailure(); why != "" {
+			errs = append(errs, objstore.CertEnding.Errorf("this host's certificate cannot be renewed: %s", why))
+		}
 	}
-	return st
+	if s.Cache != nil {
+		if why := s.Cache.Stats().Away; why != "" {
+			errs = append(errs, objstore.CacheDisabled.Errorf("%s: %s", s.opt.Stack.Cache.Dir, why))
+		}
+	}
+	return errs
 }
 
 func (s *Store) serverFailure() error {

@@ -11,6 +11,7 @@ import (
 
 	"pillarbox/cachefs/stack"
 	"pillarbox/cmd/internal/datadir"
+	"pillarbox/cmd/internal/image"
 	"pillarbox/cmd/internal/shipping"
 	"pillarbox/mon"
 	"pillarbox/objstore"
@@ -39,7 +40,9 @@ type Store struct {
 	Command   mon.S3Client // sends any command to the monitors
 	latestMap func(context.Context) (*objstore.Map, error)
 
-	unstarted atomic.Pointer[error] // why a mount lacks some of its optional servers
+	unstarted      atomic.Pointer[error] // why a mount lacks some of its optional servers
+	images         *image.Tracker        // nil unless mounted
+	poolDamageFile string                // "" if the list is kept only in memory
 
 	opt StoreOptions
 	dir *datadir.Dir // to unlock in Close; may be nil
@@ -74,6 +77,9 @@ func open(ctx context.Context, d *datadir.Dir, opt StoreOptions) (s *Store, err 
 		}
 		mons := s.Cluster().Member.Mons
 		s.Command, s.latestMap = mons.Command, mons.Map
+		if d != nil {
+			s.keepPoolDamage(d)
+		}
 		return s, nil
 	}
 	var backend stack.Backend
@@ -84,6 +90,7 @@ func open(ctx context.Context, d *datadir.Dir, opt StoreOptions) (s *Store, err 
 	if s.Stack, err = stack.Open(ctx, backend, opt.Stack); err != nil {
 		return nil, errors.Join(err, s.Local.close(false))
 	}
+	s.keepPoolDamage(d)
 	// Shipping starts after the key check, because it writes with the master key.
 	if err := s.Local.start(ctx, s.Stack, backend.Session, opt); err != nil {
 		return nil, errors.Join(err, s.Close())

@@ -9,15 +9,13 @@ import (
 	"os"
 	"os/signal"
 	"runtime/debug"
-	"slices"
+	"time"
 
-	"github.com/prometheus/client_golang/prometheus"
 	"golang.org/x/sys/unix"
 
 	"pillarbox/cmd/internal/datadir"
-	"pillarbox/cmd/internal/gateway"
 	"pillarbox/cmd/internal/health"
-	"pillarbox/cmd/internal/metrics"
+	"pillarbox/cmd/internal/image"
 	"pillarbox/cmd/internal/mountpoint"
 	"pillarbox/cmd/internal/supervisor"
 	"pillarbox/cmd/internal/tuning"
@@ -36,6 +34,7 @@ type mount struct {
 	log     *slog.Logger
 	fuse    *fusefs.Mounted
 	servers []io.Closer
+	stopped []service // servers that have yet to start
 }
 
 // Work is the main function of a mount's worker. It opens the store and serves it, until
@@ -102,7 +101,7 @@ func (m *mount) mount(ctx context.Context, signals <-chan os.Signal) (err error)
 	if m.fuse, err = fusefs.Mount(m.opt.Point, m.FS, m.fuseOptions(ctx)); err != nil {
 		return errors.Join(fault.MountFailed.Errorf("%w", err), m.Close())
 	}
-	m.Client.CountUncommitted(m.fuse.CountUncommitted)
+	m.connect()
 	if err = m.startServers(ctx); err == nil {
 		_, err = m.link.Ready(m.fuse.Connection())
 	}
@@ -110,6 +109,12 @@ func (m *mount) mount(ctx context.Context, signals <-chan os.Signal) (err error)
 		return errors.Join(err, m.closeServers(), m.shutdown())
 	}
 	return nil
+}
+
+// connect gives the store what it needs of the kernel's mount.
+func (m *mount) connect() {
+	m.Client.CountUncommitted(m.fuse.CountUncommitted)
+	m.images = image.NewTracker(m.home.File(image.TrackerFile), m.fuse, m.log)
 }
 
 func (m *mount) tune() {
@@ -171,62 +176,8 @@ func onSignal(signals <-chan os.Signal, fn func(os.Signal)) (stop func()) {
 	return func() { close(stopped); <-done }
 }
 
-// startServers starts the admin API and the optional servers.
-func (m *mount) startServers(ctx context.Context) error {
-	if err := m.startAdmin(ctx); err != nil {
-		return err
-	}
-	return m.startOptional(ctx)
-}
-
-func (m *mount) startAdmin(ctx context.Context) error {
-	admin := m.adminServer()
-	m.servers = append(m.servers, admin)
-	return admin.Listen(ctx, m.home)
-}
-
-// startOptional starts as many as it can of the servers that mail does not depend on: the
-// S3 gateway, metrics and profiles.
-func (m *mount) startOptional(ctx context.Context) error {
-	collectors := []prometheus.Collector{metrics.Collector{Gather: m.gather, Log: m.log}, m.Pools}
-	g, s3Err := m.serveS3(ctx)
-	if g != nil {
-		m.servers, collectors = append(m.servers, g), append(collectors, g.Metrics())
-	}
-	exporter, metricsErr := metrics.Serve(m.opt.Metrics, m.log, collectors...)
-	profiles, profilesErr := metrics.ServeProfiles(m.opt.Pprof, m.log)
-	m.servers = append(m.servers, exporter, profiles)
-	err := errors.Join(s3Err, metricsErr, profilesErr)
-	m.unstarted.Store(&err)
-	return err
-}
-
-func (m *mount) closeServers() (err error) {
-	for _, server := range slices.Backward(m.servers) {
-		err = errors.Join(err, server.Close())
-	}
-	m.servers = nil
-	return err
-}
-
-// serveS3 starts the gateway of a single-node store. It returns nil if there is none.
-func (m *mount) serveS3(ctx context.Context) (*gateway.Server, error) {
-	if m.Local == nil {
-		return nil, nil
-	}
-	backend := gateway.Backend{FS: m.FS, Client: m.Client, Mount: m.fuse, Monitors: m.Command, Log: m.log}
-	if m.opt.S3.Addr != "" {
-		g, err := gateway.Serve(ctx, m.opt.S3, backend)
-		if !errors.Is(err, unix.EADDRINUSE) || m.opt.S3Required {
-			return g, err
-		}
-		m.log.Warn("S3 is not served: the port is in use; choose another with --s3", "addr", m.opt.S3.Addr)
-	}
-	backend.BindOnce(ctx)
-	return nil, nil
-}
-
 // wait returns when the mount has to stop, or the supervisor asks for a reload.
+// Meanwhile it retries the servers that have not started.
 func (m *mount) wait(ctx context.Context, signals <-chan os.Signal) (reload bool, _ error) {
 	debug.FreeOSMemory() // opening a store leaves much garbage
 	var fenced <-chan struct{}
@@ -238,15 +189,24 @@ func (m *mount) wait(ctx context.Context, signals <-chan os.Signal) (reload bool
 		}
 	}
 	serving.Info("serving", "fsid", m.Client.Map().FSID)
-	select {
-	case sig := <-signals:
-		m.log.Info("shutting down: flushing and unmounting", "signal", sig.String())
-	case <-m.fuse.Done():
-		m.log.Info("shutting down: another process unmounted the file system", "mountpoint", m.opt.Point)
-	case <-fenced:
-		return false, m.Local.Shipping.FencedError()
-	case <-m.link.HandOver():
-		return true, nil
+	for {
+		var retry <-chan time.Time
+		if len(m.stopped) > 0 {
+			retry = time.After(serviceRetry)
+		}
+		select {
+		case <-retry:
+			_ = m.startStopped(ctx) // health reports the failures
+			continue
+		case sig := <-signals:
+			m.log.Info("shutting down: flushing and unmounting", "signal", sig.String())
+		case <-m.fuse.Done():
+			m.log.Info("shutting down: another process unmounted the file system", "mountpoint", m.opt.Point)
+		case <-fenced:
+			return false, m.Local.Shipping.FencedError()
+		case <-m.link.HandOver():
+			return true, nil
+		}
+		return false, nil
 	}
-	return false, nil
 }

@@ -1,0 +1,111 @@
+package node
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"slices"
+
+	"pillarbox/cmd/internal/datadir"
+	"pillarbox/cmd/internal/health"
+	"pillarbox/mon"
+	"pillarbox/objstore"
+	"pillarbox/objstore/durable"
+	"pillarbox/objstore/seal"
+)
+
+const (
+	// poolDamageFile lists the damaged bodies that reads have found in external pools.
+	poolDamageFile = "pool-damage.json"
+	// unreadableSuffix marks such a list that could not be read. Health reports it until it is removed.
+	unreadableSuffix = ".unreadable"
+)
+
+func parsePoolDamage(b []byte) (reads []seal.FailedRead, err error) {
+	if err := json.Unmarshal(b, &reads); err != nil {
+		return nil, err
+	}
+	return reads, nil
+}
+
+// keepPoolDamage loads the list of damaged bodies from d, and saves each change there.
+func (s *Store) keepPoolDamage(d *datadir.Dir) {
+	log, name := s.opt.Stack.Log, d.File(poolDamageFile)
+	s.poolDamageFile = name
+	var known []seal.FailedRead
+	b, err := os.ReadFile(name)
+	if err == nil {
+		known, err = parsePoolDamage(b)
+	}
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		log.Error("cannot read the list of damaged bodies in external pools", "file", name, "err", errors.Join(err, os.Rename(name, name+unreadableSuffix)))
+	}
+	s.Store.KeepFailedReads(known, func(reads []seal.FailedRead) error {
+		m := s.Client.Map()
+		err := savePoolDamage(name, slices.DeleteFunc(reads, func(r seal.FailedRead) bool {
+			_, _, pack := r.Chunk.Pack()
+			// A cluster's mount cannot tell when a pack has been deleted, so its entry would never clear.
+			return m.OutsideOf(r.Chunk) == nil || pack && s.Local == nil
+		}))
+		if err != nil {
+			log.Warn("cannot save the list of damaged bodies in external pools; retrying", "file", name, "err", err)
+		}
+		return err
+	})
+}
+
+func savePoolDamage(name string, reads []seal.FailedRead) error {
+	if len(reads) == 0 {
+		if err := os.Remove(name); !errors.Is(err, fs.ErrNotExist) {
+			return err
+		}
+		return nil
+	}
+	b, err := json.Marshal(reads)
+	if err != nil {
+		return err
+	}
+	if err := durable.Replace(name, b); err != nil {
+		return err
+	}
+	return durable.InheritOwner(name) // verify may run as root in a service user's store
+}
+
+// poolDamage returns the details of POOL_DAMAGED.
+func (s *Store) poolDamage(ctx context.Context) (errs []error) {
+	m := s.Client.Map()
+	var files []objstore.Ino
+	for _, id := range s.Store.Damaged(ctx) {
+		switch {
+		case s.deletedPack(ctx, m, id):
+			s.Store.ForgetFailedRead(id)
+		case m.OutsideOf(id) != nil: // OSDs report the others
+			files = append(files, id.Ino)
+		}
+	}
+	slices.Sort(files)
+	files = slices.Compact(files)
+	lines := health.Describe(ctx, s.FS, files[:min(len(files), mon.MaxDamaged)])
+	if more := len(files) - mon.MaxDamaged; more > 0 {
+		lines = append(lines, fmt.Sprintf("at least %d more files are damaged; 'pillarbox verify' lists them all", more))
+	}
+	if _, err := os.Lstat(s.poolDamageFile + unreadableSuffix); err == nil && s.poolDamageFile != "" {
+		lines = append(lines, fmt.Sprintf("the list of damaged bodies was unreadable; run 'pillarbox verify', then remove %s", s.poolDamageFile+unreadableSuffix))
+	}
+	for _, line := range lines {
+		errs = append(errs, objstore.PoolDamaged.Errorf("%s", line))
+	}
+	return errs
+}
+
+// deletedPack reports whether id is a pack of a single-node store that no file uses.
+func (s *Store) deletedPack(ctx context.Context, m *objstore.Map, id objstore.ChunkID) bool {
+	if _, _, pack := id.Pack(); !pack || s.Local == nil {
+		return false
+	}
+	wanted, err := s.Local.OSD.WantedChunks(ctx, m.Group(id.Ino.Volume()), []objstore.ChunkID{id})
+	return err == nil && !wanted[0]
+}
