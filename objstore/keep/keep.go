@@ -221,6 +221,9 @@ func (k *Keeper) sendOne(ctx context.Context, id objstore.ChunkID) (sent bool, e
 	defer k.way.Release(1)
 	data, err := k.opt.Disk.FetchChunk(ctx, id)
 	if errors.Is(err, objstore.Corrupt) {
+		if !errors.Is(err, objstore.Unavailable) && k.uploaded(ctx, id) {
+			return true, nil
+		}
 		if here, herr := k.opt.Disk.HasChunks(ctx, []objstore.ChunkID{id}); herr != nil || here[0] {
 			k.opt.Log.Error("a body staged for upload is damaged", "chunk", id.String(), "err", errors.Join(err, herr))
 		}
@@ -247,6 +250,13 @@ func (k *Keeper) sendOne(ctx context.Context, id objstore.ChunkID) (sent bool, e
 	}
 	k.forget(id)
 	return true, nil
+}
+
+// uploaded reports whether the provider has a staged chunk already, as after a crash
+// between its upload and its removal from the disk.
+func (k *Keeper) uploaded(ctx context.Context, id objstore.ChunkID) bool {
+	s, err := k.store(ctx, k.opt.Disk.Map().OutsideOf(id))
+	return err == nil && s.Get(ctx, pool.Name(id), 0, make([]byte, 1)) == nil
 }
 
 // Pool is an outside pool with what of it is still here.
@@ -288,7 +298,7 @@ func (s kept) Get(ctx context.Context, name string, off int64, p []byte) error {
 		return nil
 	}
 	err := s.Store.Get(ctx, name, off, p)
-	if err != nil && !errors.Is(here, objstore.NotFound) {
+	if errors.Is(err, objstore.NotFound) && !errors.Is(here, objstore.NotFound) { // another error leaves open whether the provider has it
 		return here
 	}
 	return err

@@ -86,7 +86,7 @@ type failedReads struct {
 
 // note records the outcome of a read. A change is saved before the read returns.
 func (f *failedReads) note(id objstore.ChunkID, off uint32, n int, err error) {
-	corrupt := errors.Is(err, objstore.Corrupt)
+	corrupt := errors.Is(err, objstore.Corrupt) && !errors.Is(err, objstore.Unavailable) // a failed disk proves no damage
 	if !corrupt && (err != nil || !f.used.Load()) {
 		return
 	}

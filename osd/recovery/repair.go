@@ -24,6 +24,8 @@ func (r *Recoverer) Repair(ctx context.Context, id objstore.ChunkID) ([]byte, er
 	}
 	pool := m.PoolOf(id)
 	switch {
+	case m.OutsideOf(id) != nil: // only the client can ask the provider
+		return nil, unrepaired(id, fmt.Errorf("it is staged for pool %s, which may have a good copy; run 'pillarbox verify'", pool.Name))
 	case r.opt.SingleNode:
 		return nil, r.searchAll(ctx, m, id, nil, func([]int) error { return errNoGoodCopy })
 	case pool == nil:
