@@ -277,10 +277,14 @@ const (
 func (s *Scrubber) check(ctx context.Context, id objstore.ChunkID) (state chunkState, size int, err error) {
 	size, err = s.store.Verify(ctx, id)
 	local := err
-	if errors.Is(err, objstore.Corrupt) || errors.Is(err, objstore.NotFound) && !s.store.Removed(id) {
+	switch missing := errors.Is(err, objstore.NotFound); {
+	case missing && s.store.Removed(id):
+		s.damage.remove(id)
+		return removed, 0, nil
+	case missing || errors.Is(err, objstore.Corrupt):
 		state = repaired
 		size, err = s.store.Repair(ctx, id)
-	} else if err != nil && !errors.Is(err, objstore.NotFound) {
+	case err != nil:
 		return state, 0, err
 	}
 	switch {
