@@ -130,7 +130,7 @@ func newStatus(cm *objstore.Map, there map[int]Report) *Status {
 // check fills in health. outage is how long some groups have had no leader.
 // balancing means that the balancer made the last change of the map.
 func (st *Status) check(cm *objstore.Map, outage time.Duration, balancing bool) {
-	var down, failed, near, tooFull, full, moving, unknown, bad, differ, unasked []string
+	var down, failed, near, tooFull, full, moving, unknown, differ, unasked []string
 	degraded, misplaced := st.incompleteGroups(balancing)
 	led := 0
 	for _, o := range st.OSDs {
@@ -170,9 +170,6 @@ func (st *Status) check(cm *objstore.Map, outage time.Duration, balancing bool) 
 		if r.Lost > 0 {
 			degraded = append(degraded, fmt.Sprintf("%s has %d shards to reconstruct", name, r.Lost))
 		}
-		if r.Bad > 0 {
-			bad = append(bad, fmt.Sprintf("%s has %d damaged chunks with no good copy on another OSD", name, r.Bad))
-		}
 		differ = append(differ, r.Differ...)
 		if r.Unasked > 0 {
 			unasked = append(unasked, fmt.Sprintf("%d placement groups led by %s have had no log shipping request for 30 seconds; check that 'pillarbox ship' is running", r.Unasked, name))
@@ -198,8 +195,8 @@ func (st *Status) check(cm *objstore.Map, outage time.Duration, balancing bool) 
 	st.note("OSD_BACKFILLFULL", HealthWarn, "%d OSDs too full for recovery", tooFull)
 	st.note("OSD_FULL", HealthErr, "%d OSDs full", full)
 	st.note("POOL_FULL", HealthErr, "%d pools with full placement groups", fullPools(cm))
-	st.note(CodeDamage, HealthErr, "%d OSDs have damaged chunks", bad)
 	st.checkQuarantine()
+	st.checkDamage()
 	st.checkTrash()
 	st.note("PG_INCONSISTENT", HealthErr, "%d placement groups with replicas that differ", differ)
 	st.note("PG_AVAILABILITY", availability, "volume availability is reduced or unknown (%d reasons)", unknown)

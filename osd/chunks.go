@@ -236,7 +236,10 @@ func (o *OSD) ReadChunk(ctx context.Context, pg uint32, id objstore.ChunkID, off
 		return fmt.Errorf("chunk %v was removed: %w", id, objstore.Stale)
 	}
 	if id.Resident() && o.opt.Peers != nil { // only the leader is asked for it
-		if body, herr := o.recovery.Repair(ctx, id); herr == nil {
+		if body, herr := o.recovery.Repair(ctx, id); body != nil {
+			if herr != nil { // the good copy could not be stored
+				o.scrubber.Report(id)
+			}
 			copy(p, body[off:])
 			return nil
 		}
