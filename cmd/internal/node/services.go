@@ -28,8 +28,8 @@ const (
 	s3AddrFile = "s3.addr"
 )
 
-// service is a server that mail does not depend on.
-type service struct {
+// optionalServer is a server that mail does not depend on.
+type optionalServer struct {
 	name  string
 	start func(context.Context) (io.Closer, error)
 	err   error // of the last attempt to start it
@@ -41,7 +41,7 @@ type lostPortError struct{ error }
 
 // startServers starts the admin API and the optional servers.
 func (m *mount) startServers(ctx context.Context) error {
-	m.stopped = append([]service{{name: "admin socket", start: m.serveAdmin}}, m.optionalServices()...)
+	m.stopped = append([]optionalServer{{name: "admin socket", start: m.serveAdmin}}, m.optionalServices()...)
 	return m.startStopped(ctx)
 }
 
@@ -67,9 +67,9 @@ func (m *mount) startOptional(ctx context.Context) error {
 	return m.startStopped(ctx)
 }
 
-func (m *mount) optionalServices() []service {
+func (m *mount) optionalServices() []optionalServer {
 	requests := &gatewayMetrics{}
-	return []service{
+	return []optionalServer{
 		{name: "S3 gateway", start: func(ctx context.Context) (io.Closer, error) {
 			g, err := m.serveS3(ctx)
 			requests.gateway.Store(g)
@@ -85,7 +85,7 @@ func (m *mount) optionalServices() []service {
 // startStopped makes one attempt to start each stopped server, and publishes the
 // failures for health. It returns those that must fail a mount or a reload.
 func (m *mount) startStopped(ctx context.Context) (fatal error) {
-	var stopped []service
+	var stopped []optionalServer
 	var failures error
 	for _, s := range m.stopped {
 		server, err := s.start(ctx)

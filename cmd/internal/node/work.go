@@ -34,7 +34,7 @@ type mount struct {
 	log     *slog.Logger
 	fuse    *fusefs.Mounted
 	servers []io.Closer
-	stopped []service // servers that have yet to start
+	stopped []optionalServer // servers that have yet to start
 }
 
 // Work is the main function of a mount's worker. It opens the store and serves it, until
