@@ -40,7 +40,7 @@ type Store struct {
 	codec  codec
 	heads  heads
 	opened opened
-	bodies atomic.Uint64 // sealed bodies named in this session
+	bodies bodyIDs
 
 	failed       failedReads
 	metEncrypted atomic.Bool // an encrypted volume was found while there is no key file
@@ -189,7 +189,8 @@ func (s *Store) forgetOne(vol objstore.VolumeID) {
 }
 
 // PutChunk implements objstore.Store: in an encrypted volume it stores the
-// sealed bytes, as the chunk whose id says so.
+// sealed bytes, as the chunk whose id says so. Each call encrypts with a new salt,
+// so a caller that tries again needs a new ID.
 func (s *Store) PutChunk(ctx context.Context, id objstore.ChunkID, data []byte) error {
 	v, err := s.volume(ctx, id.Ino.Volume())
 	if err != nil {
@@ -200,15 +201,18 @@ func (s *Store) PutChunk(ctx context.Context, id objstore.ChunkID, data []byte) 
 		if data, err = s.codec.sealBody(v.key, id, data); err != nil {
 			return err
 		}
-		if h, err := parseHead(data); err == nil && h.table(data[headSize:]) == nil {
-			s.heads.put(id, h)
-		}
 	}
-	err = s.Base.PutChunk(ctx, id, data)
-	if err == nil && v.key != nil && givenKey(ctx, id.Ino.Volume()) == nil {
+	// Cache nothing before the store accepts the chunk: the ID may belong to other contents.
+	if err := s.Base.PutChunk(ctx, id, data); err != nil || v.key == nil {
+		return err
+	}
+	if h, err := parseHead(data); err == nil && h.table(data[headSize:]) == nil {
+		s.heads.put(id, h)
+	}
+	if givenKey(ctx, id.Ino.Volume()) == nil {
 		s.keep(id, data)
 	}
-	return err
+	return nil
 }
 
 // ReadChunk implements objstore.Store.
@@ -345,22 +349,16 @@ func (s *Store) sealWrite(ctx context.Context, w objstore.Write) (objstore.Write
 		case objstore.Pooled:
 			e.Chunk.Version |= objstore.SealedVersion
 		case objstore.Inline, objstore.Resident:
-			e.Kind, e.Chunk = objstore.Resident, s.newBody(w.Ino, e.Off)
+			e.Kind = objstore.Resident
+			if e.Chunk, err = s.bodies.next(ctx, s.Base, w.Ino, e.Off); err != nil {
+				return w, err
+			}
 			if e.Data, err = s.codec.sealBody(v.key, e.Chunk, e.Data); err != nil {
 				return w, err
 			}
 		}
 	}
 	return w, nil
-}
-
-// newBody names a body that travels in a commit.
-func (s *Store) newBody(ino objstore.Ino, off uint64) objstore.ChunkID {
-	return objstore.ChunkID{
-		Ino:     ino,
-		Index:   uint32(off / objstore.ChunkSize),
-		Version: objstore.ResidentVersion | objstore.SealedVersion | objstore.PooledVersion(1, s.Session().ID, s.bodies.Add(1)),
-	}
 }
 
 // ListXattr implements objstore.Store. KeyAttr is not listed: programs that copy
