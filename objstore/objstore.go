@@ -115,7 +115,8 @@ func PooledVersion(pool int, session, count uint64) uint64 {
 
 // SealedVersion is set in the version of chunks whose bytes are encrypted by
 // those who hold the keys (package seal): how many are stored does not follow
-// from the extents. Resident ones have versions of the writing session, too.
+// from the extents. Resident ones have versions of the writing session, too, in
+// which the pool bits extend the count.
 const SealedVersion uint64 = 1 << 62
 
 // Sealed says whether the chunk's bytes are encrypted.
@@ -291,7 +292,8 @@ type Store interface {
 	// inode's volume go to.
 	NewChunk(ctx context.Context, ino Ino, index uint32) (ChunkID, error)
 	// PutChunk stores a chunk in its data pool; it is durable on return. A
-	// chunk that no Write names by the end of the session is removed. NoSpace.
+	// chunk that no Write names by the end of the session is removed. NoSpace,
+	// ErrChunkConflict.
 	PutChunk(ctx context.Context, id ChunkID, data []byte) error
 
 	// StatFS reports the true size and free space.

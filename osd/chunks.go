@@ -16,6 +16,7 @@ type chunkTable struct {
 	// moving is held shared while a chunk goes into a segment and the table, so
 	// that a flush, which takes it alone, sees both or neither.
 	moving sync.RWMutex
+	puts   chunkPuts
 
 	mu       sync.RWMutex
 	recent   map[objstore.ChunkID]chunkstore.Loc    // stored since the last flush
@@ -124,7 +125,8 @@ func (t *chunkTable) drop(ids []objstore.ChunkID) error {
 }
 
 // PutChunk stores a pooled chunk, durable on return; see objstore.Store.
-func (o *OSD) PutChunk(_ context.Context, id objstore.ChunkID, data []byte) error {
+// It fails with ErrChunkConflict if the OSD has the ID with other contents.
+func (o *OSD) PutChunk(ctx context.Context, id objstore.ChunkID, data []byte) error {
 	if id.Resident() {
 		return fmt.Errorf("put chunk %v, a resident one: %w", id, objstore.Invalid)
 	}
@@ -135,7 +137,7 @@ func (o *OSD) PutChunk(_ context.Context, id objstore.ChunkID, data []byte) erro
 	if err != nil {
 		return err
 	}
-	if err := o.storeChunk(id, data, tag); err != nil {
+	if err := o.table.puts.store(ctx, o, id, data, tag); err != nil {
 		return err
 	}
 	return o.chunks.Sync(chunkstore.Pooled)

@@ -271,7 +271,7 @@ func (w *chunkWrite) advance(e *epoch, patient bool) (done bool, err error) {
 func failsOver(err error) bool {
 	switch kindOf(err) {
 	case 0, objstore.Unavailable, objstore.Elsewhere, objstore.NoSpace, objstore.Corrupt, objstore.NotFound, objstore.Stale:
-		return true
+		return !errors.Is(err, objstore.ErrChunkConflict)
 	}
 	return false
 }

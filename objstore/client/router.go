@@ -70,7 +70,7 @@ func (c *Client) seekLeader(ctx context.Context, pg uint32, patient bool, op fun
 				c.leaders.Store(pg, id)
 				return nil
 			}
-			if k := kindOf(err); k != objstore.Unavailable && k != objstore.Elsewhere {
+			if k := kindOf(err); k != objstore.Unavailable && k != objstore.Elsewhere || errors.Is(err, objstore.ErrChunkConflict) {
 				return err
 			}
 			c.leaders.CompareAndDelete(pg, id)

@@ -98,7 +98,7 @@ func (v known) Get(key []byte) ([]byte, error) {
 		if a, ok := v.Attr(ino); ok && !a.HasXattr {
 			return nil, nil
 		}
-	case kFreed:
+	case kFreed, kBody:
 		return nil, nil // a new chunk is meant
 	}
 	return nil, ErrUnknown

@@ -1,6 +1,11 @@
 package volume
 
 import (
+	"bytes"
+	"errors"
+	"fmt"
+	"slices"
+
 	"pillarbox/objstore"
 )
 
@@ -88,7 +93,9 @@ func (t *tx) writeRegion(in *inode, region uint32, ext []objstore.Extent, made *
 		switch e.Kind {
 		case objstore.Resident:
 			if e.Chunk.Sealed() { // it is bound to its id, so it came with one
-				t.put(appendChunkKey(t.grab(bodyKeyLen), kBody, e.Chunk), e.Data)
+				if err := t.putSealedBody(e, ext[:i]); err != nil {
+					return err
+				}
 			} else {
 				e.Chunk = t.newBody(in.Ino, e.Off, e.Data)
 			}
@@ -123,6 +130,29 @@ func (t *tx) writeRegion(in *inode, region uint32, ext []objstore.Extent, made *
 		t.replaceFirst(in, old, now)
 	} else {
 		t.replaceRegion(in, region, old, now)
+	}
+	return nil
+}
+
+// putSealedBody writes a body whose ID the client chose. It refuses an ID that the
+// volume, or an earlier extent of the same change, uses for other contents.
+func (t *tx) putSealedBody(e objstore.Extent, earlier []objstore.Extent) error {
+	key := appendChunkKey(t.grab(bodyKeyLen), kBody, e.Chunk)
+	stored, err := t.v.Get(key)
+	switch {
+	case errors.Is(err, objstore.Corrupt): // the ID may be in use, and the contents cannot be compared
+		return fmt.Errorf("body %v: %w: %w", e.Chunk, objstore.ErrChunkConflict, err)
+	case err != nil:
+		return err
+	}
+	if i := slices.IndexFunc(earlier, func(x objstore.Extent) bool { return x.Kind == objstore.Resident && x.Chunk == e.Chunk }); i >= 0 {
+		stored = earlier[i].Data
+	}
+	switch {
+	case stored == nil:
+		t.put(key, e.Data)
+	case !bytes.Equal(stored, e.Data):
+		return fmt.Errorf("body %v: %w", e.Chunk, objstore.ErrChunkConflict)
 	}
 	return nil
 }

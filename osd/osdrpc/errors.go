@@ -30,19 +30,23 @@ func (e *NoAnswer) Unwrap() []error { return []error{objstore.Unavailable, e.Err
 type answer struct {
 	osd  int
 	text string
-	kind error // a Kind, a LeaderError, or nil
+	kind error // a Kind, a LeaderError, ErrChunkConflict, or nil
 }
 
 func (e *answer) Error() string { return fmt.Sprintf("osd.%d: %s", e.osd, e.text) }
 func (e *answer) Unwrap() error { return e.kind }
 
 // grpcCodes are for those who look at the traffic with other tools; a Conn goes
-// by the detail alone.
+// by the detail, and by conflictCode.
 var grpcCodes = map[objstore.Kind]codes.Code{
 	objstore.NotFound: codes.NotFound, objstore.Exist: codes.AlreadyExists, objstore.Invalid: codes.InvalidArgument,
 	objstore.NoSpace: codes.ResourceExhausted, objstore.Quota: codes.ResourceExhausted, objstore.Corrupt: codes.DataLoss,
 	objstore.NotPermitted: codes.PermissionDenied, objstore.Unavailable: codes.Unavailable, objstore.Unsupported: codes.Unimplemented,
 }
+
+// conflictCode, with the kind Unavailable, is objstore.ErrChunkConflict. Older clients
+// see only the kind, and so also report a temporary failure.
+const conflictCode = codes.AlreadyExists
 
 // errToWire makes the status of a failed call.
 func errToWire(err error) error {
@@ -52,6 +56,8 @@ func errToWire(err error) error {
 	f, code := failureToWire(err), codes.Unknown
 	text := string(f.GetText())
 	switch {
+	case errors.Is(err, objstore.ErrChunkConflict):
+		code = conflictCode
 	case f.GetKind() != 0:
 		code = codes.FailedPrecondition
 		if c, ok := grpcCodes[objstore.Kind(f.GetKind())]; ok {
@@ -106,6 +112,9 @@ func errFromWire(ctx context.Context, osd int, err error) error {
 			a := &answer{osd: osd, text: string(f.GetText()), kind: kindFromWire(f)}
 			if a.kind == nil && strings.HasPrefix(a.text, unknownCall) {
 				a.kind = objstore.Unsupported
+			}
+			if st.Code() == conflictCode && errors.Is(a.kind, objstore.Unavailable) {
+				a.kind = objstore.ErrChunkConflict
 			}
 			return a
 		}

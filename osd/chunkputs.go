@@ -1,0 +1,50 @@
+package osd
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+
+	"pillarbox/objstore"
+	"pillarbox/objstore/ec"
+)
+
+// chunkPuts keeps pooled chunks immutable. Repairs bypass it.
+type chunkPuts struct {
+	// locks order concurrent puts of one ID. They come before chunkTable.moving.
+	locks [256]sync.Mutex
+}
+
+// store stores a chunk or shard, unless the OSD has an intact one with the same ID
+// and other contents. A tag other than 0 marks a shard.
+func (p *chunkPuts) store(ctx context.Context, o *OSD, id objstore.ChunkID, data []byte, tag uint8) error {
+	lock := &p.locks[(id.Version+id.Session())%uint64(len(p.locks))]
+	lock.Lock()
+	defer lock.Unlock()
+	stored, err := o.FetchChunk(ctx, id)
+	switch {
+	case errors.Is(err, objstore.NotFound), errors.Is(err, objstore.Corrupt):
+	case err != nil:
+		return fmt.Errorf("compare chunk %v with the stored copy: %w", id, err)
+	case tag == 0 && !bytes.Equal(stored, data), tag != 0 && shardsConflict(stored, data):
+		o.log.Error("refused to overwrite a chunk with other contents", "chunk", id.String())
+		return fmt.Errorf("chunk %v: %w", id, objstore.ErrChunkConflict)
+	}
+	return o.storeChunk(id, data, tag)
+}
+
+// shardsConflict reports whether two shards cannot belong to the same chunk. Shards
+// with different indexes have only the chunk's length in common.
+func shardsConflict(stored, offered []byte) bool {
+	have, err := ec.Verify(stored)
+	if err != nil {
+		return false // the offered shard repairs it
+	}
+	want, err := ec.ParseHeader(offered)
+	if err != nil || have.Index == want.Index {
+		return !bytes.Equal(stored, offered)
+	}
+	return have.Length != want.Length || have.Plain != want.Plain
+}
