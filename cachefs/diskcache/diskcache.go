@@ -10,6 +10,7 @@
 // compared with its checksum; a file that does not match goes.
 //
 //	DIR/FSID/lock             locked by the process that uses it
+//	DIR/FSID/.founder         the cluster that the chunks came from
 //	DIR/FSID/3f/NAME          one chunk; docs/format.md has the bytes
 //	DIR/FSID/3f/.NAME.SELF    one being written
 //
@@ -47,6 +48,10 @@ type Options struct {
 	Queue int64            // bytes that may wait to be written, in memory; 32 MiB
 	Log   *slog.Logger     // slog.Default()
 	Now   func() time.Time // time.Now
+
+	// Founder identifies the cluster (objstore.Map.Founder); "" for a single-node store.
+	// The cache discards files that it stored for another cluster with the same store ID.
+	Founder string
 }
 
 func (o *Options) setDefaults() {
@@ -184,7 +189,7 @@ func (c *Cache) root() (root *os.Root, release func()) {
 // reopen opens the directory and counts what is in it, in the background. It is
 // called by one goroutine at a time.
 func (c *Cache) reopen() {
-	d, err := openDir(c.opt.Dir, c.opt.Store)
+	d, err := openDir(c.opt.Dir, c.opt.Store, c.opt.Founder)
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if err != nil {
@@ -212,7 +217,7 @@ func (c *Cache) lose(err error) {
 	c.dir, c.away, c.retry = nil, err, c.opt.Now().Add(retryAfter)
 }
 
-func openDir(dir, store string) (*directory, error) {
+func openDir(dir, store, founder string) (*directory, error) {
 	path := filepath.Join(dir, store)
 	if err := os.Mkdir(path, 0o700); err != nil && !errors.Is(err, os.ErrExist) {
 		return nil, err
@@ -225,7 +230,11 @@ func openDir(dir, store string) (*directory, error) {
 	if err != nil {
 		return nil, errors.Join(err, root.Close())
 	}
-	return &directory{root, lock}, nil
+	d := &directory{root, lock}
+	if err := d.bind(founder); err != nil {
+		return nil, errors.Join(err, d.close())
+	}
+	return d, nil
 }
 
 // lockIn takes the lock of a directory, which may be read-only: then nobody can

@@ -185,7 +185,9 @@ func (s *Stack) openFS(ctx context.Context, b Backend, opt Options) (err error) 
 		if b.Follow == nil && !b.Map.HasOutside() {
 			return fault.Usage.Errorf("--cache-dir: the store has no external pool (--pool), so all bodies are already local; omit --cache-dir")
 		}
-		if s.Cache, err = diskcache.Open(opt.Cache.disk(b.Map.FSID, s.Memory, opt.Log)); err != nil {
+		disk := opt.Cache.disk(b.Map.FSID, s.Memory, opt.Log)
+		disk.Founder = b.Map.Founder
+		if s.Cache, err = diskcache.Open(disk); err != nil {
 			return err
 		}
 		o.Bodies = s.Store.Bodies(s.Cache, s.uncached)
