@@ -13,15 +13,25 @@ import (
 
 func verifyCommand() *cli.Command {
 	return &cli.Command{
-		Name: "verify", Usage: "check that the data in an external pool is complete and can be decrypted", ArgsUsage: "POOL",
+		Name: "verify", Usage: "check that the data in an external pool is complete and can be decrypted, or find overwritten files", ArgsUsage: "[POOL]",
 		Description: "Reads every body in the pool and requires the key file. With --data, the store must be stopped. If that store " +
-			"ships its log to the pool, verify also compares the shipped data with the store.\n\nExit codes: 0 no problems, 1 " +
-			"data is missing or damaged.",
+			"ships its log to the pool, verify also compares the shipped data with the store.\n\n" +
+			"With --overwritten and no POOL, lists encrypted files in which an older mount overwrote data after a reload. This needs no " +
+			"key file. It cannot find damage in data that has since been merged, packed or copied.\n\n" +
+			"Exit codes: 0 no problems, 1 data is missing or damaged.",
 		Flags: []cli.Flag{
 			&cli.StringFlag{Name: "data", Usage: "data `DIR` of a stopped single-node store"}, confFlag(), keyFileFlag(), poolFlag(),
 			&cli.BoolFlag{Name: "remove", Usage: "with --data: remove orphaned objects that are at least a week old"},
+			&cli.BoolFlag{Name: "overwritten", Usage: "list encrypted files that were damaged by a reload of an older mount"},
+			formatFlagFor("with --overwritten: output `FORMAT`, text or json"),
 		},
 		Action: func(c *cli.Context) error {
+			if c.Bool("overwritten") {
+				return runVerifyOverwritten(c)
+			}
+			if c.String("format") == "json" {
+				return usageError("--format json needs --overwritten")
+			}
 			args, err := operands(c, "POOL")
 			if err != nil {
 				return err

@@ -1,5 +1,5 @@
 // Package verify checks that an external pool holds every body and all shipped
-// data of a store, and finds orphaned objects.
+// data of a store, and finds orphaned objects. It also finds files with overwritten bodies.
 package verify
 
 import (
@@ -10,17 +10,13 @@ import (
 
 	"pillarbox/cmd/internal/node"
 	"pillarbox/objstore"
-	"pillarbox/objstore/client"
 	"pillarbox/objstore/fault"
 	"pillarbox/objstore/pool"
 	"pillarbox/objstore/ship"
 )
 
-const (
-	// minOrphanAge spares the new objects of another store that wrongly uses the same prefix.
-	minOrphanAge = 7 * 24 * time.Hour
-	span         = 1 << 30 // bytes of a file whose extents are read at once
-)
+// minOrphanAge spares the new objects of another store that wrongly uses the same prefix.
+const minOrphanAge = 7 * 24 * time.Hour
 
 // Options configure Run.
 type Options struct {
@@ -42,20 +38,19 @@ type Report struct {
 
 type verifier struct {
 	Report
-	s          *node.Store
+	tree
 	opt        Options
 	pool       *objstore.Pool
-	trash      *client.TrashWalk
 	referenced map[string]bool // object names
 }
 
 // Run reads every body that the store has in an external pool.
 func Run(ctx context.Context, s *node.Store, opt Options) (*Report, error) {
-	v := &verifier{s: s, opt: opt, pool: s.Client.Map().PoolNamed(opt.Pool), trash: s.Client.NewTrashWalk(), referenced: map[string]bool{}}
+	v := &verifier{tree: newTree(s), opt: opt, pool: s.Client.Map().PoolNamed(opt.Pool), referenced: map[string]bool{}}
 	if v.pool == nil || v.pool.Outside == nil {
 		return nil, fault.Usage.Errorf("there is no external pool %q", opt.Pool)
 	}
-	if err := v.dir(ctx, objstore.VolumeRoot(objstore.RootVolume), "/"); err != nil {
+	if err := v.walk(ctx, v.file); err != nil {
 		return nil, err
 	}
 	open := s.OpenPool
@@ -78,44 +73,6 @@ func Run(ctx context.Context, s *node.Store, opt Options) (*Report, error) {
 	return &v.Report, v.orphans(ctx, store)
 }
 
-func (v *verifier) dir(ctx context.Context, dir objstore.Ino, path string) error {
-	for e, err := range objstore.Entries(ctx, v.s.Store, dir) {
-		if err != nil {
-			return fmt.Errorf("%s: %w", path, err)
-		}
-		if err := v.entry(ctx, e, path); err != nil {
-			return err
-		}
-	}
-	trashed, err := v.trash.Entries(ctx, dir)
-	if err != nil {
-		return fmt.Errorf("%s: %w", path, err)
-	}
-	for _, e := range trashed {
-		if err := v.entry(ctx, e, path); err != nil && !objstore.Gone(err) { // an entry may expire at any time
-			return err
-		}
-	}
-	return nil
-}
-
-func (v *verifier) entry(ctx context.Context, e objstore.DirEntry, dir string) (err error) {
-	switch e.Type {
-	case objstore.ModeDir:
-		err = v.dir(ctx, e.Ino, dir+e.Name+"/")
-	case objstore.ModeRegular:
-		err = v.file(ctx, e.Ino, dir+e.Name)
-	}
-	if err != nil && v.deleted(err) {
-		return nil
-	}
-	return err
-}
-
-// deleted reports that a file was deleted during the scan of a cluster. In a
-// stopped store the error ends the run, or the file's objects would count as orphans.
-func (v *verifier) deleted(err error) bool { return v.s.Local == nil && objstore.Gone(err) }
-
 // moved reports that an extent was rewritten during the scan of a cluster.
 func (v *verifier) moved(ctx context.Context, ino objstore.Ino, e objstore.Extent) bool {
 	if v.s.Local != nil {
@@ -126,8 +83,7 @@ func (v *verifier) moved(ctx context.Context, ino objstore.Ino, e objstore.Exten
 }
 
 func (v *verifier) file(ctx context.Context, ino objstore.Ino, path string) error {
-	for off := uint64(0); ; {
-		extents, err := v.s.Store.Extents(ctx, ino, off, span)
+	for extents, err := range v.extents(ctx, ino) {
 		if err != nil {
 			return fmt.Errorf("%s: %w", path, err)
 		}
@@ -146,14 +102,8 @@ func (v *verifier) file(ctx context.Context, ino objstore.Ino, path string) erro
 				v.opt.Damaged(path, e.Off, err)
 			}
 		}
-		a, err := v.s.Store.GetAttr(ctx, ino)
-		if err != nil {
-			return fmt.Errorf("%s: %w", path, err)
-		}
-		if off += span; off >= a.Size {
-			return nil
-		}
 	}
+	return nil
 }
 
 // orphans counts the objects that nothing references, and deletes old ones on request.

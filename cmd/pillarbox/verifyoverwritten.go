@@ -1,0 +1,53 @@
+package main
+
+import (
+	"cmp"
+	"fmt"
+	"io"
+	"strings"
+
+	"github.com/urfave/cli/v2"
+
+	"pillarbox/cmd/internal/node"
+	"pillarbox/cmd/internal/terminal"
+	"pillarbox/cmd/internal/verify"
+)
+
+func runVerifyOverwritten(c *cli.Context) (err error) {
+	if c.Args().Present() || c.Bool("remove") {
+		return usageError("--overwritten checks the whole store and changes nothing; omit POOL and --remove")
+	}
+	opt, err := storeOptions(c)
+	if err != nil {
+		return err
+	}
+	opt.Stack.MetadataOnly = true
+	s, err := node.Open(c.Context, opt)
+	if err != nil {
+		return err
+	}
+	defer func() { err = cmp.Or(err, s.Close()) }()
+	r, err := verify.FindOverwritten(c.Context, s)
+	if err != nil {
+		return err
+	}
+	if err := show(c, r, func(w io.Writer) error { return printOverwritten(w, r) }); err != nil {
+		return err
+	}
+	if len(r.Damaged) > 0 {
+		return failure(exitFailure, "damaged files: %d; restore them from a backup, see \"Files damaged by a reload\" in docs/upgrading.md", len(r.Damaged))
+	}
+	return nil
+}
+
+func printOverwritten(w io.Writer, r *verify.OverwrittenReport) error {
+	var b strings.Builder
+	for _, f := range r.Damaged {
+		for _, d := range f.Ranges {
+			fmt.Fprintf(&b, "%s: %d bytes at %d: %s\n", terminal.Quote(f.Path), d.Length, d.Offset, d.Reason)
+		}
+	}
+	_, err := fmt.Fprintf(w, "%s%d files checked, %d damaged; damage in data that was merged, packed or copied later cannot be detected\n",
+		b.String(), r.Checked, len(r.Damaged))
+	return err
+}
