@@ -64,6 +64,8 @@ type Client struct {
 	outside outsides
 	chunks  atomic.Uint64 // named so far
 
+	reclaimed chan struct{} // closed by Reclaim; nil in a new session
+
 	watch watches
 	cache cache
 	locks heldLocks

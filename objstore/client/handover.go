@@ -1,6 +1,8 @@
 package client
 
 import (
+	"context"
+	"fmt"
 	"maps"
 	"slices"
 	"time"
@@ -61,6 +63,7 @@ func (c *Client) Suspend() (*State, error) {
 // restore loads the state of a suspended client. It sends no request.
 func (c *Client) restore(s *State) {
 	c.layout.Store(&layout{first: c.early.first, strides: s.Strides})
+	c.reclaimed = make(chan struct{})
 	c.chunks.Store(s.Chunks)
 	c.locks.turn = s.Turn
 	for _, l := range s.Locks {
@@ -87,11 +90,12 @@ func (c *Client) restore(s *State) {
 
 // Reclaim starts a client that was created with Options.Resume. Its Watcher must know
 // the open files by now. Until this call the client has sent nothing, so another process
-// can still use the same State.
+// can still use the same State. Call it once.
 func (c *Client) Reclaim() {
 	if c.opt.Resume == nil {
 		return
 	}
+	defer close(c.reclaimed)
 	c.followSplits(c.Map().Meta())
 	if c.opt.Follow != nil {
 		c.opt.Follow(c)
@@ -101,6 +105,27 @@ func (c *Client) Reclaim() {
 	}
 	for pg := range c.opt.Resume.Leases {
 		c.resumeLater([]uint32{pg})
+	}
+}
+
+// awaitReclaim holds a change back until Reclaim. If the reload fails before that, the next
+// process uses the same request numbers, and the leader would take its changes for retries.
+func (c *Client) awaitReclaim(ctx context.Context) error {
+	if c.reclaimed == nil {
+		return nil
+	}
+	select { // first, so that a resumed client behaves like any other from now on
+	case <-c.reclaimed:
+		return nil
+	default:
+	}
+	select {
+	case <-c.reclaimed:
+		return nil
+	case <-c.life.Done():
+		return errClosed
+	case <-ctx.Done():
+		return fmt.Errorf("wait for the reload to finish: %w: %w", objstore.Unavailable, context.Cause(ctx))
 	}
 }
 

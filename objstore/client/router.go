@@ -133,6 +133,9 @@ func (c *Client) apply(ctx context.Context, ch objstore.Change, p objstore.Promi
 	}
 	ctx, cancel := c.limited(ctx)
 	defer cancel()
+	if err := c.awaitReclaim(ctx); err != nil {
+		return objstore.Result{}, err
+	}
 	if r, here, err := c.applyHere(ctx, ch, p); here {
 		return r, err
 	}
