@@ -265,7 +265,7 @@ func TestConversionLeavesANewerRecordAlone(t *testing.T) {
 	o, id := openCompressed(t, dir), objstore.ChunkID{Ino: objstore.MakeIno(1, 3), Version: objstore.PooledVersion(1, 1, 1)}
 	require(t, o.PutChunk(t.Context(), id, []byte("one shard")))
 	old, err := o.locate(id)
-	require(t, errors.Join(err, o.PutChunk(t.Context(), id, []byte("another shard")), o.replaceChunk(id, old, []byte("one shard"))))
+	require(t, errors.Join(err, o.storeChunk(id, []byte("another shard"), 0), o.replaceChunk(id, old, []byte("one shard"))))
 	crash(t, o)
 	o, err = Open(t.Context(), Options{Dir: dir, ReadOnly: true})
 	require(t, err)

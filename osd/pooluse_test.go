@@ -21,7 +21,8 @@ func TestPoolUse(t *testing.T) {
 	}
 	put := func(id objstore.ChunkID, n int) {
 		t.Helper()
-		if err := o.PutChunk(t.Context(), id, bytes.Repeat([]byte{1}, n)); err != nil {
+		// As a repair: PutChunk refuses a copy of another size.
+		if err := (recoveryStore{o}).Replace(id, bytes.Repeat([]byte{1}, n), -1); err != nil {
 			t.Fatal(err)
 		}
 	}
