@@ -70,7 +70,7 @@ func (c *Client) seekLeader(ctx context.Context, pg uint32, patient bool, op fun
 				c.leaders.Store(pg, id)
 				return nil
 			}
-			if k := kindOf(err); k != objstore.Unavailable && k != objstore.Elsewhere {
+			if k := kindOf(err); k != objstore.Unavailable && k != objstore.Elsewhere || errors.Is(err, objstore.ErrChunkConflict) {
 				return err
 			}
 			c.leaders.CompareAndDelete(pg, id)
@@ -133,6 +133,9 @@ func (c *Client) apply(ctx context.Context, ch objstore.Change, p objstore.Promi
 	}
 	ctx, cancel := c.limited(ctx)
 	defer cancel()
+	if err := c.awaitReclaim(ctx); err != nil {
+		return objstore.Result{}, err
+	}
 	if r, here, err := c.applyHere(ctx, ch, p); here {
 		return r, err
 	}
