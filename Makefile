@@ -31,7 +31,7 @@ VS  ?=
 
 # The first release: upgrade tests start from it, and files added after it are linted.
 RELEASE = 4c32eff
-RELEASED = .cache/release/$(RELEASE)/pillarbox
+RELEASED = $(foreach commit,$(RELEASE) 5f49252,.cache/release/$(commit)/pillarbox)
 
 LINT_VERSION = v2.15.0
 LINTER = $(shell go env GOPATH)/bin/golangci-lint-$(LINT_VERSION)/golangci-lint
@@ -69,9 +69,9 @@ test-full-deps: $(RELEASED) $(NFPM)
 $(LINTER):
 	GOBIN=$(@D) go install github.com/golangci/golangci-lint/v2/cmd/golangci-lint@$(LINT_VERSION)
 
-$(RELEASED):
+$(RELEASED): .cache/release/%/pillarbox:
 	mkdir -p $(@D)/src
-	git archive $(RELEASE) | tar -x -C $(@D)/src
+	git archive $* | tar -x -C $(@D)/src
 	go build -C $(@D)/src -buildvcs=false -o ../pillarbox ./cmd/pillarbox
 	rm -r $(@D)/src
 
