@@ -170,6 +170,7 @@ func TestLogSegmentOutOfSpace(t *testing.T) {
 		fill()
 		wantNoSpace(t, o.wal.Reserve(logRoom))
 		release()
+		o.full.update() // a write that finds the disk full would wait for a flush
 		for range 2 * logRoom / len(overwrite.Value) {
 			apply(t, o, overwrite, objstore.Ordered)
 		}
