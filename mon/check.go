@@ -2,6 +2,7 @@ package mon
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/binary"
 	"encoding/json"
 	"errors"
@@ -20,6 +21,7 @@ import (
 	"go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"go.etcd.io/etcd/client/pkg/v3/fileutil"
+	"go.etcd.io/etcd/server/v3/lease/leasepb"
 	"go.etcd.io/etcd/server/v3/storage/wal"
 	"go.etcd.io/etcd/server/v3/storage/wal/walpb"
 	"go.etcd.io/raft/v3/raftpb"
@@ -52,11 +54,14 @@ func (e *FileError) Unwrap() error { return objstore.Corrupt }
 // pages and is read through a memory map, a log that is cut short is taken for
 // one that a power cut tore, and a map it does not find would be made anew.
 func Check(dir string) error {
-	log, err := checkLog(filepath.Join(dir, "member", "wal"))
+	if err := recordedDamage(dir); err != nil {
+		return err
+	}
+	log, err := checkLog(logDir(dir))
 	if err != nil {
 		return err
 	}
-	path := filepath.Join(dir, "member", "snap", "db")
+	path := dbPath(dir)
 	b, err := os.ReadFile(path)
 	if errors.Is(err, fs.ErrNotExist) || err == nil && len(b) == 0 && log.last == 0 {
 		return nil // a first start that was cut short, or none yet
@@ -68,14 +73,22 @@ func Check(dir string) error {
 	if err != nil {
 		return err
 	}
-	// What the database holds had been synced to the log before.
+	return log.covers(dir, applied, at)
+}
+
+func logDir(dir string) string { return filepath.Join(dir, "member", "wal") }
+func dbPath(dir string) string { return filepath.Join(dir, "member", "snap", "db") }
+
+// covers verifies that the log reaches the last change in the database, which
+// etcd synced to the log first. The database records that change at offset at.
+func (s *logState) covers(dir string, applied uint64, at int64) error {
 	switch {
-	case applied <= log.last:
+	case applied <= s.last:
 		return nil
-	case log.file == "":
-		return &FileError{filepath.Join(dir, "member", "wal"), -1, fmt.Sprintf("there is no log, and %s holds changes up to %d", path, applied)}
+	case s.file == "":
+		return &FileError{logDir(dir), -1, fmt.Sprintf("there is no log, and %s holds changes up to %d", dbPath(dir), applied)}
 	}
-	return &FileError{log.file, log.end, fmt.Sprintf("the log ends at change %d, but offset %d of %s records change %d as applied", log.last, at, path, applied)}
+	return &FileError{s.file, s.end, fmt.Sprintf("the log ends at change %d, but offset %d of %s records change %d as applied", s.last, at, dbPath(dir), applied)}
 }
 
 // logState is what a write-ahead log says in the end.
@@ -197,15 +210,21 @@ func (s *logState) take(rec *walpb.Record) error {
 
 // checkDB verifies etcd's database: the tree, and the few things the monitor
 // keeps in it. It returns the last change made in it, and where that is written.
+// The error is a revisionError if nothing but stored revisions is damaged.
 func checkDB(path string, b []byte) (applied uint64, at int64, err error) {
 	t, err := newTree(path, b)
 	if err != nil {
 		return 0, 0, err
 	}
+	var revisions error // the first damaged one
 	err = t.buckets(func(bucket string, key, value []byte, where int64) error {
 		switch {
+		case bucket == "key" && !isRevision(key):
+			return t.damage(where, "key %q is not a revision", key)
 		case bucket == "key":
-			return t.revision(key, value, where)
+			if revisions == nil {
+				revisions = t.revision(key, value, where)
+			}
 		case bucket == "meta" && string(key) == "consistent_index" && len(value) == 8:
 			applied, at = binary.BigEndian.Uint64(value), where
 		case !t.expected(bucket, string(key), value):
@@ -213,10 +232,63 @@ func checkDB(path string, b []byte) (applied uint64, at int64, err error) {
 		}
 		return nil
 	})
-	if err == nil && applied > 0 && len(t.latest) > 0 && (t.latest[keyMap] == nil || t.latest[keySession] == nil) {
-		err = t.damage(0, "a key is missing")
+	if err != nil {
+		return 0, 0, err
 	}
-	return applied, at, err
+	if revisions = cmp.Or(revisions, t.history.check(t)); errors.Is(revisions, objstore.Corrupt) {
+		return applied, at, revisionError{revisions}
+	}
+	if revisions == nil && applied > 0 && len(t.latest) > 0 && (t.latest[keyMap] == nil || t.latest[keySession] == nil) {
+		return 0, 0, t.damage(0, "a key is missing")
+	}
+	return applied, at, revisions
+}
+
+// revisionError is damage in an intact tree. A compaction removes it, unless it
+// is in the current revision of a key.
+type revisionError struct{ error }
+
+func (e revisionError) Unwrap() error { return e.error }
+
+// history finds lost revisions. Only a compaction removes revisions, and none
+// that is newer than its own.
+type history struct {
+	scheduled, finished int64 // revisions of the last compaction
+	main, sub           int64 // the last revision seen
+	lost, lostAt        int64 // the newest revision known to be absent, and the offset of the evidence
+}
+
+// add notes the next revision. orphan means that it changes a key that no earlier revision created.
+func (h *history) add(main, sub int64, orphan bool, at int64) {
+	switch {
+	case orphan || sub > 0 && (main != h.main || sub != h.sub+1):
+		h.lost, h.lostAt = main, at
+	case main > max(h.main, 1)+1: // the first write is revision 2
+		h.lost, h.lostAt = main-1, at
+	}
+	h.main, h.sub = main, sub
+}
+
+func (h *history) check(t *tree) error {
+	switch {
+	case h.finished > h.scheduled:
+		return t.damage(-1, "compaction %d finished, but the last to start was %d", h.finished, h.scheduled)
+	case h.lost > h.scheduled:
+		return t.damage(h.lostAt, "a change up to revision %d is missing", h.lost)
+	}
+	return nil
+}
+
+func isRevision(key []byte) bool {
+	return (len(key) == 17 || len(key) == 18 && key[17] == 't') && key[8] == '_' && binary.BigEndian.Uint64(key[9:]) <= 1<<32
+}
+
+func parseRevision(value []byte, main *int64) bool {
+	if len(value) != 17 || value[8] != '_' {
+		return false
+	}
+	*main = int64(binary.BigEndian.Uint64(value))
+	return true
 }
 
 var version = regexp.MustCompile(`^[0-9]+\.[0-9]+\.[0-9]+$`)
@@ -230,8 +302,10 @@ func (t *tree) expected(bucket, key string, value []byte) bool {
 		return len(value) == 8
 	case "meta/storageVersion", "cluster/clusterVersion":
 		return version.Match(value)
-	case "meta/scheduledCompactRev", "meta/finishedCompactRev":
-		return len(value) == 17 && value[8] == '_'
+	case "meta/scheduledCompactRev":
+		return parseRevision(value, &t.history.scheduled)
+	case "meta/finishedCompactRev":
+		return parseRevision(value, &t.history.finished)
 	case "meta/confState":
 		var c struct {
 			Voters    []uint64 `json:"voters"`
@@ -249,7 +323,9 @@ func (t *tree) expected(bucket, key string, value []byte) bool {
 		var a etcdserverpb.AlarmMember
 		return proto.Unmarshal([]byte(key), &a) == nil && a.Alarm == etcdserverpb.AlarmType_NOSPACE && len(value) == 0
 	case "lease":
-		return len(key) == 8
+		var l leasepb.Lease
+		return len(key) == 8 && proto.Unmarshal(value, &l) == nil && uint64(l.ID) == binary.BigEndian.Uint64([]byte(key)) &&
+			(l.ID != recordLease || l.TTL == recordLeaseTTL) // its expiry would delete all records
 	case "members_removed":
 		return string(value) == "removed"
 	case "members":
@@ -269,10 +345,7 @@ func (t *tree) expected(bucket, key string, value []byte) bool {
 // revision checks a value of the monitor's as etcd stores it: below the number
 // of the transaction, with the key and its history.
 func (t *tree) revision(key, value []byte, at int64) error {
-	gone := len(key) == 18 && key[17] == 't' // the key was deleted
-	if len(key) != 17 && !gone || key[8] != '_' || binary.BigEndian.Uint64(key[9:]) > 1<<32 {
-		return t.damage(at, "key %q is not a revision", key)
-	}
+	gone := len(key) == 18 // the key was deleted
 	rev := int64(binary.BigEndian.Uint64(key))
 	var kv mvccpb.KeyValue
 	if err := proto.Unmarshal(value, &kv); err != nil {
@@ -284,6 +357,7 @@ func (t *tree) revision(key, value []byte, at int64) error {
 	if !removable && (gone || name != keyMap && name != keySession && name != keyCA && name != keyS3) {
 		return t.damage(at, "revision %d: unknown key %q", rev, name)
 	}
+	t.history.add(rev, int64(binary.BigEndian.Uint64(key[9:])), t.latest[name] == nil && kv.Version != 1, at)
 	if gone {
 		delete(t.latest, name)
 		return nil
@@ -316,6 +390,7 @@ type tree struct {
 	pages    uint64 // in use; those beyond are not
 	seen     map[uint64]bool
 	latest   map[string]*mvccpb.KeyValue
+	history  history
 }
 
 const (

@@ -17,6 +17,11 @@ func (m *Monitor) prepareWrite(ctx context.Context) error {
 	if err := m.checkDisk(); err != nil {
 		return err
 	}
+	if m.files.affordable() { // etcd crashes if it writes to a damaged page
+		if err := m.verifyDatabase(ctx); err != nil {
+			return err
+		}
+	}
 	return m.reclaim(ctx)
 }
 

@@ -5,7 +5,6 @@ import (
 	"crypto/tls"
 	"errors"
 	"fmt"
-	"log/slog"
 	"net"
 	"net/netip"
 	"net/url"
@@ -95,19 +94,21 @@ func BindAddr(addr string) string {
 }
 
 // startEtcd starts etcd and waits until it serves.
-func startEtcd(ctx context.Context, dir string, peer *Peer, log *slog.Logger) (_ *embed.Etcd, err error) {
+func startEtcd(ctx context.Context, files *verifier, peer *Peer) (_ *embed.Etcd, err error) {
+	dir := files.dir
 	smallLog()
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return nil, fmt.Errorf("create the monitor's directory: %w", err)
 	}
-	hook := &deathHook{failed: make(chan error, 1)}
+	hook := &deathHook{files: files, failed: make(chan error, 1)}
 	hook.opening.Store(true)
 	defer hook.opening.Store(false)
-	zl := zap.New(&slogCore{log: log}, zap.WithFatalHook(hook), zap.WithPanicHook(hook))
+	zl := zap.New(zapcore.NewTee(&slogCore{log: files.log}, snapshotHook{files}), zap.WithFatalHook(hook), zap.WithPanicHook(hook))
 	e, err := hook.start(etcdConfig(dir, peer, zl))
 	if err != nil {
 		return nil, fmt.Errorf("start the monitor in %s: %w", dir, err)
 	}
+	files.etcd.Store(e.Server)
 	select {
 	case <-e.Server.ReadyNotify():
 		return e, nil
@@ -125,6 +126,9 @@ func startEtcd(ctx context.Context, dir string, peer *Peer, log *slog.Logger) (_
 
 // whyEnded is why etcd ended though nobody had asked it to.
 func whyEnded(e *embed.Etcd) error {
+	if err := recordedDamage(e.Config().Dir); err != nil {
+		return err
+	}
 	if s := e.Server; s.Cluster().Member(s.MemberID()) == nil {
 		return fmt.Errorf("this monitor was removed from the cluster; with an empty directory and a new token it can join again: %w", objstore.NotPermitted)
 	}
@@ -134,14 +138,18 @@ func whyEnded(e *embed.Etcd) error {
 // deathHook is what follows etcd's fatal and panic log lines, its answer to
 // whatever is wrong on disk, from whichever goroutine. While Open runs they
 // make Open fail; later they end the process, as etcd's own would: its state on
-// disk is no longer known.
+// disk is no longer known. A failed read panics instead; see verifier.read.
 type deathHook struct {
+	files   *verifier
 	opening atomic.Bool
 	failed  chan error // the first one
 }
 
 func (h *deathHook) OnWrite(ce *zapcore.CheckedEntry, fields []zapcore.Field) {
 	if !h.opening.Load() {
+		if ce.Message == logRevisionMissing || ce.Message == logRevisionInvalid {
+			panic(h.files.fail(h.files.damaged("%v", logError(ce.Message, fields))))
+		}
 		os.Exit(1)
 	}
 	h.fail(logError(ce.Message, fields))

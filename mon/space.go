@@ -72,6 +72,10 @@ func (m *Monitor) reclaim(ctx context.Context) error {
 	if err := m.checkDisk(); err != nil {
 		return err
 	}
+	// Rewriting a damaged page would hide the loss of its keys.
+	if err := m.verifyDatabase(ctx); err != nil {
+		return err
+	}
 	if err := m.compact(ctx); err != nil {
 		return err
 	}

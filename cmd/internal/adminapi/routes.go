@@ -150,6 +150,17 @@ type ScrubResult struct {
 	Replicas []osd.Differing `json:"replicas,omitempty"`
 	Skipped  []uint32        `json:"skipped,omitempty"` // placement groups that were not compared
 	Error    string          `json:"error,omitempty"`
+
+	MonitorDamage string `json:"monitor_damage,omitempty"` // in a single-node store
+}
+
+// SetMonitor fills in what the monitor's Verify returned. Call it after Set.
+func (r *ScrubResult) SetMonitor(err error) {
+	if errors.Is(err, objstore.Corrupt) {
+		r.MonitorDamage = err.Error()
+	} else if err != nil && r.Error == "" {
+		r.Error = err.Error()
+	}
 }
 
 // Set fills in what an OSD's Scrub returned.

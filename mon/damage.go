@@ -1,0 +1,115 @@
+package mon
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"pillarbox/objstore/durable"
+)
+
+// damageFile in a monitor's directory keeps it from starting. A running monitor
+// writes it because it knows which keys exist; after a restart, a lost key may
+// look like one that was never written.
+const damageFile = "damaged"
+
+// wordDamaged follows the address in the key of a monitor whose log is damaged.
+const wordDamaged = "damaged"
+
+// recordedDamage returns the damage that a running monitor found in dir.
+func recordedDamage(dir string) error {
+	path := filepath.Join(dir, damageFile)
+	b, err := os.ReadFile(path)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	if err != nil {
+		return fmt.Errorf("check the monitor for damage: %w", err)
+	}
+	return &FileError{dbPath(dir), -1, fmt.Sprintf("%s records %q; replace the monitor or restore a backup", path, b)}
+}
+
+// damaged describes damage to the database at an unknown offset.
+func (v *verifier) damaged(format string, args ...any) error {
+	return &FileError{dbPath(v.dir), -1, fmt.Sprintf(format, args...)}
+}
+
+// fail records that the database is damaged, and returns cause. A member of a
+// cluster leaves the quorum. A single-node store only refuses changes, so that it
+// can still be backed up.
+func (v *verifier) fail(cause error) error {
+	v.failing.Do(func() {
+		v.dbDamage.Store(&cause)
+		v.log.Error("the monitor's database is damaged; replace the monitor, or back up a single-node store before it restarts", "err", cause)
+		if err := durable.Replace(filepath.Join(v.dir, damageFile), []byte(cause.Error())); err != nil {
+			v.log.Error("cannot record the damage; do not restart this monitor", "err", err)
+		}
+		if v.peers {
+			go v.etcd.Load().HardStop() // the caller may be a goroutine that etcd waits for
+		}
+	})
+	return cause
+}
+
+// failure returns the damage of the database, if any is known.
+func (v *verifier) failure() error {
+	if err := v.dbDamage.Load(); err != nil {
+		return *err
+	}
+	return nil
+}
+
+// damage returns the known damage of any file.
+func (v *verifier) damage() error {
+	if err := v.logDamage.Load(); err != nil && v.failure() == nil {
+		return *err
+	}
+	return v.failure()
+}
+
+// announcement returns what the monitor appends to the words in its key.
+func (v *verifier) announcement() string {
+	if v.damage() != nil {
+		return " " + wordDamaged
+	}
+	return ""
+}
+
+// NoteDamage raises MON_DAMAGED if the monitor of a single-node store has found
+// damage in its files.
+func (m *Monitor) NoteDamage(st *Status) {
+	if err := m.files.damage(); err != nil {
+		st.noteDamaged([]string{err.Error() + "; run 'pillarbox backup' now, because the store may not start again"})
+	}
+}
+
+// noteDamagedMonitors raises MON_DAMAGED for the members of a cluster.
+func (m *Monitor) noteDamagedMonitors(ctx context.Context, st *Status) error {
+	res, err := m.client.Get(ctx, prefixMon, clientv3.WithPrefix())
+	if err != nil {
+		return fmt.Errorf("look for damaged monitors: %w", m.cause(err))
+	}
+	var detail []string
+	for _, kv := range res.Kvs {
+		said, err := unseal(string(kv.Key), kv.Value)
+		if err != nil {
+			return fmt.Errorf("look for damaged monitors: %w", err)
+		}
+		if line, _, _ := strings.Cut(string(said), "\n"); slices.Contains(strings.Fields(line), wordDamaged) {
+			detail = append(detail, strings.TrimPrefix(string(kv.Key), prefixMon)+" has a damaged log and may not start again; join a new monitor, then remove this one")
+		}
+	}
+	st.noteDamaged(detail)
+	return nil
+}
+
+func (st *Status) noteDamaged(detail []string) {
+	st.note("MON_DAMAGED", HealthErr, "%d monitors have damaged files", detail)
+}
