@@ -8,6 +8,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"slices"
 	"sort"
 	"strconv"
 	"strings"
@@ -145,6 +146,7 @@ func (l *Log) scanSegment(s *segment, each func(LSN, Record) error, from LSN) (s
 		sc.findMarks()
 		return sc, nil
 	}
+	s.header = slices.Clone(data[:headerSize])
 	if len(data) != SegmentSize { // its size was on stable storage before its header was written
 		return sc, &CorruptError{File: s.path, Offset: int64(len(data)), Why: fmt.Sprintf("the file ends here, it had %d bytes", SegmentSize)}
 	}

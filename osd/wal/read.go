@@ -60,11 +60,7 @@ func (l *Log) Read(from, upTo LSN, room int, fn func(Record) error) (next LSN, e
 		i--
 	}
 	if s := segs[i]; from < s.start()+headerSize {
-		before, err := s.follows()
-		if err != nil {
-			return from, err
-		}
-		if i == 0 && from < before {
+		if i == 0 && from < s.follows() {
 			return from, fmt.Errorf("%w: %d is wanted, it begins at %d", ErrGone, from, s.start())
 		}
 		from = s.start() + headerSize
@@ -82,13 +78,8 @@ func (l *Log) Read(from, upTo LSN, room int, fn func(Record) error) (next LSN, e
 				continue
 			}
 			// No record: the next segment says whether this one ends here.
-			if i+1 < len(segs) {
-				if before, err := segs[i+1].follows(); err != nil || before == from {
-					if err != nil {
-						return from, err
-					}
-					break
-				}
+			if i+1 < len(segs) && segs[i+1].follows() == from {
+				break
 			}
 			return from, &CorruptError{File: s.path, Offset: int64(from - s.start()), Why: "checksum mismatch"}
 		}
@@ -117,35 +108,39 @@ func (s *segment) read(from *LSN, end LSN, room int, fn func(Record) error) (n i
 }
 
 // follows is where the segment before this one ended.
-func (s *segment) follows() (LSN, error) {
+func (s *segment) follows() LSN {
+	before, _, _ := decodeHeader(s.header, s.seq)
+	return before
+}
+
+// loadHeader reads the header of a segment that replay did not need.
+func (s *segment) loadHeader() error {
 	b := make([]byte, headerSize)
 	if _, err := s.f.ReadAt(b, 0); err != nil {
-		return 0, fmt.Errorf("read %s: %w", s.path, err)
+		return fmt.Errorf("read %s: %w", s.path, err)
 	}
-	before, _, ok := decodeHeader(b, s.seq)
-	if !ok {
-		return 0, &CorruptError{File: s.path, Offset: 0, Why: "this is not the header of a segment"}
+	if _, _, ok := decodeHeader(b, s.seq); !ok {
+		return &CorruptError{File: s.path, Offset: 0, Why: "this is not the header of a segment"}
 	}
-	return before, nil
+	s.header = b
+	return nil
 }
 
 // findKept takes segments that a reader still wants, and replay did not need, in
 // front of the others, as far back as they follow each other.
 func (l *Log) findKept(found []*segment) error {
 	for len(l.segs) > 0 && l.keep < l.segs[0].start() {
-		before, err := l.segs[0].follows()
-		if err != nil {
-			return err
-		}
+		before := l.segs[0].follows()
 		i := slices.IndexFunc(found, func(s *segment) bool { return s.start() < before && before <= s.start()+SegmentSize })
 		if i < 0 || found[i].f != nil {
 			return nil
 		}
 		s := found[i]
+		var err error
 		if s.f, err = os.OpenFile(s.path, os.O_RDWR, 0); err != nil {
 			return fmt.Errorf("open write-ahead log segment: %w", err)
 		}
-		if _, err := s.follows(); err != nil { // used for something else since
+		if err := s.loadHeader(); err != nil { // used for something else since
 			s.f.Close()
 			s.f = nil
 			var damage *CorruptError

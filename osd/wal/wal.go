@@ -21,6 +21,7 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -70,6 +71,8 @@ type segment struct {
 	seq  uint64
 	f    *os.File
 	path string
+
+	header []byte // as written; it does not change once the segment is in use
 }
 
 func (s *segment) start() LSN { return LSN(s.seq * SegmentSize) }
@@ -194,8 +197,8 @@ func (l *Log) openSegment(seq uint64) error {
 	if err != nil {
 		return fmt.Errorf("start write-ahead log segment: %w", err)
 	}
-	s := &segment{seq: seq, f: f, path: path}
-	l.page = encodeHeader(seq, l.end, l.synced)
+	s := &segment{seq: seq, f: f, path: path, header: encodeHeader(seq, l.end, l.synced)}
+	l.page = slices.Clone(s.header)
 	if _, err := f.WriteAt(wholePages(l.page), 0); err != nil {
 		f.Close()
 		return fmt.Errorf("write header of %s: %w", path, err)
@@ -447,6 +450,7 @@ func (l *Log) Close() error {
 	var err error
 	if !l.readOnly {
 		_, err = l.Sync(l.End())
+		err = errors.Join(err, l.RepairHeaders())
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
