@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"pillarbox/objstore"
+	"pillarbox/objstore/durable"
 )
 
 // State is what a data directory knows of its shipping: which epoch it owns, in
@@ -62,14 +63,14 @@ func LoadState(dir string) (*State, error) {
 		return nil, fmt.Errorf("read the state of shipping: %w", err)
 	}
 	s := &State{dir: dir}
-	if err := json.Unmarshal(b, s); err != nil || s.Epoch == 0 || s.ID == "" {
+	if err := durable.UnmarshalJSON(b, s); err != nil || s.Epoch == 0 || s.ID == "" {
 		return nil, fmt.Errorf("%s is damaged: %w", filepath.Join(dir, StateFile), errors.Join(objstore.Corrupt, err))
 	}
 	if s.Format > retentionFormat {
 		return nil, fmt.Errorf("%s has format %d, this program knows %d: %w", filepath.Join(dir, StateFile), s.Format, retentionFormat, objstore.Unsupported)
 	}
 	if b, err = os.ReadFile(filepath.Join(dir, PosFile)); err == nil {
-		if json.Unmarshal(b, &s.Pos) != nil || len(s.Pos.Before) != saltSize {
+		if durable.UnmarshalJSON(b, &s.Pos) != nil || len(s.Pos.Before) != saltSize {
 			s.Pos = Position{} // a power cut may have taken it
 		}
 	}
@@ -92,7 +93,7 @@ func (s *State) Save() error {
 		err = s.savePosition()
 	}
 	if err == nil {
-		err = replace(filepath.Join(s.dir, StateFile), append(b, '\n'), true)
+		err = replace(filepath.Join(s.dir, StateFile), append(durable.AddChecksum(b), '\n'), true)
 	}
 	if err != nil {
 		return fmt.Errorf("write the state of shipping: %w", err)
@@ -105,7 +106,7 @@ func (s *State) savePosition() error {
 	if err != nil {
 		return err
 	}
-	return replace(filepath.Join(s.dir, PosFile), b, false)
+	return replace(filepath.Join(s.dir, PosFile), durable.AddChecksum(b), false)
 }
 
 func replace(path string, b []byte, sync bool) error {

@@ -8,6 +8,8 @@ import (
 	"fmt"
 	"io/fs"
 	"slices"
+
+	"pillarbox/objstore/durable"
 )
 
 const checkpointFormat = 1
@@ -29,7 +31,7 @@ type pendingGroup struct {
 }
 
 func decodeCheckpoint(b []byte) (c checkpoint, err error) {
-	if err := json.Unmarshal(b, &c); err != nil {
+	if err := durable.UnmarshalJSON(b, &c); err != nil {
 		return checkpoint{}, err
 	}
 	if c.Format != checkpointFormat || c.Pools == nil {
@@ -93,7 +95,7 @@ func (r *Recoverer) checkpoint() {
 func (r *Recoverer) save(c checkpoint) error {
 	b, err := json.Marshal(c)
 	if err == nil && !bytes.Equal(b, r.saved) {
-		err = r.store.SaveCheckpoint(b)
+		err = r.store.SaveCheckpoint(durable.AddChecksum(b))
 	}
 	if err != nil {
 		return fmt.Errorf("save the recovery checkpoint: %w", err)
