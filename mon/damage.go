@@ -20,7 +20,7 @@ import (
 // look like one that was never written.
 const damageFile = "damaged"
 
-// wordDamaged follows the address in the key of a monitor whose log is damaged.
+// wordDamaged follows the address in the key of a monitor that serves with a damaged file.
 const wordDamaged = "damaged"
 
 // recordedDamage returns the damage that a running monitor found in dir.
@@ -58,6 +58,14 @@ func (v *verifier) fail(cause error) error {
 	return cause
 }
 
+// warn reports damage with which the monitor keeps serving, until a check passes. It returns cause.
+func (v *verifier) warn(cause error) error {
+	if v.otherDamage.Swap(&cause) == nil {
+		v.log.Error("the monitor may not start again; replace it, or back up a single-node store", "err", cause)
+	}
+	return cause
+}
+
 // failure returns the damage of the database, if any is known.
 func (v *verifier) failure() error {
 	if err := v.dbDamage.Load(); err != nil {
@@ -68,7 +76,7 @@ func (v *verifier) failure() error {
 
 // damage returns the known damage of any file.
 func (v *verifier) damage() error {
-	if err := v.logDamage.Load(); err != nil && v.failure() == nil {
+	if err := v.otherDamage.Load(); err != nil && v.failure() == nil {
 		return *err
 	}
 	return v.failure()
@@ -103,7 +111,7 @@ func (m *Monitor) noteDamagedMonitors(ctx context.Context, st *Status) error {
 			return fmt.Errorf("look for damaged monitors: %w", err)
 		}
 		if line, _, _ := strings.Cut(string(said), "\n"); slices.Contains(strings.Fields(line), wordDamaged) {
-			detail = append(detail, strings.TrimPrefix(string(kv.Key), prefixMon)+" has a damaged log and may not start again; join a new monitor, then remove this one")
+			detail = append(detail, strings.TrimPrefix(string(kv.Key), prefixMon)+" has a damaged file and may not start again; join a new monitor, then remove this one")
 		}
 	}
 	st.noteDamaged(detail)

@@ -5,6 +5,8 @@ import (
 	"strings"
 	"testing"
 
+	clientv3 "go.etcd.io/etcd/client/v3"
+
 	"pillarbox/objstore"
 )
 
@@ -26,10 +28,12 @@ func addOSD(t *testing.T, m *Monitor, host string) objstore.OSDInfo {
 	return o
 }
 
-// putLasting stores a daemon's key without a lease, so that it outlasts a slow test.
+// putLasting stores a daemon's key with a lease that outlasts a slow test.
 func putLasting(t *testing.T, m *Monitor, key, value string) {
 	t.Helper()
-	_, err := m.client.Put(t.Context(), key, seal(key, []byte(value)))
+	lease, err := m.client.Grant(t.Context(), 3600)
+	must(t, err)
+	_, err = m.client.Put(t.Context(), key, seal(key, []byte(value)), clientv3.WithLease(lease.ID))
 	must(t, err)
 }
 

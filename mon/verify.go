@@ -46,10 +46,10 @@ type verifier struct {
 	peers bool // the monitor belongs to a cluster
 	etcd  atomic.Pointer[etcdserver.EtcdServer]
 
-	failing   sync.Once
-	dbDamage  atomic.Pointer[error] // permanent
-	crashed   atomic.Bool           // a read panicked inside bbolt, and may have left a mutex locked
-	logDamage atomic.Pointer[error] // ends when etcd removes the damaged file
+	failing     sync.Once
+	dbDamage    atomic.Pointer[error] // permanent
+	crashed     atomic.Bool           // a read panicked inside bbolt, and may have left a mutex locked
+	otherDamage atomic.Pointer[error] // see warn
 
 	guardsChecked atomic.Uint64             // the applied index at the last checkGuards
 	restUntil     atomic.Pointer[time.Time] // see affordable
@@ -127,7 +127,7 @@ func (v *verifier) checkDatabase(ctx context.Context) error {
 	return errors.Join(v.checkKeys(ctx), err)
 }
 
-// checkFile is checkDB for the open database. It records any damage but a revisionError.
+// checkFile is checkDB for the open database. It records damage, except a revisionError.
 func (v *verifier) checkFile() (applied uint64, at int64, err error) {
 	s, path := v.etcd.Load(), dbPath(v.dir)
 	var b []byte
@@ -136,7 +136,11 @@ func (v *verifier) checkFile() (applied uint64, at int64, err error) {
 		b, err = readDatabase(be, path)
 	}
 	switch {
-	case errors.Is(err, unix.EIO) || errors.Is(err, fs.ErrNotExist):
+	case v.stopped(): // the size was outdated if etcd has closed the file
+		return 0, 0, errStopped
+	case errors.Is(err, unix.EIO): // it may be temporary
+		return 0, 0, v.warn(v.damaged("%v", err))
+	case errors.Is(err, fs.ErrNotExist):
 		err = v.damaged("%v", err)
 	case err != nil:
 		return 0, 0, fmt.Errorf("check the monitor's database: %w", err)
@@ -186,7 +190,7 @@ func (v *verifier) checkLog(ctx context.Context) error {
 			err = log.covers(v.dir, applied, at)
 		}
 		if err == nil {
-			v.logDamage.Store(nil)
+			v.otherDamage.Store(nil)
 			return nil
 		}
 		if attempt == logAttempts {
@@ -201,8 +205,8 @@ func (v *verifier) checkLog(ctx context.Context) error {
 	if errors.Is(err, unix.EIO) {
 		err = &FileError{logDir(v.dir), -1, err.Error()}
 	}
-	if errors.Is(err, objstore.Corrupt) && v.logDamage.Swap(&err) == nil {
-		v.log.Error("the monitor's log is damaged, so it may not start again; replace the monitor, or back up a single-node store", "err", err)
+	if errors.Is(err, objstore.Corrupt) {
+		return v.warn(err)
 	}
 	return err
 }

@@ -226,11 +226,19 @@ func flipRevision(t *testing.T, m *Monitor, key string) {
 	t.Helper()
 	res, err := m.client.Get(t.Context(), key)
 	must(t, err)
-	m.etcd.Server.Backend().ForceCommit()
 	kv := res.Kvs[0]
 	before := protowire.AppendVarint(append([]byte(key), 2<<3), uint64(kv.CreateRevision))
 	record := protowire.AppendVarint(append(slices.Clone(before), 3<<3), uint64(kv.ModRevision))
-	flipAll(t, dbPath(m.files.dir), record, len(before)+1)
+	flipInDatabase(t, m, record, len(before)+1)
+}
+
+func flipInDatabase(t *testing.T, m *Monitor, pattern []byte, offset int) {
+	t.Helper()
+	be := m.etcd.Server.Backend()
+	be.ForceCommit()
+	be.BatchTx().LockOutsideApply() // a commit would move the pages
+	defer be.BatchTx().Unlock()
+	flipAll(t, dbPath(m.files.dir), pattern, offset)
 }
 
 // flipAll flips a bit at an offset in each occurrence of pattern in a file.
@@ -285,8 +293,7 @@ func TestDamagedDatabaseIsNotSent(t *testing.T) {
 	for i := range 300 { // more than the leader keeps in its log
 		must(t, leader.write(t.Context(), clientv3.OpDelete(fmt.Sprint(prefixRecord, i))))
 	}
-	leader.etcd.Server.Backend().ForceCommit()
-	flipAll(t, dbPath(leader.files.dir), []byte("user000007@example.org"), 0)
+	flipInDatabase(t, leader, []byte("client.7"), 0) // a token, which nothing reads meanwhile
 	m, err := Open(t.Context(), q.opts[behind])
 	must(t, err)
 	q.mons[behind] = m
@@ -322,7 +329,7 @@ func TestLostKeyIsRemembered(t *testing.T) {
 
 func TestSingleNodeStaysReadable(t *testing.T) {
 	for name, damage := range map[string]func(*testing.T, *Monitor){
-		"invalid": func(t *testing.T, m *Monitor) { flipAll(t, dbPath(m.files.dir), []byte(keySession), -2) },
+		"invalid": func(t *testing.T, m *Monitor) { flipInDatabase(t, m, []byte(keySession), -2) },
 		"missing": func(t *testing.T, m *Monitor) { loseKey(t, m, keySession) },
 	} {
 		t.Run(name, func(t *testing.T) {
