@@ -1,48 +1,123 @@
 package mon
 
 import (
-	"cmp"
+	"context"
+	"errors"
 	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"pillarbox/objstore/durable"
 )
 
-// CodeUnrepaired is the health code for damaged chunks that may have a good copy.
-const CodeUnrepaired = "CHUNKS_UNREPAIRED"
+// damageFile in a monitor's directory keeps it from starting. A running monitor
+// writes it because it knows which keys exist; after a restart, a lost key may
+// look like one that was never written.
+const damageFile = "damaged"
 
-// LostChunks returns how many of the Bad chunks are known to have no good copy. An OSD
-// of an earlier release does not establish that, and a failed OSD cannot.
-func (r *Report) LostChunks() int {
-	if r.Scrub == nil || r.Failure != "" {
-		return 0
+// wordDamaged follows the address in the key of a monitor that serves with a damaged file.
+const wordDamaged = "damaged"
+
+// recordedDamage returns the damage that a running monitor found in dir.
+func recordedDamage(dir string) error {
+	path := filepath.Join(dir, damageFile)
+	b, err := os.ReadFile(path)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
 	}
-	return r.Scrub.Lost
+	if err != nil {
+		return fmt.Errorf("check the monitor for damage: %w", err)
+	}
+	return &FileError{dbPath(dir), -1, fmt.Sprintf("%s records %q; replace the monitor or restore a backup", path, b)}
 }
 
-// checkDamage reports lost chunks, and separately those whose state is unknown.
-func (st *Status) checkDamage() {
-	var lost, unrepaired []string
-	for _, o := range st.OSDs {
-		r := o.Report
-		if r == nil {
-			continue
-		}
-		if n := r.LostChunks(); n > 0 {
-			lost = append(lost, fmt.Sprintf("osd.%d has %d damaged chunks with no good copy on another OSD", o.ID, n))
-		}
-		if n := r.Bad - r.LostChunks(); n > 0 {
-			unrepaired = append(unrepaired, fmt.Sprintf("osd.%d has %d unreadable chunks that are not known to be lost: %s", o.ID, n, r.whyUnrepaired()))
-		}
-	}
-	st.note(CodeDamage, HealthErr, "%d OSDs have damaged chunks", lost)
-	st.note(CodeUnrepaired, HealthErr, "%d OSDs have chunks that await repair", unrepaired)
+// damaged describes damage to the database at an unknown offset.
+func (v *verifier) damaged(format string, args ...any) error {
+	return &FileError{dbPath(v.dir), -1, fmt.Sprintf(format, args...)}
 }
 
-func (r *Report) whyUnrepaired() string {
-	if r.Failure != "" {
-		return "the OSD has failed"
+// fail records that the database is damaged, and returns cause. A member of a
+// cluster leaves the quorum. A single-node store only refuses changes, so that it
+// can still be backed up.
+func (v *verifier) fail(cause error) error {
+	v.failing.Do(func() {
+		v.dbDamage.Store(&cause)
+		v.log.Error("the monitor's database is damaged; replace the monitor, or back up a single-node store before it restarts", "err", cause)
+		if err := durable.Replace(filepath.Join(v.dir, damageFile), []byte(cause.Error())); err != nil {
+			v.log.Error("cannot record the damage; do not restart this monitor", "err", err)
+		}
+		if v.peers {
+			go v.etcd.Load().HardStop() // the caller may be a goroutine that etcd waits for
+		}
+	})
+	return cause
+}
+
+// warn reports damage with which the monitor keeps serving, until a check passes. It returns cause.
+func (v *verifier) warn(cause error) error {
+	if v.otherDamage.Swap(&cause) == nil {
+		v.log.Error("the monitor may not start again; replace it, or back up a single-node store", "err", cause)
 	}
-	var why string
-	if r.Scrub != nil {
-		why = r.Scrub.Unrepaired
+	return cause
+}
+
+// failure returns the damage of the database, if any is known.
+func (v *verifier) failure() error {
+	if err := v.dbDamage.Load(); err != nil {
+		return *err
 	}
-	return cmp.Or(why, "the OSD runs an earlier release; upgrade it")
+	return nil
+}
+
+// damage returns the known damage of any file.
+func (v *verifier) damage() error {
+	if err := v.otherDamage.Load(); err != nil && v.failure() == nil {
+		return *err
+	}
+	return v.failure()
+}
+
+// announcement returns what the monitor appends to the words in its key.
+func (v *verifier) announcement() string {
+	if v.damage() != nil {
+		return " " + wordDamaged
+	}
+	return ""
+}
+
+// NoteDamage raises MON_DAMAGED if the monitor of a single-node store has found
+// damage in its files.
+func (m *Monitor) NoteDamage(st *Status) {
+	if err := m.files.damage(); err != nil {
+		st.noteDamaged([]string{err.Error() + "; run 'pillarbox backup' now, because the store may not start again"})
+	}
+}
+
+// noteDamagedMonitors raises MON_DAMAGED for the members of a cluster.
+func (m *Monitor) noteDamagedMonitors(ctx context.Context, st *Status) error {
+	res, err := m.client.Get(ctx, prefixMon, clientv3.WithPrefix())
+	if err != nil {
+		return fmt.Errorf("look for damaged monitors: %w", m.cause(err))
+	}
+	var detail []string
+	for _, kv := range res.Kvs {
+		said, err := unseal(string(kv.Key), kv.Value)
+		if err != nil {
+			return fmt.Errorf("look for damaged monitors: %w", err)
+		}
+		if line, _, _ := strings.Cut(string(said), "\n"); slices.Contains(strings.Fields(line), wordDamaged) {
+			detail = append(detail, strings.TrimPrefix(string(kv.Key), prefixMon)+" has a damaged file and may not start again; join a new monitor, then remove this one")
+		}
+	}
+	st.noteDamaged(detail)
+	return nil
+}
+
+func (st *Status) noteDamaged(detail []string) {
+	st.note("MON_DAMAGED", HealthErr, "%d monitors have damaged files", detail)
 }

@@ -151,6 +151,17 @@ type ScrubResult struct {
 	Skipped  []uint32        `json:"skipped,omitempty"` // placement groups that were not compared
 	Error    string          `json:"error,omitempty"`
 	Damaged  bool            `json:"damaged,omitempty"` // Error reports damage to the OSD's metadata
+
+	MonitorDamage string `json:"monitor_damage,omitempty"` // in a single-node store
+}
+
+// SetMonitor fills in what the monitor's Verify returned. Call it after Set.
+func (r *ScrubResult) SetMonitor(err error) {
+	if errors.Is(err, objstore.Corrupt) {
+		r.MonitorDamage = err.Error()
+	} else if err != nil && r.Error == "" {
+		r.Error = err.Error()
+	}
 }
 
 // Set fills in what an OSD's Scrub returned.
