@@ -87,6 +87,9 @@ func (m *Monitor) Status(ctx context.Context) (*Status, error) {
 	}
 	st.note("CERT_ENDING", HealthWarn, "%d certificates are expiring and cannot be renewed", ending)
 	st.note("MON_DOWN", HealthWarn, "%d monitors down", away)
+	if err := m.noteDamagedMonitors(ctx, st); err != nil {
+		return nil, err
+	}
 	if newest := newerMap(cm, there); newest != nil {
 		st.note("MON_FORGOT", HealthErr, "the monitors have an older cluster map than the OSDs (%d reason)", []string{forgotten(cm, newest).Error()})
 	}

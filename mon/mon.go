@@ -15,7 +15,6 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.etcd.io/etcd/server/v3/embed"
-	"go.etcd.io/etcd/server/v3/etcdserver/api/v3client"
 
 	"pillarbox/mon/balance"
 	"pillarbox/objstore"
@@ -35,6 +34,7 @@ var ErrClosed = errors.New("monitor closed")
 type Monitor struct {
 	log      *slog.Logger
 	etcd     *embed.Etcd
+	files    *verifier
 	client   *clientv3.Client
 	outAfter time.Duration
 	restored bool // see Options
@@ -82,11 +82,12 @@ func Open(ctx context.Context, opt Options) (*Monitor, error) {
 	if err := Check(opt.Dir); err != nil {
 		return nil, fmt.Errorf("open the monitor in %s: %w", opt.Dir, err)
 	}
-	e, err := startEtcd(ctx, opt.Dir, opt.Peer, log)
+	files := &verifier{dir: opt.Dir, log: log, peers: opt.Peer != nil}
+	e, err := startEtcd(ctx, files, opt.Peer)
 	if err != nil {
 		return nil, err
 	}
-	m := &Monitor{log: log, etcd: e, client: v3client.New(e.Server), outAfter: opt.OutAfter, restored: opt.Restored, format: opt.Format, started: time.Now()}
+	m := &Monitor{log: log, etcd: e, files: files, client: files.client(), outAfter: opt.OutAfter, restored: opt.Restored, format: opt.Format, started: time.Now()}
 	m.run, m.cancel = context.WithCancelCause(context.WithoutCancel(ctx))
 	m.reclaiming, m.changingS3, m.s3Budget = make(gate, 1), make(gate, 1), maxS3Bytes
 	m.contacts.saving, m.auditLimit = make(gate, 1), maxAuditEntries
@@ -95,6 +96,7 @@ func Open(ctx context.Context, opt Options) (*Monitor, error) {
 		return nil, errors.Join(fmt.Errorf("open the monitor in %s: %w", opt.Dir, err), m.Close())
 	}
 	m.watches.Go(m.maintain)
+	m.watches.Go(m.keepVerifying)
 	m.watches.Go(m.keepContacts)
 	return m, nil
 }

@@ -48,11 +48,15 @@ func (o *OSD) scrubbed(s Scrubbed, err error) (Scrubbed, error) {
 type scrubStore struct{ o *OSD }
 
 func (s scrubStore) EachChunk(ctx context.Context, after objstore.ChunkID, counted func(int), fn func([]objstore.ChunkID) error) error {
-	return s.o.eachChunkAfter(ctx, after, counted, func(ids []objstore.ChunkID) error {
+	err := s.o.eachChunkAfter(ctx, after, counted, func(ids []objstore.ChunkID) error {
 		s.o.orphans.CheckChunks(ctx, ids)
 		s.o.recovery.Recheck(ids)
 		return fn(ids)
 	})
+	if err != nil {
+		return err
+	}
+	return errors.Join(s.o.wal.RepairHeaders(), s.o.chunks.RepairHeaders(ctx))
 }
 
 func (s scrubStore) VerifyDatabase(done func(bytes int) error) error {

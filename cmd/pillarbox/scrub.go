@@ -153,6 +153,9 @@ func scrubVerdict(answers []adminapi.ScrubResult) error {
 		if a.Damaged {
 			return failure(exitDamaged, "the metadata of osd.%d is damaged; see 'pillarbox health detail'", a.OSD)
 		}
+		if a.MonitorDamage != "" {
+			return failure(exitDamaged, "%s; run 'pillarbox backup' now, because the store may not start again", a.MonitorDamage)
+		}
 		bad += a.Bad
 		for _, d := range a.Replicas {
 			if !d.Replaced {

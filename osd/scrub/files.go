@@ -13,7 +13,7 @@ func load[T savedState | savedDamage](name string, into *T) error {
 	if err != nil {
 		return err
 	}
-	if err := json.Unmarshal(b, into); err != nil {
+	if err := durable.UnmarshalJSON(b, into); err != nil {
 		return fmt.Errorf("%s: %w", name, err)
 	}
 	return nil
@@ -24,5 +24,5 @@ func save[T savedState | savedDamage](name string, value T) error {
 	if err != nil {
 		return err
 	}
-	return durable.Replace(name, b)
+	return durable.Replace(name, durable.AddChecksum(b))
 }

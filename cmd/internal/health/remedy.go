@@ -9,6 +9,7 @@ var remedies = map[string]string{
 	"CLOCK_SKEW":            "Set the clock of each listed host, and check that it runs NTP.",
 	"IMAGE_FAILED":          "Unmount the device, run `pillarbox image unmap --force DEVICE`, and map the image again.",
 	"KEY_MISSING":           "Restart the mount with `--key-file`. Until then, mail for encrypted accounts is deferred.",
+	"MON_DAMAGED":           "Check the disk. Join a new monitor, then remove the damaged one.",
 	"MON_DOWN":              "Check the monitor's log and both of its ports, then restart or replace it.",
 	"MON_FORGOT":            "Restart the monitor once with `--restored`.",
 	"OSDMAP_FLAGS":          "Run `pillarbox unset FLAG` when maintenance is over.",
@@ -48,6 +49,7 @@ const enlargeDisk = "Enlarge the store's file system, purge the trash or delete 
 // singleNodeRemedies replace the remedies that apply only to clusters.
 var singleNodeRemedies = map[string]string{
 	"CHUNKS_UNREPAIRED":     "Do not delete mail. Check the disk with `dmesg` and `smartctl`. When it works again, restart the store and run `pillarbox scrub`.",
+	"MON_DAMAGED":           "Check the disk. Run `pillarbox backup` before the next restart, and restore it.",
 	"OSD_DATABASE_REPLACED": "Restore the mail that `report.txt` in the named directory lists, check the disk, and then remove the directory.",
 	"OSD_FAILED":            "Check the disk with `dmesg` and `smartctl`, then restart the store. If the database is damaged, restore a backup or run `pillarbox fsck --repair`. Until then, mail is deferred.",
 	"OSD_FULL":              enlargeDisk,

@@ -99,6 +99,7 @@ func (m *mount) scrub(req adminapi.ScrubRequest) (adminapi.Job[*adminapi.ScrubRe
 	return adminapi.Job[*adminapi.ScrubResult]{
 		Run: func(ctx context.Context) error {
 			result.Set(scrub(ctx))
+			result.SetMonitor(m.Local.mon.Verify(ctx))
 			return nil
 		},
 		Line: func(done bool, _ error) *adminapi.ScrubResult {
