@@ -57,6 +57,7 @@ type file struct {
 	body     []byte     // the whole committed body of a small file
 
 	smallChunks bool // under mu: the last upload was cut into several chunks
+	oldPages    bool // under mu: the first open found the kernel's pages outdated, and no I/O has followed
 }
 
 // Handle is an open file. Its methods may be called from any goroutine.
@@ -85,9 +86,11 @@ func (fs *FS) open(ctx context.Context, ino objstore.Ino, a *objstore.Attr) (*Ha
 		fs.release(f)
 		return nil, err
 	}
-	keep = keep && fs.shared.dropped(ino) || a != nil
+	keep = keep && fs.shared.dropped(ino)
 	f.mu.Lock()
 	defer f.mu.Unlock()
+	// The kernel drops the pages only when the first open returns, and a second one can overtake it.
+	keep = keep && !f.oldPages || a != nil
 	h := &Handle{f: f, keep: keep, born: f.fences.Load(), told: f.losses}
 	times, _ := fs.lost(ino.Volume())
 	h.lost.Store(times)
@@ -161,7 +164,9 @@ func (f *file) load(ctx context.Context, a *objstore.Attr) (keep bool, err error
 	if a.HasXattr {
 		f.xattr.Store(1)
 	}
-	return f.fs.shared.reopen(f.ino, version{a.Mtime, a.Size}), nil
+	keep = f.fs.shared.reopen(f.ino, version{a.Mtime, a.Size})
+	f.oldPages = !keep
+	return keep, nil
 }
 
 func (f *file) isDirty() bool { return f.pending.Load() }
@@ -246,6 +251,14 @@ func (f *file) drop() {
 // Write copies p into the file at off, or at its end. It returns an error of
 // an earlier background upload instead, once. NoSpace, Quota, TooBig.
 func (h *Handle) Write(ctx context.Context, p []byte, off uint64, o WriteOptions) (int, error) {
+	if _, err := h.Place(ctx, p, off, o); err != nil {
+		return 0, err
+	}
+	return len(p), nil
+}
+
+// Place is Write, but returns the offset at which it stored p. Only an append can differ from off.
+func (h *Handle) Place(ctx context.Context, p []byte, off uint64, o WriteOptions) (uint64, error) {
 	f := h.f
 	if err := errors.Join(h.fenced(), h.given(), f.takeErr()); err != nil {
 		return 0, err
@@ -254,7 +267,7 @@ func (h *Handle) Write(ctx context.Context, p []byte, off uint64, o WriteOptions
 		return 0, fmt.Errorf("write inode %v at %d: %w", f.ino, off, objstore.TooBig)
 	}
 	if len(p) == 0 {
-		return 0, nil
+		return off, nil
 	}
 	if err := f.chargeQuota(ctx, off, uint64(len(p)), o); err != nil {
 		return 0, err
@@ -265,7 +278,7 @@ func (h *Handle) Write(ctx context.Context, p []byte, off uint64, o WriteOptions
 	if err := f.fs.acquireMem(ctx, int64(len(p))); err != nil {
 		return 0, err
 	}
-	added, due, err := h.accept(ctx, p, off, o)
+	off, added, due, err := h.accept(ctx, p, off, o)
 	f.fs.budget.release(int64(len(p)) - added)
 	if err != nil {
 		return 0, err
@@ -280,35 +293,36 @@ func (h *Handle) Write(ctx context.Context, p []byte, off uint64, o WriteOptions
 			return 0, err
 		}
 	}
-	return len(p), nil
+	return off, nil
 }
 
 // accept has the file take over the bytes of a write, of which the kernel's page has shown them since before it
-// asked. It returns by how many bytes the memory charged grew, and whether a commit is due.
-func (h *Handle) accept(ctx context.Context, p []byte, off uint64, o WriteOptions) (added int64, due bool, err error) {
+// asked. It returns their offset, by how many bytes the memory charged grew, and whether a commit is due.
+func (h *Handle) accept(ctx context.Context, p []byte, off uint64, o WriteOptions) (at uint64, added int64, due bool, err error) {
 	f := h.f
 	f.arriving.RLock()
 	defer f.arriving.RUnlock()
 	f.checkLease()
 	if err := f.refresh(ctx); err != nil {
-		return 0, false, err
+		return 0, 0, false, err
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if err := h.fencedLocked(); err != nil {
-		return 0, false, err
+		return 0, 0, false, err
 	}
 	if o.Append {
 		if off = f.size; off > maxOffset-uint64(len(p)) {
-			return 0, false, fmt.Errorf("append to inode %v at %d: %w", f.ino, off, objstore.TooBig)
+			return 0, 0, false, fmt.Errorf("append to inode %v at %d: %w", f.ino, off, objstore.TooBig)
 		}
 	}
 	h.wrote.Store(true)
+	f.oldPages = false
 	// A chunk that is stored and never named keeps its room until the session ends: it has
 	// to be named before more writes hide all of it.
 	due = f.dirty.overlap(off, off+uint64(len(p))).uploaded()
 	added = f.put(p, off)
-	return added, due || len(f.dirty) >= maxRanges, nil
+	return off, added, due || len(f.dirty) >= maxRanges, nil
 }
 
 // awaitWrites returns when the bytes of all writes are here that came before. The kernel's page may be dropped

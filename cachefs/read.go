@@ -63,6 +63,7 @@ func (f *file) read(ctx context.Context, p []byte, off uint64) (int, error) {
 		f.awaitWrites()
 		f.mu.Lock()
 		gen := f.gen
+		f.oldPages = false
 		if off >= f.size {
 			f.mu.Unlock()
 			return 0, nil

@@ -341,6 +341,7 @@ func (fs *FS) Told(p objstore.Push, ack func(objstore.Ack)) {
 		fs.wg.Go(func() {
 			for _, ino := range drop {
 				k.Drop(ino)
+				reportSize(k, ino, p.Attrs)
 			}
 			time.Sleep(wait)
 			ack(a)

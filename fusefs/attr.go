@@ -118,7 +118,7 @@ func (r *raw) GetAttr(_ <-chan struct{}, in *fuse.GetAttrIn, out *fuse.AttrOut) 
 	if err != nil {
 		return r.status("getattr", in.NodeId, err)
 	}
-	r.grown.settle(&in.InHeader, a.Size)
+	r.publish(ctx, in.Pid, &a)
 	fillAttr(&a, &out.Attr)
 	out.SetTimeout(r.attrTimeout(l, &a, before.unchanged()))
 	if r.shared && a.IsDir() && before.unchanged() && r.keepsDir(l, a.Ino) {
@@ -128,9 +128,9 @@ func (r *raw) GetAttr(_ <-chan struct{}, in *fuse.GetAttrIn, out *fuse.AttrOut) 
 }
 
 // SetAttr implements fuse.RawFileSystem.
-func (r *raw) SetAttr(cancel <-chan struct{}, in *fuse.SetAttrIn, out *fuse.AttrOut) fuse.Status {
+func (r *raw) SetAttr(_ <-chan struct{}, in *fuse.SetAttrIn, out *fuse.AttrOut) fuse.Status {
 	if r.events.repeated(&in.InHeader) != nil {
-		return r.GetAttr(cancel, &fuse.GetAttrIn{InHeader: in.InHeader}, out)
+		return r.setAttrAgain(in, out)
 	}
 	ctx := r.ctx
 	if fh, ok := in.GetFh(); ok {
@@ -172,7 +172,9 @@ func (r *raw) SetAttr(cancel <-chan struct{}, in *fuse.SetAttrIn, out *fuse.Attr
 	// which it has no flag to tell: before fallocate and copy_file_range by who
 	// may not keep them, and for a chown that names neither owner nor group.
 	drop := in.Valid&fuse.FATTR_KILL_SUIDGID != 0 || c.Set == 0
-	a, err := r.fs.SetAttr(ctx, c, drop, cachefs.Caller{Uid: in.Caller.Uid, Gid: in.Caller.Gid})
+	a, err := r.forceReply(&in.InHeader, c.Ino, c.Set&objstore.SetSize != 0, func() (objstore.Attr, error) {
+		return r.fs.SetAttr(ctx, c, drop, cachefs.Caller{Uid: in.Caller.Uid, Gid: in.Caller.Gid})
+	})
 	if err != nil {
 		return r.status("setattr", in.NodeId, err)
 	}

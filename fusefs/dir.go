@@ -37,6 +37,7 @@ func (r *raw) Lookup(_ <-chan struct{}, in *fuse.InHeader, name string, out *fus
 	if err != nil {
 		return r.status("lookup", in.NodeId, err)
 	}
+	r.publish(ctx, in.Pid, &a)
 	r.fillEntry(l, &a, before.unchanged(), out)
 	if keep && a.IsDir() && r.fs.Leased(dir.Volume()) {
 		out.SetEntryTimeout(r.dirTimeout)
@@ -61,7 +62,7 @@ func (r *raw) Symlink(_ <-chan struct{}, in *fuse.InHeader, target, name string,
 
 func (r *raw) make(op string, in *fuse.InHeader, c objstore.Create, out *fuse.EntryOut) fuse.Status {
 	if ev := r.events.repeated(in); ev != nil {
-		return r.entryAgain(ev, out)
+		return r.entryAgain(ev, in, out)
 	}
 	defer r.dirs.change(in.NodeId, in.NodeId)()
 	c.Parent = objstore.Ino(in.NodeId)
@@ -85,7 +86,8 @@ func (r *raw) Readlink(_ <-chan struct{}, in *fuse.InHeader) ([]byte, fuse.Statu
 func (r *raw) Link(_ <-chan struct{}, in *fuse.LinkIn, name string, out *fuse.EntryOut) fuse.Status {
 	defer r.dirs.change(in.NodeId, in.NodeId)()
 	l := r.lent(objstore.Ino(in.NodeId), name)
-	a, err := r.fs.Link(r.ctx, objstore.Link{Ino: objstore.Ino(in.Oldnodeid), Parent: objstore.Ino(in.NodeId), Name: name})
+	c := objstore.Link{Ino: objstore.Ino(in.Oldnodeid), Parent: objstore.Ino(in.NodeId), Name: name}
+	a, err := r.forceReply(&in.InHeader, c.Ino, false, func() (objstore.Attr, error) { return r.fs.Link(r.ctx, c) })
 	if errors.Is(err, objstore.Unavailable) && !r.shared {
 		// The link was applied but not shipped, and a retry would duplicate the message.
 		// In a cluster the name might be another host's, so it stays.
@@ -213,6 +215,7 @@ func (r *raw) ReadDirPlus(_ <-chan struct{}, in *fuse.ReadIn, out *fuse.DirEntry
 		reply := out.AddDirLookupEntry(fuse.DirEntry{Name: e.Name, Ino: uint64(e.Ino), Mode: e.Type, Off: e.Cookie})
 		if reply != nil && e.Attr != nil {
 			l.name.name = e.Name
+			r.publish(ctx, in.Pid, e.Attr)
 			r.fillEntry(l, e.Attr, before.unchanged(), reply)
 		}
 		return reply != nil, nil
@@ -281,6 +284,7 @@ func (r *raw) lookupDot(in *fuse.InHeader, name string, out *fuse.EntryOut) fuse
 	if a.Nlink == 0 {
 		return fuse.Status(unix.ESTALE)
 	}
+	r.publish(ctx, in.Pid, &a)
 	r.fillEntry(lent{}, &a, false, out)
 	return fuse.OK
 }

@@ -30,6 +30,7 @@ type events struct {
 	point   string
 	log     *slog.Logger
 	prepare func(*objstore.Event) // runs before each event is repeated
+	finish  func(*objstore.Event) // runs afterwards
 	dev     uint64                // of the mount
 	tid     atomic.Uint32         // of the helper's thread; 0: there is none
 	now     atomic.Pointer[objstore.Event]
@@ -38,6 +39,7 @@ type events struct {
 	mu      sync.Mutex // a leaf
 	watches watches
 	queue   []event
+	forced  map[objstore.Ino]chan struct{} // see force; closed when done
 	more    chan struct{}
 	stop    chan struct{}
 	done    chan struct{}
@@ -115,17 +117,60 @@ func (e *events) add(ev objstore.Event) {
 	}
 }
 
-// next waits for an event that somebody may watch for.
-func (e *events) next() (ev objstore.Event, ok bool) {
+// force has the helper repeat a modification of a file next, whether or not it is watched.
+// The reply to its SETATTR is the only reliable way to lower the kernel's size. The channel
+// is closed afterwards, or at once if no helper runs.
+func (e *events) force(ino objstore.Ino) <-chan struct{} {
+	done := make(chan struct{})
+	if e == nil {
+		close(done)
+		return done
+	}
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	if !e.going {
+		close(done)
+		return done
+	}
+	if queued := e.forced[ino]; queued != nil {
+		return queued
+	}
+	if e.forced == nil {
+		e.forced = map[objstore.Ino]chan struct{}{}
+	}
+	e.forced[ino] = done
+	select {
+	case e.more <- struct{}{}:
+	default:
+	}
+	return done
+}
+
+// takeForced removes one forced event. The channel is nil if there is none.
+func (e *events) takeForced() (objstore.Event, chan struct{}) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	for ino, done := range e.forced {
+		delete(e.forced, ino)
+		return objstore.Event{Kind: objstore.Modified, Ino: ino, Type: objstore.ModeRegular}, done
+	}
+	return objstore.Event{}, nil
+}
+
+// next waits for a forced event, or one that somebody may watch for.
+func (e *events) next() (ev objstore.Event, forced chan struct{}, ok bool) {
 	for {
 		select {
 		case <-e.stop:
-			return ev, false
+			return ev, nil, false
 		default:
+		}
+		if ev, forced := e.takeForced(); forced != nil {
+			return ev, forced, true
 		}
 		ev, ok, look := e.take()
 		if ok {
-			return ev, true
+			return ev, nil, true
 		}
 		select {
 		case <-look:
@@ -135,7 +180,7 @@ func (e *events) next() (ev objstore.Event, ok bool) {
 			e.mu.Unlock()
 		case <-e.more:
 		case <-e.stop:
-			return ev, false
+			return ev, nil, false
 		}
 	}
 }
@@ -214,7 +259,7 @@ func (e *events) serve() error {
 	}
 	e.tid.Store(tid)
 	for {
-		ev, ok := e.next()
+		ev, forced, ok := e.next()
 		if !ok {
 			return nil
 		}
@@ -222,6 +267,10 @@ func (e *events) serve() error {
 		e.now.Store(&ev)
 		err := e.tell(in, lines, ev)
 		e.now.Store(nil)
+		e.finish(&ev)
+		if forced != nil {
+			close(forced)
+		}
 		if err != nil {
 			return err
 		}
@@ -284,7 +333,7 @@ func (r *raw) lookupAgain(ev *objstore.Event, in *fuse.InHeader, name string, ou
 	case ev.Kind == objstore.Created && first, ev.Kind == objstore.Moved && second:
 		return fuse.OK, true // without a node: there is no such name
 	case first:
-		return r.entryAgain(ev, out), true
+		return r.entryAgain(ev, in, out), true
 	}
 	return 0, false // on the way to a directory whose path the kernel has dropped
 }
@@ -299,17 +348,44 @@ func (r *raw) renameAgain(ev *objstore.Event) fuse.Status {
 	return fuse.OK
 }
 
+// attrAgain reads the attributes for a reply to the helper.
+func (r *raw) attrAgain(in *fuse.InHeader, ino objstore.Ino) (objstore.Attr, error) {
+	return r.forceReply(in, ino, false, func() (objstore.Attr, error) { return r.fs.GetAttr(objstore.WithPeek(r.ctx), ino) })
+}
+
+// setAttrAgain answers the helper's SETATTR.
+func (r *raw) setAttrAgain(in *fuse.SetAttrIn, out *fuse.AttrOut) fuse.Status {
+	a, err := r.attrAgain(&in.InHeader, objstore.Ino(in.NodeId))
+	if err != nil {
+		return r.status("getattr", in.NodeId, err)
+	}
+	fillAttr(&a, &out.Attr)
+	out.SetTimeout(r.attrTimeout(lent{peek: true}, &a, false))
+	return fuse.OK
+}
+
 // entryAgain is the entry of what an event is about.
-func (r *raw) entryAgain(ev *objstore.Event, out *fuse.EntryOut) fuse.Status {
+func (r *raw) entryAgain(ev *objstore.Event, in *fuse.InHeader, out *fuse.EntryOut) fuse.Status {
 	if ev.Ino.IsVolumeRoot() { // to ask would mean to hear of all that happens there
 		r.fillEntry(lent{}, &objstore.Attr{Ino: ev.Ino, Mode: objstore.ModeDir | 0o700, Nlink: 2}, false, out)
 		return fuse.OK
 	}
-	a, err := r.fs.GetAttr(objstore.WithPeek(r.ctx), ev.Ino)
-	if err != nil {
-		if ev.Kind == objstore.Created {
+	ctx := objstore.WithPeek(r.ctx)
+	if ev.Kind == objstore.Created {
+		a, err := r.attrAgain(in, ev.Ino)
+		if err != nil {
 			return fuse.ENOENT // gone since
 		}
+		r.fillEntry(lent{}, &a, false, out)
+		return fuse.OK
+	}
+	a, err := r.fs.GetAttr(ctx, ev.Ino)
+	switch {
+	case err == nil:
+		r.publish(ctx, in.Pid, &a)
+	case r.handles.size(ev.Ino) != nil: // invented attributes would truncate the open file's pages
+		return r.status("lookup", in.NodeId, err)
+	default:
 		a = objstore.Attr{Ino: ev.Ino, Mode: ev.Type, Nlink: 1}
 	}
 	r.fillEntry(lent{}, &a, false, out)

@@ -31,11 +31,11 @@ func (r *raw) Open(_ <-chan struct{}, in *fuse.OpenIn, out *fuse.OpenOut) fuse.S
 		return r.status("open", in.NodeId, err)
 	}
 	r.writers.opened(in.Flags)
-	return r.opened(h, in.Flags, out)
+	return r.opened(h, in.Pid, in.Flags, out)
 }
 
 // opened gives the kernel a number for a new handle.
-func (r *raw) opened(h *cachefs.Handle, flags uint32, out *fuse.OpenOut) fuse.Status {
+func (r *raw) opened(h *cachefs.Handle, thread, flags uint32, out *fuse.OpenOut) fuse.Status {
 	var recorded uint64
 	if writable(flags) {
 		recorded = flagWritable
@@ -45,6 +45,7 @@ func (r *raw) opened(h *cachefs.Handle, flags uint32, out *fuse.OpenOut) fuse.St
 		r.writers.closed(flags, false)
 		return fuse.Status(unix.ENFILE)
 	}
+	r.track(r.handles.find(out.Fh), thread, flags)
 	return fuse.OK
 }
 
@@ -74,7 +75,7 @@ func (r *raw) create(op string, in *fuse.CreateIn, name string, out *fuse.Create
 		return r.status(op, in.NodeId, err)
 	}
 	r.fillEntry(l, &a, true, &out.EntryOut)
-	return r.opened(h, in.Flags, &out.OpenOut)
+	return r.opened(h, in.Pid, in.Flags, &out.OpenOut)
 }
 
 // Read implements fuse.RawFileSystem.
@@ -86,6 +87,9 @@ func (r *raw) Read(_ <-chan struct{}, in *fuse.ReadIn, buf []byte) (fuse.ReadRes
 	n, err := h.Read(r.ctx, buf, in.Offset)
 	if err != nil {
 		return nil, r.status("read", in.NodeId, err)
+	}
+	if n < len(buf) { // the kernel takes this for the end of the file
+		h.file.size.endsAt(in.Offset + uint64(n))
 	}
 	return fuse.ReadResultData(buf[:n]), fuse.OK
 }
@@ -99,13 +103,16 @@ func (r *raw) Write(_ <-chan struct{}, in *fuse.WriteIn, data []byte) (uint32, f
 	}
 	h.beginWrite()
 	defer h.endWrite()
-	defer r.grown.write(in)()
-	n, err := h.Write(r.ctx, data, in.Offset, cachefs.WriteOptions{
+	at, err := h.Place(r.ctx, data, in.Offset, cachefs.WriteOptions{
 		Append:    in.Flags&syscall.O_APPEND != 0 && in.WriteFlags&fuse.WRITE_CACHE == 0,
 		DropSetID: in.WriteFlags&fuse.WRITE_KILL_SUIDGID != 0,
 		By:        cachefs.Caller{Uid: in.Uid, Gid: in.Gid},
 	})
-	return uint32(n), r.status("write", in.NodeId, err)
+	if err != nil {
+		return 0, r.status("write", in.NodeId, err)
+	}
+	r.wrote(h.file.size, in, at)
+	return uint32(len(data)), fuse.OK
 }
 
 // Flush implements fuse.RawFileSystem.

@@ -31,6 +31,7 @@ type handle struct {
 type openFile struct {
 	handles int // under handles.mu
 	record  *record
+	size    *kernelSize
 
 	mu      sync.Mutex // before the client's lock table
 	writes  uint64     // begun
@@ -66,7 +67,7 @@ func (t *handles) insert(h *cachefs.Handle, r, file *record) bool {
 		if file == nil {
 			return false
 		}
-		f = &openFile{record: file}
+		f = &openFile{record: file, size: newKernelSize()}
 		t.files[h.Ino()] = f
 	}
 	f.handles++
@@ -91,6 +92,16 @@ func (t *handles) find(fh uint64) *handle {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
 	return t.m[fh]
+}
+
+// size returns nil if the inode is not an open file.
+func (t *handles) size(ino objstore.Ino) *kernelSize {
+	t.mu.RLock()
+	defer t.mu.RUnlock()
+	if f := t.files[ino]; f != nil {
+		return f.size
+	}
+	return nil
 }
 
 func (t *handles) remove(fh uint64) *handle {

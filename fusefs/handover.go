@@ -100,6 +100,7 @@ func (r *raw) reopenFiles() error {
 		if !t.insert(h, rec, files[rec.inode()]) {
 			return errors.New("too many files are open")
 		}
+		t.files[rec.inode()].size.inherit()
 		if rec.has(flagWritable) {
 			r.writers.opened(unix.O_WRONLY)
 		}

@@ -16,7 +16,12 @@ type kernel struct {
 	shown  *shown
 	kept   *kept
 	dirs   *keptDirs
+
+	resized func(objstore.Ino, uint64)
 }
+
+// Resized implements cachefs.SizeKeeper.
+func (k kernel) Resized(ino objstore.Ino, size uint64) { k.resized(ino, size) }
 
 // Drop implements cachefs.Kernel. An inode that the kernel does not know is no
 // failure; anything else is the end of the mount.

@@ -213,6 +213,9 @@ func (r *raw) setLk(ctx context.Context, cancel <-chan struct{}, op locks.Op, in
 	case !a.Granted:
 		return fuse.EAGAIN
 	}
+	if req.Op != locks.Unlock {
+		r.catchUp(h, in.Pid)
+	}
 	return fuse.OK
 }
 

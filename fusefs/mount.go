@@ -154,9 +154,10 @@ func newMounted(point string, fs *cachefs.FS, o Options, c *Connection) (_ *Moun
 	if len(o.Helper) > 0 {
 		r.events = newEvents(o.Helper, point, c.Dev, o.Log)
 		r.events.prepare = r.prepareEvent
+		r.events.finish = r.repeatedEvent
 	}
 	if o.Shared {
-		fs.SetKernel(kernel{r.notifier, r.events, &r.shown, &r.kept, &r.keptDirs})
+		fs.SetKernel(kernel{r.notifier, r.events, &r.shown, &r.kept, &r.keptDirs, r.resized})
 	}
 	return &Mounted{point: point, opt: o, conn: c, raw: r, events: r.events, done: make(chan struct{})}, nil
 }

@@ -2,9 +2,12 @@ package fusefs
 
 import (
 	"context"
+	"fmt"
+	"log/slog"
 	"sync"
 
 	"github.com/hanwen/go-fuse/v2/fuse"
+	"golang.org/x/sys/unix"
 )
 
 // notifier invalidates the kernel's caches. Dropping pages or names waits for requests
@@ -12,7 +15,10 @@ import (
 // therefore pass a gate, which is closed while the mount is paused. The invalidation stays
 // unacknowledged, and the leader sends it again to the next process.
 type notifier struct {
-	server *server // never serves
+	server     *server // never serves
+	log        *slog.Logger
+	unreadable []byte    // a byte that the kernel cannot copy
+	refused    sync.Once // logs that Extend does not work
 
 	mu     sync.Mutex    // a leaf
 	closed chan struct{} // nil while the gate is open
@@ -20,7 +26,15 @@ type notifier struct {
 	idle   chan struct{} // closed when active reaches 0; may be nil
 }
 
+var unreadableByte = sync.OnceValues(func() ([]byte, error) {
+	return unix.Mmap(-1, 0, 1, unix.PROT_NONE, unix.MAP_PRIVATE|unix.MAP_ANON)
+})
+
 func newNotifier(c *Connection, o Options) (*notifier, error) {
+	unreadable, err := unreadableByte()
+	if err != nil {
+		return nil, fmt.Errorf("map a page for FUSE notifications: %w", err)
+	}
 	s, err := newServer(fuse.NewDefaultRawFileSystem(), c.Init, o)
 	if err != nil {
 		return nil, err
@@ -29,7 +43,7 @@ func newNotifier(c *Connection, o Options) (*notifier, error) {
 		s.discard()
 		return nil, err
 	}
-	return &notifier{server: s, closed: make(chan struct{})}, nil
+	return &notifier{server: s, log: o.Log, unreadable: unreadable, closed: make(chan struct{})}, nil
 }
 
 // InodeNotify drops an inode's attributes and, unless off is negative, its pages.
@@ -39,6 +53,22 @@ func (n *notifier) InodeNotify(node uint64, off, length int64) {
 		defer n.leave()
 	}
 	n.server.InodeNotify(node, off, length)
+}
+
+// Extend raises an inode's size to at least size, which must not be 0. FUSE_NOTIFY_STORE
+// does that before it copies its data. The copy fails here, so no kernel can change a page.
+// An empty store would not do: since Linux 5.16 it leaves the size alone.
+func (n *notifier) Extend(node, size uint64) {
+	n.enter()
+	defer n.leave()
+	switch st := n.server.InodeNotifyStoreCache(node, int64(size-1), n.unreadable); unix.Errno(st) {
+	case unix.EFAULT, unix.ENOENT, unix.ENODEV, unix.EBADF: // done, not cached, or unmounted
+	default:
+		n.refused.Do(func() {
+			n.log.Warn("the kernel did not accept a file's new size; a program that maps a growing file may get SIGBUS; report this with the kernel version",
+				"inode", node, "status", st.String())
+		})
+	}
 }
 
 // EntryNotify drops a name.

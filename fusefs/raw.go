@@ -27,7 +27,6 @@ type raw struct {
 	handles            handles
 	writers            writers
 	dirs               dirClock
-	grown              grown
 	shown              shown // names of directories
 	kept               kept  // of volumes that are lent to this host
 	keptDirs           keptDirs

@@ -1,0 +1,52 @@
+package cachefs
+
+import (
+	"context"
+
+	"pillarbox/objstore"
+)
+
+// SizeKeeper is a Kernel that tracks the sizes of open files.
+type SizeKeeper interface {
+	// Resized reports the size that another host's change left a file with. It runs
+	// after Drop, and the change completes only when it returns.
+	Resized(ino objstore.Ino, size uint64)
+}
+
+// reportSize passes on the size of a modified file, if the invalidation carries it.
+func reportSize(k Kernel, ino objstore.Ino, attrs []objstore.Attr) {
+	keeper, ok := k.(SizeKeeper)
+	if !ok {
+		return
+	}
+	for i := range attrs {
+		if attrs[i].Ino == ino {
+			keeper.Resized(ino, attrs[i].Size)
+		}
+	}
+}
+
+// Size returns the file's size, including buffered writes.
+func (h *Handle) Size(ctx context.Context) (uint64, error) {
+	if err := h.f.refresh(ctx); err != nil {
+		return 0, err
+	}
+	h.f.mu.Lock()
+	defer h.f.mu.Unlock()
+	return h.f.size, nil
+}
+
+// ObserveSize makes later reads of an open file reach a size that its attributes showed.
+// Attributes can show another host's append before its invalidation arrives.
+func (fs *FS) ObserveSize(ino objstore.Ino, size uint64) {
+	f := fs.table.get(ino)
+	if f == nil {
+		return
+	}
+	f.mu.Lock()
+	behind := f.size < size
+	f.mu.Unlock()
+	if behind {
+		f.changedElsewhere()
+	}
+}
