@@ -21,6 +21,8 @@ const (
 	longestPause = 4 * time.Second
 	// pauseInterval is how long the mount serves between attempts.
 	pauseInterval = 200 * time.Millisecond
+	// stallsPerPause divides an attempt's time to give how long a notification may block.
+	stallsPerPause = 20
 )
 
 // State is what a paused mount passes to Attach, besides its Connection. It crosses
@@ -238,6 +240,15 @@ var errBusy = errors.New("requests in progress did not finish in time")
 func (m *Mounted) awaitIdle(ctx context.Context, limit time.Duration, committing chan struct{}, commit func(context.Context) error) error {
 	ctx, cancel := context.WithTimeoutCause(context.WithoutCancel(ctx), limit, errBusy)
 	defer cancel()
+	// A notification can wait for a page whose READ or WRITE is not read any more. Only
+	// serving again ends that wait, so the attempt ends early.
+	ctx, giveUp := context.WithCancelCause(ctx)
+	defer giveUp(nil)
+	go func() {
+		if m.raw.notifier.stalls(ctx, limit/stallsPerPause) {
+			giveUp(errBusy)
+		}
+	}()
 	for _, n := range m.runs {
 		if err := await(ctx, n.stopped); err != nil {
 			return err

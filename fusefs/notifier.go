@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"log/slog"
 	"sync"
+	"time"
 
 	"github.com/hanwen/go-fuse/v2/fuse"
 	"golang.org/x/sys/unix"
@@ -23,6 +24,7 @@ type notifier struct {
 	mu     sync.Mutex    // a leaf
 	closed chan struct{} // nil while the gate is open
 	active int
+	left   uint64        // counts the calls that have returned
 	idle   chan struct{} // closed when active reaches 0; may be nil
 }
 
@@ -93,6 +95,7 @@ func (n *notifier) enter() {
 func (n *notifier) leave() {
 	n.mu.Lock()
 	defer n.mu.Unlock()
+	n.left++
 	if n.active--; n.active == 0 && n.idle != nil {
 		close(n.idle)
 		n.idle = nil
@@ -113,6 +116,27 @@ func (n *notifier) pause(ctx context.Context) error {
 	n.idle = idle
 	n.mu.Unlock()
 	return await(ctx, idle)
+}
+
+// stalls reports whether calls are in progress and none returns for a whole interval. It
+// returns false when ctx ends.
+func (n *notifier) stalls(ctx context.Context, interval time.Duration) bool {
+	tick := time.NewTicker(interval)
+	defer tick.Stop()
+	for wasActive, before := false, uint64(0); ; {
+		n.mu.Lock()
+		active, left := n.active > 0, n.left
+		n.mu.Unlock()
+		if wasActive && left == before {
+			return true
+		}
+		wasActive, before = active, left
+		select {
+		case <-tick.C:
+		case <-ctx.Done():
+			return false
+		}
+	}
 }
 
 func (n *notifier) resume() {
