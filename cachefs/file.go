@@ -89,8 +89,11 @@ func (fs *FS) open(ctx context.Context, ino objstore.Ino, a *objstore.Attr) (*Ha
 	keep = keep && fs.shared.dropped(ino)
 	f.mu.Lock()
 	defer f.mu.Unlock()
+	if a != nil { // a new file has no pages
+		keep, f.oldPages = true, false
+	}
 	// The kernel drops the pages only when the first open returns, and a second one can overtake it.
-	keep = keep && !f.oldPages || a != nil
+	keep = keep && !f.oldPages
 	h := &Handle{f: f, keep: keep, born: f.fences.Load(), told: f.losses}
 	times, _ := fs.lost(ino.Volume())
 	h.lost.Store(times)

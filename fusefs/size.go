@@ -265,7 +265,9 @@ func (r *raw) forceReply(in *fuse.InHeader, ino objstore.Ino, truncates bool, op
 		return op()
 	}
 	f := &forcedReply{thread: in.Pid, helper: r.events.repeated(in) != nil, applied: make(chan struct{})}
-	k.settle(byProgram)
+	if !f.helper { // its MKNOD does not hold the inode's lock
+		k.settle(byProgram)
+	}
 	var giveUp <-chan time.Time
 	if truncates { // the kernel suspends write-back, for which an announcement may be waiting
 		giveUp = time.After(kernelWait)

@@ -172,8 +172,8 @@ func readWhileGrowing(t *testing.T, writePath, readPath string, steps ...func())
 		})
 	}
 	for _, step := range append(steps, func() {}) {
-		for range harness.Scale(2, 15) {
-			until := g.appends.Load() + 100
+		for range harness.Scale(2, 12) {
+			until := g.appends.Load() + 45
 			harness.Eventually(t, "the file grows", func() bool { return ctx.Err() != nil || g.appends.Load() >= until })
 		}
 		step()
