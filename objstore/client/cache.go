@@ -244,6 +244,7 @@ func (c *cache) looked(q question, from *stream, dir objstore.Ino, name string, 
 	defer c.mu.Unlock()
 	c.asked(q, dir, name, absent)
 	c.reconcile(q.vol, nameKey{dir, name}, e.Ino)
+	c.reconcileSize(e.Attr)
 	if !c.keeps(q, from) {
 		return
 	}
@@ -278,10 +279,37 @@ func (c *cache) reconcile(vol objstore.VolumeID, k nameKey, ino objstore.Ino) {
 	vc.gen++
 }
 
+// reconcileSize handles a response that shows a file larger than the cache does, because the
+// invalidation for another client's append is still on its way. The cached extents would read
+// as zeros up to the new size. a may be nil. It needs mu.
+func (c *cache) reconcileSize(a *objstore.Attr) {
+	if a == nil || a.Mode&objstore.ModeType != objstore.ModeRegular {
+		return
+	}
+	vc := c.vols[a.Ino.Volume()]
+	if vc == nil {
+		return
+	}
+	var size uint64
+	if known, ok := vc.attrs[a.Ino]; ok {
+		size = known.Size
+	} else if s, ok := vc.spans[a.Ino]; !ok {
+		return
+	} else if n := len(s.list); n > 0 {
+		size = s.list[n-1].End()
+	}
+	if a.Size > size {
+		delete(vc.attrs, a.Ino)
+		delete(vc.spans, a.Ino)
+		vc.gen++
+	}
+}
+
 // gotAttr keeps attributes.
 func (c *cache) gotAttr(q question, from *stream, a objstore.Attr) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	c.reconcileSize(&a)
 	if c.keeps(q, from) {
 		c.setAttr(q.of, a, 0)
 		c.bound()
@@ -294,6 +322,9 @@ func (c *cache) listed(q question, from *stream, dir objstore.Ino, l listing) {
 	defer c.mu.Unlock()
 	if q.of != nil {
 		delete(q.of.sets, dir)
+	}
+	for _, e := range l.names {
+		c.reconcileSize(e.Attr)
 	}
 	if int64(len(l.names))*(nameCost+attrCost+listCost) > c.max/4 || !c.keeps(q, from) {
 		return
@@ -318,6 +349,9 @@ func (c *cache) changed(q question, from *stream, ch objstore.Change, r objstore
 	case q.of != c.vols[q.vol]: // forgotten meanwhile; what came since may be older than the change
 		c.drop(q.vol)
 		return
+	}
+	if _, link := ch.(objstore.Link); link && err == nil {
+		c.reconcileSize(&r.Attr)
 	}
 	// An answer that was kept since it began may be of a later change.
 	known := err == nil && q.gen > q.of.answered && c.present(q, from)

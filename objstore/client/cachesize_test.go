@@ -1,0 +1,45 @@
+package client
+
+import (
+	"testing"
+
+	"pillarbox/objstore"
+)
+
+// TestLargerSizeDropsExtents has responses show another client's append before its invalidation.
+func TestLargerSizeDropsExtents(t *testing.T) {
+	const vol = 7
+	dir, ino := objstore.VolumeRoot(vol), objstore.MakeIno(vol, 2)
+	responses := map[string]func(*cache, *stream, objstore.Attr){
+		"getattr": func(c *cache, s *stream, a objstore.Attr) { c.gotAttr(c.ask(vol), s, a) },
+		"lookup": func(c *cache, s *stream, a objstore.Attr) {
+			c.looked(c.ask(vol), s, dir, "log", objstore.DirEntry{Ino: ino, Attr: &a}, false)
+		},
+		"listing": func(c *cache, s *stream, a objstore.Attr) {
+			c.listed(c.ask(vol), s, dir, listing{names: []objstore.DirEntry{{Name: "log", Ino: ino, Attr: &a}}})
+		},
+		"link": func(c *cache, s *stream, a objstore.Attr) {
+			c.changed(c.begin(vol), s, objstore.Link{Ino: ino, Parent: dir, Name: "copy"}, objstore.Result{Attr: a}, nil)
+		},
+	}
+	for name, respond := range responses {
+		c, s := newCache(1 << 20)
+		a, old := objstore.Attr{Ino: ino, Mode: objstore.ModeRegular, Size: 100}, span{0, 1 << 20, []objstore.Extent{{Len: 100}}}
+		c.gotAttr(c.ask(vol), s, a)
+		c.gotExtents(c.ask(vol), s, ino, old)
+		respond(c, s, a)
+		if _, ok := c.extents(ino, 0, 200); !ok {
+			t.Errorf("%s: the same size dropped the extents", name)
+		}
+		late := c.ask(vol)
+		a.Size = 200
+		respond(c, s, a)
+		c.gotExtents(late, s, ino, old)
+		if _, ok := c.extents(ino, 0, 200); ok {
+			t.Errorf("%s: the old extents are still served", name)
+		}
+		if got, ok := c.attr(ino); ok && got.Size != a.Size {
+			t.Errorf("%s: the old size %d is still served", name, got.Size)
+		}
+	}
+}
