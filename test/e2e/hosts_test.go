@@ -31,7 +31,7 @@ func newHosts(t *testing.T, n int) (sites []*site) {
 }
 
 // hosts mounts the cluster's store for some hosts.
-func (c *cluster) hosts(n int) (sites []*site) {
+func (c *cluster) hosts(n int, flags ...string) (sites []*site) {
 	t := c.t
 	t.Helper()
 	daemons := append([]*daemon{c.mon}, c.osds[:]...)
@@ -43,7 +43,7 @@ func (c *cluster) hosts(n int) (sites []*site) {
 		before := device(t, s.mail)
 		client := filepath.Join(s.base, "conf")
 		c.Join(name, client)
-		s.mount = start(t, s, "pillarbox", clusterEnv, c.program, "up", "--conf", client, s.mail)
+		s.mount = start(t, s, "pillarbox", clusterEnv, slices.Concat([]string{c.program, "up", "--conf", client}, flags, []string{s.mail})...)
 		daemons = append(daemons, s.mount)
 		harness.Eventually(t, "the store to be mounted", func() bool { return device(t, s.mail) != before })
 		ok(t, "chmod of the mount", os.Chmod(s.mail, 0o755))
