@@ -178,7 +178,7 @@ func (r *raw) update(k *kernelSize, ino objstore.Ino, thread uint32, read func()
 // publish prepares the kernel for a reply that carries a. It may replace a with newer attributes.
 func (r *raw) publish(ctx context.Context, thread uint32, a *objstore.Attr) {
 	k := r.handles.size(a.Ino)
-	if k == nil || k.announced(a.Size) {
+	if k == nil || k.announced(a.Size) && !k.exceeds(a.Size) {
 		return
 	}
 	tooLarge := r.update(k, a.Ino, thread, func() (uint64, error) {
@@ -187,8 +187,10 @@ func (r *raw) publish(ctx context.Context, thread uint32, a *objstore.Attr) {
 		}
 		return a.Size, nil
 	})
-	if tooLarge {
-		r.events.force(a.Ino) // no wait: the caller may hold the inode's lock
+	// If this reply lowered the kernel's size, the kernel would zero the rest of the last page
+	// at some later time, perhaps over appended bytes. The helper's reply is ordered.
+	if tooLarge && r.events.repeated(&fuse.InHeader{Caller: fuse.Caller{Pid: thread}}) == nil {
+		waitAtMost(kernelWait, r.events.force(a.Ino))
 	}
 }
 

@@ -279,9 +279,9 @@ func (c *cache) reconcile(vol objstore.VolumeID, k nameKey, ino objstore.Ino) {
 	vc.gen++
 }
 
-// reconcileSize handles a response that shows a file larger than the cache does, because the
-// invalidation for another client's append is still on its way. The cached extents would read
-// as zeros up to the new size. a may be nil. It needs mu.
+// reconcileSize handles a response whose file size contradicts the cache, because the
+// invalidation for another client's append is still on its way. Old extents would read as zeros
+// up to the new size, and an old size must not follow the new one. a may be nil. It needs mu.
 func (c *cache) reconcileSize(a *objstore.Attr) {
 	if a == nil || a.Mode&objstore.ModeType != objstore.ModeRegular {
 		return
@@ -290,19 +290,24 @@ func (c *cache) reconcileSize(a *objstore.Attr) {
 	if vc == nil {
 		return
 	}
-	var size uint64
-	if known, ok := vc.attrs[a.Ino]; ok {
-		size = known.Size
-	} else if s, ok := vc.spans[a.Ino]; !ok {
-		return
-	} else if n := len(s.list); n > 0 {
-		size = s.list[n-1].End()
-	}
-	if a.Size > size {
+	known, hasAttr := vc.attrs[a.Ino]
+	s, hasSpan := vc.spans[a.Ino]
+	grown := hasAttr && a.Size > known.Size || !hasAttr && hasSpan && s.endsBefore(a.Size)
+	overtaken := hasAttr && known.index == 0 && a.Size < known.Size // by a later response
+	if grown || overtaken {
 		delete(vc.attrs, a.Ino)
 		delete(vc.spans, a.Ino)
 		vc.gen++
 	}
+}
+
+// endsBefore reports whether the extents leave the end of their range empty in a file of this size.
+func (s span) endsBefore(size uint64) bool {
+	end := s.lo
+	if n := len(s.list); n > 0 {
+		end = s.list[n-1].End()
+	}
+	return end < min(size, s.hi)
 }
 
 // gotAttr keeps attributes.

@@ -43,3 +43,20 @@ func TestLargerSizeDropsExtents(t *testing.T) {
 		}
 	}
 }
+
+// TestOvertakenResponses delivers responses from before an append after one from after it.
+func TestOvertakenResponses(t *testing.T) {
+	const vol = 7
+	ino := objstore.MakeIno(vol, 2)
+	c, s := newCache(1 << 20)
+	q := c.ask(vol)
+	c.gotAttr(q, s, objstore.Attr{Ino: ino, Mode: objstore.ModeRegular, Size: 200})
+	c.gotExtents(q, s, ino, span{0, 1 << 20, []objstore.Extent{{Len: 100}}})
+	if _, ok := c.extents(ino, 0, 200); ok {
+		t.Error("the old extents are served")
+	}
+	c.gotAttr(q, s, objstore.Attr{Ino: ino, Mode: objstore.ModeRegular, Size: 100})
+	if a, ok := c.attr(ino); ok && a.Size != 200 {
+		t.Errorf("the old size %d is served", a.Size)
+	}
+}

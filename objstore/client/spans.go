@@ -49,7 +49,8 @@ func (c *cache) extents(ino objstore.Ino, off, n uint64) (list []objstore.Extent
 func (c *cache) gotExtents(q question, from *stream, ino objstore.Ino, s span) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.keeps(q, from) {
+	// The response may be from before an append that the cached size includes.
+	if c.keeps(q, from) && !s.endsBefore(q.of.attrs[ino].Size) {
 		c.setSpan(q.of, ino, s)
 		c.bound()
 	}
