@@ -39,6 +39,7 @@ type kernelSize struct {
 	valid   uint64     // cached pages may hold outdated zeros from this offset on
 	least   uint64     // the kernel's size is at least this
 	most    uint64     // and at most this
+	guessed bool       // most comes from a reply that the kernel may have ignored
 	appends bool       // the file has been opened or written with O_APPEND
 	forced  *forcedReply
 }
@@ -59,7 +60,7 @@ func newKernelSize() *kernelSize { return &kernelSize{turn: make(chan struct{}, 
 func (k *kernelSize) inherit() {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	k.tracked, k.most = true, unknownSize
+	k.tracked, k.most, k.guessed = true, unknownSize, true
 }
 
 // announced reports whether a reply may carry the size without further steps.
@@ -236,10 +237,10 @@ func (r *raw) resized(ino objstore.Ino, size uint64) {
 		return
 	}
 	k.mu.Lock()
-	appends := k.appends
+	appends, guessed := k.appends, k.guessed
 	k.mu.Unlock()
 	switch {
-	case k.exceeds(size):
+	case guessed || k.exceeds(size):
 		waitAtMost(kernelWait, r.events.force(ino))
 	case appends && !k.announced(size):
 		done := make(chan struct{})
@@ -294,6 +295,7 @@ func (r *raw) forceReply(in *fuse.InHeader, ino objstore.Ino, truncates bool, op
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	k.tracked, k.valid, k.least, k.most, k.forced = true, a.Size, a.Size, a.Size, f
+	k.guessed = false
 	return a, nil
 }
 
