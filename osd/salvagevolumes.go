@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"pillarbox/objstore"
@@ -57,10 +58,17 @@ func (s *volumeSalvage) run(ctx context.Context, opt CheckOptions) (*CheckReport
 	s.noteDoubtful(ctx)
 	report.Problems = append(s.problems, report.Problems...)
 	for i := range report.Problems {
-		if p := &report.Problems[i]; p.Kind == volume.ProblemDangling {
+		switch p := &report.Problems[i]; p.Kind {
+		case volume.ProblemDangling:
 			p.Kind, p.Repaired = FileLost, false
+			p.Detail = strings.Replace(p.Detail, "leads to", "any saved body is named after inode", 1)
+		case volume.ProblemUnreachable: // the mail user does not see it yet
+			p.Repaired, p.Detail = false, "its name is lost; move it back"
 		}
 	}
+	// The problems that need the admin come last, where a terminal shows them.
+	left := slices.DeleteFunc(slices.Clone(report.Problems), func(p CheckProblem) bool { return p.Repaired })
+	report.Problems = append(slices.DeleteFunc(report.Problems, func(p CheckProblem) bool { return !p.Repaired }), left...)
 	(&checker{o: s.o, rep: report}).addPaths(ctx)
 	return report, nil
 }
