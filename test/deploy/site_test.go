@@ -31,8 +31,9 @@ func newSite(t *testing.T, names ...string) *site {
 	s := &site{control: bootHost(t, "control"), hosts: map[string]*host{}, t: t}
 	s.control.upload(buildPackage(t), "/root/1.0.deb")
 	s.control.write("/root/.ssh/config", "StrictHostKeyChecking accept-new\nKexAlgorithms curve25519-sha256\n")
+	// Without an address of its own, a bridge may take that of a new port, and the hosts lose it for a while.
 	s.control.run(hostsFile() + `
-		ip link add br0 type bridge; ip address add 10.77.0.1/24 dev br0; ip link set br0 up
+		ip link add br0 address 02:00:00:00:00:01 type bridge; ip address add 10.77.0.1/24 dev br0; ip link set br0 up
 		ssh-keygen -q -t ed25519 -N '' -f /root/.ssh/id_ed25519
 		dpkg -i /root/1.0.deb`)
 	for _, name := range names {
