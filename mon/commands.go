@@ -85,6 +85,9 @@ var unaudited = []command{
 	{[]string{"client", "ls"}, 0, 0, typed((*Monitor).cmdClientList)},
 	{auditListWords, 0, 1, typed((*Monitor).cmdAuditList)},
 	{auditAddWords, 2, 2, typed((*Monitor).cmdAuditAdd)},
+	{backupStatusWords, 0, 0, typed((*Monitor).cmdBackupStatus)},
+	{backupReportWords, 3, 3, typed((*Monitor).cmdBackupReport)},
+	{shipReportWords, 1, 1, typed((*Monitor).cmdShipReport)},
 }
 
 var commands = []command{
@@ -123,6 +126,7 @@ var commands = []command{
 	{[]string{"trash", "unset"}, 1, 1, (*Monitor).cmdTrashUnset},
 	{[]string{"tier", "set"}, 3, 4, (*Monitor).cmdTierSet},
 	{[]string{"tier", "unset"}, 1, 1, (*Monitor).cmdTierUnset},
+	{[]string{"backup", "max-age"}, 1, 1, typed((*Monitor).cmdBackupMaxAge)},
 	{EnableQuotasCommand, 0, 0, (*Monitor).cmdEnableQuotas},
 	{[]string{"s3", "user", "create"}, 1, 1, (*Monitor).cmdS3UserCreate},
 	{[]string{"s3", "user", "rm"}, 1, 1, (*Monitor).cmdS3UserRemove},

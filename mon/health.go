@@ -2,6 +2,7 @@ package mon
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -24,6 +25,9 @@ type Status struct {
 	Ratios objstore.Ratios     `json:"ratios"` // of full disks
 	Total  uint64              `json:"total_bytes"`
 	Free   uint64              `json:"free_bytes"`
+
+	Backup   *BackupStatus   `json:"backup,omitempty"`   // nil from a monitor of an older release
+	Shipping *ShippingStatus `json:"shipping,omitempty"` // of a cluster with the flag "shipped"
 }
 
 // HealthCheck is one thing that is not as it should be. Codes are stable.
@@ -96,6 +100,10 @@ func (m *Monitor) Status(ctx context.Context) (*Status, error) {
 	st.check(cm, m.outage.observe(time.Now(), leaderless(cm, there) > 0), cm.Balancer.StepEpoch == cm.Epoch)
 	st.checkSlow(cm, there)
 	st.checkClocks(m.clocks.read(time.Now()))
+	m.NoteBackups(ctx, st)
+	if err := errors.Join(m.noteUncheckedBackups(ctx, st), m.noteShipping(ctx, st)); err != nil {
+		return nil, err
+	}
 	if few := poolsWithFewPGs(cm); len(few) > 0 {
 		// Groups cannot split during an upgrade, and the warning would hold up the next restart.
 		if down, outdated, err := m.unreadyDaemons(ctx, there); err != nil || len(down)+len(outdated) == 0 {

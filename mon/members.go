@@ -160,7 +160,7 @@ func (m *Monitor) present(ctx context.Context, info objstore.MonInfo, p *presenc
 		p.announced = true
 		m.log.Info("in the quorum", "name", info.Name)
 	}
-	say := strings.Join(append([]string{info.Addr, featureS3Index, featureRevocation}, m.formatWords()...), " ") + m.files.announcement()
+	say := strings.Join(append([]string{info.Addr, featureS3Index, featureRevocation, featureBackupAge}, m.formatWords()...), " ") + m.files.announcement()
 	if why := m.unrenewed.Load(); why != nil && *why != "" {
 		say += "\n" + *why
 	}

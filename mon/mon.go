@@ -50,6 +50,8 @@ type Monitor struct {
 	downTimer  downTimer
 	slowTimers slowTimers
 
+	backupAge, shippingLag ageMeter
+
 	reclaiming  gate
 	liveBytes   atomic.Int64 // of the database after the last compaction
 	defragAfter atomic.Int64 // Unix nanoseconds; set when defragmenting fails

@@ -27,7 +27,7 @@ const (
 
 // record is a JSON value that the monitors store under a common key prefix.
 type record interface {
-	token | Credential | ClientInfo | AuditEntry
+	token | Credential | ClientInfo | AuditEntry | BackupPolicy | BackupRun | ShippingStatus
 }
 
 // keyed is a record with its key.
@@ -54,6 +54,24 @@ func readRecords[T record](ctx context.Context, m *Monitor, key string, opts ...
 		}
 	}
 	return list, nil
+}
+
+// readRecord returns the record of one key, or nil.
+func readRecord[T record](ctx context.Context, m *Monitor, key string, opts ...clientv3.OpOption) (*T, error) {
+	list, err := readRecords[T](ctx, m, key, opts...)
+	if len(list) == 0 {
+		return nil, err
+	}
+	return &list[0].value, nil
+}
+
+// appendRecord adds the write of a record to ops, unless the record is nil.
+func appendRecord[T record](ops []clientv3.Op, key string, value *T) ([]clientv3.Op, error) {
+	if value == nil {
+		return ops, nil
+	}
+	put, err := putRecord(key, *value)
+	return append(ops, put), err
 }
 
 func putRecord[T record](key string, value T) (clientv3.Op, error) {

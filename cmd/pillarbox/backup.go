@@ -54,6 +54,7 @@ func backupCommand() *cli.Command {
 				Name: "prune", Usage: "delete expired backups and the objects of interrupted ones", ArgsUsage: " ",
 				Flags: reading(retention()), Before: needs("from", "key-file", "retention"), Action: pruneBackups,
 			},
+			backupMaxAgeCommand(),
 		},
 	}
 }
@@ -65,30 +66,45 @@ func interruptible(c *cli.Context) (stop func()) {
 	return stop
 }
 
+// backupJob is a backup of the single-node store in data, or else of a cluster.
+type backupJob struct {
+	daemon.BackupOptions
+	data string
+}
+
+// parseBackup checks the values before it looks for missing flags, so that `settings check` finds bad ones in an incomplete table.
+func parseBackup(c *cli.Context) (job backupJob, _ error) {
+	store, storeErr := storeOptions(c)
+	retention, err := parseRetention(cmp.Or(c.String("retention"), off))
+	if err := cmp.Or(storeErr, err); err != nil {
+		return job, err
+	}
+	job = backupJob{daemon.BackupOptions{Conf: store.Conf, Dir: c.String("work-dir"), Stack: store.Stack}, store.Data}
+	job.To, job.KeyFile, job.Retention = c.String("to"), store.Stack.KeyFile, *retention
+	if job.data != "" && (job.Dir != "" || len(store.Stack.Pools) > 0) {
+		return job, usageError("--work-dir and --pool apply only to a cluster, and cannot be combined with --data")
+	}
+	if err := needs("to", "key-file")(c); err != nil {
+		return job, err
+	}
+	if job.data == "" && job.Dir == "" {
+		return job, usageError("backup needs --data DIR for a single-node store, or --work-dir DIR for a cluster")
+	}
+	return job, nil
+}
+
 func runBackup(c *cli.Context) error {
 	if _, err := operands(c); err != nil {
 		return err
 	}
-	if err := needs("to", "key-file")(c); err != nil {
-		return err
-	}
-	store, err := storeOptions(c)
+	job, err := parseBackup(c)
 	if err != nil {
 		return err
 	}
-	opt := daemon.BackupOptions{Conf: store.Conf, Dir: c.String("work-dir"), Stack: store.Stack}
-	opt.To, opt.KeyFile = c.String("to"), store.Stack.KeyFile
-	switch {
-	case store.Data == "" && opt.Dir == "":
-		return usageError("backup needs --data DIR for a single-node store, or --work-dir DIR for a cluster")
-	case store.Data != "" && (opt.Dir != "" || len(store.Stack.Pools) > 0):
-		return usageError("--work-dir and --pool apply only to a cluster, and cannot be combined with --data")
-	}
-	retention, err := parseRetention(cmp.Or(c.String("retention"), off))
-	if err := cmp.Or(err, resolve(&opt.To), resolve(&opt.Dir)); err != nil {
+	opt := job.BackupOptions
+	if err := cmp.Or(resolve(&opt.To), resolve(&opt.Dir)); err != nil {
 		return err
 	}
-	opt.Retention = *retention
 	defer interruptible(c)()
 	bar := newBar("reading metadata")
 	opt.Progress = func(done, total int64) {
@@ -99,10 +115,10 @@ func runBackup(c *cli.Context) error {
 		}
 	}
 	var r *adminapi.BackupReport
-	if store.Data == "" {
+	if job.data == "" {
 		r, err = daemon.BackUp(c.Context, opt)
 	} else {
-		r, err = backUpNode(c.Context, store.Data, opt)
+		r, err = backUpNode(c.Context, job.data, opt)
 	}
 	if bar.close(); r == nil {
 		return err

@@ -31,7 +31,7 @@ func compressionCommand() *cli.Command {
 }
 
 // askStore sends a command to the running single-node store of --data, or else to the monitors.
-func askStore[T mon.Changed | objstore.Map](c *cli.Context, words []string, options map[string]string, answer *T) error {
+func askStore[T mon.Changed | mon.BackupPolicy | objstore.Map](c *cli.Context, words []string, options map[string]string, answer *T) error {
 	if c.String("data") == "" {
 		return askMons(c, words, options, answer)
 	}

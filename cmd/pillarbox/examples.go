@@ -148,6 +148,7 @@ var examples = map[string][]string{
 		"pillarbox backup --data /var/lib/pillarbox --key-file mail.keys --to /backup --retention 30d",
 		"pillarbox backup --work-dir /var/lib/pillarbox-backup --key-file mail.keys --to offsite.json",
 		"pillarbox backup verify --from /backup --key-file mail.keys",
+		"pillarbox backup max-age 36h",
 	},
 	"pillarbox rebuild": {
 		"pillarbox rebuild --from cloud.json --key-file mail.keys --dry-run",

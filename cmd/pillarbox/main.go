@@ -58,7 +58,7 @@ func newApp(stdout, stderr io.Writer) *cli.App {
 			importCommand(), benchCommand(), fsckCommand(), helpCommand(), versionCommand(),
 			handingOver("data", initCommand()), withSettings("mon", unprivileged("data", monCommand())), withSettings("osd", unprivileged("data", osdCommand())),
 			handingOver("conf", joinCommand()), scrubCommand(), whereCommand(), pgCommand(), withSettings("s3", unprivileged("conf", s3Command())), keyCommand(), destroyKeysCommand(), verifyCommand(),
-			withSettings("ship", unprivileged("data", shipCommand())), backupCommand(), handingOver("data", rebuildCommand()),
+			withSettings("ship", unprivileged("data", shipCommand())), withSettings("backup", backupCommand()), handingOver("data", rebuildCommand()),
 			compressionCommand(), withSettings(dashboardTable, dashboardCommand()),
 			trashCommand(), imageCommand(), tierCommand(), settingsCommand(), manualCommand(), completeCommand(),
 		}, clusterCommands()...),

@@ -107,6 +107,7 @@ func TestBadSettingsNameTheirLine(t *testing.T) {
 		"s3":    {"conf = 'DIR/s3'"},
 		"ship":  {"conf = 'DIR/ship-conf'", "data = 'DIR/ship'", "key-file = 'DIR/k'", "pool = ['p=DIR/p']"},
 
+		"backup":    {"data = 'DIR/store'", "key-file = 'DIR/k'", "to = 'DIR/to'"},
 		"dashboard": {"mountpoint = 'DIR/missing'"},
 	}
 	bad := map[string][]string{
@@ -122,6 +123,7 @@ func TestBadSettingsNameTheirLine(t *testing.T) {
 		"s3":   {"addr = 'x'", "s3-tls-key = '/k'", "metrics = 'x'", "log-format = 'x'"},
 		"ship": {"pack-after = 'x'", "retention = 'x'", "ship = 'x'"},
 
+		"backup":    {"to = 'backups'", "retention = 'x'", "work-dir = 'DIR/work'", "pool = ['p']", "max-age = '1d'"},
 		"dashboard": {"mountpoint = 'mail'", "addr = 'x'", "addr = '0.0.0.0:7490'", "tls-key = '/k'", "interval = '1ms'", "state-dir = 'x'", "log-format = 'x'"},
 	}
 	for _, table := range settingsTables() {

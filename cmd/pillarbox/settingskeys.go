@@ -34,6 +34,7 @@ func settingsTables() []settingsTable {
 		{"osd", osdCommand, func(c *cli.Context) error { return errorOf(parseOSD(c)) }},
 		{"s3", s3Command, func(c *cli.Context) error { return errorOf(parseGateway(c)) }},
 		{"ship", shipCommand, func(c *cli.Context) error { return cmp.Or(errorOf(daemonOptions(c)), errorOf(parseShipper(c))) }},
+		{"backup", backupCommand, func(c *cli.Context) error { return errorOf(parseBackup(c)) }},
 		{dashboardTable, dashboardCommand, func(c *cli.Context) error { return errorOf(parseDashboard(c)) }},
 	}
 }
@@ -105,7 +106,7 @@ func placeholder(f cli.Flag) string {
 // would mean one file under systemd and another in a shell.
 func pathCheck(f cli.Flag) func(string) error {
 	switch placeholder(f) {
-	case "DIR", "FILE":
+	case "DIR", "FILE", "LOCATION":
 		return checkAbsolute
 	case "NAME=FILE":
 		return func(value string) error {

@@ -22,7 +22,7 @@ func shipCommand() *cli.Command {
 			&cli.StringSliceFlag{Name: "pool", Usage: "external pool and its credentials file (mode 0600), as `NAME=FILE`; repeat for every external pool of the cluster"},
 			&cli.StringFlag{Name: "ship", Usage: "`NAME` of the pool for log shipping (default: the first --pool)"},
 			&cli.StringFlag{Name: "pack-after", Value: off, Usage: "pack small messages unmodified for `TIME` into larger objects and move them from the OSDs to the external pool, or off"},
-			retentionFlag(),
+			retentionFlag(), metricsFlag(), metricsConfigFlag(),
 		}, logFlags()...),
 		Before: needs("data", "key-file"),
 		Action: func(c *cli.Context) error {
@@ -37,7 +37,7 @@ func shipCommand() *cli.Command {
 			if err != nil {
 				return err
 			}
-			opt.Log, opt.Waiter, opt.Ready = common.Log, common.Waiter, common.Ready
+			opt.Metrics, opt.Log, opt.Waiter, opt.Ready = common.Metrics, common.Log, common.Waiter, common.Ready
 			return daemon.UntilSignal(c.Context, common, func(ctx context.Context) error { return daemon.RunShipper(ctx, opt) })
 		},
 	}

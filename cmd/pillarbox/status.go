@@ -89,12 +89,20 @@ func writeStatus(w io.Writer, st *adminapi.StatusReport) error {
 		if sh.Inside > 0 {
 			row("not shipped", "%d large bodies, %s, in pools on this disk: a rebuild cannot restore them", sh.Inside, humanize.IBytes(uint64(sh.InsideBytes)))
 		}
-		if sh.AsOf != nil {
-			row("", "complete as of %s ago", time.Since(*sh.AsOf).Round(time.Second))
+		switch {
+		case sh.Lag != nil:
+			row("", "lag %v", wholeSeconds(*sh.Lag))
+		case sh.AsOf != nil: // from an older release
+			row("", "lag %v", time.Since(*sh.AsOf).Round(time.Second))
+		default:
+			row("", "lag unknown")
 		}
 		if !sh.Oldest.IsZero() {
 			row("history", "since %s, retention %v", formatTime(sh.Oldest), formatRetention(time.Duration(sh.Retention)*time.Second))
 		}
+	}
+	if st.Backup != nil {
+		fmt.Fprint(tw, backupRows(st.Backup))
 	}
 	if st.Files != nil {
 		row("files", "%d", *st.Files)

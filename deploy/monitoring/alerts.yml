@@ -107,6 +107,29 @@ groups:
         annotations:
           summary: "Log shipping on {{ $labels.instance }} is more than 1 GB behind."
           description: "Check the provider and the bandwidth to it."
+      - alert: PillarboxShippingLag
+        expr: pillarbox_ship_lag_seconds > 300
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} reports that log shipping is more than 5 minutes behind, or that its lag is unknown."
+          description: "Run 'pillarbox health detail --data DIR' on the host that ships."
+      - alert: PillarboxBackupOld
+        expr: >-
+          pillarbox_backup_age_seconds > (pillarbox_backup_max_age_seconds > 0)
+          or (2 * 86400 < pillarbox_backup_age_seconds < +Inf and pillarbox_backup_max_age_seconds == 0)
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} knows of no recent complete backup."
+          description: "Read 'journalctl -u pillarbox-backup' on the backup host. 'pillarbox backup max-age' sets the limit."
+      - alert: PillarboxBackupIncomplete
+        expr: pillarbox_backup_unreadable_chunks > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} reports that the last backup lacks damaged mail."
+          description: "Run 'pillarbox scrub', and restore the damaged files from an earlier backup before it expires."
       - alert: PillarboxTieringFails
         expr: increase(pillarbox_tier_failures_total[1h]) > 0
         for: 2h

@@ -42,6 +42,8 @@ type StatusReport struct {
 	Shipped    *ShipReport     `json:"shipped,omitempty"`
 	Packed     *pack.Stats     `json:"packed,omitempty"` // since the start
 
+	Backup *mon.BackupStatus `json:"backup,omitempty"` // nil for a cluster's mount
+
 	PoolUsage map[string]mon.PoolUsage `json:"pool_usage,omitempty"` // of a single-node store, by pool name
 }
 
@@ -49,7 +51,7 @@ type StatusReport struct {
 func NewStatusReport(m *objstore.Map, started time.Time, checks *mon.Status) *StatusReport {
 	st := &StatusReport{
 		FSID: m.FSID, Version: version.String(), Pid: os.Getpid(), Uptime: time.Since(started).Seconds(),
-		Health: "ok", Problems: health.Lines(checks),
+		Health: "ok", Problems: health.Lines(checks), Backup: checks.Backup,
 		Epoch: m.Epoch, Depth: m.VolumeDepth, PGs: m.Meta().PGs, Pools: m.Pools, OSDs: OSDCounts{Total: len(m.OSDs)},
 	}
 	if checks.Health != mon.HealthOK {
@@ -98,7 +100,8 @@ type ShipReport struct {
 	Retention int64     `json:"retention_seconds,omitempty"`
 	Oldest    time.Time `json:"oldest,omitzero"` // the earliest time that a rebuild can restore
 
-	AsOf *time.Time `json:"as_of,omitempty"` // in a cluster: everything committed by then is shipped
+	AsOf *time.Time `json:"as_of,omitempty"`       // everything committed by then is shipped
+	Lag  *int64     `json:"lag_seconds,omitempty"` // the age of AsOf; both are nil if it is unknown
 }
 
 // MountStats are the counters of a mount.

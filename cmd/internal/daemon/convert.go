@@ -20,6 +20,8 @@ import (
 type conversion struct {
 	dir  *datadir.Dir // locked
 	seed *mon.Seed
+
+	backups *mon.BackupStatus
 }
 
 func beginConversion(ctx context.Context, opt InitOptions) (*conversion, error) {
@@ -41,14 +43,16 @@ func beginConversion(ctx context.Context, opt InitOptions) (*conversion, error) 
 	if err := d.Lock(); err != nil {
 		return nil, err
 	}
-	seed, err := readSeed(ctx, d, opt.Log)
-	if err != nil {
+	c := &conversion{dir: d}
+	if c.seed, err = c.readSeed(ctx, opt.Log); err != nil {
 		return nil, errors.Join(err, d.Unlock())
 	}
-	return &conversion{d, seed}, nil
+	return c, nil
 }
 
-func readSeed(ctx context.Context, d *datadir.Dir, log *slog.Logger) (_ *mon.Seed, err error) {
+// readSeed also sets c.backups.
+func (c *conversion) readSeed(ctx context.Context, log *slog.Logger) (_ *mon.Seed, err error) {
+	d := c.dir
 	m, err := mon.Open(ctx, mon.Options{Dir: d.File(datadir.MonDir), FSID: d.Info.FSID, VolumeDepth: d.Info.VolumeDepth, Log: log})
 	if err != nil {
 		return nil, fault.Opening(err)
@@ -71,6 +75,9 @@ func readSeed(ctx context.Context, d *datadir.Dir, log *slog.Logger) (_ *mon.See
 	if seed.Session, err = m.NewSession(ctx); err != nil {
 		return nil, err
 	}
+	if c.backups, err = m.ReadBackups(ctx); err != nil {
+		return nil, err
+	}
 	seed.S3, err = m.S3Keys(ctx)
 	return seed, err
 }
@@ -79,6 +86,9 @@ func readSeed(ctx context.Context, d *datadir.Dir, log *slog.Logger) (_ *mon.See
 func (c *conversion) finish(ctx context.Context, m *mon.Monitor, conf member.Conf, addr string) error {
 	d, o := c.dir, c.seed.Map.OSDs[0]
 	conf.Name, conf.Addr, conf.OSD, conf.UUID, conf.Founded = fmt.Sprint("osd.", o.ID), addr, &o.ID, o.UUID, true
+	if err := m.AdoptBackups(ctx, c.backups); err != nil {
+		return err
+	}
 	if err := issue(ctx, m, pki.Identity{Role: pki.OSD, Name: conf.Name}, d.Path); err != nil {
 		return err
 	}

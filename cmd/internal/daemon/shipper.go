@@ -12,6 +12,7 @@ import (
 	"pillarbox/cachefs/stack"
 	"pillarbox/cmd/internal/adminapi"
 	"pillarbox/cmd/internal/health"
+	"pillarbox/cmd/internal/metrics"
 	"pillarbox/cmd/internal/mirror"
 	"pillarbox/cmd/internal/service"
 	"pillarbox/cmd/internal/shipping"
@@ -31,6 +32,7 @@ const (
 	deleteInterval  = 5 * time.Second  // between checks for bodies to delete from external pools
 	sessionInterval = 10 * time.Minute // between requests for the newest session ID
 	sessionStep     = 1024             // the shipped ID is rounded up to this, so that it seldom changes
+	backupsTimeout  = 2 * time.Second  // how long status waits for the monitors
 )
 
 // ShipperOptions configure RunShipper.
@@ -41,6 +43,7 @@ type ShipperOptions struct {
 	Pool      string         // the destination; see shipping.Options
 	PackAfter time.Duration  // 0 leaves small messages on the OSDs
 	Retention *time.Duration // see shipping.Options
+	Metrics   metrics.Endpoint
 	Log       *slog.Logger
 	Waiter    *service.Waiter // nil to fail if the cluster is unreachable
 	Ready     func()          // called when the shipper answers status requests
@@ -114,6 +117,11 @@ func RunShipper(ctx context.Context, opt ShipperOptions) (err error) {
 	}
 	s.cluster.Follow(s.mirror.SetMap)
 
+	exporter, err := metrics.Serve(opt.Metrics, opt.Log, metrics.Collector{Gather: s.gather, Log: opt.Log}, s.pools)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, exporter.Close()) }()
 	admin := adminapi.NewServer(opt.Log)
 	adminapi.Status.Serve(admin, s.status)
 	adminapi.Health.Serve(admin, func(ctx context.Context, _ adminapi.None) (*mon.Status, error) { return s.health(ctx), nil })
@@ -134,7 +142,7 @@ func (s *shipper) run(ctx context.Context) (err error) {
 		return err
 	}
 	err = s.ship.Start(ctx, shipping.Source{
-		OSD: s.osd, Log: s.mirror, Bodies: uploadedBodies{}, FSID: fsid, KeyFile: s.opt.KeyFile, Open: s.open, Map: s.mirror.Map,
+		OSD: s.osd, Log: s.mirror, Bodies: uploadedBodies{}, FSID: fsid, KeyFile: s.opt.KeyFile, Open: s.open, Map: s.mirror.Map, AsOf: s.mirror.Shipped,
 		About: &shipping.AboutCache{Describe: s.describe, Users: s.cluster.Member.Mons.Command, AllowStale: true},
 	})
 	if err != nil {
@@ -144,6 +152,7 @@ func (s *shipper) run(ctx context.Context) (err error) {
 	log.Info("shipping", "fsid", fsid, "pool", s.ship.Pool.Name)
 	tasks.Go(func() { s.mirror.Run(ctx) })
 	tasks.Go(func() { s.deleteFreed(ctx) })
+	tasks.Go(func() { s.ship.ReportLag(ctx, s.cluster.Member.Mons.Command, log) })
 	if s.opt.PackAfter > 0 {
 		// While this host holds a lease on an account, its mail host gets no delegation.
 		client, connectErr := stack.Connect(ctx, s.opt.Conf, stack.Options{KeyFile: s.opt.KeyFile, Pools: s.opt.Pools, Idle: time.Minute, Log: log})
@@ -220,10 +229,16 @@ func (s *shipper) status(ctx context.Context, _ adminapi.None) (*adminapi.Status
 	if disk, err := s.osd.Space(ctx); err == nil {
 		st.Bytes = adminapi.ByteCounts{Total: disk.Total, Used: disk.Total - disk.Free, Avail: disk.Free} // of the local copy
 	}
-	if at := s.mirror.Shipped(); st.Shipped != nil && st.Shipped.Whole && !at.IsZero() {
-		st.Shipped.AsOf = &at
-	}
+	ctx, cancel := context.WithTimeout(ctx, backupsTimeout)
+	defer cancel()
+	st.Backup = mon.S3Client(s.cluster.Member.Mons.Command).Backups(ctx)
 	return st, nil
+}
+
+func (s *shipper) gather(ctx context.Context, sink metrics.Sink) error {
+	sink.Health(s.health(ctx))
+	s.ship.Gather(sink)
+	return nil
 }
 
 func (s *shipper) health(ctx context.Context) *mon.Status {

@@ -33,6 +33,10 @@ func (s Sink) Cluster(st *mon.Status) {
 	s.Gauge("pillarbox_disk_bytes", "total size of all OSD disks in bytes", float64(st.Total))
 	s.Gauge("pillarbox_disk_free_bytes", "free bytes on all OSD disks", float64(st.Free))
 	s.Gauge("pillarbox_chunks_missing", "chunks awaiting recovery or rebalancing on all OSDs", float64(missing))
+	s.Backups(st.Backup)
+	if st.Shipping != nil {
+		s.ShippingLag(st.Shipping.LagSeconds)
+	}
 }
 
 // OSD reports the state of one OSD.

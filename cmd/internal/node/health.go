@@ -17,6 +17,7 @@ func (s *Store) health(ctx context.Context) *mon.Status {
 	st := &mon.Status{FSID: m.FSID, Epoch: m.Epoch, Health: mon.HealthOK, Checks: []mon.HealthCheck{}}
 	if s.Local != nil {
 		st = mon.SingleNodeStatus(m, health.Report(ctx, s.Local.OSD))
+		s.Local.mon.NoteBackups(ctx, st)
 		s.Local.mon.NoteDamage(st)
 		health.Raise(st, s.Local.Shipping.Problems()...)
 		health.Raise(st, s.refusedUploads(ctx))

@@ -29,12 +29,14 @@ func (m *mount) stats() *adminapi.MountStats {
 func (m *mount) gather(ctx context.Context, sink metrics.Sink) error {
 	gatherStats(sink, m.stats())
 	sink.Counter("pillarbox_mount_worker_crashes_total", "crashes of the mount's worker since the store was mounted", uint64(m.fuse.Crashes()))
-	sink.Health(m.health(ctx))
+	checks := m.health(ctx)
+	sink.Health(checks)
 	sink.Tier(m.Tiered())
 	if m.Local == nil {
 		return nil
 	}
 	sink.OSD(health.Report(ctx, m.Local.OSD))
+	sink.Backups(checks.Backup)
 	m.Local.Shipping.Gather(sink)
 	if n := shipping.Packed(m.Local.packer); n != nil {
 		sink.Gauge("pillarbox_packs", "packs of small messages written to external pools since startup", float64(n.Packs))

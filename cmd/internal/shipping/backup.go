@@ -22,7 +22,7 @@ type BackupStore struct {
 	OSD    *osd.OSD // of a single-node store, or the local copy of a cluster
 	Dir    string   // the locked directory that holds the OSD
 	Client *client.Client
-	About  *AboutCache
+	About  *AboutCache // its connection to the monitors also reports the backup
 	Log    *slog.Logger
 
 	// Update brings the copy of a cluster up to date. It is nil for a single-node store.
@@ -72,6 +72,7 @@ func (s *backupSource) References(id objstore.ChunkID) (referenced bool, err err
 // Backup writes a backup, and then prunes if the request has a retention. If only
 // the prune fails, it returns both the report and the error.
 func Backup(ctx context.Context, store BackupStore, req adminapi.BackupRequest, progress func(done, total int64)) (*adminapi.BackupReport, error) {
+	began := time.Now()
 	keys, err := seal.ReadKeys(req.KeyFile)
 	if err != nil {
 		return nil, err
@@ -92,6 +93,9 @@ func Backup(ctx context.Context, store BackupStore, req adminapi.BackupRequest, 
 	report := reportOf(b)
 	if err := recordBackup(ctx, store.Client, report); err != nil {
 		store.Log.Error("the backup is complete, but the dashboard will not show it", "err", err)
+	}
+	if err := reportBackup(ctx, store.About.Users, report, began); err != nil {
+		store.Log.Error("the backup is written, but status and health will not count it", "err", err)
 	}
 	if req.Retention == 0 {
 		return report, nil

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"pillarbox/cmd/internal/adminapi"
+	"pillarbox/mon"
 	"pillarbox/objstore"
 	"pillarbox/objstore/client"
 )
@@ -32,6 +33,13 @@ func recordBackup(ctx context.Context, c *client.Client, report *adminapi.Backup
 	defer cancel()
 	_, err = c.Apply(ctx, objstore.SetXattr{Ino: objstore.VolumeRoot(objstore.RootVolume), Name: backupAttr, Value: value}, objstore.Committed)
 	return err
+}
+
+// reportBackup tells the monitors, which check the age of the last backup.
+func reportBackup(ctx context.Context, mons mon.S3Client, report *adminapi.BackupReport, began time.Time) error {
+	ctx, cancel := context.WithTimeout(ctx, recordTimeout)
+	defer cancel()
+	return mons.ReportBackup(ctx, report.Time, time.Since(began), report.Unreadable)
 }
 
 // LastBackup returns the report of the store's latest backup, or nil if none is recorded.

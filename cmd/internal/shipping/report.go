@@ -48,19 +48,27 @@ func (s *Shipping) Report() *adminapi.ShipReport {
 		return nil
 	}
 	n, staged, local := shipper.Stats(), s.osd.KeptUse(), s.osd.InsideUse()
-	return &adminapi.ShipReport{
+	r := &adminapi.ShipReport{
 		Pool: s.Pool.Name, Objects: n.Objects, Bytes: n.Bytes, Checkpoints: n.Checkpoints, Whole: shipper.Whole(),
 		Behind: s.pending(), Bodies: staged.Chunks, BodyBytes: staged.Bytes, Inside: local.Chunks, InsideBytes: local.Bytes,
 		Retention: int64(s.retention.Seconds()), Oldest: shipper.Oldest(),
 	}
+	if asOf := s.shippedAsOf(); !asOf.IsZero() {
+		r.AsOf, r.Lag = &asOf, new(int64(time.Since(asOf)/time.Second))
+	}
+	return r
 }
 
 // Gather reports the metrics of shipping.
 func (s *Shipping) Gather(sink metrics.Sink) {
 	r := s.Report()
 	if r == nil {
+		if s.Enabled() {
+			sink.ShippingLag(nil)
+		}
 		return
 	}
+	sink.ShippingLag(r.Lag)
 	_, failure := s.Shipper().Health()
 	sink.Gauge("pillarbox_ship_behind_bytes", "bytes of log and large bodies awaiting upload to the external pool", float64(r.Behind))
 	sink.Gauge("pillarbox_ship_kept_bodies", "large bodies awaiting upload to the external pool", float64(r.Bodies))

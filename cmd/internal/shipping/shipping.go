@@ -56,7 +56,9 @@ type Shipping struct {
 	suspended error         // why a directory that was shipped before is not shipped now
 	retention time.Duration // applies even while shipping is off or suspended
 
-	osd     *osd.OSD // set before shipper
+	osd     *osd.OSD // set before shipper, like asOf and stopLag
+	asOf    func() time.Time
+	stopLag func()
 	shipper atomic.Pointer[ship.Shipper]
 	armed   atomic.Bool // commits wait for the provider
 	bounded atomic.Bool // the backlog limit applies
@@ -140,6 +142,9 @@ type Source struct {
 	KeyFile string
 	Open    poolconf.Opener
 	Map     func() *objstore.Map
+
+	// AsOf, for a mirror, returns a time by which everything committed is shipped, or zero.
+	AsOf func() time.Time
 }
 
 // Start begins shipping.
@@ -152,10 +157,12 @@ func (s *Shipping) Start(ctx context.Context, src Source) error {
 		return fmt.Errorf("open pool %q: %w", s.Pool.Name, err)
 	}
 	s.osd = src.OSD
-	s.shipper.Store(ship.Start(ctx, src.Log, ship.Options{
+	shipper := ship.Start(ctx, src.Log, ship.Options{
 		Store: store, State: s.state, Bodies: src.Bodies, About: src.About.Encode, FSID: src.FSID, Log: s.log, Release: releaser(src),
 		Keys: func() (*seal.MasterKeys, error) { return seal.ReadKeys(src.KeyFile) }, Clock: src.OSD.RetentionClock(),
-	}))
+	})
+	s.measureLag(src, shipper.Behind)
+	s.shipper.Store(shipper)
 	return nil
 }
 
@@ -267,6 +274,7 @@ func (s *Shipping) Close() error {
 	if shipper == nil {
 		return nil
 	}
+	s.stopLag()
 	s.armed.Store(false) // no caller is left to wait
 	if err := shipper.Close(); err != nil {
 		return fmt.Errorf("cannot stop log shipping cleanly: %w", err)

@@ -180,6 +180,53 @@ tests:
         expr: ALERTS{alertname="PillarboxShippingBehind", alertstate="firing"}
         exp_samples:
           - {value: 1, labels: 'ALERTS{alertname="PillarboxShippingBehind", alertstate="firing", severity="warning", job="pillarbox", instance="bad"}'}
+  - name: PillarboxShippingLag
+    interval: 1m
+    input_series:
+      - {series: 'pillarbox_ship_lag_seconds{job="pillarbox", instance="bad"}', values: 400x20}
+      - {series: 'pillarbox_ship_lag_seconds{job="pillarbox", instance="bad-unknown"}', values: Inf Inf Inf Inf Inf Inf Inf Inf Inf Inf Inf Inf}
+      - {series: 'pillarbox_ship_lag_seconds{job="pillarbox", instance="good"}', values: 15x20}
+    promql_expr_test:
+      - {eval_time: 9m, expr: 'ALERTS{alertname="PillarboxShippingLag", alertstate="firing"}', exp_samples: []}
+      - eval_time: 11m
+        expr: ALERTS{alertname="PillarboxShippingLag", alertstate="firing"}
+        exp_samples:
+          - {value: 1, labels: 'ALERTS{alertname="PillarboxShippingLag", alertstate="firing", severity="warning", job="pillarbox", instance="bad"}'}
+          - {value: 1, labels: 'ALERTS{alertname="PillarboxShippingLag", alertstate="firing", severity="warning", job="pillarbox", instance="bad-unknown"}'}
+  - name: PillarboxBackupOld
+    interval: 1m
+    input_series:
+      - {series: 'pillarbox_backup_age_seconds{job="pillarbox", instance="bad"}', values: 7200x20}
+      - {series: 'pillarbox_backup_max_age_seconds{job="pillarbox", instance="bad"}', values: 3600x20}
+      - {series: 'pillarbox_backup_age_seconds{job="pillarbox", instance="bad-never"}', values: Inf Inf Inf Inf Inf Inf Inf Inf Inf Inf Inf Inf}
+      - {series: 'pillarbox_backup_max_age_seconds{job="pillarbox", instance="bad-never"}', values: 3600x20}
+      - {series: 'pillarbox_backup_age_seconds{job="pillarbox", instance="bad-default"}', values: 200000x20}
+      - {series: 'pillarbox_backup_max_age_seconds{job="pillarbox", instance="bad-default"}', values: 0x20}
+      - {series: 'pillarbox_backup_age_seconds{job="pillarbox", instance="good"}', values: 200000x20}
+      - {series: 'pillarbox_backup_max_age_seconds{job="pillarbox", instance="good"}', values: 700000x20}
+      - {series: 'pillarbox_backup_age_seconds{job="pillarbox", instance="good-default"}', values: 90000x20}
+      - {series: 'pillarbox_backup_max_age_seconds{job="pillarbox", instance="good-default"}', values: 0x20}
+      - {series: 'pillarbox_backup_age_seconds{job="pillarbox", instance="good-unused"}', values: Inf Inf Inf Inf Inf Inf Inf Inf Inf Inf Inf Inf}
+      - {series: 'pillarbox_backup_max_age_seconds{job="pillarbox", instance="good-unused"}', values: 0x20}
+    promql_expr_test:
+      - {eval_time: 9m, expr: 'ALERTS{alertname="PillarboxBackupOld", alertstate="firing"}', exp_samples: []}
+      - eval_time: 11m
+        expr: ALERTS{alertname="PillarboxBackupOld", alertstate="firing"}
+        exp_samples:
+          - {value: 1, labels: 'ALERTS{alertname="PillarboxBackupOld", alertstate="firing", severity="warning", job="pillarbox", instance="bad"}'}
+          - {value: 1, labels: 'ALERTS{alertname="PillarboxBackupOld", alertstate="firing", severity="warning", job="pillarbox", instance="bad-never"}'}
+          - {value: 1, labels: 'ALERTS{alertname="PillarboxBackupOld", alertstate="firing", severity="warning", job="pillarbox", instance="bad-default"}'}
+  - name: PillarboxBackupIncomplete
+    interval: 1m
+    input_series:
+      - {series: 'pillarbox_backup_unreadable_chunks{job="pillarbox", instance="bad"}', values: 3x20}
+      - {series: 'pillarbox_backup_unreadable_chunks{job="pillarbox", instance="good"}', values: 0x20}
+    promql_expr_test:
+      - {eval_time: 9m, expr: 'ALERTS{alertname="PillarboxBackupIncomplete", alertstate="firing"}', exp_samples: []}
+      - eval_time: 11m
+        expr: ALERTS{alertname="PillarboxBackupIncomplete", alertstate="firing"}
+        exp_samples:
+          - {value: 1, labels: 'ALERTS{alertname="PillarboxBackupIncomplete", alertstate="firing", severity="warning", job="pillarbox", instance="bad"}'}
   - name: PillarboxTieringFails
     interval: 5m
     input_series:

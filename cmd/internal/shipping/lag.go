@@ -1,0 +1,105 @@
+package shipping
+
+import (
+	"context"
+	"log/slog"
+	"sync"
+	"time"
+
+	"pillarbox/mon"
+)
+
+const (
+	markInterval = time.Second
+	maxLagMarks  = 1024
+
+	lagReportInterval = 15 * time.Second
+	lagRetryInterval  = time.Minute // older monitors refuse every report
+)
+
+// lagMark is the end of the log at a time.
+type lagMark struct {
+	pos uint64
+	at  time.Time
+}
+
+// lagMeter turns the log positions of a single-node store into times.
+type lagMeter struct {
+	mu      sync.Mutex // a leaf
+	pending []lagMark  // not shipped yet, oldest first
+	asOf    time.Time
+}
+
+// observe notes the end of the log, and how many bytes before it are not shipped.
+func (l *lagMeter) observe(end lagMark, behind uint64) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if len(l.pending) == maxLagMarks { // dropping marks can only overstate the lag
+		for i := range maxLagMarks / 2 {
+			l.pending[i] = l.pending[2*i]
+		}
+		l.pending = l.pending[:maxLagMarks/2]
+	}
+	l.pending = append(l.pending, end)
+	for len(l.pending) > 0 && l.pending[0].pos+behind <= end.pos {
+		l.asOf, l.pending = l.pending[0].at, l.pending[1:]
+	}
+}
+
+func (l *lagMeter) shipped() time.Time {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.asOf
+}
+
+// measureLag sets s.asOf and s.stopLag. It samples the log of a source that has no AsOf.
+func (s *Shipping) measureLag(src Source, behind func() uint64) {
+	if s.asOf, s.stopLag = src.AsOf, func() {}; s.asOf != nil {
+		return
+	}
+	meter, stop := &lagMeter{}, make(chan struct{})
+	var sampler sync.WaitGroup
+	s.asOf, s.stopLag = meter.shipped, sync.OnceFunc(func() { close(stop); sampler.Wait() })
+	sampler.Go(func() {
+		for {
+			at := time.Now()
+			end := lagMark{src.Log.LoggedTo(), at}
+			meter.observe(end, behind())
+			select {
+			case <-stop:
+				return
+			case <-time.After(markInterval):
+			}
+		}
+	})
+}
+
+// shippedAsOf returns a time by which everything committed is shipped. It is zero
+// until this process has shipped all that it found when it started.
+func (s *Shipping) shippedAsOf() time.Time {
+	if shipper := s.Shipper(); shipper == nil || !shipper.Whole() {
+		return time.Time{}
+	}
+	return s.asOf()
+}
+
+// ReportLag sends the lag to a cluster's monitors until ctx ends.
+func (s *Shipping) ReportLag(ctx context.Context, mons mon.S3Client, log *slog.Logger) {
+	for failing := false; ; {
+		wait := markInterval
+		if asOf := s.shippedAsOf(); !asOf.IsZero() {
+			err := mons.ReportShipped(ctx, time.Since(asOf))
+			if err != nil && !failing && ctx.Err() == nil {
+				log.Warn("cannot report the shipping lag; the monitors are unreachable or of an older release", "err", err)
+			}
+			if wait, failing = lagReportInterval, err != nil; failing {
+				wait = lagRetryInterval
+			}
+		}
+		select {
+		case <-ctx.Done():
+			return
+		case <-time.After(wait):
+		}
+	}
+}

@@ -1,0 +1,87 @@
+package main
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"time"
+
+	"github.com/urfave/cli/v2"
+
+	"pillarbox/cmd/internal/terminal"
+	"pillarbox/mon"
+	"pillarbox/objstore"
+)
+
+func backupMaxAgeCommand() *cli.Command {
+	return &cli.Command{
+		Name: "max-age", Usage: "show or set the age of the last backup beyond which health warns", ArgsUsage: "[DURATION|off]",
+		Description: "DURATION is a time such as 36h or 8d. The age counts from the start of the last complete backup, so allow for " +
+			"the interval between backups and the time that one takes. While a maximum age is set, health also warns if no backup " +
+			"is recorded or the last one lacks damaged mail. The default is off.",
+		Flags: reportFlags(), Action: backupMaxAge,
+	}
+}
+
+func backupMaxAge(c *cli.Context) error {
+	words := []string{"backup", "status"}
+	if c.Args().Present() {
+		given, err := operands(c, "DURATION")
+		if err != nil {
+			return err
+		}
+		age, ok := parseSpan(given[0])
+		if given[0] != off && (!ok || age < time.Second) {
+			return usageError("maximum age %q: must be a duration such as 36h or 8d, or off", given[0])
+		}
+		words = []string{"backup", "max-age", age.String()}
+	}
+	var policy mon.BackupPolicy
+	if err := askStore(c, words, nil, &policy); errors.Is(err, objstore.Invalid) {
+		return fmt.Errorf("the store or a monitor runs an older release; upgrade it: %w", err)
+	} else if err != nil {
+		return err
+	}
+	return show(c, policy, func(w io.Writer) error {
+		_, err := fmt.Fprintf(w, "maximum age  %s\n", formatRetention(wholeSeconds(policy.MaxAgeSeconds)))
+		return err
+	})
+}
+
+func wholeSeconds(n int64) time.Duration { return time.Duration(n) * time.Second }
+
+// backupRows returns the rows of `status` about backups, for a tabwriter.
+func backupRows(b *mon.BackupStatus) string {
+	text := "backup\t"
+	switch {
+	case b.Unknown != "":
+		text += "unknown: " + terminal.Escape(b.Unknown)
+	case b.AgeSeconds != nil && b.LastComplete != nil:
+		text += fmt.Sprintf("complete as of %v ago (%s)", wholeSeconds(*b.AgeSeconds), formatTime(b.LastComplete.Time))
+	default:
+		text += "no complete backup is recorded"
+	}
+	if b.MaxAgeSeconds > 0 {
+		text += "; maximum age " + formatRetention(wholeSeconds(b.MaxAgeSeconds))
+	}
+	if b.Last != nil && b.Last.Unreadable > 0 {
+		text += fmt.Sprintf("\n\tthe last backup (%s) is incomplete: it lacks %d damaged chunks", formatTime(b.Last.Time), b.Last.Unreadable)
+	}
+	return text + "\n"
+}
+
+// protectionRows returns the rows of a cluster's `status` about backups and log shipping.
+func protectionRows(st *mon.Status) string {
+	b := st.Backup
+	if b == nil {
+		b = &mon.BackupStatus{Unknown: "the monitor runs an older release"}
+	}
+	switch text := backupRows(b); {
+	case st.Shipping == nil:
+		return text
+	case st.Shipping.LagSeconds == nil:
+		return text + "shipped\tlag unknown\n"
+	default:
+		return text + fmt.Sprintf("shipped\tlag %v\n", wholeSeconds(*st.Shipping.LagSeconds))
+	}
+}

@@ -1,0 +1,207 @@
+package mon
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"pillarbox/objstore"
+)
+
+// These are records and not part of the cluster map, because an older monitor
+// would drop them when it rewrites the map.
+const (
+	keyBackupPolicy   = prefixRecord + "backup/policy"
+	keyLastBackup     = prefixRecord + "backup/last"
+	keyCompleteBackup = prefixRecord + "backup/complete"
+)
+
+// featureBackupAge is announced by a monitor that checks the age of backups.
+const featureBackupAge = "backup-age"
+
+// BackupPolicy is what the admin requires of backups.
+type BackupPolicy struct {
+	MaxAgeSeconds int64 `json:"max_age_seconds"` // 0 if health ignores backups
+}
+
+// BackupRun describes a backup that has ended.
+type BackupRun struct {
+	Time       time.Time `json:"time"`       // its name in its location, by the clock of the host that wrote it
+	Began      time.Time `json:"began"`      // by the monitors' clock
+	Unreadable int       `json:"unreadable"` // chunks that it lacks because they were damaged in the store
+}
+
+// BackupStatus is what the monitors know about backups. They do not check that a backup still exists.
+type BackupStatus struct {
+	BackupPolicy
+	Last         *BackupRun `json:"last,omitempty"`
+	LastComplete *BackupRun `json:"last_complete,omitempty"`
+	AgeSeconds   *int64     `json:"age_seconds,omitempty"` // of LastComplete; nil if there is none or Unknown is set
+	Unknown      string     `json:"unknown,omitempty"`     // why the age is unknown
+}
+
+var (
+	backupStatusWords = []string{"backup", "status"}
+	backupReportWords = []string{"backup", "report"}
+)
+
+// IsProtectionCommand reports whether words report a backup or the shipping lag, or
+// request the BackupStatus. Unrestricted clients may send these commands.
+func IsProtectionCommand(words []string) bool {
+	return len(words) >= 2 && slices.ContainsFunc([][]string{backupStatusWords, backupReportWords, shipReportWords}, func(w []string) bool {
+		return slices.Equal(words[:2], w)
+	})
+}
+
+// ReportBackup records a backup that began the given time ago. The monitors date it
+// themselves, so the caller's wall clock does not affect its age.
+func (c S3Client) ReportBackup(ctx context.Context, name time.Time, elapsed time.Duration, unreadable int) error {
+	args := []string{name.UTC().Format(time.RFC3339Nano), elapsed.String(), strconv.Itoa(unreadable)}
+	return c(ctx, slices.Concat(backupReportWords, args), nil, &struct{}{})
+}
+
+// Backups returns the status of backups. A failure is reported in its field Unknown.
+func (c S3Client) Backups(ctx context.Context) *BackupStatus {
+	b := &BackupStatus{}
+	if err := c(ctx, backupStatusWords, nil, b); err != nil {
+		return &BackupStatus{Unknown: err.Error()}
+	}
+	return b
+}
+
+// cmdBackupReport is "backup report TIME ELAPSED UNREADABLE". The latest report wins, whatever its time.
+func (m *Monitor) cmdBackupReport(ctx context.Context, args []string, _ map[string]string) (struct{}, error) {
+	name, nameErr := time.Parse(time.RFC3339Nano, args[0])
+	began, beganErr := m.timeAgo(args[1])
+	unreadable, countErr := strconv.ParseUint(args[2], 10, 31)
+	if errors.Join(nameErr, beganErr, countErr) != nil {
+		return struct{}{}, fmt.Errorf("backup report %q: %w", args, objstore.Invalid)
+	}
+	run := BackupRun{Time: name, Began: began, Unreadable: int(unreadable)}
+	b := &BackupStatus{Last: &run}
+	if run.Unreadable == 0 {
+		b.LastComplete = &run
+	}
+	return struct{}{}, m.saveBackups(ctx, nil, b)
+}
+
+// AdoptBackups takes over the policy and the backups of the store that this cluster continues.
+func (m *Monitor) AdoptBackups(ctx context.Context, b *BackupStatus) error {
+	if b.MaxAgeSeconds == 0 {
+		return m.saveBackups(ctx, nil, b)
+	}
+	return m.saveBackups(ctx, &b.BackupPolicy, b)
+}
+
+// saveBackups writes the policy and the runs that are not nil.
+func (m *Monitor) saveBackups(ctx context.Context, policy *BackupPolicy, b *BackupStatus) error {
+	ops, policyErr := appendRecord(nil, keyBackupPolicy, policy)
+	ops, lastErr := appendRecord(ops, keyLastBackup, b.Last)
+	ops, completeErr := appendRecord(ops, keyCompleteBackup, b.LastComplete)
+	if err := errors.Join(policyErr, lastErr, completeErr); err != nil {
+		return err
+	}
+	return m.write(ctx, ops...)
+}
+
+// cmdBackupMaxAge is "backup max-age DURATION". A duration of 0 turns the checks off.
+func (m *Monitor) cmdBackupMaxAge(ctx context.Context, args []string, _ map[string]string) (policy BackupPolicy, err error) {
+	age, err := time.ParseDuration(args[0])
+	if err != nil || age != 0 && age < time.Second {
+		return policy, fmt.Errorf("maximum age %q: must be a duration of at least 1s: %w", args[0], objstore.Invalid)
+	}
+	if age > 0 {
+		lacking, err := m.monsWithout(ctx, featureBackupAge)
+		if err != nil {
+			return policy, err
+		}
+		if len(lacking) > 0 {
+			return policy, fmt.Errorf("these monitors are down or of an older release, and may not check the age of backups: %s; upgrade, start or remove them: %w",
+				strings.Join(lacking, ", "), objstore.NotPermitted)
+		}
+	}
+	policy.MaxAgeSeconds = int64(age / time.Second)
+	return policy, m.saveBackups(ctx, &policy, &BackupStatus{})
+}
+
+func (m *Monitor) cmdBackupStatus(ctx context.Context, _ []string, _ map[string]string) (*BackupStatus, error) {
+	return m.ReadBackups(ctx)
+}
+
+// ReadBackups returns the status of backups, as a majority of the monitors has it.
+func (m *Monitor) ReadBackups(ctx context.Context) (*BackupStatus, error) { return m.readBackups(ctx) }
+
+func (m *Monitor) readBackups(ctx context.Context, opts ...clientv3.OpOption) (*BackupStatus, error) {
+	b := &BackupStatus{}
+	policy, err := readRecord[BackupPolicy](ctx, m, keyBackupPolicy, opts...)
+	if policy != nil {
+		b.BackupPolicy = *policy
+	}
+	if err == nil {
+		b.Last, err = readRecord[BackupRun](ctx, m, keyLastBackup, clientv3.WithSerializable())
+	}
+	if err == nil {
+		b.LastComplete, err = readRecord[BackupRun](ctx, m, keyCompleteBackup, clientv3.WithSerializable())
+	}
+	if err != nil || b.LastComplete == nil {
+		return b, err
+	}
+	if b.AgeSeconds = m.backupAge.seconds(b.LastComplete.Began, m.now()); b.AgeSeconds == nil {
+		b.Unknown = fmt.Sprintf("the last complete backup is dated %s, which is in the future; check the clock", b.LastComplete.Began.Format(time.RFC3339))
+	}
+	return b, nil
+}
+
+// NoteBackups adds the status of backups and its health checks to st.
+func (m *Monitor) NoteBackups(ctx context.Context, st *Status) {
+	b, err := m.readBackups(ctx, clientv3.WithSerializable())
+	st.Backup = b
+	if err != nil {
+		b.Unknown = "cannot read the record of backups: " + err.Error()
+	} else if b.MaxAgeSeconds == 0 {
+		return
+	}
+	st.checkBackups(b)
+}
+
+func (st *Status) checkBackups(b *BackupStatus) {
+	limit := time.Duration(b.MaxAgeSeconds) * time.Second
+	switch {
+	case b.Unknown != "":
+		st.backupUnknown(b.Unknown)
+	case b.LastComplete == nil:
+		st.Add(HealthCheck{"BACKUP_OLD", HealthWarn, "no complete backup is recorded", []string{fmt.Sprintf("no complete backup is recorded; the maximum age is %v", limit)}})
+	case *b.AgeSeconds > b.MaxAgeSeconds:
+		detail := fmt.Sprintf("the last complete backup began %v ago; the maximum age is %v", time.Duration(*b.AgeSeconds)*time.Second, limit)
+		st.Add(HealthCheck{"BACKUP_OLD", HealthWarn, "the last complete backup is too old", []string{detail}})
+	}
+	if b.Last != nil && b.Last.Unreadable > 0 {
+		detail := fmt.Sprintf("the backup of %s lacks %d chunks that were damaged in the store", b.Last.Time.Format(time.RFC3339), b.Last.Unreadable)
+		st.Add(HealthCheck{"BACKUP_INCOMPLETE", HealthWarn, "the last backup lacks some mail", []string{detail}})
+	}
+}
+
+func (st *Status) backupUnknown(why string) {
+	st.Add(HealthCheck{"BACKUP_UNKNOWN", HealthWarn, "the age of the last backup is unknown", []string{why}})
+}
+
+// noteUncheckedBackups names the monitors that were downgraded after the maximum age was set.
+func (m *Monitor) noteUncheckedBackups(ctx context.Context, st *Status) error {
+	if st.Backup.MaxAgeSeconds == 0 {
+		return nil
+	}
+	peers, err := m.peerWords(ctx)
+	for _, name := range slices.Sorted(maps.Keys(peers)) {
+		if words := peers[name]; len(words) > 0 && !slices.Contains(words, featureBackupAge) {
+			st.backupUnknown(name + " runs an older release, whose health reports ignore backups; upgrade it")
+		}
+	}
+	return err
+}
