@@ -54,7 +54,7 @@ install_files() {
 	mv "$to/bin/.pillarbox.new" "$to/bin/pillarbox"
 	mkdir -p "$(dirname "$helper")"
 	ln -sf "$prefix/bin/pillarbox" "$helper"
-	for unit in "$deploy"/systemd/*.service; do
+	for unit in "$deploy"/systemd/*.{service,timer}; do
 		copy "$unit" "$to/lib/systemd/system/${unit##*/}"
 	done
 	install_man_pages "$1"
@@ -75,7 +75,7 @@ remove_files() {
 	rm -f "$to/bin/pillarbox" "$helper" "$bash" "$zsh" "$fish"
 	rm -f "$to"/share/man/man8/{pillarbox,pillarbox-*,mount.pillarbox}.8.gz "$to/share/man/man5/pillarbox.toml.5.gz"
 	rm -rf "$to/share/pillarbox" "$to/share/doc/pillarbox"
-	for unit in "$deploy"/systemd/*.service; do
+	for unit in "$deploy"/systemd/*.{service,timer}; do
 		rm -f "$to/lib/systemd/system/${unit##*/}"
 	done
 }

@@ -58,7 +58,7 @@
             pb_unwanted: PG_AVAILABILITY|POOL_TOO_FEW_OSDS
           when: pb_is_admin and pb_plan.changes_clients
 
-        - name: Gateways and the shipper
+        - name: Gateways, the shipper and backups
           ansible.builtin.import_tasks: tasks/daemons.yml
           vars:
             pb_role: service
@@ -67,6 +67,10 @@
           ansible.builtin.import_tasks: tasks/daemons.yml
           vars:
             pb_role: mount
+
+        - name: Maximum age of backups
+          ansible.builtin.include_tasks: tasks/backup_age.yml
+          when: pb_is_admin and pb_spec.backup_max_age is not none
 
         - name: Report
           ansible.builtin.include_tasks: tasks/report.yml

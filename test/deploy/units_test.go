@@ -87,7 +87,7 @@ END
 		echo secret-of-the-test-pool | pillarbox s3 user create alice --data /srv/cloud --access-key TESTACCESSKEY0000000 --secret-key-file -
 		pillarbox s3 grant bodies alice write --data /srv/cloud`)
 	h.run(`cd /etc/pillarbox
-		sed -i -e '/^#key-file\|^#pool\|^#conf/s/#//; /pillarbox.store/d' -e '/^\[s3\]/a addr = "127.0.0.1:80"\nkey-file = "/etc/pillarbox/mail.keys"' pillarbox.toml
+		sed -i -e '/^#\[backup\]/,$d' -e '/^#key-file\|^#pool\|^#conf/s/#//; /pillarbox.store/d' -e '/^\[s3\]/a addr = "127.0.0.1:80"\nkey-file = "/etc/pillarbox/mail.keys"' pillarbox.toml
 		pillarbox key create --key-file mail.keys
 		chown pillarbox: mail.keys cloud.json
 		pillarbox pool create cloud --type s3 --config cloud.json

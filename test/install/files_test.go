@@ -69,11 +69,13 @@ func TestInstallIntoPrefix(t *testing.T) {
 	file := prefix + "/etc/pillarbox/pillarbox.toml"
 
 	units, err := filepath.Glob(prefix + "/lib/systemd/system/*")
-	if check(t, err); len(units) != 6 {
+	if check(t, err); len(units) != 8 {
 		t.Fatalf("units: %v", units)
 	}
 	for _, unit := range units {
-		contains(t, read(t, unit), "ExecStart="+prefix+"/bin/pillarbox ", "--settings "+file)
+		if strings.HasSuffix(unit, ".service") {
+			contains(t, read(t, unit), "ExecStart="+prefix+"/bin/pillarbox ", "--settings "+file)
+		}
 	}
 	verify := exec.Command("systemd-analyze", append([]string{"verify", "--man=no", "--generators=no"}, units...)...)
 	if out := output(t, verify); strings.Contains(out, "pillarbox") {

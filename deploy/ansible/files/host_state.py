@@ -13,7 +13,8 @@ import subprocess
 import sys
 
 PROGRAM = "/usr/bin/pillarbox"
-UNIT = re.compile(r"pillarbox-(?:mon|mount|s3|ship|osd@[\w-]+)(?=\.service)")
+TIMER = "pillarbox-backup.timer"
+UNIT = re.compile(r"pillarbox-(?:mon|mount|s3|ship|osd@[\w-]+)(?=\.service)|" + re.escape(TIMER))
 
 
 def output(*argv):
@@ -49,11 +50,11 @@ def units():
     """Describes the units that are enabled or running."""
     enabled = set(UNIT.findall(" ".join(glob.glob("/etc/systemd/system/*.wants/pillarbox-*"))))
     states = {}
-    for line in output("systemctl", "list-units", "--plain", "--full", "--no-legend", "pillarbox-*.service").splitlines():
+    for line in output("systemctl", "list-units", "--plain", "--full", "--no-legend", "pillarbox-*.service", TIMER).splitlines():
         name, _, state = line.split()[:3]
         if UNIT.match(name) and state in ("active", "reloading", "activating"):
             states[UNIT.match(name).group()] = state
-    current = units_on_installed_program()
+    current = units_on_installed_program() | {TIMER}  # each backup starts the installed program
     return {
         unit: {
             "enabled": unit in enabled,

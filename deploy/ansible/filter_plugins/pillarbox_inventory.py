@@ -12,7 +12,7 @@ from ansible.errors import AnsibleError
 STATE = "/var/lib/pillarbox"
 MON_PORT, S3_PORT = 7100, 7480
 
-GROUPS = ("pillarbox_mons", "pillarbox_osds", "pillarbox_gateways", "pillarbox_shippers", "pillarbox_mounts")
+GROUPS = ("pillarbox_mons", "pillarbox_osds", "pillarbox_gateways", "pillarbox_shippers", "pillarbox_backups", "pillarbox_mounts")
 
 # The type and default of each variable, without its prefix "pillarbox_".
 CLUSTER_VARIABLES = {
@@ -24,6 +24,7 @@ CLUSTER_VARIABLES = {
     "volume_depth": (int, None),
     "key_file": (str, None),
     "forget_keys": (list, []),
+    "backup_max_age": (str, None),
 }
 HOST_VARIABLES = {
     "address": (str, None),
@@ -38,6 +39,8 @@ HOST_VARIABLES = {
     "mount_settings": (Mapping, {}),
     "s3_settings": (Mapping, {}),
     "ship_settings": (Mapping, {}),
+    "backup_settings": (Mapping, {}),
+    "backup_pool_file": (str, None),
 }
 VARIABLES = {**CLUSTER_VARIABLES, **HOST_VARIABLES}
 TYPE_NAMES = {str: "a string", bool: "true or false", int: "a whole number", list: "a list", Mapping: "a dictionary"}
@@ -188,7 +191,8 @@ def add_secret(client, variable, source, file, restart=True):
 
 def client_of(kind, name, directory, settings, values, **more):
     directory = f"{STATE}/{directory}"
-    client = daemon(kind, "pillarbox-" + kind, kind, directory, {"conf": directory, **settings}, name=name, token=["client", name], **more)
+    unit = "pillarbox-backup.timer" if kind == "backup" else "pillarbox-" + kind
+    client = daemon(kind, unit, kind, directory, {"conf": directory, **settings}, name=name, token=["client", name], **more)
     if values["key_file"]:  # a running client rereads it
         client["settings"]["key-file"] = add_secret(client, "pillarbox_key_file", values["key_file"], "mail.keys", restart=False)
     elif settings.get("encrypt") or values["pool_files"]:
@@ -217,6 +221,18 @@ def shipper(host, values):
     return client_of("ship", f"client.{host}-ship", "ship-conf", settings, values)
 
 
+def backup(host, values):
+    settings = {"work-dir": STATE + "/backup", **read_settings(values, "backup")}
+    if not values["key_file"]:
+        raise Invalid("a host in pillarbox_backups needs pillarbox_key_file")
+    if ("to" in settings) == bool(values["backup_pool_file"]):
+        raise Invalid("a host in pillarbox_backups needs one destination: to in pillarbox_backup_settings, or pillarbox_backup_pool_file")
+    client = client_of("backup", f"client.{host}-bak", "backup-conf", settings, values, owner="root")
+    if values["backup_pool_file"]:
+        client["settings"]["to"] = add_secret(client, "pillarbox_backup_pool_file", values["backup_pool_file"], "destination.json", restart=False)
+    return client
+
+
 def mount(host, values):
     settings = {"mountpoint": absolute("pillarbox_mountpoint", values["mountpoint"]), **read_settings(values, "mount")}
     return client_of("mount", "client." + host, "client", settings, values, owner="root")
@@ -238,10 +254,12 @@ def read_host(host, hostvars, values, groups):
         daemons.append(gateway(host, address, values))
     if "pillarbox_shippers" in groups:
         daemons.append(shipper(host, values))
+    if "pillarbox_backups" in groups:
+        daemons.append(backup(host, values))
     if "pillarbox_mounts" in groups:
         daemons.append(mount(host, values))
     # Any trace of a cluster counts, also in a directory that the host no longer uses.
-    directories = ["/etc/pillarbox"] + [f"{STATE}/{name}" for name in ("mon", "client", "s3", "ship-conf", "store")]
+    directories = ["/etc/pillarbox"] + [f"{STATE}/{name}" for name in ("mon", "client", "s3", "ship-conf", "backup-conf", "store")]
     directories += [one["dir"] for one in daemons if one["kind"] == "osd"]
     return {"address": address, "daemons": daemons, "directories": directories, "require_mounted_disks": values["require_mounted_disks"]}
 
@@ -268,6 +286,8 @@ def read_cluster(values_by_host):
         raise Invalid("set pillarbox_package_file or pillarbox_version, not both")
     if cluster["timeout"] < 2:
         raise Invalid("pillarbox_timeout must be at least 2 seconds")
+    if cluster["backup_max_age"] and not re.fullmatch(r"off|[1-9][0-9]{0,3}[mhd]", cluster["backup_max_age"]):
+        raise Invalid('pillarbox_backup_max_age must be a number of minutes, hours or days, such as 36h or 8d, or "off" in quotes')
     if cluster["package_file"]:
         cluster["package_file"] = local_file("pillarbox_package_file", cluster["package_file"])
         cluster["version"] = package_version(cluster["package_file"])

@@ -12,7 +12,7 @@ ADMIN_DIR, MON_DIR, STORE_DIR = "/etc/pillarbox", "/var/lib/pillarbox/mon", "/va
 FIRST_OSD_PORT = 7110
 
 # The kinds of daemons in each phase, in the order of an upgrade.
-PHASES = {"mon": ["mon"], "osd": ["osd"], "service": ["s3", "ship"], "mount": ["mount"]}
+PHASES = {"mon": ["mon"], "osd": ["osd"], "service": ["s3", "ship", "backup"], "mount": ["mount"]}
 
 # Files that a daemon creates before it has joined.
 BEFORE_JOIN = {"lock", "pid", "ca.crt", "tls.crt", "tls.key"}
@@ -150,7 +150,7 @@ def check_disks(host):
 
 def check_keys(host, key_ids, forget):
     """Replacing a key file must not lose a master key."""
-    for client in host.of_kind("mount", "s3", "ship"):
+    for client in host.of_kind("mount", "s3", "ship", "backup"):
         for key in client.directory["key_ids"]:
             if key not in key_ids and key not in forget:
                 yield f"pillarbox_key_file lacks master key {key} of {client.spec['dir']}/mail.keys; use the newer file, or list the key in pillarbox_forget_keys"

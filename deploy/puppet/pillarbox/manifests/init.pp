@@ -4,6 +4,7 @@
 #   The tables of /etc/pillarbox/pillarbox.toml by name, such as 'mount' or 'osd.disk0'.
 # @param services
 #   The services to enable and run, such as 'mount' or 'osd@disk0'. Others are left alone.
+#   For 'backup', that is the timer.
 # @param version
 #   The version to install from the node's repositories, 'installed' or 'latest'.
 # @param package_file
@@ -15,7 +16,7 @@ class pillarbox (
   Pillarbox::Settings $settings = {
     'mount' => { 'mountpoint' => '/mail', 'data' => '/var/lib/pillarbox/store' },
   },
-  Array[Pattern[/\A(mount|mon|s3|ship|dashboard|osd@[\w-]+)\z/]] $services = ['mount'],
+  Array[Pattern[/\A(mount|mon|s3|ship|backup|dashboard|osd@[\w-]+)\z/]] $services = ['mount'],
   String[1] $version = 'installed',
   Optional[Pattern[/\A\//]] $package_file = undef,
   Boolean $restart_daemons = false,
@@ -38,7 +39,7 @@ class pillarbox (
 
   $inputs = [Package['pillarbox'], File[$settings_file]]
   $services.unique.each |$service| {
-    $unit = "pillarbox-${service}.service"
+    $unit = $service ? { 'backup' => 'pillarbox-backup.timer', default => "pillarbox-${service}.service" }
     $table = $service.regsubst('@', '.')
     unless $settings[$table] {
       fail("pillarbox: the service ${service} needs the table '${table}' in settings")
