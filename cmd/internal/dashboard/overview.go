@@ -170,7 +170,7 @@ func backupCard(snap *snapshot, now time.Time) card {
 		c = c.unknown("No run of `pillarbox backup` is recorded.")
 	default:
 		c.Value, c.Lines = ago(b.Time, now), []string{fmt.Sprintf("%s at %s.", humanize.IBytes(uint64(b.Bytes)), timestamp(b.Time))}
-		if now.Sub(b.Time) > oldBackup {
+		if now.Sub(b.Time) > maxBackupAge(snap.status) {
 			c.Tone = toneWarn
 		}
 		if b.Unreadable > 0 {
@@ -179,6 +179,14 @@ func backupCard(snap *snapshot, now time.Time) card {
 	}
 	c.Lines = append(c.Lines, "Log shipping: "+shippingState(&snap.reading)+".")
 	return c
+}
+
+// maxBackupAge is the admin's maximum age, or else oldBackup. st may be nil.
+func maxBackupAge(st *mon.Status) time.Duration {
+	if st == nil || st.Backup == nil || st.Backup.MaxAgeSeconds == 0 {
+		return oldBackup
+	}
+	return time.Duration(st.Backup.MaxAgeSeconds) * time.Second
 }
 
 func shippingState(r *reading) string {

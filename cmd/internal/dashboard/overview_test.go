@@ -139,6 +139,14 @@ func TestRecoveryProgress(t *testing.T) {
 	}
 }
 
+func TestBackupCardFollowsMaxAge(t *testing.T) {
+	weekly := &mon.Status{Backup: &mon.BackupStatus{BackupPolicy: mon.BackupPolicy{MaxAgeSeconds: 8 * 86400}}}
+	r := reading{time: testTime, status: weekly, backup: &adminapi.BackupReport{Time: testTime.Add(-3 * day)}}
+	if got := backupCard(&snapshot{reading: r}, testTime); got.Tone != "" {
+		t.Errorf("a backup within the maximum age has the tone %q", got.Tone)
+	}
+}
+
 func TestBackupAge(t *testing.T) {
 	for _, c := range []struct {
 		backup *adminapi.BackupReport

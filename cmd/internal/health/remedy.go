@@ -2,6 +2,9 @@ package health
 
 // remedies are the short forms of the entries in docs/health.md. Backquotes enclose commands.
 var remedies = map[string]string{
+	"BACKUP_INCOMPLETE":     "Find the damaged files with `pillarbox scrub` or `pillarbox verify`. Restore them from an earlier backup before it expires, then run a backup.",
+	"BACKUP_OLD":            "Read `journalctl -u pillarbox-backup` on the backup host and remove the cause. Then run `systemctl start pillarbox-backup`.",
+	"BACKUP_UNKNOWN":        "Remove the cause that the detail names. If a clock was wrong, set it and run a backup.",
 	"CACHE_DISABLED":        "Check the disk, permissions and other users of the cache directory. The mount retries every 30 seconds and still serves mail.",
 	"CERT_ENDING":           "Check that the daemon or mount can reach the monitors and write to its directory. After expiry it must join again.",
 	"CHUNKS_MISPLACED":      "No action is needed while recovery makes progress. Otherwise look for the flag `norecover` and for down or full OSDs.",
