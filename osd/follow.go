@@ -59,7 +59,7 @@ func (o *OSD) Changes(ctx context.Context, pg uint32, after Entry) (c Changed, e
 	if err != nil {
 		return c, err
 	}
-	if err := g.confirm(ctx); err != nil {
+	if err := g.confirmCommitted(ctx); err != nil {
 		return c, err
 	}
 	entries, sp, more, err := g.behind(ctx, after)
@@ -74,6 +74,21 @@ func (o *OSD) Changes(ctx context.Context, pg uint32, after Entry) (c Changed, e
 		c.Delta, c.Last = append(c.Delta, volumes(d)...), Entry{e.GetIndex(), e.GetTerm()}
 	}
 	return c, err
+}
+
+// confirmCommitted returns when this member leads and its committed index covers every
+// acknowledged change. A sole voter acknowledges a change before Raft commits it.
+func (g *group) confirmCommitted(ctx context.Context) error {
+	if err := g.confirm(ctx); err != nil {
+		return err
+	}
+	g.mu.RLock()
+	at := g.moment(g.executed)
+	g.mu.RUnlock()
+	if !at.alone {
+		return nil
+	}
+	return g.wait(ctx, at)
 }
 
 // behind are committed entries behind one, as many as fit an answer. It notes that
@@ -92,14 +107,18 @@ func (g *group) behind(ctx context.Context, after Entry) (entries []*raftpb.Entr
 		return nil, sp, false, fmt.Errorf("placement group %d: the log does not lead on from entry %d: %w", g.id, after.Index, objstore.Stale)
 	}
 	g.followed, g.followedAt = after.Index, g.osd.ticks.Load()
+	g.polls.note(after.Index, g.followedAt)
 	if after.Index == g.committed {
+		g.advancePins(after.Index, after.Index)
 		return nil, sp, false, nil
 	}
 	entries, err = g.storage.Entries(after.Index+1, g.committed+1, changesRoom)
 	if err != nil {
 		return nil, sp, false, fmt.Errorf("placement group %d: read the log: %w", g.id, err)
 	}
-	return entries, sp, entries[len(entries)-1].GetIndex() < g.committed, nil
+	last := entries[len(entries)-1].GetIndex()
+	g.advancePins(after.Index, last)
+	return entries, sp, last < g.committed, nil
 }
 
 // volumes is what a delta does to volumes.
@@ -112,32 +131,58 @@ func volumes(all volume.Delta) (d volume.Delta) {
 	return d
 }
 
-// State is PullGroup for who follows the group.
-func (o *OSD) State(ctx context.Context, pg uint32, send func(GroupPiece) error) error {
-	var head GroupHead
-	err := o.PullGroup(ctx, pg, func(p GroupPiece) error {
-		if p.Head != nil {
-			head = *p.Head
-			if err := objstore.CheckSplits(ctx, pg, spanOf(o.Map(), pg).withStride(head.Stride).splits()); err != nil {
-				return err
-			}
-		} else if !isVolumes(p.Key) {
-			return nil
-		}
-		return send(p)
-	})
-	if g := o.groups[pg].Load(); err == nil && g != nil {
-		g.mu.Lock()
-		g.followed, g.followedAt = head.Index, o.ticks.Load()
-		g.mu.Unlock()
-	}
-	return err
+// OpenState is OpenSnapshot for a follower: the snapshot has only the keys of volumes,
+// and every change to them that was committed before the call.
+// The leader retains the log after it until the follower has read that with Changes.
+// Ctx says how often the group has split; see objstore.WithSplits.
+func (o *OSD) OpenState(ctx context.Context, pg uint32) (Snapshot, error) {
+	return o.openState(ctx, pg)
 }
 
-// keepFollowed is from where on a flush leaves the log for who follows. A member that
-// does not lead keeps what the flush before this one had too, for it may be asked next.
+func (o *OSD) openState(ctx context.Context, pg uint32) (*leaderSnapshot, error) {
+	g, err := o.group(pg)
+	if err != nil {
+		return nil, err
+	}
+	if err := g.confirmCommitted(ctx); err != nil {
+		return nil, err
+	}
+	g.mu.RLock()
+	committed := g.committed
+	g.mu.RUnlock()
+	s, err := o.openSnapshot(ctx, pg, true)
+	if err != nil {
+		return nil, err
+	}
+	if err = objstore.CheckSplits(ctx, pg, s.span.splits()); err == nil && s.head.Index < committed {
+		err = fmt.Errorf("placement group %d has not flushed entry %d yet: %w", pg, committed, objstore.Unavailable)
+	}
+	if err != nil {
+		s.Close()
+		return nil, err
+	}
+	return s, nil
+}
+
+// State sends the whole snapshot of OpenState, as PullGroup does.
+func (o *OSD) State(ctx context.Context, pg uint32, send func(GroupPiece) error) error {
+	s, err := o.openState(ctx, pg)
+	if err != nil {
+		return err
+	}
+	defer s.Close()
+	return s.sendAll(ctx, send)
+}
+
+// keepFollowed lowers the index up to which the log is compacted for followers.
 // Called with mu held.
 func (g *group) keepFollowed(to uint64) uint64 {
+	return min(g.keepShipped(to), g.keepPolled(to))
+}
+
+// keepShipped retains the log for a shipper. A member that does not lead keeps the
+// entries of the previous flush too, for it may be asked next. Called with mu held.
+func (g *group) keepShipped(to uint64) uint64 {
 	switch {
 	case !g.osd.Map().HasFlag(objstore.FlagShipped):
 		return to
@@ -222,7 +267,7 @@ func (o *OSD) FollowState(ctx context.Context, pg uint32, pull func(take func(Gr
 	st.span.pg, st.span.stride = pg, st.span.first<<objstore.SplitsOf(ctx)
 	next, stop := iter.Pull2(st.inOrder(&err))
 	defer stop()
-	f := &following{osd: o, pg: pg, next: next}
+	f := &following{followBuffer: followBuffer{osd: o, pg: pg}, next: next}
 	f.step()
 	if failed := pull(f.take); failed != nil || err != nil {
 		return errors.Join(failed, err)
@@ -233,7 +278,7 @@ func (o *OSD) FollowState(ctx context.Context, pg uint32, pull func(take func(Gr
 	if failed := f.goTo(nil); failed != nil || err != nil {
 		return errors.Join(failed, err)
 	}
-	return o.Follow(pg, f.delta, f.head)
+	return f.log(f.head)
 }
 
 // inOrder are the keys of volumes, then those of bodies, without values, as PullGroup has them.
@@ -254,14 +299,11 @@ func (s *state) inOrder(err *error) iter.Seq2[[]byte, []byte] {
 
 // following compares a state that comes with the one that is here.
 type following struct {
-	osd  *OSD
-	pg   uint32
+	followBuffer
 	next func() (key, value []byte, ok bool)
 
 	key, value []byte // that is here, and was not compared yet; nil: no more
 	head       Entry
-	delta      volume.Delta
-	size       int
 }
 
 func (f *following) step() {
@@ -315,12 +357,25 @@ func (f *following) take(p GroupPiece) error {
 	return f.add(volume.Write{Key: bytes.Clone(p.Key), Value: append([]byte{}, p.Value...)})
 }
 
-func (f *following) add(w volume.Write) error {
+// followBuffer collects the differences between a snapshot and the copy of a group.
+type followBuffer struct {
+	osd   *OSD
+	pg    uint32
+	delta volume.Delta
+	size  int
+}
+
+func (f *followBuffer) add(w volume.Write) error {
 	f.delta = append(f.delta, w)
 	if f.size += len(w.Key) + len(w.Value); f.size < stateRoom {
 		return nil
 	}
+	return f.log(Entry{})
+}
+
+// log logs the buffered writes; see Follow.
+func (f *followBuffer) log(last Entry) error {
 	d := f.delta
 	f.delta, f.size = nil, 0
-	return f.osd.Follow(f.pg, d, Entry{})
+	return f.osd.Follow(f.pg, d, last)
 }

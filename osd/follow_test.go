@@ -1,6 +1,7 @@
 package osd
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"maps"
@@ -27,7 +28,7 @@ func (f *fabric) follow(o *OSD) (whole int) {
 				switch {
 				case errors.Is(err, objstore.Stale):
 					whole++
-					err = o.FollowState(ctx, pg, func(take func(GroupPiece) error) error { return leader.State(ctx, pg, take) })
+					err = resync(ctx, o, leader, pg)
 				case err == nil && c.Last == at:
 					return true
 				case err == nil:
@@ -41,6 +42,20 @@ func (f *fabric) follow(o *OSD) (whole int) {
 		})
 	}
 	return whole
+}
+
+// resync copies even groups by range digests, and odd ones whole, as from an older OSD.
+func resync(ctx context.Context, o, leader *OSD, pg uint32) error {
+	if pg%2 == 1 {
+		return o.FollowState(ctx, pg, func(take func(GroupPiece) error) error { return leader.State(ctx, pg, take) })
+	}
+	snap, err := leader.OpenState(ctx, pg)
+	if err != nil {
+		return err
+	}
+	defer snap.Close()
+	_, err = o.FollowSnapshot(ctx, pg, snap)
+	return err
 }
 
 // TestFollow: a store that follows a cluster has what that has, whoever leads, and

@@ -86,6 +86,7 @@ type group struct {
 
 	followed   uint64 // index up to which who follows the group has it (follow.go)
 	followedAt int64  // ticks when it asked last
+	polls      polls
 }
 
 // waiter wants to know when an index is committed.

@@ -23,12 +23,15 @@ const (
 type pin struct {
 	index    uint64
 	closed   bool  // the snapshot has been sent
-	closedAt int64 // in ticks
+	closedAt int64 // in ticks; for a follower, also the time of its latest request
+
+	follower bool   // the receiver is not a member, and reads the log with Changes
+	sent     uint64 // the last entry that a follower was sent
 }
 
 // pinLog retains the entries after index. Called with mu held.
 func (g *group) pinLog(index uint64) *pin {
-	p := &pin{index: index}
+	p := &pin{index: index, sent: index}
 	g.pinned[p] = struct{}{}
 	g.hasPins.Store(true)
 	return p
@@ -40,10 +43,10 @@ func (g *group) closePin(p *pin) {
 	g.expirePins()
 }
 
-// sending reports whether a snapshot is open. Called with mu held.
+// sending reports whether a member has a snapshot open. Called with mu held.
 func (g *group) sending() bool {
 	for p := range g.pinned {
-		if !p.closed {
+		if !p.closed && !p.follower {
 			return true
 		}
 	}
@@ -51,7 +54,7 @@ func (g *group) sending() bool {
 }
 
 // expirePins moves closed pins forward with the slowest member, and drops those that
-// no member needs. Called with mu held.
+// no member or follower needs. Called with mu held.
 func (g *group) expirePins() {
 	if len(g.pinned) == 0 {
 		return
@@ -69,6 +72,9 @@ func (g *group) expirePins() {
 		if !p.closed {
 			return false
 		}
+		if p.follower {
+			return g.osd.ticks.Load()-p.closedAt > pinTicks
+		}
 		p.index = max(p.index, slowest)
 		return !lagging || !replaying && g.osd.ticks.Load()-p.closedAt > pinTicks
 	})
@@ -78,15 +84,27 @@ func (g *group) expirePins() {
 	}
 }
 
+// advancePins records that a follower has the entries up to after, and is sent those up
+// to last. Followers have no names, so a pin recognizes its follower by the position.
+// The pin ends when the follower has caught up; see keepPolled. Called with mu held.
+func (g *group) advancePins(after, last uint64) {
+	for p := range g.pinned {
+		if p.follower && p.closed && (after == p.index || after == p.sent) {
+			p.index, p.sent, p.closedAt = after, last, g.osd.ticks.Load()
+			if last == g.committed {
+				delete(g.pinned, p)
+				g.hasPins.Store(len(g.pinned) > 0)
+				g.compact()
+			}
+			return
+		}
+	}
+}
+
 // keepPinned lowers the index up to which the log is compacted to the oldest pin that
 // fits the group's share of pinBudget. Called with mu held.
 func (g *group) keepPinned(to uint64) uint64 {
-	first, err := g.storage.FirstIndex()
-	if len(g.pinned) == 0 || err != nil || to < first {
-		return to
-	}
-	entries, err := g.storage.Entries(first, to+1, math.MaxUint64)
-	if err != nil {
+	if len(g.pinned) == 0 {
 		return to
 	}
 	groups := 0
@@ -95,15 +113,29 @@ func (g *group) keepPinned(to uint64) uint64 {
 			groups++
 		}
 	}
-	fits := to // the entries after this index fit the share
-	for room := pinBudget / max(groups, 1); fits >= first; fits-- {
-		if room -= len(entries[fits-first].GetData()) + entryOverhead; room < 0 {
-			break
-		}
-	}
+	fits := g.fitting(to, pinBudget/max(groups, 1))
 	for p := range g.pinned {
 		if p.index >= fits {
 			to = min(to, p.index)
+		}
+	}
+	return to
+}
+
+// fitting returns the lowest index after which the retained entries up to another index
+// take at most room bytes. Called with mu held.
+func (g *group) fitting(to uint64, room int) uint64 {
+	first, err := g.storage.FirstIndex()
+	if err != nil || to < first {
+		return to
+	}
+	entries, err := g.storage.Entries(first, to+1, math.MaxUint64)
+	if err != nil {
+		return to
+	}
+	for ; to >= first; to-- {
+		if room -= len(entries[to-first].GetData()) + entryOverhead; room < 0 {
+			break
 		}
 	}
 	return to

@@ -66,7 +66,8 @@ func (t *transfer) receive(ctx context.Context) error {
 	if err := t.begin(ctx, snap.Head()); err != nil {
 		return err
 	}
-	if err := t.inSteps(ctx, nil, func(after []byte) ([]byte, error) { return t.comparePage(ctx, snap, after) }); err != nil {
+	c := rangeComparison{snap: snap, local: t, distrust: t.rewrite}
+	if err := t.inSteps(ctx, nil, func(after []byte) ([]byte, error) { return c.comparePage(ctx, after) }); err != nil {
 		return err
 	}
 	base, release := o.holdBase()
@@ -131,92 +132,13 @@ func (t *transfer) invalid(what string) error {
 	return fmt.Errorf("the snapshot of placement group %d from osd.%d has %s: %w", t.g.id, t.from, what, objstore.Invalid)
 }
 
-// comparePage stages the differences in the next ranges of the snapshot.
-func (t *transfer) comparePage(ctx context.Context, snap Snapshot, after []byte) (next []byte, err error) {
-	short, cancel := context.WithTimeout(ctx, requestTime)
-	defer cancel()
-	ranges, err := snap.Ranges(short, after)
-	if err != nil {
-		return nil, err
-	}
-	equal, err := t.equalRanges(after, ranges)
-	if err != nil {
-		return nil, err
-	}
-	for i, r := range ranges {
-		if !equal[i] && i+1 < len(ranges) && !equal[i+1] {
-			continue // one request covers adjacent ranges
-		}
-		if !equal[i] {
-			if err := t.readRange(ctx, snap, after, r.Last); err != nil {
-				return nil, err
-			}
-		}
-		after = r.Last
-	}
-	return after, nil
-}
-
-// equalRanges reports for each range whether the local items have the same digest.
-func (t *transfer) equalRanges(after []byte, ranges []ItemRange) ([]bool, error) {
-	if len(ranges) == 0 {
-		return nil, t.invalid("no ranges")
-	}
-	previous := after
-	for i, r := range ranges {
-		if final := i == len(ranges)-1 && len(r.Last) == 0; !final && bytes.Compare(r.Last, previous) <= 0 {
-			return nil, t.invalid("ranges out of order")
-		}
-		previous = r.Last
-	}
-	equal := make([]bool, len(ranges))
-	if t.rewrite {
-		return equal, nil
-	}
-	i, d := 0, newRangeDigest()
-	err := t.stage.view(after, func(local stagedItem) bool {
-		for ; i < len(ranges) && beyond(local.Key, ranges[i].Last); i++ {
-			equal[i] = d.finish() == ranges[i].Sum
-		}
-		d.add(local.Item)
-		return i < len(ranges)
-	})
-	for ; i < len(ranges); i++ {
-		equal[i] = d.finish() == ranges[i].Sum
-	}
-	return equal, err
-}
-
-// readRange reads the snapshot's items in a range and stages the differences.
-func (t *transfer) readRange(ctx context.Context, snap Snapshot, after, last []byte) error {
-	for {
-		short, cancel := context.WithTimeout(ctx, requestTime)
-		items, more, err := snap.Items(short, after, last)
-		cancel()
-		if err != nil {
-			return err
-		}
-		remote := make([]remoteItem, len(items))
-		for i, it := range items {
-			remote[i].Item = it
-		}
-		if !more {
-			return t.reconcile(after, last, remote)
-		}
-		if len(items) == 0 {
-			return t.invalid("an empty page")
-		}
-		upTo := items[len(items)-1].Key
-		if err := t.reconcile(after, upTo, remote); err != nil {
-			return err
-		}
-		after = upTo
-	}
+func (t *transfer) items(after []byte, fn func(Item) bool) error {
+	return t.stage.view(after, func(local stagedItem) bool { return fn(local.Item) })
 }
 
 // reconcile stages what turns the local items in a range into the remote ones.
 func (t *transfer) reconcile(after, last []byte, remote []remoteItem) (err error) {
-	if err := t.checkItems(after, last, remote); err != nil {
+	if err := checkItems(t, t.stage.record.span, after, last, remote); err != nil {
 		return err
 	}
 	// addBefore stages the remote items that precede a key, or all if the key is nil.
@@ -243,24 +165,6 @@ func (t *transfer) reconcile(after, last []byte, remote []remoteItem) (err error
 	}
 	addBefore(nil)
 	return err
-}
-
-// checkItems verifies that items are well-formed, in order and within a range.
-func (t *transfer) checkItems(after, last []byte, items []remoteItem) error {
-	for _, it := range items {
-		if bytes.Compare(it.Key, after) <= 0 || beyond(it.Key, last) {
-			return t.invalid(fmt.Sprintf("key %x out of order", it.Key))
-		}
-		id, body := bodyOfItem(it.Key)
-		if it.Key[0] == digestBody && (!body || !id.Resident() || len(it.Value) != 4) {
-			return t.invalid(fmt.Sprintf("the malformed body %x", it.Key))
-		}
-		if !t.stage.record.span.holdsItem(it.Key) {
-			return t.invalid(fmt.Sprintf("key %x of another group", it.Key))
-		}
-		after = it.Key
-	}
-	return nil
 }
 
 // stageItem stages a remote item unless local, which may be the zero value, equals it.

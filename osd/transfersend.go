@@ -29,16 +29,18 @@ type leaderSnapshot struct {
 	span  span
 	base  snapshot
 	close func()
+
+	follower bool // the snapshot omits the keys that describe the group's clients
 }
 
 // OpenSnapshot opens a snapshot of a group that this OSD leads. The snapshot includes
 // every entry that a member has acknowledged, because the caller may have lost its log.
 // A new leader serves snapshots before it serves clients: it may need the caller's vote.
 func (o *OSD) OpenSnapshot(ctx context.Context, pg uint32) (Snapshot, error) {
-	return o.openSnapshot(ctx, pg)
+	return o.openSnapshot(ctx, pg, false)
 }
 
-func (o *OSD) openSnapshot(ctx context.Context, pg uint32) (*leaderSnapshot, error) {
+func (o *OSD) openSnapshot(ctx context.Context, pg uint32, follower bool) (*leaderSnapshot, error) {
 	unlock, err := o.holdFiles(ctx)
 	if err != nil {
 		return nil, err
@@ -65,9 +67,10 @@ func (o *OSD) openSnapshot(ctx context.Context, pg uint32) (*leaderSnapshot, err
 		return nil, err
 	}
 	ts, p := o.ts, g.pinLog(g.hard.applied)
+	p.follower = follower
 	o.holdTS(ts, +1)
 	s := &leaderSnapshot{
-		g: g, span: g.flushedSpan(), base: snapshot{db: o.db.Snapshot(ts), osd: o},
+		g: g, follower: follower, span: g.flushedSpan(), base: snapshot{db: o.db.Snapshot(ts), osd: o},
 		head: GroupHead{Index: g.hard.applied, Term: g.hard.appliedTerm, Members: g.hard.members, MembersIndex: g.hard.membersIndex, Stride: g.hard.stride},
 	}
 	s.close = sync.OnceFunc(func() {
@@ -110,6 +113,9 @@ func (s *leaderSnapshot) scan(ctx context.Context, after []byte, fn func(Item) b
 		return err
 	}
 	defer unlock()
+	if s.follower {
+		return s.base.volumeItems(s.span, after, fn)
+	}
 	return s.base.items(s.span, after, fn)
 }
 
@@ -191,11 +197,15 @@ func (s *leaderSnapshot) body(ctx context.Context, id objstore.ChunkID) ([]byte,
 // PullGroup sends a whole snapshot of a group that this OSD leads; see OpenSnapshot.
 // It omits the bodies that a later log entry has removed.
 func (o *OSD) PullGroup(ctx context.Context, pg uint32, send func(GroupPiece) error) error {
-	s, err := o.openSnapshot(ctx, pg)
+	s, err := o.openSnapshot(ctx, pg, false)
 	if err != nil {
 		return err
 	}
 	defer s.Close()
+	return s.sendAll(ctx, send)
+}
+
+func (s *leaderSnapshot) sendAll(ctx context.Context, send func(GroupPiece) error) error {
 	if err := send(GroupPiece{Head: new(s.head)}); err != nil {
 		return err
 	}

@@ -104,6 +104,20 @@ func ParseFreedKey(key []byte) (objstore.VolumeID, bool) {
 	return id.Ino.Volume(), ok
 }
 
+// ParseFreedChunk is ParseFreedKey, but returns the chunk.
+func ParseFreedChunk(key []byte) (objstore.ChunkID, bool) { return parseChunkKey(key, kFreed) }
+
+// ParsePendingKey returns the volume that a key notes as being created or removed.
+func ParsePendingKey(key []byte) (objstore.VolumeID, bool) {
+	if !IsPendingKey(key) {
+		return 0, false
+	}
+	return objstore.VolumeID(binary.BigEndian.Uint32(key[prefixLen:])), true
+}
+
+// IsVolumeKey reports whether a key is that of a volume's own record.
+func IsVolumeKey(key []byte) bool { return len(key) == prefixLen && key[prefixLen-1] == kVolume }
+
 // IsPendingKey says whether key notes an account in the making or in removal.
 func IsPendingKey(key []byte) bool {
 	return len(key) == prefixLen+4 && key[prefixLen-1] == kPending

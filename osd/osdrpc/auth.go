@@ -76,6 +76,9 @@ func authorize(ctx context.Context, service string) error {
 		if service == clientService || service == adminService && role == roleAdmin {
 			return nil
 		}
+		if service == followService && (role == roleClient || role == roleAdmin) {
+			return nil
+		}
 	}
 	return fmt.Errorf("%s %q may not call %s: %w", role, name, service, objstore.NotPermitted)
 }

@@ -75,6 +75,7 @@ const (
 	servicePrefix = "pillarbox.osd.v1."
 	clientService = servicePrefix + "OSD"
 	adminService  = servicePrefix + "Admin"
+	followService = servicePrefix + "Follower"
 )
 
 // Sizes of the connections' buffers and windows. A window takes two of the
@@ -142,6 +143,7 @@ func NewServer(b Backend, opt ServerOptions) (*Server, error) {
 	)...)
 	osdv1.RegisterOSDServer(s.Server, &osdService{s: s})
 	osdv1.RegisterPeerServer(s.Server, &peerService{s: s})
+	osdv1.RegisterFollowerServer(s.Server, &followerService{s: s})
 	osdv1.RegisterAdminServer(s.Server, &adminServer{s: s})
 	return s, nil
 }

@@ -19,6 +19,9 @@ func TestSnapshotIsOptional(t *testing.T) {
 	if _, err := connect(t, addr, 3, a.config(t, "client", "client.mx1")).OpenSnapshot(t.Context(), 1); !errors.Is(err, objstore.NotPermitted) {
 		t.Errorf("a client opens a snapshot: %v", err)
 	}
+	if _, err := connect(t, addr, 3, a.config(t, "client", "client.mx1")).OpenState(t.Context(), 1); !errors.Is(err, objstore.Unsupported) {
+		t.Errorf("a client follows a backend without snapshots: %v", err)
+	}
 }
 
 // TestUnknownCallIsUnsupported calls a method that the server lacks, as a newer OSD does.
@@ -26,8 +29,10 @@ func TestUnknownCallIsUnsupported(t *testing.T) {
 	a := newAuthority(t)
 	_, addr := serve(t, a, 3, "", &fake{}, ServerOptions{})
 	c := connect(t, addr, 3, a.config(t, "osd", "osd.4"))
-	err := c.bulk.Invoke(t.Context(), "/"+servicePrefix+"Peer/Future", &osdv1.Done{}, &osdv1.Done{})
-	if err = c.fail(t.Context(), err); !errors.Is(err, objstore.Unsupported) {
-		t.Errorf("an unknown method: %v", err)
+	for _, method := range []string{"Peer/Future", "Future/Snapshot"} {
+		err := c.bulk.Invoke(t.Context(), "/"+servicePrefix+method, &osdv1.Done{}, &osdv1.Done{})
+		if err = c.fail(t.Context(), err); !errors.Is(err, objstore.Unsupported) {
+			t.Errorf("the unknown method %s: %v", method, err)
+		}
 	}
 }

@@ -33,18 +33,33 @@ type remoteSnapshot struct {
 
 // OpenSnapshot opens a snapshot of a group that the OSD leads; see osd.SnapshotPeers.
 func (c *Conn) OpenSnapshot(ctx context.Context, pg uint32) (osd.Snapshot, error) {
+	return c.openSnapshot(ctx, pg, osdv1.NewPeerClient(c.bulk))
+}
+
+// OpenState opens a snapshot for a follower; see osd.OSD.OpenState. Unsupported: the
+// OSD offers only State.
+func (c *Conn) OpenState(ctx context.Context, pg uint32) (osd.Snapshot, error) {
+	return c.openSnapshot(sendSplits(ctx), pg, osdv1.NewFollowerClient(c.bulk))
+}
+
+// snapshotClient is a service that serves snapshots.
+type snapshotClient interface {
+	Snapshot(context.Context, ...grpc.CallOption) (grpc.BidiStreamingClient[osdv1.SnapshotRequest, osdv1.SnapshotResponse], error)
+}
+
+func (c *Conn) openSnapshot(ctx context.Context, pg uint32, service snapshotClient) (osd.Snapshot, error) {
 	life, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	s := &remoteSnapshot{c: c, cancel: cancel}
-	if err := s.open(ctx, life, pg); err != nil {
+	if err := s.open(ctx, life, pg, service); err != nil {
 		cancel()
 		return nil, err
 	}
 	return s, nil
 }
 
-func (s *remoteSnapshot) open(ctx, life context.Context, pg uint32) (err error) {
+func (s *remoteSnapshot) open(ctx, life context.Context, pg uint32, service snapshotClient) (err error) {
 	defer context.AfterFunc(ctx, s.cancel)()
-	if s.stream, err = osdv1.NewPeerClient(s.c.bulk).Snapshot(life); err != nil {
+	if s.stream, err = service.Snapshot(life); err != nil {
 		return s.c.fail(ctx, err)
 	}
 	resp, err := s.call(ctx, &osdv1.SnapshotRequest{Request: &osdv1.SnapshotRequest_Open{Open: &osdv1.GroupRequest{Pg: pg}}})

@@ -19,14 +19,50 @@ type SnapshotBackend interface {
 	OpenSnapshot(ctx context.Context, pg uint32) (osd.Snapshot, error)
 }
 
-var _ SnapshotBackend = (*osd.OSD)(nil)
+// followerBackend is an optional extension of Backend. Followers of a Backend without
+// it fall back to State.
+type followerBackend interface {
+	OpenState(ctx context.Context, pg uint32) (osd.Snapshot, error)
+}
 
-// Snapshot serves one snapshot until the peer ends the stream.
-func (p *peerService) Snapshot(stream grpc.BidiStreamingServer[osdv1.SnapshotRequest, osdv1.SnapshotResponse]) error {
+var (
+	_ SnapshotBackend = (*osd.OSD)(nil)
+	_ followerBackend = (*osd.OSD)(nil)
+)
+
+var errNoSnapshots = fmt.Errorf("this OSD sends only whole placement groups: %w", objstore.Unsupported)
+
+type snapshotStream = grpc.BidiStreamingServer[osdv1.SnapshotRequest, osdv1.SnapshotResponse]
+
+// Snapshot serves a snapshot to another OSD.
+func (p *peerService) Snapshot(stream snapshotStream) error {
 	backend, ok := p.s.backend.(SnapshotBackend)
 	if !ok {
-		return fmt.Errorf("this OSD sends only whole placement groups: %w", objstore.Unsupported)
+		return errNoSnapshots
 	}
+	return serveSnapshot(stream.Context(), stream, backend.OpenSnapshot)
+}
+
+type followerService struct {
+	osdv1.UnimplementedFollowerServer
+	s *Server
+}
+
+// Snapshot serves a snapshot to a client that follows the cluster.
+func (f *followerService) Snapshot(stream snapshotStream) error {
+	backend, ok := f.s.backend.(followerBackend)
+	if !ok {
+		return errNoSnapshots
+	}
+	ctx, err := receiveSplits(stream.Context())
+	if err != nil {
+		return err
+	}
+	return serveSnapshot(ctx, stream, backend.OpenState)
+}
+
+// serveSnapshot serves one snapshot until the caller ends the stream.
+func serveSnapshot(ctx context.Context, stream snapshotStream, open func(context.Context, uint32) (osd.Snapshot, error)) error {
 	req, err := stream.Recv()
 	if err != nil {
 		return err
@@ -34,7 +70,7 @@ func (p *peerService) Snapshot(stream grpc.BidiStreamingServer[osdv1.SnapshotReq
 	if req.GetOpen() == nil {
 		return fmt.Errorf("the first request must open a snapshot: %w", objstore.Invalid)
 	}
-	snap, err := backend.OpenSnapshot(stream.Context(), req.GetOpen().GetPg())
+	snap, err := open(ctx, req.GetOpen().GetPg())
 	if err != nil {
 		return err
 	}
@@ -49,7 +85,7 @@ func (p *peerService) Snapshot(stream grpc.BidiStreamingServer[osdv1.SnapshotReq
 		} else if err != nil {
 			return err
 		}
-		if resp, err = answerSnapshot(stream.Context(), snap, req); err != nil {
+		if resp, err = answerSnapshot(ctx, snap, req); err != nil {
 			return err
 		}
 	}

@@ -163,7 +163,7 @@ func TestBoundIsRefused(t *testing.T) {
 			refused(name, ask(ctx, c))
 		}
 	}
-	for _, d := range []grpc.ServiceDesc{osdv1.Peer_ServiceDesc, osdv1.Admin_ServiceDesc} {
+	for _, d := range []grpc.ServiceDesc{osdv1.Peer_ServiceDesc, osdv1.Follower_ServiceDesc, osdv1.Admin_ServiceDesc} {
 		for _, name := range methods(d) {
 			err := c.short.Invoke(ctx, "/"+d.ServiceName+"/"+name, &emptypb.Empty{}, &emptypb.Empty{})
 			refused(name, c.fail(ctx, err))

@@ -1815,6 +1815,110 @@ var Peer_ServiceDesc = grpc.ServiceDesc{
 }
 
 const (
+	Follower_Snapshot_FullMethodName = "/pillarbox.osd.v1.Follower/Snapshot"
+)
+
+// FollowerClient is the client API for Follower service.
+//
+// For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
+//
+// Follower serves clients that keep a copy of the whole cluster. A client that is
+// bound to a directory may not call it.
+type FollowerClient interface {
+	// Snapshot is Peer.Snapshot for the keys of volumes. OSD.Changes continues after it.
+	Snapshot(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[SnapshotRequest, SnapshotResponse], error)
+}
+
+type followerClient struct {
+	cc grpc.ClientConnInterface
+}
+
+func NewFollowerClient(cc grpc.ClientConnInterface) FollowerClient {
+	return &followerClient{cc}
+}
+
+func (c *followerClient) Snapshot(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[SnapshotRequest, SnapshotResponse], error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	stream, err := c.cc.NewStream(ctx, &Follower_ServiceDesc.Streams[0], Follower_Snapshot_FullMethodName, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	x := &grpc.GenericClientStream[SnapshotRequest, SnapshotResponse]{ClientStream: stream}
+	return x, nil
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type Follower_SnapshotClient = grpc.BidiStreamingClient[SnapshotRequest, SnapshotResponse]
+
+// FollowerServer is the server API for Follower service.
+// All implementations must embed UnimplementedFollowerServer
+// for forward compatibility.
+//
+// Follower serves clients that keep a copy of the whole cluster. A client that is
+// bound to a directory may not call it.
+type FollowerServer interface {
+	// Snapshot is Peer.Snapshot for the keys of volumes. OSD.Changes continues after it.
+	Snapshot(grpc.BidiStreamingServer[SnapshotRequest, SnapshotResponse]) error
+	mustEmbedUnimplementedFollowerServer()
+}
+
+// UnimplementedFollowerServer must be embedded to have
+// forward compatible implementations.
+//
+// NOTE: this should be embedded by value instead of pointer to avoid a nil
+// pointer dereference when methods are called.
+type UnimplementedFollowerServer struct{}
+
+func (UnimplementedFollowerServer) Snapshot(grpc.BidiStreamingServer[SnapshotRequest, SnapshotResponse]) error {
+	return status.Error(codes.Unimplemented, "method Snapshot not implemented")
+}
+func (UnimplementedFollowerServer) mustEmbedUnimplementedFollowerServer() {}
+func (UnimplementedFollowerServer) testEmbeddedByValue()                  {}
+
+// UnsafeFollowerServer may be embedded to opt out of forward compatibility for this service.
+// Use of this interface is not recommended, as added methods to FollowerServer will
+// result in compilation errors.
+type UnsafeFollowerServer interface {
+	mustEmbedUnimplementedFollowerServer()
+}
+
+func RegisterFollowerServer(s grpc.ServiceRegistrar, srv FollowerServer) {
+	// If the following call panics, it indicates UnimplementedFollowerServer was
+	// embedded by pointer and is nil.  This will cause panics if an
+	// unimplemented method is ever invoked, so we test this at initialization
+	// time to prevent it from happening at runtime later due to I/O.
+	if t, ok := srv.(interface{ testEmbeddedByValue() }); ok {
+		t.testEmbeddedByValue()
+	}
+	s.RegisterService(&Follower_ServiceDesc, srv)
+}
+
+func _Follower_Snapshot_Handler(srv interface{}, stream grpc.ServerStream) error {
+	return srv.(FollowerServer).Snapshot(&grpc.GenericServerStream[SnapshotRequest, SnapshotResponse]{ServerStream: stream})
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type Follower_SnapshotServer = grpc.BidiStreamingServer[SnapshotRequest, SnapshotResponse]
+
+// Follower_ServiceDesc is the grpc.ServiceDesc for Follower service.
+// It's only intended for direct use with grpc.RegisterService,
+// and not to be introspected or modified (even as a copy)
+var Follower_ServiceDesc = grpc.ServiceDesc{
+	ServiceName: "pillarbox.osd.v1.Follower",
+	HandlerType: (*FollowerServer)(nil),
+	Methods:     []grpc.MethodDesc{},
+	Streams: []grpc.StreamDesc{
+		{
+			StreamName:    "Snapshot",
+			Handler:       _Follower_Snapshot_Handler,
+			ServerStreams: true,
+			ClientStreams: true,
+		},
+	},
+	Metadata: "osd/osdrpc/osdv1/osd.proto",
+}
+
+const (
 	Admin_Scrub_FullMethodName = "/pillarbox.osd.v1.Admin/Scrub"
 )
 

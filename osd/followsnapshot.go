@@ -1,0 +1,201 @@
+package osd
+
+import (
+	"bytes"
+	"context"
+	"encoding/binary"
+	"errors"
+	"fmt"
+
+	"pillarbox/objstore"
+	"pillarbox/objstore/volume"
+)
+
+const flushAttempts = 3
+
+// volumeItems is items without the keys that describe a group's clients.
+func (s snapshot) volumeItems(sp span, after []byte, fn func(Item) bool) error {
+	return s.items(sp, after, func(it Item) bool {
+		_, body := bodyOfItem(it.Key)
+		return !body && !isVolumes(it.Key) || fn(it)
+	})
+}
+
+// flushExecuted returns when the database has every entry that was executed before
+// the call. One flush may not be enough, because it skips a group that commits slowly.
+// Called with the OSD's files held.
+func (g *group) flushExecuted(ctx context.Context) error {
+	g.mu.RLock()
+	executed, applied := g.executed, g.hard.applied
+	g.mu.RUnlock()
+	for attempt := 0; applied < executed; attempt++ {
+		if attempt == flushAttempts {
+			return fmt.Errorf("placement group %d cannot flush entry %d: %w", g.id, executed, objstore.Unavailable)
+		}
+		if err := g.osd.flush(ctx); err != nil {
+			return err
+		}
+		g.mu.RLock()
+		applied = g.hard.applied
+		g.mu.RUnlock()
+	}
+	return nil
+}
+
+// FollowSnapshot makes the copy of a group equal to a snapshot from OpenState. It reads
+// only the ranges that differ, so a call that follows a failed one continues its work.
+// Ctx says how often the source group has split; see objstore.WithSplits.
+//
+// Complete is false if the snapshot lacked bodies that later entries removed. The copy
+// is then consistent only after it has followed those entries.
+func (o *OSD) FollowSnapshot(ctx context.Context, pg uint32, snap Snapshot) (complete bool, err error) {
+	_, local := o.followKey(pg)
+	g, err := o.group(local)
+	if err != nil {
+		return false, err
+	}
+	unlock, err := o.holdFiles(ctx)
+	if err != nil {
+		return false, err
+	}
+	defer unlock()
+	if err := g.flushExecuted(ctx); err != nil {
+		return false, err
+	}
+	base, release := o.holdBase()
+	defer release()
+	first := uint32(o.Groups())
+	f := &snapshotFollower{
+		followBuffer: followBuffer{osd: o, pg: pg},
+		base:         base, span: span{pg: pg, first: first, stride: first << objstore.SplitsOf(ctx)},
+	}
+	if err := f.copy(ctx, snap); err != nil {
+		if len(f.delta) > 0 {
+			err = errors.Join(err, f.log(Entry{}))
+		}
+		return false, err
+	}
+	return !f.lacksBodies, f.log(Entry{snap.Head().Index, snap.Head().Term})
+}
+
+// snapshotFollower is the receiver of FollowSnapshot.
+type snapshotFollower struct {
+	followBuffer
+	base snapshot
+	span span
+
+	wanted      []Item       // bodies to fetch
+	removed     volume.Delta // deletions of volume records
+	lacksBodies bool
+}
+
+func (f *snapshotFollower) copy(ctx context.Context, snap Snapshot) (err error) {
+	c := rangeComparison{snap: snap, local: f}
+	for after, done := []byte(nil), false; !done; done = len(after) == 0 {
+		if after, err = c.comparePage(ctx, after); err != nil {
+			return err
+		}
+		for len(f.wanted) > 0 {
+			if err := f.fetchBodies(ctx, snap); err != nil {
+				return err
+			}
+		}
+	}
+	// A volume's record goes last: without it, a later attempt would not find the volume's bodies.
+	for _, w := range f.removed {
+		if err := f.add(w); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (f *snapshotFollower) items(after []byte, fn func(Item) bool) error {
+	return f.base.volumeItems(f.span, after, fn)
+}
+
+func (f *snapshotFollower) invalid(what string) error {
+	return fmt.Errorf("the leader's snapshot has %s: %w", what, objstore.Invalid)
+}
+
+func (f *snapshotFollower) reconcile(after, last []byte, remote []remoteItem) (err error) {
+	if err := checkItems(f, f.span, after, last, remote); err != nil {
+		return err
+	}
+	// putBefore takes the remote items that precede a key, or all if the key is nil.
+	putBefore := func(key []byte) {
+		for ; err == nil && len(remote) > 0 && (key == nil || bytes.Compare(remote[0].Key, key) < 0); remote = remote[1:] {
+			err = f.put(remote[0].Item)
+		}
+	}
+	failed := f.items(after, func(local Item) bool {
+		if beyond(local.Key, last) {
+			return false
+		}
+		switch putBefore(local.Key); {
+		case err != nil:
+		case len(remote) == 0 || !bytes.Equal(remote[0].Key, local.Key):
+			err = f.remove(bytes.Clone(local.Key))
+		case bytes.Equal(remote[0].Value, local.Value):
+			remote = remote[1:]
+		}
+		return err == nil
+	})
+	if failed != nil {
+		return failed
+	}
+	putBefore(nil)
+	return err
+}
+
+func (f *snapshotFollower) put(it Item) error {
+	if _, body := bodyOfItem(it.Key); body {
+		f.wanted = append(f.wanted, it)
+		return nil
+	}
+	return f.add(volume.Write{Key: it.Key, Value: append([]byte{}, it.Value...)}) // nil would delete the key
+}
+
+func (f *snapshotFollower) remove(key []byte) error {
+	if id, body := bodyOfItem(key); body {
+		key = volume.BodyKey(id)
+	} else if volume.IsVolumeKey(key) {
+		f.removed = append(f.removed, volume.Write{Key: key})
+		return nil
+	}
+	return f.add(volume.Write{Key: key})
+}
+
+// fetchBodies fetches some of the wanted bodies.
+func (f *snapshotFollower) fetchBodies(ctx context.Context, snap Snapshot) error {
+	var ids []objstore.ChunkID
+	for size := 0; len(ids) < min(len(f.wanted), MaxChunkList) && size < responseBytes; {
+		it := f.wanted[len(ids)]
+		id, _ := bodyOfItem(it.Key)
+		ids, size = append(ids, id), size+int(binary.BigEndian.Uint32(it.Value))
+	}
+	ctx, cancel := context.WithTimeout(ctx, requestTime)
+	defer cancel()
+	bodies, err := snap.Bodies(ctx, ids)
+	if err != nil {
+		return err
+	}
+	if len(bodies) == 0 || len(bodies) > len(ids) {
+		return f.invalid(fmt.Sprintf("%d bodies for a request of %d", len(bodies), len(ids)))
+	}
+	for i, body := range bodies {
+		switch length := int(binary.BigEndian.Uint32(f.wanted[i].Value)); len(body) {
+		case 0:
+			f.lacksBodies = true
+		case length:
+			err = f.add(volume.Write{Key: volume.BodyKey(ids[i]), Value: body})
+		default:
+			err = f.invalid(fmt.Sprintf("%d bytes for chunk %v of %d bytes", len(body), ids[i], length))
+		}
+		if err != nil {
+			return err
+		}
+	}
+	f.wanted = f.wanted[len(bodies):]
+	return nil
+}
