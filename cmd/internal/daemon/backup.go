@@ -22,6 +22,9 @@ type BackupOptions struct {
 	Conf, Dir string        // the credentials, and the resolved directory for the cluster's copy
 	Stack     stack.Options // with a Log
 	Progress  func(done, total int64)
+
+	// Copying, if set, receives the progress of the cluster's copy, which precedes Progress.
+	Copying func(mirror.Progress)
 }
 
 // BackUp updates a local copy of a cluster's metadata, as a shipper does, and writes a backup from it.
@@ -36,6 +39,8 @@ func BackUp(ctx context.Context, opt BackupOptions) (_ *adminapi.BackupReport, e
 		return nil, err
 	}
 	defer func() { err = errors.Join(err, cluster.Close()) }()
+	ctx, stop := whileAccepted(ctx, cluster)
+	defer func() { err = stop(err) }()
 	dir, err := lockMirrorDir(opt.Dir, cluster.Map.FSID)
 	if err != nil {
 		return nil, err
@@ -59,6 +64,7 @@ func BackUp(ctx context.Context, opt BackupOptions) (_ *adminapi.BackupReport, e
 		return nil, err
 	}
 	defer func() { err = errors.Join(err, st.Close()) }()
+	update := func(ctx context.Context) error { return m.CatchUp(ctx, opt.Copying) }
 	describe := func(ctx context.Context) (shipping.About, error) {
 		session, _, err := cluster.Member.Mons.NewSession(ctx) // newer than that of any chunk in the backup
 		if err != nil {
@@ -67,7 +73,7 @@ func BackUp(ctx context.Context, opt BackupOptions) (_ *adminapi.BackupReport, e
 		return describeCluster(m.Map(), session, time.Now())
 	}
 	return shipping.Backup(ctx, shipping.BackupStore{
-		OSD: o, Dir: dir.Path, Client: st.Client, Update: m.CatchUp, Log: log,
+		OSD: o, Dir: dir.Path, Client: st.Client, Update: update, Log: log,
 		About: &shipping.AboutCache{Describe: describe, Users: cluster.Member.Mons.Command},
 	}, opt.BackupRequest, opt.Progress)
 }

@@ -2,32 +2,96 @@ package mirror
 
 import (
 	"context"
-	"crypto/sha256"
-	"encoding/binary"
+	"errors"
 	"fmt"
+	"sync"
 	"time"
 
+	"github.com/dustin/go-humanize"
+
 	"pillarbox/objstore"
-	"pillarbox/objstore/volume"
-	"pillarbox/osd"
-	"pillarbox/osd/osdrpc"
 )
 
-// patience is how long CatchUp waits for a group that has no leader.
-const patience = time.Minute
+const (
+	reportEvery = 250 * time.Millisecond // for CatchUp
+	logEvery    = 10 * time.Second       // for Begin
+)
+
+// Progress says how far the cluster has been copied.
+type Progress struct {
+	Copied, Groups int   // placement groups
+	Bytes          int64 // received by this process
+}
+
+func (p Progress) String() string {
+	return fmt.Sprintf("%d of %d placement groups, %s received", p.Copied, p.Groups, humanize.IBytes(uint64(p.Bytes)))
+}
+
+// Progress returns how far the cluster has been copied.
+func (m *Mirror) Progress() Progress {
+	p := Progress{Groups: m.Map().Meta().PGs, Bytes: m.received.Load()}
+	for pg := range p.Groups {
+		if m.groups[pg].copied.Load() {
+			p.Copied++
+		}
+	}
+	return p
+}
+
+// Begin makes the first round, and logs its progress. It fails only if the credentials
+// may not read the whole cluster, or if ctx ends.
+func (m *Mirror) Begin(ctx context.Context) error {
+	defer m.report(logEvery, func(p Progress) {
+		m.log.Info("copying the cluster", "groups_copied", p.Copied, "groups", p.Groups, "bytes", p.Bytes)
+	})()
+	return m.retry(ctx, func(ended bool, _ error) (bool, error) { return ended, nil })
+}
 
 // CatchUp makes one round in which every group responds. It is an alternative to Run.
-func (m *Mirror) CatchUp(ctx context.Context) error {
-	// With the root volume up to date, the round rarely has to poll the other groups twice.
-	cm := m.now.Load()
-	_, _ = m.catchUp(ctx, cm, cm.Group(objstore.RootVolume)) // the round repeats a failure
-	for {
-		_, err := m.round(ctx)
-		if m.note(err); err == nil {
-			return nil
+// It fails like Begin, and also if a group keeps failing. Progress may be nil.
+func (m *Mirror) CatchUp(ctx context.Context, progress func(Progress)) error {
+	if progress != nil {
+		defer m.report(reportEvery, progress)()
+	}
+	return m.retry(ctx, func(_ bool, err error) (bool, error) {
+		if err == nil || errors.Is(err, errAccountsChange) {
+			return err == nil, nil
 		}
-		if since, _ := m.Health(); time.Since(since) > patience {
-			return fmt.Errorf("copy the cluster's metadata: %w", err)
+		failed := false
+		for pg := range m.groups {
+			if err := m.groups[pg].stalled(); err != nil {
+				return true, fmt.Errorf("copy the cluster's metadata: %w; check 'pillarbox health' and run the command again", err)
+			}
+			failed = failed || m.groups[pg].failing()
+		}
+		if !failed { // the copy itself has failed
+			return true, fmt.Errorf("copy the cluster's metadata: %w", err)
+		}
+		return false, nil
+	})
+}
+
+// retry makes rounds until judge accepts the result of one.
+func (m *Mirror) retry(ctx context.Context, judge func(ended bool, err error) (done bool, _ error)) error {
+	for {
+		// With the root volume up to date, the round rarely has to poll the other groups twice.
+		cm, ended := m.now.Load(), false
+		m.mu.Lock()
+		m.whole = false
+		_, err := m.pollAndRetain(ctx, cm, []uint32{cm.Group(objstore.RootVolume)}, false)
+		m.mu.Unlock()
+		if !refused(err) { // the round repeats any other failure
+			ended, err = m.round(ctx, cm)
+		}
+		switch {
+		case refused(err):
+			return fmt.Errorf("copy the cluster's metadata: %w; use the credentials of a client that is not restricted to a directory", err)
+		case ctx.Err() != nil:
+			return context.Cause(ctx)
+		}
+		m.note(err)
+		if done, err := judge(ended, err); done {
+			return err
 		}
 		if err := pause(ctx); err != nil {
 			return err
@@ -35,36 +99,30 @@ func (m *Mirror) CatchUp(ctx context.Context) error {
 	}
 }
 
-// resync replaces the copy of a group whose log is no longer available, and
-// reports whether the accounts may have changed.
-func (m *Mirror) resync(ctx context.Context, cm *objstore.Map, pg uint32) (accounts bool, err error) {
-	before, err := m.rootDigest(cm, pg)
-	if err == nil {
-		err = m.ask(ctx, pg, func(leader *osdrpc.Conn) error {
-			return m.o.FollowState(ctx, pg, func(take func(osd.GroupPiece) error) error { return leader.State(ctx, pg, take) })
-		})
-	}
-	if err == nil {
-		err = m.noteVolumes(cm.Meta().Ancestor(pg, m.o.Groups()))
-	}
-	if err != nil {
-		return true, err
-	}
-	after, err := m.rootDigest(cm, pg)
-	return err != nil || after != before, err
+// refused reports whether an error is one that no retry can overcome.
+func refused(err error) bool { return errors.Is(err, objstore.NotPermitted) }
+
+// report calls fn at once and then at an interval, until stop.
+func (m *Mirror) report(interval time.Duration, fn func(Progress)) (stop func()) {
+	fn(m.Progress())
+	return repeat(context.Background(), interval, func(context.Context) { fn(m.Progress()) })
 }
 
-// rootDigest hashes the copy of the root volume, if the source group holds that volume.
-func (m *Mirror) rootDigest(cm *objstore.Map, pg uint32) (string, error) {
-	if pg != cm.Group(objstore.RootVolume) {
-		return "", nil
-	}
-	h := sha256.New()
-	err := m.o.View(m.o.Map().Group(objstore.RootVolume), func(v volume.View) error {
-		return v.Scan(binary.BigEndian.AppendUint32(nil, uint32(objstore.RootVolume)), nil, func(key, value []byte) bool {
-			h.Write(volume.Delta{{Key: key, Value: value}}.AppendTo(nil))
-			return true
-		})
+// repeat calls fn at an interval. Stop cancels fn's context and waits for it.
+func repeat(ctx context.Context, interval time.Duration, fn func(context.Context)) (stop func()) {
+	ctx, cancel := context.WithCancel(ctx)
+	var task sync.WaitGroup
+	task.Go(func() {
+		tick := time.NewTicker(interval)
+		defer tick.Stop()
+		for {
+			select {
+			case <-tick.C:
+				fn(ctx)
+			case <-ctx.Done():
+				return
+			}
+		}
 	})
-	return string(h.Sum(nil)), err
+	return func() { cancel(); task.Wait() }
 }

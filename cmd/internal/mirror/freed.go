@@ -9,7 +9,6 @@ import (
 	"pillarbox/objstore"
 	"pillarbox/objstore/pool"
 	"pillarbox/objstore/volume"
-	"pillarbox/osd/osdrpc"
 )
 
 // Bodies of removed mail go from outside pools only when what was shipped names them
@@ -33,17 +32,15 @@ func (m *Mirror) noteVolumes(pg uint32) error {
 	return err
 }
 
-// noteChanges does so for what a delta does, and says whether it makes or removes an account.
-func (m *Mirror) noteChanges(d volume.Delta) (accounts bool) {
+// noteChanges does so for what a delta does.
+func (m *Mirror) noteChanges(d volume.Delta) {
 	m.freeMu.Lock()
 	defer m.freeMu.Unlock()
 	for _, w := range d {
-		accounts = accounts || volume.IsPendingKey(w.Key)
 		if vol, ok := volume.ParseFreedKey(w.Key); ok && w.Value != nil {
 			m.freed[vol] = struct{}{}
 		}
 	}
-	return accounts
 }
 
 // Empty removes what was freed in outside pools until the last round: remove does it,
@@ -67,7 +64,7 @@ func (m *Mirror) Empty(ctx context.Context, remove func(context.Context, *objsto
 				}
 			}
 			pg := cm.Group(vol)
-			err := m.ask(ctx, pg, func(leader *osdrpc.Conn) error {
+			err := m.ask(ctx, pg, func(leader source) error {
 				short, cancel := context.WithTimeout(ctx, askTime)
 				defer cancel()
 				_, err := leader.Apply(short, pg, objstore.Request{}, objstore.FreeChunks{Vol: vol, Chunks: ids}, objstore.Committed)

@@ -1,12 +1,10 @@
 // Package mirror keeps a copy of all volumes of a cluster in a store of one host, for
 // package ship to bring it outside as it does any such store.
 //
-// A round asks the leader of each placement group what was committed since the round
-// before, and logs that. What is shipped ends with a round (source.go), and at the end
-// of one the volumes fit each other: none that has a name is missing, and none is there
-// that the root volume has not reserved the id of. For that the root volume, which
-// names the accounts, is asked last, and all others once more if an account was made
-// or removed meanwhile.
+// A round asks the leader of each placement group for the changes since the previous
+// round, and logs them (group.go). What is shipped ends with a round (source.go). At the
+// end of a round the volumes agree with the root volume: no named volume is missing, and
+// no volume exists whose ID the root volume has not reserved (round.go).
 package mirror
 
 import (
@@ -14,12 +12,9 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
-
-	"golang.org/x/sync/errgroup"
 
 	"pillarbox/objstore"
 	"pillarbox/osd"
@@ -27,22 +22,32 @@ import (
 )
 
 const (
-	every   = time.Second     // between rounds
-	askTime = 5 * time.Second // for an answer that is no whole state
-	atOnce  = 8               // groups
-	passes  = 100             // over all groups, while accounts are made
+	every    = time.Second      // between rounds
+	askTime  = 5 * time.Second  // for an answer that is no whole state
+	openTime = 30 * time.Second // for opening a snapshot
+	atOnce   = 8                // groups
 )
+
+// source is an OSD of the cluster.
+type source interface {
+	Changes(ctx context.Context, pg uint32, after osd.Entry) (osd.Changed, error)
+	OpenState(ctx context.Context, pg uint32) (osd.Snapshot, error)
+	State(ctx context.Context, pg uint32, take func(osd.GroupPiece) error) error
+	Apply(ctx context.Context, pg uint32, r objstore.Request, c objstore.Change, p objstore.Promise) (objstore.Result, error)
+}
 
 // Mirror follows a cluster. Its methods may be called from any goroutine.
 type Mirror struct {
-	o     *osd.OSD
-	conns *osdrpc.Conns
-	log   *slog.Logger
-	now   atomic.Pointer[objstore.Map]
-	leads []atomic.Int32 // OSD that was asked last, by group
+	o      *osd.OSD
+	dial   func(id int) (source, error)
+	log    *slog.Logger
+	now    atomic.Pointer[objstore.Map]
+	groups []group // by number
+
+	copying  atomic.Int32 // snapshots that are being read
+	received atomic.Int64 // bytes
 
 	mu     sync.Mutex                     // held during a round, and while a picture begins; before the others
-	owed   bool                           // an account was made or removed since all groups were last asked with success
 	whole  bool                           // the last round ended
 	all    time.Time                      // when the last round began in which all groups answered
 	freeMu sync.Mutex                     // a leaf
@@ -59,7 +64,8 @@ type Mirror struct {
 
 // New makes a Mirror in o, which was opened to follow.
 func New(o *osd.OSD, conns *osdrpc.Conns, cm *objstore.Map, log *slog.Logger) (*Mirror, error) {
-	m := &Mirror{o: o, conns: conns, log: log, leads: make([]atomic.Int32, objstore.MaxPGs), freed: map[objstore.VolumeID]struct{}{}, owed: true}
+	m := &Mirror{o: o, log: log, groups: make([]group, objstore.MaxPGs), freed: map[objstore.VolumeID]struct{}{}}
+	m.dial = func(id int) (source, error) { return conns.Conn(id) }
 	m.now.Store(cm)
 	for pg := range o.Groups() {
 		if err := m.noteVolumes(uint32(pg)); err != nil {
@@ -96,24 +102,10 @@ func (m *Mirror) note(err error) {
 	m.err = err
 }
 
-// Begin makes the first round, which takes as long as it takes to copy the cluster.
-func (m *Mirror) Begin(ctx context.Context) error {
-	for {
-		ended, err := m.round(ctx)
-		m.note(err)
-		if ended {
-			return nil
-		}
-		if err := pause(ctx); err != nil {
-			return err
-		}
-	}
-}
-
 // Run makes rounds until ctx ends.
 func (m *Mirror) Run(ctx context.Context) {
 	for pause(ctx) == nil {
-		_, err := m.round(ctx)
+		_, err := m.round(ctx, m.now.Load())
 		if ctx.Err() == nil {
 			m.note(err)
 		}
@@ -129,56 +121,6 @@ func pause(ctx context.Context) error {
 	case <-ctx.Done():
 		return context.Cause(ctx)
 	}
-}
-
-// round brings the copy up to now. It may end though groups did not answer: their
-// volumes are as they were before, and the others fit them as long as the accounts are
-// the same.
-func (m *Mirror) round(ctx context.Context) (ended bool, err error) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	defer func() { m.whole = ended }()
-	for range passes {
-		began, cm := time.Now(), m.now.Load() // one map, so that the groups cover every volume
-		away := m.others(ctx, cm)
-		accounts, err := m.catchUp(ctx, cm, cm.Group(objstore.RootVolume))
-		m.owed = m.owed || accounts
-		if err != nil {
-			return false, errors.Join(err, away)
-		}
-		switch {
-		case accounts && away == nil:
-			continue
-		case m.owed && away != nil:
-			return false, away
-		}
-		m.owed = false
-		if away == nil {
-			m.all = began
-		}
-		err = m.end(ctx, cm)
-		return err == nil, errors.Join(err, away)
-	}
-	return false, fmt.Errorf("the account list keeps changing: %w", objstore.Unavailable)
-}
-
-// others asks all groups but the root volume's.
-func (m *Mirror) others(ctx context.Context, cm *objstore.Map) error {
-	var g errgroup.Group
-	g.SetLimit(atOnce)
-	root := cm.Group(objstore.RootVolume)
-	errs := make([]error, cm.Meta().PGs)
-	for pg := range uint32(cm.Meta().PGs) {
-		if pg != root {
-			g.Go(func() error { _, errs[pg] = m.catchUp(ctx, cm, pg); return nil })
-		}
-	}
-	g.Wait()
-	failed := slices.DeleteFunc(errs, func(err error) bool { return err == nil })
-	if len(failed) == 0 {
-		return nil
-	}
-	return fmt.Errorf("cannot replicate %d placement groups; first error: %w", len(failed), failed[0])
 }
 
 // end notes that all that was logged until now belongs together.
@@ -197,52 +139,18 @@ func (m *Mirror) end(ctx context.Context, cm *objstore.Map) error {
 	return nil
 }
 
-// catchUp brings one group up to what its leader has committed, and says whether an
-// account was made or removed.
-func (m *Mirror) catchUp(ctx context.Context, cm *objstore.Map, pg uint32) (accounts bool, err error) {
-	ctx = objstore.WithSplits(ctx, cm.Meta().Splits(pg))
-	for more := true; more; {
-		at, err := m.o.Followed(pg)
-		if err != nil {
-			return accounts, err
-		}
-		var c osd.Changed
-		err = m.ask(ctx, pg, func(leader *osdrpc.Conn) (err error) {
-			short, cancel := context.WithTimeout(ctx, askTime)
-			defer cancel()
-			c, err = leader.Changes(short, pg, at)
-			return err
-		})
-		if errors.Is(err, objstore.Stale) {
-			m.log.Debug("required log entries are no longer retained; resynchronizing the placement group", "pg", pg, "from", at.Index)
-			var changed bool
-			changed, err = m.resync(ctx, cm, pg)
-			accounts = accounts || changed
-		} else if err == nil {
-			if more = c.More; c.Last != at {
-				err = m.o.Follow(pg, c.Delta, c.Last)
-			}
-			accounts = m.noteChanges(c.Delta) || accounts
-		}
-		if err != nil {
-			return accounts, fmt.Errorf("placement group %d: %w", pg, err)
-		}
-	}
-	return accounts, nil
-}
-
 // ask puts a question to a group's leader, which is looked for among its members.
-func (m *Mirror) ask(ctx context.Context, pg uint32, question func(*osdrpc.Conn) error) (err error) {
+func (m *Mirror) ask(ctx context.Context, pg uint32, question func(source) error) (err error) {
 	cm := m.now.Load()
 	members := cm.Acting(cm.Meta(), pg)
-	id := int(m.leads[pg].Load())
+	id := int(m.groups[pg].leader.Load())
 	for i := range len(members) + 2 {
-		var conn *osdrpc.Conn
-		if conn, err = m.conns.Conn(id); err == nil {
+		var conn source
+		if conn, err = m.dial(id); err == nil {
 			err = question(conn)
 		}
 		if !errors.Is(err, objstore.Elsewhere) && !errors.Is(err, objstore.Unavailable) || ctx.Err() != nil {
-			m.leads[pg].Store(int32(id))
+			m.groups[pg].leader.Store(int32(id))
 			return err
 		}
 		var other *objstore.LeaderError
