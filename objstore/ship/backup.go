@@ -74,7 +74,7 @@ func WriteBackup(ctx context.Context, src BackupSource, opt BackupOptions) (b *B
 			return err
 		}
 		for attempt := 1; ; attempt++ {
-			w := &backupWriter{Backups: bs, src: src, opt: opt, wanted: Lengths{}, copied: Lengths{}}
+			w := &backupWriter{Backups: bs, src: src, opt: opt, wanted: Lengths{}, copied: Lengths{}, freed: map[objstore.ChunkID]bool{}}
 			b, err = w.write(ctx, l)
 			if !errors.Is(err, errLogLost) || attempt == maxAttempts {
 				return err
@@ -113,6 +113,8 @@ type backupWriter struct {
 	src    BackupSource
 	opt    BackupOptions
 	wanted Lengths // chunks that are yet to be copied
+	// freed are the chunks that the log of this pass has freed. The backup's state does not reference them.
+	freed map[objstore.ChunkID]bool
 
 	mu     sync.Mutex // guards the rest
 	stored inventory
@@ -177,6 +179,8 @@ func (w *backupWriter) copyStore(ctx context.Context) error {
 		pos, release = upTo, w.src.HoldLog(upTo)
 		maps.DeleteFunc(w.wanted, func(id objstore.ChunkID, _ uint32) bool { return damaged[id] })
 		failed, err := w.copyChunks(ctx)
+		maps.DeleteFunc(failed, func(id objstore.ChunkID, _ error) bool { return w.freed[id] })
+		clear(w.freed)
 		if w.backup.Unreadable = len(damaged); err != nil || len(failed) == 0 {
 			return err
 		}
@@ -206,6 +210,11 @@ func (w *backupWriter) copyLog(ctx context.Context, from, upTo uint64) error {
 		}
 		if err != nil || next == from {
 			return err
+		}
+		for _, write := range slices.Concat(deltas...) {
+			if id, ok := volume.ParseFreedChunk(write.Key); ok && write.Value != nil {
+				w.freed[id] = true
+			}
 		}
 		if err := w.putParts(ctx, &w.backup.Parts, each(merge(deltas))); err != nil {
 			return err
