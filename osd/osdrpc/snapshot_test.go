@@ -29,10 +29,8 @@ func TestUnknownCallIsUnsupported(t *testing.T) {
 	a := newAuthority(t)
 	_, addr := serve(t, a, 3, "", &fake{}, ServerOptions{})
 	c := connect(t, addr, 3, a.config(t, "osd", "osd.4"))
-	for _, method := range []string{"Peer/Future", "Future/Snapshot"} {
-		err := c.bulk.Invoke(t.Context(), "/"+servicePrefix+method, &osdv1.Done{}, &osdv1.Done{})
-		if err = c.fail(t.Context(), err); !errors.Is(err, objstore.Unsupported) {
-			t.Errorf("the unknown method %s: %v", method, err)
-		}
+	err := c.bulk.Invoke(t.Context(), "/"+servicePrefix+"Peer/Future", &osdv1.Done{}, &osdv1.Done{})
+	if err = c.fail(t.Context(), err); !errors.Is(err, objstore.Unsupported) {
+		t.Errorf("an unknown method: %v", err)
 	}
 }

@@ -36,8 +36,8 @@ func (c *Conn) OpenSnapshot(ctx context.Context, pg uint32) (osd.Snapshot, error
 	return c.openSnapshot(ctx, pg, osdv1.NewPeerClient(c.bulk))
 }
 
-// OpenState opens a snapshot for a follower; see osd.OSD.OpenState. Unsupported: the
-// OSD offers only State.
+// OpenState opens a snapshot for a follower; see osd.OSD.OpenState. An OSD that offers
+// only State responds with Unsupported or, if it is older than this call, NotPermitted.
 func (c *Conn) OpenState(ctx context.Context, pg uint32) (osd.Snapshot, error) {
 	return c.openSnapshot(sendSplits(ctx), pg, osdv1.NewFollowerClient(c.bulk))
 }

@@ -232,12 +232,14 @@ func TestCatchUpResumes(t *testing.T) {
 }
 
 func TestCatchUpFromOlderOSD(t *testing.T) {
-	s := newSite(t)
-	s.fill(3)
-	s.contents(s.OSD)
-	s.onOpen = func(uint32) error { return objstore.Unsupported }
-	s.must(s.mirror().CatchUp(t.Context(), nil))
-	s.wantSame()
+	for _, response := range []error{objstore.Unsupported, objstore.NotPermitted} {
+		s := newSite(t)
+		s.fill(3)
+		s.contents(s.OSD)
+		s.onOpen = func(uint32) error { return response }
+		s.must(s.mirror().CatchUp(t.Context(), nil))
+		s.wantSame()
+	}
 }
 
 // While one group is copied, the others must be polled, or their leaders discard the log.

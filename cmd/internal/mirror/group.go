@@ -166,7 +166,9 @@ func (m *Mirror) readSnapshot(ctx context.Context, leader source, pg uint32, cou
 	opening, cancel := context.WithTimeout(ctx, openTime)
 	defer cancel()
 	snap, err := leader.OpenState(opening, pg)
-	if errors.Is(err, objstore.Unsupported) {
+	// An older OSD denies clients the services that it does not know. If the credentials
+	// are the cause, State fails too.
+	if errors.Is(err, objstore.Unsupported) || refused(err) {
 		return false, m.o.FollowState(ctx, pg, func(take func(osd.GroupPiece) error) error {
 			return leader.State(ctx, pg, func(p osd.GroupPiece) error {
 				count(len(p.Key) + len(p.Value))
