@@ -19,6 +19,9 @@ func TestSnapshotIsOptional(t *testing.T) {
 	if _, err := connect(t, addr, 3, a.config(t, "client", "client.mx1")).OpenSnapshot(t.Context(), 1); !errors.Is(err, objstore.NotPermitted) {
 		t.Errorf("a client opens a snapshot: %v", err)
 	}
+	if _, err := connect(t, addr, 3, a.config(t, "client", "client.mx1")).OpenState(t.Context(), 1); !errors.Is(err, objstore.Unsupported) {
+		t.Errorf("a client follows a backend without snapshots: %v", err)
+	}
 }
 
 // TestUnknownCallIsUnsupported calls a method that the server lacks, as a newer OSD does.
