@@ -16,6 +16,7 @@ import (
 
 	"pillarbox/cmd/internal/adminapi"
 	"pillarbox/cmd/internal/daemon"
+	"pillarbox/cmd/internal/mirror"
 	"pillarbox/cmd/internal/shipping"
 	"pillarbox/cmd/internal/terminal"
 )
@@ -116,6 +117,10 @@ func runBackup(c *cli.Context) error {
 	}
 	var r *adminapi.BackupReport
 	if job.data == "" {
+		bar.show("connecting to the cluster", 0, 1)
+		opt.Copying = func(p mirror.Progress) { // a full bar would stop drawing, hence the extra step
+			bar.show("copying the cluster: "+p.String(), int64(p.Copied), int64(p.Groups)+1)
+		}
 		r, err = daemon.BackUp(c.Context, opt)
 	} else {
 		r, err = backUpNode(c.Context, job.data, opt)

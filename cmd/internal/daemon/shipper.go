@@ -138,7 +138,8 @@ func (s *shipper) run(ctx context.Context) (err error) {
 	var tasks sync.WaitGroup
 	ctx, cancel := context.WithCancel(ctx)
 	defer func() { cancel(); tasks.Wait() }()
-	if err := s.mirror.Begin(ctx); err != nil {
+	copying, stop := whileAccepted(ctx, s.cluster)
+	if err := stop(s.mirror.Begin(copying)); err != nil {
 		return err
 	}
 	err = s.ship.Start(ctx, shipping.Source{
@@ -250,7 +251,7 @@ func (s *shipper) health(ctx context.Context) *mon.Status {
 		health.Raise(st, objstore.PoolBehind.Errorf("the local copy of the cluster has not been fully updated for %v: %w", time.Since(since).Round(time.Second), err))
 	}
 	if s.ship.Shipper() == nil {
-		health.Raise(st, objstore.PoolBehind.Errorf("nothing is shipped yet: the cluster is being copied to this host"))
+		health.Raise(st, objstore.PoolBehind.Errorf("nothing is shipped yet: the cluster is being copied to this host (%v)", s.mirror.Progress()))
 	}
 	health.Raise(st, s.ship.Problems()...)
 	for _, p := range s.pools.Pools() {
