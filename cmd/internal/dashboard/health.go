@@ -56,7 +56,7 @@ func (h healthView) Verdict() string {
 		return "Some mail may be unavailable, and deliveries may be deferred."
 	case has("OSD_DOWN", "PG_DEGRADED", "POOL_TOO_FEW_OSDS", "POOL_NO_REDUNDANCY"):
 		return "Mail is less protected than it should be."
-	case has("POOL_BEHIND", "POOL_BACKLOG", "POOL_NOT_SHIPPED", "POOL_REFUSED"):
+	case has("POOL_BEHIND", "POOL_BACKLOG", "POOL_NOT_COVERED", "POOL_NOT_SHIPPED", "POOL_REFUSED"):
 		return "The off-site copy lacks some mail."
 	}
 	return "No check reports missing copies, but the store needs attention."

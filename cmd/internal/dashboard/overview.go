@@ -189,6 +189,8 @@ func shippingState(r *reading) string {
 		return "suspended"
 	case hasCheck(r.status, string(objstore.PoolBehind)):
 		return "behind"
+	case hasCheck(r.status, string(objstore.PoolNotCovered)):
+		return "on, but some files are not covered"
 	case r.mount.Shipped != nil:
 		return fmt.Sprintf("on, %s pending", humanize.IBytes(r.mount.Shipped.Behind))
 	case slices.Contains(r.status.Flags, objstore.FlagShipped):

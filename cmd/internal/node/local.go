@@ -141,7 +141,7 @@ func (l *Local) start(ctx context.Context, s *stack.Stack, session uint64, opt S
 	l.about = &shipping.AboutCache{Describe: describe, Users: l.mon.S3Client()}
 	err := l.Shipping.Start(ctx, shipping.Source{
 		OSD: l.OSD, Log: l.OSD, Bodies: l.staging, FSID: info.FSID, KeyFile: keyFile, Open: l.OpenPool,
-		About: l.about, Map: s.Client.Map,
+		About: l.about, Map: s.Client.Map, Refused: l.staging.Refused,
 	})
 	if err == nil {
 		err = l.Shipping.AwaitProvider(ctx)
