@@ -20,6 +20,9 @@ func (c *checker) addPaths(ctx context.Context) {
 	c.rep.Paths = paths
 }
 
+// LocalTree returns the directories of an OSD that has every placement group.
+func LocalTree(o *OSD) objstore.Tree { return localTree{o} }
+
 // localTree reads directories from an OSD that has every placement group.
 type localTree struct{ o *OSD }
 

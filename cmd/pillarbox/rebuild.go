@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"strings"
 	"time"
 
 	"github.com/urfave/cli/v2"
@@ -25,11 +26,11 @@ func rebuildCommand() *cli.Command {
 			&cli.StringFlag{Name: "key-file", Usage: "`FILE` with the master keys"},
 			&cli.StringFlag{Name: "at", Usage: "restore the state at `TIME`, such as \"2026-03-01 14:30\" (local time) or 90m (ago); from backups, the latest that is not after it"},
 			&cli.StringFlag{Name: "data", Usage: "data `DIR` to create"},
-			&cli.BoolFlag{Name: "dry-run", Usage: "read all shipped data and report whether a rebuild would succeed, without fencing the old host (instead of --data)"},
+			&cli.BoolFlag{Name: "dry-run", Usage: "check the keys, metadata and every body that a restore needs, without fencing the old host (instead of --data)"},
 			&cli.BoolFlag{Name: "allow-stale", Usage: "use the shipped state even if the pool has signs of a newer one; may lose acknowledged mail"},
 			&cli.StringFlag{Name: "account", Usage: "restore only the account at `PATH` below the mount point, as plain files (instead of --data)"},
 			&cli.StringFlag{Name: "to", Usage: "with --account: new or empty `DIR` for the files"},
-			&cli.StringSliceFlag{Name: "pool", Usage: "with --account and shipped data: another external pool that holds its bodies, as `NAME=FILE`"},
+			&cli.StringSliceFlag{Name: "pool", Usage: "with shipped data: another external pool that holds bodies, as `NAME=FILE`"},
 			formatFlag(),
 		},
 		Before: needs("from", "key-file"),
@@ -42,8 +43,6 @@ func rebuildCommand() *cli.Command {
 				return usageError("--account PATH and --to DIR must be used together")
 			case account && (data || dry):
 				return usageError("--account cannot be combined with --data or --dry-run")
-			case !account && c.IsSet("pool"):
-				return usageError("--pool applies only to --account; pass it to 'pillarbox up' after the rebuild")
 			case !account && data == dry:
 				return usageError("rebuild needs --data DIR, or --dry-run, or --account PATH with --to DIR")
 			}
@@ -76,12 +75,23 @@ func runRebuild(c *cli.Context) error {
 	if bar.close(); err != nil {
 		return err
 	}
-	if r.Account != nil && len(r.Account.Damaged) > 0 {
-		err = failure(exitDamaged, "%d files could not be restored", len(r.Account.Damaged))
-	} else if r.Account == nil && r.Lost > 0 {
-		err = failure(exitDamaged, "%d chunks are missing or damaged in the backup; their files are unreadable", r.Lost)
+	return errors.Join(rebuiltError(opt, r), show(c, r, func(w io.Writer) error {
+		_, err := io.WriteString(w, findingsText(r.Findings, "")+rebuiltText(opt, r))
+		return err
+	}))
+}
+
+// rebuiltError fails a restore that lacks something, and a dry run that could not check everything.
+func rebuiltError(opt shipping.RebuildOptions, r shipping.Rebuilt) error {
+	switch {
+	case r.Account != nil && r.LostFiles > 0:
+		return failure(exitDamaged, "%d files could not be restored", r.LostFiles)
+	case r.Incomplete():
+		return failure(exitDamaged, "%s", strings.Join(findingsSummary(r.Findings), "; "))
+	case r.UncheckedFiles > 0 && opt.Dir == "":
+		return failure(exitFailure, "%d files could not be checked; give --pool NAME=FILE for each further external pool", r.UncheckedFiles)
 	}
-	return errors.Join(err, show(c, r, func(w io.Writer) error { _, err := io.WriteString(w, rebuiltText(opt, r)); return err }))
+	return nil
 }
 
 func rebuiltText(opt shipping.RebuildOptions, r shipping.Rebuilt) (text string) {
@@ -90,6 +100,9 @@ func rebuiltText(opt shipping.RebuildOptions, r shipping.Rebuilt) (text string) 
 		text = "read the backup of " + formatTime(r.AsOf) + "\n"
 	} else if !r.AsOf.IsZero() {
 		text = "the last change included was shipped at " + formatTime(r.AsOf) + "\n"
+	}
+	if r.UncheckedFiles > 0 {
+		text += fmt.Sprintf("not checked: %d files in external pools that could not be read\n", r.UncheckedFiles)
 	}
 	up := fmt.Sprintf("Start it with: pillarbox up --data %s --key-file %s", shellQuote(opt.Dir), shellQuote(opt.KeyFile))
 	switch {
@@ -105,13 +118,18 @@ func rebuiltText(opt shipping.RebuildOptions, r shipping.Rebuilt) (text string) 
 			text += "the history begins at " + formatTime(r.Oldest) + "\n"
 		}
 		state := "complete"
-		if r.Stale {
+		switch {
+		case r.Incomplete():
+			state = "incomplete"
+		case r.UncheckedFiles > 0:
+			state = "not fully checked"
+		case r.Stale:
 			state = "readable but may be stale"
 		}
 		return text + fmt.Sprintf("store %s of host %s: the shipped data is %s, %s\n", r.FSID, r.Host, state, size)
 	case backup:
 		return text + fmt.Sprintf("restored store %s as a new store in %s: %s, all on the local disk.\n%s ... MOUNTPOINT\n", r.FSID, opt.Dir, size, up)
 	}
-	return text + fmt.Sprintf("rebuilt store %s in %s: %s of metadata and small bodies; large ones stay in the pool.\n%s --pool %s=%s ... MOUNTPOINT\n",
+	return text + fmt.Sprintf("rebuilt store %s in %s: %s of metadata and small bodies; bodies in external pools stay there.\n%s --pool %s=%s ... MOUNTPOINT\n",
 		r.FSID, opt.Dir, size, up, r.Pool, shellQuote(opt.From))
 }

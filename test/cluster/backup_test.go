@@ -197,7 +197,7 @@ func (r *restoreTest) survive(store []string, location string, shipped func(), s
 	r.must(put(filepath.Join(r.point, plainAccount, "later"), []byte("the live store is not fenced")))
 	shipped()
 	r.stop(shipper)
-	r.run(r.with("rebuild", "--from", cloud, "--at", before, "--data", r.path("rebuilt"))...)
+	r.refused(9, "3 files cannot be restored", "rebuild", "--from", cloud, "--at", before, "--data", r.path("rebuilt"))
 	point, d = r.up("rebuilt", r.pool...)
 	r.wantTree(filepath.Join(point, sealedAccount), accounts[sealedAccount])
 	r.sameText(filepath.Join(point, plainAccount), map[string]string{"cur/1": oldText(1, 100), "cur/2": oldText(2, 5000)})

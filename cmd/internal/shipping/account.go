@@ -41,15 +41,23 @@ func (r *rebuild) restoreAccount(ctx context.Context, s *snapshot) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, o.Close()) }()
-	if err := r.copyChunks(ctx, s, o); err != nil {
+	in, err := takeInventory(ctx, o, r.keys)
+	if err != nil {
 		return err
 	}
+	if err := r.fetchChunks(ctx, s, in, in.available(), o.PutChunk); err != nil {
+		return err
+	}
+	r.countLost(in)
 	st, err := stack.Open(ctx, stack.Backend{Map: opt.Map, Session: s.about.Session + 1, OSDs: client.Embedded(o)}, stack.Options{KeyFile: r.opt.KeyFile, Log: quiet})
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, st.Close()) }()
 	r.result.Account, err = export.Tree(ctx, st.FS, top, r.opt.To)
+	if err == nil {
+		r.result.LostFiles = len(r.result.Account.Damaged)
+	}
 	return err
 }
 

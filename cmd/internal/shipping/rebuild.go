@@ -17,6 +17,7 @@ import (
 	"pillarbox/objstore/fault"
 	"pillarbox/objstore/pool"
 	"pillarbox/objstore/pool/poolconf"
+	"pillarbox/objstore/seal"
 	"pillarbox/objstore/ship"
 	"pillarbox/objstore/volume"
 	"pillarbox/osd"
@@ -41,7 +42,7 @@ type RebuildOptions struct {
 
 	Account string         // a path in the store
 	To      string         // resolved: the directory for the account's files
-	Pools   poolconf.Files // further external pools that hold the account's bodies
+	Pools   poolconf.Files // further external pools that hold bodies
 
 	Progress func(done, total int64)
 	Log      *slog.Logger
@@ -58,6 +59,7 @@ type Rebuilt struct {
 	Lost    int            `json:"lost_chunks"`
 	Stale   bool           `json:"stale,omitempty"` // AllowStale was needed
 	Account *export.Report `json:"account,omitempty"`
+	Findings
 }
 
 // Rebuild restores a single-node store or one account. Only the rebuild of a
@@ -78,6 +80,9 @@ func Rebuild(ctx context.Context, opt RebuildOptions) (_ Rebuilt, err error) {
 		return Rebuilt{}, err
 	}
 	r := &rebuild{opt: opt}
+	if r.keys, err = seal.ReadKeys(opt.KeyFile); err != nil {
+		return Rebuilt{}, err
+	}
 	s, err := r.find(ctx, location, open)
 	if err != nil {
 		return Rebuilt{}, err
@@ -92,15 +97,14 @@ func Rebuild(ctx context.Context, opt RebuildOptions) (_ Rebuilt, err error) {
 	case opt.Dir != "":
 		err = r.restoreStore(ctx, s, location)
 	default:
-		if err = r.read(ctx, s, func(volume.Delta) error { return nil }); err == nil {
-			err = r.fetchChunks(ctx, s, s.chunks, func(context.Context, objstore.ChunkID, []byte) error { return nil })
-		}
+		err = r.dryRun(ctx, s, location, open)
 	}
 	return r.result, err
 }
 
 type rebuild struct {
 	opt    RebuildOptions
+	keys   *seal.MasterKeys
 	survey *ship.Survey // of shipped data
 	result Rebuilt
 }
@@ -210,10 +214,31 @@ func (r *rebuild) fill(ctx context.Context, d *datadir.Dir, s *snapshot) error {
 	if err != nil {
 		return err
 	}
-	if s.found == nil { // a shipped store reads large bodies from their pools
-		err = r.copyChunks(ctx, s, o)
+	return errors.Join(r.restoreBodies(ctx, s, o), o.Close())
+}
+
+// restoreBodies copies the bodies of a backup. A shipped store reads them from their pools.
+func (r *rebuild) restoreBodies(ctx context.Context, s *snapshot, o *osd.OSD) error {
+	in, err := takeInventory(ctx, o, r.keys)
+	if err != nil {
+		return err
 	}
-	return errors.Join(err, o.Close())
+	if s.found == nil {
+		err = r.fetchChunks(ctx, s, in, in.available(), o.PutChunk)
+	} else {
+		err = r.locateChunks(ctx, s, in)
+	}
+	if err != nil {
+		return err
+	}
+	return r.conclude(ctx, in)
+}
+
+// conclude adds to the result what the restore of a store lacks.
+func (r *rebuild) conclude(ctx context.Context, in *inventory) (err error) {
+	r.countLost(in)
+	r.result.Findings, err = in.findings(ctx)
+	return err
 }
 
 // loadOSD creates an OSD with the selected writes of a snapshot, and returns it open.

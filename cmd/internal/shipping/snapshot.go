@@ -5,13 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"maps"
-	"slices"
 	"strings"
-	"sync"
 	"time"
-
-	"golang.org/x/sync/errgroup"
 
 	"pillarbox/mon"
 	"pillarbox/objstore"
@@ -20,18 +15,15 @@ import (
 	"pillarbox/objstore/seal"
 	"pillarbox/objstore/ship"
 	"pillarbox/objstore/volume"
-	"pillarbox/osd"
 )
-
-// chunkWorkers is how many chunks a restore fetches at once.
-const chunkWorkers = 8
 
 // snapshot is one state of a store, in a backup or in shipped data.
 type snapshot struct {
 	about  *About
 	host   string
-	found  *ship.Found        // nil for a backup
-	chunks []objstore.ChunkID // that a backup holds
+	found  *ship.Found  // nil for a backup
+	pools  *openPools   // nil for a backup
+	bodies ship.Lengths // that a backup holds
 
 	// read passes the metadata and small bodies to fn, and returns their size and time.
 	read func(ctx context.Context, fn func(volume.Delta) error) (size int64, asOf time.Time, err error)
@@ -55,11 +47,15 @@ func (r *rebuild) find(ctx context.Context, location pool.Store, open opener) (*
 	if err != nil {
 		return nil, err
 	}
+	return r.openBackup(ctx, backups, b)
+}
+
+func (r *rebuild) openBackup(ctx context.Context, backups *ship.Backups, b *ship.Backup) (*snapshot, error) {
 	bodies, err := backups.Bodies(ctx, b)
 	if err != nil {
 		return nil, err
 	}
-	s := &snapshot{host: b.Host, chunks: slices.Collect(maps.Keys(bodies))}
+	s := &snapshot{host: b.Host, bodies: bodies}
 	s.read = func(ctx context.Context, fn func(volume.Delta) error) (int64, time.Time, error) {
 		return b.Bytes, b.Time, backups.Read(ctx, b.Parts, fn, r.opt.Progress)
 	}
@@ -87,13 +83,13 @@ func (r *rebuild) findShipped(ctx context.Context, location pool.Store) (*snapsh
 		})
 		return size, found.AsOf, err
 	}
-	stores := &openPools{open: r.opt.Pools.Opener(about.FSID, layer.NewMetrics()), stores: map[string]pool.Store{about.Pool: location}}
+	s.pools = &openPools{open: r.opt.Pools.Opener(about.FSID, layer.NewMetrics()), stores: map[string]pool.Store{about.Pool: location}}
 	s.chunk = func(ctx context.Context, id objstore.ChunkID) ([]byte, error) {
 		p := about.Map.OutsideOf(id)
 		if p == nil {
-			return nil, fmt.Errorf("chunk %v is not in an external pool, so it was not shipped: %w", id, objstore.NotFound)
+			return nil, errNotShipped
 		}
-		store, err := stores.get(ctx, p)
+		store, err := s.pools.get(ctx, p)
 		if err != nil {
 			return nil, err
 		}
@@ -144,60 +140,4 @@ func detachedMap(cm *objstore.Map) *objstore.Map {
 		}
 	}
 	return m
-}
-
-// copyChunks stores the pooled chunks that an OSD's files reference.
-func (r *rebuild) copyChunks(ctx context.Context, s *snapshot, o *osd.OSD) error {
-	ids := map[objstore.ChunkID]struct{}{}
-	for pg := range uint32(o.Groups()) {
-		err := o.View(pg, func(v volume.View) error {
-			vols, err := volume.Volumes(v)
-			for _, vol := range vols {
-				err = errors.Join(err, volume.Chunks(v, vol, func(id objstore.ChunkID) bool {
-					if !id.Resident() {
-						ids[id] = struct{}{}
-					}
-					return true
-				}))
-			}
-			return err
-		})
-		if err != nil {
-			return err
-		}
-	}
-	return r.fetchChunks(ctx, s, slices.Collect(maps.Keys(ids)), o.PutChunk)
-}
-
-// fetchChunks passes chunks to store. It logs and counts those that are lost.
-func (r *rebuild) fetchChunks(ctx context.Context, s *snapshot, ids []objstore.ChunkID, store func(context.Context, objstore.ChunkID, []byte) error) error {
-	var mu sync.Mutex
-	done := int64(0)
-	g, ctx := errgroup.WithContext(ctx)
-	g.SetLimit(chunkWorkers)
-	for _, id := range ids {
-		g.Go(func() error {
-			if err := context.Cause(ctx); err != nil {
-				return err
-			}
-			data, lost := s.chunk(ctx, id)
-			if lost == nil {
-				if err := store(ctx, id, data); err != nil {
-					return err
-				}
-			} else if !errors.Is(lost, objstore.NotFound) && !errors.Is(lost, objstore.Corrupt) {
-				return lost
-			}
-			mu.Lock()
-			defer mu.Unlock()
-			if lost != nil {
-				r.result.Lost++
-				r.opt.Log.Warn("cannot restore a large body", "err", lost)
-			}
-			done++
-			r.opt.Progress(done, int64(len(ids)))
-			return nil
-		})
-	}
-	return g.Wait()
 }

@@ -1,0 +1,157 @@
+package shipping
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"path"
+	"slices"
+
+	"pillarbox/objstore"
+	"pillarbox/objstore/volume"
+	"pillarbox/osd"
+)
+
+// Findings describe what a restore cannot bring back. Files in the trash count too.
+type Findings struct {
+	LostFiles      int      `json:"lost_files"`           // that lack a body
+	LostPaths      []string `json:"lost_paths,omitempty"` // every name of those files
+	UncheckedFiles int      `json:"unchecked_files,omitempty"`
+	KeyErrors      []string `json:"key_errors,omitempty"` // one for each account that cannot be decrypted
+	MetadataErrors []string `json:"metadata_errors,omitempty"`
+}
+
+// Incomplete reports whether something is known not to be restorable.
+func (f Findings) Incomplete() bool { return f.LostFiles+len(f.KeyErrors)+len(f.MetadataErrors) > 0 }
+
+// findings checks the structure of the metadata, and names what the inventory lacks.
+func (in *inventory) findings(ctx context.Context) (f Findings, _ error) {
+	tree := osd.LocalTree(in.osd)
+	accounts := map[objstore.VolumeID]string{objstore.RootVolume: "/"}
+	err := walk(ctx, tree, objstore.RootVolume, "/", func(ino objstore.Ino, name string) {
+		if ino.IsVolumeRoot() {
+			accounts[ino.Volume()] = name
+		}
+	})
+	if err := cmp.Or(in.noteDamage(err), in.noteDamage(in.checkAccounts(accounts))); err != nil {
+		return f, err
+	}
+	affected := map[objstore.VolumeID]bool{}
+	for id := range in.lost {
+		affected[id.Ino.Volume()] = true
+	}
+	for id := range in.unchecked {
+		affected[id.Ino.Volume()] = true
+	}
+	for _, vol := range in.volumes {
+		account := cmp.Or(accounts[vol], fmt.Sprintf("(removed account %d)", vol))
+		if err := in.keyErrors[vol]; err != nil {
+			f.KeyErrors = append(f.KeyErrors, fmt.Sprintf("%s: %v", account, err))
+		}
+		err := cmp.Or(context.Cause(ctx), in.checkVolume(vol, account))
+		if err == nil && affected[vol] {
+			err = in.addFiles(ctx, &f, vol, account)
+		}
+		if err := in.noteDamage(err); err != nil {
+			return f, err
+		}
+	}
+	f.MetadataErrors = in.metadataErrors
+	for _, list := range [][]string{f.LostPaths, f.KeyErrors, f.MetadataErrors} {
+		slices.Sort(list)
+	}
+	return f, nil
+}
+
+// checkAccounts compares the accounts that have a name with the volumes that exist.
+func (in *inventory) checkAccounts(accounts map[objstore.VolumeID]string) error {
+	var pending []objstore.VolumeID // being created or removed
+	err := in.view(objstore.RootVolume, func(v volume.View) (err error) {
+		pending, err = volume.Pending(v)
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	existing := map[objstore.VolumeID]bool{}
+	for _, vol := range in.volumes {
+		var needsName bool
+		err := in.view(vol, func(v volume.View) (err error) {
+			existing[vol], needsName, err = volume.NeedsName(v, vol)
+			return err
+		})
+		if err != nil {
+			return err
+		}
+		if existing[vol] && needsName && accounts[vol] == "" && !slices.Contains(pending, vol) {
+			in.metadataErrors = append(in.metadataErrors, fmt.Sprintf("volume %d: no directory leads to this account", vol))
+		}
+	}
+	for vol, name := range accounts {
+		if !existing[vol] && !slices.Contains(pending, vol) {
+			in.metadataErrors = append(in.metadataErrors, fmt.Sprintf("%s: volume %d is missing", name, vol))
+		}
+	}
+	return nil
+}
+
+func (in *inventory) checkVolume(vol objstore.VolumeID, account string) error {
+	return in.view(vol, func(v volume.View) error {
+		return volume.Check(v, vol, func(p volume.Problem) {
+			in.metadataErrors = append(in.metadataErrors, fmt.Sprintf("%s: %v", account, p))
+		})
+	})
+}
+
+// addFiles adds the files of a volume that use lost or unchecked chunks.
+func (in *inventory) addFiles(ctx context.Context, f *Findings, vol objstore.VolumeID, account string) error {
+	named, unchecked := map[objstore.Ino]bool{}, map[objstore.Ino]bool{} // named has every lost file
+	err := eachExtent(ctx, in.osd, vol, func(_ volume.View, file *objstore.Attr, e objstore.Extent) {
+		if in.lost[e.Chunk] != nil {
+			named[file.Ino] = false
+		} else if in.unchecked[e.Chunk] {
+			unchecked[file.Ino] = true
+		}
+	})
+	f.LostFiles, f.UncheckedFiles = f.LostFiles+len(named), f.UncheckedFiles+len(unchecked)
+	if err == nil && len(named) > 0 {
+		err = walk(ctx, osd.LocalTree(in.osd), vol, account, func(ino objstore.Ino, name string) {
+			if _, lost := named[ino]; lost {
+				named[ino], f.LostPaths = true, append(f.LostPaths, name)
+			}
+		})
+	}
+	for ino, found := range named {
+		if !found {
+			f.LostPaths = append(f.LostPaths, fmt.Sprintf("(trash) inode %d of %s", uint64(ino), account))
+		}
+	}
+	return err
+}
+
+// walk visits every name in a volume. Unlike objstore.Paths, it takes the volume's
+// path, which would cost a listing of the domain for each account.
+func walk(ctx context.Context, tree objstore.Tree, vol objstore.VolumeID, top string, visit func(objstore.Ino, string)) error {
+	seen := map[objstore.Ino]bool{} // damaged metadata can have loops
+	var list func(objstore.Ino, string) error
+	list = func(dir objstore.Ino, dirName string) error {
+		seen[dir] = true
+		for e, err := range objstore.Entries(ctx, tree, dir) {
+			if objstore.Gone(err) { // a removed account, or damage that volume.Check reports
+				return nil
+			}
+			if err != nil {
+				return err
+			}
+			name := path.Join(dirName, e.Name)
+			visit(e.Ino, name)
+			if e.Type == objstore.ModeDir && e.Ino.Volume() == vol && !seen[e.Ino] {
+				if err := list(e.Ino, name); err != nil {
+					return err
+				}
+			}
+		}
+		return nil
+	}
+	return list(objstore.VolumeRoot(vol), top)
+}

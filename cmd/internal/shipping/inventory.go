@@ -1,0 +1,122 @@
+package shipping
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"sync"
+
+	"pillarbox/objstore"
+	"pillarbox/objstore/seal"
+	"pillarbox/objstore/volume"
+	"pillarbox/osd"
+)
+
+// inventory lists what the files of a restored OSD need, and what of it is lacking.
+type inventory struct {
+	osd     *osd.OSD
+	volumes []objstore.VolumeID
+	chunks  map[objstore.ChunkID]uint32 // pooled ones, with the number of bytes that files use
+
+	keys           map[objstore.VolumeID][]byte
+	keyErrors      map[objstore.VolumeID]error
+	metadataErrors []string
+
+	mu        sync.Mutex                 // guards the rest while chunks are fetched
+	lost      map[objstore.ChunkID]error // NotFound or Corrupt
+	unchecked map[objstore.ChunkID]bool  // their pool could not be asked
+}
+
+// takeInventory unwraps the account keys, looks up the small bodies and lists the pooled chunks.
+func takeInventory(ctx context.Context, o *osd.OSD, masters *seal.MasterKeys) (_ *inventory, err error) {
+	in := &inventory{
+		osd: o, chunks: map[objstore.ChunkID]uint32{}, lost: map[objstore.ChunkID]error{}, unchecked: map[objstore.ChunkID]bool{},
+		keys: map[objstore.VolumeID][]byte{}, keyErrors: map[objstore.VolumeID]error{},
+	}
+	if in.volumes, err = volumesOf(o); err != nil {
+		return nil, err
+	}
+	for _, vol := range in.volumes {
+		if err := in.noteDamage(errors.Join(in.addKey(vol, masters), in.addChunks(ctx, vol))); err != nil {
+			return nil, err
+		}
+	}
+	return in, nil
+}
+
+// noteDamage records an error about damaged metadata, so that the restore continues. It returns other errors.
+func (in *inventory) noteDamage(err error) error {
+	if !errors.Is(err, objstore.Corrupt) {
+		return err
+	}
+	in.metadataErrors = append(in.metadataErrors, err.Error())
+	return nil
+}
+
+func (in *inventory) view(vol objstore.VolumeID, fn func(volume.View) error) error {
+	return in.osd.View(in.osd.Map().Group(vol), fn)
+}
+
+func (in *inventory) addKey(vol objstore.VolumeID, masters *seal.MasterKeys) error {
+	return in.view(vol, func(v volume.View) error {
+		wrapped, err := volume.GetXattr(v, objstore.VolumeRoot(vol), seal.KeyAttr)
+		if errors.Is(err, objstore.NoAttr) || objstore.Gone(err) {
+			return nil
+		}
+		if err != nil {
+			return err
+		}
+		in.keys[vol], err = masters.Unwrap(vol, wrapped)
+		if err != nil && !errors.Is(err, objstore.ErrKeyDestroyed) { // a destroyed key is restored as it was
+			in.keyErrors[vol] = err
+		}
+		return nil
+	})
+}
+
+func (in *inventory) addChunks(ctx context.Context, vol objstore.VolumeID) error {
+	var failed error
+	err := eachExtent(ctx, in.osd, vol, func(v volume.View, _ *objstore.Attr, e objstore.Extent) {
+		if e.Kind == objstore.Pooled {
+			in.chunks[e.Chunk] = max(in.chunks[e.Chunk], e.ChunkOff+e.Len)
+		} else if body, err := v.Get(volume.BodyKey(e.Chunk)); err != nil {
+			failed = err
+		} else if body == nil {
+			in.lost[e.Chunk] = fmt.Errorf("small body %v is missing: %w", e.Chunk, objstore.Corrupt)
+		}
+	})
+	return errors.Join(err, failed)
+}
+
+// available returns the pooled chunks that are not known to be lost or unreachable.
+func (in *inventory) available() []objstore.ChunkID {
+	return slices.DeleteFunc(slices.Collect(maps.Keys(in.chunks)), func(id objstore.ChunkID) bool {
+		return in.lost[id] != nil || in.unchecked[id]
+	})
+}
+
+func (in *inventory) lose(id objstore.ChunkID, cause error) {
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	in.lost[id] = cause
+}
+
+// validate checks that the stored bytes of a chunk hold what its files need.
+func (in *inventory) validate(id objstore.ChunkID, stored []byte) (err error) {
+	size := len(stored)
+	if id.Sealed() {
+		key := in.keys[id.Ino.Volume()]
+		if key == nil { // see keyErrors
+			return nil
+		}
+		if size, err = seal.Authenticate(key, id, stored); err != nil {
+			return fmt.Errorf("chunk %v: %w", id, err)
+		}
+	}
+	if size < int(in.chunks[id]) {
+		return fmt.Errorf("chunk %v has %d bytes, but its files need %d: %w", id, size, in.chunks[id], objstore.Corrupt)
+	}
+	return nil
+}

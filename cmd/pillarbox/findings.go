@@ -1,0 +1,38 @@
+package main
+
+import (
+	"fmt"
+	"strings"
+
+	"pillarbox/cmd/internal/shipping"
+	"pillarbox/cmd/internal/terminal"
+)
+
+// findingsText has one line for each thing that a restore cannot bring back.
+func findingsText(f shipping.Findings, indent string) string {
+	var text strings.Builder
+	for _, path := range f.LostPaths {
+		text.WriteString(indent + "unreadable, because its data is missing: " + terminal.Quote(path) + "\n")
+	}
+	for _, line := range f.KeyErrors {
+		text.WriteString(indent + "cannot decrypt " + terminal.Escape(line) + "\n")
+	}
+	for _, line := range f.MetadataErrors {
+		text.WriteString(indent + "damaged metadata: " + terminal.Escape(line) + "\n")
+	}
+	return text.String()
+}
+
+// findingsSummary counts the findings, and gives their remedies.
+func findingsSummary(f shipping.Findings) (parts []string) {
+	if f.LostFiles > 0 {
+		parts = append(parts, fmt.Sprintf("%d files cannot be restored, because their data is missing or damaged", f.LostFiles))
+	}
+	if n := len(f.KeyErrors); n > 0 {
+		parts = append(parts, fmt.Sprintf("%d accounts cannot be decrypted (add the missing master keys with 'pillarbox key import')", n))
+	}
+	if n := len(f.MetadataErrors); n > 0 {
+		parts = append(parts, fmt.Sprintf("the metadata has %d errors (see 'pillarbox fsck')", n))
+	}
+	return parts
+}
