@@ -1,0 +1,111 @@
+package shipping
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"slices"
+	"time"
+
+	"pillarbox/objstore"
+	"pillarbox/objstore/seal"
+	"pillarbox/objstore/ship"
+)
+
+// VerifiedBackup is the result of checking one backup.
+type VerifiedBackup struct {
+	ship.Verified
+	Findings
+}
+
+// Complete reports whether a restore of the backup would bring everything back.
+func (v VerifiedBackup) Complete() bool { return len(v.Damaged)+v.Unreadable == 0 && !v.Incomplete() }
+
+// VerifyBackups checks the latest backup that is not after a time, or all backups if that is zero.
+func VerifyBackups(ctx context.Context, location, keyFile string, at time.Time, progress func(done, total int64)) (results []VerifiedBackup, err error) {
+	defer func() { err = classify(err) }()
+	backups, err := backupsIn(ctx, location, keyFile)
+	if err != nil {
+		return nil, err
+	}
+	keys, err := seal.ReadKeys(keyFile)
+	if err != nil {
+		return nil, err
+	}
+	times, err := backups.Times(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if !at.IsZero() {
+		times = slices.DeleteFunc(times, at.Before)
+		slices.SortFunc(times, time.Time.Compare)
+		times = times[max(len(times)-1, 0):]
+	}
+	v := &verifier{
+		rebuild: rebuild{opt: RebuildOptions{Progress: progress, Log: slog.New(slog.DiscardHandler)}, keys: keys},
+		backups: backups, intact: map[checkedBody]bool{},
+	}
+	for _, t := range times {
+		result := VerifiedBackup{Verified: ship.Verified{Time: t, Damaged: []string{}}}
+		if err := v.check(ctx, &result); errors.Is(err, objstore.Corrupt) {
+			result.MetadataErrors = append(result.MetadataErrors, err.Error())
+		} else if err != nil {
+			return nil, err
+		}
+		results = append(results, result)
+	}
+	if len(results) > 0 && !slices.ContainsFunc(results, func(v VerifiedBackup) bool { return v.LostFiles+len(v.MetadataErrors) > 0 }) {
+		return results, nil
+	}
+	// A second pass names every damaged object, or says why no backup matches.
+	objects, err := backups.Verify(ctx, at, progress)
+	for _, o := range objects {
+		if i := slices.IndexFunc(times, o.Time.Equal); i >= 0 {
+			results[i].Verified = o
+		}
+	}
+	return results, err
+}
+
+// verifier rehearses the restore of several backups, and reads the bodies that they share once.
+type verifier struct {
+	rebuild
+	backups *ship.Backups
+	intact  map[checkedBody]bool
+}
+
+// checkedBody identifies an object of a backup, and the check that it has passed.
+type checkedBody struct {
+	id             objstore.ChunkID
+	stored, needed uint32
+	decrypted      bool
+}
+
+func (v *verifier) check(ctx context.Context, result *VerifiedBackup) error {
+	b, err := v.backups.Get(ctx, result.Time)
+	if err != nil {
+		return err
+	}
+	result.Unreadable = b.Unreadable
+	s, err := v.openBackup(ctx, v.backups, b)
+	if err != nil {
+		return err
+	}
+	return v.rehearse(ctx, s, func(in *inventory) (err error) {
+		body := func(id objstore.ChunkID) checkedBody {
+			return checkedBody{id, s.bodies[id], in.chunks[id], in.keys[id.Ino.Volume()] != nil}
+		}
+		ids := slices.DeleteFunc(in.available(), func(id objstore.ChunkID) bool {
+			_, listed := s.bodies[id]
+			return listed && v.intact[body(id)]
+		})
+		if err := v.fetchChunks(ctx, s, in, ids, discardChunk); err != nil {
+			return err
+		}
+		for _, id := range ids {
+			v.intact[body(id)] = in.lost[id] == nil
+		}
+		result.Findings, err = in.findings(ctx)
+		return err
+	})
+}

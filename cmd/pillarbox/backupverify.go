@@ -1,0 +1,58 @@
+package main
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"strings"
+	"time"
+
+	"github.com/urfave/cli/v2"
+
+	"pillarbox/cmd/internal/shipping"
+)
+
+func verifyBackups(c *cli.Context) error {
+	if _, err := operands(c); err != nil {
+		return err
+	}
+	at, err := parseTime("at", c.String("at"), time.Now())
+	if err != nil {
+		return err
+	}
+	defer interruptible(c)()
+	bar := newBar("verifying")
+	results, err := shipping.VerifyBackups(c.Context, c.String("from"), c.String("key-file"), at, func(done, total int64) { bar.show("verifying", done, total) })
+	if bar.close(); err != nil {
+		return err
+	}
+	text, bad, advice := "", 0, ""
+	for _, v := range results {
+		text += verifiedText(v)
+		if !v.Complete() {
+			bad++
+		}
+		if len(v.Damaged) > 0 {
+			advice = "; delete the listed objects, then run a backup to upload them again"
+		}
+	}
+	if bad > 0 {
+		err = failure(exitDamaged, "%d of %d backups are incomplete%s", bad, len(results), advice)
+	}
+	return errors.Join(err, show(c, results, func(w io.Writer) error { _, err := io.WriteString(w, text); return err }))
+}
+
+func verifiedText(v shipping.VerifiedBackup) string {
+	if v.Complete() {
+		return fmt.Sprintf("backup %s: complete\n", formatTime(v.Time))
+	}
+	parts := findingsSummary(v.Findings)
+	if len(v.Damaged)+v.Unreadable > 0 {
+		parts = append(parts, fmt.Sprintf("%d objects missing or damaged, %d chunks were unreadable in the store", len(v.Damaged), v.Unreadable))
+	}
+	text := fmt.Sprintf("backup %s: %s\n", formatTime(v.Time), strings.Join(parts, "; "))
+	for _, name := range v.Damaged {
+		text += "  " + name + "\n"
+	}
+	return text + findingsText(v.Findings, "  ")
+}

@@ -1,0 +1,135 @@
+package cluster
+
+import (
+	"encoding/json"
+	"errors"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"pillarbox/test/harness"
+)
+
+// rebuildReport is the JSON output of rebuild.
+type rebuildReport struct {
+	LostChunks int      `json:"lost_chunks"`
+	LostFiles  int      `json:"lost_files"`
+	LostPaths  []string `json:"lost_paths"`
+	Unchecked  int      `json:"unchecked_files"`
+	KeyErrors  []string `json:"key_errors"`
+}
+
+// rebuild expects an exit code, and the files that cannot be restored.
+func (r *restoreTest) rebuild(code int, lost []string, args ...string) (report rebuildReport) {
+	r.t.Helper()
+	out, err := r.try(r.with(append([]string{"rebuild", "--format", "json"}, args...)...)...)
+	if exit := (*exec.ExitError)(nil); errors.As(err, &exit) && exit.ExitCode() != code || err == nil && code != 0 {
+		r.t.Fatalf("rebuild %v: want exit code %d, got %v\n%s", args, code, err, out)
+	}
+	r.must(json.Unmarshal([]byte(out), &report))
+	if !slices.Equal(report.LostPaths, lost) || report.LostFiles != len(lost) {
+		r.t.Errorf("rebuild %v: want the lost files %q, got %s", args, lost, out)
+	}
+	return report
+}
+
+// awaitWarning waits until health fails with a text.
+func (r *restoreTest) awaitWarning(text string, store ...string) {
+	r.t.Helper()
+	harness.Eventually(r.t, "health reports: "+text, func() bool {
+		out, err := r.try(append([]string{"health", "detail"}, store...)...)
+		return err != nil && strings.Contains(out, "POOL_NOT_COVERED") && strings.Contains(out, text)
+	})
+}
+
+// externalBodies lists the files of the bodies in the pool "cloud".
+func (r *restoreTest) externalBodies() []string {
+	names, err := filepath.Glob(r.bucket + "/cloud/??/*-*")
+	r.must(err)
+	return names
+}
+
+// mixedNode starts a shipped store with a large and a small file in each account.
+func (r *restoreTest) mixedNode() (files map[string]string, d *daemon) {
+	r.point, d = r.up("node", append([]string{"--durability", "remote"}, r.pool...)...)
+	r.must(errors.Join(os.Mkdir(r.point+"/secret.org", 0o755), os.Mkdir(r.point+"/example.org", 0o755)))
+	r.run("key", "encrypt", "--off", r.point+"/example.org")
+	r.run("key", "encrypt", r.point+"/secret.org")
+	files = map[string]string{}
+	for i, account := range []string{sealedAccount, plainAccount} {
+		r.write(r.point, map[string]string{account + "/large": oldText(i, 100_000), account + "/small": oldText(i, 3000)}, files)
+	}
+	return files, d
+}
+
+func TestUncoveredMailOnNode(t *testing.T) {
+	r := newRestoreTest(bareCluster(t))
+	files, d := r.mixedNode()
+	plain, sealed, cloud := "/"+plainAccount+"/large", "/"+sealedAccount+"/large", r.path("cloud.json")
+	r.awaitWarning("a rebuild cannot restore 1 files", "--data", r.path("node"))
+	if out := r.run("status", "--data", r.path("node"), "--format", "json"); !strings.Contains(out, `"uncovered_files": 1`) {
+		t.Errorf("status: %s", out)
+	}
+	r.stop(d)
+	r.rebuild(9, []string{plain}, "--from", cloud, "--dry-run")
+
+	body := r.externalBodies()[0]
+	stored, err := os.ReadFile(body)
+	r.must(err)
+	stored[len(stored)-1] ^= 1
+	r.must(os.WriteFile(body, stored, 0o600))
+	r.rebuild(9, []string{plain, sealed}, "--from", cloud, "--dry-run")
+
+	r.must(os.Remove(body)) // as if the provider had refused it
+	if report := r.rebuild(9, []string{plain, sealed}, "--from", cloud, "--data", r.path("rebuilt")); report.LostChunks != 2 {
+		t.Errorf("%d lost chunks, want 2", report.LostChunks)
+	}
+	point, d := r.up("rebuilt", r.pool...)
+	delete(files, plain[1:])
+	delete(files, sealed[1:])
+	r.sameText(point, files)
+	r.stop(d)
+}
+
+func TestDryRunNeedsEveryPool(t *testing.T) {
+	r := newRestoreTest(bareCluster(t))
+	second := []string{"--pool", "second=" + r.path("offsite.json")} // the last new pool receives the bodies
+	point, d := r.up("node", slices.Concat([]string{"--encrypt", "--durability", "remote"}, r.pool, second)...)
+	r.write(point, map[string]string{sealedAccount + "/large": oldText(1, 100_000)}, map[string]string{})
+	r.stop(d)
+	dry := []string{"--from", r.path("cloud.json"), "--dry-run"}
+	if report := r.rebuild(1, nil, dry...); report.Unchecked != 1 {
+		t.Errorf("%d unchecked files, want 1", report.Unchecked)
+	}
+	r.rebuild(0, nil, append(dry, second...)...)
+}
+
+func TestVerifyNeedsAccountKeys(t *testing.T) {
+	r := newRestoreTest(bareCluster(t))
+	point, d := r.up("node", "--encrypt")
+	r.write(point, map[string]string{sealedAccount + "/large": oldText(1, 100_000)}, map[string]string{})
+	from, backup := r.path("backups"), r.with("backup", "--data", r.path("node"), "--to", r.path("backups"))
+	r.run(backup...)
+	between := time.Now().Add(time.Millisecond).Format(time.RFC3339Nano)
+	_, list, _ := strings.Cut(r.run(r.with("key", "ls")...), "\n")
+	r.run(r.with("key", "rotate")...)
+	r.run(append(r.with("key", "rewrap"), point)...)
+	r.run(backup...)
+	r.run(r.with("backup", "verify", "--from", from)...)
+	r.run(append(r.with("key", "forget"), strings.Fields(list)[0], point)...)
+	r.stop(d)
+
+	r.refused(9, "1 of 2 backups are incomplete", "backup", "verify", "--from", from)
+	r.run(r.with("backup", "verify", "--from", from, "--at", time.Now().Format(time.RFC3339Nano))...)
+	r.refused(1, "the earliest time available is", "backup", "verify", "--from", from, "--at", "1d")
+	for _, mode := range [][]string{{"--dry-run"}, {"--data", r.path("restored")}} {
+		report := r.rebuild(9, nil, append(mode, "--from", from, "--at", between)...)
+		if !strings.Contains(strings.Join(report.KeyErrors, "\n"), sealedAccount) {
+			t.Errorf("rebuild %v: key errors %q", mode, report.KeyErrors)
+		}
+	}
+}
