@@ -76,7 +76,7 @@ func runRebuild(c *cli.Context) error {
 		return err
 	}
 	return errors.Join(rebuiltError(opt, r), show(c, r, func(w io.Writer) error {
-		_, err := io.WriteString(w, findingsText(r.Findings, "")+rebuiltText(opt, r))
+		_, err := io.WriteString(w, findingsText(r.Findings, "")+changesText(r.Changes)+rebuiltText(opt, r))
 		return err
 	}))
 }
@@ -92,6 +92,21 @@ func rebuiltError(opt shipping.RebuildOptions, r shipping.Rebuilt) error {
 		return failure(exitFailure, "%d files could not be checked; give --pool NAME=FILE for each further external pool", r.UncheckedFiles)
 	}
 	return nil
+}
+
+func changesText(changes []shipping.Change) (text string) {
+	for _, c := range changes {
+		object := "store"
+		if c.Pool != "" {
+			object = "pool " + c.Pool
+		}
+		line := fmt.Sprintf("%s: %s was %s, now %s", object, c.Setting, cmp.Or(c.Was, "none"), cmp.Or(c.Now, "none"))
+		text += "  " + terminal.Escape(line) + "\n"
+	}
+	if text != "" {
+		text = "settings that a restore changes:\n" + text
+	}
+	return text
 }
 
 func rebuiltText(opt shipping.RebuildOptions, r shipping.Rebuilt) (text string) {

@@ -21,7 +21,10 @@ type rebuildReport struct {
 	LostPaths  []string `json:"lost_paths"`
 	Unchecked  int      `json:"unchecked_files"`
 	KeyErrors  []string `json:"key_errors"`
+	Changes    []settingChange
 }
+
+type settingChange struct{ Pool, Setting, Was string }
 
 // rebuild expects an exit code, and the files that cannot be restored.
 func (r *restoreTest) rebuild(code int, lost []string, args ...string) (report rebuildReport) {
@@ -93,6 +96,36 @@ func TestUncoveredMailOnNode(t *testing.T) {
 	delete(files, sealed[1:])
 	r.sameText(point, files)
 	r.stop(d)
+}
+
+// TestUncoveredMailOnCluster ships a cluster that keeps a large and a tiered message on its OSDs.
+func TestUncoveredMailOnCluster(t *testing.T) {
+	harness.Long(t)
+	r := newRestoreTest(newCluster(t, 3))
+	r.healthy(3)
+	r.run("pool", "create", "cloud", "--type", "s3", "--config", r.path("cloud.json"), "--conf", r.admin)
+	r.run("pool", "create", "cold", "--type", "erasure", "--k", "2", "--m", "1", "--pgs", "16", "--conf", r.admin)
+	r.run("set", "shipped", "--conf", r.admin)
+	point, _ := r.mount("mx", "key-file="+r.path("keys"), "pool=cloud="+r.path("cloud.json"))
+	files, old := map[string]string{}, time.Now().AddDate(-1, 0, 0)
+	lost := []string{"/" + plainAccount + "/large", "/" + plainAccount + "/old"}
+	r.write(point+"/"+plainAccount, map[string]string{"large": oldText(1, 100_000), "old": oldText(2, 3000), "new": "new"}, files)
+	r.must(os.Chtimes(point+lost[1], old, old))
+	r.run("tier", "set", point, "cold", "90d", "--yes", "--conf", r.admin)
+	harness.Eventually(t, "the old message is tiered", func() bool { return strings.Contains(r.run("where", point+lost[1]), "cold") })
+	access := append([]string{"--conf", r.path("client.mx")}, r.pool...)
+	d := r.start("ship", slices.Concat(r.with("ship", "--data", r.path("copy")), access)...)
+	r.shippedUntil(r.path("copy"), time.Now())
+	r.awaitWarning("a rebuild cannot restore 2 files", "--data", r.path("copy"))
+	r.awaitWarning("the files in pool cold", "--conf", r.admin)
+	if out := r.run("status", "--data", r.path("copy")); strings.Contains(out, "complete") || !strings.Contains(out, "2 files") {
+		t.Errorf("status: %s", out)
+	}
+	r.stop(d)
+	report := r.rebuild(9, lost, "--from", r.path("cloud.json"), "--dry-run")
+	if !slices.Contains(report.Changes, settingChange{"cold", "erasure_coding", "2+1"}) || !slices.Contains(report.Changes, settingChange{"meta", "size", "3"}) {
+		t.Errorf("changes: %q", report.Changes)
+	}
 }
 
 func TestDryRunNeedsEveryPool(t *testing.T) {

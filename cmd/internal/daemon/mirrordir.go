@@ -58,7 +58,10 @@ func openMirror(ctx context.Context, dir *datadir.Dir, cm *objstore.Map, opt osd
 // describeCluster describes the single-node store that is rebuilt from a cluster.
 func describeCluster(cm *objstore.Map, session uint64, created time.Time) (shipping.About, error) {
 	local, err := singleNodeMap(cm)
-	return shipping.About{FSID: cm.FSID, VolumeDepth: cm.VolumeDepth, Created: created.UTC().Truncate(time.Second), Session: session, Map: local}, err
+	return shipping.About{
+		FSID: cm.FSID, VolumeDepth: cm.VolumeDepth, Created: created.UTC().Truncate(time.Second), Session: session,
+		Map: local, Layout: shipping.LayoutOf(cm),
+	}, err
 }
 
 // singleNodeMap returns the map of a single-node store that is rebuilt from the cluster.

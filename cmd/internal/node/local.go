@@ -132,7 +132,7 @@ func (l *Local) start(ctx context.Context, s *stack.Stack, session uint64, opt S
 	}
 	describe := func(ctx context.Context) (shipping.About, error) {
 		cm, err := l.mon.Map(ctx)
-		about := shipping.About{FSID: info.FSID, VolumeDepth: info.VolumeDepth, Created: info.Created, Session: session, Map: cm}
+		about := shipping.About{FSID: info.FSID, VolumeDepth: info.VolumeDepth, Created: info.Created, Session: session, Map: cm, Layout: &shipping.Layout{}}
 		if l.Shipping.Enabled() {
 			about.Pool = l.Shipping.Pool.Name
 		}

@@ -25,6 +25,7 @@ type About struct {
 	Session     uint64        `json:"session"`
 	Map         *objstore.Map `json:"map"`
 	S3          []mon.S3User  `json:"s3"`
+	Layout      *Layout       `json:"layout,omitempty"` // nil in the copies of earlier releases
 }
 
 // AboutCache encodes About for the manifest. The shipper asks every few seconds,

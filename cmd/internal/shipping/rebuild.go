@@ -59,6 +59,7 @@ type Rebuilt struct {
 	Lost    int            `json:"lost_chunks"`
 	Stale   bool           `json:"stale,omitempty"` // AllowStale was needed
 	Account *export.Report `json:"account,omitempty"`
+	Changes []Change       `json:"changes,omitempty"` // of a store's settings
 	Findings
 }
 
@@ -90,6 +91,9 @@ func Rebuild(ctx context.Context, opt RebuildOptions) (_ Rebuilt, err error) {
 	r.result.FSID, r.result.Host = s.about.FSID, s.host
 	if s.found != nil {
 		r.result.Pool, r.result.Oldest = s.about.Pool, s.found.Manifest.Oldest()
+	}
+	if opt.Account == "" {
+		r.result.Changes = changesOf(s.about, s.found == nil)
 	}
 	switch {
 	case opt.Account != "":
