@@ -24,6 +24,7 @@ func rebuildCommand() *cli.Command {
 		Flags: []cli.Flag{
 			&cli.StringFlag{Name: "from", Usage: "pool configuration `FILE`, as passed to --pool, or the location of backups"},
 			&cli.StringFlag{Name: "key-file", Usage: "`FILE` with the master keys"},
+			&cli.StringFlag{Name: "backup", Usage: "with shipped data: take missing bodies from the backups in `LOCATION`"},
 			&cli.StringFlag{Name: "at", Usage: "restore the state at `TIME`, such as \"2026-03-01 14:30\" (local time) or 90m (ago); from backups, the latest that is not after it"},
 			&cli.StringFlag{Name: "data", Usage: "data `DIR` to create"},
 			&cli.BoolFlag{Name: "dry-run", Usage: "check the keys, metadata and every body that a restore needs, without fencing the old host (instead of --data)"},
@@ -58,7 +59,7 @@ func runRebuild(c *cli.Context) error {
 	}
 	opt := shipping.RebuildOptions{
 		From: c.String("from"), KeyFile: c.String("key-file"), Dir: store.Data, Account: c.String("account"), To: c.String("to"), Pools: store.Stack.Pools,
-		AllowStale: c.Bool("allow-stale"), Log: slog.New(slog.NewTextHandler(c.App.ErrWriter, &slog.HandlerOptions{Level: slog.LevelWarn})),
+		Backup: c.String("backup"), AllowStale: c.Bool("allow-stale"), Log: slog.New(slog.NewTextHandler(c.App.ErrWriter, &slog.HandlerOptions{Level: slog.LevelWarn})),
 	}
 	opt.At, err = parseTime("at", c.String("at"), time.Now())
 	if err := cmp.Or(err, resolve(&opt.Dir), resolve(&opt.To)); err != nil {
@@ -87,7 +88,14 @@ func rebuiltError(opt shipping.RebuildOptions, r shipping.Rebuilt) error {
 	case r.Account != nil && r.LostFiles > 0:
 		return failure(exitDamaged, "%d files could not be restored", r.LostFiles)
 	case r.Incomplete():
-		return failure(exitDamaged, "%s", strings.Join(findingsSummary(r.Findings), "; "))
+		parts := findingsSummary(r.Findings)
+		if r.LostFiles > 0 && r.Pool != "" && opt.Backup == "" {
+			parts = append(parts, "to take missing bodies from a backup, repeat the command with --backup LOCATION")
+			if opt.Dir != "" {
+				parts[len(parts)-1] += " and an empty directory"
+			}
+		}
+		return failure(exitDamaged, "%s", strings.Join(parts, "; "))
 	case r.UncheckedFiles > 0 && opt.Dir == "":
 		return failure(exitFailure, "%d files could not be checked; give --pool NAME=FILE for each further external pool", r.UncheckedFiles)
 	}
@@ -115,6 +123,9 @@ func rebuiltText(opt shipping.RebuildOptions, r shipping.Rebuilt) (text string) 
 		text = "read the backup of " + formatTime(r.AsOf) + "\n"
 	} else if !r.AsOf.IsZero() {
 		text = "the last change included was shipped at " + formatTime(r.AsOf) + "\n"
+	}
+	if r.FromBackup > 0 {
+		text += fmt.Sprintf("read %d missing bodies from the backups\n", r.FromBackup)
 	}
 	if r.UncheckedFiles > 0 {
 		text += fmt.Sprintf("not checked: %d files in external pools that could not be read\n", r.UncheckedFiles)

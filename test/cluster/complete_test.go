@@ -122,10 +122,66 @@ func TestUncoveredMailOnCluster(t *testing.T) {
 		t.Errorf("status: %s", out)
 	}
 	r.stop(d)
+	r.run(slices.Concat(r.with("backup", "--work-dir", r.path("work"), "--to", r.path("backups")), access)...)
 	report := r.rebuild(9, lost, "--from", r.path("cloud.json"), "--dry-run")
 	if !slices.Contains(report.Changes, settingChange{"cold", "erasure_coding", "2+1"}) || !slices.Contains(report.Changes, settingChange{"meta", "size", "3"}) {
 		t.Errorf("changes: %q", report.Changes)
 	}
+	r.rebuild(0, nil, "--from", r.path("cloud.json"), "--backup", r.path("backups"), "--data", r.path("rebuilt"))
+	point, d = r.up("rebuilt", r.pool...)
+	r.sameText(point+"/"+plainAccount, files)
+	r.stop(d)
+	r.run("fsck", "--data", r.path("rebuilt"))
+}
+
+func TestRebuildWithBackup(t *testing.T) {
+	r := newRestoreTest(bareCluster(t))
+	files, d := r.mixedNode()
+	r.run(r.with("backup", "--data", r.path("node"), "--to", r.path("backups"))...)
+	r.write(r.point, map[string]string{plainAccount + "/later": oldText(3, 100_000)}, map[string]string{})
+	r.stop(d)
+	r.must(os.Remove(r.externalBodies()[0]))
+	from, later := []string{"--from", r.path("cloud.json"), "--backup", r.path("backups")}, []string{"/" + plainAccount + "/later"}
+
+	r.refused(2, "only to shipped data", "rebuild", "--from", r.path("backups"), "--backup", r.path("backups"), "--dry-run")
+	r.rebuild(9, later, append(from, "--dry-run")...)
+	r.rebuild(0, nil, append(from, "--account", sealedAccount, "--to", r.path("account"))...)
+	r.sameText(r.path("account"), map[string]string{"large": files[sealedAccount+"/large"]})
+	r.rebuild(9, later, append(from, "--data", r.path("rebuilt"))...)
+	r.wantFormat("rebuilt/store.json", 3) // the external body is staged
+	point, d := r.up("rebuilt", r.pool...)
+	r.sameText(point, files)
+	harness.Eventually(t, "the external body is uploaded again", func() bool { return len(r.externalBodies()) == 1 })
+	r.stop(d)
+}
+
+// TestRebuildRefusesOtherContents offers backups whose chunk IDs are those of the shipped store.
+func TestRebuildRefusesOtherContents(t *testing.T) {
+	r := newRestoreTest(bareCluster(t))
+	args, name := append([]string{"--encrypt=false"}, r.pool...), plainAccount+"/large"
+	deliver := func(store string, text int, backups string, args ...string) {
+		point, d := r.up(store, args...)
+		r.write(point, map[string]string{name: oldText(text, 100_000)}, map[string]string{})
+		if backups != "" {
+			r.must(os.MkdirAll(backups, 0o700))
+			r.run(r.with("backup", "--data", r.path(store), "--to", backups)...)
+		}
+		r.stop(d)
+	}
+	point, d := r.up("node", args...)
+	r.must(os.MkdirAll(filepath.Join(point, plainAccount), 0o755))
+	r.stop(d)
+	r.must(exec.CommandContext(t.Context(), "cp", "-a", "--sparse=always", r.path("node"), r.path("clone")).Run())
+	deliver("node", 1, "", args...)
+	deliver("clone", 2, r.path("backups"), append(args, "--ship", "off")...)
+	deliver("other", 3, r.path("foreign"))
+
+	from := []string{"rebuild", "--from", r.path("cloud.json")}
+	r.refused(7, "holds backups of store", append(from, "--backup", r.path("foreign"), "--data", r.path("never"))...)
+	if _, err := os.Stat(r.path("never")); !errors.Is(err, os.ErrNotExist) {
+		t.Errorf("a refused rebuild created its directory: %v", err)
+	}
+	r.refused(9, "their files differ from the shipped ones", append(from, "--backup", r.path("backups"), "--dry-run")...)
 }
 
 func TestDryRunNeedsEveryPool(t *testing.T) {

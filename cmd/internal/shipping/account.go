@@ -48,6 +48,9 @@ func (r *rebuild) restoreAccount(ctx context.Context, s *snapshot) (err error) {
 	if err := r.fetchChunks(ctx, s, in, in.available(), o.PutChunk); err != nil {
 		return err
 	}
+	if err := r.recoverChunks(ctx, in, o.PutChunk); err != nil {
+		return err
+	}
 	r.countLost(in)
 	st, err := stack.Open(ctx, stack.Backend{Map: opt.Map, Session: s.about.Session + 1, OSDs: client.Embedded(o)}, stack.Options{KeyFile: r.opt.KeyFile, Log: quiet})
 	if err != nil {

@@ -28,7 +28,7 @@ func (r *rebuild) dryRun(ctx context.Context, s *snapshot, location pool.Store, 
 			first = in
 			return nil
 		}
-		return r.conclude(ctx, in)
+		return r.conclude(ctx, in, discardChunk)
 	})
 	if err != nil || first == nil {
 		return err
@@ -49,7 +49,7 @@ func (r *rebuild) dryRun(ctx context.Context, s *snapshot, location pool.Store, 
 				in.unchecked[id] = true
 			}
 		}
-		return r.conclude(ctx, in)
+		return r.conclude(ctx, in, discardChunk)
 	})
 }
 

@@ -36,6 +36,8 @@ type RebuildOptions struct {
 	KeyFile string
 	At      time.Time // zero for the newest state
 
+	Backup string // with shipped data: the location of backups that supply missing bodies
+
 	AllowStale bool // use the shipped state even if the pool has signs of a newer one
 
 	Dir string // resolved: the data directory to create
@@ -60,6 +62,8 @@ type Rebuilt struct {
 	Stale   bool           `json:"stale,omitempty"` // AllowStale was needed
 	Account *export.Report `json:"account,omitempty"`
 	Changes []Change       `json:"changes,omitempty"` // of a store's settings
+
+	FromBackup int `json:"chunks_from_backup,omitempty"` // see RebuildOptions.Backup
 	Findings
 }
 
@@ -88,6 +92,11 @@ func Rebuild(ctx context.Context, opt RebuildOptions) (_ Rebuilt, err error) {
 	if err != nil {
 		return Rebuilt{}, err
 	}
+	if opt.Backup != "" {
+		if r.fallback, err = r.openFallback(ctx, s); err != nil {
+			return Rebuilt{}, err
+		}
+	}
 	r.result.FSID, r.result.Host = s.about.FSID, s.host
 	if s.found != nil {
 		r.result.Pool, r.result.Oldest = s.about.Pool, s.found.Manifest.Oldest()
@@ -111,6 +120,9 @@ type rebuild struct {
 	keys   *seal.MasterKeys
 	survey *ship.Survey // of shipped data
 	result Rebuilt
+
+	fallback *fallback // may be nil
+	staged   bool      // the new store holds bodies of external pools that await upload
 }
 
 func (r *rebuild) read(ctx context.Context, s *snapshot, apply func(volume.Delta) error) (err error) {
@@ -138,7 +150,11 @@ func (r *rebuild) restoreStore(ctx context.Context, s *snapshot, location pool.S
 	if err := os.Remove(d.File(datadir.RebuildMark)); err != nil {
 		return err
 	}
-	return d.Initialize(datadir.Info{Format: datadir.EncryptedFormat, FSID: s.about.FSID, Created: s.about.Created, VolumeDepth: s.about.VolumeDepth, Complete: true})
+	format := datadir.EncryptedFormat
+	if r.staged {
+		format = datadir.StagedFormat
+	}
+	return d.Initialize(datadir.Info{Format: format, FSID: s.about.FSID, Created: s.about.Created, VolumeDepth: s.about.VolumeDepth, Complete: true})
 }
 
 // takeOver fences the old host, and fills the directory with what it shipped.
@@ -218,7 +234,9 @@ func (r *rebuild) fill(ctx context.Context, d *datadir.Dir, s *snapshot) error {
 	if err != nil {
 		return err
 	}
-	return errors.Join(r.restoreBodies(ctx, s, o), o.Close())
+	err = errors.Join(r.restoreBodies(ctx, s, o), o.Close())
+	r.staged = o.KeptUse().Chunks > 0
+	return err
 }
 
 // restoreBodies copies the bodies of a backup. A shipped store reads them from their pools.
@@ -235,11 +253,14 @@ func (r *rebuild) restoreBodies(ctx context.Context, s *snapshot, o *osd.OSD) er
 	if err != nil {
 		return err
 	}
-	return r.conclude(ctx, in)
+	return r.conclude(ctx, in, o.PutChunk)
 }
 
-// conclude adds to the result what the restore of a store lacks.
-func (r *rebuild) conclude(ctx context.Context, in *inventory) (err error) {
+// conclude takes missing chunks from the fallback, and adds to the result what the store still lacks.
+func (r *rebuild) conclude(ctx context.Context, in *inventory, store chunkSink) (err error) {
+	if err := r.recoverChunks(ctx, in, store); err != nil {
+		return err
+	}
 	r.countLost(in)
 	r.result.Findings, err = in.findings(ctx)
 	return err
