@@ -17,6 +17,7 @@ import (
 	"pillarbox/objstore/fault"
 	"pillarbox/objstore/pool"
 	"pillarbox/objstore/pool/poolconf"
+	"pillarbox/objstore/seal"
 	"pillarbox/objstore/ship"
 	"pillarbox/objstore/volume"
 	"pillarbox/osd"
@@ -35,13 +36,15 @@ type RebuildOptions struct {
 	KeyFile string
 	At      time.Time // zero for the newest state
 
+	Backup string // with shipped data: the location of backups that supply missing bodies
+
 	AllowStale bool // use the shipped state even if the pool has signs of a newer one
 
 	Dir string // resolved: the data directory to create
 
 	Account string         // a path in the store
 	To      string         // resolved: the directory for the account's files
-	Pools   poolconf.Files // further external pools that hold the account's bodies
+	Pools   poolconf.Files // further external pools that hold bodies
 
 	Progress func(done, total int64)
 	Log      *slog.Logger
@@ -58,6 +61,10 @@ type Rebuilt struct {
 	Lost    int            `json:"lost_chunks"`
 	Stale   bool           `json:"stale,omitempty"` // AllowStale was needed
 	Account *export.Report `json:"account,omitempty"`
+	Changes []Change       `json:"changes,omitempty"` // of a store's settings
+
+	FromBackup int `json:"chunks_from_backup,omitempty"` // see RebuildOptions.Backup
+	Findings
 }
 
 // Rebuild restores a single-node store or one account. Only the rebuild of a
@@ -78,13 +85,24 @@ func Rebuild(ctx context.Context, opt RebuildOptions) (_ Rebuilt, err error) {
 		return Rebuilt{}, err
 	}
 	r := &rebuild{opt: opt}
+	if r.keys, err = seal.ReadKeys(opt.KeyFile); err != nil {
+		return Rebuilt{}, err
+	}
 	s, err := r.find(ctx, location, open)
 	if err != nil {
 		return Rebuilt{}, err
 	}
+	if opt.Backup != "" {
+		if r.fallback, err = r.openFallback(ctx, s); err != nil {
+			return Rebuilt{}, err
+		}
+	}
 	r.result.FSID, r.result.Host = s.about.FSID, s.host
 	if s.found != nil {
 		r.result.Pool, r.result.Oldest = s.about.Pool, s.found.Manifest.Oldest()
+	}
+	if opt.Account == "" {
+		r.result.Changes = changesOf(s.about, s.found == nil)
 	}
 	switch {
 	case opt.Account != "":
@@ -92,17 +110,19 @@ func Rebuild(ctx context.Context, opt RebuildOptions) (_ Rebuilt, err error) {
 	case opt.Dir != "":
 		err = r.restoreStore(ctx, s, location)
 	default:
-		if err = r.read(ctx, s, func(volume.Delta) error { return nil }); err == nil {
-			err = r.fetchChunks(ctx, s, s.chunks, func(context.Context, objstore.ChunkID, []byte) error { return nil })
-		}
+		err = r.dryRun(ctx, s, location, open)
 	}
 	return r.result, err
 }
 
 type rebuild struct {
 	opt    RebuildOptions
+	keys   *seal.MasterKeys
 	survey *ship.Survey // of shipped data
 	result Rebuilt
+
+	fallback *fallback // may be nil
+	staged   bool      // the new store holds bodies of external pools that await upload
 }
 
 func (r *rebuild) read(ctx context.Context, s *snapshot, apply func(volume.Delta) error) (err error) {
@@ -130,7 +150,11 @@ func (r *rebuild) restoreStore(ctx context.Context, s *snapshot, location pool.S
 	if err := os.Remove(d.File(datadir.RebuildMark)); err != nil {
 		return err
 	}
-	return d.Initialize(datadir.Info{Format: datadir.EncryptedFormat, FSID: s.about.FSID, Created: s.about.Created, VolumeDepth: s.about.VolumeDepth, Complete: true})
+	format := datadir.EncryptedFormat
+	if r.staged {
+		format = datadir.StagedFormat
+	}
+	return d.Initialize(datadir.Info{Format: format, FSID: s.about.FSID, Created: s.about.Created, VolumeDepth: s.about.VolumeDepth, Complete: true})
 }
 
 // takeOver fences the old host, and fills the directory with what it shipped.
@@ -210,10 +234,36 @@ func (r *rebuild) fill(ctx context.Context, d *datadir.Dir, s *snapshot) error {
 	if err != nil {
 		return err
 	}
-	if s.found == nil { // a shipped store reads large bodies from their pools
-		err = r.copyChunks(ctx, s, o)
+	err = errors.Join(r.restoreBodies(ctx, s, o), o.Close())
+	r.staged = o.KeptUse().Chunks > 0
+	return err
+}
+
+// restoreBodies copies the bodies of a backup. A shipped store reads them from their pools.
+func (r *rebuild) restoreBodies(ctx context.Context, s *snapshot, o *osd.OSD) error {
+	in, err := takeInventory(ctx, o, r.keys)
+	if err != nil {
+		return err
 	}
-	return errors.Join(err, o.Close())
+	if s.found == nil {
+		err = r.fetchChunks(ctx, s, in, in.available(), o.PutChunk)
+	} else {
+		err = r.locateChunks(ctx, s, in)
+	}
+	if err != nil {
+		return err
+	}
+	return r.conclude(ctx, in, o.PutChunk)
+}
+
+// conclude takes missing chunks from the fallback, and adds to the result what the store still lacks.
+func (r *rebuild) conclude(ctx context.Context, in *inventory, store chunkSink) (err error) {
+	if err := r.recoverChunks(ctx, in, store); err != nil {
+		return err
+	}
+	r.countLost(in)
+	r.result.Findings, err = in.findings(ctx)
+	return err
 }
 
 // loadOSD creates an OSD with the selected writes of a snapshot, and returns it open.
