@@ -222,6 +222,7 @@ func (st *Status) check(cm *objstore.Map, outage time.Duration, balancing bool) 
 	st.note("PG_MISPLACED", HealthWarn, "placement groups are moving with full redundancy (%d reasons)", misplaced)
 	st.note("CHUNKS_MISPLACED", HealthWarn, "%d OSDs have chunks to move", moving)
 	st.note("POOL_BEHIND", HealthWarn, "log shipping is stalled for volumes on %d OSDs", unasked)
+	st.checkCoverage(cm)
 	odd := slices.DeleteFunc(slices.Clone(st.Flags), func(f string) bool { return f == objstore.FlagShipped }) // which is as it should be
 	st.note("OSDMAP_FLAGS", HealthWarn, "%d flags set", odd)
 	var few []string

@@ -20,6 +20,7 @@ const (
 	PoolDamaged       HealthCode = "POOL_DAMAGED"
 	PoolFull          HealthCode = "POOL_FULL"
 	PoolNoCredentials HealthCode = "POOL_NO_CREDENTIALS"
+	PoolNotCovered    HealthCode = "POOL_NOT_COVERED"
 	PoolNotShipped    HealthCode = "POOL_NOT_SHIPPED"
 	PoolRefused       HealthCode = "POOL_REFUSED"
 	PoolSlow          HealthCode = "POOL_SLOW"

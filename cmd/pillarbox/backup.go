@@ -9,7 +9,6 @@ import (
 	"os/signal"
 	"syscall"
 	"text/tabwriter"
-	"time"
 
 	"github.com/dustin/go-humanize"
 	"github.com/urfave/cli/v2"
@@ -48,7 +47,7 @@ func backupCommand() *cli.Command {
 		Subcommands: []*cli.Command{
 			{Name: "ls", Usage: "list the backups in a location", ArgsUsage: " ", Flags: reading(), Before: needs("from", "key-file"), Action: listBackups},
 			{
-				Name: "verify", Usage: "read and authenticate every object of the backups", ArgsUsage: " ", Before: needs("from", "key-file"), Action: verifyBackups,
+				Name: "verify", Usage: "check the keys, bodies and metadata that a restore needs", ArgsUsage: " ", Before: needs("from", "key-file"), Action: verifyBackups,
 				Flags: reading(&cli.StringFlag{Name: "at", Usage: "check only the latest backup that is not after `TIME`"}),
 			},
 			{
@@ -181,37 +180,6 @@ func listBackups(c *cli.Context) error {
 		_, err := io.WriteString(t, text)
 		return cmp.Or(err, t.Flush())
 	})
-}
-
-func verifyBackups(c *cli.Context) error {
-	if _, err := operands(c); err != nil {
-		return err
-	}
-	at, err := parseTime("at", c.String("at"), time.Now())
-	if err != nil {
-		return err
-	}
-	bar := newBar("verifying")
-	results, err := shipping.VerifyBackups(c.Context, c.String("from"), c.String("key-file"), at, func(done, total int64) { bar.show("verifying", done, total) })
-	if bar.close(); err != nil {
-		return err
-	}
-	text, bad := "", 0
-	for _, v := range results {
-		if len(v.Damaged)+v.Unreadable == 0 {
-			text += fmt.Sprintf("backup %s: complete\n", formatTime(v.Time))
-			continue
-		}
-		bad++
-		text += fmt.Sprintf("backup %s: %d objects missing or damaged, %d chunks were unreadable in the store\n", formatTime(v.Time), len(v.Damaged), v.Unreadable)
-		for _, name := range v.Damaged {
-			text += "  " + name + "\n"
-		}
-	}
-	if bad > 0 {
-		err = failure(exitDamaged, "%d of %d backups are incomplete; delete any listed objects, then run a backup to upload them again", bad, len(results))
-	}
-	return errors.Join(err, show(c, results, func(w io.Writer) error { _, err := io.WriteString(w, text); return err }))
 }
 
 func pruneBackups(c *cli.Context) error {

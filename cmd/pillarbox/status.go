@@ -86,14 +86,20 @@ func writeStatus(w io.Writer, st *adminapi.StatusReport) error {
 			row("shipped", "initial upload incomplete")
 		}
 		row("shipped", "to pool %s: %d objects, %s, %d checkpoints; %s pending, including %d large bodies", sh.Pool, sh.Objects, humanize.IBytes(uint64(sh.Bytes)), sh.Checkpoints, humanize.IBytes(sh.Behind), sh.Bodies)
-		if sh.Inside > 0 {
-			row("not shipped", "%d large bodies, %s, in pools on this disk: a rebuild cannot restore them", sh.Inside, humanize.IBytes(uint64(sh.InsideBytes)))
+		state := "metadata and covered files are shipped"
+		switch {
+		case sh.Uncovered == nil:
+			row("not shipped", "an unknown number of files")
+		case *sh.Uncovered > 0:
+			row("not shipped", "%d files: a rebuild cannot restore them", *sh.Uncovered)
+		default:
+			state = "complete"
 		}
 		switch {
 		case sh.Lag != nil:
-			row("", "lag %v", wholeSeconds(*sh.Lag))
+			row("", "%s as of %v ago", state, wholeSeconds(*sh.Lag))
 		case sh.AsOf != nil: // from an older release
-			row("", "lag %v", time.Since(*sh.AsOf).Round(time.Second))
+			row("", "%s as of %v ago", state, time.Since(*sh.AsOf).Round(time.Second))
 		default:
 			row("", "lag unknown")
 		}

@@ -89,7 +89,7 @@ func TestBackupAgeOnCluster(t *testing.T) {
 
 	client := c.path("client.mx")
 	c.watchBackups([]string{"--conf", c.admin}, c.metrics, fmt.Sprintf("conf = %q\nwork-dir = %q\npool = [%q]", client, c.path("work"), with[3]))
-	c.awaitText(c.printed("status", "--data", c.path("copy")), `lag \d`, "backup +complete as of")
+	c.awaitText(c.printed("status", "--data", c.path("copy")), `(?m)^ +complete as of \d`, "backup +complete as of")
 	if _, err := c.try("backup", "max-age", "off", "--conf", client); err == nil || !strings.Contains(err.Error(), "admin's credentials") {
 		t.Errorf("a client turns the maximum age off: %v", err)
 	}

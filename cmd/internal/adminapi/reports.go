@@ -97,6 +97,8 @@ type ShipReport struct {
 	InsideBytes int64  `json:"inside_bytes"`
 	Whole       bool   `json:"whole"` // a rebuild is possible
 
+	Uncovered *int64 `json:"uncovered_files"` // that a rebuild cannot restore; nil while unknown
+
 	Retention int64     `json:"retention_seconds,omitempty"`
 	Oldest    time.Time `json:"oldest,omitzero"` // the earliest time that a rebuild can restore
 

@@ -29,6 +29,7 @@ var rules = map[objstore.HealthCode]rule{
 	objstore.PoolDamaged:       {mon.HealthErr, "bodies in an external pool are damaged or missing"},
 	objstore.PoolFull:          {mon.HealthErr, "the store rejects new data"},
 	objstore.PoolNoCredentials: {mon.HealthErr, "an external pool cannot be opened"},
+	objstore.PoolNotCovered:    {mon.HealthWarn, "log shipping does not cover every file"},
 	objstore.PoolNotShipped:    {mon.HealthWarn, "log shipping is suspended"},
 	objstore.PoolRefused:       {mon.HealthWarn, "the provider rejects some bodies"},
 	objstore.PoolSlow:          {mon.HealthWarn, "the provider throttles requests"},

@@ -144,16 +144,6 @@ func ListBackups(ctx context.Context, location, keyFile string) ([]*adminapi.Bac
 	return list, nil
 }
 
-// VerifyBackups checks the latest backup that is not after a time, or all backups if that is zero.
-func VerifyBackups(ctx context.Context, location, keyFile string, at time.Time, progress func(done, total int64)) ([]ship.Verified, error) {
-	backups, err := backupsIn(ctx, location, keyFile)
-	if err != nil {
-		return nil, err
-	}
-	results, err := backups.Verify(ctx, at, progress)
-	return results, classify(err)
-}
-
 // PruneBackups deletes the backups that are no longer within a retention.
 func PruneBackups(ctx context.Context, location, keyFile string, retention time.Duration) (ship.Pruned, error) {
 	backups, err := backupsIn(ctx, location, keyFile)

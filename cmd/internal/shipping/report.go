@@ -16,7 +16,7 @@ func (s *Shipping) Problems() []error {
 	if s.Shipper() == nil {
 		return []error{s.suspended}
 	}
-	return []error{s.stalled(), s.backlog()}
+	return []error{s.stalled(), s.backlog(), s.covered.problem()}
 }
 
 func (s *Shipping) stalled() error {
@@ -51,6 +51,7 @@ func (s *Shipping) Report() *adminapi.ShipReport {
 	r := &adminapi.ShipReport{
 		Pool: s.Pool.Name, Objects: n.Objects, Bytes: n.Bytes, Checkpoints: n.Checkpoints, Whole: shipper.Whole(),
 		Behind: s.pending(), Bodies: staged.Chunks, BodyBytes: staged.Bytes, Inside: local.Chunks, InsideBytes: local.Bytes,
+		Uncovered: s.covered.report(),
 		Retention: int64(s.retention.Seconds()), Oldest: shipper.Oldest(),
 	}
 	if asOf := s.shippedAsOf(); !asOf.IsZero() {

@@ -17,6 +17,7 @@ import (
 
 	"pillarbox/objstore"
 	"pillarbox/objstore/fault"
+	"pillarbox/objstore/keep"
 	"pillarbox/objstore/pool"
 	"pillarbox/objstore/pool/poolconf"
 	"pillarbox/objstore/seal"
@@ -56,7 +57,8 @@ type Shipping struct {
 	suspended error         // why a directory that was shipped before is not shipped now
 	retention time.Duration // applies even while shipping is off or suspended
 
-	osd     *osd.OSD // set before shipper, like asOf and stopLag
+	osd     *osd.OSD // set before shipper, like the next three
+	covered *coverage
 	asOf    func() time.Time
 	stopLag func()
 	shipper atomic.Pointer[ship.Shipper]
@@ -142,6 +144,7 @@ type Source struct {
 	KeyFile string
 	Open    poolconf.Opener
 	Map     func() *objstore.Map
+	Refused func() []keep.Refused // nil without upload staging
 
 	// AsOf, for a mirror, returns a time by which everything committed is shipped, or zero.
 	AsOf func() time.Time
@@ -156,7 +159,7 @@ func (s *Shipping) Start(ctx context.Context, src Source) error {
 	if err != nil {
 		return fmt.Errorf("open pool %q: %w", s.Pool.Name, err)
 	}
-	s.osd = src.OSD
+	s.osd, s.covered = src.OSD, newCoverage(src)
 	shipper := ship.Start(ctx, src.Log, ship.Options{
 		Store: store, State: s.state, Bodies: src.Bodies, About: src.About.Encode, FSID: src.FSID, Log: s.log, Release: releaser(src),
 		Keys: func() (*seal.MasterKeys, error) { return seal.ReadKeys(src.KeyFile) }, Clock: src.OSD.RetentionClock(),
@@ -275,6 +278,7 @@ func (s *Shipping) Close() error {
 		return nil
 	}
 	s.stopLag()
+	s.covered.close()
 	s.armed.Store(false) // no caller is left to wait
 	if err := shipper.Close(); err != nil {
 		return fmt.Errorf("cannot stop log shipping cleanly: %w", err)
