@@ -60,7 +60,7 @@ func TestBackupAgeOnNode(t *testing.T) {
 	r := newRestoreTest(bareCluster(t))
 	store, metrics := []string{"--data", r.path("node")}, harness.FreePort(t)
 	_, d := r.up("node", append([]string{"--metrics", metrics}, r.pool...)...)
-	r.awaitText(r.printed("status", "--data", r.path("node")), `lag \d`)
+	r.awaitText(r.printed("status", "--data", r.path("node")), `(?m)^ +complete as of \d`)
 	r.awaitText(r.scraped(metrics), `pillarbox_ship_lag_seconds \d`)
 	r.watchBackups(store, metrics, fmt.Sprintf("data = %q", r.path("node")))
 	r.stop(d)
