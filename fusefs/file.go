@@ -84,6 +84,7 @@ func (r *raw) Read(_ <-chan struct{}, in *fuse.ReadIn, buf []byte) (fuse.ReadRes
 	if h == nil {
 		return nil, st
 	}
+	h.file.size.noteRead(in)
 	n, err := h.Read(r.ctx, buf, in.Offset)
 	if err != nil {
 		return nil, r.status("read", in.NodeId, err)
@@ -111,7 +112,7 @@ func (r *raw) Write(_ <-chan struct{}, in *fuse.WriteIn, data []byte) (uint32, f
 	if err != nil {
 		return 0, r.status("write", in.NodeId, err)
 	}
-	r.wrote(h.file.size, in, at)
+	r.wrote(h, in, at)
 	return uint32(len(data)), fuse.OK
 }
 

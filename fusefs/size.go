@@ -42,6 +42,7 @@ type kernelSize struct {
 	guessed bool       // most comes from a reply that the kernel may have ignored
 	appends bool       // the file has been opened or written with O_APPEND
 	forced  *forcedReply
+	read    furthestRead
 }
 
 // forcedReply is a reply whose size the kernel stores unconditionally. It would undo the
@@ -304,34 +305,4 @@ func (r *raw) repeatedEvent(ev *objstore.Event) {
 	if k := r.handles.size(ev.Ino); k != nil {
 		k.settle(func(f *forcedReply) bool { return f.helper })
 	}
-}
-
-// wrote records a write that the kernel has cached at in.Offset, and the file has stored at at.
-func (r *raw) wrote(k *kernelSize, in *fuse.WriteIn, at uint64) {
-	if in.WriteFlags&fuse.WRITE_CACHE != 0 {
-		return
-	}
-	k.settle(byProgram)
-	k.noteFlags(in.Flags)
-	end := in.Offset + uint64(in.Size)
-	k.mu.Lock()
-	k.most = max(k.most, end)
-	if at == in.Offset && at <= k.valid && in.Flags&unix.O_DIRECT == 0 {
-		k.valid = max(k.valid, end)
-	}
-	k.mu.Unlock()
-	if at == in.Offset {
-		return
-	}
-	// The kernel appended at an outdated size. The invalidation cannot finish before the
-	// reply if the write holds its last page locked, but such a page is not marked valid.
-	from, node := min(at, in.Offset), in.NodeId
-	k.endsAt(from)
-	dropped := make(chan struct{})
-	go func() {
-		r.notifier.InodeNotify(node, int64(from), 0)
-		close(dropped)
-		r.refreshSize(objstore.Ino(node))
-	}()
-	waitAtMost(applyWait, dropped)
 }
