@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"strings"
 
+	"pillarbox/objstore"
 	"pillarbox/objstore/durable"
 	"pillarbox/osd/internal/kvdb"
 	"pillarbox/osd/wal"
@@ -25,7 +26,24 @@ const (
 )
 
 // DatabaseError says that a file of the database is damaged.
-type DatabaseError = kvdb.DatabaseError
+type DatabaseError struct {
+	File   string
+	Offset int64 // negative: unknown
+	Why    string
+}
+
+func (e *DatabaseError) Error() string { return (*kvdb.DatabaseError)(e).Error() }
+
+// Unwrap makes errors.Is(err, objstore.Corrupt) hold.
+func (e *DatabaseError) Unwrap() error { return objstore.Corrupt }
+
+// publicError converts the database's own error for damage, and returns others as they are.
+func publicError(err error) error {
+	if damage, ok := errors.AsType[*kvdb.DatabaseError](err); ok {
+		return (*DatabaseError)(damage)
+	}
+	return err
+}
 
 // MetadataDamage returns the damage to the database or the write-ahead log that err
 // reports, or nil.
@@ -33,7 +51,7 @@ func MetadataDamage(err error) error {
 	if failure, ok := errors.AsType[*kvdb.Failure](err); ok {
 		err = failure.Cause
 	}
-	if damage, ok := errors.AsType[*DatabaseError](err); ok {
+	if damage, ok := errors.AsType[*DatabaseError](publicError(err)); ok {
 		return damage
 	}
 	if damage, ok := errors.AsType[*wal.CorruptError](err); ok {

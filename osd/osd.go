@@ -401,7 +401,7 @@ func (o *OSD) checkFlushed(payload []byte) error {
 	if len(payload) != 8 {
 		return fmt.Errorf("flush record of %d bytes: %w", len(payload), objstore.Corrupt)
 	}
-	return o.db.Reaches(binary.BigEndian.Uint64(payload))
+	return publicError(o.db.Reaches(binary.BigEndian.Uint64(payload)))
 }
 
 // replayInto applies the log to the state without raft, for a read-only look.
@@ -441,7 +441,7 @@ func (o *OSD) openDB() error {
 	}
 	db, err := kvdb.Open(kvdb.Options{Dir: filepath.Join(o.opt.Dir, dbDir), ReadOnly: o.opt.ReadOnly, Log: o.log})
 	if err != nil {
-		return err
+		return publicError(err)
 	}
 	o.db, o.ts, o.unclean = db, db.Version(), db.Unclean()
 	return nil
