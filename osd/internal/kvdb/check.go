@@ -2,6 +2,7 @@ package kvdb
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -71,7 +72,7 @@ func checkDB(dir string) (*dbFiles, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := d.keyRegistry(); err != nil {
+	if err := cmp.Or(d.keyRegistry(), d.logHeaders()); err != nil {
 		return nil, err
 	}
 	for id := range manifest.Tables {

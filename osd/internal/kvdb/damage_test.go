@@ -359,3 +359,24 @@ func BenchmarkGet(b *testing.B) {
 		b.Fatal(err)
 	}
 }
+
+func TestDamagedLogHeader(t *testing.T) {
+	s := newSpecimen(t, harness.Rand(t))
+	for _, suffix := range []string{".vlog", ".mem"} {
+		dir := s.copy(t)
+		db := open(t, dir)
+		path := must(filesIn(dir, suffix))[0]
+		f := must(os.OpenFile(path, os.O_WRONLY, 0))
+		must(f.WriteAt([]byte{1}, 2))
+		wantDamage(t, db.Verify(func(int) error { return nil }), path)
+		if _, err := checkDB(dir); !errors.Is(err, objstore.Corrupt) {
+			t.Errorf("the next start finds %v in %s", err, path)
+		}
+		if gaps := s.salvage(t, dir).Gaps; len(gaps) > 0 {
+			t.Errorf("damage in %s loses %+v", path, gaps)
+		}
+		if err := errors.Join(f.Close(), db.Close()); err != nil {
+			t.Fatal(err)
+		}
+	}
+}

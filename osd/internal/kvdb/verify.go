@@ -1,6 +1,7 @@
 package kvdb
 
 import (
+	"cmp"
 	"errors"
 	"io/fs"
 	"path/filepath"
@@ -18,7 +19,7 @@ func (d *DB) Verify(done func(bytes int) error) error {
 		return err
 	}
 	files := &dbFiles{dir: d.badger.Opts().Dir}
-	if err := d.failIfDamaged(files.keyRegistry()); err != nil {
+	if err := d.failIfDamaged(cmp.Or(files.keyRegistry(), files.logHeaders())); err != nil {
 		return err
 	}
 	var ids []uint64
