@@ -32,9 +32,18 @@ func smallDisk(t *testing.T) (dir string, fill, release func()) {
 	require(t, err)
 	t.Cleanup(func() { require(t, filler.Close()) })
 	fill = func() {
-		var st unix.Statfs_t
-		require(t, unix.Statfs(dir, &st))
-		require(t, unix.Fallocate(int(filler.Fd()), 0, 0, int64(st.Bavail)*st.Bsize))
+		for { // the OSD may write a small file meanwhile, such as its clock
+			var st unix.Statfs_t
+			require(t, unix.Statfs(dir, &st))
+			if st.Bavail == 0 {
+				return
+			}
+			info, err := filler.Stat()
+			require(t, err)
+			if err := unix.Fallocate(int(filler.Fd()), 0, info.Size(), int64(st.Bavail)*st.Bsize); !errors.Is(err, unix.ENOSPC) {
+				require(t, err)
+			}
+		}
 	}
 	return dir, fill, func() { require(t, filler.Truncate(0)) }
 }
