@@ -63,6 +63,11 @@ func (e *endpoint) Send(to int, ms []RaftMessage) {
 	}
 	box := e.boxes[to]
 	if box == nil {
+		select {
+		case <-e.stop: // detach is waiting for the goroutines
+			return
+		default:
+		}
 		box = make(chan []RaftMessage, 1000)
 		e.boxes[to] = box
 		e.wg.Add(1)
@@ -208,9 +213,11 @@ func (f *fabric) detach(id int) {
 	f.mu.Lock()
 	e := f.ends[id]
 	delete(f.ends, id)
-	f.mu.Unlock()
 	if e != nil {
 		close(e.stop)
+	}
+	f.mu.Unlock()
+	if e != nil {
 		e.wg.Wait()
 	}
 }
