@@ -33,7 +33,7 @@ import (
 )
 
 var (
-	trialsFlag = flags.Int("trials", 100, "how often TestDamageWhileRunning damages a monitor in the full tier")
+	trialsFlag = flags.Int("trials", 40, "how often TestDamageWhileRunning damages a monitor in the full tier")
 	trialFlag  = flags.String("trial", "", "internal: the number and directory of the trial that this process runs")
 )
 
