@@ -45,7 +45,15 @@ func TestPooledChunkIsImmutable(t *testing.T) {
 	first := []byte("the first contents")
 	for _, then := range []func(){
 		func() {},
-		func() { crash(t, o); o = open(t, dir) },
+		func() {
+			crash(t, o)
+			opt := testOptions(dir)
+			opt.Follows = true // otherwise the start removes the chunk, because no file refers to it
+			var err error
+			o, err = Open(t.Context(), opt)
+			require(t, err)
+			t.Cleanup(func() { require(t, o.Close()) })
+		},
 		func() {
 			if err := o.flushAll(); err != nil {
 				t.Fatal(err)
