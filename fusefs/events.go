@@ -44,7 +44,8 @@ type events struct {
 	stop    chan struct{}
 	done    chan struct{}
 	closed  bool
-	going   bool // between start and pause
+	going   bool       // between start and pause
+	woken   *sync.Cond // on mu; going or closed has been set
 }
 
 // event is one that waits since a time.
@@ -58,7 +59,9 @@ type event struct {
 const maxEvents = 8192
 
 func newEvents(command []string, point string, dev uint64, log *slog.Logger) *events {
-	return &events{command: command, point: point, dev: dev, log: log, more: make(chan struct{}, 1)}
+	e := &events{command: command, point: point, dev: dev, log: log, more: make(chan struct{}, 1)}
+	e.woken = sync.NewCond(&e.mu)
+	return e
 }
 
 // start has the helper started, once the mount answers.
@@ -69,6 +72,7 @@ func (e *events) start() {
 		e.going = true
 		e.stop, e.done = make(chan struct{}), make(chan struct{})
 		go e.run()
+		e.woken.Broadcast()
 	}
 }
 
@@ -89,6 +93,7 @@ func (e *events) pause() {
 func (e *events) close() {
 	e.mu.Lock()
 	e.closed = true
+	e.woken.Broadcast()
 	e.mu.Unlock()
 	e.pause()
 }
@@ -144,6 +149,33 @@ func (e *events) force(ino objstore.Ino) <-chan struct{} {
 	default:
 	}
 	return done
+}
+
+// forceAcrossPause is force, and waits until a running helper has had some time for it. It
+// blocks during a reload, so that the caller's invalidation stays unacknowledged and the
+// leader sends it again to the next process.
+func (e *events) forceAcrossPause(ino objstore.Ino, limit time.Duration) {
+	for e != nil {
+		e.mu.Lock()
+		for !e.going && !e.closed {
+			e.woken.Wait()
+		}
+		stop, closed := e.stop, e.closed
+		e.mu.Unlock()
+		if closed {
+			return
+		}
+		select {
+		case <-e.force(ino):
+		case <-time.After(limit):
+		case <-stop:
+		}
+		select {
+		case <-stop: // it may have ended first
+		default:
+			return
+		}
+	}
 }
 
 // takeForced removes one forced event. The channel is nil if there is none.

@@ -224,14 +224,17 @@ func (m *Mounted) Pause(ctx context.Context, commit func(context.Context) error)
 				return since, fmt.Errorf("%w: %w", ErrStopped, failed)
 			}
 		}
+		if m.events != nil { // another host may be waiting for the helper
+			m.events.start()
+		}
 		if !errors.Is(err, errBusy) || ctx.Err() != nil {
 			m.raw.leaving.Store(false)
-			if m.events != nil {
-				m.events.start()
-			}
 			return since, err
 		}
 		time.Sleep(pauseInterval)
+		if m.events != nil {
+			m.events.pause()
+		}
 	}
 }
 

@@ -242,7 +242,7 @@ func (r *raw) resized(ino objstore.Ino, size uint64) {
 	k.mu.Unlock()
 	switch {
 	case guessed || k.exceeds(size):
-		waitAtMost(kernelWait, r.events.force(ino))
+		r.events.forceAcrossPause(ino, kernelWait)
 	case appends && !k.announced(size):
 		done := make(chan struct{})
 		go func() {
