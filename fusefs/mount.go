@@ -81,16 +81,21 @@ func (o Options) Validate() error {
 // Mounted is a mount that is up. Pause, Resume and Handover belong to one goroutine.
 type Mounted struct {
 	point  string
-	opt    Options
 	conn   *Connection
 	raw    *raw
 	events *events // nil: none
 	done   chan struct{}
 
+	*serving      // a pointer, so that Mounted stays comparable
+	crashed  bool // Resume must recover
+	ending   sync.Once
+}
+
+// serving is the state that a mount carries from one pause to the next.
+type serving struct {
+	opt      Options
 	runs     []*run   // the last one serves, unless the mount is paused
 	requests [][]byte // for the next run
-	crashed  bool     // Resume must recover
-	ending   sync.Once
 }
 
 const (
@@ -158,7 +163,7 @@ func newMounted(point string, fs *cachefs.FS, o Options, c *Connection) (_ *Moun
 	if o.Shared {
 		fs.SetKernel(kernel{r.notifier, r.events, &r.shown, &r.kept, &r.keptDirs, r.resized})
 	}
-	return &Mounted{point: point, opt: o, conn: c, raw: r, events: r.events, done: make(chan struct{})}, nil
+	return &Mounted{point: point, conn: c, raw: r, events: r.events, done: make(chan struct{}), serving: &serving{opt: o}}, nil
 }
 
 // unmounted cleans up after the kernel has ended the connection. The journal stays mapped

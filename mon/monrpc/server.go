@@ -47,14 +47,14 @@ type Server struct {
 	Dropped *guard.Counter // what came to the port and was not for it
 	mon     *mon.Monitor
 	log     *slog.Logger
-	gate    guard.Gate
+	gate    *guard.Gate
 }
 
 // NewServer makes a server; Serve starts it and Stop ends it.
 func NewServer(m *mon.Monitor, cfg *tls.Config, log *slog.Logger) *Server {
 	cfg = cfg.Clone()
 	cfg.ClientAuth = tls.VerifyClientCertIfGiven // who joins has none yet
-	s := &Server{mon: m, log: log, Dropped: guard.New(log)}
+	s := &Server{mon: m, log: log, Dropped: guard.New(log), gate: &guard.Gate{}}
 	m.FollowLocalMap(s.gate.SetMap)
 	s.Server = grpc.NewServer(append(s.Dropped.Options(),
 		// A revoked caller may connect, so that authorize can tell it the reason.

@@ -1,0 +1,48 @@
+#!/bin/bash
+# Fails if the exported Go API is incompatible with that of a released commit.
+#
+#   test/apidiff.sh APIDIFF COMMIT...
+set -eu -o pipefail
+cd "$(dirname "$0")/.."
+apidiff=$1
+shift
+
+# Reports that break no program.
+accepted=(
+	# Generated gRPC interfaces may gain methods.
+	'- \./(osd/osdrpc/osdv1|mon/monrpc/monv1)\.[A-Za-z]+(Client|Server)\.[A-Za-z]+: added'
+	# The constant names the newest format.
+	'- \./objstore\.MapFormat: value changed from [0-9]+ to [0-9]+'
+	# Since 5f49252, four types are aliases of types in other packages.
+	'- \./osd\.(Differing|Pushed|Scrubbed|Subscription): changed from [A-Za-z]+ to pillarbox/osd/(scrub|coherence)\.[A-Za-z]+'
+	# Their uses are reported as well, with the same type on both sides.
+	'- \./osd(/osdrpc)?\.[^ ]+: changed from (.*(Differing|Scrubbed|Subscription).*) to \2'
+)
+
+work=$(mktemp -d)
+trap 'rm -rf "$work"' EXIT
+
+# write saves the API of the module in a directory.
+write() {
+	(cd "$1" && "$apidiff" -m -w "$2" pillarbox)
+}
+
+write . "$work/now"
+status=0
+for commit; do
+	released=$PWD/.cache/release/$commit/api
+	if [ ! -e "$released" ]; then
+		mkdir -p "$work/$commit" "$(dirname "$released")"
+		git archive "$commit" | tar -x -C "$work/$commit"
+		write "$work/$commit" "$released.new"
+		mv "$released.new" "$released"
+	fi
+	"$apidiff" -m -incompatible "$released" "$work/now" >"$work/changes" 2>"$work/log" || { cat "$work/log" >&2; exit 1; }
+	if grep -Evx -f <(printf '%s\n' "${accepted[@]}") "$work/changes"; then
+		echo "apidiff: the changes above break programs written for $commit" >&2
+		status=1
+	else
+		echo "apidiff: compatible with $commit"
+	fi
+done
+exit $status
