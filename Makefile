@@ -29,12 +29,16 @@ SEED      ?= random
 DIR ?= $(MNT)
 VS  ?=
 
-# The first release: upgrade tests start from it, and files added after it are linted.
+# The released commits. Files added after the first are linted.
 RELEASE = 4c32eff
-RELEASED = $(foreach commit,$(RELEASE) 5f49252,.cache/release/$(commit)/pillarbox)
+RELEASES = $(RELEASE) 5f49252
+RELEASED = $(foreach commit,$(RELEASES),.cache/release/$(commit)/pillarbox)
 
 LINT_VERSION = v2.15.0
 LINTER = $(shell go env GOPATH)/bin/golangci-lint-$(LINT_VERSION)/golangci-lint
+
+APIDIFF_VERSION = v0.0.0-20261211212107-2c960c75c82f
+APIDIFF = $(shell go env GOPATH)/bin/apidiff-$(APIDIFF_VERSION)/apidiff
 
 # TESTFLAGS go to the test runner, for example TESTFLAGS="-v -run TestKill9".
 TESTFLAGS ?=
@@ -68,6 +72,9 @@ test-full-deps: $(RELEASED) $(NFPM)
 
 $(LINTER):
 	GOBIN=$(@D) go install github.com/golangci/golangci-lint/v2/cmd/golangci-lint@$(LINT_VERSION)
+
+$(APIDIFF):
+	GOBIN=$(@D) go install golang.org/x/exp/cmd/apidiff@$(APIDIFF_VERSION)
 
 $(RELEASED): .cache/release/%/pillarbox:
 	mkdir -p $(@D)/src
@@ -103,8 +110,15 @@ RACE = $$(go list ./... | grep -v -e /test/ $(BUBBLES:.%=-e '%$$') | sed 's/$$/$
 test: runner lint
 	$(RUNNER) -short -race '$(RACE_SHORT)' $(PACKAGES)
 
-test-full: runner lint test-full-deps
-	$(RUNNER) -race "$(RACE)" $(PACKAGES)
+# Tests that repeat the same steps many times. The race detector runs their short size.
+BULK = ^Test(TransferWritesTheDifference|ManyS3Users|ManyNames|ListingsMatchModel|HistoryIsBounded|RotWhileRunning)$$
+
+test-full: runner lint apidiff test-full-deps
+	$(RUNNER) -resume -race "$(RACE)" -bulk '$(BULK)' $(PACKAGES)
+
+.PHONY: apidiff
+apidiff: $(APIDIFF) modules
+	test/apidiff.sh $(APIDIFF) $(RELEASES)
 
 test-upgrade: runner $(RELEASED)
 	$(RUNNER) -run '^TestUpgrade' ./test/cluster ./test/s3

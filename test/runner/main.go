@@ -28,6 +28,8 @@ func main() {
 	var o suite.Options
 	flag.StringVar(&o.Run, "run", "", "run the tests that match this `regexp`, as in go test")
 	flag.StringVar(&o.Race, "race", "", "use the race detector for import paths that match this `regexp`")
+	flag.StringVar(&o.Bulk, "bulk", "", "use the race detector only at the short size for tests that match this `regexp`")
+	flag.BoolVar(&o.Resume, "resume", false, "record the tests that pass, and leave them out when this commit is tested again")
 	flag.BoolVar(&o.Short, "short", false, "leave out long tests")
 	flag.IntVar(&o.Count, "count", 1, "run each test this many times")
 	flag.IntVar(&o.Jobs, "j", 4*runtime.NumCPU(), "most tests to run at once")

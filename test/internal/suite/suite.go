@@ -22,7 +22,9 @@ type Options struct {
 	Packages    []string
 	Args        []string // for the test binaries
 	Run, Race   string
+	Bulk        string
 	Short       bool
+	Resume      bool
 	Count, Jobs int
 	Timeout     time.Duration
 }
@@ -53,7 +55,7 @@ const raceEnv = "GORACE=atexit_sleep_ms=0"
 //
 // One test per CPU always runs. Further tests start only while there is idle CPU
 // time, so a slow or busy machine runs fewer at once.
-func Run(ctx context.Context, o Options, report func(Result)) error {
+func Run(ctx context.Context, o Options, report func(Result)) (err error) {
 	root, err := harness.Root()
 	if err != nil {
 		return err
@@ -69,6 +71,19 @@ func Run(ctx context.Context, o Options, report func(Result)) error {
 	if queue = slices.Repeat(queue, max(o.Count, 0)); len(queue) == 0 {
 		return errors.New("no test matches")
 	}
+	var passed *journal
+	if o.Resume {
+		if passed, err = resume(ctx, o, root); err != nil {
+			return err
+		}
+		defer func() { err = errors.Join(err, passed.close()) }()
+	}
+	queue = slices.DeleteFunc(queue, func(t test) bool {
+		if passed.has(t.String()) {
+			report(Result{Name: t.String(), Status: Passed, Note: ": passed in an earlier run of this commit"})
+		}
+		return passed.has(t.String())
+	})
 	tick := time.NewTicker(500 * time.Millisecond)
 	defer tick.Stop()
 	var cpu idleMeter
@@ -87,6 +102,7 @@ func Run(ctx context.Context, o Options, report func(Result)) error {
 			running--
 			spare = r.Wall < 300*time.Millisecond // a trivial test passes its slot on
 			if ctx.Err() == nil {
+				passed.add(r)
 				report(r)
 			}
 		case <-tick.C:
@@ -102,13 +118,13 @@ func (t test) run(ctx context.Context, o Options, program string) Result {
 	}
 	cmd := sandbox.Command(ctx, append([]string{
 		t.binary, "-test.v", "-test.paniconexit0", "-test.run=" + pattern,
-		fmt.Sprint("-test.short=", o.Short), fmt.Sprint("-test.timeout=", o.Timeout),
+		fmt.Sprint("-test.short=", t.short), fmt.Sprint("-test.timeout=", o.Timeout),
 	}, o.Args...)...)
 	cmd.Dir = t.dir
 	cmd.Env = append(cmd.Environ(), harness.BinaryEnv+"="+program, raceEnv)
 	start := time.Now()
 	out, err := cmd.CombinedOutput()
-	r := Result{Name: t.pkg + " " + t.name, Status: Failed, Output: string(out), Wall: time.Since(start)}
+	r := Result{Name: t.String(), Status: Failed, Output: string(out), Wall: time.Since(start)}
 	if st := cmd.ProcessState; st != nil {
 		r.CPU = st.UserTime() + st.SystemTime()
 	}
