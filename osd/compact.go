@@ -124,6 +124,7 @@ func (o *OSD) compactZone(z chunkstore.Zone) error {
 	}
 	if len(copies) > 0 {
 		err = o.writeBatch(func(b *batch) error {
+			b.relocates = true
 			for _, c := range copies {
 				b.add([]kv{{chunkKey(c.ID), encodeLoc(nil, c.To)}})
 			}

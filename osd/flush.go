@@ -445,12 +445,15 @@ type batch struct {
 	totals *totals             // as of the latest write; nil while the OSD opens without valid ones
 
 	zones, changedZones map[chunkstore.Zone]zoneUse // changed by the transaction, and by the batch
+
+	volumes   changedVolumes // by the transaction
+	relocates bool           // the batch only moves bodies, so it changes no volume
 }
 
 func newBatch(o *OSD) *batch {
 	return &batch{
 		osd: o, ts: o.ts, txn: o.db.Begin(o.ts), totals: o.totals.Load().clone(),
-		zones: map[chunkstore.Zone]zoneUse{}, changedZones: map[chunkstore.Zone]zoneUse{},
+		zones: map[chunkstore.Zone]zoneUse{}, changedZones: map[chunkstore.Zone]zoneUse{}, volumes: changedVolumes{},
 	}
 }
 
@@ -462,14 +465,17 @@ func (b *batch) add(kvs []kv) {
 	for _, e := range kvs {
 		size += int64(len(e.key)+len(e.value)) + 32
 	}
-	n := int64(len(kvs)) // each may also change two zone records
+	n := int64(len(kvs)) // each may also change two zone records and a stamp
 	maxCount, maxSize := b.osd.db.Limits()
-	if b.count > 0 && (b.count+3*n > maxCount-16 || b.size+size+2*n*zoneWriteSize+b.totals.maxSize() > maxSize-4096) {
+	if b.count > 0 && (b.count+4*n > maxCount-16 || b.size+size+n*(2*zoneWriteSize+changeWriteSize)+b.totals.maxSize() > maxSize-4096) {
 		b.next()
 	}
 	for _, e := range kvs {
 		if b.err = b.account(e); b.err != nil {
 			return
+		}
+		if !b.relocates && b.volumes.note(e.key) {
+			b.count, b.size = b.count+1, b.size+changeWriteSize
 		}
 		if b.err = b.txn.Put(e.key, e.value); b.err != nil {
 			b.err = fmt.Errorf("write key %x: %w", e.key, b.err)
@@ -490,7 +496,7 @@ func (b *batch) next() {
 			return
 		}
 	}
-	if b.err = errors.Join(b.writeTotals(), b.writeZones()); b.err != nil {
+	if b.err = errors.Join(b.writeTotals(), b.writeZones(), b.volumes.write(b.txn, b.osd.generation)); b.err != nil {
 		return
 	}
 	b.ts++

@@ -27,6 +27,9 @@ const (
 
 	keyZone = 'Z' // segment(4) zone(4): see zones.go
 
+	keyGeneration = 'E' // see stamps.go
+	keyChange     = 'V' // volume(4): see stamps.go
+
 	keyTransfer = 'R' // group(2): an unfinished snapshot transfer or removal
 	keyStaged   = 'T' // group(2) item key: a difference between the replica and a snapshot
 )

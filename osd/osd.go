@@ -162,6 +162,8 @@ type OSD struct {
 	unflushed atomic.Int64
 	full      fullness
 
+	generation nonce // of the volume stamps; constant while the OSD is open
+
 	flushNoSpace atomic.Pointer[error] // of the latest flush that was postponed
 	flushFailure atomic.Pointer[error] // flushErr, for readers that cannot wait for flushMu
 
@@ -310,6 +312,9 @@ func (o *OSD) open() error {
 	}
 	o.base = snapshot{db: o.db.Snapshot(o.ts), osd: o}
 	if err := o.loadTotals(); err != nil {
+		return err
+	}
+	if o.generation, err = loadGeneration(o.base.db); err != nil {
 		return err
 	}
 	if err := o.zones.load(o.base); err != nil {

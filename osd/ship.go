@@ -68,6 +68,17 @@ func (o *OSD) LoggedTo() uint64 { return uint64(o.wal.Synced()) }
 // position or somewhat later, and with every body. What goes meanwhile may be left
 // out; the log says so.
 func (o *OSD) Picture(ctx context.Context, begin func(from uint64) error, fn func(volume.Write) error) error {
+	return o.withFlushed(ctx, begin, func(base snapshot) error {
+		if err := o.keysOf(ctx, base, fn); err != nil {
+			return err
+		}
+		return o.bodiesOf(ctx, base, fn)
+	})
+}
+
+// withFlushed flushes, and calls begin with a log position and fn with the database
+// as of that position.
+func (o *OSD) withFlushed(ctx context.Context, begin func(from uint64) error, fn func(base snapshot) error) error {
 	if err := o.flush(ctx); err != nil {
 		return err
 	}
@@ -86,6 +97,10 @@ func (o *OSD) Picture(ctx context.Context, begin func(from uint64) error, fn fun
 	if err != nil {
 		return err
 	}
+	return fn(base)
+}
+
+func (o *OSD) keysOf(ctx context.Context, base snapshot, fn func(volume.Write) error) error {
 	for _, g := range o.hosted() {
 		var failed error
 		_, err := base.scan(spanOf(o.Map(), g.id), nil, nil, func(key, value []byte) bool {
@@ -98,7 +113,7 @@ func (o *OSD) Picture(ctx context.Context, begin func(from uint64) error, fn fun
 			return err
 		}
 	}
-	return o.bodiesOf(ctx, base, fn)
+	return nil
 }
 
 func (o *OSD) bodiesOf(ctx context.Context, base snapshot, fn func(volume.Write) error) error {

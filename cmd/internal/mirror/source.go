@@ -93,6 +93,16 @@ func (m *Mirror) ReadLog(from, upTo uint64, room int) ([]volume.Delta, uint64, e
 
 // Picture implements ship.Source: it is of the end of a round.
 func (m *Mirror) Picture(ctx context.Context, begin func(from uint64) error, fn func(volume.Write) error) error {
+	return m.betweenRounds(begin, func(begin func(uint64) error) error { return m.o.Picture(ctx, begin, fn) })
+}
+
+// ReadVolumes is osd.OSD.ReadVolumes at the end of a round.
+func (m *Mirror) ReadVolumes(ctx context.Context, begin func(from uint64) error, fn func(volume.Catalog) error) error {
+	return m.betweenRounds(begin, func(begin func(uint64) error) error { return m.o.ReadVolumes(ctx, begin, fn) })
+}
+
+// betweenRounds calls read, and delays the next round until read has called begin.
+func (m *Mirror) betweenRounds(begin func(from uint64) error, read func(begin func(uint64) error) error) error {
 	m.mu.Lock()
 	begun := false
 	defer func() {
@@ -100,9 +110,9 @@ func (m *Mirror) Picture(ctx context.Context, begin func(from uint64) error, fn 
 			m.mu.Unlock()
 		}
 	}()
-	return m.o.Picture(ctx, func(from uint64) error {
+	return read(func(from uint64) error {
 		defer m.mu.Unlock()
 		begun = true
 		return begin(from)
-	}, fn)
+	})
 }
