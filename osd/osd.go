@@ -444,7 +444,8 @@ func (o *OSD) openDB() error {
 	if err := refuseUnfinishedSalvage(o.opt.Dir); err != nil && !o.opt.salvaging {
 		return err
 	}
-	db, err := kvdb.Open(kvdb.Options{Dir: filepath.Join(o.opt.Dir, dbDir), ReadOnly: o.opt.ReadOnly, Log: o.log})
+	lazy := o.opt.Follows && o.opt.Keep == nil // a backup opens its mirror on every run, and reads little of it
+	db, err := kvdb.Open(kvdb.Options{Dir: filepath.Join(o.opt.Dir, dbDir), ReadOnly: o.opt.ReadOnly, Lazy: lazy, Log: o.log})
 	if err != nil {
 		return publicError(err)
 	}

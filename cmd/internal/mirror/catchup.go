@@ -10,6 +10,7 @@ import (
 	"github.com/dustin/go-humanize"
 
 	"pillarbox/objstore"
+	"pillarbox/osd"
 )
 
 const (
@@ -56,6 +57,9 @@ func (m *Mirror) CatchUp(ctx context.Context, progress func(Progress)) error {
 	return m.retry(ctx, func(_ bool, err error) (bool, error) {
 		if err == nil || errors.Is(err, errAccountsChange) {
 			return err == nil, nil
+		}
+		if damage := osd.MetadataDamage(err); damage != nil {
+			return true, fmt.Errorf("update the local copy of the cluster's metadata: %w; delete the work directory and run the command again", damage)
 		}
 		failed := false
 		for pg := range m.groups {

@@ -46,6 +46,7 @@ func (e *DatabaseError) Unwrap() error { return objstore.Corrupt }
 // they are numbered without gaps.
 type dbFiles struct {
 	dir    string
+	lazy   bool   // see Options.Lazy
 	newest uint64 // the last transaction found
 	// lastTable is the highest ID in the MANIFEST.
 	lastTable uint64
@@ -63,8 +64,9 @@ type dbFiles struct {
 }
 
 // checkDB verifies the database in dir, which may not exist yet.
-func checkDB(dir string) (*dbFiles, error) {
-	d := &dbFiles{dir: dir}
+func checkDB(dir string) (*dbFiles, error) { return checkFiles(&dbFiles{dir: dir}) }
+
+func checkFiles(d *dbFiles) (*dbFiles, error) {
 	manifest, err := d.manifest()
 	if errors.Is(err, fs.ErrNotExist) {
 		return d, d.isNew()
@@ -77,7 +79,7 @@ func checkDB(dir string) (*dbFiles, error) {
 	}
 	for id := range manifest.Tables {
 		d.lastTable = max(d.lastTable, id)
-		last, err := d.table(id)
+		last, err := d.listedTable(id)
 		if err != nil {
 			return nil, err
 		}
@@ -167,6 +169,16 @@ func (d *dbFiles) keyRegistry() error {
 // table verifies a table whole and returns its last transaction.
 func (d *dbFiles) table(id uint64) (last uint64, err error) {
 	return verifyFile(table.NewFilename(id, d.dir))
+}
+
+// listedTable is table for one that the MANIFEST lists.
+func (d *dbFiles) listedTable(id uint64) (last uint64, err error) {
+	if d.lazy {
+		if last, err := verifyFileEnd(table.NewFilename(id, d.dir)); err == nil {
+			return last, nil
+		}
+	}
+	return d.table(id) // which also locates the damage
 }
 
 // logs checks the memtable logs that a crash left: those that were full are

@@ -36,6 +36,10 @@ type Options struct {
 	Dir      string // created if it is missing
 	ReadOnly bool
 	Log      *slog.Logger
+
+	// Lazy makes Open verify only the parts of each table that it reads. Damage to the
+	// rest then fails the read or the compaction that meets it.
+	Lazy bool
 }
 
 // DB is an open database.
@@ -66,7 +70,7 @@ func (f *Failure) Error() string { return f.Cause.Error() }
 // Unwrap returns objstore.Unavailable.
 func (f *Failure) Unwrap() error { return objstore.Unavailable }
 
-// Open verifies all files of a database and opens it. Damage is a *DatabaseError.
+// Open verifies the files of a database and opens it. Damage is a *DatabaseError.
 func Open(opt Options) (_ *DB, err error) {
 	d := &DB{opt: opt, opened: make(chan struct{}), failed: make(chan struct{})}
 	if !opt.ReadOnly {
@@ -74,7 +78,7 @@ func Open(opt Options) (_ *DB, err error) {
 			return nil, fmt.Errorf("create database: %w", err)
 		}
 	}
-	if d.found, err = checkDB(opt.Dir); err != nil {
+	if d.found, err = checkFiles(&dbFiles{dir: opt.Dir, lazy: opt.Lazy}); err != nil {
 		return nil, err
 	}
 	logs, err := filesIn(opt.Dir, ".mem") // a clean shutdown removes them

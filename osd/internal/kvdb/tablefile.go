@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"math"
+	"os"
 	"runtime/debug"
 
 	"github.com/dgraph-io/badger/v4"
@@ -12,6 +14,7 @@ import (
 	"github.com/dgraph-io/badger/v4/pb"
 	"github.com/dgraph-io/badger/v4/y"
 	"github.com/klauspost/compress/s2"
+	"golang.org/x/sys/unix"
 	"google.golang.org/protobuf/proto"
 )
 
@@ -81,6 +84,11 @@ func expandBlock(scratch, stored []byte) (block []byte, ok bool) {
 
 // verifyTable verifies a whole table and returns its last transaction.
 func verifyTable(path string, data []byte) (last uint64, err error) {
+	return verifyLastBlocks(path, data, math.MaxInt)
+}
+
+// verifyLastBlocks is verifyTable for the index and the last n blocks.
+func verifyLastBlocks(path string, data []byte, n int) (last uint64, err error) {
 	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
 	defer recovered(&err, path)
 	index, damage := findIndex(data)
@@ -90,7 +98,7 @@ func verifyTable(path string, data []byte) (last uint64, err error) {
 	}
 	var place fb.BlockOffset
 	var block []byte
-	for i := range index.OffsetsLength() {
+	for i := max(index.OffsetsLength()-n, 0); i < index.OffsetsLength(); i++ {
 		ok := index.Offsets(&place, i)
 		if ok {
 			block, ok = expandBlock(block, data[place.Offset():][:place.Len()])
@@ -113,4 +121,24 @@ func verifyFile(path string) (last uint64, err error) {
 	}
 	defer free()
 	return verifyTable(path, data)
+}
+
+// verifyFileEnd verifies the parts of a table that Badger reads to open it: the index
+// and the last block. It returns the table's last transaction.
+func verifyFileEnd(path string) (last uint64, err error) {
+	f, err := os.Open(path)
+	if err != nil {
+		return 0, err
+	}
+	defer func() { _ = f.Close() }() // read-only
+	info, err := f.Stat()
+	if err != nil {
+		return 0, err
+	}
+	data, err := unix.Mmap(int(f.Fd()), 0, int(info.Size()), unix.PROT_READ, unix.MAP_SHARED)
+	if err != nil {
+		return 0, fmt.Errorf("map %s: %w", path, err)
+	}
+	defer func() { _ = unix.Munmap(data) }() // fails only for a bad address
+	return verifyLastBlocks(path, data, 1)
 }
