@@ -81,7 +81,7 @@ func spoil(t *testing.T, o *OSD, pg uint32, vol objstore.VolumeID) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	err = o.flushed().eachBody(spanOf(o.Map(), pg), nil, func(id objstore.ChunkID, _ chunkstore.Loc) bool {
+	err = o.flushed().eachBody(spanOf(o.Map(), pg), nil, nil, func(id objstore.ChunkID, _ chunkstore.Loc) bool {
 		if len(wrong) == 2 {
 			wrong = append(wrong, kv{chunkKey(id), nil})
 		}

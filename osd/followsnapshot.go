@@ -13,9 +13,9 @@ import (
 
 const flushAttempts = 3
 
-// volumeItems is items without the keys that describe a group's clients.
-func (s snapshot) volumeItems(sp span, after []byte, fn func(Item) bool) error {
-	return s.items(sp, after, func(it Item) bool {
+// volumeItems is itemsIn without the keys that describe a group's clients.
+func (s snapshot) volumeItems(sp span, b itemBounds, fn func(Item) bool) error {
+	return s.itemsIn(sp, b, func(it Item) bool {
 		_, body := bodyOfItem(it.Key)
 		return !body && !isVolumes(it.Key) || fn(it)
 	})
@@ -44,6 +44,7 @@ func (g *group) flushExecuted(ctx context.Context) error {
 
 // FollowSnapshot makes the copy of a group equal to a snapshot from OpenState. It reads
 // only the ranges that differ, so a call that follows a failed one continues its work.
+// If the snapshot is a VolumeComparer, it does not visit the volumes that are equal.
 // Ctx says how often the source group has split; see objstore.WithSplits.
 //
 // Complete is false if the snapshot lacked bodies that later entries removed. The copy
@@ -75,7 +76,15 @@ func (o *OSD) FollowSnapshot(ctx context.Context, pg uint32, snap Snapshot) (com
 		}
 		return false, err
 	}
-	return !f.lacksBodies, f.log(Entry{snap.Head().Index, snap.Head().Term})
+	if err := f.log(Entry{snap.Head().Index, snap.Head().Term}); err != nil {
+		return false, err
+	}
+	if f.writes >= resumWrites {
+		if err := f.updateSums(ctx, g); err != nil && ctx.Err() == nil {
+			o.log.Warn("cannot cache the digests of the copied volumes; the next comparison will compute them", "pg", pg, "err", err)
+		}
+	}
+	return !f.lacksBodies, nil
 }
 
 // snapshotFollower is the receiver of FollowSnapshot.
@@ -84,22 +93,21 @@ type snapshotFollower struct {
 	base snapshot
 	span span
 
+	last        []byte       // where the items under comparison end; empty means no limit
+	writes      int          // items that were set or removed
 	wanted      []Item       // bodies to fetch
 	removed     volume.Delta // deletions of volume records
 	lacksBodies bool
 }
 
 func (f *snapshotFollower) copy(ctx context.Context, snap Snapshot) (err error) {
-	c := rangeComparison{snap: snap, local: f}
-	for after, done := []byte(nil), false; !done; done = len(after) == 0 {
-		if after, err = c.comparePage(ctx, after); err != nil {
-			return err
-		}
-		for len(f.wanted) > 0 {
-			if err := f.fetchBodies(ctx, snap); err != nil {
-				return err
-			}
-		}
+	if comparer, ok := snap.(VolumeComparer); ok {
+		err = f.copyVolumes(ctx, snap, comparer)
+	} else {
+		err = f.copyRanges(ctx, snap, itemBounds{})
+	}
+	if err != nil {
+		return err
 	}
 	// A volume's record goes last: without it, a later attempt would not find the volume's bodies.
 	for _, w := range f.removed {
@@ -110,8 +118,25 @@ func (f *snapshotFollower) copy(ctx context.Context, snap Snapshot) (err error) 
 	return nil
 }
 
+// copyRanges copies the differences within bounds. The snapshot must end where they do.
+func (f *snapshotFollower) copyRanges(ctx context.Context, snap Snapshot, b itemBounds) (err error) {
+	f.last = b.last
+	c := rangeComparison{snap: snap, local: f}
+	for after, done := b.after, false; !done; done = len(after) == 0 {
+		if after, err = c.comparePage(ctx, after); err != nil {
+			return err
+		}
+		for len(f.wanted) > 0 {
+			if err := f.fetchBodies(ctx, snap); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
 func (f *snapshotFollower) items(after []byte, fn func(Item) bool) error {
-	return f.base.volumeItems(f.span, after, fn)
+	return f.base.volumeItems(f.span, itemBounds{after, f.last}, fn)
 }
 
 func (f *snapshotFollower) invalid(what string) error {
@@ -149,6 +174,7 @@ func (f *snapshotFollower) reconcile(after, last []byte, remote []remoteItem) (e
 }
 
 func (f *snapshotFollower) put(it Item) error {
+	f.writes++
 	if _, body := bodyOfItem(it.Key); body {
 		f.wanted = append(f.wanted, it)
 		return nil
@@ -157,6 +183,7 @@ func (f *snapshotFollower) put(it Item) error {
 }
 
 func (f *snapshotFollower) remove(key []byte) error {
+	f.writes++
 	if id, body := bodyOfItem(key); body {
 		key = volume.BodyKey(id)
 	} else if volume.IsVolumeKey(key) {

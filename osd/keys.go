@@ -29,6 +29,7 @@ const (
 
 	keyGeneration = 'E' // see stamps.go
 	keyChange     = 'V' // volume(4): see stamps.go
+	keySum        = 'D' // volume(4): see volumesums.go
 
 	keyTransfer = 'R' // group(2): an unfinished snapshot transfer or removal
 	keyStaged   = 'T' // group(2) item key: a difference between the replica and a snapshot

@@ -417,7 +417,7 @@ func TestReplaceRepairsDamagedBodies(t *testing.T) {
 	victim := f.osds[(leader+1)%3]
 	var locs []chunkstore.Loc
 	base, release := victim.holdBase()
-	err := base.eachBody(spanOf(f.m, pg), nil, func(_ objstore.ChunkID, loc chunkstore.Loc) bool { locs = append(locs, loc); return true })
+	err := base.eachBody(spanOf(f.m, pg), nil, nil, func(_ objstore.ChunkID, loc chunkstore.Loc) bool { locs = append(locs, loc); return true })
 	release()
 	if err != nil {
 		t.Fatal(err)

@@ -36,6 +36,23 @@ type Snapshot interface {
 	Close()
 }
 
+// VolumeComparer is an optional extension of Snapshot. With it, a follower compares only
+// the volumes that differ, and neither side reads a volume that has not changed.
+type VolumeComparer interface {
+	// VolumeSums returns, in ascending order, the digests of the volumes whose ID is at
+	// least from. More reports that the response holds only the first ones. It may hold
+	// none while a large volume is being read; the same request then continues that work.
+	VolumeSums(ctx context.Context, from objstore.VolumeID) (sums []VolumeSum, more bool, err error)
+	// RangesTo is Ranges for a snapshot that ends with the key last, unless that is empty.
+	RangesTo(ctx context.Context, after, last []byte) ([]ItemRange, error)
+}
+
+// VolumeSum is the digest of a volume's items, computed like that of an ItemRange.
+type VolumeSum struct {
+	Volume objstore.VolumeID
+	Sum    [32]byte
+}
+
 // Item is one element of a Snapshot.
 type Item struct{ Key, Value []byte }
 

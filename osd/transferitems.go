@@ -47,19 +47,28 @@ func beyond(key, last []byte) bool { return len(last) > 0 && bytes.Compare(key, 
 // items calls fn in order with the flushed items of a span that follow after, until fn
 // returns false. An item is valid only during the call.
 func (s snapshot) items(sp span, after []byte, fn func(Item) bool) error {
-	if bytes.Compare(after, beforeBodies) < 0 {
-		more, err := s.scan(sp, nil, after, func(key, value []byte) bool { return fn(Item{key, value}) })
-		if err != nil || !more {
+	return s.itemsIn(sp, itemBounds{after: after}, fn)
+}
+
+// itemsIn is items within bounds. It does not read the volumes outside them.
+func (s snapshot) itemsIn(sp span, b itemBounds, fn func(Item) bool) error {
+	visit := func(it Item) bool { return !beyond(it.Key, b.last) && fn(it) }
+	if bytes.Compare(b.after, beforeBodies) < 0 {
+		more, err := s.scan(sp, nil, b.after, func(key, value []byte) bool { return visit(Item{key, value}) })
+		if err != nil || !more || beyond(beforeBodies, b.last) {
 			return err
 		}
-		after = beforeBodies
+		b.after = beforeBodies
 	}
-	return s.eachBody(sp, after[1:], func(id objstore.ChunkID, loc chunkstore.Loc) bool { return fn(bodyItem(id, loc.Len)) })
+	return s.eachBody(sp, b.after[1:], bytes.TrimPrefix(b.last, beforeBodies), func(id objstore.ChunkID, loc chunkstore.Loc) bool {
+		return visit(bodyItem(id, loc.Len))
+	})
 }
 
 // eachBody calls fn in order with the small bodies of a span that follow the body key
-// after, until fn returns false. It visits only the volumes that have keys in the span.
-func (s snapshot) eachBody(sp span, after []byte, fn func(objstore.ChunkID, chunkstore.Loc) bool) error {
+// after, until fn returns false. It visits only the volumes that have keys in the span,
+// up to the volume of the key last, unless that is empty.
+func (s snapshot) eachBody(sp span, after, last []byte, fn func(objstore.ChunkID, chunkstore.Loc) bool) error {
 	it := s.db.Iterator([]byte{keyChunk})
 	defer it.Close()
 	keys := &state{span: sp, active: &layer{}, base: s}
@@ -70,7 +79,7 @@ func (s snapshot) eachBody(sp span, after []byte, fn func(objstore.ChunkID, chun
 	}
 	for {
 		vol, found, err := keys.nextVolume(behind)
-		if err != nil || !found {
+		if err != nil || !found || beyond(volumePrefix(vol), last) {
 			return err
 		}
 		behind = append(binary.BigEndian.AppendUint32(nil, uint32(vol)), 0xff)

@@ -28,6 +28,7 @@ type leaderSnapshot struct {
 	head  GroupHead
 	span  span
 	base  snapshot
+	sums  summer
 	close func()
 
 	follower bool // the snapshot omits the keys that describe the group's clients
@@ -73,6 +74,7 @@ func (o *OSD) openSnapshot(ctx context.Context, pg uint32, follower bool) (*lead
 		g: g, follower: follower, span: g.flushedSpan(), base: snapshot{db: o.db.Snapshot(ts), osd: o},
 		head: GroupHead{Index: g.hard.applied, Term: g.hard.appliedTerm, Members: g.hard.members, MembersIndex: g.hard.membersIndex, Stride: g.hard.stride},
 	}
+	s.sums = summer{base: s.base, span: s.span}
 	s.close = sync.OnceFunc(func() {
 		o.holdTS(ts, -1)
 		g.mu.Lock()
@@ -107,22 +109,37 @@ func (s *leaderSnapshot) Head() GroupHead { return s.head }
 
 func (s *leaderSnapshot) Close() { s.close() }
 
-func (s *leaderSnapshot) scan(ctx context.Context, after []byte, fn func(Item) bool) error {
+func (s *leaderSnapshot) scan(ctx context.Context, b itemBounds, fn func(Item) bool) error {
 	unlock, err := s.g.osd.holdFiles(ctx)
 	if err != nil {
 		return err
 	}
 	defer unlock()
 	if s.follower {
-		return s.base.volumeItems(s.span, after, fn)
+		return s.base.volumeItems(s.span, b, fn)
 	}
-	return s.base.items(s.span, after, fn)
+	return s.base.itemsIn(s.span, b, fn)
 }
 
 func (s *leaderSnapshot) Ranges(ctx context.Context, after []byte) ([]ItemRange, error) {
+	return s.RangesTo(ctx, after, nil)
+}
+
+var _ VolumeComparer = (*leaderSnapshot)(nil)
+
+func (s *leaderSnapshot) VolumeSums(ctx context.Context, from objstore.VolumeID) ([]VolumeSum, bool, error) {
+	unlock, err := s.g.osd.holdFiles(ctx)
+	if err != nil {
+		return nil, false, err
+	}
+	defer unlock()
+	return s.sums.page(ctx, from)
+}
+
+func (s *leaderSnapshot) RangesTo(ctx context.Context, after, last []byte) ([]ItemRange, error) {
 	var ranges []ItemRange
 	d := newRangeDigest()
-	err := s.scan(ctx, after, func(it Item) bool {
+	err := s.scan(ctx, itemBounds{after, last}, func(it Item) bool {
 		if d.add(it); d.items == rangeItems || d.bytes >= rangeBytes {
 			ranges = append(ranges, ItemRange{Last: bytes.Clone(it.Key), Sum: d.finish()})
 		}
@@ -136,10 +153,7 @@ func (s *leaderSnapshot) Ranges(ctx context.Context, after []byte) ([]ItemRange,
 
 func (s *leaderSnapshot) Items(ctx context.Context, after, last []byte) (items []Item, more bool, err error) {
 	size := 0
-	err = s.scan(ctx, after, func(it Item) bool {
-		if beyond(it.Key, last) {
-			return false
-		}
+	err = s.scan(ctx, itemBounds{after, last}, func(it Item) bool {
 		if more = size >= responseBytes; more {
 			return false
 		}

@@ -29,7 +29,14 @@ type remoteSnapshot struct {
 	stream grpc.BidiStreamingClient[osdv1.SnapshotRequest, osdv1.SnapshotResponse]
 	cancel context.CancelFunc
 	head   osd.GroupHead
+
+	comparesVolumes bool
 }
+
+// comparingSnapshot is a snapshot on an OSD that implements osd.VolumeComparer.
+type comparingSnapshot struct{ *remoteSnapshot }
+
+var _ osd.VolumeComparer = comparingSnapshot{}
 
 // OpenSnapshot opens a snapshot of a group that the OSD leads; see osd.SnapshotPeers.
 func (c *Conn) OpenSnapshot(ctx context.Context, pg uint32) (osd.Snapshot, error) {
@@ -54,6 +61,9 @@ func (c *Conn) openSnapshot(ctx context.Context, pg uint32, service snapshotClie
 		cancel()
 		return nil, err
 	}
+	if s.comparesVolumes {
+		return comparingSnapshot{s}, nil
+	}
 	return s, nil
 }
 
@@ -71,7 +81,7 @@ func (s *remoteSnapshot) open(ctx, life context.Context, pg uint32, service snap
 	if d.err != nil || p.Head == nil {
 		return s.c.bad("a snapshot without a valid head")
 	}
-	s.head = *p.Head
+	s.head, s.comparesVolumes = *p.Head, resp.GetComparesVolumes()
 	return nil
 }
 
@@ -89,7 +99,30 @@ func (s *remoteSnapshot) Head() osd.GroupHead { return s.head }
 func (s *remoteSnapshot) Close() { s.cancel() }
 
 func (s *remoteSnapshot) Ranges(ctx context.Context, after []byte) ([]osd.ItemRange, error) {
-	resp, err := s.call(ctx, &osdv1.SnapshotRequest{Request: &osdv1.SnapshotRequest_Ranges{Ranges: &osdv1.ItemBounds{After: after}}})
+	return s.ranges(ctx, after, nil)
+}
+
+func (s comparingSnapshot) RangesTo(ctx context.Context, after, last []byte) ([]osd.ItemRange, error) {
+	return s.ranges(ctx, after, last)
+}
+
+func (s comparingSnapshot) VolumeSums(ctx context.Context, from objstore.VolumeID) ([]osd.VolumeSum, bool, error) {
+	resp, err := s.call(ctx, &osdv1.SnapshotRequest{Request: &osdv1.SnapshotRequest_SumsFrom{SumsFrom: uint32(from)}})
+	if err != nil {
+		return nil, false, err
+	}
+	sums := make([]osd.VolumeSum, len(resp.GetSums()))
+	for i, v := range resp.GetSums() {
+		if len(v.GetSum()) != len(sums[i].Sum) {
+			return nil, false, s.c.bad("a volume digest of %d bytes", len(v.GetSum()))
+		}
+		sums[i] = osd.VolumeSum{Volume: objstore.VolumeID(v.GetVolume()), Sum: [32]byte(v.GetSum())}
+	}
+	return sums, resp.GetMore(), nil
+}
+
+func (s *remoteSnapshot) ranges(ctx context.Context, after, last []byte) ([]osd.ItemRange, error) {
+	resp, err := s.call(ctx, &osdv1.SnapshotRequest{Request: &osdv1.SnapshotRequest_Ranges{Ranges: &osdv1.ItemBounds{After: after, Last: last}}})
 	if err != nil {
 		return nil, err
 	}

@@ -76,6 +76,7 @@ func serveSnapshot(ctx context.Context, stream snapshotStream, open func(context
 	}
 	defer snap.Close()
 	resp := &osdv1.SnapshotResponse{Head: pieceToWire(osd.GroupPiece{Head: new(snap.Head())})}
+	_, resp.ComparesVolumes = snap.(osd.VolumeComparer)
 	for {
 		if err := stream.Send(resp); err != nil {
 			return err
@@ -91,17 +92,36 @@ func serveSnapshot(ctx context.Context, stream snapshotStream, open func(context
 	}
 }
 
+// rangesTo ignores last unless the snapshot has announced support for it.
+func rangesTo(ctx context.Context, snap osd.Snapshot, after, last []byte) ([]osd.ItemRange, error) {
+	if comparer, ok := snap.(osd.VolumeComparer); ok {
+		return comparer.RangesTo(ctx, after, last)
+	}
+	return snap.Ranges(ctx, after)
+}
+
 func answerSnapshot(ctx context.Context, snap osd.Snapshot, req *osdv1.SnapshotRequest) (*osdv1.SnapshotResponse, error) {
 	var d decoder
 	key := func(b []byte) []byte { return d.bytes("key", b, maxKey, objstore.Invalid) }
 	resp := &osdv1.SnapshotResponse{}
 	switch r := req.GetRequest().(type) {
+	case *osdv1.SnapshotRequest_SumsFrom:
+		comparer, ok := snap.(osd.VolumeComparer)
+		if !ok {
+			break
+		}
+		sums, more, err := comparer.VolumeSums(ctx, objstore.VolumeID(r.SumsFrom))
+		for _, s := range sums {
+			resp.Sums = append(resp.Sums, &osdv1.VolumeSum{Volume: uint32(s.Volume), Sum: s.Sum[:]})
+		}
+		resp.More = more
+		return resp, err
 	case *osdv1.SnapshotRequest_Ranges:
-		after := key(r.Ranges.GetAfter())
+		after, last := key(r.Ranges.GetAfter()), key(r.Ranges.GetLast())
 		if d.err != nil {
 			return nil, d.err
 		}
-		ranges, err := snap.Ranges(ctx, after)
+		ranges, err := rangesTo(ctx, snap, after, last)
 		for _, r := range ranges {
 			resp.Ranges = append(resp.Ranges, &osdv1.ItemRange{Last: r.Last, Sum: r.Sum[:]})
 		}

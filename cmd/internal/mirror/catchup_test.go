@@ -143,7 +143,7 @@ func (s *site) OpenState(ctx context.Context, pg uint32) (osd.Snapshot, error) {
 		return nil, err
 	}
 	snap, err := s.OSD.OpenState(ctx, pg)
-	return hookedSnapshot{snap, func() error { return s.onBodies(pg) }}, err
+	return withExtensions(hookedSnapshot{snap, func() error { return s.onBodies(pg) }}, snap), err
 }
 
 type hookedSnapshot struct {

@@ -17,22 +17,36 @@ import (
 // freedBatch is how many bodies are removed at once.
 const freedBatch = 1000
 
-// noteVolumes notes that all volumes of a group may have bodies to remove outside.
-func (m *Mirror) noteVolumes(pg uint32) error {
-	var vols []objstore.VolumeID
-	err := m.o.View(pg, func(v volume.View) (err error) {
-		vols, err = volume.Volumes(v)
-		return err
-	})
+// noteGroup notes that any volume of a local group may have external bodies to remove.
+// The volumes are listed later, because a backup never needs them.
+func (m *Mirror) noteGroup(pg uint32) {
 	m.freeMu.Lock()
 	defer m.freeMu.Unlock()
-	for _, vol := range vols {
-		m.freed[vol] = struct{}{}
-	}
-	return err
+	delete(m.listed, pg)
 }
 
-// noteChanges does so for what a delta does.
+// listVolumes adds to freed the volumes of the groups that are not listed. Called with freeMu held.
+func (m *Mirror) listVolumes() error {
+	for pg := range uint32(m.o.Groups()) {
+		if m.listed[pg] {
+			continue
+		}
+		err := m.o.View(pg, func(v volume.View) error {
+			vols, err := volume.Volumes(v)
+			for _, vol := range vols {
+				m.freed[vol] = struct{}{}
+			}
+			return err
+		})
+		if err != nil {
+			return err
+		}
+		m.listed[pg] = true
+	}
+	return nil
+}
+
+// noteChanges notes the volumes in which a delta frees bodies.
 func (m *Mirror) noteChanges(d volume.Delta) {
 	m.freeMu.Lock()
 	defer m.freeMu.Unlock()
@@ -89,6 +103,9 @@ func (m *Mirror) freedOutside() (map[objstore.VolumeID][]objstore.ChunkID, error
 	out := map[objstore.VolumeID][]objstore.ChunkID{}
 	m.freeMu.Lock()
 	defer m.freeMu.Unlock()
+	if err := m.listVolumes(); err != nil {
+		return nil, err
+	}
 	for vol := range m.freed {
 		var ids []objstore.ChunkID
 		err := m.o.View(m.o.Map().Group(vol), func(v volume.View) (err error) {

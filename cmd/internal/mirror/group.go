@@ -158,7 +158,8 @@ func (m *Mirror) resync(ctx context.Context, cm *objstore.Map, pg uint32) (compl
 			m.groups[other].settled.Store(false)
 		}
 	}
-	return complete, errors.Join(err, digestErr, m.noteVolumes(cm.Meta().Ancestor(pg, m.o.Groups())))
+	m.noteGroup(cm.Meta().Ancestor(pg, m.o.Groups()))
+	return complete, errors.Join(err, digestErr)
 }
 
 // readSnapshot reads what differs from a leader's snapshot, or all of it from an older OSD.
@@ -180,7 +181,19 @@ func (m *Mirror) readSnapshot(ctx context.Context, leader source, pg uint32, cou
 		return false, err
 	}
 	defer snap.Close()
-	return m.o.FollowSnapshot(ctx, pg, countedSnapshot{snap, count})
+	return m.o.FollowSnapshot(ctx, pg, withExtensions(countedSnapshot{snap, count}, snap))
+}
+
+// withExtensions gives a wrapper the optional methods of the snapshot that it wraps.
+func withExtensions(wrapper, snap osd.Snapshot) osd.Snapshot {
+	comparer, ok := snap.(osd.VolumeComparer)
+	if !ok {
+		return wrapper
+	}
+	return struct {
+		osd.Snapshot
+		osd.VolumeComparer
+	}{wrapper, comparer}
 }
 
 // countedSnapshot reports the bytes of the items and bodies that are read.

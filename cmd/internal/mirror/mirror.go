@@ -52,6 +52,7 @@ type Mirror struct {
 	all    time.Time                      // when the last round began in which all groups answered
 	freeMu sync.Mutex                     // a leaf
 	freed  map[objstore.VolumeID]struct{} // with bodies to remove outside, maybe
+	listed map[uint32]bool                // the local groups that freed covers
 
 	endMu   sync.Mutex // a leaf
 	ends    []end      // from the last that was shipped on
@@ -64,14 +65,9 @@ type Mirror struct {
 
 // New makes a Mirror in o, which was opened to follow.
 func New(o *osd.OSD, conns *osdrpc.Conns, cm *objstore.Map, log *slog.Logger) (*Mirror, error) {
-	m := &Mirror{o: o, log: log, groups: make([]group, objstore.MaxPGs), freed: map[objstore.VolumeID]struct{}{}}
+	m := &Mirror{o: o, log: log, groups: make([]group, objstore.MaxPGs), freed: map[objstore.VolumeID]struct{}{}, listed: map[uint32]bool{}}
 	m.dial = func(id int) (source, error) { return conns.Conn(id) }
 	m.now.Store(cm)
-	for pg := range o.Groups() {
-		if err := m.noteVolumes(uint32(pg)); err != nil {
-			return nil, err
-		}
-	}
 	return m, nil
 }
 
