@@ -79,7 +79,7 @@ func (o *OSD) FollowSnapshot(ctx context.Context, pg uint32, snap Snapshot) (com
 	if err := f.log(Entry{snap.Head().Index, snap.Head().Term}); err != nil {
 		return false, err
 	}
-	if f.writes >= resumWrites {
+	if f.writes >= updateSumsFrom {
 		if err := f.updateSums(ctx, g); err != nil && ctx.Err() == nil {
 			o.log.Warn("cannot cache the digests of the copied volumes; the next comparison will compute them", "pg", pg, "err", err)
 		}

@@ -6,9 +6,9 @@ import (
 	"pillarbox/objstore"
 )
 
-// resumWrites is the number of writes from which FollowSnapshot updates the copy's sums.
+// updateSumsFrom is the number of writes from which FollowSnapshot updates the copy's sums.
 // That takes a flush, and spares the next comparison reading what this one wrote.
-const resumWrites = 256
+const updateSumsFrom = 256
 
 // copyVolumes compares the sums of all volumes, and then the ranges of those that differ.
 func (f *snapshotFollower) copyVolumes(ctx context.Context, snap Snapshot, comparer VolumeComparer) error {

@@ -17,7 +17,7 @@ import (
 
 // Limits of one call of VolumeSums.
 const (
-	pageVolumes = 2048
+	pageVolumes = 512
 	pageBytes   = 4 << 20 // of items that are read
 )
 
