@@ -162,6 +162,8 @@ type OSD struct {
 	unflushed atomic.Int64
 	full      fullness
 
+	generation nonce // of the volume stamps; constant while the OSD is open
+
 	flushNoSpace atomic.Pointer[error] // of the latest flush that was postponed
 	flushFailure atomic.Pointer[error] // flushErr, for readers that cannot wait for flushMu
 
@@ -312,6 +314,9 @@ func (o *OSD) open() error {
 	if err := o.loadTotals(); err != nil {
 		return err
 	}
+	if o.generation, err = loadGeneration(o.base.db); err != nil {
+		return err
+	}
 	if err := o.zones.load(o.base); err != nil {
 		return err
 	}
@@ -439,7 +444,8 @@ func (o *OSD) openDB() error {
 	if err := refuseUnfinishedSalvage(o.opt.Dir); err != nil && !o.opt.salvaging {
 		return err
 	}
-	db, err := kvdb.Open(kvdb.Options{Dir: filepath.Join(o.opt.Dir, dbDir), ReadOnly: o.opt.ReadOnly, Log: o.log})
+	lazy := o.opt.Follows && o.opt.Keep == nil // a backup opens its mirror on every run, and reads little of it
+	db, err := kvdb.Open(kvdb.Options{Dir: filepath.Join(o.opt.Dir, dbDir), ReadOnly: o.opt.ReadOnly, Lazy: lazy, Log: o.log})
 	if err != nil {
 		return publicError(err)
 	}
