@@ -1,12 +1,9 @@
 package ship
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"crypto/rand"
-	"crypto/sha256"
-	"encoding/binary"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -26,9 +23,8 @@ import (
 )
 
 const (
-	backupPartSize = 256 << 10 // on average
-	maxPasses      = 100       // over the log, while chunks are deleted before they are copied
-	maxAttempts    = 3         // of a backup whose log the store has discarded
+	maxPasses   = 100 // over the log, while chunks are deleted before they are copied
+	maxAttempts = 3   // of a backup whose log the store has discarded
 )
 
 // BackupSource is a running store. Picture and ReadLog are those of Source.
@@ -48,9 +44,17 @@ type BackupSource interface {
 	References(id objstore.ChunkID) (bool, error)
 }
 
+// VolumeSource is a BackupSource that knows which volumes have changed. A backup of
+// any other source reads all metadata and small bodies.
+type VolumeSource interface {
+	BackupSource
+	// ReadVolumes is Picture for a reader that chooses the volumes to read.
+	ReadVolumes(ctx context.Context, begin func(from uint64) error, fn func(volume.Catalog) error) error
+}
+
 // BackupOptions configure WriteBackup.
 type BackupOptions struct {
-	Store pool.Store
+	Store pool.Store // preferably a Location
 	Keys  *seal.MasterKeys
 	FSID  string
 	About func(ctx context.Context) (json.RawMessage, error)
@@ -58,6 +62,9 @@ type BackupOptions struct {
 	// Writer identifies a resource that the caller holds exclusively, such as a
 	// locked directory. A backup takes over the lock that this writer left behind.
 	Writer string
+
+	// Full reads the unchanged volumes too, and checks that the location has each object.
+	Full bool
 
 	// Progress reports the bytes of metadata read, with a total of 0, and then the chunks copied.
 	Progress func(done, total int64)
@@ -67,18 +74,33 @@ type BackupOptions struct {
 // WriteBackup adds a backup of a running store to a location. It exists only once
 // WriteBackup has succeeded, but the next call reuses the objects of a failed one.
 func WriteBackup(ctx context.Context, src BackupSource, opt BackupOptions) (b *Backup, err error) {
-	opt.Store = pool.Owned(opt.Store, "backups of "+opt.FSID)
+	opt.Store = owned(opt.Store, "backups of "+opt.FSID)
 	err = withLock(ctx, opt.Store, opt.Writer, func(l *lock) error {
 		bs, err := createBackups(ctx, opt)
 		if err != nil {
 			return err
 		}
+		todo, err := bs.readTodo(ctx)
+		if err == nil {
+			err = touch(ctx, opt.Store, sweepName)
+		}
+		if err != nil {
+			return err
+		}
+		opt.Full = opt.Full || len(todo.repairs) > 0
 		for attempt := 1; ; attempt++ {
-			w := &backupWriter{Backups: bs, src: src, opt: opt, wanted: Lengths{}, copied: Lengths{}, freed: map[objstore.ChunkID]bool{}}
-			b, err = w.write(ctx, l)
-			if !errors.Is(err, errLogLost) || attempt == maxAttempts {
+			switch b, err = newBackupWriter(bs, src, opt, todo.damaged).write(ctx, l); {
+			case err == nil:
+				if err := opt.Store.Delete(ctx, todo.doneByBackup()); err != nil {
+					opt.Log.Warn("the backup is complete, but the next one may repeat some checks", "err", err)
+				}
+				return nil
+			case errors.Is(err, errBaseDamaged):
+				opt.Full = true
+			case !errors.Is(err, errLogLost) || attempt >= maxAttempts:
 				return err
 			}
+			todo.sweep = true
 			opt.Log.Warn("restarting the backup", "err", err)
 		}
 	})
@@ -110,36 +132,46 @@ var errLogLost = errors.New("the store has discarded log entries that the backup
 // backupWriter is one attempt at a backup.
 type backupWriter struct {
 	*Backups
-	src    BackupSource
-	opt    BackupOptions
-	wanted Lengths // chunks that are yet to be copied
+	src   BackupSource
+	opt   BackupOptions
+	slots chan struct{} // limits the transfers
+	pages []*pageDraft
 	// freed are the chunks that the log of this pass has freed. The backup's state does not reference them.
 	freed map[objstore.ChunkID]bool
 
-	mu     sync.Mutex // guards the rest
-	stored inventory
-	copied Lengths
-	backup Backup
+	mu      sync.Mutex      // guards the rest
+	damaged map[string]bool // objects to upload even if they exist
+	wanted  Lengths         // chunks that are yet to be copied
+	copied  map[objstore.ChunkID]heldChunk
+	read    int64 // bytes of metadata
+	backup  Backup
 }
 
-func (w *backupWriter) write(ctx context.Context, l *lock) (_ *Backup, err error) {
-	if w.stored, err = listObjects(ctx, w.store); err != nil {
+func newBackupWriter(bs *Backups, src BackupSource, opt BackupOptions, damaged map[string]bool) *backupWriter {
+	return &backupWriter{
+		Backups: bs, src: src, opt: opt, slots: make(chan struct{}, transfers), damaged: damaged,
+		wanted: Lengths{}, copied: map[objstore.ChunkID]heldChunk{}, freed: map[objstore.ChunkID]bool{},
+	}
+}
+
+func (w *backupWriter) write(ctx context.Context, l *lock) (*Backup, error) {
+	times, err := w.sortedTimes(ctx)
+	if err != nil {
 		return nil, err
 	}
-	if err := w.copyStore(ctx); err != nil {
+	if err := w.copyStore(ctx, times); err != nil {
+		return nil, err
+	}
+	if err := w.putCatalog(ctx); err != nil {
+		return nil, err
+	}
+	if err := w.putIndex(ctx); err != nil {
 		return nil, err
 	}
 	b := &w.backup
-	index := make(volume.Delta, 0, len(w.copied))
-	for id, length := range w.copied {
-		index = append(index, volume.Write{Key: volume.BodyKey(id), Value: binary.BigEndian.AppendUint32(nil, length)})
+	if b.Format = flatBackupFormat; len(b.Catalog) > 0 {
+		b.Format = backupFormat
 	}
-	slices.SortFunc(index, func(a, b volume.Write) int { return bytes.Compare(a.Key, b.Key) })
-	if err := w.putParts(ctx, &b.Index, each(index)); err != nil {
-		return nil, err
-	}
-	b.Format = backupFormat
-	times := w.stored.times()
 	if b.Follows = times[latest(times, b.Time)+1:]; len(b.Follows) > 0 {
 		w.opt.Log.Warn("an earlier backup has a later time than this one; check the clock", "earlier", times[len(times)-1], "this", b.Time)
 	}
@@ -157,16 +189,51 @@ func (w *backupWriter) write(ctx context.Context, l *lock) (_ *Backup, err error
 	return b, w.sealer.put(ctx, w.store, backupName(b.Time), content)
 }
 
+// putIndex lists the copied chunks that the catalog does not list.
+func (w *backupWriter) putIndex(ctx context.Context) error {
+	index := make(volume.Delta, 0, len(w.copied))
+	for _, id := range slices.SortedFunc(maps.Keys(w.copied), compareChunks) {
+		c := w.copied[id]
+		index = append(index, volume.Write{Key: volume.BodyKey(id), Value: c.encode()[:lengthSize]})
+		w.backup.Bytes += c.size
+	}
+	parts, err := w.putParts(ctx, flatParts, each(index), nil)
+	w.backup.Index, w.backup.Bytes = namesOf(parts), w.backup.Bytes+sizeOf(parts)
+	return err
+}
+
+// putState appends the writes that produce adds to the backup's Parts, and notes the chunks that they reference.
+func (w *backupWriter) putState(ctx context.Context, produce producer) error {
+	parts, err := w.putParts(ctx, flatParts, produce, func(d volume.Delta) error {
+		return d.Extents(func(extents []objstore.Extent) { eachPooled(extents, w.want) })
+	})
+	w.backup.Parts, w.backup.Bytes = append(w.backup.Parts, namesOf(parts)...), w.backup.Bytes+sizeOf(parts)
+	return err
+}
+
+// putCheckpoint stores a snapshot. Times are those of the earlier backups.
+func (w *backupWriter) putCheckpoint(ctx context.Context, times []time.Time, begin func(from uint64) error) error {
+	src, ok := w.src.(VolumeSource)
+	if !ok {
+		return w.putState(ctx, func(add func(volume.Write) error) error { return w.src.Picture(ctx, begin, add) })
+	}
+	base, err := w.findBase(ctx, times)
+	if err != nil {
+		return err
+	}
+	return src.ReadVolumes(ctx, begin, func(c volume.Catalog) error { return w.putVolumes(ctx, c, base) })
+}
+
 // copyStore writes a checkpoint, the log that makes it consistent, and the chunks.
 // If a chunk is deleted before it is copied, the backup advances to a later state.
-func (w *backupWriter) copyStore(ctx context.Context) error {
+func (w *backupWriter) copyStore(ctx context.Context, times []time.Time) error {
 	if err := w.src.CatchUp(ctx); err != nil {
 		return err
 	}
 	pos, release := uint64(0), func() {}
 	defer func() { release() }()
 	hold := func(from uint64) error { pos, release = from, w.src.HoldLog(from); return nil }
-	if err := w.putParts(ctx, &w.backup.Parts, func(add func(volume.Write) error) error { return w.src.Picture(ctx, hold, add) }); err != nil {
+	if err := w.putCheckpoint(ctx, times, hold); err != nil {
 		return err
 	}
 	damaged := map[objstore.ChunkID]bool{}
@@ -216,7 +283,7 @@ func (w *backupWriter) copyLog(ctx context.Context, from, upTo uint64) error {
 				w.freed[id] = true
 			}
 		}
-		if err := w.putParts(ctx, &w.backup.Parts, each(merge(deltas))); err != nil {
+		if err := w.putState(ctx, each(merge(deltas))); err != nil {
 			return err
 		}
 		from = next
@@ -224,66 +291,32 @@ func (w *backupWriter) copyLog(ctx context.Context, from, upTo uint64) error {
 	return nil
 }
 
-func each(d volume.Delta) func(add func(volume.Write) error) error {
-	return func(add func(volume.Write) error) error {
-		for _, w := range d {
-			if err := add(w); err != nil {
-				return err
-			}
-		}
-		return nil
-	}
-}
-
-// endsPart decides by a key's hash whether a part ends after it. Boundaries then
-// stay in place when other keys change, and unchanged parts keep their names.
-func endsPart(w volume.Write) bool {
-	sum := sha256.Sum256(w.Key)
-	return int(binary.BigEndian.Uint32(sum[:])%backupPartSize) < len(w.Key)+len(w.Value)
-}
-
-// putParts stores the writes that produce adds, appends the parts to names, and
-// notes the chunks that they reference.
-func (w *backupWriter) putParts(ctx context.Context, names *[]string, produce func(add func(volume.Write) error) error) error {
-	g, ctx := errgroup.WithContext(ctx)
-	g.SetLimit(transfers)
-	var part volume.Delta
-	size, done := 0, 0
-	flush := func() error {
-		if err := errors.Join(ctx.Err(), part.Extents(w.want)); err != nil {
-			return err
-		}
-		content := part.AppendTo(nil)
-		name := w.sealer.backupPartName(content)
-		*names, part, size, done = append(*names, name), nil, 0, done+size
-		g.Go(func() error { return w.put(ctx, name, func() ([]byte, error) { return content, nil }) })
-		w.opt.Progress(int64(done), 0)
-		return nil
-	}
-	err := produce(func(write volume.Write) error {
-		part = append(part, write)
-		if size += len(write.Key) + len(write.Value); size >= PartSize || endsPart(write) {
-			return flush()
-		}
-		return nil
-	})
-	if err == nil && len(part) > 0 {
-		err = flush()
-	}
-	return cmp.Or(g.Wait(), err)
-}
-
-// want notes the pooled chunks of a file. Only the extents tell the length of an unencrypted one.
-func (w *backupWriter) want(extents []objstore.Extent) {
+// eachPooled calls fn with the pooled chunks of a file, and the Lengths that it needs of them.
+// Only the extents tell the length of an unencrypted chunk.
+func eachPooled(extents []objstore.Extent, fn func(id objstore.ChunkID, length uint32)) {
 	for _, e := range extents {
-		length := e.ChunkOff + e.Len
-		if e.Chunk.Sealed() {
-			length = 0
-		}
-		if have, ok := w.copied[e.Chunk]; e.Kind == objstore.Pooled && (!ok || have < length) {
-			w.wanted[e.Chunk] = max(w.wanted[e.Chunk], length)
+		switch {
+		case e.Kind != objstore.Pooled:
+		case e.Chunk.Sealed():
+			fn(e.Chunk, 0)
+		default:
+			fn(e.Chunk, e.ChunkOff+e.Len)
 		}
 	}
+}
+
+// want notes a chunk for copyChunks.
+func (w *backupWriter) want(id objstore.ChunkID, length uint32) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if have, ok := w.copied[id]; !ok || have.length < length {
+		w.wanted[id] = max(w.wanted[id], length)
+	}
+}
+
+// compareChunks orders chunks by ID, which is roughly their order on disk.
+func compareChunks(a, b objstore.ChunkID) int {
+	return cmp.Or(cmp.Compare(a.Ino, b.Ino), cmp.Compare(a.Index, b.Index), cmp.Compare(a.Version, b.Version))
 }
 
 // copyChunks copies the wanted chunks, and returns those that are deleted or damaged.
@@ -291,14 +324,11 @@ func (w *backupWriter) copyChunks(ctx context.Context) (map[objstore.ChunkID]err
 	g, ctx := errgroup.WithContext(ctx)
 	g.SetLimit(transfers)
 	failed, done, total := map[objstore.ChunkID]error{}, int64(0), int64(len(w.wanted))
-	// The order of IDs is roughly the order on disk.
-	for _, id := range slices.SortedFunc(maps.Keys(w.wanted), func(a, b objstore.ChunkID) int {
-		return cmp.Or(cmp.Compare(a.Ino, b.Ino), cmp.Compare(a.Index, b.Index))
-	}) {
+	for _, id := range slices.SortedFunc(maps.Keys(w.wanted), compareChunks) {
 		length := w.wanted[id]
 		g.Go(func() error {
 			var readErr error
-			err := w.put(ctx, bodyName(id, length), func() (b []byte, _ error) {
+			size, err := w.put(ctx, bodyName(id, length), func() (b []byte, _ error) {
 				b, readErr = w.readChunk(ctx, id, length)
 				return b, readErr
 			})
@@ -310,7 +340,7 @@ func (w *backupWriter) copyChunks(ctx context.Context) (map[objstore.ChunkID]err
 			case err != nil:
 				return err
 			default:
-				w.copied[id] = length
+				w.copied[id] = heldChunk{length, size}
 			}
 			done++
 			w.opt.Progress(done, total)
@@ -328,35 +358,4 @@ func (w *backupWriter) readChunk(ctx context.Context, id objstore.ChunkID, lengt
 	}
 	b := make([]byte, length)
 	return b, read(0, b)
-}
-
-// put uploads an object unless the location has it, and counts its size.
-func (w *backupWriter) put(ctx context.Context, name string, content func() ([]byte, error)) error {
-	if err := context.Cause(ctx); err != nil {
-		return err
-	}
-	w.mu.Lock()
-	size, stored := w.stored[name]
-	w.backup.Bytes += size
-	w.mu.Unlock()
-	if stored {
-		return nil
-	}
-	b, err := content()
-	if err != nil {
-		return err
-	}
-	if b, _, err = w.sealer.seal(name, b); err != nil {
-		return err
-	}
-	ctx, cancel := context.WithTimeout(ctx, objectTime)
-	defer cancel()
-	if err := w.store.Put(ctx, name, b); err != nil {
-		return fmt.Errorf("write object %s: %w", name, err)
-	}
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	w.backup.Bytes += int64(len(b))
-	w.backup.Added += int64(len(b))
-	return nil
 }

@@ -114,13 +114,14 @@ func (s *liveStore) ReadChunk(_ context.Context, id objstore.ChunkID, off uint32
 
 type backupBench struct {
 	*liveStore
-	opt BackupOptions
+	source BackupSource // of backUp
+	opt    BackupOptions
 }
 
 func newBackupBench(t *testing.T) *backupBench {
 	s := &liveStore{t: t, chunks: map[objstore.ChunkID][]byte{}}
 	s.apply(objstore.InitVolume{Vol: 1, Parent: objstore.VolumeRoot(objstore.RootVolume), Mode: objstore.ModeDir})
-	return &backupBench{s, BackupOptions{
+	return &backupBench{s, s, BackupOptions{
 		Store: pooltest.NewMemory(), Keys: (*seal.MasterKeys)(nil).With(seal.NewMasterKey()), FSID: "fsid", Writer: "test",
 		About:    func(context.Context) (json.RawMessage, error) { return json.RawMessage(`{}`), nil },
 		Progress: func(int64, int64) {}, Log: slog.New(slog.DiscardHandler),
@@ -137,7 +138,7 @@ func (b *backupBench) open() *Backups {
 func (b *backupBench) backUp() *Backup {
 	b.t.Helper()
 	ctx := b.t.Context()
-	written, err := WriteBackup(ctx, b.liveStore, b.opt)
+	written, err := WriteBackup(ctx, b.source, b.opt)
 	must(b.t, err)
 	bs, state := b.open(), map[string]string{}
 	backup, err := bs.At(ctx, written.Time)
@@ -299,10 +300,11 @@ func TestPruneAndVerify(t *testing.T) {
 
 func FuzzBackup(f *testing.F) {
 	f.Add([]byte(`{"format":1,"parts":["parts/00/00"]}`))
-	f.Add([]byte(`{"parts":7,"format":2}`))
+	f.Add([]byte(`{"parts":7,"format":3}`))
+	f.Add([]byte(`{"format":2,"parts":["parts/catalog/00/00"],"catalog":[{"number":1}]}`))
 	f.Fuzz(func(t *testing.T, content []byte) {
 		b, err := parseBackup(content)
-		if err == nil && b.Format > backupFormat || err != nil && !errors.Is(err, objstore.Corrupt) && !errors.Is(err, objstore.Unsupported) {
+		if err == nil && (b.Format > backupFormat || len(b.Catalog) > len(b.Parts)) || err != nil && !errors.Is(err, objstore.Corrupt) && !errors.Is(err, objstore.Unsupported) {
 			t.Errorf("got %+v, %v", b, err)
 		}
 	})

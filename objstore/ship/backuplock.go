@@ -60,10 +60,7 @@ func withLock(ctx context.Context, store pool.Store, writer string, fn func(*loc
 
 func (l *lock) renew(ctx context.Context) error {
 	now := time.Now()
-	err := l.store.Put(ctx, l.name, []byte{'\n'})
-	if errors.Is(err, objstore.NoSpace) { // a prune must work on a full disk
-		err = l.store.Put(ctx, l.name, nil)
-	}
+	err := touch(ctx, l.store, l.name)
 	if err == nil {
 		l.renewed.Store(now.Unix())
 	}
@@ -97,14 +94,8 @@ func (l *lock) check() error {
 // alone fails if there is another lock, and deletes expired ones. It compares only the location's timestamps.
 func (l *lock) alone(ctx context.Context) error {
 	locks := map[string]time.Time{}
-	err := pool.Each(ctx, l.store, func(o pool.Object) error {
-		if strings.HasPrefix(o.Name, lockPrefix) {
-			locks[o.Name] = o.Modified
-		}
-		return nil
-	})
-	if err != nil {
-		return fmt.Errorf("list the backup location: %w", err)
+	if err := eachBelow(ctx, l.store, lockPrefix, func(o pool.Object) { locks[o.Name] = o.Modified }); err != nil {
+		return err
 	}
 	now, listed := locks[l.name]
 	if !listed {

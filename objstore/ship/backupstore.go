@@ -4,7 +4,6 @@ import (
 	"context"
 	"crypto/hmac"
 	"crypto/sha256"
-	"encoding/binary"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -20,8 +19,9 @@ import (
 )
 
 const (
-	backupFormat = 1
-	backupEpoch  = 0 // of the owner marker; log shipping starts at 1
+	flatBackupFormat = 1 // without a catalog
+	backupFormat     = 2
+	backupEpoch      = 0 // of the owner marker; log shipping starts at 1
 
 	backupPrefix = "backups/"
 	partPrefix   = "parts/"
@@ -41,8 +41,11 @@ type Backup struct {
 	// Follows lists the earlier backups that have a later Time. It is empty unless a clock was wrong.
 	Follows []time.Time `json:"follows,omitempty"`
 
-	Parts []string `json:"parts"` // deltas that make the state, in order
-	Index []string `json:"index"` // parts that list the bodies
+	Parts []string `json:"parts"` // pages of the catalog, then deltas; they make the state in this order
+	Index []string `json:"index"` // parts that list the bodies which the catalog does not list
+
+	// Catalog describes the pages with which Parts begins.
+	Catalog []CatalogPage `json:"catalog,omitempty"`
 
 	Bytes      int64 `json:"bytes"`      // of all its objects
 	Added      int64 `json:"added"`      // bytes that were uploaded for it
@@ -51,13 +54,19 @@ type Backup struct {
 
 func backupName(t time.Time) string { return fmt.Sprintf(backupPrefix+"%016x", t.UnixNano()) }
 
-// backupPartName hashes with the key, so that a provider cannot confirm guessed contents.
-func (s *sealer) backupPartName(content []byte) string {
+// The labels keep the objects of volumes apart from equal ones of a log.
+const (
+	flatLabel   = "pillarbox backup part 1"
+	volumeLabel = "pillarbox backup volume 1"
+)
+
+// contentName hashes with the key, so that a provider cannot confirm guessed contents.
+func (s *sealer) contentName(prefix, label string, content []byte) string {
 	mac := hmac.New(sha256.New, s.key)
-	mac.Write([]byte("pillarbox backup part 1"))
+	mac.Write([]byte(label))
 	mac.Write(content)
 	sum := mac.Sum(nil)
-	return fmt.Sprintf(partPrefix+"%02x/%x", sum[0], sum[1:20])
+	return fmt.Sprintf("%s%02x/%x", prefix, sum[0], sum[1:20])
 }
 
 // Lengths maps chunks to the number of bytes that a backup holds of them. The
@@ -114,6 +123,13 @@ func (all inventory) times() (times []time.Time) {
 	return times
 }
 
+// sortedTimes lists the complete backups.
+func (bs *Backups) sortedTimes(ctx context.Context) ([]time.Time, error) {
+	manifests := inventory{}
+	err := eachBelow(ctx, bs.store, backupPrefix, func(o pool.Object) { manifests[o.Name] = o.Size })
+	return manifests.times(), err
+}
+
 // latest returns the index of the last time that is not after t, or -1.
 func latest(times []time.Time, t time.Time) int {
 	i, exact := slices.BinarySearchFunc(times, t, time.Time.Compare)
@@ -125,11 +141,11 @@ func latest(times []time.Time, t time.Time) int {
 
 // Times returns the times of the complete backups, in the order in which they were written.
 func (bs *Backups) Times(ctx context.Context) ([]time.Time, error) {
-	all, err := listObjects(ctx, bs.store)
+	times, err := bs.sortedTimes(ctx)
 	if err != nil {
 		return nil, err
 	}
-	return bs.inOrder(ctx, all.times())
+	return bs.inOrder(ctx, times)
 }
 
 // inOrder puts sorted times into the order in which their backups were written. A
@@ -165,8 +181,7 @@ func (bs *Backups) inOrder(ctx context.Context, sorted []time.Time) ([]time.Time
 
 // until returns the times that are not after t, sorted and at least one. A zero t selects all Times.
 func (bs *Backups) until(ctx context.Context, t time.Time) ([]time.Time, error) {
-	all, err := listObjects(ctx, bs.store)
-	times := all.times()
+	times, err := bs.sortedTimes(ctx)
 	switch {
 	case err != nil:
 		return nil, err
@@ -208,6 +223,9 @@ func parseBackup(content []byte) (*Backup, error) {
 	if b.Format > backupFormat {
 		return nil, fmt.Errorf("backup of format %d, this program knows %d: %w", b.Format, backupFormat, objstore.Unsupported)
 	}
+	if err == nil {
+		err = b.checkCatalog()
+	}
 	if err != nil {
 		return nil, fmt.Errorf("backup manifest: %w: %w", objstore.Corrupt, err)
 	}
@@ -223,46 +241,73 @@ func (bs *Backups) object(ctx context.Context, name string) ([]byte, error) {
 	return content, err
 }
 
-// Read calls fn with the deltas in the given parts, in order. Progress counts parts.
+// readBatch is how many bytes Read collects before it passes them on.
+const readBatch = 2 << 20
+
+// Read calls fn with the deltas in the given parts, in order. A page of a catalog
+// stands for the parts of its volumes. Progress counts parts.
 func (bs *Backups) Read(ctx context.Context, parts []string, fn func(volume.Delta) error, progress func(done, total int64)) error {
-	done := 0
+	parts, err := bs.expandPages(ctx, parts)
+	if err != nil {
+		return err
+	}
+	var batch []volume.Delta
+	done, size := 0, 0
 	for names := range slices.Chunk(parts, transfers) {
-		var g errgroup.Group
-		deltas := make([]volume.Delta, len(names))
-		for i, name := range names {
-			g.Go(func() error {
-				content, err := bs.object(ctx, name)
-				if err == nil {
-					deltas[i], err = volume.ParseDelta(content)
-				}
+		deltas, err := fetchAll(ctx, names, bs.delta)
+		if err != nil {
+			return err
+		}
+		for _, d := range deltas {
+			batch, size = append(batch, d), size+rawSize(d...)
+		}
+		if done += len(names); size >= readBatch || done == len(parts) {
+			if err := fn(merge(batch)); err != nil {
 				return err
-			})
+			}
+			batch, size = nil, 0
 		}
-		if err := g.Wait(); err != nil {
-			return err
-		}
-		if err := fn(merge(deltas)); err != nil {
-			return err
-		}
-		done += len(names)
 		progress(int64(done), int64(len(parts)))
 	}
 	return nil
 }
 
+// delta reads a part.
+func (bs *Backups) delta(ctx context.Context, name string) (volume.Delta, error) {
+	content, err := bs.object(ctx, name)
+	if err != nil {
+		return nil, err
+	}
+	return volume.ParseDelta(content)
+}
+
+// fetchAll calls fetch concurrently, and returns the results in order.
+func fetchAll[In, Out any](ctx context.Context, items []In, fetch func(context.Context, In) (Out, error)) ([]Out, error) {
+	results := make([]Out, len(items))
+	g, ctx := errgroup.WithContext(ctx)
+	g.SetLimit(transfers)
+	for i, item := range items {
+		g.Go(func() (err error) {
+			results[i], err = fetch(ctx, item)
+			return err
+		})
+	}
+	return results, g.Wait()
+}
+
 // Bodies lists the pooled chunks in a backup.
 func (bs *Backups) Bodies(ctx context.Context, b *Backup) (Lengths, error) {
-	all := Lengths{}
-	return all, bs.Read(ctx, b.Index, func(d volume.Delta) error {
-		for _, w := range d {
-			id, ok := volume.ParseBodyKey(w.Key)
-			if !ok || len(w.Value) != 4 {
-				return fmt.Errorf("invalid entry %x in the index of a backup: %w", w.Key, objstore.Corrupt)
-			}
-			all[id] = binary.BigEndian.Uint32(w.Value)
+	all, index := Lengths{}, slices.Clone(b.Index)
+	for _, name := range b.pageNames() {
+		entries, err := bs.page(ctx, name)
+		if err != nil {
+			return all, err
 		}
-		return nil
-	}, func(int64, int64) {})
+		for _, e := range entries {
+			index = append(index, namesOf(e.Chunks)...)
+		}
+	}
+	return all, bs.eachChunk(ctx, index, func(id objstore.ChunkID, c heldChunk) { all[id] = max(all[id], c.length) })
 }
 
 // Body returns one of a backup's Bodies as its pool stored it. It fails with Corrupt if the backup lacks it.
@@ -272,14 +317,4 @@ func (bs *Backups) Body(ctx context.Context, all Lengths, id objstore.ChunkID) (
 		return nil, fmt.Errorf("chunk %v was unreadable when the backup was written: %w", id, objstore.Corrupt)
 	}
 	return bs.object(ctx, bodyName(id, length))
-}
-
-// names returns the objects that a backup needs. After an error, it lacks bodies.
-func (bs *Backups) names(ctx context.Context, b *Backup) ([]string, error) {
-	names := slices.Concat(b.Parts, b.Index)
-	bodies, err := bs.Bodies(ctx, b)
-	for id, length := range bodies {
-		names = append(names, bodyName(id, length))
-	}
-	return names, err
 }

@@ -2,10 +2,14 @@ package ship
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"time"
+
+	"pillarbox/objstore"
 )
 
 const (
@@ -15,6 +19,9 @@ const (
 	// trustedInterval is the longest interval between backups that is never taken for a jump of the clock.
 	trustedInterval = time.Hour
 )
+
+// ErrIncomplete means that a prune has succeeded, but has found that the newest backup lacks objects.
+var ErrIncomplete = errors.New("the newest backup is incomplete")
 
 func isBackupObject(name string) bool {
 	return slices.ContainsFunc([]string{backupPrefix, partPrefix, bodyPrefix}, func(p string) bool { return strings.HasPrefix(name, p) })
@@ -54,53 +61,173 @@ func expiredBackups(times []time.Time, now time.Time, retention time.Duration) (
 // Prune deletes the backups that no time within the retention needs, and the
 // objects of interrupted backups. The newest backup always stays. For writer, see
 // BackupOptions.
-func (bs *Backups) Prune(ctx context.Context, retention time.Duration, writer string) (p Pruned, err error) {
+//
+// Prune lists the whole location. If the newest backup lacks objects, it finishes,
+// requests a repair and fails with ErrIncomplete.
+func (bs *Backups) Prune(ctx context.Context, retention time.Duration, writer string) (Pruned, error) {
+	return bs.prune(ctx, retention, writer, true)
+}
+
+// Expire is Prune for use after each backup. It reads only the indexes of volumes that have changed
+// since the expired backups, unless a backup or a prune was interrupted.
+func (bs *Backups) Expire(ctx context.Context, retention time.Duration, writer string) (Pruned, error) {
+	return bs.prune(ctx, retention, writer, false)
+}
+
+func (bs *Backups) prune(ctx context.Context, retention time.Duration, writer string, sweep bool) (p Pruned, err error) {
 	err = withLock(ctx, bs.store, writer, func(l *lock) error {
-		unused, err := listObjects(ctx, bs.store)
+		times, err := bs.Times(ctx)
 		if err != nil {
 			return err
 		}
-		times, err := bs.inOrder(ctx, unused.times())
+		todo, err := bs.readTodo(ctx)
 		if err != nil {
 			return err
 		}
 		expired, held := expiredBackups(times, time.Now(), retention)
-		for _, t := range times[expired:] {
-			b, err := bs.Get(ctx, t)
-			var names []string
-			if err == nil {
-				names, err = bs.names(ctx, b)
+		var unused inventory
+		var missing []string
+		if sweep = sweep || todo.sweep; !sweep {
+			unused, err = bs.objectsOnlyOf(ctx, times[:expired], times[expired:])
+			if err == nil && len(unused) > 0 {
+				err = touch(ctx, bs.store, sweepName)
 			}
-			if err != nil {
-				return fmt.Errorf("nothing was pruned, because backup %s is unreadable: %w", backupName(t), err)
-			}
-			for _, name := range append(names, backupName(t)) {
-				delete(unused, name)
-			}
+			sweep = err != nil // it needs neither the expired backups nor free space
 		}
-		var manifests, rest []string
-		for name, size := range unused {
-			switch {
-			case !isBackupObject(name):
-				continue
-			case strings.HasPrefix(name, backupPrefix):
-				manifests = append(manifests, name)
-			default:
-				rest = append(rest, name)
-			}
-			p.Bytes += size
-		}
-		// Manifests go first, so that an interruption leaves no incomplete backup.
-		for _, names := range slices.AppendSeq([][]string{manifests}, slices.Chunk(rest, deleteBatch)) {
-			if err := l.check(); err != nil {
+		if sweep {
+			if unused, missing, err = bs.objectsBesides(ctx, times, expired); err != nil {
+				if len(missing) > 0 { // an index of the newest backup, perhaps
+					err = errors.Join(err, bs.RequestRepair(ctx, nil))
+				}
 				return err
 			}
-			if err := bs.store.Delete(ctx, names); err != nil {
-				return fmt.Errorf("delete expired objects: %w", err)
-			}
+		}
+		if p.Bytes, err = bs.deleteObjects(ctx, l, unused); err != nil {
+			return err
 		}
 		p.Backups, p.Held = expired, held
-		return nil
+		return bs.reportMissing(ctx, missing)
 	})
 	return p, err
+}
+
+// visitKept visits the objects of a backup that stays.
+func (bs *Backups) visitKept(ctx context.Context, t time.Time, w *walker) error {
+	b, err := bs.Get(ctx, t)
+	if err == nil {
+		w.visit(storedObject{Name: backupName(t)})
+		err = w.walk(ctx, b)
+	}
+	if err != nil {
+		return fmt.Errorf("nothing was pruned, because backup %s is unreadable: %w", backupName(t), err)
+	}
+	return nil
+}
+
+// objectsBesides lists the objects that no backup after the expired ones needs, and those
+// that the last backup needs and the listing lacks.
+func (bs *Backups) objectsBesides(ctx context.Context, times []time.Time, expired int) (unused inventory, missing []string, err error) {
+	if unused, err = listObjects(ctx, bs.store); err != nil {
+		return nil, nil, err
+	}
+	if !slices.EqualFunc(unused.times(), slices.SortedFunc(slices.Values(times), time.Time.Compare), time.Time.Equal) {
+		return nil, nil, fmt.Errorf("nothing was pruned, because two listings of the backups differ; try again: %w", objstore.Unavailable)
+	}
+	const needed = -1
+	newest := true
+	w := &walker{Backups: bs, seen: map[string]bool{}, visit: func(o storedObject) {
+		if _, listed := unused[o.Name]; !listed && newest {
+			missing = append(missing, o.Name)
+		}
+		unused[o.Name] = needed
+	}}
+	for _, t := range slices.Backward(times[expired:]) {
+		if err := bs.visitKept(ctx, t, w); err != nil {
+			return nil, missing, err
+		}
+		newest = false
+	}
+	maps.DeleteFunc(unused, func(name string, size int64) bool { return size == needed || !isBackupObject(name) })
+	return unused, missing, nil
+}
+
+// objectsOnlyOf returns the objects that the expired backups need and the kept ones do not.
+func (bs *Backups) objectsOnlyOf(ctx context.Context, expired, kept []time.Time) (inventory, error) {
+	unused := inventory{}
+	if len(expired) == 0 {
+		return unused, nil
+	}
+	next, err := bs.Get(ctx, kept[0])
+	if err != nil {
+		return nil, err
+	}
+	volumes := map[objstore.VolumeID]bool{} // that have objects in unused
+	w := &walker{Backups: bs, seen: map[string]bool{}, except: next, visit: func(o storedObject) { unused[o.Name] = o.Size }}
+	w.enter = func(vol objstore.VolumeID) { volumes[vol] = true }
+	for _, t := range expired {
+		b, err := bs.Get(ctx, t)
+		if err != nil {
+			return nil, err
+		}
+		if len(b.Catalog) == 0 {
+			return nil, fmt.Errorf("backup %s has no catalog: %w", backupName(t), objstore.Unsupported)
+		}
+		unused[backupName(t)] = 0
+		if err := w.walk(ctx, b); err != nil {
+			return nil, err
+		}
+	}
+	w = &walker{Backups: bs, seen: map[string]bool{}, only: volumes, visit: func(o storedObject) { delete(unused, o.Name) }}
+	for _, t := range kept {
+		if err := bs.visitKept(ctx, t, w); err != nil {
+			return nil, err
+		}
+	}
+	unsized := slices.DeleteFunc(slices.Collect(maps.Keys(unused)), func(name string) bool { return unused[name] > 0 })
+	sizes, err := fetchAll(ctx, unsized, bs.storedSize)
+	for i, name := range unsized {
+		unused[name] = sizes[i]
+	}
+	return unused, err
+}
+
+// deleteObjects deletes unused objects, and returns their size.
+func (bs *Backups) deleteObjects(ctx context.Context, l *lock, unused inventory) (bytes int64, _ error) {
+	var manifests, rest []string
+	for name, size := range unused {
+		if bytes += size; strings.HasPrefix(name, backupPrefix) {
+			manifests = append(manifests, name)
+		} else {
+			rest = append(rest, name)
+		}
+	}
+	// Manifests go first, so that an interruption leaves no incomplete backup.
+	for _, names := range append(slices.AppendSeq([][]string{manifests}, slices.Chunk(rest, deleteBatch)), []string{sweepName}) {
+		if err := l.check(); err != nil {
+			return 0, err
+		}
+		if err := bs.store.Delete(ctx, names); err != nil {
+			return 0, fmt.Errorf("delete expired objects: %w", err)
+		}
+	}
+	return bytes, nil
+}
+
+// reportMissing requests a repair and fails, unless the objects that a listing lacked exist.
+func (bs *Backups) reportMissing(ctx context.Context, unlisted []string) error {
+	for _, name := range unlisted {
+		size, err := bs.storedSize(ctx, name)
+		if err != nil {
+			return err
+		}
+		if size > 0 {
+			continue
+		}
+		remedy := "run a backup"
+		if bs.RequestRepair(ctx, nil) != nil {
+			remedy += " with --full"
+		}
+		return fmt.Errorf("%w: %d objects are missing, such as %s; %s: %w", ErrIncomplete, len(unlisted), name, remedy, objstore.Corrupt)
+	}
+	return nil
 }

@@ -15,6 +15,7 @@ type BackupRequest struct {
 	To        string // a directory or a pool configuration file
 	KeyFile   string
 	Retention time.Duration // 0 prunes nothing
+	Full      bool          `json:",omitempty"` // see ship.BackupOptions
 }
 
 // BackupLine is the progress of a backup; see ship.BackupOptions.Progress.

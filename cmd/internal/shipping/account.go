@@ -15,6 +15,7 @@ import (
 	"pillarbox/objstore"
 	"pillarbox/objstore/client"
 	"pillarbox/objstore/fault"
+	"pillarbox/objstore/ship"
 	"pillarbox/objstore/volume"
 	"pillarbox/osd"
 )
@@ -28,6 +29,11 @@ func (r *rebuild) restoreAccount(ctx context.Context, s *snapshot) (err error) {
 	top, err := r.findAccount(ctx, s)
 	if err != nil {
 		return err
+	}
+	if s.selectVolumes != nil {
+		if s, err = s.selectVolumes(ctx, objstore.RootVolume, top.Volume()); err != nil {
+			return err
+		}
 	}
 	dir, err := os.MkdirTemp("", "pillarbox-restore-")
 	if err != nil {
@@ -62,6 +68,21 @@ func (r *rebuild) restoreAccount(ctx context.Context, s *snapshot) (err error) {
 		r.result.LostFiles = len(r.result.Account.Damaged)
 	}
 	return err
+}
+
+// openVolumes is openBackup for a restore that reads only some volumes.
+func (r *rebuild) openVolumes(ctx context.Context, backups *ship.Backups, b *ship.Backup, vols ...objstore.VolumeID) (*snapshot, error) {
+	selected, err := backups.Select(ctx, b, vols...)
+	if err != nil {
+		return nil, err
+	}
+	s, err := r.openBackup(ctx, backups, selected)
+	if err == nil && len(b.Catalog) > 0 {
+		s.selectVolumes = func(ctx context.Context, vols ...objstore.VolumeID) (*snapshot, error) {
+			return r.openVolumes(ctx, backups, b, vols...)
+		}
+	}
+	return s, err
 }
 
 // findAccount reads the root volume, and returns the account's top directory.

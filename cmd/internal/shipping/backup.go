@@ -29,12 +29,14 @@ type BackupStore struct {
 	Update func(context.Context) error
 }
 
-// backupSource implements ship.BackupSource.
+// backupSource implements ship.VolumeSource.
 type backupSource struct {
 	*osd.OSD
 	store   BackupStore
 	updated time.Time // when the copy of a cluster last changed
 }
+
+var _ ship.VolumeSource = (*backupSource)(nil)
 
 func (s *backupSource) CatchUp(ctx context.Context) error {
 	if s.store.Update != nil {
@@ -82,7 +84,8 @@ func Backup(ctx context.Context, store BackupStore, req adminapi.BackupRequest, 
 		return nil, err
 	}
 	b, err := ship.WriteBackup(ctx, &backupSource{OSD: store.OSD, store: store}, ship.BackupOptions{
-		Store: location, Keys: keys, FSID: store.OSD.Map().FSID, About: store.About.Encode, Writer: store.Dir, Progress: progress, Log: store.Log,
+		Store: location, Keys: keys, FSID: store.OSD.Map().FSID, About: store.About.Encode, Writer: store.Dir,
+		Full: req.Full, Progress: progress, Log: store.Log,
 	})
 	if errors.Is(err, objstore.NoSpace) {
 		err = fmt.Errorf("%w; free some space, for example with 'pillarbox backup prune', and run the backup again", err)
@@ -103,8 +106,11 @@ func Backup(ctx context.Context, store BackupStore, req adminapi.BackupRequest, 
 	backups, err := ship.OpenBackups(ctx, location, keys)
 	if err == nil {
 		var p ship.Pruned
-		p, err = backups.Prune(ctx, req.Retention, store.Dir)
+		p, err = backups.Expire(ctx, req.Retention, store.Dir)
 		report.Pruned, report.PrunedBytes, report.Held = p.Backups, p.Bytes, p.Held
+	}
+	if errors.Is(err, ship.ErrIncomplete) {
+		return report, classify(err)
 	}
 	if err != nil {
 		return report, classify(fmt.Errorf("the backup is complete, but pruning failed: %w", err))

@@ -31,7 +31,10 @@ func openLocation(ctx context.Context, path string) (pool.Store, opener, error) 
 		return nil, nil, err
 	}
 	store, err := open(ctx, "")
-	return store, open, err
+	if err != nil {
+		return nil, nil, err
+	}
+	return &ship.Location{Store: store, Open: open}, open, nil
 }
 
 // locate reads a configuration file only once, because it may be a pipe.

@@ -29,6 +29,9 @@ type snapshot struct {
 	read func(ctx context.Context, fn func(volume.Delta) error) (size int64, asOf time.Time, err error)
 	// chunk returns a pooled chunk as its pool stores it. NotFound and Corrupt mean that it is lost.
 	chunk func(ctx context.Context, id objstore.ChunkID) ([]byte, error)
+
+	// selectVolumes, if set, returns the state with some volumes. The snapshot itself then has only the root volume.
+	selectVolumes func(ctx context.Context, vols ...objstore.VolumeID) (*snapshot, error)
 }
 
 // find selects the state for RebuildOptions.At.
@@ -46,6 +49,9 @@ func (r *rebuild) find(ctx context.Context, location pool.Store, open opener) (*
 	b, err := backups.At(ctx, r.opt.At)
 	if err != nil {
 		return nil, err
+	}
+	if r.opt.Account != "" {
+		return r.openVolumes(ctx, backups, b, objstore.RootVolume)
 	}
 	return r.openBackup(ctx, backups, b)
 }

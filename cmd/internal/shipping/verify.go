@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"maps"
 	"slices"
 	"time"
 
@@ -16,6 +17,9 @@ import (
 type VerifiedBackup struct {
 	ship.Verified
 	Findings
+
+	// RepairRequested means that the next backup uploads the damaged objects again, if the store still has their contents.
+	RepairRequested bool `json:"repair_requested,omitempty"`
 }
 
 // Complete reports whether a restore of the backup would bring everything back.
@@ -64,7 +68,24 @@ func VerifyBackups(ctx context.Context, location, keyFile string, at time.Time, 
 			results[i].Verified = o
 		}
 	}
+	requestRepair(ctx, backups, results)
 	return results, err
+}
+
+// requestRepair records the damaged objects in the location. That fails if the location is read-only or full.
+func requestRepair(ctx context.Context, backups *ship.Backups, results []VerifiedBackup) {
+	damaged := map[string]bool{}
+	for _, v := range results {
+		for _, name := range v.Damaged {
+			damaged[name] = true
+		}
+	}
+	if len(damaged) == 0 || backups.RequestRepair(ctx, slices.Collect(maps.Keys(damaged))) != nil {
+		return
+	}
+	for i, v := range results {
+		results[i].RepairRequested = len(v.Damaged) > 0
+	}
 }
 
 // verifier rehearses the restore of several backups, and reads the bodies that they share once.

@@ -1,0 +1,242 @@
+package ship
+
+import (
+	"context"
+	"crypto/sha256"
+	"encoding/binary"
+	"errors"
+	"maps"
+	"slices"
+
+	"pillarbox/objstore"
+	"pillarbox/objstore/volume"
+)
+
+// maxShortParts is how many short parts of small bodies a volume has before they are merged.
+const maxShortParts = 16
+
+// volumeDraft is an entry of the new catalog whose Chunks may still be missing.
+type volumeDraft struct {
+	volumeEntry
+	chunks []neededChunk // sorted
+}
+
+// neededChunk is a pooled chunk that a volume references. Its size is 0 until the backup holds it.
+type neededChunk struct {
+	id objstore.ChunkID
+	heldChunk
+}
+
+// putVolume stores the keys and small bodies of a volume, and notes its pooled chunks.
+// Before is its entry in the base, or nil.
+func (w *backupWriter) putVolume(ctx context.Context, c volume.Catalog, d *volumeDraft, before *volumeEntry) error {
+	oldParts, oldChunks, err := w.readBase(ctx, before)
+	if err != nil {
+		return err
+	}
+	files := fileTags{versions: map[objstore.Ino]fileVersion{}, tags: map[objstore.ChunkID]uint32{}, pooled: Lengths{}}
+	keys, err := w.putParts(ctx, keyParts, func(add func(volume.Write) error) error { return c.Keys(d.ID, add) }, files.scan)
+	if err != nil {
+		return err
+	}
+	var parts []volumePart
+	for _, o := range keys {
+		parts = append(parts, volumePart{storedObject: o})
+	}
+	bodies := &bodyPacker{w: w, catalog: c, tags: files.tags}
+	if err := bodies.put(ctx, d.ID, oldParts); err != nil {
+		return err
+	}
+	if bodies.lacking {
+		d.Stamp = nil
+	}
+	var index volume.Delta
+	for _, p := range append(parts, bodies.parts...) {
+		index, d.Bytes = append(index, p.encode()), d.Bytes+p.Size
+	}
+	for _, id := range slices.SortedFunc(maps.Keys(files.pooled), compareChunks) {
+		held, ok := oldChunks[id]
+		if length := files.pooled[id]; !ok || held.length != length || w.opt.Full {
+			held = heldChunk{length: length}
+			w.want(id, length)
+		}
+		d.chunks = append(d.chunks, neededChunk{id, held})
+	}
+	d.Index, err = w.putParts(ctx, indexParts, each(index), nil)
+	d.Bytes += sizeOf(d.Index)
+	return err
+}
+
+// readBase returns what the base holds of a volume.
+func (w *backupWriter) readBase(ctx context.Context, e *volumeEntry) ([]volumePart, map[objstore.ChunkID]heldChunk, error) {
+	if e == nil {
+		return nil, nil, nil
+	}
+	parts, err := w.volumeParts(ctx, *e)
+	if err := w.baseFailed(err, namesOf(e.Index)...); err != nil {
+		return nil, nil, err
+	}
+	chunks := map[objstore.ChunkID]heldChunk{}
+	err = w.eachChunk(ctx, namesOf(e.Chunks), func(id objstore.ChunkID, c heldChunk) { chunks[id] = c })
+	return parts, chunks, w.baseFailed(err, namesOf(e.Chunks)...)
+}
+
+// finishVolume lists the pooled chunks that the backup holds of a volume.
+func (w *backupWriter) finishVolume(ctx context.Context, d *volumeDraft) (volumeEntry, error) {
+	if len(d.chunks) == 0 {
+		return d.volumeEntry, nil
+	}
+	var index volume.Delta
+	w.mu.Lock()
+	for _, c := range d.chunks {
+		if copied, ok := w.copied[c.id]; ok && (copied.length == c.length || c.size == 0 && copied.length > c.length) {
+			c.heldChunk = copied
+			delete(w.copied, c.id)
+		}
+		if c.size == 0 { // damaged, or deleted by the log
+			d.Stamp = nil
+			continue
+		}
+		index, d.Bytes = append(index, volume.Write{Key: volume.BodyKey(c.id), Value: c.encode()}), d.Bytes+c.size
+	}
+	w.mu.Unlock()
+	var err error
+	d.Chunks, err = w.putParts(ctx, indexParts, each(index), nil)
+	d.Bytes += sizeOf(d.Chunks)
+	return d.volumeEntry, err
+}
+
+// fileTags collects the chunks that the files of a volume reference.
+//
+// A store that was started from a copy of its directory reuses chunk IDs. Each small body
+// therefore has a tag: a hash of the sizes and modification times of the files that use it.
+type fileTags struct {
+	versions map[objstore.Ino]fileVersion
+	tags     map[objstore.ChunkID]uint32
+	pooled   Lengths
+}
+
+type fileVersion struct {
+	size  uint64
+	mtime int64
+}
+
+// scan takes keys in order, so an inode precedes the extents of its later regions.
+func (f fileTags) scan(d volume.Delta) error {
+	var view volume.MapView
+	view.Apply(d)
+	for i, w := range d {
+		if !volume.IsExtentKey(w.Key) {
+			continue
+		}
+		ino, _ := volume.KeyInode(w.Key)
+		if a, err := volume.GetAttr(&view, ino); err == nil { // otherwise it was in an earlier part, or Extents fails
+			f.versions[ino] = fileVersion{a.Size, a.Mtime}
+		}
+		err := d[i : i+1].Extents(func(extents []objstore.Extent) {
+			eachPooled(extents, func(id objstore.ChunkID, length uint32) { f.pooled[id] = max(f.pooled[id], length) })
+			for _, e := range extents {
+				if e.Kind == objstore.Resident {
+					f.tags[e.Chunk] += f.versions[ino].tag(e)
+				}
+			}
+		})
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (v fileVersion) tag(e objstore.Extent) uint32 {
+	b := make([]byte, 0, 32)
+	for _, n := range []uint64{v.size, uint64(v.mtime), e.Off, uint64(e.Len)} {
+		b = binary.BigEndian.AppendUint64(b, n)
+	}
+	sum := sha256.Sum256(b)
+	return binary.BigEndian.Uint32(sum[:])
+}
+
+// bodyPacker stores the small bodies of one volume. It keeps each part of the base whose
+// bodies all still exist, so no backup contains mail that was deleted before it.
+type bodyPacker struct {
+	w       *backupWriter
+	catalog volume.Catalog
+	tags    map[objstore.ChunkID]uint32
+
+	parts   []volumePart
+	lacking bool // a body was deleted before it was read
+}
+
+func (p *bodyPacker) put(ctx context.Context, vol objstore.VolumeID, old []volumePart) error {
+	unpacked := map[smallBody]bool{}
+	err := p.catalog.BodyIDs(vol, func(id objstore.ChunkID) error {
+		unpacked[smallBody{id, p.tags[id]}] = true
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+	old = slices.DeleteFunc(old, func(part volumePart) bool { return len(part.bodies) == 0 })
+	short := 0
+	for _, part := range old {
+		if part.raw < bodyParts.minSize {
+			short++
+		}
+	}
+	var survivors []smallBody // of the parts that are dropped
+	for _, part := range old {
+		alive := slices.DeleteFunc(slices.Clone(part.bodies), func(b smallBody) bool { return !unpacked[b] })
+		for _, b := range alive {
+			delete(unpacked, b)
+		}
+		switch {
+		case len(alive) < len(part.bodies), short >= maxShortParts && part.raw < bodyParts.minSize:
+			survivors = append(survivors, alive...)
+		case p.w.opt.Full: // an equal part also repairs the earlier backups
+			if err := p.pack(ctx, wholePart, alive); err != nil {
+				return err
+			}
+		default:
+			p.parts = append(p.parts, part)
+		}
+	}
+	// New bodies include those that are rewritten daily, such as indexes, so they stay apart from the old ones.
+	if err := p.pack(ctx, bodyParts, survivors); err != nil {
+		return err
+	}
+	return p.pack(ctx, bodyParts, slices.SortedFunc(maps.Keys(unpacked), func(a, b smallBody) int { return compareChunks(a.id, b.id) }))
+}
+
+// pack reads bodies and stores them in new parts.
+func (p *bodyPacker) pack(ctx context.Context, kind partKind, bodies []smallBody) error {
+	first := len(p.parts)
+	stored, err := p.w.putParts(ctx, kind, func(add func(volume.Write) error) error {
+		for _, b := range bodies {
+			data, err := p.catalog.Body(b.id)
+			if errors.Is(err, volume.ErrBodyFreed) { // the log has the deletion
+				p.lacking = true
+				continue
+			}
+			if err == nil {
+				err = add(volume.Write{Key: volume.BodyKey(b.id), Value: data})
+			}
+			if err != nil {
+				return err
+			}
+		}
+		return nil
+	}, func(d volume.Delta) error {
+		part := volumePart{raw: rawSize(d...)}
+		for _, w := range d {
+			id, _ := volume.ParseBodyKey(w.Key)
+			part.bodies = append(part.bodies, smallBody{id, p.tags[id]})
+		}
+		p.parts = append(p.parts, part)
+		return nil
+	})
+	for i, o := range stored {
+		p.parts[first+i].storedObject = o
+	}
+	return err
+}
