@@ -18,6 +18,8 @@ type Type struct {
 	Settings map[string]Setting // all that there are
 	// Open makes a Store of settings that passed Check. It asks the store nothing.
 	Open func(ctx context.Context, settings map[string]string) (Store, error)
+	// ListsAll means that the provider cannot list by prefix, so the driver filters a complete listing.
+	ListsAll bool
 }
 
 // Setting is one thing that a driver is told.

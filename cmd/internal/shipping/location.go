@@ -26,37 +26,38 @@ type opener func(ctx context.Context, dir string) (pool.Store, error)
 
 // openLocation opens a backup directory, or the external pool that a configuration file describes.
 func openLocation(ctx context.Context, path string) (pool.Store, opener, error) {
-	open, err := locate(path)
+	open, listsDirectories, err := locate(path)
 	if err != nil {
 		return nil, nil, err
 	}
 	store, err := open(ctx, "")
-	if err != nil {
-		return nil, nil, err
+	if err != nil || !listsDirectories {
+		return store, open, err
 	}
 	return &ship.Location{Store: store, Open: open}, open, nil
 }
 
 // locate reads a configuration file only once, because it may be a pipe.
-func locate(path string) (opener, error) {
+func locate(path string) (_ opener, listsDirectories bool, _ error) {
 	if st, err := os.Stat(path); err != nil || !st.IsDir() {
 		l, err := poolconf.Load(path)
 		if errors.Is(err, fs.ErrNotExist) {
 			err = fmt.Errorf("%w; give a pool configuration file or an existing backup directory", err)
 		}
-		return func(ctx context.Context, dir string) (pool.Store, error) { return l.Open(ctx, dir, layer.NewMetrics()) }, err
+		open := func(ctx context.Context, dir string) (pool.Store, error) { return l.Open(ctx, dir, layer.NewMetrics()) }
+		return open, err == nil && l.ListsDirectories(), err
 	}
 	entries, err := os.ReadDir(path)
 	if err != nil {
-		return nil, err
+		return nil, false, err
 	}
 	marked := slices.ContainsFunc(entries, func(e fs.DirEntry) bool { return strings.HasPrefix(e.Name(), pool.OwnerName) })
 	if !marked && slices.ContainsFunc(entries, func(e fs.DirEntry) bool { return e.Name() != "lost+found" }) {
-		return nil, fault.Usage.Errorf("%s is neither empty nor a Pillarbox backup directory", path)
+		return nil, false, fault.Usage.Errorf("%s is neither empty nor a Pillarbox backup directory", path)
 	}
 	return func(_ context.Context, dir string) (pool.Store, error) {
 		return dirpool.New(filepath.Join(path, dir)), nil
-	}, nil
+	}, true, nil
 }
 
 // backupsIn opens the backups in a directory, or in the pool that a configuration file describes.

@@ -140,6 +140,9 @@ func Load(path string) (*Location, error) {
 	return &Location{path, t, o.Settings}, nil
 }
 
+// ListsDirectories reports whether a directory can be listed without the rest of the location.
+func (l *Location) ListsDirectories() bool { return !l.kind.ListsAll }
+
 // Open opens one directory of the location, or all of it if dir is empty. Its requests are counted in m.
 func (l *Location) Open(ctx context.Context, dir string, m *layer.Metrics) (pool.Store, error) {
 	below := *l

@@ -24,6 +24,8 @@ func Type() pool.Type {
 			"user": {Check: user}, "conf": {Check: absolute}, "keyring": {Check: absolute},
 		},
 		Open: func(_ context.Context, settings map[string]string) (pool.Store, error) { return Open(settings) },
+
+		ListsAll: true,
 	}
 }
 
