@@ -38,6 +38,7 @@ func backupCommand() *cli.Command {
 		Flags: []cli.Flag{
 			&cli.StringFlag{Name: "to", Usage: "`LOCATION` for the backups: an existing directory, or a pool configuration file with its own prefix"},
 			keyFile(), retention(),
+			&cli.BoolFlag{Name: "full", Usage: "also read the unchanged accounts, and upload every object that is missing from LOCATION"},
 			&cli.StringFlag{Name: "data", Usage: "data `DIR` of a running single-node store (instead of --conf)"}, confFlag(),
 			&cli.StringFlag{Name: "work-dir", Usage: "for a cluster: `DIR` for a copy of its metadata and small bodies; created if missing"},
 			&cli.StringSliceFlag{Name: "pool", Usage: "for a cluster: external pool and its credentials file, as `NAME=FILE`; repeat for each one"},
@@ -81,6 +82,7 @@ func parseBackup(c *cli.Context) (job backupJob, _ error) {
 	}
 	job = backupJob{daemon.BackupOptions{Conf: store.Conf, Dir: c.String("work-dir"), Stack: store.Stack}, store.Data}
 	job.To, job.KeyFile, job.Retention = c.String("to"), store.Stack.KeyFile, *retention
+	job.Full = c.Bool("full")
 	if job.data != "" && (job.Dir != "" || len(store.Stack.Pools) > 0) {
 		return job, usageError("--work-dir and --pool apply only to a cluster, and cannot be combined with --data")
 	}

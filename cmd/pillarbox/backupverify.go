@@ -32,8 +32,10 @@ func verifyBackups(c *cli.Context) error {
 		if !v.Complete() {
 			bad++
 		}
-		if len(v.Damaged) > 0 {
-			advice = "; delete the listed objects, then run a backup to upload them again"
+		if v.RepairRequested {
+			advice = "; run a backup to upload the listed objects again"
+		} else if len(v.Damaged) > 0 {
+			advice = "; delete the listed objects, then run a backup with --full to upload them again"
 		}
 	}
 	if bad > 0 {
