@@ -141,7 +141,12 @@ func (m *Monitor) Join(ctx context.Context, r JoinRequest) (*Joined, error) {
 	}
 	j := &Joined{Identity: pki.Identity{Role: t.Role, Name: t.Name}, OSD: -1}
 	if t.Role == pki.OSD {
-		if err := checkOSD(r.OSD); err != nil {
+		if r.rejoins() {
+			_, err = osdWithUUID(cm, r.OSD.UUID)
+		} else {
+			err = checkOSD(r.OSD)
+		}
+		if err != nil {
 			return nil, err
 		}
 	}
@@ -153,14 +158,19 @@ func (m *Monitor) Join(ctx context.Context, r JoinRequest) (*Joined, error) {
 	if err := m.spendToken(ctx, r.TokenHash); err != nil {
 		return nil, err
 	}
-	if t.Role == pki.OSD {
-		if j.OSD, err = m.allotOSD(ctx, r.OSD); err != nil {
+	if t.Role == pki.OSD && !r.rejoins() {
+		if _, err = m.allotOSD(ctx, r.OSD); err != nil {
 			return nil, err
 		}
-		j.Identity.Name = "osd." + strconv.Itoa(j.OSD)
 	}
 	if j.Map, err = m.Map(ctx); err != nil {
 		return nil, err
+	}
+	if t.Role == pki.OSD {
+		if j.OSD, err = osdWithUUID(j.Map, r.OSD.UUID); err != nil {
+			return nil, err
+		}
+		j.Identity.Name = "osd." + strconv.Itoa(j.OSD)
 	}
 	if j.Cert, j.CA, err = m.sign(ctx, r.Request, j.Identity, j.Map.Epoch); err != nil {
 		return nil, err

@@ -88,6 +88,11 @@ var examples = map[string][]string{
 		"pillarbox mon stat",
 	},
 	"pillarbox mon rm": {"pillarbox mon rm mon.b"},
+	"pillarbox mon rebuild": {
+		"pillarbox mon rebuild --data /srv/mon --addr s1:7100 s1.json s2.json s3.json",
+		"pillarbox mon rebuild --data /srv/mon --addr s1:7100 --old-monitor /srv/mon.old osds.json",
+		"pillarbox mon rebuild --data /var/lib/pillarbox --backup /mnt/backup --key-file mail.keys",
+	},
 	"pillarbox osd": {
 		"pillarbox osd --data /srv/disk0 --addr s2:7110 --token TOKEN",
 		"pillarbox osd --settings /etc/pillarbox/pillarbox.toml --instance disk0",

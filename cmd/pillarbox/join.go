@@ -29,17 +29,22 @@ func joinCommand() *cli.Command {
 		ArgsUsage: "[TOKEN]",
 		Description: "If TOKEN is omitted, join reads it from standard input, which keeps it out of the process list. Create a token " +
 			"with 'pillarbox token create client client.NAME'.",
-		Flags: append([]cli.Flag{confFlag()}, logFlags()...),
+		Flags: append([]cli.Flag{
+			confFlag(),
+			&cli.BoolFlag{Name: "replace", Usage: "replace the directory's credentials for the same cluster, such as after 'pillarbox mon rebuild'"},
+		}, logFlags()...),
 		Action: func(c *cli.Context) error {
 			t, err := tokenArg(c)
 			if err != nil {
 				return err
 			}
 			dir := c.String("conf")
-			if err := member.CheckUnused(dir); err != nil {
-				return err
+			var conf *member.Conf
+			if err = member.CheckUnused(dir); err == nil {
+				conf, err = member.Join(c.Context, dir, t, objstore.OSDInfo{}, member.Conf{})
+			} else if c.Bool("replace") {
+				conf, err = member.Replace(c.Context, dir, t)
 			}
-			conf, err := member.Join(c.Context, dir, t, objstore.OSDInfo{}, member.Conf{})
 			if err != nil {
 				return err
 			}

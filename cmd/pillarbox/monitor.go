@@ -96,6 +96,7 @@ func monCommand() *cli.Command {
 		Subcommands: []*cli.Command{
 			{Name: "stat", Usage: "list the monitors", Flags: adminFlags(), Action: func(c *cli.Context) error { return giveStatus(c, writeMons) }},
 			changing("mon rm", "remove a monitor from the quorum, and revoke its credentials", "mon.NAME"),
+			handingOver("data", monRebuildCommand()),
 		},
 		Action: func(c *cli.Context) error {
 			if _, err := operands(c); err != nil {

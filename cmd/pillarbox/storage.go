@@ -30,7 +30,7 @@ func osdCommand() *cli.Command {
 			metricsConfigFlag(),
 			pprofFlag(),
 		}, logFlags()...),
-		Subcommands: osdAdminCommands(),
+		Subcommands: append(osdAdminCommands(), unprivileged("data", osdExportCommand()), unprivileged("data", osdRejoinCommand())),
 		Action: func(c *cli.Context) error {
 			if _, err := operands(c); err != nil {
 				return err

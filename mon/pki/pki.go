@@ -91,14 +91,18 @@ type CA struct {
 }
 
 // NewCA makes the authority of a new cluster.
-func NewCA(fsid string) (*CA, error) {
+func NewCA(fsid string) (*CA, error) { return NewCAAfter(fsid, 0) }
+
+// NewCAAfter creates an authority that replaces the one of a map epoch.
+// JoinEpoch of its certificate returns that epoch.
+func NewCAAfter(fsid string, epoch uint64) (*CA, error) {
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
 		return nil, fmt.Errorf("generate the CA key: %w", err)
 	}
 	now := time.Now()
 	t := &x509.Certificate{
-		SerialNumber: serial(), Subject: pkix.Name{CommonName: "Pillarbox " + fsid},
+		SerialNumber: serial(), Subject: pkix.Name{CommonName: "Pillarbox " + fsid, SerialNumber: epochAttribute(epoch)},
 		NotBefore: now.Add(-backdating), NotAfter: now.Add(caLifetime),
 		IsCA: true, BasicConstraintsValid: true, MaxPathLenZero: true, KeyUsage: x509.KeyUsageCertSign | x509.KeyUsageCRLSign,
 	}

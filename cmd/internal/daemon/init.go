@@ -67,27 +67,26 @@ func InitCluster(ctx context.Context, opt InitOptions) (c NewCluster, err error)
 		defer func() { err = errors.Join(err, from.dir.Unlock()) }()
 		monOpt.Seed, monOpt.FSID, monOpt.VolumeDepth = from.seed, from.seed.Map.FSID, from.seed.Map.VolumeDepth
 	}
-	m, err := firstMonitor(ctx, id, monOpt)
+	ca, err := pki.NewCA(monOpt.FSID)
+	if err != nil {
+		return c, err
+	}
+	m, err := firstMonitor(ctx, ca, id, monOpt)
 	if err != nil {
 		return c, err
 	}
 	defer func() { err = errors.Join(err, m.Close()) }()
-	if err := m.Announce(ctx, objstore.MonInfo{Name: id.Name, Addr: opt.Addr}); err != nil {
-		return c, err
+	if from != nil {
+		if err := m.KeepS3(ctx, from.seed.S3); err != nil {
+			return c, err
+		}
 	}
 	c.FSID = monOpt.FSID
 	base := member.Conf{FSID: c.FSID, Mons: []string{opt.Addr}}
-	own := base
-	own.Name, own.Addr, own.PeerAddr = id.Name, opt.Addr, opt.PeerAddr
-	if err := own.Save(opt.Dir); err != nil {
+	if err := saveMonitorConf(id, base, opt); err != nil {
 		return c, err
 	}
-	if err := issue(ctx, m, pki.Identity{Role: pki.Admin, Name: "admin"}, opt.AdminDir); err != nil {
-		return c, err
-	}
-	admin := base
-	admin.Name = "admin"
-	if err := admin.Save(opt.AdminDir); err != nil || from == nil {
+	if err := createAdmin(ctx, m, id, base, opt); err != nil || from == nil {
 		return c, err
 	}
 	if c.OSDDir, err = from.dir.Path, from.finish(ctx, m, base, opt.OSDAddr); err != nil {
@@ -96,30 +95,45 @@ func InitCluster(ctx context.Context, opt InitOptions) (c NewCluster, err error)
 	return c, nil
 }
 
-// firstMonitor creates the authority, because the monitor needs a certificate to start.
-func firstMonitor(ctx context.Context, id pki.Identity, opt mon.Options) (*mon.Monitor, error) {
-	ca, err := pki.NewCA(opt.FSID)
-	if err != nil {
-		return nil, err
-	}
-	creds, err := mon.IssueBy(ca, id)
-	if err != nil {
-		return nil, err
-	}
-	if err := creds.Save(opt.Peer.TLS); err != nil {
+// firstMonitor is given the authority, because the monitor needs a certificate to start.
+func firstMonitor(ctx context.Context, ca *pki.CA, id pki.Identity, opt mon.Options) (*mon.Monitor, error) {
+	if err := saveIssued(ca, id, opt.Peer.TLS); err != nil {
 		return nil, err
 	}
 	m, err := mon.Open(ctx, opt)
 	if err != nil {
 		return nil, err
 	}
-	if err = m.KeepCA(ctx, ca); err == nil && opt.Seed != nil {
-		err = m.KeepS3(ctx, opt.Seed.S3)
-	}
-	if err != nil {
+	if err := m.KeepCA(ctx, ca); err != nil {
 		return nil, errors.Join(err, m.Close())
 	}
 	return m, nil
+}
+
+func saveIssued(ca *pki.CA, id pki.Identity, dir string) error {
+	creds, err := mon.IssueBy(ca, id)
+	if err != nil {
+		return err
+	}
+	return creds.Save(dir)
+}
+
+// saveMonitorConf completes the cluster's settings in conf for the first monitor.
+func saveMonitorConf(id pki.Identity, conf member.Conf, opt InitOptions) error {
+	conf.Name, conf.Addr, conf.PeerAddr = id.Name, opt.Addr, opt.PeerAddr
+	return conf.Save(opt.Dir)
+}
+
+// createAdmin announces the first monitor, whose identity is id, and fills the admin's directory.
+func createAdmin(ctx context.Context, m *mon.Monitor, id pki.Identity, conf member.Conf, opt InitOptions) error {
+	if err := m.Announce(ctx, objstore.MonInfo{Name: id.Name, Addr: opt.Addr}); err != nil {
+		return err
+	}
+	conf.Name = "admin"
+	if err := issue(ctx, m, pki.Identity{Role: pki.Admin, Name: conf.Name}, opt.AdminDir); err != nil {
+		return err
+	}
+	return conf.Save(opt.AdminDir)
 }
 
 func issue(ctx context.Context, m *mon.Monitor, id pki.Identity, dir string) error {

@@ -82,17 +82,26 @@ func (d *osdDaemon) boot(ctx context.Context) (*objstore.Map, error) {
 // killed. Such a copy may lack acknowledged writes. Its key file is a different
 // inode with a later birth time.
 func (d *osdDaemon) refuseCopy() error {
-	key, conf := filepath.Join(d.opt.Dir, pki.KeyFile), d.self.Conf
-	var st unix.Statx_t
-	if err := unix.Statx(unix.AT_FDCWD, key, 0, unix.STATX_BTIME|unix.STATX_INO, &st); err != nil {
-		return fmt.Errorf("inspect %s: %w", key, err)
+	conf := d.self.Conf
+	identity, err := directoryIdentity(d.opt.Dir)
+	if err != nil {
+		return err
 	}
-	identity := fmt.Sprintf("%d.%d.%d", st.Ino, st.Btime.Sec, st.Btime.Nsec)
 	if conf.Running != "" && conf.Running != identity && !d.opt.Restored {
 		return fault.Foreign.Errorf("%s is a copy of the directory of %s, taken without a clean shutdown, and may lack acknowledged writes: start the original or, if it is lost, start this copy once with --restored", d.opt.Dir, conf.Name)
 	}
 	conf.Running = identity
 	return nil
+}
+
+// directoryIdentity returns a text that differs between an OSD's directory and its copies.
+func directoryIdentity(dir string) (string, error) {
+	key := filepath.Join(dir, pki.KeyFile)
+	var st unix.Statx_t
+	if err := unix.Statx(unix.AT_FDCWD, key, 0, unix.STATX_BTIME|unix.STATX_INO, &st); err != nil {
+		return "", fmt.Errorf("inspect %s: %w", key, err)
+	}
+	return fmt.Sprintf("%d.%d.%d", st.Ino, st.Btime.Sec, st.Btime.Nsec), nil
 }
 
 // announce reports another start of this directory. Of two copies, the monitors

@@ -135,7 +135,11 @@ func (d *Dir) checkParts() error {
 	}
 	for _, part := range []string{MonDir, OSDDir} {
 		if st, err := os.Stat(d.File(part)); err != nil || !st.IsDir() {
-			return fault.Damaged.Errorf("the store in %s is damaged: its directory %s is missing", d.Path, part)
+			remedy := ""
+			if part == MonDir && d.Has(OSDDir) {
+				remedy = "; 'pillarbox mon rebuild --data DIR' creates it again"
+			}
+			return fault.Damaged.Errorf("the store in %s is damaged: its directory %s is missing%s", d.Path, part, remedy)
 		}
 	}
 	return nil

@@ -1,0 +1,59 @@
+package mon
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"time"
+
+	clientv3 "go.etcd.io/etcd/client/v3"
+)
+
+// inheritBatch is the number of records that Inherit writes in one transaction.
+const inheritBatch = 500
+
+// Contents is what a monitor passes on to a successor with another certificate authority.
+type Contents struct {
+	Seed // the secrets of its S3 users are in clear
+
+	records []clientv3.Op
+}
+
+// Contents returns everything but the certificate authority and what depends on
+// it: tokens and the list of certificates. It uses up one session ID.
+func (m *Monitor) Contents(ctx context.Context) (c *Contents, err error) {
+	c = &Contents{}
+	if c.Map, err = m.Map(ctx); err != nil {
+		return nil, err
+	}
+	if c.Session, err = m.session(ctx, 0); err != nil {
+		return nil, err
+	}
+	if c.S3, err = m.S3Keys(ctx); err != nil {
+		return nil, err
+	}
+	res, err := m.client.Get(ctx, prefixRecord, clientv3.WithPrefix())
+	if err != nil {
+		return nil, fmt.Errorf("read %s: %w", prefixRecord, m.cause(err))
+	}
+	for _, kv := range res.Kvs {
+		if key := string(kv.Key); !strings.HasPrefix(key, prefixCredential) {
+			c.records = append(c.records, clientv3.OpPut(key, string(kv.Value), clientv3.WithLease(recordLease)))
+		}
+	}
+	return c, nil
+}
+
+// Inherit completes a monitor that was opened with the Seed of c. It stores the S3
+// users and the records, and adds a command of the actor in ctx to the audit log.
+func (m *Monitor) Inherit(ctx context.Context, c *Contents, command string) error {
+	for rest := c.records; len(rest) > 0; rest = rest[min(inheritBatch, len(rest)):] {
+		if err := m.write(ctx, rest[:min(inheritBatch, len(rest))]...); err != nil {
+			return fmt.Errorf("copy the old monitor's records: %w", err)
+		}
+	}
+	return m.audited(ctx, command, func() error { return m.KeepS3(ctx, c.S3) })
+}
+
+// SessionFloor returns the lowest ID that a monitor gives to a session at a time.
+func SessionFloor(now time.Time) uint64 { return sessionFloor(now) }
