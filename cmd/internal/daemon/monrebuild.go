@@ -235,7 +235,7 @@ func readOldMonitor(ctx context.Context, dir, scratch, peerAddr string, log *slo
 		return nil, err
 	}
 	copied := filepath.Join(scratch, datadir.MonDir)
-	if err := errors.Join(os.MkdirAll(copied, 0o700), os.CopyFS(copied, os.DirFS(old.File(datadir.MonDir)))); err != nil {
+	if err := copyPrivate(copied, old.File(datadir.MonDir)); err != nil {
 		return nil, err
 	}
 	// With a throwaway authority, the copy cannot talk to old monitors that still run.
@@ -254,4 +254,17 @@ func readOldMonitor(ctx context.Context, dir, scratch, peerAddr string, log *slo
 	}
 	defer func() { err = errors.Join(err, m.Close()) }()
 	return m.Contents(ctx)
+}
+
+// copyPrivate copies a tree, with directories that only their owner can open.
+func copyPrivate(to, from string) error {
+	if err := errors.Join(os.MkdirAll(to, 0o700), os.CopyFS(to, os.DirFS(from))); err != nil {
+		return err
+	}
+	return filepath.WalkDir(to, func(path string, e fs.DirEntry, err error) error {
+		if err != nil || !e.IsDir() {
+			return err
+		}
+		return os.Chmod(path, 0o700)
+	})
 }
