@@ -87,6 +87,7 @@ var unaudited = []command{
 	{auditAddWords, 2, 2, typed((*Monitor).cmdAuditAdd)},
 	{backupStatusWords, 0, 0, typed((*Monitor).cmdBackupStatus)},
 	{backupReportWords, 3, 3, typed((*Monitor).cmdBackupReport)},
+	{coverageReportWords, 1, 1, typed((*Monitor).cmdCoverageReport)}, // before its prefix
 	{shipReportWords, 1, 1, typed((*Monitor).cmdShipReport)},
 }
 

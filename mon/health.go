@@ -28,6 +28,8 @@ type Status struct {
 
 	Backup   *BackupStatus   `json:"backup,omitempty"`   // nil from a monitor of an older release
 	Shipping *ShippingStatus `json:"shipping,omitempty"` // of a cluster with the flag "shipped"
+
+	Uncovered *int64 `json:"uncovered_files,omitempty"` // that log shipping leaves out; nil while unknown
 }
 
 // HealthCheck is one thing that is not as it should be. Codes are stable.
@@ -101,7 +103,7 @@ func (m *Monitor) Status(ctx context.Context) (*Status, error) {
 	st.checkSlow(cm, there)
 	st.checkClocks(m.clocks.read(time.Now()))
 	m.NoteBackups(ctx, st)
-	if err := errors.Join(m.noteUncheckedBackups(ctx, st), m.noteShipping(ctx, st)); err != nil {
+	if err := errors.Join(m.noteUncheckedBackups(ctx, st), m.noteShipping(ctx, st), m.noteCoverage(ctx, st, cm)); err != nil {
 		return nil, err
 	}
 	if few := poolsWithFewPGs(cm); len(few) > 0 {
@@ -222,7 +224,6 @@ func (st *Status) check(cm *objstore.Map, outage time.Duration, balancing bool) 
 	st.note("PG_MISPLACED", HealthWarn, "placement groups are moving with full redundancy (%d reasons)", misplaced)
 	st.note("CHUNKS_MISPLACED", HealthWarn, "%d OSDs have chunks to move", moving)
 	st.note("POOL_BEHIND", HealthWarn, "log shipping is stalled for volumes on %d OSDs", unasked)
-	st.checkCoverage(cm)
 	odd := slices.DeleteFunc(slices.Clone(st.Flags), func(f string) bool { return f == objstore.FlagShipped }) // which is as it should be
 	st.note("OSDMAP_FLAGS", HealthWarn, "%d flags set", odd)
 	var few []string

@@ -43,6 +43,21 @@ func poolFlag() cli.Flag {
 	return &cli.StringSliceFlag{Name: "pool", Usage: "external pool and its credentials file (mode 0600), as `NAME=FILE`; may be repeated. A single-node store creates the pool if needed and then writes new data to it"}
 }
 
+func shipBodiesFlag() cli.Flag {
+	return &cli.StringFlag{Name: "ship-bodies", Usage: "also ship encrypted copies of the bodies in OSD pools; `MODE` is on or off (default: the previous setting; on when shipping is first set up)"}
+}
+
+// parseShipBodies parses --ship-bodies. It returns nil for "".
+func parseShipBodies(value string) (*bool, error) {
+	switch value {
+	case "":
+		return nil, nil
+	case "on", off:
+		return new(value != off), nil
+	}
+	return nil, usageError("--ship-bodies %q: must be on or off", value)
+}
+
 func retentionFlag() cli.Flag {
 	return &cli.StringFlag{Name: "retention", Usage: "keep shipped history for 'pillarbox rebuild --at' for `DURATION`, such as 14d, or off (default: the previous setting, initially off)"}
 }

@@ -107,12 +107,19 @@ func (o *upOptions) checkShipping() (err error) {
 	if o.Ship.Retention, err = parseRetention(o.retention); err != nil {
 		return err
 	}
+	if o.Ship.Bodies, err = parseShipBodies(o.shipBodies); err != nil {
+		return err
+	}
 	backlog, pool := o.backlog != "" && o.backlog != defaultBacklog, o.Ship.Pool
 	switch {
 	case o.retention != "" && o.Conf != "":
 		return usageError("--retention applies only to single-node stores; for a cluster, pass it to 'pillarbox ship'")
 	case o.retention != "" && o.retention != off && (len(o.Stack.Pools) == 0 || pool == shipping.Off):
 		return usageError("--retention needs log shipping (--pool NAME=FILE); without it, use 'pillarbox backup'")
+	case o.shipBodies != "" && o.Conf != "":
+		return usageError("--ship-bodies applies only to single-node stores; for a cluster, pass it to 'pillarbox ship'")
+	case o.shipBodies != "" && o.shipBodies != off && (len(o.Stack.Pools) == 0 || pool == shipping.Off):
+		return usageError("--ship-bodies needs log shipping (--pool NAME=FILE)")
 	case backlog && len(o.Stack.Pools) == 0:
 		return usageError("--backlog needs --pool NAME=FILE")
 	case (o.Ship.Remote || pool != "" || backlog) && o.Conf != "":

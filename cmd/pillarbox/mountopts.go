@@ -29,6 +29,7 @@ type upOptions struct {
 	// Values whose validity or meaning depends on other options; see mountcheck.go.
 	cacheSize, cacheFree, cacheAhead string
 	backlog, packAfter, retention    string
+	shipBodies                       string
 }
 
 const (
@@ -201,6 +202,7 @@ func shipOptions() []option {
 			flag:     &cli.StringFlag{Name: "ship", Usage: "with --data: `NAME` of the external pool for log shipping and 'pillarbox rebuild', or off (default: the first --pool)"},
 			flagWins: true, set: text(func(o *upOptions) *string { return &o.Ship.Pool }),
 		},
+		{flag: shipBodiesFlag(), flagWins: true, set: text(func(o *upOptions) *string { return &o.shipBodies })},
 		{flag: retentionFlag(), flagWins: true, set: text(func(o *upOptions) *string { return &o.retention })},
 		{
 			flag:     &cli.StringFlag{Name: "pack-after", Usage: "with --data and --pool: pack small messages unmodified for `TIME` into larger objects and move them to the external pool, or off (default: 720h with --cache-dir, otherwise off)"},

@@ -13,7 +13,7 @@ func shipCommand() *cli.Command {
 	return &cli.Command{
 		Name: "ship", Usage: "run log shipping from a cluster to an external pool", ArgsUsage: " ",
 		Description: "Maintains a copy of the cluster's metadata and small bodies in DIR and ships it for use by 'pillarbox " +
-			"rebuild'. DIR starts empty. Run 'pillarbox set shipped' first, then run this command on one host. It runs in " +
+			"rebuild', together with the bodies in OSD pools. DIR starts empty. Run 'pillarbox set shipped' first, then run this command on one host. It runs in " +
 			"the foreground until Ctrl-C.",
 		Flags: append([]cli.Flag{
 			confFlag(),
@@ -22,7 +22,7 @@ func shipCommand() *cli.Command {
 			&cli.StringSliceFlag{Name: "pool", Usage: "external pool and its credentials file (mode 0600), as `NAME=FILE`; repeat for every external pool of the cluster"},
 			&cli.StringFlag{Name: "ship", Usage: "`NAME` of the pool for log shipping (default: the first --pool)"},
 			&cli.StringFlag{Name: "pack-after", Value: off, Usage: "pack small messages unmodified for `TIME` into larger objects and move them from the OSDs to the external pool, or off"},
-			retentionFlag(), metricsFlag(), metricsConfigFlag(),
+			shipBodiesFlag(), retentionFlag(), metricsFlag(), metricsConfigFlag(),
 		}, logFlags()...),
 		Before: needs("data", "key-file"),
 		Action: func(c *cli.Context) error {
@@ -56,6 +56,9 @@ func parseShipper(c *cli.Context) (opt daemon.ShipperOptions, _ error) {
 		return opt, err
 	}
 	if opt.Retention, err = parseRetention(c.String("retention")); err != nil {
+		return opt, err
+	}
+	if opt.Bodies, err = parseShipBodies(c.String("ship-bodies")); err != nil {
 		return opt, err
 	}
 	if opt.Pool == shipping.Off || opt.Pool != "" && opt.Pools[opt.Pool] == "" {

@@ -10,6 +10,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"pillarbox/cmd/internal/adminapi"
+	"pillarbox/mon"
 )
 
 func reportFlags() []cli.Flag {
@@ -33,29 +34,61 @@ func statusCommand() *cli.Command {
 			case c.Args().Present() && (c.String("data") != "" || c.Bool("watch")):
 				return usageError("MOUNTPOINT cannot be combined with --data or --watch")
 			case c.String("data") != "" || c.Args().Present():
-				return report(c, writeStatus)
+				return storeStatus(c)
 			case c.Bool("watch"):
 				return watchStatus(c)
 			}
-			return giveStatus(c, writeCluster)
+			return clusterStatus(c)
 		},
 	}
 }
 
+func storeStatus(c *cli.Context) error {
+	st, err := showStore(c, writeStatus)
+	if err != nil || st.Shipped == nil {
+		return err
+	}
+	return uncoveredError(st.Shipped.Uncovered)
+}
+
+func clusterStatus(c *cli.Context) error {
+	if _, err := operands(c); err != nil {
+		return err
+	}
+	var st mon.Status
+	if err := give(c, []string{"status"}, nil, &st, func(w io.Writer) error { return writeCluster(w, &st) }); err != nil {
+		return err
+	}
+	return uncoveredError(st.Uncovered)
+}
+
+// uncoveredError fails if log shipping is known to leave out some files.
+func uncoveredError(files *int64) error {
+	if files == nil || *files == 0 {
+		return nil
+	}
+	return failure(exitFailure, "log shipping does not cover %d files; see 'pillarbox health detail'", *files)
+}
+
 // report asks a running store, or the one behind a mount point, and writes the answer, as text or JSON.
 func report(c *cli.Context, text func(io.Writer, *adminapi.StatusReport) error) error {
+	_, err := showStore(c, text)
+	return err
+}
+
+func showStore(c *cli.Context, text func(io.Writer, *adminapi.StatusReport) error) (*adminapi.StatusReport, error) {
 	target, names := adminapi.Store(c.String("data")), []string(nil)
 	if c.String("data") == "" {
 		target, names = adminapi.Mount(c.Args().First()), []string{"MOUNTPOINT"}
 	}
 	if _, err := operands(c, names...); err != nil {
-		return err
+		return nil, err
 	}
 	st, err := adminapi.Status.Call(c.Context, target, adminapi.None{})
 	if err != nil {
-		return err
+		return nil, err
 	}
-	return show(c, st, func(w io.Writer) error { return text(w, st) })
+	return st, show(c, st, func(w io.Writer) error { return text(w, st) })
 }
 
 func writeStatus(w io.Writer, st *adminapi.StatusReport) error {

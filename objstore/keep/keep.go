@@ -24,6 +24,7 @@ import (
 	"golang.org/x/sync/semaphore"
 
 	"pillarbox/objstore"
+	"pillarbox/objstore/internal/upload"
 	"pillarbox/objstore/pool"
 	"pillarbox/objstore/volume"
 )
@@ -59,10 +60,9 @@ type Options struct {
 }
 
 const (
-	sendTime = 2 * time.Minute // for one body, with all retries of the driver
-	sendMax  = 16              // bodies whose copies here go together
-	atOnce   = 8               // on their way, and in memory
-	turns    = 4               // as many as send at the same time
+	sendMax = 16 // bodies whose copies here go together
+	atOnce  = 8  // on their way, and in memory
+	turns   = 4  // as many as send at the same time
 )
 
 // Keeper keeps bodies. It has no goroutine of its own: package ship calls Send.
@@ -240,7 +240,7 @@ func (k *Keeper) sendOne(ctx context.Context, id objstore.ChunkID) (sent bool, e
 	if err != nil {
 		return false, err
 	}
-	refused, err := put(ctx, s, id, data)
+	refused, err := upload.Put(ctx, s, pool.Name(id), data)
 	switch {
 	case refused:
 		k.refuse(id, err)

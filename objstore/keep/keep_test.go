@@ -18,6 +18,7 @@ import (
 	"pillarbox/cachefs"
 	"pillarbox/objstore"
 	"pillarbox/objstore/client"
+	"pillarbox/objstore/internal/upload"
 	"pillarbox/objstore/pool"
 	"pillarbox/objstore/pool/pooltest"
 	"pillarbox/objstore/seal"
@@ -506,7 +507,7 @@ func TestNamesFollowBodies(t *testing.T) {
 	faults := rand.New(rand.NewPCG(5, 5))
 	checked := s.watch()
 	s.out.set(func(name string) error {
-		if faults.IntN(4) == 0 || name == trialName { // no body is taken for a refused one
+		if faults.IntN(4) == 0 || name == upload.TrialName { // no body is taken for a refused one
 			return errAway
 		}
 		return nil

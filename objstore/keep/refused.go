@@ -1,14 +1,12 @@
 package keep
 
 import (
-	"context"
 	"maps"
 	"slices"
 	"strings"
 	"time"
 
 	"pillarbox/objstore"
-	"pillarbox/objstore/pool"
 )
 
 // A provider can refuse one body for good and take all others: it is more than a proxy
@@ -23,10 +21,7 @@ type Refused struct {
 	next  time.Time // when it is tried again
 }
 
-const (
-	refusedFor = 10 * time.Minute
-	trialName  = "pillarbox-trial"
-)
+const refusedFor = 10 * time.Minute
 
 // Refused lists the bodies that the provider does not take, though he takes others.
 func (k *Keeper) Refused() []Refused {
@@ -67,24 +62,4 @@ func (k *Keeper) forget(ids ...objstore.ChunkID) {
 	for _, id := range ids {
 		delete(k.refused, id)
 	}
-}
-
-// put puts a body. It is refused if it fails twice and something else is taken after
-// each time; a provider who wants fewer requests refuses nothing.
-func put(ctx context.Context, s pool.Store, id objstore.ChunkID, data []byte) (refused bool, err error) {
-	for range 2 {
-		if err = putOne(ctx, s, pool.Name(id), data); err == nil {
-			return false, nil
-		}
-		if _, busy := pool.IsThrottled(err); busy || putOne(ctx, s, trialName, []byte("taken")) != nil {
-			return false, err
-		}
-	}
-	return true, err
-}
-
-func putOne(ctx context.Context, s pool.Store, name string, data []byte) error {
-	ctx, cancel := context.WithTimeout(ctx, sendTime)
-	defer cancel()
-	return s.Put(ctx, name, data)
 }

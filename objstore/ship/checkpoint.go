@@ -20,6 +20,7 @@ const (
 // picture is a checkpoint under way.
 type picture struct {
 	fresh  bool // no run leads to it: one begins with it
+	scan   bool // it only copies bodies; see startScan
 	number uint32
 	first  uint64 // position where the present run began
 	cancel context.CancelFunc
@@ -58,6 +59,9 @@ func (s *Shipper) startPicture(ctx context.Context) {
 	}
 	ctx, p.cancel = context.WithCancel(ctx)
 	s.picture = p
+	if p.fresh {
+		s.ledger.beginScan()
+	}
 	s.wg.Go(func() {
 		defer close(p.done)
 		p.err = s.take(ctx, p)
@@ -78,6 +82,11 @@ func (s *Shipper) take(ctx context.Context, p *picture) error {
 		g.Go(func() error {
 			if err := s.opt.Bodies.Send(ctx, d, s.own); err != nil {
 				return err
+			}
+			if p.fresh && s.copying() { // otherwise the log has named its chunks, or a scan will
+				if err := s.copyPart(ctx, d); err != nil {
+					return err
+				}
 			}
 			name := partName(s.opt.State.Epoch, p.number, i)
 			obj, salt, err := s.sealer.seal(name, d.AppendTo(nil))
@@ -162,6 +171,9 @@ func (s *Shipper) finishPicture(ctx context.Context) error {
 	if !done {
 		return nil
 	}
+	if p.scan {
+		return s.finishScan(ctx, p)
+	}
 	if p.err != nil {
 		return s.dropPicture(ctx, p)
 	}
@@ -169,6 +181,9 @@ func (s *Shipper) finishPicture(ctx context.Context) error {
 		if err := s.ship(ctx); err != nil {
 			return err
 		}
+	}
+	if p.fresh {
+		s.endScan()
 	}
 	m := &Manifest{Checkpoint: Checkpoint{Epoch: s.opt.State.Epoch, Number: p.number, Parts: p.parts, Bytes: p.bytes}, Open: s.run}
 	kept := s.ends

@@ -24,6 +24,9 @@ func (s *Shipper) connect(ctx context.Context) error {
 		return err
 	}
 	man, err := s.sealer.getManifest(ctx, s.opt.Store, s.opt.State.Epoch)
+	if s.copier == nil && s.opt.Chunks != nil && (s.copying() || err == nil && man.Copies != "") {
+		s.copier = &copier{src: s.opt.Chunks, store: s.opt.Store, sealer: s.sealer, log: s.log}
+	}
 	if errors.Is(err, objstore.NotFound) {
 		return nil // everything is to be shipped
 	}
@@ -171,6 +174,9 @@ func (s *Shipper) resume(ctx context.Context) error {
 		return nil
 	} else if err != nil {
 		return err
+	}
+	if s.man.Copies == CopiesComplete {
+		s.ledger.endScan()
 	}
 	next := *s.man
 	if open.Last >= open.First {

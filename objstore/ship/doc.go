@@ -34,6 +34,8 @@
 // With a retention, replaced checkpoints and their runs stay as history (history.go). A
 // backup is a checkpoint with copies of all large bodies, in a place of its own (backup.go).
 //
-// A Shipper has two goroutines: one writes runs and manifests, one the parts of a
-// checkpoint. Shipping never holds up changes but those that Wait.
+// Chunks in OSD pools are copied to the pool before the objects that reference them (copies.go).
+//
+// One goroutine of a Shipper writes runs and manifests, one the parts of a checkpoint, and
+// others maintain the copies. Shipping never holds up changes but those that Wait.
 package ship

@@ -94,7 +94,7 @@ func bySince(a, b Generation) int { return a.Since.Compare(b.Since) }
 
 // succeed moves the current generation of old, which ends with open, into the history of m.
 func (m *Manifest) succeed(old *Manifest, open Run) {
-	m.Garbage, m.Ends, m.Forks = old.Garbage, old.Ends, old.Forks
+	m.Garbage, m.Ends, m.Forks, m.Copies = old.Garbage, old.Ends, old.Forks, old.Copies
 	m.History = append(slices.Clone(old.History), old.newest(open))
 }
 
@@ -222,7 +222,7 @@ func (s *Shipper) remove(ctx context.Context, span Span, forks []Fork) error {
 			return err
 		}
 		if ids := rec.delta.Freed(); len(ids) > 0 {
-			if err := s.opt.Release(ctx, ids); err != nil {
+			if err := errors.Join(s.opt.Release(ctx, ids), s.expireCopies(ctx, rec)); err != nil {
 				return err
 			}
 		}

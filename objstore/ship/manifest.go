@@ -17,6 +17,7 @@ const (
 	firstFormat   = 1
 	createdFormat = 2
 	historyFormat = 3 // there is a retention, or a timed run
+	copiesFormat  = 4 // the pool has copies of chunks in OSD pools
 )
 
 // Manifest says what makes the state, and what else a store is. It is written
@@ -30,6 +31,8 @@ type Manifest struct {
 	Open       Run        `json:"open"`           // the run that goes on; Last says nothing
 	Garbage    []Span     `json:"garbage"`        // to be removed, if they are still there
 	Ends       []Span     `json:"ends,omitempty"` // objects that end runs of earlier epochs; they stay
+
+	Copies CopyState `json:"copies,omitempty"`
 
 	// The retained history; see history.go.
 	Retention time.Duration `json:"retention,omitempty"`
@@ -91,8 +94,8 @@ func parseManifest(b []byte) (*Manifest, error) {
 	}{&m.Format}); err != nil {
 		return nil, fmt.Errorf("manifest: %w: %w", objstore.Corrupt, err)
 	}
-	if m.Format > historyFormat {
-		return nil, fmt.Errorf("manifest of format %d, this program knows %d: %w", m.Format, historyFormat, objstore.Unsupported)
+	if m.Format > copiesFormat {
+		return nil, fmt.Errorf("manifest of format %d, this program knows %d: %w", m.Format, copiesFormat, objstore.Unsupported)
 	}
 	if err := json.Unmarshal(b, m); err != nil {
 		return nil, fmt.Errorf("manifest: %w: %w", objstore.Corrupt, err)
@@ -133,6 +136,9 @@ func (s *sealer) putManifest(ctx context.Context, store pool.Store, epoch uint32
 		m.Format = historyFormat
 	} else {
 		m.Forks = nil
+	}
+	if m.Copies != "" {
+		m.Format = copiesFormat
 	}
 	b, err := json.Marshal(m)
 	if err != nil {

@@ -15,6 +15,7 @@ func (s *Shipper) publish(ctx context.Context, m *Manifest) error {
 		return err
 	}
 	m.retain(s.opt.State.Retention, s.timestamp(), s.cutoff())
+	m.Copies = s.copyState(m.Copies)
 	put, cancel := context.WithTimeout(ctx, objectTime)
 	defer cancel()
 	if err := s.sealer.putManifest(put, s.opt.Store, s.opt.State.Epoch, m); err != nil {
@@ -27,7 +28,7 @@ func (s *Shipper) publish(ctx context.Context, m *Manifest) error {
 	}
 	s.man = m
 	s.mu.Lock()
-	s.whole, s.oldest = true, m.Oldest()
+	s.whole, s.oldest, s.published = s.leads(m), m.Oldest(), m.Open.Number
 	s.mu.Unlock()
 	s.collect(ctx)
 	return nil

@@ -265,6 +265,9 @@ func (f *Found) TakeOver(ctx context.Context, st *State, from uint64, about json
 		m.Forks = append(slices.Clone(m.Forks), f.cut)
 	}
 	m.Ends = slices.Concat(m.Ends, f.ends)
+	if m.Copies, st.CopyBodies = old.Copies, old.Copies != "" && old.Copies != CopiesStopped; st.CopyBodies {
+		m.Copies = CopiesPartial // the new store may have lost bodies, or taken some from a backup
+	}
 	// The clock of this host is unchecked. Nothing expires by it, and Since must not precede the state.
 	m.retain(old.Retention, later(roundUp(time.Now()), later(f.AsOf, f.generation().Since)), time.Time{})
 	if err := f.sealer.putManifest(ctx, f.store, st.Epoch, m); err != nil {

@@ -77,6 +77,14 @@ func (s *Shipper) next(ctx context.Context, upTo uint64) error {
 	}
 	p := &pending{rec: &record{before: s.before, from: s.pos, to: to}}
 	if p.rec.delta = merge(deltas); len(p.rec.delta) > 0 {
+		if s.copying() {
+			if err := s.copyRecord(ctx, p.rec); err != nil {
+				return err
+			}
+		}
+		if s.copier != nil {
+			s.ledger.free(s.copier.freed(p.rec.delta), !s.run.Timed)
+		}
 		if err := s.opt.Bodies.Send(ctx, p.rec.delta, s.own); err != nil {
 			return err
 		}

@@ -55,6 +55,9 @@ type Options struct {
 	// needs them. While State.Retention is set, nothing else may delete them.
 	Release func(ctx context.Context, ids []objstore.ChunkID) error
 
+	// Chunks supplies the bodies in OSD pools, which are copied if State.CopyBodies is set. It may be nil.
+	Chunks ChunkSource
+
 	// Clock stamps the history and decides when it expires. The default trusts the wall clock.
 	Clock RetentionClock
 
@@ -77,6 +80,8 @@ type Shipper struct {
 	log    *slog.Logger
 	src    Source
 	sealer *sealer
+	ledger *copyLedger
+	copier *copier // set by the first connect; nil if the pool never had copies
 
 	// Of the loop only.
 	man     *Manifest // as it is outside; nil: none
@@ -95,6 +100,8 @@ type Shipper struct {
 	creates bool      // the store heeds what Create asks of it
 	stamped time.Time // the latest time on an object that this process added to the current generation
 
+	nextScan time.Time // no scan for missing copies starts earlier
+
 	mu        sync.Mutex           // a leaf
 	wrapped   seal.MasterID        // the master key that the owner mark needs; zero: not known
 	pos       uint64               // shipped up to here
@@ -108,6 +115,7 @@ type Shipper struct {
 	since     time.Time
 	changed   chan struct{} // closed when any of these changes
 	stats     Stats
+	published uint32    // the open run of the last manifest that this process wrote
 	oldest    time.Time // see Oldest
 
 	now    chan struct{}
@@ -153,6 +161,7 @@ func Start(ctx context.Context, src Source, opt Options) *Shipper {
 	s := &Shipper{
 		opt: opt, log: opt.Log, src: src, pos: opt.State.Pos.To, changed: make(chan struct{}), waiting: map[*uint64]struct{}{},
 		now: make(chan struct{}, 1), tried: make(chan struct{}), fenced: make(chan struct{}), ending: make(chan struct{}),
+		ledger: newCopyLedger(),
 	}
 	if s.pos == 0 { // all that was logged before is for the first checkpoint
 		s.pos = src.LoggedTo()
@@ -366,6 +375,9 @@ func (s *Shipper) note(err error) {
 func (s *Shipper) loop(ctx context.Context) {
 	defer s.stopPicture()
 	connected := false
+	upkeep, endUpkeep := context.WithCancel(ctx)
+	defer endUpkeep()
+	startUpkeep := sync.OnceFunc(func() { s.startUpkeep(upkeep) })
 	tried := sync.OnceFunc(func() { close(s.tried) })
 	defer tried()
 	retry := time.Duration(0)
@@ -389,6 +401,9 @@ func (s *Shipper) loop(ctx context.Context) {
 			if err = s.connect(ctx); err == nil {
 				connected = true
 				s.connects(true)
+				if s.copier != nil {
+					startUpkeep()
+				}
 			}
 		}
 		if !errors.Is(err, ErrFenced) {
@@ -433,13 +448,19 @@ func (s *Shipper) once(ctx context.Context, last bool) error {
 		return err
 	}
 	if last {
-		return s.refreshAbout(ctx)
+		return errors.Join(s.publishCopyState(ctx), s.refreshAbout(ctx))
 	}
 	if err := s.finishPicture(ctx); err != nil {
 		return err
 	}
 	if s.picture == nil && s.due() {
 		s.startPicture(ctx)
+	}
+	if s.picture == nil && s.scanDue() {
+		s.startScan(ctx)
+	}
+	if err := s.publishCopyState(ctx); err != nil {
+		return err
 	}
 	if err := s.opt.Bodies.Rest(ctx, s.own); err != nil {
 		return err

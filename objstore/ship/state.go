@@ -28,6 +28,8 @@ type State struct {
 
 	Retention time.Duration `json:"retention,omitempty"` // of history; 0 keeps only the newest state
 
+	CopyBodies bool `json:"copy_bodies,omitempty"` // the chunks of OSD pools are shipped too
+
 	Pos Position `json:"-"`
 	dir string
 }
@@ -51,6 +53,7 @@ const (
 const (
 	stateFormat     = 1
 	retentionFormat = 2
+	copyFormat      = 3 // older programs would ship references to bodies without their copies
 )
 
 // LoadState reads what dir says; NotFound if it says nothing.
@@ -66,8 +69,8 @@ func LoadState(dir string) (*State, error) {
 	if err := durable.UnmarshalJSON(b, s); err != nil || s.Epoch == 0 || s.ID == "" {
 		return nil, fmt.Errorf("%s is damaged: %w", filepath.Join(dir, StateFile), errors.Join(objstore.Corrupt, err))
 	}
-	if s.Format > retentionFormat {
-		return nil, fmt.Errorf("%s has format %d, this program knows %d: %w", filepath.Join(dir, StateFile), s.Format, retentionFormat, objstore.Unsupported)
+	if s.Format > copyFormat {
+		return nil, fmt.Errorf("%s has format %d, this program knows %d: %w", filepath.Join(dir, StateFile), s.Format, copyFormat, objstore.Unsupported)
 	}
 	if b, err = os.ReadFile(filepath.Join(dir, PosFile)); err == nil {
 		if durable.UnmarshalJSON(b, &s.Pos) != nil || len(s.Pos.Before) != saltSize {
@@ -87,6 +90,9 @@ func NewState(dir, pool string, epoch uint32) (*State, error) {
 func (s *State) Save() error {
 	if s.Format = stateFormat; s.Retention > 0 {
 		s.Format = retentionFormat
+	}
+	if s.CopyBodies {
+		s.Format = copyFormat
 	}
 	b, err := json.MarshalIndent(s, "", "  ")
 	if err == nil {

@@ -176,13 +176,11 @@ func (r *restoreTest) survive(store []string, location string, shipped func(), s
 	r.refused(1, "the earliest time available is", "rebuild", "--from", location, "--at", "1d", "--data", r.path("never"))
 	r.refused(1, "did not exist at that time", "rebuild", "--from", location, "--account", sealedAccount, "--to", r.path("never"))
 	r.refused(1, "belongs to another store", append([]string{"backup", "--to", cloud}, store...)...)
-	for i, c := range [][2]string{{location, sealedAccount}, {location, plainAccount}, {cloud, sealedAccount}} {
+	for i, c := range [][2]string{{location, sealedAccount}, {location, plainAccount}, {cloud, sealedAccount}, {cloud, plainAccount}} {
 		to := r.path(fmt.Sprint("account", i))
 		r.run(r.with("rebuild", "--from", c[0], "--at", before, "--account", c[1], "--to", to)...)
 		r.wantTree(to, accounts[c[1]])
 	}
-	// Log shipping leaves out the large bodies of unencrypted accounts.
-	r.refused(9, "4 files could not be restored", "rebuild", "--from", cloud, "--at", before, "--account", plainAccount, "--to", r.path("partial"))
 
 	r.run(r.with("rebuild", "--from", location, "--at", before, "--data", r.path("restored"))...)
 	point, d := r.up("restored")
@@ -197,12 +195,13 @@ func (r *restoreTest) survive(store []string, location string, shipped func(), s
 	r.must(put(filepath.Join(r.point, plainAccount, "later"), []byte("the live store is not fenced")))
 	shipped()
 	r.stop(shipper)
-	r.refused(9, "3 files cannot be restored", "rebuild", "--from", cloud, "--at", before, "--data", r.path("rebuilt"))
+	r.run(r.with("rebuild", "--from", cloud, "--at", before, "--data", r.path("rebuilt"))...)
 	point, d = r.up("rebuilt", r.pool...)
-	r.wantTree(filepath.Join(point, sealedAccount), accounts[sealedAccount])
-	r.sameText(filepath.Join(point, plainAccount), map[string]string{"cur/1": oldText(1, 100), "cur/2": oldText(2, 5000)})
+	for name, want := range accounts {
+		r.wantTree(filepath.Join(point, name), want)
+	}
 	r.stop(d)
-	r.wantFormat("rebuilt/ship.json", 2)
+	r.wantFormat("rebuilt/ship.json", 3)
 }
 
 func TestRansomwareOnNode(t *testing.T) {

@@ -49,6 +49,15 @@ func (r *restoreTest) awaitWarning(text string, store ...string) {
 	})
 }
 
+// wantUncovered expects status to print a text, and then to fail.
+func (r *restoreTest) wantUncovered(text string, args ...string) {
+	r.t.Helper()
+	out, err := r.try(append([]string{"status"}, args...)...)
+	if exit := (*exec.ExitError)(nil); !errors.As(err, &exit) || exit.ExitCode() != 1 || !strings.Contains(out, text) || strings.Contains(out, "  complete as of") {
+		r.t.Errorf("status: want exit code 1 and %q, got %v\n%s", text, err, out)
+	}
+}
+
 // externalBodies lists the files of the bodies in the pool "cloud".
 func (r *restoreTest) externalBodies() []string {
 	names, err := filepath.Glob(r.bucket + "/cloud/??/*-*")
@@ -56,9 +65,9 @@ func (r *restoreTest) externalBodies() []string {
 	return names
 }
 
-// mixedNode starts a shipped store with a large and a small file in each account.
+// mixedNode starts a store that ships no bodies of OSD pools, with a large and a small file in each account.
 func (r *restoreTest) mixedNode() (files map[string]string, d *daemon) {
-	r.point, d = r.up("node", append([]string{"--durability", "remote"}, r.pool...)...)
+	r.point, d = r.up("node", append([]string{"--durability", "remote", "--ship-bodies", "off"}, r.pool...)...)
 	r.must(errors.Join(os.Mkdir(r.point+"/secret.org", 0o755), os.Mkdir(r.point+"/example.org", 0o755)))
 	r.run("key", "encrypt", "--off", r.point+"/example.org")
 	r.run("key", "encrypt", r.point+"/secret.org")
@@ -74,9 +83,8 @@ func TestUncoveredMailOnNode(t *testing.T) {
 	files, d := r.mixedNode()
 	plain, sealed, cloud := "/"+plainAccount+"/large", "/"+sealedAccount+"/large", r.path("cloud.json")
 	r.awaitWarning("a rebuild cannot restore 1 files", "--data", r.path("node"))
-	if out := r.run("status", "--data", r.path("node"), "--format", "json"); !strings.Contains(out, `"uncovered_files": 1`) {
-		t.Errorf("status: %s", out)
-	}
+	r.wantUncovered(`"uncovered_files": 1`, "--data", r.path("node"), "--format", "json")
+	r.run("df", "--data", r.path("node"))
 	r.stop(d)
 	r.rebuild(9, []string{plain}, "--from", cloud, "--dry-run")
 
@@ -114,13 +122,12 @@ func TestUncoveredMailOnCluster(t *testing.T) {
 	r.run("tier", "set", point, "cold", "90d", "--yes", "--conf", r.admin)
 	harness.Eventually(t, "the old message is tiered", func() bool { return strings.Contains(r.run("where", point+lost[1]), "cold") })
 	access := append([]string{"--conf", r.path("client.mx")}, r.pool...)
-	d := r.start("ship", slices.Concat(r.with("ship", "--data", r.path("copy")), access)...)
+	d := r.start("ship", slices.Concat(r.with("ship", "--data", r.path("copy"), "--ship-bodies", "off"), access)...)
 	r.shippedUntil(r.path("copy"), time.Now())
 	r.awaitWarning("a rebuild cannot restore 2 files", "--data", r.path("copy"))
-	r.awaitWarning("the files in pool cold", "--conf", r.admin)
-	if out := r.run("status", "--data", r.path("copy")); strings.Contains(out, "complete") || !strings.Contains(out, "2 files") {
-		t.Errorf("status: %s", out)
-	}
+	r.awaitWarning("a rebuild cannot restore 2 files", "--conf", r.admin)
+	r.wantUncovered("2 files", "--data", r.path("copy"))
+	r.wantUncovered("2 files", "--conf", r.admin)
 	r.stop(d)
 	r.run(slices.Concat(r.with("backup", "--work-dir", r.path("work"), "--to", r.path("backups")), access)...)
 	report := r.rebuild(9, lost, "--from", r.path("cloud.json"), "--dry-run")
@@ -158,7 +165,7 @@ func TestRebuildWithBackup(t *testing.T) {
 // TestRebuildRefusesOtherContents offers backups whose chunk IDs are those of the shipped store.
 func TestRebuildRefusesOtherContents(t *testing.T) {
 	r := newRestoreTest(bareCluster(t))
-	args, name := append([]string{"--encrypt=false"}, r.pool...), plainAccount+"/large"
+	args, name := append([]string{"--encrypt=false", "--ship-bodies", "off"}, r.pool...), plainAccount+"/large"
 	deliver := func(store string, text int, backups string, args ...string) {
 		point, d := r.up(store, args...)
 		r.write(point, map[string]string{name: oldText(text, 100_000)}, map[string]string{})

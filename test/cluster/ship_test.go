@@ -24,13 +24,13 @@ import (
 
 // shipped is as of when a copy of the cluster is outside; zero: it is not yet.
 func (c *cluster) shipped(data string) time.Time {
-	out, err := c.try("status", "--data", data, "--format", "json") // it may not be there yet
+	out, _ := c.try("status", "--data", data, "--format", "json") // it may not be there yet, or leave files out
 	var st struct {
 		Shipped struct {
 			AsOf time.Time `json:"as_of"`
 		} `json:"shipped"`
 	}
-	if err != nil || json.Unmarshal([]byte(out), &st) != nil {
+	if json.Unmarshal([]byte(out), &st) != nil {
 		return time.Time{}
 	}
 	return st.Shipped.AsOf

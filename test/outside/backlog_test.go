@@ -8,6 +8,7 @@ import (
 	"maps"
 	"math/rand/v2"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -28,9 +29,19 @@ type shipment struct {
 	}
 }
 
+// printStatus returns the output of status, which fails while some files are not covered.
+func (h *host) printStatus(args ...string) string {
+	h.Helper()
+	out, err := exec.CommandContext(h.Context(), harness.Binary(h), append([]string{"status", "--data", h.node.Data}, args...)...).Output()
+	if len(out) == 0 {
+		h.Fatalf("status: %v", err)
+	}
+	return string(out)
+}
+
 func (h *host) status() (s shipment) {
 	h.Helper()
-	if err := json.Unmarshal([]byte(h.run("status", "--data", h.node.Data, "--format", "json")), &s); err != nil {
+	if err := json.Unmarshal([]byte(h.printStatus("--format", "json")), &s); err != nil {
 		h.Fatal(err)
 	}
 	return s

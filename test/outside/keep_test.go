@@ -111,7 +111,7 @@ func TestTooLarge(t *testing.T) {
 		t.Fatal(err)
 	}
 	want := fmt.Sprintf("POOL_REFUSED: the provider rejected 1 large bodies, which exist only on this disk; the first is inode %d in /example.org/%s:", st.Sys().(*syscall.Stat_t).Ino, secret)
-	harness.Eventually(t, "the refused body to be named", func() bool { return strings.Contains(h.run("status", "--data", h.node.Data), want) })
+	harness.Eventually(t, "the refused body to be named", func() bool { return strings.Contains(h.printStatus(), want) })
 	harness.Eventually(t, "all else to be shipped", func() bool { s := h.status(); return s.Shipped.Bodies == 1 && len(h.bodies()) == 1 })
 	h.awaitHealth("a rebuild cannot restore 1 files")
 	out, err := exec.Command(harness.Binary(t), "rebuild", "--dry-run", "--from", h.config, "--key-file", h.access[1]).CombinedOutput()

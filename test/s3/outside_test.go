@@ -73,7 +73,10 @@ func TestOutsidePool(t *testing.T) {
 		if out == "None" {
 			return nil
 		}
-		return slices.DeleteFunc(strings.Fields(out), func(key string) bool { return key == pool.OwnerName || ship.Is(key) })
+		return slices.DeleteFunc(strings.Fields(out), func(key string) bool {
+			return
+			return key == pool.OwnerName || ship.Is(key) || strings.HasPrefix(key, pool.BackupBodies) // the last are encrypted copies
+		})
 	}
 	put("small", 20_000)
 	put("large", 300_000)

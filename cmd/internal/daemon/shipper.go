@@ -43,6 +43,7 @@ type ShipperOptions struct {
 	Pool      string         // the destination; see shipping.Options
 	PackAfter time.Duration  // 0 leaves small messages on the OSDs
 	Retention *time.Duration // see shipping.Options
+	Bodies    *bool          // see shipping.Options
 	Metrics   metrics.Endpoint
 	Log       *slog.Logger
 	Waiter    *service.Waiter // nil to fail if the cluster is unreachable
@@ -54,6 +55,7 @@ type shipper struct {
 	opt     ShipperOptions
 	started time.Time
 	cluster *stack.Cluster
+	reader  *stack.Stack // of the bodies in OSD pools
 	osd     *osd.OSD
 	mirror  *mirror.Mirror
 	ship    *shipping.Shipping
@@ -97,7 +99,7 @@ func RunShipper(ctx context.Context, opt ShipperOptions) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, dir.Unlock()) }()
-	if s.ship, err = shipping.Plan(dir.Path, shipping.Options{Pool: opt.Pool, Retention: opt.Retention}, opt.Pools, cm, opt.Log); err != nil {
+	if s.ship, err = shipping.Plan(dir.Path, shipping.Options{Pool: opt.Pool, Retention: opt.Retention, Bodies: opt.Bodies}, opt.Pools, cm, opt.Log); err != nil {
 		return err
 	}
 	if !s.ship.Enabled() {
@@ -115,7 +117,14 @@ func RunShipper(ctx context.Context, opt ShipperOptions) (err error) {
 	if s.mirror, err = mirror.New(s.osd, s.cluster.Conns, cm, opt.Log); err != nil {
 		return err
 	}
-	s.cluster.Follow(s.mirror.SetMap)
+	backend := s.cluster.Backend()
+	backend.Follow = func(apply func(*objstore.Map)) {
+		s.cluster.Follow(func(cm *objstore.Map) { apply(cm); s.mirror.SetMap(cm) })
+	}
+	if s.reader, err = stack.Open(ctx, backend, stack.Options{MetadataOnly: true, Log: opt.Log}); err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, s.reader.Close()) }()
 
 	exporter, err := metrics.Serve(opt.Metrics, opt.Log, metrics.Collector{Gather: s.gather, Log: opt.Log}, s.pools)
 	if err != nil {
@@ -145,6 +154,8 @@ func (s *shipper) run(ctx context.Context) (err error) {
 	err = s.ship.Start(ctx, shipping.Source{
 		OSD: s.osd, Log: s.mirror, Bodies: uploadedBodies{}, FSID: fsid, KeyFile: s.opt.KeyFile, Open: s.open, Map: s.mirror.Map, AsOf: s.mirror.Shipped,
 		About: &shipping.AboutCache{Describe: s.describe, Users: s.cluster.Member.Mons.Command, AllowStale: true},
+
+		ReadChunk: s.reader.Client.ReadChunk, CatchUp: s.mirror.AwaitRound,
 	})
 	if err != nil {
 		return err
@@ -154,6 +165,7 @@ func (s *shipper) run(ctx context.Context) (err error) {
 	tasks.Go(func() { s.mirror.Run(ctx) })
 	tasks.Go(func() { s.deleteFreed(ctx) })
 	tasks.Go(func() { s.ship.ReportLag(ctx, s.cluster.Member.Mons.Command, log) })
+	tasks.Go(func() { s.ship.ReportCoverage(ctx, s.cluster.Member.Mons.Command, log) })
 	if s.opt.PackAfter > 0 {
 		// While this host holds a lease on an account, its mail host gets no delegation.
 		client, connectErr := stack.Connect(ctx, s.opt.Conf, stack.Options{KeyFile: s.opt.KeyFile, Pools: s.opt.Pools, Idle: time.Minute, Log: log})
@@ -174,7 +186,7 @@ func (s *shipper) run(ctx context.Context) (err error) {
 	}
 }
 
-// uploadedBodies stands for a cluster's large bodies. Mail hosts upload them
+// uploadedBodies stands for a cluster's bodies in external pools. Mail hosts upload them
 // before any metadata references them.
 type uploadedBodies struct{}
 

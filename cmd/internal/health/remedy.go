@@ -34,7 +34,7 @@ var remedies = map[string]string{
 	"POOL_BEHIND":           "Check that `pillarbox ship` is running and can reach the provider. During the initial upload, wait.",
 	"POOL_DAMAGED":          "Run `pillarbox verify` to find all damaged bodies, and restore them from the provider's versions or a backup.",
 	"POOL_FULL":             "Add OSDs, purge the trash or delete mail. New mail is deferred until there is space.",
-	"POOL_NOT_COVERED":      "Move the files to an external pool with `pillarbox pool migrate`, and keep backups until then. `pillarbox rebuild --dry-run` names the files.",
+	"POOL_NOT_COVERED":      "Run log shipping with `--ship-bodies on`, and keep backups until the warning ends. `pillarbox rebuild --dry-run` names the files.",
 	"POOL_NOT_SHIPPED":      "Restart the store with `--pool` and `--key-file`, or with `--ship off` to run without log shipping.",
 	"POOL_NO_CREDENTIALS":   "Restart the store with `--pool NAME=FILE`.",
 	"POOL_NO_REDUNDANCY":    "Run `pillarbox pool set POOL size 3` for each listed pool.",

@@ -17,7 +17,7 @@ import (
 // chunkWorkers is how many chunks a restore fetches at once.
 const chunkWorkers = 8
 
-var errNotShipped = fmt.Errorf("the chunk is in an OSD pool, so it was not shipped: %w", objstore.NotFound)
+var errNotShipped = fmt.Errorf("the chunk is in an OSD pool and was not shipped: %w", objstore.NotFound)
 
 // chunkSink receives the chunks that a restore fetches.
 type chunkSink func(context.Context, objstore.ChunkID, []byte) error
@@ -51,10 +51,39 @@ func (r *rebuild) eachChunk(ctx context.Context, ids []objstore.ChunkID, fn func
 	return g.Wait()
 }
 
+// isCopied reports whether shipped data may have a copy of a chunk in an OSD pool.
+func (s *snapshot) isCopied(id objstore.ChunkID) bool {
+	return s.found != nil && s.found.Manifest.Copies != "" && !id.Resident() && s.about.Map.OutsideOf(id) == nil
+}
+
+// body returns a pooled chunk, from its copy if it has one.
+func (s *snapshot) body(ctx context.Context, id objstore.ChunkID) ([]byte, error) {
+	if !s.isCopied(id) {
+		return s.chunk(ctx, id)
+	}
+	data, err := s.found.Copy(ctx, id)
+	switch {
+	case errors.Is(err, objstore.NotFound):
+		return nil, errNotShipped
+	case errors.Is(err, objstore.Corrupt): // nothing of it is usable, so a backup may replace it
+		return nil, fmt.Errorf("%w: %w", err, objstore.NotFound)
+	}
+	return data, err
+}
+
+// restoreShipped passes the copies of chunks to store, and looks for the others in their external pools.
+func (r *rebuild) restoreShipped(ctx context.Context, s *snapshot, in *inventory, store chunkSink) error {
+	if err := r.locateChunks(ctx, s, in); err != nil {
+		return err
+	}
+	copied := slices.DeleteFunc(in.available(), func(id objstore.ChunkID) bool { return !s.isCopied(id) })
+	return r.fetchChunks(ctx, s, in, copied, store)
+}
+
 // fetchChunks passes chunks to store, and notes those that are lost.
 func (r *rebuild) fetchChunks(ctx context.Context, s *snapshot, in *inventory, ids []objstore.ChunkID, store chunkSink) error {
 	return r.eachChunk(ctx, ids, func(ctx context.Context, id objstore.ChunkID) error {
-		data, err := s.chunk(ctx, id)
+		data, err := s.body(ctx, id)
 		if err == nil {
 			if err := store(ctx, id, data); err != nil { // a damaged chunk can have readable parts
 				return err
@@ -75,6 +104,7 @@ func (r *rebuild) locateChunks(ctx context.Context, s *snapshot, in *inventory) 
 	unseen := map[*objstore.Pool]map[objstore.ChunkID]bool{}
 	for id := range in.chunks {
 		switch p := s.about.Map.OutsideOf(id); {
+		case s.isCopied(id): // it is fetched
 		case p == nil:
 			in.lost[id] = errNotShipped
 		case unseen[p] == nil:

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"sync"
 	"time"
 
@@ -11,6 +12,7 @@ import (
 
 	"pillarbox/objstore"
 	"pillarbox/objstore/keep"
+	"pillarbox/objstore/ship"
 	"pillarbox/objstore/volume"
 )
 
@@ -23,9 +25,30 @@ var errCounting = errors.New("the count is in progress")
 
 // gap summarizes the bodies that log shipping leaves out. It is read from counters.
 type gap struct {
-	bytes   int64 // of file data in OSD pools
-	refused int   // bodies that the provider rejects
+	bytes   int64 // of file data in OSD pools, unless it is known to have copies
+	copying bool  // the copies of those bytes are being made
+	refused int   // bodies of external pools that the provider rejects
+	missing int   // bodies of OSD pools that could not be copied
 }
+
+func (g gap) String() string {
+	var causes []string
+	if size := humanize.IBytes(uint64(max(g.bytes, 0))); g.copying {
+		causes = append(causes, "the bodies in OSD pools ("+size+") are being checked and copied")
+	} else if g.bytes != 0 {
+		causes = append(causes, size+" of file data is in OSD pools, and --ship-bodies is off")
+	}
+	if g.missing > 0 {
+		causes = append(causes, fmt.Sprintf("%d bodies in OSD pools are unreadable or rejected by the provider (see the log)", g.missing))
+	}
+	if g.refused > 0 {
+		causes = append(causes, fmt.Sprintf("the provider rejects %d bodies", g.refused))
+	}
+	return strings.Join(causes, ", and ")
+}
+
+// sameKind reports whether the count for one gap approximates that for another.
+func (g gap) sameKind(other gap) bool { return (g.bytes == 0) == (other.bytes == 0) }
 
 // coverage knows how many files a rebuild could not restore. It scans the store
 // only after the gap has changed, and for at most 1% of the time.
@@ -44,30 +67,38 @@ type coverage struct {
 	err     error
 }
 
-func newCoverage(src Source) *coverage {
+func newCoverage(src Source, shipper *ship.Shipper) *coverage {
 	refused := src.Refused
 	if refused == nil {
 		refused = func() []keep.Refused { return nil }
 	}
 	return &coverage{
 		gap: func() (gap, bool) {
+			copies := shipper.Coverage()
+			g := gap{refused: len(refused()), missing: copies.Missing}
+			if copies.Scanned {
+				return g, true
+			}
 			pools, known := src.OSD.PoolSpace()
-			g := gap{refused: len(refused())}
 			for _, p := range src.Map().Pools {
 				if p.Kind == objstore.DataPool && p.Outside == nil {
 					g.bytes += pools[p.ID].Logical
 				}
 			}
-			return g, known
+			g.copying = g.bytes > 0 && copies.Enabled
+			return g, known && (g.bytes == 0 || copies.Known)
 		},
-		count: func(ctx context.Context) (int64, error) { return countUncovered(ctx, src, refused()) },
+		count: func(ctx context.Context) (int64, error) { return countUncovered(ctx, src, shipper, refused()) },
 	}
 }
 
-func countUncovered(ctx context.Context, src Source, refused []keep.Refused) (files int64, _ error) {
-	cm, rejected := src.Map(), map[objstore.ChunkID]bool{}
+func countUncovered(ctx context.Context, src Source, shipper *ship.Shipper, refused []keep.Refused) (files int64, _ error) {
+	cm, copied, lacking := src.Map(), shipper.Coverage().Scanned, map[objstore.ChunkID]bool{}
 	for _, r := range refused {
-		rejected[r.Chunk] = true
+		lacking[r.Chunk] = true
+	}
+	for _, id := range shipper.MissingCopies() {
+		lacking[id] = true
 	}
 	vols, err := volumesOf(src.OSD)
 	if err != nil {
@@ -76,7 +107,7 @@ func countUncovered(ctx context.Context, src Source, refused []keep.Refused) (fi
 	var last objstore.Ino
 	for _, vol := range vols {
 		err := eachExtent(ctx, src.OSD, vol, func(_ volume.View, file *objstore.Attr, e objstore.Extent) {
-			if file.Ino != last && e.Kind == objstore.Pooled && (cm.OutsideOf(e.Chunk) == nil || rejected[e.Chunk]) {
+			if file.Ino != last && e.Kind == objstore.Pooled && (!copied && cm.OutsideOf(e.Chunk) == nil || lacking[e.Chunk]) {
 				files, last = files+1, file.Ino
 			}
 		})
@@ -104,7 +135,7 @@ func (c *coverage) measure() (_ gap, files int64, _ error) {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.err == nil && c.files == 0 { // no count has seen this gap yet
+	if c.err == nil && (c.files == 0 || !g.sameKind(c.counted)) { // no count has seen this gap yet
 		return g, 0, errCounting
 	}
 	return g, c.files, c.err
@@ -143,19 +174,17 @@ func (c *coverage) report() *int64 {
 // problem returns nil only if every file is known to be covered.
 func (c *coverage) problem() error {
 	g, files, err := c.measure()
-	cause := fmt.Sprintf("%s of file data is in OSD pools", humanize.IBytes(uint64(max(g.bytes, 0))))
-	if g.refused > 0 {
-		cause += fmt.Sprintf(", and the provider rejects %d bodies", g.refused)
-	}
 	switch {
 	case g == (gap{}) && err == nil:
 		return nil
 	case g == (gap{}):
 		return objstore.PoolNotCovered.Errorf("it is not known yet whether log shipping covers every file: %w", err)
 	case err != nil:
-		return objstore.PoolNotCovered.Errorf("a rebuild cannot restore some files: %s; their number is unknown: %w", cause, err)
+		return objstore.PoolNotCovered.Errorf("a rebuild cannot restore some files: %s; their number is unknown: %w", g, err)
+	case g.copying:
+		return objstore.PoolNotCovered.Errorf("a rebuild cannot restore up to %d files yet: %s", files, g)
 	}
-	return objstore.PoolNotCovered.Errorf("a rebuild cannot restore %d files: %s", files, cause)
+	return objstore.PoolNotCovered.Errorf("a rebuild cannot restore %d files: %s", files, g)
 }
 
 // close ends a running count.

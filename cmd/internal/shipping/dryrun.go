@@ -8,6 +8,7 @@ import (
 
 	"pillarbox/objstore"
 	"pillarbox/objstore/pool"
+	"pillarbox/objstore/ship"
 	"pillarbox/objstore/volume"
 	"pillarbox/osd"
 )
@@ -24,7 +25,7 @@ func (r *rebuild) dryRun(ctx context.Context, s *snapshot, location pool.Store, 
 		if err := r.fetchChunks(ctx, s, in, in.available(), discardChunk); err != nil {
 			return err
 		}
-		if s.found != nil && r.opt.At.IsZero() && lacksExternal(in, s.about.Map) {
+		if s.found != nil && r.opt.At.IsZero() && lacksShipped(in, s) {
 			first = in
 			return nil
 		}
@@ -39,23 +40,30 @@ func (r *rebuild) dryRun(ctx context.Context, s *snapshot, location pool.Store, 
 		return err
 	}
 	return r.rehearse(ctx, s, func(in *inventory) error {
+		var added []objstore.ChunkID // copies that the first state did not reference
 		for id := range in.chunks {
+			_, known := first.chunks[id]
 			switch {
-			case s.about.Map.OutsideOf(id) == nil:
+			case s.about.Map.OutsideOf(id) == nil && !s.isCopied(id):
 				in.lost[id] = errNotShipped
 			case first.lost[id] != nil:
 				in.lost[id] = first.lost[id]
 			case first.unchecked[id]:
 				in.unchecked[id] = true
+			case !known && s.isCopied(id) && s.found.Manifest.Copies != ship.CopiesComplete:
+				added = append(added, id)
 			}
+		}
+		if err := r.fetchChunks(ctx, s, in, added, discardChunk); err != nil {
+			return err
 		}
 		return r.conclude(ctx, in, discardChunk)
 	})
 }
 
-func lacksExternal(in *inventory, cm *objstore.Map) bool {
+func lacksShipped(in *inventory, s *snapshot) bool {
 	for id := range in.lost {
-		if !id.Resident() && cm.OutsideOf(id) != nil {
+		if s.isCopied(id) || !id.Resident() && s.about.Map.OutsideOf(id) != nil {
 			return true
 		}
 	}

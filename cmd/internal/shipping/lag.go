@@ -21,6 +21,8 @@ const (
 type lagMark struct {
 	pos uint64
 	at  time.Time
+
+	written uint64 // lagMeter.written at that time
 }
 
 // lagMeter turns the log positions of a single-node store into times.
@@ -28,6 +30,31 @@ type lagMeter struct {
 	mu      sync.Mutex // a leaf
 	pending []lagMark  // not shipped yet, oldest first
 	asOf    time.Time
+
+	// The growth of the OSD pools estimates the bodies that await their copy.
+	sampled        bool
+	stored         int64  // bytes in OSD pools at the last sample
+	written        uint64 // the sum of their increases
+	writtenShipped uint64 // written at asOf
+}
+
+// sample notes the bytes in OSD pools, and returns the sum of their increases.
+func (l *lagMeter) sample(stored int64) uint64 {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.sampled {
+		l.written += uint64(max(stored-l.stored, 0))
+	}
+	l.sampled, l.stored = true, stored
+	return l.written
+}
+
+// unshipped returns the bytes that were written to OSD pools after the last shipped mark.
+func (l *lagMeter) unshipped(stored int64) uint64 {
+	l.sample(stored)
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.written - l.writtenShipped
 }
 
 // observe notes the end of the log, and how many bytes before it are not shipped.
@@ -42,7 +69,7 @@ func (l *lagMeter) observe(end lagMark, behind uint64) {
 	}
 	l.pending = append(l.pending, end)
 	for len(l.pending) > 0 && l.pending[0].pos+behind <= end.pos {
-		l.asOf, l.pending = l.pending[0].at, l.pending[1:]
+		l.asOf, l.writtenShipped, l.pending = l.pending[0].at, l.pending[0].written, l.pending[1:]
 	}
 }
 
@@ -57,13 +84,13 @@ func (s *Shipping) measureLag(src Source, behind func() uint64) {
 	if s.asOf, s.stopLag = src.AsOf, func() {}; s.asOf != nil {
 		return
 	}
-	meter, stop := &lagMeter{}, make(chan struct{})
+	meter, stop := &s.meter, make(chan struct{})
 	var sampler sync.WaitGroup
 	s.asOf, s.stopLag = meter.shipped, sync.OnceFunc(func() { close(stop); sampler.Wait() })
 	sampler.Go(func() {
 		for {
-			at := time.Now()
-			end := lagMark{src.Log.LoggedTo(), at}
+			at, written := time.Now(), meter.sample(src.OSD.InsideUse().Bytes)
+			end := lagMark{src.Log.LoggedTo(), at, written}
 			meter.observe(end, behind())
 			select {
 			case <-stop:

@@ -10,7 +10,7 @@ func TestLagMeter(t *testing.T) {
 	// The log grows by 10 bytes a second.
 	observe := func(second int64, shipped uint64) int64 {
 		end := uint64(10 * second)
-		l.observe(lagMark{end, time.Unix(second, 0)}, end-shipped)
+		l.observe(lagMark{pos: end, at: time.Unix(second, 0)}, end-shipped)
 		return l.shipped().Unix()
 	}
 	if observe(1, 5); !l.shipped().IsZero() {
@@ -30,5 +30,19 @@ func TestLagMeter(t *testing.T) {
 	}
 	if got := observe(outage+1, 10*(outage+1)); got != outage+1 {
 		t.Errorf("after the outage: as of second %d", got)
+	}
+}
+
+func TestLagMeterCountsUnshippedBodies(t *testing.T) {
+	var l lagMeter
+	l.observe(lagMark{pos: 10, written: l.sample(1000)}, 0)
+	l.observe(lagMark{pos: 20, written: l.sample(1500)}, 10)
+	l.observe(lagMark{pos: 30, written: l.sample(200)}, 20) // deletions do not shorten the backlog
+	if got := l.unshipped(300); got != 600 {
+		t.Errorf("%d bytes await their copy, want 600", got)
+	}
+	l.observe(lagMark{pos: 40, written: l.sample(300)}, 20)
+	if got := l.unshipped(300); got != 100 {
+		t.Errorf("%d bytes await their copy, want 100", got)
 	}
 }

@@ -239,7 +239,7 @@ func (r *rebuild) fill(ctx context.Context, d *datadir.Dir, s *snapshot) error {
 	return err
 }
 
-// restoreBodies copies the bodies of a backup. A shipped store reads them from their pools.
+// restoreBodies fetches the bodies. A shipped store leaves those of external pools where they are.
 func (r *rebuild) restoreBodies(ctx context.Context, s *snapshot, o *osd.OSD) error {
 	in, err := takeInventory(ctx, o, r.keys)
 	if err != nil {
@@ -248,7 +248,7 @@ func (r *rebuild) restoreBodies(ctx context.Context, s *snapshot, o *osd.OSD) er
 	if s.found == nil {
 		err = r.fetchChunks(ctx, s, in, in.available(), o.PutChunk)
 	} else {
-		err = r.locateChunks(ctx, s, in)
+		err = r.restoreShipped(ctx, s, in, o.PutChunk)
 	}
 	if err != nil {
 		return err

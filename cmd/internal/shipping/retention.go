@@ -8,21 +8,7 @@ import (
 	"pillarbox/objstore"
 	"pillarbox/objstore/pool"
 	"pillarbox/objstore/pool/poolconf"
-	"pillarbox/objstore/ship"
 )
-
-// setRetention applies Options.Retention to a directory's state. The setting is
-// saved, so that commands that open a stopped store respect it too.
-func (s *Shipping) setRetention(st *ship.State) error {
-	if want := s.opt.Retention; want != nil && *want != st.Retention {
-		st.Retention = *want
-		if err := st.Save(); err != nil {
-			return err
-		}
-	}
-	s.retention = st.Retention
-	return nil
-}
 
 // Retaining returns an Opener whose pools delete nothing while there is a
 // retention. The shipper deletes freed bodies later, when their history expires.

@@ -44,6 +44,10 @@ type Options struct {
 
 	// Retention is how long earlier states stay restorable: 0 for not at all, nil for the saved setting.
 	Retention *time.Duration
+
+	// Bodies says whether the bodies in OSD pools are shipped. Nil keeps the saved
+	// setting, which is on for a directory that is shipped for the first time.
+	Bodies *bool
 }
 
 // Shipping is the log shipping of one directory. Until Start, and if it is not
@@ -57,10 +61,11 @@ type Shipping struct {
 	suspended error         // why a directory that was shipped before is not shipped now
 	retention time.Duration // applies even while shipping is off or suspended
 
-	osd     *osd.OSD // set before shipper, like the next three
+	osd     *osd.OSD // set before shipper, like the next four
 	covered *coverage
 	asOf    func() time.Time
 	stopLag func()
+	meter   lagMeter
 	shipper atomic.Pointer[ship.Shipper]
 	armed   atomic.Bool // commits wait for the provider
 	bounded atomic.Bool // the backlog limit applies
@@ -71,7 +76,7 @@ func Plan(dir string, opt Options, files poolconf.Files, cm *objstore.Map, log *
 	s := &Shipping{opt: opt, log: log}
 	st, err := ship.LoadState(dir)
 	if err == nil {
-		if err := s.setRetention(st); err != nil {
+		if err := s.configure(st, st.CopyBodies); err != nil {
 			return nil, err
 		}
 	}
@@ -92,7 +97,7 @@ func Plan(dir string, opt Options, files poolconf.Files, cm *objstore.Map, log *
 		if st, err = ship.NewState(dir, name, 1); err != nil {
 			return nil, err
 		}
-		if err := s.setRetention(st); err != nil {
+		if err := s.configure(st, true); err != nil {
 			return nil, err
 		}
 	case err != nil:
@@ -111,6 +116,23 @@ func Plan(dir string, opt Options, files poolconf.Files, cm *objstore.Map, log *
 	return s, nil
 }
 
+// configure applies the Options that a directory's state saves. They are saved so that
+// commands that open a stopped store respect them too.
+func (s *Shipping) configure(st *ship.State, bodies bool) error {
+	s.retention = st.Retention
+	if s.opt.Retention != nil {
+		s.retention = *s.opt.Retention
+	}
+	if s.opt.Bodies != nil {
+		bodies = *s.opt.Bodies
+	}
+	if s.retention == st.Retention && bodies == st.CopyBodies {
+		return nil
+	}
+	st.Retention, st.CopyBodies = s.retention, bodies
+	return st.Save()
+}
+
 // Enabled reports whether the directory is to be shipped.
 func (s *Shipping) Enabled() bool { return s.state != nil }
 
@@ -124,12 +146,15 @@ func (s *Shipping) OSDOptions(o osd.Options) osd.Options {
 	}
 	o.Keep, o.Grow = new(s.state.Pos.To), s.mayGrow
 	o.Shipped = func(ctx context.Context, upTo uint64) error {
-		if !s.armed.Load() {
+		if !s.armed.Load() || ctx.Value(localSync{}) != nil {
 			return nil
 		}
 		ctx, cancel := context.WithTimeout(ctx, remoteTimeout)
 		defer cancel()
-		return s.Shipper().Wait(ctx, upTo)
+		if err := s.Shipper().Wait(ctx, upTo); err != nil {
+			return err
+		}
+		return s.Shipper().Rejected()
 	}
 	return o
 }
@@ -146,6 +171,10 @@ type Source struct {
 	Map     func() *objstore.Map
 	Refused func() []keep.Refused // nil without upload staging
 
+	// For a mirror: ReadChunk reads from the cluster, and CatchUp returns when Log has its earlier changes.
+	ReadChunk func(ctx context.Context, id objstore.ChunkID, off uint32, p []byte) error
+	CatchUp   func(context.Context) error
+
 	// AsOf, for a mirror, returns a time by which everything committed is shipped, or zero.
 	AsOf func() time.Time
 }
@@ -159,11 +188,12 @@ func (s *Shipping) Start(ctx context.Context, src Source) error {
 	if err != nil {
 		return fmt.Errorf("open pool %q: %w", s.Pool.Name, err)
 	}
-	s.osd, s.covered = src.OSD, newCoverage(src)
 	shipper := ship.Start(ctx, src.Log, ship.Options{
 		Store: store, State: s.state, Bodies: src.Bodies, About: src.About.Encode, FSID: src.FSID, Log: s.log, Release: releaser(src),
 		Keys: func() (*seal.MasterKeys, error) { return seal.ReadKeys(src.KeyFile) }, Clock: src.OSD.RetentionClock(),
+		Chunks: chunkSource{src},
 	})
+	s.osd, s.covered = src.OSD, newCoverage(src, shipper)
 	s.measureLag(src, shipper.Behind)
 	s.shipper.Store(shipper)
 	return nil
@@ -237,7 +267,13 @@ func (s *Shipping) Arm(ctx context.Context) error {
 func (s *Shipping) Bound() { s.bounded.Store(s.opt.Backlog > 0 && s.Shipper() != nil) }
 
 // pending counts the bytes of log and large bodies that await upload.
-func (s *Shipping) pending() uint64 { return s.Shipper().Behind() + uint64(s.osd.KeptUse().Bytes) }
+func (s *Shipping) pending() uint64 {
+	behind := s.Shipper().Behind()
+	if behind > 0 && s.state.CopyBodies {
+		behind += s.meter.unshipped(s.osd.InsideUse().Bytes)
+	}
+	return behind + uint64(s.osd.KeptUse().Bytes)
+}
 
 // mayGrow treats a full backlog like a full disk: mail servers defer new mail,
 // and users can still read and delete.
