@@ -22,6 +22,7 @@ func shipCommand() *cli.Command {
 			&cli.StringSliceFlag{Name: "pool", Usage: "external pool and its credentials file (mode 0600), as `NAME=FILE`; repeat for every external pool of the cluster"},
 			&cli.StringFlag{Name: "ship", Usage: "`NAME` of the pool for log shipping (default: the first --pool)"},
 			&cli.StringFlag{Name: "pack-after", Value: off, Usage: "pack small messages unmodified for `TIME` into larger objects and move them from the OSDs to the external pool, or off"},
+			&cli.BoolFlag{Name: "take-over", Usage: "if DIR is empty, continue the shipped data of another host, and fence that host"},
 			shipBodiesFlag(), retentionFlag(), metricsFlag(), metricsConfigFlag(),
 		}, logFlags()...),
 		Before: needs("data", "key-file"),
@@ -48,7 +49,7 @@ func parseShipper(c *cli.Context) (opt daemon.ShipperOptions, _ error) {
 	if err != nil {
 		return opt, err
 	}
-	opt = daemon.ShipperOptions{Conf: store.Conf, Dir: store.Data, KeyFile: store.Stack.KeyFile, Pools: store.Stack.Pools, Pool: c.String("ship")}
+	opt = daemon.ShipperOptions{Conf: store.Conf, Dir: store.Data, KeyFile: store.Stack.KeyFile, Pools: store.Stack.Pools, Pool: c.String("ship"), TakeOver: c.Bool("take-over")}
 	if err := resolve(&opt.Dir); err != nil {
 		return opt, err
 	}

@@ -103,7 +103,7 @@ func (c *copier) copyOne(ctx context.Context, id objstore.ChunkID, length uint32
 	lock := &c.uploading[byte(uint64(id.Ino)+id.Version)]
 	lock.Lock()
 	defer lock.Unlock()
-	if err := context.Cause(ctx); err != nil {
+	if err := context.Cause(ctx); err != nil || !c.src.OnOSDs(id) { // a newer map may know its pool as external
 		return none, err
 	}
 	if exists, err := c.sealer.hasCopy(ctx, c.store, id, length); exists || err != nil {

@@ -84,7 +84,7 @@ func TestShipBodiesOnNode(t *testing.T) {
 }
 
 // TestShipBodiesOnCluster kills the shipper while mail is delivered, deleted and tiered
-// to an erasure-coded pool. Then the cluster is destroyed.
+// to an erasure-coded pool. Another host takes over, and then the cluster is destroyed.
 func TestShipBodiesOnCluster(t *testing.T) {
 	harness.Long(t)
 	r := newRestoreTest(clusterWithoutTrash(t, 3))
@@ -125,9 +125,13 @@ func TestShipBodiesOnCluster(t *testing.T) {
 	harness.Eventually(t, "old mail is tiered", func() bool {
 		return strings.Contains(r.run("where", point+"/"+plainAccount+"/4.0"), "cold") && strings.Contains(r.run("where", point+"/"+sealedAccount+"/4.1"), "cold")
 	})
-	churn(5)
 	r.shippedUntil(r.path("copy"), time.Now())
-	r.awaitCovered("--data", r.path("copy"))
+	d.Kill()
+	churn(5)
+	d = r.start("ship2", slices.Concat(r.with("ship", "--take-over", "--data", r.path("copy2"), "--conf", r.path("client.mx")), r.pool)...)
+	churn(6)
+	r.shippedUntil(r.path("copy2"), time.Now())
+	r.awaitCovered("--data", r.path("copy2"))
 	r.awaitCovered("--conf", r.admin)
 	for _, victim := range append(servers, d, mount) {
 		victim.Kill()

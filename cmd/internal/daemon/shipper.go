@@ -44,6 +44,7 @@ type ShipperOptions struct {
 	PackAfter time.Duration  // 0 leaves small messages on the OSDs
 	Retention *time.Duration // see shipping.Options
 	Bodies    *bool          // see shipping.Options
+	TakeOver  bool           // an empty Dir continues what another host shipped, and fences that host
 	Metrics   metrics.Endpoint
 	Log       *slog.Logger
 	Waiter    *service.Waiter // nil to fail if the cluster is unreachable
@@ -92,6 +93,9 @@ func RunShipper(ctx context.Context, opt ShipperOptions) (err error) {
 		return service.ClusterUnreachable(err)
 	})
 	if err != nil {
+		return err
+	}
+	if err := takeOverShipping(ctx, opt, cm.FSID); err != nil {
 		return err
 	}
 	dir, err := lockMirrorDir(opt.Dir, cm.FSID)

@@ -42,6 +42,10 @@ type RebuildOptions struct {
 
 	Dir string // resolved: the data directory to create
 
+	// MirrorOf is the FSID of a running cluster whose shipper takes over in Dir. The
+	// directory then gets no bodies of OSD pools, and cannot be mounted.
+	MirrorOf string
+
 	Account string         // a path in the store
 	To      string         // resolved: the directory for the account's files
 	Pools   poolconf.Files // further external pools that hold bodies
@@ -91,6 +95,9 @@ func Rebuild(ctx context.Context, opt RebuildOptions) (_ Rebuilt, err error) {
 	s, err := r.find(ctx, location, open)
 	if err != nil {
 		return Rebuilt{}, err
+	}
+	if opt.MirrorOf != "" && (s.found == nil || s.about.FSID != opt.MirrorOf) {
+		return Rebuilt{}, fault.Foreign.Errorf("%s does not hold the shipped data of cluster %s; check --pool and --ship", opt.From, opt.MirrorOf)
 	}
 	if opt.Backup != "" {
 		if r.fallback, err = r.openFallback(ctx, s); err != nil {
@@ -145,6 +152,12 @@ func (r *rebuild) restoreStore(ctx context.Context, s *snapshot, location pool.S
 	}
 	if err != nil {
 		return err
+	}
+	if r.opt.MirrorOf != "" {
+		if err := durable.Write(d.File(datadir.MirrorMark), nil); err != nil {
+			return err
+		}
+		return os.Remove(d.File(datadir.RebuildMark))
 	}
 	// The mark goes before store.json appears, so that no later rebuild clears a store.
 	if err := os.Remove(d.File(datadir.RebuildMark)); err != nil {
@@ -233,6 +246,9 @@ func (r *rebuild) fill(ctx context.Context, d *datadir.Dir, s *snapshot) error {
 	o, err := r.loadOSD(ctx, s, opt, func(d volume.Delta) volume.Delta { return d })
 	if err != nil {
 		return err
+	}
+	if r.opt.MirrorOf != "" {
+		return o.Close()
 	}
 	err = errors.Join(r.restoreBodies(ctx, s, o), o.Close())
 	r.staged = o.KeptUse().Chunks > 0
