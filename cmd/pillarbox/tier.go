@@ -30,7 +30,7 @@ func tierCommand() *cli.Command {
 				Name: "set", Usage: "move files to a pool once they have been unmodified for some time", ArgsUsage: "PATH POOL AGE | PATH off",
 				Description: "AGE is a duration such as 36h or 30d. Mounts and gateways move the files in the background. " +
 					"Only encrypted accounts move to an external pool. With off, files stay where they are." + cluster,
-				Flags: adminFlags(forceFlag(), &cli.BoolFlag{Name: "yes", Usage: "confirm that mail in a pool on OSDs is not covered by log shipping"}),
+				Flags: adminFlags(forceFlag(), &cli.BoolFlag{Name: "yes", Usage: "confirm that log shipping covers mail in a pool on OSDs only with --ship-bodies on"}),
 				Action: func(c *cli.Context) error {
 					if c.NArg() == 2 && c.Args().Get(1) == off {
 						return withTrashSettings(setTierRule, "PATH", off)(c)
@@ -56,7 +56,7 @@ func listTierRules(c *cli.Context, m *trash.Mount, s trash.Settings) error {
 		_, _ = fmt.Fprintln(c.App.ErrWriter, "note: only encrypted accounts move to an external pool")
 	}
 	if slices.ContainsFunc(rules, func(r tiering.Rule) bool { return r.Unshipped }) {
-		_, _ = fmt.Fprintln(c.App.ErrWriter, "warning: log shipping does not cover mail that has moved to a pool on OSDs; keep backups of it")
+		_, _ = fmt.Fprintln(c.App.ErrWriter, "warning: log shipping covers mail that has moved to a pool on OSDs only with --ship-bodies on")
 	}
 	return show(c, rules, func(w io.Writer) error {
 		t := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
@@ -87,7 +87,7 @@ func setTierRule(c *cli.Context, m *trash.Mount, s trash.Settings) error {
 		if unshipped, err := tiering.Unshipped(c.Context, m, pool); err != nil {
 			return err
 		} else if unshipped {
-			return usageError("this store uses log shipping, and a rebuild cannot restore mail that has moved to pool %q; name an external pool, or add --yes to confirm", pool)
+			return usageError("a rebuild can restore mail that has moved to pool %q only if log shipping runs with --ship-bodies on; check that and add --yes, or name an external pool", pool)
 		}
 	}
 	if err := sendRule(c, m, s, words); err != nil {

@@ -51,6 +51,7 @@ func TestShipBodiesOnNode(t *testing.T) {
 	_, d = r.up("node", append([]string{"--ship-bodies", "on", "--durability", "remote"}, r.pool...)...)
 	r.awaitCovered(node...)
 	r.wantFormat("node/ship.json", 3)
+	r.run("tier", "set", r.point, "data", "90d") // needs no --yes
 	r.write(r.point, map[string]string{plainAccount + "/deleted": oldText(2, 100_000)}, map[string]string{})
 	if n := len(r.copies()); n != 2 {
 		t.Errorf("%d copies after a remote commit, want 2", n)

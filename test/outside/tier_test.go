@@ -66,7 +66,7 @@ func (h *host) awaitPool(mail map[string][]byte, pool string) {
 // leaves plain mail on its disk, and can be rebuilt.
 func TestTierToExternalPool(t *testing.T) {
 	settings, _ := provider.Pillarbox(t)
-	h := newHost(t, "s3", settings)
+	h := newHost(t, "s3", settings, "--ship-bodies", "off")
 	mount := h.node.Mount
 	h.run("pool", "migrate", "--data", h.node.Data, "/", "data")
 	if err := os.Mkdir(mount+"/plain.org", 0o700); err != nil {

@@ -14,7 +14,7 @@ type TierSettings struct {
 	Rules objstore.TierRules
 	Pools map[int]TierPool // by ID
 
-	Shipped bool // the store uses log shipping
+	Shipped bool // log shipping may leave out the bodies in OSD pools; a cluster's mounts do not know
 }
 
 // TierPool describes a data pool.

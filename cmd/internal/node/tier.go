@@ -13,7 +13,7 @@ func (m *mount) tierRules(ctx context.Context, _ none) (adminapi.TierSettings, e
 		return adminapi.TierSettings{}, err
 	}
 	s := adminapi.TierSettings{Rules: cm.Tier, Pools: map[int]adminapi.TierPool{}}
-	s.Shipped = cm.HasFlag(objstore.FlagShipped) || m.Local != nil && m.Local.Shipping.Enabled()
+	s.Shipped = cm.HasFlag(objstore.FlagShipped) || m.Local != nil && m.Local.Shipping.OmitsBodies()
 	for _, p := range cm.Pools {
 		if p.Kind == objstore.DataPool {
 			s.Pools[p.ID] = adminapi.TierPool{Name: p.Name, External: p.Outside != nil}

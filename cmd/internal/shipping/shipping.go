@@ -136,6 +136,9 @@ func (s *Shipping) configure(st *ship.State, bodies bool) error {
 // Enabled reports whether the directory is to be shipped.
 func (s *Shipping) Enabled() bool { return s.state != nil }
 
+// OmitsBodies reports whether the directory is shipped without its bodies in OSD pools.
+func (s *Shipping) OmitsBodies() bool { return s.Enabled() && !s.state.CopyBodies }
+
 // Shipper returns the running shipper, or nil.
 func (s *Shipping) Shipper() *ship.Shipper { return s.shipper.Load() }
 

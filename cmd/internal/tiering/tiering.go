@@ -23,7 +23,7 @@ type Rule struct {
 	Seconds  int64        `json:"age_seconds"`       // 0: tiering is off
 	Removed  bool         `json:"removed,omitempty"` // the directory is gone
 
-	// Unshipped means that the moved mail leaves the off-site copy of log shipping.
+	// Unshipped means that the moved mail may leave the off-site copy of log shipping.
 	Unshipped bool `json:"unshipped,omitempty"`
 }
 
@@ -47,7 +47,7 @@ func Applicable(ctx context.Context, m *trash.Mount, at trash.Settings) (list []
 	return list, nil
 }
 
-// Unshipped reports whether mail that moves to the pool leaves the off-site copy of log shipping.
+// Unshipped reports whether mail that moves to the pool may leave the off-site copy of log shipping.
 func Unshipped(ctx context.Context, m *trash.Mount, pool string) (bool, error) {
 	s, err := adminapi.TierRules.Call(ctx, m.Target, adminapi.None{})
 	for _, p := range s.Pools {
