@@ -39,7 +39,10 @@ func (s *Shipper) leads(m *Manifest) bool {
 
 // publishCopyState publishes a new manifest if Manifest.Copies has changed.
 func (s *Shipper) publishCopyState(ctx context.Context) error {
-	if !s.leads(s.man) || s.man.Copies == s.copyState(s.man.Copies) {
+	if !s.leads(s.man) {
+		return nil
+	}
+	if state := s.copyState(s.man.Copies); state == s.man.Copies && state == s.offered {
 		return nil
 	}
 	m := *s.man

@@ -16,6 +16,7 @@ func (s *Shipper) publish(ctx context.Context, m *Manifest) error {
 	}
 	m.retain(s.opt.State.Retention, s.timestamp(), s.cutoff())
 	m.Copies = s.copyState(m.Copies)
+	s.offered = m.Copies
 	put, cancel := context.WithTimeout(ctx, objectTime)
 	defer cancel()
 	if err := s.sealer.putManifest(put, s.opt.Store, s.opt.State.Epoch, m); err != nil {

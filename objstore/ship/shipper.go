@@ -101,6 +101,7 @@ type Shipper struct {
 	stamped time.Time // the latest time on an object that this process added to the current generation
 
 	nextScan time.Time // no scan for missing copies starts earlier
+	offered  CopyState // in the last manifest that was sent; it may have arrived despite an error
 
 	mu        sync.Mutex           // a leaf
 	wrapped   seal.MasterID        // the master key that the owner mark needs; zero: not known

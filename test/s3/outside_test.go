@@ -74,7 +74,6 @@ func TestOutsidePool(t *testing.T) {
 			return nil
 		}
 		return slices.DeleteFunc(strings.Fields(out), func(key string) bool {
-			return
 			return key == pool.OwnerName || ship.Is(key) || strings.HasPrefix(key, pool.BackupBodies) // the last are encrypted copies
 		})
 	}
