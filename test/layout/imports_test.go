@@ -13,7 +13,7 @@ import (
 // unless a longer entry does.
 var layers = [][]string{
 	{"objstore", "guard", "mon/pki", "internal/wallclock"},
-	{"objstore/client", "objstore/seal", "objstore/pool", "objstore/s3", "objstore/ship", "objstore/keep", "objstore/pack", "objstore/tier"},
+	{"objstore/client", "objstore/seal", "objstore/pool", "objstore/s3", "objstore/ship", "objstore/keep", "objstore/pack", "objstore/tier", "objstore/internal/upload"},
 	{"osd", "mon", "cachefs"},
 	{"osd/osdrpc", "mon/monrpc", "mon/member", "fusefs"},
 	{"cachefs/stack"},
