@@ -21,9 +21,9 @@ func verifyBackups(c *cli.Context) error {
 		return err
 	}
 	defer interruptible(c)()
-	bar := newBar("verifying")
-	results, err := shipping.VerifyBackups(c.Context, c.String("from"), c.String("key-file"), at, func(done, total int64) { bar.show("verifying", done, total) })
-	if bar.close(); err != nil {
+	progress := startProgress(c.App.ErrWriter, "verifying")
+	results, err := shipping.VerifyBackups(c.Context, c.String("from"), c.String("key-file"), at, func(done, total int64) { progress.show("verifying", done, total) })
+	if progress.close(); err != nil {
 		return err
 	}
 	text, bad, advice := "", 0, ""

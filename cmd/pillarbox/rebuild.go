@@ -70,10 +70,10 @@ func runRebuild(c *cli.Context) error {
 		activity = "reading"
 	}
 	defer interruptible(c)()
-	bar := newBar(activity)
-	opt.Progress = func(done, total int64) { bar.show(activity, done, total) }
+	progress := startProgress(c.App.ErrWriter, activity)
+	opt.Progress = func(done, total int64) { progress.show(activity, done, total) }
 	r, err := shipping.Rebuild(c.Context, opt)
-	if bar.close(); err != nil {
+	if progress.close(); err != nil {
 		return err
 	}
 	return errors.Join(rebuiltError(opt, r), show(c, r, func(w io.Writer) error {
