@@ -106,25 +106,26 @@ func runBackup(c *cli.Context) error {
 		return err
 	}
 	defer interruptible(c)()
-	bar := newBar("reading metadata")
+	progress := startProgress(c.App.ErrWriter, "starting the backup")
+	progress.logStep()
 	opt.Progress = func(done, total int64) {
 		if total == 0 {
-			bar.show("reading metadata: "+humanize.IBytes(uint64(done)), 0, 1)
+			progress.show("reading metadata: "+formatSize(done), 0, 0)
 		} else {
-			bar.show("copying large bodies", done, total)
+			progress.show("copying large bodies", done, total)
 		}
 	}
 	var r *adminapi.BackupReport
 	if job.data == "" {
-		bar.show("connecting to the cluster", 0, 1)
-		opt.Copying = func(p mirror.Progress) { // a full bar would stop drawing, hence the extra step
-			bar.show("copying the cluster: "+p.String(), int64(p.Copied), int64(p.Groups)+1)
+		progress.show("connecting to the cluster", 0, 0)
+		opt.Copying = func(p mirror.Progress) {
+			progress.show("copying the cluster: "+p.String(), int64(p.Copied), int64(p.Groups))
 		}
 		r, err = daemon.BackUp(c.Context, opt)
 	} else {
-		r, err = backUpNode(c.Context, job.data, opt)
+		r, err = adminapi.FollowBackup(c.Context, adminapi.Store(job.data), opt.BackupRequest, opt.Progress)
 	}
-	if bar.close(); r == nil {
+	if progress.close(); r == nil {
 		return err
 	}
 	if r.Unreadable > 0 {
@@ -138,19 +139,6 @@ func runBackup(c *cli.Context) error {
 		_, err := io.WriteString(w, text)
 		return err
 	}))
-}
-
-func backUpNode(ctx context.Context, data string, opt daemon.BackupOptions) (*adminapi.BackupReport, error) {
-	var last adminapi.BackupLine
-	err := adminapi.Backup.Follow(ctx, adminapi.Store(data), opt.BackupRequest, func(l adminapi.BackupLine) bool {
-		last = l
-		opt.Progress(l.Copied, l.Total)
-		return l.Done
-	})
-	if err = cmp.Or(err, last.Err()); last.Class != "" {
-		err = last.Class.Errorf("%w", err)
-	}
-	return last.Report, err
 }
 
 func formatSize(n int64) string { return humanize.IBytes(uint64(n)) }

@@ -31,6 +31,9 @@ func (m *mount) backup(req adminapi.BackupRequest) (adminapi.Job[adminapi.Backup
 				done.Store(n)
 				total.Store(of)
 			})
+			if report == nil && ctx.Err() != nil { // or the client has gone, and reads no error
+				return fault.NotRunning.Errorf("a reload or stop of the store interrupted the backup; run it again")
+			}
 			return err
 		},
 		Line: func(last bool, err error) adminapi.BackupLine {
