@@ -81,7 +81,12 @@ func (c *Client) makeAccount(ctx context.Context, ch objstore.Create, p objstore
 		return objstore.Result{}, err
 	}
 	vol := res.Attr.Ino.Volume()
-	_, err = c.apply(ctx, objstore.InitVolume{Vol: vol, Parent: ch.Parent, Mode: ch.Mode, Uid: ch.Uid, Gid: ch.Gid}, objstore.Committed)
+	initVolume := objstore.InitVolume{Vol: vol, Parent: ch.Parent, Mode: ch.Mode, Uid: ch.Uid, Gid: ch.Gid}
+	if _, err = c.apply(ctx, initVolume, objstore.Committed); errors.Is(err, objstore.Fenced) {
+		// The group's new leader has no lease for this client, which may only have scanned the
+		// group. The change is idempotent, and depends on nothing that a lease protects.
+		_, err = c.apply(ctx, initVolume, objstore.Committed)
+	}
 	if err == nil && c.opt.Found != nil {
 		err = c.found(ctx, vol, ch.Parent)
 	}
