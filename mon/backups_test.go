@@ -92,6 +92,7 @@ func TestShippingLag(t *testing.T) {
 		t.Errorf("a cluster that is not shipped has %+v", st.Shipping)
 	}
 	give[Changed](t, m, "set shipped")
+	connect(t, m, ShipperClient)
 	if s := wantChecks(t, m, "without a report").Shipping; s.LagSeconds != nil {
 		t.Errorf("the lag is %d s without a report", *s.LagSeconds)
 	}
@@ -101,6 +102,34 @@ func TestShippingLag(t *testing.T) {
 	}
 	must(t, m.S3Client().ReportShipped(t.Context(), 0))
 	wantChecks(t, m, "caught up")
+}
+
+// connect lists a client as connected until disconnect is called.
+func connect(t *testing.T, m *Monitor, kind ClientKind) (disconnect func()) {
+	t.Helper()
+	done := m.TrackConnection(ClientInfo{Name: "client.a", Program: Program{Kind: kind, Host: "a"}})
+	must(t, m.saveContacts(t.Context()))
+	return func() { done(); must(t, m.saveContacts(t.Context())) }
+}
+
+// No OSD reports a lack of polls here, just as while a backup polls them.
+func TestShipperAbsence(t *testing.T) {
+	m, behind := open(t, t.TempDir()), string(objstore.PoolBehind)
+	give[Changed](t, m, "set shipped")
+	connect(t, m, MountClient)
+	wantChecks(t, m, "before the first shipper", behind)
+	disconnect := connect(t, m, UnknownClient)
+	wantChecks(t, m, "with a client of the first release")
+	disconnect()
+
+	disconnect = connect(t, m, ShipperClient)
+	wantChecks(t, m, "during the first copy")
+	disconnect()
+	wantChecks(t, m, "while the shipper restarts")
+	defer outvote(m, 2*time.Minute)()
+	wantChecks(t, m, "after the shipper has died", behind)
+	connect(t, m, ShipperClient)
+	wantChecks(t, m, "after its return")
 }
 
 func TestBadProtectionCommands(t *testing.T) {

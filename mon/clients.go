@@ -65,15 +65,23 @@ func (m *Monitor) cmdClientList(ctx context.Context, _ []string, _ map[string]st
 	if err := m.saveContacts(ctx); err != nil {
 		return nil, err
 	}
-	records, err := readRecords[ClientInfo](ctx, m, prefixClient, clientv3.WithPrefix())
+	list, outdated, err := m.readClients(ctx)
 	if err != nil {
 		return nil, err
+	}
+	return list, m.write(ctx, outdated...)
+}
+
+// readClients returns the clients, and the deletions of the records that have passed clientRetention.
+func (m *Monitor) readClients(ctx context.Context, opts ...clientv3.OpOption) (_ []ClientInfo, outdated []clientv3.Op, _ error) {
+	records, err := readRecords[ClientInfo](ctx, m, prefixClient, append(opts, clientv3.WithPrefix())...)
+	if err != nil {
+		return nil, nil, err
 	}
 	cm, err := m.Map(ctx)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
-	var outdated []clientv3.Op
 	byID, now := map[string]ClientInfo{}, m.now()
 	for _, r := range records {
 		c, age := r.value, now.Sub(r.value.LastContact)
@@ -91,5 +99,5 @@ func (m *Monitor) cmdClientList(ctx context.Context, _ []string, _ map[string]st
 	slices.SortFunc(list, func(a, b ClientInfo) int {
 		return cmp.Or(cmp.Compare(a.Name, b.Name), cmp.Compare(a.Host, b.Host), cmp.Compare(a.Place, b.Place), cmp.Compare(a.Addr, b.Addr))
 	})
-	return list, m.write(ctx, outdated...)
+	return list, outdated, nil
 }

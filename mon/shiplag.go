@@ -16,6 +16,9 @@ const keyShipped = prefixRecord + "shipped"
 // maxShippingLag is the lag beyond which a cluster's health warns.
 const maxShippingLag = 10 * time.Minute
 
+// shipperGrace is how long health accepts the absence of a shipper, so that it can restart.
+const shipperGrace = 30 * time.Second
+
 var shipReportWords = []string{"ship", "report"}
 
 // ShippingStatus is the progress of a cluster's log shipping, as the shipper last reported it.
@@ -47,6 +50,9 @@ func (m *Monitor) noteShipping(ctx context.Context, st *Status) error {
 	if !slices.Contains(st.Flags, objstore.FlagShipped) {
 		return nil
 	}
+	if why := m.shipperAbsence(ctx); why != "" {
+		st.Add(HealthCheck{string(objstore.PoolBehind), HealthWarn, "log shipping is not running", []string{why}})
+	}
 	s, err := readRecord[ShippingStatus](ctx, m, keyShipped, clientv3.WithSerializable())
 	if s == nil { // shippers of older releases do not report
 		st.Shipping = &ShippingStatus{}
@@ -61,4 +67,34 @@ func (m *Monitor) noteShipping(ctx context.Context, st *Status) error {
 		st.Add(HealthCheck{string(objstore.PoolBehind), HealthWarn, "log shipping is behind", []string{detail}})
 	}
 	return nil
+}
+
+// shipperAbsence describes the lack of a shipper, or returns "". The OSDs also report that
+// no shipper polls them, but they take the polls of a running backup for a shipper's.
+func (m *Monitor) shipperAbsence(ctx context.Context) string {
+	clients, _, err := m.readClients(ctx, clientv3.WithSerializable())
+	if err != nil {
+		return "cannot tell whether 'pillarbox ship' is running: " + err.Error()
+	}
+	var last *ClientInfo
+	for _, c := range clients {
+		switch {
+		case c.Connected && (c.Kind == ShipperClient || c.Kind == UnknownClient): // the first release does not tell its kind
+			return ""
+		case c.Kind == ShipperClient && (last == nil || c.LastContact.After(last.LastContact)):
+			last = &c
+		}
+	}
+	if last == nil {
+		// A monitor of the first release does not record the shipper that is connected to it.
+		if older, err := m.monsWithout(ctx, featureBackupAge); err == nil && len(older) > 0 {
+			return ""
+		}
+		return "no log shipper is connected to the monitors; start 'pillarbox ship', or run 'pillarbox unset shipped'"
+	}
+	if away := m.now().Sub(last.LastContact); away.Abs() > shipperGrace {
+		return fmt.Sprintf("the log shipper on host %q has had no contact with the monitors since %s; check that 'pillarbox ship' is running",
+			last.Host, last.LastContact.Format(time.RFC3339))
+	}
+	return ""
 }
