@@ -20,7 +20,7 @@ WantedBy=multi-user.target
 func TestPackagedUnits(t *testing.T) {
 	harness.Long(t)
 	deb := buildPackage(t)
-	for name, test := range map[string]func(*host){"migration": migrateToPackage, "cluster": clusterByHand} {
+	for name, test := range map[string]func(*host){"migration": migrateToPackage, "cluster": clusterByHand, "backup": backupByTimer} {
 		t.Run(name, func(t *testing.T) {
 			h := bootHost(t, "s1")
 			h.upload(deb, "/root/1.0.deb")
@@ -61,6 +61,34 @@ func migrateToPackage(h *host) {
 	h.run("dpkg --purge pillarbox")
 	h.expect("findmnt /mail || systemctl show --value -p ActiveState dovecot", "inactive")
 	h.run("/root/old/usr/bin/pillarbox fsck --data /var/lib/pillarbox")
+}
+
+// backupByTimer follows docs/backup.md, with a schedule that is due at once.
+func backupByTimer(h *host) {
+	h.run(`dpkg -i /root/1.0.deb; cd /etc/pillarbox
+		mkdir -p /mail /backup/mail; pillarbox key create --key-file mail.keys
+		sed -i '/^#\[backup\]/,/^#data/s/^#\([^ ]\)/\1/' pillarbox.toml
+		systemctl enable --now pillarbox-mount
+		mkdir -p /mail/example.org/alice; echo hello >/mail/example.org/alice/message; sync /mail/example.org/alice/message`)
+	h.write("/etc/systemd/system/pillarbox-backup.timer.d/soon.conf", "[Timer]\nOnCalendar=\nOnCalendar=*:*:0/3\nRandomizedDelaySec=0\nAccuracySec=1ms\n")
+	h.run("systemctl daemon-reload; systemctl enable --now pillarbox-backup.timer")
+	awaitJournal := func(text string) {
+		harness.Eventually(h.t, "the journal of the backup has "+text, func() bool {
+			return strings.Contains(h.run("journalctl -u pillarbox-backup"), text)
+		})
+	}
+	awaitJournal("starting the backup")
+	awaitJournal("Finished pillarbox-backup.service")
+	h.expect(`pillarbox rebuild --from /backup/mail --key-file /etc/pillarbox/mail.keys --account example.org/alice --to /root/alice >/dev/null 2>&1
+		cat /root/alice/message`, "hello")
+
+	// The timer also starts the run after a failed one.
+	h.run("systemctl stop pillarbox-mount")
+	awaitJournal("Failed to start pillarbox-backup.service")
+	h.run("systemctl start pillarbox-mount")
+	harness.Eventually(h.t, "a later backup succeeds", func() bool {
+		return h.run("systemctl show --value -p ActiveState pillarbox-backup.service") == "inactive"
+	})
 }
 
 func clusterByHand(h *host) {
