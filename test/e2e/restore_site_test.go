@@ -61,7 +61,8 @@ type protectedSite struct {
 	store      []string         // the flags that select the store for an admin
 	backupArgs []string         // and for a backup
 	shipDir    string           // the data directory of the process that ships
-	disks      []string         // every directory that holds mail or metadata
+	osdDir     string           // holds the OSDs; the data directory of a single node
+	otherDirs  []string         // of the monitor, the credentials and the copies of the cluster
 	domains    []string
 
 	// What a restore must bring back. Paths are relative to the mount point.
@@ -115,7 +116,8 @@ func (s *protectedSite) access() []string {
 
 func (s *protectedSite) startNode(t *testing.T) {
 	s.node = harness.Start(t, harness.Options{Mount: s.mail, Args: append(s.access(), "--s3", "off")})
-	s.store, s.shipDir, s.disks = []string{"--data", s.node.Data}, s.node.Data, []string{s.node.Data}
+	s.store, s.shipDir = []string{"--data", s.node.Data}, s.node.Data
+	s.osdDir, s.otherDirs = s.node.Data, []string{s.node.Data + "/mon"}
 	s.backupArgs = []string{"--data", s.node.Data, "--key-file", s.keys}
 	s.createDomains(t)
 	for _, domain := range []string{secretDomain, vaultDomain} {
@@ -127,7 +129,7 @@ func (s *protectedSite) startCluster(t *testing.T) {
 	osds, work, client := t.TempDir(), t.TempDir(), s.base+"/client"
 	s.cluster, s.client, s.shipDir = harness.StartClusterIn(t, osds), client, t.TempDir()
 	s.store, s.backupArgs = []string{"--conf", s.cluster.Conf}, append(s.access(), "--conf", client, "--work-dir", work)
-	s.disks = []string{filepath.Dir(s.cluster.Conf), osds, work, client, s.shipDir}
+	s.osdDir, s.otherDirs = osds, []string{filepath.Dir(s.cluster.Conf), work, client, s.shipDir}
 	s.domains = append(s.domains, codedDomain, archiveDomain)
 	s.admin(t, "pool", "create", "cloud", "--type", "s3", "--config", s.cloud)
 	s.admin(t, "pool", "create", "cold", "--type", "erasure", "--k", "2", "--m", "1", "--pgs", "16")

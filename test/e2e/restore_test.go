@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -36,11 +37,12 @@ func restoreByEachRoute(t *testing.T, startStore func(*protectedSite, *testing.T
 		return
 	}
 	s.killAll()
-	// A route that needs the disks of the OSDs belongs here, and ends with wantStore.
-	for _, dir := range s.disks {
-		ok(t, "destroying the site", os.RemoveAll(dir))
-	}
 	ok(t, "saving the external pool", os.Rename(s.bucket+"/cloud", s.bucket+"/saved"))
+	for _, dir := range s.otherDirs {
+		ok(t, "destroying all but the OSDs", os.RemoveAll(dir))
+	}
+	t.Run("osds", s.restoreFromOSDs)
+	ok(t, "destroying the OSDs", os.RemoveAll(s.osdDir))
 
 	// The external pool is gone while the backups are restored.
 	t.Run("backup", s.restoreBackup)
@@ -48,6 +50,33 @@ func restoreByEachRoute(t *testing.T, startStore func(*protectedSite, *testing.T
 	t.Run("shipped", s.restoreShipped)
 	t.Run("shipped_account", s.restoreAccountFromShipped)
 	t.Run("shipped_with_backup", s.restoreShippedWithBackup)
+}
+
+// restoreFromOSDs creates a monitor and all credentials anew.
+func (s *protectedSite) restoreFromOSDs(t *testing.T) {
+	s.resetPool(t)
+	if s.cluster == nil {
+		harness.Run(t, "mon", "rebuild", "--data", s.osdDir)
+		s.wantNode(t, s.osdDir, "--pool", "cloud="+s.cloud)
+		return
+	}
+	dir := t.TempDir()
+	osdDir := func(id int) string { return fmt.Sprint(s.osdDir, "/osd", id) }
+	rebuild := []string{"mon", "rebuild", "--data", dir + "/mon", "--addr", harness.FreePort(t), "--peer-addr", harness.FreePort(t)}
+	for id := range s.cluster.OSDs {
+		rebuild = append(rebuild, write(t, fmt.Sprint(dir, "/report", id), harness.Run(t, "osd", "export", "--data", osdDir(id)), 0o600))
+	}
+	s.admin(t, rebuild...)
+	mon := harness.Daemon(t, exec.Command(harness.Binary(t), "mon", "--data", dir+"/mon"))
+	mon.Await("the new monitor responds", func() bool { health, _ := s.cluster.Status(); return health != "" })
+	for id, osd := range s.cluster.OSDs {
+		harness.Run(t, "osd", "rejoin", "--data", osdDir(id), s.admin(t, "token", "create", "osd"))
+		harness.Daemon(t, exec.Command(osd.Cmd.Path, osd.Cmd.Args[1:]...))
+	}
+	harness.Eventually(t, "the OSDs are up", func() bool { _, up := s.cluster.Status(); return !slices.Contains(up[:], false) })
+	harness.Run(t, "join", "--conf", s.client, s.admin(t, "token", "create", "client", "client.mx"))
+	harness.Start(t, harness.Options{Conf: s.client, Mount: s.mail, Args: s.access()})
+	s.wantStore(t)
 }
 
 func (s *protectedSite) restoreBackup(t *testing.T) {
