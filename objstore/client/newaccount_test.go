@@ -20,11 +20,6 @@ func (l leaseless) Hold(_ context.Context, pg uint32, _ []objstore.VolumeID, _ [
 	return pg == l.root, nil
 }
 
-func (l leaseless) Apply(ctx context.Context, pg uint32, r objstore.Request, ch objstore.Change, p objstore.Promise) (objstore.Result, error) {
-	r.Ack = 0 // the fake rejects the acknowledgement of a request that was never sent
-	return l.watched.Apply(ctx, pg, r, ch, p)
-}
-
 type leaselessRouter map[int]leaseless
 
 func (r leaselessRouter) OSD(id int) (client.OSD, error) { return r[id], nil }
@@ -34,6 +29,7 @@ func (r leaselessRouter) OSD(id int) (client.OSD, error) { return r[id], nil }
 func TestNewAccountAfterLeaderChange(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		c, osds := newCluster(t, 3, replicated(3, 2)), leaselessRouter{}
+		c.giveUp = true // on the fenced requests
 		for id, o := range c.osds {
 			osds[id] = leaseless{&watched{fakeOSD: o}, c.m.Group(objstore.RootVolume)}
 		}
