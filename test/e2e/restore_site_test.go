@@ -176,10 +176,8 @@ func (s *protectedSite) killAll() {
 
 // fileLocation is the output of `pillarbox where`.
 type fileLocation struct {
-	Size    int
 	Meta    struct{ OSDs []int }
 	Extents []struct {
-		Kind  string
 		Place struct {
 			Pool   string
 			Coding *objstore.Coding
