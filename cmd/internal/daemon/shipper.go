@@ -72,6 +72,7 @@ type shipper struct {
 func RunShipper(ctx context.Context, opt ShipperOptions) (err error) {
 	defer func() { err = fault.Opening(err) }()
 	s := &shipper{opt: opt, started: time.Now(), pools: layer.NewMetrics()}
+	opt.Log.Info("connecting to the cluster", "conf", opt.Conf)
 	err = opt.Waiter.Retry(ctx, func() (err error) {
 		s.cluster, err = stack.Dial(ctx, opt.Conf, opt.Log)
 		return service.ClusterUnreachable(err)
@@ -149,10 +150,9 @@ func (s *shipper) run(ctx context.Context) (err error) {
 	log, fsid := s.opt.Log, s.cluster.Map.FSID
 	log.Info("updating the local copy of the cluster", "fsid", fsid)
 	var tasks sync.WaitGroup
-	ctx, cancel := context.WithCancel(ctx)
-	defer func() { cancel(); tasks.Wait() }()
-	copying, stop := whileAccepted(ctx, s.cluster)
-	if err := stop(s.mirror.Begin(copying)); err != nil {
+	ctx, stop := whileAccepted(ctx, s.cluster)
+	defer func() { err = stop(err); tasks.Wait() }()
+	if err := s.mirror.Begin(ctx); err != nil {
 		return err
 	}
 	err = s.ship.Start(ctx, shipping.Source{
@@ -186,6 +186,9 @@ func (s *shipper) run(ctx context.Context) (err error) {
 	case <-s.ship.Fenced():
 		return s.ship.FencedError()
 	case <-ctx.Done():
+		if cause := context.Cause(ctx); errors.Is(cause, objstore.NotPermitted) {
+			return cause
+		}
 		return nil
 	}
 }
