@@ -2,6 +2,7 @@ package main
 
 import (
 	"bufio"
+	"errors"
 	"fmt"
 	"io"
 	"strings"
@@ -12,6 +13,7 @@ import (
 	"pillarbox/mon/member"
 	"pillarbox/mon/pki"
 	"pillarbox/objstore"
+	"pillarbox/objstore/fault"
 )
 
 func tokenFileFlag() cli.Flag {
@@ -44,6 +46,8 @@ func joinCommand() *cli.Command {
 				conf, err = member.Join(c.Context, dir, t, objstore.OSDInfo{}, member.Conf{})
 			} else if c.Bool("replace") {
 				conf, err = member.Replace(c.Context, dir, t)
+			} else if errors.Is(err, fault.Foreign) {
+				err = fmt.Errorf("%w, or add --replace to replace its credentials", err)
 			}
 			if err != nil {
 				return err

@@ -2,6 +2,7 @@ package pool_test
 
 import (
 	"errors"
+	"strings"
 	"testing"
 
 	"pillarbox/objstore"
@@ -18,7 +19,7 @@ func TestOwned(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if err := b.Put(t.Context(), "x", []byte("ours")); !errors.Is(err, objstore.NotPermitted) {
+	if err := b.Put(t.Context(), "x", []byte("ours")); !errors.Is(err, objstore.NotPermitted) || strings.Contains(err.Error(), `\x00`) {
 		t.Errorf("put by another: %v", err)
 	}
 	if err := b.Delete(t.Context(), []string{"x"}); !errors.Is(err, objstore.NotPermitted) {

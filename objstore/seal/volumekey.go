@@ -80,7 +80,7 @@ func (k *MasterKeys) Unwrap(vol objstore.VolumeID, value []byte) ([]byte, error)
 
 // UnwrapShip is Unwrap for the key of what is shipped outside.
 func (k *MasterKeys) UnwrapShip(value []byte) ([]byte, error) {
-	return k.unwrap("what was shipped", []byte(shipLabel), value)
+	return k.unwrap("the backup or shipped data", []byte(shipLabel), value)
 }
 
 func (k *MasterKeys) unwrap(what string, data, value []byte) ([]byte, error) {

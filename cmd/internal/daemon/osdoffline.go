@@ -20,6 +20,10 @@ import (
 
 // lockStoppedOSD locks the directory of an OSD and reads its configuration.
 func lockStoppedOSD(path string) (*datadir.Dir, *member.Conf, error) {
+	d := &datadir.Dir{Path: path}
+	if _, err := os.Stat(d.File(member.ConfFile)); errors.Is(err, os.ErrNotExist) {
+		return nil, nil, fault.Foreign.Errorf("%s holds no OSD of a cluster: %s is missing; check --data, and that the disk is mounted", path, member.ConfFile)
+	}
 	conf, err := member.ReadConf(path)
 	if err != nil {
 		return nil, nil, err
@@ -27,7 +31,6 @@ func lockStoppedOSD(path string) (*datadir.Dir, *member.Conf, error) {
 	if conf.OSD == nil {
 		return nil, nil, fault.Foreign.Errorf("%s belongs to %s, which is not an OSD; check --data", path, conf.Name)
 	}
-	d := &datadir.Dir{Path: path}
 	if err := d.Lock(); err != nil {
 		return nil, nil, fmt.Errorf("%w; stop %s first", err, conf.Name)
 	}

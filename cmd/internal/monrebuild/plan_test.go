@@ -173,8 +173,11 @@ func FuzzReadReports(f *testing.F) {
 			f.Fatal(err)
 		}
 	}
-	if list, err := ReadReports(bytes.NewReader(all.Bytes())); err != nil || len(list) != 3 {
-		f.Fatalf("%d reports, %v", len(list), err)
+	utf16 := "\xff\xfe" + strings.Join(strings.Split(all.String(), ""), "\x00") + "\x00"
+	for _, good := range []string{all.String(), "\ufeff" + all.String(), utf16} {
+		if list, err := ReadReports(strings.NewReader(good)); err != nil || len(list) != 3 {
+			f.Fatalf("%.20q: %d reports, %v", good, len(list), err)
+		}
 	}
 	for _, bad := range []string{"", "{}", `{"format":2}`, all.String()[:all.Len()-9]} {
 		if _, err := ReadReports(strings.NewReader(bad)); err == nil {

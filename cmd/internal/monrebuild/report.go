@@ -11,6 +11,9 @@ import (
 	"io"
 	"log/slog"
 
+	"golang.org/x/text/encoding/unicode"
+	"golang.org/x/text/transform"
+
 	"pillarbox/objstore"
 	"pillarbox/objstore/fault"
 	"pillarbox/osd"
@@ -51,9 +54,9 @@ func Classify(err error) error {
 	return fault.Opening(err)
 }
 
-// ReadReports parses one or more reports that follow each other.
+// ReadReports parses one or more reports that follow each other. A byte order mark selects the encoding.
 func ReadReports(r io.Reader) (list []*Report, _ error) {
-	for dec := json.NewDecoder(r); ; {
+	for dec := json.NewDecoder(transform.NewReader(r, unicode.BOMOverride(transform.Nop))); ; {
 		report := &Report{}
 		switch err := dec.Decode(report); {
 		case err == io.EOF && len(list) > 0:

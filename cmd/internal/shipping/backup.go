@@ -60,7 +60,11 @@ func (s *backupSource) Position() (uint64, time.Time) {
 }
 
 func (s *backupSource) ReadChunk(ctx context.Context, id objstore.ChunkID, off uint32, p []byte) error {
-	return s.store.Client.ReadChunk(ctx, id, off, p)
+	err := s.store.Client.ReadChunk(ctx, id, off, p)
+	if external := s.Map().OutsideOf(id); err != nil && external != nil && !objstore.Gone(err) && !errors.Is(err, objstore.Corrupt) {
+		return fmt.Errorf("cannot read external pool %q; check the provider and --pool %[1]s=FILE: %w", external.Name, err)
+	}
+	return err
 }
 
 func (s *backupSource) References(id objstore.ChunkID) (referenced bool, err error) {
