@@ -370,7 +370,7 @@ func Join(ctx context.Context, t pki.Token, o objstore.OSDInfo, peerAddr string)
 			last = err
 			continue
 		}
-		attempt, cancel := context.WithTimeout(ctx, attemptTime)
+		attempt, cancel := joinContext(ctx, conn)
 		r, err := monv1.NewMonClient(conn).Join(attempt, &monv1.JoinRequest{
 			Secret: t.Secret, Request: request, Uuid: o.UUID, Host: o.Host, Rack: o.Rack, Weight: o.Weight, PeerUrl: peerAddr,
 			MapFormat: objstore.MapFormat,

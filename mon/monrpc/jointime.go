@@ -1,0 +1,26 @@
+package monrpc
+
+import (
+	"context"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/connectivity"
+)
+
+// joinTime is how long a monitor that has accepted the connection has for a join.
+const joinTime = time.Minute
+
+// joinContext limits one attempt to join. A busy monitor gets more time than an
+// unreachable one: it may have redeemed the token already, so a retry would be refused.
+func joinContext(ctx context.Context, conn *grpc.ClientConn) (context.Context, context.CancelFunc) {
+	connecting, cancel := context.WithTimeout(ctx, attemptTime)
+	conn.Connect()
+	for state := conn.GetState(); state != connectivity.Ready; state = conn.GetState() {
+		if state == connectivity.TransientFailure || !conn.WaitForStateChange(connecting, state) {
+			return connecting, cancel // the call fails with the cause
+		}
+	}
+	cancel()
+	return context.WithTimeout(ctx, joinTime)
+}
