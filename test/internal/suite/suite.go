@@ -144,7 +144,7 @@ func (t test) run(ctx context.Context, o Options, program string) Result {
 
 type idleMeter struct {
 	at   time.Time
-	idle float64 // CPU seconds since boot; includes those of low-priority processes, which yield to tests
+	idle float64 // CPU seconds since boot
 }
 
 // idleCPUs is the mean number of idle CPUs since the last call, or 0 if unknown.
@@ -158,6 +158,6 @@ func (m *idleMeter) idleCPUs() float64 {
 		return 0
 	}
 	last := *m
-	*m = idleMeter{time.Now(), st.CPUTotal.Idle + st.CPUTotal.Nice}
+	*m = idleMeter{time.Now(), st.CPUTotal.Idle}
 	return (m.idle - last.idle) / m.at.Sub(last.at).Seconds()
 }
