@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"log/slog"
 	"math/rand/v2"
+	"net"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -17,6 +18,7 @@ import (
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/keepalive"
 
+	"pillarbox/internal/dialhook"
 	"pillarbox/mon"
 	"pillarbox/mon/monrpc/monv1"
 	"pillarbox/mon/pki"
@@ -70,11 +72,17 @@ func (c *Client) Close() error {
 }
 
 func dial(addr string, cfg *tls.Config) (*grpc.ClientConn, error) {
-	return grpc.NewClient("passthrough:///"+addr,
+	opts := []grpc.DialOption{
 		grpc.WithTransportCredentials(credentials.NewTLS(cfg)),
 		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(maxMessage)),
 		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: 10 * time.Second, Timeout: silence, PermitWithoutStream: true}),
-	)
+	}
+	if dialhook.Dial != nil {
+		opts = append(opts, grpc.WithContextDialer(func(ctx context.Context, addr string) (net.Conn, error) {
+			return dialhook.Dial(ctx, cfg, addr)
+		}))
+	}
+	return grpc.NewClient("passthrough:///"+addr, opts...)
 }
 
 // current is the monitor that is asked now.

@@ -12,6 +12,8 @@ import (
 	"google.golang.org/grpc/backoff"
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/keepalive"
+
+	"pillarbox/internal/dialhook"
 )
 
 // link is one connection to an OSD, made when it is first used and made again
@@ -19,6 +21,7 @@ import (
 type link struct {
 	*grpc.ClientConn
 	dialed func(error) // after each attempt to connect
+	tls    *tls.Config
 
 	mu  sync.Mutex
 	raw net.Conn // the newest
@@ -32,7 +35,7 @@ const (
 
 // newLink does not connect yet. cfg is the result of clientTLS.
 func newLink(addr string, cfg *tls.Config, dialed func(error)) (*link, error) {
-	l := &link{dialed: dialed}
+	l := &link{dialed: dialed, tls: cfg}
 	cc, err := grpc.NewClient("passthrough:///"+addr,
 		grpc.WithTransportCredentials(credentials.NewTLS(cfg)),
 		grpc.WithContextDialer(l.dial),
@@ -48,7 +51,7 @@ func newLink(addr string, cfg *tls.Config, dialed func(error)) (*link, error) {
 		}),
 		// gRPC pings every 10 seconds at most, which finds a peer that hangs. One
 		// that is gone from the network is found by Timeout, which becomes
-		// TCP_USER_TIMEOUT, with the probes that dial asks for.
+		// TCP_USER_TIMEOUT, with the probes that connect asks for.
 		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: 10 * time.Second, Timeout: silence, PermitWithoutStream: true}),
 		grpc.WithStaticStreamWindowSize(window),
 		grpc.WithStaticConnWindowSize(connWindow),
@@ -62,11 +65,18 @@ func newLink(addr string, cfg *tls.Config, dialed func(error)) (*link, error) {
 	return l, nil
 }
 
-func (l *link) dial(ctx context.Context, addr string) (net.Conn, error) {
+func (l *link) connect(ctx context.Context, addr string) (net.Conn, error) {
+	if dialhook.Dial != nil {
+		return dialhook.Dial(ctx, l.tls, addr)
+	}
 	d := net.Dialer{Timeout: dialMax, KeepAliveConfig: net.KeepAliveConfig{
 		Enable: true, Idle: silence / 2, Interval: time.Second, Count: 2,
 	}}
-	c, err := d.DialContext(ctx, "tcp", addr)
+	return d.DialContext(ctx, "tcp", addr)
+}
+
+func (l *link) dial(ctx context.Context, addr string) (net.Conn, error) {
+	c, err := l.connect(ctx, addr)
 	if err == nil {
 		l.mu.Lock()
 		l.raw = c
