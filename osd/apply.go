@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"time"
 
 	"pillarbox/objstore"
 	"pillarbox/objstore/quota"
@@ -134,7 +133,7 @@ func (g *group) apply(ctx context.Context, r objstore.Request, c objstore.Change
 			return nil, res, at, fmt.Errorf("volume %d: %w", c.Volume(), objstore.Shared)
 		}
 	}
-	delta, res, err = volume.ApplyWithTrash(&g.st, c, cmp.Or(r.Made, time.Now().UnixNano()), g.osd.trashPolicy())
+	delta, res, err = volume.ApplyWithTrash(&g.st, c, cmp.Or(r.Made, g.osd.hook.Now().UnixNano()), g.osd.trashPolicy())
 	if err != nil || len(delta) == 0 {
 		return nil, res, g.moment(g.executed), err
 	}

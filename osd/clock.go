@@ -6,6 +6,7 @@ import (
 	"path/filepath"
 	"time"
 
+	"pillarbox/internal/simhook"
 	"pillarbox/internal/wallclock"
 	"pillarbox/osd/trash"
 )
@@ -22,7 +23,10 @@ func openClock(dir string, log *slog.Logger) *wallclock.Clock {
 			lastRun = info.ModTime()
 		}
 	}
-	return wallclock.Open(wallclock.Options{Path: filepath.Join(dir, clockFile), Log: log, LastRun: lastRun})
+	if simhook.For(dir) != nil {
+		lastRun = time.Time{} // file times are not simulated
+	}
+	return wallclock.Open(wallclock.Options{Path: filepath.Join(dir, clockFile), Log: log, LastRun: lastRun, Offset: simhook.For(dir).ClockOffset})
 }
 
 // RetentionClock returns the clock that measures the age of trash and of shipped history.

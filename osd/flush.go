@@ -1,6 +1,7 @@
 package osd
 
 import (
+	"cmp"
 	"context"
 	"encoding/binary"
 	"errors"
@@ -33,7 +34,7 @@ const (
 
 // afterApply starts what a change makes due.
 func (o *OSD) afterApply(delta volume.Delta) {
-	if o.unflushed.Load() > flushSoft {
+	if o.unflushed.Load() > cmp.Or(o.limits.FlushSoft, flushSoft) {
 		kick(o.flushNow)
 	}
 	freed := false
@@ -50,7 +51,8 @@ func (o *OSD) afterApply(delta volume.Delta) {
 // waitRoom waits until the group's layer can take another change, and makes sure
 // that the log can. Called with mu held; it gives mu up while it waits.
 func (g *group) waitRoom() error {
-	for g.err == nil && (g.st.active.keys.Len() > layerKeys || g.st.active.meta > layerMeta || g.osd.unflushed.Load() > flushHard) {
+	maxKeys, maxBytes := cmp.Or(g.osd.limits.LayerKeys, layerKeys), cmp.Or(g.osd.limits.FlushHard, flushHard)
+	for g.err == nil && (g.st.active.keys.Len() > maxKeys || g.st.active.meta > layerMeta || g.osd.unflushed.Load() > maxBytes) {
 		if err := g.osd.roomToFlush(); err != nil {
 			return err
 		}
@@ -74,7 +76,7 @@ func (g *group) waitRoom() error {
 }
 
 func (o *OSD) flushLoop(ctx context.Context) error {
-	tick := time.NewTicker(flushEvery)
+	tick := time.NewTicker(cmp.Or(o.limits.FlushEvery, flushEvery))
 	defer tick.Stop()
 	waited := false
 	for {
@@ -363,7 +365,7 @@ func (g *group) compact() {
 		keep, tail := to, g.tailTo(to)
 		g.rn.WithProgress(func(id uint64, _ raft.ProgressType, p tracker.Progress) {
 			if g.present(id) && p.State == tracker.StateReplicate {
-				keep = min(keep, max(p.Match, to-min(to, keepEntries)))
+				keep = min(keep, max(p.Match, to-min(to, cmp.Or(g.osd.limits.KeepEntries, keepEntries))))
 			} else {
 				keep = min(keep, max(p.Match, tail))
 			}
@@ -392,13 +394,13 @@ func (g *group) tailTo(to uint64) uint64 {
 	if err != nil || first > to {
 		return to
 	}
-	list, err := g.storage.Entries(max(first, to-min(to, keepEntries)+1), to+1, math.MaxUint64)
+	list, err := g.storage.Entries(max(first, to-min(to, cmp.Or(g.osd.limits.KeepEntries, keepEntries))+1), to+1, math.MaxUint64)
 	if err != nil {
 		return to
 	}
 	for bytes := 0; len(list) > 0; list = list[:len(list)-1] {
 		last := list[len(list)-1]
-		if bytes += len(last.GetData()); bytes > keepBytes {
+		if bytes += len(last.GetData()); bytes > cmp.Or(g.osd.limits.KeepBytes, keepBytes) {
 			return last.GetIndex()
 		}
 		to = last.GetIndex() - 1

@@ -2,6 +2,7 @@ package osd
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/binary"
 	"errors"
@@ -189,7 +190,7 @@ func (g *group) keepShipped(to uint64) uint64 {
 	case g.role == raft.StateLeader && g.unasked() > followTicks:
 		return to
 	case g.role == raft.StateLeader:
-		return min(to, max(g.followed, to-min(to, keepEntries)))
+		return min(to, max(g.followed, to-min(to, cmp.Or(g.osd.limits.KeepEntries, keepEntries))))
 	case g.followed == to:
 		return 0
 	}

@@ -9,6 +9,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"pillarbox/internal/disk"
 	"pillarbox/objstore"
 )
 
@@ -62,7 +63,7 @@ func (f *fullness) init(dir string, reserve uint64) error {
 // refresh asks the kernel. Called with mu held.
 func (f *fullness) refresh() {
 	var st unix.Statfs_t
-	if f.err = unix.Statfs(f.dir, &st); f.err != nil {
+	if f.err = disk.Statfs(f.dir, &st); f.err != nil {
 		f.err = fmt.Errorf("statfs %s: %w", f.dir, f.err)
 		return
 	}

@@ -1,6 +1,7 @@
 package osd
 
 import (
+	"cmp"
 	"context"
 	"encoding/binary"
 	"errors"
@@ -12,6 +13,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 	"google.golang.org/protobuf/proto"
 
+	"pillarbox/internal/simsync"
 	"pillarbox/objstore"
 	"pillarbox/objstore/volume"
 	"pillarbox/osd/coherence"
@@ -35,7 +37,7 @@ type group struct {
 
 	// mu guards everything below. Reads of the state hold it shared. Lock order:
 	// group.mu before OSD.pendMu and the chunk table's mu; never two groups at once.
-	mu      sync.RWMutex
+	mu      simsync.RWMutex
 	room    *sync.Cond // on mu: a flush made room
 	rn      *raft.RawNode
 	storage *raft.MemoryStorage
@@ -424,7 +426,7 @@ func (g *group) merge(delta volume.Delta) {
 	for _, w := range delta {
 		g.st.active.put(w)
 	}
-	if g.osd.unflushed.Add(int64(g.st.active.meta+g.st.active.bodies-before)) > flushSoft {
+	if g.osd.unflushed.Add(int64(g.st.active.meta+g.st.active.bodies-before)) > cmp.Or(g.osd.limits.FlushSoft, flushSoft) {
 		kick(g.osd.flushNow)
 	}
 }

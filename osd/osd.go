@@ -40,6 +40,8 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 	"golang.org/x/sync/errgroup"
 
+	"pillarbox/internal/simhook"
+	"pillarbox/internal/simsync"
 	"pillarbox/internal/wallclock"
 	"pillarbox/objstore"
 	"pillarbox/objstore/volume"
@@ -146,9 +148,12 @@ type OSD struct {
 	ticks  atomic.Int64
 	ticked atomic.Int64 // when the last tick began, in nanoseconds since started
 
+	hook   *simhook.OSD   // nil outside simulators
+	limits simhook.Limits // those of hook
+
 	groupsEnd atomic.Uint32 // no group from this number on has a replica here
 
-	makeMu sync.Mutex        // while a group is made or removed; before group.mu
+	makeMu simsync.Mutex     // while a group is made or removed; before group.mu
 	terms  map[uint32]uint64 // of groups without a state here that may not go back in time
 	since  map[uint32]wal.LSN
 	pulls  pullQueue
@@ -171,14 +176,14 @@ type OSD struct {
 	pending map[*group]struct{}
 	late    map[*group]struct{} // have entries for members who need not hear of them at once
 
-	syncing  sync.Mutex // held while the log is synced and the groups told; before group.mu
+	syncing  simsync.Mutex // held while the log is synced and the groups told; before group.mu
 	syncNow  chan struct{}
 	flushNow chan struct{}
 	reaper   *reap.Reaper
 	expirer  *trash.Expirer
 	clock    *wallclock.Clock
 	tiers    *tier.Scheduler
-	evicting sync.Mutex // held by a write that evicts trash; before syncing
+	evicting simsync.Mutex // held by a write that evicts trash; before syncing
 	orphans  *recovery.Collector
 	recovery *recovery.Recoverer
 	sessions *coherence.Sessions
@@ -188,7 +193,7 @@ type OSD struct {
 
 	totals      atomic.Pointer[totals] // of base; changes under flushMu
 	recountNow  chan struct{}
-	flushMu     sync.Mutex          // one flush at a time
+	flushMu     simsync.Mutex       // one flush at a time
 	released    wal.LSN             // the log before is not needed; flushMu
 	discardTS   uint64              // holdMu
 	garbage     []chunkstore.Loc    // forgotten durably, to be punched; flushMu
@@ -197,7 +202,7 @@ type OSD struct {
 	life        context.Context     // ends with Close
 	cancel      context.CancelCauseFunc
 	run         *errgroup.Group
-	files       sync.RWMutex // held shared by what walks the database for others; first of all locks
+	files       simsync.RWMutex // held shared by what walks the database for others; first of all locks
 	filesClosed bool
 	closeOnce   sync.Once
 	closeErr    error
@@ -219,6 +224,11 @@ func Open(ctx context.Context, opt Options) (*OSD, error) {
 		syncNow: make(chan struct{}, 1), flushNow: make(chan struct{}, 1), settled: make(chan struct{}),
 	}
 	o.recountNow = make(chan struct{}, 1)
+	o.hook = simhook.For(opt.Dir)
+	o.limits = o.hook.Limits()
+	if !opt.ReadOnly {
+		o.hook.OnKill(func(drain func()) error { return kill(o, drain) })
+	}
 	o.table.init()
 	clock := clockwork.NewRealClock()
 	o.sessions = coherence.NewSessions(opt.ID, coherenceHost{o}, clock, o.log)
@@ -445,7 +455,7 @@ func (o *OSD) openDB() error {
 		return err
 	}
 	lazy := o.opt.Follows && o.opt.Keep == nil // a backup opens its mirror on every run, and reads little of it
-	db, err := kvdb.Open(kvdb.Options{Dir: filepath.Join(o.opt.Dir, dbDir), ReadOnly: o.opt.ReadOnly, Lazy: lazy, Log: o.log})
+	db, err := kvdb.Open(kvdb.Options{Dir: filepath.Join(o.opt.Dir, dbDir), ReadOnly: o.opt.ReadOnly, Lazy: lazy, Log: o.log, MemTable: o.limits.MemTable})
 	if err != nil {
 		return publicError(err)
 	}
@@ -629,11 +639,7 @@ func (o *OSD) Close() error {
 			}
 			o.cancel(ErrClosed)
 			errs = append(errs, o.run.Wait())
-			for _, g := range o.hosted() {
-				g.mu.Lock()
-				g.fail(ErrClosed)
-				g.mu.Unlock()
-			}
+			failGroups(o)
 		}
 		o.closeErr = errors.Join(append(errs, o.closeFiles())...)
 	})

@@ -7,8 +7,8 @@ import (
 	"os"
 	"path/filepath"
 
+	"pillarbox/internal/disk"
 	"pillarbox/objstore"
-	"pillarbox/objstore/durable"
 	"pillarbox/objstore/volume"
 	"pillarbox/osd/chunkstore"
 	"pillarbox/osd/recovery"
@@ -37,11 +37,11 @@ func (o *OSD) discardCheckpoint() error {
 	if _, err := os.Stat(o.checkpointPath()); errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
-	return durable.Replace(o.checkpointPath(), nil)
+	return disk.Replace(o.checkpointPath(), nil)
 }
 
 func (s recoveryStore) SaveCheckpoint(data []byte) error {
-	return durable.Replace(s.o.checkpointPath(), data)
+	return disk.Replace(s.o.checkpointPath(), data)
 }
 
 func (s recoveryStore) LoadCheckpoint() ([]byte, error) { return os.ReadFile(s.o.checkpointPath()) }

@@ -5,10 +5,10 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"os"
 	"path/filepath"
 	"slices"
 
+	"pillarbox/internal/disk"
 	"pillarbox/objstore"
 	"pillarbox/objstore/durable"
 )
@@ -62,7 +62,7 @@ func DiscardMetadata(dir string, damage error) (string, error) {
 		return "", err
 	}
 	for _, name := range []string{dbDir, walDir} { // after a crash in between, Open reports the missing database
-		if err := os.Rename(filepath.Join(dir, name), filepath.Join(to, name)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		if err := disk.Rename(filepath.Join(dir, name), filepath.Join(to, name)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return "", err
 		}
 		if err := errors.Join(durable.SyncDir(to), durable.SyncDir(dir)); err != nil {

@@ -3,7 +3,6 @@ package osd
 import (
 	"context"
 	"fmt"
-	"time"
 
 	"pillarbox/objstore"
 	"pillarbox/objstore/volume"
@@ -92,7 +91,7 @@ func (g *group) relocate(ctx context.Context, r objstore.Request, c objstore.Rel
 	if lease, ok := objstore.LeaseOf(ctx); ok && !g.clients.MayChange(lease.Session) {
 		return nil, res, at, fmt.Errorf("session %d has no lease in placement group %d: %w", lease.Session, g.id, objstore.Fenced)
 	}
-	delta, res, err = volume.ApplyWithTrash(&g.st, c, time.Now().UnixNano(), g.osd.trashPolicy())
+	delta, res, err = volume.ApplyWithTrash(&g.st, c, g.osd.hook.Now().UnixNano(), g.osd.trashPolicy())
 	if err != nil || len(delta) == 0 {
 		return nil, res, g.moment(g.executed), err
 	}

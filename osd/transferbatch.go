@@ -1,6 +1,7 @@
 package osd
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"time"
@@ -63,5 +64,5 @@ func (o *OSD) writeBatches(ctx context.Context, fill func(*batch) (done bool, er
 
 // full reports whether a batch of a transfer or removal should end.
 func (b *batch) full() bool {
-	return b.count >= batchItems || b.size >= stageBytes || len(b.freed) >= batchFrees
+	return b.count >= cmp.Or(b.osd.limits.BatchItems, batchItems) || b.size >= stageBytes || len(b.freed) >= batchFrees
 }

@@ -2,6 +2,7 @@ package osd
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -154,7 +155,7 @@ func (s *leaderSnapshot) RangesTo(ctx context.Context, after, last []byte) ([]It
 func (s *leaderSnapshot) Items(ctx context.Context, after, last []byte) (items []Item, more bool, err error) {
 	size := 0
 	err = s.scan(ctx, itemBounds{after, last}, func(it Item) bool {
-		if more = size >= responseBytes; more {
+		if more = size >= cmp.Or(s.g.osd.limits.TransferBytes, responseBytes); more {
 			return false
 		}
 		items = append(items, Item{bytes.Clone(it.Key), bytes.Clone(it.Value)})
@@ -166,7 +167,7 @@ func (s *leaderSnapshot) Items(ctx context.Context, after, last []byte) (items [
 
 func (s *leaderSnapshot) Bodies(ctx context.Context, ids []objstore.ChunkID) ([][]byte, error) {
 	var bodies [][]byte
-	for size := 0; len(bodies) < len(ids) && size < responseBytes; {
+	for size := 0; len(bodies) < len(ids) && size < cmp.Or(s.g.osd.limits.TransferBytes, responseBytes); {
 		b, err := s.body(ctx, ids[len(bodies)])
 		if err != nil {
 			return nil, err

@@ -2,6 +2,7 @@ package osd
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 
 	"pillarbox/osd/chunkstore"
@@ -68,7 +69,7 @@ func (s *stage) put(old, item stagedItem, body []byte) error {
 		s.bodies = append(s.bodies, body)
 	}
 	s.items = append(s.items, item)
-	if s.size += len(item.Key) + len(item.Value) + len(body) + itemOverhead; s.size < stageBytes && len(s.freed) < batchFrees {
+	if s.size += len(item.Key) + len(item.Value) + len(body) + itemOverhead; s.size < cmp.Or(s.g.osd.limits.TransferBytes, stageBytes) && len(s.freed) < batchFrees {
 		return nil
 	}
 	return s.commit()

@@ -15,7 +15,7 @@ import (
 	"sync"
 	"time"
 
-	"pillarbox/objstore/durable"
+	"pillarbox/internal/disk"
 )
 
 const (
@@ -34,6 +34,9 @@ type Options struct {
 	// LastRun is when a release that kept no timeline last used the store, or zero.
 	// Without a file, the wall clock is taken as correct up to that time.
 	LastRun time.Time
+
+	// Offset, unless nil, is added to the wall clock. Simulators use it.
+	Offset func() time.Duration
 }
 
 // Clock stamps data and tells when it has expired. Its methods are safe for concurrent use.
@@ -87,6 +90,9 @@ func open(opt Options, s source) *Clock {
 // read returns this host's wall time, and records it in the timeline. The caller holds mu.
 func (c *Clock) read() time.Time {
 	wall, elapsed := c.source()
+	if c.opt.Offset != nil {
+		wall = wall.Add(c.opt.Offset())
+	}
 	if c.line.advance(c.base+elapsed, wall) < 0 {
 		c.unsavedBack = true
 	}
@@ -154,7 +160,7 @@ func (c *Clock) save() {
 	b := c.line.encode()
 	c.unsavedBack, c.awaited = false, false
 	c.mu.Unlock()
-	err := durable.Replace(c.opt.Path, b)
+	err := disk.Replace(c.opt.Path, b)
 	if err != nil && !c.failing {
 		c.opt.Log.Warn("cannot record the running time; trash and shipped history may expire late", "file", c.opt.Path, "err", err)
 	}

@@ -16,6 +16,7 @@
 package chunkstore
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -27,6 +28,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"pillarbox/internal/disk"
+	"pillarbox/internal/simhook"
 	"pillarbox/objstore"
 )
 
@@ -116,8 +119,8 @@ type segment struct {
 	id     uint32
 	stream Stream
 	dense  bool // it consists of zones
-	f      *os.File
-	direct *os.File // writes past the page cache; nil where the filesystem cannot
+	f      disk.File
+	direct disk.File // writes past the page cache; nil where the filesystem cannot
 	path   string
 	size   int64 // as found; grows only for the active one
 }
@@ -151,6 +154,7 @@ type Store struct {
 	log      *slog.Logger
 	streams  [streams]stream
 	mode     atomic.Uint32 // a Mode
+	maxSize  int64         // of a segment
 
 	segMu  sync.RWMutex
 	segs   map[uint32]*segment
@@ -169,6 +173,7 @@ type Store struct {
 // Open opens the segments in a directory, which is made if missing.
 func Open(o Options) (*Store, error) {
 	s := &Store{dir: o.Dir, readOnly: o.ReadOnly, log: o.Log, segs: make(map[uint32]*segment), nextID: 1, large: newLargeBuffers()}
+	s.maxSize = cmp.Or(simhook.For(filepath.Dir(o.Dir)).Limits().ChunkSegment, segmentSize)
 	if s.log == nil {
 		s.log = slog.Default()
 	}
@@ -205,7 +210,7 @@ func (s *Store) openSegment(name string) error {
 	if s.readOnly {
 		flag = os.O_RDONLY
 	}
-	f, err := os.OpenFile(path, flag, 0)
+	f, err := disk.OpenFile(path, flag, 0)
 	if err != nil {
 		return fmt.Errorf("open chunk segment: %w", err)
 	}
@@ -227,7 +232,7 @@ func (s *Store) openSegment(name string) error {
 			return nil
 		}
 		// A crash while the segment was being made: nothing was ever put in it.
-		return os.Remove(path)
+		return disk.Remove(path)
 	}
 	s.segs[id] = &segment{id: id, stream: kind, dense: head[denseAt] == 1, f: f, path: path, size: st.Size()}
 	return nil
@@ -248,7 +253,7 @@ func (s *Store) newSegment(kind Stream, dense bool) (*segment, error) {
 	s.nextID++
 	s.segMu.Unlock()
 	path := filepath.Join(s.dir, segmentName(id))
-	f, err := os.OpenFile(path, os.O_RDWR|os.O_CREATE|os.O_EXCL, 0o600)
+	f, err := disk.OpenFile(path, os.O_RDWR|os.O_CREATE|os.O_EXCL, 0o600)
 	if err != nil {
 		return nil, fmt.Errorf("make chunk segment: %w", noSpace(err))
 	}
@@ -262,30 +267,21 @@ func (s *Store) newSegment(kind Stream, dense bool) (*segment, error) {
 		err = f.Sync()
 	}
 	if err == nil {
-		err = syncDir(s.dir)
+		err = disk.SyncDir(s.dir)
 	}
 	if err != nil {
 		f.Close()
-		os.Remove(path)
+		disk.Remove(path)
 		return nil, fmt.Errorf("make chunk segment %s: %w", path, noSpace(err))
 	}
 	seg := &segment{id: id, stream: kind, dense: dense, f: f, path: path}
-	if direct, err := os.OpenFile(path, os.O_WRONLY|unix.O_DIRECT, 0); err == nil {
+	if direct, err := disk.OpenFile(path, os.O_WRONLY|unix.O_DIRECT, 0); err == nil {
 		seg.direct = direct
 	}
 	s.segMu.Lock()
 	s.segs[id] = seg
 	s.segMu.Unlock()
 	return seg, nil
-}
-
-func syncDir(dir string) error {
-	d, err := os.Open(dir)
-	if err != nil {
-		return err
-	}
-	defer d.Close()
-	return d.Sync()
 }
 
 // noSpace gives a full disk its kind.
@@ -330,7 +326,7 @@ func (s *Store) write(kind Stream, id objstore.ChunkID, shape Loc, fill func(*se
 	if rest := ZoneSize - st.off%ZoneSize; dense && size > rest {
 		st.off += rest
 	}
-	if st.active == nil || st.active.dense != dense || st.off+size > segmentSize {
+	if st.active == nil || st.active.dense != dense || st.off+size > s.maxSize {
 		seg, err := s.newSegment(kind, dense)
 		if err != nil {
 			st.mu.Unlock()
@@ -446,7 +442,7 @@ func (s *Store) syncSegments(dirty map[*segment]struct{}) error {
 		}
 	}
 	for seg := range dirty {
-		if err := unix.Fdatasync(int(seg.f.Fd())); err != nil {
+		if err := disk.Datasync(seg.f); err != nil {
 			return fmt.Errorf("sync %s: %w", seg.path, err)
 		}
 	}

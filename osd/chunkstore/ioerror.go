@@ -6,6 +6,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"pillarbox/internal/disk"
 	"pillarbox/objstore"
 )
 
@@ -30,6 +31,9 @@ func retryRead(seg *segment, p []byte, at int64) error {
 // diskResponds reads the header of a segment, bypassing the page cache where the file
 // system allows that.
 func diskResponds(seg *segment) bool {
+	if disk.Admit(disk.Read, seg.path) != nil {
+		return false
+	}
 	fd, err := unix.Open(seg.path, unix.O_RDONLY|unix.O_DIRECT|unix.O_CLOEXEC, 0)
 	if errors.Is(err, unix.EINVAL) {
 		fd, err = unix.Open(seg.path, unix.O_RDONLY|unix.O_CLOEXEC, 0)

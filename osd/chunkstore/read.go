@@ -4,10 +4,10 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os"
 
 	"golang.org/x/sys/unix"
 
+	"pillarbox/internal/disk"
 	"pillarbox/objstore"
 )
 
@@ -162,7 +162,7 @@ func (s *Store) removeIfEmpty(seg *segment) error {
 		return nil
 	}
 	delete(s.segs, seg.id) // a reader may still hold the file; its descriptor goes with the last one
-	if err := os.Remove(seg.path); err != nil {
+	if err := disk.Remove(seg.path); err != nil {
 		return fmt.Errorf("remove empty segment: %w", err)
 	}
 	return nil

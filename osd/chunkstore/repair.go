@@ -4,7 +4,7 @@ import (
 	"context"
 	"slices"
 
-	"pillarbox/objstore/durable"
+	"pillarbox/internal/disk"
 )
 
 // RepairHeaders rewrites damaged segment headers. Only Open reads them, so their
@@ -17,7 +17,7 @@ func (s *Store) RepairHeaders(ctx context.Context) error {
 		if ctx.Err() != nil {
 			return context.Cause(ctx)
 		}
-		repaired, err := durable.RepairHeader(seg.path, encodeSegmentHeader(seg.id, seg.stream, seg.dense))
+		repaired, err := disk.RepairHeader(seg.path, encodeSegmentHeader(seg.id, seg.stream, seg.dense))
 		if _, removed := s.segment(seg.id); err != nil && removed == nil {
 			return err
 		}

@@ -8,6 +8,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"pillarbox/internal/disk"
 	"pillarbox/objstore"
 )
 
@@ -198,7 +199,7 @@ func (seg *segment) punch(start, end int64) error {
 	if start >= end {
 		return nil
 	}
-	if err := unix.Fallocate(int(seg.f.Fd()), unix.FALLOC_FL_PUNCH_HOLE|unix.FALLOC_FL_KEEP_SIZE, start, end-start); err != nil {
+	if err := disk.Punch(seg.f, start, end-start); err != nil {
 		return fmt.Errorf("free %s from offset %d: %w", seg.path, start, err)
 	}
 	return nil

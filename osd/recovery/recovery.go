@@ -2,10 +2,10 @@ package recovery
 
 import (
 	"context"
-	"sync"
 	"sync/atomic"
 	"time"
 
+	"pillarbox/internal/simsync"
 	"pillarbox/objstore"
 	"pillarbox/objstore/ec"
 )
@@ -78,7 +78,7 @@ type Recoverer struct {
 	backlog backlog // owned by Run
 	saved   []byte  // the latest checkpoint; owned by Run
 
-	repairing sync.Mutex // held while a small body is repaired; before the Store's locks
+	repairing simsync.Mutex // held while a small body is repaired; before the Store's locks
 
 	// See Progress.
 	copied, bytes, scanned atomic.Int64

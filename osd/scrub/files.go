@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 
+	"pillarbox/internal/disk"
 	"pillarbox/objstore/durable"
 )
 
@@ -24,5 +25,5 @@ func save[T savedState | savedDamage](name string, value T) error {
 	if err != nil {
 		return err
 	}
-	return durable.Replace(name, durable.AddChecksum(b))
+	return disk.Replace(name, durable.AddChecksum(b))
 }

@@ -19,6 +19,7 @@ import (
 
 	"github.com/jonboulle/clockwork"
 
+	"pillarbox/internal/simsync"
 	"pillarbox/objstore"
 )
 
@@ -105,7 +106,7 @@ type Scrubber struct {
 	file   string
 	damage *damageList
 
-	running sync.Mutex // held during a scrub; before mu
+	running simsync.Mutex // held during a scrub; before mu
 
 	requestEnded chan struct{} // wakes the schedule
 

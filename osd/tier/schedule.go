@@ -18,6 +18,7 @@ import (
 
 	"github.com/jonboulle/clockwork"
 
+	"pillarbox/internal/simsync"
 	"pillarbox/objstore"
 	"pillarbox/objstore/seal"
 	"pillarbox/objstore/volume"
@@ -53,7 +54,7 @@ type Scheduler struct {
 }
 
 type group struct {
-	mu       sync.Mutex // held during a request; before the Store's locks
+	mu       simsync.Mutex // held during a request; before the Store's locks
 	volumes  []objstore.VolumeID
 	listed   time.Time
 	accounts map[objstore.VolumeID]*account

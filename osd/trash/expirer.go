@@ -13,6 +13,7 @@ import (
 
 	"github.com/jonboulle/clockwork"
 
+	"pillarbox/internal/simsync"
 	"pillarbox/objstore"
 	"pillarbox/objstore/volume"
 )
@@ -61,7 +62,7 @@ type Expirer struct {
 	ages  RetentionClock
 	log   *slog.Logger
 
-	refreshing sync.Mutex // before a group's lock
+	refreshing simsync.Mutex // before a group's lock
 
 	mu       sync.Mutex // a leaf, but for the lock of ages
 	groups   map[uint32]*group

@@ -13,6 +13,7 @@ import (
 	"strconv"
 	"strings"
 
+	"pillarbox/internal/disk"
 	"pillarbox/objstore"
 )
 
@@ -188,16 +189,17 @@ func (l *Log) readAll(s *segment) ([]byte, error) {
 	if l.readOnly {
 		flag = os.O_RDONLY
 	}
-	f, err := os.OpenFile(s.path, flag, 0)
+	f, err := disk.OpenFile(s.path, flag, 0)
 	if err != nil {
 		return nil, fmt.Errorf("open write-ahead log segment: %w", err)
 	}
 	s.f = f
-	data, err := io.ReadAll(io.LimitReader(f, SegmentSize+1))
-	if err != nil {
+	data := make([]byte, SegmentSize+1)
+	n, err := f.ReadAt(data, 0)
+	if err != nil && !errors.Is(err, io.EOF) {
 		return nil, fmt.Errorf("read %s: %w", s.path, err)
 	}
-	return data, nil
+	return data[:n], nil
 }
 
 // replay walks the segments that form the log: each says where the one before
@@ -236,7 +238,11 @@ func (l *Log) replay(found []*segment, from LSN, each func(LSN, Record) error) e
 		}
 		l.segs = append(l.segs, s)
 		l.end = s.start() + LSN(sc.end)
-		if !l.continues(found, s, l.end) {
+		more, err := l.continues(found, s, l.end)
+		if err != nil {
+			return err
+		}
+		if !more {
 			stopped = &sc
 		}
 	}
@@ -263,24 +269,27 @@ func (l *Log) scanNext(s *segment, each func(LSN, Record) error, from LSN) (scan
 }
 
 // continues says whether some later segment follows the end reached in s.
-func (l *Log) continues(found []*segment, s *segment, end LSN) bool {
+func (l *Log) continues(found []*segment, s *segment, end LSN) (bool, error) {
 	for _, n := range found {
 		if n.seq <= s.seq {
 			continue
 		}
 		b := make([]byte, headerSize)
-		f, err := os.Open(n.path)
+		f, err := disk.OpenFile(n.path, os.O_RDONLY, 0)
 		if err != nil {
-			return false
+			return false, fmt.Errorf("open write-ahead log segment: %w", err)
 		}
 		_, err = io.ReadFull(f, b)
 		f.Close()
-		if err != nil {
+		if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
 			continue
 		}
+		if err != nil {
+			return false, fmt.Errorf("read %s: %w", n.path, err)
+		}
 		if prevEnd, _, ok := decodeHeader(b, n.seq); ok {
-			return prevEnd == end
+			return prevEnd == end, nil
 		}
 	}
-	return false
+	return false, nil
 }

@@ -7,6 +7,8 @@ import (
 	"math"
 	"os"
 	"slices"
+
+	"pillarbox/internal/disk"
 )
 
 // noKeep is the position that nobody reads from.
@@ -137,7 +139,7 @@ func (l *Log) findKept(found []*segment) error {
 		}
 		s := found[i]
 		var err error
-		if s.f, err = os.OpenFile(s.path, os.O_RDWR, 0); err != nil {
+		if s.f, err = disk.OpenFile(s.path, os.O_RDWR, 0); err != nil {
 			return fmt.Errorf("open write-ahead log segment: %w", err)
 		}
 		if err := s.loadHeader(); err != nil { // used for something else since

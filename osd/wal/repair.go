@@ -1,6 +1,6 @@
 package wal
 
-import "pillarbox/objstore/durable"
+import "pillarbox/internal/disk"
 
 // RepairHeaders rewrites damaged headers of the segments in use. Open needs a
 // segment's header even if it needs none of its records.
@@ -11,7 +11,7 @@ func (l *Log) RepairHeaders() error {
 		return nil
 	}
 	for _, s := range l.segs {
-		repaired, err := durable.RepairHeader(s.path, s.header)
+		repaired, err := disk.RepairHeader(s.path, s.header)
 		if err != nil {
 			return err
 		}

@@ -23,6 +23,11 @@ func (l *Log) Reserve(n int64) error {
 	if l.err != nil || l.Room() >= n || len(l.free) > 0 {
 		return l.err
 	}
+	return l.addSpare()
+}
+
+// addSpare allocates a segment. Called with mu held, when there is no free one.
+func (l *Log) addSpare() error {
 	path := filepath.Join(l.dir, spareName)
 	f, err := createZeroed(path)
 	if err == nil {

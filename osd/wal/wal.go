@@ -26,8 +26,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"golang.org/x/sys/unix"
-
+	"pillarbox/internal/disk"
+	"pillarbox/internal/simhook"
 	"pillarbox/objstore"
 )
 
@@ -69,7 +69,7 @@ func (e *CorruptError) Unwrap() error { return objstore.Corrupt }
 
 type segment struct {
 	seq  uint64
-	f    *os.File
+	f    disk.File
 	path string
 
 	header []byte // as written; it does not change once the segment is in use
@@ -81,6 +81,8 @@ func (s *segment) start() LSN { return LSN(s.seq * SegmentSize) }
 type Log struct {
 	dir string
 	log *slog.Logger
+
+	rollAfter LSN // simulators end a segment after this many bytes; 0: when it is full
 
 	// mu guards what follows. syncLog holds it only to look and to publish,
 	// never during fdatasync.
@@ -119,6 +121,7 @@ type Options struct {
 // a *CorruptError.
 func Open(o Options, from LSN, replay func(LSN, Record) error) (*Log, error) {
 	l := &Log{dir: o.Dir, log: o.Log, readOnly: o.ReadOnly, keep: noKeep, hold: noKeep}
+	l.rollAfter = LSN(simhook.For(filepath.Dir(o.Dir)).Limits().WALSegment)
 	if o.Keep != nil {
 		l.keep = *o.Keep
 	}
@@ -153,11 +156,11 @@ func Open(o Options, from LSN, replay func(LSN, Record) error) (*Log, error) {
 // nothing beyond the accepted end can ever read as a record again.
 func (l *Log) begin(found []*segment) error {
 	for _, s := range l.segs {
-		if err := unix.Fdatasync(int(s.f.Fd())); err != nil {
+		if err := disk.Datasync(s.f); err != nil {
 			return fmt.Errorf("sync %s: %w", s.path, err)
 		}
 	}
-	if err := os.RemoveAll(filepath.Join(l.dir, spareName)); err != nil {
+	if err := disk.RemoveAll(filepath.Join(l.dir, spareName)); err != nil {
 		return fmt.Errorf("remove spare write-ahead log segment: %w", err)
 	}
 	next := uint64(1)
@@ -171,9 +174,15 @@ func (l *Log) begin(found []*segment) error {
 	}
 	for _, s := range found {
 		next = max(next, s.seq+1)
-		if !inUse[s.path] {
-			l.free = append(l.free, s.path)
+		if inUse[s.path] {
+			continue
 		}
+		if s.header == nil && s.start() > l.end {
+			if err := finishSegment(s.path); err != nil {
+				return fmt.Errorf("complete write-ahead log segment %s: %w", s.path, err)
+			}
+		}
+		l.free = append(l.free, s.path)
 	}
 	l.synced = l.end
 	return l.openSegment(next)
@@ -183,13 +192,13 @@ func (l *Log) begin(found []*segment) error {
 // with mu held or before the log is shared.
 func (l *Log) openSegment(seq uint64) error {
 	path := filepath.Join(l.dir, segmentName(seq))
-	var f *os.File
+	var f disk.File
 	var err error
 	if n := len(l.free); n > 0 {
 		old := l.free[n-1]
 		l.free = l.free[:n-1]
-		if err = os.Rename(old, path); err == nil {
-			f, err = os.OpenFile(path, os.O_RDWR, 0)
+		if err = disk.Rename(old, path); err == nil {
+			f, err = disk.OpenFile(path, os.O_RDWR, 0)
 		}
 	} else {
 		f, err = createZeroed(path)
@@ -213,34 +222,46 @@ func (l *Log) openSegment(seq uint64) error {
 	return nil
 }
 
-func createZeroed(path string) (*os.File, error) {
-	f, err := os.OpenFile(path, os.O_RDWR|os.O_CREATE|os.O_TRUNC, 0o600)
+func createZeroed(path string) (disk.File, error) {
+	f, err := disk.OpenFile(path, os.O_RDWR|os.O_CREATE|os.O_TRUNC, 0o600)
 	if err != nil {
 		return nil, err
 	}
-	zero := make([]byte, 1<<20)
-	for off := int64(0); off < SegmentSize; off += int64(len(zero)) {
-		if _, err := f.WriteAt(zero, off); err != nil {
-			f.Close()
-			os.Remove(path)
-			return nil, err
-		}
-	}
-	if err := f.Sync(); err != nil {
+	if err := fillWithZeros(f, 0); err != nil {
 		f.Close()
-		os.Remove(path)
+		disk.Remove(path)
 		return nil, err
 	}
 	return f, nil
 }
 
-func syncDir(dir string) error {
-	d, err := os.Open(dir)
+// finishSegment readies a segment without a header for reuse. A crash may have
+// interrupted createZeroed, and replay takes a short segment in use for damage.
+func finishSegment(path string) error {
+	f, err := disk.OpenFile(path, os.O_RDWR, 0)
 	if err != nil {
-		return fmt.Errorf("open %s to sync it: %w", dir, err)
+		return err
 	}
-	defer d.Close()
-	if err := d.Sync(); err != nil {
+	info, err := f.Stat()
+	if err == nil {
+		err = fillWithZeros(f, info.Size())
+	}
+	return errors.Join(err, f.Close())
+}
+
+// fillWithZeros extends a file from an offset to SegmentSize, and syncs it.
+func fillWithZeros(f disk.File, from int64) error {
+	zero := make([]byte, 1<<20)
+	for off := from; off < SegmentSize; off += int64(len(zero)) {
+		if _, err := f.WriteAt(zero[:min(int64(len(zero)), SegmentSize-off)], off); err != nil {
+			return err
+		}
+	}
+	return f.Sync()
+}
+
+func syncDir(dir string) error {
+	if err := disk.SyncDir(dir); err != nil {
 		return fmt.Errorf("sync directory %s: %w", dir, err)
 	}
 	return nil
@@ -265,7 +286,7 @@ func (l *Log) Append(recs ...Record) (from, to LSN, err error) {
 	for _, r := range recs {
 		cur := l.segs[len(l.segs)-1]
 		need := recordSize(r.size())
-		if l.end+LSN(need) > cur.start()+SegmentSize {
+		if l.end+LSN(need) > cur.start()+SegmentSize || l.rollsEarly(cur) {
 			if err := l.write(start); err != nil {
 				return 0, 0, err
 			}
@@ -285,6 +306,11 @@ func (l *Log) Append(recs ...Record) (from, to LSN, err error) {
 	}
 	l.noteRoom()
 	return from, l.end, nil
+}
+
+// rollsEarly reports whether a simulator wants the next segment now. Called with mu held.
+func (l *Log) rollsEarly(cur *segment) bool {
+	return l.rollAfter > 0 && l.end > cur.start()+headerSize+l.rollAfter && (len(l.free) > 0 || l.addSpare() == nil)
 }
 
 // pageSize is what the log is written in multiples of. Of a page that is written in part the kernel reads the rest
@@ -382,7 +408,7 @@ func (l *Log) syncOnce() {
 	}
 	for _, s := range todo {
 		if err == nil {
-			if err = unix.Fdatasync(int(s.f.Fd())); err != nil {
+			if err = disk.Datasync(s.f); err != nil {
 				err = fmt.Errorf("sync %s: %w", s.path, err)
 			}
 		}
@@ -420,7 +446,7 @@ func (l *Log) Release(lsn LSN) error {
 		}
 		l.segs = l.segs[1:]
 		if len(l.free) >= 4 {
-			if err := os.Remove(s.path); err != nil {
+			if err := disk.Remove(s.path); err != nil {
 				return fmt.Errorf("remove %s: %w", s.path, err)
 			}
 			continue

@@ -23,8 +23,9 @@ const (
 
 // compactionGuard is the state of guardCompaction.
 type compactionGuard struct {
-	stopped  chan struct{} // closed when a compaction has been stopped for good
-	stopOnce sync.Once
+	stopped   chan struct{} // closed when a compaction has been stopped for good
+	stopOnce  sync.Once
+	discarded chan struct{} // closed by Crash: the files that Badger has open no longer matter
 
 	mu       sync.Mutex        // before Badger's locks
 	verified map[uint64]uint32 // checksums of whole input tables that were intact
@@ -34,6 +35,7 @@ type compactionGuard struct {
 
 func (g *compactionGuard) init(nextTable uint64) {
 	g.stopped, g.written, g.polls = make(chan struct{}), nextTable, outputPolls
+	g.discarded = make(chan struct{})
 }
 
 // guardCompaction runs when a part of a compaction has read its input, and before
@@ -49,7 +51,7 @@ func (d *DB) guardCompaction() {
 	if err != nil {
 		_ = d.fail(err) // readers and writers get the error
 		g.stopOnce.Do(func() { close(g.stopped) })
-		select {}
+		<-g.discarded
 	}
 }
 

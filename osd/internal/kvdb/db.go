@@ -28,6 +28,7 @@ import (
 	"github.com/dgraph-io/badger/v4"
 	"github.com/dgraph-io/badger/v4/options"
 
+	"pillarbox/internal/disk"
 	"pillarbox/objstore"
 )
 
@@ -40,6 +41,9 @@ type Options struct {
 	// Lazy makes Open verify only the parts of each table that it reads. Damage to the
 	// rest then fails the read or the compaction that meets it.
 	Lazy bool
+
+	// MemTable, unless 0, is the size of a memtable. Simulators set it, to 1 MiB or more.
+	MemTable int64
 }
 
 // DB is an open database.
@@ -51,6 +55,7 @@ type DB struct {
 	clone   string // read-only: the copy of the database that Badger has open
 	unclean bool
 	version atomic.Uint64
+	closed  atomic.Bool // Badger has closed
 
 	tables      tableSet
 	compactions compactionGuard
@@ -88,6 +93,10 @@ func Open(opt Options) (_ *DB, err error) {
 	d.unclean = len(logs) > 0
 	d.compactions.init(d.found.lastTable + 1)
 	settings := badgerOptions(opt.Dir).WithLogger(logger{d}).WithReadOnly(opt.ReadOnly)
+	if opt.MemTable > 0 {
+		settings = settings.WithMemTableSize(opt.MemTable).WithValueThreshold(opt.MemTable / 8).
+			WithBaseTableSize(opt.MemTable).WithBlockCacheSize(opt.MemTable).WithIndexCacheSize(opt.MemTable)
+	}
 	if opt.ReadOnly && d.unclean {
 		if d.clone, err = cloneDB(filepath.Dir(opt.Dir), opt.Dir); err != nil {
 			return nil, err
@@ -170,12 +179,18 @@ func (d *DB) fail(cause error) error {
 // Close closes the database. If a compaction was stopped, Badger cannot close and
 // its files stay as they are.
 func (d *DB) Close() error {
+	if !d.opt.ReadOnly {
+		if err := disk.Admit(disk.Commit, d.opt.Dir); err != nil { // a simulator calls Crash next
+			return err
+		}
+	}
 	d.tables.close()
 	done := make(chan error, 1)
 	go func() { done <- d.badger.Close() }()
 	var err error
 	select {
 	case err = <-done:
+		d.closed.Store(true)
 	case <-d.compactions.stopped:
 		err = d.Err()
 	}

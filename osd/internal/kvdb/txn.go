@@ -5,6 +5,8 @@ import (
 	"fmt"
 
 	"github.com/dgraph-io/badger/v4"
+
+	"pillarbox/internal/disk"
 )
 
 // Snapshot is the database at one version. It may be used from several goroutines.
@@ -101,6 +103,9 @@ func (t *Txn) Commit() error {
 	d := t.base.db
 	if err := d.Err(); err != nil {
 		return err
+	}
+	if err := disk.Admit(disk.Commit, d.opt.Dir); err != nil {
+		return fmt.Errorf("commit to the database: %w", err)
 	}
 	done := make(chan error, 1)
 	err := t.txn.CommitAt(t.base.Version()+1, func(err error) { done <- err })

@@ -1,0 +1,5 @@
+//go:build sim
+
+package rare
+
+const enabled = true
