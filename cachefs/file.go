@@ -7,6 +7,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"pillarbox/internal/simsync"
 	"pillarbox/objstore"
 )
 
@@ -31,12 +32,12 @@ type file struct {
 
 	// commitMu is held while the file's committed state changes, store calls
 	// included. The layouts are what the metadata holds, by layoutSpan.
-	commitMu sync.Mutex
+	commitMu simsync.Mutex
 	layouts  map[uint64]layout
 	laidOut  uint64 // of changes: the layouts' state
 
 	// arriving is held shared by writes until their bytes are here. Before mu.
-	arriving sync.RWMutex
+	arriving simsync.RWMutex
 
 	mu       sync.Mutex // never held across store calls
 	loaded   bool       // csize and size are known

@@ -8,6 +8,7 @@ import (
 	"errors"
 	"sync"
 
+	"pillarbox/internal/simsync"
 	"pillarbox/objstore"
 )
 
@@ -60,7 +61,7 @@ func (e *ReadError) Unwrap() error { return e.Err }
 
 // Mover moves chunks to one pool. The zero value is ready, and safe for concurrent use.
 type Mover struct {
-	locks [64]sync.Mutex // by the ID of the chunk being moved; before mu
+	locks [64]simsync.Mutex // by the ID of the chunk being moved; before mu
 
 	mu     sync.Mutex
 	shared map[objstore.ChunkID]chunkCopy // copies of chunks that other files still refer to

@@ -21,6 +21,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"pillarbox/internal/simsync"
 	"pillarbox/objstore"
 	"pillarbox/objstore/ec"
 )
@@ -74,7 +75,7 @@ type Client struct {
 	late  chan struct{}
 	space space
 
-	accounts sync.RWMutex // held shared while an account is made or removed, alone to settle what was left
+	accounts simsync.RWMutex // held shared while an account is made or removed, alone to settle what was left
 
 	mu     sync.Mutex                     // a leaf
 	doomed map[objstore.VolumeID]struct{} // without a name, dropped when the last open file is purged

@@ -3,15 +3,15 @@ package client
 import (
 	"context"
 	"fmt"
-	"sync"
 	"time"
 
+	"pillarbox/internal/simsync"
 	"pillarbox/objstore"
 )
 
 // space is what the OSDs said of their disks.
 type space struct {
-	mu    sync.Mutex // held while they are asked; before a peer's
+	mu    simsync.Mutex // held while they are asked; before a peer's
 	until time.Time
 	disks map[int]objstore.Disk
 }

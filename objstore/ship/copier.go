@@ -12,6 +12,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"pillarbox/internal/simsync"
 	"pillarbox/objstore"
 	"pillarbox/objstore/internal/upload"
 	"pillarbox/objstore/pool"
@@ -58,7 +59,7 @@ type copier struct {
 	sealer *sealer
 	log    *slog.Logger
 
-	uploading [256]sync.Mutex // so that a shorter copy does not replace a longer one
+	uploading [256]simsync.Mutex // so that a shorter copy does not replace a longer one
 }
 
 // named returns the chunks of OSD pools that the files in a delta reference.

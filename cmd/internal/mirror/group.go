@@ -5,10 +5,10 @@ import (
 	"crypto/sha256"
 	"errors"
 	"fmt"
-	"sync"
 	"sync/atomic"
 	"time"
 
+	"pillarbox/internal/simsync"
 	"pillarbox/objstore"
 	"pillarbox/objstore/volume"
 	"pillarbox/osd"
@@ -28,10 +28,10 @@ type group struct {
 	// It is set when an update begins, so that changes during the update clear it.
 	settled atomic.Bool
 
-	mu       sync.Mutex // held while the group's copy changes; guards the rest
-	err      error      // of the last update
-	failures int        // since the last progress
-	first    time.Time  // of those failures
+	mu       simsync.Mutex // held while the group's copy changes; guards the rest
+	err      error         // of the last update
+	failures int           // since the last progress
+	first    time.Time     // of those failures
 	last     time.Time
 }
 
