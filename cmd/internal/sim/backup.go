@@ -1,0 +1,101 @@
+package sim
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"os"
+	"path/filepath"
+	"time"
+
+	"pillarbox/cachefs/stack"
+	"pillarbox/cmd/internal/adminapi"
+	"pillarbox/cmd/internal/daemon"
+	"pillarbox/cmd/internal/shipping"
+	"pillarbox/internal/simsync"
+	"pillarbox/mon/pki"
+	"pillarbox/objstore"
+)
+
+const backupName = "client.backup"
+
+// backups is the state of the host that runs 'pillarbox backup'.
+type backups struct {
+	running simsync.Mutex
+	conf    string
+	runs    int
+}
+
+// backUp writes a backup while the workload runs. If that succeeds, one account is restored
+// from it and must have everything that was durable at the start. It needs backups.running.
+func (s *simulation) backUp(r *rand.Rand) error {
+	b := &s.backups
+	if b.runs++; b.conf == "" {
+		b.conf = s.enroll(pki.Client, backupName)
+	}
+	a, log, location := pick(r, s.model.accounts...), s.trace.logger(backupName), s.mkdir("backups")
+	expected := s.model.expect(a)
+	ctx, cancel := context.WithTimeout(s.ctx, patience)
+	defer cancel()
+	report, err := daemon.BackUp(ctx, daemon.BackupOptions{
+		BackupRequest: adminapi.BackupRequest{To: location, KeyFile: s.keyFile()},
+		Conf:          b.conf, Dir: s.path("mirror"), Stack: stack.Options{KeyFile: s.keyFile(), Log: log},
+		Progress: ignoreProgress,
+	})
+	if ctx.Err() != nil {
+		s.fail("", "the backup has not ended after %v: %v", patience, err)
+	}
+	if err != nil {
+		return err
+	}
+	if report.Unreadable > 0 {
+		return fmt.Errorf("the backup lacks %d chunks", report.Unreadable)
+	}
+	to := s.path(fmt.Sprint("restored", b.runs))
+	restored, err := shipping.Rebuild(s.ctx, shipping.RebuildOptions{From: location, KeyFile: s.keyFile(), Account: domainName + "/" + a.name, To: to, Log: log, Progress: ignoreProgress})
+	s.must("restore "+a.name, err)
+	if restored.Lost > 0 || len(restored.Account.Damaged) > 0 {
+		s.fail("", "the restored account %s lacks %d chunks, of the files %q", a.name, restored.Lost, restored.Account.Damaged)
+	}
+	s.must("read the restored files", errors.Join(s.checkRestored(expected, to), os.RemoveAll(to)))
+	s.trace.count("restored backups")
+	return nil
+}
+
+func (s *simulation) checkRestored(e expectation, root string) error {
+	const reader = "the restore"
+	dirs := map[objstore.Ino]string{e.account.new: filepath.Join(root, "new"), e.account.cur: filepath.Join(root, "cur")}
+	var names []entry
+	for ino, dir := range dirs {
+		list, err := os.ReadDir(dir)
+		if err != nil {
+			return err
+		}
+		for _, f := range list {
+			names = append(names, entry{ino, f.Name()})
+		}
+	}
+	for name, msg := range s.model.checkNames(e, names, true, reader) {
+		data, err := os.ReadFile(filepath.Join(dirs[name.dir], name.name))
+		if err != nil {
+			return err
+		}
+		s.model.checkBody(msg, data, reader)
+	}
+	data, err := os.ReadFile(filepath.Join(root, logName))
+	if err == nil {
+		s.model.checkLog(e, data, nil, reader)
+	}
+	return err
+}
+
+// checkBackup requires a restorable backup of the healed cluster, under load.
+func (s *simulation) checkBackup() {
+	s.backups.running.Lock()
+	defer s.backups.running.Unlock()
+	r := stream(s.opt.Seed, "backup")
+	s.await("back up the cluster", 5*time.Second, func() error { return s.backUp(r) })
+}
+
+func ignoreProgress(_, _ int64) {}

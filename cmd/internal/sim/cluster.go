@@ -1,0 +1,114 @@
+package sim
+
+import (
+	"context"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"net"
+	"strings"
+	"time"
+
+	"pillarbox/cmd/internal/sim/simnet"
+	"pillarbox/internal/dialhook"
+	"pillarbox/mon"
+	"pillarbox/mon/member"
+	"pillarbox/mon/monrpc"
+	"pillarbox/mon/pki"
+	"pillarbox/objstore"
+	"pillarbox/objstore/seal"
+)
+
+// Nodes of the network have the names in their certificates.
+const monitorName = "mon.a"
+
+func address(node string) string { return simnet.Addr(node).String() }
+
+func (s *simulation) dial(ctx context.Context, caller *tls.Config, addr string) (net.Conn, error) {
+	cert, err := caller.GetClientCertificate(nil)
+	if err != nil {
+		return nil, err
+	}
+	to, _, err := net.SplitHostPort(addr)
+	if err != nil {
+		return nil, err
+	}
+	return s.net.Dial(ctx, cert.Leaf.Subject.CommonName, to)
+}
+
+func (s *simulation) keyFile() string { return s.path("keys", "master") }
+
+func (s *simulation) startCluster() {
+	dialhook.Dial = s.dial
+	s.must("create the key file", seal.CreateKeys(s.keyFile(), (*seal.MasterKeys)(nil).With(seal.NewMasterKey())))
+	s.startMonitor()
+	for id := range s.cfg.OSDs {
+		s.osds = append(s.osds, newOSDNode(s, id))
+	}
+	for _, n := range s.osds {
+		n.start()
+	}
+	s.await("form the cluster", time.Second, s.healthy)
+}
+
+// startMonitor starts the only monitor, whose etcd needs no socket.
+func (s *simulation) startMonitor() {
+	first, log := s.cfg.clusterMap(), s.trace.logger(monitorName)
+	ca, err := pki.NewCA(first.FSID)
+	s.must("create the certificate authority", err)
+	s.monitor, err = mon.Open(s.ctx, mon.Options{Dir: s.path(monitorName, "mon"), Cluster: true, Seed: &mon.Seed{Map: first}, OutAfter: s.cfg.OutAfter, Log: log})
+	s.must("open the monitor", err)
+	s.must("store the certificate authority", s.monitor.KeepCA(s.ctx, ca))
+	cfg, err := pki.Open(s.enroll(pki.Mon, monitorName))
+	s.must("read the monitor's credentials", err)
+	server, l := monrpc.NewServer(s.monitor, cfg, log), s.net.Listen(monitorName)
+	go func() { s.must("serve the monitor", server.Serve(l)) }()
+	go func() { s.must("run the monitor", s.monitor.Serve(s.ctx, first.Mons[0])) }()
+}
+
+// enroll creates the directory of a new member, with its credentials.
+func (s *simulation) enroll(role pki.Role, name string) (dir string) {
+	dir = s.mkdir(name)
+	creds, err := s.monitor.Issue(s.ctx, pki.Identity{Role: role, Name: name})
+	s.must("issue a certificate", err)
+	conf := member.Conf{FSID: uuid(0), Name: name, Mons: []string{address(monitorName)}}
+	s.must("save the credentials", errors.Join(creds.Save(dir), conf.Save(dir)))
+	return dir
+}
+
+func (s *simulation) clusterMap() *objstore.Map {
+	m, err := s.monitor.Map(s.ctx)
+	s.must("read the cluster map", err)
+	return m
+}
+
+// command runs an admin command.
+func (s *simulation) command(format string, args ...any) {
+	line := fmt.Sprintf(format, args...)
+	_, err := s.monitor.Command(s.ctx, strings.Fields(line), nil)
+	s.must(line, err)
+}
+
+// healthy returns the first health check that a cluster without faults should not have.
+func (s *simulation) healthy() error {
+	st, err := s.monitor.Status(s.ctx)
+	if err != nil {
+		return err
+	}
+	for _, c := range st.Checks {
+		switch c.Code {
+		case "POOL_TOO_FEW_PGS", "TRASH_EVICTED": // by the configuration, and by a full disk
+		default:
+			return fmt.Errorf("%s: %s: %s", c.Code, c.Summary, strings.Join(c.Detail, "; "))
+		}
+	}
+	for _, o := range st.OSDs {
+		if r := o.Report; r == nil || r.Epoch < st.Epoch || r.Unchecked || r.Missing > 0 || r.Degraded+r.Receiving > 0 {
+			return fmt.Errorf("osd.%d has not caught up with epoch %d: %+v", o.ID, st.Epoch, r)
+		}
+	}
+	if meta := st.Pools[metaPool]; meta.TargetPGs != 0 {
+		return fmt.Errorf("%d of %d metadata groups exist", meta.PGs, meta.TargetPGs)
+	}
+	return nil
+}

@@ -1,0 +1,51 @@
+package sim
+
+import (
+	"fmt"
+	"sync"
+	"sync/atomic"
+
+	"pillarbox/cachefs/stack"
+)
+
+// host is a mail host: a mount and the workers that use it.
+type host struct {
+	sim *simulation
+	id  int
+
+	faulted sync.Mutex // held by a fault that replaces or reloads the process
+	starts  int
+	proc    atomic.Pointer[process]
+
+	workers  sync.WaitGroup
+	stopping atomic.Bool
+}
+
+func (s *simulation) startHosts() {
+	for id := range s.cfg.Hosts {
+		h := &host{sim: s, id: id}
+		s.hosts = append(s.hosts, h)
+		h.start()
+	}
+}
+
+func (h *host) start() {
+	s := h.sim
+	h.starts++
+	name := fmt.Sprintf("client.mx%d-%d", h.id, h.starts)
+	opt := stack.Options{DirSync: s.cfg.DirSync, Timeout: s.cfg.Timeout, Idle: s.cfg.Idle}
+	if s.cfg.DiskCache {
+		opt.Cache = stack.CacheOptions{Dir: s.mkdir(name + ".cache"), Size: 64 << 20, Ahead: 1 << 20}
+	}
+	p := s.startProcess(name, opt)
+	p.stopTiering = p.stack.Load().StartTiering(p.ctx)
+	h.proc.Store(p)
+	for i := range s.cfg.Workers {
+		w := s.newWorker(p, i)
+		h.workers.Go(func() {
+			for !p.killed() && !h.stopping.Load() {
+				w.burst(h.id)
+			}
+		})
+	}
+}

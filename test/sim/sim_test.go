@@ -1,0 +1,152 @@
+package sim
+
+import (
+	"bytes"
+	"encoding/json"
+	"flag"
+	"fmt"
+	"maps"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"runtime"
+	"slices"
+	"strconv"
+	"sync"
+	"syscall"
+	"testing"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"pillarbox/test/harness"
+)
+
+var (
+	firstSeed = flag.String("seed", "", "the first seed, or 'random'; without it, the fixed seeds run")
+	seedCount = flag.Int("seeds", 1, "how many consecutive seeds to run")
+	repeats   = flag.Int("repeat", 1, "how often to run each seed")
+	jobs      = flag.Int("jobs", runtime.NumCPU(), "how many seeds run at a time")
+	traces    = flag.String("traces", "", "a directory for the whole trace of each failed run")
+	program   = flag.String("program", "", "a simulator that is already built")
+)
+
+// fixedSeeds run in 'make test'.
+var fixedSeeds = []uint64{1}
+
+// result is what the simulator writes to result.json.
+type result struct {
+	Failure string
+	Counts  map[string]int
+}
+
+// TestSchedules runs each seed in a process of its own.
+func TestSchedules(t *testing.T) {
+	list := slices.Repeat(seeds(t), *repeats)
+	if *program == "" {
+		*program = build(t)
+	}
+	var (
+		mu      sync.Mutex
+		summary = summary{total: map[string]int{}, reached: map[string]int{}, began: time.Now()}
+		running errgroup.Group
+	)
+	running.SetLimit(*jobs)
+	for _, seed := range list {
+		running.Go(func() error {
+			r, err := runSeed(t, seed)
+			mu.Lock()
+			defer mu.Unlock()
+			summary.add(r)
+			if r.Failure != "" {
+				t.Errorf("seed %d failed; repeat it with 'make sim SEED=%[1]d':\n%s", seed, r.Failure)
+			}
+			return err
+		})
+	}
+	if err := running.Wait(); err != nil {
+		t.Error(err)
+	}
+	t.Log(summary.String())
+}
+
+// build compiles the simulator, whose build tag changes the product's locks and checks.
+func build(t *testing.T) string {
+	root, err := harness.Root()
+	if err != nil {
+		t.Fatal(err)
+	}
+	path := filepath.Join(root, "bin", "test", "simulator")
+	out, err := exec.Command("go", "test", "-c", "-vet=off", "-ldflags=-w", "-tags=sim", "-o", path, "pillarbox/cmd/internal/sim").CombinedOutput()
+	if err != nil {
+		t.Fatalf("build the simulator: %v\n%s", err, out)
+	}
+	return path
+}
+
+func seeds(t *testing.T) (list []uint64) {
+	if *firstSeed == "" {
+		return fixedSeeds
+	}
+	first, err := strconv.ParseUint(*firstSeed, 10, 64)
+	if *firstSeed == "random" {
+		first, err = uint64(time.Now().UnixMicro()), nil
+	}
+	if err != nil || *seedCount < 1 {
+		t.Fatalf("-seed %q -seeds %d: give a number or 'random', and a positive count", *firstSeed, *seedCount)
+	}
+	for i := range uint64(*seedCount) {
+		list = append(list, first+i)
+	}
+	return list
+}
+
+// runSeed starts a child on one CPU, which makes its schedule more repeatable.
+func runSeed(t *testing.T, seed uint64) (r result, _ error) {
+	dir, err := os.MkdirTemp("/dev/shm", "pillarbox-sim-")
+	if err != nil {
+		return r, err
+	}
+	defer func() { _ = os.RemoveAll(dir) }()
+	cmd := exec.CommandContext(t.Context(), *program, "-dir="+dir, fmt.Sprint("-seed=", seed))
+	cmd.Env = append(os.Environ(), "GOMAXPROCS=1", "GOGC=400", "TMPDIR="+dir)
+	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
+	out, ended := cmd.CombinedOutput()
+	if b, err := os.ReadFile(filepath.Join(dir, "result.json")); err != nil || json.Unmarshal(b, &r) != nil {
+		r.Failure = fmt.Sprintf("the process ended without a result: %v\n%s", ended, out)
+	}
+	if r.Failure == "" || *traces == "" {
+		return r, nil
+	}
+	trace, err := os.ReadFile(filepath.Join(dir, "trace"))
+	if err != nil {
+		return r, err
+	}
+	return r, os.WriteFile(filepath.Join(*traces, fmt.Sprint(seed, ".trace")), append(trace, r.Failure...), 0o644)
+}
+
+// summary adds up the counts of many runs.
+type summary struct {
+	began          time.Time
+	runs, failed   int
+	total, reached map[string]int
+}
+
+func (s *summary) add(r result) {
+	if s.runs++; r.Failure != "" {
+		s.failed++
+	}
+	for what, n := range r.Counts {
+		s.total[what] += n
+		s.reached[what] += min(n, 1)
+	}
+}
+
+func (s *summary) String() string {
+	var b bytes.Buffer
+	fmt.Fprintf(&b, "%d runs, %d failed, %.0f per hour\n%8s %6s\n", s.runs, s.failed, float64(s.runs)/time.Since(s.began).Hours(), "times", "runs")
+	for _, what := range slices.Sorted(maps.Keys(s.total)) {
+		fmt.Fprintf(&b, "%8d %6d  %s\n", s.total[what], s.reached[what], what)
+	}
+	return b.String()
+}
