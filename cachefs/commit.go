@@ -9,6 +9,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"pillarbox/internal/rare"
 	"pillarbox/objstore"
 )
 
@@ -82,6 +83,7 @@ func (f *file) flushLocked(ctx context.Context, p objstore.Promise) (did bool, e
 	f.csize = csize
 	if err != nil {
 		if errors.Is(err, objstore.Fenced) {
+			rare.Hit(rare.WritesDiscarded)
 			f.giveUp()
 		} else {
 			f.restore()

@@ -5,6 +5,8 @@ import (
 	"context"
 	"fmt"
 
+	"pillarbox/internal/invariant"
+	"pillarbox/internal/rare"
 	"pillarbox/objstore"
 	"pillarbox/objstore/quota"
 	"pillarbox/objstore/volume"
@@ -30,6 +32,7 @@ func (o *OSD) Apply(ctx context.Context, pg uint32, r objstore.Request, c objsto
 		err = g.clients.TrackCleanup(ctx, c.Volume())
 	default:
 		if r.Made != 0 {
+			rare.Hit(rare.ReplayAfterFailover)
 			err = g.clients.AdmitReplay(ctx, r.Session)
 		} else if err = g.clients.Admit(ctx, c.Volume()); err == nil && grows(c) {
 			err = o.makeRoom()
@@ -139,6 +142,11 @@ func (g *group) apply(ctx context.Context, r objstore.Request, c objstore.Change
 	}
 	if refusal != nil {
 		return nil, objstore.Result{}, at, refusal
+	}
+	if invariant.Enabled {
+		if err := checkChange(&g.st, r, c, delta, res); err != nil {
+			return nil, objstore.Result{}, at, err
+		}
 	}
 	logged := delta
 	if r.Session != 0 {

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"sync"
 
+	"pillarbox/internal/rare"
 	"pillarbox/objstore"
 	"pillarbox/objstore/volume"
 	"pillarbox/osd/chunkstore"
@@ -275,6 +276,7 @@ func (o *OSD) readChunk(loc chunkstore.Loc, id objstore.ChunkID, off uint32, p [
 		if lost != nil || now == loc {
 			return err
 		}
+		rare.Hit(rare.ChunkMovedDuringRead)
 		loc = now
 	}
 }
@@ -368,6 +370,7 @@ func (o *OSD) findRecent(m mark) error {
 		switch t := &o.table; {
 		case err != nil:
 		case !ok:
+			rare.Hit(rare.ChunkAdopted)
 			t.recent[id] = loc
 		case positionOf(known) < positionOf(loc):
 			t.recent[id], t.replaced = loc, append(t.replaced, known)

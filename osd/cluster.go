@@ -8,6 +8,7 @@ import (
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
 
+	"pillarbox/internal/rare"
 	"pillarbox/objstore"
 	"pillarbox/osd/coherence"
 )
@@ -159,6 +160,7 @@ func (g *group) step(ctx context.Context, m *raftpb.Message) {
 			if g.last > 0 && !g.pulling {
 				g.osd.log.Error("the log lacks entries that this OSD acknowledged: its directory is outdated, or its disk lost synced writes", "pg", g.id, "has", g.last, "had", m.GetCommit())
 			}
+			rare.Hit(rare.LogLost)
 			g.catchUp.voteFrom = max(g.catchUp.voteFrom, m.GetCommit())
 			g.osd.startPull(g, m)
 			return
@@ -166,6 +168,7 @@ func (g *group) step(ctx context.Context, m *raftpb.Message) {
 		fallthrough
 	case raftpb.MsgVote, raftpb.MsgPreVote, raftpb.MsgVoteResp, raftpb.MsgPreVoteResp, raftpb.MsgTimeoutNow:
 		if !g.mayVote() && m.GetType() != raftpb.MsgHeartbeat {
+			rare.Hit(rare.VoteWithheld)
 			return // without a log it does not know what it may have promised before
 		}
 		fallthrough

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"time"
 
+	"pillarbox/internal/rare"
 	"pillarbox/objstore"
 	"pillarbox/osd/chunkstore"
 )
@@ -141,6 +142,7 @@ func (o *OSD) compactZone(z chunkstore.Zone) error {
 		o.zones.pin(z)
 		return nil
 	}
+	rare.Hit(rare.ZoneCompacted)
 	if err := o.chunks.FreeZone(z); err != nil {
 		return err
 	}

@@ -13,6 +13,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"pillarbox/internal/rare"
 	"pillarbox/objstore"
 	"pillarbox/objstore/volume"
 	"pillarbox/osd/coherence"
@@ -45,6 +46,7 @@ func (s scrubStore) CompareReplicas(ctx context.Context, pg uint32, rate int, re
 		return nil
 	}
 	d := Differing{PG: g.id, What: c.what()}
+	rare.Hit(rare.ReplicasDiffer)
 	o.log.Error("replicas differ", "pg", g.id, "what", d.What)
 	report(len(c.away) == 0, &d)
 	what := d.What

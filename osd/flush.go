@@ -13,6 +13,8 @@ import (
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/tracker"
 
+	"pillarbox/internal/invariant"
+	"pillarbox/internal/rare"
 	"pillarbox/objstore"
 	"pillarbox/objstore/volume"
 	"pillarbox/osd/chunkstore"
@@ -58,6 +60,7 @@ func (g *group) waitRoom() error {
 		}
 		before := g.osd.flushNoSpace.Load()
 		kick(g.osd.flushNow)
+		rare.Hit(rare.FlushAwaited)
 		g.room.Wait()
 		if now := g.osd.flushNoSpace.Load(); now != before {
 			return *now
@@ -163,6 +166,7 @@ func (o *OSD) failFlush(err error) error {
 
 // fail stops the OSD's groups for good. Called with flushMu held.
 func (o *OSD) fail(err error) {
+	rare.Hit(rare.FlushFailed)
 	o.flushErr = err
 	o.flushFailure.Store(new(o.flushErr))
 	for _, g := range o.hosted() {
@@ -187,6 +191,7 @@ func (o *OSD) flushLocked(ctx context.Context) error {
 		return err
 	}
 	if !whole {
+		rare.Hit(rare.FlushSkipsGroup)
 		cut = o.released // what was undone is still wanted from the log
 	}
 	m.lsn = cut
@@ -219,6 +224,11 @@ func (o *OSD) flushLocked(ctx context.Context) error {
 	o.garbage = b.freed
 	if err := o.chunks.Free(b.freed); err != nil {
 		o.log.Warn("space of removed chunks not given back yet", "err", err)
+	}
+	if invariant.Enabled {
+		if err := checkRelease(o.hosted(), cut); err != nil {
+			return err
+		}
 	}
 	o.released = cut
 	return o.wal.Release(cut)
@@ -470,6 +480,7 @@ func (b *batch) add(kvs []kv) {
 	n := int64(len(kvs)) // each may also change two zone records and a stamp
 	maxCount, maxSize := b.osd.db.Limits()
 	if b.count > 0 && (b.count+4*n > maxCount-16 || b.size+size+n*(2*zoneWriteSize+changeWriteSize)+b.totals.maxSize() > maxSize-4096) {
+		rare.Hit(rare.BatchDivided)
 		b.next()
 	}
 	for _, e := range kvs {
@@ -566,9 +577,11 @@ func (b *batch) group(f frozenGroup, collect func([]kv)) error {
 		applied: l.last, appliedTerm: l.term, term: g.hard.term, vote: g.hard.vote,
 		members: g.hard.members, membersIndex: g.hard.membersIndex, since: g.hard.since, stride: l.strideAfter(g.hard.stride),
 	}
-	sp := g.st.span
+	sp, err := g.st.span, checkFlushable(g, l)
 	g.mu.RUnlock()
-	var err error
+	if err != nil {
+		return err
+	}
 	l.keys.Scan(func(key string, value []byte) bool {
 		err = b.put(sp, volume.Write{Key: []byte(key), Value: value}, collect)
 		return err == nil

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 
+	"pillarbox/internal/rare"
 	"pillarbox/objstore"
 	"pillarbox/osd/chunkstore"
 	"pillarbox/osd/wal"
@@ -48,6 +49,7 @@ func (b *batch) rollBack(frozen []frozenGroup, replaced []chunkstore.Loc, cause 
 		}
 		f.g.mu.Unlock()
 	}
+	rare.Hit(rare.FlushRolledBack)
 	b.osd.table.thaw(replaced)
 	if err := b.osd.chunks.Discard(chunkstore.Resident, b.start); err != nil {
 		b.osd.log.Warn("cannot free the chunks of an aborted flush", "err", err)
@@ -98,6 +100,7 @@ func (o *OSD) reserveLog(n int64) error {
 // postponeFlush records that a flush lacks disk space, and wakes the changes
 // that wait for it so that they report the error.
 func (o *OSD) postponeFlush(err error) {
+	rare.Hit(rare.FlushPostponed)
 	o.flushNoSpace.Store(&err)
 	for _, g := range o.hosted() {
 		g.mu.Lock()

@@ -13,6 +13,8 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 	"google.golang.org/protobuf/proto"
 
+	"pillarbox/internal/invariant"
+	"pillarbox/internal/rare"
 	"pillarbox/internal/simsync"
 	"pillarbox/objstore"
 	"pillarbox/objstore/volume"
@@ -171,6 +173,7 @@ func (g *group) replayRecord(lsn wal.LSN, r wal.Record) error {
 			}
 			return nil
 		}
+		rare.HitIf(rare.ReplayReplacesEntries, g.gap != nil || e.GetIndex() <= g.last && g.last > g.hard.applied)
 		g.gap = nil
 		if e.GetIndex() <= g.hard.applied { // a flush has it
 			if g.last > g.hard.applied {
@@ -291,6 +294,11 @@ func (g *group) store(m *raftpb.Message) error {
 	// Term and vote are set only when there is a hard state to keep; that alone
 	// a commit index moved needs no write, for it is found again.
 	if t := m.GetTerm(); t != 0 && (t != g.hard.term || m.GetVote() != g.hard.vote) {
+		if invariant.Enabled {
+			if err := checkVote(g, m.GetVote()); err != nil {
+				return err
+			}
+		}
 		g.hard.term, g.hard.vote, g.hardDirty = t, m.GetVote(), true
 		p := binary.BigEndian.AppendUint64(nil, t)
 		recs = append(recs, wal.Record{Group: g.id, Type: recHardState, Payload: binary.BigEndian.AppendUint64(p, m.GetVote())})
@@ -379,6 +387,11 @@ func (g *group) synced(lsn wal.LSN) {
 // applyCommitted takes in committed entries; a leader has executed them already.
 func (g *group) applyCommitted(m *raftpb.Message) error {
 	for _, e := range m.GetEntries() {
+		if invariant.Enabled {
+			if err := checkCommitOrder(g, e); err != nil {
+				return err
+			}
+		}
 		if e.GetIndex() > g.executed {
 			if err := g.execute(e); err != nil {
 				return err
@@ -408,6 +421,11 @@ func (g *group) applyCommitted(m *raftpb.Message) error {
 
 // execute puts an entry's delta into the state.
 func (g *group) execute(e *raftpb.Entry) error {
+	if invariant.Enabled {
+		if err := checkExecutionOrder(g, e); err != nil {
+			return err
+		}
+	}
 	delta, err := deltaOf(e)
 	if err != nil {
 		return err

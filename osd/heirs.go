@@ -3,6 +3,7 @@ package osd
 import (
 	"go.etcd.io/raft/v3/raftpb"
 
+	"pillarbox/internal/rare"
 	"pillarbox/objstore"
 )
 
@@ -42,6 +43,7 @@ type heir struct {
 // span. It needs g.mu.
 func (g *group) heirs(next span) (heirs []heir) {
 	for sp := g.flushedSpan(); g.hard.holdsVolumes() && sp.stride < next.stride; sp.stride *= 2 {
+		rare.Hit(rare.SplitSkipped)
 		heirs = append(heirs, heir{span{sp.pg + sp.stride, sp.first, 2 * sp.stride}, !g.mayVote()})
 	}
 	return heirs

@@ -9,6 +9,7 @@ import (
 
 	"go.etcd.io/raft/v3/raftpb"
 
+	"pillarbox/internal/rare"
 	"pillarbox/objstore"
 )
 
@@ -106,6 +107,7 @@ func (o *OSD) removeReplica(ctx context.Context, sp span) error {
 		return err
 	}
 	o.groups[sp.pg].Store(nil)
+	rare.Hit(rare.ReplicaRemoved)
 	o.log.Info("left a placement group", "pg", sp.pg)
 	return nil
 }

@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strings"
 
+	"pillarbox/internal/invariant"
+	"pillarbox/internal/rare"
 	"pillarbox/objstore"
 	"pillarbox/objstore/volume"
 )
@@ -30,6 +32,7 @@ func (o *OSD) ApplyMade(ctx context.Context, pg uint32, r objstore.Request, list
 		return fmt.Errorf("changes of a session under no lease of its own: %w", objstore.Invalid)
 	}
 	if r.Made != 0 {
+		rare.Hit(rare.ReplayAfterFailover)
 		err = g.clients.AdmitReplay(ctx, r.Session)
 	} else {
 		err = errors.Join(o.sessions.Check(lease), g.clients.CheckActive(lease.Session))
@@ -121,6 +124,11 @@ func (g *group) applyOne(all *together, r objstore.Request, m objstore.Made) obj
 	delta, res, err := volume.ApplyWithTrash(all, m.Change, m.When, g.osd.trashPolicy())
 	if err != nil {
 		return objstore.Outcome{Err: err}
+	}
+	if invariant.Enabled {
+		if err := checkChange(all, r, m.Change, delta, res); err != nil {
+			return objstore.Outcome{Err: err}
+		}
 	}
 	all.add(g.seen.keep(delta, r, res, g.osd.ticks.Load()))
 	all.events[vol] = append(all.events[vol], objstore.EventsOf(m.Change, res)...)

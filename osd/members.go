@@ -10,6 +10,7 @@ import (
 	"go.etcd.io/raft/v3/tracker"
 	"google.golang.org/protobuf/proto"
 
+	"pillarbox/internal/rare"
 	"pillarbox/objstore"
 	"pillarbox/osd/wal"
 )
@@ -179,6 +180,7 @@ func (g *group) stepDown() {
 	clear(g.news)
 	g.stopServing()
 	if g.executed > g.committed {
+		rare.Hit(rare.UncommittedUndone)
 		if err := g.rebuild(); err != nil {
 			g.fail(fmt.Errorf("group %d: undo what was not committed: %w", g.id, err))
 		}
@@ -243,6 +245,7 @@ func (g *group) changeMembers(e *raftpb.Entry) error {
 	if err := proto.Unmarshal(e.GetData(), cc); err != nil {
 		return fmt.Errorf("change of members in entry %d: %w: %w", e.GetIndex(), objstore.Corrupt, err)
 	}
+	rare.Hit(rare.MembersChanged)
 	g.members = g.rn.ApplyConfChange(cc)
 	g.hard.members, g.hard.membersIndex = g.members, e.GetIndex()
 	g.hardDirty = true

@@ -14,6 +14,7 @@ import (
 
 	"pillarbox/internal/disk"
 	"pillarbox/internal/disk/faulty"
+	"pillarbox/internal/invariant"
 	"pillarbox/internal/simhook"
 	"pillarbox/objstore"
 )
@@ -41,6 +42,9 @@ func onMachine(t *testing.T, seed uint64, fn func(m *machine)) {
 		d, err := faulty.New(faulty.Options{Dir: dir, Seed: seed})
 		require(t, err)
 		m := &machine{t: t, rand: rand.New(rand.NewPCG(seed, 1)), opt: testOptions(dir), disk: d, hook: simhook.Register(dir, tinyLimits), acked: map[string][]byte{}}
+		if invariant.Enabled { // the build has simsync's locks
+			d.SetSyncDelay(10 * time.Millisecond)
+		}
 		m.opt.Log = slog.New(slog.DiscardHandler)
 		if seed%2 == 1 {
 			m.opt.Map = compressedMap()

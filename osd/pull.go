@@ -10,6 +10,8 @@ import (
 
 	"go.etcd.io/raft/v3/raftpb"
 	"google.golang.org/protobuf/proto"
+
+	"pillarbox/internal/rare"
 )
 
 // A member that lacks entries which the leader's log no longer has catches up by a
@@ -154,10 +156,12 @@ func (o *OSD) pull(ctx context.Context, job pullJob) error {
 	job.g.mu.Unlock()
 	switch {
 	case errors.Is(err, errCameBefore) && job.done == nil:
+		rare.Hit(rare.TransferOvertaken)
 		return o.tellRaft(job.g, job.m, t.head)
 	case err != nil:
 		return err
 	}
+	rare.Hit(rare.TransferInstalled)
 	o.log.Debug("pulled a placement group", "pg", g.id, "from", t.from, "index", t.head.Index, "keys", t.keys, "bodies", t.bodies, "took", time.Since(start).Round(time.Millisecond))
 	return o.tellRaft(g, job.m, t.head)
 }

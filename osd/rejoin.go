@@ -9,6 +9,7 @@ import (
 	"slices"
 
 	"pillarbox/internal/disk"
+	"pillarbox/internal/rare"
 	"pillarbox/objstore"
 	"pillarbox/objstore/durable"
 )
@@ -69,5 +70,6 @@ func DiscardMetadata(dir string, damage error) (string, error) {
 			return "", err
 		}
 	}
+	rare.Hit(rare.MetadataDiscarded)
 	return to, nil
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 
+	"pillarbox/internal/rare"
 	"pillarbox/objstore"
 	"pillarbox/objstore/volume"
 )
@@ -81,6 +82,7 @@ func (s *sessions) result(v volume.View, r objstore.Request) (objstore.Result, b
 		return objstore.Result{}, false, fmt.Errorf("request without a number: %w", objstore.Invalid)
 	}
 	if r.Seq < have.acked {
+		rare.Hit(rare.RetryFenced)
 		return objstore.Result{}, false, fmt.Errorf("request %d of session %x is over: %w", r.Seq, r.Session, objstore.Fenced)
 	}
 	if _, ok := have.seqs[r.Seq]; !ok {
@@ -90,6 +92,7 @@ func (s *sessions) result(v volume.View, r objstore.Request) (objstore.Result, b
 	if err != nil || b == nil {
 		return objstore.Result{}, false, err
 	}
+	rare.Hit(rare.RetryAnswered)
 	res, err := decodeResult(b)
 	return res, err == nil, err
 }

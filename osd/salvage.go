@@ -13,6 +13,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"pillarbox/internal/rare"
 	"pillarbox/objstore"
 	"pillarbox/objstore/durable"
 	"pillarbox/objstore/volume"
@@ -49,6 +50,7 @@ func Salvage(ctx context.Context, opt Options, check CheckOptions, damage error)
 	if err != nil {
 		return nil, fmt.Errorf("salvage the database: %w", err)
 	}
+	rare.Hit(rare.DatabaseSalvaged)
 	quarantine := filepath.Join(opt.Dir, state.Quarantine)
 	if err := saveUnreferenced(ctx, opt, filepath.Join(quarantine, "bodies")); err != nil {
 		return nil, fmt.Errorf("save the bodies of lost files: %w", err)

@@ -12,6 +12,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 	"google.golang.org/protobuf/proto"
 
+	"pillarbox/internal/rare"
 	"pillarbox/objstore"
 	"pillarbox/objstore/volume"
 	"pillarbox/osd/coherence"
@@ -112,6 +113,7 @@ func (g *group) splitIfDue(m *objstore.Map) error {
 	if err := g.osd.reserveLog(logRoom + int64(len(data))); err != nil {
 		return err
 	}
+	rare.HitIf(rare.SplitWithPendingChanges, g.executed > g.committed)
 	index, err := g.proposeEntry(data)
 	if err != nil {
 		return err
@@ -217,6 +219,7 @@ func (o *OSD) startChildren(frozen []frozenGroup) error {
 				return err
 			}
 			o.addReplica(child)
+			rare.Hit(rare.Split)
 			o.log.Debug("split a placement group", "pg", f.g.id, "child", child.id)
 		}
 	}

@@ -7,6 +7,7 @@ import (
 	"maps"
 	"slices"
 
+	"pillarbox/internal/rare"
 	"pillarbox/objstore"
 )
 
@@ -205,10 +206,12 @@ func (o *OSD) recoverTransfers(ctx context.Context) (removing []span, err error)
 		switch {
 		case err != nil:
 		case r.phase == phaseRemoving:
+			rare.Hit(rare.RemovalResumed)
 			removing = append(removing, r.span)
 		case r.phase == phaseApplying && o.opt.ReadOnly:
 			o.groups[pg].Store(nil)
 		case r.phase == phaseApplying:
+			rare.Hit(rare.InstallResumed)
 			err = o.applyStaged(ctx, r.span)
 		case !o.opt.ReadOnly:
 			err = o.restoreStage(pg, r)

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"time"
 
+	"pillarbox/internal/rare"
 	"pillarbox/objstore"
 	"pillarbox/objstore/volume"
 )
@@ -115,6 +116,7 @@ func (t *transfer) begin(ctx context.Context, head GroupHead) error {
 	t.stage = &stage{g: g, record: transferRecord{index: head.Index, span: sp}}
 	g.mu.Lock()
 	t.applied = g.hard.applied
+	rare.HitIf(rare.TransferResumed, g.catchUp.staged != 0)
 	if (g.last > 0 || g.hard.holdsVolumes()) && !g.mayVote() {
 		t.stage.record.lostLog, g.catchUp.voteFrom = true, head.Index
 	}

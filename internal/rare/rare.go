@@ -12,11 +12,99 @@ type Path uint8
 // The paths. Their descriptions are in names.
 const (
 	ReplayAfterFailover Path = iota
+	RetryAnswered
+	RetryFenced
+	UncommittedUndone
+	MembersChanged
+	VoteWithheld
+	LogLost
+	TransferInstalled
+	TransferOvertaken
+	TransferResumed
+	InstallResumed
+	RemovalResumed
+	ReplicaRemoved
+	ReplicasDiffer
+	Split
+	SplitWithPendingChanges
+	SplitSkipped
+	FlushRolledBack
+	FlushPostponed
+	FlushSkipsGroup
+	FlushAwaited
+	FlushFailed
+	BatchDivided
+	WALTornTail
+	WALSegmentReused
+	WALSegmentCompleted
+	WALFailed
+	ReplayReplacesEntries
+	ChunkAdopted
+	ChunkMovedDuringRead
+	ChunkRepaired
+	ShardRepaired
+	OrphansRemoved
+	ZoneCompacted
+	TrashEvicted
+	MetadataDiscarded
+	DatabaseSalvaged
+	SessionTimedOut
+	DelegationRecalled
+	ReplayAwaited
+	InodeNumbersSkipped
+	ChangesDiscarded
+	WritesDiscarded
+	ShardsDecoded
+	RecallOvertakesGrant
 	paths
 )
 
 var names = [paths]string{
-	ReplayAfterFailover: "replay after failover",
+	ReplayAfterFailover:     "a client replays changes to a new leader",
+	RetryAnswered:           "a retried request is answered from its result",
+	RetryFenced:             "a delayed request arrives after its result was dropped",
+	UncommittedUndone:       "a deposed leader undoes uncommitted changes",
+	MembersChanged:          "a group changes its members",
+	VoteWithheld:            "a replica without its log withholds a vote",
+	LogLost:                 "a replica learns that it lost acknowledged entries",
+	TransferInstalled:       "a snapshot transfer completes",
+	TransferOvertaken:       "the log overtakes a snapshot transfer",
+	TransferResumed:         "a snapshot transfer resumes with staged items",
+	InstallResumed:          "a start completes the installation of a snapshot",
+	RemovalResumed:          "a start continues the removal of a replica",
+	ReplicaRemoved:          "an OSD leaves a group",
+	ReplicasDiffer:          "a scrub finds replicas that differ",
+	Split:                   "a group splits",
+	SplitWithPendingChanges: "a group splits with uncommitted changes",
+	SplitSkipped:            "a snapshot takes a replica past a split",
+	FlushRolledBack:         "a flush is rolled back for lack of space",
+	FlushPostponed:          "a flush waits for free space",
+	FlushSkipsGroup:         "a flush leaves out a group with uncommitted entries",
+	FlushAwaited:            "a change waits for a flush",
+	FlushFailed:             "a failed flush or database stops an OSD",
+	BatchDivided:            "a database batch takes several transactions",
+	WALTornTail:             "a start cuts off a torn WAL tail",
+	WALSegmentReused:        "the WAL reuses a segment",
+	WALSegmentCompleted:     "a start finds a WAL segment without a header",
+	WALFailed:               "a write or sync of the WAL fails",
+	ReplayReplacesEntries:   "a WAL replay meets entries that a later leader replaced",
+	ChunkAdopted:            "a start finds a chunk that was not flushed",
+	ChunkMovedDuringRead:    "a read follows a chunk that has moved",
+	ChunkRepaired:           "a damaged chunk is repaired from a copy",
+	ShardRepaired:           "a damaged shard is rebuilt",
+	OrphansRemoved:          "orphaned chunks are removed",
+	ZoneCompacted:           "a zone is compacted",
+	TrashEvicted:            "trash is evicted for space",
+	MetadataDiscarded:       "an OSD discards damaged metadata and rejoins",
+	DatabaseSalvaged:        "a damaged database is salvaged",
+	SessionTimedOut:         "a leader ends the stream of a silent client",
+	DelegationRecalled:      "a delegation is recalled",
+	ReplayAwaited:           "a request waits for the owner's replay",
+	InodeNumbersSkipped:     "the inode numbers of an expired owner are retired",
+	ChangesDiscarded:        "a lease expires with uncommitted changes",
+	WritesDiscarded:         "a lease expires with buffered writes",
+	ShardsDecoded:           "a read decodes erasure-coded data",
+	RecallOvertakesGrant:    "a recall overtakes its grant",
 }
 
 func (p Path) String() string { return names[p] }
@@ -26,6 +114,13 @@ var counts [paths]atomic.Uint64
 // Hit counts one pass through a path.
 func Hit(p Path) {
 	if enabled {
+		counts[p].Add(1)
+	}
+}
+
+// HitIf is Hit if taken is true.
+func HitIf(p Path, taken bool) {
+	if enabled && taken {
 		counts[p].Add(1)
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 
+	"pillarbox/internal/rare"
 	"pillarbox/objstore"
 	"pillarbox/objstore/ec"
 )
@@ -193,6 +194,7 @@ func (cr *codedRead) stretch(ctx context.Context, p place, from, to int) (piece,
 
 // decode reads the range from any K shards.
 func (cr *codedRead) decode(ctx context.Context) (piece, error) {
+	rare.Hit(rare.ShardsDecoded)
 	b, parts := cr.c.reads.buffer(len(cr.r.p)), cr.parts
 	// For a short range across two shards, one stretch would be the whole shard.
 	if len(parts) == 2 && parts[1].To+nearby < parts[0].From {

@@ -11,6 +11,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"pillarbox/internal/rare"
 	"pillarbox/objstore"
 )
 
@@ -476,6 +477,7 @@ func (c *Client) loseEarly(pg uint32) {
 	a.end(fmt.Errorf("the lease expired before the change was committed: %w", objstore.Fenced), func(*wait) bool { return true })
 	c.drop(a, n)
 	if n > 0 {
+		rare.Hit(rare.ChangesDiscarded)
 		c.opt.Log.Error("uncommitted changes were lost", "pg", pg, "changes", n)
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"pillarbox/internal/rare"
 	"pillarbox/objstore"
 	"pillarbox/objstore/locks"
 )
@@ -123,6 +124,7 @@ func (h *heldLocks) note(pg uint32, at asked, r locks.Request, a locks.Answer, f
 	v := r.Ino.Volume()
 	_, lent := h.lent[v]
 	good := at == asked{h.turns[pg], h.backs} && !lent
+	rare.HitIf(rare.RecallOvertakesGrant, a.Loan != 0 && at.backs != h.backs)
 	if good && a.Loan != 0 && from != nil && h.afar[v] == 0 {
 		if h.lent == nil {
 			h.lent = map[objstore.VolumeID]loan{}

@@ -3,6 +3,7 @@ package coherence
 import (
 	"context"
 
+	"pillarbox/internal/rare"
 	"pillarbox/objstore"
 	"pillarbox/objstore/locks"
 )
@@ -80,6 +81,7 @@ func (g *Group) recall(vol objstore.VolumeID, self uint64) (pending bool, change
 		return false, nil
 	}
 	if !d.recalled {
+		rare.Hit(rare.DelegationRecalled)
 		d.recalled = true
 		d.holder.recall(vol, d.seq, func(held []locks.Held) { g.returned(d, vol, held) })
 	}

@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"slices"
 
+	"pillarbox/internal/rare"
 	"pillarbox/objstore"
 	"pillarbox/objstore/volume"
 )
@@ -153,6 +154,7 @@ func (g *Group) skipLostNumbers(revocations volume.Delta) (delta volume.Delta) {
 		if clean {
 			continue
 		}
+		rare.Hit(rare.InodeNumbersSkipped)
 		skip, err := volume.SkipNumbers(g.replica.State(), vol, lostNumbers)
 		if err != nil { // a damaged volume must not keep the lease alive
 			g.sessions.log.Warn("cannot retire the inode numbers of an expired client", "volume", vol, "err", err)
@@ -186,6 +188,7 @@ func (g *Group) awaitReplay(ctx context.Context, vol objstore.VolumeID) error {
 		if waitUntil == 0 {
 			return nil
 		}
+		rare.Hit(rare.ReplayAwaited)
 		if err := g.sleep(ctx, waitUntil-now, changed); err != nil {
 			return err
 		}

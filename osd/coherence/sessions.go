@@ -10,6 +10,7 @@ import (
 
 	"github.com/jonboulle/clockwork"
 
+	"pillarbox/internal/rare"
 	"pillarbox/objstore"
 	"pillarbox/objstore/locks"
 )
@@ -122,6 +123,7 @@ func (t *Sessions) Expire(now int64) {
 	}
 	t.mu.Unlock()
 	for _, s := range expired {
+		rare.Hit(rare.SessionTimedOut)
 		t.log.Warn("a client did not respond or acknowledge an invalidation before its lease expired", "session", s.session)
 		s.end()
 	}

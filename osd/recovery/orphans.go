@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"pillarbox/internal/rare"
 	"pillarbox/objstore"
 )
 
@@ -144,6 +145,7 @@ func (c *Collector) collectChunks(ctx context.Context) error {
 	}
 	c.mu.Unlock()
 	if len(drop) > 0 {
+		rare.Hit(rare.OrphansRemoved)
 		c.opt.Log.Info("removing orphaned chunks", "chunks", len(drop))
 		err = errors.Join(err, c.store.Drop(drop))
 	}

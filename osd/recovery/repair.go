@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 
+	"pillarbox/internal/rare"
 	"pillarbox/objstore"
 	"pillarbox/objstore/ec"
 )
@@ -65,6 +66,7 @@ func (r *Recoverer) repairCopy(ctx context.Context, m *objstore.Map, id objstore
 	if err := replace(data); err != nil {
 		return data, unrepaired(id, fmt.Errorf("osd.%d has a good copy, but it cannot be stored here: %w", source, err))
 	}
+	rare.Hit(rare.ChunkRepaired)
 	r.opt.Log.Warn("healed a damaged chunk", "chunk", id.String(), "from", source)
 	return data, nil
 }
@@ -95,6 +97,7 @@ func (r *Recoverer) repairShard(ctx context.Context, m *objstore.Map, pool *objs
 	if err := r.store.Replace(id, shards[shard], shard); err != nil {
 		return shards[shard], unrepaired(id, fmt.Errorf("other OSDs have enough good shards, but the result cannot be stored here: %w", err))
 	}
+	rare.Hit(rare.ShardRepaired)
 	r.opt.Log.Warn("healed a damaged shard", "chunk", id.String(), "shard", shard)
 	return shards[shard], nil
 }

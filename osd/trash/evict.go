@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"pillarbox/internal/rare"
 	"pillarbox/objstore"
 )
 
@@ -76,6 +77,7 @@ func (e *Expirer) Evict(ctx context.Context) (evicted bool) {
 
 func (e *Expirer) noteEviction(deleted time.Time) {
 	e.mu.Lock()
+	rare.Hit(rare.TrashEvicted)
 	first := e.clock.Since(e.eviction.Time) >= evictionNotice
 	e.eviction = Eviction{Time: e.clock.Now(), Deleted: deleted}
 	e.mu.Unlock()

@@ -14,6 +14,7 @@ import (
 	"strings"
 
 	"pillarbox/internal/disk"
+	"pillarbox/internal/rare"
 	"pillarbox/objstore"
 )
 
@@ -133,6 +134,7 @@ type scan struct {
 	valid   bool // the header is this segment's
 	end     int  // offset behind the last record of the unbroken run
 	synced  LSN  // the highest durable mark seen anywhere in the segment
+	torn    bool // a whole record follows a broken one, or the last one is incomplete
 }
 
 func (l *Log) scanSegment(s *segment, each func(LSN, Record) error, from LSN) (scan, error) {
@@ -168,7 +170,8 @@ func (l *Log) scanSegment(s *segment, each func(LSN, Record) error, from LSN) (s
 		}
 		off += size
 	}
-	sc.end = off
+	// Append fills the last page with zeros.
+	sc.end, sc.torn = off, off%pageSize != 0 && off+8 <= len(data) && binary.LittleEndian.Uint64(data[off:]) != 0
 	sc.findMarks()
 	return sc, nil
 }
@@ -177,8 +180,11 @@ func (l *Log) scanSegment(s *segment, each func(LSN, Record) error, from LSN) (s
 // the log was durable.
 func (sc *scan) findMarks() {
 	for o := sc.end + 8; o+recordHeader <= len(sc.data); o += 8 {
+		if binary.LittleEndian.Uint64(sc.data[o:]) == 0 { // no length and no checksum: most of a new segment
+			continue
+		}
 		if _, synced, size, ok := parseRecord(sc.data, sc.seg.seq, o); ok {
-			sc.synced = max(sc.synced, synced)
+			sc.synced, sc.torn = max(sc.synced, synced), true
 			o += size - 8
 		}
 	}
@@ -194,12 +200,11 @@ func (l *Log) readAll(s *segment) ([]byte, error) {
 		return nil, fmt.Errorf("open write-ahead log segment: %w", err)
 	}
 	s.f = f
-	data := make([]byte, SegmentSize+1)
-	n, err := f.ReadAt(data, 0)
-	if err != nil && !errors.Is(err, io.EOF) {
+	data, err := io.ReadAll(io.LimitReader(f, SegmentSize+1))
+	if err != nil {
 		return nil, fmt.Errorf("read %s: %w", s.path, err)
 	}
-	return data[:n], nil
+	return data, nil
 }
 
 // replay walks the segments that form the log: each says where the one before
@@ -252,6 +257,7 @@ func (l *Log) replay(found []*segment, from LSN, each func(LSN, Record) error) e
 	if stopped != nil && durable > l.end {
 		return &CorruptError{File: stopped.seg.path, Offset: int64(stopped.end), Why: "checksum mismatch"}
 	}
+	rare.HitIf(rare.WALTornTail, stopped != nil && stopped.torn)
 	if len(l.segs) == 0 && from > 0 {
 		return fmt.Errorf("write-ahead log %s: the segment at position %d is missing: %w", l.dir, from, objstore.Corrupt)
 	}

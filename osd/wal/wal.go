@@ -27,6 +27,7 @@ import (
 	"time"
 
 	"pillarbox/internal/disk"
+	"pillarbox/internal/rare"
 	"pillarbox/internal/simhook"
 	"pillarbox/objstore"
 )
@@ -178,6 +179,7 @@ func (l *Log) begin(found []*segment) error {
 			continue
 		}
 		if s.header == nil && s.start() > l.end {
+			rare.Hit(rare.WALSegmentCompleted)
 			if err := finishSegment(s.path); err != nil {
 				return fmt.Errorf("complete write-ahead log segment %s: %w", s.path, err)
 			}
@@ -195,6 +197,7 @@ func (l *Log) openSegment(seq uint64) error {
 	var f disk.File
 	var err error
 	if n := len(l.free); n > 0 {
+		rare.Hit(rare.WALSegmentReused)
 		old := l.free[n-1]
 		l.free = l.free[:n-1]
 		if err = disk.Rename(old, path); err == nil {
@@ -345,6 +348,7 @@ func (l *Log) write(start LSN) error {
 func (l *Log) fail(err error) error {
 	if l.err == nil {
 		l.err = err
+		rare.Hit(rare.WALFailed)
 		l.log.Error("write-ahead log failed; no further change is accepted", "err", err)
 	}
 	l.cond.Broadcast()
