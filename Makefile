@@ -25,6 +25,10 @@ HISTORIES ?= 60
 LETTERS   ?= 3000
 SEED      ?= random
 
+# `make sim` runs SEEDS schedules from SEED on, each REPEAT times.
+SEEDS  ?= $(if $(filter random,$(SEED)),100,1)
+REPEAT ?= 1
+
 # `make bench` measures DIR, against VS when that is given.
 DIR ?= $(MNT)
 VS  ?=
@@ -143,12 +147,18 @@ fuzz:
 		go test -run '^$$' -fuzz "^$$target$$" -fuzztime $(FUZZTIME) $$package; \
 	done
 
+# The whole trace of each failed schedule goes to bin/sim.
+.PHONY: sim
+sim: modules
+	mkdir -p bin/sim
+	go test -C test/sim -count=1 -timeout 0 -v -args -seed $(SEED) -seeds $(SEEDS) -repeat $(REPEAT) -traces $(CURDIR)/bin/sim
+
 cluster e2e: test-full-deps
 $(SUITES): runner
 	$(RUNNER) ./test/$@
 
 soak: export PILLARBOX_TEST_SEED = $(SEED)
-soak: runner fuzz
+soak: runner fuzz sim
 	$(RUNNER) -race . $(BUBBLES)
 	$(RUNNER) -short $(PACKAGES)
 	$(RUNNER) -timeout 0 -v -run '^(TestKill9|TestPowerCut|TestDamage)$$' ./test/crash -- -rounds $(ROUNDS) -trials $(TRIALS)

@@ -83,10 +83,9 @@ func (s *simulation) clusterMap() *objstore.Map {
 }
 
 // command runs an admin command.
-func (s *simulation) command(format string, args ...any) {
-	line := fmt.Sprintf(format, args...)
+func (s *simulation) command(line string) error {
 	_, err := s.monitor.Command(s.ctx, strings.Fields(line), nil)
-	s.must(line, err)
+	return err
 }
 
 // healthy returns the first health check that a cluster without faults should not have.
@@ -97,7 +96,7 @@ func (s *simulation) healthy() error {
 	}
 	for _, c := range st.Checks {
 		switch c.Code {
-		case "POOL_TOO_FEW_PGS", "TRASH_EVICTED": // by the configuration, and by a full disk
+		case "POOL_TOO_FEW_PGS", "TRASH_EVICTED", "OSD_DATABASE_REPLACED": // by the configuration, a full disk and damage
 		default:
 			return fmt.Errorf("%s: %s: %s", c.Code, c.Summary, strings.Join(c.Detail, "; "))
 		}

@@ -1,11 +1,14 @@
 package sim
 
 import (
+	"strconv"
+	"strings"
 	"syscall"
 	"time"
 
 	"pillarbox/internal/disk"
 	"pillarbox/internal/disk/faulty"
+	"pillarbox/osd"
 )
 
 // diskReserve is osd.Options.Reserve, at its smallest default.
@@ -65,15 +68,74 @@ func (in *injection) failDisk() {
 	})
 }
 
-// damageBlock damages only one OSD in a run, so that every chunk keeps a good copy.
+// damageTarget is the same OSD throughout a run, so that all data keeps a good copy.
+func (in *injection) damageTarget() *osdNode { return pick(stream(in.opt.Seed, "damage"), in.osds...) }
+
+// damage inverts one stored byte, and returns its offset in its file, or -1 if the area is empty.
+func (in *injection) damage(n *osdNode, area faulty.Area) (offset int) {
+	n.damaged.Store(true)
+	what, err := n.disk.Damage(area)
+	in.must("damage the disk", err)
+	if what == "" {
+		return -1
+	}
+	in.begin("%s, %s", n.name, what)
+	offset, err = strconv.Atoi(what[strings.LastIndex(what, " ")+1:])
+	in.must("read the offset of the damage", err)
+	return offset
+}
+
+// segmentHeader is no less than the size of a segment's header.
+const segmentHeader = 64
+
 func (in *injection) damageBlock() {
-	n := pick(stream(in.opt.Seed, "damage"), in.osds...)
+	n := in.damageTarget()
 	exclusive(&n.faulted, func() {
-		n.damaged.Store(true)
-		what, err := n.disk.Damage(faulty.Segments)
-		in.must("damage the disk", err)
-		if what != "" {
-			in.begin("%s, %s", n.name, what)
+		if offset := in.damage(n, faulty.Segments); offset >= 0 && offset < segmentHeader {
+			// The OSD does not start with a damaged header. Only a scrub repairs that.
+			in.await("scrub "+n.name, time.Second, func() error { _, err := n.scrub(); return err })
 		}
+	})
+}
+
+// damageMetadata damages the WAL or the database of a killed OSD. If the OSD needs the
+// damaged part, it must notice that, and recover from the other OSDs.
+func (in *injection) damageMetadata() {
+	n := in.damageTarget()
+	exclusive(&n.faulted, func() {
+		if n.discarded {
+			return
+		}
+		in.trace.add(faultEvent, "%s is killed before its metadata is damaged", n.name)
+		n.kill(false)
+		time.Sleep(5 * time.Second) // for the elections
+		if n.confirmReplicated() != nil {
+			n.start()
+			return
+		}
+		in.damage(n, pick(in.rng, faulty.WAL, faulty.Tables))
+		err := n.tryStart()
+		if err == nil {
+			in.await("scrub "+n.name, time.Second, func() error { // which verifies the database
+				if _, err = n.scrub(); osd.MetadataDamage(err) != nil {
+					return nil
+				}
+				return err
+			})
+		}
+		if err == nil {
+			return
+		}
+		if osd.MetadataDamage(err) == nil {
+			in.must("open "+n.name, err)
+		}
+		in.trace.add(faultEvent, "%s discards its metadata: %v", n.name, err)
+		n.kill(false)
+		in.await("confirm that the metadata of "+n.name+" is replicated", time.Second, n.confirmReplicated)
+		_, err = osd.DiscardMetadata(n.data, err)
+		in.must("discard the metadata of "+n.name, err)
+		n.discarded = true
+		n.history++
+		n.start()
 	})
 }

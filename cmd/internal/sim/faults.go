@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"slices"
@@ -8,6 +9,7 @@ import (
 	"time"
 
 	"pillarbox/cmd/internal/sim/simnet"
+	"pillarbox/objstore"
 )
 
 // fault is a kind of fault. Its function returns when the fault is healed.
@@ -37,6 +39,8 @@ var faults = []fault{
 	{"full disk", (*injection).fillDisk},
 	{"failing disk", (*injection).failDisk},
 	{"damaged block", (*injection).damageBlock},
+	{"damaged metadata", (*injection).damageMetadata},
+	{"scrub", (*injection).scrubOSD},
 	{"backup", (*injection).backUp},
 }
 
@@ -259,35 +263,40 @@ func (in *injection) reload() {
 	})
 }
 
+// administer runs an admin command, and reports whether the monitor has accepted it. It
+// refuses those that are unsafe while OSDs are down.
+func (in *injection) administer(format string, args ...any) bool {
+	line := fmt.Sprintf(format, args...)
+	err := in.command(line)
+	if errors.Is(err, objstore.NotPermitted) {
+		in.trace.add(faultEvent, "the monitor refuses '%s': %v", line, err)
+		return false
+	}
+	in.must(line, err)
+	in.begin("%s", line)
+	return true
+}
+
 // maxPGs keeps the cost of Raft's heartbeats low.
 const maxPGs = 8
 
 func (in *injection) split() {
 	exclusive(&in.administering, func() {
 		pool := in.clusterMap().Pool(pick(in.rng, metaPool, metaPool, dataPool))
-		if pgs := max(pool.PGs, pool.TargetPGs) + 1 + in.rng.IntN(2); pgs <= maxPGs {
-			in.begin("pool %s to %d groups", pool.Name, pgs)
-			in.command("pool set %s pgs %d", pool.Name, pgs)
-			in.command("balancer on") // places the new groups at once
+		if pgs := max(pool.PGs, pool.TargetPGs) + 1 + in.rng.IntN(2); pgs <= maxPGs && in.administer("pool set %s pgs %d", pool.Name, pgs) {
+			in.must("start the balancer", in.command("balancer on")) // it places the new groups
 		}
 	})
 }
 
 func (in *injection) takeOut() {
-	if _, err := in.monitor.Command(in.ctx, []string{"osd", "out", in.node.name}, nil); err != nil {
-		in.trace.add(faultEvent, "%s stays in: %v", in.node.name, err)
-		return
+	if in.administer("osd out %s", in.node.name) {
+		in.last(in.node.name)
+		in.must("bring an OSD in", in.command("osd in "+in.node.name))
 	}
-	in.begin("%s", in.node.name)
-	in.last(in.node.name)
-	in.command("osd in %s", in.node.name)
 }
 
-func (in *injection) switchCompression() {
-	mode := pick(in.rng, "on", "off")
-	in.begin("%s", mode)
-	in.command("compression %s", mode)
-}
+func (in *injection) switchCompression() { in.administer("compression %s", pick(in.rng, "on", "off")) }
 
 func (in *injection) skewClock() {
 	offset := upTo(in.rng, 5*time.Second, time.Minute, 48*time.Hour) * pick[time.Duration](in.rng, 1, -1)
@@ -295,6 +304,14 @@ func (in *injection) skewClock() {
 	in.node.hook.SetClockOffset(offset)
 	in.last(in.node.name)
 	in.node.hook.SetClockOffset(0)
+}
+
+func (in *injection) scrubOSD() {
+	exclusive(&in.node.faulted, func() {
+		in.begin("%s", in.node.name)
+		_, err := in.node.scrub()
+		in.trace.add(faultEvent, "end of scrub: %s, error %v", in.node.name, err)
+	})
 }
 
 func (in *injection) backUp() {

@@ -88,13 +88,7 @@ func (s *simulation) checkReplicas() {
 func (s *simulation) scrub() (chunks int, _ error) {
 	groups := 0
 	for _, n := range s.osds {
-		r, err := n.osd().Scrub(s.ctx)
-		if len(r.Replicas) > 0 {
-			s.fail("", "the scrub of %s finds different replicas: %v", n.name, r.Replicas)
-		}
-		if r.Healed > 0 && !n.damaged.Load() {
-			s.fail("", "the scrub of %s has repaired %d chunks, but no fault has damaged its disk", n.name, r.Healed)
-		}
+		r, err := n.scrub()
 		if err != nil || r.Bad > 0 {
 			return 0, errors.Join(err, fmt.Errorf("%s has %d damaged chunks", n.name, r.Bad))
 		}
@@ -121,6 +115,9 @@ func (s *simulation) eachVolume(fn func(volume.View, objstore.VolumeID) error) e
 			})
 			if led && err != nil {
 				return err
+			}
+			if led {
+				break
 			}
 		}
 		if !led {

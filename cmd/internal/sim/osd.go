@@ -40,11 +40,12 @@ type osdNode struct {
 	damaged atomic.Bool
 	current atomic.Pointer[osd.OSD] // the last one that was opened
 
-	faulted sync.Mutex // held by a fault of the process or the disk; guards the rest
-	starts  uint64
-	history int // grows when the disk may have lost chunks
-	founded bool
-	run     *osdRun
+	faulted   sync.Mutex // held by a fault of the process or the disk; guards the rest
+	starts    uint64
+	history   int // grows when the disk may have lost chunks
+	founded   bool
+	discarded bool // its metadata, after damage
+	run       *osdRun
 }
 
 // osdRun is one process of an OSD.
@@ -172,6 +173,28 @@ func (n *osdNode) kill(powerLoss bool) {
 		n.disk.Resume()
 	}
 	n.healDisk()
+}
+
+// scrub ends the run if it finds damage that no fault has caused.
+func (n *osdNode) scrub() (osd.Scrubbed, error) {
+	r, err := n.osd().Scrub(n.sim.ctx)
+	if len(r.Replicas) > 0 {
+		n.sim.fail("", "the scrub of %s finds different replicas: %v", n.name, r.Replicas)
+	}
+	if r.Healed > 0 && !n.damaged.Load() {
+		n.sim.fail("", "the scrub of %s has repaired %d chunks, but no fault has damaged its disk", n.name, r.Healed)
+	}
+	return r, err
+}
+
+// confirmReplicated returns nil if the other OSDs have all metadata of this stopped one.
+func (n *osdNode) confirmReplicated() error {
+	n.sim.net.Revive(n.name)
+	cfg, err := pki.Open(n.conf)
+	n.sim.must("read the credentials of "+n.name, err)
+	conns, m := osdrpc.NewConns(osdrpc.Options{Self: n.id, TLS: cfg, Log: n.log}), n.sim.clusterMap()
+	n.sim.must("connect "+n.name, conns.SetMap(m))
+	return errors.Join(osd.ConfirmReplicated(n.sim.ctx, n.id, m, conns), conns.Close())
 }
 
 // shutDown stops the OSD as a signal does.
