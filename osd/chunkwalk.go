@@ -7,7 +7,6 @@ import (
 	"slices"
 
 	"pillarbox/objstore"
-	"pillarbox/osd/chunkstore"
 	"pillarbox/osd/recovery"
 )
 
@@ -69,13 +68,18 @@ func (o *OSD) holdBase() (base snapshot, release func()) {
 func (o *OSD) pooledChunks(fn func(objstore.ChunkID)) error {
 	o.table.mu.RLock()
 	defer o.table.mu.RUnlock()
-	for _, some := range []map[objstore.ChunkID]chunkstore.Loc{o.table.recent, o.table.writing[0]} {
-		for id := range some {
+	for id := range o.table.recent {
+		fn(id)
+	}
+	for id := range o.table.writing[0] {
+		if _, dropped := o.table.dropped[id]; !dropped {
 			fn(id)
 		}
 	}
 	return o.table.base.scanChunks(objstore.ChunkID{}, func(id objstore.ChunkID, _ []byte) error {
-		if !id.Resident() {
+		_, dropped := o.table.dropped[id]
+		_, dropping := o.table.writing[1][id]
+		if !id.Resident() && !dropped && !dropping {
 			fn(id)
 		}
 		return nil

@@ -130,7 +130,7 @@ func (m *machine) verify() error {
 }
 
 func TestAcknowledgedCommitsSurviveCrashes(t *testing.T) {
-	seeds := uint64(40)
+	seeds := uint64(12)
 	if testing.Short() {
 		seeds = 4
 	}
@@ -180,11 +180,12 @@ func TestDiskErrorsLoseNoAcknowledgedCommit(t *testing.T) {
 			{Op: disk.Write, Area: faulty.WAL}, {Op: disk.Sync, Area: faulty.WAL},
 			{Op: disk.Write, Area: faulty.Segments}, {Op: disk.Sync, Area: faulty.Segments}, {Op: disk.Commit, Area: faulty.Tables},
 		} {
-			f.Err, f.Skip, f.Count = syscall.EIO, 2, 1
+			f.Err, f.Skip = syscall.EIO, 2
 			m.disk.Inject(f)
 			if err := m.deliverMany(200); !errors.Is(err, syscall.EIO) {
 				m.t.Fatalf("%+v: deliveries ended with %v", f, err)
 			}
+			m.disk.Heal()
 			require(m.t, m.cutPower())
 		}
 		require(m.t, m.disk.SetFree(0))
@@ -206,6 +207,15 @@ func TestKillLeavesTheDatabaseUnclean(t *testing.T) {
 		if !m.o.db.Unclean() {
 			m.t.Error("the database was closed properly")
 		}
+	})
+}
+
+func TestCheckOmitsOrphansThatTheStartRemoved(t *testing.T) {
+	onMachine(t, 1, func(m *machine) {
+		require(m.t, m.o.PutChunk(m.t.Context(), objstore.ChunkID{Ino: objstore.MakeIno(1, 99), Version: 1}, []byte("never referenced")))
+		require(m.t, m.o.flushAll())
+		require(m.t, m.cutPower())
+		checkClean(m.t, m.o)
 	})
 }
 

@@ -79,8 +79,9 @@ func copyData(from, to string, size int64) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, dst.Close()) }()
-	for start, end := int64(0), int64(0); ; {
-		if start, err = src.Seek(end, unix.SEEK_DATA); err == nil {
+	for end := int64(0); ; {
+		start, err := src.Seek(end, unix.SEEK_DATA)
+		if err == nil {
 			end, err = src.Seek(start, unix.SEEK_HOLE)
 		}
 		if errors.Is(err, unix.ENXIO) {
