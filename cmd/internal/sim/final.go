@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"time"
 
 	"pillarbox/cachefs/stack"
@@ -168,12 +169,23 @@ func (s *simulation) checkSpaceReturns() {
 		if chunks > 0 {
 			err = fmt.Errorf("the OSDs hold %d chunks; pooled: %v", chunks, s.poolUse())
 		}
-		return errors.Join(err, s.eachVolume(func(_ volume.View, vol objstore.VolumeID) error {
-			if vol != objstore.RootVolume {
-				return fmt.Errorf("volume %d remains", vol)
-			}
-			return nil
-		}))
+		return errors.Join(err, s.onlyRootRemains())
+	})
+}
+
+// onlyRootRemains also allows the empty volume of an interrupted mkdir or rmdir, if it is
+// noted as pending. A mount drops that only after five minutes, which are costly to simulate.
+func (s *simulation) onlyRootRemains() error {
+	var pending []objstore.VolumeID
+	return s.eachVolume(func(v volume.View, vol objstore.VolumeID) (err error) {
+		if vol == objstore.RootVolume { // the first one
+			pending, err = volume.Pending(v)
+			return err
+		}
+		if !slices.Contains(pending, vol) || slices.ContainsFunc(s.model.accounts, func(a *account) bool { return a.volume() == vol }) {
+			return fmt.Errorf("volume %d remains", vol)
+		}
+		return nil
 	})
 }
 
