@@ -4,8 +4,9 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"time"
 
+	"pillarbox/internal/invariant"
+	"pillarbox/internal/rare"
 	"pillarbox/objstore"
 	"pillarbox/objstore/quota"
 	"pillarbox/objstore/volume"
@@ -31,6 +32,7 @@ func (o *OSD) Apply(ctx context.Context, pg uint32, r objstore.Request, c objsto
 		err = g.clients.TrackCleanup(ctx, c.Volume())
 	default:
 		if r.Made != 0 {
+			rare.Hit(rare.ReplayAfterFailover)
 			err = g.clients.AdmitReplay(ctx, r.Session)
 		} else if err = g.clients.Admit(ctx, c.Volume()); err == nil && grows(c) {
 			err = o.makeRoom()
@@ -134,12 +136,17 @@ func (g *group) apply(ctx context.Context, r objstore.Request, c objstore.Change
 			return nil, res, at, fmt.Errorf("volume %d: %w", c.Volume(), objstore.Shared)
 		}
 	}
-	delta, res, err = volume.ApplyWithTrash(&g.st, c, cmp.Or(r.Made, time.Now().UnixNano()), g.osd.trashPolicy())
+	delta, res, err = volume.ApplyWithTrash(&g.st, c, cmp.Or(r.Made, g.osd.hook.Now().UnixNano()), g.osd.trashPolicy())
 	if err != nil || len(delta) == 0 {
 		return nil, res, g.moment(g.executed), err
 	}
 	if refusal != nil {
 		return nil, objstore.Result{}, at, refusal
+	}
+	if invariant.Enabled {
+		if err := checkChange(&g.st, r, c, delta, res); err != nil {
+			return nil, objstore.Result{}, at, err
+		}
 	}
 	logged := delta
 	if r.Session != 0 {

@@ -1,6 +1,7 @@
 package osd
 
 import (
+	"cmp"
 	"context"
 	"encoding/binary"
 	"errors"
@@ -12,6 +13,8 @@ import (
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/tracker"
 
+	"pillarbox/internal/invariant"
+	"pillarbox/internal/rare"
 	"pillarbox/objstore"
 	"pillarbox/objstore/volume"
 	"pillarbox/osd/chunkstore"
@@ -33,7 +36,7 @@ const (
 
 // afterApply starts what a change makes due.
 func (o *OSD) afterApply(delta volume.Delta) {
-	if o.unflushed.Load() > flushSoft {
+	if o.unflushed.Load() > cmp.Or(o.limits.FlushSoft, flushSoft) {
 		kick(o.flushNow)
 	}
 	freed := false
@@ -50,12 +53,14 @@ func (o *OSD) afterApply(delta volume.Delta) {
 // waitRoom waits until the group's layer can take another change, and makes sure
 // that the log can. Called with mu held; it gives mu up while it waits.
 func (g *group) waitRoom() error {
-	for g.err == nil && (g.st.active.keys.Len() > layerKeys || g.st.active.meta > layerMeta || g.osd.unflushed.Load() > flushHard) {
+	maxKeys, maxBytes := cmp.Or(g.osd.limits.LayerKeys, layerKeys), cmp.Or(g.osd.limits.FlushHard, flushHard)
+	for g.err == nil && (g.st.active.keys.Len() > maxKeys || g.st.active.meta > layerMeta || g.osd.unflushed.Load() > maxBytes) {
 		if err := g.osd.roomToFlush(); err != nil {
 			return err
 		}
 		before := g.osd.flushNoSpace.Load()
 		kick(g.osd.flushNow)
+		rare.Hit(rare.FlushAwaited)
 		g.room.Wait()
 		if now := g.osd.flushNoSpace.Load(); now != before {
 			return *now
@@ -74,7 +79,7 @@ func (g *group) waitRoom() error {
 }
 
 func (o *OSD) flushLoop(ctx context.Context) error {
-	tick := time.NewTicker(flushEvery)
+	tick := time.NewTicker(cmp.Or(o.limits.FlushEvery, flushEvery))
 	defer tick.Stop()
 	waited := false
 	for {
@@ -161,6 +166,7 @@ func (o *OSD) failFlush(err error) error {
 
 // fail stops the OSD's groups for good. Called with flushMu held.
 func (o *OSD) fail(err error) {
+	rare.Hit(rare.FlushFailed)
 	o.flushErr = err
 	o.flushFailure.Store(new(o.flushErr))
 	for _, g := range o.hosted() {
@@ -185,6 +191,7 @@ func (o *OSD) flushLocked(ctx context.Context) error {
 		return err
 	}
 	if !whole {
+		rare.Hit(rare.FlushSkipsGroup)
 		cut = o.released // what was undone is still wanted from the log
 	}
 	m.lsn = cut
@@ -217,6 +224,11 @@ func (o *OSD) flushLocked(ctx context.Context) error {
 	o.garbage = b.freed
 	if err := o.chunks.Free(b.freed); err != nil {
 		o.log.Warn("space of removed chunks not given back yet", "err", err)
+	}
+	if invariant.Enabled {
+		if err := checkRelease(o.hosted(), cut); err != nil {
+			return err
+		}
 	}
 	o.released = cut
 	return o.wal.Release(cut)
@@ -363,7 +375,7 @@ func (g *group) compact() {
 		keep, tail := to, g.tailTo(to)
 		g.rn.WithProgress(func(id uint64, _ raft.ProgressType, p tracker.Progress) {
 			if g.present(id) && p.State == tracker.StateReplicate {
-				keep = min(keep, max(p.Match, to-min(to, keepEntries)))
+				keep = min(keep, max(p.Match, to-min(to, cmp.Or(g.osd.limits.KeepEntries, keepEntries))))
 			} else {
 				keep = min(keep, max(p.Match, tail))
 			}
@@ -392,13 +404,13 @@ func (g *group) tailTo(to uint64) uint64 {
 	if err != nil || first > to {
 		return to
 	}
-	list, err := g.storage.Entries(max(first, to-min(to, keepEntries)+1), to+1, math.MaxUint64)
+	list, err := g.storage.Entries(max(first, to-min(to, cmp.Or(g.osd.limits.KeepEntries, keepEntries))+1), to+1, math.MaxUint64)
 	if err != nil {
 		return to
 	}
 	for bytes := 0; len(list) > 0; list = list[:len(list)-1] {
 		last := list[len(list)-1]
-		if bytes += len(last.GetData()); bytes > keepBytes {
+		if bytes += len(last.GetData()); bytes > cmp.Or(g.osd.limits.KeepBytes, keepBytes) {
 			return last.GetIndex()
 		}
 		to = last.GetIndex() - 1
@@ -468,6 +480,7 @@ func (b *batch) add(kvs []kv) {
 	n := int64(len(kvs)) // each may also change two zone records and a stamp
 	maxCount, maxSize := b.osd.db.Limits()
 	if b.count > 0 && (b.count+4*n > maxCount-16 || b.size+size+n*(2*zoneWriteSize+changeWriteSize)+b.totals.maxSize() > maxSize-4096) {
+		rare.Hit(rare.BatchDivided)
 		b.next()
 	}
 	for _, e := range kvs {
@@ -564,9 +577,11 @@ func (b *batch) group(f frozenGroup, collect func([]kv)) error {
 		applied: l.last, appliedTerm: l.term, term: g.hard.term, vote: g.hard.vote,
 		members: g.hard.members, membersIndex: g.hard.membersIndex, since: g.hard.since, stride: l.strideAfter(g.hard.stride),
 	}
-	sp := g.st.span
+	sp, err := g.st.span, checkFlushable(g, l)
 	g.mu.RUnlock()
-	var err error
+	if err != nil {
+		return err
+	}
 	l.keys.Scan(func(key string, value []byte) bool {
 		err = b.put(sp, volume.Write{Key: []byte(key), Value: value}, collect)
 		return err == nil

@@ -1,6 +1,7 @@
 package osd
 
 import (
+	"cmp"
 	"context"
 	"encoding/binary"
 	"errors"
@@ -12,6 +13,9 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 	"google.golang.org/protobuf/proto"
 
+	"pillarbox/internal/invariant"
+	"pillarbox/internal/rare"
+	"pillarbox/internal/simsync"
 	"pillarbox/objstore"
 	"pillarbox/objstore/volume"
 	"pillarbox/osd/coherence"
@@ -35,7 +39,7 @@ type group struct {
 
 	// mu guards everything below. Reads of the state hold it shared. Lock order:
 	// group.mu before OSD.pendMu and the chunk table's mu; never two groups at once.
-	mu      sync.RWMutex
+	mu      simsync.RWMutex
 	room    *sync.Cond // on mu: a flush made room
 	rn      *raft.RawNode
 	storage *raft.MemoryStorage
@@ -169,6 +173,7 @@ func (g *group) replayRecord(lsn wal.LSN, r wal.Record) error {
 			}
 			return nil
 		}
+		rare.HitIf(rare.ReplayReplacesEntries, g.gap != nil || e.GetIndex() <= g.last && g.last > g.hard.applied)
 		g.gap = nil
 		if e.GetIndex() <= g.hard.applied { // a flush has it
 			if g.last > g.hard.applied {
@@ -289,6 +294,11 @@ func (g *group) store(m *raftpb.Message) error {
 	// Term and vote are set only when there is a hard state to keep; that alone
 	// a commit index moved needs no write, for it is found again.
 	if t := m.GetTerm(); t != 0 && (t != g.hard.term || m.GetVote() != g.hard.vote) {
+		if invariant.Enabled {
+			if err := checkVote(g, m.GetVote()); err != nil {
+				return err
+			}
+		}
 		g.hard.term, g.hard.vote, g.hardDirty = t, m.GetVote(), true
 		p := binary.BigEndian.AppendUint64(nil, t)
 		recs = append(recs, wal.Record{Group: g.id, Type: recHardState, Payload: binary.BigEndian.AppendUint64(p, m.GetVote())})
@@ -377,6 +387,11 @@ func (g *group) synced(lsn wal.LSN) {
 // applyCommitted takes in committed entries; a leader has executed them already.
 func (g *group) applyCommitted(m *raftpb.Message) error {
 	for _, e := range m.GetEntries() {
+		if invariant.Enabled {
+			if err := checkCommitOrder(g, e); err != nil {
+				return err
+			}
+		}
 		if e.GetIndex() > g.executed {
 			if err := g.execute(e); err != nil {
 				return err
@@ -406,6 +421,11 @@ func (g *group) applyCommitted(m *raftpb.Message) error {
 
 // execute puts an entry's delta into the state.
 func (g *group) execute(e *raftpb.Entry) error {
+	if invariant.Enabled {
+		if err := checkExecutionOrder(g, e); err != nil {
+			return err
+		}
+	}
 	delta, err := deltaOf(e)
 	if err != nil {
 		return err
@@ -424,7 +444,7 @@ func (g *group) merge(delta volume.Delta) {
 	for _, w := range delta {
 		g.st.active.put(w)
 	}
-	if g.osd.unflushed.Add(int64(g.st.active.meta+g.st.active.bodies-before)) > flushSoft {
+	if g.osd.unflushed.Add(int64(g.st.active.meta+g.st.active.bodies-before)) > cmp.Or(g.osd.limits.FlushSoft, flushSoft) {
 		kick(g.osd.flushNow)
 	}
 }

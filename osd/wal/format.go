@@ -13,6 +13,8 @@ import (
 	"strconv"
 	"strings"
 
+	"pillarbox/internal/disk"
+	"pillarbox/internal/rare"
 	"pillarbox/objstore"
 )
 
@@ -132,6 +134,7 @@ type scan struct {
 	valid   bool // the header is this segment's
 	end     int  // offset behind the last record of the unbroken run
 	synced  LSN  // the highest durable mark seen anywhere in the segment
+	torn    bool // a whole record follows a broken one, or the last one is incomplete
 }
 
 func (l *Log) scanSegment(s *segment, each func(LSN, Record) error, from LSN) (scan, error) {
@@ -167,7 +170,8 @@ func (l *Log) scanSegment(s *segment, each func(LSN, Record) error, from LSN) (s
 		}
 		off += size
 	}
-	sc.end = off
+	// Append fills the last page with zeros.
+	sc.end, sc.torn = off, off%pageSize != 0 && off+8 <= len(data) && binary.LittleEndian.Uint64(data[off:]) != 0
 	sc.findMarks()
 	return sc, nil
 }
@@ -176,8 +180,11 @@ func (l *Log) scanSegment(s *segment, each func(LSN, Record) error, from LSN) (s
 // the log was durable.
 func (sc *scan) findMarks() {
 	for o := sc.end + 8; o+recordHeader <= len(sc.data); o += 8 {
+		if binary.LittleEndian.Uint64(sc.data[o:]) == 0 { // no length and no checksum: most of a new segment
+			continue
+		}
 		if _, synced, size, ok := parseRecord(sc.data, sc.seg.seq, o); ok {
-			sc.synced = max(sc.synced, synced)
+			sc.synced, sc.torn = max(sc.synced, synced), true
 			o += size - 8
 		}
 	}
@@ -188,7 +195,7 @@ func (l *Log) readAll(s *segment) ([]byte, error) {
 	if l.readOnly {
 		flag = os.O_RDONLY
 	}
-	f, err := os.OpenFile(s.path, flag, 0)
+	f, err := disk.OpenFile(s.path, flag, 0)
 	if err != nil {
 		return nil, fmt.Errorf("open write-ahead log segment: %w", err)
 	}
@@ -236,7 +243,11 @@ func (l *Log) replay(found []*segment, from LSN, each func(LSN, Record) error) e
 		}
 		l.segs = append(l.segs, s)
 		l.end = s.start() + LSN(sc.end)
-		if !l.continues(found, s, l.end) {
+		more, err := l.continues(found, s, l.end)
+		if err != nil {
+			return err
+		}
+		if !more {
 			stopped = &sc
 		}
 	}
@@ -246,6 +257,7 @@ func (l *Log) replay(found []*segment, from LSN, each func(LSN, Record) error) e
 	if stopped != nil && durable > l.end {
 		return &CorruptError{File: stopped.seg.path, Offset: int64(stopped.end), Why: "checksum mismatch"}
 	}
+	rare.HitIf(rare.WALTornTail, stopped != nil && stopped.torn)
 	if len(l.segs) == 0 && from > 0 {
 		return fmt.Errorf("write-ahead log %s: the segment at position %d is missing: %w", l.dir, from, objstore.Corrupt)
 	}
@@ -263,24 +275,27 @@ func (l *Log) scanNext(s *segment, each func(LSN, Record) error, from LSN) (scan
 }
 
 // continues says whether some later segment follows the end reached in s.
-func (l *Log) continues(found []*segment, s *segment, end LSN) bool {
+func (l *Log) continues(found []*segment, s *segment, end LSN) (bool, error) {
 	for _, n := range found {
 		if n.seq <= s.seq {
 			continue
 		}
 		b := make([]byte, headerSize)
-		f, err := os.Open(n.path)
+		f, err := disk.OpenFile(n.path, os.O_RDONLY, 0)
 		if err != nil {
-			return false
+			return false, fmt.Errorf("open write-ahead log segment: %w", err)
 		}
 		_, err = io.ReadFull(f, b)
 		f.Close()
-		if err != nil {
+		if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
 			continue
 		}
+		if err != nil {
+			return false, fmt.Errorf("read %s: %w", n.path, err)
+		}
 		if prevEnd, _, ok := decodeHeader(b, n.seq); ok {
-			return prevEnd == end
+			return prevEnd == end, nil
 		}
 	}
-	return false
+	return false, nil
 }
