@@ -5,7 +5,6 @@ import (
 	"math"
 	"slices"
 	"testing"
-	"time"
 )
 
 func cluster(racks, hosts, osds int) []Device {
@@ -183,14 +182,20 @@ func TestPlacesStay(t *testing.T) {
 	}
 }
 
-// TestManyGroupsAreQuick is no measurement: it is there to fail when a map takes
-// seconds where it should take milliseconds.
+// TestManyGroupsAreQuick bounds the work for a large map by its allocations: one per
+// group, for the result. The slow paths, which list all failure domains or compute
+// logarithms, allocate more.
 func TestManyGroupsAreQuick(t *testing.T) {
+	const groups, replicas = 10_000, 3
 	devices := cluster(5, 10, 2)
-	New(devices)
-	start := time.Now()
-	place(devices, 10000, 3, Host)
-	t.Logf("100 OSDs, 10,000 placement groups: %v", time.Since(start))
+	var sets [][]int
+	allocs := testing.AllocsPerRun(1, func() { sets = place(devices, groups, replicas, Host) })
+	if limit := groups + 10*len(devices); int(allocs) > limit {
+		t.Errorf("placing %d groups on %d OSDs takes %v allocations, want at most %d", groups, len(devices), allocs, limit)
+	}
+	if pg := slices.IndexFunc(sets, func(set []int) bool { return len(set) != replicas }); pg >= 0 {
+		t.Errorf("group %d is on the OSDs %v, want %d of them", pg, sets[pg], replicas)
+	}
 }
 
 func BenchmarkMapOf100OSDs10000PGs(b *testing.B) {
