@@ -65,6 +65,14 @@ type historian struct {
 	on   *host
 	r    *rand.Rand
 	made int
+
+	// unclear holds the histories in which the client's last reply was unclear. It only
+	// reads there, because each unclear change doubles the orders that the check must try.
+	unclear map[string]bool
+}
+
+func (h *histories) newHistorian(id int, on *host, r *rand.Rand) *historian {
+	return &historian{histories: h, id: id, on: on, r: r, unclear: map[string]bool{}}
 }
 
 // classify makes a reply of what a system call said.
@@ -93,6 +101,9 @@ func (h *histories) all() (n int64) {
 
 // do takes down what a client did and was told.
 func (c *historian) do(key string, a act, call func() (uint64, error)) {
+	if a.verb != lookAt && c.unclear[key] {
+		return
+	}
 	from := time.Since(c.began)
 	ino, err := call()
 	to := time.Since(c.began)
@@ -101,6 +112,7 @@ func (c *historian) do(key string, a act, call func() (uint64, error)) {
 }
 
 func (c *historian) note(key string, a act, r reply, from, to int64) {
+	c.unclear[key] = r.err == errUnclear
 	if r.err == errUnclear {
 		if a.verb == lookAt {
 			return // it says nothing
@@ -300,7 +312,7 @@ func (c *historian) attribute(dir string) {
 // host has written others see when it has closed the file, its own processes at once.
 func (c *historian) write(dir string, writes bool) {
 	file := filepath.Join(dir, "value")
-	if writes {
+	if writes && !c.unclear[c.register(file)] {
 		v := lastValue.Add(1)
 		c.do(c.register(file), act{verb: setIt, ino: v}, func() (uint64, error) {
 			f, err := os.OpenFile(file, os.O_WRONLY, 0)

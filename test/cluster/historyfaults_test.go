@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"encoding/json"
 	"fmt"
 	"math/rand/v2"
 	"os"
@@ -23,6 +24,21 @@ func TestHistories(t *testing.T) { testHistories(t, simultaneously) }
 // TestHistoriesThroughSplits is TestHistories with each fault in the middle of a split.
 func TestHistoriesThroughSplits(t *testing.T) { testHistories(t, throughSplits) }
 
+// TestHistoriesThroughFailover is the short form of TestHistories. Its only fault is the
+// death of the OSD that leads one of the accounts.
+func TestHistoriesThroughFailover(t *testing.T) {
+	checkHistories(t, simultaneously, 1, func(b *broken, hosts []*host) []func() string {
+		return []func() string{func() string { return b.killLeader(hosts[0].point + "/example.org/user0") }}
+	})
+}
+
+// killLeader kills the first OSD of a path's metadata group, which leads it in a healthy cluster.
+func (b *broken) killLeader(path string) string {
+	var where struct{ Meta struct{ OSDs []int } }
+	succeeds(b.t, json.Unmarshal([]byte(b.run("where", "--format", "json", path)), &where))
+	return b.killed(b.osds[where.Meta.OSDs[0]])
+}
+
 // historyMode is how the clients of a history test work.
 type historyMode int
 
@@ -40,6 +56,11 @@ func testHistories(t *testing.T, mode historyMode) {
 
 func testHistoriesWith(t *testing.T, mode historyMode, faultsOf func(*broken, []*host) []func() string) {
 	harness.Long(t)
+	checkHistories(t, mode, *historyRounds, faultsOf)
+}
+
+// checkHistories injects one fault in each round.
+func checkHistories(t *testing.T, mode historyMode, rounds int, faultsOf func(*broken, []*host) []func() string) {
 	seed := harness.Seed(t)
 	b := &broken{cluster: bareCluster(t), r: rand.New(rand.NewPCG(seed, 0))}
 	b.net = newNetwork(t)
@@ -61,14 +82,14 @@ func testHistoriesWith(t *testing.T, mode historyMode, faultsOf func(*broken, []
 		clients.Go(func() { h.passTurns(rand.New(rand.NewPCG(seed, historyClients+1))) })
 	}
 	for id := range historyClients {
-		c := &historian{histories: h, id: id, on: hosts[id%historyHosts], r: rand.New(rand.NewPCG(seed, uint64(id)+1))}
+		c := h.newHistorian(id, hosts[id%historyHosts], rand.New(rand.NewPCG(seed, uint64(id)+1)))
 		clients.Go(c.run)
 	}
 	h.goOn(b, "at first")
 	h.awaitReleases(b, 20)
 	faults := faultsOf(b, hosts)
 	b.r.Shuffle(len(faults), func(i, j int) { faults[i], faults[j] = faults[j], faults[i] })
-	for round := range *historyRounds {
+	for round := range rounds {
 		h.newDirs(b, hosts[0], round+1)
 		h.awaitReleases(b, 2)
 		if mode == throughSplits {
@@ -167,7 +188,7 @@ func (b *broken) killMount(hosts []*host) string {
 
 // lookAtAll adds to all histories what a host shows in the end.
 func (h *histories) lookAtAll(on *host) {
-	c := &historian{histories: h, id: historyClients + on.id, on: on, r: rand.New(rand.NewPCG(0, 0))}
+	c := h.newHistorian(historyClients+on.id, on, rand.New(rand.NewPCG(0, 0)))
 	for key := range h.done {
 		dir := filepath.Join(on.point, key)
 		if st, err := os.Stat(dir); err != nil || !st.IsDir() {
@@ -191,11 +212,11 @@ func (h *histories) check() {
 			}
 		}
 		for id := range historyHosts {
-			switch seen := seenBy(id, list); porcupine.CheckOperationsTimeout(namesModel, seen, 30*time.Second) {
+			switch seen := seenBy(id, list); porcupine.CheckOperationsTimeout(namesModel, seen, harness.Timeout) {
 			case porcupine.Illegal:
 				h.t.Errorf("%s: no filesystem has this history, of host %d:\n%s", key, id, story(seen))
 			case porcupine.Unknown:
-				h.t.Logf("%s: not decided in time whether %d acts are a filesystem's", key, len(seen))
+				h.t.Fatalf("%s: the check could not decide whether this history of host %d is linearizable:\n%s", key, id, story(seen))
 			}
 		}
 	}
