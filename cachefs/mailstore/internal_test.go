@@ -33,6 +33,9 @@ func (s *Store) DeliverWithPause(ctx context.Context, maildir string, pause func
 	return pathError("deliver", maildir, s.publishMessage(ctx, u, messageName(time.Now(), "host", u.size)))
 }
 
+// ExecutedLocally counts the changes that the client has executed under a delegation.
+func (s *Store) ExecutedLocally() uint64 { return s.stack.Client.Stats().Made }
+
 func FuzzNames(f *testing.F) {
 	for _, seed := range []string{"", ".", "..", "a/b", "/a", "a/", "a/../b", "a\x00", "a.b", "INBOX", "h:2,S", strings.Repeat("x", 255)} {
 		f.Add(seed)

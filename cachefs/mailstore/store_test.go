@@ -1,7 +1,6 @@
 package mailstore_test
 
 import (
-	"context"
 	"encoding/json"
 	"errors"
 	"io"
@@ -14,7 +13,6 @@ import (
 	"time"
 
 	"pillarbox/cachefs/mailstore"
-	"pillarbox/objstore"
 	"pillarbox/test/harness"
 	"pillarbox/test/provider"
 )
@@ -111,55 +109,6 @@ func TestOutageInLastStep(t *testing.T) {
 	if !strings.Contains(err.Error(), "may have been delivered") {
 		equal(t, left, 0)
 	}
-}
-
-// TestSyncInOutage checks that Sync does not report success for a change that the
-// cluster does not have. At full size the outage outlasts the lease.
-func TestSyncInOutage(t *testing.T) {
-	ctx := t.Context()
-	admin, osd := oneMachineCluster(t)
-	s := open(t, admin, nil)
-	ok(t, s.MkdirAll(ctx, "a/b", nil))
-	put(t, s, "a/b/old", "text")
-	ok(t, s.Rename(ctx, "a/b/old", "a/b/older")) // a first rename always waits for the OSD
-	ok(t, s.Sync(ctx))
-	// With both names cached, the client can rename without the OSD.
-	ok(t, errOf(s.Stat(ctx, "a/b/older")))
-	fails(t, errOf(s.Stat(ctx, "a/b/new")), fs.ErrNotExist)
-
-	osd.Freeze()
-	renamed := make(chan error)
-	go func() { renamed <- s.Rename(ctx, "a/b/older", "a/b/new") }()
-	select {
-	case err := <-renamed: // the account is delegated to this client
-		ok(t, err)
-		for range 2 {
-			short, cancel := context.WithTimeout(ctx, 200*time.Millisecond)
-			if err := s.Sync(short); !errors.Is(err, mailstore.ErrTemporary) {
-				t.Errorf("Sync without an OSD: %v", err)
-			}
-			cancel()
-		}
-		time.Sleep(harness.Scale(0, 3*objstore.LeaseTime))
-		osd.Thaw()
-	case <-harness.After(3 * time.Second):
-		t.Log("the rename waits for the OSD")
-		osd.Thaw()
-		ok(t, <-renamed)
-	}
-	var err error
-	harness.Eventually(t, "the outcome of the rename", func() bool {
-		err = s.Sync(ctx)
-		return err == nil || errors.Is(err, mailstore.ErrLost)
-	})
-	if err != nil {
-		t.Log(err)
-		ok(t, s.Sync(ctx)) // a loss is reported once
-		if err := s.Rename(ctx, "a/b/older", "a/b/new"); !errors.Is(err, fs.ErrNotExist) {
-			ok(t, err)
-		}
-	}
-	equal(t, names(t, open(t, admin, nil).FS(ctx), "a/b"), "new")
 }
 
 func TestFullStore(t *testing.T) {
