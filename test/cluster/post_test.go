@@ -23,6 +23,8 @@ import (
 // what has to be found in the end.
 type post struct {
 	t       *testing.T
+	domain  string        // the directory of the accounts
+	pause   time.Duration // the longest wait of a worker between two deliveries
 	mu      sync.Mutex
 	changed *sync.Cond // on mu: a delivery has ended
 	letters []*letter
@@ -38,12 +40,14 @@ type post struct {
 // may be gone; what a failed call has done is not known.
 type letter struct {
 	sum   [32]byte
+	size  int
+	first string   // the name under which it was delivered
 	names []string // below the mount; none: it was removed
 	gone  bool     // it may be
 }
 
 func newPost(t *testing.T) *post {
-	p := &post{t: t, acked: map[string]int{}, failed: map[syscall.Errno]int{}}
+	p := &post{t: t, domain: "example.org", acked: map[string]int{}, failed: map[syscall.Errno]int{}}
 	p.changed = sync.NewCond(&p.mu)
 	t.Cleanup(p.end)
 	return p
@@ -53,22 +57,38 @@ func newPost(t *testing.T) *post {
 func (p *post) work(mount, name string, workers int, seed uint64) {
 	p.t.Helper()
 	for w := range workers {
-		user := filepath.Join("example.org", fmt.Sprint(name, "-", w))
+		user := filepath.Join(p.domain, fmt.Sprint(name, "-", w))
 		for _, sub := range []string{"tmp", "new", "cur"} {
 			if err := os.MkdirAll(filepath.Join(mount, user, sub), 0o755); err != nil {
 				p.t.Fatal(err)
 			}
 		}
-		p.mu.Lock()
-		p.acked[user] = 0
-		p.mu.Unlock()
-		p.wg.Go(func() {
-			r := rand.New(rand.NewPCG(seed, uint64(w)))
-			for i := 0; !p.ended(); i++ {
-				p.one(r, mount, user, fmt.Sprint(i))
-			}
-		})
+		r := rand.New(rand.NewPCG(seed, uint64(w)))
+		p.repeat(user, func(i int) { p.one(r, mount, user, fmt.Sprint(i)) })
 	}
+}
+
+// repeat runs a worker until end. Each step must report its delivery to count.
+func (p *post) repeat(worker string, step func(i int)) {
+	p.note(func() { p.acked[worker] = 0 })
+	p.wg.Go(func() {
+		for i := 0; !p.ended(); i++ {
+			step(i)
+			time.Sleep(rand.N(p.pause + 1))
+		}
+	})
+}
+
+// count records the outcome of a delivery that began at start.
+func (p *post) count(worker string, start time.Time, ok bool) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.tried++
+	if ok {
+		p.acked[worker]++
+		p.longest = max(p.longest, time.Since(start))
+	}
+	p.changed.Broadcast()
 }
 
 func (p *post) ended() bool {
@@ -87,17 +107,10 @@ func (p *post) end() {
 // one delivers a message, and reads, moves or removes it sometimes.
 func (p *post) one(r *rand.Rand, mount, user, name string) {
 	data := body(r)
-	l := &letter{sum: sha256.Sum256(data)}
+	l := &letter{sum: sha256.Sum256(data), size: len(data)}
 	start := time.Now()
 	ok := p.deliver(l, mount, user, name, data)
-	p.mu.Lock()
-	p.tried++
-	if ok {
-		p.acked[user]++
-		p.longest = max(p.longest, time.Since(start))
-	}
-	p.changed.Broadcast()
-	p.mu.Unlock()
+	p.count(user, start, ok)
 	if !ok {
 		return
 	}
@@ -143,7 +156,7 @@ func (p *post) deliver(l *letter, mount, user, name string, data []byte) bool {
 		return false
 	}
 	p.note(func() {
-		l.names, l.gone = []string{path}, true
+		l.first, l.names, l.gone = path, []string{path}, true
 		p.letters = append(p.letters, l)
 	})
 	if !p.did(os.Link(tmp, filepath.Join(mount, path))) {
@@ -226,7 +239,7 @@ func (p *post) String() string {
 func (p *post) verify(mount string) {
 	p.t.Helper()
 	found := map[string]bool{}
-	err := filepath.WalkDir(filepath.Join(mount, "example.org"), func(path string, e fs.DirEntry, err error) error {
+	err := filepath.WalkDir(filepath.Join(mount, p.domain), func(path string, e fs.DirEntry, err error) error {
 		if err == nil && !e.IsDir() && filepath.Base(filepath.Dir(path)) != "tmp" {
 			rel, _ := filepath.Rel(mount, path)
 			found[rel] = true
