@@ -20,14 +20,19 @@ import (
 	"pillarbox/test/mailset"
 )
 
-// firstRelease writes the stores of the upgrade tests. The Makefile builds it.
-const firstRelease = "4c32eff"
+// The releases that write the stores of the upgrade tests. The Makefile builds them.
+const (
+	firstRelease  = "4c32eff"
+	secondRelease = "5f49252"
+)
 
-// releasedCluster runs the released program until upgrade is called.
-func releasedCluster(t *testing.T) *cluster {
+// releasedCluster runs the first release until upgrade is called.
+func releasedCluster(t *testing.T) *cluster { return clusterOfRelease(t, firstRelease) }
+
+func clusterOfRelease(t *testing.T, release string) *cluster {
 	harness.Long(t)
 	c := bareCluster(t)
-	c.bin = harness.ReleasedBinary(t, firstRelease)
+	c.bin = harness.ReleasedBinary(t, release)
 	return c
 }
 
@@ -91,10 +96,14 @@ func (c *cluster) upgradeNode(args ...string) (*mail, *daemon) {
 }
 
 func TestUpgradePlainStore(t *testing.T) {
-	c := releasedCluster(t)
-	_, d := c.upgradeNode()
-	c.stop(d)
-	c.run("fsck", "--data", c.path("node"))
+	for _, release := range []string{firstRelease, secondRelease} {
+		t.Run(release, func(t *testing.T) {
+			c := clusterOfRelease(t, release)
+			_, d := c.upgradeNode()
+			c.stop(d)
+			c.run("fsck", "--data", c.path("node"))
+		})
+	}
 }
 
 // TestUpgradeShippedStore also rebuilds the store from what both programs shipped.
