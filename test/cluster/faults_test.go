@@ -29,13 +29,14 @@ type broken struct {
 	mons   []*daemon
 	mounts []*daemon
 	repair []func() // undo what is broken now
+	filled bool     // a disk has been full, so trash may have been evicted
 }
 
 // TestFaults breaks things at random under load, and repairs them: nothing that
 // was acknowledged may be lost, doubled or changed, and the cluster has to be
-// healthy again by itself. Half of the mailboxes have their larger bodies in an
-// erasure-coded pool. A seed gives the same faults again, not the same
-// moments.
+// healthy again by itself. The features in faultfeatures_test.go are in use
+// meanwhile, and a new feature belongs there too. A seed gives the same faults again,
+// not the same moments.
 func TestFaults(t *testing.T) {
 	harness.Long(t)
 	seed := harness.Seed(t)
@@ -49,46 +50,44 @@ func TestFaults(t *testing.T) {
 	b.mons = append(b.mons, b.all[0], b.addMon("mon.b"), b.addMon("mon.c"))
 	b.osds = b.all[1 : 1+osds : 1+osds]
 	b.healthy(osds)
-	b.run("pool", "create", "coded", "--type", "erasure", "--k", "2", "--m", "2", "--pgs", "16", "--conf", b.admin)
-	b.p = newPost(t)
-	var points []string
-	for _, name := range []string{"mx1", "mx2"} {
-		point, d := b.cluster.mount(name, "timeout=10s")
-		points, b.mounts = append(points, point), append(b.mounts, d)
-		b.p.work(point, name, 2, seed)
-		b.run("pool", "set", "/example.org/"+name+"-0", "coded", "--conf", b.admin)
-	}
+	f := startFeatures(b, seed)
 	b.p.goesOn(b.cluster, "at first")
+	f.awaitTiering("before the faults")
 	kinds := []func() string{
 		b.killOSD, b.killOSD, b.killMon, b.freezeOSD, b.freezeMon, b.partOSD, b.partMon, b.deafOSD, b.muteOSD, b.partMount, b.slowOSD, b.fillOSD,
 		b.outOSD, b.outOSD, b.lightOSD,
 	}
-	faults := 0
-	for end := time.Now().Add(*faultTime); time.Now().Before(end) && !t.Failed(); {
+	faults, extraRounds := 0, 0
+	for end := time.Now().Add(*faultTime); !t.Failed(); {
+		if time.Now().After(end) {
+			missing := f.missing()
+			if len(missing) == 0 {
+				break
+			}
+			if extraRounds++; extraRounds > 10 {
+				t.Fatalf("these features never worked during the faults: %q", missing)
+			}
+		}
+		f.beforeFault()
 		for range 1 + b.r.IntN(3)/2 { // sometimes two at once
 			t.Logf("%s: %s", time.Now().Format(time.TimeOnly), kinds[b.r.IntN(len(kinds))]())
 			faults++
 		}
+		f.duringFault()
 		b.p.goesAbout(20+b.r.IntN(60), time.Duration(2+b.r.IntN(8))*time.Second)
 		for _, repair := range b.repair {
 			repair()
 		}
 		b.repair = nil
 		b.p.goesOn(b.cluster, "after it was repaired")
+		f.afterRepair()
 	}
 	b.healthy(osds)
 	b.p.goesOn(b.cluster, "in the end")
-	b.p.end()
-	if b.poolUse()["coded"] == 0 {
-		t.Error("nothing was written in shards")
-	}
+	f.finish()
 	t.Logf("%d faults; %s", faults, b.p)
-	for _, point := range points {
-		b.p.verify(point)
-	}
-	point, d := b.cluster.mount("mx3")
-	b.p.verify(point)
-	for _, d := range append(b.mounts, d) {
+	f.verify()
+	for _, d := range b.mounts {
 		b.stop(d)
 	}
 }
@@ -228,6 +227,7 @@ func (b *broken) fillOSD() string {
 		b.t.Fatalf("fill the disk of %s: %v", d.name, err)
 	}
 	f.Close()
+	b.filled = true
 	// First of all: an OSD that was killed, too, needs room to start.
 	b.repair = slices.Insert(b.repair, 0, func() { os.Remove(name) })
 	return "a full disk of " + d.name
