@@ -194,6 +194,10 @@ func (o *OSD) flushLocked(ctx context.Context) error {
 		rare.Hit(rare.FlushSkipsGroup)
 		cut = o.released // what was undone is still wanted from the log
 	}
+	// The next start needs the header of the segment at cut, and the shipper all records before it.
+	if _, err := o.wal.Sync(cut); err != nil {
+		return err
+	}
 	m.lsn = cut
 	b := newBatch(o)
 	writes, err := b.stage(frozen)

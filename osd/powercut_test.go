@@ -244,3 +244,18 @@ func TestClockOffsetShiftsTimes(t *testing.T) {
 		}
 	})
 }
+
+// An OSD that holds only pooled chunks logs nothing between its start and a flush.
+func TestPowerCutAfterFlushOfEmptyLog(t *testing.T) {
+	for seed := range uint64(8) {
+		onMachine(t, seed, func(m *machine) {
+			require(m.t, m.deliver())
+			require(m.t, m.o.flushAll())
+			require(m.t, m.cutPower())
+			id := objstore.ChunkID{Ino: objstore.VolumeRoot(1), Version: 1 << 20}
+			require(m.t, m.o.PutChunk(m.t.Context(), id, []byte("body")))
+			require(m.t, m.o.flush(m.t.Context()))
+			require(m.t, m.cutPower())
+		})
+	}
+}
