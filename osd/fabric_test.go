@@ -29,6 +29,7 @@ type fabric struct {
 	open     atomic.Bool  // the hosts have every unlinked file open
 	slow     atomic.Int64 // how long a message takes by which a host says changes again
 	refuse   atomic.Int64 // the replay message with this number, counted from now, gets Elsewhere
+	noRoom   atomic.Int64 // this many replay messages get NoSpace
 	t        *testing.T
 	dir      string
 	mu       sync.Mutex

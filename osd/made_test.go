@@ -27,6 +27,9 @@ func (w wire) ApplyMade(ctx context.Context, pg uint32, r objstore.Request, list
 		if w.f.refuse.Add(-1) == 0 {
 			return objstore.Elsewhere
 		}
+		if w.f.noRoom.Add(-1) >= 0 {
+			return objstore.NoSpace
+		}
 	}
 	return w.OSD.ApplyMade(ctx, pg, r, list, p, told)
 }

@@ -36,7 +36,7 @@ func (c *Client) toLeader(ctx context.Context, pg uint32, op func(context.Contex
 }
 
 // seekLeader is toLeader that, if it is patient, asks also OSDs that did not
-// answer for long.
+// answer for long. A nil op only reclaims, which does not begin a lease.
 func (c *Client) seekLeader(ctx context.Context, pg uint32, patient bool, op func(context.Context, OSD) error) error {
 	began := time.Now()
 	ctx, cancel := c.limited(ctx)
@@ -59,7 +59,7 @@ func (c *Client) seekLeader(ctx context.Context, pg uint32, patient bool, op fun
 			id := order[i]
 			err := c.call(ctx, id, c.opt.Attempt, func(ctx context.Context, osd OSD) error {
 				ctx, learned, err := c.leased(ctx, pg, id, osd)
-				if err == nil {
+				if err == nil && op != nil {
 					if err = op(ctx, osd); err == nil {
 						learned()
 					}

@@ -356,17 +356,15 @@ func (c *Client) resume(ctx context.Context, pg uint32, s *stream, w Watchable, 
 		turn, held := c.locks.say(pg, in)
 		under := objstore.WithLease(ctx, objstore.Lease{Session: c.session.ID, Stream: s.id, Turn: turn})
 		unsaid := c.sayAgain(under, pg, w)
-		if unsaid != nil && (ctx.Err() != nil || errors.Is(unsaid, objstore.Elsewhere)) {
+		if unsaid != nil && !errors.Is(unsaid, objstore.Fenced) {
 			return unsaid // Hold would let other hosts see a partial replay
 		}
 		var err error
 		if known, err = w.Hold(under, pg, vols, held); err != nil {
 			return err
 		}
-		if known && unsaid != nil { // an OSD of an earlier version wants to hear that first
-			if err := c.sayAgain(under, pg, w); err != nil {
-				return err
-			}
+		if known && unsaid != nil { // the leader contradicts itself, so replay again
+			return fmt.Errorf("%w: %w", objstore.Unavailable, unsaid)
 		}
 		said = len(vols)
 	}
@@ -401,7 +399,7 @@ func (c *Client) resume(ctx context.Context, pg uint32, s *stream, w Watchable, 
 func (c *Client) resumeLater(pgs []uint32) {
 	c.start(func() {
 		for _, pg := range pgs {
-			err := c.seekLeader(c.life, pg, true, func(context.Context, OSD) error { return nil })
+			err := c.seekLeader(c.life, pg, true, nil)
 			if err != nil && c.life.Err() == nil {
 				c.opt.Log.Warn("find the leader of a placement group again", "pg", pg, "err", err)
 			}

@@ -1,0 +1,38 @@
+package osd
+
+import (
+	"testing"
+
+	"pillarbox/objstore"
+	"pillarbox/objstore/client"
+	"pillarbox/test/harness"
+)
+
+// Other hosts wait while the new leader has no room for the changes that the old one acknowledged.
+func TestReplayToFullLeader(t *testing.T) {
+	f := newFabric(t, 3)
+	harness.Eventually(t, "three voters everywhere", f.whole)
+	f.makeVolumes(0, 1)
+	a, _ := f.client(11, client.Options{}, 1)
+	apply := f.borrows(a)
+	seen(t, a)
+	old := f.leader(f.m.Group(1))
+	f.hush(f.m.Group(1), old.opt.ID)
+	const refusals = 1 << 20
+	f.noRoom.Store(refusals)
+	apply(create("m"), objstore.Ordered)
+	f.kill(old.opt.ID)
+	harness.Eventually(t, "a replay is refused", func() bool { return f.noRoom.Load() < refusals })
+
+	other, found := f.host(12), make(chan error, 1)
+	go func() {
+		_, err := other.Lookup(t.Context(), objstore.VolumeRoot(1), "m")
+		found <- err
+	}()
+	before := f.noRoom.Load()
+	harness.Eventually(t, "more replays are refused", func() bool { return f.noRoom.Load() < before-8 })
+	f.noRoom.Store(0)
+	if err := <-found; err != nil {
+		t.Errorf("another host looks up the acknowledged file: %v", err)
+	}
+}
