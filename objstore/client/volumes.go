@@ -94,11 +94,10 @@ func (c *Client) makeAccount(ctx context.Context, ch objstore.Create, p objstore
 		_, err = c.apply(ctx, objstore.AttachVolume{Vol: vol, Parent: ch.Parent, Name: ch.Name}, p)
 	}
 	if uncertain(err) {
-		c.settleLater(c.opt.Timeout, []objstore.VolumeID{vol})
-		return objstore.Result{}, err
+		return objstore.Result{}, c.unfinished(vol, err)
 	}
 	if err != nil {
-		return objstore.Result{}, errors.Join(err, c.discard(ctx, vol))
+		return objstore.Result{}, errors.Join(err, c.unfinished(vol, c.discard(ctx, vol)))
 	}
 	a, err := c.GetAttr(ctx, objstore.VolumeRoot(vol))
 	return objstore.Result{Attr: a}, err
@@ -116,7 +115,18 @@ func (c *Client) found(ctx context.Context, vol objstore.VolumeID, parent objsto
 }
 
 // uncertain says whether a change that failed may have been made all the same.
-func uncertain(err error) bool { return errors.Is(err, objstore.Unavailable) }
+func uncertain(err error) bool {
+	return errors.Is(err, objstore.Unavailable) || errors.Is(err, objstore.Fenced)
+}
+
+// unfinished returns err. If there is one, it settles the volume later: a sealed volume that
+// keeps its name is unusable, and one without a name holds space.
+func (c *Client) unfinished(vol objstore.VolumeID, err error) error {
+	if err != nil {
+		c.settleLater(c.opt.Timeout, []objstore.VolumeID{vol})
+	}
+	return err
+}
 
 // volumeAt returns the volume a name of the root volume leads to, 0 if none.
 func (c *Client) volumeAt(ctx context.Context, dir objstore.Ino, name string) (objstore.VolumeID, error) {
@@ -179,15 +189,14 @@ func (c *Client) replacing(ctx context.Context, vol objstore.VolumeID, change fu
 		res, err = change(objstore.VolumeRoot(vol))
 	}
 	if uncertain(err) {
-		c.settleLater(c.opt.Timeout, []objstore.VolumeID{vol})
-		return objstore.Result{}, err
+		return objstore.Result{}, c.unfinished(vol, err)
 	}
 	if err != nil {
-		return objstore.Result{}, errors.Join(err, c.keep(ctx, vol))
+		return objstore.Result{}, errors.Join(err, c.unfinished(vol, c.keep(ctx, vol)))
 	}
 	// The name must be gone for good before the volume is.
 	if err := c.Sync(ctx, objstore.RootVolume); err != nil {
-		return objstore.Result{}, err
+		return objstore.Result{}, c.unfinished(vol, err)
 	}
 	return res, c.doom(ctx, vol)
 }
@@ -220,12 +229,12 @@ func (c *Client) dropIfDoomed(ctx context.Context, vol objstore.VolumeID) error 
 	if !doomed {
 		return nil // somebody else just does it
 	}
-	return c.discard(ctx, vol)
+	return c.unfinished(vol, c.discard(ctx, vol))
 }
 
 // keep undoes the beginning of a removal.
 func (c *Client) keep(ctx context.Context, vol objstore.VolumeID) error {
-	_, err := c.apply(ctx, objstore.SealVolume{Vol: vol, Undo: true}, objstore.Ordered)
+	_, err := c.apply(ctx, objstore.SealVolume{Vol: vol, Undo: true}, objstore.Committed) // before the note ends, in another group
 	if err == nil {
 		_, err = c.apply(ctx, objstore.PendVolume{Vol: vol, Done: true}, objstore.Ordered)
 	}

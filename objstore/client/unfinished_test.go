@@ -1,0 +1,53 @@
+package client_test
+
+import (
+	"context"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"pillarbox/objstore"
+	"pillarbox/objstore/client"
+)
+
+// A disk that fills up during rmdir refuses the undo as well. The account must become usable
+// again, or disappear, without a restart of the mount.
+func TestInterruptedRmdirIsSettledLater(t *testing.T) {
+	for _, failure := range []error{objstore.NoSpace, objstore.Fenced} {
+		for steps := range 5 {
+			bubble(t, func(t *testing.T) {
+				c := newCluster(t, 3, replicated(3, 2))
+				cl := c.client(client.Options{})
+				domain := mustMkdir(t, cl, root, "example.org")
+				account := mustMkdir(t, cl, domain, "alice")
+				c.giveUp = true
+				left := steps
+				for _, o := range c.osds {
+					o.set(only("Apply", func(context.Context, string) error {
+						if left--; left < 0 {
+							return failure
+						}
+						return nil
+					}))
+				}
+				want(t, rmdir(cl, domain, "alice"), failure)
+				for _, o := range c.osds {
+					o.set(nil)
+				}
+				time.Sleep(time.Minute)
+				synctest.Wait()
+
+				if _, err := cl.Lookup(t.Context(), domain, "alice"); steps < 3 {
+					want(t, err, nil)
+					mustMkdir(t, cl, account, "Maildir")
+				} else {
+					want(t, err, objstore.NotFound)
+				}
+				pending, err := c.osds[c.leader[0]].Pending(t.Context(), 0)
+				if err != nil || len(pending) > 0 {
+					t.Errorf("after %d steps and %q, the volumes %v are pending: %v", steps, failure, pending, err)
+				}
+			})
+		}
+	}
+}
