@@ -17,6 +17,7 @@ import (
 	"math/big"
 	"math/bits"
 	"slices"
+	"sync"
 )
 
 // Device is a leaf of the tree: an OSD, where it stands, and how much of the
@@ -240,12 +241,12 @@ func (b *node) draw(x, r uint64) (best *node) {
 }
 
 // negLog is -ln((u+1)/2^16) in units of 2^-44.
-func negLog(u uint16) uint64 { return logs[u] }
+func negLog(u uint16) uint64 { return logs()[u] }
 
 // logs is the table of negLog, computed with integers alone so that it is the
 // same everywhere: ln(2^16/k) from k = 2^16 downwards as the sum of
 // ln(k+1)-ln(k) = 2 atanh(1/(2k+1)).
-var logs = makeLogs()
+var logs = sync.OnceValue(makeLogs)
 
 func makeLogs() *[1 << 16]uint64 {
 	const bitsUsed = 100 // of fraction while summing

@@ -35,7 +35,7 @@ func TestLogs(t *testing.T) {
 			t.Errorf("negLog(%d) = %v, want %v", u, got, want)
 		}
 	}
-	if !slices.IsSortedFunc(logs[:], func(a, b uint64) int { return int(b>>20) - int(a>>20) }) {
+	if !slices.IsSortedFunc(logs()[:], func(a, b uint64) int { return int(b>>20) - int(a>>20) }) {
 		t.Error("not falling")
 	}
 }
