@@ -53,16 +53,15 @@ func (p *progress) show(step string, done, total int64) {
 
 // logStep logs the current step, unless a bar shows it.
 func (p *progress) logStep() {
-	if p.bar.p != nil {
-		return
-	}
 	p.mu.Lock()
-	step, log := p.step, p.log
+	step, log, drawn := p.step, p.log, p.bar.p != nil
 	if p.total > 0 {
 		log = log.With("done", p.done, "total", p.total)
 	}
 	p.mu.Unlock()
-	log.Info(step, "elapsed", time.Since(p.began).Round(time.Second))
+	if !drawn {
+		log.Info(step, "elapsed", time.Since(p.began).Round(time.Second))
+	}
 }
 
 func (p *progress) close() {

@@ -13,7 +13,9 @@ func TestProgressLog(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var log strings.Builder
 		p := startProgress(&log, "connecting")
+		p.mu.Lock()
 		p.bar = &bar{} // also if the test runs on a terminal
+		p.mu.Unlock()
 		time.Sleep(progressInterval + time.Second)
 		for done := range int64(4) {
 			p.show("copying", done, 7)
