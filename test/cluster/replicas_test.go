@@ -96,9 +96,11 @@ func TestScrubComparesReplicas(t *testing.T) {
 		return strings.Contains(out, "ERR PG_INCONSISTENT: 1 ") && strings.Contains(out, what)
 	})
 	c.run("unset", "norecover", "--conf", c.admin)
+	var reports string // a scrub that meets the old leader and the new one repairs the replica, and still fails
 	harness.Eventually(c.t, "the replica is replaced", func() bool {
 		out, err := c.try("scrub", "--conf", c.admin)
-		return err == nil && strings.Contains(out, "replaced placement group ") && strings.Contains(out, what)
+		reports += out
+		return err == nil && strings.Contains(reports, "replaced placement group ") && strings.Contains(reports, what)
 	})
 	c.healthy(3)
 	if out := c.run("health", "detail", "--conf", c.admin); !strings.Contains(out, what) {
