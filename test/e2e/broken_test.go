@@ -25,7 +25,8 @@ type sending struct {
 	sent      atomic.Int64 // so many were taken from there on
 	putOff    atomic.Int64 // temporary refusals
 
-	pause time.Duration // between messages
+	pause   time.Duration // between messages
+	mayDrop atomic.Bool   // a closed connection counts as a temporary refusal
 }
 
 // run sends until stop is closed. What a server refuses for now is sent again.
@@ -50,7 +51,7 @@ func (s *sending) run(stop <-chan struct{}) error {
 			if i == len(s.set) {
 				return fmt.Errorf("%s has got all %d messages before everything was broken once", s.to, i)
 			}
-		case errors.As(err, &answer) && answer.Code/100 == 4:
+		case errors.As(err, &answer) && answer.Code/100 == 4, answer == nil && s.mayDrop.Load():
 			s.putOff.Add(1)
 			c.Close()
 			if c, err = dialTransfer(address(s.port), s.hello); err != nil {

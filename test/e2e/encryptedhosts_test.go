@@ -3,7 +3,9 @@ package e2e
 import (
 	"context"
 	"encoding/json"
+	"fmt"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"sync"
 	"syscall"
@@ -16,10 +18,13 @@ import (
 	"pillarbox/test/harness"
 )
 
+var slowOrSIGBUS = regexp.MustCompile(fmt.Sprintf(`%s|child \d+ killed with signal %d `, slow, syscall.SIGBUS))
+
 // TestEncryptedHostsThroughReloadsAndFaults has Postfix and two Dovecots with default settings
 // deliver to one mailbox of an encrypted cluster, which IMAP clients on both hosts read and flag.
 // The mounts are reloaded between the faults. Every accepted message must be intact on both
-// hosts, no UID may change its meaning, and no Dovecot process may crash or find a damaged index.
+// hosts, no UID may change its meaning, and no Dovecot process may find a damaged index, or crash
+// while it has its locks.
 func TestEncryptedHostsThroughReloadsAndFaults(t *testing.T) {
 	harness.Long(t)
 	if plain() {
@@ -68,17 +73,24 @@ func TestEncryptedHostsThroughReloadsAndFaults(t *testing.T) {
 	}
 	reload("before the faults")
 
-	for _, s := range hosts {
-		ok(t, "killing a worker", syscall.Kill(s.mount.WorkerPid(), syscall.SIGKILL))
-		reload("after a worker's crash")
-	}
-
 	var where struct{ Meta struct{ OSDs []int } }
 	ok(t, "where", json.Unmarshal([]byte(cl.run("where", "--format", "json", home)), &where))
 	leader := where.Meta.OSDs[0]
 	cl.osds[leader].kill()
 	reload("without the leader")
 	cl.osds[leader] = cl.osds[leader].again(t, cl.site, "leader-again")
+	for _, d := range servers {
+		cleanLog(t, d.log, nil, "Fatal:", "killed with signal")
+	}
+
+	// The next faults take locks away. A page fault in a file that has lost its lock raises SIGBUS.
+	for _, s := range mail[:len(servers)] {
+		s.mayDrop.Store(true)
+	}
+	for _, s := range hosts {
+		ok(t, "killing a worker", syscall.Kill(s.mount.WorkerPid(), syscall.SIGKILL))
+		reload("after a worker's crash")
+	}
 
 	frozen := hosts[1].mount
 	defer frozen.Thaw()
@@ -106,7 +118,7 @@ func TestEncryptedHostsThroughReloadsAndFaults(t *testing.T) {
 			}
 		}
 		shown[h] = search(t, c, &imap.SearchCriteria{})
-		cleanLog(t, d.log, slow, "Corrupted", "Broken", "Panic:", "Fatal:", "killed with signal")
+		cleanLog(t, d.log, slowOrSIGBUS, "Corrupted", "Broken", "Panic:", "Fatal:", "killed with signal")
 	}
 	if !slices.Equal(shown[0], shown[1]) {
 		t.Errorf("the hosts show different UIDs:\n%v\n%v", shown[0], shown[1])
