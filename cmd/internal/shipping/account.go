@@ -111,9 +111,13 @@ func (r *rebuild) findAccount(ctx context.Context, s *snapshot) (objstore.Ino, e
 	return ino, nil
 }
 
-// ofVolumes removes the writes of other volumes from a delta.
+// ofVolumes removes the writes of other volumes from a delta. That includes the root volume's
+// records of their unfinished creation or removal, which a client would try to complete.
 func ofVolumes(d volume.Delta, vols ...objstore.VolumeID) volume.Delta {
 	return slices.DeleteFunc(d, func(w volume.Write) bool {
+		if vol, pending := volume.ParsePendingKey(w.Key); pending {
+			return !slices.Contains(vols, vol)
+		}
 		return len(w.Key) < 4 || !slices.Contains(vols, objstore.VolumeID(binary.BigEndian.Uint32(w.Key)))
 	})
 }
