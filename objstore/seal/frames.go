@@ -2,6 +2,7 @@ package seal
 
 import (
 	"context"
+	"errors"
 	"sync"
 
 	"pillarbox/objstore"
@@ -53,7 +54,11 @@ func (s *Store) readPlain(ctx context.Context, id objstore.ChunkID, off uint32, 
 	if !isPackedMessage(id, off, p) {
 		return s.Base.ReadChunk(ctx, id, off, p)
 	}
-	return s.readPack(id, int(off), p, func(off int, frame []byte) error { return s.Base.ReadChunk(ctx, id, uint32(off), frame) })
+	err := s.readPack(id, int(off), p, func(off int, frame []byte) error { return s.Base.ReadChunk(ctx, id, uint32(off), frame) })
+	if errors.Is(err, objstore.Invalid) { // an earlier release has restored the pack without its unused end
+		return s.Base.ReadChunk(ctx, id, off, p)
+	}
+	return err
 }
 
 // readPack reads a small part of a pack. It calls read for the frames that are not cached.

@@ -113,12 +113,15 @@ func (j *job) moveSmall(ctx context.Context, b smallBody) error {
 func (j *job) readSmall(ctx context.Context, e objstore.Extent) ([]byte, error) {
 	_, size, packed := e.Chunk.Pack()
 	if !packed {
-		data := make([]byte, e.Len)
-		return data, j.ReadChunk(ctx, e.Chunk, e.ChunkOff, data)
+		return j.readExtent(ctx, e)
 	}
 	if j.source != e.Chunk {
 		j.source, j.sourceData = e.Chunk, make([]byte, size)
-		if err := j.ReadChunk(ctx, e.Chunk, 0, j.sourceData); err != nil {
+		switch err := j.ReadChunk(ctx, e.Chunk, 0, j.sourceData); {
+		case errors.Is(err, objstore.Invalid): // an earlier release has restored the pack without its unused end
+			j.source, j.sourceData = objstore.ChunkID{}, nil
+			return j.readExtent(ctx, e)
+		case err != nil:
 			j.sourceData = nil
 			return nil, err
 		}
@@ -130,6 +133,11 @@ func (j *job) readSmall(ctx context.Context, e objstore.Extent) ([]byte, error) 
 		return nil, fmt.Errorf("%d bytes at offset %d exceed pack %v: %w", e.Len, e.ChunkOff, e.Chunk, objstore.Corrupt)
 	}
 	return j.sourceData[e.ChunkOff:][:e.Len], nil
+}
+
+func (j *job) readExtent(ctx context.Context, e objstore.Extent) ([]byte, error) {
+	data := make([]byte, e.Len)
+	return data, j.ReadChunk(ctx, e.Chunk, e.ChunkOff, data)
 }
 
 // skip returns nil if a read error concerns only that body, which then stays where it is.

@@ -131,6 +131,9 @@ func (e *exporter) file(ctx context.Context, a objstore.Attr, path string) (err 
 	defer h.Release()
 	for off := uint64(0); off < a.Size; off += uint64(len(e.buf)) {
 		n, err := h.Read(ctx, e.buf[:min(a.Size-off, uint64(len(e.buf)))], off)
+		if errors.Is(err, objstore.Invalid) { // the file needs more bytes than its chunk has
+			return fmt.Errorf("%w: %w", objstore.Corrupt, err)
+		}
 		if err == nil {
 			_, err = f.Write(e.buf[:n])
 		}

@@ -85,7 +85,7 @@ func (r *rebuild) fetchChunks(ctx context.Context, s *snapshot, in *inventory, i
 	return r.eachChunk(ctx, ids, func(ctx context.Context, id objstore.ChunkID) error {
 		data, err := s.body(ctx, id)
 		if err == nil {
-			if err := store(ctx, id, data); err != nil { // a damaged chunk can have readable parts
+			if err := store(ctx, id, in.padPack(id, data)); err != nil { // a damaged chunk can have readable parts
 				return err
 			}
 			err = in.validate(id, data)

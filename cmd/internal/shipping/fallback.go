@@ -84,7 +84,7 @@ func (r *rebuild) recoverChunks(ctx context.Context, in *inventory, store chunkS
 			delete(missing, id)
 			r.result.FromBackup++
 			in.mu.Unlock()
-			return store(ctx, id, data)
+			return store(ctx, id, in.padPack(id, data))
 		})
 		if err != nil {
 			return err

@@ -120,3 +120,15 @@ func (in *inventory) validate(id objstore.ChunkID, stored []byte) (err error) {
 	}
 	return nil
 }
+
+// padPack extends an unencrypted pack with zeros to the size in its ID, which readers rely on.
+// Its copy ends with the last byte that a file uses. A copy that lacks such a byte stays short.
+func (in *inventory) padPack(id objstore.ChunkID, stored []byte) []byte {
+	_, size, packed := id.Pack()
+	if !packed || id.Sealed() || len(stored) >= size || len(stored) < int(in.chunks[id]) {
+		return stored
+	}
+	padded := make([]byte, size)
+	copy(padded, stored)
+	return padded
+}
