@@ -354,6 +354,12 @@ func (c *Client) settle(ctx context.Context, pending []objstore.VolumeID) error 
 		} else {
 			err = c.discard(ctx, vol)
 		}
+		if named[vol] && objstore.Gone(err) {
+			// Another client has just removed it, or the metadata is damaged.
+			// The note stays, in case that client does not finish.
+			c.opt.Log.Warn("skipping an interrupted account operation, because the account's volume is missing; run 'pillarbox fsck' if this repeats", "volume", vol)
+			continue
+		}
 		if err != nil {
 			return err
 		}
