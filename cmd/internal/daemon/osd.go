@@ -217,7 +217,7 @@ func (d *osdDaemon) followMap(ctx context.Context, o *osd.OSD, conns *osdrpc.Con
 			superseded = fault.Foreign.Errorf("osd.%d was started at %s with a copy of %s, which is out of date now", me.ID, me.Addr, d.opt.Dir)
 			stop()
 		case !me.Up: // marked down by mistake
-			if _, err := d.self.Mons.Boot(ctx, d.info); err != nil {
+			if err := d.self.Reannounce(ctx, d.info); err != nil {
 				d.opt.Log.Warn("cannot re-register with the monitors", "err", err)
 			}
 		}

@@ -131,8 +131,7 @@ func (n *osdNode) serve(ctx context.Context, o *osd.OSD, info objstore.OSDInfo) 
 			r.server.Gate.SetMap(m)
 			err := errors.Join(r.conns.SetMap(m), o.SetMap(m))
 			if !m.OSD(n.id).Up { // marked down by mistake
-				_, failed := r.self.Mons.Boot(ctx, info)
-				err = errors.Join(err, failed)
+				err = errors.Join(err, r.self.Reannounce(ctx, info))
 			}
 			return err
 		})
