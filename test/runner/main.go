@@ -44,7 +44,7 @@ func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), unix.SIGINT, unix.SIGTERM, unix.SIGHUP)
 	start, names := time.Now(), map[suite.Status][]string{}
 	err := suite.Run(ctx, o, func(r suite.Result) {
-		names[r.Status] = append(names[r.Status], r.Name)
+		names[r.Status] = append(names[r.Status], r.Name+r.Excerpt())
 		if *verbose || r.Status == suite.Failed {
 			fmt.Print(r.Output)
 		}
