@@ -51,6 +51,7 @@ type Options struct {
 	DirtyPerFile int64         // bytes that one file may buffer; 0 for the default
 	Timeout      time.Duration // of one operation with its retries; 0 for 30 s
 	Idle         time.Duration // after which the lease on an unused account ends; 0 for 10 min
+	Settle       time.Duration // after which a dead mount's mkdir or rmdir of an account is completed; 0 for 5 min
 
 	// MetadataOnly is for short admin commands. The stack then takes no leases,
 	// so that mail hosts never wait for it, and leaves external pools alone.
@@ -153,7 +154,7 @@ func Open(ctx context.Context, b Backend, opt Options) (_ *Stack, err error) {
 
 func (s *Stack) openClient(ctx context.Context, b Backend, opt Options) (err error) {
 	o := client.Options{
-		Log: opt.Log, Timeout: opt.Timeout, Idle: opt.Idle, Cache: s.Memory.Metadata,
+		Log: opt.Log, Timeout: opt.Timeout, Idle: opt.Idle, Settle: opt.Settle, Cache: s.Memory.Metadata,
 		// Store is set before the first account is created or written.
 		Found: func(ctx context.Context, vol objstore.VolumeID, parent objstore.Ino) ([]objstore.Change, error) {
 			return s.Store.Found(ctx, vol, parent)

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"slices"
 	"strings"
 	"time"
 
@@ -89,12 +90,21 @@ func (s *simulation) command(line string) error {
 }
 
 // healthy returns the first health check that a cluster without faults should not have.
-func (s *simulation) healthy() error {
+func (s *simulation) healthy() error { return s.healthyExcept(func(mon.HealthCheck) bool { return false }) }
+
+// healthyInUse also allows damage to an orphaned chunk, which stays while the mount that wrote it runs.
+func (s *simulation) healthyInUse() error {
+	return s.healthyExcept(func(c mon.HealthCheck) bool {
+		return c.Code == "CHUNKS_UNREPAIRED" && strings.Contains(strings.Join(c.Detail, " "), "no file uses it")
+	})
+}
+
+func (s *simulation) healthyExcept(allowed func(mon.HealthCheck) bool) error {
 	st, err := s.monitor.Status(s.ctx)
 	if err != nil {
 		return err
 	}
-	for _, c := range st.Checks {
+	for _, c := range slices.DeleteFunc(st.Checks, allowed) {
 		switch c.Code {
 		case "POOL_TOO_FEW_PGS", "TRASH_EVICTED", "OSD_DATABASE_REPLACED": // by the configuration, a full disk and damage
 		default:

@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
-	"slices"
 	"time"
 
 	"pillarbox/cachefs/stack"
@@ -33,7 +32,7 @@ func (s *simulation) checkProgress() {
 			}
 		}
 	}
-	s.await("recover", time.Second, s.healthy)
+	s.await("recover", time.Second, s.healthyInUse)
 }
 
 // checkContents compares everything with the model through a new mount, and then stops all mounts.
@@ -161,7 +160,7 @@ func (s *simulation) fsck() error {
 
 // checkSpaceReturns deletes all accounts, and requires that no volume and no chunk remains.
 func (s *simulation) checkSpaceReturns() {
-	p := s.startProcess("client.cleanup", stack.Options{})
+	p := s.startLastMount("client.cleanup")
 	s.await("delete the accounts", time.Second, func() error { return p.removeAll(s.model.domain) })
 	s.must("stop "+p.name, p.close())
 	s.await("free the space", 5*time.Second, func() error {
@@ -169,20 +168,31 @@ func (s *simulation) checkSpaceReturns() {
 		if chunks > 0 {
 			err = fmt.Errorf("the OSDs hold %d chunks; pooled: %v", chunks, s.poolUse())
 		}
-		return errors.Join(err, s.onlyRootRemains())
+		return err
+	})
+	mounts := 0
+	s.await("drop the volumes", orphanGrace/2, func() error {
+		if s.onlyRootRemains() != nil { // a mount that starts drops those of interrupted operations
+			mounts++
+			p := s.startLastMount(fmt.Sprint("client.cleanup", mounts))
+			time.Sleep(2 * lastMountSettles)
+			s.must("stop "+p.name, p.close())
+		}
+		return s.onlyRootRemains()
 	})
 }
 
-// onlyRootRemains also allows the empty volume of an interrupted mkdir or rmdir, if it is
-// noted as pending. A mount drops that only after five minutes, which are costly to simulate.
+// lastMountSettles replaces the five minutes that a mount leaves to other mounts for their mkdir or rmdir.
+const lastMountSettles = time.Second
+
+// startLastMount starts a mount when all others have ended.
+func (s *simulation) startLastMount(name string) *process {
+	return s.startProcess(name, stack.Options{Settle: lastMountSettles})
+}
+
 func (s *simulation) onlyRootRemains() error {
-	var pending []objstore.VolumeID
-	return s.eachVolume(func(v volume.View, vol objstore.VolumeID) (err error) {
-		if vol == objstore.RootVolume { // the first one
-			pending, err = volume.Pending(v)
-			return err
-		}
-		if !slices.Contains(pending, vol) || slices.ContainsFunc(s.model.accounts, func(a *account) bool { return a.volume() == vol }) {
+	return s.eachVolume(func(_ volume.View, vol objstore.VolumeID) error {
+		if vol != objstore.RootVolume {
 			return fmt.Errorf("volume %d remains", vol)
 		}
 		return nil

@@ -25,7 +25,7 @@ import (
 
 const (
 	faultTime = 45 * time.Second // of the phase with faults
-	patience  = 6 * time.Minute  // for each condition that a healed cluster must reach; a dead mount's rmdir takes five
+	patience  = 5 * time.Minute  // for each condition that a healed cluster must reach
 	runLimit  = 30 * time.Minute
 )
 
