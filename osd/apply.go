@@ -27,6 +27,7 @@ func (o *OSD) Apply(ctx context.Context, pg uint32, r objstore.Request, c objsto
 	if err := g.checkHolds(c.Volume()); err != nil {
 		return objstore.Result{}, err
 	}
+	var noRoom error // must not fail the retry of a change that was made
 	switch c.(type) {
 	case objstore.Purge, objstore.FreeChunks, objstore.EmptyTrash: // of which whoever decides about the volume need not know
 		err = g.clients.TrackCleanup(ctx, c.Volume())
@@ -35,7 +36,7 @@ func (o *OSD) Apply(ctx context.Context, pg uint32, r objstore.Request, c objsto
 			rare.Hit(rare.ReplayAfterFailover)
 			err = g.clients.AdmitReplay(ctx, r.Session)
 		} else if err = g.clients.Admit(ctx, c.Volume()); err == nil && grows(c) {
-			err = o.makeRoom()
+			noRoom = o.makeRoom()
 		}
 	}
 	if err != nil {
@@ -46,7 +47,7 @@ func (o *OSD) Apply(ctx context.Context, pg uint32, r objstore.Request, c objsto
 			return objstore.Result{}, err
 		}
 	}
-	delta, res, at, err := g.apply(ctx, r, c, p, o.quotaRefusal(ctx, pg, r, c))
+	delta, res, at, err := g.apply(ctx, r, c, p, cmp.Or(noRoom, o.quotaRefusal(ctx, pg, r, c)))
 	if err != nil {
 		return objstore.Result{}, err
 	}
@@ -110,9 +111,7 @@ func (g *group) place(res *objstore.Result, c objstore.Change) {
 func (g *group) apply(ctx context.Context, r objstore.Request, c objstore.Change, p objstore.Promise, refusal error) (delta volume.Delta, res objstore.Result, at moment, err error) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if err := g.waitRoom(); err != nil {
-		return nil, res, at, err
-	}
+	refusal = cmp.Or(refusal, g.waitRoom()) // canLead reports a failure of the group
 	if err := g.canLead(); err != nil {
 		return nil, res, at, err
 	}

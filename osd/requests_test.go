@@ -9,6 +9,24 @@ import (
 	"pillarbox/test/harness"
 )
 
+// A client takes NoSpace for proof that its change was not made.
+func TestRetryOnFullCluster(t *testing.T) {
+	f := newFabric(t, 3)
+	harness.Eventually(f.t, "three voters everywhere", f.whole)
+	f.makeVolumes(0, 1)
+	first := objstore.Request{Session: 9, Seq: 1, Ack: 1}
+	made, err := f.apply(first, create("a"))
+	require(t, err)
+	f.setMap(func(m *objstore.Map) { m.Ratios = objstore.Ratios{NearFull: 1e-9, Full: 1e-9} })
+
+	if _, err := f.apply(objstore.Request{Session: 9, Seq: 2, Ack: 1}, create("b")); !errors.Is(err, objstore.NoSpace) {
+		t.Errorf("a new change: got %v, want %v", err, objstore.NoSpace)
+	}
+	if again, err := f.apply(first, create("a")); err != nil || again.Attr.Ino != made.Attr.Ino {
+		t.Errorf("the retry returns inode %v and %v, want inode %v", again.Attr.Ino, err, made.Attr.Ino)
+	}
+}
+
 // TestRequestsOnce: a change sent again is made once, one held up until its
 // client was answered is refused, also by the next leader, and what was kept for
 // a client that is silent for long goes.
