@@ -115,7 +115,10 @@ test: runner lint
 	$(RUNNER) -short -race '$(RACE_SHORT)' $(PACKAGES)
 
 # Tests that repeat the same steps many times. The race detector runs their short size.
-BULK = ^Test(TransferWritesTheDifference|ManyS3Users|ManyNames|ListingsMatchModel|HistoryIsBounded|RotWhileRunning)$$
+BULK_TESTS = Capacity DamageWhileOpen DamageWhileRunning FileModel HistoryIsBounded ListingsMatchModel \
+	ManyNames ManyS3Users RandomFaultsConverge RotWhileRunning S3CommandsFollowModel Salvage \
+	TransferWritesTheDifference VerifyUnderLoad
+BULK = ^Test($(subst $() ,|,$(BULK_TESTS)))$$
 
 test-full: runner lint apidiff test-full-deps
 	$(RUNNER) -resume -race "$(RACE)" -bulk '$(BULK)' $(PACKAGES)
@@ -158,9 +161,10 @@ $(SUITES): runner
 	$(RUNNER) ./test/$@
 
 soak: export PILLARBOX_TEST_SEED = $(SEED)
-soak: runner fuzz sim
+soak: export PILLARBOX_TEST_SOAK = 1
+soak: runner test-full-deps fuzz sim
 	$(RUNNER) -race . $(BUBBLES)
-	$(RUNNER) -short $(PACKAGES)
+	$(RUNNER) $(PACKAGES)
 	$(RUNNER) -timeout 0 -v -run '^(TestKill9|TestPowerCut|TestDamage)$$' ./test/crash -- -rounds $(ROUNDS) -trials $(TRIALS)
 	$(RUNNER) -timeout 0 -v -run '^(TestFaults|TestHistories)$$' ./test/cluster -- -faults $(FAULTS) -histories $(HISTORIES)
 	$(RUNNER) -timeout 0 -v -run '^(TestTwoHosts|TestTwoHostsThroughFaults)$$' ./test/e2e -- -messages $(LETTERS)

@@ -11,6 +11,7 @@ import (
 
 	"pillarbox/cachefs/storetest"
 	"pillarbox/objstore"
+	"pillarbox/test/harness"
 )
 
 var errTest = fmt.Errorf("injected: %w", objstore.NoSpace)
@@ -113,7 +114,7 @@ func random(r *rand.Rand, n int) []byte {
 	return p
 }
 
-// modelCase is a file of TestModel.
+// modelCase is a file of TestFileModel.
 type modelCase struct {
 	name    string
 	max     int // file size
@@ -123,9 +124,9 @@ type modelCase struct {
 	chunks  []uint32 // sizes of new chunks; with several they change all the time
 }
 
-// TestModel runs random operations against a byte slice, small and large
+// TestFileModel runs random operations against a byte slice, small and large
 // files, with and without failures of the store, in chunks of all sizes.
-func TestModel(t *testing.T) {
+func TestFileModel(t *testing.T) {
 	large := []uint32{objstore.ChunkSize}
 	small, mixed := []uint32{objstore.MinChunkSize}, []uint32{objstore.MinChunkSize, 256 << 10, 1 << 20, objstore.ChunkSize}
 	for _, c := range []modelCase{
@@ -145,7 +146,7 @@ func TestModel(t *testing.T) {
 		{"mixed chunks in pieces", 6 << 20, 100 << 10, 500, 0, mixed},
 		{"mixed chunks failing", 10 << 20, 3 << 20, 120, 50, mixed},
 	} {
-		for seed := range int64(3) {
+		for seed := range harness.Scale[int64](1, 3) {
 			t.Run(fmt.Sprintf("%s/%d", c.name, seed), func(t *testing.T) {
 				t.Parallel()
 				runModel(t, rand.New(rand.NewSource(seed)), c)

@@ -23,6 +23,17 @@ func Scale[T ~int | ~int64 | ~uint64](short, full T) T {
 	return full
 }
 
+const soakEnv = "PILLARBOX_TEST_SOAK"
+
+// Soak chooses usual, unless PILLARBOX_TEST_SOAK is 1, as in `make soak`. The usual
+// size must cross every threshold that the test is about.
+func Soak[T ~int | ~int64 | ~uint64](usual, soak T) T {
+	if os.Getenv(soakEnv) == "1" {
+		return soak
+	}
+	return usual
+}
+
 const seedEnv = "PILLARBOX_TEST_SEED"
 
 // Seed returns the seed of a randomized test and logs it. The seed is fixed
