@@ -83,7 +83,7 @@ func startFeatures(b *broken, seed uint64) *features {
 		f.createAccount(a)
 	}
 	f.p = newPost(f.t)
-	f.p.pause = 200 * time.Millisecond
+	f.p.pause = harness.Soak(1500*time.Millisecond, 200*time.Millisecond)
 	for i, name := range hosts {
 		f.p.work(f.points[i], name, 3, seed)
 	}
@@ -208,8 +208,14 @@ func (f *features) afterRepair() {
 		f.filled, f.trashFrom = false, len(f.letters())
 	}
 	f.moved = f.moved || slices.ContainsFunc(faultAccounts, func(a faultAccount) bool {
-		return f.metaGroup(filepath.Join(f.points[0], a.path)) >= f.firstGroups
+		return f.metaGroup(f.reachable(filepath.Join(f.points[0], a.path))) >= f.firstGroups
 	})
+}
+
+// reachable returns a path once `where` works on it. Deliveries on other hosts do not prove that.
+func (f *features) reachable(path string) string {
+	harness.Eventually(f.t, path+" can be located", func() bool { _, err := f.try("where", path); return err == nil })
+	return path
 }
 
 // awaitTiering waits until the newest flagged message of each tiered Maildir is in the cold pool.

@@ -16,9 +16,10 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-var (
-	faultTime = flag.Duration("faults", 30*time.Second, "how long TestFaults goes on breaking things")
-)
+var faultTime = flag.Duration("faults", 0, "how long TestFaults goes on breaking things, at least")
+
+// faultRounds is the least number of rounds, so that a slow machine injects no fewer faults.
+const faultRounds = 6
 
 // broken is a cluster while TestFaults breaks it.
 type broken struct {
@@ -58,8 +59,8 @@ func TestFaults(t *testing.T) {
 		b.outOSD, b.outOSD, b.lightOSD,
 	}
 	faults, extraRounds := 0, 0
-	for end := time.Now().Add(*faultTime); !t.Failed(); {
-		if time.Now().After(end) {
+	for round, end := 0, time.Now().Add(*faultTime); !t.Failed(); round++ {
+		if round >= faultRounds && time.Now().After(end) {
 			missing := f.missing()
 			if len(missing) == 0 {
 				break
@@ -202,12 +203,12 @@ func (b *broken) lightOSD() string {
 // broken.
 func (b *broken) ordered(do, undo []string) string {
 	what := strings.Join(do, " ")
+	b.later(func() { // a command that timed out may still take effect
+		harness.Eventually(b.t, strings.Join(undo, " "), func() bool { _, err := b.try(append(undo, "--conf", b.admin)...); return err == nil })
+	})
 	if _, err := b.try(append(do, "--conf", b.admin)...); err != nil {
 		return fmt.Sprintf("%s: %v", what, err)
 	}
-	b.later(func() {
-		harness.Eventually(b.t, strings.Join(undo, " "), func() bool { _, err := b.try(append(undo, "--conf", b.admin)...); return err == nil })
-	})
 	return what
 }
 
