@@ -118,7 +118,7 @@ func TestNoAcknowledgedChangeIsLost(t *testing.T) {
 		}()
 	}
 	count := func() int { mu.Lock(); defer mu.Unlock(); return len(made) }
-	for round := range 6 {
+	for round := range harness.Soak(3, 6) {
 		more()
 		n := count()
 		harness.Eventually(f.t, "work goes on", func() bool { return count() > n+200 || t.Failed() })

@@ -174,7 +174,7 @@ func TestTransferWritesTheDifference(t *testing.T) {
 			o := openReceiver(t, dir, peers)
 			installSnapshot(t, o, pg)
 			have := storedItems(t, o, pg)
-			for round := range harness.Scale(2, 40) {
+			for round := range harness.Scale(2, harness.Soak(12, 40)) {
 				abandon := round%2 == 1
 				if abandon {
 					commitDelta(t, leader, pg, randomChanges(r, vols, keys, have))

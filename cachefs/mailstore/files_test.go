@@ -238,7 +238,7 @@ func testFailedPut(t *testing.T, ctx context.Context, s site) {
 
 func testConcurrency(t *testing.T, ctx context.Context, s site) {
 	const workers = 6
-	rounds, name := harness.Scale(8, 100), s.home+"/shared"
+	rounds, name := harness.Scale(8, harness.Soak(25, 100)), s.home+"/shared"
 	stores := []*mailstore.Store{s.Store, open(t, s.admin, nil)}
 	var wg sync.WaitGroup
 	for w := range workers {
@@ -265,7 +265,7 @@ func testConcurrency(t *testing.T, ctx context.Context, s site) {
 func testFirstDelivery(t *testing.T, ctx context.Context, s site) {
 	const workers = 6
 	stores := []*mailstore.Store{s.Store, open(t, s.admin, nil)}
-	for round := range harness.Scale(10, 200) {
+	for round := range harness.Scale(10, harness.Soak(40, 200)) {
 		folder := fmt.Sprint("Folder", round)
 		var wg sync.WaitGroup
 		for w := range workers {

@@ -198,7 +198,7 @@ func TestListingsMatchModel(t *testing.T) {
 			if versioning != "" {
 				kinds = append(kinds, "versions")
 			}
-			for range harness.Scale(400, 1500) {
+			for range harness.Scale(400, harness.Soak(700, 1500)) {
 				m.write()
 				ns.noRanges = m.rng.IntN(5) == 0
 				m.check(kinds[m.rng.IntN(len(kinds))])

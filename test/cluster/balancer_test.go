@@ -31,7 +31,7 @@ func (c *cluster) awaitBalanced() (st mon.BalancerStatus) {
 	for range 200 {
 		epoch := adminJSON[mon.Status](c, "status").Epoch
 		harness.Eventually(c.t, "the balancer takes a step or is idle", func() bool {
-			time.Sleep(500 * time.Millisecond)
+			time.Sleep(time.Second) // each poll starts two processes
 			st = adminJSON[mon.BalancerStatus](c, "balancer", "on")
 			return st.State == mon.BalancerIdle || adminJSON[mon.Status](c, "status").Epoch > epoch
 		})
@@ -70,12 +70,7 @@ func (c *cluster) awaitPlacement() {
 // reread compares delivered messages through a mount until the load ends.
 func (m *mail) reread(mount string) {
 	m.wg.Go(func() {
-		for {
-			select {
-			case <-m.stop:
-				return
-			case <-time.After(20 * time.Millisecond):
-			}
+		for m.pause(100 * time.Millisecond) {
 			var path string
 			var want [32]byte
 			m.mu.Lock()
@@ -114,12 +109,7 @@ func (c *cluster) trickle(mount string, accounts int) *mail {
 		}
 	}
 	m.wg.Go(func() {
-		for n := 2 * accounts; ; n++ {
-			select {
-			case <-m.stop:
-				return
-			case <-time.After(20 * time.Millisecond):
-			}
+		for n := 2 * accounts; m.pause(200 * time.Millisecond); n++ {
 			if err := deliver(n); err != nil {
 				c.t.Errorf("delivery %d: %v", n, err)
 				return

@@ -48,7 +48,7 @@ func TestDeviceClasses(t *testing.T) {
 	c := newCluster(t, 3)
 	c.healthy(3)
 	point, mount := c.mount("mx1")
-	first := c.load(point, 2, 1)
+	first := c.pacedLoad(point, 2, 1)
 	deliverRealMail(first, point)
 	first.end()
 	c.adminCommand("osd", "crush", "set-device-class", "hdd", "0", "1", "2")
@@ -60,7 +60,7 @@ func TestDeviceClasses(t *testing.T) {
 	}
 	c.healthy(6) // the data pool has spread over all six
 
-	second := c.load(point, 1, 2)
+	second := c.pacedLoad(point, 1, 2)
 	c.adminCommand("pool", "set", "meta", "class", "ssd")
 	c.adminCommand("pool", "set", "data", "class", "hdd")
 	harness.Eventually(t, "the SSDs lead every group", func() bool {

@@ -300,6 +300,7 @@ type mail struct {
 	mu      sync.Mutex
 	files   map[string][32]byte // by path below the mount
 	longest time.Duration
+	hurry   time.Time // until then, a paced load does not pause
 	stop    chan struct{}
 	wg      sync.WaitGroup
 }
@@ -319,8 +320,21 @@ func body(r *rand.Rand) []byte {
 	return b
 }
 
-// load delivers as Postfix does, from some workers, until end.
+// load delivers as Postfix does, from some workers without a pause, until end.
 func (c *cluster) load(mount string, workers int, seed uint64) *mail {
+	c.t.Helper()
+	return c.loadWithPause(mount, workers, seed, 0)
+}
+
+// pacedLoad is load for a test that mostly waits. It runs at full speed during goesOn and
+// shortly after, so that a fault then interrupts deliveries. Otherwise it delivers about
+// five messages a second, except in a soak run.
+func (c *cluster) pacedLoad(mount string, workers int, seed uint64) *mail {
+	c.t.Helper()
+	return c.loadWithPause(mount, workers, seed, harness.Soak(time.Duration(workers)*400*time.Millisecond, 0))
+}
+
+func (c *cluster) loadWithPause(mount string, workers int, seed uint64, longestPause time.Duration) *mail {
 	c.t.Helper()
 	m := &mail{t: c.t, files: map[string][32]byte{}, stop: make(chan struct{})}
 	for w := range workers {
@@ -334,12 +348,7 @@ func (c *cluster) load(mount string, workers int, seed uint64) *mail {
 		go func() {
 			defer m.wg.Done()
 			r := rand.New(rand.NewPCG(seed, uint64(w)))
-			for i := 0; ; i++ {
-				select {
-				case <-m.stop:
-					return
-				default:
-				}
+			for i := 0; m.pause(rand.N(longestPause + 1)); i++ {
 				start := time.Now()
 				if err := m.deliver(mount, dir, fmt.Sprintf("%d.%d", seed, i), body(r)); err != nil {
 					c.t.Errorf("worker %d: %v", w, err)
@@ -352,6 +361,29 @@ func (c *cluster) load(mount string, workers int, seed uint64) *mail {
 		}()
 	}
 	return m
+}
+
+// pause waits for d, or until goesOn wants deliveries. It returns false once the load has ended.
+func (m *mail) pause(d time.Duration) bool {
+	for end := time.Now().Add(d); ; time.Sleep(20 * time.Millisecond) {
+		select {
+		case <-m.stop:
+			return false
+		default:
+		}
+		m.mu.Lock()
+		hurry := time.Now().Before(m.hurry)
+		m.mu.Unlock()
+		if hurry || !time.Now().Before(end) {
+			return true
+		}
+	}
+}
+
+func (m *mail) hurryFor(d time.Duration) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.hurry = time.Now().Add(d)
 }
 
 func (m *mail) deliver(mount, dir, name string, data []byte) error {
@@ -388,6 +420,8 @@ func (m *mail) end() {
 func (m *mail) goesOn(c *cluster, what string) {
 	c.t.Helper()
 	n := m.count()
+	m.hurryFor(harness.Timeout)
+	defer m.hurryFor(200 * time.Millisecond)
 	harness.Eventually(c.t, "deliveries go on "+what, func() bool { return m.count() > n+20 || m.t.Failed() })
 	if m.t.Failed() {
 		m.t.FailNow()
@@ -430,7 +464,7 @@ func TestLoseOSDs(t *testing.T) {
 	osds := c.all[1:4]
 	c.healthy(3)
 	mount, d := c.mount("mx1")
-	m := c.load(mount, harness.Scale(2, 4), 1)
+	m := c.pacedLoad(mount, harness.Scale(2, 4), 1)
 	m.goesOn(c, "at first")
 	for _, osd := range osds[:harness.Scale(1, 3)] {
 		osd.Kill()
@@ -466,7 +500,7 @@ func TestMonitors(t *testing.T) {
 	c := newCluster(t, 3)
 	c.healthy(3)
 	mount, d := c.mount("mx1")
-	m := c.load(mount, 2, 2)
+	m := c.pacedLoad(mount, 2, 2)
 	m.goesOn(c, "at first")
 	a := c.all[0]
 	a.Kill()
@@ -509,7 +543,7 @@ func TestGrow(t *testing.T) {
 		c.run("pool", "set", pool, "size", "1", "--force", "--conf", c.admin)
 	}
 	mount, d := c.mount("mx1")
-	m := c.load(mount, 2, 3)
+	m := c.pacedLoad(mount, 2, 3)
 	m.goesOn(c, "on one OSD")
 	c.addOSD(1)
 	c.addOSD(2)

@@ -73,7 +73,7 @@ func TestOldAndCopiedDirectories(t *testing.T) {
 	c.healthy(3)
 
 	mount, d := c.mount("mx1")
-	m := c.load(mount, 4, 1)
+	m := c.pacedLoad(mount, 4, 1)
 	m.goesOn(c, "with all OSDs")
 	c.stop(osd)
 	if err := os.Rename(dir, c.path("newest")); err != nil {
@@ -159,7 +159,7 @@ func TestMonitorFromABackup(t *testing.T) {
 	added := c.addOSD(3)
 	c.run("pool", "create", "archive", "--size", "2", "--conf", c.admin)
 	mount, d := c.mount("mx1")
-	m := c.load(mount, 4, 1)
+	m := c.pacedLoad(mount, 4, 1)
 	m.goesOn(c, "at first")
 	c.run("pool", "set", "/example.org", "archive", "--conf", c.admin)
 	m.goesOn(c, "in another pool")

@@ -58,7 +58,7 @@ func TestDamagedDatabaseRecovers(t *testing.T) {
 	c := newCluster(t, 3)
 	c.healthy(3)
 	mount, host := c.mount("mx1")
-	m := c.load(mount, 4, 1)
+	m := c.pacedLoad(mount, 4, 1)
 	m.goesOn(c, "before the damage")
 	victim := c.all[2]
 	c.stop(victim) // which writes a table

@@ -16,7 +16,8 @@ import (
 // none is starved, and every message is there.
 func TestFairness(t *testing.T) {
 	harness.Long(t)
-	const writers, each = 4, 400
+	const writers = 4
+	each := harness.Soak(150, 400)
 	_, a, b := twoMounts(t)
 	var mu sync.Mutex
 	var took [2][]time.Duration

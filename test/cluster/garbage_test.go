@@ -164,7 +164,7 @@ func TestGarbage(t *testing.T) {
 	c.healthy(3)
 	mount, d := c.mount("mx1")
 	conf := c.path("client.mx1")
-	load := c.load(mount, 1, 1)
+	load := c.pacedLoad(mount, 1, 1)
 	osd, mon := flagOf(c.all[1], "--addr"), c.mon()
 
 	c.throwBytes(osd)

@@ -45,7 +45,7 @@ func TestGrowFromOneHost(t *testing.T) {
 	harness.Eventually(c.t, "osd.0 is up", func() bool { st := c.status(); return len(st.OSDs) == 1 && st.OSDs[0].Up })
 	point, d := c.mount("mx1")
 	before.verify(point)
-	after := c.load(point, 2, 2)
+	after := c.pacedLoad(point, 2, 2)
 	after.goesOn(c, "in a cluster of one OSD")
 	c.addOSD(1)
 	c.addOSD(2)

@@ -172,7 +172,7 @@ func readWhileGrowing(t *testing.T, writePath, readPath string, steps ...func())
 		})
 	}
 	for _, step := range append(steps, func() {}) {
-		for range harness.Scale(2, 12) {
+		for range harness.Scale(2, harness.Soak(3, 12)) {
 			until := g.appends.Load() + 45
 			harness.Eventually(t, "the file grows", func() bool { return ctx.Err() != nil || g.appends.Load() >= until })
 		}

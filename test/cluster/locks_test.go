@@ -243,7 +243,7 @@ func TestLocks(t *testing.T) {
 // two ever hold it, none is forgotten, and each sees what the last one wrote.
 func TestLockedCounter(t *testing.T) {
 	harness.Long(t)
-	const rounds = 100
+	rounds := harness.Soak(30, 100)
 	_, a, b := twoMounts(t)
 	for _, how := range []string{"posix", "ofd", "flock"} {
 		if err := os.WriteFile(filepath.Join(a, how), []byte("0         "), 0o600); err != nil {

@@ -76,7 +76,7 @@ func TestMigrate(t *testing.T) {
 	c.run("pool", "set", "/example.org/bob", "data", "--conf", c.admin)
 	c.refused("not found", "pool", "migrate", "/example.org", "nowhere")
 	c.refused("not found", "pool", "migrate", "/nowhere", "pair")
-	load := c.load(mount, 2, 3)
+	load := c.pacedLoad(mount, 2, 3)
 	first := c.start("migrate", "pool", "migrate", "/example.org", "pair", "--workers", "1", "--conf", c.admin)
 	harness.Eventually(c.t, "something was moved", func() bool {
 		for name := range sums {

@@ -25,7 +25,7 @@ type node struct {
 // other, and compares both with a model after each.
 func TestModel(t *testing.T) {
 	harness.Long(t)
-	const steps = 1200
+	steps := harness.Soak(400, 1200)
 	_, a, b := twoMounts(t)
 	seed := harness.Seed(t)
 	r := rand.New(rand.NewPCG(seed, 0))

@@ -31,8 +31,9 @@ func TestParted(t *testing.T) {
 	c.healthy(3)
 	mount, d := c.mount("mx1")
 	far, fard := c.mount("mx2", "timeout=5s")
-	m := c.load(mount, 2, 4)
+	m := c.pacedLoad(mount, 2, 4)
 	m.goesOn(c, "at first")
+	m.hurryFor(harness.Timeout) // in a pause, mx2 could get the delegation before it is cut off
 	before := filepath.Join(far, "example.org/user0/before")
 	if err := writeSynced(before, "here"); err != nil {
 		t.Fatal(err)

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"log/slog"
 	"os"
+	"slices"
 	"strings"
 	"testing"
 
@@ -55,7 +56,7 @@ func (c *cluster) gateway(name string) (addr string) {
 // TestManyS3Users takes users through a restart, log shipping, a rebuild and growth into a cluster.
 func TestManyS3Users(t *testing.T) {
 	harness.Long(t)
-	const n = 100_000
+	n := harness.Soak(15_000, 100_000) // about 12,000 fit into one response
 	c := bareCluster(t)
 	_, settings := c.provider()
 	if err := os.WriteFile(c.path("cloud.json"), settings, 0o600); err != nil {
@@ -88,7 +89,8 @@ func TestManyS3Users(t *testing.T) {
 	if err := m.Close(); err != nil {
 		t.Fatal(err)
 	}
-	bulk := mon.S3Key{User: "bulk99999", Access: "KEYbulk99999", Secret: fmt.Sprintf("%040d", 99999)}
+	last := slices.MaxFunc(users, func(a, b mon.S3User) int { return strings.Compare(a.ID, b.ID) }) // on the last page
+	bulk := mon.S3Key{User: last.ID, Access: "KEY" + last.ID, Secret: last.Keys["KEY"+last.ID]}
 
 	c.restart(d)
 	awaitMount(d, point)

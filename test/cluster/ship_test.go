@@ -103,7 +103,7 @@ func TestShipped(t *testing.T) {
 	}
 	c.run("set", "shipped", "--conf", c.admin)
 
-	m := c.load(mount, 3, 1)
+	m := c.pacedLoad(mount, 3, 1)
 	m.goesOn(c, "before it is shipped")
 	first := c.start("ship1", copied("copy1")...)
 	m.goesOn(c, "while it is shipped")
@@ -293,7 +293,9 @@ func TestShippedSuddenly(t *testing.T) {
 		})
 	}
 	began := time.Now()
-	harness.Eventually(c.t, "accounts are shipped while others are made", func() bool { return t.Failed() || made.Load() > 300 && c.shipped(c.path("copy")).After(began) })
+	harness.Eventually(c.t, "accounts are shipped while others are made", func() bool {
+		return t.Failed() || made.Load() > harness.Soak[int64](100, 300) && c.shipped(c.path("copy")).After(began)
+	})
 	asOf := c.shipped(c.path("copy"))
 	t.Logf("what is outside is as of %v ago", time.Since(asOf).Round(time.Millisecond))
 	c.all[len(c.all)-1].Kill()

@@ -134,6 +134,7 @@ func TestSplitThroughKills(t *testing.T) {
 	c.healthy(3)
 	daemons := slices.Clone(c.all)
 	p := newPost(t)
+	p.pause = harness.Soak(800*time.Millisecond, 0)
 	var mounts []*daemon
 	for _, name := range []string{"mx1", "mx2"} {
 		point, d := c.mount(name, "timeout=10s")
@@ -175,7 +176,7 @@ func TestSplitWhileShipped(t *testing.T) {
 	_, with, ship := c.outside()
 	mount, _ := c.mount("mx1", "key-file="+c.path("keys"), "encrypt", "pool=cloud="+c.path("cloud.json"))
 	c.run("set", "shipped", "--conf", c.admin)
-	m := c.load(mount, 6, 1)
+	m := c.pacedLoad(mount, 6, 1)
 	shipper := c.start("ship", append(ship, "--data", c.path("copy"))...)
 	c.shippedUntil(c.path("copy"), time.Now())
 	c.beginSplit(100)

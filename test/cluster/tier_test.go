@@ -100,15 +100,15 @@ func TestTiering(t *testing.T) {
 	c.run("pool", "set", "meta", "size", "5", "--conf", c.admin)
 	c.run("pool", "create", "cold", "--type", "erasure", "--k", "4", "--m", "2", "--pgs", "8", "--conf", c.admin)
 	c.healthy(6)
-	keys, n, mail := c.path("keys"), harness.Scale(60, 1200), coldMail{}
+	keys, mail := c.path("keys"), coldMail{}
 	c.run("key", "create", "--key-file", keys)
 	point, first := c.mount("mover")
-	mail.add(t, point, "example.org/plain", n)
+	mail.add(t, point, "example.org/plain", harness.Soak(60, 1200))
 	plain, stays := maps.Clone(mail), coldMail{}
 	stays.add(t, point, "example.org/stays", 7)
 	c.stop(first)
 	point, first = c.mount("mover", "key-file="+keys, "encrypt")
-	mail.add(t, point, "example.org/encrypted", n)
+	mail.add(t, point, "example.org/encrypted", harness.Scale(60, objstore.MaxColdFiles+100))
 	c.stop(first)
 
 	// The mail host has no keys, so the other host has to move the encrypted account.

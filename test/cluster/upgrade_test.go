@@ -131,7 +131,7 @@ func TestUpgradeCluster(t *testing.T) {
 	servers := slices.Clone(c.all)
 	a, mountA := c.mount("mx1")
 	b, mountB := c.mount("mx2")
-	first := c.load(a, 2, 1)
+	first := c.pacedLoad(a, 2, 1)
 	deliverRealMail(first, a)
 	for _, d := range servers {
 		c.stop(d)
@@ -143,7 +143,7 @@ func TestUpgradeCluster(t *testing.T) {
 	c.stop(mountB)
 	c.upgrade(mountB)
 	awaitMount(mountB, b)
-	second := c.load(b, 2, 2)
+	second := c.pacedLoad(b, 2, 2)
 	second.goesOn(c, "on the new mount")
 	first.goesOn(c, "on the released mount, into the same accounts")
 	first.end()

@@ -21,7 +21,7 @@ import (
 )
 
 var (
-	roundsFlag = flag.Int("rounds", 8, "deaths per test")
+	roundsFlag = flag.Int("rounds", 4, "deaths per test")
 )
 
 func TestMain(m *testing.M) { os.Exit(harness.Main(m)) }

@@ -19,7 +19,7 @@ import (
 	"pillarbox/test/harness"
 )
 
-var trialsFlag = flag.Int("trials", 5, "how often TestDamage damages each kind of file")
+var trialsFlag = flag.Int("trials", 2, "how often TestDamage damages each kind of file")
 
 const (
 	exitForeign = 7

@@ -160,7 +160,7 @@ func reloadUnderLoad(t *testing.T, s *service) {
 		}
 		return nil
 	})
-	for range harness.Scale(2, 20) {
+	for range harness.Scale(2, harness.Soak(5, 20)) {
 		s.mustReload(s.reloader())
 	}
 	stop.Store(true)

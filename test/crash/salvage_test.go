@@ -32,7 +32,7 @@ func TestDatabaseDamagedWhileRunning(t *testing.T) {
 	seed := harness.Seed(t)
 	s := newSpecimen(t, rand.New(rand.NewPCG(seed, 0)))
 	patterns := []string{"*.sst", "*.sst", "*.mem", "MANIFEST", "*.sst", "KEYREGISTRY", "*.vlog"}
-	for trial := range harness.Scale(4, len(patterns)**trialsFlag) {
+	for trial := range harness.Scale(4, len(patterns)*harness.Soak(1, 5)) {
 		pattern := patterns[trial%len(patterns)]
 		t.Run(fmt.Sprintf("%s/%d", pattern, trial), func(t *testing.T) {
 			s.runningTrial(t, rand.New(rand.NewPCG(seed, uint64(1+trial))), pattern)
@@ -132,7 +132,7 @@ func TestSalvageLosesNoBody(t *testing.T) {
 		}
 	}
 	n.Term()
-	parts := harness.Scale[int64](4, 24)
+	parts := harness.Scale(4, harness.Soak[int64](12, 24))
 	for part := range parts {
 		data := filepath.Join(t.TempDir(), "data")
 		s.copyTo(t, data)

@@ -13,10 +13,10 @@ import (
 	"golang.org/x/sync/errgroup"
 )
 
-// TestDovecotLMTP delivers the whole set by LMTP and reads it back from disk
+// TestDovecotLMTP delivers real mail by LMTP and reads it back from disk
 // and by IMAP.
 func TestDovecotLMTP(t *testing.T) {
-	s, set := newSite(t), loadMail(t, harness.Scale(300, 0))
+	s, set := newSite(t), loadMail(t, harness.Scale(300, harness.Soak(1200, 0)))
 	var users, dirs []string
 	for i := range 8 {
 		user := fmt.Sprintf("user%d", i)
@@ -41,7 +41,7 @@ func TestDovecotLMTP(t *testing.T) {
 // TestDovecotLDA delivers through dovecot-lda, one process for each message,
 // under the unprivileged uid of the mail.
 func TestDovecotLDA(t *testing.T) {
-	s, set := newSite(t), loadMail(t, harness.Scale(40, 400))
+	s, set := newSite(t), loadMail(t, harness.Scale(40, harness.Soak(120, 400)))
 	dir := s.account(t, "lda.test", "user", vmailID) + "/Maildir"
 	d := startDovecot(t, s)
 	var group errgroup.Group

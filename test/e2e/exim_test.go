@@ -93,7 +93,7 @@ func (e *exim) deliver(t *testing.T) {
 }
 
 func TestExim(t *testing.T) {
-	s, set := newSite(t), loadMail(t, harness.Scale(100, 1500))
+	s, set := newSite(t), loadMail(t, harness.Scale(100, harness.Soak(400, 1500)))
 	var users, dirs []string
 	for i := range 4 {
 		user := fmt.Sprintf("user%d", i)

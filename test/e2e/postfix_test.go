@@ -148,7 +148,7 @@ func (p *postfix) checkLog(t *testing.T) {
 }
 
 func TestPostfixVirtual(t *testing.T) {
-	s, set := newSite(t), loadMail(t, harness.Scale(400, 0))
+	s, set := newSite(t), loadMail(t, harness.Scale(400, harness.Soak(1200, 0)))
 	var users, dirs []string
 	for i := range 8 {
 		users = append(users, fmt.Sprintf("user%d", i))
@@ -164,7 +164,7 @@ func TestPostfixVirtual(t *testing.T) {
 }
 
 func TestPostfixLocal(t *testing.T) {
-	s, set := newSite(t), loadMail(t, harness.Scale(200, 2000))
+	s, set := newSite(t), loadMail(t, harness.Scale(200, harness.Soak(600, 2000)))
 	users := []string{"pbalice", "pbbob"}
 	dirs := []string{
 		s.account(t, "local.test", users[0], aliceID) + "/Maildir",

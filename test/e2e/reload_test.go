@@ -30,7 +30,7 @@ func TestReloadCluster(t *testing.T) {
 	reloadUnderLoad(t, hosts[0], hosts[1])
 }
 
-// reloadUnderLoad reloads a mount 20 times while Postfix and Dovecot deliver, one IMAP client
+// reloadUnderLoad reloads a mount repeatedly while Postfix and Dovecot deliver, one IMAP client
 // reads and another waits in IDLE. No connection may drop, no delivery may be deferred, and
 // no log may show an error.
 func reloadUnderLoad(t *testing.T, s, other *site) {
@@ -71,7 +71,8 @@ func reloadUnderLoad(t *testing.T, s, other *site) {
 	defer func() { end(); _ = work.Wait() }()
 
 	var pauses []float64
-	for round := range 20 {
+	reloads := harness.Soak(6, 20)
+	for round := range reloads {
 		sent, read := byDovecot.sent.Load(), imapClient.done.Load()
 		harness.Eventually(t, "mail flows", func() bool {
 			return failed.Err() != nil || byDovecot.sent.Load() >= sent+3 && imapClient.done.Load() > read
@@ -92,7 +93,7 @@ func reloadUnderLoad(t *testing.T, s, other *site) {
 	ok(t, "IDLE", idle.Wait())
 	checkDelivered(t, p, d, virtual, byPostfix, byDovecot)
 	log, err := os.ReadFile(s.base + "/pillarbox.out")
-	if err != nil || strings.Count(string(log), "msg=reloaded") != 20 || strings.Contains(string(log), "level=ERROR") || strings.Contains(string(log), "level=WARN") {
+	if err != nil || strings.Count(string(log), "msg=reloaded") != reloads || strings.Contains(string(log), "level=ERROR") || strings.Contains(string(log), "level=WARN") {
 		t.Errorf("the mount's log (%v):\n%s", err, tail(log))
 	}
 }

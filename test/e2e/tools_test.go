@@ -85,7 +85,7 @@ rm $A/Maildir/cur/000[3-5]*; for f in $A/Maildir/cur/001*; do mv $f ${f%%,*},S=1
 
 func TestShellTools(t *testing.T) {
 	harness.Long(t)
-	set := loadMail(t, 300)
+	set := loadMail(t, harness.Soak(110, 300)) // the scripts use message 100
 	for _, tool := range tools {
 		t.Run(tool.name, func(t *testing.T) {
 			there, here := toolSite(t, newSite(t)), toolSite(t, &site{base: newBase(t), mail: ""})

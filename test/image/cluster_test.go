@@ -150,7 +150,7 @@ func TestFailover(t *testing.T) {
 	d.format()
 	d.mount()
 	var all []*writer
-	for round := range harness.Scale(1, 3) {
+	for round := range harness.Scale(1, harness.Soak(2, 3)) {
 		here, there, dir := hosts[round%2], hosts[1-round%2], d.dir
 		writers := []*writer{{id: 3 * round}, {id: 3*round + 1}, {id: 3*round + 2}}
 		all = append(all, writers...)

@@ -8,6 +8,8 @@ import (
 	"testing"
 
 	"golang.org/x/sys/unix"
+
+	"pillarbox/test/harness"
 )
 
 func TestLink(t *testing.T) {
@@ -96,7 +98,8 @@ func TestOneWins(t *testing.T) {
 			return unix.Renameat2(unix.AT_FDCWD, fmt.Sprint(dir, "/own", i), unix.AT_FDCWD, name, unix.RENAME_NOREPLACE)
 		},
 	}
-	const racers, rounds = 24, 40
+	const racers = 24
+	rounds := harness.Soak(15, 40)
 	for way, fn := range ways {
 		p.sub(t, way, func(t *testing.T, dir string) {
 			for i := range racers {

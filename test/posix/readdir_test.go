@@ -101,7 +101,7 @@ func TestReaddir(t *testing.T) {
 		for n := 1; n <= 255; n++ {
 			names = append(names, strings.Repeat("n", n))
 		}
-		names = append(names, numbered("file%d", 500)...)
+		names = append(names, numbered("file%d", harness.Soak(100, 500))...)
 		for _, size := range []int{280, 281, 300, 500, 1023, 4096, 1 << 16, 1 << 20} {
 			d := fmt.Sprint(dir, "/", size)
 			must(t, os.Mkdir(d, 0o755))
@@ -148,7 +148,7 @@ func TestReaddir(t *testing.T) {
 		wantNames(t, "after rewinddir", listAll(t, fd, 4096), now)
 	})
 	p.sub(t, "removing what is listed", func(t *testing.T, dir string) {
-		for _, n := range numbered("file%d", 3000) {
+		for _, n := range numbered("file%d", harness.Soak(2100, 3000)) { // more than two of the client's pages
 			must(t, unix.Mknod(dir+"/"+n, unix.S_IFREG|0o600, 0))
 		}
 		fd := open(t, dir, unix.O_DIRECTORY, 0)
@@ -384,7 +384,7 @@ func TestDeep(t *testing.T) {
 // TestManyEntries fills one directory.
 func TestManyEntries(t *testing.T) {
 	harness.Long(t)
-	n := 100_000
+	n := harness.Soak(34_000, 100_000) // a mount tracks 32,768 new files
 	if os.Getenv("PILLARBOX_TEST_MILLION") == "1" {
 		n = 1_000_000
 	}

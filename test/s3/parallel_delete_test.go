@@ -178,7 +178,7 @@ func (b *versionedBucket) race(keys int) {
 func TestParallelVersionDeletes(t *testing.T) {
 	s := newSite(t)
 	b := newVersionedBucket(t, s.access, s.secret, s.addr)
-	b.race(harness.Scale(42, 420))
+	b.race(harness.Scale(42, harness.Soak(168, 420)))
 
 	// An acknowledged delete survives a crash.
 	ids := b.fill("crash", 2, -1)
@@ -212,7 +212,7 @@ func TestParallelVersionDeletesOnCluster(t *testing.T) {
 		addrs, gateways = append(addrs, addr), append(gateways, p)
 	}
 	b := newVersionedBucket(t, user.Access, user.Secret, addrs...)
-	b.race(harness.Scale(10, 210))
+	b.race(harness.Scale(10, harness.Soak(42, 210)))
 
 	// Kill a gateway while it has deletes in progress. The other one finishes the job.
 	ids := b.fill("killed", 12, 6)

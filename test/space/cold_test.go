@@ -63,7 +63,10 @@ func coldCluster(t *testing.T, set mail, encrypted bool) int64 {
 
 func TestColdSpace(t *testing.T) {
 	harness.Long(t)
-	set := realMail(t)
+	var set mail
+	for some := range slices.Chunk(realMail(t), harness.Soak(3, 1)) {
+		set = append(set, some[0])
+	}
 	for _, encrypted := range []bool{false, true} {
 		t.Run(fmt.Sprint("encrypted=", encrypted), func(t *testing.T) {
 			got := ratio(coldCluster(t, set, encrypted), set.bytes())
