@@ -183,6 +183,10 @@ func (sc *scan) findMarks() {
 		if binary.LittleEndian.Uint64(sc.data[o:]) == 0 { // no length and no checksum: most of a new segment
 			continue
 		}
+		// Marks never fall, and never lie ahead. That rules out the old records of a reused file without a checksum.
+		if mark := LSN(binary.LittleEndian.Uint64(sc.data[o+8:])); mark < sc.synced || mark > sc.seg.start()+LSN(o) {
+			continue
+		}
 		if _, synced, size, ok := parseRecord(sc.data, sc.seg.seq, o); ok {
 			sc.synced, sc.torn = max(sc.synced, synced), true
 			o += size - 8
@@ -200,11 +204,12 @@ func (l *Log) readAll(s *segment) ([]byte, error) {
 		return nil, fmt.Errorf("open write-ahead log segment: %w", err)
 	}
 	s.f = f
-	data, err := io.ReadAll(io.LimitReader(f, SegmentSize+1))
-	if err != nil {
+	data := make([]byte, SegmentSize+1)
+	n, err := f.ReadAt(data, 0)
+	if err != nil && !errors.Is(err, io.EOF) {
 		return nil, fmt.Errorf("read %s: %w", s.path, err)
 	}
-	return data, nil
+	return data[:n], nil
 }
 
 // replay walks the segments that form the log: each says where the one before

@@ -101,7 +101,8 @@ func seeds(t *testing.T) (list []uint64) {
 	return list
 }
 
-// runSeed starts a child on one CPU, which makes its schedule more repeatable.
+// runSeed starts a child on one CPU, which makes its schedule more repeatable. The other
+// settings save CPU time.
 func runSeed(t *testing.T, seed uint64) (r result, _ error) {
 	dir, err := os.MkdirTemp("/dev/shm", "pillarbox-sim-")
 	if err != nil {
@@ -109,7 +110,7 @@ func runSeed(t *testing.T, seed uint64) (r result, _ error) {
 	}
 	defer func() { _ = os.RemoveAll(dir) }()
 	cmd := exec.CommandContext(t.Context(), *program, "-dir="+dir, fmt.Sprint("-seed=", seed))
-	cmd.Env = append(os.Environ(), "GOMAXPROCS=1", "GOGC=400", "TMPDIR="+dir)
+	cmd.Env = append(os.Environ(), "GOMAXPROCS=1", "GOGC=400", "GODEBUG=tlsmlkem=0", "TMPDIR="+dir)
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	out, ended := cmd.CombinedOutput()
 	if b, err := os.ReadFile(filepath.Join(dir, "result.json")); err != nil || json.Unmarshal(b, &r) != nil {

@@ -70,15 +70,20 @@ func (d *Disk) allocate(path string, bytes, taken int64) error {
 	return nil
 }
 
+// plenty is the free space above which Statfs does not count the files again.
+const plenty = 2 << 30
+
 func (d device) Statfs(st *unix.Statfs_t) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.down {
 		return ErrStopped
 	}
-	free, err := d.free()
-	d.budget = free
-	blocks := uint64(free / pageSize)
+	var err error
+	if d.budget < plenty {
+		d.budget, err = d.free()
+	}
+	blocks := uint64(d.budget / pageSize)
 	*st = unix.Statfs_t{Bsize: pageSize, Blocks: uint64(d.opt.Capacity / pageSize), Bfree: blocks, Bavail: blocks}
 	return err
 }
