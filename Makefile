@@ -154,7 +154,7 @@ fuzz:
 .PHONY: sim
 sim: modules
 	mkdir -p bin/sim
-	go test -C test/sim -count=1 -timeout 0 -v -args -seed $(SEED) -seeds $(SEEDS) -repeat $(REPEAT) -traces $(CURDIR)/bin/sim
+	go test -C test/sim -count=1 -timeout 0 -v -run TestSchedules -args -seed $(SEED) -seeds $(SEEDS) -repeat $(REPEAT) -traces $(CURDIR)/bin/sim
 
 cluster e2e: test-full-deps
 $(SUITES): runner

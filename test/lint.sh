@@ -20,4 +20,6 @@ for file in "${files[@]}"; do
 	git diff --no-index --no-color --no-ext-diff --dst-prefix=b/ /dev/null "$file" || [ $? = 1 ]
 done >"$patch"
 echo "golangci-lint: ${#files[@]} files added after $base"
+"$linter" run --new-from-patch "$patch" --whole-files --build-tags sim "${packages[@]}"
+mapfile -t packages < <(grep -l '^//go:build !sim' "${files[@]/#/./}" | xargs dirname | sort -u)
 "$linter" run --new-from-patch "$patch" --whole-files "${packages[@]}"

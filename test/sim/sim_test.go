@@ -32,7 +32,7 @@ var (
 )
 
 // fixedSeeds run in 'make test'.
-var fixedSeeds = []uint64{1}
+var fixedSeeds = []uint64{1, 2, 3, 4, 5, 6}
 
 // result is what the simulator writes to result.json.
 type result struct {
