@@ -90,7 +90,9 @@ func (s *simulation) command(line string) error {
 }
 
 // healthy returns the first health check that a cluster without faults should not have.
-func (s *simulation) healthy() error { return s.healthyExcept(func(mon.HealthCheck) bool { return false }) }
+func (s *simulation) healthy() error {
+	return s.healthyExcept(func(mon.HealthCheck) bool { return false })
+}
 
 // healthyInUse also allows damage to an orphaned chunk, which stays while the mount that wrote it runs.
 func (s *simulation) healthyInUse() error {

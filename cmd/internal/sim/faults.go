@@ -24,6 +24,7 @@ var faults = []fault{
 	{"one-way partition", (*injection).partitionOneWay},
 	{"broken link", (*injection).breakLink},
 	{"isolation", (*injection).isolate},
+	{"pause beyond the lease", (*injection).pauseMount},
 	{"connection reset", (*injection).reset},
 	{"OSD crash", (*injection).crashOSD},
 	{"OSD crash at a write", (*injection).crashAtWrite},
@@ -166,6 +167,13 @@ func (in *injection) isolate() {
 	in.disturb(simnet.Fault{From: node, Block: true}, simnet.Fault{To: node, Block: true})
 }
 
+// pauseMount isolates a mount in the middle of its work until its lease has expired.
+func (in *injection) pauseMount() {
+	mount := in.host.proc.Load().name
+	in.length = objstore.LeaseTime + upTo(in.rng, 5*time.Second)
+	in.disturb(simnet.Fault{From: mount, Block: true}, simnet.Fault{To: mount, Block: true})
+}
+
 func (in *injection) reset() {
 	node := pick(in.rng, in.node.name, in.host.proc.Load().name)
 	in.begin("%s", node)
@@ -289,10 +297,19 @@ func (in *injection) split() {
 	})
 }
 
+// takeOut sometimes crashes the OSD while it removes or receives its replicas.
 func (in *injection) takeOut() {
-	if in.administer("osd out %s", in.node.name) {
+	if !in.administer("osd out %s", in.node.name) {
+		return
+	}
+	if chance(in.rng, 0.25) {
+		in.crashAtWrite()
+	} else {
 		in.last(in.node.name)
-		in.must("bring an OSD in", in.command("osd in "+in.node.name))
+	}
+	in.must("bring an OSD in", in.command("osd in "+in.node.name))
+	if chance(in.rng, 0.25) {
+		in.crashAtWrite()
 	}
 }
 

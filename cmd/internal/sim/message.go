@@ -75,11 +75,11 @@ func (m *model) update(fn func()) {
 
 func (m *model) release(msg *message) { m.update(func() { msg.busy = false }) }
 
-// created checks that an inode number is new. Only a killed mount's uncommitted files may lose theirs.
+// created checks that an inode number is new. The kernel of a killed mount may still use the old file.
 func (m *model) created(msg *message, p *process, ino objstore.Ino) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if old := m.inodes[ino]; old != nil && (old.complete || !old.creator.killed()) {
+	if old := m.inodes[ino]; old != nil {
 		m.fail(old.id, "%s received inode %v, which %s of %s had", msg.id, ino, old.id, old.creator.name)
 	}
 	m.inodes[ino], msg.ino, msg.creator = msg, ino, p
