@@ -245,17 +245,18 @@ func TestClockOffsetShiftsTimes(t *testing.T) {
 	})
 }
 
-// An OSD that holds only pooled chunks logs nothing between its start and a flush.
-func TestPowerCutAfterFlushOfEmptyLog(t *testing.T) {
-	for seed := range uint64(8) {
-		onMachine(t, seed, func(m *machine) {
-			require(m.t, m.deliver())
-			require(m.t, m.o.flushAll())
-			require(m.t, m.cutPower())
-			id := objstore.ChunkID{Ino: objstore.VolumeRoot(1), Version: 1 << 20}
-			require(m.t, m.o.PutChunk(m.t.Context(), id, []byte("body")))
-			require(m.t, m.o.flush(m.t.Context()))
-			require(m.t, m.cutPower())
-		})
-	}
+// A flush of pooled chunks alone waits for no commit. If its checkpoint lay in a segment
+// whose header a power cut takes, the OSD could not start.
+func TestCheckpointIsDurable(t *testing.T) {
+	onMachine(t, 0, func(m *machine) {
+		require(m.t, m.deliver())
+		require(m.t, m.o.flush(m.t.Context()))
+		id := objstore.ChunkID{Ino: objstore.VolumeRoot(1), Version: 1 << 20}
+		require(m.t, m.o.PutChunk(m.t.Context(), id, []byte("body")))
+		require(m.t, m.o.flush(m.t.Context()))
+		if checkpoint, synced := m.o.released, m.o.wal.Synced(); checkpoint > synced {
+			m.t.Errorf("the checkpoint is at %d, but the log is durable only up to %d", checkpoint, synced)
+		}
+		require(m.t, m.cutPower())
+	})
 }
