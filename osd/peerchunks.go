@@ -30,6 +30,11 @@ func (o *OSD) HasChunks(_ context.Context, ids []objstore.ChunkID) ([]bool, erro
 // errors are Unavailable, because they do not prove that it lacks a good copy.
 func (o *OSD) FetchChunk(_ context.Context, id objstore.ChunkID) ([]byte, error) {
 	data, err := o.fetchChunk(id)
+	if errors.Is(err, objstore.Corrupt) && !id.Resident() {
+		if pool := o.Map().PoolOf(id); pool != nil && pool.Coding != nil {
+			o.scrubber.Report(id) // recovery cannot move the other shards until this one is repaired
+		}
+	}
 	if err != nil && o.flushFailure.Load() != nil {
 		return nil, fmt.Errorf("%w: osd.%d has failed: %w", objstore.Unavailable, o.opt.ID, err)
 	}

@@ -119,6 +119,16 @@ type shardJob struct {
 	*codedChunk
 	send    bool  // copy the local shard to its OSD
 	rebuild []int // shards to reconstruct
+	cycle   bool  // rebuild is a cycle, in the order in which each shard overwrites the next
+}
+
+// cycleFrom lists the shards of a cycle, each followed by the one that occupies its OSD.
+func (c *codedChunk) cycleFrom(shard int) []int {
+	cycle := []int{shard}
+	for next := c.held[c.acting[shard]]; next != shard; next = c.held[c.acting[next]] {
+		cycle = append(cycle, next)
+	}
+	return cycle
 }
 
 func (j *shardJob) size() int {
@@ -149,6 +159,9 @@ func (r *Recoverer) inspectShards(ctx context.Context, m *objstore.Map, batch []
 			continue
 		}
 		j.state, j.missing, j.lost = lacking, j.size(), len(j.rebuild)
+		if j.cycle { // all its shards exist
+			j.lost = 0
+		}
 		j.transfer = func(ctx context.Context) error { return r.runShardJob(ctx, j) }
 	}
 }
@@ -223,7 +236,7 @@ func (r *Recoverer) plan(c *codedChunk) (j *shardJob, inPlace bool) {
 		}
 	}
 	if j.size() == 0 && cyclic >= 0 {
-		j.rebuild = []int{cyclic}
+		j.rebuild, j.cycle = c.cycleFrom(cyclic), true
 	}
 	if j.size() > 0 {
 		return j, false
@@ -237,7 +250,7 @@ func (r *Recoverer) plan(c *codedChunk) (j *shardJob, inPlace bool) {
 func (r *Recoverer) deferToStrays(ctx context.Context, m *objstore.Map, jobs []*shardJob) {
 	ask := map[int][]objstore.ChunkID{}
 	for _, j := range jobs {
-		if len(j.rebuild) == 0 || j.before.takeover {
+		if len(j.rebuild) == 0 || j.cycle || j.before.takeover {
 			continue
 		}
 		for _, osd := range r.otherOSDs(m, j.acting, false) {
@@ -266,12 +279,19 @@ func (r *Recoverer) runShardJob(ctx context.Context, j *shardJob) error {
 				from = append(from, osd)
 			}
 		}
+		if j.cycle { // proves that enough good shards survive the first overwrite
+			from = slices.DeleteFunc(from, func(osd int) bool { return osd == j.acting[j.rebuild[0]] })
+		}
 		shards, err := r.reconstruct(ctx, j.pool, j.ID, from)
 		if err != nil {
 			return errors.Join(append(errs, err)...)
 		}
 		for _, shard := range j.rebuild {
-			errs = append(errs, r.send(ctx, j.ID, shards[shard], j.acting[shard]))
+			err := r.send(ctx, j.ID, shards[shard], j.acting[shard])
+			if err != nil && j.cycle { // the next overwrite would leave two shards missing
+				return err
+			}
+			errs = append(errs, err)
 		}
 	}
 	return errors.Join(errs...)
