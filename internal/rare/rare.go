@@ -56,6 +56,7 @@ const (
 	WritesDiscarded
 	ShardsDecoded
 	RecallOvertakesGrant
+	GroupMirrored
 	paths
 )
 
@@ -104,6 +105,7 @@ var names = [paths]string{
 	ChangesDiscarded:        "a lease expires with uncommitted changes",
 	WritesDiscarded:         "a lease expires with buffered writes",
 	ShardsDecoded:           "a read decodes erasure-coded data",
+	GroupMirrored:           "a backup copies a group from a snapshot",
 	RecallOvertakesGrant:    "a recall overtakes its grant",
 }
 

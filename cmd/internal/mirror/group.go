@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"pillarbox/internal/rare"
 	"pillarbox/internal/simsync"
 	"pillarbox/objstore"
 	"pillarbox/objstore/volume"
@@ -132,6 +133,7 @@ func (m *Mirror) followLog(ctx context.Context, cm *objstore.Map, pg uint32) err
 // resync replaces a group's copy with a snapshot. For complete, see osd.OSD.FollowSnapshot.
 // Called with the group's mu held.
 func (m *Mirror) resync(ctx context.Context, cm *objstore.Map, pg uint32) (complete bool, err error) {
+	rare.Hit(rare.GroupMirrored)
 	m.copying.Add(1)
 	defer m.copying.Add(-1)
 	g := &m.groups[pg]

@@ -13,6 +13,8 @@ import (
 	"pillarbox/cmd/internal/adminapi"
 	"pillarbox/cmd/internal/daemon"
 	"pillarbox/cmd/internal/shipping"
+	"pillarbox/cmd/internal/sim/simnet"
+	"pillarbox/internal/rare"
 	"pillarbox/internal/simsync"
 	"pillarbox/mon/pki"
 	"pillarbox/objstore"
@@ -90,12 +92,26 @@ func (s *simulation) checkRestored(e expectation, root string) error {
 	return err
 }
 
-// checkBackup requires a restorable backup of the healed cluster, under load.
+// copiesPerGroup allows a backup one copy of each group, and more for leaders that change.
+const copiesPerGroup = 3
+
+// checkBackup requires a restorable backup of the healed cluster, under load. Over a slow
+// link, a leader flushes its log several times while one group is copied.
 func (s *simulation) checkBackup() {
 	s.backups.running.Lock()
 	defer s.backups.running.Unlock()
 	r := stream(s.opt.Seed, "backup")
-	s.await("back up the cluster", 5*time.Second, func() error { return s.backUp(r) })
+	if chance(r, 0.2) {
+		defer s.net.Inject(simnet.Fault{To: backupName, Delay: 500 * time.Millisecond})()
+	}
+	s.await("back up the cluster", 5*time.Second, func() error {
+		before := rare.Counts()[rare.GroupMirrored]
+		err := s.backUp(r)
+		if copies, groups := int(rare.Counts()[rare.GroupMirrored]-before), s.clusterMap().Meta().PGs; copies > copiesPerGroup*groups {
+			s.fail("", "the backup has made %d copies of %d groups", copies, groups)
+		}
+		return err
+	})
 }
 
 func ignoreProgress(_, _ int64) {}

@@ -28,14 +28,14 @@ type config struct {
 
 func drawConfig(r *rand.Rand) config {
 	c := config{
-		OSDs: pick(r, 3, 3, 4, 4, 5), Hosts: pick(r, 2, 3), Workers: pick(r, 1, 2, 3), Accounts: pick(r, 1, 2, 3, 4),
+		OSDs: pick(r, 3, 3, 4, 4, 5), Hosts: pick(r, 2, 3), Workers: pick(r, 1, 2, 3), Accounts: pick(r, 1, 2, 3, 3, 4, 4),
 		MetaPGs: pick(r, 1, 2, 3, 4), DataPGs: pick(r, 1, 4, 8), ChunkSize: pick(r, objstore.MinChunkSize, objstore.ChunkSize),
 		Encrypt: chance(r, 0.5), Compress: chance(r, 0.5), Quota: chance(r, 0.25), DirSync: chance(r, 0.1), DiskCache: chance(r, 0.25),
 		Trash: pick[time.Duration](r, 0, 0, 2, 15) * time.Second, TierAge: pick[time.Duration](r, 0, 0, 2, 10) * time.Second,
 		Latency: pick[time.Duration](r, 100, 500, 3000) * time.Microsecond, Timeout: pick[time.Duration](r, 5, 30, 30) * time.Second,
-		Idle: pick[time.Duration](r, 1, 10) * time.Minute, OutAfter: pick[time.Duration](r, 5, 600) * time.Second,
+		Idle: pick[time.Duration](r, 10, 60, 600) * time.Second, OutAfter: pick[time.Duration](r, 5, 600) * time.Second,
 		SyncDelay: pick[time.Duration](r, 0, 1, 10) * time.Millisecond,
-		Affinity:  pick(r, 0.3, 0.9, 0.99),
+		Affinity:  pick(r, 0.3, 0.9, 1),
 		Limits: simhook.Limits{ // zero keeps the production value
 			FlushEvery: pick[time.Duration](r, 0, 300, 1000) * time.Millisecond, LayerKeys: pick(r, 0, 40),
 			KeepEntries: pick[uint64](r, 0, 4, 32), WALSegment: pick[int64](r, 0, 256<<10), ChunkSegment: pick[int64](r, 0, 512<<10),

@@ -82,14 +82,20 @@ func (in *injection) aim() {
 	r := in.rng
 	in.length = upTo(r, 300*time.Millisecond, 3*time.Second, 15*time.Second, 25*time.Second)
 	in.host, in.node = pick(r, in.hosts...), pick(r, in.osds...)
-	aimed, lag := chance(r, 0.7), upTo(r, 4*in.cfg.Latency, 30*time.Millisecond)
-	select {
-	case a := <-in.activity:
-		if aimed {
-			in.host, in.node = in.hosts[a.host], in.leaderOf(a.account)
+	aimed, lag := chance(r, 0.7), upTo(r, 0, 4*in.cfg.Latency, 30*time.Millisecond)
+	for anyMount, timeout := chance(r, 0.5), time.After(2*time.Second); ; {
+		select {
+		case a := <-in.activity:
+			if aimed && !anyMount && !a.delegated {
+				continue
+			}
+			if aimed {
+				in.host, in.node = in.hosts[a.host], in.leaderOf(a.account)
+			}
+			time.Sleep(lag)
+		case <-timeout:
 		}
-		time.Sleep(lag)
-	case <-time.After(time.Second):
+		return
 	}
 }
 

@@ -89,6 +89,12 @@ func (p *process) lost(vol objstore.VolumeID) (times uint64) {
 	return times
 }
 
+// delegated reports whether the process has the delegation of a volume.
+func (p *process) delegated(vol objstore.VolumeID) bool {
+	st := p.stack.Load()
+	return st != nil && st.Client.Loan(vol) != 0
+}
+
 // call makes one system call.
 func (p *process) call(fn func(context.Context, *cachefs.FS) error) error {
 	p.serving.RLock()

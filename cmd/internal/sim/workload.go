@@ -63,8 +63,9 @@ func (s *simulation) setQuotas(p *process, account, domain quota.Amount) error {
 
 // activity is an operation that is starting.
 type activity struct {
-	host    int
-	account *account
+	host      int
+	account   *account
+	delegated bool // its mount may acknowledge changes that no OSD has seen
 }
 
 // worker is a mail server process.
@@ -119,7 +120,7 @@ func (w *worker) burst(host int) {
 	}
 	for range 1 + w.rng.IntN(8) {
 		select {
-		case w.sim.activity <- activity{host, a}:
+		case w.sim.activity <- activity{host, a, w.proc.delegated(a.volume())}:
 		default:
 		}
 		_ = w.do(pick(w.rng, operationMix...), a) // the model has judged the error
