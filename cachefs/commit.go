@@ -76,6 +76,7 @@ func (f *file) flushLocked(ctx context.Context, p objstore.Promise) (did bool, e
 	f.asyncErr = nil
 	f.invalidate()
 	if f.fences.Load() != fences { // fence took the bytes from the file, and others may have changed it
+		rare.Hit(rare.WritesDiscarded)
 		f.free(s.segs.cutOut(0, ^uint64(0)))
 		f.changes.Add(1)
 		return true, fmt.Errorf("commit inode %v: the lease expired: %w", f.ino, objstore.Fenced)

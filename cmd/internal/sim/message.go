@@ -75,14 +75,27 @@ func (m *model) update(fn func()) {
 
 func (m *model) release(msg *message) { m.update(func() { msg.busy = false }) }
 
-// created checks that an inode number is new. The kernel of a killed mount may still use the old file.
-func (m *model) created(msg *message, p *process, ino objstore.Ino) {
+// newest returns the message with the highest inode number in an account, or nil.
+func (m *model) newest(a *account) (msg *message) {
+	m.update(func() { msg = a.newest })
+	return msg
+}
+
+// created checks that an inode number is new, and above that of the newest message at the
+// start of the call. The kernel of a killed mount may still use the number of a lost file.
+func (m *model) created(msg *message, p *process, ino objstore.Ino, before *message) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if old := m.inodes[ino]; old != nil {
-		m.fail(old.id, "%s received inode %v, which %s of %s had", msg.id, ino, old.id, old.creator.name)
+		before = old
+	}
+	if before != nil && ino <= before.ino {
+		m.fail(before.id, "%s received inode %v, although %s of %s had %v", msg.id, ino, before.id, before.creator.name, before.ino)
 	}
 	m.inodes[ino], msg.ino, msg.creator = msg, ino, p
+	if a := msg.account; a.newest == nil || ino > a.newest.ino {
+		a.newest = msg
+	}
 }
 
 func (m *model) attempt(msg *message, s stage) {

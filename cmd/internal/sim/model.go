@@ -35,6 +35,7 @@ type account struct {
 	root, tmp, new, cur, log objstore.Ino
 
 	messages []*message
+	newest   *message // by inode number
 	records  []*record
 }
 

@@ -204,11 +204,12 @@ func (w *worker) deliver(a *account, r *rand.Rand) (string, error) {
 }
 
 func (w *worker) writeMessage(msg *message, tmp entry, fsync bool, r *rand.Rand) error {
+	newest := w.model.newest(msg.account)
 	f, err := w.proc.create(tmp)
 	if err != nil {
 		return err
 	}
-	w.model.created(msg, w.proc, f.ino)
+	w.model.created(msg, w.proc, f.ino, newest)
 	cut := r.IntN(len(msg.body))
 	_, err = f.write(msg.body[:cut], 0, cachefs.WriteOptions{})
 	if hesitate(r); err == nil {
