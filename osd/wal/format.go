@@ -241,6 +241,9 @@ func (l *Log) replay(found []*segment, from LSN, each func(LSN, Record) error) e
 			continue
 		}
 		if len(l.segs) == 0 && s.start() > from && from > 0 {
+			if headless != nil {
+				break
+			}
 			return fmt.Errorf("write-ahead log %s: the segment at position %d is missing: %w", l.dir, from, objstore.Corrupt)
 		}
 		if len(l.segs) > 0 && sc.prevEnd != l.end {

@@ -306,3 +306,21 @@ func TestWholePages(t *testing.T) {
 		}
 	}
 }
+
+// A cluster's OSD recovers from its peers only after a CorruptError.
+func TestDamagedHeaderAtCheckpoint(t *testing.T) {
+	dir := t.TempDir()
+	l, _ := open(t, dir, 0)
+	path, _ := lastSegment(t, l)
+	checkpoint := l.End()
+	if err := l.Close(); err != nil {
+		t.Fatal(err)
+	}
+	l, _ = open(t, dir, checkpoint)
+	l.closeFiles()
+	flip(t, path, 4)
+	_, _, err := tryOpen(dir, checkpoint)
+	if found, ok := errors.AsType[*CorruptError](err); !ok || found.File != path {
+		t.Fatalf("got %v, want a CorruptError of %s", err, path)
+	}
+}
