@@ -322,7 +322,11 @@ func (in *injection) takeOut() {
 func (in *injection) switchCompression() { in.administer("compression %s", pick(in.rng, "on", "off")) }
 
 func (in *injection) skewClock() {
-	offset := upTo(in.rng, 5*time.Second, time.Minute, 48*time.Hour) * pick[time.Duration](in.rng, 1, -1)
+	offset := upTo(in.rng, 5*time.Second, time.Minute, 48*time.Hour)
+	if in.cfg.Trash > 0 { // a wrong clock delays the expiry of trash by its error, and a run waits for that
+		offset %= time.Minute
+	}
+	offset *= pick[time.Duration](in.rng, 1, -1)
 	in.begin("%s by %v", in.node.name, offset)
 	in.node.hook.SetClockOffset(offset)
 	in.last(in.node.name)
