@@ -282,7 +282,8 @@ const commitTime = time.Second
 
 // awaitFrozen waits until all that is frozen is committed. A group where that
 // takes long, or whose leader undid it having lost the lead, is left out, and
-// whole is false: other members may need this flush before they can commit.
+// whole is false: other members may need this flush before they can commit. The
+// end of ctx has the same effect, because an error would fail the whole OSD.
 func (o *OSD) awaitFrozen(ctx context.Context, frozen []frozenGroup) (kept []frozenGroup, whole bool, err error) {
 	whole = true
 	short, cancel := context.WithTimeout(ctx, commitTime)
@@ -296,7 +297,7 @@ func (o *OSD) awaitFrozen(ctx context.Context, frozen []frozenGroup) (kept []fro
 			whole = false
 		case err == nil || committed:
 			kept = append(kept, f)
-		case ctx.Err() == nil && (short.Err() != nil || errors.Is(err, objstore.Elsewhere)):
+		case o.life.Err() == nil && (short.Err() != nil || errors.Is(err, objstore.Elsewhere)):
 			f.g.thaw()
 			whole = false
 		default:
