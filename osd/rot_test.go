@@ -103,6 +103,7 @@ func TestRotWhileRunning(t *testing.T) {
 
 			m.expunge(t, 2)
 			m.expunge(t, 3)
+			o.reaper.Drain(t.Context()) // scrub would count the damaged chunk of a deleted message
 			compactAll(t, o)
 			scrubbed, err := o.Scrub(t.Context())
 			require(t, err)

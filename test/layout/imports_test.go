@@ -19,7 +19,7 @@ var layers = [][]string{
 	{"cachefs/stack"},
 	{"cachefs/mailstore", "cmd/internal"},
 	{"cmd/internal/node", "cmd/internal/daemon"},
-	{"cmd/internal/verify"},
+	{"cmd/internal/verify", "cmd/internal/sim"},
 	{"cmd/pillarbox"},
 	{"test"},
 }
