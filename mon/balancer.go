@@ -72,12 +72,12 @@ func (m *Monitor) unreadyDaemons(ctx context.Context, reports map[int]Report) (d
 	for _, name := range slices.Sorted(maps.Keys(peers)) {
 		if len(peers[name]) == 0 {
 			down = append(down, name)
-		} else if !slices.Contains(peers[name], featureMapFormat(objstore.GrowthFormat)) {
+		} else if !slices.Contains(peers[name], featureMapFormat(objstore.FeatureBalancer.Format())) {
 			outdated = append(outdated, name)
 		}
 	}
 	for _, id := range slices.Sorted(maps.Keys(reports)) {
-		if reports[id].MapFormat < objstore.GrowthFormat {
+		if !objstore.FeatureBalancer.In(reports[id].MapFormat) {
 			outdated = append(outdated, fmt.Sprint("osd.", id))
 		}
 	}

@@ -53,8 +53,8 @@ func (m *Monitor) cmdSetClass(ctx context.Context, args []string, options map[st
 	}
 	// The class of an OSD needs no new map format, but an older monitor would drop
 	// it when it next writes the map.
-	if cm.Format < objstore.GrowthFormat {
-		older, err := m.monsWithout(ctx, featureMapFormat(objstore.GrowthFormat))
+	if !cm.Allows(objstore.FeatureDeviceClasses) {
+		older, err := m.monsWithout(ctx, featureMapFormat(objstore.FeatureDeviceClasses.Format()))
 		if err != nil {
 			return nil, err
 		}

@@ -11,7 +11,7 @@ var EnableQuotasCommand = []string{"quota", "enable"}
 
 func (m *Monitor) cmdEnableQuotas(ctx context.Context, _ []string, options map[string]string) (any, error) {
 	return m.change(ctx, options, func(cm *objstore.Map) error {
-		cm.Format = max(cm.Format, objstore.PolicyFormat)
+		cm.Enable(objstore.FeatureQuotas)
 		return nil
 	})
 }

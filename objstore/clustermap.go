@@ -254,44 +254,6 @@ func (m *Map) fault() string {
 	return m.ruleFault()
 }
 
-// NeededFormat is the oldest format that can say what the map says.
-func (m *Map) NeededFormat() int {
-	needed, pools := FirstMapFormat, 0
-	if m.Ratios != (Ratios{}) {
-		needed = RatiosFormat
-	}
-	if m.Ratios.BackfillFull != 0 {
-		needed = BackfillFormat
-	}
-	for _, p := range m.Pools {
-		if p.Outside != nil {
-			needed = max(needed, OutsideFormat)
-		}
-		if p.Coding != nil {
-			needed = max(needed, CodedFormat)
-		}
-		if p.FirstPGs != 0 || p.Class != NoClass {
-			needed = max(needed, GrowthFormat)
-		}
-		if p.Kind == DataPool {
-			pools++
-		}
-	}
-	if pools > 1 || len(m.Rules) > 0 {
-		needed = max(needed, PoolsMapFormat)
-	}
-	if len(m.Trash) > 0 {
-		needed = max(needed, PolicyFormat)
-	}
-	if m.Compression.Mode != CompressionUnset {
-		needed = max(needed, DenseFormat)
-	}
-	if len(m.Tier) > 0 {
-		needed = max(needed, DenseFormat)
-	}
-	return needed
-}
-
 func (m *Map) ruleFault() string {
 	dirs := map[Ino]bool{}
 	for _, r := range m.Rules {

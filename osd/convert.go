@@ -28,7 +28,7 @@ func storageMode(m *objstore.Map) chunkstore.Mode {
 	switch {
 	case m.Compression.Mode == objstore.CompressionOn:
 		return chunkstore.Compressed
-	case m.Format >= objstore.DenseFormat:
+	case m.Allows(objstore.FeatureDenseStorage):
 		return chunkstore.Dense
 	}
 	return chunkstore.Aligned

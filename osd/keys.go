@@ -125,7 +125,7 @@ func (o *OSD) format() int {
 
 // mapDiskFormat returns the oldest version that a cluster map allows.
 func mapDiskFormat(m *objstore.Map) int {
-	if m.Format >= objstore.DenseFormat {
+	if m.Allows(objstore.FeatureDenseStorage) {
 		return 3
 	}
 	return 1

@@ -45,7 +45,7 @@ func (o *OSD) accountQuota(pg uint32, vol objstore.VolumeID) (u quota.Usage, dom
 }
 
 func (o *OSD) quotasApply(vol objstore.VolumeID) bool {
-	return vol != objstore.RootVolume && o.Map().Format >= objstore.PolicyFormat
+	return vol != objstore.RootVolume && o.Map().Allows(objstore.FeatureQuotas)
 }
 
 // quotaRefusal returns an error if c creates a file in an account that has used up a

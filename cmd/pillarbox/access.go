@@ -11,7 +11,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"pillarbox/cmd/internal/terminal"
+	"pillarbox/internal/terminal"
 	"pillarbox/mon"
 )
 

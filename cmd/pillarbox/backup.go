@@ -15,9 +15,9 @@ import (
 
 	"pillarbox/cmd/internal/adminapi"
 	"pillarbox/cmd/internal/daemon"
-	"pillarbox/cmd/internal/mirror"
 	"pillarbox/cmd/internal/shipping"
-	"pillarbox/cmd/internal/terminal"
+	"pillarbox/internal/osd/mirror"
+	"pillarbox/internal/terminal"
 )
 
 func backupCommand() *cli.Command {

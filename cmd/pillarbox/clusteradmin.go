@@ -14,8 +14,8 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"pillarbox/cmd/internal/adminapi"
-	"pillarbox/cmd/internal/health"
-	"pillarbox/cmd/internal/terminal"
+	"pillarbox/internal/mon/health"
+	"pillarbox/internal/terminal"
 	"pillarbox/mon"
 	"pillarbox/mon/member"
 	"pillarbox/objstore"

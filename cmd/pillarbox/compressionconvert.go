@@ -12,7 +12,7 @@ import (
 
 	"pillarbox/cmd/internal/adminapi"
 	"pillarbox/cmd/internal/node"
-	"pillarbox/cmd/internal/terminal"
+	"pillarbox/internal/terminal"
 	"pillarbox/objstore/fault"
 )
 

@@ -5,7 +5,7 @@ import (
 	"strings"
 
 	"pillarbox/cmd/internal/shipping"
-	"pillarbox/cmd/internal/terminal"
+	"pillarbox/internal/terminal"
 )
 
 // findingsText has one line for each thing that a restore cannot bring back.

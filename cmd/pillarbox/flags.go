@@ -14,9 +14,9 @@ import (
 	"pillarbox/cachefs/stack"
 	"pillarbox/cmd/internal/daemon"
 	"pillarbox/cmd/internal/metrics"
-	"pillarbox/cmd/internal/mountpoint"
 	"pillarbox/cmd/internal/node"
 	"pillarbox/cmd/internal/service"
+	"pillarbox/internal/fusefs/mountpoint"
 	"pillarbox/mon/member"
 	"pillarbox/objstore/pool/poolconf"
 )

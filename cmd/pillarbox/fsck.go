@@ -11,7 +11,7 @@ import (
 	"golang.org/x/term"
 
 	"pillarbox/cmd/internal/node"
-	"pillarbox/cmd/internal/terminal"
+	"pillarbox/internal/terminal"
 	"pillarbox/osd"
 )
 

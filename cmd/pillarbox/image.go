@@ -10,8 +10,8 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"pillarbox/cmd/internal/image"
-	"pillarbox/cmd/internal/terminal"
 	"pillarbox/cmd/internal/units"
+	"pillarbox/internal/terminal"
 )
 
 func imageCommand() *cli.Command {

@@ -15,8 +15,8 @@ import (
 	"github.com/urfave/cli/v2"
 	"golang.org/x/sys/unix"
 
-	"pillarbox/cmd/internal/mailimport"
-	"pillarbox/cmd/internal/terminal"
+	"pillarbox/internal/fusefs/mailimport"
+	"pillarbox/internal/terminal"
 )
 
 // exitMismatch is import's own: the copy is not what the source is.

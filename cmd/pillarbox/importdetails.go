@@ -5,8 +5,8 @@ import (
 	"io"
 	"text/tabwriter"
 
-	"pillarbox/cmd/internal/mailimport"
-	"pillarbox/cmd/internal/terminal"
+	"pillarbox/internal/fusefs/mailimport"
+	"pillarbox/internal/terminal"
 )
 
 // writeImportDetails lists the folders of a dry run, and all notices.

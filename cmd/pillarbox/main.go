@@ -18,9 +18,9 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"pillarbox/cmd/internal/adminapi"
-	"pillarbox/cmd/internal/terminal"
 	"pillarbox/cmd/internal/tuning"
 	"pillarbox/cmd/internal/version"
+	"pillarbox/internal/terminal"
 )
 
 func main() {

@@ -19,7 +19,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"pillarbox/cmd/internal/datadir"
-	"pillarbox/cmd/internal/mountpoint"
+	"pillarbox/internal/fusefs/mountpoint"
 )
 
 // The tests run the program as a process: this test binary, told by the

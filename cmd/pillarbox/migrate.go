@@ -11,8 +11,8 @@ import (
 
 	"pillarbox/cmd/internal/adminapi"
 	"pillarbox/cmd/internal/node"
-	"pillarbox/cmd/internal/poolmove"
-	"pillarbox/cmd/internal/terminal"
+	"pillarbox/internal/objstore/poolmove"
+	"pillarbox/internal/terminal"
 	"pillarbox/objstore/fault"
 )
 

@@ -12,8 +12,8 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"pillarbox/cmd/internal/daemon"
-	"pillarbox/cmd/internal/monrebuild"
-	"pillarbox/cmd/internal/terminal"
+	"pillarbox/internal/mon/monrebuild"
+	"pillarbox/internal/terminal"
 )
 
 func warningLog(c *cli.Context) *slog.Logger {

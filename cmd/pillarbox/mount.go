@@ -18,11 +18,11 @@ import (
 
 	"pillarbox/cmd/internal/adminapi"
 	"pillarbox/cmd/internal/datadir"
-	"pillarbox/cmd/internal/health"
-	"pillarbox/cmd/internal/mountpoint"
 	"pillarbox/cmd/internal/node"
 	"pillarbox/cmd/internal/service"
-	"pillarbox/cmd/internal/terminal"
+	"pillarbox/internal/fusefs/mountpoint"
+	"pillarbox/internal/mon/health"
+	"pillarbox/internal/terminal"
 	"pillarbox/mon"
 	"pillarbox/objstore"
 )

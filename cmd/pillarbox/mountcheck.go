@@ -8,9 +8,9 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"pillarbox/cmd/internal/datadir"
-	"pillarbox/cmd/internal/mountpoint"
 	"pillarbox/cmd/internal/shipping"
 	"pillarbox/cmd/internal/units"
+	"pillarbox/internal/fusefs/mountpoint"
 	"pillarbox/objstore"
 	"pillarbox/objstore/fault"
 )

@@ -12,9 +12,9 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"pillarbox/cmd/internal/metrics"
-	"pillarbox/cmd/internal/mountpoint"
 	"pillarbox/cmd/internal/node"
 	"pillarbox/cmd/internal/units"
+	"pillarbox/internal/fusefs/mountpoint"
 	"pillarbox/objstore"
 )
 

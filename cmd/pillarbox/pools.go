@@ -12,9 +12,9 @@ import (
 	"github.com/dustin/go-humanize"
 	"github.com/urfave/cli/v2"
 
-	"pillarbox/cmd/internal/poolmove"
-	"pillarbox/cmd/internal/terminal"
 	"pillarbox/cmd/internal/units"
+	"pillarbox/internal/objstore/poolmove"
+	"pillarbox/internal/terminal"
 	"pillarbox/mon"
 	"pillarbox/objstore"
 	"pillarbox/objstore/pool/poolconf"

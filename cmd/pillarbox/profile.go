@@ -12,9 +12,9 @@ import (
 	"golang.org/x/sys/unix"
 
 	"pillarbox/cmd/internal/adminapi"
-	"pillarbox/cmd/internal/terminal"
 	"pillarbox/cmd/internal/units"
 	"pillarbox/fusefs"
+	"pillarbox/internal/terminal"
 )
 
 func profileCommand() *cli.Command {

@@ -11,8 +11,8 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"pillarbox/cmd/internal/adminapi"
-	"pillarbox/cmd/internal/terminal"
 	"pillarbox/cmd/internal/units"
+	"pillarbox/internal/terminal"
 	"pillarbox/objstore"
 	"pillarbox/objstore/quota"
 )

@@ -12,7 +12,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"pillarbox/cmd/internal/shipping"
-	"pillarbox/cmd/internal/terminal"
+	"pillarbox/internal/terminal"
 )
 
 func rebuildCommand() *cli.Command {

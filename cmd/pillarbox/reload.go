@@ -10,9 +10,9 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"pillarbox/cmd/internal/adminapi"
-	"pillarbox/cmd/internal/mountpoint"
 	"pillarbox/cmd/internal/settings"
-	"pillarbox/cmd/internal/terminal"
+	"pillarbox/internal/fusefs/mountpoint"
+	"pillarbox/internal/terminal"
 	"pillarbox/objstore/fault"
 )
 

@@ -14,8 +14,8 @@ import (
 
 	"pillarbox/cmd/internal/adminapi"
 	"pillarbox/cmd/internal/daemon"
-	"pillarbox/cmd/internal/gateway"
 	"pillarbox/cmd/internal/units"
+	"pillarbox/internal/objstore/gateway"
 	"pillarbox/mon"
 )
 

@@ -12,8 +12,8 @@ import (
 	"github.com/dustin/go-humanize"
 	"github.com/urfave/cli/v2"
 
-	"pillarbox/cmd/internal/gateway"
-	"pillarbox/cmd/internal/terminal"
+	"pillarbox/internal/objstore/gateway"
+	"pillarbox/internal/terminal"
 	"pillarbox/mon"
 	"pillarbox/objstore/s3"
 )

@@ -10,9 +10,9 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"pillarbox/cmd/internal/terminal"
 	"pillarbox/cmd/internal/tiering"
 	"pillarbox/cmd/internal/trash"
+	"pillarbox/internal/terminal"
 	"pillarbox/objstore"
 )
 

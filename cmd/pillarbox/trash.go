@@ -9,8 +9,8 @@ import (
 	"github.com/dustin/go-humanize"
 	"github.com/urfave/cli/v2"
 
-	"pillarbox/cmd/internal/terminal"
 	"pillarbox/cmd/internal/trash"
+	"pillarbox/internal/terminal"
 )
 
 func trashCommand() *cli.Command {

@@ -10,8 +10,8 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"pillarbox/cmd/internal/adminapi"
-	"pillarbox/cmd/internal/terminal"
 	"pillarbox/cmd/internal/trash"
+	"pillarbox/internal/terminal"
 	"pillarbox/mon"
 	"pillarbox/objstore"
 )

@@ -5,8 +5,8 @@ import (
 
 	"pillarbox/cmd/internal/datadir"
 	"pillarbox/cmd/internal/image"
-	"pillarbox/cmd/internal/mountpoint"
 	"pillarbox/cmd/internal/node"
+	"pillarbox/internal/fusefs/mountpoint"
 )
 
 func umountCommand() *cli.Command {

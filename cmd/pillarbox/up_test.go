@@ -13,7 +13,7 @@ import (
 
 	"pillarbox/cmd/internal/adminapi"
 	"pillarbox/cmd/internal/datadir"
-	"pillarbox/cmd/internal/mountpoint"
+	"pillarbox/internal/fusefs/mountpoint"
 )
 
 func notMounted(t *testing.T, point string) {

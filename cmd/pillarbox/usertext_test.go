@@ -8,8 +8,8 @@ import (
 	"testing"
 
 	"pillarbox/cmd/internal/adminapi"
-	"pillarbox/cmd/internal/mailimport"
-	"pillarbox/cmd/internal/poolmove"
+	"pillarbox/internal/fusefs/mailimport"
+	"pillarbox/internal/objstore/poolmove"
 )
 
 const awkwardName = "a\x1b[2J\u202e\nb"

@@ -7,8 +7,8 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"pillarbox/cmd/internal/node"
-	"pillarbox/cmd/internal/terminal"
 	"pillarbox/cmd/internal/verify"
+	"pillarbox/internal/terminal"
 )
 
 func verifyCommand() *cli.Command {

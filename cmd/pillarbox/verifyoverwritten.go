@@ -9,8 +9,8 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"pillarbox/cmd/internal/node"
-	"pillarbox/cmd/internal/terminal"
 	"pillarbox/cmd/internal/verify"
+	"pillarbox/internal/terminal"
 )
 
 func runVerifyOverwritten(c *cli.Context) (err error) {

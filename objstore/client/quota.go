@@ -24,7 +24,7 @@ func unleased(ctx context.Context) context.Context {
 // Quotas returns the quotas that apply to an inode. It returns none if the leader does
 // not respond, because an outage must not look like an exceeded quota.
 func (c *Client) Quotas(ctx context.Context, ino objstore.Ino) quota.Status {
-	if c.Map().Format < objstore.PolicyFormat {
+	if !c.Map().Allows(objstore.FeatureQuotas) {
 		return quota.Status{}
 	}
 	ctx, cancel := context.WithTimeout(unleased(ctx), quotaTimeout)

@@ -15,7 +15,7 @@ type TrashLister interface {
 // Trash returns a volume's trash entries after the given one, oldest first. Fewer than
 // objstore.MaxTrashBatch entries mark the end.
 func (c *Client) Trash(ctx context.Context, vol objstore.VolumeID, after objstore.TrashID) ([]objstore.TrashEntry, error) {
-	if c.Map().Format < objstore.PolicyFormat { // the OSDs may not know the request
+	if !c.Map().Allows(objstore.FeatureTrash) { // the OSDs may not know the request
 		return nil, nil
 	}
 	if err := c.heard(ctx, vol); err != nil {

@@ -109,7 +109,7 @@ func (e *Expirer) Status() Status {
 }
 
 // possible reports whether the store's format allows trash.
-func (e *Expirer) possible() bool { return e.store.Map().Format >= objstore.PolicyFormat }
+func (e *Expirer) possible() bool { return e.store.Map().Allows(objstore.FeatureTrash) }
 
 // Run works until ctx ends.
 func (e *Expirer) Run(ctx context.Context) {

@@ -1,6 +1,6 @@
 package adminapi
 
-import "pillarbox/cmd/internal/poolmove"
+import "pillarbox/internal/objstore/poolmove"
 
 // ConvertRequest compresses the existing data of a store.
 type ConvertRequest struct{ Workers int }

@@ -8,9 +8,9 @@ import (
 
 	"pillarbox/cachefs"
 	"pillarbox/cachefs/diskcache"
-	"pillarbox/cmd/internal/health"
 	"pillarbox/cmd/internal/version"
 	"pillarbox/fusefs"
+	"pillarbox/internal/mon/health"
 	"pillarbox/mon"
 	"pillarbox/objstore"
 	"pillarbox/objstore/client"

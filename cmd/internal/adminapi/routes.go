@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"pillarbox/cachefs"
-	"pillarbox/cmd/internal/poolmove"
-	"pillarbox/cmd/internal/terminal"
+	"pillarbox/internal/objstore/poolmove"
+	"pillarbox/internal/terminal"
 	"pillarbox/mon"
 	"pillarbox/objstore"
 	"pillarbox/osd"

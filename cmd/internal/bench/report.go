@@ -9,7 +9,7 @@ import (
 	"text/tabwriter"
 	"time"
 
-	"pillarbox/cmd/internal/terminal"
+	"pillarbox/internal/terminal"
 )
 
 // Report is what a run found.

@@ -34,7 +34,7 @@ func beginConversion(ctx context.Context, opt InitOptions) (*conversion, error) 
 		return nil, err
 	case !d.Info.Complete:
 		return nil, fault.Foreign.Errorf("%s holds no store; check the path of the data directory", d.Path)
-	case d.Info.Format >= datadir.StagedFormat:
+	case d.Info.Staged():
 		return nil, fmt.Errorf("%s holds large bodies that are not uploaded to their external pool yet: run 'pillarbox up' with the usual options, wait until 'pillarbox status' shows none pending, then stop it and retry", d.Path)
 	}
 	if err := member.CheckUnused(d.Path); err != nil {

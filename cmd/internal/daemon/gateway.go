@@ -10,11 +10,11 @@ import (
 	"golang.org/x/sys/unix"
 
 	"pillarbox/cachefs/stack"
-	"pillarbox/cmd/internal/gateway"
 	"pillarbox/cmd/internal/metrics"
 	"pillarbox/cmd/internal/service"
 	"pillarbox/cmd/internal/tuning"
 	"pillarbox/cmd/internal/version"
+	"pillarbox/internal/objstore/gateway"
 	"pillarbox/mon"
 )
 

@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"pillarbox/cmd/internal/datadir"
-	"pillarbox/cmd/internal/monrebuild"
 	"pillarbox/cmd/internal/shipping"
+	"pillarbox/internal/mon/monrebuild"
 	"pillarbox/mon"
 	"pillarbox/mon/member"
 	"pillarbox/mon/pki"
@@ -47,9 +47,11 @@ func (opt RebuildOptions) IsSingleNode() bool {
 func RebuildMonitor(ctx context.Context, opt RebuildOptions) (_ *monrebuild.Result, err error) {
 	sources := monrebuild.Sources{Reports: opt.Reports, MapFrom: opt.MapFrom, Force: opt.Force, Now: time.Now()}
 	if opt.Backup != "" {
-		if sources.Backup, err = shipping.LatestAbout(ctx, opt.Backup, opt.KeyFile); err != nil {
+		about, err := shipping.LatestAbout(ctx, opt.Backup, opt.KeyFile)
+		if err != nil {
 			return nil, err
 		}
+		sources.Backup = &monrebuild.Backup{FSID: about.FSID, Session: about.Session, Map: about.Map, S3: about.S3}
 	}
 	rebuild := rebuildCluster
 	if opt.IsSingleNode() {

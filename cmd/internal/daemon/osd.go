@@ -14,10 +14,10 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"pillarbox/cmd/internal/datadir"
-	"pillarbox/cmd/internal/health"
-	"pillarbox/cmd/internal/latency"
 	"pillarbox/cmd/internal/metrics"
 	"pillarbox/guard"
+	"pillarbox/internal/mon/health"
+	"pillarbox/internal/osd/latency"
 	"pillarbox/mon"
 	"pillarbox/mon/member"
 	"pillarbox/objstore"

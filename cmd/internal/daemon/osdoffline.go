@@ -9,7 +9,7 @@ import (
 	"os"
 
 	"pillarbox/cmd/internal/datadir"
-	"pillarbox/cmd/internal/monrebuild"
+	"pillarbox/internal/mon/monrebuild"
 	"pillarbox/mon/member"
 	"pillarbox/mon/monrpc"
 	"pillarbox/mon/pki"

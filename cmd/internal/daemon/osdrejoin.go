@@ -9,7 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"pillarbox/cmd/internal/terminal"
+	"pillarbox/internal/terminal"
 	"pillarbox/mon"
 	"pillarbox/objstore"
 	"pillarbox/objstore/fault"

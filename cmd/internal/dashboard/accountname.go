@@ -11,8 +11,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"pillarbox/cmd/internal/terminal"
 	"pillarbox/cmd/internal/trash"
+	"pillarbox/internal/terminal"
 	"pillarbox/objstore"
 	"pillarbox/objstore/quota"
 )

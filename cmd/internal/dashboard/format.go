@@ -12,7 +12,7 @@ import (
 	"github.com/dustin/go-humanize"
 	"github.com/dustin/go-humanize/english"
 
-	"pillarbox/cmd/internal/terminal"
+	"pillarbox/internal/terminal"
 )
 
 func templateFuncs() template.FuncMap {

@@ -5,8 +5,8 @@ import (
 	"errors"
 	"slices"
 
-	"pillarbox/cmd/internal/health"
-	"pillarbox/cmd/internal/terminal"
+	"pillarbox/internal/mon/health"
+	"pillarbox/internal/terminal"
 	"pillarbox/mon"
 	"pillarbox/objstore"
 )

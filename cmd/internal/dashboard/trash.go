@@ -11,9 +11,9 @@ import (
 	"strings"
 	"time"
 
-	"pillarbox/cmd/internal/maildir"
-	"pillarbox/cmd/internal/terminal"
 	"pillarbox/cmd/internal/trash"
+	"pillarbox/internal/fusefs/maildir"
+	"pillarbox/internal/terminal"
 	"pillarbox/objstore"
 )
 

@@ -11,7 +11,7 @@ import (
 	"path/filepath"
 	"slices"
 
-	"pillarbox/cmd/internal/mountpoint"
+	"pillarbox/internal/fusefs/mountpoint"
 	"pillarbox/objstore/durable"
 )
 

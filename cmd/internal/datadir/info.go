@@ -30,6 +30,12 @@ type Info struct {
 	Complete bool `json:"complete"`
 }
 
+// Encrypted reports whether the store was ever opened with a key file.
+func (i *Info) Encrypted() bool { return i.Format >= EncryptedFormat }
+
+// Staged reports whether bodies of external pools may be staged on this disk.
+func (i *Info) Staged() bool { return i.Format >= StagedFormat }
+
 func parseInfo(name string, b []byte) (*Info, error) {
 	var head struct {
 		Format int `json:"format"`

@@ -12,8 +12,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"pillarbox/cmd/internal/adminapi"
-	"pillarbox/cmd/internal/mountpoint"
 	"pillarbox/fusefs"
+	"pillarbox/internal/fusefs/mountpoint"
 	"pillarbox/objstore"
 	"pillarbox/objstore/fault"
 )

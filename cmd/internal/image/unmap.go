@@ -10,8 +10,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"pillarbox/cmd/internal/mountpoint"
 	"pillarbox/fusefs"
+	"pillarbox/internal/fusefs/mountpoint"
 	"pillarbox/objstore/fault"
 )
 

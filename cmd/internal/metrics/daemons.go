@@ -3,8 +3,8 @@ package metrics
 import (
 	"strconv"
 
-	"pillarbox/cmd/internal/health"
 	"pillarbox/guard"
+	"pillarbox/internal/mon/health"
 	"pillarbox/mon"
 )
 

@@ -8,9 +8,9 @@ import (
 	"time"
 
 	"pillarbox/cmd/internal/adminapi"
-	"pillarbox/cmd/internal/gateway"
 	"pillarbox/cmd/internal/shipping"
 	"pillarbox/fusefs"
+	"pillarbox/internal/objstore/gateway"
 	"pillarbox/mon"
 	"pillarbox/objstore"
 )

@@ -6,8 +6,8 @@ import (
 	"sync/atomic"
 
 	"pillarbox/cmd/internal/adminapi"
-	"pillarbox/cmd/internal/mountpoint"
 	"pillarbox/cmd/internal/shipping"
+	"pillarbox/internal/fusefs/mountpoint"
 	"pillarbox/objstore/fault"
 	"pillarbox/objstore/seal"
 )

@@ -5,7 +5,7 @@ import (
 
 	"pillarbox/cachefs"
 	"pillarbox/cmd/internal/adminapi"
-	"pillarbox/cmd/internal/terminal"
+	"pillarbox/internal/terminal"
 	"pillarbox/objstore"
 	"pillarbox/objstore/fault"
 )

@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"pillarbox/cmd/internal/adminapi"
-	"pillarbox/cmd/internal/health"
-	"pillarbox/cmd/internal/poolmove"
+	"pillarbox/internal/mon/health"
+	"pillarbox/internal/objstore/poolmove"
 	"pillarbox/mon"
 	"pillarbox/objstore"
 )

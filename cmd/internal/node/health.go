@@ -5,8 +5,8 @@ import (
 	"errors"
 	"fmt"
 
-	"pillarbox/cmd/internal/health"
-	"pillarbox/cmd/internal/terminal"
+	"pillarbox/internal/mon/health"
+	"pillarbox/internal/terminal"
 	"pillarbox/mon"
 	"pillarbox/objstore"
 )

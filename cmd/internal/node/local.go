@@ -12,8 +12,8 @@ import (
 
 	"pillarbox/cachefs/stack"
 	"pillarbox/cmd/internal/datadir"
-	"pillarbox/cmd/internal/poolmove"
 	"pillarbox/cmd/internal/shipping"
+	"pillarbox/internal/objstore/poolmove"
 	"pillarbox/mon"
 	"pillarbox/objstore"
 	"pillarbox/objstore/client"
@@ -63,7 +63,7 @@ func openLocal(ctx context.Context, d *datadir.Dir, opt StoreOptions) (_ *Local,
 	if l.Shipping, err = shipping.Plan(d.Path, opt.Ship, opt.Stack.Pools, b.Map, log); err != nil {
 		return nil, b, err
 	}
-	l.staged.Store(d.Info.Format >= datadir.StagedFormat)
+	l.staged.Store(d.Info.Staged())
 	osdOpt := osd.Options{Dir: d.File(datadir.OSDDir), Map: b.Map, Kept: l.staged.Load(), ExpireTrash: opt.mounted, OpenInodes: opt.openInodes, Log: log}
 	if l.OSD, err = osd.Open(ctx, l.Shipping.OSDOptions(osdOpt)); err != nil {
 		return nil, b, adviseRepair(err)
@@ -122,7 +122,7 @@ func (l *Local) createPools(ctx context.Context, files poolconf.Files) (*objstor
 // start begins log shipping and packing.
 func (l *Local) start(ctx context.Context, s *stack.Stack, session uint64, opt StoreOptions) error {
 	info, keyFile := *l.dir.Info, opt.Stack.KeyFile
-	switch encrypted := info.Format >= datadir.EncryptedFormat; {
+	switch encrypted := info.Encrypted(); {
 	case keyFile != "" && !encrypted:
 		if err := l.dir.Update(func(i *datadir.Info) { i.Format = datadir.EncryptedFormat }); err != nil {
 			return err

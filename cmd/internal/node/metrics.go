@@ -5,10 +5,10 @@ import (
 	"time"
 
 	"pillarbox/cmd/internal/adminapi"
-	"pillarbox/cmd/internal/health"
 	"pillarbox/cmd/internal/metrics"
 	"pillarbox/cmd/internal/shipping"
 	"pillarbox/fusefs"
+	"pillarbox/internal/mon/health"
 	"pillarbox/objstore/client"
 )
 

@@ -8,7 +8,7 @@ import (
 
 	"pillarbox/cachefs"
 	"pillarbox/cmd/internal/adminapi"
-	"pillarbox/cmd/internal/poolmove"
+	"pillarbox/internal/objstore/poolmove"
 	"pillarbox/mon"
 	"pillarbox/objstore"
 	"pillarbox/objstore/fault"

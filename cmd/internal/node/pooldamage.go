@@ -10,7 +10,7 @@ import (
 	"slices"
 
 	"pillarbox/cmd/internal/datadir"
-	"pillarbox/cmd/internal/health"
+	"pillarbox/internal/mon/health"
 	"pillarbox/mon"
 	"pillarbox/objstore"
 	"pillarbox/objstore/durable"

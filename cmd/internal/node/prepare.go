@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"pillarbox/cmd/internal/datadir"
-	"pillarbox/cmd/internal/mountpoint"
+	"pillarbox/internal/fusefs/mountpoint"
 	"pillarbox/mon"
 	"pillarbox/objstore/fault"
 	"pillarbox/objstore/pool/poolconf"

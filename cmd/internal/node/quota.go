@@ -87,7 +87,7 @@ func (s *Store) checkQuotaDir(ctx context.Context, dir quota.Dir) error {
 
 // enableQuotas raises the format of a single-node store. A cluster's needs an admin.
 func (s *Store) enableQuotas(ctx context.Context) error {
-	if s.Client.Map().Format >= objstore.PolicyFormat {
+	if s.Client.Map().Allows(objstore.FeatureQuotas) {
 		return nil
 	}
 	if s.Local == nil {

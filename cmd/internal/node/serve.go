@@ -7,11 +7,11 @@ import (
 	"time"
 
 	"pillarbox/cmd/internal/datadir"
-	"pillarbox/cmd/internal/gateway"
 	"pillarbox/cmd/internal/metrics"
-	"pillarbox/cmd/internal/mountpoint"
 	"pillarbox/cmd/internal/service"
 	"pillarbox/cmd/internal/supervisor"
+	"pillarbox/internal/fusefs/mountpoint"
+	"pillarbox/internal/objstore/gateway"
 	"pillarbox/objstore"
 )
 

@@ -13,9 +13,9 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"golang.org/x/sys/unix"
 
-	"pillarbox/cmd/internal/gateway"
 	"pillarbox/cmd/internal/metrics"
-	"pillarbox/cmd/internal/terminal"
+	"pillarbox/internal/objstore/gateway"
+	"pillarbox/internal/terminal"
 	"pillarbox/objstore/durable"
 )
 

@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"pillarbox/cmd/internal/datadir"
-	"pillarbox/cmd/internal/mountpoint"
 	"pillarbox/fusefs"
+	"pillarbox/internal/fusefs/mountpoint"
 	"pillarbox/objstore/fault"
 )
 

@@ -8,8 +8,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"pillarbox/cmd/internal/datadir"
-	"pillarbox/cmd/internal/mountpoint"
 	"pillarbox/cmd/internal/service"
+	"pillarbox/internal/fusefs/mountpoint"
 )
 
 // MarkUnreachable marks a worker's error as service.Pending if other hosts did not respond.

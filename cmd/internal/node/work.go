@@ -14,13 +14,13 @@ import (
 	"golang.org/x/sys/unix"
 
 	"pillarbox/cmd/internal/datadir"
-	"pillarbox/cmd/internal/health"
 	"pillarbox/cmd/internal/image"
-	"pillarbox/cmd/internal/mountpoint"
 	"pillarbox/cmd/internal/supervisor"
 	"pillarbox/cmd/internal/tuning"
 	"pillarbox/cmd/internal/version"
 	"pillarbox/fusefs"
+	"pillarbox/internal/fusefs/mountpoint"
+	"pillarbox/internal/mon/health"
 	"pillarbox/mon"
 	"pillarbox/objstore/fault"
 )

@@ -8,7 +8,7 @@ import (
 	"sync"
 	"time"
 
-	"pillarbox/cmd/internal/terminal"
+	"pillarbox/internal/terminal"
 	"pillarbox/mon/monrpc"
 	"pillarbox/objstore"
 	"pillarbox/objstore/fault"

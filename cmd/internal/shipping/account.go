@@ -11,7 +11,7 @@ import (
 	"strings"
 
 	"pillarbox/cachefs/stack"
-	"pillarbox/cmd/internal/export"
+	"pillarbox/internal/cachefs/export"
 	"pillarbox/objstore"
 	"pillarbox/objstore/client"
 	"pillarbox/objstore/fault"

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"pillarbox/cmd/internal/datadir"
-	"pillarbox/cmd/internal/export"
+	"pillarbox/internal/cachefs/export"
 	"pillarbox/mon"
 	"pillarbox/objstore"
 	"pillarbox/objstore/durable"

@@ -82,7 +82,7 @@ func (c config) clusterMap() *objstore.Map {
 		m.Compression.Mode = objstore.CompressionOn
 	}
 	if m.Format = m.NeededFormat(); c.Quota {
-		m.Format = max(m.Format, objstore.PolicyFormat)
+		m.Enable(objstore.FeatureQuotas)
 	}
 	return m
 }

@@ -11,8 +11,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"pillarbox/cmd/internal/health"
 	"pillarbox/internal/disk/faulty"
+	"pillarbox/internal/mon/health"
 	"pillarbox/internal/simhook"
 	"pillarbox/mon"
 	"pillarbox/mon/member"

@@ -9,8 +9,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"pillarbox/cmd/internal/mountpoint"
 	"pillarbox/fusefs"
+	"pillarbox/internal/fusefs/mountpoint"
 )
 
 // liveConnection stays mounted until the test ends, so no other mount can get its number.

@@ -10,10 +10,10 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"pillarbox/cmd/internal/mountpoint"
 	"pillarbox/cmd/internal/service"
-	"pillarbox/cmd/internal/terminal"
 	"pillarbox/fusefs"
+	"pillarbox/internal/fusefs/mountpoint"
+	"pillarbox/internal/terminal"
 	"pillarbox/objstore/fault"
 )
 

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"pillarbox/cmd/internal/adminapi"
-	"pillarbox/cmd/internal/terminal"
+	"pillarbox/internal/terminal"
 )
 
 // prepareTimeout bounds a worker's checks, which may have to reach a cluster.

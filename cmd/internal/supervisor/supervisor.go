@@ -22,9 +22,9 @@ import (
 
 	"pillarbox/cmd/internal/adminapi"
 	"pillarbox/cmd/internal/datadir"
-	"pillarbox/cmd/internal/mountpoint"
 	"pillarbox/cmd/internal/service"
 	"pillarbox/fusefs"
+	"pillarbox/internal/fusefs/mountpoint"
 	"pillarbox/objstore/fault"
 )
 

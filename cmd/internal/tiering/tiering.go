@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"pillarbox/cmd/internal/adminapi"
-	"pillarbox/cmd/internal/mountpoint"
 	"pillarbox/cmd/internal/trash"
+	"pillarbox/internal/fusefs/mountpoint"
 	"pillarbox/objstore"
 )
 

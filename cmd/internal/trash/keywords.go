@@ -12,7 +12,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"pillarbox/cmd/internal/maildir"
+	"pillarbox/internal/fusefs/maildir"
 )
 
 const (

@@ -12,8 +12,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"pillarbox/cmd/internal/maildir"
-	"pillarbox/cmd/internal/mountpoint"
+	"pillarbox/internal/fusefs/maildir"
+	"pillarbox/internal/fusefs/mountpoint"
 	"pillarbox/objstore"
 	"pillarbox/objstore/fault"
 )

@@ -17,7 +17,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"pillarbox/cmd/internal/adminapi"
-	"pillarbox/cmd/internal/mountpoint"
+	"pillarbox/internal/fusefs/mountpoint"
 	"pillarbox/objstore"
 	"pillarbox/objstore/fault"
 )

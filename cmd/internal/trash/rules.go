@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"pillarbox/cmd/internal/adminapi"
-	"pillarbox/cmd/internal/mountpoint"
+	"pillarbox/internal/fusefs/mountpoint"
 	"pillarbox/objstore"
 	"pillarbox/objstore/fault"
 )

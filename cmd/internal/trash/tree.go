@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"pillarbox/cmd/internal/maildir"
+	"pillarbox/internal/fusefs/maildir"
 	"pillarbox/objstore"
 	"pillarbox/objstore/volume"
 )

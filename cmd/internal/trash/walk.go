@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"pillarbox/cmd/internal/mountpoint"
+	"pillarbox/internal/fusefs/mountpoint"
 	"pillarbox/objstore"
 )
 

@@ -12,7 +12,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"pillarbox/cmd/internal/maildir"
+	"pillarbox/internal/fusefs/maildir"
 )
 
 // removedSize marks a journal record whose file --delete has removed.

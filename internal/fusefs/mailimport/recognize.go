@@ -8,7 +8,7 @@ import (
 	"slices"
 	"strings"
 
-	"pillarbox/cmd/internal/maildir"
+	"pillarbox/internal/fusefs/maildir"
 )
 
 var (

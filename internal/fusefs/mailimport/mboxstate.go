@@ -8,7 +8,7 @@ import (
 	"slices"
 	"strings"
 
-	"pillarbox/cmd/internal/maildir"
+	"pillarbox/internal/fusefs/maildir"
 )
 
 // folderState collects what Dovecot needs to show a converted folder as before.

@@ -8,7 +8,7 @@ import (
 	"fmt"
 	"slices"
 
-	"pillarbox/cmd/internal/terminal"
+	"pillarbox/internal/terminal"
 	"pillarbox/mon"
 	"pillarbox/objstore"
 	"pillarbox/osd"

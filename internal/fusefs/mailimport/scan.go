@@ -7,7 +7,7 @@ import (
 	"path/filepath"
 	"strings"
 
-	"pillarbox/cmd/internal/maildir"
+	"pillarbox/internal/fusefs/maildir"
 )
 
 // NoticeKind says what happened to the file of a Notice.

@@ -10,7 +10,7 @@ import (
 	"strconv"
 	"strings"
 
-	"pillarbox/cmd/internal/maildir"
+	"pillarbox/internal/fusefs/maildir"
 )
 
 const maxField = 64 << 10

@@ -9,7 +9,6 @@ import (
 	"strings"
 	"time"
 
-	"pillarbox/cmd/internal/shipping"
 	"pillarbox/mon"
 	"pillarbox/objstore"
 	"pillarbox/objstore/fault"
@@ -42,8 +41,8 @@ const (
 // Sources are the inputs of Combine.
 type Sources struct {
 	Reports []*Report
-	Monitor *mon.Contents   // of an old monitor; may be nil
-	Backup  *shipping.About // of a backup or shipped data; may be nil
+	Monitor *mon.Contents // of an old monitor; may be nil
+	Backup  *Backup       // may be nil
 
 	MapFrom *int // the OSD whose map to use; nil for the newest map
 	Force   bool // accept too few reports
@@ -247,4 +246,12 @@ func CheckRejoin(own, cm *objstore.Map, compared uint64) error {
 		return fault.Foreign.Errorf("it has cluster map %d, and the monitors were rebuilt from an older one that lacks %s; %s with --map-from for this OSD", own.Epoch, why, again)
 	}
 	return nil
+}
+
+// Backup is the monitors' state as a backup or shipped data recorded it.
+type Backup struct {
+	FSID    string
+	Session uint64
+	Map     *objstore.Map
+	S3      []mon.S3User
 }

@@ -8,7 +8,7 @@ import (
 	"golang.org/x/text/encoding/charmap"
 	"golang.org/x/text/unicode/norm"
 
-	"pillarbox/cmd/internal/maildir"
+	"pillarbox/internal/fusefs/maildir"
 )
 
 func cutSuffixFold(name string, suffixes ...string) string {

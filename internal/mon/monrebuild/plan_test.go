@@ -10,7 +10,6 @@ import (
 	"testing"
 	"time"
 
-	"pillarbox/cmd/internal/shipping"
 	"pillarbox/mon"
 	"pillarbox/objstore"
 	"pillarbox/objstore/fault"
@@ -73,7 +72,7 @@ func TestCombineSkipsSessions(t *testing.T) {
 	const high = 5_000_000
 	for name, change := range map[string]func(*Sources){
 		"OSD":     func(s *Sources) { s.Reports[0].Session = high },
-		"backup":  func(s *Sources) { s.Backup = &shipping.About{FSID: "one", Map: testMap(1), Session: high} },
+		"backup":  func(s *Sources) { s.Backup = &Backup{FSID: "one", Map: testMap(1), Session: high} },
 		"monitor": func(s *Sources) { s.Monitor = &mon.Contents{Seed: mon.Seed{Map: testMap(1), Session: high}} },
 	} {
 		s := testSources()
@@ -102,7 +101,7 @@ func TestCombineRefuses(t *testing.T) {
 	}{
 		{"no OSD reports", fault.Usage, false, func(s *Sources) { s.Reports = nil }},
 		{"the report of osd.2", fault.Foreign, false, func(s *Sources) { s.Reports[2].Map.FSID = "two" }},
-		{"the backup", fault.Foreign, false, func(s *Sources) { s.Backup = &shipping.About{FSID: "two"} }},
+		{"the backup", fault.Foreign, false, func(s *Sources) { s.Backup = &Backup{FSID: "two"} }},
 		{"the old monitor", fault.Foreign, false, func(s *Sources) { s.Monitor = &mon.Contents{Seed: mon.Seed{Map: &objstore.Map{FSID: "two"}}} }},
 		{"report of osd.2,", fault.Usage, true, func(s *Sources) { s.Reports[2] = s.Reports[0] }},
 		{"report of osd.0,", fault.Usage, true, func(s *Sources) { s.Reports[0].Starts = 3 }},
