@@ -117,7 +117,7 @@ test: runner lint
 # Tests that repeat the same steps many times. The race detector runs their short size.
 BULK_TESTS = Capacity DamageWhileOpen DamageWhileRunning FileModel HistoryIsBounded ListingsMatchModel \
 	ManyNames ManyS3Users RandomFaultsConverge RotWhileRunning S3CommandsFollowModel Salvage \
-	TransferWritesTheDifference VerifyUnderLoad
+	SplitUnderLoadAndKills TransferWritesTheDifference VerifyUnderLoad
 BULK = ^Test($(subst $() ,|,$(BULK_TESTS)))$$
 
 test-full: runner lint apidiff test-full-deps

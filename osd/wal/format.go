@@ -1,6 +1,7 @@
 package wal
 
 import (
+	"bytes"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -176,11 +177,16 @@ func (l *Log) scanSegment(s *segment, each func(LSN, Record) error, from LSN) (s
 	return sc, nil
 }
 
+var zeroPage [pageSize]byte
+
 // findMarks looks at what lies behind a broken record: it may still say how far
 // the log was durable.
 func (sc *scan) findMarks() {
 	for o := sc.end + 8; o+recordHeader <= len(sc.data); o += 8 {
 		if binary.LittleEndian.Uint64(sc.data[o:]) == 0 { // no length and no checksum: most of a new segment
+			if o%pageSize == 0 && bytes.HasPrefix(sc.data[o:], zeroPage[:]) {
+				o += pageSize - 8
+			}
 			continue
 		}
 		// Marks never fall, and never lie ahead. That rules out the old records of a reused file without a checksum.

@@ -143,12 +143,12 @@ func TestCatchUpWrites(t *testing.T) {
 	harness.Long(t)
 	sizes := os.Getenv(catchUpEnv)
 	if sizes == "" {
-		sizes = strconv.Itoa(harness.Scale(70, 520))
+		sizes = strconv.Itoa(harness.Soak(280, 520))
 	}
 	c := newCluster(t, 3)
 	c.healthy(3)
 	victim := c.all[3]
-	l := c.libraryLoad(harness.Scale(4, 32))
+	l := c.libraryLoad(32)
 	for size := range strings.SplitSeq(sizes, ",") {
 		mb, err := strconv.Atoi(size)
 		if err != nil {
@@ -156,9 +156,9 @@ func TestCatchUpWrites(t *testing.T) {
 		}
 		l.deliver(mb*1e6-l.stored, smallBody, false) // fills faster than real messages
 		c.healthy(3)
-		for _, fileSize := range []int{realSize, largeBody}[:harness.Scale(1, 2)] {
+		for _, fileSize := range []int{realSize, largeBody} {
 			var missed int
-			c.miss(victim, 2, func() { missed = l.deliver(harness.Scale(3_000_000, 13_000_000), fileSize, true) })
+			c.miss(victim, 2, func() { missed = l.deliver(harness.Soak(6_000_000, 13_000_000), fileSize, true) })
 			<-harness.After(6 * time.Second) // what came by the log is flushed
 			written := c.written(victim)
 			t.Logf("%d MB stored, %.1f MB missed (file size %d): %.1f MB written", mb, float64(missed)/1e6, fileSize, float64(written)/1e6)

@@ -20,11 +20,16 @@ func Poll() iter.Seq[bool] {
 			if !yield(attempt.Sub(start) > Timeout) {
 				return
 			}
-			// An expensive check, such as a command, must not starve the daemons.
-			backoff := min(time.Millisecond+time.Since(start)/20, 25*time.Millisecond)
-			time.Sleep(backoff + min(3*time.Since(attempt), 250*time.Millisecond))
+			time.Sleep(pause(time.Since(start), time.Since(attempt)))
 		}
 	}
+}
+
+// pause returns the time between two checks. An expensive check, such as a command,
+// must not starve the daemons, so it runs less often the longer the wait lasts.
+func pause(waited, check time.Duration) time.Duration {
+	backoff := min(time.Millisecond+waited/20, 25*time.Millisecond)
+	return backoff + min(12*check, 200*time.Millisecond+waited/6, 750*time.Millisecond)
 }
 
 // Eventually polls until ok returns true, and fails the test after Timeout.
