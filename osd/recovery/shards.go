@@ -77,6 +77,17 @@ func (c *codedChunk) exists(shard int) bool {
 	return false
 }
 
+// holders lists the OSDs that have a shard, starting with the local one.
+func (c *codedChunk) holders(local int) []int {
+	osds := []int{local}
+	for osd, held := range c.held {
+		if osd != local && held >= 0 {
+			osds = append(osds, osd)
+		}
+	}
+	return osds
+}
+
 // accepts reports whether a shard can be sent to its OSD. That OSD must have no
 // shard, or one that is also in place elsewhere, because the new shard overwrites it.
 func (c *codedChunk) accepts(shard int) bool {
@@ -88,47 +99,11 @@ func (c *codedChunk) accepts(shard int) bool {
 	return in
 }
 
-// inCycle reports whether a shard is part of a cycle of misplaced shards, each of
-// which occupies the OSD of the next. Any shard in a cycle can be overwritten,
-// provided that enough others remain to reconstruct it.
-func (c *codedChunk) inCycle(shard int) bool {
-	left := map[int]bool{shard: true}
-	for osd, held := range c.held {
-		if osd != c.acting[shard] && held >= 0 {
-			left[held] = true
-		}
-	}
-	if len(left) < c.pool.Coding.K {
-		return false
-	}
-	next := shard
-	for range c.acting {
-		held, known := c.held[c.acting[next]]
-		if !known || held < 0 || c.accepts(next) {
-			return false
-		}
-		if next = held; next == shard {
-			return true
-		}
-	}
-	return false
-}
-
 // shardJob is the local OSD's work for one chunk.
 type shardJob struct {
 	*codedChunk
 	send    bool  // copy the local shard to its OSD
 	rebuild []int // shards to reconstruct
-	cycle   bool  // rebuild is a cycle, in the order in which each shard overwrites the next
-}
-
-// cycleFrom lists the shards of a cycle, each followed by the one that occupies its OSD.
-func (c *codedChunk) cycleFrom(shard int) []int {
-	cycle := []int{shard}
-	for next := c.held[c.acting[shard]]; next != shard; next = c.held[c.acting[next]] {
-		cycle = append(cycle, next)
-	}
-	return cycle
 }
 
 func (j *shardJob) size() int {
@@ -143,11 +118,14 @@ func (j *shardJob) size() int {
 func (r *Recoverer) inspectShards(ctx context.Context, m *objstore.Map, batch []*inspection) {
 	var jobs []*shardJob
 	for _, c := range r.locateShards(ctx, m, batch) {
-		switch j, inPlace := r.plan(c); {
+		switch j, cycle, inPlace := r.plan(c); {
 		case inPlace && !slices.Contains(c.acting, r.opt.ID):
 			c.state = released
 		case j != nil:
 			jobs = append(jobs, j)
+		case cycle != nil:
+			c.state, c.missing, c.lost = lacking, len(cycle.shards), 0 // all its shards exist
+			c.transfer = func(ctx context.Context) error { return r.runCycleJob(ctx, cycle) }
 		case !inPlace && c.state != blocked:
 			c.state = max(c.state, awaited)
 		}
@@ -159,9 +137,6 @@ func (r *Recoverer) inspectShards(ctx context.Context, m *objstore.Map, batch []
 			continue
 		}
 		j.state, j.missing, j.lost = lacking, j.size(), len(j.rebuild)
-		if j.cycle { // all its shards exist
-			j.lost = 0
-		}
 		j.transfer = func(ctx context.Context) error { return r.runShardJob(ctx, j) }
 	}
 }
@@ -211,11 +186,11 @@ func (r *Recoverer) locateShards(ctx context.Context, m *objstore.Map, batch []*
 	return list
 }
 
-// plan returns the local OSD's job for a chunk, or nil. InPlace means that no OSD is
-// known to have work left for it.
-func (r *Recoverer) plan(c *codedChunk) (j *shardJob, inPlace bool) {
+// plan returns the local OSD's job for a chunk: a shardJob, a cycleJob or neither. InPlace
+// means that no OSD is known to have work left for it.
+func (r *Recoverer) plan(c *codedChunk) (j *shardJob, cycle *cycleJob, inPlace bool) {
 	if c.complete() {
-		return nil, true
+		return nil, nil, true
 	}
 	j = &shardJob{codedChunk: c}
 	coordinates := c.coordinator() == r.opt.ID
@@ -235,14 +210,14 @@ func (r *Recoverer) plan(c *codedChunk) (j *shardJob, inPlace bool) {
 			cyclic = shard
 		}
 	}
-	if j.size() == 0 && cyclic >= 0 {
-		j.rebuild, j.cycle = c.cycleFrom(cyclic), true
-	}
 	if j.size() > 0 {
-		return j, false
+		return j, nil, false
+	}
+	if cyclic >= 0 {
+		return nil, &cycleJob{c, c.cycleFrom(cyclic)}, false
 	}
 	in, _ := c.placed(c.local)
-	return nil, in && c.acting[c.local] == r.opt.ID && !absent
+	return nil, nil, in && c.acting[c.local] == r.opt.ID && !absent
 }
 
 // deferToStrays cancels the reconstruction of shards that exist outside the acting
@@ -250,7 +225,7 @@ func (r *Recoverer) plan(c *codedChunk) (j *shardJob, inPlace bool) {
 func (r *Recoverer) deferToStrays(ctx context.Context, m *objstore.Map, jobs []*shardJob) {
 	ask := map[int][]objstore.ChunkID{}
 	for _, j := range jobs {
-		if len(j.rebuild) == 0 || j.cycle || j.before.takeover {
+		if len(j.rebuild) == 0 || j.before.takeover {
 			continue
 		}
 		for _, osd := range r.otherOSDs(m, j.acting, false) {
@@ -273,25 +248,12 @@ func (r *Recoverer) runShardJob(ctx context.Context, j *shardJob) error {
 		errs = append(errs, r.sendShard(ctx, j.codedChunk))
 	}
 	if len(j.rebuild) > 0 {
-		from := []int{r.opt.ID}
-		for osd, held := range j.held {
-			if osd != r.opt.ID && held >= 0 {
-				from = append(from, osd)
-			}
-		}
-		if j.cycle { // proves that enough good shards survive the first overwrite
-			from = slices.DeleteFunc(from, func(osd int) bool { return osd == j.acting[j.rebuild[0]] })
-		}
-		shards, err := r.reconstruct(ctx, j.pool, j.ID, from)
+		shards, err := r.reconstruct(ctx, j.pool, j.ID, j.holders(r.opt.ID))
 		if err != nil {
 			return errors.Join(append(errs, err)...)
 		}
 		for _, shard := range j.rebuild {
-			err := r.send(ctx, j.ID, shards[shard], j.acting[shard])
-			if err != nil && j.cycle { // the next overwrite would leave two shards missing
-				return err
-			}
-			errs = append(errs, err)
+			errs = append(errs, r.send(ctx, j.ID, shards[shard], j.acting[shard]))
 		}
 	}
 	return errors.Join(errs...)
