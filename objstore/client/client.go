@@ -3,6 +3,7 @@
 // writes and reads the chunks of data pools (poolwrite.go, poolread.go, and
 // coded.go where they are erasure-coded), and carries out what spans two
 // volumes, the making and removal of accounts (volumes.go).
+// Package internal/writebehind holds the changes that are acknowledged before commit.
 //
 // In the embedded store, whose map has one OSD without an address, every call
 // is a call of that OSD and nothing else: no copies, no retries, no request
@@ -23,6 +24,7 @@ import (
 
 	"pillarbox/internal/simsync"
 	"pillarbox/objstore"
+	"pillarbox/objstore/client/internal/writebehind"
 	"pillarbox/objstore/ec"
 )
 
@@ -61,7 +63,7 @@ type Client struct {
 	leaders sync.Map   // meta placement group (uint32) -> OSD that last was its leader (int)
 	peersMu sync.Mutex // before a peer's
 	peers   map[int]*peer
-	early   early
+	queue   *writebehind.Queue
 	outside outsides
 	chunks  atomic.Uint64 // named so far
 
@@ -111,6 +113,7 @@ func New(ctx context.Context, m *objstore.Map, session uint64, osds Router, opt 
 	c.writing, c.endPuts = context.WithCancelCause(context.WithoutCancel(ctx))
 	c.streaming, c.endStreams = context.WithCancel(c.writing)
 	c.active, c.endSession = context.WithCancel(context.WithoutCancel(ctx))
+	c.queue = newQueue(c, m.Meta())
 	c.SetMap(m)
 	if opt.Resume != nil {
 		c.restore(opt.Resume)
@@ -154,7 +157,7 @@ var errClosed = fmt.Errorf("client closed: %w", objstore.Unavailable)
 func (c *Client) Close() error { return c.close(false) }
 
 func (c *Client) close(keepSession bool) error {
-	err := c.commitAll()
+	err := c.queue.CommitAll()
 	c.runMu.Lock()
 	c.closed = true
 	c.runMu.Unlock()
@@ -192,10 +195,10 @@ func (c *Client) Session() objstore.Session { return c.session }
 // question begins one that the leader of a volume is to answer, who has to know first what was changed here.
 func (c *Client) question(ctx context.Context, ino objstore.Ino) (q question, err error) {
 	if objstore.Peeks(ctx) { // the zero question is never cached
-		return q, c.heard(ctx, ino.Volume())
+		return q, c.queue.Flush(ctx, ino.Volume())
 	}
 	q = c.cache.ask(ino.Volume()) // before: of what is changed here from now on the leader may not know when it answers
-	return q, c.heard(ctx, ino.Volume())
+	return q, c.queue.Flush(ctx, ino.Volume())
 }
 
 func (c *Client) lookup(ctx context.Context, dir objstore.Ino, name string) (objstore.DirEntry, error) {

@@ -122,7 +122,6 @@ func (c *Client) SetMap(m *objstore.Map) {
 	}
 	if was == nil {
 		c.layout.Store(layoutOf(m.Meta()))
-		c.early.first = uint32(m.Meta().InitialPGs())
 	}
 	c.now.Store(e)
 	if was != nil {

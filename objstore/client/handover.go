@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"pillarbox/objstore"
+	"pillarbox/objstore/client/internal/writebehind"
 	"pillarbox/objstore/locks"
 )
 
@@ -34,35 +35,33 @@ type Loss struct {
 }
 
 // Commit returns when every acknowledged change is committed.
-func (c *Client) Commit() error { return c.commitAll() }
+func (c *Client) Commit() error { return c.queue.CommitAll() }
 
 // Suspend is Close, but leaves the session and its locks to Options.Resume.
 func (c *Client) Suspend() (*State, error) {
 	if err := c.close(true); err != nil {
 		return nil, err
 	}
+	queue := c.queue.Export()
 	s := &State{
 		Strides: c.layout.Load().strides, Chunks: c.chunks.Load(), Turn: c.locks.turn,
 		Locks: c.locks.queue.All(func(objstore.Ino) bool { return true }), Doomed: slices.Collect(maps.Keys(c.doomed)),
-		Sequences: map[uint32]uint64{}, Leases: map[uint32]bool{}, Losses: map[objstore.VolumeID]Loss{},
-	}
-	for pg, a := range c.early.pgs {
-		s.Sequences[pg] = a.seqs.last
+		Sequences: queue.Sequences, Leases: map[uint32]bool{}, Losses: map[objstore.VolumeID]Loss{},
 	}
 	for pg, h := range c.watch.held {
 		if h.from != nil {
 			s.Leases[pg] = h.learned
 		}
 	}
-	for vol, l := range c.early.lost {
-		s.Losses[vol] = Loss{l.times, l.last}
+	for vol, l := range queue.Losses {
+		s.Losses[vol] = Loss(l)
 	}
 	return s, nil
 }
 
 // restore loads the state of a suspended client. It sends no request.
 func (c *Client) restore(s *State) {
-	c.layout.Store(&layout{first: c.early.first, strides: s.Strides})
+	c.layout.Store(&layout{first: c.layout.Load().first, strides: s.Strides})
 	c.reclaimed = make(chan struct{})
 	c.chunks.Store(s.Chunks)
 	c.locks.turn = s.Turn
@@ -72,20 +71,17 @@ func (c *Client) restore(s *State) {
 	for _, vol := range s.Doomed {
 		c.doomed[vol] = struct{}{}
 	}
-	for pg, last := range s.Sequences {
-		seqs := &c.early.group(pg).seqs
-		seqs.last, seqs.low = last, last
-	}
 	previous := &stream{osd: -1, ended: make(chan struct{}), lost: map[uint32]int{}}
 	close(previous.ended)
 	for pg, learned := range s.Leases {
 		h := c.watch.holding(pg)
 		h.from, h.learned = previous, learned
 	}
-	c.early.lost = map[objstore.VolumeID]loss{}
+	losses := map[objstore.VolumeID]writebehind.Loss{}
 	for vol, l := range s.Losses {
-		c.early.lost[vol] = loss{l.Times, l.Last}
+		losses[vol] = writebehind.Loss(l)
 	}
+	c.queue.Restore(writebehind.State{Sequences: s.Sequences, Losses: losses})
 }
 
 // Reclaim starts a client that was created with Options.Resume. Its Watcher must know
@@ -132,19 +128,5 @@ func (c *Client) awaitReclaim(ctx context.Context) error {
 // CountUncommitted has count called with 1 before a change is acknowledged without a commit,
 // and with -1 when that change is committed or lost. Count must not call the client.
 func (c *Client) CountUncommitted(count func(v objstore.VolumeID, n int)) {
-	c.early.mu.Lock()
-	defer c.early.mu.Unlock()
-	c.early.counter = count
-	for _, a := range c.early.pgs {
-		for _, s := range a.list {
-			c.early.count(s, 1)
-		}
-	}
-}
-
-// count needs mu.
-func (e *early) count(s *said, n int) {
-	if e.counter != nil {
-		e.counter(s.change.Volume(), n)
-	}
+	c.queue.CountUncommitted(count)
 }

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"pillarbox/objstore"
+	"pillarbox/objstore/client/internal/writebehind"
 	"pillarbox/objstore/volume"
 )
 
@@ -38,11 +39,11 @@ func (k known) Extents(ino objstore.Ino) ([]objstore.Extent, bool) {
 
 // foresee works out a change of a volume that is lent to this client, and takes it in. ErrUnknown: only
 // the leader can.
-func (c *cache) foresee(from *stream, next uint64, ch objstore.Change, now int64) (f volume.Foreseen, err error) {
+func (c *cache) foresee(from *writebehind.Stream, next uint64, ch objstore.Change, now int64) (f volume.Foreseen, err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	vc := c.good(ch.Volume())
-	if vc == nil || vc.from != from {
+	if vc == nil || vc.from.identity() != from {
 		return f, volume.ErrUnknown
 	}
 	if f, err = volume.Foresee(known{vc}, next, ch, now); err != nil {

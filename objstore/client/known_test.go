@@ -16,7 +16,7 @@ func TestLocalCreateKeepsAttributes(t *testing.T) {
 	c.gotAttr(c.ask(vol), from, objstore.Attr{Ino: index, Mode: objstore.ModeRegular, Nlink: 1})
 	c.vols[vol].sets = map[objstore.Ino]*nameSet{dir: {listed: true, index: 1, names: map[string]nameState{"index": {there: true, index: 1}}}}
 
-	if _, err := c.foresee(from, 3, objstore.Create{Parent: dir, Name: "message", Mode: objstore.ModeRegular}, 1); err != nil {
+	if _, err := c.foresee(from.identity(), 3, objstore.Create{Parent: dir, Name: "message", Mode: objstore.ModeRegular}, 1); err != nil {
 		t.Fatal(err)
 	}
 	if _, cached := c.attr(index); !cached {

@@ -59,7 +59,7 @@ func (l *layout) groups() []uint32 {
 }
 
 // group returns the metadata group of a volume. The result stays valid while the
-// caller holds early.mu, watch.mu or the group's holding.turn.
+// caller holds the queue's mutex, watch.mu or the group's holding.turn.
 func (c *Client) group(v objstore.VolumeID) uint32 { return c.layout.Load().group(v) }
 
 // errMoved means that a split moved a request's volume before the request was sent.

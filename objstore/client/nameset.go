@@ -205,7 +205,7 @@ func (c *Client) lacks(ctx context.Context, dir objstore.Ino, name string) (bool
 		return false, nil
 	}
 	var index uint64
-	err := c.heard(ctx, dir.Volume())
+	err := c.queue.Flush(ctx, dir.Volume())
 	if err != nil {
 		c.cache.gotNames(q, s, dir, nil, nil, 0, name)
 		return false, err

@@ -26,7 +26,7 @@ func (c *Client) ReadChunk(ctx context.Context, id objstore.ChunkID, off uint32,
 	}
 	if id.Resident() {
 		// What has a number that was given here may become other bytes until it is committed.
-		if err := c.written(ctx, id.Ino.Volume()); err != nil {
+		if err := c.queue.CommitBodies(ctx, id.Ino.Volume()); err != nil {
 			return err
 		}
 		_, err := askVolume(ctx, c, id.Ino.Volume(), func(ctx context.Context, osd OSD, pg uint32) (struct{}, error) {

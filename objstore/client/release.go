@@ -3,6 +3,7 @@ package client
 import (
 	"context"
 	"errors"
+	"fmt"
 	"maps"
 	"sync"
 	"sync/atomic"
@@ -126,9 +127,11 @@ func (c *Client) beginUse(ctx context.Context, v objstore.VolumeID) (done func()
 		p.lastUse = time.Now()
 	}
 	if gate != nil {
-		if err := over(ctx, gate); err != nil {
+		select {
+		case <-gate:
+		case <-ctx.Done():
 			done()
-			return nil, err
+			return nil, fmt.Errorf("wait for the release of volume %d: %w: %w", v, objstore.Unavailable, context.Cause(ctx))
 		}
 	}
 	return done, nil

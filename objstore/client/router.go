@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"pillarbox/objstore"
+	"pillarbox/objstore/client/internal/writebehind"
 )
 
 func jitter(d time.Duration) time.Duration { return time.Duration(rand.Int64N(int64(d) + 1)) }
@@ -136,50 +137,36 @@ func (c *Client) apply(ctx context.Context, ch objstore.Change, p objstore.Promi
 	if err := c.awaitReclaim(ctx); err != nil {
 		return objstore.Result{}, err
 	}
-	if r, here, err := c.applyHere(ctx, ch, p); here {
+	if r, handled, err := c.queue.Execute(ctx, ch, p); handled {
 		return r, err
 	}
-	c.early.asked.Add(1)
-	way, err := c.enter(ctx, ch, p)
+	req, err := c.queue.Begin(ctx, ch, p)
 	if err != nil {
 		return objstore.Result{}, err
 	}
-	pg, seqs, seq := c.beginRequest(vol)
-	way.seq = seq
-	q := c.cache.begin(ch.Volume())
-	fences := c.pinned(ctx, pg)
+	q := c.cache.begin(vol)
+	fences := c.pinned(ctx, req.Group())
 	askLeader := askVolume[objstore.Result]
-	if apart(ch) { // it runs in the background, and caches nothing
+	if writebehind.Independent(ch) { // it runs in the background, and caches nothing
 		askLeader = askGroupOf
 	}
-	send := func(p objstore.Promise) (objstore.Result, error) {
-		return askLeader(ctx, c, vol, func(ctx context.Context, osd OSD, now uint32) (objstore.Result, error) {
-			if now != pg {
-				pg, seqs = now, c.numbers(now)
-			}
-			if c.fences(pg) != fences {
-				return objstore.Result{}, fmt.Errorf("the lease expired before the change was applied: %w", objstore.Fenced)
-			}
-			lease, _ := objstore.LeaseOf(ctx)
-			way.turn, way.ack = lease.Turn, seqs.ack()
-			r, err := osd.Apply(ctx, pg, objstore.Request{Session: c.session.ID, Seq: seq, Ack: way.ack, Borrow: true}, ch, p)
-			if err == nil {
-				err = c.answered(pg, lease.Turn, said{seq: seq, change: ch}, p, r)
-			}
-			return r, err
-		})
+	attempt := func(ctx context.Context, osd OSD, pg uint32) (objstore.Result, error) {
+		lease, _ := objstore.LeaseOf(ctx)
+		header := req.Prepare(pg, lease.Turn)
+		if c.fences(pg) != fences {
+			return objstore.Result{}, fmt.Errorf("the lease expired before the change was applied: %w", objstore.Fenced)
+		}
+		r, err := osd.Apply(ctx, pg, header, ch, req.Level())
+		if err == nil {
+			err = req.Record(r)
+		}
+		return r, err
 	}
-	r, err := send(way.promise)
+	r, err := askLeader(ctx, c, vol, attempt)
 	if errors.Is(err, objstore.Shared) {
-		c.early.share(way)
-		r, err = send(way.promise)
+		req.RequireCommit()
+		r, err = askLeader(ctx, c, vol, attempt)
 	}
-	c.cache.changed(q, c.under(pg), ch, r, err)
-	c.leave(pg, way, ch, r, err)
-	if err != nil || way.promise == objstore.Committed {
-		seqs.end(seq) // else when it is committed
-	} else {
-		r.Chunks = nil // their ids may still become those of other bytes
-	}
-	return r, err
+	c.cache.changed(q, c.under(req.Group()), ch, r, err)
+	return req.Finish(r, err), err
 }

@@ -1,10 +1,6 @@
 package client
 
-import (
-	"slices"
-
-	"pillarbox/objstore"
-)
+import "pillarbox/objstore"
 
 // When a group splits, its child inherits the leader's records of this client, and
 // both groups wait for the client to reclaim, as after a leader change. The client
@@ -38,7 +34,11 @@ func (c *Client) splitGroup(pg uint32) {
 		heir := c.watch.holding(child)
 		c.watch.mu.Unlock()
 		heir.turn <- struct{}{} // free, because no request can reach the child yet
-		leased := c.divide(pg)
+		var leased bool
+		c.queue.Split(pg, func() uint32 {
+			leased = c.divide(pg)
+			return child
+		})
 		if to != nil {
 			c.void(to, []uint32{pg, child})
 		}
@@ -52,12 +52,9 @@ func (c *Client) splitGroup(pg uint32) {
 }
 
 // divide splits a group once. Leased reports whether the client has used the group.
-// It needs the turns of the group and of its child.
+// It needs the turns of the group and of its child, and runs within Queue.Split.
 func (c *Client) divide(pg uint32) (leased bool) {
-	c.early.mu.Lock()
-	defer c.early.mu.Unlock()
-	c.endLoans(pg)
-	before := c.layout.Load() // early.mu serializes its changes
+	before := c.layout.Load() // Queue.Split serializes its changes
 	next, child := before.split(pg)
 
 	c.watch.mu.Lock()
@@ -72,62 +69,8 @@ func (c *Client) divide(pg uint32) (leased bool) {
 
 	// A new turn discards the responses to requests of the old layout.
 	c.locks.say(pg, func(v objstore.VolumeID) bool { return before.group(v) == pg })
-	c.divideChanges(pg, child, func(v objstore.VolumeID) bool { return next.group(v) == child })
 	if leader, ok := c.leaders.Load(pg); ok {
 		c.leaders.Store(child, leader)
 	}
 	return leased
-}
-
-// divideChanges hands the uncommitted changes of the moved volumes, and the callers
-// that wait for them, to the child. It needs early.mu.
-func (c *Client) divideChanges(pg, child uint32, moved func(objstore.VolumeID) bool) {
-	parent, heir := c.early.group(pg), c.early.group(child)
-	heir.seqs.inherit(&parent.seqs)
-	heir.last = parent.last
-	movedChange := func(s *said) bool { return moved(s.change.Volume()) }
-	parent.list, heir.list = partition(parent.list, movedChange)
-	parent.untold, heir.untold = partition(parent.untold, movedChange)
-	parent.waits, heir.waits = partition(parent.waits, func(w *wait) bool { return moved(w.vol) })
-	for _, s := range heir.list {
-		parent.bytes -= s.bytes
-		heir.bytes += s.bytes
-	}
-	parent.asked = 0
-	parent.retargetWaits()
-	heir.retargetWaits()
-	parent.wake()
-	if len(heir.list) > 0 {
-		heir.carried = c.start(func() { c.carry(child, heir) })
-	}
-}
-
-// retargetWaits points each wait at the last change up to its position that remains
-// in the group, and ends the waits that have none.
-func (a *answered) retargetWaits() {
-	a.end(nil, func(w *wait) bool {
-		pending := a.untold
-		if w.committed {
-			pending = a.list
-		}
-		for _, s := range slices.Backward(pending) {
-			if s.at <= w.at {
-				w.at = s.at
-				return false
-			}
-		}
-		return true
-	})
-}
-
-// partition divides a list, keeping its order.
-func partition[T any](list []T, moves func(T) bool) (stay, move []T) {
-	for _, item := range list {
-		if moves(item) {
-			move = append(move, item)
-		} else {
-			stay = append(stay, item)
-		}
-	}
-	return stay, move
 }

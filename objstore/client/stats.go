@@ -43,7 +43,8 @@ type Stats struct {
 
 // Stats tells how the client is doing.
 func (c *Client) Stats() Stats {
-	s := Stats{Pushes: c.watch.pushes.Load(), LeasesLost: c.watch.lost.Load(), Made: c.early.made.Load(), Asked: c.early.asked.Load(), Recalls: c.early.recalls.Load()}
+	q := c.queue.Stats()
+	s := Stats{Pushes: c.watch.pushes.Load(), LeasesLost: c.watch.lost.Load(), Made: q.Local, Asked: q.Remote, Recalls: q.Recalls}
 	s.Releases = c.present.releases.Load()
 	c.cache.mu.Lock()
 	s.Names, s.Attrs, s.Extents = c.cache.found[cachedNames], c.cache.found[cachedAttrs], c.cache.found[cachedExtents]

@@ -43,8 +43,8 @@ func (c *Client) Relocate(ctx context.Context, fence Fence, ch objstore.Relocati
 	vol := ch.Volume()
 	var r objstore.Request
 	if c.now.Load().only == nil {
-		_, seqs, seq := c.beginRequest(vol)
-		defer seqs.end(seq)
+		seq, done := c.queue.Reserve(vol)
+		defer done()
 		r = objstore.Request{Session: c.session.ID, Seq: seq}
 	}
 	return askGroupOf(ctx, c, vol, func(ctx context.Context, osd OSD, pg uint32) (objstore.Result, error) {
@@ -56,7 +56,7 @@ func (c *Client) Relocate(ctx context.Context, fence Fence, ch objstore.Relocati
 			return objstore.Result{}, fmt.Errorf("the lease expired before the change was applied: %w", objstore.Fenced)
 		}
 		if r.Session != 0 {
-			r.Ack = c.numbers(pg).ack()
+			r.Ack = c.queue.Ack(pg)
 		}
 		return relocator.Relocate(ctx, pg, r, ch)
 	})

@@ -18,7 +18,7 @@ func (c *Client) Trash(ctx context.Context, vol objstore.VolumeID, after objstor
 	if !c.Map().Allows(objstore.FeatureTrash) { // the OSDs may not know the request
 		return nil, nil
 	}
-	if err := c.heard(ctx, vol); err != nil {
+	if err := c.queue.Flush(ctx, vol); err != nil {
 		return nil, err
 	}
 	return askVolume(ctx, c, vol, func(ctx context.Context, osd OSD, pg uint32) ([]objstore.TrashEntry, error) {

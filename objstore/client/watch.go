@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"pillarbox/objstore"
+	"pillarbox/objstore/client/internal/writebehind"
 	"pillarbox/objstore/locks"
 )
 
@@ -157,7 +158,8 @@ type stream struct {
 	lost  map[uint32]int // under watches.mu: placement groups that it must be told anew what is known of, or another, and how often that came up
 	until atomic.Int64   // what it told is good, in nanoseconds since started
 
-	noRelease atomic.Bool // the OSD is of a release that has no observers
+	noRelease atomic.Bool        // the OSD is of a release that has no observers
+	token     writebehind.Stream // see identity
 }
 
 // started is the zero of streams' times, which must not jump as the clock may.
@@ -260,17 +262,10 @@ func (c *Client) Leased(v objstore.VolumeID) bool {
 // Loan is the number of the loan by which this client alone knows a volume; 0: there is none. Others learn
 // nothing of it before Watcher.Unseen.
 func (c *Client) Loan(v objstore.VolumeID) uint64 {
-	e := c.now.Load()
-	if e.only != nil {
+	if c.now.Load().only != nil {
 		return 0
 	}
-	from := c.under(c.group(v))
-	c.early.mu.Lock()
-	defer c.early.mu.Unlock()
-	if l := c.early.lanes[v]; l != nil && from != nil && l.from == from && !l.recalled {
-		return l.loan
-	}
-	return 0
+	return c.queue.Delegation(v)
 }
 
 // unseen returns when no program sees any more what was known of volumes while they were lent to this client.
@@ -355,7 +350,7 @@ func (c *Client) resume(ctx context.Context, pg uint32, s *stream, w Watchable, 
 		}
 		turn, held := c.locks.say(pg, in)
 		under := objstore.WithLease(ctx, objstore.Lease{Session: c.session.ID, Stream: s.id, Turn: turn})
-		unsaid := c.sayAgain(under, pg, w)
+		unsaid := c.queue.Replay(under, pg, w)
 		if unsaid != nil && !errors.Is(unsaid, objstore.Fenced) {
 			return unsaid // Hold would let other hosts see a partial replay
 		}
@@ -374,7 +369,7 @@ func (c *Client) resume(ctx context.Context, pg uint32, s *stream, w Watchable, 
 			c.opt.Log.Warn("the lease expired; discarding uncommitted changes", "pg", pg, "osd", s.osd)
 		}
 		c.locks.lose(in)
-		c.loseEarly(pg)
+		c.queue.Discard(pg)
 		to.Void(in, true)
 		c.locks.found(in)
 	}
@@ -460,7 +455,7 @@ func (c *Client) follow(s *stream, w Watchable) {
 			c.releaseIfIdle(&p, s, to)
 		},
 		Recall: func(v objstore.VolumeID, number uint64, back func([]locks.Held)) {
-			c.start(func() { c.recalled(v, loan{s, number}, back) })
+			c.start(func() { c.returnDelegation(v, loan{s, number}, back) })
 		},
 		Lost: func(pgs []uint32) {
 			c.watch.mu.Lock()

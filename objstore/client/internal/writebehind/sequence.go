@@ -1,4 +1,4 @@
-package client
+package writebehind
 
 import "sync"
 
@@ -10,11 +10,11 @@ const sequenceBits = 40
 // sequence numbers a session's changes in a placement group, so that the leader
 // applies each of them once.
 type sequence struct {
-	mu   sync.Mutex // before the parent's
-	base uint64     // the group's own numbers follow it
-	last uint64
-	low  uint64 // all numbers up to this one have ended
-	over map[uint64]struct{}
+	mu    sync.Mutex // before the parent's
+	base  uint64     // the group's own numbers follow it
+	last  uint64
+	low   uint64 // all numbers up to this one have ended
+	ended map[uint64]struct{}
 
 	// Requests that began before a split keep their number in the parent's sequence.
 	parent    *sequence
@@ -52,16 +52,16 @@ func (s *sequence) end(seq uint64) {
 		s.parent.end(seq)
 		return
 	}
-	if s.over == nil {
-		s.over = make(map[uint64]struct{})
+	if s.ended == nil {
+		s.ended = make(map[uint64]struct{})
 	}
-	s.over[seq] = struct{}{}
+	s.ended[seq] = struct{}{}
 	for {
-		if _, ok := s.over[s.low+1]; !ok {
+		if _, ok := s.ended[s.low+1]; !ok {
 			return
 		}
 		s.low++
-		delete(s.over, s.low)
+		delete(s.ended, s.low)
 	}
 }
 

@@ -1,0 +1,68 @@
+package writebehind
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"pillarbox/objstore"
+	"pillarbox/objstore/volume"
+)
+
+// Execute applies a change locally if the client has the volume's delegation and the necessary
+// metadata. If handled is false, nothing has happened, and the caller continues with Begin.
+//
+// A Committed change returns after its commit. A change that publishes a new file or affects a
+// directory inode returns when the leader has received it. Others return at once.
+func (q *Queue) Execute(ctx context.Context, ch objstore.Change, level objstore.Promise) (_ objstore.Result, handled bool, _ error) {
+	session, id := q.cfg.Session, ch.Volume()
+	pg := session.Group(id)
+	stream := session.Stream(pg)
+	if stream == nil || !replayable(ch) || level == objstore.Ordered && usesDataPool(ch) || session.Fenced(ctx, pg) {
+		return objstore.Result{}, false, nil
+	}
+	q.mu.Lock()
+	v := q.volumes[id]
+	if v == nil || !v.delegation.heldOn(stream) || v.delegation.inFlight > 0 || !q.belowLimits(pg) || session.Group(id) != pg {
+		q.mu.Unlock()
+		return objstore.Result{}, false, nil
+	}
+	c := &change{index: unknownIndex, queuedAt: time.Now()}
+	c.timestamp = c.queuedAt.UnixNano()
+	c.op, c.bytes = clone(ch)
+	f, err := q.cfg.Cache.Execute(stream, v.delegation.nextID, c.op, c.timestamp)
+	if err != nil {
+		q.mu.Unlock()
+		if errors.Is(err, volume.ErrUnknown) {
+			return objstore.Result{}, false, nil
+		}
+		return objstore.Result{}, true, err
+	}
+	q.local.Add(1)
+	g := q.group(pg)
+	c.seq, c.ino, c.nextID, c.hasBody = g.seqs.begin(), f.Attr.Ino, f.Next, len(f.Chunks) > 0
+	v.delegation.nextID = f.Next
+	q.enqueue(g, c, unsent)
+	var w *waiter
+	if publishes := v.newFiles.track(ch, f.Attr.Ino); level == objstore.Committed {
+		w = g.addWaiter(id, c.pos, committed)
+	} else if publishes || f.Attr.IsDir() {
+		w = g.addWaiter(id, c.pos, ordered)
+	}
+	if w != nil {
+		w.author = true
+	}
+	wake := len(g.unsent) == 1 || g.batchReady()
+	q.mu.Unlock()
+	if w != nil {
+		if err := q.wait(ctx, g, w); err != nil {
+			return objstore.Result{}, true, err
+		}
+	} else if wake {
+		g.wake()
+	}
+	if level == objstore.Ordered {
+		f.Chunks = nil // their IDs could still be assigned to other data
+	}
+	return f.Result, true, nil
+}

@@ -1,0 +1,208 @@
+package writebehind
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"pillarbox/objstore"
+)
+
+// Unless a caller is waiting, the sender delays its requests to form larger batches.
+const (
+	sendDelay   = 5 * time.Millisecond
+	commitDelay = 100 * time.Millisecond
+)
+
+// The limits of one batch.
+const (
+	batchChanges = 512
+	batchBytes   = 1 << 20
+)
+
+var errClosed = fmt.Errorf("client closed: %w", objstore.Unavailable)
+
+// startSender starts a group's sender unless it runs. It needs mu.
+func (q *Queue) startSender(g *group) {
+	if !g.sending {
+		g.sending = q.cfg.Go(func() { q.runSender(g) })
+	}
+}
+
+// wake makes the sender check for work.
+func (g *group) wake() {
+	select {
+	case g.wakeup <- struct{}{}:
+	default:
+	}
+}
+
+// batchReady reports whether the unsent changes should not wait for more.
+func (g *group) batchReady() bool { return len(g.unsent) >= batchChanges/2 || g.bytes >= batchBytes/2 }
+
+// due decides what the sender of a non-empty group does now, or else how long it sleeps.
+func (g *group) due() (send, commit bool, sleep time.Duration) {
+	oldest := g.changes[0]
+	sleep = commitDelay - time.Since(oldest.queuedAt)
+	commit = sleep <= 0 && oldest.pos > g.commitRequested ||
+		slices.ContainsFunc(g.waiters, func(w *waiter) bool { return w.until == committed && w.pos > g.commitRequested })
+	if len(g.unsent) > 0 {
+		sleep = min(sleep, sendDelay-time.Since(g.unsent[0].queuedAt))
+		send = sleep <= 0 || g.batchReady() || slices.ContainsFunc(g.waiters, func(w *waiter) bool { return w.until == ordered })
+	}
+	return send, commit, sleep
+}
+
+// runSender sends and commits a group's changes until none is left.
+func (q *Queue) runSender(g *group) {
+	t := time.NewTimer(commitDelay)
+	defer t.Stop()
+	for {
+		q.mu.Lock()
+		if len(g.changes) == 0 {
+			g.sending = false
+			q.mu.Unlock()
+			return
+		}
+		send, commit, sleep := g.due()
+		q.mu.Unlock()
+		if send || commit {
+			err := q.dispatch(g, commit)
+			if err == nil {
+				continue
+			}
+			q.cfg.Log.Debug("changes are not committed yet", "pg", g.pg, "err", err)
+			sleep = commitDelay
+		}
+		if sleep <= 0 {
+			sleep = commitDelay
+		}
+		t.Reset(sleep)
+		select {
+		case <-g.wakeup:
+		case <-t.C:
+		case <-q.cfg.Stop:
+			return
+		}
+	}
+}
+
+// dispatch returns when the leader has received the next batch. A commit continues in the
+// background, so that it does not delay the following batches.
+func (q *Queue) dispatch(g *group, commit bool) error {
+	received := make(chan error, 1)
+	report := func(err error) { // only the first call counts
+		select {
+		case received <- err:
+		default:
+		}
+	}
+	started := q.cfg.Go(func() {
+		upTo, err := q.sendBatch(g, commit, func() { report(nil) })
+		q.mu.Lock()
+		if err != nil {
+			g.commitRequested = 0
+			g.release(err, everyWaiter)
+		} else if commit {
+			q.retire(g, countUpTo(g.changes, upTo), committed)
+		}
+		q.mu.Unlock()
+		report(err)
+	})
+	if !started {
+		return errClosed
+	}
+	return <-received
+}
+
+// sendBatch sends the next batch, and calls received when the leader has it. With commit, it
+// returns when all changes up to the returned position are committed.
+func (q *Queue) sendBatch(g *group, commit bool, received func()) (upTo uint64, err error) {
+	err = q.cfg.Router.ToLeader(q.background, g.pg, func(ctx context.Context, leader Leader) error {
+		lease, _ := objstore.LeaseOf(ctx)
+		batch, pos, err := q.nextBatch(g, lease.Turn, commit)
+		if err != nil {
+			return err
+		}
+		upTo = pos
+		to, ok := leader.(BatchLeader)
+		if len(batch) == 0 || !ok {
+			received()
+			if !commit {
+				return nil
+			}
+			return leader.Sync(ctx, g.pg)
+		}
+		level := objstore.Ordered
+		if commit {
+			level = objstore.Committed
+		}
+		header := objstore.Request{Session: q.cfg.SessionID, Ack: g.seqs.ack()}
+		return to.ApplyMade(ctx, g.pg, header, toMade(batch), level, func(outcomes []objstore.Outcome) {
+			q.verifyBatch(g, lease.Turn, batch, outcomes)
+			received()
+		})
+	})
+	return upTo, err
+}
+
+// nextBatch returns the changes to send in a turn, and the position that a commit then covers.
+// It returns Elsewhere after a replay to another leader, whose changes this one cannot commit.
+func (q *Queue) nextBatch(g *group, turn uint64, commit bool) (batch []*change, upTo uint64, err error) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if q.cfg.Session.Turn(g.pg) != turn {
+		return nil, 0, fmt.Errorf("placement group %d has another leader: %w", g.pg, objstore.Elsewhere)
+	}
+	batch = slices.Clone(firstBatch(g.unsent))
+	switch {
+	case len(batch) > 0:
+		upTo = batch[len(batch)-1].pos
+	case len(g.changes) > 0:
+		upTo = g.changes[len(g.changes)-1].pos
+	}
+	if commit {
+		g.commitRequested = max(g.commitRequested, upTo)
+	}
+	return batch, upTo, nil
+}
+
+// firstBatch returns the longest prefix that fits in a batch, and at least one change.
+func firstBatch(list []*change) []*change {
+	bytes, n := 0, 0
+	for n < len(list) && n < batchChanges && (n == 0 || bytes+list[n].bytes <= batchBytes) {
+		bytes += list[n].bytes
+		n++
+	}
+	return list[:n]
+}
+
+func toMade(batch []*change) []objstore.Made {
+	list := make([]objstore.Made, len(batch))
+	for i, c := range batch {
+		list[i] = objstore.Made{Seq: c.seq, When: c.timestamp, Change: c.op}
+	}
+	return list
+}
+
+// verifyBatch compares the leader's outcomes with the local results.
+func (q *Queue) verifyBatch(g *group, turn uint64, batch []*change, outcomes []objstore.Outcome) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if q.cfg.Session.Turn(g.pg) != turn {
+		return // the replay covers the batch
+	}
+	for i, c := range batch {
+		o := outcomes[i]
+		switch {
+		case c.state != unsent: // an earlier attempt has delivered it
+			continue
+		case o.Err != nil || o.Ino != c.ino || o.Next != 0 && o.Next != c.nextID:
+			q.reject(g, c, o)
+		case o.Next == 0:
+			q.volumes[c.op.Volume()].delegation.fire(revoke)
+		}
+		q.markReceived(g, c.pos)
+	}
+}

@@ -1,0 +1,115 @@
+package writebehind
+
+import (
+	"maps"
+	"slices"
+
+	"pillarbox/objstore"
+)
+
+const (
+	maxVolumes  = 1 << 14 // idle volumes are forgotten beyond this number
+	maxNewFiles = 1000    // per volume
+)
+
+// volumeState is the write-behind state of one volume.
+type volumeState struct {
+	delegation delegation
+
+	soleClient bool          // the leader says that no other client uses the volume
+	committing int           // requests in flight that wait for their commit
+	exclusive  chan struct{} // closed when the Ordered request in flight ends; nil without one
+
+	unsent   int // changes in that state
+	bodies   int // uncommitted local changes with small bodies
+	newFiles newFiles
+}
+
+func (v *volumeState) idle() bool {
+	return v.committing+v.delegation.inFlight+v.unsent+v.bodies == 0 && v.exclusive == nil
+}
+
+// volume returns the state of a volume, which it creates if necessary. It needs mu.
+func (q *Queue) volume(id objstore.VolumeID) *volumeState {
+	if v := q.volumes[id]; v != nil {
+		return v
+	}
+	for other, v := range q.volumes {
+		if len(q.volumes) < maxVolumes {
+			break
+		}
+		if v.idle() {
+			delete(q.volumes, other) // the next response restores it
+		}
+	}
+	v := &volumeState{}
+	q.volumes[id] = v
+	return v
+}
+
+// Delegation returns the number of a volume's delegation, or 0 if it has none or a recall has
+// begun. Numbers are never reused.
+func (q *Queue) Delegation(id objstore.VolumeID) uint64 {
+	stream := q.cfg.Session.Stream(q.cfg.Session.Group(id))
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if v := q.volumes[id]; v != nil && v.delegation.heldOn(stream) && !v.delegation.recalling {
+		return v.delegation.number
+	}
+	return 0
+}
+
+// BeginRecall hides a volume's delegation from Delegation. Local execution continues until Revoke.
+func (q *Queue) BeginRecall(id objstore.VolumeID) {
+	q.recalls.Add(1)
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if v := q.volumes[id]; v != nil {
+		v.delegation.recalling = true
+	}
+}
+
+// Revoke ends local execution in a volume. Call Flush before returning the delegation.
+func (q *Queue) Revoke(id objstore.VolumeID) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if v := q.volumes[id]; v != nil {
+		v.delegation.fire(revoke)
+	}
+}
+
+// revokeGroup ends local execution in all volumes of a group. It needs mu.
+func (q *Queue) revokeGroup(pg uint32) {
+	for id, v := range q.volumes {
+		if q.cfg.Session.Group(id) == pg {
+			v.delegation.fire(revoke)
+		}
+	}
+}
+
+// newFiles holds recently created files that still have only their first name.
+type newFiles map[objstore.Ino]struct{}
+
+// track records a change, and reports whether it gives a new file its second name. Mail
+// software publishes a message that way, and some then acknowledges it without a sync.
+func (f *newFiles) track(ch objstore.Change, ino objstore.Ino) (publishes bool) {
+	switch ch.(type) {
+	case objstore.Create:
+		if len(*f) >= maxNewFiles { // the newest may be messages that are about to be published
+			median := slices.Sorted(maps.Keys(*f))[maxNewFiles/2]
+			maps.DeleteFunc(*f, func(ino objstore.Ino, _ struct{}) bool { return ino < median })
+		}
+		if *f == nil {
+			*f = newFiles{}
+		}
+		(*f)[ino] = struct{}{}
+	case objstore.Rename, objstore.Link:
+		_, publishes = (*f)[ino]
+		delete(*f, ino)
+	case objstore.Remove:
+		delete(*f, ino)
+	case objstore.SetXattr, objstore.Write, objstore.SetAttr:
+		// These change no name.
+	}
+	return publishes
+}

@@ -1,0 +1,155 @@
+package writebehind
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"pillarbox/objstore"
+)
+
+// waiter is a caller that waits for all changes up to a position.
+type waiter struct {
+	pos    uint64
+	until  changeState       // ordered or committed
+	vol    objstore.VolumeID // the waiter follows this volume through a split
+	author bool              // the caller made the change at pos
+	done   chan error
+}
+
+func (g *group) addWaiter(vol objstore.VolumeID, pos uint64, until changeState) *waiter {
+	w := &waiter{vol: vol, pos: pos, until: until, done: make(chan error, 1)}
+	g.waiters = append(g.waiters, w)
+	return w
+}
+
+// release ends the waits that match, with a result.
+func (g *group) release(err error, match func(*waiter) bool) {
+	g.waiters = slices.DeleteFunc(g.waiters, func(w *waiter) bool {
+		if !match(w) {
+			return false
+		}
+		w.done <- err
+		return true
+	})
+}
+
+func everyWaiter(*waiter) bool { return true }
+
+// wait wakes the sender and returns the waiter's result. The caller must not hold mu.
+func (q *Queue) wait(ctx context.Context, g *group, w *waiter) error {
+	g.wake()
+	ctx, cancel := q.cfg.WithTimeout(ctx)
+	defer cancel()
+	select {
+	case err := <-w.done:
+		return err
+	case <-ctx.Done():
+	}
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	g.waiters = slices.DeleteFunc(g.waiters, func(other *waiter) bool { return other == w })
+	return fmt.Errorf("wait for the leader: %w: %w", objstore.Unavailable, context.Cause(ctx))
+}
+
+// Flush returns when the leader has received a volume's unsent changes. It must precede every
+// request that reads the volume.
+func (q *Queue) Flush(ctx context.Context, vol objstore.VolumeID) error {
+	q.mu.Lock()
+	if v := q.volumes[vol]; v == nil || v.unsent == 0 {
+		q.mu.Unlock()
+		return nil
+	}
+	g := q.group(q.cfg.Session.Group(vol))
+	var pos uint64
+	for _, c := range g.unsent {
+		if c.op.Volume() == vol {
+			pos = c.pos
+		}
+	}
+	w := g.addWaiter(vol, pos, ordered)
+	q.mu.Unlock()
+	return q.wait(ctx, g, w)
+}
+
+// Sync returns when a volume's acknowledged changes are committed. It includes an Ordered
+// request in flight, whose effect other callers may have seen. Lost reports earlier losses.
+func (q *Queue) Sync(ctx context.Context, vol objstore.VolumeID) error {
+	if err := q.awaitExclusive(ctx, vol); err != nil {
+		return err
+	}
+	return q.commit(ctx, vol)
+}
+
+// awaitExclusive returns when a volume's Ordered request in flight has ended.
+func (q *Queue) awaitExclusive(ctx context.Context, vol objstore.VolumeID) error {
+	q.mu.Lock()
+	v := q.volumes[vol]
+	if v == nil || v.exclusive == nil {
+		q.mu.Unlock()
+		return nil
+	}
+	ended := v.exclusive
+	q.mu.Unlock()
+	return awaitRequest(ctx, ended)
+}
+
+func awaitRequest(ctx context.Context, ended <-chan struct{}) error {
+	select {
+	case <-ended:
+		return nil
+	case <-ctx.Done():
+		return fmt.Errorf("wait for the previous change: %w: %w", objstore.Unavailable, context.Cause(ctx))
+	}
+}
+
+// CommitBodies returns when the small bodies that the client wrote locally in a volume are
+// committed. Until then, their chunk IDs could be assigned to other data.
+func (q *Queue) CommitBodies(ctx context.Context, vol objstore.VolumeID) error {
+	q.mu.Lock()
+	v := q.volumes[vol]
+	pending := v != nil && v.bodies > 0
+	q.mu.Unlock()
+	if !pending {
+		return nil
+	}
+	return q.commit(ctx, vol)
+}
+
+// commit returns when all changes now queued in a volume's group are committed.
+func (q *Queue) commit(ctx context.Context, vol objstore.VolumeID) error {
+	q.mu.Lock()
+	g := q.groups[q.cfg.Session.Group(vol)]
+	if g == nil || len(g.changes) == 0 {
+		q.mu.Unlock()
+		return nil
+	}
+	w := g.addWaiter(vol, g.changes[len(g.changes)-1].pos, committed)
+	q.mu.Unlock()
+	return q.wait(ctx, g, w)
+}
+
+// CommitAll returns when every acknowledged change is committed.
+func (q *Queue) CommitAll() error {
+	q.mu.Lock()
+	vols := map[objstore.VolumeID]struct{}{} // not groups, which may split meanwhile
+	for _, g := range q.groups {
+		for _, c := range g.changes {
+			vols[c.op.Volume()] = struct{}{}
+		}
+	}
+	q.mu.Unlock()
+	var errs []error
+	failed := map[uint32]bool{}
+	for vol := range vols {
+		if failed[q.cfg.Session.Group(vol)] {
+			continue
+		}
+		if err := q.commit(q.background, vol); err != nil {
+			failed[q.cfg.Session.Group(vol)] = true
+			errs = append(errs, fmt.Errorf("commit the last changes: %w", err))
+		}
+	}
+	return errors.Join(errs...)
+}

@@ -1,0 +1,89 @@
+package client
+
+import (
+	"context"
+	"time"
+
+	"pillarbox/objstore"
+	"pillarbox/objstore/client/internal/writebehind"
+	"pillarbox/objstore/locks"
+	"pillarbox/objstore/volume"
+)
+
+// newQueue returns the write-behind queue of a client whose contexts are set.
+func newQueue(c *Client, meta *objstore.Pool) *writebehind.Queue {
+	env := queueEnv{c}
+	return writebehind.New(c.writing, writebehind.Config{
+		SessionID: c.session.ID, InitialGroups: uint32(meta.InitialPGs()),
+		Session: env, Cache: env, Router: env, Log: c.opt.Log,
+		WithTimeout: c.limited, Go: c.start, Stop: c.life.Done(),
+	})
+}
+
+// queueEnv implements the interfaces through which the write-behind queue sees the client.
+type queueEnv struct{ c *Client }
+
+func (e queueEnv) Group(v objstore.VolumeID) uint32     { return e.c.group(v) }
+func (e queueEnv) Turn(pg uint32) uint64                { return e.c.locks.turnOf(pg) }
+func (e queueEnv) Stream(pg uint32) *writebehind.Stream { return e.c.under(pg).identity() }
+
+func (e queueEnv) Fenced(ctx context.Context, pg uint32) bool {
+	return e.c.pinned(ctx, pg) != e.c.fences(pg)
+}
+
+func (e queueEnv) Execute(s *writebehind.Stream, nextID uint64, ch objstore.Change, now int64) (volume.Foreseen, error) {
+	return e.c.cache.foresee(s, nextID, ch, now)
+}
+
+func (e queueEnv) Invalidate(vol objstore.VolumeID) {
+	e.c.cache.void(func(v objstore.VolumeID) bool { return v == vol })
+}
+
+func (e queueEnv) ToLeader(ctx context.Context, pg uint32, op func(context.Context, writebehind.Leader) error) error {
+	return e.c.toLeader(ctx, pg, func(ctx context.Context, osd OSD) error { return op(ctx, osd) })
+}
+
+// identity returns the queue's name for a stream, or nil for nil.
+func (s *stream) identity() *writebehind.Stream {
+	if s == nil {
+		return nil
+	}
+	return &s.token
+}
+
+// returnDelegation handles a recall. When the leader has all changes of the volume, it passes
+// the volume's locks to back.
+func (c *Client) returnDelegation(v objstore.VolumeID, l loan, back func([]locks.Held)) {
+	// Local execution continues while the kernel's caches are invalidated, because that needs
+	// directory locks that running operations hold.
+	c.queue.BeginRecall(v)
+	if c.unseen(c.life, v) != nil {
+		return
+	}
+	c.queue.Revoke(v)
+	for wait := (pause{}); ; {
+		e := c.now.Load()
+		if c.queue.Flush(c.life, v) == nil {
+			back(c.locks.giveBack(v, l))
+			return
+		}
+		if l.under.over() || !wait.wait(c.life, e) {
+			return // the reclaim on the next stream returns the delegation
+		}
+	}
+}
+
+// Sync implements objstore.Store. It does not report changes that are already lost; Lost does.
+func (c *Client) Sync(ctx context.Context, v objstore.VolumeID) error {
+	if e := c.now.Load(); e.only != nil {
+		return e.only.Sync(ctx, e.Group(v))
+	}
+	return c.queue.Sync(ctx, v)
+}
+
+// Lost returns how many acknowledged changes of a volume were lost before their commit, normally
+// because the lease expired, and the time of the last loss.
+func (c *Client) Lost(v objstore.VolumeID) (times uint64, last time.Time) {
+	l := c.queue.Lost(v)
+	return l.Times, l.Last
+}
