@@ -1,0 +1,194 @@
+package moncmd
+
+import (
+	"strconv"
+	"strings"
+
+	"pillarbox/objstore"
+)
+
+// Commands for the whole cluster.
+var (
+	Status         = declareBare(Spec{Name: "status", Access: AdminQuery})
+	Map            = declareBare(Spec{Name: "map", Access: AdminQuery})
+	SetFlag        = declare[Flag](Spec{Name: "set"})
+	UnsetFlag      = declare[Flag](Spec{Name: "unset"})
+	MonRemove      = declare[Target](Spec{Name: "mon rm"})
+	BalancerStatus = declareBare(Spec{Name: "balancer status", Access: AdminQuery})
+	BalancerOn     = declareBare(Spec{Name: "balancer on", Feature: objstore.FeatureBalancer})
+	BalancerOff    = declareBare(Spec{Name: "balancer off", Feature: objstore.FeatureBalancer})
+	CompressionOn  = declare[Switch](Spec{Name: "compression on", Feature: objstore.FeatureCompression})
+	CompressionOff = declare[Switch](Spec{Name: "compression off", Feature: objstore.FeatureCompression})
+	QuotaEnable    = declare[Switch](Spec{Name: "quota enable", Feature: objstore.FeatureQuotas})
+)
+
+// Commands for OSDs.
+var (
+	OSDOKToStop          = declare[OSDs](Spec{Name: "osd ok-to-stop", Access: AdminQuery})
+	OSDIn                = declare[OSDs](Spec{Name: "osd in"})
+	OSDOut               = declare[OSDs](Spec{Name: "osd out"})
+	OSDDown              = declare[OSDs](Spec{Name: "osd down"})
+	OSDRemove            = declare[OneOSD](Spec{Name: "osd rm"})
+	OSDReweight          = declare[Reweight](Spec{Name: "osd reweight"})
+	OSDSetWeight         = declare[Weight](Spec{Name: "osd crush reweight"})
+	OSDMove              = declare[Move](Spec{Name: "osd crush move"})
+	OSDSetClass          = declare[Class](Spec{Name: "osd crush set-device-class", Feature: objstore.FeatureDeviceClasses})
+	OSDRemoveClass       = declare[OSDs](Spec{Name: "osd crush rm-device-class"})
+	SetNearFullRatio     = declare[Ratio](Spec{Name: "osd set-nearfull-ratio", Feature: objstore.FeatureFullRatios})
+	SetBackfillFullRatio = declare[Ratio](Spec{Name: "osd set-backfillfull-ratio", Feature: objstore.FeatureBackfillRatio})
+	SetFullRatio         = declare[Ratio](Spec{Name: "osd set-full-ratio", Feature: objstore.FeatureFullRatios})
+)
+
+// None is an empty request or response.
+type None = struct{}
+
+// declareBare declares a command without parameters.
+func declareBare(s Spec) Command[None] {
+	return Command[None]{Spec: s, params: func(*None) []param { return nil }}
+}
+
+// Switch is a change without arguments. In every request, Force accepts a change that may
+// lose data, make mail unavailable, or raise the map format beyond what a client reads.
+type Switch struct{ Force bool }
+
+func (r *Switch) params() []param { return []param{force(&r.Force)} }
+
+// Target names the monitor, pool or certificate holder that a command removes.
+type Target struct {
+	Name  string
+	Force bool
+}
+
+func (r *Target) params() []param { return []param{arg(&r.Name, text), force(&r.Force)} }
+
+// Flag names a cluster flag, such as objstore.FlagNoOut.
+type Flag struct {
+	Name  string
+	Force bool
+}
+
+func (r *Flag) params() []param { return []param{arg(&r.Name, text), force(&r.Force)} }
+
+// OSD names an OSD as "osd.3" or "3". The audit log keeps the spelling.
+type OSD string
+
+// ID returns the OSD's number.
+func (o OSD) ID() (int, error) {
+	id, err := strconv.ParseUint(strings.TrimPrefix(string(o), "osd."), 10, 31)
+	if err != nil {
+		return 0, invalid("%q is not an OSD ID; see 'pillarbox osd tree'", o)
+	}
+	return int(id), nil
+}
+
+var osd = textOf[OSD]()
+
+// OneOSD names one OSD.
+type OneOSD struct {
+	OSD   OSD
+	Force bool
+}
+
+func (r *OneOSD) params() []param { return []param{arg(&r.OSD, osd), force(&r.Force)} }
+
+// OSDs names one or more OSDs.
+type OSDs struct {
+	OSDs  []OSD
+	Force bool
+}
+
+func (r *OSDs) params() []param { return []param{list(&r.OSDs, osd), force(&r.Force)} }
+
+// Reweight scales an OSD's share of the data. A factor of 0 marks the OSD out.
+type Reweight struct {
+	OSD    OSD
+	Factor float64
+	Force  bool
+}
+
+func (r *Reweight) params() []param {
+	return []param{arg(&r.OSD, osd), arg(&r.Factor, number(0, 1)), force(&r.Force)}
+}
+
+// MaxWeight is the greatest weight of an OSD.
+const MaxWeight = 1 << 20
+
+// Weight sets an OSD's weight.
+type Weight struct {
+	OSD    OSD
+	Weight float64
+	Force  bool
+}
+
+func (r *Weight) params() []param {
+	return []param{arg(&r.OSD, osd), arg(&r.Weight, number(0, MaxWeight)), force(&r.Force)}
+}
+
+// Level is a level of the CRUSH hierarchy.
+type Level string
+
+// The levels. The only root is "default".
+const (
+	Host Level = "host"
+	Rack Level = "rack"
+	Root Level = "root"
+)
+
+// Location is a bucket of the CRUSH hierarchy. An empty rack name means no rack.
+type Location struct {
+	Level Level
+	Name  string
+}
+
+// CheckPlace refuses host and rack names that would garble output.
+func CheckPlace(name string) error {
+	if len(name) > 255 || strings.ContainsFunc(name, func(r rune) bool { return r <= ' ' || r == 0x7f }) {
+		return invalid("host or rack %q: must be at most 255 bytes without spaces", name)
+	}
+	return nil
+}
+
+var location = codec[Location]{
+	func(l Location) string { return string(l.Level) + "=" + l.Name },
+	func(s string) (Location, error) {
+		level, name, ok := strings.Cut(s, "=")
+		l := Location{Level(level), name}
+		known := l.Level == Host && name != "" || l.Level == Rack || l == Location{Root, "default"}
+		if !ok || !known || CheckPlace(name) != nil {
+			return l, invalid("%q: must be host=NAME or rack=NAME", s)
+		}
+		return l, nil
+	},
+}
+
+// Move changes an OSD's host or rack.
+type Move struct {
+	OSD   OSD
+	To    []Location
+	Force bool
+}
+
+func (r *Move) params() []param {
+	return []param{arg(&r.OSD, osd), list(&r.To, location), force(&r.Force)}
+}
+
+// Class sets the device class of OSDs.
+type Class struct {
+	Class objstore.DeviceClass
+	OSDs  []OSD
+	Force bool
+}
+
+func (r *Class) params() []param {
+	class := textOf[objstore.DeviceClass]()
+	class.parse = objstore.ParseDeviceClass
+	return []param{arg(&r.Class, class), list(&r.OSDs, osd), force(&r.Force)}
+}
+
+// Ratio sets a threshold of disk usage.
+type Ratio struct {
+	Ratio float64
+	Force bool
+}
+
+func (r *Ratio) params() []param { return []param{arg(&r.Ratio, number(0.01, 1)), force(&r.Force)} }

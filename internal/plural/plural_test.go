@@ -1,0 +1,11 @@
+package plural
+
+import "testing"
+
+func TestCount(t *testing.T) {
+	for n, want := range map[uint64]string{0: "0 OSDs are", 1: "1 OSD is", 2: "2 OSDs are", 1001: "1001 OSDs are"} {
+		if got := Count(n, "OSD is", "OSDs are"); got != want {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	}
+}
