@@ -1,24 +1,15 @@
 package mon
 
 import (
-	"fmt"
 	"sync"
 	"time"
-
-	"pillarbox/objstore"
 )
 
 // futureSlack is how far in the future a stored time may lie and still count as the present.
 const futureSlack = time.Minute
 
 // timeAgo dates an event that a client reports as a duration before now.
-func (m *Monitor) timeAgo(duration string) (time.Time, error) {
-	d, err := time.ParseDuration(duration)
-	if err != nil || d < 0 {
-		return time.Time{}, fmt.Errorf("%q is not a duration: %w", duration, objstore.Invalid)
-	}
-	return m.now().Add(-d).UTC(), nil
-}
+func (m *Monitor) timeAgo(d time.Duration) time.Time { return m.now().Add(-d).UTC() }
 
 // ageMeter computes the age of a stored time. The age is at least as long as the
 // meter has known that time, so a clock that is set back cannot keep it low.

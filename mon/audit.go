@@ -6,7 +6,6 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
-	"maps"
 	"slices"
 	"strconv"
 	"strings"
@@ -14,6 +13,7 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"pillarbox/internal/mon/moncmd"
 	"pillarbox/mon/pki"
 	"pillarbox/objstore"
 )
@@ -80,21 +80,15 @@ type AuditEntry struct {
 	Reported bool        `json:"reported,omitempty"` // by the host that made the change
 }
 
-var (
-	// auditListWords return a page of entries, newest first. The optional argument
-	// is the ID of the last entry of the previous page.
-	auditListWords = []string{"audit", "ls"}
-	auditAddWords  = []string{"audit", "add"}
-)
-
 // AuditAddCommand reports a change that did not pass through the monitors.
 func AuditAddCommand(command string, result AuditResult) []string {
-	return append(slices.Clone(auditAddWords), shorten(command, maxAuditText), string(result))
+	words, _ := moncmd.AuditAdd.Encode(moncmd.AuditReport{Command: shorten(command, maxAuditText), Result: string(result)})
+	return words
 }
 
 // IsAuditAddCommand reports whether words are the result of AuditAddCommand.
 func IsAuditAddCommand(words []string) bool {
-	return len(words) >= len(auditAddWords) && slices.Equal(words[:len(auditAddWords)], auditAddWords)
+	return moncmd.AuditAdd.Begins(words)
 }
 
 // CommandText joins words, and quotes those that would be ambiguous.
@@ -106,23 +100,6 @@ func CommandText(words ...string) string {
 		}
 	}
 	return strings.Join(quoted, " ")
-}
-
-// auditedText is a command with its options, without secrets.
-func auditedText(words []string, options map[string]string) string {
-	words = slices.Clone(words)
-	for _, name := range slices.Sorted(maps.Keys(options)) {
-		switch value := options[name]; {
-		case value == "" || name == force && value != "true":
-		case name == force:
-			words = append(words, "--force")
-		case strings.Contains(name, "secret"):
-			words = append(words, "--"+name+"=REDACTED")
-		default:
-			words = append(words, "--"+name+"="+value)
-		}
-	}
-	return CommandText(words...)
 }
 
 func shorten(text string, limit int) string {
@@ -232,25 +209,25 @@ func (m *Monitor) saveAudit(ctx context.Context, e AuditEntry) error {
 	return nil
 }
 
-func (m *Monitor) cmdAuditAdd(ctx context.Context, args []string, _ map[string]string) (struct{}, error) {
+func (m *Monitor) cmdAuditAdd(ctx context.Context, req moncmd.AuditReport) (moncmd.None, error) {
 	actor, _ := ActorOf(ctx)
-	e, err := m.newAuditEntry(ctx, actor, args[0], AuditResult(args[1]))
+	e, err := m.newAuditEntry(ctx, actor, req.Command, AuditResult(req.Result))
 	if err != nil {
-		return struct{}{}, err
+		return moncmd.None{}, err
 	}
 	if !slices.Contains([]AuditResult{AuditDone, AuditFailed, AuditUnknown}, e.Result) {
-		return struct{}{}, fmt.Errorf("audit result %q: %w", e.Result, objstore.Invalid)
+		return moncmd.None{}, fmt.Errorf("audit result %q: %w", e.Result, objstore.Invalid)
 	}
 	e.Reported = true
-	return struct{}{}, m.finishAudit(ctx, e)
+	return moncmd.None{}, m.finishAudit(ctx, e)
 }
 
-func (m *Monitor) cmdAuditList(ctx context.Context, args []string, _ map[string]string) ([]AuditEntry, error) {
+func (m *Monitor) cmdAuditList(ctx context.Context, req moncmd.AuditPage) ([]AuditEntry, error) {
 	page := []AuditEntry{}
 	for _, prefix := range []string{prefixAuditOwn, prefixAuditReported} {
 		end := clientv3.GetPrefixRangeEnd(prefix)
-		if len(args) > 0 {
-			end = prefix + args[0]
+		if req.Before != "" {
+			end = prefix + req.Before
 		}
 		// A descending range with a limit would load every value.
 		keys, err := m.client.Get(ctx, prefix, clientv3.WithRange(end), clientv3.WithKeysOnly())
@@ -275,9 +252,9 @@ func (m *Monitor) cmdAuditList(ctx context.Context, args []string, _ map[string]
 // AuditLog returns the entries since a time, oldest first. Unless last is 0, it returns only so many.
 func (c S3Client) AuditLog(ctx context.Context, since time.Time, last int) ([]AuditEntry, error) {
 	entries := []AuditEntry{}
-	for words, more := auditListWords, true; more; {
+	for before, more := "", true; more; {
 		var page []AuditEntry
-		if err := c(ctx, words, nil, &page); err != nil {
+		if err := moncmd.AuditList.Send(ctx, c, moncmd.AuditPage{Before: before}, &page); err != nil {
 			return nil, err
 		}
 		more = len(page) == auditPage
@@ -290,7 +267,7 @@ func (c S3Client) AuditLog(ctx context.Context, since time.Time, last int) ([]Au
 			if !early {
 				entries = append(entries, e)
 			}
-			words = append(slices.Clone(auditListWords), e.ID)
+			before = e.ID
 		}
 	}
 	slices.Reverse(entries)

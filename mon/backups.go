@@ -6,12 +6,12 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"pillarbox/internal/mon/moncmd"
 	"pillarbox/objstore"
 )
 
@@ -47,49 +47,35 @@ type BackupStatus struct {
 	Unknown      string     `json:"unknown,omitempty"`     // why the age is unknown
 }
 
-var (
-	backupStatusWords = []string{"backup", "status"}
-	backupReportWords = []string{"backup", "report"}
-)
-
 // IsProtectionCommand reports whether words report a backup or the shipping lag, or
 // request the BackupStatus. Unrestricted clients may send these commands.
 func IsProtectionCommand(words []string) bool {
-	return len(words) >= 2 && slices.ContainsFunc([][]string{backupStatusWords, backupReportWords, shipReportWords}, func(w []string) bool {
-		return slices.Equal(words[:2], w)
-	})
+	return moncmd.BackupStatus.Begins(words) || moncmd.BackupReport.Begins(words) || moncmd.ShipReport.Begins(words)
 }
 
 // ReportBackup records a backup that began the given time ago. The monitors date it
 // themselves, so the caller's wall clock does not affect its age.
 func (c S3Client) ReportBackup(ctx context.Context, name time.Time, elapsed time.Duration, unreadable int) error {
-	args := []string{name.UTC().Format(time.RFC3339Nano), elapsed.String(), strconv.Itoa(unreadable)}
-	return c(ctx, slices.Concat(backupReportWords, args), nil, &struct{}{})
+	return moncmd.BackupReport.Send(ctx, c, moncmd.Backup{Time: name, Elapsed: elapsed, Unreadable: unreadable}, &moncmd.None{})
 }
 
 // Backups returns the status of backups. A failure is reported in its field Unknown.
 func (c S3Client) Backups(ctx context.Context) *BackupStatus {
 	b := &BackupStatus{}
-	if err := c(ctx, backupStatusWords, nil, b); err != nil {
+	if err := moncmd.BackupStatus.Send(ctx, c, moncmd.None{}, b); err != nil {
 		return &BackupStatus{Unknown: err.Error()}
 	}
 	return b
 }
 
-// cmdBackupReport is "backup report TIME ELAPSED UNREADABLE". The latest report wins, whatever its time.
-func (m *Monitor) cmdBackupReport(ctx context.Context, args []string, _ map[string]string) (struct{}, error) {
-	name, nameErr := time.Parse(time.RFC3339Nano, args[0])
-	began, beganErr := m.timeAgo(args[1])
-	unreadable, countErr := strconv.ParseUint(args[2], 10, 31)
-	if errors.Join(nameErr, beganErr, countErr) != nil {
-		return struct{}{}, fmt.Errorf("backup report %q: %w", args, objstore.Invalid)
-	}
-	run := BackupRun{Time: name, Began: began, Unreadable: int(unreadable)}
+// cmdBackupReport keeps the latest report, whatever its time.
+func (m *Monitor) cmdBackupReport(ctx context.Context, req moncmd.Backup) (moncmd.None, error) {
+	run := BackupRun{Time: req.Time, Began: m.timeAgo(req.Elapsed), Unreadable: req.Unreadable}
 	b := &BackupStatus{Last: &run}
 	if run.Unreadable == 0 {
 		b.LastComplete = &run
 	}
-	return struct{}{}, m.saveBackups(ctx, nil, b)
+	return moncmd.None{}, m.saveBackups(ctx, nil, b)
 }
 
 // AdoptBackups takes over the policy and the backups of the store that this cluster continues.
@@ -111,13 +97,8 @@ func (m *Monitor) saveBackups(ctx context.Context, policy *BackupPolicy, b *Back
 	return m.write(ctx, ops...)
 }
 
-// cmdBackupMaxAge is "backup max-age DURATION". A duration of 0 turns the checks off.
-func (m *Monitor) cmdBackupMaxAge(ctx context.Context, args []string, _ map[string]string) (policy BackupPolicy, err error) {
-	age, err := time.ParseDuration(args[0])
-	if err != nil || age != 0 && age < time.Second {
-		return policy, fmt.Errorf("maximum age %q: must be a duration of at least 1s: %w", args[0], objstore.Invalid)
-	}
-	if age > 0 {
+func (m *Monitor) cmdBackupMaxAge(ctx context.Context, req moncmd.MaxAge) (policy BackupPolicy, _ error) {
+	if req.Age > 0 {
 		lacking, err := m.monsWithout(ctx, featureBackupAge)
 		if err != nil {
 			return policy, err
@@ -127,11 +108,11 @@ func (m *Monitor) cmdBackupMaxAge(ctx context.Context, args []string, _ map[stri
 				strings.Join(lacking, ", "), objstore.NotPermitted)
 		}
 	}
-	policy.MaxAgeSeconds = int64(age / time.Second)
+	policy.MaxAgeSeconds = int64(req.Age / time.Second)
 	return policy, m.saveBackups(ctx, &policy, &BackupStatus{})
 }
 
-func (m *Monitor) cmdBackupStatus(ctx context.Context, _ []string, _ map[string]string) (*BackupStatus, error) {
+func (m *Monitor) cmdBackupStatus(ctx context.Context, _ moncmd.None) (*BackupStatus, error) {
 	return m.ReadBackups(ctx)
 }
 

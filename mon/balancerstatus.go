@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"pillarbox/internal/mon/moncmd"
 	"pillarbox/mon/balance"
 	"pillarbox/objstore"
 )
@@ -41,7 +42,7 @@ type PoolBalance struct {
 	Usable         float64 `json:"usable"` // see balance.Usable
 }
 
-func (m *Monitor) cmdBalancerStatus(ctx context.Context, _ []string, _ map[string]string) (any, error) {
+func (m *Monitor) cmdBalancerStatus(ctx context.Context, _ moncmd.None) (*BalancerStatus, error) {
 	v, err := m.balancerView(ctx)
 	if err != nil {
 		return nil, err
@@ -50,8 +51,8 @@ func (m *Monitor) cmdBalancerStatus(ctx context.Context, _ []string, _ map[strin
 }
 
 // switchBalancer returns the command 'balancer on' or 'balancer off'.
-func switchBalancer(on bool) func(*Monitor, context.Context, []string, map[string]string) (any, error) {
-	return func(m *Monitor, ctx context.Context, args []string, options map[string]string) (any, error) {
+func switchBalancer(on bool) handlerFunc[moncmd.None, *BalancerStatus] {
+	return func(m *Monitor, ctx context.Context, req moncmd.None) (*BalancerStatus, error) {
 		v, err := m.balancerView(ctx)
 		if err != nil {
 			return nil, err
@@ -69,7 +70,7 @@ func switchBalancer(on bool) func(*Monitor, context.Context, []string, map[strin
 		if err != nil {
 			return nil, err
 		}
-		return m.cmdBalancerStatus(ctx, args, options)
+		return m.cmdBalancerStatus(ctx, req)
 	}
 }
 

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"strings"
 
+	"pillarbox/internal/mon/moncmd"
 	"pillarbox/objstore"
 )
 
@@ -41,47 +42,41 @@ func setPoolClass(cm *objstore.Map, p *objstore.Pool, value string, forced bool)
 	return checkClassDomains(cm, p)
 }
 
-// cmdSetClass: osd crush set-device-class CLASS OSD...
-func (m *Monitor) cmdSetClass(ctx context.Context, args []string, options map[string]string) (any, error) {
-	class, err := objstore.ParseDeviceClass(args[0])
-	if err != nil {
-		return nil, err
-	}
+func (m *Monitor) cmdSetClass(ctx context.Context, req moncmd.Class) (Changed, error) {
 	cm, err := m.Map(ctx)
 	if err != nil {
-		return nil, err
+		return Changed{}, err
 	}
 	// The class of an OSD needs no new map format, but an older monitor would drop
 	// it when it next writes the map.
-	if !cm.Allows(objstore.FeatureDeviceClasses) {
-		older, err := m.monsWithout(ctx, featureMapFormat(objstore.FeatureDeviceClasses.Format()))
+	if feature := moncmd.OSDSetClass.Feature; !cm.Allows(feature) {
+		older, err := m.monsWithout(ctx, featureMapFormat(feature.Format()))
 		if err != nil {
-			return nil, err
+			return Changed{}, err
 		}
 		if len(older) > 0 {
-			return nil, fmt.Errorf("these monitors are not known to support device classes: %s; upgrade, start or remove them: %w", strings.Join(older, ", "), objstore.NotPermitted)
+			return Changed{}, fmt.Errorf("these monitors are not known to support device classes: %s; upgrade, start or remove them: %w", strings.Join(older, ", "), objstore.NotPermitted)
 		}
 	}
-	return m.classifyOSDs(ctx, class, args[1:], options)
+	return m.classifyOSDs(ctx, req)
 }
 
-// cmdRemoveClass: osd crush rm-device-class OSD...
-func (m *Monitor) cmdRemoveClass(ctx context.Context, args []string, options map[string]string) (any, error) {
-	return m.classifyOSDs(ctx, objstore.NoClass, args, options)
+func (m *Monitor) cmdRemoveClass(ctx context.Context, req moncmd.OSDs) (Changed, error) {
+	return m.classifyOSDs(ctx, moncmd.Class{Class: objstore.NoClass, OSDs: req.OSDs, Force: req.Force})
 }
 
-func (m *Monitor) classifyOSDs(ctx context.Context, class objstore.DeviceClass, osds []string, options map[string]string) (any, error) {
-	return m.change(ctx, options, func(cm *objstore.Map) error {
+func (m *Monitor) classifyOSDs(ctx context.Context, req moncmd.Class) (Changed, error) {
+	return m.change(ctx, req.Force, func(cm *objstore.Map) error {
 		was := cm.Clone()
-		for _, arg := range osds {
-			o, err := findOSD(cm, arg)
+		for _, name := range req.OSDs {
+			o, err := findOSD(cm, name)
 			if err != nil {
 				return err
 			}
-			o.Class = class
+			o.Class = req.Class
 		}
 		for i := range cm.Pools {
-			if p := &cm.Pools[i]; options[force] != "true" && cm.PoolDomains(p) < was.PoolDomains(p) {
+			if p := &cm.Pools[i]; !req.Force && cm.PoolDomains(p) < was.PoolDomains(p) {
 				if err := checkClassDomains(cm, p); err != nil {
 					return err
 				}

@@ -11,6 +11,8 @@ import (
 	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"pillarbox/internal/mon/moncmd"
 )
 
 // prefixClient is followed by the certificate's name, a slash, the client's ID and the monitor that had the contact.
@@ -61,7 +63,7 @@ func (c ClientInfo) id() string {
 }
 
 // cmdClientList also deletes the records that have passed clientRetention.
-func (m *Monitor) cmdClientList(ctx context.Context, _ []string, _ map[string]string) ([]ClientInfo, error) {
+func (m *Monitor) cmdClientList(ctx context.Context, _ moncmd.None) ([]ClientInfo, error) {
 	if err := m.saveContacts(ctx); err != nil {
 		return nil, err
 	}

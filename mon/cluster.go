@@ -11,6 +11,7 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"pillarbox/internal/mon/moncmd"
 	"pillarbox/mon/pki"
 	"pillarbox/objstore"
 )
@@ -184,13 +185,13 @@ func checkOSD(o objstore.OSDInfo) error {
 	if len(o.UUID) != 36 {
 		return fmt.Errorf("OSD with uuid %q: %w", o.UUID, objstore.Invalid)
 	}
-	if o.Host == "" || !(o.Weight > 0 && o.Weight <= maxWeight) || len(o.Addr) > 255 {
+	if o.Host == "" || !(o.Weight > 0 && o.Weight <= moncmd.MaxWeight) || len(o.Addr) > 255 {
 		return fmt.Errorf("OSD with host %q and weight %v: %w", o.Host, o.Weight, objstore.Invalid)
 	}
-	if err := checkPlace(o.Host); err != nil {
+	if err := moncmd.CheckPlace(o.Host); err != nil {
 		return err
 	}
-	return checkPlace(o.Rack)
+	return moncmd.CheckPlace(o.Rack)
 }
 
 // Boot marks an OSD up at an address. The first one ever becomes the founder,

@@ -1,6 +1,7 @@
 package mon
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"reflect"
@@ -9,7 +10,7 @@ import (
 	"strings"
 	"time"
 
-	"pillarbox/mon/pki"
+	"pillarbox/internal/mon/moncmd"
 	"pillarbox/objstore"
 )
 
@@ -24,132 +25,35 @@ type Changed struct {
 // changes nothing. Invalid: no such command, or not so. NotPermitted: it could
 // lose data, and option force is not set.
 func (m *Monitor) Command(ctx context.Context, words []string, options map[string]string) (answer any, err error) {
-	c, audit := findCommand(commands, words), true
-	if c == nil {
-		c, audit = findCommand(unaudited, words), false
-	}
-	if c == nil {
+	h := findHandler(words, options)
+	if h == nil {
 		return nil, fmt.Errorf("no command %q: %w", strings.Join(words, " "), objstore.Invalid)
 	}
-	args := words[len(c.words):]
-	if len(args) < c.min || c.max >= 0 && len(args) > c.max {
-		return nil, fmt.Errorf("%s: %d arguments: %w", strings.Join(c.words, " "), len(args), objstore.Invalid)
+	args := words[len(h.Words()):]
+	if err := h.checkCount(len(args)); err != nil {
+		return nil, err
 	}
-	if !audit {
-		return c.do(m, ctx, args, options)
+	if h.Access != moncmd.AdminChange {
+		return h.run(ctx, m, args, options)
 	}
-	err = m.audited(ctx, auditedText(words, options), func() (err error) {
-		answer, err = c.do(m, ctx, args, options)
+	err = m.audited(ctx, CommandText(moncmd.AuditWords(words, options)...), func() (err error) {
+		answer, err = h.run(ctx, m, args, options)
 		return err
 	})
 	return answer, err
 }
 
-// findCommand returns the command that words begin with, or nil.
-func findCommand(table []command, words []string) *command {
-	for i, c := range table {
-		if n := len(c.words); len(words) >= n && slices.Equal(words[:n], c.words) {
-			return &table[i]
-		}
-	}
-	return nil
+// IsClientCommand reports whether an unrestricted client may send a command. All others need an admin.
+func IsClientCommand(words []string, options map[string]string) bool {
+	h := findHandler(words, options)
+	return h != nil && h.Access == moncmd.AnyClient
 }
 
 // S3KeysCommand is what a gateway, which is a client, may ask for.
-var S3KeysCommand = []string{"s3", "keys"}
+var S3KeysCommand = moncmd.S3Keys.Words()
 
-type command struct {
-	words    []string
-	min, max int // arguments
-	do       func(m *Monitor, ctx context.Context, args []string, options map[string]string) (any, error)
-}
-
-// typed adapts a command whose response has a type.
-func typed[T any](do func(*Monitor, context.Context, []string, map[string]string) (T, error)) func(*Monitor, context.Context, []string, map[string]string) (any, error) {
-	return func(m *Monitor, ctx context.Context, args []string, options map[string]string) (any, error) {
-		return do(m, ctx, args, options)
-	}
-}
-
-// unaudited are the commands that only read, or that programs send by themselves.
-var unaudited = []command{
-	{[]string{"status"}, 0, 0, (*Monitor).cmdStatus},
-	{[]string{"map"}, 0, 0, func(m *Monitor, ctx context.Context, _ []string, _ map[string]string) (any, error) { return m.Map(ctx) }},
-	{[]string{"osd", "ok-to-stop"}, 1, -1, (*Monitor).cmdOKToStop},
-	{[]string{"balancer", "status"}, 0, 0, (*Monitor).cmdBalancerStatus},
-	{s3ListCommand, 0, 0, (*Monitor).cmdS3UserList},
-	{s3BindWords, 3, 3, (*Monitor).cmdS3Bind},
-	{S3KeysCommand, 0, 0, (*Monitor).cmdS3Keys},
-	{[]string{"auth", "ls"}, 0, 0, typed((*Monitor).cmdAuthList)},
-	{[]string{"token", "ls"}, 0, 0, typed((*Monitor).cmdTokenList)},
-	{[]string{"client", "ls"}, 0, 0, typed((*Monitor).cmdClientList)},
-	{auditListWords, 0, 1, typed((*Monitor).cmdAuditList)},
-	{auditAddWords, 2, 2, typed((*Monitor).cmdAuditAdd)},
-	{backupStatusWords, 0, 0, typed((*Monitor).cmdBackupStatus)},
-	{backupReportWords, 3, 3, typed((*Monitor).cmdBackupReport)},
-	{coverageReportWords, 1, 1, typed((*Monitor).cmdCoverageReport)}, // before its prefix
-	{shipReportWords, 1, 1, typed((*Monitor).cmdShipReport)},
-}
-
-var commands = []command{
-	{[]string{"auth", "revoke"}, 1, 1, typed((*Monitor).cmdAuthRevoke)},
-	{[]string{"token", "rm"}, 1, 1, typed((*Monitor).cmdTokenRemove)},
-	{[]string{"token", "create"}, 1, 2, (*Monitor).cmdToken},
-	{[]string{"osd", "in"}, 1, -1, onOSDs(func(o *objstore.OSDInfo) { o.In, o.AutoOut = true, false })},
-	{[]string{"osd", "out"}, 1, -1, onOSDs(func(o *objstore.OSDInfo) { o.In, o.AutoOut = false, false })},
-	{[]string{"osd", "down"}, 1, -1, (*Monitor).cmdOSDDown},
-	{[]string{"osd", "reweight"}, 2, 2, (*Monitor).cmdReweight},
-	{[]string{"osd", "crush", "reweight"}, 2, 2, (*Monitor).cmdCrushReweight},
-	{[]string{"osd", "crush", "move"}, 2, -1, (*Monitor).cmdMove},
-	{[]string{"osd", "crush", "set-device-class"}, 2, -1, (*Monitor).cmdSetClass},
-	{[]string{"osd", "crush", "rm-device-class"}, 1, -1, (*Monitor).cmdRemoveClass},
-	{[]string{"osd", "set-nearfull-ratio"}, 1, 1, ratio(func(r *objstore.Ratios) *float64 { return &r.NearFull })},
-	{[]string{"osd", "set-backfillfull-ratio"}, 1, 1, ratio(func(r *objstore.Ratios) *float64 { return &r.BackfillFull })},
-	{[]string{"osd", "set-full-ratio"}, 1, 1, ratio(func(r *objstore.Ratios) *float64 { return &r.Full })},
-	{[]string{"osd", "rm"}, 1, 1, (*Monitor).cmdRemove},
-	{[]string{"mon", "rm"}, 1, 1, (*Monitor).cmdMonRemove},
-	{[]string{"set"}, 1, 1, flag(true)},
-	{[]string{"unset"}, 1, 1, flag(false)},
-	{[]string{"balancer", "on"}, 0, 0, switchBalancer(true)},
-	{[]string{"balancer", "off"}, 0, 0, switchBalancer(false)},
-	{[]string{"compression", "on"}, 0, 0, func(m *Monitor, ctx context.Context, _ []string, options map[string]string) (any, error) {
-		return m.change(ctx, options, setCompression(objstore.CompressionOn))
-	}},
-	{[]string{"compression", "off"}, 0, 0, func(m *Monitor, ctx context.Context, _ []string, options map[string]string) (any, error) {
-		return m.change(ctx, options, setCompression(objstore.CompressionOff))
-	}},
-	{[]string{"pool", "create"}, 1, 1, (*Monitor).cmdPoolCreate},
-	{[]string{"pool", "rm"}, 1, 1, (*Monitor).cmdPoolRemove},
-	{[]string{"pool", "set"}, 3, 3, (*Monitor).cmdPoolSet},
-	{[]string{"pool", "rule", "set"}, 3, 3, (*Monitor).cmdRuleSet},
-	{[]string{"pool", "rule", "rm"}, 1, 2, (*Monitor).cmdRuleRemove},
-	{[]string{"trash", "set"}, 3, 3, (*Monitor).cmdTrashSet},
-	{[]string{"trash", "unset"}, 1, 1, (*Monitor).cmdTrashUnset},
-	{[]string{"tier", "set"}, 3, 4, (*Monitor).cmdTierSet},
-	{[]string{"tier", "unset"}, 1, 1, (*Monitor).cmdTierUnset},
-	{[]string{"backup", "max-age"}, 1, 1, typed((*Monitor).cmdBackupMaxAge)},
-	{EnableQuotasCommand, 0, 0, (*Monitor).cmdEnableQuotas},
-	{[]string{"s3", "user", "create"}, 1, 1, (*Monitor).cmdS3UserCreate},
-	{[]string{"s3", "user", "rm"}, 1, 1, (*Monitor).cmdS3UserRemove},
-	{[]string{"s3", "user", "suspend"}, 1, 1, suspendS3User(true)},
-	{[]string{"s3", "user", "enable"}, 1, 1, suspendS3User(false)},
-	{[]string{"s3", "key", "create"}, 1, 1, (*Monitor).cmdS3KeyCreate},
-	{[]string{"s3", "key", "rm"}, 1, 1, (*Monitor).cmdS3KeyRemove},
-	{[]string{"s3", "quota", "set"}, 2, 2, (*Monitor).cmdS3Quota},
-	{[]string{"s3", "grant"}, 3, 3, (*Monitor).cmdS3Grant},
-}
-
-// osdArg reads osd.3 or 3.
-func osdArg(s string) (int, error) {
-	id, err := strconv.ParseUint(strings.TrimPrefix(s, "osd."), 10, 31)
-	if err != nil {
-		return 0, fmt.Errorf("%q is not an OSD ID; see 'pillarbox osd tree': %w", s, objstore.Invalid)
-	}
-	return int(id), nil
-}
-
-func findOSD(cm *objstore.Map, arg string) (*objstore.OSDInfo, error) {
-	id, err := osdArg(arg)
+func findOSD(cm *objstore.Map, name moncmd.OSD) (*objstore.OSDInfo, error) {
+	id, err := name.ID()
 	if err != nil {
 		return nil, err
 	}
@@ -160,25 +64,16 @@ func findOSD(cm *objstore.Map, arg string) (*objstore.OSDInfo, error) {
 	return o, nil
 }
 
-// change updates the map and answers with its epoch. What would have writes stand
-// still needs option force.
-func (m *Monitor) change(ctx context.Context, options map[string]string, fn func(*objstore.Map) error) (any, error) {
-	done, err := m.changeMap(ctx, options, fn)
-	if err != nil {
-		return nil, err
-	}
-	return done, nil
-}
-
-func (m *Monitor) changeMap(ctx context.Context, options map[string]string, fn func(*objstore.Map) error) (Changed, error) {
+// change updates the map and returns its epoch. Unless forced, it refuses a change that would stop writes.
+func (m *Monitor) change(ctx context.Context, forced bool, fn func(*objstore.Map) error) (Changed, error) {
 	same := false
-	cm, err := m.update(ctx, options[force] == "true", func(cm *objstore.Map) error {
+	cm, err := m.update(ctx, forced, func(cm *objstore.Map) error {
 		was := cm.Clone()
 		if err := fn(cm); err != nil {
 			return err
 		}
 		same = reflect.DeepEqual(was, cm)
-		if options[force] == "true" {
+		if forced {
 			return nil
 		}
 		return stopsWrites(was, cm)
@@ -192,9 +87,6 @@ func (m *Monitor) changeMap(ctx context.Context, options map[string]string, fn f
 	}
 	return done, nil
 }
-
-// force is the option with which a command is carried out although it does harm.
-const force = "force"
 
 // stopsWrites refuses a change after which a pool's writes find fewer failure domains than
 // they must reach, unless they did so before.
@@ -213,23 +105,27 @@ func stopsWrites(was, cm *objstore.Map) error {
 	return nil
 }
 
-func onOSDs(fn func(*objstore.OSDInfo)) func(*Monitor, context.Context, []string, map[string]string) (any, error) {
-	return func(m *Monitor, ctx context.Context, args []string, options map[string]string) (any, error) {
-		return m.change(ctx, options, func(cm *objstore.Map) error {
-			for _, arg := range args {
-				o, err := findOSD(cm, arg)
-				if err != nil {
-					return err
-				}
-				fn(o)
+func (m *Monitor) changeOSDs(ctx context.Context, req moncmd.OSDs, fn func(*objstore.OSDInfo)) (Changed, error) {
+	return m.change(ctx, req.Force, func(cm *objstore.Map) error {
+		for _, name := range req.OSDs {
+			o, err := findOSD(cm, name)
+			if err != nil {
+				return err
 			}
-			return nil
-		})
+			fn(o)
+		}
+		return nil
+	})
+}
+
+func markIn(in bool) handlerFunc[moncmd.OSDs, Changed] {
+	return func(m *Monitor, ctx context.Context, req moncmd.OSDs) (Changed, error) {
+		return m.changeOSDs(ctx, req, func(o *objstore.OSDInfo) { o.In, o.AutoOut = in, false })
 	}
 }
 
-func (m *Monitor) cmdOSDDown(ctx context.Context, args []string, options map[string]string) (any, error) {
-	return onOSDs(func(o *objstore.OSDInfo) { markDown(o, m.now()) })(m, ctx, args, options)
+func (m *Monitor) cmdOSDDown(ctx context.Context, req moncmd.OSDs) (Changed, error) {
+	return m.changeOSDs(ctx, req, func(o *objstore.OSDInfo) { markDown(o, m.now()) })
 }
 
 func markDown(o *objstore.OSDInfo, now time.Time) {
@@ -238,115 +134,78 @@ func markDown(o *objstore.OSDInfo, now time.Time) {
 	}
 }
 
-func number(s string, low, high float64) (float64, error) {
-	f, err := strconv.ParseFloat(s, 64)
-	if err != nil || !(f >= low && f <= high) {
-		return 0, fmt.Errorf("%q: must be a number from %g to %g: %w", s, low, high, objstore.Invalid)
-	}
-	return f, nil
-}
-
-func (m *Monitor) cmdReweight(ctx context.Context, args []string, options map[string]string) (any, error) {
-	w, err := number(args[1], 0, 1)
-	if err != nil {
-		return nil, err
-	}
-	return m.change(ctx, options, func(cm *objstore.Map) error {
-		o, err := findOSD(cm, args[0])
+func (m *Monitor) cmdReweight(ctx context.Context, req moncmd.Reweight) (Changed, error) {
+	return m.change(ctx, req.Force, func(cm *objstore.Map) error {
+		o, err := findOSD(cm, req.OSD)
 		if err != nil {
 			return err
 		}
-		if w == 0 {
+		if req.Factor == 0 {
 			o.In = false
 			return nil
 		}
-		o.Reweight, o.In = w, true
+		o.Reweight, o.In = req.Factor, true
 		return nil
 	})
 }
 
 // ratio sets one of the ratios of full disks.
-func ratio(of func(*objstore.Ratios) *float64) func(*Monitor, context.Context, []string, map[string]string) (any, error) {
-	return func(m *Monitor, ctx context.Context, args []string, options map[string]string) (any, error) {
-		n, err := number(args[0], 0.01, 1)
-		if err != nil {
-			return nil, err
-		}
-		return m.change(ctx, options, func(cm *objstore.Map) error {
-			*of(&cm.Ratios) = n
+func ratio(of func(*objstore.Ratios) *float64) handlerFunc[moncmd.Ratio, Changed] {
+	return func(m *Monitor, ctx context.Context, req moncmd.Ratio) (Changed, error) {
+		return m.change(ctx, req.Force, func(cm *objstore.Map) error {
+			*of(&cm.Ratios) = req.Ratio
 			return nil
 		})
 	}
 }
 
-const maxWeight = 1 << 20
-
-func (m *Monitor) cmdCrushReweight(ctx context.Context, args []string, options map[string]string) (any, error) {
-	w, err := number(args[1], 0, maxWeight)
-	if err != nil {
-		return nil, err
-	}
-	return m.change(ctx, options, func(cm *objstore.Map) error {
-		o, err := findOSD(cm, args[0])
+func (m *Monitor) cmdCrushReweight(ctx context.Context, req moncmd.Weight) (Changed, error) {
+	return m.change(ctx, req.Force, func(cm *objstore.Map) error {
+		o, err := findOSD(cm, req.OSD)
 		if err == nil {
-			o.Weight = w
+			o.Weight = req.Weight
 		}
 		return err
 	})
 }
 
-// cmdMove: osd crush move osd.3 host=h2 rack=r1
-func (m *Monitor) cmdMove(ctx context.Context, args []string, options map[string]string) (any, error) {
-	return m.change(ctx, options, func(cm *objstore.Map) error {
-		o, err := findOSD(cm, args[0])
+func (m *Monitor) cmdMove(ctx context.Context, req moncmd.Move) (Changed, error) {
+	return m.change(ctx, req.Force, func(cm *objstore.Map) error {
+		o, err := findOSD(cm, req.OSD)
 		if err != nil {
 			return err
 		}
-		for _, arg := range args[1:] {
-			key, value, ok := strings.Cut(arg, "=")
-			switch {
-			case !ok || checkPlace(value) != nil || key == "host" && value == "":
-				return fmt.Errorf("%q: must be host=NAME or rack=NAME: %w", arg, objstore.Invalid)
-			case key == "host":
-				o.Host = value
-			case key == "rack":
-				o.Rack = value
-			case key == "root" && value == "default":
-			default:
-				return fmt.Errorf("%q: must be host=NAME or rack=NAME: %w", arg, objstore.Invalid)
+		for _, to := range req.To {
+			switch to.Level {
+			case moncmd.Host:
+				o.Host = to.Name
+			case moncmd.Rack:
+				o.Rack = to.Name
 			}
 		}
 		return nil
 	})
 }
 
-// checkPlace refuses names of hosts and racks that would garble what is printed.
-func checkPlace(name string) error {
-	if len(name) > 255 || strings.ContainsFunc(name, func(r rune) bool { return r <= ' ' || r == 0x7f }) {
-		return fmt.Errorf("host or rack %q: must be at most 255 bytes without spaces: %w", name, objstore.Invalid)
-	}
-	return nil
-}
-
-func (m *Monitor) cmdRemove(ctx context.Context, args []string, options map[string]string) (any, error) {
+func (m *Monitor) cmdRemove(ctx context.Context, req moncmd.OneOSD) (Changed, error) {
 	reports, err := m.reports(ctx)
 	if err != nil {
-		return nil, err
+		return Changed{}, err
 	}
-	id, err := osdArg(args[0])
+	id, err := req.OSD.ID()
 	if err != nil {
-		return nil, err
+		return Changed{}, err
 	}
-	return m.removeDaemon(ctx, "osd."+strconv.Itoa(id), options, func(cm *objstore.Map) (bool, error) {
+	return m.removeDaemon(ctx, "osd."+strconv.Itoa(id), req.Force, func(cm *objstore.Map) (bool, error) {
 		o := cm.OSD(id)
 		switch {
 		case o == nil:
 			return false, nil
 		case o.Up:
 			return false, fmt.Errorf("osd.%d is up; stop it first: %w", id, objstore.NotPermitted)
-		case o.In && options[force] != "true":
+		case o.In && !req.Force:
 			return false, fmt.Errorf("osd.%d is in: run 'pillarbox osd out' and wait for recovery, or use --force: %w", id, objstore.NotPermitted)
-		case options[force] != "true":
+		case !req.Force:
 			if err := recovered(cm, reports); err != nil {
 				return false, fmt.Errorf("osd.%d may have the last copy of some data and cannot rejoin after removal: %w; wait until 'pillarbox health' shows recovery is complete, or use --force", id, err)
 			}
@@ -378,39 +237,27 @@ func recovered(cm *objstore.Map, reports map[int]Report) error {
 	return nil
 }
 
-func flag(on bool) func(*Monitor, context.Context, []string, map[string]string) (any, error) {
-	return func(m *Monitor, ctx context.Context, args []string, options map[string]string) (any, error) {
+func flag(on bool) handlerFunc[moncmd.Flag, Changed] {
+	return func(m *Monitor, ctx context.Context, req moncmd.Flag) (Changed, error) {
 		known := []string{objstore.FlagNoOut, objstore.FlagNoDown, objstore.FlagNoScrub, objstore.FlagNoRecover, objstore.FlagNoRebalance, objstore.FlagShipped}
-		if !slices.Contains(known, args[0]) {
-			return nil, fmt.Errorf("flag %q: must be one of %s: %w", args[0], strings.Join(known, ", "), objstore.Invalid)
+		if !slices.Contains(known, req.Name) {
+			return Changed{}, fmt.Errorf("flag %q: must be one of %s: %w", req.Name, strings.Join(known, ", "), objstore.Invalid)
 		}
-		return m.change(ctx, options, func(cm *objstore.Map) error {
-			cm.Flags = slices.DeleteFunc(cm.Flags, func(f string) bool { return f == args[0] })
+		return m.change(ctx, req.Force, func(cm *objstore.Map) error {
+			cm.Flags = slices.DeleteFunc(cm.Flags, func(f string) bool { return f == req.Name })
 			if on {
-				cm.Flags = append(cm.Flags, args[0])
+				cm.Flags = append(cm.Flags, req.Name)
 			}
 			return nil
 		})
 	}
 }
 
-// cmdToken: token create ROLE [NAME]
-func (m *Monitor) cmdToken(ctx context.Context, args []string, options map[string]string) (any, error) {
-	ttl := time.Hour
-	if s := options["ttl"]; s != "" {
-		d, err := time.ParseDuration(s)
-		if err != nil || d <= 0 || d > 30*24*time.Hour {
-			return nil, fmt.Errorf("ttl %q: must be a duration of up to 720h: %w", s, objstore.Invalid)
-		}
-		ttl = d
-	}
-	name := ""
-	if len(args) > 1 {
-		name = args[1]
-	}
-	t, err := m.NewToken(ctx, pki.Role(args[0]), name, ttl)
+func (m *Monitor) cmdToken(ctx context.Context, req moncmd.NewToken) (moncmd.Token, error) {
+	ttl := cmp.Or(req.TTL, time.Hour)
+	t, err := m.NewToken(ctx, req.Role, req.Name, ttl)
 	if err != nil {
-		return nil, err
+		return moncmd.Token{}, err
 	}
-	return map[string]string{"token": t.String(), "id": t.Hash()[:tokenIDLength], "expires": m.now().Add(ttl).UTC().Format(time.RFC3339)}, nil
+	return moncmd.Token{Token: t.String(), ID: t.Hash()[:tokenIDLength], Expires: m.now().Add(ttl).UTC().Truncate(time.Second)}, nil
 }

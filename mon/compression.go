@@ -1,6 +1,9 @@
 package mon
 
 import (
+	"context"
+
+	"pillarbox/internal/mon/moncmd"
 	"pillarbox/objstore"
 )
 
@@ -12,9 +15,11 @@ func startCompression(cm *objstore.Map, on bool) {
 	}
 }
 
-func setCompression(mode objstore.CompressionMode) func(*objstore.Map) error {
-	return func(cm *objstore.Map) error {
-		cm.Compression.Mode = mode
-		return nil
+func setCompression(mode objstore.CompressionMode) handlerFunc[moncmd.Switch, Changed] {
+	return func(m *Monitor, ctx context.Context, req moncmd.Switch) (Changed, error) {
+		return m.change(ctx, req.Force, func(cm *objstore.Map) error {
+			cm.Compression.Mode = mode
+			return nil
+		})
 	}
 }

@@ -4,20 +4,15 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"strconv"
 	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"pillarbox/internal/mon/moncmd"
 	"pillarbox/objstore"
 )
 
-const (
-	keyCoverage     = prefixRecord + "coverage"
-	unknownCoverage = "unknown"
-)
-
-var coverageReportWords = []string{"ship", "report", "uncovered"}
+const keyCoverage = prefixRecord + "coverage"
 
 // coverageRecord is the shipper's latest count of the files that it leaves out.
 type coverageRecord struct {
@@ -27,28 +22,15 @@ type coverageRecord struct {
 
 // ReportUncovered records how many files log shipping leaves out. Nil means that the number is unknown.
 func (c S3Client) ReportUncovered(ctx context.Context, files *int64) error {
-	count := unknownCoverage
-	if files != nil {
-		count = strconv.FormatInt(*files, 10)
-	}
-	return c(ctx, append(slices.Clone(coverageReportWords), count), nil, &struct{}{})
+	return moncmd.UncoveredReport.Send(ctx, c, moncmd.Uncovered{Files: files}, &moncmd.None{})
 }
 
-// cmdCoverageReport is "ship report uncovered FILES".
-func (m *Monitor) cmdCoverageReport(ctx context.Context, args []string, _ map[string]string) (struct{}, error) {
-	record := coverageRecord{Time: m.now().UTC()}
-	if args[0] != unknownCoverage {
-		files, err := strconv.ParseUint(args[0], 10, 63)
-		if err != nil {
-			return struct{}{}, fmt.Errorf("%q is not a number of files: %w", args[0], objstore.Invalid)
-		}
-		record.Files = new(int64(files))
-	}
-	put, err := putRecord(keyCoverage, record)
+func (m *Monitor) cmdCoverageReport(ctx context.Context, req moncmd.Uncovered) (moncmd.None, error) {
+	put, err := putRecord(keyCoverage, coverageRecord{Files: req.Files, Time: m.now().UTC()})
 	if err != nil {
-		return struct{}{}, err
+		return moncmd.None{}, err
 	}
-	return struct{}{}, m.write(ctx, put)
+	return moncmd.None{}, m.write(ctx, put)
 }
 
 // noteCoverage warns about files that log shipping leaves out. Without a recent

@@ -3,6 +3,7 @@ package mon
 import (
 	"errors"
 	"slices"
+	"strings"
 	"testing"
 
 	"pillarbox/objstore"
@@ -20,7 +21,7 @@ func TestCoverageReport(t *testing.T) {
 			t.Errorf("after a report of %v: %v uncovered files, checks %+v", files, st.Uncovered, st.Checks)
 		}
 	}
-	if _, err := m.Command(t.Context(), append(slices.Clone(coverageReportWords), "-1"), nil); !errors.Is(err, objstore.Invalid) {
+	if _, err := m.Command(t.Context(), strings.Fields("ship report uncovered -1"), nil); !errors.Is(err, objstore.Invalid) {
 		t.Errorf("a negative count: %v", err)
 	}
 }

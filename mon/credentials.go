@@ -12,6 +12,7 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"pillarbox/internal/mon/moncmd"
 	"pillarbox/mon/pki"
 )
 
@@ -67,7 +68,7 @@ func (m *Monitor) noteIssued(ctx context.Context, certPEM []byte) error {
 	return nil
 }
 
-func (m *Monitor) cmdAuthList(ctx context.Context, _ []string, _ map[string]string) ([]Credential, error) {
+func (m *Monitor) cmdAuthList(ctx context.Context, _ moncmd.None) ([]Credential, error) {
 	if err := m.saveContacts(ctx); err != nil {
 		return nil, err
 	}

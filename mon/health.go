@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"pillarbox/internal/mon/moncmd"
 	"pillarbox/objstore"
 )
 
@@ -56,7 +57,7 @@ const (
 	HealthErr  = "HEALTH_ERR"
 )
 
-func (m *Monitor) cmdStatus(ctx context.Context, _ []string, _ map[string]string) (any, error) {
+func (m *Monitor) cmdStatus(ctx context.Context, _ moncmd.None) (*Status, error) {
 	return m.Status(ctx)
 }
 

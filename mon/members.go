@@ -15,6 +15,7 @@ import (
 	"go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"pillarbox/internal/mon/moncmd"
 	"pillarbox/objstore"
 )
 
@@ -62,12 +63,11 @@ func (m *Monitor) addMember(ctx context.Context, name, addr string) (initial str
 	return strings.Join(parts, ","), nil
 }
 
-// cmdMonRemove: mon rm NAME
-func (m *Monitor) cmdMonRemove(ctx context.Context, args []string, options map[string]string) (any, error) {
-	name := "mon." + strings.TrimPrefix(args[0], "mon.")
+func (m *Monitor) cmdMonRemove(ctx context.Context, req moncmd.Target) (Changed, error) {
+	name := "mon." + strings.TrimPrefix(req.Name, "mon.")
 	list, err := m.client.MemberList(ctx)
 	if err != nil {
-		return nil, fmt.Errorf("list the monitors: %w", m.cause(err))
+		return Changed{}, fmt.Errorf("list the monitors: %w", m.cause(err))
 	}
 	wasMember := false
 	for _, mem := range list.Members {
@@ -76,14 +76,14 @@ func (m *Monitor) cmdMonRemove(ctx context.Context, args []string, options map[s
 		}
 		wasMember = true
 		if len(list.Members) == 1 {
-			return nil, fmt.Errorf("%s is the only monitor: %w", name, objstore.NotPermitted)
+			return Changed{}, fmt.Errorf("%s is the only monitor: %w", name, objstore.NotPermitted)
 		}
 		// Etcd refuses what would leave the others without a majority.
 		if _, err := m.client.MemberRemove(ctx, mem.ID); err != nil {
-			return nil, fmt.Errorf("remove monitor %s: %w", name, m.cause(err))
+			return Changed{}, fmt.Errorf("remove monitor %s: %w", name, m.cause(err))
 		}
 	}
-	return m.removeDaemon(ctx, name, options, func(cm *objstore.Map) (bool, error) {
+	return m.removeDaemon(ctx, name, req.Force, func(cm *objstore.Map) (bool, error) {
 		before := len(cm.Mons)
 		cm.Mons = slices.DeleteFunc(cm.Mons, func(o objstore.MonInfo) bool { return o.Name == name })
 		return wasMember || len(cm.Mons) < before, nil

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"pillarbox/internal/mon/moncmd"
 	"pillarbox/objstore"
 )
 
@@ -42,22 +43,21 @@ const (
 // it counts as caught up. It does not report snapshot transfers.
 const oldOSDSettleTime = time.Minute
 
-// cmdOKToStop: osd ok-to-stop OSD...
-func (m *Monitor) cmdOKToStop(ctx context.Context, args []string, _ map[string]string) (any, error) {
+func (m *Monitor) cmdOKToStop(ctx context.Context, req moncmd.OSDs) (StopVerdict, error) {
 	reports, err := m.reports(ctx)
 	if err != nil {
-		return nil, err
+		return StopVerdict{}, err
 	}
 	cm, err := m.Map(ctx)
 	if err != nil {
-		return nil, err
+		return StopVerdict{}, err
 	}
 	now := m.now()
 	c := stopCheck{cm: cm, reports: reports, now: now, monStart: now.Add(-time.Since(m.started))}
-	for _, arg := range args {
-		o, err := findOSD(cm, arg)
+	for _, name := range req.OSDs {
+		o, err := findOSD(cm, name)
 		if err != nil {
-			return nil, err
+			return StopVerdict{}, err
 		}
 		c.stop = append(c.stop, o.ID)
 	}

@@ -4,8 +4,8 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"strconv"
 
+	"pillarbox/internal/mon/moncmd"
 	"pillarbox/objstore"
 )
 
@@ -17,20 +17,18 @@ const (
 	maxReplicasPerOSD = 1000
 )
 
-// cmdSetPGs: pool set POOL pgs N
-func (m *Monitor) cmdSetPGs(ctx context.Context, pool, count string, options map[string]string) (Changed, error) {
-	n, err := strconv.Atoi(count)
+func (m *Monitor) cmdSetPGs(ctx context.Context, req moncmd.PoolChange) (Changed, error) {
+	n, err := req.Number()
 	if err != nil {
-		return Changed{}, fmt.Errorf("pgs %q: must be a number: %w", count, objstore.Invalid)
+		return Changed{}, err
 	}
-	result, err := m.change(ctx, options, func(cm *objstore.Map) error {
-		p, err := findPool(cm, pool)
+	done, err := m.change(ctx, req.Force, func(cm *objstore.Map) error {
+		p, err := findPool(cm, req.Pool)
 		if err != nil {
 			return err
 		}
-		return setPGs(cm, p, n, options[force] == "true")
+		return setPGs(cm, p, n, req.Force)
 	})
-	done, _ := result.(Changed)
 	done.Note = cmp.Or(done.Note, "follow the progress with 'pillarbox balancer status'")
 	return done, err
 }

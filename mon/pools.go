@@ -7,9 +7,9 @@ import (
 	"fmt"
 	"reflect"
 	"slices"
-	"strconv"
 	"strings"
 
+	"pillarbox/internal/mon/moncmd"
 	"pillarbox/objstore"
 )
 
@@ -42,28 +42,26 @@ func checkPoolName(name string) error {
 	return nil
 }
 
-// cmdPoolCreate: pool create NAME, with options size, min_size, failure_domain,
-// chunk_size (in bytes) and pgs; of an erasure-coded pool k and m instead of size.
-func (m *Monitor) cmdPoolCreate(ctx context.Context, args []string, options map[string]string) (any, error) {
-	if err := checkPoolName(args[0]); err != nil {
-		return nil, err
+func (m *Monitor) cmdPoolCreate(ctx context.Context, req moncmd.NewPool) (Changed, error) {
+	if err := checkPoolName(req.Name); err != nil {
+		return Changed{}, err
 	}
-	p, err := newPool(args[0], options)
+	p, err := newPool(req)
 	if err != nil {
-		return nil, err
+		return Changed{}, err
 	}
-	return m.change(ctx, options, func(cm *objstore.Map) error {
+	return m.change(ctx, req.Force, func(cm *objstore.Map) error {
 		if was, err := findPool(cm, p.Name); err == nil {
 			if !samePool(*was, *p) {
 				return fmt.Errorf("pool %q already exists with different settings: %w", p.Name, objstore.Exist)
 			}
 			return nil
 		}
-		if have := cm.PoolDomains(p); p.Coding != nil && have < p.Size && options[force] != "true" {
+		if have := cm.PoolDomains(p); p.Coding != nil && have < p.Size && !req.Force {
 			return fmt.Errorf("pool %q: %d+%d needs %d failure domains (%s), the map has %d; add OSDs or use --force: %w",
 				p.Name, p.Coding.K, p.Coding.M, p.Size, p.DomainName(), have, objstore.NotPermitted)
 		}
-		if err := checkClassDomains(cm, p); err != nil && options[force] != "true" {
+		if err := checkClassDomains(cm, p); err != nil && !req.Force {
 			return err
 		}
 		for p.ID = 1; cm.Pool(p.ID) != nil; p.ID++ {
@@ -76,33 +74,27 @@ func (m *Monitor) cmdPoolCreate(ctx context.Context, args []string, options map[
 	})
 }
 
-func newPool(name string, options map[string]string) (*objstore.Pool, error) {
-	p := &objstore.Pool{Name: name, Kind: objstore.DataPool, Size: defaultSize, PGs: defaultPGs, ChunkSize: objstore.ChunkSize, FailureDomain: options["failure_domain"]}
+func newPool(req moncmd.NewPool) (*objstore.Pool, error) {
+	p := &objstore.Pool{Name: req.Name, Kind: objstore.DataPool, Size: defaultSize, PGs: defaultPGs, ChunkSize: objstore.ChunkSize, FailureDomain: req.FailureDomain}
 	var err error
-	if p.Class, err = poolClass(options["class"]); err != nil {
+	if p.Class, err = poolClass(req.Class); err != nil {
 		return nil, err
 	}
 	var code objstore.Coding
-	for key, to := range map[string]*int{"size": &p.Size, "min_size": &p.MinSize, "pgs": &p.PGs, "chunk_size": &p.ChunkSize, "k": &code.K, "m": &code.M} {
-		s := options[key]
-		if s == "" {
-			continue
+	for field, given := range map[*int]*int{&p.Size: req.Size, &p.MinSize: req.MinSize, &p.PGs: req.PGs, &p.ChunkSize: req.ChunkSize, &code.K: req.K, &code.M: req.M} {
+		if given != nil {
+			*field = *given
 		}
-		n, err := strconv.Atoi(s)
-		if err != nil {
-			return nil, fmt.Errorf("%s %q: must be a number: %w", key, s, objstore.Invalid)
-		}
-		*to = n
 	}
-	if text := options["outside"]; text != "" {
-		return p, moveOut(p, text)
+	if req.External != "" {
+		return p, moveOut(p, req.External)
 	}
 	if code != (objstore.Coding{}) {
-		return p, codePool(p, code, options["size"] != "")
+		return p, codePool(p, code, req.Size != nil)
 	}
 	p.MinSize = cmp.Or(p.MinSize, p.Size/2+1)
-	if p.Size < 2 && options[force] != "true" {
-		return nil, fmt.Errorf("pool %q with one replica loses data if one disk fails; use --force to override: %w", name, objstore.NotPermitted)
+	if p.Size < 2 && !req.Force {
+		return nil, fmt.Errorf("pool %q with one replica loses data if one disk fails; use --force to override: %w", p.Name, objstore.NotPermitted)
 	}
 	return p, nil
 }
@@ -137,15 +129,14 @@ func samePool(a, b objstore.Pool) bool {
 	return coding && a.Kind == b.Kind && a.Size == b.Size && a.MinSize == b.MinSize && (a.PGs == b.PGs || a.InitialPGs() == b.PGs) && a.ChunkSize == b.ChunkSize && a.Domain() == b.Domain() && a.Class == b.Class
 }
 
-// cmdPoolRemove: pool rm NAME. A pool that may still hold something of worth is
-// kept, unless option force is set.
-func (m *Monitor) cmdPoolRemove(ctx context.Context, args []string, options map[string]string) (any, error) {
+// cmdPoolRemove keeps a pool that may still hold data, unless it is forced.
+func (m *Monitor) cmdPoolRemove(ctx context.Context, req moncmd.Target) (Changed, error) {
 	reports, err := m.reports(ctx)
 	if err != nil {
-		return nil, err
+		return Changed{}, err
 	}
-	return m.change(ctx, options, func(cm *objstore.Map) error {
-		p, err := findPool(cm, args[0])
+	return m.change(ctx, req.Force, func(cm *objstore.Map) error {
+		p, err := findPool(cm, req.Name)
 		if err != nil {
 			return nil // it is gone
 		}
@@ -155,7 +146,7 @@ func (m *Monitor) cmdPoolRemove(ctx context.Context, args []string, options map[
 		if err := checkNoTierRule(cm, p); err != nil {
 			return err
 		}
-		if options[force] != "true" {
+		if !req.Force {
 			if err := unused(cm, p, reports); err != nil {
 				return fmt.Errorf("cannot remove pool %q: %w; --force removes it and all its data", p.Name, err)
 			}
@@ -164,7 +155,7 @@ func (m *Monitor) cmdPoolRemove(ctx context.Context, args []string, options map[
 		cm.Rules = slices.DeleteFunc(cm.Rules, func(r objstore.PoolRule) bool { return r.Pool == id })
 		cm.Pools = slices.DeleteFunc(cm.Pools, func(p objstore.Pool) bool { return p.ID == id })
 		if cm.Data() == nil {
-			return fmt.Errorf("pool %q is the last data pool: %w", args[0], objstore.NotPermitted)
+			return fmt.Errorf("pool %q is the last data pool: %w", req.Name, objstore.NotPermitted)
 		}
 		return nil
 	})
@@ -195,34 +186,33 @@ func unused(cm *objstore.Map, p *objstore.Pool, reports map[int]Report) error {
 	return nil
 }
 
-// cmdPoolSet: pool set NAME size|min_size|pgs|failure_domain|class|chunk_size VALUE
-func (m *Monitor) cmdPoolSet(ctx context.Context, args []string, options map[string]string) (any, error) {
-	if args[1] == "pgs" {
-		return m.cmdSetPGs(ctx, args[0], args[2], options)
+func (m *Monitor) cmdPoolSet(ctx context.Context, req moncmd.PoolChange) (Changed, error) {
+	if req.Setting == moncmd.PoolPGs {
+		return m.cmdSetPGs(ctx, req)
 	}
-	return m.change(ctx, options, func(cm *objstore.Map) error {
-		p, err := findPool(cm, args[0])
+	return m.change(ctx, req.Force, func(cm *objstore.Map) error {
+		p, err := findPool(cm, req.Pool)
 		if err != nil {
 			return err
 		}
-		forced := options[force] == "true"
-		if args[1] == "class" {
-			return setPoolClass(cm, p, args[2], forced)
+		forced := req.Force
+		if req.Setting == moncmd.PoolClass {
+			return setPoolClass(cm, p, req.Value, forced)
 		}
-		if args[1] == "failure_domain" {
+		if req.Setting == moncmd.PoolFailureDomain {
 			was, had := p.Domain(), cm.PoolDomains(p)
-			p.FailureDomain = args[2]
+			p.FailureDomain = req.Value
 			if had >= p.Size && cm.PoolDomains(p) > had && !forced {
 				return fmt.Errorf("pool %q: two replicas could be lost with one %s; use --force to override: %w", p.Name, was, objstore.NotPermitted)
 			}
 			return nil
 		}
-		n, err := strconv.Atoi(args[2])
+		n, err := req.Number()
 		if err != nil {
-			return fmt.Errorf("%s %q: must be a number: %w", args[1], args[2], objstore.Invalid)
+			return err
 		}
-		switch args[1] {
-		case "size":
+		switch req.Setting {
+		case moncmd.PoolSize:
 			if p.Coding != nil {
 				return fmt.Errorf("pool %q is erasure-coded; its size follows from k and m: %w", p.Name, objstore.Invalid)
 			}
@@ -234,7 +224,7 @@ func (m *Monitor) cmdPoolSet(ctx context.Context, args []string, options map[str
 				p.MinSize = max(p.MinSize, n/2+1)
 			}
 			p.Size, p.MinSize = n, min(p.MinSize, n)
-		case "min_size":
+		case moncmd.PoolMinSize:
 			enough := p.Size/2 + 1
 			if p.Coding != nil {
 				enough = p.Coding.K + 1
@@ -243,54 +233,40 @@ func (m *Monitor) cmdPoolSet(ctx context.Context, args []string, options map[str
 				return fmt.Errorf("pool %q: a write stored on only %d of %d OSDs can be lost if they fail; use --force to override: %w", p.Name, n, p.Size, objstore.NotPermitted)
 			}
 			p.MinSize = n
-		case "chunk_size":
+		case moncmd.PoolChunkSize:
 			if p.Kind != objstore.DataPool {
 				return fmt.Errorf("pool %q is the metadata pool and stores no chunks: %w", p.Name, objstore.Invalid)
 			}
 			p.ChunkSize = n
 		default:
-			return fmt.Errorf("%q: must be size, min_size, pgs, failure_domain, class or chunk_size: %w", args[1], objstore.Invalid)
+			return fmt.Errorf("%q: must be size, min_size, pgs, failure_domain, class or chunk_size: %w", req.Setting, objstore.Invalid)
 		}
 		return nil
 	})
 }
 
-// cmdRuleSet: pool rule set INODE PATH POOL. Who asks has looked the path up.
-func (m *Monitor) cmdRuleSet(ctx context.Context, args []string, options map[string]string) (any, error) {
-	ino, err := strconv.ParseUint(args[0], 10, 64)
-	if err != nil || ino == 0 || !strings.HasPrefix(args[1], "/") {
-		return nil, fmt.Errorf("inode %q of directory %q: %w", args[0], args[1], objstore.Invalid)
-	}
-	return m.change(ctx, options, func(cm *objstore.Map) error {
-		p, err := findPool(cm, args[2])
+func (m *Monitor) cmdRuleSet(ctx context.Context, req moncmd.PoolRule) (Changed, error) {
+	return m.change(ctx, req.Force, func(cm *objstore.Map) error {
+		p, err := findPool(cm, req.Pool)
 		if err != nil {
 			return err
 		}
-		if r := cm.Rule(objstore.Ino(ino)); r != nil {
-			r.Path, r.Pool = args[1], p.ID
+		if r := cm.Rule(req.Dir); r != nil {
+			r.Path, r.Pool = req.Path, p.ID
 			return nil
 		}
-		cm.Rules = append(cm.Rules, objstore.PoolRule{Dir: objstore.Ino(ino), Path: args[1], Pool: p.ID})
+		cm.Rules = append(cm.Rules, objstore.PoolRule{Dir: req.Dir, Path: req.Path, Pool: p.ID})
 		return nil
 	})
 }
 
-// cmdRuleRemove: pool rule rm PATH [INODE]. A directory that is gone is known by
-// its path alone.
-func (m *Monitor) cmdRuleRemove(ctx context.Context, args []string, options map[string]string) (any, error) {
-	var ino uint64
-	if len(args) > 1 {
-		var err error
-		if ino, err = strconv.ParseUint(args[1], 10, 64); err != nil {
-			return nil, fmt.Errorf("inode %q: %w", args[1], objstore.Invalid)
-		}
-	}
-	return m.change(ctx, options, func(cm *objstore.Map) error {
+func (m *Monitor) cmdRuleRemove(ctx context.Context, req moncmd.PoolRuleDir) (Changed, error) {
+	return m.change(ctx, req.Force, func(cm *objstore.Map) error {
 		cm.Rules = slices.DeleteFunc(cm.Rules, func(r objstore.PoolRule) bool {
-			if ino != 0 {
-				return r.Dir == objstore.Ino(ino)
+			if req.Dir != 0 {
+				return r.Dir == req.Dir
 			}
-			return r.Path == args[0]
+			return r.Path == req.Path
 		})
 		return nil
 	})

@@ -3,15 +3,16 @@ package mon
 import (
 	"context"
 
+	"pillarbox/internal/mon/moncmd"
 	"pillarbox/objstore"
 )
 
 // EnableQuotasCommand raises the cluster map to the format that quotas need.
-var EnableQuotasCommand = []string{"quota", "enable"}
+var EnableQuotasCommand = moncmd.QuotaEnable.Words()
 
-func (m *Monitor) cmdEnableQuotas(ctx context.Context, _ []string, options map[string]string) (any, error) {
-	return m.change(ctx, options, func(cm *objstore.Map) error {
-		cm.Enable(objstore.FeatureQuotas)
+func (m *Monitor) cmdEnableQuotas(ctx context.Context, req moncmd.Switch) (Changed, error) {
+	return m.change(ctx, req.Force, func(cm *objstore.Map) error {
+		cm.Enable(moncmd.QuotaEnable.Feature)
 		return nil
 	})
 }

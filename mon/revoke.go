@@ -10,6 +10,7 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"pillarbox/internal/mon/moncmd"
 	"pillarbox/mon/pki"
 	"pillarbox/objstore"
 )
@@ -62,13 +63,13 @@ func (l laggards) warning(name string) string {
 }
 
 // removeDaemon changes the map with remove. If that reports a removal, it revokes the daemon's name too.
-func (m *Monitor) removeDaemon(ctx context.Context, name string, options map[string]string, remove func(*objstore.Map) (bool, error)) (Changed, error) {
+func (m *Monitor) removeDaemon(ctx context.Context, name string, forced bool, remove func(*objstore.Map) (bool, error)) (Changed, error) {
 	l, err := m.laggards(ctx)
 	if err != nil {
 		return Changed{}, err
 	}
 	removed := false
-	done, err := m.changeMap(ctx, options, func(cm *objstore.Map) (err error) {
+	done, err := m.change(ctx, forced, func(cm *objstore.Map) (err error) {
 		if removed, err = remove(cm); removed && len(l.mons) == 0 {
 			revoke(cm, name)
 		}
@@ -80,8 +81,8 @@ func (m *Monitor) removeDaemon(ctx context.Context, name string, options map[str
 	return done, err
 }
 
-func (m *Monitor) cmdAuthRevoke(ctx context.Context, args []string, options map[string]string) (Changed, error) {
-	name, forced := args[0], options[force] == "true"
+func (m *Monitor) cmdAuthRevoke(ctx context.Context, req moncmd.Target) (Changed, error) {
+	name, forced := req.Name, req.Force
 	role, _, _ := strings.Cut(name, ".")
 	if (pki.Identity{Role: pki.Role(role), Name: name}).Check() != nil {
 		return Changed{}, fmt.Errorf("%q is not a name such as client.mx1; see 'pillarbox auth ls': %w", name, objstore.Invalid)
@@ -100,7 +101,7 @@ func (m *Monitor) cmdAuthRevoke(ctx context.Context, args []string, options map[
 	if err != nil {
 		return Changed{}, err
 	}
-	done, err := m.changeMap(ctx, options, func(cm *objstore.Map) error {
+	done, err := m.change(ctx, req.Force, func(cm *objstore.Map) error {
 		revoke(cm, name)
 		return checkRevocable(cm, name, forced)
 	})
@@ -121,7 +122,7 @@ func checkRevocable(cm *objstore.Map, name string, forced bool) error {
 	if slices.ContainsFunc(cm.Mons, func(info objstore.MonInfo) bool { return info.Name == name }) {
 		return fmt.Errorf("%s is a member of the cluster; 'pillarbox mon rm %[1]s' removes and revokes it: %w", name, objstore.NotPermitted)
 	}
-	if _, err := findOSD(cm, name); err == nil && !forced {
+	if _, err := findOSD(cm, moncmd.OSD(name)); err == nil && !forced {
 		return fmt.Errorf("%s is a member of the cluster, and could never serve its data again; remove it with 'pillarbox osd rm', or use --force: %w", name, objstore.NotPermitted)
 	}
 	return nil

@@ -4,9 +4,9 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"strconv"
 	"time"
 
+	"pillarbox/internal/mon/moncmd"
 	"pillarbox/objstore"
 )
 
@@ -29,65 +29,56 @@ type S3User struct {
 }
 
 // S3GrantDirOption is the option of "s3 grant" that holds the directory's inode number.
-const S3GrantDirOption = "dir"
+const S3GrantDirOption = moncmd.GrantDirOption
 
-// cmdS3Grant: s3 grant BUCKET USER read|write|none. Older programs do not send
-// S3GrantDirOption; a gateway binds their grants later.
-func (m *Monitor) cmdS3Grant(ctx context.Context, args []string, options map[string]string) (any, error) {
-	name, right := args[0], args[2]
+func (m *Monitor) cmdS3Grant(ctx context.Context, req moncmd.Grant) (Changed, error) {
+	name, right := req.Bucket, req.Right
 	if err := objstore.CheckName(name); err != nil {
-		return nil, fmt.Errorf("bucket %q: %w", name, err)
+		return Changed{}, fmt.Errorf("bucket %q: %w", name, err)
 	}
-	if !slices.Contains([]string{"read", "write", "none"}, right) {
-		return nil, fmt.Errorf("%q: must be read, write or none: %w", right, objstore.Invalid)
+	if !slices.Contains([]moncmd.Right{moncmd.RightRead, moncmd.RightWrite, moncmd.RightNone}, right) {
+		return Changed{}, fmt.Errorf("%q: must be read, write or none: %w", right, objstore.Invalid)
 	}
-	return Changed{}, m.changeS3User(ctx, args[1], func(u *S3User) error {
+	return Changed{}, m.changeS3User(ctx, req.User, func(u *S3User) error {
 		delete(u.GrantDirs, name)
-		if right == "none" {
+		if right == moncmd.RightNone {
 			delete(u.Grants, name)
 			return nil
 		}
 		if u.Grants == nil {
 			u.Grants = map[string]string{}
 		}
-		u.Grants[name] = right
-		if dir, ok := options[S3GrantDirOption]; ok {
-			return u.bind(name, dir)
+		u.Grants[name] = string(right)
+		if req.Dir != nil {
+			u.bind(name, *req.Dir)
 		}
 		return nil
 	})
 }
 
-var s3BindWords = []string{"s3", "bind"}
-
 // S3BindCommand is the command with which a gateway binds a grant to its directory.
 func S3BindCommand(user, name string, dir objstore.Ino) []string {
-	return slices.Concat(s3BindWords, []string{user, name, strconv.FormatUint(uint64(dir), 10)})
+	words, _ := moncmd.S3Bind.Encode(moncmd.Binding{User: user, Bucket: name, Dir: dir})
+	return words
 }
 
 // IsS3BindCommand reports whether words is an S3BindCommand. Clients may send it,
 // because it can only narrow a grant.
 func IsS3BindCommand(words []string) bool {
-	return len(words) > len(s3BindWords) && slices.Equal(words[:len(s3BindWords)], s3BindWords)
+	return len(words) > len(moncmd.S3Bind.Words()) && moncmd.S3Bind.Begins(words)
 }
 
-// cmdS3Bind: s3 bind USER BUCKET INODE
-func (m *Monitor) cmdS3Bind(ctx context.Context, args []string, _ map[string]string) (any, error) {
-	return Changed{}, m.changeS3User(ctx, args[0], func(u *S3User) error { return u.bind(args[1], args[2]) })
+func (m *Monitor) cmdS3Bind(ctx context.Context, req moncmd.Binding) (Changed, error) {
+	return Changed{}, m.changeS3User(ctx, req.User, func(u *S3User) error { u.bind(req.Bucket, req.Dir); return nil })
 }
 
 // bind sets the directory of an existing grant that has none.
-func (u *S3User) bind(name, inode string) error {
-	dir, err := strconv.ParseUint(inode, 10, 64)
-	if err != nil {
-		return fmt.Errorf("inode number %q: %w", inode, objstore.Invalid)
-	}
+func (u *S3User) bind(name string, dir objstore.Ino) {
 	if _, bound := u.GrantDirs[name]; bound || u.Grants[name] == "" {
-		return nil
+		return
 	}
 	if u.GrantDirs == nil {
 		u.GrantDirs = map[string]objstore.Ino{}
 	}
-	u.GrantDirs[name] = objstore.Ino(dir)
-	return nil
+	u.GrantDirs[name] = dir
 }

@@ -8,46 +8,43 @@ import (
 	"strings"
 	"unicode/utf8"
 
+	"pillarbox/internal/mon/moncmd"
 	"pillarbox/objstore"
 )
 
-// Options of "s3 keys" and "s3 user ls". A monitor of the first release ignores
-// them and returns all users, which S3Client accepts as a response to each.
 const (
-	optAfter   = "after"   // return one page of the users with a greater ID
-	optBy      = "by"      // return the user that has optName in this S3Index; with optAfter, page through it
-	optName    = "name"    // see optBy
-	optVersion = "version" // return a string that differs after every change
-
 	maxS3Unpaged = 3 << 20 // bytes of a response that is not paged
 	maxS3Lookup  = 4 << 10 // bytes of a name that is looked up
 )
 
-var s3ListCommand = []string{"s3", "user", "ls"}
+func (m *Monitor) cmdS3Version(ctx context.Context, _ moncmd.None) (string, error) {
+	s, err := m.openS3(ctx)
+	if err != nil {
+		return "", err
+	}
+	return s.version, nil
+}
 
-// cmdS3Keys: s3 keys; users come with their secrets.
-func (m *Monitor) cmdS3Keys(ctx context.Context, _ []string, options map[string]string) (any, error) {
+// cmdS3Keys returns users with their secrets.
+func (m *Monitor) cmdS3Keys(ctx context.Context, req moncmd.S3Query) ([]S3User, error) {
 	s, err := m.openS3(ctx)
 	if err != nil {
 		return nil, err
 	}
-	if options[optVersion] != "" {
-		return s.version, nil
-	}
-	list, err := s.query(ctx, options)
+	list, err := s.query(ctx, req)
 	if err != nil {
 		return nil, err
 	}
 	return list, m.decryptSecrets(ctx, list)
 }
 
-// cmdS3UserList: s3 user ls; access keys come without their secrets.
-func (m *Monitor) cmdS3UserList(ctx context.Context, _ []string, options map[string]string) (any, error) {
+// cmdS3UserList returns users without their secrets.
+func (m *Monitor) cmdS3UserList(ctx context.Context, req moncmd.S3Query) ([]S3User, error) {
 	s, err := m.openS3(ctx)
 	if err != nil {
 		return nil, err
 	}
-	list, err := s.query(ctx, options)
+	list, err := s.query(ctx, req)
 	for _, u := range list {
 		for access := range u.Keys {
 			u.Keys[access] = ""
@@ -56,21 +53,21 @@ func (m *Monitor) cmdS3UserList(ctx context.Context, _ []string, options map[str
 	return list, err
 }
 
-func (s *s3Store) query(ctx context.Context, options map[string]string) ([]S3User, error) {
-	if after, ok := options[optAfter]; ok {
-		if S3Index(options[optBy]) == s3Unbound {
-			return s.page(ctx, s3Unbound, after)
+func (s *s3Store) query(ctx context.Context, req moncmd.S3Query) ([]S3User, error) {
+	if req.After != nil {
+		if S3Index(req.By) == s3Unbound {
+			return s.page(ctx, s3Unbound, *req.After)
 		}
-		return s.page(ctx, S3ByID, after)
+		return s.page(ctx, S3ByID, *req.After)
 	}
-	switch by := S3Index(options[optBy]); by {
+	switch by := S3Index(req.By); by {
 	case "":
 		return s.all(ctx)
 	case S3ByID, S3ByKey, S3ByEmail:
 		if s.table != nil && s.size <= maxS3Table {
 			return s.page(ctx, S3ByID, "") // lets a gateway serve every user during a short outage
 		}
-		u, err := s.find(ctx, by, options[optName])
+		u, err := s.find(ctx, by, req.Name)
 		if u == nil {
 			return []S3User{}, err
 		}
@@ -152,29 +149,29 @@ func (c S3Client) Find(ctx context.Context, by S3Index, name string) (users []S3
 	if by == S3ByEmail {
 		name = strings.ToLower(name)
 	}
-	err = c(ctx, S3KeysCommand, map[string]string{optBy: string(by), optName: name}, &users)
+	err = moncmd.S3Keys.Send(ctx, c, moncmd.S3Query{By: string(by), Name: name}, &users)
 	return users, err
 }
 
 // List returns all users without their secrets, sorted by ID. A user that
 // changes meanwhile appears in its old or new state.
 func (c S3Client) List(ctx context.Context) ([]S3User, error) {
-	return c.pages(ctx, s3ListCommand, S3ByID)
+	return c.pages(ctx, moncmd.S3UserList, S3ByID)
 }
 
 // Keys is like List, but includes the secrets.
 func (c S3Client) Keys(ctx context.Context) ([]S3User, error) {
-	return c.pages(ctx, S3KeysCommand, S3ByID)
+	return c.pages(ctx, moncmd.S3Keys, S3ByID)
 }
 
 // Unbound is like Keys, but may omit users whose grants are all bound to directories.
 func (c S3Client) Unbound(ctx context.Context) ([]S3User, error) {
-	return c.pages(ctx, S3KeysCommand, s3Unbound)
+	return c.pages(ctx, moncmd.S3Keys, s3Unbound)
 }
 
-func (c S3Client) pages(ctx context.Context, words []string, by S3Index) ([]S3User, error) {
+func (c S3Client) pages(ctx context.Context, list moncmd.Command[moncmd.S3Query], by S3Index) ([]S3User, error) {
 	return allPages(func(after string) (page []S3User, err error) {
-		err = c(ctx, words, map[string]string{optBy: string(by), optAfter: after}, &page)
+		err = list.Send(ctx, c, moncmd.S3Query{By: string(by), After: &after}, &page)
 		return page, err
 	})
 }
@@ -182,6 +179,6 @@ func (c S3Client) pages(ctx context.Context, words []string, by S3Index) ([]S3Us
 // Version returns an opaque string that differs after every change of a user.
 func (c S3Client) Version(ctx context.Context) (string, error) {
 	var version json.RawMessage // from the first release, the users themselves
-	err := c(ctx, S3KeysCommand, map[string]string{optVersion: "true"}, &version)
+	err := moncmd.S3Version.Send(ctx, c, moncmd.None{}, &version)
 	return string(version), err
 }

@@ -8,10 +8,10 @@ import (
 	"encoding/json"
 	"fmt"
 	"net/mail"
-	"strconv"
 	"strings"
 	"time"
 
+	"pillarbox/internal/mon/moncmd"
 	"pillarbox/objstore"
 )
 
@@ -73,9 +73,9 @@ func checkS3Name(what, s string) error {
 	return nil
 }
 
-// newS3Key makes an access key; the options may say which.
-func (m *Monitor) newS3Key(ctx context.Context, user string, options map[string]string) (k S3Key, sealed string, err error) {
-	k = S3Key{user, options["access-key"], options["secret-key"]}
+// newS3Key makes an access key; the request may say which.
+func (m *Monitor) newS3Key(ctx context.Context, req moncmd.NewS3Key) (k S3Key, sealed string, err error) {
+	k = S3Key{req.User, req.Access, req.Secret}
 	if k.Access == "" {
 		k.Access = strings.ToUpper(rand.Text()[:20])
 	}
@@ -139,33 +139,30 @@ func (s *s3Store) update(ctx context.Context, id string, fn func(*S3User) error)
 	return nil
 }
 
-// cmdS3UserCreate: s3 user create ID; it answers with the user's first key.
-func (m *Monitor) cmdS3UserCreate(ctx context.Context, args []string, options map[string]string) (any, error) {
-	u := S3User{ID: args[0], Name: options["display-name"], Email: strings.ToLower(options["email"]), Created: time.Now().UTC()}
+// cmdS3UserCreate returns the user's first key.
+func (m *Monitor) cmdS3UserCreate(ctx context.Context, req moncmd.NewS3User) (S3Key, error) {
+	u := S3User{ID: req.User, Name: req.DisplayName, Email: strings.ToLower(req.Email), Created: time.Now().UTC()}
 	if u.Name == "" {
 		u.Name = u.ID
 	}
 	if err := checkS3Name("user", u.ID); err != nil {
-		return nil, err
+		return S3Key{}, err
 	}
 	if len(u.Email) > maxS3Email {
-		return nil, fmt.Errorf("the email address has %d bytes, the limit is %d: %w", len(u.Email), maxS3Email, objstore.Invalid)
+		return S3Key{}, fmt.Errorf("the email address has %d bytes, the limit is %d: %w", len(u.Email), maxS3Email, objstore.Invalid)
 	}
 	if _, err := mail.ParseAddress(u.Email); u.Email != "" && err != nil || len(u.Name) > 256 {
-		return nil, fmt.Errorf("display name %q or email %q: %w", u.Name, u.Email, objstore.Invalid)
+		return S3Key{}, fmt.Errorf("display name %q or email %q: %w", u.Name, u.Email, objstore.Invalid)
 	}
-	for name, id := range map[string]*uint32{"uid": &u.Uid, "gid": &u.Gid} {
-		if s := options[name]; s != "" {
-			n, err := strconv.ParseUint(s, 10, 32)
-			if err != nil {
-				return nil, fmt.Errorf("%s %q: must be a number: %w", name, s, objstore.Invalid)
-			}
-			*id = uint32(n)
-		}
+	if req.UID != nil {
+		u.Uid = *req.UID
 	}
-	k, sealed, err := m.newS3Key(ctx, u.ID, options)
+	if req.GID != nil {
+		u.Gid = *req.GID
+	}
+	k, sealed, err := m.newS3Key(ctx, req.NewS3Key)
 	if err != nil {
-		return nil, err
+		return S3Key{}, err
 	}
 	u.Keys = map[string]string{k.Access: sealed}
 	return k, m.changeS3(ctx, func(s *s3Store) error {
@@ -174,19 +171,18 @@ func (m *Monitor) cmdS3UserCreate(ctx context.Context, args []string, options ma
 	})
 }
 
-// suspendS3User: s3 user suspend|enable ID
-func suspendS3User(suspended bool) func(*Monitor, context.Context, []string, map[string]string) (any, error) {
-	return func(m *Monitor, ctx context.Context, args []string, _ map[string]string) (any, error) {
-		return Changed{}, m.changeS3User(ctx, args[0], func(u *S3User) error { u.Suspended = suspended; return nil })
+func suspendS3User(suspended bool) handlerFunc[moncmd.ID, Changed] {
+	return func(m *Monitor, ctx context.Context, req moncmd.ID) (Changed, error) {
+		return Changed{}, m.changeS3User(ctx, req.ID, func(u *S3User) error { u.Suspended = suspended; return nil })
 	}
 }
 
-// cmdS3UserRemove: s3 user rm ID; doing it again changes nothing.
-func (m *Monitor) cmdS3UserRemove(ctx context.Context, args []string, _ map[string]string) (any, error) {
+// cmdS3UserRemove succeeds if the user does not exist.
+func (m *Monitor) cmdS3UserRemove(ctx context.Context, req moncmd.ID) (Changed, error) {
 	var done Changed
 	err := m.changeS3(ctx, func(s *s3Store) error {
-		done.Note = fmt.Sprintf("there was no S3 user %q", args[0])
-		u, err := s.find(ctx, S3ByID, args[0])
+		done.Note = fmt.Sprintf("there was no S3 user %q", req.ID)
+		u, err := s.find(ctx, S3ByID, req.ID)
 		if u != nil {
 			done.Note, s.changes[u.ID] = "", nil
 		}
@@ -200,23 +196,17 @@ func (m *Monitor) changeS3User(ctx context.Context, id string, fn func(*S3User) 
 	return m.changeS3(ctx, func(s *s3Store) error { return s.update(ctx, id, fn) })
 }
 
-// cmdS3Quota: s3 quota set USER BYTES
-func (m *Monitor) cmdS3Quota(ctx context.Context, args []string, _ map[string]string) (any, error) {
-	n, err := strconv.ParseUint(args[1], 10, 64)
-	if err != nil {
-		return nil, fmt.Errorf("quota %q: must be a number of bytes, 0 for no limit: %w", args[1], objstore.Invalid)
-	}
-	return Changed{}, m.changeS3User(ctx, args[0], func(u *S3User) error { u.Quota = n; return nil })
+func (m *Monitor) cmdS3Quota(ctx context.Context, req moncmd.S3Quota) (Changed, error) {
+	return Changed{}, m.changeS3User(ctx, req.User, func(u *S3User) error { u.Quota = req.Bytes; return nil })
 }
 
-// cmdS3KeyCreate: s3 key create USER
-func (m *Monitor) cmdS3KeyCreate(ctx context.Context, args []string, options map[string]string) (any, error) {
-	k, sealed, err := m.newS3Key(ctx, args[0], options)
+func (m *Monitor) cmdS3KeyCreate(ctx context.Context, req moncmd.NewS3Key) (S3Key, error) {
+	k, sealed, err := m.newS3Key(ctx, req)
 	if err != nil {
-		return nil, err
+		return S3Key{}, err
 	}
 	return k, m.changeS3(ctx, func(s *s3Store) error {
-		return s.update(ctx, args[0], func(u *S3User) error {
+		return s.update(ctx, req.User, func(u *S3User) error {
 			if err := s.unused(ctx, S3ByKey, k.Access); err != nil {
 				return err
 			}
@@ -229,14 +219,14 @@ func (m *Monitor) cmdS3KeyCreate(ctx context.Context, args []string, options map
 	})
 }
 
-// cmdS3KeyRemove: s3 key rm ACCESS_KEY; doing it again changes nothing.
-func (m *Monitor) cmdS3KeyRemove(ctx context.Context, args []string, _ map[string]string) (any, error) {
+// cmdS3KeyRemove succeeds if the key does not exist.
+func (m *Monitor) cmdS3KeyRemove(ctx context.Context, req moncmd.ID) (Changed, error) {
 	var done Changed
 	err := m.changeS3(ctx, func(s *s3Store) error {
-		done.Note = fmt.Sprintf("there was no access key %q", args[0])
-		u, err := s.find(ctx, S3ByKey, args[0])
+		done.Note = fmt.Sprintf("there was no access key %q", req.ID)
+		u, err := s.find(ctx, S3ByKey, req.ID)
 		if u != nil {
-			delete(u.Keys, args[0])
+			delete(u.Keys, req.ID)
 			done.Note, s.changes[u.ID] = "", u
 		}
 		return err

@@ -8,6 +8,7 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"pillarbox/internal/mon/moncmd"
 	"pillarbox/objstore"
 )
 
@@ -19,8 +20,6 @@ const maxShippingLag = 10 * time.Minute
 // shipperGrace is how long health accepts the absence of a shipper, so that it can restart.
 const shipperGrace = 30 * time.Second
 
-var shipReportWords = []string{"ship", "report"}
-
 // ShippingStatus is the progress of a cluster's log shipping, as the shipper last reported it.
 type ShippingStatus struct {
 	AsOf       time.Time `json:"as_of,omitzero"`        // everything committed by then is shipped
@@ -29,20 +28,15 @@ type ShippingStatus struct {
 
 // ReportShipped records that everything that was committed lag ago is shipped.
 func (c S3Client) ReportShipped(ctx context.Context, lag time.Duration) error {
-	return c(ctx, append(slices.Clone(shipReportWords), lag.String()), nil, &struct{}{})
+	return moncmd.ShipReport.Send(ctx, c, moncmd.Lag{Lag: lag}, &moncmd.None{})
 }
 
-// cmdShipReport is "ship report LAG".
-func (m *Monitor) cmdShipReport(ctx context.Context, args []string, _ map[string]string) (struct{}, error) {
-	asOf, err := m.timeAgo(args[0])
+func (m *Monitor) cmdShipReport(ctx context.Context, req moncmd.Lag) (moncmd.None, error) {
+	put, err := putRecord(keyShipped, ShippingStatus{AsOf: m.timeAgo(req.Lag)})
 	if err != nil {
-		return struct{}{}, fmt.Errorf("shipping lag: %w", err)
+		return moncmd.None{}, err
 	}
-	put, err := putRecord(keyShipped, ShippingStatus{AsOf: asOf})
-	if err != nil {
-		return struct{}{}, err
-	}
-	return struct{}{}, m.write(ctx, put)
+	return moncmd.None{}, m.write(ctx, put)
 }
 
 // noteShipping adds the shipping lag to the status of a cluster that is shipped.

@@ -4,24 +4,16 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"strconv"
-	"strings"
 
+	"pillarbox/internal/mon/moncmd"
 	"pillarbox/objstore"
 )
 
-// cmdTierSet is "tier set INODE PATH SECONDS [POOL]". The caller has looked up the path.
-// Zero seconds turn tiering off, and need no pool.
-func (m *Monitor) cmdTierSet(ctx context.Context, args []string, options map[string]string) (any, error) {
-	ino, inoErr := strconv.ParseUint(args[0], 10, 64)
-	seconds, secondsErr := strconv.ParseInt(args[2], 10, 64)
-	if inoErr != nil || secondsErr != nil || ino == 0 || !strings.HasPrefix(args[1], "/") || (seconds != 0) != (len(args) == 4) {
-		return nil, fmt.Errorf("tier rule %q: %w", args, objstore.Invalid)
-	}
-	return m.change(ctx, options, func(cm *objstore.Map) error {
-		rule := objstore.TierRule{Dir: objstore.Ino(ino), Path: args[1], Seconds: seconds}
+func (m *Monitor) cmdTierSet(ctx context.Context, req moncmd.TierRule) (Changed, error) {
+	return m.change(ctx, req.Force, func(cm *objstore.Map) error {
+		rule := objstore.TierRule{Dir: req.Dir, Path: req.Path, Seconds: req.Seconds}
 		if !rule.Off() {
-			p, err := findPool(cm, args[3])
+			p, err := findPool(cm, req.Pool)
 			if err != nil {
 				return err
 			}
@@ -38,14 +30,9 @@ func (m *Monitor) cmdTierSet(ctx context.Context, args []string, options map[str
 	})
 }
 
-// cmdTierUnset is "tier unset INODE".
-func (m *Monitor) cmdTierUnset(ctx context.Context, args []string, options map[string]string) (any, error) {
-	ino, err := strconv.ParseUint(args[0], 10, 64)
-	if err != nil {
-		return nil, fmt.Errorf("inode %q: %w", args[0], objstore.Invalid)
-	}
-	return m.change(ctx, options, func(cm *objstore.Map) error {
-		cm.Tier = slices.DeleteFunc(cm.Tier, func(r objstore.TierRule) bool { return r.Dir == objstore.Ino(ino) })
+func (m *Monitor) cmdTierUnset(ctx context.Context, req moncmd.RuleDir) (Changed, error) {
+	return m.change(ctx, req.Force, func(cm *objstore.Map) error {
+		cm.Tier = slices.DeleteFunc(cm.Tier, func(r objstore.TierRule) bool { return r.Dir == req.Dir })
 		return nil
 	})
 }

@@ -9,6 +9,7 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"pillarbox/internal/mon/moncmd"
 	"pillarbox/mon/pki"
 	"pillarbox/objstore"
 )
@@ -24,7 +25,7 @@ type TokenInfo struct {
 	Expires time.Time `json:"expires"`
 }
 
-func (m *Monitor) cmdTokenList(ctx context.Context, _ []string, _ map[string]string) ([]TokenInfo, error) {
+func (m *Monitor) cmdTokenList(ctx context.Context, _ moncmd.None) ([]TokenInfo, error) {
 	records, err := readRecords[token](ctx, m, prefixToken, clientv3.WithRange(endOfTokens))
 	list, now := []TokenInfo{}, m.now()
 	for _, r := range records {
@@ -44,16 +45,16 @@ func CheckTokenID(id string) error {
 	return nil
 }
 
-func (m *Monitor) cmdTokenRemove(ctx context.Context, args []string, _ map[string]string) (struct{}, error) {
-	if err := CheckTokenID(args[0]); err != nil {
-		return struct{}{}, err
+func (m *Monitor) cmdTokenRemove(ctx context.Context, req moncmd.ID) (moncmd.None, error) {
+	if err := CheckTokenID(req.ID); err != nil {
+		return moncmd.None{}, err
 	}
-	res, err := m.client.Delete(ctx, prefixToken+args[0], clientv3.WithPrefix())
+	res, err := m.client.Delete(ctx, prefixToken+req.ID, clientv3.WithPrefix())
 	switch {
 	case err != nil:
-		err = fmt.Errorf("remove token %s: %w", args[0], m.cause(err))
+		err = fmt.Errorf("remove token %s: %w", req.ID, m.cause(err))
 	case res.Deleted == 0:
-		err = fmt.Errorf("token %s is unknown, used or expired; 'pillarbox audit ls' shows who has joined: %w", args[0], objstore.NotFound)
+		err = fmt.Errorf("token %s is unknown, used or expired; 'pillarbox audit ls' shows who has joined: %w", req.ID, objstore.NotFound)
 	}
-	return struct{}{}, err
+	return moncmd.None{}, err
 }

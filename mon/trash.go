@@ -4,10 +4,9 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"strconv"
-	"strings"
 	"time"
 
+	"pillarbox/internal/mon/moncmd"
 	"pillarbox/objstore"
 )
 
@@ -76,31 +75,20 @@ func startTrash(cm *objstore.Map, retention time.Duration) {
 	}
 }
 
-// cmdTrashSet is "trash set INODE PATH SECONDS". The caller has looked up the path.
-func (m *Monitor) cmdTrashSet(ctx context.Context, args []string, options map[string]string) (any, error) {
-	ino, inoErr := strconv.ParseUint(args[0], 10, 64)
-	seconds, secondsErr := strconv.ParseInt(args[2], 10, 64)
-	if inoErr != nil || secondsErr != nil || ino == 0 || !strings.HasPrefix(args[1], "/") {
-		return nil, fmt.Errorf("trash rule %q: %w", args, objstore.Invalid)
-	}
-	return m.change(ctx, options, func(cm *objstore.Map) error {
-		rule := objstore.TrashRule{Dir: objstore.Ino(ino), Path: args[1], Seconds: seconds}
+func (m *Monitor) cmdTrashSet(ctx context.Context, req moncmd.TrashRule) (Changed, error) {
+	return m.change(ctx, req.Force, func(cm *objstore.Map) error {
+		rule := objstore.TrashRule{Dir: req.Dir, Path: req.Path, Seconds: req.Seconds}
 		// Turning off a trash that was never on must not raise the format.
-		if seconds > 0 || len(cm.Trash) > 0 || rule.Path != "/" {
+		if req.Seconds > 0 || len(cm.Trash) > 0 || rule.Path != "/" {
 			cm.Trash.Set(rule)
 		}
 		return nil
 	})
 }
 
-// cmdTrashUnset is "trash unset INODE".
-func (m *Monitor) cmdTrashUnset(ctx context.Context, args []string, options map[string]string) (any, error) {
-	ino, err := strconv.ParseUint(args[0], 10, 64)
-	if err != nil {
-		return nil, fmt.Errorf("inode %q: %w", args[0], objstore.Invalid)
-	}
-	return m.change(ctx, options, func(cm *objstore.Map) error {
-		cm.Trash = slices.DeleteFunc(cm.Trash, func(r objstore.TrashRule) bool { return r.Dir == objstore.Ino(ino) })
+func (m *Monitor) cmdTrashUnset(ctx context.Context, req moncmd.RuleDir) (Changed, error) {
+	return m.change(ctx, req.Force, func(cm *objstore.Map) error {
+		cm.Trash = slices.DeleteFunc(cm.Trash, func(r objstore.TrashRule) bool { return r.Dir == req.Dir })
 		return nil
 	})
 }

@@ -324,7 +324,7 @@ func (s *Server) Command(ctx context.Context, r *monv1.CommandRequest) (*monv1.C
 	if len(r.Words) > maxWords || len(r.Options) > maxWords || slices.ContainsFunc(r.Words, func(w string) bool { return len(w) > maxWord }) {
 		return nil, bad(fmt.Errorf("a command of %d words: %w", len(r.Words), objstore.Invalid))
 	}
-	if id, _ := ctx.Value(callerKey{}).(pki.Identity); id.Role == pki.Client && !slices.Equal(r.Words, mon.S3KeysCommand) && !mon.IsS3BindCommand(r.Words) && !mon.IsAuditAddCommand(r.Words) && !mon.IsProtectionCommand(r.Words) {
+	if id, _ := ctx.Value(callerKey{}).(pki.Identity); id.Role == pki.Client && !mon.IsClientCommand(r.Words, r.Options) {
 		err := fmt.Errorf("%s may not call %s; this command needs an admin's credentials: %w", id, monv1.Mon_Command_FullMethodName, objstore.NotPermitted)
 		s.Dropped.DropCall(ctx, guard.Role, err)
 		return nil, err

@@ -9,6 +9,7 @@
 package moncmd
 
 import (
+	"context"
 	"fmt"
 	"slices"
 	"strconv"
@@ -99,6 +100,16 @@ func (c Command[Req]) Encode(r Req) (words []string, options map[string]string) 
 		}
 	}
 	return words, options
+}
+
+// Sender delivers an encoded command and decodes the JSON response into reply.
+// The method monrpc.Client.Command and the type mon.S3Client are senders.
+type Sender = func(ctx context.Context, words []string, options map[string]string, reply any) error
+
+// Send encodes and sends a request. Outside package mon, prefer monop.Op.Call.
+func (c Command[Req]) Send(ctx context.Context, send Sender, r Req, reply any) error {
+	words, options := c.Encode(r)
+	return send(ctx, words, options, reply)
 }
 
 // CheckCount fails with objstore.Invalid unless the command takes n arguments.

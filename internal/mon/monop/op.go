@@ -10,9 +10,8 @@ import (
 	"pillarbox/internal/mon/moncmd"
 )
 
-// Sender delivers an encoded command and decodes the JSON response into reply.
-// The method monrpc.Client.Command and the type mon.S3Client are senders.
-type Sender = func(ctx context.Context, words []string, options map[string]string, reply any) error
+// Sender delivers an encoded command.
+type Sender = moncmd.Sender
 
 // Op is a command with the type of its response.
 type Op[Req, Res any] struct {
@@ -22,8 +21,7 @@ type Op[Req, Res any] struct {
 // Call sends a request and returns the response.
 func (op Op[Req, Res]) Call(ctx context.Context, send Sender, req Req) (Res, error) {
 	var res Res
-	words, options := op.Encode(req)
-	err := send(ctx, words, options, &res)
+	err := op.Send(ctx, send, req, &res)
 	return res, err
 }
 

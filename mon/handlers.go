@@ -1,0 +1,121 @@
+package mon
+
+import (
+	"context"
+	"time"
+
+	"pillarbox/internal/mon/moncmd"
+	"pillarbox/objstore"
+)
+
+// handlerFunc executes one command. It has the form of a method expression.
+type handlerFunc[Req, Res any] = func(*Monitor, context.Context, Req) (Res, error)
+
+// handler is a command with the function that executes it.
+type handler struct {
+	moncmd.Spec
+	checkCount func(int) error
+	run        func(ctx context.Context, m *Monitor, args []string, options map[string]string) (any, error)
+}
+
+func handle[Req, Res any](c moncmd.Command[Req], fn handlerFunc[Req, Res]) handler {
+	return handler{c.Spec, c.CheckCount, func(ctx context.Context, m *Monitor, args []string, options map[string]string) (any, error) {
+		req, err := c.Decode(args, options)
+		if err != nil {
+			return nil, err
+		}
+		res, err := fn(m, ctx, req)
+		if err != nil {
+			return nil, err
+		}
+		return publicResponse(res), nil
+	}}
+}
+
+// publicResponse converts a response of an internal type to the type that callers of Monitor.Command expect.
+func publicResponse(res any) any {
+	if t, ok := res.(moncmd.Token); ok {
+		return map[string]string{"token": t.Token, "id": t.ID, "expires": t.Expires.Format(time.RFC3339)}
+	}
+	return res
+}
+
+// findHandler returns the first handler that matches a message, or nil.
+func findHandler(words []string, options map[string]string) *handler {
+	for i := range handlers {
+		if handlers[i].Matches(words, options) {
+			return &handlers[i]
+		}
+	}
+	return nil
+}
+
+var handlers = []handler{
+	handle(moncmd.Status, (*Monitor).cmdStatus),
+	handle(moncmd.Map, (*Monitor).cmdMap),
+	handle(moncmd.SetFlag, flag(true)),
+	handle(moncmd.UnsetFlag, flag(false)),
+	handle(moncmd.MonRemove, (*Monitor).cmdMonRemove),
+	handle(moncmd.BalancerStatus, (*Monitor).cmdBalancerStatus),
+	handle(moncmd.BalancerOn, switchBalancer(true)),
+	handle(moncmd.BalancerOff, switchBalancer(false)),
+	handle(moncmd.CompressionOn, setCompression(objstore.CompressionOn)),
+	handle(moncmd.CompressionOff, setCompression(objstore.CompressionOff)),
+	handle(moncmd.QuotaEnable, (*Monitor).cmdEnableQuotas),
+
+	handle(moncmd.OSDOKToStop, (*Monitor).cmdOKToStop),
+	handle(moncmd.OSDIn, markIn(true)),
+	handle(moncmd.OSDOut, markIn(false)),
+	handle(moncmd.OSDDown, (*Monitor).cmdOSDDown),
+	handle(moncmd.OSDRemove, (*Monitor).cmdRemove),
+	handle(moncmd.OSDReweight, (*Monitor).cmdReweight),
+	handle(moncmd.OSDSetWeight, (*Monitor).cmdCrushReweight),
+	handle(moncmd.OSDMove, (*Monitor).cmdMove),
+	handle(moncmd.OSDSetClass, (*Monitor).cmdSetClass),
+	handle(moncmd.OSDRemoveClass, (*Monitor).cmdRemoveClass),
+	handle(moncmd.SetNearFullRatio, ratio(func(r *objstore.Ratios) *float64 { return &r.NearFull })),
+	handle(moncmd.SetBackfillFullRatio, ratio(func(r *objstore.Ratios) *float64 { return &r.BackfillFull })),
+	handle(moncmd.SetFullRatio, ratio(func(r *objstore.Ratios) *float64 { return &r.Full })),
+
+	handle(moncmd.PoolCreate, (*Monitor).cmdPoolCreate),
+	handle(moncmd.PoolRemove, (*Monitor).cmdPoolRemove),
+	handle(moncmd.PoolSet, (*Monitor).cmdPoolSet),
+	handle(moncmd.PoolRuleSet, (*Monitor).cmdRuleSet),
+	handle(moncmd.PoolRuleRemove, (*Monitor).cmdRuleRemove),
+	handle(moncmd.TrashSet, (*Monitor).cmdTrashSet),
+	handle(moncmd.TrashUnset, (*Monitor).cmdTrashUnset),
+	handle(moncmd.TierSet, (*Monitor).cmdTierSet),
+	handle(moncmd.TierUnset, (*Monitor).cmdTierUnset),
+
+	handle(moncmd.AuthList, (*Monitor).cmdAuthList),
+	handle(moncmd.AuthRevoke, (*Monitor).cmdAuthRevoke),
+	handle(moncmd.TokenCreate, (*Monitor).cmdToken),
+	handle(moncmd.TokenList, (*Monitor).cmdTokenList),
+	handle(moncmd.TokenRemove, (*Monitor).cmdTokenRemove),
+	handle(moncmd.ClientList, (*Monitor).cmdClientList),
+	handle(moncmd.AuditList, (*Monitor).cmdAuditList),
+	handle(moncmd.AuditAdd, (*Monitor).cmdAuditAdd),
+
+	handle(moncmd.BackupStatus, (*Monitor).cmdBackupStatus),
+	handle(moncmd.BackupMaxAge, (*Monitor).cmdBackupMaxAge),
+	handle(moncmd.BackupReport, (*Monitor).cmdBackupReport),
+	handle(moncmd.UncoveredReport, (*Monitor).cmdCoverageReport), // before ShipReport
+	handle(moncmd.ShipReport, (*Monitor).cmdShipReport),
+
+	handle(moncmd.S3UserList, (*Monitor).cmdS3UserList),
+	handle(moncmd.S3Version, (*Monitor).cmdS3Version), // before S3Keys
+	handle(moncmd.S3Keys, (*Monitor).cmdS3Keys),
+	handle(moncmd.S3UserCreate, (*Monitor).cmdS3UserCreate),
+	handle(moncmd.S3UserRemove, (*Monitor).cmdS3UserRemove),
+	handle(moncmd.S3UserSuspend, suspendS3User(true)),
+	handle(moncmd.S3UserEnable, suspendS3User(false)),
+	handle(moncmd.S3KeyCreate, (*Monitor).cmdS3KeyCreate),
+	handle(moncmd.S3KeyRemove, (*Monitor).cmdS3KeyRemove),
+	handle(moncmd.S3QuotaSet, (*Monitor).cmdS3Quota),
+	handle(moncmd.S3Grant, (*Monitor).cmdS3Grant),
+	handle(moncmd.S3Bind, (*Monitor).cmdS3Bind),
+}
+
+func (m *Monitor) cmdMap(ctx context.Context, _ moncmd.None) (*objstore.Map, error) {
+	return m.Map(ctx)
+}
