@@ -23,8 +23,10 @@ import (
 
 // The flags that several commands share.
 
+const confVariable = "PILLARBOX_CONF"
+
 func confFlag() cli.Flag {
-	return &cli.StringFlag{Name: "conf", Value: member.DefaultDir, EnvVars: []string{"PILLARBOX_CONF"}, Usage: "configuration `DIR` with the cluster's client or admin credentials"}
+	return &cli.StringFlag{Name: "conf", Value: member.DefaultDir, EnvVars: []string{confVariable}, Usage: "configuration `DIR` with the cluster's client or admin credentials"}
 }
 
 func metricsFlag() cli.Flag {

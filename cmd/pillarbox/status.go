@@ -13,14 +13,6 @@ import (
 	"pillarbox/mon"
 )
 
-func reportFlags() []cli.Flag {
-	return []cli.Flag{
-		confFlag(),
-		&cli.StringFlag{Name: "data", Usage: "data `DIR` of a single-node store (instead of --conf)"},
-		formatFlag(),
-	}
-}
-
 func statusCommand() *cli.Command {
 	return &cli.Command{
 		Name:      "status",

@@ -27,6 +27,9 @@ const callTimeout = 15 * time.Second
 // Target finds the directory with a process's admin socket.
 type Target func() (dir string, err error)
 
+// In is the process that has locked a directory.
+func In(dir string) Target { return func() (string, error) { return dir, nil } }
+
 // Mount is the process that serves a mount point.
 func Mount(point string) Target {
 	return func() (string, error) { return mountpoint.DirOf(point) }
@@ -46,7 +49,7 @@ func MountOf(path string) Target {
 // MountAt is the process that serves an entry of the mount table.
 func MountAt(e *mountpoint.Entry) Target {
 	dir, _ := e.Dir()
-	return func() (string, error) { return dir, nil }
+	return In(dir)
 }
 
 // Store is the single-node store or log shipper that runs on a data directory.
@@ -77,16 +80,19 @@ func GroupByMount(paths []string) ([]Files, error) {
 	for _, path := range paths {
 		var st unix.Stat_t
 		if err := unix.Lstat(path, &st); err != nil {
+			if lacksPrivilege(err) {
+				return nil, privilegeError{path}
+			}
 			return nil, fmt.Errorf("%s: %w", path, err)
 		}
 		dir, err := mountpoint.DirOfFile(path)
 		if err != nil {
-			return nil, err
+			return nil, NeedsRoot(err)
 		}
 		i, known := index[dir]
 		if !known {
 			i, index[dir] = len(groups), len(groups)
-			groups = append(groups, Files{Mount: func() (string, error) { return dir, nil }})
+			groups = append(groups, Files{Mount: In(dir)})
 		}
 		groups[i].Inos = append(groups[i].Inos, objstore.Ino(st.Ino))
 	}
@@ -118,7 +124,7 @@ var errExited = errors.New("the mount process exited")
 func receive[Req, Line any](ctx context.Context, t Target, e endpoint, req Req, take func(Line) (last bool)) error {
 	dir, err := t()
 	if err != nil {
-		return err
+		return NeedsRoot(err)
 	}
 	body, err := json.Marshal(req)
 	if err != nil {
@@ -155,7 +161,7 @@ func receive[Req, Line any](ctx context.Context, t Target, e endpoint, req Req, 
 func send(ctx context.Context, dir string, e endpoint, body []byte) (*http.Response, error) {
 	path, release, err := socketPath(dir, e.Socket())
 	if err != nil {
-		return nil, err
+		return nil, NeedsRoot(err)
 	}
 	defer release() // the connection exists when Do returns
 	transport := &http.Transport{DisableKeepAlives: true, DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
@@ -169,6 +175,9 @@ func send(ctx context.Context, dir string, e endpoint, body []byte) (*http.Respo
 	res, err := (&http.Client{Transport: transport}).Do(req)
 	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, unix.ECONNREFUSED) {
 		return nil, fault.NotRunning.Errorf("no Pillarbox process is running on %s", dir)
+	}
+	if lacksPrivilege(err) {
+		return nil, privilegeError{dir}
 	}
 	if err != nil {
 		return nil, fmt.Errorf("query the Pillarbox process on %s: %w", dir, err)

@@ -107,6 +107,13 @@ func ForClusterMount(confDir, point string) *Dir {
 	return &Dir{Path: filepath.Join(confDir, mountsDir, hex.EncodeToString(sum[:8]))}
 }
 
+// ConfOfMount reverses ForClusterMount. It returns false for a single-node store's directory.
+func ConfOfMount(dir string) (confDir string, ok bool) {
+	parent := filepath.Dir(dir)
+	sum, err := hex.DecodeString(filepath.Base(dir))
+	return filepath.Dir(parent), err == nil && len(sum) == 8 && filepath.Base(parent) == mountsDir && !(&Dir{Path: dir}).Has(StoreFile)
+}
+
 func readPid(f *os.File) string {
 	b := make([]byte, 32)
 	n, _ := f.ReadAt(b, 0) // the file is shorter than b

@@ -1,0 +1,163 @@
+package admin
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"sync/atomic"
+
+	"pillarbox/cachefs/stack"
+	"pillarbox/cmd/internal/adminapi"
+	"pillarbox/internal/objstore/gateway"
+	"pillarbox/mon"
+	"pillarbox/mon/member"
+	"pillarbox/mon/pki"
+	"pillarbox/objstore"
+	"pillarbox/objstore/fault"
+)
+
+// ErrOtherCluster means that the given credentials are not those of the mount's cluster.
+var ErrOtherCluster = errors.New("check --conf")
+
+// cluster reaches a store through its monitors.
+type cluster struct {
+	sel       Selector
+	mountConf string // the credentials of the mount that names the cluster, or ""
+
+	// member opens the credentials at their first use: requests to a mount need none.
+	member    func() (*member.Member, error)
+	opened    atomic.Pointer[member.Member]
+	responded atomic.Bool // the monitors have carried out a command
+}
+
+func openCluster(sel Selector, mountConf string, process adminapi.Target) *Store {
+	c := &cluster{sel: sel, mountConf: mountConf}
+	c.member = sync.OnceValues(func() (*member.Member, error) {
+		self, err := c.openCredentials()
+		c.opened.Store(self)
+		return self, adminapi.NeedsRoot(err)
+	})
+	return &Store{backend: c, cluster: c, process: process}
+}
+
+func (c *cluster) openCredentials() (*member.Member, error) {
+	if c.mountConf == "" {
+		return member.Open(c.sel.Conf, c.sel.Log)
+	}
+	mount, err := member.ReadConf(c.mountConf)
+	if err != nil {
+		return nil, err
+	}
+	dir := c.sel.Conf
+	if !c.sel.ConfGiven && (clusterOf(dir) != mount.FSID || !isAdmin(dir)) {
+		dir = c.mountConf
+	}
+	self, err := member.Open(dir, c.sel.Log)
+	if err == nil && self.Conf.FSID != mount.FSID {
+		return nil, errors.Join(fault.Usage.Errorf("the credentials in %s belong to another cluster than the mount: %s instead of %s; %w",
+			dir, self.Conf.FSID, mount.FSID, ErrOtherCluster), self.Close())
+	}
+	return self, err
+}
+
+// clusterOf returns the ID of the cluster whose credentials are in dir, or "".
+func clusterOf(dir string) string {
+	conf, err := member.ReadConf(dir)
+	if err != nil {
+		return ""
+	}
+	return conf.FSID
+}
+
+func isAdmin(dir string) bool {
+	credentials, err := pki.Load(dir)
+	if err != nil {
+		return false
+	}
+	id, err := credentials.Identity()
+	return err == nil && id.Role == pki.Admin
+}
+
+func (c *cluster) command(ctx context.Context, words []string, options map[string]string, answer any) error {
+	self, err := c.member()
+	if err != nil {
+		return err
+	}
+	if err := self.Mons.Command(ctx, words, options, answer); err != nil {
+		return c.explainRefusal(self, err)
+	}
+	c.responded.Store(true)
+	return nil
+}
+
+// explainRefusal says what to do if the mount's own credentials were not enough.
+func (c *cluster) explainRefusal(self *member.Member, err error) error {
+	if !errors.Is(err, objstore.NotPermitted) || c.sel.ConfGiven || self.Dir != c.mountConf || isAdmin(self.Dir) {
+		return err
+	}
+	return fmt.Errorf("the mount of %s has only a client's credentials (%s); add --conf DIR with an admin's credentials: %w",
+		cmp.Or(c.sel.Point, c.sel.Path), self.Dir, err)
+}
+
+func (c *cluster) status(ctx context.Context) (*mon.Status, error) {
+	st := &mon.Status{}
+	return st, c.command(ctx, []string{"status"}, nil, st)
+}
+
+// connect opens the cluster's file tree, without the bodies.
+func (c *cluster) connect(ctx context.Context) (*stack.Stack, error) {
+	self, err := c.member()
+	if err != nil {
+		return nil, err
+	}
+	return stack.Connect(ctx, self.Dir, stack.Options{MetadataOnly: true, Log: c.sel.Log})
+}
+
+func (c *cluster) withTree(ctx context.Context, fn func(mon.S3Client) error) error {
+	s, err := c.connect(ctx)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = s.Close() }() // nothing was written
+	return fn(gateway.Commands(s.Client, c.command))
+}
+
+// refresh saves the monitors' addresses and renews the certificate, if the monitors have
+// responded. An admin's credentials have no daemon that does this.
+func (c *cluster) refresh(ctx context.Context) {
+	if !c.responded.Load() {
+		return
+	}
+	self := c.opened.Load()
+	if cm, err := self.Mons.Map(ctx); err == nil {
+		self.Learn(cm)
+	}
+	if err := self.Renew(ctx); err != nil {
+		c.sel.Log.Error("the admin's certificate cannot be renewed", "err", err)
+	}
+}
+
+func (c *cluster) close() error {
+	if self := c.opened.Load(); self != nil {
+		return self.Close()
+	}
+	return nil
+}
+
+// Maintain keeps a cluster's monitor addresses and the certificate current, until ctx
+// ends. A program that keeps a store open calls it once.
+func (s *Store) Maintain(ctx context.Context) {
+	if s.cluster == nil {
+		return
+	}
+	self, err := s.cluster.member()
+	if err != nil {
+		return // every command reports it
+	}
+	var renewal sync.WaitGroup
+	renewal.Go(func() { member.KeepRenewing(ctx, self.Renew, s.cluster.sel.Log, func(string) {}) })
+	self.Watch(ctx, func(*objstore.Map) error { return nil })
+	renewal.Wait()
+}

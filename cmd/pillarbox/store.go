@@ -1,0 +1,73 @@
+package main
+
+import (
+	"context"
+	"flag"
+	"os"
+	"slices"
+	"strings"
+
+	"github.com/urfave/cli/v2"
+
+	"pillarbox/cmd/internal/admin"
+	"pillarbox/internal/fusefs/mountpoint"
+)
+
+// How a command names its store: by a mount point, --data or --conf.
+
+func dataFlag() cli.Flag {
+	return &cli.StringFlag{Name: "data", Usage: "data `DIR` of a single-node store (instead of --conf)"}
+}
+
+func reportFlags() []cli.Flag { return []cli.Flag{confFlag(), dataFlag(), formatFlag()} }
+
+type mountPointKey struct{}
+
+// onStore lets a command name its store in all three ways. It adds the missing flags,
+// and takes a mount point out of the operands, which must not otherwise be paths.
+func onStore(cmd *cli.Command) *cli.Command {
+	for _, f := range []cli.Flag{dataFlag(), confFlag()} {
+		if !slices.ContainsFunc(cmd.Flags, func(has cli.Flag) bool { return has.Names()[0] == f.Names()[0] }) {
+			cmd.Flags = slices.Insert(slices.Clone(cmd.Flags), min(1, len(cmd.Flags)), f)
+		}
+	}
+	action, hasOperands := cmd.Action, cmd.ArgsUsage != ""
+	cmd.ArgsUsage = strings.TrimSpace(cmd.ArgsUsage + " [MOUNTPOINT]")
+	cmd.Action = func(c *cli.Context) error {
+		args := c.Args().Slice()
+		i := slices.IndexFunc(args, func(arg string) bool {
+			return strings.Contains(arg, "/") || arg == "." || !hasOperands && isMountPoint(arg)
+		})
+		if i < 0 {
+			return action(c)
+		}
+		rest := flag.NewFlagSet(cmd.Name, flag.ContinueOnError)
+		if err := rest.Parse(slices.Concat([]string{"--"}, args[:i], args[i+1:])); err != nil {
+			return err
+		}
+		inner := cli.NewContext(c.App, rest, c) // it finds the flags in c
+		inner.Command, inner.Context = c.Command, context.WithValue(c.Context, mountPointKey{}, args[i])
+		return action(inner)
+	}
+	return cmd
+}
+
+func isMountPoint(path string) bool {
+	_, err := mountpoint.DirOf(path)
+	return path != "" && err == nil
+}
+
+// selector reads --data, --conf and the mount point that onStore has found.
+func selector(c *cli.Context) admin.Selector {
+	point, _ := c.Context.Value(mountPointKey{}).(string)
+	conf := c.String("conf")
+	return admin.Selector{
+		Point: point, Data: c.String("data"), Log: errorLog(c),
+		Conf: conf, ConfGiven: c.IsSet("conf") && conf != os.Getenv(confVariable),
+	}
+}
+
+// withAdmin opens the store that the command names for the duration of fn.
+func withAdmin(c *cli.Context, fn func(*admin.Store) error) error {
+	return admin.With(c.Context, selector(c), fn)
+}
