@@ -2,6 +2,7 @@ package main
 
 import (
 	"cmp"
+	"context"
 	"io"
 	"os"
 	"os/user"
@@ -12,20 +13,21 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"pillarbox/cmd/internal/admin"
 	"pillarbox/cmd/internal/adminapi"
 	"pillarbox/internal/fusefs/mountpoint"
 	"pillarbox/mon"
 )
 
 func auditCommand() *cli.Command {
-	return &cli.Command{Name: "audit", Usage: "show the log of admin changes", Subcommands: []*cli.Command{{
+	return &cli.Command{Name: "audit", Usage: "show the log of admin changes", Subcommands: []*cli.Command{onStore(&cli.Command{
 		Name: "ls", Usage: "list who changed what and when, oldest first",
 		Flags: append(reportFlags(),
 			&cli.StringFlag{Name: "since", Usage: "list changes at or after `TIME`: an age such as 1h or 2d, or \"2026-03-01 14:30\""},
 			&cli.UintFlag{Name: "last", Usage: "list only the newest `N` changes", DefaultText: "all"},
 		),
 		Action: listAudit,
-	}}}
+	})}}
 }
 
 func listAudit(c *cli.Context) error {
@@ -36,7 +38,9 @@ func listAudit(c *cli.Context) error {
 	if err != nil {
 		return err
 	}
-	entries, err := s3Commands(c).AuditLog(c.Context, since, int(c.Uint("last")))
+	entries, err := query(c, selector(c), func(s *admin.Store, ctx context.Context) ([]mon.AuditEntry, error) {
+		return mon.S3Client(s.Command).AuditLog(ctx, since, int(c.Uint("last")))
+	})
 	if err != nil {
 		return err
 	}

@@ -16,6 +16,7 @@ import (
 	"pillarbox/cmd/internal/adminapi"
 	"pillarbox/cmd/internal/daemon"
 	"pillarbox/cmd/internal/shipping"
+	"pillarbox/internal/fusefs/mountpoint"
 	"pillarbox/internal/osd/mirror"
 	"pillarbox/internal/terminal"
 )
@@ -76,7 +77,7 @@ type backupJob struct {
 // parseBackup checks the values before it looks for missing flags, so that `settings check` finds bad ones in an incomplete table.
 func parseBackup(c *cli.Context) (job backupJob, _ error) {
 	store, storeErr := storeOptions(c)
-	retention, err := parseRetention(cmp.Or(c.String("retention"), off))
+	retention, err := shipping.ParseRetention(cmp.Or(c.String("retention"), off))
 	if err := cmp.Or(storeErr, err); err != nil {
 		return job, err
 	}
@@ -104,7 +105,7 @@ func runBackup(c *cli.Context) error {
 		return err
 	}
 	opt := job.BackupOptions
-	if err := cmp.Or(resolve(&opt.To), resolve(&opt.Dir)); err != nil {
+	if err := cmp.Or(mountpoint.ResolveIfSet(&opt.To), mountpoint.ResolveIfSet(&opt.Dir)); err != nil {
 		return err
 	}
 	defer interruptible(c)()
@@ -176,7 +177,7 @@ func pruneBackups(c *cli.Context) error {
 	if _, err := operands(c); err != nil {
 		return err
 	}
-	retention, err := parseRetention(c.String("retention"))
+	retention, err := shipping.ParseRetention(c.String("retention"))
 	if err != nil {
 		return err
 	}

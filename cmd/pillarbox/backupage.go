@@ -8,19 +8,21 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"pillarbox/cmd/internal/admin"
+	"pillarbox/cmd/internal/units"
 	"pillarbox/internal/terminal"
 	"pillarbox/mon"
 	"pillarbox/objstore"
 )
 
 func backupMaxAgeCommand() *cli.Command {
-	return &cli.Command{
+	return onStore(&cli.Command{
 		Name: "max-age", Usage: "show or set the age of the last backup beyond which health warns", ArgsUsage: "[DURATION|off]",
 		Description: "DURATION is a time such as 36h or 8d. The age counts from the start of the last complete backup, so allow for " +
 			"the interval between backups and the time that one takes. While a maximum age is set, health also warns if no backup " +
 			"is recorded or the last one lacks damaged mail. The default is off.",
 		Flags: reportFlags(), Action: backupMaxAge,
-	}
+	})
 }
 
 func backupMaxAge(c *cli.Context) error {
@@ -30,20 +32,20 @@ func backupMaxAge(c *cli.Context) error {
 		if err != nil {
 			return err
 		}
-		age, ok := parseSpan(given[0])
+		age, ok := units.ParseSpan(given[0])
 		if given[0] != off && (!ok || age < time.Second) {
 			return usageError("maximum age %q: must be a duration such as 36h or 8d, or off", given[0])
 		}
 		words = []string{"backup", "max-age", age.String()}
 	}
 	var policy mon.BackupPolicy
-	if err := askStore(c, words, nil, &policy); errors.Is(err, objstore.Invalid) {
+	if err := withAdmin(c, func(s *admin.Store) error { return s.Command(c.Context, words, nil, &policy) }); errors.Is(err, objstore.Invalid) {
 		return fmt.Errorf("the store or a monitor runs an older release; upgrade it: %w", err)
 	} else if err != nil {
 		return err
 	}
 	return show(c, policy, func(w io.Writer) error {
-		_, err := fmt.Fprintf(w, "maximum age  %s\n", formatRetention(wholeSeconds(policy.MaxAgeSeconds)))
+		_, err := fmt.Fprintf(w, "maximum age  %s\n", units.Retention(wholeSeconds(policy.MaxAgeSeconds)))
 		return err
 	})
 }
@@ -62,7 +64,7 @@ func backupRows(b *mon.BackupStatus) string {
 		text += "no complete backup is recorded"
 	}
 	if b.MaxAgeSeconds > 0 {
-		text += "; maximum age " + formatRetention(wholeSeconds(b.MaxAgeSeconds))
+		text += "; maximum age " + units.Retention(wholeSeconds(b.MaxAgeSeconds))
 	}
 	if b.Last != nil && b.Last.Unreadable > 0 {
 		text += fmt.Sprintf("\n\tthe last backup (%s) is incomplete: it lacks %d damaged chunks", formatTime(b.Last.Time), b.Last.Unreadable)

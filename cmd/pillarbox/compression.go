@@ -2,13 +2,15 @@ package main
 
 import (
 	"cmp"
-	"encoding/json"
+	"context"
 	"fmt"
 	"io"
 
 	"github.com/urfave/cli/v2"
 
-	"pillarbox/cmd/internal/adminapi"
+	"pillarbox/cmd/internal/admin"
+	"pillarbox/internal/mon/moncmd"
+	"pillarbox/internal/mon/monop"
 	"pillarbox/mon"
 	"pillarbox/objstore"
 )
@@ -23,31 +25,24 @@ func compressionCommand() *cli.Command {
 		}
 	}
 	return &cli.Command{Name: "compression", Usage: "turn compression on or off, and compress existing mail", Subcommands: []*cli.Command{
-		{Name: "status", Usage: "show the compression mode", Flags: reportFlags(), Action: showCompression},
+		onStore(&cli.Command{Name: "status", Usage: "show the compression mode", Flags: reportFlags(), Action: showCompression}),
 		set(objstore.CompressionOn, "compress the mail of all accounts (the default of a new store)"),
 		set(objstore.CompressionOff, "store new mail uncompressed; compressed mail stays readable"),
 		convertCommand(),
 	}}
 }
 
-// askStore sends a command to the running single-node store of --data, or else to the monitors.
-func askStore[T mon.Changed | mon.BackupPolicy | objstore.Map](c *cli.Context, words []string, options map[string]string, answer *T) error {
-	if c.String("data") == "" {
-		return askMons(c, words, options, answer)
-	}
-	r, err := adminapi.Command.Call(c.Context, adminapi.Store(c.String("data")), adminapi.CommandRequest{Words: words, Options: options})
-	if err = cmp.Or(err, r.Err()); err != nil {
-		return err
-	}
-	return json.Unmarshal(r.Answer, answer)
-}
-
 func setCompression(c *cli.Context, mode objstore.CompressionMode) error {
 	if _, err := operands(c); err != nil {
 		return err
 	}
-	options := map[string]string{"force": fmt.Sprint(c.Bool("force"))}
-	if err := askStore(c, []string{"compression", string(mode)}, options, &mon.Changed{}); err != nil {
+	op := monop.CompressionOn
+	if mode == objstore.CompressionOff {
+		op = monop.CompressionOff
+	}
+	if _, err := query(c, selector(c), func(s *admin.Store, ctx context.Context) (mon.Changed, error) {
+		return op.Call(ctx, s.Command, moncmd.Switch{Force: c.Bool("force")})
+	}); err != nil {
 		return err
 	}
 	return showCompression(c)
@@ -62,8 +57,8 @@ func showCompression(c *cli.Context) error {
 	if _, err := operands(c); err != nil {
 		return err
 	}
-	var cm objstore.Map
-	if err := askStore(c, []string{"map"}, nil, &cm); err != nil {
+	cm, err := query(c, selector(c), (*admin.Store).Map)
+	if err != nil {
 		return err
 	}
 	st := compressionStatus{Mode: cmp.Or(string(cm.Compression.Mode), "unset")}

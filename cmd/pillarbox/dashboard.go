@@ -32,14 +32,14 @@ func dashboardCommand() *cli.Command {
 
 func adminConfFlag() cli.Flag {
 	f := confFlag().(*cli.StringFlag)
-	f.Usage = "for a cluster: configuration `DIR` with an admin's credentials"
+	f.Usage = "for a cluster: configuration `DIR` with an admin's credentials, unless the mount has them"
 	return f
 }
 
 func parseDashboard(c *cli.Context) (dashboard.Options, error) {
 	common, err := daemonOptions(c)
 	opt := dashboard.Options{
-		Point: c.Args().First(), Conf: c.String("conf"), Addr: c.String("addr"), TLSCert: c.String("tls-cert"), TLSKey: c.String("tls-key"),
+		Point: c.Args().First(), Conf: c.String("conf"), ConfGiven: c.IsSet("conf"), Addr: c.String("addr"), TLSCert: c.String("tls-cert"), TLSKey: c.String("tls-key"),
 		StateDir: c.String("state-dir"), TokenFile: c.String("token-file"), Interval: c.Duration("interval"),
 		Log: common.Log, Waiter: common.Waiter, Ready: common.Ready,
 	}

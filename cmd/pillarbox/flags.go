@@ -7,7 +7,6 @@ import (
 	"io"
 	"log/slog"
 	"strings"
-	"time"
 
 	"github.com/urfave/cli/v2"
 
@@ -49,17 +48,6 @@ func shipBodiesFlag() cli.Flag {
 	return &cli.StringFlag{Name: "ship-bodies", Usage: "also ship encrypted copies of the bodies in OSD pools; `MODE` is on or off (default: the previous setting; on when shipping is first set up)"}
 }
 
-// parseShipBodies parses --ship-bodies. It returns nil for "".
-func parseShipBodies(value string) (*bool, error) {
-	switch value {
-	case "":
-		return nil, nil
-	case "on", off:
-		return new(value != off), nil
-	}
-	return nil, usageError("--ship-bodies %q: must be on or off", value)
-}
-
 func retentionFlag() cli.Flag {
 	return &cli.StringFlag{Name: "retention", Usage: "keep shipped history for 'pillarbox rebuild --at' for `DURATION`, such as 14d, or off (default: the previous setting, initially off)"}
 }
@@ -81,14 +69,6 @@ func addPool(o *stack.Options, value string) error {
 	return nil
 }
 
-// resolve replaces a path, unless it is empty, with its absolute form.
-func resolve(path *string) (err error) {
-	if *path != "" {
-		*path, err = mountpoint.Resolve(*path)
-	}
-	return err
-}
-
 // storeOptions reads --data, --conf, --key-file and --pool for a command that opens a store.
 func storeOptions(c *cli.Context) (node.StoreOptions, error) {
 	o := node.StoreOptions{Data: c.String("data"), Conf: c.String("conf"), Stack: stack.Options{KeyFile: c.String("key-file"), Log: errorLog(c)}}
@@ -97,7 +77,7 @@ func storeOptions(c *cli.Context) (node.StoreOptions, error) {
 			return o, err
 		}
 	}
-	return o, resolve(&o.Stack.KeyFile)
+	return o, mountpoint.ResolveIfSet(&o.Stack.KeyFile)
 }
 
 // withStore opens the cluster or the stopped store that the flags name, and runs a job on it.
@@ -142,14 +122,3 @@ func warn(w io.Writer, text string) error {
 
 // off turns --s3, --backlog and --pack-after off.
 const off = "off"
-
-func parsePackAfter(value string) (time.Duration, error) {
-	if value == off {
-		return 0, nil
-	}
-	d, err := time.ParseDuration(value)
-	if err != nil || d < time.Second {
-		return 0, usageError("--pack-after %s: must be off, or a duration of 1s or more, such as 720h", value)
-	}
-	return d, nil
-}

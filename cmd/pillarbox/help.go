@@ -75,6 +75,9 @@ func commandHelp(cmd *cli.Command) string {
 	if cmd.Description != "" {
 		text += "\nDESCRIPTION:\n" + wrapText("   ", cmd.Description)
 	}
+	if len(cmd.Aliases) > 0 {
+		text += "\nALSO CALLED:\n   " + strings.Join(cmd.Aliases, ", ") + "\n"
+	}
 	if subs := cmd.VisibleCommands(); len(subs) > 0 {
 		text += "\nCOMMANDS:\n"
 		for _, sub := range subs {

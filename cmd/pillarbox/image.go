@@ -9,8 +9,9 @@ import (
 	"github.com/dustin/go-humanize"
 	"github.com/urfave/cli/v2"
 
-	"pillarbox/cmd/internal/image"
+	"pillarbox/cmd/internal/admin"
 	"pillarbox/cmd/internal/units"
+	"pillarbox/internal/fusefs/image"
 	"pillarbox/internal/terminal"
 )
 
@@ -65,7 +66,7 @@ func createImage(c *cli.Context, args []string) error {
 	if err != nil {
 		return err
 	}
-	info, err := image.Create(c.Context, args[0], size)
+	info, err := admin.Images().Create(c.Context, args[0], size)
 	return showChange(c, info, err)
 }
 
@@ -74,7 +75,7 @@ func resizeImage(c *cli.Context, args []string) error {
 	if err != nil {
 		return err
 	}
-	info, err := image.Resize(c.Context, args[0], size, c.Bool("allow-shrink"))
+	info, err := admin.Images().Resize(c.Context, args[0], size, c.Bool("allow-shrink"))
 	if err == nil && info.State != image.Unmapped && len(info.Devices) == 0 {
 		_, _ = fmt.Fprintln(c.App.ErrWriter, "another host has the image mapped; repeat this command there to resize its device")
 	}
@@ -83,13 +84,13 @@ func resizeImage(c *cli.Context, args []string) error {
 
 func cloneImage(c *cli.Context, args []string) error {
 	bar := newBar("cloning")
-	info, err := image.Clone(c.Context, args[0], args[1], func(done, total int64) { bar.show("cloning", done, total) })
+	info, err := admin.Images().Clone(c.Context, args[0], args[1], func(done, total int64) { bar.show("cloning", done, total) })
 	bar.close()
 	return showChange(c, info, err)
 }
 
 func removeImage(c *cli.Context, args []string) error {
-	path, err := image.Remove(c.Context, args[0])
+	path, err := admin.Images().Remove(c.Context, args[0])
 	return showChange(c, struct {
 		Path string `json:"path"`
 	}{path}, err)
@@ -105,7 +106,7 @@ func imageWarning(c *cli.Context) func(error) {
 }
 
 func mapImage(c *cli.Context, args []string) error {
-	m, err := image.Map(c.Context, args[0], image.MapOptions{ReadOnly: c.Bool("read-only"), Wait: c.Duration("wait"), Warn: imageWarning(c)})
+	m, err := admin.Images().Map(c.Context, args[0], image.MapOptions{ReadOnly: c.Bool("read-only"), Wait: c.Duration("wait"), Warn: imageWarning(c)})
 	if err != nil {
 		return err
 	}
@@ -116,7 +117,7 @@ func mapImage(c *cli.Context, args []string) error {
 }
 
 func listImages(c *cli.Context, args []string) error {
-	list, err := image.List(c.Context, args[0], imageWarning(c))
+	list, err := admin.Images().List(c.Context, args[0], imageWarning(c))
 	if err != nil {
 		return err
 	}

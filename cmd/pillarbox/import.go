@@ -16,6 +16,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"pillarbox/internal/fusefs/mailimport"
+	"pillarbox/internal/fusefs/mountpoint"
 	"pillarbox/internal/terminal"
 )
 
@@ -58,7 +59,7 @@ func runImport(c *cli.Context) error {
 	if err := o.Validate(); err != nil {
 		return usageError("import: %w", err)
 	}
-	if onMount(o.Dst) != nil && onMount(filepath.Dir(o.Dst)) != nil {
+	if mountpoint.RequireMounted(o.Dst) != nil && mountpoint.RequireMounted(filepath.Dir(o.Dst)) != nil {
 		fmt.Fprintf(c.App.ErrWriter, "note: %s is not on a Pillarbox mount; the mail will not be stored in Pillarbox\n", terminal.Quote(o.Dst))
 	}
 	ctx, stop := signal.NotifyContext(c.Context, os.Interrupt, unix.SIGTERM, unix.SIGHUP)

@@ -1,19 +1,15 @@
 package main
 
 import (
-	"errors"
 	"fmt"
 	"io"
-	"os"
-	"path/filepath"
 	"text/tabwriter"
 	"time"
 
 	"github.com/urfave/cli/v2"
-	"golang.org/x/sys/unix"
 
-	"pillarbox/cmd/internal/adminapi"
-	"pillarbox/objstore"
+	"pillarbox/cmd/internal/admin"
+	"pillarbox/internal/fusefs/accountkeys"
 	"pillarbox/objstore/seal"
 )
 
@@ -95,38 +91,14 @@ func keyForget(c *cli.Context) error {
 	if err != nil {
 		return err
 	}
-	keys, err := seal.ReadKeys(c.String("key-file"))
-	if err != nil {
+	if err := accountKeys(c).Forget(c.Context, c.String("key-file"), args[0], args[1]); err != nil {
 		return err
 	}
-	for i, m := range keys.List() {
-		if m.String() != args[0] {
-			continue
-		}
-		if i == 0 {
-			return usageError("%s is the newest master key: add another one first, with 'pillarbox key rotate'", m)
-		}
-		if top, err := isTop(args[1]); err != nil {
-			return err
-		} else if !top {
-			return usageError("%s is not the mount point; specify the mount point so that all accounts are checked", args[1])
-		}
-		needed, err := keysNeeded(c, args[1])
-		if err != nil {
-			return err
-		}
-		if n := needed[m.String()]; n > 0 {
-			return fmt.Errorf("%d accounts in %s need master key %s, and without it their mail is lost: run 'pillarbox key rewrap' first", n, args[1], m)
-		}
-		if _, err := adminapi.Rewrapped.Call(c.Context, adminapi.Mount(args[1]), adminapi.None{}); err != nil {
-			return fmt.Errorf("cannot remove master key %s because a rebuild may need it: %w", m, err)
-		}
-		if err := seal.WriteKeys(c.String("key-file"), keys.Without(m.ID)); err != nil {
-			return err
-		}
-		return warn(c.App.ErrWriter, "backups and shipped history from before 'key rewrap' still need this key; keep an older copy of the key file until they expire")
-	}
-	return fmt.Errorf("no master key %s in %s", args[0], c.String("key-file"))
+	return warn(c.App.ErrWriter, "backups and shipped history from before 'key rewrap' still need this key; keep an older copy of the key file until they expire")
+}
+
+func accountKeys(c *cli.Context) accountkeys.Accounts {
+	return admin.AccountKeys(func(text string) error { return warn(c.App.ErrWriter, text) })
 }
 
 func keyList(c *cli.Context) error {
@@ -140,23 +112,11 @@ func keyList(c *cli.Context) error {
 		if err != nil {
 			return err
 		}
-		if count, err = keysNeeded(c, args[0]); err != nil {
+		if count, err = accountKeys(c).Count(c.Context, args[0]); err != nil {
 			return err
 		}
 	}
 	return printKeys(c.App.Writer, keys, count, c.NArg() > 0)
-}
-
-// keysNeeded counts, by master key, the volumes of a mount that need it.
-func keysNeeded(c *cli.Context, point string) (map[string]int, error) {
-	count := map[string]int{}
-	return count, eachKey(c, point, func(_ objstore.VolumeID, value []byte, _ func([]byte) error) error {
-		id, ok, err := seal.WrappedBy(value)
-		if ok {
-			count[id.String()]++
-		}
-		return err
-	})
 }
 
 func printKeys(w io.Writer, keys *seal.MasterKeys, count map[string]int, counted bool) error {
@@ -185,32 +145,9 @@ func keyRewrap(c *cli.Context) error {
 	if err != nil {
 		return err
 	}
-	n, all := 0, 0
-	err = eachKey(c, args[0], func(vol objstore.VolumeID, value []byte, replace func([]byte) error) error {
-		id, ok, err := seal.WrappedBy(value)
-		if err != nil || !ok {
-			return err
-		}
-		all++
-		if id == keys.Newest().ID {
-			return nil
-		}
-		key, err := keys.Unwrap(vol, value)
-		if err != nil {
-			return err
-		}
-		wrapped, err := keys.Newest().Wrap(vol, key)
-		if err != nil {
-			return err
-		}
-		n++
-		return replace(wrapped)
-	})
+	n, all, err := accountKeys(c).Rewrap(c.Context, args[0], keys)
 	if err == nil || n > 0 {
 		fmt.Fprintf(c.App.Writer, "%d of %d keys rewrapped\n", n, all)
-	}
-	if _, absent := getAttr(args[0], seal.MasterAttr); err == nil && absent == nil {
-		err = setAttr(args[0], seal.MasterAttr, keys.Newest().ID[:])
 	}
 	return err
 }
@@ -220,21 +157,7 @@ func keyEncrypt(c *cli.Context) error {
 	if err != nil {
 		return err
 	}
-	var st unix.Stat_t
-	if err := unix.Stat(args[0], &st); err != nil {
-		return fmt.Errorf("%s: %w", args[0], err)
-	}
-	if err := onMount(args[0]); err != nil {
-		return err
-	}
-	if st.Mode&unix.S_IFMT != unix.S_IFDIR || objstore.Ino(st.Ino).Volume() != objstore.RootVolume {
-		return usageError("%s is not a directory above the accounts; encryption cannot be changed for an existing account", args[0])
-	}
-	value := "1"
-	if c.Bool("off") {
-		value = "0"
-	}
-	return setAttr(args[0], seal.PolicyAttr, []byte(value))
+	return accountkeys.SetEncryption(args[0], !c.Bool("off"))
 }
 
 func destroyKeysCommand() *cli.Command {
@@ -248,121 +171,10 @@ func destroyKeysCommand() *cli.Command {
 			if err != nil {
 				return err
 			}
-			if err := destroyAccountKeys(c, args[0], c.Bool("yes")); err != nil {
+			if err := accountKeys(c).Destroy(c.Context, args[0], c.Bool("yes")); err != nil {
 				return err
 			}
 			return warn(c.App.ErrWriter, "earlier backups and shipped history still contain the account's key until they expire; see docs/backup.md")
 		}),
 	}
-}
-
-func destroyKeys(path string, sure bool) error {
-	if err := onMount(path); err != nil {
-		return err
-	}
-	if _, err := getAttr(path, seal.KeyAttr); errors.Is(err, unix.ENODATA) {
-		return fmt.Errorf("%s is not an encrypted account's directory", path)
-	} else if err != nil {
-		return err
-	}
-	if top, err := isTop(path); err != nil {
-		return err
-	} else if top {
-		return usageError("%s is the mount point: give an account's directory", path)
-	}
-	if !sure {
-		return usageError("this makes all mail in %s permanently unreadable; add --yes to confirm", path)
-	}
-	if err := setAttr(path, seal.KeyAttr, seal.Destroyed()); err != nil {
-		return err
-	}
-	// What the kernel of this host still has in memory goes, too.
-	return filepath.WalkDir(path, func(name string, e os.DirEntry, err error) error {
-		if err != nil || !e.Type().IsRegular() {
-			return err
-		}
-		f, err := os.Open(name)
-		if err != nil {
-			return nil // nothing of it can be read any more
-		}
-		defer f.Close()
-		return unix.Fadvise(int(f.Fd()), 0, 0, unix.FADV_DONTNEED)
-	})
-}
-
-// eachVolume calls fn for every encrypted volume of a mount, with the path of its
-// top directory and the value of its KeyAttr.
-func eachVolume(point string, fn func(path string, vol objstore.VolumeID, value []byte) error) error {
-	if err := onMount(point); err != nil {
-		return err
-	}
-	return filepath.WalkDir(point, func(path string, e os.DirEntry, err error) error {
-		if err != nil {
-			return err
-		}
-		if !e.IsDir() {
-			return nil
-		}
-		var st unix.Stat_t
-		if err := unix.Lstat(path, &st); err != nil {
-			return fmt.Errorf("%s: %w", path, err)
-		}
-		ino := objstore.Ino(st.Ino)
-		if ino.IsVolumeRoot() {
-			value, err := getAttr(path, seal.KeyAttr)
-			if err == nil {
-				err = fn(path, ino.Volume(), value)
-			} else if errors.Is(err, unix.ENODATA) {
-				err = nil
-			}
-			if err != nil {
-				return fmt.Errorf("%s: %w", path, err)
-			}
-		}
-		if ino.Volume() != objstore.RootVolume {
-			return filepath.SkipDir
-		}
-		return nil
-	})
-}
-
-// isTop says whether path is the top of a whole mount.
-func isTop(path string) (bool, error) {
-	var st unix.Stat_t
-	if err := unix.Stat(path, &st); err != nil {
-		return false, fmt.Errorf("%s: %w", path, err)
-	}
-	return objstore.Ino(st.Ino) == objstore.VolumeRoot(objstore.RootVolume), nil
-}
-
-// onMount says what is wrong if path is not on a mount.
-func onMount(path string) error {
-	var fs unix.Statfs_t
-	if err := unix.Statfs(path, &fs); err != nil {
-		return fmt.Errorf("%s: %w", path, err)
-	}
-	if fs.Type != unix.FUSE_SUPER_MAGIC {
-		return usageError("%s is not on a Pillarbox mount", path)
-	}
-	return nil
-}
-
-func getAttr(path, name string) ([]byte, error) {
-	b := make([]byte, 1024)
-	n, err := unix.Lgetxattr(path, name, b)
-	if err != nil {
-		return nil, fmt.Errorf("%s: get %s: %w", path, name, err)
-	}
-	return b[:n], nil
-}
-
-func setAttr(path, name string, value []byte) error {
-	if err := unix.Lsetxattr(path, name, value, 0); err != nil {
-		return fmt.Errorf("%s: set %s: %w", path, name, err)
-	}
-	d, err := os.Open(path)
-	if err != nil {
-		return err
-	}
-	return errors.Join(d.Sync(), d.Close())
 }

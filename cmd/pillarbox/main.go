@@ -25,7 +25,7 @@ import (
 
 func main() {
 	tuning.LimitMemory(0)
-	calmWatchdog()
+	tuning.CalmSysmon()
 	os.Exit(run(context.Background(), os.Args, os.Stdout, os.Stderr))
 }
 
@@ -152,7 +152,7 @@ func arrange(app *cli.App, args []string) []string {
 	}
 	words := 2 // the subcommand, and its own
 	for len(args) > words && cmd.Subcommands != nil {
-		i := slices.IndexFunc(cmd.Subcommands, func(sub *cli.Command) bool { return sub.Name == args[words] })
+		i := slices.IndexFunc(cmd.Subcommands, func(sub *cli.Command) bool { return sub.HasName(args[words]) })
 		if i < 0 {
 			break
 		}

@@ -1,22 +1,17 @@
 package main
 
 import (
-	"bufio"
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"slices"
-	"strings"
-	"syscall"
 
 	"github.com/urfave/cli/v2"
-	"golang.org/x/sys/unix"
 
 	"pillarbox/cmd/internal/adminapi"
+	"pillarbox/cmd/internal/background"
 	"pillarbox/cmd/internal/datadir"
 	"pillarbox/cmd/internal/node"
 	"pillarbox/cmd/internal/service"
@@ -103,16 +98,10 @@ func noteCache(c *cli.Context, opt *upOptions) error {
 	return err
 }
 
-const (
-	readyLine    = "ready"
-	statusPrefix = "status: "
+// waitFlag tells the background process that systemd runs its parent.
+const waitFlag = "wait-for-dependencies"
 
-	// waitFlag tells the background process that systemd runs its parent.
-	waitFlag = "wait-for-dependencies"
-)
-
-// mountInBackground starts up as a daemon and waits until it is ready. The
-// child tells through a pipe: "ready", or the line that says why not. Status lines may precede it.
+// mountInBackground starts up as a daemon and waits until it is ready.
 func mountInBackground(c *cli.Context, opt *upOptions) error {
 	args, err := opt.backgroundArgs(c)
 	if err != nil {
@@ -121,98 +110,31 @@ func mountInBackground(c *cli.Context, opt *upOptions) error {
 	if service.Managed() {
 		args = append(args, "--"+waitFlag)
 	}
-	r, w, err := os.Pipe()
-	if err != nil {
-		return fmt.Errorf("start the background process: %w", err)
+	err = background.Start(append(args, "--ready-fd", fmt.Sprint(background.ReadyFD), "--", opt.Point), opt.logFile, c.App.ErrWriter)
+	if failed, ok := errors.AsType[*background.Failure](err); ok && failed.ExitCode > 0 {
+		return &exitError{failed.ExitCode, err}
 	}
-	defer r.Close()
-	cmd := exec.Command("/proc/self/exe", append(args, "--ready-fd", "3", "--", opt.Point)...)
-	cmd.Args[0] = "pillarbox"
-	cmd.Stdout, cmd.Stderr = os.Stdout, os.Stderr // until the child has its log file
-	cmd.ExtraFiles = []*os.File{w}
-	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
-	err = cmd.Start()
-	w.Close()
-	if err != nil {
-		return fmt.Errorf("start the background process: %w", err)
+	if err == nil && mountpoint.IsDead(opt.Point) {
+		return fmt.Errorf("the background process exited as soon as the mount was up; see the log %s", opt.logFile)
 	}
-	lines := bufio.NewReader(r)
-	line, err := lines.ReadString('\n')
-	for ; strings.HasPrefix(line, statusPrefix); line, err = lines.ReadString('\n') {
-		fmt.Fprint(c.App.ErrWriter, "pillarbox: ", strings.TrimPrefix(line, statusPrefix))
-	}
-	if line = strings.TrimSuffix(line, "\n"); line == readyLine {
-		if mountpoint.IsDead(opt.Point) {
-			return fmt.Errorf("the background process exited as soon as the mount was up; see the log %s", opt.logFile)
-		}
-		return cmd.Process.Release()
-	}
-	werr := cmd.Wait()
-	if line != "" && (err == nil || errors.Is(err, io.EOF)) {
-		if code := cmd.ProcessState.ExitCode(); code > 0 {
-			return failure(code, "%s", line)
-		}
-		return errors.New(line)
-	}
-	return fmt.Errorf("the background process exited before the mount was up (%v); see the log %s", werr, opt.logFile)
+	return err
 }
 
 // upInBackground is the child of mountInBackground.
-func upInBackground(ctx context.Context, opt *upOptions, ready *os.File, wait bool) error {
-	unix.CloseOnExec(int(ready.Fd()))
-	log, err := newLog(os.Stderr, opt.logFormat, opt.debug)
-	if err := errors.Join(err, os.Chdir("/")); err != nil { // all paths are absolute by now
+func upInBackground(ctx context.Context, opt *upOptions, readyFD int, wait bool) (err error) {
+	if opt.Stack.Log, err = newLog(os.Stderr, opt.logFormat, opt.debug); err != nil {
 		return err
 	}
-	opt.Stack.Log = log
-	logging, told := false, false
-	if wait {
-		opt.Waiter = &service.Waiter{Log: log, Report: func(status string) error {
-			_, err := ready.WriteString(statusPrefix + status + "\n") // fails if the parent has been stopped
-			return err
-		}}
-	}
-	err = node.Serve(ctx, opt.MountOptions, node.Hooks{
-		Locked: func() error {
-			err := logToFile(opt.logFile)
-			logging = err == nil
-			return err
-		},
-		Ready: func(*datadir.Info) error {
-			told = true
-			_, err := ready.WriteString(readyLine + "\n")
-			return errors.Join(err, ready.Close())
-		},
-	})
-	if err == nil {
-		return nil
-	}
-	if logging {
-		log.Error("exited with an error", "err", err)
-	}
-	if !told {
-		if _, werr := ready.WriteString(terminal.OneLine(err) + "\n"); werr != nil {
-			return err // nobody listens: stderr is all there is
-		}
-	}
-	return &exitError{code: exitCode(err), err: errors.New("")}
-}
-
-// logToFile makes a file take what goes to stdout and stderr, a crash's stack
-// included.
-func logToFile(name string) error {
-	if err := os.MkdirAll(filepath.Dir(name), 0o700); err != nil {
-		return fmt.Errorf("create the log directory: %w", err)
-	}
-	f, err := os.OpenFile(name, os.O_WRONLY|os.O_CREATE|os.O_APPEND, 0o600)
+	child, err := background.Detach(readyFD, opt.logFile, opt.Stack.Log)
 	if err != nil {
-		return fmt.Errorf("open the log: %w", err)
+		return err
 	}
-	defer f.Close()
-	for fd := 1; fd <= 2; fd++ {
-		if err := unix.Dup3(int(f.Fd()), fd, 0); err != nil {
-			return fmt.Errorf("redirect output to the log: %w", err)
-		}
+	if wait {
+		opt.Waiter = &service.Waiter{Log: opt.Stack.Log, Report: child.Report}
 	}
-	return nil
+	err = node.Serve(ctx, opt.MountOptions, node.Hooks{Locked: child.OpenLog, Ready: func(*datadir.Info) error { return child.Ready() }})
+	if err != nil && child.Fail(err) {
+		return &exitError{code: exitCode(err), err: errors.New("")}
+	}
+	return err
 }

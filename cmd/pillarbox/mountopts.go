@@ -2,7 +2,6 @@ package main
 
 import (
 	"fmt"
-	"math"
 	"path/filepath"
 	"slices"
 	"strconv"
@@ -13,29 +12,20 @@ import (
 
 	"pillarbox/cmd/internal/metrics"
 	"pillarbox/cmd/internal/node"
-	"pillarbox/cmd/internal/units"
 	"pillarbox/internal/fusefs/mountpoint"
 	"pillarbox/objstore"
 )
 
 // upOptions are those of up and mount.
 type upOptions struct {
-	node.MountOptions
+	node.MountSettings
 	given []setting
 
 	debug, remount     bool
 	logFormat, logFile string // the file only in the background
-
-	// Values whose validity or meaning depends on other options; see mountcheck.go.
-	cacheSize, cacheFree, cacheAhead string
-	backlog, packAfter, retention    string
-	shipBodies                       string
 }
 
-const (
-	s3Addr         = "127.0.0.1:7480" // the port of Ceph's gateway
-	defaultBacklog = "10GiB"
-)
+const s3Addr = "127.0.0.1:7480" // the port of Ceph's gateway
 
 // mountOptions declares every option of up and mount.
 func mountOptions(logFile cli.Flag) []option {
@@ -128,21 +118,21 @@ func cacheOptions() []option {
 		},
 		{
 			flag: &cli.StringFlag{Name: "cache-size", Value: "10GiB", Usage: "maximum `SIZE` of the disk cache"},
-			set:  text(func(o *upOptions) *string { return &o.cacheSize }), ignored: needsDir,
+			set:  text(func(o *upOptions) *string { return &o.Text.CacheSize }), ignored: needsDir,
 		},
 		{
 			flag: &cli.StringFlag{Name: "cache-free", Value: "1GiB", Usage: "minimum free space (`SIZE`) to leave on the cache disk"},
-			set:  text(func(o *upOptions) *string { return &o.cacheFree }), ignored: needsDir,
+			set:  text(func(o *upOptions) *string { return &o.Text.CacheFree }), ignored: needsDir,
 		},
 		{
 			flag: &cli.StringFlag{Name: "cache-ahead", Value: "4MiB", Usage: "prefetch this `SIZE` into the disk cache: the newest messages when a mailbox is opened, the next ones as it is read; 0 disables prefetching"},
-			set:  text(func(o *upOptions) *string { return &o.cacheAhead }), ignored: needsDir,
+			set:  text(func(o *upOptions) *string { return &o.Text.CacheAhead }), ignored: needsDir,
 		},
 		{
 			flag: &cli.StringFlag{Name: "cache-memory", Value: "192MiB", Usage: "maximum `SIZE` of the mount's memory for cached metadata, cached bodies and uncommitted writes"},
 			set: func(o *upOptions, v string) (err error) {
 				if o.Stack.Cache.Memory = 0; v != "" {
-					o.Stack.Cache.Memory, err = parseCacheSize("memory", v)
+					o.Stack.Cache.Memory, err = node.ParseCacheSize("memory", v)
 				}
 				return err
 			},
@@ -195,18 +185,18 @@ func shipOptions() []option {
 			},
 		},
 		{
-			flag:     &cli.StringFlag{Name: "backlog", Value: defaultBacklog, Usage: "reject new mail (ENOSPC) when the log shipping backlog reaches `SIZE`, or off"},
-			flagWins: true, set: text(func(o *upOptions) *string { return &o.backlog }),
+			flag:     &cli.StringFlag{Name: "backlog", Value: node.DefaultBacklog, Usage: "reject new mail (ENOSPC) when the log shipping backlog reaches `SIZE`, or off"},
+			flagWins: true, set: text(func(o *upOptions) *string { return &o.Text.Backlog }),
 		},
 		{
 			flag:     &cli.StringFlag{Name: "ship", Usage: "with --data: `NAME` of the external pool for log shipping and 'pillarbox rebuild', or off (default: the first --pool)"},
 			flagWins: true, set: text(func(o *upOptions) *string { return &o.Ship.Pool }),
 		},
-		{flag: shipBodiesFlag(), flagWins: true, set: text(func(o *upOptions) *string { return &o.shipBodies })},
-		{flag: retentionFlag(), flagWins: true, set: text(func(o *upOptions) *string { return &o.retention })},
+		{flag: shipBodiesFlag(), flagWins: true, set: text(func(o *upOptions) *string { return &o.Text.ShipBodies })},
+		{flag: retentionFlag(), flagWins: true, set: text(func(o *upOptions) *string { return &o.Text.Retention })},
 		{
 			flag:     &cli.StringFlag{Name: "pack-after", Usage: "with --data and --pool: pack small messages unmodified for `TIME` into larger objects and move them to the external pool, or off (default: 720h with --cache-dir, otherwise off)"},
-			flagWins: true, set: text(func(o *upOptions) *string { return &o.packAfter }),
+			flagWins: true, set: text(func(o *upOptions) *string { return &o.Text.PackAfter }),
 		},
 	}
 }
@@ -252,14 +242,6 @@ func when(applies bool, reason string) string {
 		return reason
 	}
 	return ""
-}
-
-func parseCacheSize(name, value string) (int64, error) {
-	n, err := units.ParseSize(value)
-	if err != nil || n == 0 || n > math.MaxInt64 {
-		return 0, usageError("--cache-%s %q: must be a size such as 100GiB", name, value)
-	}
-	return int64(n), nil
 }
 
 // trimSource turns the source of a mount into its data directory.

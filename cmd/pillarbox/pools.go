@@ -2,7 +2,7 @@ package main
 
 import (
 	"cmp"
-	"errors"
+	"context"
 	"fmt"
 	"io"
 	"strconv"
@@ -12,7 +12,10 @@ import (
 	"github.com/dustin/go-humanize"
 	"github.com/urfave/cli/v2"
 
+	"pillarbox/cmd/internal/admin"
 	"pillarbox/cmd/internal/units"
+	"pillarbox/internal/mon/moncmd"
+	"pillarbox/internal/mon/monop"
 	"pillarbox/internal/objstore/poolmove"
 	"pillarbox/internal/terminal"
 	"pillarbox/mon"
@@ -20,13 +23,17 @@ import (
 	"pillarbox/objstore/pool/poolconf"
 )
 
+const poolPaths = "For get, set, rules, rm and unset, PATH is a directory on a mount, or else a path from the root of the store. " +
+	"A path that could be either is a path in the store."
+
 func poolCommand() *cli.Command {
-	return &cli.Command{Name: "pool", Usage: "manage pools and assign them to directories", Subcommands: []*cli.Command{
+	return &cli.Command{Name: "pool", Usage: "manage pools and assign them to directories", Description: poolPaths, Subcommands: []*cli.Command{
 		poolCreateCommand(),
 		poolCheckCommand(),
-		changing("pool rm", "remove an empty data pool", "POOL", forceFlag()),
-		{Name: "ls", Usage: "list pools and their directory assignments", Flags: adminFlags(), Action: listPools},
-		{Name: "get", Usage: "show a pool's settings, or the pool for a directory's new bodies", ArgsUsage: "POOL | /PATH", Flags: adminFlags(), Action: getPool},
+		poolRemoveCommand(),
+		onStore(&cli.Command{Name: "ls", Usage: "list pools and their directory assignments", Flags: adminFlags(), Action: listPools}),
+		{Name: "rules", Usage: "show the pool assignment that applies at a path, and those below it", ArgsUsage: "[/PATH]", Flags: reportFlags(), Action: listPoolRules},
+		{Name: "get", Usage: "show a pool's settings, or the pool for a directory's new bodies", ArgsUsage: "POOL [MOUNTPOINT] | /PATH", Flags: reportFlags(), Action: getPool},
 		{
 			Name: "set", Usage: "set a pool's size, min_size, pgs, failure_domain, class or chunk_size, or assign a pool to a directory",
 			ArgsUsage: "POOL SETTING VALUE | /PATH POOL", Flags: adminFlags(forceFlag()), Action: setPool,
@@ -134,7 +141,7 @@ func chunkSize(text string) (string, error) {
 
 func setPool(c *cli.Context) error {
 	args := c.Args().Slice()
-	if !strings.HasPrefix(c.Args().First(), "/") {
+	if !isPath(c.Args().First()) {
 		if _, err := operands(c, "POOL", "SETTING", "VALUE"); err != nil {
 			return err
 		}
@@ -149,11 +156,27 @@ func setPool(c *cli.Context) error {
 	if _, err := operands(c, "PATH", "POOL"); err != nil {
 		return err
 	}
-	dir, _, err := lookUp(c, args[0])
-	if err != nil {
-		return err
+	return changePoolRule(c, func(s *admin.Store, ctx context.Context) (mon.Changed, error) {
+		return s.AssignPool(ctx, args[1], c.Bool("force"))
+	})
+}
+
+func poolRemoveCommand() *cli.Command {
+	return &cli.Command{
+		Name: "rm", Usage: "remove an empty data pool, or a directory's pool assignment", ArgsUsage: "POOL | /PATH", Flags: adminFlags(forceFlag()),
+		Action: func(c *cli.Context) error {
+			if isPath(c.Args().First()) {
+				return unsetPool(c)
+			}
+			args, err := operands(c, "POOL")
+			if err != nil {
+				return err
+			}
+			return changePoolRule(c, func(s *admin.Store, ctx context.Context) (mon.Changed, error) {
+				return monop.PoolRemove.Call(ctx, s.Command, moncmd.Target{Name: args[0], Force: c.Bool("force")})
+			})
+		},
 	}
-	return giveChange(c, dir.AssignCommand(args[1]), nil)
 }
 
 func unsetPool(c *cli.Context) error {
@@ -161,14 +184,48 @@ func unsetPool(c *cli.Context) error {
 	if err != nil {
 		return err
 	}
-	dir, _, err := lookUp(c, args[0])
-	if errors.Is(err, objstore.NotFound) { // it was removed since
-		return giveChange(c, []string{"pool", "rule", "rm", args[0]}, nil)
+	if !isPath(args[0]) {
+		return poolmove.CheckPath(args[0])
 	}
+	return changePoolRule(c, (*admin.Store).UnassignPool)
+}
+
+// atDirectory selects the directory in the first operand, if that is a path.
+func atDirectory(c *cli.Context) admin.Selector {
+	sel := selector(c)
+	if isPath(c.Args().First()) {
+		sel.Dir = c.Args().First()
+	}
+	return sel
+}
+
+func changePoolRule(c *cli.Context, apply func(*admin.Store, context.Context) (mon.Changed, error)) error {
+	done, err := query(c, atDirectory(c), apply)
 	if err != nil {
 		return err
 	}
-	return giveChange(c, []string{"pool", "rule", "rm", dir.Path, strconv.FormatUint(uint64(dir.Chain[0]), 10)}, nil)
+	return show(c, done, func(w io.Writer) error {
+		_, err := fmt.Fprintf(w, "done; epoch %d%s\n", done.Epoch, noteOf(done))
+		return err
+	})
+}
+
+func listPoolRules(c *cli.Context) error {
+	sel := selector(c)
+	if c.Args().Present() {
+		args, err := operands(c, "PATH")
+		if err != nil {
+			return err
+		}
+		sel.Dir = args[0]
+	}
+	rules, err := query(c, sel, (*admin.Store).PoolRules)
+	if err != nil {
+		return err
+	}
+	return show(c, rules, func(w io.Writer) error {
+		return writeRows(w, []string{"POOL", "SET ON"}, rules, func(r admin.PoolRule) []string { return []string{r.Pool, rulePath(r.RulePlace)} })
+	})
 }
 
 // lookUp finds an account, or a directory above accounts, and the cluster map.
@@ -192,10 +249,11 @@ func listPools(c *cli.Context) error {
 	if _, err := operands(c); err != nil {
 		return err
 	}
-	var st mon.Status
-	return giveAs(c, []string{"status"}, nil, &st, func() any {
-		return &poolList{st.Pools, append([]objstore.PoolRule{}, st.Rules...)}
-	}, func(w io.Writer) error { return writePools(w, &st) })
+	cm, err := query(c, selector(c), (*admin.Store).Map)
+	if err != nil {
+		return err
+	}
+	return show(c, &poolList{cm.Pools, append([]objstore.PoolRule{}, cm.Rules...)}, func(w io.Writer) error { return writePools(w, cm) })
 }
 
 func redundancy(p *objstore.Pool) string {
@@ -216,7 +274,7 @@ func chunksOf(p *objstore.Pool) string {
 	return humanize.IBytes(uint64(p.ChunkSize))
 }
 
-func writePools(w io.Writer, st *mon.Status) error {
+func writePools(w io.Writer, st *objstore.Map) error {
 	tw := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
 	fmt.Fprintln(tw, "ID\tNAME\tKIND\tSIZE\tMIN_SIZE\tPGS\tCHUNKS\tFAILURE DOMAIN\tCLASS")
 	for i := range st.Pools {
@@ -226,33 +284,29 @@ func writePools(w io.Writer, st *mon.Status) error {
 	if len(st.Rules) > 0 {
 		fmt.Fprintln(tw, "\nDIRECTORY\tPOOL")
 	}
-	m := &objstore.Map{Pools: st.Pools}
 	for _, r := range st.Rules {
-		fmt.Fprintf(tw, "%s\t%s\n", terminal.Quote(r.Path), m.Pool(r.Pool).Name)
+		fmt.Fprintf(tw, "%s\t%s\n", terminal.Quote(r.Path), st.Pool(r.Pool).Name)
 	}
 	return tw.Flush()
 }
 
-// chosenPool is the answer of pool get for a directory.
-type chosenPool struct {
-	Path string `json:"path"`
-	Pool string `json:"pool"`
-	Rule string `json:"rule,omitempty"` // the directory that it was chosen for; empty: nowhere
-}
-
 func getPool(c *cli.Context) error {
-	args, err := operands(c, "POOL or /PATH")
+	sel, names := selector(c), []string{"POOL or /PATH"}
+	if c.NArg() == 2 && !isPath(c.Args().First()) && isPath(c.Args().Get(1)) {
+		sel.Point, names = c.Args().Get(1), []string{"POOL", "MOUNTPOINT"}
+	}
+	args, err := operands(c, names...)
 	if err != nil {
 		return err
 	}
-	if strings.HasPrefix(args[0], "/") {
-		return getChosen(c, args[0])
+	if isPath(args[0]) {
+		return getChosen(c)
 	}
-	var st mon.Status
-	if err := askMons(c, []string{"status"}, nil, &st); err != nil {
+	cm, err := query(c, sel, (*admin.Store).Map)
+	if err != nil {
 		return err
 	}
-	pool := (&objstore.Map{Pools: st.Pools}).PoolNamed(args[0])
+	pool := cm.PoolNamed(args[0])
 	if pool == nil {
 		return fmt.Errorf("pool %q: %w", args[0], objstore.NotFound)
 	}
@@ -266,17 +320,10 @@ func getPool(c *cli.Context) error {
 	})
 }
 
-func getChosen(c *cli.Context, path string) error {
-	dir, cm, err := lookUp(c, path)
+func getChosen(c *cli.Context) error {
+	ans, err := query(c, atDirectory(c), (*admin.Store).PoolChoice)
 	if err != nil {
 		return err
-	}
-	ans := chosenPool{Path: dir.Path, Pool: cm.Data().Name}
-	for _, ino := range dir.Chain {
-		if r := cm.Rule(ino); r != nil {
-			ans.Pool, ans.Rule = cm.Pool(r.Pool).Name, r.Path
-			break
-		}
 	}
 	return show(c, ans, func(w io.Writer) error {
 		rule := "by default"

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"context"
 	"fmt"
 	"io"
 	"math"
@@ -10,10 +11,10 @@ import (
 	"github.com/dustin/go-humanize"
 	"github.com/urfave/cli/v2"
 
+	"pillarbox/cmd/internal/admin"
 	"pillarbox/cmd/internal/adminapi"
 	"pillarbox/cmd/internal/units"
 	"pillarbox/internal/terminal"
-	"pillarbox/objstore"
 	"pillarbox/objstore/quota"
 )
 
@@ -71,12 +72,11 @@ func runQuotaRemove(c *cli.Context) error {
 }
 
 func changeQuota(c *cli.Context, change adminapi.QuotaChange) error {
-	mount, dir, err := findQuotaDir(c.Args().First())
-	if err != nil {
-		return err
-	}
-	change.Dir = dir
-	e, err := adminapi.Unpack(adminapi.SetQuota.Call(c.Context, mount, change))
+	sel := selector(c)
+	sel.Path = c.Args().First()
+	e, err := query(c, sel, func(s *admin.Store, ctx context.Context) (quota.Entry, error) {
+		return s.SetQuota(ctx, change.Bytes, change.Files)
+	})
 	if err != nil {
 		return err
 	}
@@ -84,15 +84,11 @@ func changeQuota(c *cli.Context, change adminapi.QuotaChange) error {
 }
 
 func runQuotaGet(c *cli.Context) error {
-	args, err := operands(c, "PATH")
+	sel, err := atPath(c, "PATH")
 	if err != nil {
 		return err
 	}
-	mount, dir, err := findQuotaDir(args[0])
-	if err != nil {
-		return err
-	}
-	e, err := adminapi.Unpack(adminapi.GetQuota.Call(c.Context, mount, dir))
+	e, err := query(c, sel, (*admin.Store).Quota)
 	if err != nil {
 		return err
 	}
@@ -100,11 +96,11 @@ func runQuotaGet(c *cli.Context) error {
 }
 
 func runQuotaList(c *cli.Context) error {
-	list, err := surveyStore(c,
-		func(t adminapi.Target, dir quota.Dir) ([]quota.Entry, error) {
-			return adminapi.Unpack(adminapi.ListQuotas.Call(c.Context, t, dir))
-		},
-		func(s quota.Store, dir quota.Dir) ([]quota.Entry, error) { return quota.List(c.Context, s, dir) })
+	sel, err := atOptionalPath(c)
+	if err != nil {
+		return err
+	}
+	list, err := query(c, sel, (*admin.Store).Quotas)
 	if err != nil {
 		return err
 	}
@@ -116,52 +112,16 @@ func runUsage(c *cli.Context) error {
 	if c.IsSet("top") && top < 1 {
 		return usageError("--top %d: must be 1 or more", top)
 	}
-	r, err := surveyStore(c,
-		func(t adminapi.Target, dir quota.Dir) (quota.Report, error) {
-			return adminapi.Unpack(adminapi.Usage.Call(c.Context, t, adminapi.UsageRequest{Dir: dir, Top: top}))
-		},
-		func(s quota.Store, dir quota.Dir) (quota.Report, error) { return quota.Largest(c.Context, s, dir, top) })
+	sel, err := atOptionalPath(c)
+	if err != nil {
+		return err
+	}
+	r, err := query(c, sel, func(s *admin.Store, ctx context.Context) (quota.Report, error) { return s.Usage(ctx, top) })
 	if err != nil {
 		return err
 	}
 	total := quota.Entry{Dir: quota.Dir{Path: fmt.Sprintf("total (accounts: %d)", r.Count)}, Usage: quota.Usage{Used: r.Total}}
 	return show(c, r, func(w io.Writer) error { return writeUsage(w, append(r.Accounts, total)...) })
-}
-
-// surveyStore asks the mount that holds PATH or the store in --data. Without either, it
-// reads the cluster of --conf.
-func surveyStore[T any](c *cli.Context, ask func(adminapi.Target, quota.Dir) (T, error), read func(quota.Store, quota.Dir) (T, error)) (none T, _ error) {
-	root := quota.Dir{Ino: objstore.VolumeRoot(objstore.RootVolume), Path: "/"}
-	switch data := c.String("data"); {
-	case data != "" && c.Args().Present():
-		return none, usageError("PATH cannot be combined with --data")
-	case data != "":
-		return ask(adminapi.Store(data), root)
-	case c.Args().Present():
-		args, err := operands(c, "PATH")
-		if err != nil {
-			return none, err
-		}
-		mount, dir, err := findQuotaDir(args[0])
-		if err != nil {
-			return none, err
-		}
-		return ask(mount, dir)
-	}
-	s, err := connect(c)
-	if err != nil {
-		return none, err
-	}
-	defer func() { _ = s.Close() }() // nothing was written
-	return read(s.Client, root)
-}
-
-func findQuotaDir(path string) (adminapi.Target, quota.Dir, error) {
-	files, err := adminapi.GroupByMount([]string{path})
-	if err != nil {
-		return nil, quota.Dir{}, err
-	}
-	return files[0].Mount, quota.Dir{Ino: files[0].Inos[0], Path: path}, nil
 }
 
 func writeUsage(w io.Writer, list ...quota.Entry) error {

@@ -12,12 +12,13 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"pillarbox/cmd/internal/shipping"
+	"pillarbox/internal/fusefs/mountpoint"
 	"pillarbox/internal/terminal"
 )
 
 func rebuildCommand() *cli.Command {
 	return &cli.Command{
-		Name: "rebuild", Usage: "restore a single-node store or one account from shipped data or a backup", ArgsUsage: " ",
+		Name: "rebuild", Aliases: []string{"restore"}, Usage: "restore a single-node store or one account from shipped data or a backup", ArgsUsage: " ",
 		Description: "DIR must be empty or hold an interrupted rebuild, which then restarts from the beginning. Afterwards, run " +
 			"'pillarbox up' with the usual options. A rebuild of the store from shipped data fences the old host: it stops if it " +
 			"is running and cannot serve the store again. Restoring a backup or one account does not affect the live store.",
@@ -62,7 +63,7 @@ func runRebuild(c *cli.Context) error {
 		Backup: c.String("backup"), AllowStale: c.Bool("allow-stale"), Log: slog.New(slog.NewTextHandler(c.App.ErrWriter, &slog.HandlerOptions{Level: slog.LevelWarn})),
 	}
 	opt.At, err = parseTime("at", c.String("at"), time.Now())
-	if err := cmp.Or(err, resolve(&opt.Dir), resolve(&opt.To)); err != nil {
+	if err := cmp.Or(err, mountpoint.ResolveIfSet(&opt.Dir), mountpoint.ResolveIfSet(&opt.To)); err != nil {
 		return err
 	}
 	activity := "fetching"

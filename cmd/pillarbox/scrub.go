@@ -4,20 +4,16 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"strconv"
-	"strings"
 	"text/tabwriter"
 
 	"github.com/urfave/cli/v2"
-	"golang.org/x/sync/errgroup"
 
-	"pillarbox/cachefs/stack"
+	"pillarbox/cmd/internal/admin"
 	"pillarbox/cmd/internal/adminapi"
-	"pillarbox/mon"
 )
 
 func scrubCommand() *cli.Command {
-	return &cli.Command{
+	return onStore(&cli.Command{
 		Name:      "scrub",
 		Usage:     "verify replicas and chunks on OSDs and repair damage",
 		ArgsUsage: "[OSD...]",
@@ -28,18 +24,24 @@ func scrubCommand() *cli.Command {
 			&cli.BoolFlag{Name: "status", Usage: "show the progress of scrubs without starting one"},
 		),
 		Action: runScrub,
-	}
+	})
 }
 
 func runScrub(c *cli.Context) error {
 	if c.Bool("status") && c.Bool("resume") {
 		return usageError("--status cannot be combined with --resume")
 	}
-	scrub := scrubCluster
-	if c.String("data") != "" {
-		scrub = scrubNode
-	}
-	answers, err := scrub(c)
+	answers, err := query(c, selector(c), func(s *admin.Store, ctx context.Context) ([]adminapi.ScrubResult, error) {
+		osds, err := s.FindOSDs(ctx, c.Args().Slice())
+		if err != nil {
+			return nil, err
+		}
+		if c.Bool("status") {
+			return nil, showScrubStatus(c, s.Status, osds)
+		}
+		defer followScrubs(ctx, s.Status, osds)()
+		return s.Scrub(ctx, osds, c.Bool("resume"))
+	})
 	if err != nil || c.Bool("status") {
 		return err
 	}
@@ -47,76 +49,6 @@ func runScrub(c *cli.Context) error {
 		return err
 	}
 	return scrubVerdict(answers)
-}
-
-func scrubNode(c *cli.Context) (answers []adminapi.ScrubResult, err error) {
-	for _, arg := range c.Args().Slice() {
-		if arg != "0" && arg != "osd.0" {
-			return nil, usageError("no OSD %q: a single-node store has only osd.0", arg)
-		}
-	}
-	status := nodeStatus(c.String("data"))
-	if c.Bool("status") {
-		return nil, showScrubStatus(c, status, nil)
-	}
-	defer followScrubs(c.Context, status, nil)()
-	err = adminapi.Scrub.Follow(c.Context, adminapi.Store(c.String("data")), adminapi.ScrubRequest{Resume: c.Bool("resume")}, func(a *adminapi.ScrubResult) bool {
-		if a != nil {
-			answers = append(answers, *a)
-		}
-		return a != nil
-	})
-	return answers, err
-}
-
-func scrubCluster(c *cli.Context) ([]adminapi.ScrubResult, error) {
-	cluster, err := stack.Dial(c.Context, c.String("conf"), errorLog(c))
-	if err != nil {
-		return nil, err
-	}
-	defer cluster.Close()
-	m := cluster.Map
-	var answers []adminapi.ScrubResult
-	var named []int
-	for _, arg := range c.Args().Slice() {
-		id, err := strconv.Atoi(strings.TrimPrefix(arg, "osd."))
-		if err != nil || m.OSD(id) == nil {
-			return nil, usageError("no OSD %q", arg)
-		}
-		answers = append(answers, adminapi.ScrubResult{OSD: id})
-		named = append(named, id)
-	}
-	status := func(ctx context.Context) (*mon.Status, error) {
-		st := &mon.Status{}
-		return st, cluster.Member.Mons.Command(ctx, []string{"status"}, nil, st)
-	}
-	if c.Bool("status") {
-		return nil, showScrubStatus(c, status, named)
-	}
-	defer followScrubs(c.Context, status, named)()
-	if len(answers) == 0 {
-		for _, o := range m.OSDs {
-			if o.Up {
-				answers = append(answers, adminapi.ScrubResult{OSD: o.ID})
-			}
-		}
-	}
-	var g errgroup.Group
-	for i := range answers {
-		a := &answers[i]
-		g.Go(func() error {
-			conn, err := cluster.Conns.Conn(a.OSD)
-			if err != nil {
-				a.Error = err.Error()
-			} else if c.Bool("resume") {
-				a.Set(conn.ResumeScrub(c.Context))
-			} else {
-				a.Set(conn.Scrub(c.Context))
-			}
-			return nil
-		})
-	}
-	return answers, g.Wait()
 }
 
 func writeScrubs(w io.Writer, answers []adminapi.ScrubResult) error {

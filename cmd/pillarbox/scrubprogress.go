@@ -11,18 +11,11 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"pillarbox/cmd/internal/adminapi"
 	"pillarbox/mon"
 )
 
 // statusSource fetches the status of a cluster or of a single-node store.
 type statusSource func(context.Context) (*mon.Status, error)
-
-func nodeStatus(data string) statusSource {
-	return func(ctx context.Context) (*mon.Status, error) {
-		return adminapi.Health.Call(ctx, adminapi.Store(data), adminapi.None{})
-	}
-}
 
 // scrubState is one OSD in the output of scrub --status.
 type scrubState struct {

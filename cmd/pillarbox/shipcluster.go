@@ -7,6 +7,7 @@ import (
 
 	"pillarbox/cmd/internal/daemon"
 	"pillarbox/cmd/internal/shipping"
+	"pillarbox/internal/fusefs/mountpoint"
 )
 
 func shipCommand() *cli.Command {
@@ -50,16 +51,16 @@ func parseShipper(c *cli.Context) (opt daemon.ShipperOptions, _ error) {
 		return opt, err
 	}
 	opt = daemon.ShipperOptions{Conf: store.Conf, Dir: store.Data, KeyFile: store.Stack.KeyFile, Pools: store.Stack.Pools, Pool: c.String("ship"), TakeOver: c.Bool("take-over")}
-	if err := resolve(&opt.Dir); err != nil {
+	if err := mountpoint.ResolveIfSet(&opt.Dir); err != nil {
 		return opt, err
 	}
-	if opt.PackAfter, err = parsePackAfter(c.String("pack-after")); err != nil {
+	if opt.PackAfter, err = shipping.ParsePackAfter(c.String("pack-after")); err != nil {
 		return opt, err
 	}
-	if opt.Retention, err = parseRetention(c.String("retention")); err != nil {
+	if opt.Retention, err = shipping.ParseRetention(c.String("retention")); err != nil {
 		return opt, err
 	}
-	if opt.Bodies, err = parseShipBodies(c.String("ship-bodies")); err != nil {
+	if opt.Bodies, err = shipping.ParseShipBodies(c.String("ship-bodies")); err != nil {
 		return opt, err
 	}
 	if opt.Pool == shipping.Off || opt.Pool != "" && opt.Pools[opt.Pool] == "" {

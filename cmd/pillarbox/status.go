@@ -10,6 +10,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"pillarbox/cmd/internal/adminapi"
+	"pillarbox/cmd/internal/units"
 	"pillarbox/mon"
 )
 
@@ -129,7 +130,7 @@ func writeStatus(w io.Writer, st *adminapi.StatusReport) error {
 			row("", "lag unknown")
 		}
 		if !sh.Oldest.IsZero() {
-			row("history", "since %s, retention %v", formatTime(sh.Oldest), formatRetention(time.Duration(sh.Retention)*time.Second))
+			row("history", "since %s, retention %v", formatTime(sh.Oldest), units.Retention(time.Duration(sh.Retention)*time.Second))
 		}
 	}
 	if st.Backup != nil {

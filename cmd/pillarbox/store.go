@@ -11,6 +11,7 @@ import (
 
 	"pillarbox/cmd/internal/admin"
 	"pillarbox/internal/fusefs/mountpoint"
+	"pillarbox/internal/terminal"
 )
 
 // How a command names its store: by a mount point, --data or --conf.
@@ -36,7 +37,7 @@ func onStore(cmd *cli.Command) *cli.Command {
 	cmd.Action = func(c *cli.Context) error {
 		args := c.Args().Slice()
 		i := slices.IndexFunc(args, func(arg string) bool {
-			return strings.Contains(arg, "/") || arg == "." || !hasOperands && isMountPoint(arg)
+			return isPath(arg) || !hasOperands && isMountPoint(arg)
 		})
 		if i < 0 {
 			return action(c)
@@ -51,6 +52,8 @@ func onStore(cmd *cli.Command) *cli.Command {
 	}
 	return cmd
 }
+
+func isPath(operand string) bool { return strings.Contains(operand, "/") || operand == "." }
 
 func isMountPoint(path string) bool {
 	_, err := mountpoint.DirOf(path)
@@ -70,4 +73,57 @@ func selector(c *cli.Context) admin.Selector {
 // withAdmin opens the store that the command names for the duration of fn.
 func withAdmin(c *cli.Context, fn func(*admin.Store) error) error {
 	return admin.With(c.Context, selector(c), fn)
+}
+
+// query opens the selected store and returns what fn reads from it.
+func query[T any](c *cli.Context, sel admin.Selector, fn func(*admin.Store, context.Context) (T, error)) (result T, _ error) {
+	err := admin.With(c.Context, sel, func(s *admin.Store) (err error) {
+		result, err = fn(s, c.Context)
+		return err
+	})
+	return result, err
+}
+
+// atPath checks the operands, and selects the store that holds the first one.
+func atPath(c *cli.Context, names ...string) (admin.Selector, error) {
+	sel := selector(c)
+	sel.Path = c.Args().First()
+	_, err := operands(c, names...)
+	return sel, err
+}
+
+// atOptionalPath is atPath for a command that reports on the whole store without a PATH.
+func atOptionalPath(c *cli.Context) (admin.Selector, error) {
+	if !c.Args().Present() {
+		return selector(c), nil
+	}
+	if c.String("data") != "" {
+		return admin.Selector{}, usageError("PATH cannot be combined with --data")
+	}
+	return atPath(c, "PATH")
+}
+
+// withRules is the action of a command for directory rules. Without names, its PATH is optional.
+func withRules(run func(*cli.Context, *admin.Store) error, names ...string) cli.ActionFunc {
+	return func(c *cli.Context) error {
+		sel, err := atOptionalPath(c)
+		if len(names) > 0 {
+			sel, err = atPath(c, names...)
+		}
+		if err != nil {
+			return err
+		}
+		return admin.With(c.Context, sel, func(s *admin.Store) error { return run(c, s) })
+	}
+}
+
+func ruleOptions(c *cli.Context) admin.RuleOptions {
+	return admin.RuleOptions{Confirmed: c.Bool("yes"), Force: c.Bool("force")}
+}
+
+func rulePath(r admin.RulePlace) string {
+	if r.Removed {
+		return terminal.Quote(r.Path) + " (removed)"
+	}
+	return terminal.Quote(r.Path)
 }

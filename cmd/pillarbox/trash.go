@@ -9,7 +9,8 @@ import (
 	"github.com/dustin/go-humanize"
 	"github.com/urfave/cli/v2"
 
-	"pillarbox/cmd/internal/trash"
+	"pillarbox/cmd/internal/admin"
+	"pillarbox/internal/fusefs/trash"
 	"pillarbox/internal/terminal"
 )
 
@@ -68,7 +69,7 @@ func withTrash(run func(*cli.Context, *trash.Mount, trash.Period) error) cli.Act
 		if !p.Until.IsZero() && p.Until.Before(p.Since) {
 			return usageError("--until %s is before --since %s", formatTime(p.Until), formatTime(p.Since))
 		}
-		m, err := trash.Open(args[0])
+		m, err := admin.OpenTrash(args[0])
 		if err != nil {
 			return err
 		}

@@ -4,8 +4,8 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"pillarbox/cmd/internal/datadir"
-	"pillarbox/cmd/internal/image"
 	"pillarbox/cmd/internal/node"
+	"pillarbox/internal/fusefs/image"
 	"pillarbox/internal/fusefs/mountpoint"
 )
 

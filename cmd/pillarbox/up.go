@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os"
 	"strings"
 
 	"github.com/urfave/cli/v2"
@@ -37,7 +36,7 @@ func upCommand() *cli.Command {
 			}
 			opt.setWorkerArgs(c)
 			if fd := c.Int("ready-fd"); fd >= 0 {
-				return upInBackground(c.Context, opt, os.NewFile(uintptr(fd), "ready"), c.Bool(waitFlag))
+				return upInBackground(c.Context, opt, fd, c.Bool(waitFlag))
 			}
 			opt.Stack.Log, err = newLog(c.App.ErrWriter, opt.logFormat, opt.debug)
 			if err := errors.Join(err, opt.warnIgnored(c)); err != nil {

@@ -8,9 +8,9 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"pillarbox/cmd/internal/admin"
 	"pillarbox/cmd/internal/adminapi"
 	"pillarbox/internal/terminal"
-	"pillarbox/mon/member"
 )
 
 func whereCommand() *cli.Command {
@@ -54,42 +54,18 @@ func writeWhere(w io.Writer, a *adminapi.FileLocation) error {
 }
 
 func pgCommand() *cli.Command {
-	return &cli.Command{Name: "pg", Usage: "inspect placement groups", Subcommands: []*cli.Command{{
+	return &cli.Command{Name: "pg", Usage: "inspect placement groups", Subcommands: []*cli.Command{onStore(&cli.Command{
 		Name: "dump", Usage: "list all placement groups and their OSDs", Flags: adminFlags(), Action: runPGDump,
-	}}}
-}
-
-// pgAnswer is one placement group.
-type pgAnswer struct {
-	adminapi.Placement
-	Up []int `json:"up"` // of its OSDs, those that are up
+	})}}
 }
 
 func runPGDump(c *cli.Context) error {
 	if _, err := operands(c); err != nil {
 		return err
 	}
-	self, err := member.Open(c.String("conf"), errorLog(c))
+	list, err := query(c, selector(c), (*admin.Store).PlacementGroups)
 	if err != nil {
 		return err
-	}
-	defer self.Close()
-	m, err := self.Mons.Map(c.Context)
-	if err != nil {
-		return err
-	}
-	var list []pgAnswer
-	for i := range m.Pools {
-		p := &m.Pools[i]
-		for pg := range uint32(p.PGs) {
-			a := pgAnswer{adminapi.PlacementOf(m, p, pg), []int{}}
-			for _, id := range a.OSDs {
-				if o := m.OSD(id); o != nil && o.Up {
-					a.Up = append(a.Up, id)
-				}
-			}
-			list = append(list, a)
-		}
 	}
 	if c.String("format") == "json" {
 		enc := json.NewEncoder(c.App.Writer)

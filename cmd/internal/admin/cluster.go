@@ -10,7 +10,10 @@ import (
 
 	"pillarbox/cachefs/stack"
 	"pillarbox/cmd/internal/adminapi"
+	"pillarbox/internal/mon/moncmd"
+	"pillarbox/internal/mon/monop"
 	"pillarbox/internal/objstore/gateway"
+	"pillarbox/internal/objstore/poolmove"
 	"pillarbox/mon"
 	"pillarbox/mon/member"
 	"pillarbox/mon/pki"
@@ -39,7 +42,7 @@ func openCluster(sel Selector, mountConf string, process adminapi.Target) *Store
 		c.opened.Store(self)
 		return self, adminapi.NeedsRoot(err)
 	})
-	return &Store{backend: c, cluster: c, process: process}
+	return &Store{backend: c, sel: sel, cluster: c, process: process}
 }
 
 func (c *cluster) openCredentials() (*member.Member, error) {
@@ -102,8 +105,27 @@ func (c *cluster) explainRefusal(self *member.Member, err error) error {
 }
 
 func (c *cluster) status(ctx context.Context) (*mon.Status, error) {
-	st := &mon.Status{}
-	return st, c.command(ctx, []string{"status"}, nil, st)
+	return monop.Status.Call(ctx, c.command, moncmd.None{})
+}
+
+func (c *cluster) clusterMap(ctx context.Context) (*objstore.Map, error) {
+	self, err := c.member()
+	switch {
+	case err != nil:
+		return nil, err
+	case isAdmin(self.Dir):
+		return monop.Map.Call(ctx, c.command, moncmd.None{})
+	}
+	return self.Mons.Map(ctx) // as a mount reads it
+}
+
+func (c *cluster) findDirectory(ctx context.Context, path string) (*poolmove.Directory, error) {
+	s, err := c.connect(ctx)
+	if err != nil {
+		return nil, err
+	}
+	defer func() { _ = s.Close() }() // nothing was written
+	return poolmove.FindDirectory(ctx, s.Client, path)
 }
 
 // connect opens the cluster's file tree, without the bodies.

@@ -4,16 +4,22 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"path/filepath"
 
 	"pillarbox/cmd/internal/adminapi"
+	"pillarbox/internal/mon/moncmd"
+	"pillarbox/internal/mon/monop"
+	"pillarbox/internal/objstore/poolmove"
 	"pillarbox/mon"
+	"pillarbox/objstore"
+	"pillarbox/objstore/fault"
 )
 
 // singleNode reaches a store through the admin socket of its process.
 type singleNode struct{ process adminapi.Target }
 
-func openSingleNode(process adminapi.Target) *Store {
-	return &Store{backend: singleNode{process}, process: process}
+func openSingleNode(sel Selector, process adminapi.Target) *Store {
+	return &Store{backend: singleNode{process}, sel: sel, process: process}
 }
 
 func (n singleNode) command(ctx context.Context, words []string, options map[string]string, answer any) error {
@@ -27,6 +33,26 @@ func (n singleNode) command(ctx context.Context, words []string, options map[str
 // status asks the process, because its monitor receives no reports.
 func (n singleNode) status(ctx context.Context) (*mon.Status, error) {
 	return adminapi.Health.Call(ctx, n.process, adminapi.None{})
+}
+
+func (n singleNode) clusterMap(ctx context.Context) (*objstore.Map, error) {
+	return monop.Map.Call(ctx, n.command, moncmd.None{})
+}
+
+// findDirectory goes through the mount, because the process has no route for lookups.
+func (n singleNode) findDirectory(ctx context.Context, path string) (*poolmove.Directory, error) {
+	st, err := adminapi.Status.Call(ctx, n.process, adminapi.None{})
+	if err != nil {
+		return nil, err
+	}
+	if st.Mountpoint == "" {
+		return nil, fault.Usage.Errorf("%s holds no mounted store; use --conf for a cluster", st.Data)
+	}
+	at, err := placeOf(filepath.Join(st.Mountpoint, filepath.Clean(path)))
+	if err != nil {
+		return nil, err
+	}
+	return at.directory()
 }
 
 func (n singleNode) withTree(_ context.Context, fn func(mon.S3Client) error) error {

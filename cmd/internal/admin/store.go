@@ -3,17 +3,21 @@
 // and decides once whether requests go to a process's admin socket or to the monitors.
 //
 // The operations are declared beside their servers: those of the monitors in
-// internal/mon, and those of the admin socket in package adminapi.
+// package monop, and those of the admin socket in package adminapi.
 package admin
 
 import (
 	"context"
 	"errors"
+	"io/fs"
 	"log/slog"
+	"os"
+	"path/filepath"
 
 	"pillarbox/cmd/internal/adminapi"
 	"pillarbox/cmd/internal/datadir"
 	"pillarbox/internal/fusefs/mountpoint"
+	"pillarbox/internal/objstore/poolmove"
 	"pillarbox/mon"
 	"pillarbox/objstore"
 	"pillarbox/objstore/fault"
@@ -25,6 +29,10 @@ type Selector struct {
 	Point string // a mount point; Open sends no request to its file system, which may hang
 	Path  string // any path on a mount; it need not exist
 	Data  string // the directory of a single-node store or a log shipper
+
+	// Dir is a directory, by its path on a mount or else from the root of the store. It
+	// may be combined with Data. See onMount for a path that could be either.
+	Dir string
 
 	// Conf holds a cluster's credentials. A cluster's mount uses them if ConfGiven is
 	// set or they are an admin's of the same cluster, and its own credentials otherwise.
@@ -38,6 +46,9 @@ type Selector struct {
 type backend interface {
 	command(ctx context.Context, words []string, options map[string]string, answer any) error
 	status(ctx context.Context) (*mon.Status, error)
+	clusterMap(ctx context.Context) (*objstore.Map, error)
+	findDirectory(ctx context.Context, path string) (*poolmove.Directory, error)
+	scrub(ctx context.Context, osds []int, resume bool) ([]adminapi.ScrubResult, error)
 	// withTree calls fn with a client whose commands may read the file tree.
 	withTree(ctx context.Context, fn func(mon.S3Client) error) error
 	close() error
@@ -46,19 +57,23 @@ type backend interface {
 // Store is a store that an admin has named. It is safe for concurrent use.
 type Store struct {
 	backend
+	sel     Selector        // with Dir in Path if it is on a mount
 	process adminapi.Target // nil if only a cluster's credentials were given
 	cluster *cluster        // nil for a single-node store
 }
 
 // Open finds a store. It connects to nothing yet.
 func Open(sel Selector) (*Store, error) {
+	if sel.Dir != "" && sel.onMount() {
+		sel.Path, sel.Dir, sel.Data = sel.Dir, "", ""
+	}
 	var dir string
 	var err error
 	switch {
 	case sel.Data != "" && sel.Point+sel.Path != "":
 		return nil, fault.Usage.Errorf("a path on a mount cannot be combined with --data")
 	case sel.Data != "":
-		return openSingleNode(adminapi.Store(sel.Data)), nil
+		return openSingleNode(sel, adminapi.Store(sel.Data)), nil
 	case sel.Point != "":
 		dir, err = mountpoint.DirOf(sel.Point)
 	case sel.Path != "":
@@ -72,7 +87,30 @@ func Open(sel Selector) (*Store, error) {
 	if conf, ok := datadir.ConfOfMount(dir); ok {
 		return openCluster(sel, conf, adminapi.In(dir)), nil
 	}
-	return openSingleNode(adminapi.In(dir)), nil
+	return openSingleNode(sel, adminapi.In(dir)), nil
+}
+
+// onMount reports whether Dir is a path on a mount. It is a path in the store if it is on no
+// mount, if --data or --conf names another kind of store, or if the store has that path too.
+func (sel Selector) onMount() bool {
+	e, err := mountpoint.Of(sel.Dir)
+	if err != nil {
+		return errors.Is(err, fs.ErrPermission) // which Open then reports
+	}
+	dir, _ := e.Dir()
+	_, inCluster := datadir.ConfOfMount(dir)
+	if sel.Data != "" {
+		if data, err := mountpoint.Resolve(sel.Data); err != nil || data != dir {
+			return false
+		}
+	} else if sel.ConfGiven && !inCluster {
+		return false
+	}
+	if !filepath.IsAbs(sel.Dir) {
+		return true
+	}
+	twin, err := os.Stat(filepath.Join(e.Point, sel.Dir))
+	return err != nil || !twin.IsDir()
 }
 
 // With opens a store for the duration of fn.
@@ -108,57 +146,21 @@ func (s *Store) WithTree(ctx context.Context, fn func(mon.S3Client) error) error
 // Status returns the state of the whole store.
 func (s *Store) Status(ctx context.Context) (*mon.Status, error) { return s.status(ctx) }
 
-// Map returns the current cluster map.
-func (s *Store) Map(ctx context.Context) (*objstore.Map, error) {
-	cm := &objstore.Map{}
-	return cm, s.Command(ctx, []string{"map"}, nil, cm)
+// Map returns the current cluster map. A client's credentials are enough.
+func (s *Store) Map(ctx context.Context) (*objstore.Map, error) { return s.clusterMap(ctx) }
+
+// Credentials returns the directory with the credentials that are used for a cluster, or "".
+func (s *Store) Credentials() (string, error) {
+	if s.cluster == nil {
+		return "", nil
+	}
+	self, err := s.cluster.member()
+	if err != nil {
+		return "", err
+	}
+	return self.Dir, nil
 }
 
 // Process returns the process that was named by a path or a data directory. It returns
 // false if only a cluster's credentials were given.
 func (s *Store) Process() (adminapi.Target, bool) { return s.process, s.process != nil }
-
-// Mount is Process, but finds this host's only mount of a cluster from its credentials.
-func (s *Store) Mount() (adminapi.Target, error) {
-	if s.process != nil {
-		return s.process, nil
-	}
-	points, err := s.MountPoints()
-	switch {
-	case err != nil:
-		return nil, err
-	case len(points) == 0:
-		return nil, fault.Usage.Errorf("no mount on this host belongs to the cluster of %s; give a MOUNTPOINT or --data", s.cluster.sel.Conf)
-	case len(points) > 1:
-		return nil, fault.Usage.Errorf("this host has several mounts of the cluster; give one as MOUNTPOINT: %q", points)
-	}
-	return adminapi.Mount(points[0]), nil
-}
-
-// MountPoints lists this host's live mounts of the store.
-func (s *Store) MountPoints() (points []string, _ error) {
-	belongs, err := s.ownsMount()
-	if err != nil {
-		return nil, err
-	}
-	live, err := mountpoint.Live()
-	for _, point := range live {
-		if dir, err := mountpoint.DirOf(point); err == nil && belongs(dir) {
-			points = append(points, point)
-		}
-	}
-	return points, err
-}
-
-// ownsMount returns a test of whether the mount whose process has locked dir belongs to the store.
-func (s *Store) ownsMount() (func(dir string) bool, error) {
-	if s.process != nil {
-		own, err := s.process()
-		return func(dir string) bool { return dir == own }, err
-	}
-	self, err := s.cluster.member()
-	return func(dir string) bool {
-		conf, ok := datadir.ConfOfMount(dir)
-		return ok && clusterOf(conf) == self.Conf.FSID
-	}, err
-}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"pillarbox/mon"
+	"pillarbox/objstore"
 )
 
 // Audit records a change that the caller has made through the mount.
@@ -16,6 +17,23 @@ var Audit = Route[AuditRequest, None]{endpoint{http.MethodPost, "/audit"}, 5 * t
 type AuditRequest struct {
 	Command string
 	Result  mon.AuditResult
+}
+
+// Change is a route that makes a whole change, which the process adds to the audit log. A
+// change that takes several requests, such as a restore from the trash, calls Record instead.
+type Change[Req, Res any] struct {
+	Route[Req, Result[Res]]
+	Feature objstore.Feature // that the cluster map must allow
+	entry   func(Req) string
+}
+
+// Serve registers the handler, and passes each outcome to audit.
+func (c Change[Req, Res]) Serve(s *Server, audit func(context.Context, AuditRequest), fn func(context.Context, Req) (Res, error)) {
+	c.Route.Serve(s, func(ctx context.Context, req Req) (Result[Res], error) {
+		res, err := fn(ctx, req)
+		audit(ctx, AuditRequest{c.entry(req), mon.AuditResultOf(err)})
+		return ResultOf(res, err)
+	})
 }
 
 // Record adds a change with its error to the audit log. A mount that cannot reach the monitors

@@ -116,7 +116,7 @@ func (rt Stream[Req, Line]) Follow(ctx context.Context, t Target, req Req, take 
 }
 
 // ErrNoRoute means that a process does not know a request.
-var ErrNoRoute = errors.New("it does not serve this request, or is from an older release")
+var ErrNoRoute = mountpoint.ErrNotServed
 
 // errExited means that a response ended before its last line.
 var errExited = errors.New("the mount process exited")

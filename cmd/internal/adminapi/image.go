@@ -4,6 +4,7 @@ import (
 	"net/http"
 	"time"
 
+	"pillarbox/internal/fusefs/image"
 	"pillarbox/objstore"
 )
 
@@ -11,17 +12,9 @@ import (
 // cache, so the target must be a new file that nothing has read.
 var ShareRange = Route[objstore.Share, Result[None]]{endpoint{http.MethodPost, "/image/share"}, 0}
 
-// ImageDevice is a loop device whose file is an image.
-type ImageDevice struct {
-	Device     string       `json:"device"`
-	Attachment string       `json:"attachment"` // the device's diskseq, which changes when it is reused
-	Path       string       `json:"path"`       // when it was mapped
-	Inode      objstore.Ino `json:"inode"`
-}
-
 var (
 	// TrackDevice makes a mount watch a device that has just been attached.
-	TrackDevice = Route[ImageDevice, None]{endpoint{http.MethodPost, "/image/track"}, 5 * time.Second}
+	TrackDevice = Route[image.Attached, None]{endpoint{http.MethodPost, "/image/track"}, 5 * time.Second}
 	// FailedDevices lists the tracked devices that fail every request.
-	FailedDevices = Route[None, []ImageDevice]{endpoint{http.MethodGet, "/image/failed"}, 5 * time.Second}
+	FailedDevices = Route[None, []image.Attached]{endpoint{http.MethodGet, "/image/failed"}, 5 * time.Second}
 )

@@ -2,17 +2,25 @@ package adminapi
 
 import (
 	"net/http"
+	"strconv"
 
+	"pillarbox/mon"
+	"pillarbox/objstore"
 	"pillarbox/objstore/quota"
 )
 
 // The routes of quotas and usage.
 var (
 	GetQuota   = Route[quota.Dir, Result[quota.Entry]]{endpoint{http.MethodPost, "/quota/get"}, 0}
-	SetQuota   = Route[QuotaChange, Result[quota.Entry]]{endpoint{http.MethodPost, "/quota/set"}, 0}
 	ListQuotas = Route[quota.Dir, Result[[]quota.Entry]]{endpoint{http.MethodPost, "/quota/list"}, 0}
 	Usage      = Route[UsageRequest, Result[quota.Report]]{endpoint{http.MethodPost, "/usage"}, 0}
 )
+
+// SetQuota needs its feature only to set a limit, not to remove one.
+var SetQuota = Change[QuotaChange, quota.Entry]{
+	Route:   Route[QuotaChange, Result[quota.Entry]]{endpoint{http.MethodPost, "/quota/set"}, 0},
+	Feature: objstore.FeatureQuotas, entry: quotaCommand,
+}
 
 // Result is a response or the error that replaces it.
 type Result[T any] struct {
@@ -43,4 +51,16 @@ type QuotaChange struct {
 type UsageRequest struct {
 	Dir quota.Dir
 	Top int
+}
+
+// quotaCommand spells a change as the command that makes it.
+func quotaCommand(c QuotaChange) string {
+	words := []string{"quota", "set", c.Dir.Path}
+	if c.Bytes != nil {
+		words = append(words, strconv.FormatUint(*c.Bytes, 10))
+	}
+	if c.Files != nil {
+		words = append(words, "--files="+strconv.FormatUint(*c.Files, 10))
+	}
+	return mon.CommandText(words...)
 }

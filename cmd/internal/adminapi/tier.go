@@ -22,3 +22,14 @@ type TierPool struct {
 	Name     string
 	External bool
 }
+
+// TierSettingsOf returns what a cluster map says about tiering.
+func TierSettingsOf(cm *objstore.Map) TierSettings {
+	s := TierSettings{Rules: cm.Tier, Pools: map[int]TierPool{}, Shipped: cm.HasFlag(objstore.FlagShipped)}
+	for _, p := range cm.Pools {
+		if p.Kind == objstore.DataPool {
+			s.Pools[p.ID] = TierPool{Name: p.Name, External: p.Outside != nil}
+		}
+	}
+	return s
+}

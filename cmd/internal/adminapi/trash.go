@@ -3,6 +3,7 @@ package adminapi
 import (
 	"net/http"
 
+	"pillarbox/internal/fusefs/trash"
 	"pillarbox/objstore"
 )
 
@@ -10,7 +11,7 @@ import (
 var (
 	TrashRules    = Route[None, TrashSettings]{endpoint{http.MethodGet, "/trash/rules"}, 0}
 	ListTrash     = Route[TrashRequest, Result[[]TrashEntry]]{endpoint{http.MethodPost, "/trash/list"}, 0}
-	StatTrashed   = Route[objstore.Ino, Result[TrashedInode]]{endpoint{http.MethodPost, "/trash/stat"}, 0}
+	StatTrashed   = Route[objstore.Ino, Result[trash.Inode]]{endpoint{http.MethodPost, "/trash/stat"}, 0}
 	PathOfDir     = Route[objstore.Ino, Result[string]]{endpoint{http.MethodPost, "/trash/path"}, 0}
 	ReadTrashed   = Route[ByteRange, Result[[]byte]]{endpoint{http.MethodPost, "/trash/read"}, 0}
 	SeekTrashed   = Route[ByteRange, Result[ByteRange]]{endpoint{http.MethodPost, "/trash/seek"}, 0}
@@ -27,7 +28,12 @@ type TrashSettings struct {
 	Rules       objstore.TrashRules
 	FSID        string
 	VolumeDepth int
-	SingleNode  bool
+	SingleNode  bool // for older commands
+}
+
+// TrashSettingsOf returns what a cluster map says about the trash.
+func TrashSettingsOf(cm *objstore.Map) TrashSettings {
+	return TrashSettings{Rules: cm.Trash, FSID: cm.FSID, VolumeDepth: cm.VolumeDepth}
 }
 
 // TrashRequest asks for the page of a volume's trash that follows an entry.
@@ -40,12 +46,6 @@ type TrashRequest struct {
 type TrashEntry struct {
 	Entry objstore.TrashEntry
 	Name  []byte
-}
-
-// TrashedInode describes an inode that may have no name.
-type TrashedInode struct {
-	Attr objstore.Attr
-	Key  []byte // the wrapped key, if it is the top of an encrypted volume
 }
 
 // ByteRange is a part of a file or of a link's target. The response may be shorter.

@@ -3,13 +3,14 @@ package bench
 import (
 	"context"
 
-	"pillarbox/cmd/internal/trash"
+	"pillarbox/cmd/internal/admin"
+	"pillarbox/internal/fusefs/trash"
 )
 
 // purgeTrash keeps the benchmark's files from filling a store's trash. It does nothing
 // on other filesystems, or without the right to purge; the files then expire as usual.
 func purgeTrash(dir string) {
-	if m, err := trash.Open(dir); err == nil {
+	if m, err := admin.OpenTrash(dir); err == nil {
 		defer m.Close()
 		_, _ = m.Purge(context.Background(), trash.Period{}, false)
 	}

@@ -11,7 +11,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"pillarbox/cmd/internal/trash"
+	"pillarbox/cmd/internal/admin"
+	"pillarbox/internal/fusefs/trash"
 	"pillarbox/internal/terminal"
 	"pillarbox/objstore"
 	"pillarbox/objstore/quota"
@@ -62,7 +63,7 @@ func (s *store) openPath(account accountName, below string) (*trash.Mount, error
 		return nil, err
 	}
 	path := filepath.Join(s.point, string(account), below)
-	m, err := trash.Open(path)
+	m, err := admin.OpenTrash(path)
 	if err == nil && m.Path != path {
 		m.Close()
 		return nil, fmt.Errorf("%s leads through a symbolic link to %s, which the dashboard does not follow", path, m.Path)

@@ -10,7 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"pillarbox/cmd/internal/trash"
+	"pillarbox/internal/fusefs/trash"
 	"pillarbox/objstore/quota"
 )
 

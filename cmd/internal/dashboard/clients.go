@@ -6,6 +6,8 @@ import (
 	"os"
 	"time"
 
+	"pillarbox/internal/mon/moncmd"
+	"pillarbox/internal/mon/monop"
 	"pillarbox/mon"
 )
 
@@ -28,7 +30,7 @@ func (s *server) clients(w http.ResponseWriter, r *http.Request) {
 	} else {
 		ctx, cancel := context.WithTimeout(r.Context(), readTimeout)
 		defer cancel()
-		page.Err = s.store.admin.Mons.Command(ctx, []string{"client", "ls"}, nil, &page.Clients)
+		page.Clients, page.Err = monop.ClientList.Call(ctx, s.store.admin.Command, moncmd.None{})
 	}
 	s.render(w, http.StatusOK, "clients", page)
 }

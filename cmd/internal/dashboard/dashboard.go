@@ -29,6 +29,8 @@ type Options struct {
 	Point string // the mount point
 	Conf  string // an admin's credentials; used if the mount belongs to a cluster
 
+	ConfGiven bool // never use the mount's credentials instead of Conf
+
 	Addr            string
 	TLSCert, TLSKey string // PEM files; "" for plain HTTP
 	StateDir        string
@@ -116,8 +118,7 @@ func Run(ctx context.Context, opt Options) (err error) {
 		return err
 	}
 	work.start(p.run)
-	work.start(st.followMonitors)
-	work.start(st.renewCertificate)
+	work.start(st.admin.Maintain)
 	return serve(ctx, opt, l, s.handler())
 }
 

@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"pillarbox/cmd/internal/adminapi"
-	"pillarbox/cmd/internal/trash"
+	"pillarbox/internal/fusefs/trash"
 )
 
 const (

@@ -8,10 +8,10 @@ import (
 	"sync"
 	"time"
 
+	"pillarbox/cmd/internal/admin"
 	"pillarbox/cmd/internal/adminapi"
 	"pillarbox/internal/fusefs/mountpoint"
 	"pillarbox/mon"
-	"pillarbox/mon/member"
 	"pillarbox/objstore"
 	"pillarbox/objstore/fault"
 )
@@ -23,7 +23,7 @@ const readTimeout = adminapi.HealthTimeout + 2*time.Second
 type store struct {
 	point string // resolved
 	mount adminapi.Target
-	admin *member.Member // nil for a single-node store
+	admin *admin.Store
 	fsid  string
 	depth int // of accounts below the mount point
 	log   *slog.Logger
@@ -39,11 +39,9 @@ func openStore(ctx context.Context, opt Options) (*store, error) {
 	if err != nil {
 		return nil, err
 	}
-	if s.fsid, s.depth = status.FSID, status.Depth; status.Conf == "" {
-		return s, nil
-	}
-	if s.admin, err = member.Open(opt.Conf, opt.Log); err != nil {
-		return nil, fmt.Errorf("%s is a cluster's mount, so --conf must hold an admin's credentials: %w", point, err)
+	s.fsid, s.depth = status.FSID, status.Depth
+	if s.admin, err = admin.Open(admin.Selector{Point: point, Conf: opt.Conf, ConfGiven: opt.ConfGiven, Log: opt.Log}); err != nil {
+		return nil, err
 	}
 	if err := s.checkCredentials(ctx); err != nil {
 		return nil, errors.Join(err, s.close())
@@ -53,37 +51,26 @@ func openStore(ctx context.Context, opt Options) (*store, error) {
 
 // checkCredentials accepts unreachable monitors, which the dashboard then reports.
 func (s *store) checkCredentials(ctx context.Context) error {
-	if s.admin.Conf.FSID != s.fsid {
-		return fault.Foreign.Errorf("--conf %s belongs to cluster %s, but %s is a mount of cluster %s", s.admin.Dir, s.admin.Conf.FSID, s.point, s.fsid)
+	dir, err := s.admin.Credentials()
+	switch {
+	case errors.Is(err, admin.ErrOtherCluster):
+		return fault.Foreign.Errorf("%w", err)
+	case err != nil:
+		return fmt.Errorf("%s is a cluster's mount, so --conf must hold an admin's credentials: %w", s.point, err)
+	case dir == "":
+		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, readTimeout)
 	defer cancel()
-	if err := s.admin.Mons.Command(ctx, []string{"status"}, nil, nil); errors.Is(err, objstore.NotPermitted) {
-		return fault.Usage.Errorf("--conf %s: %w", s.admin.Dir, err)
+	if _, err := s.admin.Status(ctx); errors.Is(err, objstore.NotPermitted) {
+		return fault.Usage.Errorf("the credentials in %s: %w", dir, err)
 	}
 	return nil
 }
 
-func (s *store) singleNode() bool { return s.admin == nil }
+func (s *store) singleNode() bool { return s.admin.SingleNode() }
 
-func (s *store) close() error {
-	if s.singleNode() {
-		return nil
-	}
-	return s.admin.Close()
-}
-
-func (s *store) followMonitors(ctx context.Context) {
-	if !s.singleNode() {
-		s.admin.Watch(ctx, func(*objstore.Map) error { return nil })
-	}
-}
-
-func (s *store) renewCertificate(ctx context.Context) {
-	if !s.singleNode() {
-		member.KeepRenewing(ctx, s.admin.Renew, s.log, func(string) {})
-	}
-}
+func (s *store) close() error { return s.admin.Close() }
 
 // reading is the state of the store at one time. A part that could not be read is nil.
 type reading struct {
@@ -113,8 +100,8 @@ func (s *store) read(ctx context.Context) *reading {
 	calls.Go(func() { r.stats, _ = adminapi.Stats.Call(ctx, s.mount, none) }) // the charts show a gap
 	calls.Go(func() { r.backup, r.backupErr = adminapi.Unpack(adminapi.LastBackup.Call(ctx, s.mount, none)) })
 	if !s.singleNode() {
-		status := &mon.Status{}
-		if r.statusErr = s.admin.Mons.Command(ctx, []string{"status"}, nil, status); r.statusErr == nil {
+		var status *mon.Status
+		if status, r.statusErr = s.admin.Status(ctx); r.statusErr == nil {
 			r.status = status
 		}
 	}

@@ -11,8 +11,9 @@ import (
 	"strings"
 	"time"
 
-	"pillarbox/cmd/internal/trash"
+	"pillarbox/cmd/internal/admin"
 	"pillarbox/internal/fusefs/maildir"
+	"pillarbox/internal/fusefs/trash"
 	"pillarbox/internal/terminal"
 	"pillarbox/objstore"
 )
@@ -74,11 +75,11 @@ func (s *store) readTrash(ctx context.Context, name accountName, at *url.URL) *t
 		return &trashView{Err: err}
 	}
 	defer m.Close()
-	settings, err := m.Settings(ctx)
+	settings, err := trashRules(ctx, m.Path)
 	if err != nil {
 		return &trashView{Err: err}
 	}
-	v.Retention = settings.Applicable[0].Retention()
+	v.Retention = settings[0].Retention()
 	items, err := m.List(ctx, period, false)
 	if err != nil && !errors.Is(err, objstore.NotFound) {
 		return &trashView{Err: err}
@@ -125,4 +126,13 @@ func folderLabel(it trash.Item) string {
 		name = "INBOX"
 	}
 	return terminal.Quote(name)
+}
+
+func trashRules(ctx context.Context, path string) ([]admin.TrashRule, error) {
+	s, err := admin.Open(admin.Selector{Path: path})
+	if err != nil {
+		return nil, err
+	}
+	rules, err := s.TrashRules(ctx)
+	return rules, errors.Join(err, s.Close())
 }

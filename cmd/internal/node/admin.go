@@ -10,6 +10,7 @@ import (
 	"pillarbox/cmd/internal/adminapi"
 	"pillarbox/cmd/internal/shipping"
 	"pillarbox/fusefs"
+	"pillarbox/internal/fusefs/image"
 	"pillarbox/internal/objstore/gateway"
 	"pillarbox/mon"
 	"pillarbox/objstore"
@@ -36,8 +37,8 @@ func (m *mount) adminServer() *adminapi.Server {
 	adminapi.ShareRange.Serve(s, func(ctx context.Context, c objstore.Share) (adminapi.Result[none], error) {
 		return adminapi.ResultOf(none{}, m.FS.Share(ctx, c))
 	})
-	adminapi.TrackDevice.Serve(s, func(_ context.Context, d adminapi.ImageDevice) (none, error) { return none{}, m.images.Add(d) })
-	adminapi.FailedDevices.Serve(s, func(context.Context, none) ([]adminapi.ImageDevice, error) { return m.images.Failed(), nil })
+	adminapi.TrackDevice.Serve(s, func(_ context.Context, d image.Attached) (none, error) { return none{}, m.images.Add(d) })
+	adminapi.FailedDevices.Serve(s, func(context.Context, none) ([]image.Attached, error) { return m.images.Failed(), nil })
 	adminapi.TierRules.Serve(s, m.tierRules)
 	adminapi.LastBackup.Serve(s, m.lastBackup)
 	if m.Local != nil {

@@ -2,7 +2,6 @@ package node
 
 import (
 	"context"
-	"strconv"
 	"time"
 
 	"pillarbox/cmd/internal/adminapi"
@@ -20,16 +19,4 @@ func (m *mount) audit(ctx context.Context, r adminapi.AuditRequest) {
 		actor, _ := mon.ActorOf(ctx)
 		m.log.Warn("cannot add a change to the audit log", "user", actor.User, "command", r.Command, "result", r.Result, "err", err)
 	}
-}
-
-// quotaCommand spells a change as the command that makes it.
-func quotaCommand(c adminapi.QuotaChange) string {
-	words := []string{"quota", "set", c.Dir.Path}
-	if c.Bytes != nil {
-		words = append(words, strconv.FormatUint(*c.Bytes, 10))
-	}
-	if c.Files != nil {
-		words = append(words, "--files="+strconv.FormatUint(*c.Files, 10))
-	}
-	return mon.CommandText(words...)
 }

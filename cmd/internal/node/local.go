@@ -13,6 +13,7 @@ import (
 	"pillarbox/cachefs/stack"
 	"pillarbox/cmd/internal/datadir"
 	"pillarbox/cmd/internal/shipping"
+	"pillarbox/internal/mon/monop"
 	"pillarbox/internal/objstore/poolmove"
 	"pillarbox/mon"
 	"pillarbox/objstore"
@@ -112,7 +113,7 @@ func (l *Local) createPools(ctx context.Context, files poolconf.Files) (*objstor
 		if _, err := l.mon.Command(ctx, []string{"pool", "create", name}, map[string]string{"outside": settings}); err != nil {
 			return nil, fmt.Errorf("create pool %q: %w", name, err)
 		}
-		if _, err := l.mon.Command(ctx, root.AssignCommand(name), nil); err != nil {
+		if _, err := monop.PoolRuleSet.Call(ctx, l.mon.S3Client(), root.Rule(name)); err != nil {
 			return nil, fmt.Errorf("choose pool %q: %w", name, err)
 		}
 	}

@@ -8,8 +8,8 @@ import (
 
 	"pillarbox/cachefs"
 	"pillarbox/cmd/internal/adminapi"
+	"pillarbox/internal/mon/monop"
 	"pillarbox/internal/objstore/poolmove"
-	"pillarbox/mon"
 	"pillarbox/objstore"
 	"pillarbox/objstore/fault"
 )
@@ -47,7 +47,7 @@ func (s *Store) Migrate(ctx context.Context, req adminapi.MigrateRequest, progre
 	if err := poolmove.Check(ctx, move); err != nil {
 		return nil, err
 	}
-	if err := s.Command(ctx, dir.AssignCommand(req.Pool), nil, &mon.Changed{}); err != nil {
+	if _, err := monop.PoolRuleSet.Call(ctx, s.Command, dir.Rule(req.Pool)); err != nil {
 		return nil, err
 	}
 	if cm, err = s.latestMap(ctx); err != nil {

@@ -5,7 +5,8 @@ import (
 	"fmt"
 
 	"pillarbox/cmd/internal/adminapi"
-	"pillarbox/mon"
+	"pillarbox/internal/mon/moncmd"
+	"pillarbox/internal/mon/monop"
 	"pillarbox/objstore"
 	"pillarbox/objstore/quota"
 )
@@ -14,11 +15,7 @@ func (m *mount) serveQuotas(s *adminapi.Server) {
 	adminapi.GetQuota.Serve(s, func(ctx context.Context, dir quota.Dir) (adminapi.Result[quota.Entry], error) {
 		return adminapi.ResultOf(m.getQuota(ctx, dir))
 	})
-	adminapi.SetQuota.Serve(s, func(ctx context.Context, c adminapi.QuotaChange) (adminapi.Result[quota.Entry], error) {
-		entry, err := m.setQuota(ctx, c)
-		m.audit(ctx, adminapi.AuditRequest{Command: quotaCommand(c), Result: mon.AuditResultOf(err)})
-		return adminapi.ResultOf(entry, err)
-	})
+	adminapi.SetQuota.Serve(s, m.audit, m.setQuota)
 	adminapi.ListQuotas.Serve(s, func(ctx context.Context, dir quota.Dir) (adminapi.Result[[]quota.Entry], error) {
 		return adminapi.ResultOf(quota.List(ctx, m.Client, dir))
 	})
@@ -87,13 +84,13 @@ func (s *Store) checkQuotaDir(ctx context.Context, dir quota.Dir) error {
 
 // enableQuotas raises the format of a single-node store. A cluster's needs an admin.
 func (s *Store) enableQuotas(ctx context.Context) error {
-	if s.Client.Map().Allows(objstore.FeatureQuotas) {
+	if s.Client.Map().Allows(adminapi.SetQuota.Feature) {
 		return nil
 	}
 	if s.Local == nil {
 		return fmt.Errorf("quotas are not enabled in this cluster; run 'pillarbox quota enable' with an admin's credentials: %w", objstore.NotPermitted)
 	}
-	if err := s.Command(ctx, mon.EnableQuotasCommand, nil, &mon.Changed{}); err != nil {
+	if _, err := monop.QuotaEnable.Call(ctx, s.Command, moncmd.Switch{}); err != nil {
 		return err
 	}
 	return s.adoptLocalMap(ctx)

@@ -11,8 +11,8 @@ import (
 
 	"pillarbox/cachefs/stack"
 	"pillarbox/cmd/internal/datadir"
-	"pillarbox/cmd/internal/image"
 	"pillarbox/cmd/internal/shipping"
+	"pillarbox/internal/fusefs/image"
 	"pillarbox/mon"
 	"pillarbox/objstore"
 )

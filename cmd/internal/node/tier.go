@@ -4,7 +4,6 @@ import (
 	"context"
 
 	"pillarbox/cmd/internal/adminapi"
-	"pillarbox/objstore"
 )
 
 func (m *mount) tierRules(ctx context.Context, _ none) (adminapi.TierSettings, error) {
@@ -12,13 +11,8 @@ func (m *mount) tierRules(ctx context.Context, _ none) (adminapi.TierSettings, e
 	if err != nil {
 		return adminapi.TierSettings{}, err
 	}
-	s := adminapi.TierSettings{Rules: cm.Tier, Pools: map[int]adminapi.TierPool{}}
-	s.Shipped = cm.HasFlag(objstore.FlagShipped) || m.Local != nil && m.Local.Shipping.OmitsBodies()
-	for _, p := range cm.Pools {
-		if p.Kind == objstore.DataPool {
-			s.Pools[p.ID] = adminapi.TierPool{Name: p.Name, External: p.Outside != nil}
-		}
-	}
+	s := adminapi.TierSettingsOf(cm)
+	s.Shipped = s.Shipped || m.Local != nil && m.Local.Shipping.OmitsBodies()
 	return s, nil
 }
 

@@ -6,6 +6,7 @@ import (
 
 	"pillarbox/cachefs"
 	"pillarbox/cmd/internal/adminapi"
+	"pillarbox/internal/fusefs/trash"
 	"pillarbox/objstore"
 	"pillarbox/objstore/seal"
 )
@@ -16,7 +17,9 @@ func (m *mount) serveTrash(s *adminapi.Server) {
 		if err != nil {
 			return adminapi.TrashSettings{}, err
 		}
-		return adminapi.TrashSettings{Rules: cm.Trash, FSID: cm.FSID, VolumeDepth: cm.VolumeDepth, SingleNode: m.Local != nil}, nil
+		settings := adminapi.TrashSettingsOf(cm)
+		settings.SingleNode = m.Local != nil
+		return settings, nil
 	})
 	adminapi.ListTrash.Serve(s, func(ctx context.Context, r adminapi.TrashRequest) (adminapi.Result[[]adminapi.TrashEntry], error) {
 		entries, err := m.Client.Trash(ctx, r.Volume, r.After)
@@ -27,7 +30,7 @@ func (m *mount) serveTrash(s *adminapi.Server) {
 		}
 		return adminapi.ResultOf(page, err)
 	})
-	adminapi.StatTrashed.Serve(s, func(ctx context.Context, ino objstore.Ino) (adminapi.Result[adminapi.TrashedInode], error) {
+	adminapi.StatTrashed.Serve(s, func(ctx context.Context, ino objstore.Ino) (adminapi.Result[trash.Inode], error) {
 		return adminapi.ResultOf(m.statTrashed(ctx, ino))
 	})
 	adminapi.PathOfDir.Serve(s, func(ctx context.Context, dir objstore.Ino) (adminapi.Result[string], error) {
@@ -54,7 +57,7 @@ func (m *mount) serveTrash(s *adminapi.Server) {
 	})
 }
 
-func (s *Store) statTrashed(ctx context.Context, ino objstore.Ino) (inode adminapi.TrashedInode, err error) {
+func (s *Store) statTrashed(ctx context.Context, ino objstore.Ino) (inode trash.Inode, err error) {
 	if inode.Attr, err = s.Client.GetAttr(ctx, ino); err != nil {
 		return inode, err
 	}

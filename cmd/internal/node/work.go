@@ -14,11 +14,11 @@ import (
 	"golang.org/x/sys/unix"
 
 	"pillarbox/cmd/internal/datadir"
-	"pillarbox/cmd/internal/image"
 	"pillarbox/cmd/internal/supervisor"
 	"pillarbox/cmd/internal/tuning"
 	"pillarbox/cmd/internal/version"
 	"pillarbox/fusefs"
+	"pillarbox/internal/fusefs/image"
 	"pillarbox/internal/fusefs/mountpoint"
 	"pillarbox/internal/mon/health"
 	"pillarbox/mon"

@@ -4,9 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"strconv"
 	"strings"
 
+	"pillarbox/internal/mon/moncmd"
 	"pillarbox/objstore"
 	"pillarbox/objstore/fault"
 )
@@ -51,7 +51,7 @@ func FindDirectory(ctx context.Context, store objstore.Store, path string) (*Dir
 	return d, nil
 }
 
-// AssignCommand returns the monitor command that sends the directory's new bodies to a pool.
-func (d *Directory) AssignCommand(pool string) []string {
-	return []string{"pool", "rule", "set", strconv.FormatUint(uint64(d.Chain[0]), 10), d.Path, pool}
+// Rule returns the rule that sends the directory's new bodies to a pool.
+func (d *Directory) Rule(pool string) moncmd.PoolRule {
+	return moncmd.PoolRule{Dir: d.Chain[0], Path: d.Path, Pool: pool}
 }

@@ -16,7 +16,6 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"pillarbox/cmd/internal/adminapi"
 	"pillarbox/internal/fusefs/mountpoint"
 	"pillarbox/objstore"
 	"pillarbox/objstore/fault"
@@ -24,35 +23,30 @@ import (
 
 // Mount is a path on a mount. The path need not exist.
 type Mount struct {
-	Path   string // absolute, without symbolic links
-	Target adminapi.Target
+	Path string // absolute, without symbolic links
 
-	top *os.File // the root of the store
+	source Source
+	top    *os.File // the root of the store
 }
 
 // Open finds the mount of a path.
-func Open(path string) (*Mount, error) {
+func Open(path string, connect Connect) (*Mount, error) {
 	path, err := mountpoint.Resolve(path)
 	if err != nil {
 		return nil, err
 	}
-	e, err := mountpoint.Of(path)
+	e, err := mountpoint.OfStore(path)
 	if err != nil {
 		return nil, err
 	}
-	if ino, _, err := lstat(e.Point); err != nil {
-		return nil, err
-	} else if ino != objstore.VolumeRoot(objstore.RootVolume) {
-		return nil, fault.Usage.Errorf("%s is a bind mount of a subdirectory; give the path on the original mount", e.Point)
-	}
 	top, err := os.Open(e.Point)
-	return &Mount{Path: path, Target: adminapi.MountAt(e), top: top}, err
+	return &Mount{Path: path, source: connect(e), top: top}, err
 }
 
 // IsOutOfReach reports whether an error means that this mount gives no access to the trash:
 // it is restricted, a bind mount, in another container or from an older release.
 func IsOutOfReach(err error) bool {
-	return slices.ContainsFunc([]error{objstore.NotPermitted, fault.Usage, fault.MountInUse, fault.NotRunning, adminapi.ErrNoRoute},
+	return slices.ContainsFunc([]error{objstore.NotPermitted, fault.Usage, fault.MountInUse, fault.NotRunning, mountpoint.ErrNotServed},
 		func(kind error) bool { return errors.Is(err, kind) })
 }
 
@@ -68,7 +62,7 @@ func (m *Mount) record(ctx context.Context, verb string, p Period, files int, er
 	if !p.Until.IsZero() {
 		words = append(words, "--until="+p.Until.Format(time.RFC3339))
 	}
-	adminapi.Record(ctx, m.Target, err, append(words, fmt.Sprintf("files=%d", files))...)
+	m.source.Record(ctx, err, append(words, fmt.Sprintf("files=%d", files))...)
 }
 
 // lstat returns an inode's number, and its link count if it is a directory.
@@ -88,28 +82,22 @@ func isMissing(err error) bool {
 }
 
 func (m *Mount) entries(ctx context.Context, vol objstore.VolumeID) (all []objstore.TrashEntry, _ error) {
-	for req := (adminapi.TrashRequest{Volume: vol}); ; {
-		page, err := adminapi.Unpack(adminapi.ListTrash.Call(ctx, m.Target, req))
+	var after objstore.TrashID
+	for {
+		page, err := m.source.List(ctx, vol, after)
 		if err != nil {
 			return nil, err
 		}
-		for _, e := range page {
-			e.Entry.Name, req.After = string(e.Name), e.Entry.TrashID
-			all = append(all, e.Entry)
-		}
-		if len(page) < objstore.MaxTrashBatch {
+		if all = append(all, page...); len(page) < objstore.MaxTrashBatch {
 			return all, nil
 		}
+		after = page[len(page)-1].TrashID
 	}
-}
-
-func (m *Mount) inode(ctx context.Context, ino objstore.Ino) (adminapi.TrashedInode, error) {
-	return adminapi.Unpack(adminapi.StatTrashed.Call(ctx, m.Target, ino))
 }
 
 func (m *Mount) remove(ctx context.Context, vol objstore.VolumeID, ids []objstore.TrashID) error {
 	for batch := range slices.Chunk(ids, objstore.MaxTrashBatch) {
-		if _, err := adminapi.Unpack(adminapi.EmptyTrash.Call(ctx, m.Target, objstore.EmptyTrash{Vol: vol, Entries: batch})); err != nil {
+		if err := m.source.Remove(ctx, vol, batch); err != nil {
 			return fmt.Errorf("remove entries from the trash: %w", err)
 		}
 	}
@@ -123,7 +111,7 @@ func (m *Mount) read(ctx context.Context, w io.Writer, f *file, limit uint64) er
 
 func (m *Mount) readRange(ctx context.Context, w io.Writer, f *file, off, end uint64) error {
 	for off < end {
-		data, err := adminapi.Unpack(adminapi.ReadTrashed.Call(ctx, m.Target, adminapi.ByteRange{Ino: f.Ino, Off: off, Len: end - off}))
+		data, err := m.source.Read(ctx, f.Ino, off, end-off)
 		switch {
 		case errors.Is(err, objstore.Stale):
 			return errors.New("the file is no longer in the trash")

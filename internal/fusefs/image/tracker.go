@@ -11,7 +11,6 @@ import (
 	"slices"
 	"sync"
 
-	"pillarbox/cmd/internal/adminapi"
 	"pillarbox/fusefs"
 	"pillarbox/objstore/durable"
 )
@@ -32,7 +31,7 @@ type Tracker struct {
 }
 
 type trackedDevice struct {
-	adminapi.ImageDevice
+	Attached
 	Boot string `json:"boot"` // the kernel's boot ID
 	// Mount is the mount's device number. The kernel does not reuse it while a loop device has a file there.
 	Mount uint64 `json:"mount"`
@@ -61,11 +60,11 @@ func NewTracker(file string, mount *fusefs.Mounted, log *slog.Logger) *Tracker {
 }
 
 // Add tracks a device that has just been attached. After an error, only this worker tracks it.
-func (t *Tracker) Add(d adminapi.ImageDevice) error {
+func (t *Tracker) Add(d Attached) error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.devices = slices.DeleteFunc(t.devices, func(old trackedDevice) bool { return old.Device == d.Device || !t.attached(old) })
-	t.devices = append(t.devices, trackedDevice{ImageDevice: d, Boot: t.boot, Mount: t.mount.Connection().Dev, Handle: t.mount.LastHandle()})
+	t.devices = append(t.devices, trackedDevice{Attached: d, Boot: t.boot, Mount: t.mount.Connection().Dev, Handle: t.mount.LastHandle()})
 	b, err := json.Marshal(t.devices)
 	if err == nil {
 		err = durable.Replace(t.file, b)
@@ -77,14 +76,14 @@ func (t *Tracker) Add(d adminapi.ImageDevice) error {
 }
 
 // Failed lists the devices that are attached and fail every request.
-func (t *Tracker) Failed() (failed []adminapi.ImageDevice) {
+func (t *Tracker) Failed() (failed []Attached) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for _, d := range t.devices {
 		works := d.Mount == t.mount.Connection().Dev && t.mount.Usable(d.Inode, d.Handle)
 		// The order matters: the kernel detaches a device before it closes its file.
 		if !works && t.attached(d) {
-			failed = append(failed, d.ImageDevice)
+			failed = append(failed, d.Attached)
 		}
 	}
 	return failed

@@ -10,7 +10,6 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"pillarbox/cmd/internal/adminapi"
 	"pillarbox/objstore"
 )
 
@@ -34,15 +33,15 @@ func (m *Mount) copyData(ctx context.Context, out *os.File, f *file) error {
 		return m.read(ctx, out, f, f.Attr.Size)
 	}
 	for off := uint64(0); ; {
-		run, err := adminapi.Unpack(adminapi.SeekTrashed.Call(ctx, m.Target, adminapi.ByteRange{Ino: f.Ino, Off: off}))
+		start, length, err := m.source.NextData(ctx, f.Ino, off)
 		if err != nil {
 			return err
 		}
-		if run.Len == 0 {
+		if length == 0 {
 			return out.Truncate(int64(f.Attr.Size))
 		}
-		off = run.Off + run.Len
-		if err := m.readRange(ctx, io.NewOffsetWriter(out, int64(run.Off)), f, run.Off, off); err != nil {
+		off = start + length
+		if err := m.readRange(ctx, io.NewOffsetWriter(out, int64(start)), f, start, off); err != nil {
 			return err
 		}
 	}
@@ -84,8 +83,7 @@ func (m *Mount) copyMetadata(ctx context.Context, to *os.File, from objstore.Att
 	if err := unix.Fstat(int(to.Fd()), &st); err != nil {
 		return os.NewSyscallError("stat", err)
 	}
-	_, err := adminapi.Unpack(adminapi.CopyXattrs.Call(ctx, m.Target, adminapi.InodePair{From: from.Ino, To: objstore.Ino(st.Ino)}))
-	return err
+	return m.source.CopyXattrs(ctx, from.Ino, objstore.Ino(st.Ino))
 }
 
 func (m *Mount) copySymlink(ctx context.Context, f *file, dir *os.File, name string) error {

@@ -11,7 +11,6 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"pillarbox/cmd/internal/adminapi"
 	"pillarbox/fusefs"
 	"pillarbox/internal/fusefs/mountpoint"
 	"pillarbox/objstore"
@@ -44,8 +43,8 @@ type MapOptions struct {
 
 // Map attaches an image to a free loop device. An image has either one writable mapping
 // or any number of read-only ones.
-func Map(ctx context.Context, path string, o MapOptions) (Mapping, error) {
-	l, err := locate(path)
+func (h Host) Map(ctx context.Context, path string, o MapOptions) (Mapping, error) {
+	l, err := h.locate(path)
 	if err != nil {
 		return Mapping{}, err
 	}
@@ -80,10 +79,9 @@ func (f *file) track(ctx context.Context, device string) error {
 	if err != nil {
 		return err
 	}
-	_, err = adminapi.TrackDevice.Call(ctx, adminapi.MountAt(f.mount), adminapi.ImageDevice{
+	return f.process.Track(ctx, Attached{
 		Device: device, Attachment: readAttribute(sysDirOf(device), "diskseq"), Path: f.path, Inode: objstore.Ino(st.Ino),
 	})
-	return err
 }
 
 func attach(config *unix.LoopConfig) (device string, err error) {

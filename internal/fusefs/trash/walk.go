@@ -60,7 +60,7 @@ func (m *Mount) eachTree(ctx context.Context, fn func(*tree) error) error {
 type notFoundError struct{ path string }
 
 func (e *notFoundError) Error() string {
-	return e.path + " does not exist and is not in the trash; check the name, and the retention with 'pillarbox trash get'"
+	return e.path + " does not exist and is not in the trash; check the name, and the retention with 'pillarbox trash rules'"
 }
 
 func (*notFoundError) Unwrap() error { return objstore.NotFound }
@@ -110,7 +110,7 @@ func (m *Mount) accountTree(ctx context.Context, a account) (*tree, error) {
 		err = m.findLive(ctx, a.top, a.volume, live)
 		return newTree(a.volume, entries, live), err
 	}
-	inode, err := m.inode(ctx, root)
+	inode, err := m.source.Stat(ctx, root)
 	a.top.attr = inode.Attr
 	return newTree(a.volume, entries, live), err
 }

@@ -1,4 +1,4 @@
-package main
+package tuning
 
 import (
 	"fmt"
@@ -8,10 +8,9 @@ import (
 	"testing"
 )
 
-// TestCalmWatchdog: a thread may be woken late, and it is not the first one. Those that it
-// makes may, too.
-func TestCalmWatchdog(t *testing.T) {
-	calmWatchdog()
+// A thread other than the main thread gets the timer slack.
+func TestCalmSysmon(t *testing.T) {
+	CalmSysmon()
 	tasks, err := os.ReadDir("/proc/self/task")
 	if err != nil {
 		t.Fatal(err)
@@ -22,7 +21,7 @@ func TestCalmWatchdog(t *testing.T) {
 		if err != nil {
 			continue // it has ended
 		}
-		if strings.TrimSpace(string(slack)) == fmt.Sprint(int64(watchdogSlack)) {
+		if strings.TrimSpace(string(slack)) == fmt.Sprint(int64(sysmonSlack)) {
 			late = append(late, task.Name())
 		}
 	}

@@ -11,18 +11,17 @@ import (
 	"github.com/dustin/go-humanize"
 	"golang.org/x/sys/unix"
 
-	"pillarbox/cmd/internal/adminapi"
 	"pillarbox/objstore"
 	"pillarbox/objstore/fault"
 )
 
 // Create makes an image that reads as zeros and takes no space.
-func Create(ctx context.Context, path string, size uint64) (_ Info, err error) {
+func (h Host) Create(ctx context.Context, path string, size uint64) (_ Info, err error) {
 	rounded, err := roundSize(size)
 	if err != nil {
 		return Info{}, err
 	}
-	l, err := locate(path)
+	l, err := h.locate(path)
 	if err != nil {
 		return Info{}, err
 	}
@@ -57,12 +56,12 @@ func (l location) create(size int64, fill func(*file) error) (Info, error) {
 
 // Clone makes an image that shares the chunks of another one in the same account. The
 // source must not be mapped for writing.
-func Clone(ctx context.Context, source, path string, progress func(done, total int64)) (_ Info, err error) {
-	from, err := locate(source)
+func (h Host) Clone(ctx context.Context, source, path string, progress func(done, total int64)) (_ Info, err error) {
+	from, err := h.locate(source)
 	if err != nil {
 		return Info{}, err
 	}
-	to, err := locate(path)
+	to, err := h.locate(path)
 	if err != nil {
 		return Info{}, err
 	}
@@ -104,7 +103,7 @@ func (f *file) share(ctx context.Context, src *file, from *unix.Stat_t, progress
 		}
 		progress(off, from.Size)
 		c.Off, c.SrcOff, c.Len = uint64(off), uint64(off), uint64(min(from.Size-off, objstore.MaxShare-off%objstore.MaxShare))
-		if _, err := adminapi.Unpack(adminapi.ShareRange.Call(ctx, adminapi.MountAt(f.mount), c)); err != nil {
+		if err := f.process.Share(ctx, c); err != nil {
 			return fmt.Errorf("clone %s: %w", src.path, err)
 		}
 	}
@@ -113,12 +112,12 @@ func (f *file) share(ctx context.Context, src *file, from *unix.Stat_t, progress
 
 // Resize sets an image's size, and that of its devices on this host. Only an unmapped
 // image can shrink.
-func Resize(ctx context.Context, path string, size uint64, allowShrink bool) (_ Info, err error) {
+func (h Host) Resize(ctx context.Context, path string, size uint64, allowShrink bool) (_ Info, err error) {
 	rounded, err := roundSize(size)
 	if err != nil {
 		return Info{}, err
 	}
-	l, err := locate(path)
+	l, err := h.locate(path)
 	if err != nil {
 		return Info{}, err
 	}
@@ -162,11 +161,11 @@ func (f *file) resize(ctx context.Context, size int64, allowShrink bool) error {
 }
 
 // Remove deletes an image that no host has mapped, and returns its absolute path.
-func Remove(ctx context.Context, path string) (_ string, err error) {
+func (h Host) Remove(ctx context.Context, path string) (_ string, err error) {
 	if info, err := os.Lstat(path); err == nil && info.Mode()&os.ModeSymlink != 0 {
 		return "", fault.Usage.Errorf("%s is a symbolic link; give the path of the image itself", path)
 	}
-	l, err := locate(path)
+	l, err := h.locate(path)
 	if err != nil {
 		return "", err
 	}

@@ -17,7 +17,6 @@ import (
 	"github.com/dustin/go-humanize"
 	"golang.org/x/sys/unix"
 
-	"pillarbox/cmd/internal/adminapi"
 	"pillarbox/internal/fusefs/mountpoint"
 	"pillarbox/objstore"
 	"pillarbox/objstore/fault"
@@ -60,19 +59,25 @@ const (
 
 // location is a path on a mount. The path need not exist.
 type location struct {
-	path  string // absolute, without symbolic links
-	mount *mountpoint.Entry
+	path    string // absolute, without symbolic links
+	mount   *mountpoint.Entry
+	process Process
 }
 
-func locate(path string) (l location, err error) {
-	if l.path, err = mountpoint.Resolve(path); err == nil {
-		l.mount, err = mountpoint.Of(l.path)
+func (h Host) locate(path string) (location, error) {
+	path, err := mountpoint.Resolve(path)
+	if err != nil {
+		return location{}, err
 	}
-	return l, err
+	mount, err := mountpoint.Of(path)
+	if err != nil {
+		return location{}, err
+	}
+	return location{path, mount, h.Connect(mount)}, nil
 }
 
 func (l location) audit(ctx context.Context, err error, verb string, args ...string) {
-	adminapi.Record(ctx, adminapi.MountAt(l.mount), err, append([]string{"image", verb, l.path}, args...)...)
+	l.process.Record(ctx, err, append([]string{"image", verb, l.path}, args...)...)
 }
 
 // file is an open image.
@@ -193,8 +198,8 @@ func (f *file) info() (Info, error) {
 
 // List describes an image, or the images in a directory. It calls warn if the mount
 // cannot tell which devices have failed.
-func List(ctx context.Context, path string, warn func(error)) ([]Info, error) {
-	l, err := locate(path)
+func (h Host) List(ctx context.Context, path string, warn func(error)) ([]Info, error) {
+	l, err := h.locate(path)
 	if err != nil {
 		return nil, err
 	}
@@ -202,7 +207,7 @@ func List(ctx context.Context, path string, warn func(error)) ([]Info, error) {
 	if err != nil {
 		return nil, err
 	}
-	failed, err := adminapi.FailedDevices.Call(ctx, adminapi.MountAt(l.mount), adminapi.None{})
+	failed, err := l.process.Failed(ctx)
 	if err != nil {
 		warn(fmt.Errorf("cannot tell which devices have failed: %w", err))
 	}
@@ -228,7 +233,7 @@ func (l location) list() ([]Info, error) {
 	}
 	list := []Info{}
 	for _, e := range entries {
-		switch info, err := (location{filepath.Join(l.path, e.Name()), l.mount}).describe(); {
+		switch info, err := (location{filepath.Join(l.path, e.Name()), l.mount, l.process}).describe(); {
 		case err == nil:
 			list = append(list, info)
 		case !errors.Is(err, fault.Usage) && !errors.Is(err, os.ErrNotExist):

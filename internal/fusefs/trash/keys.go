@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 
-	"pillarbox/cmd/internal/adminapi"
 	"pillarbox/objstore"
 )
 
@@ -25,7 +24,7 @@ func (m *Mount) RemovedKeys(ctx context.Context) (list []RemovedAccount, _ error
 		if !a.top.removed() || !m.selects(Period{}, a.top.path, a.top.deleted) {
 			continue
 		}
-		inode, err := m.inode(ctx, objstore.VolumeRoot(a.volume))
+		inode, err := m.source.Stat(ctx, objstore.VolumeRoot(a.volume))
 		if err != nil && !errors.Is(err, objstore.Stale) {
 			return nil, err
 		}
@@ -38,6 +37,5 @@ func (m *Mount) RemovedKeys(ctx context.Context) (list []RemovedAccount, _ error
 
 // SetKey rewraps or destroys the key of a removed account.
 func (m *Mount) SetKey(ctx context.Context, vol objstore.VolumeID, key []byte) error {
-	_, err := adminapi.Unpack(adminapi.SetTrashedKey.Call(ctx, m.Target, adminapi.VolumeKey{Volume: vol, Key: key}))
-	return err
+	return m.source.SetKey(ctx, vol, key)
 }

@@ -152,7 +152,7 @@ func (r *restore) checkEncryption(ctx context.Context, from objstore.VolumeID, d
 func (r *restore) isEncrypted(ctx context.Context, vol objstore.VolumeID) (bool, error) {
 	encrypted, known := r.encrypted[vol]
 	if !known {
-		root, err := r.inode(ctx, objstore.VolumeRoot(vol))
+		root, err := r.source.Stat(ctx, objstore.VolumeRoot(vol))
 		if err != nil {
 			return false, fmt.Errorf("read the key of volume %d: %w", vol, err)
 		}

@@ -1,0 +1,94 @@
+package admin
+
+import (
+	"cmp"
+	"context"
+
+	"pillarbox/cmd/internal/adminapi"
+	"pillarbox/internal/fusefs/accountkeys"
+	"pillarbox/internal/fusefs/image"
+	"pillarbox/internal/fusefs/mountpoint"
+	"pillarbox/internal/fusefs/trash"
+	"pillarbox/objstore"
+)
+
+// OpenTrash finds the trash at a path on a mount.
+func OpenTrash(path string) (*trash.Mount, error) {
+	m, err := trash.Open(path, trashOf)
+	return m, adminapi.NeedsRoot(err)
+}
+
+// Images returns the block images on this host's mounts.
+func Images() image.Host {
+	return image.Host{Connect: func(e *mountpoint.Entry) image.Process { return socket{adminapi.MountAt(e)} }}
+}
+
+// AccountKeys returns the keys of the accounts on this host's mounts.
+func AccountKeys(warn func(string) error) accountkeys.Accounts {
+	return accountkeys.Accounts{
+		Trash: trashOf, Warn: warn,
+		AwaitRewrap: func(ctx context.Context, point string) error {
+			_, err := adminapi.Rewrapped.Call(ctx, adminapi.Mount(point), adminapi.None{})
+			return err
+		},
+	}
+}
+
+func trashOf(e *mountpoint.Entry) trash.Source { return socket{adminapi.MountAt(e)} }
+
+// socket implements trash.Source and image.Process with a mount's admin socket.
+type socket struct{ mount adminapi.Target }
+
+func (s socket) List(ctx context.Context, vol objstore.VolumeID, after objstore.TrashID) ([]objstore.TrashEntry, error) {
+	page, err := adminapi.Unpack(adminapi.ListTrash.Call(ctx, s.mount, adminapi.TrashRequest{Volume: vol, After: after}))
+	entries := make([]objstore.TrashEntry, len(page))
+	for i, e := range page {
+		entries[i] = e.Entry
+		entries[i].Name = string(e.Name)
+	}
+	return entries, err
+}
+
+func (s socket) Stat(ctx context.Context, ino objstore.Ino) (trash.Inode, error) {
+	return adminapi.Unpack(adminapi.StatTrashed.Call(ctx, s.mount, ino))
+}
+
+func (s socket) Read(ctx context.Context, ino objstore.Ino, off, length uint64) ([]byte, error) {
+	return adminapi.Unpack(adminapi.ReadTrashed.Call(ctx, s.mount, adminapi.ByteRange{Ino: ino, Off: off, Len: length}))
+}
+
+func (s socket) NextData(ctx context.Context, ino objstore.Ino, off uint64) (start, length uint64, err error) {
+	run, err := adminapi.Unpack(adminapi.SeekTrashed.Call(ctx, s.mount, adminapi.ByteRange{Ino: ino, Off: off}))
+	return run.Off, run.Len, err
+}
+
+func (s socket) CopyXattrs(ctx context.Context, from, to objstore.Ino) error {
+	return outcome(adminapi.CopyXattrs.Call(ctx, s.mount, adminapi.InodePair{From: from, To: to}))
+}
+
+func (s socket) Remove(ctx context.Context, vol objstore.VolumeID, ids []objstore.TrashID) error {
+	return outcome(adminapi.EmptyTrash.Call(ctx, s.mount, objstore.EmptyTrash{Vol: vol, Entries: ids}))
+}
+
+func (s socket) SetKey(ctx context.Context, vol objstore.VolumeID, key []byte) error {
+	return outcome(adminapi.SetTrashedKey.Call(ctx, s.mount, adminapi.VolumeKey{Volume: vol, Key: key}))
+}
+
+func (s socket) Share(ctx context.Context, c objstore.Share) error {
+	return outcome(adminapi.ShareRange.Call(ctx, s.mount, c))
+}
+
+func (s socket) Track(ctx context.Context, d image.Attached) error {
+	_, err := adminapi.TrackDevice.Call(ctx, s.mount, d)
+	return err
+}
+
+func (s socket) Failed(ctx context.Context) ([]image.Attached, error) {
+	return adminapi.FailedDevices.Call(ctx, s.mount, adminapi.None{})
+}
+
+func (s socket) Record(ctx context.Context, changeErr error, words ...string) {
+	adminapi.Record(ctx, s.mount, changeErr, words...)
+}
+
+func outcome(r adminapi.Result[adminapi.None], err error) error { return cmp.Or(err, r.Err()) }

@@ -1,0 +1,100 @@
+package admin
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"pillarbox/cmd/internal/adminapi"
+	"pillarbox/internal/mon/moncmd"
+	"pillarbox/internal/mon/monop"
+	"pillarbox/objstore"
+	"pillarbox/objstore/fault"
+)
+
+// TierRule moves mail to a pool by age.
+type TierRule struct {
+	RulePlace
+	Pool     string `json:"pool,omitempty"`
+	External bool   `json:"external,omitempty"`
+	Seconds  int64  `json:"age_seconds"` // 0: tiering is off
+
+	// Unshipped means that the moved mail may leave the off-site copy of log shipping.
+	Unshipped bool `json:"unshipped,omitempty"`
+}
+
+// TierRules returns the rule that applies at the selected path, and then the rules below it.
+func (s *Store) TierRules(ctx context.Context) ([]TierRule, error) {
+	at, err := s.place()
+	if err != nil {
+		return nil, err
+	}
+	return s.tierRulesAt(ctx, at)
+}
+
+func (s *Store) tierRulesAt(ctx context.Context, at place) ([]TierRule, error) {
+	t, err := askProcess(ctx, s, adminapi.TierRules, adminapi.TierSettingsOf)
+	if err != nil {
+		return nil, err
+	}
+	var rules []TierRule
+	for _, r := range append([]objstore.TierRule{t.Rules.Nearest(at.dirs...)}, t.Rules...) {
+		pool := t.Pools[r.Pool]
+		rules = append(rules, TierRule{
+			RulePlace: RulePlace{Dir: r.Dir, Path: r.Path}, Pool: pool.Name, External: pool.External, Seconds: r.Seconds,
+			Unshipped: t.Shipped && !r.Off() && !pool.External,
+		})
+	}
+	return applicable(ctx, at, rules, func(r *TierRule) *RulePlace { return &r.RulePlace })
+}
+
+// SetTier sets the tier rule of the selected path. An age of 0 turns tiering off.
+func (s *Store) SetTier(ctx context.Context, pool string, age time.Duration, opt RuleOptions) error {
+	at, err := s.place()
+	if err != nil {
+		return err
+	}
+	layout, err := askProcess(ctx, s, adminapi.TrashRules, adminapi.TrashSettingsOf)
+	if err != nil {
+		return err
+	}
+	if err := at.checkRuleTarget(layout.VolumeDepth); err != nil {
+		return err
+	}
+	rule := moncmd.TierRule{Dir: at.dirs[0], Path: at.inStore(), Seconds: int64(age / time.Second), Force: opt.Force}
+	if age > 0 {
+		rule.Pool = pool
+	}
+	if age > 0 && !opt.Confirmed {
+		if err := s.checkShipped(ctx, pool); err != nil {
+			return err
+		}
+	}
+	_, err = monop.TierSet.Call(ctx, s.Command, rule)
+	return err
+}
+
+// checkShipped fails if mail that moves to the pool may leave the off-site copy of log shipping.
+func (s *Store) checkShipped(ctx context.Context, pool string) error {
+	t, err := askProcess(ctx, s, adminapi.TierRules, adminapi.TierSettingsOf)
+	for _, p := range t.Pools {
+		if p.Name == pool && t.Shipped && !p.External {
+			return fault.Usage.Errorf("a rebuild can restore mail that has moved to pool %q only if log shipping runs with --ship-bodies on; check that and add --yes, or name an external pool", pool)
+		}
+	}
+	return err
+}
+
+// RemoveTier removes the tier rule of the selected path, or else that of a removed
+// directory with this path.
+func (s *Store) RemoveTier(ctx context.Context) error {
+	at, err := s.place()
+	if err != nil {
+		return err
+	}
+	rules, err := s.tierRulesAt(ctx, at)
+	if i := slices.IndexFunc(rules, func(r TierRule) bool { return r.Path == at.path }); i >= 0 {
+		_, err = monop.TierUnset.Call(ctx, s.Command, moncmd.RuleDir{Dir: rules[i].Dir})
+	}
+	return err
+}

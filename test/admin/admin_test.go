@@ -1,0 +1,110 @@
+// Package admin tests the ways in which admin commands name a store and its directories.
+package admin
+
+import (
+	"errors"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"testing"
+
+	"pillarbox/test/harness"
+)
+
+func TestMain(m *testing.M) { os.Exit(harness.Main(m)) }
+
+// reports maps each command that reports on any store to a part of its output.
+var reports = map[string]string{
+	"status": "health", "df": "POOL", "usage": "example.org/alice", "quota ls": "QUOTA",
+	"pool ls": "meta", "pool get data": "kind: data", "pool rules": "data", "pg dump": "meta.0",
+	"trash rules": "RETENTION", "trash get": "RETENTION", "tier ls": "off",
+	"compression status": "compression", "audit ls": "COMMAND", "backup max-age": "off", "scrub --status": "osd.0",
+}
+
+func TestSingleNode(t *testing.T) {
+	n := harness.Start(t, harness.Options{})
+	domain := createDomain(t, n.Mount)
+	testReports(t, []string{n.Mount}, []string{"--data", n.Data})
+	testRules(t, domain)
+	testUnprivileged(t, []string{n.Mount}, []string{"--data", n.Data})
+	expect(t, "pillarbox rebuild", "restore", "--help")
+}
+
+func TestCluster(t *testing.T) {
+	c := harness.StartCluster(t)
+	n := harness.Start(t, harness.Options{Conf: c.Conf})
+	testReports(t, []string{filepath.Dir(createDomain(t, n.Mount))}, []string{"--conf", c.Conf})
+	testRules(t, filepath.Join(n.Mount, "example.org"))
+	testUnprivileged(t, []string{n.Mount}, []string{"--conf", c.Conf})
+
+	client := filepath.Join(t.TempDir(), "client")
+	c.Join("mx1", client)
+	mount := harness.Start(t, harness.Options{Conf: client}).Mount
+	expect(t, "meta", "pool", "ls", mount)
+	refused(t, exec.Command(harness.Binary(t), "audit", "ls", mount), "has only a client's credentials")
+	expect(t, "pool rule set", "audit", "ls", mount, "--conf", c.Conf)
+}
+
+func createDomain(t *testing.T, mount string) string {
+	t.Helper()
+	if err := os.MkdirAll(filepath.Join(mount, "example.org", "alice"), 0o700); err != nil {
+		t.Fatal(err)
+	}
+	return filepath.Join(mount, "example.org")
+}
+
+func expect(t *testing.T, want string, args ...string) {
+	t.Helper()
+	if out := harness.Run(t, args...); !strings.Contains(out, want) {
+		t.Errorf("%q does not print %q:\n%s", args, want, out)
+	}
+}
+
+func refused(t *testing.T, cmd *exec.Cmd, want string) {
+	t.Helper()
+	out, err := cmd.CombinedOutput()
+	if exit, ok := errors.AsType[*exec.ExitError](err); !ok || exit.ExitCode() != 1 || !strings.Contains(string(out), want) {
+		t.Errorf("%q: %v, want exit code 1 and %q:\n%s", cmd.Args, err, want, out)
+	}
+}
+
+func testReports(t *testing.T, ways ...[]string) {
+	for command, want := range reports {
+		for _, way := range ways {
+			expect(t, want, append(strings.Fields(command), way...)...)
+		}
+	}
+}
+
+func testRules(t *testing.T, domain string) {
+	for _, rule := range []struct{ kind, list, value string }{
+		{"pool", "rules", "data"}, {"tier", "ls", "off"}, {"trash", "rules", "90d"}, {"quota", "ls", "5GiB"},
+	} {
+		listed := func() bool {
+			return strings.Contains(harness.Run(t, rule.kind, rule.list, filepath.Dir(domain)), domain)
+		}
+		if harness.Run(t, rule.kind, "set", domain, rule.value); !listed() {
+			t.Errorf("%s: the new rule is not listed", rule.kind)
+		}
+		if harness.Run(t, rule.kind, "rm", domain); listed() {
+			t.Errorf("%s: the removed rule is still listed", rule.kind)
+		}
+	}
+}
+
+// testUnprivileged runs the program through a descriptor, because its directory may be private.
+func testUnprivileged(t *testing.T, ways ...[]string) {
+	program, err := os.Open(harness.Binary(t))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer func() { _ = program.Close() }() // it was only read
+	for _, way := range ways {
+		cmd := exec.Command("/proc/self/fd/3", append([]string{"pool", "ls"}, way...)...)
+		cmd.ExtraFiles, cmd.Dir = []*os.File{program}, "/"
+		cmd.SysProcAttr = &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: 65534, Gid: 65534}}
+		refused(t, cmd, "run this command as root")
+	}
+}
