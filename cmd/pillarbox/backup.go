@@ -18,6 +18,7 @@ import (
 	"pillarbox/cmd/internal/shipping"
 	"pillarbox/internal/fusefs/mountpoint"
 	"pillarbox/internal/osd/mirror"
+	"pillarbox/internal/plural"
 	"pillarbox/internal/terminal"
 )
 
@@ -132,7 +133,7 @@ func runBackup(c *cli.Context) error {
 		return err
 	}
 	if r.Unreadable > 0 {
-		err = errors.Join(failure(exitDamaged, "the backup lacks %d chunks that are damaged in the store; find the files with 'pillarbox scrub' or 'pillarbox verify'", r.Unreadable), err)
+		err = errors.Join(failure(exitDamaged, "the backup lacks %s damaged in the store; find the files with 'pillarbox scrub' or 'pillarbox verify'", plural.Count(r.Unreadable, "chunk that is", "chunks that are")), err)
 	}
 	return errors.Join(err, show(c, r, func(w io.Writer) error {
 		text := fmt.Sprintf("backup %s: %s, of which %s is new\n", formatTime(r.Time), formatSize(r.Bytes), formatSize(r.Added))

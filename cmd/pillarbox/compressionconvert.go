@@ -12,6 +12,7 @@ import (
 
 	"pillarbox/cmd/internal/adminapi"
 	"pillarbox/cmd/internal/node"
+	"pillarbox/internal/plural"
 	"pillarbox/internal/terminal"
 	"pillarbox/objstore/fault"
 )
@@ -35,7 +36,7 @@ func convertCommand() *cli.Command {
 				err = errors.Join(err, show(c, rep, func(w io.Writer) error { return writeConverted(w, rep) }))
 			}
 			if err == nil && rep.Errors > 0 {
-				err = failure(exitFailure, "%d bodies could not be read and were not converted", rep.Errors)
+				err = failure(exitFailure, "%s not converted", plural.Count(rep.Errors, "body could not be read and was", "bodies could not be read and were"))
 			}
 			return err
 		},

@@ -11,6 +11,7 @@ import (
 	"golang.org/x/term"
 
 	"pillarbox/cmd/internal/node"
+	"pillarbox/internal/plural"
 	"pillarbox/internal/terminal"
 	"pillarbox/osd"
 )
@@ -90,7 +91,7 @@ func printFsck(w io.Writer, format string, rep *osd.CheckReport) error {
 		fmt.Fprintf(w, "the database was salvaged; %q has the damaged one, this report and the bodies of lost files\n", rep.Quarantine)
 	}
 	if rep.Leftovers > 0 {
-		fmt.Fprintf(w, "the store was not closed cleanly: the next start will remove %d orphaned chunks\n", rep.Leftovers)
+		fmt.Fprintf(w, "the store was not closed cleanly: the next start will remove %s\n", plural.Count(rep.Leftovers, "orphaned chunk", "orphaned chunks"))
 	}
 	if rep.Outside > rep.Kept {
 		fmt.Fprintf(w, "%d of the chunks are in external pools; check them with 'pillarbox verify'\n", rep.Outside-rep.Kept)
@@ -114,11 +115,11 @@ func fsckVerdict(rep *osd.CheckReport) error {
 	}
 	switch {
 	case left > 0:
-		return failure(fsckLeft, "%d problems are left", left)
+		return failure(fsckLeft, "%s left", plural.Count(left, "problem is", "problems are"))
 	case rep.Quarantine != "":
 		return failure(fsckRepaired, "the database was repaired, and no mail is lost")
 	case len(rep.Problems) > 0:
-		return failure(fsckRepaired, "%d problems were repaired", len(rep.Problems))
+		return failure(fsckRepaired, "%s repaired", plural.Count(len(rep.Problems), "problem was", "problems were"))
 	}
 	return nil
 }

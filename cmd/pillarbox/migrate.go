@@ -12,6 +12,7 @@ import (
 	"pillarbox/cmd/internal/adminapi"
 	"pillarbox/cmd/internal/node"
 	"pillarbox/internal/objstore/poolmove"
+	"pillarbox/internal/plural"
 	"pillarbox/internal/terminal"
 	"pillarbox/objstore/fault"
 )
@@ -40,7 +41,7 @@ func poolMigrateCommand() *cli.Command {
 				err = errors.Join(err, show(c, rep, func(w io.Writer) error { return writeMigrated(w, rep) }))
 			}
 			if err == nil && rep.Errors > 0 {
-				err = failure(exitFailure, "%d bodies could not be read and were not moved", rep.Errors)
+				err = failure(exitFailure, "%s not moved", plural.Count(rep.Errors, "body could not be read and was", "bodies could not be read and were"))
 			}
 			return err
 		},

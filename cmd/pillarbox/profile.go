@@ -14,6 +14,7 @@ import (
 	"pillarbox/cmd/internal/adminapi"
 	"pillarbox/cmd/internal/units"
 	"pillarbox/fusefs"
+	"pillarbox/internal/plural"
 	"pillarbox/internal/terminal"
 )
 
@@ -21,10 +22,11 @@ func profileCommand() *cli.Command {
 	return &cli.Command{
 		Name:      "profile",
 		Usage:     "show which requests a mount spends its time on",
-		ArgsUsage: "MOUNTPOINT",
+		ArgsUsage: "[MOUNTPOINT]",
 		Description: "Records FUSE requests until Ctrl-C and reports their count, total time, mean latency and 99th percentile. " +
 			"Requests served from the kernel's caches are not counted.",
 		Flags: []cli.Flag{
+			&cli.StringFlag{Name: "data", Usage: "data `DIR` of a single-node store (instead of MOUNTPOINT)"},
 			&cli.IntFlag{Name: "seconds", Usage: "stop after `N` seconds"},
 			&cli.StringFlag{Name: "by", Usage: "also group requests by `KEY`: account, uid or pid"},
 			&cli.IntFlag{Name: "rows", Value: 20, Usage: "show the `N` rows with the highest total time"},
@@ -35,7 +37,7 @@ func profileCommand() *cli.Command {
 }
 
 func runProfile(c *cli.Context) error {
-	args, err := operands(c, "MOUNTPOINT")
+	mount, err := mountProcess(c)
 	if err != nil {
 		return err
 	}
@@ -50,7 +52,7 @@ func runProfile(c *cli.Context) error {
 	defer stop()
 	var last adminapi.Profile
 	live := format == "text" && seconds == 0 && isTerminal(c.App.Writer)
-	err = adminapi.WatchProfile(ctx, adminapi.Mount(args[0]), by, seconds, func(p adminapi.Profile) error {
+	err = adminapi.WatchProfile(ctx, mount, by, seconds, func(p adminapi.Profile) error {
 		if last = p; !live {
 			return nil
 		}
@@ -74,7 +76,7 @@ func writeProfile(w io.Writer, p *adminapi.Profile, rows int) error {
 		all += r.Total
 		count += r.Count
 	}
-	fmt.Fprintf(w, "%d requests in %.1f s, total request time %v\n\n", count, p.Seconds, all.Round(time.Microsecond))
+	fmt.Fprintf(w, "%s in %.1f s, total request time %v\n\n", plural.Count(count, "request", "requests"), p.Seconds, all.Round(time.Microsecond))
 	t := tabwriter.NewWriter(w, 0, 0, 2, ' ', tabwriter.AlignRight)
 	fmt.Fprint(t, "TIME\tSHARE\tREQUESTS\tMEAN\tP99\tFAILED\t OP")
 	if p.By != fusefs.ByNothing {

@@ -13,6 +13,7 @@ import (
 
 	"pillarbox/cmd/internal/shipping"
 	"pillarbox/internal/fusefs/mountpoint"
+	"pillarbox/internal/plural"
 	"pillarbox/internal/terminal"
 )
 
@@ -87,7 +88,7 @@ func runRebuild(c *cli.Context) error {
 func rebuiltError(opt shipping.RebuildOptions, r shipping.Rebuilt) error {
 	switch {
 	case r.Account != nil && r.LostFiles > 0:
-		return failure(exitDamaged, "%d files could not be restored", r.LostFiles)
+		return failure(exitDamaged, "%s could not be restored", plural.Count(r.LostFiles, "file", "files"))
 	case r.Incomplete():
 		parts := findingsSummary(r.Findings)
 		if r.LostFiles > 0 && r.Pool != "" && opt.Backup == "" {
@@ -98,7 +99,7 @@ func rebuiltError(opt shipping.RebuildOptions, r shipping.Rebuilt) error {
 		}
 		return failure(exitDamaged, "%s", strings.Join(parts, "; "))
 	case r.UncheckedFiles > 0 && opt.Dir == "":
-		return failure(exitFailure, "%d files could not be checked; give --pool NAME=FILE for each further external pool", r.UncheckedFiles)
+		return failure(exitFailure, "%s could not be checked; give --pool NAME=FILE for each further external pool", plural.Count(r.UncheckedFiles, "file", "files"))
 	}
 	return nil
 }
@@ -126,10 +127,10 @@ func rebuiltText(opt shipping.RebuildOptions, r shipping.Rebuilt) (text string) 
 		text = "the last change included was shipped at " + formatTime(r.AsOf) + "\n"
 	}
 	if r.FromBackup > 0 {
-		text += fmt.Sprintf("read %d missing bodies from the backups\n", r.FromBackup)
+		text += fmt.Sprintf("read %s from the backups\n", plural.Count(r.FromBackup, "missing body", "missing bodies"))
 	}
 	if r.UncheckedFiles > 0 {
-		text += fmt.Sprintf("not checked: %d files in external pools that could not be read\n", r.UncheckedFiles)
+		text += fmt.Sprintf("not checked: %s in external pools that could not be read\n", plural.Count(r.UncheckedFiles, "file", "files"))
 	}
 	up := fmt.Sprintf("Start it with: pillarbox up --data %s --key-file %s", shellQuote(opt.Dir), shellQuote(opt.KeyFile))
 	switch {

@@ -10,6 +10,7 @@ import (
 
 	"pillarbox/cmd/internal/admin"
 	"pillarbox/cmd/internal/adminapi"
+	"pillarbox/internal/plural"
 )
 
 func scrubCommand() *cli.Command {
@@ -100,9 +101,9 @@ func scrubVerdict(answers []adminapi.ScrubResult) error {
 	}
 	switch {
 	case bad > 0:
-		return failure(exitDamaged, "%d chunks are damaged and could not be repaired; 'pillarbox health detail' says whether any mail is lost", bad)
+		return failure(exitDamaged, "%s damaged and could not be repaired; 'pillarbox health detail' says whether any mail is lost", plural.Count(bad, "chunk is", "chunks are"))
 	case differ > 0:
-		return failure(exitDamaged, "%d placement groups have replicas that differ", differ)
+		return failure(exitDamaged, "%s replicas that differ", plural.Count(differ, "placement group has", "placement groups have"))
 	case failed > 0:
 		return fmt.Errorf("%d of %d OSDs could not be scrubbed; 'pillarbox scrub --resume OSD...' continues where they stopped", failed, len(answers))
 	}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"pillarbox/internal/plural"
 	"pillarbox/mon"
 )
 
@@ -74,7 +75,7 @@ func writeScrubStates(w io.Writer, states []scrubState) error {
 	for _, s := range states {
 		last := when(s.Ended)
 		if s.Skipped > 0 {
-			last += fmt.Sprintf(", incomplete: %d groups skipped", s.Skipped)
+			last += fmt.Sprintf(", incomplete: %s skipped", plural.Count(s.Skipped, "group", "groups"))
 		}
 		text += fmt.Sprintf("osd.%d\t%s\t%s\t%s\t%s\t%s\n", s.OSD, s.State, when(s.Started), part(s.Groups, s.TotalGroups), part(s.Chunks, s.TotalChunks), last)
 	}

@@ -22,7 +22,7 @@ func statsCommand() *cli.Command {
 	return &cli.Command{
 		Name:      "stats",
 		Usage:     "show live statistics of a mount",
-		ArgsUsage: "MOUNTPOINT",
+		ArgsUsage: "[MOUNTPOINT]",
 		Description: "Prints one line per interval until Ctrl-C. The columns are:\n\n" +
 			"    OPS/S, MEAN, P99  FUSE request rate and latency, excluding lock waits\n" +
 			"    READ/S, WRITE/S   file bytes read and written\n" +
@@ -33,6 +33,7 @@ func statsCommand() *cli.Command {
 			"    PUSH/S            invalidations caused by other hosts\n" +
 			"    AWAY              unreachable placement groups",
 		Flags: []cli.Flag{
+			&cli.StringFlag{Name: "data", Usage: "data `DIR` of a single-node store (instead of MOUNTPOINT)"},
 			&cli.DurationFlag{Name: "interval", Value: time.Second, Usage: "`TIME` between lines"},
 			&cli.IntFlag{Name: "count", Usage: "stop after `N` lines"},
 			formatFlagFor("output `FORMAT`: text, or json (one object per line)"),
@@ -42,7 +43,7 @@ func statsCommand() *cli.Command {
 }
 
 func runStats(c *cli.Context) error {
-	args, err := operands(c, "MOUNTPOINT")
+	mount, err := mountProcess(c)
 	if err != nil {
 		return err
 	}
@@ -54,7 +55,7 @@ func runStats(c *cli.Context) error {
 	ctx, stop := signal.NotifyContext(c.Context, unix.SIGINT, unix.SIGTERM)
 	defer stop()
 	ask := func() (*adminapi.MountStats, error) {
-		return adminapi.Stats.Call(ctx, adminapi.Mount(args[0]), adminapi.None{})
+		return adminapi.Stats.Call(ctx, mount, adminapi.None{})
 	}
 	before, err := ask()
 	if err != nil {

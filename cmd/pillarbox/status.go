@@ -9,9 +9,10 @@ import (
 	"github.com/dustin/go-humanize"
 	"github.com/urfave/cli/v2"
 
+	"pillarbox/cmd/internal/admin"
 	"pillarbox/cmd/internal/adminapi"
 	"pillarbox/cmd/internal/units"
-	"pillarbox/mon"
+	"pillarbox/internal/plural"
 )
 
 func statusCommand() *cli.Command {
@@ -48,8 +49,11 @@ func clusterStatus(c *cli.Context) error {
 	if _, err := operands(c); err != nil {
 		return err
 	}
-	var st mon.Status
-	if err := give(c, []string{"status"}, nil, &st, func(w io.Writer) error { return writeCluster(w, &st) }); err != nil {
+	st, err := query(c, selector(c), (*admin.Store).Status)
+	if err != nil {
+		return err
+	}
+	if err := show(c, st, func(w io.Writer) error { return writeCluster(w, st) }); err != nil {
 		return err
 	}
 	return uncoveredError(st.Uncovered)
@@ -60,7 +64,7 @@ func uncoveredError(files *int64) error {
 	if files == nil || *files == 0 {
 		return nil
 	}
-	return failure(exitFailure, "log shipping does not cover %d files; see 'pillarbox health detail'", *files)
+	return failure(exitFailure, "log shipping does not cover %s; see 'pillarbox health detail'", plural.Count(*files, "file", "files"))
 }
 
 // report asks a running store, or the one behind a mount point, and writes the answer, as text or JSON.
@@ -70,11 +74,8 @@ func report(c *cli.Context, text func(io.Writer, *adminapi.StatusReport) error) 
 }
 
 func showStore(c *cli.Context, text func(io.Writer, *adminapi.StatusReport) error) (*adminapi.StatusReport, error) {
-	target, names := adminapi.Store(c.String("data")), []string(nil)
-	if c.String("data") == "" {
-		target, names = adminapi.Mount(c.Args().First()), []string{"MOUNTPOINT"}
-	}
-	if _, err := operands(c, names...); err != nil {
+	target, err := mountProcess(c)
+	if err != nil {
 		return nil, err
 	}
 	st, err := adminapi.Status.Call(c.Context, target, adminapi.None{})
@@ -117,7 +118,7 @@ func writeStatus(w io.Writer, st *adminapi.StatusReport) error {
 		case sh.Uncovered == nil:
 			row("not shipped", "an unknown number of files")
 		case *sh.Uncovered > 0:
-			row("not shipped", "%d files: a rebuild cannot restore them", *sh.Uncovered)
+			row("not shipped", "%s: a rebuild cannot restore them", plural.Count(*sh.Uncovered, "file", "files"))
 		default:
 			state = "complete"
 		}

@@ -10,6 +10,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"pillarbox/cmd/internal/admin"
+	"pillarbox/cmd/internal/adminapi"
 	"pillarbox/internal/fusefs/mountpoint"
 	"pillarbox/internal/terminal"
 )
@@ -126,4 +127,14 @@ func rulePath(r admin.RulePlace) string {
 		return terminal.Quote(r.Path) + " (removed)"
 	}
 	return terminal.Quote(r.Path)
+}
+
+// mountProcess selects the process of a command that reports on one mount, by MOUNTPOINT or --data.
+func mountProcess(c *cli.Context) (adminapi.Target, error) {
+	if data := c.String("data"); data != "" {
+		_, err := operands(c)
+		return adminapi.Store(data), err
+	}
+	_, err := operands(c, "MOUNTPOINT")
+	return adminapi.Mount(c.Args().First()), err
 }

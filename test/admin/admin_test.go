@@ -21,12 +21,14 @@ var reports = map[string]string{
 	"pool ls": "meta", "pool get data": "kind: data", "pool rules": "data", "pg dump": "meta.0",
 	"trash rules": "RETENTION", "trash get": "RETENTION", "tier ls": "off",
 	"compression status": "compression", "audit ls": "COMMAND", "backup max-age": "off", "scrub --status": "osd.0",
+	"health": "HEALTH_OK", "health detail": "HEALTH_OK", "osd tree": "osd.0", "osd df": "WEIGHT",
 }
 
 func TestSingleNode(t *testing.T) {
 	n := harness.Start(t, harness.Options{})
 	domain := createDomain(t, n.Mount)
 	testReports(t, []string{n.Mount}, []string{"--data", n.Data})
+	expect(t, "OPS/S", "stats", "--count=1", "--interval=10ms", "--data", n.Data)
 	testRules(t, domain)
 	testUnprivileged(t, []string{n.Mount}, []string{"--data", n.Data})
 	expect(t, "pillarbox rebuild", "restore", "--help")
@@ -35,7 +37,11 @@ func TestSingleNode(t *testing.T) {
 func TestCluster(t *testing.T) {
 	c := harness.StartCluster(t)
 	n := harness.Start(t, harness.Options{Conf: c.Conf})
+	c.AwaitHealthy()
 	testReports(t, []string{filepath.Dir(createDomain(t, n.Mount))}, []string{"--conf", c.Conf})
+	for command, want := range map[string]string{"mon stat": "ADDRESS", "auth ls": "admin", "client ls": "mount", "token ls": "ROLE"} {
+		expect(t, want, append(strings.Fields(command), n.Mount)...)
+	}
 	testRules(t, filepath.Join(n.Mount, "example.org"))
 	testUnprivileged(t, []string{n.Mount}, []string{"--conf", c.Conf})
 
@@ -43,7 +49,7 @@ func TestCluster(t *testing.T) {
 	c.Join("mx1", client)
 	mount := harness.Start(t, harness.Options{Conf: client}).Mount
 	expect(t, "meta", "pool", "ls", mount)
-	refused(t, exec.Command(harness.Binary(t), "audit", "ls", mount), "has only a client's credentials")
+	refused(t, exec.Command(harness.Binary(t), "health", mount), "has only a client's credentials")
 	expect(t, "pool rule set", "audit", "ls", mount, "--conf", c.Conf)
 }
 
