@@ -4,20 +4,21 @@ import (
 	"cmp"
 	"fmt"
 	"io"
-	"strconv"
 	"strings"
 	"text/tabwriter"
 	"time"
 
 	"github.com/urfave/cli/v2"
 
+	"pillarbox/internal/mon/moncmd"
+	"pillarbox/internal/mon/monop"
 	"pillarbox/internal/terminal"
 	"pillarbox/mon"
 )
 
 func authCommand() *cli.Command {
 	return &cli.Command{Name: "auth", Usage: "list and revoke the credentials of a cluster", Subcommands: []*cli.Command{
-		listing("auth ls", "list the certificates that the monitors have issued or seen, and the revoked names",
+		listing(monop.AuthList, "list the certificates that the monitors have issued or seen, and the revoked names",
 			[]string{"NAME", "ROLE", "STATE", "KEY", "EXPIRES", "LAST SEEN", "FROM"}, credentialRow),
 		{
 			Name: "revoke", Usage: "revoke all certificates and unused tokens of a name", ArgsUsage: "NAME",
@@ -34,9 +35,11 @@ func revokeName(c *cli.Context) error {
 	if err != nil {
 		return err
 	}
-	var done mon.Changed
-	options := map[string]string{"force": strconv.FormatBool(c.Bool("force"))}
-	return give(c, []string{"auth", "revoke", args[0]}, options, &done, func(w io.Writer) error {
+	done, err := askCluster(c, monop.AuthRevoke, moncmd.Target{Name: args[0], Force: c.Bool("force")})
+	if err != nil {
+		return err
+	}
+	return show(c, done, func(w io.Writer) error {
 		if _, err := fmt.Fprintf(w, "revoked %s; epoch %d\n", args[0], done.Epoch); err != nil || done.Note == "" {
 			return err
 		}
@@ -55,7 +58,7 @@ func credentialRow(c mon.Credential) []string {
 func tokenCommand() *cli.Command {
 	return &cli.Command{Name: "token", Usage: "manage the one-time tokens for joining a cluster", Subcommands: []*cli.Command{
 		tokenCreateCommand(),
-		listing("token ls", "list the unused tokens by ID", []string{"ID", "ROLE", "NAME", "EXPIRES"}, func(t mon.TokenInfo) []string {
+		listing(monop.TokenList, "list the unused tokens by ID", []string{"ID", "ROLE", "NAME", "EXPIRES"}, func(t mon.TokenInfo) []string {
 			return []string{t.ID, string(t.Role), t.Name, timeCell(t.Expires, time.DateTime)}
 		}),
 		{Name: "rm", Usage: "invalidate an unused token", ArgsUsage: "ID", Flags: adminFlags(), Action: removeToken},
@@ -70,7 +73,11 @@ func removeToken(c *cli.Context) error {
 	if err := mon.CheckTokenID(args[0]); err != nil { // a token given by mistake must not reach the audit log
 		return usageError("%w", err)
 	}
-	return give(c, []string{"token", "rm", args[0]}, nil, &struct{}{}, func(w io.Writer) error {
+	done, err := askCluster(c, monop.TokenRemove, moncmd.ID{ID: args[0]})
+	if err != nil {
+		return err
+	}
+	return show(c, done, func(w io.Writer) error {
 		_, err := io.WriteString(w, "removed token "+args[0]+"\n")
 		return err
 	})
@@ -78,7 +85,7 @@ func removeToken(c *cli.Context) error {
 
 func clientCommand() *cli.Command {
 	return &cli.Command{Name: "client", Usage: "show the clients of a cluster", Subcommands: []*cli.Command{
-		listing("client ls", "list the mounts, gateways and other clients of the last 30 days",
+		listing(monop.ClientList, "list the mounts, gateways and other clients of the last 30 days",
 			[]string{"NAME", "KIND", "HOST", "PLACE", "ADDRESS", "VERSION", "STATE", "LAST CONTACT"}, clientRow),
 	}}
 }
@@ -95,14 +102,17 @@ func clientRow(c mon.ClientInfo) []string {
 }
 
 // listing is a subcommand that prints the monitors' response as a table.
-func listing[T mon.Credential | mon.TokenInfo | mon.ClientInfo](words, usage string, header []string, row func(T) []string) *cli.Command {
-	return &cli.Command{Name: lastWord(words), Usage: usage, Flags: adminFlags(), Action: func(c *cli.Context) error {
+func listing[T any](op monop.Op[moncmd.None, []T], usage string, header []string, row func(T) []string) *cli.Command {
+	return onStore(&cli.Command{Name: lastWord(op.Name), Usage: usage, Flags: adminFlags(), Action: func(c *cli.Context) error {
 		if _, err := operands(c); err != nil {
 			return err
 		}
-		var list []T
-		return give(c, strings.Fields(words), nil, &list, func(w io.Writer) error { return writeRows(w, header, list, row) })
-	}}
+		list, err := askCluster(c, op, moncmd.None{})
+		if err != nil {
+			return err
+		}
+		return show(c, list, func(w io.Writer) error { return writeRows(w, header, list, row) })
+	}})
 }
 
 // writeRows prints a table whose cells may hold text from other hosts.

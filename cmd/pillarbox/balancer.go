@@ -9,24 +9,29 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"pillarbox/internal/mon/moncmd"
+	"pillarbox/internal/mon/monop"
 	"pillarbox/mon"
 	"pillarbox/objstore"
 )
 
 func balancerCommand() *cli.Command {
-	sub := func(name, usage string) *cli.Command {
-		return &cli.Command{Name: name, Usage: usage, Flags: adminFlags(), Action: func(c *cli.Context) error {
+	sub := func(op monop.Op[moncmd.None, *mon.BalancerStatus], usage string) *cli.Command {
+		return &cli.Command{Name: lastWord(op.Name), Usage: usage, Flags: adminFlags(), Action: func(c *cli.Context) error {
 			if _, err := operands(c); err != nil {
 				return err
 			}
-			var st mon.BalancerStatus
-			return give(c, []string{"balancer", name}, nil, &st, func(w io.Writer) error { return writeBalancer(w, &st) })
+			st, err := askCluster(c, op, moncmd.None{})
+			if err != nil {
+				return err
+			}
+			return show(c, st, func(w io.Writer) error { return writeBalancer(w, st) })
 		}}
 	}
 	return &cli.Command{Name: "balancer", Usage: "even out data and metadata leaders across OSDs", Subcommands: []*cli.Command{
-		sub("status", "show what the balancer is doing and how evenly each pool is placed"),
-		sub("on", "turn the balancer on (the default) and start without delay"),
-		sub("off", "stop balancing after the current step; split placement groups are still placed"),
+		onStore(sub(monop.BalancerStatus, "show what the balancer is doing and how evenly each pool is placed")),
+		sub(monop.BalancerOn, "turn the balancer on (the default) and start without delay"),
+		sub(monop.BalancerOff, "stop balancing after the current step; split placement groups are still placed"),
 	}}
 }
 

@@ -2,7 +2,6 @@ package main
 
 import (
 	"cmp"
-	"context"
 	"fmt"
 	"io"
 	"maps"
@@ -13,11 +12,10 @@ import (
 	"github.com/dustin/go-humanize"
 	"github.com/urfave/cli/v2"
 
-	"pillarbox/cmd/internal/adminapi"
-	"pillarbox/internal/mon/health"
+	"pillarbox/cmd/internal/admin"
+	"pillarbox/internal/mon/monop"
 	"pillarbox/internal/terminal"
 	"pillarbox/mon"
-	"pillarbox/mon/member"
 	"pillarbox/objstore"
 )
 
@@ -40,21 +38,7 @@ func giveAs(c *cli.Context, words []string, options map[string]string, answer an
 
 // askMons sends a command to the monitors.
 func askMons(c *cli.Context, words []string, options map[string]string, answer any) error {
-	self, err := member.Open(c.String("conf"), errorLog(c))
-	if err != nil {
-		return err
-	}
-	defer self.Close()
-	if err := self.Mons.Command(c.Context, words, options, answer); err != nil {
-		return err
-	}
-	if m, err := self.Mons.Map(c.Context); err == nil {
-		self.Learn(m)
-	}
-	if err := self.Renew(c.Context); err != nil {
-		errorLog(c).Error("the admin's certificate cannot be renewed", "err", err)
-	}
-	return nil
+	return withAdmin(c, func(s *admin.Store) error { return s.Command(c.Context, words, options, answer) })
 }
 
 // changing is a subcommand that changes the map: its words go to the monitors
@@ -88,71 +72,74 @@ func giveChange(c *cli.Context, words []string, options map[string]string) error
 	})
 }
 
-// noteOf is what an admin should know of a change, to stand behind "done".
-func noteOf(done mon.Changed) string {
-	if done.Note == "" {
-		return ""
-	}
-	return ": " + done.Note
-}
-
 func forceFlag() cli.Flag {
 	return &cli.BoolFlag{Name: "force", Usage: "proceed even if data may be lost or mail may become unavailable"}
 }
 
 func osdAdminCommands() []*cli.Command {
 	return []*cli.Command{
-		{Name: "tree", Usage: "show racks, hosts and OSDs", Flags: adminFlags(), Action: func(c *cli.Context) error { return giveStatus(c, writeTree) }},
-		{Name: "df", Usage: "show the disk usage of each OSD", Flags: adminFlags(), Action: func(c *cli.Context) error { return giveStatus(c, writeOSDDF) }},
+		statusReport("tree", "show racks, hosts and OSDs", withAdmin, writeTree),
+		statusReport("df", "show the disk usage of each OSD", withAdmin, writeOSDDF),
 		okToStopCommand(),
-		changing("osd in", "mark OSDs in, so that they receive data", "OSD..."),
-		changing("osd out", "mark OSDs out and move their data to other OSDs", "OSD...", forceFlag()),
-		changing("osd down", "mark OSDs down; a running OSD comes up again", "OSD..."),
-		changing("osd reweight", "scale an OSD's share of the data by a factor from 0 to 1", "OSD FACTOR", forceFlag()),
-		changing("osd set-nearfull-ratio", "set the disk usage that raises OSD_NEARFULL (default: 0.85)", "RATIO"),
-		changing("osd set-backfillfull-ratio", "set the disk usage at which recovery skips an OSD (default: 0.90)", "RATIO"),
-		changing("osd set-full-ratio", "set the disk usage at which an OSD rejects new data (default: 0.95)", "RATIO"),
-		changing("osd rm", "remove an OSD that is down and out, and revoke its credentials", "OSD", forceFlag()),
+		changeCommand(monop.OSDIn, "mark OSDs in, so that they receive data", "OSD..."),
+		changeCommand(monop.OSDOut, "mark OSDs out and move their data to other OSDs", "OSD...", forceFlag()),
+		changeCommand(monop.OSDDown, "mark OSDs down; a running OSD comes up again", "OSD..."),
+		changeCommand(monop.OSDReweight, "scale an OSD's share of the data by a factor from 0 to 1", "OSD FACTOR", forceFlag()),
+		changeCommand(monop.SetNearFullRatio, "set the disk usage that raises OSD_NEARFULL (default: 0.85)", "RATIO"),
+		changeCommand(monop.SetBackfillFullRatio, "set the disk usage at which recovery skips an OSD (default: 0.90)", "RATIO"),
+		changeCommand(monop.SetFullRatio, "set the disk usage at which an OSD rejects new data (default: 0.95)", "RATIO"),
+		changeCommand(monop.OSDRemove, "remove an OSD that is down and out, and revoke its credentials", "OSD", forceFlag()),
 		{Name: "crush", Usage: "change the location, weight or device class of an OSD", Subcommands: []*cli.Command{
-			changing("osd crush reweight", "set an OSD's weight", "OSD WEIGHT", forceFlag()),
-			changing("osd crush move", "move an OSD to host=NAME, rack=NAME or both", "OSD LOCATION...", forceFlag()),
-			changing("osd crush set-device-class", "set the device class of OSDs: ssd or hdd", "CLASS OSD...", forceFlag()),
-			changing("osd crush rm-device-class", "remove the device class of OSDs", "OSD...", forceFlag()),
+			changeCommand(monop.OSDSetWeight, "set an OSD's weight", "OSD WEIGHT", forceFlag()),
+			changeCommand(monop.OSDMove, "move an OSD to host=NAME, rack=NAME or both", "OSD LOCATION...", forceFlag()),
+			changeCommand(monop.OSDSetClass, "set the device class of OSDs: ssd or hdd", "CLASS OSD...", forceFlag()),
+			changeCommand(monop.OSDRemoveClass, "remove the device class of OSDs", "OSD...", forceFlag()),
 		}},
 	}
 }
 
 func clusterCommands() []*cli.Command {
 	return []*cli.Command{
-		changing("set", "set a cluster flag: noout, nodown, noscrub, norecover, norebalance or shipped", "FLAG"),
-		changing("unset", "clear a cluster flag", "FLAG"),
+		changeCommand(monop.SetFlag, "set a cluster flag: noout, nodown, noscrub, norecover, norebalance or shipped", "FLAG"),
+		changeCommand(monop.UnsetFlag, "clear a cluster flag", "FLAG"),
 		poolCommand(),
 		balancerCommand(),
 		tokenCommand(), authCommand(), clientCommand(), auditCommand(),
-		{Name: "health", Usage: "show the health of a cluster or single-node store; exit with 1 unless it is HEALTH_OK", ArgsUsage: "[detail]", Flags: reportFlags(), Action: runHealth},
+		onStore(&cli.Command{Name: "health", Usage: "show the health of a cluster or single-node store; exit with 1 unless it is HEALTH_OK", ArgsUsage: "[detail]", Flags: reportFlags(), Action: runHealth}),
 	}
 }
 
-func giveStatus(c *cli.Context, text func(io.Writer, *mon.Status) error) error {
-	if _, err := operands(c); err != nil {
-		return err
-	}
-	var st mon.Status
-	return give(c, []string{"status"}, nil, &st, func(w io.Writer) error { return text(w, &st) })
+// statusReport is a subcommand that prints a view of the status. open is withAdmin or withCluster.
+func statusReport(name, usage string, open func(*cli.Context, func(*admin.Store) error) error, text func(io.Writer, *mon.Status) error) *cli.Command {
+	return onStore(&cli.Command{Name: name, Usage: usage, Flags: adminFlags(), Action: func(c *cli.Context) error {
+		if _, err := operands(c); err != nil {
+			return err
+		}
+		return open(c, func(s *admin.Store) error {
+			st, err := s.Status(c.Context)
+			if err != nil {
+				return err
+			}
+			return show(c, st, func(w io.Writer) error { return text(w, st) })
+		})
+	}})
 }
 
 func runHealth(c *cli.Context) error {
 	detail := c.Args().First() == "detail"
 	if c.NArg() > 1 || c.NArg() == 1 && !detail {
-		return usageError("pillarbox health accepts only the optional argument 'detail'; for a mount, run 'pillarbox status MOUNTPOINT'")
+		return usageError("pillarbox health accepts only the optional argument 'detail' and the path of a mount point, such as /mail")
 	}
-	st := &mon.Status{}
-	var err error
-	if data := c.String("data"); data != "" {
-		st, err = adminapi.Health.Call(c.Context, adminapi.Store(data), adminapi.None{})
-	} else if err = askMons(c, []string{"status"}, nil, st); err == nil && detail {
-		err = nameDamage(c, st)
-	}
+	var st *mon.Status
+	err := withAdmin(c, func(s *admin.Store) (err error) {
+		if st, err = s.Health(c.Context); err != nil || !detail {
+			return err
+		}
+		if err := s.NameDamage(c.Context, st); err != nil {
+			return warn(c.App.ErrWriter, "cannot look up the paths of damaged files: "+terminal.OneLine(err))
+		}
+		return nil
+	})
 	if err == nil {
 		err = show(c, st, func(w io.Writer) error { return writeHealth(w, st, detail) })
 	}
@@ -160,22 +147,6 @@ func runHealth(c *cli.Context) error {
 		return failure(exitFailure, "%s", st.Health)
 	}
 	return err
-}
-
-// nameDamage adds the paths of a cluster's damaged files to its status.
-func nameDamage(c *cli.Context, st *mon.Status) error {
-	if len(health.DamagedInodes(st)) == 0 {
-		return nil
-	}
-	s, err := connect(c)
-	if err != nil {
-		return warn(c.App.ErrWriter, "cannot look up the paths of damaged files: "+terminal.OneLine(err))
-	}
-	defer s.Close()
-	ctx, cancel := context.WithTimeout(c.Context, adminapi.HealthTimeout)
-	defer cancel()
-	health.NameDamage(ctx, st, s.Client)
-	return nil
 }
 
 func writeHealth(w io.Writer, st *mon.Status, detail bool) error {

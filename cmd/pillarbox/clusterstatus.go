@@ -14,9 +14,9 @@ import (
 	"github.com/urfave/cli/v2"
 	"golang.org/x/sys/unix"
 
+	"pillarbox/cmd/internal/admin"
 	"pillarbox/cmd/internal/summary"
 	"pillarbox/mon"
-	"pillarbox/mon/member"
 	"pillarbox/objstore"
 )
 
@@ -67,18 +67,17 @@ func writeCluster(w io.Writer, st *mon.Status) error {
 
 // watchStatus shows the status, then a line for whatever changes, until Ctrl-C.
 func watchStatus(c *cli.Context) error {
-	self, err := member.Open(c.String("conf"), errorLog(c))
-	if err != nil {
-		return err
-	}
-	defer self.Close()
+	return withAdmin(c, func(s *admin.Store) error { return watchStore(c, s) })
+}
+
+func watchStore(c *cli.Context, s *admin.Store) error {
 	ctx, stop := signal.NotifyContext(c.Context, os.Interrupt, unix.SIGTERM, unix.SIGHUP)
 	defer stop()
 	var last *mon.Status
 	at := time.Now()
 	for {
-		st := &mon.Status{}
-		if err := self.Mons.Command(ctx, []string{"status"}, nil, st); err != nil {
+		st, err := s.Status(ctx)
+		if err != nil {
 			if ctx.Err() != nil {
 				return nil
 			}
@@ -149,12 +148,12 @@ func writeChanges(w io.Writer, was, is *mon.Status, at time.Time, passed time.Du
 
 // clusterDF shows the space of a cluster.
 func clusterDF(c *cli.Context) error {
-	var st mon.Status
-	var df summary.Space
-	return giveAs(c, []string{"status"}, nil, &st, func() any {
-		df = summary.SpaceOf(&st)
-		return &df
-	}, func(w io.Writer) error {
+	st, err := readStatus(c)
+	if err != nil {
+		return err
+	}
+	df := summary.SpaceOf(st)
+	return show(c, &df, func(w io.Writer) error {
 		tw := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
 		percent := 0.0
 		if df.Total > 0 {

@@ -10,6 +10,8 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"pillarbox/cmd/internal/daemon"
+	"pillarbox/internal/mon/moncmd"
+	"pillarbox/internal/mon/monop"
 	"pillarbox/mon/member"
 	"pillarbox/mon/pki"
 	"pillarbox/objstore"
@@ -66,31 +68,44 @@ func tokenCreateCommand() *cli.Command {
 			&cli.StringFlag{Name: "dir", Usage: "restrict the client to this `/PATH` in the store: an account or a directory above accounts"},
 		),
 		Action: func(c *cli.Context) error {
-			words := append([]string{"token", "create"}, c.Args().Slice()...)
-			if c.IsSet("dir") {
-				if c.Args().First() != string(pki.Client) {
-					return usageError("--dir applies only to client tokens")
-				}
-				dir, _, err := lookUp(c, c.String("dir"))
-				if err != nil {
-					return err
-				}
-				if dir.Path == "/" {
-					return usageError("--dir /: omit --dir to give the client access to the whole store")
-				}
-				words[2] = string(pki.ClientOf(dir.Chain[0]))
+			req, err := parseTokenRequest(c)
+			if err != nil {
+				return err
 			}
-			var t struct {
-				Token   string `json:"token"`
-				ID      string `json:"id,omitempty"`
-				Expires string `json:"expires"`
+			t, err := askCluster(c, monop.TokenCreate, req)
+			if err != nil {
+				return err
 			}
-			return give(c, words, map[string]string{"ttl": c.String("ttl")}, &t, func(w io.Writer) error {
+			return show(c, t, func(w io.Writer) error {
 				_, err := fmt.Fprintln(w, t.Token)
 				return err
 			})
 		},
 	}
+}
+
+func parseTokenRequest(c *cli.Context) (req moncmd.NewToken, err error) {
+	if c.IsSet("dir") && c.Args().First() != string(pki.Client) {
+		return req, usageError("--dir applies only to client tokens")
+	}
+	if req, err = monop.TokenCreate.Parse(c.Args().Slice(), false); err != nil {
+		return req, err
+	}
+	if ttl := c.String("ttl"); ttl != "" {
+		req.TTL, err = moncmd.ParseTTL(ttl)
+	}
+	if err != nil || !c.IsSet("dir") {
+		return req, err
+	}
+	dir, _, err := lookUp(c, c.String("dir"))
+	if err != nil {
+		return req, err
+	}
+	if dir.Path == "/" {
+		return req, usageError("--dir /: omit --dir to give the client access to the whole store")
+	}
+	req.Role = pki.ClientOf(dir.Chain[0])
+	return req, nil
 }
 
 // tokenArg is the token given as the operand, or on standard input.

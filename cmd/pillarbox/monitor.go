@@ -9,6 +9,7 @@ import (
 
 	"pillarbox/cmd/internal/daemon"
 	"pillarbox/cmd/internal/node"
+	"pillarbox/internal/mon/monop"
 	"pillarbox/mon"
 	"pillarbox/mon/member"
 )
@@ -94,8 +95,8 @@ func monCommand() *cli.Command {
 			pprofFlag(),
 		}, logFlags()...),
 		Subcommands: []*cli.Command{
-			{Name: "stat", Usage: "list the monitors", Flags: adminFlags(), Action: func(c *cli.Context) error { return giveStatus(c, writeMons) }},
-			changing("mon rm", "remove a monitor from the quorum, and revoke its credentials", "mon.NAME"),
+			statusReport("stat", "list the monitors", withCluster, writeMons),
+			changeCommand(monop.MonRemove, "remove a monitor from the quorum, and revoke its credentials", "mon.NAME"),
 			handingOver("data", monRebuildCommand()),
 		},
 		Action: func(c *cli.Context) error {

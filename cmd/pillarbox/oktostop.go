@@ -7,26 +7,30 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"pillarbox/internal/mon/monop"
 	"pillarbox/mon"
 )
 
 func okToStopCommand() *cli.Command {
-	return &cli.Command{
+	return onStore(&cli.Command{
 		Name: "ok-to-stop", ArgsUsage: "OSD...", Flags: adminFlags(),
 		Usage: "check that all mail stays available if these OSDs stop together; exit with 11 if not, or if that is unknown",
 		Action: func(c *cli.Context) error {
-			osds, err := operands(c, "OSD...")
+			req, err := parseRequest(c, monop.OSDOKToStop, "OSD...")
 			if err != nil {
 				return err
 			}
-			var v mon.StopVerdict
-			err = give(c, append([]string{"osd", "ok-to-stop"}, osds...), nil, &v, func(w io.Writer) error { return writeVerdict(w, &v) })
+			v, err := askCluster(c, monop.OSDOKToStop, req)
+			if err != nil {
+				return err
+			}
+			err = show(c, v, func(w io.Writer) error { return writeVerdict(w, &v) })
 			if err == nil && !v.OK {
 				return failure(exitUnsafe, "it is not safe to stop %s now", osdNames(v.OSDs))
 			}
 			return err
 		},
-	}
+	})
 }
 
 func writeVerdict(w io.Writer, v *mon.StopVerdict) error {

@@ -3,19 +3,18 @@ package main
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"fmt"
 	"io"
 	"os"
-	"strconv"
 	"strings"
 
 	"github.com/urfave/cli/v2"
 
-	"pillarbox/cmd/internal/adminapi"
+	"pillarbox/cmd/internal/admin"
 	"pillarbox/cmd/internal/daemon"
 	"pillarbox/cmd/internal/units"
-	"pillarbox/internal/objstore/gateway"
+	"pillarbox/internal/mon/moncmd"
+	"pillarbox/internal/mon/monop"
 	"pillarbox/mon"
 )
 
@@ -29,13 +28,13 @@ func s3Command() *cli.Command {
 		&cli.StringFlag{Name: "access-key", Usage: "use this access `KEY` instead of generating one; requires --secret-key-file"},
 		&cli.StringFlag{Name: "secret-key-file", Usage: "`FILE` with the secret of --access-key; - is standard input"},
 	}
-	changed := func(words, usage, args string) *cli.Command {
-		return &cli.Command{Name: lastWord(words), Usage: usage, ArgsUsage: args, Flags: where, Action: func(c *cli.Context) error {
-			given, err := operands(c, strings.Fields(args)...)
+	changed := func(op monop.Op[moncmd.ID, mon.Changed], usage, args string) *cli.Command {
+		return &cli.Command{Name: lastWord(op.Name), Usage: usage, ArgsUsage: args, Flags: where, Action: func(c *cli.Context) error {
+			req, err := parseRequest(c, op, args)
 			if err != nil {
 				return err
 			}
-			return s3Change(c, append(strings.Fields(words), given...))
+			return s3Change(c, op, req)
 		}}
 	}
 	return &cli.Command{
@@ -61,20 +60,20 @@ func s3Command() *cli.Command {
 						&cli.StringFlag{Name: "uid", Usage: "`ID` of the owner of the files in the user's buckets (default: 0)"},
 						&cli.StringFlag{Name: "gid", Usage: "group `ID` of the files in the user's buckets (default: 0)"},
 					}, keyFlags...), where...),
-					Action: func(c *cli.Context) error { return s3NewKey(c, "s3 user create") },
+					Action: s3CreateUser,
 				},
-				{
+				onStore(&cli.Command{
 					Name: "ls", Usage: "list users with their grants and the buckets that they can reach", Action: s3ListUsers,
 					Flags: append([]cli.Flag{&cli.BoolFlag{Name: "public", Usage: "list only the buckets that an ACL or policy opens to all users"}}, where...),
-				},
-				changed("s3 user suspend", "refuse a user's requests", "USER"),
-				changed("s3 user enable", "re-enable a suspended user", "USER"),
-				changed("s3 user rm", "remove a user without deleting its buckets", "USER"),
+				}),
+				changed(monop.S3UserSuspend, "refuse a user's requests", "USER"),
+				changed(monop.S3UserEnable, "re-enable a suspended user", "USER"),
+				changed(monop.S3UserRemove, "remove a user without deleting its buckets", "USER"),
 			}},
 			{Name: "key", Usage: "create or remove access keys", Subcommands: []*cli.Command{
 				{Name: "create", Usage: "create an access key; the secret is shown only once", ArgsUsage: "USER", Flags: append(keyFlags, where...),
-					Action: func(c *cli.Context) error { return s3NewKey(c, "s3 key create") }},
-				changed("s3 key rm", "remove a key", "ACCESS-KEY"),
+					Action: s3CreateKey},
+				changed(monop.S3KeyRemove, "remove a key", "ACCESS-KEY"),
 			}},
 			{Name: "quota", Usage: "limit the total size of a user's buckets", Subcommands: []*cli.Command{{
 				Name: "set", Usage: "set a quota in bytes or with a unit (10GiB); 0 means unlimited", ArgsUsage: "USER SIZE", Flags: where, Action: s3SetQuota,
@@ -108,96 +107,99 @@ func parseGateway(c *cli.Context) (opt daemon.GatewayOptions, _ error) {
 	}, err
 }
 
-func lastWord(s string) string { return s[strings.LastIndexByte(s, ' ')+1:] }
-
 // s3Commands sends commands to a cluster's monitors or a single-node store.
 func s3Commands(c *cli.Context) mon.S3Client {
-	return func(ctx context.Context, words []string, options map[string]string, answer any) error {
-		if c.String("data") == "" {
-			return askMons(c, words, options, answer)
-		}
-		r, err := adminapi.Command.Call(ctx, adminapi.Store(c.String("data")), adminapi.CommandRequest{Words: words, Options: options})
-		if err := cmp.Or(err, r.Err()); err != nil {
-			return err
-		}
-		return json.Unmarshal(r.Answer, answer)
+	return func(_ context.Context, words []string, options map[string]string, answer any) error {
+		return askMons(c, words, options, answer)
 	}
-}
-
-// withTreeCommands calls fn with s3Commands and the commands that read the file tree.
-func withTreeCommands(c *cli.Context, fn func(mon.S3Client) error) error {
-	if c.String("data") != "" {
-		return fn(s3Commands(c))
-	}
-	s, err := connect(c)
-	if err != nil {
-		return err
-	}
-	defer s.Close()
-	return fn(gateway.Commands(s.Client, s.Cluster().Member.Mons.Command))
-}
-
-// s3Give gives a command about S3 and shows the answer.
-func s3Give(c *cli.Context, words []string, options map[string]string, answer any, text func(io.Writer) error) error {
-	if err := s3Commands(c)(c.Context, words, options, answer); err != nil {
-		return err
-	}
-	return show(c, answer, text)
 }
 
 func s3Grant(c *cli.Context) error {
-	args, err := operands(c, "DIRECTORY", "USER", "RIGHT")
+	req, err := parseRequest(c, monop.S3Grant, "DIRECTORY USER RIGHT")
 	if err != nil {
 		return err
 	}
-	return withTreeCommands(c, func(commands mon.S3Client) error {
-		return s3ChangeWith(c, commands, append([]string{"s3", "grant"}, args...))
+	return withAdmin(c, func(s *admin.Store) error {
+		return s.WithTree(c.Context, func(send mon.S3Client) error {
+			done, err := monop.S3Grant.Call(c.Context, send, req)
+			if err != nil {
+				return err
+			}
+			return showS3Changed(c, done)
+		})
 	})
 }
 
-func s3Change(c *cli.Context, words []string) error { return s3ChangeWith(c, s3Commands(c), words) }
-
-func s3ChangeWith(c *cli.Context, commands mon.S3Client, words []string) error {
-	var done mon.Changed
-	if err := commands(c.Context, words, nil, &done); err != nil {
+func s3Change[Req any](c *cli.Context, op monop.Op[Req, mon.Changed], req Req) error {
+	done, err := ask(c, op, req)
+	if err != nil {
 		return err
 	}
+	return showS3Changed(c, done)
+}
+
+func showS3Changed(c *cli.Context, done mon.Changed) error {
 	return show(c, &done, func(w io.Writer) error {
 		_, err := fmt.Fprintf(w, "done%s\n", noteOf(done))
 		return err
 	})
 }
 
-func s3NewKey(c *cli.Context, words string) error {
-	args, err := operands(c, "USER")
+func s3CreateUser(c *cli.Context) error {
+	key, err := parseS3Key(c)
 	if err != nil {
 		return err
 	}
-	options := map[string]string{}
-	for _, name := range []string{"display-name", "email", "uid", "gid", "access-key"} {
-		if s := c.String(name); s != "" {
-			options[name] = s
-		}
+	req := moncmd.NewS3User{NewS3Key: key, DisplayName: c.String("display-name"), Email: c.String("email")}
+	if err := req.SetOwner(c.String("uid"), c.String("gid")); err != nil {
+		return err
 	}
-	if (c.String("access-key") == "") != (c.String("secret-key-file") == "") {
-		return usageError("--access-key and --secret-key-file must be used together")
+	return s3IssueKey(c, monop.S3UserCreate, req)
+}
+
+func s3CreateKey(c *cli.Context) error {
+	req, err := parseS3Key(c)
+	if err != nil {
+		return err
 	}
-	if path := c.String("secret-key-file"); path != "" {
-		f := os.Stdin
-		if path != "-" {
-			if f, err = os.Open(path); err != nil {
-				return err
-			}
-			defer f.Close()
-		}
-		b, err := io.ReadAll(io.LimitReader(f, 4096))
-		if err != nil {
-			return fmt.Errorf("read the secret key: %w", err)
-		}
-		options["secret-key"] = strings.TrimSpace(string(b))
+	return s3IssueKey(c, monop.S3KeyCreate, req)
+}
+
+func parseS3Key(c *cli.Context) (key moncmd.NewS3Key, _ error) {
+	args, err := operands(c, "USER")
+	if err != nil {
+		return key, err
 	}
-	var k mon.S3Key
-	return s3Give(c, append(strings.Fields(words), args...), options, &k, func(w io.Writer) error {
+	key.User, key.Access = args[0], c.String("access-key")
+	path := c.String("secret-key-file")
+	if (key.Access == "") != (path == "") {
+		return key, usageError("--access-key and --secret-key-file must be used together")
+	}
+	if path == "" {
+		return key, nil
+	}
+	f := os.Stdin
+	if path != "-" {
+		if f, err = os.Open(path); err != nil {
+			return key, err
+		}
+		defer func() { _ = f.Close() }() // read-only
+	}
+	b, err := io.ReadAll(io.LimitReader(f, 4096))
+	if err != nil {
+		return key, fmt.Errorf("read the secret key: %w", err)
+	}
+	key.Secret = strings.TrimSpace(string(b))
+	return key, nil
+}
+
+// s3IssueKey sends a request that creates an access key, and prints the key.
+func s3IssueKey[Req any](c *cli.Context, op monop.Op[Req, mon.S3Key], req Req) error {
+	k, err := ask(c, op, req)
+	if err != nil {
+		return err
+	}
+	return show(c, k, func(w io.Writer) error {
 		_, err := fmt.Fprintf(w, "user        %s\naccess key  %s\nsecret key  %s\n", k.User, k.Access, k.Secret)
 		return err
 	})
@@ -212,5 +214,5 @@ func s3SetQuota(c *cli.Context) error {
 	if err != nil {
 		return usageError("size %q: must be a number of bytes or a size such as 10GiB", args[1])
 	}
-	return s3Change(c, []string{"s3", "quota", "set", args[0], strconv.FormatUint(n, 10)})
+	return s3Change(c, monop.S3QuotaSet, moncmd.S3Quota{User: args[0], Bytes: n})
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/dustin/go-humanize"
 	"github.com/urfave/cli/v2"
 
+	"pillarbox/cmd/internal/admin"
 	"pillarbox/internal/objstore/gateway"
 	"pillarbox/internal/terminal"
 	"pillarbox/mon"
@@ -34,12 +35,16 @@ type listedS3User struct {
 }
 
 func s3ListUsers(c *cli.Context) error {
-	users, err := s3Commands(c).List(c.Context)
+	return withAdmin(c, func(s *admin.Store) error { return showS3Users(c, s) })
+}
+
+func showS3Users(c *cli.Context, store *admin.Store) error {
+	users, err := mon.S3Client(store.Command).List(c.Context)
 	if err != nil {
 		return err
 	}
 	var buckets []s3.BucketInfo
-	err = withTreeCommands(c, func(commands mon.S3Client) (err error) {
+	err = store.WithTree(c.Context, func(commands mon.S3Client) (err error) {
 		buckets, err = gateway.Buckets(c.Context, commands)
 		return err
 	})

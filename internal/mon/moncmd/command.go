@@ -146,6 +146,15 @@ func (c Command[Req]) Decode(args []string, options map[string]string) (Req, err
 	return r, err
 }
 
+// Recognize returns the request if a message is a valid form of this command.
+func (c Command[Req]) Recognize(words []string, options map[string]string) (r Req, ok bool) {
+	if !c.Matches(words, options) {
+		return r, false
+	}
+	r, err := c.Decode(words[len(c.Words()):], options)
+	return r, err == nil
+}
+
 // Parse returns the request for the operands and the --force flag of a command line.
 func (c Command[Req]) Parse(operands []string, forced bool) (Req, error) {
 	return c.Decode(operands, map[string]string{forceOption: strconv.FormatBool(forced)})

@@ -18,6 +18,17 @@ var (
 	S3Bind        = declare[Binding](Spec{Name: "s3 bind", Access: AnyClient}) // it can only narrow a grant
 )
 
+// S3Survey lists a page of buckets. The monitors do not know this command: it reads the file
+// tree, so gateway.Commands serves it.
+var S3Survey = declare[Survey](Spec{Name: "s3 survey", Access: AdminQuery})
+
+// Survey requests the buckets that follow a position.
+type Survey struct{ After uint64 }
+
+func (r *Survey) params() []param {
+	return []param{arg(&r.After, unsigned[uint64](64, "survey position %q"))}
+}
+
 // S3Query selects S3 users. The zero value selects all. A monitor of the first release
 // returns all users for every query.
 type S3Query struct {

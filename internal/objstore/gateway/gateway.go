@@ -19,6 +19,8 @@ import (
 
 	"pillarbox/cachefs"
 	"pillarbox/fusefs"
+	"pillarbox/internal/mon/moncmd"
+	"pillarbox/internal/mon/monop"
 	"pillarbox/mon"
 	"pillarbox/objstore"
 	"pillarbox/objstore/client"
@@ -66,7 +68,8 @@ type Backend struct {
 func (b Backend) gateway(o s3.Options) *s3.Gateway {
 	o.Users, o.Log = newUserCache(b.Monitors), b.Log
 	o.BindGrant = func(ctx context.Context, user, name string, dir objstore.Ino) error {
-		return b.Monitors(ctx, mon.S3BindCommand(user, name, dir), nil, &mon.Changed{})
+		_, err := monop.S3Bind.Call(ctx, b.Monitors, moncmd.Binding{User: user, Bucket: name, Dir: dir})
+		return err
 	}
 	if b.Client != nil {
 		o.VolumeUsage = func(ctx context.Context, vol objstore.VolumeID) (files, bytes uint64, err error) {

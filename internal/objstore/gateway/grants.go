@@ -5,11 +5,10 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"slices"
-	"strconv"
 	"strings"
 	"time"
 
+	"pillarbox/internal/mon/moncmd"
 	"pillarbox/mon"
 	"pillarbox/objstore"
 	"pillarbox/objstore/s3"
@@ -41,16 +40,17 @@ func Users(list []mon.S3User) []*s3.User {
 // monitors: "s3 grant" is bound to its directory, and "s3 survey POSITION"
 // returns a page of buckets.
 func Commands(store objstore.Store, monitors mon.S3Client) mon.S3Client {
-	return func(ctx context.Context, words []string, options map[string]string, answer any) (err error) {
-		switch {
-		case len(words) == 5 && slices.Equal(words[:2], []string{"s3", "grant"}) && words[4] != "none":
-			dir, err := findTopLevel(ctx, store, words[2])
+	return func(ctx context.Context, words []string, options map[string]string, answer any) error {
+		if grant, ok := moncmd.S3Grant.Recognize(words, options); ok && grant.Right != moncmd.RightNone {
+			dir, err := findTopLevel(ctx, store, grant.Bucket)
 			if err != nil {
 				return err
 			}
-			options = map[string]string{mon.S3GrantDirOption: strconv.FormatUint(uint64(dir), 10)}
-		case len(words) == 3 && slices.Equal(words[:2], []string{"s3", "survey"}):
-			return survey(ctx, store, words[2], answer)
+			grant.Dir = &dir
+			return moncmd.S3Grant.Send(ctx, monitors, grant, answer)
+		}
+		if page, ok := moncmd.S3Survey.Recognize(words, options); ok {
+			return survey(ctx, store, page.After, answer)
 		}
 		return monitors(ctx, words, options, answer)
 	}
@@ -74,11 +74,7 @@ func findTopLevel(ctx context.Context, store objstore.Store, name string) (objst
 	return a.Ino, nil
 }
 
-func survey(ctx context.Context, store objstore.Store, position string, answer any) error {
-	after, err := strconv.ParseUint(position, 10, 64)
-	if err != nil {
-		return fmt.Errorf("survey position %q: %w", position, objstore.Invalid)
-	}
+func survey(ctx context.Context, store objstore.Store, after uint64, answer any) error {
 	page, err := s3.Survey(ctx, store, after)
 	if err != nil {
 		return err
@@ -95,7 +91,7 @@ func Buckets(ctx context.Context, commands mon.S3Client) (buckets []s3.BucketInf
 	for after := uint64(0); ; {
 		var page s3.SurveyPage
 		pageCtx, cancel := context.WithTimeout(ctx, 20*time.Second)
-		err := commands(pageCtx, []string{"s3", "survey", strconv.FormatUint(after, 10)}, nil, &page)
+		err := moncmd.S3Survey.Send(pageCtx, commands, moncmd.Survey{After: after}, &page)
 		cancel()
 		if err != nil {
 			return nil, err
