@@ -151,7 +151,7 @@ func setPool(c *cli.Context) error {
 				return err
 			}
 		}
-		return giveChange(c, append([]string{"pool", "set"}, args...), nil)
+		return change(c, monop.PoolSet, moncmd.PoolChange{Pool: args[0], Setting: moncmd.PoolSetting(args[1]), Value: args[2], Force: c.Bool("force")})
 	}
 	if _, err := operands(c, "PATH", "POOL"); err != nil {
 		return err
