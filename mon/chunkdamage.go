@@ -3,6 +3,8 @@ package mon
 import (
 	"cmp"
 	"fmt"
+
+	"pillarbox/internal/plural"
 )
 
 // CodeUnrepaired is the health code for damaged chunks that may have a good copy.
@@ -32,8 +34,8 @@ func (st *Status) checkDamage() {
 			unrepaired = append(unrepaired, fmt.Sprintf("osd.%d has %d unreadable chunks that are not known to be lost: %s", o.ID, n, r.whyUnrepaired()))
 		}
 	}
-	st.note(CodeDamage, HealthErr, "%d OSDs have damaged chunks", lost)
-	st.note(CodeUnrepaired, HealthErr, "%d OSDs have chunks that await repair", unrepaired)
+	st.note(CodeDamage, HealthErr, plural.Word(len(lost), "%d OSD has damaged chunks", "%d OSDs have damaged chunks"), lost)
+	st.note(CodeUnrepaired, HealthErr, plural.Word(len(unrepaired), "%d OSD has chunks that await repair", "%d OSDs have chunks that await repair"), unrepaired)
 }
 
 func (r *Report) whyUnrepaired() string {

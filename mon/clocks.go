@@ -6,6 +6,8 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"pillarbox/internal/plural"
 )
 
 const (
@@ -148,5 +150,6 @@ func (st *Status) checkClocks(readings []reading) {
 		detail = append(detail, line)
 	}
 	slices.Sort(detail)
-	st.note("CLOCK_SKEW", HealthWarn, "%d members have a wrong clock", slices.Compact(detail))
+	detail = slices.Compact(detail)
+	st.note("CLOCK_SKEW", HealthWarn, plural.Word(len(detail), "%d member has a wrong clock", "%d members have a wrong clock"), detail)
 }

@@ -9,6 +9,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"pillarbox/internal/mon/moncmd"
+	"pillarbox/internal/plural"
 	"pillarbox/objstore"
 )
 
@@ -51,7 +52,7 @@ func (m *Monitor) noteCoverage(ctx context.Context, st *Status, cm *objstore.Map
 				pools = append(pools, fmt.Sprintf("the shipper has not confirmed that it covers the files in pool %s; %s", p.Name, advice))
 			}
 		}
-		st.note(string(objstore.PoolNotCovered), HealthWarn, "log shipping may not cover the files in %d pools", pools)
+		st.note(string(objstore.PoolNotCovered), HealthWarn, plural.Word(len(pools), "log shipping may not cover the files in %d pool", "log shipping may not cover the files in %d pools"), pools)
 	} else if files := *st.Uncovered; files > 0 {
 		detail := fmt.Sprintf("a rebuild cannot restore %d files; %s", files, advice)
 		st.Add(HealthCheck{string(objstore.PoolNotCovered), HealthWarn, fmt.Sprintf("log shipping does not cover %d files", files), []string{detail}})

@@ -12,6 +12,7 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"pillarbox/internal/plural"
 	"pillarbox/objstore/durable"
 )
 
@@ -119,5 +120,5 @@ func (m *Monitor) noteDamagedMonitors(ctx context.Context, st *Status) error {
 }
 
 func (st *Status) noteDamaged(detail []string) {
-	st.note("MON_DAMAGED", HealthErr, "%d monitors have damaged files", detail)
+	st.note("MON_DAMAGED", HealthErr, plural.Word(len(detail), "%d monitor has damaged files", "%d monitors have damaged files"), detail)
 }

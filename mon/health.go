@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"pillarbox/internal/mon/moncmd"
+	"pillarbox/internal/plural"
 	"pillarbox/objstore"
 )
 
@@ -92,8 +93,8 @@ func (m *Monitor) Status(ctx context.Context) (*Status, error) {
 			ending = append(ending, fmt.Sprintf("osd.%d: %s", o.ID, o.Report.Unrenewed))
 		}
 	}
-	st.note("CERT_ENDING", HealthWarn, "%d certificates are expiring and cannot be renewed", ending)
-	st.note("MON_DOWN", HealthWarn, "%d monitors down", away)
+	st.note("CERT_ENDING", HealthWarn, plural.Word(len(ending), "%d certificate is expiring and cannot be renewed", "%d certificates are expiring and cannot be renewed"), ending)
+	st.note("MON_DOWN", HealthWarn, plural.Word(len(away), "%d monitor down", "%d monitors down"), away)
 	if err := m.noteDamagedMonitors(ctx, st); err != nil {
 		return nil, err
 	}
@@ -110,7 +111,7 @@ func (m *Monitor) Status(ctx context.Context) (*Status, error) {
 	if few := poolsWithFewPGs(cm); len(few) > 0 {
 		// Groups cannot split during an upgrade, and the warning would hold up the next restart.
 		if down, outdated, err := m.unreadyDaemons(ctx, there); err != nil || len(down)+len(outdated) == 0 {
-			st.note("POOL_TOO_FEW_PGS", HealthWarn, "%d pools have too few placement groups", few)
+			st.note("POOL_TOO_FEW_PGS", HealthWarn, plural.Word(len(few), "%d pool has too few placement groups", "%d pools have too few placement groups"), few)
 		}
 	}
 	return st, nil
@@ -203,17 +204,18 @@ func (st *Status) check(cm *objstore.Map, outage time.Duration, balancing bool) 
 			unknown = append(unknown, st.whyLeaderless(cm, n)...)
 		}
 	}
-	st.note("OSD_FAILED", HealthErr, "%d OSDs have failed and refuse requests", failed)
-	st.note("OSD_DOWN", HealthWarn, "%d OSDs down", down)
-	st.note("OSD_NEARFULL", HealthWarn, "%d OSDs near full", near)
-	st.note("OSD_BACKFILLFULL", HealthWarn, "%d OSDs too full for recovery", tooFull)
-	st.note("OSD_FULL", HealthErr, "%d OSDs full", full)
-	st.note("POOL_FULL", HealthErr, "%d pools with full placement groups", fullPools(cm))
+	st.note("OSD_FAILED", HealthErr, plural.Word(len(failed), "%d OSD has failed and refuses requests", "%d OSDs have failed and refuse requests"), failed)
+	st.note("OSD_DOWN", HealthWarn, plural.Word(len(down), "%d OSD down", "%d OSDs down"), down)
+	st.note("OSD_NEARFULL", HealthWarn, plural.Word(len(near), "%d OSD near full", "%d OSDs near full"), near)
+	st.note("OSD_BACKFILLFULL", HealthWarn, plural.Word(len(tooFull), "%d OSD too full for recovery", "%d OSDs too full for recovery"), tooFull)
+	st.note("OSD_FULL", HealthErr, plural.Word(len(full), "%d OSD full", "%d OSDs full"), full)
+	filled := fullPools(cm)
+	st.note("POOL_FULL", HealthErr, plural.Word(len(filled), "%d pool with full placement groups", "%d pools with full placement groups"), filled)
 	st.checkQuarantine()
 	st.checkDamage()
 	st.checkTrash()
-	st.note("PG_INCONSISTENT", HealthErr, "%d placement groups with replicas that differ", differ)
-	st.note("PG_AVAILABILITY", availability, "volume availability is reduced or unknown (%d reasons)", unknown)
+	st.note("PG_INCONSISTENT", HealthErr, plural.Word(len(differ), "%d placement group with replicas that differ", "%d placement groups with replicas that differ"), differ)
+	st.note("PG_AVAILABILITY", availability, plural.Word(len(unknown), "volume availability is reduced or unknown (%d reason)", "volume availability is reduced or unknown (%d reasons)"), unknown)
 	for i := range cm.Pools {
 		if p := &cm.Pools[i]; p.Kind == objstore.DataPool && len(down) > 0 {
 			if groups, lacking := st.lacking(cm, p); groups > 0 {
@@ -221,12 +223,12 @@ func (st *Status) check(cm *objstore.Map, outage time.Duration, balancing bool) 
 			}
 		}
 	}
-	st.note("PG_DEGRADED", HealthWarn, "degraded placement groups (%d reasons)", degraded)
-	st.note("PG_MISPLACED", HealthWarn, "placement groups are moving with full redundancy (%d reasons)", misplaced)
-	st.note("CHUNKS_MISPLACED", HealthWarn, "%d OSDs have chunks to move", moving)
-	st.note("POOL_BEHIND", HealthWarn, "log shipping is stalled for volumes on %d OSDs", unasked)
+	st.note("PG_DEGRADED", HealthWarn, plural.Word(len(degraded), "degraded placement groups (%d reason)", "degraded placement groups (%d reasons)"), degraded)
+	st.note("PG_MISPLACED", HealthWarn, plural.Word(len(misplaced), "placement groups are moving with full redundancy (%d reason)", "placement groups are moving with full redundancy (%d reasons)"), misplaced)
+	st.note("CHUNKS_MISPLACED", HealthWarn, plural.Word(len(moving), "%d OSD has chunks to move", "%d OSDs have chunks to move"), moving)
+	st.note("POOL_BEHIND", HealthWarn, plural.Word(len(unasked), "log shipping is stalled for volumes on %d OSD", "log shipping is stalled for volumes on %d OSDs"), unasked)
 	odd := slices.DeleteFunc(slices.Clone(st.Flags), func(f string) bool { return f == objstore.FlagShipped }) // which is as it should be
-	st.note("OSDMAP_FLAGS", HealthWarn, "%d flags set", odd)
+	st.note("OSDMAP_FLAGS", HealthWarn, plural.Word(len(odd), "%d flag set", "%d flags set"), odd)
 	var few []string
 	for i := range cm.Pools {
 		p := &cm.Pools[i]
@@ -249,8 +251,9 @@ func (st *Status) check(cm *objstore.Map, outage time.Duration, balancing bool) 
 			few = append(few, fmt.Sprintf("pool %s of size %d: %d of %d placement groups have too few failure domains (%s)", p.Name, p.Size, short, p.PGs, p.DomainName()))
 		}
 	}
-	st.note("POOL_TOO_FEW_OSDS", HealthWarn, "%d pools have too few OSDs", few)
-	st.note("POOL_NO_REDUNDANCY", HealthWarn, "%d pools cannot survive the failure of an OSD", fragilePools(cm))
+	st.note("POOL_TOO_FEW_OSDS", HealthWarn, plural.Word(len(few), "%d pool has too few OSDs", "%d pools have too few OSDs"), few)
+	fragile := fragilePools(cm)
+	st.note("POOL_NO_REDUNDANCY", HealthWarn, plural.Word(len(fragile), "%d pool cannot survive the failure of an OSD", "%d pools cannot survive the failure of an OSD"), fragile)
 }
 
 // incompleteGroups describes the metadata groups that lack replicas, and those that

@@ -1,6 +1,10 @@
 package mon
 
-import "fmt"
+import (
+	"fmt"
+
+	"pillarbox/internal/plural"
+)
 
 // checkQuarantine names the OSDs that have replaced a damaged database. Recovery can be
 // over in seconds, so the warning lasts until the admin removes the damaged files.
@@ -14,5 +18,5 @@ func (st *Status) checkQuarantine() {
 			replaced = append(replaced, fmt.Sprintf("osd.%d on host %s had a damaged database; check its disk, then remove %s", o.ID, o.Host, dir))
 		}
 	}
-	st.note("OSD_DATABASE_REPLACED", HealthWarn, "%d damaged databases were replaced", replaced)
+	st.note("OSD_DATABASE_REPLACED", HealthWarn, plural.Word(len(replaced), "%d damaged database was replaced", "%d damaged databases were replaced"), replaced)
 }

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"pillarbox/internal/plural"
 	"pillarbox/objstore"
 )
 
@@ -197,5 +198,5 @@ func (st *Status) checkSlow(cm *objstore.Map, reports map[int]Report) {
 		}
 		detail = append(detail, line)
 	}
-	st.note("OSD_SLOW", HealthWarn, "%d OSDs are much slower than their peers", detail)
+	st.note("OSD_SLOW", HealthWarn, plural.Word(len(detail), "%d OSD is much slower than its peers", "%d OSDs are much slower than their peers"), detail)
 }

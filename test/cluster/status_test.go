@@ -86,7 +86,7 @@ func TestStatus(t *testing.T) {
 	harness.Eventually(c.t, "the status is shown", said("3: 3 up, 3 in"))
 	osd := c.all[2]
 	osd.Kill()
-	harness.Eventually(c.t, "the death is told", said("OSD_DOWN: 1 OSDs down"))
+	harness.Eventually(c.t, "the death is told", said("OSD_DOWN: 1 OSD down"))
 	c.checkMetrics()
 	c.restart(osd)
 	harness.Eventually(c.t, "the return is told", said("OSD_DOWN cleared"))
