@@ -16,7 +16,9 @@ import (
 	"pillarbox/cmd/internal/adminapi"
 	"pillarbox/cmd/internal/daemon"
 	"pillarbox/cmd/internal/shipping"
+	"pillarbox/internal/fusefs/mountpoint"
 	"pillarbox/internal/osd/mirror"
+	"pillarbox/internal/plural"
 	"pillarbox/internal/terminal"
 )
 
@@ -76,7 +78,7 @@ type backupJob struct {
 // parseBackup checks the values before it looks for missing flags, so that `settings check` finds bad ones in an incomplete table.
 func parseBackup(c *cli.Context) (job backupJob, _ error) {
 	store, storeErr := storeOptions(c)
-	retention, err := parseRetention(cmp.Or(c.String("retention"), off))
+	retention, err := shipping.ParseRetention(cmp.Or(c.String("retention"), off))
 	if err := cmp.Or(storeErr, err); err != nil {
 		return job, err
 	}
@@ -104,7 +106,7 @@ func runBackup(c *cli.Context) error {
 		return err
 	}
 	opt := job.BackupOptions
-	if err := cmp.Or(resolve(&opt.To), resolve(&opt.Dir)); err != nil {
+	if err := cmp.Or(mountpoint.ResolveIfSet(&opt.To), mountpoint.ResolveIfSet(&opt.Dir)); err != nil {
 		return err
 	}
 	defer interruptible(c)()
@@ -131,7 +133,7 @@ func runBackup(c *cli.Context) error {
 		return err
 	}
 	if r.Unreadable > 0 {
-		err = errors.Join(failure(exitDamaged, "the backup lacks %d chunks that are damaged in the store; find the files with 'pillarbox scrub' or 'pillarbox verify'", r.Unreadable), err)
+		err = errors.Join(failure(exitDamaged, "the backup lacks %s damaged in the store; find the files with 'pillarbox scrub' or 'pillarbox verify'", plural.Count(r.Unreadable, "chunk that is", "chunks that are")), err)
 	}
 	return errors.Join(err, show(c, r, func(w io.Writer) error {
 		text := fmt.Sprintf("backup %s: %s, of which %s is new\n", formatTime(r.Time), formatSize(r.Bytes), formatSize(r.Added))
@@ -176,7 +178,7 @@ func pruneBackups(c *cli.Context) error {
 	if _, err := operands(c); err != nil {
 		return err
 	}
-	retention, err := parseRetention(c.String("retention"))
+	retention, err := shipping.ParseRetention(c.String("retention"))
 	if err != nil {
 		return err
 	}

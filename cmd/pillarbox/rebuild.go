@@ -12,12 +12,14 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"pillarbox/cmd/internal/shipping"
+	"pillarbox/internal/fusefs/mountpoint"
+	"pillarbox/internal/plural"
 	"pillarbox/internal/terminal"
 )
 
 func rebuildCommand() *cli.Command {
 	return &cli.Command{
-		Name: "rebuild", Usage: "restore a single-node store or one account from shipped data or a backup", ArgsUsage: " ",
+		Name: "rebuild", Aliases: []string{"restore"}, Usage: "restore a single-node store or one account from shipped data or a backup", ArgsUsage: " ",
 		Description: "DIR must be empty or hold an interrupted rebuild, which then restarts from the beginning. Afterwards, run " +
 			"'pillarbox up' with the usual options. A rebuild of the store from shipped data fences the old host: it stops if it " +
 			"is running and cannot serve the store again. Restoring a backup or one account does not affect the live store.",
@@ -62,7 +64,7 @@ func runRebuild(c *cli.Context) error {
 		Backup: c.String("backup"), AllowStale: c.Bool("allow-stale"), Log: slog.New(slog.NewTextHandler(c.App.ErrWriter, &slog.HandlerOptions{Level: slog.LevelWarn})),
 	}
 	opt.At, err = parseTime("at", c.String("at"), time.Now())
-	if err := cmp.Or(err, resolve(&opt.Dir), resolve(&opt.To)); err != nil {
+	if err := cmp.Or(err, mountpoint.ResolveIfSet(&opt.Dir), mountpoint.ResolveIfSet(&opt.To)); err != nil {
 		return err
 	}
 	activity := "fetching"
@@ -86,7 +88,7 @@ func runRebuild(c *cli.Context) error {
 func rebuiltError(opt shipping.RebuildOptions, r shipping.Rebuilt) error {
 	switch {
 	case r.Account != nil && r.LostFiles > 0:
-		return failure(exitDamaged, "%d files could not be restored", r.LostFiles)
+		return failure(exitDamaged, "%s could not be restored", plural.Count(r.LostFiles, "file", "files"))
 	case r.Incomplete():
 		parts := findingsSummary(r.Findings)
 		if r.LostFiles > 0 && r.Pool != "" && opt.Backup == "" {
@@ -97,7 +99,7 @@ func rebuiltError(opt shipping.RebuildOptions, r shipping.Rebuilt) error {
 		}
 		return failure(exitDamaged, "%s", strings.Join(parts, "; "))
 	case r.UncheckedFiles > 0 && opt.Dir == "":
-		return failure(exitFailure, "%d files could not be checked; give --pool NAME=FILE for each further external pool", r.UncheckedFiles)
+		return failure(exitFailure, "%s could not be checked; give --pool NAME=FILE for each further external pool", plural.Count(r.UncheckedFiles, "file", "files"))
 	}
 	return nil
 }
@@ -125,10 +127,10 @@ func rebuiltText(opt shipping.RebuildOptions, r shipping.Rebuilt) (text string) 
 		text = "the last change included was shipped at " + formatTime(r.AsOf) + "\n"
 	}
 	if r.FromBackup > 0 {
-		text += fmt.Sprintf("read %d missing bodies from the backups\n", r.FromBackup)
+		text += fmt.Sprintf("read %s from the backups\n", plural.Count(r.FromBackup, "missing body", "missing bodies"))
 	}
 	if r.UncheckedFiles > 0 {
-		text += fmt.Sprintf("not checked: %d files in external pools that could not be read\n", r.UncheckedFiles)
+		text += fmt.Sprintf("not checked: %s in external pools that could not be read\n", plural.Count(r.UncheckedFiles, "file", "files"))
 	}
 	up := fmt.Sprintf("Start it with: pillarbox up --data %s --key-file %s", shellQuote(opt.Dir), shellQuote(opt.KeyFile))
 	switch {

@@ -11,18 +11,12 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"pillarbox/cmd/internal/adminapi"
+	"pillarbox/internal/plural"
 	"pillarbox/mon"
 )
 
 // statusSource fetches the status of a cluster or of a single-node store.
 type statusSource func(context.Context) (*mon.Status, error)
-
-func nodeStatus(data string) statusSource {
-	return func(ctx context.Context) (*mon.Status, error) {
-		return adminapi.Health.Call(ctx, adminapi.Store(data), adminapi.None{})
-	}
-}
 
 // scrubState is one OSD in the output of scrub --status.
 type scrubState struct {
@@ -81,7 +75,7 @@ func writeScrubStates(w io.Writer, states []scrubState) error {
 	for _, s := range states {
 		last := when(s.Ended)
 		if s.Skipped > 0 {
-			last += fmt.Sprintf(", incomplete: %d groups skipped", s.Skipped)
+			last += fmt.Sprintf(", incomplete: %s skipped", plural.Count(s.Skipped, "group", "groups"))
 		}
 		text += fmt.Sprintf("osd.%d\t%s\t%s\t%s\t%s\t%s\n", s.OSD, s.State, when(s.Started), part(s.Groups, s.TotalGroups), part(s.Chunks, s.TotalChunks), last)
 	}

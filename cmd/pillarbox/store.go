@@ -1,0 +1,140 @@
+package main
+
+import (
+	"context"
+	"flag"
+	"os"
+	"slices"
+	"strings"
+
+	"github.com/urfave/cli/v2"
+
+	"pillarbox/cmd/internal/admin"
+	"pillarbox/cmd/internal/adminapi"
+	"pillarbox/internal/fusefs/mountpoint"
+	"pillarbox/internal/terminal"
+)
+
+// How a command names its store: by a mount point, --data or --conf.
+
+func dataFlag() cli.Flag {
+	return &cli.StringFlag{Name: "data", Usage: "data `DIR` of a single-node store (instead of --conf)"}
+}
+
+func reportFlags() []cli.Flag { return []cli.Flag{confFlag(), dataFlag(), formatFlag()} }
+
+type mountPointKey struct{}
+
+// onStore lets a command name its store in all three ways. It adds the missing flags,
+// and takes a mount point out of the operands, which must not otherwise be paths.
+func onStore(cmd *cli.Command) *cli.Command {
+	for _, f := range []cli.Flag{dataFlag(), confFlag()} {
+		if !slices.ContainsFunc(cmd.Flags, func(has cli.Flag) bool { return has.Names()[0] == f.Names()[0] }) {
+			cmd.Flags = slices.Insert(slices.Clone(cmd.Flags), min(1, len(cmd.Flags)), f)
+		}
+	}
+	action, hasOperands := cmd.Action, cmd.ArgsUsage != ""
+	cmd.ArgsUsage = strings.TrimSpace(cmd.ArgsUsage + " [MOUNTPOINT]")
+	cmd.Action = func(c *cli.Context) error {
+		args := c.Args().Slice()
+		i := slices.IndexFunc(args, func(arg string) bool {
+			return isPath(arg) || !hasOperands && isMountPoint(arg)
+		})
+		if i < 0 {
+			return action(c)
+		}
+		rest := flag.NewFlagSet(cmd.Name, flag.ContinueOnError)
+		if err := rest.Parse(slices.Concat([]string{"--"}, args[:i], args[i+1:])); err != nil {
+			return err
+		}
+		inner := cli.NewContext(c.App, rest, c) // it finds the flags in c
+		inner.Command, inner.Context = c.Command, context.WithValue(c.Context, mountPointKey{}, args[i])
+		return action(inner)
+	}
+	return cmd
+}
+
+func isPath(operand string) bool { return strings.Contains(operand, "/") || operand == "." }
+
+func isMountPoint(path string) bool {
+	_, err := mountpoint.DirOf(path)
+	return path != "" && err == nil
+}
+
+// selector reads --data, --conf and the mount point that onStore has found.
+func selector(c *cli.Context) admin.Selector {
+	point, _ := c.Context.Value(mountPointKey{}).(string)
+	conf := c.String("conf")
+	return admin.Selector{
+		Point: point, Data: c.String("data"), Log: errorLog(c),
+		Conf: conf, ConfGiven: c.IsSet("conf") && conf != os.Getenv(confVariable),
+	}
+}
+
+// withAdmin opens the store that the command names for the duration of fn.
+func withAdmin(c *cli.Context, fn func(*admin.Store) error) error {
+	return admin.With(c.Context, selector(c), fn)
+}
+
+// query opens the selected store and returns what fn reads from it.
+func query[T any](c *cli.Context, sel admin.Selector, fn func(*admin.Store, context.Context) (T, error)) (result T, _ error) {
+	err := admin.With(c.Context, sel, func(s *admin.Store) (err error) {
+		result, err = fn(s, c.Context)
+		return err
+	})
+	return result, err
+}
+
+// atPath checks the operands, and selects the store that holds the first one.
+func atPath(c *cli.Context, names ...string) (admin.Selector, error) {
+	sel := selector(c)
+	sel.Path = c.Args().First()
+	_, err := operands(c, names...)
+	return sel, err
+}
+
+// atOptionalPath is atPath for a command that reports on the whole store without a PATH.
+func atOptionalPath(c *cli.Context) (admin.Selector, error) {
+	if !c.Args().Present() {
+		return selector(c), nil
+	}
+	if c.String("data") != "" {
+		return admin.Selector{}, usageError("PATH cannot be combined with --data")
+	}
+	return atPath(c, "PATH")
+}
+
+// withRules is the action of a command for directory rules. Without names, its PATH is optional.
+func withRules(run func(*cli.Context, *admin.Store) error, names ...string) cli.ActionFunc {
+	return func(c *cli.Context) error {
+		sel, err := atOptionalPath(c)
+		if len(names) > 0 {
+			sel, err = atPath(c, names...)
+		}
+		if err != nil {
+			return err
+		}
+		return admin.With(c.Context, sel, func(s *admin.Store) error { return run(c, s) })
+	}
+}
+
+func ruleOptions(c *cli.Context) admin.RuleOptions {
+	return admin.RuleOptions{Confirmed: c.Bool("yes"), Force: c.Bool("force")}
+}
+
+func rulePath(r admin.RulePlace) string {
+	if r.Removed {
+		return terminal.Quote(r.Path) + " (removed)"
+	}
+	return terminal.Quote(r.Path)
+}
+
+// mountProcess selects the process of a command that reports on one mount, by MOUNTPOINT or --data.
+func mountProcess(c *cli.Context) (adminapi.Target, error) {
+	if data := c.String("data"); data != "" {
+		_, err := operands(c)
+		return adminapi.Store(data), err
+	}
+	_, err := operands(c, "MOUNTPOINT")
+	return adminapi.Mount(c.Args().First()), err
+}
