@@ -49,11 +49,7 @@ func (o *OSD) askLeader(ctx context.Context, pg uint32, request func(context.Con
 	}
 	var failed []error
 	for i := 0; i < len(ask) && ctx.Err() == nil; i++ {
-		var peer Peer = o
-		var err error
-		if ask[i] != o.opt.ID {
-			peer, err = o.opt.Peers.Peer(ask[i])
-		}
+		peer, err := o.peer(ask[i])
 		if err == nil {
 			err = request(ctx, peer)
 		}

@@ -3,9 +3,7 @@ package osd
 import (
 	"cmp"
 	"context"
-	"fmt"
 
-	"pillarbox/internal/invariant"
 	"pillarbox/internal/rare"
 	"pillarbox/objstore"
 	"pillarbox/objstore/quota"
@@ -20,22 +18,22 @@ import (
 // A LeaderError when another OSD has to be asked. Shared: a session wants a change only
 // Ordered, and does not own the volume.
 func (o *OSD) Apply(ctx context.Context, pg uint32, r objstore.Request, c objstore.Change, p objstore.Promise) (objstore.Result, error) {
-	g, err := o.group(pg)
+	g, err := o.replicas.Group(pg)
 	if err != nil {
 		return objstore.Result{}, err
 	}
-	if err := g.checkHolds(c.Volume()); err != nil {
+	if err := g.CheckHolds(c.Volume()); err != nil {
 		return objstore.Result{}, err
 	}
 	var noRoom error // must not fail the retry of a change that was made
 	switch c.(type) {
 	case objstore.Purge, objstore.FreeChunks, objstore.EmptyTrash: // of which whoever decides about the volume need not know
-		err = g.clients.TrackCleanup(ctx, c.Volume())
+		err = g.Clients().TrackCleanup(ctx, c.Volume())
 	default:
 		if r.Made != 0 {
 			rare.Hit(rare.ReplayAfterFailover)
-			err = g.clients.AdmitReplay(ctx, r.Session)
-		} else if err = g.clients.Admit(ctx, c.Volume()); err == nil && grows(c) {
+			err = g.Clients().AdmitReplay(ctx, r.Session)
+		} else if err = g.Clients().Admit(ctx, c.Volume()); err == nil && grows(c) {
 			noRoom = o.makeRoom()
 		}
 	}
@@ -43,11 +41,11 @@ func (o *OSD) Apply(ctx context.Context, pg uint32, r objstore.Request, c objsto
 		return objstore.Result{}, err
 	}
 	if purge, ok := c.(objstore.Purge); ok {
-		if c, err = g.clients.ExcludeOpen(ctx, r.Session, purge); err != nil {
+		if c, err = g.Clients().ExcludeOpen(ctx, r.Session, purge); err != nil {
 			return objstore.Result{}, err
 		}
 	}
-	delta, res, at, err := g.apply(ctx, r, c, p, cmp.Or(noRoom, o.quotaRefusal(ctx, pg, r, c)))
+	delta, res, at, err := g.Apply(ctx, r, c, p, cmp.Or(noRoom, o.quotaRefusal(ctx, pg, r, c)))
 	if err != nil {
 		return objstore.Result{}, err
 	}
@@ -58,9 +56,9 @@ func (o *OSD) Apply(ctx context.Context, pg uint32, r objstore.Request, c objsto
 		res.Next = 0 // it has to ask, and hears when there is no room
 	}
 	if len(delta) > 0 {
-		defer g.clients.Responded(c.Volume())
+		defer g.Clients().Responded(c.Volume())
 	}
-	o.table.named(c)
+	o.eng.NoteNamed(c)
 	o.afterApply(delta)
 	if err := o.afterTrashChange(pg, c); err != nil {
 		return objstore.Result{}, err
@@ -72,115 +70,41 @@ func (o *OSD) Apply(ctx context.Context, pg uint32, r objstore.Request, c objsto
 	}
 	if p == objstore.Ordered && r.Session != 0 {
 		events := objstore.EventsOf(c, res)
-		if !g.clients.AwaitsObservers(r.Session, c.Volume(), events) {
-			g.clients.Notify(r.Session, c.Volume(), events)
+		if !g.Clients().AwaitsObservers(r.Session, c.Volume(), events) {
+			g.Clients().Notify(r.Session, c.Volume(), events)
 			return res, nil // nobody else caches the volume
 		}
 		p = objstore.Committed
 	}
-	if o.opt.Peers != nil {
-		ctx = o.life // others hear of what is made also when its author has given up, or died
-	}
+	ctx = o.topology.notifyContext(ctx)
 	if p == objstore.Committed {
-		if err := g.durable(ctx, at); err != nil {
+		if err := g.AwaitDurable(ctx, at); err != nil {
 			return objstore.Result{}, err
 		}
 	}
-	_, err = g.clients.Invalidate(ctx, r.Session, objstore.Push{
+	_, err = g.Clients().Invalidate(ctx, r.Session, objstore.Push{
 		Volume: c.Volume(), Events: objstore.EventsOf(c, res), Index: res.Index, Attrs: objstore.AttrsOf(res),
 	})
 	return res, err
 }
 
-// place says where in the group's order a change has its place, and spares clients
-// that keep attributes the question after those of directories. Under mu, right
-// after the change.
-func (g *group) place(res *objstore.Result, c objstore.Change) {
-	res.Index = g.executed
-	for i, dir := range objstore.DirsOf(c) {
-		if dir == 0 {
-			continue
-		}
-		if a, err := volume.GetAttr(&g.st, dir); err == nil {
-			res.Dirs[i] = a
-		}
-	}
-}
-
-// apply works a change out and logs it. A new and valid change fails with refusal, unless that is nil.
-func (g *group) apply(ctx context.Context, r objstore.Request, c objstore.Change, p objstore.Promise, refusal error) (delta volume.Delta, res objstore.Result, at moment, err error) {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	refusal = cmp.Or(refusal, g.waitRoom()) // canLead reports a failure of the group
-	if err := g.canLead(); err != nil {
-		return nil, res, at, err
-	}
-	// The client may have given the change up, and a lock that it was made under.
-	if ctx.Err() != nil {
-		return nil, res, at, fmt.Errorf("%w: %w", objstore.Unavailable, context.Cause(ctx))
-	}
-	// Others go on when the lease is over, which is logged under mu.
-	var lease *objstore.Lease
-	if l, ok := objstore.LeaseOf(ctx); ok {
-		if err := g.osd.sessions.Check(l); err != nil {
-			return nil, res, at, err
-		}
-		lease = &l
-	}
-	if r.Session != 0 {
-		if before, made, err := g.seen.result(&g.st, r); made || err != nil {
-			return nil, before, g.moment(g.executed), err
-		}
-		if p == objstore.Ordered && !g.clients.MayAckEarly(c.Volume(), r) {
-			return nil, res, at, fmt.Errorf("volume %d: %w", c.Volume(), objstore.Shared)
-		}
-	}
-	delta, res, err = volume.ApplyWithTrash(&g.st, c, cmp.Or(r.Made, g.osd.hook.Now().UnixNano()), g.osd.trashPolicy())
-	if err != nil || len(delta) == 0 {
-		return nil, res, g.moment(g.executed), err
-	}
-	if refusal != nil {
-		return nil, objstore.Result{}, at, refusal
-	}
-	if invariant.Enabled {
-		if err := checkChange(&g.st, r, c, delta, res); err != nil {
-			return nil, objstore.Result{}, at, err
-		}
-	}
-	logged := delta
-	if r.Session != 0 {
-		logged = g.seen.keep(delta, r, res, g.osd.ticks.Load())
-	}
-	g.patient = p == objstore.Ordered && r.Session != 0
-	entry, err := g.clients.Propose(lease, r, c, logged)
-	g.patient = false
-	if err == nil && lease != nil {
-		res.Own = entry.Owner
-		if entry.Delegated {
-			if next, err := volume.Next(&g.st, c.Volume()); err == nil {
-				res.Next = next
-			}
-		}
-		g.place(&res, c)
-	}
-	return delta, res, g.moment(entry.Index), err
-}
-
 // Sync waits until everything a group has logged so far is committed. Unavailable: the
 // session of ctx's lease has something to say first that an earlier leader had answered.
 func (o *OSD) Sync(ctx context.Context, pg uint32) error {
-	g, unlock, err := o.leading(pg)
+	g, err := o.replicas.Group(pg)
 	if err != nil {
 		return err
 	}
-	at := g.moment(g.executed)
-	unlock()
+	at, err := g.Position()
+	if err != nil {
+		return err
+	}
 	if lease, ok := objstore.LeaseOf(ctx); ok {
-		if err := g.clients.CheckActive(lease.Session); err != nil {
+		if err := g.Clients().CheckActive(lease.Session); err != nil {
 			return err
 		}
 	}
-	return g.durable(ctx, at)
+	return g.AwaitDurable(ctx, at)
 }
 
 // grows says whether a change needs room on the disk that is not given back. What is in the data pool has its room.
@@ -200,4 +124,18 @@ func grows(c objstore.Change) bool {
 		// A full store accepts these.
 	}
 	return false
+}
+
+// afterApply starts what a change makes due.
+func (o *OSD) afterApply(delta volume.Delta) {
+	o.eng.FlushIfDue()
+	freed := false
+	for _, w := range delta {
+		if vol, ok := volume.ParseTrashKey(w.Key); ok {
+			o.expirer.Changed(vol)
+		} else if vol, ok := volume.ParseFreedKey(w.Key); ok && w.Value != nil && !freed {
+			o.reaper.CheckVolume(vol)
+			freed = true
+		}
+	}
 }

@@ -7,6 +7,7 @@ import (
 
 	"pillarbox/objstore"
 	"pillarbox/osd/chunkstore"
+	"pillarbox/osd/internal/engine"
 )
 
 // fillStore creates a closed store with volumes and with the keys of pooled chunks.
@@ -21,15 +22,12 @@ func fillStore(b *testing.B, volumes, chunks int) Options {
 		apply(b, o, objstore.InitVolume{Vol: vol, Parent: objstore.VolumeRoot(0), Mode: objstore.ModeDir | 0o755}, objstore.Ordered)
 	}
 	awaitRecount(b, o)
-	o.flushMu.Lock()
-	batch := newBatch(o)
+	locs := map[objstore.ChunkID]*chunkstore.Loc{}
 	for n := range uint64(chunks) {
 		id := objstore.ChunkID{Ino: objstore.MakeIno(1, 2+n), Version: objstore.PooledVersion(1, 1, n)}
-		batch.add([]kv{{chunkKey(id), encodeLoc(nil, chunkstore.Loc{Len: 1 << 17})}})
+		locs[id] = &chunkstore.Loc{Len: 1 << 17}
 	}
-	err = batch.commit()
-	o.flushMu.Unlock()
-	if err != nil {
+	if err := probe(o).Tamper(engine.Span{}, nil, locs); err != nil {
 		b.Fatal(err)
 	}
 	if err := o.Close(); err != nil {

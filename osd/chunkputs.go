@@ -32,7 +32,7 @@ func (p *chunkPuts) store(ctx context.Context, o *OSD, id objstore.ChunkID, data
 		o.log.Error("refused to overwrite a chunk with other contents", "chunk", id.String())
 		return fmt.Errorf("chunk %v: %w", id, objstore.ErrChunkConflict)
 	}
-	return o.storeChunk(id, data, tag)
+	return o.eng.StoreChunk(id, data, tag)
 }
 
 // shardsConflict reports whether two shards cannot belong to the same chunk. Shards

@@ -55,7 +55,7 @@ func TestPooledChunkIsImmutable(t *testing.T) {
 			t.Cleanup(func() { require(t, o.Close()) })
 		},
 		func() {
-			if err := o.flushAll(); err != nil {
+			if err := o.eng.FlushAll(); err != nil {
 				t.Fatal(err)
 			}
 		},

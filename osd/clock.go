@@ -2,12 +2,12 @@ package osd
 
 import (
 	"log/slog"
-	"os"
 	"path/filepath"
 	"time"
 
 	"pillarbox/internal/simhook"
 	"pillarbox/internal/wallclock"
+	"pillarbox/osd/internal/engine"
 	"pillarbox/osd/trash"
 )
 
@@ -16,13 +16,7 @@ const clockFile = "clock"
 
 // openClock must run before the OSD writes to its WAL, whose file times tell when the previous run ended.
 func openClock(dir string, log *slog.Logger) *wallclock.Clock {
-	var lastRun time.Time
-	segments, _ := os.ReadDir(filepath.Join(dir, walDir)) // an unknown time only delays expiry
-	for _, s := range segments {
-		if info, err := s.Info(); err == nil && info.ModTime().After(lastRun) {
-			lastRun = info.ModTime()
-		}
-	}
+	lastRun := engine.LastWrite(dir)
 	if simhook.For(dir) != nil {
 		lastRun = time.Time{} // file times are not simulated
 	}

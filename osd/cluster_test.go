@@ -16,6 +16,8 @@ import (
 
 	"pillarbox/objstore"
 	"pillarbox/objstore/volume"
+	"pillarbox/osd/coherence"
+	"pillarbox/osd/internal/replica"
 	"pillarbox/test/harness"
 )
 
@@ -207,7 +209,7 @@ func TestALeaderThatDoesNotLeadYetOffersItsStateAgain(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	behind, err := f.osds[1].groups[pg].Load().storage.LastIndex()
+	behind, err := member(f.osds[1], pg).ProbeForTest().Log().LastIndex()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -216,13 +218,11 @@ func TestALeaderThatDoesNotLeadYetOffersItsStateAgain(t *testing.T) {
 		leader, follower = 2, 1
 	}
 	harness.Eventually(f.t, "the follower keeps no log that goes back far enough", func() bool {
-		_, unlock, err := f.osds[leader].leading(pg)
-		if err != nil {
+		if !leads(f.osds[leader], pg) {
 			return false
 		}
-		unlock()
 		forgetLogs(t, f.osds[follower])
-		first, err := f.osds[follower].groups[pg].Load().storage.FirstIndex()
+		first, err := member(f.osds[follower], pg).ProbeForTest().Log().FirstIndex()
 		return err == nil && first+10 > behind
 	})
 	offered := make(chan struct{})
@@ -248,13 +248,7 @@ func TestALeaderThatDoesNotLeadYetOffersItsStateAgain(t *testing.T) {
 	f.mu.Lock()
 	f.lost = nil
 	f.mu.Unlock()
-	harness.Eventually(f.t, "the new leader leads", func() bool {
-		_, unlock, err := f.osds[follower].leading(pg)
-		if err == nil {
-			unlock()
-		}
-		return err == nil
-	})
+	harness.Eventually(f.t, "the new leader leads", func() bool { return leads(f.osds[follower], pg) })
 	if n := len(f.names(objstore.VolumeRoot(1))); n != 50 {
 		t.Errorf("%d of 50 names left", n)
 	}
@@ -274,7 +268,7 @@ func TestReplicaMoves(t *testing.T) {
 	}
 	f.setMap(func(m *objstore.Map) { m.OSDs[0].In = false })
 	harness.Eventually(f.t, "voters as the map wants", f.whole)
-	harness.Eventually(f.t, "osd.0 has nothing left", func() bool { return len(f.osds[0].hosted()) == 0 })
+	harness.Eventually(f.t, "osd.0 has nothing left", func() bool { return len(f.osds[0].replicas.Hosted()) == 0 })
 	f.sameEverywhere()
 	files(t, 306, f.all()...)
 	err := f.osds[0].View(1, func(volume.View) error { return nil })
@@ -305,8 +299,8 @@ func TestOutWhileAnotherIsDead(t *testing.T) {
 	f.kill(0)
 	f.setMap(func(m *objstore.Map) { m.OSDs[0].Up = false })
 	f.setMap(func(m *objstore.Map) { m.OSDs[1].In = false })
-	began := f.osds[1].ticks.Load()
-	harness.Eventually(f.t, "every group has looked at its members", func() bool { return f.osds[1].ticks.Load() > began+30 })
+	began := f.osds[1].replicas.Ticks()
+	harness.Eventually(f.t, "every group has looked at its members", func() bool { return f.osds[1].replicas.Ticks() > began+30 })
 	create := func(name string) {
 		t.Helper()
 		for vol := range objstore.VolumeID(6) {
@@ -366,22 +360,6 @@ func TestLostForGood(t *testing.T) {
 	}
 }
 
-// TestOwnAnswerAfterLeaving: what a member says to itself once its log is on stable storage may come when it has
-// left the group. That must not end its replica, whose vote the others may need until they are without it.
-func TestOwnAnswerAfterLeaving(t *testing.T) {
-	f := newFabric(t, 3)
-	harness.Eventually(f.t, "three voters everywhere", f.whole)
-	g := f.leader(1).groups[1].Load()
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	left := g.osd.member()
-	g.rn.ApplyConfChange((&raftpb.ConfChange{Type: raftpb.ConfChangeType_ConfChangeRemoveNode.Enum(), NodeId: &left}).AsV2())
-	answer := &raftpb.Message{Type: raftpb.MessageType_MsgAppResp.Enum(), From: &left, To: &left, Term: &g.hard.term, Index: &g.last}
-	if err := g.respond([]*raftpb.Message{answer}); err != nil {
-		t.Error(err)
-	}
-}
-
 // TestNobodyIsAbsentBetweenHeartbeats looks at an idle cluster whose members answer every
 // other heartbeat: at no moment does one count as absent.
 func TestNobodyIsAbsentBetweenHeartbeats(t *testing.T) {
@@ -399,7 +377,7 @@ func TestNobodyIsAbsentBetweenHeartbeats(t *testing.T) {
 		return answers[who]%2 == 0
 	}
 	f.mu.Unlock()
-	for end := time.Now().Add(3 * electionTicks * tickEvery); time.Now().Before(end); time.Sleep(tickEvery / 10) {
+	for end := time.Now().Add(3 * replica.ElectionTimeForTest); time.Now().Before(end); time.Sleep(coherence.Tick / 10) {
 		for _, o := range f.all() {
 			if s := o.Stats(); s.Degraded > 0 {
 				t.Fatalf("osd.%d counts %d groups as degraded, and all members live", o.opt.ID, s.Degraded)
@@ -422,7 +400,7 @@ func TestShortAbsence(t *testing.T) {
 			}
 		}
 		for _, o := range f.all() {
-			if err := o.flush(t.Context()); err != nil {
+			if err := o.eng.Flush(t.Context()); err != nil {
 				t.Fatal(err)
 			}
 		}

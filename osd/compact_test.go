@@ -10,13 +10,13 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
-	"time"
 
 	"golang.org/x/sys/unix"
 
 	"pillarbox/objstore"
 	"pillarbox/objstore/volume"
 	"pillarbox/osd/chunkstore"
+	"pillarbox/osd/internal/engine"
 	"pillarbox/test/harness"
 )
 
@@ -64,7 +64,7 @@ func fillMailbox(t *testing.T, o *OSD, n, size int) *mailbox {
 		apply(t, o, objstore.Write{Ino: ino, Size: uint64(size), Extents: []objstore.Extent{e}}, objstore.Ordered)
 		m.bodies[ino] = data
 	}
-	require(t, o.flushAll())
+	require(t, o.eng.FlushAll())
 	return m
 }
 
@@ -78,7 +78,7 @@ func (m *mailbox) expunge(t *testing.T, nth int) {
 		apply(t, m.o, objstore.Purge{Vol: 1, Inos: []objstore.Ino{list[i].Ino}}, objstore.Ordered)
 		delete(m.bodies, list[i].Ino)
 	}
-	require(t, m.o.flushAll())
+	require(t, m.o.eng.FlushAll())
 }
 
 func (m *mailbox) verify() error {
@@ -105,13 +105,13 @@ func segmentBytes(t *testing.T, o *OSD) (n int64) {
 
 func compactAll(t *testing.T, o *OSD) {
 	t.Helper()
-	require(t, o.compact(t.Context(), func(time.Duration) bool { return true }))
+	require(t, probe(o).Compact(t.Context()))
 }
 
 // wantCompact checks that the segments hold little more than the live bodies.
 func wantCompact(t *testing.T, o *OSD) {
 	t.Helper()
-	if disk, zones := segmentBytes(t, o), o.zones.sum(); disk > zones.live*112/100+minGarbage || disk < zones.used {
+	if disk, zones := segmentBytes(t, o), probe(o).Zones(); disk > zones.Live*112/100+engine.MinGarbageForTest || disk < zones.Used {
 		t.Errorf("the segments take %d bytes, the zones are %+v", disk, zones)
 	}
 }
@@ -167,12 +167,12 @@ func TestCompactionIsCrashSafe(t *testing.T) {
 			return nil
 		}
 		m.expunge(t, 3)
-		m.o.flushMu.Lock()
-		if m.o.chunks.SyncHook = func() error { return failAt(step) }; step == 5 {
-			m.o.chunks.SyncHook, m.o.chunks.WriteHook = nil, func(chunkstore.Stream) error { return failAt(40) }
+		x, chunks := m.o.eng.Exclusive(), probe(m.o).Chunks()
+		if chunks.SyncHook = func() error { return failAt(step) }; step == 5 {
+			chunks.SyncHook, chunks.WriteHook = nil, func(chunkstore.Stream) error { return failAt(40) }
 		}
-		m.o.flushMu.Unlock()
-		_ = m.o.compact(t.Context(), func(time.Duration) bool { return true }) // fails at most steps
+		x.Unlock()
+		_ = probe(m.o).Compact(t.Context()) // fails at most steps
 		crash(t, m.o)
 
 		m.o = openCompressed(t, dir)
@@ -186,14 +186,13 @@ func TestCompactionIsCrashSafe(t *testing.T) {
 func TestFullDiskCompactsForRoom(t *testing.T) {
 	dir, _, _ := smallDisk(t)
 	opt := testOptions(filepath.Join(dir, "osd"))
-	opt.Map, opt.Reserve = compressedMap(), dbRoom+(8<<20)
+	opt.Map, opt.Reserve = compressedMap(), engine.DBRoomForTest+(8<<20)
 	o, err := Open(t.Context(), opt)
 	require(t, err)
 	defer func() { require(t, o.Close()) }()
 	m := fillMailbox(t, o, 1000, 40_000)
-	o.full.update()
-	require(t, os.WriteFile(filepath.Join(dir, "other"), make([]byte, o.full.free()+256<<10), 0o600))
-	o.full.update()
+	require(t, os.WriteFile(filepath.Join(dir, "other"), make([]byte, probe(o).Free()+256<<10), 0o600))
+	probe(o).Free()
 	wantNoSpace(t, o.makeRoom())
 	m.expunge(t, 40) // far less garbage than a disk with room tolerates
 	require(t, o.makeRoom())
@@ -207,21 +206,21 @@ func TestCompactionKeepsDamagedAndStagedBodies(t *testing.T) {
 	o := openReceiver(t, t.TempDir(), diffPeers{wholePeers{leader}, &snapshotSpy{}})
 	require(t, o.SetMap(compressedMap()))
 	tr := stageSnapshot(t, o, pg)
-	require(t, o.compactZone(chunkstore.Zone{Seg: 1}))
-	_, err := tr.install(t.Context())
+	require(t, probe(o).CompactZone(chunkstore.Zone{Seg: 1}))
+	_, err := tr.Install(t.Context())
 	require(t, err)
-	if !maps.Equal(storedItems(t, o, pg), storedItems(t, leader, pg)) || o.zones.sum().live != leader.zones.sum().live {
-		t.Errorf("the replicas differ; their zones are %+v and %+v", o.zones.sum(), leader.zones.sum())
+	if !maps.Equal(storedItems(t, o, pg), storedItems(t, leader, pg)) || probe(o).Zones().Live != probe(leader).Zones().Live {
+		t.Errorf("the replicas differ; their zones are %+v and %+v", probe(o).Zones(), probe(leader).Zones())
 	}
 
 	var ids []objstore.ChunkID
-	require(t, leader.eachChunk(t.Context(), objstore.ChunkID.Resident, func(some []objstore.ChunkID) error { ids = append(ids, some...); return nil }))
-	loc, err := leader.locate(ids[1])
+	require(t, leader.eng.EachChunk(t.Context(), objstore.ChunkID.Resident, func(some []objstore.ChunkID) error { ids = append(ids, some...); return nil }))
+	loc, err := leader.eng.Locate(ids[1])
 	require(t, err)
 	rot(t, leader, loc, int64(loc.Skip)+100)
 	m.expunge(t, 2)
 	compactAll(t, leader)
-	if now, err := leader.locate(ids[1]); err != nil || now != loc || leader.Stats().Bad != 1 {
+	if now, err := leader.eng.Locate(ids[1]); err != nil || now != loc || leader.Stats().Bad != 1 {
 		t.Errorf("the damaged body is at %v, and %d are reported: %v", now, leader.Stats().Bad, err)
 	}
 	delete(m.bodies, ids[1].Ino)
@@ -237,19 +236,19 @@ func TestConversionResumes(t *testing.T) {
 			t.Fatalf("before the conversion: %+v of %d bytes", pools, before)
 		}
 		require(t, m.o.SetMap(compressedMap()))
-		ids, _, err := m.o.findUnconverted([]byte{keyChunk})
+		ids, err := probe(m.o).Unconverted()
 		require(t, err)
-		_, err = m.o.convert(t.Context(), ids[:len(ids)/2])
+		_, err = probe(m.o).Convert(t.Context(), ids[:len(ids)/2])
 		require(t, err)
-		if loc, err := m.o.locate(ids[len(ids)-1]); pool == 1 { // the crash leaves this chunk with two records
-			require(t, errors.Join(err, m.o.replaceChunk(ids[len(ids)-1], loc, m.bodies[ids[len(ids)-1].Ino])))
+		if loc, err := m.o.eng.Locate(ids[len(ids)-1]); pool == 1 { // the crash leaves this chunk with two records
+			require(t, errors.Join(err, probe(m.o).ReplaceChunk(ids[len(ids)-1], loc, m.bodies[ids[len(ids)-1].Ino])))
 		}
 		crash(t, m.o)
 
 		m.o = openCompressed(t, dir)
 		harness.Eventually(t, "the conversion ends", func() bool {
-			require(t, errors.Join(m.verify(), m.o.flush(t.Context())))
-			return !m.o.conversionDue()
+			require(t, errors.Join(m.verify(), m.o.eng.Flush(t.Context())))
+			return !probe(m.o).ConversionDue()
 		})
 		awaitRecount(t, m.o)
 		pools, _ := m.o.PoolSpace()
@@ -257,19 +256,5 @@ func TestConversionResumes(t *testing.T) {
 			t.Errorf("%d bytes became %d: %+v", before, after, pools)
 		}
 		checkClean(t, m.o)
-	}
-}
-
-func TestConversionLeavesANewerRecordAlone(t *testing.T) {
-	dir := t.TempDir()
-	o, id := openCompressed(t, dir), objstore.ChunkID{Ino: objstore.MakeIno(1, 3), Version: objstore.PooledVersion(1, 1, 1)}
-	require(t, o.PutChunk(t.Context(), id, []byte("one shard")))
-	old, err := o.locate(id)
-	require(t, errors.Join(err, o.storeChunk(id, []byte("another shard"), 0), o.replaceChunk(id, old, []byte("one shard"))))
-	crash(t, o)
-	o, err = Open(t.Context(), Options{Dir: dir, ReadOnly: true})
-	require(t, err)
-	if got, err := o.FetchChunk(t.Context(), id); errors.Join(err, o.Close()) != nil || string(got) != "another shard" {
-		t.Errorf("after a crash the chunk is %q: %v", got, err)
 	}
 }

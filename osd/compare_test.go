@@ -15,6 +15,7 @@ import (
 	"pillarbox/objstore"
 	"pillarbox/objstore/volume"
 	"pillarbox/osd/chunkstore"
+	"pillarbox/osd/internal/engine"
 	"pillarbox/test/harness"
 )
 
@@ -35,21 +36,13 @@ func (f *fabric) fill(vol objstore.VolumeID, n int) {
 	pg := f.m.Group(vol)
 	leader := f.leader(pg)
 	has := func(o *OSD, index uint64) bool {
-		g := o.groups[pg].Load()
-		if g == nil {
-			return true
-		}
-		g.mu.RLock()
-		defer g.mu.RUnlock()
-		return g.hard.applied >= index
+		g := member(o, pg)
+		return g == nil || g.Status().Flushed >= index
 	}
-	g := leader.groups[pg].Load()
-	g.mu.RLock()
-	want := g.committed
-	g.mu.RUnlock()
+	want := member(leader, pg).Status().Committed
 	for _, o := range f.all() {
 		harness.Eventually(f.t, "all is in the databases", func() bool {
-			if err := o.flush(f.t.Context()); err != nil {
+			if err := o.eng.Flush(f.t.Context()); err != nil {
 				f.t.Fatal(err)
 			}
 			return has(o, want)
@@ -61,9 +54,12 @@ func (f *fabric) fill(vol objstore.VolumeID, n int) {
 // name, and where a body lies.
 func spoil(t *testing.T, o *OSD, pg uint32, vol objstore.VolumeID) {
 	t.Helper()
-	var wrong []kv
+	var wrong volume.Delta
+	sp := engine.SpanOf(o.Map(), pg)
+	base, release := o.eng.HoldSnapshot()
+	defer release()
 	spoilt := map[string]bool{}
-	_, err := o.flushed().scan(spanOf(o.Map(), pg), nil, nil, func(key, value []byte) bool {
+	_, err := base.Scan(sp, nil, nil, func(key, value []byte) bool {
 		what, _, _ := strings.Cut(volume.Describe(key), fmt.Sprintf(" %d:", vol))
 		switch {
 		case spoilt[what]:
@@ -71,9 +67,9 @@ func spoil(t *testing.T, o *OSD, pg uint32, vol objstore.VolumeID) {
 		case what == "inode":
 			value = bytes.Clone(value)
 			value[len(value)-1] ^= 1
-			wrong = append(wrong, kv{stateKey(pg, key), value})
+			wrong = append(wrong, volume.Write{Key: bytes.Clone(key), Value: value})
 		case what == "a name in directory":
-			wrong = append(wrong, kv{stateKey(pg, key), nil})
+			wrong = append(wrong, volume.Write{Key: bytes.Clone(key)})
 		}
 		spoilt[what] = true
 		return true
@@ -81,23 +77,11 @@ func spoil(t *testing.T, o *OSD, pg uint32, vol objstore.VolumeID) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	err = o.flushed().eachBody(spanOf(o.Map(), pg), nil, nil, func(id objstore.ChunkID, _ chunkstore.Loc) bool {
-		if len(wrong) == 2 {
-			wrong = append(wrong, kv{chunkKey(id), nil})
-		}
-		return true
-	})
-	if err != nil || len(wrong) != 3 {
-		t.Fatalf("%d keys to spoil, %v", len(wrong), err)
+	bodies := storedBodies(t, o, pg)
+	if len(wrong) != 2 || len(bodies) == 0 {
+		t.Fatalf("%d keys and %d bodies to spoil", len(wrong), len(bodies))
 	}
-	o.flushMu.Lock()
-	defer o.flushMu.Unlock()
-	b := newBatch(o)
-	b.add(wrong)
-	if err := b.commit(); err != nil {
-		t.Fatal(err)
-	}
-	o.finishFlush(nil)
+	require(t, probe(o).Tamper(sp, wrong, map[objstore.ChunkID]*chunkstore.Loc{bodies[0]: nil}))
 }
 
 // clean has all OSDs scrub until every group was compared by one, and fails if a replica
@@ -288,11 +272,11 @@ func TestNoReplicaIsGivenUpThatIsNeeded(t *testing.T) {
 	second, third := (leader+1)%3, (leader+2)%3
 	f.kill(third)
 	f.fill(1, 0)
-	before := f.osds[second].groups[pg].Load()
+	before := member(f.osds[second], pg)
 	if err := f.osds[second].Replace(t.Context(), pg, leader); !errors.Is(err, objstore.Unavailable) {
 		t.Errorf("replaced: %v", err)
 	}
-	if f.osds[second].groups[pg].Load() != before {
+	if member(f.osds[second], pg) != before {
 		t.Error("the replica is gone")
 	}
 	if _, err := f.apply(objstore.Request{}, objstore.Remove{Parent: objstore.VolumeRoot(1), Name: "m0"}); err != nil {

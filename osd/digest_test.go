@@ -12,6 +12,7 @@ import (
 
 	"pillarbox/objstore"
 	"pillarbox/objstore/volume"
+	"pillarbox/osd/internal/engine"
 	"pillarbox/test/harness"
 )
 
@@ -24,14 +25,11 @@ func TestAPictureIsOfItsEntry(t *testing.T) {
 	o := f.leader(pg)
 	sums := map[uint64]Digest{}
 	at := func() uint64 {
-		g := o.groups[pg].Load()
-		g.mu.RLock()
-		defer g.mu.RUnlock()
-		return g.committed
+		return member(o, pg).Status().Committed
 	}
 	for i := range 10 {
 		if i == 5 {
-			if err := o.flush(t.Context()); err != nil {
+			if err := o.eng.Flush(t.Context()); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -78,7 +76,7 @@ func TestDigestsGoThroughEverything(t *testing.T) {
 	}
 	f.makeVolumes(vols...)
 	leader := f.leader(pg)
-	g := leader.groups[pg].Load()
+	g := member(leader, pg)
 	log := func(of func(id objstore.ChunkID) volume.Write) {
 		t.Helper()
 		for _, vol := range vols {
@@ -87,13 +85,7 @@ func TestDigestsGoThroughEverything(t *testing.T) {
 				for i := range 1000 {
 					delta = append(delta, of(objstore.ChunkID{Ino: objstore.MakeIno(vol, uint64(100+n)), Index: uint32(i), Version: objstore.ResidentVersion}))
 				}
-				g.mu.Lock()
-				err := g.waitRoom()
-				if err == nil {
-					_, err = g.propose(delta)
-				}
-				g.mu.Unlock()
-				if err != nil {
+				if _, err := g.Submit(delta); err != nil {
 					t.Fatal(err)
 				}
 			}
@@ -103,7 +95,7 @@ func TestDigestsGoThroughEverything(t *testing.T) {
 	if err := leader.Sync(t.Context(), pg); err != nil {
 		t.Fatal(err)
 	}
-	if err := f.osds[0].flush(t.Context()); err != nil {
+	if err := f.osds[0].eng.Flush(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	log(func(id objstore.ChunkID) volume.Write { // every other body goes
@@ -114,12 +106,10 @@ func TestDigestsGoThroughEverything(t *testing.T) {
 		key[4] = 'a' // an attribute with an odd name
 		return volume.Write{Key: key, Value: make([]byte, 100)}
 	})
-	if err := errors.Join(leader.Sync(t.Context(), pg), f.osds[1].flush(t.Context())); err != nil {
+	if err := errors.Join(leader.Sync(t.Context(), pg), f.osds[1].eng.Flush(t.Context())); err != nil {
 		t.Fatal(err)
 	}
-	g.mu.RLock()
-	index := g.committed
-	g.mu.RUnlock()
+	index := g.Status().Committed
 	var first []KeySum
 	for _, o := range f.all() {
 		var all []KeySum
@@ -142,7 +132,7 @@ func TestDigestsGoThroughEverything(t *testing.T) {
 		}
 		bodies := 0
 		for _, k := range all {
-			if k.Key[0] == digestBody {
+			if k.Key[0] == engine.BodyItemPrefix {
 				bodies++
 			}
 		}

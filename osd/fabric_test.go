@@ -14,9 +14,6 @@ import (
 	"testing"
 	"time"
 
-	"go.etcd.io/raft/v3"
-	"go.etcd.io/raft/v3/tracker"
-
 	"pillarbox/objstore"
 	"pillarbox/test/harness"
 )
@@ -185,11 +182,7 @@ func (f *fabric) start(id int, lost ...int) *OSD {
 func (f *fabric) kill(id int) {
 	f.detach(id)
 	o := f.take(id)
-	for _, g := range o.hosted() { // a dead process answers nobody
-		g.mu.Lock()
-		g.fail(ErrClosed)
-		g.mu.Unlock()
-	}
+	o.replicas.Fail(ErrClosed) // a dead process answers nobody
 	crash(f.t, o)
 	for _, o := range f.all() {
 		o.PeerLost(id)
@@ -255,11 +248,8 @@ func (f *fabric) dump() {
 	pprof.Lookup("goroutine").WriteTo(&stacks, 1)
 	f.t.Log(stacks.String())
 	for _, o := range f.all() {
-		for _, g := range o.hosted() {
-			g.mu.RLock()
-			f.t.Logf("osd.%d group %d: %v, leader osd.%d, leads %v, term %d, last %d, committed %d, executed %d, applied %d, barrier %d, voters %v, hurry %d, unsynced %d, err %v",
-				o.opt.ID, g.id, g.role, osdID(g.leader), g.leads, g.term, g.last, g.committed, g.executed, g.hard.applied, g.barrier, osdIDs(g.members.GetVoters()), g.hurry, len(g.unsynced), g.err)
-			g.mu.RUnlock()
+		for _, g := range o.replicas.Hosted() {
+			f.t.Logf("osd.%d %v", o.opt.ID, g.ProbeForTest())
 		}
 	}
 }
@@ -272,18 +262,8 @@ func (f *fabric) whole() bool {
 		slices.Sort(want)
 		led := false
 		for _, o := range f.all() {
-			g := o.groups[pg].Load()
-			if g == nil {
-				continue
-			}
-			g.mu.RLock()
-			if g.leads && slices.Equal(osdIDs(g.members.GetVoters()), want) && len(g.members.GetVotersOutgoing()) == 0 {
-				led = true
-				g.rn.WithProgress(func(_ uint64, _ raft.ProgressType, p tracker.Progress) {
-					led = led && p.State == tracker.StateReplicate
-				})
-			}
-			g.mu.RUnlock()
+			g := member(o, pg)
+			led = led || g != nil && g.ProbeForTest().Replicates(want)
 		}
 		if !led {
 			return false
@@ -357,15 +337,12 @@ func (f *fabric) sameEverywhere() {
 			var at []uint64
 			dumps = nil
 			for _, o := range f.all() {
-				g := o.groups[pg].Load()
+				g := member(o, pg)
 				if g == nil {
 					continue
 				}
-				g.mu.RLock()
-				at = append(at, g.committed, g.executed)
-				dump := map[string]string{}
-				err := g.st.Scan(nil, nil, func(k, v []byte) bool { dump[string(k)] = string(v); return true })
-				g.mu.RUnlock()
+				dump, indexes, err := g.ProbeForTest().Dump()
+				at = append(at, indexes...)
 				if err != nil {
 					f.t.Fatal(err)
 				}
@@ -386,14 +363,12 @@ func (f *fabric) sameEverywhere() {
 // happened since.
 func forgetLogs(t *testing.T, o *OSD) {
 	t.Helper()
-	if err := o.flush(t.Context()); err != nil {
+	if err := o.eng.Flush(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	for _, g := range o.hosted() {
-		g.mu.Lock()
-		if err := g.storage.Compact(g.hard.applied); err != nil && !errors.Is(err, raft.ErrCompacted) {
+	for _, g := range o.replicas.Hosted() {
+		if err := g.ProbeForTest().TruncateLog(); err != nil {
 			t.Error(err)
 		}
-		g.mu.Unlock()
 	}
 }

@@ -14,7 +14,7 @@ func files(t *testing.T, want uint64, osds ...*OSD) {
 	for expired := range harness.Poll() {
 		var n uint64
 		for _, o := range osds {
-			if err := o.flush(t.Context()); err != nil {
+			if err := o.eng.Flush(t.Context()); err != nil {
 				t.Fatal(err)
 			}
 			d, err := o.Space(t.Context())

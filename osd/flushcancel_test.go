@@ -22,10 +22,10 @@ func TestCanceledFlushDoesNotFailOSD(t *testing.T) {
 
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
-	if err := leader.flush(ctx); err != nil {
+	if err := leader.eng.Flush(ctx); err != nil {
 		t.Errorf("flush: %v", err)
 	}
 	f.hush(pg, -1)
 	require(t, a.Sync(t.Context(), 1))
-	require(t, leader.flushAll())
+	require(t, leader.eng.FlushAll())
 }

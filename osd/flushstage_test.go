@@ -1,7 +1,6 @@
 package osd
 
 import (
-	"bytes"
 	"errors"
 	"fmt"
 	"os"
@@ -12,6 +11,7 @@ import (
 
 	"pillarbox/objstore"
 	"pillarbox/osd/chunkstore"
+	"pillarbox/osd/internal/engine"
 	"pillarbox/test/harness"
 )
 
@@ -48,11 +48,10 @@ func smallDisk(t *testing.T) (dir string, fill, release func()) {
 	return dir, fill, func() { require(t, filler.Truncate(0)) }
 }
 
-// withoutBackgroundFlush runs fn with flushMu held; fn flushes with flushOnce.
+// withoutBackgroundFlush runs fn with the engine's flush lock held; fn flushes with FlushLocked.
 func withoutBackgroundFlush(o *OSD, fn func()) {
-	o.flushMu.Lock()
-	defer o.flushMu.Unlock()
-	defer func() { o.chunks.WriteHook, o.chunks.SyncHook = nil, nil }()
+	defer o.eng.Exclusive().Unlock()
+	defer func() { probe(o).Chunks().WriteHook, probe(o).Chunks().SyncHook = nil, nil }()
 	fn()
 }
 
@@ -80,22 +79,22 @@ func TestFlushOutOfSpace(t *testing.T) {
 						}
 					}
 					calls := 0
-					o.chunks.SyncHook = func() error {
+					probe(o).Chunks().SyncHook = func() error {
 						if calls++; calls == step {
 							fill()
 						}
 						return nil
 					}
-					o.chunks.WriteHook = func(chunkstore.Stream) error { return o.chunks.SyncHook() }
-					wantNoSpace(t, o.flushOnce(t.Context()))
+					probe(o).Chunks().WriteHook = func(chunkstore.Stream) error { return probe(o).Chunks().SyncHook() }
+					wantNoSpace(t, probe(o).FlushLocked(t.Context()))
 				})
 				release()
 				for _, root := range roots {
 					deliver(t, o, root, fmt.Sprint(messages), message(messages))
 				}
 				if next == "retry" {
-					require(t, o.flush(t.Context()))
-					if n := o.unflushed.Load(); n != 0 {
+					require(t, o.eng.Flush(t.Context()))
+					if n := probe(o).Unflushed(); n != 0 {
 						t.Errorf("%d bytes count as unflushed after a flush", n)
 					}
 				}
@@ -109,63 +108,6 @@ func TestFlushOutOfSpace(t *testing.T) {
 	}
 }
 
-// TestAbortedFlushKeepsChunkChanges stores and drops chunks before and during a
-// flush that is rolled back. The last change wins, and no space leaks.
-func TestAbortedFlushKeepsChunkChanges(t *testing.T) {
-	o := open(t, t.TempDir())
-	<-o.Settled()
-	root := initVolume(t, o, 1)
-	body := bytes.Repeat([]byte("x"), 200<<10)
-	// Before and during the flush: p stores the chunk, d drops it.
-	cases := [][2]string{{"p", ""}, {"pp", "p"}, {"p", "d"}, {"pd", ""}, {"pd", "p"}, {"pd", "pd"}}
-	id := func(i int) objstore.ChunkID { return objstore.ChunkID{Ino: root, Index: 1, Version: uint64(i + 1)} }
-	change := func(phase int) {
-		for i, c := range cases {
-			for _, op := range c[phase] {
-				if op == 'p' {
-					require(t, o.storeChunk(id(i), body, 0))
-				} else {
-					require(t, o.table.drop([]objstore.ChunkID{id(i)}))
-				}
-			}
-		}
-	}
-	withoutBackgroundFlush(o, func() {
-		deliver(t, o, root, "0", message(0))
-		change(0)
-		o.chunks.WriteHook = func(s chunkstore.Stream) error {
-			if s == chunkstore.Pooled {
-				return nil
-			}
-			change(1)
-			return unix.EDQUOT
-		}
-		wantNoSpace(t, o.flushOnce(t.Context()))
-	})
-	require(t, o.flushAll())
-	stored := 0
-	for i, c := range cases {
-		ops := c[0] + c[1]
-		loc, found, err := o.flushed().locate(id(i))
-		require(t, err)
-		if want := ops[len(ops)-1] == 'p'; found != want {
-			t.Errorf("%v: found = %v, want %v", c, found, want)
-		} else if found {
-			stored++
-			require(t, o.chunks.Verify(loc, id(i)))
-		}
-	}
-	segments, err := filepath.Glob(filepath.Join(o.opt.Dir, "chunks", "*"))
-	require(t, err)
-	var used int64
-	for _, s := range segments {
-		used += fileBlocks(t, s) * 512
-	}
-	if used >= int64((stored+1)*len(body)) {
-		t.Errorf("%d chunks of %d bytes use %d bytes", stored, len(body), used)
-	}
-}
-
 // TestLogSegmentOutOfSpace fills the disk when the log needs its next segment.
 func TestLogSegmentOutOfSpace(t *testing.T) {
 	dir, fill, release := smallDisk(t)
@@ -173,14 +115,14 @@ func TestLogSegmentOutOfSpace(t *testing.T) {
 	root := initVolume(t, o, 1)
 	overwrite := objstore.SetXattr{Ino: root, Name: "user.a", Value: make([]byte, 60_000)}
 	withoutBackgroundFlush(o, func() {
-		for o.wal.Room() >= logRoom {
+		for o.eng.WAL().Room() >= engine.LogRoom {
 			apply(t, o, overwrite, objstore.Ordered)
 		}
 		fill()
-		wantNoSpace(t, o.wal.Reserve(logRoom))
+		wantNoSpace(t, o.eng.WAL().Reserve(engine.LogRoom))
 		release()
-		o.full.update() // a write that finds the disk full would wait for a flush
-		for range 2 * logRoom / len(overwrite.Value) {
+		probe(o).Free() // a write that finds the disk full would wait for a flush
+		for range 2 * engine.LogRoom / len(overwrite.Value) {
 			apply(t, o, overwrite, objstore.Ordered)
 		}
 		deliver(t, o, root, "0", message(0))
@@ -203,7 +145,7 @@ func TestFlushOfLargeValues(t *testing.T) {
 	}
 	f.sameEverywhere()
 	for _, o := range f.all() {
-		require(t, o.flush(t.Context()))
+		require(t, o.eng.Flush(t.Context()))
 	}
 }
 
@@ -227,11 +169,11 @@ func TestFollowerOutOfSpace(t *testing.T) {
 		vol++
 	}
 	f.makeVolumes(vol)
-	o.flushMu.Lock()
+	x := o.eng.Exclusive()
 	fill()
-	o.flushMu.Unlock()
+	x.Unlock()
 	overwrite := objstore.SetXattr{Ino: objstore.VolumeRoot(vol), Name: "user.a", Value: make([]byte, 60_000)}
-	for range (o.wal.Room() + logRoom) / int64(len(overwrite.Value)) {
+	for range (o.eng.WAL().Room() + engine.LogRoom) / int64(len(overwrite.Value)) {
 		harness.Eventually(t, "the leader takes the change", func() bool { // apply also asks the full OSD
 			_, err := f.apply(objstore.Request{}, overwrite)
 			return err == nil
@@ -239,5 +181,5 @@ func TestFollowerOutOfSpace(t *testing.T) {
 	}
 	release()
 	f.sameEverywhere()
-	require(t, o.flush(t.Context()))
+	require(t, o.eng.Flush(t.Context()))
 }

@@ -107,10 +107,8 @@ func TestFollow(t *testing.T) {
 
 	crash(t, o)
 	for _, leader := range f.all() {
-		for _, g := range leader.hosted() { // as if it were long ago
-			g.mu.Lock()
-			g.followedAt = -2 * followTicks
-			g.mu.Unlock()
+		for _, g := range leader.replicas.Hosted() { // as if it were long ago
+			g.ProbeForTest().ExpireShipper()
 		}
 	}
 	dir := objstore.VolumeRoot(7)

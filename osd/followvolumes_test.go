@@ -11,6 +11,8 @@ import (
 
 	"pillarbox/objstore"
 	"pillarbox/objstore/volume"
+	"pillarbox/osd/internal/engine"
+	"pillarbox/osd/internal/transfer"
 	"pillarbox/test/harness"
 )
 
@@ -41,30 +43,31 @@ func (w *comparisonWork) request() error {
 }
 
 type measuredSnapshot struct {
-	*leaderSnapshot
+	Snapshot
+	VolumeComparer
 	work *comparisonWork
 }
 
 func (s measuredSnapshot) VolumeSums(ctx context.Context, from objstore.VolumeID) ([]VolumeSum, bool, error) {
-	sums, more, err := s.leaderSnapshot.VolumeSums(ctx, from)
+	sums, more, err := s.VolumeComparer.VolumeSums(ctx, from)
 	s.work.sumPages++
 	return sums, more, errors.Join(err, s.work.request())
 }
 
 func (s measuredSnapshot) RangesTo(ctx context.Context, after, last []byte) ([]ItemRange, error) {
-	ranges, err := s.leaderSnapshot.RangesTo(ctx, after, last)
+	ranges, err := s.VolumeComparer.RangesTo(ctx, after, last)
 	s.work.ranges += len(ranges)
 	return ranges, errors.Join(err, s.work.request())
 }
 
 func (s measuredSnapshot) Items(ctx context.Context, after, last []byte) ([]Item, bool, error) {
-	items, more, err := s.leaderSnapshot.Items(ctx, after, last)
+	items, more, err := s.Snapshot.Items(ctx, after, last)
 	s.work.items += len(items)
 	return items, more, errors.Join(err, s.work.request())
 }
 
 func (s measuredSnapshot) Bodies(ctx context.Context, ids []objstore.ChunkID) ([][]byte, error) {
-	bodies, err := s.leaderSnapshot.Bodies(ctx, ids)
+	bodies, err := s.Snapshot.Bodies(ctx, ids)
 	s.work.bodies += len(bodies)
 	return bodies, errors.Join(err, s.work.request())
 }
@@ -72,12 +75,12 @@ func (s measuredSnapshot) Bodies(ctx context.Context, ids []objstore.ChunkID) ([
 // catchUpGroup makes a mirror compare a group with its leader.
 func (w *comparisonWork) catchUpGroup(ctx context.Context, mirror, leader *OSD, pg uint32) error {
 	ctx = objstore.WithSplits(ctx, leader.Map().Meta().Splits(pg))
-	snap, err := leader.openState(ctx, pg)
+	snap, err := leader.OpenState(ctx, pg)
 	if err != nil {
 		return err
 	}
 	defer snap.Close()
-	_, err = mirror.FollowSnapshot(ctx, pg, measuredSnapshot{snap, w})
+	_, err = mirror.FollowSnapshot(ctx, pg, measuredSnapshot{snap, snap.(VolumeComparer), w})
 	return err
 }
 
@@ -93,10 +96,8 @@ func catchUpAll(t *testing.T, mirror, o *OSD) (work comparisonWork) {
 // summedSince lists the volumes whose sums an OSD has computed after a transaction.
 func summedSince(t *testing.T, o *OSD, since uint64, volumes objstore.VolumeID) (vols []objstore.VolumeID) {
 	t.Helper()
-	base, release := o.holdBase()
-	defer release()
 	for vol := range volumes {
-		_, version, err := base.db.GetVersion(perVolumeKey(keySum, vol))
+		version, err := probe(o).SumVersion(vol)
 		require(t, err)
 		if version > since {
 			vols = append(vols, vol)
@@ -114,7 +115,7 @@ func wantMirrored(t *testing.T, mirror, o *OSD) {
 
 // After restarts of both sides, a comparison reads only the volume that has changed.
 func TestComparisonCostFollowsTheChange(t *testing.T) {
-	const volumes, keys, changed = 24, 3 * rangeItems, 5
+	const volumes, keys, changed = 24, 3 * transfer.RangeItemsForTest, 5
 	dir, mirrorDir := t.TempDir(), t.TempDir()
 	o, mirror := open(t, dir), openMirror(t, mirrorDir)
 	for vol := range objstore.VolumeID(volumes) {
@@ -129,13 +130,13 @@ func TestComparisonCostFollowsTheChange(t *testing.T) {
 	before := readCatalog(t, mirror)
 	require(t, errors.Join(o.Close(), mirror.Close()))
 	o, mirror = open(t, dir), openMirror(t, mirrorDir)
-	start, mirrorStart := o.db.Version(), mirror.db.Version()
+	start, mirrorStart := probe(o).Database().Version(), probe(mirror).Database().Version()
 
 	if work := catchUpAll(t, mirror, o); work.ranges+work.items+work.bodies > 0 {
 		t.Errorf("without a change: %+v", work)
 	}
 	deliver(t, o, objstore.VolumeRoot(changed), "new", halfRandom(0, 3000))
-	if work := catchUpAll(t, mirror, o); work.ranges > keys/rangeItems+2 || work.items > 2*rangeItems || work.bodies != 1 {
+	if work := catchUpAll(t, mirror, o); work.ranges > keys/transfer.RangeItemsForTest+2 || work.items > 2*transfer.RangeItemsForTest || work.bodies != 1 {
 		t.Errorf("after one delivery: %+v", work)
 	}
 	wantMirrored(t, mirror, o)
@@ -155,13 +156,13 @@ func TestComparisonInPages(t *testing.T) {
 	o, mirror := open(t, t.TempDir()), openMirror(t, t.TempDir())
 	var vols []objstore.VolumeID
 	var d volume.Delta
-	for vol := objstore.VolumeID(1); len(vols) < pageVolumes+10; vol++ {
+	for vol := objstore.VolumeID(1); len(vols) < engine.PageVolumesForTest+10; vol++ {
 		if o.Map().Group(vol) == 0 {
 			vols, d = append(vols, vol), append(d, attrWrite(vol, 0, []byte("value")))
 		}
 	}
 	const valueSize = 60_000
-	large, last := vols[0], 2*pageBytes/valueSize+10
+	large, last := vols[0], 2*engine.PageBytesForTest/valueSize+10
 	for i := range last {
 		d = append(d, attrWrite(large, i+1, make([]byte, valueSize)))
 	}
@@ -171,8 +172,8 @@ func TestComparisonInPages(t *testing.T) {
 	}
 	wantMirrored(t, mirror, o)
 	require(t, o.Restore(volume.Delta{
-		attrWrite(large, last, []byte("changed")), attrWrite(vols[pageVolumes-1], 0, nil),
-		attrWrite(vols[pageVolumes], 0, []byte("changed")), attrWrite(vols[len(vols)-1], 0, nil),
+		attrWrite(large, last, []byte("changed")), attrWrite(vols[engine.PageVolumesForTest-1], 0, nil),
+		attrWrite(vols[engine.PageVolumesForTest], 0, []byte("changed")), attrWrite(vols[len(vols)-1], 0, nil),
 	}))
 	if work := catchUpAll(t, mirror, o); work.items > 5 {
 		t.Errorf("after four changes: %+v", work)

@@ -17,15 +17,15 @@ import (
 // NotFound: it is not here.
 func (o *OSD) ReadKept(id objstore.ChunkID, off uint32, p []byte) error {
 	for {
-		loc, err := o.table.locate(id)
+		loc, err := o.eng.LocatePooled(id)
 		if err != nil {
 			return err
 		}
-		if err = o.chunks.Read(loc, id, off, p); !errors.Is(err, objstore.Corrupt) {
+		if err = o.eng.ReadAt(loc, id, off, p); !errors.Is(err, objstore.Corrupt) {
 			return err
 		}
 		// What goes while it is read is no damage.
-		if now, lost := o.table.locate(id); lost == nil && now == loc {
+		if now, lost := o.eng.LocatePooled(id); lost == nil && now == loc {
 			o.scrubber.Report(id)
 			return err
 		}
@@ -35,7 +35,7 @@ func (o *OSD) ReadKept(id objstore.ChunkID, off uint32, p []byte) error {
 // Kept lists the chunks of outside pools that are here and that files name.
 func (o *OSD) Kept(ctx context.Context) ([]objstore.ChunkID, error) {
 	var ids []objstore.ChunkID
-	err := o.pooledChunks(func(id objstore.ChunkID) {
+	err := o.eng.PooledChunks(func(id objstore.ChunkID) {
 		if o.Map().OutsideOf(id) != nil {
 			ids = append(ids, id)
 		}
@@ -77,19 +77,11 @@ func (o *OSD) use(outside bool) (sum PoolUse) {
 // reapUnwritten removes chunks that were stored for files and that no change has
 // named, once the files are gone.
 func (o *OSD) reapUnwritten(pg uint32, inos []objstore.Ino) error {
-	t := &o.table
-	var ids []objstore.ChunkID
-	t.mu.RLock()
-	for id := range t.unnamed {
-		if slices.Contains(inos, id.Ino) {
-			ids = append(ids, id)
-		}
-	}
-	t.mu.RUnlock()
+	ids := o.eng.Unnamed(func(id objstore.ChunkID) bool { return slices.Contains(inos, id.Ino) })
 	for _, id := range ids {
 		_, err := view(o, pg, func(v volume.View) (objstore.Attr, error) { return volume.GetAttr(v, id.Ino) })
 		if objstore.Gone(err) {
-			err = t.drop([]objstore.ChunkID{id})
+			err = o.eng.DropChunks([]objstore.ChunkID{id})
 		}
 		if err != nil {
 			return err

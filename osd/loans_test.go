@@ -22,7 +22,7 @@ import (
 // of volume 1.
 func (f *fabric) forgets(pg uint32, session uint64) {
 	for _, o := range f.all() {
-		o.groups[pg].Load().clients.UntrackForTest(session, 1)
+		member(o, pg).Clients().UntrackForTest(session, 1)
 	}
 }
 
@@ -48,7 +48,7 @@ func TestLentLocks(t *testing.T) {
 		return r
 	}
 	asked := func(o *OSD) (pids []uint32) { // whose locks the leader knows
-		for _, h := range o.groups[pg].Load().clients.HeldLocks() {
+		for _, h := range member(o, pg).Clients().HeldLocks() {
 			pids = append(pids, h.Pid)
 		}
 		return pids
@@ -119,7 +119,7 @@ func TestRecall(t *testing.T) {
 		return a
 	}
 	forgets := func(l *listener) {
-		o.groups[pg].Load().clients.BackdateForTest(l.sub.Session(), 1)
+		member(o, pg).Clients().BackdateForTest(l.sub.Session(), 1)
 		if err := o.Forget(l.ctx(t), pg, []objstore.VolumeID{1}); err != nil {
 			t.Fatal(err)
 		}
@@ -160,7 +160,7 @@ func TestRecall(t *testing.T) {
 	loan = lock(a, true, locks.Try, 2).Loan
 	forgets(a)
 	harness.Eventually(f.t, "the loan has ended", func() bool {
-		return len(o.groups[pg].Load().clients.Delegations()) == 0
+		return len(member(o, pg).Clients().Delegations()) == 0
 	})
 	if loan == 0 || !slices.Contains(recalled(a), loan) {
 		t.Errorf("loan %d, %v were recalled", loan, recalled(a))
@@ -170,7 +170,7 @@ func TestRecall(t *testing.T) {
 	a.mu.Lock()
 	a.frozen = true
 	a.mu.Unlock()
-	start, got := o.ticks.Load(), make(chan error, 1)
+	start, got := o.replicas.Ticks(), make(chan error, 1)
 	go func() {
 		r, err := o.Lock(b.ctx(t), pg, lockRequest(locks.Try, 1))
 		if err == nil && !r.Granted {
@@ -182,7 +182,7 @@ func TestRecall(t *testing.T) {
 	if err := <-got; err != nil {
 		t.Errorf("the lock of who is silent is kept: %v", err)
 	}
-	if waited := o.ticks.Load() - start; waited < coherence.TimeoutTicks-2 || waited > 2*coherence.LeaseTicks {
+	if waited := o.replicas.Ticks() - start; waited < coherence.TimeoutTicks-2 || waited > 2*coherence.LeaseTicks {
 		t.Errorf("waited for %d ticks", waited)
 	}
 }

@@ -7,7 +7,6 @@ import (
 	"maps"
 	"math/rand/v2"
 	"reflect"
-	"slices"
 	"sync"
 	"testing"
 	"time"
@@ -342,42 +341,6 @@ func TestMadeHereModel(t *testing.T) {
 	}
 }
 
-// TestTogetherScans: a state with changes that are not in it yet is as one that has them.
-func TestTogetherScans(t *testing.T) {
-	r := rand.New(rand.NewPCG(1, 2))
-	for range 300 {
-		var below, all volume.MapView
-		t1 := &together{View: &below, keys: map[string][]byte{}}
-		key := func() []byte { return []byte{'a' + byte(r.IntN(2)), 'a' + byte(r.IntN(6))} }
-		for range r.IntN(12) {
-			d := volume.Delta{{Key: key(), Value: []byte{1}}}
-			below.Apply(d)
-			all.Apply(d)
-		}
-		for range r.IntN(12) {
-			w := volume.Write{Key: key()}
-			if r.IntN(3) > 0 {
-				w.Value = []byte{2}
-			}
-			t1.add(volume.Delta{w})
-			all.Apply(volume.Delta{w})
-		}
-		prefix, after, most := []byte("b"), [][]byte{nil, key()}[r.IntN(2)], 1+r.IntN(6)
-		scan := func(v volume.View) (found []string) {
-			if err := v.Scan(prefix, after, func(key, value []byte) bool {
-				found = append(found, fmt.Sprintf("%s=%d", key, value))
-				return len(found) < most
-			}); err != nil {
-				t.Fatal(err)
-			}
-			return found
-		}
-		if got, want := scan(t1), scan(&all); !slices.Equal(got, want) {
-			t.Fatalf("after %q: %v, not %v", after, got, want)
-		}
-	}
-}
-
 // TestPurgeWhileRecalled: a host's purge does not wait for what it makes meanwhile, and may be on its way when another
 // host comes. What it had answered is made all the same.
 func TestPurgeWhileRecalled(t *testing.T) {
@@ -395,9 +358,9 @@ func TestPurgeWhileRecalled(t *testing.T) {
 	b, found := f.host(12), make(chan map[string]objstore.Ino, 1)
 	go func() { found <- seen(t, b) }()
 	harness.Eventually(f.t, "the volume is recalled", func() bool {
-		return o.groups[pg].Load().clients.Delegations()[1]
+		return member(o, pg).Clients().Delegations()[1]
 	})
-	ctx := objstore.WithLease(t.Context(), objstore.Lease{Session: 11, Stream: o.sessions.Stream(11).ID()})
+	ctx := objstore.WithLease(t.Context(), objstore.Lease{Session: 11, Stream: o.replicas.Sessions().Stream(11).ID()})
 	if _, err := o.Apply(ctx, pg, objstore.Request{Session: 11, Seq: 1 << 40}, objstore.Purge{Vol: 1, Inos: []objstore.Ino{orphan}}, objstore.Committed); err != nil {
 		t.Fatal(err)
 	}

@@ -33,13 +33,13 @@ func TestNewsOfCommits(t *testing.T) {
 	}
 	f.mu.Unlock()
 	const changes = 300
-	before := leader.ticks.Load()
+	before := leader.replicas.Ticks()
 	for i := range changes {
 		if _, err := f.apply(objstore.Request{}, create(fmt.Sprint(i))); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if ticks := leader.ticks.Load() - before; news.Load() > 2*(ticks+1) {
+	if ticks := leader.replicas.Ticks() - before; news.Load() > 2*(ticks+1) {
 		t.Errorf("%d messages without an entry in %d ticks and %d changes", news.Load(), ticks, changes)
 	}
 	lose.Store(2) // to both
@@ -56,21 +56,17 @@ func TestSeenIsCommitted(t *testing.T) {
 	f.makeVolumes(0, 1)
 	pg := f.m.Group(1)
 	o := f.leader(pg)
-	g := o.groups[pg].Load()
+	g := member(o, pg)
 	for i := range 20 {
 		name := fmt.Sprint(i)
 		if _, err := o.Apply(t.Context(), pg, objstore.Request{}, create(name), objstore.Ordered); err != nil {
 			t.Fatal(err)
 		}
-		g.mu.RLock()
-		made := g.executed
-		g.mu.RUnlock()
+		made := g.Status().Executed
 		if _, err := o.Lookup(t.Context(), pg, objstore.VolumeRoot(1), name); err != nil {
 			t.Fatal(err)
 		}
-		g.mu.RLock()
-		committed := g.committed
-		g.mu.RUnlock()
+		committed := g.Status().Committed
 		if committed < made {
 			t.Fatalf("name %d was seen at entry %d with %d committed", i, made, committed)
 		}

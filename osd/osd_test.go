@@ -44,7 +44,7 @@ func crash(t testing.TB, o *OSD) {
 	o.closeOnce.Do(func() {
 		o.cancel(ErrClosed)
 		o.run.Wait()
-		if err := o.closeFiles(); err != nil {
+		if err := o.eng.Close(); err != nil {
 			t.Error(err)
 		}
 	})
@@ -184,7 +184,7 @@ func TestDeliveriesSurviveCrashesAndFlushes(t *testing.T) {
 			deliver(t, o, root, fmt.Sprint(n), message(n))
 			n++
 			if round%2 == 1 && n%25 == 0 {
-				if err := o.flush(t.Context()); err != nil {
+				if err := o.eng.Flush(t.Context()); err != nil {
 					t.Fatal(err)
 				}
 			}
@@ -232,17 +232,15 @@ func TestCommittedIsOnStableStorage(t *testing.T) {
 	o := open(t, t.TempDir())
 	dir := initVolume(t, o, 5)
 	pg := o.opt.Map.Group(5)
-	g, err := o.group(pg)
+	g, err := o.replicas.Group(pg)
 	if err != nil {
 		t.Fatal(err)
 	}
 	onDisk := func(what string) {
 		t.Helper()
-		synced, err := o.wal.Sync(0)
-		g.mu.RLock()
-		defer g.mu.RUnlock()
-		if err != nil || g.logged == 0 || g.logged > synced {
-			t.Fatalf("%s returned with the log at %d, of which %d is on stable storage: %v", what, g.logged, synced, err)
+		synced, err := o.eng.WAL().Sync(0)
+		if logged := g.ProbeForTest().LoggedTo(); err != nil || logged == 0 || logged > synced {
+			t.Fatalf("%s returned with the log at %d, of which %d is on stable storage: %v", what, logged, synced, err)
 		}
 	}
 	var ino objstore.Ino
@@ -256,14 +254,14 @@ func TestCommittedIsOnStableStorage(t *testing.T) {
 		}
 		onDisk("sync")
 	}
-	if err := o.flushAll(); err != nil { // which needs raft to have heard
+	if err := o.eng.FlushAll(); err != nil { // which needs raft to have heard
 		t.Fatal(err)
 	}
 	checkMail(t, o, dir, 20)
 
-	o.syncing.Lock()
-	o.wal.SyncHook = func() error { return errors.New("the disk is gone") }
-	o.syncing.Unlock()
+	resume := o.replicas.PauseSyncForTest()
+	o.eng.WAL().SyncHook = func() error { return errors.New("the disk is gone") }
+	resume()
 	_, err = o.Apply(t.Context(), pg, objstore.Request{}, objstore.Link{Ino: ino, Parent: dir, Name: "late"}, objstore.Committed)
 	if !errors.Is(err, objstore.Unavailable) {
 		t.Errorf("link on a disk that is gone: %v", err)
@@ -292,7 +290,7 @@ func TestSpaceComesBack(t *testing.T) {
 		}}, objstore.Committed)
 		inos = append(inos, ino)
 	}
-	if err := o.flush(t.Context()); err != nil {
+	if err := o.eng.Flush(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	for i := range inos {
@@ -301,10 +299,10 @@ func TestSpaceComesBack(t *testing.T) {
 	apply(t, o, objstore.Purge{Vol: 2, Inos: inos}, objstore.Committed)
 	for expired := range harness.Poll() {
 		left := 0
-		if err := o.pooledChunks(func(objstore.ChunkID) { left++ }); err != nil {
+		if err := o.eng.PooledChunks(func(objstore.ChunkID) { left++ }); err != nil {
 			t.Fatal(err)
 		}
-		if err := o.flush(t.Context()); err != nil {
+		if err := o.eng.Flush(t.Context()); err != nil {
 			t.Fatal(err)
 		}
 		segs, err := os.ReadDir(filepath.Join(o.opt.Dir, "chunks"))
@@ -379,7 +377,7 @@ func TestOrphansOfADeadSessionGo(t *testing.T) {
 	o = open(t, dir)
 	for expired := range harness.Poll() {
 		_, errIno := o.GetAttr(t.Context(), o.opt.Map.Group(1), ino)
-		_, errChunk := o.table.locate(stray)
+		_, errChunk := o.eng.LocatePooled(stray)
 		if errors.Is(errIno, objstore.Stale) && errors.Is(errChunk, objstore.NotFound) {
 			break
 		}
@@ -398,7 +396,7 @@ func TestScanMergesLayersAndDatabase(t *testing.T) {
 		name := fmt.Sprintf("%03d", i)
 		apply(t, o, objstore.Create{Parent: root, Name: name, Mode: objstore.ModeRegular}, objstore.Ordered)
 		if i%100 == 99 {
-			if err := o.flush(t.Context()); err != nil {
+			if err := o.eng.Flush(t.Context()); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -450,7 +448,7 @@ func TestViewDuringFlushesIsNeverTorn(t *testing.T) {
 	})
 	wg.Go(func() {
 		for ctx.Err() == nil {
-			if err := o.flush(context.Background()); err != nil {
+			if err := o.eng.Flush(context.Background()); err != nil {
 				t.Error(err)
 				return
 			}
@@ -511,7 +509,7 @@ func TestReadOnlyCheckOfACrashedOSDChangesNothing(t *testing.T) {
 	for i := range 30 {
 		deliver(t, o, root, fmt.Sprint(i), message(i))
 		if i == 20 {
-			if err := o.flush(t.Context()); err != nil {
+			if err := o.eng.Flush(t.Context()); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -559,7 +557,7 @@ func BenchmarkLink(b *testing.B) {
 			o := open(b, b.TempDir())
 			var wg sync.WaitGroup
 			per := b.N/workers + 1
-			before := o.wal.Stats()
+			before := o.eng.WAL().Stats()
 			for w := range workers {
 				root := initVolume(b, o, objstore.VolumeID(w+1))
 				wg.Go(func() {
@@ -570,7 +568,7 @@ func BenchmarkLink(b *testing.B) {
 				})
 			}
 			wg.Wait()
-			after := o.wal.Stats()
+			after := o.eng.WAL().Stats()
 			b.ReportMetric(float64(b.N)/float64(after.Syncs-before.Syncs), "commits/sync")
 			b.ReportMetric(float64((after.SyncTime-before.SyncTime).Microseconds())/float64(after.Syncs-before.Syncs), "µs/sync")
 		})
@@ -607,7 +605,7 @@ func TestSharedChunks(t *testing.T) {
 		apply(t, o, objstore.Share{Ino: a.Ino, Src: ino, Off: uint64(len(body)), Len: uint64(len(body))}, objstore.Committed)
 		want = append(want, append(body, body...))
 		if i%3 == 0 {
-			if err := o.flush(t.Context()); err != nil {
+			if err := o.eng.Flush(t.Context()); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -644,7 +642,7 @@ func TestSharedChunks(t *testing.T) {
 	apply(t, o, objstore.Purge{Vol: 3, Inos: inos}, objstore.Committed)
 	for expired := range harness.Poll() {
 		left := 0
-		if err := errors.Join(o.pooledChunks(func(objstore.ChunkID) { left++ }), o.flush(t.Context())); err != nil {
+		if err := errors.Join(o.eng.PooledChunks(func(objstore.ChunkID) { left++ }), o.eng.Flush(t.Context())); err != nil {
 			t.Fatal(err)
 		}
 		if left == 0 {

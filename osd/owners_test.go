@@ -271,11 +271,11 @@ func TestOwnerLost(t *testing.T) {
 	}
 	f.kill(old.opt.ID)
 	now := f.leader(pg)
-	b, began := f.host(12), now.ticks.Load()
+	b, began := f.host(12), now.replicas.Ticks()
 	if got := seen(t, b); len(got) != 1 || got["first"] == 0 {
 		t.Errorf("found %v", got)
 	}
-	if waited := now.ticks.Load() - began; waited < coherence.LeaseTicks/2 {
+	if waited := now.replicas.Ticks() - began; waited < coherence.LeaseTicks/2 {
 		t.Errorf("others went on after %d ticks", waited)
 	}
 	again := listen(t, now, 11)
@@ -300,11 +300,11 @@ func TestOwnerLeftDuringFailover(t *testing.T) {
 	f.kill(old.opt.ID)
 	now := f.leader(pg)
 	listen(t, now, 11).sub.Close()
-	began := now.ticks.Load()
+	began := now.replicas.Ticks()
 	if got := seen(t, f.host(12)); len(got) != 1 {
 		t.Errorf("found %v", got)
 	}
-	if waited := now.ticks.Load() - began; waited > coherence.LeaseTicks/2 {
+	if waited := now.replicas.Ticks() - began; waited > coherence.LeaseTicks/2 {
 		t.Errorf("others went on after %d ticks", waited)
 	}
 }
@@ -322,13 +322,12 @@ func TestReign(t *testing.T) {
 		f.cut[[2]int{old.opt.ID, i}], f.cut[[2]int{i, old.opt.ID}] = true, true
 	}
 	f.mu.Unlock()
-	g := old.groups[pg].Load()
+	g := member(old, pg)
 	if _, err := old.Apply(t.Context(), pg, objstore.Request{}, create("lost"), objstore.Ordered); err != nil {
 		t.Fatal(err)
 	}
-	g.mu.RLock()
-	at := g.moment(g.executed)
-	g.mu.RUnlock()
+	at, err := g.Position()
+	require(t, err)
 	f.mu.Lock()
 	delete(f.osds, old.opt.ID) // so that only the others are asked
 	f.mu.Unlock()
@@ -342,7 +341,7 @@ func TestReign(t *testing.T) {
 	clear(f.cut)
 	f.mu.Unlock()
 	f.sameEverywhere()
-	if err := g.wait(t.Context(), at); !errors.Is(err, objstore.Elsewhere) {
+	if err := g.AwaitCommit(t.Context(), at); !errors.Is(err, objstore.Elsewhere) {
 		t.Errorf("waiting for what was lost: %v", err)
 	}
 }
@@ -364,7 +363,7 @@ func TestForgotten(t *testing.T) {
 		if _, err := a.Apply(t.Context(), objstore.SetAttr{Ino: objstore.VolumeRoot(1), Set: objstore.SetMode, Mode: 0o700}, objstore.Committed); err != nil {
 			t.Fatal(err)
 		}
-		return o.groups[pg].Load().clients.Owner(1) == 11
+		return member(o, pg).Clients().Owner(1) == 11
 	}
 	for range 20 {
 		if own() {
@@ -372,7 +371,7 @@ func TestForgotten(t *testing.T) {
 		}
 		time.Sleep(10 * time.Millisecond)
 	}
-	o.groups[pg].Load().clients.BackdateForTest(12, 1)
+	member(o, pg).Clients().BackdateForTest(12, 1)
 	harness.Eventually(f.t, "it is its own", own)
 	idle.Store(false)
 	seen(t, b)
@@ -386,7 +385,7 @@ func TestOwnerKeys(t *testing.T) {
 	f := newFabric(t, 1)
 	f.makeVolumes(0, 1)
 	o := f.osds[0]
-	g := o.groups[0].Load()
+	g := member(o, 0)
 	var delta volume.Delta
 	for vol := range objstore.VolumeID(1 << 9) {
 		if got, ok := coherence.ParseOwnerKey(coherence.OwnerKey(vol)); !ok || got != vol {
@@ -394,11 +393,9 @@ func TestOwnerKeys(t *testing.T) {
 		}
 		delta = append(delta, volume.Write{Key: coherence.OwnerKey(vol), Value: make([]byte, 8)})
 	}
-	g.mu.Lock()
-	_, err := g.propose(delta)
-	g.mu.Unlock()
+	_, err := g.Edit(func(volume.View) (volume.Delta, error) { return delta, nil })
 	if err == nil {
-		err = o.flush(t.Context())
+		err = o.eng.Flush(t.Context())
 	}
 	if err != nil {
 		t.Fatal(err)

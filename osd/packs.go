@@ -5,7 +5,6 @@ import (
 
 	"pillarbox/objstore"
 	"pillarbox/objstore/volume"
-	"pillarbox/osd/internal/kvdb"
 )
 
 // What package pack asks of a store of one host: where small bodies lie that could
@@ -15,7 +14,7 @@ import (
 // left out that came within the last seconds.
 func (o *OSD) SmallBodies(ctx context.Context) (map[objstore.VolumeID]int, error) {
 	n := map[objstore.VolumeID]int{}
-	err := o.eachChunk(ctx, func(id objstore.ChunkID) bool {
+	err := o.eng.EachChunk(ctx, func(id objstore.ChunkID) bool {
 		if id.Resident() && id.Sealed() {
 			n[id.Ino.Volume()]++
 		}
@@ -27,26 +26,26 @@ func (o *OSD) SmallBodies(ctx context.Context) (map[objstore.VolumeID]int, error
 // SmallBodiesOf lists up to max of a volume's, in the order of their inodes,
 // beginning behind an inode. Some may be gone since.
 func (o *OSD) SmallBodiesOf(ctx context.Context, vol objstore.VolumeID, after objstore.Ino, max int) ([]objstore.ChunkID, error) {
-	o.files.RLock()
-	defer o.files.RUnlock()
-	if o.filesClosed {
-		return nil, ErrClosed
+	unlock, err := o.eng.KeepOpen()
+	if err != nil {
+		return nil, err
 	}
-	base, release := o.holdBase()
+	defer unlock()
+	base, release := o.eng.HoldSnapshot()
 	defer release()
 	from := objstore.MakeIno(vol, 0)
 	if after != 0 {
 		from = after + 1
 	}
 	var out []objstore.ChunkID
-	err := base.scanChunks(objstore.ChunkID{Ino: from}, func(id objstore.ChunkID, _ []byte) error {
+	err = base.ChunkIDs(objstore.ChunkID{Ino: from}, func(id objstore.ChunkID) (bool, error) {
 		if id.Ino.Volume() != vol || len(out) >= max {
-			return kvdb.ErrStop
+			return false, nil
 		}
 		if id.Resident() && id.Sealed() {
 			out = append(out, id)
 		}
-		return ctx.Err()
+		return true, ctx.Err()
 	})
 	return out, err
 }

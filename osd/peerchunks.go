@@ -7,7 +7,7 @@ import (
 
 	"pillarbox/objstore"
 	"pillarbox/objstore/volume"
-	"pillarbox/osd/chunkstore"
+	"pillarbox/osd/internal/engine"
 )
 
 // What an OSD answers its peers about chunks.
@@ -17,13 +17,13 @@ var _ Peer = (*OSD)(nil)
 func (o *OSD) HasChunks(_ context.Context, ids []objstore.ChunkID) ([]bool, error) {
 	has := make([]bool, len(ids))
 	for i, id := range ids {
-		_, err := o.table.locate(id)
+		_, err := o.eng.LocatePooled(id)
 		if err != nil && !errors.Is(err, objstore.NotFound) {
 			return nil, err
 		}
 		has[i] = err == nil
 	}
-	return has, o.chunks.Sync(chunkstore.Pooled) // the peer will not ask again
+	return has, o.eng.SyncChunks() // the peer will not ask again
 }
 
 // FetchChunk implements Peer. A failed OSD still serves the chunks that it can read. Its
@@ -35,7 +35,7 @@ func (o *OSD) FetchChunk(_ context.Context, id objstore.ChunkID) ([]byte, error)
 			o.scrubber.Report(id) // recovery cannot move the other shards until this one is repaired
 		}
 	}
-	if err != nil && o.flushFailure.Load() != nil {
+	if err != nil && o.eng.Failure() != nil {
 		return nil, fmt.Errorf("%w: osd.%d has failed: %w", objstore.Unavailable, o.opt.ID, err)
 	}
 	return data, err
@@ -45,12 +45,12 @@ func (o *OSD) fetchChunk(id objstore.ChunkID) ([]byte, error) {
 	if id.Resident() {
 		return o.fetchBody(id)
 	}
-	loc, err := o.table.locate(id)
+	loc, err := o.eng.LocatePooled(id)
 	if err != nil {
 		return nil, err
 	}
 	b := make([]byte, loc.Len)
-	if err := o.readChunk(loc, id, 0, b); err != nil {
+	if err := o.eng.ReadChunk(loc, id, 0, b); err != nil {
 		return nil, err
 	}
 	return b, nil
@@ -63,21 +63,17 @@ func (o *OSD) DropChunks(_ context.Context, ids []objstore.ChunkID) error {
 			return fmt.Errorf("drop chunk %v, a resident one: %w", id, objstore.Invalid)
 		}
 	}
-	return o.table.drop(ids)
+	return o.eng.DropChunks(ids)
 }
 
 // WantedChunks implements Peer. A chunk is wanted while an extent names it; one
 // that no change has named yet is not, so the caller has to know that its
 // session is over.
 func (o *OSD) WantedChunks(ctx context.Context, pg uint32, ids []objstore.ChunkID) ([]bool, error) {
-	g, err := o.group(pg)
-	if err != nil {
-		return nil, err
-	}
 	return read(ctx, o, pg, objstore.RootVolume, func(v volume.View) ([]bool, error) {
 		wanted := make([]bool, len(ids))
 		for i, id := range ids {
-			if err := g.st.span.check(id.Ino.Volume()); err != nil {
+			if err := v.(*engine.State).Span().Check(id.Ino.Volume()); err != nil {
 				return nil, err
 			}
 			w, err := volume.References(v, id)
@@ -97,15 +93,14 @@ func (o *OSD) Leftovers(ctx context.Context, pg uint32, ids []objstore.ChunkID) 
 	if err != nil {
 		return nil, err
 	}
-	g, err := o.group(pg)
+	g, err := o.replicas.Group(pg)
 	if err != nil {
 		return nil, err
 	}
 	left := make([]bool, len(ids))
 	for i, id := range ids {
-		left[i] = !wanted[i] && !g.clients.MayChange(id.Session())
+		left[i] = !wanted[i] && !g.Clients().MayChange(id.Session())
 	}
-	g.mu.RLock()
-	defer g.mu.RUnlock()
-	return left, g.canLead() // the sessions were a leader's all the while
+
+	return left, g.Status().Refusal // the sessions were a leader's all the while
 }

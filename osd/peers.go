@@ -3,34 +3,8 @@ package osd
 import (
 	"context"
 
-	"go.etcd.io/raft/v3/raftpb"
-
 	"pillarbox/objstore"
 )
-
-// RaftMessage is a message between two members of a placement group.
-type RaftMessage struct {
-	PG  uint32
-	Msg *raftpb.Message
-}
-
-// GroupPiece is a part of a placement group's state on its way to another
-// member: first one that has only a Head, then keys of volumes with their
-// values, the bodies of resident chunks among them (volume.BodyKey).
-type GroupPiece struct {
-	Head  *GroupHead
-	Key   []byte
-	Value []byte
-}
-
-// GroupHead says as of which log entry a group's state is, and who the members
-// are as of another.
-type GroupHead struct {
-	Index, Term  uint64
-	Members      *raftpb.ConfState
-	MembersIndex uint64
-	Stride       uint32 // the group holds 1/Stride of the volumes; 0 if it has never split
-}
 
 // Peers reaches the other OSDs of the cluster. Its methods may be called from
 // any goroutine and under locks where they say that they never wait.
@@ -80,30 +54,6 @@ type Peer interface {
 	// Advance has the leader of a meta placement group commit an entry that does nothing.
 	Advance(ctx context.Context, pg uint32) error
 }
-
-// Stretch is a part of a group's keys: from behind After (nil: the first key) on, until
-// there are enough of them.
-type Stretch struct {
-	Index uint64 // of the last log entry that is in the state
-	After []byte
-	List  bool // tell the keys, too
-}
-
-// Digest is what a replica has in a Stretch. Replicas that are the same have the same.
-type Digest struct {
-	Sum  [32]byte
-	Last []byte   // where the next stretch begins; nil: this was the last
-	Keys []KeySum // in order
-}
-
-// KeySum is a key with a checksum of all that it stands for.
-type KeySum struct {
-	Key []byte
-	Sum uint64
-}
-
-// MaxDigestKeys bounds a Digest's keys.
-const MaxDigestKeys = 4096
 
 // MaxChunkList bounds the lists of chunks between peers.
 const MaxChunkList = 4096

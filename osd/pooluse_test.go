@@ -34,7 +34,7 @@ func TestPoolUse(t *testing.T) {
 	}
 	flush := func() {
 		t.Helper()
-		if err := o.flush(t.Context()); err != nil {
+		if err := o.eng.Flush(t.Context()); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -43,15 +43,15 @@ func TestPoolUse(t *testing.T) {
 	put(id(1, 2), mib)
 	put(id(64, 3), mib)
 	put(id(64, 3), mib+600)
-	uses(map[int]PoolUse{1: {2, 2 * mib}, 64: {1, mib + 600}})
+	uses(map[int]PoolUse{1: {Chunks: 2, Bytes: 2 * mib}, 64: {Chunks: 1, Bytes: mib + 600}})
 	flush()
 	put(id(1, 1), mib+100)
 	if err := o.DropChunks(t.Context(), []objstore.ChunkID{id(1, 2), id(1, 9)}); err != nil {
 		t.Fatal(err)
 	}
-	uses(map[int]PoolUse{1: {1, mib + 100}, 64: {1, mib + 600}})
+	uses(map[int]PoolUse{1: {Chunks: 1, Bytes: mib + 100}, 64: {Chunks: 1, Bytes: mib + 600}})
 	put(id(1, 2), mib+200)
-	want := map[int]PoolUse{1: {2, 2*mib + 300}, 64: {1, mib + 600}}
+	want := map[int]PoolUse{1: {Chunks: 2, Bytes: 2*mib + 300}, 64: {Chunks: 1, Bytes: mib + 600}}
 	uses(want)
 	flush()
 	segs, err := os.ReadDir(filepath.Join(dir, "chunks"))
@@ -65,8 +65,7 @@ func TestPoolUse(t *testing.T) {
 	if blocks*512 < 3*mib || blocks*512 > 3*mib+mib/2 {
 		t.Errorf("3 chunks of 1 MiB take %d KiB", blocks/2)
 	}
-	o.table.use = [objstore.MaxDataPool]PoolUse{}
-	if err := o.table.count(o.totals.Load()); err != nil { // as a start does
+	if err := probe(o).RecountPools(); err != nil { // as a start does
 		t.Fatal(err)
 	}
 	uses(want)

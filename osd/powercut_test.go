@@ -202,9 +202,9 @@ func TestDiskErrorsLoseNoAcknowledgedCommit(t *testing.T) {
 func TestKillLeavesTheDatabaseUnclean(t *testing.T) {
 	onMachine(t, 1, func(m *machine) {
 		require(m.t, m.deliverMany(3))
-		require(m.t, m.o.flushAll())
+		require(m.t, m.o.eng.FlushAll())
 		require(m.t, m.cutPower())
-		if !m.o.db.Unclean() {
+		if !probe(m.o).Database().Unclean() {
 			m.t.Error("the database was closed properly")
 		}
 	})
@@ -213,7 +213,7 @@ func TestKillLeavesTheDatabaseUnclean(t *testing.T) {
 func TestCheckOmitsOrphansThatTheStartRemoved(t *testing.T) {
 	onMachine(t, 1, func(m *machine) {
 		require(m.t, m.o.PutChunk(m.t.Context(), objstore.ChunkID{Ino: objstore.MakeIno(1, 99), Version: 1}, []byte("never referenced")))
-		require(m.t, m.o.flushAll())
+		require(m.t, m.o.eng.FlushAll())
 		require(m.t, m.cutPower())
 		checkClean(m.t, m.o)
 	})
@@ -250,11 +250,11 @@ func TestClockOffsetShiftsTimes(t *testing.T) {
 func TestCheckpointIsDurable(t *testing.T) {
 	onMachine(t, 0, func(m *machine) {
 		require(m.t, m.deliver())
-		require(m.t, m.o.flush(m.t.Context()))
+		require(m.t, m.o.eng.Flush(m.t.Context()))
 		id := objstore.ChunkID{Ino: objstore.VolumeRoot(1), Version: 1 << 20}
 		require(m.t, m.o.PutChunk(m.t.Context(), id, []byte("body")))
-		require(m.t, m.o.flush(m.t.Context()))
-		if checkpoint, synced := m.o.released, m.o.wal.Synced(); checkpoint > synced {
+		require(m.t, m.o.eng.Flush(m.t.Context()))
+		if checkpoint, synced := probe(m.o).Released(), m.o.eng.WAL().Synced(); checkpoint > synced {
 			m.t.Errorf("the checkpoint is at %d, but the log is durable only up to %d", checkpoint, synced)
 		}
 		require(m.t, m.cutPower())

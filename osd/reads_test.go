@@ -11,6 +11,7 @@ import (
 
 	"pillarbox/objstore"
 	"pillarbox/objstore/volume"
+	"pillarbox/osd/internal/replica"
 	"pillarbox/test/harness"
 )
 
@@ -44,7 +45,7 @@ func TestLeasedReadsAskNobody(t *testing.T) {
 	}
 }
 
-const heartbeatEvery = heartbeatTicks * tickEvery // raft repeats a question with each
+const heartbeatEvery = replica.HeartbeatTimeForTest // raft repeats a question with each
 
 // TestNoAnswerOfTheLeaderBefore: a leader that is cut off, and does not know of the next, answers
 // a client that both know only as long as the next one answers no change.
@@ -78,8 +79,7 @@ func TestNoAnswerOfTheLeaderBefore(t *testing.T) {
 	change := func() { // both may stand for the lead, and who has it first lose it again
 		harness.Eventually(f.t, "another leads", func() bool {
 			for _, o := range others {
-				if _, unlock, err := o.leading(pg); err == nil {
-					unlock()
+				if leads(o, pg) {
 					next = o
 					return true
 				}

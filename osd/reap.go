@@ -2,13 +2,11 @@ package osd
 
 import (
 	"context"
-	"maps"
-	"slices"
 
 	"pillarbox/objstore"
 	"pillarbox/objstore/volume"
+	"pillarbox/osd/internal/engine"
 	"pillarbox/osd/reap"
-	"pillarbox/osd/recovery"
 )
 
 // reapStore implements reap.Store.
@@ -29,9 +27,9 @@ func (s reapStore) CleanupVolumes(pg uint32) ([]objstore.VolumeID, error) {
 }
 
 func (s reapStore) Pooled() reap.ChunkWalk {
-	end := s.o.pooledEnd()
+	end := s.o.eng.PooledEnd()
 	return func(ctx context.Context, fn func([]objstore.ChunkID) error) error {
-		return s.o.eachPooled(ctx, func(chunks []recovery.Chunk) error {
+		return s.o.eng.EachPooled(ctx, func(chunks []engine.PooledChunk) error {
 			var ids []objstore.ChunkID
 			for _, c := range chunks {
 				if c.Position < end {
@@ -43,10 +41,10 @@ func (s reapStore) Pooled() reap.ChunkWalk {
 	}
 }
 
-func (s reapStore) Drop(ids []objstore.ChunkID) error { return s.o.table.drop(ids) }
+func (s reapStore) Drop(ids []objstore.ChunkID) error { return s.o.eng.DropChunks(ids) }
 
 func (s reapStore) DropOn(ctx context.Context, osd int, ids []objstore.ChunkID) error {
-	peer, err := s.o.opt.Peers.Peer(osd)
+	peer, err := s.o.topology.peer(osd)
 	if err != nil {
 		return err
 	}
@@ -57,23 +55,19 @@ func (s reapStore) DropOn(ctx context.Context, osd int, ids []objstore.ChunkID) 
 // never made, such as on a full disk. Only once no client is left that could
 // still name them.
 func (o *OSD) reapUnnamed() error {
-	o.table.mu.RLock()
-	ids := slices.Collect(maps.Keys(o.table.unnamed))
-	o.table.mu.RUnlock()
+	ids := o.eng.Unnamed(func(objstore.ChunkID) bool { return true })
 	return o.reaper.RemoveUnreferenced(context.Background(), ids)
 }
 
 // Freed lists up to max chunks of a group's volumes that are to be removed from
 // outside pools, by whoever asks: nothing names them any more, for good.
 func (o *OSD) Freed(ctx context.Context, pg uint32, max int) (out []objstore.ChunkID, err error) {
-	g, err := o.group(pg)
+	g, err := o.replicas.Group(pg)
 	if err != nil {
 		return nil, err
 	}
-	g.mu.RLock()
-	err = g.canLead() // to have nothing noted means nothing where another leads
-	g.mu.RUnlock()
-	if err != nil || o.opt.Peers != nil && o.Map().HasFlag(objstore.FlagShipped) {
+	err = g.Status().Refusal // only the leader knows that nothing is freed
+	if err != nil || o.topology.shipperFrees() {
 		return nil, err
 	}
 	out, err = o.reaper.FreedExternal(pg, max, func(vol objstore.VolumeID) ([]objstore.ChunkID, error) {

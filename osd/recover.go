@@ -11,6 +11,7 @@ import (
 	"pillarbox/objstore"
 	"pillarbox/objstore/volume"
 	"pillarbox/osd/chunkstore"
+	"pillarbox/osd/internal/engine"
 	"pillarbox/osd/recovery"
 )
 
@@ -21,13 +22,19 @@ func (s recoveryStore) Map() *objstore.Map { return s.o.Map() }
 
 func (s recoveryStore) Local() recovery.Peer { return s.o }
 
-func (s recoveryStore) Peer(id int) (recovery.Peer, error) { return s.o.opt.Peers.Peer(id) }
+func (s recoveryStore) Peer(id int) (recovery.Peer, error) { return s.o.topology.peer(id) }
 
 func (s recoveryStore) EachPooled(ctx context.Context, fn func([]recovery.Chunk) error) error {
-	return s.o.eachPooled(ctx, fn)
+	return s.o.eng.EachPooled(ctx, func(batch []engine.PooledChunk) error {
+		chunks := make([]recovery.Chunk, len(batch))
+		for i, c := range batch {
+			chunks[i] = recovery.Chunk(c)
+		}
+		return fn(chunks)
+	})
 }
 
-func (s recoveryStore) End() uint64 { return s.o.pooledEnd() }
+func (s recoveryStore) End() uint64 { return s.o.eng.PooledEnd() }
 
 // checkpointPath names the file in which recovery keeps its pending work.
 func (o *OSD) checkpointPath() string { return filepath.Join(o.opt.Dir, "recovery.json") }
@@ -49,21 +56,21 @@ func (s recoveryStore) LoadCheckpoint() ([]byte, error) { return os.ReadFile(s.o
 func (s recoveryStore) Shard(id objstore.ChunkID) (int, error) { return s.o.shardOf(id) }
 
 func (s recoveryStore) Stat(id objstore.ChunkID) (recovery.Chunk, error) {
-	loc, err := s.o.table.locate(id)
+	loc, err := s.o.eng.LocatePooled(id)
 	return chunkAt(id, loc), err
 }
 
-func (s recoveryStore) Drop(ids []objstore.ChunkID) error { return s.o.table.drop(ids) }
+func (s recoveryStore) Drop(ids []objstore.ChunkID) error { return s.o.eng.DropChunks(ids) }
 
 func (s recoveryStore) Replace(id objstore.ChunkID, data []byte, shard int) error {
-	if err := s.o.storeChunk(id, data, tagOf(shard)); err != nil {
+	if err := s.o.eng.StoreChunk(id, data, tagOf(shard)); err != nil {
 		return err
 	}
-	return s.o.chunks.Sync(chunkstore.Pooled)
+	return s.o.eng.SyncChunks()
 }
 
 func (s recoveryStore) ReplaceBody(id objstore.ChunkID, data []byte) error {
-	return s.o.replaceBodies([]body{{id, data}})
+	return s.o.eng.ReplaceBodies([]engine.Body{{ID: id, Data: data}})
 }
 
 func (s recoveryStore) Unlinked(pg uint32) (map[objstore.Ino]bool, error) {
@@ -88,4 +95,8 @@ func (s recoveryStore) Unlinked(pg uint32) (map[objstore.Ino]bool, error) {
 func (s recoveryStore) Purge(ctx context.Context, pg uint32, c objstore.Purge) (more bool, err error) {
 	res, err := s.o.Apply(ctx, pg, objstore.Request{}, c, objstore.Committed)
 	return res.Orphan != 0, err
+}
+
+func chunkAt(id objstore.ChunkID, loc chunkstore.Loc) recovery.Chunk {
+	return recovery.Chunk{ID: id, Position: engine.PositionOf(loc), Size: int64(loc.Len)}
 }

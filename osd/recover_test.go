@@ -125,12 +125,12 @@ func TestTooFullForRecovery(t *testing.T) {
 		}
 		ids = append(ids, id)
 	}
-	chunks, groups := f.has(3, ids...), len(f.osds[3].hosted())
+	chunks, groups := f.has(3, ids...), len(f.osds[3].replicas.Hosted())
 	f.setMap(func(m *objstore.Map) { m.OSDs[0].In, m.OSDs[3].Full = false, objstore.BackfillFull })
 	harness.Eventually(f.t, "the others have theirs, and osd.3 is passed over", func() bool {
 		return f.has(1, ids...)+f.has(2, ids...) == 2*len(ids) && f.osds[0].recovery.Progress().Blocked > 0
 	})
-	if now, hosts := f.has(3, ids...), len(f.osds[3].hosted()); now != chunks || hosts != groups {
+	if now, hosts := f.has(3, ids...), len(f.osds[3].replicas.Hosted()); now != chunks || hosts != groups {
 		t.Errorf("%d chunks and %d groups, before %d and %d", now, hosts, chunks, groups)
 	}
 	f.setMap(func(m *objstore.Map) { m.OSDs[3].Full = objstore.NearFull })
@@ -179,10 +179,10 @@ func TestResidentBodiesHeal(t *testing.T) {
 	for _, o := range f.all() {
 		var loc chunkstore.Loc
 		harness.Eventually(f.t, "the body is in a segment", func() bool {
-			if err := o.flush(t.Context()); err != nil {
+			if err := o.eng.Flush(t.Context()); err != nil {
 				t.Fatal(err)
 			}
-			_, loc, err = o.groups[pg].Load().locateBody(id)
+			_, loc, err = member(o, pg).LocateBody(id)
 			return err == nil && loc.Len > 0
 		})
 		rot(t, o, loc, 1000)
@@ -213,11 +213,11 @@ func TestScrubHeals(t *testing.T) {
 	f.makeVolumes(0, 1)
 	id, data := f.putOn(1, 1, 0, 1, 2)
 	o := f.osds[1]
-	loc, err := o.table.locate(id)
+	loc, err := o.eng.LocatePooled(id)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := o.flush(t.Context()); err != nil { // the healed copy will be beside this one
+	if err := o.eng.Flush(t.Context()); err != nil { // the healed copy will be beside this one
 		t.Fatal(err)
 	}
 	rot(t, o, loc, 5000)

@@ -185,7 +185,7 @@ func TestShardsAreChecked(t *testing.T) {
 	if held, err := o.HeldShards(t.Context(), []objstore.ChunkID{id, newer}); err != nil || held[0] != 1 || held[1] != -1 {
 		t.Errorf("after a crash it holds %v, %v", held, err)
 	}
-	if err := o.flush(t.Context()); err != nil {
+	if err := o.eng.Flush(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	if held, err := o.shardOf(id); err != nil || held != 1 {
@@ -197,10 +197,10 @@ func TestScrubHealsShards(t *testing.T) {
 	f := codedFabric(t, 5)
 	id := f.putShards(0, right)
 	o := f.osds[f.acting(id)[3]]
-	if err := o.flush(t.Context()); err != nil {
+	if err := o.eng.Flush(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	loc, err := o.table.locate(id)
+	loc, err := o.eng.LocatePooled(id)
 	if err != nil || loc.Tag != tagOf(3) {
 		t.Fatalf("where the shard lies: %+v, %v", loc, err)
 	}

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"pillarbox/objstore"
+	"pillarbox/osd/internal/replica"
 	"pillarbox/test/harness"
 )
 
@@ -20,13 +21,7 @@ func TestReplaceWaitsForRunningTransfer(t *testing.T) {
 	harness.Eventually(t, "a replacement is attempted under a stable leader", func() bool {
 		leader := f.leader(pg).opt.ID
 		follower := f.osds[(leader+1)%3]
-		g := follower.groups[pg].Load()
-		setPulling := func(on bool) (changed bool) {
-			g.mu.Lock()
-			defer g.mu.Unlock()
-			changed, g.pulling = g.pulling != on, on
-			return changed
-		}
+		setPulling := member(follower, pg).ProbeForTest().SetPulling
 		if !setPulling(true) {
 			return false
 		}
@@ -39,7 +34,7 @@ func TestReplaceWaitsForRunningTransfer(t *testing.T) {
 				t.Fatalf("Replace returned during another transfer: %v", err)
 			}
 			return false
-		case <-time.After(3 * replaceWait):
+		case <-time.After(3 * replica.ReplaceWait):
 		}
 		setPulling(false)
 		return <-result == nil

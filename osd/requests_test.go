@@ -63,16 +63,11 @@ func TestRequestsOnce(t *testing.T) {
 	if n := len(f.names(objstore.VolumeRoot(1))); n != 5 {
 		t.Errorf("%d files, not 5", n)
 	}
-	g := f.leader(pg).groups[pg].Load()
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	g.seen[9].seen = -expireAfter
-	delta := g.seen.silent(1)
-	if len(delta) != 4 { // results 3 to 5, and what was acknowledged
-		t.Errorf("%d keys of a silent session go, not 4", len(delta))
+	keys, known := member(f.leader(pg), pg).ProbeForTest().ExpireResults(9)
+	if keys != 4 { // results 3 to 5, and what was acknowledged
+		t.Errorf("%d keys of a silent session go, not 4", keys)
 	}
-	g.seen.expire(1)
-	if g.seen[9] != nil {
+	if known {
 		t.Error("a silent session is still known")
 	}
 }

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"time"
 
 	"pillarbox/objstore"
 	"pillarbox/objstore/volume"
@@ -35,7 +34,7 @@ func (o *OSD) ScrubState() (Scrubbed, *scrub.Progress) {
 }
 
 func (o *OSD) scrubbed(s Scrubbed, err error) (Scrubbed, error) {
-	if damage := MetadataDamage(o.db.Err()); damage != nil {
+	if damage := MetadataDamage(o.eng.DatabaseErr()); damage != nil {
 		err = damage
 	}
 	if err != nil {
@@ -44,11 +43,11 @@ func (o *OSD) scrubbed(s Scrubbed, err error) (Scrubbed, error) {
 	return s, nil
 }
 
-// scrubStore implements scrub.Store. CompareReplicas is in compare.go.
+// scrubStore implements scrub.Store.
 type scrubStore struct{ o *OSD }
 
 func (s scrubStore) EachChunk(ctx context.Context, after objstore.ChunkID, counted func(int), fn func([]objstore.ChunkID) error) error {
-	err := s.o.eachChunkAfter(ctx, after, counted, func(ids []objstore.ChunkID) error {
+	err := s.o.eng.EachChunkAfter(ctx, after, counted, func(ids []objstore.ChunkID) error {
 		s.o.orphans.CheckChunks(ctx, ids)
 		s.o.recovery.Recheck(ids)
 		return fn(ids)
@@ -56,16 +55,11 @@ func (s scrubStore) EachChunk(ctx context.Context, after objstore.ChunkID, count
 	if err != nil {
 		return err
 	}
-	return errors.Join(s.o.wal.RepairHeaders(), s.o.chunks.RepairHeaders(ctx))
+	return s.o.eng.RepairHeaders(ctx)
 }
 
 func (s scrubStore) VerifyDatabase(done func(bytes int) error) error {
-	s.o.files.RLock()
-	defer s.o.files.RUnlock()
-	if s.o.filesClosed {
-		return ErrClosed
-	}
-	return s.o.db.Verify(done)
+	return s.o.eng.VerifyDatabase(done)
 }
 
 func (s scrubStore) Verify(ctx context.Context, id objstore.ChunkID) (int, error) {
@@ -87,7 +81,7 @@ func (s scrubStore) Removed(id objstore.ChunkID) bool {
 	if !s.o.chunkGone(pg, id) {
 		return false
 	}
-	if !id.Resident() && (s.o.opt.Peers != nil || m.OutsideOf(id) != nil) {
+	if !id.Resident() && (s.o.topology.distributed() || m.OutsideOf(id) != nil) {
 		return true // it may belong on other OSDs, or have been uploaded
 	}
 	referenced, err := view(s.o, pg, func(v volume.View) (bool, error) { return volume.References(v, id) })
@@ -96,23 +90,16 @@ func (s scrubStore) Removed(id objstore.ChunkID) bool {
 
 func (s scrubStore) Groups() (groups []scrub.Group) {
 	meta := s.o.Map().Meta()
-	for _, g := range s.o.hosted() {
-		g.mu.RLock()
-		groups = append(groups, scrub.Group{PG: g.id, Parent: meta.Ancestor(g.id, max(int(g.id), meta.InitialPGs())), Leads: g.leads})
-		g.mu.RUnlock()
+	for _, g := range s.o.replicas.Hosted() {
+
+		groups = append(groups, scrub.Group{PG: g.ID(), Parent: meta.Ancestor(g.ID(), max(int(g.ID()), meta.InitialPGs())), Leads: g.Leads()})
+
 	}
 	return groups
 }
 
 func (s scrubStore) Paused() bool { return s.o.Map().HasFlag(objstore.FlagNoScrub) }
 
-func sleep(ctx context.Context, d time.Duration) error {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-t.C:
-		return nil
-	case <-ctx.Done():
-		return context.Cause(ctx)
-	}
+func (s scrubStore) CompareReplicas(ctx context.Context, pg uint32, rate int, report func(complete bool, d *Differing)) error {
+	return s.o.comparer.CompareReplicas(ctx, pg, rate, report)
 }

@@ -7,7 +7,6 @@ import (
 
 	"pillarbox/objstore"
 	"pillarbox/objstore/ec"
-	"pillarbox/osd/chunkstore"
 )
 
 // What an OSD stores of a chunk in an erasure-coded pool is one shard with its
@@ -21,7 +20,7 @@ import (
 func (o *OSD) tagFor(id objstore.ChunkID, data []byte) (uint8, error) {
 	pool := o.Map().PoolOf(id)
 	switch {
-	case pool == nil && o.opt.Peers != nil:
+	case pool == nil && o.topology.distributed():
 		return 0, fmt.Errorf("chunk %v of pool %d, which is not in epoch %d of the map: %w", id, id.Pool(), o.Map().Epoch, objstore.Unavailable)
 	case pool == nil || pool.Coding == nil:
 		return 0, nil
@@ -62,13 +61,13 @@ func (o *OSD) HeldShards(_ context.Context, ids []objstore.ChunkID) ([]int, erro
 			return nil, err
 		}
 	}
-	return held, o.chunks.Sync(chunkstore.Pooled) // the peer will not ask again
+	return held, o.eng.SyncChunks() // the peer will not ask again
 }
 
 // shardOf says which shard of a chunk is here, -1 if none is. It is read where
 // it was stored right before a crash; a damaged one is none then.
 func (o *OSD) shardOf(id objstore.ChunkID) (int, error) {
-	loc, err := o.table.locate(id)
+	loc, err := o.eng.LocatePooled(id)
 	if errors.Is(err, objstore.NotFound) {
 		return -1, nil
 	}
@@ -76,7 +75,7 @@ func (o *OSD) shardOf(id objstore.ChunkID) (int, error) {
 		return int(loc.Tag) - 1, err
 	}
 	b := make([]byte, min(ec.HeaderSize, int(loc.Len)))
-	if err = o.readChunk(loc, id, 0, b); err == nil {
+	if err = o.eng.ReadChunk(loc, id, 0, b); err == nil {
 		var h ec.Header
 		if h, err = ec.ParseHeader(b); err == nil {
 			return h.Index, nil

@@ -41,7 +41,7 @@ func TestShippedStateIsTheState(t *testing.T) {
 		if n++; n == 10 { // what is delivered and removed meanwhile is in the log
 			remove(3)
 			deliver(t, o, dir, "during", message(100))
-			if err := o.flushAll(); err != nil {
+			if err := o.eng.FlushAll(); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -55,7 +55,7 @@ func TestShippedStateIsTheState(t *testing.T) {
 		deliver(t, o, dir, fmt.Sprintf("later%d", round), message(200+round))
 		remove(10 + round)
 		if round == 1 {
-			if err := o.flushAll(); err != nil {
+			if err := o.eng.FlushAll(); err != nil {
 				t.Fatal(err)
 			}
 		}

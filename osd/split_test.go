@@ -9,12 +9,10 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"go.etcd.io/raft/v3/raftpb"
-
 	"pillarbox/objstore"
 	"pillarbox/objstore/client"
 	"pillarbox/objstore/locks"
-	"pillarbox/objstore/volume"
+	"pillarbox/osd/internal/engine"
 	"pillarbox/test/harness"
 )
 
@@ -146,7 +144,7 @@ func TestSplitWhileAnOSDIsDown(t *testing.T) {
 		f.putBody(v, "during")
 	}
 	for _, o := range f.all() {
-		harness.Eventually(t, "every group has split", func() bool { return len(o.hosted()) == 16 })
+		harness.Eventually(t, "every group has split", func() bool { return len(o.replicas.Hosted()) == 16 })
 		forgetLogs(t, o)
 	}
 	f.kill(1)
@@ -178,7 +176,7 @@ func TestSplitGroupsMove(t *testing.T) {
 	for _, o := range f.all() {
 		own := maps.Clone(want)
 		maps.DeleteFunc(own, func(key string, _ []byte) bool {
-			v, _ := volumeOfKey([]byte(key))
+			v, _ := engine.VolumeOfKey([]byte(key))
 			return !slices.Contains(f.m.Acting(f.m.Meta(), f.m.Group(v)), o.opt.ID)
 		})
 		harness.Eventually(t, fmt.Sprintf("osd.%d stores its groups and nothing else", o.opt.ID), func() bool {
@@ -365,36 +363,6 @@ func TestFollowThroughSplits(t *testing.T) {
 	if _, err := f.leader(0).Changes(t.Context(), 0, at); !errors.Is(err, objstore.Elsewhere) {
 		t.Errorf("a shipper that does not know of the split: %v", err)
 	}
-}
-
-func FuzzSplitEntry(f *testing.F) {
-	seed, err := (&split{
-		stride: 8, members: &raftpb.ConfState{Voters: []uint64{1, 2, 3}},
-		inherited: volume.Delta{{Key: resultKey(1, 2), Value: []byte{3}}}, removed: volume.Delta{{Key: []byte{0xfb}}},
-	}).encode()
-	if err != nil {
-		f.Fatal(err)
-	}
-	for n := range len(seed) + 1 {
-		f.Add(seed[:n])
-	}
-	f.Fuzz(func(t *testing.T, data []byte) {
-		s, err := splitOf(&raftpb.Entry{Data: data})
-		if s == nil {
-			if err != nil && !errors.Is(err, objstore.Corrupt) {
-				t.Fatal(err)
-			}
-			return
-		}
-		encoded, err := s.encode()
-		if err != nil {
-			t.Fatal(err)
-		}
-		again, err := splitOf(&raftpb.Entry{Data: encoded})
-		if err != nil || again.stride != s.stride || len(again.inherited) != len(s.inherited) || len(again.removed) != len(s.removed) {
-			t.Fatalf("%+v became %+v: %v", s, again, err)
-		}
-	})
 }
 
 // testdata/split.tar.zst is the directory of a cluster's only OSD after kill -9. Its 4

@@ -2,6 +2,7 @@ package osd
 
 import (
 	"bytes"
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -13,6 +14,7 @@ import (
 
 	"pillarbox/objstore"
 	"pillarbox/objstore/volume"
+	"pillarbox/osd/internal/engine"
 	"pillarbox/osd/internal/kvdb"
 	"pillarbox/test/harness"
 )
@@ -81,16 +83,16 @@ func (h stampHistory) add(t *testing.T, when string, all stampedVolumes) {
 // writeAsOlderProgram sets a volume's key in a closed OSD, without stamps.
 func writeAsOlderProgram(t *testing.T, dir string, w volume.Write) {
 	t.Helper()
-	db, err := kvdb.Open(kvdb.Options{Dir: filepath.Join(dir, dbDir), Log: slog.Default()})
+	db, err := kvdb.Open(kvdb.Options{Dir: filepath.Join(dir, "db"), Log: slog.Default()})
 	require(t, err)
 	m, txn := testMap("test"), db.Begin(db.Version())
-	vol, _ := volumeOfKey(w.Key)
-	require(t, errors.Join(txn.Put(spanOf(m, m.Group(vol)).key(w.Key), w.Value), txn.Commit(), db.Close()))
+	vol, _ := engine.VolumeOfKey(w.Key)
+	require(t, errors.Join(txn.Put(engine.SpanOf(m, m.Group(vol)).Key(w.Key), w.Value), txn.Commit(), db.Close()))
 }
 
 // attrWrite sets an extended attribute of a volume's top directory.
 func attrWrite(vol objstore.VolumeID, name int, value []byte) volume.Write {
-	return volume.Write{Key: fmt.Appendf(append(volumePrefix(vol), 'a'), "%8suser.%06d", "", name), Value: value}
+	return volume.Write{Key: fmt.Appendf(append(binary.BigEndian.AppendUint32(nil, uint32(vol)), 'a'), "%8suser.%06d", "", name), Value: value}
 }
 
 // Whatever happens to a data directory, a stamp stands for one state of its volume, and
@@ -182,28 +184,6 @@ func TestStampsIdentifyContents(t *testing.T) {
 	}
 }
 
-// Every transaction of a batch has its own stamps, because a crash can end the batch after any.
-func TestStampsOfAPartialBatch(t *testing.T) {
-	dir := t.TempDir()
-	o := open(t, dir)
-	initVolume(t, o, 1)
-	initVolume(t, o, 2)
-	before := readCatalog(t, o)
-	o.flushMu.Lock()
-	b := newBatch(o)
-	for _, vol := range []objstore.VolumeID{1, 2} {
-		b.next()
-		require(t, b.put(spanOf(o.Map(), o.Map().Group(vol)), attrWrite(vol, 1, []byte("x")), b.add))
-	}
-	o.flushErr = ErrClosed
-	o.flushMu.Unlock()
-	crash(t, o)
-	after := readCatalog(t, open(t, dir))
-	if after[1].stamp == before[1].stamp || after[2].stamp != before[2].stamp {
-		t.Errorf("volume 1 has stamp %x after %x, volume 2 %x after %x", after[1].stamp, before[1].stamp, after[2].stamp, before[2].stamp)
-	}
-}
-
 func TestCompactionKeepsStamps(t *testing.T) {
 	m := fillMailbox(t, openCompressed(t, t.TempDir()), 0, 0)
 	other := initVolume(t, m.o, 2)
@@ -211,14 +191,17 @@ func TestCompactionKeepsStamps(t *testing.T) {
 		deliver(t, m.o, objstore.VolumeRoot(1), fmt.Sprint(i), halfRandom(i, 50_000))
 		if i == 0 {
 			deliver(t, m.o, other, "kept", halfRandom(i, 3000))
-			require(t, m.o.flushAll())
+			require(t, m.o.eng.FlushAll())
 		}
 	}
 	before := readCatalog(t, m.o)[2]
 	locations := func() (locs []string) {
-		require(t, m.o.flushed().scanChunks(objstore.ChunkID{Ino: other}, func(_ objstore.ChunkID, loc []byte) error {
-			locs = append(locs, string(loc))
-			return nil
+		base, release := m.o.eng.HoldSnapshot()
+		defer release()
+		require(t, base.ChunkIDs(objstore.ChunkID{Ino: other}, func(id objstore.ChunkID) (bool, error) {
+			loc, err := m.o.eng.Locate(id)
+			locs = append(locs, fmt.Sprintf("%+v", loc))
+			return true, err
 		}))
 		return locs
 	}

@@ -1,10 +1,10 @@
 package osd
 
 import (
-	"errors"
 	"slices"
 
 	"pillarbox/objstore"
+	"pillarbox/osd/internal/replica"
 )
 
 // Stats are what an OSD tells of itself.
@@ -45,18 +45,16 @@ type Stats struct {
 func (o *OSD) Stats() (s Stats) {
 	m := o.Map()
 	p := o.recovery.Progress()
-	s.Epoch, s.Unchecked = m.Epoch, o.opt.Peers != nil && (p.CleanEpoch < m.Epoch || p.Degraded)
+	s.Epoch, s.Unchecked = m.Epoch, o.topology.unchecked(m, p)
 	damage := o.scrubber.Damage()
 	s.Bad, s.Damaged, s.Replicas = damage.Chunks, damage.Inodes, o.scrubber.Last().Replicas
 	s.LostChunks, s.Unrepaired = damage.Lost, damage.Cause
 	s.Moved, s.Seen, s.Lost, s.Missing, s.Copied = p.Bytes, p.Scanned, p.Lost, p.Missing, p.Copied
 	s.MissingBytes = p.MissingBytes
-	if err := o.flushFailure.Load(); err != nil {
-		s.Failure = *err
-	}
+	s.Failure = o.eng.Failure()
 	s.Quarantined, _ = Quarantined(o.opt.Dir) // a disk that fails shows as Failure
-	for _, g := range o.hosted() {
-		g.count(m, &s)
+	for _, g := range o.replicas.Hosted() {
+		s.addGroup(m, o.opt.ID, g)
 	}
 	if s.Failure != nil && s.Bad > 0 { // its own copies may be intact once the disk works again
 		s.LostChunks, s.Damaged, s.Unrepaired = 0, nil, "the OSD has failed"
@@ -64,57 +62,74 @@ func (o *OSD) Stats() (s Stats) {
 	return s
 }
 
-// count adds the group to s.
-func (g *group) count(m *objstore.Map, s *Stats) {
-	want := m.Acting(m.Meta(), g.id)
-	g.mu.RLock()
-	defer g.mu.RUnlock()
-	s.Groups++
-	if g.pulling || g.catchUp.staged != 0 {
-		s.ReceivingBytes += g.catchUp.bytesLeft.Load()
-	}
-	switch {
-	case g.err != nil && !errors.Is(g.err, objstore.Elsewhere): // Elsewhere: a snapshot replaces it
-		if s.Failure == nil {
-			s.Failure = g.err
-		}
-	case g.pulling || g.last == 0 || !g.mayVote():
-		if slices.Contains(want, g.osd.opt.ID) {
-			s.Receiving++
-		}
-	case g.leads:
-		s.Leads++
-		if m.HasFlag(objstore.FlagShipped) && g.unasked() > missedTicks {
-			s.Unasked++
-		}
-		q := g.quorum()
-		s.addQuorum(q)
-		if slices.ContainsFunc(want, func(id int) bool { return !slices.Contains(q.Current, id) }) {
-			s.Degraded++
-			if len(q.Current) >= len(want) {
-				s.Misplaced++
-			}
-		}
-	}
-}
-
 // LedFiles returns the number of inodes in each group that this OSD leads, as of the
 // last flush. It is nil until they are counted.
 func (o *OSD) LedFiles() map[uint32]uint64 {
 	files := map[uint32]uint64{}
-	for _, g := range o.hosted() {
-		g.mu.RLock()
-		if g.leads {
-			files[g.id] = 0
+	for _, g := range o.replicas.Hosted() {
+		if g.Leads() {
+			files[g.ID()] = 0
 		}
-		g.mu.RUnlock()
 	}
-	t := o.totals.Load()
-	if t == nil || t.Groups != o.Map().Meta().PGs {
+	inodes, groups := o.eng.Inodes()
+	if groups != o.Map().Meta().PGs {
 		return nil
 	}
 	for pg := range files {
-		files[pg] = uint64(max(t.Inodes[pg], 0))
+		files[pg] = uint64(max(inodes[pg], 0))
 	}
 	return files
+}
+
+// addQuorum merges groups with equal configurations, which keeps heartbeats small.
+func (s *Stats) addQuorum(q objstore.Quorum) {
+	for i := range s.Quorums {
+		if have := &s.Quorums[i]; slices.Equal(have.Voters, q.Voters) && slices.Equal(have.Outgoing, q.Outgoing) && slices.Equal(have.Current, q.Current) {
+			have.PGs = append(have.PGs, q.PGs...)
+			return
+		}
+	}
+	s.Quorums = append(s.Quorums, q)
+}
+
+// ledInodes returns the number of flushed inodes in the groups that this OSD leads,
+// or 0 while it is unknown. Until the recount after a split, the parent's number
+// includes the new group, so the sum over all OSDs stays right.
+func (o *OSD) ledInodes() uint64 {
+	inodes, _ := o.eng.Inodes()
+	var n int64
+	for _, g := range o.replicas.Hosted() {
+		if g.Leads() {
+			n += inodes[g.ID()]
+		}
+	}
+	return uint64(max(n, 0))
+}
+
+// addGroup counts a replica.
+func (s *Stats) addGroup(m *objstore.Map, osd int, g *replica.Group) {
+	want, h := m.Acting(m.Meta(), g.ID()), g.Health()
+	s.Groups++
+	s.ReceivingBytes += h.ReceivingBytes
+	if s.Failure == nil {
+		s.Failure = h.Failure
+	}
+	if h.Receiving && slices.Contains(want, osd) {
+		s.Receiving++
+	}
+	q := h.Quorum
+	if q == nil {
+		return
+	}
+	s.Leads++
+	if m.HasFlag(objstore.FlagShipped) && h.Unasked {
+		s.Unasked++
+	}
+	s.addQuorum(*q)
+	if slices.ContainsFunc(want, func(id int) bool { return !slices.Contains(q.Current, id) }) {
+		s.Degraded++
+		if len(q.Current) >= len(want) {
+			s.Misplaced++
+		}
+	}
 }

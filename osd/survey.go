@@ -3,17 +3,13 @@ package osd
 import (
 	"context"
 	"encoding/binary"
-	"errors"
-	"fmt"
-	"io/fs"
 	"log/slog"
-	"os"
-	"path/filepath"
 
 	"pillarbox/objstore"
 	"pillarbox/objstore/volume"
 	"pillarbox/osd/coherence"
-	"pillarbox/osd/internal/kvdb"
+	"pillarbox/osd/internal/engine"
+	"pillarbox/osd/internal/replica"
 )
 
 // Survey is what the database of a stopped OSD knows about the monitors' state.
@@ -26,62 +22,40 @@ type Survey struct {
 // TakeSurvey reads all of a stopped OSD's database, and changes nothing. It ignores
 // the WAL, and so the sessions of the last seconds. NotFound: the OSD has never run.
 func TakeSurvey(ctx context.Context, dir string, log *slog.Logger) (*Survey, error) {
-	return survey(dir, log, func(s *Survey, db *kvdb.Snapshot) error {
-		err := db.Scan([]byte{keyChunk}, nil, func(key, _ []byte) error {
-			if id, ok := parseChunkKey(key); ok {
-				s.noteChunk(id)
-			}
+	s := &Survey{}
+	var err error
+	s.Map, s.ID, err = engine.Inspect(dir, log, func(db engine.Stored) error {
+		err := db.Chunks(func(id objstore.ChunkID) error {
+			s.noteChunk(id)
 			return ctx.Err()
 		})
 		if err != nil {
 			return err
 		}
-		groupPrefix := len(stateKey(0, nil))
-		return db.Scan([]byte{keyState}, nil, func(key, value []byte) error {
-			s.noteState(key[min(groupPrefix, len(key)):], value)
+		return db.Keys(func(key, value []byte) error {
+			s.noteState(key, value)
 			return ctx.Err()
 		})
 	})
+	if err != nil {
+		return nil, err
+	}
+	return s, nil
 }
 
 // SavedMap returns only the Map of TakeSurvey, and is faster.
 func SavedMap(dir string, log *slog.Logger) (*objstore.Map, error) {
-	s, err := survey(dir, log, func(*Survey, *kvdb.Snapshot) error { return nil })
+	m, _, err := engine.Inspect(dir, log, func(engine.Stored) error { return nil })
 	if err != nil {
 		return nil, err
 	}
-	return s.Map, nil
-}
-
-func survey(dir string, log *slog.Logger, scan func(*Survey, *kvdb.Snapshot) error) (_ *Survey, err error) {
-	empty := fmt.Errorf("%s holds no OSD: %w", dir, objstore.NotFound)
-	if _, err := os.Stat(filepath.Join(dir, dbDir)); errors.Is(err, fs.ErrNotExist) {
-		return nil, empty
-	}
-	db, err := kvdb.Open(kvdb.Options{Dir: filepath.Join(dir, dbDir), ReadOnly: true, Log: log})
-	if err != nil {
-		return nil, publicError(err)
-	}
-	defer func() { err = errors.Join(err, db.Close()) }()
-	state := db.Snapshot(db.Version())
-	record, err := state.Get([]byte{keyStore})
-	if err != nil {
-		return nil, err
-	}
-	if record == nil {
-		return nil, empty
-	}
-	s := &Survey{}
-	if s.Map, s.ID, err = decodeStoreRecord(record); err != nil {
-		return nil, err
-	}
-	return s, scan(s, state)
+	return m, nil
 }
 
 // noteState also reads extents, because they are the only trace of chunks in external pools.
 func (s *Survey) noteState(key, value []byte) {
 	switch {
-	case len(key) >= 9 && (key[0] == resultPrefix || key[0] == coherence.SessionPrefix):
+	case len(key) >= 9 && (key[0] == replica.ResultPrefix || key[0] == coherence.SessionPrefix):
 		if session := binary.BigEndian.Uint64(key[1:]); session <= objstore.MaxSession {
 			s.Session = max(s.Session, session)
 		}

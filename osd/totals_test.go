@@ -14,19 +14,14 @@ import (
 
 func awaitRecount(t testing.TB, o *OSD) {
 	t.Helper()
-	harness.Eventually(t, "the totals are complete", func() bool {
-		totals := o.totals.Load()
-		return totals.Indexed && totals.Groups == o.Map().Meta().PGs
-	})
+	harness.Eventually(t, "the totals are complete", probe(o).Recounted)
 }
 
 // actAsFirstRelease makes an OSD write neither totals nor the cleanup index.
 func actAsFirstRelease(t *testing.T, o *OSD) {
 	t.Helper()
 	awaitRecount(t, o)
-	o.flushMu.Lock()
-	defer o.flushMu.Unlock()
-	o.totals.Store(nil)
+	probe(o).DropTotals()
 }
 
 func TestTotalsSurviveRestarts(t *testing.T) {
@@ -44,7 +39,7 @@ func TestTotalsSurviveRestarts(t *testing.T) {
 				ino := apply(t, o, objstore.Create{Parent: objstore.VolumeRoot(1), Name: fmt.Sprint(n), Mode: objstore.ModeRegular}, objstore.Ordered).Attr.Ino
 				id := objstore.ChunkID{Ino: ino, Version: objstore.PooledVersion(1, 1, n)}
 				for range 2 { // the second copy replaces one that may be flushed
-					if err := errors.Join(o.flush(t.Context()), o.PutChunk(t.Context(), id, make([]byte, size))); err != nil {
+					if err := errors.Join(o.eng.Flush(t.Context()), o.PutChunk(t.Context(), id, make([]byte, size))); err != nil {
 						t.Fatal(err)
 					}
 				}
@@ -90,7 +85,7 @@ func TestTotalsSurviveRestarts(t *testing.T) {
 			}
 
 			o = open(t, dir)
-			if got, want := o.PoolUse(), (map[int]PoolUse{1: {2, 1500}}); !maps.Equal(got, want) {
+			if got, want := o.PoolUse(), (map[int]PoolUse{1: {Chunks: 2, Bytes: 1500}}); !maps.Equal(got, want) {
 				t.Errorf("pool usage %v, want %v", got, want)
 			}
 			if b, err := os.ReadFile(o.checkpointPath()); err != nil || (len(b) == 0) != c.downgrade {
@@ -105,33 +100,6 @@ func TestTotalsSurviveRestarts(t *testing.T) {
 				expectCleanup(4, 5)
 			}
 		})
-	}
-}
-
-// A crash can end a batch after any of its transactions.
-func TestTotalsMatchAPartialBatch(t *testing.T) {
-	dir := t.TempDir()
-	o := open(t, dir)
-	awaitRecount(t, o)
-	o.flushMu.Lock()
-	b := newBatch(o)
-	for n := range uint64(2) {
-		b.next()
-		id := objstore.ChunkID{Ino: objstore.MakeIno(1, 2), Version: objstore.PooledVersion(1, 1, n)}
-		b.add([]kv{{chunkKey(id), []byte{0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 7}}})
-	}
-	o.flushErr = ErrClosed
-	o.flushMu.Unlock()
-	crash(t, o)
-	o, err := Open(t.Context(), Options{Dir: dir, ReadOnly: true})
-	if err != nil {
-		t.Fatal(err)
-	}
-	if got := o.totals.Load(); got == nil || got.Pools[1] != (PoolUse{1, 7}) {
-		t.Errorf("totals %+v, want one chunk of 7 bytes", got)
-	}
-	if err := o.Close(); err != nil {
-		t.Error(err)
 	}
 }
 

@@ -14,6 +14,8 @@ import (
 
 	"pillarbox/objstore"
 	"pillarbox/osd/chunkstore"
+	"pillarbox/osd/internal/engine"
+	"pillarbox/osd/internal/replica"
 	"pillarbox/test/harness"
 )
 
@@ -159,13 +161,13 @@ func (f *fabric) truncateLogs() {
 // storedItems returns a group's flushed keys and bodies.
 func storedItems(t *testing.T, o *OSD, pg uint32) map[string]string {
 	t.Helper()
-	base, release := o.holdBase()
+	base, release := o.eng.HoldSnapshot()
 	defer release()
 	items := map[string]string{}
-	err := base.items(spanOf(o.Map(), pg), nil, func(it Item) bool {
-		if id, ok := bodyOfItem(it.Key); ok {
+	err := base.ItemsIn(engine.SpanOf(o.Map(), pg), engine.ItemBounds{}, func(it Item) bool {
+		if id, ok := engine.BodyOfItem(it.Key); ok {
 			var err error
-			if it.Value, err = base.body(id); err != nil {
+			if it.Value, err = base.Body(id); err != nil {
 				t.Error(err)
 			}
 		}
@@ -181,9 +183,7 @@ func storedItems(t *testing.T, o *OSD, pg uint32) map[string]string {
 // storedFormat returns the format version in an OSD's database.
 func storedFormat(t *testing.T, o *OSD) int {
 	t.Helper()
-	base, release := o.holdBase()
-	defer release()
-	v, err := base.get([]byte{keyStore})
+	v, err := probe(o).StoreRecord()
 	var format int
 	if err == nil {
 		_, err = fmt.Sscanf(string(v), `{"format":%d`, &format)
@@ -199,18 +199,14 @@ func storedFormat(t *testing.T, o *OSD) int {
 func wantBodies(t *testing.T, o *OSD, want int) {
 	t.Helper()
 	n := 0
-	err := o.chunks.Scan(chunkstore.Resident, chunkstore.Position{}, func(objstore.ChunkID, chunkstore.Loc) error { n++; return nil })
+	err := probe(o).Chunks().Scan(chunkstore.Resident, chunkstore.Position{}, func(objstore.ChunkID, chunkstore.Loc) error { n++; return nil })
 	if err != nil || n != want {
 		t.Errorf("the segments hold %d bodies, want %d: %v", n, want, err)
 	}
-	base, release := o.holdBase()
-	defer release()
 	for pg := range uint32(o.Groups()) {
-		c := base.staged(pg, nil)
-		if c.ok || c.err != nil {
-			t.Errorf("group %d has the staged item %x, %v", pg, c.item.Key, c.err)
+		if key, err := probe(o).FirstStaged(pg); key != nil || err != nil {
+			t.Errorf("group %d has the staged item %x, %v", pg, key, err)
 		}
-		c.close()
 	}
 	if format := storedFormat(t, o); format != 1 {
 		t.Errorf("format %d without a transfer", format)
@@ -285,8 +281,8 @@ func TestTransferUnderLoad(t *testing.T) {
 	}
 	f.mu.Unlock()
 	load := func(prefix string) {
-		f.deliverBodies(1, prefix, 2*keepBytes/testBody)
-		if err := leader.flushAll(); err != nil {
+		f.deliverBodies(1, prefix, 2*replica.KeepBytesForTest/testBody)
+		if err := leader.eng.FlushAll(); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -302,8 +298,8 @@ func TestTransferUnderLoad(t *testing.T) {
 	resume = spy.await(t)
 	load("after")
 	resume(nil)
-	f.caughtUp(pg, follower, 22+2*(2*keepBytes/testBody))
-	harness.Eventually(t, "the leader drops its pin", func() bool { return !leader.groups[pg].Load().hasPins.Load() })
+	f.caughtUp(pg, follower, 22+2*(2*replica.KeepBytesForTest/testBody))
+	harness.Eventually(t, "the leader drops its pin", func() bool { return !member(leader, pg).ProbeForTest().Pinned() })
 }
 
 // TestLargeTransferDoesNotBlockOthers holds one group's transfer while another's finishes.
@@ -327,7 +323,7 @@ func TestLargeTransferDoesNotBlockOthers(t *testing.T) {
 	harness.Eventually(t, "the other group catches up", func() bool {
 		bodies := 0
 		for key := range storedItems(t, o, f.m.Group(other)) {
-			if key[0] == digestBody {
+			if key[0] == engine.BodyItemPrefix {
 				bodies++
 			}
 		}
@@ -346,17 +342,15 @@ func TestObsoleteStageIsDiscarded(t *testing.T) {
 	pg := f.m.Group(1)
 	leader := f.leader(pg)
 	follower := f.osds[(leader.opt.ID+1)%3]
-	g, lg := follower.groups[pg].Load(), leader.groups[pg].Load()
-	deaf := func(on bool) { g.mu.Lock(); g.deaf, g.pulling = on, on; g.mu.Unlock() }
-	deaf(true)
-	lg.mu.Lock()
-	lg.pinLog(lg.hard.applied)
-	lg.mu.Unlock()
+	g, lg := member(follower, pg), member(leader, pg)
+	isolate := g.ProbeForTest().Isolate
+	isolate(true)
+	lg.ProbeForTest().PinLog()
 	f.deliverBodies(1, "missed", 3)
-	if err := (&transfer{g: g, from: leader.opt.ID}).receive(t.Context()); err != nil || storedFormat(t, follower) != 2 {
+	if _, err := follower.transfers.StageForTest(t.Context(), g, leader.opt.ID); err != nil || storedFormat(t, follower) != 2 {
 		t.Fatalf("nothing was staged: %v", err)
 	}
-	deaf(false)
+	isolate(false)
 	f.caughtUp(pg, follower.opt.ID, 4)
 }
 
@@ -365,10 +359,8 @@ func TestObsoleteStageIsDiscarded(t *testing.T) {
 func TestLostLogDoesNotVote(t *testing.T) {
 	f, pg, follower := absentFollower(t, 3)
 	leader := f.leader(pg)
-	lg := leader.groups[pg].Load()
-	lg.mu.RLock()
-	term, last := lg.hard.term, lg.last
-	lg.mu.RUnlock()
+	status := member(leader, pg).Status()
+	term, last := status.Term, status.Last
 	var votes atomic.Int64
 	f.mu.Lock()
 	f.lost = func(from, to int, m RaftMessage) bool {
@@ -379,8 +371,8 @@ func TestLostLogDoesNotVote(t *testing.T) {
 	}
 	f.mu.Unlock()
 	step := func(m *raftpb.Message) {
-		m.From, m.To = new(leader.member()), new(memberID(follower))
-		if err := f.osds[follower].Step(t.Context(), leader.opt.ID, []RaftMessage{{pg, m}}); err != nil {
+		m.From, m.To = new(uint64(leader.opt.ID+1)), new(uint64(follower+1)) // Raft IDs start at 1
+		if err := f.osds[follower].Step(t.Context(), leader.opt.ID, []RaftMessage{{PG: pg, Msg: m}}); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -416,13 +408,12 @@ func TestReplaceRepairsDamagedBodies(t *testing.T) {
 	leader := f.leader(pg).opt.ID
 	victim := f.osds[(leader+1)%3]
 	var locs []chunkstore.Loc
-	base, release := victim.holdBase()
-	err := base.eachBody(spanOf(f.m, pg), nil, nil, func(_ objstore.ChunkID, loc chunkstore.Loc) bool { locs = append(locs, loc); return true })
-	release()
-	if err != nil {
-		t.Fatal(err)
+	for _, id := range storedBodies(t, victim, pg) {
+		loc, err := victim.eng.Locate(id)
+		require(t, err)
+		locs = append(locs, loc)
 	}
-	if err := victim.chunks.Free(locs[:2]); err != nil {
+	if err := probe(victim).Chunks().Free(locs[:2]); err != nil {
 		t.Fatal(err)
 	}
 	harness.Eventually(t, "the replica is replaced", func() bool { return victim.Replace(t.Context(), pg, leader) == nil })

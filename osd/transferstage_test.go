@@ -9,11 +9,10 @@ import (
 	"math/rand/v2"
 	"testing"
 
-	"go.etcd.io/raft/v3"
-	"go.etcd.io/raft/v3/raftpb"
-
 	"pillarbox/objstore"
 	"pillarbox/objstore/volume"
+	"pillarbox/osd/internal/engine"
+	"pillarbox/osd/internal/transfer"
 	"pillarbox/test/harness"
 )
 
@@ -57,23 +56,23 @@ func openReceiver(t *testing.T, dir string, peers Peers) *OSD {
 }
 
 // stageSnapshot stages the leader's state of a group without installing it.
-func stageSnapshot(t *testing.T, o *OSD, pg uint32) *transfer {
+func stageSnapshot(t *testing.T, o *OSD, pg uint32) transfer.Staged {
 	t.Helper()
-	g, err := o.groupFor(pg, &raftpb.Message{Type: raftpb.MsgSnap.Enum()})
+	g, err := o.replicas.JoinForTest(pg)
 	if err != nil {
 		t.Fatal(err)
 	}
-	tr := &transfer{g: g}
-	if err := tr.receive(t.Context()); err != nil {
+	tr, err := o.transfers.StageForTest(t.Context(), g, 0)
+	if err != nil {
 		t.Fatal(err)
 	}
 	return tr
 }
 
-func installSnapshot(t *testing.T, o *OSD, pg uint32) *transfer {
+func installSnapshot(t *testing.T, o *OSD, pg uint32) transfer.Staged {
 	t.Helper()
 	tr := stageSnapshot(t, o, pg)
-	if _, err := tr.install(t.Context()); err != nil {
+	if _, err := tr.Install(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	return tr
@@ -82,18 +81,15 @@ func installSnapshot(t *testing.T, o *OSD, pg uint32) *transfer {
 // commitDelta logs raw writes on a leader.
 func commitDelta(t *testing.T, o *OSD, pg uint32, d volume.Delta) {
 	t.Helper()
-	g := o.groups[pg].Load()
-	g.mu.Lock()
-	_, err := g.propose(d)
-	g.mu.Unlock()
-	if err = errors.Join(err, o.flush(t.Context())); err != nil {
+	g := member(o, pg)
+	_, err := g.Edit(func(volume.View) (volume.Delta, error) { return d, nil })
+	if err = errors.Join(err, o.eng.Flush(t.Context())); err != nil {
 		t.Fatal(err)
 	}
 	harness.Eventually(t, "the delta is flushed", func() bool {
-		err := o.flush(t.Context())
-		g.mu.RLock()
-		defer g.mu.RUnlock()
-		return err == nil && g.hard.applied == g.last
+		err := o.eng.Flush(t.Context())
+		status := g.Status()
+		return err == nil && status.Flushed == status.Last
 	})
 }
 
@@ -149,7 +145,7 @@ func randomChanges(r *rand.Rand, vols []objstore.VolumeID, keys int, have map[st
 
 func countBodies(items map[string]string) (n int) {
 	for key := range items {
-		if key[0] == digestBody {
+		if key[0] == engine.BodyItemPrefix {
 			n++
 		}
 	}
@@ -192,8 +188,8 @@ func TestTransferWritesTheDifference(t *testing.T) {
 				if have = storedItems(t, o, pg); !maps.Equal(have, want) {
 					t.Fatalf("round %d: %d items, the leader has %d", round, len(have), len(want))
 				}
-				if !abandon && tr.keys+tr.bodies != differing || spy.items.Load() > keys/2 {
-					t.Errorf("round %d: %d items differ; %d were sent, %d keys and %d bodies written", round, differing, spy.items.Load(), tr.keys, tr.bodies)
+				if !abandon && tr.Keys+tr.Bodies != differing || spy.items.Load() > keys/2 {
+					t.Errorf("round %d: %d items differ; %d were sent, %d keys and %d bodies written", round, differing, spy.items.Load(), tr.Keys, tr.Bodies)
 				}
 			}
 			crash(t, o)
@@ -221,25 +217,22 @@ func TestKillWhileInstalling(t *testing.T) {
 	leader, dir := open(t, t.TempDir()), t.TempDir()
 	peers := diffPeers{wholePeers{leader}, &snapshotSpy{}}
 	for round, vol := range volumesOf(pg, 2) {
-		commitDelta(t, leader, pg, filled(vol, 2*batchItems, 10))
+		commitDelta(t, leader, pg, filled(vol, 2*engine.BatchItemsForTest, 10))
 		o := openReceiver(t, dir, peers)
 		tr := stageSnapshot(t, o, pg)
-		if _, _, err := tr.switchOver(); err != nil {
+		if err := tr.SwitchOverForTest(); err != nil {
 			t.Fatal(err)
 		}
 		if round == 1 {
-			if err := o.applyStaged(&oneBatch{Context: t.Context()}, spanOf(o.Map(), pg)); !errors.Is(err, context.Canceled) {
+			if err := o.eng.ApplyStaged(&oneBatch{Context: t.Context()}, engine.SpanOf(o.Map(), pg)); !errors.Is(err, context.Canceled) {
 				t.Fatalf("one batch applied everything: %v", err)
 			}
 		}
 		crash(t, o)
 		o = openReceiver(t, dir, peers)
-		g := o.groups[pg].Load()
-		g.mu.RLock()
-		applied := g.hard.applied
-		g.mu.RUnlock()
-		if applied != tr.head.Index || !maps.Equal(storedItems(t, o, pg), storedItems(t, leader, pg)) {
-			t.Fatalf("round %d: the replica at entry %d is not the snapshot of entry %d", round, applied, tr.head.Index)
+		applied := member(o, pg).Status().Flushed
+		if applied != tr.Head.Index || !maps.Equal(storedItems(t, o, pg), storedItems(t, leader, pg)) {
+			t.Fatalf("round %d: the replica at entry %d is not the snapshot of entry %d", round, applied, tr.Head.Index)
 		}
 		wantBodies(t, o, 10*(round+1))
 		crash(t, o)
@@ -252,7 +245,7 @@ func TestLeavingFreesEverything(t *testing.T) {
 	const pg = 1
 	leader, vols := open(t, t.TempDir()), volumesOf(pg, 2)
 	peers := diffPeers{wholePeers{leader}, &snapshotSpy{}}
-	commitDelta(t, leader, pg, filled(vols[0], 2*batchItems, 10))
+	commitDelta(t, leader, pg, filled(vols[0], 2*engine.BatchItemsForTest, 10))
 	for _, installed := range []bool{false, true} {
 		dir := t.TempDir()
 		o := openReceiver(t, dir, peers)
@@ -263,16 +256,16 @@ func TestLeavingFreesEverything(t *testing.T) {
 		stageSnapshot(t, o, pg)
 		crash(t, o)
 		o = openReceiver(t, dir, peers)
-		sp, err := o.beginRemoval(o.groups[pg].Load(), 5)
+		finish, err := member(o, pg).ProbeForTest().BeginRemoval(5)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if err := o.removeReplica(&oneBatch{Context: t.Context()}, sp); !errors.Is(err, context.Canceled) {
+		if err := finish(&oneBatch{Context: t.Context()}); !errors.Is(err, context.Canceled) {
 			t.Fatalf("one batch removed everything: %v", err)
 		}
 		crash(t, o)
 		o = openReceiver(t, dir, peers)
-		harness.Eventually(t, "the removal ends", func() bool { return o.groups[pg].Load() == nil })
+		harness.Eventually(t, "the removal ends", func() bool { return member(o, pg) == nil })
 		crash(t, o)
 		o = openReceiver(t, dir, peers)
 		if n := len(storedItems(t, o, pg)); n > 0 {
@@ -291,7 +284,7 @@ func TestTransferFixture(t *testing.T) {
 	}
 	harness.Unpack(t, "testdata/transfers-2.tar.zst", dir)
 	o := openReceiver(t, dir, diffPeers{wholePeers{leader}, spy})
-	harness.Eventually(t, "the removal ends", func() bool { return o.groups[2].Load() == nil })
+	harness.Eventually(t, "the removal ends", func() bool { return member(o, 2) == nil })
 	installSnapshot(t, o, 3)
 	for _, pg := range []uint32{1, 3} {
 		if !maps.Equal(storedItems(t, o, pg), storedItems(t, leader, pg)) {
@@ -302,37 +295,4 @@ func TestTransferFixture(t *testing.T) {
 		t.Errorf("%d staged items were sent again", n)
 	}
 	wantBodies(t, o, 20)
-}
-
-// TestPinBudget checks that a pin holds only while the log after it fits the budget.
-func TestPinBudget(t *testing.T) {
-	g := &group{osd: &OSD{}, storage: raft.NewMemoryStorage(), pinned: map[*pin]struct{}{}}
-	data := make([]byte, pinBudget/64-entryOverhead)
-	for i := range uint64(100) {
-		if err := g.storage.Append([]*raftpb.Entry{{Index: new(i + 1), Data: data}}); err != nil {
-			t.Fatal(err)
-		}
-	}
-	g.pinLog(10)
-	for to, want := range map[uint64]uint64{5: 5, 74: 10, 75: 75} {
-		if got := g.keepPinned(to); got != want {
-			t.Errorf("compaction to %d stops at %d, want %d", to, got, want)
-		}
-	}
-}
-
-func FuzzTransferRecords(f *testing.F) {
-	body := append([]byte{digestBody}, testBodyKey(1, 1)...)
-	f.Add([]byte("key"), transferRecord{phase: phaseApplying, index: 7, span: span{1, 4, 8}}.encode())
-	f.Add([]byte("key"), []byte{byte(stagedPut)})
-	f.Add(body, []byte{byte(stagedWant), 0, 0, 1, 0})
-	f.Add(body, stagedItem{op: stagedBody}.encode())
-	f.Fuzz(func(t *testing.T, key, value []byte) {
-		if r, err := decodeTransferRecord(value); err == nil && !bytes.Equal(r.encode(), value) {
-			t.Errorf("record %x encodes as %x", value, r.encode())
-		}
-		if s, err := decodeStagedItem(key, value); err == nil && !bytes.Equal(s.encode(), value) {
-			t.Errorf("staged item %x encodes as %x", value, s.encode())
-		}
-	})
 }

@@ -7,7 +7,6 @@ import (
 
 	"pillarbox/objstore"
 	"pillarbox/objstore/volume"
-	"pillarbox/osd/chunkstore"
 	"pillarbox/osd/trash"
 )
 
@@ -28,10 +27,6 @@ func (o *OSD) Trash(ctx context.Context, pg uint32, vol objstore.VolumeID, after
 
 // TrashStatus describes the trash of the groups that the OSD leads.
 func (o *OSD) TrashStatus() trash.Status { return o.expirer.Status() }
-
-func (o *OSD) trashPolicy() volume.TrashPolicy {
-	return volume.TrashPolicy{Rules: o.Map().Trash, Now: o.clock.Now().UnixNano()}
-}
 
 // afterTrashChange does what the change's delta does not show to be due.
 func (o *OSD) afterTrashChange(pg uint32, c objstore.Change) error {
@@ -57,11 +52,11 @@ func (o *OSD) evictForRoom() error {
 	o.evicting.Lock()
 	defer o.evicting.Unlock()
 	for {
-		if err := o.diskRoom(); !errors.Is(err, objstore.NoSpace) || o.opt.Follows || ctx.Err() != nil {
+		if err := o.eng.DiskRoom(); !errors.Is(err, objstore.NoSpace) || o.opt.Follows || ctx.Err() != nil {
 			return o.roomToGrow()
 		}
 		// Garbage goes before the trash, unless the disk is too full even for compaction.
-		if compacts := o.compactionDue() && o.full.roomFor(o.unflushed.Load()+dbRoom+chunkstore.ZoneSize) == nil; !compacts && !o.expirer.Evict(ctx) {
+		if !o.eng.CanCompact() && !o.expirer.Evict(ctx) {
 			return o.roomToGrow()
 		}
 		if err := o.reclaim(); err != nil {
@@ -75,12 +70,11 @@ type trashStore struct{ reapStore }
 
 func (s trashStore) Led() map[uint32]trash.Generation {
 	led, groups := map[uint32]trash.Generation{}, s.Map().Meta().PGs
-	for _, g := range s.o.hosted() {
-		g.mu.RLock()
-		if g.canLead() == nil {
-			led[g.id] = trash.Generation{Leadership: g.reign, Stride: g.st.span.stride, Groups: groups}
+	for _, g := range s.o.replicas.Hosted() {
+		if st := g.Status(); st.Refusal == nil {
+			led[g.ID()] = trash.Generation{Leadership: st.Generation, Stride: st.Span.Stride, Groups: groups}
 		}
-		g.mu.RUnlock()
+
 	}
 	return led
 }

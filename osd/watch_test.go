@@ -98,11 +98,7 @@ func (f *fabric) leader(pg uint32) (found *OSD) {
 				break
 			}
 		}
-		_, unlock, err := found.leading(pg)
-		if err == nil {
-			unlock()
-		}
-		return err == nil
+		return leads(found, pg)
 	})
 	return found
 }
@@ -257,7 +253,7 @@ func TestFrozenListener(t *testing.T) {
 	if _, err := o.GetAttr(l.ctx(t), pg, objstore.VolumeRoot(1)); err != nil {
 		t.Fatal(err)
 	}
-	start, done := o.ticks.Load(), make(chan error, 1)
+	start, done := o.replicas.Ticks(), make(chan error, 1)
 	go func() {
 		_, err := o.Apply(t.Context(), pg, objstore.Request{}, create("x"), objstore.Committed)
 		done <- err
@@ -271,7 +267,7 @@ func TestFrozenListener(t *testing.T) {
 	if err := <-done; err != nil {
 		t.Fatal(err)
 	}
-	if waited := o.ticks.Load() - start; waited < coherence.TimeoutTicks-2 {
+	if waited := o.replicas.Ticks() - start; waited < coherence.TimeoutTicks-2 {
 		t.Errorf("waited for %d ticks only", waited)
 	}
 	if _, err := o.Apply(t.Context(), pg, objstore.Request{}, create("y"), objstore.Committed); err != nil {
@@ -371,7 +367,7 @@ func TestDeafListener(t *testing.T) {
 	}()
 	harness.Eventually(f.t, "it is told", func() bool { return l.events() == 1 })
 	cancel()
-	start := o.ticks.Load()
+	start := o.replicas.Ticks()
 	select {
 	case err := <-done:
 		t.Errorf("the change did not wait: %v", err)
@@ -380,7 +376,7 @@ func TestDeafListener(t *testing.T) {
 	if _, err := o.Apply(t.Context(), pg, req, create("x"), objstore.Committed); err != nil {
 		t.Fatal(err)
 	}
-	if waited := o.ticks.Load() - start; waited > coherence.LeaseTicks {
+	if waited := o.replicas.Ticks() - start; waited > coherence.LeaseTicks {
 		t.Errorf("waited for %d ticks", waited)
 	}
 	if err := <-done; err != nil {
@@ -609,17 +605,16 @@ func TestStalledAnswersNoBeat(t *testing.T) {
 		list, _ := sub.Next(ctx) // fails only if nothing is queued
 		return len(list)
 	}
-	g := o.hosted()[0]
-	g.mu.Lock()
-	unlock := sync.OnceFunc(g.mu.Unlock)
+	g := o.replicas.Hosted()[0]
+	unlock := sync.OnceFunc(g.ProbeForTest().Lock())
 	defer unlock()
-	harness.Eventually(f.t, "the ticks stand still", o.stalled)
+	harness.Eventually(f.t, "the ticks stand still", o.replicas.StalledForTest)
 	sub.Heard(1)
 	if queued() != 0 {
 		t.Error("a beat is answered by who does not know that it leads")
 	}
 	unlock()
-	harness.Eventually(f.t, "the ticks go on", func() bool { return !o.stalled() })
+	harness.Eventually(f.t, "the ticks go on", func() bool { return !o.replicas.StalledForTest() })
 	sub.Heard(2)
 	if list, err := sub.Next(t.Context()); err != nil || len(list) != 1 || list[0].Beat != 2 {
 		t.Errorf("answered with %v, %v", list, err)

@@ -1,0 +1,125 @@
+package osd
+
+import (
+	"pillarbox/osd/internal/compare"
+	"pillarbox/osd/internal/engine"
+	"pillarbox/osd/internal/fsck"
+	"pillarbox/osd/internal/replica"
+	"pillarbox/osd/internal/transfer"
+)
+
+// The exported names that the internal packages define.
+
+// PoolUse is what an OSD holds of a data pool.
+type PoolUse = engine.PoolUse
+
+// DatabaseError says that a file of the database is damaged.
+type DatabaseError = engine.DatabaseError
+
+// Item is one element of a Snapshot.
+type Item = engine.Item
+
+// VolumeSum is the digest of a volume's items, computed like that of an ItemRange.
+type VolumeSum = engine.VolumeSum
+
+// ErrNewer says that a directory was written by a newer program.
+var ErrNewer = engine.ErrNewer
+
+// ErrForeign says that a directory is another store's.
+var ErrForeign = engine.ErrForeign
+
+// ErrClosed is the cause of failures after Close.
+var ErrClosed = engine.ErrClosed
+
+// RaftMessage is a message between two members of a placement group.
+type RaftMessage = replica.RaftMessage
+
+// GroupHead says as of which log entry a group's state is, and who the members
+// are as of another.
+type GroupHead = replica.GroupHead
+
+// Entry names an entry of a placement group's log.
+type Entry = replica.Entry
+
+// Changed is what a group committed behind an entry.
+type Changed = replica.Changed
+
+// GroupPiece is a part of a placement group's state on its way to another
+// member: first one that has only a Head, then keys of volumes with their
+// values, the bodies of resident chunks among them (volume.BodyKey).
+type GroupPiece = transfer.GroupPiece
+
+// SnapshotPeers is an optional extension of Peers. With it, an OSD that catches up
+// receives only what differs from its own replica. Without it, the OSD reads the
+// whole group through PullGroup and still writes only what differs.
+type SnapshotPeers = transfer.SnapshotPeers
+
+// Snapshot is the state of a placement group at one log entry, as a sorted list of
+// items. The group's keys come first. One item follows for each small body: its key is
+// 0xff and the volume.BodyKey, and its value is the body's length (4 bytes, big-endian).
+//
+// A Snapshot serves one call at a time.
+type Snapshot = transfer.Snapshot
+
+// VolumeComparer is an optional extension of Snapshot. With it, a follower compares only
+// the volumes that differ, and neither side reads a volume that has not changed.
+type VolumeComparer = transfer.VolumeComparer
+
+// ItemRange describes the items that follow the previous range.
+type ItemRange = transfer.ItemRange
+
+// Stretch is a part of a group's keys: from behind After (nil: the first key) on, until
+// there are enough of them.
+type Stretch = compare.Stretch
+
+// Digest is what a replica has in a Stretch. Replicas that are the same have the same.
+type Digest = compare.Digest
+
+// KeySum is a key with a checksum of all that it stands for.
+type KeySum = compare.KeySum
+
+// MaxDigestKeys bounds a Digest's keys.
+const MaxDigestKeys = compare.MaxDigestKeys
+
+// CheckOptions say how Check looks.
+type CheckOptions = fsck.CheckOptions
+
+// CheckReport is what Check found.
+type CheckReport = fsck.CheckReport
+
+// CheckProblem is one thing that is wrong. Repaired says that it is no longer.
+type CheckProblem = fsck.CheckProblem
+
+// Kinds of problems with chunks; package volume has those of names and inodes.
+const (
+	ChunkMissing = fsck.ChunkMissing
+	ChunkDamaged = fsck.ChunkDamaged
+	ChunkOrphan  = fsck.ChunkOrphan
+	VolumeOrphan = fsck.VolumeOrphan
+)
+
+// Kinds of problems that only Salvage reports. They count as not repaired.
+const (
+	RecordsLost  = fsck.RecordsLost  // the account was in a damaged part of the database
+	FileLost     = fsck.FileLost     // only its name was left
+	KeyLost      = fsck.KeyLost      // no file of the encrypted account can be read
+	FileDoubtful = fsck.FileDoubtful // it may have returned to an earlier state
+)
+
+// MetadataDamage returns the damage to the database or the write-ahead log that err
+// reports, or nil.
+func MetadataDamage(err error) error {
+	return engine.MetadataDamage(err)
+}
+
+// Quarantined lists the directories in which an OSD keeps damaged databases.
+func Quarantined(dir string) (paths []string, err error) {
+	return engine.Quarantined(dir)
+}
+
+// DiscardMetadata moves the database and the log of a stopped OSD into a new directory,
+// which it returns. Call ConfirmReplicated first. The next Open finds the pooled chunks
+// in their segments, and frees the small bodies.
+func DiscardMetadata(dir string, damage error) (string, error) {
+	return engine.DiscardMetadata(dir, damage)
+}

@@ -1,0 +1,159 @@
+package engine
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"pillarbox/internal/rare"
+	"pillarbox/objstore"
+	"pillarbox/osd/chunkstore"
+	"pillarbox/osd/internal/wait"
+)
+
+// Compaction returns the space of deleted small bodies; see chunkstore.Zone.
+
+const (
+	// A zone is always compacted once half of it is garbage. Fuller zones are compacted,
+	// the emptiest first, while the OSD has more garbage than it tolerates.
+	alwaysFloor = 2
+	excessFloor = 32
+	fullFloor   = 128 // where trash would be evicted otherwise; a compacted zone has less padding
+
+	// The OSD tolerates garbage up to these fractions of its live bodies and its free space.
+	liveShare = 10
+	freeShare = 8
+
+	// restFactor is how much longer background work rests than it works.
+	restFactor = 2
+
+	compactEvery = time.Second
+
+	// compactForRoomTime limits how long a write waits for compaction on a full disk.
+	compactForRoomTime = 2 * time.Second
+)
+
+func (eng *Engine) RunCompaction(ctx context.Context) {
+	for wait.Sleep(ctx, compactEvery) == nil {
+		// It fails only if the disk is full or the OSD has failed, which the flush reports.
+		_ = eng.compact(ctx, func(worked time.Duration) bool { return wait.Sleep(ctx, restFactor*worked) == nil })
+	}
+}
+
+// compactForRoom compacts without rest until the disk has room to grow.
+func (eng *Engine) compactForRoom(ctx context.Context) error {
+	deadline := time.Now().Add(compactForRoomTime)
+	more := func(time.Duration) bool {
+		eng.full.update()
+		return errors.Is(eng.DiskRoom(), objstore.NoSpace) && time.Now().Before(deadline)
+	}
+	if !more(0) {
+		return nil
+	}
+	if err := eng.compact(ctx, more); !errors.Is(err, objstore.NoSpace) {
+		return err
+	}
+	return nil
+}
+
+// compact compacts zones until none is due, or more returns false. More receives the
+// time that the last zone took.
+func (eng *Engine) compact(ctx context.Context, more func(worked time.Duration) bool) error {
+	for {
+		floor := eng.compactionFloor()
+		zones := eng.zones.worst(floor)
+		for _, z := range zones {
+			began := time.Now()
+			err := eng.compactZone(z)
+			if errors.Is(err, objstore.NoSpace) || eng.flushFailure.Load() != nil {
+				return err
+			}
+			if err != nil {
+				eng.log.Warn("cannot compact a zone; its space stays in use", "zone", z.String(), "err", err)
+				eng.zones.pin(z)
+			}
+			if ctx.Err() != nil || !more(time.Since(began)) {
+				return ctx.Err()
+			}
+			if eng.compactionFloor() != floor {
+				break
+			}
+		}
+		if len(zones) == 0 {
+			return nil
+		}
+	}
+}
+
+// compactionFloor returns the floor for zoneTable.worst.
+func (eng *Engine) compactionFloor() int64 {
+	all, free := eng.zones.sum(), eng.full.free()-eng.unflushed.Load()
+	me := eng.Map().OSD(eng.opt.ID)
+	switch {
+	case free <= 0 || me != nil && (me.Full == objstore.BackfillFull || me.Full == objstore.Full):
+		return fullFloor
+	case all.garbage() > min(all.live/liveShare, free/freeShare):
+		return excessFloor
+	}
+	return alwaysFloor
+}
+
+// compactionDue reports whether compaction can return more space.
+func (eng *Engine) compactionDue() bool { return len(eng.zones.worst(eng.compactionFloor())) > 0 }
+
+// compactZone moves a zone's live records and frees it. A crash before the move commits
+// leaves copies that the next start trims. After that, it leaves a zone without live records.
+func (eng *Engine) compactZone(z chunkstore.Zone) error {
+	eng.flushMu.Lock()
+	defer eng.flushMu.Unlock()
+	u, err := readZone(eng.base.get, z)
+	if err != nil || u.used == 0 { // another caller was faster
+		return err
+	}
+	if err := eng.canWriteMore(u.live); err != nil {
+		return err
+	}
+	start := eng.chunks.Position(chunkstore.Resident)
+	copies, damaged, err := eng.chunks.CopyZone(z, func(id objstore.ChunkID, loc chunkstore.Loc) (bool, error) {
+		known, _, err := eng.base.locate(id)
+		return known == loc, err
+	})
+	if err != nil {
+		return errors.Join(err, eng.chunks.Discard(chunkstore.Resident, start))
+	}
+	for _, id := range damaged {
+		eng.opt.Observer.ChunkDamaged(id)
+	}
+	if len(copies) > 0 {
+		err = eng.writeBatch(func(b *batch) error {
+			b.relocates = true
+			for _, c := range copies {
+				b.add([]Write{{chunkKey(c.ID), encodeLoc(nil, c.To)}})
+			}
+			return nil
+		})
+	}
+	if err == nil {
+		u, err = readZone(eng.base.get, z)
+	}
+	if err != nil {
+		return err
+	}
+	if u.live > 0 { // records are damaged, or staged by a snapshot transfer
+		eng.zones.pin(z)
+		return nil
+	}
+	rare.Hit(rare.ZoneCompacted)
+	if err := eng.chunks.FreeZone(z); err != nil {
+		return err
+	}
+	return eng.writeBatch(func(b *batch) error { b.setZone(z, zoneUse{}); return nil })
+}
+
+// canWriteMore is canWrite for a batch that also appends n bytes to segments.
+func (eng *Engine) canWriteMore(n int64) error {
+	if eng.flushErr != nil {
+		return eng.flushErr
+	}
+	return eng.full.roomFor(eng.unflushed.Load() + dbRoom + n)
+}

@@ -1,0 +1,161 @@
+package engine
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"pillarbox/internal/disk"
+	"pillarbox/objstore"
+	"pillarbox/osd/chunkstore"
+)
+
+// statEvery is how old a look at the free space may be. What can be written in
+// between is far below the smallest reserve.
+const statEvery = 50 * time.Millisecond
+
+const (
+	minReserve = 96 << 20
+
+	// dbRoom is what has to be free before anything goes into the database: it
+	// writes tables of this size through memory maps, where a full disk does not
+	// fail a call but kills the process.
+	dbRoom = 40 << 20
+
+	// openRoom is what has to be free to open the database, for the same reason.
+	openRoom = 8 << 20
+)
+
+// ErrNoRoom says that a flush has to wait until there is room on the disk.
+var ErrNoRoom = errors.New("the disk is full, and not with this store's data")
+
+// fullness watches the disk's free space, so that the store refuses to grow
+// before the disk is full: the log, the database and expunge still need room.
+type fullness struct {
+	dir     string
+	reserve uint64
+
+	mu    sync.Mutex
+	until time.Time
+	avail uint64
+	total uint64
+	err   error
+}
+
+func (f *fullness) init(dir string, reserve uint64) error {
+	f.dir = dir
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.refresh()
+	if f.err != nil {
+		return f.err
+	}
+	f.reserve = reserve
+	if reserve == 0 {
+		f.reserve = min(max(f.total/16, minReserve), 4<<30)
+	}
+	return nil
+}
+
+// refresh asks the kernel. Called with mu held.
+func (f *fullness) refresh() {
+	var st unix.Statfs_t
+	if f.err = disk.Statfs(f.dir, &st); f.err != nil {
+		f.err = fmt.Errorf("statfs %s: %w", f.dir, f.err)
+		return
+	}
+	// What is reserved for root counts neither as used nor as the disk's, as in df(1).
+	f.avail, f.total = st.Bavail*uint64(st.Bsize), (st.Blocks-st.Bfree+st.Bavail)*uint64(st.Bsize)
+	f.until = time.Now().Add(statEvery)
+}
+
+// check is nil while the store may grow; pending is how much of what it took in
+// a flush has yet to write, in bytes.
+func (f *fullness) check(pending int64, ratios objstore.Ratios) error {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if time.Now().After(f.until) {
+		f.refresh()
+	}
+	if f.err != nil {
+		return f.err
+	}
+	if f.avail < f.reserve+uint64(max(pending, 0)) {
+		return fmt.Errorf("%d bytes free on the disk, %d are kept in reserve: %w", f.avail, f.reserve, objstore.NoSpace)
+	}
+	if ratios.Fullness(f.total, f.avail-f.reserve, "") == objstore.Full {
+		return fmt.Errorf("%d of %d bytes free on the disk, which is full by the map: %w", f.avail, f.total, objstore.NoSpace)
+	}
+	return nil
+}
+
+// DiskRoom is roomToGrow for the disk alone.
+func (eng *Engine) DiskRoom() error {
+	ratios := objstore.Ratios{NearFull: 1, Full: 1}
+	if eng.opt.UseRatios {
+		ratios = eng.Map().Ratios
+	}
+	return eng.full.check(eng.unflushed.Load(), ratios)
+}
+
+// update takes a new look at the free space.
+func (f *fullness) update() {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.refresh()
+}
+
+// free returns the bytes that are free above the reserve.
+func (f *fullness) free() int64 {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if time.Now().After(f.until) {
+		f.refresh()
+	}
+	return int64(f.avail - min(f.avail, f.reserve))
+}
+
+// roomFor is nil when n bytes are free on the disk at this moment; the reserve
+// is there to be used. Else the error wraps ErrNoRoom and objstore.NoSpace.
+func (f *fullness) roomFor(n int64) error {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.refresh(); f.err != nil {
+		return f.err
+	}
+	if f.avail < uint64(n) {
+		return fmt.Errorf("%d bytes free on the disk of %s, %d are needed: %w: %w", f.avail, f.dir, n, ErrNoRoom, objstore.NoSpace)
+	}
+	return nil
+}
+
+// RoomToFlush is nil when a flush can be written down.
+func (eng *Engine) RoomToFlush() error { return eng.full.roomFor(eng.unflushed.Load() + dbRoom) }
+
+// Reclaim returns the space of removed chunks to the disk.
+func (eng *Engine) Reclaim(ctx context.Context) error {
+	if err := eng.flushHeld(ctx); err != nil && !errors.Is(err, ErrNoRoom) {
+		return err
+	}
+	return eng.compactForRoom(ctx)
+}
+
+// CanCompact reports whether compaction can return space, and has the space that it needs.
+func (eng *Engine) CanCompact() bool {
+	return eng.compactionDue() && eng.full.roomFor(eng.unflushed.Load()+dbRoom+chunkstore.ZoneSize) == nil
+}
+
+// Disk returns the size of the disk, and its free space above the reserve.
+func (eng *Engine) Disk() (objstore.Disk, error) {
+	f := &eng.full
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if time.Now().After(f.until) {
+		f.refresh()
+	}
+	return objstore.Disk{Total: f.total, Free: f.avail - min(f.avail, f.reserve)}, f.err
+}

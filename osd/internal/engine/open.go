@@ -1,0 +1,319 @@
+package engine
+
+import (
+	"context"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+
+	"pillarbox/internal/rare"
+	"pillarbox/objstore"
+	"pillarbox/osd/chunkstore"
+	"pillarbox/osd/internal/kvdb"
+	"pillarbox/osd/wal"
+)
+
+// Open opens the directory, creating it if necessary, and replays the log into groups.
+// The caller must call Close even if it fails.
+func (eng *Engine) Open(groups Groups) error {
+	eng.owner = groups
+	if err := eng.openDB(); err != nil {
+		return err
+	}
+	var err error
+	eng.chunks, err = chunkstore.Open(chunkstore.Options{Dir: filepath.Join(eng.opt.Dir, chunksDir), ReadOnly: eng.opt.ReadOnly, Log: eng.log})
+	if err != nil {
+		return err
+	}
+	eng.base = Snapshot{db: eng.db.Snapshot(eng.ts), eng: eng}
+	if err := eng.loadTotals(); err != nil {
+		return err
+	}
+	if eng.generation, err = loadGeneration(eng.base.db); err != nil {
+		return err
+	}
+	if err := eng.zones.load(eng.base); err != nil {
+		return err
+	}
+	if err := eng.findTransfers(); err != nil {
+		return err
+	}
+	if err := eng.checkStore(); err != nil {
+		return err
+	}
+	eng.chunks.SetMode(storageMode(eng.Map()))
+	m, err := eng.loadMark()
+	if err != nil {
+		return err
+	}
+	if err := eng.loadGroups(); err != nil {
+		return err
+	}
+	eng.released = m.lsn
+	replayed := 0
+	eng.wal, err = wal.Open(wal.Options{Dir: filepath.Join(eng.opt.Dir, walDir), ReadOnly: eng.opt.ReadOnly, Keep: (*wal.LSN)(eng.opt.Keep), Log: eng.log}, m.lsn,
+		func(lsn wal.LSN, r wal.Record) error {
+			if r.Type == recFlush {
+				return eng.checkFlushed(r.Payload)
+			}
+			replayed++
+			return groups.Replay(lsn, r)
+		})
+	if err != nil {
+		return err
+	}
+	if err := groups.EndReplay(); err != nil {
+		return err
+	}
+	eng.unclean = eng.unclean || replayed > 0 || eng.opt.Unclean
+	if !eng.opt.ReadOnly { // first, so that findRecent adopts no record that is to be freed
+		if err := eng.loadGarbage(); err != nil {
+			return err
+		}
+	}
+	eng.chunks.SkipSegments(eng.lastSegment(m))
+	if err := eng.findRecent(m); err != nil {
+		return err
+	}
+	if eng.opt.ReadOnly {
+		return nil
+	}
+	if err := eng.ensureTotals(); err != nil {
+		return err
+	}
+	return eng.table.count(eng.totals.Load())
+}
+
+// lastSegment returns the highest segment ID in the flush mark and in the records of
+// space to be freed. That segment may have been removed.
+func (eng *Engine) lastSegment(m mark) uint32 {
+	last := max(m.resident.Seg, m.pooled.Seg)
+	for _, loc := range eng.garbage {
+		last = max(last, loc.Seg)
+	}
+	for z := range eng.zones.zones {
+		last = max(last, z.Seg)
+	}
+	return last
+}
+
+// checkFlushed compares the database with what the log says was flushed to it.
+// Badger cuts its own log at the first broken record without a word.
+func (eng *Engine) checkFlushed(payload []byte) error {
+	if len(payload) != 8 {
+		return fmt.Errorf("flush record of %d bytes: %w", len(payload), objstore.Corrupt)
+	}
+	return publicError(eng.db.Reaches(binary.BigEndian.Uint64(payload)))
+}
+
+func (eng *Engine) openDB() error {
+	if !eng.opt.ReadOnly {
+		if err := os.MkdirAll(eng.opt.Dir, 0o700); err != nil {
+			return fmt.Errorf("create database: %w", err)
+		}
+	}
+	if err := eng.full.init(eng.opt.Dir, eng.opt.Reserve); err != nil {
+		return err
+	}
+	if err := eng.full.roomFor(openRoom); err != nil && !eng.opt.ReadOnly {
+		return err
+	}
+	if err := refuseUnfinishedSalvage(eng.opt.Dir); err != nil && !eng.opt.Salvaging {
+		return err
+	}
+
+	db, err := kvdb.Open(kvdb.Options{Dir: filepath.Join(eng.opt.Dir, dbDir), ReadOnly: eng.opt.ReadOnly, Lazy: eng.opt.Lazy, Log: eng.log, MemTable: eng.limits.MemTable})
+	if err != nil {
+		return publicError(err)
+	}
+	eng.db, eng.ts, eng.unclean = db, db.Version(), db.Unclean()
+	return nil
+}
+
+// checkStore makes sure that the directory is this store's, claiming a new one,
+// and keeps a copy of the map.
+func (eng *Engine) checkStore() error {
+	v, err := eng.base.get([]byte{keyStore})
+	if err != nil {
+		return err
+	}
+	if v == nil {
+		if eng.opt.ReadOnly {
+			return fmt.Errorf("%s holds no OSD: %w", eng.opt.Dir, objstore.NotFound)
+		}
+		return eng.claim()
+	}
+	have, id, err := decodeStoreRecord(v)
+	if err != nil {
+		return err
+	}
+	switch {
+	case eng.opt.Map == nil:
+		eng.opt.Map, eng.opt.ID = have, id
+		eng.cmap.Store(have)
+		return nil
+	case have.FSID != eng.opt.Map.FSID || id != eng.opt.ID:
+		return fmt.Errorf("%s is osd.%d of store %s, not osd.%d of %s: %w", eng.opt.Dir, id, have.FSID, eng.opt.ID, eng.opt.Map.FSID, ErrForeign)
+	case have.Meta().InitialPGs() != eng.opt.Map.Meta().InitialPGs():
+		return fmt.Errorf("%s has %d placement groups, the map says %d: %w", eng.opt.Dir, have.Meta().PGs, eng.opt.Map.Meta().PGs, ErrForeign)
+	case have.Epoch > eng.opt.Map.Epoch && eng.opt.KeepNewerMap: // the monitors have forgotten it
+		eng.opt.Map = have
+		eng.cmap.Store(have)
+		return nil
+	case have.Epoch >= eng.opt.Map.Epoch || eng.opt.ReadOnly:
+		return nil
+	}
+	return eng.record(nil)
+}
+
+// claim makes a new directory this OSD's.
+func (eng *Engine) claim() error {
+	var kvs []Write
+	for pg, record := range eng.owner.Initial() {
+		kvs = append(kvs, GroupWrite(uint32(pg), record))
+	}
+	return eng.record(kvs)
+}
+
+// record writes down the map, and whatever goes with it.
+func (eng *Engine) record(kvs []Write) error {
+	m := eng.Map() // before the format, which only grows with it
+	v, err := encodeStoreRecord(m, eng.opt.ID, eng.format())
+	if err != nil {
+		return err
+	}
+	b := newBatch(eng)
+	b.add(append(kvs, Write{[]byte{keyStore}, v}))
+	if err := b.commit(); err != nil {
+		return fmt.Errorf("claim the database: %w", err)
+	}
+	eng.chunks.SetMode(storageMode(m)) // older programs refuse the directory from now on
+	return nil
+}
+
+// ErrForeign says that a directory is another store's.
+var ErrForeign = errors.New("not this store's")
+
+func (eng *Engine) loadMark() (mark, error) {
+	v, err := eng.base.get([]byte{keyMark})
+	if err != nil || v == nil {
+		return mark{}, err
+	}
+	return decodeMark(v)
+}
+
+// loadGarbage reads the notes of space that a crash kept from being given back.
+func (eng *Engine) loadGarbage() error {
+	err := eng.base.db.Scan([]byte{keyGarbage}, nil, func(key, _ []byte) error {
+		loc, err := decodeLoc(key[1:])
+		eng.garbage = append(eng.garbage, loc)
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	return eng.chunks.Free(eng.garbage)
+}
+
+// findRecent looks through the segments behind the flush mark. Pooled chunks
+// there are taken in; resident ones are in the log too, so their copies go.
+func (eng *Engine) findRecent(m mark) error {
+	eng.table.base = eng.base
+	err := eng.chunks.Scan(chunkstore.Pooled, m.pooled, func(id objstore.ChunkID, loc chunkstore.Loc) error {
+		known, ok, err := eng.base.locate(id)
+		if earlier, again := eng.table.recent[id]; again {
+			known, ok = earlier, true
+		}
+		// Of two copies, the later one stays. A tag of 0 makes shardOf read the shard.
+		switch t := &eng.table; {
+		case err != nil:
+		case !ok:
+			rare.Hit(rare.ChunkAdopted)
+			t.recent[id] = loc
+		case PositionOf(known) < PositionOf(loc):
+			t.recent[id], t.replaced = loc, append(t.replaced, known)
+		case PositionOf(known) > PositionOf(loc):
+			t.replaced = append(t.replaced, loc)
+		}
+		return err
+	})
+	if err != nil || eng.opt.ReadOnly {
+		return err
+	}
+	var leftover []chunkstore.Loc
+	err = eng.chunks.Scan(chunkstore.Resident, m.resident, func(id objstore.ChunkID, loc chunkstore.Loc) error {
+		known, ok, err := eng.base.locate(id)
+		if err == nil && (!ok || known != loc) {
+			leftover = append(leftover, loc)
+		}
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	return errors.Join(eng.chunks.Free(leftover), eng.chunks.TrimZones(m.resident, eng.zones.used))
+}
+
+// ErrClosed is the cause of failures after Close.
+var ErrClosed = errors.New("osd closed")
+
+func (eng *Engine) Close() error {
+	eng.files.Lock()
+	defer eng.files.Unlock()
+	eng.filesClosed = true
+	var errs []error
+	if eng.wal != nil {
+		errs = append(errs, eng.wal.Close())
+	}
+	if eng.chunks != nil {
+		errs = append(errs, eng.chunks.Close())
+	}
+	if eng.db != nil && !eng.abandonDB {
+		errs = append(errs, eng.db.Close())
+	}
+	return errors.Join(errs...)
+}
+
+// WatchDatabase stops all groups when the database fails. Reads fail from the first
+// moment on; this makes the groups give up their leadership, and health report it.
+func (eng *Engine) WatchDatabase(ctx context.Context) {
+	select {
+	case <-eng.db.Failed():
+		eng.flushMu.Lock()
+		defer eng.flushMu.Unlock()
+		if eng.flushErr == nil {
+			eng.fail(eng.db.Err())
+		}
+	case <-ctx.Done():
+	}
+}
+
+// Abandon makes Close leave the database as a crash would, so that the next start is unclean.
+func (eng *Engine) Abandon() { eng.abandonDB = true }
+
+// Crash releases everything without a further write. It is for simulated crashes.
+func (eng *Engine) Crash() error {
+	if !eng.filesClosed {
+		eng.abandonDB = true
+		_ = eng.Close() // the disk has stopped
+	}
+	if eng.db == nil {
+		return nil
+	}
+	return eng.db.Crash()
+}
+
+// KeepOpen delays Close until unlock. It fails with ErrClosed after Close.
+func (eng *Engine) KeepOpen() (unlock func(), err error) {
+	eng.files.RLock()
+	if eng.filesClosed {
+		eng.files.RUnlock()
+		return nil, ErrClosed
+	}
+	return eng.files.RUnlock, nil
+}
+
+// RoomToClose returns nil if the disk has space for the table that Close writes.
+func (eng *Engine) RoomToClose() error { return eng.full.roomFor(dbRoom) }

@@ -1,0 +1,154 @@
+package engine
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+
+	"pillarbox/objstore"
+	"pillarbox/objstore/volume"
+	"pillarbox/osd/chunkstore"
+	"pillarbox/osd/internal/kvdb"
+)
+
+// Snapshot is the database as one flush left it.
+type Snapshot struct {
+	db  *kvdb.Snapshot
+	eng *Engine
+}
+
+func (s Snapshot) get(key []byte) ([]byte, error) { return s.db.Get(key) }
+
+// scanChunks calls fn in order for the chunks from one on, with their encoded locations.
+// Fn may return kvdb.ErrStop.
+func (s Snapshot) scanChunks(from objstore.ChunkID, fn func(id objstore.ChunkID, loc []byte) error) error {
+	return s.db.Scan([]byte{keyChunk}, chunkKey(from), func(key, value []byte) error {
+		id, ok := parseChunkKey(key)
+		if !ok {
+			return fmt.Errorf("chunk key %x: %w", key, objstore.Corrupt)
+		}
+		return fn(id, value)
+	})
+}
+
+// Body reads a resident chunk whole.
+func (s Snapshot) Body(id objstore.ChunkID) ([]byte, error) {
+	loc, ok, err := s.locate(id)
+	if err != nil || !ok {
+		return nil, err
+	}
+	b := make([]byte, loc.Len)
+	if err := s.eng.ReadChunk(loc, id, 0, b); err != nil {
+		return nil, err
+	}
+	return b, nil
+}
+
+// locate finds a chunk that a flush has written down.
+func (s Snapshot) locate(id objstore.ChunkID) (chunkstore.Loc, bool, error) {
+	v, err := s.get(chunkKey(id))
+	if err != nil || v == nil {
+		return chunkstore.Loc{}, false, err
+	}
+	loc, err := decodeLoc(v)
+	return loc, err == nil, err
+}
+
+// advance moves base to the transaction just committed at ts+1.
+func (eng *Engine) advance() {
+	eng.ts++
+	eng.baseMu.Lock()
+	eng.base.db = eng.db.Snapshot(eng.ts)
+	eng.baseMu.Unlock()
+}
+
+// flushed is the database as of the last flush, for who is not one.
+func (eng *Engine) flushed() Snapshot {
+	eng.baseMu.RLock()
+	defer eng.baseMu.RUnlock()
+	return eng.base
+}
+
+// holdTS counts who reads the database as of a timestamp, and lets it forget
+// what nobody can read any more.
+func (eng *Engine) holdTS(ts uint64, n int) {
+	eng.holdMu.Lock()
+	defer eng.holdMu.Unlock()
+	if eng.holds[ts] += n; eng.holds[ts] == 0 {
+		delete(eng.holds, ts)
+	}
+	discard := eng.discardTS
+	if n == 0 {
+		discard = ts
+	}
+	for held := range eng.holds {
+		discard = min(discard, held)
+	}
+	if discard > eng.discardTS {
+		eng.discardTS = discard
+		eng.db.DiscardBefore(discard)
+	}
+}
+
+// HoldSnapshot is the database as of the last flush, kept readable until release.
+func (eng *Engine) HoldSnapshot() (base Snapshot, release func()) {
+	x := eng.Exclusive()
+	defer x.Unlock()
+	return x.Hold()
+}
+
+// KeepOpenFor keeps the database open until unlock.
+func (eng *Engine) KeepOpenFor(ctx context.Context) (unlock func(), err error) {
+	if err := ctx.Err(); err != nil {
+		return nil, err
+	}
+	if unlock, err = eng.KeepOpen(); err != nil {
+		return nil, fmt.Errorf("%w: %w", objstore.Unavailable, err)
+	}
+	return unlock, nil
+}
+
+// WithFlushed flushes, and calls begin with a log position and fn with the database
+// as of that position.
+func (eng *Engine) WithFlushed(ctx context.Context, begin func(from uint64) error, fn func(base Snapshot) error) error {
+	if err := eng.Flush(ctx); err != nil {
+		return err
+	}
+	eng.files.RLock()
+	defer eng.files.RUnlock()
+	if eng.filesClosed {
+		return ErrClosed
+	}
+	eng.flushMu.Lock()
+	err := begin(uint64(eng.released))
+	ts := eng.ts
+	eng.holdTS(ts, +1)
+	base := Snapshot{db: eng.db.Snapshot(ts), eng: eng}
+	eng.flushMu.Unlock()
+	defer eng.holdTS(ts, -1)
+	if err != nil {
+		return err
+	}
+	return fn(base)
+}
+
+// scanBodies walks the resident chunks that the database has of a volume, by the keys of
+// their bodies, without values; more is false if fn ended it.
+func (s Snapshot) scanBodies(vol objstore.VolumeID, after []byte, fn func(key, value []byte) bool) (more bool, err error) {
+	from := objstore.ChunkID{Ino: objstore.MakeIno(vol, 0)}
+	if id, ok := volume.ParseBodyKey(after); ok && id.Ino.Volume() == vol {
+		from = id
+	}
+	more = true
+	err = s.scanChunks(from, func(id objstore.ChunkID, _ []byte) error {
+		if id.Ino.Volume() != vol {
+			return kvdb.ErrStop
+		}
+		if key := volume.BodyKey(id); id.Resident() && bytes.Compare(key, after) > 0 && !fn(key, []byte{}) {
+			more = false
+			return kvdb.ErrStop
+		}
+		return nil
+	})
+	return more && err == nil, err
+}

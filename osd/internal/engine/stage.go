@@ -1,0 +1,217 @@
+package engine
+
+import (
+	"bytes"
+	"cmp"
+	"errors"
+	"sync/atomic"
+
+	"pillarbox/osd/chunkstore"
+)
+
+// stageBytes is how much a stage buffers before it writes to the disk.
+const stageBytes = 2 << 20
+
+// Stage holds the difference between a replica and a snapshot, under its own prefix in
+// the database. The replica is unchanged until the snapshot is installed. The staged
+// items survive a restart, and the next transfer starts from them.
+type Stage struct {
+	eng     *Engine
+	missing *atomic.Int64 // bytes of the bodies that are yet to be fetched
+	onSave  func()        // runs under flushMu after each write
+	release func()        // of base
+
+	record TransferRecord
+	saved  bool     // record is in the database
+	base   Snapshot // the replica and the staged items when the transfer began
+
+	items  []StagedItem
+	bodies [][]byte // data of the StagedBody items, in order
+	freed  []chunkstore.Loc
+	size   int
+}
+
+// View calls fn in order with the items after a key, as they would be if the staged
+// items of base were applied, until fn returns false.
+func (s *Stage) View(after []byte, fn func(StagedItem) bool) error {
+	c := s.base.staged(s.record.Span.PG, after)
+	defer c.close()
+	more := true
+	// emit passes on the staged items up to last, and reports whether last was one of them.
+	emit := func(last []byte) (found bool) {
+		for ; more && c.ok && !Beyond(c.item.Key, last); c.next() {
+			found = bytes.Equal(c.item.Key, last)
+			more = c.item.Op == StagedDelete || fn(c.item)
+		}
+		more = more && c.err == nil
+		return found
+	}
+	err := s.base.items(s.record.Span, after, func(it Item) bool {
+		if !emit(it.Key) && more {
+			more = fn(StagedItem{Item: it})
+		}
+		return more
+	})
+	if err == nil {
+		emit(nil)
+	}
+	return errors.Join(err, c.err)
+}
+
+// Put stages an item in place of old, which is the zero value if the view lacks the key.
+// Body is the data of a StagedBody.
+func (s *Stage) Put(old, item StagedItem, body []byte) error {
+	switch old.Op {
+	case StagedWant:
+		s.missing.Add(-old.Length())
+	case StagedBody:
+		s.freed = append(s.freed, old.loc)
+	}
+	switch item.Op {
+	case StagedWant:
+		s.missing.Add(item.Length())
+	case StagedBody:
+		s.bodies = append(s.bodies, body)
+	}
+	s.items = append(s.items, item)
+	if s.size += len(item.Key) + len(item.Value) + len(body) + ItemOverhead; s.size < cmp.Or(s.eng.limits.TransferBytes, stageBytes) && len(s.freed) < batchFrees {
+		return nil
+	}
+	return s.Commit()
+}
+
+// Commit makes the buffered items durable.
+func (s *Stage) Commit() error {
+	if len(s.items) == 0 {
+		return nil
+	}
+	return s.save()
+}
+
+// save makes the buffered items and the transfer record durable.
+//
+// Bodies are appended and recorded under one hold of flushMu, and the flush mark moves
+// past them in the same transaction as their items. After a crash, a body is therefore
+// either staged or behind the mark, where findRecent frees it.
+func (s *Stage) save() error {
+	eng := s.eng
+	eng.flushMu.Lock()
+	defer eng.flushMu.Unlock()
+	if err := eng.canWrite(); err != nil {
+		return err
+	}
+	if err := s.appendBodies(); err != nil {
+		return err
+	}
+	err := eng.writeBatch(func(b *batch) error {
+		if !s.saved {
+			writes, err := eng.setTransfer(s.record.Span.PG, &s.record)
+			if err != nil {
+				return err
+			}
+			b.add(writes)
+		}
+		return s.addItems(b)
+	})
+	if err != nil {
+		return err
+	}
+	s.saved, s.items, s.bodies, s.freed, s.size = true, nil, nil, nil, 0
+	s.onSave()
+	return nil
+}
+
+// appendBodies writes the buffered bodies to a segment. Called with flushMu held.
+func (s *Stage) appendBodies() (err error) {
+	chunks := s.eng.chunks
+	start, bodies := chunks.Position(chunkstore.Resident), s.bodies
+	for i := range s.items {
+		item := &s.items[i]
+		if item.Op != StagedBody {
+			continue
+		}
+		id, _ := BodyOfItem(item.Key)
+		if item.loc, err = chunks.Append(chunkstore.Resident, id, bodies[0]); err != nil {
+			return errors.Join(err, chunks.Discard(chunkstore.Resident, start))
+		}
+		bodies = bodies[1:]
+	}
+	return nil
+}
+
+// addItems adds the buffered items to a batch. Bodies, freed space and the mark share
+// one transaction; stageBytes and batchFrees keep it small enough.
+func (s *Stage) addItems(b *batch) error {
+	eng := s.eng
+	var atomic []Write
+	for _, item := range s.items {
+		write := Write{stagedKey(s.record.Span.PG, item.Key), item.encode()}
+		if _, body := BodyOfItem(item.Key); body {
+			atomic = append(atomic, write)
+		} else {
+			b.add([]Write{write})
+		}
+	}
+	for _, loc := range s.freed {
+		atomic = append(atomic, b.free(loc)...)
+	}
+	if len(s.bodies) > 0 {
+		m, err := eng.loadMark()
+		if err != nil {
+			return err
+		}
+		m.resident = eng.chunks.Position(chunkstore.Resident)
+		atomic = append(atomic, Write{[]byte{keyMark}, m.encode()})
+	}
+	b.add(atomic)
+	return nil
+}
+
+// Wanted lists the next staged bodies that are yet to be fetched, about as many as fit
+// one response.
+func (s Snapshot) Wanted(pg uint32, after []byte, maxBytes int64, maxItems int) ([]StagedItem, error) {
+	c := s.staged(pg, after)
+	defer c.close()
+	var items []StagedItem
+	for size := int64(0); c.ok && size < maxBytes && len(items) < maxItems; c.next() {
+		if c.item.Op == StagedWant {
+			items, size = append(items, c.item), size+c.item.Length()
+		}
+	}
+	return items, c.err
+}
+
+// wantedBytes adds up the staged bodies that are yet to be fetched.
+func (s Snapshot) wantedBytes(pg uint32) (n int64, err error) {
+	c := s.staged(pg, BeforeBodies)
+	defer c.close()
+	for ; c.ok; c.next() {
+		if c.item.Op == StagedWant {
+			n += c.item.Length()
+		}
+	}
+	return n, c.err
+}
+
+// OpenStage continues with the staged items of a group, and keeps their missing bytes in
+// missing. The caller must call Release if it succeeds.
+func (eng *Engine) OpenStage(r TransferRecord, missing *atomic.Int64, onSave func()) (*Stage, error) {
+	s := &Stage{eng: eng, record: r, missing: missing, onSave: onSave}
+	s.base, s.release = eng.HoldSnapshot()
+	left, err := s.base.wantedBytes(r.Span.PG)
+	missing.Store(left)
+	if err == nil && r.LostLog {
+		err = s.save()
+	}
+	if err != nil {
+		s.release()
+		return nil, err
+	}
+	return s, nil
+}
+
+// Span returns the span of the staged snapshot.
+func (s *Stage) Span() Span { return s.record.Span }
+
+// Release ends the use of the stage. The committed items stay.
+func (s *Stage) Release() { s.release() }

@@ -1,0 +1,252 @@
+package engine
+
+import (
+	"bytes"
+	"encoding/binary"
+	"fmt"
+	"iter"
+
+	"github.com/tidwall/btree"
+
+	"pillarbox/objstore"
+	"pillarbox/objstore/volume"
+	"pillarbox/osd/chunkstore"
+)
+
+// Layer holds what a run of log entries did to a group's keys; a nil value is a
+// deleted key. Names that come and go within one layer never reach the disk.
+type Layer struct {
+	keys   btree.Map[string, []byte]
+	meta   int  // bytes of keys and values, bodies left out
+	bodies int  // bytes of chunk bodies
+	frees  bool // a chunk body is removed
+	last   uint64
+	term   uint64
+	splits []Split // the flush creates their children
+}
+
+func (l *Layer) put(w volume.Write) (bodyBytes int) {
+	old, had := l.keys.Set(string(w.Key), w.Value)
+	size := len(w.Value)
+	if had {
+		size -= len(old)
+	} else {
+		l.meta += len(w.Key)
+	}
+	if IsBody(w.Key) {
+		l.bodies += size
+		l.frees = l.frees || w.Value == nil
+		return size
+	}
+	l.meta += size
+	return 0
+}
+
+func IsBody(key []byte) bool {
+	_, ok := volume.ParseBodyKey(key)
+	return ok
+}
+
+// State is a group's keys: the layer being written, the one being flushed, and
+// the database below. It is a volume.View. The group's mu guards it.
+type State struct {
+	span   Span
+	active *Layer
+	frozen *Layer // nil unless a flush is under way
+	base   Snapshot
+}
+
+// Get implements volume.View.
+func (s *State) Get(key []byte) ([]byte, error) {
+	if err := s.span.CheckKey(key); err != nil {
+		return nil, err
+	}
+	if v, ok := s.active.keys.Get(string(key)); ok {
+		return v, nil
+	}
+	if s.frozen != nil {
+		if v, ok := s.frozen.keys.Get(string(key)); ok {
+			return v, nil
+		}
+	}
+	if id, ok := volume.ParseBodyKey(key); ok {
+		return s.base.Body(id)
+	}
+	return s.base.get(s.span.Key(key))
+}
+
+// cursor walks one layer's keys that have a prefix.
+type cursor struct {
+	it     btree.MapIter[string, []byte]
+	prefix string
+	ok     bool
+}
+
+func newCursor(l *Layer, prefix, after []byte) *cursor {
+	c := &cursor{prefix: string(prefix)}
+	if l == nil || l.keys.Len() == 0 {
+		return c
+	}
+	c.it = l.keys.Iter()
+	from := prefix
+	if after != nil && bytes.Compare(after, prefix) > 0 {
+		from = after
+	}
+	c.ok = c.it.Seek(string(from))
+	if c.ok && after != nil && c.it.Key() == string(after) {
+		c.ok = c.it.Next()
+	}
+	c.check()
+	return c
+}
+
+func (c *cursor) check() {
+	if c.ok {
+		k := c.it.Key()
+		c.ok = len(k) >= len(c.prefix) && k[:len(c.prefix)] == c.prefix
+	}
+}
+
+func (c *cursor) next() {
+	c.ok = c.it.Next()
+	c.check()
+}
+
+// Scan implements volume.View: a merge of the layers over the database, the
+// newest value of each key winning.
+func (s *State) Scan(prefix, after []byte, fn func(key, value []byte) bool) error {
+	if err := s.span.CheckKey(prefix); err != nil {
+		return err
+	}
+	return s.scanOver(func(fn func(key, value []byte) bool) (more bool, err error) {
+		return s.base.Scan(s.span, prefix, after, fn)
+	}, prefix, after, fn)
+}
+
+// scanOver is Scan with what is below the layers.
+func (s *State) scanOver(below func(fn func(key, value []byte) bool) (more bool, err error), prefix, after []byte, fn func(key, value []byte) bool) error {
+	up := []*cursor{newCursor(s.active, prefix, after), newCursor(s.frozen, prefix, after)}
+	// emit hands out what the layers have below limit ("" is no limit), and says
+	// whether they also have limit itself.
+	emit := func(limit string, bounded bool) (shadowed, more bool) {
+		for {
+			var best *cursor
+			for _, c := range up {
+				if c.ok && (best == nil || c.it.Key() < best.it.Key()) {
+					best = c
+				}
+			}
+			if best == nil || bounded && best.it.Key() > limit {
+				return false, true
+			}
+			key, value := best.it.Key(), best.it.Value()
+			for _, c := range up {
+				if c.ok && c.it.Key() == key {
+					c.next()
+				}
+			}
+			if k := []byte(key); value != nil && s.span.Has(k) && !fn(k, value) { // layers may predate a split
+				return false, false
+			}
+			if bounded && key == limit {
+				return true, true
+			}
+		}
+	}
+	more, err := below(func(key, value []byte) bool {
+		shadowed, more := emit(string(key), true)
+		if !more || shadowed {
+			return more
+		}
+		return fn(key, value)
+	})
+	if err == nil && more {
+		emit("", false)
+	}
+	return err
+}
+
+func (s *State) LocateBody(id objstore.ChunkID) ([]byte, chunkstore.Loc, error) {
+	if err := s.span.Check(id.Ino.Volume()); err != nil {
+		return nil, chunkstore.Loc{}, err
+	}
+	key := string(volume.BodyKey(id))
+	for _, l := range []*Layer{s.active, s.frozen} {
+		if l == nil {
+			continue
+		}
+		if v, ok := l.keys.Get(key); ok {
+			if v == nil {
+				return nil, chunkstore.Loc{}, fmt.Errorf("chunk %v was removed: %w", id, objstore.Stale)
+			}
+			return v, chunkstore.Loc{}, nil
+		}
+	}
+	loc, ok, err := s.base.locate(id)
+	if err == nil && !ok {
+		err = fmt.Errorf("chunk %v: %w", id, objstore.Stale)
+	}
+	return nil, loc, err
+}
+
+// BodyKeys calls fn with the keys of the resident chunks of the group's volumes behind
+// after, in order, until it returns false.
+func (s *State) BodyKeys(after []byte, fn func(key []byte) bool) (err error) {
+	id, found := volume.ParseBodyKey(after)
+	vol := id.Ino.Volume()
+	if !found {
+		vol, found, err = s.nextVolume(nil)
+	}
+	for more := true; found && err == nil; {
+		prefix := volume.BodyKey(objstore.ChunkID{Ino: objstore.MakeIno(vol, 0)})[:5] // volume and type
+		err = s.scanOver(func(fn func(key, value []byte) bool) (bool, error) {
+			return s.base.scanBodies(vol, after, fn)
+		}, prefix, after, func(key, _ []byte) bool {
+			more = fn(key)
+			return more
+		})
+		if err != nil || !more {
+			return err
+		}
+		vol, found, err = s.nextVolume(append(prefix[:4], 0xff))
+	}
+	return err
+}
+
+// nextVolume is the first volume with keys behind one, bodies aside.
+func (s *State) nextVolume(behind []byte) (vol objstore.VolumeID, found bool, err error) {
+	err = s.Scan(nil, behind, func(key, _ []byte) bool {
+		if IsBody(key) {
+			return true
+		}
+		if found = IsVolumeKey(key) && len(key) > 4; found {
+			vol = objstore.VolumeID(binary.BigEndian.Uint32(key))
+		}
+		return false
+	})
+	return vol, found, err
+}
+
+// InOrder are the keys of volumes, then those of bodies, without values, as PullGroup has them.
+func (s *State) InOrder(err *error) iter.Seq2[[]byte, []byte] {
+	return func(yield func(key, value []byte) bool) {
+		more := true
+		*err = s.Scan(nil, nil, func(key, value []byte) bool {
+			if IsVolumeKey(key) && !IsBody(key) {
+				more = yield(key, value)
+			}
+			return more
+		})
+		if *err == nil && more {
+			*err = s.BodyKeys(nil, func(key []byte) bool { return yield(key, nil) })
+		}
+	}
+}
+
+// StrideAfter returns a group record's stride once the layer is flushed.
+func (l *Layer) StrideAfter(stride uint32) uint32 {
+	if l == nil || len(l.splits) == 0 {
+		return stride
+	}
+	return l.splits[len(l.splits)-1].Stride
+}

@@ -1,0 +1,155 @@
+package replica
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+
+	"pillarbox/internal/invariant"
+	"pillarbox/objstore"
+	"pillarbox/objstore/volume"
+)
+
+// place says where in the group's order a change has its place, and spares clients
+// that keep attributes the question after those of directories. Under mu, right
+// after the change.
+func (g *Group) place(res *objstore.Result, c objstore.Change) {
+	res.Index = g.executed
+	for i, dir := range objstore.DirsOf(c) {
+		if dir == 0 {
+			continue
+		}
+		if a, err := volume.GetAttr(&g.st, dir); err == nil {
+			res.Dirs[i] = a
+		}
+	}
+}
+
+// Apply works a change out and logs it. A new and valid change fails with refusal, unless that is nil.
+func (g *Group) Apply(ctx context.Context, r objstore.Request, c objstore.Change, p objstore.Promise, refusal error) (delta volume.Delta, res objstore.Result, at Position, err error) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	refusal = cmp.Or(refusal, g.waitRoom()) // canLead reports a failure of the group
+	if err := g.canLead(); err != nil {
+		return nil, res, at, err
+	}
+	// The client may have given the change up, and a lock that it was made under.
+	if ctx.Err() != nil {
+		return nil, res, at, fmt.Errorf("%w: %w", objstore.Unavailable, context.Cause(ctx))
+	}
+	// Others go on when the lease is over, which is logged under mu.
+	var lease *objstore.Lease
+	if l, ok := objstore.LeaseOf(ctx); ok {
+		if err := g.set.sessions.Check(l); err != nil {
+			return nil, res, at, err
+		}
+		lease = &l
+	}
+	if r.Session != 0 {
+		if before, made, err := g.results.result(&g.st, r); made || err != nil {
+			return nil, before, g.moment(g.executed), err
+		}
+		if p == objstore.Ordered && !g.clients.MayAckEarly(c.Volume(), r) {
+			return nil, res, at, fmt.Errorf("volume %d: %w", c.Volume(), objstore.Shared)
+		}
+	}
+	delta, res, err = volume.ApplyWithTrash(&g.st, c, cmp.Or(r.Made, g.set.opt.Hook.Now().UnixNano()), g.set.opt.Host.TrashPolicy())
+	if err != nil || len(delta) == 0 {
+		return nil, res, g.moment(g.executed), err
+	}
+	if refusal != nil {
+		return nil, objstore.Result{}, at, refusal
+	}
+	if invariant.Enabled {
+		if err := checkChange(&g.st, r, c, delta, res); err != nil {
+			return nil, objstore.Result{}, at, err
+		}
+	}
+	logged := delta
+	if r.Session != 0 {
+		logged = g.results.keep(delta, r, res, g.set.ticks.Load())
+	}
+	g.unawaited = p == objstore.Ordered && r.Session != 0
+	entry, err := g.clients.Propose(lease, r, c, logged)
+	g.unawaited = false
+	if err == nil && lease != nil {
+		res.Own = entry.Owner
+		if entry.Delegated {
+			if next, err := volume.Next(&g.st, c.Volume()); err == nil {
+				res.Next = next
+			}
+		}
+		g.place(&res, c)
+	}
+	return delta, res, g.moment(entry.Index), err
+}
+
+// Relocate logs a relocation, unless the request was executed before.
+func (g *Group) Relocate(ctx context.Context, r objstore.Request, c objstore.Relocation) (delta volume.Delta, res objstore.Result, at Position, err error) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if err := g.waitRoom(); err != nil {
+		return nil, res, at, err
+	}
+	if err := g.canLead(); err != nil {
+		return nil, res, at, err
+	}
+	if r.Session != 0 {
+		if before, made, err := g.results.result(&g.st, r); made || err != nil {
+			return nil, before, g.moment(g.executed), err
+		}
+	}
+	// The end of a lease is logged under mu. After it, the new chunk may have been collected.
+	if lease, ok := objstore.LeaseOf(ctx); ok && !g.clients.MayChange(lease.Session) {
+		return nil, res, at, fmt.Errorf("session %d has no lease in placement group %d: %w", lease.Session, g.id, objstore.Fenced)
+	}
+	delta, res, err = volume.ApplyWithTrash(&g.st, c, g.set.opt.Hook.Now().UnixNano(), g.set.opt.Host.TrashPolicy())
+	if err != nil || len(delta) == 0 {
+		return nil, res, g.moment(g.executed), err
+	}
+	logged := delta
+	if r.Session != 0 {
+		logged = g.results.keep(delta, r, res, g.set.ticks.Load())
+	}
+	entry, err := g.clients.Propose(nil, r, c, logged) // without a lease, the owner stays
+	return delta, res, g.moment(entry.Index), err
+}
+
+// Position returns the position of the last executed entry, if the member leads.
+func (g *Group) Position() (Position, error) {
+	g.mu.RLock()
+	defer g.mu.RUnlock()
+	return g.moment(g.executed), g.canLead()
+}
+
+// AwaitExecuted waits until all executed entries are committed. It fails if the
+// leadership has changed since an earlier position.
+func (g *Group) AwaitExecuted(ctx context.Context, since Position) error {
+	g.mu.RLock()
+	since.index = g.executed
+	g.mu.RUnlock()
+	return g.AwaitCommit(ctx, since)
+}
+
+// Submit logs a delta that does not depend on the state. It first waits for room.
+func (g *Group) Submit(delta volume.Delta) (Position, error) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	err := g.waitRoom()
+	if err == nil {
+		_, err = g.propose(delta)
+	}
+	return g.moment(g.executed), err
+}
+
+// Edit logs the delta that fn derives from the state. It does not wait for room, so the
+// caller must flush between large edits.
+func (g *Group) Edit(fn func(volume.View) (volume.Delta, error)) (Position, error) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	delta, err := fn(&g.st)
+	if err == nil && len(delta) > 0 {
+		_, err = g.propose(delta)
+	}
+	return g.moment(g.executed), err
+}

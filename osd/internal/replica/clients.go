@@ -1,0 +1,54 @@
+package replica
+
+import (
+	"context"
+
+	"pillarbox/objstore/volume"
+	"pillarbox/osd/coherence"
+)
+
+// coherenceHost implements coherence.Host.
+type coherenceHost struct{ set *Set }
+
+func (h coherenceHost) Ticks() int64 { return h.set.ticks.Load() }
+
+func (h coherenceHost) Stalled() bool { return h.set.stalled() }
+
+func (h coherenceHost) Groups() (list []*coherence.Group) {
+	for _, g := range h.set.Hosted() {
+		list = append(list, g.clients)
+	}
+	return list
+}
+
+// coherenceReplica implements coherence.Replica.
+type coherenceReplica struct{ g *Group }
+
+func (r coherenceReplica) Lock() { r.g.mu.Lock() }
+
+func (r coherenceReplica) Unlock() { r.g.mu.Unlock() }
+
+func (r coherenceReplica) RLock() { r.g.mu.RLock() }
+
+func (r coherenceReplica) RUnlock() { r.g.mu.RUnlock() }
+
+func (r coherenceReplica) CanLead() error { return r.g.canLead() }
+
+func (r coherenceReplica) StartSync() { r.g.set.kickSync() }
+
+func (r coherenceReplica) SessionRemoved() { r.g.set.opt.Host.SessionRemoved(r.g.id) }
+
+func (r coherenceReplica) Status() coherence.Status {
+	g := r.g
+	return coherence.Status{Logged: g.executed, Committed: g.committed, Generation: g.generation, SoleVoter: g.soleVoter(), Confirmed: g.reads.led, Splits: g.st.Span().Splits()}
+}
+
+func (r coherenceReplica) State() volume.View { return &r.g.st }
+
+func (r coherenceReplica) Propose(delta volume.Delta) (uint64, error) { return r.g.propose(delta) }
+
+func (r coherenceReplica) Confirm(ctx context.Context) error { return r.g.confirm(ctx) }
+
+func (r coherenceReplica) AwaitCommit(ctx context.Context, index, generation uint64) error {
+	return r.g.AwaitCommit(ctx, Position{index: index, generation: generation})
+}

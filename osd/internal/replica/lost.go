@@ -1,0 +1,62 @@
+package replica
+
+import (
+	"fmt"
+	"slices"
+
+	"go.etcd.io/raft/v3/raftpb"
+
+	"pillarbox/objstore"
+	"pillarbox/osd/wal"
+)
+
+// ForgetLost has placement groups go on without OSDs that are gone for good, where too
+// few members are left to decide: those who are left are the members from then on. What
+// only the lost ones had of the last changes is lost with them.
+func (rs *Set) ForgetLost(lost []int) error {
+	for _, id := range lost {
+		if id == rs.store.ID() || rs.store.Map().OSD(id) != nil {
+			return fmt.Errorf("osd.%d is in the cluster map; remove it with 'pillarbox osd rm' before using --lost: %w", id, objstore.NotPermitted)
+		}
+	}
+	var end wal.LSN
+	for _, g := range rs.Hosted() {
+		m := g.withoutLost(lost)
+		if m == nil {
+			continue
+		}
+		// The next entry is the one that a new leader begins with; it changes no members.
+		index := g.last + 1
+		_, lsn, err := rs.store.AppendLog(wal.Record{Group: g.id, Type: recMembers, Payload: encodeMembers(m, index)})
+		if err != nil {
+			return err
+		}
+		end = lsn
+		rs.log.Warn("forcing a placement group to continue without its lost members", "pg", g.id, "before", osdIDs(g.members.GetVoters()), "now", osdIDs(m.GetVoters()))
+		g.members, g.hard.members, g.hard.membersIndex, g.hardDirty = m, m, index, true
+		g.catchUp.voteFrom = 0 // the admin accepts the loss
+	}
+	if end == 0 {
+		return nil
+	}
+	_, err := rs.store.SyncLog(end)
+	return err
+}
+
+// withoutLost are the group's members without the lost ones; nil: it can decide as it is,
+// or this OSD has no voice in it.
+func (g *Group) withoutLost(lost []int) *raftpb.ConfState {
+	isLost := func(id uint64) bool { return slices.Contains(lost, osdID(id)) }
+	stuck := false
+	var left []uint64
+	for _, voters := range [][]uint64{g.members.GetVoters(), g.members.GetVotersOutgoing()} {
+		live := slices.DeleteFunc(slices.Clone(voters), isLost)
+		stuck = stuck || len(voters) > 0 && len(live) <= len(voters)/2
+		left = append(left, live...)
+	}
+	slices.Sort(left)
+	if left = slices.Compact(left); !stuck || !slices.Contains(left, g.set.member()) {
+		return nil
+	}
+	return &raftpb.ConfState{Voters: left}
+}

@@ -1,0 +1,534 @@
+package replica
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+
+	"go.etcd.io/raft/v3"
+	"go.etcd.io/raft/v3/raftpb"
+	"go.etcd.io/raft/v3/tracker"
+	"google.golang.org/protobuf/proto"
+
+	"pillarbox/internal/rare"
+	"pillarbox/objstore"
+	"pillarbox/osd/wal"
+)
+
+func memberID(osd int) uint64 { return uint64(osd) + 1 } // raft's ids are never 0
+
+func osdID(member uint64) int { return int(member) - 1 } // -1: none
+
+// soleVoter says whether the group needs nobody else to decide.
+func (g *Group) soleVoter() bool {
+	m := g.members
+	return len(m.GetVoters()) == 1 && m.GetVoters()[0] == g.set.member() && len(m.GetVotersOutgoing()) == 0
+}
+
+// notLeader is the answer to what only the leader can do.
+func (g *Group) notLeader() error {
+	leader := osdID(g.leader)
+	if leader == g.set.store.ID() {
+		leader = -1 // soon, or no longer
+	}
+	return &objstore.LeaderError{PG: g.id, Leader: leader}
+}
+
+// post sends a message of raft's, or keeps it until the next tick: that more is
+// committed is no news that a follower needs at once, nor is an entry that nobody waits
+// for. Most often the next change takes it along, and a message each way to every follower
+// is spared. Called with mu held.
+func (g *Group) post(m *raftpb.Message) {
+	if m.GetType() != raftpb.MsgApp {
+		g.send(m)
+		return
+	}
+	to := m.GetTo()
+	before := g.deferred[to]
+	delete(g.deferred, to)
+	if g.progress(to).State != tracker.StateReplicate {
+		g.send(m) // what was kept is sent anew from where the follower is
+		return
+	}
+	if before != nil && !follow(before, m) {
+		g.send(before)
+	} else if before != nil {
+		m = before
+	}
+	switch n := len(m.GetEntries()); {
+	case n == 0, n < maxDeferred && g.unawaited:
+		g.deferred[to] = m
+	case n < maxDeferred && !g.first(to):
+		g.deferred[to] = m
+		g.set.noteLate(g)
+	default:
+		g.send(m)
+	}
+}
+
+// first says whether a member hears of an entry at once that somebody waits for: if a commit needs it. The others
+// hear of it up to lazySync later, with all that came since (EPaxos calls that thrifty). Those who are furthest
+// come first, so that one that is slow is passed over as soon as another has overtaken it. Members that the
+// map marks slow come last.
+func (g *Group) first(member uint64) bool {
+	voters := g.members.GetVoters()
+	if len(g.members.GetVotersOutgoing()) > 0 || !slices.Contains(voters, g.set.member()) {
+		return true
+	}
+	match, slow, before := g.progress(member).Match, slices.Contains(g.slow, member), 0
+	g.rn.WithProgress(func(id uint64, t raft.ProgressType, p tracker.Progress) {
+		if id == member || id == g.set.member() || t != raft.ProgressTypePeer || p.State != tracker.StateReplicate || !g.present(id) {
+			return
+		}
+		if slices.Contains(g.slow, id) != slow {
+			if slow {
+				before++
+			}
+		} else if p.Match > match || p.Match == match && id^uint64(g.id) < member^uint64(g.id) {
+			before++
+		}
+	})
+	return before < len(voters)/2
+}
+
+// maxDeferred is how many entries are kept for a follower at most.
+const maxDeferred = 64
+
+// follow makes one of two messages that append to a follower's log, if the second goes
+// on where the first ends.
+func follow(m, next *raftpb.Message) bool {
+	if m.GetTerm() != next.GetTerm() || next.GetIndex() != m.GetIndex()+uint64(len(m.GetEntries())) {
+		return false
+	}
+	if len(next.GetEntries()) > 0 {
+		m.Entries = append(slices.Clip(m.Entries), next.GetEntries()...)
+	}
+	m.Commit = next.Commit
+	return true
+}
+
+// sendDeferred sends what post kept. Called with mu held.
+func (g *Group) sendDeferred() {
+	for to, m := range g.deferred {
+		delete(g.deferred, to)
+		g.send(m)
+	}
+}
+
+// postEntries sends what post kept with entries, for somebody waits for them; late: also to those whom
+// a commit does not need. Called with mu held.
+func (g *Group) postEntries(late bool) {
+	for to, m := range g.deferred {
+		switch {
+		case len(m.GetEntries()) == 0:
+		case late || g.first(to):
+			delete(g.deferred, to)
+			g.send(m)
+		default:
+			g.set.noteLate(g)
+		}
+	}
+}
+
+// send hands a message to another member. A snapshot carries no state: its
+// receiver pulls that.
+func (g *Group) send(m *raftpb.Message) {
+	g.set.opt.Network.Send(osdID(m.GetTo()), []RaftMessage{{PG: g.id, Msg: m}})
+}
+
+// noteRole takes in that raft's role changed. Called with mu held.
+func (g *Group) noteRole(s *raft.SoftState) {
+	was := g.role
+	g.role, g.leader = s.RaftState, s.Lead
+	if g.leader != 0 {
+		g.campaignIn = 0
+	}
+	switch {
+	case g.role == raft.StateLeader && was != raft.StateLeader:
+		g.barrier = g.last + 1 // the entry a new leader begins with
+	case g.role != raft.StateLeader && was == raft.StateLeader:
+		g.stepDown()
+	}
+}
+
+// noteLeads makes a new leader serve, once what earlier leaders logged is
+// committed, and so in the state. Called with mu held.
+func (g *Group) noteLeads() {
+	if g.role != raft.StateLeader || g.leads || g.committed < g.barrier {
+		return
+	}
+	if err := errors.Join(g.results.load(&g.st), g.clients.Lead(&g.st)); err != nil {
+		g.stop(fmt.Errorf("group %d: %w", g.id, err))
+		return
+	}
+	g.leads = true
+	g.beginFollowed()
+	select {
+	case <-g.led:
+	default:
+		close(g.led)
+	}
+	g.set.opt.Host.Leading(g.id)
+}
+
+// stepDown undoes what this member executed as leader and nobody committed, and
+// sends those who wait for it to the next leader. Called with mu held.
+func (g *Group) stepDown() {
+	clear(g.deferred)
+	g.stopServing()
+	if g.executed > g.committed {
+		rare.Hit(rare.UncommittedUndone)
+		if err := g.rebuild(); err != nil {
+			g.stop(fmt.Errorf("group %d: undo what was not committed: %w", g.id, err))
+		}
+	}
+}
+
+// stopServing ends the leadership generation: requests in progress fail, and clients
+// must reclaim their leases. It needs mu.
+func (g *Group) stopServing() {
+	g.leads = false
+	g.generation++
+	g.clients.StepDown()
+	for _, w := range g.waiters {
+		w.done <- g.notLeader()
+	}
+	g.waiters = nil
+	g.reads.fail(g.notLeader())
+	g.room.Broadcast()
+}
+
+// rebuild makes the state again as of the last committed entry: the layers that
+// know more are dropped and the log is executed anew.
+func (g *Group) rebuild() error {
+	from, droppedFrozen := g.st.Undo(g.hard.applied, g.committed, g.hard.stride)
+	if droppedFrozen {
+		g.hardDirty = true // the flush under way skips the group
+	}
+	g.executed = from
+	if from >= g.committed {
+		return nil
+	}
+	entries, err := g.storage.Entries(from+1, g.committed+1, 1<<62)
+	if err != nil {
+		return err
+	}
+	for _, e := range entries {
+		if err := g.execute(e); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// changeMembers carries out a committed change of the members. It is durable
+// before it has any effect: a member that woke up among the members of long ago
+// could decide with those alone.
+func (g *Group) changeMembers(e *raftpb.Entry) error {
+	if e.GetType() != raftpb.EntryConfChangeV2 || e.GetIndex() <= g.hard.membersIndex {
+		return nil
+	}
+	cc := &raftpb.ConfChangeV2{}
+	if err := proto.Unmarshal(e.GetData(), cc); err != nil {
+		return fmt.Errorf("change of members in entry %d: %w: %w", e.GetIndex(), objstore.Corrupt, err)
+	}
+	rare.Hit(rare.MembersChanged)
+	g.members = g.rn.ApplyConfChange(cc)
+	g.hard.members, g.hard.membersIndex = g.members, e.GetIndex()
+	g.hardDirty = true
+	_, lsn, err := g.set.store.AppendLog(wal.Record{Group: g.id, Type: recMembers, Payload: encodeMembers(g.members, e.GetIndex())})
+	if err == nil {
+		_, err = g.set.store.SyncLog(lsn)
+	}
+	if err != nil {
+		return err
+	}
+	g.set.log.Debug("members changed", "pg", g.id, "voters", osdIDs(g.members.GetVoters()), "outgoing", osdIDs(g.members.GetVotersOutgoing()), "learners", osdIDs(g.members.GetLearners()))
+	return nil
+}
+
+func osdIDs(members []uint64) []int {
+	out := make([]int, len(members))
+	for i, m := range members {
+		out[i] = osdID(m)
+	}
+	slices.Sort(out)
+	return out
+}
+
+// tick passes a tick of time on to raft, and brings the members nearer to what
+// the cluster map wants. Called with mu held.
+func (g *Group) tick(m *objstore.Map, now int64) error {
+	if g.rn == nil || g.err != nil {
+		return g.err
+	}
+	g.rn.Tick()
+	g.sendDeferred()
+	if g.campaignIn > 0 {
+		if g.campaignIn--; g.campaignIn == 0 && g.role != raft.StateLeader {
+			if err := g.rn.Campaign(); err != nil {
+				return err
+			}
+		}
+	}
+	if err := errors.Join(g.campaignForChild(), g.process()); err != nil {
+		return err
+	}
+	if g.leads {
+		if err := g.clients.Expire(now); err != nil {
+			g.set.log.Debug("end leases", "pg", g.id, "err", err) // the next tick tries again, if this member leads then
+			if g.err != nil {
+				return g.err
+			}
+		}
+	}
+	if g.leads { // after Expire, so that the child inherits no closed session
+		if err := g.splitIfDue(m); err != nil && now%100 == 0 {
+			g.set.log.Warn("cannot split the placement group; retrying", "pg", g.id, "err", err)
+		}
+	}
+	if now%10 == 0 {
+		g.expirePins()
+		g.commitMarks = [2]uint64{g.commitMarks[1], g.committed}
+	}
+	// Groups take turns: each looks at its members about once a second.
+	if (now+int64(g.id))%10 != 0 || g.role != raft.StateLeader {
+		return nil
+	}
+	// Before it leads, too: it may need the very members that lack its state.
+	g.retrySnapshots()
+	if g.leads {
+		g.reconfigure(m)
+		if old := g.results.silent(now); len(old) > 0 {
+			if _, err := g.propose(old); err != nil {
+				return err
+			}
+		}
+		g.results.expire(now)
+	}
+	return g.process()
+}
+
+// peerLost takes in that another member is dead: its groups elect a new leader
+// at once, the members one after the other so that one of them wins.
+func (g *Group) peerLost(peer uint64) error {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if g.rn == nil || g.err != nil {
+		return nil
+	}
+	if g.role == raft.StateLeader {
+		g.rn.ReportUnreachable(peer)
+		if g.progress(peer).State == tracker.StateSnapshot {
+			g.rn.ReportSnapshot(peer, raft.SnapshotFailure)
+		}
+		return g.process()
+	}
+	if g.leader != peer {
+		return nil
+	}
+	if err := g.rn.ForgetLeader(); err != nil {
+		return err
+	}
+	rank := 0
+	for _, v := range g.members.GetVoters() {
+		if v != peer && (v^uint64(g.id)) < (g.set.member()^uint64(g.id)) {
+			rank++
+		}
+	}
+	if slices.Contains(g.members.GetVoters(), g.set.member()) {
+		g.campaignIn = 1 + 4*rank
+	}
+	return g.process()
+}
+
+// retrySnapshots offers the state anew to members that should be pulling it and
+// are not: they failed to, or the log has moved on since they had it.
+func (g *Group) retrySnapshots() {
+	if g.sending() {
+		return
+	}
+	var stuck []uint64
+	g.rn.WithProgress(func(id uint64, _ raft.ProgressType, p tracker.Progress) {
+		if p.State == tracker.StateSnapshot {
+			stuck = append(stuck, id)
+		}
+	})
+	for _, id := range stuck {
+		g.rn.ReportSnapshot(id, raft.SnapshotFailure)
+	}
+}
+
+// progress is how far a member has come, as its leader knows.
+func (g *Group) progress(member uint64) (found tracker.Progress) {
+	g.rn.WithProgress(func(id uint64, _ raft.ProgressType, p tracker.Progress) {
+		if id == member {
+			found = p
+		}
+	})
+	return found
+}
+
+// caughtUp is how many entries a member may lack to become a voter, or the leader.
+const caughtUp = 64
+
+// keepsUp says whether a member is there and lacks no more than that.
+func (g *Group) keepsUp(id uint64) bool {
+	p := g.progress(id)
+	return p.State == tracker.StateReplicate && g.present(id) && p.Match+caughtUp >= g.last
+}
+
+// reconfigure proposes the next step towards the members that CRUSH wants:
+// newcomers learn first, then one joint change swaps the voters, and the lead
+// goes to the first OSD of the group that is up. Called with mu held, by the
+// leader's tick.
+func (g *Group) reconfigure(m *objstore.Map) {
+	g.slow = slices.DeleteFunc(append(g.slow[:0], g.members.GetVoters()...), func(id uint64) bool {
+		o := m.OSD(osdID(id))
+		return o == nil || !o.Slow
+	})
+	if len(g.members.GetVotersOutgoing()) > 0 {
+		return // a change is under way
+	}
+	voters, learners := g.members.GetVoters(), g.members.GetLearners()
+	want := g.wanted(m)
+	if len(want) == 0 {
+		return
+	}
+	var cc raftpb.ConfChangeV2
+	change := func(t raftpb.ConfChangeType, id uint64) {
+		cc.Changes = append(cc.Changes, &raftpb.ConfChangeSingle{Type: t.Enum(), NodeId: &id})
+	}
+	ready := true
+	for _, id := range want {
+		switch {
+		case slices.Contains(voters, id):
+		case !slices.Contains(learners, id):
+			if o := m.OSD(osdID(id)); o == nil || !o.Up || m.NoBackfill(o.ID) {
+				ready = false // it would only be missed, or filled
+				continue
+			}
+			change(raftpb.ConfChangeAddLearnerNode, id)
+		default:
+			ready = ready && g.keepsUp(id)
+		}
+	}
+	for _, id := range learners {
+		if !slices.Contains(want, id) {
+			change(raftpb.ConfChangeRemoveNode, id)
+		}
+	}
+	switch {
+	case len(cc.Changes) > 0:
+	case !ready:
+		return
+	case !g.liveEnough(m, want):
+		return
+	default:
+		for _, id := range want {
+			if !slices.Contains(voters, id) {
+				change(raftpb.ConfChangeAddNode, id)
+			}
+		}
+		for _, id := range voters {
+			if !slices.Contains(want, id) {
+				change(raftpb.ConfChangeRemoveNode, id)
+			}
+		}
+	}
+	if len(cc.Changes) == 0 {
+		if g.set.ticks.Load() >= g.stays {
+			g.handOver(m, want)
+		}
+		return
+	}
+	if !slices.Contains(want, g.set.member()) && slices.ContainsFunc(cc.Changes, func(c *raftpb.ConfChangeSingle) bool {
+		return c.GetType() == raftpb.ConfChangeRemoveNode && c.GetNodeId() == g.set.member()
+	}) {
+		// The leader leaves last: somebody who stays carries out the change, if
+		// there is one already.
+		if g.handOver(m, slices.DeleteFunc(slices.Clone(want), func(id uint64) bool { return !slices.Contains(voters, id) })) {
+			return
+		}
+	}
+	if err := g.rn.ProposeConfChange(&cc); err != nil {
+		g.set.log.Debug("change of members not proposed", "pg", g.id, "err", err)
+	}
+}
+
+// wanted are the members that the group is to have: those that CRUSH wants and, while
+// it finds fewer than the pool's size, voters that live, though their OSDs are out.
+func (g *Group) wanted(m *objstore.Map) (want []uint64) {
+	for _, id := range m.Acting(m.Meta(), g.id) {
+		want = append(want, memberID(id))
+	}
+	if len(want) == 0 {
+		return nil
+	}
+	for _, id := range g.members.GetVoters() {
+		if len(want) < m.Meta().Size && !slices.Contains(want, id) && g.lives(m, id) {
+			want = append(want, id)
+		}
+	}
+	return want
+}
+
+// present says whether a member has spoken to this one lately. Raft's own flag is cleared every
+// two seconds until the next answer: who looks as regularly may never see it set.
+func (g *Group) present(id uint64) bool {
+	at, heard := g.heard[id]
+	return id == g.set.member() || heard && g.set.ticks.Load()-at <= electionTicks
+}
+
+// lives says whether a member can be counted on to acknowledge what is logged.
+func (g *Group) lives(m *objstore.Map, id uint64) bool {
+	if id == g.set.member() {
+		return true
+	}
+	o, p := m.OSD(osdID(id)), g.progress(id)
+	return o != nil && o.Up && g.present(id) && p.State == tracker.StateReplicate
+}
+
+// liveEnough says whether the group may go over to voters: CRUSH goes on wanting OSDs
+// that have died until they are out, and a group whose voters are dead for the most part
+// decides nothing any more, its members included. So there is a majority that lives, and
+// no fewer live than now, unless the pool wants fewer.
+func (g *Group) liveEnough(m *objstore.Map, next []uint64) bool {
+	live := func(ids []uint64) (n int) {
+		for _, id := range ids {
+			if g.lives(m, id) {
+				n++
+			}
+		}
+		return n
+	}
+	n := live(next)
+	return n > len(next)/2 && n >= min(live(g.members.GetVoters()), m.Meta().Size)
+}
+
+// handOver gives the lead to the first of the wanted members that can take it,
+// if that is not this one. Members that must avoid leading come last.
+func (g *Group) handOver(m *objstore.Map, want []uint64) bool {
+	var preferred, avoided []uint64
+	for _, id := range want {
+		if o := m.OSD(osdID(id)); o != nil && o.AvoidLeading {
+			avoided = append(avoided, id)
+		} else {
+			preferred = append(preferred, id)
+		}
+	}
+	for _, id := range append(preferred, avoided...) {
+		if id == g.set.member() {
+			return false
+		}
+		o := m.OSD(osdID(id))
+		if o == nil || !o.Up {
+			continue
+		}
+		if g.keepsUp(id) {
+			g.rn.TransferLeader(id)
+			return true
+		}
+	}
+	return false
+}

@@ -1,0 +1,34 @@
+package replica
+
+import (
+	"fmt"
+	"log/slog"
+)
+
+// raftLogger passes raft's warnings and errors on; its chatter is left out.
+type raftLogger struct{ log *slog.Logger }
+
+func (l raftLogger) Debug(...any) {}
+
+func (l raftLogger) Debugf(string, ...any) {}
+
+func (l raftLogger) Info(...any) {}
+
+func (l raftLogger) Infof(string, ...any) {}
+
+func (l raftLogger) Warning(v ...any) { l.log.Warn(fmt.Sprint(v...)) }
+
+func (l raftLogger) Warningf(format string, v ...any) { l.log.Warn(fmt.Sprintf(format, v...)) }
+
+func (l raftLogger) Error(v ...any) { l.log.Error(fmt.Sprint(v...)) }
+
+func (l raftLogger) Errorf(format string, v ...any) { l.log.Error(fmt.Sprintf(format, v...)) }
+
+// Fatal and Panic tell of a broken invariant: going on could corrupt the store.
+func (l raftLogger) Fatal(v ...any) { l.Panic(v...) }
+
+func (l raftLogger) Fatalf(format string, v ...any) { l.Panicf(format, v...) }
+
+func (l raftLogger) Panic(v ...any) { panic(fmt.Sprint(v...)) }
+
+func (l raftLogger) Panicf(format string, v ...any) { panic(fmt.Sprintf(format, v...)) }

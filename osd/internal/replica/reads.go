@@ -1,0 +1,227 @@
+package replica
+
+import (
+	"context"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"time"
+
+	"go.etcd.io/raft/v3/raftpb"
+
+	"pillarbox/objstore"
+	"pillarbox/objstore/volume"
+	"pillarbox/osd/chunkstore"
+	"pillarbox/osd/internal/engine"
+)
+
+// LocateBody finds a resident chunk: its bytes if they are in memory, else its place. Stale.
+func (g *Group) LocateBody(id objstore.ChunkID) ([]byte, chunkstore.Loc, error) {
+	g.mu.RLock()
+	defer g.mu.RUnlock()
+	return g.st.LocateBody(id)
+}
+
+// readQueue are reads that wait until a majority confirms that this member
+// leads: those that come while one question is under way share the next.
+type readQueue struct {
+	asking  bool
+	asked   uint64
+	sent    time.Time    // the question under way
+	led     time.Time    // a majority confirmed that this member led then, or later
+	waiting []chan error // for the question under way
+	next    []chan error // came later
+}
+
+// confirm returns when this member was the leader at a moment after the call (the ReadIndex
+// of Ongaro's thesis, 2014, section 6.4).
+func (g *Group) confirm(ctx context.Context) error {
+	g.mu.RLock()
+	err := g.canLead()
+	sole := g.soleVoter()
+	g.mu.RUnlock()
+	if err != nil || sole {
+		return err
+	}
+	g.mu.Lock()
+	if err := g.canLead(); err != nil {
+		g.mu.Unlock()
+		return err
+	}
+	done := make(chan error, 1)
+	g.reads.next = append(g.reads.next, done)
+	g.askRead()
+	err = g.process()
+	g.mu.Unlock()
+	if err != nil {
+		return err
+	}
+	select {
+	case err := <-done:
+		return err
+	case <-ctx.Done():
+		return fmt.Errorf("confirm the lead: %w: %w", objstore.Unavailable, context.Cause(ctx))
+	}
+}
+
+// askRead asks raft for those who wait, unless a question is under way.
+func (g *Group) askRead() {
+	q := &g.reads
+	if q.asking || len(q.next) == 0 {
+		return
+	}
+	q.asking, q.waiting, q.next = true, q.next, nil
+	q.asked++
+	q.sent = time.Now()
+	g.rn.ReadIndex(binary.BigEndian.AppendUint64(nil, q.asked))
+}
+
+// confirmed answers the question under way.
+func (q *readQueue) confirmed(request []byte) {
+	if !q.asking || len(request) != 8 || binary.BigEndian.Uint64(request) != q.asked {
+		return
+	}
+	for _, done := range q.waiting {
+		done <- nil
+	}
+	q.asking, q.waiting, q.led = false, nil, q.sent
+}
+
+func (q *readQueue) fail(err error) {
+	for _, done := range append(q.waiting, q.next...) {
+		done <- err
+	}
+	q.asking, q.waiting, q.next = false, nil, nil
+}
+
+// View runs fn on a group's state, which does not change meanwhile. fn must not
+// keep the view. Only a leader, or a read-only OSD, has a state worth asking;
+// unlike what clients read, it may know changes that are not committed.
+func (rs *Set) View(pg uint32, fn func(volume.View) error) error {
+	g, err := rs.Group(pg)
+	if err != nil {
+		return err
+	}
+	g.mu.RLock()
+	defer g.mu.RUnlock()
+	if err := g.canLead(); err != nil && !rs.opt.ReadOnly {
+		return err
+	}
+	return fn(&g.st)
+}
+
+func (g *Group) canLead() error {
+	switch {
+	case g.err != nil:
+		return g.err
+	case !g.leads:
+		return g.notLeader()
+	}
+	return nil
+}
+
+// StateAt is the group's state as it was when the log entry at index was in it and none
+// after: the database as of the last flush, and what the log says since. Nothing waits for
+// whoever looks at it. A flush that the end of a process cut short has left some of what
+// entries behind the last flush made; they were committed, so an index that the leader
+// chooses later is behind them all. Stale: a flush has gone past index.
+func (g *Group) StateAt(ctx context.Context, index uint64) (st *engine.State, release func(), err error) {
+	if err := g.reached(ctx, index); err != nil {
+		return nil, nil, err
+	}
+	entries, err := func() ([]*raftpb.Entry, error) {
+		g.mu.RLock()
+		defer g.mu.RUnlock()
+		from := g.hard.applied
+		switch {
+		case g.err != nil:
+			return nil, g.err
+		case index < from:
+			return nil, fmt.Errorf("entry %d is in the database: %w", from, objstore.Stale)
+		}
+		// No flush ends while mu is held, so the database still has what base is as of.
+		st, release = g.st.Fork(g.flushedSpan())
+		if index == from {
+			return nil, nil
+		}
+		return g.storage.Entries(from+1, index+1, 1<<62)
+	}()
+	for i := 0; i < len(entries) && err == nil; i++ {
+		var delta volume.Delta
+		delta, err = deltaOf(entries[i])
+		err = errors.Join(err, noteSplit(st, entries[i]))
+		st.Overlay(delta)
+	}
+	if err != nil && release != nil {
+		release()
+	}
+	return st, release, err
+}
+
+// reached returns when the member knows that index is committed.
+func (g *Group) reached(ctx context.Context, index uint64) error {
+	g.mu.Lock()
+	if g.err != nil || g.committed >= index {
+		defer g.mu.Unlock()
+		return g.err
+	}
+	if g.last == 0 {
+		defer g.mu.Unlock()
+		return fmt.Errorf("the state is still to come: %w", objstore.Unavailable)
+	}
+	w := waiter{index, make(chan error, 1)}
+	g.waiters = append(g.waiters, w)
+	g.mu.Unlock()
+	return w.wait(ctx)
+}
+
+// Read runs ask on the leader's state for a client. The result is committed, and includes
+// every change that was acknowledged before the call. Index is the last entry that it includes.
+func Read[T any](ctx context.Context, g *Group, vol objstore.VolumeID, ask func(volume.View) (T, error)) (answer T, index uint64, err error) {
+	begin := g.clients.BeginRead
+	if objstore.Peeks(ctx) {
+		begin = g.clients.BeginPeek
+	}
+	if err := begin(ctx, vol); err != nil {
+		return answer, 0, err
+	}
+	g.mu.RLock()
+	err = g.canLead()
+	if err == nil {
+		answer, err = ask(&g.st)
+	}
+	// The changes of a store of one host are final before they are committed. A cluster's
+	// clients take what they see for committed, and do not ask to sync it.
+	at, final := g.moment(g.executed), g.executed <= g.committed || g.set.opt.ReadUncommitted
+	if !final && err == nil {
+		// Who is to have uncommitted changes committed knows them. Not so the ids of bodies,
+		// which may still become those of others.
+		_, bodies := any(answer).([]objstore.Extent)
+		final = !bodies && g.clients.WillReplay(ctx, vol)
+	}
+	g.mu.RUnlock()
+	if err != nil || final {
+		return answer, at.index, err
+	}
+	return answer, at.index, g.AwaitCommit(ctx, at)
+}
+
+// SearchVolumes begins a search in the leader's state.
+func (g *Group) SearchVolumes(match func(key []byte) bool) (*engine.VolumeSearch, error) {
+	g.mu.RLock()
+	defer g.mu.RUnlock()
+	if err := g.canLead(); err != nil {
+		return nil, err
+	}
+	return g.st.SearchVolumes(match), nil
+}
+
+// BodyGone reports whether a small body has been removed, or its group has left this OSD.
+func (rs *Set) BodyGone(pg uint32, id objstore.ChunkID) bool {
+	g := rs.groups[pg].Load()
+	if g == nil {
+		return true
+	}
+	_, _, err := g.LocateBody(id)
+	return objstore.Gone(err) || errors.Is(err, objstore.Elsewhere)
+}

@@ -1,0 +1,172 @@
+package replica
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"go.etcd.io/raft/v3"
+	"go.etcd.io/raft/v3/raftpb"
+
+	"pillarbox/internal/rare"
+	"pillarbox/objstore"
+	"pillarbox/osd/coherence"
+	"pillarbox/osd/internal/engine"
+)
+
+// tickEvery is the unit of time of raft and of leases.
+const tickEvery = coherence.Tick
+
+// started is the zero of times that must not jump as the clock may.
+var started = time.Now()
+
+// stallTime is how long time may stand still in the groups without anybody having
+// to mind: less than the others take to have another leader.
+const stallTime = 1500 * time.Millisecond
+
+// stalled says that time stands still in the groups, as when a disk hangs: others may
+// lead them since, and nobody here steps down.
+func (rs *Set) stalled() bool { return int64(time.Since(started))-rs.ticked.Load() > int64(stallTime) }
+
+// RunTicks drives time in all groups.
+func (rs *Set) RunTicks(ctx context.Context) {
+	tick := time.NewTicker(tickEvery)
+	defer tick.Stop()
+	for {
+		select {
+		case <-tick.C:
+		case <-ctx.Done():
+			return
+		}
+		rs.ticked.Store(int64(time.Since(started)))
+		now, m := rs.ticks.Add(1), rs.store.Map()
+		rs.sessions.Expire(now)
+		for _, g := range rs.Hosted() {
+			g.mu.Lock()
+			err := g.tick(m, now)
+			g.mu.Unlock()
+			if err != nil {
+				continue // sticks to the group
+			}
+			rs.leaveIfGone(ctx, g, m, now)
+			rs.discardObsoleteStage(ctx, g)
+		}
+	}
+}
+
+// Step takes in raft's messages from another OSD. Those of a group that this
+// one has no replica of make it a new member, if its leader says so.
+func (rs *Set) Step(ctx context.Context, from int, ms []RaftMessage) error {
+	var errs error // of the first bad one; the others may be of other groups
+	for _, m := range ms {
+		if err := rs.stepOne(ctx, from, m); err != nil && errs == nil {
+			errs = err
+		}
+	}
+	return errs
+}
+
+func (rs *Set) stepOne(ctx context.Context, from int, m RaftMessage) error {
+	if m.Msg == nil || m.Msg.GetFrom() != memberID(from) || m.Msg.GetTo() != rs.member() || raft.IsLocalMsg(m.Msg.GetType()) && m.Msg.GetType() != raftpb.MsgSnapStatus {
+		return fmt.Errorf("raft message %v from osd.%d that is none: %w", m.Msg.GetType(), from, objstore.Invalid)
+	}
+	if len(m.Msg.GetEntries()) > 0 && rs.store.ReserveLog(engine.LogRoom) != nil {
+		return nil // the disk is full; the leader sends the entries again
+	}
+	g, err := rs.groupFor(m.PG, m.Msg)
+	if g != nil {
+		g.step(ctx, m.Msg)
+	}
+	return err
+}
+
+// groupFor is the group a message is for; nil when there is none and the message
+// is no reason to make one.
+func (rs *Set) groupFor(pg uint32, m *raftpb.Message) (*Group, error) {
+	if err := rs.checkGroup(pg); err != nil {
+		return nil, err
+	}
+	if g := rs.groups[pg].Load(); g != nil {
+		return g, nil
+	}
+	switch m.GetType() {
+	case raftpb.MsgApp, raftpb.MsgHeartbeat, raftpb.MsgSnap:
+	default:
+		return nil, nil
+	}
+	rs.makeMu.Lock()
+	defer rs.makeMu.Unlock()
+	if rs.coveredByAncestor(pg) { // first: a flush adds the child before it narrows the parent
+		return nil, nil
+	}
+	if g := rs.groups[pg].Load(); g != nil {
+		return g, nil
+	}
+	g, err := newGroup(rs, pg, groupRecord{term: rs.terms[pg], members: &raftpb.ConfState{}})
+	if err != nil {
+		return nil, err
+	}
+	if err := g.start(); err != nil {
+		return nil, err
+	}
+	rs.addReplica(g)
+	rs.log.Debug("a new replica", "pg", pg)
+	return g, nil
+}
+
+// step passes a message to raft. What raft refuses is dropped, as the network
+// might have done.
+func (g *Group) step(ctx context.Context, m *raftpb.Message) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if g.err != nil || g.rn == nil || g.isolated {
+		return
+	}
+	g.heard[m.GetFrom()] = g.set.ticks.Load()
+	switch m.GetType() {
+	case raftpb.MsgSnap:
+		g.set.startPull(g, m)
+		return
+	case raftpb.MsgHeartbeat:
+		if m.GetCommit() > g.last { // it had more of the log once, as its leader knows, and lost it
+			if g.last > 0 && !g.pulling {
+				g.set.log.Error("the log lacks entries that this OSD acknowledged: its directory is outdated, or its disk lost synced writes", "pg", g.id, "has", g.last, "had", m.GetCommit())
+			}
+			rare.Hit(rare.LogLost)
+			g.catchUp.voteFrom = max(g.catchUp.voteFrom, m.GetCommit())
+			g.set.startPull(g, m)
+			return
+		}
+		fallthrough
+	case raftpb.MsgVote, raftpb.MsgPreVote, raftpb.MsgVoteResp, raftpb.MsgPreVoteResp, raftpb.MsgTimeoutNow:
+		if !g.mayVote() && m.GetType() != raftpb.MsgHeartbeat {
+			rare.Hit(rare.VoteWithheld)
+			return // without a log it does not know what it may have promised before
+		}
+		fallthrough
+	default: // raft's own
+		if err := g.rn.Step(m); err != nil {
+			g.set.log.Debug("raft message", "pg", g.id, "type", m.GetType(), "err", err)
+			return
+		}
+	case raftpb.MsgSnapStatus:
+		g.rn.ReportSnapshot(m.GetFrom(), raft.SnapshotFailure)
+	}
+	_ = g.process() // a failure stops the group
+}
+
+// PeerLost says that another OSD's process is gone: its connections broke and
+// it takes no new ones.
+func (rs *Set) PeerLost(id int) {
+	for _, g := range rs.Hosted() {
+		if err := g.peerLost(memberID(id)); err != nil {
+			rs.log.Warn("a peer is lost", "peer", id, "pg", g.id, "err", err)
+		}
+	}
+}
+
+// RaftMessage is a message between two members of a placement group.
+type RaftMessage struct {
+	PG  uint32
+	Msg *raftpb.Message
+}

@@ -1,0 +1,65 @@
+package transfer
+
+import (
+	"context"
+
+	"pillarbox/objstore"
+	"pillarbox/osd/internal/engine"
+	"pillarbox/osd/internal/replica"
+)
+
+// SnapshotPeers is an optional extension of Peers. With it, an OSD that catches up
+// receives only what differs from its own replica. Without it, the OSD reads the
+// whole group through PullGroup and still writes only what differs.
+type SnapshotPeers interface {
+	// OpenSnapshot opens a snapshot of a group on its leader. The context bounds
+	// only this call. Unsupported: the leader offers only PullGroup.
+	OpenSnapshot(ctx context.Context, from int, pg uint32) (Snapshot, error)
+}
+
+// Snapshot is the state of a placement group at one log entry, as a sorted list of
+// items. The group's keys come first. One item follows for each small body: its key is
+// 0xff and the volume.BodyKey, and its value is the body's length (4 bytes, big-endian).
+//
+// A Snapshot serves one call at a time.
+type Snapshot interface {
+	// Head returns the snapshot's position in the log.
+	Head() replica.GroupHead
+	// Ranges returns the digests of some consecutive ranges of the items that follow
+	// a key, or of the first items if after is empty.
+	Ranges(ctx context.Context, after []byte) ([]ItemRange, error)
+	// Items returns the items that follow after, up to and including last. An empty
+	// last means no limit. More reports that the response holds only the first ones.
+	Items(ctx context.Context, after, last []byte) (items []engine.Item, more bool, err error)
+	// Bodies returns the small bodies for a non-empty prefix of ids. A body is empty
+	// if a later, committed log entry removed it.
+	Bodies(ctx context.Context, ids []objstore.ChunkID) ([][]byte, error)
+	// Close releases the snapshot.
+	Close()
+}
+
+// VolumeComparer is an optional extension of Snapshot. With it, a follower compares only
+// the volumes that differ, and neither side reads a volume that has not changed.
+type VolumeComparer interface {
+	// VolumeSums returns, in ascending order, the digests of the volumes whose ID is at
+	// least from. More reports that the response holds only the first ones. It may hold
+	// none while a large volume is being read; the same request then continues that work.
+	VolumeSums(ctx context.Context, from objstore.VolumeID) (sums []engine.VolumeSum, more bool, err error)
+	// RangesTo is Ranges for a snapshot that ends with the key last, unless that is empty.
+	RangesTo(ctx context.Context, after, last []byte) ([]ItemRange, error)
+}
+
+// ItemRange describes the items that follow the previous range.
+type ItemRange struct {
+	Last []byte // key of the last item; empty if the range reaches the end of the snapshot
+	Sum  [32]byte
+}
+
+// GroupPiece is a part of a placement group's state on its way to another
+// member: first one that has only a Head, then keys of volumes with their
+// values, the bodies of resident chunks among them (volume.BodyKey).
+type GroupPiece struct {
+	Head  *replica.GroupHead
+	Key   []byte
+	Value []byte
+}

@@ -1,0 +1,109 @@
+package transfer
+
+import (
+	"context"
+	"errors"
+	"sync"
+	"time"
+
+	"pillarbox/internal/rare"
+	"pillarbox/osd/internal/replica"
+)
+
+// A member that lacks entries which the leader's log no longer has catches up by a
+// snapshot transfer. Raft's snapshot message only tells it to start one. This file
+// schedules transfers; docs/design/replication.md describes them.
+//
+//	transfersend.go, transferpin.go   the leader serves a snapshot and retains its log
+//	transferreceive.go                the member compares it with its replica
+//	transferstage.go                  and stores the difference,
+//	transferinstall.go                then switches over and applies the difference
+
+// Limits of concurrency on the receiving OSD.
+const (
+	maxTransfers = 256 // open snapshots
+	maxSteps     = 4   // steps of transfers; each buffers a few responses
+	maxStreams   = 2   // transfers through PullGroup, which cannot pause between steps
+
+	transferTries = 3 // when a flush changes the replica during a transfer
+)
+
+// limiter bounds concurrency. Callers proceed in the order of their arrival.
+type limiter chan struct{}
+
+func (l limiter) do(ctx context.Context, fn func() error) error {
+	select {
+	case l <- struct{}{}:
+		defer func() { <-l }()
+		return fn()
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
+
+// pullQueue schedules the snapshot transfers of an OSD.
+type pullQueue struct {
+	jobs                      chan *replica.Pull
+	transfers, steps, streams limiter
+}
+
+func newPullQueue(groups int) pullQueue {
+	return pullQueue{make(chan *replica.Pull, groups), make(limiter, maxTransfers), make(limiter, maxSteps), make(limiter, maxStreams)}
+}
+
+// Run runs the snapshot transfers, each in its own goroutine.
+func (mgr *Manager) Run(ctx context.Context) {
+	var running sync.WaitGroup
+	defer running.Wait()
+	for {
+		select {
+		case job := <-mgr.pulls.jobs:
+			running.Go(func() { mgr.runPull(ctx, job) })
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+func (mgr *Manager) runPull(ctx context.Context, job *replica.Pull) {
+	if job.Replaces() {
+		job.Report(mgr.pullAnew(ctx, job))
+		return
+	}
+	if err := mgr.pull(ctx, job); err != nil && ctx.Err() == nil {
+		from, _ := job.From()
+		mgr.log.Warn("snapshot transfer of a placement group failed; the leader will retry", "pg", job.Group().ID(), "from", from, "err", err)
+		job.Report(err)
+	}
+}
+
+// pull replaces a replica by the leader's snapshot.
+func (mgr *Manager) pull(ctx context.Context, job *replica.Pull) error {
+	start := time.Now()
+	var t *reception
+	var g *replica.Group
+	err := mgr.pulls.transfers.do(ctx, func() (err error) {
+		for range transferTries {
+			t = &reception{mgr: mgr, g: job.Group(), rewrite: job.Replaces()}
+			t.from, t.term = job.From()
+			if err = t.receive(ctx); err == nil {
+				g, err = t.in.Install(ctx)
+			}
+			if !errors.Is(err, replica.ErrReplicaMoved) {
+				break
+			}
+		}
+		return err
+	})
+	job.End()
+	switch {
+	case errors.Is(err, replica.ErrOvertaken) && !job.Replaces():
+		rare.Hit(rare.TransferOvertaken)
+		return job.Resume(job.Group(), *t.head)
+	case err != nil:
+		return err
+	}
+	rare.Hit(rare.TransferInstalled)
+	mgr.log.Debug("pulled a placement group", "pg", g.ID(), "from", t.from, "index", t.head.Index, "keys", t.keys, "bodies", t.bodies, "took", time.Since(start).Round(time.Millisecond))
+	return job.Resume(g, *t.head)
+}

@@ -1,0 +1,200 @@
+package transfer
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+
+	"pillarbox/objstore"
+	"pillarbox/objstore/volume"
+	"pillarbox/osd/internal/engine"
+	"pillarbox/osd/internal/replica"
+)
+
+// Limits of one response of a Snapshot.
+const (
+	rangeItems    = 128
+	rangeBytes    = 64 << 10
+	pageRanges    = 256
+	responseBytes = 2 << 20 // exceeded by at most one item or body
+	maxBodies     = 4096    // in one request; the peers limit lists of chunks to this
+)
+
+// leaderSnapshot is the sending side of a snapshot transfer.
+type leaderSnapshot struct {
+	mgr   *Manager
+	g     *replica.Group
+	head  replica.GroupHead
+	span  engine.Span
+	base  engine.Snapshot
+	sums  *engine.Summer
+	close func()
+
+	follower bool // the snapshot omits the keys that describe the group's clients
+}
+
+// OpenSnapshot opens a snapshot of a group that this OSD leads. The snapshot includes
+// every entry that a member has acknowledged, because the caller may have lost its log.
+// A new leader serves snapshots before it serves clients: it may need the caller's vote.
+func (mgr *Manager) OpenSnapshot(ctx context.Context, pg uint32) (Snapshot, error) {
+	return mgr.openSnapshot(ctx, pg, false)
+}
+
+func (mgr *Manager) openSnapshot(ctx context.Context, pg uint32, follower bool) (*leaderSnapshot, error) {
+	unlock, err := mgr.eng.KeepOpenFor(ctx)
+	if err != nil {
+		return nil, err
+	}
+	defer unlock()
+	g, err := mgr.replicas.Group(pg)
+	if err != nil {
+		return nil, err
+	}
+	out, err := g.OpenSnapshot(ctx, follower)
+	if err != nil {
+		return nil, err
+	}
+	return &leaderSnapshot{mgr: mgr, g: g, head: out.Head, span: out.Span, base: out.Base, sums: out.Base.Sums(out.Span), close: out.Close, follower: follower}, nil
+}
+
+func (s *leaderSnapshot) Head() replica.GroupHead { return s.head }
+
+func (s *leaderSnapshot) Close() { s.close() }
+
+func (s *leaderSnapshot) scan(ctx context.Context, b engine.ItemBounds, fn func(engine.Item) bool) error {
+	unlock, err := s.mgr.eng.KeepOpenFor(ctx)
+	if err != nil {
+		return err
+	}
+	defer unlock()
+	if s.follower {
+		return s.base.VolumeItems(s.span, b, fn)
+	}
+	return s.base.ItemsIn(s.span, b, fn)
+}
+
+func (s *leaderSnapshot) Ranges(ctx context.Context, after []byte) ([]ItemRange, error) {
+	return s.RangesTo(ctx, after, nil)
+}
+
+var _ VolumeComparer = (*leaderSnapshot)(nil)
+
+func (s *leaderSnapshot) VolumeSums(ctx context.Context, from objstore.VolumeID) ([]engine.VolumeSum, bool, error) {
+	unlock, err := s.mgr.eng.KeepOpenFor(ctx)
+	if err != nil {
+		return nil, false, err
+	}
+	defer unlock()
+	return s.sums.Page(ctx, from)
+}
+
+func (s *leaderSnapshot) RangesTo(ctx context.Context, after, last []byte) ([]ItemRange, error) {
+	var ranges []ItemRange
+	d := engine.NewRangeDigest()
+	err := s.scan(ctx, engine.ItemBounds{After: after, Last: last}, func(it engine.Item) bool {
+		if d.Add(it); d.Full(rangeItems, rangeBytes) {
+			ranges = append(ranges, ItemRange{Last: bytes.Clone(it.Key), Sum: d.Finish()})
+		}
+		return len(ranges) < pageRanges
+	})
+	if len(ranges) < pageRanges {
+		ranges = append(ranges, ItemRange{Sum: d.Finish()})
+	}
+	return ranges, err
+}
+
+func (s *leaderSnapshot) Items(ctx context.Context, after, last []byte) (items []engine.Item, more bool, err error) {
+	size := 0
+	err = s.scan(ctx, engine.ItemBounds{After: after, Last: last}, func(it engine.Item) bool {
+		if more = size >= cmp.Or(s.mgr.opt.Limits.TransferBytes, responseBytes); more {
+			return false
+		}
+		items = append(items, engine.Item{Key: bytes.Clone(it.Key), Value: bytes.Clone(it.Value)})
+		size += len(it.Key) + len(it.Value) + engine.ItemOverhead
+		return true
+	})
+	return items, more, err
+}
+
+func (s *leaderSnapshot) Bodies(ctx context.Context, ids []objstore.ChunkID) ([][]byte, error) {
+	var bodies [][]byte
+	for size := 0; len(bodies) < len(ids) && size < cmp.Or(s.mgr.opt.Limits.TransferBytes, responseBytes); {
+		b, err := s.body(ctx, ids[len(bodies)])
+		if err != nil {
+			return nil, err
+		}
+		bodies, size = append(bodies, b), size+len(b)
+	}
+	return bodies, nil
+}
+
+// body reads a small body, and repairs it if it is damaged. It returns nil if the
+// body has been removed since the snapshot was opened.
+func (s *leaderSnapshot) body(ctx context.Context, id objstore.ChunkID) ([]byte, error) {
+	mgr := s.mgr
+	unlock, err := mgr.eng.KeepOpenFor(ctx)
+	if err != nil {
+		return nil, err
+	}
+	defer unlock()
+	if !id.Resident() || !s.span.Holds(id.Ino.Volume()) {
+		return nil, fmt.Errorf("chunk %v is no small body of placement group %d: %w", id, s.g.ID(), objstore.Invalid)
+	}
+	b, err := s.base.Body(id)
+	switch {
+	case err == nil && b == nil:
+		return nil, fmt.Errorf("chunk %v is not in the snapshot of placement group %d: %w", id, s.g.ID(), objstore.NotFound)
+	case !errors.Is(err, objstore.Corrupt):
+		return b, err
+	}
+	if removed, err := s.g.BodyRemoved(id); removed || err != nil {
+		return nil, err
+	}
+	return mgr.opt.Repair(ctx, id)
+}
+
+// PullGroup sends a whole snapshot of a group that this OSD leads; see OpenSnapshot.
+// It omits the bodies that a later log entry has removed.
+func (mgr *Manager) PullGroup(ctx context.Context, pg uint32, send func(GroupPiece) error) error {
+	s, err := mgr.openSnapshot(ctx, pg, false)
+	if err != nil {
+		return err
+	}
+	defer s.Close()
+	return s.sendAll(ctx, send)
+}
+
+func (s *leaderSnapshot) sendAll(ctx context.Context, send func(GroupPiece) error) error {
+	if err := send(GroupPiece{Head: new(s.head)}); err != nil {
+		return err
+	}
+	for after := []byte(nil); ; {
+		items, more, err := s.Items(ctx, after, nil)
+		if err != nil {
+			return err
+		}
+		for _, it := range items {
+			if err := s.sendItem(ctx, it, send); err != nil {
+				return err
+			}
+		}
+		if !more {
+			return nil
+		}
+		after = items[len(items)-1].Key
+	}
+}
+
+func (s *leaderSnapshot) sendItem(ctx context.Context, it engine.Item, send func(GroupPiece) error) error {
+	id, ok := engine.BodyOfItem(it.Key)
+	if !ok {
+		return send(GroupPiece{Key: it.Key, Value: it.Value})
+	}
+	b, err := s.body(ctx, id)
+	if err != nil || b == nil {
+		return err
+	}
+	return send(GroupPiece{Key: volume.BodyKey(id), Value: b})
+}

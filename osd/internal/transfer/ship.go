@@ -1,0 +1,91 @@
+package transfer
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"pillarbox/objstore"
+	"pillarbox/objstore/volume"
+	"pillarbox/osd/internal/engine"
+	"pillarbox/osd/internal/replica"
+	"pillarbox/osd/wal"
+)
+
+// A store of one host can be shipped outside (package objstore/ship): a picture of
+// the whole state, and the log from there on. The OSD offers both and knows
+// nothing of where they go. Positions are those of the write-ahead log. A picture
+// is taken while changes go on: with the log from its position on applied to it,
+// in order, it is the state; what it has already is made again, to the same end.
+// Keys that are no volume's stay here: they are about the clients of this store.
+
+// ReadLog reads what was logged durably from one position to another, as many
+// deltas as have about room bytes, and returns where to go on. NotFound: the log is
+// not kept so far back.
+func (mgr *Manager) ReadLog(from, upTo uint64, room int) (deltas []volume.Delta, next uint64, err error) {
+	at, err := mgr.eng.WAL().Read(wal.LSN(from), wal.LSN(upTo), room, func(r wal.Record) error {
+		d, err := replica.DecodeRecord(r)
+		if err != nil {
+			return err
+		}
+		if len(d) > 0 {
+			deltas = append(deltas, d)
+		}
+		return nil
+	})
+	if errors.Is(err, wal.ErrGone) {
+		err = fmt.Errorf("%w: %w", objstore.NotFound, err)
+	}
+	return deltas, uint64(at), err
+}
+
+// Picture calls begin with a position of the log, which is kept from there on if
+// begin says so with KeepLog, then fn with every key of the state, as of that
+// position or somewhat later, and with every body. What goes meanwhile may be left
+// out; the log says so.
+func (mgr *Manager) Picture(ctx context.Context, begin func(from uint64) error, fn func(volume.Write) error) error {
+	return mgr.eng.WithFlushed(ctx, begin, func(base engine.Snapshot) error {
+		if err := mgr.keysOf(ctx, base, fn); err != nil {
+			return err
+		}
+		return mgr.bodiesOf(ctx, base, fn)
+	})
+}
+
+func (mgr *Manager) keysOf(ctx context.Context, base engine.Snapshot, fn func(volume.Write) error) error {
+	for _, g := range mgr.replicas.Hosted() {
+		var failed error
+		_, err := base.Scan(engine.SpanOf(mgr.eng.Map(), g.ID()), nil, nil, func(key, value []byte) bool {
+			if failed = ctx.Err(); failed == nil && engine.IsVolumeKey(key) {
+				failed = fn(volume.Write{Key: append([]byte(nil), key...), Value: append([]byte{}, value...)})
+			}
+			return failed == nil
+		})
+		if err = errors.Join(err, failed); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (mgr *Manager) bodiesOf(ctx context.Context, base engine.Snapshot, fn func(volume.Write) error) error {
+	return base.ChunkIDs(objstore.ChunkID{}, func(id objstore.ChunkID) (bool, error) {
+		if !id.Resident() || ctx.Err() != nil {
+			return true, ctx.Err()
+		}
+		b, err := base.Body(id)
+		if err != nil && mgr.bodyGone(id) {
+			return true, nil
+		}
+		if err != nil {
+			return false, err
+		}
+		return true, fn(volume.Write{Key: volume.BodyKey(id), Value: b})
+	})
+}
+
+// ReadVolumes is Picture for a reader that chooses the volumes to read. The OSD must
+// hold all placement groups. The catalog is valid until fn returns.
+func (mgr *Manager) ReadVolumes(ctx context.Context, begin func(from uint64) error, fn func(volume.Catalog) error) error {
+	return mgr.eng.WithFlushed(ctx, begin, func(base engine.Snapshot) error { return fn(base.Catalog(ctx, mgr.bodyGone)) })
+}
