@@ -100,7 +100,7 @@ runner: test-deps
 	go build -o bin/test/runner ./test/runner
 
 # The suites that run the real program. They go first because their tests are the longest.
-SUITES = cluster e2e outside crash s3 posix space monitoring image dashboard boot
+SUITES = cluster e2e outside crash s3 posix space monitoring image dashboard boot admin
 PACKAGES = ./test/deploy $(SUITES:%=./test/%) ./osd ./...
 
 # Tests in bubbles of testing/synctest make the race detector itself crash now and then

@@ -54,8 +54,8 @@ func (m *Monitor) noteCoverage(ctx context.Context, st *Status, cm *objstore.Map
 		}
 		st.note(string(objstore.PoolNotCovered), HealthWarn, plural.Word(len(pools), "log shipping may not cover the files in %d pool", "log shipping may not cover the files in %d pools"), pools)
 	} else if files := *st.Uncovered; files > 0 {
-		detail := fmt.Sprintf("a rebuild cannot restore %d files; %s", files, advice)
-		st.Add(HealthCheck{string(objstore.PoolNotCovered), HealthWarn, fmt.Sprintf("log shipping does not cover %d files", files), []string{detail}})
+		detail := fmt.Sprintf("a rebuild cannot restore %s; %s", plural.Count(files, "file", "files"), advice)
+		st.Add(HealthCheck{string(objstore.PoolNotCovered), HealthWarn, fmt.Sprintf("log shipping does not cover %s", plural.Count(files, "file", "files")), []string{detail}})
 	}
 	return err
 }

@@ -148,7 +148,7 @@ func runBackup(c *cli.Context) error {
 func formatSize(n int64) string { return humanize.IBytes(uint64(n)) }
 
 func prunedText(backups int, bytes int64, held int) string {
-	text := fmt.Sprintf("pruned %d backups, %s\n", backups, formatSize(bytes))
+	text := fmt.Sprintf("pruned %s, %s\n", plural.Count(backups, "backup", "backups"), formatSize(bytes))
 	if held > 0 {
 		text += fmt.Sprintf("kept %d more: the longest interval between backups does not count as age, in case the clock jumped\n", held)
 	}

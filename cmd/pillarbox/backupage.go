@@ -10,6 +10,7 @@ import (
 
 	"pillarbox/cmd/internal/admin"
 	"pillarbox/cmd/internal/units"
+	"pillarbox/internal/plural"
 	"pillarbox/internal/terminal"
 	"pillarbox/mon"
 	"pillarbox/objstore"
@@ -67,7 +68,7 @@ func backupRows(b *mon.BackupStatus) string {
 		text += "; maximum age " + units.Retention(wholeSeconds(b.MaxAgeSeconds))
 	}
 	if b.Last != nil && b.Last.Unreadable > 0 {
-		text += fmt.Sprintf("\n\tthe last backup (%s) is incomplete: it lacks %d damaged chunks", formatTime(b.Last.Time), b.Last.Unreadable)
+		text += fmt.Sprintf("\n\tthe last backup (%s) is incomplete: it lacks %s", formatTime(b.Last.Time), plural.Count(b.Last.Unreadable, "damaged chunk", "damaged chunks"))
 	}
 	return text + "\n"
 }

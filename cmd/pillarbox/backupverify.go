@@ -10,6 +10,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"pillarbox/cmd/internal/shipping"
+	"pillarbox/internal/plural"
 )
 
 func verifyBackups(c *cli.Context) error {
@@ -50,7 +51,7 @@ func verifiedText(v shipping.VerifiedBackup) string {
 	}
 	parts := findingsSummary(v.Findings)
 	if len(v.Damaged)+v.Unreadable > 0 {
-		parts = append(parts, fmt.Sprintf("%d objects missing or damaged, %d chunks were unreadable in the store", len(v.Damaged), v.Unreadable))
+		parts = append(parts, fmt.Sprintf("%s missing or damaged, %s unreadable in the store", plural.Count(len(v.Damaged), "object", "objects"), plural.Count(v.Unreadable, "chunk was", "chunks were")))
 	}
 	text := fmt.Sprintf("backup %s: %s\n", formatTime(v.Time), strings.Join(parts, "; "))
 	for _, name := range v.Damaged {

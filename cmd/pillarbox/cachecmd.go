@@ -13,6 +13,7 @@ import (
 	"pillarbox/cmd/internal/adminapi"
 	"pillarbox/cmd/internal/summary"
 	"pillarbox/internal/fusefs/mountpoint"
+	"pillarbox/internal/plural"
 	"pillarbox/internal/terminal"
 	"pillarbox/objstore/client"
 )
@@ -130,6 +131,6 @@ func runCacheDrop(c *cli.Context) error {
 	if format == "json" {
 		return errors.Join(err, json.NewEncoder(c.App.Writer).Encode(all))
 	}
-	fmt.Fprintf(c.App.Writer, "%d files; %d bodies, %s of disk\n", all.Files, all.Bodies, humanize.IBytes(uint64(all.Bytes)))
+	fmt.Fprintf(c.App.Writer, "%s; %s, %s of disk\n", plural.Count(all.Files, "file", "files"), plural.Count(all.Bodies, "body", "bodies"), humanize.IBytes(uint64(all.Bytes)))
 	return err
 }

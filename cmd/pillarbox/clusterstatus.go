@@ -16,6 +16,7 @@ import (
 
 	"pillarbox/cmd/internal/admin"
 	"pillarbox/cmd/internal/summary"
+	"pillarbox/internal/plural"
 	"pillarbox/mon"
 	"pillarbox/objstore"
 )
@@ -48,11 +49,11 @@ func writeCluster(w io.Writer, st *mon.Status) error {
 	}
 	fmt.Fprintf(tw, "mon\t%d: %d in the quorum, epoch %d\n", len(st.Mons), len(st.Mons)-len(st.Away), st.Epoch)
 	fmt.Fprintf(tw, "osd\t%d: %d up, %d in\n", len(st.OSDs), up, in)
-	fmt.Fprintf(tw, "pools\t%d, %d placement groups\n", len(st.Pools), groups)
+	fmt.Fprintf(tw, "pools\t%d, %s\n", len(st.Pools), plural.Count(groups, "placement group", "placement groups"))
 	for _, line := range growthProgress(st.Pools) {
 		fmt.Fprintf(tw, "\t%s\n", line)
 	}
-	fmt.Fprintf(tw, "volumes\t%d groups with a leader, %d degraded\n", leads, degraded)
+	fmt.Fprintf(tw, "volumes\t%s with a leader, %d degraded\n", plural.Count(leads, "group", "groups"), degraded)
 	p := summary.RecoveryOf(st)
 	if p.Replicas > 0 {
 		fmt.Fprintf(tw, "catch-up\t%s\n", p.CatchUp())

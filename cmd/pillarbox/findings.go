@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"pillarbox/cmd/internal/shipping"
+	"pillarbox/internal/plural"
 	"pillarbox/internal/terminal"
 )
 
@@ -26,13 +27,13 @@ func findingsText(f shipping.Findings, indent string) string {
 // findingsSummary counts the findings, and gives their remedies.
 func findingsSummary(f shipping.Findings) (parts []string) {
 	if f.LostFiles > 0 {
-		parts = append(parts, fmt.Sprintf("%d files cannot be restored, because their data is missing or damaged", f.LostFiles))
+		parts = append(parts, fmt.Sprintf("%s cannot be restored, because their data is missing or damaged", plural.Count(f.LostFiles, "file", "files")))
 	}
 	if n := len(f.KeyErrors); n > 0 {
-		parts = append(parts, fmt.Sprintf("%d accounts cannot be decrypted (add the missing master keys with 'pillarbox key import')", n))
+		parts = append(parts, fmt.Sprintf("%s cannot be decrypted (add the missing master keys with 'pillarbox key import')", plural.Count(n, "account", "accounts")))
 	}
 	if n := len(f.MetadataErrors); n > 0 {
-		parts = append(parts, fmt.Sprintf("the metadata has %d errors (see 'pillarbox fsck')", n))
+		parts = append(parts, fmt.Sprintf("the metadata has %s (see 'pillarbox fsck')", plural.Count(n, "error", "errors")))
 	}
 	return parts
 }

@@ -99,8 +99,8 @@ func printFsck(w io.Writer, format string, rep *osd.CheckReport) error {
 	if rep.Kept > 0 {
 		fmt.Fprintf(w, "%d of the chunks are staged for upload to external pools\n", rep.Kept)
 	}
-	_, err := fmt.Fprintf(w, "%d volumes, %d inodes, %d chunks, %d bytes: %d problems\n",
-		rep.Volumes, rep.Inodes, rep.Chunks, rep.Bytes, len(rep.Problems))
+	_, err := fmt.Fprintf(w, "%s, %s, %s, %d bytes: %s\n",
+		plural.Count(rep.Volumes, "volume", "volumes"), plural.Count(rep.Inodes, "inode", "inodes"), plural.Count(rep.Chunks, "chunk", "chunks"), rep.Bytes, plural.Count(len(rep.Problems), "problem", "problems"))
 	return err
 }
 

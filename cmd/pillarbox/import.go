@@ -17,6 +17,7 @@ import (
 
 	"pillarbox/internal/fusefs/mailimport"
 	"pillarbox/internal/fusefs/mountpoint"
+	"pillarbox/internal/plural"
 	"pillarbox/internal/terminal"
 )
 
@@ -81,9 +82,9 @@ func importVerdict(ctx context.Context, err error, rep *mailimport.Report) error
 	case err == nil:
 		return nil
 	case errors.Is(err, mailimport.ErrMismatch):
-		return failure(exitMismatch, "import: %w: %d differences", err, rep.Mismatches)
+		return failure(exitMismatch, "import: %w: %s", err, plural.Count(rep.Mismatches, "difference", "differences"))
 	case errors.Is(err, mailimport.ErrFailed):
-		return failure(exitFailure, "import: %w: %d errors; run the same command again to resume", err, rep.Failed)
+		return failure(exitFailure, "import: %w: %s; run the same command again to resume", err, plural.Count(rep.Failed, "error", "errors"))
 	case ctx.Err() != nil:
 		return failure(exitFailure, "import was interrupted; run the same command again to resume")
 	}
@@ -100,10 +101,10 @@ func printImport(w io.Writer, format string, rep *mailimport.Report, o *mailimpo
 	if err := writeImportDetails(w, rep, o.DryRun); err != nil {
 		return err
 	}
-	line("found: %d directories, %d files, %d hard links, %d symlinks, %d messages in %d mbox files, %s",
-		rep.Directories, rep.Files, rep.HardLinks, rep.Symlinks, rep.Messages, rep.Mboxes, humanize.IBytes(uint64(rep.Bytes)))
+	line("found: %s, %s, %s, %s, %s in %s, %s",
+		plural.Count(rep.Directories, "directory", "directories"), plural.Count(rep.Files, "file", "files"), plural.Count(rep.HardLinks, "hard link", "hard links"), plural.Count(rep.Symlinks, "symlink", "symlinks"), plural.Count(rep.Messages, "message", "messages"), plural.Count(rep.Mboxes, "mbox file", "mbox files"), humanize.IBytes(uint64(rep.Bytes)))
 	if rep.LocksLeft+rep.Special+rep.Internal > 0 {
-		line("skipped: %d lock files, %d sockets, pipes and devices, %d mail reader pseudo-messages in mbox files", rep.LocksLeft, rep.Special, rep.Internal)
+		line("skipped: %s, %d sockets, pipes and devices, %d mail reader pseudo-messages in mbox files", plural.Count(rep.LocksLeft, "lock file", "lock files"), rep.Special, rep.Internal)
 	}
 	if !o.DryRun {
 		line("copied: %d, already present: %d, failed: %d", rep.Copied, rep.Present, rep.Failed)
@@ -124,7 +125,7 @@ func printImport(w io.Writer, format string, rep *mailimport.Report, o *mailimpo
 		line("messages whose names get their colon back: %d", rep.Renamed)
 	}
 	if rep.SplitLinks > 0 {
-		line("%d hard links became copies because they span accounts", rep.SplitLinks)
+		line("%s accounts", plural.Count(rep.SplitLinks, "hard link became a copy because it spans", "hard links became copies because they span"))
 	}
 	names := make([]string, 0, len(rep.Refused))
 	for name := range rep.Refused {
@@ -132,7 +133,7 @@ func printImport(w io.Writer, format string, rep *mailimport.Report, o *mailimpo
 	}
 	slices.Sort(names)
 	for _, name := range names {
-		line("the destination does not accept the attribute %s: skipped on %d entries", terminal.Quote(name), rep.Refused[name])
+		line("the destination does not accept the attribute %s: skipped on %s", terminal.Quote(name), plural.Count(rep.Refused[name], "entry", "entries"))
 	}
 	for _, e := range rep.Errors {
 		line("  %s", terminal.Escape(e))

@@ -73,6 +73,6 @@ func writeMigrated(w io.Writer, rep *poolmove.Report) error {
 	for _, f := range rep.Failed {
 		fmt.Fprintf(w, "%s: %s\n", terminal.Quote(f.Path), terminal.Escape(f.Error))
 	}
-	_, err := fmt.Fprintf(w, "%s: %d chunks, %s moved to pool %s\n", terminal.Quote(rep.Path), rep.Chunks, humanize.IBytes(uint64(rep.Bytes)), rep.Pool)
+	_, err := fmt.Fprintf(w, "%s: %s, %s moved to pool %s\n", terminal.Quote(rep.Path), plural.Count(rep.Chunks, "chunk", "chunks"), humanize.IBytes(uint64(rep.Bytes)), rep.Pool)
 	return err
 }

@@ -138,7 +138,7 @@ func rebuiltText(opt shipping.RebuildOptions, r shipping.Rebuilt) (text string) 
 		for _, path := range r.Account.Damaged {
 			text += "not restored, because its data is missing: " + terminal.Quote(path) + "\n"
 		}
-		return text + fmt.Sprintf("restored %d files, %s, in %s\n", r.Account.Files, formatSize(r.Account.Bytes), terminal.Quote(opt.To))
+		return text + fmt.Sprintf("restored %s, %s, in %s\n", plural.Count(r.Account.Files, "file", "files"), formatSize(r.Account.Bytes), terminal.Quote(opt.To))
 	case opt.Dir == "" && backup:
 		return text + fmt.Sprintf("store %s of host %s: %s\n", r.FSID, r.Host, size)
 	case opt.Dir == "":

@@ -2,7 +2,6 @@ package main
 
 import (
 	"cmp"
-	"context"
 	"fmt"
 	"io"
 	"os"
@@ -105,13 +104,6 @@ func parseGateway(c *cli.Context) (opt daemon.GatewayOptions, _ error) {
 			fmt.Fprintf(c.App.Writer, "Pillarbox serves S3 on %s.%s\n", addr, hint)
 		},
 	}, err
-}
-
-// s3Commands sends commands to a cluster's monitors or a single-node store.
-func s3Commands(c *cli.Context) mon.S3Client {
-	return func(_ context.Context, words []string, options map[string]string, answer any) error {
-		return askMons(c, words, options, answer)
-	}
 }
 
 func s3Grant(c *cli.Context) error {

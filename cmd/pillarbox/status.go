@@ -112,7 +112,7 @@ func writeStatus(w io.Writer, st *adminapi.StatusReport) error {
 		if !sh.Whole {
 			row("shipped", "initial upload incomplete")
 		}
-		row("shipped", "to pool %s: %d objects, %s, %d checkpoints; %s pending, including %d large bodies", sh.Pool, sh.Objects, humanize.IBytes(uint64(sh.Bytes)), sh.Checkpoints, humanize.IBytes(sh.Behind), sh.Bodies)
+		row("shipped", "to pool %s: %s, %s, %s; %s pending, including %s", sh.Pool, plural.Count(sh.Objects, "object", "objects"), humanize.IBytes(uint64(sh.Bytes)), plural.Count(sh.Checkpoints, "checkpoint", "checkpoints"), humanize.IBytes(sh.Behind), plural.Count(sh.Bodies, "large body", "large bodies"))
 		state := "metadata and covered files are shipped"
 		switch {
 		case sh.Uncovered == nil:

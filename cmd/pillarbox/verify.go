@@ -8,6 +8,7 @@ import (
 
 	"pillarbox/cmd/internal/node"
 	"pillarbox/cmd/internal/verify"
+	"pillarbox/internal/plural"
 	"pillarbox/internal/terminal"
 )
 
@@ -66,9 +67,9 @@ func runVerify(c *cli.Context, name string) (err error) {
 	case r.Compared:
 		fmt.Fprintf(w, "shipped: %d keys, all match the store\n", r.ShippedKeys)
 	}
-	fmt.Fprintf(w, "%d chunks, %d bytes: %d missing or damaged; %d orphaned objects\n", r.Chunks, r.Bytes, r.Bad, r.Orphans)
+	fmt.Fprintf(w, "%s, %d bytes: %d missing or damaged; %s\n", plural.Count(r.Chunks, "chunk", "chunks"), r.Bytes, r.Bad, plural.Count(r.Orphans, "orphaned object", "orphaned objects"))
 	if r.Bad > 0 {
-		return failure(exitFailure, "%d chunks of pool %s are missing or damaged", r.Bad, name)
+		return failure(exitFailure, "%s missing or damaged in pool %s", plural.Count(r.Bad, "chunk is", "chunks are"), name)
 	}
 	return r.ShippedErr
 }

@@ -10,6 +10,7 @@ import (
 
 	"pillarbox/cmd/internal/node"
 	"pillarbox/cmd/internal/verify"
+	"pillarbox/internal/plural"
 	"pillarbox/internal/terminal"
 )
 
@@ -47,7 +48,7 @@ func printOverwritten(w io.Writer, r *verify.OverwrittenReport) error {
 			fmt.Fprintf(&b, "%s: %d bytes at %d: %s\n", terminal.Quote(f.Path), d.Length, d.Offset, d.Reason)
 		}
 	}
-	_, err := fmt.Fprintf(w, "%s%d files checked, %d damaged; damage in data that was merged, packed or copied later cannot be detected\n",
-		b.String(), r.Checked, len(r.Damaged))
+	_, err := fmt.Fprintf(w, "%s%s checked, %d damaged; damage in data that was merged, packed or copied later cannot be detected\n",
+		b.String(), plural.Count(r.Checked, "file", "files"), len(r.Damaged))
 	return err
 }

@@ -16,6 +16,7 @@ import (
 	"pillarbox/cachefs"
 	"pillarbox/cmd/internal/adminapi"
 	"pillarbox/cmd/internal/units"
+	"pillarbox/internal/plural"
 )
 
 func warmupCommand() *cli.Command {
@@ -54,7 +55,7 @@ func runWarmup(c *cli.Context) error {
 	var all cachefs.Warmed
 	for _, files := range trees {
 		got, werr := warmAt(ctx, files.Mount, adminapi.TreeRequest{Inos: files.Inos, Max: max}, func(w cachefs.Warmed) {
-			bar.Describe(fmt.Sprintf("%d messages, %s fetched, %s already cached", w.Files, humanize.IBytes(w.Bytes), humanize.IBytes(w.Near)))
+			bar.Describe(fmt.Sprintf("%s, %s fetched, %s already cached", plural.Count(w.Files, "message", "messages"), humanize.IBytes(w.Bytes), humanize.IBytes(w.Near)))
 			_ = bar.Add(1) // it only draws
 		})
 		all = cachefs.Warmed{
@@ -67,8 +68,8 @@ func runWarmup(c *cli.Context) error {
 	if format == "json" {
 		return errors.Join(json.NewEncoder(c.App.Writer).Encode(all), err)
 	}
-	fmt.Fprintf(c.App.Writer, "%d directories, %d messages and other files; %s of bodies fetched, %s already cached\n",
-		all.Dirs, all.Files, humanize.IBytes(all.Bytes), humanize.IBytes(all.Near))
+	fmt.Fprintf(c.App.Writer, "%s, %s; %s of bodies fetched, %s already cached\n",
+		plural.Count(all.Dirs, "directory", "directories"), plural.Count(all.Files, "file", "messages and other files"), humanize.IBytes(all.Bytes), humanize.IBytes(all.Near))
 	if all.Full {
 		fmt.Fprintln(c.App.Writer, "Some bodies were skipped: the total exceeds the disk cache size or --bytes.")
 	}

@@ -82,7 +82,7 @@ func TestUncoveredMailOnNode(t *testing.T) {
 	r := newRestoreTest(bareCluster(t))
 	files, d := r.mixedNode()
 	plain, sealed, cloud := "/"+plainAccount+"/large", "/"+sealedAccount+"/large", r.path("cloud.json")
-	r.awaitWarning("a rebuild cannot restore 1 files", "--data", r.path("node"))
+	r.awaitWarning("a rebuild cannot restore 1 file", "--data", r.path("node"))
 	r.wantUncovered(`"uncovered_files": 1`, "--data", r.path("node"), "--format", "json")
 	r.run("df", "--data", r.path("node"))
 	r.stop(d)

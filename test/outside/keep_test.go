@@ -110,10 +110,10 @@ func TestTooLarge(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	want := fmt.Sprintf("POOL_REFUSED: the provider rejected 1 large bodies, which exist only on this disk; the first is inode %d in /example.org/%s:", st.Sys().(*syscall.Stat_t).Ino, secret)
+	want := fmt.Sprintf("POOL_REFUSED: the provider rejected 1 large body, which exists only on this disk; the first is inode %d in /example.org/%s:", st.Sys().(*syscall.Stat_t).Ino, secret)
 	harness.Eventually(t, "the refused body to be named", func() bool { return strings.Contains(h.printStatus(), want) })
 	harness.Eventually(t, "all else to be shipped", func() bool { s := h.status(); return s.Shipped.Bodies == 1 && len(h.bodies()) == 1 })
-	h.awaitHealth("a rebuild cannot restore 1 files")
+	h.awaitHealth("a rebuild cannot restore 1 file")
 	out, err := exec.Command(harness.Binary(t), "rebuild", "--dry-run", "--from", h.config, "--key-file", h.access[1]).CombinedOutput()
 	if err == nil || !strings.Contains(string(out), "/new/large") {
 		t.Errorf("the dry run does not name the refused file: %v\n%s", err, out)
@@ -152,7 +152,7 @@ func TestOldKept(t *testing.T) {
 		if n := len(h.bodies()); n != 0 {
 			t.Errorf("%d bodies in the pool", n)
 		}
-		bodies, found := 1, "1 chunks, 100000 bytes: 0 missing or damaged; 0 orphaned objects"
+		bodies, found := 1, "1 chunk, 100000 bytes: 0 missing or damaged; 0 orphaned objects"
 		if migrate {
 			h.run(append([]string{"pool", "migrate", "--data", h.node.Data}, append(h.access, "/", "data")...)...)
 			bodies, found = 0, "0 chunks, 0 bytes: 0 missing or damaged"

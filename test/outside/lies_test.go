@@ -36,7 +36,7 @@ func age(t *testing.T, bucket string) {
 func (h *host) verify() int {
 	h.Helper()
 	out := h.run(append([]string{"verify", "--remove", "--data", h.node.Data, "cloud"}, h.access...)...)
-	m := regexp.MustCompile(` 0 missing or damaged; (\d+) orphaned objects`).FindStringSubmatch(out)
+	m := regexp.MustCompile(` 0 missing or damaged; (\d+) orphaned objects?`).FindStringSubmatch(out)
 	if m == nil {
 		h.Fatalf("verify: %s", out)
 	}

@@ -136,7 +136,7 @@ func TestOutsidePool(t *testing.T) {
 	reread()
 	n.Term()
 	verify := append([]string{"verify", "--data", n.Data, "cloud"}, access...)
-	if out := run(verify...); !strings.Contains(out, "1 chunks, 400000 bytes: 0 missing or damaged; 0 orphaned objects") {
+	if out := run(verify...); !strings.Contains(out, "1 chunk, 400000 bytes: 0 missing or damaged; 0 orphaned objects") {
 		t.Errorf("verify: %s", out)
 	}
 	// A provider that gives other bytes, or none, is found out.

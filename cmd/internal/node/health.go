@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"pillarbox/internal/mon/health"
+	"pillarbox/internal/plural"
 	"pillarbox/internal/terminal"
 	"pillarbox/mon"
 	"pillarbox/objstore"
@@ -101,8 +102,8 @@ func (s *Store) refusedUploads(ctx context.Context) error {
 		return nil
 	}
 	ino := list[0].Chunk.Ino
-	return objstore.PoolRefused.Errorf("the provider rejected %d large bodies, which exist only on this disk; the first is inode %d in %s: %w",
-		len(list), uint64(ino), s.accountName(ctx, ino.Volume()), list[0].Err)
+	return objstore.PoolRefused.Errorf("the provider rejected %s only on this disk; the first is inode %d in %s: %w",
+		plural.Count(len(list), "large body, which exists", "large bodies, which exist"), uint64(ino), s.accountName(ctx, ino.Volume()), list[0].Err)
 }
 
 func (s *Store) accountName(ctx context.Context, vol objstore.VolumeID) string {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/dustin/go-humanize"
 
+	"pillarbox/internal/plural"
 	"pillarbox/objstore"
 	"pillarbox/objstore/keep"
 	"pillarbox/objstore/ship"
@@ -182,9 +183,9 @@ func (c *coverage) problem() error {
 	case err != nil:
 		return objstore.PoolNotCovered.Errorf("a rebuild cannot restore some files: %s; their number is unknown: %w", g, err)
 	case g.copying:
-		return objstore.PoolNotCovered.Errorf("a rebuild cannot restore up to %d files yet: %s", files, g)
+		return objstore.PoolNotCovered.Errorf("a rebuild cannot restore up to %s yet: %s", plural.Count(files, "file", "files"), g)
 	}
-	return objstore.PoolNotCovered.Errorf("a rebuild cannot restore %d files: %s", files, g)
+	return objstore.PoolNotCovered.Errorf("a rebuild cannot restore %s: %s", plural.Count(files, "file", "files"), g)
 }
 
 // close ends a running count.

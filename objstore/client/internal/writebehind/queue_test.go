@@ -50,6 +50,16 @@ func TestResponseWithoutIndexStaysQueued(t *testing.T) {
 	}
 }
 
+// A request with an unknown outcome is not in the queue, so no uncommitted change may depend on it.
+func TestUnknownOutcomeRequiresCommit(t *testing.T) {
+	m := newIdleModel(t)
+	late := send(m, objstore.Committed, objstore.Committed)
+	send(m, objstore.Committed, objstore.Committed).Finish(objstore.Result{}, objstore.Unavailable)
+	succeed(m, late, 4)
+	succeed(m, send(m, objstore.Ordered, objstore.Committed), 6)
+	send(m, objstore.Ordered, objstore.Ordered)
+}
+
 // A caller may see the effect of a change before its author has the response.
 func TestSyncWaitsForRequestInFlight(t *testing.T) {
 	m := newIdleModel(t)

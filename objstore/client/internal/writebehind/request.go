@@ -160,6 +160,10 @@ func (r *Request) updateVolume(res objstore.Result, err error) {
 		d.fire(revoke) // an offer would be the previous leader's
 	}
 	d.endRequest(response{seq: r.seq, ack: r.ack, nextID: res.Next, err: err, stream: stream})
+	if r.ack <= d.inDoubt {
+		// The leader may still order a failed request. Replay could not repeat a change that follows it.
+		v.soleClient = false
+	}
 	if d.state == delegated && d.number == 0 {
 		q.delegations++
 		d.number = q.delegations
