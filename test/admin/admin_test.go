@@ -79,7 +79,16 @@ func refused(t *testing.T, cmd *exec.Cmd, want string) {
 func testReports(t *testing.T, ways ...[]string) {
 	for command, want := range reports {
 		for _, way := range ways {
-			expect(t, want, append(strings.Fields(command), way...)...)
+			args := append(strings.Fields(command), way...)
+			if args[0] != "health" {
+				expect(t, want, args...)
+				continue
+			}
+			// A new cluster warns briefly while it moves leaders.
+			harness.Eventually(t, strings.Join(args, " ")+" succeeds", func() bool {
+				out, err := exec.Command(harness.Binary(t), args...).Output()
+				return err == nil && strings.Contains(string(out), want)
+			})
 		}
 	}
 }
