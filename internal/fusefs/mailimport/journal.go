@@ -294,7 +294,7 @@ func syncPath(path string) error {
 	if err != nil {
 		return fmt.Errorf("sync a directory: %w", err)
 	}
-	defer f.Close()
+	defer func() { _ = f.Close() }()
 	if err := f.Sync(); err != nil {
 		return fmt.Errorf("sync %s: %w", path, err)
 	}

@@ -166,7 +166,7 @@ func (r *run) noteMbox(e *entry) error {
 	if err != nil {
 		return fmt.Errorf("open an mbox: %w", err)
 	}
-	defer f.Close()
+	defer func() { _ = f.Close() }()
 	sum := crc32.New(castagnoli)
 	rec, known := r.j.mbox(e.rel)
 	if known {

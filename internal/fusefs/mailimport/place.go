@@ -55,7 +55,7 @@ func (e *entry) item() (*item, error) {
 		if err != nil {
 			return err
 		}
-		defer f.Close()
+		defer func() { _ = f.Close() }()
 		n, err := io.CopyBuffer(onlyWriter{w}, onlyReader{f}, buf)
 		if err == nil && n != e.st.Size {
 			err = fmt.Errorf("%s changed while it was read: it had %d bytes, now %d", e.src, e.st.Size, n)
@@ -202,7 +202,7 @@ func (it *item) equals(path string, st *unix.Stat_t, b *buffers, cold bool) (boo
 	if err != nil {
 		return false, err
 	}
-	defer f.Close()
+	defer func() { _ = f.Close() }()
 	if cold {
 		// Advice: a filesystem may do without.
 		_ = unix.Fadvise(int(f.Fd()), 0, 0, unix.FADV_DONTNEED)

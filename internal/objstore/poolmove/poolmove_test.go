@@ -53,7 +53,7 @@ func (m *moving) file(t *testing.T, dir objstore.Ino, name string, chunks int) o
 func (m *moving) write(t *testing.T, ino objstore.Ino, off uint64) {
 	t.Helper()
 	data := make([]byte, 70_000)
-	rand.NewChaCha8([32]byte{byte(ino), byte(off), byte(off / objstore.ChunkSize)}).Read(data)
+	_, _ = rand.NewChaCha8([32]byte{byte(ino), byte(off), byte(off / objstore.ChunkSize)}).Read(data)
 	id, err := m.NewChunk(t.Context(), ino, uint32(off/objstore.ChunkSize))
 	if err == nil {
 		err = m.PutChunk(t.Context(), id, data)

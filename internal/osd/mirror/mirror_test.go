@@ -26,7 +26,7 @@ func TestRoundsAreShippedWhole(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer o.Close()
+	defer func() { _ = o.Close() }()
 	m, err := New(o, nil, cm, slog.Default())
 	if err != nil {
 		t.Fatal(err)
