@@ -10,22 +10,22 @@ import (
 
 // The exported names that the internal packages define.
 
-// PoolUse is what an OSD holds of a data pool.
+// PoolUse is an OSD's share of a data pool.
 type PoolUse = engine.PoolUse
 
-// DatabaseError says that a file of the database is damaged.
+// DatabaseError reports a damaged file of the database.
 type DatabaseError = engine.DatabaseError
 
-// Item is one element of a Snapshot.
+// Item is a key of a group or a small body, as a snapshot transfer lists it.
 type Item = engine.Item
 
 // VolumeSum is the digest of a volume's items, computed like that of an ItemRange.
 type VolumeSum = engine.VolumeSum
 
-// ErrNewer says that a directory was written by a newer program.
+// ErrNewer means that a newer program has written the directory.
 var ErrNewer = engine.ErrNewer
 
-// ErrForeign says that a directory is another store's.
+// ErrForeign means that the directory belongs to another store or OSD.
 var ErrForeign = engine.ErrForeign
 
 // ErrClosed is the cause of failures after Close.
@@ -34,19 +34,18 @@ var ErrClosed = engine.ErrClosed
 // RaftMessage is a message between two members of a placement group.
 type RaftMessage = replica.RaftMessage
 
-// GroupHead says as of which log entry a group's state is, and who the members
-// are as of another.
+// GroupHead gives the log position of a snapshot, and the group's members as of
+// MembersIndex.
 type GroupHead = replica.GroupHead
 
 // Entry names an entry of a placement group's log.
 type Entry = replica.Entry
 
-// Changed is what a group committed behind an entry.
+// Changed holds the writes that a group has committed after an entry.
 type Changed = replica.Changed
 
-// GroupPiece is a part of a placement group's state on its way to another
-// member: first one that has only a Head, then keys of volumes with their
-// values, the bodies of resident chunks among them (volume.BodyKey).
+// GroupPiece is one message of a streamed snapshot. The first has only a Head. The others
+// have a key and its value; small bodies have a volume.BodyKey.
 type GroupPiece = transfer.GroupPiece
 
 // SnapshotPeers is an optional extension of Peers. With it, an OSD that catches up
@@ -68,26 +67,26 @@ type VolumeComparer = transfer.VolumeComparer
 // ItemRange describes the items that follow the previous range.
 type ItemRange = transfer.ItemRange
 
-// Stretch is a part of a group's keys: from behind After (nil: the first key) on, until
-// there are enough of them.
+// Stretch selects a bounded range of a group's keys that follows After, or starts at the
+// first key if that is nil.
 type Stretch = compare.Stretch
 
-// Digest is what a replica has in a Stretch. Replicas that are the same have the same.
+// Digest describes a replica's keys in a Stretch. Equal replicas have equal digests.
 type Digest = compare.Digest
 
-// KeySum is a key with a checksum of all that it stands for.
+// KeySum is a key with a checksum of the key and its value.
 type KeySum = compare.KeySum
 
 // MaxDigestKeys bounds a Digest's keys.
 const MaxDigestKeys = compare.MaxDigestKeys
 
-// CheckOptions say how Check looks.
+// CheckOptions configure a check.
 type CheckOptions = fsck.CheckOptions
 
-// CheckReport is what Check found.
+// CheckReport is the result of a check.
 type CheckReport = fsck.CheckReport
 
-// CheckProblem is one thing that is wrong. Repaired says that it is no longer.
+// CheckProblem is one inconsistency.
 type CheckProblem = fsck.CheckProblem
 
 // Kinds of problems with chunks; package volume has those of names and inodes.

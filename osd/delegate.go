@@ -7,12 +7,12 @@ import (
 	"pillarbox/objstore/volume"
 )
 
-// Map is the cluster map the OSD goes by.
+// Map returns the cluster map in use.
 func (o *OSD) Map() *objstore.Map {
 	return o.eng.Map()
 }
 
-// PoolUse is what the OSD holds of each data pool that it holds anything of.
+// PoolUse returns the usage of each data pool that has chunks here.
 func (o *OSD) PoolUse() map[int]PoolUse {
 	return o.eng.PoolUse()
 }
@@ -23,8 +23,8 @@ func (o *OSD) PoolSpace() (pools map[int]objstore.PoolSpace, counted bool) {
 	return o.eng.PoolSpace()
 }
 
-// Restore puts keys and bodies that were shipped into a store that nobody uses
-// yet, durably when it is closed.
+// Restore writes keys and bodies from a backup into a store that is not in use yet. They are
+// durable after Close.
 func (o *OSD) Restore(d volume.Delta) error {
 	return o.eng.Restore(d)
 }
@@ -39,38 +39,39 @@ func (o *OSD) Groups() int {
 	return o.replicas.Groups()
 }
 
-// View runs fn on a group's state, which does not change meanwhile. fn must not
-// keep the view. Only a leader, or a read-only OSD, has a state worth asking;
-// unlike what clients read, it may know changes that are not committed.
+// View runs fn on a group's state, which does not change meanwhile and may include
+// uncommitted changes. Fn must not keep the view. Only a leader or a read-only set serves
+// it.
 func (o *OSD) View(pg uint32, fn func(volume.View) error) error {
 	return o.replicas.View(pg, fn)
 }
 
-// Step takes in raft's messages from another OSD. Those of a group that this
-// one has no replica of make it a new member, if its leader says so.
+// Step processes Raft messages from another OSD. A leader's message creates the member if
+// this OSD has none.
 func (o *OSD) Step(ctx context.Context, from int, ms []RaftMessage) error {
 	return o.replicas.Step(ctx, from, ms)
 }
 
-// PeerLost says that another OSD's process is gone: its connections broke and
-// it takes no new ones.
+// PeerLost reports that another OSD's process has ended: its connections broke and it
+// refuses new ones.
 func (o *OSD) PeerLost(id int) {
 	o.replicas.PeerLost(id)
 }
 
-// Members tells a group's members, voters and learners, and its term. Only its
-// leader does, after making sure that it still is.
+// Members returns a group's term, and its voters and learners. Only a confirmed leader
+// responds.
 func (o *OSD) Members(ctx context.Context, pg uint32) (term uint64, osds []int, err error) {
 	return o.replicas.Members(ctx, pg)
 }
 
-// Advance implements Peer.
+// Advance commits an empty entry in a group that this OSD leads.
 func (o *OSD) Advance(ctx context.Context, pg uint32) error {
 	return o.replicas.Advance(ctx, pg)
 }
 
-// Changes reads what a group committed behind an entry: all that was when it was asked,
-// unless there is More. Stale: the leader's log does not lead on from there.
+// Changes returns the writes that a group has committed after an entry. Unless More is set,
+// they include all that were committed before the call. It fails with Stale if the leader's
+// log does not continue from that entry.
 func (o *OSD) Changes(ctx context.Context, pg uint32, after Entry) (c Changed, err error) {
 	return o.replicas.Changes(ctx, pg, after)
 }
@@ -101,19 +102,20 @@ func (o *OSD) State(ctx context.Context, pg uint32, send func(GroupPiece) error)
 	return o.transfers.State(ctx, pg, send)
 }
 
-// Followed is the entry up to which this store has followed a group; zero: none.
+// Followed returns the last entry of a source group that this store has applied, or zero.
 func (o *OSD) Followed(pg uint32) (e Entry, err error) {
 	return o.transfers.Followed(pg)
 }
 
-// Follow logs what a group did up to an entry; zero: there is more to come before the
-// state is one.
+// Follow logs a source group's writes up to an entry. A zero entry means that the copy is
+// inconsistent until more writes follow.
 func (o *OSD) Follow(pg uint32, d volume.Delta, last Entry) error {
 	return o.transfers.Follow(pg, d, last)
 }
 
-// FollowState makes a group's state what pull sends, as State does, and logs what was
-// different. Ctx says how often the source group has split; see objstore.WithSplits.
+// FollowState makes the copy of a group equal to a snapshot that pull streams from State,
+// and logs the difference. Ctx says how often the source group has split; see
+// objstore.WithSplits.
 func (o *OSD) FollowState(ctx context.Context, pg uint32, pull func(take func(GroupPiece) error) error) error {
 	return o.transfers.FollowState(ctx, pg, pull)
 }
@@ -129,17 +131,15 @@ func (o *OSD) FollowSnapshot(ctx context.Context, pg uint32, snap Snapshot) (com
 	return o.transfers.FollowSnapshot(ctx, pg, snap)
 }
 
-// ReadLog reads what was logged durably from one position to another, as many
-// deltas as have about room bytes, and returns where to go on. NotFound: the log is
-// not kept so far back.
+// ReadLog returns about room bytes of deltas from a durable range of the log, and the
+// position at which to continue. It fails with NotFound if the log has been released.
 func (o *OSD) ReadLog(from, upTo uint64, room int) (deltas []volume.Delta, next uint64, err error) {
 	return o.transfers.ReadLog(from, upTo, room)
 }
 
-// Picture calls begin with a position of the log, which is kept from there on if
-// begin says so with KeepLog, then fn with every key of the state, as of that
-// position or somewhat later, and with every body. What goes meanwhile may be left
-// out; the log says so.
+// Picture streams a full snapshot. It calls begin with a log position, from which begin may
+// retain the log. It then calls fn with every key and small body as of that position or
+// later. It may omit items that the log deletes afterwards.
 func (o *OSD) Picture(ctx context.Context, begin func(from uint64) error, fn func(volume.Write) error) error {
 	return o.transfers.Picture(ctx, begin, fn)
 }
@@ -150,11 +150,10 @@ func (o *OSD) ReadVolumes(ctx context.Context, begin func(from uint64) error, fn
 	return o.transfers.ReadVolumes(ctx, begin, fn)
 }
 
-// Digest implements Peer. A replica is all that the group's log made: every key of the
-// group's, and which resident chunks are there. What the OSD keeps for itself is not:
-// where chunks lie, and how far the log is in the database. Nor are the bytes of chunks,
-// which have their own checksums. The same must come to the same in all versions of this
-// program, so nothing here looks into a value.
+// Digest returns the digest of a range of the local replica. It covers the group's keys and
+// the IDs of its small bodies. It omits local records, and the bodies' bytes, which have
+// their own checksums. All versions must compute the same digest, so it never decodes a
+// value.
 func (o *OSD) Digest(ctx context.Context, pg uint32, s Stretch) (Digest, error) {
 	return o.comparer.Digest(ctx, pg, s)
 }

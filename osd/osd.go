@@ -76,7 +76,7 @@ type Options struct {
 	// not removed.
 	OpenInodes []objstore.Ino
 
-	// Follows says that the store only follows another one (follow.go): nothing is
+	// Follows says that the store only follows another one (see Follow): nothing is
 	// changed here but by Follow.
 	Follows bool
 
@@ -85,7 +85,7 @@ type Options struct {
 	ExpireTrash bool
 
 	// Keep, of a store that is shipped outside, is the position in the log from
-	// which on it was not shipped yet; nil: it is not shipped. See ship.go.
+	// which on it was not shipped yet; nil: it is not shipped. See ReadLog.
 	Keep *uint64
 	// Kept says that bodies of outside pools may lie here; see kept.go.
 	Kept bool

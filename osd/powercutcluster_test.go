@@ -14,6 +14,7 @@ import (
 	"pillarbox/internal/rare"
 	"pillarbox/internal/simhook"
 	"pillarbox/objstore"
+	"pillarbox/osd/internal/engine"
 	"pillarbox/test/harness"
 )
 
@@ -63,7 +64,7 @@ func TestClusterSurvivesPowerCuts(t *testing.T) {
 					f.start(id)
 				}
 			}
-			time.Sleep(2 * flushEvery)
+			time.Sleep(2 * engine.FlushEveryForTest)
 			f.start(absent)
 			harness.Eventually(t, "all replicas follow", f.whole)
 		}

@@ -23,14 +23,13 @@ import (
 	"pillarbox/osd/scrub"
 )
 
-// Members of a placement group apply the same log, so that at the same entry of it they
-// have the same keys, unless a disk, the database or this program failed one of them.
-// Scrub has the leader of each group ask all voters, itself included, for digests of one
-// stretch of keys after the other, each as of an entry that was committed just before.
-// Where they differ it asks again, as of a later entry, for the keys.
+// Members that have applied the same log entry have the same keys, unless a disk, the
+// database or a bug has damaged one. The leader asks all voters for the digests of one key
+// range after another, each as of a recently committed entry. If the digests differ, it asks
+// again as of a later entry, and for the keys too.
 
 const (
-	compareTries = 5 // of a stretch, when a flush was faster than the question
+	compareTries = 5 // of a range, when a voter has flushed past the entry
 	compareTime  = 20 * time.Second
 )
 
@@ -64,12 +63,12 @@ func (o *Comparer) CompareReplicas(ctx context.Context, pg uint32, rate int, rep
 	return nil
 }
 
-// comparison is a look at one group's replicas.
+// comparison is the state of one comparison of a group's replicas.
 type comparison struct {
 	o      *Comparer
 	g      *replica.Group
 	voters []int
-	away   map[int]bool        // did not answer, or do not know the question
+	away   map[int]bool        // unreachable, or too old for the request
 	differ map[int]*difference // from the majority; where there is none, all
 	split  bool                // there was no majority somewhere
 }
@@ -80,7 +79,7 @@ type difference struct {
 	example string
 }
 
-// compare goes through all keys of a group. nil: there is nothing to compare.
+// compare compares all keys of a group. It returns nil if the group has one voter.
 func (o *Comparer) compare(ctx context.Context, g *replica.Group, rate int) (*comparison, error) {
 	c := &comparison{o: o, g: g, away: map[int]bool{}, differ: map[int]*difference{}}
 	status := g.Status()
@@ -95,7 +94,7 @@ func (o *Comparer) compare(ctx context.Context, g *replica.Group, rate int) (*co
 			return nil, err
 		}
 		if len(classes(answers)) > 1 {
-			// What is seen once only is no difference.
+			// A difference counts only if it shows twice.
 			if answers, err = c.ask(ctx, after, true); err != nil {
 				return nil, err
 			}
@@ -124,8 +123,8 @@ func (o *Comparer) compare(ctx context.Context, g *replica.Group, rate int) (*co
 	}
 }
 
-// ask gets the digests of a stretch as of one entry from all voters that can tell. Who
-// cannot is not asked again.
+// ask requests the digests of a key range from all voters, as of one entry. A voter that
+// fails is not asked again.
 func (c *comparison) ask(ctx context.Context, after []byte, list bool) (map[int]Digest, error) {
 	for try := 1; ; try++ {
 		g, err := c.o.replicas.Group(c.g.ID())
@@ -144,7 +143,8 @@ func (c *comparison) ask(ctx context.Context, after []byte, list bool) (map[int]
 	}
 }
 
-// askOnce says whether somebody's flush was faster, unless this is the last attempt.
+// askOnce is one attempt of ask. Late reports that a voter has flushed past the entry,
+// unless this is the last attempt.
 func (c *comparison) askOnce(ctx context.Context, s Stretch, last bool) (answers map[int]Digest, late bool, err error) {
 	ctx, cancel := context.WithTimeout(ctx, compareTime)
 	defer cancel()
@@ -181,7 +181,7 @@ func (c *comparison) askOnce(ctx context.Context, s Stretch, last bool) (answers
 	return answers, late, err
 }
 
-// classes sorts OSDs by what they have, the most frequent first.
+// classes groups the OSDs by their digests, the largest group first.
 func classes(answers map[int]Digest) [][]int {
 	bySum := map[[32]byte][]int{}
 	for _, osd := range slices.Sorted(maps.Keys(answers)) {
@@ -195,7 +195,8 @@ func classes(answers map[int]Digest) [][]int {
 	})
 }
 
-// judge notes who differs in a stretch, and returns up to where all have told their keys.
+// judge records the replicas that differ in a range. It returns the last key that all
+// responses cover.
 func (c *comparison) judge(answers map[int]Digest) (next []byte) {
 	for _, d := range answers {
 		if d.Last != nil && (next == nil || bytes.Compare(d.Last, next) < 0) {
@@ -220,7 +221,8 @@ func (c *comparison) judge(answers map[int]Digest) (next []byte) {
 	return next
 }
 
-// note counts how the keys of an OSD differ from the right ones, up to one of them (nil: all).
+// note counts the keys in which an OSD differs from the right ones, up to a key. Nil means
+// no limit.
 func (c *comparison) note(osd int, right, has []KeySum, upTo []byte) {
 	d := c.differ[osd]
 	if d == nil {
@@ -273,7 +275,7 @@ func describeKey(key []byte) string {
 	return "the result kept for a client"
 }
 
-// what tells the differences.
+// what describes the differences.
 func (c *comparison) what() string {
 	var parts []string
 	for _, osd := range slices.Sorted(maps.Keys(c.differ)) {
@@ -283,7 +285,7 @@ func (c *comparison) what() string {
 	return strings.Join(parts, ", ")
 }
 
-// replace has the OSDs that differ take the state of one that does not.
+// replace replaces the differing replicas by a snapshot of one that matches the majority.
 func (c *comparison) replace(ctx context.Context) error {
 	from := -1
 	for _, osd := range c.voters {
@@ -311,8 +313,7 @@ func (c *comparison) replace(ctx context.Context) error {
 	return c.again(ctx)
 }
 
-// again makes sure that a replaced replica is right, which it is not on a disk that
-// cannot keep it.
+// again verifies the replaced replicas, because a faulty disk may damage them again.
 func (c *comparison) again(ctx context.Context) error {
 	g, err := c.o.replicas.Group(c.g.ID())
 	if err != nil {
@@ -321,7 +322,7 @@ func (c *comparison) again(ctx context.Context) error {
 	now, err := c.o.compare(ctx, g, 0)
 	switch {
 	case errors.Is(err, objstore.Elsewhere):
-		return nil // the next leader's scrub will say
+		return nil // the next leader's scrub checks it
 	case err != nil:
 		return fmt.Errorf("compare again: %w", err)
 	case now != nil && len(now.differ) > 0:
@@ -330,7 +331,8 @@ func (c *comparison) again(ctx context.Context) error {
 	return nil
 }
 
-// replace has an OSD replace its replica of a group by that of another, which leads then.
+// replace makes the OSD from the leader, and has another OSD replace its replica by a
+// snapshot.
 func (o *Comparer) replace(ctx context.Context, pg uint32, osd, from int) (err error) {
 	for range replaceTries {
 		if from != o.eng.ID() {
@@ -343,7 +345,7 @@ func (o *Comparer) replace(ctx context.Context, pg uint32, osd, from int) (err e
 		if err = peer.Replace(ctx, pg, from); !errors.Is(err, objstore.Elsewhere) {
 			return err
 		}
-		if err := wait.Sleep(ctx, replica.ReplaceWait); err != nil { // the lead is on its way
+		if err := wait.Sleep(ctx, replica.ReplaceWait); err != nil { // the leadership is still moving
 			return err
 		}
 	}

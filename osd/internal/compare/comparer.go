@@ -1,5 +1,7 @@
 // Package compare finds replicas of a placement group that differ from the majority, and
 // has them replaced.
+//
+// The package has no state between calls. It holds no lock of another layer during a request to a peer.
 package compare
 
 import (

@@ -13,14 +13,13 @@ import (
 	"pillarbox/osd/internal/engine"
 )
 
-// digestBytes is how much of keys and values is in a digest, about.
+// digestBytes is the approximate size of the keys and values in one digest.
 const digestBytes = 1 << 20
 
-// Digest implements Peer. A replica is all that the group's log made: every key of the
-// group's, and which resident chunks are there. What the OSD keeps for itself is not:
-// where chunks lie, and how far the log is in the database. Nor are the bytes of chunks,
-// which have their own checksums. The same must come to the same in all versions of this
-// program, so nothing here looks into a value.
+// Digest returns the digest of a range of the local replica. It covers the group's keys and
+// the IDs of its small bodies. It omits local records, and the bodies' bytes, which have
+// their own checksums. All versions must compute the same digest, so it never decodes a
+// value.
 func (o *Comparer) Digest(ctx context.Context, pg uint32, s Stretch) (Digest, error) {
 	unlock, err := o.eng.KeepOpen()
 	if err != nil {
@@ -59,7 +58,7 @@ type digester struct {
 	size int
 }
 
-// add says whether there is room for more.
+// add reports whether the digest takes more keys.
 func (d *digester) add(key, value []byte) bool {
 	b := binary.BigEndian.AppendUint32(make([]byte, 0, 4+len(key)+len(value)), uint32(len(key)))
 	one := sha256.Sum256(append(append(b, key...), value...))
@@ -75,22 +74,22 @@ func (d *digester) add(key, value []byte) bool {
 	return d.got.Last == nil
 }
 
-// Stretch is a part of a group's keys: from behind After (nil: the first key) on, until
-// there are enough of them.
+// Stretch selects a bounded range of a group's keys that follows After, or starts at the
+// first key if that is nil.
 type Stretch struct {
 	Index uint64 // of the last log entry that is in the state
 	After []byte
-	List  bool // tell the keys, too
+	List  bool // also return the keys
 }
 
-// Digest is what a replica has in a Stretch. Replicas that are the same have the same.
+// Digest describes a replica's keys in a Stretch. Equal replicas have equal digests.
 type Digest struct {
 	Sum  [32]byte
 	Last []byte   // where the next stretch begins; nil: this was the last
 	Keys []KeySum // in order
 }
 
-// KeySum is a key with a checksum of all that it stands for.
+// KeySum is a key with a checksum of the key and its value.
 type KeySum struct {
 	Key []byte
 	Sum uint64

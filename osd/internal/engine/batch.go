@@ -75,17 +75,18 @@ func (b *batch) full() bool {
 	return b.count >= cmp.Or(b.eng.limits.BatchItems, batchItems) || b.size >= stageBytes || len(b.freed) >= batchFrees
 }
 
-type Write struct{ key, value []byte } // a nil value deletes
+// Write is one change to the database. A nil value deletes the key.
+type Write struct{ key, value []byte }
 
-// batch collects a flush and commits it in as few transactions as it fits.
-// What add gets in one call stays in one transaction.
+// batch commits writes in as few transactions as possible. The writes of one call of add
+// share a transaction.
 type batch struct {
 	eng   *Engine
 	txn   *kvdb.Txn
 	count int64
 	size  int64
 	ts    uint64
-	freed []chunkstore.Loc // to be punched once all is committed
+	freed []chunkstore.Loc // freed after the commit
 	loose int              // bytes of bodies appended since the last sync
 	err   error
 
@@ -135,11 +136,12 @@ func (b *batch) add(kvs []Write) {
 	b.size += size
 }
 
+// next commits the current transaction and begins another.
 func (b *batch) next() {
 	if b.err != nil {
 		return
 	}
-	// Named before anything in it: bodies and chunks must be durable first.
+	// Bodies and chunks must be durable before the keys that reference them.
 	for _, s := range []chunkstore.Stream{chunkstore.Resident, chunkstore.Pooled} {
 		if b.err = b.eng.chunks.Sync(s); b.err != nil {
 			return
@@ -156,7 +158,7 @@ func (b *batch) next() {
 	b.count, b.size = 0, 0
 }
 
-// commit ends the batch and moves the OSD's base to it.
+// commit ends the batch and makes its result the engine's base.
 func (b *batch) commit() error {
 	b.next()
 	if b.err != nil {
@@ -169,8 +171,8 @@ func (b *batch) commit() error {
 	return nil
 }
 
-// table writes down pooled chunks stored and removed, and ends the notes of
-// space given back by the flush before.
+// table records the stored and the removed pooled chunks, and deletes the garbage records
+// whose space the previous flush has freed.
 func (b *batch) table(pooled [2]map[objstore.ChunkID]chunkstore.Loc, garbage []chunkstore.Loc) {
 	for id, loc := range pooled[0] {
 		b.add([]Write{{chunkKey(id), encodeLoc(nil, loc)}})
@@ -197,15 +199,15 @@ func (b *batch) free(loc chunkstore.Loc) []Write {
 	return []Write{{garbageKey(loc), []byte{}}}
 }
 
-// forgetCopies gives back the space of chunks that were stored again elsewhere.
+// forgetCopies frees the old records of chunks that were stored again.
 func (b *batch) forgetCopies(replaced []chunkstore.Loc) {
 	for _, loc := range replaced {
 		b.add(b.free(loc))
 	}
 }
 
-// group writes down a group's frozen layer: bodies into a segment, the rest
-// to collect, for the database. Deleting what the database never had is left out.
+// group appends a frozen layer's bodies to a segment, and passes its database writes to
+// collect. It omits deletions of keys that the database never had.
 func (b *batch) group(f Frozen, collect func([]Write)) error {
 	sp, l, record, err := f.Contents()
 	if err != nil {
@@ -232,10 +234,11 @@ func (b *batch) group(f Frozen, collect func([]Write)) error {
 	return nil
 }
 
-// looseMax is how many bytes a flush leaves to one sync: the log's syncs have to wait for the disk behind it.
+// looseMax limits the bytes of one sync of a flush, because syncs of the log queue behind
+// it.
 const looseMax = 1 << 20
 
-// put writes down one key of a group's state, or one body.
+// put writes one key of a group's state, or one body.
 func (b *batch) put(sp Span, w volume.Write, collect func([]Write)) error {
 	eng := b.eng
 	id, body := volume.ParseBodyKey(w.Key)

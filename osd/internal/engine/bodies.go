@@ -10,13 +10,13 @@ import (
 	"pillarbox/osd/chunkstore"
 )
 
-// Body is a resident chunk with its bytes.
+// Body is a small body: a chunk that is stored with the metadata replicas.
 type Body struct {
 	ID   objstore.ChunkID
 	Data []byte
 }
 
-// ReplaceBodies stores resident chunks again and frees their old records. It skips
+// ReplaceBodies stores small bodies again and frees their old records. It skips
 // chunks that have been removed.
 func (eng *Engine) ReplaceBodies(bodies []Body) error {
 	if len(bodies) == 0 {
@@ -52,8 +52,8 @@ func (eng *Engine) ReplaceBodies(bodies []Body) error {
 	})
 }
 
-// Restore puts keys and bodies that were shipped into a store that nobody uses
-// yet, durably when it is closed.
+// Restore writes keys and bodies from a backup into a store that is not in use yet. They are
+// durable after Close.
 func (eng *Engine) Restore(d volume.Delta) error {
 	eng.flushMu.Lock()
 	defer eng.flushMu.Unlock()

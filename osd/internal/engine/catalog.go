@@ -34,7 +34,7 @@ func seekVolume(it *kvdb.Iterator, group uint32, from objstore.VolumeID) (vol ob
 	return vol, found, nil
 }
 
-// Volumes merges the volumes of the initial groups; see span.
+// Volumes merges the volumes of the initial groups; see Span.
 func (c catalog) Volumes(fn func(objstore.VolumeID, volume.Stamp) error) error {
 	it := c.base.db.Iterator([]byte{keyState})
 	defer it.Close()

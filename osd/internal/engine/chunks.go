@@ -10,17 +10,17 @@ import (
 	"pillarbox/osd/chunkstore"
 )
 
-// PoolUse is what an OSD holds of a data pool.
+// PoolUse is an OSD's share of a data pool.
 type PoolUse struct{ Chunks, Bytes int64 }
 
-// note counts a chunk that came (1) or went (-1). Called with mu held.
+// note counts an added (n = 1) or a removed (n = -1) chunk. Called with mu held.
 func (t *chunkTable) note(id objstore.ChunkID, loc chunkstore.Loc, n int64) {
 	u := &t.use[id.Pool()-1]
 	u.Chunks += n
 	u.Bytes += n * int64(loc.Len)
 }
 
-// PoolUse is what the OSD holds of each data pool that it holds anything of.
+// PoolUse returns the usage of each data pool that has chunks here.
 func (eng *Engine) PoolUse() map[int]PoolUse {
 	eng.table.mu.RLock()
 	defer eng.table.mu.RUnlock()
@@ -59,7 +59,7 @@ func (t *chunkTable) init() {
 	t.replaced = nil
 }
 
-// locate finds a pooled chunk. NotFound.
+// locate finds a pooled chunk, or fails with NotFound.
 func (t *chunkTable) locate(id objstore.ChunkID) (chunkstore.Loc, error) {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
@@ -86,7 +86,7 @@ func (t *chunkTable) locateLocked(id objstore.ChunkID) (chunkstore.Loc, error) {
 	return loc, err
 }
 
-// drop forgets chunks; unknown ones are passed over.
+// drop removes chunks. It ignores unknown ones.
 func (t *chunkTable) drop(ids []objstore.ChunkID) error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -106,7 +106,8 @@ func (t *chunkTable) drop(ids []objstore.ChunkID) error {
 	return nil
 }
 
-// StoreChunk takes a chunk in; the tag is that of its place.
+// StoreChunk stores a pooled chunk, which is durable after SyncChunks. The tag becomes part
+// of its location.
 func (eng *Engine) StoreChunk(id objstore.ChunkID, data []byte, tag uint8) error {
 	t := &eng.table
 	t.moving.RLock()
@@ -139,11 +140,11 @@ func (eng *Engine) StoreChunk(id objstore.ChunkID, data []byte, tag uint8) error
 	return nil
 }
 
-// named notes that a change made names chunks.
+// named removes the chunks that a change references from unnamed.
 func (t *chunkTable) named(c objstore.Change) {
 	named := func(id objstore.ChunkID) {
 		t.mu.Lock()
-		delete(t.unnamed, id) // of a nil map, too
+		delete(t.unnamed, id) // the map may be nil
 		t.mu.Unlock()
 	}
 	switch c := c.(type) {
@@ -165,7 +166,7 @@ func (t *chunkTable) named(c objstore.Change) {
 	}
 }
 
-// Locate finds a pooled chunk, or a resident one that has been flushed. NotFound.
+// Locate finds a pooled chunk or a flushed small body, or fails with NotFound.
 func (eng *Engine) Locate(id objstore.ChunkID) (chunkstore.Loc, error) {
 	if !id.Resident() {
 		return eng.table.locate(id)
@@ -194,20 +195,20 @@ func (eng *Engine) ReadChunk(loc chunkstore.Loc, id objstore.ChunkID, off uint32
 	}
 }
 
-// chunkTable is what the database does not know yet of pooled chunks.
+// chunkTable holds the changes to pooled chunks since the last flush.
 type chunkTable struct {
-	// moving is held shared while a chunk goes into a segment and the table, so
-	// that a flush, which takes it alone, sees both or neither.
+	// moving is held shared while a chunk is added to a segment and to the table. A flush takes
+	// it exclusively, and so sees both steps or neither.
 	moving sync.RWMutex
 
 	mu       sync.RWMutex
 	recent   map[objstore.ChunkID]chunkstore.Loc    // stored since the last flush
 	dropped  map[objstore.ChunkID]chunkstore.Loc    // removed since the last flush
 	writing  [2]map[objstore.ChunkID]chunkstore.Loc // recent and dropped of the flush under way
-	unnamed  map[objstore.ChunkID]struct{}          // stored in this run, and no change has named them yet; nil where an OSD has peers, whose groups name its chunks
+	unnamed  map[objstore.ChunkID]struct{}          // stored in this run and not referenced yet; see Options.TrackUnnamed
 	base     Snapshot
-	replaced []chunkstore.Loc              // of copies that another took the place of since the last flush
-	use      [objstore.MaxDataPool]PoolUse // by pool, less one
+	replaced []chunkstore.Loc              // old copies of chunks that were stored again since the last flush
+	use      [objstore.MaxDataPool]PoolUse // indexed by pool ID - 1
 }
 
 // LocatePooled finds a pooled chunk, or fails with NotFound.

@@ -54,7 +54,7 @@ func (eng *Engine) EachChunk(ctx context.Context, want func(objstore.ChunkID) bo
 	return nil
 }
 
-// PooledChunks lists every pooled chunk the OSD has.
+// PooledChunks calls fn for every pooled chunk, under the lock of the chunk table.
 func (eng *Engine) PooledChunks(fn func(objstore.ChunkID)) error {
 	eng.table.mu.RLock()
 	defer eng.table.mu.RUnlock()

@@ -33,6 +33,7 @@ const (
 	compactForRoomTime = 2 * time.Second
 )
 
+// RunCompaction compacts zones in the background until ctx ends.
 func (eng *Engine) RunCompaction(ctx context.Context) {
 	for wait.Sleep(ctx, compactEvery) == nil {
 		// It fails only if the disk is full or the OSD has failed, which the flush reports.

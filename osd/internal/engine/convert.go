@@ -56,6 +56,7 @@ func (eng *Engine) conversionDue() bool {
 	return false
 }
 
+// RunConversion converts old records in the background until ctx ends.
 func (eng *Engine) RunConversion(ctx context.Context) {
 	for pause := convertEvery; wait.Sleep(ctx, pause) == nil; {
 		if pause = convertEvery; !eng.conversionDue() {

@@ -28,7 +28,7 @@ const (
 	quarantinePrefix = "damaged-"
 )
 
-// DatabaseError says that a file of the database is damaged.
+// DatabaseError reports a damaged file of the database.
 type DatabaseError struct {
 	File   string
 	Offset int64 // negative: unknown

@@ -14,27 +14,26 @@ import (
 	"pillarbox/osd/chunkstore"
 )
 
-// statEvery is how old a look at the free space may be. What can be written in
-// between is far below the smallest reserve.
+// statEvery is how long a measurement of the free space is used. Far less than the smallest
+// reserve can be written in that time.
 const statEvery = 50 * time.Millisecond
 
 const (
 	minReserve = 96 << 20
 
-	// dbRoom is what has to be free before anything goes into the database: it
-	// writes tables of this size through memory maps, where a full disk does not
-	// fail a call but kills the process.
+	// dbRoom must be free before any write to the database. The database writes tables of this
+	// size through memory maps, where a full disk kills the process.
 	dbRoom = 40 << 20
 
 	// openRoom is what has to be free to open the database, for the same reason.
 	openRoom = 8 << 20
 )
 
-// ErrNoRoom says that a flush has to wait until there is room on the disk.
+// ErrNoRoom means that a flush must wait for free space.
 var ErrNoRoom = errors.New("the disk is full, and not with this store's data")
 
-// fullness watches the disk's free space, so that the store refuses to grow
-// before the disk is full: the log, the database and expunge still need room.
+// fullness watches the free space, so that the store stops growing before the disk is full.
+// The log, the database and deletions still need space then.
 type fullness struct {
 	dir     string
 	reserve uint64
@@ -61,7 +60,7 @@ func (f *fullness) init(dir string, reserve uint64) error {
 	return nil
 }
 
-// refresh asks the kernel. Called with mu held.
+// refresh measures the free space. Called with mu held.
 func (f *fullness) refresh() {
 	var st unix.Statfs_t
 	if f.err = disk.Statfs(f.dir, &st); f.err != nil {
@@ -73,8 +72,7 @@ func (f *fullness) refresh() {
 	f.until = time.Now().Add(statEvery)
 }
 
-// check is nil while the store may grow; pending is how much of what it took in
-// a flush has yet to write, in bytes.
+// check returns nil while the store may grow. Pending is the number of unflushed bytes.
 func (f *fullness) check(pending int64, ratios objstore.Ratios) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -93,7 +91,8 @@ func (f *fullness) check(pending int64, ratios objstore.Ratios) error {
 	return nil
 }
 
-// DiskRoom is roomToGrow for the disk alone.
+// DiskRoom returns nil while the disk has space for the store to grow, and NoSpace
+// otherwise.
 func (eng *Engine) DiskRoom() error {
 	ratios := objstore.Ratios{NearFull: 1, Full: 1}
 	if eng.opt.UseRatios {
@@ -102,7 +101,7 @@ func (eng *Engine) DiskRoom() error {
 	return eng.full.check(eng.unflushed.Load(), ratios)
 }
 
-// update takes a new look at the free space.
+// update measures the free space again.
 func (f *fullness) update() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -119,8 +118,8 @@ func (f *fullness) free() int64 {
 	return int64(f.avail - min(f.avail, f.reserve))
 }
 
-// roomFor is nil when n bytes are free on the disk at this moment; the reserve
-// is there to be used. Else the error wraps ErrNoRoom and objstore.NoSpace.
+// roomFor returns nil if n bytes are free now, including the reserve. Otherwise the error
+// wraps ErrNoRoom and objstore.NoSpace.
 func (f *fullness) roomFor(n int64) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -133,7 +132,7 @@ func (f *fullness) roomFor(n int64) error {
 	return nil
 }
 
-// RoomToFlush is nil when a flush can be written down.
+// RoomToFlush returns nil if the disk has space for a flush.
 func (eng *Engine) RoomToFlush() error { return eng.full.roomFor(eng.unflushed.Load() + dbRoom) }
 
 // Reclaim returns the space of removed chunks to the disk.

@@ -164,5 +164,5 @@ func (eng *Engine) SaveMap() error {
 	return eng.record(nil)
 }
 
-// Map is the cluster map the OSD goes by.
+// Map returns the cluster map in use.
 func (eng *Engine) Map() *objstore.Map { return eng.cmap.Load() }

@@ -17,17 +17,18 @@ import (
 )
 
 const (
-	flushEvery = 5 * time.Second // a change reaches the database within this
+	flushEvery = 5 * time.Second // longest time until a change reaches the database
 	flushSoft  = 16 << 20        // unflushed bytes that start a flush early
 	flushHard  = 48 << 20        // unflushed bytes at which changes wait for a flush
 
-	LogRoom = 4 << 20 // room in the log at which changes ask whether it can grow
+	LogRoom = 4 << 20 // log space that is reserved before each change
 
 	// One group's layer has to fit one transaction of the database.
 	LayerKeys = 12000
 	layerMeta = 2 << 20
 )
 
+// RunFlush flushes periodically and on request, until ctx ends.
 func (eng *Engine) RunFlush(ctx context.Context) {
 	tick := time.NewTicker(cmp.Or(eng.limits.FlushEvery, flushEvery))
 	defer tick.Stop()
@@ -51,7 +52,7 @@ func (eng *Engine) RunFlush(ctx context.Context) {
 	}
 }
 
-// FlushAll brings everything to the database, also what an earlier flush left to free.
+// FlushAll flushes twice, so that the garbage records of the first flush are deleted too.
 func (eng *Engine) FlushAll() error {
 	if err := eng.Flush(context.Background()); err != nil {
 		return err
@@ -59,16 +60,17 @@ func (eng *Engine) FlushAll() error {
 	return eng.Flush(context.Background())
 }
 
-// Flush writes all that changed since the last one to the database and lets go
-// of the log before it. With too little room on the disk it does nothing but
-// say so (ErrNoRoom): the log has everything, and a later one makes up for it.
+// Flush writes all changes since the last flush to the database, and releases the log before
+// them. On a full disk it fails with ErrNoRoom and changes nothing: the log keeps the
+// changes for a later flush.
 func (eng *Engine) Flush(ctx context.Context) error {
 	eng.flushMu.Lock()
 	defer eng.flushMu.Unlock()
 	return eng.flushOnce(ctx)
 }
 
-// flushHeld flushes if that gives back room on the disk. It waits for a flush under way, which may have done so.
+// flushHeld flushes if that frees space. It first waits for a running flush, which may free
+// the same space.
 func (eng *Engine) flushHeld(ctx context.Context) error {
 	eng.flushMu.Lock()
 	defer eng.flushMu.Unlock()
@@ -81,7 +83,7 @@ func (eng *Engine) flushHeld(ctx context.Context) error {
 	return nil
 }
 
-// flushOnce is flush with flushMu held.
+// flushOnce is Flush with flushMu held.
 func (eng *Engine) flushOnce(ctx context.Context) error {
 	if eng.flushErr != nil {
 		return eng.flushErr
@@ -116,9 +118,8 @@ func (eng *Engine) fail(err error) {
 }
 
 func (eng *Engine) flushLocked(ctx context.Context) error {
-	// Everything logged before cut is in a layer that freeze takes, for a group
-	// logs and applies under one hold of its lock; or it is not committed yet, and
-	// the group says from where on it still needs the log.
+	// A group logs and applies a change under one hold of its lock. So every record before cut
+	// is in a layer that Freeze takes, or is uncommitted, and then Freeze lowers cut.
 	cut := eng.wal.End()
 	frozen, cut := eng.owner.Freeze(cut)
 	m, pooled, replaced := eng.freezeChunks()
@@ -131,7 +132,7 @@ func (eng *Engine) flushLocked(ctx context.Context) error {
 	}
 	if !whole {
 		rare.Hit(rare.FlushSkipsGroup)
-		cut = eng.released // what was undone is still wanted from the log
+		cut = eng.released // the log must keep the skipped entries
 	}
 	// The next start needs the header of the segment at cut, and the shipper all records before it.
 	if _, err := eng.wal.Sync(cut); err != nil {
@@ -179,10 +180,11 @@ func (eng *Engine) flushLocked(ctx context.Context) error {
 	return eng.wal.Release(cut)
 }
 
-// commitTime is how long a flush waits for what it froze to be committed.
+// commitTime is how long a flush waits for the frozen layers to be committed.
 const commitTime = time.Second
 
-// freezeChunks takes what is new of pooled chunks, with the position it reaches to.
+// freezeChunks hands the changes to pooled chunks to a flush, with the segment position that
+// they reach.
 func (eng *Engine) freezeChunks() (m mark, pooled [2]map[objstore.ChunkID]chunkstore.Loc, replaced []chunkstore.Loc) {
 	t := &eng.table
 	t.moving.Lock()
@@ -196,7 +198,7 @@ func (eng *Engine) freezeChunks() (m mark, pooled [2]map[objstore.ChunkID]chunks
 	return m, t.writing, replaced
 }
 
-// finishFlush makes the database as committed the base of all groups.
+// finishFlush makes the committed database the base of all groups.
 func (eng *Engine) finishFlush(frozen []Frozen) {
 	t := &eng.table
 	t.mu.Lock()

@@ -50,7 +50,8 @@ func (s Snapshot) items(sp Span, after []byte, fn func(Item) bool) error {
 	return s.ItemsIn(sp, ItemBounds{After: after}, fn)
 }
 
-// ItemsIn is items within bounds. It does not read the volumes outside them.
+// ItemsIn calls fn in order with the flushed items of a span within bounds, until fn returns
+// false. An item is valid only during the call. It reads no volume outside the bounds.
 func (s Snapshot) ItemsIn(sp Span, b ItemBounds, fn func(Item) bool) error {
 	visit := func(it Item) bool { return !Beyond(it.Key, b.Last) && fn(it) }
 	if bytes.Compare(b.After, BeforeBodies) < 0 {
@@ -116,15 +117,18 @@ func (s Snapshot) eachBody(sp Span, after, last []byte, fn func(objstore.ChunkID
 	}
 }
 
-// RangeDigest computes the Sum of an ItemRange. The encoding is part of the protocol.
+// RangeDigest computes the digest of consecutive items. The encoding is part of the
+// protocol.
 type RangeDigest struct {
 	hash         hash.Hash
 	buf          []byte
 	items, bytes int
 }
 
+// NewRangeDigest returns the digest of an empty range.
 func NewRangeDigest() *RangeDigest { return &RangeDigest{hash: sha256.New()} }
 
+// Add appends an item to the range.
 func (d *RangeDigest) Add(it Item) {
 	d.buf = binary.BigEndian.AppendUint32(d.buf[:0], uint32(len(it.Key)))
 	d.buf = binary.BigEndian.AppendUint32(d.buf, uint32(len(it.Value)))
@@ -142,15 +146,15 @@ func (d *RangeDigest) Finish() (sum [32]byte) {
 	return sum
 }
 
-// Item is one element of a Snapshot.
+// Item is a key of a group or a small body, as a snapshot transfer lists it.
 type Item struct{ Key, Value []byte }
 
-// BodyItemPrefix goes before the keys of bodies in a digest, so that they come last: the
-// database has them by chunk, beside the groups.
+// BodyItemPrefix starts the key of a body's item. Bodies sort last, because the database
+// indexes them by chunk, apart from the groups' keys.
 const BodyItemPrefix = 0xff
 
-// ItemBounds selects the items that follow after, up to and including last.
-// An empty bound means no limit.
+// ItemBounds selects the items that follow After, up to and including Last. An empty bound
+// means no limit.
 type ItemBounds struct{ After, Last []byte }
 
 // BoundsOfVolumes returns the bounds of the keys and of the bodies of consecutive volumes.

@@ -14,11 +14,11 @@ import (
 // Keys of the OSD's badger database, by their first byte.
 const (
 	keyState   = 'S' // group(2) volume key: a volume's state
-	keyGroup   = 'A' // group(2): what of the group's log is in the state
-	keyChunk   = 'C' // chunk id(20): where a chunk lies, and which shard it is
-	keyGarbage = 'G' // location(12): a forgotten chunk whose space is not given back yet
+	keyGroup   = 'A' // group(2): the group record
+	keyChunk   = 'C' // chunk ID(20): the chunk's location and shard index
+	keyGarbage = 'G' // location(12): a removed chunk whose space is not freed yet
 	keyMark    = 'L' // the flush mark
-	keyStore   = 'M' // whose store this is
+	keyStore   = 'M' // see storeRecord
 	keyTotals  = 'N' // see totals
 	keyCleanup = 'W' // the rest of a keyState key: see cleanup.go
 
@@ -62,7 +62,7 @@ func parseChunkKey(key []byte) (objstore.ChunkID, bool) {
 	}, true
 }
 
-// encodeLoc leaves out a tag of 0, as it is of all but shards.
+// encodeLoc omits a tag of 0. Only shards have another tag.
 func encodeLoc(b []byte, l chunkstore.Loc) []byte {
 	b = binary.BigEndian.AppendUint32(b, l.Seg)
 	b = binary.BigEndian.AppendUint32(b, l.Off)
@@ -100,8 +100,7 @@ func garbageKey(l chunkstore.Loc) []byte {
 	return encodeLoc([]byte{keyGarbage}, l)
 }
 
-// storeRecord is the value of keyStore: whose the directory is, and the cluster
-// map as the OSD saw it last.
+// storeRecord is the value of keyStore: the directory's owner and its last cluster map.
 type storeRecord struct {
 	Format int           `json:"format"`
 	OSD    int           `json:"osd"`
@@ -128,7 +127,7 @@ func mapDiskFormat(m *objstore.Map) int {
 	return 1
 }
 
-// ErrNewer says that a directory was written by a newer program.
+// ErrNewer means that a newer program has written the directory.
 var ErrNewer = errors.New("written by a newer version")
 
 func encodeStoreRecord(m *objstore.Map, id, format int) ([]byte, error) {

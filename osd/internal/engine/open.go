@@ -99,8 +99,8 @@ func (eng *Engine) lastSegment(m mark) uint32 {
 	return last
 }
 
-// checkFlushed compares the database with what the log says was flushed to it.
-// Badger cuts its own log at the first broken record without a word.
+// checkFlushed verifies that the database has a flush that the log records. Badger silently
+// truncates its own log at the first damaged record.
 func (eng *Engine) checkFlushed(payload []byte) error {
 	if len(payload) != 8 {
 		return fmt.Errorf("flush record of %d bytes: %w", len(payload), objstore.Corrupt)
@@ -132,8 +132,8 @@ func (eng *Engine) openDB() error {
 	return nil
 }
 
-// checkStore makes sure that the directory is this store's, claiming a new one,
-// and keeps a copy of the map.
+// checkStore verifies that the directory belongs to this OSD, or initializes a new one. It
+// saves the map if that is newer.
 func (eng *Engine) checkStore() error {
 	v, err := eng.base.get([]byte{keyStore})
 	if err != nil {
@@ -168,7 +168,7 @@ func (eng *Engine) checkStore() error {
 	return eng.record(nil)
 }
 
-// claim makes a new directory this OSD's.
+// claim initializes a new directory.
 func (eng *Engine) claim() error {
 	var kvs []Write
 	for pg, record := range eng.owner.Initial() {
@@ -177,7 +177,7 @@ func (eng *Engine) claim() error {
 	return eng.record(kvs)
 }
 
-// record writes down the map, and whatever goes with it.
+// record saves the map, in one transaction with kvs.
 func (eng *Engine) record(kvs []Write) error {
 	m := eng.Map() // before the format, which only grows with it
 	v, err := encodeStoreRecord(m, eng.opt.ID, eng.format())
@@ -193,7 +193,7 @@ func (eng *Engine) record(kvs []Write) error {
 	return nil
 }
 
-// ErrForeign says that a directory is another store's.
+// ErrForeign means that the directory belongs to another store or OSD.
 var ErrForeign = errors.New("not this store's")
 
 func (eng *Engine) loadMark() (mark, error) {
@@ -204,7 +204,7 @@ func (eng *Engine) loadMark() (mark, error) {
 	return decodeMark(v)
 }
 
-// loadGarbage reads the notes of space that a crash kept from being given back.
+// loadGarbage frees the space that the last run recorded as garbage.
 func (eng *Engine) loadGarbage() error {
 	err := eng.base.db.Scan([]byte{keyGarbage}, nil, func(key, _ []byte) error {
 		loc, err := decodeLoc(key[1:])
@@ -217,8 +217,8 @@ func (eng *Engine) loadGarbage() error {
 	return eng.chunks.Free(eng.garbage)
 }
 
-// findRecent looks through the segments behind the flush mark. Pooled chunks
-// there are taken in; resident ones are in the log too, so their copies go.
+// findRecent scans the segments after the flush mark. It adopts the pooled chunks. It frees
+// the small bodies, because the log has them too.
 func (eng *Engine) findRecent(m mark) error {
 	eng.table.base = eng.base
 	err := eng.chunks.Scan(chunkstore.Pooled, m.pooled, func(id objstore.ChunkID, loc chunkstore.Loc) error {
@@ -226,7 +226,7 @@ func (eng *Engine) findRecent(m mark) error {
 		if earlier, again := eng.table.recent[id]; again {
 			known, ok = earlier, true
 		}
-		// Of two copies, the later one stays. A tag of 0 makes shardOf read the shard.
+		// Of two copies, the later one stays. Its tag is 0, so the OSD reads the shard index from the record.
 		switch t := &eng.table; {
 		case err != nil:
 		case !ok:
@@ -259,6 +259,7 @@ func (eng *Engine) findRecent(m mark) error {
 // ErrClosed is the cause of failures after Close.
 var ErrClosed = errors.New("osd closed")
 
+// Close waits for the callers of KeepOpen and closes all files. It does not flush.
 func (eng *Engine) Close() error {
 	eng.files.Lock()
 	defer eng.files.Unlock()

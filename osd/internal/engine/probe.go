@@ -15,6 +15,7 @@ import (
 const (
 	BatchItemsForTest  = batchItems
 	DBRoomForTest      = dbRoom
+	FlushEveryForTest  = flushEvery
 	MinGarbageForTest  = minGarbage
 	PageBytesForTest   = pageBytes
 	PageVolumesForTest = pageVolumes

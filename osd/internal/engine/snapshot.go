@@ -31,7 +31,7 @@ func (s Snapshot) scanChunks(from objstore.ChunkID, fn func(id objstore.ChunkID,
 	})
 }
 
-// Body reads a resident chunk whole.
+// Body reads a whole small body. It returns nil if the snapshot has none with the ID.
 func (s Snapshot) Body(id objstore.ChunkID) ([]byte, error) {
 	loc, ok, err := s.locate(id)
 	if err != nil || !ok {
@@ -44,7 +44,7 @@ func (s Snapshot) Body(id objstore.ChunkID) ([]byte, error) {
 	return b, nil
 }
 
-// locate finds a chunk that a flush has written down.
+// locate finds a flushed chunk.
 func (s Snapshot) locate(id objstore.ChunkID) (chunkstore.Loc, bool, error) {
 	v, err := s.get(chunkKey(id))
 	if err != nil || v == nil {
@@ -62,15 +62,15 @@ func (eng *Engine) advance() {
 	eng.baseMu.Unlock()
 }
 
-// flushed is the database as of the last flush, for who is not one.
+// flushed returns the base to a caller that does not hold flushMu.
 func (eng *Engine) flushed() Snapshot {
 	eng.baseMu.RLock()
 	defer eng.baseMu.RUnlock()
 	return eng.base
 }
 
-// holdTS counts who reads the database as of a timestamp, and lets it forget
-// what nobody can read any more.
+// holdTS adds n to the readers of a database version. With n = 0, it lets the database
+// discard the earlier versions that have no reader.
 func (eng *Engine) holdTS(ts uint64, n int) {
 	eng.holdMu.Lock()
 	defer eng.holdMu.Unlock()
@@ -90,14 +90,15 @@ func (eng *Engine) holdTS(ts uint64, n int) {
 	}
 }
 
-// HoldSnapshot is the database as of the last flush, kept readable until release.
+// HoldSnapshot returns the database as of the last flush. It stays readable until release.
 func (eng *Engine) HoldSnapshot() (base Snapshot, release func()) {
 	x := eng.Exclusive()
 	defer x.Unlock()
 	return x.Hold()
 }
 
-// KeepOpenFor keeps the database open until unlock.
+// KeepOpenFor is KeepOpen for a request. It fails if ctx has ended, and with Unavailable
+// after Close.
 func (eng *Engine) KeepOpenFor(ctx context.Context) (unlock func(), err error) {
 	if err := ctx.Err(); err != nil {
 		return nil, err
@@ -132,8 +133,8 @@ func (eng *Engine) WithFlushed(ctx context.Context, begin func(from uint64) erro
 	return fn(base)
 }
 
-// scanBodies walks the resident chunks that the database has of a volume, by the keys of
-// their bodies, without values; more is false if fn ended it.
+// scanBodies calls fn with the keys of a volume's small bodies, and empty values. More is
+// false if fn ended the scan.
 func (s Snapshot) scanBodies(vol objstore.VolumeID, after []byte, fn func(key, value []byte) bool) (more bool, err error) {
 	from := objstore.ChunkID{Ino: objstore.MakeIno(vol, 0)}
 	if id, ok := volume.ParseBodyKey(after); ok && id.Ino.Volume() == vol {

@@ -30,10 +30,9 @@ func SpanOf(m *objstore.Map, pg uint32) Span {
 // Holds reports whether a volume belongs to the group.
 func (s Span) Holds(v objstore.VolumeID) bool { return v.Hash()%uint64(s.Stride) == uint64(s.PG) }
 
-// Check fails unless the group holds a volume: with Elsewhere if a split may have moved it.
-// Every access to a
-// group's state passes it: the shared prefix may contain another group's keys,
-// and an outdated answer could make the caller delete a chunk that is in use.
+// Check fails unless the group holds a volume, with Elsewhere if a split may have moved it.
+// Every access to a group's state passes it: the shared prefix may contain another group's
+// keys, and an outdated result could make the caller delete a chunk that is in use.
 func (s Span) Check(v objstore.VolumeID) error {
 	if s.Holds(v) {
 		return nil
@@ -45,7 +44,7 @@ func (s Span) Check(v objstore.VolumeID) error {
 	return fmt.Errorf("volume %d is not in placement group %d: %w", v, s.PG, kind)
 }
 
-// CheckKey is check for the volume of a key or key prefix, if it has one.
+// CheckKey is Check for the volume of a key or key prefix, if it has one.
 func (s Span) CheckKey(key []byte) error {
 	if v, ok := VolumeOfKey(key); ok && s.Stride > s.First {
 		return s.Check(v)
@@ -106,7 +105,7 @@ func (s Snapshot) Scan(sp Span, prefix, after []byte, fn func(key, value []byte)
 	return s.scanPrefix(sp, stateKey(sp.PG, nil), after, fn)
 }
 
-// scanPrefix is scan within one prefix of the database.
+// scanPrefix is Scan within one prefix of the database.
 func (s Snapshot) scanPrefix(sp Span, full, after []byte, fn func(key, value []byte) bool) (more bool, err error) {
 	it := s.db.Iterator(full)
 	defer it.Close()
@@ -138,6 +137,7 @@ func (s Snapshot) scanPrefix(sp Span, full, after []byte, fn func(key, value []b
 	return it.Err() == nil, it.Err()
 }
 
+// IsVolumeKey reports whether a group's key belongs to a volume, and not to a client.
 func IsVolumeKey(key []byte) bool { return len(key) > 0 && key[0] < FirstClientKey }
 
 // FirstClientKey is the first byte from which a group's keys describe its clients, not its volumes.

@@ -13,8 +13,8 @@ import (
 	"pillarbox/osd/chunkstore"
 )
 
-// Layer holds what a run of log entries did to a group's keys; a nil value is a
-// deleted key. Names that come and go within one layer never reach the disk.
+// Layer holds the writes of consecutive log entries. A nil value is a deleted key. A key
+// that is created and deleted within one layer never reaches the database.
 type Layer struct {
 	keys   btree.Map[string, []byte]
 	meta   int  // bytes of keys and values, bodies left out
@@ -42,13 +42,14 @@ func (l *Layer) put(w volume.Write) (bodyBytes int) {
 	return 0
 }
 
+// IsBody reports whether a group's key is that of a small body.
 func IsBody(key []byte) bool {
 	_, ok := volume.ParseBodyKey(key)
 	return ok
 }
 
-// State is a group's keys: the layer being written, the one being flushed, and
-// the database below. It is a volume.View. The group's mu guards it.
+// State is a group's keys: the active layer, the layer being flushed, and the database below
+// them. It implements volume.View. The group's lock guards it.
 type State struct {
 	span   Span
 	active *Layer
@@ -112,8 +113,8 @@ func (c *cursor) next() {
 	c.check()
 }
 
-// Scan implements volume.View: a merge of the layers over the database, the
-// newest value of each key winning.
+// Scan implements volume.View. It merges the layers with the database, and the newest value
+// of a key wins.
 func (s *State) Scan(prefix, after []byte, fn func(key, value []byte) bool) error {
 	if err := s.span.CheckKey(prefix); err != nil {
 		return err
@@ -123,11 +124,11 @@ func (s *State) Scan(prefix, after []byte, fn func(key, value []byte) bool) erro
 	}, prefix, after, fn)
 }
 
-// scanOver is Scan with what is below the layers.
+// scanOver is Scan with another source below the layers.
 func (s *State) scanOver(below func(fn func(key, value []byte) bool) (more bool, err error), prefix, after []byte, fn func(key, value []byte) bool) error {
 	up := []*cursor{newCursor(s.active, prefix, after), newCursor(s.frozen, prefix, after)}
-	// emit hands out what the layers have below limit ("" is no limit), and says
-	// whether they also have limit itself.
+	// emit passes on the layers' keys up to limit, or all if bounded is false. Shadowed reports
+	// that a layer has limit itself.
 	emit := func(limit string, bounded bool) (shadowed, more bool) {
 		for {
 			var best *cursor
@@ -166,6 +167,8 @@ func (s *State) scanOver(below func(fn func(key, value []byte) bool) (more bool,
 	return err
 }
 
+// LocateBody returns an unflushed small body, or the location of a flushed one. It fails
+// with Stale if the body does not exist.
 func (s *State) LocateBody(id objstore.ChunkID) ([]byte, chunkstore.Loc, error) {
 	if err := s.span.Check(id.Ino.Volume()); err != nil {
 		return nil, chunkstore.Loc{}, err
@@ -189,8 +192,8 @@ func (s *State) LocateBody(id objstore.ChunkID) ([]byte, chunkstore.Loc, error) 
 	return nil, loc, err
 }
 
-// BodyKeys calls fn with the keys of the resident chunks of the group's volumes behind
-// after, in order, until it returns false.
+// BodyKeys calls fn in order with the keys of the small bodies that follow after, until fn
+// returns false.
 func (s *State) BodyKeys(after []byte, fn func(key []byte) bool) (err error) {
 	id, found := volume.ParseBodyKey(after)
 	vol := id.Ino.Volume()
@@ -213,7 +216,7 @@ func (s *State) BodyKeys(after []byte, fn func(key []byte) bool) (err error) {
 	return err
 }
 
-// nextVolume is the first volume with keys behind one, bodies aside.
+// nextVolume returns the volume of the first key after behind. It ignores bodies.
 func (s *State) nextVolume(behind []byte) (vol objstore.VolumeID, found bool, err error) {
 	err = s.Scan(nil, behind, func(key, _ []byte) bool {
 		if IsBody(key) {
@@ -227,7 +230,8 @@ func (s *State) nextVolume(behind []byte) (vol objstore.VolumeID, found bool, er
 	return vol, found, err
 }
 
-// InOrder are the keys of volumes, then those of bodies, without values, as PullGroup has them.
+// InOrder yields the keys of all volumes, and then those of the bodies without values. That
+// is the order of a snapshot transfer.
 func (s *State) InOrder(err *error) iter.Seq2[[]byte, []byte] {
 	return func(yield func(key, value []byte) bool) {
 		more := true

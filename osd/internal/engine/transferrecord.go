@@ -13,6 +13,7 @@ import (
 // transferPhase says what an OSD must do with a group's staged items.
 type transferPhase uint8
 
+// The phases of a transfer record.
 const (
 	phaseStaging  transferPhase = iota // the old replica is valid; the staged items may be discarded
 	PhaseApplying                      // the group record is the snapshot's; the staged items must be applied
@@ -60,6 +61,7 @@ func decodeTransferRecord(b []byte) (TransferRecord, error) {
 // stagedOp is the first byte of a staged value.
 type stagedOp uint8
 
+// The kinds of staged items.
 const (
 	NotStaged    stagedOp = iota // the item is the old replica's; never stored
 	StagedPut                    // followed by the key's value

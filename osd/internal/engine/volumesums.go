@@ -32,7 +32,8 @@ type Summer struct {
 	unread []ItemBounds
 }
 
-// Page implements VolumeComparer.VolumeSums. The caller holds the OSD's files.
+// Page returns the next sums, starting at a volume. More reports that others follow. The
+// caller keeps the engine open.
 func (s *Summer) Page(ctx context.Context, from objstore.VolumeID) (sums []VolumeSum, more bool, err error) {
 	it := s.base.db.Iterator([]byte{keyState})
 	defer it.Close()
@@ -121,7 +122,7 @@ func (s *Summer) cache(records []Write) (err error) {
 	return err
 }
 
-// VolumeSum is the digest of a volume's items, computed like that of an ItemRange.
+// VolumeSum is the RangeDigest of a volume's items.
 type VolumeSum struct {
 	Volume objstore.VolumeID
 	Sum    [32]byte

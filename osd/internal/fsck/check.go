@@ -11,22 +11,22 @@ import (
 	"pillarbox/osd/internal/engine"
 )
 
-// CheckOptions say how Check looks.
+// CheckOptions configure a check.
 type CheckOptions struct {
 	Deep   bool                  // read every chunk and verify its checksums
-	Repair bool                  // mend what can be mended
+	Repair bool                  // repair the problems that can be repaired
 	Step   func(done, total int) // progress, in volumes; may be nil
 }
 
-// CheckReport is what Check found.
+// CheckReport is the result of a check.
 type CheckReport struct {
 	Volumes, Inodes, Chunks int
 	Bytes                   uint64
-	// Leftovers are chunks that nothing names in a store whose last run did not
-	// close: stored, or freed, right before. The next start removes them.
+	// Leftovers counts the unreferenced chunks that a crash has left. The next start removes
+	// them.
 	Leftovers int
-	Outside   int // of the chunks: those of outside pools; 'verify' looks there
-	Kept      int // of these: those that are still here
+	Outside   int // chunks of external pools, which 'verify' checks
+	Kept      int // external chunks that are still staged here
 	Problems  []CheckProblem
 
 	// Paths are the names of the inodes in Problems, from the root of the store.
@@ -36,7 +36,7 @@ type CheckReport struct {
 	Quarantine string `json:",omitempty"`
 }
 
-// CheckProblem is one thing that is wrong. Repaired says that it is no longer.
+// CheckProblem is one inconsistency.
 type CheckProblem struct {
 	Volume   objstore.VolumeID
 	Kind     string
@@ -66,9 +66,8 @@ const (
 	VolumeOrphan = "orphan volume"
 )
 
-// Check compares everything the OSD holds: names with inodes, counts, extents
-// with chunks, chunks with their checksums. Nobody may be changing the store
-// meanwhile.
+// Check verifies names against inodes, counters, extents against chunks, and checksums. The
+// store must not change meanwhile.
 func (st *Store) Check(ctx context.Context, opt CheckOptions) (*CheckReport, error) {
 	c := &checker{st: st, opt: opt, rep: &CheckReport{}, wanted: make(map[objstore.ChunkID]struct{}), named: make(map[objstore.VolumeID]bool)}
 	var todo []objstore.VolumeID
@@ -94,7 +93,7 @@ func (st *Store) Check(ctx context.Context, opt CheckOptions) (*CheckReport, err
 	if err != nil {
 		return nil, err
 	}
-	for _, vol := range pending { // being made or removed: the next start settles it
+	for _, vol := range pending { // the next start finishes their creation or removal
 		c.named[vol] = true
 	}
 	for _, vol := range todo {
@@ -135,7 +134,7 @@ func (c *checker) volume(ctx context.Context, vol objstore.VolumeID) error {
 			return err
 		}
 		files, bytes, err := volume.Usage(v, vol)
-		if errors.Is(err, objstore.NotFound) { // it was dropped, and has yet to be told that its bodies outside are removed
+		if errors.Is(err, objstore.NotFound) { // a dropped volume that waits for the deletion of its external chunks
 			c.rep.Volumes--
 			c.named[vol] = true
 			return c.freed(v, vol)
@@ -167,7 +166,7 @@ func (c *checker) volume(ctx context.Context, vol objstore.VolumeID) error {
 	})
 }
 
-// freed counts chunks that wait for their removal as wanted.
+// freed counts the chunks that await removal as referenced.
 func (c *checker) freed(v volume.View, vol objstore.VolumeID) error {
 	ids, err := volume.FreedChunks(v, vol, 1<<30)
 	for _, id := range ids {
@@ -200,7 +199,7 @@ func (c *checker) names(v volume.View, dir objstore.Ino) error {
 	}
 }
 
-// chunk makes sure that a chunk an extent names is there, and good.
+// chunk verifies that a referenced chunk exists and, in a deep check, is intact.
 func (c *checker) chunk(v volume.View, vol objstore.VolumeID, id objstore.ChunkID) error {
 	if _, seen := c.wanted[id]; seen {
 		return nil
@@ -243,7 +242,7 @@ func (c *checker) chunk(v volume.View, vol objstore.VolumeID, id objstore.ChunkI
 	return nil
 }
 
-// orphanChunks finds chunks that no extent names.
+// orphanChunks finds the chunks that no extent references.
 func (c *checker) orphanChunks() error {
 	var orphans []objstore.ChunkID
 	look := func(id objstore.ChunkID) {
@@ -278,7 +277,7 @@ func (c *checker) orphanChunks() error {
 	return nil
 }
 
-// residentChunks lists the resident chunks the database knows and no layer deletes.
+// residentChunks lists the flushed small bodies that no layer deletes.
 func (c *checker) residentChunks(fn func(objstore.ChunkID)) error {
 	base, release := c.st.eng.HoldSnapshot()
 	defer release()
@@ -299,7 +298,7 @@ func (c *checker) residentChunks(fn func(objstore.ChunkID)) error {
 	})
 }
 
-// repair mends a volume's names and counts, in bounded steps.
+// repair repairs a volume's names and counters, in bounded steps.
 func (c *checker) repair(ctx context.Context, pg uint32, vol objstore.VolumeID) error {
 	g, err := c.st.replicas.Group(pg)
 	if err != nil {

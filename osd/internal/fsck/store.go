@@ -1,5 +1,7 @@
 // Package fsck checks and repairs the volumes of an OSD that has every placement group.
 // The engine verifies and salvages the database files below them.
+//
+// The package has no lock and no goroutine. It changes volumes only through their groups' logs.
 package fsck
 
 import (

@@ -60,6 +60,7 @@ func bodyFileName(id objstore.ChunkID) string {
 	return fmt.Sprintf("%v.%06d.%016x", id.Ino, id.Index, id.Version)
 }
 
+// AppendReport durably appends the problems of a report to a text file.
 func AppendReport(path string, report *CheckReport) error {
 	earlier, err := os.ReadFile(path)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {

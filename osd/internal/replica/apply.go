@@ -10,9 +10,8 @@ import (
 	"pillarbox/objstore/volume"
 )
 
-// place says where in the group's order a change has its place, and spares clients
-// that keep attributes the question after those of directories. Under mu, right
-// after the change.
+// place adds the change's log index and the attributes of its directories to a result, which
+// saves clients a request. Called with mu held, right after the change.
 func (g *Group) place(res *objstore.Result, c objstore.Change) {
 	res.Index = g.executed
 	for i, dir := range objstore.DirsOf(c) {
@@ -25,7 +24,8 @@ func (g *Group) place(res *objstore.Result, c objstore.Change) {
 	}
 }
 
-// Apply works a change out and logs it. A new and valid change fails with refusal, unless that is nil.
+// Apply executes a change and logs it. A new and valid change fails with refusal, unless
+// that is nil.
 func (g *Group) Apply(ctx context.Context, r objstore.Request, c objstore.Change, p objstore.Promise, refusal error) (delta volume.Delta, res objstore.Result, at Position, err error) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -33,11 +33,11 @@ func (g *Group) Apply(ctx context.Context, r objstore.Request, c objstore.Change
 	if err := g.canLead(); err != nil {
 		return nil, res, at, err
 	}
-	// The client may have given the change up, and a lock that it was made under.
+	// The client may have abandoned the change, and released a lock that protected it.
 	if ctx.Err() != nil {
 		return nil, res, at, fmt.Errorf("%w: %w", objstore.Unavailable, context.Cause(ctx))
 	}
-	// Others go on when the lease is over, which is logged under mu.
+	// The end of a lease is logged under mu, and other clients proceed after it.
 	var lease *objstore.Lease
 	if l, ok := objstore.LeaseOf(ctx); ok {
 		if err := g.set.sessions.Check(l); err != nil {
@@ -47,7 +47,7 @@ func (g *Group) Apply(ctx context.Context, r objstore.Request, c objstore.Change
 	}
 	if r.Session != 0 {
 		if before, made, err := g.results.result(&g.st, r); made || err != nil {
-			return nil, before, g.moment(g.executed), err
+			return nil, before, g.position(g.executed), err
 		}
 		if p == objstore.Ordered && !g.clients.MayAckEarly(c.Volume(), r) {
 			return nil, res, at, fmt.Errorf("volume %d: %w", c.Volume(), objstore.Shared)
@@ -55,7 +55,7 @@ func (g *Group) Apply(ctx context.Context, r objstore.Request, c objstore.Change
 	}
 	delta, res, err = volume.ApplyWithTrash(&g.st, c, cmp.Or(r.Made, g.set.opt.Hook.Now().UnixNano()), g.set.opt.Host.TrashPolicy())
 	if err != nil || len(delta) == 0 {
-		return nil, res, g.moment(g.executed), err
+		return nil, res, g.position(g.executed), err
 	}
 	if refusal != nil {
 		return nil, objstore.Result{}, at, refusal
@@ -81,7 +81,7 @@ func (g *Group) Apply(ctx context.Context, r objstore.Request, c objstore.Change
 		}
 		g.place(&res, c)
 	}
-	return delta, res, g.moment(entry.Index), err
+	return delta, res, g.position(entry.Index), err
 }
 
 // Relocate logs a relocation, unless the request was executed before.
@@ -96,7 +96,7 @@ func (g *Group) Relocate(ctx context.Context, r objstore.Request, c objstore.Rel
 	}
 	if r.Session != 0 {
 		if before, made, err := g.results.result(&g.st, r); made || err != nil {
-			return nil, before, g.moment(g.executed), err
+			return nil, before, g.position(g.executed), err
 		}
 	}
 	// The end of a lease is logged under mu. After it, the new chunk may have been collected.
@@ -105,21 +105,21 @@ func (g *Group) Relocate(ctx context.Context, r objstore.Request, c objstore.Rel
 	}
 	delta, res, err = volume.ApplyWithTrash(&g.st, c, g.set.opt.Hook.Now().UnixNano(), g.set.opt.Host.TrashPolicy())
 	if err != nil || len(delta) == 0 {
-		return nil, res, g.moment(g.executed), err
+		return nil, res, g.position(g.executed), err
 	}
 	logged := delta
 	if r.Session != 0 {
 		logged = g.results.keep(delta, r, res, g.set.ticks.Load())
 	}
 	entry, err := g.clients.Propose(nil, r, c, logged) // without a lease, the owner stays
-	return delta, res, g.moment(entry.Index), err
+	return delta, res, g.position(entry.Index), err
 }
 
 // Position returns the position of the last executed entry, if the member leads.
 func (g *Group) Position() (Position, error) {
 	g.mu.RLock()
 	defer g.mu.RUnlock()
-	return g.moment(g.executed), g.canLead()
+	return g.position(g.executed), g.canLead()
 }
 
 // AwaitExecuted waits until all executed entries are committed. It fails if the
@@ -139,7 +139,7 @@ func (g *Group) Submit(delta volume.Delta) (Position, error) {
 	if err == nil {
 		_, err = g.propose(delta)
 	}
-	return g.moment(g.executed), err
+	return g.position(g.executed), err
 }
 
 // Edit logs the delta that fn derives from the state. It does not wait for room, so the
@@ -151,5 +151,5 @@ func (g *Group) Edit(fn func(volume.View) (volume.Delta, error)) (Position, erro
 	if err == nil && len(delta) > 0 {
 		_, err = g.propose(delta)
 	}
-	return g.moment(g.executed), err
+	return g.position(g.executed), err
 }

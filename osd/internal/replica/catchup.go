@@ -31,14 +31,13 @@ func (g *Group) mayVote() bool {
 	return (g.last > 0 || g.hard.holdsVolumes()) && g.last >= g.catchUp.voteFrom // an heir has acknowledged nothing
 }
 
-// startPull gets the group's state from the leader that sent a message which
-// shows that it is needed. Called with mu held.
+// startPull requests a snapshot from the leader that sent m. Called with mu held.
 func (rs *Set) startPull(g *Group, m *raftpb.Message) {
 	if g.busy() {
 		return
 	}
 	if at := m.GetSnapshot().GetMetadata(); m.GetType() == raftpb.MsgSnap && g.hasEntry(at.GetIndex(), at.GetTerm()) {
-		if err := g.rn.Step(m); err == nil { // raft answers that it needs no state
+		if err := g.rn.Step(m); err == nil { // Raft responds that it needs no snapshot
 			_ = g.process() // a failure stops the group
 		}
 		return
@@ -46,8 +45,8 @@ func (rs *Set) startPull(g *Group, m *raftpb.Message) {
 	rs.opt.Host.Fetch(g.newPull(m.GetFrom(), m.GetTerm(), nil))
 }
 
-// hasEntry says whether the member's own log leads to an entry, so that no state
-// has to come from elsewhere. Raft goes by the same rule.
+// hasEntry reports whether the member's log contains an entry, so that it needs no snapshot.
+// Raft applies the same rule.
 func (g *Group) hasEntry(index, term uint64) bool {
 	if index <= g.committed {
 		return true
@@ -56,7 +55,7 @@ func (g *Group) hasEntry(index, term uint64) bool {
 	return err == nil && t == term
 }
 
-// Advance implements Peer.
+// Advance commits an empty entry in a group that this OSD leads.
 func (rs *Set) Advance(ctx context.Context, pg uint32) error {
 	g, err := rs.Group(pg)
 	if err != nil {
@@ -67,7 +66,7 @@ func (rs *Set) Advance(ctx context.Context, pg uint32) error {
 		g.stays = rs.ticks.Load() + stayTicks
 		_, err = g.propose(volume.Delta{})
 	}
-	at := g.moment(g.executed)
+	at := g.position(g.executed)
 	g.mu.Unlock()
 	if err != nil {
 		return err
@@ -75,7 +74,7 @@ func (rs *Set) Advance(ctx context.Context, pg uint32) error {
 	return g.AwaitCommit(ctx, at)
 }
 
-// TransferLeadership gives the lead of a group to another member if this one has it.
+// TransferLeadership passes a group's leadership to another OSD, if this one has it.
 func (rs *Set) TransferLeadership(pg uint32, to int) {
 	g, err := rs.Group(pg)
 	if err != nil {
@@ -89,9 +88,10 @@ func (rs *Set) TransferLeadership(pg uint32, to int) {
 	}
 }
 
+// Times of the replacement of a replica.
 const (
-	AdvanceTime = time.Second // the group stands still for as long if others are away; its leader need not give up yet
-	stayTicks   = 50          // the deaf member may seem fit to lead for as long
+	AdvanceTime = time.Second // limits Advance; the group may stall that long, which is less than an election time
+	stayTicks   = 50          // the leader stays that long after Advance, because the isolated member still seems fit
 	ReplaceWait = 100 * time.Millisecond
 )
 
@@ -123,10 +123,10 @@ func (p *Pull) End() { p.g.mu.Lock(); defer p.g.mu.Unlock(); p.g.pulling = false
 
 // Isolate makes the member ignore all Raft messages until rejoin.
 func (p *Pull) Isolate() (rejoin func()) {
-	set := func(deaf bool) {
+	set := func(isolated bool) {
 		p.g.mu.Lock()
 		defer p.g.mu.Unlock()
-		p.g.isolated = deaf
+		p.g.isolated = isolated
 	}
 	set(true)
 	return func() { set(false) }
@@ -158,7 +158,7 @@ func (p *Pull) message(t raftpb.MessageType, from, to, term uint64) *raftpb.Mess
 	return &raftpb.Message{Type: t.Enum(), From: &from, To: &to, Term: &term}
 }
 
-// Replace implements Peer.
+// Replace replaces the local replica by a snapshot from the leader, and waits for that.
 func (rs *Set) Replace(ctx context.Context, pg uint32, from int) error {
 	g, err := rs.Group(pg)
 	if err != nil {

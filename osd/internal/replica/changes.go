@@ -15,21 +15,22 @@ import (
 const (
 	changesRoom = 2 << 20 // approximate limit of the bytes in one response
 	followTicks = 600     // how long a leader retains entries for a shipper that does not ask
-	missedTicks = 300     // from when on that is worth a warning
+	missedTicks = 300     // time without a request after which health warns
 )
 
 // Entry names an entry of a placement group's log.
 type Entry struct{ Index, Term uint64 }
 
-// Changed is what a group committed behind an entry.
+// Changed holds the writes that a group has committed after an entry.
 type Changed struct {
 	Delta volume.Delta
-	Last  Entry // as of which that is
-	More  bool  // there is
+	Last  Entry // the last entry that Delta includes
+	More  bool  // later entries are committed too
 }
 
-// Changes reads what a group committed behind an entry: all that was when it was asked,
-// unless there is More. Stale: the leader's log does not lead on from there.
+// Changes returns the writes that a group has committed after an entry. Unless More is set,
+// they include all that were committed before the call. It fails with Stale if the leader's
+// log does not continue from that entry.
 func (rs *Set) Changes(ctx context.Context, pg uint32, after Entry) (c Changed, err error) {
 	g, err := rs.Group(pg)
 	if err != nil {
@@ -59,7 +60,7 @@ func (g *Group) ConfirmCommitted(ctx context.Context) error {
 		return err
 	}
 	g.mu.RLock()
-	at := g.moment(g.executed)
+	at := g.position(g.executed)
 	g.mu.RUnlock()
 	if !at.alone {
 		return nil
@@ -67,8 +68,8 @@ func (g *Group) ConfirmCommitted(ctx context.Context) error {
 	return g.AwaitCommit(ctx, at)
 }
 
-// entriesAfter are committed entries behind one, as many as fit an answer. It notes that
-// somebody follows.
+// entriesAfter returns as many committed entries as fit one response, and records the
+// follower's position.
 func (g *Group) entriesAfter(ctx context.Context, after Entry) (entries []*raftpb.Entry, sp engine.Span, more bool, err error) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -97,7 +98,7 @@ func (g *Group) entriesAfter(ctx context.Context, after Entry) (entries []*raftp
 	return entries, sp, last < g.committed, nil
 }
 
-// VolumeWrites is what a delta does to volumes.
+// VolumeWrites returns a delta without the keys that describe clients.
 func VolumeWrites(all volume.Delta) (d volume.Delta) {
 	for _, w := range all {
 		if engine.IsVolumeKey(w.Key) {

@@ -14,8 +14,8 @@ import (
 	"pillarbox/osd/wal"
 )
 
-// waitRoom waits until the group's layer can take another change, and makes sure
-// that the log can. Called with mu held; it gives mu up while it waits.
+// waitRoom waits until the active layer can take another change, and reserves log space for
+// it. Called with mu held, which it releases while it waits.
 func (g *Group) waitRoom() error {
 	for g.err == nil && g.st.Full() {
 		postponed, err := g.set.store.RequestFlush()
@@ -34,7 +34,7 @@ func (g *Group) waitRoom() error {
 	return g.set.store.ReserveChange()
 }
 
-// frees says whether the next flush removes bodies of the group.
+// frees reports whether the next flush removes bodies of the group.
 func (g *Group) frees() bool {
 	g.mu.RLock()
 	defer g.mu.RUnlock()
@@ -48,8 +48,7 @@ type frozenGroup struct {
 	at Position
 }
 
-// freeze puts a fresh layer on top of every group that changed, and says from
-// where on the log is still needed afterwards.
+// freeze implements engine.Groups.Freeze.
 func (rs *Set) freeze(cut wal.LSN) ([]engine.Frozen, wal.LSN) {
 	var frozen []engine.Frozen
 	for _, g := range rs.Hosted() {
@@ -58,7 +57,7 @@ func (rs *Set) freeze(cut wal.LSN) ([]engine.Frozen, wal.LSN) {
 			l := g.st.Freeze(g.hard.applied, g.hard.appliedTerm)
 			last, _ := l.Last()
 			g.hardDirty = false
-			frozen = append(frozen, frozenGroup{g, l, g.moment(last)})
+			frozen = append(frozen, frozenGroup{g, l, g.position(last)})
 			g.room.Broadcast()
 		}
 		// Executed entries stay listed until they are flushed, because a deposed leader undoes them.
@@ -86,7 +85,7 @@ func (g *Group) thaw() {
 
 // FlushExecuted returns when the database has every entry that was executed before
 // the call. One flush may not be enough, because it skips a group that commits slowly.
-// Called with the OSD's files held.
+// The caller keeps the engine open.
 func (g *Group) FlushExecuted(ctx context.Context) error {
 	g.mu.RLock()
 	executed, applied := g.executed, g.hard.applied

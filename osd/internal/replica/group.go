@@ -28,11 +28,10 @@ const entryVersion = 1
 // maxScratch is the largest buffer that a group keeps between proposals, in bytes.
 const maxScratch = 256 << 10
 
-// A Group is one placement group's replica: a raft member whose log holds
-// deltas and whose state is the keys of the group's volumes. Its leader works
-// out a change against the state including what is not committed yet, logs what
-// the change did, and applies that at once, so that the order of changes is the
-// order of the log.
+// A Group is a replica of one placement group: a Raft member whose log holds deltas and
+// whose state is the keys of the group's volumes. The leader executes a change against its
+// state, including uncommitted changes. It logs the delta and applies it at once, so the
+// order of changes is the order of the log.
 type Group struct {
 	id  uint32
 	set *Set
@@ -47,7 +46,7 @@ type Group struct {
 	last      uint64        // index of the last log entry
 	logged    wal.LSN       // where the last record of this run ends in the write-ahead log
 	catch     uint64        // index that a proposal under way is about to get
-	caught    *raftpb.Entry // what it became
+	caught    *raftpb.Entry // the entry of that proposal
 	scratch   []byte        // of propose
 	executed  uint64        // entries up to here are in the state
 	committed uint64
@@ -60,51 +59,51 @@ type Group struct {
 	err       error   // sticky
 	gap       error   // during replay: entries are missing, unless a later record replaces them
 
-	// The group among its peers (members.go).
+	// Role and membership; see members.go.
 	role       raft.StateType
 	leader     uint64        // raft id; 0: unknown
-	leads      bool          // leader, and all that earlier leaders committed is executed
+	leads      bool          // leader that has executed all entries of earlier leaders
 	barrier    uint64        // index at which a new leader leads
-	generation uint64        // how often the lead was lost
+	generation uint64        // how often the member has stopped leading
 	led        chan struct{} // closed once it has led
 	members    *raftpb.ConfState
-	isolated   bool  // to the log: the state is about to be replaced (replace.go)
-	stays      int64 // ticks of the OSD until which the lead is not handed over
-	campaignIn int   // ticks until standing for election, the leader being dead; 0: no
-	pulling    bool  // the state is on its way here from the leader
+	isolated   bool  // ignores Raft messages, because its replica is being replaced
+	stays      int64 // tick until which the leadership is not handed over
+	campaignIn int   // ticks until an election after the leader's death; 0: none
+	pulling    bool  // a snapshot transfer is running
 	catchUp    catchUp
 	pinned     map[*pin]struct{}
 	hasPins    atomic.Bool                // needs no lock
 	deferred   map[uint64]*raftpb.Message // for followers, to be sent at the next tick (post)
-	unawaited  bool                       // nobody waits for what is being proposed
+	unawaited  bool                       // the current proposal has no waiter
 	reads      readQueue
 	results    resultTable
 	clients    *coherence.Group // has its own locks, which come after mu
-	heard      map[uint64]int64 // ticks of the OSD when a member last spoke to this one; its own: when this began
+	heard      map[uint64]int64 // tick of each member's last message; for this member, of its creation
 
 	slow []uint64 // members that the map marked slow at the leader's last reconfigure
 
 	campaign    int       // ticks for which a new child stands for election (split.go)
 	commitMarks [2]uint64 // committed, as sampled at the last two full seconds; the older first
 
-	followed   uint64 // index up to which who follows the group has it (follow.go)
-	followedAt int64  // ticks when it asked last
+	followed   uint64 // the latest follower's position; see changes.go
+	followedAt int64  // tick of its latest request
 	polls      polls
 }
 
-// waiter wants to know when an index is committed.
+// waiter waits for the commit of an index.
 type waiter struct {
 	index uint64
 	done  chan error
 }
 
-// place is where an entry lies in the write-ahead log.
+// place is the position of an entry in the write-ahead log.
 type place struct {
 	index uint64
 	lsn   wal.LSN
 }
 
-// unsynced are raft's messages to itself that wait for the log to be durable up to lsn.
+// unsynced holds Raft's responses until the log is durable up to lsn.
 type unsynced struct {
 	lsn       wal.LSN
 	responses []*raftpb.Message
@@ -140,7 +139,7 @@ func (g *Group) resetLog() error {
 	return nil
 }
 
-// replayRecord takes in one record of the write-ahead log at start.
+// replayRecord applies one record of the write-ahead log during the start.
 func (g *Group) replayRecord(lsn wal.LSN, r wal.Record) error {
 	switch r.Type {
 	case recHardState:
@@ -191,15 +190,14 @@ func (g *Group) replayRecord(lsn wal.LSN, r wal.Record) error {
 	return nil
 }
 
-// Time in ticks of tickEvery: a follower that hears nothing from its leader for
-// one to two election times stands for election itself. A killed leader is known
-// at once by its connections (OSD.PeerLost).
+// Times in ticks. A follower starts an election after one to two election times without a
+// message from its leader. Set.PeerLost reports a killed leader at once.
 const (
 	electionTicks  = 20
 	heartbeatTicks = 4
 )
 
-// start makes the raft member. The only voter stands for election at once.
+// start creates the Raft node. A sole voter starts an election at once.
 func (g *Group) start() error {
 	hs := &raftpb.HardState{Term: proto.Uint64(g.hard.term), Vote: proto.Uint64(g.hard.vote), Commit: proto.Uint64(g.hard.applied)}
 	if err := g.storage.SetHardState(hs); err != nil {
@@ -226,8 +224,7 @@ func (g *Group) start() error {
 	return g.process()
 }
 
-// initial is a group's log with the members as they are known by now, which may
-// be as of a later entry than the state.
+// initial is a group's log with the latest known members, which may be newer than the state.
 type initial struct {
 	*raft.MemoryStorage
 	members *raftpb.ConfState
@@ -238,7 +235,8 @@ func (s initial) InitialState() (*raftpb.HardState, *raftpb.ConfState, error) {
 	return hs, s.members, err
 }
 
-// process does what raft asks for until it asks no more. Called with mu held.
+// process handles all work that Raft has ready. A failure stops the group. Called with mu
+// held.
 func (g *Group) process() error {
 	if g.err != nil {
 		return g.err
@@ -291,12 +289,12 @@ func (g *Group) stop(err error) {
 	}
 }
 
-// store writes entries and hard state to the write-ahead log. Raft hears of it
+// store appends entries and the hard state to the write-ahead log. Raft gets its responses
 // when they are durable.
 func (g *Group) store(m *raftpb.Message) error {
 	var recs []wal.Record
-	// Term and vote are set only when there is a hard state to keep; that alone
-	// a commit index moved needs no write, for it is found again.
+	// Raft sets the term and the vote only with a new hard state. A new commit index needs no
+	// write, because a restart recovers it.
 	if t := m.GetTerm(); t != 0 && (t != g.hard.term || m.GetVote() != g.hard.vote) {
 		if invariant.Enabled {
 			if err := checkVote(g, m.GetVote()); err != nil {
@@ -320,7 +318,7 @@ func (g *Group) store(m *raftpb.Message) error {
 		}
 	}
 	if len(recs) == 0 {
-		// What answers for entries logged before must wait for them.
+		// The responses must wait for the sync of earlier entries.
 		if n := len(g.unsynced); n > 0 {
 			g.unsynced[n-1].responses = append(g.unsynced[n-1].responses, m.GetResponses()...)
 			return nil
@@ -346,8 +344,8 @@ func (g *Group) store(m *raftpb.Message) error {
 	return nil
 }
 
-// noteTail remembers where an entry lies that is not in the state. It replaces
-// what had its index before, and all behind that.
+// noteTail records the position of an unflushed entry. It replaces the entries from that
+// index on.
 func (g *Group) noteTail(index uint64, lsn wal.LSN) {
 	for len(g.tail) > 0 && g.tail[len(g.tail)-1].index >= index {
 		g.tail = g.tail[:len(g.tail)-1]
@@ -388,7 +386,7 @@ func (g *Group) synced(lsn wal.LSN) {
 	}
 }
 
-// applyCommitted takes in committed entries; a leader has executed them already.
+// applyCommitted executes committed entries, unless the member has done so as the leader.
 func (g *Group) applyCommitted(m *raftpb.Message) error {
 	for _, e := range m.GetEntries() {
 		if invariant.Enabled {
@@ -485,25 +483,22 @@ func (g *Group) proposeEntry(data []byte) (index uint64, err error) {
 	return g.executed, nil
 }
 
-// Position is how far a group's log had come, and whether this member alone decides
-// what is committed.
+// Position identifies a logged entry whose commit a caller can wait for.
 type Position struct {
 	index      uint64
-	generation uint64  // in which it was logged: others may have put something else there since
+	generation uint64  // of the leadership; a later leader may replace the entry
 	lsn        wal.LSN // where the entry, or what came after it, ends in the write-ahead log
 	alone      bool
 }
 
-// moment is of the entry at index, which is logged. Called with mu held, shared or not.
-func (g *Group) moment(index uint64) Position {
+// position returns the Position of a logged entry. Called with mu held, shared or not.
+func (g *Group) position(index uint64) Position {
 	return Position{index, g.generation, g.logged, g.soleVoter()}
 }
 
-// AwaitDurable returns when the moment's entry is committed for good, or with ctx's end.
-// An only voter need not wait until raft has heard of the sync, which happens for
-// many entries at a time: what its log has on stable storage is committed. If it
-// gets company meanwhile, nobody decides without it, and so without the entry,
-// before the others have the entry as well.
+// AwaitDurable waits until an entry can no longer be lost. A sole voter need not wait until
+// Raft learns of the sync: its synced log is committed. If it gains members meanwhile, no
+// majority can form without it before they have the entry too.
 func (g *Group) AwaitDurable(ctx context.Context, m Position) error {
 	if !m.alone {
 		return g.AwaitCommit(ctx, m)
@@ -514,7 +509,8 @@ func (g *Group) AwaitDurable(ctx context.Context, m Position) error {
 	return g.set.opt.Host.AwaitShipped(ctx, uint64(m.lsn))
 }
 
-// AwaitCommit returns when the moment's entry is committed and raft knows, or with ctx's end.
+// AwaitCommit waits until Raft has committed an entry. It fails if the leadership has
+// changed since.
 func (g *Group) AwaitCommit(ctx context.Context, m Position) error {
 	g.mu.Lock()
 	if g.err == nil && g.generation != m.generation {

@@ -10,7 +10,7 @@ import (
 
 // A snapshot or a removal can involve a different span than the local replica has,
 // because the group may have split meanwhile. These functions keep every stored volume
-// in exactly one local replica. They need makeMu and flushMu.
+// in exactly one local replica. They need makeMu and the engine's flush lock.
 
 // overlaps reports whether the span includes another group that has, or once had, a
 // replica on this OSD.

@@ -60,8 +60,8 @@ func (g *Group) StageSnapshot(head GroupHead, term uint64, sp engine.Span) (_ *I
 	return t, nil
 }
 
-// GroupHead says as of which log entry a group's state is, and who the members
-// are as of another.
+// GroupHead gives the log position of a snapshot, and the group's members as of
+// MembersIndex.
 type GroupHead struct {
 	Index, Term  uint64
 	Members      *raftpb.ConfState
@@ -145,7 +145,7 @@ func (t *Incoming) switchOver() (rec groupRecord, staged bool, err error) {
 }
 
 // retire stops a member for good and drops its unflushed changes. The caller holds mu
-// and flushMu, and writes a group record that voids the member's log.
+// and the engine's flush lock, and writes a group record that voids the member's log.
 func (g *Group) retire(why string) {
 	g.stop(fmt.Errorf("placement group %d %s: %w", g.id, why, objstore.Elsewhere))
 	g.st.Discard()

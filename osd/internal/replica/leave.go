@@ -33,10 +33,11 @@ func (rs *Set) leaveIfGone(ctx context.Context, g *Group, m *objstore.Map, now i
 	}
 }
 
-// leaveAfter is how long a replica hears nothing before it asks, in ticks.
+// leaveAfter is the silence, in ticks, after which a replica asks whether it is still a
+// member.
 const leaveAfter = 100
 
-// RunRemovals asks for and removes replicas that are no members any more.
+// RunRemovals removes replicas that are no longer members, until ctx ends.
 func (rs *Set) RunRemovals(ctx context.Context) {
 	for {
 		select {
@@ -141,8 +142,8 @@ func (rs *Set) goneFrom(ctx context.Context, pg uint32) (term uint64, gone bool,
 	return 0, false, err
 }
 
-// Members tells a group's members, voters and learners, and its term. Only its
-// leader does, after making sure that it still is.
+// Members returns a group's term, and its voters and learners. Only a confirmed leader
+// responds.
 func (rs *Set) Members(ctx context.Context, pg uint32) (term uint64, osds []int, err error) {
 	g, err := rs.Group(pg)
 	if err != nil {

@@ -10,9 +10,8 @@ import (
 	"pillarbox/osd/wal"
 )
 
-// ForgetLost has placement groups go on without OSDs that are gone for good, where too
-// few members are left to decide: those who are left are the members from then on. What
-// only the lost ones had of the last changes is lost with them.
+// ForgetLost forces the groups that have lost their quorum to continue without these OSDs.
+// Changes that only those OSDs had are lost. It must precede Elect.
 func (rs *Set) ForgetLost(lost []int) error {
 	for _, id := range lost {
 		if id == rs.store.ID() || rs.store.Map().OSD(id) != nil {
@@ -25,7 +24,7 @@ func (rs *Set) ForgetLost(lost []int) error {
 		if m == nil {
 			continue
 		}
-		// The next entry is the one that a new leader begins with; it changes no members.
+		// A new leader begins with an empty entry, so no membership change can have this index.
 		index := g.last + 1
 		_, lsn, err := rs.store.AppendLog(wal.Record{Group: g.id, Type: recMembers, Payload: encodeMembers(m, index)})
 		if err != nil {
@@ -43,8 +42,8 @@ func (rs *Set) ForgetLost(lost []int) error {
 	return err
 }
 
-// withoutLost are the group's members without the lost ones; nil: it can decide as it is,
-// or this OSD has no voice in it.
+// withoutLost returns the remaining voters. It returns nil if the group still has a quorum,
+// or this OSD is no voter.
 func (g *Group) withoutLost(lost []int) *raftpb.ConfState {
 	isLost := func(id uint64) bool { return slices.Contains(lost, osdID(id)) }
 	stuck := false

@@ -19,13 +19,13 @@ func memberID(osd int) uint64 { return uint64(osd) + 1 } // raft's ids are never
 
 func osdID(member uint64) int { return int(member) - 1 } // -1: none
 
-// soleVoter says whether the group needs nobody else to decide.
+// soleVoter reports whether this member is the only voter.
 func (g *Group) soleVoter() bool {
 	m := g.members
 	return len(m.GetVoters()) == 1 && m.GetVoters()[0] == g.set.member() && len(m.GetVotersOutgoing()) == 0
 }
 
-// notLeader is the answer to what only the leader can do.
+// notLeader returns the error for a request that only the leader can serve.
 func (g *Group) notLeader() error {
 	leader := osdID(g.leader)
 	if leader == g.set.store.ID() {
@@ -34,10 +34,9 @@ func (g *Group) notLeader() error {
 	return &objstore.LeaderError{PG: g.id, Leader: leader}
 }
 
-// post sends a message of raft's, or keeps it until the next tick: that more is
-// committed is no news that a follower needs at once, nor is an entry that nobody waits
-// for. Most often the next change takes it along, and a message each way to every follower
-// is spared. Called with mu held.
+// post sends a Raft message, or defers it until the next tick. A follower needs neither a
+// new commit index nor an entry without waiters at once. The next change usually carries
+// both, which saves a round trip to every follower. Called with mu held.
 func (g *Group) post(m *raftpb.Message) {
 	if m.GetType() != raftpb.MsgApp {
 		g.send(m)
@@ -47,7 +46,7 @@ func (g *Group) post(m *raftpb.Message) {
 	before := g.deferred[to]
 	delete(g.deferred, to)
 	if g.progress(to).State != tracker.StateReplicate {
-		g.send(m) // what was kept is sent anew from where the follower is
+		g.send(m) // Raft resends the deferred entries
 		return
 	}
 	if before != nil && !follow(before, m) {
@@ -66,10 +65,10 @@ func (g *Group) post(m *raftpb.Message) {
 	}
 }
 
-// first says whether a member hears of an entry at once that somebody waits for: if a commit needs it. The others
-// hear of it up to lazySync later, with all that came since (EPaxos calls that thrifty). Those who are furthest
-// come first, so that one that is slow is passed over as soon as another has overtaken it. Members that the
-// map marks slow come last.
+// first reports whether a commit needs a member, which then gets awaited entries at once.
+// The others get them in batches, up to lazySync later (EPaxos calls that thrifty). The
+// members with the longest logs come first, so a slow one is skipped as soon as another has
+// overtaken it. Members that the map marks slow come last.
 func (g *Group) first(member uint64) bool {
 	voters := g.members.GetVoters()
 	if len(g.members.GetVotersOutgoing()) > 0 || !slices.Contains(voters, g.set.member()) {
@@ -91,11 +90,10 @@ func (g *Group) first(member uint64) bool {
 	return before < len(voters)/2
 }
 
-// maxDeferred is how many entries are kept for a follower at most.
+// maxDeferred limits the deferred entries of one follower.
 const maxDeferred = 64
 
-// follow makes one of two messages that append to a follower's log, if the second goes
-// on where the first ends.
+// follow merges the append message next into m, if it continues where m ends.
 func follow(m, next *raftpb.Message) bool {
 	if m.GetTerm() != next.GetTerm() || next.GetIndex() != m.GetIndex()+uint64(len(m.GetEntries())) {
 		return false
@@ -107,7 +105,7 @@ func follow(m, next *raftpb.Message) bool {
 	return true
 }
 
-// sendDeferred sends what post kept. Called with mu held.
+// sendDeferred sends all deferred messages. Called with mu held.
 func (g *Group) sendDeferred() {
 	for to, m := range g.deferred {
 		delete(g.deferred, to)
@@ -115,8 +113,8 @@ func (g *Group) sendDeferred() {
 	}
 }
 
-// postEntries sends what post kept with entries, for somebody waits for them; late: also to those whom
-// a commit does not need. Called with mu held.
+// postEntries sends the deferred entries that a commit needs, or all of them if late is set.
+// Called with mu held.
 func (g *Group) postEntries(late bool) {
 	for to, m := range g.deferred {
 		switch {
@@ -130,13 +128,13 @@ func (g *Group) postEntries(late bool) {
 	}
 }
 
-// send hands a message to another member. A snapshot carries no state: its
-// receiver pulls that.
+// send passes a message to the network. A snapshot message carries no state, because its
+// receiver fetches that.
 func (g *Group) send(m *raftpb.Message) {
 	g.set.opt.Network.Send(osdID(m.GetTo()), []RaftMessage{{PG: g.id, Msg: m}})
 }
 
-// noteRole takes in that raft's role changed. Called with mu held.
+// noteRole handles a change of the Raft role. Called with mu held.
 func (g *Group) noteRole(s *raft.SoftState) {
 	was := g.role
 	g.role, g.leader = s.RaftState, s.Lead
@@ -151,8 +149,8 @@ func (g *Group) noteRole(s *raft.SoftState) {
 	}
 }
 
-// noteLeads makes a new leader serve, once what earlier leaders logged is
-// committed, and so in the state. Called with mu held.
+// noteLeads lets a new leader serve once the entries of earlier leaders are committed and
+// executed. Called with mu held.
 func (g *Group) noteLeads() {
 	if g.role != raft.StateLeader || g.leads || g.committed < g.barrier {
 		return
@@ -171,8 +169,8 @@ func (g *Group) noteLeads() {
 	g.set.opt.Host.Leading(g.id)
 }
 
-// stepDown undoes what this member executed as leader and nobody committed, and
-// sends those who wait for it to the next leader. Called with mu held.
+// stepDown undoes the uncommitted entries that the member executed as the leader, and
+// redirects their waiters. Called with mu held.
 func (g *Group) stepDown() {
 	clear(g.deferred)
 	g.stopServing()
@@ -198,8 +196,8 @@ func (g *Group) stopServing() {
 	g.room.Broadcast()
 }
 
-// rebuild makes the state again as of the last committed entry: the layers that
-// know more are dropped and the log is executed anew.
+// rebuild resets the state to the last committed entry. It drops the newer layers and
+// executes the log again.
 func (g *Group) rebuild() error {
 	from, droppedFrozen := g.st.Undo(g.hard.applied, g.committed, g.hard.stride)
 	if droppedFrozen {
@@ -221,9 +219,9 @@ func (g *Group) rebuild() error {
 	return nil
 }
 
-// changeMembers carries out a committed change of the members. It is durable
-// before it has any effect: a member that woke up among the members of long ago
-// could decide with those alone.
+// changeMembers applies a committed membership change. The change is durable before it takes
+// effect, because a member that restarted with an old configuration could form a quorum of
+// former members.
 func (g *Group) changeMembers(e *raftpb.Entry) error {
 	if e.GetType() != raftpb.EntryConfChangeV2 || e.GetIndex() <= g.hard.membersIndex {
 		return nil
@@ -256,8 +254,8 @@ func osdIDs(members []uint64) []int {
 	return out
 }
 
-// tick passes a tick of time on to raft, and brings the members nearer to what
-// the cluster map wants. Called with mu held.
+// tick advances Raft's time, and moves the membership towards the cluster map. Called with
+// mu held.
 func (g *Group) tick(m *objstore.Map, now int64) error {
 	if g.rn == nil || g.err != nil {
 		return g.err
@@ -291,11 +289,11 @@ func (g *Group) tick(m *objstore.Map, now int64) error {
 		g.expirePins()
 		g.commitMarks = [2]uint64{g.commitMarks[1], g.committed}
 	}
-	// Groups take turns: each looks at its members about once a second.
+	// Each group checks its members about once a second, on its own tick.
 	if (now+int64(g.id))%10 != 0 || g.role != raft.StateLeader {
 		return nil
 	}
-	// Before it leads, too: it may need the very members that lack its state.
+	// Also before it serves: it may need the members that lack its state.
 	g.retrySnapshots()
 	if g.leads {
 		g.reconfigure(m)
@@ -309,8 +307,8 @@ func (g *Group) tick(m *objstore.Map, now int64) error {
 	return g.process()
 }
 
-// peerLost takes in that another member is dead: its groups elect a new leader
-// at once, the members one after the other so that one of them wins.
+// peerLost handles the death of another member. If that was the leader, the others start
+// elections in turn, which avoids a split vote.
 func (g *Group) peerLost(peer uint64) error {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -342,8 +340,8 @@ func (g *Group) peerLost(peer uint64) error {
 	return g.process()
 }
 
-// retrySnapshots offers the state anew to members that should be pulling it and
-// are not: they failed to, or the log has moved on since they had it.
+// retrySnapshots offers a snapshot again to members that need one and are not receiving one.
+// Their transfer has failed, or the log has moved on since.
 func (g *Group) retrySnapshots() {
 	if g.sending() {
 		return
@@ -359,7 +357,7 @@ func (g *Group) retrySnapshots() {
 	}
 }
 
-// progress is how far a member has come, as its leader knows.
+// progress returns the leader's view of a member.
 func (g *Group) progress(member uint64) (found tracker.Progress) {
 	g.rn.WithProgress(func(id uint64, _ raft.ProgressType, p tracker.Progress) {
 		if id == member {
@@ -372,16 +370,15 @@ func (g *Group) progress(member uint64) (found tracker.Progress) {
 // caughtUp is how many entries a member may lack to become a voter, or the leader.
 const caughtUp = 64
 
-// keepsUp says whether a member is there and lacks no more than that.
+// keepsUp reports whether a member responds and lacks at most caughtUp entries.
 func (g *Group) keepsUp(id uint64) bool {
 	p := g.progress(id)
 	return p.State == tracker.StateReplicate && g.present(id) && p.Match+caughtUp >= g.last
 }
 
-// reconfigure proposes the next step towards the members that CRUSH wants:
-// newcomers learn first, then one joint change swaps the voters, and the lead
-// goes to the first OSD of the group that is up. Called with mu held, by the
-// leader's tick.
+// reconfigure proposes the next step towards the members that CRUSH selects. New members
+// join as learners, one joint change swaps the voters, and the leadership passes to the
+// first OSD that is up. Called with mu held, by the leader's tick.
 func (g *Group) reconfigure(m *objstore.Map) {
 	g.slow = slices.DeleteFunc(append(g.slow[:0], g.members.GetVoters()...), func(id uint64) bool {
 		o := m.OSD(osdID(id))
@@ -405,7 +402,7 @@ func (g *Group) reconfigure(m *objstore.Map) {
 		case slices.Contains(voters, id):
 		case !slices.Contains(learners, id):
 			if o := m.OSD(osdID(id)); o == nil || !o.Up || m.NoBackfill(o.ID) {
-				ready = false // it would only be missed, or filled
+				ready = false // the OSD is down or too full
 				continue
 			}
 			change(raftpb.ConfChangeAddLearnerNode, id)
@@ -445,8 +442,7 @@ func (g *Group) reconfigure(m *objstore.Map) {
 	if !slices.Contains(want, g.set.member()) && slices.ContainsFunc(cc.Changes, func(c *raftpb.ConfChangeSingle) bool {
 		return c.GetType() == raftpb.ConfChangeRemoveNode && c.GetNodeId() == g.set.member()
 	}) {
-		// The leader leaves last: somebody who stays carries out the change, if
-		// there is one already.
+		// The leader leaves last. If possible, a remaining voter makes the change.
 		if g.handOver(m, slices.DeleteFunc(slices.Clone(want), func(id uint64) bool { return !slices.Contains(voters, id) })) {
 			return
 		}
@@ -456,8 +452,8 @@ func (g *Group) reconfigure(m *objstore.Map) {
 	}
 }
 
-// wanted are the members that the group is to have: those that CRUSH wants and, while
-// it finds fewer than the pool's size, voters that live, though their OSDs are out.
+// wanted returns the members that CRUSH selects. While those are fewer than the pool's size,
+// it adds live voters whose OSDs are out.
 func (g *Group) wanted(m *objstore.Map) (want []uint64) {
 	for _, id := range m.Acting(m.Meta(), g.id) {
 		want = append(want, memberID(id))
@@ -473,14 +469,14 @@ func (g *Group) wanted(m *objstore.Map) (want []uint64) {
 	return want
 }
 
-// present says whether a member has spoken to this one lately. Raft's own flag is cleared every
-// two seconds until the next answer: who looks as regularly may never see it set.
+// present reports whether a member has sent a message recently. Raft's own flag does not
+// serve: it is cleared every two seconds, so a periodic check may never see it set.
 func (g *Group) present(id uint64) bool {
 	at, heard := g.heard[id]
 	return id == g.set.member() || heard && g.set.ticks.Load()-at <= electionTicks
 }
 
-// lives says whether a member can be counted on to acknowledge what is logged.
+// lives reports whether a member can be expected to acknowledge entries.
 func (g *Group) lives(m *objstore.Map, id uint64) bool {
 	if id == g.set.member() {
 		return true
@@ -489,10 +485,10 @@ func (g *Group) lives(m *objstore.Map, id uint64) bool {
 	return o != nil && o.Up && g.present(id) && p.State == tracker.StateReplicate
 }
 
-// liveEnough says whether the group may go over to voters: CRUSH goes on wanting OSDs
-// that have died until they are out, and a group whose voters are dead for the most part
-// decides nothing any more, its members included. So there is a majority that lives, and
-// no fewer live than now, unless the pool wants fewer.
+// liveEnough reports whether the group may switch to the voters in next. CRUSH selects dead
+// OSDs until they are out, and a group without a live majority cannot even change its
+// members. So next needs a live majority, and as many live voters as now, up to the pool's
+// size.
 func (g *Group) liveEnough(m *objstore.Map, next []uint64) bool {
 	live := func(ids []uint64) (n int) {
 		for _, id := range ids {
@@ -506,8 +502,8 @@ func (g *Group) liveEnough(m *objstore.Map, next []uint64) bool {
 	return n > len(next)/2 && n >= min(live(g.members.GetVoters()), m.Meta().Size)
 }
 
-// handOver gives the lead to the first of the wanted members that can take it,
-// if that is not this one. Members that must avoid leading come last.
+// handOver passes the leadership to the first wanted member that can take it, unless that is
+// this one. Members that must avoid leading come last.
 func (g *Group) handOver(m *objstore.Map, want []uint64) bool {
 	var preferred, avoided []uint64
 	for _, id := range want {

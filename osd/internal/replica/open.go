@@ -71,12 +71,11 @@ func (w owner) EndReplay() error {
 	return nil
 }
 
-// ReplayReadOnly applies the log to the state without raft, for a read-only look.
-// The only member's log is the truth.
+// ReplayReadOnly applies the logs of sole voters to their states, without Raft.
 func (rs *Set) ReplayReadOnly() error {
 	for _, g := range rs.Hosted() {
 		if g.last == g.executed || !g.soleVoter() {
-			continue // what others may have decided differently is no truth
+			continue // the other members may have replaced these entries
 		}
 		entries, err := g.storage.Entries(g.executed+1, g.last+1, 1<<62)
 		if err != nil {
@@ -91,8 +90,8 @@ func (rs *Set) ReplayReadOnly() error {
 	return nil
 }
 
-// replayed is the group that a record of the log is of. One that the database
-// does not know was just becoming a member when the last run ended.
+// replayed returns the group of a log record. It creates a group that the database lacks,
+// because the OSD was joining that when the last run ended.
 func (rs *Set) replayed(id uint32) (*Group, error) {
 	if g := rs.groups[id].Load(); g != nil {
 		return g, nil
@@ -104,7 +103,7 @@ func (rs *Set) replayed(id uint32) (*Group, error) {
 	return g, err
 }
 
-// Elect starts the groups and waits until those that need nobody else serve.
+// Elect starts the members, and waits until the sole voters serve.
 func (rs *Set) Elect(ctx context.Context) error {
 	groups := rs.Hosted()
 	for _, g := range groups {

@@ -5,7 +5,7 @@ import (
 	"log/slog"
 )
 
-// raftLogger passes raft's warnings and errors on; its chatter is left out.
+// raftLogger passes on Raft's warnings and errors only.
 type raftLogger struct{ log *slog.Logger }
 
 func (l raftLogger) Debug(...any) {}
@@ -24,7 +24,7 @@ func (l raftLogger) Error(v ...any) { l.log.Error(fmt.Sprint(v...)) }
 
 func (l raftLogger) Errorf(format string, v ...any) { l.log.Error(fmt.Sprintf(format, v...)) }
 
-// Fatal and Panic tell of a broken invariant: going on could corrupt the store.
+// Fatal and Panic report a broken invariant. Continuing could corrupt the store.
 func (l raftLogger) Fatal(v ...any) { l.Panic(v...) }
 
 func (l raftLogger) Fatalf(format string, v ...any) { l.Panicf(format, v...) }

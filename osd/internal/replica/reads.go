@@ -15,22 +15,22 @@ import (
 	"pillarbox/osd/internal/engine"
 )
 
-// LocateBody finds a resident chunk: its bytes if they are in memory, else its place. Stale.
+// LocateBody is engine.State.LocateBody under the group's lock.
 func (g *Group) LocateBody(id objstore.ChunkID) ([]byte, chunkstore.Loc, error) {
 	g.mu.RLock()
 	defer g.mu.RUnlock()
 	return g.st.LocateBody(id)
 }
 
-// readQueue are reads that wait until a majority confirms that this member
-// leads: those that come while one question is under way share the next.
+// readQueue holds the reads that wait until a majority confirms the leadership. Reads that
+// arrive during one confirmation share the next.
 type readQueue struct {
 	asking  bool
 	asked   uint64
-	sent    time.Time    // the question under way
+	sent    time.Time    // start of the running confirmation
 	led     time.Time    // a majority confirmed that this member led then, or later
-	waiting []chan error // for the question under way
-	next    []chan error // came later
+	waiting []chan error // for the running confirmation
+	next    []chan error // for the next one
 }
 
 // confirm returns when this member was the leader at a moment after the call (the ReadIndex
@@ -64,7 +64,7 @@ func (g *Group) confirm(ctx context.Context) error {
 	}
 }
 
-// askRead asks raft for those who wait, unless a question is under way.
+// askRead starts a confirmation for the waiting reads, unless one is running.
 func (g *Group) askRead() {
 	q := &g.reads
 	if q.asking || len(q.next) == 0 {
@@ -76,7 +76,7 @@ func (g *Group) askRead() {
 	g.rn.ReadIndex(binary.BigEndian.AppendUint64(nil, q.asked))
 }
 
-// confirmed answers the question under way.
+// confirmed releases the reads of the running confirmation.
 func (q *readQueue) confirmed(request []byte) {
 	if !q.asking || len(request) != 8 || binary.BigEndian.Uint64(request) != q.asked {
 		return
@@ -94,9 +94,9 @@ func (q *readQueue) fail(err error) {
 	q.asking, q.waiting, q.next = false, nil, nil
 }
 
-// View runs fn on a group's state, which does not change meanwhile. fn must not
-// keep the view. Only a leader, or a read-only OSD, has a state worth asking;
-// unlike what clients read, it may know changes that are not committed.
+// View runs fn on a group's state, which does not change meanwhile and may include
+// uncommitted changes. Fn must not keep the view. Only a leader or a read-only set serves
+// it.
 func (rs *Set) View(pg uint32, fn func(volume.View) error) error {
 	g, err := rs.Group(pg)
 	if err != nil {
@@ -120,11 +120,10 @@ func (g *Group) canLead() error {
 	return nil
 }
 
-// StateAt is the group's state as it was when the log entry at index was in it and none
-// after: the database as of the last flush, and what the log says since. Nothing waits for
-// whoever looks at it. A flush that the end of a process cut short has left some of what
-// entries behind the last flush made; they were committed, so an index that the leader
-// chooses later is behind them all. Stale: a flush has gone past index.
+// StateAt returns a private copy of the state as of a log index: the last flush and the
+// entries since. It blocks no change. A flush that a crash interrupted may have stored parts
+// of later entries. Those were committed, so any index that the leader chooses afterwards
+// includes them. It fails with Stale if a flush has passed the index.
 func (g *Group) StateAt(ctx context.Context, index uint64) (st *engine.State, release func(), err error) {
 	if err := g.reached(ctx, index); err != nil {
 		return nil, nil, err
@@ -139,7 +138,7 @@ func (g *Group) StateAt(ctx context.Context, index uint64) (st *engine.State, re
 		case index < from:
 			return nil, fmt.Errorf("entry %d is in the database: %w", from, objstore.Stale)
 		}
-		// No flush ends while mu is held, so the database still has what base is as of.
+		// No flush ends while mu is held, so the base's database version still exists.
 		st, release = g.st.Fork(g.flushedSpan())
 		if index == from {
 			return nil, nil
@@ -190,12 +189,12 @@ func Read[T any](ctx context.Context, g *Group, vol objstore.VolumeID, ask func(
 	if err == nil {
 		answer, err = ask(&g.st)
 	}
-	// The changes of a store of one host are final before they are committed. A cluster's
-	// clients take what they see for committed, and do not ask to sync it.
-	at, final := g.moment(g.executed), g.executed <= g.committed || g.set.opt.ReadUncommitted
+	// On a single node, a logged change is final. A cluster's clients treat what they read as
+	// committed, and do not sync it.
+	at, final := g.position(g.executed), g.executed <= g.committed || g.set.opt.ReadUncommitted
 	if !final && err == nil {
-		// Who is to have uncommitted changes committed knows them. Not so the ids of bodies,
-		// which may still become those of others.
+		// The client that would replay the uncommitted changes may read them. Body IDs are the
+		// exception, because they may still be reassigned.
 		_, bodies := any(answer).([]objstore.Extent)
 		final = !bodies && g.clients.WillReplay(ctx, vol)
 	}

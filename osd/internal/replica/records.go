@@ -12,23 +12,23 @@ import (
 	"pillarbox/osd/wal"
 )
 
-// groupRecord is the value of keyGroup: how far the log is in the state, and
-// what raft must not forget when the log before that is gone.
+// groupRecord is a group's record in the database: its last flushed entry, and the Raft
+// state that must outlive the log.
 type groupRecord struct {
 	applied, appliedTerm uint64
 	term, vote           uint64
 	members              *raftpb.ConfState
-	membersIndex         uint64  // the entry that made them so
-	since                wal.LSN // what the log says of the group before this is void
+	membersIndex         uint64  // the entry that set members
+	since                wal.LSN // the group's earlier log records are obsolete
 	state                groupState
-	stride               uint32 // see span; 0 unless the group has split or is a child
+	stride               uint32 // see engine.Span; 0 unless the group has split or is a child
 }
 
 // holdsVolumes reports whether the volumes in the record's span belong to this replica.
 // A replica without a log holds them only if it has inherited them from its parent.
 func (r groupRecord) holdsVolumes() bool { return r.applied > 0 || r.stride > 0 }
 
-// groupState says whether a group's keys are a state.
+// groupState says whether a group's stored keys are a valid replica.
 type groupState uint8
 
 const (
@@ -124,7 +124,7 @@ func decodeEntry(b []byte) (*raftpb.Entry, error) {
 	return e, nil
 }
 
-// deltaOf is what an entry does to the state: nothing, if it is raft's own.
+// deltaOf returns an entry's writes. Raft's own entries have none.
 func deltaOf(e *raftpb.Entry) (volume.Delta, error) {
 	if e.GetType() != raftpb.EntryNormal || len(e.GetData()) == 0 {
 		return nil, nil

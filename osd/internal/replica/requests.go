@@ -10,11 +10,10 @@ import (
 	"pillarbox/objstore/volume"
 )
 
-// A client sends a change again when no answer came, maybe to another leader.
-// So that it is made once, a group keeps the results of each session's changes,
-// by sequence number, in its state, until the client says that it has them
-// (Liskov and Cowling, Viewstamped Replication Revisited, 2012, section 4.1, has
-// the client table; here a session has many changes under way).
+// A client resends a change that got no response, possibly to another leader. To execute it
+// only once, a group stores the results by session and sequence number until the client
+// acknowledges them. This is the client table of Liskov and Cowling (Viewstamped Replication
+// Revisited, 2012, section 4.1), with many requests per session.
 
 // ResultPrefix begins the keys of results; no volume's key does.
 const ResultPrefix = 0xfe
@@ -24,23 +23,23 @@ func resultKey(session, seq uint64) []byte {
 	return binary.BigEndian.AppendUint64(b, seq)
 }
 
-// resultTable is what a leader knows of results without looking.
+// resultTable is the leader's index of the stored results, by session.
 type resultTable map[uint64]*sessionResults
 
 type sessionResults struct {
 	seqs  map[uint64]struct{} // results kept
-	acked uint64              // the client has the results of all before, which are not kept any more
-	seen  int64               // when it last sent something, in ticks
+	acked uint64              // the client has acknowledged all earlier results
+	seen  int64               // tick of its latest request
 }
 
-// ackedSeq is where acked is kept: no request has the number.
+// ackedSeq is the sequence number under which acked is stored. No request has it.
 const ackedSeq = 0
 
 // expireAfter is how long a session's results are kept after its last change,
 // in ticks. A client gives up on a change long before.
 const expireAfter = 6000
 
-// load finds what earlier leaders kept.
+// load indexes the results that earlier leaders have stored.
 func (s *resultTable) load(v volume.View) error {
 	*s = resultTable{}
 	var err error
@@ -73,9 +72,8 @@ func (s *resultTable) session(id uint64) *sessionResults {
 	return (*s)[id]
 }
 
-// result is the answer to a request that was carried out before. Fenced: nobody
-// waits for the answer any more, and whether the request was carried out is not
-// known; it was held up on its way.
+// result returns the stored result of a request that was executed before. It fails with
+// Fenced for a delayed request whose result the client has already acknowledged.
 func (s *resultTable) result(v volume.View, r objstore.Request) (objstore.Result, bool, error) {
 	have := s.session(r.Session)
 	if r.Seq == ackedSeq {
@@ -97,8 +95,8 @@ func (s *resultTable) result(v volume.View, r objstore.Request) (objstore.Result
 	return res, err == nil, err
 }
 
-// keep adds to a delta that the request's result is kept, and that those the
-// client has are not.
+// keep adds writes to a delta that store the request's result and delete the acknowledged
+// ones.
 func (s *resultTable) keep(delta volume.Delta, r objstore.Request, res objstore.Result, now int64) volume.Delta {
 	have := s.session(r.Session)
 	have.seen = now
@@ -117,8 +115,7 @@ func (s *resultTable) keep(delta volume.Delta, r objstore.Request, res objstore.
 	return append(delta, volume.Write{Key: resultKey(r.Session, r.Seq), Value: encodeResult(res)})
 }
 
-// expire forgets sessions that have been silent for long and of which nothing is
-// kept.
+// expire forgets the idle sessions that have no stored results.
 func (s *resultTable) expire(now int64) {
 	for id, have := range *s {
 		if have.seen == 0 {
@@ -130,8 +127,7 @@ func (s *resultTable) expire(now int64) {
 	}
 }
 
-// silent lists results of sessions that have been silent for long, as writes
-// that remove them.
+// silent returns writes that delete the results of idle sessions.
 func (s *resultTable) silent(now int64) (delta volume.Delta) {
 	for id, have := range *s {
 		if have.seen == 0 || now-have.seen <= expireAfter {

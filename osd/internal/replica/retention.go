@@ -11,8 +11,8 @@ import (
 	"pillarbox/objstore"
 )
 
-// compact lets go of log entries that are in the database, but for some that
-// members who are a little behind will want. Called with mu held.
+// compact drops the flushed entries from memory, except those that lagging members and
+// followers need. Called with mu held.
 func (g *Group) compact() {
 	to := g.hard.applied
 	if to == 0 {
@@ -42,14 +42,15 @@ func (g *Group) compact() {
 	}
 }
 
-// What is kept in memory of the log for members that are behind. Those that are away would else need the
-// whole state when they are back, after a restart of some seconds.
+// Limits of the log that a group retains for lagging members. Without it, a restart of a few
+// seconds would need a snapshot transfer.
 const (
 	keepEntries = 4096
-	keepBytes   = 256 << 10 // of a group, for who is away
+	keepBytes   = 256 << 10 // per group, for unreachable members
 )
 
-// tailTo is the entry behind which the log up to another one has at most keepEntries entries, and keepBytes.
+// tailTo returns the lowest index after which the log up to another index fits keepEntries
+// and keepBytes.
 func (g *Group) tailTo(to uint64) uint64 {
 	first, err := g.storage.FirstIndex()
 	if err != nil || first > to {
@@ -93,10 +94,10 @@ func (g *Group) keepShipped(to uint64) uint64 {
 	return min(to, before)
 }
 
-// unasked is for how many ticks a leader has not been asked what has changed.
+// unasked returns the ticks since a follower last asked for changes.
 func (g *Group) unasked() int64 { return g.set.ticks.Load() - g.followedAt }
 
-// beginFollowed keeps what there is for who will ask a new leader. Called with mu held.
+// beginFollowed retains a new leader's log for a shipper. Called with mu held.
 func (g *Group) beginFollowed() {
 	if first, err := g.storage.FirstIndex(); err == nil {
 		g.followed, g.followedAt = first-1, g.set.ticks.Load()

@@ -3,6 +3,9 @@
 // drives their time and their log syncs. Both see the disk through [Storage], the other
 // OSDs through [Network], and report to the rest of the OSD through [Host].
 //
+// Group.mu guards a member's Raft node and its engine.State. The package starts no loop
+// itself: the OSD runs the Run methods of the Set.
+//
 // Locks are taken in this order:
 //
 //	Set.makeMu    while a member is created or removed

@@ -17,15 +17,15 @@ import (
 // tickEvery is the unit of time of raft and of leases.
 const tickEvery = coherence.Tick
 
-// started is the zero of times that must not jump as the clock may.
+// started is the origin of monotonic times.
 var started = time.Now()
 
-// stallTime is how long time may stand still in the groups without anybody having
-// to mind: less than the others take to have another leader.
+// stallTime is how long the ticks may stop without consequences. Other members take longer
+// to elect a new leader.
 const stallTime = 1500 * time.Millisecond
 
-// stalled says that time stands still in the groups, as when a disk hangs: others may
-// lead them since, and nobody here steps down.
+// stalled reports whether the ticks have stopped, as when a disk hangs. Others may lead the
+// groups by now, although no member here has stepped down.
 func (rs *Set) stalled() bool { return int64(time.Since(started))-rs.ticked.Load() > int64(stallTime) }
 
 // RunTicks drives time in all groups.
@@ -46,7 +46,7 @@ func (rs *Set) RunTicks(ctx context.Context) {
 			err := g.tick(m, now)
 			g.mu.Unlock()
 			if err != nil {
-				continue // sticks to the group
+				continue // the failure has stopped the group
 			}
 			rs.leaveIfGone(ctx, g, m, now)
 			rs.discardObsoleteStage(ctx, g)
@@ -54,10 +54,10 @@ func (rs *Set) RunTicks(ctx context.Context) {
 	}
 }
 
-// Step takes in raft's messages from another OSD. Those of a group that this
-// one has no replica of make it a new member, if its leader says so.
+// Step processes Raft messages from another OSD. A leader's message creates the member if
+// this OSD has none.
 func (rs *Set) Step(ctx context.Context, from int, ms []RaftMessage) error {
-	var errs error // of the first bad one; the others may be of other groups
+	var errs error // the first; the other messages may be for other groups
 	for _, m := range ms {
 		if err := rs.stepOne(ctx, from, m); err != nil && errs == nil {
 			errs = err
@@ -80,8 +80,8 @@ func (rs *Set) stepOne(ctx context.Context, from int, m RaftMessage) error {
 	return err
 }
 
-// groupFor is the group a message is for; nil when there is none and the message
-// is no reason to make one.
+// groupFor returns the member that a message is for. It returns nil if there is none and the
+// message does not create one.
 func (rs *Set) groupFor(pg uint32, m *raftpb.Message) (*Group, error) {
 	if err := rs.checkGroup(pg); err != nil {
 		return nil, err
@@ -114,8 +114,8 @@ func (rs *Set) groupFor(pg uint32, m *raftpb.Message) (*Group, error) {
 	return g, nil
 }
 
-// step passes a message to raft. What raft refuses is dropped, as the network
-// might have done.
+// step passes a message to Raft. A refused message is dropped, as the network might have
+// done.
 func (g *Group) step(ctx context.Context, m *raftpb.Message) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -128,7 +128,7 @@ func (g *Group) step(ctx context.Context, m *raftpb.Message) {
 		g.set.startPull(g, m)
 		return
 	case raftpb.MsgHeartbeat:
-		if m.GetCommit() > g.last { // it had more of the log once, as its leader knows, and lost it
+		if m.GetCommit() > g.last { // the member has lost entries that it acknowledged
 			if g.last > 0 && !g.pulling {
 				g.set.log.Error("the log lacks entries that this OSD acknowledged: its directory is outdated, or its disk lost synced writes", "pg", g.id, "has", g.last, "had", m.GetCommit())
 			}
@@ -141,7 +141,7 @@ func (g *Group) step(ctx context.Context, m *raftpb.Message) {
 	case raftpb.MsgVote, raftpb.MsgPreVote, raftpb.MsgVoteResp, raftpb.MsgPreVoteResp, raftpb.MsgTimeoutNow:
 		if !g.mayVote() && m.GetType() != raftpb.MsgHeartbeat {
 			rare.Hit(rare.VoteWithheld)
-			return // without a log it does not know what it may have promised before
+			return // it may have lost acknowledged entries or an earlier vote
 		}
 		fallthrough
 	default: // raft's own
@@ -155,8 +155,8 @@ func (g *Group) step(ctx context.Context, m *raftpb.Message) {
 	_ = g.process() // a failure stops the group
 }
 
-// PeerLost says that another OSD's process is gone: its connections broke and
-// it takes no new ones.
+// PeerLost reports that another OSD's process has ended: its connections broke and it
+// refuses new ones.
 func (rs *Set) PeerLost(id int) {
 	for _, g := range rs.Hosted() {
 		if err := g.peerLost(memberID(id)); err != nil {

@@ -7,7 +7,8 @@ import (
 	"pillarbox/osd/internal/wait"
 )
 
-// lazySync is how long a change nobody waits for may stay unsynced, and a member that no commit needs unheard.
+// lazySync is the longest delay of a sync without waiters, and of entries for a member that
+// no commit needs.
 const lazySync = 20 * time.Millisecond
 
 // notePending remembers that a group waits for the log to be durable.
@@ -17,8 +18,8 @@ func (rs *Set) notePending(g *Group) {
 	rs.pendMu.Unlock()
 }
 
-// noteLate has a group send what it keeps for members who need not hear of it at once. A timer does it, for
-// the loop below may be waiting for the disk, and then they are needed.
+// noteLate schedules a group's deferred entries. A timer sends them, because RunSync may be
+// waiting for the disk, and then the commit needs the other members.
 func (rs *Set) noteLate(g *Group) {
 	rs.pendMu.Lock()
 	defer rs.pendMu.Unlock()
@@ -43,11 +44,11 @@ func (rs *Set) postLate() {
 	}
 }
 
-// kickSync asks for a sync now; kicks while one runs share the next.
+// kickSync asks for a sync. Requests during one sync share the next.
 func (rs *Set) kickSync() { wait.Kick(rs.syncNow) }
 
-// SyncNow syncs in the caller's goroutine if nobody does so right now, which
-// spares a lone writer two changes of thread; else the loop does it next.
+// SyncNow syncs in the caller's goroutine, which saves a lone writer two thread switches. If
+// a sync is running, RunSync does the next one.
 func (rs *Set) SyncNow() {
 	if rs.syncing.TryLock() {
 		rs.syncOnce()
@@ -57,8 +58,8 @@ func (rs *Set) SyncNow() {
 	rs.kickSync()
 }
 
-// RunSync makes the log durable, at once when somebody waits, else lazily, and
-// tells the groups, which commits their entries.
+// RunSync syncs the log on request or after lazySync, and notifies the groups, until ctx
+// ends.
 func (rs *Set) RunSync(ctx context.Context) {
 	tick := time.NewTicker(lazySync)
 	defer tick.Stop()
@@ -84,7 +85,7 @@ func (rs *Set) anyPending() bool {
 	return len(rs.pending) > 0
 }
 
-// syncOnce syncs and tells the groups. Under syncing.
+// syncOnce syncs the log and notifies the groups. Called with syncing held.
 func (rs *Set) syncOnce() {
 	lsn, err := rs.store.SyncLog(rs.store.LogEnd())
 	rs.pendMu.Lock()

@@ -55,7 +55,7 @@ func (rs *Set) Group(id uint32) (*Group, error) {
 	return nil, &objstore.LeaderError{PG: id, Leader: -1}
 }
 
-// CheckHolds is span.check for callers that do not hold mu.
+// CheckHolds is engine.Span.Check under the group's lock.
 func (g *Group) CheckHolds(v objstore.VolumeID) error {
 	g.mu.RLock()
 	defer g.mu.RUnlock()

@@ -11,6 +11,8 @@ import (
 	"pillarbox/objstore/volume"
 )
 
+// ApplyBatch executes changes that a client has made under its delegations, in order and in
+// as few log entries as possible.
 func (g *Group) ApplyBatch(ctx context.Context, lease objstore.Lease, r objstore.Request, list []objstore.Made, p objstore.Promise) (volume.Delta, []objstore.Outcome, Position, error) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -54,7 +56,7 @@ func (g *Group) ApplyBatch(ctx context.Context, lease objstore.Lease, r objstore
 		}
 		logged = append(logged, delta...)
 	}
-	return logged, out, g.moment(g.executed), nil
+	return logged, out, g.position(g.executed), nil
 }
 
 // batchEntryBytes is the size at which a batch continues in a new log entry. A small
@@ -103,8 +105,8 @@ func (t *overlay) Get(key []byte) ([]byte, error) {
 	return t.View.Get(key)
 }
 
-// Scan implements volume.View. What a client makes by itself needs none, but what it says again may be a
-// change that an earlier leader had worked out.
+// Scan implements volume.View. Write-behind changes need no scan, but a replayed change may
+// be one that an earlier leader executed.
 func (t *overlay) Scan(prefix, after []byte, fn func(key, value []byte) bool) error {
 	var own []string
 	for k := range t.keys {

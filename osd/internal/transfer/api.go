@@ -55,9 +55,8 @@ type ItemRange struct {
 	Sum  [32]byte
 }
 
-// GroupPiece is a part of a placement group's state on its way to another
-// member: first one that has only a Head, then keys of volumes with their
-// values, the bodies of resident chunks among them (volume.BodyKey).
+// GroupPiece is one message of a streamed snapshot. The first has only a Head. The others
+// have a key and its value; small bodies have a volume.BodyKey.
 type GroupPiece struct {
 	Head  *replica.GroupHead
 	Key   []byte

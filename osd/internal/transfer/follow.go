@@ -14,10 +14,10 @@ import (
 	"pillarbox/osd/internal/replica"
 )
 
-// A store of one host can follow the placement groups of a cluster, to be shipped
-// outside in its place: whoever follows asks each group's leader what was committed
-// since, or for the whole state if the leader's log does not reach back so far, and
-// logs that here. What the cluster's OSDs keep about their clients stays there.
+// A single-node store can follow the placement groups of a cluster, for backups and log
+// shipping. It logs the changes that each leader has committed, or the difference to a
+// snapshot if the leader's log does not reach back far enough. The keys that describe the
+// cluster's clients are not copied.
 
 // followKey returns the key of a source group's position, and the local group that
 // holds it. The copy never splits: it keeps a source group in its ancestor.
@@ -70,7 +70,7 @@ func (mgr *Manager) State(ctx context.Context, pg uint32, send func(GroupPiece) 
 	return s.sendAll(ctx, send)
 }
 
-// Followed is the entry up to which this store has followed a group; zero: none.
+// Followed returns the last entry of a source group that this store has applied, or zero.
 func (mgr *Manager) Followed(pg uint32) (e replica.Entry, err error) {
 	key, local := mgr.followKey(pg)
 	err = mgr.replicas.View(local, func(v volume.View) error {
@@ -83,8 +83,8 @@ func (mgr *Manager) Followed(pg uint32) (e replica.Entry, err error) {
 	return e, err
 }
 
-// Follow logs what a group did up to an entry; zero: there is more to come before the
-// state is one.
+// Follow logs a source group's writes up to an entry. A zero entry means that the copy is
+// inconsistent until more writes follow.
 func (mgr *Manager) Follow(pg uint32, d volume.Delta, last replica.Entry) error {
 	key, local := mgr.followKey(pg)
 	g, err := mgr.replicas.Group(local)
@@ -99,8 +99,9 @@ func (mgr *Manager) Follow(pg uint32, d volume.Delta, last replica.Entry) error 
 	return err
 }
 
-// FollowState makes a group's state what pull sends, as State does, and logs what was
-// different. Ctx says how often the source group has split; see objstore.WithSplits.
+// FollowState makes the copy of a group equal to a snapshot that pull streams from State,
+// and logs the difference. Ctx says how often the source group has split; see
+// objstore.WithSplits.
 func (mgr *Manager) FollowState(ctx context.Context, pg uint32, pull func(take func(GroupPiece) error) error) error {
 	unlock, err := mgr.eng.KeepOpen()
 	if err != nil {
@@ -136,12 +137,12 @@ func (mgr *Manager) FollowState(ctx context.Context, pg uint32, pull func(take f
 	return f.log(f.head)
 }
 
-// following compares a state that comes with the one that is here.
+// following merges a streamed snapshot with the local copy.
 type following struct {
 	followBuffer
 	next func() (key, value []byte, ok bool)
 
-	key, value []byte // that is here, and was not compared yet; nil: no more
+	key, value []byte // the next local item; nil at the end
 	head       replica.Entry
 }
 
@@ -153,7 +154,7 @@ func (f *following) step() {
 	}
 }
 
-// before says whether a key comes before another one in a state; nil is its end.
+// before reports whether key a precedes key b in a snapshot. Nil is the end.
 func before(a, b []byte) bool {
 	switch {
 	case a == nil || b == nil:
@@ -164,7 +165,7 @@ func before(a, b []byte) bool {
 	return bytes.Compare(a, b) < 0
 }
 
-// goTo removes what is here before a key that comes.
+// goTo deletes the local keys that precede a key of the snapshot.
 func (f *following) goTo(key []byte) error {
 	for before(f.key, key) {
 		if err := f.add(volume.Write{Key: f.key}); err != nil {
@@ -219,9 +220,9 @@ func (f *followBuffer) log(last replica.Entry) error {
 	return f.mgr.Follow(f.pg, d, last)
 }
 
-// followPrefix begins the key of the entry that a group has followed up to; no
-// volume's key does.
+// followPrefix starts the key that holds the position in a source group. No volume's key
+// starts with it.
 const followPrefix = 0xfc
 
-// stateRoom is how many bytes of a whole state are logged at once.
+// stateRoom is the size of the log entries that copy a snapshot.
 const stateRoom = 4 << 20

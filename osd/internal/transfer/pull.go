@@ -14,10 +14,10 @@ import (
 // snapshot transfer. Raft's snapshot message only tells it to start one. This file
 // schedules transfers; docs/design/replication.md describes them.
 //
-//	transfersend.go, transferpin.go   the leader serves a snapshot and retains its log
-//	transferreceive.go                the member compares it with its replica
-//	transferstage.go                  and stores the difference,
-//	transferinstall.go                then switches over and applies the difference
+//	send.go, replica/pin.go   the leader serves a snapshot and retains its log
+//	receive.go                the member compares it with its replica
+//	engine/stage.go           and stores the difference,
+//	replica/install.go        then switches over and applies the difference
 
 // Limits of concurrency on the receiving OSD.
 const (

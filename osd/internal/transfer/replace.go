@@ -6,14 +6,13 @@ import (
 	"pillarbox/osd/internal/replica"
 )
 
-// A replica that scrub found different from the others is replaced as one is that lost
-// its log: by pulling the leader's state. But this member has acknowledged entries, and
-// others count on its having them. So it first stops listening, then the leader commits
-// one more entry, which takes a majority without this member, and only a state with that
-// entry replaces what there is: all that the member ever acknowledged is in it, and on a
-// majority of others.
+// A replica that differs from the others is replaced by the leader's snapshot. Its member
+// has acknowledged entries, and must not lose them. So it first ignores all messages. The
+// leader then commits one more entry, which needs a majority without this member. Only a
+// snapshot with that entry replaces the replica: it includes all that the member has
+// acknowledged, and a majority of the others has it too.
 
-// pullAnew is pull for a member that has a state.
+// pullAnew is pull for a member whose replica is to be replaced.
 func (mgr *Manager) pullAnew(ctx context.Context, job *replica.Pull) error {
 	rejoin := job.Isolate()
 	defer rejoin()

@@ -12,16 +12,13 @@ import (
 	"pillarbox/osd/wal"
 )
 
-// A store of one host can be shipped outside (package objstore/ship): a picture of
-// the whole state, and the log from there on. The OSD offers both and knows
-// nothing of where they go. Positions are those of the write-ahead log. A picture
-// is taken while changes go on: with the log from its position on applied to it,
-// in order, it is the state; what it has already is made again, to the same end.
-// Keys that are no volume's stay here: they are about the clients of this store.
+// Log shipping (package objstore/ship) reads a full snapshot of a single-node store, and the
+// write-ahead log from there on. Changes continue during the snapshot. Applying the log to
+// it in order gives the current state, because deltas are idempotent. The keys that describe
+// clients are omitted.
 
-// ReadLog reads what was logged durably from one position to another, as many
-// deltas as have about room bytes, and returns where to go on. NotFound: the log is
-// not kept so far back.
+// ReadLog returns about room bytes of deltas from a durable range of the log, and the
+// position at which to continue. It fails with NotFound if the log has been released.
 func (mgr *Manager) ReadLog(from, upTo uint64, room int) (deltas []volume.Delta, next uint64, err error) {
 	at, err := mgr.eng.WAL().Read(wal.LSN(from), wal.LSN(upTo), room, func(r wal.Record) error {
 		d, err := replica.DecodeRecord(r)
@@ -39,10 +36,9 @@ func (mgr *Manager) ReadLog(from, upTo uint64, room int) (deltas []volume.Delta,
 	return deltas, uint64(at), err
 }
 
-// Picture calls begin with a position of the log, which is kept from there on if
-// begin says so with KeepLog, then fn with every key of the state, as of that
-// position or somewhat later, and with every body. What goes meanwhile may be left
-// out; the log says so.
+// Picture streams a full snapshot. It calls begin with a log position, from which begin may
+// retain the log. It then calls fn with every key and small body as of that position or
+// later. It may omit items that the log deletes afterwards.
 func (mgr *Manager) Picture(ctx context.Context, begin func(from uint64) error, fn func(volume.Write) error) error {
 	return mgr.eng.WithFlushed(ctx, begin, func(base engine.Snapshot) error {
 		if err := mgr.keysOf(ctx, base, fn); err != nil {
