@@ -7,6 +7,8 @@ cd "$(dirname "$0")/.."
 apidiff=$1
 shift
 
+moved='Changed|CheckOptions|CheckProblem|CheckReport|DatabaseError|Digest|Entry|GroupHead|GroupPiece|Item|ItemRange|KeySum|PoolUse|RaftMessage|Snapshot|SnapshotPeers|Stretch'
+
 # Reports that break no program.
 accepted=(
 	# Generated gRPC interfaces may gain methods.
@@ -15,8 +17,10 @@ accepted=(
 	'- \./objstore\.MapFormat: value changed from [0-9]+ to [0-9]+'
 	# Since 5f49252, four types are aliases of types in other packages.
 	'- \./osd\.(Differing|Pushed|Scrubbed|Subscription): changed from [A-Za-z]+ to pillarbox/osd/(scrub|coherence)\.[A-Za-z]+'
-	# Their uses are reported as well, with the same type on both sides.
-	'- \./osd(/osdrpc)?\.[^ ]+: changed from (.*(Differing|Scrubbed|Subscription).*) to \2'
+	# These are aliases of types in internal packages. osd/aliases_test.go checks their fields and methods.
+	"- \./osd\.($moved): changed from \1 to pillarbox/osd/internal/[a-z]+\.\1"
+	# The uses of all these aliases are reported as well, with the same type on both sides.
+	"- \./osd(/osdrpc)?\.[^ ]+: changed from (.*(Differing|Scrubbed|Subscription|$moved).*) to \2"
 )
 
 work=$(mktemp -d)

@@ -75,6 +75,9 @@ func TestImportsPointDownwards(t *testing.T) {
 			if strings.HasPrefix(path, "github.com/dgraph-io/badger/") && pkg != "osd/internal/kvdb" {
 				t.Errorf("%s imports Badger, which hides damage; use osd/internal/kvdb", pkg)
 			}
+			if imported == "osd/internal/kvdb" && pkg != "osd/internal/engine" {
+				t.Errorf("%s imports the OSD's database; use osd/internal/engine", pkg)
+			}
 			if domain, _, _ := strings.Cut(path, "/"); pkg == "objstore" && (strings.Contains(domain, ".") || ours && imported != "objstore/crush") {
 				t.Errorf("objstore may import only objstore/crush and the standard library, not %s", path)
 			}
