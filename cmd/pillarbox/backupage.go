@@ -1,6 +1,7 @@
 package main
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -10,6 +11,8 @@ import (
 
 	"pillarbox/cmd/internal/admin"
 	"pillarbox/cmd/internal/units"
+	"pillarbox/internal/mon/moncmd"
+	"pillarbox/internal/mon/monop"
 	"pillarbox/internal/plural"
 	"pillarbox/internal/terminal"
 	"pillarbox/mon"
@@ -27,7 +30,10 @@ func backupMaxAgeCommand() *cli.Command {
 }
 
 func backupMaxAge(c *cli.Context) error {
-	words := []string{"backup", "status"}
+	run := func(s *admin.Store, ctx context.Context) (mon.BackupPolicy, error) {
+		st, err := monop.BackupStatus.Call(ctx, s.Command, moncmd.None{})
+		return st.BackupPolicy, err
+	}
 	if c.Args().Present() {
 		given, err := operands(c, "DURATION")
 		if err != nil {
@@ -37,10 +43,12 @@ func backupMaxAge(c *cli.Context) error {
 		if given[0] != off && (!ok || age < time.Second) {
 			return usageError("maximum age %q: must be a duration such as 36h or 8d, or off", given[0])
 		}
-		words = []string{"backup", "max-age", age.String()}
+		run = func(s *admin.Store, ctx context.Context) (mon.BackupPolicy, error) {
+			return monop.BackupMaxAge.Call(ctx, s.Command, moncmd.MaxAge{Age: age})
+		}
 	}
-	var policy mon.BackupPolicy
-	if err := withAdmin(c, func(s *admin.Store) error { return s.Command(c.Context, words, nil, &policy) }); errors.Is(err, objstore.Invalid) {
+	policy, err := query(c, selector(c), run)
+	if errors.Is(err, objstore.Invalid) {
 		return fmt.Errorf("the store or a monitor runs an older release; upgrade it: %w", err)
 	} else if err != nil {
 		return err

@@ -10,6 +10,7 @@ import (
 	"github.com/dustin/go-humanize"
 	"github.com/urfave/cli/v2"
 
+	"pillarbox/cmd/internal/admin"
 	"pillarbox/cmd/internal/adminapi"
 	"pillarbox/cmd/internal/summary"
 	"pillarbox/internal/fusefs/mountpoint"
@@ -23,7 +24,7 @@ func cacheCommand() *cli.Command {
 	return &cli.Command{Name: "cache", Usage: "inspect or clear the local cache", Subcommands: []*cli.Command{
 		{
 			Name: "stats", Usage: "show cache statistics for one mount or all mounts on this host", ArgsUsage: "[MOUNTPOINT]",
-			Flags: []cli.Flag{format}, Action: runCacheStats,
+			Flags: reportFlags(), Action: runCacheStats,
 		},
 		{
 			Name: "drop", Usage: "evict files and directories from the local cache", ArgsUsage: "PATH...",
@@ -40,16 +41,34 @@ type cacheReport struct {
 	*adminapi.MountStats
 }
 
-func runCacheStats(c *cli.Context) error {
-	points := c.Args().Slice()
-	if len(points) > 1 {
-		return usageError("pillarbox cache stats takes one MOUNTPOINT")
-	}
-	if len(points) == 0 {
-		var err error
-		if points, err = mountpoint.Live(); err != nil {
-			return err
+// selectMounts returns the mount points that the command names, or else all on this host.
+func selectMounts(c *cli.Context) ([]string, error) {
+	switch sel := selector(c); {
+	case c.NArg() > 1:
+		return nil, usageError("pillarbox cache stats takes one MOUNTPOINT")
+	case c.NArg() == 1 && sel.Data != "":
+		return nil, usageError("MOUNTPOINT cannot be combined with --data")
+	case c.NArg() == 1:
+		return c.Args().Slice(), nil
+	case sel.Data != "":
+		st, err := adminapi.Status.Call(c.Context, adminapi.Store(sel.Data), adminapi.None{})
+		if err != nil {
+			return nil, err
 		}
+		if st.Mountpoint == "" {
+			return nil, usageError("%s holds no mounted store", terminal.Quote(sel.Data))
+		}
+		return []string{st.Mountpoint}, nil
+	case sel.ConfGiven:
+		return admin.MountsOf(sel.Conf)
+	}
+	return mountpoint.Live()
+}
+
+func runCacheStats(c *cli.Context) error {
+	points, err := selectMounts(c)
+	if err != nil {
+		return err
 	}
 	var list []cacheReport
 	var failed error

@@ -23,55 +23,6 @@ func adminFlags(more ...cli.Flag) []cli.Flag {
 	return append([]cli.Flag{confFlag(), formatFlag()}, more...)
 }
 
-// give sends a command to the monitors and shows the answer.
-func give(c *cli.Context, words []string, options map[string]string, answer any, text func(io.Writer) error) error {
-	return giveAs(c, words, options, answer, func() any { return answer }, text)
-}
-
-// giveAs shows what the answer is turned into.
-func giveAs(c *cli.Context, words []string, options map[string]string, answer any, shown func() any, text func(io.Writer) error) error {
-	if err := askMons(c, words, options, answer); err != nil {
-		return err
-	}
-	return show(c, shown(), text)
-}
-
-// askMons sends a command to the monitors.
-func askMons(c *cli.Context, words []string, options map[string]string, answer any) error {
-	return withAdmin(c, func(s *admin.Store) error { return s.Command(c.Context, words, options, answer) })
-}
-
-// changing is a subcommand that changes the map: its words go to the monitors
-// as they are.
-func changing(words, usage, args string, flags ...cli.Flag) *cli.Command {
-	name := words[strings.LastIndexByte(words, ' ')+1:]
-	return &cli.Command{
-		Name: name, Usage: usage, ArgsUsage: args, Flags: adminFlags(flags...),
-		Action: func(c *cli.Context) error {
-			given, err := operands(c, strings.Fields(args)...)
-			if err != nil {
-				return err
-			}
-			return giveChange(c, append(strings.Fields(words), given...), nil)
-		},
-	}
-}
-
-// giveChange sends a command that changes the map, with options besides --force.
-func giveChange(c *cli.Context, words []string, options map[string]string) error {
-	if options == nil {
-		options = map[string]string{}
-	}
-	if c.Bool("force") {
-		options["force"] = "true"
-	}
-	var done mon.Changed
-	return give(c, words, options, &done, func(w io.Writer) error {
-		_, err := fmt.Fprintf(w, "done; epoch %d%s\n", done.Epoch, noteOf(done))
-		return err
-	})
-}
-
 func forceFlag() cli.Flag {
 	return &cli.BoolFlag{Name: "force", Usage: "proceed even if data may be lost or mail may become unavailable"}
 }

@@ -43,9 +43,6 @@ func poolCommand() *cli.Command {
 	}}
 }
 
-// poolOptions are the flags of pool create, by the monitors' names for them.
-var poolOptions = map[string]string{"size": "size", "min-size": "min_size", "failure-domain": "failure_domain", "class": "class", "pgs": "pgs", "k": "k", "m": "m"}
-
 // The types of pools on OSDs; all others are outside.
 const (
 	replicatedType = "replicated"
@@ -67,62 +64,67 @@ func poolCreateCommand() *cli.Command {
 			&cli.StringFlag{Name: "type", Value: replicatedType, Usage: "pool `TYPE`: replicated, erasure, or an external storage type: " + poolconf.TypeNames()},
 			&cli.StringFlag{Name: "config", Usage: "configuration `FILE` of an external pool"},
 		),
-		Action: func(c *cli.Context) error {
-			if _, err := operands(c, "POOL"); err != nil {
-				return err
-			}
-			options := map[string]string{}
-			for flag, name := range poolOptions {
-				if c.IsSet(flag) {
-					options[name] = fmt.Sprint(c.Value(flag))
-				}
-			}
-			if c.IsSet("chunk-size") {
-				size, err := chunkSize(c.String("chunk-size"))
-				if err != nil {
-					return err
-				}
-				options["chunk_size"] = size
-			}
-			coded := c.String("type") == erasureType
-			if coded != c.IsSet("k") || coded != c.IsSet("m") || coded && c.IsSet("size") {
-				return usageError("--type erasure, --k and --m must be used together and without --size; the size is k+m")
-			}
-			if outside := c.String("type") != replicatedType && !coded; outside || c.IsSet("config") {
-				if outside && c.IsSet("class") {
-					return usageError("--class applies only to replicated and erasure-coded pools")
-				}
-				var st mon.Status
-				err := askMons(c, []string{"status"}, nil, &st)
-				if err != nil {
-					return err
-				}
-				if options["outside"], err = poolconf.Claim(c.Context, c.String("type"), c.String("config"), st.FSID); err != nil {
-					return err
-				}
-			}
-			if err := giveChange(c, []string{"pool", "create", c.Args().First()}, options); err != nil {
-				return err
-			}
-			return confirmClass(c, c.Args().First())
-		},
+		Action: createPool,
 	}
 }
 
-// confirmClass detects a monitor of the first release, which ignores --class.
-func confirmClass(c *cli.Context, name string) error {
-	class := c.String("class")
-	if class == "" || class == "any" {
-		return nil
-	}
-	var st mon.Status
-	if err := askMons(c, []string{"status"}, nil, &st); err != nil {
+func createPool(c *cli.Context) error {
+	req, external, err := parseNewPool(c)
+	if err != nil {
 		return err
 	}
-	if p := (&objstore.Map{Pools: st.Pools}).PoolNamed(name); p != nil && string(p.Class) != class {
-		return fmt.Errorf("pool %q was created without a device class; upgrade the monitors and run 'pillarbox pool set POOL class'", name)
+	return withAdmin(c, func(s *admin.Store) (err error) {
+		if external {
+			if req.External, err = s.ClaimExternalPool(c.Context, c.String("type"), c.String("config")); err != nil {
+				return err
+			}
+		}
+		done, err := monop.PoolCreate.Call(c.Context, s.Command, req)
+		if err == nil {
+			err = showChanged(c, done)
+		}
+		if err != nil {
+			return err
+		}
+		return s.ConfirmClass(c.Context, req)
+	})
+}
+
+func parseNewPool(c *cli.Context) (req moncmd.NewPool, external bool, _ error) {
+	args, err := operands(c, "POOL")
+	if err != nil {
+		return req, false, err
 	}
-	return nil
+	given := func(flag string) *int {
+		if !c.IsSet(flag) {
+			return nil
+		}
+		return new(c.Int(flag))
+	}
+	req = moncmd.NewPool{
+		Name: args[0], Size: given("size"), MinSize: given("min-size"), K: given("k"), M: given("m"), PGs: given("pgs"),
+		FailureDomain: c.String("failure-domain"), Class: c.String("class"), Force: c.Bool("force"),
+	}
+	if c.IsSet("chunk-size") {
+		size, err := chunkSize(c.String("chunk-size"))
+		if err != nil {
+			return req, false, err
+		}
+		n, err := strconv.Atoi(size)
+		if err != nil {
+			return req, false, err
+		}
+		req.ChunkSize = &n
+	}
+	coded := c.String("type") == erasureType
+	external = c.String("type") != replicatedType && !coded
+	switch {
+	case coded != c.IsSet("k") || coded != c.IsSet("m") || coded && c.IsSet("size"):
+		err = usageError("--type erasure, --k and --m must be used together and without --size; the size is k+m")
+	case external && c.IsSet("class"):
+		err = usageError("--class applies only to replicated and erasure-coded pools")
+	}
+	return req, external || c.IsSet("config"), err
 }
 
 // chunkSize reads a size of chunks, and writes it as the monitors want it, in bytes.

@@ -27,6 +27,7 @@ func profileCommand() *cli.Command {
 			"Requests served from the kernel's caches are not counted.",
 		Flags: []cli.Flag{
 			&cli.StringFlag{Name: "data", Usage: "data `DIR` of a single-node store (instead of MOUNTPOINT)"},
+			confFlag(),
 			&cli.IntFlag{Name: "seconds", Usage: "stop after `N` seconds"},
 			&cli.StringFlag{Name: "by", Usage: "also group requests by `KEY`: account, uid or pid"},
 			&cli.IntFlag{Name: "rows", Value: 20, Usage: "show the `N` rows with the highest total time"},

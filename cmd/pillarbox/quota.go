@@ -14,6 +14,7 @@ import (
 	"pillarbox/cmd/internal/admin"
 	"pillarbox/cmd/internal/adminapi"
 	"pillarbox/cmd/internal/units"
+	"pillarbox/internal/mon/monop"
 	"pillarbox/internal/terminal"
 	"pillarbox/objstore/quota"
 )
@@ -29,7 +30,7 @@ func quotaCommand() *cli.Command {
 		{Name: "get", Usage: "show the quota and usage of an account or domain on a mount", ArgsUsage: "PATH", Flags: []cli.Flag{formatFlag()}, Action: runQuotaGet},
 		{Name: "ls", Usage: "list the quotas at or below a directory on a mount, or all quotas", ArgsUsage: "[PATH]", Flags: reportFlags(), Action: runQuotaList},
 		{Name: "rm", Usage: "remove the quota of an account or domain on a mount", ArgsUsage: "PATH", Flags: []cli.Flag{formatFlag()}, Action: runQuotaRemove},
-		changing("quota enable", "allow quotas in a cluster from an older release; older programs can then no longer connect", "", forceFlag()),
+		changeCommand(monop.QuotaEnable, "allow quotas in a cluster from an older release; older programs can then no longer connect", "", forceFlag()),
 	}}
 }
 

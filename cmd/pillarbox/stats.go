@@ -34,6 +34,7 @@ func statsCommand() *cli.Command {
 			"    AWAY              unreachable placement groups",
 		Flags: []cli.Flag{
 			&cli.StringFlag{Name: "data", Usage: "data `DIR` of a single-node store (instead of MOUNTPOINT)"},
+			confFlag(),
 			&cli.DurationFlag{Name: "interval", Value: time.Second, Usage: "`TIME` between lines"},
 			&cli.IntFlag{Name: "count", Usage: "stop after `N` lines"},
 			formatFlagFor("output `FORMAT`: text, or json (one object per line)"),

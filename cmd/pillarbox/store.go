@@ -129,11 +129,22 @@ func rulePath(r admin.RulePlace) string {
 	return terminal.Quote(r.Path)
 }
 
-// mountProcess selects the process of a command that reports on one mount, by MOUNTPOINT or --data.
+// mountProcess selects the process of a command that reports on one mount, by MOUNTPOINT,
+// --data or --conf.
 func mountProcess(c *cli.Context) (adminapi.Target, error) {
 	if data := c.String("data"); data != "" {
 		_, err := operands(c)
 		return adminapi.Store(data), err
+	}
+	if sel := selector(c); sel.ConfGiven && !c.Args().Present() {
+		points, err := admin.MountsOf(sel.Conf)
+		if err != nil {
+			return nil, err
+		}
+		if len(points) > 1 {
+			return nil, usageError("the cluster has %d mounts on this host; give one MOUNTPOINT", len(points))
+		}
+		return adminapi.Mount(points[0]), nil
 	}
 	_, err := operands(c, "MOUNTPOINT")
 	return adminapi.Mount(c.Args().First()), err

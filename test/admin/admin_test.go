@@ -22,13 +22,13 @@ var reports = map[string]string{
 	"trash rules": "RETENTION", "trash get": "RETENTION", "tier ls": "off",
 	"compression status": "compression", "audit ls": "COMMAND", "backup max-age": "off", "scrub --status": "osd.0",
 	"health": "HEALTH_OK", "health detail": "HEALTH_OK", "osd tree": "osd.0", "osd df": "WEIGHT",
+	"cache stats": "memory", "stats --count=1 --interval=10ms": "OPS/S",
 }
 
 func TestSingleNode(t *testing.T) {
 	n := harness.Start(t, harness.Options{})
 	domain := createDomain(t, n.Mount)
 	testReports(t, []string{n.Mount}, []string{"--data", n.Data})
-	expect(t, "OPS/S", "stats", "--count=1", "--interval=10ms", "--data", n.Data)
 	testRules(t, domain)
 	testUnprivileged(t, []string{n.Mount}, []string{"--data", n.Data})
 	expect(t, "pillarbox rebuild", "restore", "--help")

@@ -2,6 +2,7 @@ package admin
 
 import (
 	"context"
+	"fmt"
 	"errors"
 
 	"pillarbox/cmd/internal/adminapi"
@@ -10,6 +11,7 @@ import (
 	"pillarbox/internal/objstore/poolmove"
 	"pillarbox/mon"
 	"pillarbox/objstore"
+	"pillarbox/objstore/pool/poolconf"
 )
 
 // PoolRule sends a directory's new bodies to a pool.
@@ -153,4 +155,29 @@ func (s *Store) PlacementGroups(ctx context.Context) (list []PlacementGroup, _ e
 		}
 	}
 	return list, nil
+}
+
+// ClaimExternalPool marks external object storage as this store's, and returns its
+// description for moncmd.NewPool.
+func (s *Store) ClaimExternalPool(ctx context.Context, poolType, configFile string) (string, error) {
+	st, err := s.Status(ctx)
+	if err != nil {
+		return "", err
+	}
+	return poolconf.Claim(ctx, poolType, configFile, st.FSID)
+}
+
+// ConfirmClass fails if a new pool lacks its device class. Monitors before map format 7 ignore it.
+func (s *Store) ConfirmClass(ctx context.Context, created moncmd.NewPool) error {
+	if created.Class == "" || created.Class == "any" {
+		return nil
+	}
+	st, err := s.Status(ctx)
+	if err != nil {
+		return err
+	}
+	if p := (&objstore.Map{Pools: st.Pools}).PoolNamed(created.Name); p != nil && string(p.Class) != created.Class {
+		return fmt.Errorf("pool %q was created without a device class; upgrade the monitors and run 'pillarbox pool set POOL class'", created.Name)
+	}
+	return nil
 }

@@ -52,6 +52,7 @@ var (
 	ClientList  = returning[[]mon.ClientInfo](moncmd.ClientList)
 	AuditAdd    = returning[moncmd.None](moncmd.AuditAdd)
 
+	BackupStatus = returning[mon.BackupStatus](moncmd.BackupStatus)
 	BackupMaxAge = returning[mon.BackupPolicy](moncmd.BackupMaxAge)
 
 	S3UserCreate  = returning[mon.S3Key](moncmd.S3UserCreate)
