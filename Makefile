@@ -206,13 +206,13 @@ bench-mail: test-deps cephfs-deps
 cephfs-deps:
 	@command -v ceph-fuse >/dev/null || apt-get install -y --no-install-recommends ceph-mon ceph-osd ceph-mgr ceph-mds ceph-common ceph-fuse
 
-# Compares the costs of a small and a large cluster; see docs/sizing.md.
+# Compares the costs of a small and a large cluster; see docs/performance.md.
 # SCALE="-accounts 400 -messages 4000 -operations 200 -rounds 1" is a quick run.
 bench-scale: test-deps
 	@command -v ss >/dev/null || apt-get install -y --no-install-recommends iproute2
 	go test -tags scale -count=1 -timeout 0 -v ./test/scale $(SCALE)
 
-# Measures the disk space per byte of mail, and the speed beside the first release; see docs/compression.md.
+# Measures the disk space per byte of mail, and the speed beside the first release; see docs/performance.md.
 bench-space: test-deps $(RELEASED)
 	go test -C test/space -tags space -count=1 -timeout 60m -run '^TestBench' $(SPACE)
 
@@ -231,7 +231,7 @@ test-ceph: test-deps
 	go test -tags ceph,rados -count=1 -timeout 20m -v -run '^(TestPoolOnCeph|TestPoolOnRados)$$' ./test/s3
 	go test -tags ceph,rados -count=1 -timeout 20m -v -run '^TestOutsideOnCeph$$' ./test/e2e
 
-# Compares placement with that of Ceph's crushtool; docs/crush.md has the result.
+# Compares placement with that of Ceph's crushtool; docs/design/placement.md has the result.
 crush-compare:
 	@command -v crushtool >/dev/null || apt-get install -y --no-install-recommends ceph-base
 	go test -tags crushtool -count=1 -v -run '^TestCompare$$' ./objstore/crush

@@ -12,7 +12,7 @@ import (
 	"pillarbox/test/harness"
 )
 
-// TestCapacity prints the table in docs/growth.md.
+// TestCapacity prints the table in docs/design/placement.md.
 func TestCapacity(t *testing.T) {
 	for _, osds := range []int{12, 48, 200} {
 		for _, weights := range [][]float64{{8}, {4, 4, 8, 8, 16}} {

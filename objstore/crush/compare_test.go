@@ -14,7 +14,7 @@ import (
 	"testing"
 )
 
-// This compares with Ceph's crushtool: make crush-compare. docs/crush.md has
+// This compares with Ceph's crushtool: make crush-compare. docs/design/placement.md has
 // what it printed.
 
 const (

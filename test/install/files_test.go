@@ -115,7 +115,7 @@ func TestInstallIntoDestdir(t *testing.T) {
 
 // The end-to-end tests run the manual's configurations, so the examples must repeat them.
 func TestExamplesMatchManual(t *testing.T) {
-	manual := read(t, "../../docs/mail-servers.md") + read(t, "../../docs/systemd.md")
+	manual := read(t, "../../docs/mail-servers.md")
 	names := filesBelow(t, "../../deploy/examples")
 	if len(names) == 0 {
 		t.Fatal("no examples")

@@ -1,3 +1,3 @@
 // Package scale is the benchmark behind `make bench-scale`. It compares the costs
-// of a small and a large cluster. docs/sizing.md has the method and the results.
+// of a small and a large cluster. docs/performance.md has the method and the results.
 package scale
