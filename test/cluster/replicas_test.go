@@ -96,16 +96,18 @@ func TestScrubComparesReplicas(t *testing.T) {
 		return strings.Contains(out, "ERR PG_INCONSISTENT: 1 ") && strings.Contains(out, what)
 	})
 	c.run("unset", "norecover", "--conf", c.admin)
-	var reports string // a scrub that meets the old leader and the new one repairs the replica, and still fails
 	harness.Eventually(c.t, "the replica is replaced", func() bool {
-		out, err := c.try("scrub", "--conf", c.admin)
-		reports += out
-		return err == nil && strings.Contains(reports, "replaced placement group ") && strings.Contains(reports, what)
+		out, _ := c.try("scrub", "--conf", c.admin) // it fails if it meets both the old leader and the new one
+		return strings.Contains(out, "replaced placement group ") && strings.Contains(out, what)
 	})
+	// The next scrub clears this entry.
+	harness.Eventually(c.t, "health names the replaced replica", func() bool {
+		out, _ := c.try("health", "detail", "--conf", c.admin)
+		_, entry, _ := strings.Cut(out, "the last scrub replaced replicas: ")
+		return strings.Contains(entry, what)
+	})
+	harness.Eventually(c.t, "a scrub succeeds", func() bool { _, err := c.try("scrub", "--conf", c.admin); return err == nil })
 	c.healthy(3)
-	if out := c.run("health", "detail", "--conf", c.admin); !strings.Contains(out, what) {
-		t.Errorf("health does not tell what was replaced:\n%s", out)
-	}
 	if out := c.run("scrub", "--conf", c.admin); strings.Contains(out, "placement group") {
 		t.Errorf("scrub finds more:\n%s", out)
 	}
