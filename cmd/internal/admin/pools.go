@@ -2,8 +2,8 @@ package admin
 
 import (
 	"context"
-	"fmt"
 	"errors"
+	"fmt"
 
 	"pillarbox/cmd/internal/adminapi"
 	"pillarbox/internal/mon/moncmd"
