@@ -84,8 +84,8 @@ func brokenReferences(t *testing.T, root fs.FS) []string {
 			return err
 		}
 		if entry.IsDir() {
-			// Skip build output, and the made-up paths in this package.
-			if slices.Contains([]string{".git", "bin", "dist", "test/docs"}, name) {
+			// Skip downloads, build output, and the made-up paths in this package.
+			if slices.Contains([]string{".git", ".cache", "bin", "dist", "test/docs"}, name) {
 				return fs.SkipDir
 			}
 			return nil
