@@ -260,7 +260,7 @@ func (g *Group) tick(m *objstore.Map, now int64) error {
 	if g.rn == nil || g.err != nil {
 		return g.err
 	}
-	g.rn.Tick()
+	g.tickRaft(now)
 	g.sendDeferred()
 	if g.campaignIn > 0 {
 		if g.campaignIn--; g.campaignIn == 0 && g.role != raft.StateLeader {
@@ -305,6 +305,19 @@ func (g *Group) tick(m *objstore.Map, now int64) error {
 		g.results.expire(now)
 	}
 	return g.process()
+}
+
+// tickRaft advances Raft's clock. A leader advances it one heartbeat interval at a time, so
+// the heartbeats of all groups reach a peer together and wake it once.
+func (g *Group) tickRaft(now int64) {
+	switch {
+	case g.role != raft.StateLeader:
+		g.rn.Tick()
+	case now%heartbeatTicks == 0:
+		for range heartbeatTicks {
+			g.rn.Tick()
+		}
+	}
 }
 
 // peerLost handles the death of another member. If that was the leader, the others start

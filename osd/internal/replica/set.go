@@ -20,6 +20,7 @@ import (
 	"log/slog"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/jonboulle/clockwork"
 	"golang.org/x/sync/errgroup"
@@ -64,12 +65,14 @@ type Set struct {
 	terms  map[uint32]uint64  // lowest allowed term of each group that has no state here
 	since  map[uint32]wal.LSN // each group's earlier log records are obsolete
 
-	syncing simsync.Mutex // held while the log is synced and the groups are notified
-	syncNow chan struct{}
+	syncing   simsync.Mutex // held while the log is synced and the groups are notified
+	syncNow   chan struct{}
+	lazyTimer *time.Timer // runs only after a write, so that an idle OSD sleeps
 
-	pendMu  sync.Mutex          // guards the fields of this block
-	pending map[*Group]struct{} // wait for a sync
-	late    map[*Group]struct{} // have entries for members that no commit needs
+	pendMu    sync.Mutex          // guards the fields of this block
+	pending   map[*Group]struct{} // wait for a sync
+	lazyArmed bool                // RunSync has yet to receive from lazyTimer
+	late      map[*Group]struct{} // have entries for members that no commit needs
 }
 
 // New returns an empty set. The engine fills it through Owner when it opens.
@@ -79,6 +82,7 @@ func New(store Storage, opt Options) *Set {
 		groups: make([]atomic.Pointer[Group], objstore.MaxPGs), leaves: make(chan *Group, objstore.MaxPGs),
 		terms: map[uint32]uint64{}, since: map[uint32]wal.LSN{},
 		syncNow: make(chan struct{}, 1), pending: map[*Group]struct{}{},
+		lazyTimer: time.NewTimer(lazySync), lazyArmed: true,
 	}
 	rs.sessions = coherence.NewSessions(store.ID(), coherenceHost{rs}, clockwork.NewRealClock(), rs.log)
 	return rs

@@ -15,6 +15,10 @@ const lazySync = 20 * time.Millisecond
 func (rs *Set) notePending(g *Group) {
 	rs.pendMu.Lock()
 	rs.pending[g] = struct{}{}
+	if !rs.lazyArmed {
+		rs.lazyArmed = true
+		rs.lazyTimer.Reset(lazySync)
+	}
 	rs.pendMu.Unlock()
 }
 
@@ -61,13 +65,11 @@ func (rs *Set) SyncNow() {
 // RunSync syncs the log on request or after lazySync, and notifies the groups, until ctx
 // ends.
 func (rs *Set) RunSync(ctx context.Context) {
-	tick := time.NewTicker(lazySync)
-	defer tick.Stop()
 	for {
 		select {
 		case <-rs.syncNow:
-		case <-tick.C:
-			if !rs.anyPending() {
+		case <-rs.lazyTimer.C:
+			if !rs.disarmLazy() {
 				continue
 			}
 		case <-ctx.Done():
@@ -79,9 +81,11 @@ func (rs *Set) RunSync(ctx context.Context) {
 	}
 }
 
-func (rs *Set) anyPending() bool {
+// disarmLazy records that the timer has fired, and reports whether a group waits for a sync.
+func (rs *Set) disarmLazy() (pending bool) {
 	rs.pendMu.Lock()
 	defer rs.pendMu.Unlock()
+	rs.lazyArmed = false
 	return len(rs.pending) > 0
 }
 
