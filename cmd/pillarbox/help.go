@@ -2,8 +2,8 @@ package main
 
 import (
 	"fmt"
+	"io"
 	"slices"
-	"strconv"
 	"strings"
 
 	"github.com/urfave/cli/v2"
@@ -53,9 +53,18 @@ func helpCommand() *cli.Command {
 	}
 }
 
-// literalTemplate returns a template that prints text unchanged. The parser's own
-// templates sort categories alphabetically, do not wrap and have no examples.
-func literalTemplate(text string) string { return "{{" + strconv.Quote(text) + "}}" }
+func init() { cli.HelpPrinter = printHelp }
+
+// printHelp replaces the parser's templates, which sort categories alphabetically, do not
+// wrap and have no examples. The parser sets the signature, and takes no error.
+func printHelp(w io.Writer, _ string, subject any) {
+	switch subject := subject.(type) {
+	case *cli.App:
+		_, _ = io.WriteString(w, appHelp(subject))
+	case *cli.Command:
+		_, _ = io.WriteString(w, commandHelp(subject))
+	}
+}
 
 func appHelp(app *cli.App) string {
 	text := wrapText("", app.Name+" - "+app.Usage) +

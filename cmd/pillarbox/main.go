@@ -83,11 +83,10 @@ func newApp(stdout, stderr io.Writer) *cli.App {
 	}
 	app.Setup() // first, because it prefixes any HelpName that is already set
 	finishCommands(app.Name, app.Commands)
-	app.CustomAppHelpTemplate = literalTemplate(appHelp(app))
 	return app
 }
 
-// finishCommands gives each command its help text and usage error handling.
+// finishCommands gives each command its full name and usage error handling.
 func finishCommands(parent string, list []*cli.Command) {
 	for _, cmd := range list {
 		if cmd.OnUsageError == nil {
@@ -95,7 +94,6 @@ func finishCommands(parent string, list []*cli.Command) {
 		}
 		cmd.HideHelpCommand = true
 		cmd.HelpName = parent + " " + cmd.Name
-		cmd.CustomHelpTemplate = literalTemplate(commandHelp(cmd))
 		if cmd.Action == nil && len(cmd.Subcommands) > 0 {
 			cmd.Action = func(c *cli.Context) error {
 				if _, err := operands(c); err != nil {
