@@ -14,10 +14,8 @@ package crush
 import (
 	"cmp"
 	"math"
-	"math/big"
 	"math/bits"
 	"slices"
-	"sync"
 )
 
 // Device is a leaf of the tree: an OSD, where it stands, and how much of the
@@ -242,30 +240,6 @@ func (b *node) draw(x, r uint64) (best *node) {
 
 // negLog is -ln((u+1)/2^16) in units of 2^-44.
 func negLog(u uint16) uint64 { return logs()[u] }
-
-// logs is the table of negLog, computed with integers alone so that it is the
-// same everywhere: ln(2^16/k) from k = 2^16 downwards as the sum of
-// ln(k+1)-ln(k) = 2 atanh(1/(2k+1)).
-var logs = sync.OnceValue(makeLogs)
-
-func makeLogs() *[1 << 16]uint64 {
-	const bitsUsed = 100 // of fraction while summing
-	table := new([1 << 16]uint64)
-	sum, term, part := new(big.Int), new(big.Int), new(big.Int)
-	scale := new(big.Int).Lsh(big.NewInt(2), bitsUsed)
-	q := new(big.Int)
-	for k := 1<<16 - 1; k >= 1; k-- {
-		d := int64(2*k + 1)
-		q.SetInt64(d * d)
-		term.Quo(scale, part.SetInt64(d))
-		for n := int64(1); term.Sign() > 0; n += 2 {
-			sum.Add(sum, part.Quo(term, part.SetInt64(n)))
-			term.Quo(term, q)
-		}
-		table[k-1] = part.Rsh(sum, bitsUsed-44).Uint64()
-	}
-	return table
-}
 
 // mix is the finalizer of splitmix64: every bit of x reaches every bit of the result.
 func mix(x uint64) uint64 {
