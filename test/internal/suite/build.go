@@ -15,14 +15,22 @@ import (
 	"golang.org/x/sync/errgroup"
 )
 
-// test is a top-level test, example or fuzz corpus.
-type test struct {
-	pkg, dir, binary, name string
-	short                  bool
-	note                   string // tells two runs of one test apart
+// testPackage is one build of a package's tests.
+type testPackage struct {
+	path, dir string
+	race      bool
+	binary    string // set by compile
 }
 
-func (t test) String() string { return t.pkg + " " + t.name + t.note }
+// test is a top-level test, example or fuzz corpus.
+type test struct {
+	pkg   *testPackage
+	name  string
+	short bool
+	note  string // tells two runs of one test apart
+}
+
+func (t test) String() string { return t.pkg.path + " " + t.name + t.note }
 
 // build compiles the test binaries into binDir and lists their tests. Packages
 // keep the order of Options.Packages.
@@ -40,67 +48,91 @@ func build(ctx context.Context, o Options, binDir string) ([]test, error) {
 	if err != nil {
 		return nil, err
 	}
-	packages := slices.Collect(strings.Lines(out))
+	var packages []*testPackage
+	for line := range strings.Lines(out) {
+		path, dir, _ := strings.Cut(strings.TrimSpace(line), " ")
+		packages = append(packages, &testPackage{path: path, dir: dir, race: race.MatchString(path)})
+	}
+	if err := compile(ctx, binDir, packages); err != nil {
+		return nil, err
+	}
+	tests, err := list(ctx, o, packages)
+	if err != nil || o.Short {
+		return tests, err
+	}
+	return splitBulk(ctx, tests, bulk, filepath.Join(binDir, "bulk"))
+}
+
+// list returns the tests of compiled packages that match Options.Run.
+func list(ctx context.Context, o Options, packages []*testPackage) ([]test, error) {
+	top, _, _ := strings.Cut(o.Run, "/")
 	tests := make([][]test, len(packages))
 	g, ctx := errgroup.WithContext(ctx)
 	g.SetLimit(runtime.NumCPU())
-	for i, line := range packages {
+	for i, p := range packages {
 		g.Go(func() error {
-			pkg, dir, _ := strings.Cut(strings.TrimSpace(line), " ")
-			list, err := buildPackage(ctx, o, binDir, pkg, dir, race.MatchString(pkg))
-			if err == nil && race.MatchString(pkg) && !o.Short {
-				list, err = splitBulk(ctx, list, bulk, binDir)
+			names, err := output(ctx, p.dir, p.binary, "-test.list", cmp.Or(top, "."))
+			for name := range strings.FieldsSeq(names) {
+				if !strings.HasPrefix(name, "Benchmark") {
+					tests[i] = append(tests[i], test{pkg: p, name: name, short: o.Short})
+				}
 			}
-			tests[i] = list
 			return err
 		})
 	}
-	err = g.Wait()
+	err := g.Wait()
 	return slices.Concat(tests...), err
 }
 
-func buildPackage(ctx context.Context, o Options, binDir, pkg, dir string, race bool) (tests []test, _ error) {
-	binary, err := compile(ctx, binDir, pkg, race)
-	if err != nil {
-		return nil, err
-	}
-	top, _, _ := strings.Cut(o.Run, "/")
-	names, err := output(ctx, dir, binary, "-test.list", cmp.Or(top, "."))
-	for name := range strings.FieldsSeq(names) {
-		if !strings.HasPrefix(name, "Benchmark") {
-			tests = append(tests, test{pkg: pkg, dir: dir, binary: binary, name: name, short: o.Short})
-		}
-	}
-	return tests, err
-}
-
-// splitBulk replaces each matching test of one package with two runs: the full size
-// without the race detector, and the short size with it.
-func splitBulk(ctx context.Context, tests []test, bulk *regexp.Regexp, binDir string) (split []test, err error) {
-	plain := ""
+// splitBulk replaces each matching test that uses the race detector with two runs: the
+// full size without the detector, and the short size with it.
+func splitBulk(ctx context.Context, tests []test, bulk *regexp.Regexp, binDir string) ([]test, error) {
+	var split []test
+	var plain []*testPackage
 	for _, t := range tests {
-		if bulk.MatchString(t.name) {
-			if plain == "" {
-				if plain, err = compile(ctx, binDir, t.pkg, false); err != nil {
-					return nil, err
-				}
+		if t.pkg.race && bulk.MatchString(t.name) {
+			if len(plain) == 0 || plain[len(plain)-1].path != t.pkg.path {
+				plain = append(plain, &testPackage{path: t.pkg.path, dir: t.pkg.dir})
 			}
-			split = append(split, test{pkg: t.pkg, dir: t.dir, binary: plain, name: t.name})
+			split = append(split, test{pkg: plain[len(plain)-1], name: t.name})
 			t.short, t.note = true, " (short, race)"
 		}
 		split = append(split, t)
 	}
-	return split, nil
+	return split, compile(ctx, binDir, plain)
 }
 
-func compile(ctx context.Context, binDir, pkg string, race bool) (binary string, err error) {
-	binary = filepath.Join(binDir, strings.ReplaceAll(pkg, "/", "_"))
-	if race {
-		binary += ".race"
+// compile builds the packages' test binaries. Each run of the go command takes a second to
+// load the dependencies, so it gets many packages at once.
+func compile(ctx context.Context, binDir string, packages []*testPackage) error {
+	// One run takes only one package of each base name, because that names the binary.
+	type batch struct {
+		race  bool
+		round int
 	}
-	binary += ".test"
-	_, err = output(ctx, "", "go", "test", "-c", "-vet=off", "-ldflags=-w", fmt.Sprint("-race=", race), "-o", binary, pkg)
-	return binary, err
+	batches := map[batch][]*testPackage{}
+	for _, p := range packages {
+		b := batch{race: p.race}
+		for slices.ContainsFunc(batches[b], func(q *testPackage) bool { return filepath.Base(q.path) == filepath.Base(p.path) }) {
+			b.round++
+		}
+		batches[b] = append(batches[b], p)
+	}
+	for b, members := range batches {
+		dir := filepath.Join(binDir, fmt.Sprint("plain", b.round))
+		if b.race {
+			dir = filepath.Join(binDir, fmt.Sprint("race", b.round))
+		}
+		args := []string{"test", "-c", "-vet=off", "-ldflags=-w", fmt.Sprint("-race=", b.race), "-o", dir + "/"}
+		for _, p := range members {
+			p.binary = filepath.Join(dir, filepath.Base(p.path)+".test")
+			args = append(args, p.path)
+		}
+		if _, err := output(ctx, "", "go", args...); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 func output(ctx context.Context, dir, program string, args ...string) (string, error) {

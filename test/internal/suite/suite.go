@@ -117,10 +117,10 @@ func (t test) run(ctx context.Context, o Options, program string) Result {
 		pattern += "/" + sub
 	}
 	cmd := sandbox.Command(ctx, append([]string{
-		t.binary, "-test.v", "-test.paniconexit0", "-test.run=" + pattern,
+		t.pkg.binary, "-test.v", "-test.paniconexit0", "-test.run=" + pattern,
 		fmt.Sprint("-test.short=", t.short), fmt.Sprint("-test.timeout=", o.Timeout),
 	}, o.Args...)...)
-	cmd.Dir = t.dir
+	cmd.Dir = t.pkg.dir
 	cmd.Env = append(cmd.Environ(), harness.BinaryEnv+"="+program, raceEnv)
 	start := time.Now()
 	out, err := cmd.CombinedOutput()
