@@ -51,3 +51,28 @@ func TestInterruptedRmdirIsSettledLater(t *testing.T) {
 		}
 	}
 }
+
+// After its name is gone, the volume is dropped even if the check for open files fails.
+func TestRmdirWithoutOrphanListIsSettledLater(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		c := newCluster(t, 3, replicated(3, 2))
+		cl := c.client(client.Options{})
+		domain := mustMkdir(t, cl, root, "example.org")
+		mustMkdir(t, cl, domain, "alice")
+		c.giveUp = true
+		for _, o := range c.osds {
+			o.set(only("Orphans", func(context.Context, string) error { return objstore.Fenced }))
+		}
+		want(t, rmdir(cl, domain, "alice"), objstore.Fenced)
+		for _, o := range c.osds {
+			o.set(nil)
+		}
+		time.Sleep(time.Minute)
+		synctest.Wait()
+
+		pending, err := c.osds[c.leader[0]].Pending(t.Context(), 0)
+		if err != nil || len(pending) > 0 {
+			t.Errorf("the volumes %v are pending: %v", pending, err)
+		}
+	})
+}

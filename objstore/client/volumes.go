@@ -220,7 +220,7 @@ func (c *Client) dropIfDoomed(ctx context.Context, vol objstore.VolumeID) error 
 	}
 	open, err := c.orphans(ctx, vol)
 	if err != nil || len(open) > 0 {
-		return err
+		return c.unfinished(vol, err)
 	}
 	c.mu.Lock()
 	_, doomed = c.doomed[vol]
