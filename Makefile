@@ -1,8 +1,9 @@
 # The entry points to building, running and testing Pillarbox; CI uses no others.
 
-# Where `make run` mounts the mail and keeps the store.
+# Where `make run` mounts the mail and keeps the store. The store is the service's, unless
+# /var/lib/pillarbox itself holds one.
 MNT  ?= /mail
-DATA ?= /var/lib/pillarbox
+DATA ?= /var/lib/pillarbox$(if $(wildcard /var/lib/pillarbox/store.json),,/store)
 
 # Where `make run-cluster` keeps its data and mounts, and the first of its five ports.
 CLUSTER ?= /var/lib/pillarbox-trial
