@@ -62,6 +62,9 @@ func commandSection(cmd *cli.Command, heading string) string {
 	escape := strings.NewReplacer("|", `\|`, "<", `\<`, "*", `\*`).Replace
 	text := "\n" + heading + " " + cmd.HelpName + "\n\n" + escape(strings.ToUpper(cmd.Usage[:1])+cmd.Usage[1:]) + ".\n"
 	text += "\n```\n" + strings.Join(synopsis(cmd), "\n") + "\n```\n"
+	if len(cmd.Aliases) > 0 {
+		text += "\nAlso called `" + strings.Join(cmd.Aliases, "`, `") + "`.\n"
+	}
 	if cmd.Description != "" {
 		text += "\n" + escape(cmd.Description) + "\n"
 	}
