@@ -12,6 +12,7 @@ import (
 
 	"pillarbox/cmd/internal/sim/simnet"
 	"pillarbox/internal/dialhook"
+	"pillarbox/internal/mon/moncmd"
 	"pillarbox/mon"
 	"pillarbox/mon/member"
 	"pillarbox/mon/monrpc"
@@ -83,10 +84,11 @@ func (s *simulation) clusterMap() *objstore.Map {
 	return m
 }
 
-// command runs an admin command.
-func (s *simulation) command(line string) error {
-	_, err := s.monitor.Command(s.ctx, strings.Fields(line), nil)
-	return err
+// command runs an admin command, and returns its text for the trace.
+func command[Req any](s *simulation, c moncmd.Command[Req], req Req) (line string, err error) {
+	words, options := c.Encode(req)
+	_, err = s.monitor.Command(s.ctx, words, options)
+	return strings.Join(words, " "), err
 }
 
 // healthy returns the first health check that a cluster without faults should not have.

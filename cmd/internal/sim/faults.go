@@ -5,10 +5,12 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"slices"
+	"strconv"
 	"sync"
 	"time"
 
 	"pillarbox/cmd/internal/sim/simnet"
+	"pillarbox/internal/mon/moncmd"
 	"pillarbox/objstore"
 )
 
@@ -279,9 +281,8 @@ func (in *injection) reload() {
 
 // administer runs an admin command, and reports whether the monitor has accepted it. It
 // refuses those that are unsafe while OSDs are down.
-func (in *injection) administer(format string, args ...any) bool {
-	line := fmt.Sprintf(format, args...)
-	err := in.command(line)
+func administer[Req any](in *injection, c moncmd.Command[Req], req Req) bool {
+	line, err := command(in.simulation, c, req)
 	if errors.Is(err, objstore.NotPermitted) {
 		in.trace.add(faultEvent, "the monitor refuses '%s': %v", line, err)
 		return false
@@ -297,15 +298,17 @@ const maxPGs = 8
 func (in *injection) split() {
 	exclusive(&in.administering, func() {
 		pool := in.clusterMap().Pool(pick(in.rng, metaPool, metaPool, dataPool))
-		if pgs := max(pool.PGs, pool.TargetPGs) + 1 + in.rng.IntN(2); pgs <= maxPGs && in.administer("pool set %s pgs %d", pool.Name, pgs) {
-			in.must("start the balancer", in.command("balancer on")) // it places the new groups
+		pgs := max(pool.PGs, pool.TargetPGs) + 1 + in.rng.IntN(2)
+		if pgs <= maxPGs && administer(in, moncmd.PoolSet, moncmd.PoolChange{Pool: pool.Name, Setting: moncmd.PoolPGs, Value: strconv.Itoa(pgs)}) {
+			in.must(command(in.simulation, moncmd.BalancerOn, moncmd.None{})) // it places the new groups
 		}
 	})
 }
 
 // takeOut sometimes crashes the OSD while it removes or receives its replicas.
 func (in *injection) takeOut() {
-	if !in.administer("osd out %s", in.node.name) {
+	target := moncmd.OSDs{OSDs: []moncmd.OSD{moncmd.OSD(in.node.name)}}
+	if !administer(in, moncmd.OSDOut, target) {
 		return
 	}
 	if chance(in.rng, 0.25) {
@@ -313,13 +316,15 @@ func (in *injection) takeOut() {
 	} else {
 		in.last(in.node.name)
 	}
-	in.must("bring an OSD in", in.command("osd in "+in.node.name))
+	in.must(command(in.simulation, moncmd.OSDIn, target))
 	if chance(in.rng, 0.25) {
 		in.crashAtWrite()
 	}
 }
 
-func (in *injection) switchCompression() { in.administer("compression %s", pick(in.rng, "on", "off")) }
+func (in *injection) switchCompression() {
+	administer(in, pick(in.rng, moncmd.CompressionOn, moncmd.CompressionOff), moncmd.Switch{})
+}
 
 func (in *injection) skewClock() {
 	offset := upTo(in.rng, 5*time.Second, time.Minute, 48*time.Hour)
