@@ -8,13 +8,13 @@ import (
 	"os/user"
 	"slices"
 	"strconv"
-	"strings"
 	"time"
 
 	"github.com/urfave/cli/v2"
 
 	"pillarbox/cmd/internal/admin"
 	"pillarbox/cmd/internal/adminapi"
+	"pillarbox/internal/audit"
 	"pillarbox/internal/fusefs/mountpoint"
 	"pillarbox/mon"
 )
@@ -66,7 +66,7 @@ func invokingUser() string {
 
 // audited wraps a command that changes a store without the monitors. Its last operand is a
 // path on the mount that records the change. Usage errors change nothing, and are left out.
-func audited(words string, action cli.ActionFunc) cli.ActionFunc {
+func audited(command audit.Command, action cli.ActionFunc) cli.ActionFunc {
 	return func(c *cli.Context) error {
 		err := action(c)
 		if c.NArg() == 0 || err != nil && exitCode(err) == exitUsage {
@@ -77,11 +77,11 @@ func audited(words string, action cli.ActionFunc) cli.ActionFunc {
 		if unresolved != nil {
 			return err
 		}
-		text := slices.Concat(strings.Fields(words), args[:len(args)-1], []string{path})
+		text := slices.Concat(args[:len(args)-1], []string{path})
 		if c.Bool("off") {
 			text = append(text, "--off")
 		}
-		adminapi.Record(c.Context, adminapi.MountOf(path), err, text...)
+		adminapi.Record(c.Context, adminapi.MountOf(path), err, command, text...)
 		return err
 	}
 }

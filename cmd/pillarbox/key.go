@@ -9,7 +9,9 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"pillarbox/cmd/internal/admin"
+	"pillarbox/internal/audit"
 	"pillarbox/internal/fusefs/accountkeys"
+	"pillarbox/internal/plural"
 	"pillarbox/objstore/seal"
 )
 
@@ -26,12 +28,12 @@ func keyCommand() *cli.Command {
 			{Name: "create", Before: needs("key-file"), Usage: "create a key file with a new master key", Flags: file, ArgsUsage: " ", Action: keyCreate},
 			{Name: "ls", Before: needs("key-file"), Usage: "list master keys and the number of accounts on a mount that use each", Flags: file, ArgsUsage: "[MOUNTPOINT]", Action: keyList},
 			{Name: "rotate", Before: needs("key-file"), Usage: "add a master key for new accounts and for 'key rewrap'", Flags: file, ArgsUsage: " ", Action: keyRotate},
-			{Name: "rewrap", Before: needs("key-file"), Usage: "re-encrypt account keys with the newest master key; bodies are unchanged", Flags: file, ArgsUsage: "MOUNTPOINT", Action: audited("key rewrap", keyRewrap)},
+			{Name: "rewrap", Before: needs("key-file"), Usage: "re-encrypt account keys with the newest master key; bodies are unchanged", Flags: file, ArgsUsage: "MOUNTPOINT", Action: audited(audit.KeyRewrap, keyRewrap)},
 			{Name: "import", Before: needs("key-file"), Usage: "add the master keys of another key file, to recover accounts created with it", Flags: file, ArgsUsage: "OTHER", Action: keyImport},
-			{Name: "forget", Before: needs("key-file"), Usage: "remove a master key that no account on the mount uses", Flags: file, ArgsUsage: "ID MOUNTPOINT", Action: audited("key forget", keyForget)},
+			{Name: "forget", Before: needs("key-file"), Usage: "remove a master key that no account on the mount uses", Flags: file, ArgsUsage: "ID MOUNTPOINT", Action: audited(audit.KeyForget, keyForget)},
 			{
 				Name: "encrypt", Usage: "enable encryption for new accounts under a directory", ArgsUsage: "DIRECTORY",
-				Flags: []cli.Flag{&cli.BoolFlag{Name: "off", Usage: "disable encryption for new accounts instead"}}, Action: audited("key encrypt", keyEncrypt),
+				Flags: []cli.Flag{&cli.BoolFlag{Name: "off", Usage: "disable encryption for new accounts instead"}}, Action: audited(audit.KeyEncrypt, keyEncrypt),
 			},
 		},
 	}
@@ -147,7 +149,7 @@ func keyRewrap(c *cli.Context) error {
 	}
 	n, all, err := accountKeys(c).Rewrap(c.Context, args[0], keys)
 	if err == nil || n > 0 {
-		fmt.Fprintf(c.App.Writer, "%d of %d keys rewrapped\n", n, all)
+		fmt.Fprintf(c.App.Writer, "%s rewrapped\n", plural.Of(n, all, "key", "keys"))
 	}
 	return err
 }
@@ -166,7 +168,7 @@ func destroyKeysCommand() *cli.Command {
 		Description: "PATH is the directory of an encrypted account on a mount. Its trash is purged, also if the account was removed. Backups may still contain copies of the key; see " +
 			"docs/encryption.md.",
 		Flags: []cli.Flag{&cli.BoolFlag{Name: "yes", Usage: "confirm this irreversible operation"}},
-		Action: audited("destroy-keys", func(c *cli.Context) error {
+		Action: audited(audit.DestroyKeys, func(c *cli.Context) error {
 			args, err := operands(c, "PATH")
 			if err != nil {
 				return err

@@ -11,6 +11,7 @@ import (
 
 	"pillarbox/cmd/internal/adminapi"
 	"pillarbox/cmd/internal/settings"
+	"pillarbox/internal/audit"
 	"pillarbox/internal/fusefs/mountpoint"
 	"pillarbox/internal/terminal"
 	"pillarbox/objstore/fault"
@@ -54,7 +55,7 @@ func reload(c *cli.Context) error {
 	if err != nil {
 		return err
 	}
-	adminapi.Record(c.Context, adminapi.Mount(point), result.Failure.Err(), "reload", point)
+	adminapi.Record(c.Context, adminapi.Mount(point), result.Failure.Err(), audit.Reload, point)
 	if err := result.Failure.Err(); err != nil {
 		return fmt.Errorf("reload %s: %w", point, err)
 	}

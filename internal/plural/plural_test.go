@@ -9,3 +9,11 @@ func TestCount(t *testing.T) {
 		}
 	}
 }
+
+func TestOf(t *testing.T) {
+	for total, want := range map[uint32]string{1: "1 of 1 key", 2: "1 of 2 keys"} {
+		if got := Of(1, total, "key", "keys"); got != want {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	}
+}

@@ -1,10 +1,10 @@
 package admin
 
 import (
-	"cmp"
 	"context"
 
 	"pillarbox/cmd/internal/adminapi"
+	"pillarbox/internal/audit"
 	"pillarbox/internal/fusefs/accountkeys"
 	"pillarbox/internal/fusefs/image"
 	"pillarbox/internal/fusefs/mountpoint"
@@ -87,8 +87,8 @@ func (s socket) Failed(ctx context.Context) ([]image.Attached, error) {
 	return adminapi.FailedDevices.Call(ctx, s.mount, adminapi.None{})
 }
 
-func (s socket) Record(ctx context.Context, changeErr error, words ...string) {
-	adminapi.Record(ctx, s.mount, changeErr, words...)
+func (s socket) Record(ctx context.Context, changeErr error, c audit.Command, args ...string) {
+	adminapi.Record(ctx, s.mount, changeErr, c, args...)
 }
 
-func outcome(r adminapi.Result[adminapi.None], err error) error { return cmp.Or(err, r.Err()) }
+func outcome(_ adminapi.None, err error) error { return err }

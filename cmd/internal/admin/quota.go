@@ -34,7 +34,7 @@ func (s *Store) SetQuota(ctx context.Context, bytes, files *uint64) (quota.Entry
 	if err != nil {
 		return quota.Entry{}, err
 	}
-	return adminapi.Unpack(adminapi.SetQuota.Call(ctx, s.process, adminapi.QuotaChange{Dir: dir, Bytes: bytes, Files: files}))
+	return adminapi.SetQuota.Call(ctx, s.process, adminapi.QuotaChange{Dir: dir, Bytes: bytes, Files: files})
 }
 
 // Quotas lists the quotas at or below the selected path.

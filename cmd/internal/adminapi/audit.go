@@ -6,12 +6,12 @@ import (
 	"net/url"
 	"time"
 
+	"pillarbox/internal/audit"
 	"pillarbox/mon"
-	"pillarbox/objstore"
 )
 
 // Audit records a change that the caller has made through the mount.
-var Audit = Route[AuditRequest, None]{endpoint{http.MethodPost, "/audit"}, 5 * time.Second}
+var Audit = Route[AuditRequest, None]{endpoint{http.MethodPost, "/audit", auditedByMonitor}, 5 * time.Second}
 
 // AuditRequest describes a change.
 type AuditRequest struct {
@@ -19,27 +19,10 @@ type AuditRequest struct {
 	Result  mon.AuditResult
 }
 
-// Change is a route that makes a whole change, which the process adds to the audit log. A
-// change that takes several requests, such as a restore from the trash, calls Record instead.
-type Change[Req, Res any] struct {
-	Route[Req, Result[Res]]
-	Feature objstore.Feature // that the cluster map must allow
-	entry   func(Req) string
-}
-
-// Serve registers the handler, and passes each outcome to audit.
-func (c Change[Req, Res]) Serve(s *Server, audit func(context.Context, AuditRequest), fn func(context.Context, Req) (Res, error)) {
-	c.Route.Serve(s, func(ctx context.Context, req Req) (Result[Res], error) {
-		res, err := fn(ctx, req)
-		audit(ctx, AuditRequest{c.entry(req), mon.AuditResultOf(err)})
-		return ResultOf(res, err)
-	})
-}
-
 // Record adds a change with its error to the audit log. A mount that cannot reach the monitors
 // logs the entry instead, and one from an older release has no audit log. Neither fails the change.
-func Record(ctx context.Context, t Target, changeErr error, words ...string) {
-	_, _ = Audit.Call(context.WithoutCancel(ctx), t, AuditRequest{mon.CommandText(words...), mon.AuditResultOf(changeErr)})
+func Record(ctx context.Context, t Target, changeErr error, c audit.Command, args ...string) {
+	_, _ = Audit.Call(context.WithoutCancel(ctx), t, auditEntry(c, args, changeErr))
 }
 
 // WithActor names the user for whom the requests in ctx are made, for the audit log.

@@ -8,7 +8,7 @@ import (
 )
 
 // LastBackup describes the store's latest backup. The value is nil if none is recorded.
-var LastBackup = Route[None, Result[*BackupReport]]{endpoint{http.MethodGet, "/backup/last"}, 5 * time.Second}
+var LastBackup = Route[None, Result[*BackupReport]]{endpoint{http.MethodGet, "/backup/last", readOnly}, 5 * time.Second}
 
 // BackupRequest starts a backup. Its paths are absolute.
 type BackupRequest struct {

@@ -42,7 +42,7 @@ func CheckBy(by fusefs.By) error {
 // ServeProfile registers GET /profile?by=KEY&seconds=N, which responds with a
 // Profile every second. With 0 seconds it runs until the client disconnects.
 func ServeProfile(s *Server, start func(fusefs.By) (rows func(context.Context) []ProfileRow, stop func())) {
-	handle(s, endpoint{http.MethodGet, "/profile"}, func(w http.ResponseWriter, r *http.Request, _ None) error {
+	handle(s, endpoint{http.MethodGet, "/profile", readOnly}, func(w http.ResponseWriter, r *http.Request, _ None) error {
 		by := fusefs.By(r.FormValue("by"))
 		seconds, err := strconv.ParseFloat(r.FormValue("seconds"), 64)
 		if err != nil || CheckBy(by) != nil {
@@ -66,7 +66,7 @@ func ServeProfile(s *Server, start func(fusefs.By) (rows func(context.Context) [
 
 // WatchProfile calls take with each Profile until the time is up, ctx ends or take fails.
 func WatchProfile(ctx context.Context, t Target, by fusefs.By, seconds int, take func(Profile) error) (failure error) {
-	e := endpoint{http.MethodGet, fmt.Sprintf("/profile?by=%s&seconds=%d", by, seconds)}
+	e := endpoint{http.MethodGet, fmt.Sprintf("/profile?by=%s&seconds=%d", by, seconds), readOnly}
 	err := receive(ctx, t, e, None{}, func(p Profile) bool {
 		failure = take(p)
 		return failure != nil

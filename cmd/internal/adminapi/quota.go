@@ -4,22 +4,22 @@ import (
 	"net/http"
 	"strconv"
 
-	"pillarbox/mon"
+	"pillarbox/internal/audit"
 	"pillarbox/objstore"
 	"pillarbox/objstore/quota"
 )
 
 // The routes of quotas and usage.
 var (
-	GetQuota   = Route[quota.Dir, Result[quota.Entry]]{endpoint{http.MethodPost, "/quota/get"}, 0}
-	ListQuotas = Route[quota.Dir, Result[[]quota.Entry]]{endpoint{http.MethodPost, "/quota/list"}, 0}
-	Usage      = Route[UsageRequest, Result[quota.Report]]{endpoint{http.MethodPost, "/usage"}, 0}
+	GetQuota   = Route[quota.Dir, Result[quota.Entry]]{endpoint{http.MethodPost, "/quota/get", readOnly}, 0}
+	ListQuotas = Route[quota.Dir, Result[[]quota.Entry]]{endpoint{http.MethodPost, "/quota/list", readOnly}, 0}
+	Usage      = Route[UsageRequest, Result[quota.Report]]{endpoint{http.MethodPost, "/usage", readOnly}, 0}
 )
 
 // SetQuota needs its feature only to set a limit, not to remove one.
 var SetQuota = Change[QuotaChange, quota.Entry]{
-	Route:   Route[QuotaChange, Result[quota.Entry]]{endpoint{http.MethodPost, "/quota/set"}, 0},
-	Feature: objstore.FeatureQuotas, entry: quotaCommand,
+	endpoint: endpoint{http.MethodPost, "/quota/set", auditedByServer(audit.QuotaSet)},
+	feature:  objstore.FeatureQuotas, args: quotaArgs,
 }
 
 // Result is a response or the error that replaces it.
@@ -53,14 +53,14 @@ type UsageRequest struct {
 	Top int
 }
 
-// quotaCommand spells a change as the command that makes it.
-func quotaCommand(c QuotaChange) string {
-	words := []string{"quota", "set", c.Dir.Path}
+// quotaArgs spells a change as the arguments of the command that makes it.
+func quotaArgs(c QuotaChange) []string {
+	words := []string{c.Dir.Path}
 	if c.Bytes != nil {
 		words = append(words, strconv.FormatUint(*c.Bytes, 10))
 	}
 	if c.Files != nil {
 		words = append(words, "--files="+strconv.FormatUint(*c.Files, 10))
 	}
-	return mon.CommandText(words...)
+	return words
 }

@@ -8,20 +8,21 @@ import (
 	"time"
 
 	"pillarbox/cmd/internal/datadir"
+	"pillarbox/internal/audit"
 	"pillarbox/objstore/fault"
 )
 
 // A mount's supervisor serves these routes, on its own socket.
 var (
 	// Reload replaces the mount's worker.
-	Reload = Route[ReloadRequest, ReloadResult]{endpoint{http.MethodPost, "/reload"}, 0}
+	Reload = Route[ReloadRequest, ReloadResult]{endpoint{http.MethodPost, "/reload", auditedByCaller(audit.Reload)}, 0}
 	// Outage says why no worker responds. It is "" if one should respond soon.
-	Outage = Route[None, string]{endpoint{http.MethodGet, "/outage"}, time.Second}
+	Outage = Route[None, string]{endpoint{http.MethodGet, "/outage", readOnly}, time.Second}
 )
 
 // Socket returns the name of the socket on which a route is served.
 func (e endpoint) Socket() string {
-	if e == Reload.endpoint || e == Outage.endpoint {
+	if e.path == Reload.path || e.path == Outage.path {
 		return datadir.SupervisorSocketFile
 	}
 	return datadir.SocketFile

@@ -1,6 +1,6 @@
 // Package adminapi is the admin API of a mount or log shipper: HTTP with JSON on
 // a Unix socket that only root can reach, in the directory that the process has
-// locked. Each route is declared once, with its types, for server and client.
+// locked. Each route is declared once, with its types and its effect, for server and client.
 // GET /debug/NAME also serves the profiles of runtime/pprof.
 package adminapi
 
@@ -20,7 +20,10 @@ import (
 
 const maxBody = 16 << 20
 
-type endpoint struct{ method, path string }
+type endpoint struct {
+	method, path string
+	effect       effect
+}
 
 // Route has one response. The handler's context ends after limit, unless that is 0.
 type Route[Req, Res any] struct {
@@ -40,21 +43,21 @@ const HealthTimeout = 10 * time.Second
 // The routes. Only single-node stores serve Command, Migrate, Convert, Scrub and Backup. A log
 // shipper serves only Status and Health.
 var (
-	Status  = Route[None, *StatusReport]{endpoint{http.MethodGet, "/status"}, 5 * time.Second}
-	Health  = Route[None, *mon.Status]{endpoint{http.MethodGet, "/health"}, HealthTimeout}
-	Stats   = Route[None, *MountStats]{endpoint{http.MethodGet, "/stats"}, 5 * time.Second}
-	Where   = Route[objstore.Ino, *FileLocation]{endpoint{http.MethodPost, "/where"}, 14 * time.Second}
-	Drop    = Route[TreeRequest, Dropped]{endpoint{http.MethodPost, "/drop"}, 0}
-	Command = Route[CommandRequest, CommandResult]{endpoint{http.MethodPost, "/command"}, 5 * time.Second}
+	Status  = Route[None, *StatusReport]{endpoint{http.MethodGet, "/status", readOnly}, 5 * time.Second}
+	Health  = Route[None, *mon.Status]{endpoint{http.MethodGet, "/health", readOnly}, HealthTimeout}
+	Stats   = Route[None, *MountStats]{endpoint{http.MethodGet, "/stats", readOnly}, 5 * time.Second}
+	Where   = Route[objstore.Ino, *FileLocation]{endpoint{http.MethodPost, "/where", readOnly}, 14 * time.Second}
+	Drop    = Route[TreeRequest, Dropped]{endpoint{http.MethodPost, "/drop", maintenance}, 0}
+	Command = Route[CommandRequest, CommandResult]{endpoint{http.MethodPost, "/command", auditedByMonitor}, 5 * time.Second}
 
 	// Rewrapped responds once the shipped data needs only the newest master key.
-	Rewrapped = Route[None, None]{endpoint{http.MethodPost, "/rewrapped"}, 14 * time.Second}
+	Rewrapped = Route[None, None]{endpoint{http.MethodPost, "/rewrapped", maintenance}, 14 * time.Second}
 
-	Warmup  = Stream[TreeRequest, WarmupLine]{endpoint{http.MethodPost, "/warmup"}}
-	Migrate = Stream[MigrateRequest, MigrateLine]{endpoint{http.MethodPost, "/migrate"}}
-	Convert = Stream[ConvertRequest, ConvertLine]{endpoint{http.MethodPost, "/convert"}}
-	Backup  = Stream[BackupRequest, BackupLine]{endpoint{http.MethodPost, "/backup"}}
-	Scrub   = Stream[ScrubRequest, *ScrubResult]{endpoint{http.MethodPost, "/scrub"}} // nil until the end
+	Warmup  = Stream[TreeRequest, WarmupLine]{endpoint{http.MethodPost, "/warmup", maintenance}}
+	Migrate = Stream[MigrateRequest, MigrateLine]{endpoint{http.MethodPost, "/migrate", auditedByMonitor}}
+	Convert = Stream[ConvertRequest, ConvertLine]{endpoint{http.MethodPost, "/convert", maintenance}}
+	Backup  = Stream[BackupRequest, BackupLine]{endpoint{http.MethodPost, "/backup", maintenance}}
+	Scrub   = Stream[ScrubRequest, *ScrubResult]{endpoint{http.MethodPost, "/scrub", maintenance}} // nil until the end
 )
 
 // Failure carries an error in a response.

@@ -7,7 +7,7 @@ import (
 )
 
 // TierRules returns the store's tier rules.
-var TierRules = Route[None, TierSettings]{endpoint{http.MethodGet, "/tier/rules"}, 0}
+var TierRules = Route[None, TierSettings]{endpoint{http.MethodGet, "/tier/rules", readOnly}, 0}
 
 // TierSettings are the tier rules and the pools that they can name.
 type TierSettings struct {

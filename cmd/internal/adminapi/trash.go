@@ -3,24 +3,35 @@ package adminapi
 import (
 	"net/http"
 
+	"pillarbox/internal/audit"
 	"pillarbox/internal/fusefs/trash"
 	"pillarbox/objstore"
 )
 
 // The routes of the trash.
 var (
-	TrashRules    = Route[None, TrashSettings]{endpoint{http.MethodGet, "/trash/rules"}, 0}
-	ListTrash     = Route[TrashRequest, Result[[]TrashEntry]]{endpoint{http.MethodPost, "/trash/list"}, 0}
-	StatTrashed   = Route[objstore.Ino, Result[trash.Inode]]{endpoint{http.MethodPost, "/trash/stat"}, 0}
-	PathOfDir     = Route[objstore.Ino, Result[string]]{endpoint{http.MethodPost, "/trash/path"}, 0}
-	ReadTrashed   = Route[ByteRange, Result[[]byte]]{endpoint{http.MethodPost, "/trash/read"}, 0}
-	SeekTrashed   = Route[ByteRange, Result[ByteRange]]{endpoint{http.MethodPost, "/trash/seek"}, 0}
-	EmptyTrash    = Route[objstore.EmptyTrash, Result[None]]{endpoint{http.MethodPost, "/trash/empty"}, 0}
-	SetTrashedKey = Route[VolumeKey, Result[None]]{endpoint{http.MethodPost, "/trash/key"}, 0}
+	TrashRules  = Route[None, TrashSettings]{endpoint{http.MethodGet, "/trash/rules", readOnly}, 0}
+	ListTrash   = Route[TrashRequest, Result[[]TrashEntry]]{endpoint{http.MethodPost, "/trash/list", readOnly}, 0}
+	StatTrashed = Route[objstore.Ino, Result[trash.Inode]]{endpoint{http.MethodPost, "/trash/stat", readOnly}, 0}
+	PathOfDir   = Route[objstore.Ino, Result[string]]{endpoint{http.MethodPost, "/trash/path", readOnly}, 0}
+	ReadTrashed = Route[ByteRange, Result[[]byte]]{endpoint{http.MethodPost, "/trash/read", readOnly}, 0}
+	SeekTrashed = Route[ByteRange, Result[ByteRange]]{endpoint{http.MethodPost, "/trash/seek", readOnly}, 0}
+
+	EmptyTrash = Change[objstore.EmptyTrash, None]{
+		endpoint: endpoint{http.MethodPost, "/trash/empty", auditedByCaller(audit.TrashPurge, audit.TrashRestore)},
+		feature:  objstore.FeatureTrash,
+	}
+	SetTrashedKey = Change[VolumeKey, None]{
+		endpoint: endpoint{http.MethodPost, "/trash/key", auditedByCaller(audit.KeyRewrap, audit.DestroyKeys)},
+		feature:  objstore.FeatureTrash,
+	}
 
 	// CopyXattrs copies all extended attributes except an account's key. Some cannot be
 	// set through the kernel.
-	CopyXattrs = Route[InodePair, Result[None]]{endpoint{http.MethodPost, "/trash/xattrs"}, 0}
+	CopyXattrs = Change[InodePair, None]{
+		endpoint: endpoint{http.MethodPost, "/trash/xattrs", auditedByCaller(audit.TrashRestore)},
+		feature:  objstore.FeatureTrash,
+	}
 )
 
 // TrashSettings are the trash rules and what is needed to change them.

@@ -119,7 +119,7 @@ func (s *server) setQuota(w http.ResponseWriter, r *http.Request, name accountNa
 func (s *store) setQuota(ctx context.Context, name accountName, limit quota.Amount) error {
 	dir, err := s.findAccount(name)
 	if err == nil {
-		_, err = adminapi.Unpack(adminapi.SetQuota.Call(ctx, s.mount, adminapi.QuotaChange{Dir: dir, Bytes: &limit.Bytes, Files: &limit.Files}))
+		_, err = adminapi.SetQuota.Call(ctx, s.mount, adminapi.QuotaChange{Dir: dir, Bytes: &limit.Bytes, Files: &limit.Files})
 	}
 	return err
 }

@@ -11,11 +11,11 @@ import (
 	"pillarbox/objstore/quota"
 )
 
-func (m *mount) serveQuotas(s *adminapi.Server) {
+func (m *mount) serveQuotas(s *adminapi.Server, store adminapi.Enforcer) {
 	adminapi.GetQuota.Serve(s, func(ctx context.Context, dir quota.Dir) (adminapi.Result[quota.Entry], error) {
 		return adminapi.ResultOf(m.getQuota(ctx, dir))
 	})
-	adminapi.SetQuota.Serve(s, m.audit, m.setQuota)
+	adminapi.SetQuota.ServePlan(s, store, m.planQuota)
 	adminapi.ListQuotas.Serve(s, func(ctx context.Context, dir quota.Dir) (adminapi.Result[[]quota.Entry], error) {
 		return adminapi.ResultOf(quota.List(ctx, m.Client, dir))
 	})
@@ -31,11 +31,13 @@ func (s *Store) getQuota(ctx context.Context, dir quota.Dir) (quota.Entry, error
 	return quota.Describe(ctx, s.Client, dir)
 }
 
-func (s *Store) setQuota(ctx context.Context, c adminapi.QuotaChange) (quota.Entry, error) {
+func (s *Store) planQuota(ctx context.Context, c adminapi.QuotaChange) (plan adminapi.Plan[quota.Entry], err error) {
+	plan.Action = "change the quota of " + c.Dir.Path
 	var limit quota.Amount
-	var err error
 	if c.Bytes == nil || c.Files == nil { // otherwise a damaged quota can be replaced
-		limit, err = quota.Get(ctx, s.Client, c.Dir.Ino)
+		if limit, err = quota.Get(ctx, s.Client, c.Dir.Ino); err != nil {
+			return plan, fmt.Errorf("%s: %w", plan.Action, err)
+		}
 	}
 	if c.Bytes != nil {
 		limit.Bytes = *c.Bytes
@@ -43,19 +45,17 @@ func (s *Store) setQuota(ctx context.Context, c adminapi.QuotaChange) (quota.Ent
 	if c.Files != nil {
 		limit.Files = *c.Files
 	}
-	if err == nil && limit != (quota.Amount{}) { // a domain that has moved can still lose its quota
-		if err := s.checkQuotaDir(ctx, c.Dir); err != nil {
-			return quota.Entry{}, err
+	plan.Apply = func() (quota.Entry, error) {
+		if err := quota.Set(ctx, s.Client, c.Dir.Ino, limit); err != nil {
+			return quota.Entry{}, fmt.Errorf("%s: %w", plan.Action, err)
 		}
-		err = s.enableQuotas(ctx)
+		return quota.Describe(ctx, s.Client, c.Dir)
 	}
-	if err == nil {
-		err = quota.Set(ctx, s.Client, c.Dir.Ino, limit)
+	if limit == (quota.Amount{}) { // a domain that has moved can still lose its quota
+		plan.SkipFeature = true
+		return plan, nil
 	}
-	if err != nil {
-		return quota.Entry{}, fmt.Errorf("change the quota of %s: %w", c.Dir.Path, err)
-	}
-	return quota.Describe(ctx, s.Client, c.Dir)
+	return plan, s.checkQuotaDir(ctx, c.Dir)
 }
 
 // checkQuotaDir fails unless dir is an account, or a directory one level above the accounts.
@@ -84,9 +84,6 @@ func (s *Store) checkQuotaDir(ctx context.Context, dir quota.Dir) error {
 
 // enableQuotas raises the format of a single-node store. A cluster's needs an admin.
 func (s *Store) enableQuotas(ctx context.Context) error {
-	if s.Client.Map().Allows(adminapi.SetQuota.Feature) {
-		return nil
-	}
 	if s.Local == nil {
 		return fmt.Errorf("quotas are not enabled in this cluster; run 'pillarbox quota enable' with an admin's credentials: %w", objstore.NotPermitted)
 	}

@@ -11,7 +11,7 @@ import (
 	"pillarbox/objstore/seal"
 )
 
-func (m *mount) serveTrash(s *adminapi.Server) {
+func (m *mount) serveTrash(s *adminapi.Server, store adminapi.Enforcer) {
 	adminapi.TrashRules.Serve(s, func(ctx context.Context, _ none) (adminapi.TrashSettings, error) {
 		cm, err := m.latestMap(ctx)
 		if err != nil {
@@ -42,18 +42,18 @@ func (m *mount) serveTrash(s *adminapi.Server) {
 	adminapi.SeekTrashed.Serve(s, func(ctx context.Context, r adminapi.ByteRange) (adminapi.Result[adminapi.ByteRange], error) {
 		return adminapi.ResultOf(m.seekTrashed(ctx, r))
 	})
-	adminapi.EmptyTrash.Serve(s, func(ctx context.Context, c objstore.EmptyTrash) (adminapi.Result[none], error) {
+	adminapi.EmptyTrash.Serve(s, store, func(ctx context.Context, c objstore.EmptyTrash) (none, error) {
 		for {
 			if res, err := m.Store.Store.Apply(ctx, c, objstore.Committed); err != nil || res.Orphan == 0 {
-				return adminapi.ResultOf(none{}, err)
+				return none{}, err
 			}
 		}
 	})
-	adminapi.SetTrashedKey.Serve(s, func(ctx context.Context, k adminapi.VolumeKey) (adminapi.Result[none], error) {
-		return adminapi.ResultOf(none{}, m.FS.SetXattr(ctx, objstore.SetXattr{Ino: objstore.VolumeRoot(k.Volume), Name: seal.KeyAttr, Value: k.Key}))
+	adminapi.SetTrashedKey.Serve(s, store, func(ctx context.Context, k adminapi.VolumeKey) (none, error) {
+		return none{}, m.FS.SetXattr(ctx, objstore.SetXattr{Ino: objstore.VolumeRoot(k.Volume), Name: seal.KeyAttr, Value: k.Key})
 	})
-	adminapi.CopyXattrs.Serve(s, func(ctx context.Context, p adminapi.InodePair) (adminapi.Result[none], error) {
-		return adminapi.ResultOf(none{}, m.copyXattrs(ctx, p.From, p.To))
+	adminapi.CopyXattrs.Serve(s, store, func(ctx context.Context, p adminapi.InodePair) (none, error) {
+		return none{}, m.copyXattrs(ctx, p.From, p.To)
 	})
 }
 

@@ -11,6 +11,7 @@ import (
 	"github.com/dustin/go-humanize"
 	"golang.org/x/sys/unix"
 
+	"pillarbox/internal/audit"
 	"pillarbox/objstore"
 	"pillarbox/objstore/fault"
 )
@@ -25,7 +26,7 @@ func (h Host) Create(ctx context.Context, path string, size uint64) (_ Info, err
 	if err != nil {
 		return Info{}, err
 	}
-	defer func() { l.audit(ctx, err, "create", strconv.FormatInt(rounded, 10)) }()
+	defer func() { l.audit(ctx, err, audit.ImageCreate, strconv.FormatInt(rounded, 10)) }()
 	return l.create(rounded, func(*file) error { return nil })
 }
 
@@ -65,7 +66,7 @@ func (h Host) Clone(ctx context.Context, source, path string, progress func(done
 	if err != nil {
 		return Info{}, err
 	}
-	defer func() { from.audit(ctx, err, "clone", to.path) }()
+	defer func() { from.audit(ctx, err, audit.ImageClone, to.path) }()
 	src, err := from.open(unix.O_RDONLY)
 	if err != nil {
 		return Info{}, err
@@ -121,7 +122,7 @@ func (h Host) Resize(ctx context.Context, path string, size uint64, allowShrink 
 	if err != nil {
 		return Info{}, err
 	}
-	defer func() { l.audit(ctx, err, "resize", strconv.FormatInt(rounded, 10)) }()
+	defer func() { l.audit(ctx, err, audit.ImageResize, strconv.FormatInt(rounded, 10)) }()
 	f, err := l.open(unix.O_RDWR)
 	if err != nil {
 		return Info{}, err
@@ -169,7 +170,7 @@ func (h Host) Remove(ctx context.Context, path string) (_ string, err error) {
 	if err != nil {
 		return "", err
 	}
-	defer func() { l.audit(ctx, err, "rm") }()
+	defer func() { l.audit(ctx, err, audit.ImageRemove) }()
 	f, err := l.open(unix.O_RDONLY)
 	if err != nil {
 		return "", err

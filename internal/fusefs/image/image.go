@@ -17,6 +17,7 @@ import (
 	"github.com/dustin/go-humanize"
 	"golang.org/x/sys/unix"
 
+	"pillarbox/internal/audit"
 	"pillarbox/internal/fusefs/mountpoint"
 	"pillarbox/objstore"
 	"pillarbox/objstore/fault"
@@ -76,8 +77,8 @@ func (h Host) locate(path string) (location, error) {
 	return location{path, mount, h.Connect(mount)}, nil
 }
 
-func (l location) audit(ctx context.Context, err error, verb string, args ...string) {
-	l.process.Record(ctx, err, append([]string{"image", verb, l.path}, args...)...)
+func (l location) audit(ctx context.Context, err error, c audit.Command, args ...string) {
+	l.process.Record(ctx, err, c, append([]string{l.path}, args...)...)
 }
 
 // file is an open image.

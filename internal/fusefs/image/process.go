@@ -3,6 +3,7 @@ package image
 import (
 	"context"
 
+	"pillarbox/internal/audit"
 	"pillarbox/internal/fusefs/mountpoint"
 	"pillarbox/objstore"
 )
@@ -16,7 +17,7 @@ type Process interface {
 	// Failed lists the tracked devices that fail every request.
 	Failed(context.Context) ([]Attached, error)
 	// Record adds a change and its outcome to the audit log.
-	Record(ctx context.Context, outcome error, words ...string)
+	Record(ctx context.Context, outcome error, c audit.Command, args ...string)
 }
 
 // Host manages the images on this host's mounts.

@@ -16,7 +16,9 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"pillarbox/internal/audit"
 	"pillarbox/internal/fusefs/mountpoint"
+	"pillarbox/internal/plural"
 	"pillarbox/objstore"
 	"pillarbox/objstore/fault"
 )
@@ -54,15 +56,15 @@ func IsOutOfReach(err error) bool {
 func (m *Mount) Close() { _ = m.top.Close() } // it was only read
 
 // record adds a restore or a purge of so many files to the audit log.
-func (m *Mount) record(ctx context.Context, verb string, p Period, files int, err error) {
-	words := []string{"trash", verb, m.Path}
+func (m *Mount) record(ctx context.Context, c audit.Command, p Period, files int, err error) {
+	words := []string{m.Path}
 	if !p.Since.IsZero() {
 		words = append(words, "--since="+p.Since.Format(time.RFC3339))
 	}
 	if !p.Until.IsZero() {
 		words = append(words, "--until="+p.Until.Format(time.RFC3339))
 	}
-	m.source.Record(ctx, err, append(words, fmt.Sprintf("files=%d", files))...)
+	m.source.Record(ctx, err, c, append(words, fmt.Sprintf("files=%d", files))...)
 }
 
 // lstat returns an inode's number, and its link count if it is a directory.
@@ -116,7 +118,7 @@ func (m *Mount) readRange(ctx context.Context, w io.Writer, f *file, off, end ui
 		case errors.Is(err, objstore.Stale):
 			return errors.New("the file is no longer in the trash")
 		case err == nil && len(data) == 0:
-			return fmt.Errorf("only %d of %d bytes could be read", off, f.Attr.Size)
+			return fmt.Errorf("only %s could be read", plural.Of(off, f.Attr.Size, "byte", "bytes"))
 		case err == nil:
 			_, err = w.Write(data)
 		}

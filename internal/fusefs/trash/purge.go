@@ -1,6 +1,10 @@
 package trash
 
-import "context"
+import (
+	"context"
+
+	"pillarbox/internal/audit"
+)
 
 // Purged counts the files that Purge removed.
 type Purged struct {
@@ -33,7 +37,7 @@ func (m *Mount) Purge(ctx context.Context, p Period, dryRun bool) (total Purged,
 		return gone.commit(ctx, m)
 	})
 	if !dryRun {
-		m.record(ctx, "purge", p, total.Files, err)
+		m.record(ctx, audit.TrashPurge, p, total.Files, err)
 	}
 	return total, err
 }

@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sync/errgroup"
 	"golang.org/x/sys/unix"
 
+	"pillarbox/internal/audit"
 	"pillarbox/objstore"
 )
 
@@ -66,7 +67,7 @@ func (m *Mount) Restore(ctx context.Context, opt RestoreOptions) (Restored, erro
 	}
 	err := m.eachTree(ctx, func(t *tree) error { return r.tree(ctx, t) })
 	if !opt.DryRun {
-		m.record(ctx, "restore", opt.Period, len(r.result.Restored), err)
+		m.record(ctx, audit.TrashRestore, opt.Period, len(r.result.Restored), err)
 	}
 	return r.result, err
 }

@@ -3,6 +3,7 @@ package trash
 import (
 	"context"
 
+	"pillarbox/internal/audit"
 	"pillarbox/internal/fusefs/mountpoint"
 	"pillarbox/objstore"
 )
@@ -24,7 +25,7 @@ type Source interface {
 	// SetKey replaces the wrapped key of a removed account.
 	SetKey(ctx context.Context, vol objstore.VolumeID, key []byte) error
 	// Record adds a change and its outcome to the audit log.
-	Record(ctx context.Context, outcome error, words ...string)
+	Record(ctx context.Context, outcome error, c audit.Command, args ...string)
 }
 
 // Connect returns the Source of a mount.

@@ -1,0 +1,27 @@
+// Package audit names the audit log's entries for changes that do not pass through the
+// monitors. The monitors record their own commands; see package moncmd.
+package audit
+
+import "strings"
+
+// Command is the leading words of an entry, separated by spaces.
+type Command string
+
+// The commands.
+const (
+	QuotaSet     Command = "quota set"
+	Reload       Command = "reload"
+	TrashRestore Command = "trash restore"
+	TrashPurge   Command = "trash purge"
+	ImageCreate  Command = "image create"
+	ImageClone   Command = "image clone"
+	ImageResize  Command = "image resize"
+	ImageRemove  Command = "image rm"
+	KeyEncrypt   Command = "key encrypt"
+	KeyRewrap    Command = "key rewrap"
+	KeyForget    Command = "key forget"
+	DestroyKeys  Command = "destroy-keys"
+)
+
+// Words returns the words of an entry with the given arguments.
+func (c Command) Words(args ...string) []string { return append(strings.Fields(string(c)), args...) }
