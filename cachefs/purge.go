@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"pillarbox/internal/plural"
 	"pillarbox/objstore"
 )
 
@@ -103,7 +104,7 @@ func (p *purger) round(ctx context.Context) error {
 		for len(inos) > 0 {
 			n := min(len(inos), purgeBatch)
 			if err := p.purge(ctx, vol, inos[:n]); err != nil {
-				errs = append(errs, fmt.Errorf("purge %d inodes of volume %d: %w", n, vol, err))
+				errs = append(errs, fmt.Errorf("purge %s of volume %d: %w", plural.Count(n, "inode", "inodes"), vol, err))
 				p.add(inos[:n]...)
 			}
 			inos = inos[n:]

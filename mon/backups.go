@@ -12,6 +12,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"pillarbox/internal/mon/moncmd"
+	"pillarbox/internal/plural"
 	"pillarbox/objstore"
 )
 
@@ -164,7 +165,7 @@ func (st *Status) checkBackups(b *BackupStatus) {
 		st.Add(HealthCheck{"BACKUP_OLD", HealthWarn, "the last complete backup is too old", []string{detail}})
 	}
 	if b.Last != nil && b.Last.Unreadable > 0 {
-		detail := fmt.Sprintf("the backup of %s lacks %d chunks that were damaged in the store", b.Last.Time.Format(time.RFC3339), b.Last.Unreadable)
+		detail := fmt.Sprintf("the backup of %s lacks %s damaged in the store", b.Last.Time.Format(time.RFC3339), plural.Count(b.Last.Unreadable, "chunk that was", "chunks that were"))
 		st.Add(HealthCheck{"BACKUP_INCOMPLETE", HealthWarn, "the last backup lacks some mail", []string{detail}})
 	}
 }

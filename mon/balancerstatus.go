@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"pillarbox/internal/mon/moncmd"
+	"pillarbox/internal/plural"
 	"pillarbox/mon/balance"
 	"pillarbox/objstore"
 )
@@ -129,7 +130,7 @@ func poolsWithFewPGs(cm *objstore.Map) (list []string) {
 	for i := range cm.Pools {
 		p := &cm.Pools[i]
 		if n := balance.RecommendedPGs(cm, p); n > max(p.PGs, p.TargetPGs) {
-			list = append(list, fmt.Sprintf("pool %s has %d placement groups, too few to fill its OSDs evenly; run 'pillarbox pool set %[1]s pgs %[3]d'", p.Name, p.PGs, n))
+			list = append(list, fmt.Sprintf("pool %s has %s, too few to fill its OSDs evenly; run 'pillarbox pool set %[1]s pgs %[3]d'", p.Name, plural.Count(p.PGs, "placement group", "placement groups"), n))
 		}
 	}
 	return list

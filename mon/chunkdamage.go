@@ -28,10 +28,10 @@ func (st *Status) checkDamage() {
 			continue
 		}
 		if n := r.LostChunks(); n > 0 {
-			lost = append(lost, fmt.Sprintf("osd.%d has %d damaged chunks with no good copy on another OSD", o.ID, n))
+			lost = append(lost, fmt.Sprintf("osd.%d has %s with no good copy on another OSD", o.ID, plural.Count(n, "damaged chunk", "damaged chunks")))
 		}
 		if n := r.Bad - r.LostChunks(); n > 0 {
-			unrepaired = append(unrepaired, fmt.Sprintf("osd.%d has %d unreadable chunks that are not known to be lost: %s", o.ID, n, r.whyUnrepaired()))
+			unrepaired = append(unrepaired, fmt.Sprintf("osd.%d has %s not known to be lost: %s", o.ID, plural.Count(n, "unreadable chunk that is", "unreadable chunks that are"), r.whyUnrepaired()))
 		}
 	}
 	st.note(CodeDamage, HealthErr, plural.Word(len(lost), "%d OSD has damaged chunks", "%d OSDs have damaged chunks"), lost)

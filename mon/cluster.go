@@ -12,6 +12,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"pillarbox/internal/mon/moncmd"
+	"pillarbox/internal/plural"
 	"pillarbox/mon/pki"
 	"pillarbox/objstore"
 )
@@ -221,8 +222,8 @@ func (m *Monitor) BootWithFormat(ctx context.Context, b objstore.OSDInfo, format
 			return fmt.Errorf("osd.%d has directory %s, not %s: %w", b.ID, o.UUID, b.UUID, objstore.NotPermitted)
 		case b.Run == "" || b.Run == o.Run: // a program that does not count, or the same start again
 		case b.Starts <= o.Starts:
-			return fmt.Errorf("osd.%d was started %d times, but its directory is at start %d: it is a copy or from a backup and lacks acknowledged writes: %w",
-				b.ID, o.Starts, b.Starts, objstore.NotPermitted)
+			return fmt.Errorf("osd.%d was started %s, but its directory is at start %d: it is a copy or from a backup and lacks acknowledged writes: %w",
+				b.ID, plural.Count(o.Starts, "time", "times"), b.Starts, objstore.NotPermitted)
 		case o.Run != "" && (b.Addr != o.Addr || BindAddr(b.Addr) != b.Addr): // who has the IP address of the last start and its port has outlived it
 			if _, ok := there[b.ID]; ok {
 				return fmt.Errorf("osd.%d is still running at %s; stop it first: %w", b.ID, o.Addr, objstore.Unavailable)

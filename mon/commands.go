@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"pillarbox/internal/mon/moncmd"
+	"pillarbox/internal/plural"
 	"pillarbox/objstore"
 )
 
@@ -98,8 +99,8 @@ func stopsWrites(was, cm *objstore.Map) error {
 			continue
 		}
 		if left := cm.PoolDomains(p); left < p.MinSize {
-			return fmt.Errorf("pool %q would have %d failure domains (%s) to write to and needs %d: its mail would become unavailable; use --force to override: %w",
-				p.Name, left, p.DomainName(), p.MinSize, objstore.NotPermitted)
+			return fmt.Errorf("pool %q would have %s (%s) to write to and needs %d: its mail would become unavailable; use --force to override: %w",
+				p.Name, plural.Count(left, "failure domain", "failure domains"), p.DomainName(), p.MinSize, objstore.NotPermitted)
 		}
 	}
 	return nil
@@ -232,7 +233,7 @@ func recovered(cm *objstore.Map, reports map[int]Report) error {
 		led += r.Leads
 	}
 	if led < cm.Meta().PGs {
-		return fmt.Errorf("%d placement groups have no leader: %w", cm.Meta().PGs-led, objstore.NotPermitted)
+		return fmt.Errorf("%s no leader: %w", plural.Count(cm.Meta().PGs-led, "placement group has", "placement groups have"), objstore.NotPermitted)
 	}
 	return nil
 }

@@ -183,22 +183,22 @@ func (st *Status) check(cm *objstore.Map, outage time.Duration, balancing bool) 
 			unknown = append(unknown, fmt.Sprintf("%s has not reported on epoch %d yet", name, cm.Epoch))
 		}
 		if r.Lost > 0 {
-			degraded = append(degraded, fmt.Sprintf("%s has %d shards to reconstruct", name, r.Lost))
+			degraded = append(degraded, fmt.Sprintf("%s has %s to reconstruct", name, plural.Count(r.Lost, "shard", "shards")))
 		}
 		differ = append(differ, r.Differ...)
 		if r.Unasked > 0 {
-			unasked = append(unasked, fmt.Sprintf("%d placement groups led by %s have had no log shipping request for 30 seconds; check that 'pillarbox ship' is running", r.Unasked, name))
+			unasked = append(unasked, fmt.Sprintf("%s led by %s %s had no log shipping request for 30 seconds; check that 'pillarbox ship' is running", plural.Count(r.Unasked, "placement group", "placement groups"), name, plural.Word(r.Unasked, "has", "have")))
 		}
 		switch {
 		case r.Missing > 0:
-			moving = append(moving, fmt.Sprintf("%s has %d chunks to recover or rebalance", name, r.Missing))
+			moving = append(moving, fmt.Sprintf("%s has %s to recover or rebalance", name, plural.Count(r.Missing, "chunk", "chunks")))
 		case r.Unchecked:
 			moving = append(moving, name+" is scanning for misplaced chunks")
 		}
 	}
 	availability := HealthWarn
 	if n := cm.Meta().PGs - led; n > 0 && len(st.OSDs) > 0 {
-		unknown = append(unknown, fmt.Sprintf("%d of %d placement groups have no leader", n, cm.Meta().PGs))
+		unknown = append(unknown, fmt.Sprintf("%s %s no leader", plural.Of(n, cm.Meta().PGs, "placement group", "placement groups"), plural.Word(n, "has", "have")))
 		if outage >= leaderlessLimit {
 			availability = HealthErr
 			unknown = append(unknown, st.whyLeaderless(cm, n)...)
@@ -219,7 +219,7 @@ func (st *Status) check(cm *objstore.Map, outage time.Duration, balancing bool) 
 	for i := range cm.Pools {
 		if p := &cm.Pools[i]; p.Kind == objstore.DataPool && len(down) > 0 {
 			if groups, lacking := st.lacking(cm, p); groups > 0 {
-				degraded = append(degraded, fmt.Sprintf("pool %s: %d of %d placement groups lack %d of %d %s", p.Name, groups, p.PGs, lacking, p.PGs*p.Size, p.Pieces()))
+				degraded = append(degraded, fmt.Sprintf("pool %s: %s %s %d of %d %s", p.Name, plural.Of(groups, p.PGs, "placement group", "placement groups"), plural.Word(groups, "lacks", "lack"), lacking, p.PGs*p.Size, plural.Word(p.PGs*p.Size, "replica", p.Pieces())))
 			}
 		}
 	}
@@ -248,7 +248,7 @@ func (st *Status) check(cm *objstore.Map, outage time.Duration, balancing bool) 
 			}
 		}
 		if short > 0 {
-			few = append(few, fmt.Sprintf("pool %s of size %d: %d of %d placement groups have too few failure domains (%s)", p.Name, p.Size, short, p.PGs, p.DomainName()))
+			few = append(few, fmt.Sprintf("pool %s of size %d: %s %s too few failure domains (%s)", p.Name, p.Size, plural.Of(short, p.PGs, "placement group", "placement groups"), plural.Word(short, "has", "have"), p.DomainName()))
 		}
 	}
 	st.note("POOL_TOO_FEW_OSDS", HealthWarn, plural.Word(len(few), "%d pool has too few OSDs", "%d pools have too few OSDs"), few)
@@ -266,13 +266,13 @@ func (st *Status) incompleteGroups(balancing bool) (degraded, misplaced []string
 			continue
 		}
 		if n := r.Degraded - r.Misplaced; n > 0 {
-			degraded = append(degraded, fmt.Sprintf("%d placement groups led by osd.%d have replicas that are missing or catching up", n, o.ID))
+			degraded = append(degraded, fmt.Sprintf("%s led by osd.%d %s replicas that are missing or catching up", plural.Count(n, "placement group", "placement groups"), o.ID, plural.Word(n, "has", "have")))
 		}
 		if r.Misplaced > 0 {
-			misplaced = append(misplaced, fmt.Sprintf("%d placement groups led by osd.%d are moving to other OSDs", r.Misplaced, o.ID))
+			misplaced = append(misplaced, fmt.Sprintf("%s led by osd.%d %s moving to other OSDs", plural.Count(r.Misplaced, "placement group", "placement groups"), o.ID, plural.Word(r.Misplaced, "is", "are")))
 		}
 		if r.Receiving > 0 {
-			receiving = append(receiving, fmt.Sprintf("osd.%d is catching up: it has yet to receive %d placement groups", o.ID, r.Receiving))
+			receiving = append(receiving, fmt.Sprintf("osd.%d is catching up: it has yet to receive %s", o.ID, plural.Count(r.Receiving, "placement group", "placement groups")))
 		}
 	}
 	if len(degraded) == 0 && (balancing || len(misplaced) > 0) {
@@ -324,7 +324,7 @@ func fullPools(cm *objstore.Map) (list []string) {
 			}
 		}
 		if groups > 0 {
-			list = append(list, fmt.Sprintf("pool %s: %d of %d placement groups are full and reject new data", p.Name, groups, p.PGs))
+			list = append(list, fmt.Sprintf("pool %s: %s %s new data", p.Name, plural.Of(groups, p.PGs, "placement group", "placement groups"), plural.Word(groups, "is full and rejects", "are full and reject")))
 		}
 	}
 	return list

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"pillarbox/internal/mon/moncmd"
+	"pillarbox/internal/plural"
 	"pillarbox/objstore"
 )
 
@@ -105,7 +106,7 @@ func (c *stopCheck) refuseGroups(code StopCode, p *objstore.Pool, pgs []uint32, 
 	}
 	slices.Sort(pgs)
 	pgs = slices.Compact(pgs)
-	message := fmt.Sprintf("pool %s: %d of %d placement groups %s", p.Name, len(pgs), p.PGs, problem)
+	message := fmt.Sprintf("pool %s: %s %s", p.Name, plural.Of(len(pgs), p.PGs, "placement group", "placement groups"), problem)
 	c.verdict.Reasons = append(c.verdict.Reasons, StopReason{Code: code, Message: message, Pool: p.Name, PGs: pgs})
 }
 
@@ -189,7 +190,7 @@ func (c *stopCheck) checkOldLeaders(pgs []uint32) {
 		}
 	}
 	if led < len(pgs) {
-		c.refuseGroups(StopUnknown, meta, pgs, "have no known leader")
+		c.refuseGroups(StopUnknown, meta, pgs, plural.Word(len(pgs), "has", "have")+" no known leader")
 		return
 	}
 	replicas, leads, involved := map[int]int{}, map[int]int{}, map[int]bool{}
@@ -211,8 +212,8 @@ func (c *stopCheck) checkOldLeaders(pgs []uint32) {
 			c.refuse(StopUnknown, "osd.%d %s, and OSDs of an older release do not report which replicas have caught up", o.ID, why)
 		}
 	}
-	c.verdict.Warnings = append(c.verdict.Warnings, fmt.Sprintf("%d placement groups are led by OSDs of an older release (%s), which do not report replication lag",
-		len(pgs), strings.Join(old, ", ")))
+	c.verdict.Warnings = append(c.verdict.Warnings, fmt.Sprintf("%s led by OSDs of an older release (%s), which do not report replication lag",
+		plural.Count(len(pgs), "placement group is", "placement groups are"), strings.Join(old, ", ")))
 }
 
 // unsettled describes how an OSD differs from one at rest, or returns "". A leader
@@ -228,13 +229,13 @@ func (c *stopCheck) unsettled(o objstore.OSDInfo, replicas, leads int) string {
 	case r.Receiving > 0:
 		return "is catching up"
 	case r.Groups != replicas:
-		return fmt.Sprintf("has %d metadata replicas instead of %d", r.Groups, replicas)
+		return fmt.Sprintf("has %s instead of %d", plural.Count(r.Groups, "metadata replica", "metadata replicas"), replicas)
 	case r.MapFormat != 0:
 		return ""
 	case r.Degraded > 0:
 		return "leads degraded placement groups"
 	case r.Leads != leads:
-		return fmt.Sprintf("leads %d placement groups instead of %d", r.Leads, leads)
+		return fmt.Sprintf("leads %s instead of %d", plural.Count(r.Leads, "placement group", "placement groups"), leads)
 	case c.now.Sub(upSince) < oldOSDSettleTime:
 		return "is not known to have been up for a minute"
 	}
@@ -268,7 +269,7 @@ func (c *stopCheck) checkPool(p *objstore.Pool) {
 	}
 	c.refuseGroups(StopMinSize, p, small, fmt.Sprintf("would have fewer OSDs than min_size %d", p.MinSize))
 	c.refuseGroups(StopMinSize, p, full, fmt.Sprintf("would have fewer OSDs with free space than min_size %d", p.MinSize))
-	c.refuseGroups(StopMinSize, p, thin, fmt.Sprintf("would lose more than %d OSDs, too many to read a recent chunk that reached only min_size %d", spare, p.MinSize))
+	c.refuseGroups(StopMinSize, p, thin, fmt.Sprintf("would lose more than %s, too many to read a recent chunk that reached only min_size %d", plural.Count(spare, "OSD", "OSDs"), p.MinSize))
 	if affected && len(small) == 0 && p.MinSize == needed {
 		c.verdict.Warnings = append(c.verdict.Warnings, fmt.Sprintf("pool %s has min_size %d: a recent chunk that skipped a slow OSD may be unreadable during the stop", p.Name, p.MinSize))
 	}
@@ -283,11 +284,11 @@ func (c *stopCheck) checkRecovery() {
 		switch r := c.reports[o.ID]; {
 		case !o.Up:
 		case r.Missing > 0:
-			c.refuse(StopRecovering, "osd.%d has %d chunks to recover or rebalance", o.ID, r.Missing)
+			c.refuse(StopRecovering, "osd.%d has %s to recover or rebalance", o.ID, plural.Count(r.Missing, "chunk", "chunks"))
 		case r.Unchecked:
 			c.refuse(StopRecovering, "osd.%d has not finished checking for missing or misplaced chunks", o.ID)
 		case r.Bad > 0 && !slices.Contains(c.stop, o.ID):
-			c.refuse(StopRecovering, "osd.%d has %d damaged chunks; see 'pillarbox health detail'", o.ID, r.Bad)
+			c.refuse(StopRecovering, "osd.%d has %s; see 'pillarbox health detail'", o.ID, plural.Count(r.Bad, "damaged chunk", "damaged chunks"))
 		}
 	}
 }

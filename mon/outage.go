@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"pillarbox/internal/plural"
 	"pillarbox/objstore"
 )
 
@@ -85,11 +86,12 @@ func (st *Status) whyLeaderless(cm *objstore.Map, n int) (causes []string) {
 		names = append(names, broken[id])
 	}
 	if noQuorum > 0 {
-		causes = append(causes, fmt.Sprintf("%d placement groups have lost quorum: %s", min(n, noQuorum), strings.Join(names, ", ")))
+		causes = append(causes, fmt.Sprintf("%s lost quorum: %s", plural.Count(min(n, noQuorum), "placement group has", "placement groups have"), strings.Join(names, ", ")))
 	}
 	if n > noQuorum {
-		causes = append(causes, fmt.Sprintf("%d placement groups cannot elect a leader although most of their OSDs are up: "+
-			"check the network between the OSDs, and start any OSD that was marked out before its data had moved", n-noQuorum))
+		causes = append(causes, fmt.Sprintf("%s cannot elect a leader although most of %s OSDs are up: "+
+			"check the network between the OSDs, and start any OSD that was marked out before its data had moved",
+			plural.Count(n-noQuorum, "placement group", "placement groups"), plural.Word(n-noQuorum, "its", "their")))
 	}
 	return causes
 }

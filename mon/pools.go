@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"pillarbox/internal/mon/moncmd"
+	"pillarbox/internal/plural"
 	"pillarbox/objstore"
 )
 
@@ -180,7 +181,7 @@ func unused(cm *objstore.Map, p *objstore.Pool, reports map[int]Report) error {
 		case !there || r.Epoch < cm.Epoch:
 			return fmt.Errorf("osd.%d has not reported its usage of the pool yet: %w", o.ID, objstore.NotPermitted)
 		case r.Pools[p.ID].Chunks > 0:
-			return fmt.Errorf("osd.%d holds %d chunks of it: %w", o.ID, r.Pools[p.ID].Chunks, objstore.NotPermitted)
+			return fmt.Errorf("osd.%d holds %s of it: %w", o.ID, plural.Count(r.Pools[p.ID].Chunks, "chunk", "chunks"), objstore.NotPermitted)
 		}
 	}
 	return nil
@@ -218,7 +219,7 @@ func (m *Monitor) cmdPoolSet(ctx context.Context, req moncmd.PoolChange) (Change
 			}
 			have := cm.PoolDomains(p)
 			if n < p.Size && (n < 2 || n < have) && !forced {
-				return fmt.Errorf("pool %q can hold %d replicas, and fewer increase the risk of data loss; use --force to override: %w", p.Name, min(p.Size, have), objstore.NotPermitted)
+				return fmt.Errorf("pool %q can hold %s, and fewer increase the risk of data loss; use --force to override: %w", p.Name, plural.Count(min(p.Size, have), "replica", "replicas"), objstore.NotPermitted)
 			}
 			if n > p.Size { // else one write in one place would still do
 				p.MinSize = max(p.MinSize, n/2+1)

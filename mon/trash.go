@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"pillarbox/internal/mon/moncmd"
+	"pillarbox/internal/plural"
 	"pillarbox/objstore"
 )
 
@@ -47,8 +48,8 @@ func (st *Status) checkExpiry() {
 	var detail []string
 	for _, o := range st.OSDs {
 		if o.Report != nil && o.Report.Trash.DelaySeconds > 0 {
-			detail = append(detail, fmt.Sprintf("osd.%d keeps deleted mail at least %d hours longer than its retention, because a clock was wrong or the store was stopped",
-				o.ID, o.Report.Trash.DelaySeconds/3600))
+			detail = append(detail, fmt.Sprintf("osd.%d keeps deleted mail at least %s longer than its retention, because a clock was wrong or the store was stopped",
+				o.ID, plural.Count(o.Report.Trash.DelaySeconds/3600, "hour", "hours")))
 		}
 	}
 	st.note("TRASH_EXPIRY_DELAYED", HealthWarn, "trash expires late, because the clock cannot confirm its age (OSDs: %d)", detail)

@@ -40,7 +40,7 @@ func verifyBackups(c *cli.Context) error {
 		}
 	}
 	if bad > 0 {
-		err = failure(exitDamaged, "%d of %d backups are incomplete%s", bad, len(results), advice)
+		err = failure(exitDamaged, "%s %s incomplete%s", plural.Of(bad, len(results), "backup", "backups"), plural.Word(bad, "is", "are"), advice)
 	}
 	return errors.Join(err, show(c, results, func(w io.Writer) error { _, err := io.WriteString(w, text); return err }))
 }

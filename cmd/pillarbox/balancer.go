@@ -11,6 +11,7 @@ import (
 
 	"pillarbox/internal/mon/moncmd"
 	"pillarbox/internal/mon/monop"
+	"pillarbox/internal/plural"
 	"pillarbox/mon"
 	"pillarbox/objstore"
 )
@@ -63,7 +64,7 @@ func writeBalancer(w io.Writer, st *mon.BalancerStatus) error {
 func growthProgress(pools []objstore.Pool) (lines []string) {
 	for _, p := range pools {
 		if target := max(p.PGs, p.TargetPGs); p.Placed() < target {
-			lines = append(lines, fmt.Sprintf("pool %s: %d of %d placement groups exist, %d are placed", p.Name, p.PGs, target, p.Placed()))
+			lines = append(lines, fmt.Sprintf("pool %s: %s %s, %s placed", p.Name, plural.Of(p.PGs, target, "placement group", "placement groups"), plural.Word(p.PGs, "exists", "exist"), plural.Count(p.Placed(), "is", "are")))
 		}
 	}
 	return lines

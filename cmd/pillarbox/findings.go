@@ -27,7 +27,7 @@ func findingsText(f shipping.Findings, indent string) string {
 // findingsSummary counts the findings, and gives their remedies.
 func findingsSummary(f shipping.Findings) (parts []string) {
 	if f.LostFiles > 0 {
-		parts = append(parts, fmt.Sprintf("%s cannot be restored, because their data is missing or damaged", plural.Count(f.LostFiles, "file", "files")))
+		parts = append(parts, fmt.Sprintf("%s cannot be restored, because %s data is missing or damaged", plural.Count(f.LostFiles, "file", "files"), plural.Word(f.LostFiles, "its", "their")))
 	}
 	if n := len(f.KeyErrors); n > 0 {
 		parts = append(parts, fmt.Sprintf("%s cannot be decrypted (add the missing master keys with 'pillarbox key import')", plural.Count(n, "account", "accounts")))

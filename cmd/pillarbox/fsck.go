@@ -94,13 +94,13 @@ func printFsck(w io.Writer, format string, rep *osd.CheckReport) error {
 		fmt.Fprintf(w, "the store was not closed cleanly: the next start will remove %s\n", plural.Count(rep.Leftovers, "orphaned chunk", "orphaned chunks"))
 	}
 	if rep.Outside > rep.Kept {
-		fmt.Fprintf(w, "%d of the chunks are in external pools; check them with 'pillarbox verify'\n", rep.Outside-rep.Kept)
+		fmt.Fprintf(w, "%d of the chunks %s with 'pillarbox verify'\n", rep.Outside-rep.Kept, plural.Word(rep.Outside-rep.Kept, "is in an external pool; check it", "are in external pools; check them"))
 	}
 	if rep.Kept > 0 {
-		fmt.Fprintf(w, "%d of the chunks are staged for upload to external pools\n", rep.Kept)
+		fmt.Fprintf(w, "%d of the chunks %s staged for upload to external pools\n", rep.Kept, plural.Word(rep.Kept, "is", "are"))
 	}
-	_, err := fmt.Fprintf(w, "%s, %s, %s, %d bytes: %s\n",
-		plural.Count(rep.Volumes, "volume", "volumes"), plural.Count(rep.Inodes, "inode", "inodes"), plural.Count(rep.Chunks, "chunk", "chunks"), rep.Bytes, plural.Count(len(rep.Problems), "problem", "problems"))
+	_, err := fmt.Fprintf(w, "%s, %s, %s, %s: %s\n",
+		plural.Count(rep.Volumes, "volume", "volumes"), plural.Count(rep.Inodes, "inode", "inodes"), plural.Count(rep.Chunks, "chunk", "chunks"), plural.Count(rep.Bytes, "byte", "bytes"), plural.Count(len(rep.Problems), "problem", "problems"))
 	return err
 }
 

@@ -104,7 +104,7 @@ func printImport(w io.Writer, format string, rep *mailimport.Report, o *mailimpo
 	line("found: %s, %s, %s, %s, %s in %s, %s",
 		plural.Count(rep.Directories, "directory", "directories"), plural.Count(rep.Files, "file", "files"), plural.Count(rep.HardLinks, "hard link", "hard links"), plural.Count(rep.Symlinks, "symlink", "symlinks"), plural.Count(rep.Messages, "message", "messages"), plural.Count(rep.Mboxes, "mbox file", "mbox files"), humanize.IBytes(uint64(rep.Bytes)))
 	if rep.LocksLeft+rep.Special+rep.Internal > 0 {
-		line("skipped: %s, %d sockets, pipes and devices, %d mail reader pseudo-messages in mbox files", plural.Count(rep.LocksLeft, "lock file", "lock files"), rep.Special, rep.Internal)
+		line("skipped: %s, %s, %s in mbox files", plural.Count(rep.LocksLeft, "lock file", "lock files"), plural.Count(rep.Special, "socket, pipe or device", "sockets, pipes and devices"), plural.Count(rep.Internal, "mail reader pseudo-message", "mail reader pseudo-messages"))
 	}
 	if !o.DryRun {
 		line("copied: %d, already present: %d, failed: %d", rep.Copied, rep.Present, rep.Failed)
@@ -113,7 +113,7 @@ func printImport(w io.Writer, format string, rep *mailimport.Report, o *mailimpo
 		}
 	}
 	if rep.Gone > 0 {
-		line("%d were copied by an earlier run and have been removed since; remove %s to have them copied again", rep.Gone, terminal.Quote(rep.Journal))
+		line("%s copied by an earlier run and %s been removed since; remove %s to have %s copied again", plural.Count(rep.Gone, "was", "were"), plural.Word(rep.Gone, "has", "have"), terminal.Quote(rep.Journal), plural.Word(rep.Gone, "it", "them"))
 	}
 	if rep.Extra > 0 {
 		line("imported earlier but no longer in the source: %d; remove them with --delete", rep.Extra)

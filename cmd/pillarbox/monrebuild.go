@@ -13,6 +13,7 @@ import (
 
 	"pillarbox/cmd/internal/daemon"
 	"pillarbox/internal/mon/monrebuild"
+	"pillarbox/internal/plural"
 	"pillarbox/internal/terminal"
 )
 
@@ -156,7 +157,7 @@ var lostText = map[monrebuild.Item]string{
 }
 
 func monRebuiltText(opt daemon.RebuildOptions, r *monrebuild.Result) string {
-	text := fmt.Sprintf("Rebuilt the monitor of %s from map %d of %s, with %d S3 users.\n", terminal.Escape(r.FSID), r.MapEpoch, r.MapFrom, r.S3Users)
+	text := fmt.Sprintf("Rebuilt the monitor of %s from map %d of %s, with %s.\n", terminal.Escape(r.FSID), r.MapEpoch, r.MapFrom, plural.Count(r.S3Users, "S3 user", "S3 users"))
 	if len(r.Missing) > 0 {
 		text += fmt.Sprintf("OSDs without a report, which can rejoin later: %v\n", r.Missing)
 	}

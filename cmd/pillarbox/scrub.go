@@ -105,7 +105,7 @@ func scrubVerdict(answers []adminapi.ScrubResult) error {
 	case differ > 0:
 		return failure(exitDamaged, "%s replicas that differ", plural.Count(differ, "placement group has", "placement groups have"))
 	case failed > 0:
-		return fmt.Errorf("%d of %d OSDs could not be scrubbed; 'pillarbox scrub --resume OSD...' continues where they stopped", failed, len(answers))
+		return fmt.Errorf("%s could not be scrubbed; 'pillarbox scrub --resume OSD...' continues where %s stopped", plural.Of(failed, len(answers), "OSD", "OSDs"), plural.Word(failed, "it", "they"))
 	}
 	return nil
 }

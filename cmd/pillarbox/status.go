@@ -118,7 +118,7 @@ func writeStatus(w io.Writer, st *adminapi.StatusReport) error {
 		case sh.Uncovered == nil:
 			row("not shipped", "an unknown number of files")
 		case *sh.Uncovered > 0:
-			row("not shipped", "%s: a rebuild cannot restore them", plural.Count(*sh.Uncovered, "file", "files"))
+			row("not shipped", "%s: a rebuild cannot restore %s", plural.Count(*sh.Uncovered, "file", "files"), plural.Word(*sh.Uncovered, "it", "them"))
 		default:
 			state = "complete"
 		}

@@ -13,6 +13,7 @@ import (
 	"pillarbox/cmd/internal/node"
 	"pillarbox/cmd/internal/service"
 	"pillarbox/cmd/internal/supervisor"
+	"pillarbox/internal/plural"
 )
 
 func optionListFlag() cli.Flag {
@@ -65,7 +66,7 @@ func banner(opt *upOptions, info *datadir.Info, interactive bool) string {
 	text := fmt.Sprintf("Pillarbox is up: the cluster's mail is in %s.", point)
 	hints := " "
 	if info != nil {
-		text = fmt.Sprintf("Pillarbox is up: the mail lives in %s\n(store %s in %s; accounts are directories %d levels deep)", point, info.FSID, data, info.VolumeDepth)
+		text = fmt.Sprintf("Pillarbox is up: the mail lives in %s\n(store %s in %s; accounts are directories %s deep)", point, info.FSID, data, plural.Count(info.VolumeDepth, "level", "levels"))
 		hints = fmt.Sprintf(`
 
 Try next, in another terminal:

@@ -65,9 +65,9 @@ func runVerify(c *cli.Context, name string) (err error) {
 	case r.ShippedErr != nil:
 		fmt.Fprintln(w, terminal.Escape(r.ShippedErr.Error()))
 	case r.Compared:
-		fmt.Fprintf(w, "shipped: %d keys, all match the store\n", r.ShippedKeys)
+		fmt.Fprintf(w, "shipped: %s the store\n", plural.Count(r.ShippedKeys, "key, which matches", "keys, all match"))
 	}
-	fmt.Fprintf(w, "%s, %d bytes: %d missing or damaged; %s\n", plural.Count(r.Chunks, "chunk", "chunks"), r.Bytes, r.Bad, plural.Count(r.Orphans, "orphaned object", "orphaned objects"))
+	fmt.Fprintf(w, "%s, %s: %d missing or damaged; %s\n", plural.Count(r.Chunks, "chunk", "chunks"), plural.Count(r.Bytes, "byte", "bytes"), r.Bad, plural.Count(r.Orphans, "orphaned object", "orphaned objects"))
 	if r.Bad > 0 {
 		return failure(exitFailure, "%s missing or damaged in pool %s", plural.Count(r.Bad, "chunk is", "chunks are"), name)
 	}

@@ -45,7 +45,7 @@ func printOverwritten(w io.Writer, r *verify.OverwrittenReport) error {
 	var b strings.Builder
 	for _, f := range r.Damaged {
 		for _, d := range f.Ranges {
-			fmt.Fprintf(&b, "%s: %d bytes at %d: %s\n", terminal.Quote(f.Path), d.Length, d.Offset, d.Reason)
+			fmt.Fprintf(&b, "%s: %s at %d: %s\n", terminal.Quote(f.Path), plural.Count(d.Length, "byte", "bytes"), d.Offset, d.Reason)
 		}
 	}
 	_, err := fmt.Fprintf(w, "%s%s checked, %d damaged; damage in data that was merged, packed or copied later cannot be detected\n",

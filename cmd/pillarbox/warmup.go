@@ -69,7 +69,7 @@ func runWarmup(c *cli.Context) error {
 		return errors.Join(json.NewEncoder(c.App.Writer).Encode(all), err)
 	}
 	fmt.Fprintf(c.App.Writer, "%s, %s; %s of bodies fetched, %s already cached\n",
-		plural.Count(all.Dirs, "directory", "directories"), plural.Count(all.Files, "file", "messages and other files"), humanize.IBytes(all.Bytes), humanize.IBytes(all.Near))
+		plural.Count(all.Dirs, "directory", "directories"), plural.Count(all.Files, "file", "files"), humanize.IBytes(all.Bytes), humanize.IBytes(all.Near))
 	if all.Full {
 		fmt.Fprintln(c.App.Writer, "Some bodies were skipped: the total exceeds the disk cache size or --bytes.")
 	}

@@ -10,6 +10,7 @@ import (
 
 	"pillarbox/cmd/internal/admin"
 	"pillarbox/cmd/internal/adminapi"
+	"pillarbox/internal/plural"
 	"pillarbox/internal/terminal"
 )
 
@@ -41,7 +42,7 @@ func runWhere(c *cli.Context) error {
 }
 
 func writeWhere(w io.Writer, a *adminapi.FileLocation) error {
-	fmt.Fprintf(w, "%s: inode %v of volume %d, %d bytes\nmetadata: %v\n", terminal.Quote(a.Path), a.Inode, a.Volume, a.Size, a.Meta)
+	fmt.Fprintf(w, "%s: inode %v of volume %d, %s\nmetadata: %v\n", terminal.Quote(a.Path), a.Inode, a.Volume, plural.Count(a.Size, "byte", "bytes"), a.Meta)
 	if len(a.Extents) == 0 {
 		return nil
 	}

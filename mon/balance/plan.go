@@ -7,9 +7,9 @@
 package balance
 
 import (
-	"fmt"
 	"strings"
 
+	"pillarbox/internal/plural"
 	"pillarbox/objstore"
 )
 
@@ -41,15 +41,15 @@ func (s Step) Empty() bool { return s == Step{} }
 
 func (s Step) String() string {
 	var parts []string
-	add := func(n int, format string) {
+	add := func(n int, noun, verb string) {
 		if n > 0 {
-			parts = append(parts, fmt.Sprintf(format, n))
+			parts = append(parts, plural.Count(n, noun, noun+"s")+" "+verb)
 		}
 	}
-	add(s.Placed, "%d groups placed")
-	add(s.Moved, "%d replicas moved")
-	add(s.Leaders, "%d leaders moved")
-	add(s.Removed, "%d unused overrides removed")
+	add(s.Placed, "group", "placed")
+	add(s.Moved, "replica", "moved")
+	add(s.Leaders, "leader", "moved")
+	add(s.Removed, "unused override", "removed")
 	return strings.Join(parts, ", ")
 }
 

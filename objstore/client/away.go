@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"pillarbox/internal/plural"
 	"pillarbox/objstore"
 )
 
@@ -108,7 +109,7 @@ func (c *Client) gone(ids []int) (n int) {
 func (c *Client) groupAway(e *epoch, pg uint32) error {
 	acting := e.Acting(e.Meta(), pg)
 	if gone := c.gone(acting); gone > 0 && len(acting)-gone < len(acting)/2+1 {
-		return fmt.Errorf("%d of its %d OSDs have not answered for %v: %w", gone, len(acting), c.opt.Timeout, objstore.Unavailable)
+		return fmt.Errorf("%d of its %s %s not answered for %v: %w", gone, plural.Count(len(acting), "OSD", "OSDs"), plural.Word(gone, "has", "have"), c.opt.Timeout, objstore.Unavailable)
 	}
 	return nil
 }
@@ -132,7 +133,7 @@ func (c *Client) tooFew(pool *objstore.Pool, places []place) error {
 		ids[i] = p.osd
 	}
 	if gone := c.gone(ids); len(places)-gone < pool.MinSize && gone > 0 {
-		return fmt.Errorf("%d of %d OSDs have not answered for %v: %w", gone, len(places), c.opt.Timeout, objstore.Unavailable)
+		return fmt.Errorf("%s %s not answered for %v: %w", plural.Of(gone, len(places), "OSD", "OSDs"), plural.Word(gone, "has", "have"), c.opt.Timeout, objstore.Unavailable)
 	}
 	return nil
 }

@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"pillarbox/internal/plural"
 	"pillarbox/objstore"
 	"pillarbox/objstore/pool"
 )
@@ -179,12 +180,12 @@ func (c *Client) removeOutside(ctx context.Context, e *epoch, ids []objstore.Chu
 			return err
 		}
 		if err := s.Delete(ctx, list); err != nil {
-			return fmt.Errorf("remove %d chunks from pool %q: %w", len(list), p.Name, err)
+			return fmt.Errorf("remove %s from pool %q: %w", plural.Count(len(list), "chunk", "chunks"), p.Name, err)
 		}
 	}
 	for vol, list := range byVolume {
 		if _, err := c.apply(ctx, objstore.FreeChunks{Vol: vol, Chunks: list}, objstore.Ordered); err != nil {
-			return fmt.Errorf("record the removal of %d chunks of volume %d: %w", len(list), vol, err)
+			return fmt.Errorf("record the removal of %s of volume %d: %w", plural.Count(len(list), "chunk", "chunks"), vol, err)
 		}
 	}
 	return nil

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 
+	"pillarbox/internal/plural"
 	"pillarbox/objstore"
 )
 
@@ -65,7 +66,7 @@ func (b *Builder) Flush(ctx context.Context) error {
 		return err
 	}
 	if err := b.Target.PutChunk(ctx, id, b.data); err != nil {
-		return fmt.Errorf("store a pack of %d bodies: %w", len(b.files), err)
+		return fmt.Errorf("store a pack of %s: %w", plural.Count(len(b.files), "body", "bodies"), err)
 	}
 	id.Version |= b.moves[0].From.Version & objstore.SealedVersion // PutChunk has encrypted it like its sources
 	if _, err := b.Target.Apply(ctx, objstore.Pack{Vol: b.Volume, To: id, Moves: b.moves}, objstore.Committed); err != nil {

@@ -12,6 +12,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"pillarbox/internal/plural"
 	"pillarbox/internal/simsync"
 	"pillarbox/objstore"
 	"pillarbox/objstore/internal/upload"
@@ -194,7 +195,7 @@ func (c *copier) delete(ctx context.Context, chunks wanted) error {
 		names = append(names, copyName(id))
 	}
 	if err := c.store.Delete(ctx, names); err != nil {
-		return fmt.Errorf("delete the copies of %d bodies: %w", len(names), err)
+		return fmt.Errorf("delete the copies of %s: %w", plural.Count(len(names), "body", "bodies"), err)
 	}
 	return nil
 }

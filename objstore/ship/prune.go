@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"pillarbox/internal/plural"
 	"pillarbox/objstore"
 )
 
@@ -227,7 +228,7 @@ func (bs *Backups) reportMissing(ctx context.Context, unlisted []string) error {
 		if bs.RequestRepair(ctx, nil) != nil {
 			remedy += " with --full"
 		}
-		return fmt.Errorf("%w: %d objects are missing, such as %s; %s: %w", ErrIncomplete, len(unlisted), name, remedy, objstore.Corrupt)
+		return fmt.Errorf("%w: %s %s; %s: %w", ErrIncomplete, plural.Count(len(unlisted), "object is missing:", "objects are missing, such as"), name, remedy, objstore.Corrupt)
 	}
 	return nil
 }

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 
+	"pillarbox/internal/plural"
 	"pillarbox/objstore"
 )
 
@@ -283,7 +284,7 @@ func (a *auditor) extents(in *inode) error {
 	}
 	a.blocks += blocks
 	if blocks != in.Blocks && !a.unread {
-		return a.problem(Problem{Kind: ProblemExtents, Ino: ino, Detail: fmt.Sprintf("%d blocks counted as %d", blocks, in.Blocks)},
+		return a.problem(Problem{Kind: ProblemExtents, Ino: ino, Detail: fmt.Sprintf("%s counted as %d", plural.Count(blocks, "block", "blocks"), in.Blocks)},
 			func(f *fixer) error { return f.inode(ino, func(in *inode) { in.Blocks = blocks }) })
 	}
 	return nil
@@ -370,7 +371,7 @@ func (a *auditor) counters() error {
 	if ok && rec.inodes == a.count && rec.bytes == bytes && rec.next == next {
 		return nil
 	}
-	detail := fmt.Sprintf("%d inodes counted as %d, %d bytes as %d, next number %d is %d", a.count, rec.inodes, bytes, rec.bytes, next, rec.next)
+	detail := fmt.Sprintf("%s counted as %d, %d bytes as %d, next number %d is %d", plural.Count(a.count, "inode", "inodes"), rec.inodes, bytes, rec.bytes, next, rec.next)
 	return a.problem(Problem{Kind: ProblemCounter, Ino: objstore.VolumeRoot(a.vol), Detail: detail}, func(f *fixer) error {
 		f.vol.inodes, f.vol.bytes, f.vol.next, f.volDirty = a.count, bytes, next, true
 		return nil

@@ -3,6 +3,7 @@ package volume
 import (
 	"fmt"
 
+	"pillarbox/internal/plural"
 	"pillarbox/objstore"
 )
 
@@ -269,7 +270,7 @@ func (a *auditor) linksOf(ino objstore.Ino, info inodeInfo) error {
 // never thrown away by a repair.
 func (a *auditor) lost(ino objstore.Ino, info inodeInfo) error {
 	root := objstore.VolumeRoot(a.vol)
-	return a.problem(Problem{Kind: ProblemUnreachable, Ino: ino, Detail: fmt.Sprintf("%d links", info.nlink)}, func(f *fixer) error {
+	return a.problem(Problem{Kind: ProblemUnreachable, Ino: ino, Detail: plural.Count(info.nlink, "link", "links")}, func(f *fixer) error {
 		d := a.dirs[ino]
 		if err := f.nameLost(root, ino, uint32(info.typ)<<12); err != nil {
 			return err

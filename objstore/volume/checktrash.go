@@ -3,6 +3,7 @@ package volume
 import (
 	"fmt"
 
+	"pillarbox/internal/plural"
 	"pillarbox/objstore"
 )
 
@@ -50,7 +51,7 @@ func (a *auditor) checkTrashRefs(in inode) error {
 	if recorded == found {
 		return nil
 	}
-	return a.problem(Problem{Kind: ProblemTrash, Ino: in.Ino, Detail: fmt.Sprintf("%d trash entries counted as %d", found, recorded)},
+	return a.problem(Problem{Kind: ProblemTrash, Ino: in.Ino, Detail: fmt.Sprintf("%s counted as %d", plural.Count(found, "trash entry", "trash entries"), recorded)},
 		func(f *fixer) error { return f.inode(in.Ino, func(in *inode) { in.trashRefs = found }) })
 }
 

@@ -10,6 +10,7 @@ import (
 
 	"github.com/jonboulle/clockwork"
 
+	"pillarbox/internal/plural"
 	"pillarbox/objstore"
 )
 
@@ -91,7 +92,7 @@ func queryLeaders(ctx context.Context, c Cluster, self int, m *objstore.Map, ids
 	for pg, ids := range byGroup(m, ids) {
 		response, err := queryLeader(ctx, c, self, m, pg, ids, query)
 		if err != nil {
-			errs = append(errs, fmt.Errorf("ask placement group %d for %d chunks: %w", pg, len(ids), err))
+			errs = append(errs, fmt.Errorf("ask placement group %d for %s: %w", pg, plural.Count(len(ids), "chunk", "chunks"), err))
 			continue
 		}
 		for i, id := range ids {

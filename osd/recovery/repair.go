@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 
+	"pillarbox/internal/plural"
 	"pillarbox/internal/rare"
 	"pillarbox/objstore"
 	"pillarbox/objstore/ec"
@@ -189,5 +190,5 @@ func (r *Recoverer) fetchShards(ctx context.Context, pool *objstore.Pool, id obj
 			return shards, nil
 		}
 	}
-	return nil, fmt.Errorf("%d shards of chunk %v are left, %d are needed: %w: %w: %v", have, id, pool.Coding.K, why, objstore.Unavailable, errors.Join(errs...))
+	return nil, fmt.Errorf("%s of chunk %v %s left, %d are needed: %w: %w: %v", plural.Count(have, "shard", "shards"), id, plural.Word(have, "is", "are"), pool.Coding.K, why, objstore.Unavailable, errors.Join(errs...))
 }

@@ -222,7 +222,7 @@ func TestRansomwareOnNode(t *testing.T) {
 	}))
 	bodies, err := filepath.Glob(r.path("backups/bodies/*/*"))
 	r.must(errors.Join(err, os.Truncate(bodies[0], 50)))
-	r.refused(9, "backups are incomplete", "backup", "verify", "--from", r.path("backups"))
+	r.refused(9, " incomplete", "backup", "verify", "--from", r.path("backups"))
 }
 
 func TestRansomwareOnCluster(t *testing.T) {

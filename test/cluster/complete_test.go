@@ -219,7 +219,7 @@ func TestVerifyNeedsAccountKeys(t *testing.T) {
 	r.run(append(r.with("key", "forget"), strings.Fields(list)[0], point)...)
 	r.stop(d)
 
-	r.refused(9, "1 of 2 backups are incomplete", "backup", "verify", "--from", from)
+	r.refused(9, "1 of 2 backups is incomplete", "backup", "verify", "--from", from)
 	r.run(r.with("backup", "verify", "--from", from, "--at", time.Now().Format(time.RFC3339Nano))...)
 	r.refused(1, "the earliest time available is", "backup", "verify", "--from", from, "--at", "1d")
 	for _, mode := range [][]string{{"--dry-run"}, {"--data", r.path("restored")}} {

@@ -5,6 +5,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"pillarbox/internal/plural"
 )
 
 // deliverLink delivers as Postfix virtual(8) does.
@@ -116,7 +118,7 @@ func (w *worker) openOnce() error {
 		want += int64(w.box[i].size)
 	}
 	if count != len(w.box) || size != want {
-		return &MismatchError{w.maildir, fmt.Sprintf("lists %d messages of %d bytes, should be %d of %d", count, size, len(w.box), want)}
+		return &MismatchError{w.maildir, fmt.Sprintf("lists %s of %d bytes, should be %d of %d", plural.Count(count, "message", "messages"), size, len(w.box), want)}
 	}
 	return nil
 }

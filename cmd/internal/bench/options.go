@@ -6,6 +6,8 @@ import (
 	"os"
 	"slices"
 	"time"
+
+	"pillarbox/internal/plural"
 )
 
 // Options say what to measure. Start from Defaults.
@@ -52,7 +54,7 @@ func (o *Options) Validate() error {
 	case len(o.Workers) == 0:
 		return errors.New("no number of workers given")
 	case o.Messages < 2 || o.Messages > 1_000_000:
-		return fmt.Errorf("%d messages: must be 2 to 1000000", o.Messages)
+		return fmt.Errorf("%s: must be 2 to 1000000", plural.Count(o.Messages, "message", "messages"))
 	case o.MeanSize < minSize || o.MeanSize > maxSize/4:
 		return fmt.Errorf("mean size of %d bytes: must be %d to %d", o.MeanSize, minSize, maxSize/4)
 	case o.AttachSize < 1 || o.AttachSize > 1<<40:

@@ -9,6 +9,7 @@ import (
 	"text/tabwriter"
 	"time"
 
+	"pillarbox/internal/plural"
 	"pillarbox/internal/terminal"
 )
 
@@ -117,7 +118,7 @@ func (r *Report) WriteText(w io.Writer) error {
 				return err
 			}
 			workers = res.Workers
-			fmt.Fprintf(&b, "\n%d worker%s\n", workers, map[bool]string{false: "s"}[workers == 1])
+			fmt.Fprintf(&b, "\n%s\n", plural.Count(workers, "worker", "workers"))
 			head := "row           \tA per s\tp50\tp95\tp99\t"
 			if res.Versus != nil {
 				head += "B per s\tp50\tp95\tp99\tA/B\trounds\t"

@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"pillarbox/internal/plural"
 )
 
 // tally is what was measured of one row in one directory by one number of
@@ -74,9 +76,9 @@ func Run(ctx context.Context, o Options) (rep *Report, err error) {
 		p := &phase{opt: &o, rows: o.rows(), sites: sites, workers: n}
 		if err := p.run(ctx); err != nil {
 			if bad := (*MismatchError)(nil); ctx.Err() != nil && !errors.As(err, &bad) { // each worker says so
-				return rep, fmt.Errorf("with %d workers: %w", n, context.Cause(ctx))
+				return rep, fmt.Errorf("with %s: %w", plural.Count(n, "worker", "workers"), context.Cause(ctx))
 			}
-			return nil, fmt.Errorf("with %d workers: %w", n, err)
+			return nil, fmt.Errorf("with %s: %w", plural.Count(n, "worker", "workers"), err)
 		}
 		rep.add(p)
 	}
@@ -232,7 +234,7 @@ func (p *phase) progress(row string, i int) {
 	if p.opt.Progress == nil {
 		return
 	}
-	what := fmt.Sprintf("%d workers", p.workers)
+	what := plural.Count(p.workers, "worker", "workers")
 	if row != "" {
 		what += ", " + row
 	}
@@ -248,5 +250,5 @@ func system() string {
 	if err := unix.Uname(&u); err != nil {
 		return host
 	}
-	return fmt.Sprintf("%s, Linux %s, %d processors", host, unix.ByteSliceToString(u.Release[:]), runtime.NumCPU())
+	return fmt.Sprintf("%s, Linux %s, %s", host, unix.ByteSliceToString(u.Release[:]), plural.Count(runtime.NumCPU(), "processor", "processors"))
 }

@@ -13,6 +13,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"pillarbox/internal/plural"
 )
 
 // site is one of the directories measured, with the accounts made in it.
@@ -162,7 +164,7 @@ func checkSpace(o *Options, mean int) error {
 				d, free/(1<<30), devs[st.Dev]/(1<<30))
 		}
 		if fsStat.Files > 0 && fsStat.Ffree < inodes {
-			return fmt.Errorf("%s has %d inodes free, the benchmark needs %d", d, fsStat.Ffree, inodes)
+			return fmt.Errorf("%s has %s free, the benchmark needs %d", d, plural.Count(fsStat.Ffree, "inode", "inodes"), inodes)
 		}
 	}
 	return nil

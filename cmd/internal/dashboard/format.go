@@ -10,8 +10,8 @@ import (
 	"unicode/utf8"
 
 	"github.com/dustin/go-humanize"
-	"github.com/dustin/go-humanize/english"
 
+	words "pillarbox/internal/plural"
 	"pillarbox/internal/terminal"
 )
 
@@ -36,7 +36,7 @@ func templateFuncs() template.FuncMap {
 }
 
 func plural(n int, noun string) string {
-	return humanize.Comma(int64(n)) + " " + english.PluralWord(n, noun, "")
+	return humanize.Comma(int64(n)) + " " + words.Word(n, noun, noun+"s")
 }
 
 // sentence capitalizes the first letter.

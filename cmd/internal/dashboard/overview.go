@@ -69,8 +69,8 @@ func describeRedundancy(st *mon.Status, singleNode bool) string {
 		}
 	}
 	up := len(slices.DeleteFunc(slices.Clone(st.OSDs), func(o mon.OSDStatus) bool { return !o.Up }))
-	return fmt.Sprintf("%d of %d OSDs and %d of %d monitors are up. Configured redundancy: %s.",
-		up, len(st.OSDs), len(st.Mons)-len(st.Away), len(st.Mons), strings.Join(levels, "; "))
+	return fmt.Sprintf("%d of %s and %d of %s are up. Configured redundancy: %s.",
+		up, plural(len(st.OSDs), "OSD"), len(st.Mons)-len(st.Away), plural(len(st.Mons), "monitor"), strings.Join(levels, "; "))
 }
 
 func capacityCard(st *mon.Status) card {

@@ -25,7 +25,7 @@ func (s *Store) health(ctx context.Context) *mon.Status {
 		health.Raise(st, s.missingCredentials(m)...)
 	}
 	if c := s.Client.Stats(); c.GroupsAway > 0 {
-		health.Raise(st, fmt.Errorf("%d of %d metadata placement groups are unreachable; %d OSDs are not responding", c.GroupsAway, c.Groups, c.OSDsSilent))
+		health.Raise(st, fmt.Errorf("%s %s unreachable; %s not responding", plural.Of(c.GroupsAway, c.Groups, "metadata placement group", "metadata placement groups"), plural.Word(c.GroupsAway, "is", "are"), plural.Count(c.OSDsSilent, "OSD is", "OSDs are")))
 	}
 	if space, err := s.Client.StatFS(ctx); err != nil {
 		health.Raise(st, err)

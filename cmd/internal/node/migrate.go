@@ -10,6 +10,7 @@ import (
 	"pillarbox/cmd/internal/adminapi"
 	"pillarbox/internal/mon/monop"
 	"pillarbox/internal/objstore/poolmove"
+	"pillarbox/internal/plural"
 	"pillarbox/objstore"
 	"pillarbox/objstore/fault"
 )
@@ -56,7 +57,7 @@ func (s *Store) Migrate(ctx context.Context, req adminapi.MigrateRequest, progre
 	s.Client.SetMap(cm)
 	report, err := poolmove.Run(ctx, move)
 	if err != nil {
-		return report, fmt.Errorf("%d chunks were moved; run the command again to resume: %w", report.Chunks, err)
+		return report, fmt.Errorf("%s moved; run the command again to resume: %w", plural.Count(report.Chunks, "chunk was", "chunks were"), err)
 	}
 	return report, nil
 }

@@ -11,6 +11,7 @@ import (
 
 	"pillarbox/cmd/internal/datadir"
 	"pillarbox/internal/mon/health"
+	"pillarbox/internal/plural"
 	"pillarbox/mon"
 	"pillarbox/objstore"
 	"pillarbox/objstore/durable"
@@ -90,7 +91,7 @@ func (s *Store) poolDamage(ctx context.Context) (errs []error) {
 	files = slices.Compact(files)
 	lines := health.Describe(ctx, s.FS, files[:min(len(files), mon.MaxDamaged)])
 	if more := len(files) - mon.MaxDamaged; more > 0 {
-		lines = append(lines, fmt.Sprintf("at least %d more files are damaged; 'pillarbox verify' lists them all", more))
+		lines = append(lines, fmt.Sprintf("at least %s damaged; 'pillarbox verify' lists them all", plural.Count(more, "more file is", "more files are")))
 	}
 	if _, err := os.Lstat(s.poolDamageFile + unreadableSuffix); err == nil && s.poolDamageFile != "" {
 		lines = append(lines, fmt.Sprintf("the list of damaged bodies was unreadable; run 'pillarbox verify', then remove %s", s.poolDamageFile+unreadableSuffix))

@@ -40,10 +40,10 @@ func (g gap) String() string {
 		causes = append(causes, size+" of file data is in OSD pools, and --ship-bodies is off")
 	}
 	if g.missing > 0 {
-		causes = append(causes, fmt.Sprintf("%d bodies in OSD pools are unreadable or rejected by the provider (see the log)", g.missing))
+		causes = append(causes, fmt.Sprintf("%s in OSD pools %s unreadable or rejected by the provider (see the log)", plural.Count(g.missing, "body", "bodies"), plural.Word(g.missing, "is", "are")))
 	}
 	if g.refused > 0 {
-		causes = append(causes, fmt.Sprintf("the provider rejects %d bodies", g.refused))
+		causes = append(causes, fmt.Sprintf("the provider rejects %s", plural.Count(g.refused, "body", "bodies")))
 	}
 	return strings.Join(causes, ", and ")
 }

@@ -5,6 +5,7 @@ import (
 	"strconv"
 	"strings"
 
+	"pillarbox/internal/plural"
 	"pillarbox/objstore"
 )
 
@@ -76,7 +77,7 @@ func changesOf(about *About, detached bool) []Change {
 }
 
 func (c *changes) addCluster(l *Layout, restored *objstore.Map) {
-	c.add("", "layout", fmt.Sprintf("cluster of %d OSDs", l.OSDs), "single node, without the cluster's members and certificates")
+	c.add("", "layout", fmt.Sprintf("cluster of %s", plural.Count(l.OSDs, "OSD", "OSDs")), "single node, without the cluster's members and certificates")
 	c.add("", "flags", strings.Join(l.Flags, ","), strings.Join(restored.Flags, ","))
 	c.add("", "ratios", ratiosText(l.Ratios), ratiosText(restored.Ratios))
 	if l.BalancerOff {

@@ -7,6 +7,7 @@ import (
 
 	"github.com/dustin/go-humanize"
 
+	"pillarbox/internal/plural"
 	"pillarbox/mon"
 )
 
@@ -55,7 +56,7 @@ func (p Recovery) Active() bool { return p.Chunks > 0 || p.Scanning || p.Replica
 
 // String describes the recovery of chunks.
 func (p Recovery) String() string {
-	s := fmt.Sprintf("%d chunks to go", p.Chunks)
+	s := fmt.Sprintf("%s to go", plural.Count(p.Chunks, "chunk", "chunks"))
 	if p.ChunkBytes > 0 {
 		s += fmt.Sprintf(" (%s)", humanize.IBytes(p.ChunkBytes))
 	}
@@ -68,7 +69,7 @@ func (p Recovery) String() string {
 // CatchUp describes the snapshot transfers. The bytes are a lower bound, because a
 // replica finds its missing bodies while it compares itself with the leader.
 func (p Recovery) CatchUp() string {
-	s := fmt.Sprintf("%d metadata replicas to go", p.Replicas)
+	s := fmt.Sprintf("%s to go", plural.Count(p.Replicas, "metadata replica", "metadata replicas"))
 	if p.ReplicaBytes > 0 {
 		s += fmt.Sprintf(" (at least %s)", humanize.IBytes(p.ReplicaBytes))
 	}

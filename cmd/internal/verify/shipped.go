@@ -9,6 +9,7 @@ import (
 	"maps"
 
 	"pillarbox/cmd/internal/shipping"
+	"pillarbox/internal/plural"
 	"pillarbox/objstore"
 	"pillarbox/objstore/pool"
 	"pillarbox/objstore/volume"
@@ -86,7 +87,7 @@ func (v *verifier) compareShipped(ctx context.Context, store pool.Store) error {
 		maps.Copy(v.referenced, found.Names())
 		v.Compared, v.ShippedKeys = true, len(shipped.keys)
 		if n > 0 {
-			return fmt.Errorf("the data shipped to pool %s does not match the store: %d of %d keys differ", v.pool.Name, n, len(shipped.keys))
+			return fmt.Errorf("the data shipped to pool %s does not match the store: %s %s", v.pool.Name, plural.Of(n, len(shipped.keys), "key", "keys"), plural.Word(n, "differs", "differ"))
 		}
 		return nil
 	}

@@ -11,6 +11,8 @@ import (
 	"path/filepath"
 
 	"golang.org/x/sys/unix"
+
+	"pillarbox/internal/plural"
 )
 
 // Names of files being written: a dot keeps mail software away from them, and
@@ -58,7 +60,7 @@ func (e *entry) item() (*item, error) {
 		defer func() { _ = f.Close() }()
 		n, err := io.CopyBuffer(onlyWriter{w}, onlyReader{f}, buf)
 		if err == nil && n != e.st.Size {
-			err = fmt.Errorf("%s changed while it was read: it had %d bytes, now %d", e.src, e.st.Size, n)
+			err = fmt.Errorf("%s changed while it was read: it had %s, now %d", e.src, plural.Count(e.st.Size, "byte", "bytes"), n)
 		}
 		return err
 	}

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"pillarbox/internal/plural"
 	"pillarbox/mon"
 	"pillarbox/objstore"
 	"pillarbox/objstore/fault"
@@ -224,7 +225,7 @@ func lacks(cm, other *objstore.Map) string {
 		case p == nil || p.Name != want.Name || *cmp.Or(p.Coding, &objstore.Coding{}) != *cmp.Or(want.Coding, &objstore.Coding{}):
 			return fmt.Sprintf("pool %q", want.Name)
 		case p.PGs < want.PGs:
-			return fmt.Sprintf("%d placement groups of pool %q", want.PGs-p.PGs, want.Name)
+			return fmt.Sprintf("%s of pool %q", plural.Count(want.PGs-p.PGs, "placement group", "placement groups"), want.Name)
 		}
 	}
 	if cm.Format < other.Format {

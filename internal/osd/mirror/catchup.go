@@ -9,6 +9,7 @@ import (
 
 	"github.com/dustin/go-humanize"
 
+	"pillarbox/internal/plural"
 	"pillarbox/objstore"
 	"pillarbox/osd"
 )
@@ -25,7 +26,7 @@ type Progress struct {
 }
 
 func (p Progress) String() string {
-	return fmt.Sprintf("%d of %d placement groups, %s received", p.Copied, p.Groups, humanize.IBytes(uint64(p.Bytes)))
+	return fmt.Sprintf("%s, %s received", plural.Of(p.Copied, p.Groups, "placement group", "placement groups"), humanize.IBytes(uint64(p.Bytes)))
 }
 
 // Progress returns how far the cluster has been copied.

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 
+	"pillarbox/internal/plural"
 	"pillarbox/objstore"
 	"pillarbox/objstore/pool"
 	"pillarbox/objstore/volume"
@@ -74,7 +75,7 @@ func (m *Mirror) Empty(ctx context.Context, remove func(context.Context, *objsto
 			}
 			for p, list := range names {
 				if err := remove(ctx, p, list); err != nil {
-					return fmt.Errorf("remove %d bodies from pool %q: %w", len(list), p.Name, err)
+					return fmt.Errorf("remove %s from pool %q: %w", plural.Count(len(list), "body", "bodies"), p.Name, err)
 				}
 			}
 			pg := cm.Group(vol)
@@ -85,7 +86,7 @@ func (m *Mirror) Empty(ctx context.Context, remove func(context.Context, *objsto
 				return err
 			})
 			if err != nil && !errors.Is(err, objstore.NotFound) && !errors.Is(err, objstore.Stale) { // those: the volume is gone
-				return fmt.Errorf("record the removal of %d bodies of volume %d: %w", len(ids), vol, err)
+				return fmt.Errorf("record the removal of %s of volume %d: %w", plural.Count(len(ids), "body", "bodies"), vol, err)
 			}
 		}
 	}

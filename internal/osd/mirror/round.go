@@ -12,6 +12,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"pillarbox/internal/plural"
 	"pillarbox/objstore"
 	"pillarbox/objstore/volume"
 )
@@ -105,7 +106,7 @@ func (m *Mirror) poll(ctx context.Context, cm *objstore.Map, pgs []uint32) error
 	if len(failed) == 0 {
 		return nil
 	}
-	return fmt.Errorf("cannot replicate %d placement groups; first error: %w", len(failed), failed[0])
+	return fmt.Errorf("cannot replicate %s; first error: %w", plural.Count(len(failed), "placement group", "placement groups"), failed[0])
 }
 
 // followIdle follows the logs of the copied groups that are not being updated.

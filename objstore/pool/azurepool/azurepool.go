@@ -23,6 +23,7 @@ import (
 	"github.com/Azure/azure-sdk-for-go/sdk/storage/azblob/blockblob"
 	"github.com/Azure/azure-sdk-for-go/sdk/storage/azblob/container"
 
+	"pillarbox/internal/plural"
 	"pillarbox/objstore"
 	"pillarbox/objstore/pool"
 )
@@ -191,10 +192,10 @@ func (s *Store) deleteBatch(ctx context.Context, names []string) error {
 	}
 	out, err := s.client.SubmitBatch(ctx, batch, nil)
 	if err != nil {
-		return s.fail("delete", fmt.Sprint(len(names), " objects"), err)
+		return s.fail("delete", plural.Count(len(names), "object", "objects"), err)
 	}
 	if len(out.Responses) != len(names) {
-		return fmt.Errorf("delete %d objects: the store answered for %d: %w", len(names), len(out.Responses), objstore.Unavailable)
+		return fmt.Errorf("delete %s: the store answered for %d: %w", plural.Count(len(names), "object", "objects"), len(out.Responses), objstore.Unavailable)
 	}
 	for _, r := range out.Responses {
 		if r.Error != nil && !bloberror.HasCode(r.Error, bloberror.BlobNotFound) {

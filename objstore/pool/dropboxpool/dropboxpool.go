@@ -16,6 +16,7 @@ import (
 	"github.com/dropbox/dropbox-sdk-go-unofficial/v6/dropbox/async"
 	"github.com/dropbox/dropbox-sdk-go-unofficial/v6/dropbox/files"
 
+	"pillarbox/internal/plural"
 	"pillarbox/objstore"
 	"pillarbox/objstore/pool"
 )
@@ -149,7 +150,7 @@ func (s *Store) List(ctx context.Context, from string) (list []pool.Object, next
 func (s *Store) Delete(ctx context.Context, names []string) error {
 	for batch := range slices.Chunk(names, deleteBatch) {
 		if err := s.deleteBatch(ctx, batch); err != nil {
-			return fmt.Errorf("delete %d objects: %w", len(batch), err)
+			return fmt.Errorf("delete %s: %w", plural.Count(len(batch), "object", "objects"), err)
 		}
 	}
 	return nil

@@ -10,6 +10,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"pillarbox/internal/plural"
 	"pillarbox/objstore"
 	"pillarbox/objstore/pool"
 )
@@ -49,7 +50,7 @@ func (s *Stats) Problem() error {
 	case s.Away != "":
 		return objstore.PoolAway.Errorf("pool %q fails every request: %s", s.Pool, s.Away)
 	case time.Now().Before(s.Slowed):
-		return objstore.PoolSlow.Errorf("pool %q is rate limited: %d requests were throttled", s.Pool, s.Throttled)
+		return objstore.PoolSlow.Errorf("pool %q is rate limited: %s throttled", s.Pool, plural.Count(s.Throttled, "request was", "requests were"))
 	case s.Versioned:
 		return objstore.PoolVersioned.Errorf("pool %q: %s", s.Pool, VersionedAdvice)
 	}

@@ -13,6 +13,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"pillarbox/internal/plural"
 	"pillarbox/objstore"
 	"pillarbox/objstore/pool"
 	"pillarbox/objstore/pool/layer"
@@ -205,7 +206,7 @@ func (c *checker) list(ctx context.Context) error {
 		return nil
 	})
 	if err == nil && len(unlisted) > 0 {
-		err = fmt.Errorf("%d of %d new objects are not listed with their size and time; backups need current listings", len(unlisted), listedObjects)
+		err = fmt.Errorf("%d of %d new objects %s size and time; backups need current listings", len(unlisted), listedObjects, plural.Word(len(unlisted), "is not listed with its", "are not listed with their"))
 	}
 	return err
 }

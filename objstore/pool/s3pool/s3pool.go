@@ -22,6 +22,7 @@ import (
 	"github.com/aws/smithy-go"
 	smithyhttp "github.com/aws/smithy-go/transport/http"
 
+	"pillarbox/internal/plural"
 	"pillarbox/objstore"
 	"pillarbox/objstore/pool"
 )
@@ -216,7 +217,7 @@ func (s *Store) deleteBatch(ctx context.Context, names []string) error {
 		})
 	}
 	if err != nil {
-		return s.fail("delete", fmt.Sprint(len(names), " objects"), err)
+		return s.fail("delete", plural.Count(len(names), "object", "objects"), err)
 	}
 	for _, e := range out.Errors {
 		if aws.ToString(e.Code) != "NoSuchKey" {

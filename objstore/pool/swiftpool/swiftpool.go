@@ -17,6 +17,7 @@ import (
 
 	"github.com/ncw/swift/v2"
 
+	"pillarbox/internal/plural"
 	"pillarbox/objstore"
 	"pillarbox/objstore/pool"
 )
@@ -164,7 +165,7 @@ func (s *Store) deleteBatch(ctx context.Context, names []string) error {
 		full[i] = s.prefix + name
 	}
 	bulk := true
-	err := request(ctx, "delete", fmt.Sprint(len(names), " objects"), func(ctx context.Context) error {
+	err := request(ctx, "delete", plural.Count(len(names), "object", "objects"), func(ctx context.Context) error {
 		out, err := s.conn.BulkDelete(ctx, s.container, full)
 		var answer *swift.Error
 		if errors.As(err, &answer) && (answer.StatusCode == http.StatusForbidden || answer.StatusCode == http.StatusMethodNotAllowed || answer.StatusCode == http.StatusNotImplemented) {
