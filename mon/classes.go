@@ -3,9 +3,9 @@ package mon
 import (
 	"context"
 	"fmt"
-	"strings"
 
 	"pillarbox/internal/mon/moncmd"
+	"pillarbox/internal/plural"
 	"pillarbox/objstore"
 )
 
@@ -24,8 +24,8 @@ func poolClass(s string) (objstore.DeviceClass, error) {
 // checkClassDomains refuses a pool whose class has fewer failure domains than its size.
 func checkClassDomains(cm *objstore.Map, p *objstore.Pool) error {
 	if have := cm.PoolDomains(p); p.Class != objstore.NoClass && p.Outside == nil && have < p.Size {
-		return fmt.Errorf("pool %q needs %d failure domains (%s) and would have %d; give more OSDs that class, or use --force: %w",
-			p.Name, p.Size, p.DomainName(), have, objstore.NotPermitted)
+		return fmt.Errorf("pool %q needs %s (%s) and would have %d; give more OSDs that class, or use --force: %w",
+			p.Name, plural.Count(p.Size, "failure domain", "failure domains"), p.DomainName(), have, objstore.NotPermitted)
 	}
 	return nil
 }
@@ -42,30 +42,11 @@ func setPoolClass(cm *objstore.Map, p *objstore.Pool, value string, forced bool)
 	return checkClassDomains(cm, p)
 }
 
-func (m *Monitor) cmdSetClass(ctx context.Context, req moncmd.Class) (Changed, error) {
-	cm, err := m.Map(ctx)
-	if err != nil {
-		return Changed{}, err
-	}
-	// The class of an OSD needs no new map format, but an older monitor would drop
-	// it when it next writes the map.
-	if feature := moncmd.OSDSetClass.Feature; !cm.Allows(feature) {
-		older, err := m.monsWithout(ctx, featureMapFormat(feature.Format()))
-		if err != nil {
-			return Changed{}, err
-		}
-		if len(older) > 0 {
-			return Changed{}, fmt.Errorf("these monitors are not known to support device classes: %s; upgrade, start or remove them: %w", strings.Join(older, ", "), objstore.NotPermitted)
-		}
-	}
-	return m.classifyOSDs(ctx, req)
-}
-
 func (m *Monitor) cmdRemoveClass(ctx context.Context, req moncmd.OSDs) (Changed, error) {
-	return m.classifyOSDs(ctx, moncmd.Class{Class: objstore.NoClass, OSDs: req.OSDs, Force: req.Force})
+	return m.cmdSetClass(ctx, moncmd.Class{Class: objstore.NoClass, OSDs: req.OSDs, Force: req.Force})
 }
 
-func (m *Monitor) classifyOSDs(ctx context.Context, req moncmd.Class) (Changed, error) {
+func (m *Monitor) cmdSetClass(ctx context.Context, req moncmd.Class) (Changed, error) {
 	return m.change(ctx, req.Force, func(cm *objstore.Map) error {
 		was := cm.Clone()
 		for _, name := range req.OSDs {

@@ -24,6 +24,9 @@ func handle[Req, Res any](c moncmd.Command[Req], fn handlerFunc[Req, Res]) handl
 		if err != nil {
 			return nil, err
 		}
+		if err := m.checkFeature(ctx, c.Spec, moncmd.Forced(options)); err != nil {
+			return nil, err
+		}
 		res, err := fn(m, ctx, req)
 		if err != nil {
 			return nil, err

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"sync"
 
+	"pillarbox/internal/mon/moncmd"
 	"pillarbox/objstore"
 )
 
@@ -138,6 +139,28 @@ func (m *Monitor) checkFormat(ctx context.Context, cm *objstore.Map, forced bool
 	}
 	return fmt.Errorf("this change needs cluster map format %d, which these connected clients cannot read: %s; upgrade or stop them, or use --force: %w",
 		cm.Format, strings.Join(clients, ", "), objstore.NotPermitted)
+}
+
+// checkFeature refuses a command whose declared feature the cluster cannot use yet.
+func (m *Monitor) checkFeature(ctx context.Context, c moncmd.Spec, forced bool) error {
+	if c.Feature.In(baseFormat) {
+		return nil
+	}
+	cm, err := m.Map(ctx)
+	if err != nil || cm.Allows(c.Feature) {
+		return err
+	}
+	if c.MonitorsOnly == "" {
+		raised := cm.Clone()
+		raised.Enable(c.Feature)
+		return m.checkFormat(ctx, raised, forced)
+	}
+	// An older monitor would drop the setting when it next writes the map.
+	older, err := m.monsWithout(ctx, featureMapFormat(c.Feature.Format()))
+	if err != nil || len(older) == 0 {
+		return err
+	}
+	return fmt.Errorf("these monitors are not known to support %s: %s; upgrade, start or remove them: %w", c.MonitorsOnly, strings.Join(older, ", "), objstore.NotPermitted)
 }
 
 // admit refuses a program that reads up to the given format if the map is newer.

@@ -34,9 +34,14 @@ type Spec struct {
 	Name   string // the leading words, separated by spaces
 	Access Access
 
-	// Feature is the newest feature that some form of the command needs. The monitor
-	// raises the map format only when the changed map uses it.
+	// Feature is needed by every form of the command. The monitor refuses the command
+	// while the map's format cannot be raised to it. A feature that only some arguments
+	// need is not declared: the monitor finds it in the changed map.
 	Feature objstore.Feature
+
+	// MonitorsOnly, if set, is the name of Feature in errors. The command then leaves the
+	// format as it is, and only the monitors must support the feature.
+	MonitorsOnly string
 
 	selector string // an option that distinguishes the command from another with the same name
 }
@@ -153,6 +158,12 @@ func (c Command[Req]) Recognize(words []string, options map[string]string) (r Re
 	}
 	r, err := c.Decode(words[len(c.Words()):], options)
 	return r, err == nil
+}
+
+// Forced reports whether a message has the --force option.
+func Forced(options map[string]string) bool {
+	var r Switch
+	return decodeParams(r.params(), nil, options) == nil && r.Force
 }
 
 // Parse returns the request for the operands and the --force flag of a command line.

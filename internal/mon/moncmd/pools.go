@@ -9,18 +9,18 @@ import (
 
 // Commands for pools.
 var (
-	PoolCreate = declare[NewPool](Spec{Name: "pool create", Feature: objstore.FeatureDeviceClasses})
+	PoolCreate = declare[NewPool](Spec{Name: "pool create"})
 	PoolRemove = declare[Target](Spec{Name: "pool rm"})
-	PoolSet    = declare[PoolChange](Spec{Name: "pool set", Feature: objstore.FeatureSplits})
+	PoolSet    = declare[PoolChange](Spec{Name: "pool set"})
 )
 
 // Commands for directory rules. The caller looks up the directory.
 var (
 	PoolRuleSet    = declare[PoolRule](Spec{Name: "pool rule set", Feature: objstore.FeatureDataPools}).checked(checkPoolRule)
 	PoolRuleRemove = declare[PoolRuleDir](Spec{Name: "pool rule rm"})
-	TrashSet       = declare[TrashRule](Spec{Name: "trash set", Feature: objstore.FeatureTrash}).checked(checkTrashRule)
+	TrashSet       = declare[TrashRule](Spec{Name: "trash set"}).checked(checkTrashRule)
 	TrashUnset     = declare[RuleDir](Spec{Name: "trash unset"})
-	TierSet        = declare[TierRule](Spec{Name: "tier set", Feature: objstore.FeatureTiering}).checked(checkTierRule)
+	TierSet        = declare[TierRule](Spec{Name: "tier set"}).checked(checkTierRule)
 	TierUnset      = declare[RuleDir](Spec{Name: "tier unset"})
 )
 
