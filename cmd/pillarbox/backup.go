@@ -13,10 +13,9 @@ import (
 	"github.com/dustin/go-humanize"
 	"github.com/urfave/cli/v2"
 
+	"pillarbox/cmd/internal/admin"
 	"pillarbox/cmd/internal/adminapi"
-	"pillarbox/cmd/internal/daemon"
 	"pillarbox/cmd/internal/shipping"
-	"pillarbox/internal/fusefs/mountpoint"
 	"pillarbox/internal/osd/mirror"
 	"pillarbox/internal/plural"
 	"pillarbox/internal/terminal"
@@ -33,7 +32,7 @@ func backupCommand() *cli.Command {
 	retention := func() cli.Flag {
 		return &cli.StringFlag{Name: "retention", Usage: "delete the backups that are not needed to restore the last `DURATION`, such as 30d"}
 	}
-	return &cli.Command{
+	return onStore(&cli.Command{
 		Name: "backup", Usage: "write an incremental, encrypted backup of a running store", ArgsUsage: " ",
 		Description: "A backup is a consistent state of the whole store, with the large bodies of every data pool. Only objects that " +
 			"LOCATION lacks are uploaded, so an interrupted backup resumes. Restore with 'pillarbox rebuild'.",
@@ -59,7 +58,7 @@ func backupCommand() *cli.Command {
 			},
 			backupMaxAgeCommand(),
 		},
-	}
+	})
 }
 
 // interruptible makes Ctrl-C cancel the command's context, so that it can remove its locks and temporary files.
@@ -69,67 +68,54 @@ func interruptible(c *cli.Context) (stop func()) {
 	return stop
 }
 
-// backupJob is a backup of the single-node store in data, or else of a cluster.
-type backupJob struct {
-	daemon.BackupOptions
-	data string
-}
-
 // parseBackup checks the values before it looks for missing flags, so that `settings check` finds bad ones in an incomplete table.
-func parseBackup(c *cli.Context) (job backupJob, _ error) {
+func parseBackup(c *cli.Context) (opt admin.BackupOptions, _ error) {
 	store, storeErr := storeOptions(c)
 	retention, err := shipping.ParseRetention(cmp.Or(c.String("retention"), off))
 	if err := cmp.Or(storeErr, err); err != nil {
-		return job, err
+		return opt, err
 	}
-	job = backupJob{daemon.BackupOptions{Conf: store.Conf, Dir: c.String("work-dir"), Stack: store.Stack}, store.Data}
-	job.To, job.KeyFile, job.Retention = c.String("to"), store.Stack.KeyFile, *retention
-	job.Full = c.Bool("full")
-	if job.data != "" && (job.Dir != "" || len(store.Stack.Pools) > 0) {
-		return job, usageError("--work-dir and --pool apply only to a cluster, and cannot be combined with --data")
+	opt = admin.BackupOptions{WorkDir: c.String("work-dir"), Access: store.Stack}
+	opt.To, opt.KeyFile, opt.Retention, opt.Full = c.String("to"), store.Stack.KeyFile, *retention, c.Bool("full")
+	if store.Data != "" {
+		err = opt.Check(true)
 	}
-	if err := needs("to", "key-file")(c); err != nil {
-		return job, err
+	return opt, cmp.Or(err, needs("to", "key-file")(c))
+}
+
+func backUp(c *cli.Context, s *admin.Store, opt admin.BackupOptions) (*adminapi.BackupReport, error) {
+	if err := opt.Check(s.SingleNode()); err != nil { // before the log says that a backup starts
+		return nil, err
 	}
-	if job.data == "" && job.Dir == "" {
-		return job, usageError("backup needs --data DIR for a single-node store, or --work-dir DIR for a cluster")
-	}
-	return job, nil
+	progress := startProgress(c.App.ErrWriter, "starting the backup")
+	defer progress.close()
+	progress.logStep()
+	return s.Backup(c.Context, opt, admin.BackupProgress{
+		Connecting: func() { progress.show("connecting to the cluster", 0, 0) },
+		Copying: func(p mirror.Progress) {
+			progress.show("copying the cluster: "+p.String(), int64(p.Copied), int64(p.Groups))
+		},
+		Writing: func(done, total int64) {
+			if total == 0 {
+				progress.show("reading metadata: "+formatSize(done), 0, 0)
+			} else {
+				progress.show("copying large bodies", done, total)
+			}
+		},
+	})
 }
 
 func runBackup(c *cli.Context) error {
 	if _, err := operands(c); err != nil {
 		return err
 	}
-	job, err := parseBackup(c)
+	opt, err := parseBackup(c)
 	if err != nil {
 		return err
 	}
-	opt := job.BackupOptions
-	if err := cmp.Or(mountpoint.ResolveIfSet(&opt.To), mountpoint.ResolveIfSet(&opt.Dir)); err != nil {
-		return err
-	}
 	defer interruptible(c)()
-	progress := startProgress(c.App.ErrWriter, "starting the backup")
-	progress.logStep()
-	opt.Progress = func(done, total int64) {
-		if total == 0 {
-			progress.show("reading metadata: "+formatSize(done), 0, 0)
-		} else {
-			progress.show("copying large bodies", done, total)
-		}
-	}
-	var r *adminapi.BackupReport
-	if job.data == "" {
-		progress.show("connecting to the cluster", 0, 0)
-		opt.Copying = func(p mirror.Progress) {
-			progress.show("copying the cluster: "+p.String(), int64(p.Copied), int64(p.Groups))
-		}
-		r, err = daemon.BackUp(c.Context, opt)
-	} else {
-		r, err = adminapi.FollowBackup(c.Context, adminapi.Store(job.data), opt.BackupRequest, opt.Progress)
-	}
-	if progress.close(); r == nil {
+	r, err := query(c, selector(c), func(s *admin.Store, _ context.Context) (*adminapi.BackupReport, error) { return backUp(c, s, opt) })
+	if r == nil {
 		return err
 	}
 	if r.Unreadable > 0 {

@@ -13,7 +13,6 @@ import (
 	"pillarbox/cmd/internal/admin"
 	"pillarbox/cmd/internal/adminapi"
 	"pillarbox/cmd/internal/summary"
-	"pillarbox/internal/fusefs/mountpoint"
 	"pillarbox/internal/plural"
 	"pillarbox/internal/terminal"
 	"pillarbox/objstore/client"
@@ -41,44 +40,32 @@ type cacheReport struct {
 	*adminapi.MountStats
 }
 
-// selectMounts returns the mount points that the command names, or else all on this host.
-func selectMounts(c *cli.Context) ([]string, error) {
-	switch sel := selector(c); {
-	case c.NArg() > 1:
-		return nil, usageError("pillarbox cache stats takes one MOUNTPOINT")
-	case c.NArg() == 1 && sel.Data != "":
-		return nil, usageError("MOUNTPOINT cannot be combined with --data")
-	case c.NArg() == 1:
-		return c.Args().Slice(), nil
-	case sel.Data != "":
-		st, err := adminapi.Status.Call(c.Context, adminapi.Store(sel.Data), adminapi.None{})
-		if err != nil {
-			return nil, err
-		}
-		if st.Mountpoint == "" {
-			return nil, usageError("%s holds no mounted store", terminal.Quote(sel.Data))
-		}
-		return []string{st.Mountpoint}, nil
-	case sel.ConfGiven:
-		return admin.MountsOf(sel.Conf)
-	}
-	return mountpoint.Live()
-}
-
 func runCacheStats(c *cli.Context) error {
-	points, err := selectMounts(c)
+	var mounts []admin.Mount
+	sel, named, err := atMountPoint(c)
+	switch {
+	case err != nil:
+	case named:
+		mounts, err = mountsOf(c, sel)
+	default:
+		mounts, err = admin.AllMounts()
+	}
 	if err != nil {
 		return err
 	}
 	var list []cacheReport
 	var failed error
-	for _, p := range points {
-		stats, err := adminapi.Stats.Call(c.Context, adminapi.Mount(p), adminapi.None{})
+	for _, m := range mounts {
+		point, err := m.Point(c.Context)
+		if err != nil {
+			return err
+		}
+		stats, err := adminapi.Stats.Call(c.Context, m.Process, adminapi.None{})
 		if err != nil {
 			failed = errors.Join(failed, err)
 			continue
 		}
-		r := cacheReport{p, stats}
+		r := cacheReport{point, stats}
 		r.Ops = nil // that is what stats is for
 		list = append(list, r)
 	}

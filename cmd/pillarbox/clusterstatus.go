@@ -68,7 +68,11 @@ func writeCluster(w io.Writer, st *mon.Status) error {
 
 // watchStatus shows the status, then a line for whatever changes, until Ctrl-C.
 func watchStatus(c *cli.Context) error {
-	return withAdmin(c, func(s *admin.Store) error { return watchStore(c, s) })
+	sel, _, err := atMountPoint(c)
+	if err != nil {
+		return err
+	}
+	return admin.With(c.Context, sel, func(s *admin.Store) error { return watchStore(c, s) })
 }
 
 func watchStore(c *cli.Context, s *admin.Store) error {
@@ -77,7 +81,7 @@ func watchStore(c *cli.Context, s *admin.Store) error {
 	var last *mon.Status
 	at := time.Now()
 	for {
-		st, err := s.Status(ctx)
+		st, err := s.Overview(ctx)
 		if err != nil {
 			if ctx.Err() != nil {
 				return nil

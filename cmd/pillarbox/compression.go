@@ -18,17 +18,17 @@ import (
 func compressionCommand() *cli.Command {
 	set := func(mode objstore.CompressionMode, usage string) *cli.Command {
 		force := &cli.BoolFlag{Name: "force", Usage: "raise the cluster map format although older clients are connected"}
-		return &cli.Command{
+		return onStore(&cli.Command{
 			Name: string(mode), Usage: usage, Flags: append(reportFlags(), force),
 			Description: "This raises the cluster map to format 9, which older releases cannot read.",
 			Action:      func(c *cli.Context) error { return setCompression(c, mode) },
-		}
+		})
 	}
 	return &cli.Command{Name: "compression", Usage: "turn compression on or off, and compress existing mail", Subcommands: []*cli.Command{
 		onStore(&cli.Command{Name: "status", Usage: "show the compression mode", Flags: reportFlags(), Action: showCompression}),
 		set(objstore.CompressionOn, "compress the mail of all accounts (the default of a new store)"),
 		set(objstore.CompressionOff, "store new mail uncompressed; compressed mail stays readable"),
-		convertCommand(),
+		onStore(convertCommand()),
 	}}
 }
 

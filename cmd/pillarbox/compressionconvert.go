@@ -1,7 +1,7 @@
 package main
 
 import (
-	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -10,11 +10,10 @@ import (
 	"github.com/dustin/go-humanize"
 	"github.com/urfave/cli/v2"
 
+	"pillarbox/cmd/internal/admin"
 	"pillarbox/cmd/internal/adminapi"
-	"pillarbox/cmd/internal/node"
 	"pillarbox/internal/plural"
 	"pillarbox/internal/terminal"
-	"pillarbox/objstore/fault"
 )
 
 func convertCommand() *cli.Command {
@@ -27,11 +26,7 @@ func convertCommand() *cli.Command {
 			if _, err := operands(c); err != nil {
 				return err
 			}
-			req := adminapi.ConvertRequest{Workers: c.Int("workers")}
-			if err := node.CheckWorkers(req.Workers); err != nil {
-				return err
-			}
-			rep, err := convertStore(c, req)
+			rep, err := convertStore(c)
 			if rep != nil {
 				err = errors.Join(err, show(c, rep, func(w io.Writer) error { return writeConverted(w, rep) }))
 			}
@@ -43,22 +38,16 @@ func convertCommand() *cli.Command {
 	}
 }
 
-func convertStore(c *cli.Context, req adminapi.ConvertRequest) (*adminapi.ConvertReport, error) {
+func convertStore(c *cli.Context) (*adminapi.ConvertReport, error) {
+	opt, err := rewriteOptions(c)
+	if err != nil {
+		return nil, err
+	}
 	bar := newBar(string(adminapi.Rewriting))
 	defer bar.close()
-	progress := func(p adminapi.ConvertProgress) { bar.show(string(p.Phase), p.Done, p.Total) }
-	if data := c.String("data"); data != "" {
-		var last adminapi.ConvertLine
-		err := adminapi.Convert.Follow(c.Context, adminapi.Store(data), req, func(l adminapi.ConvertLine) bool {
-			last = l
-			progress(l.Progress)
-			return l.Done
-		})
-		if !errors.Is(err, fault.NotRunning) {
-			return last.Report, cmp.Or(err, last.Err())
-		}
-	}
-	return withStore(c, func(s *node.Store) (*adminapi.ConvertReport, error) { return s.Convert(c.Context, req, progress) })
+	return query(c, selector(c), func(s *admin.Store, ctx context.Context) (*adminapi.ConvertReport, error) {
+		return s.Convert(ctx, opt, func(p adminapi.ConvertProgress) { bar.show(string(p.Phase), p.Done, p.Total) })
+	})
 }
 
 func writeConverted(w io.Writer, rep *adminapi.ConvertReport) error {

@@ -30,7 +30,7 @@ var examples = map[string][]string{
 	"pillarbox compression": {
 		"pillarbox compression status",
 		"pillarbox compression on --data /srv/pillarbox",
-		"pillarbox compression convert --data /srv/pillarbox",
+		"pillarbox compression convert /mail",
 	},
 	"pillarbox tier": {
 		"pillarbox tier set /mail cold 90d",
@@ -127,7 +127,7 @@ var examples = map[string][]string{
 		"pillarbox pool set meta class ssd",
 		"pillarbox pool set /example.org archive",
 	},
-	"pillarbox pool migrate": {"pillarbox pool migrate /example.org archive"},
+	"pillarbox pool migrate": {"pillarbox pool migrate /example.org archive", "pillarbox pool migrate /mail/example.org archive"},
 	"pillarbox set":          {"pillarbox set noout"},
 	"pillarbox unset":        {"pillarbox unset noout"},
 	"pillarbox settings": {
@@ -150,7 +150,7 @@ var examples = map[string][]string{
 		"pillarbox ship --data /var/lib/pillarbox-copy --key-file mail.keys --pool cloud=cloud.json",
 	},
 	"pillarbox backup": {
-		"pillarbox backup --data /var/lib/pillarbox --key-file mail.keys --to /backup --retention 30d",
+		"pillarbox backup --key-file mail.keys --to /backup --retention 30d /mail",
 		"pillarbox backup --work-dir /var/lib/pillarbox-backup --key-file mail.keys --to offsite.json",
 		"pillarbox backup verify --from /backup --key-file mail.keys",
 		"pillarbox backup max-age 36h",

@@ -2,7 +2,6 @@ package main
 
 import (
 	"cmp"
-	"errors"
 	"fmt"
 	"io"
 	"log/slog"
@@ -78,25 +77,6 @@ func storeOptions(c *cli.Context) (node.StoreOptions, error) {
 		}
 	}
 	return o, mountpoint.ResolveIfSet(&o.Stack.KeyFile)
-}
-
-// withStore opens the cluster or the stopped store that the flags name, and runs a job on it.
-func withStore[Report any](c *cli.Context, job func(*node.Store) (*Report, error)) (*Report, error) {
-	opt, err := storeOptions(c)
-	if err != nil {
-		return nil, err
-	}
-	s, err := node.Open(c.Context, opt)
-	if err != nil {
-		return nil, err
-	}
-	report, err := job(s)
-	return report, errors.Join(err, s.Close())
-}
-
-// connect opens the cluster of --conf for a command that reads only metadata.
-func connect(c *cli.Context) (*stack.Stack, error) {
-	return stack.Connect(c.Context, c.String("conf"), stack.Options{MetadataOnly: true, Log: errorLog(c)})
 }
 
 // daemonOptions reads --metrics, --pprof and the log flags.

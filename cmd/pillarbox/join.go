@@ -2,6 +2,7 @@ package main
 
 import (
 	"bufio"
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -9,9 +10,11 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"pillarbox/cmd/internal/admin"
 	"pillarbox/cmd/internal/daemon"
 	"pillarbox/internal/mon/moncmd"
 	"pillarbox/internal/mon/monop"
+	"pillarbox/internal/objstore/poolmove"
 	"pillarbox/mon/member"
 	"pillarbox/mon/pki"
 	"pillarbox/objstore"
@@ -97,7 +100,9 @@ func parseTokenRequest(c *cli.Context) (req moncmd.NewToken, err error) {
 	if err != nil || !c.IsSet("dir") {
 		return req, err
 	}
-	dir, _, err := lookUp(c, c.String("dir"))
+	dir, err := query(c, selector(c), func(s *admin.Store, ctx context.Context) (*poolmove.Directory, error) {
+		return s.FindDirectory(ctx, c.String("dir"))
+	})
 	if err != nil {
 		return req, err
 	}

@@ -1,7 +1,7 @@
 package main
 
 import (
-	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -9,22 +9,21 @@ import (
 	"github.com/dustin/go-humanize"
 	"github.com/urfave/cli/v2"
 
-	"pillarbox/cmd/internal/adminapi"
-	"pillarbox/cmd/internal/node"
+	"pillarbox/cmd/internal/admin"
 	"pillarbox/internal/objstore/poolmove"
 	"pillarbox/internal/plural"
 	"pillarbox/internal/terminal"
-	"pillarbox/objstore/fault"
 )
 
 func poolMigrateCommand() *cli.Command {
 	return &cli.Command{
 		Name: "migrate", Usage: "move a directory's bodies to another data pool and write new ones there", ArgsUsage: "/PATH POOL",
-		Description: "Mail can be read and delivered during the migration. To resume after an interruption, run the same command " +
+		Description: "PATH is a directory on a mount, or else a path from the root of the store. " +
+			"Mail can be read and delivered during the migration. To resume after an interruption, run the same command " +
 			"again. Encrypted accounts need --key-file and external pools need --pool. A running single-node store already " +
 			"has both.",
 		Flags: adminFlags(
-			&cli.StringFlag{Name: "data", Usage: "data `DIR` of a single-node store (instead of --conf)"}, keyFileFlag(), poolFlag(),
+			dataFlag(), keyFileFlag(), poolFlag(),
 			&cli.IntFlag{Name: "workers", Value: 4, Usage: "move `N` files in parallel"},
 		),
 		Action: func(c *cli.Context) error {
@@ -32,11 +31,10 @@ func poolMigrateCommand() *cli.Command {
 			if err != nil {
 				return err
 			}
-			req := adminapi.MigrateRequest{Path: args[0], Pool: args[1], Workers: c.Int("workers")}
-			if err := node.CheckMigration(req); err != nil {
-				return err
+			if !isPath(args[0]) {
+				return poolmove.CheckPath(args[0])
 			}
-			rep, err := migrate(c, req)
+			rep, err := migrate(c, args[1])
 			if rep != nil {
 				err = errors.Join(err, show(c, rep, func(w io.Writer) error { return writeMigrated(w, rep) }))
 			}
@@ -48,22 +46,21 @@ func poolMigrateCommand() *cli.Command {
 	}
 }
 
-func migrate(c *cli.Context, req adminapi.MigrateRequest) (*poolmove.Report, error) {
+func rewriteOptions(c *cli.Context) (admin.RewriteOptions, error) {
+	store, err := storeOptions(c)
+	return admin.RewriteOptions{Workers: c.Int("workers"), Access: store.Stack}, err
+}
+
+func migrate(c *cli.Context, pool string) (*poolmove.Report, error) {
+	opt, err := rewriteOptions(c)
+	if err != nil {
+		return nil, err
+	}
 	bar := newBar("moving")
 	defer bar.close()
-	progress := func(done, total int64) { bar.show("moving", done, total) }
-	if data := c.String("data"); data != "" {
-		var last adminapi.MigrateLine
-		err := adminapi.Migrate.Follow(c.Context, adminapi.Store(data), req, func(l adminapi.MigrateLine) bool {
-			last = l
-			progress(l.Moved, l.Total)
-			return l.Done
-		})
-		if !errors.Is(err, fault.NotRunning) {
-			return last.Report, cmp.Or(err, last.Err())
-		}
-	}
-	return withStore(c, func(s *node.Store) (*poolmove.Report, error) { return s.Migrate(c.Context, req, progress) })
+	return query(c, atDirectory(c), func(s *admin.Store, ctx context.Context) (*poolmove.Report, error) {
+		return s.Migrate(ctx, pool, opt, func(done, total int64) { bar.show("moving", done, total) })
+	})
 }
 
 func writeMigrated(w io.Writer, rep *poolmove.Report) error {

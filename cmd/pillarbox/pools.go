@@ -23,7 +23,7 @@ import (
 	"pillarbox/objstore/pool/poolconf"
 )
 
-const poolPaths = "For get, set, rules, rm and unset, PATH is a directory on a mount, or else a path from the root of the store. " +
+const poolPaths = "For get, set, rules, migrate, rm and unset, PATH is a directory on a mount, or else a path from the root of the store. " +
 	"A path that could be either is a path in the store."
 
 func poolCommand() *cli.Command {
@@ -110,11 +110,7 @@ func parseNewPool(c *cli.Context) (req moncmd.NewPool, external bool, _ error) {
 		if err != nil {
 			return req, false, err
 		}
-		n, err := strconv.Atoi(size)
-		if err != nil {
-			return req, false, err
-		}
-		req.ChunkSize = &n
+		req.ChunkSize = &size
 	}
 	coded := c.String("type") == erasureType
 	external = c.String("type") != replicatedType && !coded
@@ -127,18 +123,18 @@ func parseNewPool(c *cli.Context) (req moncmd.NewPool, external bool, _ error) {
 	return req, external || c.IsSet("config"), err
 }
 
-// chunkSize reads a size of chunks, and writes it as the monitors want it, in bytes.
-// All there are are powers of two: K and M are, too.
-func chunkSize(text string) (string, error) {
+// chunkSize parses a chunk size into bytes. K and M are binary units here, because
+// every valid size is a power of two.
+func chunkSize(text string) (int, error) {
 	unit := strings.TrimSuffix(strings.TrimSuffix(strings.ToUpper(text), "B"), "I")
 	if strings.HasSuffix(unit, "K") || strings.HasSuffix(unit, "M") {
 		unit += "IB"
 	}
 	n, err := units.ParseSize(unit)
 	if err != nil || n < objstore.MinChunkSize || n > objstore.ChunkSize || n&(n-1) != 0 {
-		return "", usageError("chunk size %q: must be 64KiB, 128KiB, 256KiB, 512KiB, 1MiB, 2MiB or 4MiB", text)
+		return 0, usageError("chunk size %q: must be 64KiB, 128KiB, 256KiB, 512KiB, 1MiB, 2MiB or 4MiB", text)
 	}
-	return strconv.FormatUint(n, 10), nil
+	return int(n), nil
 }
 
 func setPool(c *cli.Context) error {
@@ -148,10 +144,11 @@ func setPool(c *cli.Context) error {
 			return err
 		}
 		if args[1] == "chunk_size" {
-			var err error
-			if args[2], err = chunkSize(args[2]); err != nil {
+			size, err := chunkSize(args[2])
+			if err != nil {
 				return err
 			}
+			args[2] = strconv.Itoa(size)
 		}
 		return change(c, monop.PoolSet, moncmd.PoolChange{Pool: args[0], Setting: moncmd.PoolSetting(args[1]), Value: args[2], Force: c.Bool("force")})
 	}
@@ -228,17 +225,6 @@ func listPoolRules(c *cli.Context) error {
 	return show(c, rules, func(w io.Writer) error {
 		return writeRows(w, []string{"POOL", "SET ON"}, rules, func(r admin.PoolRule) []string { return []string{r.Pool, rulePath(r.RulePlace)} })
 	})
-}
-
-// lookUp finds an account, or a directory above accounts, and the cluster map.
-func lookUp(c *cli.Context, path string) (*poolmove.Directory, *objstore.Map, error) {
-	s, err := connect(c)
-	if err != nil {
-		return nil, nil, err
-	}
-	defer s.Close()
-	dir, err := poolmove.FindDirectory(c.Context, s.Client, path)
-	return dir, s.Client.Map(), err
 }
 
 // poolList is the answer of pool ls.

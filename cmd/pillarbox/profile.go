@@ -38,16 +38,16 @@ func profileCommand() *cli.Command {
 }
 
 func runProfile(c *cli.Context) error {
-	mount, err := mountProcess(c)
-	if err != nil {
-		return err
-	}
 	by, format, seconds := fusefs.By(c.String("by")), c.String("format"), c.Int("seconds")
 	if err := adminapi.CheckBy(by); err != nil {
 		return err
 	}
 	if seconds < 0 || c.Int("rows") < 1 {
 		return usageError("--seconds and --rows must be positive")
+	}
+	mount, err := mountProcess(c)
+	if err != nil {
+		return err
 	}
 	ctx, stop := signal.NotifyContext(c.Context, unix.SIGINT, unix.SIGTERM)
 	defer stop()

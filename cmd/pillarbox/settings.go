@@ -121,6 +121,9 @@ func overriddenKeys(c *cli.Context) map[string]bool {
 	if c.Command.ArgsUsage == "MOUNTPOINT" && (keys["data"] || keys["conf"] || c.NArg() == 2) { // each selects the store
 		keys["data"], keys["conf"] = true, true
 	}
+	if c.Command.ArgsUsage == "[MOUNTPOINT]" && c.Args().Present() { // the operand selects the store
+		keys["data"] = true
+	}
 	return keys
 }
 

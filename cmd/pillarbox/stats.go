@@ -44,14 +44,14 @@ func statsCommand() *cli.Command {
 }
 
 func runStats(c *cli.Context) error {
-	mount, err := mountProcess(c)
-	if err != nil {
-		return err
-	}
 	interval, count, format := c.Duration("interval"), c.Int("count"), c.String("format")
 	switch {
 	case interval < 10*time.Millisecond || count < 0:
 		return usageError("--interval must be 10ms or more, and --count must be positive")
+	}
+	mount, err := mountProcess(c)
+	if err != nil {
+		return err
 	}
 	ctx, stop := signal.NotifyContext(c.Context, unix.SIGINT, unix.SIGTERM)
 	defer stop()

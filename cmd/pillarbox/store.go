@@ -129,23 +129,41 @@ func rulePath(r admin.RulePlace) string {
 	return terminal.Quote(r.Path)
 }
 
-// mountProcess selects the process of a command that reports on one mount, by MOUNTPOINT,
-// --data or --conf.
+// atMountPoint selects a store by the optional operand MOUNTPOINT, --data or --conf. It
+// reports whether any of them was given.
+func atMountPoint(c *cli.Context) (sel admin.Selector, named bool, err error) {
+	if sel = selector(c); c.Args().Present() {
+		sel.Point = c.Args().First()
+		_, err = operands(c, "MOUNTPOINT")
+	}
+	return sel, sel.Point != "" || sel.Data != "" || sel.ConfGiven, err
+}
+
+func mountsOf(c *cli.Context, sel admin.Selector) ([]admin.Mount, error) {
+	return query(c, sel, func(s *admin.Store, _ context.Context) ([]admin.Mount, error) { return s.Mounts() })
+}
+
+// oneMount selects the mount of a command that reports on only one.
+func oneMount(c *cli.Context) (none admin.Mount, _ error) {
+	sel, named, err := atMountPoint(c)
+	if err == nil && !named {
+		_, err = operands(c, "MOUNTPOINT")
+	}
+	if err != nil {
+		return none, err
+	}
+	mounts, err := mountsOf(c, sel)
+	if err != nil {
+		return none, err
+	}
+	if len(mounts) > 1 {
+		return none, usageError("the cluster has %d mounts on this host; give one MOUNTPOINT", len(mounts))
+	}
+	return mounts[0], nil
+}
+
+// mountProcess returns the process of oneMount.
 func mountProcess(c *cli.Context) (adminapi.Target, error) {
-	if data := c.String("data"); data != "" {
-		_, err := operands(c)
-		return adminapi.Store(data), err
-	}
-	if sel := selector(c); sel.ConfGiven && !c.Args().Present() {
-		points, err := admin.MountsOf(sel.Conf)
-		if err != nil {
-			return nil, err
-		}
-		if len(points) > 1 {
-			return nil, usageError("the cluster has %d mounts on this host; give one MOUNTPOINT", len(points))
-		}
-		return adminapi.Mount(points[0]), nil
-	}
-	_, err := operands(c, "MOUNTPOINT")
-	return adminapi.Mount(c.Args().First()), err
+	mount, err := oneMount(c)
+	return mount.Process, err
 }

@@ -23,6 +23,7 @@ var reports = map[string]string{
 	"compression status": "compression", "audit ls": "COMMAND", "backup max-age": "off", "scrub --status": "osd.0",
 	"health": "HEALTH_OK", "health detail": "HEALTH_OK", "osd tree": "osd.0", "osd df": "WEIGHT",
 	"cache stats": "memory", "stats --count=1 --interval=10ms": "OPS/S",
+	"compression on": "on", "compression convert": "the conversion is complete",
 }
 
 func TestSingleNode(t *testing.T) {
@@ -30,6 +31,7 @@ func TestSingleNode(t *testing.T) {
 	domain := createDomain(t, n.Mount)
 	testReports(t, []string{n.Mount}, []string{"--data", n.Data})
 	testRules(t, domain)
+	testSingleNodeJobs(t, n)
 	testUnprivileged(t, []string{n.Mount}, []string{"--data", n.Data})
 	expect(t, "pillarbox rebuild", "restore", "--help")
 }
@@ -44,13 +46,31 @@ func TestCluster(t *testing.T) {
 	}
 	testRules(t, filepath.Join(n.Mount, "example.org"))
 	testUnprivileged(t, []string{n.Mount}, []string{"--conf", c.Conf})
+	testClusterJobs(t, c, n.Mount)
 
 	client := filepath.Join(t.TempDir(), "client")
 	c.Join("mx1", client)
 	mount := harness.Start(t, harness.Options{Conf: client}).Mount
 	expect(t, "meta", "pool", "ls", mount)
-	refused(t, exec.Command(harness.Binary(t), "health", mount), "has only a client's credentials")
+	for _, args := range [][]string{{"audit", "ls", mount}, {"pool", "migrate", filepath.Join(mount, "example.org"), "data"}} {
+		refused(t, exec.Command(harness.Binary(t), args...), "has only a client's credentials")
+	}
 	expect(t, "pool rule set", "audit", "ls", mount, "--conf", c.Conf)
+	fails(t, 2, "give one MOUNTPOINT", "stats", "--count=1", "--conf", c.Conf)
+	expect(t, mount, "cache", "stats", "--conf", c.Conf)
+	testRestrictedHost(t, c)
+}
+
+// testRestrictedHost covers a host to which the monitors refuse their status.
+func testRestrictedHost(t *testing.T, c *harness.Cluster) {
+	conf := filepath.Join(t.TempDir(), "restricted")
+	harness.Run(t, "join", "--conf", conf, harness.Run(t, "token", "create", "client", "client.mx2", "--dir", "/example.org", "--conf", c.Conf))
+	// The missing directory is a problem that only the mount can report.
+	mount := harness.Start(t, harness.Options{Conf: conf, Args: []string{"--cache-dir", filepath.Join(t.TempDir(), "missing")}}).Mount
+	fails(t, 1, "WARN CLUSTER_UNKNOWN: only this mount was checked; add --conf DIR with an admin's credentials", "health", mount)
+	fails(t, 1, "CACHE_DISABLED", "health", "detail", mount)
+	fails(t, 1, "has only a client's credentials", "osd", "tree", mount)
+	fails(t, 1, "needs an admin's credentials", "health", "--conf", conf)
 }
 
 func createDomain(t *testing.T, mount string) string {
@@ -70,9 +90,19 @@ func expect(t *testing.T, want string, args ...string) {
 
 func refused(t *testing.T, cmd *exec.Cmd, want string) {
 	t.Helper()
+	exits(t, cmd, 1, want)
+}
+
+func fails(t *testing.T, code int, want string, args ...string) {
+	t.Helper()
+	exits(t, exec.Command(harness.Binary(t), args...), code, want)
+}
+
+func exits(t *testing.T, cmd *exec.Cmd, code int, want string) {
+	t.Helper()
 	out, err := cmd.CombinedOutput()
-	if exit, ok := errors.AsType[*exec.ExitError](err); !ok || exit.ExitCode() != 1 || !strings.Contains(string(out), want) {
-		t.Errorf("%q: %v, want exit code 1 and %q:\n%s", cmd.Args, err, want, out)
+	if exit, ok := errors.AsType[*exec.ExitError](err); !ok || exit.ExitCode() != code || !strings.Contains(string(out), want) {
+		t.Errorf("%q: %v, want exit code %d and %q:\n%s", cmd.Args, err, code, want, out)
 	}
 }
 

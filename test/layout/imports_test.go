@@ -20,7 +20,7 @@ var layers = [][]string{
 	{"cachefs/mailstore", "internal/objstore", "internal/osd", "internal/mon", "internal/cachefs", "internal/fusefs"},
 	{"cmd/internal"},
 	{"cmd/internal/node", "cmd/internal/daemon"},
-	{"cmd/internal/verify", "cmd/internal/sim"},
+	{"cmd/internal/admin", "cmd/internal/bench", "cmd/internal/dashboard", "cmd/internal/verify", "cmd/internal/sim"},
 	{"cmd/pillarbox"},
 	{"test"},
 }

@@ -1,7 +1,6 @@
 package admin
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -74,14 +73,20 @@ func clusterOf(dir string) string {
 	return conf.FSID
 }
 
-func isAdmin(dir string) bool {
+// roleOf returns the role of the credentials in dir, or "".
+func roleOf(dir string) pki.Role {
 	credentials, err := pki.Load(dir)
 	if err != nil {
-		return false
+		return ""
 	}
 	id, err := credentials.Identity()
-	return err == nil && id.Role == pki.Admin
+	if err != nil {
+		return ""
+	}
+	return id.Role.Kind()
 }
+
+func isAdmin(dir string) bool { return roleOf(dir) == pki.Admin }
 
 func (c *cluster) command(ctx context.Context, words []string, options map[string]string, answer any) error {
 	self, err := c.member()
@@ -95,13 +100,27 @@ func (c *cluster) command(ctx context.Context, words []string, options map[strin
 	return nil
 }
 
-// explainRefusal says what to do if the mount's own credentials were not enough.
+// errNeedsAdmin is part of an error that says that the mount's own credentials were not enough.
+var errNeedsAdmin = errors.New("add --conf DIR with an admin's credentials")
+
+// explainRefusal says what to do if a client's credentials were not enough.
 func (c *cluster) explainRefusal(self *member.Member, err error) error {
-	if !errors.Is(err, objstore.NotPermitted) || c.sel.ConfGiven || self.Dir != c.mountConf || isAdmin(self.Dir) {
+	switch {
+	case !errors.Is(err, objstore.NotPermitted) || isAdmin(self.Dir):
 		return err
+	case !c.sel.ConfGiven && self.Dir == c.mountConf:
+		return fmt.Errorf("the mount of %s has only a client's credentials (%s); %w: %w", c.sel.mountPath(), self.Dir, errNeedsAdmin, err)
+	case roleOf(self.Dir) == pki.BoundClient:
+		return fmt.Errorf("this command needs an admin's credentials, but %s holds those of a restricted client: %w", self.Dir, err)
 	}
-	return fmt.Errorf("the mount of %s has only a client's credentials (%s); add --conf DIR with an admin's credentials: %w",
-		cmp.Or(c.sel.Point, c.sel.Path), self.Dir, err)
+	return err
+}
+
+// explaining applies explainRefusal to another connection with the same credentials, which must be open.
+func (c *cluster) explaining(send mon.S3Client) mon.S3Client {
+	return func(ctx context.Context, words []string, options map[string]string, answer any) error {
+		return c.explainRefusal(c.opened.Load(), send(ctx, words, options, answer))
+	}
 }
 
 func (c *cluster) status(ctx context.Context) (*mon.Status, error) {
@@ -149,10 +168,10 @@ func (c *cluster) withTree(ctx context.Context, fn func(mon.S3Client) error) err
 // refresh saves the monitors' addresses and renews the certificate, if the monitors have
 // responded. An admin's credentials have no daemon that does this.
 func (c *cluster) refresh(ctx context.Context) {
-	if !c.responded.Load() {
+	self := c.opened.Load()
+	if !c.responded.Load() || self.Dir == c.mountConf { // a mount maintains its own
 		return
 	}
-	self := c.opened.Load()
 	if cm, err := self.Mons.Map(ctx); err == nil {
 		self.Learn(cm)
 	}

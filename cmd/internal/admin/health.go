@@ -2,28 +2,79 @@ package admin
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"time"
 
 	"pillarbox/cmd/internal/adminapi"
 	"pillarbox/internal/mon/health"
+	"pillarbox/internal/terminal"
 	"pillarbox/mon"
+	"pillarbox/mon/pki"
 )
 
-// Health is Status. For a cluster that was named by a mount, it adds the problems of that mount.
-func (s *Store) Health(ctx context.Context) (*mon.Status, error) {
+// Overview is Status. For a cluster that was named by a mount, it adds the problems of that mount.
+func (s *Store) Overview(ctx context.Context) (*mon.Status, error) {
 	st, err := s.Status(ctx)
-	if err != nil || s.cluster == nil || s.process == nil {
-		return st, err
+	if err == nil && s.cluster != nil && s.process != nil {
+		s.addMountChecks(ctx, st)
 	}
+	return st, err
+}
+
+// Health is Overview. If the monitors keep their status from the mount's credentials, it
+// returns the problems of the mount and a warning that the rest is unknown.
+func (s *Store) Health(ctx context.Context) (*mon.Status, error) {
+	st, refusal := s.Overview(ctx)
+	if !errors.Is(refusal, errNeedsAdmin) {
+		return st, refusal
+	}
+	cm, err := s.Map(ctx) // fails if the credentials are revoked
+	if err != nil {
+		return nil, err
+	}
+	st = &mon.Status{FSID: cm.FSID, Epoch: cm.Epoch}
+	health.Raise(st, health.ClusterUnknown.Errorf("%w", refusal))
+	s.addMountChecks(ctx, st)
+	return st, nil
+}
+
+func (s *Store) addMountChecks(ctx context.Context, st *mon.Status) {
 	own, err := adminapi.Health.Call(ctx, s.process, adminapi.None{})
 	if err != nil {
 		health.Raise(st, fmt.Errorf("the state of the mount is unknown: %w", err))
-		return st, nil
+		return
 	}
 	for _, check := range own.Checks {
 		st.Add(check)
 	}
-	return st, nil
+}
+
+// clusterHealthTimeout keeps a report on a mount prompt while the monitors are unreachable.
+const clusterHealthTimeout = 2 * time.Second
+
+// ClusterHealth is the monitors' view of a cluster.
+type ClusterHealth struct {
+	Health  string            `json:"health,omitempty"` // as in mon.Status; "" if it is unknown
+	Checks  []mon.HealthCheck `json:"checks,omitempty"`
+	Unknown string            `json:"unknown,omitempty"` // why Health is missing
+}
+
+// ClusterHealth asks the monitors briefly. It returns nil for a single-node store.
+func (s *Store) ClusterHealth(ctx context.Context) *ClusterHealth {
+	if s.cluster == nil {
+		return nil
+	}
+	if dir, err := s.Credentials(); err == nil && roleOf(dir) == pki.BoundClient { // the monitors would count a dropped request
+		return &ClusterHealth{Unknown: "a restricted client may not read it; " + errNeedsAdmin.Error()}
+	}
+	ctx, cancel := context.WithTimeout(ctx, clusterHealthTimeout)
+	defer cancel()
+	st, err := s.Status(ctx)
+	if err != nil {
+		return &ClusterHealth{Unknown: terminal.Escape(terminal.OneLine(err))}
+	}
+	return &ClusterHealth{Health: st.Health, Checks: st.Checks}
 }
 
 // NameDamage adds the paths of damaged files to a result of Health.

@@ -160,11 +160,11 @@ func (s *Store) PlacementGroups(ctx context.Context) (list []PlacementGroup, _ e
 // ClaimExternalPool marks external object storage as this store's, and returns its
 // description for moncmd.NewPool.
 func (s *Store) ClaimExternalPool(ctx context.Context, poolType, configFile string) (string, error) {
-	st, err := s.Status(ctx)
+	cm, err := monop.Map.Call(ctx, s.Command, moncmd.None{}) // unlike s.Map, it refuses a client, which cannot create the pool
 	if err != nil {
 		return "", err
 	}
-	return poolconf.Claim(ctx, poolType, configFile, st.FSID)
+	return poolconf.Claim(ctx, poolType, configFile, cm.FSID)
 }
 
 // ConfirmClass fails if a new pool lacks its device class. Monitors before map format 7 ignore it.

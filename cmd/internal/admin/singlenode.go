@@ -12,7 +12,6 @@ import (
 	"pillarbox/internal/objstore/poolmove"
 	"pillarbox/mon"
 	"pillarbox/objstore"
-	"pillarbox/objstore/fault"
 )
 
 // singleNode reaches a store through the admin socket of its process.
@@ -41,14 +40,11 @@ func (n singleNode) clusterMap(ctx context.Context) (*objstore.Map, error) {
 
 // findDirectory goes through the mount, because the process has no route for lookups.
 func (n singleNode) findDirectory(ctx context.Context, path string) (*poolmove.Directory, error) {
-	st, err := adminapi.Status.Call(ctx, n.process, adminapi.None{})
+	point, err := Mount{Process: n.process}.Point(ctx)
 	if err != nil {
 		return nil, err
 	}
-	if st.Mountpoint == "" {
-		return nil, fault.Usage.Errorf("%s holds no mounted store; use --conf for a cluster", st.Data)
-	}
-	at, err := placeOf(filepath.Join(st.Mountpoint, filepath.Clean(path)))
+	at, err := placeOf(filepath.Join(point, filepath.Clean(path)))
 	if err != nil {
 		return nil, err
 	}

@@ -7,6 +7,7 @@
 package admin
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"io/fs"
@@ -18,6 +19,7 @@ import (
 	"pillarbox/cmd/internal/datadir"
 	"pillarbox/internal/fusefs/mountpoint"
 	"pillarbox/internal/objstore/poolmove"
+	"pillarbox/internal/terminal"
 	"pillarbox/mon"
 	"pillarbox/objstore"
 	"pillarbox/objstore/fault"
@@ -42,6 +44,9 @@ type Selector struct {
 	Log *slog.Logger
 }
 
+// mountPath returns the path that names a mount, quoted for an error.
+func (sel Selector) mountPath() string { return terminal.Quote(cmp.Or(sel.Point, sel.Path)) }
+
 // backend is what differs between a single-node store and a cluster.
 type backend interface {
 	command(ctx context.Context, words []string, options map[string]string, answer any) error
@@ -49,6 +54,7 @@ type backend interface {
 	clusterMap(ctx context.Context) (*objstore.Map, error)
 	findDirectory(ctx context.Context, path string) (*poolmove.Directory, error)
 	scrub(ctx context.Context, osds []int, resume bool) ([]adminapi.ScrubResult, error)
+	backup(ctx context.Context, opt BackupOptions, progress BackupProgress) (*adminapi.BackupReport, error)
 	// withTree calls fn with a client whose commands may read the file tree.
 	withTree(ctx context.Context, fn func(mon.S3Client) error) error
 	close() error
@@ -161,6 +167,7 @@ func (s *Store) Credentials() (string, error) {
 	return self.Dir, nil
 }
 
-// Process returns the process that was named by a path or a data directory. It returns
-// false if only a cluster's credentials were given.
-func (s *Store) Process() (adminapi.Target, bool) { return s.process, s.process != nil }
+// FindDirectory looks up an account, or a directory above accounts, by its path from the root of the store.
+func (s *Store) FindDirectory(ctx context.Context, path string) (*poolmove.Directory, error) {
+	return s.findDirectory(ctx, path)
+}

@@ -11,6 +11,8 @@ import (
 	"pillarbox/cmd/internal/admin"
 	"pillarbox/cmd/internal/adminapi"
 	"pillarbox/internal/fusefs/mountpoint"
+	"pillarbox/internal/mon/moncmd"
+	"pillarbox/internal/mon/monop"
 	"pillarbox/mon"
 	"pillarbox/objstore"
 	"pillarbox/objstore/fault"
@@ -62,7 +64,7 @@ func (s *store) checkCredentials(ctx context.Context) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, readTimeout)
 	defer cancel()
-	if _, err := s.admin.Status(ctx); errors.Is(err, objstore.NotPermitted) {
+	if _, err := monop.ClientList.Call(ctx, s.admin.Command, moncmd.None{}); errors.Is(err, objstore.NotPermitted) {
 		return fault.Usage.Errorf("the credentials in %s: %w", dir, err)
 	}
 	return nil

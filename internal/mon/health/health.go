@@ -14,11 +14,15 @@ import (
 	"pillarbox/osd"
 )
 
+// ClusterUnknown is the code of a report that covers a cluster's mount, but not the cluster.
+const ClusterUnknown objstore.HealthCode = "CLUSTER_UNKNOWN"
+
 type rule struct{ severity, summary string }
 
 var rules = map[objstore.HealthCode]rule{
 	objstore.CacheDisabled:     {mon.HealthWarn, "the mount runs without its disk cache"},
 	objstore.CertEnding:        {mon.HealthWarn, "the mount's certificate is expiring and cannot be renewed"},
+	ClusterUnknown:             {mon.HealthWarn, "only this mount was checked; add --conf DIR with an admin's credentials to check the cluster"},
 	objstore.ImageFailed:       {mon.HealthErr, "block devices of images fail every request"},
 	objstore.KeyMissing:        {mon.HealthErr, "encrypted mail can be neither read nor delivered"},
 	objstore.PGAvailability:    {mon.HealthErr, "this host cannot reach all of the store"},

@@ -10,6 +10,7 @@ var remedies = map[string]string{
 	"CHUNKS_MISPLACED":      "No action is needed while recovery makes progress. Otherwise look for the flag `norecover` and for down or full OSDs.",
 	"CHUNKS_UNREPAIRED":     "Do not delete mail. Remove the cause that the detail names: start the down OSDs, or replace the failed disk. Then run `pillarbox scrub`.",
 	"CLOCK_SKEW":            "Set the clock of each listed host, and check that it runs NTP.",
+	"CLUSTER_UNKNOWN":       "Run `pillarbox health detail` with an admin's credentials.",
 	"IMAGE_FAILED":          "Unmount the device, run `pillarbox image unmap --force DEVICE`, and map the image again.",
 	"KEY_MISSING":           "Restart the mount with `--key-file`. Until then, mail for encrypted accounts is deferred.",
 	"MON_DAMAGED":           "Check the disk. Join a new monitor, then remove the damaged one.",

@@ -1,0 +1,62 @@
+package admin
+
+import (
+	"cmp"
+	"context"
+
+	"pillarbox/cachefs/stack"
+	"pillarbox/cmd/internal/adminapi"
+	"pillarbox/cmd/internal/daemon"
+	"pillarbox/internal/fusefs/mountpoint"
+	"pillarbox/internal/osd/mirror"
+	"pillarbox/objstore/fault"
+)
+
+// BackupOptions configure a backup. To and WorkDir may be relative.
+type BackupOptions struct {
+	adminapi.BackupRequest
+	WorkDir string        // for a cluster: holds a copy of its metadata
+	Access  stack.Options // for a cluster: keys and pool files, with a Log
+}
+
+// BackupProgress receives the steps of a backup, in the order of its fields.
+type BackupProgress struct {
+	Connecting func()                  // only for a cluster
+	Copying    func(mirror.Progress)   // only for a cluster
+	Writing    func(done, total int64) // see ship.BackupOptions.Progress
+}
+
+// Check fails if the options do not suit the kind of store.
+func (o BackupOptions) Check(singleNode bool) error {
+	switch {
+	case singleNode && (o.WorkDir != "" || len(o.Access.Pools) > 0):
+		return fault.Usage.Errorf("--work-dir and --pool apply only to a cluster, not to a single-node store")
+	case !singleNode && o.WorkDir == "":
+		return fault.Usage.Errorf("backup needs --work-dir DIR for a cluster; name a single-node store by its mount point or --data DIR")
+	}
+	return nil
+}
+
+// Backup writes a backup of a running store. If only the prune fails, it returns both results.
+func (s *Store) Backup(ctx context.Context, opt BackupOptions, progress BackupProgress) (*adminapi.BackupReport, error) {
+	if err := cmp.Or(opt.Check(s.SingleNode()), mountpoint.ResolveIfSet(&opt.To), mountpoint.ResolveIfSet(&opt.WorkDir)); err != nil {
+		return nil, err
+	}
+	return s.backup(ctx, opt, progress)
+}
+
+func (n singleNode) backup(ctx context.Context, opt BackupOptions, progress BackupProgress) (*adminapi.BackupReport, error) {
+	return adminapi.FollowBackup(ctx, n.process, opt.BackupRequest, progress.Writing)
+}
+
+func (c *cluster) backup(ctx context.Context, opt BackupOptions, progress BackupProgress) (*adminapi.BackupReport, error) {
+	self, err := c.member()
+	if err != nil {
+		return nil, fault.Opening(err)
+	}
+	progress.Connecting()
+	return daemon.BackUp(ctx, daemon.BackupOptions{
+		BackupRequest: opt.BackupRequest, Conf: self.Dir, Dir: opt.WorkDir, Stack: opt.Access,
+		Progress: progress.Writing, Copying: progress.Copying,
+	})
+}
