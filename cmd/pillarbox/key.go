@@ -26,7 +26,7 @@ func keyCommand() *cli.Command {
 		Description: "Back up the key file. Encrypted mail cannot be recovered without it.",
 		Subcommands: []*cli.Command{
 			{Name: "create", Before: needs("key-file"), Usage: "create a key file with a new master key", Flags: file, ArgsUsage: " ", Action: keyCreate},
-			{Name: "ls", Before: needs("key-file"), Usage: "list master keys and the number of accounts on a mount that use each", Flags: file, ArgsUsage: "[MOUNTPOINT]", Action: keyList},
+			{Name: "ls", Before: needs("key-file"), Usage: "list master keys and the number of accounts on a mount that use each", Flags: append([]cli.Flag{dataFlag(), confFlag()}, file...), ArgsUsage: "[MOUNTPOINT]", Action: keyList},
 			{Name: "rotate", Before: needs("key-file"), Usage: "add a master key for new accounts and for 'key rewrap'", Flags: file, ArgsUsage: " ", Action: keyRotate},
 			{Name: "rewrap", Before: needs("key-file"), Usage: "re-encrypt account keys with the newest master key; bodies are unchanged", Flags: file, ArgsUsage: "MOUNTPOINT", Action: audited(audit.KeyRewrap, keyRewrap)},
 			{Name: "import", Before: needs("key-file"), Usage: "add the master keys of another key file, to recover accounts created with it", Flags: file, ArgsUsage: "OTHER", Action: keyImport},
@@ -108,17 +108,32 @@ func keyList(c *cli.Context) error {
 	if err != nil {
 		return err
 	}
+	_, named, err := atMountPoint(c)
+	if err != nil {
+		return err
+	}
 	var count map[string]int
-	if c.NArg() > 0 {
-		args, err := operands(c, "MOUNTPOINT")
-		if err != nil {
-			return err
-		}
-		if count, err = accountKeys(c).Count(c.Context, args[0]); err != nil {
+	if named {
+		if count, err = countKeys(c); err != nil {
 			return err
 		}
 	}
-	return printKeys(c.App.Writer, keys, count, c.NArg() > 0)
+	return printKeys(c.App.Writer, keys, count, named)
+}
+
+// countKeys counts the accounts that use each master key, through a mount of the selected store.
+func countKeys(c *cli.Context) (map[string]int, error) {
+	point := c.Args().First()
+	if point == "" || c.String("data") != "" { // oneMount refuses both together
+		mount, err := oneMount(c)
+		if err == nil {
+			point, err = mount.Point(c.Context)
+		}
+		if err != nil {
+			return nil, err
+		}
+	}
+	return accountKeys(c).Count(c.Context, point)
 }
 
 func printKeys(w io.Writer, keys *seal.MasterKeys, count map[string]int, counted bool) error {

@@ -1,6 +1,8 @@
 package main
 
 import (
+	"cmp"
+	"context"
 	"fmt"
 	"io"
 	"text/tabwriter"
@@ -20,26 +22,40 @@ func statusCommand() *cli.Command {
 		Name:      "status",
 		Usage:     "show the status of a cluster, a running single-node store or a mount",
 		ArgsUsage: "[MOUNTPOINT]",
-		Flags:     append(reportFlags(), &cli.BoolFlag{Name: "watch", Aliases: []string{"w"}, Usage: "keep running and print a line for each change (clusters only)"}),
+		Flags:     append(reportFlags(), &cli.BoolFlag{Name: "watch", Aliases: []string{"w"}, Usage: "keep running and print a line for each change"}),
 		Action: func(c *cli.Context) error {
 			switch {
-			case c.String("data") != "" && c.Bool("watch"):
-				return usageError("--watch applies only to clusters")
-			case c.Args().Present() && (c.String("data") != "" || c.Bool("watch")):
-				return usageError("MOUNTPOINT cannot be combined with --data or --watch")
-			case c.String("data") != "" || c.Args().Present():
-				return storeStatus(c)
 			case c.Bool("watch"):
 				return watchStatus(c)
+			case c.String("data") != "" || c.Args().Present():
+				return storeStatus(c)
 			}
 			return clusterStatus(c)
 		},
 	}
 }
 
+// mountStatus is the output of status for a mount or a data directory.
+type mountStatus struct {
+	*adminapi.StatusReport
+	Cluster *admin.ClusterHealth `json:"cluster,omitempty"` // nil unless a cluster's mount was named
+}
+
 func storeStatus(c *cli.Context) error {
-	st, err := showStore(c, writeStatus)
-	if err != nil || st.Shipped == nil {
+	sel, _, err := atMountPoint(c)
+	if err != nil {
+		return err
+	}
+	var st mountStatus
+	if st.StatusReport, err = processStatus(c); err != nil {
+		return err
+	}
+	if st.Cluster, err = query(c, sel, func(s *admin.Store, ctx context.Context) (*admin.ClusterHealth, error) {
+		return s.ClusterHealth(ctx), nil
+	}); err != nil {
+		return err
+	}
+	if err := show(c, st, func(w io.Writer) error { return writeStatus(w, st) }); err != nil || st.Shipped == nil {
 		return err
 	}
 	return uncoveredError(st.Shipped.Uncovered)
@@ -69,28 +85,33 @@ func uncoveredError(files *int64) error {
 
 // report asks a running store, or the one behind a mount point, and writes the answer, as text or JSON.
 func report(c *cli.Context, text func(io.Writer, *adminapi.StatusReport) error) error {
-	_, err := showStore(c, text)
-	return err
+	st, err := processStatus(c)
+	if err != nil {
+		return err
+	}
+	return show(c, st, func(w io.Writer) error { return text(w, st) })
 }
 
-func showStore(c *cli.Context, text func(io.Writer, *adminapi.StatusReport) error) (*adminapi.StatusReport, error) {
+func processStatus(c *cli.Context) (*adminapi.StatusReport, error) {
 	target, err := mountProcess(c)
 	if err != nil {
 		return nil, err
 	}
-	st, err := adminapi.Status.Call(c.Context, target, adminapi.None{})
-	if err != nil {
-		return nil, err
-	}
-	return st, show(c, st, func(w io.Writer) error { return text(w, st) })
+	return adminapi.Status.Call(c.Context, target, adminapi.None{})
 }
 
-func writeStatus(w io.Writer, st *adminapi.StatusReport) error {
+func writeStatus(w io.Writer, st mountStatus) error {
 	tw := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
 	row := func(name, format string, args ...any) { fmt.Fprintf(tw, name+"\t"+format+"\n", args...) }
 	row("health", "%s", st.Health)
 	for _, p := range st.Problems {
 		row("", "%s", p)
+	}
+	if cluster := st.Cluster; cluster != nil {
+		row("cluster", "%s", cmp.Or(cluster.Health, "unknown: "+cluster.Unknown))
+		for _, check := range cluster.Checks {
+			row("", "%s: %s", check.Code, check.Summary)
+		}
 	}
 	row("store", "%s (map epoch %d)", st.FSID, st.Epoch)
 	if st.Conf != "" {

@@ -2,10 +2,12 @@ package main
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 
 	"github.com/urfave/cli/v2"
 
+	"pillarbox/cmd/internal/admin"
 	"pillarbox/cmd/internal/node"
 	"pillarbox/cmd/internal/verify"
 	"pillarbox/internal/plural"
@@ -13,7 +15,7 @@ import (
 )
 
 func verifyCommand() *cli.Command {
-	return &cli.Command{
+	return onStore(&cli.Command{
 		Name: "verify", Usage: "check that the data in an external pool is complete and can be decrypted, or find overwritten files", ArgsUsage: "[POOL]",
 		Description: "Reads every body in the pool and requires the key file. With --data, the store must be stopped. If that store " +
 			"ships its log to the pool, verify also compares the shipped data with the store.\n\n" +
@@ -39,7 +41,11 @@ func verifyCommand() *cli.Command {
 			}
 			return runVerify(c, args[0])
 		},
-	}
+	})
+}
+
+func openData(c *cli.Context, opt node.StoreOptions) (*node.Store, error) {
+	return query(c, selector(c), func(s *admin.Store, ctx context.Context) (*node.Store, error) { return s.OpenData(ctx, opt.Stack) })
 }
 
 func runVerify(c *cli.Context, name string) (err error) {
@@ -50,7 +56,7 @@ func runVerify(c *cli.Context, name string) (err error) {
 	if c.Bool("remove") && opt.Data == "" {
 		return usageError("--remove needs a stopped store (--data): in a running store it could delete the body of a file that moves during the scan")
 	}
-	s, err := node.Open(c.Context, opt)
+	s, err := openData(c, opt)
 	if err != nil {
 		return err
 	}

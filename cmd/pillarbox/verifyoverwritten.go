@@ -8,7 +8,6 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"pillarbox/cmd/internal/node"
 	"pillarbox/cmd/internal/verify"
 	"pillarbox/internal/plural"
 	"pillarbox/internal/terminal"
@@ -23,7 +22,7 @@ func runVerifyOverwritten(c *cli.Context) (err error) {
 		return err
 	}
 	opt.Stack.MetadataOnly = true
-	s, err := node.Open(c.Context, opt)
+	s, err := openData(c, opt)
 	if err != nil {
 		return err
 	}

@@ -32,6 +32,8 @@ func TestSingleNode(t *testing.T) {
 	testReports(t, []string{n.Mount}, []string{"--data", n.Data})
 	testRules(t, domain)
 	testSingleNodeJobs(t, n)
+	testOtherReports(t, []string{n.Mount}, []string{"--data", n.Data})
+	fails(t, 2, "needs a single-node store to be stopped", "verify", "--overwritten", n.Mount)
 	testUnprivileged(t, []string{n.Mount}, []string{"--data", n.Data})
 	expect(t, "pillarbox rebuild", "restore", "--help")
 }
@@ -47,6 +49,7 @@ func TestCluster(t *testing.T) {
 	testRules(t, filepath.Join(n.Mount, "example.org"))
 	testUnprivileged(t, []string{n.Mount}, []string{"--conf", c.Conf})
 	testClusterJobs(t, c, n.Mount)
+	testOtherReports(t, []string{n.Mount}, []string{"--conf", c.Conf})
 
 	client := filepath.Join(t.TempDir(), "client")
 	c.Join("mx1", client)
@@ -59,6 +62,7 @@ func TestCluster(t *testing.T) {
 	fails(t, 2, "give one MOUNTPOINT", "stats", "--count=1", "--conf", c.Conf)
 	expect(t, mount, "cache", "stats", "--conf", c.Conf)
 	testRestrictedHost(t, c)
+	testMailHost(t, c, mount)
 }
 
 // testRestrictedHost covers a host to which the monitors refuse their status.
@@ -68,6 +72,7 @@ func testRestrictedHost(t *testing.T, c *harness.Cluster) {
 	// The missing directory is a problem that only the mount can report.
 	mount := harness.Start(t, harness.Options{Conf: conf, Args: []string{"--cache-dir", filepath.Join(t.TempDir(), "missing")}}).Mount
 	fails(t, 1, "WARN CLUSTER_UNKNOWN: only this mount was checked; add --conf DIR with an admin's credentials", "health", mount)
+	expect(t, "unknown: a restricted client", "status", mount)
 	fails(t, 1, "CACHE_DISABLED", "health", "detail", mount)
 	fails(t, 1, "has only a client's credentials", "osd", "tree", mount)
 	fails(t, 1, "needs an admin's credentials", "health", "--conf", conf)

@@ -9,7 +9,7 @@ import (
 
 // Commands for the whole cluster.
 var (
-	Status         = declareBare(Spec{Name: "status", Access: AdminQuery})
+	Status         = declareBare(Spec{Name: "status", Access: AnyClient})
 	Map            = declareBare(Spec{Name: "map", Access: AdminQuery})
 	SetFlag        = declare[Flag](Spec{Name: "set"})
 	UnsetFlag      = declare[Flag](Spec{Name: "unset"})
