@@ -67,13 +67,13 @@ func findOSD(cm *objstore.Map, name moncmd.OSD) (*objstore.OSDInfo, error) {
 
 // change updates the map and returns its epoch. Unless forced, it refuses a change that would stop writes.
 func (m *Monitor) change(ctx context.Context, forced bool, fn func(*objstore.Map) error) (Changed, error) {
-	same := false
+	same, warning := false, ""
 	cm, err := m.update(ctx, forced, func(cm *objstore.Map) error {
 		was := cm.Clone()
 		if err := fn(cm); err != nil {
 			return err
 		}
-		same = reflect.DeepEqual(was, cm)
+		same, warning = reflect.DeepEqual(was, cm), warnOfNoSpare(was, cm)
 		if forced {
 			return nil
 		}
@@ -82,7 +82,7 @@ func (m *Monitor) change(ctx context.Context, forced bool, fn func(*objstore.Map
 	if err != nil {
 		return Changed{}, err
 	}
-	done := Changed{Epoch: cm.Epoch}
+	done := Changed{Epoch: cm.Epoch, Note: warning}
 	if same {
 		done.Note = "nothing changed"
 	}

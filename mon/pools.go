@@ -272,3 +272,17 @@ func (m *Monitor) cmdRuleRemove(ctx context.Context, req moncmd.PoolRuleDir) (Ch
 		return nil
 	})
 }
+
+// warnOfNoSpare returns a warning if a change makes a redundant data pool need all of a group's OSDs.
+func warnOfNoSpare(was, cm *objstore.Map) string {
+	noSpare := func(p *objstore.Pool) bool {
+		return p != nil && p.Kind == objstore.DataPool && p.Size > 1 && p.MinSize >= p.Size
+	}
+	for i := range cm.Pools {
+		if p := &cm.Pools[i]; noSpare(p) && !noSpare(was.Pool(p.ID)) {
+			return fmt.Sprintf("warning: pool %q has size %d and min_size %d, so its writes wait while one of a group's OSDs is down, "+
+				"and 'osd ok-to-stop' never agrees; use more replicas or parity shards", p.Name, p.Size, p.MinSize)
+		}
+	}
+	return ""
+}
