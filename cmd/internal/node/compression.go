@@ -10,6 +10,8 @@ import (
 
 	"pillarbox/cmd/internal/adminapi"
 	"pillarbox/internal/mon/health"
+	"pillarbox/internal/mon/moncmd"
+	"pillarbox/internal/mon/monop"
 	"pillarbox/internal/objstore/poolmove"
 	"pillarbox/mon"
 	"pillarbox/objstore"
@@ -84,10 +86,10 @@ func (s *Store) awaitConversion(ctx context.Context, epoch uint64, progress func
 		if err != nil {
 			return err
 		}
-		st := &mon.Status{}
+		var st *mon.Status
 		if s.Local != nil {
 			st = mon.SingleNodeStatus(cm, health.Report(ctx, s.Local.OSD))
-		} else if err := s.Command(ctx, []string{"status"}, nil, st); err != nil {
+		} else if st, err = monop.Status.Call(ctx, s.Command, moncmd.None{}); err != nil {
 			return err
 		}
 		c := st.Conversion(epoch)

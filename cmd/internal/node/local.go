@@ -13,6 +13,7 @@ import (
 	"pillarbox/cachefs/stack"
 	"pillarbox/cmd/internal/datadir"
 	"pillarbox/cmd/internal/shipping"
+	"pillarbox/internal/mon/moncmd"
 	"pillarbox/internal/mon/monop"
 	"pillarbox/internal/objstore/poolmove"
 	"pillarbox/mon"
@@ -110,7 +111,7 @@ func (l *Local) createPools(ctx context.Context, files poolconf.Files) (*objstor
 		if err != nil {
 			return nil, err
 		}
-		if _, err := l.mon.Command(ctx, []string{"pool", "create", name}, map[string]string{"outside": settings}); err != nil {
+		if _, err := monop.PoolCreate.Call(ctx, l.mon.S3Client(), moncmd.NewPool{Name: name, External: settings}); err != nil {
 			return nil, fmt.Errorf("create pool %q: %w", name, err)
 		}
 		if _, err := monop.PoolRuleSet.Call(ctx, l.mon.S3Client(), root.Rule(name)); err != nil {
