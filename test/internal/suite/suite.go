@@ -106,7 +106,7 @@ func Run(ctx context.Context, o Options, report func(Result)) (err error) {
 				report(r)
 			}
 		case <-tick.C:
-			spare = cpu.idleCPUs() > 0.5
+			spare = cpu.idleCPUs() > 0.3
 		}
 	}
 }
