@@ -3,22 +3,22 @@ package main
 // examples maps a command's full name to the command lines shown in its help.
 var examples = map[string][]string{
 	"pillarbox": {
-		"pillarbox up --data /var/lib/pillarbox /mail",
+		"pillarbox up --data /var/lib/pillarbox/store /mail",
 		"pillarbox status /mail",
 		"pillarbox help pool create",
 	},
 	"pillarbox up": {
-		"pillarbox up --data /var/lib/pillarbox /mail",
-		"pillarbox up --data /var/lib/pillarbox --key-file mail.keys --pool cloud=cloud.json /mail",
+		"pillarbox up --data /var/lib/pillarbox/store /mail",
+		"pillarbox up --data /var/lib/pillarbox/store --key-file mail.keys --pool cloud=cloud.json /mail",
 		"pillarbox up --settings /etc/pillarbox/pillarbox.toml",
 	},
 	"pillarbox mount": {
-		"pillarbox mount --data /var/lib/pillarbox /mail",
+		"pillarbox mount --data /var/lib/pillarbox/store /mail",
 		"pillarbox mount --conf /etc/pillarbox --cache-dir /var/cache/pillarbox /mail",
 	},
 	"pillarbox auth":   {"pillarbox auth ls", "pillarbox auth revoke client.mx7"},
 	"pillarbox client": {"pillarbox client ls"},
-	"pillarbox audit":  {"pillarbox audit ls --since 7d", "pillarbox audit ls --data /var/lib/pillarbox --last 20"},
+	"pillarbox audit":  {"pillarbox audit ls --since 7d", "pillarbox audit ls --data /var/lib/pillarbox/store --last 20"},
 	"pillarbox balancer": {
 		"pillarbox balancer status",
 		"pillarbox balancer off",
@@ -65,22 +65,22 @@ var examples = map[string][]string{
 	},
 	"pillarbox usage":          {"pillarbox usage --top 20 /mail"},
 	"pillarbox s3":             {"pillarbox s3 --addr 0.0.0.0:7480 --s3-tls-cert cert.pem --s3-tls-key key.pem"},
-	"pillarbox s3 user create": {"pillarbox s3 user create --data /var/lib/pillarbox alice"},
+	"pillarbox s3 user create": {"pillarbox s3 user create --data /var/lib/pillarbox/store alice"},
 	"pillarbox s3 quota set":   {"pillarbox s3 quota set alice 10GiB"},
 	"pillarbox s3 grant":       {"pillarbox s3 grant example.org alice read"},
 	"pillarbox status": {
 		"pillarbox status /mail",
-		"pillarbox status --data /var/lib/pillarbox --format json",
+		"pillarbox status --data /var/lib/pillarbox/store --format json",
 		"pillarbox status --watch",
 	},
-	"pillarbox health": {"pillarbox health detail", "pillarbox health detail --data /var/lib/pillarbox"},
+	"pillarbox health": {"pillarbox health detail", "pillarbox health detail --data /var/lib/pillarbox/store"},
 	"pillarbox df":     {"pillarbox df /mail"},
 	"pillarbox stats":  {"pillarbox stats --interval 5s /mail"},
 	"pillarbox where":  {"pillarbox where /mail/example.org/alice/Maildir/dovecot.index"},
 	"pillarbox pg":     {"pillarbox pg dump"},
 	"pillarbox init": {
 		"pillarbox init --data /srv/mon --addr s1:7100",
-		"pillarbox init --data /srv/mon --addr s1:7100 --from /var/lib/pillarbox --osd-addr s1:7110",
+		"pillarbox init --data /srv/mon --addr s1:7100 --from /var/lib/pillarbox/store --osd-addr s1:7110",
 	},
 	"pillarbox mon": {
 		"pillarbox mon --data /srv/mon",
@@ -91,7 +91,7 @@ var examples = map[string][]string{
 	"pillarbox mon rebuild": {
 		"pillarbox mon rebuild --data /srv/mon --addr s1:7100 s1.json s2.json s3.json",
 		"pillarbox mon rebuild --data /srv/mon --addr s1:7100 --old-monitor /srv/mon.old osds.json",
-		"pillarbox mon rebuild --data /var/lib/pillarbox --backup /mnt/backup --key-file mail.keys",
+		"pillarbox mon rebuild --data /var/lib/pillarbox/store --backup /mnt/backup --key-file mail.keys",
 	},
 	"pillarbox osd": {
 		"pillarbox osd --data /srv/disk0 --addr s2:7110 --token TOKEN",
@@ -134,17 +134,17 @@ var examples = map[string][]string{
 		"pillarbox settings check /etc/pillarbox/pillarbox.toml",
 	},
 	"pillarbox fsck": {
-		"pillarbox fsck --data /var/lib/pillarbox",
-		"pillarbox fsck --data /var/lib/pillarbox --repair",
+		"pillarbox fsck --data /var/lib/pillarbox/store",
+		"pillarbox fsck --data /var/lib/pillarbox/store --repair",
 	},
 	"pillarbox scrub": {
 		"pillarbox scrub",
 		"pillarbox scrub 0 2",
 		"pillarbox scrub --status",
 		"pillarbox scrub --resume 2",
-		"pillarbox scrub --data /var/lib/pillarbox",
+		"pillarbox scrub --data /var/lib/pillarbox/store",
 	},
-	"pillarbox verify": {"pillarbox verify --data /var/lib/pillarbox --key-file mail.keys --pool cloud=cloud.json cloud", "pillarbox verify --overwritten"},
+	"pillarbox verify": {"pillarbox verify --data /var/lib/pillarbox/store --key-file mail.keys --pool cloud=cloud.json cloud", "pillarbox verify --overwritten"},
 	"pillarbox ship": {
 		"pillarbox set shipped",
 		"pillarbox ship --data /var/lib/pillarbox-copy --key-file mail.keys --pool cloud=cloud.json",
@@ -157,7 +157,7 @@ var examples = map[string][]string{
 	},
 	"pillarbox rebuild": {
 		"pillarbox rebuild --from cloud.json --key-file mail.keys --dry-run",
-		"pillarbox rebuild --from cloud.json --key-file mail.keys --data /var/lib/pillarbox",
+		"pillarbox rebuild --from cloud.json --key-file mail.keys --data /var/lib/pillarbox/store",
 		"pillarbox rebuild --from /backup --key-file mail.keys --at 2d --account example.org/alice --to /srv/alice",
 	},
 	"pillarbox key": {
