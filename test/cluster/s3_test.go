@@ -35,7 +35,7 @@ def work(n):
         c = boto3.client("s3", endpoint_url=url, aws_access_key_id=access, aws_secret_access_key=secret, region_name="us-east-1",
             config=Config(retries={"max_attempts": 8, "mode": "standard"}, connect_timeout=3, read_timeout=20))
     r, i = random.Random(n), 0
-    while time.time() < end:
+    while time.time() < end or len(known) < 20 and not errors: # a busy machine needs longer
         i += 1
         key, body = f"w{n}/{i % 40}", r.randbytes(r.choice([10, 5000, 200000, 5000000]))
         try:

@@ -310,7 +310,7 @@ func TestShippedSuddenly(t *testing.T) {
 			switch {
 			case err == nil && bytes.Equal(got, m.data):
 				found++
-			case m.acked.Before(asOf) || !errors.Is(err, fs.ErrNotExist):
+			case m.acked.Before(asOf), len(got) > 0, err != nil && !errors.Is(err, fs.ErrNotExist): // a later file may exist, still empty
 				t.Errorf("%s, acknowledged %v before the moment: %d bytes of %d, %v", m.path, asOf.Sub(m.acked), len(got), len(m.data), err)
 			default:
 				after++
