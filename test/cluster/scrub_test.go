@@ -8,6 +8,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"pillarbox/test/harness"
 )
 
 // TestScrub lets bits rot in one OSD's segments; scrub heals them.
@@ -48,7 +50,9 @@ func TestScrub(t *testing.T) {
 	if out := c.run("pg", "dump", "--conf", c.admin); strings.Count(out, "meta.") != 64 || !strings.Contains(out, "data.0 ") {
 		t.Errorf("pg dump says\n%s", out)
 	}
-	if rotten := c.rot("osd.1", marks[:3]); rotten != 3 {
+	rotten := 0
+	harness.Eventually(t, "the bodies are on osd.1", func() bool { rotten += c.rot("osd.1", marks[:3]); return rotten >= 3 })
+	if rotten != 3 {
 		t.Fatalf("%d chunks found to damage", rotten)
 	}
 	if out, err := c.try("scrub", "--conf", c.path("client.mx1")); err == nil || !strings.Contains(out+err.Error(), "may not") {

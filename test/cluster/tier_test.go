@@ -263,10 +263,10 @@ func TestTieringBesideWrites(t *testing.T) {
 	c.all[1].Kill()
 	change()
 	c.restart(c.all[1])
-	change()
-	if packs := counter(t, addr, "pillarbox_tier_packs_total"); packs == 0 {
-		t.Error("the writing host moved nothing")
-	}
+	harness.Eventually(t, "the writing host has moved files", func() bool {
+		change()
+		return counter(t, addr, "pillarbox_tier_packs_total") > 0
+	})
 	mail.verify(t, other)
 	c.healthy(3)
 }

@@ -89,7 +89,8 @@ func TestSingleNodeWithWrongClock(t *testing.T) {
 	}
 	r.deleteMail(point, "message-0", 1)
 	backUp("first")
-	first := time.Now().Add(time.Millisecond).Format(time.RFC3339Nano)
+	time.Sleep(2 * time.Millisecond) // timestamps are rounded up
+	first := time.Now().Format(time.RFC3339Nano)
 	backUp("second")
 
 	clock := harness.ShiftedClock(t, -clockError)
