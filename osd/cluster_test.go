@@ -365,6 +365,9 @@ func TestLostForGood(t *testing.T) {
 func TestNobodyIsAbsentBetweenHeartbeats(t *testing.T) {
 	f := newFabric(t, 3)
 	f.makeVolumes(0, 1, 2)
+	for pg := range uint32(f.m.Meta().PGs) {
+		f.leader(pg) // a group is briefly degraded when its leadership moves
+	}
 	harness.Eventually(f.t, "three voters everywhere", f.whole)
 	answers := map[[2]int]int{} // by member and group
 	f.mu.Lock()
