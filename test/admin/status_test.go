@@ -57,9 +57,10 @@ func testMailHost(t *testing.T, c *harness.Cluster, mount string) {
 
 	harness.Run(t, "set", "noout", "--conf", c.Conf)
 	fails(t, 1, "noout", "health", "detail", mount)
-	if out := harness.Run(t, "status", mount); !regexp.MustCompile(`(?m)^cluster +HEALTH_WARN$`).MatchString(out) {
-		t.Errorf("status lacks the cluster's warning:\n%s", out)
-	}
+	// Status waits only briefly for the monitors, and then prints "unknown".
+	harness.Eventually(t, "status shows the cluster's warning", func() bool {
+		return regexp.MustCompile(`(?m)^cluster +HEALTH_WARN$`).MatchString(harness.Run(t, "status", mount))
+	})
 
 	c.Mon.Kill()
 	var st struct {
