@@ -26,6 +26,7 @@ type sending struct {
 	putOff    atomic.Int64 // temporary refusals
 
 	pause   time.Duration // between messages
+	limit   atomic.Int64  // if not 0, the sender waits while sent has reached it
 	mayDrop atomic.Bool   // a closed connection counts as a temporary refusal
 }
 
@@ -41,6 +42,9 @@ func (s *sending) run(stop <-chan struct{}) error {
 		case <-stop:
 			return nil
 		case <-time.After(s.pause):
+		}
+		if limit := s.limit.Load(); limit != 0 && s.sent.Load() >= limit {
+			continue
 		}
 		err := c.send(sender(i), s.to, s.set[i%len(s.set)].Wire())
 		var answer *textproto.Error

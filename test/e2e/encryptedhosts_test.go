@@ -53,10 +53,18 @@ func TestEncryptedHostsThroughReloadsAndFaults(t *testing.T) {
 	for _, d := range servers {
 		work.Go(func() error { return w.follow(d, stop) })
 	}
+	// Each step allows a few more messages, so that a slow machine does not get more mail.
+	allowMore := func() {
+		for _, s := range mail {
+			s.limit.Store(s.sent.Load() + 8)
+		}
+	}
 	flows := func(when string, senders ...*sending) {
 		t.Helper()
+		defer allowMore() // for the reload or fault that follows
 		for _, s := range senders {
 			until := s.sent.Load() + 5
+			allowMore()
 			harness.Eventually(t, "mail flows "+when, func() bool {
 				ok(t, "a client "+when, context.Cause(failed))
 				return s.sent.Load() >= until
