@@ -108,9 +108,12 @@ PACKAGES = ./test/deploy $(SUITES:%=./test/%) ./osd ./...
 # (golang/go#78156), the client's about once in sixty runs: soak has them with it.
 BUBBLES = ./objstore/client ./objstore/pool/layer
 
+# Packages that start no goroutine, so the race detector can find nothing.
+SEQUENTIAL = ./mon/balance ./objstore/crush ./objstore/volume
+
 # Packages whose tests use the race detector: in `make test`, and at full size.
 RACE_SHORT = /(fusefs|diskcache|chunkstore|seal|guard)$$
-RACE = $$(go list ./... | grep -v -e /test/ $(BUBBLES:.%=-e '%$$') | sed 's/$$/$$/' | paste -sd '|')
+RACE = $$(go list ./... | grep -v -e /test/ $(patsubst .%,-e '%$$',$(BUBBLES) $(SEQUENTIAL)) | sed 's/$$/$$/' | paste -sd '|')
 
 test: runner lint
 	$(RUNNER) -short -race '$(RACE_SHORT)' $(PACKAGES)

@@ -147,7 +147,7 @@ func TestReplicasAreTheSame(t *testing.T) {
 	m := c.load(mount, 3, 1)
 	m.goesOn(c, "at first")
 	harness.Eventually(c.t, "all groups are compared under load", all)
-	for _, osd := range osds {
+	for _, osd := range osds[:harness.Soak(1, 3)] {
 		osd.Kill()
 		m.goesOn(c, "without "+osd.name)
 		scrub()

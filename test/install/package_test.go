@@ -81,6 +81,7 @@ func TestInstallFromClone(t *testing.T) {
 	output(t, exec.Command("git", "clone", "--quiet", "--depth", "1", "file://"+root, clone))
 	dirs := strings.Split(strings.TrimSpace(output(t, exec.Command("go", "env", "GOROOT", "GOCACHE", "GOMODCACHE"))), "\n")
 	h := newHost(t, append(dirs, clone)...)
-	inClone := "PATH=" + dirs[0] + "/bin:$PATH GOCACHE=" + dirs[1] + " GOMODCACHE=" + dirs[2] + " make -C " + clone
+	h.run("mkdir -p %[1]s; mount --bind %[2]s %[1]s", root, clone) // Go's build cache depends on the path
+	inClone := "PATH=" + dirs[0] + "/bin:$PATH GOCACHE=" + dirs[1] + " GOMODCACHE=" + dirs[2] + " make -C " + root
 	checkLifecycle(h, inClone+" install", inClone+" install", inClone+" uninstall")
 }

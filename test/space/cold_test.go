@@ -67,7 +67,7 @@ func TestColdSpace(t *testing.T) {
 	for some := range slices.Chunk(realMail(t), harness.Soak(3, 1)) {
 		set = append(set, some[0])
 	}
-	for _, encrypted := range []bool{false, true} {
+	for _, encrypted := range []bool{true, false}[:harness.Soak(1, 2)] { // encrypted mail takes more space
 		t.Run(fmt.Sprint("encrypted=", encrypted), func(t *testing.T) {
 			got := ratio(coldCluster(t, set, encrypted), set.bytes())
 			if t.Logf("%.3f", got); got > 0.85 {
