@@ -119,7 +119,7 @@ test: runner lint
 	$(RUNNER) -short -race '$(RACE_SHORT)' $(PACKAGES)
 
 # Tests that repeat the same steps many times. The race detector runs their short size.
-BULK_TESTS = Capacity DamageWhileOpen DamageWhileRunning FileModel HistoryIsBounded ListingsMatchModel \
+BULK_TESTS = DamageWhileOpen DamageWhileRunning FileModel HistoryIsBounded ListingsMatchModel \
 	ManyNames ManyS3Users RandomFaultsConverge RotWhileRunning S3CommandsFollowModel Salvage \
 	SplitUnderLoadAndKills TransferWritesTheDifference VerifyUnderLoad
 BULK = ^Test($(subst $() ,|,$(BULK_TESTS)))$$
