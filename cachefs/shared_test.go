@@ -3,6 +3,7 @@ package cachefs
 import (
 	"errors"
 	"slices"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -95,13 +96,13 @@ func TestDataBeforeNames(t *testing.T) {
 type slowLease struct {
 	losing
 	asked, answer chan struct{}
+	called        atomic.Bool
 }
 
 func (l *slowLease) Leased(objstore.VolumeID) bool {
-	select {
-	case l.asked <- struct{}{}:
+	if !l.called.Swap(true) {
+		close(l.asked)
 		<-l.answer
-	default:
 	}
 	return true
 }
