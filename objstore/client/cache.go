@@ -302,13 +302,7 @@ func (c *cache) reconcileSize(a *objstore.Attr) {
 }
 
 // endsBefore reports whether the extents leave the end of their range empty in a file of this size.
-func (s span) endsBefore(size uint64) bool {
-	end := s.lo
-	if n := len(s.list); n > 0 {
-		end = s.list[n-1].End()
-	}
-	return end < min(size, s.hi)
-}
+func (s span) endsBefore(size uint64) bool { return s.end() < min(size, s.hi) }
 
 // gotAttr keeps attributes.
 func (c *cache) gotAttr(q question, from *stream, a objstore.Attr) {

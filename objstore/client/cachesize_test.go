@@ -60,3 +60,42 @@ func TestOvertakenResponses(t *testing.T) {
 		t.Errorf("the old size %d is served", a.Size)
 	}
 }
+
+// TestLongerExtentsDropSize has extents show another client's append before its invalidation.
+// The same change may have stored the new end's offset in the old bytes, as Dovecot does in
+// its cache file, so the old size must not follow.
+func TestLongerExtentsDropSize(t *testing.T) {
+	const vol = 7
+	ino := objstore.MakeIno(vol, 2)
+	old := objstore.Attr{Ino: ino, Mode: objstore.ModeRegular, Size: 100}
+	grown := span{0, 1 << 20, []objstore.Extent{{Len: 100}, {Off: 100, Len: 100}}}
+	orders := map[string]func(*cache, *stream){
+		"the size is cached": func(c *cache, s *stream) {
+			c.gotAttr(c.ask(vol), s, old)
+			c.gotExtents(c.ask(vol), s, ino, grown)
+		},
+		"the extents do not reach the end of the file": func(c *cache, s *stream) {
+			c.gotAttr(c.ask(vol), s, old)
+			c.gotExtents(c.ask(vol), s, ino, span{0, 50, []objstore.Extent{{Len: 50}}})
+		},
+		"the size arrives late": func(c *cache, s *stream) {
+			late := c.ask(vol)
+			c.gotExtents(c.ask(vol), s, ino, grown)
+			c.gotAttr(late, s, old)
+		},
+		"the size arrives late, and the extents are not kept": func(c *cache, s *stream) {
+			early := c.ask(vol)
+			c.told(&objstore.Push{Volume: vol}, s)
+			late := c.ask(vol)
+			c.gotExtents(early, s, ino, grown)
+			c.gotAttr(late, s, old)
+		},
+	}
+	for name, deliver := range orders {
+		c, s := newCache(1 << 20)
+		deliver(c, s)
+		if a, ok := c.attr(ino); ok {
+			t.Errorf("%s: the old size %d is served", name, a.Size)
+		}
+	}
+}

@@ -52,8 +52,32 @@ func (c *cache) gotExtents(q question, from *stream, ino objstore.Ino, s span) {
 	// The response may be from before an append that the cached size includes.
 	if c.keeps(q, from) && !s.endsBefore(q.of.attrs[ino].Size) {
 		c.setSpan(q.of, ino, s)
-		c.bound()
 	}
+	c.reconcileExtents(ino, s)
+	c.bound()
+}
+
+// reconcileExtents drops a file's cached size, and any that is on its way, unless the extents in
+// a response confirm it. They may show another client's append before its invalidation arrives,
+// and a program that has read the new bytes must not get the old size. It needs mu.
+func (c *cache) reconcileExtents(ino objstore.Ino, s span) {
+	vc := c.vols[ino.Volume()]
+	if vc == nil {
+		return
+	}
+	if known, ok := vc.attrs[ino]; ok && s.end() <= known.Size && known.Size < s.hi {
+		return
+	}
+	delete(vc.attrs, ino)
+	vc.gen++
+}
+
+// end is the offset behind the last extent.
+func (s span) end() uint64 {
+	if n := len(s.list); n > 0 {
+		return s.list[n-1].End()
+	}
+	return s.lo
 }
 
 func (c *cache) setSpan(vc *cachedVolume, ino objstore.Ino, s span) {

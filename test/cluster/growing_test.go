@@ -3,6 +3,7 @@ package cluster
 import (
 	"bytes"
 	"context"
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"os"
@@ -260,5 +261,48 @@ func TestAppendInTurns(t *testing.T) {
 				}
 			}
 		})
+	}
+}
+
+// TestOffsetInGrowingFile follows Dovecot's cache file: the writer appends a record and stores
+// its offset in the header. A reader without a lock must find that offset within the file.
+func TestOffsetInGrowingFile(t *testing.T) {
+	_, a, b := twoMounts(t)
+	w := openUntilEnd(t, a+"/cache", os.O_WRONLY|os.O_CREATE)
+	size, record := int64(8), make([]byte, 100)
+	add := func() error {
+		_, appendErr := w.WriteAt(record, size)
+		_, headerErr := w.WriteAt(binary.BigEndian.AppendUint64(nil, uint64(size)), 0)
+		size += int64(len(record))
+		return errors.Join(appendErr, headerErr, w.Sync())
+	}
+	if err := add(); err != nil {
+		t.Fatal(err)
+	}
+	r, rng := openUntilEnd(t, b+"/cache", os.O_RDONLY), harness.Rand(t)
+	running, stop := context.WithCancel(t.Context())
+	work, ctx := errgroup.WithContext(running)
+	work.Go(func() (err error) {
+		defer stop()
+		for i := 0; i < harness.Scale(200, harness.Soak(300, 5000)) && err == nil && ctx.Err() == nil; i++ {
+			err = add()
+		}
+		return err
+	})
+	work.Go(func() error {
+		for header := make([]byte, 8); ctx.Err() == nil; time.Sleep(time.Duration(rng.Int64N(int64(4 * time.Millisecond)))) {
+			_, readErr := r.ReadAt(header, 0)
+			st, statErr := r.Stat()
+			if err := errors.Join(readErr, statErr); err != nil {
+				return err
+			}
+			if offset := int64(binary.BigEndian.Uint64(header)); offset >= st.Size() {
+				return fmt.Errorf("the header has offset %d, and fstat then reports %d bytes", offset, st.Size())
+			}
+		}
+		return nil
+	})
+	if err := work.Wait(); err != nil {
+		t.Error(err)
 	}
 }
