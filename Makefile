@@ -102,7 +102,7 @@ runner: test-deps
 
 # The suites that run the real program. They go first because their tests are the longest.
 SUITES = cluster e2e outside crash s3 posix space monitoring image dashboard boot admin
-PACKAGES = ./test/deploy $(SUITES:%=./test/%) ./osd ./...
+PACKAGES = ./test/deploy $(SUITES:%=./test/%) ./test/install ./test/sim ./mon ./osd ./...
 
 # Tests in bubbles of testing/synctest make the race detector itself crash now and then
 # (golang/go#78156), the client's about once in sixty runs: soak has them with it.
