@@ -97,13 +97,20 @@ func Open(opt Options) (_ *DB, err error) {
 		settings = settings.WithMemTableSize(opt.MemTable).WithValueThreshold(opt.MemTable / 8).
 			WithBaseTableSize(opt.MemTable).WithBlockCacheSize(opt.MemTable).WithIndexCacheSize(opt.MemTable)
 	}
-	if opt.ReadOnly && d.unclean {
+	empty, err := emptyLogs(opt.Dir)
+	if err != nil {
+		return nil, err
+	}
+	if opt.ReadOnly && (d.unclean || len(empty) > 0) {
 		if d.clone, err = cloneDB(filepath.Dir(opt.Dir), opt.Dir); err != nil {
 			return nil, err
 		}
 		settings = settings.WithDir(d.clone).WithValueDir(d.clone).WithReadOnly(false)
 	}
-	if d.badger, err = badger.OpenManaged(settings); err != nil {
+	if err = removeEmptyLogs(settings.Dir); err == nil {
+		d.badger, err = badger.OpenManaged(settings)
+	}
+	if err != nil {
 		return nil, errors.Join(fmt.Errorf("open database %s: %w", opt.Dir, err), d.removeClone())
 	}
 	d.version.Store(d.badger.MaxVersion())

@@ -7,18 +7,16 @@ import (
 	"io"
 	"io/fs"
 	"os"
-	"slices"
 )
 
 // logHeaders checks the start of each value log and memtable log. It holds the ID of an
 // encryption key, which is 0 and has no checksum. Badger does not open with any other.
 func (d *dbFiles) logHeaders() error {
-	values, valuesErr := filesIn(d.dir, ".vlog")
-	memtables, err := filesIn(d.dir, ".mem")
-	if err := errors.Join(valuesErr, err); err != nil {
+	paths, err := logFiles(d.dir)
+	if err != nil {
 		return err
 	}
-	for _, path := range slices.Concat(values, memtables) {
+	for _, path := range paths {
 		id, err := keyID(path)
 		switch {
 		case errors.Is(err, fs.ErrNotExist): // an open database has removed it
