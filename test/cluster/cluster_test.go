@@ -56,6 +56,8 @@ type cluster struct {
 	noCompression bool     // with noTrash, the map has the format of the first release
 	metrics       string   // where mon.a serves them
 	net           *network // each daemon has its host in; nil: all are on this one
+
+	firstMetaGroups int // see startWithGroups; 0: as init creates them
 }
 
 // bareCluster has no daemon yet.
@@ -86,6 +88,9 @@ func (c *cluster) found(osds int) {
 	}
 	if _, err := c.tryOn("mon.a", args...); err != nil {
 		c.t.Fatal(err)
+	}
+	if c.firstMetaGroups > 0 {
+		c.lowerMetaGroups()
 	}
 	c.metrics = harness.FreePort(c.t) // served to its own host only
 	c.start("mon.a", "mon", "--data", c.path("mon.a"), "--metrics", c.metrics)

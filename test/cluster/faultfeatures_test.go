@@ -38,8 +38,8 @@ var faultAccounts = []faultAccount{
 }
 
 const (
-	splitStep = 16  // groups
-	splitMax  = 128 // is exceeded only while no account has moved
+	splitStep = 16 // groups
+	splitMax  = 64 // groups added in all; is exceeded only while no account has moved
 )
 
 // features uses the product's features while TestFaults breaks the cluster, and records
@@ -130,7 +130,7 @@ func (f *features) letters() (all []*letter) {
 
 // beforeFault may begin a split, which a degraded cluster would postpone.
 func (f *features) beforeFault() {
-	if !f.due(f.moved) || f.moved && f.groups >= splitMax {
+	if !f.due(f.moved) || f.moved && f.groups >= f.firstGroups+splitMax {
 		return
 	}
 	before := f.groups

@@ -47,6 +47,7 @@ func TestFaults(t *testing.T) {
 	for i := range osds {
 		b.disk(fmt.Sprint("osd.", i))
 	}
+	b.startWithGroups(fewGroups)
 	b.found(osds)
 	b.mons = append(b.mons, b.all[0], b.addMon("mon.b"), b.addMon("mon.c"))
 	b.osds = b.all[1 : 1+osds : 1+osds]

@@ -45,8 +45,12 @@ type historyMode int
 const (
 	simultaneously historyMode = iota
 	throughSplits
+	withSplitFaults // simultaneously, and a fault may begin a split
 	inTurns
 )
+
+// historySplit is how many groups a split adds: one full batch.
+const historySplit = 32
 
 func testHistories(t *testing.T, mode historyMode) {
 	testHistoriesWith(t, mode, func(b *broken, hosts []*host) []func() string {
@@ -64,6 +68,10 @@ func checkHistories(t *testing.T, mode historyMode, rounds int, faultsOf func(*b
 	seed := harness.Seed(t)
 	b := &broken{cluster: bareCluster(t), r: rand.New(rand.NewPCG(seed, 0))}
 	b.net = newNetwork(t)
+	b.startWithGroups(fewGroups)
+	if mode == throughSplits || mode == withSplitFaults {
+		b.startWithGroups(historySplit) // a batch at most doubles the number
+	}
 	b.found(3)
 	b.mons, b.osds = b.all[:1:1], b.all[1:4:4]
 	b.healthy(3)
@@ -93,7 +101,7 @@ func checkHistories(t *testing.T, mode historyMode, rounds int, faultsOf func(*b
 		h.newDirs(b, hosts[0], round+1)
 		h.awaitReleases(b, 2)
 		if mode == throughSplits {
-			b.beginSplit(b.groupCount("meta") + 32)
+			b.beginSplit(b.groupCount("meta") + historySplit)
 		}
 		t.Logf("%s: %s", time.Now().Format(time.TimeOnly), faults[round%len(faults)]())
 		h.goAbout(300, time.Duration(2+b.r.IntN(3))*time.Second)

@@ -10,11 +10,11 @@ import (
 
 // TestHistoriesThroughReloads is TestHistories with reloads and crashed workers as the faults.
 func TestHistoriesThroughReloads(t *testing.T) {
-	testHistoriesWith(t, simultaneously, func(b *broken, hosts []*host) []func() string {
+	testHistoriesWith(t, withSplitFaults, func(b *broken, hosts []*host) []func() string {
 		return []func() string{
 			func() string { return b.reloadAll(hosts) },
 			func() string {
-				b.beginSplit(b.groupCount("meta") + 32)
+				b.beginSplit(b.groupCount("meta") + historySplit)
 				return b.killOSD() + " in a split, and " + b.reloadAll(hosts)
 			},
 			b.killWorker,

@@ -17,6 +17,7 @@ func netCluster(t *testing.T, osds int) *cluster {
 	t.Helper()
 	c := bareCluster(t)
 	c.net = newNetwork(t)
+	c.startWithGroups(fewGroups)
 	c.found(osds)
 	c.addMon("mon.b")
 	c.addMon("mon.c")
@@ -41,6 +42,7 @@ func TestParted(t *testing.T) {
 
 	c.net.host("branch")
 	c.net.part("mon.a", "branch", fard.name)
+	m.hurryFor(0)
 	refused := make(chan error)
 	go func() {
 		_, err := c.tryOn("branch", "set", "noout", "--conf", c.admin)

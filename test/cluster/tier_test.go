@@ -96,7 +96,10 @@ func (c *cluster) awaitPool(point string, mail coldMail, pool string) {
 // TestTiering moves plain and encrypted mail to a 4+2 pool beside a busy mail host, frees
 // the space of expunged mail, and reads the rest with two OSDs down.
 func TestTiering(t *testing.T) {
-	c := clusterWithoutTrash(t, 6)
+	c := bareCluster(t)
+	c.noTrash = true
+	c.startWithGroups(fewGroups)
+	c.found(6)
 	c.run("pool", "set", "meta", "size", "5", "--conf", c.admin)
 	c.run("pool", "create", "cold", "--type", "erasure", "--k", "4", "--m", "2", "--pgs", "8", "--conf", c.admin)
 	c.healthy(6)

@@ -309,6 +309,7 @@ func (c *cluster) wantTooNew(args ...string) {
 func TestUpgradeMapFormat(t *testing.T) {
 	c := releasedCluster(t)
 	released := c.bin
+	c.startWithGroups(fewGroups)
 	c.found(3)
 	monitors, osds := []*daemon{c.all[0], c.addMon("mon.b"), c.addMon("mon.c")}, slices.Clone(c.all[1:4])
 	c.healthy(3)
