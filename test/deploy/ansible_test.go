@@ -50,7 +50,7 @@ func TestAnsibleDeploys(t *testing.T) {
 	s := newSite(t, "s1", "s2", "s3", "mx1")
 	s1, s2, s3, mx1 := s.hosts["s1"], s.hosts["s2"], s.hosts["s3"], s.hosts["mx1"]
 	s.control.run("cd /root; pillarbox key create --key-file mail.keys; echo password >vault; ansible-vault encrypt --vault-password-file vault --output vault.keys mail.keys")
-	s.control.write("/root/.ansible.cfg", "[defaults]\nvault_password_file = /root/vault\n")
+	s.control.run("echo 'vault_password_file = /root/vault' >>/root/.ansible.cfg")
 	masterKey := s.control.run("awk 'NF == 3 && length($1) == 16 { print $2 }' /root/mail.keys")
 	inventory := storageHosts + `
 		[pillarbox_mounts]

@@ -3,18 +3,41 @@ package deploy
 import (
 	"os/exec"
 	"path/filepath"
-	"runtime"
 	"testing"
 )
 
-// buildPackage runs `make deb` for version 1.0, and returns the package's path.
+// buildScript copies the package to $1. Tests run in separate processes, so they share it through
+// a directory. It is built again when Go's settings or a file other than a test have changed.
+const buildScript = `
+cache=.cache/test-deb
+mkdir -p $cache
+exec 9>$cache/lock
+flock 9
+sources=$({
+	echo "${TAGS:-}"
+	go env GOVERSION GOARCH GOFLAGS CGO_ENABLED
+	git ls-files -z --cached --others --exclude-standard -- . ':!*_test.go' |
+		{ xargs -0 stat -c '%n %s %z' 2>&1 || true; } # git also lists deleted files
+} | sha256sum | cut -d' ' -f1)
+if [ ! -e $cache/$sources.deb ]; then
+	rm -rf $cache/*.deb $cache/dist
+	make deb VERSION=1.0 DIST=$cache/dist 9>&-
+	mv $cache/dist/pillarbox_1.0_$(go env GOARCH).deb $cache/$sources.deb
+	rm -r $cache/dist
+fi
+cp $cache/$sources.deb "$1"
+`
+
+// buildPackage returns the path of the package that `make deb` builds for version 1.0.
 func buildPackage(t *testing.T) string {
 	t.Helper()
-	dir := t.TempDir()
-	if out, err := exec.Command("make", "-C", "../..", "deb", "VERSION=1.0", "DIST="+dir).CombinedOutput(); err != nil {
+	deb := filepath.Join(t.TempDir(), "1.0.deb")
+	cmd := exec.Command("bash", "-e", "-o", "pipefail", "-c", buildScript, "bash", deb)
+	cmd.Dir = "../.."
+	if out, err := cmd.CombinedOutput(); err != nil {
 		t.Fatalf("make deb: %v\n%s", err, out)
 	}
-	return filepath.Join(dir, "pillarbox_1.0_"+runtime.GOARCH+".deb")
+	return deb
 }
 
 // repack turns the host's /root/1.0.deb into /root/VERSION.deb. The script edit runs in the unpacked package.

@@ -30,6 +30,9 @@ func newSite(t *testing.T, names ...string) *site {
 	t.Helper()
 	s := &site{control: bootHost(t, "control"), hosts: map[string]*host{}, t: t}
 	s.control.upload(buildPackage(t), "/root/1.0.deb")
+	s.control.speedUpPython()
+	// By default, Ansible looks for the result of a task every millisecond.
+	s.control.write("/root/.ansible.cfg", "[defaults]\ninternal_poll_interval = 0.02\n")
 	s.control.write("/root/.ssh/config", "StrictHostKeyChecking accept-new\nKexAlgorithms curve25519-sha256\n")
 	// Without an address of its own, a bridge may take that of a new port, and the hosts lose it for a while.
 	s.control.run(hostsFile() + `
@@ -40,6 +43,13 @@ func newSite(t *testing.T, names ...string) *site {
 		s.add(name)
 	}
 	return s
+}
+
+// speedUpPython makes every Python process of the host import quickstart.py.
+func (h *host) speedUpPython() {
+	h.t.Helper()
+	h.upload("quickstart.py", "/usr/lib/python3/dist-packages/quickstart.py")
+	h.run("cd /usr/lib/python3/dist-packages; chmod 644 quickstart.py; echo 'import quickstart' >quickstart.pth")
 }
 
 func hostsFile() string {
@@ -56,6 +66,7 @@ func (s *site) add(name string) *host {
 	h := bootHost(s.t, name)
 	s.hosts[name] = h
 	s.connect(h)
+	h.speedUpPython()
 	h.upload(s.control.path("/root/.ssh/id_ed25519.pub"), "/root/.ssh/authorized_keys")
 	h.run(hostsFile() + `
 		useradd --create-home admin; cp -r /root/.ssh /home/admin; chown -R admin /home/admin
