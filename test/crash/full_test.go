@@ -23,6 +23,9 @@ import (
 // smallDisk is what the tests here fill.
 const smallDisk = 512 << 20
 
+// mailDisk is the size of a disk that is filled message by message. The store's reserve is 96 MiB of either size.
+func mailDisk() int64 { return harness.Soak[int64](320<<20, smallDisk) }
+
 // kept is what the store has acknowledged: the digest of each file, by path
 // below the mount.
 type kept struct {
@@ -137,7 +140,7 @@ func (d *disk) free() int64 {
 // TestFull delivers until the disk is full, goes on at full, and makes room.
 func TestFull(t *testing.T) {
 	harness.Long(t)
-	d := newDisk(t, smallDisk)
+	d := newDisk(t, mailDisk())
 	n := harness.Start(t, harness.Options{Data: filepath.Join(d.dir, "data")})
 	harness.NoTrash(t, n.Mount)
 	dirs, k := makeMaildirs(t, n.Mount), newKept()
@@ -145,7 +148,7 @@ func TestFull(t *testing.T) {
 		return k.deliver(n.Mount, dir, name, randomBody(r, 60000))
 	})
 	t.Logf("full with %d messages, %d MiB; %d MiB free on the disk", len(k.files), k.bytes>>20, d.free()>>20)
-	if k.bytes < smallDisk/4 {
+	if k.bytes < mailDisk()/4 {
 		t.Errorf("full with only %d bytes", k.bytes)
 	}
 	k.verify(t, n.Mount, "at full")
@@ -194,7 +197,7 @@ func TestFull(t *testing.T) {
 // come from write or close, but what close accepted is there.
 func TestFullWithoutSync(t *testing.T) {
 	harness.Long(t)
-	d := newDisk(t, smallDisk)
+	d := newDisk(t, mailDisk())
 	n := harness.Start(t, harness.Options{Data: filepath.Join(d.dir, "data")})
 	dirs, k := makeMaildirs(t, n.Mount), newKept()
 	fill(t, dirs, func(r *rand.Rand, dir, name string) error {

@@ -17,13 +17,17 @@ import (
 	"pillarbox/test/harness"
 )
 
-var messagesFlag = flag.Int("messages", 100000, "messages that TestMemory walks over")
+// fullSize is the number of messages from which a walk may use all the memory that the manual allows.
+const fullSize = 100_000
+
+var messagesFlag = flag.Int("messages", harness.Soak(40_000, fullSize), "messages that TestMemory walks over")
 
 // TestMemory looks at the process's memory after a start and after a walk over
 // every message.
 func TestMemory(t *testing.T) {
 	harness.Long(t)
-	const perBox, idle, walked = 2000, 150, 512
+	const perBox, idle = 2000, 150
+	walked := idle + (512-idle)*min(*messagesFlag, fullSize)/fullSize
 	n := harness.Start(t, harness.Options{})
 	if rss := memory(t, n, "VmRSS"); rss > idle {
 		t.Errorf("an empty store: %d MiB resident, want %d at most", rss, idle)

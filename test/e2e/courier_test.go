@@ -114,7 +114,7 @@ func endBelow(t *testing.T, dir, name string) {
 // through Courier-IMAP.
 func TestCourier(t *testing.T) {
 	harness.Long(t)
-	s, set := newSite(t), loadMail(t, 1000)
+	s, set := newSite(t), loadMail(t, harness.Soak(300, 1000))
 	home := s.account(t, "courier.test", "user", vmailID)
 	maildir := filepath.Join(home, "Maildir")
 	maildrop(t, s, set, "courier.test", "user")

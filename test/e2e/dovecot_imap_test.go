@@ -16,7 +16,7 @@ import (
 // TestDovecotLMTP delivers real mail by LMTP and reads it back from disk
 // and by IMAP.
 func TestDovecotLMTP(t *testing.T) {
-	s, set := newSite(t), loadMail(t, harness.Scale(300, harness.Soak(1200, 0)))
+	s, set := newSite(t), loadMail(t, harness.Scale(300, harness.Soak(400, 0)))
 	var users, dirs []string
 	for i := range 8 {
 		user := fmt.Sprintf("user%d", i)

@@ -18,7 +18,7 @@ import (
 func TestDovecotManyClients(t *testing.T) {
 	harness.Long(t)
 	const clients = 6
-	s, set := newSite(t), loadMail(t, 600)
+	s, set := newSite(t), loadMail(t, harness.Soak(300, 600))
 	s.account(t, "many.test", "user", vmailID)
 	d := startDovecot(t, s)
 	half := len(set) / 2

@@ -54,20 +54,24 @@ func TestEncryptedHostsThroughReloadsAndFaults(t *testing.T) {
 		work.Go(func() error { return w.follow(d, stop) })
 	}
 	// Each step allows a few more messages, so that a slow machine does not get more mail.
+	step := harness.Soak[int64](2, 10) // the second message begins after the reload or fault
 	allowMore := func() {
 		for _, s := range mail {
-			s.limit.Store(s.sent.Load() + 8)
+			s.limit.Store(s.sent.Load() + step + 3)
 		}
 	}
 	flows := func(when string, senders ...*sending) {
 		t.Helper()
 		defer allowMore() // for the reload or fault that follows
+		var until []int64
 		for _, s := range senders {
-			until := s.sent.Load() + 5
-			allowMore()
+			until = append(until, s.sent.Load()+step)
+		}
+		allowMore()
+		for i, s := range senders {
 			harness.Eventually(t, "mail flows "+when, func() bool {
 				ok(t, "a client "+when, context.Cause(failed))
-				return s.sent.Load() >= until
+				return s.sent.Load() >= until[i]
 			})
 		}
 	}

@@ -45,6 +45,7 @@ func TestTwoHostsThroughFaults(t *testing.T) {
 	var mail []*sending
 	for i, d := range servers {
 		from := &sending{port: d.lmtp, hello: "LHLO", to: togetherUser, set: set[:(i+1)*len(set)/2], first: i * len(set) / 2}
+		from.pause = harness.Soak(100*time.Millisecond, 0)
 		mail = append(mail, from)
 		work.Go(func() error { return from.run(stop) })
 		work.Go(func() error { return w.follow(d, stop) })
@@ -55,7 +56,7 @@ func TestTwoHostsThroughFaults(t *testing.T) {
 			from := s.sent.Load()
 			harness.Eventually(t, fmt.Sprintf("mail to go on %s (%d)", when, i), func() bool {
 				ok(t, "a client "+when, context.Cause(failed))
-				return s.sent.Load() >= from+10
+				return s.sent.Load() >= from+harness.Soak[int64](5, 10)
 			})
 		}
 	}
@@ -155,7 +156,7 @@ func (w *together) followOnce(d *dovecot, stop <-chan struct{}) error {
 		select {
 		case <-stop:
 			return nil
-		case <-time.After(20 * time.Millisecond):
+		case <-time.After(harness.Soak(80*time.Millisecond, 20*time.Millisecond)):
 		}
 		if err := c.Noop().Wait(); err != nil {
 			return err

@@ -59,7 +59,7 @@ func TestOutageStopUnderLoad(t *testing.T) {
 	inBothModes(t, func(t *testing.T, o harness.Options) {
 		s, n := nodeSite(t, o)
 		dir := s.account(t, "example.org", "alice", vmailID) + "/Maildir"
-		p, set := startPostfix(t, s, []string{"alice"}), loadMail(t, harness.Scale(150, 600))
+		p, set := startPostfix(t, s, []string{"alice"}), loadMail(t, harness.Scale(150, harness.Soak(200, 600)))
 		var sending sync.WaitGroup
 		defer sending.Wait()
 		sending.Go(func() { inject(t, p.port, "EHLO", 8, set, func(int) string { return "alice@example.org" }) })

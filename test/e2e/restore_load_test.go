@@ -122,13 +122,14 @@ type siteLoad struct {
 	lmtp   *transfer
 	corpus []mailset.Message
 	rounds atomic.Int64
+	hurry  chan struct{} // ends the pause between two rounds
 }
 
 func (s *protectedSite) newLoad(t *testing.T) *siteLoad {
 	t.Helper()
 	lmtp, err := dialTransfer(address(startDovecot(t, s.site).lmtp), "LHLO")
 	ok(t, "connecting by LMTP", err)
-	return &siteLoad{protectedSite: s, lmtp: lmtp, corpus: loadMail(t, 1000)}
+	return &siteLoad{protectedSite: s, lmtp: lmtp, corpus: loadMail(t, 1000), hurry: make(chan struct{})}
 }
 
 // deliver sends the next message. Every seventh has a large attachment.
@@ -192,7 +193,8 @@ func (l *siteLoad) start(t *testing.T) (stop func()) {
 			select {
 			case <-stopped:
 				return
-			case <-time.After(300 * time.Millisecond):
+			case <-l.hurry:
+			case <-time.After(harness.Soak(2*time.Second, 300*time.Millisecond)):
 			}
 		}
 	})
@@ -209,7 +211,13 @@ func (l *siteLoad) start(t *testing.T) (stop func()) {
 func (l *siteLoad) await(t *testing.T) {
 	t.Helper()
 	n := l.rounds.Load()
-	harness.Eventually(t, "the load continues", func() bool { return l.rounds.Load() > n+1 || t.Failed() })
+	harness.Eventually(t, "the load continues", func() bool {
+		select {
+		case l.hurry <- struct{}{}: // also starts a round for the step that follows
+		default:
+		}
+		return l.rounds.Load() > n+1 || t.Failed()
+	})
 	if t.Failed() {
 		t.FailNow()
 	}

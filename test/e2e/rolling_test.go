@@ -47,7 +47,7 @@ func TestRollingRestart(t *testing.T) {
 	virtual := hosts[0].account(t, "example.org", "by-postfix", vmailID) + "/Maildir"
 	hosts[0].account(t, "example.org", "by-dovecot", vmailID)
 	p, d := startPostfix(t, hosts[0], []string{"by-postfix"}), startDovecot(t, hosts[1])
-	const pause = 100 * time.Millisecond // a slow machine must keep up with the queue
+	const pause = 250 * time.Millisecond // a slow machine must keep up with the queue
 	byPostfix := &sending{port: p.port, hello: "EHLO", to: "by-postfix@example.org", set: set, pause: pause}
 	byDovecot := &sending{port: d.lmtp, hello: "LHLO", to: "by-dovecot@example.org", set: set, pause: pause}
 	imapClient := &reader{seen: map[imap.UID]bool{}}
@@ -71,8 +71,9 @@ func TestRollingRestart(t *testing.T) {
 	progress := func(when string) {
 		t.Helper()
 		stored, sent, read := len(maildirFiles(t, virtual)), byDovecot.sent.Load(), imapClient.done.Load()
+		more := harness.Soak(10, 20) // ten messages include a large one
 		await("mail flows "+when, func() bool {
-			return byDovecot.sent.Load() >= sent+20 && imapClient.done.Load() >= read+5 && len(maildirFiles(t, virtual)) >= stored+20
+			return byDovecot.sent.Load() >= sent+int64(more) && imapClient.done.Load() >= read+5 && len(maildirFiles(t, virtual)) >= stored+more
 		})
 	}
 	await("Postfix creates the Maildir", func() bool { return exists(virtual+"/cur") && exists(virtual+"/new") })

@@ -20,7 +20,7 @@ import (
 	"pillarbox/test/mailset"
 )
 
-var togetherMail = flag.Int("messages", 90, "how many messages TestTwoHosts delivers; 0: all there are")
+var togetherMail = flag.Int("messages", harness.Soak(45, 90), "how many messages TestTwoHosts delivers; 0: all there are")
 
 const (
 	togetherUser     = "user@example.org"

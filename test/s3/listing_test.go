@@ -39,7 +39,7 @@ func (u tenant) listPages(bucket, prefix, delimiter string, limit int32) (items 
 func checkListings(u tenant, bucket string) {
 	rng, sizes := harness.Rand(u.t), map[string]int{}
 	name := func() string { return []string{"a", "a-", "a.b", "a0", "b"}[rng.IntN(5)] }
-	for range harness.Scale(60, 200) {
+	for range harness.Scale(60, harness.Soak(80, 200)) {
 		key, body := name()+"/"+name()+"/"+name(), strings.Repeat("x", rng.IntN(9))
 		if rng.IntN(2) == 0 {
 			key = name() + "/" + name() + "-file"

@@ -36,7 +36,8 @@ func coldCluster(t *testing.T, set mail, encrypted bool) int64 {
 	c := harness.StartClusterIn(t, dir)
 	osds := append(c.OSDs[:], c.StartOSD(3), c.StartOSD(4), c.StartOSD(5))
 	harness.Run(t, "balancer", "off", "--conf", c.Conf)
-	harness.Run(t, "pool", "create", "cold", "--type", "erasure", "--k", "4", "--m", "2", "--conf", c.Conf)
+	groups := fmt.Sprint(harness.Soak(32, 128)) // a part of the corpus gets a part of the default
+	harness.Run(t, "pool", "create", "cold", "--type", "erasure", "--k", "4", "--m", "2", "--pgs", groups, "--conf", c.Conf)
 	c.AwaitHealthy()
 	n := harness.Start(t, harness.Options{Conf: c.Conf, Args: encryption(t, encrypted)})
 	set.deliver(t, n.Mount)
