@@ -3,6 +3,7 @@ package mon
 import (
 	"context"
 	"fmt"
+	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
@@ -12,7 +13,7 @@ import (
 // Watch sends the map as it is now and then each newer one, in the order of
 // their epochs. A reader that falls behind misses those in between, never the
 // newest. The channel closes when ctx or the monitor ends, or, told in the log,
-// when the map cannot be followed any more.
+// when the map cannot be followed any more, for example without a quorum.
 func (m *Monitor) Watch(ctx context.Context) (<-chan *objstore.Map, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -34,7 +35,41 @@ func (m *Monitor) Watch(ctx context.Context) (<-chan *objstore.Map, error) {
 		defer unlink()
 		m.follow(ctx, cm, rev, out)
 	})
+	m.watches.Go(func() {
+		if err := m.awaitQuorumLoss(ctx); err != nil {
+			m.log.Warn("ending a watch of the cluster map: this monitor cannot reach a quorum", "err", err)
+			cancel(err)
+		}
+	})
 	return out, nil
+}
+
+const (
+	quorumProbeTime   = 3 * time.Second // between probes, and for each
+	quorumProbeMisses = 2               // in a row; an election can fail one
+)
+
+// awaitQuorumLoss returns an error when the monitor can no longer confirm that its map is
+// current, or nil when ctx ends. etcd's watch only falls silent in that case. Knowing a
+// leader is not enough, because a link can fail in one direction.
+func (m *Monitor) awaitQuorumLoss(ctx context.Context) error {
+	tick := time.NewTicker(quorumProbeTime)
+	defer tick.Stop()
+	for misses := 0; ; {
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-tick.C:
+		}
+		probe, cancel := context.WithTimeout(ctx, quorumProbeTime)
+		_, err := m.client.Get(probe, keyMap, clientv3.WithCountOnly())
+		cancel()
+		if err == nil || ctx.Err() != nil {
+			misses = 0
+		} else if misses++; misses == quorumProbeMisses {
+			return err
+		}
+	}
 }
 
 // follow keeps the newest map at hand while the reader is busy.
