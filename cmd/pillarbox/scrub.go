@@ -81,7 +81,7 @@ func writeScrubs(w io.Writer, answers []adminapi.ScrubResult) error {
 }
 
 func scrubVerdict(answers []adminapi.ScrubResult) error {
-	bad, differ, failed := 0, 0, 0
+	bad, differ, failed, skipped := 0, 0, 0, 0
 	for _, a := range answers {
 		if a.Damaged {
 			return failure(exitDamaged, "the metadata of osd.%d is damaged; see 'pillarbox health detail'", a.OSD)
@@ -90,6 +90,7 @@ func scrubVerdict(answers []adminapi.ScrubResult) error {
 			return failure(exitDamaged, "%s; run 'pillarbox backup' now, because the store may not start again", a.MonitorDamage)
 		}
 		bad += a.Bad
+		skipped += len(a.Skipped)
 		for _, d := range a.Replicas {
 			if !d.Replaced {
 				differ++
@@ -106,6 +107,8 @@ func scrubVerdict(answers []adminapi.ScrubResult) error {
 		return failure(exitDamaged, "%s replicas that differ", plural.Count(differ, "placement group has", "placement groups have"))
 	case failed > 0:
 		return fmt.Errorf("%s could not be scrubbed; 'pillarbox scrub --resume OSD...' continues where %s stopped", plural.Of(failed, len(answers), "OSD", "OSDs"), plural.Word(failed, "it", "they"))
+	case skipped > 0:
+		return fmt.Errorf("the scrub is incomplete: %s not compared; scrub again when all OSDs are up", plural.Count(skipped, "placement group was", "placement groups were"))
 	}
 	return nil
 }

@@ -136,7 +136,7 @@ func TestChunkSize(t *testing.T) {
 		c.migrate("/"+pool+".org/alice", pool)
 		c.same(c.sums(here, f), pool)
 	}
-	if out := c.run("scrub", "--conf", c.admin); strings.Contains(out, "not be healed") {
+	if out := c.scrubChunks(); strings.Contains(out, "not be healed") {
 		t.Error(out)
 	}
 	c.stop(d2)

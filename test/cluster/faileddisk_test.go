@@ -88,7 +88,7 @@ func TestFailedDiskOfOneOSD(t *testing.T) {
 		}
 	}
 	harness.Eventually(t, "osd.1 has flushed all bodies", func() bool {
-		return strings.Contains(strings.Join(strings.Fields(c.run("scrub", "1", "--conf", c.admin)), " "), "osd.1 12 ")
+		return strings.Contains(strings.Join(strings.Fields(c.scrubChunks("1")), " "), "osd.1 12 ")
 	})
 	disk.fail()
 	for path, mark := range marks {

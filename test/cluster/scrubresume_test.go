@@ -17,6 +17,19 @@ import (
 	"pillarbox/test/harness"
 )
 
+const scrubIncomplete = "the scrub is incomplete"
+
+// scrubChunks runs a scrub that must read every chunk and leave no damage. It may skip the
+// comparison of a group, because leaders move at any time.
+func (c *cluster) scrubChunks(args ...string) string {
+	c.t.Helper()
+	out, err := c.try(slices.Concat([]string{"scrub"}, args, []string{"--conf", c.admin})...)
+	if err != nil && !strings.Contains(err.Error(), scrubIncomplete) {
+		c.t.Fatal(err)
+	}
+	return strings.TrimSpace(out)
+}
+
 // TestScrubResumesAfterKill kills an OSD during a scrub, which a frozen peer holds up.
 func TestScrubResumesAfterKill(t *testing.T) {
 	harness.Long(t)
@@ -52,7 +65,11 @@ func TestScrubResumesAfterKill(t *testing.T) {
 	harness.Eventually(t, "the scrub resumes", func() bool {
 		b, err := exec.Command(harness.Binary(t), "scrub", "--resume", "--conf", c.Conf, "0").Output()
 		out = string(b)
-		return err == nil
+		var exit *exec.ExitError
+		if err == nil {
+			t.Fatalf("a scrub without osd.2 succeeds:\n%s", out)
+		}
+		return errors.As(err, &exit) && exit.ExitCode() == 1 && bytes.Contains(exit.Stderr, []byte(scrubIncomplete))
 	})
 	if !strings.Contains(out, "INCOMPLETE osd.0") {
 		t.Errorf("a scrub without osd.2 says:\n%s", out)
