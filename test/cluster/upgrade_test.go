@@ -349,7 +349,14 @@ func TestUpgradeMapFormat(t *testing.T) {
 	c.stop(monitors[2])
 	c.upgrade(monitors[2])
 	c.healthy(3)
-	c.adminCommand("osd", "crush", "set-device-class", "hdd", "0", "1", "2")
+	// Health is OK while the entry of the stopped process lasts, before the new one replaces it.
+	harness.Eventually(t, "mon.c announces its release", func() bool {
+		_, err := c.try("osd", "crush", "set-device-class", "hdd", "0", "1", "2", "--conf", c.admin)
+		if err != nil && !strings.Contains(err.Error(), "device classes: mon.c;") {
+			t.Fatal(err)
+		}
+		return err == nil
+	})
 	for i, d := range osds {
 		if v := c.awaitOKToStop(d.name); len(v.Warnings) == 0 {
 			t.Errorf("no warning about the released OSDs before %s stops", d.name)
