@@ -159,7 +159,7 @@ dovecot24() {
 # A minimal Debian 12 that test/deploy boots as containers, with Ansible and Puppet.
 host_root() {
 	dir=/var/cache/pillarbox-test/host
-	packages=systemd,systemd-sysv,dbus,openssh-server,openssh-client,python3,python3-apt,sudo,rsyslog,procps,iproute2,fuse3,ansible-core,puppet-agent
+	packages=systemd,systemd-sysv,dbus,openssh-server,openssh-client,python3,python3-apt,sudo,rsyslog,procps,iproute2,e2fsprogs,fuse3,ansible-core,puppet-agent
 	[ "$(cat $dir/.done 2>/dev/null)" != $packages ] || return 0
 	apt_install mmdebstrap debian-archive-keyring
 	say "installing Debian into $dir"

@@ -1,0 +1,148 @@
+package deploy
+
+import (
+	"strings"
+	"testing"
+
+	"pillarbox/test/harness"
+)
+
+// guideMail creates the mail of one account in /srv/restore. The second message goes to the external pool.
+const guideMail = `
+mkdir -p /srv/restore/example.org/alice/Maildir; cd /srv/restore/example.org/alice/Maildir; mkdir cur new tmp
+printf 'Subject: Small\n\nHello.\n' >cur/1700000001.M1P1.s1:2,S
+{ printf 'Subject: Large\n\n'; head -c 300000 /dev/urandom | base64; } >cur/1700000002.M2P1.s1:2,S
+`
+
+// guideProvider starts a second store as the S3 provider, and writes the pool file for it.
+const guideProvider = `
+mkdir /provider
+systemd-run --quiet --unit provider --service-type notify pillarbox up --data /srv/provider --s3 127.0.0.1:7481 /provider
+mkdir /provider/bodies
+(umask 077; echo 0123456789abcdef0123456789abcdef01234567 >/root/secret)
+pillarbox s3 user create mail --access-key GUIDEACCESSKEY000001 --secret-key-file /root/secret --data /srv/provider
+pillarbox s3 grant bodies mail write --data /srv/provider
+install -m 0600 /dev/stdin /etc/pillarbox/cloud.json <<END
+{"type": "s3", "endpoint": "http://127.0.0.1:7481", "bucket": "bodies", "region": "us-east-1", "path_style": "true",
+ "access_key": "GUIDEACCESSKEY000001", "secret_key": "$(cat /root/secret)"}
+END
+`
+
+// TestGuides runs every example of the install, backup and restore guides on one host.
+func TestGuides(t *testing.T) {
+	harness.Long(t)
+	h := bootHost(t, "s1")
+	install, backup, restore := h.openGuide("install.md"), h.openGuide("backup.md"), h.openGuide("restore.md")
+	h.run("echo 127.0.0.1 localhost s1 >/etc/hosts\n" + guideMail)
+
+	followInstall(h, install)
+	followBackup(h, backup)
+	followMailRestore(h, restore)
+	followFstab(h, install)
+	followStoreRestore(h, restore)
+	followClusterBackup(h, backup)
+
+	for _, g := range []*guide{install, backup, restore} {
+		g.requireAllUsed()
+	}
+}
+
+// expectMail requires the messages of guideMail, and no others, in an account.
+func expectMail(h *host, account string) {
+	h.t.Helper()
+	h.run("diff -r /srv/restore/example.org/alice " + account)
+}
+
+func followInstall(h *host, g *guide) {
+	h.upload(buildPackage(h.t), "/root/dist/pillarbox_1.0.deb")
+	g.run("Installing", "make deb", "cd /root") // buildPackage has run it, because the host has no Go
+	g.run("Start a single-node store")
+	if out, err := h.try("cd /; mkdir /bare; mount --bind / /bare; touch /bare/mail/lost"); err == nil || !strings.Contains(out, "not permitted") {
+		h.t.Errorf("a write into the bare mount point returned %v: %s", err, out)
+	}
+	h.run("umount /bare")
+
+	h.run(guideProvider)
+	h.openGuide("external-pools.md").run("Set up")
+	h.setTable(g.take("Services and settings"))
+	g.run("Services and settings")
+	h.run("pillarbox import /srv/restore/example.org /mail/example.org")
+	expectMail(h, "/mail/example.org/alice")
+}
+
+func followBackup(h *host, g *guide) {
+	h.setTable(g.take("Backups"))
+	g.run("Backups")
+	h.expect("systemctl is-enabled pillarbox-backup.timer", "enabled")
+	g.run("Backups")
+	g.run("Watch the age")
+	g.run("List, verify and prune")
+	harness.Eventually(h.t, "the store is healthy", func() bool {
+		out, _ := h.try("pillarbox health /mail")
+		return out == "HEALTH_OK"
+	})
+}
+
+func followMailRestore(h *host, g *guide) {
+	h.run("rm /mail/example.org/alice/Maildir/cur/*")
+	if out := g.run("Restore from the trash"); !strings.Contains(out, "Large") {
+		h.t.Errorf("the list of the trash lacks a subject:\n%s", out)
+	}
+	expectMail(h, "/mail/example.org/alice")
+
+	g.run("Restore one account", "--at 2d", "--at $(sleep 1; date -u +%FT%TZ)") // no backup is older than the test
+	expectMail(h, "/mail/example.org/alice.restored")
+	h.run("rm -r /mail/example.org/alice.restored")
+
+	g.run("Restore with other tools")
+	expectMail(h, "/mail/example.org/alice.restored")
+}
+
+// followFstab leaves the store stopped.
+func followFstab(h *host, g *guide) {
+	h.run("systemctl disable --now pillarbox-mount")
+	h.write("/etc/fstab", g.take("fstab and mount options", "_netdev", "key-file=/etc/pillarbox/mail.keys,pool=cloud=/etc/pillarbox/cloud.json,_netdev"))
+	h.run("systemctl daemon-reload; systemctl start mail.mount")
+	expectMail(h, "/mail/example.org/alice")
+	h.run("pillarbox umount /mail; rm /etc/fstab; systemctl daemon-reload")
+}
+
+// followStoreRestore leaves a rebuilt store in the place of the original.
+func followStoreRestore(h *host, g *guide) {
+	restoreAndMount := func(heading, dir string) {
+		g.run(heading, "DIR", dir, "pillarbox up", "systemd-run --service-type notify pillarbox up")
+		expectMail(h, "/mail/example.org/alice")
+		h.run("pillarbox umount /mail")
+	}
+	restoreAndMount("Restore a backup", "/srv/from-backup")
+	g.run("Rebuild from shipped data")
+	h.run("cd /etc/pillarbox\n" + g.take("Take missing bodies from a backup", "DIR", "/srv/from-both"))
+	h.run("rm -r /var/lib/pillarbox/store")
+	restoreAndMount("Rebuild from shipped data", "/var/lib/pillarbox/store")
+}
+
+func followClusterBackup(h *host, g *guide) {
+	const pool = "key-file = \"/etc/pillarbox/mail.keys\"\npool = [\"cloud=/etc/pillarbox/cloud.json\"]\n"
+	cluster := h.openGuide("cluster.md")
+	cluster.run("Convert a single-node store")
+	h.setTable("[osd.store]\ndata = \"/var/lib/pillarbox/store\"")
+	cluster.run("Convert a single-node store")
+
+	g.run("Backups")
+	h.setTable("[backup]\n" + pool + `conf = "/var/lib/pillarbox/backup-conf"
+		work-dir = "/var/lib/pillarbox/backup"
+		to = "/backup/cluster"`)
+	h.run(`mkdir /backup/cluster; systemctl start pillarbox-backup
+		pillarbox restore --from /backup/cluster --key-file /etc/pillarbox/mail.keys --account example.org/alice --to /srv/alice`)
+	expectMail(h, "/srv/alice")
+
+	h.setTable("[ship]\n" + pool + `conf = "/var/lib/pillarbox/ship-conf"
+		data = "/var/lib/pillarbox/ship"`)
+	g.run("Ship a cluster")
+	harness.Eventually(h.t, "the shipped data has the account", func() bool {
+		_, err := h.try("pillarbox restore --from /etc/pillarbox/cloud.json --key-file /etc/pillarbox/mail.keys --account example.org/alice --to /srv/shipped")
+		return err == nil
+	})
+	expectMail(h, "/srv/shipped")
+	h.expect("systemctl is-active pillarbox-ship", "active")
+}
