@@ -32,7 +32,7 @@ func (fs *FS) dropPages(inos ...objstore.Ino) {
 		for _, b := range before {
 			<-b
 		}
-		close(done)
+		defer close(done) // last, so that its waiters find the pages valid
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		for _, ino := range inos {
