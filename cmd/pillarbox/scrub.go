@@ -108,7 +108,7 @@ func scrubVerdict(answers []adminapi.ScrubResult) error {
 	case failed > 0:
 		return fmt.Errorf("%s could not be scrubbed; 'pillarbox scrub --resume OSD...' continues where %s stopped", plural.Of(failed, len(answers), "OSD", "OSDs"), plural.Word(failed, "it", "they"))
 	case skipped > 0:
-		return fmt.Errorf("the scrub is incomplete: %s not compared; scrub again when all OSDs are up", plural.Count(skipped, "placement group was", "placement groups were"))
+		return fmt.Errorf("the scrub is incomplete: %s not compared, because an OSD was down or a leader moved; scrub again when health is OK", plural.Count(skipped, "placement group was", "placement groups were"))
 	}
 	return nil
 }
