@@ -37,10 +37,10 @@ scripts:
 
 overrides:
   deb:
-    depends: ["libc6 (>= ${GLIBC})", passwd, "${RADOS}"]
+    depends: ["libc6 (>= ${GLIBC})", passwd, e2fsprogs, "${RADOS}"]
     recommends: [ca-certificates]
   rpm:
-    depends: ["glibc >= ${GLIBC}", shadow-utils, "${RADOS}"]
+    depends: ["glibc >= ${GLIBC}", shadow-utils, e2fsprogs, "${RADOS}"]
     recommends: [ca-certificates]
 
 deb:
