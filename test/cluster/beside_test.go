@@ -185,10 +185,8 @@ func newGluster(c *cluster) string {
 		}
 	}
 	const addr = "10.78.0.1"
-	n := newNetwork(c.t)
-	host := n.hold()
-	n.in(host, "ip", "link", "set", "lo", "up")
-	n.in(host, "ip", "address", "add", addr+"/32", "dev", "lo")
+	host := harness.NewNamespace(c.t)
+	host.Run("ip", "address", "add", addr+"/32", "dev", "lo")
 	sock, vol := filepath.Join(dir, "sock"), filepath.Join(dir, "glusterd.vol")
 	text := fmt.Sprintf("volume management\n type mgmt/glusterd\n option working-directory %s/state\n option run-directory %[1]s\n"+
 		" option transport-type socket\n option transport.socket.listen-port 24007\n option glusterd-sockfile %s\nend-volume\n", dir, sock)
@@ -196,10 +194,10 @@ func newGluster(c *cluster) string {
 		c.t.Fatal(err)
 	}
 	c.t.Cleanup(func() { c.killBelow(dir) }) // the bricks' daemons, which glusterd sets free
-	inside := func(words ...string) []string { return enter(host, words...).Args }
+	inside := func(words ...string) []string { return host.Command(words...).Args }
 	c.program("glusterd", inside("glusterd", "-N", "-f", vol, "-l", filepath.Join(dir, "glusterd.log"), "-p", filepath.Join(dir, "glusterd.pid"))...)
 	gluster := func(args ...string) *exec.Cmd {
-		return enter(host, append([]string{"gluster", "--mode=script", "--glusterd-sock=" + sock}, args...)...)
+		return host.Command(append([]string{"gluster", "--mode=script", "--glusterd-sock=" + sock}, args...)...)
 	}
 	harness.Eventually(c.t, "glusterd answers", func() bool { return gluster("volume", "list").Run() == nil })
 	create := []string{"volume", "create", "mail", "replica", "3"}

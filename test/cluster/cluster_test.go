@@ -53,9 +53,9 @@ type cluster struct {
 	evicts  bool     // the test fills disks, so healthy accepts the warning about evicted trash
 	noTrash bool     // a deletion frees space at once
 
-	noCompression bool     // with noTrash, the map has the format of the first release
-	metrics       string   // where mon.a serves them
-	net           *network // each daemon has its host in; nil: all are on this one
+	noCompression bool             // with noTrash, the map has the format of the first release
+	metrics       string           // where mon.a serves them
+	net           *harness.Network // each daemon has its host in; nil: all are on this one
 
 	firstMetaGroups int // see startWithGroups; 0: as init creates them
 }
@@ -120,7 +120,7 @@ func (c *cluster) addMon(name string) *daemon {
 func (c *cluster) addr(daemon string) string {
 	c.t.Helper()
 	if c.net != nil {
-		return c.net.addr(daemon)
+		return c.net.Addr(daemon)
 	}
 	return harness.FreePort(c.t)
 }
@@ -129,7 +129,7 @@ func (c *cluster) addr(daemon string) string {
 func (c *cluster) command(host string, args ...string) *exec.Cmd {
 	c.t.Helper()
 	if c.net != nil {
-		return c.net.command(host, append([]string{c.bin}, args...)...)
+		return c.net.Host(host).Command(append([]string{c.bin}, args...)...)
 	}
 	return exec.Command(c.bin, args...)
 }
@@ -154,6 +154,19 @@ func (c *cluster) run(args ...string) string {
 	c.t.Helper()
 	out, err := c.try(args...)
 	if err != nil {
+		c.t.Fatal(err)
+	}
+	return strings.TrimSpace(out)
+}
+
+const scrubIncomplete = "the scrub is incomplete"
+
+// scrubChunks runs a scrub that must read every chunk and leave no damage. It may skip the
+// comparison of a group, because leaders move at any time.
+func (c *cluster) scrubChunks(args ...string) string {
+	c.t.Helper()
+	out, err := c.try(slices.Concat([]string{"scrub"}, args, []string{"--conf", c.admin})...)
+	if err != nil && !strings.Contains(err.Error(), scrubIncomplete) {
 		c.t.Fatal(err)
 	}
 	return strings.TrimSpace(out)

@@ -42,7 +42,7 @@ func TestFaults(t *testing.T) {
 	harness.Long(t)
 	seed := harness.Seed(t)
 	b := &broken{cluster: bareCluster(t), r: rand.New(rand.NewPCG(seed, 0))}
-	b.net, b.evicts = newNetwork(t), true
+	b.net, b.evicts = harness.NewNetwork(t), true
 	const osds = 4
 	for i := range osds {
 		b.disk(fmt.Sprint("osd.", i))
@@ -150,8 +150,8 @@ func (b *broken) partMon() string   { return b.parted(b.any(b.mons)) }
 func (b *broken) partMount() string { return b.parted(b.any(b.mounts)) }
 
 func (b *broken) parted(d *daemon) string {
-	b.net.part(d.name)
-	b.later(b.net.heal)
+	b.net.Part(d.name)
+	b.later(b.net.Heal)
 	return "cut off " + d.name
 }
 
@@ -168,25 +168,25 @@ func (b *broken) others(d *daemon) (names []string) {
 func (b *broken) deafOSD() string {
 	d := b.any(b.osds)
 	for _, o := range b.others(d) {
-		b.net.cut(o, d.name)
+		b.net.Cut(o, d.name)
 	}
-	b.later(b.net.heal)
+	b.later(b.net.Heal)
 	return d.name + " hears nobody"
 }
 
 func (b *broken) muteOSD() string {
 	d := b.any(b.osds)
 	for _, o := range b.others(d) {
-		b.net.cut(d.name, o)
+		b.net.Cut(d.name, o)
 	}
-	b.later(b.net.heal)
+	b.later(b.net.Heal)
 	return "nobody hears " + d.name
 }
 
 func (b *broken) slowOSD() string {
 	d := b.any(b.osds)
-	b.net.slow(d.name, 2000)
-	b.later(b.net.heal)
+	b.net.Slow(d.name, 2000)
+	b.later(b.net.Heal)
 	return "a slow link of " + d.name
 }
 

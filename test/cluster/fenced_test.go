@@ -72,7 +72,7 @@ func readNumber(f *os.File) (int, error) {
 func TestFenced(t *testing.T) {
 	harness.Long(t)
 	c := bareCluster(t)
-	c.net = newNetwork(t)
+	c.net = harness.NewNetwork(t)
 	c.found(3)
 	c.healthy(3)
 	var mounts []*daemon
@@ -106,10 +106,10 @@ func TestFenced(t *testing.T) {
 	}
 	goOn("at first", 0, 1, 2)
 	mounts[0].Freeze()
-	c.net.part(mounts[1].name)
+	c.net.Part(mounts[1].name)
 	goOn("while a host is frozen and one cut off", 2)
 	mounts[0].Thaw()
-	c.net.heal()
+	c.net.Heal()
 	goOn("again", 0, 1, 2)
 
 	mounts[0].Kill()

@@ -67,7 +67,7 @@ func testHistoriesWith(t *testing.T, mode historyMode, faultsOf func(*broken, []
 func checkHistories(t *testing.T, mode historyMode, rounds int, faultsOf func(*broken, []*host) []func() string) {
 	seed := harness.Seed(t)
 	b := &broken{cluster: bareCluster(t), r: rand.New(rand.NewPCG(seed, 0))}
-	b.net = newNetwork(t)
+	b.net = harness.NewNetwork(t)
 	b.startWithGroups(fewGroups)
 	if mode == throughSplits || mode == withSplitFaults {
 		b.startWithGroups(historySplit) // a batch at most doubles the number

@@ -22,9 +22,9 @@ import (
 // oldCluster is a cluster with the addresses that the golden one has.
 func oldCluster(t *testing.T) *cluster {
 	c := bareCluster(t)
-	c.net = newNetwork(t)
+	c.net = harness.NewNetwork(t)
 	for _, host := range []string{"mon.a", "osd.0", "osd.1", "osd.2", "admin", "mount.mx1"} {
-		c.net.host(host)
+		c.net.Host(host)
 	}
 	return c
 }

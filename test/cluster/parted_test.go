@@ -16,7 +16,7 @@ import (
 func netCluster(t *testing.T, osds int) *cluster {
 	t.Helper()
 	c := bareCluster(t)
-	c.net = newNetwork(t)
+	c.net = harness.NewNetwork(t)
 	c.startWithGroups(fewGroups)
 	c.found(osds)
 	c.addMon("mon.b")
@@ -40,8 +40,8 @@ func TestParted(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	c.net.host("branch")
-	c.net.part("mon.a", "branch", fard.name)
+	c.net.Host("branch")
+	c.net.Part("mon.a", "branch", fard.name)
 	m.hurryFor(0)
 	refused := make(chan error)
 	go func() {
@@ -61,7 +61,7 @@ func TestParted(t *testing.T) {
 		t.Errorf("a monitor cut off from the others is given a change: %v", err)
 	}
 
-	c.net.heal()
+	c.net.Heal()
 	harness.Eventually(c.t, "what was cut off serves again", func() bool {
 		_, err := c.tryOn("branch", "unset", "noout", "--conf", c.admin)
 		return err == nil && writeSynced(filepath.Join(far, "example.org/user0/after"), "here") == nil

@@ -5,6 +5,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"pillarbox/test/harness"
 )
 
 // TestReadme runs the commands for one machine in docs/cluster.md as they stand there,
@@ -39,11 +41,8 @@ func TestReadme(t *testing.T) {
 	run := strings.NewReplacer("bin/pillarbox", c.bin, "/usr/local/bin", c.path("bin"),
 		"/etc/pillarbox", c.path("etc"), "/srv/", c.path("srv")+"/", "/mail", c.path("mail")).Replace(script.String())
 	// What it mounts and leaves running ends with it.
-	host := newNetwork(t).hold()
-	if out, err := enter(host, "ip", "link", "set", "lo", "up").CombinedOutput(); err != nil {
-		t.Fatalf("%v\n%s", err, out)
-	}
-	cmd := enter(host, "unshare", "--pid", "--fork", "--kill-child", "--mount-proc", "bash", "-c", run)
+	host := harness.NewNamespace(t)
+	cmd := host.Command("unshare", "--pid", "--fork", "--kill-child", "--mount-proc", "bash", "-c", run)
 	cmd.Env = append(os.Environ(), "PATH="+c.path("bin")+":"+os.Getenv("PATH"))
 	log, err := os.Create(filepath.Join(c.dir, "readme.log"))
 	if err != nil {

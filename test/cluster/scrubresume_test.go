@@ -17,19 +17,6 @@ import (
 	"pillarbox/test/harness"
 )
 
-const scrubIncomplete = "the scrub is incomplete"
-
-// scrubChunks runs a scrub that must read every chunk and leave no damage. It may skip the
-// comparison of a group, because leaders move at any time.
-func (c *cluster) scrubChunks(args ...string) string {
-	c.t.Helper()
-	out, err := c.try(slices.Concat([]string{"scrub"}, args, []string{"--conf", c.admin})...)
-	if err != nil && !strings.Contains(err.Error(), scrubIncomplete) {
-		c.t.Fatal(err)
-	}
-	return strings.TrimSpace(out)
-}
-
 // TestScrubResumesAfterKill kills an OSD during a scrub, which a frozen peer holds up.
 func TestScrubResumesAfterKill(t *testing.T) {
 	harness.Long(t)
