@@ -55,6 +55,8 @@ type Report struct {
 
 	Latency *LatencyReport `json:"latency,omitempty"` // nil from OSDs of earlier releases
 
+	Unreachable []int `json:"unreachable,omitempty"` // on two servers: OSDs of other hosts that do not respond
+
 	Unrenewed string `json:"unrenewed,omitempty"` // why its certificate cannot be renewed
 
 	Quarantined []string `json:"quarantined,omitempty"` // directories with damaged databases that it has replaced
@@ -92,20 +94,15 @@ const (
 // AllotOSD adds a new OSD to the map: in, but not up before it boots.
 func (m *Monitor) allotOSD(ctx context.Context, o objstore.OSDInfo) (int, error) {
 	id := -1
-	_, err := m.Update(ctx, func(cm *objstore.Map) error {
+	_, err := m.Update(ctx, func(cm *objstore.Map) (err error) {
 		for i := range cm.OSDs {
 			if cm.OSDs[i].UUID == o.UUID { // joined before, and did not hear the answer
 				id = cm.OSDs[i].ID
 				return nil
 			}
 		}
-		id = 0
-		for cm.OSD(id) != nil {
-			id++
-		}
-		o.ID = id
-		cm.OSDs = append(cm.OSDs, o)
-		return nil
+		id, err = insertOSD(cm, o)
+		return err
 	})
 	return id, err
 }
@@ -146,7 +143,7 @@ func (m *Monitor) Join(ctx context.Context, r JoinRequest) (*Joined, error) {
 		if r.rejoins() {
 			_, err = osdWithUUID(cm, r.OSD.UUID)
 		} else {
-			err = checkOSD(r.OSD)
+			err = m.checkNewOSD(ctx, cm, r.OSD)
 		}
 		if err != nil {
 			return nil, err
@@ -186,7 +183,7 @@ func checkOSD(o objstore.OSDInfo) error {
 	if len(o.UUID) != 36 {
 		return fmt.Errorf("OSD with uuid %q: %w", o.UUID, objstore.Invalid)
 	}
-	if o.Host == "" || !(o.Weight > 0 && o.Weight <= moncmd.MaxWeight) || len(o.Addr) > 255 {
+	if o.Host == "" || !(o.Witness || o.Weight > 0 && o.Weight <= moncmd.MaxWeight) || len(o.Addr) > 255 {
 		return fmt.Errorf("OSD with host %q and weight %v: %w", o.Host, o.Weight, objstore.Invalid)
 	}
 	if err := moncmd.CheckPlace(o.Host); err != nil {
@@ -232,8 +229,14 @@ func (m *Monitor) BootWithFormat(ctx context.Context, b objstore.OSDInfo, format
 		if cm.Founder == "" {
 			cm.Founder = b.UUID
 		}
-		o.UUID, o.Addr, o.Up, o.DownAt = b.UUID, b.Addr, true, 0
-		o.Starts, o.Run, o.UpAt = b.Starts, b.Run, m.now().Unix()
+		if o.HeldDown == objstore.HeldForFailure && b.Run != o.Run {
+			o.HeldDown = "" // a restart ends a failure
+		}
+		o.UUID, o.Addr, o.Starts, o.Run = b.UUID, b.Addr, b.Starts, b.Run
+		if o.HeldDown != "" {
+			return nil
+		}
+		o.Up, o.DownAt, o.UpAt = true, 0, m.now().Unix()
 		if o.Class == objstore.NoClass {
 			o.Class = b.Class
 		}
@@ -326,6 +329,7 @@ func (m *Monitor) Judge(ctx context.Context) error {
 			since = time.Now()
 			clear(missing)
 			clear(m.slowTimers)
+			m.arbiter = arbiter{}
 		}
 		if time.Since(since) < settleTime {
 			continue
@@ -352,6 +356,7 @@ func (m *Monitor) judge(ctx context.Context, missing map[int]bool) error {
 	}
 	now := time.Now()
 	downFor := m.downTimer.observe(now, cm)
+	m.arbiter.observe(now, cm, there)
 	down, out := []int{}, []int{}
 	in := 0
 	for _, o := range cm.OSDs {
@@ -362,13 +367,13 @@ func (m *Monitor) judge(ctx context.Context, missing map[int]bool) error {
 	for _, o := range cm.OSDs {
 		_, ok := there[o.ID]
 		switch {
-		case ok || o.Addr == "":
+		case ok && o.HeldDown == "" || o.Addr == "":
 			delete(missing, o.ID)
-		case o.Up && missing[o.ID] && !cm.HasFlag(objstore.FlagNoDown):
+		case o.Up && missing[o.ID] && !cm.HasFlag(objstore.FlagNoDown) && !m.arbiter.excuses(o):
 			down = append(down, o.ID) // missed twice
 		case o.Up:
 			missing[o.ID] = true
-		case o.In && downFor[o.ID] > m.outAfter && !cm.HasFlag(objstore.FlagNoOut):
+		case o.In && downFor[o.ID] > m.outAfter && !cm.HasFlag(objstore.FlagNoOut) && mayGoOut(cm, o):
 			if float64(in-1) >= minIn*float64(len(cm.OSDs)) {
 				out = append(out, o.ID)
 				in--
@@ -377,6 +382,9 @@ func (m *Monitor) judge(ctx context.Context, missing map[int]bool) error {
 	}
 	full := fullness(cm, there)
 	if len(down)+len(out)+len(full) == 0 {
+		if holds := m.arbiter.changes(); len(holds) > 0 {
+			return m.setHolds(ctx, cm.Epoch, holds)
+		}
 		if changes := m.slowTimers.changes(now, cm, there); len(changes) > 0 {
 			return m.markSlow(ctx, changes)
 		}

@@ -99,6 +99,9 @@ func stopsWrites(was, cm *objstore.Map) error {
 			continue
 		}
 		if left := cm.PoolDomains(p); left < p.MinSize {
+			if left > 0 && cm.Mirrored(p) {
+				return fmt.Errorf("pool %q would be on one server only, and new mail would have a single copy; use --force to override: %w", p.Name, objstore.NotPermitted)
+			}
 			return fmt.Errorf("pool %q would have %s (%s) to write to and needs %d: its mail would become unavailable; use --force to override: %w",
 				p.Name, plural.Count(left, "failure domain", "failure domains"), p.DomainName(), p.MinSize, objstore.NotPermitted)
 		}
@@ -240,7 +243,7 @@ func recovered(cm *objstore.Map, reports map[int]Report) error {
 
 func flag(on bool) handlerFunc[moncmd.Flag, Changed] {
 	return func(m *Monitor, ctx context.Context, req moncmd.Flag) (Changed, error) {
-		known := []string{objstore.FlagNoOut, objstore.FlagNoDown, objstore.FlagNoScrub, objstore.FlagNoRecover, objstore.FlagNoRebalance, objstore.FlagShipped}
+		known := []string{objstore.FlagNoOut, objstore.FlagNoDown, objstore.FlagNoScrub, objstore.FlagNoRecover, objstore.FlagNoRebalance, objstore.FlagShipped, objstore.FlagManualFailover}
 		if !slices.Contains(known, req.Name) {
 			return Changed{}, fmt.Errorf("flag %q: must be one of %s: %w", req.Name, strings.Join(known, ", "), objstore.Invalid)
 		}
@@ -248,6 +251,9 @@ func flag(on bool) handlerFunc[moncmd.Flag, Changed] {
 			cm.Flags = slices.DeleteFunc(cm.Flags, func(f string) bool { return f == req.Name })
 			if on {
 				cm.Flags = append(cm.Flags, req.Name)
+			}
+			if req.Name == objstore.FlagManualFailover {
+				return switchManualFailover(cm, on)
 			}
 			return nil
 		})

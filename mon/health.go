@@ -103,6 +103,7 @@ func (m *Monitor) Status(ctx context.Context) (*Status, error) {
 	}
 	st.check(cm, m.outage.observe(time.Now(), leaderless(cm, there) > 0), cm.Balancer.StepEpoch == cm.Epoch)
 	st.checkSlow(cm, there)
+	st.checkTwoServers(cm, there)
 	st.checkClocks(m.clocks.read(time.Now()))
 	m.NoteBackups(ctx, st)
 	if err := errors.Join(m.noteUncheckedBackups(ctx, st), m.noteShipping(ctx, st), m.noteCoverage(ctx, st, cm)); err != nil {
@@ -133,8 +134,10 @@ func newStatus(cm *objstore.Map, there map[int]Report) *Status {
 		s := OSDStatus{OSDInfo: o}
 		if r, ok := there[o.ID]; ok {
 			s.Report = &r
-			st.Total += r.Total
-			st.Free += r.Free
+			if !o.Witness {
+				st.Total += r.Total
+				st.Free += r.Free
+			}
 		}
 		st.OSDs = append(st.OSDs, s)
 	}
@@ -219,7 +222,7 @@ func (st *Status) check(cm *objstore.Map, outage time.Duration, balancing bool) 
 	for i := range cm.Pools {
 		if p := &cm.Pools[i]; p.Kind == objstore.DataPool && len(down) > 0 {
 			if groups, lacking := st.lacking(cm, p); groups > 0 {
-				degraded = append(degraded, fmt.Sprintf("pool %s: %s %s %d of %d %s", p.Name, plural.Of(groups, p.PGs, "placement group", "placement groups"), plural.Word(groups, "lacks", "lack"), lacking, p.PGs*p.Size, plural.Word(p.PGs*p.Size, "replica", p.Pieces())))
+				degraded = append(degraded, fmt.Sprintf("pool %s: %s %s %d of %d %s", p.Name, plural.Of(groups, p.PGs, "placement group", "placement groups"), plural.Word(groups, "lacks", "lack"), lacking, p.PGs*cm.Replicas(p), plural.Word(p.PGs*p.Size, "replica", p.Pieces())))
 			}
 		}
 	}
@@ -227,7 +230,7 @@ func (st *Status) check(cm *objstore.Map, outage time.Duration, balancing bool) 
 	st.note("PG_MISPLACED", HealthWarn, plural.Word(len(misplaced), "placement groups are moving with full redundancy (%d reason)", "placement groups are moving with full redundancy (%d reasons)"), misplaced)
 	st.note("CHUNKS_MISPLACED", HealthWarn, plural.Word(len(moving), "%d OSD has chunks to move", "%d OSDs have chunks to move"), moving)
 	st.note("POOL_BEHIND", HealthWarn, plural.Word(len(unasked), "log shipping is stalled for volumes on %d OSD", "log shipping is stalled for volumes on %d OSDs"), unasked)
-	odd := slices.DeleteFunc(slices.Clone(st.Flags), func(f string) bool { return f == objstore.FlagShipped }) // which is as it should be
+	odd := slices.DeleteFunc(slices.Clone(st.Flags), func(f string) bool { return f == objstore.FlagShipped || f == objstore.FlagManualFailover }) // which is as it should be
 	st.note("OSDMAP_FLAGS", HealthWarn, plural.Word(len(odd), "%d flag set", "%d flags set"), odd)
 	var few []string
 	for i := range cm.Pools {
@@ -243,7 +246,7 @@ func (st *Status) check(cm *objstore.Map, outage time.Duration, balancing bool) 
 					found++
 				}
 			}
-			if found < p.Size {
+			if found < cm.Replicas(p) && len(cm.FencedOSDs()) == 0 {
 				short++
 			}
 		}
@@ -289,7 +292,7 @@ func fragilePools(cm *objstore.Map) (list []string) {
 		case len(cm.OSDs) < 2 || p.Outside != nil:
 		case p.Size == 1:
 			list = append(list, fmt.Sprintf("pool %s has size 1: a failed disk loses mail; run 'pillarbox pool set %[1]s size 3'", p.Name))
-		case p.Size == 2 && p.Kind == objstore.MetaPool:
+		case p.Size == 2 && p.Kind == objstore.MetaPool && !cm.HasFlag(objstore.FlagManualFailover):
 			list = append(list, fmt.Sprintf("pool %s has size 2: a majority needs both replicas; run 'pillarbox pool set %[1]s size 3'", p.Name))
 		}
 	}

@@ -103,6 +103,7 @@ func osdsWithout(cm *objstore.Map, reports map[int]Report, format int) (names []
 		r, reporting := reports[o.ID]
 		switch {
 		case o.UUID == "" && o.Addr == "": // the OSD of a single-node store is in this process
+		case o.Witness && format <= objstore.WitnessFormat: // its join raises the format
 		case reporting && r.MapFormat < format:
 			names = append(names, fmt.Sprintf("osd.%d (older release)", o.ID))
 		case !reporting || r.Run != o.Run:

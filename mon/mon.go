@@ -49,6 +49,8 @@ type Monitor struct {
 	clocks     clockTable
 	downTimer  downTimer
 	slowTimers slowTimers
+	arbiter    arbiter
+	quorum     quorumProbe
 
 	backupAge, shippingLag ageMeter
 
@@ -100,6 +102,9 @@ func Open(ctx context.Context, opt Options) (*Monitor, error) {
 	m.watches.Go(m.maintain)
 	m.watches.Go(m.keepVerifying)
 	m.watches.Go(m.keepContacts)
+	if opt.Peer != nil {
+		m.watches.Go(func() { m.quorum.run(m.run, log, m.confirmQuorum) })
+	}
 	return m, nil
 }
 

@@ -91,6 +91,9 @@ func (c *stopCheck) decide() StopVerdict {
 	if slices.ContainsFunc(c.stop, func(id int) bool { return c.cm.OSD(id).Up }) {
 		c.checkRecovery()
 	}
+	if c.cm.TwoServers() {
+		c.verdict.Warnings = append(c.verdict.Warnings, singleCopies(c.cm, c.remains, "would have")...)
+	}
 	c.verdict.OK = len(c.verdict.Reasons) == 0
 	return c.verdict
 }
@@ -255,11 +258,11 @@ func (c *stopCheck) checkPool(p *objstore.Pool) {
 		acting := c.cm.Acting(p, pg)
 		before, after := countOSDs(acting, c.serves), countOSDs(acting, c.remains)
 		writable := func(up func(int) bool) bool {
-			return countOSDs(acting, func(id int) bool { return up(id) && !c.cm.FullOSD(id) }) >= p.MinSize
+			return countOSDs(acting, func(id int) bool { return up(id) && !c.cm.FullOSD(id) }) >= c.cm.WriteQuorum(p, countOSDs(acting, up))
 		}
 		affected = affected || after < before
 		switch {
-		case after < p.MinSize:
+		case after < c.cm.WriteQuorum(p, after):
 			small = append(small, pg)
 		case writable(c.serves) && !writable(c.remains):
 			full = append(full, pg)

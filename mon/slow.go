@@ -49,7 +49,7 @@ func responseTimes(cm *objstore.Map, reports map[int]Report) latencies {
 	}
 	times := latencies{}
 	for _, o := range cm.OSDs {
-		if o.Up && len(seen[o.ID]) >= 2 {
+		if o.Up && !o.Witness && len(seen[o.ID]) >= 2 {
 			times[o.ID] = slices.Min(seen[o.ID])
 		}
 	}
@@ -60,7 +60,7 @@ func responseTimes(cm *objstore.Map, reports map[int]Report) latencies {
 func syncTimes(cm *objstore.Map, reports map[int]Report) map[objstore.DeviceClass]latencies {
 	classes := map[objstore.DeviceClass]latencies{}
 	for _, o := range cm.OSDs {
-		if l := reports[o.ID].Latency; o.Up && l != nil && l.Disk != nil {
+		if l := reports[o.ID].Latency; o.Up && !o.Witness && l != nil && l.Disk != nil {
 			if classes[o.Class] == nil {
 				classes[o.Class] = latencies{}
 			}

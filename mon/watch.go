@@ -3,7 +3,6 @@ package mon
 import (
 	"context"
 	"fmt"
-	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
@@ -33,43 +32,15 @@ func (m *Monitor) Watch(ctx context.Context) (<-chan *objstore.Map, error) {
 		defer close(out)
 		defer cancel(nil)
 		defer unlink()
+		defer context.AfterFunc(m.quorum.untilLost(), func() { cancel(objstore.Unavailable) })()
 		m.follow(ctx, cm, rev, out)
-	})
-	m.watches.Go(func() {
-		if err := m.awaitQuorumLoss(ctx); err != nil {
-			m.log.Warn("ending a watch of the cluster map: this monitor cannot reach a quorum", "err", err)
-			cancel(err)
-		}
 	})
 	return out, nil
 }
 
-const (
-	quorumProbeTime   = 3 * time.Second // between probes, and for each
-	quorumProbeMisses = 2               // in a row; an election can fail one
-)
-
-// awaitQuorumLoss returns an error when the monitor can no longer confirm that its map is
-// current, or nil when ctx ends. etcd's watch only falls silent in that case. Knowing a
-// leader is not enough, because a link can fail in one direction.
-func (m *Monitor) awaitQuorumLoss(ctx context.Context) error {
-	tick := time.NewTicker(quorumProbeTime)
-	defer tick.Stop()
-	for misses := 0; ; {
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-tick.C:
-		}
-		probe, cancel := context.WithTimeout(ctx, quorumProbeTime)
-		_, err := m.client.Get(probe, keyMap, clientv3.WithCountOnly())
-		cancel()
-		if err == nil || ctx.Err() != nil {
-			misses = 0
-		} else if misses++; misses == quorumProbeMisses {
-			return err
-		}
-	}
+func (m *Monitor) confirmQuorum(ctx context.Context) error {
+	_, err := m.client.Get(ctx, keyMap, clientv3.WithCountOnly())
+	return err
 }
 
 // follow keeps the newest map at hand while the reader is busy.

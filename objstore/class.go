@@ -28,8 +28,10 @@ func ParseDeviceClass(s string) (DeviceClass, error) {
 
 func (c DeviceClass) valid() bool { return c == NoClass || c == SSD || c == HDD }
 
-// Accepts reports whether the pool's device class allows an OSD.
-func (p *Pool) Accepts(o *OSDInfo) bool { return p.Class == NoClass || p.Class == o.Class }
+// Accepts reports whether the pool's device class allows an OSD. CRUSH never selects a witness.
+func (p *Pool) Accepts(o *OSDInfo) bool {
+	return !o.Witness && (p.Class == NoClass || p.Class == o.Class)
+}
 
 // Location identifies a failure domain.
 type Location struct {

@@ -15,15 +15,16 @@ import (
 // (NeededFormat), so that programs which know no newer one go on reading it.
 const (
 	FirstMapFormat = 1
-	PoolsMapFormat = 2 // several data pools, and rules
-	OutsideFormat  = 3 // data pools outside
-	CodedFormat    = 4 // erasure-coded data pools, of which OSDs know what they hold
-	RatiosFormat   = 5 // ratios of full disks
-	BackfillFormat = 6 // a ratio of those too full for recovery
-	GrowthFormat   = 7 // a pool has split its placement groups, or has a device class
-	PolicyFormat   = 8 // volumes may hold trash or quotas
-	DenseFormat    = 9 // OSDs store small bodies densely; there may be compression and tier rules
-	MapFormat      = DenseFormat
+	PoolsMapFormat = 2  // several data pools, and rules
+	OutsideFormat  = 3  // data pools outside
+	CodedFormat    = 4  // erasure-coded data pools, of which OSDs know what they hold
+	RatiosFormat   = 5  // ratios of full disks
+	BackfillFormat = 6  // a ratio of those too full for recovery
+	GrowthFormat   = 7  // a pool has split its placement groups, or has a device class
+	PolicyFormat   = 8  // volumes may hold trash or quotas
+	DenseFormat    = 9  // OSDs store small bodies densely; there may be compression and tier rules
+	WitnessFormat  = 10 // the two-server layout
+	MapFormat      = WitnessFormat
 )
 
 // PoolKind says what a pool holds.
@@ -68,6 +69,10 @@ type OSDInfo struct {
 	// format: AvoidLeading is set only while every running OSD understands it.
 	Slow         bool `json:"slow,omitempty"`
 	AvoidLeading bool `json:"avoid_leading,omitempty"` // it leads a group only if no other member can
+
+	// For the two-server layout; see twoservers.go.
+	Witness  bool       `json:"witness,omitempty"` // it holds only metadata replicas, and has weight 0
+	HeldDown HoldReason `json:"held_down,omitempty"`
 }
 
 // Coding says how a pool keeps its chunks safe.
@@ -240,6 +245,9 @@ func (m *Map) fault() string {
 		return why
 	}
 	if why := m.classFault(); why != "" {
+		return why
+	}
+	if why := m.witnessFault(); why != "" {
 		return why
 	}
 	if why := m.Trash.fault(); why != "" {

@@ -21,6 +21,7 @@ const (
 	FeatureDenseStorage // OSDs pack small bodies densely
 	FeatureCompression
 	FeatureTiering
+	FeatureTwoServers // a witness, or manual failover
 )
 
 // features maps each feature to its map format. A feature without usedBy leaves no
@@ -44,6 +45,7 @@ var features = [...]struct {
 	FeatureDenseStorage:  {format: DenseFormat},
 	FeatureCompression:   {DenseFormat, func(m *Map) bool { return m.Compression.Mode != CompressionUnset }},
 	FeatureTiering:       {DenseFormat, func(m *Map) bool { return len(m.Tier) > 0 }},
+	FeatureTwoServers:    {WitnessFormat, (*Map).usesTwoServerFormat},
 }
 
 func somePool(match func(Pool) bool) func(*Map) bool {

@@ -15,6 +15,8 @@ type TierRule struct {
 	Path    string `json:"path"`           // of the directory when the rule was made
 	Pool    int    `json:"pool,omitempty"` // 0 if the rule is off
 	Seconds int64  `json:"age_seconds"`    // 0 turns tiering off
+
+	SmallOnly bool `json:"small_only,omitempty"` // only bodies that are stored with the metadata move
 }
 
 func (r TierRule) directory() (Ino, string) { return r.Dir, r.Path }

@@ -15,6 +15,11 @@ func (o *OSD) SetMap(m *objstore.Map) error {
 		return nil
 	}
 	o.recovery.MapChanged()
+	for _, peer := range m.OSDs {
+		if peer.HeldDown != "" && peer.ID != o.opt.ID {
+			o.PeerLost(peer.ID)
+		}
+	}
 	return o.eng.SaveMap()
 }
 

@@ -52,7 +52,7 @@ func (o *OSD) evictForRoom() error {
 	o.evicting.Lock()
 	defer o.evicting.Unlock()
 	for {
-		if err := o.eng.DiskRoom(); !errors.Is(err, objstore.NoSpace) || o.opt.Follows || ctx.Err() != nil {
+		if err := o.eng.DiskRoom(); !errors.Is(err, objstore.NoSpace) || o.opt.Follows || o.Map().IsWitness(o.opt.ID) || ctx.Err() != nil {
 			return o.roomToGrow()
 		}
 		// Garbage goes before the trash, unless the disk is too full even for compaction.

@@ -51,7 +51,7 @@ func osdAdminCommands() []*cli.Command {
 
 func clusterCommands() []*cli.Command {
 	return []*cli.Command{
-		changeCommand(monop.SetFlag, "set a cluster flag: noout, nodown, noscrub, norecover, norebalance or shipped", "FLAG"),
+		changeCommand(monop.SetFlag, "set a cluster flag: noout, nodown, noscrub, norecover, norebalance, shipped or manual-failover", "FLAG"),
 		changeCommand(monop.UnsetFlag, "clear a cluster flag", "FLAG"),
 		poolCommand(),
 		balancerCommand(),
@@ -155,6 +155,12 @@ func upDown(o mon.OSDStatus) string {
 	s := "down"
 	if o.Up {
 		s = "up"
+	}
+	if o.HeldDown != "" {
+		s += " (" + string(o.HeldDown) + ")"
+	}
+	if o.Witness {
+		s = "witness, " + s
 	}
 	if o.In {
 		return s + ", in"

@@ -87,7 +87,9 @@ var examples = map[string][]string{
 		"pillarbox mon --data /srv/mon --addr s2:7100 --token TOKEN",
 		"pillarbox mon stat",
 	},
-	"pillarbox mon rm": {"pillarbox mon rm mon.b"},
+	"pillarbox failover": {"pillarbox failover mail2"},
+	"pillarbox failback": {"pillarbox failback"},
+	"pillarbox mon rm":   {"pillarbox mon rm mon.b"},
 	"pillarbox mon rebuild": {
 		"pillarbox mon rebuild --data /srv/mon --addr s1:7100 s1.json s2.json s3.json",
 		"pillarbox mon rebuild --data /srv/mon --addr s1:7100 --old-monitor /srv/mon.old osds.json",
@@ -95,6 +97,7 @@ var examples = map[string][]string{
 	},
 	"pillarbox osd": {
 		"pillarbox osd --data /srv/disk0 --addr s2:7110 --token TOKEN",
+		"pillarbox osd --witness --data /srv/witness --addr w:7110 --token TOKEN",
 		"pillarbox osd --settings /etc/pillarbox/pillarbox.toml --instance disk0",
 		"pillarbox osd tree",
 	},

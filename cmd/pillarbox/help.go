@@ -23,7 +23,7 @@ func categories() []category {
 	return []category{
 		{"Mounts and mail", []string{"up", "mount", "umount", "reload", "import", "trash", "tier", "compression", "quota", "s3", "image"}},
 		{"Monitoring", []string{"status", "health", "dashboard", "df", "usage", "stats", "where", "pg"}},
-		{"Cluster administration", []string{"init", "mon", "osd", "pool", "balancer", "set", "unset"}},
+		{"Cluster administration", []string{"init", "mon", "osd", "pool", "balancer", "set", "unset", "failover", "failback"}},
 		{"Access control", []string{"token", "join", "auth", "client", "audit"}},
 		{"Integrity and disaster recovery", []string{"fsck", "scrub", "verify", "backup", "ship", "rebuild"}},
 		{"Encryption", []string{"key", "destroy-keys"}},

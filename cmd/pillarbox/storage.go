@@ -23,6 +23,7 @@ func osdCommand() *cli.Command {
 			&cli.StringFlag{Name: "rack", Usage: "`NAME` of the rack"},
 			&cli.StringFlag{Name: "class", Usage: "device `CLASS` for an OSD that has none yet: ssd or hdd"},
 			&cli.Float64Flag{Name: "weight", Usage: "relative `WEIGHT` for data placement (default: the disk size in TiB)"},
+			&cli.BoolFlag{Name: "witness", Usage: "join as the witness of two servers, which holds only metadata and recent small bodies"},
 			&cli.DurationFlag{Name: "leftover-after", Value: time.Hour, Usage: "remove a dead client's orphaned chunks this `TIME` after scrub finds them"},
 			&cli.IntSliceFlag{Name: "lost", Usage: "force placement groups that lost quorum to continue without these OSD `IDS`. May lose acknowledged writes. Remove the OSDs with 'osd rm' first"},
 			&cli.BoolFlag{Name: "restored", Usage: "accept a directory restored from a backup; use for one start, only if no newer copy exists. May lose acknowledged writes"},
@@ -54,7 +55,7 @@ func parseOSD(c *cli.Context) (opt daemon.OSDOptions, _ error) {
 	}
 	opt = daemon.OSDOptions{
 		Common: common, Dir: c.String("data"), Addr: c.String("addr"),
-		Token: joinToken(c), Host: c.String("host"), Rack: c.String("rack"), Weight: c.Float64("weight"),
+		Token: joinToken(c), Host: c.String("host"), Rack: c.String("rack"), Weight: c.Float64("weight"), Witness: c.Bool("witness"),
 		LeftoverAfter: c.Duration("leftover-after"), Lost: c.IntSlice("lost"), Restored: c.Bool("restored"),
 	}
 	if c.IsSet("class") {

@@ -62,7 +62,11 @@ func listTierRules(c *cli.Context, s *admin.Store) error {
 		t := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
 		_, _ = fmt.Fprintln(t, "AGE\tPOOL\tSET ON")
 		for _, r := range rules {
-			_, _ = fmt.Fprintf(t, "%s\t%s\t%s\n", units.Retention(time.Duration(r.Seconds)*time.Second), terminal.Quote(cmp.Or(r.Pool, "-")), rulePath(r.RulePlace))
+			age := units.Retention(time.Duration(r.Seconds) * time.Second)
+			if r.SmallOnly {
+				age += " (small bodies only)"
+			}
+			_, _ = fmt.Fprintf(t, "%s\t%s\t%s\n", age, terminal.Quote(cmp.Or(r.Pool, "-")), rulePath(r.RulePlace))
 		}
 		return t.Flush()
 	})

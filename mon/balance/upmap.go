@@ -27,9 +27,9 @@ func withoutOverrides(m *objstore.Map) *objstore.Map {
 	return m
 }
 
-// acting is Map.Acting for a pool of another version of the map.
+// acting is Map.Acting for a pool of another version of the map, without the witness.
 func acting(m *objstore.Map, pool *objstore.Pool, pg uint32) []int {
-	return m.Acting(m.Pool(pool.ID), pg)
+	return slices.DeleteFunc(m.Acting(m.Pool(pool.ID), pg), m.IsWitness)
 }
 
 // router turns the wanted OSDs of a group into upmap pairs.

@@ -1,6 +1,7 @@
 package monrpc
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"encoding/json"
@@ -56,6 +57,12 @@ func (c *Client) SetMap(m *objstore.Map) {
 		if mon.Addr != "" && !slices.Contains(c.addrs, mon.Addr) {
 			c.addrs = append(c.addrs, mon.Addr)
 		}
+	}
+	// The fenced server may have failed over too. Its maps must not mix with these.
+	if len(m.FencedOSDs()) > 0 && len(m.Mons) > 0 {
+		c.addrs = slices.DeleteFunc(c.addrs, func(addr string) bool {
+			return !slices.ContainsFunc(m.Mons, func(mon objstore.MonInfo) bool { return mon.Addr == addr || mon.Addr == "" })
+		})
 	}
 }
 
@@ -230,26 +237,43 @@ func retryDelay(err error) time.Duration {
 }
 
 func (c *Client) follow(ctx context.Context, mc monv1.MonClient, epoch *uint64, fn func(*objstore.Map)) error {
-	w, err := mc.Watch(ctx, &monv1.WatchRequest{MapFormat: objstore.MapFormat, Program: c.program.Load()})
+	// gRPC's own pings need 14 seconds to notice a dead host, and a dial needs 20.
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	watchdog := time.AfterFunc(silence, func() { cancel(errSilent) })
+	defer watchdog.Stop()
+	w, err := mc.Watch(ctx, &monv1.WatchRequest{MapFormat: objstore.MapFormat, Program: c.program.Load(), Heartbeats: true})
+	for err == nil {
+		var r *monv1.MapReply
+		if r, err = w.Recv(); err != nil {
+			break
+		}
+		watchdog.Stop()
+		if len(r.Map) > 0 {
+			err = c.deliver(r.Map, epoch, fn)
+		}
+		if r.Heartbeats {
+			watchdog.Reset(silence)
+		}
+	}
+	return cmp.Or(context.Cause(ctx), err)
+}
+
+var errSilent = errors.New("the monitor does not respond")
+
+// deliver calls fn if a map is newer than epoch.
+func (c *Client) deliver(encoded []byte, epoch *uint64, fn func(*objstore.Map)) error {
+	m, err := objstore.ParseMap(encoded)
 	if err != nil {
 		return err
 	}
-	for {
-		r, err := w.Recv()
-		if err != nil {
-			return err
-		}
-		m, err := objstore.ParseMap(r.Map)
-		if err != nil {
-			return err
-		}
-		c.told.Store(m.Epoch)
-		if m.Epoch > *epoch {
-			*epoch = m.Epoch
-			c.SetMap(m)
-			fn(m)
-		}
+	c.told.Store(m.Epoch)
+	if m.Epoch > *epoch {
+		*epoch = m.Epoch
+		c.SetMap(m)
+		fn(m)
 	}
+	return nil
 }
 
 // NewSession begins a session. signature tells OSDs whose it is, where they want to know.
@@ -380,7 +404,7 @@ func Join(ctx context.Context, t pki.Token, o objstore.OSDInfo, peerAddr string)
 		}
 		attempt, cancel := joinContext(ctx, conn)
 		r, err := monv1.NewMonClient(conn).Join(attempt, &monv1.JoinRequest{
-			Secret: t.Secret, Request: request, Uuid: o.UUID, Host: o.Host, Rack: o.Rack, Weight: o.Weight, PeerUrl: peerAddr,
+			Secret: t.Secret, Request: request, Uuid: o.UUID, Host: o.Host, Rack: o.Rack, Weight: o.Weight, Witness: o.Witness, PeerUrl: peerAddr,
 			MapFormat: objstore.MapFormat,
 		})
 		cancel()

@@ -173,7 +173,7 @@ func (s *Server) Join(ctx context.Context, r *monv1.JoinRequest) (*monv1.JoinRep
 	j, err := s.mon.Join(ctx, mon.JoinRequest{
 		TokenHash: pki.Token{Secret: r.Secret}.Hash(), Request: r.Request,
 		PeerAddr: r.PeerUrl, MapFormat: int(r.MapFormat),
-		OSD: objstore.OSDInfo{UUID: r.Uuid, Host: r.Host, Rack: r.Rack, Weight: r.Weight, In: true},
+		OSD: objstore.OSDInfo{UUID: r.Uuid, Host: r.Host, Rack: r.Rack, Weight: r.Weight, Witness: r.Witness, In: true},
 	})
 	if err != nil {
 		return nil, err
@@ -230,16 +230,26 @@ func (s *Server) Watch(r *monv1.WatchRequest, out grpc.ServerStreamingServer[mon
 	if err != nil {
 		return err
 	}
-	for m := range maps {
-		b, err := json.Marshal(mapFor(id, m))
-		if err == nil {
-			err = out.Send(&monv1.MapReply{Map: b})
+	var heartbeat <-chan time.Time // starts after the first map
+	for {
+		reply := &monv1.MapReply{Heartbeats: r.Heartbeats}
+		select {
+		case <-heartbeat:
+		case m, ok := <-maps:
+			if !ok {
+				return fmt.Errorf("watch the cluster map: %w", objstore.Unavailable)
+			}
+			if reply.Map, err = json.Marshal(mapFor(id, m)); err != nil {
+				return err
+			}
 		}
-		if err != nil {
+		if err := out.Send(reply); err != nil {
 			return err
 		}
+		if r.Heartbeats {
+			heartbeat = time.After(time.Second)
+		}
 	}
-	return fmt.Errorf("watch the cluster map: %w", objstore.Unavailable)
 }
 
 // clientName includes the address, because several hosts can share credentials.
@@ -313,7 +323,10 @@ func (s *Server) Beat(in grpc.ClientStreamingServer[monv1.BeatRequest, monv1.Bea
 		if err := json.Unmarshal(msg.Report, &r); err != nil {
 			return bad(fmt.Errorf("report of osd.%d: %w: %w", id, objstore.Invalid, err))
 		}
-		if err := beats.Beat(ctx, r); err != nil {
+		beat, cancel := context.WithTimeout(ctx, callTime) // without a quorum, the OSD must try another monitor
+		err = beats.Beat(beat, r)
+		cancel()
+		if err != nil {
 			return err
 		}
 	}

@@ -91,10 +91,10 @@ func reach(ctx context.Context, osd OSD) error {
 }
 
 // gone counts those of the OSDs that did not answer for the time of an operation.
-// Negative ids are holes.
+// Negative ids are holes. An OSD that is held down counts too, although it answers.
 func (c *Client) gone(ids []int) (n int) {
 	for _, id := range ids {
-		if id < 0 {
+		if id < 0 || c.now.Load().Hold(id) != "" {
 			n++
 			continue
 		}
@@ -127,12 +127,12 @@ func (c *Client) allAway(e *epoch) error {
 }
 
 // tooFew says that a chunk cannot reach as many OSDs as it must.
-func (c *Client) tooFew(pool *objstore.Pool, places []place) error {
+func (c *Client) tooFew(need int, places []place) error {
 	ids := make([]int, len(places))
 	for i, p := range places {
 		ids[i] = p.osd
 	}
-	if gone := c.gone(ids); len(places)-gone < pool.MinSize && gone > 0 {
+	if gone := c.gone(ids); len(places)-gone < need && gone > 0 {
 		return fmt.Errorf("%s %s not answered for %v: %w", plural.Of(gone, len(places), "OSD", "OSDs"), plural.Word(gone, "has", "have"), c.opt.Timeout, objstore.Unavailable)
 	}
 	return nil

@@ -134,6 +134,17 @@ func placesOf(m *objstore.Map, pool *objstore.Pool, id objstore.ChunkID) []place
 	return places
 }
 
+// writeQuorum returns how many of its places a chunk must reach.
+func (e *epoch) writeQuorum(pool *objstore.Pool, places []place) int {
+	up := 0
+	for _, p := range places {
+		if e.up(p.osd) {
+			up++
+		}
+	}
+	return e.WriteQuorum(pool, up)
+}
+
 // placeState is what the writer of a chunk knows of one place.
 type placeState struct {
 	held    bool  // durable there
@@ -253,13 +264,14 @@ func (w *chunkWrite) advance(e *epoch, patient bool) (done bool, err error) {
 			hoped++
 		}
 	}
+	need := e.writeQuorum(pool, places)
 	switch {
-	case held >= pool.MinSize && (hoped == 0 || !patient):
+	case held >= need && (hoped == 0 || !patient):
 		return true, nil
-	case full > 0 && len(places)-full < pool.MinSize:
+	case full > 0 && len(places)-full < need:
 		return true, errors.Join(w.failures()...)
-	case held < pool.MinSize:
-		if err := w.c.tooFew(pool, places); err != nil {
+	case held < need:
+		if err := w.c.tooFew(need, places); err != nil {
 			return true, err
 		}
 	}

@@ -122,6 +122,9 @@ func PoolSpace(m *objstore.Map, pool *objstore.Pool, disks map[int]objstore.Disk
 	}
 	// A byte of a chunk takes copies/parts bytes of disks.
 	copies, parts := float64(min(pool.Size, max(in, 1))), 1.0
+	if m.Mirrored(pool) {
+		copies = float64(max(len(m.Servers()), 1))
+	}
 	if pool.Coding != nil {
 		copies, parts = float64(pool.Coding.K+pool.Coding.M), float64(pool.Coding.K)
 	}

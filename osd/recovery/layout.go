@@ -51,7 +51,7 @@ func place(m *objstore.Map, pool *objstore.Pool, pg uint32, self int) placement 
 	if pool.Coding == nil { // the order of replicas does not matter
 		osds = slices.Sorted(slices.Values(acting))
 	}
-	disks := fmt.Appendf(nil, "%d", pool.Size)
+	disks := fmt.Appendf(nil, "%d", m.Replicas(pool))
 	status := fmt.Appendf(nil, "%t", m.HasFlag(objstore.FlagNoRebalance))
 	for _, id := range osds {
 		disks = fmt.Appendf(disks, " %d", id)

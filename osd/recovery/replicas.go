@@ -55,7 +55,7 @@ func (r *Recoverer) judgeReplicas(m *objstore.Map, c *inspection, has map[int]ma
 	case len(targets) > 0 && (source == self || source < 0 || c.before.takeover):
 		c.state, c.missing = lacking, len(targets)
 		c.transfer = func(ctx context.Context) error { return r.copyChunk(ctx, c.ID, targets) }
-	case !member && holders == m.PoolOf(c.ID).Size:
+	case !member && holders == m.Replicas(m.PoolOf(c.ID)):
 		c.state = released
 	case len(targets) > 0 || !member && c.state != blocked:
 		c.state = max(c.state, awaited)

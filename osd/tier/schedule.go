@@ -230,7 +230,7 @@ func (r *request) prepare(v volume.View, vol objstore.VolumeID, a *account) erro
 		return nil
 	}
 	cutoff := cutoffAt(r.now, rule, vol)
-	chosen, err := newSelection(v, r.cm, vol, rule.Pool, cutoff)
+	chosen, err := newSelection(v, r.cm, vol, rule, cutoff)
 	if err == nil {
 		a.scan = &scan{selection: chosen, key: key, after: objstore.MakeIno(vol, 0), next: cutoff.Add(rule.Age() + rule.Interval())}
 	}

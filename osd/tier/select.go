@@ -13,6 +13,7 @@ const smallPack = 256 << 10
 // selection decides which extents of a volume move in one scan.
 type selection struct {
 	pool   int
+	small  bool                      // TierRule.SmallOnly
 	cutoff int64                     // files modified up to this time are cold
 	sparse map[objstore.ChunkID]bool // packs that have lost too many files
 	merge  bool                      // the scan writes a pack, which takes in the small ones
@@ -25,8 +26,8 @@ func cutoffAt(now time.Time, rule objstore.TierRule, vol objstore.VolumeID) time
 	return now.Add(-rule.Age() - offset).Truncate(rule.Interval()).Add(offset)
 }
 
-func newSelection(v volume.View, m *objstore.Map, vol objstore.VolumeID, pool int, cutoff time.Time) (selection, error) {
-	s := selection{pool: pool, cutoff: cutoff.UnixNano(), sparse: map[objstore.ChunkID]bool{}}
+func newSelection(v volume.View, m *objstore.Map, vol objstore.VolumeID, rule objstore.TierRule, cutoff time.Time) (selection, error) {
+	s := selection{pool: rule.Pool, small: rule.SmallOnly, cutoff: cutoff.UnixNano(), sparse: map[objstore.ChunkID]bool{}}
 	packs, err := volume.Packs(v, vol)
 	for _, p := range packs {
 		files, _, _ := p.ID.Pack()
@@ -48,9 +49,12 @@ func (s *selection) wants(file *objstore.Attr, e objstore.Extent) bool {
 	switch {
 	case packed && e.Packable():
 		here := e.Chunk.Pool() == s.pool
+		if s.small && !here {
+			return false
+		}
 		return s.sparse[e.Chunk] || cold && !here || s.merge && here && size < smallPack
 	case e.Kind == objstore.Resident:
 		return cold && file.Nlink > 0 && e.Packable()
 	}
-	return cold && file.Nlink > 0 && e.Chunk.Pool() != s.pool
+	return !s.small && cold && file.Nlink > 0 && e.Chunk.Pool() != s.pool
 }

@@ -24,7 +24,7 @@ type Eviction struct {
 // chunks on it, so all leaders evict.
 func underPressure(m *objstore.Map) bool {
 	return slices.ContainsFunc(m.OSDs, func(o objstore.OSDInfo) bool {
-		return o.Up && o.In && (o.Full == objstore.BackfillFull || o.Full == objstore.Full)
+		return o.Up && o.In && !o.Witness && (o.Full == objstore.BackfillFull || o.Full == objstore.Full)
 	})
 }
 

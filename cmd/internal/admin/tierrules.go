@@ -19,6 +19,8 @@ type TierRule struct {
 	External bool   `json:"external,omitempty"`
 	Seconds  int64  `json:"age_seconds"` // 0: tiering is off
 
+	SmallOnly bool `json:"small_only,omitempty"` // only bodies that are stored with the metadata move
+
 	// Unshipped means that the moved mail may leave the off-site copy of log shipping.
 	Unshipped bool `json:"unshipped,omitempty"`
 }
@@ -41,7 +43,7 @@ func (s *Store) tierRulesAt(ctx context.Context, at place) ([]TierRule, error) {
 	for _, r := range append([]objstore.TierRule{t.Rules.Nearest(at.dirs...)}, t.Rules...) {
 		pool := t.Pools[r.Pool]
 		rules = append(rules, TierRule{
-			RulePlace: RulePlace{Dir: r.Dir, Path: r.Path}, Pool: pool.Name, External: pool.External, Seconds: r.Seconds,
+			RulePlace: RulePlace{Dir: r.Dir, Path: r.Path}, Pool: pool.Name, External: pool.External, Seconds: r.Seconds, SmallOnly: r.SmallOnly,
 			Unshipped: t.Shipped && !r.Off() && !pool.External,
 		})
 	}

@@ -6,11 +6,13 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
+	"sync"
 	"time"
 
 	"golang.org/x/sync/errgroup"
 
 	"pillarbox/cmd/internal/datadir"
+	"pillarbox/cmd/internal/failover"
 	"pillarbox/cmd/internal/metrics"
 	"pillarbox/guard"
 	"pillarbox/mon"
@@ -46,20 +48,40 @@ func RunMonitor(ctx context.Context, opt MonitorOptions) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, d.Unlock()) }()
+	return (&monitorDaemon{opt: opt, conf: conf, dir: d, ready: sync.OnceFunc(opt.Ready)}).run(ctx)
+}
+
+type monitorDaemon struct {
+	opt  MonitorOptions
+	conf *member.Conf
+	dir  *datadir.Dir // locked
+
+	ready func() // calls opt.Ready once
+}
+
+// serve opens the monitor and serves until ctx ends.
+func (d *monitorDaemon) serve(ctx context.Context) (err error) {
+	opt, conf, requests := d.opt, d.conf, failover.Dir(d.opt.Dir)
+	failed := requests.Accepted()
 	cfg, err := pki.Open(opt.Dir)
 	if err != nil {
 		return err
 	}
 	opt.Log.Info("starting; a majority of the monitors is needed", "name", conf.Name)
 	m, err := mon.Open(ctx, mon.Options{
-		Dir: d.File(datadir.MonDir), FSID: conf.FSID, Cluster: true, OutAfter: opt.OutAfter, Restored: opt.Restored, Log: opt.Log,
-		Peer:   &mon.Peer{Name: conf.Name, Addr: conf.PeerAddr, TLS: opt.Dir, Initial: conf.Initial, Alone: opt.Alone},
+		Dir: d.dir.File(datadir.MonDir), FSID: conf.FSID, Cluster: true, OutAfter: opt.OutAfter, Restored: opt.Restored, Log: opt.Log,
+		Peer:   &mon.Peer{Name: conf.Name, Addr: conf.PeerAddr, TLS: opt.Dir, Initial: conf.Initial, Alone: opt.Alone || failed != ""},
 		Format: confFile{conf, opt.Dir},
 	})
 	if err != nil {
 		return fault.Opening(err)
 	}
 	defer func() { err = errors.Join(err, m.Close()) }()
+	if failed != "" {
+		if err := d.fence(ctx, m, failed); err != nil {
+			return err
+		}
+	}
 	l, err := net.Listen("tcp", mon.BindAddr(conf.Addr))
 	if err != nil {
 		return fmt.Errorf("serve: %w", err)
@@ -82,10 +104,17 @@ func RunMonitor(ctx context.Context, opt MonitorOptions) (err error) {
 	g.Go(func() error { return server.Serve(l) })
 	g.Go(func() error { member.KeepRenewing(ctx, renew, opt.Log, m.Unrenewed); return nil })
 	g.Go(func() error { return m.Serve(ctx, objstore.MonInfo{Name: conf.Name, Addr: conf.Addr}) })
-	g.Go(func() error { peers.Watch(ctx, func(*objstore.Map) {}); return nil }) // lets the other monitors read the clock
+	g.Go(func() error {
+		peers.Watch(ctx, func(cm *objstore.Map) { // also lets the other monitors read the clock
+			if err := requests.SaveMap(cm); err != nil {
+				opt.Log.Warn("cannot save the cluster map for 'pillarbox failover'", "err", err)
+			}
+		})
+		return nil
+	})
 	g.Go(func() error { <-ctx.Done(); server.Stop(); return nil })
 	opt.Log.Info("serving", "name", conf.Name, "addr", conf.Addr, "fsid", conf.FSID)
-	opt.Ready()
+	d.ready()
 	return g.Wait()
 }
 

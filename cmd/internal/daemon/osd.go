@@ -18,6 +18,7 @@ import (
 	"pillarbox/guard"
 	"pillarbox/internal/mon/health"
 	"pillarbox/internal/osd/latency"
+	"pillarbox/internal/osd/links"
 	"pillarbox/mon"
 	"pillarbox/mon/member"
 	"pillarbox/objstore"
@@ -38,6 +39,7 @@ type OSDOptions struct {
 	Token      JoinToken
 	Host, Rack string
 	Weight     float64
+	Witness    bool
 
 	Class objstore.DeviceClass // applies if the OSD has none yet
 
@@ -45,6 +47,9 @@ type OSDOptions struct {
 	Lost          []int
 	Restored      bool // the directory comes from a backup
 }
+
+// forgetOneStart clears the options that apply to one start.
+func (o *OSDOptions) forgetOneStart() { o.Class, o.Lost, o.Restored = objstore.NoClass, nil, false }
 
 type osdDaemon struct {
 	opt  OSDOptions
@@ -87,6 +92,11 @@ func RunOSD(ctx context.Context, opt OSDOptions) (err error) {
 	d := &osdDaemon{opt: opt, self: self, ready: sync.OnceFunc(opt.Ready)}
 	for {
 		err := d.open(ctx)
+		if errors.Is(err, errFailover) && ctx.Err() == nil {
+			opt.Log.Warn("reopening the OSD to continue without the fenced server")
+			d.opt.forgetOneStart()
+			continue
+		}
 		damage := osd.MetadataDamage(err)
 		if damage == nil || ctx.Err() != nil {
 			return err
@@ -94,7 +104,7 @@ func RunOSD(ctx context.Context, opt OSDOptions) (err error) {
 		if err := d.discardDamaged(ctx, damage); err != nil {
 			return err
 		}
-		d.opt.Class, d.opt.Lost, d.opt.Restored = objstore.NoClass, nil, false // these apply to one start
+		d.opt.forgetOneStart()
 	}
 }
 
@@ -112,6 +122,9 @@ func (d *osdDaemon) open(ctx context.Context) (err error) {
 	}
 	if me := m.OSD(d.info.ID); me != nil && d.opt.Class != objstore.NoClass && me.Class != d.opt.Class {
 		log.Warn("--class was not applied; upgrade the monitors if needed, and run 'pillarbox osd crush set-device-class'", "flag", d.opt.Class, "class", me.Class)
+	}
+	if d.opt.Witness && !m.IsWitness(d.info.ID) {
+		return fault.Usage.Errorf("osd.%d holds data and cannot become a witness; start a witness with an empty directory", d.info.ID)
 	}
 	d.info.Class = objstore.NoClass // registering again must not undo rm-device-class
 	var opened atomic.Pointer[osd.OSD]
@@ -179,9 +192,10 @@ func (d *osdDaemon) serve(ctx context.Context, o *osd.OSD, conns *osdrpc.Conns, 
 	renewalFailure.Store(new(string))
 	g, ctx := errgroup.WithContext(ctx)
 	meter := &latency.Meter{Self: d.info.ID, Dir: d.opt.Dir, Map: o.Map, Peers: conns}
+	prober := &links.Prober{Self: d.info.ID, Map: o.Map, Ping: func(ctx context.Context, id int) error { return links.Ping(ctx, conns, id) }}
 	report := func() mon.Report {
 		r := health.Report(ctx, o)
-		r.Latency = meter.Report()
+		r.Latency, r.Unreachable = meter.Report(), prober.Unreachable()
 		r.Dropped, r.Unrenewed = server.Dropped.Counts(), *renewalFailure.Load()
 		r.MapFormat, r.Run, r.Revocation = objstore.MapFormat, d.info.Run, true
 		if newest := d.self.Mons.Told(); newest > 0 && newest < r.Epoch { // the monitors were restored from a backup
@@ -196,6 +210,7 @@ func (d *osdDaemon) serve(ctx context.Context, o *osd.OSD, conns *osdrpc.Conns, 
 		member.KeepRenewing(ctx, d.self.Renew, log, func(failure string) { renewalFailure.Store(&failure) })
 		return nil
 	})
+	g.Go(func() error { prober.Run(ctx); return nil })
 	g.Go(func() error { meter.Run(ctx); return nil })
 	g.Go(func() error { d.self.Mons.Beat(ctx, report); return nil })
 	g.Go(func() error { <-ctx.Done(); server.Stop(); return nil })
@@ -204,10 +219,15 @@ func (d *osdDaemon) serve(ctx context.Context, o *osd.OSD, conns *osdrpc.Conns, 
 	return g.Wait()
 }
 
-// followMap applies new maps. It fails if a copy of this OSD has started elsewhere.
+// errFailover makes the daemon reopen the OSD, because only Open forces a change of members.
+var errFailover = errors.New("the other server was fenced")
+
+// followMap applies new maps. It fails if a copy of this OSD has started elsewhere, and
+// with errFailover.
 func (d *osdDaemon) followMap(ctx context.Context, o *osd.OSD, conns *osdrpc.Conns, gate *guard.Gate) (superseded error) {
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
+	fenced := len(o.Map().FencedOSDs()) > 0
 	d.self.Watch(ctx, func(m *objstore.Map) error {
 		gate.SetMap(m)
 		err := errors.Join(conns.SetMap(m), o.SetMap(m))
@@ -216,11 +236,16 @@ func (d *osdDaemon) followMap(ctx context.Context, o *osd.OSD, conns *osdrpc.Con
 		case me.Starts > d.info.Starts:
 			superseded = fault.Foreign.Errorf("osd.%d was started at %s with a copy of %s, which is out of date now", me.ID, me.Addr, d.opt.Dir)
 			stop()
+		case me.HeldDown != "":
+		case !fenced && len(m.FencedOSDs()) > 0:
+			superseded = errFailover
+			stop()
 		case !me.Up: // marked down by mistake
 			if err := d.self.Reannounce(ctx, d.info); err != nil {
 				d.opt.Log.Warn("cannot re-register with the monitors", "err", err)
 			}
 		}
+		fenced = len(m.FencedOSDs()) > 0
 		return err
 	})
 	return superseded

@@ -36,13 +36,16 @@ func joinOSD(ctx context.Context, opt OSDOptions) error {
 	if err := checkAddr("addr", opt.Addr); err != nil {
 		return err
 	}
-	o := objstore.OSDInfo{UUID: mon.NewFSID(), Host: opt.Host, Rack: opt.Rack, Weight: opt.Weight}
+	o := objstore.OSDInfo{UUID: mon.NewFSID(), Host: opt.Host, Rack: opt.Rack, Weight: opt.Weight, Witness: opt.Witness}
+	if o.Witness && o.Weight != 0 {
+		return fault.Usage.Errorf("a witness holds no data pool and takes no --weight")
+	}
 	if o.Host == "" {
 		if o.Host, err = os.Hostname(); err != nil {
 			return err
 		}
 	}
-	if o.Weight == 0 {
+	if o.Weight == 0 && !o.Witness {
 		if o.Weight, err = diskWeight(opt.Dir); err != nil {
 			return err
 		}

@@ -82,6 +82,8 @@ func osdState(o mon.OSDStatus) (tone, string) {
 	switch {
 	case !o.Up && !o.In:
 		return toneUnknown, "down, out"
+	case o.HeldDown != "":
+		return toneError, "held down (" + string(o.HeldDown) + ")"
 	case !o.Up:
 		return toneError, "down, in"
 	case o.Report == nil:
@@ -90,6 +92,8 @@ func osdState(o mon.OSDStatus) (tone, string) {
 		return toneError, "failed"
 	case !o.In:
 		return toneWarn, "up, out"
+	case o.Witness:
+		return toneOK, "up, witness"
 	}
 	return toneOK, "up, in"
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/dustin/go-humanize"
 
+	"pillarbox/cmd/internal/summary"
 	"pillarbox/internal/terminal"
 	"pillarbox/mon"
 	"pillarbox/objstore"
@@ -64,7 +65,7 @@ func describeRedundancy(st *mon.Status, singleNode bool) string {
 	}
 	var levels []string
 	for i := range st.Pools {
-		if level := redundancy(&st.Pools[i]); !slices.Contains(levels, level) {
+		if level := redundancy(summary.MapOf(st), &st.Pools[i]); !slices.Contains(levels, level) {
 			levels = append(levels, level)
 		}
 	}

@@ -24,14 +24,15 @@ func (s *server) pools(w http.ResponseWriter, _ *http.Request) {
 	snap := s.poller.current(time.Now())
 	page := &poolsPage{frame: s.frameOf(snap, "Pools")}
 	if st := snap.status; st != nil {
+		cm := summary.MapOf(st)
 		for i, space := range summary.SpaceOf(st).Pools {
-			page.Pools = append(page.Pools, poolRow{&st.Pools[i], redundancy(&st.Pools[i]), space})
+			page.Pools = append(page.Pools, poolRow{&st.Pools[i], redundancy(cm, &st.Pools[i]), space})
 		}
 	}
 	s.render(w, http.StatusOK, "pools", page)
 }
 
-func redundancy(p *objstore.Pool) string {
+func redundancy(cm *objstore.Map, p *objstore.Pool) string {
 	switch {
 	case p.Outside != nil:
 		return "external (" + p.Outside.Type + ")"
@@ -40,5 +41,5 @@ func redundancy(p *objstore.Pool) string {
 	case p.Size == 1:
 		return "1 copy"
 	}
-	return fmt.Sprintf("%d replicas, one per %s", p.Size, p.Domain())
+	return fmt.Sprintf("%d replicas, one per %s", cm.Replicas(p), p.Domain())
 }

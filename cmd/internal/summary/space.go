@@ -28,13 +28,21 @@ type PoolSpace struct {
 	mon.PoolUsage
 }
 
+// MapOf returns the parts of the cluster map that decide where data is placed.
+func MapOf(st *mon.Status) *objstore.Map {
+	m := &objstore.Map{Pools: st.Pools, Ratios: st.Ratios, Flags: st.Flags}
+	for _, o := range st.OSDs {
+		m.OSDs = append(m.OSDs, o.OSDInfo)
+	}
+	return m
+}
+
 // SpaceOf adds up the OSDs' reports.
 func SpaceOf(st *mon.Status) Space {
 	s := Space{Total: st.Total, Used: st.Total - st.Free, Free: st.Free, Trash: st.TrashBytes()}
-	m := &objstore.Map{Pools: st.Pools, Ratios: st.Ratios}
+	m := MapOf(st)
 	disks, used := map[int]objstore.Disk{}, map[int]uint64{}
 	for _, o := range st.OSDs {
-		m.OSDs = append(m.OSDs, o.OSDInfo)
 		if o.Report != nil {
 			disks[o.ID] = objstore.Disk{Total: o.Report.Total, Free: o.Report.Free}
 			for id, u := range o.Report.Pools {

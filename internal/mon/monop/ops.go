@@ -65,3 +65,10 @@ var (
 	S3Grant       = returning[mon.Changed](moncmd.S3Grant)
 	S3Bind        = returning[mon.Changed](moncmd.S3Bind)
 )
+
+// The commands that end a manual failover.
+var (
+	FailbackStart  = returning[mon.Changed](moncmd.FailbackStart)
+	FailbackStatus = returning[moncmd.Failback](moncmd.FailbackStatus)
+	MonRejoin      = returning[string](moncmd.MonRejoin)
+)

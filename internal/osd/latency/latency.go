@@ -5,11 +5,11 @@ package latency
 import (
 	"cmp"
 	"context"
-	"errors"
 	"slices"
 	"sync"
 	"time"
 
+	"pillarbox/internal/osd/links"
 	"pillarbox/mon"
 	"pillarbox/objstore"
 	"pillarbox/osd"
@@ -83,21 +83,11 @@ func (m *Meter) watchPeers(ctx context.Context, probes *sync.WaitGroup) {
 		ctx, stop := context.WithCancel(ctx)
 		w := &watch{stop: stop}
 		watches[id] = w
-		probes.Go(func() { w.fill(ctx, peerPause, func(ctx context.Context) error { return m.ping(ctx, id) }) })
+		probes.Go(func() {
+			w.fill(ctx, peerPause, func(ctx context.Context) error { return links.Ping(ctx, m.Peers, id) })
+		})
 	}
 	m.watches = watches
-}
-
-// ping uses a request that OSDs of every release answer without touching the disk.
-func (m *Meter) ping(ctx context.Context, id int) error {
-	peer, err := m.Peers.Peer(id)
-	if err != nil {
-		return err
-	}
-	if _, _, err = peer.Members(ctx, objstore.MaxPGs-1); errors.Is(err, objstore.Elsewhere) {
-		return nil
-	}
-	return err
 }
 
 // successors returns the OSDs that follow self in a ring of those that are up. The ring

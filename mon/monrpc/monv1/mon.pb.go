@@ -34,6 +34,7 @@ type JoinRequest struct {
 	Weight        float64                `protobuf:"fixed64,6,opt,name=weight,proto3" json:"weight,omitempty"`
 	PeerUrl       string                 `protobuf:"bytes,7,opt,name=peer_url,json=peerUrl,proto3" json:"peer_url,omitempty"`        // of a monitor
 	MapFormat     uint32                 `protobuf:"varint,8,opt,name=map_format,json=mapFormat,proto3" json:"map_format,omitempty"` // the newest that the caller reads; 0 from the first release
+	Witness       bool                   `protobuf:"varint,9,opt,name=witness,proto3" json:"witness,omitempty"`                      // with weight 0, which a monitor that does not know this field refuses
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -122,6 +123,13 @@ func (x *JoinRequest) GetMapFormat() uint32 {
 		return x.MapFormat
 	}
 	return 0
+}
+
+func (x *JoinRequest) GetWitness() bool {
+	if x != nil {
+		return x.Witness
+	}
+	return false
 }
 
 type JoinReply struct {
@@ -316,6 +324,7 @@ type WatchRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	MapFormat     uint32                 `protobuf:"varint,1,opt,name=map_format,json=mapFormat,proto3" json:"map_format,omitempty"` // as in JoinRequest
 	Program       *Program               `protobuf:"bytes,2,opt,name=program,proto3" json:"program,omitempty"`                       // of a client that is to be listed
+	Heartbeats    bool                   `protobuf:"varint,3,opt,name=heartbeats,proto3" json:"heartbeats,omitempty"`                // the caller accepts replies without a map
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -362,6 +371,13 @@ func (x *WatchRequest) GetProgram() *Program {
 		return x.Program
 	}
 	return nil
+}
+
+func (x *WatchRequest) GetHeartbeats() bool {
+	if x != nil {
+		return x.Heartbeats
+	}
+	return false
 }
 
 type Program struct {
@@ -434,7 +450,8 @@ func (x *Program) GetVersion() string {
 
 type MapReply struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Map           []byte                 `protobuf:"bytes,1,opt,name=map,proto3" json:"map,omitempty"` // JSON
+	Map           []byte                 `protobuf:"bytes,1,opt,name=map,proto3" json:"map,omitempty"`                // JSON; empty in a heartbeat
+	Heartbeats    bool                   `protobuf:"varint,2,opt,name=heartbeats,proto3" json:"heartbeats,omitempty"` // of Watch: another reply follows within a second
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -474,6 +491,13 @@ func (x *MapReply) GetMap() []byte {
 		return x.Map
 	}
 	return nil
+}
+
+func (x *MapReply) GetHeartbeats() bool {
+	if x != nil {
+		return x.Heartbeats
+	}
+	return false
 }
 
 type SessionRequest struct {
@@ -956,7 +980,7 @@ var File_mon_monrpc_monv1_mon_proto protoreflect.FileDescriptor
 
 const file_mon_monrpc_monv1_mon_proto_rawDesc = "" +
 	"\n" +
-	"\x1amon/monrpc/monv1/mon.proto\x12\x10pillarbox.mon.v1\"\xcd\x01\n" +
+	"\x1amon/monrpc/monv1/mon.proto\x12\x10pillarbox.mon.v1\"\xe7\x01\n" +
 	"\vJoinRequest\x12\x16\n" +
 	"\x06secret\x18\x01 \x01(\tR\x06secret\x12\x18\n" +
 	"\arequest\x18\x02 \x01(\fR\arequest\x12\x12\n" +
@@ -966,7 +990,8 @@ const file_mon_monrpc_monv1_mon_proto_rawDesc = "" +
 	"\x06weight\x18\x06 \x01(\x01R\x06weight\x12\x19\n" +
 	"\bpeer_url\x18\a \x01(\tR\apeerUrl\x12\x1d\n" +
 	"\n" +
-	"map_format\x18\b \x01(\rR\tmapFormat\"\xc9\x01\n" +
+	"map_format\x18\b \x01(\rR\tmapFormat\x12\x18\n" +
+	"\awitness\x18\t \x01(\bR\awitness\"\xc9\x01\n" +
 	"\tJoinReply\x12\x12\n" +
 	"\x04role\x18\x01 \x01(\tR\x04role\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x0e\n" +
@@ -980,18 +1005,24 @@ const file_mon_monrpc_monv1_mon_proto_rawDesc = "" +
 	"\arequest\x18\x01 \x01(\fR\arequest\".\n" +
 	"\n" +
 	"RenewReply\x12 \n" +
-	"\vcertificate\x18\x01 \x01(\fR\vcertificate\"b\n" +
+	"\vcertificate\x18\x01 \x01(\fR\vcertificate\"\x82\x01\n" +
 	"\fWatchRequest\x12\x1d\n" +
 	"\n" +
 	"map_format\x18\x01 \x01(\rR\tmapFormat\x123\n" +
-	"\aprogram\x18\x02 \x01(\v2\x19.pillarbox.mon.v1.ProgramR\aprogram\"a\n" +
+	"\aprogram\x18\x02 \x01(\v2\x19.pillarbox.mon.v1.ProgramR\aprogram\x12\x1e\n" +
+	"\n" +
+	"heartbeats\x18\x03 \x01(\bR\n" +
+	"heartbeats\"a\n" +
 	"\aProgram\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x12\n" +
 	"\x04host\x18\x02 \x01(\tR\x04host\x12\x14\n" +
 	"\x05place\x18\x03 \x01(\tR\x05place\x12\x18\n" +
-	"\aversion\x18\x04 \x01(\tR\aversion\"\x1c\n" +
+	"\aversion\x18\x04 \x01(\tR\aversion\"<\n" +
 	"\bMapReply\x12\x10\n" +
-	"\x03map\x18\x01 \x01(\fR\x03map\"\x10\n" +
+	"\x03map\x18\x01 \x01(\fR\x03map\x12\x1e\n" +
+	"\n" +
+	"heartbeats\x18\x02 \x01(\bR\n" +
+	"heartbeats\"\x10\n" +
 	"\x0eSessionRequest\"<\n" +
 	"\fSessionReply\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x1c\n" +

@@ -81,7 +81,9 @@ type Group struct {
 	clients    *coherence.Group // has its own locks, which come after mu
 	heard      map[uint64]int64 // tick of each member's last message; for this member, of its creation
 
-	slow []uint64 // members that the map marked slow at the leader's last reconfigure
+	slow       []uint64 // witnesses, and members that the map marked slow at the leader's last reconfigure
+	witnessAck witnessAck
+	forcedAt   uint64 // index of a forced change of members in this run; see lost.go
 
 	campaign    int       // ticks for which a new child stands for election (split.go)
 	commitMarks [2]uint64 // committed, as sampled at the last two full seconds; the older first

@@ -19,7 +19,7 @@ func (rs *Set) leaveIfGone(ctx context.Context, g *Group, m *objstore.Map, now i
 	g.mu.RLock()
 	idle := !g.leads && !g.busy() && g.rn != nil && (now+int64(g.id))%leaveAfter == 0 && now-max(g.heard[rs.member()], g.heard[g.leader]) > leaveAfter
 	g.mu.RUnlock()
-	if !idle {
+	if !idle || m.Hold(rs.store.ID()) == objstore.HeldForFailover { // a fenced server keeps the only other copy
 		return
 	}
 	for _, id := range m.Acting(m.Meta(), g.id) {

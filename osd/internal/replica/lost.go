@@ -10,13 +10,16 @@ import (
 	"pillarbox/osd/wal"
 )
 
-// ForgetLost forces the groups that have lost their quorum to continue without these OSDs.
-// Changes that only those OSDs had are lost. It must precede Elect.
+// ForgetLost forces the groups that have lost their quorum to continue without these OSDs
+// and the fenced ones. Changes that only those OSDs had are lost. It must precede Elect.
 func (rs *Set) ForgetLost(lost []int) error {
 	for _, id := range lost {
 		if id == rs.store.ID() || rs.store.Map().OSD(id) != nil {
 			return fmt.Errorf("osd.%d is in the cluster map; remove it with 'pillarbox osd rm' before using --lost: %w", id, objstore.NotPermitted)
 		}
+	}
+	if m := rs.store.Map(); m.Hold(rs.store.ID()) != objstore.HeldForFailover {
+		lost = slices.Concat(lost, m.FencedOSDs())
 	}
 	var end wal.LSN
 	for _, g := range rs.Hosted() {
@@ -33,6 +36,7 @@ func (rs *Set) ForgetLost(lost []int) error {
 		end = lsn
 		rs.log.Warn("forcing a placement group to continue without its lost members", "pg", g.id, "before", osdIDs(g.members.GetVoters()), "now", osdIDs(m.GetVoters()))
 		g.members, g.hard.members, g.hard.membersIndex, g.hardDirty = m, m, index, true
+		g.forcedAt = index
 		g.catchUp.voteFrom = 0 // the admin accepts the loss
 	}
 	if end == 0 {
@@ -58,4 +62,15 @@ func (g *Group) withoutLost(lost []int) *raftpb.ConfState {
 		return nil
 	}
 	return &raftpb.ConfState{Voters: left}
+}
+
+// logSpansForcedChange reports whether a former member could catch up from the log. It must
+// get a snapshot instead, because no entry records a forced change. Called with mu held.
+func (g *Group) logSpansForcedChange() bool {
+	first, err := g.storage.FirstIndex()
+	if err != nil || first > g.forcedAt {
+		return false
+	}
+	g.set.store.StartFlush()
+	return true
 }

@@ -3,6 +3,7 @@ package replica
 import (
 	"errors"
 	"fmt"
+	"math"
 	"slices"
 
 	"go.etcd.io/raft/v3"
@@ -261,6 +262,7 @@ func (g *Group) tick(m *objstore.Map, now int64) error {
 		return g.err
 	}
 	g.tickRaft(now)
+	g.retryWitnessAck()
 	g.sendDeferred()
 	if g.campaignIn > 0 {
 		if g.campaignIn--; g.campaignIn == 0 && g.role != raft.StateLeader {
@@ -341,9 +343,16 @@ func (g *Group) peerLost(peer uint64) error {
 	if err := g.rn.ForgetLeader(); err != nil {
 		return err
 	}
+	m := g.set.store.Map()
+	turn := func(id uint64) uint64 {
+		if m.IsWitness(osdID(id)) {
+			return math.MaxUint64
+		}
+		return id ^ uint64(g.id)
+	}
 	rank := 0
 	for _, v := range g.members.GetVoters() {
-		if v != peer && (v^uint64(g.id)) < (g.set.member()^uint64(g.id)) {
+		if v != peer && turn(v) < turn(g.set.member()) {
 			rank++
 		}
 	}
@@ -395,7 +404,7 @@ func (g *Group) keepsUp(id uint64) bool {
 func (g *Group) reconfigure(m *objstore.Map) {
 	g.slow = slices.DeleteFunc(append(g.slow[:0], g.members.GetVoters()...), func(id uint64) bool {
 		o := m.OSD(osdID(id))
-		return o == nil || !o.Slow
+		return o == nil || !o.Slow && !o.Witness
 	})
 	if len(g.members.GetVotersOutgoing()) > 0 {
 		return // a change is under way
@@ -414,8 +423,8 @@ func (g *Group) reconfigure(m *objstore.Map) {
 		switch {
 		case slices.Contains(voters, id):
 		case !slices.Contains(learners, id):
-			if o := m.OSD(osdID(id)); o == nil || !o.Up || m.NoBackfill(o.ID) {
-				ready = false // the OSD is down or too full
+			if o := m.OSD(osdID(id)); o == nil || !o.Up || m.NoBackfill(o.ID) || g.logSpansForcedChange() {
+				ready = false
 				continue
 			}
 			change(raftpb.ConfChangeAddLearnerNode, id)
@@ -475,7 +484,7 @@ func (g *Group) wanted(m *objstore.Map) (want []uint64) {
 		return nil
 	}
 	for _, id := range g.members.GetVoters() {
-		if len(want) < m.Meta().Size && !slices.Contains(want, id) && g.lives(m, id) {
+		if len(want) < m.Replicas(m.Meta()) && !slices.Contains(want, id) && g.lives(m, id) {
 			want = append(want, id)
 		}
 	}
@@ -512,15 +521,15 @@ func (g *Group) liveEnough(m *objstore.Map, next []uint64) bool {
 		return n
 	}
 	n := live(next)
-	return n > len(next)/2 && n >= min(live(g.members.GetVoters()), m.Meta().Size)
+	return n > len(next)/2 && n >= min(live(g.members.GetVoters()), m.Replicas(m.Meta()))
 }
 
 // handOver passes the leadership to the first wanted member that can take it, unless that is
-// this one. Members that must avoid leading come last.
+// this one. Members that must avoid leading come last, and the witness after them.
 func (g *Group) handOver(m *objstore.Map, want []uint64) bool {
 	var preferred, avoided []uint64
 	for _, id := range want {
-		if o := m.OSD(osdID(id)); o != nil && o.AvoidLeading {
+		if o := m.OSD(osdID(id)); o != nil && (o.AvoidLeading || o.Witness) {
 			avoided = append(avoided, id)
 		} else {
 			preferred = append(preferred, id)

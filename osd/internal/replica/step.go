@@ -57,6 +57,9 @@ func (rs *Set) RunTicks(ctx context.Context) {
 // Step processes Raft messages from another OSD. A leader's message creates the member if
 // this OSD has none.
 func (rs *Set) Step(ctx context.Context, from int, ms []RaftMessage) error {
+	if m := rs.store.Map(); m.Hold(from) != "" || m.Hold(rs.store.ID()) != "" {
+		return nil // the other server must lead
+	}
 	var errs error // the first; the other messages may be for other groups
 	for _, m := range ms {
 		if err := rs.stepOne(ctx, from, m); err != nil && errs == nil {
@@ -145,6 +148,9 @@ func (g *Group) step(ctx context.Context, m *raftpb.Message) {
 		}
 		fallthrough
 	default: // raft's own
+		if m = g.limitWitnessAck(m); m == nil {
+			return
+		}
 		if err := g.rn.Step(m); err != nil {
 			g.set.log.Debug("raft message", "pg", g.id, "type", m.GetType(), "err", err)
 			return

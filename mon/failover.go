@@ -1,0 +1,152 @@
+package mon
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"slices"
+
+	"pillarbox/internal/mon/moncmd"
+	"pillarbox/objstore"
+)
+
+// Two servers without a witness stop when either fails. A failover makes one monitor the only
+// one, and fences the OSDs of the other server. A failback reverses that in the opposite
+// order, so a server has a voting monitor only while it has all mail.
+
+// failoverEpochs is how many epochs a failover skips. The monitor may have dropped its last
+// entries, which the other monitor has already published.
+const failoverEpochs = 100
+
+func switchManualFailover(cm *objstore.Map, on bool) error {
+	switch w, servers := cm.Witness(), len(cm.Servers()); {
+	case !on && len(cm.FencedOSDs()) > 0:
+		return fmt.Errorf("a server is fenced; run 'pillarbox failback' first: %w", objstore.NotPermitted)
+	case !on:
+	case w != nil:
+		return fmt.Errorf("osd.%d is a witness, so failover is automatic: %w", w.ID, objstore.NotPermitted)
+	case servers > 2:
+		return fmt.Errorf("manual failover is for two servers, and this cluster has %d: %w", servers, objstore.NotPermitted)
+	default:
+		replicateSingleCopies(cm)
+	}
+	return nil
+}
+
+// Fence completes a failover on a monitor that was opened with Peer.Alone. It fences the OSDs
+// of a host, and removes the other monitors from the map. Repeating it is harmless.
+func (m *Monitor) Fence(ctx context.Context, host string) error {
+	return m.audited(ctx, CommandText("failover", host), func() error {
+		if _, err := m.session(ctx, restoredSessions); err != nil {
+			return fmt.Errorf("skip session IDs that may have been used: %w", err)
+		}
+		for {
+			// Update would refuse while an OSD has a newer map, or cannot confirm the format.
+			cm, rev, err := m.get(ctx)
+			if err != nil {
+				return err
+			}
+			cm.Epoch += failoverEpochs
+			cm.Mons = slices.DeleteFunc(cm.Mons, func(o objstore.MonInfo) bool { return o.Name != m.etcd.Config().Name })
+			if !cm.HasFlag(objstore.FlagManualFailover) {
+				cm.Flags = append(cm.Flags, objstore.FlagManualFailover)
+			}
+			for i := range cm.OSDs {
+				if o := &cm.OSDs[i]; o.Host == host {
+					markDown(o, m.now())
+					o.HeldDown = objstore.HeldForFailover
+				}
+			}
+			cm.Enable(objstore.FeatureTwoServers)
+			if err := cm.Validate(); err != nil {
+				return err
+			}
+			b, err := json.Marshal(cm)
+			if err != nil {
+				return fmt.Errorf("encode the cluster map: %w", err)
+			}
+			if ok, err := m.swap(ctx, keyMap, rev, b); ok || err != nil {
+				return err
+			}
+		}
+	})
+}
+
+// cmdFailback lifts the fence. The OSDs then announce themselves and catch up.
+func (m *Monitor) cmdFailback(ctx context.Context, _ moncmd.None) (Changed, error) {
+	reports, err := m.reports(ctx)
+	if err != nil {
+		return Changed{}, err
+	}
+	return m.change(ctx, false, func(cm *objstore.Map) error {
+		if !cm.HasFlag(objstore.FlagManualFailover) {
+			return fmt.Errorf("this cluster has had no manual failover: %w", objstore.NotPermitted)
+		}
+		fenced := cm.FencedOSDs()
+		if len(fenced) > 0 && leaderless(cm, reports) > 0 {
+			return fmt.Errorf("the failover is not complete; start all OSDs of the remaining server first: %w", objstore.NotPermitted)
+		}
+		for _, id := range fenced {
+			o := cm.OSD(id)
+			// An OSD of a server that has also failed over talks only to its own monitor.
+			if r, ok := reports[id]; o.In && (!ok || r.Run != o.Run) {
+				return fmt.Errorf("osd.%d on %s has not contacted this monitor: start it, or remove it with 'pillarbox osd rm --force' if its disk is lost; "+
+					"if %[2]s has failed over too, its mail must be imported instead: %w", id, o.Host, objstore.NotPermitted)
+			}
+			o.HeldDown = ""
+		}
+		return nil
+	})
+}
+
+func (m *Monitor) cmdFailbackStatus(ctx context.Context, _ moncmd.None) (moncmd.Failback, error) {
+	reports, err := m.reports(ctx)
+	if err != nil {
+		return moncmd.Failback{}, err
+	}
+	cm, err := m.Map(ctx)
+	if err != nil {
+		return moncmd.Failback{}, err
+	}
+	if why := whyNotCaughtUp(cm, reports); why != "" {
+		return moncmd.Failback{Waiting: why}, nil
+	}
+	if len(cm.Mons) < 2 {
+		return moncmd.Failback{CaughtUp: true, Waiting: "waiting for the monitor of the returning server, which must be running"}, nil
+	}
+	return moncmd.Failback{CaughtUp: true}, nil
+}
+
+// whyNotCaughtUp returns "" if both servers have all mail.
+func whyNotCaughtUp(cm *objstore.Map, reports map[int]Report) string {
+	var chunks uint64
+	groups := 0
+	for _, o := range cm.OSDs {
+		switch {
+		case o.HeldDown == objstore.HeldForFailover:
+			return fmt.Sprintf("server %s is fenced", o.Host)
+		case o.In && !o.Up:
+			return fmt.Sprintf("osd.%d is down", o.ID)
+		}
+		chunks, groups = chunks+reports[o.ID].Missing, groups+reports[o.ID].Degraded
+	}
+	if recovered(cm, reports) != nil {
+		return fmt.Sprintf("catching up: metadata groups left: %d, chunks known to be left: %d", groups, chunks)
+	}
+	return ""
+}
+
+// cmdMonRejoin adds a monitor that a failover has removed. It returns Peer.Initial.
+func (m *Monitor) cmdMonRejoin(ctx context.Context, req moncmd.Peer) (string, error) {
+	if actor, _ := ActorOf(ctx); actor.Name != req.Name {
+		return "", fmt.Errorf("only %s itself can rejoin: %w", req.Name, objstore.NotPermitted)
+	}
+	st, err := m.cmdFailbackStatus(ctx, moncmd.None{})
+	if err != nil {
+		return "", err
+	}
+	if !st.CaughtUp {
+		return "", fmt.Errorf("%s cannot rejoin yet: %s: %w", req.Name, st.Waiting, objstore.NotPermitted)
+	}
+	return m.addMember(ctx, req.Name, req.Addr)
+}

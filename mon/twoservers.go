@@ -1,0 +1,81 @@
+package mon
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+
+	"pillarbox/internal/plural"
+	"pillarbox/objstore"
+)
+
+// checkTwoServers adds the health checks of the two-server layout.
+func (st *Status) checkTwoServers(cm *objstore.Map, reports map[int]Report) {
+	if !cm.TwoServers() {
+		return
+	}
+	single := singleCopies(cm, func(id int) bool { return cm.OSD(id).Up }, "with")
+	st.note("SINGLE_COPY", HealthWarn, plural.Word(len(single), "mail has a single copy (%d reason)", "mail has a single copy (%d reasons)"), single)
+
+	var held, broken []string
+	for _, o := range cm.OSDs {
+		if why := holdReasons[o.HeldDown]; why != "" {
+			held = append(held, fmt.Sprintf("osd.%d on %s is held down: %s", o.ID, o.Host, why))
+		}
+		for _, id := range reports[o.ID].Unreachable {
+			if _, running := reports[id]; running && cm.OSD(id) != nil {
+				broken = append(broken, fmt.Sprintf("osd.%d on %s cannot reach osd.%d on %s", o.ID, o.Host, id, cm.OSD(id).Host))
+			}
+		}
+	}
+	st.note("OSD_HELD_DOWN", HealthWarn, plural.Word(len(held), "%d OSD is held down", "%d OSDs are held down"), held)
+	st.note("LINK_DOWN", HealthWarn, plural.Word(len(broken), "%d connection between running OSDs fails", "%d connections between running OSDs fail"), broken)
+	gaps := failoverGaps(cm)
+	st.note("FAILOVER_NOT_READY", HealthWarn, plural.Word(len(gaps), "the cluster cannot survive the loss of a server (%d reason)", "the cluster cannot survive the loss of a server (%d reasons)"), gaps)
+}
+
+var holdReasons = map[objstore.HoldReason]string{
+	objstore.HeldForLink:     "the link between the servers has failed",
+	objstore.HeldForFailure:  "it has failed",
+	objstore.HeldForFailover: "its server is fenced until 'pillarbox failback'",
+}
+
+// singleCopies describes the placement groups that have only one OSD for which up is true.
+// The verb joins the groups to "a single copy".
+func singleCopies(cm *objstore.Map, up func(id int) bool, verb string) (list []string) {
+	for i := range cm.Pools {
+		p := &cm.Pools[i]
+		if !cm.Mirrored(p) {
+			continue
+		}
+		groups := map[string]int{}
+		for pg := range uint32(p.PGs) {
+			if left := slices.DeleteFunc(cm.Acting(p, pg), func(id int) bool { return !up(id) }); len(left) == 1 {
+				groups[cm.OSD(left[0]).Host]++
+			}
+		}
+		for _, host := range slices.Sorted(maps.Keys(groups)) {
+			list = append(list, fmt.Sprintf("pool %s: %s %s a single copy, on %s", p.Name, plural.Of(groups[host], p.PGs, "placement group", "placement groups"), verb, host))
+		}
+	}
+	return list
+}
+
+// failoverGaps lists the settings that defeat the layout.
+func failoverGaps(cm *objstore.Map) (gaps []string) {
+	want, where := 2, "each server"
+	if cm.Witness() != nil {
+		want, where = 3, "each server and on the witness"
+	}
+	if ids := cm.FencedOSDs(); len(ids) > 0 {
+		gaps = append(gaps, fmt.Sprintf("server %s is fenced; run 'pillarbox failback' when it is back", cm.OSD(ids[0]).Host))
+	} else if len(cm.Mons) < want {
+		gaps = append(gaps, fmt.Sprintf("the cluster has %s; run one on %s", plural.Count(len(cm.Mons), "monitor", "monitors"), where))
+	}
+	for i := range cm.Pools {
+		if p := &cm.Pools[i]; p.Outside == nil && !cm.Mirrored(p) {
+			gaps = append(gaps, fmt.Sprintf("pool %s does not have one full copy on each server", p.Name))
+		}
+	}
+	return gaps
+}

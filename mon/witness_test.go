@@ -1,0 +1,42 @@
+package mon
+
+import (
+	"strings"
+	"testing"
+
+	"pillarbox/objstore"
+)
+
+func TestWitnessJoins(t *testing.T) {
+	witness := objstore.OSDInfo{Host: "w", Witness: true, In: true}
+	for _, c := range []struct {
+		name  string
+		edit  func(*objstore.Map)
+		rules int
+		want  string // part of the error
+	}{
+		{"a former single node", func(*objstore.Map) {}, 1, ""},
+		{"a shipped store", func(cm *objstore.Map) { cm.Flags = []string{objstore.FlagShipped} }, 0, ""},
+		{"a second witness", func(cm *objstore.Map) { cm.OSDs[0] = witness }, 0, "already the witness"},
+		{"on a server", func(cm *objstore.Map) { cm.OSDs[0].Host = "w" }, 0, "a machine of its own"},
+		{"a fenced server", func(cm *objstore.Map) { cm.OSDs[0].HeldDown = objstore.HeldForFailover }, 0, "is fenced"},
+	} {
+		cm, err := newMap(Options{FSID: NewFSID(), VolumeDepth: 2})
+		if err != nil {
+			t.Fatal(err)
+		}
+		c.edit(cm)
+		if _, err = insertOSD(cm, witness); err == nil {
+			cm.Format = cm.NeededFormat()
+			err = cm.Validate()
+		}
+		switch {
+		case c.want != "":
+			if err == nil || !strings.Contains(err.Error(), c.want) {
+				t.Errorf("%s: got %v, want %q", c.name, err, c.want)
+			}
+		case err != nil || cm.Replicas(cm.Meta()) != 3 || cm.Replicas(cm.Data()) != 2 || len(cm.Tier) != c.rules:
+			t.Errorf("%s: %v, pools %+v, tier rules %+v", c.name, err, cm.Pools, cm.Tier)
+		}
+	}
+}
