@@ -111,6 +111,7 @@ func (s *simulation) healthyExcept(allowed func(mon.HealthCheck) bool) error {
 	for _, c := range slices.DeleteFunc(st.Checks, allowed) {
 		switch c.Code {
 		case "POOL_TOO_FEW_PGS", "TRASH_EVICTED", "OSD_DATABASE_REPLACED": // by the configuration, a full disk and damage
+		case "FAILOVER_NOT_READY": // by the single monitor
 		default:
 			return fmt.Errorf("%s: %s: %s", c.Code, c.Summary, strings.Join(c.Detail, "; "))
 		}

@@ -14,7 +14,7 @@ type config struct {
 	OSDs, Hosts, Workers, Accounts int // Workers per host
 	MetaPGs, DataPGs, ChunkSize    int
 
-	Encrypt, Compress, Quota, DirSync, DiskCache bool
+	Encrypt, Compress, Quota, DirSync, DiskCache, TwoServers bool
 
 	Coding         objstore.Coding // zero for replication
 	Trash, TierAge time.Duration   // zero for off
@@ -45,6 +45,9 @@ func drawConfig(r *rand.Rand) config {
 	if chance(r, 0.4) {
 		c.Coding = objstore.Coding{K: 2, M: min(2, c.OSDs-2)}
 	}
+	if c.TwoServers = chance(r, 0.3); c.TwoServers {
+		c.Coding = objstore.Coding{}
+	}
 	return c
 }
 
@@ -65,6 +68,9 @@ func (c config) clusterMap() *objstore.Map {
 	}
 	for id := range c.OSDs {
 		m.OSDs = append(m.OSDs, objstore.OSDInfo{ID: id, UUID: uuid(id + 1), Host: fmt.Sprint("storage", id), Weight: 1, In: true})
+	}
+	if c.TwoServers {
+		placeOnTwoServers(m)
 	}
 	if c.TierAge > 0 {
 		data.ID, data.Name = coldPool, "cold"

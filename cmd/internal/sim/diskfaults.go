@@ -91,6 +91,9 @@ const segmentHeader = 64
 func (in *injection) damageBlock() {
 	n := in.damageTarget()
 	exclusive(&n.faulted, func() {
+		if in.cfg.TwoServers && in.healthyInUse() != nil {
+			return // the block may belong to a single copy
+		}
 		if offset := in.damage(n, faulty.Segments); offset >= 0 && offset < segmentHeader {
 			// The OSD does not start with a damaged header. Only a scrub repairs that.
 			in.await("scrub "+n.name, time.Second, func() error { _, err := n.scrub(); return err })

@@ -66,6 +66,9 @@ func (s *simulation) injectFaults() {
 	r := stream(s.opt.Seed, "faults")
 	share, gap := pick(r, 0.15, 0.4, 1), pick[time.Duration](r, 2, 4, 8)*time.Second
 	kinds := append(slices.DeleteFunc(slices.Clone(faults), func(fault) bool { return !chance(r, share) }), pick(r, faults...))
+	if s.cfg.TwoServers {
+		kinds = append(kinds, twoServerFaults...)
+	}
 	var running sync.WaitGroup
 	for at := upTo(r, gap); at < faultTime; at += upTo(r, gap) {
 		kind := pick(r, kinds...)
@@ -246,8 +249,12 @@ func (in *injection) restartOSD() {
 
 func (in *injection) blackout() {
 	in.begin("for %v", in.length)
+	in.cutPower(in.osds)
+}
+
+func (in *injection) cutPower(targets []*osdNode) {
 	var nodes sync.WaitGroup
-	for _, n := range in.osds {
+	for _, n := range targets {
 		r := rand.New(rand.NewPCG(in.rng.Uint64(), 0))
 		nodes.Go(func() { exclusive(&n.faulted, func() { in.crash(n, true, r) }) })
 	}

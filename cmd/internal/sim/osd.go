@@ -13,6 +13,7 @@ import (
 
 	"pillarbox/internal/disk/faulty"
 	"pillarbox/internal/mon/health"
+	"pillarbox/internal/osd/links"
 	"pillarbox/internal/simhook"
 	"pillarbox/mon"
 	"pillarbox/mon/member"
@@ -119,10 +120,13 @@ func (n *osdNode) serve(ctx context.Context, o *osd.OSD, info objstore.OSDInfo) 
 	r.server.Gate.SetMap(o.Map())
 	l := s.net.Listen(n.name)
 	r.tasks.Go(func() { _ = r.server.Serve(l) }) // fails when the node is killed
+	prober := &links.Prober{Self: n.id, Map: o.Map, Ping: func(ctx context.Context, id int) error { return links.Ping(ctx, r.conns, id) }}
+	r.tasks.Go(func() { prober.Run(ctx) })
 	r.tasks.Go(func() {
 		r.self.Mons.Beat(ctx, func() mon.Report {
 			report := health.Report(ctx, o)
 			report.MapFormat, report.Run, report.Revocation = objstore.MapFormat, info.Run, true
+			report.Unreachable = prober.Unreachable()
 			return report
 		})
 	})
@@ -130,7 +134,7 @@ func (n *osdNode) serve(ctx context.Context, o *osd.OSD, info objstore.OSDInfo) 
 		r.self.Watch(ctx, func(m *objstore.Map) error {
 			r.server.Gate.SetMap(m)
 			err := errors.Join(r.conns.SetMap(m), o.SetMap(m))
-			if !m.OSD(n.id).Up { // marked down by mistake
+			if !m.OSD(n.id).Up && m.Hold(n.id) == "" { // marked down by mistake
 				err = errors.Join(err, r.self.Reannounce(ctx, info))
 			}
 			return err
