@@ -36,7 +36,11 @@ func (s *sending) run(stop <-chan struct{}) error {
 	if err != nil {
 		return err
 	}
-	defer func() { c.Close() }()
+	defer func() {
+		if c != nil {
+			c.Close()
+		}
+	}()
 	for i := s.first; ; {
 		select {
 		case <-stop:

@@ -90,7 +90,7 @@ service stats {
 		}
 	})
 	for _, port := range []int{d.imap, d.pop3, d.lmtp} {
-		waitPort(t, port)
+		s.awaitServer(t, port)
 	}
 	return d
 }

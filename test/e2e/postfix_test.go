@@ -111,7 +111,7 @@ postlog   unix-dgram n - n - 1 postlogd
 			t.Logf("Postfix's log ends:\n%s", tail(text))
 		}
 	})
-	waitPort(t, p.port)
+	s.awaitServer(t, p.port)
 	return p
 }
 

@@ -36,6 +36,9 @@ func libraryPath() string {
 func start(t *testing.T, s *site, name string, env []string, argv ...string) *daemon {
 	t.Helper()
 	cmd := exec.Command(argv[0], argv[1:]...)
+	if s.net != nil {
+		cmd = s.net.Command(argv...)
+	}
 	cmd.Dir = "/"
 	cmd.Env = append([]string{"PATH=/usr/sbin:/usr/bin:/sbin:/bin"}, env...)
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}

@@ -6,6 +6,8 @@ import (
 	"path/filepath"
 	"syscall"
 	"testing"
+
+	"pillarbox/test/harness"
 )
 
 // site is what one test works on: a scratch directory on the local disk and a
@@ -23,6 +25,8 @@ type site struct {
 	mount *daemon
 	// stockPostfix leaves out the delivery status filters of the manual.
 	stockPostfix bool
+	// net is the namespace of the site's servers, or nil for the test's own.
+	net *harness.Namespace
 }
 
 // plain says whether a plain directory takes the mount's place.
