@@ -8,6 +8,7 @@ DATA ?= /var/lib/pillarbox$(if $(wildcard /var/lib/pillarbox/store.json),,/store
 # Where `make run-cluster` keeps its data and mounts, and the first of its five ports.
 CLUSTER ?= /var/lib/pillarbox-trial
 PORT    ?= 7100
+LAYOUT  ?= three
 
 # TAGS=rados builds pools in Ceph without its gateway, which need librados-dev.
 TAGS ?=
@@ -95,7 +96,7 @@ run: install-deps build
 
 .PHONY: run-cluster
 run-cluster: install-deps build
-	@exec deploy/run-cluster.sh bin/pillarbox "$(CLUSTER)" "$(PORT)"
+	@exec deploy/run-cluster.sh bin/pillarbox "$(CLUSTER)" "$(PORT)" "$(LAYOUT)"
 
 runner: test-deps
 	go build -o bin/test/runner ./test/runner
@@ -225,6 +226,11 @@ bench-space: test-deps $(RELEASED)
 .PHONY: bench-image
 bench-image: test-deps
 	go test -C test/image -tags fio -count=1 -timeout 60m -v -run '^TestBench$$' $(FIO)
+
+# The cost of a distant witness, and its disk space.
+.PHONY: bench-witness
+bench-witness: test-deps
+	go test ./test/e2e -count=1 -timeout 30m -run '^$$' -bench Witness -benchtime 5x
 
 # Runs the conformance suite of outside pools, and mail servers over a store with one,
 # against Ceph's gateway and Ceph itself, which it sets up and takes away again.

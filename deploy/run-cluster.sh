@@ -1,17 +1,24 @@
 #!/bin/bash
 # Runs a trial cluster on this machine until Ctrl-C: one monitor, three OSDs and two mounts.
 #
-#   deploy/run-cluster.sh PILLARBOX DIR PORT
+#   deploy/run-cluster.sh PILLARBOX DIR PORT [LAYOUT]
 #
+# With the layout "two", the third OSD is a witness, and each OSD has a monitor beside it.
 # DIR holds the data, the logs and the mount points, and a later run reuses it.
-# The daemons listen on 127.0.0.1, on PORT and the next four ports.
+# The daemons listen on 127.0.0.1, on PORT and the next four ports, or eight with "two".
 set -eu -o pipefail
 
 say() { echo "run-cluster: $*"; }
 die() { say "$*" >&2; exit 1; }
 
-[ $# = 3 ] && [ -n "$2" ] || die "usage: $0 PILLARBOX DIR PORT"
-[[ $3 =~ ^[1-9][0-9]{0,4}$ ]] && [ "$3" -le 65531 ] || die "PORT must be a number from 1 to 65531, not '$3'"
+[[ $# = [34] && -n $2 ]] || die "usage: $0 PILLARBOX DIR PORT [LAYOUT]"
+layout=${4:-three}
+case $layout in
+three) last_port=65531 ;;
+two) last_port=65527 ;;
+*) die "LAYOUT must be two or three, not '$layout'" ;;
+esac
+[[ $3 =~ ^[1-9][0-9]{0,4}$ ]] && [ "$3" -le $last_port ] || die "PORT must be a number from 1 to $last_port, not '$3'"
 [ "$(id -u)" = 0 ] || die "mounting needs root"
 pillarbox=$(realpath -e -- "$1") dir=$(realpath -m -- "$2") port=$3
 export PILLARBOX_CONF=$dir/admin
@@ -21,6 +28,11 @@ lock=$dir/run-cluster.lock
 [ -e "$lock" ] || [ -z "$(ls -A "$dir")" ] || die "$dir is not empty and holds no trial cluster; choose another directory"
 exec 9>>"$lock"
 flock -n 9 || die "a trial cluster is already running in $dir"
+if [ -e "$dir/admin" ]; then
+	had=$(cat "$dir/layout" 2>/dev/null || echo three)
+	[ "$had" = "$layout" ] || die "$dir holds a cluster with LAYOUT=$had; use that, or choose another directory"
+fi
+echo "$layout" >"$dir/layout"
 mkdir -p "$dir/log"
 
 declare -A pids
@@ -52,7 +64,7 @@ finish() {
 	set +e
 	stop mail1 mail2 || result=1
 	stop osd0 osd1 osd2 || result=1
-	stop mon || result=1
+	stop mon mon1 mon2 || result=1
 	say "stopped; the data stays in $dir"
 	exit $result
 }
@@ -86,13 +98,27 @@ if ! joined admin; then
 fi
 say "starting the cluster in $dir"
 start mon mon --data "$dir/mon" --addr "127.0.0.1:$port"
+more_monitor() { PILLARBOX_TOKEN=${2:-} start "mon$1" mon --data "$dir/mon$1" --addr "127.0.0.1:$((port + 3 + 2 * $1))"; }
+votes() { timeout 10 "$pillarbox" mon stat | grep -F "mon.host$1"; }
+if [ "$layout" = two ]; then
+	for i in 1 2; do # first, because the others need them for a majority
+		! joined "mon$i" || more_monitor "$i"
+	done
+fi
 await "the monitor" timeout 2 "$pillarbox" mon stat
+if [ "$layout" = two ]; then
+	for i in 1 2; do
+		joined "mon$i" || more_monitor "$i" "$("$pillarbox" token create mon "mon.host$i")"
+		await "mon.host$i to vote" votes "$i"
+	done
+fi
 
 # The OSDs join one at a time, so that osd.N is in the directory osdN.
 for i in 0 1 2; do
-	token=
+	token= role=(--weight 1)
+	[ "$layout$i" != two2 ] || role=(--witness)
 	joined "osd$i" || token=$("$pillarbox" token create osd)
-	PILLARBOX_TOKEN=$token start "osd$i" osd --data "$dir/osd$i" --addr "127.0.0.1:$((port + 2 + i))" --host "host$i" --weight 1
+	PILLARBOX_TOKEN=$token start "osd$i" osd --data "$dir/osd$i" --addr "127.0.0.1:$((port + 2 + i))" --host "host$i" "${role[@]}"
 	await "osd.$i to join" joined "osd$i"
 done
 await "a healthy cluster" usable
@@ -108,6 +134,13 @@ cat <<END
 
 Mounts:    $dir/mail1 and $dir/mail2
 OSD pids:  ${pids[osd0]} ${pids[osd1]} ${pids[osd2]}
+END
+[ "$layout" != two ] || cat <<END
+Server 1:  kill -9 ${pids[mon]} ${pids[osd0]}
+Server 2:  kill -9 ${pids[mon1]} ${pids[osd1]}
+Witness:   kill -9 ${pids[mon2]} ${pids[osd2]}
+END
+cat <<END
 Logs:      $dir/log
 Status:    $(printf '%q status --conf %q' "$pillarbox" "$dir/admin")
 

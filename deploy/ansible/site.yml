@@ -51,6 +51,15 @@
           vars:
             pb_role: osd
 
+        - name: The witness
+          ansible.builtin.import_tasks: tasks/daemons.yml
+          vars:
+            pb_role: witness
+
+        - name: Manual failover
+          ansible.builtin.include_tasks: tasks/manual_failover.yml
+          when: pb_is_admin and pb_spec.manual_failover
+
         - name: Wait until the cluster can serve clients
           ansible.builtin.include_tasks: tasks/health.yml
           vars:

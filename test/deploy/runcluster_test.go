@@ -1,6 +1,7 @@
 package deploy
 
 import (
+	"errors"
 	"fmt"
 	"os"
 	"os/exec"
@@ -14,8 +15,9 @@ import (
 )
 
 // runCluster prepares the script of `make run-cluster` with its own network and process group.
-func runCluster(t *testing.T, dir, port string) *exec.Cmd {
+func runCluster(t *testing.T, dir, port string, layout ...string) *exec.Cmd {
 	cmd := exec.Command("sh", "-c", `ip link set lo up && exec "$@"`, "sh", "../../deploy/run-cluster.sh", harness.Binary(t), dir, port)
+	cmd.Args = append(cmd.Args, layout...)
 	cmd.SysProcAttr = &unix.SysProcAttr{Setpgid: true, Unshareflags: unix.CLONE_NEWNET}
 	return cmd
 }
@@ -66,6 +68,30 @@ func TestRunCluster(t *testing.T) {
 	p.Await("the exit is reported", func() bool { return strings.Contains(p.Log(), "osd0 exited") })
 	expect("/mail1/example.org/alice/first", "hello")
 	interrupt(p)
+}
+
+func TestRunClusterOnTwoServers(t *testing.T) {
+	harness.Long(t)
+	dir := filepath.Join(t.TempDir(), "cluster")
+	large := strings.Repeat("for the data pool\n", 20000)
+	for _, machine := range []string{"Server 1:", "Witness:"} {
+		p := harness.Daemon(t, runCluster(t, dir, "7100", "two"))
+		p.Await("the cluster is ready", func() bool { return strings.Contains(p.Log(), "The cluster is ready") })
+		_, line, _ := strings.Cut(p.Log(), machine)
+		var mon, osd int
+		_, err := fmt.Sscanf(strings.TrimSpace(line), "kill -9 %d %d", &mon, &osd)
+		must(t, err)
+		must(t, errors.Join(unix.Kill(mon, unix.SIGKILL), unix.Kill(osd, unix.SIGKILL)))
+		must(t, os.WriteFile(dir+"/mail1/"+machine, []byte(large), 0o600))
+		if got, err := os.ReadFile(dir + "/mail2/" + machine); err != nil || string(got) != large {
+			t.Fatalf("without %s read %d of %d bytes: %v", machine, len(got), len(large), err)
+		}
+		must(t, unix.Kill(-p.Pid(), unix.SIGINT))
+		must(t, p.Wait())
+	}
+	if out, err := runCluster(t, dir, "7100").CombinedOutput(); err == nil || !strings.Contains(string(out), "LAYOUT=two") {
+		t.Fatalf("a run with another layout: %v\n%s", err, out)
+	}
 }
 
 func TestRunClusterRefusesBadInput(t *testing.T) {

@@ -12,7 +12,7 @@ from ansible.errors import AnsibleError
 STATE = "/var/lib/pillarbox"
 MON_PORT, S3_PORT = 7100, 7480
 
-GROUPS = ("pillarbox_mons", "pillarbox_osds", "pillarbox_gateways", "pillarbox_shippers", "pillarbox_backups", "pillarbox_mounts")
+GROUPS = ("pillarbox_mons", "pillarbox_osds", "pillarbox_witnesses", "pillarbox_gateways", "pillarbox_shippers", "pillarbox_backups", "pillarbox_mounts")
 
 # The type and default of each variable, without its prefix "pillarbox_".
 CLUSTER_VARIABLES = {
@@ -25,6 +25,7 @@ CLUSTER_VARIABLES = {
     "key_file": (str, None),
     "forget_keys": (list, []),
     "backup_max_age": (str, None),
+    "manual_failover": (bool, False),
 }
 HOST_VARIABLES = {
     "address": (str, None),
@@ -46,7 +47,7 @@ VARIABLES = {**CLUSTER_VARIABLES, **HOST_VARIABLES}
 TYPE_NAMES = {str: "a string", bool: "true or false", int: "a whole number", list: "a list", Mapping: "a dictionary"}
 
 # Settings that the playbook writes itself.
-MANAGED = {"data", "conf", "addr", "peer-addr", "token", "token-file", "mountpoint", "key-file", "pool", "s3-tls-cert", "s3-tls-key"}
+MANAGED = {"data", "conf", "addr", "peer-addr", "witness", "token", "token-file", "mountpoint", "key-file", "pool", "s3-tls-cert", "s3-tls-key"}
 DISK_KEYS = ("path", "name", "class", "weight")
 
 
@@ -182,6 +183,13 @@ def osds(host, values):
     return found
 
 
+def witness(host, values):
+    directory, unit = STATE + "/witness", "pillarbox-osd@witness"
+    shared = {key: value for key, value in read_settings(values, "osd").items() if key not in DISK_KEYS}
+    settings = {"data": directory, "host": host, "witness": True, "token-file": token_file(unit), **shared}
+    return daemon("witness", unit, "osd.witness", directory, settings, name=directory, token=["osd"])
+
+
 def add_secret(client, variable, source, file, restart=True):
     """Adds a file to copy next to the client's credentials, and returns its path there."""
     dest = f"{client['dir']}/{file}"
@@ -250,6 +258,8 @@ def read_host(host, hostvars, values, groups):
         daemons.append(monitor(host, address, values))
     if "pillarbox_osds" in groups:
         daemons += osds(host, values)
+    if "pillarbox_witnesses" in groups:
+        daemons.append(witness(host, values))
     if "pillarbox_gateways" in groups:
         daemons.append(gateway(host, address, values))
     if "pillarbox_shippers" in groups:
@@ -260,7 +270,7 @@ def read_host(host, hostvars, values, groups):
         daemons.append(mount(host, values))
     # Any trace of a cluster counts, also in a directory that the host no longer uses.
     directories = ["/etc/pillarbox"] + [f"{STATE}/{name}" for name in ("mon", "client", "s3", "ship-conf", "backup-conf", "store")]
-    directories += [one["dir"] for one in daemons if one["kind"] == "osd"]
+    directories += [one["dir"] for one in daemons if one["kind"] in ("osd", "witness")]
     return {"address": address, "daemons": daemons, "directories": directories, "require_mounted_disks": values["require_mounted_disks"]}
 
 
@@ -301,7 +311,19 @@ def check_groups(groups):
     errors += [f"the inventory has no host in the group {name}" for name in GROUPS[:2] if not groups.get(name)]
     if len(groups.get("pillarbox_shippers", [])) > 1:
         errors.append("pillarbox_shippers can have only one host")
+    witnesses = groups.get("pillarbox_witnesses", [])
+    if len(witnesses) > 1:
+        errors.append("pillarbox_witnesses can have only one host")
+    for host in witnesses:
+        if host not in groups.get("pillarbox_mons", []) or host in groups.get("pillarbox_osds", []):
+            errors.append(f"the witness {host} must also be in pillarbox_mons, and not in pillarbox_osds")
     return errors
+
+
+def check_manual_failover(cluster, groups):
+    servers = set(groups["pillarbox_osds"])
+    if cluster["manual_failover"] and (len(servers) != 2 or set(groups["pillarbox_mons"]) != servers):
+        raise Invalid("pillarbox_manual_failover needs the same two hosts in pillarbox_osds and pillarbox_mons, and no witness")
 
 
 def pillarbox_inventory(hostvars, groups):
@@ -324,7 +346,9 @@ def pillarbox_inventory(hostvars, groups):
     if failed:
         return {"errors": [f"{', '.join(affected)}: {error}" for error, affected in failed.items()]}
     try:
-        return {"errors": [], "hosts": hosts, **read_cluster(values)}
+        cluster = read_cluster(values)
+        check_manual_failover(cluster, groups)
+        return {"errors": [], "hosts": hosts, **cluster}
     except Invalid as error:
         return {"errors": [str(error)]}
 

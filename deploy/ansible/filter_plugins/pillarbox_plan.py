@@ -12,7 +12,7 @@ ADMIN_DIR, MON_DIR, STORE_DIR = "/etc/pillarbox", "/var/lib/pillarbox/mon", "/va
 FIRST_OSD_PORT = 7110
 
 # The kinds of daemons in each phase, in the order of an upgrade.
-PHASES = {"mon": ["mon"], "osd": ["osd"], "service": ["s3", "ship", "backup"], "mount": ["mount"]}
+PHASES = {"mon": ["mon"], "osd": ["osd"], "witness": ["witness"], "service": ["s3", "ship", "backup"], "mount": ["mount"]}
 
 # Files that a daemon creates before it has joined.
 BEFORE_JOIN = {"lock", "pid", "ca.crt", "tls.crt", "tls.key"}
@@ -49,7 +49,7 @@ class Daemon:
         self.member = self.directory["member"]
         self.service = state["units"].get(self.unit, STOPPED)
         self.old_table = tables.get(spec["table"], {})
-        self.old_defaults = tables.get("osd", {}) if self.kind == "osd" else {}
+        self.old_defaults = tables.get("osd", {}) if self.kind in ("osd", "witness") else {}
 
     def table(self):
         return {key: toml(value) for key, value in sorted(self.settings.items())}
@@ -78,12 +78,12 @@ class Host:
     def assign_ports(self):
         """An OSD keeps its port, so that adding or removing a disk restarts no other OSD."""
         ports = {}
-        for osd in self.of_kind("osd"):
+        for osd in self.of_kind("osd", "witness"):
             port = ((osd.member or {}).get("addr") or "").rpartition(":")[2]
             if port.isdigit() and int(port) not in ports.values():
                 ports[osd.unit] = int(port)
         free = (port for port in itertools.count(FIRST_OSD_PORT) if port not in ports.values())
-        for osd in self.of_kind("osd"):
+        for osd in self.of_kind("osd", "witness"):
             osd.settings["addr"] = f"{self.spec['address']}:{ports.get(osd.unit) or next(free)}"
 
     def settings_text(self):
@@ -175,8 +175,10 @@ def check_cluster(spec, hosts, upgrade):
         yield f"{places[0]} belongs to cluster {fsid}, but no host in pillarbox_mons has a monitor's data; correct the inventory or restore a monitor"
     elif upgrade:
         yield "there is no cluster to upgrade; run site.yml"
-    elif len({osd.settings["host"] for host in hosts for osd in host.of_kind("osd")}) < 3:
-        yield "a new cluster needs three hosts in pillarbox_osds, because its pools keep three replicas"
+    elif len({osd.settings["host"] for host in hosts for osd in host.of_kind("osd", "witness")}) + spec["manual_failover"] < 3:
+        yield "a new cluster needs three hosts in pillarbox_osds, or two with a host in pillarbox_witnesses or pillarbox_manual_failover"
+    elif any(host.of_kind("witness") for host in hosts) and len([host for host in hosts if host.of_kind("osd")]) > 2:
+        yield "a witness is for two servers; remove the host from pillarbox_witnesses"
 
 
 def wanted_version(spec, hosts):
@@ -291,7 +293,7 @@ class Planner:
         action = "reload" if daemon.kind == "mount" else "restart"
         step = daemon.step(stale=stale, action=action, install=self.upgrade(daemon.host), osd=daemon.member.get("osd"), pause=0)
         if stale:
-            self.plan["changes_clients"] |= daemon.kind not in ("mon", "osd")
+            self.plan["changes_clients"] |= daemon.kind not in ("mon", "osd", "witness")
             self.say(daemon.host, f"{action} {daemon.unit}")
         return step
 

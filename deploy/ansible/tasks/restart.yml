@@ -19,7 +19,15 @@
   retries: "{{ pb_retries }}"
   delay: 2
   changed_when: false
-  when: pb_daemon.kind == 'osd'
+  when: pb_daemon.kind in ('osd', 'witness') and not pb_spec.manual_failover
+
+# Without a witness, every restart defers mail for a few seconds, so ok-to-stop never agrees.
+- name: Wait until both servers have all mail
+  ansible.builtin.include_tasks: health.yml
+  vars:
+    pb_wait_for: both servers
+    pb_unwanted: OSD_DOWN|PG_AVAILABILITY|PG_DEGRADED|CHUNKS_MISPLACED
+  when: pb_daemon.kind == 'osd' and pb_spec.manual_failover
 
 - name: Let load balancers find the previous gateway
   ansible.builtin.command: sleep {{ pb_daemon.pause }}
