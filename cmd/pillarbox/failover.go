@@ -51,6 +51,7 @@ func confirmFailover(c *cli.Context, p *failover.Plan) error {
 	fenced, remaining := terminal.Escape(p.Fenced), terminal.Escape(p.Remaining)
 	risk := fmt.Sprintf(`This fences %[1]s (%[3]s) and continues on %[2]s alone.
 - Until 'pillarbox failback', new mail has a single copy, on %[2]s.
+- If %[2]s was still catching up, some bodies are unreadable until the failback.
 - If %[1]s has already failed over, its mail since then is missing here, and the
   servers cannot be joined again. Make sure that nobody has run this command there.
 `, fenced, remaining, osdNames(p.OSDs))
