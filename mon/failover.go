@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"slices"
 
+	clientv3 "go.etcd.io/etcd/client/v3"
+
 	"pillarbox/internal/mon/moncmd"
 	"pillarbox/objstore"
 )
@@ -39,6 +41,10 @@ func (m *Monitor) Fence(ctx context.Context, host string) error {
 	return m.audited(ctx, CommandText("failover", host), func() error {
 		if _, err := m.session(ctx, restoredSessions); err != nil {
 			return fmt.Errorf("skip session IDs that may have been used: %w", err)
+		}
+		// etcd renews all leases when it starts. The fenced OSDs' last reports would pass for new ones.
+		if err := m.write(ctx, clientv3.OpDelete(prefixBeat, clientv3.WithPrefix())); err != nil {
+			return fmt.Errorf("remove the reports of the OSDs: %w", err)
 		}
 		for {
 			// Update would refuse while an OSD has a newer map, or cannot confirm the format.

@@ -1,6 +1,7 @@
 package mon
 
 import (
+	"errors"
 	"strings"
 	"testing"
 
@@ -38,5 +39,29 @@ func TestWitnessJoins(t *testing.T) {
 		case err != nil || cm.Replicas(cm.Meta()) != 3 || cm.Replicas(cm.Data()) != 2 || len(cm.Tier) != c.rules:
 			t.Errorf("%s: %v, pools %+v, tier rules %+v", c.name, err, cm.Pools, cm.Tier)
 		}
+	}
+}
+
+// A report from before the failover must not count as contact with the fenced server.
+func TestFenceForgetsReports(t *testing.T) {
+	ctx := t.Context()
+	m, err := Open(ctx, Options{Dir: t.TempDir(), Cluster: true})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer func() {
+		if err := m.Close(); err != nil {
+			t.Error(err)
+		}
+	}()
+	beats, err := m.BeginBeats(ctx, 0)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := errors.Join(beats.Beat(ctx, Report{}), m.Fence(ctx, "b")); err != nil {
+		t.Fatal(err)
+	}
+	if reports, err := m.reports(ctx); err != nil || len(reports) > 0 {
+		t.Errorf("reports after the fence: %v, %v", reports, err)
 	}
 }

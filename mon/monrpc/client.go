@@ -60,9 +60,14 @@ func (c *Client) SetMap(m *objstore.Map) {
 	}
 	// The fenced server may have failed over too. Its maps must not mix with these.
 	if len(m.FencedOSDs()) > 0 && len(m.Mons) > 0 {
+		current := c.addrs[0]
 		c.addrs = slices.DeleteFunc(c.addrs, func(addr string) bool {
 			return !slices.ContainsFunc(m.Mons, func(mon objstore.MonInfo) bool { return mon.Addr == addr || mon.Addr == "" })
 		})
+		if c.conn != nil && c.addrs[0] != current {
+			c.conn.Close()
+			c.conn = nil
+		}
 	}
 }
 
