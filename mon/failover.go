@@ -2,7 +2,6 @@ package mon
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
 	"slices"
 
@@ -39,9 +38,6 @@ func switchManualFailover(cm *objstore.Map, on bool) error {
 // of a host, and removes the other monitors from the map. Repeating it is harmless.
 func (m *Monitor) Fence(ctx context.Context, host string) error {
 	return m.audited(ctx, CommandText("failover", host), func() error {
-		if _, err := m.session(ctx, restoredSessions); err != nil {
-			return fmt.Errorf("skip session IDs that may have been used: %w", err)
-		}
 		// etcd renews all leases when it starts. The fenced OSDs' last reports would pass for new ones.
 		if err := m.write(ctx, clientv3.OpDelete(prefixBeat, clientv3.WithPrefix())); err != nil {
 			return fmt.Errorf("remove the reports of the OSDs: %w", err)
@@ -64,14 +60,7 @@ func (m *Monitor) Fence(ctx context.Context, host string) error {
 				}
 			}
 			cm.Enable(objstore.FeatureTwoServers)
-			if err := cm.Validate(); err != nil {
-				return err
-			}
-			b, err := json.Marshal(cm)
-			if err != nil {
-				return fmt.Errorf("encode the cluster map: %w", err)
-			}
-			if ok, err := m.swap(ctx, keyMap, rev, b); ok || err != nil {
+			if ok, err := m.replaceMap(ctx, cm, rev); ok || err != nil {
 				return err
 			}
 		}
@@ -88,6 +77,9 @@ func (m *Monitor) cmdFailback(ctx context.Context, _ moncmd.None) (Changed, erro
 		if !cm.HasFlag(objstore.FlagManualFailover) {
 			return fmt.Errorf("this cluster has had no manual failover: %w", objstore.NotPermitted)
 		}
+		if len(cm.Servers()) < 2 {
+			return fmt.Errorf("%s: %w", oneServer, objstore.NotPermitted)
+		}
 		fenced := cm.FencedOSDs()
 		if len(fenced) > 0 && leaderless(cm, reports) > 0 {
 			return fmt.Errorf("the failover is not complete; start all OSDs of the remaining server first: %w", objstore.NotPermitted)
@@ -97,7 +89,7 @@ func (m *Monitor) cmdFailback(ctx context.Context, _ moncmd.None) (Changed, erro
 			// An OSD of a server that has also failed over talks only to its own monitor.
 			if r, ok := reports[id]; o.In && (!ok || r.Run != o.Run) {
 				return fmt.Errorf("osd.%d on %s has not contacted this monitor: start it, or remove it with 'pillarbox osd rm --force' if its disk is lost; "+
-					"if %[2]s has failed over too, its mail must be imported instead: %w", id, o.Host, objstore.NotPermitted)
+					"if %[2]s has failed over too, copy its newer mail from its mount instead: %w", id, o.Host, objstore.NotPermitted)
 			}
 			o.HeldDown = ""
 		}
@@ -123,8 +115,13 @@ func (m *Monitor) cmdFailbackStatus(ctx context.Context, _ moncmd.None) (moncmd.
 	return moncmd.Failback{CaughtUp: true}, nil
 }
 
-// whyNotCaughtUp returns "" if both servers have all mail.
+const oneServer = "only one server has OSDs that are in; run 'pillarbox osd in' for those of the other, or join new ones"
+
+// whyNotCaughtUp returns "" if both servers are up to date.
 func whyNotCaughtUp(cm *objstore.Map, reports map[int]Report) string {
+	if len(cm.Servers()) < 2 {
+		return oneServer
+	}
 	var chunks uint64
 	groups := 0
 	for _, o := range cm.OSDs {

@@ -113,6 +113,9 @@ func osdsWithout(cm *objstore.Map, reports map[int]Report, format int) (names []
 	return names
 }
 
+// orForce is advice that only applies to commands with that flag.
+const orForce = ", or use --force"
+
 // checkFormat refuses to raise the map to cm.Format while a daemon may be unable
 // to read it. Unless forced, connected clients must read it too.
 func (m *Monitor) checkFormat(ctx context.Context, cm *objstore.Map, forced bool) error {
@@ -138,7 +141,7 @@ func (m *Monitor) checkFormat(ctx context.Context, cm *objstore.Map, forced bool
 	if err != nil || len(clients) == 0 {
 		return err
 	}
-	return fmt.Errorf("this change needs cluster map format %d, which these connected clients cannot read: %s; upgrade or stop them, or use --force: %w",
+	return fmt.Errorf("this change needs cluster map format %d, which these connected clients cannot read: %s; upgrade or stop them"+orForce+": %w",
 		cm.Format, strings.Join(clients, ", "), objstore.NotPermitted)
 }
 

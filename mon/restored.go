@@ -66,18 +66,7 @@ func (m *Monitor) adopt(ctx context.Context, newest *objstore.Map) error {
 	for i := range next.OSDs {
 		markDown(&next.OSDs[i], m.now())
 	}
-	if err := next.Validate(); err != nil {
-		return fmt.Errorf("take the cluster map from the OSDs: %w", err)
-	}
-	// More than one session a minute may have begun since the backup.
-	if _, err := m.session(ctx, restoredSessions); err != nil {
-		return fmt.Errorf("skip session IDs that may have been used: %w", err)
-	}
-	b, err := json.Marshal(next)
-	if err != nil {
-		return fmt.Errorf("encode the cluster map: %w", err)
-	}
-	ok, err := m.swap(ctx, keyMap, rev, b)
+	ok, err := m.replaceMap(ctx, next, rev)
 	if err != nil {
 		return fmt.Errorf("take the cluster map from the OSDs: %w", err)
 	}
@@ -85,4 +74,20 @@ func (m *Monitor) adopt(ctx context.Context, newest *objstore.Map) error {
 		m.log.Warn("took a newer cluster map from the OSDs", "had", cm.Epoch, "epoch", next.Epoch)
 	}
 	return nil
+}
+
+// replaceMap stores a map on monitors that may have lost their last changes, unless the stored
+// map has changed since revision rev. It skips the session IDs that they may have issued.
+func (m *Monitor) replaceMap(ctx context.Context, next *objstore.Map, rev int64) (bool, error) {
+	if err := next.Validate(); err != nil {
+		return false, err
+	}
+	if _, err := m.session(ctx, restoredSessions); err != nil {
+		return false, fmt.Errorf("skip session IDs that may have been used: %w", err)
+	}
+	b, err := json.Marshal(next)
+	if err != nil {
+		return false, fmt.Errorf("encode the cluster map: %w", err)
+	}
+	return m.swap(ctx, keyMap, rev, b)
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"pillarbox/objstore"
@@ -57,7 +58,7 @@ func (m *Monitor) checkNewOSD(ctx context.Context, cm *objstore.Map, o objstore.
 	}
 	if err := m.checkFormat(ctx, next, false); err != nil {
 		// A daemon that has just started may not have reported yet, so the caller retries.
-		return fmt.Errorf("%s: %w", err.Error(), objstore.Unavailable)
+		return fmt.Errorf("%s: %w", strings.Replace(err.Error(), orForce, "", 1), objstore.Unavailable)
 	}
 	return nil
 }

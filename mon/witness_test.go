@@ -65,3 +65,19 @@ func TestFenceForgetsReports(t *testing.T) {
 		t.Errorf("reports after the fence: %v, %v", reports, err)
 	}
 }
+
+func TestFailbackNeedsTwoServers(t *testing.T) {
+	cm, err := newMap(Options{FSID: NewFSID(), VolumeDepth: 2})
+	if err != nil {
+		t.Fatal(err)
+	}
+	cm.OSDs = []objstore.OSDInfo{{Host: "a", Weight: 1, Up: true, In: true}, {ID: 1, Host: "b", Weight: 1, Up: true, In: true}}
+	reports := map[int]Report{0: {Epoch: cm.Epoch, Leads: cm.Meta().PGs}, 1: {Epoch: cm.Epoch}}
+	if why := whyNotCaughtUp(cm, reports); why != "" {
+		t.Errorf("with both servers: %q", why)
+	}
+	cm.OSDs[1].In = false
+	if why := whyNotCaughtUp(cm, reports); why != oneServer {
+		t.Errorf("with b's OSD out: %q", why)
+	}
+}

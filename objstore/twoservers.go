@@ -29,7 +29,7 @@ const (
 // host has become a server.
 func (m *Map) Witness() *OSDInfo {
 	for i := range m.OSDs {
-		if o := &m.OSDs[i]; o.Witness && o.In && !slices.Contains(m.Servers(), o.Host) {
+		if o := &m.OSDs[i]; o.Witness && o.In && !slices.ContainsFunc(m.OSDs, func(s OSDInfo) bool { return s.holdsData() && s.Host == o.Host }) {
 			return o
 		}
 	}
@@ -63,7 +63,7 @@ func (m *Map) FencedOSDs() (ids []int) {
 // Servers returns the sorted names of the hosts on which data can be placed.
 func (m *Map) Servers() (hosts []string) {
 	for _, o := range m.OSDs {
-		if o.In && o.Weight > 0 {
+		if o.holdsData() {
 			hosts = append(hosts, o.Host)
 		}
 	}
@@ -73,8 +73,22 @@ func (m *Map) Servers() (hosts []string) {
 
 // TwoServers reports whether the cluster has the two-server layout. A third server ends it.
 func (m *Map) TwoServers() bool {
-	return (m.Witness() != nil || m.HasFlag(FlagManualFailover)) && len(m.Servers()) <= 2
+	if m.Witness() == nil && !m.HasFlag(FlagManualFailover) {
+		return false
+	}
+	hosts := make([]string, 0, 2) // every chunk write asks, so this must not allocate
+	for i := range m.OSDs {
+		if o := &m.OSDs[i]; o.holdsData() && !slices.Contains(hosts, o.Host) {
+			if len(hosts) == 2 {
+				return false
+			}
+			hosts = append(hosts, o.Host)
+		}
+	}
+	return true
 }
+
+func (o *OSDInfo) holdsData() bool { return o.In && o.Weight > 0 }
 
 // Mirrored reports whether a pool has one copy on each of two servers.
 func (m *Map) Mirrored(p *Pool) bool {

@@ -39,12 +39,20 @@ func failoverCommand() *cli.Command {
 			if err := plan.Execute(c.Context, progressLines(c)); err != nil {
 				return err
 			}
-			return show(c, plan, func(w io.Writer) error {
-				_, err := fmt.Fprintf(w, "%s serves all mail alone. When %s runs again, run 'pillarbox failback'.\n", terminal.Escape(plan.Remaining), terminal.Escape(plan.Fenced))
+			err = show(c, plan, func(w io.Writer) error {
+				_, err := fmt.Fprintf(w, "%s continues alone. When %s runs again, run 'pillarbox failback'.\n", terminal.Escape(plan.Remaining), terminal.Escape(plan.Fenced))
 				return err
 			})
+			if err == nil && len(plan.Stranded) > 0 {
+				return failure(exitFailure, "%s", strandedPools(plan))
+			}
+			return err
 		},
 	}
+}
+
+func strandedPools(p *failover.Plan) string {
+	return terminal.Escape(fmt.Sprintf("%s cannot serve these pools alone: %s; until the failback, reads and writes of their bodies can fail", p.Remaining, strings.Join(p.Stranded, ", ")))
 }
 
 func confirmFailover(c *cli.Context, p *failover.Plan) error {
@@ -55,6 +63,9 @@ func confirmFailover(c *cli.Context, p *failover.Plan) error {
 - If %[1]s has already failed over, its mail since then is missing here, and the
   servers cannot be joined again. Make sure that nobody has run this command there.
 `, fenced, remaining, osdNames(p.OSDs))
+	if len(p.Stranded) > 0 {
+		risk += "- " + strandedPools(p) + ".\n"
+	}
 	if p.Reachable {
 		risk += fmt.Sprintf("- An OSD on %s still accepts connections. Check that this server has really failed.\n", fenced)
 	}
@@ -86,7 +97,7 @@ func failbackCommand() *cli.Command {
 					return err
 				}
 				return show(c, st, func(w io.Writer) error {
-					_, err := io.WriteString(w, "Both servers have all mail and a monitor.\n")
+					_, err := io.WriteString(w, "Both servers are up to date and have a monitor.\n")
 					return err
 				})
 			})

@@ -152,7 +152,10 @@ func TestManualFailover(t *testing.T) {
 	c.Restart("a")
 	p.awaitDeliveries("on the fenced server's mount", "a")
 	refused(t, c, "the other server has taken over", "a", "failover", "--data", monA, "--yes", "b")
-	c.Run("a", "failback")
+	c.Run("b", "osd", "out", "--force", "0")
+	refused(t, c, "only one server has OSDs", "b", "failback")
+	c.Run("b", "osd", "in", "0")
+	harness.Eventually(t, "the failback", func() bool { _, err := c.Try("a", "failback"); return err == nil })
 	p.awaitRecovery()
 
 	c.Net.Part("b")
@@ -165,8 +168,10 @@ func TestManualFailover(t *testing.T) {
 	p.stopMail()
 	p.checkMail("a")
 
+	c.Run("b", "pool", "create", "--force", "--size", "1", "single")
+	c.AwaitHealth("b", "FAILOVER_NOT_READY")
 	c.PowerOff("a")
-	c.Run("b", "failover", "--data", monB, "--yes", "a")
+	refused(t, c, "cannot serve these pools alone: single", "b", "failover", "--data", monB, "--yes", "a")
 	p.checkMail("b")
 }
 

@@ -116,12 +116,12 @@ func (d Dir) Accepted() string {
 // Done records that the accepted request is in the map.
 func (d Dir) Done() error { return d.remove(acceptedFile) }
 
-func (d Dir) connect(addrs []string, log *slog.Logger) (*monrpc.Client, error) {
+func (d Dir) connect(addrs []string) (*monrpc.Client, error) {
 	cfg, err := pki.Open(string(d))
 	if err != nil {
 		return nil, err
 	}
-	return monrpc.NewClient(addrs, cfg, log)
+	return monrpc.NewClient(addrs, cfg, slog.New(slog.DiscardHandler))
 }
 
 // connectToOthers returns a client of the other monitors in the saved map.
@@ -134,7 +134,7 @@ func (d Dir) connectToOthers(conf *member.Conf) (*monrpc.Client, error) {
 	for _, mon := range cm.Mons {
 		addrs = append(addrs, mon.Addr)
 	}
-	return d.connect(slices.DeleteFunc(addrs, func(addr string) bool { return addr == conf.Addr }), slog.New(slog.DiscardHandler))
+	return d.connect(slices.DeleteFunc(addrs, func(addr string) bool { return addr == conf.Addr }))
 }
 
 // excludingMap returns the map of another monitor that has failed over without this one, or nil.

@@ -8,7 +8,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"log/slog"
 	"net"
 	"os"
 	"slices"
@@ -17,6 +16,7 @@ import (
 
 	"pillarbox/internal/mon/moncmd"
 	"pillarbox/internal/mon/monop"
+	"pillarbox/mon"
 	"pillarbox/mon/member"
 	"pillarbox/objstore"
 	"pillarbox/objstore/fault"
@@ -39,6 +39,9 @@ type Plan struct {
 	OSDs      []int    `json:"fenced_osds"`
 	Monitors  []string `json:"removed_monitors"`
 	Reachable bool     `json:"fenced_server_reachable"` // one of its OSDs accepts connections
+
+	// Stranded names the data pools that the remaining server cannot serve in full.
+	Stranded []string `json:"unavailable_pools"`
 
 	dir  Dir
 	addr string // of the local monitor
@@ -91,7 +94,7 @@ func plan(cm *objstore.Map, monitor, host string) (*Plan, error) {
 	case !slices.Contains(servers, host):
 		return nil, fault.Usage.Errorf("there is no server %q; the servers are %s", host, strings.Join(servers, " and "))
 	}
-	p := &Plan{Fenced: host, Remaining: servers[1-slices.Index(servers, host)], Monitors: []string{}}
+	p := &Plan{Fenced: host, Remaining: servers[1-slices.Index(servers, host)], Monitors: []string{}, Stranded: []string{}}
 	for _, o := range cm.OSDs {
 		if o.Host == host {
 			p.OSDs = append(p.OSDs, o.ID)
@@ -99,12 +102,46 @@ func plan(cm *objstore.Map, monitor, host string) (*Plan, error) {
 			return nil, fmt.Errorf("server %s is fenced and lacks newer mail; run 'pillarbox failback'", o.Host)
 		}
 	}
-	for _, mon := range cm.Mons {
-		if mon.Name != monitor {
-			p.Monitors = append(p.Monitors, mon.Name)
+	for _, m := range cm.Mons {
+		if m.Name != monitor {
+			p.Monitors = append(p.Monitors, m.Name)
+		}
+	}
+	for i := range cm.Pools {
+		switch pool := &cm.Pools[i]; {
+		case survives(cm, pool, p.Remaining):
+		case pool.Kind == objstore.MetaPool:
+			return nil, fmt.Errorf("pool %s does not have a full copy on %s, so a failover would lose mail; bring %s back", pool.Name, p.Remaining, host)
+		default:
+			p.Stranded = append(p.Stranded, pool.Name)
 		}
 	}
 	return p, nil
+}
+
+// survives reports whether one server has all acknowledged writes of a pool, and can accept more.
+func survives(cm *objstore.Map, p *objstore.Pool, server string) bool {
+	if p.Outside != nil {
+		return true
+	}
+	after := cm.Clone()
+	after.Flags = append(after.Flags, objstore.FlagManualFailover)
+	for pg := range uint32(p.PGs) {
+		acting, local := cm.Acting(p, pg), 0
+		for _, id := range acting {
+			if id >= 0 && cm.OSD(id).Host == server {
+				local++
+			}
+		}
+		needed := after.WriteQuorum(p, local)
+		if p.Kind == objstore.MetaPool {
+			needed = max(1, (len(acting)+1)/2) // a member of every majority
+		}
+		if local < needed {
+			return false
+		}
+	}
+	return true
 }
 
 func hasMonitor(cm *objstore.Map, name string) bool {
@@ -128,13 +165,13 @@ func accepts(ctx context.Context, addr string) bool {
 	return err == nil
 }
 
-// Execute asks the monitor to fail over, and returns when the remaining server serves all mail.
+// Execute asks the monitor to fail over, and returns when the remaining server leads all groups.
 func (p *Plan) Execute(ctx context.Context, progress func(string)) error {
 	progress("restarting the monitor alone")
 	if err := p.dir.request(ctx, p.Fenced); err != nil {
 		return err
 	}
-	mons, err := p.dir.connect([]string{p.addr}, slog.New(slog.DiscardHandler))
+	mons, err := p.dir.connect([]string{p.addr})
 	if err != nil {
 		return err
 	}
@@ -142,28 +179,39 @@ func (p *Plan) Execute(ctx context.Context, progress func(string)) error {
 	ctx, cancel := context.WithTimeout(ctx, resumeTime)
 	defer cancel()
 	err = await(ctx, progress, func() (string, error) {
-		st, err := monop.Status.Call(ctx, mons.Command, moncmd.None{})
-		if err != nil || p.dir.Accepted() != "" {
-			return "waiting for the monitor", nil
-		}
-		led := 0
-		for _, o := range st.OSDs {
-			if o.Up && o.Report != nil && o.Report.Epoch == st.Epoch {
-				led += o.Report.Leads
+		if p.dir.Accepted() == "" { // checked first: the monitor clears it after the fence
+			if st, err := monop.Status.Call(ctx, mons.Command, moncmd.None{}); err == nil {
+				return p.pending(st)
 			}
 		}
-		if groups := (&objstore.Map{Pools: st.Pools}).Meta().PGs; led < groups {
-			return fmt.Sprintf("waiting for the OSDs: %d of %d metadata groups are available", led, groups), nil
-		}
-		return "", nil
+		return "waiting for the monitor", nil
 	})
-	if err != nil {
-		return fmt.Errorf("the failover has begun but is not complete; read the logs of the monitor and the OSDs: %w", err)
+	if err != nil && !errors.Is(err, errNotFenced) {
+		return fmt.Errorf("the failover is not complete; read the logs of the monitor and the OSDs, and run the command again: %w", err)
 	}
-	return nil
+	return err
 }
 
-// Failback lifts the fence, and returns when both servers have all mail and a monitor.
+var errNotFenced = errors.New("the server is not fenced, because the monitor restarted or a failback has begun; run the command again")
+
+// pending says what the failover still waits for, after the monitor has handled the request.
+func (p *Plan) pending(st *mon.Status) (string, error) {
+	led := 0
+	for _, o := range st.OSDs {
+		if o.Host == p.Fenced && o.HeldDown != objstore.HeldForFailover {
+			return "", errNotFenced
+		}
+		if o.Up && o.Report != nil && o.Report.Epoch == st.Epoch {
+			led += o.Report.Leads
+		}
+	}
+	if groups := (&objstore.Map{Pools: st.Pools}).Meta().PGs; led < groups {
+		return fmt.Sprintf("waiting for the OSDs: %d of %d metadata groups are available", led, groups), nil
+	}
+	return "", nil
+}
+
+// Failback lifts the fence, and returns when both servers are up to date and have a monitor.
 // The cluster continues if the caller does not wait.
 func Failback(ctx context.Context, send monop.Sender, progress func(string)) (st moncmd.Failback, _ error) {
 	if _, err := monop.FailbackStart.Call(ctx, send, moncmd.None{}); err != nil {
