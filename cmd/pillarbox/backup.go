@@ -41,7 +41,7 @@ func backupCommand() *cli.Command {
 			keyFile(), retention(),
 			&cli.BoolFlag{Name: "full", Usage: "also read the unchanged accounts, and upload every object that is missing from LOCATION"},
 			&cli.StringFlag{Name: "data", Usage: "data `DIR` of a running single-node store (instead of --conf)"}, confFlag(),
-			&cli.StringFlag{Name: "work-dir", Usage: "for a cluster: `DIR` for a copy of its metadata and small bodies; created if missing"},
+			&cli.StringFlag{Name: "work-dir", Usage: "for a cluster: `DIR` for the backup's lock and journal; created if missing"},
 			&cli.StringSliceFlag{Name: "pool", Usage: "for a cluster: external pool and its credentials file, as `NAME=FILE`; repeat for each one"},
 			formatFlag(),
 		},

@@ -73,7 +73,19 @@ type BackupOptions struct {
 
 // WriteBackup adds a backup of a running store to a location. It exists only once
 // WriteBackup has succeeded, but the next call reuses the objects of a failed one.
-func WriteBackup(ctx context.Context, src BackupSource, opt BackupOptions) (b *Backup, err error) {
+func WriteBackup(ctx context.Context, src BackupSource, opt BackupOptions) (*Backup, error) {
+	return writeBackup(ctx, src.ReadChunk, opt, func(ctx context.Context, w *backupWriter, times []time.Time) error {
+		return w.copyStore(ctx, src, times)
+	})
+}
+
+// chunkReader reads the stored bytes of a pooled chunk.
+type chunkReader func(ctx context.Context, id objstore.ChunkID, off uint32, p []byte) error
+
+// backupFiller stores a state and drafts its catalog. Times are those of the earlier backups.
+type backupFiller func(ctx context.Context, w *backupWriter, times []time.Time) error
+
+func writeBackup(ctx context.Context, read chunkReader, opt BackupOptions, fill backupFiller) (b *Backup, err error) {
 	opt.Store = owned(opt.Store, "backups of "+opt.FSID)
 	err = withLock(ctx, opt.Store, opt.Writer, func(l *lock) error {
 		bs, err := createBackups(ctx, opt)
@@ -89,8 +101,10 @@ func WriteBackup(ctx context.Context, src BackupSource, opt BackupOptions) (b *B
 		}
 		opt.Full = opt.Full || len(todo.repairs) > 0
 		for attempt := 1; ; attempt++ {
-			switch b, err = newBackupWriter(bs, src, opt, todo.damaged).write(ctx, l); {
+			w := newBackupWriter(bs, read, opt, todo.damaged)
+			switch b, err = w.write(ctx, l, fill); {
 			case err == nil:
+				todo.sweep = todo.sweep || w.orphans
 				if err := opt.Store.Delete(ctx, todo.doneByBackup()); err != nil {
 					opt.Log.Warn("the backup is complete, but the next one may repeat some checks", "err", err)
 				}
@@ -132,14 +146,15 @@ var errLogLost = errors.New("the store has discarded log entries that the backup
 // backupWriter is one attempt at a backup.
 type backupWriter struct {
 	*Backups
-	src   BackupSource
-	opt   BackupOptions
-	slots chan struct{} // limits the transfers
-	pages []*pageDraft
+	readStored chunkReader
+	opt        BackupOptions
+	slots      chan struct{} // limits the transfers
+	pages      []*pageDraft
+	orphans    bool // it has uploaded objects that the backup may not need
 	// freed are the chunks that the log of this pass has freed. The backup's state does not reference them.
 	freed map[objstore.ChunkID]bool
 
-	mu      sync.Mutex      // guards the rest
+	mu      *sync.Mutex     // guards the rest; branches share it, and damaged
 	damaged map[string]bool // objects to upload even if they exist
 	wanted  Lengths         // chunks that are yet to be copied
 	copied  map[objstore.ChunkID]heldChunk
@@ -147,19 +162,19 @@ type backupWriter struct {
 	backup  Backup
 }
 
-func newBackupWriter(bs *Backups, src BackupSource, opt BackupOptions, damaged map[string]bool) *backupWriter {
+func newBackupWriter(bs *Backups, read chunkReader, opt BackupOptions, damaged map[string]bool) *backupWriter {
 	return &backupWriter{
-		Backups: bs, src: src, opt: opt, slots: make(chan struct{}, transfers), damaged: damaged,
+		Backups: bs, readStored: read, mu: new(sync.Mutex), opt: opt, slots: make(chan struct{}, transfers), damaged: damaged,
 		wanted: Lengths{}, copied: map[objstore.ChunkID]heldChunk{}, freed: map[objstore.ChunkID]bool{},
 	}
 }
 
-func (w *backupWriter) write(ctx context.Context, l *lock) (*Backup, error) {
+func (w *backupWriter) write(ctx context.Context, l *lock, fill backupFiller) (*Backup, error) {
 	times, err := w.sortedTimes(ctx)
 	if err != nil {
 		return nil, err
 	}
-	if err := w.copyStore(ctx, times); err != nil {
+	if err := fill(ctx, w, times); err != nil {
 		return nil, err
 	}
 	if err := w.putCatalog(ctx); err != nil {
@@ -212,38 +227,39 @@ func (w *backupWriter) putState(ctx context.Context, produce producer) error {
 }
 
 // putCheckpoint stores a snapshot. Times are those of the earlier backups.
-func (w *backupWriter) putCheckpoint(ctx context.Context, times []time.Time, begin func(from uint64) error) error {
-	src, ok := w.src.(VolumeSource)
+func (w *backupWriter) putCheckpoint(ctx context.Context, src BackupSource, times []time.Time, begin func(from uint64) error) error {
+	volumes, ok := src.(VolumeSource)
 	if !ok {
-		return w.putState(ctx, func(add func(volume.Write) error) error { return w.src.Picture(ctx, begin, add) })
+		return w.putState(ctx, func(add func(volume.Write) error) error { return src.Picture(ctx, begin, add) })
 	}
-	base, err := w.findBase(ctx, times)
+	_, now := src.Position()
+	base, err := w.findBase(ctx, times, now)
 	if err != nil {
 		return err
 	}
-	return src.ReadVolumes(ctx, begin, func(c volume.Catalog) error { return w.putVolumes(ctx, c, base) })
+	return volumes.ReadVolumes(ctx, begin, func(c volume.Catalog) error { return w.putVolumes(ctx, c, base) })
 }
 
 // copyStore writes a checkpoint, the log that makes it consistent, and the chunks.
 // If a chunk is deleted before it is copied, the backup advances to a later state.
-func (w *backupWriter) copyStore(ctx context.Context, times []time.Time) error {
-	if err := w.src.CatchUp(ctx); err != nil {
+func (w *backupWriter) copyStore(ctx context.Context, src BackupSource, times []time.Time) error {
+	if err := src.CatchUp(ctx); err != nil {
 		return err
 	}
 	pos, release := uint64(0), func() {}
 	defer func() { release() }()
-	hold := func(from uint64) error { pos, release = from, w.src.HoldLog(from); return nil }
-	if err := w.putCheckpoint(ctx, times, hold); err != nil {
+	hold := func(from uint64) error { pos, release = from, src.HoldLog(from); return nil }
+	if err := w.putCheckpoint(ctx, src, times, hold); err != nil {
 		return err
 	}
 	damaged := map[objstore.ChunkID]bool{}
 	for range maxPasses {
-		upTo, at := w.src.Position()
+		upTo, at := src.Position()
 		w.backup.Time = roundUp(at)
-		if err := w.copyLog(ctx, pos, upTo); err != nil {
+		if err := w.copyLog(ctx, src, pos, upTo); err != nil {
 			return err
 		}
-		pos, release = upTo, w.src.HoldLog(upTo)
+		pos, release = upTo, src.HoldLog(upTo)
 		maps.DeleteFunc(w.wanted, func(id objstore.ChunkID, _ uint32) bool { return damaged[id] })
 		failed, err := w.copyChunks(ctx)
 		maps.DeleteFunc(failed, func(id objstore.ChunkID, _ error) bool { return w.freed[id] })
@@ -251,27 +267,33 @@ func (w *backupWriter) copyStore(ctx context.Context, times []time.Time) error {
 		if w.backup.Unreadable = len(damaged); err != nil || len(failed) == 0 {
 			return err
 		}
-		if err := w.src.CatchUp(ctx); err != nil {
+		if err := src.CatchUp(ctx); err != nil {
 			return err
 		}
 		for id, cause := range failed {
-			if referenced, err := w.src.References(id); err != nil {
+			if referenced, err := src.References(id); err != nil {
 				return err
 			} else if referenced {
 				damaged[id] = true
-				w.opt.Log.Error("a damaged chunk is missing from the backup", "chunk", id.String(), "err", cause)
+				w.logDamaged(id, cause)
 			}
 		}
-		if err := w.src.CatchUp(ctx); err != nil { // References may have seen changes that were not yet durable
+		if err := src.CatchUp(ctx); err != nil { // References may have seen changes that were not yet durable
 			return err
 		}
 	}
-	return fmt.Errorf("large files are deleted faster than the backup can copy them: %w", objstore.Unavailable)
+	return errOutpaced
 }
 
-func (w *backupWriter) copyLog(ctx context.Context, from, upTo uint64) error {
+var errOutpaced = fmt.Errorf("large files are deleted faster than the backup can copy them: %w", objstore.Unavailable)
+
+func (w *backupWriter) logDamaged(id objstore.ChunkID, cause error) {
+	w.opt.Log.Error("a damaged chunk is missing from the backup", "chunk", id.String(), "err", cause)
+}
+
+func (w *backupWriter) copyLog(ctx context.Context, src BackupSource, from, upTo uint64) error {
 	for from < upTo {
-		deltas, next, err := w.src.ReadLog(from, upTo, PartSize)
+		deltas, next, err := src.ReadLog(from, upTo, PartSize)
 		if errors.Is(err, objstore.NotFound) {
 			return errLogLost
 		}
@@ -352,7 +374,7 @@ func (w *backupWriter) copyChunks(ctx context.Context) (map[objstore.ChunkID]err
 }
 
 func (w *backupWriter) readChunk(ctx context.Context, id objstore.ChunkID, length uint32) ([]byte, error) {
-	read := func(off uint32, p []byte) error { return w.src.ReadChunk(ctx, id, off, p) }
+	read := func(off uint32, p []byte) error { return w.readStored(ctx, id, off, p) }
 	if id.Sealed() {
 		return seal.ReadStored(read)
 	}

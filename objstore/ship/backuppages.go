@@ -35,8 +35,7 @@ type stampedVolume struct {
 
 // findBase returns the backup whose objects the new one reuses, or an empty one. Any
 // backup would be correct. It prefers the latest that is not dated in the future.
-func (w *backupWriter) findBase(ctx context.Context, times []time.Time) (*Backup, error) {
-	_, now := w.src.Position()
+func (w *backupWriter) findBase(ctx context.Context, times []time.Time, now time.Time) (*Backup, error) {
 	past := latest(times, roundUp(now)) + 1
 	for _, t := range slices.Backward(slices.Concat(times[past:], times[:past])) {
 		b, err := w.Get(ctx, t)
@@ -92,7 +91,7 @@ func (w *backupWriter) putVolumes(ctx context.Context, c volume.Catalog, base *B
 				continue
 			}
 			d.ID, d.Stamp = v.id, v.stamp[:]
-			g.Go(func() error { return w.putVolume(ctx, c, d, before) })
+			g.Go(func() error { return w.putVolume(ctx, catalogVolume{c, v.id}, d, before) })
 		}
 		page = page[:0]
 		return ctx.Err()
@@ -110,14 +109,19 @@ func (w *backupWriter) putVolumes(ctx context.Context, c volume.Catalog, base *B
 	return cmp.Or(g.Wait(), err)
 }
 
-// draftPage reuses a page of the base if none of its volumes has changed. Otherwise it returns the base's entries.
-func (w *backupWriter) draftPage(ctx context.Context, vols []stampedVolume, base *Backup) (*pageDraft, []volumeEntry, error) {
+// pageDigest returns CatalogPage.Digest.
+func pageDigest(vols []stampedVolume) []byte {
 	var stamps []byte
 	for _, v := range vols {
 		stamps = append(binary.BigEndian.AppendUint32(stamps, uint32(v.id)), v.stamp[:]...)
 	}
 	digest := sha256.Sum256(stamps)
-	draft := &pageDraft{CatalogPage: CatalogPage{Number: pageNumber(vols[0].id), Digest: digest[:]}}
+	return digest[:]
+}
+
+// draftPage reuses a page of the base if none of its volumes has changed. Otherwise it returns the base's entries.
+func (w *backupWriter) draftPage(ctx context.Context, vols []stampedVolume, base *Backup) (*pageDraft, []volumeEntry, error) {
+	draft := &pageDraft{CatalogPage: CatalogPage{Number: pageNumber(vols[0].id), Digest: pageDigest(vols)}}
 	i, ok := base.findPage(draft.Number)
 	if !ok {
 		return draft, nil, nil

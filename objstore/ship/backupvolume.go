@@ -18,7 +18,8 @@ const maxShortParts = 16
 // volumeDraft is an entry of the new catalog whose Chunks may still be missing.
 type volumeDraft struct {
 	volumeEntry
-	chunks []neededChunk // sorted
+	chunks  []neededChunk      // sorted
+	lacking []objstore.ChunkID // small bodies that were deleted before they were read
 }
 
 // neededChunk is a pooled chunk that a volume references. Its size is 0 until the backup holds it.
@@ -29,13 +30,13 @@ type neededChunk struct {
 
 // putVolume stores the keys and small bodies of a volume, and notes its pooled chunks.
 // Before is its entry in the base, or nil.
-func (w *backupWriter) putVolume(ctx context.Context, c volume.Catalog, d *volumeDraft, before *volumeEntry) error {
+func (w *backupWriter) putVolume(ctx context.Context, v VolumeReader, d *volumeDraft, before *volumeEntry) error {
 	oldParts, oldChunks, err := w.readBase(ctx, before)
 	if err != nil {
 		return err
 	}
 	files := fileTags{versions: map[objstore.Ino]fileVersion{}, tags: map[objstore.ChunkID]uint32{}, pooled: Lengths{}}
-	keys, err := w.putParts(ctx, keyParts, func(add func(volume.Write) error) error { return c.Keys(d.ID, add) }, files.scan)
+	keys, err := w.putParts(ctx, keyParts, func(add func(volume.Write) error) error { return v.Keys(ctx, add) }, files.scan)
 	if err != nil {
 		return err
 	}
@@ -43,11 +44,11 @@ func (w *backupWriter) putVolume(ctx context.Context, c volume.Catalog, d *volum
 	for _, o := range keys {
 		parts = append(parts, volumePart{storedObject: o})
 	}
-	bodies := &bodyPacker{w: w, catalog: c, tags: files.tags}
-	if err := bodies.put(ctx, d.ID, oldParts); err != nil {
+	bodies := &bodyPacker{w: w, volume: v, tags: files.tags}
+	if err := bodies.put(ctx, oldParts); err != nil {
 		return err
 	}
-	if bodies.lacking {
+	if d.lacking = bodies.lacking; len(d.lacking) > 0 {
 		d.Stamp = nil
 	}
 	var index volume.Delta
@@ -160,17 +161,17 @@ func (v fileVersion) tag(e objstore.Extent) uint32 {
 // bodyPacker stores the small bodies of one volume. It keeps each part of the base whose
 // bodies all still exist, so no backup contains mail that was deleted before it.
 type bodyPacker struct {
-	w       *backupWriter
-	catalog volume.Catalog
-	tags    map[objstore.ChunkID]uint32
+	w      *backupWriter
+	volume VolumeReader
+	tags   map[objstore.ChunkID]uint32
 
 	parts   []volumePart
-	lacking bool // a body was deleted before it was read
+	lacking []objstore.ChunkID
 }
 
-func (p *bodyPacker) put(ctx context.Context, vol objstore.VolumeID, old []volumePart) error {
+func (p *bodyPacker) put(ctx context.Context, old []volumePart) error {
 	unpacked := map[smallBody]bool{}
-	err := p.catalog.BodyIDs(vol, func(id objstore.ChunkID) error {
+	err := p.volume.BodyIDs(ctx, func(id objstore.ChunkID) error {
 		unpacked[smallBody{id, p.tags[id]}] = true
 		return nil
 	})
@@ -210,20 +211,24 @@ func (p *bodyPacker) put(ctx context.Context, vol objstore.VolumeID, old []volum
 
 // pack reads bodies and stores them in new parts.
 func (p *bodyPacker) pack(ctx context.Context, kind partKind, bodies []smallBody) error {
-	first := len(p.parts)
+	first, ids := len(p.parts), make([]objstore.ChunkID, len(bodies))
+	for i, b := range bodies {
+		ids[i] = b.id
+	}
 	stored, err := p.w.putParts(ctx, kind, func(add func(volume.Write) error) error {
-		for _, b := range bodies {
-			data, err := p.catalog.Body(b.id)
-			if errors.Is(err, volume.ErrBodyFreed) { // the log has the deletion
-				p.lacking = true
-				continue
-			}
-			if err == nil {
-				err = add(volume.Write{Key: volume.BodyKey(b.id), Value: data})
-			}
+		for len(ids) > 0 {
+			read, err := p.volume.Bodies(ctx, ids)
 			if err != nil {
 				return err
 			}
+			for i, data := range read {
+				if len(data) == 0 { // the log has the deletion
+					p.lacking = append(p.lacking, ids[i])
+				} else if err := add(volume.Write{Key: volume.BodyKey(ids[i]), Value: data}); err != nil {
+					return err
+				}
+			}
+			ids = ids[len(read):]
 		}
 		return nil
 	}, func(d volume.Delta) error {
@@ -239,4 +244,26 @@ func (p *bodyPacker) pack(ctx context.Context, kind partKind, bodies []smallBody
 		p.parts[first+i].storedObject = o
 	}
 	return err
+}
+
+// catalogVolume is the VolumeReader of a volume in a catalog.
+type catalogVolume struct {
+	catalog volume.Catalog
+	id      objstore.VolumeID
+}
+
+func (v catalogVolume) Keys(_ context.Context, fn func(volume.Write) error) error {
+	return v.catalog.Keys(v.id, fn)
+}
+
+func (v catalogVolume) BodyIDs(_ context.Context, fn func(objstore.ChunkID) error) error {
+	return v.catalog.BodyIDs(v.id, fn)
+}
+
+func (v catalogVolume) Bodies(_ context.Context, ids []objstore.ChunkID) ([][]byte, error) {
+	body, err := v.catalog.Body(ids[0])
+	if errors.Is(err, volume.ErrBodyFreed) {
+		return [][]byte{nil}, nil
+	}
+	return [][]byte{body}, err
 }

@@ -15,7 +15,7 @@ import (
 // BackupOptions configure a backup. To and WorkDir may be relative.
 type BackupOptions struct {
 	adminapi.BackupRequest
-	WorkDir string        // for a cluster: holds a copy of its metadata
+	WorkDir string        // for a cluster: holds the lock and the journal
 	Access  stack.Options // for a cluster: keys and pool files, with a Log
 }
 

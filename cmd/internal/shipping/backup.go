@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"path/filepath"
 	"time"
 
 	"pillarbox/cmd/internal/adminapi"
@@ -20,13 +21,27 @@ import (
 // BackupStore is the running store that Backup reads.
 type BackupStore struct {
 	OSD    *osd.OSD // of a single-node store, or the local copy of a cluster
-	Dir    string   // the locked directory that holds the OSD
+	Dir    string   // the locked data or work directory
 	Client *client.Client
 	About  *AboutCache // its connection to the monitors also reports the backup
 	Log    *slog.Logger
 
 	// Update brings the copy of a cluster up to date. It is nil for a single-node store.
 	Update func(context.Context) error
+
+	// Walk reads a cluster without a copy; see ship.ClusterSource. It replaces OSD and Update.
+	Walk func(context.Context, ship.VolumeSink) error
+}
+
+// journalFile is the name of ship.ClusterSource.Journal in BackupStore.Dir.
+const journalFile = "backup.journal"
+
+func (s BackupStore) write(ctx context.Context, opt ship.BackupOptions) (*ship.Backup, error) {
+	src := &backupSource{OSD: s.OSD, store: s}
+	if s.Walk == nil {
+		return ship.WriteBackup(ctx, src, opt)
+	}
+	return ship.WriteClusterBackup(ctx, ship.ClusterSource{Walk: s.Walk, ReadChunk: src.ReadChunk, Journal: filepath.Join(s.Dir, journalFile)}, opt)
 }
 
 // backupSource implements ship.VolumeSource.
@@ -61,7 +76,7 @@ func (s *backupSource) Position() (uint64, time.Time) {
 
 func (s *backupSource) ReadChunk(ctx context.Context, id objstore.ChunkID, off uint32, p []byte) error {
 	err := s.store.Client.ReadChunk(ctx, id, off, p)
-	if external := s.Map().OutsideOf(id); err != nil && external != nil && !objstore.Gone(err) && !errors.Is(err, objstore.Corrupt) {
+	if external := s.store.Client.Map().OutsideOf(id); err != nil && external != nil && !objstore.Gone(err) && !errors.Is(err, objstore.Corrupt) {
 		return fmt.Errorf("cannot read external pool %q; check the provider and --pool %[1]s=FILE: %w", external.Name, err)
 	}
 	return err
@@ -87,8 +102,8 @@ func Backup(ctx context.Context, store BackupStore, req adminapi.BackupRequest, 
 	if err != nil {
 		return nil, err
 	}
-	b, err := ship.WriteBackup(ctx, &backupSource{OSD: store.OSD, store: store}, ship.BackupOptions{
-		Store: location, Keys: keys, FSID: store.OSD.Map().FSID, About: store.About.Encode, Writer: store.Dir,
+	b, err := store.write(ctx, ship.BackupOptions{
+		Store: location, Keys: keys, FSID: store.Client.Map().FSID, About: store.About.Encode, Writer: store.Dir,
 		Full: req.Full, Progress: progress, Log: store.Log,
 	})
 	if errors.Is(err, objstore.NoSpace) {

@@ -23,8 +23,7 @@ const (
 
 // group is what a Mirror knows about a placement group of the cluster.
 type group struct {
-	leader atomic.Int32 // the OSD that was asked last
-	copied atomic.Bool  // an update has succeeded since the last snapshot was begun
+	copied atomic.Bool // an update has succeeded since the last snapshot was begun
 	// settled says that the group's copy agrees with the copy of the root volume.
 	// It is set when an update begins, so that changes during the update clear it.
 	settled atomic.Bool
@@ -97,12 +96,7 @@ func (m *Mirror) changes(ctx context.Context, cm *objstore.Map, pg uint32) (c os
 	if after, err = m.o.Followed(pg); err != nil {
 		return c, after, err
 	}
-	err = m.ask(ctx, pg, func(leader source) (err error) {
-		short, cancel := context.WithTimeout(objstore.WithSplits(ctx, cm.Meta().Splits(pg)), askTime)
-		defer cancel()
-		c, err = leader.Changes(short, pg, after)
-		return err
-	})
+	c, err = m.changesAfter(ctx, pg, cm.Meta().Splits(pg), after)
 	return c, after, err
 }
 

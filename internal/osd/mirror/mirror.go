@@ -5,6 +5,8 @@
 // round, and logs them (group.go). What is shipped ends with a round (source.go). At the
 // end of a round the volumes agree with the root volume: no named volume is missing, and
 // no volume exists whose ID the root volume has not reserved (round.go).
+//
+// A backup needs no copy. It reads one volume at a time from the leaders (direct.go).
 package mirror
 
 import (
@@ -28,20 +30,11 @@ const (
 	atOnce   = 8                // groups
 )
 
-// source is an OSD of the cluster.
-type source interface {
-	Changes(ctx context.Context, pg uint32, after osd.Entry) (osd.Changed, error)
-	OpenState(ctx context.Context, pg uint32) (osd.Snapshot, error)
-	State(ctx context.Context, pg uint32, take func(osd.GroupPiece) error) error
-	Apply(ctx context.Context, pg uint32, r objstore.Request, c objstore.Change, p objstore.Promise) (objstore.Result, error)
-}
-
 // Mirror follows a cluster. Its methods may be called from any goroutine.
 type Mirror struct {
+	*leaders
 	o      *osd.OSD
-	dial   func(id int) (source, error)
 	log    *slog.Logger
-	now    atomic.Pointer[objstore.Map]
 	groups []group // by number
 
 	copying  atomic.Int32 // snapshots that are being read
@@ -65,17 +58,12 @@ type Mirror struct {
 
 // New makes a Mirror in o, which was opened to follow.
 func New(o *osd.OSD, conns *osdrpc.Conns, cm *objstore.Map, log *slog.Logger) (*Mirror, error) {
-	m := &Mirror{o: o, log: log, groups: make([]group, objstore.MaxPGs), freed: map[objstore.VolumeID]struct{}{}, listed: map[uint32]bool{}}
-	m.dial = func(id int) (source, error) { return conns.Conn(id) }
-	m.now.Store(cm)
-	return m, nil
+	return newMirror(o, newLeaders(conns, cm), log), nil
 }
 
-// Map is the cluster map that the Mirror goes by.
-func (m *Mirror) Map() *objstore.Map { return m.now.Load() }
-
-// SetMap gives the Mirror a newer cluster map.
-func (m *Mirror) SetMap(cm *objstore.Map) { m.now.Store(cm) }
+func newMirror(o *osd.OSD, l *leaders, log *slog.Logger) *Mirror {
+	return &Mirror{leaders: l, o: o, log: log, groups: make([]group, objstore.MaxPGs), freed: map[objstore.VolumeID]struct{}{}, listed: map[uint32]bool{}}
+}
 
 // Health is what keeps rounds from ending, or groups from being asked, and since when;
 // nil: nothing.
@@ -133,28 +121,4 @@ func (m *Mirror) end(ctx context.Context, cm *objstore.Map) error {
 	}
 	m.ended(end{m.o.LoggedTo(), m.all})
 	return nil
-}
-
-// ask puts a question to a group's leader, which is looked for among its members.
-func (m *Mirror) ask(ctx context.Context, pg uint32, question func(source) error) (err error) {
-	cm := m.now.Load()
-	members := cm.Acting(cm.Meta(), pg)
-	id := int(m.groups[pg].leader.Load())
-	for i := range len(members) + 2 {
-		var conn source
-		if conn, err = m.dial(id); err == nil {
-			err = question(conn)
-		}
-		if !errors.Is(err, objstore.Elsewhere) && !errors.Is(err, objstore.Unavailable) || ctx.Err() != nil {
-			m.groups[pg].leader.Store(int32(id))
-			return err
-		}
-		var other *objstore.LeaderError
-		if errors.As(err, &other) && other.Leader >= 0 && other.Leader != id {
-			id = other.Leader
-		} else if len(members) > 0 {
-			id = members[i%len(members)]
-		}
-	}
-	return err
 }

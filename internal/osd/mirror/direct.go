@@ -1,0 +1,174 @@
+package mirror
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"maps"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"pillarbox/objstore"
+	"pillarbox/objstore/ship"
+	"pillarbox/objstore/volume"
+	"pillarbox/osd"
+	"pillarbox/osd/osdrpc"
+)
+
+// ErrNeedsCopy means that a leader has refused to serve single volumes. Either it is of an
+// older release, or the credentials are restricted. A Mirror tells these cases apart.
+var ErrNeedsCopy = errors.New("an OSD does not serve single accounts")
+
+// Direct reads a cluster's volumes from their leaders, without a local copy.
+type Direct struct {
+	*leaders
+	log      *slog.Logger
+	received atomic.Int64 // bytes
+}
+
+// NewDirect returns a reader of a cluster.
+func NewDirect(conns *osdrpc.Conns, cm *objstore.Map, log *slog.Logger) *Direct {
+	return &Direct{leaders: newLeaders(conns, cm), log: log}
+}
+
+// Mirror returns a Mirror in o that shares the cluster map with d.
+func (d *Direct) Mirror(o *osd.OSD) *Mirror { return newMirror(o, d.leaders, d.log) }
+
+// walk is one pass over the cluster.
+type walk struct {
+	*Direct
+	sink     ship.VolumeSink
+	roster   *volume.Roster // the root volume as the sink has it
+	accounts volume.Accounts
+
+	mu     sync.Mutex
+	agreed map[objstore.VolumeID]bool // the volumes that need no change to the root volume
+}
+
+// Walk implements ship.ClusterSource.Walk. It reads the root volume first, and then each of
+// its accounts as of a later time. It leaves out the accounts that are created meanwhile,
+// and takes the names of removed ones out of the root volume. Progress may be nil.
+func (d *Direct) Walk(ctx context.Context, sink ship.VolumeSink, progress func(Progress)) (err error) {
+	cm := d.Map()
+	var copied atomic.Int32
+	if progress != nil {
+		report := func(context.Context) { progress(Progress{int(copied.Load()), cm.Meta().PGs, d.received.Load()}) }
+		report(ctx)
+		defer repeat(ctx, reportEvery, report)()
+	}
+	w := &walk{Direct: d, sink: sink, agreed: map[objstore.VolumeID]bool{}}
+	w.roster, w.accounts, err = d.readRoot(ctx, func(ctx context.Context, v *remoteVolume) error {
+		if sink.Reuse(v.id, v.stamp) {
+			return nil
+		}
+		return sink.Put(ctx, v.id, v.stamp, v)
+	})
+	if err != nil {
+		return err
+	}
+	tasks, running := errgroup.WithContext(ctx)
+	tasks.SetLimit(atOnce)
+	for _, pg := range groupsOf(cm) {
+		tasks.Go(func() error {
+			defer copied.Add(1)
+			return d.sweep(running, volumeRange{pg, cm.Meta().Stride(pg), objstore.RootVolume + 1, w.accounts.Next}, w.putAccount)
+		})
+	}
+	if err := tasks.Wait(); err != nil {
+		return err
+	}
+	for _, p := range cm.Pools { // the backup records the newest map, and its volumes may use the pool
+		if !slices.ContainsFunc(d.Map().Pools, func(now objstore.Pool) bool { return now.ID == p.ID }) {
+			return fmt.Errorf("pool %q was removed during the backup; run the command again: %w", p.Name, objstore.Unavailable)
+		}
+	}
+	return w.amendRoot(ctx)
+}
+
+// readRoot reads the root volume's roster. It includes the changes that visit reads from the log.
+func (d *Direct) readRoot(ctx context.Context, visit visitor) (*volume.Roster, volume.Accounts, error) {
+	cm, roster := d.Map(), new(volume.Roster)
+	pg := cm.Group(objstore.RootVolume)
+	err := d.sweep(ctx, volumeRange{pg, cm.Meta().Stride(pg), objstore.RootVolume, objstore.RootVolume + 1}, func(ctx context.Context, v *remoteVolume) error {
+		roster = new(volume.Roster)
+		v.observe = roster.Add
+		if err := v.scan(ctx); err != nil {
+			return err
+		}
+		return visit(ctx, v)
+	})
+	if err != nil {
+		return nil, volume.Accounts{}, err
+	}
+	accounts, err := roster.Accounts()
+	return roster, accounts, err
+}
+
+func (w *walk) putAccount(ctx context.Context, v *remoteVolume) error {
+	var record volume.MapView
+	v.observe = func(write volume.Write) {
+		if volume.IsRecordKey(write.Key) {
+			record.Apply(volume.Delta{write})
+		}
+	}
+	inUse := func() bool { // a damaged record is backed up as it is
+		exists, needsName, err := volume.NeedsName(&record, v.id)
+		return exists && needsName || err != nil
+	}
+	if _, named := w.accounts.Named[v.id]; !named && w.accounts.Pending[v.id] {
+		if err := v.scan(ctx); err != nil || inUse() { // its creation had not ended
+			return err
+		}
+	}
+	// A volume that has not changed since the previous backup had this state when the root volume was read.
+	agreed := w.sink.Reuse(v.id, v.stamp)
+	if !agreed {
+		if err := w.sink.Put(ctx, v.id, v.stamp, v); err != nil {
+			return err
+		}
+		agreed = inUse()
+	}
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.agreed[v.id] = agreed
+	return nil
+}
+
+// amendRoot records the removals that began after the root volume was read. It leaves them
+// pending, as a crash would, so the first client of a restored store completes them.
+func (w *walk) amendRoot(ctx context.Context) error {
+	removed := slices.DeleteFunc(slices.Sorted(maps.Keys(w.accounts.Named)), func(id objstore.VolumeID) bool { return w.agreed[id] })
+	if len(removed) == 0 {
+		return nil
+	}
+	_, now, err := w.readRoot(ctx, func(context.Context, *remoteVolume) error { return nil })
+	if err != nil {
+		return err
+	}
+	policy := volume.TrashPolicy{Rules: w.Map().Trash, Now: time.Now().UnixNano()}
+	var all volume.Delta
+	for _, id := range removed {
+		var pend, remove volume.Delta
+		_, stored := w.agreed[id]
+		_, named := now.Named[id]
+		if named && !stored { // damage, which the backup must not hide
+			w.log.Error("an account has no volume in the cluster or in the backup; run 'pillarbox fsck'", "name", w.accounts.Named[id].Name, "volume", id)
+		}
+		if stored {
+			pend, err = w.roster.Pend(id)
+		}
+		if err == nil && !named {
+			remove, err = w.roster.Remove(id, w.accounts.Named[id], policy)
+		}
+		if err != nil {
+			return fmt.Errorf("record the removal of volume %d: %w", id, err)
+		}
+		all = append(append(all, pend...), remove...)
+	}
+	return w.sink.Amend(ctx, all)
+}

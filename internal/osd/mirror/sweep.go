@@ -1,0 +1,147 @@
+package mirror
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"pillarbox/internal/rare"
+	"pillarbox/objstore"
+	"pillarbox/objstore/volume"
+	"pillarbox/osd"
+)
+
+// snapshotAge is the age after which the next volume is read from a new snapshot. An old
+// snapshot lacks more bodies, and makes its leader retain more log.
+const snapshotAge = 30 * time.Second
+
+// volumeRange selects the volumes with Hash()%stride == pg and from <= ID < end.
+type volumeRange struct {
+	pg, stride uint32
+	from, end  objstore.VolumeID
+}
+
+type visitor func(context.Context, *remoteVolume) error
+
+// leaderError is a failure that a new snapshot may overcome.
+type leaderError struct{ error }
+
+func (e leaderError) Unwrap() error { return e.error }
+
+// sweep visits some volumes. After a leaderError, it visits that volume again in a new snapshot.
+func (d *Direct) sweep(ctx context.Context, r volumeRange, visit visitor) error {
+	var first time.Time // of the failures without progress
+	for failures := 0; r.from < r.end; {
+		cm, from := d.Map(), r.from
+		if cm.Meta().Stride(r.pg) > r.stride {
+			return d.sweepSplit(ctx, cm, r, visit)
+		}
+		err := d.sweepSnapshot(ctx, cm, &r, visit)
+		if r.from > from {
+			failures = 0
+		}
+		switch {
+		case ctx.Err() != nil:
+			return context.Cause(ctx)
+		case err == nil:
+			continue
+		case !errors.As(err, new(leaderError)):
+			return err
+		}
+		if failures++; failures == 1 {
+			first = time.Now()
+			d.log.Warn("cannot read a placement group; retrying", "pg", r.pg, "err", err)
+		}
+		if failures >= minFailures && time.Since(first) > patience {
+			return fmt.Errorf("read placement group %d: %w; check 'pillarbox health' and run the command again", r.pg, err)
+		}
+		if err := pause(ctx); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// sweepSplit continues in the groups into which a group has split.
+func (d *Direct) sweepSplit(ctx context.Context, cm *objstore.Map, r volumeRange, visit visitor) error {
+	for pg := r.pg; pg < uint32(cm.Meta().PGs); pg += r.stride {
+		if err := d.sweep(ctx, volumeRange{pg, cm.Meta().Stride(pg), r.from, r.end}, visit); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// sweepSnapshot visits volumes in one snapshot, and advances r past them.
+func (d *Direct) sweepSnapshot(ctx context.Context, cm *objstore.Map, r *volumeRange, visit visitor) error {
+	snap, err := d.open(ctx, r.pg, cm.Meta().Splits(r.pg))
+	if err != nil {
+		return err
+	}
+	defer snap.Close()
+	for opened, more := time.Now(), true; more; {
+		var sums []osd.VolumeSum
+		short, cancel := context.WithTimeout(ctx, readTime)
+		sums, more, err = snap.VolumeSums(short, r.from)
+		cancel()
+		if err != nil {
+			return leaderError{err}
+		}
+		for _, s := range sums {
+			if s.Volume < r.from {
+				return snap.invalid("volumes out of order")
+			}
+			if s.Volume >= r.end {
+				more = false
+				break
+			}
+			v := &remoteVolume{snap: snap, id: s.Volume, stamp: volume.Stamp(s.Sum[:]), at: osd.Entry{Index: snap.Head().Index, Term: snap.Head().Term}}
+			if err := visit(ctx, v); err != nil {
+				return err
+			}
+			if r.from = s.Volume + 1; r.from == r.end || time.Since(opened) > snapshotAge {
+				return nil
+			}
+		}
+	}
+	r.from = r.end
+	return nil
+}
+
+// groupSnapshot is an open snapshot of a group.
+type groupSnapshot struct {
+	osd.Snapshot
+	osd.VolumeComparer
+	leaders *leaders
+	pg      uint32
+	splits  int
+}
+
+func (s *groupSnapshot) invalid(what string) error {
+	return fmt.Errorf("the snapshot of placement group %d has %s: %w", s.pg, what, objstore.Invalid)
+}
+
+func (d *Direct) open(ctx context.Context, pg uint32, splits int) (*groupSnapshot, error) {
+	var snap osd.Snapshot
+	err := d.ask(ctx, pg, func(leader source) (err error) {
+		opening, cancel := context.WithTimeout(objstore.WithSplits(ctx, splits), openTime)
+		defer cancel()
+		snap, err = leader.OpenState(opening, pg)
+		return err
+	})
+	if errors.Is(err, objstore.Unsupported) || refused(err) {
+		return nil, ErrNeedsCopy
+	}
+	if err != nil {
+		return nil, leaderError{err}
+	}
+	comparer, ok := snap.(osd.VolumeComparer)
+	if !ok {
+		snap.Close()
+		return nil, ErrNeedsCopy
+	}
+	rare.Hit(rare.GroupMirrored)
+	counted := countedSnapshot{snap, func(bytes int) { d.received.Add(int64(bytes)) }}
+	return &groupSnapshot{counted, comparer, d.leaders, pg, splits}, nil
+}
