@@ -131,6 +131,12 @@ func (o *OSD) FollowSnapshot(ctx context.Context, pg uint32, snap Snapshot) (com
 	return o.transfers.FollowSnapshot(ctx, pg, snap)
 }
 
+// FollowOutline is FollowSnapshot for a store that omits small bodies. It neither reads nor
+// logs them, so the log up to its return must never be shipped without a later checkpoint.
+func (o *OSD) FollowOutline(ctx context.Context, pg uint32, snap Snapshot) (complete bool, err error) {
+	return o.transfers.FollowOutline(ctx, pg, snap)
+}
+
 // ReadLog returns about room bytes of deltas from a durable range of the log, and the
 // position at which to continue. It fails with NotFound if the log has been released.
 func (o *OSD) ReadLog(from, upTo uint64, room int) (deltas []volume.Delta, next uint64, err error) {
@@ -142,6 +148,21 @@ func (o *OSD) ReadLog(from, upTo uint64, room int) (deltas []volume.Delta, next 
 // later. It may omit items that the log deletes afterwards.
 func (o *OSD) Picture(ctx context.Context, begin func(from uint64) error, fn func(volume.Write) error) error {
 	return o.transfers.Picture(ctx, begin, fn)
+}
+
+// Outline is Picture without the bytes of small bodies. It calls body with each of them instead.
+func (o *OSD) Outline(ctx context.Context, begin func(from uint64) error, key func(volume.Write) error, body func(id objstore.ChunkID, length uint32) error) error {
+	return o.transfers.Outline(ctx, begin, key, body)
+}
+
+// OmitsBodies reports whether the directory was created with Options.OmitBodies.
+func (o *OSD) OmitsBodies() bool {
+	return o.eng.OmitsBodies()
+}
+
+// BodyGone reports whether this OSD's replica no longer lists a small body.
+func (o *OSD) BodyGone(id objstore.ChunkID) bool {
+	return o.replicas.BodyGone(o.Map().Group(id.Ino.Volume()), id)
 }
 
 // ReadVolumes is Picture for a reader that chooses the volumes to read. The OSD must

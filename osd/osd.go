@@ -79,6 +79,9 @@ type Options struct {
 	// Follows says that the store only follows another one (see Follow): nothing is
 	// changed here but by Follow.
 	Follows bool
+	// OmitBodies, with Follows, makes a new directory keep small bodies only in its log.
+	// An existing directory keeps its kind; see OmitsBodies.
+	OmitBodies bool
 
 	// ExpireTrash removes trash entries when their retention ends. Tools that check or
 	// restore a store leave it off, because they need a state that does not change.
@@ -181,7 +184,7 @@ func assemble(opt Options) *OSD {
 	o.eng = engine.New(engine.Options{
 		Dir: opt.Dir, ID: opt.ID, Map: opt.Map, ReadOnly: opt.ReadOnly, Log: o.log, Reserve: opt.Reserve, Keep: opt.Keep, Observer: events{o},
 		Lazy:      opt.Follows && opt.Keep == nil, // a backup opens its mirror on every run, and reads little of it
-		Salvaging: opt.salvaging, Unclean: opt.Unclean,
+		Salvaging: opt.salvaging, Unclean: opt.Unclean, OmitBodies: opt.OmitBodies && opt.Follows,
 		KeepNewerMap: policy.keepNewerMap, UseRatios: policy.useRatios, TrackUnnamed: policy.trackUnnamed,
 	})
 	o.replicas = replica.New(o.eng, replica.Options{

@@ -165,10 +165,24 @@ func (s *Shipper) startScan(ctx context.Context) {
 	})
 }
 
+// outliner is a Source that can list its state without reading the small bodies.
+type outliner interface {
+	Outline(ctx context.Context, begin func(from uint64) error, key func(volume.Write) error, body func(objstore.ChunkID, uint32) error) error
+}
+
+// readKeys calls fn with every key, and with the small bodies unless the source can skip them.
+func (s *Shipper) readKeys(ctx context.Context, fn func(volume.Write) error) error {
+	begin := func(uint64) error { return nil }
+	if src, ok := s.src.(outliner); ok {
+		return src.Outline(ctx, begin, fn, func(objstore.ChunkID, uint32) error { return nil })
+	}
+	return s.src.Picture(ctx, begin, fn)
+}
+
 func (s *Shipper) scan(ctx context.Context) error {
 	var part volume.Delta
 	size := 0
-	err := s.src.Picture(ctx, func(uint64) error { return nil }, func(w volume.Write) error {
+	err := s.readKeys(ctx, func(w volume.Write) error {
 		if _, body := volume.ParseBodyKey(w.Key); body {
 			return nil
 		}

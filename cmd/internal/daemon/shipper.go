@@ -111,7 +111,7 @@ func RunShipper(ctx context.Context, opt ShipperOptions) (err error) {
 		return fault.Usage.Errorf("--pool NAME=FILE is missing for the pool that this cluster was shipped to before")
 	}
 	s.open = opt.Pools.Opener(cm.FSID, s.pools)
-	if s.osd, err = openMirror(ctx, dir, cm, s.ship.OSDOptions(osd.Options{Log: opt.Log})); err != nil {
+	if s.osd, err = openMirror(ctx, dir, cm, s.ship.OSDOptions(osd.Options{OmitBodies: true, Log: opt.Log})); err != nil {
 		return err
 	}
 	defer func() {
@@ -152,7 +152,11 @@ func (s *shipper) run(ctx context.Context) (err error) {
 	var tasks sync.WaitGroup
 	ctx, stop := whileAccepted(ctx, s.cluster)
 	defer func() { err = stop(err); tasks.Wait() }()
-	if err := s.mirror.Begin(ctx); err != nil {
+	begin := s.mirror.Begin
+	if s.ship.Unshipped() {
+		begin = s.mirror.Seed
+	}
+	if err := begin(ctx); err != nil {
 		return err
 	}
 	err = s.ship.Start(ctx, shipping.Source{
@@ -268,6 +272,9 @@ func (s *shipper) health(ctx context.Context) *mon.Status {
 	}
 	if since, err := s.mirror.Health(); err != nil && time.Since(since) > shipping.StallLimit {
 		health.Raise(st, objstore.PoolBehind.Errorf("the local copy of the cluster has not been fully updated for %v: %w", time.Since(since).Round(time.Second), err))
+	}
+	if since, err := s.mirror.CheckpointHealth(); err != nil && time.Since(since) > shipping.StallLimit {
+		health.Raise(st, objstore.PoolBehind.Errorf("a checkpoint has waited for the cluster for %v: %w; if the chunk is damaged, find its file with 'pillarbox scrub' and delete it", time.Since(since).Round(time.Second), err))
 	}
 	if s.ship.Shipper() == nil {
 		health.Raise(st, objstore.PoolBehind.Errorf("nothing is shipped yet: the cluster is being copied to this host (%v)", s.mirror.Progress()))

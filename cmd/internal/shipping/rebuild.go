@@ -243,6 +243,7 @@ func (r *rebuild) fill(ctx context.Context, d *datadir.Dir, s *snapshot) error {
 		return err
 	}
 	opt := osd.Options{Dir: d.File(datadir.OSDDir), Map: about.Map, Keep: new(uint64), Log: r.opt.Log}
+	opt.Follows, opt.OmitBodies = r.opt.MirrorOf != "", r.opt.MirrorOf != ""
 	o, err := r.loadOSD(ctx, s, opt, func(d volume.Delta) volume.Delta { return d })
 	if err != nil {
 		return err

@@ -136,6 +136,10 @@ func (s *Shipping) configure(st *ship.State, bodies bool) error {
 // Enabled reports whether the directory is to be shipped.
 func (s *Shipping) Enabled() bool { return s.state != nil }
 
+// Unshipped reports, before Start, whether shipping is certain to begin with a checkpoint,
+// because the directory has neither begun a run nor taken one over.
+func (s *Shipping) Unshipped() bool { return s.Enabled() && s.state.Epoch == 1 && s.state.Runs == 0 }
+
 // OmitsBodies reports whether the directory is shipped without its bodies in OSD pools.
 func (s *Shipping) OmitsBodies() bool { return s.Enabled() && !s.state.CopyBodies }
 

@@ -95,6 +95,9 @@ func (s *simulation) checkRestored(e expectation, root string) error {
 // copiesPerGroup allows a backup one copy of each group, and more for leaders that change.
 const copiesPerGroup = 3
 
+// rootCopies allows for the root volume, which a backup reads first and may read last.
+const rootCopies = 2
+
 // checkBackup requires a restorable backup of the healed cluster, under load. Over a slow
 // link, a leader flushes its log several times while one group is copied.
 func (s *simulation) checkBackup() {
@@ -107,7 +110,8 @@ func (s *simulation) checkBackup() {
 	s.await("back up the cluster", 5*time.Second, func() error {
 		before := rare.Counts()[rare.GroupMirrored]
 		err := s.backUp(r)
-		if copies, groups := int(rare.Counts()[rare.GroupMirrored]-before), s.clusterMap().Meta().PGs; copies > copiesPerGroup*groups {
+		renewals := len(s.model.accounts) // a slow backup opens a new snapshot after an account
+		if copies, groups := int(rare.Counts()[rare.GroupMirrored]-before), s.clusterMap().Meta().PGs; copies > copiesPerGroup*groups+rootCopies+renewals {
 			s.fail("", "the backup has made %d copies of %d groups", copies, groups)
 		}
 		return err

@@ -49,6 +49,14 @@ func (m *Mirror) Begin(ctx context.Context) error {
 	return m.retry(ctx, func(ended bool, _ error) (bool, error) { return ended, nil })
 }
 
+// Seed is Begin for a copy from which nothing has been shipped. If the copy omits small
+// bodies, Seed leaves it to the first checkpoint to read them.
+func (m *Mirror) Seed(ctx context.Context) error {
+	m.seeding.Store(m.o.OmitsBodies())
+	defer m.seeding.Store(false)
+	return m.Begin(ctx)
+}
+
 // CatchUp makes one round in which every group responds. It is an alternative to Run.
 // It fails like Begin, and also if a group keeps failing. Progress may be nil.
 func (m *Mirror) CatchUp(ctx context.Context, progress func(Progress)) error {

@@ -177,7 +177,11 @@ func (m *Mirror) readSnapshot(ctx context.Context, leader source, pg uint32, cou
 		return false, err
 	}
 	defer snap.Close()
-	return m.o.FollowSnapshot(ctx, pg, withExtensions(countedSnapshot{snap, count}, snap))
+	follow := m.o.FollowSnapshot
+	if m.seeding.Load() {
+		follow = m.o.FollowOutline
+	}
+	return follow(ctx, pg, withExtensions(countedSnapshot{snap, count}, snap))
 }
 
 // withExtensions gives a wrapper the optional methods of the snapshot that it wraps.

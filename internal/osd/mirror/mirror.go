@@ -6,6 +6,8 @@
 // end of a round the volumes agree with the root volume: no named volume is missing, and
 // no volume exists whose ID the root volume has not reserved (round.go).
 //
+// The copy may omit the small bodies. A checkpoint then reads them from the cluster (bodies.go).
+//
 // A backup needs no copy. It reads one volume at a time from the leaders (direct.go).
 package mirror
 
@@ -39,6 +41,8 @@ type Mirror struct {
 
 	copying  atomic.Int32 // snapshots that are being read
 	received atomic.Int64 // bytes
+	seeding  atomic.Bool  // see Seed
+	blocked  atomic.Pointer[blockage]
 
 	mu     sync.Mutex                     // held during a round, and while a picture begins; before the others
 	whole  bool                           // the last round ended

@@ -91,14 +91,24 @@ func (m *Mirror) ReadLog(from, upTo uint64, room int) ([]volume.Delta, uint64, e
 	}
 }
 
-// Picture implements ship.Source: it is of the end of a round.
+// Picture implements ship.Source: it is of the end of a round. It needs Run if the copy omits small bodies.
 func (m *Mirror) Picture(ctx context.Context, begin func(from uint64) error, fn func(volume.Write) error) error {
-	return m.betweenRounds(begin, func(begin func(uint64) error) error { return m.o.Picture(ctx, begin, fn) })
+	if !m.o.OmitsBodies() {
+		return m.betweenRounds(begin, func(begin func(uint64) error) error { return m.o.Picture(ctx, begin, fn) })
+	}
+	bodies := &bodyFetcher{m: m, emit: fn}
+	err := m.betweenRounds(begin, func(begin func(uint64) error) error {
+		return m.o.Outline(ctx, begin, fn, func(id objstore.ChunkID, length uint32) error { return bodies.add(ctx, id, length) })
+	})
+	if err != nil {
+		return err
+	}
+	return bodies.finish(ctx)
 }
 
-// ReadVolumes is osd.OSD.ReadVolumes at the end of a round.
-func (m *Mirror) ReadVolumes(ctx context.Context, begin func(from uint64) error, fn func(volume.Catalog) error) error {
-	return m.betweenRounds(begin, func(begin func(uint64) error) error { return m.o.ReadVolumes(ctx, begin, fn) })
+// Outline is osd.OSD.Outline at the end of a round.
+func (m *Mirror) Outline(ctx context.Context, begin func(from uint64) error, key func(volume.Write) error, body func(objstore.ChunkID, uint32) error) error {
+	return m.betweenRounds(begin, func(begin func(uint64) error) error { return m.o.Outline(ctx, begin, key, body) })
 }
 
 // betweenRounds calls read, and delays the next round until read has called begin.

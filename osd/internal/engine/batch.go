@@ -192,7 +192,7 @@ func (b *batch) forget(id objstore.ChunkID, loc chunkstore.Loc, add func([]Write
 // free returns the writes that return a record's space once the batch has committed.
 // A record in a zone needs none: compaction returns its space.
 func (b *batch) free(loc chunkstore.Loc) []Write {
-	if loc.Form&chunkstore.InZone != 0 {
+	if loc.Form&chunkstore.InZone != 0 || loc.Seg == noSegment {
 		return nil
 	}
 	b.freed = append(b.freed, loc)
@@ -243,6 +243,8 @@ func (b *batch) put(sp Span, w volume.Write, collect func([]Write)) error {
 	eng := b.eng
 	id, body := volume.ParseBodyKey(w.Key)
 	switch {
+	case body && w.Value != nil && eng.omitsBodies:
+		collect(omittedBody(id, uint32(len(w.Value))))
 	case body && w.Value != nil:
 		loc, err := eng.chunks.Append(chunkstore.Resident, id, w.Value)
 		if err != nil {

@@ -181,6 +181,9 @@ func (eng *Engine) Locate(id objstore.ChunkID) (chunkstore.Loc, error) {
 // ReadChunk reads a chunk that was found at loc. It follows the chunk if compaction,
 // conversion or a repair has moved it since.
 func (eng *Engine) ReadChunk(loc chunkstore.Loc, id objstore.ChunkID, off uint32, p []byte) error {
+	if eng.omitsBodies && id.Resident() {
+		return fmt.Errorf("%s holds only the length of chunk %v: %w", eng.opt.Dir, id, objstore.Unsupported)
+	}
 	for {
 		err := eng.chunks.Read(loc, id, off, p)
 		if !errors.Is(err, objstore.Corrupt) {

@@ -45,6 +45,7 @@ type Options struct {
 	Observer Observer
 
 	Lazy         bool // verify database tables on first use, not at the start
+	OmitBodies   bool // create a directory without small bodies, or accept one; see omitted.go
 	Unclean      bool // treat the last run as crashed
 	Salvaging    bool // accept a directory whose salvage is unfinished
 	KeepNewerMap bool // prefer the saved map if it is newer than Map
@@ -79,6 +80,8 @@ type Engine struct {
 	full       fullness
 	generation nonce // of the volume stamps; constant while the engine is open
 	unclean    bool  // the last run did not close properly
+
+	omitsBodies bool // constant after Open
 
 	files       simsync.RWMutex
 	filesClosed bool

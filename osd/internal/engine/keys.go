@@ -108,11 +108,14 @@ type storeRecord struct {
 }
 
 // diskFormat is the version of everything an OSD writes; see docs/format.md.
-const diskFormat = 3
+const diskFormat = 4
 
 // format returns the oldest version that describes the database, so that an older
 // program can open it whenever that is safe. Called with flushMu held.
 func (eng *Engine) format() int {
+	if eng.omitsBodies {
+		return omittingFormat
+	}
 	if len(eng.transfers) > 0 {
 		return max(mapDiskFormat(eng.Map()), 2)
 	}
@@ -134,15 +137,14 @@ func encodeStoreRecord(m *objstore.Map, id, format int) ([]byte, error) {
 	return json.Marshal(storeRecord{format, id, m})
 }
 
-func decodeStoreRecord(b []byte) (*objstore.Map, int, error) {
-	var r storeRecord
+func decodeStoreRecord(b []byte) (r storeRecord, _ error) {
 	if err := json.Unmarshal(b, &r); err != nil || r.Map == nil {
-		return nil, 0, fmt.Errorf("store record: %w: %w", objstore.Corrupt, err)
+		return r, fmt.Errorf("store record: %w: %w", objstore.Corrupt, err)
 	}
 	if r.Format > diskFormat {
-		return nil, 0, fmt.Errorf("the OSD's format is %d, this program knows %d: %w", r.Format, diskFormat, ErrNewer)
+		return r, fmt.Errorf("the OSD's format is %d, this program knows %d: %w", r.Format, diskFormat, ErrNewer)
 	}
-	return r.Map, r.OSD, r.Map.Validate()
+	return r, r.Map.Validate()
 }
 
 // mark is the value of keyMark: everything before these positions is in the

@@ -143,13 +143,18 @@ func (eng *Engine) checkStore() error {
 		if eng.opt.ReadOnly {
 			return fmt.Errorf("%s holds no OSD: %w", eng.opt.Dir, objstore.NotFound)
 		}
+		eng.omitsBodies = eng.opt.OmitBodies
 		return eng.claim()
 	}
-	have, id, err := decodeStoreRecord(v)
+	r, err := decodeStoreRecord(v)
 	if err != nil {
 		return err
 	}
+	have, id := r.Map, r.OSD
+	eng.omitsBodies = r.Format == omittingFormat
 	switch {
+	case eng.omitsBodies && !eng.opt.OmitBodies:
+		return fmt.Errorf("%s belongs to a log shipper, and holds no small bodies: %w", eng.opt.Dir, ErrForeign)
 	case eng.opt.Map == nil:
 		eng.opt.Map, eng.opt.ID = have, id
 		eng.cmap.Store(have)

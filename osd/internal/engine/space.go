@@ -22,6 +22,9 @@ func spaceOf(id objstore.ChunkID) int {
 
 // addRecord adds (n = 1) or subtracts (n = -1) a chunk's record.
 func (t spaceTable) addRecord(id objstore.ChunkID, loc chunkstore.Loc, n int64) {
+	if loc.Seg == noSegment {
+		return
+	}
 	s := t[spaceOf(id)]
 	if loc.Form&chunkstore.InZone == 0 {
 		s.Stored += n * loc.DiskSize()

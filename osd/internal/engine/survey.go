@@ -33,13 +33,14 @@ func Inspect(dir string, log *slog.Logger, scan func(Stored) error) (m *objstore
 		return nil, 0, empty
 	}
 
-	if m, id, err = decodeStoreRecord(record); err != nil {
+	store, err := decodeStoreRecord(record)
+	if err != nil {
 		return nil, 0, err
 	}
 	if err := scan(Stored{state}); err != nil {
 		return nil, 0, err
 	}
-	return m, id, nil
+	return store.Map, store.OSD, nil
 }
 
 // Stored is the database of a stopped OSD.

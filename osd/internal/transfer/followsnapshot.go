@@ -21,6 +21,16 @@ import (
 // Complete is false if the snapshot lacked bodies that later entries removed. The copy
 // is then consistent only after it has followed those entries.
 func (mgr *Manager) FollowSnapshot(ctx context.Context, pg uint32, snap Snapshot) (complete bool, err error) {
+	return mgr.followSnapshot(ctx, pg, snap, false)
+}
+
+// FollowOutline is FollowSnapshot for a store that omits small bodies. It neither reads nor
+// logs them, so the log up to its return must never be shipped without a later checkpoint.
+func (mgr *Manager) FollowOutline(ctx context.Context, pg uint32, snap Snapshot) (complete bool, err error) {
+	return mgr.followSnapshot(ctx, pg, snap, true)
+}
+
+func (mgr *Manager) followSnapshot(ctx context.Context, pg uint32, snap Snapshot, outline bool) (complete bool, err error) {
 	_, local := mgr.followKey(pg)
 	g, err := mgr.replicas.Group(local)
 	if err != nil {
@@ -38,8 +48,8 @@ func (mgr *Manager) FollowSnapshot(ctx context.Context, pg uint32, snap Snapshot
 	defer release()
 	first := uint32(mgr.replicas.Groups())
 	f := &snapshotFollower{
-		followBuffer: followBuffer{mgr: mgr, pg: pg},
-		base:         base, span: engine.Span{PG: pg, First: first, Stride: first << objstore.SplitsOf(ctx)},
+		followBuffer: followBuffer{mgr: mgr, pg: pg}, group: g, outline: outline,
+		base: base, span: engine.Span{PG: pg, First: first, Stride: first << objstore.SplitsOf(ctx)},
 	}
 	if err := f.copy(ctx, snap); err != nil {
 		if len(f.delta) > 0 {
@@ -61,8 +71,10 @@ func (mgr *Manager) FollowSnapshot(ctx context.Context, pg uint32, snap Snapshot
 // snapshotFollower is the receiver of FollowSnapshot.
 type snapshotFollower struct {
 	followBuffer
-	base engine.Snapshot
-	span engine.Span
+	base    engine.Snapshot
+	span    engine.Span
+	group   *replica.Group // the local one
+	outline bool           // see FollowOutline
 
 	last        []byte        // where the items under comparison end; empty means no limit
 	writes      int           // items that were set or removed
@@ -96,6 +108,11 @@ func (f *snapshotFollower) copyRanges(ctx context.Context, snap Snapshot, b engi
 	for after, done := b.After, false; !done; done = len(after) == 0 {
 		if after, err = c.comparePage(ctx, after); err != nil {
 			return err
+		}
+		if f.outline && len(f.wanted) > 0 {
+			if err := f.noteBodies(ctx); err != nil {
+				return err
+			}
 		}
 		for len(f.wanted) > 0 {
 			if err := f.fetchBodies(ctx, snap); err != nil {
@@ -162,6 +179,20 @@ func (f *snapshotFollower) remove(key []byte) error {
 		return nil
 	}
 	return f.add(volume.Write{Key: key})
+}
+
+// noteBodies records the wanted bodies without their bytes. It flushes the keys first, because
+// a comparison after a crash finds only the bodies of volumes that have keys.
+func (f *snapshotFollower) noteBodies(ctx context.Context) error {
+	if err := f.log(replica.Entry{}); err != nil {
+		return err
+	}
+	if err := f.group.FlushExecuted(ctx); err != nil {
+		return err
+	}
+	wanted := f.wanted
+	f.wanted = nil
+	return f.mgr.eng.NoteBodies(ctx, wanted)
 }
 
 // fetchBodies fetches some of the wanted bodies.

@@ -48,6 +48,16 @@ func (mgr *Manager) Picture(ctx context.Context, begin func(from uint64) error, 
 	})
 }
 
+// Outline is Picture without the bytes of small bodies. It calls body with each of them instead.
+func (mgr *Manager) Outline(ctx context.Context, begin func(from uint64) error, key func(volume.Write) error, body func(id objstore.ChunkID, length uint32) error) error {
+	return mgr.eng.WithFlushed(ctx, begin, func(base engine.Snapshot) error {
+		if err := mgr.keysOf(ctx, base, key); err != nil {
+			return err
+		}
+		return base.BodyLengths(ctx, body)
+	})
+}
+
 func (mgr *Manager) keysOf(ctx context.Context, base engine.Snapshot, fn func(volume.Write) error) error {
 	for _, g := range mgr.replicas.Hosted() {
 		var failed error
