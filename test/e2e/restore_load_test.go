@@ -28,7 +28,7 @@ type backupResult struct {
 }
 
 // backUpUnderLoad fills the site, writes two backups, ships it, and records what it holds in the end.
-// The first backup and the first copy of the shipper are held up, so that every event falls within them.
+// The first backup and the first checkpoint of the shipper are held up, so that every event falls within them.
 func (s *protectedSite) backUpUnderLoad(t *testing.T) {
 	load := s.newLoad(t)
 	load.seed(t)
@@ -75,11 +75,11 @@ func (s *protectedSite) backUpUnderLoad(t *testing.T) {
 // cluster, mail is tiered, groups split, the mount reloads and a leader dies.
 func (s *protectedSite) disturbFirstCopies(t *testing.T, backup *harness.Process, load *siteLoad) {
 	const part = 700 << 10 // of over 2 MiB, after about 200 KiB of settings and certificates
-	backup.FreezeWhen("the backup has begun to copy", func() bool { return backup.IO().Read > part })
+	backup.FreezeWhen("the backup has begun to copy", s.uploads.reached.Load)
 	s.shipper = harness.Daemon(t, exec.Command(harness.Binary(t), append([]string{"ship", "--conf", s.client, "--data", s.shipDir}, s.access()...)...))
 	s.shipper.FreezeWhen("the shipper has begun to copy", func() bool { return s.shipper.IO().Read > part })
-	if s.uploads.reached.Load() || strings.Contains(s.shipper.Log(), "msg=shipping") {
-		t.Fatal("a first copy ended before the test could hold it")
+	if strings.Contains(s.shipper.Log(), "checkpoint uploaded") {
+		t.Fatal("the first checkpoint ended before the test could hold it")
 	}
 	s.tier(t, archiveDomain, "cold")
 	harness.Run(t, "reload", s.mail)
