@@ -21,9 +21,15 @@ func TestDeclaredFeaturesAreNeeded(t *testing.T) {
 		}
 		t.Run(h.Name, func(t *testing.T) {
 			m := open(t, t.TempDir())
-			_, err := m.Command(t.Context(), strings.Fields(h.Name+" "+args[h.Name]), nil)
-			must(t, err)
 			cm, err := m.Map(t.Context())
+			must(t, err)
+			words, options := moncmd.SiteSet.Encode(moncmd.SiteChange{Epoch: cm.Epoch})
+			if h.Name != moncmd.SiteSet.Name {
+				words, options = strings.Fields(h.Name+" "+args[h.Name]), nil
+			}
+			_, err = m.Command(t.Context(), words, options)
+			must(t, err)
+			cm, err = m.Map(t.Context())
 			must(t, err)
 			if cm.Format != h.Feature.Format() {
 				t.Errorf("the map has format %d, but the command declares %d", cm.Format, h.Feature.Format())

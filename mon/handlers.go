@@ -108,6 +108,11 @@ var handlers = []handler{
 	handle(moncmd.UncoveredReport, (*Monitor).cmdCoverageReport), // before ShipReport
 	handle(moncmd.ShipReport, (*Monitor).cmdShipReport),
 
+	handle(moncmd.SiteGet, getSite),
+	handle(moncmd.SiteSet, setSite),
+	handle(moncmd.SiteReport, reportSite),
+	handle(moncmd.SiteUsers, setSiteUsers),
+
 	handle(moncmd.S3UserList, (*Monitor).cmdS3UserList),
 	handle(moncmd.S3Version, (*Monitor).cmdS3Version), // before S3Keys
 	handle(moncmd.S3Keys, (*Monitor).cmdS3Keys),

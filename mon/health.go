@@ -30,6 +30,7 @@ type Status struct {
 
 	Backup   *BackupStatus   `json:"backup,omitempty"`   // nil from a monitor of an older release
 	Shipping *ShippingStatus `json:"shipping,omitempty"` // of a cluster with the flag "shipped"
+	Site     *SiteStatus     `json:"site,omitempty"`     // of a cluster with a site role
 
 	Uncovered *int64 `json:"uncovered_files,omitempty"` // that log shipping leaves out; nil while unknown
 }
@@ -106,7 +107,7 @@ func (m *Monitor) Status(ctx context.Context) (*Status, error) {
 	st.checkTwoServers(cm, there)
 	st.checkClocks(m.clocks.read(time.Now()))
 	m.NoteBackups(ctx, st)
-	if err := errors.Join(m.noteUncheckedBackups(ctx, st), m.noteShipping(ctx, st), m.noteCoverage(ctx, st, cm)); err != nil {
+	if err := errors.Join(m.noteUncheckedBackups(ctx, st), m.noteShipping(ctx, st), m.noteCoverage(ctx, st, cm), noteSite(ctx, m, st, cm.Site)); err != nil {
 		return nil, err
 	}
 	if few := poolsWithFewPGs(cm); len(few) > 0 {

@@ -52,7 +52,7 @@ type Monitor struct {
 	arbiter    arbiter
 	quorum     quorumProbe
 
-	backupAge, shippingLag ageMeter
+	backupAge, shippingLag, standbyLag ageMeter
 
 	reclaiming  gate
 	liveBytes   atomic.Int64 // of the database after the last compaction
@@ -280,35 +280,51 @@ func sessionFloor(now time.Time) uint64 {
 // NewSession gives out a session id: greater than every one before it, for the
 // life of the store.
 func (m *Monitor) NewSession(ctx context.Context) (uint64, error) {
-	if _, _, err := m.current(ctx); err != nil {
+	cm, _, err := m.current(ctx)
+	if err == nil && cm.Site.FirstSession > 0 { // rebuilt monitors may have a lower counter
+		_, err = raiseSession(ctx, m, cm.Site.FirstSession-1)
+	}
+	if err != nil {
 		return 0, fmt.Errorf("new session: %w", err)
 	}
-	return m.session(ctx, 0)
+	for {
+		if id, err := m.session(ctx, 0); err != nil || cm.Site == (objstore.Site{}) || id%2 == cm.Site.Parity {
+			return id, err
+		}
+	}
+}
+
+// lastSession returns the session counter and its revision.
+func (m *Monitor) lastSession(ctx context.Context) (last uint64, rev int64, _ error) {
+	res, err := m.client.Get(ctx, keySession)
+	if err != nil {
+		return 0, 0, m.cause(err)
+	}
+	if len(res.Kvs) == 0 {
+		return 0, 0, fmt.Errorf("the counter is missing: %w", objstore.Corrupt)
+	}
+	b, err := unseal(keySession, res.Kvs[0].Value)
+	if err != nil {
+		return 0, 0, err
+	}
+	if last, err = strconv.ParseUint(string(b), 10, 64); err != nil {
+		return 0, 0, fmt.Errorf("counter %q: %w", b, objstore.Corrupt)
+	}
+	return last, res.Kvs[0].ModRevision, nil
 }
 
 // session gives out an id after leaving some out.
 func (m *Monitor) session(ctx context.Context, skip uint64) (uint64, error) {
 	for {
-		res, err := m.client.Get(ctx, keySession)
-		if err != nil {
-			return 0, fmt.Errorf("new session: %w", m.cause(err))
-		}
-		if len(res.Kvs) == 0 {
-			return 0, fmt.Errorf("new session: the counter is missing: %w", objstore.Corrupt)
-		}
-		b, err := unseal(keySession, res.Kvs[0].Value)
+		last, rev, err := m.lastSession(ctx)
 		if err != nil {
 			return 0, fmt.Errorf("new session: %w", err)
-		}
-		last, err := strconv.ParseUint(string(b), 10, 64)
-		if err != nil {
-			return 0, fmt.Errorf("new session: counter %q: %w", b, objstore.Corrupt)
 		}
 		if last+skip >= maxSession {
 			return 0, fmt.Errorf("new session: all %d ids are used up: %w", uint64(maxSession), objstore.NoSpace)
 		}
 		next := max(last+1, sessionFloor(m.now())) + skip
-		ok, err := m.swap(ctx, keySession, res.Kvs[0].ModRevision, strconv.AppendUint(nil, next, 10))
+		ok, err := m.swap(ctx, keySession, rev, strconv.AppendUint(nil, next, 10))
 		if err != nil {
 			return 0, fmt.Errorf("new session: %w", err)
 		}

@@ -27,7 +27,7 @@ const (
 
 // record is a JSON value that the monitors store under a common key prefix.
 type record interface {
-	token | Credential | ClientInfo | AuditEntry | BackupPolicy | BackupRun | ShippingStatus | coverageRecord
+	token | Credential | ClientInfo | AuditEntry | BackupPolicy | BackupRun | ShippingStatus | coverageRecord | SiteStatus
 }
 
 // keyed is a record with its key.

@@ -24,7 +24,8 @@ const (
 	PolicyFormat   = 8  // volumes may hold trash or quotas
 	DenseFormat    = 9  // OSDs store small bodies densely; there may be compression and tier rules
 	WitnessFormat  = 10 // the two-server layout
-	MapFormat      = WitnessFormat
+	SiteFormat     = 11 // a standby, or a restore into a cluster
+	MapFormat      = SiteFormat
 )
 
 // PoolKind says what a pool holds.
@@ -161,13 +162,14 @@ type Map struct {
 
 	Compression Compression `json:"compression,omitzero"`
 	Revoked     Revocations `json:"revoked,omitempty"`
+	Site        Site        `json:"site,omitzero"`
 
 	placed atomic.Pointer[placement]
 }
 
 // Clone is a copy that may be changed.
 func (m *Map) Clone() *Map {
-	c := &Map{FSID: m.FSID, Epoch: m.Epoch, Format: m.Format, VolumeDepth: m.VolumeDepth, Founder: m.Founder}
+	c := &Map{FSID: m.FSID, Epoch: m.Epoch, Format: m.Format, VolumeDepth: m.VolumeDepth, Founder: m.Founder, Site: m.Site}
 	c.Mons, c.OSDs, c.Pools, c.Flags = slices.Clone(m.Mons), slices.Clone(m.OSDs), slices.Clone(m.Pools), slices.Clone(m.Flags)
 	c.Rules, c.Ratios, c.Balancer = slices.Clone(m.Rules), m.Ratios, m.Balancer
 	c.Trash, c.Compression = slices.Clone(m.Trash), m.Compression
@@ -257,6 +259,9 @@ func (m *Map) fault() string {
 		return why
 	}
 	if why := m.tierFault(); why != "" {
+		return why
+	}
+	if why := m.Site.fault(); why != "" {
 		return why
 	}
 	return m.ruleFault()

@@ -22,6 +22,7 @@ const (
 	FeatureCompression
 	FeatureTiering
 	FeatureTwoServers // a witness, or manual failover
+	FeatureSites      // a standby, or a restore into a cluster
 )
 
 // features maps each feature to its map format. A feature without usedBy leaves no
@@ -46,6 +47,7 @@ var features = [...]struct {
 	FeatureCompression:   {DenseFormat, func(m *Map) bool { return m.Compression.Mode != CompressionUnset }},
 	FeatureTiering:       {DenseFormat, func(m *Map) bool { return len(m.Tier) > 0 }},
 	FeatureTwoServers:    {WitnessFormat, (*Map).usesTwoServerFormat},
+	FeatureSites:         {SiteFormat, func(m *Map) bool { return m.Site != Site{} }},
 }
 
 func somePool(match func(Pool) bool) func(*Map) bool {

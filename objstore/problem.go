@@ -26,6 +26,7 @@ const (
 	PoolSlow          HealthCode = "POOL_SLOW"
 	PoolVersioned     HealthCode = "POOL_VERSIONED"
 	ServiceDown       HealthCode = "SERVICE_DOWN"
+	SiteReadOnly      HealthCode = "SITE_READ_ONLY"
 )
 
 // Problem is an error with a health code.

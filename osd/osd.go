@@ -33,6 +33,7 @@ import (
 	"pillarbox/osd/internal/compare"
 	"pillarbox/osd/internal/engine"
 	"pillarbox/osd/internal/fsck"
+	"pillarbox/osd/internal/ingest"
 	"pillarbox/osd/internal/replica"
 	"pillarbox/osd/internal/transfer"
 	"pillarbox/osd/reap"
@@ -133,6 +134,7 @@ type OSD struct {
 	transfers *transfer.Manager
 	comparer  *compare.Comparer
 	checks    *fsck.Store
+	receiver  *ingest.Receiver
 
 	reaper   *reap.Reaper
 	expirer  *trash.Expirer
@@ -192,6 +194,7 @@ func assemble(opt Options) *OSD {
 		Founder: policy.founder, FixedGroups: policy.fixedGroups, ReadUncommitted: policy.readUncommitted,
 	})
 	o.comparer = compare.New(o.eng, o.replicas, func(id int) (compare.Member, error) { return o.peer(id) }, o.log)
+	o.receiver = ingest.New(o.eng, o.replicas, ingestHost{o})
 	o.checks = fsck.New(o.eng, o.replicas, opt.ReadOnly, o.log)
 	if !opt.ReadOnly {
 		hook.OnKill(func(drain func()) error { return kill(o, drain) })
@@ -200,7 +203,7 @@ func assemble(opt Options) *OSD {
 	clock, alone := clockwork.NewRealClock(), !o.topology.distributed()
 	o.domains = domains.New(o.loadDomain)
 	o.scrubber = scrub.New(scrubStore{o}, opt.Dir, clock, o.log)
-	o.reaper = reap.New(reapStore{o}, reap.Options{ID: opt.ID, SingleNode: alone, Clock: clock, Log: o.log})
+	o.reaper = reap.New(reapStore{o}, reap.Options{ID: opt.ID, SingleNode: alone, Linger: hook.Limits().Linger, Clock: clock, Log: o.log})
 	o.clock = openClock(opt.Dir, o.log)
 	o.expirer = trash.NewWithRetentionClock(trashStore{reapStore{o}}, clock, o.clock, o.log)
 	o.tiers = tier.New(tierStore{o}, clock, o.log)

@@ -89,6 +89,9 @@ func (o *OSD) WantedChunks(ctx context.Context, pg uint32, ids []objstore.ChunkI
 // Leftovers implements Peer. A chunk is left over when no extent names it and
 // nobody is left who could.
 func (o *OSD) Leftovers(ctx context.Context, pg uint32, ids []objstore.ChunkID) ([]bool, error) {
+	if o.readOnlySite() { // chunks arrive before the keys that reference them
+		return make([]bool, len(ids)), nil
+	}
 	wanted, err := o.WantedChunks(ctx, pg, ids)
 	if err != nil {
 		return nil, err

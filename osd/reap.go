@@ -67,7 +67,7 @@ func (o *OSD) Freed(ctx context.Context, pg uint32, max int) (out []objstore.Chu
 		return nil, err
 	}
 	err = g.Status().Refusal // only the leader knows that nothing is freed
-	if err != nil || o.topology.shipperFrees() {
+	if err != nil || o.topology.shipperFrees() || o.readOnlySite() {
 		return nil, err
 	}
 	out, err = o.reaper.FreedExternal(pg, max, func(vol objstore.VolumeID) ([]objstore.ChunkID, error) {

@@ -75,7 +75,7 @@ func (s recoveryStore) ReplaceBody(id objstore.ChunkID, data []byte) error {
 
 func (s recoveryStore) Unlinked(pg uint32) (map[objstore.Ino]bool, error) {
 	vols, err := s.o.cleanupVolumes(pg)
-	if err != nil {
+	if err != nil || s.o.readOnlySite() {
 		return nil, err
 	}
 	found := map[objstore.Ino]bool{}

@@ -19,7 +19,7 @@ func (o *OSD) ColdFiles(ctx context.Context, pg uint32, q objstore.ColdQuery) (o
 		return objstore.ColdPage{}, err
 	}
 	at, err := g.Position()
-	if err != nil {
+	if err != nil || o.readOnlySite() {
 		return objstore.ColdPage{}, err
 	}
 	page, err := o.tiers.Page(pg, q)

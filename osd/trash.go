@@ -71,7 +71,7 @@ type trashStore struct{ reapStore }
 func (s trashStore) Led() map[uint32]trash.Generation {
 	led, groups := map[uint32]trash.Generation{}, s.Map().Meta().PGs
 	for _, g := range s.o.replicas.Hosted() {
-		if st := g.Status(); st.Refusal == nil {
+		if st := g.Status(); st.Refusal == nil && !s.o.readOnlySite() {
 			led[g.ID()] = trash.Generation{Leadership: st.Generation, Stride: st.Span.Stride, Groups: groups}
 		}
 

@@ -10,6 +10,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"math"
 	"os"
 	"time"
 
@@ -150,6 +151,15 @@ func Open(ctx context.Context, b Backend, opt Options) (_ *Stack, err error) {
 		}
 	}
 	return s, nil
+}
+
+// OpenChunks returns only a client, for copying chunks as they are stored over a slow link.
+// Follow must pass new cluster maps to it, and replaces b.Follow.
+func OpenChunks(ctx context.Context, b Backend, opt Options, follow func(*client.Client)) (*client.Client, error) {
+	return client.New(ctx, b.Map, b.Session, b.OSDs, client.Options{
+		Log: opt.Log, Outside: b.Pools, Timeout: opt.Timeout, Attempt: opt.Timeout / 2, Follow: follow,
+		Hedge: opt.Timeout, Empty: math.MaxInt64, // a second read would share the link, and mail hosts delete
+	})
 }
 
 func (s *Stack) openClient(ctx context.Context, b Backend, opt Options) (err error) {

@@ -57,6 +57,9 @@ const (
 	ShardsDecoded
 	RecallOvertakesGrant
 	GroupMirrored
+	StandbyCompared
+	StandbyStaged
+	StandbyGap
 	paths
 )
 
@@ -107,6 +110,9 @@ var names = [paths]string{
 	ShardsDecoded:           "a read decodes erasure-coded data",
 	GroupMirrored:           "a backup copies a group from a snapshot",
 	RecallOvertakesGrant:    "a recall overtakes its grant",
+	StandbyCompared:         "a standby compares snapshots",
+	StandbyStaged:           "a standby stages a large commit",
+	StandbyGap:              "the primary frees a body before the standby has it",
 }
 
 func (p Path) String() string { return names[p] }

@@ -126,7 +126,7 @@ func New(ctx context.Context, m *objstore.Map, session uint64, osds Router, opt 
 	_, err := c.apply(ctx, objstore.InitVolume{
 		Vol: objstore.RootVolume, Parent: objstore.VolumeRoot(objstore.RootVolume), Mode: objstore.ModeDir | 0o755,
 	}, objstore.Committed)
-	if err != nil {
+	if err != nil && !errors.Is(err, objstore.ErrReadOnlySite) {
 		return nil, errors.Join(fmt.Errorf("make the root volume: %w", err), c.Close())
 	}
 	if c.opt.Outside != nil {

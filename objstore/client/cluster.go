@@ -123,6 +123,9 @@ func (c *Client) SetMap(m *objstore.Map) {
 	if was == nil {
 		c.layout.Store(layoutOf(m.Meta()))
 	}
+	if was != nil && was.Site.Term != m.Site.Term {
+		c.discardBuffers()
+	}
 	c.now.Store(e)
 	if was != nil {
 		close(was.ended)
@@ -233,7 +236,7 @@ func (c *Client) call(ctx context.Context, id int, limit time.Duration, ask func
 		return nil
 	}
 	switch k := kindOf(err); {
-	case k != 0 && k != objstore.Unavailable:
+	case k != 0 && k != objstore.Unavailable, errors.Is(err, objstore.ErrReadOnlySite):
 		p.heard()
 	case caller.Err() == nil || errors.Is(context.Cause(caller), errTimeout):
 		c.silent(p, began)

@@ -71,7 +71,7 @@ func (c *Client) seekLeader(ctx context.Context, pg uint32, patient bool, op fun
 				c.leaders.Store(pg, id)
 				return nil
 			}
-			if k := kindOf(err); k != objstore.Unavailable && k != objstore.Elsewhere || errors.Is(err, objstore.ErrChunkConflict) {
+			if k := kindOf(err); k != objstore.Unavailable && k != objstore.Elsewhere || errors.Is(err, objstore.ErrChunkConflict) || errors.Is(err, objstore.ErrReadOnlySite) {
 				return err
 			}
 			c.leaders.CompareAndDelete(pg, id)
@@ -132,6 +132,9 @@ func (c *Client) apply(ctx context.Context, ch objstore.Change, p objstore.Promi
 	if e := c.now.Load(); e.only != nil {
 		return e.only.Apply(ctx, e.Group(vol), objstore.Request{}, ch, p)
 	}
+	if err := c.Map().Site.CheckSession(c.session.ID); err != nil {
+		return objstore.Result{}, err
+	}
 	ctx, cancel := c.limited(ctx)
 	defer cancel()
 	if err := c.awaitReclaim(ctx); err != nil {
@@ -145,7 +148,7 @@ func (c *Client) apply(ctx context.Context, ch objstore.Change, p objstore.Promi
 		return objstore.Result{}, err
 	}
 	q := c.cache.begin(vol)
-	fences := c.pinned(ctx, req.Group())
+	fences, term := c.pinned(ctx, req.Group()), c.Map().Site.Term
 	askLeader := askVolume[objstore.Result]
 	if writebehind.Independent(ch) { // it runs in the background, and caches nothing
 		askLeader = askGroupOf
@@ -155,6 +158,9 @@ func (c *Client) apply(ctx context.Context, ch objstore.Change, p objstore.Promi
 		header := req.Prepare(pg, lease.Turn)
 		if c.fences(pg) != fences {
 			return objstore.Result{}, fmt.Errorf("the lease expired before the change was applied: %w", objstore.Fenced)
+		}
+		if now := c.Map().Site; now.ReadOnly() || now.Term != term {
+			return objstore.Result{}, objstore.ErrReadOnlySite
 		}
 		r, err := osd.Apply(ctx, pg, header, ch, req.Level())
 		if err == nil {

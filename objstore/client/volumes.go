@@ -307,7 +307,9 @@ func (c *Client) settleLater(delay time.Duration, vols []objstore.VolumeID) {
 			if err == nil || c.life.Err() != nil {
 				return
 			}
-			c.opt.Log.Warn("cannot yet recover interrupted account operations", "err", err)
+			if !errors.Is(err, objstore.ErrReadOnlySite) {
+				c.opt.Log.Warn("cannot yet recover interrupted account operations", "err", err)
+			}
 		}
 	})
 }

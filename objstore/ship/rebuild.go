@@ -24,6 +24,9 @@ type Found struct {
 	// Taken, before Read: the next epoch was made (Claim), so that the run that goes on is to be ended.
 	Taken bool
 
+	// SkipParts, before Read: how many parts of the checkpoint the caller has already.
+	SkipParts int
+
 	// Newer, after Read: objects of a later run are there. Its host was shipping
 	// everything anew and did not finish; or the provider gives an old manifest.
 	Newer bool
@@ -112,24 +115,6 @@ func (f *Found) Read(ctx context.Context, fn func(volume.Delta) error, progress 
 	if f.Taken && f.open.First == 0 { // the old host's run must be ended all the same
 		_, err := f.readRun(ctx, f.Manifest.openRun(), func(*record, int) error { return nil })
 		return err
-	}
-	return nil
-}
-
-func (f *Found) readCheckpoint(ctx context.Context, c Checkpoint, fn func(d volume.Delta, size int) error) error {
-	for i, ref := range c.Parts {
-		name := partName(c.Epoch, c.Number, i)
-		b, err := f.sealer.getRef(ctx, f.store, name, ref)
-		if err != nil {
-			return err
-		}
-		d, err := volume.ParseDelta(b)
-		if err == nil {
-			err = fn(d, ref.Size)
-		}
-		if err != nil {
-			return fmt.Errorf("object %s: %w", name, err)
-		}
 	}
 	return nil
 }

@@ -73,7 +73,7 @@ func authorize(ctx context.Context, service string) error {
 	case roleOSD:
 		return nil
 	case roleClient, roleAdmin, pki.BoundClient: // the last sees a subtree
-		if service == clientService || service == adminService && role == roleAdmin {
+		if service == clientService || (service == adminService || service == siteService) && role == roleAdmin {
 			return nil
 		}
 		if service == followService && (role == roleClient || role == roleAdmin) {

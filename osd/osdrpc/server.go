@@ -76,6 +76,7 @@ const (
 	clientService = servicePrefix + "OSD"
 	adminService  = servicePrefix + "Admin"
 	followService = servicePrefix + "Follower"
+	siteService   = servicePrefix + "Site"
 )
 
 // Sizes of the connections' buffers and windows. A window takes two of the
@@ -145,6 +146,9 @@ func NewServer(b Backend, opt ServerOptions) (*Server, error) {
 	osdv1.RegisterPeerServer(s.Server, &peerService{s: s})
 	osdv1.RegisterFollowerServer(s.Server, &followerService{s: s})
 	osdv1.RegisterAdminServer(s.Server, &adminServer{s: s})
+	if sites, ok := b.(siteBackend); ok {
+		osdv1.RegisterSiteServer(s.Server, &siteServer{backend: sites})
+	}
 	return s, nil
 }
 

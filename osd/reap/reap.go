@@ -53,8 +53,9 @@ type ChunkWalk func(ctx context.Context, fn func([]objstore.ChunkID) error) erro
 
 // Options configure a Reaper.
 type Options struct {
-	ID         int  // of the local OSD
-	SingleNode bool // there are no other OSDs
+	ID         int           // of the local OSD
+	SingleNode bool          // there are no other OSDs
+	Linger     time.Duration // how long a primary site keeps freed chunks; 0 for the default
 	Clock      clockwork.Clock
 	Log        *slog.Logger
 }
@@ -67,6 +68,9 @@ type Reaper struct {
 	wake  chan struct{}
 	drain chan chan struct{} // requests a round; Run closes the channel afterwards
 
+	lingering map[objstore.VolumeID]lingering // only CleanUp and Run use these two
+	draining  bool
+
 	mu       sync.Mutex                     // a leaf
 	volumes  map[objstore.VolumeID]struct{} // have freed chunks
 	groups   map[uint32]struct{}            // newly led
@@ -75,7 +79,7 @@ type Reaper struct {
 
 // New returns a Reaper. It collects work at once and starts on it with Run.
 func New(store Store, opt Options) *Reaper {
-	return &Reaper{store: store, opt: opt, wake: make(chan struct{}, 1), drain: make(chan chan struct{})}
+	return &Reaper{store: store, opt: opt, wake: make(chan struct{}, 1), drain: make(chan chan struct{}), lingering: map[objstore.VolumeID]lingering{}}
 }
 
 // add inserts a key into one of the work lists.
@@ -118,7 +122,7 @@ func (r *Reaper) Run(ctx context.Context) {
 		case <-r.wake:
 			r.round(ctx)
 		case done := <-r.drain:
-			r.round(ctx)
+			r.drainRound(ctx)
 			close(done)
 		case <-ctx.Done():
 			return
@@ -180,7 +184,7 @@ func (r *Reaper) removeFreed(ctx context.Context, vol objstore.VolumeID) error {
 			ids, err = r.freedOnOSDs(v, vol)
 			return err
 		})
-		if err != nil || len(ids) == 0 {
+		if ids = r.due(vol, ids); err != nil || len(ids) == 0 || r.store.Map().Site.ReadOnly() {
 			return err
 		}
 		if err := r.store.Sync(ctx, pg); err != nil {

@@ -14,7 +14,7 @@ import (
 var layers = [][]string{
 	{"objstore", "guard", "mon/pki", "internal", "internal/mon/moncmd"},
 	{"objstore/client", "objstore/seal", "objstore/pool", "objstore/s3", "objstore/ship", "objstore/keep", "objstore/pack", "objstore/tier", "objstore/internal/upload"},
-	{"osd", "mon", "cachefs"},
+	{"osd", "internal/osd/siteapi", "mon", "cachefs"},
 	{"osd/osdrpc", "mon/monrpc", "mon/member", "fusefs"},
 	{"cachefs/stack"},
 	{"cachefs/mailstore", "internal/objstore", "internal/osd", "internal/mon", "internal/cachefs", "internal/fusefs"},

@@ -39,6 +39,7 @@ var rules = map[objstore.HealthCode]rule{
 	objstore.PoolSlow:          {mon.HealthWarn, "the provider throttles requests"},
 	objstore.PoolVersioned:     {mon.HealthWarn, "the provider keeps deleted objects"},
 	objstore.ServiceDown:       {mon.HealthWarn, "the mount runs without its S3 gateway, metrics or profiles"},
+	objstore.SiteReadOnly:      {mon.HealthWarn, "the cluster accepts no mail"},
 }
 
 // Raise adds a check to st for each error that is not nil. An error without a

@@ -72,3 +72,11 @@ var (
 	FailbackStatus = returning[moncmd.Failback](moncmd.FailbackStatus)
 	MonRejoin      = returning[string](moncmd.MonRejoin)
 )
+
+// The commands behind replication between sites and restores.
+var (
+	SiteGet    = returning[mon.SiteState](moncmd.SiteGet)
+	SiteSet    = returning[*objstore.Map](moncmd.SiteSet)
+	SiteReport = returning[moncmd.None](moncmd.SiteReport)
+	SiteUsers  = returning[moncmd.None](moncmd.SiteUsers)
+)

@@ -61,6 +61,9 @@ func (m *Mirror) noteChanges(d volume.Delta) {
 // Empty removes what was freed in outside pools until the last round: remove does it,
 // once that is shipped.
 func (m *Mirror) Empty(ctx context.Context, remove func(context.Context, *objstore.Pool, []string) error) error {
+	if m.now.Load().Site.ReadOnly() { // the other site may send a freed chunk again
+		return nil
+	}
 	freed, err := m.freedOutside()
 	if err != nil {
 		return err

@@ -57,7 +57,7 @@ func (g *Group) Apply(ctx context.Context, r objstore.Request, c objstore.Change
 	if err != nil || len(delta) == 0 {
 		return nil, res, g.position(g.executed), err
 	}
-	if refusal != nil {
+	if refusal = cmp.Or(siteRefusal(g.set.store.Map().Site, &g.st, r.Session, r.Made != 0), refusal); refusal != nil {
 		return nil, objstore.Result{}, at, refusal
 	}
 	if invariant.Enabled {
@@ -98,6 +98,9 @@ func (g *Group) Relocate(ctx context.Context, r objstore.Request, c objstore.Rel
 		if before, made, err := g.results.result(&g.st, r); made || err != nil {
 			return nil, before, g.position(g.executed), err
 		}
+	}
+	if err := siteRefusal(g.set.store.Map().Site, &g.st, r.Session, false); err != nil {
+		return nil, res, at, err
 	}
 	// The end of a lease is logged under mu. After it, the new chunk may have been collected.
 	if lease, ok := objstore.LeaseOf(ctx); ok && !g.clients.MayChange(lease.Session) {

@@ -100,6 +100,9 @@ func (g *Group) splitIfDue(m *objstore.Map) error {
 	if m.Meta().Stride(g.id) <= g.st.Span().Stride || g.membersChanging() {
 		return nil
 	}
+	if committing, err := g.st.Get([]byte(CommittingKey)); err != nil || committing != nil {
+		return err
+	}
 	if err := g.set.store.RoomToFlush(); err != nil {
 		return err
 	}
@@ -141,8 +144,8 @@ func (g *Group) membersChanging() bool {
 func (g *Group) planSplit() (*split, error) {
 	s := &split{stride: 2 * g.st.Span().Stride, members: g.members}
 	child := engine.Span{PG: s.child(g.id), First: g.st.Span().First, Stride: s.stride}
-	for _, prefix := range []byte{coherence.OwnerPrefix, coherence.SessionPrefix, ResultPrefix} {
-		err := g.st.Scan([]byte{prefix}, nil, func(key, value []byte) bool {
+	for _, prefix := range [][]byte{{coherence.OwnerPrefix}, []byte(FrozenKey), {coherence.SessionPrefix}, {ResultPrefix}} {
+		err := g.st.Scan(prefix, nil, func(key, value []byte) bool {
 			w := volume.Write{Key: bytes.Clone(key), Value: append([]byte{}, value...)}
 			if vol, isOwner := coherence.ParseOwnerKey(key); isOwner {
 				if !child.Holds(vol) {

@@ -73,6 +73,9 @@ func (g *Group) applyOne(all *overlay, r objstore.Request, m objstore.Made) objs
 	if g.clients.Owner(vol) != r.Session {
 		return objstore.Outcome{Err: fmt.Errorf("volume %d: %w", vol, objstore.Shared)}
 	}
+	if err := siteRefusal(g.set.store.Map().Site, &g.st, r.Session, true); err != nil {
+		return objstore.Outcome{Err: err}
+	}
 	delta, res, err := volume.ApplyWithTrash(all, m.Change, m.When, g.set.opt.Host.TrashPolicy())
 	if err != nil {
 		return objstore.Outcome{Err: err}

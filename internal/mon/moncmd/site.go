@@ -1,0 +1,76 @@
+package moncmd
+
+import (
+	"encoding/json"
+	"time"
+
+	"pillarbox/objstore"
+)
+
+// The commands behind replication between sites and restores. Programs send them all the
+// time, so the audit log records only changes of the role.
+var (
+	SiteSet    = declare[SiteChange](Spec{Name: "site set", Access: AdminQuery, Feature: objstore.FeatureSites})
+	SiteReport = declare[SiteProgress](Spec{Name: "site report", Access: AdminQuery})
+	SiteGet    = declareBare(Spec{Name: "site get", Access: AdminQuery})
+	SiteUsers  = declare[SiteUserBatch](Spec{Name: "site users", Access: AdminQuery})
+)
+
+// SiteChange replaces the parts of the map that concern another site. It fails with Stale
+// unless the map has the given epoch. The monitor sets Site.Since and Site.FirstSession.
+type SiteChange struct {
+	Epoch    uint64        `json:"epoch"`
+	Site     objstore.Site `json:"site"`
+	Settings *SiteSettings `json:"settings,omitempty"`
+	Session  uint64        `json:"session,omitempty"` // new session IDs must exceed it
+}
+
+// SiteSettings are the settings that belong to the mail, and not to the machines.
+type SiteSettings struct {
+	Pools       []objstore.Pool      `json:"pools"`
+	Rules       []objstore.PoolRule  `json:"rules"`
+	Trash       objstore.TrashRules  `json:"trash"`
+	Tier        objstore.TierRules   `json:"tier"`
+	Compression objstore.Compression `json:"compression"`
+}
+
+// SiteProgress is a report of 'pillarbox replicate'.
+type SiteProgress struct {
+	Since   uint64 `json:"since"`             // of the receiving cluster's role
+	Contact bool   `json:"contact,omitempty"` // the peer's monitors respond
+	Silent  bool   `json:"silent,omitempty"`  // they were asked, and did not
+	Session uint64 `json:"session,omitempty"` // the peer's last session ID
+	Problem string `json:"problem,omitempty"`
+
+	// The standby has all changes up to AsOf, which was Lag ago. Zero keeps the last value.
+	AsOf time.Time     `json:"as_of,omitzero"`
+	Lag  time.Duration `json:"lag,omitempty"`
+	// Missing lists the chunks that are unreadable at the primary. Nil keeps the last list.
+	Missing []objstore.ChunkID `json:"missing"`
+}
+
+// SiteUserBatch changes the S3 users of a cluster that receives mail.
+type SiteUserBatch struct {
+	Since  uint64            `json:"since"`
+	Remove []string          `json:"remove,omitempty"`
+	Put    []json.RawMessage `json:"put,omitempty"` // values of mon.S3User, with secrets in clear
+}
+
+func (r *SiteChange) params() []param    { return document("change", r) }
+func (r *SiteProgress) params() []param  { return document("progress", r) }
+func (r *SiteUserBatch) params() []param { return document("secret-users", r) }
+
+// document sends a whole request as one option in JSON.
+func document[T SiteChange | SiteProgress | SiteUserBatch](name string, r *T) []param {
+	p := arg(r, codec[T]{
+		func(v T) string { b, _ := json.Marshal(v); return string(b) }, // these types always encode
+		func(s string) (v T, _ error) {
+			if err := json.Unmarshal([]byte(s), &v); err != nil {
+				return v, invalid("option %s: %v", name, err)
+			}
+			return v, nil
+		},
+	})
+	p.option = name
+	return []param{p}
+}

@@ -1,0 +1,145 @@
+package mon
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+	"strconv"
+
+	"pillarbox/internal/mon/moncmd"
+	"pillarbox/objstore"
+)
+
+// The monitors store a cluster's site role. Package cmd/internal/site decides on its changes,
+// because only that sees both clusters.
+
+func setSite(m *Monitor, ctx context.Context, req moncmd.SiteChange) (*objstore.Map, error) {
+	was, err := m.Map(ctx)
+	if err != nil {
+		return nil, err
+	}
+	last, err := raiseSession(ctx, m, req.Session)
+	if err != nil {
+		return nil, err
+	}
+	req.Site.Since, req.Site.FirstSession = was.Site.Since, was.Site.FirstSession
+	if req.Site.Role != was.Site.Role || req.Site.Source != was.Site.Source {
+		req.Site.Since = req.Epoch + 1
+	}
+	if req.Site.Receives() && (was.Site.Role == objstore.SiteAlone || req.Site.Source != was.Site.Source) {
+		if err := refuseConnected(ctx, m); err != nil {
+			return nil, err
+		}
+		req.Site.FirstSession = last + 1
+	}
+	next := was.Clone()
+	if err := applySite(next, req); err != nil || sameMap(was, next) {
+		return was, err
+	}
+	update := func() (err error) {
+		next, err = m.Update(ctx, func(cm *objstore.Map) error { return applySite(cm, req) })
+		return err
+	}
+	if req.Site.Role == was.Site.Role {
+		err = update()
+	} else {
+		err = m.audited(ctx, CommandText("site", "role", cmp.Or(string(req.Site.Role), "none")), update)
+	}
+	return next, err
+}
+
+func applySite(cm *objstore.Map, req moncmd.SiteChange) error {
+	if cm.Epoch != req.Epoch {
+		return fmt.Errorf("the cluster map has changed since epoch %d: %w", req.Epoch, objstore.Stale)
+	}
+	cm.Site = req.Site
+	cm.Enable(objstore.FeatureSites)
+	s := req.Settings
+	if s == nil {
+		return nil
+	}
+	if !cm.Site.Receives() {
+		return fmt.Errorf("only a standby or a cluster that is being restored takes another's settings: %w", objstore.NotPermitted)
+	}
+	cm.Pools, cm.Rules, cm.Trash, cm.Tier, cm.Compression = s.Pools, s.Rules, s.Trash, append(objstore.TierRules{}, s.Tier...), s.Compression
+	if err := cm.Validate(); err != nil {
+		return err
+	}
+	if cm.Witness() != nil {
+		addWitnessTierRule(cm)
+	}
+	return nil
+}
+
+func sameMap(a, b *objstore.Map) bool {
+	x, errA := json.Marshal(a)
+	y, errB := json.Marshal(b)
+	return errA == nil && errB == nil && bytes.Equal(x, y)
+}
+
+// refuseConnected fails if a client is connected whose session could not write afterwards.
+func refuseConnected(ctx context.Context, m *Monitor) error {
+	clients, err := m.cmdClientList(ctx, moncmd.None{})
+	for _, c := range clients {
+		if c.Connected && (c.Kind == MountClient || c.Kind == GatewayClient || c.Kind == LibraryClient) {
+			return fmt.Errorf("a %s on host %q uses the cluster; stop it for now, or wait up to %v if it has stopped: %w", c.Kind, c.Host, contactLost, objstore.NotPermitted)
+		}
+	}
+	return err
+}
+
+// raiseSession makes new session IDs exceed floor, and returns the last one that is used up.
+func raiseSession(ctx context.Context, m *Monitor, floor uint64) (uint64, error) {
+	for {
+		last, rev, err := m.lastSession(ctx)
+		if err != nil || last >= floor {
+			return last, err
+		}
+		if floor >= maxSession {
+			return 0, fmt.Errorf("session ID %d: %w", floor, objstore.Invalid)
+		}
+		if _, err := m.swap(ctx, keySession, rev, strconv.AppendUint(nil, floor, 10)); err != nil {
+			return 0, err
+		}
+	}
+}
+
+// siteSince returns the site, and fails with Stale if its role has changed.
+func siteSince(ctx context.Context, m *Monitor, since uint64) (objstore.Site, error) {
+	cm, err := m.Map(ctx)
+	if err != nil {
+		return objstore.Site{}, err
+	}
+	if cm.Site.Since != since || cm.Site.Role == objstore.SiteAlone {
+		return cm.Site, fmt.Errorf("the cluster's role has changed: %w", objstore.Stale)
+	}
+	return cm.Site, nil
+}
+
+func setSiteUsers(m *Monitor, ctx context.Context, req moncmd.SiteUserBatch) (none moncmd.None, _ error) {
+	site, err := siteSince(ctx, m, req.Since)
+	if err != nil {
+		return none, err
+	}
+	if !site.Receives() {
+		return none, fmt.Errorf("a %s cluster receives no S3 users: %w", site.Role, objstore.NotPermitted)
+	}
+	users := make([]S3User, len(req.Put))
+	for i, b := range req.Put {
+		if err := json.Unmarshal(b, &users[i]); err != nil {
+			return none, fmt.Errorf("S3 user: %w: %w", objstore.Invalid, err)
+		}
+	}
+	err = m.changeS3(ctx, func(s *s3Store) error {
+		for _, id := range req.Remove {
+			s.changes[id] = nil
+		}
+		return nil
+	})
+	if err != nil {
+		return none, err
+	}
+	return none, m.KeepS3(ctx, users)
+}

@@ -1,0 +1,124 @@
+package osdrpc
+
+import (
+	"context"
+	"math"
+
+	"pillarbox/internal/osd/siteapi"
+	"pillarbox/objstore"
+	"pillarbox/objstore/volume"
+	"pillarbox/osd"
+	"pillarbox/osd/osdrpc/osdv1"
+)
+
+// siteBackend is an optional extension of Backend.
+type siteBackend interface{ Site() siteapi.Service }
+
+var _ siteBackend = (*osd.OSD)(nil)
+
+type siteServer struct {
+	osdv1.UnimplementedSiteServer
+	backend siteBackend
+}
+
+func (s *siteServer) Receive(ctx context.Context, m *osdv1.SiteBatch) (*osdv1.SiteReceipt, error) {
+	delta, err := volume.ParseDelta(m.GetDelta())
+	if err != nil {
+		return nil, err
+	}
+	r, err := s.backend.Site().Receive(ctx, m.GetPg(), siteapi.Batch{
+		Since: m.GetSince(), Lane: siteapi.Lane{ID: m.GetLane(), Stride: m.GetStride()}, Writer: m.GetWriter(), Seq: m.GetSeq(),
+		Mode: siteapi.Mode(min(m.GetMode(), math.MaxUint8)), Delta: delta, Position: m.GetPosition(),
+	})
+	return &osdv1.SiteReceipt{Position: r.Position, External: chunksToWire(r.External)}, err
+}
+
+func (s *siteServer) Freeze(ctx context.Context, m *osdv1.FreezeRequest) (*osdv1.Done, error) {
+	return &osdv1.Done{}, s.backend.Site().Freeze(ctx, m.GetPg(), m.GetSince(), m.GetFork())
+}
+
+func (s *siteServer) Survey(ctx context.Context, m *osdv1.GroupRequest) (*osdv1.SiteSurvey, error) {
+	survey, err := s.backend.Site().Survey(ctx, m.GetPg())
+	resp := &osdv1.SiteSurvey{Forks: map[uint32]uint64{}}
+	for _, v := range survey.Volumes {
+		resp.Volumes = append(resp.Volumes, &osdv1.SiteVolume{Id: uint32(v.ID), Removed: v.Removed, Empty: v.Empty})
+	}
+	for vol, next := range survey.Forks {
+		resp.Forks[uint32(vol)] = next
+	}
+	return resp, err
+}
+
+func (s *siteServer) Referenced(ctx context.Context, m *osdv1.WantedChunksRequest) (*osdv1.Answers, error) {
+	var d decoder
+	ids := d.chunks(m.GetIds(), osd.MaxChunkList)
+	if d.err != nil {
+		return nil, d.err
+	}
+	used, err := s.backend.Site().Referenced(ctx, m.GetPg(), ids)
+	return &osdv1.Answers{Yes: used}, err
+}
+
+func (s *siteServer) ChunkSize(ctx context.Context, m *osdv1.ChunkID) (*osdv1.SiteChunkSize, error) {
+	var d decoder
+	id := d.chunk(m)
+	if d.err != nil {
+		return nil, d.err
+	}
+	size, err := s.backend.Site().ChunkSize(ctx, id)
+	return &osdv1.SiteChunkSize{Size: uint32(size)}, err
+}
+
+// Site returns the OSD's service for replication between sites and for restores. It needs
+// an admin's credentials.
+func (c *Conn) Site() siteapi.Service { return siteConn{c} }
+
+type siteConn struct{ c *Conn }
+
+func (s siteConn) short() osdv1.SiteClient { return osdv1.NewSiteClient(s.c.short) }
+
+func (s siteConn) Receive(ctx context.Context, pg uint32, b siteapi.Batch) (siteapi.Receipt, error) {
+	delta := b.Delta.AppendTo(nil)
+	m, err := osdv1.NewSiteClient(s.c.linkFor(len(delta))).Receive(ctx, &osdv1.SiteBatch{
+		Pg: pg, Since: b.Since, Lane: b.Lane.ID, Stride: b.Lane.Stride, Writer: b.Writer, Seq: b.Seq, Mode: uint32(b.Mode), Delta: delta, Position: b.Position,
+	})
+	var d decoder
+	r := siteapi.Receipt{Position: m.GetPosition(), External: d.chunks(m.GetExternal(), maxHeld)}
+	if d.err != nil {
+		return r, s.c.bad("%v", d.err)
+	}
+	return r, s.c.fail(ctx, err)
+}
+
+func (s siteConn) Freeze(ctx context.Context, pg uint32, since uint64, fork bool) error {
+	_, err := s.short().Freeze(ctx, &osdv1.FreezeRequest{Pg: pg, Since: since, Fork: fork})
+	return s.c.fail(ctx, err)
+}
+
+func (s siteConn) Survey(ctx context.Context, pg uint32) (siteapi.Survey, error) {
+	m, err := s.short().Survey(ctx, &osdv1.GroupRequest{Pg: pg})
+	survey := siteapi.Survey{Forks: map[objstore.VolumeID]uint64{}}
+	for _, v := range m.GetVolumes() {
+		survey.Volumes = append(survey.Volumes, siteapi.Volume{ID: objstore.VolumeID(v.GetId()), Removed: v.GetRemoved(), Empty: v.GetEmpty()})
+	}
+	for vol, next := range m.GetForks() {
+		survey.Forks[objstore.VolumeID(vol)] = next
+	}
+	return survey, s.c.fail(ctx, err)
+}
+
+func (s siteConn) Referenced(ctx context.Context, pg uint32, ids []objstore.ChunkID) ([]bool, error) {
+	m, err := s.short().Referenced(ctx, &osdv1.WantedChunksRequest{Pg: pg, Ids: chunksToWire(ids)})
+	if err == nil && len(m.GetYes()) != len(ids) {
+		return nil, s.c.bad("%d results for %d chunks", len(m.GetYes()), len(ids))
+	}
+	return m.GetYes(), s.c.fail(ctx, err)
+}
+
+func (s siteConn) ChunkSize(ctx context.Context, id objstore.ChunkID) (int, error) {
+	m, err := s.short().ChunkSize(ctx, chunkToWire(id))
+	if m.GetSize() > objstore.StoredMax {
+		return 0, s.c.bad("a chunk of %d bytes", m.GetSize())
+	}
+	return int(m.GetSize()), s.c.fail(ctx, err)
+}
