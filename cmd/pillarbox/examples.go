@@ -162,7 +162,13 @@ var examples = map[string][]string{
 		"pillarbox rebuild --from cloud.json --key-file mail.keys --dry-run",
 		"pillarbox rebuild --from cloud.json --key-file mail.keys --data /var/lib/pillarbox/store",
 		"pillarbox rebuild --from /backup --key-file mail.keys --at 2d --account example.org/alice --to /srv/alice",
+		"pillarbox rebuild --from /backup --key-file mail.keys --conf /etc/pillarbox --map-pool cold=3",
 	},
+	"pillarbox replicate": {"pillarbox replicate --conf /root/standby --peer /root/primary"},
+	"pillarbox demote":    {"pillarbox demote"},
+	"pillarbox promote":   {"pillarbox promote"},
+	"pillarbox rejoin":    {"pillarbox rejoin --conf /root/old --peer /root/new --key-file mail.keys --dry-run"},
+	"pillarbox detach":    {"pillarbox detach --yes"},
 	"pillarbox key": {
 		"pillarbox key create --key-file mail.keys",
 		"pillarbox key ls --key-file mail.keys /mail",

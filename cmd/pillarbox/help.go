@@ -26,6 +26,7 @@ func categories() []category {
 		{"Cluster administration", []string{"init", "mon", "osd", "pool", "balancer", "set", "unset", "failover", "failback"}},
 		{"Access control", []string{"token", "join", "auth", "client", "audit"}},
 		{"Integrity and disaster recovery", []string{"fsck", "scrub", "verify", "backup", "ship", "rebuild"}},
+		{"A second site", []string{"replicate", "demote", "promote", "rejoin", "detach"}},
 		{"Encryption", []string{"key", "destroy-keys"}},
 		{"Cache and performance", []string{"cache", "warmup", "profile", "bench"}},
 		{"General", []string{"settings", "help", "version"}},

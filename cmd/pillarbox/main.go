@@ -59,6 +59,7 @@ func newApp(stdout, stderr io.Writer) *cli.App {
 			handingOver("data", initCommand()), withSettings("mon", unprivileged("data", monCommand())), withSettings("osd", unprivileged("data", osdCommand())),
 			handingOver("conf", joinCommand()), scrubCommand(), whereCommand(), pgCommand(), withSettings("s3", unprivileged("conf", s3Command())), keyCommand(), destroyKeysCommand(), verifyCommand(),
 			withSettings("ship", unprivileged("data", shipCommand())), withSettings("backup", backupCommand()), handingOver("data", rebuildCommand()),
+			withSettings("replicate", unprivileged("conf", replicateCommand())), demoteCommand(), promoteCommand(), rejoinCommand(), detachCommand(),
 			unprivileged("data", failoverCommand()), failbackCommand(), compressionCommand(), withSettings(dashboardTable, dashboardCommand()),
 			trashCommand(), imageCommand(), tierCommand(), settingsCommand(), manualCommand(), completeCommand(),
 		}, clusterCommands()...),

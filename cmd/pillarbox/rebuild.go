@@ -12,6 +12,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"pillarbox/cmd/internal/shipping"
+	"pillarbox/cmd/internal/site"
 	"pillarbox/internal/fusefs/mountpoint"
 	"pillarbox/internal/plural"
 	"pillarbox/internal/terminal"
@@ -19,16 +20,20 @@ import (
 
 func rebuildCommand() *cli.Command {
 	return &cli.Command{
-		Name: "rebuild", Aliases: []string{"restore"}, Usage: "restore a single-node store or one account from shipped data or a backup", ArgsUsage: " ",
+		Name: "rebuild", Aliases: []string{"restore"}, Usage: "restore a single-node store, a cluster or one account from shipped data or a backup", ArgsUsage: " ",
 		Description: "DIR must be empty or hold an interrupted rebuild, which then restarts from the beginning. Afterwards, run " +
 			"'pillarbox up' with the usual options. A rebuild of the store from shipped data fences the old host: it stops if it " +
-			"is running and cannot serve the store again. Restoring a backup or one account does not affect the live store.",
+			"is running and cannot serve the store again. Restoring a backup or one account does not affect the live store. " +
+			"Nor does a restore into a cluster, which continues where it was interrupted.",
 		Flags: []cli.Flag{
 			&cli.StringFlag{Name: "from", Usage: "pool configuration `FILE`, as passed to --pool, or the location of backups"},
 			&cli.StringFlag{Name: "key-file", Usage: "`FILE` with the master keys"},
 			&cli.StringFlag{Name: "backup", Usage: "with shipped data: take missing bodies from the backups in `LOCATION`"},
 			&cli.StringFlag{Name: "at", Usage: "restore the state at `TIME`, such as \"2026-03-01 14:30\" (local time) or 90m (ago); from backups, the latest that is not after it"},
 			&cli.StringFlag{Name: "data", Usage: "data `DIR` to create"},
+			&cli.StringFlag{Name: "conf", Usage: "restore into the new, empty cluster whose admin credentials are in `DIR` (instead of --data)"},
+			mapPoolFlag(),
+			&cli.StringSliceFlag{Name: "new-pool", Usage: "with --conf: the new, empty location of an external pool, as `NAME=FILE`"},
 			&cli.BoolFlag{Name: "dry-run", Usage: "check the keys, metadata and every body that a restore needs, without fencing the old host (instead of --data)"},
 			&cli.BoolFlag{Name: "allow-stale", Usage: "use the shipped state even if the pool has signs of a newer one; may lose acknowledged mail"},
 			&cli.StringFlag{Name: "account", Usage: "restore only the account at `PATH` below the mount point, as plain files (instead of --data)"},
@@ -44,10 +49,16 @@ func rebuildCommand() *cli.Command {
 			switch account, data, dry := c.String("account") != "", c.String("data") != "", c.Bool("dry-run"); {
 			case account != (c.String("to") != ""):
 				return usageError("--account PATH and --to DIR must be used together")
+			case c.String("conf") != "":
+				if account || data || dry {
+					return usageError("--conf cannot be combined with --data, --dry-run or --account")
+				}
+			case c.IsSet("map-pool") || c.IsSet("new-pool"):
+				return usageError("--map-pool and --new-pool need --conf")
 			case account && (data || dry):
 				return usageError("--account cannot be combined with --data or --dry-run")
 			case !account && data == dry:
-				return usageError("rebuild needs --data DIR, or --dry-run, or --account PATH with --to DIR")
+				return usageError("rebuild needs --data DIR, or --dry-run, or --account PATH with --to DIR, or --conf DIR")
 			}
 			return runRebuild(c)
 		},
@@ -71,11 +82,22 @@ func runRebuild(c *cli.Context) error {
 	if c.Bool("dry-run") {
 		activity = "reading"
 	}
+	if c.String("conf") != "" {
+		access, err := siteAccess(c, "conf", "new-pool")
+		layouts, layoutErr := site.ParseLayouts(c.StringSlice("map-pool"))
+		if err := cmp.Or(err, layoutErr); err != nil {
+			return err
+		}
+		activity = "preparing the cluster"
+		opt.Cluster = &shipping.ClusterTarget{Access: access, Layouts: layouts, Step: func(step string) { activity = step; opt.Progress(0, 0) }}
+	}
 	defer interruptible(c)()
 	progress := startProgress(c.App.ErrWriter, activity)
 	opt.Progress = func(done, total int64) { progress.show(activity, done, total) }
 	r, err := shipping.Rebuild(c.Context, opt)
-	if progress.close(); err != nil {
+	if progress.close(); err != nil && opt.Cluster != nil && c.Err() != nil {
+		return fmt.Errorf("the restore was interrupted; repeat the command to continue: %w", c.Err())
+	} else if err != nil {
 		return err
 	}
 	return errors.Join(rebuiltError(opt, r), show(c, r, func(w io.Writer) error {
@@ -95,6 +117,8 @@ func rebuiltError(opt shipping.RebuildOptions, r shipping.Rebuilt) error {
 			parts = append(parts, "to take missing bodies from a backup, repeat the command with --backup LOCATION")
 			if opt.Dir != "" {
 				parts[len(parts)-1] += " and an empty directory"
+			} else if opt.Cluster != nil {
+				parts[len(parts)-1] += " and an empty cluster"
 			}
 		}
 		return failure(exitDamaged, "%s", strings.Join(parts, "; "))
@@ -139,6 +163,8 @@ func rebuiltText(opt shipping.RebuildOptions, r shipping.Rebuilt) (text string) 
 			text += "not restored, because its data is missing: " + terminal.Quote(path) + "\n"
 		}
 		return text + fmt.Sprintf("restored %s, %s, in %s\n", plural.Count(r.Account.Files, "file", "files"), formatSize(r.Account.Bytes), terminal.Quote(opt.To))
+	case opt.Cluster != nil:
+		return text + fmt.Sprintf("restored store %s into cluster %s, which now accepts mail.\nMount it with --key-file %s, and give it new locations for backups and log shipping.\n", r.FSID, r.Cluster, shellQuote(opt.KeyFile))
 	case opt.Dir == "" && backup:
 		return text + fmt.Sprintf("store %s of host %s: %s\n", r.FSID, r.Host, size)
 	case opt.Dir == "":

@@ -34,6 +34,7 @@ func settingsTables() []settingsTable {
 		{"osd", osdCommand, func(c *cli.Context) error { return errorOf(parseOSD(c)) }},
 		{"s3", s3Command, func(c *cli.Context) error { return errorOf(parseGateway(c)) }},
 		{"ship", shipCommand, func(c *cli.Context) error { return cmp.Or(errorOf(daemonOptions(c)), errorOf(parseShipper(c))) }},
+		{"replicate", replicateCommand, func(c *cli.Context) error { return cmp.Or(errorOf(daemonOptions(c)), errorOf(parseReplicator(c))) }},
 		{"backup", backupCommand, func(c *cli.Context) error { return errorOf(parseBackup(c)) }},
 		{dashboardTable, dashboardCommand, func(c *cli.Context) error { return errorOf(parseDashboard(c)) }},
 	}

@@ -3,6 +3,7 @@ package daemon
 import (
 	"context"
 	"errors"
+	"fmt"
 	"os"
 	"time"
 
@@ -40,6 +41,9 @@ func BackUp(ctx context.Context, opt BackupOptions) (_ *adminapi.BackupReport, e
 		return nil, err
 	}
 	defer func() { err = errors.Join(err, cluster.Close()) }()
+	if site := cluster.Map.Site; site.Receives() {
+		return nil, fmt.Errorf("the cluster may lack mail, because its site role is %q; back up the primary, or complete the restore", site.Role)
+	}
 	ctx, stop := whileAccepted(ctx, cluster)
 	defer func() { err = stop(err) }()
 	dir, err := lockMirrorDir(opt.Dir, cluster.Map.FSID)

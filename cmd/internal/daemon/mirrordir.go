@@ -72,7 +72,7 @@ func singleNodeMap(cm *objstore.Map) (*objstore.Map, error) {
 	}
 	m := cm.Clone()
 	m.Founder, m.Mons, m.Flags, m.Ratios = "", nil, nil, objstore.Ratios{}
-	m.Balancer = objstore.Balancer{}
+	m.Balancer, m.Site = objstore.Balancer{}, objstore.Site{}
 	m.OSDs = []objstore.OSDInfo{{ID: 0, Host: host, Weight: 1, Up: true, In: true}}
 	for i := range m.Pools {
 		p := &m.Pools[i]

@@ -53,7 +53,7 @@ func (s *server) overview(w http.ResponseWriter, _ *http.Request) {
 	snap := s.poller.current(now)
 	s.render(w, http.StatusOK, "overview", &overviewPage{
 		frame: s.frameOf(snap, "Overview"), Redundancy: describeRedundancy(snap.status, s.store.singleNode()),
-		Cards: []card{capacityCard(snap.status), growthCard(snap, now), recoveryCard(snap), backupCard(snap, now)},
+		Cards: append([]card{capacityCard(snap.status), growthCard(snap, now), recoveryCard(snap), backupCard(snap, now)}, siteCards(snap.status)...),
 	})
 }
 

@@ -163,3 +163,18 @@ func TestBackupAge(t *testing.T) {
 		}
 	}
 }
+
+func TestStandbyCard(t *testing.T) {
+	st := statusWith(1)
+	if cards := append(siteCards(nil), siteCards(st)...); len(cards) > 0 {
+		t.Errorf("without a second site: %+v", cards)
+	}
+	st.Site = &mon.SiteStatus{Role: objstore.SitePrimary}
+	if c := siteCards(st)[0]; c.Tone != toneUnknown {
+		t.Errorf("before the first copy: %+v", c)
+	}
+	st.Site.LagSeconds, st.Checks = new(int64(90)), []mon.HealthCheck{{Code: "STANDBY_BEHIND"}}
+	if c := siteCards(st)[0]; c.Tone != toneWarn || c.Value != "1m30s" {
+		t.Errorf("90 s behind: %+v", c)
+	}
+}

@@ -34,6 +34,9 @@ func (s Sink) Cluster(st *mon.Status) {
 	s.Gauge("pillarbox_disk_free_bytes", "free bytes on all OSD disks", float64(st.Free))
 	s.Gauge("pillarbox_chunks_missing", "chunks awaiting recovery or rebalancing on all OSDs", float64(missing))
 	s.Backups(st.Backup)
+	if st.Site != nil {
+		s.Site(st.Site)
+	}
 	if st.Shipping != nil {
 		s.ShippingLag(st.Shipping.LagSeconds)
 	}

@@ -4,6 +4,7 @@ import (
 	"math"
 
 	"pillarbox/mon"
+	"pillarbox/objstore"
 )
 
 // Backups reports the age and the completeness of the last backup.
@@ -20,6 +21,17 @@ func (s Sink) Backups(b *mon.BackupStatus) {
 // ShippingLag reports the lag of log shipping, which is nil if it is unknown.
 func (s Sink) ShippingLag(seconds *int64) {
 	s.Gauge("pillarbox_ship_lag_seconds", "age of the newest state that is completely shipped; +Inf if it is unknown", secondsOrInf(seconds))
+}
+
+// Site reports the replication between two sites.
+func (s Sink) Site(site *mon.SiteStatus) {
+	s.Flag("pillarbox_site_primary", "1 if this cluster is the primary site", site.Role == objstore.SitePrimary)
+	s.Gauge("pillarbox_standby_lag_seconds", "age of the newest state that the standby has completely; +Inf if it is unknown", secondsOrInf(site.LagSeconds))
+}
+
+// Replicated reports the work of 'pillarbox replicate'.
+func (s Sink) Replicated(bytes int64) {
+	s.Counter("pillarbox_replicated_bytes_total", "metadata and bodies that were read from the primary site", uint64(bytes))
 }
 
 // secondsOrInf makes an unknown age exceed every alert's threshold.

@@ -27,6 +27,9 @@ func (s *Store) health(ctx context.Context) *mon.Status {
 	if c := s.Client.Stats(); c.GroupsAway > 0 {
 		health.Raise(st, fmt.Errorf("%s %s unreachable; %s not responding", plural.Of(c.GroupsAway, c.Groups, "metadata placement group", "metadata placement groups"), plural.Word(c.GroupsAway, "is", "are"), plural.Count(c.OSDsSilent, "OSD is", "OSDs are")))
 	}
+	if err := m.Site.CheckSession(s.Client.Session().ID); err != nil {
+		health.Raise(st, objstore.SiteReadOnly.Errorf("%w", err))
+	}
 	if space, err := s.Client.StatFS(ctx); err != nil {
 		health.Raise(st, err)
 	} else if space.Avail == 0 {

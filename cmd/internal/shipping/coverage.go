@@ -107,7 +107,7 @@ func countUncovered(ctx context.Context, src Source, shipper *ship.Shipper, refu
 	}
 	var last objstore.Ino
 	for _, vol := range vols {
-		err := eachExtent(ctx, src.OSD, vol, func(_ volume.View, file *objstore.Attr, e objstore.Extent) {
+		err := eachExtent(ctx, osdState{src.OSD}, vol, func(_ volume.View, file *objstore.Attr, e objstore.Extent) {
 			if file.Ino != last && e.Kind == objstore.Pooled && (!copied && cm.OutsideOf(e.Chunk) == nil || lacking[e.Chunk]) {
 				files, last = files+1, file.Ino
 			}

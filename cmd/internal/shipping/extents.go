@@ -27,13 +27,13 @@ func volumesOf(o *osd.OSD) (all []objstore.VolumeID, _ error) {
 }
 
 // eachExtent visits the extents of a volume that refer to chunks, file by file. It includes the trash.
-func eachExtent(ctx context.Context, o *osd.OSD, vol objstore.VolumeID, visit func(volume.View, *objstore.Attr, objstore.Extent)) error {
+func eachExtent(ctx context.Context, s state, vol objstore.VolumeID, visit func(volume.View, *objstore.Attr, objstore.Extent)) error {
 	var last objstore.Ino
 	for after := objstore.MakeIno(vol, 0); ; after = last {
 		if err := context.Cause(ctx); err != nil {
 			return err
 		}
-		err := o.View(o.Map().Group(vol), func(v volume.View) (err error) {
+		err := s.view(vol, func(v volume.View) (err error) {
 			// SelectExtents limits the extents that it selects, but not those that it offers.
 			offer := func(file *objstore.Attr, e objstore.Extent) bool { visit(v, file, e); return false }
 			last, _, err = volume.SelectExtents(v, after, scanPage, offer, func(objstore.ColdFile) bool { return true })

@@ -98,6 +98,9 @@ func (r *rebuild) recoverChunks(ctx context.Context, in *inventory, store chunkS
 // reuses IDs. The backup must also have an unchanged file that uses the chunk.
 func (r *rebuild) matchBackup(ctx context.Context, t time.Time, in *inventory, missing map[objstore.ChunkID]bool) (*snapshot, []objstore.ChunkID, error) {
 	b, err := r.fallback.backups.Get(ctx, t)
+	if err == nil && len(in.volumes) == 1 {
+		b, err = r.fallback.backups.Select(ctx, b, in.volumes...)
+	}
 	if err != nil {
 		return nil, nil, err
 	}
@@ -172,7 +175,7 @@ func (in *inventory) usesOf(ctx context.Context, ids map[objstore.ChunkID]bool) 
 		vols[id.Ino.Volume()] = true
 	}
 	for vol := range vols {
-		err := eachExtent(ctx, in.osd, vol, func(_ volume.View, file *objstore.Attr, e objstore.Extent) {
+		err := eachExtent(ctx, in.state, vol, func(_ volume.View, file *objstore.Attr, e objstore.Extent) {
 			if ids[e.Chunk] {
 				uses[file.Ino] = append(uses[file.Ino], useOf(file, e))
 			}

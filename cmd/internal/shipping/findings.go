@@ -9,7 +9,6 @@ import (
 
 	"pillarbox/objstore"
 	"pillarbox/objstore/volume"
-	"pillarbox/osd"
 )
 
 // Findings describe what a restore cannot bring back. Files in the trash count too.
@@ -26,16 +25,39 @@ func (f Findings) Incomplete() bool { return f.LostFiles+len(f.KeyErrors)+len(f.
 
 // findings checks the structure of the metadata, and names what the inventory lacks.
 func (in *inventory) findings(ctx context.Context) (f Findings, _ error) {
-	tree := osd.LocalTree(in.osd)
+	needsName := map[objstore.VolumeID]bool{}
+	for _, vol := range in.volumes {
+		err := in.view(vol, func(v volume.View) error {
+			exists, needs, err := volume.NeedsName(v, vol)
+			if exists || err != nil {
+				needsName[vol] = needs && err == nil
+			}
+			return err
+		})
+		if err := in.noteDamage(err); err != nil {
+			return f, err
+		}
+	}
+	accounts, err := in.nameAccounts(ctx, needsName)
+	if err != nil {
+		return f, err
+	}
+	return in.checkVolumes(ctx, accounts)
+}
+
+// nameAccounts returns the paths of the accounts. NeedsName has an entry for each volume that exists.
+func (in *inventory) nameAccounts(ctx context.Context, needsName map[objstore.VolumeID]bool) (map[objstore.VolumeID]string, error) {
 	accounts := map[objstore.VolumeID]string{objstore.RootVolume: "/"}
-	err := walk(ctx, tree, objstore.RootVolume, "/", func(ino objstore.Ino, name string) {
+	err := walk(ctx, in.tree(), objstore.RootVolume, "/", func(ino objstore.Ino, name string) {
 		if ino.IsVolumeRoot() {
 			accounts[ino.Volume()] = name
 		}
 	})
-	if err := cmp.Or(in.noteDamage(err), in.noteDamage(in.checkAccounts(accounts))); err != nil {
-		return f, err
-	}
+	return accounts, cmp.Or(in.noteDamage(err), in.noteDamage(in.checkAccounts(accounts, needsName)))
+}
+
+// checkVolumes returns the findings within the inventory's volumes.
+func (in *inventory) checkVolumes(ctx context.Context, accounts map[objstore.VolumeID]string) (f Findings, _ error) {
 	affected := map[objstore.VolumeID]bool{}
 	for id := range in.lost {
 		affected[id.Ino.Volume()] = true
@@ -57,14 +79,18 @@ func (in *inventory) findings(ctx context.Context) (f Findings, _ error) {
 		}
 	}
 	f.MetadataErrors = in.metadataErrors
-	for _, list := range [][]string{f.LostPaths, f.KeyErrors, f.MetadataErrors} {
-		slices.Sort(list)
-	}
+	f.sort()
 	return f, nil
 }
 
+func (f *Findings) sort() {
+	for _, list := range [][]string{f.LostPaths, f.KeyErrors, f.MetadataErrors} {
+		slices.Sort(list)
+	}
+}
+
 // checkAccounts compares the accounts that have a name with the volumes that exist.
-func (in *inventory) checkAccounts(accounts map[objstore.VolumeID]string) error {
+func (in *inventory) checkAccounts(accounts map[objstore.VolumeID]string, needsName map[objstore.VolumeID]bool) error {
 	var pending []objstore.VolumeID // being created or removed
 	err := in.view(objstore.RootVolume, func(v volume.View) (err error) {
 		pending, err = volume.Pending(v)
@@ -73,22 +99,13 @@ func (in *inventory) checkAccounts(accounts map[objstore.VolumeID]string) error 
 	if err != nil {
 		return err
 	}
-	existing := map[objstore.VolumeID]bool{}
-	for _, vol := range in.volumes {
-		var needsName bool
-		err := in.view(vol, func(v volume.View) (err error) {
-			existing[vol], needsName, err = volume.NeedsName(v, vol)
-			return err
-		})
-		if err != nil {
-			return err
-		}
-		if existing[vol] && needsName && accounts[vol] == "" && !slices.Contains(pending, vol) {
+	for vol, needs := range needsName {
+		if needs && accounts[vol] == "" && !slices.Contains(pending, vol) {
 			in.metadataErrors = append(in.metadataErrors, fmt.Sprintf("volume %d: no directory leads to this account", vol))
 		}
 	}
 	for vol, name := range accounts {
-		if !existing[vol] && !slices.Contains(pending, vol) {
+		if _, exists := needsName[vol]; !exists && !slices.Contains(pending, vol) {
 			in.metadataErrors = append(in.metadataErrors, fmt.Sprintf("%s: volume %d is missing", name, vol))
 		}
 	}
@@ -106,7 +123,7 @@ func (in *inventory) checkVolume(vol objstore.VolumeID, account string) error {
 // addFiles adds the files of a volume that use lost or unchecked chunks.
 func (in *inventory) addFiles(ctx context.Context, f *Findings, vol objstore.VolumeID, account string) error {
 	named, unchecked := map[objstore.Ino]bool{}, map[objstore.Ino]bool{} // named has every lost file
-	err := eachExtent(ctx, in.osd, vol, func(_ volume.View, file *objstore.Attr, e objstore.Extent) {
+	err := eachExtent(ctx, in.state, vol, func(_ volume.View, file *objstore.Attr, e objstore.Extent) {
 		if in.lost[e.Chunk] != nil {
 			named[file.Ino] = false
 		} else if in.unchecked[e.Chunk] {
@@ -115,7 +132,7 @@ func (in *inventory) addFiles(ctx context.Context, f *Findings, vol objstore.Vol
 	})
 	f.LostFiles, f.UncheckedFiles = f.LostFiles+len(named), f.UncheckedFiles+len(unchecked)
 	if err == nil && len(named) > 0 {
-		err = walk(ctx, osd.LocalTree(in.osd), vol, account, func(ino objstore.Ino, name string) {
+		err = walk(ctx, in.tree(), vol, account, func(ino objstore.Ino, name string) {
 			if _, lost := named[ino]; lost {
 				named[ino], f.LostPaths = true, append(f.LostPaths, name)
 			}

@@ -14,9 +14,9 @@ import (
 	"pillarbox/osd"
 )
 
-// inventory lists what the files of a restored OSD need, and what of it is lacking.
+// inventory lists what the files of some restored volumes need, and what of it is lacking.
 type inventory struct {
-	osd     *osd.OSD
+	state
 	volumes []objstore.VolumeID
 	chunks  map[objstore.ChunkID]uint32 // pooled ones, with the number of bytes that files use
 
@@ -29,21 +29,32 @@ type inventory struct {
 	unchecked map[objstore.ChunkID]bool  // their pool could not be asked
 }
 
-// takeInventory unwraps the account keys, looks up the small bodies and lists the pooled chunks.
-func takeInventory(ctx context.Context, o *osd.OSD, masters *seal.MasterKeys) (_ *inventory, err error) {
-	in := &inventory{
-		osd: o, chunks: map[objstore.ChunkID]uint32{}, lost: map[objstore.ChunkID]error{}, unchecked: map[objstore.ChunkID]bool{},
+func newInventory(s state) *inventory {
+	return &inventory{
+		state: s, chunks: map[objstore.ChunkID]uint32{}, lost: map[objstore.ChunkID]error{}, unchecked: map[objstore.ChunkID]bool{},
 		keys: map[objstore.VolumeID][]byte{}, keyErrors: map[objstore.VolumeID]error{},
 	}
-	if in.volumes, err = volumesOf(o); err != nil {
+}
+
+// takeInventory adds all volumes of an OSD.
+func takeInventory(ctx context.Context, o *osd.OSD, masters *seal.MasterKeys) (*inventory, error) {
+	all, err := volumesOf(o)
+	if err != nil {
 		return nil, err
 	}
-	for _, vol := range in.volumes {
-		if err := in.noteDamage(errors.Join(in.addKey(vol, masters), in.addChunks(ctx, vol))); err != nil {
+	in := newInventory(osdState{o})
+	for _, vol := range all {
+		if err := in.add(ctx, vol, masters); err != nil {
 			return nil, err
 		}
 	}
 	return in, nil
+}
+
+// add unwraps a volume's key, looks up its small bodies and lists its pooled chunks.
+func (in *inventory) add(ctx context.Context, vol objstore.VolumeID, masters *seal.MasterKeys) error {
+	in.volumes = append(in.volumes, vol)
+	return in.noteDamage(errors.Join(in.addKey(vol, masters), in.addChunks(ctx, vol)))
 }
 
 // noteDamage records an error about damaged metadata, so that the restore continues. It returns other errors.
@@ -53,10 +64,6 @@ func (in *inventory) noteDamage(err error) error {
 	}
 	in.metadataErrors = append(in.metadataErrors, err.Error())
 	return nil
-}
-
-func (in *inventory) view(vol objstore.VolumeID, fn func(volume.View) error) error {
-	return in.osd.View(in.osd.Map().Group(vol), fn)
 }
 
 func (in *inventory) addKey(vol objstore.VolumeID, masters *seal.MasterKeys) error {
@@ -78,7 +85,7 @@ func (in *inventory) addKey(vol objstore.VolumeID, masters *seal.MasterKeys) err
 
 func (in *inventory) addChunks(ctx context.Context, vol objstore.VolumeID) error {
 	var failed error
-	err := eachExtent(ctx, in.osd, vol, func(v volume.View, _ *objstore.Attr, e objstore.Extent) {
+	err := eachExtent(ctx, in.state, vol, func(v volume.View, _ *objstore.Attr, e objstore.Extent) {
 		if e.Kind == objstore.Pooled {
 			in.chunks[e.Chunk] = max(in.chunks[e.Chunk], e.ChunkOff+e.Len)
 		} else if body, err := v.Get(volume.BodyKey(e.Chunk)); err != nil {

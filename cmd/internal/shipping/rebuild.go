@@ -30,7 +30,7 @@ const skippedSessions = 4096
 // manifestAttempts is how often a rebuild that has fenced the old host asks for a current manifest.
 const manifestAttempts = 10
 
-// RebuildOptions configure Rebuild. Without Dir and Account, it only reads.
+// RebuildOptions configure Rebuild. Without Dir, Cluster and Account, it only reads.
 type RebuildOptions struct {
 	From    string // a pool configuration file, or a backup directory
 	KeyFile string
@@ -41,6 +41,8 @@ type RebuildOptions struct {
 	AllowStale bool // use the shipped state even if the pool has signs of a newer one
 
 	Dir string // resolved: the data directory to create
+
+	Cluster *ClusterTarget
 
 	// MirrorOf is the FSID of a running cluster whose shipper takes over in Dir. The
 	// directory then gets no bodies of OSD pools, and cannot be mounted.
@@ -68,11 +70,14 @@ type Rebuilt struct {
 	Changes []Change       `json:"changes,omitempty"` // of a store's settings
 
 	FromBackup int `json:"chunks_from_backup,omitempty"` // see RebuildOptions.Backup
+
+	Cluster string `json:"cluster,omitempty"` // the FSID of the cluster that was filled
+	Resumed bool   `json:"resumed,omitempty"`
 	Findings
 }
 
-// Rebuild restores a single-node store or one account. Only the rebuild of a
-// store from shipped data fences the old host; all others leave the source unchanged.
+// Rebuild restores a single-node store, a cluster or one account. Only the rebuild of a
+// single-node store from shipped data fences the old host; all others leave the source unchanged.
 func Rebuild(ctx context.Context, opt RebuildOptions) (_ Rebuilt, err error) {
 	defer func() {
 		if errors.Is(err, ship.ErrStale) {
@@ -114,6 +119,8 @@ func Rebuild(ctx context.Context, opt RebuildOptions) (_ Rebuilt, err error) {
 	switch {
 	case opt.Account != "":
 		err = r.restoreAccount(ctx, s)
+	case opt.Cluster != nil:
+		err = r.restoreCluster(ctx, s)
 	case opt.Dir != "":
 		err = r.restoreStore(ctx, s, location)
 	default:

@@ -26,13 +26,21 @@ type retaining struct{ pool.Store }
 
 func (retaining) Delete(context.Context, []string) error { return nil }
 
-// releaser returns the function for ship.Options.Release.
+// releaser returns the function for ship.Options.Release. A former primary can receive a freed
+// chunk again from the other site. So a chunk that may be in use is left to orphan collection.
 func releaser(src Source) func(context.Context, []objstore.ChunkID) error {
 	stores := &openPools{open: src.Open, stores: map[string]pool.Store{}}
 	return func(ctx context.Context, ids []objstore.ChunkID) error {
 		cm, names := src.Map(), map[*objstore.Pool][]string{}
+		if cm.Site.ReadOnly() {
+			return nil
+		}
 		for _, id := range ids {
-			if p := cm.OutsideOf(id); p != nil {
+			p := cm.OutsideOf(id)
+			if p == nil {
+				continue
+			}
+			if referenced, err := (chunkSource{src}).References(id); !referenced && err == nil {
 				names[p] = append(names[p], pool.Name(id))
 			}
 		}

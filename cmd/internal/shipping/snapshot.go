@@ -25,6 +25,9 @@ type snapshot struct {
 	pools  *openPools   // nil for a backup
 	bodies ship.Lengths // that a backup holds
 
+	backups *ship.Backups // these two only for a restore into a cluster
+	backup  *ship.Backup
+
 	// read passes the metadata and small bodies to fn, and returns their size and time.
 	read func(ctx context.Context, fn func(volume.Delta) error) (size int64, asOf time.Time, err error)
 	// chunk returns a pooled chunk as its pool stores it. NotFound and Corrupt mean that it is lost.
@@ -49,6 +52,9 @@ func (r *rebuild) find(ctx context.Context, location pool.Store, open opener) (*
 	b, err := backups.At(ctx, r.opt.At)
 	if err != nil {
 		return nil, err
+	}
+	if r.opt.Cluster != nil {
+		return r.openCatalog(ctx, backups, b)
 	}
 	if r.opt.Account != "" {
 		return r.openVolumes(ctx, backups, b, objstore.RootVolume)

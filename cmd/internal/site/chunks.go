@@ -1,0 +1,192 @@
+package site
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"sync/atomic"
+
+	"golang.org/x/sync/errgroup"
+	"golang.org/x/sync/semaphore"
+
+	"pillarbox/objstore"
+	"pillarbox/objstore/client"
+	"pillarbox/objstore/seal"
+	"pillarbox/objstore/volume"
+	"pillarbox/osd"
+	"pillarbox/osd/osdrpc"
+)
+
+const (
+	chunkWorkers  = 32
+	maxChunkCache = 1 << 16
+)
+
+// chunkCache remembers the chunks that a lane need not ask for again. The value is true if
+// the primary has freed the chunk.
+type chunkCache map[objstore.ChunkID]bool
+
+// copier copies pooled chunks as they are stored, so it needs no keys.
+type copier struct {
+	from, to *Cluster
+	slots    *semaphore.Weighted
+	received *atomic.Int64
+	// unreadable durably records a chunk that the standby will reference without having it.
+	unreadable func(context.Context, objstore.ChunkID) error
+}
+
+// copyNamed gives the standby the chunks that some writes name. Freed reports that the primary has freed one.
+func (c *copier) copyNamed(ctx context.Context, d volume.Delta, cache *chunkCache) (freed bool, _ error) {
+	if *cache == nil || len(*cache) > maxChunkCache {
+		*cache = chunkCache{}
+	}
+	named := map[objstore.ChunkID]bool{}
+	err := d.Pooled(func(id objstore.ChunkID) {
+		if gone, known := (*cache)[id]; known {
+			freed = freed || gone
+		} else {
+			named[id] = true
+		}
+	})
+	if err != nil {
+		return false, err
+	}
+	ids, err := c.to.unreferenced(ctx, slices.Collect(maps.Keys(named)))
+	if err != nil {
+		return false, err
+	}
+	results := make([]error, len(ids))
+	g, ctx := errgroup.WithContext(ctx)
+	g.SetLimit(chunkWorkers)
+	for i, id := range ids {
+		g.Go(func() error {
+			if results[i] = c.copy(ctx, id); errors.Is(results[i], errUnreadable) {
+				results[i] = c.unreadable(ctx, id)
+			}
+			if errors.Is(results[i], errFreed) {
+				return nil
+			}
+			return results[i]
+		})
+	}
+	err = g.Wait()
+	for i, id := range ids {
+		if gone := errors.Is(results[i], errFreed); gone || results[i] == nil {
+			(*cache)[id], freed = gone, freed || gone
+		}
+	}
+	return freed, err
+}
+
+var (
+	errFreed      = errors.New("the primary has freed the chunk")
+	errUnreadable = errors.New("the primary has no good copy")
+)
+
+func (c *copier) copy(ctx context.Context, id objstore.ChunkID) error {
+	if err := c.slots.Acquire(ctx, 1); err != nil {
+		return err
+	}
+	defer c.slots.Release(1)
+	data, cause := c.from.readChunk(ctx, id)
+	if cause == nil {
+		c.received.Add(int64(len(data)))
+		return c.to.PutChunk(ctx, id, data)
+	}
+	switch unused, err := c.from.unreferenced(ctx, []objstore.ChunkID{id}); {
+	case err != nil:
+		return err
+	case len(unused) > 0:
+		return errFreed
+	case errors.Is(cause, objstore.Corrupt):
+		return errUnreadable
+	}
+	return cause
+}
+
+// PutChunk stores a pooled chunk.
+func (c *Cluster) PutChunk(ctx context.Context, id objstore.ChunkID, data []byte) error {
+	return c.client.Load().PutChunk(ctx, id, data)
+}
+
+// readChunk returns a whole chunk. It fails with Corrupt if the chunk is damaged or freed.
+func (c *Cluster) readChunk(ctx context.Context, id objstore.ChunkID) ([]byte, error) {
+	read := func(off uint32, p []byte) error { return c.client.Load().ReadChunk(client.Untracked(ctx), id, off, p) }
+	if c.Map().OutsideOf(id) != nil {
+		return seal.ReadStored(read)
+	}
+	size, err := c.chunkSize(ctx, id)
+	if err != nil {
+		return nil, err
+	}
+	data := make([]byte, size)
+	return data, read(0, data)
+}
+
+// chunkSize asks the OSDs that should have a chunk, and then the others.
+func (c *Cluster) chunkSize(ctx context.Context, id objstore.ChunkID) (int, error) {
+	if c.Map().PoolOf(id) == nil {
+		if _, err := c.state(ctx); err != nil { // the pool may be new
+			return 0, err
+		}
+	}
+	cm := c.Map()
+	p := cm.PoolOf(id)
+	if p == nil {
+		return 0, fmt.Errorf("chunk %v: its pool was removed: %w", id, objstore.Corrupt)
+	}
+	if p.Outside != nil {
+		return 0, fmt.Errorf("pool %q is new: %w", p.Name, objstore.Unavailable)
+	}
+	order := cm.Acting(p, p.ChunkPG(id))
+	for _, o := range cm.OSDs {
+		if o.Up && !slices.Contains(order, o.ID) {
+			order = append(order, o.ID)
+		}
+	}
+	var doubt error
+	for _, holder := range order {
+		if o := cm.OSD(holder); o == nil {
+			continue
+		} else if !o.Up {
+			doubt = fmt.Errorf("osd.%d is down: %w", holder, objstore.Unavailable)
+			continue
+		}
+		size, err := askOSD(ctx, c, holder, func(ctx context.Context, conn *osdrpc.Conn) (int, error) { return conn.Site().ChunkSize(ctx, id) })
+		if err == nil {
+			return size, nil
+		}
+		if !errors.Is(err, objstore.NotFound) && !errors.Is(err, objstore.Corrupt) {
+			doubt = err
+		}
+	}
+	return 0, fmt.Errorf("find chunk %v: %w", id, cmp.Or(doubt, error(objstore.Corrupt)))
+}
+
+// unreferenced returns those of some chunks that the cluster's committed state does not reference.
+func (c *Cluster) unreferenced(ctx context.Context, ids []objstore.ChunkID) (unused []objstore.ChunkID, _ error) {
+	cm, byGroup := c.Map(), map[uint32][]objstore.ChunkID{}
+	for _, id := range ids {
+		pg := cm.Group(id.Ino.Volume())
+		byGroup[pg] = append(byGroup[pg], id)
+	}
+	for pg, all := range byGroup {
+		for ids := range slices.Chunk(all, osd.MaxChunkList) {
+			used, err := ask(ctx, c, cm, pg, func(ctx context.Context, conn *osdrpc.Conn) ([]bool, error) {
+				return conn.Site().Referenced(ctx, pg, ids)
+			})
+			if err != nil {
+				return nil, err
+			}
+			for i, id := range ids {
+				if !used[i] {
+					unused = append(unused, id)
+				}
+			}
+		}
+	}
+	return unused, nil
+}

@@ -1,0 +1,93 @@
+package site
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"time"
+
+	"pillarbox/cachefs/stack"
+	"pillarbox/internal/cachefs/rescue"
+	"pillarbox/objstore"
+	"pillarbox/objstore/fault"
+)
+
+// RejoinOptions configure Rejoin.
+type RejoinOptions struct {
+	Old, New Access
+	KeyFile  string
+	DryRun   bool // only list the files
+	Force    bool // rejoin even if some files cannot be copied
+	Progress func(files int64)
+	Log      *slog.Logger
+}
+
+// clockSlack allows for the difference between the sites' clocks.
+const clockSlack = time.Minute
+
+// Rejoin delivers the mail that only a former primary has into the new one, and then makes
+// the former primary its standby. It can be repeated after an interruption.
+func Rejoin(ctx context.Context, opt RejoinOptions) (_ *rescue.Report, err error) {
+	old, err := Open(ctx, opt.Old, opt.Log)
+	if err != nil {
+		return nil, err
+	}
+	defer func() { err = errors.Join(err, old.Close()) }()
+	current, err := Open(ctx, opt.New, opt.Log)
+	if err != nil {
+		return nil, err
+	}
+	defer func() { err = errors.Join(err, current.Close()) }()
+	if err := checkPaired(old.Map(), current.Map()); err != nil {
+		return nil, err
+	}
+	was, now := old.Map().Site, current.Map().Site
+	if was.Role == objstore.SiteStandby {
+		return nil, errors.New("the cluster of --conf is already the standby")
+	}
+	if next := nextAction(now, was); now.Role != objstore.SitePrimary || precedes(was, now) || next != supersede && next != awaitRejoin {
+		return nil, fmt.Errorf("--conf must name the former primary and --peer the promoted site, but their roles are %s and %s", was.Role, now.Role)
+	}
+	if !opt.DryRun {
+		if err := old.advance(ctx, was, func(s *objstore.Site) { s.Role = objstore.SiteSuperseded }); err != nil {
+			return nil, err
+		}
+		was = old.Map().Site
+		if err := old.freeze(ctx, was.Since, false); err != nil {
+			return nil, err
+		}
+	}
+	all, err := current.survey(ctx)
+	if err != nil {
+		return nil, err
+	}
+	report, err := rescueFiles(ctx, opt, rescue.Options{
+		Forks: all.Forks, Since: time.Unix(now.ForkedAt, 0).Add(-clockSlack), Dir: fmt.Sprint("rescued-", now.Term), DryRun: opt.DryRun, Progress: opt.Progress,
+	})
+	if err != nil || opt.DryRun {
+		return report, err
+	}
+	if len(report.Failed) > 0 && !opt.Force {
+		return report, errors.New("some files could not be copied, so this cluster keeps its mail; remove the cause and run the command again, or copy them from its mount and use --force")
+	}
+	return report, old.advance(ctx, was, func(s *objstore.Site) { s.Role, s.Term = objstore.SiteStandby, now.Term })
+}
+
+func rescueFiles(ctx context.Context, opt RejoinOptions, which rescue.Options) (_ *rescue.Report, err error) {
+	from, err := stack.Connect(ctx, opt.Old.Conf, stack.Options{KeyFile: opt.KeyFile, Pools: opt.Old.Pools, Log: opt.Log})
+	if err != nil {
+		return nil, err
+	}
+	defer func() { err = errors.Join(err, from.Close()) }()
+	if lacks, _ := from.Store.LacksKeyFile(ctx); lacks { // after an error, each encrypted file fails by itself
+		return nil, fault.Usage.Errorf("the store has encrypted accounts; give --key-file")
+	}
+	to, err := stack.Connect(ctx, opt.New.Conf, stack.Options{KeyFile: opt.KeyFile, Pools: opt.New.Pools, DirSync: true, Log: opt.Log})
+	if err != nil {
+		return nil, err
+	}
+	defer func() { err = errors.Join(err, to.Close()) }()
+	which.Trash = to.Client.Trash
+	return rescue.Run(ctx, from.FS, to.FS, which)
+}

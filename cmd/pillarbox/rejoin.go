@@ -1,0 +1,72 @@
+package main
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"io"
+	"strings"
+
+	"github.com/urfave/cli/v2"
+
+	"pillarbox/cmd/internal/site"
+	"pillarbox/internal/cachefs/rescue"
+	"pillarbox/internal/plural"
+	"pillarbox/internal/terminal"
+)
+
+func rejoinCommand() *cli.Command {
+	return &cli.Command{
+		Name: "rejoin", Usage: "deliver the mail that only a former primary site has, and make that site the standby", ArgsUsage: " ",
+		Description: "--conf names the former primary, and --peer the promoted site. Maildir messages go into their folders. " +
+			"Other changed files are saved in a directory rescued-N of their account.",
+		Flags: append(pairFlags(),
+			&cli.StringFlag{Name: "key-file", Usage: "`FILE` with the master keys"},
+			&cli.BoolFlag{Name: "dry-run", Usage: "only list the files"},
+			&cli.BoolFlag{Name: "force", Usage: "give up the files that cannot be copied"},
+			formatFlag()),
+		Before: needs("peer"),
+		Action: func(c *cli.Context) error {
+			old, current, err := parsePair(c)
+			if err := cmp.Or(errorOf(operands(c)), err); err != nil {
+				return err
+			}
+			defer interruptible(c)()
+			const step = "comparing files"
+			progress := startProgress(c.App.ErrWriter, step)
+			r, err := site.Rejoin(c.Context, site.RejoinOptions{
+				Old: old, New: current, KeyFile: c.String("key-file"), DryRun: c.Bool("dry-run"), Force: c.Bool("force"), Log: errorLog(c),
+				Progress: func(files int64) { progress.show(step, files, 0) },
+			})
+			if progress.close(); r == nil {
+				return err
+			}
+			text := rescuedText(r)
+			if c.Bool("dry-run") {
+				text = "This is a dry run. Unless a quota or an error prevents it, the result will be:\n" + text
+			} else if err == nil {
+				text += "This cluster is now the standby.\n"
+			}
+			if err == nil && len(r.Failed) > 0 {
+				if err = fmt.Errorf("%s cannot be copied", plural.Count(len(r.Failed), "file", "files")); !c.Bool("dry-run") {
+					err = failure(exitDamaged, "%v", err)
+				}
+			}
+			return errors.Join(err, show(c, r, func(w io.Writer) error { return errorOf(io.WriteString(w, text)) }))
+		},
+	}
+}
+
+func rescuedText(r *rescue.Report) string {
+	var text strings.Builder
+	list := func(label string, entries []string) {
+		for _, entry := range entries {
+			fmt.Fprintf(&text, "%s: %s\n", label, terminal.Escape(entry))
+		}
+	}
+	list("delivered", r.Delivered)
+	list("saved", r.Saved)
+	list("failed", r.Failed)
+	fmt.Fprintf(&text, "%s delivered, %s saved, %d failed\n", plural.Count(len(r.Delivered), "message", "messages"), plural.Count(len(r.Saved), "other file", "other files"), len(r.Failed))
+	return text.String()
+}

@@ -1,0 +1,149 @@
+package rescue
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"strings"
+
+	"pillarbox/cachefs"
+	"pillarbox/objstore"
+	"pillarbox/objstore/seal"
+)
+
+// resolve finds a directory in the new primary by its names. It follows no symbolic link.
+func (r *rescuer) resolve(ctx context.Context, dir *node, create bool) (objstore.Ino, error) {
+	if dir.parent == nil {
+		return objstore.VolumeRoot(objstore.RootVolume), nil
+	}
+	parent, err := r.resolve(ctx, dir.parent, create)
+	if err != nil {
+		return 0, err
+	}
+	a, err := r.to.Lookup(ctx, parent, dir.name)
+	if errors.Is(err, objstore.NotFound) && create {
+		mkdir := r.to.Make
+		if dir.attr.Ino.IsVolumeRoot() && parent.Volume() == objstore.RootVolume {
+			mkdir = r.to.MakeAccount
+		}
+		if a, err = mkdir(ctx, creation(parent, dir.name, dir.attr)); errors.Is(err, objstore.Exist) {
+			a, err = r.to.Lookup(ctx, parent, dir.name)
+		}
+	}
+	if err == nil && !a.IsDir() {
+		return 0, fmt.Errorf("%q: %w", dir.path(), objstore.NotDir)
+	}
+	if err == nil && create && dir.attr.Ino.Volume() == objstore.RootVolume && r.isNew(dir) {
+		err = r.keepEncrypted(ctx, dir.attr.Ino, a.Ino)
+	}
+	return a.Ino, err
+}
+
+// keepEncrypted carries over the encryption policy of a new domain, before its accounts are created.
+func (r *rescuer) keepEncrypted(ctx context.Context, src, dst objstore.Ino) error {
+	policy, err := r.from.GetXattr(ctx, src, seal.PolicyAttr)
+	if string(policy) == "1" {
+		err = r.to.SetXattr(ctx, objstore.SetXattr{Ino: dst, Name: seal.PolicyAttr, Value: policy, CreateOnly: true})
+	}
+	if errors.Is(err, objstore.NoAttr) || errors.Is(err, objstore.Exist) {
+		return nil
+	}
+	return err
+}
+
+func creation(parent objstore.Ino, name string, like objstore.Attr) objstore.Create {
+	return objstore.Create{Parent: parent, Name: name, Mode: like.Mode, Uid: like.Uid, Gid: like.Gid}
+}
+
+// copy creates a file in the new primary, unless an earlier run has done so.
+func (r *rescuer) copy(ctx context.Context, src, dst *node) error {
+	dir, err := r.resolve(ctx, dst.parent, true)
+	if err != nil {
+		return err
+	}
+	link := src.attr.Mode&objstore.ModeType == objstore.ModeSymlink
+	if a, err := r.to.Lookup(ctx, dir, dst.name); err == nil && a.Size == src.attr.Size && (link || a.Mtime == src.attr.Mtime) {
+		return nil
+	}
+	if link {
+		c := creation(dir, dst.name, src.attr)
+		if c.Target, err = r.from.Readlink(ctx, src.attr.Ino); err == nil {
+			_, err = r.to.Make(ctx, c)
+		}
+		return err
+	}
+	if err := r.checkEncryption(ctx, src.attr.Ino.Volume(), dir.Volume()); err != nil {
+		return err
+	}
+	losses := r.to.OpenDir(dir)
+	_, out, err := r.to.Create(ctx, creation(dir, "", src.attr))
+	if err != nil {
+		return err
+	}
+	defer out.Release()
+	if err := r.copyContents(ctx, src.attr, out); err != nil {
+		return err
+	}
+	if err := r.copyAttrs(ctx, src.attr, out.Ino()); err != nil {
+		return err
+	}
+	if _, err := r.to.Link(ctx, objstore.Link{Ino: out.Ino(), Parent: dir, Name: dst.name}); err != nil {
+		return err
+	}
+	return r.to.SyncDir(ctx, dir, losses)
+}
+
+func (r *rescuer) checkEncryption(ctx context.Context, from, to objstore.VolumeID) error {
+	if encrypted, err := r.from.Encrypted(ctx, from); err != nil || !encrypted {
+		return err
+	}
+	if encrypted, err := r.to.Encrypted(ctx, to); err != nil || encrypted {
+		return err
+	}
+	return errors.New("the file is encrypted, and its account at the new primary is not")
+}
+
+func (r *rescuer) copyContents(ctx context.Context, src objstore.Attr, out *cachefs.Handle) error {
+	in, err := r.from.Open(ctx, src.Ino)
+	if err != nil {
+		return err
+	}
+	defer in.Release()
+	buf := make([]byte, min(src.Size, objstore.ChunkSize))
+	for off := uint64(0); off < src.Size; off += uint64(len(buf)) {
+		buf = buf[:min(uint64(len(buf)), src.Size-off)]
+		n, err := in.Read(ctx, buf, off)
+		if err == nil && n < len(buf) {
+			err = io.ErrUnexpectedEOF
+		}
+		if err == nil {
+			_, err = out.Write(ctx, buf, off, cachefs.WriteOptions{})
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return out.Fsync(ctx)
+}
+
+func (r *rescuer) copyAttrs(ctx context.Context, src objstore.Attr, dst objstore.Ino) error {
+	names, err := r.from.ListXattr(ctx, src.Ino)
+	if err != nil {
+		return err
+	}
+	for _, name := range names {
+		if !strings.HasPrefix(name, "user.") {
+			continue
+		}
+		value, err := r.from.GetXattr(ctx, src.Ino, name)
+		if err == nil {
+			err = r.to.SetXattr(ctx, objstore.SetXattr{Ino: dst, Name: name, Value: value})
+		}
+		if err != nil {
+			return err
+		}
+	}
+	_, err = r.to.SetAttr(ctx, objstore.SetAttr{Ino: dst, Set: objstore.SetMtime, Mtime: src.Mtime}, false, cachefs.Caller{})
+	return err
+}

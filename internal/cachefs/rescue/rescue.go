@@ -1,0 +1,168 @@
+// Package rescue copies the files that a former primary accepted after its standby was promoted.
+//
+// Maildir messages go into their folders. Other files cannot be merged, and are saved in a
+// directory of their account. Deletions and changed flags are not carried over.
+package rescue
+
+import (
+	"context"
+	"fmt"
+	"iter"
+	"path"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"pillarbox/cachefs"
+	"pillarbox/objstore"
+)
+
+const workers = 8 // accounts
+
+// Options configure Run.
+type Options struct {
+	// Forks holds, for each volume that the standby had, the first inode number that it lacked.
+	Forks map[objstore.VolumeID]uint64
+	// Since selects older inodes by their ctime. New ones are found whatever the clocks showed.
+	Since    time.Time
+	Dir      string // for the files that are no messages
+	DryRun   bool
+	Progress func(files int64)
+	// Trash returns a page of the new primary's trash.
+	Trash func(context.Context, objstore.VolumeID, objstore.TrashID) ([]objstore.TrashEntry, error)
+}
+
+// Report lists paths in the new primary.
+type Report struct {
+	Delivered []string `json:"delivered"`
+	Saved     []string `json:"saved"`
+	Failed    []string `json:"failed"` // each with its cause
+}
+
+// node is a name in the former primary.
+type node struct {
+	parent *node
+	name   string
+	attr   objstore.Attr
+}
+
+func (n *node) path() string {
+	if n.parent == nil {
+		return "/"
+	}
+	return path.Join(n.parent.path(), n.name)
+}
+
+func (n *node) isMessage() bool {
+	return n.attr.Mode&objstore.ModeType == objstore.ModeRegular && (n.parent.name == "new" || n.parent.name == "cur")
+}
+
+type rescuer struct {
+	from, to *cachefs.FS
+	opt      Options
+	accounts *errgroup.Group
+	seen     atomic.Int64
+
+	mu     sync.Mutex
+	report Report
+}
+
+// Run compares all files. Every change of to must be durable when it returns.
+func Run(ctx context.Context, from, to *cachefs.FS, opt Options) (*Report, error) {
+	r := &rescuer{from: from, to: to, opt: opt, report: Report{[]string{}, []string{}, []string{}}}
+	root, err := from.GetAttr(ctx, objstore.VolumeRoot(objstore.RootVolume))
+	if err != nil {
+		return nil, err
+	}
+	r.accounts, ctx = errgroup.WithContext(ctx)
+	r.accounts.SetLimit(workers + 1)
+	r.accounts.Go(func() error { return r.volume(ctx, &node{attr: root}) })
+	err = r.accounts.Wait()
+	for _, list := range [][]string{r.report.Delivered, r.report.Saved, r.report.Failed} {
+		slices.Sort(list)
+	}
+	return &r.report, err
+}
+
+// walk yields the names below a directory, with their attributes. It does not enter other volumes.
+func walk(ctx context.Context, fs *cachefs.FS, dir *node) iter.Seq2[*node, error] {
+	const pageSize = 1000
+	return func(yield func(*node, error) bool) {
+		for queue := []*node{dir}; len(queue) > 0; queue = queue[1:] {
+			for after, more := uint64(0), true; more; {
+				page, err := fs.ReadDir(ctx, queue[0].attr.Ino, after, pageSize, true)
+				if err != nil && !objstore.Gone(err) {
+					yield(nil, fmt.Errorf("list %q: %w", queue[0].path(), err))
+					return
+				}
+				more = len(page) == pageSize
+				for _, e := range page {
+					n := &node{parent: queue[0], name: e.Name}
+					if after, err = e.Cookie, nil; e.Attr != nil {
+						n.attr = *e.Attr
+					} else if n.attr, err = fs.GetAttr(ctx, e.Ino); objstore.Gone(err) {
+						continue
+					}
+					if !yield(n, err) {
+						return
+					}
+					if n.attr.IsDir() && !e.Ino.IsVolumeRoot() {
+						queue = append(queue, n)
+					}
+				}
+			}
+		}
+	}
+}
+
+func (r *rescuer) volume(ctx context.Context, top *node) error {
+	a := &account{rescuer: r, top: top}
+	for n, err := range walk(ctx, r.from, top) {
+		if err != nil {
+			return err
+		}
+		r.opt.Progress(r.seen.Add(1))
+		switch kind := n.attr.Mode & objstore.ModeType; {
+		case n.attr.Ino.IsVolumeRoot():
+			r.accounts.Go(func() error { return r.volume(ctx, n) })
+		case kind != objstore.ModeRegular && kind != objstore.ModeSymlink:
+		case r.isNew(n) || n.attr.Ctime >= r.opt.Since.UnixNano():
+			if err := a.rescue(ctx, n); ctx.Err() != nil {
+				return context.Cause(ctx)
+			} else if err != nil {
+				r.note(&r.report.Failed, fmt.Sprintf("%s: %v", n.path(), err))
+			}
+		}
+	}
+	return nil
+}
+
+func (r *rescuer) isNew(n *node) bool { return n.attr.Ino.Local() >= r.opt.Forks[n.attr.Ino.Volume()] }
+
+func (r *rescuer) note(list *[]string, entry string) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	*list = append(*list, entry)
+}
+
+// isFolder reports whether a directory is a Maildir folder.
+func (r *rescuer) isFolder(ctx context.Context, dir *node) bool {
+	if dir == nil {
+		return false
+	}
+	cur, err := r.from.Lookup(ctx, dir.attr.Ino, "cur")
+	return err == nil && cur.IsDir()
+}
+
+// disposable reports whether a file is an unfinished delivery, or a Maildir's index or lock.
+func (r *rescuer) disposable(ctx context.Context, n *node) bool {
+	if n.parent.name == "tmp" {
+		return r.isFolder(ctx, n.parent.parent)
+	}
+	return slices.ContainsFunc([]string{"dovecot-uid", "dovecot.index", "dovecot.list.index", "dovecot.mailbox.log", "courierimapuiddb", "maildirsize", "maildirfolder"},
+		func(prefix string) bool { return strings.HasPrefix(n.name, prefix) }) && r.isFolder(ctx, n.parent)
+}
