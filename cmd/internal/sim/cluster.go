@@ -43,27 +43,35 @@ func (s *simulation) keyFile() string { return s.path("keys", "master") }
 func (s *simulation) startCluster() {
 	dialhook.Dial = s.dial
 	s.must("create the key file", seal.CreateKeys(s.keyFile(), (*seal.MasterKeys)(nil).With(seal.NewMasterKey())))
+	s.startSite(s.cfg.clusterMap())
+	s.await("form the cluster", time.Second, s.healthy)
+}
+
+func (s *simulation) startSite(first *objstore.Map) {
+	s.first = first
 	s.startMonitor()
-	for id := range s.cfg.OSDs {
-		s.osds = append(s.osds, newOSDNode(s, id))
+	for _, o := range first.OSDs {
+		s.osds = append(s.osds, newOSDNode(s, o.ID))
 	}
 	for _, n := range s.osds {
 		n.start()
 	}
-	s.await("form the cluster", time.Second, s.healthy)
 }
+
+func (s *simulation) osdNode(id int) *osdNode { return s.osds[id-s.osds[0].id] }
 
 // startMonitor starts the only monitor, whose etcd needs no socket.
 func (s *simulation) startMonitor() {
-	first, log := s.cfg.clusterMap(), s.trace.logger(monitorName)
+	first, name := s.first, s.first.Mons[0].Name
+	log := s.trace.logger(name)
 	ca, err := pki.NewCA(first.FSID)
 	s.must("create the certificate authority", err)
-	s.monitor, err = mon.Open(s.ctx, mon.Options{Dir: s.path(monitorName, "mon"), Cluster: true, Seed: &mon.Seed{Map: first}, OutAfter: s.cfg.OutAfter, Log: log})
+	s.monitor, err = mon.Open(s.ctx, mon.Options{Dir: s.path(name, "mon"), Cluster: true, Seed: &mon.Seed{Map: first}, OutAfter: s.cfg.OutAfter, Log: log})
 	s.must("open the monitor", err)
 	s.must("store the certificate authority", s.monitor.KeepCA(s.ctx, ca))
-	cfg, err := pki.Open(s.enroll(pki.Mon, monitorName))
+	cfg, err := pki.Open(s.enroll(pki.Mon, name))
 	s.must("read the monitor's credentials", err)
-	server, l := monrpc.NewServer(s.monitor, cfg, log), s.net.Listen(monitorName)
+	server, l := monrpc.NewServer(s.monitor, cfg, log), s.net.Listen(name)
 	go func() { s.must("serve the monitor", server.Serve(l)) }()
 	go func() { s.must("run the monitor", s.monitor.Serve(s.ctx, first.Mons[0])) }()
 }
@@ -73,7 +81,7 @@ func (s *simulation) enroll(role pki.Role, name string) (dir string) {
 	dir = s.mkdir(name)
 	creds, err := s.monitor.Issue(s.ctx, pki.Identity{Role: role, Name: name})
 	s.must("issue a certificate", err)
-	conf := member.Conf{FSID: uuid(0), Name: name, Mons: []string{address(monitorName)}}
+	conf := member.Conf{FSID: s.first.FSID, Name: name, Mons: []string{s.first.Mons[0].Addr}}
 	s.must("save the credentials", errors.Join(creds.Save(dir), conf.Save(dir)))
 	return dir
 }
@@ -112,6 +120,7 @@ func (s *simulation) healthyExcept(allowed func(mon.HealthCheck) bool) error {
 		switch c.Code {
 		case "POOL_TOO_FEW_PGS", "TRASH_EVICTED", "OSD_DATABASE_REPLACED": // by the configuration, a full disk and damage
 		case "FAILOVER_NOT_READY": // by the single monitor
+		case "STANDBY_BEHIND": // by the faults of the second site
 		default:
 			return fmt.Errorf("%s: %s: %s", c.Code, c.Summary, strings.Join(c.Detail, "; "))
 		}

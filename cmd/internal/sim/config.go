@@ -13,6 +13,7 @@ import (
 type config struct {
 	OSDs, Hosts, Workers, Accounts int // Workers per host
 	MetaPGs, DataPGs, ChunkSize    int
+	StandbyOSDs                    int // 0 without a second site
 
 	Encrypt, Compress, Quota, DirSync, DiskCache, TwoServers bool
 
@@ -47,6 +48,9 @@ func drawConfig(r *rand.Rand) config {
 	}
 	if c.TwoServers = chance(r, 0.3); c.TwoServers {
 		c.Coding = objstore.Coding{}
+	}
+	if chance(r, 0.25) {
+		c.StandbyOSDs, c.Limits.Linger = pick(r, 1, 3), pick(r, 0, time.Millisecond, time.Millisecond)
 	}
 	return c
 }

@@ -150,7 +150,7 @@ func (s *simulation) fsck() error {
 			if holder < 0 {
 				return fmt.Errorf("chunk %v has no OSD for one shard", id)
 			}
-			if _, err := s.osds[holder].osd().FetchChunk(s.ctx, id); err != nil {
+			if _, err := s.osdNode(holder).osd().FetchChunk(s.ctx, id); err != nil {
 				return fmt.Errorf("chunk %v on osd.%d: %w", id, holder, err)
 			}
 		}

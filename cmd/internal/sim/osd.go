@@ -149,7 +149,7 @@ type skewedPeers struct {
 }
 
 func (p skewedPeers) ObserveClock(peer int, sent time.Time) {
-	p.OSD.ObserveClock(peer, p.sim.osds[peer].hook.Now().Add(-time.Since(sent)))
+	p.OSD.ObserveClock(peer, p.sim.osdNode(peer).hook.Now().Add(-time.Since(sent)))
 }
 
 // stopServing returns when no request is running.

@@ -21,6 +21,7 @@ import (
 	"pillarbox/internal/rare"
 	"pillarbox/internal/simhook"
 	"pillarbox/mon"
+	"pillarbox/objstore"
 )
 
 const (
@@ -54,6 +55,7 @@ type simulation struct {
 	net   *simnet.Network
 	model *model
 
+	first    *objstore.Map
 	monitor  *mon.Monitor
 	osds     []*osdNode
 	hosts    []*host
@@ -90,9 +92,11 @@ func (s *simulation) run() {
 	s.startCluster()
 	s.createAccounts()
 	s.startHosts()
+	finishStandby := s.startStandby()
 	s.phase("inject faults")
 	s.injectFaults()
 	s.phase("all faults are healed")
+	finishStandby()
 	s.checkBackup()
 	s.checkProgress()
 	s.phase("the hosts have stopped")
