@@ -232,6 +232,11 @@ bench-image: test-deps
 bench-witness: test-deps
 	go test ./test/e2e -count=1 -timeout 30m -run '^$$' -bench Witness -benchtime 5x
 
+# The lag and promotion of a standby, and the speed of restores.
+.PHONY: bench-recovery
+bench-recovery: test-deps
+	go test -tags scale -p 1 -count=1 -timeout 30m -v -run '^TestBench(Standby|Restore)$$' ./test/e2e ./test/cluster
+
 # Runs the conformance suite of outside pools, and mail servers over a store with one,
 # against Ceph's gateway and Ceph itself, which it sets up and takes away again.
 test-ceph: test-deps

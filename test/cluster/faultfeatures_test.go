@@ -51,6 +51,8 @@ type features struct {
 	points []string   // of broken.mounts
 	files  []*lockedFile
 
+	standby *cluster
+
 	firstGroups, groups int      // of the meta pool: at first, and as last requested
 	pending             []func() // wait for the commands that began during the present fault
 	trashFrom           int      // the index of the first letter that no eviction can have reached
@@ -82,6 +84,7 @@ func startFeatures(b *broken, seed uint64) *features {
 	for _, a := range faultAccounts {
 		f.createAccount(a)
 	}
+	f.startStandby()
 	f.p = newPost(f.t)
 	f.p.pause = harness.Soak(1500*time.Millisecond, 200*time.Millisecond)
 	for i, name := range hosts {
@@ -92,6 +95,15 @@ func startFeatures(b *broken, seed uint64) *features {
 		f.p.appendUnderLock("shared.org/plain/mbox", lockWithFlock, f.points, seed),
 	}
 	return f
+}
+
+// startStandby replicates to a cluster that shares the hosts mon.a and osd.0, and their network faults.
+func (f *features) startStandby() {
+	s := bareCluster(f.t)
+	s.net, s.firstMetaGroups, f.standby = f.net, f.firstMetaGroups, s
+	s.found(1)
+	s.start("replicate", "replicate", "--conf", s.admin, "--peer", f.admin)
+	s.awaitReplicated()
 }
 
 func (f *features) createAccount(a faultAccount) {
@@ -253,8 +265,8 @@ func (f *features) finish() {
 	f.awaitTiering("after the faults")
 }
 
-// verify checks the mail on the hosts that wrote it, in the backups, and on a new host
-// that has restored the trash.
+// verify checks the mail on the hosts that wrote it, in the backups, on a new host
+// that has restored the trash, and on the standby.
 func (f *features) verify() {
 	if f.poolUse()["coded"] == 0 {
 		f.t.Error("nothing was written in shards")
@@ -271,6 +283,10 @@ func (f *features) verify() {
 	f.restoreTrash(point)
 	f.verifyMail(point)
 	f.stop(d)
+	f.standby.awaitReplicated()
+	point, d = f.standby.mount("mx4", "key-file="+f.path("keys"))
+	f.verifyMail(point)
+	f.standby.stop(d)
 }
 
 func (f *features) verifyMail(point string) {

@@ -1,6 +1,7 @@
 package deploy
 
 import (
+	"fmt"
 	"strings"
 	"testing"
 
@@ -41,6 +42,8 @@ func TestGuides(t *testing.T) {
 	followFstab(h, install)
 	followStoreRestore(h, restore)
 	followClusterBackup(h, backup)
+	followClusterRestore(h, restore)
+	followStandby(h, h.openGuide("standby.md"))
 
 	for _, g := range []*guide{install, backup, restore} {
 		g.requireAllUsed()
@@ -145,4 +148,40 @@ func followClusterBackup(h *host, g *guide) {
 	})
 	expectMail(h, "/srv/shipped")
 	h.expect("systemctl is-active pillarbox-ship", "active")
+}
+
+// startEmptyCluster runs a monitor and an OSD on three ports, and returns the admin's directory.
+func startEmptyCluster(h *host, name string, port int) string {
+	h.run(fmt.Sprintf(`pillarbox init --data /srv/%[1]s/mon --addr s1:%d --peer-addr s1:%d --conf /srv/%[1]s/admin
+		systemd-run --quiet --unit %[1]s-mon --service-type notify pillarbox mon --data /srv/%[1]s/mon
+		systemd-run --quiet --unit %[1]s-osd --service-type notify pillarbox osd --data /srv/%[1]s/osd --addr s1:%[4]d \
+			--token "$(pillarbox token create osd --conf /srv/%[1]s/admin)"`, name, port, port+1, port+2))
+	return "/srv/" + name + "/admin"
+}
+
+func expectClusterMail(h *host, conf string) {
+	h.run("pillarbox mount --key-file /etc/pillarbox/mail.keys --conf " + conf + " /mnt")
+	expectMail(h, "/mnt/example.org/alice")
+	h.run("pillarbox umount /mnt")
+}
+
+func followClusterRestore(h *host, g *guide) {
+	conf := startEmptyCluster(h, "restored", 7600)
+	g.run("Restore into a cluster", "LOCATION", "/backup/cluster", "ADMIN", conf+" --map-pool cloud=1")
+	expectClusterMail(h, conf)
+	h.run("systemctl stop restored-osd restored-mon")
+}
+
+func followStandby(h *host, g *guide) {
+	conf := startEmptyCluster(h, "standby", 7700)
+	h.setTable(`[replicate]
+		conf = "/var/lib/pillarbox/replicate-conf"
+		peer = "/var/lib/pillarbox/replicate-peer"
+		peer-pool = ["cloud=/etc/pillarbox/cloud.json"]`)
+	g.run("Set up", "ssh STANDBY", "PILLARBOX_CONF="+conf, "ssh PRIMARY", "")
+	harness.Eventually(h.t, "the standby has a complete copy", func() bool {
+		_, err := h.try("journalctl -u pillarbox-replicate | grep 'has a complete copy'")
+		return err == nil
+	})
+	expectClusterMail(h, conf)
 }

@@ -82,7 +82,7 @@ service stats {
     mode = 0666
   }
 }
-`, s.sample(t, "`/etc/dovecot/dovecot.conf`"), base, d.log, dovecotPassword, d.imap, d.pop3, d.lmtp), 0o644)
+`, s.sample(t, "`/etc/dovecot/dovecot.conf`")+"\n"+s.dovecotSettings, base, d.log, dovecotPassword, d.imap, d.pop3, d.lmtp), 0o644)
 	start(t, s, "dovecot-server", nil, "/usr/sbin/dovecot", "-F", "-c", d.conf)
 	t.Cleanup(func() {
 		if text, err := os.ReadFile(d.log); t.Failed() && err == nil {

@@ -25,6 +25,8 @@ type site struct {
 	mount *daemon
 	// stockPostfix leaves out the delivery status filters of the manual.
 	stockPostfix bool
+	// dovecotSettings follow those of the manual.
+	dovecotSettings string
 	// net is the namespace of the site's servers, or nil for the test's own.
 	net *harness.Namespace
 }

@@ -73,8 +73,24 @@ const (
 )
 
 // startMail mounts the store on the machines a and b, and starts sending mail to both.
-// Every second message is large enough for the data pool.
 func startMail(t *testing.T, cluster *harness.Servers, mountFlags ...string) *pair {
+	mounts := map[string]string{"a": cluster.Mount("a", mountFlags...), "b": cluster.Mount("b", mountFlags...)}
+	prepareAccounts(t, mounts["a"])
+	p := startMailOn(t, cluster, mounts)
+	p.awaitDeliveries("at the start", "a")
+	p.awaitDeliveries("at the start", "b")
+	return p
+}
+
+func prepareAccounts(t *testing.T, mount string) {
+	ok(t, "chmod of the mount", os.Chmod(mount, 0o755))
+	for _, user := range []string{"by-postfix", "by-dovecot"} {
+		(&site{mail: mount}).account(t, "example.org", user, vmailID)
+	}
+}
+
+// startMailOn starts the servers and senders. Every second message is large enough for the data pool.
+func startMailOn(t *testing.T, cluster *harness.Servers, mounts map[string]string) *pair {
 	p := &pair{Servers: cluster, t: t, servers: map[string]*mailServer{}, set: slices.Repeat(loadMail(t, 0), 2)}
 	large := []byte("\n" + strings.Repeat("large enough for the data pool\n", 3000))
 	for i := 0; i < len(p.set); i += 2 {
@@ -84,10 +100,7 @@ func startMail(t *testing.T, cluster *harness.Servers, mountFlags ...string) *pa
 	p.stop = sync.OnceFunc(func() { close(stop) })
 	p.work, p.failed = errgroup.WithContext(t.Context())
 	for i, name := range []string{"a", "b"} {
-		s := &mailServer{site: &site{base: newBase(t), mail: p.Mount(name, mountFlags...), net: p.Net.Host(name).Namespace}}
-		ok(t, "chmod of the mount", os.Chmod(s.mail, 0o755))
-		s.account(t, "example.org", "by-postfix", vmailID)
-		s.account(t, "example.org", "by-dovecot", vmailID)
+		s := &mailServer{site: &site{base: newBase(t), mail: mounts[name], net: p.Net.Host(name).Namespace}}
 		s.postfix, s.dovecot = startPostfix(t, s.site, []string{"by-postfix"}), startDovecot(t, s.site)
 		first := i * len(p.set) / 2
 		s.smtp = &sending{port: s.postfix.port, hello: "EHLO", to: smtpUser, set: p.set, first: first, pause: time.Second}
@@ -100,8 +113,6 @@ func startMail(t *testing.T, cluster *harness.Servers, mountFlags ...string) *pa
 		p.work.Go(func() error { return s.lmtp.run(stop) })
 	}
 	t.Cleanup(p.stop)
-	p.awaitDeliveries("at the start", "a")
-	p.awaitDeliveries("at the start", "b")
 	return p
 }
 

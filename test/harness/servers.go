@@ -116,8 +116,8 @@ func (s *Servers) AddOSD(machine string, flags ...string) {
 func (s *Servers) Mount(machine string, flags ...string) string {
 	s.t.Helper()
 	conf, point := s.Path(machine, "client"), s.Path(machine, "mail")
-	s.Run(machine, "join", "--conf", conf, s.Run(machine, "token", "create", "client", "client."+machine))
 	s.mkdir(point)
+	s.Run(machine, "join", "--conf", conf, s.Run(machine, "token", "create", "client", "client."+machine))
 	s.t.Cleanup(func() {
 		for _, p := range s.daemons[machine] { // also those that Restart has started
 			if slices.Contains(p.Cmd.Args, point) && !p.Exited() {
