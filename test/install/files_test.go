@@ -69,7 +69,7 @@ func TestInstallIntoPrefix(t *testing.T) {
 	file := prefix + "/etc/pillarbox/pillarbox.toml"
 
 	units, err := filepath.Glob(prefix + "/lib/systemd/system/*")
-	if check(t, err); len(units) != 8 {
+	if check(t, err); len(units) != 9 {
 		t.Fatalf("units: %v", units)
 	}
 	for _, unit := range units {

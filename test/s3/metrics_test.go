@@ -56,7 +56,7 @@ func TestMetrics(t *testing.T) {
 		return slices.Compact(list)
 	}
 	// The rows of clusters' monitors, OSDs and mounts are test/cluster's; outside pools, a disk cache and packs are not there to be measured.
-	table := regexp.MustCompile(`(?m)^.*(\| (mon|osd|cluster's mount) \||\| (up|mount) with |pillarbox_(pool|ship)_).*$`).ReplaceAllString(in(string(manual), "| metric |", "\n\n"), "")
+	table := regexp.MustCompile(`(?m)^.*(\| (mon|mon of two sites|replicate|osd|cluster's mount) \||\| (up|mount) with |pillarbox_(pool|ship)_).*$`).ReplaceAllString(in(string(manual), "| metric |", "\n\n"), "")
 	told, shown := names("`(pillarbox_[a-z0-9_]+)`", table), names(`(?m)^# TYPE (pillarbox_\S+) `, text)
 	if !slices.Equal(told, shown) {
 		t.Errorf("docs/monitoring.md names %v, there are %v", told, shown)
