@@ -237,6 +237,11 @@ bench-witness: test-deps
 bench-recovery: test-deps
 	go test -tags scale -p 1 -count=1 -timeout 30m -v -run '^TestBench(Standby|Restore)$$' ./test/e2e ./test/cluster
 
+# The round trips that Dovecot's users wait for in a cold account.
+.PHONY: bench-latency
+bench-latency: test-deps
+	go test -tags scale -count=1 -timeout 30m -v -run '^TestBenchLatency$$' ./test/e2e
+
 # Runs the conformance suite of outside pools, and mail servers over a store with one,
 # against Ceph's gateway and Ceph itself, which it sets up and takes away again.
 test-ceph: test-deps
