@@ -199,9 +199,7 @@ func (p *process) list(dir objstore.Ino) (all []objstore.DirEntry, err error) {
 	for after := uint64(0); ; after = all[len(all)-1].Cookie {
 		var page []objstore.DirEntry
 		err := p.call(func(ctx context.Context, fs *cachefs.FS) (err error) {
-			if page, err = fs.ReadDir(ctx, dir, after, pageSize, true); err == nil {
-				fs.Listed(dir, after == 0, len(page) < pageSize, page)
-			}
+			page, err = fs.ReadDir(ctx, dir, after, pageSize, true)
 			return err
 		})
 		if all = append(all, page...); err != nil || len(page) < pageSize {
