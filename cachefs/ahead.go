@@ -13,12 +13,12 @@ import (
 
 // Bounds of reading ahead.
 const (
-	aheadWidth  = 4                  // messages that are brought at a time
+	aheadWidth  = 32                 // messages that are brought at a time
 	aheadFiles  = 64                 // messages ahead of who reads, at most
 	aheadQueue  = 4 * aheadFiles     // messages that wait to be brought
 	aheadFile   = objstore.ChunkSize // bytes of a message: longer ones are left to who reads them
 	aheadNear   = 8                  // places between two reads that show which way it goes
-	aheadBusy   = 2 * aheadWidth     // bodies on their way to readers from which on nothing is read ahead
+	aheadBusy   = 8                  // bodies on their way to readers from which on nothing is read ahead
 	aheadTrust  = 16                 // how often Ahead bytes may be brought because of listings before one byte of all is read
 	aheadNames  = 1 << 15            // messages of a directory that are known by their place, the newest
 	aheadPlaces = 1 << 17            // the same of all directories
@@ -32,7 +32,8 @@ const (
 // the time. It only ever fills what room there is in Bodies, and waits for nobody.
 type ahead struct {
 	fs     *FS
-	max    int64 // bytes ahead of who reads
+	buffer *aheadBuffer // replaces Bodies if there are none; only reads fill it
+	max    int64        // bytes ahead of who reads
 	ctx    context.Context
 	cancel context.CancelFunc
 	wg     sync.WaitGroup
@@ -59,6 +60,7 @@ type mailbox struct {
 	mails   []mail  // by name
 	last    int     // which was read last; -1: none
 	newer   bool    // reads go towards newer ones
+	steps   int     // consecutive reads in that direction
 }
 
 type found struct {
@@ -77,14 +79,17 @@ type mailPlace struct {
 	at  int
 }
 
-// newAhead is nil where there is nothing to read ahead, or nowhere to keep it.
+// newAhead is nil where there is nothing to read ahead.
 func newAhead(fs *FS) *ahead {
-	if fs.opt.Bodies == nil || fs.opt.Ahead <= 0 {
+	if fs.opt.Ahead <= 0 {
 		return nil
 	}
 	a := &ahead{
 		fs: fs, max: fs.opt.Ahead, trust: aheadTrust * fs.opt.Ahead,
 		places: map[objstore.Ino]mailPlace{}, brought: map[objstore.Ino]int64{},
+	}
+	if fs.opt.Bodies == nil {
+		a.buffer = &aheadBuffer{fs: fs, extents: map[extentEnd]*bufferedExtent{}}
 	}
 	a.ctx, a.cancel = context.WithCancel(fs.base)
 	return a
@@ -127,7 +132,7 @@ func (fs *FS) Listed(dir objstore.Ino, begins, ends bool, list []objstore.DirEnt
 	}
 	a.dirs = append(a.dirs, box)
 	for _, e := range list {
-		if m := e.Attr; m != nil && wanted(m) {
+		if m := e.Attr; m != nil && wanted(m) && (a.buffer == nil || worthBuffering(e)) {
 			box.found = append(box.found, found{e.Name, mail{ino: m.Ino, size: uint32(m.Size)}})
 		}
 	}
@@ -179,12 +184,12 @@ func (a *ahead) settle(box *mailbox, list []found) {
 	now := make([]mail, len(list))
 	for i, f := range list {
 		now[i] = f.mail
-		if p, ok := a.places[f.ino]; ok {
+		if p, ok := a.places[f.ino]; ok && a.buffer == nil {
 			now[i].asked = p.box.mails[p.at].asked
 		}
 	}
 	a.forget(box)
-	box.mails, box.last, box.newer = now, -1, false
+	box.mails, box.last, box.newer, box.steps = now, -1, false, 0
 	for i := range now {
 		a.places[now[i].ino] = mailPlace{box, i}
 	}
@@ -222,7 +227,12 @@ func (a *ahead) read(ino objstore.Ino) {
 	box := p.box
 	a.trust = min(a.trust+int64(box.mails[p.at].size), aheadTrust*a.max)
 	if step := p.at - box.last; box.last >= 0 && step != 0 && max(step, -step) <= aheadNear {
-		box.newer = step > 0
+		if box.newer != (step > 0) {
+			box.steps = 0
+		}
+		box.newer, box.steps = step > 0, box.steps+1
+	} else if step != 0 {
+		box.steps = 0
 	}
 	box.last, box.mails[p.at].asked = p.at, true
 	a.extend(box, p.at)
@@ -234,8 +244,11 @@ func (a *ahead) extend(box *mailbox, at int) (began int64) {
 	if box.newer {
 		step = 1
 	}
-	left := a.max
-	for n := 0; n < aheadFiles && len(a.queue) < aheadQueue; n++ {
+	left, files := a.max, aheadFiles
+	if a.buffer != nil {
+		files = bufferWindow(box.steps)
+	}
+	for n := 0; n < files && len(a.queue) < aheadQueue; n++ {
 		if at += step; at < 0 || at >= len(box.mails) {
 			break
 		}
@@ -294,30 +307,49 @@ func (a *ahead) next() (mail, bool) {
 
 // bring brings a message's body near. False: nothing is to be brought for now.
 func (a *ahead) bring(m mail) bool {
-	near := a.fs.opt.Bodies
-	if a.ctx.Err() != nil || a.reading.Load() >= aheadBusy || near.Spare() < int64(m.size) {
+	if a.ctx.Err() != nil || a.reading.Load() >= aheadBusy || a.spare() < int64(m.size) {
 		return false
 	}
 	list, err := a.fs.store.Extents(a.ctx, m.ino, 0, windowSpan) // as reading asks, so that it finds the answer
 	n := int64(0)
 	for _, e := range list {
-		if e.Kind != objstore.Resident && e.Kind != objstore.Pooled || a.fs.opt.Local(e.Chunk) || near.Has(e.Chunk, e.ChunkOff+e.Len) {
+		if e.Kind != objstore.Resident && e.Kind != objstore.Pooled || a.fs.opt.Local(e.Chunk) {
 			continue
 		}
-		if e.Chunk.Sealed() { // what keeps it is below
-			err = a.fs.store.ReadChunk(a.ctx, e.Chunk, e.ChunkOff, make([]byte, e.Len))
-		} else {
-			_, err = a.fs.fill(a.ctx, e.Chunk, e.ChunkOff+e.Len)
-		}
-		if err != nil {
+		var fetched bool
+		if fetched, err = a.load(e); err != nil {
 			break
 		}
-		n += int64(e.Len)
+		if fetched {
+			n += int64(e.Len)
+		}
 	}
 	if n > 0 {
 		a.note(m.ino, n)
 	}
 	return err == nil || objstore.Gone(err)
+}
+
+func (a *ahead) spare() int64 {
+	if a.buffer != nil {
+		return a.buffer.spare()
+	}
+	return a.fs.opt.Bodies.Spare()
+}
+
+// load fetches an extent, unless the host has it.
+func (a *ahead) load(e objstore.Extent) (fetched bool, err error) {
+	switch {
+	case a.buffer != nil:
+		return a.buffer.load(a.ctx, e)
+	case a.fs.opt.Bodies.Has(e.Chunk, e.ChunkOff+e.Len):
+		return false, nil
+	case e.Chunk.Sealed(): // what keeps it is below
+		err = a.fs.store.ReadChunk(a.ctx, e.Chunk, e.ChunkOff, make([]byte, e.Len))
+	default:
+		_, err = a.fs.fill(a.ctx, e.Chunk, e.ChunkOff+e.Len)
+	}
+	return err == nil, err
 }
 
 // note counts what was brought of a message.

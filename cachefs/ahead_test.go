@@ -204,7 +204,7 @@ func (s *stuck) ReadChunk(ctx context.Context, id objstore.ChunkID, off uint32, 
 // he wants, and the mount ends.
 func TestAheadWaitsForNobody(t *testing.T) {
 	s := &stuck{Store: storetest.New()}
-	m := newMailbox(t, 20, s, Options{Bodies: &memory{}, Ahead: 1 << 20})
+	m := newMailbox(t, aheadWidth+10, s, Options{Bodies: &memory{}, Ahead: 1 << 20})
 	s.but.Store(uint64(m.mails[0]))
 	m.list()
 	harness.Eventually(m, "some are on their way", func() bool { return s.waiting.Load() == aheadWidth })

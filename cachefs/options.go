@@ -33,7 +33,7 @@ type Options struct {
 	Uploads      int                         // chunks on their way to the data pool at a time; 8
 	DirSync      bool                        // every change waits until it is Committed
 	Bodies       Bodies                      // what was read and written, kept on this host; nil: none
-	Ahead        int64                       // bytes of messages that are brought to Bodies before they are read, ahead of each reader; 0: none
+	Ahead        int64                       // bytes of messages that are brought to Bodies, or else into memory, before they are read, ahead of each reader; 0: none
 	Local        func(objstore.ChunkID) bool // chunks that are on this host anyway, so that Bodies is not for them; nil: none are
 	Log          *slog.Logger                // slog.Default()
 	Base         context.Context             // of background work; context.Background(). Its cancellation is ignored: Close ends the work

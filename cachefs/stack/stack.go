@@ -202,6 +202,8 @@ func (s *Stack) openFS(ctx context.Context, b Backend, opt Options) (err error) 
 			return err
 		}
 		o.Bodies = s.Store.Bodies(s.Cache, s.uncached)
+	} else if b.Follow == nil { // most small bodies of a single node are local
+		o.Ahead = 0
 	}
 	s.FS, err = cachefs.New(s.Store, o)
 	return err

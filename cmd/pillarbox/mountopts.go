@@ -125,8 +125,9 @@ func cacheOptions() []option {
 			set:  text(func(o *upOptions) *string { return &o.Text.CacheFree }), ignored: needsDir,
 		},
 		{
-			flag: &cli.StringFlag{Name: "cache-ahead", Value: "4MiB", Usage: "prefetch this `SIZE` into the disk cache: the newest messages when a mailbox is opened, the next ones as it is read; 0 disables prefetching"},
-			set:  text(func(o *upOptions) *string { return &o.Text.CacheAhead }), ignored: needsDir,
+			flag:    &cli.StringFlag{Name: "cache-ahead", Value: "4MiB", Usage: "prefetch this `SIZE` of the next messages as a mailbox is read, and with --cache-dir the newest when it is opened; 0 disables prefetching"},
+			set:     text(func(o *upOptions) *string { return &o.Text.CacheAhead }),
+			ignored: func(o *upOptions) string { return when(o.Conf == "", needsDir(o)) },
 		},
 		{
 			flag: &cli.StringFlag{Name: "cache-memory", Value: "192MiB", Usage: "maximum `SIZE` of the mount's memory for cached metadata, cached bodies and uncommitted writes"},

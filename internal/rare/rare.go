@@ -60,6 +60,7 @@ const (
 	StandbyCompared
 	StandbyStaged
 	StandbyGap
+	ReadPrefetched
 	paths
 )
 
@@ -113,6 +114,7 @@ var names = [paths]string{
 	StandbyCompared:         "a standby compares snapshots",
 	StandbyStaged:           "a standby stages a large commit",
 	StandbyGap:              "the primary frees a body before the standby has it",
+	ReadPrefetched:          "a read takes a prefetched body from memory",
 }
 
 func (p Path) String() string { return names[p] }

@@ -60,7 +60,7 @@ func gatherStats(sink metrics.Sink, st *adminapi.MountStats) {
 	sink.Counter("pillarbox_mount_commits_total", "commits of file data", st.Files.Commits)
 	sink.Counter("pillarbox_mount_commit_extents_total", "extents written by commits", st.Files.CommitExtents)
 	sink.Counter("pillarbox_mount_commit_bytes_total", "bytes written by commits", st.Files.CommitBytes)
-	sink.Counter("pillarbox_mount_prefetched_bytes_total", "bytes prefetched into the disk cache", st.Files.Prefetched)
+	sink.Counter("pillarbox_mount_prefetched_bytes_total", "bytes prefetched into memory or the disk cache", st.Files.Prefetched)
 	sink.Counter("pillarbox_mount_prefetch_used_bytes_total", "prefetched bytes that were later read", st.Files.Used)
 	sink.Counter("pillarbox_mount_prefetch_wasted_bytes_total", "prefetched bytes that expired unread", st.Files.Wasted)
 	if c := st.Client; c != nil {

@@ -114,6 +114,11 @@ func (o *MountSettings) checkPacking() (err error) {
 
 func (o *MountSettings) checkCache() (err error) {
 	cache := &o.Stack.Cache
+	if o.Text.CacheAhead != "0" && o.Text.CacheAhead != "" && (cache.Dir != "" || o.Conf != "") {
+		if cache.Ahead, err = ParseCacheSize("ahead", o.Text.CacheAhead); err != nil {
+			return err
+		}
+	}
 	if cache.Dir == "" {
 		return cache.Validate()
 	}
@@ -133,11 +138,6 @@ func (o *MountSettings) checkCache() (err error) {
 	}
 	if cache.Free, err = ParseCacheSize("free", o.Text.CacheFree); err != nil {
 		return err
-	}
-	if o.Text.CacheAhead != "0" && o.Text.CacheAhead != "" {
-		if cache.Ahead, err = ParseCacheSize("ahead", o.Text.CacheAhead); err != nil {
-			return err
-		}
 	}
 	return cache.Validate()
 }

@@ -34,8 +34,8 @@ func (h *host) start() {
 	h.starts++
 	name := fmt.Sprintf("client.mx%d-%d", h.id, h.starts)
 	opt := stack.Options{DirSync: s.cfg.DirSync, Timeout: s.cfg.Timeout, Idle: s.cfg.Idle}
-	if s.cfg.DiskCache {
-		opt.Cache = stack.CacheOptions{Dir: s.mkdir(name + ".cache"), Size: 64 << 20, Ahead: 1 << 20}
+	if opt.Cache.Ahead = 1 << 20; s.cfg.DiskCache {
+		opt.Cache.Dir, opt.Cache.Size = s.mkdir(name+".cache"), 64<<20
 	}
 	p := s.startProcess(name, opt)
 	p.stopTiering = p.stack.Load().StartTiering(p.ctx)

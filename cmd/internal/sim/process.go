@@ -199,7 +199,9 @@ func (p *process) list(dir objstore.Ino) (all []objstore.DirEntry, err error) {
 	for after := uint64(0); ; after = all[len(all)-1].Cookie {
 		var page []objstore.DirEntry
 		err := p.call(func(ctx context.Context, fs *cachefs.FS) (err error) {
-			page, err = fs.ReadDir(ctx, dir, after, pageSize, true)
+			if page, err = fs.ReadDir(ctx, dir, after, pageSize, true); err == nil {
+				fs.Listed(dir, after == 0, len(page) < pageSize, page)
+			}
 			return err
 		})
 		if all = append(all, page...); err != nil || len(page) < pageSize {
