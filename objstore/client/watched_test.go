@@ -25,10 +25,10 @@ type watched struct {
 }
 
 func (w *watched) Watch(ctx context.Context, _ uint64, to client.Watching) error {
-	to.Begun(1)
 	w.mu.Lock()
 	w.open = append(w.open, to)
 	w.mu.Unlock()
+	to.Begun(1) // as on an OSD, the stream exists before the client can use it
 	beat := time.NewTicker(time.Second)
 	defer beat.Stop()
 	for heard := time.Now(); ; {
