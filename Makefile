@@ -239,8 +239,8 @@ bench-recovery: test-deps
 
 # The round trips that Dovecot's users wait for in a cold account.
 .PHONY: bench-latency
-bench-latency: test-deps
-	go test -tags scale -count=1 -timeout 30m -v -run '^TestBenchLatency$$' ./test/e2e
+bench-latency: test-deps cephfs-deps
+	go test -tags beside -count=1 -timeout 30m -v -run '^TestBenchLatency$$' ./test/e2e $(LATENCY)
 
 # Runs the conformance suite of outside pools, and mail servers over a store with one,
 # against Ceph's gateway and Ceph itself, which it sets up and takes away again.

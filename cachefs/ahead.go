@@ -8,6 +8,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"pillarbox/internal/objstore/prefetch"
 	"pillarbox/objstore"
 )
 
@@ -47,6 +48,8 @@ type ahead struct {
 	brought map[objstore.Ino]int64
 	order   []objstore.Ino // of brought, as a ring
 	oldest  int
+
+	unlisted unlisted
 
 	reading                 atomic.Int64 // bodies on their way to readers
 	prefetched, used, waste atomic.Uint64
@@ -91,7 +94,7 @@ func newAhead(fs *FS) *ahead {
 	if fs.opt.Bodies == nil {
 		a.buffer = &aheadBuffer{fs: fs, extents: map[extentEnd]*bufferedExtent{}}
 	}
-	a.ctx, a.cancel = context.WithCancel(fs.base)
+	a.ctx, a.cancel = context.WithCancel(prefetch.InBackground(fs.base))
 	return a
 }
 
@@ -222,6 +225,7 @@ func (a *ahead) read(ino objstore.Ino) {
 	}
 	p, ok := a.places[ino]
 	if !ok {
+		a.readUnlisted(ino)
 		return
 	}
 	box := p.box
@@ -310,7 +314,7 @@ func (a *ahead) bring(m mail) bool {
 	if a.ctx.Err() != nil || a.reading.Load() >= aheadBusy || a.spare() < int64(m.size) {
 		return false
 	}
-	list, err := a.fs.store.Extents(a.ctx, m.ino, 0, windowSpan) // as reading asks, so that it finds the answer
+	list, err := a.fs.store.Extents(a.fs.forReading(a.ctx, uint64(m.size)), m.ino, 0, windowSpan) // as reading asks, so that it finds the answer
 	n := int64(0)
 	for _, e := range list {
 		if e.Kind != objstore.Resident && e.Kind != objstore.Pooled || a.fs.opt.Local(e.Chunk) {

@@ -5,6 +5,7 @@ import (
 	"sync"
 	"time"
 
+	"pillarbox/internal/objstore/prefetch"
 	"pillarbox/internal/rare"
 	"pillarbox/objstore"
 )
@@ -90,7 +91,7 @@ func (b *aheadBuffer) remove(key extentEnd, x *bufferedExtent) {
 
 // worthBuffering selects small Maildir messages. Their names begin with a time, unlike those of indexes.
 func worthBuffering(e objstore.DirEntry) bool {
-	return e.Attr.Size <= smallBody && '0' <= e.Name[0] && e.Name[0] <= '9'
+	return e.Attr.Size <= smallBody && prefetch.IsMessageName(e.Name)
 }
 
 // bufferWindow is how many messages to prefetch after some steps in one direction. A single read gets none.

@@ -17,6 +17,7 @@ func (fs *FS) Lookup(ctx context.Context, dir objstore.Ino, name string) (objsto
 	if err != nil || a.Mode&objstore.ModeType != objstore.ModeRegular {
 		return a, err
 	}
+	fs.ahead.looked(dir, name, a.Ino)
 	f := fs.table.get(a.Ino)
 	if f != nil {
 		f.overlay(&a)

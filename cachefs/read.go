@@ -8,6 +8,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"pillarbox/internal/objstore/prefetch"
 	"pillarbox/objstore"
 )
 
@@ -15,8 +16,8 @@ const (
 	smallBody   = 256 << 10 // a file up to this size is read whole and kept while open
 	readWidth   = 8         // chunks of one read that are fetched at a time
 	readRetries = 16
-	readMax     = 16 << 20                // bytes read at a time; within a window wherever they begin
-	windowSpan  = 16 * objstore.ChunkSize // file bytes whose extents are cached at a time
+	readMax     = 16 << 20      // bytes read at a time; within a window wherever they begin
+	windowSpan  = prefetch.Span // file bytes whose extents are cached at a time
 )
 
 // window caches the committed extents of a part of the file.
@@ -204,13 +205,21 @@ func (f *file) committed(jobs []fetch, p []byte, off uint64) (_ []fetch, need bo
 	return jobs, false
 }
 
+// forReading asks for a small file's bodies with its extents, unless a disk cache may have them.
+func (fs *FS) forReading(ctx context.Context, size uint64) context.Context {
+	if fs.opt.Bodies != nil || size > smallBody {
+		return ctx
+	}
+	return prefetch.WithBodies(ctx)
+}
+
 // loadWindow reads the extents around off.
 func (f *file) loadWindow(ctx context.Context, off uint64) error {
 	f.mu.Lock()
-	gen := f.gen
+	gen, size := f.gen, f.csize
 	f.mu.Unlock()
 	lo := off - off%objstore.ChunkSize
-	list, err := f.fs.store.Extents(ctx, f.ino, lo, windowSpan)
+	list, err := f.fs.store.Extents(f.fs.forReading(ctx, size), f.ino, lo, windowSpan)
 	if err != nil {
 		return err
 	}

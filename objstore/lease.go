@@ -83,6 +83,14 @@ type Push struct {
 type Ack struct {
 	Seq  uint64
 	Busy []Ino
+
+	Releasing bool // of a push without events: the client has begun to release the volume
+}
+
+// Grant is a leader's response to a request for a delegation.
+type Grant struct {
+	Delegation uint64 // its number; 0 if the client may not grant locks
+	NextID     uint64 // the volume's next free ID; 0 if the client may not execute changes
 }
 
 // DirsOf are the directories that a change changes names in; 0 is none.

@@ -7,6 +7,7 @@ import (
 	"pillarbox/objstore"
 	"pillarbox/objstore/locks"
 	"pillarbox/osd/coherence"
+	"pillarbox/osd/internal/replica"
 )
 
 // Subscription is a client's stream of invalidations.
@@ -50,6 +51,25 @@ func (o *OSD) Release(ctx context.Context, pg uint32, vol objstore.VolumeID) err
 		return err
 	}
 	return g.Clients().Release(ctx, vol)
+}
+
+// Acquire delegates an account's volume to the session in ctx, unless another client is active there.
+func (o *OSD) Acquire(ctx context.Context, pg uint32, vol objstore.VolumeID) (grant objstore.Grant, _ error) {
+	lease, ok := objstore.LeaseOf(ctx)
+	if !ok || vol == objstore.RootVolume {
+		return grant, fmt.Errorf("acquire volume %d: %w", vol, objstore.Invalid)
+	}
+	g, err := o.replicas.Group(pg)
+	if err == nil {
+		err = g.CheckHolds(vol)
+	}
+	if err == nil {
+		grant.Delegation, err = g.Clients().AcquireLocks(ctx, lease, vol)
+	}
+	if grant.Delegation != 0 && o.roomToGrow() == nil && o.farFromQuota(ctx, pg, vol) {
+		grant.NextID, err = replica.DelegateChanges(ctx, g, lease, vol)
+	}
+	return grant, err
 }
 
 // Lock tests, sets or clears a lock for the session in ctx. A waiting request

@@ -75,6 +75,15 @@ func (o *OSD) nearQuota(pg uint32, vol objstore.VolumeID) bool {
 	return room.Bytes < delegationBytes || room.Files < delegationFiles
 }
 
+// farFromQuota is the opposite of nearQuota for an account whose domain this OSD may not have read yet.
+func (o *OSD) farFromQuota(ctx context.Context, pg uint32, vol objstore.VolumeID) bool {
+	if !o.quotasApply(vol) {
+		return true
+	}
+	_, err := o.Quotas(ctx, pg, objstore.VolumeRoot(vol))
+	return err == nil && !o.nearQuota(pg, vol)
+}
+
 // endDelegationsNearQuota tells the client to send the next changes of such accounts to the leader.
 func (o *OSD) endDelegationsNearQuota(pg uint32, list []objstore.Made, out []objstore.Outcome) {
 	near := map[objstore.VolumeID]bool{}

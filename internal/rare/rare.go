@@ -61,6 +61,11 @@ const (
 	StandbyStaged
 	StandbyGap
 	ReadPrefetched
+	ControlFilePrefetched
+	BodyCached
+	DelegationAcquired
+	ListingEdited
+	BatchOverlapped
 	paths
 )
 
@@ -114,6 +119,11 @@ var names = [paths]string{
 	StandbyCompared:         "a standby compares snapshots",
 	StandbyStaged:           "a standby stages a large commit",
 	StandbyGap:              "the primary frees a body before the standby has it",
+	ControlFilePrefetched:   "a lookup prefetches a control file",
+	BodyCached:              "a small body is read from the client's cache",
+	DelegationAcquired:      "a client receives a delegation on request",
+	ListingEdited:           "a client edits a cached listing",
+	BatchOverlapped:         "a client sends a batch while another is in flight",
 	ReadPrefetched:          "a read takes a prefetched body from memory",
 }
 

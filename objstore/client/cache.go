@@ -49,6 +49,8 @@ type cache struct {
 	found  [cachedKinds]Found
 	uses   uint64            // the clock of eviction
 	latest objstore.VolumeID // the volume used last
+	bodies bodyCache
+	loads  map[objstore.Ino]*extentLoad
 }
 
 type cachedVolume struct {
@@ -67,6 +69,10 @@ type cachedVolume struct {
 	sets     map[objstore.Ino]*nameSet
 
 	prefetched map[objstore.Ino]struct{} // directories; see prefetch
+	key        []byte                    // wrapped; nil if unknown
+	bundled    bool                      // a bundle has arrived
+	acquired   bool                      // see startAcquire
+	tracked    uint64                    // steps of gen that outdate only the loads marked by outdateLoad
 
 	lastUse     uint64 // in cache.uses
 	usedAt      time.Time
@@ -233,6 +239,9 @@ func (c *cache) grow(vc *cachedVolume, n int) {
 // drop forgets a volume. Under mu.
 func (c *cache) drop(v objstore.VolumeID) {
 	if vc := c.vols[v]; vc != nil {
+		for _, s := range vc.spans {
+			c.bodies.remove(s.bodies)
+		}
 		c.size -= vc.size
 		delete(c.vols, v)
 	}
@@ -375,25 +384,38 @@ func (c *cache) changed(q question, from *stream, ch objstore.Change, r objstore
 	}
 	delete(q.of.attrs, r.Orphan)
 	delete(q.of.spans, r.Orphan)
-	switch ch := ch.(type) {
-	case objstore.Purge:
-		for _, ino := range ch.Inos {
-			delete(q.of.attrs, ino)
-			delete(q.of.spans, ino)
-		}
-		return
+	switch ch.(type) {
 	case objstore.InitVolume, objstore.SealVolume, objstore.DropVolume:
 		c.drop(q.vol)
 		return
 	case objstore.Create, objstore.Link, objstore.Remove, objstore.Rename, objstore.SetAttr, objstore.Write,
 		objstore.Share, objstore.MoveChunk, objstore.Pack, objstore.SetXattr, objstore.RemoveXattr,
 		objstore.ReserveVolume, objstore.AttachVolume, objstore.PendVolume, objstore.Reparent, objstore.FreeChunks,
-		objstore.EmptyTrash:
+		objstore.EmptyTrash, objstore.Purge:
 		// The events of these cover everything that they make stale.
 	}
 	if known {
 		c.became(q.of, ch, r)
 		c.bound()
+	}
+}
+
+// purged forgets orphans. No name leads to them, so the responses in flight stay valid, except
+// for one about an orphan that was not cached.
+func (c *cache) purged(ch objstore.Purge) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	vc := c.vols[ch.Vol]
+	if vc == nil {
+		return
+	}
+	for _, ino := range ch.Inos {
+		if _, cached := vc.attrs[ino]; !cached || c.loads[ino] != nil {
+			vc.gen++
+		}
+		c.bodies.remove(vc.spans[ino].bodies)
+		delete(vc.attrs, ino)
+		delete(vc.spans, ino)
 	}
 }
 
@@ -502,6 +524,9 @@ func (c *cache) touched(vc *cachedVolume, events []objstore.Event, index uint64,
 	}
 	for _, e := range events {
 		c.forgetAttr(vc, e.Ino, index)
+		if e.Ino.IsVolumeRoot() {
+			vc.key = nil
+		}
 		switch e.Kind {
 		case objstore.Modified, objstore.Touched, objstore.Purged:
 			delete(vc.spans, e.Ino)

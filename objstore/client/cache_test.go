@@ -27,7 +27,7 @@ func look(c *cache, s *stream, vol objstore.VolumeID, i int) {
 	dir, ino := objstore.VolumeRoot(vol), objstore.MakeIno(vol, uint64(i+2))
 	q := c.ask(vol)
 	c.looked(q, s, dir, mailName(i), objstore.DirEntry{Ino: ino, Attr: &objstore.Attr{Ino: ino}}, false)
-	c.gotExtents(q, s, ino, span{0, 1 << 20, []objstore.Extent{{Kind: objstore.Resident}}})
+	c.keepExtents(q, s, ino, span{hi: 1 << 20, list: []objstore.Extent{{Kind: objstore.Resident}}})
 	c.looked(q, s, dir, mailName(i)+"T", objstore.DirEntry{}, true)
 }
 

@@ -24,9 +24,9 @@ func TestLargerSizeDropsExtents(t *testing.T) {
 	}
 	for name, respond := range responses {
 		c, s := newCache(1 << 20)
-		a, old := objstore.Attr{Ino: ino, Mode: objstore.ModeRegular, Size: 100}, span{0, 1 << 20, []objstore.Extent{{Len: 100}}}
+		a, old := objstore.Attr{Ino: ino, Mode: objstore.ModeRegular, Size: 100}, span{hi: 1 << 20, list: []objstore.Extent{{Len: 100}}}
 		c.gotAttr(c.ask(vol), s, a)
-		c.gotExtents(c.ask(vol), s, ino, old)
+		c.keepExtents(c.ask(vol), s, ino, old)
 		respond(c, s, a)
 		if _, ok := c.extents(ino, 0, 200); !ok {
 			t.Errorf("%s: the same size dropped the extents", name)
@@ -34,7 +34,7 @@ func TestLargerSizeDropsExtents(t *testing.T) {
 		late := c.ask(vol)
 		a.Size = 200
 		respond(c, s, a)
-		c.gotExtents(late, s, ino, old)
+		c.keepExtents(late, s, ino, old)
 		if _, ok := c.extents(ino, 0, 200); ok {
 			t.Errorf("%s: the old extents are still served", name)
 		}
@@ -51,7 +51,7 @@ func TestOvertakenResponses(t *testing.T) {
 	c, s := newCache(1 << 20)
 	q := c.ask(vol)
 	c.gotAttr(q, s, objstore.Attr{Ino: ino, Mode: objstore.ModeRegular, Size: 200})
-	c.gotExtents(q, s, ino, span{0, 1 << 20, []objstore.Extent{{Len: 100}}})
+	c.keepExtents(q, s, ino, span{hi: 1 << 20, list: []objstore.Extent{{Len: 100}}})
 	if _, ok := c.extents(ino, 0, 200); ok {
 		t.Error("the old extents are served")
 	}
@@ -68,26 +68,26 @@ func TestLongerExtentsDropSize(t *testing.T) {
 	const vol = 7
 	ino := objstore.MakeIno(vol, 2)
 	old := objstore.Attr{Ino: ino, Mode: objstore.ModeRegular, Size: 100}
-	grown := span{0, 1 << 20, []objstore.Extent{{Len: 100}, {Off: 100, Len: 100}}}
+	grown := span{hi: 1 << 20, list: []objstore.Extent{{Len: 100}, {Off: 100, Len: 100}}}
 	orders := map[string]func(*cache, *stream){
 		"the size is cached": func(c *cache, s *stream) {
 			c.gotAttr(c.ask(vol), s, old)
-			c.gotExtents(c.ask(vol), s, ino, grown)
+			c.keepExtents(c.ask(vol), s, ino, grown)
 		},
 		"the extents do not reach the end of the file": func(c *cache, s *stream) {
 			c.gotAttr(c.ask(vol), s, old)
-			c.gotExtents(c.ask(vol), s, ino, span{0, 50, []objstore.Extent{{Len: 50}}})
+			c.keepExtents(c.ask(vol), s, ino, span{hi: 50, list: []objstore.Extent{{Len: 50}}})
 		},
 		"the size arrives late": func(c *cache, s *stream) {
 			late := c.ask(vol)
-			c.gotExtents(c.ask(vol), s, ino, grown)
+			c.keepExtents(c.ask(vol), s, ino, grown)
 			c.gotAttr(late, s, old)
 		},
 		"the size arrives late, and the extents are not kept": func(c *cache, s *stream) {
 			early := c.ask(vol)
 			c.told(&objstore.Push{Volume: vol}, s)
 			late := c.ask(vol)
-			c.gotExtents(early, s, ino, grown)
+			c.keepExtents(early, s, ino, grown)
 			c.gotAttr(late, s, old)
 		},
 	}

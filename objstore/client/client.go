@@ -66,6 +66,7 @@ type Client struct {
 	queue   *writebehind.Queue
 	outside outsides
 	chunks  atomic.Uint64 // named so far
+	awaited atomic.Uint64 // see Stats.Waits
 
 	reclaimed chan struct{} // closed by Reclaim; nil in a new session
 
@@ -228,13 +229,14 @@ func (c *Client) lookup(ctx context.Context, dir objstore.Ino, name string) (obj
 
 // lookupThere asks the leader for a name.
 func (c *Client) lookupThere(ctx context.Context, dir objstore.Ino, name string) (objstore.DirEntry, error) {
-	q, err := c.question(ctx, dir)
-	if err != nil {
-		return objstore.DirEntry{}, err
-	}
-	e, err := askVolume(ctx, c, dir.Volume(), func(ctx context.Context, osd OSD, pg uint32) (objstore.DirEntry, error) {
-		return osd.Lookup(ctx, pg, dir, name)
+	q, found, err := c.askEntries(ctx, dir, func(ctx context.Context, osd OSD, pg uint32) ([]objstore.DirEntry, error) {
+		e, err := osd.Lookup(ctx, pg, dir, name)
+		return []objstore.DirEntry{e}, err
 	})
+	var e objstore.DirEntry
+	if err == nil {
+		e = found[0]
+	}
 	if absent := errors.Is(err, objstore.NotFound); err == nil || absent {
 		c.cache.looked(q, c.under(c.pg(dir)), dir, name, e, absent)
 	}
@@ -263,6 +265,11 @@ func (c *Client) Lookup(ctx context.Context, dir objstore.Ino, name string) (obj
 // GetAttr implements objstore.Store.
 func (c *Client) GetAttr(ctx context.Context, ino objstore.Ino) (objstore.Attr, error) {
 	if !objstore.Peeks(ctx) { // a cache hit would count as a use of the volume
+		if ino.IsVolumeRoot() && c.present.released(ino.Volume()) && c.cache.startPrefetch(ino) {
+			if err := c.prefetch(ctx, ino); err != nil { // the host has worked there before
+				return objstore.Attr{}, err
+			}
+		}
 		if a, ok := c.cache.attr(ino); ok {
 			return a, nil
 		}
@@ -285,17 +292,13 @@ func (c *Client) ReadDir(ctx context.Context, dir objstore.Ino, after uint64, ma
 			return list, nil
 		}
 	}
-	list, err := c.readDirThere(ctx, dir, after, c.cache.asking(c.under(c.pg(dir)), max), attrs)
+	list, err := c.readDirThere(ctx, dir, after, c.cache.asking(c.under(c.pg(dir)), dir, max), attrs)
 	return list[:min(max, len(list))], err
 }
 
 // readDirThere asks the leader for n entries of a directory, and caches them.
 func (c *Client) readDirThere(ctx context.Context, dir objstore.Ino, after uint64, n int, attrs bool) ([]objstore.DirEntry, error) {
-	q, err := c.question(ctx, dir)
-	if err != nil {
-		return nil, err
-	}
-	list, err := askVolume(ctx, c, dir.Volume(), func(ctx context.Context, osd OSD, pg uint32) ([]objstore.DirEntry, error) {
+	q, list, err := c.askEntries(ctx, dir, func(ctx context.Context, osd OSD, pg uint32) ([]objstore.DirEntry, error) {
 		list, _, err := osd.ReadDir(ctx, pg, dir, after, n, attrs)
 		return list, err
 	})
@@ -319,6 +322,9 @@ func (c *Client) GetXattr(ctx context.Context, ino objstore.Ino, name string) ([
 	if a, ok := c.cache.attr(ino); ok && !a.HasXattr {
 		return nil, fmt.Errorf("attribute %q of inode %v: %w", name, ino, objstore.NoAttr)
 	}
+	if key := c.cache.wrappedKey(ino, name); key != nil {
+		return key, nil
+	}
 	_, err := c.question(ctx, ino)
 	if err != nil {
 		return nil, err
@@ -336,24 +342,6 @@ func (c *Client) ListXattr(ctx context.Context, ino objstore.Ino) ([]string, err
 		return nil, err
 	}
 	return askVolume(ctx, c, ino.Volume(), func(ctx context.Context, osd OSD, pg uint32) ([]string, error) { return osd.ListXattr(ctx, pg, ino) })
-}
-
-// Extents implements objstore.Store.
-func (c *Client) Extents(ctx context.Context, ino objstore.Ino, off, n uint64) ([]objstore.Extent, error) {
-	if list, ok := c.cache.extents(ino, off, n); ok {
-		return list, nil
-	}
-	q, err := c.question(ctx, ino)
-	if err != nil {
-		return nil, err
-	}
-	list, err := askVolume(ctx, c, ino.Volume(), func(ctx context.Context, osd OSD, pg uint32) ([]objstore.Extent, error) {
-		return osd.Extents(ctx, pg, ino, off, n)
-	})
-	if err == nil {
-		c.cache.gotExtents(q, c.under(c.pg(ino)), ino, span{off, off + n, list})
-	}
-	return list, err
 }
 
 // Apply implements objstore.Store. What concerns an account's top directory

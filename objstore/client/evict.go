@@ -23,7 +23,7 @@ func (c *cache) use(v objstore.VolumeID, vc *cachedVolume) {
 
 // bound evicts until the cache is within its limit. The caller holds mu.
 func (c *cache) bound() {
-	for c.size > c.max && len(c.vols) > 0 {
+	for c.size+c.bodies.size > c.max && len(c.vols) > 0 {
 		// A trim walks the whole volume, so it waits until the volume has doubled.
 		if root := c.vols[objstore.RootVolume]; root != nil && root.size > max(c.max/rootShare, 2*root.trimmedSize) {
 			c.retain(root, c.activePaths(root))

@@ -30,6 +30,11 @@ func (k known) Entry(dir objstore.Ino, name string) (ino objstore.Ino, typ uint3
 	return 0, 0, ok || k.sets[dir].lacks(name)
 }
 
+// Cookie implements volume.KnownCookies.
+func (k known) Cookie(dir objstore.Ino, name string) uint64 {
+	return k.names[nameKey{dir, name}].Cookie
+}
+
 // Extents implements volume.Known.
 func (k known) Extents(ino objstore.Ino) ([]objstore.Extent, bool) {
 	size := k.attrs[ino].Size
@@ -54,15 +59,31 @@ func (c *cache) foresee(from *writebehind.Stream, next uint64, ch objstore.Chang
 		return f, volume.ErrUnknown
 	}
 	vc.gen++
+	vc.tracked++
+	lists, before := vc.completeLists(ch), vc.spans[f.Attr.Ino]
 	c.touched(vc, events, 0, follows(ch, f.Result))
 	c.madeHere(vc, events)
 	c.became(vc, ch, f.Result)
+	if follows(ch, f.Result) {
+		c.editLists(vc, lists, f.Listings)
+	}
+	if f.OrphanAttr.Ino != 0 { // it may still be open
+		c.setAttr(vc, f.OrphanAttr, 0)
+	}
+	rewritten := func(ino objstore.Ino, written []objstore.Extent) {
+		bodies := before.bodies.afterWrite(written, f.Chunks, f.Extents)
+		c.bodies.remove(before.bodies)
+		c.setSpan(vc, ino, span{0, math.MaxUint64, f.Extents, bodies})
+		c.outdateLoad(ino)
+	}
 	switch ch := ch.(type) {
 	case objstore.Write:
-		c.setSpan(vc, ch.Ino, span{0, math.MaxUint64, f.Extents})
+		rewritten(ch.Ino, ch.Extents)
 	case objstore.SetAttr:
 		if ch.Set&objstore.SetSize != 0 {
-			c.setSpan(vc, ch.Ino, span{0, math.MaxUint64, f.Extents})
+			rewritten(ch.Ino, nil)
+		} else if before.hi != 0 {
+			vc.spans[ch.Ino] = before
 		}
 	case objstore.Create, objstore.Link, objstore.Remove, objstore.Rename, objstore.SetXattr:
 		// These change no extents.

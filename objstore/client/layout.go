@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 
+	"pillarbox/internal/objstore/prefetch"
 	"pillarbox/objstore"
 )
 
@@ -73,6 +74,9 @@ func askVolume[T any](ctx context.Context, c *Client, v objstore.VolumeID, reque
 		return none, err
 	}
 	defer done()
+	if c.cache.on.Load() && !prefetch.IsBackground(ctx) {
+		c.awaited.Add(1)
+	}
 	return askGroupOf(ctx, c, v, request)
 }
 

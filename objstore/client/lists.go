@@ -14,6 +14,7 @@ import (
 
 const (
 	listPage = 1024 // names that are asked for, at least
+	listLong = 4096 // the same after the first page
 	listFew  = 16   // who wants fewer names than this wants no more
 	listCost = 64   // bytes of memory of a name in a listing, beside what the cache has of it
 
@@ -30,9 +31,14 @@ type listing struct {
 }
 
 // asking is how many names to ask an OSD for when n are wanted.
-func (c *cache) asking(from *stream, n int) int {
+func (c *cache) asking(from *stream, dir objstore.Ino, n int) int {
 	if !c.on.Load() || from == nil || n < listFew {
 		return n
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if vc := c.vols[dir.Volume()]; vc != nil && len(vc.lists[dir].names) >= listPage && listLong*(nameCost+attrCost+listCost) <= c.max/4 {
+		return max(n, listLong)
 	}
 	return max(n, listPage)
 }

@@ -205,6 +205,11 @@ func (c *Client) Lock(ctx context.Context, r locks.Request) (locks.Answer, error
 	if r.Op == locks.Wait {
 		r.Wait = c.locks.nextWait()
 	}
+	if v := r.Ino.Volume(); (r.Op == locks.Try || r.Op == locks.Wait) && c.cache.startAcquire(v) {
+		if err := c.acquire(context.WithoutCancel(ctx), v); err != nil {
+			return locks.Answer{}, err
+		}
+	}
 	if err := c.convert(ctx, r); err != nil {
 		return locks.Answer{}, err
 	}

@@ -25,17 +25,7 @@ func (c *Client) ReadChunk(ctx context.Context, id objstore.ChunkID, off uint32,
 		return e.only.ReadChunk(ctx, pg, id, off, p)
 	}
 	if id.Resident() {
-		// What has a number that was given here may become other bytes until it is committed.
-		if err := c.queue.CommitBodies(ctx, id.Ino.Volume()); err != nil {
-			return err
-		}
-		_, err := askVolume(ctx, c, id.Ino.Volume(), func(ctx context.Context, osd OSD, pg uint32) (struct{}, error) {
-			return struct{}{}, osd.ReadChunk(ctx, pg, id, off, p)
-		})
-		if err != nil {
-			c.cache.forgetExtents(id)
-		}
-		return err
+		return c.readResident(ctx, id, off, p)
 	}
 	if len(p) == 0 {
 		return nil

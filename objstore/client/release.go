@@ -95,6 +95,14 @@ func (all *presences) of(v objstore.VolumeID) *presence {
 	return p
 }
 
+// released reports whether the client has released a volume, and not used it since.
+func (all *presences) released(v objstore.VolumeID) bool {
+	all.mu.Lock()
+	defer all.mu.Unlock()
+	p := all.vols[v]
+	return p != nil && !p.releasedAt.IsZero()
+}
+
 // prune forgets the volumes that have been unused for some time.
 func (all *presences) prune(unused time.Duration) {
 	all.mu.Lock()
@@ -137,12 +145,13 @@ func (c *Client) beginUse(ctx context.Context, v objstore.VolumeID) (done func()
 	return done, nil
 }
 
-// releaseIfIdle starts a release of the volume of a push, if this client is idle there.
-func (c *Client) releaseIfIdle(push *objstore.Push, from *stream, to Watcher) {
+// releaseIfIdle starts a release of the volume of a push, if this client is idle there. It
+// reports whether a release is in progress.
+func (c *Client) releaseIfIdle(push *objstore.Push, from *stream, to Watcher) bool {
 	v, all := push.Volume, &c.present
 	dropper, ok := to.(CacheDropper)
-	if !ok || v == objstore.RootVolume || from.noRelease.Load() {
-		return
+	if !ok || v == objstore.RootVolume || from.noRelease.Load() || len(push.Events) == 0 && c.locks.usedIn(v) {
+		return false
 	}
 	// Only the leader's invalidations show that it tracks the volume, for example after a failover.
 	tracked := !push.Notice && (len(push.Events) == 0 || push.Events[0].Kind != objstore.Purged)
@@ -153,11 +162,12 @@ func (c *Client) releaseIfIdle(push *objstore.Push, from *stream, to Watcher) {
 		min(p.unusedFor(), now.Sub(cacheUse)) >= p.idleTime(now)
 	requests := p.requests
 	p.releasing = p.releasing || idle
+	releasing := p.releasing
 	all.mu.Unlock()
 	if !idle {
-		return
+		return releasing
 	}
-	c.start(func() {
+	return c.start(func() {
 		released := c.release(v, p, requests, to, dropper)
 		all.mu.Lock()
 		defer all.mu.Unlock()

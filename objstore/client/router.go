@@ -140,6 +140,12 @@ func (c *Client) apply(ctx context.Context, ch objstore.Change, p objstore.Promi
 	if err := c.awaitReclaim(ctx); err != nil {
 		return objstore.Result{}, err
 	}
+	if writebehind.Local(ch, p) && c.cache.startAcquire(vol) {
+		ctx = context.WithValue(ctx, pinKey{}, c.pinned(ctx, c.group(vol))) // the lease may expire meanwhile
+		if err := c.acquire(ctx, vol); err != nil {
+			return objstore.Result{}, err
+		}
+	}
 	if r, handled, err := c.queue.Execute(ctx, ch, p); handled {
 		return r, err
 	}
@@ -147,7 +153,12 @@ func (c *Client) apply(ctx context.Context, ch objstore.Change, p objstore.Promi
 	if err != nil {
 		return objstore.Result{}, err
 	}
-	q := c.cache.begin(vol)
+	var q question
+	if purge, ok := ch.(objstore.Purge); ok {
+		defer c.cache.purged(purge)
+	} else {
+		q = c.cache.begin(vol)
+	}
 	fences, term := c.pinned(ctx, req.Group()), c.Map().Site.Term
 	askLeader := askVolume[objstore.Result]
 	if writebehind.Independent(ch) { // it runs in the background, and caches nothing

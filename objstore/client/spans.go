@@ -11,6 +11,7 @@ import (
 type span struct {
 	lo, hi uint64
 	list   []objstore.Extent
+	bodies *fileBodies // may be nil
 }
 
 // What a file's extents may take to be kept.
@@ -45,10 +46,8 @@ func (c *cache) extents(ino objstore.Ino, off, n uint64) (list []objstore.Extent
 	return list, true
 }
 
-// gotExtents keeps the extents of a part of a file.
-func (c *cache) gotExtents(q question, from *stream, ino objstore.Ino, s span) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
+// keepExtents keeps the extents of a part of a file. It needs mu.
+func (c *cache) keepExtents(q question, from *stream, ino objstore.Ino, s span) {
 	// The response may be from before an append that the cached size includes.
 	if c.keeps(q, from) && !s.endsBefore(q.of.attrs[ino].Size) {
 		c.setSpan(q.of, ino, s)
@@ -70,6 +69,8 @@ func (c *cache) reconcileExtents(ino objstore.Ino, s span) {
 	}
 	delete(vc.attrs, ino)
 	vc.gen++
+	vc.tracked++
+	c.outdateLoad(ino)
 }
 
 // end is the offset behind the last extent.
@@ -92,6 +93,8 @@ func (c *cache) setSpan(vc *cachedVolume, ino objstore.Ino, s span) {
 	if _, ok := vc.spans[ino]; !ok {
 		c.grow(vc, spanCost+extentCost*len(s.list)+inline)
 	}
+	c.bodies.remove(vc.spans[ino].bodies)
+	c.bodies.add(s.bodies, c.max/bodyShare)
 	vc.spans[ino] = s
 }
 
@@ -132,5 +135,5 @@ func wholeFile(w objstore.Write, r objstore.Result) (span, bool) {
 			e.Chunk, e.Data, ids = ids[0], nil, ids[1:]
 		}
 	}
-	return span{0, ^uint64(0), list}, end == r.Attr.Size
+	return span{hi: ^uint64(0), list: list}, end == r.Attr.Size
 }

@@ -36,6 +36,7 @@ type Stats struct {
 	Asked      uint64 `json:"asked"`       // those that a leader did
 	Recalls    uint64 `json:"recalls"`     // volumes that were to be given back
 	Releases   uint64 `json:"releases"`    // volumes that this client left to others, because it was idle there
+	Waits      uint64 `json:"waits"`       // how often an operation waited for a leader
 	Groups     int    `json:"groups"`      // placement groups of volumes
 	GroupsAway int    `json:"groups_away"` // those of them that cannot be reached: operations fail without waiting
 	OSDsSilent int    `json:"osds_silent"` // OSDs that do not answer this client
@@ -45,10 +46,10 @@ type Stats struct {
 func (c *Client) Stats() Stats {
 	q := c.queue.Stats()
 	s := Stats{Pushes: c.watch.pushes.Load(), LeasesLost: c.watch.lost.Load(), Made: q.Local, Asked: q.Remote, Recalls: q.Recalls}
-	s.Releases = c.present.releases.Load()
+	s.Releases, s.Waits = c.present.releases.Load(), c.awaited.Load()+q.Waits
 	c.cache.mu.Lock()
 	s.Names, s.Attrs, s.Extents = c.cache.found[cachedNames], c.cache.found[cachedAttrs], c.cache.found[cachedExtents]
-	s.Bytes, s.MaxBytes = c.cache.size, c.cache.max
+	s.Bytes, s.MaxBytes = c.cache.size+c.cache.bodies.size, c.cache.max
 	c.cache.mu.Unlock()
 	e := c.now.Load()
 	s.Groups = e.Meta().PGs

@@ -159,6 +159,7 @@ type stream struct {
 	until atomic.Int64   // what it told is good, in nanoseconds since started
 
 	noRelease atomic.Bool        // the OSD is of a release that has no observers
+	noBundles atomic.Bool        // or no Prefetch
 	token     writebehind.Stream // see identity
 }
 
@@ -450,6 +451,11 @@ func (c *Client) follow(s *stream, w Watchable) {
 			c.watch.pushes.Add(1)
 			if !p.Notice {
 				c.cache.told(&p, s)
+			}
+			if len(p.Events) == 0 { // another client wants the delegation
+				releasing := c.releaseIfIdle(&p, s, to)
+				to.Told(p, func(a objstore.Ack) { a.Releasing = releasing; ack(a) })
+				return
 			}
 			to.Told(p, ack)
 			c.releaseIfIdle(&p, s, to)

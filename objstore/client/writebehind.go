@@ -61,6 +61,7 @@ func (c *Client) returnDelegation(v objstore.VolumeID, l loan, back func([]locks
 		return
 	}
 	c.queue.Revoke(v)
+	c.cache.recalled(v)
 	for wait := (pause{}); ; {
 		e := c.now.Load()
 		if c.queue.Flush(c.life, v) == nil {

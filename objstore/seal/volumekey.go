@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"fmt"
 
+	"pillarbox/internal/objstore/prefetch"
 	"pillarbox/objstore"
 )
 
@@ -12,7 +13,7 @@ import (
 // volume's key, wrapped. PolicyAttr, of a directory above the accounts, says
 // whether accounts made below it are encrypted: "1" or "0".
 const (
-	KeyAttr    = "trusted.pillarbox.key"
+	KeyAttr    = prefetch.KeyAttr
 	PolicyAttr = "trusted.pillarbox.encrypt"
 )
 

@@ -1,6 +1,7 @@
 package volume
 
 import (
+	"encoding/binary"
 	"errors"
 
 	"pillarbox/objstore"
@@ -24,6 +25,40 @@ type Foreseen struct {
 	objstore.Result
 	Next    uint64            // the volume's next number
 	Extents []objstore.Extent // all that a file has that was written or cut
+
+	Listings   []ListingEdit  // in order
+	Inodes     []objstore.Ino // all that the change may have altered
+	OrphanAttr objstore.Attr  // of Result.Orphan
+}
+
+// ListingEdit sets the entry with a cookie in a directory, or removes it if Ino is 0. The cookie
+// is 0 if it depends on one that the client does not know.
+type ListingEdit struct {
+	Dir objstore.Ino
+	objstore.DirEntry
+}
+
+// KnownCookies is a Known that has the cookies of some entries.
+type KnownCookies interface {
+	// Cookie returns 0 if it is unknown.
+	Cookie(dir objstore.Ino, name string) uint64
+}
+
+func listingEdits(delta Delta) (edits []ListingEdit) {
+	for _, w := range delta {
+		if w.Key[prefixLen-1] != kCookie {
+			continue
+		}
+		var edit ListingEdit
+		edit.Dir, _ = keyIno(w.Key)
+		if w.Value == nil {
+			edit.Cookie = binary.BigEndian.Uint64(w.Key[inoKeyLen:])
+		} else if e, name, err := decodeCookieRecord(w.Key, w.Value); err == nil {
+			edit.DirEntry = objstore.DirEntry{Name: string(name), Ino: e.ino, Type: e.typ, Cookie: e.cookie}
+		}
+		edits = append(edits, edit)
+	}
+	return edits
 }
 
 // Foresee works out what Apply will make of a change, from what a client knows of the volume and
@@ -46,7 +81,12 @@ func Foresee(k Known, next uint64, c objstore.Change, now int64) (f Foreseen, er
 	if err != nil {
 		return f, describe(c, err)
 	}
-	f.Result, f.Next = res, t.vol.next
+	f.Result, f.Next, f.Listings = res, t.vol.next, listingEdits(t.delta)
+	for _, in := range t.inodes {
+		if f.Inodes = append(f.Inodes, in.Ino); in.Ino == res.Orphan {
+			f.OrphanAttr = in.Attr
+		}
+	}
 	for i, dir := range objstore.DirsOf(c) {
 		if dir == 0 {
 			continue
@@ -93,7 +133,11 @@ func (v known) Get(key []byte) ([]byte, error) {
 		case to == 0:
 			return nil, nil
 		}
-		return appendDirent(nil, dirent{ino: to, typ: typ}), nil
+		e := dirent{ino: to, typ: typ}
+		if k, ok := v.Known.(KnownCookies); ok {
+			e.cookie = k.Cookie(ino, string(key[inoKeyLen:]))
+		}
+		return appendDirent(nil, e), nil
 	case kXattr:
 		if a, ok := v.Attr(ino); ok && !a.HasXattr {
 			return nil, nil

@@ -37,6 +37,7 @@ func (g *Group) Release(ctx context.Context, vol objstore.VolumeID) error {
 	if u, ok := c.volumes[vol]; ok {
 		u.released = true
 		c.volumes[vol] = u
+		g.wake()
 	}
 	return nil
 }

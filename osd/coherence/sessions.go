@@ -262,6 +262,11 @@ func (s *Subscription) invalidate(p objstore.Push) <-chan objstore.Ack {
 	return done
 }
 
+// askToRelease sends an empty invalidation, and then reports whether the client releases the volume.
+func (s *Subscription) askToRelease(vol objstore.VolumeID, releasing chan<- bool) {
+	s.request(objstore.Push{Seq: s.nextSeq(), Volume: vol}, func(a objstore.Ack, _ []locks.Held) { releasing <- a.Releasing })
+}
+
 // recall asks the client to return a delegation, and passes its locks to done.
 func (s *Subscription) recall(vol objstore.VolumeID, seq uint64, done func(held []locks.Held)) {
 	s.request(objstore.Push{Seq: seq, Volume: vol, Recall: true}, func(_ objstore.Ack, held []locks.Held) { done(held) })

@@ -77,6 +77,8 @@ var foreign = map[string]func(context.Context, *Conn) error{
 		_, err := c.ReadDirRange(ctx, 1, objstore.DirRange{Dir: file(bob), Limit: 9})
 		return err
 	},
+	"Prefetch": func(ctx context.Context, c *Conn) error { _, err := c.Prefetch(ctx, 1, file(bob)); return err },
+	"Acquire":  func(ctx context.Context, c *Conn) error { _, err := c.Acquire(ctx, 1, bob); return err },
 	"Readlink": func(ctx context.Context, c *Conn) error { _, err := c.Readlink(ctx, 1, file(bob)); return err },
 	"GetXattr": func(ctx context.Context, c *Conn) error {
 		_, err := c.GetXattr(ctx, 1, file(bob), "user.x")

@@ -159,7 +159,7 @@ func (c *Conn) Watch(ctx context.Context, session uint64, w client.Watching) err
 				continue
 			}
 			w.Push(push, func(a objstore.Ack) {
-				send(&osdv1.FromWatcher{Ack: &osdv1.Ack{Seq: push.Seq, Busy: inosToWire(a.Busy)}})
+				send(&osdv1.FromWatcher{Ack: &osdv1.Ack{Seq: push.Seq, Busy: inosToWire(a.Busy), Releasing: a.Releasing}})
 			})
 		}
 	}
@@ -301,7 +301,7 @@ func (o *osdService) Watch(stream grpc.BidiStreamingServer[osdv1.FromWatcher, os
 			}
 			if a := m.GetAck(); a != nil {
 				var d decoder
-				ack, held := objstore.Ack{Seq: a.GetSeq(), Busy: d.inos(a.GetBusy(), maxList)}, d.held(a.GetLocks())
+				ack, held := objstore.Ack{Seq: a.GetSeq(), Busy: d.inos(a.GetBusy(), maxList), Releasing: a.GetReleasing()}, d.held(a.GetLocks())
 				if d.err != nil {
 					cancel(d.err)
 					return

@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"strconv"
 	"strings"
+	"sync"
 	"testing"
 
 	"golang.org/x/sys/unix"
@@ -42,13 +43,25 @@ bluestore block size = 21474836480
 type CephFS struct {
 	t    *testing.T
 	conf string
+	host *Host // of the daemons; nil for the test's own network namespace
 }
 
 // StartCephFS starts a file system that ends with the test. Settings are more lines of ceph.conf.
 func StartCephFS(t *testing.T, settings ...string) *CephFS {
 	t.Helper()
-	dir, mon := t.TempDir(), FreePort(t)
-	c := &CephFS{t: t, conf: filepath.Join(dir, "ceph.conf")}
+	return startCephFS(t, nil, FreePort(t), settings)
+}
+
+// StartCephFSOn is StartCephFS on a host of a Network.
+func StartCephFSOn(t *testing.T, host *Host, settings ...string) *CephFS {
+	t.Helper()
+	return startCephFS(t, host, host.IP+":3300", settings)
+}
+
+func startCephFS(t *testing.T, host *Host, mon string, settings []string) *CephFS {
+	t.Helper()
+	dir := t.TempDir()
+	c := &CephFS{t: t, host: host, conf: filepath.Join(dir, "ceph.conf")}
 	for _, d := range []string{"mon", "mgr", "mds", "osd.0", "osd.1", "osd.2"} {
 		if err := os.Mkdir(filepath.Join(dir, d), 0o755); err != nil {
 			t.Fatal(err)
@@ -82,18 +95,37 @@ func StartCephFS(t *testing.T, settings ...string) *CephFS {
 // Mount mounts the file system with a new ceph-fuse client until the test ends.
 func (c *CephFS) Mount(point string) {
 	c.t.Helper()
-	client := c.start("ceph-fuse", point)
-	c.t.Cleanup(func() {
+	c.MountOn(nil, point)
+}
+
+// MountOn is Mount on a host of a Network. The result ends the client earlier.
+func (c *CephFS) MountOn(host *Host, point string) (unmount func()) {
+	c.t.Helper()
+	client := Daemon(c.t, c.command(host, "ceph-fuse", "-f", point))
+	detach := sync.OnceFunc(func() {
 		if err := unix.Unmount(point, unix.MNT_DETACH); err != nil {
 			c.t.Errorf("unmount %s: %v", point, err)
 		}
 	})
+	c.t.Cleanup(detach)
 	client.Await(point+" is mounted", func() bool { return exec.Command("mountpoint", "-q", point).Run() == nil })
+	return func() {
+		detach()
+		Eventually(c.t, "ceph-fuse exits", client.Exited)
+	}
+}
+
+func (c *CephFS) command(host *Host, name string, args ...string) *exec.Cmd {
+	args = append([]string{"-c", c.conf}, args...)
+	if host == nil {
+		return exec.Command(name, args...)
+	}
+	return host.Command(append([]string{name}, args...)...)
 }
 
 func (c *CephFS) run(name string, args ...string) string {
 	c.t.Helper()
-	cmd := exec.Command(name, append([]string{"-c", c.conf}, args...)...)
+	cmd := c.command(c.host, name, args...)
 	out, err := cmd.CombinedOutput()
 	if err != nil {
 		c.t.Fatalf("%s: %v\n%s", cmd, err, out)
@@ -103,5 +135,5 @@ func (c *CephFS) run(name string, args ...string) string {
 
 func (c *CephFS) start(name string, args ...string) *Process {
 	c.t.Helper()
-	return Daemon(c.t, exec.Command(name, append([]string{"-c", c.conf, "-f"}, args...)...))
+	return Daemon(c.t, c.command(c.host, name, append(args, "-f")...))
 }

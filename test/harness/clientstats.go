@@ -16,6 +16,7 @@ type ClientCounters struct {
 	Made     uint64 `json:"made"`
 	Recalls  uint64 `json:"recalls"`
 	Releases uint64 `json:"releases"`
+	Waits    uint64 `json:"waits"`
 }
 
 // ClientStats returns the counters of the only mount that uses a configuration directory.

@@ -12,7 +12,7 @@ import (
 // its own line and the lines before it. An entry covers the packages below it,
 // unless a longer entry does.
 var layers = [][]string{
-	{"objstore", "guard", "mon/pki", "internal", "internal/mon/moncmd"},
+	{"objstore", "guard", "mon/pki", "internal", "internal/mon/moncmd", "internal/objstore/prefetch"},
 	{"objstore/client", "objstore/seal", "objstore/pool", "objstore/s3", "objstore/ship", "objstore/keep", "objstore/pack", "objstore/tier", "objstore/internal/upload"},
 	{"osd", "internal/osd/siteapi", "mon", "cachefs"},
 	{"osd/osdrpc", "mon/monrpc", "mon/member", "fusefs"},

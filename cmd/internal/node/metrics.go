@@ -73,6 +73,7 @@ func gatherStats(sink metrics.Sink, st *adminapi.MountStats) {
 		sink.Counter("pillarbox_client_changes_made_total", "changes executed on this client under a delegation", c.Made)
 		sink.Counter("pillarbox_client_changes_asked_total", "changes executed on an OSD", c.Asked)
 		sink.Counter("pillarbox_client_recalls_total", "delegations returned because another client needed the account", c.Recalls)
+		sink.Counter("pillarbox_client_waits_total", "requests to a leader that an operation waited for", c.Waits)
 		sink.Counter("pillarbox_client_releases_total", "accounts left to another client because this one was idle there", c.Releases)
 		sink.Counter("pillarbox_client_leases_lost_total", "placement group leases that expired before renewal", c.LeasesLost)
 		sink.Gauge("pillarbox_client_groups_away", "unreachable metadata placement groups; operations on them fail immediately", float64(c.GroupsAway))

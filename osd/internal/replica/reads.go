@@ -9,6 +9,7 @@ import (
 
 	"go.etcd.io/raft/v3/raftpb"
 
+	"pillarbox/internal/objstore/prefetch"
 	"pillarbox/objstore"
 	"pillarbox/objstore/volume"
 	"pillarbox/osd/chunkstore"
@@ -196,7 +197,8 @@ func Read[T any](ctx context.Context, g *Group, vol objstore.VolumeID, ask func(
 		// The client that would replay the uncommitted changes may read them. Body IDs are the
 		// exception, because they may still be reassigned.
 		_, bodies := any(answer).([]objstore.Extent)
-		final = !bodies && g.clients.WillReplay(ctx, vol)
+		bundle, _ := any(answer).(prefetch.Bundle)
+		final = !bodies && len(bundle.Files) == 0 && g.clients.WillReplay(ctx, vol)
 	}
 	g.mu.RUnlock()
 	if err != nil || final {

@@ -1480,6 +1480,74 @@ func (x *ChunkID) GetVersion() uint64 {
 	return 0
 }
 
+type Bundle struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Dirs          []*Bundle_Dir          `protobuf:"bytes,1,rep,name=dirs,proto3" json:"dirs,omitempty"`
+	Files         []*Bundle_File         `protobuf:"bytes,2,rep,name=files,proto3" json:"files,omitempty"`
+	Attr          *Attr                  `protobuf:"bytes,3,opt,name=attr,proto3" json:"attr,omitempty"`
+	Key           []byte                 `protobuf:"bytes,4,opt,name=key,proto3" json:"key,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Bundle) Reset() {
+	*x = Bundle{}
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[23]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Bundle) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Bundle) ProtoMessage() {}
+
+func (x *Bundle) ProtoReflect() protoreflect.Message {
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[23]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Bundle.ProtoReflect.Descriptor instead.
+func (*Bundle) Descriptor() ([]byte, []int) {
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{23}
+}
+
+func (x *Bundle) GetDirs() []*Bundle_Dir {
+	if x != nil {
+		return x.Dirs
+	}
+	return nil
+}
+
+func (x *Bundle) GetFiles() []*Bundle_File {
+	if x != nil {
+		return x.Files
+	}
+	return nil
+}
+
+func (x *Bundle) GetAttr() *Attr {
+	if x != nil {
+		return x.Attr
+	}
+	return nil
+}
+
+func (x *Bundle) GetKey() []byte {
+	if x != nil {
+		return x.Key
+	}
+	return nil
+}
+
 type PendingResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Volumes       []uint32               `protobuf:"varint,1,rep,packed,name=volumes,proto3" json:"volumes,omitempty"`
@@ -1489,7 +1557,7 @@ type PendingResponse struct {
 
 func (x *PendingResponse) Reset() {
 	*x = PendingResponse{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[23]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1501,7 +1569,7 @@ func (x *PendingResponse) String() string {
 func (*PendingResponse) ProtoMessage() {}
 
 func (x *PendingResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[23]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1514,7 +1582,7 @@ func (x *PendingResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PendingResponse.ProtoReflect.Descriptor instead.
 func (*PendingResponse) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{23}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *PendingResponse) GetVolumes() []uint32 {
@@ -1535,7 +1603,7 @@ type OrphansRequest struct {
 
 func (x *OrphansRequest) Reset() {
 	*x = OrphansRequest{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[24]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1547,7 +1615,7 @@ func (x *OrphansRequest) String() string {
 func (*OrphansRequest) ProtoMessage() {}
 
 func (x *OrphansRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[24]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1560,7 +1628,7 @@ func (x *OrphansRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OrphansRequest.ProtoReflect.Descriptor instead.
 func (*OrphansRequest) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{24}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *OrphansRequest) GetPg() uint32 {
@@ -1594,7 +1662,7 @@ type FreedRequest struct {
 
 func (x *FreedRequest) Reset() {
 	*x = FreedRequest{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[25]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1606,7 +1674,7 @@ func (x *FreedRequest) String() string {
 func (*FreedRequest) ProtoMessage() {}
 
 func (x *FreedRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[25]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1619,7 +1687,7 @@ func (x *FreedRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FreedRequest.ProtoReflect.Descriptor instead.
 func (*FreedRequest) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{25}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *FreedRequest) GetPg() uint32 {
@@ -1647,7 +1715,7 @@ type ChangesRequest struct {
 
 func (x *ChangesRequest) Reset() {
 	*x = ChangesRequest{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[26]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1659,7 +1727,7 @@ func (x *ChangesRequest) String() string {
 func (*ChangesRequest) ProtoMessage() {}
 
 func (x *ChangesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[26]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1672,7 +1740,7 @@ func (x *ChangesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangesRequest.ProtoReflect.Descriptor instead.
 func (*ChangesRequest) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{26}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *ChangesRequest) GetPg() uint32 {
@@ -1708,7 +1776,7 @@ type ChangesResponse struct {
 
 func (x *ChangesResponse) Reset() {
 	*x = ChangesResponse{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[27]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1720,7 +1788,7 @@ func (x *ChangesResponse) String() string {
 func (*ChangesResponse) ProtoMessage() {}
 
 func (x *ChangesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[27]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1733,7 +1801,7 @@ func (x *ChangesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangesResponse.ProtoReflect.Descriptor instead.
 func (*ChangesResponse) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{27}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *ChangesResponse) GetIndex() uint64 {
@@ -1773,7 +1841,7 @@ type OrphansResponse struct {
 
 func (x *OrphansResponse) Reset() {
 	*x = OrphansResponse{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[28]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1785,7 +1853,7 @@ func (x *OrphansResponse) String() string {
 func (*OrphansResponse) ProtoMessage() {}
 
 func (x *OrphansResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[28]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1798,7 +1866,7 @@ func (x *OrphansResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OrphansResponse.ProtoReflect.Descriptor instead.
 func (*OrphansResponse) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{28}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *OrphansResponse) GetInos() []uint64 {
@@ -1820,7 +1888,7 @@ type ReadChunkRequest struct {
 
 func (x *ReadChunkRequest) Reset() {
 	*x = ReadChunkRequest{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[29]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1832,7 +1900,7 @@ func (x *ReadChunkRequest) String() string {
 func (*ReadChunkRequest) ProtoMessage() {}
 
 func (x *ReadChunkRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[29]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1845,7 +1913,7 @@ func (x *ReadChunkRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadChunkRequest.ProtoReflect.Descriptor instead.
 func (*ReadChunkRequest) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{29}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *ReadChunkRequest) GetPg() uint32 {
@@ -1885,7 +1953,7 @@ type ReadChunkResponse struct {
 
 func (x *ReadChunkResponse) Reset() {
 	*x = ReadChunkResponse{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[30]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1897,7 +1965,7 @@ func (x *ReadChunkResponse) String() string {
 func (*ReadChunkResponse) ProtoMessage() {}
 
 func (x *ReadChunkResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[30]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1910,7 +1978,7 @@ func (x *ReadChunkResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadChunkResponse.ProtoReflect.Descriptor instead.
 func (*ReadChunkResponse) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{30}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *ReadChunkResponse) GetData() []byte {
@@ -1930,7 +1998,7 @@ type PutChunkRequest struct {
 
 func (x *PutChunkRequest) Reset() {
 	*x = PutChunkRequest{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[31]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1942,7 +2010,7 @@ func (x *PutChunkRequest) String() string {
 func (*PutChunkRequest) ProtoMessage() {}
 
 func (x *PutChunkRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[31]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1955,7 +2023,7 @@ func (x *PutChunkRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutChunkRequest.ProtoReflect.Descriptor instead.
 func (*PutChunkRequest) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{31}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *PutChunkRequest) GetId() *ChunkID {
@@ -1980,7 +2048,7 @@ type SpaceRequest struct {
 
 func (x *SpaceRequest) Reset() {
 	*x = SpaceRequest{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[32]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1992,7 +2060,7 @@ func (x *SpaceRequest) String() string {
 func (*SpaceRequest) ProtoMessage() {}
 
 func (x *SpaceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[32]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2005,7 +2073,7 @@ func (x *SpaceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SpaceRequest.ProtoReflect.Descriptor instead.
 func (*SpaceRequest) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{32}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{33}
 }
 
 type SpaceResponse struct {
@@ -2019,7 +2087,7 @@ type SpaceResponse struct {
 
 func (x *SpaceResponse) Reset() {
 	*x = SpaceResponse{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[33]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2031,7 +2099,7 @@ func (x *SpaceResponse) String() string {
 func (*SpaceResponse) ProtoMessage() {}
 
 func (x *SpaceResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[33]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2044,7 +2112,7 @@ func (x *SpaceResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SpaceResponse.ProtoReflect.Descriptor instead.
 func (*SpaceResponse) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{33}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *SpaceResponse) GetTotal() uint64 {
@@ -2078,7 +2146,7 @@ type UsageRequest struct {
 
 func (x *UsageRequest) Reset() {
 	*x = UsageRequest{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[34]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2090,7 +2158,7 @@ func (x *UsageRequest) String() string {
 func (*UsageRequest) ProtoMessage() {}
 
 func (x *UsageRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[34]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2103,7 +2171,7 @@ func (x *UsageRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UsageRequest.ProtoReflect.Descriptor instead.
 func (*UsageRequest) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{34}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *UsageRequest) GetPg() uint32 {
@@ -2129,7 +2197,7 @@ type UsageResponse struct {
 
 func (x *UsageResponse) Reset() {
 	*x = UsageResponse{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[35]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2141,7 +2209,7 @@ func (x *UsageResponse) String() string {
 func (*UsageResponse) ProtoMessage() {}
 
 func (x *UsageResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[35]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2154,7 +2222,7 @@ func (x *UsageResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UsageResponse.ProtoReflect.Descriptor instead.
 func (*UsageResponse) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{35}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *UsageResponse) GetAccounts() []*DirUsage {
@@ -2174,7 +2242,7 @@ type QuotasResponse struct {
 
 func (x *QuotasResponse) Reset() {
 	*x = QuotasResponse{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[36]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2186,7 +2254,7 @@ func (x *QuotasResponse) String() string {
 func (*QuotasResponse) ProtoMessage() {}
 
 func (x *QuotasResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[36]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2199,7 +2267,7 @@ func (x *QuotasResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QuotasResponse.ProtoReflect.Descriptor instead.
 func (*QuotasResponse) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{36}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *QuotasResponse) GetAccount() *DirUsage {
@@ -2228,7 +2296,7 @@ type DirUsage struct {
 
 func (x *DirUsage) Reset() {
 	*x = DirUsage{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[37]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2240,7 +2308,7 @@ func (x *DirUsage) String() string {
 func (*DirUsage) ProtoMessage() {}
 
 func (x *DirUsage) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[37]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2253,7 +2321,7 @@ func (x *DirUsage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DirUsage.ProtoReflect.Descriptor instead.
 func (*DirUsage) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{37}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *DirUsage) GetBytes() uint64 {
@@ -2296,7 +2364,7 @@ type ApplyRequest struct {
 
 func (x *ApplyRequest) Reset() {
 	*x = ApplyRequest{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[38]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2308,7 +2376,7 @@ func (x *ApplyRequest) String() string {
 func (*ApplyRequest) ProtoMessage() {}
 
 func (x *ApplyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[38]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2321,7 +2389,7 @@ func (x *ApplyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ApplyRequest.ProtoReflect.Descriptor instead.
 func (*ApplyRequest) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{38}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *ApplyRequest) GetPg() uint32 {
@@ -2365,7 +2433,7 @@ type Request struct {
 
 func (x *Request) Reset() {
 	*x = Request{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[39]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2377,7 +2445,7 @@ func (x *Request) String() string {
 func (*Request) ProtoMessage() {}
 
 func (x *Request) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[39]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2390,7 +2458,7 @@ func (x *Request) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Request.ProtoReflect.Descriptor instead.
 func (*Request) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{39}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *Request) GetSession() uint64 {
@@ -2444,7 +2512,7 @@ type Result struct {
 
 func (x *Result) Reset() {
 	*x = Result{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[40]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2456,7 +2524,7 @@ func (x *Result) String() string {
 func (*Result) ProtoMessage() {}
 
 func (x *Result) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[40]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2469,7 +2537,7 @@ func (x *Result) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Result.ProtoReflect.Descriptor instead.
 func (*Result) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{40}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *Result) GetAttr() *Attr {
@@ -2542,7 +2610,7 @@ type ApplyMadeRequest struct {
 
 func (x *ApplyMadeRequest) Reset() {
 	*x = ApplyMadeRequest{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[41]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2554,7 +2622,7 @@ func (x *ApplyMadeRequest) String() string {
 func (*ApplyMadeRequest) ProtoMessage() {}
 
 func (x *ApplyMadeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[41]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2567,7 +2635,7 @@ func (x *ApplyMadeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ApplyMadeRequest.ProtoReflect.Descriptor instead.
 func (*ApplyMadeRequest) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{41}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *ApplyMadeRequest) GetPg() uint32 {
@@ -2623,7 +2691,7 @@ type Made struct {
 
 func (x *Made) Reset() {
 	*x = Made{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[42]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2635,7 +2703,7 @@ func (x *Made) String() string {
 func (*Made) ProtoMessage() {}
 
 func (x *Made) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[42]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2648,7 +2716,7 @@ func (x *Made) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Made.ProtoReflect.Descriptor instead.
 func (*Made) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{42}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *Made) GetSeq() uint64 {
@@ -2681,7 +2749,7 @@ type Outcomes struct {
 
 func (x *Outcomes) Reset() {
 	*x = Outcomes{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[43]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2693,7 +2761,7 @@ func (x *Outcomes) String() string {
 func (*Outcomes) ProtoMessage() {}
 
 func (x *Outcomes) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[43]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2706,7 +2774,7 @@ func (x *Outcomes) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Outcomes.ProtoReflect.Descriptor instead.
 func (*Outcomes) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{43}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *Outcomes) GetOutcomes() []*Outcome {
@@ -2727,7 +2795,7 @@ type Outcome struct {
 
 func (x *Outcome) Reset() {
 	*x = Outcome{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[44]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2739,7 +2807,7 @@ func (x *Outcome) String() string {
 func (*Outcome) ProtoMessage() {}
 
 func (x *Outcome) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[44]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2752,7 +2820,7 @@ func (x *Outcome) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Outcome.ProtoReflect.Descriptor instead.
 func (*Outcome) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{44}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *Outcome) GetIno() uint64 {
@@ -2808,7 +2876,7 @@ type Change struct {
 
 func (x *Change) Reset() {
 	*x = Change{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[45]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2820,7 +2888,7 @@ func (x *Change) String() string {
 func (*Change) ProtoMessage() {}
 
 func (x *Change) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[45]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2833,7 +2901,7 @@ func (x *Change) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Change.ProtoReflect.Descriptor instead.
 func (*Change) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{45}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *Change) GetChange() isChange_Change {
@@ -3177,7 +3245,7 @@ type Create struct {
 
 func (x *Create) Reset() {
 	*x = Create{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[46]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3189,7 +3257,7 @@ func (x *Create) String() string {
 func (*Create) ProtoMessage() {}
 
 func (x *Create) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[46]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3202,7 +3270,7 @@ func (x *Create) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Create.ProtoReflect.Descriptor instead.
 func (*Create) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{46}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *Create) GetParent() uint64 {
@@ -3266,7 +3334,7 @@ type Link struct {
 
 func (x *Link) Reset() {
 	*x = Link{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[47]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3278,7 +3346,7 @@ func (x *Link) String() string {
 func (*Link) ProtoMessage() {}
 
 func (x *Link) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[47]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3291,7 +3359,7 @@ func (x *Link) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Link.ProtoReflect.Descriptor instead.
 func (*Link) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{47}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *Link) GetIno() uint64 {
@@ -3335,7 +3403,7 @@ type Remove struct {
 
 func (x *Remove) Reset() {
 	*x = Remove{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[48]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3347,7 +3415,7 @@ func (x *Remove) String() string {
 func (*Remove) ProtoMessage() {}
 
 func (x *Remove) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[48]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3360,7 +3428,7 @@ func (x *Remove) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Remove.ProtoReflect.Descriptor instead.
 func (*Remove) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{48}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *Remove) GetParent() uint64 {
@@ -3413,7 +3481,7 @@ type Rename struct {
 
 func (x *Rename) Reset() {
 	*x = Rename{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[49]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3425,7 +3493,7 @@ func (x *Rename) String() string {
 func (*Rename) ProtoMessage() {}
 
 func (x *Rename) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[49]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3438,7 +3506,7 @@ func (x *Rename) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Rename.ProtoReflect.Descriptor instead.
 func (*Rename) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{49}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *Rename) GetOldParent() uint64 {
@@ -3507,7 +3575,7 @@ type SetAttr struct {
 
 func (x *SetAttr) Reset() {
 	*x = SetAttr{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[50]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3519,7 +3587,7 @@ func (x *SetAttr) String() string {
 func (*SetAttr) ProtoMessage() {}
 
 func (x *SetAttr) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[50]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3532,7 +3600,7 @@ func (x *SetAttr) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetAttr.ProtoReflect.Descriptor instead.
 func (*SetAttr) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{50}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *SetAttr) GetIno() uint64 {
@@ -3610,7 +3678,7 @@ type Write struct {
 
 func (x *Write) Reset() {
 	*x = Write{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[51]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3622,7 +3690,7 @@ func (x *Write) String() string {
 func (*Write) ProtoMessage() {}
 
 func (x *Write) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[51]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3635,7 +3703,7 @@ func (x *Write) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Write.ProtoReflect.Descriptor instead.
 func (*Write) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{51}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *Write) GetIno() uint64 {
@@ -3680,7 +3748,7 @@ type Share struct {
 
 func (x *Share) Reset() {
 	*x = Share{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[52]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3692,7 +3760,7 @@ func (x *Share) String() string {
 func (*Share) ProtoMessage() {}
 
 func (x *Share) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[52]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3705,7 +3773,7 @@ func (x *Share) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Share.ProtoReflect.Descriptor instead.
 func (*Share) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{52}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *Share) GetIno() uint64 {
@@ -3764,7 +3832,7 @@ type MoveChunk struct {
 
 func (x *MoveChunk) Reset() {
 	*x = MoveChunk{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[53]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3776,7 +3844,7 @@ func (x *MoveChunk) String() string {
 func (*MoveChunk) ProtoMessage() {}
 
 func (x *MoveChunk) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[53]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3789,7 +3857,7 @@ func (x *MoveChunk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MoveChunk.ProtoReflect.Descriptor instead.
 func (*MoveChunk) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{53}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *MoveChunk) GetIno() uint64 {
@@ -3845,7 +3913,7 @@ type Pack struct {
 
 func (x *Pack) Reset() {
 	*x = Pack{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[54]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3857,7 +3925,7 @@ func (x *Pack) String() string {
 func (*Pack) ProtoMessage() {}
 
 func (x *Pack) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[54]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3870,7 +3938,7 @@ func (x *Pack) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Pack.ProtoReflect.Descriptor instead.
 func (*Pack) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{54}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *Pack) GetVol() uint32 {
@@ -3907,7 +3975,7 @@ type PackMove struct {
 
 func (x *PackMove) Reset() {
 	*x = PackMove{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[55]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3919,7 +3987,7 @@ func (x *PackMove) String() string {
 func (*PackMove) ProtoMessage() {}
 
 func (x *PackMove) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[55]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3932,7 +4000,7 @@ func (x *PackMove) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PackMove.ProtoReflect.Descriptor instead.
 func (*PackMove) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{55}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *PackMove) GetIno() uint64 {
@@ -3983,7 +4051,7 @@ type SetXattr struct {
 
 func (x *SetXattr) Reset() {
 	*x = SetXattr{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[56]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3995,7 +4063,7 @@ func (x *SetXattr) String() string {
 func (*SetXattr) ProtoMessage() {}
 
 func (x *SetXattr) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[56]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4008,7 +4076,7 @@ func (x *SetXattr) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetXattr.ProtoReflect.Descriptor instead.
 func (*SetXattr) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{56}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *SetXattr) GetIno() uint64 {
@@ -4056,7 +4124,7 @@ type RemoveXattr struct {
 
 func (x *RemoveXattr) Reset() {
 	*x = RemoveXattr{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[57]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4068,7 +4136,7 @@ func (x *RemoveXattr) String() string {
 func (*RemoveXattr) ProtoMessage() {}
 
 func (x *RemoveXattr) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[57]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4081,7 +4149,7 @@ func (x *RemoveXattr) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveXattr.ProtoReflect.Descriptor instead.
 func (*RemoveXattr) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{57}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *RemoveXattr) GetIno() uint64 {
@@ -4108,7 +4176,7 @@ type Purge struct {
 
 func (x *Purge) Reset() {
 	*x = Purge{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[58]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4120,7 +4188,7 @@ func (x *Purge) String() string {
 func (*Purge) ProtoMessage() {}
 
 func (x *Purge) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[58]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4133,7 +4201,7 @@ func (x *Purge) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Purge.ProtoReflect.Descriptor instead.
 func (*Purge) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{58}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *Purge) GetVol() uint32 {
@@ -4160,7 +4228,7 @@ type ReserveVolume struct {
 
 func (x *ReserveVolume) Reset() {
 	*x = ReserveVolume{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[59]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4172,7 +4240,7 @@ func (x *ReserveVolume) String() string {
 func (*ReserveVolume) ProtoMessage() {}
 
 func (x *ReserveVolume) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[59]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4185,7 +4253,7 @@ func (x *ReserveVolume) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReserveVolume.ProtoReflect.Descriptor instead.
 func (*ReserveVolume) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{59}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *ReserveVolume) GetParent() uint64 {
@@ -4215,7 +4283,7 @@ type InitVolume struct {
 
 func (x *InitVolume) Reset() {
 	*x = InitVolume{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[60]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4227,7 +4295,7 @@ func (x *InitVolume) String() string {
 func (*InitVolume) ProtoMessage() {}
 
 func (x *InitVolume) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[60]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4240,7 +4308,7 @@ func (x *InitVolume) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InitVolume.ProtoReflect.Descriptor instead.
 func (*InitVolume) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{60}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *InitVolume) GetVol() uint32 {
@@ -4289,7 +4357,7 @@ type AttachVolume struct {
 
 func (x *AttachVolume) Reset() {
 	*x = AttachVolume{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[61]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4301,7 +4369,7 @@ func (x *AttachVolume) String() string {
 func (*AttachVolume) ProtoMessage() {}
 
 func (x *AttachVolume) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[61]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4314,7 +4382,7 @@ func (x *AttachVolume) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AttachVolume.ProtoReflect.Descriptor instead.
 func (*AttachVolume) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{61}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *AttachVolume) GetVol() uint32 {
@@ -4348,7 +4416,7 @@ type SealVolume struct {
 
 func (x *SealVolume) Reset() {
 	*x = SealVolume{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[62]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4360,7 +4428,7 @@ func (x *SealVolume) String() string {
 func (*SealVolume) ProtoMessage() {}
 
 func (x *SealVolume) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[62]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4373,7 +4441,7 @@ func (x *SealVolume) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SealVolume.ProtoReflect.Descriptor instead.
 func (*SealVolume) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{62}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *SealVolume) GetVol() uint32 {
@@ -4399,7 +4467,7 @@ type DropVolume struct {
 
 func (x *DropVolume) Reset() {
 	*x = DropVolume{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[63]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4411,7 +4479,7 @@ func (x *DropVolume) String() string {
 func (*DropVolume) ProtoMessage() {}
 
 func (x *DropVolume) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[63]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4424,7 +4492,7 @@ func (x *DropVolume) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DropVolume.ProtoReflect.Descriptor instead.
 func (*DropVolume) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{63}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *DropVolume) GetVol() uint32 {
@@ -4444,7 +4512,7 @@ type PendVolume struct {
 
 func (x *PendVolume) Reset() {
 	*x = PendVolume{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[64]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4456,7 +4524,7 @@ func (x *PendVolume) String() string {
 func (*PendVolume) ProtoMessage() {}
 
 func (x *PendVolume) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[64]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4469,7 +4537,7 @@ func (x *PendVolume) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PendVolume.ProtoReflect.Descriptor instead.
 func (*PendVolume) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{64}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *PendVolume) GetVol() uint32 {
@@ -4497,7 +4565,7 @@ type Reparent struct {
 
 func (x *Reparent) Reset() {
 	*x = Reparent{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[65]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4509,7 +4577,7 @@ func (x *Reparent) String() string {
 func (*Reparent) ProtoMessage() {}
 
 func (x *Reparent) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[65]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4522,7 +4590,7 @@ func (x *Reparent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Reparent.ProtoReflect.Descriptor instead.
 func (*Reparent) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{65}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *Reparent) GetVol() uint32 {
@@ -4556,7 +4624,7 @@ type FreeChunks struct {
 
 func (x *FreeChunks) Reset() {
 	*x = FreeChunks{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[66]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4568,7 +4636,7 @@ func (x *FreeChunks) String() string {
 func (*FreeChunks) ProtoMessage() {}
 
 func (x *FreeChunks) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[66]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4581,7 +4649,7 @@ func (x *FreeChunks) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FreeChunks.ProtoReflect.Descriptor instead.
 func (*FreeChunks) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{66}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *FreeChunks) GetVol() uint32 {
@@ -4608,7 +4676,7 @@ type TrashID struct {
 
 func (x *TrashID) Reset() {
 	*x = TrashID{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[67]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4620,7 +4688,7 @@ func (x *TrashID) String() string {
 func (*TrashID) ProtoMessage() {}
 
 func (x *TrashID) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[67]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4633,7 +4701,7 @@ func (x *TrashID) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TrashID.ProtoReflect.Descriptor instead.
 func (*TrashID) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{67}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *TrashID) GetDeleted() int64 {
@@ -4660,7 +4728,7 @@ type EmptyTrash struct {
 
 func (x *EmptyTrash) Reset() {
 	*x = EmptyTrash{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[68]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4672,7 +4740,7 @@ func (x *EmptyTrash) String() string {
 func (*EmptyTrash) ProtoMessage() {}
 
 func (x *EmptyTrash) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[68]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4685,7 +4753,7 @@ func (x *EmptyTrash) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EmptyTrash.ProtoReflect.Descriptor instead.
 func (*EmptyTrash) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{68}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *EmptyTrash) GetVol() uint32 {
@@ -4714,7 +4782,7 @@ type TrashRequest struct {
 
 func (x *TrashRequest) Reset() {
 	*x = TrashRequest{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[69]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4726,7 +4794,7 @@ func (x *TrashRequest) String() string {
 func (*TrashRequest) ProtoMessage() {}
 
 func (x *TrashRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[69]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4739,7 +4807,7 @@ func (x *TrashRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TrashRequest.ProtoReflect.Descriptor instead.
 func (*TrashRequest) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{69}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *TrashRequest) GetPg() uint32 {
@@ -4782,7 +4850,7 @@ type TrashEntry struct {
 
 func (x *TrashEntry) Reset() {
 	*x = TrashEntry{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[70]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4794,7 +4862,7 @@ func (x *TrashEntry) String() string {
 func (*TrashEntry) ProtoMessage() {}
 
 func (x *TrashEntry) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[70]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4807,7 +4875,7 @@ func (x *TrashEntry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TrashEntry.ProtoReflect.Descriptor instead.
 func (*TrashEntry) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{70}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *TrashEntry) GetId() *TrashID {
@@ -4847,7 +4915,7 @@ type TrashResponse struct {
 
 func (x *TrashResponse) Reset() {
 	*x = TrashResponse{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[71]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4859,7 +4927,7 @@ func (x *TrashResponse) String() string {
 func (*TrashResponse) ProtoMessage() {}
 
 func (x *TrashResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[71]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4872,7 +4940,7 @@ func (x *TrashResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TrashResponse.ProtoReflect.Descriptor instead.
 func (*TrashResponse) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{71}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *TrashResponse) GetEntries() []*TrashEntry {
@@ -4893,7 +4961,7 @@ type HoldRequest struct {
 
 func (x *HoldRequest) Reset() {
 	*x = HoldRequest{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[72]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4905,7 +4973,7 @@ func (x *HoldRequest) String() string {
 func (*HoldRequest) ProtoMessage() {}
 
 func (x *HoldRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[72]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4918,7 +4986,7 @@ func (x *HoldRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HoldRequest.ProtoReflect.Descriptor instead.
 func (*HoldRequest) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{72}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *HoldRequest) GetPg() uint32 {
@@ -4952,7 +5020,7 @@ type ForgetRequest struct {
 
 func (x *ForgetRequest) Reset() {
 	*x = ForgetRequest{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[73]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4964,7 +5032,7 @@ func (x *ForgetRequest) String() string {
 func (*ForgetRequest) ProtoMessage() {}
 
 func (x *ForgetRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[73]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4977,7 +5045,7 @@ func (x *ForgetRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForgetRequest.ProtoReflect.Descriptor instead.
 func (*ForgetRequest) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{73}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *ForgetRequest) GetPg() uint32 {
@@ -5004,7 +5072,7 @@ type ReleaseRequest struct {
 
 func (x *ReleaseRequest) Reset() {
 	*x = ReleaseRequest{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[74]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5016,7 +5084,7 @@ func (x *ReleaseRequest) String() string {
 func (*ReleaseRequest) ProtoMessage() {}
 
 func (x *ReleaseRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[74]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5029,7 +5097,7 @@ func (x *ReleaseRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseRequest.ProtoReflect.Descriptor instead.
 func (*ReleaseRequest) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{74}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *ReleaseRequest) GetPg() uint32 {
@@ -5046,6 +5114,110 @@ func (x *ReleaseRequest) GetVolume() uint32 {
 	return 0
 }
 
+type AcquireRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Pg            uint32                 `protobuf:"varint,1,opt,name=pg,proto3" json:"pg,omitempty"`
+	Volume        uint32                 `protobuf:"varint,2,opt,name=volume,proto3" json:"volume,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AcquireRequest) Reset() {
+	*x = AcquireRequest{}
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[76]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AcquireRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AcquireRequest) ProtoMessage() {}
+
+func (x *AcquireRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[76]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AcquireRequest.ProtoReflect.Descriptor instead.
+func (*AcquireRequest) Descriptor() ([]byte, []int) {
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{76}
+}
+
+func (x *AcquireRequest) GetPg() uint32 {
+	if x != nil {
+		return x.Pg
+	}
+	return 0
+}
+
+func (x *AcquireRequest) GetVolume() uint32 {
+	if x != nil {
+		return x.Volume
+	}
+	return 0
+}
+
+type Grant struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Delegation    uint64                 `protobuf:"varint,1,opt,name=delegation,proto3" json:"delegation,omitempty"`
+	NextId        uint64                 `protobuf:"varint,2,opt,name=next_id,json=nextId,proto3" json:"next_id,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Grant) Reset() {
+	*x = Grant{}
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[77]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Grant) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Grant) ProtoMessage() {}
+
+func (x *Grant) ProtoReflect() protoreflect.Message {
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[77]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Grant.ProtoReflect.Descriptor instead.
+func (*Grant) Descriptor() ([]byte, []int) {
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{77}
+}
+
+func (x *Grant) GetDelegation() uint64 {
+	if x != nil {
+		return x.Delegation
+	}
+	return 0
+}
+
+func (x *Grant) GetNextId() uint64 {
+	if x != nil {
+		return x.NextId
+	}
+	return 0
+}
+
 type HeldLock struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Ino           uint64                 `protobuf:"varint,1,opt,name=ino,proto3" json:"ino,omitempty"`
@@ -5056,7 +5228,7 @@ type HeldLock struct {
 
 func (x *HeldLock) Reset() {
 	*x = HeldLock{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[75]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5068,7 +5240,7 @@ func (x *HeldLock) String() string {
 func (*HeldLock) ProtoMessage() {}
 
 func (x *HeldLock) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[75]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5081,7 +5253,7 @@ func (x *HeldLock) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HeldLock.ProtoReflect.Descriptor instead.
 func (*HeldLock) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{75}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *HeldLock) GetIno() uint64 {
@@ -5113,7 +5285,7 @@ type FileLock struct {
 
 func (x *FileLock) Reset() {
 	*x = FileLock{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[76]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5125,7 +5297,7 @@ func (x *FileLock) String() string {
 func (*FileLock) ProtoMessage() {}
 
 func (x *FileLock) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[76]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5138,7 +5310,7 @@ func (x *FileLock) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FileLock.ProtoReflect.Descriptor instead.
 func (*FileLock) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{76}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *FileLock) GetSession() uint64 {
@@ -5204,7 +5376,7 @@ type LockRequest struct {
 
 func (x *LockRequest) Reset() {
 	*x = LockRequest{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[77]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5216,7 +5388,7 @@ func (x *LockRequest) String() string {
 func (*LockRequest) ProtoMessage() {}
 
 func (x *LockRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[77]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5229,7 +5401,7 @@ func (x *LockRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockRequest.ProtoReflect.Descriptor instead.
 func (*LockRequest) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{77}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *LockRequest) GetPg() uint32 {
@@ -5282,7 +5454,7 @@ type WaitsRequest struct {
 
 func (x *WaitsRequest) Reset() {
 	*x = WaitsRequest{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[78]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5294,7 +5466,7 @@ func (x *WaitsRequest) String() string {
 func (*WaitsRequest) ProtoMessage() {}
 
 func (x *WaitsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[78]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5307,7 +5479,7 @@ func (x *WaitsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WaitsRequest.ProtoReflect.Descriptor instead.
 func (*WaitsRequest) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{78}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{81}
 }
 
 type WaitsResponse struct {
@@ -5319,7 +5491,7 @@ type WaitsResponse struct {
 
 func (x *WaitsResponse) Reset() {
 	*x = WaitsResponse{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[79]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5331,7 +5503,7 @@ func (x *WaitsResponse) String() string {
 func (*WaitsResponse) ProtoMessage() {}
 
 func (x *WaitsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[79]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5344,7 +5516,7 @@ func (x *WaitsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WaitsResponse.ProtoReflect.Descriptor instead.
 func (*WaitsResponse) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{79}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *WaitsResponse) GetWaiting() []*Waiting {
@@ -5365,7 +5537,7 @@ type Waiting struct {
 
 func (x *Waiting) Reset() {
 	*x = Waiting{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[80]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5377,7 +5549,7 @@ func (x *Waiting) String() string {
 func (*Waiting) ProtoMessage() {}
 
 func (x *Waiting) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[80]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5390,7 +5562,7 @@ func (x *Waiting) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Waiting.ProtoReflect.Descriptor instead.
 func (*Waiting) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{80}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *Waiting) GetOwner() *LockOwner {
@@ -5425,7 +5597,7 @@ type LockOwner struct {
 
 func (x *LockOwner) Reset() {
 	*x = LockOwner{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[81]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5437,7 +5609,7 @@ func (x *LockOwner) String() string {
 func (*LockOwner) ProtoMessage() {}
 
 func (x *LockOwner) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[81]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5450,7 +5622,7 @@ func (x *LockOwner) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockOwner.ProtoReflect.Descriptor instead.
 func (*LockOwner) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{81}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *LockOwner) GetSession() uint64 {
@@ -5485,7 +5657,7 @@ type LockAnswer struct {
 
 func (x *LockAnswer) Reset() {
 	*x = LockAnswer{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[82]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5497,7 +5669,7 @@ func (x *LockAnswer) String() string {
 func (*LockAnswer) ProtoMessage() {}
 
 func (x *LockAnswer) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[82]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5510,7 +5682,7 @@ func (x *LockAnswer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockAnswer.ProtoReflect.Descriptor instead.
 func (*LockAnswer) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{82}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *LockAnswer) GetGranted() bool {
@@ -5543,7 +5715,7 @@ type HoldResponse struct {
 
 func (x *HoldResponse) Reset() {
 	*x = HoldResponse{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[83]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5555,7 +5727,7 @@ func (x *HoldResponse) String() string {
 func (*HoldResponse) ProtoMessage() {}
 
 func (x *HoldResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[83]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5568,7 +5740,7 @@ func (x *HoldResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HoldResponse.ProtoReflect.Descriptor instead.
 func (*HoldResponse) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{83}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *HoldResponse) GetKnown() bool {
@@ -5593,7 +5765,7 @@ type FromWatcher struct {
 
 func (x *FromWatcher) Reset() {
 	*x = FromWatcher{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[84]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5605,7 +5777,7 @@ func (x *FromWatcher) String() string {
 func (*FromWatcher) ProtoMessage() {}
 
 func (x *FromWatcher) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[84]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5618,7 +5790,7 @@ func (x *FromWatcher) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FromWatcher.ProtoReflect.Descriptor instead.
 func (*FromWatcher) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{84}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *FromWatcher) GetSession() uint64 {
@@ -5668,13 +5840,14 @@ type Ack struct {
 	Seq           uint64                 `protobuf:"varint,1,opt,name=seq,proto3" json:"seq,omitempty"`
 	Busy          []uint64               `protobuf:"varint,2,rep,packed,name=busy,proto3" json:"busy,omitempty"`
 	Locks         []*HeldLock            `protobuf:"bytes,3,rep,name=locks,proto3" json:"locks,omitempty"` // of a recall: all that the client has in the volume
+	Releasing     bool                   `protobuf:"varint,4,opt,name=releasing,proto3" json:"releasing,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Ack) Reset() {
 	*x = Ack{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[85]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5686,7 +5859,7 @@ func (x *Ack) String() string {
 func (*Ack) ProtoMessage() {}
 
 func (x *Ack) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[85]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5699,7 +5872,7 @@ func (x *Ack) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Ack.ProtoReflect.Descriptor instead.
 func (*Ack) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{85}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *Ack) GetSeq() uint64 {
@@ -5723,6 +5896,13 @@ func (x *Ack) GetLocks() []*HeldLock {
 	return nil
 }
 
+func (x *Ack) GetReleasing() bool {
+	if x != nil {
+		return x.Releasing
+	}
+	return false
+}
+
 // ToWatcher: the first one has only stream.
 type ToWatcher struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -5736,7 +5916,7 @@ type ToWatcher struct {
 
 func (x *ToWatcher) Reset() {
 	*x = ToWatcher{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[86]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5748,7 +5928,7 @@ func (x *ToWatcher) String() string {
 func (*ToWatcher) ProtoMessage() {}
 
 func (x *ToWatcher) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[86]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5761,7 +5941,7 @@ func (x *ToWatcher) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ToWatcher.ProtoReflect.Descriptor instead.
 func (*ToWatcher) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{86}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *ToWatcher) GetStream() uint64 {
@@ -5807,7 +5987,7 @@ type Push struct {
 
 func (x *Push) Reset() {
 	*x = Push{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[87]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5819,7 +5999,7 @@ func (x *Push) String() string {
 func (*Push) ProtoMessage() {}
 
 func (x *Push) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[87]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5832,7 +6012,7 @@ func (x *Push) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Push.ProtoReflect.Descriptor instead.
 func (*Push) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{87}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *Push) GetSeq() uint64 {
@@ -5899,7 +6079,7 @@ type Event struct {
 
 func (x *Event) Reset() {
 	*x = Event{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[88]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5911,7 +6091,7 @@ func (x *Event) String() string {
 func (*Event) ProtoMessage() {}
 
 func (x *Event) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[88]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5924,7 +6104,7 @@ func (x *Event) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Event.ProtoReflect.Descriptor instead.
 func (*Event) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{88}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *Event) GetKind() uint32 {
@@ -5985,7 +6165,7 @@ type ChunkList struct {
 
 func (x *ChunkList) Reset() {
 	*x = ChunkList{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[89]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5997,7 +6177,7 @@ func (x *ChunkList) String() string {
 func (*ChunkList) ProtoMessage() {}
 
 func (x *ChunkList) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[89]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6010,7 +6190,7 @@ func (x *ChunkList) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChunkList.ProtoReflect.Descriptor instead.
 func (*ChunkList) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{89}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *ChunkList) GetIds() []*ChunkID {
@@ -6030,7 +6210,7 @@ type WantedChunksRequest struct {
 
 func (x *WantedChunksRequest) Reset() {
 	*x = WantedChunksRequest{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[90]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6042,7 +6222,7 @@ func (x *WantedChunksRequest) String() string {
 func (*WantedChunksRequest) ProtoMessage() {}
 
 func (x *WantedChunksRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[90]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6055,7 +6235,7 @@ func (x *WantedChunksRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WantedChunksRequest.ProtoReflect.Descriptor instead.
 func (*WantedChunksRequest) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{90}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *WantedChunksRequest) GetPg() uint32 {
@@ -6083,7 +6263,7 @@ type Shards struct {
 
 func (x *Shards) Reset() {
 	*x = Shards{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[91]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6095,7 +6275,7 @@ func (x *Shards) String() string {
 func (*Shards) ProtoMessage() {}
 
 func (x *Shards) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[91]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6108,7 +6288,7 @@ func (x *Shards) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Shards.ProtoReflect.Descriptor instead.
 func (*Shards) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{91}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *Shards) GetHeld() []byte {
@@ -6128,7 +6308,7 @@ type Answers struct {
 
 func (x *Answers) Reset() {
 	*x = Answers{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[92]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6140,7 +6320,7 @@ func (x *Answers) String() string {
 func (*Answers) ProtoMessage() {}
 
 func (x *Answers) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[92]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6153,7 +6333,7 @@ func (x *Answers) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Answers.ProtoReflect.Descriptor instead.
 func (*Answers) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{92}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *Answers) GetYes() []bool {
@@ -6172,7 +6352,7 @@ type FetchChunkResponse struct {
 
 func (x *FetchChunkResponse) Reset() {
 	*x = FetchChunkResponse{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[93]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6184,7 +6364,7 @@ func (x *FetchChunkResponse) String() string {
 func (*FetchChunkResponse) ProtoMessage() {}
 
 func (x *FetchChunkResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[93]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6197,7 +6377,7 @@ func (x *FetchChunkResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FetchChunkResponse.ProtoReflect.Descriptor instead.
 func (*FetchChunkResponse) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{93}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *FetchChunkResponse) GetData() []byte {
@@ -6217,7 +6397,7 @@ type MembersResponse struct {
 
 func (x *MembersResponse) Reset() {
 	*x = MembersResponse{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[94]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6229,7 +6409,7 @@ func (x *MembersResponse) String() string {
 func (*MembersResponse) ProtoMessage() {}
 
 func (x *MembersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[94]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6242,7 +6422,7 @@ func (x *MembersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MembersResponse.ProtoReflect.Descriptor instead.
 func (*MembersResponse) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{94}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *MembersResponse) GetTerm() uint64 {
@@ -6271,7 +6451,7 @@ type DigestRequest struct {
 
 func (x *DigestRequest) Reset() {
 	*x = DigestRequest{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[95]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6283,7 +6463,7 @@ func (x *DigestRequest) String() string {
 func (*DigestRequest) ProtoMessage() {}
 
 func (x *DigestRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[95]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6296,7 +6476,7 @@ func (x *DigestRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DigestRequest.ProtoReflect.Descriptor instead.
 func (*DigestRequest) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{95}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *DigestRequest) GetPg() uint32 {
@@ -6338,7 +6518,7 @@ type DigestResponse struct {
 
 func (x *DigestResponse) Reset() {
 	*x = DigestResponse{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[96]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6350,7 +6530,7 @@ func (x *DigestResponse) String() string {
 func (*DigestResponse) ProtoMessage() {}
 
 func (x *DigestResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[96]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6363,7 +6543,7 @@ func (x *DigestResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DigestResponse.ProtoReflect.Descriptor instead.
 func (*DigestResponse) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{96}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{99}
 }
 
 func (x *DigestResponse) GetSum() []byte {
@@ -6397,7 +6577,7 @@ type KeySum struct {
 
 func (x *KeySum) Reset() {
 	*x = KeySum{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[97]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6409,7 +6589,7 @@ func (x *KeySum) String() string {
 func (*KeySum) ProtoMessage() {}
 
 func (x *KeySum) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[97]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6422,7 +6602,7 @@ func (x *KeySum) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeySum.ProtoReflect.Descriptor instead.
 func (*KeySum) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{97}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{100}
 }
 
 func (x *KeySum) GetKey() []byte {
@@ -6449,7 +6629,7 @@ type ReplaceRequest struct {
 
 func (x *ReplaceRequest) Reset() {
 	*x = ReplaceRequest{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[98]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6461,7 +6641,7 @@ func (x *ReplaceRequest) String() string {
 func (*ReplaceRequest) ProtoMessage() {}
 
 func (x *ReplaceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[98]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6474,7 +6654,7 @@ func (x *ReplaceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplaceRequest.ProtoReflect.Descriptor instead.
 func (*ReplaceRequest) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{98}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{101}
 }
 
 func (x *ReplaceRequest) GetPg() uint32 {
@@ -6500,7 +6680,7 @@ type GroupPieces struct {
 
 func (x *GroupPieces) Reset() {
 	*x = GroupPieces{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[99]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6512,7 +6692,7 @@ func (x *GroupPieces) String() string {
 func (*GroupPieces) ProtoMessage() {}
 
 func (x *GroupPieces) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[99]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6525,7 +6705,7 @@ func (x *GroupPieces) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupPieces.ProtoReflect.Descriptor instead.
 func (*GroupPieces) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{99}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{102}
 }
 
 func (x *GroupPieces) GetPieces() []*GroupPiece {
@@ -6546,7 +6726,7 @@ type GroupPiece struct {
 
 func (x *GroupPiece) Reset() {
 	*x = GroupPiece{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[100]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[103]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6558,7 +6738,7 @@ func (x *GroupPiece) String() string {
 func (*GroupPiece) ProtoMessage() {}
 
 func (x *GroupPiece) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[100]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[103]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6571,7 +6751,7 @@ func (x *GroupPiece) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupPiece.ProtoReflect.Descriptor instead.
 func (*GroupPiece) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{100}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{103}
 }
 
 func (x *GroupPiece) GetHead() *GroupHead {
@@ -6608,7 +6788,7 @@ type GroupHead struct {
 
 func (x *GroupHead) Reset() {
 	*x = GroupHead{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[101]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[104]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6620,7 +6800,7 @@ func (x *GroupHead) String() string {
 func (*GroupHead) ProtoMessage() {}
 
 func (x *GroupHead) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[101]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[104]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6633,7 +6813,7 @@ func (x *GroupHead) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupHead.ProtoReflect.Descriptor instead.
 func (*GroupHead) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{101}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{104}
 }
 
 func (x *GroupHead) GetIndex() uint64 {
@@ -6687,7 +6867,7 @@ type SnapshotRequest struct {
 
 func (x *SnapshotRequest) Reset() {
 	*x = SnapshotRequest{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[102]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[105]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6699,7 +6879,7 @@ func (x *SnapshotRequest) String() string {
 func (*SnapshotRequest) ProtoMessage() {}
 
 func (x *SnapshotRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[102]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[105]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6712,7 +6892,7 @@ func (x *SnapshotRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotRequest.ProtoReflect.Descriptor instead.
 func (*SnapshotRequest) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{102}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{105}
 }
 
 func (x *SnapshotRequest) GetRequest() isSnapshotRequest_Request {
@@ -6811,7 +6991,7 @@ type ItemBounds struct {
 
 func (x *ItemBounds) Reset() {
 	*x = ItemBounds{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[103]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[106]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6823,7 +7003,7 @@ func (x *ItemBounds) String() string {
 func (*ItemBounds) ProtoMessage() {}
 
 func (x *ItemBounds) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[103]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[106]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6836,7 +7016,7 @@ func (x *ItemBounds) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ItemBounds.ProtoReflect.Descriptor instead.
 func (*ItemBounds) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{103}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{106}
 }
 
 func (x *ItemBounds) GetAfter() []byte {
@@ -6869,7 +7049,7 @@ type SnapshotResponse struct {
 
 func (x *SnapshotResponse) Reset() {
 	*x = SnapshotResponse{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[104]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[107]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6881,7 +7061,7 @@ func (x *SnapshotResponse) String() string {
 func (*SnapshotResponse) ProtoMessage() {}
 
 func (x *SnapshotResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[104]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[107]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6894,7 +7074,7 @@ func (x *SnapshotResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotResponse.ProtoReflect.Descriptor instead.
 func (*SnapshotResponse) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{104}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{107}
 }
 
 func (x *SnapshotResponse) GetHead() *GroupPiece {
@@ -6956,7 +7136,7 @@ type VolumeSum struct {
 
 func (x *VolumeSum) Reset() {
 	*x = VolumeSum{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[105]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[108]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6968,7 +7148,7 @@ func (x *VolumeSum) String() string {
 func (*VolumeSum) ProtoMessage() {}
 
 func (x *VolumeSum) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[105]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[108]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6981,7 +7161,7 @@ func (x *VolumeSum) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VolumeSum.ProtoReflect.Descriptor instead.
 func (*VolumeSum) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{105}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{108}
 }
 
 func (x *VolumeSum) GetVolume() uint32 {
@@ -7008,7 +7188,7 @@ type ItemRange struct {
 
 func (x *ItemRange) Reset() {
 	*x = ItemRange{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[106]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[109]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7020,7 +7200,7 @@ func (x *ItemRange) String() string {
 func (*ItemRange) ProtoMessage() {}
 
 func (x *ItemRange) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[106]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[109]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7033,7 +7213,7 @@ func (x *ItemRange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ItemRange.ProtoReflect.Descriptor instead.
 func (*ItemRange) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{106}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{109}
 }
 
 func (x *ItemRange) GetLast() []byte {
@@ -7060,7 +7240,7 @@ type Item struct {
 
 func (x *Item) Reset() {
 	*x = Item{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[107]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[110]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7072,7 +7252,7 @@ func (x *Item) String() string {
 func (*Item) ProtoMessage() {}
 
 func (x *Item) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[107]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[110]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7085,7 +7265,7 @@ func (x *Item) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Item.ProtoReflect.Descriptor instead.
 func (*Item) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{107}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{110}
 }
 
 func (x *Item) GetKey() []byte {
@@ -7113,7 +7293,7 @@ type RaftBatch struct {
 
 func (x *RaftBatch) Reset() {
 	*x = RaftBatch{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[108]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[111]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7125,7 +7305,7 @@ func (x *RaftBatch) String() string {
 func (*RaftBatch) ProtoMessage() {}
 
 func (x *RaftBatch) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[108]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[111]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7138,7 +7318,7 @@ func (x *RaftBatch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaftBatch.ProtoReflect.Descriptor instead.
 func (*RaftBatch) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{108}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{111}
 }
 
 func (x *RaftBatch) GetMessages() []*RaftMessage {
@@ -7165,7 +7345,7 @@ type RaftMessage struct {
 
 func (x *RaftMessage) Reset() {
 	*x = RaftMessage{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[109]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[112]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7177,7 +7357,7 @@ func (x *RaftMessage) String() string {
 func (*RaftMessage) ProtoMessage() {}
 
 func (x *RaftMessage) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[109]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[112]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7190,7 +7370,7 @@ func (x *RaftMessage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaftMessage.ProtoReflect.Descriptor instead.
 func (*RaftMessage) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{109}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{112}
 }
 
 func (x *RaftMessage) GetPg() uint32 {
@@ -7215,7 +7395,7 @@ type Beat struct {
 
 func (x *Beat) Reset() {
 	*x = Beat{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[110]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[113]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7227,7 +7407,7 @@ func (x *Beat) String() string {
 func (*Beat) ProtoMessage() {}
 
 func (x *Beat) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[110]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[113]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7240,7 +7420,7 @@ func (x *Beat) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Beat.ProtoReflect.Descriptor instead.
 func (*Beat) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{110}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{113}
 }
 
 type ColdFilesRequest struct {
@@ -7256,7 +7436,7 @@ type ColdFilesRequest struct {
 
 func (x *ColdFilesRequest) Reset() {
 	*x = ColdFilesRequest{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[111]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[114]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7268,7 +7448,7 @@ func (x *ColdFilesRequest) String() string {
 func (*ColdFilesRequest) ProtoMessage() {}
 
 func (x *ColdFilesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[111]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[114]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7281,7 +7461,7 @@ func (x *ColdFilesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ColdFilesRequest.ProtoReflect.Descriptor instead.
 func (*ColdFilesRequest) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{111}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{114}
 }
 
 func (x *ColdFilesRequest) GetPg() uint32 {
@@ -7329,7 +7509,7 @@ type ColdFile struct {
 
 func (x *ColdFile) Reset() {
 	*x = ColdFile{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[112]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[115]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7341,7 +7521,7 @@ func (x *ColdFile) String() string {
 func (*ColdFile) ProtoMessage() {}
 
 func (x *ColdFile) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[112]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[115]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7354,7 +7534,7 @@ func (x *ColdFile) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ColdFile.ProtoReflect.Descriptor instead.
 func (*ColdFile) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{112}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{115}
 }
 
 func (x *ColdFile) GetIno() uint64 {
@@ -7384,7 +7564,7 @@ type ColdFilesResponse struct {
 
 func (x *ColdFilesResponse) Reset() {
 	*x = ColdFilesResponse{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[113]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[116]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7396,7 +7576,7 @@ func (x *ColdFilesResponse) String() string {
 func (*ColdFilesResponse) ProtoMessage() {}
 
 func (x *ColdFilesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[113]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[116]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7409,7 +7589,7 @@ func (x *ColdFilesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ColdFilesResponse.ProtoReflect.Descriptor instead.
 func (*ColdFilesResponse) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{113}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{116}
 }
 
 func (x *ColdFilesResponse) GetVolume() uint32 {
@@ -7458,7 +7638,7 @@ type RelocateRequest struct {
 
 func (x *RelocateRequest) Reset() {
 	*x = RelocateRequest{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[114]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[117]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7470,7 +7650,7 @@ func (x *RelocateRequest) String() string {
 func (*RelocateRequest) ProtoMessage() {}
 
 func (x *RelocateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[114]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[117]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7483,7 +7663,7 @@ func (x *RelocateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RelocateRequest.ProtoReflect.Descriptor instead.
 func (*RelocateRequest) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{114}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{117}
 }
 
 func (x *RelocateRequest) GetPg() uint32 {
@@ -7503,6 +7683,178 @@ func (x *RelocateRequest) GetRequest() *Request {
 func (x *RelocateRequest) GetChange() *Change {
 	if x != nil {
 		return x.Change
+	}
+	return nil
+}
+
+type Bundle_Dir struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Ino           uint64                 `protobuf:"varint,1,opt,name=ino,proto3" json:"ino,omitempty"`
+	Entries       []*DirEntry            `protobuf:"bytes,2,rep,name=entries,proto3" json:"entries,omitempty"`
+	Complete      bool                   `protobuf:"varint,3,opt,name=complete,proto3" json:"complete,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Bundle_Dir) Reset() {
+	*x = Bundle_Dir{}
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[118]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Bundle_Dir) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Bundle_Dir) ProtoMessage() {}
+
+func (x *Bundle_Dir) ProtoReflect() protoreflect.Message {
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[118]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Bundle_Dir.ProtoReflect.Descriptor instead.
+func (*Bundle_Dir) Descriptor() ([]byte, []int) {
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{23, 0}
+}
+
+func (x *Bundle_Dir) GetIno() uint64 {
+	if x != nil {
+		return x.Ino
+	}
+	return 0
+}
+
+func (x *Bundle_Dir) GetEntries() []*DirEntry {
+	if x != nil {
+		return x.Entries
+	}
+	return nil
+}
+
+func (x *Bundle_Dir) GetComplete() bool {
+	if x != nil {
+		return x.Complete
+	}
+	return false
+}
+
+type Bundle_File struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Ino           uint64                 `protobuf:"varint,1,opt,name=ino,proto3" json:"ino,omitempty"`
+	Extents       []*Extent              `protobuf:"bytes,2,rep,name=extents,proto3" json:"extents,omitempty"`
+	Bodies        []*Bundle_Body         `protobuf:"bytes,3,rep,name=bodies,proto3" json:"bodies,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Bundle_File) Reset() {
+	*x = Bundle_File{}
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[119]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Bundle_File) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Bundle_File) ProtoMessage() {}
+
+func (x *Bundle_File) ProtoReflect() protoreflect.Message {
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[119]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Bundle_File.ProtoReflect.Descriptor instead.
+func (*Bundle_File) Descriptor() ([]byte, []int) {
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{23, 1}
+}
+
+func (x *Bundle_File) GetIno() uint64 {
+	if x != nil {
+		return x.Ino
+	}
+	return 0
+}
+
+func (x *Bundle_File) GetExtents() []*Extent {
+	if x != nil {
+		return x.Extents
+	}
+	return nil
+}
+
+func (x *Bundle_File) GetBodies() []*Bundle_Body {
+	if x != nil {
+		return x.Bodies
+	}
+	return nil
+}
+
+type Bundle_Body struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Id            *ChunkID               `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	Data          []byte                 `protobuf:"bytes,2,opt,name=data,proto3" json:"data,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Bundle_Body) Reset() {
+	*x = Bundle_Body{}
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[120]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Bundle_Body) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Bundle_Body) ProtoMessage() {}
+
+func (x *Bundle_Body) ProtoReflect() protoreflect.Message {
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[120]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Bundle_Body.ProtoReflect.Descriptor instead.
+func (*Bundle_Body) Descriptor() ([]byte, []int) {
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{23, 2}
+}
+
+func (x *Bundle_Body) GetId() *ChunkID {
+	if x != nil {
+		return x.Id
+	}
+	return nil
+}
+
+func (x *Bundle_Body) GetData() []byte {
+	if x != nil {
+		return x.Data
 	}
 	return nil
 }
@@ -7615,7 +7967,23 @@ const file_osd_osdrpc_osdv1_osd_proto_rawDesc = "" +
 	"\aChunkID\x12\x10\n" +
 	"\x03ino\x18\x01 \x01(\x04R\x03ino\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\rR\x05index\x12\x18\n" +
-	"\aversion\x18\x03 \x01(\x06R\aversion\"+\n" +
+	"\aversion\x18\x03 \x01(\x06R\aversion\"\xe5\x03\n" +
+	"\x06Bundle\x120\n" +
+	"\x04dirs\x18\x01 \x03(\v2\x1c.pillarbox.osd.v1.Bundle.DirR\x04dirs\x123\n" +
+	"\x05files\x18\x02 \x03(\v2\x1d.pillarbox.osd.v1.Bundle.FileR\x05files\x12*\n" +
+	"\x04attr\x18\x03 \x01(\v2\x16.pillarbox.osd.v1.AttrR\x04attr\x12\x10\n" +
+	"\x03key\x18\x04 \x01(\fR\x03key\x1ai\n" +
+	"\x03Dir\x12\x10\n" +
+	"\x03ino\x18\x01 \x01(\x04R\x03ino\x124\n" +
+	"\aentries\x18\x02 \x03(\v2\x1a.pillarbox.osd.v1.DirEntryR\aentries\x12\x1a\n" +
+	"\bcomplete\x18\x03 \x01(\bR\bcomplete\x1a\x83\x01\n" +
+	"\x04File\x12\x10\n" +
+	"\x03ino\x18\x01 \x01(\x04R\x03ino\x122\n" +
+	"\aextents\x18\x02 \x03(\v2\x18.pillarbox.osd.v1.ExtentR\aextents\x125\n" +
+	"\x06bodies\x18\x03 \x03(\v2\x1d.pillarbox.osd.v1.Bundle.BodyR\x06bodies\x1aE\n" +
+	"\x04Body\x12)\n" +
+	"\x02id\x18\x01 \x01(\v2\x19.pillarbox.osd.v1.ChunkIDR\x02id\x12\x12\n" +
+	"\x04data\x18\x02 \x01(\fR\x04data\"+\n" +
 	"\x0fPendingResponse\x12\x18\n" +
 	"\avolumes\x18\x01 \x03(\rR\avolumes\"J\n" +
 	"\x0eOrphansRequest\x12\x0e\n" +
@@ -7876,7 +8244,15 @@ const file_osd_osdrpc_osdv1_osd_proto_rawDesc = "" +
 	"\avolumes\x18\x02 \x03(\rR\avolumes\"8\n" +
 	"\x0eReleaseRequest\x12\x0e\n" +
 	"\x02pg\x18\x01 \x01(\rR\x02pg\x12\x16\n" +
-	"\x06volume\x18\x02 \x01(\rR\x06volume\"L\n" +
+	"\x06volume\x18\x02 \x01(\rR\x06volume\"8\n" +
+	"\x0eAcquireRequest\x12\x0e\n" +
+	"\x02pg\x18\x01 \x01(\rR\x02pg\x12\x16\n" +
+	"\x06volume\x18\x02 \x01(\rR\x06volume\"@\n" +
+	"\x05Grant\x12\x1e\n" +
+	"\n" +
+	"delegation\x18\x01 \x01(\x04R\n" +
+	"delegation\x12\x17\n" +
+	"\anext_id\x18\x02 \x01(\x04R\x06nextId\"L\n" +
 	"\bHeldLock\x12\x10\n" +
 	"\x03ino\x18\x01 \x01(\x04R\x03ino\x12.\n" +
 	"\x04lock\x18\x02 \x01(\v2\x1a.pillarbox.osd.v1.FileLockR\x04lock\"\xa0\x01\n" +
@@ -7919,11 +8295,12 @@ const file_osd_osdrpc_osdv1_osd_proto_rawDesc = "" +
 	"\x03ack\x18\x03 \x01(\v2\x15.pillarbox.osd.v1.AckR\x03ack\x12\x10\n" +
 	"\x03bye\x18\x04 \x01(\bR\x03bye\x12\x1c\n" +
 	"\tsignature\x18\x05 \x01(\fR\tsignature\x12'\n" +
-	"\x0fknows_observers\x18\x06 \x01(\bR\x0eknowsObservers\"]\n" +
+	"\x0fknows_observers\x18\x06 \x01(\bR\x0eknowsObservers\"{\n" +
 	"\x03Ack\x12\x10\n" +
 	"\x03seq\x18\x01 \x01(\x04R\x03seq\x12\x12\n" +
 	"\x04busy\x18\x02 \x03(\x04R\x04busy\x120\n" +
-	"\x05locks\x18\x03 \x03(\v2\x1a.pillarbox.osd.v1.HeldLockR\x05locks\"w\n" +
+	"\x05locks\x18\x03 \x03(\v2\x1a.pillarbox.osd.v1.HeldLockR\x05locks\x12\x1c\n" +
+	"\treleasing\x18\x04 \x01(\bR\treleasing\"w\n" +
 	"\tToWatcher\x12\x16\n" +
 	"\x06stream\x18\x01 \x01(\x04R\x06stream\x12\x12\n" +
 	"\x04beat\x18\x02 \x01(\x04R\x04beat\x12*\n" +
@@ -8040,7 +8417,7 @@ const file_osd_osdrpc_osdv1_osd_proto_rawDesc = "" +
 	"\x0fRelocateRequest\x12\x0e\n" +
 	"\x02pg\x18\x01 \x01(\rR\x02pg\x123\n" +
 	"\arequest\x18\x02 \x01(\v2\x19.pillarbox.osd.v1.RequestR\arequest\x120\n" +
-	"\x06change\x18\x03 \x01(\v2\x18.pillarbox.osd.v1.ChangeR\x06change2\xe0\x11\n" +
+	"\x06change\x18\x03 \x01(\v2\x18.pillarbox.osd.v1.ChangeR\x06change2\xec\x12\n" +
 	"\x03OSD\x12E\n" +
 	"\x06Lookup\x12\x1f.pillarbox.osd.v1.LookupRequest\x1a\x1a.pillarbox.osd.v1.DirEntry\x12A\n" +
 	"\aGetAttr\x12\x1e.pillarbox.osd.v1.InodeRequest\x1a\x16.pillarbox.osd.v1.Attr\x12N\n" +
@@ -8049,7 +8426,8 @@ const file_osd_osdrpc_osdv1_osd_proto_rawDesc = "" +
 	"\bReadlink\x12\x1e.pillarbox.osd.v1.InodeRequest\x1a\".pillarbox.osd.v1.ReadlinkResponse\x12Q\n" +
 	"\bGetXattr\x12!.pillarbox.osd.v1.GetXattrRequest\x1a\".pillarbox.osd.v1.GetXattrResponse\x12P\n" +
 	"\tListXattr\x12\x1e.pillarbox.osd.v1.InodeRequest\x1a#.pillarbox.osd.v1.ListXattrResponse\x12N\n" +
-	"\aExtents\x12 .pillarbox.osd.v1.ExtentsRequest\x1a!.pillarbox.osd.v1.ExtentsResponse\x12L\n" +
+	"\aExtents\x12 .pillarbox.osd.v1.ExtentsRequest\x1a!.pillarbox.osd.v1.ExtentsResponse\x12D\n" +
+	"\bPrefetch\x12\x1e.pillarbox.osd.v1.InodeRequest\x1a\x18.pillarbox.osd.v1.Bundle\x12L\n" +
 	"\aPending\x12\x1e.pillarbox.osd.v1.GroupRequest\x1a!.pillarbox.osd.v1.PendingResponse\x12N\n" +
 	"\aOrphans\x12 .pillarbox.osd.v1.OrphansRequest\x1a!.pillarbox.osd.v1.OrphansResponse\x12H\n" +
 	"\x05Trash\x12\x1e.pillarbox.osd.v1.TrashRequest\x1a\x1f.pillarbox.osd.v1.TrashResponse\x12D\n" +
@@ -8066,7 +8444,8 @@ const file_osd_osdrpc_osdv1_osd_proto_rawDesc = "" +
 	"\x06Quotas\x12\x1e.pillarbox.osd.v1.InodeRequest\x1a .pillarbox.osd.v1.QuotasResponse\x12E\n" +
 	"\x04Hold\x12\x1d.pillarbox.osd.v1.HoldRequest\x1a\x1e.pillarbox.osd.v1.HoldResponse\x12A\n" +
 	"\x06Forget\x12\x1f.pillarbox.osd.v1.ForgetRequest\x1a\x16.pillarbox.osd.v1.Done\x12C\n" +
-	"\aRelease\x12 .pillarbox.osd.v1.ReleaseRequest\x1a\x16.pillarbox.osd.v1.Done\x12C\n" +
+	"\aRelease\x12 .pillarbox.osd.v1.ReleaseRequest\x1a\x16.pillarbox.osd.v1.Done\x12D\n" +
+	"\aAcquire\x12 .pillarbox.osd.v1.AcquireRequest\x1a\x17.pillarbox.osd.v1.Grant\x12C\n" +
 	"\x04Lock\x12\x1d.pillarbox.osd.v1.LockRequest\x1a\x1c.pillarbox.osd.v1.LockAnswer\x12H\n" +
 	"\x05Waits\x12\x1e.pillarbox.osd.v1.WaitsRequest\x1a\x1f.pillarbox.osd.v1.WaitsResponse\x12N\n" +
 	"\aChanges\x12 .pillarbox.osd.v1.ChangesRequest\x1a!.pillarbox.osd.v1.ChangesResponse\x12H\n" +
@@ -8106,7 +8485,7 @@ func file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP() []byte {
 	return file_osd_osdrpc_osdv1_osd_proto_rawDescData
 }
 
-var file_osd_osdrpc_osdv1_osd_proto_msgTypes = make([]protoimpl.MessageInfo, 115)
+var file_osd_osdrpc_osdv1_osd_proto_msgTypes = make([]protoimpl.MessageInfo, 121)
 var file_osd_osdrpc_osdv1_osd_proto_goTypes = []any{
 	(*ScrubRequest)(nil),         // 0: pillarbox.osd.v1.ScrubRequest
 	(*Scrubbed)(nil),             // 1: pillarbox.osd.v1.Scrubbed
@@ -8131,100 +8510,106 @@ var file_osd_osdrpc_osdv1_osd_proto_goTypes = []any{
 	(*ExtentsResponse)(nil),      // 20: pillarbox.osd.v1.ExtentsResponse
 	(*Extent)(nil),               // 21: pillarbox.osd.v1.Extent
 	(*ChunkID)(nil),              // 22: pillarbox.osd.v1.ChunkID
-	(*PendingResponse)(nil),      // 23: pillarbox.osd.v1.PendingResponse
-	(*OrphansRequest)(nil),       // 24: pillarbox.osd.v1.OrphansRequest
-	(*FreedRequest)(nil),         // 25: pillarbox.osd.v1.FreedRequest
-	(*ChangesRequest)(nil),       // 26: pillarbox.osd.v1.ChangesRequest
-	(*ChangesResponse)(nil),      // 27: pillarbox.osd.v1.ChangesResponse
-	(*OrphansResponse)(nil),      // 28: pillarbox.osd.v1.OrphansResponse
-	(*ReadChunkRequest)(nil),     // 29: pillarbox.osd.v1.ReadChunkRequest
-	(*ReadChunkResponse)(nil),    // 30: pillarbox.osd.v1.ReadChunkResponse
-	(*PutChunkRequest)(nil),      // 31: pillarbox.osd.v1.PutChunkRequest
-	(*SpaceRequest)(nil),         // 32: pillarbox.osd.v1.SpaceRequest
-	(*SpaceResponse)(nil),        // 33: pillarbox.osd.v1.SpaceResponse
-	(*UsageRequest)(nil),         // 34: pillarbox.osd.v1.UsageRequest
-	(*UsageResponse)(nil),        // 35: pillarbox.osd.v1.UsageResponse
-	(*QuotasResponse)(nil),       // 36: pillarbox.osd.v1.QuotasResponse
-	(*DirUsage)(nil),             // 37: pillarbox.osd.v1.DirUsage
-	(*ApplyRequest)(nil),         // 38: pillarbox.osd.v1.ApplyRequest
-	(*Request)(nil),              // 39: pillarbox.osd.v1.Request
-	(*Result)(nil),               // 40: pillarbox.osd.v1.Result
-	(*ApplyMadeRequest)(nil),     // 41: pillarbox.osd.v1.ApplyMadeRequest
-	(*Made)(nil),                 // 42: pillarbox.osd.v1.Made
-	(*Outcomes)(nil),             // 43: pillarbox.osd.v1.Outcomes
-	(*Outcome)(nil),              // 44: pillarbox.osd.v1.Outcome
-	(*Change)(nil),               // 45: pillarbox.osd.v1.Change
-	(*Create)(nil),               // 46: pillarbox.osd.v1.Create
-	(*Link)(nil),                 // 47: pillarbox.osd.v1.Link
-	(*Remove)(nil),               // 48: pillarbox.osd.v1.Remove
-	(*Rename)(nil),               // 49: pillarbox.osd.v1.Rename
-	(*SetAttr)(nil),              // 50: pillarbox.osd.v1.SetAttr
-	(*Write)(nil),                // 51: pillarbox.osd.v1.Write
-	(*Share)(nil),                // 52: pillarbox.osd.v1.Share
-	(*MoveChunk)(nil),            // 53: pillarbox.osd.v1.MoveChunk
-	(*Pack)(nil),                 // 54: pillarbox.osd.v1.Pack
-	(*PackMove)(nil),             // 55: pillarbox.osd.v1.PackMove
-	(*SetXattr)(nil),             // 56: pillarbox.osd.v1.SetXattr
-	(*RemoveXattr)(nil),          // 57: pillarbox.osd.v1.RemoveXattr
-	(*Purge)(nil),                // 58: pillarbox.osd.v1.Purge
-	(*ReserveVolume)(nil),        // 59: pillarbox.osd.v1.ReserveVolume
-	(*InitVolume)(nil),           // 60: pillarbox.osd.v1.InitVolume
-	(*AttachVolume)(nil),         // 61: pillarbox.osd.v1.AttachVolume
-	(*SealVolume)(nil),           // 62: pillarbox.osd.v1.SealVolume
-	(*DropVolume)(nil),           // 63: pillarbox.osd.v1.DropVolume
-	(*PendVolume)(nil),           // 64: pillarbox.osd.v1.PendVolume
-	(*Reparent)(nil),             // 65: pillarbox.osd.v1.Reparent
-	(*FreeChunks)(nil),           // 66: pillarbox.osd.v1.FreeChunks
-	(*TrashID)(nil),              // 67: pillarbox.osd.v1.TrashID
-	(*EmptyTrash)(nil),           // 68: pillarbox.osd.v1.EmptyTrash
-	(*TrashRequest)(nil),         // 69: pillarbox.osd.v1.TrashRequest
-	(*TrashEntry)(nil),           // 70: pillarbox.osd.v1.TrashEntry
-	(*TrashResponse)(nil),        // 71: pillarbox.osd.v1.TrashResponse
-	(*HoldRequest)(nil),          // 72: pillarbox.osd.v1.HoldRequest
-	(*ForgetRequest)(nil),        // 73: pillarbox.osd.v1.ForgetRequest
-	(*ReleaseRequest)(nil),       // 74: pillarbox.osd.v1.ReleaseRequest
-	(*HeldLock)(nil),             // 75: pillarbox.osd.v1.HeldLock
-	(*FileLock)(nil),             // 76: pillarbox.osd.v1.FileLock
-	(*LockRequest)(nil),          // 77: pillarbox.osd.v1.LockRequest
-	(*WaitsRequest)(nil),         // 78: pillarbox.osd.v1.WaitsRequest
-	(*WaitsResponse)(nil),        // 79: pillarbox.osd.v1.WaitsResponse
-	(*Waiting)(nil),              // 80: pillarbox.osd.v1.Waiting
-	(*LockOwner)(nil),            // 81: pillarbox.osd.v1.LockOwner
-	(*LockAnswer)(nil),           // 82: pillarbox.osd.v1.LockAnswer
-	(*HoldResponse)(nil),         // 83: pillarbox.osd.v1.HoldResponse
-	(*FromWatcher)(nil),          // 84: pillarbox.osd.v1.FromWatcher
-	(*Ack)(nil),                  // 85: pillarbox.osd.v1.Ack
-	(*ToWatcher)(nil),            // 86: pillarbox.osd.v1.ToWatcher
-	(*Push)(nil),                 // 87: pillarbox.osd.v1.Push
-	(*Event)(nil),                // 88: pillarbox.osd.v1.Event
-	(*ChunkList)(nil),            // 89: pillarbox.osd.v1.ChunkList
-	(*WantedChunksRequest)(nil),  // 90: pillarbox.osd.v1.WantedChunksRequest
-	(*Shards)(nil),               // 91: pillarbox.osd.v1.Shards
-	(*Answers)(nil),              // 92: pillarbox.osd.v1.Answers
-	(*FetchChunkResponse)(nil),   // 93: pillarbox.osd.v1.FetchChunkResponse
-	(*MembersResponse)(nil),      // 94: pillarbox.osd.v1.MembersResponse
-	(*DigestRequest)(nil),        // 95: pillarbox.osd.v1.DigestRequest
-	(*DigestResponse)(nil),       // 96: pillarbox.osd.v1.DigestResponse
-	(*KeySum)(nil),               // 97: pillarbox.osd.v1.KeySum
-	(*ReplaceRequest)(nil),       // 98: pillarbox.osd.v1.ReplaceRequest
-	(*GroupPieces)(nil),          // 99: pillarbox.osd.v1.GroupPieces
-	(*GroupPiece)(nil),           // 100: pillarbox.osd.v1.GroupPiece
-	(*GroupHead)(nil),            // 101: pillarbox.osd.v1.GroupHead
-	(*SnapshotRequest)(nil),      // 102: pillarbox.osd.v1.SnapshotRequest
-	(*ItemBounds)(nil),           // 103: pillarbox.osd.v1.ItemBounds
-	(*SnapshotResponse)(nil),     // 104: pillarbox.osd.v1.SnapshotResponse
-	(*VolumeSum)(nil),            // 105: pillarbox.osd.v1.VolumeSum
-	(*ItemRange)(nil),            // 106: pillarbox.osd.v1.ItemRange
-	(*Item)(nil),                 // 107: pillarbox.osd.v1.Item
-	(*RaftBatch)(nil),            // 108: pillarbox.osd.v1.RaftBatch
-	(*RaftMessage)(nil),          // 109: pillarbox.osd.v1.RaftMessage
-	(*Beat)(nil),                 // 110: pillarbox.osd.v1.Beat
-	(*ColdFilesRequest)(nil),     // 111: pillarbox.osd.v1.ColdFilesRequest
-	(*ColdFile)(nil),             // 112: pillarbox.osd.v1.ColdFile
-	(*ColdFilesResponse)(nil),    // 113: pillarbox.osd.v1.ColdFilesResponse
-	(*RelocateRequest)(nil),      // 114: pillarbox.osd.v1.RelocateRequest
-	(*raftpb.ConfState)(nil),     // 115: raftpb.ConfState
-	(*raftpb.Message)(nil),       // 116: raftpb.Message
+	(*Bundle)(nil),               // 23: pillarbox.osd.v1.Bundle
+	(*PendingResponse)(nil),      // 24: pillarbox.osd.v1.PendingResponse
+	(*OrphansRequest)(nil),       // 25: pillarbox.osd.v1.OrphansRequest
+	(*FreedRequest)(nil),         // 26: pillarbox.osd.v1.FreedRequest
+	(*ChangesRequest)(nil),       // 27: pillarbox.osd.v1.ChangesRequest
+	(*ChangesResponse)(nil),      // 28: pillarbox.osd.v1.ChangesResponse
+	(*OrphansResponse)(nil),      // 29: pillarbox.osd.v1.OrphansResponse
+	(*ReadChunkRequest)(nil),     // 30: pillarbox.osd.v1.ReadChunkRequest
+	(*ReadChunkResponse)(nil),    // 31: pillarbox.osd.v1.ReadChunkResponse
+	(*PutChunkRequest)(nil),      // 32: pillarbox.osd.v1.PutChunkRequest
+	(*SpaceRequest)(nil),         // 33: pillarbox.osd.v1.SpaceRequest
+	(*SpaceResponse)(nil),        // 34: pillarbox.osd.v1.SpaceResponse
+	(*UsageRequest)(nil),         // 35: pillarbox.osd.v1.UsageRequest
+	(*UsageResponse)(nil),        // 36: pillarbox.osd.v1.UsageResponse
+	(*QuotasResponse)(nil),       // 37: pillarbox.osd.v1.QuotasResponse
+	(*DirUsage)(nil),             // 38: pillarbox.osd.v1.DirUsage
+	(*ApplyRequest)(nil),         // 39: pillarbox.osd.v1.ApplyRequest
+	(*Request)(nil),              // 40: pillarbox.osd.v1.Request
+	(*Result)(nil),               // 41: pillarbox.osd.v1.Result
+	(*ApplyMadeRequest)(nil),     // 42: pillarbox.osd.v1.ApplyMadeRequest
+	(*Made)(nil),                 // 43: pillarbox.osd.v1.Made
+	(*Outcomes)(nil),             // 44: pillarbox.osd.v1.Outcomes
+	(*Outcome)(nil),              // 45: pillarbox.osd.v1.Outcome
+	(*Change)(nil),               // 46: pillarbox.osd.v1.Change
+	(*Create)(nil),               // 47: pillarbox.osd.v1.Create
+	(*Link)(nil),                 // 48: pillarbox.osd.v1.Link
+	(*Remove)(nil),               // 49: pillarbox.osd.v1.Remove
+	(*Rename)(nil),               // 50: pillarbox.osd.v1.Rename
+	(*SetAttr)(nil),              // 51: pillarbox.osd.v1.SetAttr
+	(*Write)(nil),                // 52: pillarbox.osd.v1.Write
+	(*Share)(nil),                // 53: pillarbox.osd.v1.Share
+	(*MoveChunk)(nil),            // 54: pillarbox.osd.v1.MoveChunk
+	(*Pack)(nil),                 // 55: pillarbox.osd.v1.Pack
+	(*PackMove)(nil),             // 56: pillarbox.osd.v1.PackMove
+	(*SetXattr)(nil),             // 57: pillarbox.osd.v1.SetXattr
+	(*RemoveXattr)(nil),          // 58: pillarbox.osd.v1.RemoveXattr
+	(*Purge)(nil),                // 59: pillarbox.osd.v1.Purge
+	(*ReserveVolume)(nil),        // 60: pillarbox.osd.v1.ReserveVolume
+	(*InitVolume)(nil),           // 61: pillarbox.osd.v1.InitVolume
+	(*AttachVolume)(nil),         // 62: pillarbox.osd.v1.AttachVolume
+	(*SealVolume)(nil),           // 63: pillarbox.osd.v1.SealVolume
+	(*DropVolume)(nil),           // 64: pillarbox.osd.v1.DropVolume
+	(*PendVolume)(nil),           // 65: pillarbox.osd.v1.PendVolume
+	(*Reparent)(nil),             // 66: pillarbox.osd.v1.Reparent
+	(*FreeChunks)(nil),           // 67: pillarbox.osd.v1.FreeChunks
+	(*TrashID)(nil),              // 68: pillarbox.osd.v1.TrashID
+	(*EmptyTrash)(nil),           // 69: pillarbox.osd.v1.EmptyTrash
+	(*TrashRequest)(nil),         // 70: pillarbox.osd.v1.TrashRequest
+	(*TrashEntry)(nil),           // 71: pillarbox.osd.v1.TrashEntry
+	(*TrashResponse)(nil),        // 72: pillarbox.osd.v1.TrashResponse
+	(*HoldRequest)(nil),          // 73: pillarbox.osd.v1.HoldRequest
+	(*ForgetRequest)(nil),        // 74: pillarbox.osd.v1.ForgetRequest
+	(*ReleaseRequest)(nil),       // 75: pillarbox.osd.v1.ReleaseRequest
+	(*AcquireRequest)(nil),       // 76: pillarbox.osd.v1.AcquireRequest
+	(*Grant)(nil),                // 77: pillarbox.osd.v1.Grant
+	(*HeldLock)(nil),             // 78: pillarbox.osd.v1.HeldLock
+	(*FileLock)(nil),             // 79: pillarbox.osd.v1.FileLock
+	(*LockRequest)(nil),          // 80: pillarbox.osd.v1.LockRequest
+	(*WaitsRequest)(nil),         // 81: pillarbox.osd.v1.WaitsRequest
+	(*WaitsResponse)(nil),        // 82: pillarbox.osd.v1.WaitsResponse
+	(*Waiting)(nil),              // 83: pillarbox.osd.v1.Waiting
+	(*LockOwner)(nil),            // 84: pillarbox.osd.v1.LockOwner
+	(*LockAnswer)(nil),           // 85: pillarbox.osd.v1.LockAnswer
+	(*HoldResponse)(nil),         // 86: pillarbox.osd.v1.HoldResponse
+	(*FromWatcher)(nil),          // 87: pillarbox.osd.v1.FromWatcher
+	(*Ack)(nil),                  // 88: pillarbox.osd.v1.Ack
+	(*ToWatcher)(nil),            // 89: pillarbox.osd.v1.ToWatcher
+	(*Push)(nil),                 // 90: pillarbox.osd.v1.Push
+	(*Event)(nil),                // 91: pillarbox.osd.v1.Event
+	(*ChunkList)(nil),            // 92: pillarbox.osd.v1.ChunkList
+	(*WantedChunksRequest)(nil),  // 93: pillarbox.osd.v1.WantedChunksRequest
+	(*Shards)(nil),               // 94: pillarbox.osd.v1.Shards
+	(*Answers)(nil),              // 95: pillarbox.osd.v1.Answers
+	(*FetchChunkResponse)(nil),   // 96: pillarbox.osd.v1.FetchChunkResponse
+	(*MembersResponse)(nil),      // 97: pillarbox.osd.v1.MembersResponse
+	(*DigestRequest)(nil),        // 98: pillarbox.osd.v1.DigestRequest
+	(*DigestResponse)(nil),       // 99: pillarbox.osd.v1.DigestResponse
+	(*KeySum)(nil),               // 100: pillarbox.osd.v1.KeySum
+	(*ReplaceRequest)(nil),       // 101: pillarbox.osd.v1.ReplaceRequest
+	(*GroupPieces)(nil),          // 102: pillarbox.osd.v1.GroupPieces
+	(*GroupPiece)(nil),           // 103: pillarbox.osd.v1.GroupPiece
+	(*GroupHead)(nil),            // 104: pillarbox.osd.v1.GroupHead
+	(*SnapshotRequest)(nil),      // 105: pillarbox.osd.v1.SnapshotRequest
+	(*ItemBounds)(nil),           // 106: pillarbox.osd.v1.ItemBounds
+	(*SnapshotResponse)(nil),     // 107: pillarbox.osd.v1.SnapshotResponse
+	(*VolumeSum)(nil),            // 108: pillarbox.osd.v1.VolumeSum
+	(*ItemRange)(nil),            // 109: pillarbox.osd.v1.ItemRange
+	(*Item)(nil),                 // 110: pillarbox.osd.v1.Item
+	(*RaftBatch)(nil),            // 111: pillarbox.osd.v1.RaftBatch
+	(*RaftMessage)(nil),          // 112: pillarbox.osd.v1.RaftMessage
+	(*Beat)(nil),                 // 113: pillarbox.osd.v1.Beat
+	(*ColdFilesRequest)(nil),     // 114: pillarbox.osd.v1.ColdFilesRequest
+	(*ColdFile)(nil),             // 115: pillarbox.osd.v1.ColdFile
+	(*ColdFilesResponse)(nil),    // 116: pillarbox.osd.v1.ColdFilesResponse
+	(*RelocateRequest)(nil),      // 117: pillarbox.osd.v1.RelocateRequest
+	(*Bundle_Dir)(nil),           // 118: pillarbox.osd.v1.Bundle.Dir
+	(*Bundle_File)(nil),          // 119: pillarbox.osd.v1.Bundle.File
+	(*Bundle_Body)(nil),          // 120: pillarbox.osd.v1.Bundle.Body
+	(*raftpb.ConfState)(nil),     // 121: raftpb.ConfState
+	(*raftpb.Message)(nil),       // 122: raftpb.Message
 }
 var file_osd_osdrpc_osdv1_osd_proto_depIdxs = []int32{
 	2,   // 0: pillarbox.osd.v1.Scrubbed.replicas:type_name -> pillarbox.osd.v1.Differing
@@ -8234,180 +8619,191 @@ var file_osd_osdrpc_osdv1_osd_proto_depIdxs = []int32{
 	9,   // 4: pillarbox.osd.v1.ReadDirRangeResponse.entries:type_name -> pillarbox.osd.v1.DirEntry
 	21,  // 5: pillarbox.osd.v1.ExtentsResponse.extents:type_name -> pillarbox.osd.v1.Extent
 	22,  // 6: pillarbox.osd.v1.Extent.chunk:type_name -> pillarbox.osd.v1.ChunkID
-	22,  // 7: pillarbox.osd.v1.ReadChunkRequest.id:type_name -> pillarbox.osd.v1.ChunkID
-	22,  // 8: pillarbox.osd.v1.PutChunkRequest.id:type_name -> pillarbox.osd.v1.ChunkID
-	37,  // 9: pillarbox.osd.v1.UsageResponse.accounts:type_name -> pillarbox.osd.v1.DirUsage
-	37,  // 10: pillarbox.osd.v1.QuotasResponse.account:type_name -> pillarbox.osd.v1.DirUsage
-	37,  // 11: pillarbox.osd.v1.QuotasResponse.domain:type_name -> pillarbox.osd.v1.DirUsage
-	39,  // 12: pillarbox.osd.v1.ApplyRequest.request:type_name -> pillarbox.osd.v1.Request
-	45,  // 13: pillarbox.osd.v1.ApplyRequest.change:type_name -> pillarbox.osd.v1.Change
-	10,  // 14: pillarbox.osd.v1.Result.attr:type_name -> pillarbox.osd.v1.Attr
-	10,  // 15: pillarbox.osd.v1.Result.dirs:type_name -> pillarbox.osd.v1.Attr
-	22,  // 16: pillarbox.osd.v1.Result.chunks:type_name -> pillarbox.osd.v1.ChunkID
-	42,  // 17: pillarbox.osd.v1.ApplyMadeRequest.changes:type_name -> pillarbox.osd.v1.Made
-	45,  // 18: pillarbox.osd.v1.Made.change:type_name -> pillarbox.osd.v1.Change
-	44,  // 19: pillarbox.osd.v1.Outcomes.outcomes:type_name -> pillarbox.osd.v1.Outcome
-	3,   // 20: pillarbox.osd.v1.Outcome.failure:type_name -> pillarbox.osd.v1.Failure
-	46,  // 21: pillarbox.osd.v1.Change.create:type_name -> pillarbox.osd.v1.Create
-	47,  // 22: pillarbox.osd.v1.Change.link:type_name -> pillarbox.osd.v1.Link
-	48,  // 23: pillarbox.osd.v1.Change.remove:type_name -> pillarbox.osd.v1.Remove
-	49,  // 24: pillarbox.osd.v1.Change.rename:type_name -> pillarbox.osd.v1.Rename
-	50,  // 25: pillarbox.osd.v1.Change.set_attr:type_name -> pillarbox.osd.v1.SetAttr
-	51,  // 26: pillarbox.osd.v1.Change.write:type_name -> pillarbox.osd.v1.Write
-	56,  // 27: pillarbox.osd.v1.Change.set_xattr:type_name -> pillarbox.osd.v1.SetXattr
-	57,  // 28: pillarbox.osd.v1.Change.remove_xattr:type_name -> pillarbox.osd.v1.RemoveXattr
-	58,  // 29: pillarbox.osd.v1.Change.purge:type_name -> pillarbox.osd.v1.Purge
-	59,  // 30: pillarbox.osd.v1.Change.reserve_volume:type_name -> pillarbox.osd.v1.ReserveVolume
-	60,  // 31: pillarbox.osd.v1.Change.init_volume:type_name -> pillarbox.osd.v1.InitVolume
-	61,  // 32: pillarbox.osd.v1.Change.attach_volume:type_name -> pillarbox.osd.v1.AttachVolume
-	62,  // 33: pillarbox.osd.v1.Change.seal_volume:type_name -> pillarbox.osd.v1.SealVolume
-	63,  // 34: pillarbox.osd.v1.Change.drop_volume:type_name -> pillarbox.osd.v1.DropVolume
-	64,  // 35: pillarbox.osd.v1.Change.pend_volume:type_name -> pillarbox.osd.v1.PendVolume
-	66,  // 36: pillarbox.osd.v1.Change.free_chunks:type_name -> pillarbox.osd.v1.FreeChunks
-	52,  // 37: pillarbox.osd.v1.Change.share:type_name -> pillarbox.osd.v1.Share
-	53,  // 38: pillarbox.osd.v1.Change.move_chunk:type_name -> pillarbox.osd.v1.MoveChunk
-	65,  // 39: pillarbox.osd.v1.Change.reparent:type_name -> pillarbox.osd.v1.Reparent
-	54,  // 40: pillarbox.osd.v1.Change.pack:type_name -> pillarbox.osd.v1.Pack
-	68,  // 41: pillarbox.osd.v1.Change.empty_trash:type_name -> pillarbox.osd.v1.EmptyTrash
-	21,  // 42: pillarbox.osd.v1.Write.extents:type_name -> pillarbox.osd.v1.Extent
-	22,  // 43: pillarbox.osd.v1.MoveChunk.from:type_name -> pillarbox.osd.v1.ChunkID
-	22,  // 44: pillarbox.osd.v1.MoveChunk.to:type_name -> pillarbox.osd.v1.ChunkID
-	22,  // 45: pillarbox.osd.v1.Pack.to:type_name -> pillarbox.osd.v1.ChunkID
-	55,  // 46: pillarbox.osd.v1.Pack.moves:type_name -> pillarbox.osd.v1.PackMove
-	22,  // 47: pillarbox.osd.v1.PackMove.from:type_name -> pillarbox.osd.v1.ChunkID
-	22,  // 48: pillarbox.osd.v1.FreeChunks.chunks:type_name -> pillarbox.osd.v1.ChunkID
-	67,  // 49: pillarbox.osd.v1.EmptyTrash.entries:type_name -> pillarbox.osd.v1.TrashID
-	67,  // 50: pillarbox.osd.v1.TrashRequest.after:type_name -> pillarbox.osd.v1.TrashID
-	67,  // 51: pillarbox.osd.v1.TrashEntry.id:type_name -> pillarbox.osd.v1.TrashID
-	10,  // 52: pillarbox.osd.v1.TrashEntry.attr:type_name -> pillarbox.osd.v1.Attr
-	70,  // 53: pillarbox.osd.v1.TrashResponse.entries:type_name -> pillarbox.osd.v1.TrashEntry
-	75,  // 54: pillarbox.osd.v1.HoldRequest.locks:type_name -> pillarbox.osd.v1.HeldLock
-	76,  // 55: pillarbox.osd.v1.HeldLock.lock:type_name -> pillarbox.osd.v1.FileLock
-	76,  // 56: pillarbox.osd.v1.LockRequest.lock:type_name -> pillarbox.osd.v1.FileLock
-	80,  // 57: pillarbox.osd.v1.WaitsResponse.waiting:type_name -> pillarbox.osd.v1.Waiting
-	81,  // 58: pillarbox.osd.v1.Waiting.owner:type_name -> pillarbox.osd.v1.LockOwner
-	81,  // 59: pillarbox.osd.v1.Waiting.blockers:type_name -> pillarbox.osd.v1.LockOwner
-	76,  // 60: pillarbox.osd.v1.LockAnswer.holder:type_name -> pillarbox.osd.v1.FileLock
-	85,  // 61: pillarbox.osd.v1.FromWatcher.ack:type_name -> pillarbox.osd.v1.Ack
-	75,  // 62: pillarbox.osd.v1.Ack.locks:type_name -> pillarbox.osd.v1.HeldLock
-	87,  // 63: pillarbox.osd.v1.ToWatcher.push:type_name -> pillarbox.osd.v1.Push
-	88,  // 64: pillarbox.osd.v1.Push.events:type_name -> pillarbox.osd.v1.Event
-	10,  // 65: pillarbox.osd.v1.Push.attrs:type_name -> pillarbox.osd.v1.Attr
-	22,  // 66: pillarbox.osd.v1.ChunkList.ids:type_name -> pillarbox.osd.v1.ChunkID
-	22,  // 67: pillarbox.osd.v1.WantedChunksRequest.ids:type_name -> pillarbox.osd.v1.ChunkID
-	97,  // 68: pillarbox.osd.v1.DigestResponse.keys:type_name -> pillarbox.osd.v1.KeySum
-	100, // 69: pillarbox.osd.v1.GroupPieces.pieces:type_name -> pillarbox.osd.v1.GroupPiece
-	101, // 70: pillarbox.osd.v1.GroupPiece.head:type_name -> pillarbox.osd.v1.GroupHead
-	115, // 71: pillarbox.osd.v1.GroupHead.members:type_name -> raftpb.ConfState
-	6,   // 72: pillarbox.osd.v1.SnapshotRequest.open:type_name -> pillarbox.osd.v1.GroupRequest
-	103, // 73: pillarbox.osd.v1.SnapshotRequest.ranges:type_name -> pillarbox.osd.v1.ItemBounds
-	103, // 74: pillarbox.osd.v1.SnapshotRequest.items:type_name -> pillarbox.osd.v1.ItemBounds
-	89,  // 75: pillarbox.osd.v1.SnapshotRequest.bodies:type_name -> pillarbox.osd.v1.ChunkList
-	100, // 76: pillarbox.osd.v1.SnapshotResponse.head:type_name -> pillarbox.osd.v1.GroupPiece
-	106, // 77: pillarbox.osd.v1.SnapshotResponse.ranges:type_name -> pillarbox.osd.v1.ItemRange
-	107, // 78: pillarbox.osd.v1.SnapshotResponse.items:type_name -> pillarbox.osd.v1.Item
-	105, // 79: pillarbox.osd.v1.SnapshotResponse.sums:type_name -> pillarbox.osd.v1.VolumeSum
-	109, // 80: pillarbox.osd.v1.RaftBatch.messages:type_name -> pillarbox.osd.v1.RaftMessage
-	116, // 81: pillarbox.osd.v1.RaftMessage.msg:type_name -> raftpb.Message
-	21,  // 82: pillarbox.osd.v1.ColdFile.extents:type_name -> pillarbox.osd.v1.Extent
-	112, // 83: pillarbox.osd.v1.ColdFilesResponse.files:type_name -> pillarbox.osd.v1.ColdFile
-	39,  // 84: pillarbox.osd.v1.RelocateRequest.request:type_name -> pillarbox.osd.v1.Request
-	45,  // 85: pillarbox.osd.v1.RelocateRequest.change:type_name -> pillarbox.osd.v1.Change
-	8,   // 86: pillarbox.osd.v1.OSD.Lookup:input_type -> pillarbox.osd.v1.LookupRequest
-	7,   // 87: pillarbox.osd.v1.OSD.GetAttr:input_type -> pillarbox.osd.v1.InodeRequest
-	11,  // 88: pillarbox.osd.v1.OSD.ReadDir:input_type -> pillarbox.osd.v1.ReadDirRequest
-	13,  // 89: pillarbox.osd.v1.OSD.ReadDirRange:input_type -> pillarbox.osd.v1.ReadDirRangeRequest
-	7,   // 90: pillarbox.osd.v1.OSD.Readlink:input_type -> pillarbox.osd.v1.InodeRequest
-	16,  // 91: pillarbox.osd.v1.OSD.GetXattr:input_type -> pillarbox.osd.v1.GetXattrRequest
-	7,   // 92: pillarbox.osd.v1.OSD.ListXattr:input_type -> pillarbox.osd.v1.InodeRequest
-	19,  // 93: pillarbox.osd.v1.OSD.Extents:input_type -> pillarbox.osd.v1.ExtentsRequest
-	6,   // 94: pillarbox.osd.v1.OSD.Pending:input_type -> pillarbox.osd.v1.GroupRequest
-	24,  // 95: pillarbox.osd.v1.OSD.Orphans:input_type -> pillarbox.osd.v1.OrphansRequest
-	69,  // 96: pillarbox.osd.v1.OSD.Trash:input_type -> pillarbox.osd.v1.TrashRequest
-	25,  // 97: pillarbox.osd.v1.OSD.Freed:input_type -> pillarbox.osd.v1.FreedRequest
-	38,  // 98: pillarbox.osd.v1.OSD.Apply:input_type -> pillarbox.osd.v1.ApplyRequest
-	41,  // 99: pillarbox.osd.v1.OSD.ApplyMade:input_type -> pillarbox.osd.v1.ApplyMadeRequest
-	111, // 100: pillarbox.osd.v1.OSD.ColdFiles:input_type -> pillarbox.osd.v1.ColdFilesRequest
-	114, // 101: pillarbox.osd.v1.OSD.Relocate:input_type -> pillarbox.osd.v1.RelocateRequest
-	6,   // 102: pillarbox.osd.v1.OSD.Sync:input_type -> pillarbox.osd.v1.GroupRequest
-	29,  // 103: pillarbox.osd.v1.OSD.ReadChunk:input_type -> pillarbox.osd.v1.ReadChunkRequest
-	31,  // 104: pillarbox.osd.v1.OSD.PutChunk:input_type -> pillarbox.osd.v1.PutChunkRequest
-	32,  // 105: pillarbox.osd.v1.OSD.Space:input_type -> pillarbox.osd.v1.SpaceRequest
-	34,  // 106: pillarbox.osd.v1.OSD.Usage:input_type -> pillarbox.osd.v1.UsageRequest
-	7,   // 107: pillarbox.osd.v1.OSD.Quotas:input_type -> pillarbox.osd.v1.InodeRequest
-	72,  // 108: pillarbox.osd.v1.OSD.Hold:input_type -> pillarbox.osd.v1.HoldRequest
-	73,  // 109: pillarbox.osd.v1.OSD.Forget:input_type -> pillarbox.osd.v1.ForgetRequest
-	74,  // 110: pillarbox.osd.v1.OSD.Release:input_type -> pillarbox.osd.v1.ReleaseRequest
-	77,  // 111: pillarbox.osd.v1.OSD.Lock:input_type -> pillarbox.osd.v1.LockRequest
-	78,  // 112: pillarbox.osd.v1.OSD.Waits:input_type -> pillarbox.osd.v1.WaitsRequest
-	26,  // 113: pillarbox.osd.v1.OSD.Changes:input_type -> pillarbox.osd.v1.ChangesRequest
-	6,   // 114: pillarbox.osd.v1.OSD.State:input_type -> pillarbox.osd.v1.GroupRequest
-	84,  // 115: pillarbox.osd.v1.OSD.Watch:input_type -> pillarbox.osd.v1.FromWatcher
-	89,  // 116: pillarbox.osd.v1.Peer.HasChunks:input_type -> pillarbox.osd.v1.ChunkList
-	89,  // 117: pillarbox.osd.v1.Peer.HeldShards:input_type -> pillarbox.osd.v1.ChunkList
-	22,  // 118: pillarbox.osd.v1.Peer.FetchChunk:input_type -> pillarbox.osd.v1.ChunkID
-	89,  // 119: pillarbox.osd.v1.Peer.DropChunks:input_type -> pillarbox.osd.v1.ChunkList
-	90,  // 120: pillarbox.osd.v1.Peer.WantedChunks:input_type -> pillarbox.osd.v1.WantedChunksRequest
-	90,  // 121: pillarbox.osd.v1.Peer.Leftovers:input_type -> pillarbox.osd.v1.WantedChunksRequest
-	6,   // 122: pillarbox.osd.v1.Peer.Members:input_type -> pillarbox.osd.v1.GroupRequest
-	6,   // 123: pillarbox.osd.v1.Peer.PullGroup:input_type -> pillarbox.osd.v1.GroupRequest
-	102, // 124: pillarbox.osd.v1.Peer.Snapshot:input_type -> pillarbox.osd.v1.SnapshotRequest
-	95,  // 125: pillarbox.osd.v1.Peer.Digest:input_type -> pillarbox.osd.v1.DigestRequest
-	98,  // 126: pillarbox.osd.v1.Peer.Replace:input_type -> pillarbox.osd.v1.ReplaceRequest
-	6,   // 127: pillarbox.osd.v1.Peer.Advance:input_type -> pillarbox.osd.v1.GroupRequest
-	108, // 128: pillarbox.osd.v1.Peer.Raft:input_type -> pillarbox.osd.v1.RaftBatch
-	102, // 129: pillarbox.osd.v1.Follower.Snapshot:input_type -> pillarbox.osd.v1.SnapshotRequest
-	0,   // 130: pillarbox.osd.v1.Admin.Scrub:input_type -> pillarbox.osd.v1.ScrubRequest
-	9,   // 131: pillarbox.osd.v1.OSD.Lookup:output_type -> pillarbox.osd.v1.DirEntry
-	10,  // 132: pillarbox.osd.v1.OSD.GetAttr:output_type -> pillarbox.osd.v1.Attr
-	12,  // 133: pillarbox.osd.v1.OSD.ReadDir:output_type -> pillarbox.osd.v1.ReadDirResponse
-	14,  // 134: pillarbox.osd.v1.OSD.ReadDirRange:output_type -> pillarbox.osd.v1.ReadDirRangeResponse
-	15,  // 135: pillarbox.osd.v1.OSD.Readlink:output_type -> pillarbox.osd.v1.ReadlinkResponse
-	17,  // 136: pillarbox.osd.v1.OSD.GetXattr:output_type -> pillarbox.osd.v1.GetXattrResponse
-	18,  // 137: pillarbox.osd.v1.OSD.ListXattr:output_type -> pillarbox.osd.v1.ListXattrResponse
-	20,  // 138: pillarbox.osd.v1.OSD.Extents:output_type -> pillarbox.osd.v1.ExtentsResponse
-	23,  // 139: pillarbox.osd.v1.OSD.Pending:output_type -> pillarbox.osd.v1.PendingResponse
-	28,  // 140: pillarbox.osd.v1.OSD.Orphans:output_type -> pillarbox.osd.v1.OrphansResponse
-	71,  // 141: pillarbox.osd.v1.OSD.Trash:output_type -> pillarbox.osd.v1.TrashResponse
-	89,  // 142: pillarbox.osd.v1.OSD.Freed:output_type -> pillarbox.osd.v1.ChunkList
-	40,  // 143: pillarbox.osd.v1.OSD.Apply:output_type -> pillarbox.osd.v1.Result
-	43,  // 144: pillarbox.osd.v1.OSD.ApplyMade:output_type -> pillarbox.osd.v1.Outcomes
-	113, // 145: pillarbox.osd.v1.OSD.ColdFiles:output_type -> pillarbox.osd.v1.ColdFilesResponse
-	40,  // 146: pillarbox.osd.v1.OSD.Relocate:output_type -> pillarbox.osd.v1.Result
-	5,   // 147: pillarbox.osd.v1.OSD.Sync:output_type -> pillarbox.osd.v1.Done
-	30,  // 148: pillarbox.osd.v1.OSD.ReadChunk:output_type -> pillarbox.osd.v1.ReadChunkResponse
-	5,   // 149: pillarbox.osd.v1.OSD.PutChunk:output_type -> pillarbox.osd.v1.Done
-	33,  // 150: pillarbox.osd.v1.OSD.Space:output_type -> pillarbox.osd.v1.SpaceResponse
-	35,  // 151: pillarbox.osd.v1.OSD.Usage:output_type -> pillarbox.osd.v1.UsageResponse
-	36,  // 152: pillarbox.osd.v1.OSD.Quotas:output_type -> pillarbox.osd.v1.QuotasResponse
-	83,  // 153: pillarbox.osd.v1.OSD.Hold:output_type -> pillarbox.osd.v1.HoldResponse
-	5,   // 154: pillarbox.osd.v1.OSD.Forget:output_type -> pillarbox.osd.v1.Done
-	5,   // 155: pillarbox.osd.v1.OSD.Release:output_type -> pillarbox.osd.v1.Done
-	82,  // 156: pillarbox.osd.v1.OSD.Lock:output_type -> pillarbox.osd.v1.LockAnswer
-	79,  // 157: pillarbox.osd.v1.OSD.Waits:output_type -> pillarbox.osd.v1.WaitsResponse
-	27,  // 158: pillarbox.osd.v1.OSD.Changes:output_type -> pillarbox.osd.v1.ChangesResponse
-	99,  // 159: pillarbox.osd.v1.OSD.State:output_type -> pillarbox.osd.v1.GroupPieces
-	86,  // 160: pillarbox.osd.v1.OSD.Watch:output_type -> pillarbox.osd.v1.ToWatcher
-	92,  // 161: pillarbox.osd.v1.Peer.HasChunks:output_type -> pillarbox.osd.v1.Answers
-	91,  // 162: pillarbox.osd.v1.Peer.HeldShards:output_type -> pillarbox.osd.v1.Shards
-	93,  // 163: pillarbox.osd.v1.Peer.FetchChunk:output_type -> pillarbox.osd.v1.FetchChunkResponse
-	5,   // 164: pillarbox.osd.v1.Peer.DropChunks:output_type -> pillarbox.osd.v1.Done
-	92,  // 165: pillarbox.osd.v1.Peer.WantedChunks:output_type -> pillarbox.osd.v1.Answers
-	92,  // 166: pillarbox.osd.v1.Peer.Leftovers:output_type -> pillarbox.osd.v1.Answers
-	94,  // 167: pillarbox.osd.v1.Peer.Members:output_type -> pillarbox.osd.v1.MembersResponse
-	99,  // 168: pillarbox.osd.v1.Peer.PullGroup:output_type -> pillarbox.osd.v1.GroupPieces
-	104, // 169: pillarbox.osd.v1.Peer.Snapshot:output_type -> pillarbox.osd.v1.SnapshotResponse
-	96,  // 170: pillarbox.osd.v1.Peer.Digest:output_type -> pillarbox.osd.v1.DigestResponse
-	5,   // 171: pillarbox.osd.v1.Peer.Replace:output_type -> pillarbox.osd.v1.Done
-	5,   // 172: pillarbox.osd.v1.Peer.Advance:output_type -> pillarbox.osd.v1.Done
-	110, // 173: pillarbox.osd.v1.Peer.Raft:output_type -> pillarbox.osd.v1.Beat
-	104, // 174: pillarbox.osd.v1.Follower.Snapshot:output_type -> pillarbox.osd.v1.SnapshotResponse
-	1,   // 175: pillarbox.osd.v1.Admin.Scrub:output_type -> pillarbox.osd.v1.Scrubbed
-	131, // [131:176] is the sub-list for method output_type
-	86,  // [86:131] is the sub-list for method input_type
-	86,  // [86:86] is the sub-list for extension type_name
-	86,  // [86:86] is the sub-list for extension extendee
-	0,   // [0:86] is the sub-list for field type_name
+	118, // 7: pillarbox.osd.v1.Bundle.dirs:type_name -> pillarbox.osd.v1.Bundle.Dir
+	119, // 8: pillarbox.osd.v1.Bundle.files:type_name -> pillarbox.osd.v1.Bundle.File
+	10,  // 9: pillarbox.osd.v1.Bundle.attr:type_name -> pillarbox.osd.v1.Attr
+	22,  // 10: pillarbox.osd.v1.ReadChunkRequest.id:type_name -> pillarbox.osd.v1.ChunkID
+	22,  // 11: pillarbox.osd.v1.PutChunkRequest.id:type_name -> pillarbox.osd.v1.ChunkID
+	38,  // 12: pillarbox.osd.v1.UsageResponse.accounts:type_name -> pillarbox.osd.v1.DirUsage
+	38,  // 13: pillarbox.osd.v1.QuotasResponse.account:type_name -> pillarbox.osd.v1.DirUsage
+	38,  // 14: pillarbox.osd.v1.QuotasResponse.domain:type_name -> pillarbox.osd.v1.DirUsage
+	40,  // 15: pillarbox.osd.v1.ApplyRequest.request:type_name -> pillarbox.osd.v1.Request
+	46,  // 16: pillarbox.osd.v1.ApplyRequest.change:type_name -> pillarbox.osd.v1.Change
+	10,  // 17: pillarbox.osd.v1.Result.attr:type_name -> pillarbox.osd.v1.Attr
+	10,  // 18: pillarbox.osd.v1.Result.dirs:type_name -> pillarbox.osd.v1.Attr
+	22,  // 19: pillarbox.osd.v1.Result.chunks:type_name -> pillarbox.osd.v1.ChunkID
+	43,  // 20: pillarbox.osd.v1.ApplyMadeRequest.changes:type_name -> pillarbox.osd.v1.Made
+	46,  // 21: pillarbox.osd.v1.Made.change:type_name -> pillarbox.osd.v1.Change
+	45,  // 22: pillarbox.osd.v1.Outcomes.outcomes:type_name -> pillarbox.osd.v1.Outcome
+	3,   // 23: pillarbox.osd.v1.Outcome.failure:type_name -> pillarbox.osd.v1.Failure
+	47,  // 24: pillarbox.osd.v1.Change.create:type_name -> pillarbox.osd.v1.Create
+	48,  // 25: pillarbox.osd.v1.Change.link:type_name -> pillarbox.osd.v1.Link
+	49,  // 26: pillarbox.osd.v1.Change.remove:type_name -> pillarbox.osd.v1.Remove
+	50,  // 27: pillarbox.osd.v1.Change.rename:type_name -> pillarbox.osd.v1.Rename
+	51,  // 28: pillarbox.osd.v1.Change.set_attr:type_name -> pillarbox.osd.v1.SetAttr
+	52,  // 29: pillarbox.osd.v1.Change.write:type_name -> pillarbox.osd.v1.Write
+	57,  // 30: pillarbox.osd.v1.Change.set_xattr:type_name -> pillarbox.osd.v1.SetXattr
+	58,  // 31: pillarbox.osd.v1.Change.remove_xattr:type_name -> pillarbox.osd.v1.RemoveXattr
+	59,  // 32: pillarbox.osd.v1.Change.purge:type_name -> pillarbox.osd.v1.Purge
+	60,  // 33: pillarbox.osd.v1.Change.reserve_volume:type_name -> pillarbox.osd.v1.ReserveVolume
+	61,  // 34: pillarbox.osd.v1.Change.init_volume:type_name -> pillarbox.osd.v1.InitVolume
+	62,  // 35: pillarbox.osd.v1.Change.attach_volume:type_name -> pillarbox.osd.v1.AttachVolume
+	63,  // 36: pillarbox.osd.v1.Change.seal_volume:type_name -> pillarbox.osd.v1.SealVolume
+	64,  // 37: pillarbox.osd.v1.Change.drop_volume:type_name -> pillarbox.osd.v1.DropVolume
+	65,  // 38: pillarbox.osd.v1.Change.pend_volume:type_name -> pillarbox.osd.v1.PendVolume
+	67,  // 39: pillarbox.osd.v1.Change.free_chunks:type_name -> pillarbox.osd.v1.FreeChunks
+	53,  // 40: pillarbox.osd.v1.Change.share:type_name -> pillarbox.osd.v1.Share
+	54,  // 41: pillarbox.osd.v1.Change.move_chunk:type_name -> pillarbox.osd.v1.MoveChunk
+	66,  // 42: pillarbox.osd.v1.Change.reparent:type_name -> pillarbox.osd.v1.Reparent
+	55,  // 43: pillarbox.osd.v1.Change.pack:type_name -> pillarbox.osd.v1.Pack
+	69,  // 44: pillarbox.osd.v1.Change.empty_trash:type_name -> pillarbox.osd.v1.EmptyTrash
+	21,  // 45: pillarbox.osd.v1.Write.extents:type_name -> pillarbox.osd.v1.Extent
+	22,  // 46: pillarbox.osd.v1.MoveChunk.from:type_name -> pillarbox.osd.v1.ChunkID
+	22,  // 47: pillarbox.osd.v1.MoveChunk.to:type_name -> pillarbox.osd.v1.ChunkID
+	22,  // 48: pillarbox.osd.v1.Pack.to:type_name -> pillarbox.osd.v1.ChunkID
+	56,  // 49: pillarbox.osd.v1.Pack.moves:type_name -> pillarbox.osd.v1.PackMove
+	22,  // 50: pillarbox.osd.v1.PackMove.from:type_name -> pillarbox.osd.v1.ChunkID
+	22,  // 51: pillarbox.osd.v1.FreeChunks.chunks:type_name -> pillarbox.osd.v1.ChunkID
+	68,  // 52: pillarbox.osd.v1.EmptyTrash.entries:type_name -> pillarbox.osd.v1.TrashID
+	68,  // 53: pillarbox.osd.v1.TrashRequest.after:type_name -> pillarbox.osd.v1.TrashID
+	68,  // 54: pillarbox.osd.v1.TrashEntry.id:type_name -> pillarbox.osd.v1.TrashID
+	10,  // 55: pillarbox.osd.v1.TrashEntry.attr:type_name -> pillarbox.osd.v1.Attr
+	71,  // 56: pillarbox.osd.v1.TrashResponse.entries:type_name -> pillarbox.osd.v1.TrashEntry
+	78,  // 57: pillarbox.osd.v1.HoldRequest.locks:type_name -> pillarbox.osd.v1.HeldLock
+	79,  // 58: pillarbox.osd.v1.HeldLock.lock:type_name -> pillarbox.osd.v1.FileLock
+	79,  // 59: pillarbox.osd.v1.LockRequest.lock:type_name -> pillarbox.osd.v1.FileLock
+	83,  // 60: pillarbox.osd.v1.WaitsResponse.waiting:type_name -> pillarbox.osd.v1.Waiting
+	84,  // 61: pillarbox.osd.v1.Waiting.owner:type_name -> pillarbox.osd.v1.LockOwner
+	84,  // 62: pillarbox.osd.v1.Waiting.blockers:type_name -> pillarbox.osd.v1.LockOwner
+	79,  // 63: pillarbox.osd.v1.LockAnswer.holder:type_name -> pillarbox.osd.v1.FileLock
+	88,  // 64: pillarbox.osd.v1.FromWatcher.ack:type_name -> pillarbox.osd.v1.Ack
+	78,  // 65: pillarbox.osd.v1.Ack.locks:type_name -> pillarbox.osd.v1.HeldLock
+	90,  // 66: pillarbox.osd.v1.ToWatcher.push:type_name -> pillarbox.osd.v1.Push
+	91,  // 67: pillarbox.osd.v1.Push.events:type_name -> pillarbox.osd.v1.Event
+	10,  // 68: pillarbox.osd.v1.Push.attrs:type_name -> pillarbox.osd.v1.Attr
+	22,  // 69: pillarbox.osd.v1.ChunkList.ids:type_name -> pillarbox.osd.v1.ChunkID
+	22,  // 70: pillarbox.osd.v1.WantedChunksRequest.ids:type_name -> pillarbox.osd.v1.ChunkID
+	100, // 71: pillarbox.osd.v1.DigestResponse.keys:type_name -> pillarbox.osd.v1.KeySum
+	103, // 72: pillarbox.osd.v1.GroupPieces.pieces:type_name -> pillarbox.osd.v1.GroupPiece
+	104, // 73: pillarbox.osd.v1.GroupPiece.head:type_name -> pillarbox.osd.v1.GroupHead
+	121, // 74: pillarbox.osd.v1.GroupHead.members:type_name -> raftpb.ConfState
+	6,   // 75: pillarbox.osd.v1.SnapshotRequest.open:type_name -> pillarbox.osd.v1.GroupRequest
+	106, // 76: pillarbox.osd.v1.SnapshotRequest.ranges:type_name -> pillarbox.osd.v1.ItemBounds
+	106, // 77: pillarbox.osd.v1.SnapshotRequest.items:type_name -> pillarbox.osd.v1.ItemBounds
+	92,  // 78: pillarbox.osd.v1.SnapshotRequest.bodies:type_name -> pillarbox.osd.v1.ChunkList
+	103, // 79: pillarbox.osd.v1.SnapshotResponse.head:type_name -> pillarbox.osd.v1.GroupPiece
+	109, // 80: pillarbox.osd.v1.SnapshotResponse.ranges:type_name -> pillarbox.osd.v1.ItemRange
+	110, // 81: pillarbox.osd.v1.SnapshotResponse.items:type_name -> pillarbox.osd.v1.Item
+	108, // 82: pillarbox.osd.v1.SnapshotResponse.sums:type_name -> pillarbox.osd.v1.VolumeSum
+	112, // 83: pillarbox.osd.v1.RaftBatch.messages:type_name -> pillarbox.osd.v1.RaftMessage
+	122, // 84: pillarbox.osd.v1.RaftMessage.msg:type_name -> raftpb.Message
+	21,  // 85: pillarbox.osd.v1.ColdFile.extents:type_name -> pillarbox.osd.v1.Extent
+	115, // 86: pillarbox.osd.v1.ColdFilesResponse.files:type_name -> pillarbox.osd.v1.ColdFile
+	40,  // 87: pillarbox.osd.v1.RelocateRequest.request:type_name -> pillarbox.osd.v1.Request
+	46,  // 88: pillarbox.osd.v1.RelocateRequest.change:type_name -> pillarbox.osd.v1.Change
+	9,   // 89: pillarbox.osd.v1.Bundle.Dir.entries:type_name -> pillarbox.osd.v1.DirEntry
+	21,  // 90: pillarbox.osd.v1.Bundle.File.extents:type_name -> pillarbox.osd.v1.Extent
+	120, // 91: pillarbox.osd.v1.Bundle.File.bodies:type_name -> pillarbox.osd.v1.Bundle.Body
+	22,  // 92: pillarbox.osd.v1.Bundle.Body.id:type_name -> pillarbox.osd.v1.ChunkID
+	8,   // 93: pillarbox.osd.v1.OSD.Lookup:input_type -> pillarbox.osd.v1.LookupRequest
+	7,   // 94: pillarbox.osd.v1.OSD.GetAttr:input_type -> pillarbox.osd.v1.InodeRequest
+	11,  // 95: pillarbox.osd.v1.OSD.ReadDir:input_type -> pillarbox.osd.v1.ReadDirRequest
+	13,  // 96: pillarbox.osd.v1.OSD.ReadDirRange:input_type -> pillarbox.osd.v1.ReadDirRangeRequest
+	7,   // 97: pillarbox.osd.v1.OSD.Readlink:input_type -> pillarbox.osd.v1.InodeRequest
+	16,  // 98: pillarbox.osd.v1.OSD.GetXattr:input_type -> pillarbox.osd.v1.GetXattrRequest
+	7,   // 99: pillarbox.osd.v1.OSD.ListXattr:input_type -> pillarbox.osd.v1.InodeRequest
+	19,  // 100: pillarbox.osd.v1.OSD.Extents:input_type -> pillarbox.osd.v1.ExtentsRequest
+	7,   // 101: pillarbox.osd.v1.OSD.Prefetch:input_type -> pillarbox.osd.v1.InodeRequest
+	6,   // 102: pillarbox.osd.v1.OSD.Pending:input_type -> pillarbox.osd.v1.GroupRequest
+	25,  // 103: pillarbox.osd.v1.OSD.Orphans:input_type -> pillarbox.osd.v1.OrphansRequest
+	70,  // 104: pillarbox.osd.v1.OSD.Trash:input_type -> pillarbox.osd.v1.TrashRequest
+	26,  // 105: pillarbox.osd.v1.OSD.Freed:input_type -> pillarbox.osd.v1.FreedRequest
+	39,  // 106: pillarbox.osd.v1.OSD.Apply:input_type -> pillarbox.osd.v1.ApplyRequest
+	42,  // 107: pillarbox.osd.v1.OSD.ApplyMade:input_type -> pillarbox.osd.v1.ApplyMadeRequest
+	114, // 108: pillarbox.osd.v1.OSD.ColdFiles:input_type -> pillarbox.osd.v1.ColdFilesRequest
+	117, // 109: pillarbox.osd.v1.OSD.Relocate:input_type -> pillarbox.osd.v1.RelocateRequest
+	6,   // 110: pillarbox.osd.v1.OSD.Sync:input_type -> pillarbox.osd.v1.GroupRequest
+	30,  // 111: pillarbox.osd.v1.OSD.ReadChunk:input_type -> pillarbox.osd.v1.ReadChunkRequest
+	32,  // 112: pillarbox.osd.v1.OSD.PutChunk:input_type -> pillarbox.osd.v1.PutChunkRequest
+	33,  // 113: pillarbox.osd.v1.OSD.Space:input_type -> pillarbox.osd.v1.SpaceRequest
+	35,  // 114: pillarbox.osd.v1.OSD.Usage:input_type -> pillarbox.osd.v1.UsageRequest
+	7,   // 115: pillarbox.osd.v1.OSD.Quotas:input_type -> pillarbox.osd.v1.InodeRequest
+	73,  // 116: pillarbox.osd.v1.OSD.Hold:input_type -> pillarbox.osd.v1.HoldRequest
+	74,  // 117: pillarbox.osd.v1.OSD.Forget:input_type -> pillarbox.osd.v1.ForgetRequest
+	75,  // 118: pillarbox.osd.v1.OSD.Release:input_type -> pillarbox.osd.v1.ReleaseRequest
+	76,  // 119: pillarbox.osd.v1.OSD.Acquire:input_type -> pillarbox.osd.v1.AcquireRequest
+	80,  // 120: pillarbox.osd.v1.OSD.Lock:input_type -> pillarbox.osd.v1.LockRequest
+	81,  // 121: pillarbox.osd.v1.OSD.Waits:input_type -> pillarbox.osd.v1.WaitsRequest
+	27,  // 122: pillarbox.osd.v1.OSD.Changes:input_type -> pillarbox.osd.v1.ChangesRequest
+	6,   // 123: pillarbox.osd.v1.OSD.State:input_type -> pillarbox.osd.v1.GroupRequest
+	87,  // 124: pillarbox.osd.v1.OSD.Watch:input_type -> pillarbox.osd.v1.FromWatcher
+	92,  // 125: pillarbox.osd.v1.Peer.HasChunks:input_type -> pillarbox.osd.v1.ChunkList
+	92,  // 126: pillarbox.osd.v1.Peer.HeldShards:input_type -> pillarbox.osd.v1.ChunkList
+	22,  // 127: pillarbox.osd.v1.Peer.FetchChunk:input_type -> pillarbox.osd.v1.ChunkID
+	92,  // 128: pillarbox.osd.v1.Peer.DropChunks:input_type -> pillarbox.osd.v1.ChunkList
+	93,  // 129: pillarbox.osd.v1.Peer.WantedChunks:input_type -> pillarbox.osd.v1.WantedChunksRequest
+	93,  // 130: pillarbox.osd.v1.Peer.Leftovers:input_type -> pillarbox.osd.v1.WantedChunksRequest
+	6,   // 131: pillarbox.osd.v1.Peer.Members:input_type -> pillarbox.osd.v1.GroupRequest
+	6,   // 132: pillarbox.osd.v1.Peer.PullGroup:input_type -> pillarbox.osd.v1.GroupRequest
+	105, // 133: pillarbox.osd.v1.Peer.Snapshot:input_type -> pillarbox.osd.v1.SnapshotRequest
+	98,  // 134: pillarbox.osd.v1.Peer.Digest:input_type -> pillarbox.osd.v1.DigestRequest
+	101, // 135: pillarbox.osd.v1.Peer.Replace:input_type -> pillarbox.osd.v1.ReplaceRequest
+	6,   // 136: pillarbox.osd.v1.Peer.Advance:input_type -> pillarbox.osd.v1.GroupRequest
+	111, // 137: pillarbox.osd.v1.Peer.Raft:input_type -> pillarbox.osd.v1.RaftBatch
+	105, // 138: pillarbox.osd.v1.Follower.Snapshot:input_type -> pillarbox.osd.v1.SnapshotRequest
+	0,   // 139: pillarbox.osd.v1.Admin.Scrub:input_type -> pillarbox.osd.v1.ScrubRequest
+	9,   // 140: pillarbox.osd.v1.OSD.Lookup:output_type -> pillarbox.osd.v1.DirEntry
+	10,  // 141: pillarbox.osd.v1.OSD.GetAttr:output_type -> pillarbox.osd.v1.Attr
+	12,  // 142: pillarbox.osd.v1.OSD.ReadDir:output_type -> pillarbox.osd.v1.ReadDirResponse
+	14,  // 143: pillarbox.osd.v1.OSD.ReadDirRange:output_type -> pillarbox.osd.v1.ReadDirRangeResponse
+	15,  // 144: pillarbox.osd.v1.OSD.Readlink:output_type -> pillarbox.osd.v1.ReadlinkResponse
+	17,  // 145: pillarbox.osd.v1.OSD.GetXattr:output_type -> pillarbox.osd.v1.GetXattrResponse
+	18,  // 146: pillarbox.osd.v1.OSD.ListXattr:output_type -> pillarbox.osd.v1.ListXattrResponse
+	20,  // 147: pillarbox.osd.v1.OSD.Extents:output_type -> pillarbox.osd.v1.ExtentsResponse
+	23,  // 148: pillarbox.osd.v1.OSD.Prefetch:output_type -> pillarbox.osd.v1.Bundle
+	24,  // 149: pillarbox.osd.v1.OSD.Pending:output_type -> pillarbox.osd.v1.PendingResponse
+	29,  // 150: pillarbox.osd.v1.OSD.Orphans:output_type -> pillarbox.osd.v1.OrphansResponse
+	72,  // 151: pillarbox.osd.v1.OSD.Trash:output_type -> pillarbox.osd.v1.TrashResponse
+	92,  // 152: pillarbox.osd.v1.OSD.Freed:output_type -> pillarbox.osd.v1.ChunkList
+	41,  // 153: pillarbox.osd.v1.OSD.Apply:output_type -> pillarbox.osd.v1.Result
+	44,  // 154: pillarbox.osd.v1.OSD.ApplyMade:output_type -> pillarbox.osd.v1.Outcomes
+	116, // 155: pillarbox.osd.v1.OSD.ColdFiles:output_type -> pillarbox.osd.v1.ColdFilesResponse
+	41,  // 156: pillarbox.osd.v1.OSD.Relocate:output_type -> pillarbox.osd.v1.Result
+	5,   // 157: pillarbox.osd.v1.OSD.Sync:output_type -> pillarbox.osd.v1.Done
+	31,  // 158: pillarbox.osd.v1.OSD.ReadChunk:output_type -> pillarbox.osd.v1.ReadChunkResponse
+	5,   // 159: pillarbox.osd.v1.OSD.PutChunk:output_type -> pillarbox.osd.v1.Done
+	34,  // 160: pillarbox.osd.v1.OSD.Space:output_type -> pillarbox.osd.v1.SpaceResponse
+	36,  // 161: pillarbox.osd.v1.OSD.Usage:output_type -> pillarbox.osd.v1.UsageResponse
+	37,  // 162: pillarbox.osd.v1.OSD.Quotas:output_type -> pillarbox.osd.v1.QuotasResponse
+	86,  // 163: pillarbox.osd.v1.OSD.Hold:output_type -> pillarbox.osd.v1.HoldResponse
+	5,   // 164: pillarbox.osd.v1.OSD.Forget:output_type -> pillarbox.osd.v1.Done
+	5,   // 165: pillarbox.osd.v1.OSD.Release:output_type -> pillarbox.osd.v1.Done
+	77,  // 166: pillarbox.osd.v1.OSD.Acquire:output_type -> pillarbox.osd.v1.Grant
+	85,  // 167: pillarbox.osd.v1.OSD.Lock:output_type -> pillarbox.osd.v1.LockAnswer
+	82,  // 168: pillarbox.osd.v1.OSD.Waits:output_type -> pillarbox.osd.v1.WaitsResponse
+	28,  // 169: pillarbox.osd.v1.OSD.Changes:output_type -> pillarbox.osd.v1.ChangesResponse
+	102, // 170: pillarbox.osd.v1.OSD.State:output_type -> pillarbox.osd.v1.GroupPieces
+	89,  // 171: pillarbox.osd.v1.OSD.Watch:output_type -> pillarbox.osd.v1.ToWatcher
+	95,  // 172: pillarbox.osd.v1.Peer.HasChunks:output_type -> pillarbox.osd.v1.Answers
+	94,  // 173: pillarbox.osd.v1.Peer.HeldShards:output_type -> pillarbox.osd.v1.Shards
+	96,  // 174: pillarbox.osd.v1.Peer.FetchChunk:output_type -> pillarbox.osd.v1.FetchChunkResponse
+	5,   // 175: pillarbox.osd.v1.Peer.DropChunks:output_type -> pillarbox.osd.v1.Done
+	95,  // 176: pillarbox.osd.v1.Peer.WantedChunks:output_type -> pillarbox.osd.v1.Answers
+	95,  // 177: pillarbox.osd.v1.Peer.Leftovers:output_type -> pillarbox.osd.v1.Answers
+	97,  // 178: pillarbox.osd.v1.Peer.Members:output_type -> pillarbox.osd.v1.MembersResponse
+	102, // 179: pillarbox.osd.v1.Peer.PullGroup:output_type -> pillarbox.osd.v1.GroupPieces
+	107, // 180: pillarbox.osd.v1.Peer.Snapshot:output_type -> pillarbox.osd.v1.SnapshotResponse
+	99,  // 181: pillarbox.osd.v1.Peer.Digest:output_type -> pillarbox.osd.v1.DigestResponse
+	5,   // 182: pillarbox.osd.v1.Peer.Replace:output_type -> pillarbox.osd.v1.Done
+	5,   // 183: pillarbox.osd.v1.Peer.Advance:output_type -> pillarbox.osd.v1.Done
+	113, // 184: pillarbox.osd.v1.Peer.Raft:output_type -> pillarbox.osd.v1.Beat
+	107, // 185: pillarbox.osd.v1.Follower.Snapshot:output_type -> pillarbox.osd.v1.SnapshotResponse
+	1,   // 186: pillarbox.osd.v1.Admin.Scrub:output_type -> pillarbox.osd.v1.Scrubbed
+	140, // [140:187] is the sub-list for method output_type
+	93,  // [93:140] is the sub-list for method input_type
+	93,  // [93:93] is the sub-list for extension type_name
+	93,  // [93:93] is the sub-list for extension extendee
+	0,   // [0:93] is the sub-list for field type_name
 }
 
 func init() { file_osd_osdrpc_osdv1_osd_proto_init() }
@@ -8415,7 +8811,7 @@ func file_osd_osdrpc_osdv1_osd_proto_init() {
 	if File_osd_osdrpc_osdv1_osd_proto != nil {
 		return
 	}
-	file_osd_osdrpc_osdv1_osd_proto_msgTypes[45].OneofWrappers = []any{
+	file_osd_osdrpc_osdv1_osd_proto_msgTypes[46].OneofWrappers = []any{
 		(*Change_Create)(nil),
 		(*Change_Link)(nil),
 		(*Change_Remove)(nil),
@@ -8438,7 +8834,7 @@ func file_osd_osdrpc_osdv1_osd_proto_init() {
 		(*Change_Pack)(nil),
 		(*Change_EmptyTrash)(nil),
 	}
-	file_osd_osdrpc_osdv1_osd_proto_msgTypes[102].OneofWrappers = []any{
+	file_osd_osdrpc_osdv1_osd_proto_msgTypes[105].OneofWrappers = []any{
 		(*SnapshotRequest_Open)(nil),
 		(*SnapshotRequest_Ranges)(nil),
 		(*SnapshotRequest_Items)(nil),
@@ -8451,7 +8847,7 @@ func file_osd_osdrpc_osdv1_osd_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_osd_osdrpc_osdv1_osd_proto_rawDesc), len(file_osd_osdrpc_osdv1_osd_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   115,
+			NumMessages:   121,
 			NumExtensions: 0,
 			NumServices:   4,
 		},

@@ -32,6 +32,7 @@ const (
 	OSD_GetXattr_FullMethodName     = "/pillarbox.osd.v1.OSD/GetXattr"
 	OSD_ListXattr_FullMethodName    = "/pillarbox.osd.v1.OSD/ListXattr"
 	OSD_Extents_FullMethodName      = "/pillarbox.osd.v1.OSD/Extents"
+	OSD_Prefetch_FullMethodName     = "/pillarbox.osd.v1.OSD/Prefetch"
 	OSD_Pending_FullMethodName      = "/pillarbox.osd.v1.OSD/Pending"
 	OSD_Orphans_FullMethodName      = "/pillarbox.osd.v1.OSD/Orphans"
 	OSD_Trash_FullMethodName        = "/pillarbox.osd.v1.OSD/Trash"
@@ -49,6 +50,7 @@ const (
 	OSD_Hold_FullMethodName         = "/pillarbox.osd.v1.OSD/Hold"
 	OSD_Forget_FullMethodName       = "/pillarbox.osd.v1.OSD/Forget"
 	OSD_Release_FullMethodName      = "/pillarbox.osd.v1.OSD/Release"
+	OSD_Acquire_FullMethodName      = "/pillarbox.osd.v1.OSD/Acquire"
 	OSD_Lock_FullMethodName         = "/pillarbox.osd.v1.OSD/Lock"
 	OSD_Waits_FullMethodName        = "/pillarbox.osd.v1.OSD/Waits"
 	OSD_Changes_FullMethodName      = "/pillarbox.osd.v1.OSD/Changes"
@@ -70,6 +72,7 @@ type OSDClient interface {
 	GetXattr(ctx context.Context, in *GetXattrRequest, opts ...grpc.CallOption) (*GetXattrResponse, error)
 	ListXattr(ctx context.Context, in *InodeRequest, opts ...grpc.CallOption) (*ListXattrResponse, error)
 	Extents(ctx context.Context, in *ExtentsRequest, opts ...grpc.CallOption) (*ExtentsResponse, error)
+	Prefetch(ctx context.Context, in *InodeRequest, opts ...grpc.CallOption) (*Bundle, error)
 	Pending(ctx context.Context, in *GroupRequest, opts ...grpc.CallOption) (*PendingResponse, error)
 	Orphans(ctx context.Context, in *OrphansRequest, opts ...grpc.CallOption) (*OrphansResponse, error)
 	Trash(ctx context.Context, in *TrashRequest, opts ...grpc.CallOption) (*TrashResponse, error)
@@ -90,6 +93,7 @@ type OSDClient interface {
 	Hold(ctx context.Context, in *HoldRequest, opts ...grpc.CallOption) (*HoldResponse, error)
 	Forget(ctx context.Context, in *ForgetRequest, opts ...grpc.CallOption) (*Done, error)
 	Release(ctx context.Context, in *ReleaseRequest, opts ...grpc.CallOption) (*Done, error)
+	Acquire(ctx context.Context, in *AcquireRequest, opts ...grpc.CallOption) (*Grant, error)
 	Lock(ctx context.Context, in *LockRequest, opts ...grpc.CallOption) (*LockAnswer, error)
 	// Waits tells who waits for whose locks in the groups that the OSD leads.
 	Waits(ctx context.Context, in *WaitsRequest, opts ...grpc.CallOption) (*WaitsResponse, error)
@@ -183,6 +187,16 @@ func (c *oSDClient) Extents(ctx context.Context, in *ExtentsRequest, opts ...grp
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(ExtentsResponse)
 	err := c.cc.Invoke(ctx, OSD_Extents_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *oSDClient) Prefetch(ctx context.Context, in *InodeRequest, opts ...grpc.CallOption) (*Bundle, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(Bundle)
+	err := c.cc.Invoke(ctx, OSD_Prefetch_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -368,6 +382,16 @@ func (c *oSDClient) Release(ctx context.Context, in *ReleaseRequest, opts ...grp
 	return out, nil
 }
 
+func (c *oSDClient) Acquire(ctx context.Context, in *AcquireRequest, opts ...grpc.CallOption) (*Grant, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(Grant)
+	err := c.cc.Invoke(ctx, OSD_Acquire_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *oSDClient) Lock(ctx context.Context, in *LockRequest, opts ...grpc.CallOption) (*LockAnswer, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(LockAnswer)
@@ -444,6 +468,7 @@ type OSDServer interface {
 	GetXattr(context.Context, *GetXattrRequest) (*GetXattrResponse, error)
 	ListXattr(context.Context, *InodeRequest) (*ListXattrResponse, error)
 	Extents(context.Context, *ExtentsRequest) (*ExtentsResponse, error)
+	Prefetch(context.Context, *InodeRequest) (*Bundle, error)
 	Pending(context.Context, *GroupRequest) (*PendingResponse, error)
 	Orphans(context.Context, *OrphansRequest) (*OrphansResponse, error)
 	Trash(context.Context, *TrashRequest) (*TrashResponse, error)
@@ -464,6 +489,7 @@ type OSDServer interface {
 	Hold(context.Context, *HoldRequest) (*HoldResponse, error)
 	Forget(context.Context, *ForgetRequest) (*Done, error)
 	Release(context.Context, *ReleaseRequest) (*Done, error)
+	Acquire(context.Context, *AcquireRequest) (*Grant, error)
 	Lock(context.Context, *LockRequest) (*LockAnswer, error)
 	// Waits tells who waits for whose locks in the groups that the OSD leads.
 	Waits(context.Context, *WaitsRequest) (*WaitsResponse, error)
@@ -506,6 +532,9 @@ func (UnimplementedOSDServer) ListXattr(context.Context, *InodeRequest) (*ListXa
 }
 func (UnimplementedOSDServer) Extents(context.Context, *ExtentsRequest) (*ExtentsResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Extents not implemented")
+}
+func (UnimplementedOSDServer) Prefetch(context.Context, *InodeRequest) (*Bundle, error) {
+	return nil, status.Error(codes.Unimplemented, "method Prefetch not implemented")
 }
 func (UnimplementedOSDServer) Pending(context.Context, *GroupRequest) (*PendingResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Pending not implemented")
@@ -557,6 +586,9 @@ func (UnimplementedOSDServer) Forget(context.Context, *ForgetRequest) (*Done, er
 }
 func (UnimplementedOSDServer) Release(context.Context, *ReleaseRequest) (*Done, error) {
 	return nil, status.Error(codes.Unimplemented, "method Release not implemented")
+}
+func (UnimplementedOSDServer) Acquire(context.Context, *AcquireRequest) (*Grant, error) {
+	return nil, status.Error(codes.Unimplemented, "method Acquire not implemented")
 }
 func (UnimplementedOSDServer) Lock(context.Context, *LockRequest) (*LockAnswer, error) {
 	return nil, status.Error(codes.Unimplemented, "method Lock not implemented")
@@ -734,6 +766,24 @@ func _OSD_Extents_Handler(srv interface{}, ctx context.Context, dec func(interfa
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(OSDServer).Extents(ctx, req.(*ExtentsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _OSD_Prefetch_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(InodeRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(OSDServer).Prefetch(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: OSD_Prefetch_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(OSDServer).Prefetch(ctx, req.(*InodeRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -1037,6 +1087,24 @@ func _OSD_Release_Handler(srv interface{}, ctx context.Context, dec func(interfa
 	return interceptor(ctx, in, info, handler)
 }
 
+func _OSD_Acquire_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(AcquireRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(OSDServer).Acquire(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: OSD_Acquire_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(OSDServer).Acquire(ctx, req.(*AcquireRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _OSD_Lock_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(LockRequest)
 	if err := dec(in); err != nil {
@@ -1149,6 +1217,10 @@ var OSD_ServiceDesc = grpc.ServiceDesc{
 			Handler:    _OSD_Extents_Handler,
 		},
 		{
+			MethodName: "Prefetch",
+			Handler:    _OSD_Prefetch_Handler,
+		},
+		{
 			MethodName: "Pending",
 			Handler:    _OSD_Pending_Handler,
 		},
@@ -1211,6 +1283,10 @@ var OSD_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Release",
 			Handler:    _OSD_Release_Handler,
+		},
+		{
+			MethodName: "Acquire",
+			Handler:    _OSD_Acquire_Handler,
 		},
 		{
 			MethodName: "Lock",

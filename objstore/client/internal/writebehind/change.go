@@ -23,6 +23,8 @@ type change struct {
 	ino    objstore.Ino
 	nextID uint64 // 0 if the leader executed the change
 
+	inodes []objstore.Ino // that a local change may have altered
+
 	bytes   int  // of file data or of an extended attribute
 	hasBody bool // the client assigned chunk IDs to small bodies
 }
@@ -45,6 +47,20 @@ func replayable(ch objstore.Change) bool {
 		return dataSize(ch) <= maxBytes/32
 	}
 	return false
+}
+
+// Local reports whether the holder of a delegation may execute a change.
+func Local(ch objstore.Change, level objstore.Promise) bool {
+	return replayable(ch) && (level != objstore.Ordered || !usesDataPool(ch))
+}
+
+// affectsData reports whether a change can alter the extents of its inode.
+func affectsData(ch objstore.Change) bool {
+	switch ch.(type) {
+	case objstore.Link, objstore.Remove, objstore.Rename:
+		return false
+	}
+	return true
 }
 
 // Independent reports whether a change and those in flight beside it cannot depend on each other.

@@ -18,7 +18,7 @@ func (q *Queue) Execute(ctx context.Context, ch objstore.Change, level objstore.
 	session, id := q.cfg.Session, ch.Volume()
 	pg := session.Group(id)
 	stream := session.Stream(pg)
-	if stream == nil || !replayable(ch) || level == objstore.Ordered && usesDataPool(ch) || session.Fenced(ctx, pg) {
+	if stream == nil || !Local(ch, level) || session.Fenced(ctx, pg) {
 		return objstore.Result{}, false, nil
 	}
 	q.mu.Lock()
@@ -41,7 +41,7 @@ func (q *Queue) Execute(ctx context.Context, ch objstore.Change, level objstore.
 	q.local.Add(1)
 	g := q.group(pg)
 	c.seq, c.ino, c.nextID, c.hasBody = g.seqs.begin(), f.Attr.Ino, f.Next, len(f.Chunks) > 0
-	v.delegation.nextID = f.Next
+	c.inodes, v.delegation.nextID = f.Inodes, f.Next
 	q.enqueue(g, c, unsent)
 	var w *waiter
 	if publishes := v.newFiles.track(ch, f.Attr.Ino); level == objstore.Committed {

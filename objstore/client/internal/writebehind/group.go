@@ -25,6 +25,7 @@ type group struct {
 	sending         bool // the sender goroutine runs
 	wakeup          chan struct{}
 	commitRequested uint64 // up to this position
+	sent            uint64 // the end of the last batch
 }
 
 // group returns the queue of a placement group, which it creates if necessary. It needs mu.

@@ -86,7 +86,9 @@ type Queue struct {
 	delegations uint64                       // the last number assigned
 	counter     func(objstore.VolumeID, int) // see CountUncommitted; may be nil
 
-	local, remote, recalls atomic.Uint64
+	slowBatches atomic.Uint64 // in a row; see distantTime
+
+	local, remote, recalls, waits atomic.Uint64
 }
 
 // New returns an empty Queue, which sends its batches under ctx.
@@ -102,11 +104,12 @@ type Stats struct {
 	Local   uint64 // changes that the client executed
 	Remote  uint64 // changes that it asked a leader to execute
 	Recalls uint64
+	Waits   uint64 // how often a program waited for a batch
 }
 
 // Stats returns the current counts.
 func (q *Queue) Stats() Stats {
-	return Stats{Local: q.local.Load(), Remote: q.remote.Load(), Recalls: q.recalls.Load()}
+	return Stats{Local: q.local.Load(), Remote: q.remote.Load(), Recalls: q.recalls.Load(), Waits: q.waits.Load()}
 }
 
 // CountUncommitted has count called with 1 before a change is acknowledged without a commit,

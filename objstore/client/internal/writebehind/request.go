@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"pillarbox/internal/objstore/prefetch"
 	"pillarbox/objstore"
 )
 
@@ -13,8 +14,8 @@ import (
 // each attempt, Record after a successful one, and Finish exactly once.
 type Request struct {
 	q     *Queue
-	op    objstore.Change
-	vol   *volumeState // nil for an independent change
+	op    objstore.Change // nil after BeginAcquire
+	vol   *volumeState    // nil for an independent change
 	level objstore.Promise
 	seq   uint64
 
@@ -31,9 +32,9 @@ func (q *Queue) Begin(ctx context.Context, ch objstore.Change, level objstore.Pr
 	r := &Request{q: q, op: ch, level: objstore.Committed}
 	var err error
 	if Independent(ch) {
-		err = q.Flush(ctx, ch.Volume())
+		err = q.Flush(prefetch.InBackground(ctx), ch.Volume())
 	} else {
-		err = r.admit(ctx, level)
+		err = r.admit(ctx, ch.Volume(), level)
 	}
 	if err != nil {
 		return nil, err
@@ -43,8 +44,8 @@ func (q *Queue) Begin(ctx context.Context, ch objstore.Change, level objstore.Pr
 }
 
 // admit orders a request with the other changes of its volume, and chooses its durability level.
-func (r *Request) admit(ctx context.Context, wanted objstore.Promise) error {
-	q, id := r.q, r.op.Volume()
+func (r *Request) admit(ctx context.Context, id objstore.VolumeID, wanted objstore.Promise) error {
+	q := r.q
 	q.mu.Lock()
 	v := q.volume(id)
 	v.delegation.beginRequest()
@@ -163,6 +164,8 @@ func (r *Request) updateVolume(res objstore.Result, err error) {
 	if r.ack <= d.inDoubt {
 		// The leader may still order a failed request. Replay could not repeat a change that follows it.
 		v.soleClient = false
+	} else if err == nil && res.Index != 0 {
+		d.inDoubt = 0 // the leader has logged the ack
 	}
 	if d.state == delegated && d.number == 0 {
 		q.delegations++

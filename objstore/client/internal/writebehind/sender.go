@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"pillarbox/internal/rare"
 	"pillarbox/objstore"
 )
 
@@ -13,6 +14,17 @@ import (
 const (
 	sendDelay   = 5 * time.Millisecond
 	commitDelay = 100 * time.Millisecond
+)
+
+// overlapDelay is how long a batch must be in flight before another may overlap it. On a fast
+// network, waiting is cheaper than sending its changes twice.
+const overlapDelay = 2 * time.Millisecond
+
+// The leaders are distant after distantBatches in a row that each took distantTime. A commit
+// then costs less than a round trip, so an awaited batch asks for one: an fsync usually follows.
+const (
+	distantTime    = 10 * time.Millisecond
+	distantBatches = 2
 )
 
 // The limits of one batch.
@@ -54,6 +66,13 @@ func (g *group) due() (send, commit bool, sleep time.Duration) {
 	return send, commit, sleep
 }
 
+// awaited reports whether a program waits for a request that has not been sent.
+func (g *group) awaited() bool {
+	return slices.ContainsFunc(g.waiters, func(w *waiter) bool {
+		return w.urgent && (w.pos > g.sent || w.until == committed && w.pos > g.commitRequested)
+	})
+}
+
 // runSender sends and commits a group's changes until none is left.
 func (q *Queue) runSender(g *group) {
 	t := time.NewTimer(commitDelay)
@@ -66,9 +85,11 @@ func (q *Queue) runSender(g *group) {
 			return
 		}
 		send, commit, sleep := g.due()
+		awaited := g.awaited()
+		commit = commit || awaited && q.slowBatches.Load() >= distantBatches
 		q.mu.Unlock()
 		if send || commit {
-			err := q.dispatch(g, commit)
+			err := q.dispatch(g, commit, awaited)
 			if err == nil {
 				continue
 			}
@@ -90,7 +111,10 @@ func (q *Queue) runSender(g *group) {
 
 // dispatch returns when the leader has received the next batch. A commit continues in the
 // background, so that it does not delay the following batches.
-func (q *Queue) dispatch(g *group, commit bool) error {
+//
+// A batch that no program awaited must not cost a later fsync a second round trip. Dispatch then
+// returns early, and the next batch repeats these changes. The leader applies each only once.
+func (q *Queue) dispatch(g *group, commit, awaited bool) error {
 	received := make(chan error, 1)
 	report := func(err error) { // only the first call counts
 		select {
@@ -113,7 +137,32 @@ func (q *Queue) dispatch(g *group, commit bool) error {
 	if !started {
 		return errClosed
 	}
-	return <-received
+	if awaited {
+		return <-received
+	}
+	return q.awaitReceiptOrCaller(g, received)
+}
+
+func (q *Queue) awaitReceiptOrCaller(g *group, received <-chan error) error {
+	select {
+	case err := <-received:
+		return err
+	case <-time.After(overlapDelay):
+	}
+	for {
+		select {
+		case err := <-received:
+			return err
+		case <-g.wakeup:
+		}
+		q.mu.Lock()
+		awaited := g.awaited()
+		q.mu.Unlock()
+		if awaited {
+			rare.Hit(rare.BatchOverlapped)
+			return nil
+		}
+	}
 }
 
 // sendBatch sends the next batch, and calls received when the leader has it. With commit, it
@@ -138,8 +187,13 @@ func (q *Queue) sendBatch(g *group, commit bool, received func()) (upTo uint64, 
 		if commit {
 			level = objstore.Committed
 		}
-		header := objstore.Request{Session: q.cfg.SessionID, Ack: g.seqs.ack()}
+		header, began := objstore.Request{Session: q.cfg.SessionID, Ack: g.seqs.ack()}, time.Now()
 		return to.ApplyMade(ctx, g.pg, header, toMade(batch), level, func(outcomes []objstore.Outcome) {
+			if time.Since(began) < distantTime {
+				q.slowBatches.Store(0)
+			} else {
+				q.slowBatches.Add(1)
+			}
 			q.verifyBatch(g, lease.Turn, batch, outcomes)
 			received()
 		})
@@ -162,6 +216,7 @@ func (q *Queue) nextBatch(g *group, turn uint64, commit bool) (batch []*change, 
 	case len(g.changes) > 0:
 		upTo = g.changes[len(g.changes)-1].pos
 	}
+	g.sent = upTo
 	if commit {
 		g.commitRequested = max(g.commitRequested, upTo)
 	}

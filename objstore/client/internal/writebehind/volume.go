@@ -38,7 +38,7 @@ func (q *Queue) volume(id objstore.VolumeID) *volumeState {
 		if len(q.volumes) < maxVolumes {
 			break
 		}
-		if v.idle() {
+		if v.idle() && v.delegation.inDoubt == 0 {
 			delete(q.volumes, other) // the next response restores it
 		}
 	}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 
+	"pillarbox/internal/objstore/prefetch"
 	"pillarbox/objstore"
 )
 
@@ -15,11 +16,12 @@ type waiter struct {
 	until  changeState       // ordered or committed
 	vol    objstore.VolumeID // the waiter follows this volume through a split
 	author bool              // the caller made the change at pos
+	urgent bool              // a program waits
 	done   chan error
 }
 
 func (g *group) addWaiter(vol objstore.VolumeID, pos uint64, until changeState) *waiter {
-	w := &waiter{vol: vol, pos: pos, until: until, done: make(chan error, 1)}
+	w := &waiter{vol: vol, pos: pos, until: until, urgent: true, done: make(chan error, 1)}
 	g.waiters = append(g.waiters, w)
 	return w
 }
@@ -39,6 +41,9 @@ func everyWaiter(*waiter) bool { return true }
 
 // wait wakes the sender and returns the waiter's result. The caller must not hold mu.
 func (q *Queue) wait(ctx context.Context, g *group, w *waiter) error {
+	if !prefetch.IsBackground(ctx) {
+		q.waits.Add(1)
+	}
 	g.wake()
 	ctx, cancel := q.cfg.WithTimeout(ctx)
 	defer cancel()
@@ -53,9 +58,35 @@ func (q *Queue) wait(ctx context.Context, g *group, w *waiter) error {
 	return fmt.Errorf("wait for the leader: %w: %w", objstore.Unavailable, context.Cause(ctx))
 }
 
-// Flush returns when the leader has received a volume's unsent changes. It must precede every
-// request that reads the volume.
+// Flush returns when the leader has received a volume's unsent changes. It must precede a
+// request that could read their effects.
 func (q *Queue) Flush(ctx context.Context, vol objstore.VolumeID) error {
+	return q.flush(ctx, vol, func(c *change) bool { return c.op.Volume() == vol })
+}
+
+// FlushData is Flush for a request that reads only the extents of a file.
+func (q *Queue) FlushData(ctx context.Context, ino objstore.Ino) error {
+	return q.flush(ctx, ino.Volume(), func(c *change) bool { return c.ino == ino && affectsData(c.op) })
+}
+
+// UnsentInodes returns the inodes that a volume's unsent changes have altered. A request that
+// reads none of them needs no Flush.
+func (q *Queue) UnsentInodes(vol objstore.VolumeID) map[objstore.Ino]bool {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if v := q.volumes[vol]; v == nil || v.unsent == 0 {
+		return nil
+	}
+	inodes := map[objstore.Ino]bool{}
+	for _, c := range q.group(q.cfg.Session.Group(vol)).unsent {
+		for _, ino := range c.inodes {
+			inodes[ino] = true
+		}
+	}
+	return inodes
+}
+
+func (q *Queue) flush(ctx context.Context, vol objstore.VolumeID, needed func(*change) bool) error {
 	q.mu.Lock()
 	if v := q.volumes[vol]; v == nil || v.unsent == 0 {
 		q.mu.Unlock()
@@ -64,11 +95,16 @@ func (q *Queue) Flush(ctx context.Context, vol objstore.VolumeID) error {
 	g := q.group(q.cfg.Session.Group(vol))
 	var pos uint64
 	for _, c := range g.unsent {
-		if c.op.Volume() == vol {
+		if needed(c) {
 			pos = c.pos
 		}
 	}
+	if pos == 0 {
+		q.mu.Unlock()
+		return nil
+	}
 	w := g.addWaiter(vol, pos, ordered)
+	w.urgent = !prefetch.IsBackground(ctx)
 	q.mu.Unlock()
 	return q.wait(ctx, g, w)
 }

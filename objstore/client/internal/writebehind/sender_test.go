@@ -1,0 +1,91 @@
+package writebehind
+
+import (
+	"context"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"pillarbox/objstore"
+	"pillarbox/objstore/volume"
+)
+
+const testRoundTrip = 40 * time.Millisecond
+
+// distantLeader accepts every change after one round trip. All changes concern one new file.
+type distantLeader struct{}
+
+const distantFile, distantNext = objstore.Ino(2), 3
+
+func (distantLeader) Invalidate(objstore.VolumeID) {}
+
+func (distantLeader) Execute(*Stream, uint64, objstore.Change, int64) (f volume.Foreseen, _ error) {
+	f.Attr.Ino, f.Next = distantFile, distantNext
+	return f, nil
+}
+
+func (l distantLeader) ToLeader(ctx context.Context, _ uint32, op func(context.Context, Leader) error) error {
+	return op(ctx, l)
+}
+
+func (distantLeader) Sync(context.Context, uint32) error {
+	time.Sleep(testRoundTrip)
+	return nil
+}
+
+func (distantLeader) ApplyMade(_ context.Context, _ uint32, _ objstore.Request, list []objstore.Made, _ objstore.Promise, ordered func([]objstore.Outcome)) error {
+	time.Sleep(testRoundTrip)
+	var outcomes []objstore.Outcome
+	for range list {
+		outcomes = append(outcomes, objstore.Outcome{Ino: distantFile, Next: distantNext})
+	}
+	ordered(outcomes)
+	return nil
+}
+
+func acquire(m *model) {
+	m.groups[0].stream = &Stream{}
+	r, err := m.q.BeginAcquire(m.t.Context(), 1)
+	if err != nil {
+		m.t.Fatal(err)
+	}
+	r.Prepare(0, 0)
+	r.FinishAcquire(distantNext, nil)
+}
+
+// A sync takes one round trip, also behind a background batch or a rename that publishes a file.
+func TestSyncTakesOneRoundTrip(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m := newModel(t, 0)
+		defer m.stop()
+		m.q.cfg.Cache, m.q.cfg.Router = distantLeader{}, distantLeader{}
+		acquire(m)
+		execute := func(ch objstore.Change) {
+			if _, handled, err := m.q.Execute(t.Context(), ch, objstore.Ordered); !handled || err != nil {
+				t.Fatalf("%+v was not executed locally: %v", ch, err)
+			}
+		}
+		for _, ch := range []objstore.Change{createIn1, objstore.Rename{OldParent: createIn1.Parent}} {
+			execute(createIn1)
+			time.Sleep(2 * sendDelay)
+			began := time.Now()
+			execute(ch)
+			if err := m.q.Sync(t.Context(), 1); err != nil || time.Since(began) != testRoundTrip {
+				t.Errorf("%T and a sync took %v of simulated time: %v", ch, time.Since(began), err)
+			}
+		}
+	})
+}
+
+// A request with an unknown outcome could still take the next free ID.
+func TestAcquireAfterUnknownOutcome(t *testing.T) {
+	m := newIdleModel(t)
+	send(m, objstore.Committed, objstore.Committed).Finish(objstore.Result{}, objstore.Unavailable)
+	if acquire(m); m.q.Delegation(1) != 0 {
+		t.Error("the client has a delegation while a request is in doubt")
+	}
+	succeed(m, send(m, objstore.Ordered, objstore.Committed), 5)
+	if acquire(m); m.q.Delegation(1) == 0 {
+		t.Error("the client has no delegation after a later change")
+	}
+}

@@ -1,0 +1,103 @@
+package osdrpc
+
+import (
+	"context"
+	"fmt"
+
+	"pillarbox/internal/objstore/prefetch"
+	"pillarbox/objstore"
+	"pillarbox/osd"
+	"pillarbox/osd/osdrpc/osdv1"
+)
+
+var (
+	_ prefetch.Source = (*osd.OSD)(nil)
+	_ prefetch.Source = (*Conn)(nil)
+	_ prefetch.Source = (*subtree)(nil)
+)
+
+// Prefetch implements prefetch.Source. An older OSD returns Unsupported.
+func (c *Conn) Prefetch(ctx context.Context, pg uint32, ino objstore.Ino) (prefetch.Bundle, error) {
+	m, err := c.osd().Prefetch(ctx, &osdv1.InodeRequest{Pg: pg, Ino: uint64(ino)})
+	if err != nil {
+		return prefetch.Bundle{}, c.fail(ctx, err)
+	}
+	var d decoder
+	b := d.bundle(m, ino.Volume())
+	if d.err != nil {
+		return prefetch.Bundle{}, c.bad("%v", d.err)
+	}
+	return b, nil
+}
+
+func (d *decoder) bundle(m *osdv1.Bundle, vol objstore.VolumeID) (b prefetch.Bundle) {
+	inode := func(n uint64) objstore.Ino {
+		if objstore.Ino(n).Volume() != vol {
+			d.fail(objstore.Invalid, "inode %v is not in volume %d", objstore.Ino(n), vol)
+		}
+		return objstore.Ino(n)
+	}
+	b.Attr, b.Key = attrFromWire(m.GetAttr()), d.value(m.GetKey())
+	b.Attr.Ino = inode(m.GetAttr().GetIno())
+	for _, w := range m.GetDirs() {
+		dir, cookie := prefetch.Dir{Ino: inode(w.GetIno()), Complete: w.GetComplete()}, uint64(0)
+		for _, e := range w.GetEntries() {
+			if e.GetCookie() <= cookie {
+				d.fail(objstore.Invalid, "entries out of order")
+			}
+			dir.Entries, cookie = append(dir.Entries, d.entry(e)), e.GetCookie()
+		}
+		b.Dirs = append(b.Dirs, dir)
+	}
+	for _, w := range m.GetFiles() {
+		f := prefetch.File{Ino: inode(w.GetIno()), Extents: d.extents(w.GetExtents())}
+		for _, body := range w.GetBodies() {
+			f.Bodies = append(f.Bodies, prefetch.Body{ID: d.chunk(body.GetId()), Data: body.GetData()})
+		}
+		b.Files = append(b.Files, f)
+	}
+	return b
+}
+
+func bundleToWire(b prefetch.Bundle) *osdv1.Bundle {
+	m := &osdv1.Bundle{Attr: attrToWire(&b.Attr), Key: b.Key}
+	for _, dir := range b.Dirs {
+		w := &osdv1.Bundle_Dir{Ino: uint64(dir.Ino), Complete: dir.Complete}
+		for i := range dir.Entries {
+			w.Entries = append(w.Entries, entryToWire(&dir.Entries[i]))
+		}
+		m.Dirs = append(m.Dirs, w)
+	}
+	for _, f := range b.Files {
+		w := &osdv1.Bundle_File{Ino: uint64(f.Ino), Extents: extentsToWire(f.Extents)}
+		for _, body := range f.Bodies {
+			w.Bodies = append(w.Bodies, &osdv1.Bundle_Body{Id: chunkToWire(body.ID), Data: body.Data})
+		}
+		m.Files = append(m.Files, w)
+	}
+	return m
+}
+
+func (o *osdService) Prefetch(ctx context.Context, m *osdv1.InodeRequest) (*osdv1.Bundle, error) {
+	b, err := prefetchFrom(ctx, o.of(ctx), m.GetPg(), objstore.Ino(m.GetIno()))
+	if err != nil {
+		return nil, err
+	}
+	return bundleToWire(b), nil
+}
+
+func prefetchFrom(ctx context.Context, b clientBackend, pg uint32, ino objstore.Ino) (prefetch.Bundle, error) {
+	source, ok := b.(prefetch.Source)
+	if !ok {
+		return prefetch.Bundle{}, fmt.Errorf("prefetch inode %v: %w", ino, objstore.Unsupported)
+	}
+	return source.Prefetch(ctx, pg, ino)
+}
+
+// Prefetch serves only the client's accounts.
+func (t *subtree) Prefetch(ctx context.Context, pg uint32, ino objstore.Ino) (prefetch.Bundle, error) {
+	if err := t.account(ctx, "read", ino.Volume()); err != nil {
+		return prefetch.Bundle{}, err
+	}
+	return prefetchFrom(ctx, t.s.backend, pg, ino)
+}
