@@ -329,7 +329,10 @@ func (w *worker) appendRecord(a *account, r *rand.Rand) (did string, err error) 
 	if chance(r, 0.01) {
 		rec.data = content(r, objstore.ResidentMax+1)
 	}
-	f, err := w.proc.open(a.log)
+	var f *file
+	if _, err = w.proc.lookup(a.root, logName); err == nil { // a cold lookup prefetches the file
+		f, err = w.proc.open(a.log)
+	}
 	if err == nil {
 		err = errors.Join(w.appendLocked(f, a, rec, r), f.unlock(w.owner), f.close())
 	}
