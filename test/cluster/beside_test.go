@@ -10,6 +10,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -24,6 +25,7 @@ var (
 	besideWorkers  = flag.String("beside-workers", "8", "numbers of workers, as bench --workers")
 	besideMessages = flag.Int("beside-messages", 100, "messages in each worker's mailbox")
 	besideRounds   = flag.Int("beside-rounds", 3, "rounds of each comparison")
+	besideOnly     = flag.String("beside-only", "", "`regexp` that selects comparisons by their titles")
 )
 
 // TestBeside measures a store of one host and a cluster of three OSDs, each in
@@ -48,20 +50,30 @@ func TestBeside(t *testing.T) {
 	ext4, dirsync := dir("ext4"), dir("dirsync")
 	besideRun(t, exec.Command("chattr", "+D", dirsync))
 	loopback := newLoopback(c, dir("loopback"))
+	only, err := regexp.Compile(*besideOnly)
+	succeeds(t, err)
 	for _, pair := range [][2]string{{one, ext4}, {one, dirsync}, {one, loopback}, {ours, one}, {ours, ext4}} {
-		c.beside(pair[0], pair[1])
+		if only.MatchString(filepath.Base(pair[0]) + " beside " + filepath.Base(pair[1])) {
+			c.beside(pair[0], pair[1])
+		}
 	}
-	other, _ := c.mount("other")
-	t.Log("another host is there, and idle")
-	c.beside(ours, one)
-	t.Log("another host works in the same accounts")
-	end := neighbour(t, other)
-	c.beside(ours, one)
-	end()
-	cephFuse := dir("ceph-fuse")
-	harness.StartCephFS(t).Mount(cephFuse)
-	c.beside(ours, cephFuse)
-	c.beside(ours, newGluster(c))
+	if only.MatchString("another host") {
+		other, _ := c.mount("other")
+		t.Log("another host is there, and idle")
+		c.beside(ours, one)
+		t.Log("another host works in the same accounts")
+		end := neighbour(t, other)
+		c.beside(ours, one)
+		end()
+	}
+	if only.MatchString("mnt beside ceph-fuse") {
+		cephFuse := dir("ceph-fuse")
+		harness.StartCephFS(t).Mount(cephFuse)
+		c.beside(ours, cephFuse)
+	}
+	if only.MatchString("mnt beside glusterfs") {
+		c.beside(ours, newGluster(c))
+	}
 }
 
 // neighbour looks after the accounts that a benchmark makes, through another mount, until it is ended: a

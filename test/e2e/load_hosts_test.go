@@ -86,12 +86,21 @@ func (r *results) String() string {
 			for round, rate := range rounds[:min(len(rounds), len(r.rates[name][twoMounts]))] {
 				each = append(each, r.rates[name][twoMounts][round]/rate)
 			}
-			rates[layout] = fmt.Sprintf("%.1f", median(rounds))
-			ratios[layout] = fmt.Sprintf("%.2f (%.2f-%.2f)", median(each), slices.Min(each), slices.Max(each))
+			rates[layout] = fmt.Sprintf("%.1f", overallRate(rounds))
+			ratios[layout] = fmt.Sprintf("%.2f (%.2f-%.2f)", overallRate(r.rates[name][twoMounts])/overallRate(rounds), slices.Min(each), slices.Max(each))
 		}
 		fmt.Fprintf(&table, format, name, rates[twoMounts], rates[oneMount], rates[twoCephMounts], ratios[oneMount], ratios[twoCephMounts])
 	}
 	return table.String()
+}
+
+// overallRate returns the rate over rounds of equal work, which is the harmonic mean.
+func overallRate(rounds []float64) float64 {
+	var seconds float64
+	for _, rate := range rounds {
+		seconds += 1 / rate
+	}
+	return float64(len(rounds)) / seconds
 }
 
 func median(values []float64) float64 {
@@ -146,7 +155,7 @@ func TestMailTwoHosts(t *testing.T) {
 				l.fileOperations(t, round, record)
 			}
 		}
-		t.Logf("medians and ranges after %d of %d rounds\n%s", round+1, *loadRounds, r)
+		t.Logf("rates and ratios after %d of %d rounds\n%s", round+1, *loadRounds, r)
 	}
 	a.checkLog(t)
 	b.checkLog(t)
