@@ -78,7 +78,7 @@ func (fs *FS) Open(ctx context.Context, ino objstore.Ino) (*Handle, error) {
 }
 
 func (fs *FS) open(ctx context.Context, ino objstore.Ino, a *objstore.Attr) (*Handle, error) {
-	f, err := fs.acquire(ino)
+	f, err := fs.acquireAfterPurge(ctx, ino)
 	if err != nil {
 		return nil, err
 	}

@@ -115,8 +115,9 @@ func (p *purger) round(ctx context.Context) error {
 
 func (p *purger) purge(ctx context.Context, vol objstore.VolumeID, inos []objstore.Ino) error {
 	batch := make([]objstore.Ino, 0, len(inos))
+	purged := make(chan struct{})
 	for _, ino := range inos {
-		if p.fs.table.beginPurge(ino) {
+		if p.fs.table.beginPurge(ino, purged) {
 			batch = append(batch, ino)
 		}
 	}
@@ -124,6 +125,7 @@ func (p *purger) purge(ctx context.Context, vol objstore.VolumeID, inos []objsto
 		for _, ino := range batch {
 			p.fs.table.endPurge(ino)
 		}
+		close(purged)
 	}()
 	for len(batch) > 0 {
 		r, err := p.fs.store.Apply(ctx, objstore.Purge{Vol: vol, Inos: batch}, objstore.Ordered)

@@ -1,6 +1,7 @@
 package cachefs
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"maps"
@@ -18,14 +19,14 @@ type table struct{ shards [tableShards]shard }
 type shard struct {
 	mu      sync.Mutex // a leaf
 	files   map[objstore.Ino]*file
-	purging map[objstore.Ino]struct{} // being purged: must not be opened any more
-	held    map[objstore.Ino]struct{} // orphans to be purged once forgotten
+	purging map[objstore.Ino]<-chan struct{} // being purged: must not be opened until the channel closes
+	held    map[objstore.Ino]struct{}        // orphans to be purged once forgotten
 }
 
 func (t *table) init() {
 	for i := range t.shards {
 		t.shards[i].files = map[objstore.Ino]*file{}
-		t.shards[i].purging = map[objstore.Ino]struct{}{}
+		t.shards[i].purging = map[objstore.Ino]<-chan struct{}{}
 		t.shards[i].held = map[objstore.Ino]struct{}{}
 	}
 }
@@ -35,11 +36,36 @@ func (t *table) shard(ino objstore.Ino) *shard { return &t.shards[mix(ino)%table
 // acquire returns the inode's file object with one more user. Stale when the
 // inode is being purged.
 func (fs *FS) acquire(ino objstore.Ino) (*file, error) {
+	f, _ := fs.tryAcquire(ino)
+	if f == nil {
+		return nil, fmt.Errorf("open inode %v: %w", ino, objstore.Stale)
+	}
+	return f, nil
+}
+
+// acquireAfterPurge is acquire, but waits for a purge of the inode to end. A file in
+// the trash survives its purge, so only the store can tell whether the inode is gone.
+func (fs *FS) acquireAfterPurge(ctx context.Context, ino objstore.Ino) (*file, error) {
+	for {
+		f, purged := fs.tryAcquire(ino)
+		if f != nil {
+			return f, nil
+		}
+		select {
+		case <-purged:
+		case <-ctx.Done():
+			return nil, fmt.Errorf("open inode %v: %w", ino, context.Cause(ctx))
+		}
+	}
+}
+
+// tryAcquire returns either the file object or a channel that closes when the inode's purge ends.
+func (fs *FS) tryAcquire(ino objstore.Ino) (*file, <-chan struct{}) {
 	s := fs.table.shard(ino)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if _, ok := s.purging[ino]; ok {
-		return nil, fmt.Errorf("open inode %v: %w", ino, objstore.Stale)
+	if purged, ok := s.purging[ino]; ok {
+		return nil, purged
 	}
 	f := s.files[ino]
 	if f == nil {
@@ -173,8 +199,8 @@ func (t *table) closeOrphans() []*file {
 }
 
 // beginPurge claims an inode for purging; false if somebody uses it again, who
-// then purges it when done.
-func (t *table) beginPurge(ino objstore.Ino) bool {
+// then purges it when done. The caller closes purged after endPurge.
+func (t *table) beginPurge(ino objstore.Ino, purged <-chan struct{}) bool {
 	s := t.shard(ino)
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -182,7 +208,7 @@ func (t *table) beginPurge(ino objstore.Ino) bool {
 		f.orphan = true
 		return false
 	}
-	s.purging[ino] = struct{}{}
+	s.purging[ino] = purged
 	return true
 }
 
