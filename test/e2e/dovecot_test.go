@@ -86,6 +86,9 @@ service stats {
 	start(t, s, "dovecot-server", nil, "/usr/sbin/dovecot", "-F", "-c", d.conf)
 	t.Cleanup(func() {
 		if text, err := os.ReadFile(d.log); t.Failed() && err == nil {
+			for _, line := range crashLine.FindAll(text, 10) {
+				t.Logf("Dovecot: %s", line)
+			}
 			t.Logf("Dovecot's log ends:\n%s", tail(text))
 		}
 	})
@@ -94,6 +97,9 @@ service stats {
 	}
 	return d
 }
+
+// crashLine matches the lines that say why a Dovecot process died.
+var crashLine = regexp.MustCompile(`(?m)^.*(?:Panic|Fatal):.*`)
 
 // slow are warnings that only say how long something took, on a busy machine.
 var slow = regexp.MustCompile(`Warning: .*(took \d+ seconds|was locked for \d+ seconds|Time moved forwards)`)

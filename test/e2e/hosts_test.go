@@ -108,6 +108,17 @@ func takeTurns(t *testing.T, hosts []*site, servers []*dovecot, user string) {
 	}
 }
 
+// killMount kills a host's mount. If the test ends before mountAgain, it detaches the dead mount.
+func (s *site) killMount(t *testing.T) {
+	killed := s.mount
+	killed.kill()
+	t.Cleanup(func() {
+		if s.mount == killed {
+			ok(t, "unmounting", syscall.Unmount(s.mail, syscall.MNT_DETACH))
+		}
+	})
+}
+
 // mountAgain mounts the store of a host whose mount was killed.
 func (s *site) mountAgain(t *testing.T) {
 	t.Helper()

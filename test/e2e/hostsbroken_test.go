@@ -30,7 +30,9 @@ func TestTwoHostsThroughFaults(t *testing.T) {
 	stop := make(chan struct{})
 	end := sync.OnceFunc(func() { close(stop) })
 	work, failed := errgroup.WithContext(t.Context())
-	defer func() { end(); _ = work.Wait() }()
+	defer end()
+	// Dovecot must stop first: a client may be waiting for a lock file that the killed host left behind.
+	t.Cleanup(func() { _ = work.Wait() })
 	servers := []*dovecot{startDovecot(t, hosts[0]), startDovecot(t, hosts[1])}
 	// A second account is handed over before and after the faults, so that one host observes it throughout.
 	const quietUser = "quiet@example.org"
@@ -62,10 +64,15 @@ func TestTwoHostsThroughFaults(t *testing.T) {
 	}
 	goesOn("at first", mail...)
 
-	hosts[0].mount.kill()
-	goesOn("with a mount killed", mail[1])
+	var expected [2][]string // lines in each host's Dovecot log
+	mail[0].mayDrop.Store(true)
+	expected[0] = deadMountCrashes(servers[0].logDuring(t, func() {
+		hosts[0].killMount(t)
+		goesOn("with a mount killed", mail[1])
+	}))
 	hosts[0].mountAgain(t)
 	goesOn("with the mount back", mail...)
+	mail[0].mayDrop.Store(false)
 
 	var where struct{ Meta struct{ OSDs []int } }
 	ok(t, "where", json.Unmarshal([]byte(cl.run("where", "--format", "json", home)), &where))
@@ -105,11 +112,12 @@ func TestTwoHostsThroughFaults(t *testing.T) {
 		if n := len(search(t, quiet, &imap.SearchCriteria{})); n != quietMail {
 			t.Errorf("host %d shows %d messages of %s, want %d", h, n, quietUser, quietMail)
 		}
-		cleanLog(t, d.log, slow, "Corrupted", "Panic:", "Fatal:")
+		cleanLog(t, d.log, slowOr(expected[h]), "Corrupted", "Panic:", "Fatal:")
 	}
 	if fmt.Sprint(shown[0]) != fmt.Sprint(shown[1]) {
 		t.Errorf("the hosts differ:\n%v\n%v", shown[0], shown[1])
 	}
+	t.Logf("Dovecot's expected errors: %q", expected)
 	t.Logf("the hosts took %d and %d messages and put off %d and %d, %d UIDs were seen",
 		mail[0].sent.Load(), mail[1].sent.Load(), mail[0].putOff.Load(), mail[1].putOff.Load(), len(w.uids))
 }
