@@ -32,6 +32,12 @@ func deadMountCrashes(log string) []string {
 	return append(linesAfter(log, deadMountError, abortLine), sigbusLine.FindAllString(log, -1)...)
 }
 
+// discardedAppends returns the complaints of processes that lost their lock on an index log, and with
+// it their uncommitted append. Such a process can no longer write, so the stored log stays intact.
+func discardedAppends(log string) []string {
+	return linesAfter(log, regexp.MustCompile(`pwrite\(\) failed with file \S+/dovecot.index.log: Input/output error`), regexp.MustCompile(`file size shrank`))
+}
+
 // linesAfter returns the lines that match effect, if the same process has logged cause before.
 func linesAfter(log string, cause, effect *regexp.Regexp) (lines []string) {
 	affected := map[string]bool{}

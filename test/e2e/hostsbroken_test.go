@@ -85,8 +85,10 @@ func TestTwoHostsThroughFaults(t *testing.T) {
 	defer frozen.Thaw()
 	frozen.Freeze()
 	goesOn("with a mount frozen", mail[0]) // so its lease is over
-	frozen.Thaw()
-	goesOn("at last", mail...)
+	expected[1] = discardedAppends(servers[1].logDuring(t, func() {
+		frozen.Thaw()
+		goesOn("at last", mail...)
+	}))
 	end()
 	ok(t, "working through it all", work.Wait())
 	cl.AwaitHealthy()
