@@ -44,6 +44,7 @@ const (
 	OSD_Sync_FullMethodName         = "/pillarbox.osd.v1.OSD/Sync"
 	OSD_ReadChunk_FullMethodName    = "/pillarbox.osd.v1.OSD/ReadChunk"
 	OSD_PutChunk_FullMethodName     = "/pillarbox.osd.v1.OSD/PutChunk"
+	OSD_PutBlocks_FullMethodName    = "/pillarbox.osd.v1.OSD/PutBlocks"
 	OSD_Space_FullMethodName        = "/pillarbox.osd.v1.OSD/Space"
 	OSD_Usage_FullMethodName        = "/pillarbox.osd.v1.OSD/Usage"
 	OSD_Quotas_FullMethodName       = "/pillarbox.osd.v1.OSD/Quotas"
@@ -86,6 +87,8 @@ type OSDClient interface {
 	Sync(ctx context.Context, in *GroupRequest, opts ...grpc.CallOption) (*Done, error)
 	ReadChunk(ctx context.Context, in *ReadChunkRequest, opts ...grpc.CallOption) (*ReadChunkResponse, error)
 	PutChunk(ctx context.Context, in *PutChunkRequest, opts ...grpc.CallOption) (*Done, error)
+	// PutBlocks is PutChunk with the data as a list of compressed blocks; see internal/blocklist.
+	PutBlocks(ctx context.Context, in *PutChunkRequest, opts ...grpc.CallOption) (*Done, error)
 	Space(ctx context.Context, in *SpaceRequest, opts ...grpc.CallOption) (*SpaceResponse, error)
 	Usage(ctx context.Context, in *UsageRequest, opts ...grpc.CallOption) (*UsageResponse, error)
 	Quotas(ctx context.Context, in *InodeRequest, opts ...grpc.CallOption) (*QuotasResponse, error)
@@ -322,6 +325,16 @@ func (c *oSDClient) PutChunk(ctx context.Context, in *PutChunkRequest, opts ...g
 	return out, nil
 }
 
+func (c *oSDClient) PutBlocks(ctx context.Context, in *PutChunkRequest, opts ...grpc.CallOption) (*Done, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(Done)
+	err := c.cc.Invoke(ctx, OSD_PutBlocks_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *oSDClient) Space(ctx context.Context, in *SpaceRequest, opts ...grpc.CallOption) (*SpaceResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(SpaceResponse)
@@ -482,6 +495,8 @@ type OSDServer interface {
 	Sync(context.Context, *GroupRequest) (*Done, error)
 	ReadChunk(context.Context, *ReadChunkRequest) (*ReadChunkResponse, error)
 	PutChunk(context.Context, *PutChunkRequest) (*Done, error)
+	// PutBlocks is PutChunk with the data as a list of compressed blocks; see internal/blocklist.
+	PutBlocks(context.Context, *PutChunkRequest) (*Done, error)
 	Space(context.Context, *SpaceRequest) (*SpaceResponse, error)
 	Usage(context.Context, *UsageRequest) (*UsageResponse, error)
 	Quotas(context.Context, *InodeRequest) (*QuotasResponse, error)
@@ -568,6 +583,9 @@ func (UnimplementedOSDServer) ReadChunk(context.Context, *ReadChunkRequest) (*Re
 }
 func (UnimplementedOSDServer) PutChunk(context.Context, *PutChunkRequest) (*Done, error) {
 	return nil, status.Error(codes.Unimplemented, "method PutChunk not implemented")
+}
+func (UnimplementedOSDServer) PutBlocks(context.Context, *PutChunkRequest) (*Done, error) {
+	return nil, status.Error(codes.Unimplemented, "method PutBlocks not implemented")
 }
 func (UnimplementedOSDServer) Space(context.Context, *SpaceRequest) (*SpaceResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Space not implemented")
@@ -979,6 +997,24 @@ func _OSD_PutChunk_Handler(srv interface{}, ctx context.Context, dec func(interf
 	return interceptor(ctx, in, info, handler)
 }
 
+func _OSD_PutBlocks_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(PutChunkRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(OSDServer).PutBlocks(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: OSD_PutBlocks_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(OSDServer).PutBlocks(ctx, req.(*PutChunkRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _OSD_Space_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(SpaceRequest)
 	if err := dec(in); err != nil {
@@ -1259,6 +1295,10 @@ var OSD_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "PutChunk",
 			Handler:    _OSD_PutChunk_Handler,
+		},
+		{
+			MethodName: "PutBlocks",
+			Handler:    _OSD_PutBlocks_Handler,
 		},
 		{
 			MethodName: "Space",
