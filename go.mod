@@ -47,6 +47,7 @@ require (
 	github.com/chromedp/chromedp v0.24.0
 	github.com/pelletier/go-toml/v2 v2.4.3
 	github.com/prometheus/exporter-toolkit v0.15.1
+	github.com/segmentio/asm v1.2.1
 	golang.org/x/crypto v0.58.0
 )
 

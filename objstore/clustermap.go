@@ -23,7 +23,7 @@ const (
 	GrowthFormat   = 7  // a pool has split its placement groups, or has a device class
 	PolicyFormat   = 8  // volumes may hold trash or quotas
 	DenseFormat    = 9  // OSDs store small bodies densely; there may be compression and tier rules
-	WitnessFormat  = 10 // the two-server layout
+	WitnessFormat  = 10 // the two-server layout; base64 frames
 	SiteFormat     = 11 // a standby, or a restore into a cluster
 	MapFormat      = SiteFormat
 )

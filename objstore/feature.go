@@ -23,6 +23,7 @@ const (
 	FeatureTiering
 	FeatureTwoServers // a witness, or manual failover
 	FeatureSites      // a standby, or a restore into a cluster
+	FeatureBase64     // compressed blocks may be base64 frames
 )
 
 // features maps each feature to its map format. A feature without usedBy leaves no
@@ -48,6 +49,7 @@ var features = [...]struct {
 	FeatureTiering:       {DenseFormat, func(m *Map) bool { return len(m.Tier) > 0 }},
 	FeatureTwoServers:    {WitnessFormat, (*Map).usesTwoServerFormat},
 	FeatureSites:         {SiteFormat, func(m *Map) bool { return m.Site != Site{} }},
+	FeatureBase64:        {format: WitnessFormat},
 }
 
 func somePool(match func(Pool) bool) func(*Map) bool {

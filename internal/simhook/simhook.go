@@ -4,6 +4,7 @@
 package simhook
 
 import (
+	"bytes"
 	"path/filepath"
 	"sync"
 	"sync/atomic"
@@ -15,10 +16,10 @@ import (
 // Prepare creates the process's shared codecs. Call it before the first synctest bubble,
 // because a channel that is made in one bubble cannot be used in another.
 func Prepare() {
-	block := make([]byte, 1024)
-	frame, _ := compress.Append(nil, block)
+	block := bytes.Repeat([]byte("A"), 1024) // compressible base64 uses every codec
+	frame, _ := compress.Base64.Append(nil, block)
 	if err := compress.Expand(block, frame); err != nil {
-		panic(err) // zeros always compress
+		panic(err) // the block always compresses
 	}
 }
 

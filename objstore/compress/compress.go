@@ -1,5 +1,5 @@
-// Package compress compresses blocks of file data with zstd. OSDs, encryption and
-// erasure coding all use it, so that they agree on what is worth compressing.
+// Package compress compresses blocks of file data with zstd, or by decoding their base64.
+// OSDs, encryption and erasure coding all use it, so that they agree on what is worth compressing.
 //
 // Its functions are safe for concurrent use.
 package compress
@@ -17,11 +17,13 @@ import (
 // BlockSize is the most data that is compressed as a unit. A read expands whole blocks.
 const BlockSize = 64 << 10
 
-var encoder = sync.OnceValue(func() *zstd.Encoder {
-	// Base64 has few matches. Without the entropy option, such a block would stay raw.
-	return must(zstd.NewWriter(nil, zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithAllLitEntropyCompression(true),
+// Base64 has few matches. Without entropy coding, such a block would stay raw.
+var encoder = sync.OnceValue(func() *zstd.Encoder { return newEncoder(true) })
+
+func newEncoder(entropyWithoutMatches bool) *zstd.Encoder {
+	return must(zstd.NewWriter(nil, zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithAllLitEntropyCompression(entropyWithoutMatches),
 		zstd.WithWindowSize(BlockSize), zstd.WithEncoderCRC(false), zstd.WithLowerEncoderMem(true)))
-})
+}
 
 var decoder = sync.OnceValue(func() *zstd.Decoder {
 	return must(zstd.NewReader(nil, zstd.WithDecoderConcurrency(0), zstd.WithDecoderMaxMemory(1<<20), zstd.WithDecodeAllCapLimit(true)))
@@ -40,12 +42,14 @@ func must[T zstd.Encoder | zstd.Decoder](codec *T, err error) *T {
 // shorter than its block.
 func Append(dst, block []byte) (out []byte, compressed bool) {
 	if !looksRandom(block) {
-		if out = encoder().EncodeAll(block, dst); len(out)-len(dst) < len(block)-len(block)/8 {
+		if out = encoder().EncodeAll(block, dst); savesEnough(len(out)-len(dst), len(block)) {
 			return out, true
 		}
 	}
 	return append(dst, block...), false
 }
+
+func savesEnough(frame, block int) bool { return frame < block-block/8 }
 
 // sampleSize is the length of each of the samples that looksRandom takes.
 const sampleSize = 1024
@@ -64,9 +68,16 @@ func looksRandom(block []byte) bool {
 	return true
 }
 
-// Expand fills block with the contents of a zstd frame. It fails with objstore.Corrupt
+// Expand fills block with the contents of a frame. It fails with objstore.Corrupt
 // unless the frame holds exactly len(block) bytes.
 func Expand(block, frame []byte) error {
+	if IsBase64(frame) {
+		return expandBase64(block, frame)
+	}
+	return expandZstd(block, frame)
+}
+
+func expandZstd(block, frame []byte) error {
 	out, err := decoder().DecodeAll(frame, block[:0:len(block)])
 	if err != nil {
 		return fmt.Errorf("decompress a block: %w: %w", objstore.Corrupt, err)
