@@ -7,11 +7,15 @@ import (
 	"pillarbox/objstore"
 )
 
-// startCompression gives a new store's map its compression mode.
-func startCompression(cm *objstore.Map, on bool) {
-	if on {
-		cm.Compression.Mode = objstore.CompressionOn
-		cm.Format = cm.NeededFormat()
+// startCompression gives a new store's map its compression mode. A cluster starts without
+// the base64 codec, because hosts with an older release may join it.
+func startCompression(cm *objstore.Map, opt Options) {
+	if !opt.Compress {
+		return
+	}
+	cm.Compression.Mode = objstore.CompressionOn
+	if cm.Format = cm.NeededFormat(); !opt.Cluster {
+		cm.Enable(objstore.FeatureBase64)
 	}
 }
 
@@ -22,4 +26,11 @@ func setCompression(mode objstore.CompressionMode) handlerFunc[moncmd.Switch, Ch
 			return nil
 		})
 	}
+}
+
+func (m *Monitor) enableBase64(ctx context.Context, req moncmd.Switch) (Changed, error) {
+	return m.change(ctx, req.Force, func(cm *objstore.Map) error {
+		cm.Enable(objstore.FeatureBase64)
+		return nil
+	})
 }

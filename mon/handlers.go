@@ -67,6 +67,7 @@ var handlers = []handler{
 	handle(moncmd.BalancerOff, switchBalancer(false)),
 	handle(moncmd.CompressionOn, setCompression(objstore.CompressionOn)),
 	handle(moncmd.CompressionOff, setCompression(objstore.CompressionOff)),
+	handle(moncmd.CompressionBase64, (*Monitor).enableBase64),
 	handle(moncmd.QuotaEnable, (*Monitor).cmdEnableQuotas),
 
 	handle(moncmd.OSDOKToStop, (*Monitor).cmdOKToStop),

@@ -164,7 +164,7 @@ func newMap(opt Options) (*objstore.Map, error) {
 			},
 		}
 		startTrash(m, opt.TrashRetention)
-		startCompression(m, opt.Compress)
+		startCompression(m, opt)
 		return m, m.Validate()
 	}
 	m := &objstore.Map{
@@ -176,7 +176,7 @@ func newMap(opt Options) (*objstore.Map, error) {
 		},
 	}
 	startTrash(m, opt.TrashRetention)
-	startCompression(m, opt.Compress)
+	startCompression(m, opt)
 	return m, m.Validate()
 }
 

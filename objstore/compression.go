@@ -28,6 +28,9 @@ func (c Compression) fault() string {
 // the mode was on. It is the highest bit of the session's count.
 const CompressionOnVersion uint64 = 1 << (countBits - 1)
 
+// Base64Version is set together with CompressionOnVersion if the map allowed FeatureBase64.
+const Base64Version = CompressionOnVersion >> 1
+
 // CompressionOn reports whether a pooled chunk was written with compression on, so
 // that rewriting it would save nothing.
 func (c ChunkID) CompressionOn() bool { return !c.Resident() && c.Version&CompressionOnVersion != 0 }

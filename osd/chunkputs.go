@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"sync"
 
+	"pillarbox/internal/blocklist"
 	"pillarbox/objstore"
 	"pillarbox/objstore/ec"
 )
@@ -19,7 +20,7 @@ type chunkPuts struct {
 
 // store stores a chunk or shard, unless the OSD has an intact one with the same ID
 // and other contents. A tag other than 0 marks a shard.
-func (p *chunkPuts) store(ctx context.Context, o *OSD, id objstore.ChunkID, data []byte, tag uint8) error {
+func (p *chunkPuts) store(ctx context.Context, o *OSD, id objstore.ChunkID, c blocklist.Chunk, tag uint8) error {
 	lock := &p.locks[(id.Version+id.Session())%uint64(len(p.locks))]
 	lock.Lock()
 	defer lock.Unlock()
@@ -28,11 +29,11 @@ func (p *chunkPuts) store(ctx context.Context, o *OSD, id objstore.ChunkID, data
 	case errors.Is(err, objstore.NotFound), errors.Is(err, objstore.Corrupt):
 	case err != nil:
 		return fmt.Errorf("compare chunk %v with the stored copy: %w", id, err)
-	case tag == 0 && !bytes.Equal(stored, data), tag != 0 && shardsConflict(stored, data):
+	case tag == 0 && !bytes.Equal(stored, c.Data), tag != 0 && shardsConflict(stored, c.Data):
 		o.log.Error("refused to overwrite a chunk with other contents", "chunk", id.String())
 		return fmt.Errorf("chunk %v: %w", id, objstore.ErrChunkConflict)
 	}
-	return o.eng.StoreChunk(id, data, tag)
+	return o.eng.StoreBlocks(id, c, tag)
 }
 
 // shardsConflict reports whether two shards cannot belong to the same chunk. Shards

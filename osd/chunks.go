@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 
+	"pillarbox/internal/blocklist"
 	"pillarbox/objstore"
 	"pillarbox/objstore/volume"
 	"pillarbox/osd/chunkstore"
@@ -13,17 +14,21 @@ import (
 // PutChunk stores a pooled chunk, durable on return; see objstore.Store.
 // It fails with ErrChunkConflict if the OSD has the ID with other contents.
 func (o *OSD) PutChunk(ctx context.Context, id objstore.ChunkID, data []byte) error {
+	return o.putChunk(ctx, id, blocklist.Chunk{Data: data})
+}
+
+func (o *OSD) putChunk(ctx context.Context, id objstore.ChunkID, c blocklist.Chunk) error {
 	if id.Resident() {
 		return fmt.Errorf("put chunk %v, a resident one: %w", id, objstore.Invalid)
 	}
 	if err := o.makeRoom(); err != nil {
 		return err
 	}
-	tag, err := o.tagFor(id, data)
+	tag, err := o.tagFor(id, c.Data)
 	if err != nil {
 		return err
 	}
-	if err := o.puts.store(ctx, o, id, data, tag); err != nil {
+	if err := o.puts.store(ctx, o, id, c, tag); err != nil {
 		return err
 	}
 	return o.eng.SyncChunks()

@@ -13,8 +13,11 @@ func (c *Client) NewChunkIn(pool int, ino objstore.Ino, index uint32) (objstore.
 	if n >= objstore.CompressionOnVersion {
 		return objstore.ChunkID{}, fmt.Errorf("session %d has used up its chunk numbers; mount again: %w", c.session.ID, objstore.NoSpace)
 	}
-	if c.Map().Compression.Mode == objstore.CompressionOn {
-		n |= objstore.CompressionOnVersion
+	// A count that has reached Base64Version gets no flags, because it would repeat an earlier version.
+	if m := c.Map(); m.Compression.Mode == objstore.CompressionOn && n < objstore.Base64Version {
+		if n |= objstore.CompressionOnVersion; m.Allows(objstore.FeatureBase64) {
+			n |= objstore.Base64Version
+		}
 	}
 	return objstore.ChunkID{Ino: ino, Index: index, Version: objstore.PooledVersion(pool, c.session.ID, n)}, nil
 }

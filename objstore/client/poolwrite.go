@@ -1,7 +1,6 @@
 package client
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -93,22 +92,8 @@ func (c *Client) PutChunk(ctx context.Context, id objstore.ChunkID, data []byte)
 		c: c, id: id, coded: pool.Coding != nil, places: make(map[place]*placeState),
 		news: make(chan placeNews), returned: make(chan struct{}),
 	}
-	if w.coded {
-		code, err := c.codes.Of(pool)
-		if err != nil {
-			return err
-		}
-		encode := code.Encode
-		// The ID decides, not the map, so that a repeated put yields the same shards.
-		if id.CompressionOn() && !id.Sealed() {
-			encode = code.EncodeCompressed
-		}
-		if w.payloads, err = encode(data); err != nil {
-			return fmt.Errorf("put chunk %v: %w", id, err)
-		}
-	} else {
-		// The caller's until the call returns, while late replicas need it longer.
-		w.payloads = [][]byte{bytes.Clone(data)}
+	if err := w.encode(e.Map, pool, data); err != nil {
+		return fmt.Errorf("put chunk %v: %w", id, err)
 	}
 	if err := w.do(ctx); err != nil {
 		return fmt.Errorf("put chunk %v: %w", id, err)
@@ -166,6 +151,7 @@ type chunkWrite struct {
 	c        *Client
 	id       objstore.ChunkID
 	coded    bool
+	listed   bool // the payload is a block list
 	payloads [][]byte
 	places   map[place]*placeState // the caller's goroutine's
 	news     chan placeNews
@@ -357,7 +343,7 @@ func (w *chunkWrite) keepTrying(ctx context.Context, p place) {
 	var wait pause
 	for {
 		e := w.c.now.Load()
-		err := w.c.bulk(ctx, p.osd, func(ctx context.Context, osd OSD) error { return osd.PutChunk(ctx, w.id, w.payloads[p.payload]) })
+		err := w.c.bulk(ctx, p.osd, func(ctx context.Context, osd OSD) error { return w.send(ctx, osd, p) })
 		over := err == nil || !failsOver(err) || errors.Is(err, objstore.NoSpace)
 		w.tell(ctx, placeNews{p, err, over})
 		if over {

@@ -11,7 +11,7 @@ import (
 // A compressed chunk is coded as a table followed by its blocks. Each block holds
 // compress.BlockSize bytes of the chunk, the last one the rest. The table has the
 // stored length of each block as a big-endian uint32. A block that is stored shorter
-// than its contents is a zstd frame; any other is raw.
+// than its contents is a frame; any other is raw.
 const tableEntrySize = 4
 
 func blockCount(plain int) int { return (plain + compress.BlockSize - 1) / compress.BlockSize }
@@ -19,16 +19,21 @@ func blockCount(plain int) int { return (plain + compress.BlockSize - 1) / compr
 // TableSize returns the length of the block table, which is 0 unless the chunk is compressed.
 func (h Header) TableSize() int { return tableEntrySize * blockCount(h.Plain) }
 
-// EncodeCompressed is Encode after compression. If that saves nothing, it is Encode.
+// EncodeCompressed is EncodeWith for compress.Zstd.
 func (c *Code) EncodeCompressed(data []byte) ([][]byte, error) {
-	if len(data) > objstore.StoredMax {
-		return c.Encode(data) // which refuses it
+	return c.EncodeWith(compress.Zstd, data)
+}
+
+// EncodeWith is Encode after compression. If that saves nothing, it is Encode.
+func (c *Code) EncodeWith(codec compress.Codec, data []byte) ([][]byte, error) {
+	if codec == compress.None || len(data) > objstore.StoredMax { // Encode refuses the latter
+		return c.Encode(data)
 	}
 	table := Header{Plain: len(data)}.TableSize()
 	stored := make([]byte, table, table+len(data))
 	for i := range blockCount(len(data)) {
 		before := len(stored)
-		stored, _ = compress.Append(stored, data[i*compress.BlockSize:min(len(data), (i+1)*compress.BlockSize)])
+		stored, _ = codec.Append(stored, data[i*compress.BlockSize:min(len(data), (i+1)*compress.BlockSize)])
 		binary.BigEndian.PutUint32(stored[i*tableEntrySize:], uint32(len(stored)-before))
 	}
 	if len(stored) >= len(data) {

@@ -23,8 +23,9 @@ const (
 	tagSize   = 16
 	flagSize  = 1 // before a frame's bytes, encrypted with them
 
-	flagRaw  = 0
-	flagZstd = 1
+	flagRaw    = 0
+	flagZstd   = 1
+	flagBase64 = 2
 
 	maxFrame = flagSize + frameSize + tagSize
 )
@@ -41,8 +42,14 @@ type codec struct {
 // Call it before the first request.
 func (s *Store) FollowMap(current func() *objstore.Map) { s.codec.currentMap = current }
 
-func (c *codec) compresses() bool {
-	return c.currentMap == nil || c.currentMap().Compression.Mode != objstore.CompressionOff
+func (c *codec) compression() compress.Codec {
+	if c.currentMap == nil {
+		return compress.Zstd
+	}
+	if m := c.currentMap(); m.Compression.Mode != objstore.CompressionOff {
+		return compress.For(m)
+	}
+	return compress.None
 }
 
 // head is what a sealed body begins with.
@@ -147,18 +154,15 @@ func (c *codec) sealBody(volumeKey []byte, id objstore.ChunkID, body []byte) ([]
 	n := frames(len(body))
 	out := make([]byte, headSize+h.tableSize(), headSize+h.tableSize()+len(body)+n*(flagSize+tagSize))
 	copy(out, h.raw[:])
-	plain, compresses := make([]byte, 0, maxFrame), c.compresses()
+	plain, compression := make([]byte, 0, maxFrame), c.compression()
 	for i := range n {
 		part := body[i*frameSize : min(len(body), (i+1)*frameSize)]
 		plain = append(plain[:0], flagRaw)
-		compressed := false
-		if compresses {
-			plain, compressed = compress.Append(plain, part)
-		} else {
-			plain = append(plain, part...)
-		}
-		if compressed {
-			plain[0] = flagZstd
+		var compressed bool
+		if plain, compressed = compression.Append(plain, part); compressed {
+			if plain[0] = flagZstd; compress.IsBase64(plain[flagSize:]) {
+				plain[0] = flagBase64
+			}
 		}
 		was := len(out)
 		out = aead.Seal(out, nonce(i), plain, h.raw[:])
@@ -184,7 +188,7 @@ func (c *codec) open(aead cipher.AEAD, h *head, first, last int, b []byte, off i
 		part := plain[flagSize:]
 		switch plain[0] {
 		case flagRaw:
-		case flagZstd:
+		case flagZstd, flagBase64:
 			if raw == nil {
 				raw = make([]byte, want) // only the last frame is shorter
 			}

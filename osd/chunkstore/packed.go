@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"sync"
 
+	"pillarbox/internal/blocklist"
 	"pillarbox/objstore"
 	"pillarbox/objstore/compress"
 )
@@ -20,6 +21,7 @@ const (
 	Aligned    Mode = iota // every record starts at a multiple of 4 KiB
 	Dense                  // resident records are packed and follow each other without padding
 	Compressed             // as Dense, and all records are packed and compressed where that saves space
+	Base64                 // as Compressed, and blocks may be base64 frames
 )
 
 // SetMode changes how records are written from now on.
@@ -43,10 +45,21 @@ func (m Mode) formFor(kind Stream) (f Form) {
 	if m >= Dense && kind == Resident {
 		f |= InZone
 	}
-	if m == Compressed {
+	if m >= Compressed {
 		f |= Tried
 	}
 	return f
+}
+
+// codecFor returns how a chunk's blocks are compressed.
+func (m Mode) codecFor(id objstore.ChunkID) compress.Codec {
+	switch {
+	case m < Compressed || id.Sealed():
+		return compress.None
+	case m == Compressed:
+		return compress.Zstd
+	}
+	return compress.Base64
 }
 
 const (
@@ -58,25 +71,14 @@ const (
 func packedHeaderSize(length int) int { return packedFixed + entrySize*blocks(length) }
 
 // appendPacked encodes a record. b must be empty.
-func appendPacked(b []byte, id objstore.ChunkID, form Form, data []byte) []byte {
-	le, end := binary.LittleEndian, packedHeaderSize(len(data))
+func appendPacked(b []byte, id objstore.ChunkID, form Form, codec compress.Codec, c blocklist.Chunk) []byte {
+	le, end := binary.LittleEndian, packedHeaderSize(len(c.Data))
 	b = le.AppendUint32(append(b, packedMagic...), 0)
-	b = le.AppendUint32(b, uint32(len(data))|uint32(form)<<24)
+	b = le.AppendUint32(b, uint32(len(c.Data))|uint32(form)<<24)
 	b = le.AppendUint32(b, id.Index)
 	b = le.AppendUint64(b, uint64(id.Ino))
 	b = le.AppendUint64(b, id.Version)
-	b = append(b, make([]byte, end-packedFixed)...)
-	for entry := packedFixed; len(data) > 0; entry += entrySize {
-		block, start := data[:min(blockSize, len(data))], len(b)
-		if form&Tried != 0 && !id.Sealed() {
-			b, _ = compress.Append(b, block)
-		} else {
-			b = append(b, block...)
-		}
-		le.PutUint32(b[entry:], checksum(block))
-		le.PutUint32(b[entry+4:], uint32(len(b)-start))
-		data = data[len(block):]
-	}
+	b = c.AppendBlocks(b, codec)
 	le.PutUint32(b[4:], checksum(b[8:end]))
 	return b
 }
@@ -194,9 +196,9 @@ func (s *Store) readPacked(seg *segment, loc Loc, id objstore.ChunkID, off int, 
 }
 
 // appendAs is Append for a packed record.
-func (s *Store) appendAs(form Form, kind Stream, id objstore.ChunkID, data []byte) (Loc, error) {
+func (s *Store) appendAs(mode Mode, kind Stream, id objstore.ChunkID, c blocklist.Chunk) (Loc, error) {
 	var record []byte
-	large := len(data) > blockSize
+	form, large := mode.formFor(kind), len(c.Data) > blockSize
 	if large {
 		b, err := s.large.get()
 		if err != nil {
@@ -209,7 +211,7 @@ func (s *Store) appendAs(form Form, kind Stream, id objstore.ChunkID, data []byt
 		defer s.bufs.Put(b)
 		record = *b
 	}
-	encoded := appendPacked(record[:0], id, form, data)
+	encoded := appendPacked(record[:0], id, form, mode.codecFor(id), c)
 	// Direct I/O needs the aligned buffer, which the encoder may have outgrown.
 	direct := len(encoded) >= directSize && form&InZone == 0 && &encoded[0] == &record[0]
 	if direct {

@@ -9,7 +9,9 @@ import (
 	"slices"
 	"testing"
 
+	"pillarbox/internal/blocklist"
 	"pillarbox/objstore"
+	"pillarbox/objstore/compress"
 )
 
 // mixed returns n bytes whose blocks are compressible and random by turns.
@@ -47,7 +49,7 @@ func TestPackedRecordsReadBack(t *testing.T) {
 	dir, rng := t.TempDir(), rand.New(rand.NewPCG(1, 2))
 	s := open(t, dir)
 	var pooled []Loc
-	for _, mode := range []Mode{Compressed, Aligned, Dense, Compressed} {
+	for _, mode := range []Mode{Compressed, Aligned, Dense, Compressed, Base64} {
 		s.SetMode(mode)
 		for i, n := range []int{1, 700, blockSize, blockSize + 1, blockSize + objstore.SealRoom, directSize, 1<<20 + 5, MaxChunk} {
 			for _, data := range [][]byte{mixed(1, n), body(2, n)} {
@@ -116,7 +118,7 @@ func TestCopyZone(t *testing.T) {
 	s := open(t, t.TempDir())
 	s.SetMode(Dense)
 	// A message can hold a valid header, here of a record that would cover its neighbours.
-	forged := appendPacked(nil, chunk(1), InZone, body(9, 60_000))[:100]
+	forged := appendPacked(nil, chunk(1), InZone, compress.None, blocklist.Chunk{Data: body(9, 60_000)})[:100]
 	bodies, live := map[objstore.ChunkID][]byte{}, map[objstore.ChunkID]Loc{}
 	var first Zone
 	for i := range 100 {
@@ -174,7 +176,7 @@ func TestTrimZonesKeepsOnlyUsedPages(t *testing.T) {
 }
 
 func FuzzDecodePacked(f *testing.F) {
-	f.Add(appendPacked(nil, chunk(1), InZone|Tried, mixed(1, 300)))
+	f.Add(appendPacked(nil, chunk(1), InZone|Tried, compress.Zstd, blocklist.Chunk{Data: mixed(1, 300)}))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		h, ok := decodePacked(b)
 		if ok && (h.length > MaxChunk || h.size > packedHeaderSize(h.length)+h.length) {

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"math"
+	"sync/atomic"
 	"unsafe"
 
 	"google.golang.org/grpc"
@@ -27,6 +28,8 @@ type Conn struct {
 	sender *sender // nil unless it belongs to Conns
 
 	signature []byte // Options.Signature
+
+	expandNext atomic.Int64 // if positive, PutBlocks expands this many more chunks
 }
 
 var (

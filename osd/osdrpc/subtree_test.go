@@ -102,6 +102,9 @@ var foreign = map[string]func(context.Context, *Conn) error{
 	"ReadChunk": func(ctx context.Context, c *Conn) error {
 		return c.ReadChunk(ctx, 1, objstore.ChunkID{Ino: file(bob)}, 0, make([]byte, 5))
 	},
+	"PutBlocks": func(ctx context.Context, c *Conn) error {
+		return c.PutBlocks(ctx, objstore.ChunkID{Ino: file(bob)}, []byte("x"))
+	},
 	"PutChunk": func(ctx context.Context, c *Conn) error {
 		return c.PutChunk(ctx, objstore.ChunkID{Ino: file(bob)}, []byte("x"))
 	},

@@ -330,7 +330,7 @@ func (in *injection) takeOut() {
 }
 
 func (in *injection) switchCompression() {
-	administer(in, pick(in.rng, moncmd.CompressionOn, moncmd.CompressionOff), moncmd.Switch{})
+	administer(in, pick(in.rng, moncmd.CompressionOn, moncmd.CompressionOff, moncmd.CompressionBase64), moncmd.Switch{})
 }
 
 func (in *injection) skewClock() {

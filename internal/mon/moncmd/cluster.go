@@ -9,17 +9,18 @@ import (
 
 // Commands for the whole cluster.
 var (
-	Status         = declareBare(Spec{Name: "status", Access: AnyClient})
-	Map            = declareBare(Spec{Name: "map", Access: AdminQuery})
-	SetFlag        = declare[Flag](Spec{Name: "set"})
-	UnsetFlag      = declare[Flag](Spec{Name: "unset"})
-	MonRemove      = declare[Target](Spec{Name: "mon rm"})
-	BalancerStatus = declareBare(Spec{Name: "balancer status", Access: AdminQuery})
-	BalancerOn     = declareBare(Spec{Name: "balancer on"})
-	BalancerOff    = declareBare(Spec{Name: "balancer off"})
-	CompressionOn  = declare[Switch](Spec{Name: "compression on", Feature: objstore.FeatureCompression})
-	CompressionOff = declare[Switch](Spec{Name: "compression off", Feature: objstore.FeatureCompression})
-	QuotaEnable    = declare[Switch](Spec{Name: "quota enable", Feature: objstore.FeatureQuotas})
+	Status            = declareBare(Spec{Name: "status", Access: AnyClient})
+	Map               = declareBare(Spec{Name: "map", Access: AdminQuery})
+	SetFlag           = declare[Flag](Spec{Name: "set"})
+	UnsetFlag         = declare[Flag](Spec{Name: "unset"})
+	MonRemove         = declare[Target](Spec{Name: "mon rm"})
+	BalancerStatus    = declareBare(Spec{Name: "balancer status", Access: AdminQuery})
+	BalancerOn        = declareBare(Spec{Name: "balancer on"})
+	BalancerOff       = declareBare(Spec{Name: "balancer off"})
+	CompressionOn     = declare[Switch](Spec{Name: "compression on", Feature: objstore.FeatureCompression})
+	CompressionBase64 = declare[Switch](Spec{Name: "compression enable-base64", Feature: objstore.FeatureBase64})
+	CompressionOff    = declare[Switch](Spec{Name: "compression off", Feature: objstore.FeatureCompression})
+	QuotaEnable       = declare[Switch](Spec{Name: "quota enable", Feature: objstore.FeatureQuotas})
 )
 
 // Commands for OSDs.

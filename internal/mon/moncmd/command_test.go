@@ -44,6 +44,7 @@ var released = []sample{
 	pin(BalancerOn, "balancer on"),
 	pin(BalancerOff, "balancer off"),
 	pin(CompressionOn, "compression on --force=true"),
+	pin(CompressionBase64, "compression enable-base64"),
 	pin(CompressionOff, "compression off"),
 	pin(QuotaEnable, "quota enable"),
 	pin(OSDOKToStop, "osd ok-to-stop 1 osd.2"),

@@ -18,6 +18,7 @@ var (
 	BalancerOn           = returning[*mon.BalancerStatus](moncmd.BalancerOn)
 	BalancerOff          = returning[*mon.BalancerStatus](moncmd.BalancerOff)
 	CompressionOn        = returning[mon.Changed](moncmd.CompressionOn)
+	CompressionBase64    = returning[mon.Changed](moncmd.CompressionBase64)
 	CompressionOff       = returning[mon.Changed](moncmd.CompressionOff)
 	QuotaEnable          = returning[mon.Changed](moncmd.QuotaEnable)
 	OSDOKToStop          = returning[mon.StopVerdict](moncmd.OSDOKToStop)

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"sync"
 
+	"pillarbox/internal/blocklist"
 	"pillarbox/internal/rare"
 	"pillarbox/objstore"
 	"pillarbox/osd/chunkstore"
@@ -109,10 +110,15 @@ func (t *chunkTable) drop(ids []objstore.ChunkID) error {
 // StoreChunk stores a pooled chunk, which is durable after SyncChunks. The tag becomes part
 // of its location.
 func (eng *Engine) StoreChunk(id objstore.ChunkID, data []byte, tag uint8) error {
+	return eng.StoreBlocks(id, blocklist.Chunk{Data: data}, tag)
+}
+
+// StoreBlocks is StoreChunk for a chunk that may already be compressed.
+func (eng *Engine) StoreBlocks(id objstore.ChunkID, c blocklist.Chunk, tag uint8) error {
 	t := &eng.table
 	t.moving.RLock()
 	defer t.moving.RUnlock()
-	loc, err := eng.chunks.Append(chunkstore.Pooled, id, data)
+	loc, err := eng.chunks.AppendChunk(chunkstore.Pooled, id, c)
 	if err != nil {
 		return err
 	}

@@ -27,6 +27,8 @@ const (
 // storageMode returns how an OSD with a map writes its records.
 func storageMode(m *objstore.Map) chunkstore.Mode {
 	switch {
+	case m.Compression.Mode == objstore.CompressionOn && m.Allows(objstore.FeatureBase64):
+		return chunkstore.Base64
 	case m.Compression.Mode == objstore.CompressionOn:
 		return chunkstore.Compressed
 	case m.Allows(objstore.FeatureDenseStorage):
@@ -45,7 +47,7 @@ func unconverted(id objstore.ChunkID, loc chunkstore.Loc) bool {
 }
 
 func (eng *Engine) conversionDue() bool {
-	if eng.chunks.Mode() != chunkstore.Compressed {
+	if eng.chunks.Mode() < chunkstore.Compressed {
 		return false
 	}
 	for _, s := range eng.totals.Load().Space {
