@@ -89,7 +89,12 @@ func (s *Splitter) unwrap(b []byte, r Run) []byte {
 	n := 0
 	for width := r.First; ; width = r.Width {
 		width = min(width, len(b))
-		n += copy(s.chars[n:], b[:width])
+		if width <= shortLine && len(b) >= shortLine {
+			copyShortLine((*[shortLine]byte)(s.chars[n:]), (*[shortLine]byte)(b))
+		} else {
+			copy(s.chars[n:], b[:width])
+		}
+		n += width
 		switch {
 		case !r.CRLF && len(b) > width && b[width] == '\n':
 			b = b[width+1:]
@@ -99,6 +104,18 @@ func (s *Splitter) unwrap(b []byte, r Run) []byte {
 			return s.chars[:n]
 		}
 	}
+}
+
+// shortLine covers the 76 characters that MIME allows.
+const shortLine = 80
+
+// copyShortLine compiles to five moves, which cost less than a call of copy.
+func copyShortLine(dst, src *[shortLine]byte) {
+	*(*[16]byte)(dst[:]) = [16]byte(src[:])
+	*(*[16]byte)(dst[16:]) = [16]byte(src[16:])
+	*(*[16]byte)(dst[32:]) = [16]byte(src[32:])
+	*(*[16]byte)(dst[48:]) = [16]byte(src[48:])
+	*(*[16]byte)(dst[64:]) = [16]byte(src[64:])
 }
 
 // decode decodes the leading groups of chars into the space after Decoded, and returns

@@ -122,6 +122,14 @@ func (h *packedHeader) stored(block int) int {
 	return int(binary.LittleEndian.Uint32(h.entries[block*entrySize+4:]))
 }
 
+// batch returns the stored length of as many blocks from first up to end as fit in limit bytes.
+func (h *packedHeader) batch(first, end, limit int) (n int) {
+	for i := first; i < end && n+h.stored(i) <= limit; i++ {
+		n += h.stored(i)
+	}
+	return n
+}
+
 // locAt returns the location of the record if it starts at an offset of a segment.
 func (h *packedHeader) locAt(seg uint32, at int64) Loc {
 	return Loc{Seg: seg, Off: uint32(at / align), Skip: uint16(at % align), Len: uint32(h.length), Size: uint32(h.size), Form: h.form}
@@ -141,7 +149,7 @@ func (h *packedHeader) expand(block int, dst, stored []byte) bool {
 // readBuffer is the memory of one read of a packed record.
 type readBuffer struct {
 	head   [packedFixed + entrySize + blockSize]byte // any header, or a record of one block
-	stored [blockSize]byte
+	stored [4 * blockSize]byte
 	plain  [blockSize]byte
 }
 
@@ -163,7 +171,11 @@ func (s *Store) readPacked(seg *segment, loc Loc, id objstore.ChunkID, off int, 
 	if !ok || h.id != id || h.length != int(loc.Len) || h.size != int(loc.Size) {
 		return &CorruptError{File: seg.path, Offset: loc.offset(), Why: fmt.Sprintf("header of chunk %v", id)}
 	}
-	for i := 0; len(p) > 0; i, at = i+1, at+h.stored(i) {
+	var ahead []byte // stored bytes that have been read, from block i on
+	if len(head) == h.size {
+		ahead = head[at:]
+	}
+	for i := 0; len(p) > 0; i, at, ahead = i+1, at+h.stored(i), ahead[min(len(ahead), h.stored(i)):] {
 		from := off - i*blockSize
 		if from >= blockSize {
 			continue
@@ -172,18 +184,15 @@ func (s *Store) readPacked(seg *segment, loc Loc, id objstore.ChunkID, off int, 
 		if whole {
 			dst = p[:len(dst)]
 		}
-		var stored []byte
-		if len(head) == h.size {
-			stored = head[at:][:h.stored(i)]
-		} else {
-			if stored = dst; h.stored(i) < len(dst) {
-				stored = buf.stored[:h.stored(i)]
+		if len(ahead) == 0 {
+			if ahead = dst; h.stored(i) < len(dst) {
+				ahead = buf.stored[:h.batch(i, blocks(off+len(p)), len(buf.stored))]
 			}
-			if err := s.pread(seg, stored, loc.offset()+int64(at)); err != nil {
+			if err := s.pread(seg, ahead, loc.offset()+int64(at)); err != nil {
 				return err
 			}
 		}
-		if !h.expand(i, dst, stored) {
+		if !h.expand(i, dst, ahead[:h.stored(i)]) {
 			return &CorruptError{File: seg.path, Offset: loc.offset() + int64(at), Why: fmt.Sprintf("checksum of block %d of chunk %v", i, id)}
 		}
 		n := len(dst)
@@ -213,7 +222,7 @@ func (s *Store) appendAs(mode Mode, kind Stream, id objstore.ChunkID, c blocklis
 	}
 	encoded := appendPacked(record[:0], id, form, mode.codecFor(id), c)
 	// Direct I/O needs the aligned buffer, which the encoder may have outgrown.
-	direct := len(encoded) >= directSize && form&InZone == 0 && &encoded[0] == &record[0]
+	direct := len(c.Data) >= directSize && len(encoded) >= directSize/2 && form&InZone == 0 && &encoded[0] == &record[0]
 	if direct {
 		n := len(encoded)
 		encoded = record[:roundUp(int64(n))]
