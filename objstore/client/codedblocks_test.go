@@ -2,8 +2,10 @@ package client_test
 
 import (
 	"bytes"
+	"encoding/base64"
 	"testing"
 
+	"pillarbox/internal/simhook"
 	"pillarbox/objstore"
 	"pillarbox/objstore/client"
 	"pillarbox/objstore/compress"
@@ -11,6 +13,7 @@ import (
 
 // A small read of a compressed chunk fetches its own blocks, also with two OSDs down.
 func TestCompressedRangeReadsLittle(t *testing.T) {
+	simhook.Prepare()
 	bubble(t, func(t *testing.T) {
 		c := newCluster(t, 6, objstore.Pool{Size: 6, MinSize: 5, Coding: &objstore.Coding{K: 4, M: 2}})
 		data, id := content(objstore.ChunkSize), chunk(1|objstore.CompressionOnVersion)
@@ -43,6 +46,29 @@ func TestCompressedRangeReadsLittle(t *testing.T) {
 				}
 			}
 			c.next(func(m *objstore.Map) { m.OSD(osds[0].id).Up, m.OSD(osds[2].id).Up = false, false })
+		}
+	})
+}
+
+// A standby can put a chunk again long after its first put.
+func TestShardsOfAnIDOutlastTheCodec(t *testing.T) {
+	simhook.Prepare()
+	bubble(t, func(t *testing.T) {
+		c := newCluster(t, 3, objstore.Pool{Size: 3, MinSize: 3, Coding: &objstore.Coding{K: 2, M: 1}})
+		data := base64.StdEncoding.AppendEncode(nil, content(150_000))
+		shard := func(version uint64) []byte {
+			id := chunk(version | objstore.CompressionOnVersion)
+			mustPut(t, c.client(client.Options{}), id, data)
+			mustRead(t, c.client(client.Options{}), id, data)
+			return bytes.Clone(c.acting(id)[0].chunks[id])
+		}
+		before := shard(1)
+		c.next(func(m *objstore.Map) { m.Enable(objstore.FeatureBase64) })
+		if !bytes.Equal(shard(1), before) {
+			t.Error("a repeated put yields another shard")
+		}
+		if len(shard(2|objstore.Base64Version)) >= len(before) {
+			t.Error("a new chunk does not use the base64 codec")
 		}
 	})
 }

@@ -51,14 +51,23 @@ func TestBenchSpace(t *testing.T) {
 	fmt.Printf("\n%s\nAfter purging half of the real mail: %.2f times a fresh store\n", table, afterPurge(t, corpus))
 }
 
+// childTime returns the CPU time of all child processes that have ended.
+func childTime(t *testing.T) time.Duration {
+	var use unix.Rusage
+	check(t, unix.Getrusage(unix.RUSAGE_CHILDREN, &use))
+	return time.Duration(use.Utime.Nano() + use.Stime.Nano())
+}
+
 // timed returns how long a store takes to receive a set, and to return it after a restart
-// with empty caches.
-func timed(t *testing.T, set mail, binary string) (times [2]time.Duration) {
+// with empty caches. The store's CPU times for both follow, each with a start and a stop.
+func timed(t *testing.T, set mail, binary string) (times [4]time.Duration) {
+	cpu := childTime(t)
 	n := harness.Start(t, harness.Options{Binary: binary})
 	began := time.Now()
 	set.deliver(t, n.Mount)
 	times[0] = time.Since(began)
 	n.Term()
+	times[2] = childTime(t) - cpu
 	unix.Sync()
 	check(t, os.WriteFile("/proc/sys/vm/drop_caches", []byte("1"), 0o200))
 	n.Restart()
@@ -66,6 +75,7 @@ func timed(t *testing.T, set mail, binary string) (times [2]time.Duration) {
 	set.read(t, n.Mount)
 	times[1] = time.Since(began)
 	n.Term()
+	times[3] = childTime(t) - cpu - times[2]
 	check(t, os.RemoveAll(n.Data))
 	return times
 }
@@ -77,9 +87,9 @@ func TestBenchSpeed(t *testing.T) {
 		name string
 		set  mail
 	}{{"real mail", realMail(t)}, {"base64 attachments", attachments(600)}} {
-		var ratios [2][]float64
+		var ratios [4][]float64
 		for round := range *rounds {
-			var times [2][2]time.Duration
+			var times [2][4]time.Duration
 			for _, i := range []int{round % 2, 1 - round%2} {
 				times[i] = timed(t, c.set, []string{released(t), harness.Binary(t)}[i])
 			}
@@ -87,7 +97,7 @@ func TestBenchSpeed(t *testing.T) {
 				ratios[step] = append(ratios[step], times[0][step].Seconds()/times[1][step].Seconds())
 			}
 		}
-		for step, name := range []string{"Delivery", "Cold read"} {
+		for step, name := range []string{"Delivery", "Cold read", "Delivery per CPU second", "Cold read per CPU second"} {
 			r := slices.Sorted(slices.Values(ratios[step]))
 			fmt.Printf("| %s, %s | %.2f | %.2f to %.2f |\n", name, c.name, r[len(r)/2], r[0], r[len(r)-1])
 		}

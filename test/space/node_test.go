@@ -1,10 +1,13 @@
 package space
 
 import (
+	"bytes"
 	"os"
 	"path/filepath"
+	"slices"
 	"testing"
 
+	"pillarbox/objstore/compress"
 	"pillarbox/test/harness"
 )
 
@@ -42,6 +45,28 @@ func TestSpacePerByte(t *testing.T) {
 				t.Errorf("the limit is %.2f", c.limit)
 			}
 		}
+	}
+}
+
+func TestBase64CodecOnRealMail(t *testing.T) {
+	var frames, before, after int
+	for _, m := range realMail(t) {
+		for block := range slices.Chunk(m.body, compress.BlockSize) {
+			frame, compressed := compress.Base64.Append(nil, block)
+			if !compressed || !compress.IsBase64(frame) {
+				continue
+			}
+			got := make([]byte, len(block))
+			check(t, compress.Expand(got, frame))
+			zstd, _ := compress.Append(nil, block)
+			if !bytes.Equal(got, block) || len(frame) > len(zstd) {
+				t.Errorf("a block of %s has changed, or takes %d bytes instead of %d", m.name, len(frame), len(zstd))
+			}
+			frames, before, after = frames+1, before+len(zstd), after+len(frame)
+		}
+	}
+	if t.Logf("%d base64 frames take %d bytes instead of %d", frames, after, before); frames == 0 {
+		t.Error("no block was decoded")
 	}
 }
 
