@@ -35,10 +35,10 @@ func trashCommand() *cli.Command {
 			},
 			{
 				Name: "restore", Usage: "restore the deleted files and folders at or below a path", ArgsUsage: "PATH",
-				Description: "Restored files keep their names, flags, keywords, owners and times. Existing files are never replaced, " +
+				Description: "Restored files keep their flags, keywords, owners and times. Existing files are never replaced, " +
 					"so the command can be repeated.",
 				Flags: flags(dryRun(),
-					&cli.StringFlag{Name: "to", Usage: "restore only messages, into this Maildir++ `FOLDER` of their account or the folder at an absolute path"},
+					&cli.StringFlag{Name: "to", Usage: "restore only messages, into this `FOLDER` of their account or the folder at an absolute path"},
 					&cli.BoolFlag{Name: "keep-deleted-flag", Usage: `keep the \Deleted flag that IMAP clients set before an expunge`}),
 				Action: withTrash(restoreTrash),
 			},
@@ -147,6 +147,9 @@ func writeRestored(w io.Writer, r trash.Restored, dryRun bool) error {
 	}
 	for _, it := range r.Failed {
 		_, _ = fmt.Fprintf(w, "failed %s: %s\n", terminal.Quote(it.Path), terminal.Escape(it.Error))
+	}
+	for _, note := range r.Notes {
+		_, _ = fmt.Fprintln(w, "note:", note)
 	}
 	_, err := fmt.Fprintf(w, "files %s: %d (%s); directories: %d; skipped: %d\n", verb, len(r.Restored), humanize.IBytes(size), r.Directories, len(r.Existing))
 	return err

@@ -1,6 +1,7 @@
 package e2e
 
 import (
+	"cmp"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -15,6 +16,8 @@ import (
 const dovecotPassword = "secret"
 
 type dovecot struct {
+	expected *regexp.Regexp // replaces slow in checkLog
+
 	imap, pop3, lmtp int
 	conf, log        string
 }
@@ -106,7 +109,7 @@ var slow = regexp.MustCompile(`Warning: .*(took \d+ seconds|was locked for \d+ s
 
 func (d *dovecot) checkLog(t *testing.T) {
 	t.Helper()
-	cleanLog(t, d.log, slow, "Error:", "Corrupted", "Panic:", "Fatal:", "Warning:")
+	cleanLog(t, d.log, cmp.Or(d.expected, slow), "Error:", "Corrupted", "Panic:", "Fatal:", "Warning:")
 }
 
 // login opens an IMAP connection that ends with the test.

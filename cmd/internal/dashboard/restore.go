@@ -83,6 +83,7 @@ type restoreStatus struct {
 
 	Ended                      time.Time
 	Restored, Existing, Failed int
+	Notes                      []string
 	Failures                   []trash.Item // the first ones
 	Err                        error
 }
@@ -132,7 +133,7 @@ func (r *restores) start(m *trash.Mount, sel selection, actor string) (<-chan st
 		defer r.mu.Unlock()
 		*status = restoreStatus{
 			Ended: time.Now(), Restored: len(result.Restored), Existing: len(result.Existing), Failed: len(result.Failed),
-			Failures: result.Failed[:min(len(result.Failed), maxFailures)], Err: err,
+			Failures: result.Failed[:min(len(result.Failed), maxFailures)], Notes: result.Notes, Err: err,
 		}
 	})
 	return done, nil

@@ -3,6 +3,7 @@ package maildir
 
 import (
 	"fmt"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -16,6 +17,11 @@ const (
 	// KeywordsFile names the keyword letters of a folder.
 	KeywordsFile = "dovecot-keywords"
 )
+
+var dboxFile = regexp.MustCompile(`/(dbox-Mails/u|storage/m)\.\d+$`)
+
+// IsDboxFile reports whether a path is that of mail in sdbox or mdbox, Dovecot's alternatives to Maildir.
+func IsDboxFile(path string) bool { return dboxFile.MatchString(path) }
 
 // EncodeName converts a folder's name from UTF-8 to modified UTF-7.
 func EncodeName(name string) string {

@@ -60,6 +60,7 @@ func (r *restore) create(ctx context.Context, d *directory) error {
 	}
 	if err == nil && made {
 		r.result.Directories++
+		r.made[d.path] = true
 		err = r.restoreControl(ctx, d)
 	}
 	for _, part := range maildirParts {
@@ -77,8 +78,15 @@ func (r *restore) create(ctx context.Context, d *directory) error {
 // restoreControl gives a new directory its mail server's files. Dovecot rebuilds a
 // Maildir's indexes, and it marks the index of a folder that it deletes as unusable.
 func (r *restore) restoreControl(ctx context.Context, d *directory) error {
+	d.unindexed = d.isMaildir() || d.byServer
+	if !d.unindexed {
+		var err error
+		if d.unindexed, err = r.indexDeleted(ctx, d); err != nil {
+			return fmt.Errorf("read the index in %s: %w", d.path, err)
+		}
+	}
 	for _, f := range d.control {
-		if f.isIndex() && (d.isMaildir() || d.byServer) {
+		if f.isIndex() && d.unindexed {
 			continue
 		}
 		if err := r.copyFile(ctx, f, d.path, f.Name); err != nil && !errors.Is(err, unix.EEXIST) {

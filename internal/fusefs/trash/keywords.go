@@ -13,12 +13,13 @@ import (
 	"golang.org/x/sys/unix"
 
 	"pillarbox/internal/fusefs/maildir"
+	"pillarbox/internal/fusefs/mountpoint"
 )
 
 const (
-	keywordsLock = "dovecot-uidlist.lock" // Dovecot holds it to change maildir.KeywordsFile
-	lockTimeout  = 2 * time.Minute
-	maxKeywords  = 1 << 20 // bytes of maildir.KeywordsFile
+	uidListLock = "dovecot-uidlist.lock" // Dovecot holds it to change the UID list or the keywords
+	lockTimeout = 2 * time.Minute
+	maxKeywords = 1 << 20 // bytes of maildir.KeywordsFile
 )
 
 // letterMap translates the keyword letters of one folder to those of another.
@@ -38,23 +39,47 @@ func readKeywords(dir *os.File) (maildir.Keywords, error) {
 	return maildir.ParseKeywords(string(text)), errors.Join(err, f.Close())
 }
 
-func (r *restore) keywordsOf(ctx context.Context, d *directory) (k maildir.Keywords, err error) {
-	if !d.removed() {
-		err = r.inDir(d.path, func(dir *os.File) (err error) {
+const noteKeywords = "the names of some keywords are not in their folder; with Dovecot's CONTROL option, restore the whole account without --to"
+
+// keywordSource is where the letters of a message are defined.
+type keywordSource struct {
+	folder  *directory
+	deleted *file // nil for the folder's live file
+}
+
+// keywordSourceOf finds the file that was current when a message was deleted. A removal of
+// the folder's contents may have taken that file first.
+func keywordSourceOf(message *file) keywordSource {
+	s := keywordSource{folder: message.dir.parent}
+	for _, f := range s.folder.keywords {
+		sameRemoval := message.dir.removed() && time.Duration(message.Deleted-f.Deleted) < removalTime
+		if f.Deleted >= message.Deleted || s.deleted == nil && (s.folder.removed() || sameRemoval) {
+			s.deleted = f
+		}
+	}
+	return s
+}
+
+func (r *restore) keywordsOf(ctx context.Context, s keywordSource) (k maildir.Keywords, err error) {
+	if s.deleted == nil && !s.folder.removed() {
+		err = r.inDir(s.folder.path, func(dir *os.File) (err error) {
 			k, err = readKeywords(dir)
 			return err
 		})
+	}
+	if s.deleted == nil && err == nil && k == (maildir.Keywords{}) && len(s.folder.keywords) > 0 {
+		s.deleted = s.folder.keywords[0]
+	}
+	if s.deleted == nil {
 		return k, err
 	}
 	var text strings.Builder
-	if i := slices.IndexFunc(d.control, func(f *file) bool { return f.Name == maildir.KeywordsFile }); i >= 0 {
-		err = r.read(ctx, &text, d.control[i], maxKeywords)
-	}
+	err = r.read(ctx, &text, s.deleted, maxKeywords)
 	return maildir.ParseKeywords(text.String()), err
 }
 
 // translateKeywords returns a message's flags with the keyword letters of its new folder.
-func (r *restore) translateKeywords(ctx context.Context, flags string, from *directory, to *folder) (string, error) {
+func (r *restore) translateKeywords(ctx context.Context, flags string, from keywordSource, to *folder) (string, error) {
 	if to.letters[from] == nil {
 		to.letters[from] = letterMap{}
 	}
@@ -66,7 +91,10 @@ func (r *restore) translateKeywords(ctx context.Context, flags string, from *dir
 				letters[letter], err = r.addKeyword(ctx, to.path, names[letter-'a'], letter)
 			}
 			if err != nil {
-				return "", fmt.Errorf("copy the keywords of %s: %w", from.path, err)
+				return "", fmt.Errorf("copy the keywords of %s: %w", from.folder.path, err)
+			}
+			if names[letter-'a'] == "" && (r.To.isSet() || mountpoint.Within(r.Path, from.folder.path)) {
+				r.note(noteKeywords)
 			}
 		}
 		if isKeywordLetter(letter) {
@@ -84,7 +112,7 @@ func (r *restore) addKeyword(ctx context.Context, path, name string, letter rune
 	}
 	i := -1
 	err := r.inDir(path, func(dir *os.File) error {
-		return withKeywordsLock(ctx, dir, func() error {
+		return withUIDListLock(ctx, dir, func() error {
 			k, err := readKeywords(dir)
 			if err != nil {
 				return err
@@ -127,13 +155,13 @@ func (r *restore) writeKeywords(ctx context.Context, dir *os.File, k maildir.Key
 	return os.NewSyscallError("rename", unix.Renameat(fd, temporary, fd, maildir.KeywordsFile))
 }
 
-func withKeywordsLock(ctx context.Context, dir *os.File, fn func() error) error {
+func withUIDListLock(ctx context.Context, dir *os.File, fn func() error) error {
 	ctx, cancel := context.WithTimeout(ctx, lockTimeout)
 	defer cancel()
 	for {
-		lock, err := openAt(dir, keywordsLock, unix.O_CREAT|unix.O_EXCL|unix.O_WRONLY, 0o644)
+		lock, err := openAt(dir, uidListLock, unix.O_CREAT|unix.O_EXCL|unix.O_WRONLY, 0o644)
 		if err == nil {
-			return errors.Join(lock.Close(), fn(), unix.Unlinkat(int(dir.Fd()), keywordsLock, 0))
+			return errors.Join(lock.Close(), fn(), unix.Unlinkat(int(dir.Fd()), uidListLock, 0))
 		}
 		if !errors.Is(err, unix.EEXIST) {
 			return err
@@ -141,7 +169,7 @@ func withKeywordsLock(ctx context.Context, dir *os.File, fn func() error) error 
 		select {
 		case <-time.After(50 * time.Millisecond):
 		case <-ctx.Done():
-			return fmt.Errorf("wait for the lock %s in %s: %w", keywordsLock, dir.Name(), context.Cause(ctx))
+			return fmt.Errorf("wait for the lock %s in %s: %w", uidListLock, dir.Name(), context.Cause(ctx))
 		}
 	}
 }

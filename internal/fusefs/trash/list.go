@@ -1,19 +1,10 @@
 package trash
 
 import (
-	"bytes"
-	"cmp"
 	"context"
-	"io"
-	"mime"
-	"net/mail"
 	"path/filepath"
 	"slices"
 	"time"
-
-	"golang.org/x/text/encoding/htmlindex"
-
-	"pillarbox/objstore"
 )
 
 // Item is a deleted file.
@@ -58,41 +49,4 @@ func (m *Mount) List(ctx context.Context, p Period, headers bool) ([]Item, error
 	})
 	slices.SortStableFunc(items, func(a, b Item) int { return a.Deleted.Compare(b.Deleted) })
 	return items, err
-}
-
-// ReadHeaders fills in the sender and subject of an item from List, or its Error.
-// It ignores files that are not messages.
-func (m *Mount) ReadHeaders(ctx context.Context, it *Item) {
-	if f := it.file; f.isMessage() && f.Attr.Mode&objstore.ModeType == objstore.ModeRegular {
-		if err := m.readHeaders(ctx, f, it); err != nil {
-			it.Error = err.Error()
-		}
-	}
-}
-
-func (m *Mount) readHeaders(ctx context.Context, f *file, it *Item) error {
-	const maxHeader = 256 << 10
-	var start bytes.Buffer
-	if err := m.read(ctx, &start, f, maxHeader); err != nil {
-		return err
-	}
-	message, err := mail.ReadMessage(&start)
-	if err != nil {
-		return err
-	}
-	it.From, it.Subject = decodeHeader(message.Header.Get("From")), decodeHeader(message.Header.Get("Subject"))
-	return nil
-}
-
-// decodeHeader decodes encoded words, or returns the value as it is if that fails.
-func decodeHeader(value string) string {
-	decoder := mime.WordDecoder{CharsetReader: func(charset string, in io.Reader) (io.Reader, error) {
-		encoding, err := htmlindex.Get(charset)
-		if err != nil {
-			return nil, err
-		}
-		return encoding.NewDecoder().Reader(in), nil
-	}}
-	decoded, _ := decoder.DecodeHeader(value)
-	return cmp.Or(decoded, value)
 }

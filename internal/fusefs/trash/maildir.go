@@ -61,14 +61,21 @@ func (f Folder) check(m *Mount) error {
 // folder is a live Maildir folder that receives messages.
 type folder struct {
 	path     string
-	messages map[string]bool          // names without flags
-	letters  map[*directory]letterMap // by the folder that messages come from
+	messages map[string]bool // names without flags
+	letters  map[keywordSource]letterMap
 	err      error
 }
+
+const noteMoved = "skipped messages that are still in another folder; to restore them too, use --to"
 
 // planMessage is plan for a message. Its flags may differ from those of a message that
 // exists, and its keyword letters are valid only in its old folder.
 func (r *restore) planMessage(ctx context.Context, j *job) error {
+	// The leader takes the unlink of a slow move for a deletion.
+	if j.Attr.Nlink > 0 && !j.file.dir.removed() && !r.To.isSet() && r.Path != j.path() {
+		r.note(noteMoved)
+		return unix.EEXIST
+	}
 	source := j.file.dir.parent
 	path, err := r.prepareFolder(ctx, j.file.dir)
 	if err != nil {
@@ -77,26 +84,29 @@ func (r *restore) planMessage(ctx context.Context, j *job) error {
 	j.dir = filepath.Join(path, filepath.Base(j.dir))
 	to := r.folders[path]
 	if to == nil {
-		to = &folder{path: path, messages: map[string]bool{}, letters: map[*directory]letterMap{}}
+		to = &folder{path: path, messages: map[string]bool{}, letters: map[keywordSource]letterMap{}}
 		r.folders[path], to.err = to, r.readFolder(to)
 	}
 	base, flags, hasFlags := strings.Cut(j.name, maildir.FlagsMark)
 	if to.err != nil {
 		return to.err
-	} else if to.messages[base] {
+	} else if to.messages[unmarkedName(base)] {
 		return unix.EEXIST
 	}
-	to.messages[base] = true
+	to.messages[unmarkedName(base)] = true
+	if source.path == path && hasHiddenUID(j.file) {
+		base = markedName(base, j.file)
+	}
 	if !r.KeepDeleted {
 		flags = strings.ReplaceAll(flags, "T", "")
 	}
-	if strings.ContainsFunc(flags, isKeywordLetter) && !r.DryRun && (source.removed() || source.path != path) {
-		if flags, err = r.translateKeywords(ctx, flags, source, to); err != nil {
+	if strings.ContainsFunc(flags, isKeywordLetter) && !r.DryRun && (source.removed() || source.path != path || len(source.keywords) > 0) {
+		if flags, err = r.translateKeywords(ctx, flags, keywordSourceOf(j.file), to); err != nil {
 			return err
 		}
 	}
-	if hasFlags {
-		j.name = base + maildir.FlagsMark + flags
+	if j.name = base; hasFlags {
+		j.name += maildir.FlagsMark + flags
 	}
 	return nil
 }
@@ -107,16 +117,21 @@ func (r *restore) prepareFolder(ctx context.Context, dir *directory) (path strin
 	if !r.To.isSet() {
 		return top.path, r.ensure(ctx, dir)
 	}
-	if path = r.To.path; path == "" {
-		if strings.HasPrefix(filepath.Base(top.path), ".") && top.parent != nil && !r.isMaildirTop(top) {
-			top = top.parent
+	parent, levels := filepath.Dir(r.To.path), []string{filepath.Base(r.To.path)}
+	if r.To.path == "" {
+		top = r.inboxOf(top)
+		parent, levels, err = top.path, []string{r.To.name}, r.ensure(ctx, top)
+		if r.To.name != "." && r.nestsFolders(top) {
+			levels = strings.Split(r.To.name[1:], ".")
 		}
-		path, err = filepath.Join(top.path, r.To.name), r.ensure(ctx, top)
 	}
-	if err != nil || r.DryRun || r.folders[path] != nil {
+	if path = filepath.Join(parent, filepath.Join(levels...)); err != nil || r.DryRun || r.folders[path] != nil {
 		return path, err
 	}
-	err = r.makeLike(ctx, filepath.Dir(path), filepath.Base(path))
+	if path == parent {
+		levels = nil
+	}
+	err = r.makeLike(ctx, parent, levels...)
 	for _, part := range maildirParts {
 		if err == nil {
 			err = r.makeLike(ctx, path, part)
@@ -128,10 +143,36 @@ func (r *restore) prepareFolder(ctx context.Context, dir *directory) (path strin
 	return path, err
 }
 
-// isMaildirTop tells a Maildir such as ~/.maildir from a Maildir++ folder.
-func (r *restore) isMaildirTop(d *directory) bool {
-	_, _, err := lstat(filepath.Join(d.parent.path, "cur"))
-	return err != nil && !d.parent.isMaildir()
+// inboxOf returns the top of the Maildir that holds a folder.
+func (r *restore) inboxOf(folder *directory) *directory {
+	for d := folder; d.parent != nil && d != r.account; d = d.parent {
+		if d.parent.isMaildir() || exists(d.parent.path, "cur") {
+			folder = d.parent
+		}
+	}
+	return folder
+}
+
+// nestsFolders reports whether a Maildir has Dovecot's LAYOUT=fs: its folders' names begin with no dot.
+func (r *restore) nestsFolders(top *directory) bool {
+	nests, known := r.nested[top]
+	if known {
+		return nests
+	}
+	plain := map[bool]int{}
+	entries, _ := os.ReadDir(top.path) // a dry run has not created it
+	for _, e := range entries {
+		if e.IsDir() && exists(top.path, e.Name()+"/cur") {
+			plain[e.Name()[0] != '.']++
+		}
+	}
+	for _, d := range top.children {
+		if d.isMaildir() {
+			plain[filepath.Base(d.path)[0] != '.']++
+		}
+	}
+	r.nested[top] = plain[true] > plain[false]
+	return r.nested[top]
 }
 
 // markFolder creates the empty file that identifies a Maildir++ folder.
@@ -163,7 +204,7 @@ func (r *restore) readFolder(f *folder) error {
 			names, err := dir.Readdirnames(-1)
 			for _, name := range names {
 				base, _, _ := strings.Cut(name, maildir.FlagsMark)
-				f.messages[base] = true
+				f.messages[unmarkedName(base)] = true
 			}
 			return err
 		})

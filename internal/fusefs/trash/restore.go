@@ -1,6 +1,7 @@
 package trash
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"os"
@@ -12,6 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"pillarbox/internal/audit"
+	"pillarbox/internal/fusefs/maildir"
 	"pillarbox/objstore"
 )
 
@@ -39,7 +41,8 @@ type Restored struct {
 	Existing []Item `json:"existing"` // left in the trash, because the name is taken
 	Failed   []Item `json:"failed"`   // left in the trash
 
-	Directories int `json:"directories"` // created
+	Directories int      `json:"directories"`     // created
+	Notes       []string `json:"notes,omitempty"` // what the admin still has to know or do
 }
 
 type restore struct {
@@ -51,6 +54,9 @@ type restore struct {
 	ready   map[*directory]error // directories that exist, or why not
 	folders map[string]*folder   // by path
 	claimed map[string]bool      // paths of other files
+	made    map[string]bool      // paths of the directories that were created
+	nested  map[*directory]bool  // see nestsFolders
+	account *directory           // the top of the current volume
 
 	encrypted map[objstore.VolumeID]bool
 }
@@ -60,16 +66,25 @@ type restore struct {
 func (m *Mount) Restore(ctx context.Context, opt RestoreOptions) (Restored, error) {
 	r := &restore{
 		Mount: m, RestoreOptions: opt, result: Restored{Restored: []Item{}, Existing: []Item{}, Failed: []Item{}}, gone: removal{}, ready: map[*directory]error{},
-		encrypted: map[objstore.VolumeID]bool{},
+		encrypted: map[objstore.VolumeID]bool{}, nested: map[*directory]bool{},
 	}
 	if err := opt.To.check(m); err != nil {
 		return r.result, err
 	}
 	err := m.eachTree(ctx, func(t *tree) error { return r.tree(ctx, t) })
+	if len(r.result.Restored)+len(r.result.Failed) == 0 && m.hasMdbox() {
+		r.note(noteMdbox)
+	}
 	if !opt.DryRun {
 		m.record(ctx, audit.TrashRestore, opt.Period, len(r.result.Restored), err)
 	}
 	return r.result, err
+}
+
+func (r *restore) note(text string) {
+	if !slices.Contains(r.result.Notes, text) {
+		r.result.Notes = append(r.result.Notes, text)
+	}
 }
 
 // job is a file and the place that it goes to.
@@ -80,13 +95,19 @@ type job struct {
 }
 
 func (r *restore) tree(ctx context.Context, t *tree) error {
-	r.folders, r.claimed = map[string]*folder{}, map[string]bool{}
+	r.folders, r.claimed, r.made, r.account = map[string]*folder{}, map[string]bool{}, map[string]bool{}, t.top
 	files := slices.DeleteFunc(slices.Clone(t.files), func(f *file) bool {
 		return f.isControl() || !r.selects(r.Period, f.path(), f.Deleted) || r.To.isSet() && !f.isMessage() ||
 			r.Shallow && f.item().Folder != r.Path
 	})
 	r.total += int64(len(files))
 	var batch []*job
+	if slices.ContainsFunc(files, (*file).conflicts) { // a part of the mail would not match its indexes
+		for _, f := range files {
+			batch = append(batch, &job{f, f.dir.path, f.Name, errDboxConflict})
+		}
+		return r.run(ctx, batch)
+	}
 	var size uint64
 	for _, f := range files {
 		batch, size = append(batch, r.plan(ctx, f)), size+f.Attr.Size
@@ -118,6 +139,12 @@ func (r *restore) plan(ctx context.Context, f *file) *job {
 		if _, err := os.Lstat(f.path()); err == nil || r.claimed[f.path()] {
 			j.err = unix.EEXIST
 		}
+		switch dbox := maildir.IsDboxFile(f.path()); {
+		case dbox && r.claimed[f.path()]:
+			j.err = errDboxConflict
+		case dbox && !r.DryRun && (!r.made[j.dir] || f.dir.unindexed):
+			r.note(noteResync)
+		}
 		r.claimed[f.path()] = true
 	}
 	if j.err == nil {
@@ -126,19 +153,42 @@ func (r *restore) plan(ctx context.Context, f *file) *job {
 	return j
 }
 
-// run copies the files of a batch, makes them durable, and removes their entries.
-func (r *restore) run(ctx context.Context, batch []*job) error {
-	var copies errgroup.Group
-	copies.SetLimit(copyWorkers)
-	for _, j := range batch {
-		if j.err == nil && !r.DryRun {
+// copyFolder copies the messages of one folder, or other files if folder is empty.
+func (r *restore) copyFolder(ctx context.Context, folder string, jobs []*job) {
+	err := r.withNewUIDs(ctx, folder, jobs, func() {
+		var copies errgroup.Group
+		copies.SetLimit(copyWorkers)
+		for _, j := range jobs {
 			copies.Go(func() error {
 				j.err = r.copyFile(ctx, j.file, j.dir, j.name)
 				return nil
 			})
 		}
+		_ = copies.Wait() // the jobs hold the errors
+	})
+	if err == nil && folder != "" {
+		err = r.requestRecount(folder)
 	}
-	_ = copies.Wait() // the jobs hold the errors
+	for _, j := range jobs {
+		j.err = cmp.Or(j.err, err)
+	}
+}
+
+// run copies the files of a batch, makes them durable, and removes their entries.
+func (r *restore) run(ctx context.Context, batch []*job) error {
+	byFolder := map[string][]*job{}
+	for _, j := range batch {
+		folder := ""
+		if j.isMessage() {
+			folder = filepath.Dir(j.dir)
+		}
+		if j.err == nil && !r.DryRun {
+			byFolder[folder] = append(byFolder[folder], j)
+		}
+	}
+	for folder, jobs := range byFolder {
+		r.copyFolder(ctx, folder, jobs)
+	}
 	if err := context.Cause(ctx); err != nil {
 		return err
 	}

@@ -14,21 +14,26 @@ import (
 // lostDir receives the entries whose directory is unknown, below the account's top.
 const lostDir = "lost+found"
 
+const courierUIDs = "courierimapuiddb"
+
 // directory is a live or a removed directory.
 type directory struct {
 	path   string
 	parent *directory // nil for the mount point, and may be nil for a live directory
 
+	keywords []*file // its deleted maildir.KeywordsFile, newest first
+
 	// The rest describes a removed directory.
-	attr     objstore.Attr
-	volume   objstore.VolumeID // that has its entries
-	entries  []objstore.TrashID
-	deleted  int64
-	byServer bool // Dovecot deleted it, or a directory above
-	children []*directory
-	control  []*file // newest first
-	users    int     // children and other files that are still in the trash
-	finished bool    // restored or purged; its entries go with its last user
+	attr      objstore.Attr
+	volume    objstore.VolumeID // that has its entries
+	entries   []objstore.TrashID
+	deleted   int64
+	byServer  bool // Dovecot deleted it, or a directory above
+	unindexed bool // it was restored without its index
+	children  []*directory
+	control   []*file // newest first
+	users     int     // children and other files that are still in the trash
+	finished  bool    // restored or purged; its entries go with its last user
 }
 
 func (d *directory) removed() bool { return d.attr.Ino != 0 }
@@ -55,7 +60,7 @@ func (f *file) isMessage() bool {
 // isControl reports whether a mail server derives the file from a folder's contents.
 // Such a file is valid only in the directory that it was made for.
 func (f *file) isControl() bool {
-	return f.isIndex() || slices.ContainsFunc([]string{"dovecot-uidlist", maildir.KeywordsFile, "dovecot-uidvalidity", "courierimapuiddb"},
+	return f.isIndex() || slices.ContainsFunc([]string{maildir.UIDListFile, maildir.KeywordsFile, "dovecot-uidvalidity", courierUIDs},
 		func(prefix string) bool { return strings.HasPrefix(f.Name, prefix) })
 }
 
@@ -97,6 +102,9 @@ func newTree(vol objstore.VolumeID, entries []objstore.TrashEntry, live map[objs
 }
 
 func (t *tree) add(f *file) {
+	if f.Name == maildir.KeywordsFile {
+		f.dir.keywords = append(f.dir.keywords, f)
+	}
 	if f.isControl() && f.dir.removed() {
 		f.dir.control = append(f.dir.control, f)
 		return

@@ -2,6 +2,7 @@ package trash
 
 import (
 	"context"
+	"errors"
 	"maps"
 	"os"
 	"path/filepath"
@@ -9,6 +10,9 @@ import (
 	"strings"
 	"time"
 
+	"golang.org/x/text/unicode/norm"
+
+	"pillarbox/internal/fusefs/maildir"
 	"pillarbox/internal/fusefs/mountpoint"
 	"pillarbox/objstore"
 )
@@ -28,8 +32,36 @@ func (m *Mount) concerns(dir string) bool {
 }
 
 // eachTree calls fn for each volume that may have trash at the path, the root volume last.
-// It fails with objstore.NotFound if the path neither exists nor is in the trash.
+// It fails with objstore.NotFound if the path neither exists nor is in the trash, under any spelling.
 func (m *Mount) eachTree(ctx context.Context, fn func(*tree) error) error {
+	given := m.Path
+	for _, m.Path = range spellings(given) {
+		if err := m.eachTreeAtPath(ctx, fn); !errors.Is(err, errNoSuchPath) {
+			return err
+		}
+	}
+	m.Path = given
+	return &notFoundError{given}
+}
+
+// spellings returns a path, and the directories that its missing part names as an IMAP folder:
+// in modified UTF-7, and as Maildir++ joins its levels.
+func spellings(path string) []string {
+	dir := path
+	for !exists(dir, ".") && dir != filepath.Dir(dir) {
+		dir = filepath.Dir(dir)
+	}
+	missing := maildir.EncodeName(norm.NFC.String(strings.TrimPrefix(path[len(dir):], "/")))
+	all := []string{path, filepath.Join(dir, missing)}
+	if missing != "" && exists(dir, "cur") {
+		all = append(all, filepath.Join(dir, "."+strings.ReplaceAll(strings.TrimPrefix(missing, "."), "/", ".")))
+	}
+	return slices.Compact(all)
+}
+
+var errNoSuchPath = errors.New("no such path")
+
+func (m *Mount) eachTreeAtPath(ctx context.Context, fn func(*tree) error) error {
 	root, accounts, err := m.rootTree(ctx)
 	if err != nil {
 		return err
@@ -54,7 +86,7 @@ func (m *Mount) eachTree(ctx context.Context, fn func(*tree) error) error {
 	if err := visit(root); err != nil || missing == nil {
 		return err
 	}
-	return &notFoundError{m.Path}
+	return errNoSuchPath
 }
 
 type notFoundError struct{ path string }
