@@ -35,6 +35,7 @@ func importCommand() *cli.Command {
 		Flags: []cli.Flag{
 			&cli.IntFlag{Name: "workers", Value: 8, Usage: "copy `N` files in parallel"},
 			&cli.StringFlag{Name: "mbox", Value: string(mailimport.Folders), Usage: "`LAYOUT` of mbox files: folders (one Maildir++ per user), account (SRC is one user's) or maildirs (one Maildir each, for a spool)"},
+			&cli.BoolFlag{Name: "no-convert", Usage: "copy the tree as it is, as for a restore: convert no mbox, and repair no Maildir"},
 			&cli.BoolFlag{Name: "delete", Usage: "remove files that an earlier run imported and SRC no longer has; other files in DST stay"},
 			&cli.BoolFlag{Name: "no-verify", Usage: "skip the final verification"},
 			&cli.BoolFlag{Name: "dry-run", Usage: "show the formats, folders and message counts, and change nothing"},
@@ -57,6 +58,9 @@ func runImport(c *cli.Context) error {
 	o := mailimport.Defaults(args[0], args[1])
 	o.Workers, o.Mbox, o.State = c.Int("workers"), mailimport.Layout(c.String("mbox")), c.String("state")
 	o.NoVerify, o.DryRun, o.Delete = c.Bool("no-verify"), c.Bool("dry-run"), c.Bool("delete")
+	if o.NoConvert = c.Bool("no-convert"); o.NoConvert && c.IsSet("mbox") {
+		return usageError("import: --mbox has no effect with --no-convert; give one of them")
+	}
 	if err := o.Validate(); err != nil {
 		return usageError("import: %w", err)
 	}

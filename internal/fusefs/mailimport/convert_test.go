@@ -108,6 +108,7 @@ func TestFolderLayouts(t *testing.T) {
 			".=1 .Archive.2020=1 ._old=1", "unconverted:empty warning:2020 warning:~old"},
 		"homes and stray files": {Folders, []string{"alice/mail/Sent", one, "bob/INBOX.mbox/mbox", one, "a", one, "b", one},
 			".=0 .a=1 .b=1 alice/mail/.Sent=1 alice/mail=0 bob=1", ""},
+		"a user named mail":   {Folders, []string{"alice/inbox", one, "mail/inbox", one}, "alice=1 mail=1", ""},
 		"users or folders":    {Folders, []string{"alice/Sent", one, "a", one}, ".=0 .a=1 .alice.Sent=1", "warning:src"},
 		"a folder named mbox": {Account, []string{"mbox", one}, ".=0 .mbox=1", ""},
 		"mail that no server sees": {Folders, []string{"cur/1700000000.a", one, "old", one, "7.a:2,S", mail("x"), "maildirsize", "1", ".R&D/new/2.a", one},

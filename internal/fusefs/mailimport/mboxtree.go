@@ -47,9 +47,12 @@ func (l *listing) looksLikeFolders() bool {
 // list finds the mbox files of a directory that are not converted yet.
 func (w *walker) list(path string, entries []fs.DirEntry) *listing {
 	l := &listing{path: path, entries: entries}
+	if l.isOtherLayout() {
+		return l
+	}
 	for _, d := range entries {
 		name, file := d.Name(), filepath.Join(path, d.Name())
-		if !d.Type().IsRegular() || w.converted[file] || isServerFile(file) || isClutter(name) {
+		if !d.Type().IsRegular() || w.converted[file] || isServerFile(file) || isClutter(name) || otherFile.MatchString(name) {
 			continue
 		}
 		switch c, err := sniff(file); {
@@ -92,7 +95,10 @@ func (w *walker) convert(dir *entry, entries []fs.DirEntry) error {
 	}
 	account := w.opt.Mbox == Account && dir.rel == "."
 	known := account || l.looksLikeFolders()
-	if !known && len(l.mboxes) == 0 {
+	if !account && l.isHome() && (dir.rel != "." || l.has(homeNames...) || len(l.mboxes) == 0) {
+		return w.convertHome(dir, l)
+	}
+	if !known && (len(l.mboxes) == 0 || dir.rel != "." && !l.holdsFolders()) {
 		return nil
 	}
 	t := &mailTree{owner: dir.st.Uid, all: account, certain: account || l.isUsers()}
@@ -181,8 +187,11 @@ func (w *walker) collectDir(t *mailTree, path string, parent []string) (whole bo
 	}
 	l, levels := w.list(path, entries), append(slices.Clip(parent), name)
 	home := !subfolders && (l.isUsers() || len(parent) > 0 && strings.EqualFold(name, "mail"))
-	if home && !t.certain {
+	if (home || !subfolders && l.isHome()) && !t.certain {
 		t.shared = true
+		return false
+	}
+	if !t.certain && !subfolders && !l.looksLikeFolders() && !l.holdsFolders() {
 		return false
 	}
 	before := *t

@@ -28,13 +28,14 @@ const (
 
 // Options say what to import. Start from Defaults.
 type Options struct {
-	Src, Dst string
-	Workers  int    // files copied at a time
-	Mbox     Layout // of several mbox files in one directory
-	NoVerify bool   // do not compare at the end
-	DryRun   bool   // only count
-	Delete   bool   // remove what earlier runs imported and the source no longer has
-	State    string // path of the journal; empty: one for Src and Dst below $XDG_STATE_HOME
+	Src, Dst  string
+	Workers   int    // files copied at a time
+	Mbox      Layout // of several mbox files in one directory
+	NoConvert bool   // copy every file unchanged, under its own name
+	NoVerify  bool   // do not compare at the end
+	DryRun    bool   // only count
+	Delete    bool   // remove what earlier runs imported and the source no longer has
+	State     string // path of the journal; empty: one for Src and Dst below $XDG_STATE_HOME
 
 	// Progress, if set, hears how many bytes of a stage are done. Called from
 	// several goroutines, one at a time.
@@ -59,6 +60,9 @@ func (o *Options) Validate() error {
 	src, err := resolved(o.Src)
 	if err != nil {
 		return fmt.Errorf("source: %w", err)
+	}
+	if st, err := os.Stat(src); o.NoConvert && err == nil && !st.IsDir() {
+		return fmt.Errorf("source %s is not a directory, which --no-convert needs", src)
 	}
 	dst, err := resolved(o.Dst)
 	if errors.Is(err, fs.ErrNotExist) {

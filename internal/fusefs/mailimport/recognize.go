@@ -18,7 +18,6 @@ var (
 	// changedColon matches the flags of a message whose name passed through a system
 	// without colons. U+F03A and U+F022 are the substitutes of Cygwin and of macOS on SMB.
 	changedColon = regexp.MustCompile(`(?:[;!_\x{f03a}\x{f022}\x{ff1a}]|%3[Aa])2(?:,|%2[Cc])([DFPRST]*[a-z]*)$`)
-	dboxFile     = regexp.MustCompile(`/(dbox-Mails/u|storage/m)\.\d+$`)
 )
 
 // isMaildir also recognizes a Maildir that lost its empty directories, as in an object store.
@@ -75,7 +74,7 @@ func isMboxIndex(name string) bool {
 func isServerFile(path string) bool {
 	name := filepath.Base(path)
 	return strings.HasPrefix(name, "dovecot.") || strings.HasPrefix(name, "dovecot-") || strings.HasPrefix(name, ".dovecot.") ||
-		slices.Contains([]string{".sieve", ".svbin"}, filepath.Ext(name)) || slices.Contains(subscriptionFiles, name) || dboxFile.MatchString(path)
+		slices.Contains([]string{".sieve", ".svbin"}, filepath.Ext(name)) || slices.Contains(subscriptionFiles, name) || maildir.IsDboxFile(path)
 }
 
 // whyUnconverted describes a file outside a Maildir that is copied as it is. It returns
@@ -95,6 +94,10 @@ func whyUnconverted(e *entry) string {
 	case e.inMaildir && (c.mbox || c.message):
 		return "mail outside cur and new, where no mail server looks"
 	case e.inMaildir:
+		return ""
+	case c.mbox:
+		return "it begins like an mbox, but is not among mail folders; to convert it, import it by itself"
+	case e.private && !c.message:
 		return ""
 	case c.empty:
 		return "an empty file"

@@ -102,7 +102,7 @@ func (r *run) countEntry(e *entry) {
 	if e.inMaildir && filepath.Base(e.rel) != filepath.Base(e.src) && e.kind != dirKind {
 		r.rep.Renamed++
 	}
-	if e.kind != dirKind && (!e.inMaildir || e.besideCur) {
+	if e.kind != dirKind && !r.opt.NoConvert && (!e.inMaildir || e.besideCur) {
 		if reason := whyUnconverted(e); reason != "" {
 			r.note(Notice{Kind: Unconverted, Path: e.src, Reason: reason})
 		}

@@ -34,6 +34,8 @@ type entry struct {
 
 	inMaildir            bool
 	isMaildir, besideCur bool     // it is a Maildir, or directly in one
+	isHome               bool     // see listing.isHome
+	private              bool     // in a home, and outside its mail directory
 	folder               string   // of an mbox: its name in IMAP
 	subscriptions        []string // of inboxKind
 }
@@ -112,9 +114,11 @@ func (w *walker) dir(e *entry, inMaildir bool) error {
 	if err := w.visit(e); err != nil {
 		return err
 	}
-	if e.isMaildir = isMaildir(e.src, list); e.isMaildir {
+	if e.isMaildir = isMaildir(e.src, list); w.opt.NoConvert {
+		inMaildir, err = inMaildir || e.isMaildir, nil
+	} else if e.isMaildir {
 		inMaildir, err = true, w.visit(&entry{kind: partsKind, src: e.src, rel: e.rel, st: e.st})
-	} else if err = nil; !inMaildir {
+	} else if err = nil; !inMaildir && !e.private {
 		err = w.convert(e, list)
 	}
 	if err != nil {
@@ -125,7 +129,7 @@ func (w *walker) dir(e *entry, inMaildir bool) error {
 		if w.converted[path] {
 			continue
 		}
-		if isClutter(d.Name()) && (!d.IsDir() || d.Name() == "__MACOSX") {
+		if !w.opt.NoConvert && isClutter(d.Name()) && (!d.IsDir() || d.Name() == "__MACOSX") {
 			w.note(Notice{Kind: Skipped, Path: path, Reason: "metadata of another system, not mail"})
 		} else if err := w.child(e, d.Name(), inMaildir); err != nil {
 			return err
@@ -136,6 +140,7 @@ func (w *walker) dir(e *entry, inMaildir bool) error {
 
 func (w *walker) child(parent *entry, name string, inMaildir bool) error {
 	e := &entry{src: filepath.Join(parent.src, name), rel: filepath.Join(parent.rel, name), inMaildir: inMaildir, besideCur: parent.isMaildir}
+	e.private = parent.private || parent.isHome && !isMailName(name)
 	if err := unix.Lstat(e.src, &e.st); err != nil {
 		w.fail(fmt.Errorf("lstat %s: %w", e.src, err))
 		return nil
@@ -152,13 +157,13 @@ func (w *walker) child(parent *entry, name string, inMaildir bool) error {
 		return w.visit(e)
 	}
 	box := filepath.Base(parent.src)
-	if inMaildir && (box == "cur" || box == "new") {
+	if inMaildir && !w.opt.NoConvert && (box == "cur" || box == "new") {
 		// Both spellings may exist, and then both are copied.
 		if fixed := maildirName(name); fixed != name && unix.Access(filepath.Join(parent.src, fixed), unix.F_OK) != nil {
 			e.rel = filepath.Join(parent.rel, fixed)
 		}
 	}
-	if strings.HasSuffix(name, ".lock") && (!inMaildir || box != "cur" && box != "new") {
+	if strings.HasSuffix(name, ".lock") && w.isLock(e, box) {
 		e.kind = lockKind
 		return w.visit(e)
 	}
