@@ -56,6 +56,22 @@ func (f *file) chargeQuota(ctx context.Context, off, n uint64, o WriteOptions) e
 	return nil
 }
 
+// CreateExempt is Create for a file that quotas must allow as they do an index. The leader goes by
+// the name, so the file starts under a temporary one that it exempts.
+func (fs *FS) CreateExempt(ctx context.Context, c objstore.Create) (objstore.Attr, *Handle, error) {
+	name := c.Name
+	c.Name = ".temp.dovecot" + name
+	a, h, err := fs.Create(ctx, c)
+	if err != nil {
+		return a, nil, err
+	}
+	if err := fs.Rename(ctx, objstore.Rename{OldParent: c.Parent, OldName: c.Name, NewParent: c.Parent, NewName: name, NoReplace: true}); err != nil {
+		h.Release()
+		return a, nil, err // Dovecot removes old temporary files
+	}
+	return a, h, nil
+}
+
 // StatFSAt is StatFS under the quotas that apply to an inode. The root directory always
 // shows the whole store.
 func (fs *FS) StatFSAt(ctx context.Context, ino objstore.Ino) (objstore.StatFS, error) {

@@ -66,7 +66,7 @@ func (r *raw) create(op string, in *fuse.CreateIn, name string, out *fuse.Create
 		return fuse.EAGAIN
 	}
 	l := r.lent(objstore.Ino(in.NodeId), name)
-	a, h, err := r.fs.Create(r.ctx, objstore.Create{
+	a, h, err := createFor(r.ctx, r.fs, in.Pid, objstore.Create{
 		Parent: objstore.Ino(in.NodeId), Name: name,
 		Mode: objstore.ModeRegular | in.Mode&0o7777, Uid: in.Uid, Gid: in.Gid,
 	})

@@ -110,8 +110,10 @@ func (o *OSD) Sync(ctx context.Context, pg uint32) error {
 // grows says whether a change needs room on the disk that is not given back. What is in the data pool has its room.
 func grows(c objstore.Change) bool {
 	switch c := c.(type) {
-	case objstore.Create, objstore.Link, objstore.Share, objstore.SetXattr, objstore.ReserveVolume, objstore.AttachVolume:
+	case objstore.Create, objstore.Link, objstore.Share, objstore.ReserveVolume, objstore.AttachVolume:
 		return true // not InitVolume: every start does that to the root, a full store's, too
+	case objstore.SetXattr:
+		return c.Name != quota.Attr // the admin of a full store must be able to limit an account
 	case objstore.Write:
 		for _, e := range c.Extents {
 			if e.Kind != objstore.Hole && e.Kind != objstore.Pooled {

@@ -12,6 +12,7 @@ func TestExempt(t *testing.T) {
 	for name, want := range map[string]bool{
 		"dovecot.index.log.newlock": true, "dovecot-uidlist.tmp": true, ".dovecot.lda-dupes": true, "subscriptions.lock": true,
 		"mailboxes.lockb62f7e2f4b6f9a56": true, "1700000000.P2.mx.locksmith.example": false,
+		".temp.mx.12.0a1b": true, ".temp.1700000000.P12Q0M3.mx": false,
 		"maildirfolder": true, "courierimapuiddb": true, "1700000000.M1P2_imapuid_0.mx": true,
 		"": false, "notes": false, "1700000000.M1P2.dovecot": false, "1700000000.M1P2.courier.example.org,S=10": false,
 	} {

@@ -2,7 +2,10 @@ package node
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"path"
+	"strings"
 
 	"pillarbox/cmd/internal/adminapi"
 	"pillarbox/internal/mon/moncmd"
@@ -55,7 +58,31 @@ func (s *Store) planQuota(ctx context.Context, c adminapi.QuotaChange) (plan adm
 		plan.SkipFeature = true
 		return plan, nil
 	}
-	return plan, s.checkQuotaDir(ctx, c.Dir)
+	if err := s.checkQuotaDir(ctx, c.Dir); err != nil || c.Dir.IsAccount() {
+		return plan, err
+	}
+	return plan, s.checkDomainMail(ctx, c.Dir)
+}
+
+// checkDomainMail fails for a home in the place of a domain, whose mail would lie outside all accounts.
+func (s *Store) checkDomainMail(ctx context.Context, dir quota.Dir) error {
+	first, err := s.Client.ReadDir(ctx, dir.Ino, 0, 1, false)
+	if err != nil {
+		return fmt.Errorf("%s: %w", dir.Path, err)
+	}
+	isHome := len(first) == 0 && strings.Contains(path.Base(dir.Path), "@")
+	for _, name := range []string{"cur", "new", ".maildir"} {
+		_, err := s.Client.Lookup(ctx, dir.Ino, name)
+		if err != nil && !errors.Is(err, objstore.NotFound) {
+			return fmt.Errorf("%s: %w", dir.Path, err)
+		}
+		isHome = isHome || err == nil
+	}
+	if !isHome {
+		return nil
+	}
+	return fmt.Errorf("%s is a home above the accounts, which are at depth %d, so a quota would not count the mail directly in it; "+
+		"keep the mail in a subdirectory such as Maildir, or use the mail server's quota: %w", dir.Path, s.Client.Map().VolumeDepth, objstore.Invalid)
 }
 
 // checkQuotaDir fails unless dir is an account, or a directory one level above the accounts.
