@@ -90,18 +90,19 @@ func TestFailedDiskOfOneOSD(t *testing.T) {
 	harness.Eventually(t, "osd.1 has flushed all bodies", func() bool {
 		return strings.Contains(strings.Join(strings.Fields(c.scrubChunks("1")), " "), "osd.1 12 ")
 	})
+	reader, _ := c.mount("mx2") // the writer has the small bodies in its cache
 	disk.fail()
 	for path, mark := range marks {
-		if data, err := readUncached(path); err != nil || !bytes.Contains(data, mark) {
+		if data, err := readUncached(reader + strings.TrimPrefix(path, s.point)); err != nil || !bytes.Contains(data, mark) {
 			t.Errorf("%s: %v, or other bytes", path, err)
 		}
 	}
+	s.blamesNoMail("osd.1 has")
 	if out, err := c.try("scrub", "--conf", c.admin); err == nil || strings.Contains(err.Error(), "good copy") {
 		t.Errorf("scrub: %v\n%s", err, out)
 	}
-	s.blamesNoMail("osd.1 has")
+	s.await("OSD_FAILED") // before any write
 	writeRandom(t, r, filepath.Join(s.point, "example.org/a/later"), 5000)
-	s.await("OSD_FAILED")
 	s.blamesNoMail("the OSD has failed")
 	c.all[2].Kill() // it cannot shut down cleanly
 }

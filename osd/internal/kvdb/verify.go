@@ -9,10 +9,11 @@ import (
 
 	"github.com/dgraph-io/badger/v4"
 	"github.com/dgraph-io/badger/v4/table"
+	"golang.org/x/sys/unix"
 )
 
 // Verify reads the manifest and every table from the disk, and fails the database if
-// one is damaged. It calls done with the size of each table, and stops if that fails.
+// one is damaged or unreadable. It calls done with the size of each table, and stops if that fails.
 // The caller must not close the database meanwhile.
 func (d *DB) Verify(done func(bytes int) error) error {
 	if err := d.Err(); err != nil {
@@ -65,7 +66,7 @@ func (d *DB) verifyManifest(files *dbFiles) error {
 }
 
 func (d *DB) failIfDamaged(err error) error {
-	if _, damaged := errors.AsType[*DatabaseError](err); damaged {
+	if _, damaged := errors.AsType[*DatabaseError](err); damaged || errors.Is(err, unix.EIO) {
 		return d.fail(err)
 	}
 	return err
