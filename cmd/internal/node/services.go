@@ -126,12 +126,11 @@ func (m *mount) serveS3(ctx context.Context) (*gateway.Server, error) {
 	if m.Local == nil {
 		return nil, nil
 	}
-	backend := gateway.Backend{FS: m.FS, Client: m.Client, Mount: m.fuse, Monitors: m.Command, Log: m.log}
 	addr := m.opt.S3.Addr
 	claim := addr + " " + m.home.Path
 	served, _ := os.ReadFile(m.home.File(s3AddrFile)) // missing if it has never served S3
 	if addr != "" {
-		g, err := gateway.Serve(ctx, m.opt.S3, backend)
+		g, err := gateway.Serve(ctx, m.opt.S3, m.gatewayBackend())
 		switch {
 		case err == nil:
 			if string(served) != claim {
@@ -146,8 +145,11 @@ func (m *mount) serveS3(ctx context.Context) (*gateway.Server, error) {
 		m.log.Warn("S3 is not served: the port is in use; choose another with --s3", "addr", addr)
 	}
 	m.noteS3Addr(os.Remove(m.home.File(s3AddrFile)))
-	backend.BindOnce(ctx)
 	return nil, nil
+}
+
+func (m *mount) gatewayBackend() gateway.Backend {
+	return gateway.Backend{FS: m.FS, Client: m.Client, Mount: m.fuse, Monitors: m.Command, Log: m.log}
 }
 
 func (m *mount) noteS3Addr(err error) {

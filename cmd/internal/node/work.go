@@ -93,6 +93,9 @@ func (m *mount) mount(ctx context.Context, signals <-chan os.Signal) (err error)
 	if m.Store, err = openUntilSignal(ctx, m.home, m.opt, signals); err != nil {
 		return err
 	}
+	if m.Local != nil {
+		m.gatewayBackend().BindOnce(ctx)
+	}
 	// A dead mount stays until now. The directory below it would accept mail that the new mount hides.
 	if err := mountpoint.Clear(m.opt.Point, m.opt.NonEmpty, m.log); err != nil {
 		return errors.Join(err, m.Close())

@@ -104,7 +104,7 @@ func Buckets(ctx context.Context, commands mon.S3Client) (buckets []s3.BucketInf
 }
 
 // BindOnce binds the grants and bucket records of an older release to their
-// directories. It is for a single-node store that does not serve S3.
+// directories. A single-node store calls it before programs can rename them.
 func (b Backend) BindOnce(ctx context.Context) { b.bind(ctx, b.gateway(s3.Options{}), bindWait) }
 
 // bind makes one attempt and reports whether it succeeded.
