@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -82,8 +83,16 @@ var (
 // Dovecot's CONTROL option. Only a new name then gives it a new UID.
 func hasHiddenUID(f *file) bool {
 	folder := f.dir.parent.path
-	indexed := filepath.Base(f.dir.path) == "cur" || strings.Contains(f.Name, ",W=")
+	indexed := strings.Contains(f.Name, ",W=") || filepath.Base(f.dir.path) == "cur" && (wasDelivered(f) || exists(folder, indexLog))
 	return indexed && !f.dir.removed() && !exists(folder, maildir.UIDListFile) && !exists(folder, courierUIDs)
+}
+
+// wasDelivered reports whether a file's name begins with the time at which it was written, as
+// delivery agents name messages. A tree that no mail server uses keeps its names.
+func wasDelivered(f *file) bool {
+	prefix, _, _ := strings.Cut(f.Name, ".")
+	seconds, err := strconv.ParseInt(prefix, 10, 64)
+	return err == nil && time.Unix(seconds, 0).Sub(time.Unix(0, f.Attr.Mtime)).Abs() < time.Hour
 }
 
 // markedName returns another unique name for a message, with the same sizes in it.
