@@ -59,6 +59,9 @@ func affectsData(ch objstore.Change) bool {
 	switch ch.(type) {
 	case objstore.Link, objstore.Remove, objstore.Rename:
 		return false
+	case objstore.Create, objstore.SetAttr, objstore.Write, objstore.Share, objstore.MoveChunk, objstore.Pack, objstore.SetXattr,
+		objstore.RemoveXattr, objstore.Purge, objstore.ReserveVolume, objstore.InitVolume, objstore.AttachVolume, objstore.SealVolume,
+		objstore.DropVolume, objstore.PendVolume, objstore.Reparent, objstore.FreeChunks, objstore.EmptyTrash:
 	}
 	return true
 }
