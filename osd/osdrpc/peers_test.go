@@ -216,7 +216,7 @@ func TestMessageSize(t *testing.T) {
 // A killed peer is known at once, and found again when it is back.
 func TestKilledPeer(t *testing.T) {
 	a, l := newAuthority(t), newListener(t)
-	s, addr := serve(t, a, 2, "", l, ServerOptions{})
+	s, addr := serve(t, a, 2, harness.FreePort(t), l, ServerOptions{})
 	c, lost := peerConns(t, a, map[int]string{2: addr})
 	for round := range uint64(3) {
 		deliver(t, c, 2, l.got, 10*round+1, 5*time.Second)
@@ -248,7 +248,7 @@ func TestKilledPeer(t *testing.T) {
 // When a peer calls, Retry reaches it without waiting for the next attempt.
 func TestRetry(t *testing.T) {
 	a, l := newAuthority(t), newListener(t)
-	s, addr := serve(t, a, 2, "", l, ServerOptions{})
+	s, addr := serve(t, a, 2, harness.FreePort(t), l, ServerOptions{})
 	c, lost := peerConns(t, a, map[int]string{2: addr})
 	deliver(t, c, 2, l.got, 1, 5*time.Second)
 	s.Stop()
@@ -400,7 +400,7 @@ func TestSilentPartition(t *testing.T) {
 func TestHungPeer(t *testing.T) {
 	t.Parallel()
 	a, l := newAuthority(t), newListener(t)
-	s, addr := serve(t, a, 2, "", l, ServerOptions{})
+	s, addr := serve(t, a, 2, harness.FreePort(t), l, ServerOptions{})
 	s.beat = time.Hour // it says one word and no more
 	c, lost := peerConns(t, a, map[int]string{2: addr})
 	deliver(t, c, 2, l.got, 1, 5*time.Second)

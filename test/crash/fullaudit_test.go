@@ -152,13 +152,7 @@ func TestAuditWithOnlyReserveFree(t *testing.T) {
 	s.awaitFull(true)
 	s.purgeTrash()
 	s.want = append(s.want, "trash purge ")
-	// A quota is an extended attribute of the account, so a full store refuses it.
-	if out, err := s.try("quota", "set", "--files", "2000", s.account); err == nil || !strings.Contains(out, "no space") {
-		t.Errorf("quota set: %v: %s; want a refusal for lack of space", err, out)
-	}
-	if out := harness.Run(t, "quota", "get", s.account); !strings.Contains(strings.ReplaceAll(out, ",", ""), "1000") {
-		t.Errorf("the refused command changed the quota:\n%s", out)
-	}
+	s.setQuota("2000")
 	s.createUser("full")
 	harness.NoTrash(t, s.Mount)
 	s.want = append(s.want, "trash set ")

@@ -75,7 +75,13 @@ func (p Probe) Dump() (keys map[string]string, indexes []uint64, err error) {
 	defer p.g.mu.RUnlock()
 	keys = map[string]string{}
 	err = p.g.st.Scan(nil, nil, func(k, v []byte) bool { keys[string(k)] = string(v); return true })
-	return keys, []uint64{p.g.committed, p.g.executed}, err
+	// Scan omits flushed bodies, and each member flushes at its own time.
+	listErr := p.g.st.BodyKeys(nil, func(k []byte) bool {
+		body, readErr := p.g.st.Get(k)
+		keys[string(k)], err = string(body), errors.Join(err, readErr)
+		return true
+	})
+	return keys, []uint64{p.g.committed, p.g.executed}, errors.Join(err, listErr)
 }
 
 // SetPulling marks a snapshot transfer as running or ended, and reports whether that is a change.
