@@ -101,9 +101,41 @@ func TestFailedDiskOfOneOSD(t *testing.T) {
 	if out, err := c.try("scrub", "--conf", c.admin); err == nil || strings.Contains(err.Error(), "good copy") {
 		t.Errorf("scrub: %v\n%s", err, out)
 	}
-	s.await("OSD_FAILED") // before any write
+	s.await("OSD_FAILED")
 	writeRandom(t, r, filepath.Join(s.point, "example.org/a/later"), 5000)
 	s.blamesNoMail("the OSD has failed")
+	c.all[2].Kill() // it cannot shut down cleanly
+}
+
+// A scrub finds the failed disk of an idle OSD, and mounts stop trusting that OSD's leases.
+func TestFailedDiskEndsLeases(t *testing.T) {
+	c := bareCluster(t)
+	disk := newLoopDisk(t, c.path("osd.1"))
+	c.found(3)
+	c.healthy(3)
+	writer, _ := c.mount("mx1")
+	remover, _ := c.mount("mx2")
+	r := harness.Rand(t)
+	var names []string
+	for _, account := range "abcdefghijkl" {
+		name := "/example.org/" + string(account) + "/message"
+		writeRandom(t, r, writer+name, 5000)
+		names = append(names, name)
+	}
+	c.scrubChunks("1")
+	disk.fail()
+	if out, err := c.try("scrub", "--conf", c.admin); err == nil {
+		t.Errorf("scrub succeeds:\n%s", out)
+	}
+	healthStore{cluster: c, target: []string{"--conf", c.admin}}.await("OSD_FAILED")
+	for _, name := range names {
+		if err := os.Remove(remover + name); err != nil {
+			t.Fatal(err)
+		}
+		if _, err := os.Stat(writer + name); !errors.Is(err, unix.ENOENT) {
+			t.Errorf("stat %s after its removal on another host: %v", name, err)
+		}
+	}
 	c.all[2].Kill() // it cannot shut down cleanly
 }
 

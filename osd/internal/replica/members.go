@@ -258,6 +258,10 @@ func osdIDs(members []uint64) []int {
 // tick advances Raft's time, and moves the membership towards the cluster map. Called with
 // mu held.
 func (g *Group) tick(m *objstore.Map, now int64) error {
+	// Another member takes over from a failed leader, whose heartbeats would keep old leases valid.
+	if g.err != nil && g.leads && !g.soleVoter() {
+		g.stopServing()
+	}
 	if g.rn == nil || g.err != nil {
 		return g.err
 	}
