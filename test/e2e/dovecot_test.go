@@ -6,6 +6,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"strings"
 	"testing"
 	"time"
 
@@ -85,7 +86,7 @@ service stats {
     mode = 0666
   }
 }
-`, s.sample(t, "`/etc/dovecot/dovecot.conf`")+"\n"+s.dovecotSettings, base, d.log, dovecotPassword, d.imap, d.pop3, d.lmtp), 0o644)
+`, strings.Replace(s.sample(t, "`/etc/dovecot/dovecot.conf`"), "%d/%n", cmp.Or(s.homes, "%d/%n"), 1)+"\n"+s.dovecotSettings, base, d.log, dovecotPassword, d.imap, d.pop3, d.lmtp), 0o644)
 	start(t, s, "dovecot-server", nil, "/usr/sbin/dovecot", "-F", "-c", d.conf)
 	t.Cleanup(func() {
 		if text, err := os.ReadFile(d.log); t.Failed() && err == nil {

@@ -27,6 +27,8 @@ type site struct {
 	stockPostfix bool
 	// dovecotSettings follow those of the manual.
 	dovecotSettings string
+	// homes replaces the manual's pattern for Dovecot's home directories below the mount point.
+	homes string
 	// net is the namespace of the site's servers, or nil for the test's own.
 	net *harness.Namespace
 }

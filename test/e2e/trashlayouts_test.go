@@ -87,10 +87,12 @@ func TestTrashLayoutsOnCluster(t *testing.T) {
 	testTrashLayouts(t, newTrashSite(t, true))
 }
 
+// compressed returns the settings with which Dovecot compresses new mail.
+func compressed(codec string) string {
+	return "\nprotocol imap {\nmail_plugins = quota zlib\n}\nplugin {\nzlib_save = " + codec + "\n}"
+}
+
 func testTrashLayouts(t *testing.T, s trashSite) {
-	compressed := func(codec string) string {
-		return "\nprotocol imap {\nmail_plugins = quota zlib\n}\nplugin {\nzlib_save = " + codec + "\n}"
-	}
 	for name, options := range map[string]string{
 		"plain": compressed("gz"), "nested": ":LAYOUT=fs" + compressed("zstd"), "index": ":INDEX=~/index" + compressed("bz2"),
 		"control": ":CONTROL=~/control:INDEX=~/index",
