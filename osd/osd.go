@@ -270,7 +270,7 @@ func (o *OSD) start(ctx context.Context, removing []engine.Span) error {
 	} else {
 		close(o.settled)
 	}
-	o.spawn(o.eng.RunRecount, o.eng.RunCompaction, o.eng.RunConversion, o.clock.Run)
+	o.spawn(o.eng.RunRecount, o.eng.RunCompaction, o.eng.RunErasure, o.eng.RunConversion, o.clock.Run)
 	if o.opt.ExpireTrash {
 		o.spawn(o.expirer.Run)
 	}

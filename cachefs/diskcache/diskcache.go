@@ -140,6 +140,7 @@ func Open(o Options) (*Cache, error) {
 	c.queue.init(o.Queue)
 	c.reopen()
 	c.wg.Go(c.writeLoop)
+	c.wg.Go(c.expireLoop)
 	return c, nil
 }
 

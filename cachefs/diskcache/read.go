@@ -129,13 +129,13 @@ func (c *Cache) Remove(id objstore.ChunkID) {
 // Drop removes what is cached of the inodes that in says.
 func (c *Cache) Drop(in func(objstore.Ino) bool) (files int, bytes int64, err error) {
 	for i := range shards {
-		n, size, serr := c.dropShard(i, in)
+		n, size, serr := c.dropShard(i, func(e entry) bool { ino, ok := inoOf(e.name); return ok && in(ino) })
 		files, bytes, err = files+n, bytes+size, errors.Join(err, serr)
 	}
 	return files, bytes, err
 }
 
-func (c *Cache) dropShard(i int, in func(objstore.Ino) bool) (files int, bytes int64, err error) {
+func (c *Cache) dropShard(i int, unwanted func(entry) bool) (files int, bytes int64, err error) {
 	root, release := c.root()
 	defer release()
 	if root == nil {
@@ -146,7 +146,7 @@ func (c *Cache) dropShard(i int, in func(objstore.Ino) bool) (files int, bytes i
 		return 0, 0, fmt.Errorf("list the cache: %w", err)
 	}
 	for _, e := range list {
-		if ino, ok := inoOf(e.name); !ok || !in(ino) {
+		if !unwanted(e) {
 			continue
 		}
 		if rerr := c.remove(root, i, e.name, e.size); rerr != nil {

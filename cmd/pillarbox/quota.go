@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"math"
+	"slices"
 	"strconv"
 	"text/tabwriter"
 
@@ -125,9 +126,24 @@ func runUsage(c *cli.Context) error {
 	return show(c, r, func(w io.Writer) error { return writeUsage(w, append(r.Accounts, total)...) })
 }
 
+func encryptionOf(e quota.Entry) string {
+	switch {
+	case e.Encrypted == nil:
+		return "-"
+	case *e.Encrypted:
+		return "yes"
+	}
+	return "no"
+}
+
 func writeUsage(w io.Writer, list ...quota.Entry) error {
 	t := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
-	_, _ = fmt.Fprintln(t, "USED\tQUOTA\tUSE%\tFILES\tMAX FILES\tPATH")
+	header := "USED\tQUOTA\tUSE%\tFILES\tMAX FILES"
+	withEncryption := slices.ContainsFunc(list, func(e quota.Entry) bool { return e.Encrypted != nil })
+	if withEncryption {
+		header += "\tENCRYPTED"
+	}
+	_, _ = fmt.Fprintln(t, header+"\tPATH")
 	for _, e := range list {
 		bytes, percent, files := "-", "-", "-"
 		if e.Limit.Bytes != 0 {
@@ -136,7 +152,11 @@ func writeUsage(w io.Writer, list ...quota.Entry) error {
 		if e.Limit.Files != 0 {
 			files = strconv.FormatUint(e.Limit.Files, 10)
 		}
-		_, _ = fmt.Fprintf(t, "%s\t%s\t%s\t%d\t%s\t%s\n", humanize.IBytes(e.Used.Bytes), bytes, percent, e.Used.Files, files, terminal.Quote(e.Path))
+		_, _ = fmt.Fprintf(t, "%s\t%s\t%s\t%d\t%s\t", humanize.IBytes(e.Used.Bytes), bytes, percent, e.Used.Files, files)
+		if withEncryption {
+			_, _ = fmt.Fprint(t, encryptionOf(e), "\t")
+		}
+		_, _ = fmt.Fprintln(t, terminal.Quote(e.Path))
 	}
 	return t.Flush() // reports a failed write
 }

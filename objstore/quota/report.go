@@ -3,6 +3,7 @@ package quota
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"path"
 	"slices"
@@ -34,6 +35,7 @@ func (d Dir) IsAccount() bool {
 type Entry struct {
 	Dir
 	Usage
+	Encrypted *bool `json:"encrypted,omitempty"` // set only by Largest
 }
 
 // Report lists the largest accounts.
@@ -63,7 +65,26 @@ func Largest(ctx context.Context, s Store, top Dir, n int) (Report, error) {
 	if n > 0 && n < len(accounts) {
 		r.Accounts = accounts[:n]
 	}
-	return r, nil
+	return r, markEncrypted(ctx, s, r.Accounts)
+}
+
+// markEncrypted sets Encrypted, except for accounts that have been removed meanwhile.
+func markEncrypted(ctx context.Context, s Store, accounts []Entry) error {
+	tasks, ctx := errgroup.WithContext(objstore.WithPeek(ctx))
+	tasks.SetLimit(parallel)
+	for i := range accounts {
+		a := &accounts[i]
+		tasks.Go(func() error {
+			switch _, err := s.GetXattr(ctx, a.Ino, objstore.KeyAttr); {
+			case err == nil || errors.Is(err, objstore.NoAttr):
+				a.Encrypted = new(err == nil)
+			case !objstore.Gone(err):
+				return fmt.Errorf("check whether %s is encrypted: %w", a.Path, err)
+			}
+			return nil
+		})
+	}
+	return tasks.Wait()
 }
 
 // List returns the accounts and domains at or below top that have a quota, by path.

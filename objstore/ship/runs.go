@@ -128,13 +128,12 @@ func (s *Shipper) shipped(to uint64, size int) {
 		s.stats.Bytes += int64(size)
 	}
 	s.mu.Unlock()
-	s.src.KeepLog(to)
-	if size > 0 {
-		s.opt.State.Pos = Position{Run: s.run.Number, Seq: s.seq, To: to, Before: bytes.Clone(s.before[:]), Grown: s.grown}
-		if err := s.opt.State.savePosition(); err != nil {
-			s.log.Warn("cannot save the log shipping position", "err", err)
-		}
+	// Also without an object: a restart must not need the log that KeepLog releases.
+	s.opt.State.Pos = Position{Run: s.run.Number, Seq: s.seq, To: to, Before: bytes.Clone(s.before[:]), Grown: s.grown}
+	if err := s.opt.State.savePosition(); err != nil {
+		s.log.Warn("cannot save the log shipping position", "err", err)
 	}
+	s.src.KeepLog(to)
 }
 
 // lose gives the run up: there is a gap behind it.

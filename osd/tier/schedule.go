@@ -18,6 +18,7 @@ import (
 
 	"github.com/jonboulle/clockwork"
 
+	"pillarbox/internal/erasure"
 	"pillarbox/internal/simsync"
 	"pillarbox/objstore"
 	"pillarbox/objstore/seal"
@@ -66,6 +67,7 @@ type account struct {
 	rule      objstore.TierRule // at the last scan
 	notBefore time.Time         // of the next scan under that rule
 	scan      *scan             // nil between scans
+	erased    time.Time         // when a scan last found no deleted file in an unencrypted pack
 }
 
 type scan struct {
@@ -193,6 +195,9 @@ func (r *request) visit(vol objstore.VolumeID, a *account, page *objstore.ColdPa
 		}
 	}
 	if !s.due {
+		if s.erase {
+			a.erased = r.now
+		}
 		a.scan, a.notBefore = nil, s.next
 		return false, nil
 	}
@@ -230,7 +235,7 @@ func (r *request) prepare(v volume.View, vol objstore.VolumeID, a *account) erro
 		return nil
 	}
 	cutoff := cutoffAt(r.now, rule, vol)
-	chosen, err := newSelection(v, r.cm, vol, rule, cutoff)
+	chosen, err := newSelection(v, r.cm, vol, rule, cutoff, len(key) == 0 && erasure.Due(a.erased, r.now))
 	if err == nil {
 		a.scan = &scan{selection: chosen, key: key, after: objstore.MakeIno(vol, 0), next: cutoff.Add(rule.Age() + rule.Interval())}
 	}

@@ -17,6 +17,7 @@ type selection struct {
 	cutoff int64                     // files modified up to this time are cold
 	sparse map[objstore.ChunkID]bool // packs that have lost too many files
 	merge  bool                      // the scan writes a pack, which takes in the small ones
+	erase  bool                      // a pack is sparse if it has lost any file
 }
 
 // cutoffAt returns the newest modification time that is cold. It advances in steps of the
@@ -26,14 +27,17 @@ func cutoffAt(now time.Time, rule objstore.TierRule, vol objstore.VolumeID) time
 	return now.Add(-rule.Age() - offset).Truncate(rule.Interval()).Add(offset)
 }
 
-func newSelection(v volume.View, m *objstore.Map, vol objstore.VolumeID, rule objstore.TierRule, cutoff time.Time) (selection, error) {
-	s := selection{pool: rule.Pool, small: rule.SmallOnly, cutoff: cutoff.UnixNano(), sparse: map[objstore.ChunkID]bool{}}
+func newSelection(v volume.View, m *objstore.Map, vol objstore.VolumeID, rule objstore.TierRule, cutoff time.Time, erase bool) (selection, error) {
+	s := selection{erase: erase, pool: rule.Pool, small: rule.SmallOnly, cutoff: cutoff.UnixNano(), sparse: map[objstore.ChunkID]bool{}}
 	packs, err := volume.Packs(v, vol)
 	for _, p := range packs {
 		files, _, _ := p.ID.Pack()
 		live := 0.75
 		if m.OutsideOf(p.ID) != nil {
 			live = 0.5 // providers charge for the traffic
+		}
+		if erase {
+			live = 1
 		}
 		if float64(p.Files) < live*float64(files) {
 			s.sparse[p.ID] = true

@@ -26,7 +26,7 @@ func (l *Log) Reserve(n int64) error {
 	return l.addSpare()
 }
 
-// addSpare allocates a segment. Called with mu held, when there is no free one.
+// addSpare allocates a segment. Called with mu held, when there is no spare.
 func (l *Log) addSpare() error {
 	path := filepath.Join(l.dir, spareName)
 	f, err := createZeroed(path)

@@ -101,6 +101,7 @@ type Log struct {
 	room     atomic.Int64 // see Room
 	keep     LSN          // records from here on are kept for a reader; noKeep: there is none
 	hold     LSN          // the same for a backup
+	retired  uint64       // segments up to this one are not recycled; see Retire
 
 	// SyncHook, when set before use, is called before each fdatasync; tests fail it.
 	SyncHook func() error
@@ -449,7 +450,7 @@ func (l *Log) Release(lsn LSN) error {
 			return fmt.Errorf("close %s: %w", s.path, err)
 		}
 		l.segs = l.segs[1:]
-		if len(l.free) >= 4 {
+		if len(l.free) >= 4 || s.seq <= l.retired {
 			if err := disk.Remove(s.path); err != nil {
 				return fmt.Errorf("remove %s: %w", s.path, err)
 			}

@@ -26,7 +26,7 @@ const (
 )
 
 // KeyAttr is the extended attribute of a volume's top directory that holds its wrapped key.
-const KeyAttr = "trusted.pillarbox.key"
+const KeyAttr = objstore.KeyAttr
 
 // Source is an OSD that serves bundles.
 type Source interface {

@@ -124,6 +124,9 @@ func (b *batch) add(kvs []Write) {
 		if b.err = b.account(e); b.err != nil {
 			return
 		}
+		if e.leavesRemains() {
+			b.eng.erasure.noteDeletion()
+		}
 		if !b.relocates && b.volumes.note(e.key) {
 			b.count, b.size = b.count+1, b.size+changeWriteSize
 		}
@@ -147,7 +150,7 @@ func (b *batch) next() {
 			return
 		}
 	}
-	if b.err = errors.Join(b.writeTotals(), b.writeZones(), b.volumes.write(b.txn, b.eng.generation)); b.err != nil {
+	if b.err = errors.Join(b.writeTotals(), b.writeZones(), b.writeErasure(), b.volumes.write(b.txn, b.eng.generation)); b.err != nil {
 		return
 	}
 	b.ts++
@@ -242,6 +245,9 @@ const looseMax = 1 << 20
 func (b *batch) put(sp Span, w volume.Write, collect func([]Write)) error {
 	eng := b.eng
 	id, body := volume.ParseBodyKey(w.Key)
+	if w.Value == nil && (body || IsVolumeKey(w.Key) && volume.IsExtentKey(w.Key)) {
+		eng.erasure.noteDeletion() // the log has the text, even if the database never had the key
+	}
 	switch {
 	case body && w.Value != nil && eng.omitsBodies:
 		collect(omittedBody(id, uint32(len(w.Value))))

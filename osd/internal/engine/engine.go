@@ -93,6 +93,7 @@ type Engine struct {
 	garbage   []chunkstore.Loc    // durably unreferenced; the space is to be freed
 	transfers map[uint32]struct{} // groups that have a transfer record
 	flushErr  error               // sticky
+	erasure   erasureState
 
 	baseMu sync.RWMutex
 	base   Snapshot // as of the last flush; changes under flushMu and baseMu

@@ -123,7 +123,7 @@ func (eng *Engine) flushLocked(ctx context.Context) error {
 	cut := eng.wal.End()
 	frozen, cut := eng.owner.Freeze(cut)
 	m, pooled, replaced := eng.freezeChunks()
-	if len(frozen) == 0 && len(pooled[0])+len(pooled[1])+len(replaced)+len(eng.garbage) == 0 {
+	if len(frozen) == 0 && len(pooled[0])+len(pooled[1])+len(replaced)+len(eng.garbage) == 0 && !eng.erasure.wantsFlush(eng.released, cut) {
 		return nil
 	}
 	frozen, whole, err := awaitFrozen(ctx, frozen)

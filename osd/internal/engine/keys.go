@@ -22,7 +22,8 @@ const (
 	keyTotals  = 'N' // see totals
 	keyCleanup = 'W' // the rest of a keyState key: see cleanup.go
 
-	keyZone = 'Z' // segment(4) zone(4): see zones.go
+	keyZone    = 'Z' // segment(4) zone(4): see zones.go
+	keyErasure = 'X' // see erasureState
 
 	keyGeneration = 'E' // see stamps.go
 	keyChange     = 'V' // volume(4): see stamps.go

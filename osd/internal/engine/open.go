@@ -31,6 +31,9 @@ func (eng *Engine) Open(groups Groups) error {
 	if err := eng.loadTotals(); err != nil {
 		return err
 	}
+	if err := eng.loadErasure(); err != nil {
+		return err
+	}
 	if eng.generation, err = loadGeneration(eng.base.db); err != nil {
 		return err
 	}

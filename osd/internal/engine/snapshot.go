@@ -90,6 +90,18 @@ func (eng *Engine) holdTS(ts uint64, n int) {
 	}
 }
 
+// heldBefore reports whether a database version before ts has a reader.
+func (eng *Engine) heldBefore(ts uint64) bool {
+	eng.holdMu.Lock()
+	defer eng.holdMu.Unlock()
+	for held := range eng.holds {
+		if held < ts {
+			return true
+		}
+	}
+	return false
+}
+
 // HoldSnapshot returns the database as of the last flush. It stays readable until release.
 func (eng *Engine) HoldSnapshot() (base Snapshot, release func()) {
 	x := eng.Exclusive()

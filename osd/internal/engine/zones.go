@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"encoding/binary"
 	"fmt"
+	"maps"
 	"slices"
 	"sync"
 
@@ -145,6 +146,12 @@ func (t *zoneTable) used(z chunkstore.Zone) int64 {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return t.zones[z].used
+}
+
+func (t *zoneTable) all() []chunkstore.Zone {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return slices.Collect(maps.Keys(t.zones))
 }
 
 func (t *zoneTable) sum() zoneUse {

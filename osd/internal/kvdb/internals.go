@@ -13,7 +13,7 @@ import (
 	"github.com/dgraph-io/badger/v4/y"
 )
 
-// These are the private fields of Badger that the guards read. Their names and types
+// These are the private fields of Badger that this package uses. Their names and types
 // are checked at start, so a Badger that changes one fails every test.
 var (
 	controllerType = typeAt(reflect.TypeFor[badger.DB](), "lc").Elem()
@@ -30,6 +30,11 @@ var (
 	dbManifest   = pointerAt[unsafe.Pointer](reflect.TypeFor[badger.DB](), "manifest")
 	manifestLock = fieldAt[sync.Mutex](typeAt(reflect.TypeFor[badger.DB](), "manifest").Elem(), "appendLock")
 
+	dbLock           = fieldAt[sync.RWMutex](reflect.TypeFor[badger.DB](), "lock")
+	dbMemTable       = pointerAt[unsafe.Pointer](reflect.TypeFor[badger.DB](), "mt")
+	dbEndedMemTables = pointerAt[[]unsafe.Pointer](reflect.TypeFor[badger.DB](), "imm")
+	memTableLimit    = fieldAt[int64](typeAt(reflect.TypeFor[badger.DB](), "mt").Elem(), "opt.MemTableSize")
+
 	iteratorRoot  = fieldAt[y.Iterator](reflect.TypeFor[badger.Iterator](), "iitr")
 	mergeLeft     = fieldAt[y.Iterator](reflect.TypeFor[table.MergeIterator](), "left.iter")
 	mergeRight    = fieldAt[y.Iterator](reflect.TypeFor[table.MergeIterator](), "right.iter")
@@ -38,6 +43,24 @@ var (
 	iteratorError = fieldAt[error](reflect.TypeFor[table.Iterator](), "err")
 	iteratorTable = fieldAt[*table.Table](reflect.TypeFor[table.Iterator](), "t")
 )
+
+// doCompact is the step that Badger's compactors run concurrently. Reflection cannot check
+// it, so TestBadgerDeclarations compares it and the next two declarations with Badger's source.
+//
+//go:linkname doCompact github.com/dgraph-io/badger/v4.(*levelsController).doCompact
+func doCompact(controller unsafe.Pointer, compactor int, p compactionPriority) error
+
+// compactionPriority has the layout of Badger's type.
+type compactionPriority struct {
+	level int
+	_, _  float64
+	_     [][]byte
+	_     int
+	_, _  []int64
+}
+
+// tablesBusy is the error of doCompact if other compactions use the tables.
+const tablesBusy = "Unable to fill tables"
 
 // field is the offset of a field of type T in a struct.
 type field[T any] uintptr

@@ -1,0 +1,190 @@
+package engine
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"pillarbox/internal/erasure"
+	"pillarbox/objstore"
+	"pillarbox/osd/chunkstore"
+	"pillarbox/osd/internal/wait"
+	"pillarbox/osd/wal"
+)
+
+// An erasure pass removes the bytes of deleted files from the zones, the database and the
+// log. It runs the ordinary compactions and the flush where they would not be worth the space.
+
+const (
+	erasePoll     = time.Second
+	erasePatience = 6 * time.Hour // for one wait within a pass
+	eraseRetry    = 6 * time.Hour
+	eraseMinRest  = 20 * time.Millisecond
+)
+
+// RunErasure runs a pass whenever a deletion is old enough, until ctx ends.
+func (eng *Engine) RunErasure(ctx context.Context) {
+	eng.flushMu.Lock()
+	if eng.erasure.unsaved && eng.canWrite() == nil { // or each start of an idle, upgraded store would begin the delay again
+		_ = eng.writeBatch(func(*batch) error { return nil }) // Failure reports it
+	}
+	eng.flushMu.Unlock()
+	for pause := erasePoll; wait.Sleep(ctx, pause) == nil; {
+		pause = erasePoll
+		since := eng.erasure.since.Load()
+		if since == 0 || !erasure.Due(time.Unix(since, 0), time.Now()) {
+			continue
+		}
+		began := time.Now()
+		if err := eng.erase(ctx); err == nil {
+			eng.log.Info("erased the remains of deleted files", "deleted_before", began.Format(time.RFC3339))
+		} else if ctx.Err() == nil {
+			eng.log.Warn("cannot erase all remains of deleted files", "retry_in", eraseRetry, "err", err)
+			pause = eraseRetry
+		}
+	}
+}
+
+// erase runs one pass. If it fails, the deletions stay due.
+func (eng *Engine) erase(ctx context.Context) error {
+	e := &eng.erasure
+	eng.flushMu.Lock()
+	previous, version := e.version, eng.ts
+	e.next = 0
+	eng.flushMu.Unlock()
+	if err := errors.Join(eng.eraseZones(ctx, previous), eng.eraseDatabase(ctx, version), eng.eraseLog(ctx)); err != nil {
+		return err
+	}
+	return eng.writeOneBatch(func(*batch) error {
+		e.since.Store(e.next)
+		e.version, e.unsaved = version, true
+		return nil
+	})
+}
+
+// writeOneBatch is writeBatch for a caller that does not hold flushMu.
+func (eng *Engine) writeOneBatch(fill func(*batch) error) error {
+	eng.flushMu.Lock()
+	defer eng.flushMu.Unlock()
+	if err := eng.canWrite(); err != nil {
+		return err
+	}
+	return eng.writeBatch(fill)
+}
+
+// eraseZones compacts the zones that have lost an unencrypted body after a database version.
+func (eng *Engine) eraseZones(ctx context.Context, after uint64) (failed error) {
+	for _, z := range eng.zones.all() {
+		began := time.Now()
+		remains, err := eng.hasRemains(z, after)
+		if remains && err == nil {
+			err = eng.compactZone(z)
+		}
+		if remains && err == nil && eng.zones.used(z) > 0 {
+			err = fmt.Errorf("%v has a body that is damaged or in a snapshot transfer", z)
+		}
+		failed = cmp.Or(failed, err)
+		if err := cmp.Or(eng.Failure(), wait.Sleep(ctx, restFactor*time.Since(began))); err != nil {
+			return err
+		}
+	}
+	return failed
+}
+
+// hasRemains reports whether a zone has an unencrypted record that nothing references. It
+// reads only a zone that has changed after a database version. The counts alone cannot
+// tell such a record from padding.
+func (eng *Engine) hasRemains(z chunkstore.Zone, after uint64) (found bool, _ error) {
+	eng.flushMu.Lock()
+	defer eng.flushMu.Unlock()
+	_, changed, err := eng.base.db.GetVersion(zoneKey(z))
+	if err != nil || changed <= after {
+		return false, err
+	}
+	_, _, err = eng.chunks.CopyZone(z, func(id objstore.ChunkID, loc chunkstore.Loc) (wanted bool, err error) {
+		if !found && !id.Sealed() {
+			var known chunkstore.Loc
+			known, _, err = eng.base.locate(id)
+			found = known != loc
+		}
+		return false, err
+	})
+	return found, err
+}
+
+// eraseDatabase removes the values that were deleted up to a version. Inode records
+// contain the text of tiny files.
+func (eng *Engine) eraseDatabase(ctx context.Context, version uint64) error {
+	err := repeatUntil(ctx, "a backup, scrub or transfer still reads an old snapshot", func() (bool, error) { return !eng.heldBefore(version), nil })
+	if err != nil {
+		return err
+	}
+	if err := eng.mergeDatabase(ctx); err != nil {
+		return err
+	}
+	stale := false
+	err = eng.writeOneBatch(func(b *batch) (err error) { stale, err = b.txn.TouchStaleTables(); return err })
+	if err != nil || !stale {
+		return err
+	}
+	return eng.mergeDatabase(ctx)
+}
+
+// mergeDatabase moves all committed writes to the last level of the database.
+func (eng *Engine) mergeDatabase(ctx context.Context) error {
+	if err := eng.writeOneBatch(func(*batch) error { eng.db.EndMemTable(); return nil }); err != nil { // it writes the totals
+		return err
+	}
+	err := repeatUntil(ctx, "the database has not flushed its memtable", func() (bool, error) { return !eng.db.Flushing(), eng.db.Err() })
+	for level := 0; err == nil && level < eng.db.LastLevel(); level++ {
+		err = repeatUntil(ctx, "the database compaction has not ended", func() (bool, error) {
+			// In the worst case, one compaction rewrites every table.
+			if err := cmp.Or(eng.Failure(), eng.full.roomFor(eng.unflushed.Load()+dbRoom+eng.db.Size())); err != nil {
+				return false, err
+			}
+			return eng.db.MergeDown(level)
+		})
+	}
+	return err
+}
+
+// eraseLog replaces all files of the log. It waits for the records that are still needed.
+func (eng *Engine) eraseLog(ctx context.Context) error {
+	if err := cmp.Or(ctx.Err(), eng.Failure(), eng.full.roomFor(eng.unflushed.Load()+dbRoom+wal.SegmentSize)); err != nil {
+		return err
+	}
+	from, err := eng.wal.Retire()
+	if err != nil {
+		return err
+	}
+	eng.flushMu.Lock()
+	eng.erasure.logFrom = from
+	eng.flushMu.Unlock()
+	if err := eng.Flush(ctx); err != nil {
+		return err
+	}
+	return repeatUntil(ctx, "log shipping, a backup or a group without quorum still needs the write-ahead log", func() (bool, error) {
+		eng.flushMu.Lock()
+		defer eng.flushMu.Unlock()
+		if err := cmp.Or(eng.flushErr, eng.wal.Release(eng.released)); err != nil {
+			return false, err
+		}
+		return eng.wal.Retired()
+	})
+}
+
+// repeatUntil calls step, with rests, until it is done. After erasePatience it fails with the obstacle.
+func repeatUntil(ctx context.Context, obstacle string, step func() (done bool, err error)) error {
+	ctx, cancel := context.WithTimeoutCause(ctx, erasePatience, errors.New(obstacle))
+	defer cancel()
+	for ctx.Err() == nil {
+		began := time.Now()
+		if done, err := step(); done || err != nil {
+			return err
+		}
+		_ = wait.Sleep(ctx, max(eraseMinRest, restFactor*time.Since(began))) // the loop checks ctx
+	}
+	return context.Cause(ctx)
+}
