@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"net"
 	"slices"
+	"strings"
 )
 
 // permission is one that an ACL gives.
@@ -18,72 +19,57 @@ const (
 	ownerOnly       permission = "owner" // no ACL gives it
 )
 
-func (q *request) userID() string {
-	if q.user == nil {
-		return ""
-	}
-	return q.user.ID
-}
-
-func (q *request) isOwner() bool {
-	return q.user != nil && q.user.ID == q.b.rec.Owner && q.user.ID != "" && !q.b.namesake
+func (g *guard) isOwner() bool {
+	return g.user != nil && g.user.ID == g.rec.Owner && g.user.ID != "" && !g.namesake
 }
 
 // mayBucket says whether the request may do something with its bucket.
-func (q *request) mayBucket(action string, perm permission) error {
-	return q.may(action, arnPrefix+q.b.name, perm, q.b.rec.Owner, q.b.rec.Grants, nil)
+func (g *guard) mayBucket(action string, perm permission) error {
+	return g.may(action, arnPrefix+g.name, perm, g.rec.Owner, g.rec.Grants, nil)
 }
 
 // mayWrite says whether it may make or remove an object.
-func (q *request) mayWrite(action, key string, extra map[string][]string) error {
-	err := q.may(action, arnPrefix+q.b.name+"/"+key, permWrite, q.b.rec.Owner, q.b.rec.Grants, extra)
+func (g *guard) mayWrite(action, key string, extra map[string][]string) error {
+	err := g.may(action, arnPrefix+g.name+"/"+key, permWrite, g.rec.Owner, g.rec.Grants, extra)
 	if err != nil || action != "s3:PutObject" {
 		return err
 	}
-	return q.b.checkUpload(q.ctx, key)
+	return g.checkUpload(g.ctx, key)
 }
 
 // mayObject says whether it may do something with an object that exists.
-func (q *request) mayObject(action string, v *version, perm permission) error {
-	return q.mayObjectIn(q.b, action, v, perm)
-}
-
-func (q *request) mayObjectIn(b *bucket, action string, v *version, perm permission) error {
-	save := q.b
-	q.b = b
-	defer func() { q.b = save }()
+func (g *guard) mayObject(action string, v *version, perm permission) error {
 	extra := map[string][]string{}
 	for _, t := range v.Tags {
 		extra["s3:ExistingObjectTag/"+t.Key] = []string{t.Value}
 	}
-	owner := v.Owner
-	if q.b.rec.Ownership == ownerEnforced {
-		owner = q.b.rec.Owner
+	owner, grants := v.Owner, v.Grants
+	if g.rec.Ownership == ownerEnforced {
+		owner = g.rec.Owner
+	} else if !v.OwnerSerial.matches(g.user) && owner != g.rec.Owner {
+		owner, grants = "", slices.DeleteFunc(slices.Clone(grants), func(e grant) bool { return e.User == v.Owner && e.Group == "" && e.Serial == 0 })
 	}
-	return q.may(action, arnPrefix+q.b.name+"/"+v.key, perm, owner, v.Grants, extra)
+	return g.may(action, arnPrefix+g.name+"/"+v.key, perm, owner, grants, extra)
 }
 
 // may decides: what the bucket's policy denies is denied; else the policy, being
 // the owner, a grant of the admin or the ACL each suffice.
-func (q *request) may(action, resource string, perm permission, owner string, grants []grant, extra map[string][]string) error {
-	b := q.b
+func (g *guard) may(action, resource string, perm permission, owner string, grants []grant, extra map[string][]string) error {
+	b := g.bucket
 	if b.namesake && (b.right != rightRead || perm != permRead) {
 		return fail("AccessDenied")
 	}
 	verdict := undecided
 	if len(b.rec.Policy) > 0 {
-		p, err := parsePolicy(b.rec.Policy)
+		p, err := g.policy()
 		if err != nil {
-			return fmt.Errorf("policy of bucket %s: %w", b.name, err)
+			return err
 		}
-		verdict = p.decide(q.caller(), action, resource, func(key string) []string { return q.condition(key, extra) })
-		if verdict == allowed && b.rec.Block != nil && b.rec.Block.RestrictPublicBuckets && p.public() && !q.isOwner() {
-			verdict = undecided
-		}
+		verdict = p.decide(g.user.idOrEmpty(), action, resource, func(key string) []string { return g.condition(key, extra) })
 	}
 	if verdict == denied {
 		// An owner can always mend a policy that locks everybody out.
-		if q.isOwner() && slices.Contains([]string{"s3:GetBucketPolicy", "s3:PutBucketPolicy", "s3:DeleteBucketPolicy"}, action) {
+		if g.isOwner() && slices.Contains([]string{"s3:GetBucketPolicy", "s3:PutBucketPolicy", "s3:DeleteBucketPolicy"}, action) {
 			return nil
 		}
 		return fail("AccessDenied")
@@ -91,8 +77,8 @@ func (q *request) may(action, resource string, perm permission, owner string, gr
 	if verdict == allowed {
 		return nil
 	}
-	if q.user != nil {
-		if owner != "" && q.user.ID == owner {
+	if g.user != nil {
+		if owner != "" && g.user.ID == owner {
 			return nil
 		}
 		switch b.right {
@@ -109,36 +95,68 @@ func (q *request) may(action, resource string, perm permission, owner string, gr
 	if b.rec.Ownership == ownerEnforced || perm == ownerOnly {
 		return fail("AccessDenied")
 	}
-	ignore := b.rec.Block != nil && b.rec.Block.IgnorePublicACLs
-	for _, g := range grants {
-		if (g.Permission == perm || g.Permission == permFullControl) && g.covers(q.user) && !(ignore && g.Group != "") {
+	if g.containerAllows(action) {
+		return nil
+	}
+	for _, e := range grants {
+		if (e.Permission == perm || e.Permission == permFullControl) && e.covers(g.user) && (e.Group == "" || !g.ignoresPublicACLs()) {
 			return nil
 		}
 	}
 	return fail("AccessDenied")
 }
 
-// caller is who policies speak of.
-func (q *request) caller() string { return q.userID() }
+// policy returns the bucket's policy without the Allow statements that cannot apply to the caller.
+func (g *guard) policy() (*policy, error) {
+	p, err := parsePolicy(g.rec.Policy)
+	if err != nil {
+		return nil, fmt.Errorf("policy of bucket %s: %w", g.name, err)
+	}
+	restricted := g.rec.Block != nil && g.rec.Block.RestrictPublicBuckets && p.public() && !g.isOwner()
+	p.Statement = slices.DeleteFunc(p.Statement, func(s statement) bool {
+		named := g.user != nil && slices.Contains(s.Principal, g.user.ID) && g.rec.Principals[g.user.ID].matches(g.user)
+		return s.Effect == "Allow" && (restricted || !named && (g.namedOnly || !s.Principal.has("")))
+	})
+	return p, nil
+}
+
+// mayDeleteSome refuses a caller who can delete no key, before the gateway reads a list of keys.
+func (g *guard) mayDeleteSome() error {
+	if len(g.rec.Policy) > 0 {
+		p, err := g.policy()
+		if err != nil {
+			return err
+		}
+		for _, s := range p.Statement {
+			s = statement{Effect: s.Effect, Action: s.Action, NotAction: s.NotAction}
+			if s.Effect == "Allow" && (s.covers("", "s3:DeleteObject", "", nil) || s.covers("", "s3:DeleteObjectVersion", "", nil)) {
+				return nil
+			}
+		}
+	}
+	unruled := *g.bucket
+	unruled.rec.Policy = nil // a Deny statement may spare some keys
+	return (&guard{&unruled, g.caller}).mayWrite("s3:DeleteObject", "", nil)
+}
 
 // condition is what policies can ask of a request.
-func (q *request) condition(key string, extra map[string][]string) []string {
+func (g *guard) condition(key string, extra map[string][]string) []string {
 	if v, ok := extra[key]; ok {
 		return v
 	}
-	h := q.r.Header
+	h := g.facts.header
 	header := func(name string) []string {
 		if v := h.Values(name); len(v) > 0 {
 			return v
 		}
-		if v, ok := q.query[name]; ok {
+		if v, ok := g.facts.query[name]; ok {
 			return v
 		}
 		return nil
 	}
 	param := func(name string) []string {
-		if q.query.Has(name) {
-			return []string{q.query.Get(name)}
+		if g.facts.query.Has(name) {
+			return []string{g.facts.query.Get(name)}
 		}
 		return nil
 	}
@@ -148,14 +166,14 @@ func (q *request) condition(key string, extra map[string][]string) []string {
 	case "aws:UserAgent":
 		return header("User-Agent")
 	case "aws:SourceIp":
-		return []string{q.remote()}
+		return []string{g.facts.remote}
 	case "aws:SecureTransport":
-		return []string{fmt.Sprint(q.r.TLS != nil)}
+		return []string{fmt.Sprint(g.facts.secure)}
 	case "aws:CurrentTime":
-		return []string{q.now.UTC().Format("2006-01-02T15:04:05Z")}
+		return []string{g.now.UTC().Format("2006-01-02T15:04:05Z")}
 	case "aws:username", "aws:userid":
-		if q.user != nil {
-			return []string{q.user.ID}
+		if g.user != nil {
+			return []string{g.user.ID}
 		}
 		return nil
 	case "s3:prefix":
@@ -167,12 +185,12 @@ func (q *request) condition(key string, extra map[string][]string) []string {
 	case "s3:VersionId", "s3:versionid":
 		return param("versionId")
 	case "s3:authType":
-		if q.signed.how == "QueryString" {
+		if g.facts.sigHow == "QueryString" {
 			return []string{"REST-QUERY-STRING"}
 		}
 		return []string{"REST-HEADER"}
 	case "s3:signatureversion":
-		return []string{map[string]string{"SigV4": "AWS4-HMAC-SHA256", "SigV2": "AWS"}[q.signed.kind]}
+		return []string{map[string]string{"SigV4": "AWS4-HMAC-SHA256", "SigV2": "AWS"}[g.facts.sigKind]}
 	}
 	if name, ok := cutFold(key, "s3:x-amz-"); ok {
 		return header("X-Amz-" + name)
@@ -189,9 +207,9 @@ func cutFold(s, prefix string) (string, bool) {
 
 // missing is the error of an object that is not there: who may not list must not
 // learn that it is not.
-func (q *request) missing(key, code string) *Error {
+func (g *guard) missing(key, code string) *Error {
 	about := map[string][]string{"s3:prefix": {key}}
-	if err := q.may("s3:ListBucket", arnPrefix+q.b.name, permRead, q.b.rec.Owner, q.b.rec.Grants, about); err != nil {
+	if err := g.may("s3:ListBucket", arnPrefix+g.name, permRead, g.rec.Owner, g.rec.Grants, about); err != nil {
 		return toError(err)
 	}
 	return fail(code)
@@ -204,4 +222,24 @@ func inNet(addr, network string) bool {
 		return ip != nil && n.Contains(ip)
 	}
 	return ip != nil && ip.Equal(net.ParseIP(network))
+}
+
+// mayDestroy refuses to destroy a version that is locked.
+func (g *guard) mayDestroy(v *version) error {
+	if v.Hold {
+		return failWith("AccessDenied", "The object is under a legal hold.")
+	}
+	if v.Mode == "" || !v.Until.After(g.now) {
+		return nil
+	}
+	if v.Mode == governance && g.bypass(v) {
+		return nil
+	}
+	return failWith("AccessDenied", "The object is locked until "+v.Until.UTC().Format(xmlTime)+".")
+}
+
+// bypass says whether a request asks to pass over governance, and may.
+func (g *guard) bypass(v *version) bool {
+	return strings.EqualFold(g.facts.header.Get("X-Amz-Bypass-Governance-Retention"), "true") &&
+		g.may("s3:BypassGovernanceRetention", arnPrefix+g.name+"/"+v.key, ownerOnly, g.rec.Owner, nil, nil) == nil
 }

@@ -13,6 +13,7 @@ type grant struct {
 	User       string     `json:"u,omitempty"` // or
 	Group      string     `json:"g,omitempty"` // groupAll or groupAuth
 	Permission permission `json:"p"`
+	Serial     userSerial `json:"s,omitempty"`
 }
 
 const (
@@ -28,7 +29,7 @@ func (g grant) covers(u *User) bool {
 	case groupAuth:
 		return u != nil
 	}
-	return u != nil && g.User == u.ID
+	return u != nil && g.User == u.ID && g.Serial.matches(u)
 }
 
 type ownerXML struct {
@@ -182,7 +183,7 @@ func (q *request) grantee(kind, who string) (grant, error) {
 	if err != nil {
 		return grant{}, err
 	}
-	return grant{User: u.ID}, nil
+	return grant{User: u.ID, Serial: serialOf(u)}, nil
 }
 
 // bodyACL is the ACL in a request's body.
@@ -203,8 +204,10 @@ func (q *request) bodyACL(owner string) ([]grant, error) {
 			Permission permission
 		} `xml:"AccessControlList>Grant"`
 	}
-	if len(b) == 0 || xml.Unmarshal(b, &doc) != nil {
+	if err := decodeXML(q.ctx, b, maxEntries, &doc); hasCode(err, "MalformedXML") {
 		return nil, fail("MalformedACLError")
+	} else if err != nil {
+		return nil, err
 	}
 	if doc.Owner != nil && doc.Owner.ID != "" && doc.Owner.ID != owner {
 		return nil, fail("AccessDenied")
@@ -275,7 +278,7 @@ func (q *request) getObjectACL() error {
 	if err != nil {
 		return err
 	}
-	if err := q.mayObject(versionAction(q, "s3:GetObjectAcl"), v, permReadACP); err != nil {
+	if err := q.b.mayObject(versionAction(q, "s3:GetObjectAcl"), v, permReadACP); err != nil {
 		return err
 	}
 	q.versionHeader(v)
@@ -295,7 +298,7 @@ func (q *request) putObjectACL() error {
 	if err != nil {
 		return err
 	}
-	if err := q.mayObject(versionAction(q, "s3:PutObjectAcl"), v, permWriteACP); err != nil {
+	if err := q.b.mayObject(versionAction(q, "s3:PutObjectAcl"), v, permWriteACP); err != nil {
 		return err
 	}
 	if q.b.rec.Ownership == ownerEnforced {

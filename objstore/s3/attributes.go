@@ -38,7 +38,7 @@ func (q *request) getAttributes() error {
 	if err != nil {
 		return err
 	}
-	if err := q.mayObject(versionAction(q, "s3:GetObjectAttributes"), v, permRead); err != nil {
+	if err := q.b.mayObject(versionAction(q, "s3:GetObjectAttributes"), v, permRead); err != nil {
 		return err
 	}
 	etag, err := q.b.etag(q.ctx, v)

@@ -6,7 +6,6 @@ import (
 	"crypto/sha256"
 	"crypto/subtle"
 	"encoding/hex"
-	"errors"
 	"net/http"
 	"net/url"
 	"slices"
@@ -92,7 +91,7 @@ func (g *Gateway) checkV4(ctx context.Context, r *http.Request, header string, q
 	if at.Format("20060102") != cred.date {
 		return s, failWith("AuthorizationHeaderMalformed", "The date of the credential is not the request's.")
 	}
-	user, secret, err := g.lookKey(ctx, cred.key)
+	user, secret, err := g.store.lookKey(ctx, cred.key)
 	if err != nil {
 		return s, err
 	}
@@ -218,7 +217,7 @@ func (g *Gateway) checkPresigned(ctx context.Context, r *http.Request, query url
 	if now.Before(at.Add(-maxSkew)) || now.After(at.Add(time.Duration(seconds)*time.Second)) {
 		return s, failWith("AccessDenied", "Request has expired.")
 	}
-	user, secret, err := g.lookKey(ctx, cred.key)
+	user, secret, err := g.store.lookKey(ctx, cred.key)
 	if err != nil {
 		return s, err
 	}
@@ -243,15 +242,6 @@ func (g *Gateway) checkPresigned(ctx context.Context, r *http.Request, query url
 		return s, fail("SignatureDoesNotMatch")
 	}
 	return s, nil
-}
-
-// lookKey finds the user of an access key, and the secret.
-func (g *Gateway) lookKey(ctx context.Context, key string) (*User, string, error) {
-	user, secret, err := g.opt.Users.ByKey(ctx, key)
-	if errors.Is(err, ErrNoKey) || err == nil && user.Suspended {
-		return nil, "", fail("InvalidAccessKeyId")
-	}
-	return user, secret, err
 }
 
 func hmacSHA256(key []byte, text string) []byte {

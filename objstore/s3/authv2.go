@@ -80,7 +80,7 @@ func (g *Gateway) checkV2(ctx context.Context, r *http.Request, header string, q
 	if !ok {
 		return s, failWith("InvalidArgument", "The authorization header is malformed.")
 	}
-	user, secret, err := g.lookKey(ctx, key)
+	user, secret, err := g.store.lookKey(ctx, key)
 	if err != nil {
 		return s, err
 	}
@@ -103,7 +103,7 @@ func (g *Gateway) checkV2(ctx context.Context, r *http.Request, header string, q
 }
 
 func (g *Gateway) checkPresignedV2(ctx context.Context, r *http.Request, query url.Values, now time.Time) (s signed, err error) {
-	user, secret, err := g.lookKey(ctx, query.Get("AWSAccessKeyId"))
+	user, secret, err := g.store.lookKey(ctx, query.Get("AWSAccessKeyId"))
 	if err != nil {
 		return s, err
 	}

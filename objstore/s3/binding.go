@@ -75,7 +75,7 @@ func (p *grantPins) drop(id grantID) {
 }
 
 // right is User.right, but binds an unbound grant first.
-func (g *Gateway) right(ctx context.Context, u *User, name string, dir objstore.Ino) string {
+func (g *store) right(ctx context.Context, u *User, name string, dir objstore.Ino) string {
 	if u == nil {
 		return ""
 	}
@@ -96,19 +96,18 @@ func (g *Gateway) right(ctx context.Context, u *User, name string, dir objstore.
 	return u.Grants[name]
 }
 
-func (g *Gateway) saveBinding(ctx context.Context, id grantID, dir objstore.Ino) error {
-	if g.opt.BindGrant == nil {
+func (g *store) saveBinding(ctx context.Context, id grantID, dir objstore.Ino) error {
+	if g.bindGrant == nil {
 		return nil
 	}
-	if err := g.opt.BindGrant(ctx, id.user, id.name, dir); err != nil {
+	if err := g.bindGrant(ctx, id.user, id.name, dir); err != nil {
 		return fmt.Errorf("bind the grant of %s on %q: %w", id.user, id.name, err)
 	}
 	return nil
 }
 
-// Bind binds the users' unbound grants, and all unbound bucket records, to the
-// directories that now have their names. A grant on a missing directory becomes stale.
-func (g *Gateway) Bind(ctx context.Context, users []*User) error {
+// bindAll binds the unbound grants of some users, and all unbound bucket records.
+func (g *store) bindAll(ctx context.Context, users []*User) error {
 	var saveErr error
 	for _, u := range users {
 		for name := range u.Grants {
@@ -139,8 +138,8 @@ func (g *Gateway) Bind(ctx context.Context, users []*User) error {
 
 // owner returns the user that a bucket record names. If there is none, it
 // returns a placeholder without grants.
-func (g *Gateway) owner(ctx context.Context, b *bucket) (*User, error) {
-	u, err := g.opt.Users.ByID(ctx, b.rec.Owner)
+func (g *store) owner(ctx context.Context, b *bucket) (*User, error) {
+	u, err := g.users.ByID(ctx, b.rec.Owner)
 	if errors.Is(err, ErrNoUser) {
 		return &User{}, nil
 	}
@@ -149,7 +148,7 @@ func (g *Gateway) owner(ctx context.Context, b *bucket) (*User, error) {
 
 // checkRecord binds an unbound bucket record, disregards the access settings of
 // one that was copied from another directory, and sets b.domain.
-func (g *Gateway) checkRecord(ctx context.Context, b *bucket, uid uint32) error {
+func (g *store) checkRecord(ctx context.Context, b *bucket, uid uint32) error {
 	if b.rec.Owner == "" {
 		b.domain = isDomain(b.name, uid, nil)
 		return nil
@@ -182,10 +181,7 @@ func (g *Gateway) checkRecord(ctx context.Context, b *bucket, uid uint32) error 
 	return nil
 }
 
-// admit records what the caller's grant allows in a bucket. A read grant reveals
-// mail only to a request that reads.
-func (q *request) admit(b *bucket, reading bool) {
-	b.right = q.g.right(q.ctx, q.user, b.name, b.dir)
-	b.showMail = b.right == rightWrite || b.right == rightRead && reading
-	b.namesake = q.user != nil && q.user.ID == b.rec.Owner && !b.rec.Bound.holds(b.dir, q.user, b.right)
+// sameOwner reports whether two buckets are one, or belong to one user.
+func (b *bucket) sameOwner(other *bucket) bool {
+	return b.dir == other.dir || b.rec.Owner != "" && b.rec.Owner == other.rec.Owner
 }

@@ -121,15 +121,22 @@ func (b *body) checksum() string {
 	return base64.StdEncoding.EncodeToString(b.sum.Sum(nil))
 }
 
-// readFailure is the error of a body that broke off.
-func readFailure(err error) error {
-	var e *Error
-	var big *http.MaxBytesError
-	switch {
-	case errors.As(err, &e), errors.As(err, &big):
-		return err
-	case errors.Is(err, io.ErrUnexpectedEOF), errors.Is(err, io.EOF):
-		return fail("IncompleteBody")
+// openUpload begins to read the body of an object or a part.
+func (q *request) openUpload() (*body, error) {
+	if err := requireLength(q.r); err != nil {
+		return nil, err
 	}
-	return fail("RequestTimeout")
+	b, err := q.openBody()
+	if err == nil && b.size < 0 && b.chunked == nil && len(q.r.TransferEncoding) == 0 {
+		return nil, fail("MissingContentLength")
+	}
+	return b, err
+}
+
+// verify is finish, and adds the client's checksum to the object's record.
+func (b *body) verify(o *object) error {
+	if b.sum != nil {
+		o.Sum = &checksum{Algorithm: b.algorithm, Value: b.checksum()}
+	}
+	return b.finish()
 }

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"pillarbox/objstore"
+	"pillarbox/objstore/s3/internal/budget"
 )
 
 type bucketsXML struct {
@@ -45,7 +46,7 @@ func (q *request) listBuckets() error {
 		most = n
 	}
 	doc := bucketsXML{Xmlns: xmlns, Owner: q.ownerXML(q.user.ID), Prefix: q.query.Get("prefix")}
-	err := q.eachBucket(doc.Prefix, q.query.Get("continuation-token"), func(b *bucket) bool {
+	err := q.caller().eachBucket(doc.Prefix, q.query.Get("continuation-token"), func(b *handle) bool {
 		if len(doc.Buckets) == most {
 			doc.ContinuationToken = doc.Buckets[most-1].Name
 			return false
@@ -60,9 +61,9 @@ func (q *request) listBuckets() error {
 }
 
 // eachBucket calls fn for the user's own and granted buckets, by name, until it returns false.
-func (q *request) eachBucket(prefix, after string, fn func(*bucket) bool) error {
+func (c caller) eachBucket(prefix, after string, fn func(*handle) bool) error {
 	var names []string
-	err := readDir(q.ctx, q.g.ns, topDir, false, func(e objstore.DirEntry) bool {
+	err := readDir(c.ctx, c.store.ns, topDir, false, func(e objstore.DirEntry) bool {
 		if e.Type == objstore.ModeDir && e.Name > after && strings.HasPrefix(e.Name, prefix) {
 			names = append(names, e.Name)
 		}
@@ -71,9 +72,12 @@ func (q *request) eachBucket(prefix, after string, fn func(*bucket) bool) error 
 	if err != nil {
 		return fmt.Errorf("list the buckets: %w", err)
 	}
+	if err := budget.Reserve(c.ctx, len(names)*entryMemory); err != nil {
+		return err
+	}
 	slices.Sort(names)
 	for _, name := range names {
-		b, err := q.g.loadBucket(q.ctx, name)
+		b, err := c.open(name, true)
 		var e *Error
 		if errors.As(err, &e) {
 			continue // no bucket, or gone since
@@ -81,7 +85,7 @@ func (q *request) eachBucket(prefix, after string, fn func(*bucket) bool) error 
 		if err != nil {
 			return err
 		}
-		if q.admit(b, true); (b.rec.Owner != q.user.ID || b.namesake) && b.right == "" {
+		if !b.isOwner() && b.right == "" {
 			continue
 		}
 		if !fn(b) {
@@ -102,7 +106,7 @@ func (q *request) createBucket() error {
 	if q.user == nil {
 		return fail("AccessDenied")
 	}
-	if !q.swift && !validBucketName(q.bucket) { // Swift has its own rule
+	if !validBucketName(q.bucket) {
 		return fail("InvalidBucketName")
 	}
 	doc, err := q.document()
@@ -115,7 +119,7 @@ func (q *request) createBucket() error {
 			XMLName            xml.Name `xml:"CreateBucketConfiguration"`
 			LocationConstraint string
 		}
-		if err := unmarshalXML(doc, &x); err != nil {
+		if err := decodeXML(q.ctx, doc, maxEntries, &x); err != nil {
 			return err
 		}
 		// All regions are this store; what the client calls it comes back.
@@ -123,7 +127,7 @@ func (q *request) createBucket() error {
 			return fail("InvalidLocationConstraint")
 		}
 	}
-	rec := bucketRecord{Location: location, Owner: q.user.ID, Created: q.now.UTC(), Ownership: q.r.Header.Get("X-Amz-Object-Ownership")}
+	rec := bucketRecord{Location: location, Ownership: q.r.Header.Get("X-Amz-Object-Ownership")}
 	if rec.Ownership != "" && !validOwnership(rec.Ownership) {
 		return failWith("InvalidArgument", "Invalid x-amz-object-ownership header.")
 	}
@@ -138,16 +142,9 @@ func (q *request) createBucket() error {
 	if strings.EqualFold(q.r.Header.Get("X-Amz-Bucket-Object-Lock-Enabled"), "true") {
 		rec.Lock, rec.Versioning = &lockConfig{}, "Enabled"
 	}
-	a, err := q.g.ns.MakeAccount(q.ctx, objstore.Create{Parent: topDir, Name: q.bucket, Mode: objstore.ModeDir | 0o700, Uid: q.user.Uid, Gid: q.user.Gid})
-	if errors.Is(err, objstore.Exist) {
+	if err := q.caller().createBucket(q.bucket, rec); errors.Is(err, objstore.Exist) {
 		return q.createAgain(grants)
-	}
-	if err != nil {
-		return fmt.Errorf("make bucket %s: %w", q.bucket, err)
-	}
-	rec.Bound = &binding{Dir: a.Ino, OwnerCreated: q.user.Created}
-	b := &bucket{ns: q.g.ns, name: q.bucket, dir: a.Ino, own: true, rec: rec}
-	if err := b.save(q.ctx); err != nil {
+	} else if err != nil {
 		return err
 	}
 	q.w.Header().Set("Location", "/"+q.bucket)
@@ -156,13 +153,13 @@ func (q *request) createBucket() error {
 
 // createAgain makes a bucket that is there: nothing, if it is the user's own.
 func (q *request) createAgain(grants []grant) (err error) {
-	if q.b, err = q.g.loadBucket(q.ctx, q.bucket); err != nil {
+	if q.b, err = q.caller().open(q.bucket, false); err != nil {
 		return err
 	}
-	if q.admit(q.b, false); !q.isOwner() {
+	if !q.b.isOwner() {
 		return fail("BucketAlreadyExists")
 	}
-	if !slices.Equal(grants, q.b.rec.Grants) {
+	if !slices.EqualFunc(grants, q.b.rec.Grants, func(a, b grant) bool { a.Serial = b.Serial; return a == b }) {
 		return fail("BucketAlreadyExists")
 	}
 	q.w.Header().Set("Location", "/"+q.bucket)
@@ -176,44 +173,47 @@ func (q *request) headBucket() error {
 
 // deleteBucket removes a bucket that has no object, no version and no file. What
 // directories are left in it go with it.
-func (q *request) deleteBucket() error {
-	b := q.b
+func (h *handle) deleteBucket() error {
+	if err := h.mayBucket("s3:DeleteBucket", ownerOnly); err != nil {
+		return err
+	}
+	b := h.bucket
 	if b.rec.Owner == "" || !b.own {
 		return fail("AccessDenied")
 	}
 	b.showMail = true // hidden files count as contents
-	empty, err := b.isEmpty(q.ctx)
+	empty, err := b.isEmpty(h.ctx)
 	if err != nil {
 		return err
 	}
 	if !empty || b.domain {
 		return fail("BucketNotEmpty")
 	}
-	if held, err := holdsMailbox(q.ctx, b.ns, "", objstore.Attr{Ino: b.dir}); err != nil {
+	if held, err := holdsMailbox(h.ctx, b.ns, "", objstore.Attr{Ino: b.dir}); err != nil {
 		return err
 	} else if held {
 		return fail("BucketNotEmpty")
 	}
-	if err := b.removeTree(q.ctx, b.dir, 0, sysDir); err != nil {
+	if err := b.removeTree(h.ctx, b.dir, 0, sysDir); err != nil {
 		return err
 	}
-	if sys, err := b.ns.Lookup(q.ctx, b.dir, sysDir); err == nil {
-		if err := b.removeTree(q.ctx, sys.Ino, 0, ""); err != nil {
+	if sys, err := b.ns.Lookup(h.ctx, b.dir, sysDir); err == nil {
+		if err := b.removeTree(h.ctx, sys.Ino, 0, ""); err != nil {
 			return err
 		}
-		if err := b.ns.Remove(q.ctx, objstore.Remove{Parent: b.dir, Name: sysDir, Dir: true, Only: sys.Ino}); err != nil && !isGone(err) {
+		if err := b.ns.Remove(h.ctx, objstore.Remove{Parent: b.dir, Name: sysDir, Dir: true, Only: sys.Ino}); err != nil && !isGone(err) {
 			return notEmpty(err)
 		}
 	} else if !isGone(err) {
 		return err
 	}
-	if err := b.ns.Remove(q.ctx, objstore.Remove{Parent: topDir, Name: b.name, Dir: true, Only: b.dir}); err != nil {
+	if err := b.ns.Remove(h.ctx, objstore.Remove{Parent: topDir, Name: b.name, Dir: true, Only: b.dir}); err != nil {
 		if isGone(err) {
 			return fail("NoSuchBucket")
 		}
 		return notEmpty(err)
 	}
-	return q.done(http.StatusNoContent)
+	return nil
 }
 
 func notEmpty(err error) error {
@@ -225,3 +225,10 @@ func notEmpty(err error) error {
 
 // now is a moment for ids.
 func moment() int64 { return time.Now().UnixNano() }
+
+func (q *request) deleteBucket() error {
+	if err := q.b.deleteBucket(); err != nil {
+		return err
+	}
+	return q.done(http.StatusNoContent)
+}

@@ -15,6 +15,7 @@ import (
 	"strings"
 
 	"pillarbox/objstore"
+	"pillarbox/objstore/s3/internal/budget"
 )
 
 const emptyMD5 = "d41d8cd98f00b204e9800998ecf8427e"
@@ -155,7 +156,11 @@ const copyBuffer = 256 << 10
 
 // readFile passes a range of a file to fn, in pieces that fn must not keep.
 func readFile(ctx context.Context, f File, off, n uint64, fn func([]byte) error) error {
-	buf := make([]byte, min(n, copyBuffer))
+	buf, release, err := budget.Buffer(ctx, int(min(n, copyBuffer)))
+	if err != nil {
+		return err
+	}
+	defer release()
 	for n > 0 {
 		got, err := f.Read(ctx, buf[:min(n, uint64(len(buf)))], off)
 		if err != nil {
@@ -180,7 +185,11 @@ func (b *bucket) md5(ctx context.Context, ino objstore.Ino) (string, error) {
 	}
 	defer f.Release()
 	sum := md5.New()
-	buf := make([]byte, copyBuffer)
+	buf, release, err := budget.Buffer(ctx, copyBuffer)
+	if err != nil {
+		return "", err
+	}
+	defer release()
 	for off := uint64(0); ; {
 		n, err := f.Read(ctx, buf, off)
 		if err != nil {

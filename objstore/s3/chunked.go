@@ -32,7 +32,7 @@ const (
 )
 
 func newChunkedReader(r io.Reader, signer *chunkSigner, trailing bool) *chunkedReader {
-	return &chunkedReader{r: bufio.NewReaderSize(r, 64<<10), signer: signer, trailing: trailing, trailer: http.Header{}, sum: sha256.New()}
+	return &chunkedReader{r: bufio.NewReaderSize(r, 16<<10), signer: signer, trailing: trailing, trailer: http.Header{}, sum: sha256.New()}
 }
 
 func (c *chunkedReader) Read(p []byte) (int, error) {

@@ -37,7 +37,7 @@ type completedXML struct {
 }
 
 func (q *request) completeUpload() error {
-	if err := q.mayWrite("s3:PutObject", q.key, nil); err != nil {
+	if err := q.startWrite(nil); err != nil {
 		return err
 	}
 	// A checksum is the object's here, not the body's.
@@ -79,7 +79,7 @@ func (q *request) completeUpload() error {
 
 func (q *request) completed(v *version) error {
 	q.madeHeader(v)
-	if s := q.b.expiration(v); s != "" {
+	if s := expiration(q.b.bucket, v); s != "" {
 		q.w.Header().Set("X-Amz-Expiration", s)
 	}
 	x := completedXML{Xmlns: xmlns, Location: "http://" + q.r.Host + "/" + q.b.name + "/" + q.key, Bucket: q.b.name, Key: q.key, ETag: `"` + v.ETag + `"`}
@@ -131,7 +131,7 @@ func (q *request) assemble(u *upload, named []completePart, want string, cond co
 		return nil, err
 	}
 	o := u.Object
-	if err := o.join(u, parts); err != nil {
+	if err := joinParts(&o, u, parts); err != nil {
 		return nil, err
 	}
 	if want != "" && o.Sum != nil && strings.Split(want, "-")[0] != strings.Split(o.Sum.Value, "-")[0] {
@@ -143,15 +143,15 @@ func (q *request) assemble(u *upload, named []completePart, want string, cond co
 	}
 	defer p.f.Release()
 	for _, s := range parts {
-		if err := q.copyRange(p, s.ino, 0, s.Size, false); err != nil {
+		if err := q.to.copyRange(p, s.ino, 0, s.Size, false); err != nil {
 			return nil, noUpload(err)
 		}
 	}
-	return q.commit(q.key, &o, p, cond)
+	return q.to.commit(&o, p, cond)
 }
 
-// join works out what is known of an object from what is known of its parts.
-func (o *object) join(u *upload, parts []storedPart) error {
+// joinParts works out what is known of an object from what is known of its parts.
+func joinParts(o *object, u *upload, parts []storedPart) error {
 	etags, sums := md5.New(), newHash(u.Algorithm)
 	whole := newJoined(u.Algorithm)
 	for _, s := range parts {

@@ -59,8 +59,7 @@ func etagMatches(list, etag string) bool {
 }
 
 // readConditions checks those of a GET, HEAD or, with a prefix, of a copy's source.
-func (q *request) readConditions(v *version, etag, prefix string, copying bool) error {
-	h := q.r.Header
+func readConditions(h http.Header, v *version, etag, prefix string, copying bool) error {
 	when := func(name string) (time.Time, bool) {
 		t, err := http.ParseTime(h.Get(prefix + name))
 		return t, err == nil

@@ -212,7 +212,7 @@ func (q *request) getObjectTags() error {
 	if err != nil {
 		return err
 	}
-	if err := q.mayObject(versionAction(q, "s3:GetObjectTagging"), v, permRead); err != nil {
+	if err := q.b.mayObject(versionAction(q, "s3:GetObjectTagging"), v, permRead); err != nil {
 		return err
 	}
 	q.versionHeader(v)
@@ -230,7 +230,7 @@ func (q *request) setTags(action string, status int, read bool) error {
 	if err != nil {
 		return err
 	}
-	if err := q.mayObject(versionAction(q, action), v, permWrite); err != nil {
+	if err := q.b.mayObject(versionAction(q, action), v, permWrite); err != nil {
 		return err
 	}
 	var tags []tag
@@ -282,7 +282,7 @@ func (q *request) putCORS() error {
 		return err
 	}
 	var x corsXML
-	if err := unmarshalXML(b, &x); err != nil {
+	if err := decodeXML(q.ctx, b, maxEntries, &x); err != nil {
 		return err
 	}
 	if len(x.Rules) == 0 || len(x.Rules) > 100 {
@@ -372,7 +372,7 @@ func (q *request) preflight() (err error) {
 	if method == "" {
 		return failWith("BadRequest", "Invalid Access-Control-Request-Method.")
 	}
-	if q.b, err = q.g.loadBucket(q.ctx, q.bucket); err != nil {
+	if q.b, err = q.caller().open(q.bucket, false); err != nil {
 		return err
 	}
 	var headers []string

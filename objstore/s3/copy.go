@@ -6,10 +6,12 @@ import (
 	"net/http"
 	"net/url"
 	"strings"
+
+	"pillarbox/objstore"
 )
 
 // source finds what a copy is to be made of.
-func (q *request) source() (*bucket, *version, error) {
+func (q *request) source() (*handle, *version, error) {
 	s := strings.TrimPrefix(q.r.Header.Get("X-Amz-Copy-Source"), "/")
 	s, rawQuery, _ := strings.Cut(s, "?")
 	id := ""
@@ -24,18 +26,14 @@ func (q *request) source() (*bucket, *version, error) {
 	if !ok || key == "" {
 		return nil, nil, failWith("InvalidArgument", "The copy source must be a bucket and a key.")
 	}
-	same := *q.b // a copy, because a read grant applies only to the source
-	b := &same
-	if name != q.b.name {
-		if b, err = q.g.loadBucket(q.ctx, name); err != nil {
-			return nil, nil, err
-		}
+	b, err := q.caller().open(name, true)
+	if err != nil {
+		return nil, nil, err
 	}
-	q.admit(b, true)
 	if want := q.r.Header.Get("X-Amz-Source-Expected-Bucket-Owner"); want != "" && want != b.rec.Owner {
 		return nil, nil, fail("AccessDenied")
 	}
-	v, err := q.find(b, key, id)
+	v, err := b.readable("s3:GetObject", key, id)
 	if err != nil {
 		var e *Error
 		if id != "" && errors.As(err, &e) && e.Code == "MethodNotAllowed" {
@@ -43,14 +41,7 @@ func (q *request) source() (*bucket, *version, error) {
 		}
 		return nil, nil, err
 	}
-	if err := q.mayObjectIn(b, "s3:GetObject", v, permRead); err != nil {
-		return nil, nil, err
-	}
-	etag, err := b.etag(q.ctx, v)
-	if err != nil {
-		return nil, nil, err
-	}
-	return b, v, q.readConditions(v, etag, "X-Amz-Copy-Source-", true)
+	return b, v, readConditions(q.r.Header, v, v.etagOrEmpty(), "X-Amz-Copy-Source-", true)
 }
 
 type copyXML struct {
@@ -63,7 +54,7 @@ type copyXML struct {
 
 func (q *request) copyObject() error {
 	extra := q.tagExtras()
-	if err := q.mayWrite("s3:PutObject", q.key, extra); err != nil {
+	if err := q.startWrite(extra); err != nil {
 		return err
 	}
 	src, v, err := q.source()
@@ -97,9 +88,9 @@ func (q *request) copyObject() error {
 	}
 	var made *version
 	if v.attr.IsDir() {
-		made, err = q.write(q.key, o, &body{r: http.NoBody}, cond)
+		made, err = q.to.write(o, emptyPayload(), cond)
 	} else {
-		made, err = q.copyFrom(v, o, algorithm, cond)
+		made, err = q.to.copyFrom(v, o, algorithm, cond)
 	}
 	if err != nil {
 		return err
@@ -115,24 +106,24 @@ func (q *request) copyObject() error {
 
 // copyFrom makes an object of another's bytes, which are shared where both are in
 // one volume. What was known of them holds for the copy.
-func (q *request) copyFrom(v *version, o *object, algorithm string, cond conditions) (*version, error) {
-	if err := q.checkQuota(v.attr.Size); err != nil {
+func (w *writer) copyFrom(v *version, o *object, algorithm string, cond conditions) (*version, error) {
+	if err := w.checkQuota(v.attr.Size); err != nil {
 		return nil, err
 	}
-	p, err := q.b.begin(q.ctx, q.key, algorithm)
+	p, err := w.begin(w.ctx, w.key, algorithm)
 	if err != nil {
 		return nil, err
 	}
 	defer p.f.Release()
-	etag, err := q.b.etag(q.ctx, v)
+	etag, err := w.etag(w.ctx, v)
 	if err != nil {
 		return nil, err
 	}
 	known := algorithm == "" || v.Sum != nil && v.Sum.Algorithm == algorithm
-	if err := q.copyRange(p, v.attr.Ino, 0, v.attr.Size, !known); err != nil {
+	if err := w.copyRange(p, v.attr.Ino, 0, v.attr.Size, !known); err != nil {
 		return nil, err
 	}
-	if err := q.unchanged(v); err != nil {
+	if err := w.unchanged(v.attr); err != nil {
 		return nil, err
 	}
 	o.ETag, o.Parts = etag, v.Parts
@@ -142,17 +133,17 @@ func (q *request) copyFrom(v *version, o *object, algorithm string, cond conditi
 	default:
 		o.Sum = &checksum{Algorithm: algorithm, Value: p.dgst.checksum()}
 	}
-	return q.commit(q.key, o, p, cond)
+	return w.commit(o, p, cond)
 }
 
 // unchanged fails if a source's bytes may not be those that its ETag is about.
-func (q *request) unchanged(v *version) error {
-	a, err := q.b.ns.GetAttr(q.ctx, v.attr.Ino)
+func (w *writer) unchanged(was objstore.Attr) error {
+	a, err := w.ns.GetAttr(w.ctx, was.Ino)
 	if err != nil {
 		return err
 	}
-	if a.Size != v.attr.Size || a.Mtime != v.attr.Mtime {
-		return errBusy(q.b, v.key)
+	if a.Size != was.Size || a.Mtime != was.Mtime {
+		return errBusy(w.bucket, w.key)
 	}
 	return nil
 }

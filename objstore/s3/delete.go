@@ -17,7 +17,7 @@ func (q *request) deleteObject() error {
 	if err != nil {
 		return err
 	}
-	d, err := q.remove(q.key, q.query.Get("versionId"), cond)
+	d, err := q.b.remove(q.key, q.query.Get("versionId"), cond)
 	if err != nil {
 		return err
 	}
@@ -59,63 +59,63 @@ type deleted struct {
 }
 
 // remove removes a key's object, or puts a delete marker, or removes a version.
-func (q *request) remove(key, id string, cond conditions) (d deleted, err error) {
+func (h *handle) remove(key, id string, cond conditions) (d deleted, err error) {
 	action := "s3:DeleteObject"
 	if id != "" {
 		action = "s3:DeleteObjectVersion"
 	}
-	if err := q.mayWrite(action, key, nil); err != nil {
+	if err := h.mayWrite(action, key, nil); err != nil {
 		return d, err
 	}
-	if !q.b.versioned() {
-		return q.removeUnversioned(key, id, cond)
+	if !h.versioned() {
+		return h.removeUnversioned(key, id, cond)
 	}
-	err = q.b.withKey(q.ctx, key, func(ctx context.Context) (err error) {
+	err = h.withKey(h.ctx, key, func(ctx context.Context) (err error) {
 		if id != "" {
-			d, err = q.removeByID(ctx, key, id, cond)
+			d, err = h.removeByID(ctx, key, id, cond)
 		} else {
-			d, err = q.addMarker(ctx, key, cond)
+			d, err = h.addMarker(ctx, key, cond)
 		}
 		return err
 	})
-	d.volume = q.b.dir.Volume()
+	d.volume = h.dir.Volume()
 	return d, err
 }
 
 // removeByID removes one version. The caller holds the key's lock.
-func (q *request) removeByID(ctx context.Context, key, id string, cond conditions) (deleted, error) {
+func (h *handle) removeByID(ctx context.Context, key, id string, cond conditions) (deleted, error) {
 	d := deleted{version: id}
-	h, err := q.b.readHistory(ctx, key)
+	all, err := h.readHistory(ctx, key)
 	if err != nil {
 		return d, err
 	}
-	v := h.byID(id)
-	if err := cond.check(q.b, ctx, v); err != nil || v == nil {
+	v := all.byID(id)
+	if err := cond.check(h.bucket, ctx, v); err != nil || v == nil {
 		return d, err
 	}
-	if err := q.mayDestroy(v); err != nil {
+	if err := h.mayDestroy(v); err != nil {
 		return d, err
 	}
 	d.marker = v.Marker
-	return d, q.b.removeVersion(ctx, v)
+	return d, h.removeVersion(ctx, v)
 }
 
 // addMarker hides a key behind a delete marker. The caller holds the key's lock.
-func (q *request) addMarker(ctx context.Context, key string, cond conditions) (deleted, error) {
+func (h *handle) addMarker(ctx context.Context, key string, cond conditions) (deleted, error) {
 	if cond.match != "" { // a conditional delete of a key without versions adds no marker
-		if h, err := q.b.readHistory(ctx, key); err != nil || h.newest() == nil {
+		if all, err := h.readHistory(ctx, key); err != nil || all.newest() == nil {
 			return deleted{}, err
 		}
 	}
-	m, err := q.b.mark(ctx, key, q.userID(), func(newest *version) error { return cond.check(q.b, ctx, newest) })
+	m, err := h.mark(ctx, key, h.user.idOrEmpty(), func(newest *version) error { return cond.check(h.bucket, ctx, newest) })
 	if err != nil {
 		return deleted{}, err
 	}
 	return deleted{marker: true, version: m.id()}, nil
 }
 
-func (q *request) removeUnversioned(key, id string, cond conditions) (deleted, error) {
-	b, ctx := q.b, q.ctx
+func (h *handle) removeUnversioned(key, id string, cond conditions) (deleted, error) {
+	b, ctx := h.bucket, h.ctx
 	d := deleted{volume: b.dir.Volume()}
 	err := b.retry(key, func() error {
 		v, err := b.current(ctx, key)
@@ -128,7 +128,7 @@ func (q *request) removeUnversioned(key, id string, cond conditions) (deleted, e
 		if err := cond.check(b, ctx, v); err != nil || v == nil {
 			return err
 		}
-		if err := q.mayDestroy(v); err != nil {
+		if err := h.mayDestroy(v); err != nil {
 			return err
 		}
 		d.volume = v.dir.Volume()
@@ -195,6 +195,9 @@ type deleteResultXML struct {
 const maxDelete = 1000
 
 func (q *request) deleteObjects() error {
+	if err := q.b.mayDeleteSome(); err != nil {
+		return err
+	}
 	var doc deleteXML
 	if err := q.parseXML(&doc); err != nil {
 		return err
@@ -207,7 +210,7 @@ func (q *request) deleteObjects() error {
 	for _, o := range doc.Objects {
 		// Sync reports lost changes only for one lease time.
 		if time.Since(synced) > objstore.LeaseTime/4 {
-			if err := q.syncVolumes(unsynced); err != nil {
+			if err := q.b.syncVolumes(unsynced); err != nil {
 				return err
 			}
 			synced = time.Now()
@@ -219,7 +222,7 @@ func (q *request) deleteObjects() error {
 		case o.Key == "" || len(o.Key) > maxKey:
 			err = fail("KeyTooLongError")
 		default:
-			d, err = q.remove(o.Key, o.VersionId, cond)
+			d, err = q.b.remove(o.Key, o.VersionId, cond)
 		}
 		if err != nil {
 			e := toError(err)
@@ -236,16 +239,16 @@ func (q *request) deleteObjects() error {
 		}
 		out.Deleted = append(out.Deleted, x)
 	}
-	if err := q.syncVolumes(unsynced); err != nil {
+	if err := q.b.syncVolumes(unsynced); err != nil {
 		return err
 	}
 	return q.answerXML(http.StatusOK, &out)
 }
 
 // syncVolumes commits the changes to a set of volumes and empties the set.
-func (q *request) syncVolumes(set map[objstore.VolumeID]bool) error {
+func (c caller) syncVolumes(set map[objstore.VolumeID]bool) error {
 	for vol := range set {
-		if err := q.g.ns.Sync(q.ctx, objstore.VolumeRoot(vol)); err != nil {
+		if err := c.store.ns.Sync(c.ctx, objstore.VolumeRoot(vol)); err != nil {
 			return err
 		}
 	}

@@ -4,9 +4,12 @@ import (
 	"context"
 	"encoding/xml"
 	"errors"
+	"io"
 	"net/http"
+	"slices"
 
 	"pillarbox/objstore"
+	"pillarbox/objstore/s3/internal/budget"
 )
 
 // Error is a failure as S3 tells it.
@@ -119,6 +122,8 @@ func toError(err error) *Error {
 		return e
 	case errors.As(err, &big):
 		return fail("EntityTooLarge")
+	case errors.Is(err, budget.ErrExhausted):
+		return fail("SlowDown")
 	case errors.Is(err, objstore.Quota):
 		return failWith("QuotaExceeded", "The quota of the account or of its domain is exceeded.")
 	case errors.Is(err, objstore.NoSpace):
@@ -146,4 +151,21 @@ type errorXML struct {
 	Resource   string
 	RequestId  string
 	HostId     string
+}
+
+func hasCode(err error, codes ...string) bool {
+	return err != nil && slices.Contains(codes, toError(err).Code)
+}
+
+// readFailure is the error of a body that broke off.
+func readFailure(err error) error {
+	var e *Error
+	var big *http.MaxBytesError
+	switch {
+	case errors.As(err, &e), errors.As(err, &big), errors.Is(err, budget.ErrExhausted):
+		return err
+	case errors.Is(err, io.ErrUnexpectedEOF), errors.Is(err, io.EOF):
+		return fail("IncompleteBody")
+	}
+	return fail("RequestTimeout")
 }

@@ -5,7 +5,6 @@ import (
 	"crypto/rand"
 	"encoding/hex"
 	"encoding/xml"
-	"errors"
 	"fmt"
 	"io"
 	"log/slog"
@@ -17,35 +16,8 @@ import (
 	"unicode/utf8"
 
 	"pillarbox/objstore"
+	"pillarbox/objstore/s3/internal/budget"
 )
-
-// User is somebody with keys.
-type User struct {
-	ID, Name, Email string
-	Uid, Gid        uint32            // of the directories of buckets that the user makes
-	Suspended       bool              // no key works
-	Grants          map[string]string // by bucket: "read" or "write", for directories that S3 did not make
-	Quota           uint64            // bytes over all the user's buckets; 0: no limit
-
-	// GrantDirs binds grants to directories, by the names in Grants. Inode 0 means
-	// that the directory was gone. A grant without an entry is not yet bound.
-	GrantDirs map[string]objstore.Ino
-	// Created distinguishes the user from earlier users with the same ID.
-	Created time.Time
-}
-
-// ErrNoKey and ErrNoUser say that there is none such.
-var (
-	ErrNoKey  = errors.New("no such access key")
-	ErrNoUser = errors.New("no such user")
-)
-
-// Users knows all users.
-type Users interface {
-	ByKey(ctx context.Context, accessKey string) (u *User, secret string, err error) // ErrNoKey
-	ByID(ctx context.Context, id string) (*User, error)                              // ErrNoUser
-	ByEmail(ctx context.Context, email string) (*User, error)                        // ErrNoUser
-}
 
 // Access is one request for the access log.
 type Access struct {
@@ -80,15 +52,15 @@ type Options struct {
 
 // Gateway is an http.Handler that speaks S3.
 type Gateway struct {
-	ns    Namespace
-	opt   Options
-	log   *slog.Logger
-	usage usage
-
-	keyLocks keyLocks
-	mboxes   mboxCache
-	pins     grantPins
+	ns     Namespace
+	opt    Options
+	log    *slog.Logger
+	store  *store
+	memory *budget.Pool
 }
+
+// requestsMemory is the memory of all requests in progress.
+const requestsMemory = 96 << 20
 
 // New makes a gateway to a namespace.
 func New(ns Namespace, o Options) *Gateway {
@@ -98,7 +70,8 @@ func New(ns Namespace, o Options) *Gateway {
 	if o.Region == "" {
 		o.Region = "us-east-1"
 	}
-	return &Gateway{ns: ns, opt: o, log: o.Log}
+	s := &store{ns: ns, users: o.Users, log: o.Log, bindGrant: o.BindGrant, volumeUsage: o.VolumeUsage}
+	return &Gateway{ns: ns, opt: o, log: o.Log, store: s, memory: budget.NewPool(requestsMemory)}
 }
 
 // request is one on its way.
@@ -115,9 +88,10 @@ type request struct {
 	op     *operation
 	signed signed
 	user   *User // nil: anonymous
-	b      *bucket
-	size   int64 // of the object, for the log
-	swift  bool  // the client uses the Swift API
+	b      *handle
+	to     *writer // of an authorised upload
+	size   int64   // of the object, for the log
+	swift  bool    // the client uses the Swift API
 }
 
 // recorder notes what was answered.
@@ -156,12 +130,15 @@ func randomHex(n int) string {
 
 // ServeHTTP implements http.Handler.
 func (g *Gateway) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	q := &request{g: g, ctx: r.Context(), w: &recorder{ResponseWriter: w}, r: r, id: strings.ToUpper(randomHex(8)), now: time.Now(), size: -1}
+	ctx, free := g.memory.Open(r.Context())
+	defer free()
+	q := &request{g: g, ctx: ctx, w: &recorder{ResponseWriter: w}, r: r, id: strings.ToUpper(randomHex(8)), now: time.Now(), size: -1}
 	q.w.Header().Set("X-Amz-Request-Id", q.id)
 	q.w.Header().Set("X-Amz-Id-2", q.id)
 	q.w.Header().Set("Server", "Pillarbox")
 	q.patience()
 	err := q.serve()
+	free() // an error response waits for the rest of the body
 	code := ""
 	if err != nil {
 		code = q.answerError(err)
@@ -249,8 +226,8 @@ func (q *request) serve() (err error) {
 	if err != nil {
 		return fail("InvalidURI")
 	}
-	if serve := q.swiftEndpoint(); serve != nil {
-		return q.serveSwift(serve)
+	if served, err := q.serveSwift(); served {
+		return err
 	}
 	path := strings.TrimPrefix(q.r.URL.Path, "/")
 	if q.bucket = q.g.hostBucket(q.r.Host); q.bucket != "" {
@@ -287,22 +264,41 @@ func (q *request) serve() (err error) {
 	return q.op.do(q)
 }
 
-// enter loads the request's bucket and checks the permission that the operation
-// needs on it. S3 and Swift requests both pass through it.
-func (q *request) enter() (err error) {
-	if q.bucket == "" || q.op.name == "CreateBucket" {
-		return nil
+// caller describes the request to the object layer.
+func (q *request) caller() caller {
+	return caller{store: q.g.store, ctx: q.ctx, user: q.user, now: q.now, progress: q.patience, facts: facts{
+		header: q.r.Header, query: q.query, remote: q.remote(), secure: q.r.TLS != nil, sigKind: q.signed.kind, sigHow: q.signed.how,
+	}}
+}
+
+// serveSwift passes a request to the Swift API, unless it is signed or addressed for S3.
+func (q *request) serveSwift() (served bool, err error) {
+	presigned := q.query.Has("X-Amz-Algorithm") || q.query.Has("X-Amz-Signature") || q.query.Has("AWSAccessKeyId")
+	if q.r.Header.Get("Authorization") != "" || presigned || q.g.hostBucket(q.r.Host) != "" {
+		return false, nil
 	}
-	if q.b, err = q.g.loadBucket(q.ctx, q.bucket); err != nil {
+	done, err := serveSwiftAPI(q.w, q.r, q.id, q.caller())
+	if q.swift = done != nil; q.swift {
+		q.op, q.bucket, q.key, q.size = &operation{name: done.operation}, done.path.Container, done.path.Object, done.size
+		q.user, q.signed = done.user, signed{kind: done.facts.sigKind, how: done.facts.sigHow}
+	}
+	return q.swift, err
+}
+
+// enter opens the request's bucket and checks the permission that the operation needs on it.
+func (q *request) enter() (err error) {
+	if err := q.caller().admit(); err != nil || q.bucket == "" || q.op.name == "CreateBucket" {
 		return err
 	}
-	q.admit(q.b, q.r.Method == http.MethodGet || q.r.Method == http.MethodHead)
+	if q.b, err = q.caller().open(q.bucket, q.r.Method == http.MethodGet || q.r.Method == http.MethodHead); err != nil {
+		return err
+	}
 	q.corsHeaders()
 	if want := q.r.Header.Get("X-Amz-Expected-Bucket-Owner"); want != "" && want != q.b.rec.Owner {
 		return fail("AccessDenied")
 	}
 	if q.op.perm != "" {
-		return q.mayBucket(q.op.action, q.op.perm)
+		return q.b.mayBucket(q.op.action, q.op.perm)
 	}
 	return nil
 }
@@ -317,7 +313,7 @@ func (q *request) answerError(err error) string {
 	if q.swift {
 		e = swiftError(e)
 	}
-	if e.Status >= 500 && e.Code != "NotImplemented" {
+	if e.Status >= 500 && e.Code != "NotImplemented" && e.Code != "SlowDown" {
 		q.g.log.Error("an S3 request failed", "id", q.id, "method", q.r.Method, "bucket", q.bucket, "key", q.key, "err", err)
 	}
 	if q.w.status != 0 { // too late: who reads sees the connection end early
@@ -332,7 +328,8 @@ func (q *request) answerError(err error) string {
 	// What is left of a body would be taken for the next request. A client that
 	// asked first is not to send it at all.
 	switch {
-	case q.r.Header.Get("Expect") != "", e.Code == "BadDigest", e.Code == "IncompleteBody":
+	case q.r.Header.Get("Expect") != "", e.Code == "BadDigest", e.Code == "IncompleteBody", e.Code == "SlowDown", e.Code == "EntityTooLarge",
+		e.Code == "MissingContentLength":
 		q.w.Header().Set("Connection", "close")
 	case q.r.ContentLength != 0 && e.Status != http.StatusNotModified:
 		if n, _ := io.CopyN(io.Discard, q.r.Body, maxDrain); n == maxDrain {
@@ -344,7 +341,7 @@ func (q *request) answerError(err error) string {
 		return e.Code
 	}
 	if q.swift {
-		q.sendSwiftError(e)
+		sendSwiftError(q.w, e)
 		return e.Code
 	}
 	q.answerXML(e.Status, &errorXML{
@@ -390,7 +387,7 @@ func (q *request) document() ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	b, err := io.ReadAll(io.LimitReader(body, maxDocument+1))
+	b, err := io.ReadAll(budget.Document(q.ctx, io.LimitReader(body, maxDocument+1)))
 	if err != nil {
 		return nil, readFailure(err)
 	}
@@ -407,7 +404,10 @@ func (q *request) parseXML(v any) error {
 	if err != nil {
 		return err
 	}
-	return unmarshalXML(b, v)
+	if q.query.Has("uploadId") {
+		return decodeXML(q.ctx, b, maxParts, v)
+	}
+	return decodeXML(q.ctx, b, maxEntries, v)
 }
 
 func unmarshalXML(b []byte, v any) error {
@@ -416,3 +416,7 @@ func unmarshalXML(b []byte, v any) error {
 	}
 	return nil
 }
+
+// Bind binds the users' unbound grants, and all unbound bucket records, to the
+// directories that now have their names. A grant on a missing directory becomes stale.
+func (g *Gateway) Bind(ctx context.Context, users []*User) error { return g.store.bindAll(ctx, users) }

@@ -9,15 +9,16 @@ import (
 )
 
 // theVersion is the version that a request means.
-func (q *request) theVersion() (*version, error) { return q.find(q.b, q.key, q.query.Get("versionId")) }
+func (q *request) theVersion() (*version, error) { return q.b.lookup(q.key, q.query.Get("versionId")) }
 
-func (q *request) find(b *bucket, key, id string) (*version, error) {
+// lookup finds a version, or the latest one if id is empty. The caller must still authorise its use.
+func (h *handle) lookup(key, id string) (*version, error) {
 	var v *version
 	var err error
 	if id != "" {
-		v, err = b.byID(q.ctx, key, id)
+		v, err = h.byID(h.ctx, key, id)
 	} else {
-		v, err = b.latest(q.ctx, key)
+		v, err = h.latest(h.ctx, key)
 	}
 	if err != nil {
 		return nil, err
@@ -27,10 +28,7 @@ func (q *request) find(b *bucket, key, id string) (*version, error) {
 		code = "NoSuchVersion"
 	}
 	if v == nil {
-		save := q.b
-		q.b = b
-		defer func() { q.b = save }()
-		err := q.missing(key, code)
+		err := h.missing(key, code)
 		err.Headers = map[string]string{"X-Amz-Delete-Marker": "false"}
 		return nil, err
 	}
@@ -49,41 +47,64 @@ func (q *request) find(b *bucket, key, id string) (*version, error) {
 }
 
 // getObject serves GET and HEAD.
-func (q *request) getObject() error { return q.sendCurrent(q.sendObject) }
+func (q *request) getObject() error { return sendCurrent(q.w, q.sendObject) }
 
 // sendCurrent runs send again if the version it found is removed before the
 // response begins, because another version may have replaced it.
-func (q *request) sendCurrent(send func() error) error {
-	h := q.w.Header()
+func sendCurrent(w *recorder, send func() error) error {
+	h := w.Header()
 	initial := h.Clone()
 	for try := 0; ; try++ {
 		err := send()
-		if !isGone(err) || q.w.status != 0 || try == maxTries {
+		if err == nil || w.status != 0 {
 			return err
 		}
-		clear(h)
+		clear(h) // the object's headers would garble an error message
 		maps.Copy(h, initial)
+		if !isGone(err) || try == maxTries {
+			return err
+		}
 	}
 }
 
-// readable returns the requested version and its ETag, if the caller may read it.
-func (q *request) readable() (v *version, etag string, err error) {
-	if v, err = q.theVersion(); err != nil {
-		return nil, "", err
+// sendData sends the status with the first bytes, so that an earlier failure still gets an error response.
+func sendData(c caller, w *recorder, status int, data pieces) error {
+	for _, p := range data {
+		err := p.read(c.ctx, c.store.ns, func(b []byte) error {
+			if w.status == 0 {
+				w.WriteHeader(status)
+			}
+			c.progress()
+			_, err := w.Write(b)
+			return err
+		})
+		if err != nil {
+			return err
+		}
 	}
-	if err := q.mayObject(versionAction(q, "s3:GetObject"), v, permRead); err != nil {
-		return nil, "", err
+	return nil
+}
+
+// readable returns a version with its ETag computed, if the caller may apply a reading action to it.
+func (h *handle) readable(action, key, id string) (*version, error) {
+	v, err := h.lookup(key, id)
+	if err != nil {
+		return nil, err
 	}
-	etag, err = q.b.etag(q.ctx, v)
-	return v, etag, err
+	if err := h.mayObject(action, v, permRead); err != nil {
+		return nil, err
+	}
+	_, err = h.etag(h.ctx, v)
+	return v, err
 }
 
 func (q *request) sendObject() error {
-	v, etag, err := q.readable()
+	v, err := q.b.readable(versionAction(q, "s3:GetObject"), q.key, q.query.Get("versionId"))
 	if err != nil {
 		return err
 	}
-	if err := q.readConditions(v, etag, "", false); err != nil {
+	etag := v.etagOrEmpty()
+	if err := readConditions(q.r.Header, v, etag, "", false); err != nil {
 		return err
 	}
 	q.size = int64(v.attr.Size)
@@ -121,19 +142,7 @@ func (q *request) sendObject() error {
 		q.w.WriteHeader(status)
 		return nil
 	}
-	f, err := q.b.ns.Open(q.ctx, v.attr.Ino)
-	if err != nil {
-		return err
-	}
-	defer f.Release()
-	return readFile(q.ctx, f, off, n, func(p []byte) error {
-		if q.w.status == 0 {
-			q.w.WriteHeader(status)
-		}
-		q.patience()
-		_, err := q.w.Write(p)
-		return err
-	})
+	return sendData(q.b.caller, q.w, status, pieces{v.whole()}.slice(off, n))
 }
 
 // objectHeaders tells about an object.
@@ -164,7 +173,7 @@ func (q *request) objectHeaders(v *version, etag string, sum *checksum) {
 	if v.Hold {
 		h.Set("X-Amz-Object-Lock-Legal-Hold", "ON")
 	}
-	if s := q.b.expiration(v); s != "" && v.latest {
+	if s := expiration(q.b.bucket, v); s != "" && v.latest {
 		h.Set("X-Amz-Expiration", s)
 	}
 	if sum != nil && strings.EqualFold(q.r.Header.Get("X-Amz-Checksum-Mode"), "ENABLED") {

@@ -68,7 +68,7 @@ func (q *request) getLifecycle() error {
 	if len(q.b.rec.Lifecycle) == 0 {
 		return fail("NoSuchLifecycleConfiguration")
 	}
-	x, err := q.b.lifecycle()
+	x, err := lifecycleOf(q.b.bucket)
 	if err != nil {
 		return err
 	}
@@ -76,7 +76,7 @@ func (q *request) getLifecycle() error {
 	return q.answerXML(http.StatusOK, x)
 }
 
-func (b *bucket) lifecycle() (*lifecycleXML, error) {
+func lifecycleOf(b *bucket) (*lifecycleXML, error) {
 	x := &lifecycleXML{}
 	if len(b.rec.Lifecycle) == 0 {
 		return x, nil
@@ -207,8 +207,8 @@ func (l *Lifecycle) due(from time.Time, days int) time.Time {
 }
 
 // expiration is what the x-amz-expiration header says of an object.
-func (b *bucket) expiration(v *version) string {
-	x, err := b.lifecycle()
+func expiration(b *bucket, v *version) string {
+	x, err := lifecycleOf(b)
 	if err != nil {
 		return ""
 	}
@@ -279,7 +279,7 @@ func (l *Lifecycle) Round(ctx context.Context) error {
 	}
 	var errs []error
 	for _, name := range names {
-		b, err := l.Gateway.loadBucket(ctx, name)
+		b, err := l.Gateway.store.loadBucket(ctx, name)
 		var e *Error
 		if errors.As(err, &e) {
 			continue
@@ -295,12 +295,12 @@ func (l *Lifecycle) Round(ctx context.Context) error {
 }
 
 func (l *Lifecycle) bucket(ctx context.Context, b *bucket) error {
-	x, err := b.lifecycle()
+	x, err := lifecycleOf(b)
 	if err != nil {
 		return err
 	}
 	now := l.confirmedNow(ctx, b, x.Rules)
-	q := &request{g: l.Gateway, ctx: ctx, b: b, now: now, user: &User{ID: b.rec.Owner}, r: &http.Request{Header: http.Header{}}}
+	q := &guard{bucket: b, caller: caller{ctx: ctx, now: now, user: &User{ID: b.rec.Owner}}}
 	w := &walker{ctx: ctx, b: b}
 	for key, list := range b.versions(w) {
 		if err := l.object(q, x.Rules, key, list); err != nil && !isGone(err) {
@@ -315,11 +315,11 @@ func (l *Lifecycle) bucket(ctx context.Context, b *bucket) error {
 
 // object applies the rules to a key. The listed versions may be outdated, so it
 // decides again under the key's lock before it removes anything.
-func (l *Lifecycle) object(q *request, rules []lifecycleRule, key string, listed []*version) error {
+func (l *Lifecycle) object(q *guard, rules []lifecycleRule, key string, listed []*version) error {
 	if remove, expire := l.expired(q, rules, key, listed); len(remove) == 0 && !expire {
 		return nil
 	}
-	b := q.b
+	b := q.bucket
 	if err := b.refreshVersioning(q.ctx); err != nil {
 		return err
 	}
@@ -340,7 +340,7 @@ func (l *Lifecycle) object(q *request, rules []lifecycleRule, key string, listed
 		switch {
 		case !expire:
 		case b.versioned():
-			_, err = b.mark(ctx, key, q.userID(), func(*version) error { return nil })
+			_, err = b.mark(ctx, key, q.user.idOrEmpty(), func(*version) error { return nil })
 		default:
 			if err = b.removeOnly(ctx, h.newest()); errors.Is(err, objstore.Exist) {
 				return nil // overwritten meanwhile
@@ -352,7 +352,7 @@ func (l *Lifecycle) object(q *request, rules []lifecycleRule, key string, listed
 
 // expired returns the versions to remove from list, which is sorted newest first,
 // and whether the current version has expired.
-func (l *Lifecycle) expired(q *request, rules []lifecycleRule, key string, list []*version) (remove []*version, expire bool) {
+func (l *Lifecycle) expired(q *guard, rules []lifecycleRule, key string, list []*version) (remove []*version, expire bool) {
 	cur := list[0]
 	for i := range rules {
 		r := &rules[i]
@@ -392,11 +392,11 @@ func (l *Lifecycle) expired(q *request, rules []lifecycleRule, key string, list 
 	return remove, false
 }
 
-func (l *Lifecycle) uploads(q *request, rules []lifecycleRule) error {
+func (l *Lifecycle) uploads(q *guard, rules []lifecycleRule) error {
 	if !slices.ContainsFunc(rules, func(r lifecycleRule) bool { return r.Abort != nil }) {
 		return nil
 	}
-	list, err := q.b.uploads(q.ctx)
+	list, err := q.uploads(q.ctx)
 	if err != nil {
 		return err
 	}
@@ -404,7 +404,7 @@ func (l *Lifecycle) uploads(q *request, rules []lifecycleRule) error {
 		for i := range rules {
 			r := &rules[i]
 			if r.Abort != nil && r.covers(u.Key, u.Object.Tags, 0) && q.now.After(l.due(u.Started, r.Abort.Days)) {
-				if err := q.b.dropUpload(q.ctx, u); err != nil {
+				if err := q.dropUpload(q.ctx, u); err != nil {
 					return err
 				}
 				break

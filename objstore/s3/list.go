@@ -144,6 +144,9 @@ func (w *walker) list(stop func(key string) bool, add func(name string, v *versi
 		if err == nil && !grouped {
 			_, err = w.b.etag(w.ctx, v)
 		}
+		if err == nil {
+			err = reserveEntry(w.ctx, f.key+v.Headers["Content-Type"])
+		}
 		switch {
 		case isGone(err):
 		case err != nil:
@@ -193,7 +196,7 @@ func (q *request) listObjects() error {
 	}
 	owners := !v2 || q.query.Get("fetch-owner") == "true"
 	last := ""
-	w := &walker{ctx: q.ctx, b: q.b, prefix: p.prefix, after: after, page: p}
+	w := &walker{ctx: q.ctx, b: q.b.bucket, prefix: p.prefix, after: after, page: p}
 	if cp, ok := p.group(after); ok && strings.HasPrefix(after, p.prefix) && after >= cp {
 		w.skip = cp // a page that ended with a common prefix goes on behind it
 	}

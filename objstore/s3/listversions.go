@@ -85,7 +85,7 @@ func (q *request) listVersions() error {
 		Xmlns: xmlns, Name: q.b.name, Prefix: p.encode(p.prefix), KeyMarker: p.encode(keyMarker), VersionIdMarker: idMarker,
 		Delimiter: p.encode(p.delimiter), EncodingType: p.encoding, MaxKeys: p.max,
 	}
-	w := &walker{ctx: q.ctx, b: q.b, prefix: p.prefix, after: keyMarker, page: p}
+	w := &walker{ctx: q.ctx, b: q.b.bucket, prefix: p.prefix, after: keyMarker, page: p}
 	if idMarker != "" && keyMarker != "" {
 		w.after, w.from = "", keyMarker // the key itself is wanted, too
 	}
@@ -118,6 +118,9 @@ pages:
 				doc.IsTruncated = p.max > 0
 				break pages
 			}
+			if err := reserveEntry(q.ctx, key); err != nil {
+				return err
+			}
 			x := versionXML{
 				XMLName: xml.Name{Local: "Version"}, Key: p.encode(key), VersionId: v.id(), IsLatest: v.latest,
 				LastModified: v.modified().Format(xmlTime), Owner: q.ownerXML(v.Owner),
@@ -132,7 +135,7 @@ pages:
 				if err != nil {
 					return err
 				}
-				x.ETag, x.Size, x.StorageClass = `"`+etag+`"`, &v.attr.Size, "STANDARD"
+				x.ETag, x.Size, x.StorageClass = `"`+etag+`"`, new(v.attr.Size), "STANDARD"
 			}
 			doc.Versions = append(doc.Versions, x)
 			lastKey, lastID = key, v.id()

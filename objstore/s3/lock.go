@@ -3,7 +3,6 @@ package s3
 import (
 	"encoding/xml"
 	"net/http"
-	"strings"
 	"time"
 )
 
@@ -82,8 +81,7 @@ func (q *request) putLockConfig() error {
 	return q.saved(http.StatusOK)
 }
 
-// lockHeaders takes what a request says of a new object's lock, or the bucket's
-// default.
+// lockHeaders takes what a request says of a new object's lock.
 func (q *request) lockHeaders(o *object) error {
 	mode, until := q.r.Header.Get("X-Amz-Object-Lock-Mode"), q.r.Header.Get("X-Amz-Object-Lock-Retain-Until-Date")
 	hold := q.r.Header.Get("X-Amz-Object-Lock-Legal-Hold")
@@ -105,8 +103,6 @@ func (q *request) lockHeaders(o *object) error {
 			return failWith("InvalidArgument", "The retain until date must be in the future.")
 		}
 		o.Mode, o.Until = mode, t
-	case q.b.rec.Lock.Mode != "":
-		o.Mode, o.Until = q.b.rec.Lock.Mode, q.now.AddDate(q.b.rec.Lock.Years, 0, q.b.rec.Lock.Days)
 	}
 	switch hold {
 	case "", "OFF":
@@ -116,26 +112,6 @@ func (q *request) lockHeaders(o *object) error {
 		return failWith("InvalidArgument", "Legal Hold must be either of 'ON' or 'OFF'.")
 	}
 	return nil
-}
-
-// mayDestroy refuses to destroy a version that is locked.
-func (q *request) mayDestroy(v *version) error {
-	if v.Hold {
-		return failWith("AccessDenied", "The object is under a legal hold.")
-	}
-	if v.Mode == "" || !v.Until.After(q.now) {
-		return nil
-	}
-	if v.Mode == governance && q.bypass(v) {
-		return nil
-	}
-	return failWith("AccessDenied", "The object is locked until "+v.Until.UTC().Format(xmlTime)+".")
-}
-
-// bypass says whether a request asks to pass over governance, and may.
-func (q *request) bypass(v *version) bool {
-	return strings.EqualFold(q.r.Header.Get("X-Amz-Bypass-Governance-Retention"), "true") &&
-		q.may("s3:BypassGovernanceRetention", arnPrefix+q.b.name+"/"+v.key, ownerOnly, q.b.rec.Owner, nil, nil) == nil
 }
 
 type retentionXML struct {
@@ -154,7 +130,7 @@ func (q *request) locked(action string, perm permission) (*version, error) {
 	if err != nil {
 		return nil, err
 	}
-	return v, q.mayObject(action, v, perm)
+	return v, q.b.mayObject(action, v, perm)
 }
 
 func (q *request) getRetention() error {
@@ -185,7 +161,7 @@ func (q *request) putRetention() error {
 	}
 	weaker := until.Before(v.Until) || v.Mode == compliance && x.Mode != compliance || v.Mode == governance && x.Mode == ""
 	change := weaker || v.Mode == governance && x.Mode == compliance
-	if v.Mode != "" && v.Until.After(q.now) && change && !(v.Mode == governance && q.bypass(v)) {
+	if v.Mode != "" && v.Until.After(q.now) && change && !(v.Mode == governance && q.b.bypass(v)) {
 		return failWith("AccessDenied", "The retention may only become longer.")
 	}
 	v.Mode, v.Until = x.Mode, until

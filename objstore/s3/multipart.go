@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"pillarbox/objstore"
+	"pillarbox/objstore/s3/internal/budget"
 )
 
 // An upload is a directory below uploadsDir, its name the upload's id, with a
@@ -42,14 +43,14 @@ type createUploadXML struct {
 }
 
 func (q *request) createUpload() error {
-	if err := q.mayWrite("s3:PutObject", q.key, q.tagExtras()); err != nil {
+	if err := q.startWrite(q.tagExtras()); err != nil {
 		return err
 	}
 	o, err := q.newObject()
 	if err != nil {
 		return err
 	}
-	u := upload{Key: q.key, Object: *o, Started: q.now.UTC(), By: q.userID()}
+	u := upload{Key: q.key, Object: *o, Started: q.now.UTC(), By: q.user.idOrEmpty()}
 	if u.Algorithm, _, err = wantedSum(q.r.Header); err != nil {
 		return err
 	}
@@ -130,8 +131,8 @@ func (q *request) abortUpload() error {
 	if err != nil {
 		return err
 	}
-	if err := q.mayObject("s3:AbortMultipartUpload", &version{key: q.key, object: object{Owner: u.By}}, permWrite); err != nil {
-		if err := q.mayWrite("s3:AbortMultipartUpload", q.key, nil); err != nil {
+	if err := q.b.mayObject("s3:AbortMultipartUpload", &version{key: q.key, object: object{Owner: u.By}}, permWrite); err != nil {
+		if err := q.b.mayWrite("s3:AbortMultipartUpload", q.key, nil); err != nil {
 			return err
 		}
 	}
@@ -190,6 +191,9 @@ func (b *bucket) uploads(ctx context.Context) ([]*upload, error) {
 			continue
 		}
 		if err != nil {
+			return nil, err
+		}
+		if err := budget.Reserve(ctx, len(u.Key)+u.Object.footprint()); err != nil {
 			return nil, err
 		}
 		out = append(out, u)

@@ -24,6 +24,12 @@ func (q *request) param(name string) string {
 // kept are the headers that come back as they were put.
 var kept = []string{"Content-Type", "Cache-Control", "Content-Disposition", "Content-Encoding", "Content-Language", "Expires"}
 
+// startWrite authorises an upload to the request's key.
+func (q *request) startWrite(extra map[string][]string) (err error) {
+	q.to, err = q.b.startWrite(q.key, extra)
+	return err
+}
+
 // newObject takes what a request says of an object that it makes.
 func (q *request) newObject() (*object, error) {
 	h := q.r.Header
@@ -33,8 +39,8 @@ func (q *request) newObject() (*object, error) {
 	if c := q.param("X-Amz-Storage-Class"); c != "" && c != "STANDARD" {
 		return nil, failWith("InvalidStorageClass", "The only storage class is STANDARD.")
 	}
-	o := &object{Headers: map[string]string{}, Owner: q.userID(), Redirect: h.Get("X-Amz-Website-Redirect-Location")}
-	o.Bucket, o.Foreign = q.b.dir, q.b.right == rightWrite && !q.isOwner()
+	o := q.to.newRecord()
+	o.Redirect = h.Get("X-Amz-Website-Redirect-Location")
 	for _, name := range kept {
 		v := h.Get(name)
 		if name == "Content-Encoding" {
@@ -44,7 +50,7 @@ func (q *request) newObject() (*object, error) {
 			o.Headers[name] = v
 		}
 	}
-	if err := o.takeMetadata(h); err != nil {
+	if err := takeMetadata(o, h); err != nil {
 		return nil, err
 	}
 	if s := q.param("X-Amz-Tagging"); s != "" {
@@ -70,7 +76,6 @@ func (q *request) setOwner(o *object) error {
 		if given && q.param("X-Amz-Acl") != "bucket-owner-full-control" {
 			return failWith("AccessControlListNotSupported", "The bucket does not allow ACLs.")
 		}
-		o.Owner = q.b.rec.Owner
 		grants = nil
 	case "BucketOwnerPreferred":
 		if q.param("X-Amz-Acl") == "bucket-owner-full-control" {
@@ -99,7 +104,7 @@ func withoutChunked(v string) string {
 
 const metaPrefix = "X-Amz-Meta-"
 
-func (o *object) takeMetadata(h http.Header) error {
+func takeMetadata(o *object, h http.Header) error {
 	total := 0
 	for name, values := range h {
 		if rest, ok := strings.CutPrefix(name, metaPrefix); ok && rest != "" {

@@ -68,7 +68,7 @@ func init() {
 		{"GET", onBucket, "", "ListObjects", "s3:ListBucket", permRead, (*request).listObjects},
 		{"HEAD", onBucket, "", "HeadBucket", "s3:ListBucket", permRead, (*request).headBucket},
 		{"PUT", onBucket, "", "CreateBucket", "", "", (*request).createBucket},
-		{"DELETE", onBucket, "", "DeleteBucket", "s3:DeleteBucket", ownerOnly, (*request).deleteBucket},
+		{"DELETE", onBucket, "", "DeleteBucket", "", "", (*request).deleteBucket},
 
 		{"GET", onObject, "acl", "GetObjectAcl", "", "", (*request).getObjectACL},
 		{"PUT", onObject, "acl", "PutObjectAcl", "", "", (*request).putObjectACL},

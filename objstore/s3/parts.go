@@ -12,12 +12,13 @@ import (
 	"time"
 
 	"pillarbox/objstore"
+	"pillarbox/objstore/s3/internal/budget"
 )
 
 func partName(n int) string { return fmt.Sprintf("%05d", n) }
 
 func (q *request) uploadPart() error {
-	if err := q.mayWrite("s3:PutObject", q.key, nil); err != nil {
+	if err := q.startWrite(nil); err != nil {
 		return err
 	}
 	number, err := strconv.Atoi(q.query.Get("partNumber"))
@@ -31,12 +32,9 @@ func (q *request) uploadPart() error {
 	if q.r.Header.Get("X-Amz-Copy-Source") != "" {
 		return q.copyPart(u, number)
 	}
-	body, err := q.openBody()
+	body, err := q.openUpload()
 	if err != nil {
 		return err
-	}
-	if body.size < 0 && body.chunked == nil && len(q.r.TransferEncoding) == 0 {
-		return fail("MissingContentLength")
 	}
 	a, f, err := q.b.create(q.ctx, u.dir)
 	if err != nil {
@@ -48,13 +46,13 @@ func (q *request) uploadPart() error {
 		algorithm = body.algorithm
 	}
 	p := &pending{ino: a.Ino, f: f, dgst: newDigest(algorithm)}
-	if err := p.fill(q.ctx, body, maxPut); err != nil {
+	if err := p.fill(q.ctx, body, body.size); err != nil {
 		return err
 	}
 	if err := body.finish(); err != nil {
 		return err
 	}
-	if err := q.checkQuota(p.off); err != nil {
+	if err := q.to.checkQuota(p.off); err != nil {
 		return err
 	}
 	o, err := q.keepPart(u, p, number, algorithm)
@@ -101,7 +99,7 @@ func (q *request) keepPart(u *upload, p *pending, number int, algorithm string) 
 		}
 		return o, noUpload(err)
 	}
-	return nil, errBusy(q.b, u.Key)
+	return nil, errBusy(q.b.bucket, u.Key)
 }
 
 func (q *request) copyPart(u *upload, number int) error {
@@ -128,10 +126,10 @@ func (q *request) copyPart(u *upload, number int) error {
 	}
 	defer f.Release()
 	p := &pending{ino: a.Ino, f: f, dgst: newDigest(u.Algorithm)}
-	if err := q.checkQuota(n); err != nil {
+	if err := q.to.checkQuota(n); err != nil {
 		return err
 	}
-	if err := q.copyRange(p, v.attr.Ino, off, n, true); err != nil {
+	if err := q.to.copyRange(p, v.attr.Ino, off, n, true); err != nil {
 		return err
 	}
 	o, err := q.keepPart(u, p, number, u.Algorithm)
@@ -161,6 +159,9 @@ func (b *bucket) parts(ctx context.Context, u *upload) ([]storedPart, error) {
 	})
 	if err != nil {
 		return nil, noUpload(err)
+	}
+	if err := budget.Reserve(ctx, 3*entryMemory*len(list)); err != nil {
+		return nil, err
 	}
 	slices.SortFunc(list, func(x, y storedPart) int { return x.number - y.number })
 	for i := range list {
@@ -202,7 +203,7 @@ func (q *request) listParts() error {
 	if err != nil {
 		return err
 	}
-	if err := q.mayObject("s3:ListMultipartUploadParts", &version{key: q.key, object: object{Owner: u.By}}, permRead); err != nil {
+	if err := q.b.mayObject("s3:ListMultipartUploadParts", &version{key: q.key, object: object{Owner: u.By}}, permRead); err != nil {
 		return err
 	}
 	p, err := q.page("max-parts")

@@ -363,6 +363,13 @@ func (q *request) putPolicy() error {
 	if q.b.rec.Block != nil && q.b.rec.Block.BlockPublicPolicy && p.public() {
 		return fail("AccessDenied")
 	}
+	var named []string
+	for _, s := range p.Statement {
+		named = append(named, slices.DeleteFunc(s.Principal, func(id string) bool { return id == "*" })...)
+	}
+	if q.b.rec.Principals, err = q.g.store.findUsers(q.ctx, named); err != nil {
+		return err
+	}
 	q.b.rec.Policy = b
 	if err := q.b.save(q.ctx); err != nil {
 		return err
@@ -371,7 +378,7 @@ func (q *request) putPolicy() error {
 }
 
 func (q *request) deletePolicy() error {
-	q.b.rec.Policy = nil
+	q.b.rec.Policy, q.b.rec.Principals = nil, nil
 	if err := q.b.save(q.ctx); err != nil {
 		return err
 	}
@@ -385,7 +392,7 @@ type policyStatusXML struct {
 }
 
 func (q *request) getPolicyStatus() error {
-	public := slices.ContainsFunc(q.b.rec.Grants, func(g grant) bool { return g.Group != "" })
+	public := q.b.rec.Readers.public() || q.b.rec.Writers.public() || slices.ContainsFunc(q.b.rec.Grants, func(g grant) bool { return g.Group != "" })
 	if len(q.b.rec.Policy) > 0 {
 		p, err := parsePolicy(q.b.rec.Policy)
 		if err != nil {

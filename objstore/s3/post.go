@@ -1,6 +1,7 @@
 package s3
 
 import (
+	"cmp"
 	"encoding/base64"
 	"encoding/json"
 	"encoding/xml"
@@ -28,12 +29,13 @@ func (q *request) postObject() error {
 	if err != nil || kind != "multipart/form-data" {
 		return failWith("MalformedPOSTRequest", "The body must be multipart/form-data.")
 	}
-	fields, file, err := readForm(multipart.NewReader(q.r.Body, params["boundary"]))
-	if err != nil {
+	if _, err := q.g.store.loadBucket(q.ctx, q.bucket); err != nil {
 		return err
 	}
-	if q.b, err = q.g.loadBucket(q.ctx, q.bucket); err != nil {
-		return err
+	head := &formHead{ctx: q.ctx, body: q.r.Body}
+	fields, file, err := readForm(multipart.NewReader(head, params["boundary"]))
+	if head.ended = true; head.err != nil || err != nil {
+		return cmp.Or(head.err, err)
 	}
 	key, ok := fields["key"]
 	if !ok || key == "" {
@@ -55,9 +57,11 @@ func (q *request) postObject() error {
 	} else if fields["signature"] != "" || fields["x-amz-signature"] != "" || fields["awsaccesskeyid"] != "" {
 		return failWith("InvalidArgument", "A signature without a policy.")
 	}
-	q.admit(q.b, false)
 	q.fieldsToHeaders(fields)
-	if err := q.mayWrite("s3:PutObject", q.key, q.tagExtras()); err != nil {
+	if err := q.enter(); err != nil {
+		return err
+	}
+	if err := q.startWrite(q.tagExtras()); err != nil {
 		return err
 	}
 	v, err := q.putForm(file, low, high)
@@ -103,28 +107,13 @@ func (q *request) putForm(file io.Reader, low, high int64) (*version, error) {
 		return nil, err
 	}
 	body.sum = newHash(body.algorithm)
-	p, err := q.b.begin(q.ctx, q.key, "")
-	if err != nil {
-		return nil, err
+	verify := func(o *object) error {
+		if body.read < low {
+			return fail("EntityTooSmall")
+		}
+		return body.verify(o)
 	}
-	defer p.f.Release()
-	if err := p.fill(q.ctx, body, maxPut); err != nil {
-		return nil, err
-	}
-	if int64(p.off) < low {
-		return nil, fail("EntityTooSmall")
-	}
-	if err := body.finish(); err != nil {
-		return nil, err
-	}
-	if err := q.checkQuota(p.off); err != nil {
-		return nil, err
-	}
-	o.ETag = p.dgst.etag()
-	if body.sum != nil {
-		o.Sum = &checksum{Algorithm: body.algorithm, Value: body.checksum()}
-	}
-	return q.commit(q.key, o, p, conditions{size: -1})
+	return q.to.write(o, payload{Reader: body, size: -1, verify: verify}, conditions{size: -1})
 }
 
 // sized refuses more than is allowed.
@@ -184,7 +173,7 @@ func (q *request) formUser(fields map[string]string) (*User, error) {
 		if err != nil {
 			return nil, err
 		}
-		user, secret, err := q.g.lookKey(q.ctx, cred.key)
+		user, secret, err := q.g.store.lookKey(q.ctx, cred.key)
 		if err != nil {
 			return nil, err
 		}
@@ -197,7 +186,7 @@ func (q *request) formUser(fields map[string]string) (*User, error) {
 	if !ok || fields["signature"] == "" {
 		return nil, failWith("InvalidArgument", "The form's signature is missing.")
 	}
-	user, secret, err := q.g.lookKey(q.ctx, key)
+	user, secret, err := q.g.store.lookKey(q.ctx, key)
 	if err != nil {
 		return nil, err
 	}

@@ -9,31 +9,26 @@ import (
 	"strings"
 
 	"pillarbox/objstore"
+	"pillarbox/objstore/s3/internal/budget"
 )
 
 func (q *request) putObject() error {
-	if err := q.mayWrite("s3:PutObject", q.key, q.tagExtras()); err != nil {
+	if err := q.startWrite(q.tagExtras()); err != nil {
 		return err
 	}
 	o, err := q.newObject()
 	if err != nil {
 		return err
 	}
-	body, err := q.openBody()
+	body, err := q.openUpload()
 	if err != nil {
 		return err
-	}
-	switch {
-	case body.size < 0 && body.chunked == nil && len(q.r.TransferEncoding) == 0:
-		return fail("MissingContentLength")
-	case body.size > maxPut:
-		return fail("EntityTooLarge")
 	}
 	cond, err := q.putConditions()
 	if err != nil {
 		return err
 	}
-	v, err := q.write(q.key, o, body, cond)
+	v, err := q.to.write(o, payload{Reader: body, size: body.size, verify: body.verify}, cond)
 	if err != nil {
 		return err
 	}
@@ -50,7 +45,7 @@ func (q *request) putHeaders(v *version) {
 		h.Set(sumHeader(v.Sum.Algorithm), v.Sum.Value)
 		h.Set("X-Amz-Checksum-Type", v.Sum.kind())
 	}
-	if s := q.b.expiration(v); s != "" {
+	if s := expiration(q.b.bucket, v); s != "" {
 		h.Set("X-Amz-Expiration", s)
 	}
 	q.size = int64(v.attr.Size)
@@ -109,12 +104,21 @@ func (p *pending) add(ctx context.Context, b []byte) error {
 	return nil
 }
 
-// fill takes a body to its end.
-func (p *pending) fill(ctx context.Context, body io.Reader, most uint64) error {
-	buf := make([]byte, copyBuffer)
+// fill takes a body to its end. size is -1 if it is unknown.
+func (p *pending) fill(ctx context.Context, body io.Reader, size int64) error {
+	if size > maxPut {
+		return fail("EntityTooLarge")
+	} else if size < 0 {
+		size = copyBuffer
+	}
+	buf, release, err := budget.Buffer(ctx, int(min(size+4096, copyBuffer)))
+	if err != nil {
+		return err
+	}
+	defer release()
 	for {
 		n, err := io.ReadFull(body, buf)
-		if p.off+uint64(n) > most {
+		if p.off+uint64(n) > maxPut {
 			return fail("EntityTooLarge")
 		}
 		if werr := p.add(ctx, buf[:n]); werr != nil {
@@ -148,104 +152,103 @@ func (p *pending) borrow(ctx context.Context, ns Namespace, src objstore.Ino, fr
 
 // copyRange adds n bytes of a file: shared, or copied. With sum set the digest
 // hears of them either way.
-func (q *request) copyRange(p *pending, src objstore.Ino, from, n uint64, sum bool) error {
+func (w *writer) copyRange(p *pending, src objstore.Ino, from, n uint64, sum bool) error {
 	begin := p.off
-	shared, err := p.borrow(q.ctx, q.b.ns, src, from, n)
+	shared, err := p.borrow(w.ctx, w.ns, src, from, n)
 	switch {
 	case err != nil:
 		return err
 	case shared && !sum:
 		return nil
 	case shared:
-		return readFile(q.ctx, p.f, begin, n, func(b []byte) error {
-			q.patience()
+		return readFile(w.ctx, p.f, begin, n, func(b []byte) error {
+			w.progress()
 			_, err := p.dgst.Write(b)
 			return err
 		})
 	}
-	f, err := q.b.ns.Open(q.ctx, src)
+	f, err := w.ns.Open(w.ctx, src)
 	if err != nil {
 		return err
 	}
 	defer f.Release()
-	return readFile(q.ctx, f, from, n, func(b []byte) error { q.patience(); return p.add(q.ctx, b) })
+	return readFile(w.ctx, f, from, n, func(b []byte) error { w.progress(); return p.add(w.ctx, b) })
 }
 
 // write makes an object of a body.
-func (q *request) write(key string, o *object, body *body, cond conditions) (*version, error) {
-	if _, dir, ok := nicePath(key); ok && dir && body.size == 0 && !q.b.versioned() {
-		return q.writeDir(key, o, body, cond)
+func (w *writer) write(o *object, body payload, cond conditions) (*version, error) {
+	key := w.key
+	if _, dir, ok := nicePath(key); ok && dir && body.size == 0 && !w.versioned() {
+		return w.writeDir(o, body, cond)
 	}
-	p, err := q.b.begin(q.ctx, key, "")
+	p, err := w.begin(w.ctx, key, "")
 	if err != nil {
 		return nil, err
 	}
 	defer p.f.Release()
-	if body.size > 0 { // refused before it is sent, if the client says how much it is
-		if err := q.checkQuota(uint64(body.size)); err != nil {
+	if body.size > 0 && body.size <= maxPut { // refused before it is sent, if the client says how much it is
+		if err := w.checkQuota(uint64(body.size)); err != nil {
 			return nil, err
 		}
 	}
-	if err := p.fill(q.ctx, body, maxPut); err != nil {
+	if err := p.fill(w.ctx, body, body.size); err != nil {
 		return nil, err
 	}
-	if err := body.finish(); err != nil {
+	o.ETag = p.dgst.etag()
+	if err := body.verify(o); err != nil {
 		return nil, err
 	}
 	if body.size < 0 {
-		if err := q.checkQuota(p.off); err != nil {
+		if err := w.checkQuota(p.off); err != nil {
 			return nil, err
 		}
 	}
-	o.ETag = p.dgst.etag()
-	if body.sum != nil {
-		o.Sum = &checksum{Algorithm: body.algorithm, Value: body.checksum()}
-	}
-	return q.commit(key, o, p, cond)
+	return w.commit(o, p, cond)
 }
 
 // writeDir puts an empty object whose key is a directory's.
-func (q *request) writeDir(key string, o *object, body *body, cond conditions) (*version, error) {
+func (w *writer) writeDir(o *object, body payload, cond conditions) (*version, error) {
+	key := w.key
 	if _, err := io.Copy(io.Discard, body); err != nil {
 		return nil, readFailure(err)
 	}
-	if err := body.finish(); err != nil {
+	o.ETag, o.Mtime = emptyMD5, moment()
+	if err := body.verify(o); err != nil {
 		return nil, err
 	}
-	cur, err := q.b.current(q.ctx, key)
+	cur, err := w.current(w.ctx, key)
 	if err == nil {
-		err = cond.check(q.b, q.ctx, cur)
+		err = cond.check(w.bucket, w.ctx, cur)
 	}
 	if err != nil {
 		return nil, err
 	}
 	parts, _, _ := nicePath(key)
-	o.ETag, o.Mtime = emptyMD5, moment()
 	for try := 0; ; try++ {
 		// A file that already holds the key is replaced. A directory would only hide it.
 		dir, ok, err := objstore.Ino(0), false, error(nil)
 		if cur == nil || cur.attr.IsDir() {
-			dir, ok, err = makePath(q.ctx, q.b.ns, q.b.dir, parts, true)
+			dir, ok, err = makePath(w.ctx, w.ns, w.dir, parts, true)
 		}
 		if err == nil && !ok {
-			p, err := q.b.begin(q.ctx, key, "")
+			p, err := w.begin(w.ctx, key, "")
 			if err != nil {
 				return nil, err
 			}
 			defer p.f.Release()
-			return q.commit(key, o, p, cond)
+			return w.commit(o, p, cond)
 		}
 		if err == nil {
-			err = writeRecord(q.ctx, q.b.ns, dir, objectAttr, o)
+			err = writeRecord(w.ctx, w.ns, dir, objectAttr, o)
 		}
 		if err == nil {
-			err = q.b.ns.RemoveXattr(q.ctx, objstore.RemoveXattr{Ino: dir, Name: implicitAttr})
+			err = w.ns.RemoveXattr(w.ctx, objstore.RemoveXattr{Ino: dir, Name: implicitAttr})
 			if errors.Is(err, objstore.NoAttr) {
 				err = nil
 			}
 		}
 		if err == nil {
-			err = q.b.ns.Sync(q.ctx, dir)
+			err = w.ns.Sync(w.ctx, dir)
 		}
 		if isGone(err) && try < maxTries {
 			continue
@@ -255,8 +258,9 @@ func (q *request) writeDir(key string, o *object, body *body, cond conditions) (
 }
 
 // commit names a file that is complete. See the package comment.
-func (q *request) commit(key string, o *object, p *pending, cond conditions) (*version, error) {
-	b, ctx := q.b, q.ctx
+func (w *writer) commit(o *object, p *pending, cond conditions) (*version, error) {
+	key := w.key
+	b, ctx := w.bucket, w.ctx
 	if err := b.refreshVersioning(ctx); err != nil {
 		return nil, err
 	}

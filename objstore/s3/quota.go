@@ -39,26 +39,26 @@ func (u *usage) of(user string) *used {
 }
 
 // checkQuota refuses more bytes than the owner of the request's bucket may have.
-func (q *request) checkQuota(more uint64) error {
-	if q.b.rec.Owner == "" {
+func (w *writer) checkQuota(more uint64) error {
+	if w.rec.Owner == "" {
 		return nil
 	}
-	owner, err := q.g.opt.Users.ByID(q.ctx, q.b.rec.Owner)
+	owner, err := w.store.users.ByID(w.ctx, w.rec.Owner)
 	if errors.Is(err, ErrNoUser) {
 		return nil
 	}
 	if err != nil || owner.Quota == 0 {
 		return err
 	}
-	u := q.g.usage.of(owner.ID)
+	u := w.store.usage.of(owner.ID)
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	if q.now.Sub(u.at) > usageFor {
-		n, err := q.g.count(q.ctx, owner)
+	if w.now.Sub(u.at) > usageFor {
+		n, err := w.store.count(w.ctx, owner)
 		if err != nil {
 			return fmt.Errorf("count what %s has: %w", owner.ID, err)
 		}
-		u.at, u.bytes = q.now, n
+		u.at, u.bytes = w.now, n
 	}
 	if u.bytes+more > owner.Quota {
 		return fail("QuotaExceeded")
@@ -68,7 +68,7 @@ func (q *request) checkQuota(more uint64) error {
 }
 
 // count adds up all files in a user's buckets: objects, versions and parts.
-func (g *Gateway) count(ctx context.Context, user *User) (total uint64, err error) {
+func (g *store) count(ctx context.Context, user *User) (total uint64, err error) {
 	var names []string
 	if err := readDir(ctx, g.ns, topDir, false, func(e objstore.DirEntry) bool { names = append(names, e.Name); return true }); err != nil {
 		return 0, err

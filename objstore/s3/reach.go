@@ -3,6 +3,7 @@ package s3
 import (
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 
@@ -83,6 +84,12 @@ func describe(ctx context.Context, tree Tree, e objstore.DirEntry) (BucketInfo, 
 			info.Shared = append(info.Shared, g.User)
 		case !block.IgnorePublicACLs:
 			info.Public = true
+		}
+	}
+	for _, acl := range []containerACL{rec.Readers, rec.Writers} {
+		if rec.Ownership != ownerEnforced {
+			info.Shared = slices.AppendSeq(info.Shared, maps.Keys(acl.Users))
+			info.Public = info.Public || acl.public() && !block.IgnorePublicACLs
 		}
 	}
 	if len(rec.Policy) > 0 {

@@ -44,6 +44,11 @@ type object struct {
 
 	Bucket  objstore.Ino `json:"bucket,omitempty"`  // directory of the bucket that received the upload
 	Foreign bool         `json:"foreign,omitempty"` // written through a mount or under a grant, so possibly mail
+
+	OwnerSerial  userSerial `json:"owner_serial,omitempty"` // unless Owner owns the bucket
+	Author       string     `json:"author,omitempty"`       // of a large object's manifest
+	AuthorSerial userSerial `json:"author_serial,omitempty"`
+	ManifestMD5  string     `json:"manifest_md5,omitempty"` // of a static one, as Swift returns it
 }
 
 type tag struct {
@@ -73,6 +78,9 @@ type bucketRecord struct {
 	Block      *publicBlock `json:"block,omitempty"`
 	Ownership  string       `json:"ownership,omitempty"`
 	Bound      *binding     `json:"bound,omitempty"`
+	Principals userSet      `json:"principals,omitempty"` // those of Policy that existed when it was set
+	Readers    containerACL `json:"readers,omitzero"`
+	Writers    containerACL `json:"writers,omitzero"`
 }
 
 // bucket is one that a request is about.
@@ -89,7 +97,7 @@ type bucket struct {
 	domain  bool // see isDomain
 	markers markerCache
 
-	// Set by request.admit.
+	// Set by Caller.Open.
 	right    string // the caller's grant
 	showMail bool
 	namesake bool // the caller has the owner's name, but is a later user
@@ -99,7 +107,7 @@ func (b *bucket) versioned() bool { return b.rec.Versioning != "" }
 
 // loadBucket finds a bucket. A directory that was not made by S3 is one, too,
 // with nobody for its owner.
-func (g *Gateway) loadBucket(ctx context.Context, name string) (*bucket, error) {
+func (g *store) loadBucket(ctx context.Context, name string) (*bucket, error) {
 	if strings.HasPrefix(name, ".") || objstore.CheckName(name) != nil {
 		return nil, fail("NoSuchBucket")
 	}
@@ -259,4 +267,16 @@ func (b *bucket) etag(ctx context.Context, v *version) (string, error) {
 		return "", err
 	}
 	return sum, nil
+}
+
+// footprint estimates the memory of a decoded record.
+func (o *object) footprint() int {
+	n := 768 + len(o.Redirect) + len(o.Manifest) + 96*(len(o.Parts)+len(o.Grants)) + 512*len(o.Tags)
+	for _, value := range o.Headers {
+		n += 64 + len(value)
+	}
+	for name, value := range o.User {
+		n += 64 + len(name) + len(value)
+	}
+	return n
 }

@@ -111,7 +111,7 @@ func (s *swiftSite) as(user string, status int, line, body string, headers ...st
 
 func (s *swiftSite) configure(name string, change func(*bucket)) {
 	s.t.Helper()
-	b, err := s.g.loadBucket(s.t.Context(), name)
+	b, err := s.g.store.loadBucket(s.t.Context(), name)
 	s.must(err)
 	change(b)
 	s.must(b.save(s.t.Context()))
@@ -266,7 +266,7 @@ func TestSwiftLargeObjects(t *testing.T) {
 	etag := `Etag: "` + md5Hex(md5Hex("abc")+md5Hex("defg")) + `"`
 
 	a(201, "PUT /c/dlo", "", "X-Object-Manifest: seg/p/")
-	a(400, "PUT /c/dlo", "lost", "X-Object-Manifest: seg/p/")
+	a(400, "PUT /c/dlo", strings.Repeat("lost", 2000), "X-Object-Manifest: seg/p/")
 	a(206, "GET /c/dlo", "", "Range: bytes=2-4").is("cde", etag, "X-Object-Manifest: seg/p/")
 	a(201, "PUT /seg/p/3", "h")
 	a(202, "POST /c/dlo", "", "X-Object-Meta-A: b")

@@ -27,13 +27,10 @@ func swiftCredentials(h http.Header) (user, key string) {
 	return cmp.Or(h.Get("X-Auth-User"), h.Get("X-Storage-User")), cmp.Or(h.Get("X-Auth-Key"), h.Get("X-Storage-Pass"))
 }
 
-// identity distinguishes a user from earlier users with the same ID.
-func (u *User) identity() string { return u.ID + " " + u.Created.UTC().Format(time.RFC3339Nano) }
-
 // login serves /auth/v1.0.
 func (s *swiftRequest) login() error {
-	s.op = &operation{name: "SwiftAuth"}
-	if s.r.Method != http.MethodGet && s.r.Method != http.MethodHead {
+	s.operation = "SwiftAuth"
+	if !s.reads() {
 		return fail("MethodNotAllowed")
 	}
 	denied := failWith("Unauthorized", "Wrong access key or secret key, or a suspended user.")
@@ -41,7 +38,7 @@ func (s *swiftRequest) login() error {
 	if access == "" {
 		return denied
 	}
-	user, secret, err := s.g.lookKey(s.ctx, access)
+	user, secret, err := s.store.lookKey(s.ctx, access)
 	if hasCode(err, "InvalidAccessKeyId") || err == nil && !same(secret, given) {
 		return denied
 	}
@@ -62,27 +59,28 @@ func (s *swiftRequest) login() error {
 	return s.done(http.StatusOK)
 }
 
-// authenticate sets the request's user, who must be the account's.
-func (s *swiftRequest) authenticate(account string) error {
+var errNoToken = failWith("Unauthorized", "The token is missing, invalid or expired. Get a new one from /auth/v1.0.")
+
+// authenticate sets the request's user. Only a request that reads can be anonymous.
+func (s *swiftRequest) authenticate() error {
 	if s.query.Has(swift.SignatureParam) {
-		return s.checkTempURL(account)
+		return s.checkTempURL(s.account)
 	}
-	denied := failWith("Unauthorized", "The token is missing, invalid or expired. Get a new one from /auth/v1.0.")
+	if swiftToken(s.r.Header) == "" && s.reads() {
+		return nil
+	}
 	token, err := swift.ParseToken(swiftToken(s.r.Header))
 	if err != nil {
-		return denied
+		return errNoToken
 	}
-	user, secret, err := s.g.lookKey(s.ctx, token.AccessKey)
+	user, secret, err := s.store.lookKey(s.ctx, token.AccessKey)
 	if hasCode(err, "InvalidAccessKeyId") || err == nil && !token.Valid(secret, user.identity(), s.now) {
-		return denied
+		return errNoToken
 	}
 	if err != nil {
 		return err
 	}
-	s.user, s.signed = user, signed{user: user, kind: "SwiftToken", how: "AuthHeader"}
-	if user.ID != account {
-		return failWith("AccessDenied", "The token belongs to another account. Shared containers are reached through your own account.")
-	}
+	s.user, s.facts.sigKind, s.facts.sigHow = user, "SwiftToken", "AuthHeader"
 	return nil
 }
 
@@ -93,15 +91,15 @@ func (s *swiftRequest) checkTempURL(account string) error {
 		return failWith("Unauthorized", fmt.Sprintf("Invalid temporary URL: %v.", err))
 	}
 	denied := failWith("Unauthorized", "The temporary URL is invalid or has expired.")
-	user, err := s.g.opt.Users.ByID(s.ctx, account)
-	if errors.Is(err, ErrNoUser) || err == nil && (user.Suspended || s.key == "" || s.r.Method == "COPY") {
+	user, err := s.store.users.ByID(s.ctx, account)
+	if errors.Is(err, ErrNoUser) || err == nil && (user.Suspended || s.path.Object == "" || s.r.Method == "COPY") {
 		return denied
 	}
 	if err != nil {
 		return err
 	}
-	use := swift.Use{Method: s.r.Method, User: account, Path: s.path, Remote: s.remote(), Time: s.now}
-	meta, err := s.g.accountMetadata(s.ctx, user)
+	use := swift.Use{Method: s.r.Method, User: account, Path: s.path, Remote: s.facts.remote, Time: s.now}
+	meta, err := s.store.accountMetadata(s.ctx, user)
 	if err != nil {
 		return err
 	}
@@ -113,9 +111,9 @@ func (s *swiftRequest) checkTempURL(account string) error {
 		if !signature.Allows(use, keys) {
 			return denied
 		}
-		s.scope = s.bucket
+		s.scope = s.path.Container
 	}
-	s.user, s.tempURL, s.signed = user, true, signed{user: user, kind: "SwiftTempURL", how: "QueryString"}
+	s.user, s.tempURL, s.facts.sigKind, s.facts.sigHow = user, true, "SwiftTempURL", "QueryString"
 	// These would reach objects that the signature does not cover.
 	if s.r.Header.Get("X-Copy-From") != "" || s.r.Header.Get(manifestHeader) != "" || s.query.Has("multipart-manifest") {
 		return failWith("InvalidRequest", "A temporary URL does not allow X-Copy-From, X-Object-Manifest or multipart-manifest.")
@@ -126,17 +124,15 @@ func (s *swiftRequest) checkTempURL(account string) error {
 // containerKeys returns the container's TempURL keys if user owns it. Otherwise
 // an owner could sign requests in the name of any user.
 func (s *swiftRequest) containerKeys(user *User) ([]string, error) {
-	q := &request{g: s.g, ctx: s.ctx, user: user}
-	var err error
-	if q.b, err = s.g.loadBucket(s.ctx, s.bucket); hasCode(err, "NoSuchBucket") {
+	signer := s.caller
+	signer.user = user
+	h, err := signer.open(s.path.Container, false)
+	if hasCode(err, "NoSuchBucket") || err == nil && !h.isOwner() {
 		return nil, nil
 	} else if err != nil {
 		return nil, err
 	}
-	if q.admit(q.b, false); !q.isOwner() {
-		return nil, nil
-	}
-	meta, err := q.containerMetadata()
+	meta, err := containerMetadata(h)
 	return meta.tempURLKeys(), err
 }
 
@@ -155,7 +151,7 @@ func (s *swiftRequest) tempURLHeaders() {
 	case name == "" && h.Get("Content-Disposition") != "":
 		return
 	}
-	h.Set("Content-Disposition", mime.FormatMediaType(kind, map[string]string{"filename": cmp.Or(name, path.Base(s.key))}))
+	h.Set("Content-Disposition", mime.FormatMediaType(kind, map[string]string{"filename": cmp.Or(name, path.Base(s.path.Object))}))
 }
 
 type swiftInfo struct {
@@ -164,6 +160,9 @@ type swiftInfo struct {
 		MaxContainerName int   `json:"max_container_name_length"`
 		MaxObjectName    int   `json:"max_object_name_length"`
 		MaxMetadata      int   `json:"max_meta_overall_size"`
+		MaxMetaName      int   `json:"max_meta_name_length"`
+		MaxMetaValue     int   `json:"max_meta_value_length"`
+		MaxMetaCount     int   `json:"max_meta_count"`
 		AccountListing   int   `json:"account_listing_limit"`
 		ContainerListing int   `json:"container_listing_limit"`
 	} `json:"swift"`
@@ -186,11 +185,12 @@ type swiftInfo struct {
 
 // info serves /info.
 func (s *swiftRequest) info() error {
-	s.op = &operation{name: "SwiftInfo"}
+	s.operation = "SwiftInfo"
 	var i swiftInfo
 	i.Swift.MaxFileSize, i.Swift.MaxMetadata = maxPut, maxMetadata
 	i.Swift.MaxContainerName, i.Swift.MaxObjectName = swift.MaxContainerName, swift.MaxObjectName
 	i.Swift.AccountListing, i.Swift.ContainerListing = swift.MaxListing, swift.MaxListing
+	i.Swift.MaxMetaName, i.Swift.MaxMetaValue, i.Swift.MaxMetaCount = swift.MaxMetaName, swift.MaxMetaValue, swift.MaxMetaCount
 	i.BulkDelete.MaxDeletes = swift.MaxBulkDelete
 	i.SLO.MaxSegments, i.SLO.MaxManifest, i.SLO.MinSegmentSize = swift.MaxSegments, swift.MaxManifest, 1
 	i.DLO.MaxSegments = maxParts
@@ -199,5 +199,5 @@ func (s *swiftRequest) info() error {
 	if err != nil {
 		return err
 	}
-	return s.sendDocument(http.StatusOK, swift.JSON, body)
+	return s.sendDocument(http.StatusOK, swift.JSON.ContentType(), body)
 }

@@ -1,77 +1,123 @@
 package s3
 
 import (
+	"cmp"
+	"errors"
 	"net/http"
-	"net/url"
+	"time"
 
+	"pillarbox/objstore"
 	"pillarbox/objstore/s3/internal/swift"
 )
 
 // This file creates and configures Swift containers.
 
-func (q *request) containerMetadata() (swiftMetadata, error) {
-	if q.b.rec.Owner == "" {
+func containerMetadata(h *handle) (swiftMetadata, error) {
+	if h.rec.Owner == "" {
 		return swiftMetadata{}, nil
 	}
-	owner, err := q.g.owner(q.ctx, q.b)
+	owner, err := h.store.owner(h.ctx, h.bucket)
 	if err != nil {
 		return swiftMetadata{}, err
 	}
-	return q.g.readMetadata(q.ctx, q.b.dir, owner)
+	return h.store.readMetadata(h.ctx, h.dir, owner)
 }
 
-// changeContainer needs the permission to tag the bucket. Only the owner may change
-// a TempURL key, because its holder acts as the owner.
-func (s *swiftRequest) changeContainer(changes metadataChanges) error {
-	if len(changes) == 0 {
-		_, err := s.open(http.MethodHead, s.path, nil, nil)
-		return err
+// containerModified returns the time of the last PUT or POST, to the second.
+func containerModified(h *handle, meta swiftMetadata) time.Time {
+	return time.Unix(max(h.rec.Created.Unix(), meta.Modified), 0).UTC()
+}
+
+// containerSettings are what a PUT or POST changes.
+type containerSettings struct {
+	metadata    metadataChanges
+	read, write *containerACL
+}
+
+func (s *swiftRequest) containerSettings() (c containerSettings, err error) {
+	c.metadata = s.metadataChanges("Container")
+	if c.read, err = s.requestedACL("Read"); err == nil {
+		c.write, err = s.requestedACL("Write")
 	}
-	q, err := s.open(http.MethodPut, s.path, url.Values{"tagging": nil}, nil)
-	if err != nil {
-		return err
+	return c, cmp.Or(err, checkMetadataSize(c.metadata))
+}
+
+func (c containerSettings) hasACL() bool { return c.read != nil || c.write != nil }
+
+// apply needs the permission to tag the bucket for metadata. Only the owner may change a TempURL
+// key, because its holder acts as the owner.
+func (c containerSettings) apply(h *handle) error {
+	denied := h.mayBucket("s3:PutBucketTagging", ownerOnly)
+	if denied != nil && len(c.metadata) > 0 {
+		return denied
 	}
-	for name := range changes {
-		if isTempURLKey(name) && !q.isOwner() {
+	for name := range c.metadata {
+		if isTempURLKey(name) && !h.isOwner() {
 			return failWith("AccessDenied", "Only the container's owner may change its TempURL keys.")
 		}
 	}
-	owner, err := s.g.owner(s.ctx, q.b)
-	if err != nil {
-		return err
+	if c.hasACL() {
+		if err := h.setContainerACLs(c.read, c.write); err != nil || denied != nil {
+			return err
+		}
+	} else if denied != nil {
+		return mayListAll(h)
 	}
-	return s.g.changeMetadata(s.ctx, q.b.dir, owner, changes)
+	owner, err := h.store.owner(h.ctx, h.bucket)
+	if err == nil {
+		err = h.store.changeMetadata(h.ctx, h.dir, owner, c.metadata)
+	}
+	if len(c.metadata) == 0 && hasCode(err, "InsufficientCapacity", "QuotaExceeded") {
+		return nil // only the time would have changed
+	}
+	return err
 }
 
 func (s *swiftRequest) postContainer() error {
-	if err := s.changeContainer(s.metadataChanges("Container")); err != nil {
+	h, err := s.container(s.at(s.path), false)
+	if err != nil {
+		return err
+	}
+	settings, err := s.containerSettings()
+	if err == nil {
+		err = settings.apply(h)
+	}
+	if err != nil {
 		return err
 	}
 	return s.done(http.StatusNoContent)
 }
 
 func (s *swiftRequest) putContainer() error {
-	changes, status := s.metadataChanges("Container"), http.StatusAccepted
-	if err := checkMetadataSize(changes); err != nil {
+	settings, err := s.containerSettings()
+	if err != nil {
 		return err
 	}
-	q, err := s.open(http.MethodHead, s.path, nil, nil)
-	switch {
-	case hasCode(err, "NoSuchBucket"):
-		if !swift.ValidContainerName(s.bucket) {
+	status := http.StatusAccepted
+	h, err := s.container(s.at(s.path), false)
+	if hasCode(err, "NoSuchBucket") {
+		if !swift.ValidContainerName(s.path.Container) {
 			return failWith("InvalidBucketName", "A container name has up to 255 letters, digits, dots, hyphens and underscores, and starts with a letter or digit.")
 		}
-		if q, err = s.open(http.MethodPut, s.path, nil, nil); err == nil {
-			status, err = http.StatusCreated, q.op.do(q)
+		if err = s.createBucket(s.path.Container, bucketRecord{Grants: privateACL(s.user.ID)}); err == nil {
+			status = http.StatusCreated
+		} else if !errors.Is(err, objstore.Exist) {
+			return err
 		}
-	case hasCode(err, "AccessDenied") && !q.isOwner():
-		err = fail("BucketAlreadyExists")
-	}
-	if err == nil && len(changes) > 0 {
-		err = s.changeContainer(changes)
+		h, err = s.container(s.at(s.path), false)
 	}
 	if err != nil {
 		return err
+	}
+	if !h.isOwner() && s.isOwn(s.account) {
+		if h.namedOnly = true; hasCode(mayListAll(h), "AccessDenied") {
+			return fail("BucketAlreadyExists")
+		}
+	}
+	if status == http.StatusAccepted || len(settings.metadata) > 0 || settings.hasACL() {
+		if err := settings.apply(h); err != nil {
+			return err
+		}
 	}
 	return s.done(status)
 }

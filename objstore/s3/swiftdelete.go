@@ -1,12 +1,13 @@
 package s3
 
 import (
-	"errors"
+	"cmp"
 	"fmt"
 	"net/http"
 	"time"
 
 	"pillarbox/objstore"
+	"pillarbox/objstore/s3/internal/budget"
 	"pillarbox/objstore/s3/internal/swift"
 )
 
@@ -17,10 +18,11 @@ type deletion struct {
 	s        *swiftRequest
 	unsynced map[objstore.VolumeID]bool
 	synced   time.Time
+	author   *caller // of the manifest that lists the paths, if one does
 }
 
 func (s *swiftRequest) newDeletion() *deletion {
-	return &deletion{s, map[objstore.VolumeID]bool{}, time.Now()}
+	return &deletion{s, map[objstore.VolumeID]bool{}, time.Now(), nil}
 }
 
 func (d *deletion) sync() error {
@@ -30,23 +32,38 @@ func (d *deletion) sync() error {
 
 // remove deletes one object or container. Unlike S3, Swift reports a missing object.
 func (d *deletion) remove(p swift.Path) error {
-	q, err := d.s.open(http.MethodDelete, p, nil, nil)
+	h, err := d.s.container(d.s.at(p), false)
 	if err != nil {
 		return err
 	}
 	if p.Object == "" {
-		return q.op.do(q)
+		return h.deleteBucket()
 	}
-	if err := q.mayWrite("s3:DeleteObject", q.key, nil); err != nil {
+	if err := mayRemove(h, p.Object); err != nil {
 		return err
 	}
-	if _, err := q.theVersion(); err != nil {
-		return err
+	if d.author != nil {
+		theirs, err := d.author.open(p.Container, false)
+		if err == nil {
+			err = mayRemove(theirs, p.Object)
+		}
+		if err != nil {
+			return err
+		}
 	}
-	done, err := q.remove(q.key, "", conditions{size: -1, removing: true})
+	done, err := h.remove(p.Object, "", conditions{size: -1, removing: true})
 	if err == nil {
 		d.unsynced[done.volume] = true
 	}
+	return err
+}
+
+// mayRemove fails unless a user sees an object and may delete it.
+func mayRemove(h *handle, key string) error {
+	if err := h.mayWrite("s3:DeleteObject", key, nil); err != nil {
+		return err
+	}
+	_, err := h.lookup(key, "")
 	return err
 }
 
@@ -70,7 +87,7 @@ func (d *deletion) removeAll(paths []swift.Path, result *swift.BulkResult) error
 		default:
 			status := swiftError(toError(err)).Status
 			if status >= 500 {
-				d.s.g.log.Error("a Swift delete failed", "id", d.s.id, "bucket", p.Container, "key", p.Object, "err", err)
+				d.s.store.log.Error("a Swift delete failed", "id", d.s.id, "bucket", p.Container, "key", p.Object, "err", err)
 			}
 			result.Failures = append(result.Failures, swift.Failure{Path: p, Status: status})
 		}
@@ -79,7 +96,7 @@ func (d *deletion) removeAll(paths []swift.Path, result *swift.BulkResult) error
 }
 
 func (s *swiftRequest) delete() error {
-	if s.query.Has("multipart-manifest") && s.key != "" {
+	if s.query.Has("multipart-manifest") && s.path.Object != "" {
 		return s.deleteStatic()
 	}
 	d := s.newDeletion()
@@ -93,12 +110,9 @@ func (s *swiftRequest) delete() error {
 }
 
 func (s *swiftRequest) bulkDelete() error {
-	paths, err := swift.ParseBulkDelete(&body{r: s.r.Body, patience: s.patience})
-	if e := (*Error)(nil); errors.As(err, &e) {
-		return e
-	}
-	if err != nil {
-		return badRequest(err)
+	paths, err := swift.ParseBulkDelete(budget.Document(s.ctx, s.body()))
+	if err = cmp.Or(err, budget.Reserve(s.ctx, len(paths)*entryMemory)); err != nil {
+		return parseFailure(err)
 	}
 	var result swift.BulkResult
 	if err := s.newDeletion().removeAll(paths, &result); err != nil {
@@ -112,24 +126,24 @@ func (s *swiftRequest) sendBulkResult(status int, result swift.BulkResult) error
 	if err != nil {
 		return fmt.Errorf("encode the result of a delete: %w", err)
 	}
-	return s.sendDocument(status, s.format(), body)
+	return s.sendDocument(status, s.format().ContentType(), body)
 }
 
 // deleteStatic serves multipart-manifest=delete. The object goes last, so that the
 // client can repeat a request that failed.
 func (s *swiftRequest) deleteStatic() error {
-	q, err := s.open(http.MethodDelete, s.path, nil, nil)
+	h, v, err := s.object(s.at(s.path))
+	if err == nil {
+		err = h.mayWrite("s3:DeleteObject", v.key, nil)
+	}
 	if err != nil {
 		return err
 	}
-	if err := q.mayWrite("s3:DeleteObject", q.key, nil); err != nil {
-		return err
-	}
-	v, _, err := q.readable()
+	author, err := s.authorOf(&v.object)
 	if err != nil {
 		return err
 	}
-	if !v.isStatic() {
+	if !isStatic(v) {
 		return failWith("InvalidRequest", "The object is not a static large object.")
 	}
 	segments, err := s.segments(v)
@@ -144,8 +158,9 @@ func (s *swiftRequest) deleteStatic() error {
 	}
 	var result swift.BulkResult
 	d := s.newDeletion()
+	d.author = &author
 	if err = d.removeAll(paths, &result); err == nil && len(result.Failures) == 0 {
-		err = d.removeAll([]swift.Path{s.path}, &result)
+		err = s.newDeletion().removeAll([]swift.Path{s.path}, &result)
 	}
 	if err != nil {
 		return err

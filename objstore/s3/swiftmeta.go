@@ -7,6 +7,7 @@ import (
 	"maps"
 	"net/http"
 	"strings"
+	"time"
 
 	"pillarbox/objstore"
 )
@@ -24,9 +25,10 @@ const (
 // Owner and Dir match, so that neither a copy nor a later user with the same name
 // inherits the TempURL keys.
 type swiftMetadata struct {
-	Owner  string            `json:"owner"` // User.identity
-	Dir    objstore.Ino      `json:"dir"`
-	Values map[string][]byte `json:"values,omitempty"` // by name in lower case
+	Owner    string            `json:"owner"` // User.identity
+	Dir      objstore.Ino      `json:"dir"`
+	Values   map[string][]byte `json:"values,omitempty"`   // by name in lower case
+	Modified int64             `json:"modified,omitempty"` // Unix time
 }
 
 func isTempURLKey(name string) bool { return name == "temp-url-key" || name == "temp-url-key-2" }
@@ -78,7 +80,7 @@ func checkMetadataSize(values map[string][]byte) error {
 	return nil
 }
 
-func (g *Gateway) readMetadata(ctx context.Context, dir objstore.Ino, owner *User) (swiftMetadata, error) {
+func (g *store) readMetadata(ctx context.Context, dir objstore.Ino, owner *User) (swiftMetadata, error) {
 	var m swiftMetadata
 	_, err := readRecord(ctx, g.ns, dir, swiftAttr, &m)
 	if err != nil || m.Owner != owner.identity() || m.Dir != dir {
@@ -89,7 +91,7 @@ func (g *Gateway) readMetadata(ctx context.Context, dir objstore.Ino, owner *Use
 
 // changeMetadata merges changes under a lock, so that a concurrent request cannot
 // bring back a revoked key.
-func (g *Gateway) changeMetadata(ctx context.Context, dir objstore.Ino, owner *User, changes metadataChanges) error {
+func (g *store) changeMetadata(ctx context.Context, dir objstore.Ino, owner *User, changes metadataChanges) error {
 	lock := &bucket{ns: g.ns, dir: dir, keyLocks: &g.keyLocks}
 	return lock.exclusive(ctx, "", func(ctx context.Context) error {
 		m, err := g.readMetadata(ctx, dir, owner)
@@ -99,6 +101,7 @@ func (g *Gateway) changeMetadata(ctx context.Context, dir objstore.Ino, owner *U
 		if m.Values == nil {
 			m.Values = map[string][]byte{}
 		}
+		m.Modified = time.Now().Unix()
 		maps.Copy(m.Values, changes)
 		maps.DeleteFunc(m.Values, func(_ string, value []byte) bool { return len(value) == 0 })
 		if err := checkMetadataSize(m.Values); err != nil {
@@ -110,7 +113,7 @@ func (g *Gateway) changeMetadata(ctx context.Context, dir objstore.Ino, owner *U
 
 func accountDirName(u *User) string { return "AUTH_" + u.ID }
 
-func (g *Gateway) accountMetadata(ctx context.Context, u *User) (swiftMetadata, error) {
+func (g *store) accountMetadata(ctx context.Context, u *User) (swiftMetadata, error) {
 	p, _, err := walk(ctx, g.ns, topDir, []string{accountsDir, accountDirName(u)})
 	if err != nil || !p.exists() {
 		return swiftMetadata{}, err
@@ -123,24 +126,24 @@ func (s *swiftRequest) postAccount() error {
 	if len(changes) == 0 {
 		return s.done(http.StatusNoContent)
 	}
-	top, err := s.g.ns.Lookup(s.ctx, topDir, accountsDir)
+	top, err := s.store.ns.Lookup(s.ctx, topDir, accountsDir)
 	if errors.Is(err, objstore.NotFound) {
-		top, err = s.g.ns.MakeAccount(s.ctx, objstore.Create{Parent: topDir, Name: accountsDir, Mode: objstore.ModeDir | 0o700})
+		top, err = s.store.ns.MakeAccount(s.ctx, objstore.Create{Parent: topDir, Name: accountsDir, Mode: objstore.ModeDir | 0o700})
 		if errors.Is(err, objstore.Exist) {
-			top, err = s.g.ns.Lookup(s.ctx, topDir, accountsDir)
+			top, err = s.store.ns.Lookup(s.ctx, topDir, accountsDir)
 		}
 	}
 	if err != nil {
 		return fmt.Errorf("create /%s: %w", accountsDir, err)
 	}
-	dir, ok, err := makePath(s.ctx, s.g.ns, top.Ino, []string{accountDirName(s.user)}, false)
+	dir, ok, err := makePath(s.ctx, s.store.ns, top.Ino, []string{accountDirName(s.user)}, false)
 	if err != nil {
 		return err
 	}
 	if !ok {
 		return fmt.Errorf("store Swift metadata: /%s/%s is not a directory", accountsDir, accountDirName(s.user))
 	}
-	if err := s.g.changeMetadata(s.ctx, dir, s.user, changes); err != nil {
+	if err := s.store.changeMetadata(s.ctx, dir, s.user, changes); err != nil {
 		return err
 	}
 	return s.done(http.StatusNoContent)

@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"pillarbox/objstore"
+	"pillarbox/objstore/s3/internal/budget"
 )
 
 // The latest version of an object has the object's name. Earlier ones, and delete
@@ -105,7 +106,8 @@ func (b *bucket) earlier(ctx context.Context, key string) ([]*version, error) {
 		return nil, err
 	}
 	slices.SortFunc(list, func(x, y *version) int { return strings.Compare(x.name, y.name) })
-	out := list[:0]
+	out, held := list[:0], 0
+	defer func() { budget.Release(ctx, held) }()
 	for _, v := range list {
 		full, err := b.load(ctx, key, v.place)
 		if isGone(err) {
@@ -114,7 +116,10 @@ func (b *bucket) earlier(ctx context.Context, key string) ([]*version, error) {
 		if err != nil {
 			return nil, err
 		}
-		out = append(out, full)
+		if err := budget.Reserve(ctx, full.footprint()); err != nil {
+			return nil, err
+		}
+		out, held = append(out, full), held+full.footprint()
 	}
 	return out, nil
 }

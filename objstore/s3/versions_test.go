@@ -54,7 +54,7 @@ func newOpenBucket(t *testing.T) *openBucket {
 	o.g = New(memoryNamespace{fs}, Options{Users: one{}, Log: log})
 	_, err = fs.Make(t.Context(), objstore.Create{Parent: topDir, Name: "b", Mode: objstore.ModeDir | 0o700})
 	o.must(err)
-	o.bucket, err = o.g.loadBucket(t.Context(), "b")
+	o.bucket, err = o.g.store.loadBucket(t.Context(), "b")
 	o.must(err)
 	o.rec.Owner = alice.ID
 	o.rec.Policy = []byte(`{"Statement":[{"Effect":"Allow","Principal":"*","Action":"s3:*","Resource":["arn:aws:s3:::b","arn:aws:s3:::b/*"]}]}`)
@@ -176,7 +176,7 @@ func TestLifecycleRechecks(t *testing.T) {
 		h, err := o.snapshot(t.Context(), "d/k")
 		o.must(err)
 		l := &Lifecycle{Gateway: o.g, Day: time.Nanosecond}
-		q := &request{g: o.g, ctx: t.Context(), b: o.bucket, now: time.Now(), user: alice}
+		q := &guard{bucket: o.bucket, caller: caller{ctx: t.Context(), now: time.Now(), user: alice}}
 		if remove, expire := l.expired(q, rules.Rules, "d/k", h.versions); len(remove) == 0 && !expire {
 			t.Fatalf("%s expires nothing", c.rule)
 		}

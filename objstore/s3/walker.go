@@ -10,6 +10,7 @@ import (
 	"unicode/utf8"
 
 	"pillarbox/objstore"
+	"pillarbox/objstore/s3/internal/budget"
 )
 
 // Listings go through a bucket in the order of keys, which is not that of names:
@@ -154,6 +155,8 @@ func (w *walker) entries(dir objstore.Ino, path string, l layout) iter.Seq[entry
 		if rest, ok := strings.CutPrefix(w.prefix, path); ok {
 			r.Prefix = l.bound(rest)
 		}
+		held := 0
+		defer func() { budget.Release(w.ctx, held) }()
 		for position, batch := path, w.firstBatch(path); ; {
 			next, ok := w.seek(position)
 			rest, below := strings.CutPrefix(next, path)
@@ -162,6 +165,11 @@ func (w *walker) entries(dir objstore.Ino, path string, l layout) iter.Seq[entry
 			}
 			r.From, r.Limit = max(r.From, l.bound(rest)), min(batch, objstore.MaxRangeEntries)
 			read, err := readRange(w.ctx, w.b.ns, r)
+			if size := pageMemory(read); err == nil && size > held {
+				if err = budget.Reserve(w.ctx, size-held); err == nil {
+					held = size
+				}
+			}
 			if err != nil {
 				if !isGone(err) {
 					w.err = err
@@ -301,3 +309,19 @@ func merge(a, b iter.Seq[found]) iter.Seq[found] {
 
 // keys yields all current objects.
 func (w *walker) keys() iter.Seq[found] { return merge(w.paths(), w.odd(oddDir, false)) }
+
+// entryMemory is the memory of a directory entry, or of an entry of a listing without its name.
+const entryMemory = 384
+
+func pageMemory(p objstore.DirPage) int {
+	n := len(p.Entries) * entryMemory
+	for _, record := range p.Xattrs {
+		n += len(record)
+	}
+	return n
+}
+
+// reserveEntry reserves the memory of an entry of a listing, and of its encoded form.
+func reserveEntry(ctx context.Context, text string) error {
+	return budget.Reserve(ctx, 2*entryMemory+5*len(text))
+}

@@ -58,13 +58,13 @@ func ParsePage(query url.Values) (Page, error) {
 	p := Page{Prefix: query.Get("prefix"), Delimiter: query.Get("delimiter"), Marker: query.Get("marker"), EndMarker: query.Get("end_marker"), Limit: MaxListing}
 	if query.Has("path") {
 		p.Prefix, p.Delimiter, p.NoSubdirs = strings.TrimRight(query.Get("path"), "/"), "/", true
-		if p.Prefix != "" {
+		if query.Get("path") != "" {
 			p.Prefix += "/"
 		}
 	}
-	if s := query.Get("limit"); s != "" {
+	if s := query.Get("limit"); s != "" && strings.Trim(s, "0123456789") == "" { // Swift ignores any other
 		var err error
-		if p.Limit, err = strconv.Atoi(s); err != nil || p.Limit < 0 || p.Limit > MaxListing {
+		if p.Limit, err = strconv.Atoi(s); err != nil || p.Limit > MaxListing {
 			return p, fmt.Errorf("limit must be a number from 0 to %d", MaxListing)
 		}
 	}

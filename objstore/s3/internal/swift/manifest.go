@@ -25,14 +25,25 @@ type SegmentRequest struct {
 func ParseManifest(data []byte) (entries []SegmentRequest, paths []Path, _ error) {
 	d := json.NewDecoder(bytes.NewReader(data))
 	d.DisallowUnknownFields()
-	if err := d.Decode(&entries); err != nil {
-		return nil, nil, fmt.Errorf("the manifest must be a JSON list of objects with path, etag, size_bytes and range: %.200w", err)
+	malformed := errors.New("the manifest must be a JSON list of objects with path, etag, size_bytes and range")
+	if start, _ := d.Token(); start != json.Delim('[') {
+		return nil, nil, malformed
 	}
-	if _, err := d.Token(); !errors.Is(err, io.EOF) {
-		return nil, nil, errors.New("the manifest has text after its list")
+	for d.More() && len(entries) <= MaxSegments {
+		var e SegmentRequest
+		if err := d.Decode(&e); err != nil {
+			return nil, nil, fmt.Errorf("%w: %.200w", malformed, err)
+		}
+		entries = append(entries, e)
 	}
 	if len(entries) == 0 || len(entries) > MaxSegments {
 		return nil, nil, fmt.Errorf("the manifest must have 1 to %d segments", MaxSegments)
+	}
+	if end, _ := d.Token(); end != json.Delim(']') {
+		return nil, nil, malformed
+	}
+	if _, err := d.Token(); !errors.Is(err, io.EOF) {
+		return nil, nil, errors.New("the manifest has text after its list")
 	}
 	for i, e := range entries {
 		p, err := ParsePath(e.Path)

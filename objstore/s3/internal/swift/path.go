@@ -1,6 +1,6 @@
 // Package swift holds the wire formats of the OpenStack Swift API: paths, tokens,
 // TempURL signatures, manifests, listings and bulk deletes. It does no I/O on the
-// store and makes no access decisions. Package s3 does both.
+// store and makes no access decisions. Package objects does both.
 package swift
 
 import (
@@ -18,6 +18,9 @@ const AccountPrefix = "/v1/AUTH_"
 const (
 	MaxContainerName = 255
 	MaxObjectName    = 1024
+	MaxMetaName      = 1024
+	MaxMetaValue     = 15000
+	MaxMetaCount     = 90
 	MaxListing       = 10000
 	MaxBulkDelete    = 10000
 	MaxSegments      = 1000    // of a static large object
