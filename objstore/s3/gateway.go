@@ -60,7 +60,7 @@ type Gateway struct {
 }
 
 // requestsMemory is the memory of all requests in progress.
-const requestsMemory = 96 << 20
+const requestsMemory = 80 << 20
 
 // New makes a gateway to a namespace.
 func New(ns Namespace, o Options) *Gateway {
