@@ -8,6 +8,7 @@ apidiff=$1
 shift
 
 moved='Changed|CheckOptions|CheckProblem|CheckReport|DatabaseError|Digest|Entry|GroupHead|GroupPiece|Item|ItemRange|KeySum|PoolUse|RaftMessage|Snapshot|SnapshotPeers|Stretch'
+gateway='EncryptionReporter|Error|Excluder|File|Namespace|Tree|User|Users'
 
 # Reports that break no program.
 accepted=(
@@ -21,6 +22,11 @@ accepted=(
 	"- \./osd\.($moved): changed from \1 to pillarbox/osd/internal/[a-z]+\.\1"
 	# The uses of all these aliases are reported as well, with the same type on both sides.
 	"- \./osd(/osdrpc)?\.[^ ]+: changed from (.*(Differing|Scrubbed|Subscription|$moved).*) to \2"
+	# The same for the gateway, whose check is objstore/s3/aliases_test.go.
+	"- \./objstore/s3(\.Options)?\.($gateway): changed from \2 to pillarbox/objstore/s3/internal/objects\.\2"
+	# Programs could not name this type, and it has the same fields.
+	'- \./objstore/s3\.BucketInfo\.Bound: changed from \*binding to \*pillarbox/objstore/s3/internal/objects\.Binding'
+	"- \./objstore/s3\.[^ ]+: changed from (.*($gateway).*) to \1"
 )
 
 work=$(mktemp -d)

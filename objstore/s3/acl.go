@@ -6,31 +6,9 @@ import (
 	"net/http"
 	"slices"
 	"strings"
+
+	"pillarbox/objstore/s3/internal/objects"
 )
-
-// grant gives somebody a permission.
-type grant struct {
-	User       string     `json:"u,omitempty"` // or
-	Group      string     `json:"g,omitempty"` // groupAll or groupAuth
-	Permission permission `json:"p"`
-	Serial     userSerial `json:"s,omitempty"`
-}
-
-const (
-	groupPrefix = "http://acs.amazonaws.com/groups/"
-	groupAll    = groupPrefix + "global/AllUsers"
-	groupAuth   = groupPrefix + "global/AuthenticatedUsers"
-)
-
-func (g grant) covers(u *User) bool {
-	switch g.Group {
-	case groupAll:
-		return true
-	case groupAuth:
-		return u != nil
-	}
-	return u != nil && g.User == u.ID && g.Serial.matches(u)
-}
 
 type ownerXML struct {
 	ID          string
@@ -48,7 +26,7 @@ type granteeXML struct {
 
 type grantXML struct {
 	Grantee    granteeXML
-	Permission permission
+	Permission objects.Permission
 }
 
 type aclXML struct {
@@ -72,12 +50,12 @@ func (q *request) display(id string) string {
 func (q *request) ownerXML(id string) ownerXML { return ownerXML{id, q.display(id)} }
 
 // answerACL tells an ACL: what the owner has, then the grants.
-func (q *request) answerACL(owner string, grants []grant) error {
+func (q *request) answerACL(owner string, grants []objects.Grant) error {
 	doc := aclXML{Xmlns: xmlns, Owner: q.ownerXML(owner)}
 	const xsi = "http://www.w3.org/2001/XMLSchema-instance"
 	// Groups come first, as with Ceph's gateway.
 	grants = slices.Clone(grants)
-	slices.SortStableFunc(grants, func(a, b grant) int {
+	slices.SortStableFunc(grants, func(a, b objects.Grant) int {
 		switch {
 		case a.Group != "" && b.Group == "":
 			return -1
@@ -99,23 +77,23 @@ func (q *request) answerACL(owner string, grants []grant) error {
 }
 
 // canned are the grants of an ACL with a name, besides the owner's.
-func canned(name, owner, bucketOwner string) ([]grant, error) {
-	grants := []grant{{User: owner, Permission: permFullControl}}
+func canned(name, owner, bucketOwner string) ([]objects.Grant, error) {
+	grants := []objects.Grant{{User: owner, Permission: objects.PermFullControl}}
 	switch name {
 	case "private", "":
 	case "public-read":
-		grants = append(grants, grant{Group: groupAll, Permission: permRead})
+		grants = append(grants, objects.Grant{Group: objects.GroupAll, Permission: objects.PermRead})
 	case "public-read-write":
-		grants = append(grants, grant{Group: groupAll, Permission: permRead}, grant{Group: groupAll, Permission: permWrite})
+		grants = append(grants, objects.Grant{Group: objects.GroupAll, Permission: objects.PermRead}, objects.Grant{Group: objects.GroupAll, Permission: objects.PermWrite})
 	case "authenticated-read":
-		grants = append(grants, grant{Group: groupAuth, Permission: permRead})
+		grants = append(grants, objects.Grant{Group: objects.GroupAuth, Permission: objects.PermRead})
 	case "bucket-owner-read", "bucket-owner-full-control":
-		p := permRead
+		p := objects.PermRead
 		if name == "bucket-owner-full-control" {
-			p = permFullControl
+			p = objects.PermFullControl
 		}
 		if bucketOwner != owner && bucketOwner != "" {
-			grants = append(grants, grant{User: bucketOwner, Permission: p})
+			grants = append(grants, objects.Grant{User: bucketOwner, Permission: p})
 		}
 	case "log-delivery-write", "aws-exec-read":
 	default:
@@ -125,14 +103,14 @@ func canned(name, owner, bucketOwner string) ([]grant, error) {
 }
 
 // grantHeaders are those of explicit grants.
-var grantHeaders = map[string]permission{
-	"X-Amz-Grant-Read": permRead, "X-Amz-Grant-Write": permWrite, "X-Amz-Grant-Read-Acp": permReadACP,
-	"X-Amz-Grant-Write-Acp": permWriteACP, "X-Amz-Grant-Full-Control": permFullControl,
+var grantHeaders = map[string]objects.Permission{
+	"X-Amz-Grant-Read": objects.PermRead, "X-Amz-Grant-Write": objects.PermWrite, "X-Amz-Grant-Read-Acp": objects.PermReadACP,
+	"X-Amz-Grant-Write-Acp": objects.PermWriteACP, "X-Amz-Grant-Full-Control": objects.PermFullControl,
 }
 
 // requestACL is the ACL that a request's headers ask for; given says whether
 // they ask for one.
-func (q *request) requestACL(owner, bucketOwner string) (grants []grant, given bool, err error) {
+func (q *request) requestACL(owner, bucketOwner string) (grants []objects.Grant, given bool, err error) {
 	if name := q.param("X-Amz-Acl"); name != "" {
 		grants, err = canned(name, owner, bucketOwner)
 		return grants, true, err
@@ -160,34 +138,34 @@ func (q *request) requestACL(owner, bucketOwner string) (grants []grant, given b
 	return grants, false, err
 }
 
-func (q *request) grantee(kind, who string) (grant, error) {
+func (q *request) grantee(kind, who string) (objects.Grant, error) {
 	var u *User
 	var err error
 	switch kind {
 	case "uri":
-		if who != groupAll && who != groupAuth {
-			return grant{}, failWith("InvalidArgument", "No such group.")
+		if who != objects.GroupAll && who != objects.GroupAuth {
+			return objects.Grant{}, failWith("InvalidArgument", "No such group.")
 		}
-		return grant{Group: who}, nil
+		return objects.Grant{Group: who}, nil
 	case "emailaddress":
 		if u, err = q.g.opt.Users.ByEmail(q.ctx, who); errors.Is(err, ErrNoUser) {
-			return grant{}, fail("UnresolvableGrantByEmailAddress")
+			return objects.Grant{}, fail("UnresolvableGrantByEmailAddress")
 		}
 	case "id":
 		if u, err = q.g.opt.Users.ByID(q.ctx, who); errors.Is(err, ErrNoUser) {
-			return grant{}, failWith("InvalidArgument", "Invalid id.")
+			return objects.Grant{}, failWith("InvalidArgument", "Invalid id.")
 		}
 	default:
-		return grant{}, failWith("InvalidArgument", "No such kind of grantee.")
+		return objects.Grant{}, failWith("InvalidArgument", "No such kind of grantee.")
 	}
 	if err != nil {
-		return grant{}, err
+		return objects.Grant{}, err
 	}
-	return grant{User: u.ID, Serial: serialOf(u)}, nil
+	return objects.Grant{User: u.ID, Serial: objects.SerialOf(u)}, nil
 }
 
 // bodyACL is the ACL in a request's body.
-func (q *request) bodyACL(owner string) ([]grant, error) {
+func (q *request) bodyACL(owner string) ([]objects.Grant, error) {
 	b, err := q.document()
 	if err != nil {
 		return nil, err
@@ -201,10 +179,10 @@ func (q *request) bodyACL(owner string) ([]grant, error) {
 				URI          string
 				EmailAddress string
 			}
-			Permission permission
+			Permission objects.Permission
 		} `xml:"AccessControlList>Grant"`
 	}
-	if err := decodeXML(q.ctx, b, maxEntries, &doc); hasCode(err, "MalformedXML") {
+	if err := decodeXML(q.ctx, b, maxEntries, &doc); objects.HasCode(err, "MalformedXML") {
 		return nil, fail("MalformedACLError")
 	} else if err != nil {
 		return nil, err
@@ -212,9 +190,9 @@ func (q *request) bodyACL(owner string) ([]grant, error) {
 	if doc.Owner != nil && doc.Owner.ID != "" && doc.Owner.ID != owner {
 		return nil, fail("AccessDenied")
 	}
-	grants := []grant{}
+	grants := []objects.Grant{}
 	for _, g := range doc.Grants {
-		if !slices.Contains([]permission{permRead, permWrite, permReadACP, permWriteACP, permFullControl}, g.Permission) {
+		if !slices.Contains([]objects.Permission{objects.PermRead, objects.PermWrite, objects.PermReadACP, objects.PermWriteACP, objects.PermFullControl}, g.Permission) {
 			return nil, fail("MalformedACLError")
 		}
 		kind, who := "id", g.Grantee.ID
@@ -235,8 +213,8 @@ func (q *request) bodyACL(owner string) ([]grant, error) {
 }
 
 // newACL is the ACL of a request that sets one.
-func (q *request) newACL(owner string) (grants []grant, err error) {
-	grants, given, err := q.requestACL(owner, q.b.rec.Owner)
+func (q *request) newACL(owner string) (grants []objects.Grant, err error) {
+	grants, given, err := q.requestACL(owner, q.b.Rec.Owner)
 	if err != nil {
 		return nil, err
 	}
@@ -249,25 +227,25 @@ func (q *request) newACL(owner string) (grants []grant, err error) {
 }
 
 // checkPublic refuses what the bucket's settings do.
-func (q *request) checkPublic(grants []grant) error {
-	if q.b != nil && q.b.rec.Block != nil && q.b.rec.Block.BlockPublicACLs && slices.ContainsFunc(grants, func(g grant) bool { return g.Group != "" }) {
+func (q *request) checkPublic(grants []objects.Grant) error {
+	if q.b != nil && q.b.Rec.Block != nil && q.b.Rec.Block.BlockPublicACLs && slices.ContainsFunc(grants, func(g objects.Grant) bool { return g.Group != "" }) {
 		return fail("AccessDenied")
 	}
 	return nil
 }
 
-func (q *request) getBucketACL() error { return q.answerACL(q.b.rec.Owner, q.b.rec.Grants) }
+func (q *request) getBucketACL() error { return q.answerACL(q.b.Rec.Owner, q.b.Rec.Grants) }
 
 func (q *request) putBucketACL() error {
-	if q.b.rec.Ownership == ownerEnforced {
+	if q.b.Rec.Ownership == objects.OwnerEnforced {
 		return failWith("AccessControlListNotSupported", "The bucket does not allow ACLs.")
 	}
-	grants, err := q.newACL(q.b.rec.Owner)
+	grants, err := q.newACL(q.b.Rec.Owner)
 	if err != nil {
 		return err
 	}
-	q.b.rec.Grants = grants
-	if err := q.b.save(q.ctx); err != nil {
+	q.b.Rec.Grants = grants
+	if err := q.b.Save(q.ctx); err != nil {
 		return err
 	}
 	return q.done(http.StatusOK)
@@ -278,19 +256,11 @@ func (q *request) getObjectACL() error {
 	if err != nil {
 		return err
 	}
-	if err := q.b.mayObject(versionAction(q, "s3:GetObjectAcl"), v, permReadACP); err != nil {
+	if err := q.b.MayObject(versionAction(q, "s3:GetObjectAcl"), v, objects.PermReadACP); err != nil {
 		return err
 	}
 	q.versionHeader(v)
-	return q.answerACL(v.Owner, v.acl())
-}
-
-// acl is the object's; a file that came by another way is its owner's alone.
-func (v *version) acl() []grant {
-	if v.Grants == nil {
-		return []grant{{User: v.Owner, Permission: permFullControl}}
-	}
-	return v.Grants
+	return q.answerACL(v.Owner, v.ACL())
 }
 
 func (q *request) putObjectACL() error {
@@ -298,10 +268,10 @@ func (q *request) putObjectACL() error {
 	if err != nil {
 		return err
 	}
-	if err := q.b.mayObject(versionAction(q, "s3:PutObjectAcl"), v, permWriteACP); err != nil {
+	if err := q.b.MayObject(versionAction(q, "s3:PutObjectAcl"), v, objects.PermWriteACP); err != nil {
 		return err
 	}
-	if q.b.rec.Ownership == ownerEnforced {
+	if q.b.Rec.Ownership == objects.OwnerEnforced {
 		return failWith("AccessControlListNotSupported", "The bucket does not allow ACLs.")
 	}
 	grants, err := q.newACL(v.Owner)
@@ -309,7 +279,7 @@ func (q *request) putObjectACL() error {
 		return err
 	}
 	v.Grants = grants
-	if err := q.b.saveObject(q.ctx, v); err != nil {
+	if err := q.b.SaveObject(q.ctx, v); err != nil {
 		return err
 	}
 	q.versionHeader(v)

@@ -6,6 +6,8 @@ import (
 	"net/http"
 	"strconv"
 	"strings"
+
+	"pillarbox/objstore/s3/internal/objects"
 )
 
 type attributesXML struct {
@@ -38,10 +40,10 @@ func (q *request) getAttributes() error {
 	if err != nil {
 		return err
 	}
-	if err := q.b.mayObject(versionAction(q, "s3:GetObjectAttributes"), v, permRead); err != nil {
+	if err := q.b.MayObject(versionAction(q, "s3:GetObjectAttributes"), v, objects.PermRead); err != nil {
 		return err
 	}
-	etag, err := q.b.etag(q.ctx, v)
+	etag, err := q.b.ETag(q.ctx, v)
 	if err != nil {
 		return err
 	}
@@ -60,12 +62,12 @@ func (q *request) getAttributes() error {
 		case "ETag":
 			x.ETag = etag
 		case "ObjectSize":
-			x.ObjectSize = &v.attr.Size
+			x.ObjectSize = &v.Attr.Size
 		case "StorageClass":
 			x.StorageClass = "STANDARD"
 		case "Checksum":
 			if v.Sum != nil {
-				x.Checksum = &sumsXML{ChecksumType: v.Sum.kind()}
+				x.Checksum = &sumsXML{ChecksumType: v.Sum.Kind()}
 				x.Checksum.setSum(v.Sum)
 			}
 		case "ObjectParts":
@@ -77,15 +79,15 @@ func (q *request) getAttributes() error {
 		}
 	}
 	q.versionHeader(v)
-	q.w.Header().Set("Last-Modified", v.httpTime())
+	q.w.Header().Set("Last-Modified", v.HTTPTime())
 	return q.answerXML(http.StatusOK, &x)
 }
 
-func (q *request) attributeParts(v *version) (*partsOut, error) {
+func (q *request) attributeParts(v *objects.Version) (*partsOut, error) {
 	if len(v.Parts) == 0 {
 		return nil, nil
 	}
-	out := &partsOut{PartsCount: len(v.Parts), MaxParts: maxKeys}
+	out := &partsOut{PartsCount: len(v.Parts), MaxParts: objects.MaxKeys}
 	number := func(name string, into *int) error {
 		s := q.r.Header.Get(name)
 		if s == "" {
@@ -111,7 +113,7 @@ func (q *request) attributeParts(v *version) (*partsOut, error) {
 		}
 		x := partXML{PartNumber: p.Number, Size: p.Size}
 		if v.Sum != nil && p.Sum != "" {
-			x.setSum(&checksum{Algorithm: v.Sum.Algorithm, Value: p.Sum})
+			x.setSum(&objects.Checksum{Algorithm: v.Sum.Algorithm, Value: p.Sum})
 		}
 		out.Parts = append(out.Parts, x)
 		out.NextPartNumberMarker = p.Number

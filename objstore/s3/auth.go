@@ -4,7 +4,6 @@ import (
 	"context"
 	"crypto/hmac"
 	"crypto/sha256"
-	"crypto/subtle"
 	"encoding/hex"
 	"net/http"
 	"net/url"
@@ -12,6 +11,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"pillarbox/objstore/s3/internal/objects"
 )
 
 const (
@@ -91,7 +92,7 @@ func (g *Gateway) checkV4(ctx context.Context, r *http.Request, header string, q
 	if at.Format("20060102") != cred.date {
 		return s, failWith("AuthorizationHeaderMalformed", "The date of the credential is not the request's.")
 	}
-	user, secret, err := g.store.lookKey(ctx, cred.key)
+	user, secret, err := g.store.LookKey(ctx, cred.key)
 	if err != nil {
 		return s, err
 	}
@@ -99,7 +100,7 @@ func (g *Gateway) checkV4(ctx context.Context, r *http.Request, header string, q
 	if s.payload == "" {
 		s.payload = emptySHA256
 	}
-	if !same(signV4(secret, cred, at, r, names, query, s.payload), fields["Signature"]) {
+	if !objects.SameSecret(signV4(secret, cred, at, r, names, query, s.payload), fields["Signature"]) {
 		return s, fail("SignatureDoesNotMatch")
 	}
 	if strings.HasPrefix(s.payload, streamPrefix+v4Algorithm) {
@@ -197,8 +198,6 @@ func escapePath(s string) string {
 	return b.String()
 }
 
-func same(a, b string) bool { return subtle.ConstantTimeCompare([]byte(a), []byte(b)) == 1 }
-
 func (g *Gateway) checkPresigned(ctx context.Context, r *http.Request, query url.Values, now time.Time) (s signed, err error) {
 	cred, err := parseCredential(query.Get("X-Amz-Credential"))
 	if err != nil {
@@ -217,7 +216,7 @@ func (g *Gateway) checkPresigned(ctx context.Context, r *http.Request, query url
 	if now.Before(at.Add(-maxSkew)) || now.After(at.Add(time.Duration(seconds)*time.Second)) {
 		return s, failWith("AccessDenied", "Request has expired.")
 	}
-	user, secret, err := g.store.lookKey(ctx, cred.key)
+	user, secret, err := g.store.LookKey(ctx, cred.key)
 	if err != nil {
 		return s, err
 	}
@@ -238,7 +237,7 @@ func (g *Gateway) checkPresigned(ctx context.Context, r *http.Request, query url
 	if !slices.Contains(names, "host") {
 		return s, fail("AuthorizationQueryParametersError")
 	}
-	if !same(signV4(secret, cred, at, r, names, rest, s.payload), query.Get("X-Amz-Signature")) {
+	if !objects.SameSecret(signV4(secret, cred, at, r, names, rest, s.payload), query.Get("X-Amz-Signature")) {
 		return s, fail("SignatureDoesNotMatch")
 	}
 	return s, nil
@@ -278,7 +277,7 @@ func (s *chunkSigner) check(kind, signature string, sum []byte) error {
 		text += emptySHA256 + "\n"
 	}
 	s.last = hex.EncodeToString(hmacSHA256(s.key, text+hex.EncodeToString(sum)))
-	if !same(s.last, signature) {
+	if !objects.SameSecret(s.last, signature) {
 		return fail("SignatureDoesNotMatch")
 	}
 	return nil

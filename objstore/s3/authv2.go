@@ -11,6 +11,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"pillarbox/objstore/s3/internal/objects"
 )
 
 // v2Resources are the parts of a query that version 2 signs, in the order in
@@ -63,10 +65,10 @@ func (g *Gateway) stringToSignV2(r *http.Request, query url.Values, date, slash 
 // signedV2 checks a signature. Of a bucket's path clients sign "/bucket" or
 // "/bucket/", whatever they send.
 func (g *Gateway) signedV2(r *http.Request, query url.Values, secret, date, signature string) bool {
-	if same(signV2(secret, g.stringToSignV2(r, query, date, "")), signature) {
+	if objects.SameSecret(signV2(secret, g.stringToSignV2(r, query, date, "")), signature) {
 		return true
 	}
-	return strings.Count(r.URL.Path, "/") == 1 && same(signV2(secret, g.stringToSignV2(r, query, date, "/")), signature)
+	return strings.Count(r.URL.Path, "/") == 1 && objects.SameSecret(signV2(secret, g.stringToSignV2(r, query, date, "/")), signature)
 }
 
 func signV2(secret, text string) string {
@@ -80,7 +82,7 @@ func (g *Gateway) checkV2(ctx context.Context, r *http.Request, header string, q
 	if !ok {
 		return s, failWith("InvalidArgument", "The authorization header is malformed.")
 	}
-	user, secret, err := g.store.lookKey(ctx, key)
+	user, secret, err := g.store.LookKey(ctx, key)
 	if err != nil {
 		return s, err
 	}
@@ -103,7 +105,7 @@ func (g *Gateway) checkV2(ctx context.Context, r *http.Request, header string, q
 }
 
 func (g *Gateway) checkPresignedV2(ctx context.Context, r *http.Request, query url.Values, now time.Time) (s signed, err error) {
-	user, secret, err := g.store.lookKey(ctx, query.Get("AWSAccessKeyId"))
+	user, secret, err := g.store.LookKey(ctx, query.Get("AWSAccessKeyId"))
 	if err != nil {
 		return s, err
 	}

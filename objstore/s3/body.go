@@ -11,6 +11,8 @@ import (
 	"net/http"
 	"strconv"
 	"strings"
+
+	"pillarbox/objstore/s3/internal/objects"
 )
 
 // body is that of a request, decoded, and checked against everything that the
@@ -39,7 +41,7 @@ func (q *request) openBody() (*body, error) {
 	if b.algorithm, b.value, err = wantedSum(h); err != nil {
 		return nil, err
 	}
-	b.sum = newHash(b.algorithm)
+	b.sum = objects.NewHash(b.algorithm)
 	// net/http tells a client to go on when the body is read. botocore wants to be
 	// told so of an empty body, too, or it does not understand the answer.
 	if q.r.ContentLength == 0 && strings.EqualFold(h.Get("Expect"), "100-continue") {
@@ -86,7 +88,7 @@ func (b *body) Read(p []byte) (int, error) {
 	}
 	b.read += int64(n)
 	if err != nil && !errors.Is(err, io.EOF) {
-		err = readFailure(err)
+		err = objects.ReadFailure(err)
 	}
 	return n, err
 }
@@ -98,7 +100,7 @@ func (b *body) finish() error {
 		return fail("IncompleteBody")
 	case b.md5 != nil && string(b.md5.Sum(nil)) != string(b.wantMD5):
 		return fail("BadDigest")
-	case b.sha != nil && !same(hex.EncodeToString(b.sha.Sum(nil)), strings.ToLower(b.wantSHA)):
+	case b.sha != nil && !objects.SameSecret(hex.EncodeToString(b.sha.Sum(nil)), strings.ToLower(b.wantSHA)):
 		return fail("XAmzContentSHA256Mismatch")
 	}
 	if b.sum == nil {
@@ -123,7 +125,7 @@ func (b *body) checksum() string {
 
 // openUpload begins to read the body of an object or a part.
 func (q *request) openUpload() (*body, error) {
-	if err := requireLength(q.r); err != nil {
+	if err := objects.RequireLength(q.r); err != nil {
 		return nil, err
 	}
 	b, err := q.openBody()
@@ -134,9 +136,9 @@ func (q *request) openUpload() (*body, error) {
 }
 
 // verify is finish, and adds the client's checksum to the object's record.
-func (b *body) verify(o *object) error {
+func (b *body) verify(o *objects.Object) error {
 	if b.sum != nil {
-		o.Sum = &checksum{Algorithm: b.algorithm, Value: b.checksum()}
+		o.Sum = &objects.Checksum{Algorithm: b.algorithm, Value: b.checksum()}
 	}
 	return b.finish()
 }

@@ -1,38 +1,13 @@
 package s3
 
 import (
-	"context"
-	"crypto/md5"
-	"crypto/sha1"
-	"crypto/sha256"
 	"encoding/base64"
-	"encoding/hex"
-	"hash"
-	"hash/crc32"
-	"hash/crc64"
 	"net/http"
 	"slices"
 	"strings"
 
-	"pillarbox/objstore"
-	"pillarbox/objstore/s3/internal/budget"
+	"pillarbox/objstore/s3/internal/objects"
 )
-
-const emptyMD5 = "d41d8cd98f00b204e9800998ecf8427e"
-
-// checksum is one that a client chose for an object.
-type checksum struct {
-	Algorithm string `json:"a"`
-	Value     string `json:"v"` // base64; of a composite one with "-N"
-	Composite bool   `json:"c,omitempty"`
-}
-
-func (c *checksum) kind() string {
-	if c.Composite {
-		return "COMPOSITE"
-	}
-	return "FULL_OBJECT"
-}
 
 // sumsOf is where S3's documents have the checksum of a body: in the field of its algorithm.
 type sumsOf struct {
@@ -43,7 +18,7 @@ type sumsOf struct {
 	ChecksumSHA256    string `xml:",omitempty"`
 }
 
-func (x *sumsOf) setSum(s *checksum) {
+func (x *sumsOf) setSum(s *objects.Checksum) {
 	if s == nil {
 		return
 	}
@@ -69,27 +44,6 @@ func (x *sumsOf) sum() string {
 // algorithms are the checksums that current SDKs send.
 var algorithms = []string{"CRC32", "CRC32C", "CRC64NVME", "SHA1", "SHA256"}
 
-// nvme is the polynomial of CRC-64/NVME, reversed.
-var nvme = crc64.MakeTable(nvmePoly)
-
-const nvmePoly = 0x9a6c9329ac4bc9b5
-
-func newHash(algorithm string) hash.Hash {
-	switch algorithm {
-	case "CRC32":
-		return crc32.NewIEEE()
-	case "CRC32C":
-		return crc32.New(crc32.MakeTable(crc32.Castagnoli))
-	case "CRC64NVME":
-		return crc64.New(nvme)
-	case "SHA1":
-		return sha1.New()
-	case "SHA256":
-		return sha256.New()
-	}
-	return nil
-}
-
 func sumHeader(algorithm string) string { return "X-Amz-Checksum-" + algorithm }
 
 // wantedSum is the checksum that a request announces: with its value, with a
@@ -100,7 +54,7 @@ func wantedSum(h http.Header) (algorithm, value string, err error) {
 			if algorithm != "" {
 				return "", "", failWith("InvalidRequest", "Expecting a single x-amz-checksum- header. Multiple checksum Types are not allowed.")
 			}
-			if raw, err := base64.StdEncoding.DecodeString(v); err != nil || len(raw) != newHash(a).Size() {
+			if raw, err := base64.StdEncoding.DecodeString(v); err != nil || len(raw) != objects.NewHash(a).Size() {
 				return "", "", failWith("BadDigest", "Value for x-amz-checksum-"+strings.ToLower(a)+" header is invalid.")
 			}
 			algorithm, value = a, v
@@ -124,81 +78,4 @@ func wantedSum(h http.Header) (algorithm, value string, err error) {
 		}
 	}
 	return algorithm, value, nil
-}
-
-// digest sums what passes.
-type digest struct {
-	md5 hash.Hash
-	sum hash.Hash // nil: none
-}
-
-func newDigest(algorithm string) *digest { return &digest{md5.New(), newHash(algorithm)} }
-
-func (d *digest) Write(p []byte) (int, error) {
-	d.md5.Write(p)
-	if d.sum != nil {
-		d.sum.Write(p)
-	}
-	return len(p), nil
-}
-
-func (d *digest) etag() string { return hex.EncodeToString(d.md5.Sum(nil)) }
-
-func (d *digest) checksum() string {
-	if d.sum == nil {
-		return ""
-	}
-	return base64.StdEncoding.EncodeToString(d.sum.Sum(nil))
-}
-
-// copyBuffer is how much of a body is in memory at a time.
-const copyBuffer = 256 << 10
-
-// readFile passes a range of a file to fn, in pieces that fn must not keep.
-func readFile(ctx context.Context, f File, off, n uint64, fn func([]byte) error) error {
-	buf, release, err := budget.Buffer(ctx, int(min(n, copyBuffer)))
-	if err != nil {
-		return err
-	}
-	defer release()
-	for n > 0 {
-		got, err := f.Read(ctx, buf[:min(n, uint64(len(buf)))], off)
-		if err != nil {
-			return err
-		}
-		if got == 0 {
-			return objstore.Stale // it became shorter
-		}
-		if err := fn(buf[:got]); err != nil {
-			return err
-		}
-		off, n = off+uint64(got), n-uint64(got)
-	}
-	return nil
-}
-
-// md5 sums a file.
-func (b *bucket) md5(ctx context.Context, ino objstore.Ino) (string, error) {
-	f, err := b.ns.Open(ctx, ino)
-	if err != nil {
-		return "", err
-	}
-	defer f.Release()
-	sum := md5.New()
-	buf, release, err := budget.Buffer(ctx, copyBuffer)
-	if err != nil {
-		return "", err
-	}
-	defer release()
-	for off := uint64(0); ; {
-		n, err := f.Read(ctx, buf, off)
-		if err != nil {
-			return "", err
-		}
-		if n == 0 {
-			return hex.EncodeToString(sum.Sum(nil)), nil
-		}
-		sum.Write(buf[:n])
-		off += uint64(n)
-	}
 }

@@ -8,6 +8,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"pillarbox/objstore/s3/internal/objects"
 )
 
 // The example of "Signature Calculations for the Authorization Header:
@@ -32,13 +34,13 @@ func TestChunkedSigned(t *testing.T) {
 	}
 	bad := good[:1000] + "b" + good[1001:]
 	_, err = io.ReadAll(newChunkedReader(strings.NewReader(exampleBody(bad)), exampleSigner(), false))
-	if e := toError(err); e.Code != "SignatureDoesNotMatch" {
+	if e := objects.ToError(err); e.Code != "SignatureDoesNotMatch" {
 		t.Errorf("changed: %v", err)
 	}
 	whole := exampleBody(good)
 	for _, n := range []int{0, 10, 90, 1000, 65536 + 90, len(whole) - 100} {
 		_, err = io.ReadAll(newChunkedReader(strings.NewReader(whole[:n]), exampleSigner(), false))
-		if e := toError(err); err == nil || e.Code != "IncompleteBody" {
+		if e := objects.ToError(err); err == nil || e.Code != "IncompleteBody" {
 			t.Errorf("cut at %d: %v", n, err)
 		}
 	}

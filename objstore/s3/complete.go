@@ -12,6 +12,7 @@ import (
 	"strings"
 
 	"pillarbox/objstore"
+	"pillarbox/objstore/s3/internal/objects"
 )
 
 type completeXML struct {
@@ -51,18 +52,18 @@ func (q *request) completeUpload() error {
 		return err
 	}
 	id := q.query.Get("uploadId")
-	u, err := q.b.upload(q.ctx, q.key, id)
+	u, err := q.b.Upload(q.ctx, q.key, id)
 	var e *Error
 	if errors.As(err, &e) && e.Code == "NoSuchUpload" {
 		// It may be done already, and the answer have been lost.
-		if v, verr := q.b.current(q.ctx, q.key); verr == nil && v != nil && v.Upload != "" && v.Upload == id {
+		if v, verr := q.b.Current(q.ctx, q.key); verr == nil && v != nil && v.Upload != "" && v.Upload == id {
 			return q.completed(v)
 		}
 	}
 	if err != nil {
 		return err
 	}
-	if len(doc.Parts) == 0 || len(doc.Parts) > maxParts {
+	if len(doc.Parts) == 0 || len(doc.Parts) > objects.MaxParts {
 		return fail("MalformedXML")
 	}
 	cond, err := q.putConditions()
@@ -73,30 +74,30 @@ func (q *request) completeUpload() error {
 	if err != nil {
 		return err
 	}
-	q.b.dropUpload(q.ctx, u)
+	q.b.DropUpload(q.ctx, u)
 	return q.completed(v)
 }
 
-func (q *request) completed(v *version) error {
+func (q *request) completed(v *objects.Version) error {
 	q.madeHeader(v)
-	if s := expiration(q.b.bucket, v); s != "" {
+	if s := expiration(q.b.Bucket, v); s != "" {
 		q.w.Header().Set("X-Amz-Expiration", s)
 	}
-	x := completedXML{Xmlns: xmlns, Location: "http://" + q.r.Host + "/" + q.b.name + "/" + q.key, Bucket: q.b.name, Key: q.key, ETag: `"` + v.ETag + `"`}
+	x := completedXML{Xmlns: xmlns, Location: "http://" + q.r.Host + "/" + q.b.Name + "/" + q.key, Bucket: q.b.Name, Key: q.key, ETag: `"` + v.ETag + `"`}
 	if v.Sum != nil {
 		x.setSum(v.Sum)
-		x.ChecksumType = v.Sum.kind()
+		x.ChecksumType = v.Sum.Kind()
 	}
 	return q.answerXML(http.StatusOK, &x)
 }
 
 // choose finds the parts that a completion names, and checks them.
-func (q *request) choose(u *upload, named []completePart) ([]storedPart, error) {
-	have, err := q.b.parts(q.ctx, u)
+func (q *request) choose(u *objects.Upload, named []completePart) ([]objects.StoredPart, error) {
+	have, err := q.b.Parts(q.ctx, u)
 	if err != nil {
 		return nil, err
 	}
-	var chosen []storedPart
+	var chosen []objects.StoredPart
 	// Of several with one number the last is meant.
 	for i := len(named) - 2; i >= 0; i-- {
 		if named[i].PartNumber == named[i+1].PartNumber {
@@ -107,7 +108,7 @@ func (q *request) choose(u *upload, named []completePart) ([]storedPart, error) 
 		if i > 0 && n.PartNumber <= named[i-1].PartNumber {
 			return nil, fail("InvalidPartOrder")
 		}
-		j, ok := slices.BinarySearchFunc(have, n.PartNumber, func(p storedPart, n int) int { return p.number - n })
+		j, ok := slices.BinarySearchFunc(have, n.PartNumber, func(p objects.StoredPart, n int) int { return p.Number - n })
 		if !ok || strings.Trim(n.ETag, `"`) != have[j].ETag {
 			return nil, fail("InvalidPart")
 		}
@@ -117,7 +118,7 @@ func (q *request) choose(u *upload, named []completePart) ([]storedPart, error) 
 		chosen = append(chosen, have[j])
 	}
 	for _, p := range chosen[:len(chosen)-1] {
-		if p.Size < minPart {
+		if p.Size < objects.MinPart {
 			return nil, fail("EntityTooSmall")
 		}
 	}
@@ -125,7 +126,7 @@ func (q *request) choose(u *upload, named []completePart) ([]storedPart, error) 
 }
 
 // assemble makes the object of an upload's parts, which share their bytes with it.
-func (q *request) assemble(u *upload, named []completePart, want string, cond conditions) (*version, error) {
+func (q *request) assemble(u *objects.Upload, named []completePart, want string, cond objects.Conditions) (*objects.Version, error) {
 	parts, err := q.choose(u, named)
 	if err != nil {
 		return nil, err
@@ -137,36 +138,36 @@ func (q *request) assemble(u *upload, named []completePart, want string, cond co
 	if want != "" && o.Sum != nil && strings.Split(want, "-")[0] != strings.Split(o.Sum.Value, "-")[0] {
 		return nil, failWith("BadDigest", "The checksum of the object did not match.")
 	}
-	p, err := q.b.begin(q.ctx, q.key, "")
+	p, err := q.b.Begin(q.ctx, q.key, "")
 	if err != nil {
 		return nil, err
 	}
-	defer p.f.Release()
+	defer p.File.Release()
 	for _, s := range parts {
-		if err := q.to.copyRange(p, s.ino, 0, s.Size, false); err != nil {
-			return nil, noUpload(err)
+		if err := q.to.CopyRange(p, s.Ino, 0, s.Size, false); err != nil {
+			return nil, objects.NoUpload(err)
 		}
 	}
-	return q.to.commit(&o, p, cond)
+	return q.to.Commit(&o, p, cond)
 }
 
 // joinParts works out what is known of an object from what is known of its parts.
-func joinParts(o *object, u *upload, parts []storedPart) error {
-	etags, sums := md5.New(), newHash(u.Algorithm)
+func joinParts(o *objects.Object, u *objects.Upload, parts []objects.StoredPart) error {
+	etags, sums := md5.New(), objects.NewHash(u.Algorithm)
 	whole := newJoined(u.Algorithm)
 	for _, s := range parts {
 		raw, err := hex.DecodeString(s.ETag)
 		if err != nil {
-			return fmt.Errorf("ETag of part %d of upload %s: %w", s.number, u.id, objstore.Corrupt)
+			return fmt.Errorf("ETag of part %d of upload %s: %w", s.Number, u.ID, objstore.Corrupt)
 		}
 		etags.Write(raw)
-		one := part{Number: s.number, Size: s.Size}
+		one := objects.Part{Number: s.Number, Size: s.Size}
 		if u.Algorithm != "" {
 			if s.Sum == nil || s.Sum.Algorithm != u.Algorithm {
-				return fmt.Errorf("part %d of upload %s has no %s: %w", s.number, u.id, u.Algorithm, objstore.Corrupt)
+				return fmt.Errorf("part %d of upload %s has no %s: %w", s.Number, u.ID, u.Algorithm, objstore.Corrupt)
 			}
 			if raw, err = base64.StdEncoding.DecodeString(s.Sum.Value); err != nil {
-				return fmt.Errorf("checksum of part %d of upload %s: %w: %w", s.number, u.id, objstore.Corrupt, err)
+				return fmt.Errorf("checksum of part %d of upload %s: %w: %w", s.Number, u.ID, objstore.Corrupt, err)
 			}
 			one.Sum = s.Sum.Value
 			sums.Write(raw)
@@ -175,13 +176,13 @@ func joinParts(o *object, u *upload, parts []storedPart) error {
 		o.Parts = append(o.Parts, one)
 	}
 	o.ETag = fmt.Sprintf("%x-%d", etags.Sum(nil), len(parts))
-	o.Upload = u.id
+	o.Upload = u.ID
 	switch {
 	case u.Algorithm == "":
 	case u.Composite:
-		o.Sum = &checksum{u.Algorithm, fmt.Sprintf("%s-%d", base64.StdEncoding.EncodeToString(sums.Sum(nil)), len(parts)), true}
+		o.Sum = &objects.Checksum{Algorithm: u.Algorithm, Value: fmt.Sprintf("%s-%d", base64.StdEncoding.EncodeToString(sums.Sum(nil)), len(parts)), Composite: true}
 	default:
-		o.Sum = &checksum{u.Algorithm, whole.value(), false}
+		o.Sum = &objects.Checksum{Algorithm: u.Algorithm, Value: whole.value()}
 	}
 	return nil
 }

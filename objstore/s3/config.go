@@ -6,50 +6,38 @@ import (
 	"slices"
 	"strings"
 	"unicode/utf8"
+
+	"pillarbox/objstore/s3/internal/objects"
 )
-
-// What is set for a bucket and needs no file of its own.
-
-const ownerEnforced = "BucketOwnerEnforced"
-
-// publicBlock keeps a bucket from being public.
-type publicBlock struct {
-	XMLName               xml.Name `xml:"PublicAccessBlockConfiguration" json:"-"`
-	Xmlns                 string   `xml:"xmlns,attr,omitempty" json:"-"`
-	BlockPublicACLs       bool     `xml:"BlockPublicAcls"`
-	IgnorePublicACLs      bool     `xml:"IgnorePublicAcls"`
-	BlockPublicPolicy     bool
-	RestrictPublicBuckets bool
-}
 
 // saved answers once the bucket's record is kept.
 func (q *request) saved(status int) error {
-	if err := q.b.save(q.ctx); err != nil {
+	if err := q.b.Save(q.ctx); err != nil {
 		return err
 	}
 	return q.done(status)
 }
 
 func (q *request) getBlock() error {
-	if q.b.rec.Block == nil {
+	if q.b.Rec.Block == nil {
 		return fail("NoSuchPublicAccessBlockConfiguration")
 	}
-	x := *q.b.rec.Block
+	x := *q.b.Rec.Block
 	x.Xmlns = xmlns
 	return q.answerXML(http.StatusOK, &x)
 }
 
 func (q *request) putBlock() error {
-	x := &publicBlock{}
+	x := &objects.PublicBlock{}
 	if err := q.parseXML(x); err != nil {
 		return err
 	}
-	q.b.rec.Block = x
+	q.b.Rec.Block = x
 	return q.saved(http.StatusOK)
 }
 
 func (q *request) deleteBlock() error {
-	q.b.rec.Block = nil
+	q.b.Rec.Block = nil
 	return q.saved(http.StatusNoContent)
 }
 
@@ -62,14 +50,14 @@ type ownershipXML struct {
 }
 
 func validOwnership(s string) bool {
-	return slices.Contains([]string{ownerEnforced, "BucketOwnerPreferred", "ObjectWriter"}, s)
+	return slices.Contains([]string{objects.OwnerEnforced, "BucketOwnerPreferred", "ObjectWriter"}, s)
 }
 
 func (q *request) getOwnership() error {
-	if q.b.rec.Ownership == "" {
+	if q.b.Rec.Ownership == "" {
 		return fail("OwnershipControlsNotFoundError")
 	}
-	x := ownershipXML{Xmlns: xmlns, Rules: []struct{ ObjectOwnership string }{{q.b.rec.Ownership}}}
+	x := ownershipXML{Xmlns: xmlns, Rules: []struct{ ObjectOwnership string }{{q.b.Rec.Ownership}}}
 	return q.answerXML(http.StatusOK, &x)
 }
 
@@ -81,15 +69,15 @@ func (q *request) putOwnership() error {
 	if len(x.Rules) != 1 || !validOwnership(x.Rules[0].ObjectOwnership) {
 		return fail("MalformedXML")
 	}
-	if x.Rules[0].ObjectOwnership == ownerEnforced && slices.ContainsFunc(q.b.rec.Grants, func(g grant) bool { return g.User != q.b.rec.Owner }) {
+	if x.Rules[0].ObjectOwnership == objects.OwnerEnforced && slices.ContainsFunc(q.b.Rec.Grants, func(g objects.Grant) bool { return g.User != q.b.Rec.Owner }) {
 		return failWith("InvalidBucketAclWithObjectOwnership", "Bucket cannot have ACLs set with ObjectOwnership's BucketOwnerEnforced setting.")
 	}
-	q.b.rec.Ownership = x.Rules[0].ObjectOwnership
+	q.b.Rec.Ownership = x.Rules[0].ObjectOwnership
 	return q.saved(http.StatusOK)
 }
 
 func (q *request) deleteOwnership() error {
-	q.b.rec.Ownership = ""
+	q.b.Rec.Ownership = ""
 	return q.saved(http.StatusNoContent)
 }
 
@@ -100,7 +88,7 @@ type locationXML struct {
 }
 
 func (q *request) getLocation() error {
-	region := q.b.rec.Location
+	region := q.b.Rec.Location
 	if region == "" && q.g.opt.Region != "us-east-1" {
 		region = q.g.opt.Region
 	}
@@ -125,7 +113,7 @@ type versioningXML struct {
 }
 
 func (q *request) getVersioning() error {
-	return q.answerXML(http.StatusOK, &versioningXML{Xmlns: xmlns, Status: q.b.rec.Versioning})
+	return q.answerXML(http.StatusOK, &versioningXML{Xmlns: xmlns, Status: q.b.Rec.Versioning})
 }
 
 func (q *request) putVersioning() error {
@@ -138,25 +126,25 @@ func (q *request) putVersioning() error {
 		return failWith("IllegalVersioningConfigurationException", "The versioning status must be Enabled or Suspended.")
 	case x.MFADelete == "Enabled":
 		return fail("NotImplemented")
-	case !q.b.own:
+	case !q.b.Own:
 		return failWith("InvalidBucketState", "This bucket is a mail domain, not made by S3; it cannot have versions.")
-	case x.Status == "Suspended" && q.b.rec.Lock != nil:
+	case x.Status == "Suspended" && q.b.Rec.Lock != nil:
 		return failWith("InvalidBucketState", "An Object Lock configuration is present on this bucket, so the versioning state cannot be changed.")
 	}
-	q.b.rec.Versioning = x.Status
+	q.b.Rec.Versioning = x.Status
 	return q.saved(http.StatusOK)
 }
 
 // Tags.
 
 type tagsXML struct {
-	XMLName xml.Name `xml:"Tagging"`
-	Xmlns   string   `xml:"xmlns,attr,omitempty"`
-	Tags    []tag    `xml:"TagSet>Tag"`
+	XMLName xml.Name      `xml:"Tagging"`
+	Xmlns   string        `xml:"xmlns,attr,omitempty"`
+	Tags    []objects.Tag `xml:"TagSet>Tag"`
 }
 
 // checkTags refuses too many, too long or double ones.
-func checkTags(tags []tag, most int) error {
+func checkTags(tags []objects.Tag, most int) error {
 	if len(tags) > most {
 		e := failWith("InvalidTag", "There are too many tags.")
 		if most == maxObjectTags {
@@ -180,7 +168,7 @@ const (
 	maxBucketTags = 50
 )
 
-func (q *request) bodyTags(most int) ([]tag, error) {
+func (q *request) bodyTags(most int) ([]objects.Tag, error) {
 	var x tagsXML
 	if err := q.parseXML(&x); err != nil {
 		return nil, err
@@ -189,21 +177,21 @@ func (q *request) bodyTags(most int) ([]tag, error) {
 }
 
 func (q *request) getBucketTags() error {
-	if len(q.b.rec.Tags) == 0 {
+	if len(q.b.Rec.Tags) == 0 {
 		return fail("NoSuchTagSet")
 	}
-	return q.answerXML(http.StatusOK, &tagsXML{Xmlns: xmlns, Tags: q.b.rec.Tags})
+	return q.answerXML(http.StatusOK, &tagsXML{Xmlns: xmlns, Tags: q.b.Rec.Tags})
 }
 
 func (q *request) putBucketTags() (err error) {
-	if q.b.rec.Tags, err = q.bodyTags(maxBucketTags); err != nil {
+	if q.b.Rec.Tags, err = q.bodyTags(maxBucketTags); err != nil {
 		return err
 	}
 	return q.saved(http.StatusNoContent)
 }
 
 func (q *request) deleteBucketTags() error {
-	q.b.rec.Tags = nil
+	q.b.Rec.Tags = nil
 	return q.saved(http.StatusNoContent)
 }
 
@@ -212,7 +200,7 @@ func (q *request) getObjectTags() error {
 	if err != nil {
 		return err
 	}
-	if err := q.b.mayObject(versionAction(q, "s3:GetObjectTagging"), v, permRead); err != nil {
+	if err := q.b.MayObject(versionAction(q, "s3:GetObjectTagging"), v, objects.PermRead); err != nil {
 		return err
 	}
 	q.versionHeader(v)
@@ -230,17 +218,17 @@ func (q *request) setTags(action string, status int, read bool) error {
 	if err != nil {
 		return err
 	}
-	if err := q.b.mayObject(versionAction(q, action), v, permWrite); err != nil {
+	if err := q.b.MayObject(versionAction(q, action), v, objects.PermWrite); err != nil {
 		return err
 	}
-	var tags []tag
+	var tags []objects.Tag
 	if read {
 		if tags, err = q.bodyTags(maxObjectTags); err != nil {
 			return err
 		}
 	}
 	v.Tags = tags
-	if err := q.b.saveObject(q.ctx, v); err != nil {
+	if err := q.b.SaveObject(q.ctx, v); err != nil {
 		return err
 	}
 	q.versionHeader(v)
@@ -265,11 +253,11 @@ type corsRule struct {
 }
 
 func (q *request) getCORS() error {
-	if len(q.b.rec.CORS) == 0 {
+	if len(q.b.Rec.CORS) == 0 {
 		return fail("NoSuchCORSConfiguration")
 	}
 	var x corsXML
-	if err := unmarshalXML(q.b.rec.CORS, &x); err != nil {
+	if err := unmarshalXML(q.b.Rec.CORS, &x); err != nil {
 		return err
 	}
 	x.Xmlns = xmlns
@@ -298,30 +286,30 @@ func (q *request) putCORS() error {
 			}
 		}
 	}
-	q.b.rec.CORS = b
+	q.b.Rec.CORS = b
 	return q.saved(http.StatusOK)
 }
 
 func (q *request) deleteCORS() error {
-	q.b.rec.CORS = nil
+	q.b.Rec.CORS = nil
 	return q.saved(http.StatusNoContent)
 }
 
 // corsRule is the bucket's rule for an origin and a method, if any.
 func (q *request) corsRule(origin, method string, headers []string) *corsRule {
-	if q.b == nil || len(q.b.rec.CORS) == 0 || origin == "" {
+	if q.b == nil || len(q.b.Rec.CORS) == 0 || origin == "" {
 		return nil
 	}
 	var x corsXML
-	if xml.Unmarshal(q.b.rec.CORS, &x) != nil {
+	if xml.Unmarshal(q.b.Rec.CORS, &x) != nil {
 		return nil
 	}
 	for i := range x.Rules {
 		r := &x.Rules[i]
 		all := func(h string) bool {
-			return slices.ContainsFunc(r.AllowedHeaders, func(p string) bool { return wildcard(strings.ToLower(p), strings.ToLower(h)) })
+			return slices.ContainsFunc(r.AllowedHeaders, func(p string) bool { return objects.Wildcard(strings.ToLower(p), strings.ToLower(h)) })
 		}
-		if slices.ContainsFunc(r.AllowedOrigins, func(p string) bool { return wildcard(p, origin) }) && slices.Contains(r.AllowedMethods, method) &&
+		if slices.ContainsFunc(r.AllowedOrigins, func(p string) bool { return objects.Wildcard(p, origin) }) && slices.Contains(r.AllowedMethods, method) &&
 			!slices.ContainsFunc(headers, func(h string) bool { return !all(h) }) {
 			return r
 		}
@@ -372,7 +360,7 @@ func (q *request) preflight() (err error) {
 	if method == "" {
 		return failWith("BadRequest", "Invalid Access-Control-Request-Method.")
 	}
-	if q.b, err = q.caller().open(q.bucket, false); err != nil {
+	if q.b, err = q.caller().Open(q.bucket, false); err != nil {
 		return err
 	}
 	var headers []string

@@ -7,11 +7,11 @@ import (
 	"net/url"
 	"strings"
 
-	"pillarbox/objstore"
+	"pillarbox/objstore/s3/internal/objects"
 )
 
 // source finds what a copy is to be made of.
-func (q *request) source() (*handle, *version, error) {
+func (q *request) source() (*objects.Handle, *objects.Version, error) {
 	s := strings.TrimPrefix(q.r.Header.Get("X-Amz-Copy-Source"), "/")
 	s, rawQuery, _ := strings.Cut(s, "?")
 	id := ""
@@ -26,14 +26,14 @@ func (q *request) source() (*handle, *version, error) {
 	if !ok || key == "" {
 		return nil, nil, failWith("InvalidArgument", "The copy source must be a bucket and a key.")
 	}
-	b, err := q.caller().open(name, true)
+	b, err := q.caller().Open(name, true)
 	if err != nil {
 		return nil, nil, err
 	}
-	if want := q.r.Header.Get("X-Amz-Source-Expected-Bucket-Owner"); want != "" && want != b.rec.Owner {
+	if want := q.r.Header.Get("X-Amz-Source-Expected-Bucket-Owner"); want != "" && want != b.Rec.Owner {
 		return nil, nil, fail("AccessDenied")
 	}
-	v, err := b.readable("s3:GetObject", key, id)
+	v, err := b.Readable("s3:GetObject", key, id)
 	if err != nil {
 		var e *Error
 		if id != "" && errors.As(err, &e) && e.Code == "MethodNotAllowed" {
@@ -41,7 +41,7 @@ func (q *request) source() (*handle, *version, error) {
 		}
 		return nil, nil, err
 	}
-	return b, v, readConditions(q.r.Header, v, v.etagOrEmpty(), "X-Amz-Copy-Source-", true)
+	return b, v, objects.ReadConditions(q.r.Header, v, v.ETagOrEmpty(), "X-Amz-Copy-Source-", true)
 }
 
 type copyXML struct {
@@ -66,7 +66,7 @@ func (q *request) copyObject() error {
 	if err != nil {
 		return err
 	}
-	if src.name == q.b.name && v.key == q.key && v.latest && !replace && q.r.Header.Get("X-Amz-Storage-Class") == "" && o.Redirect == "" && q.param(sseHeader) == "" {
+	if src.Name == q.b.Name && v.Key == q.key && v.Latest && !replace && q.r.Header.Get("X-Amz-Storage-Class") == "" && o.Redirect == "" && q.param(sseHeader) == "" {
 		return failWith("InvalidRequest", "This copy request is illegal because it is trying to copy an object to itself without changing the object's metadata, storage class, website redirect location or encryption attributes.")
 	}
 	if !replace {
@@ -86,64 +86,20 @@ func (q *request) copyObject() error {
 	if err != nil {
 		return err
 	}
-	var made *version
-	if v.attr.IsDir() {
-		made, err = q.to.write(o, emptyPayload(), cond)
+	var made *objects.Version
+	if v.Attr.IsDir() {
+		made, err = q.to.Write(o, objects.EmptyPayload(), cond)
 	} else {
-		made, err = q.to.copyFrom(v, o, algorithm, cond)
+		made, err = q.to.CopyFrom(v, o, algorithm, cond)
 	}
 	if err != nil {
 		return err
 	}
-	if src.versioned() {
-		q.w.Header().Set("X-Amz-Copy-Source-Version-Id", v.id())
+	if src.Versioned() {
+		q.w.Header().Set("X-Amz-Copy-Source-Version-Id", v.ID())
 	}
 	q.madeHeader(made)
-	x := copyXML{XMLName: xml.Name{Local: "CopyObjectResult"}, Xmlns: xmlns, ETag: `"` + made.ETag + `"`, LastModified: made.modified().Format(xmlTime)}
+	x := copyXML{XMLName: xml.Name{Local: "CopyObjectResult"}, Xmlns: xmlns, ETag: `"` + made.ETag + `"`, LastModified: made.Modified().Format(objects.XMLTime)}
 	x.setSum(made.Sum)
 	return q.answerXML(http.StatusOK, &x)
-}
-
-// copyFrom makes an object of another's bytes, which are shared where both are in
-// one volume. What was known of them holds for the copy.
-func (w *writer) copyFrom(v *version, o *object, algorithm string, cond conditions) (*version, error) {
-	if err := w.checkQuota(v.attr.Size); err != nil {
-		return nil, err
-	}
-	p, err := w.begin(w.ctx, w.key, algorithm)
-	if err != nil {
-		return nil, err
-	}
-	defer p.f.Release()
-	etag, err := w.etag(w.ctx, v)
-	if err != nil {
-		return nil, err
-	}
-	known := algorithm == "" || v.Sum != nil && v.Sum.Algorithm == algorithm
-	if err := w.copyRange(p, v.attr.Ino, 0, v.attr.Size, !known); err != nil {
-		return nil, err
-	}
-	if err := w.unchanged(v.attr); err != nil {
-		return nil, err
-	}
-	o.ETag, o.Parts = etag, v.Parts
-	switch {
-	case known:
-		o.Sum = v.Sum
-	default:
-		o.Sum = &checksum{Algorithm: algorithm, Value: p.dgst.checksum()}
-	}
-	return w.commit(o, p, cond)
-}
-
-// unchanged fails if a source's bytes may not be those that its ETag is about.
-func (w *writer) unchanged(was objstore.Attr) error {
-	a, err := w.ns.GetAttr(w.ctx, was.Ino)
-	if err != nil {
-		return err
-	}
-	if a.Size != was.Size || a.Mtime != was.Mtime {
-		return errBusy(w.bucket, w.key)
-	}
-	return nil
 }

@@ -8,6 +8,7 @@ import (
 	"io"
 
 	"pillarbox/objstore/s3/internal/budget"
+	"pillarbox/objstore/s3/internal/objects"
 )
 
 // Limits of an XML document. A few bytes of markup can take a hundred times as much memory.
@@ -54,7 +55,7 @@ func decodeXML[T any](ctx context.Context, data []byte, entries int, into T) err
 		return err
 	}
 	err := xml.NewTokenDecoder(&countingTokens{ctx, xml.NewDecoder(bytes.NewReader(data)), entries, []int{0}}).Decode(into)
-	if err == nil || hasCode(err, "SlowDown", "MalformedXML") {
+	if err == nil || objects.HasCode(err, "SlowDown", "MalformedXML") {
 		return err
 	}
 	return fail("MalformedXML")

@@ -1,12 +1,12 @@
 package s3
 
 import (
-	"context"
 	"encoding/xml"
 	"net/http"
 	"strings"
 
 	"pillarbox/objstore"
+	"pillarbox/objstore/s3/internal/objects"
 )
 
 // This file maps S3's server-side encryption (SSE-S3) to the store's own. A volume is
@@ -19,21 +19,6 @@ const (
 	enableEncryption = "To enable encryption, the administrator mounts the store with --key-file and --encrypt, and starts each separate gateway with --key-file. " +
 		"This applies to buckets and accounts created afterwards."
 )
-
-// EncryptionReporter is an optional interface of a Namespace. Without it, the gateway
-// treats all data as unencrypted.
-type EncryptionReporter interface {
-	// Encrypted reports whether the file contents of a volume are encrypted.
-	Encrypted(ctx context.Context, vol objstore.VolumeID) (bool, error)
-}
-
-// encrypted reports whether the volume of an inode is encrypted.
-func (b *bucket) encrypted(ctx context.Context, ino objstore.Ino) (bool, error) {
-	if r, ok := b.ns.(EncryptionReporter); ok {
-		return r.Encrypted(ctx, ino.Volume())
-	}
-	return false, nil
-}
 
 func errEncryptionKind() error {
 	return failWith("NotImplemented", "The only supported server-side encryption is AES256 with the store's keys (SSE-S3).")
@@ -68,16 +53,16 @@ func (q *request) checkEncryption() error {
 	if err := checkAlgorithm(algorithm); err != nil {
 		return err
 	}
-	if q.b.own {
-		return q.requireEncrypted(q.b.dir)
+	if q.b.Own {
+		return q.requireEncrypted(q.b.Dir)
 	}
 	// In a mail domain, the key's directory decides the volume.
-	p, err := q.b.locate(q.ctx, q.key)
+	p, err := q.b.Locate(q.ctx, q.key)
 	if err != nil {
 		return err
 	}
-	if err = q.requireEncrypted(p.dir); err != nil {
-		q.b.prune(q.ctx, dirsOf(q.key, p))
+	if err = q.requireEncrypted(p.Dir); err != nil {
+		q.b.Prune(q.ctx, objects.DirsOf(q.key, p))
 	}
 	return err
 }
@@ -87,7 +72,7 @@ func (q *request) requireEncrypted(dir objstore.Ino) error {
 	if q.param(sseHeader) == "" {
 		return nil
 	}
-	ok, err := q.b.encrypted(q.ctx, dir)
+	ok, err := q.b.Encrypted(q.ctx, dir)
 	if err == nil && !ok {
 		return failWith("NotImplemented", "This object would be stored unencrypted. "+enableEncryption)
 	}
@@ -98,12 +83,12 @@ func (q *request) requireEncrypted(dir objstore.Ino) error {
 // Inode 0 stands for an object that has no file.
 func (q *request) encryptionHeader(ino objstore.Ino) {
 	if ino == 0 {
-		if !q.b.own {
+		if !q.b.Own {
 			return
 		}
-		ino = q.b.dir
+		ino = q.b.Dir
 	}
-	if ok, err := q.b.encrypted(q.ctx, ino); ok && err == nil {
+	if ok, err := q.b.Encrypted(q.ctx, ino); ok && err == nil {
 		q.w.Header().Set(sseHeader, sseAlgorithm)
 	}
 }
@@ -121,10 +106,10 @@ type encryptionRuleXML struct {
 
 // requireEncryptedBucket fails with code unless every object of the bucket is encrypted.
 func (q *request) requireEncryptedBucket(code string) error {
-	if !q.b.own {
+	if !q.b.Own {
 		return failWith(code, "This bucket was not created through S3, and each account in it is encrypted separately. "+enableEncryption)
 	}
-	ok, err := q.b.encrypted(q.ctx, q.b.dir)
+	ok, err := q.b.Encrypted(q.ctx, q.b.Dir)
 	if err == nil && !ok {
 		return failWith(code, "This bucket is not encrypted. "+enableEncryption)
 	}

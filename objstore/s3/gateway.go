@@ -2,8 +2,6 @@ package s3
 
 import (
 	"context"
-	"crypto/rand"
-	"encoding/hex"
 	"encoding/xml"
 	"fmt"
 	"io"
@@ -17,6 +15,8 @@ import (
 
 	"pillarbox/objstore"
 	"pillarbox/objstore/s3/internal/budget"
+	"pillarbox/objstore/s3/internal/objects"
+	"pillarbox/objstore/s3/internal/swiftapi"
 )
 
 // Access is one request for the access log.
@@ -55,7 +55,7 @@ type Gateway struct {
 	ns     Namespace
 	opt    Options
 	log    *slog.Logger
-	store  *store
+	store  *objects.Store
 	memory *budget.Pool
 }
 
@@ -70,7 +70,7 @@ func New(ns Namespace, o Options) *Gateway {
 	if o.Region == "" {
 		o.Region = "us-east-1"
 	}
-	s := &store{ns: ns, users: o.Users, log: o.Log, bindGrant: o.BindGrant, volumeUsage: o.VolumeUsage}
+	s := &objects.Store{NS: ns, Users: o.Users, Log: o.Log, BindGrant: o.BindGrant, VolumeUsage: o.VolumeUsage}
 	return &Gateway{ns: ns, opt: o, log: o.Log, store: s, memory: budget.NewPool(requestsMemory)}
 }
 
@@ -78,7 +78,7 @@ func New(ns Namespace, o Options) *Gateway {
 type request struct {
 	g      *Gateway
 	ctx    context.Context
-	w      *recorder
+	w      *objects.Recorder
 	r      *http.Request
 	id     string
 	now    time.Time
@@ -88,51 +88,17 @@ type request struct {
 	op     *operation
 	signed signed
 	user   *User // nil: anonymous
-	b      *handle
-	to     *writer // of an authorised upload
-	size   int64   // of the object, for the log
-	swift  bool    // the client uses the Swift API
-}
-
-// recorder notes what was answered.
-type recorder struct {
-	http.ResponseWriter
-	status int
-	sent   int64
-	broken bool // a write to the client has failed
-}
-
-func (w *recorder) WriteHeader(status int) {
-	if w.status == 0 {
-		w.status = status
-	}
-	w.ResponseWriter.WriteHeader(status)
-}
-
-func (w *recorder) Write(p []byte) (int, error) {
-	if w.status == 0 {
-		w.status = http.StatusOK
-	}
-	n, err := w.ResponseWriter.Write(p)
-	w.sent += int64(n)
-	w.broken = w.broken || isConnectionError(err)
-	return n, err
-}
-
-func (w *recorder) Unwrap() http.ResponseWriter { return w.ResponseWriter }
-
-// randomHex is n random bytes in hex.
-func randomHex(n int) string {
-	b := make([]byte, n)
-	rand.Read(b) // never fails
-	return hex.EncodeToString(b)
+	b      *objects.Handle
+	to     *objects.Writer // of an authorised upload
+	size   int64           // of the object, for the log
+	swift  bool            // the client uses the Swift API
 }
 
 // ServeHTTP implements http.Handler.
 func (g *Gateway) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	ctx, free := g.memory.Open(r.Context())
 	defer free()
-	q := &request{g: g, ctx: ctx, w: &recorder{ResponseWriter: w}, r: r, id: strings.ToUpper(randomHex(8)), now: time.Now(), size: -1}
+	q := &request{g: g, ctx: ctx, w: &objects.Recorder{ResponseWriter: w}, r: r, id: strings.ToUpper(objects.RandomHex(8)), now: time.Now(), size: -1}
 	q.w.Header().Set("X-Amz-Request-Id", q.id)
 	q.w.Header().Set("X-Amz-Id-2", q.id)
 	q.w.Header().Set("Server", "Pillarbox")
@@ -164,7 +130,7 @@ func (q *request) patience() {
 func (q *request) access(code string) Access {
 	a := Access{
 		Time: q.now, Remote: q.remote(), ID: q.id, Bucket: q.bucket, Key: q.key, Method: q.r.Method, URI: unsigned(q.r.RequestURI),
-		Status: q.w.status, Code: code, Sent: q.w.sent, Size: q.size, Took: time.Since(q.now), Referer: unsigned(q.r.Referer()),
+		Status: q.w.Status, Code: code, Sent: q.w.Sent, Size: q.size, Took: time.Since(q.now), Referer: unsigned(q.r.Referer()),
 		UserAgent: q.r.UserAgent(), Version: q.query.Get("versionId"), Host: q.r.Host, SigKind: q.signed.kind, SigHow: q.signed.how, Operation: "Unknown",
 	}
 	if q.op != nil {
@@ -238,7 +204,7 @@ func (q *request) serve() (err error) {
 	switch {
 	case !utf8.ValidString(q.bucket) || !utf8.ValidString(q.key):
 		return failWith("InvalidURI", "Couldn't parse the specified URI.")
-	case len(q.key) > maxKey:
+	case len(q.key) > objects.MaxKey:
 		return fail("KeyTooLongError")
 	}
 	if q.r.Method == http.MethodOptions {
@@ -265,9 +231,9 @@ func (q *request) serve() (err error) {
 }
 
 // caller describes the request to the object layer.
-func (q *request) caller() caller {
-	return caller{store: q.g.store, ctx: q.ctx, user: q.user, now: q.now, progress: q.patience, facts: facts{
-		header: q.r.Header, query: q.query, remote: q.remote(), secure: q.r.TLS != nil, sigKind: q.signed.kind, sigHow: q.signed.how,
+func (q *request) caller() objects.Caller {
+	return objects.Caller{Store: q.g.store, Ctx: q.ctx, User: q.user, Now: q.now, Progress: q.patience, Facts: objects.Facts{
+		Header: q.r.Header, Query: q.query, Remote: q.remote(), Secure: q.r.TLS != nil, SigKind: q.signed.kind, SigHow: q.signed.how,
 	}}
 }
 
@@ -277,46 +243,46 @@ func (q *request) serveSwift() (served bool, err error) {
 	if q.r.Header.Get("Authorization") != "" || presigned || q.g.hostBucket(q.r.Host) != "" {
 		return false, nil
 	}
-	done, err := serveSwiftAPI(q.w, q.r, q.id, q.caller())
+	done, err := swiftapi.Serve(q.w, q.r, q.id, q.caller())
 	if q.swift = done != nil; q.swift {
-		q.op, q.bucket, q.key, q.size = &operation{name: done.operation}, done.path.Container, done.path.Object, done.size
-		q.user, q.signed = done.user, signed{kind: done.facts.sigKind, how: done.facts.sigHow}
+		q.op, q.bucket, q.key, q.size = &operation{name: done.Operation}, done.Path.Container, done.Path.Object, done.Size
+		q.user, q.signed = done.User, signed{kind: done.Facts.SigKind, how: done.Facts.SigHow}
 	}
 	return q.swift, err
 }
 
 // enter opens the request's bucket and checks the permission that the operation needs on it.
 func (q *request) enter() (err error) {
-	if err := q.caller().admit(); err != nil || q.bucket == "" || q.op.name == "CreateBucket" {
+	if err := q.caller().Admit(); err != nil || q.bucket == "" || q.op.name == "CreateBucket" {
 		return err
 	}
-	if q.b, err = q.caller().open(q.bucket, q.r.Method == http.MethodGet || q.r.Method == http.MethodHead); err != nil {
+	if q.b, err = q.caller().Open(q.bucket, q.r.Method == http.MethodGet || q.r.Method == http.MethodHead); err != nil {
 		return err
 	}
 	q.corsHeaders()
-	if want := q.r.Header.Get("X-Amz-Expected-Bucket-Owner"); want != "" && want != q.b.rec.Owner {
+	if want := q.r.Header.Get("X-Amz-Expected-Bucket-Owner"); want != "" && want != q.b.Rec.Owner {
 		return fail("AccessDenied")
 	}
 	if q.op.perm != "" {
-		return q.b.mayBucket(q.op.action, q.op.perm)
+		return q.b.MayBucket(q.op.action, q.op.perm)
 	}
 	return nil
 }
 
 // answerError tells a failure, and returns its code.
 func (q *request) answerError(err error) string {
-	e := toError(err)
+	e := objects.ToError(err)
 	if q.hungUp(err) {
 		q.g.log.Debug("an S3 client closed its connection", "id", q.id, "method", q.r.Method, "bucket", q.bucket, "key", q.key, "err", err)
 		e = fail("ClientClosedRequest")
 	}
 	if q.swift {
-		e = swiftError(e)
+		e = swiftapi.Translate(e)
 	}
 	if e.Status >= 500 && e.Code != "NotImplemented" && e.Code != "SlowDown" {
 		q.g.log.Error("an S3 request failed", "id", q.id, "method", q.r.Method, "bucket", q.bucket, "key", q.key, "err", err)
 	}
-	if q.w.status != 0 { // too late: who reads sees the connection end early
+	if q.w.Status != 0 { // too late: who reads sees the connection end early
 		if q.ctx.Err() == nil {
 			panic(http.ErrAbortHandler)
 		}
@@ -341,7 +307,7 @@ func (q *request) answerError(err error) string {
 		return e.Code
 	}
 	if q.swift {
-		sendSwiftError(q.w, e)
+		swiftapi.SendError(q.w, e)
 		return e.Code
 	}
 	q.answerXML(e.Status, &errorXML{
@@ -389,7 +355,7 @@ func (q *request) document() ([]byte, error) {
 	}
 	b, err := io.ReadAll(budget.Document(q.ctx, io.LimitReader(body, maxDocument+1)))
 	if err != nil {
-		return nil, readFailure(err)
+		return nil, objects.ReadFailure(err)
 	}
 	if len(b) > maxDocument {
 		return nil, failWith("MalformedXML", "The document is too large.")
@@ -405,7 +371,7 @@ func (q *request) parseXML(v any) error {
 		return err
 	}
 	if q.query.Has("uploadId") {
-		return decodeXML(q.ctx, b, maxParts, v)
+		return decodeXML(q.ctx, b, objects.MaxParts, v)
 	}
 	return decodeXML(q.ctx, b, maxEntries, v)
 }
@@ -419,4 +385,4 @@ func unmarshalXML(b []byte, v any) error {
 
 // Bind binds the users' unbound grants, and all unbound bucket records, to the
 // directories that now have their names. A grant on a missing directory becomes stale.
-func (g *Gateway) Bind(ctx context.Context, users []*User) error { return g.store.bindAll(ctx, users) }
+func (g *Gateway) Bind(ctx context.Context, users []*User) error { return g.store.BindAll(ctx, users) }

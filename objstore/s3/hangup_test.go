@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"pillarbox/objstore"
+	"pillarbox/objstore/s3/internal/objects"
 )
 
 // observe returns a gateway's log and the access records of its requests.
@@ -60,7 +61,7 @@ func TestOnlyCancellationIsBlamedOnTheClient(t *testing.T) {
 			cancel()
 		}
 		w := httptest.NewRecorder()
-		q := &request{g: o.g, ctx: ctx, w: &recorder{ResponseWriter: w}, r: httptest.NewRequestWithContext(ctx, http.MethodGet, "/b/k", nil)}
+		q := &request{g: o.g, ctx: ctx, w: &objects.Recorder{ResponseWriter: w}, r: httptest.NewRequestWithContext(ctx, http.MethodGet, "/b/k", nil)}
 		q.answerError(c.err)
 		cancel()
 		if w.Code != c.status || strings.Contains(log.String(), "level=ERROR") != (c.status >= 500) {

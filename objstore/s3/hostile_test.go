@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"pillarbox/objstore"
+	"pillarbox/objstore/s3/internal/objects"
 )
 
 // bare is a namespace with one bucket, which is open to everybody and takes
@@ -22,7 +23,7 @@ type bare struct{}
 var bareBucket = objstore.Attr{Ino: objstore.VolumeRoot(7), Mode: objstore.ModeDir | 0o700, HasXattr: true}
 
 func (bare) Lookup(_ context.Context, dir objstore.Ino, name string) (objstore.Attr, error) {
-	if dir == topDir && name == "open" {
+	if dir == objects.TopDir && name == "open" {
 		return bareBucket, nil
 	}
 	return objstore.Attr{}, objstore.NotFound
@@ -37,8 +38,8 @@ func (bare) ReadDir(context.Context, objstore.Ino, uint64, int, bool) ([]objstor
 	return nil, nil
 }
 func (bare) GetXattr(_ context.Context, ino objstore.Ino, name string) ([]byte, error) {
-	if name == bucketAttr {
-		return []byte(`{"owner":"alice","grants":[{"g":"` + groupAll + `","p":"FULL_CONTROL"}]}`), nil
+	if name == objects.BucketAttr {
+		return []byte(`{"owner":"alice","grants":[{"g":"` + objects.GroupAll + `","p":"FULL_CONTROL"}]}`), nil
 	}
 	return nil, objstore.NoAttr
 }

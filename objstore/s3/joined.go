@@ -4,6 +4,8 @@ import (
 	"encoding/base64"
 	"hash/crc32"
 	"math/bits"
+
+	"pillarbox/objstore/s3/internal/objects"
 )
 
 // joined works out the CRC of bytes from those of their parts, without the bytes:
@@ -23,7 +25,7 @@ func newJoined(algorithm string) *joined {
 	case "CRC32C":
 		return &joined{poly: crc32.Castagnoli, size: 4}
 	case "CRC64NVME":
-		return &joined{poly: nvmePoly, size: 8}
+		return &joined{poly: objects.NvmePoly, size: 8}
 	}
 	return &joined{}
 }

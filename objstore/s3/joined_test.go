@@ -4,19 +4,21 @@ import (
 	"encoding/base64"
 	"math/rand/v2"
 	"testing"
+
+	"pillarbox/objstore/s3/internal/objects"
 )
 
 func TestJoinedSums(t *testing.T) {
 	r := rand.New(rand.NewPCG(1, 2))
 	for _, algorithm := range []string{"CRC32", "CRC32C", "CRC64NVME"} {
 		for range 50 {
-			whole, parts := newHash(algorithm), newJoined(algorithm)
+			whole, parts := objects.NewHash(algorithm), newJoined(algorithm)
 			for range r.IntN(6) {
 				p := make([]byte, r.IntN(5000))
 				for i := range p {
 					p[i] = byte(r.Uint32())
 				}
-				one := newHash(algorithm)
+				one := objects.NewHash(algorithm)
 				one.Write(p)
 				whole.Write(p)
 				parts.add(one.Sum(nil), uint64(len(p)))

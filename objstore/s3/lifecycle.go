@@ -13,6 +13,7 @@ import (
 
 	"pillarbox/internal/wallclock"
 	"pillarbox/objstore"
+	"pillarbox/objstore/s3/internal/objects"
 )
 
 type lifecycleXML struct {
@@ -51,24 +52,24 @@ type lifecycleRule struct {
 
 type lifecycleFilter struct {
 	Prefix  *string       `xml:",omitempty"`
-	Tag     *tag          `xml:",omitempty"`
+	Tag     *objects.Tag  `xml:",omitempty"`
 	Greater *uint64       `xml:"ObjectSizeGreaterThan,omitempty"`
 	Less    *uint64       `xml:"ObjectSizeLessThan,omitempty"`
 	And     *lifecycleAnd `xml:"And,omitempty"`
 }
 
 type lifecycleAnd struct {
-	Prefix  *string `xml:",omitempty"`
-	Tags    []tag   `xml:"Tag"`
-	Greater *uint64 `xml:"ObjectSizeGreaterThan,omitempty"`
-	Less    *uint64 `xml:"ObjectSizeLessThan,omitempty"`
+	Prefix  *string       `xml:",omitempty"`
+	Tags    []objects.Tag `xml:"Tag"`
+	Greater *uint64       `xml:"ObjectSizeGreaterThan,omitempty"`
+	Less    *uint64       `xml:"ObjectSizeLessThan,omitempty"`
 }
 
 func (q *request) getLifecycle() error {
-	if len(q.b.rec.Lifecycle) == 0 {
+	if len(q.b.Rec.Lifecycle) == 0 {
 		return fail("NoSuchLifecycleConfiguration")
 	}
-	x, err := lifecycleOf(q.b.bucket)
+	x, err := lifecycleOf(q.b.Bucket)
 	if err != nil {
 		return err
 	}
@@ -76,13 +77,13 @@ func (q *request) getLifecycle() error {
 	return q.answerXML(http.StatusOK, x)
 }
 
-func lifecycleOf(b *bucket) (*lifecycleXML, error) {
+func lifecycleOf(b *objects.Bucket) (*lifecycleXML, error) {
 	x := &lifecycleXML{}
-	if len(b.rec.Lifecycle) == 0 {
+	if len(b.Rec.Lifecycle) == 0 {
 		return x, nil
 	}
-	if err := xml.Unmarshal(b.rec.Lifecycle, x); err != nil {
-		return nil, fmt.Errorf("lifecycle of bucket %s: %w: %w", b.name, objstore.Corrupt, err)
+	if err := xml.Unmarshal(b.Rec.Lifecycle, x); err != nil {
+		return nil, fmt.Errorf("lifecycle of bucket %s: %w: %w", b.Name, objstore.Corrupt, err)
 	}
 	return x, nil
 }
@@ -101,7 +102,7 @@ func (q *request) putLifecycle() error {
 	for i := range x.Rules {
 		r := &x.Rules[i]
 		if r.ID == "" {
-			r.ID = randomHex(16)
+			r.ID = objects.RandomHex(16)
 		}
 		if len(r.ID) > 255 || seen[r.ID] {
 			return failWith("InvalidArgument", "Rule ids must be at most 255 characters, and each only once.")
@@ -116,7 +117,7 @@ func (q *request) putLifecycle() error {
 	if err != nil {
 		return fmt.Errorf("encode the lifecycle: %w", err)
 	}
-	q.b.rec.Lifecycle = b
+	q.b.Rec.Lifecycle = b
 	q.g.startLifecycleClock(q.ctx)
 	return q.saved(http.StatusOK)
 }
@@ -167,12 +168,12 @@ func parseDate(s string) (time.Time, error) {
 }
 
 func (q *request) deleteLifecycle() error {
-	q.b.rec.Lifecycle = nil
+	q.b.Rec.Lifecycle = nil
 	return q.saved(http.StatusNoContent)
 }
 
 // covers says whether a rule is about an object.
-func (r *lifecycleRule) covers(key string, tags []tag, size uint64) bool {
+func (r *lifecycleRule) covers(key string, tags []objects.Tag, size uint64) bool {
 	if r.Status != "Enabled" {
 		return false
 	}
@@ -184,7 +185,7 @@ func (r *lifecycleRule) covers(key string, tags []tag, size uint64) bool {
 		default:
 			and = lifecycleAnd{Prefix: f.Prefix, Greater: f.Greater, Less: f.Less}
 			if f.Tag != nil {
-				and.Tags = []tag{*f.Tag}
+				and.Tags = []objects.Tag{*f.Tag}
 			}
 		}
 	}
@@ -194,7 +195,7 @@ func (r *lifecycleRule) covers(key string, tags []tag, size uint64) bool {
 		and.Less != nil && size >= *and.Less:
 		return false
 	}
-	return !slices.ContainsFunc(and.Tags, func(t tag) bool { return !slices.Contains(tags, t) })
+	return !slices.ContainsFunc(and.Tags, func(t objects.Tag) bool { return !slices.Contains(tags, t) })
 }
 
 // due is when a rule's days after a moment are over: at midnight, as S3 has it.
@@ -207,7 +208,7 @@ func (l *Lifecycle) due(from time.Time, days int) time.Time {
 }
 
 // expiration is what the x-amz-expiration header says of an object.
-func expiration(b *bucket, v *version) string {
+func expiration(b *objects.Bucket, v *objects.Version) string {
 	x, err := lifecycleOf(b)
 	if err != nil {
 		return ""
@@ -217,13 +218,13 @@ func expiration(b *bucket, v *version) string {
 	id := ""
 	for i := range x.Rules {
 		r := &x.Rules[i]
-		if r.Expiration == nil || !r.covers(v.key, v.Tags, v.attr.Size) {
+		if r.Expiration == nil || !r.covers(v.Key, v.Tags, v.Attr.Size) {
 			continue
 		}
 		var t time.Time
 		switch {
 		case r.Expiration.Days != nil:
-			t = l.due(v.modified(), *r.Expiration.Days)
+			t = l.due(v.Modified(), *r.Expiration.Days)
 		case r.Expiration.Date != nil:
 			t, _ = parseDate(*r.Expiration.Date)
 		}
@@ -268,7 +269,7 @@ func (l *Lifecycle) Round(ctx context.Context) error {
 		return err
 	}
 	var names []string
-	err := readDir(ctx, l.Gateway.ns, topDir, false, func(e objstore.DirEntry) bool {
+	err := objects.ReadDir(ctx, l.Gateway.ns, objects.TopDir, false, func(e objstore.DirEntry) bool {
 		if e.Type == objstore.ModeDir {
 			names = append(names, e.Name)
 		}
@@ -279,12 +280,12 @@ func (l *Lifecycle) Round(ctx context.Context) error {
 	}
 	var errs []error
 	for _, name := range names {
-		b, err := l.Gateway.store.loadBucket(ctx, name)
+		b, err := l.Gateway.store.LoadBucket(ctx, name)
 		var e *Error
 		if errors.As(err, &e) {
 			continue
 		}
-		if err == nil && len(b.rec.Lifecycle) > 0 {
+		if err == nil && len(b.Rec.Lifecycle) > 0 {
 			err = l.bucket(ctx, b)
 		}
 		if err != nil {
@@ -294,55 +295,55 @@ func (l *Lifecycle) Round(ctx context.Context) error {
 	return errors.Join(errs...)
 }
 
-func (l *Lifecycle) bucket(ctx context.Context, b *bucket) error {
+func (l *Lifecycle) bucket(ctx context.Context, b *objects.Bucket) error {
 	x, err := lifecycleOf(b)
 	if err != nil {
 		return err
 	}
 	now := l.confirmedNow(ctx, b, x.Rules)
-	q := &guard{bucket: b, caller: caller{ctx: ctx, now: now, user: &User{ID: b.rec.Owner}}}
-	w := &walker{ctx: ctx, b: b}
-	for key, list := range b.versions(w) {
-		if err := l.object(q, x.Rules, key, list); err != nil && !isGone(err) {
+	q := &objects.Guard{Bucket: b, Caller: objects.Caller{Ctx: ctx, Now: now, User: &User{ID: b.Rec.Owner}}}
+	w := &objects.Walker{Ctx: ctx, Bucket: b}
+	for key, list := range b.Versions(w) {
+		if err := l.object(q, x.Rules, key, list); err != nil && !objects.IsGone(err) {
 			return err
 		}
 	}
-	if w.err != nil {
-		return w.err
+	if w.Err != nil {
+		return w.Err
 	}
 	return l.uploads(q, x.Rules)
 }
 
 // object applies the rules to a key. The listed versions may be outdated, so it
 // decides again under the key's lock before it removes anything.
-func (l *Lifecycle) object(q *guard, rules []lifecycleRule, key string, listed []*version) error {
+func (l *Lifecycle) object(q *objects.Guard, rules []lifecycleRule, key string, listed []*objects.Version) error {
 	if remove, expire := l.expired(q, rules, key, listed); len(remove) == 0 && !expire {
 		return nil
 	}
-	b := q.bucket
-	if err := b.refreshVersioning(q.ctx); err != nil {
+	b := q.Bucket
+	if err := b.RefreshVersioning(q.Ctx); err != nil {
 		return err
 	}
-	return b.withKey(q.ctx, key, func(ctx context.Context) error {
-		h, err := b.readHistory(ctx, key)
-		if err != nil || len(h.versions) == 0 {
+	return b.WithKey(q.Ctx, key, func(ctx context.Context) error {
+		h, err := b.ReadHistory(ctx, key)
+		if err != nil || len(h.Versions) == 0 {
 			return err
 		}
-		remove, expire := l.expired(q, rules, key, h.versions)
+		remove, expire := l.expired(q, rules, key, h.Versions)
 		for _, v := range remove {
-			if q.mayDestroy(v) != nil {
+			if q.MayDestroy(v) != nil {
 				continue
 			}
-			if err := b.removeVersion(ctx, v); err != nil {
+			if err := b.RemoveVersion(ctx, v); err != nil {
 				return err
 			}
 		}
 		switch {
 		case !expire:
-		case b.versioned():
-			_, err = b.mark(ctx, key, q.user.idOrEmpty(), func(*version) error { return nil })
+		case b.Versioned():
+			_, err = b.Mark(ctx, key, q.User.IDOrEmpty(), func(*objects.Version) error { return nil })
 		default:
-			if err = b.removeOnly(ctx, h.newest()); errors.Is(err, objstore.Exist) {
+			if err = b.RemoveOnly(ctx, h.Newest()); errors.Is(err, objstore.Exist) {
 				return nil // overwritten meanwhile
 			}
 		}
@@ -352,22 +353,22 @@ func (l *Lifecycle) object(q *guard, rules []lifecycleRule, key string, listed [
 
 // expired returns the versions to remove from list, which is sorted newest first,
 // and whether the current version has expired.
-func (l *Lifecycle) expired(q *guard, rules []lifecycleRule, key string, list []*version) (remove []*version, expire bool) {
+func (l *Lifecycle) expired(q *objects.Guard, rules []lifecycleRule, key string, list []*objects.Version) (remove []*objects.Version, expire bool) {
 	cur := list[0]
 	for i := range rules {
 		r := &rules[i]
 		if e := r.Expiration; e != nil {
 			if cur.Marker {
 				alone := len(list) == 1
-				old := e.Days != nil && q.now.After(l.due(cur.modified(), *e.Days))
+				old := e.Days != nil && q.Now.After(l.due(cur.Modified(), *e.Days))
 				if alone && r.covers(key, cur.Tags, 0) && (e.ExpiredObjectDeleteMarker != nil && *e.ExpiredObjectDeleteMarker || old) {
-					return []*version{cur}, false
+					return []*objects.Version{cur}, false
 				}
-			} else if r.covers(key, cur.Tags, cur.attr.Size) {
-				over := e.Days != nil && q.now.After(l.due(cur.modified(), *e.Days))
+			} else if r.covers(key, cur.Tags, cur.Attr.Size) {
+				over := e.Days != nil && q.Now.After(l.due(cur.Modified(), *e.Days))
 				if e.Date != nil {
 					t, err := parseDate(*e.Date)
-					over = err == nil && q.now.After(t)
+					over = err == nil && q.Now.After(t)
 				}
 				if over {
 					return remove, true
@@ -382,7 +383,7 @@ func (l *Lifecycle) expired(q *guard, rules []lifecycleRule, key string, list []
 			for j := 1; j < len(list); j++ {
 				v := list[j]
 				// A version is noncurrent since the one after it came.
-				if j <= keep || !r.covers(key, v.Tags, v.attr.Size) || q.now.Before(l.due(list[j-1].modified(), *n.Days)) {
+				if j <= keep || !r.covers(key, v.Tags, v.Attr.Size) || q.Now.Before(l.due(list[j-1].Modified(), *n.Days)) {
 					continue
 				}
 				remove = append(remove, v)
@@ -392,19 +393,19 @@ func (l *Lifecycle) expired(q *guard, rules []lifecycleRule, key string, list []
 	return remove, false
 }
 
-func (l *Lifecycle) uploads(q *guard, rules []lifecycleRule) error {
+func (l *Lifecycle) uploads(q *objects.Guard, rules []lifecycleRule) error {
 	if !slices.ContainsFunc(rules, func(r lifecycleRule) bool { return r.Abort != nil }) {
 		return nil
 	}
-	list, err := q.uploads(q.ctx)
+	list, err := q.Uploads(q.Ctx)
 	if err != nil {
 		return err
 	}
 	for _, u := range list {
 		for i := range rules {
 			r := &rules[i]
-			if r.Abort != nil && r.covers(u.Key, u.Object.Tags, 0) && q.now.After(l.due(u.Started, r.Abort.Days)) {
-				if err := q.dropUpload(q.ctx, u); err != nil {
+			if r.Abort != nil && r.covers(u.Key, u.Object.Tags, 0) && q.Now.After(l.due(u.Started, r.Abort.Days)) {
+				if err := q.DropUpload(q.Ctx, u); err != nil {
 					return err
 				}
 				break

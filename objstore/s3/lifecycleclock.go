@@ -8,6 +8,7 @@ import (
 
 	"pillarbox/internal/wallclock"
 	"pillarbox/objstore"
+	"pillarbox/objstore/s3/internal/objects"
 )
 
 // clockAttr is the attribute of the top directory in which the gateways record their
@@ -16,7 +17,7 @@ const clockAttr = "pillarbox.s3.clock"
 
 // startLifecycleClock creates the record unless it exists. A round tries again after a failure.
 func (g *Gateway) startLifecycleClock(ctx context.Context) {
-	err := g.ns.SetXattr(ctx, objstore.SetXattr{Ino: topDir, Name: clockAttr, Value: wallclock.NewRecord(time.Now()), CreateOnly: true})
+	err := g.ns.SetXattr(ctx, objstore.SetXattr{Ino: objects.TopDir, Name: clockAttr, Value: wallclock.NewRecord(time.Now()), CreateOnly: true})
 	if err != nil && !errors.Is(err, objstore.Exist) {
 		g.log.Warn("cannot record the running time for lifecycle rules", "err", err)
 	}
@@ -24,7 +25,7 @@ func (g *Gateway) startLifecycleClock(ctx context.Context) {
 
 // syncClock adds this gateway's running time to the record, if there is one.
 func (l *Lifecycle) syncClock(ctx context.Context) error {
-	record, err := l.Gateway.ns.GetXattr(ctx, topDir, clockAttr)
+	record, err := l.Gateway.ns.GetXattr(ctx, objects.TopDir, clockAttr)
 	if errors.Is(err, objstore.NoAttr) {
 		l.clock = nil
 		return nil
@@ -36,7 +37,7 @@ func (l *Lifecycle) syncClock(ctx context.Context) error {
 		l.clock = wallclock.NewShared()
 	}
 	// A full store refuses the write, and must still expire objects.
-	if err := l.Gateway.ns.SetXattr(ctx, objstore.SetXattr{Ino: topDir, Name: clockAttr, Value: l.clock.Sync(record)}); err != nil && ctx.Err() == nil {
+	if err := l.Gateway.ns.SetXattr(ctx, objstore.SetXattr{Ino: objects.TopDir, Name: clockAttr, Value: l.clock.Sync(record)}); err != nil && ctx.Err() == nil {
 		l.Gateway.log.Warn("cannot record the running time for lifecycle rules", "err", err)
 	}
 	return nil
@@ -44,7 +45,7 @@ func (l *Lifecycle) syncClock(ctx context.Context) error {
 
 // confirmedNow returns the time by which to apply a bucket's rules. It is earlier than
 // the wall clock if a jump of a clock could otherwise make a rule act early.
-func (l *Lifecycle) confirmedNow(ctx context.Context, b *bucket, rules []lifecycleRule) time.Time {
+func (l *Lifecycle) confirmedNow(ctx context.Context, b *objects.Bucket, rules []lifecycleRule) time.Time {
 	now := time.Now()
 	if l.clock == nil { // a release without the record stored the rules
 		l.Gateway.startLifecycleClock(ctx)
@@ -60,7 +61,7 @@ func (l *Lifecycle) confirmedNow(ctx context.Context, b *bucket, rules []lifecyc
 		}
 	}
 	if now.Sub(confirmed) >= 24*time.Hour {
-		l.Gateway.log.Warn("lifecycle rules act late, because a clock was wrong or no gateway ran", "bucket", b.name, "as_of", confirmed)
+		l.Gateway.log.Warn("lifecycle rules act late, because a clock was wrong or no gateway ran", "bucket", b.Name, "as_of", confirmed)
 	}
 	return confirmed
 }

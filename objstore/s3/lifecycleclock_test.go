@@ -25,7 +25,7 @@ func TestLifecycleCountsRunningTime(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), d+time.Minute)
 			defer cancel()
 			(&Lifecycle{Gateway: o.g, Every: time.Hour, Day: day}).Run(ctx)
-			uploads, err := o.uploads(t.Context())
+			uploads, err := o.Uploads(t.Context())
 			o.must(err)
 			if w := o.do("GET", "/b/k", ""); w.Code != wantStatus || len(uploads) != wantUploads {
 				t.Fatalf("GET returns %d with %d uploads, want %d with %d", w.Code, len(uploads), wantStatus, wantUploads)

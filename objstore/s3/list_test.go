@@ -14,6 +14,7 @@ import (
 	"testing"
 
 	"pillarbox/objstore"
+	"pillarbox/objstore/s3/internal/objects"
 	"pillarbox/test/harness"
 )
 
@@ -40,7 +41,7 @@ func (m *meteredNamespace) ReadDir(ctx context.Context, dir objstore.Ino, after 
 }
 
 func (m *meteredNamespace) GetXattr(ctx context.Context, ino objstore.Ino, name string) ([]byte, error) {
-	if name == objectAttr {
+	if name == objects.ObjectAttr {
 		m.records++
 	}
 	return m.FS.GetXattr(ctx, ino, name)
@@ -114,7 +115,7 @@ type listModel struct {
 
 // text returns up to n pieces that provoke differences between name order and key order.
 func (m *listModel) text(n int) (s string) {
-	pieces := []string{"a", "a", "b", "/", "/", "-", ".", "0", "é", ".s3", strings.Repeat("x", pieceLen)}
+	pieces := []string{"a", "a", "b", "/", "/", "-", ".", "0", "é", ".s3", strings.Repeat("x", objects.PieceLen)}
 	for range m.rng.IntN(n + 1) {
 		s += pieces[m.rng.IntN(len(pieces))]
 	}

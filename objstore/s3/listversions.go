@@ -1,12 +1,12 @@
 package s3
 
 import (
-	"context"
 	"encoding/xml"
-	"iter"
 	"net/http"
 	"slices"
 	"strings"
+
+	"pillarbox/objstore/s3/internal/objects"
 )
 
 type versionXML struct {
@@ -38,40 +38,6 @@ type versionsXML struct {
 	CommonPrefixes      []prefixXML `xml:"CommonPrefixes"`
 }
 
-// versions yields every key with all its versions, newest first.
-func (b *bucket) versions(w *walker) iter.Seq2[string, []*version] {
-	return func(yield func(string, []*version) bool) {
-		for f := range merge(w.keys(), w.odd(versionsDir, true)) {
-			if !w.hit(f.key) {
-				continue
-			}
-			h, err := b.historyOf(w.ctx, f)
-			if err != nil {
-				w.err = err
-				return
-			}
-			if len(h.versions) > 0 && !yield(f.key, h.versions) {
-				return
-			}
-		}
-	}
-}
-
-// historyOf is snapshot for a key from a walker. If the key has no earlier versions and
-// still names the same file, the record from the walk is its whole history.
-func (b *bucket) historyOf(ctx context.Context, f found) (history, error) {
-	now, err := b.stampOf(ctx, f.key)
-	if err != nil {
-		return history{}, err
-	}
-	if now == (stamp{cur: f.place.attr.Ino}) {
-		if v, err := b.loadFound(ctx, f); !isGone(err) {
-			return history{cur: v, versions: []*version{v}}, err
-		}
-	}
-	return b.snapshot(ctx, f.key)
-}
-
 func (q *request) listVersions() error {
 	p, err := q.page("max-keys")
 	if err != nil {
@@ -82,71 +48,71 @@ func (q *request) listVersions() error {
 		return failWith("InvalidArgument", "A version-id marker cannot be specified without a key marker.")
 	}
 	doc := versionsXML{
-		Xmlns: xmlns, Name: q.b.name, Prefix: p.encode(p.prefix), KeyMarker: p.encode(keyMarker), VersionIdMarker: idMarker,
-		Delimiter: p.encode(p.delimiter), EncodingType: p.encoding, MaxKeys: p.max,
+		Xmlns: xmlns, Name: q.b.Name, Prefix: p.Encode(p.Prefix), KeyMarker: p.Encode(keyMarker), VersionIdMarker: idMarker,
+		Delimiter: p.Encode(p.Delimiter), EncodingType: p.Encoding, MaxKeys: p.Max,
 	}
-	w := &walker{ctx: q.ctx, b: q.b.bucket, prefix: p.prefix, after: keyMarker, page: p}
+	w := &objects.Walker{Ctx: q.ctx, Bucket: q.b.Bucket, Prefix: p.Prefix, After: keyMarker, Page: p}
 	if idMarker != "" && keyMarker != "" {
-		w.after, w.from = "", keyMarker // the key itself is wanted, too
+		w.After, w.From = "", keyMarker // the key itself is wanted, too
 	}
-	if cp, ok := p.group(keyMarker); ok && strings.HasPrefix(keyMarker, p.prefix) {
-		w.skip = cp
+	if cp, ok := p.Group(keyMarker); ok && strings.HasPrefix(keyMarker, p.Prefix) {
+		w.Skip = cp
 	}
 	n := 0
 	lastKey, lastID := "", ""
 pages:
-	for key, list := range q.b.versions(w) {
+	for key, list := range q.b.Versions(w) {
 		if idMarker != "" && key == keyMarker {
-			i := slices.IndexFunc(list, func(v *version) bool { return v.id() == idMarker })
+			i := slices.IndexFunc(list, func(v *objects.Version) bool { return v.ID() == idMarker })
 			list = list[i+1:]
 		}
 		if len(list) == 0 {
 			continue
 		}
-		if n == p.max {
-			doc.IsTruncated = p.max > 0
+		if n == p.Max {
+			doc.IsTruncated = p.Max > 0
 			break
 		}
-		if cp, ok := p.group(key); ok {
-			doc.CommonPrefixes = append(doc.CommonPrefixes, prefixXML{p.encode(cp)})
-			w.skip, lastKey, lastID = cp, cp, ""
+		if cp, ok := p.Group(key); ok {
+			doc.CommonPrefixes = append(doc.CommonPrefixes, prefixXML{p.Encode(cp)})
+			w.Skip, lastKey, lastID = cp, cp, ""
 			n++
 			continue
 		}
 		for _, v := range list {
-			if n == p.max {
-				doc.IsTruncated = p.max > 0
+			if n == p.Max {
+				doc.IsTruncated = p.Max > 0
 				break pages
 			}
-			if err := reserveEntry(q.ctx, key); err != nil {
+			if err := objects.ReserveEntry(q.ctx, key); err != nil {
 				return err
 			}
 			x := versionXML{
-				XMLName: xml.Name{Local: "Version"}, Key: p.encode(key), VersionId: v.id(), IsLatest: v.latest,
-				LastModified: v.modified().Format(xmlTime), Owner: q.ownerXML(v.Owner),
+				XMLName: xml.Name{Local: "Version"}, Key: p.Encode(key), VersionId: v.ID(), IsLatest: v.Latest,
+				LastModified: v.Modified().Format(objects.XMLTime), Owner: q.ownerXML(v.Owner),
 			}
 			if v.Marker {
 				x.XMLName.Local = "DeleteMarker"
 			} else {
-				etag, err := q.b.etag(q.ctx, v)
-				if isGone(err) {
+				etag, err := q.b.ETag(q.ctx, v)
+				if objects.IsGone(err) {
 					continue
 				}
 				if err != nil {
 					return err
 				}
-				x.ETag, x.Size, x.StorageClass = `"`+etag+`"`, new(v.attr.Size), "STANDARD"
+				x.ETag, x.Size, x.StorageClass = `"`+etag+`"`, new(v.Attr.Size), "STANDARD"
 			}
 			doc.Versions = append(doc.Versions, x)
-			lastKey, lastID = key, v.id()
+			lastKey, lastID = key, v.ID()
 			n++
 		}
 	}
-	if w.err != nil {
-		return w.err
+	if w.Err != nil {
+		return w.Err
 	}
 	if doc.IsTruncated {
-		doc.NextKeyMarker, doc.NextVersionIdMarker = p.encode(lastKey), lastID
+		doc.NextKeyMarker, doc.NextVersionIdMarker = p.Encode(lastKey), lastID
 	}
 	return q.answerXML(http.StatusOK, &doc)
 }

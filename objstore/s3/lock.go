@@ -4,18 +4,9 @@ import (
 	"encoding/xml"
 	"net/http"
 	"time"
-)
 
-const (
-	governance = "GOVERNANCE"
-	compliance = "COMPLIANCE"
+	"pillarbox/objstore/s3/internal/objects"
 )
-
-// lockConfig is a bucket's object lock, and what new objects get by default.
-type lockConfig struct {
-	Mode        string `json:"mode,omitempty"`
-	Days, Years int    `json:",omitempty"`
-}
 
 type lockConfigXML struct {
 	XMLName xml.Name     `xml:"ObjectLockConfiguration"`
@@ -33,7 +24,7 @@ type lockRuleXML struct {
 }
 
 func (q *request) getLockConfig() error {
-	l := q.b.rec.Lock
+	l := q.b.Rec.Lock
 	if l == nil {
 		return fail("ObjectLockConfigurationNotFoundError")
 	}
@@ -58,11 +49,11 @@ func (q *request) putLockConfig() error {
 	if x.Enabled != "Enabled" {
 		return fail("MalformedXML")
 	}
-	l := lockConfig{}
+	l := objects.LockConfig{}
 	if x.Rule != nil {
 		d := x.Rule.Default
 		switch {
-		case d.Mode != governance && d.Mode != compliance, (d.Days == nil) == (d.Years == nil):
+		case d.Mode != objects.Governance && d.Mode != objects.Compliance, (d.Days == nil) == (d.Years == nil):
 			return fail("MalformedXML")
 		case d.Days != nil && *d.Days <= 0, d.Years != nil && *d.Years <= 0:
 			return fail("InvalidRetentionPeriod")
@@ -74,18 +65,18 @@ func (q *request) putLockConfig() error {
 			l.Years = *d.Years
 		}
 	}
-	if q.b.rec.Versioning != "Enabled" {
+	if q.b.Rec.Versioning != "Enabled" {
 		return failWith("InvalidBucketState", "Versioning must be 'Enabled' on the bucket to apply an Object Lock configuration.")
 	}
-	q.b.rec.Lock = &l
+	q.b.Rec.Lock = &l
 	return q.saved(http.StatusOK)
 }
 
 // lockHeaders takes what a request says of a new object's lock.
-func (q *request) lockHeaders(o *object) error {
+func (q *request) lockHeaders(o *objects.Object) error {
 	mode, until := q.r.Header.Get("X-Amz-Object-Lock-Mode"), q.r.Header.Get("X-Amz-Object-Lock-Retain-Until-Date")
 	hold := q.r.Header.Get("X-Amz-Object-Lock-Legal-Hold")
-	if q.b.rec.Lock == nil {
+	if q.b.Rec.Lock == nil {
 		if mode != "" || until != "" || hold != "" {
 			return failWith("InvalidRequest", "Bucket is missing Object Lock Configuration.")
 		}
@@ -96,7 +87,7 @@ func (q *request) lockHeaders(o *object) error {
 		return failWith("InvalidArgument", "x-amz-object-lock-retain-until-date and x-amz-object-lock-mode must both be supplied.")
 	case mode != "":
 		t, err := time.Parse(time.RFC3339, until)
-		if err != nil || mode != governance && mode != compliance {
+		if err != nil || mode != objects.Governance && mode != objects.Compliance {
 			return failWith("InvalidArgument", "The lock's mode or date is not valid.")
 		}
 		if !t.After(q.now) {
@@ -122,30 +113,30 @@ type retentionXML struct {
 }
 
 // locked is the version of a request about its lock.
-func (q *request) locked(action string, perm permission) (*version, error) {
-	if q.b.rec.Lock == nil {
+func (q *request) locked(action string, perm objects.Permission) (*objects.Version, error) {
+	if q.b.Rec.Lock == nil {
 		return nil, failWith("InvalidRequest", "Bucket is missing Object Lock Configuration.")
 	}
 	v, err := q.theVersion()
 	if err != nil {
 		return nil, err
 	}
-	return v, q.b.mayObject(action, v, perm)
+	return v, q.b.MayObject(action, v, perm)
 }
 
 func (q *request) getRetention() error {
-	v, err := q.locked("s3:GetObjectRetention", permRead)
+	v, err := q.locked("s3:GetObjectRetention", objects.PermRead)
 	if err != nil {
 		return err
 	}
 	if v.Mode == "" {
 		return fail("NoSuchObjectLockConfiguration")
 	}
-	return q.answerXML(http.StatusOK, &retentionXML{Xmlns: xmlns, Mode: v.Mode, Until: v.Until.UTC().Format(xmlTime)})
+	return q.answerXML(http.StatusOK, &retentionXML{Xmlns: xmlns, Mode: v.Mode, Until: v.Until.UTC().Format(objects.XMLTime)})
 }
 
 func (q *request) putRetention() error {
-	v, err := q.locked("s3:PutObjectRetention", permWrite)
+	v, err := q.locked("s3:PutObjectRetention", objects.PermWrite)
 	if err != nil {
 		return err
 	}
@@ -155,17 +146,17 @@ func (q *request) putRetention() error {
 	}
 	var until time.Time
 	if x.Mode != "" || x.Until != "" {
-		if until, err = time.Parse(time.RFC3339, x.Until); err != nil || x.Mode != governance && x.Mode != compliance {
+		if until, err = time.Parse(time.RFC3339, x.Until); err != nil || x.Mode != objects.Governance && x.Mode != objects.Compliance {
 			return fail("MalformedXML")
 		}
 	}
-	weaker := until.Before(v.Until) || v.Mode == compliance && x.Mode != compliance || v.Mode == governance && x.Mode == ""
-	change := weaker || v.Mode == governance && x.Mode == compliance
-	if v.Mode != "" && v.Until.After(q.now) && change && !(v.Mode == governance && q.b.bypass(v)) {
+	weaker := until.Before(v.Until) || v.Mode == objects.Compliance && x.Mode != objects.Compliance || v.Mode == objects.Governance && x.Mode == ""
+	change := weaker || v.Mode == objects.Governance && x.Mode == objects.Compliance
+	if v.Mode != "" && v.Until.After(q.now) && change && !(v.Mode == objects.Governance && q.b.Bypass(v)) {
 		return failWith("AccessDenied", "The retention may only become longer.")
 	}
 	v.Mode, v.Until = x.Mode, until
-	if err := q.b.saveObject(q.ctx, v); err != nil {
+	if err := q.b.SaveObject(q.ctx, v); err != nil {
 		return err
 	}
 	return q.done(http.StatusOK)
@@ -178,7 +169,7 @@ type holdXML struct {
 }
 
 func (q *request) getLegalHold() error {
-	v, err := q.locked("s3:GetObjectLegalHold", permRead)
+	v, err := q.locked("s3:GetObjectLegalHold", objects.PermRead)
 	if err != nil {
 		return err
 	}
@@ -190,7 +181,7 @@ func (q *request) getLegalHold() error {
 }
 
 func (q *request) putLegalHold() error {
-	v, err := q.locked("s3:PutObjectLegalHold", permWrite)
+	v, err := q.locked("s3:PutObjectLegalHold", objects.PermWrite)
 	if err != nil {
 		return err
 	}
@@ -202,7 +193,7 @@ func (q *request) putLegalHold() error {
 		return fail("MalformedXML")
 	}
 	v.Hold = x.Status == "ON"
-	if err := q.b.saveObject(q.ctx, v); err != nil {
+	if err := q.b.SaveObject(q.ctx, v); err != nil {
 		return err
 	}
 	return q.done(http.StatusOK)

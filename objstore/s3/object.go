@@ -5,12 +5,8 @@ import (
 	"net/url"
 	"slices"
 	"strings"
-)
 
-const (
-	maxObject   = 5 << 40 // bytes
-	maxPut      = 5 << 30 // bytes in one request
-	maxMetadata = 16 << 10
+	"pillarbox/objstore/s3/internal/objects"
 )
 
 // param is a header, or the query parameter that stands for it in a signed URL.
@@ -21,17 +17,14 @@ func (q *request) param(name string) string {
 	return q.query.Get(strings.ToLower(name))
 }
 
-// kept are the headers that come back as they were put.
-var kept = []string{"Content-Type", "Cache-Control", "Content-Disposition", "Content-Encoding", "Content-Language", "Expires"}
-
 // startWrite authorises an upload to the request's key.
 func (q *request) startWrite(extra map[string][]string) (err error) {
-	q.to, err = q.b.startWrite(q.key, extra)
+	q.to, err = q.b.StartWrite(q.key, extra)
 	return err
 }
 
 // newObject takes what a request says of an object that it makes.
-func (q *request) newObject() (*object, error) {
+func (q *request) newObject() (*objects.Object, error) {
 	h := q.r.Header
 	if err := q.checkEncryption(); err != nil {
 		return nil, err
@@ -39,9 +32,9 @@ func (q *request) newObject() (*object, error) {
 	if c := q.param("X-Amz-Storage-Class"); c != "" && c != "STANDARD" {
 		return nil, failWith("InvalidStorageClass", "The only storage class is STANDARD.")
 	}
-	o := q.to.newRecord()
+	o := q.to.NewRecord()
 	o.Redirect = h.Get("X-Amz-Website-Redirect-Location")
-	for _, name := range kept {
+	for _, name := range objects.StoredHeaders {
 		v := h.Get(name)
 		if name == "Content-Encoding" {
 			v = withoutChunked(v)
@@ -66,20 +59,20 @@ func (q *request) newObject() (*object, error) {
 }
 
 // setOwner gives a new object its owner and ACL.
-func (q *request) setOwner(o *object) error {
-	grants, given, err := q.requestACL(o.Owner, q.b.rec.Owner)
+func (q *request) setOwner(o *objects.Object) error {
+	grants, given, err := q.requestACL(o.Owner, q.b.Rec.Owner)
 	if err != nil {
 		return err
 	}
-	switch q.b.rec.Ownership {
-	case ownerEnforced:
+	switch q.b.Rec.Ownership {
+	case objects.OwnerEnforced:
 		if given && q.param("X-Amz-Acl") != "bucket-owner-full-control" {
 			return failWith("AccessControlListNotSupported", "The bucket does not allow ACLs.")
 		}
 		grants = nil
 	case "BucketOwnerPreferred":
 		if q.param("X-Amz-Acl") == "bucket-owner-full-control" {
-			o.Owner = q.b.rec.Owner
+			o.Owner = q.b.Rec.Owner
 			if grants, err = canned("private", o.Owner, o.Owner); err != nil {
 				return err
 			}
@@ -104,7 +97,7 @@ func withoutChunked(v string) string {
 
 const metaPrefix = "X-Amz-Meta-"
 
-func takeMetadata(o *object, h http.Header) error {
+func takeMetadata(o *objects.Object, h http.Header) error {
 	total := 0
 	for name, values := range h {
 		if rest, ok := strings.CutPrefix(name, metaPrefix); ok && rest != "" {
@@ -116,25 +109,25 @@ func takeMetadata(o *object, h http.Header) error {
 			total += len(rest) + len(v)
 		}
 	}
-	if total > maxMetadata {
+	if total > objects.MaxMetadata {
 		return fail("MetadataTooLarge")
 	}
 	return nil
 }
 
-func parseTags(s string) ([]tag, error) {
+func parseTags(s string) ([]objects.Tag, error) {
 	values, err := url.ParseQuery(s)
 	if err != nil {
 		return nil, failWith("InvalidArgument", "The tags are malformed.")
 	}
-	var tags []tag
+	var tags []objects.Tag
 	for k, v := range values {
 		if len(v) > 1 {
 			return nil, fail("InvalidTag")
 		}
-		tags = append(tags, tag{k, v[0]})
+		tags = append(tags, objects.Tag{Key: k, Value: v[0]})
 	}
-	slices.SortFunc(tags, func(a, b tag) int { return strings.Compare(a.Key, b.Key) })
+	slices.SortFunc(tags, func(a, b objects.Tag) int { return strings.Compare(a.Key, b.Key) })
 	return tags, checkTags(tags, maxObjectTags)
 }
 

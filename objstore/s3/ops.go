@@ -3,6 +3,8 @@ package s3
 import (
 	"net/http"
 	"slices"
+
+	"pillarbox/objstore/s3/internal/objects"
 )
 
 // operation is one of S3's. The first in the table that fits a request is it.
@@ -11,8 +13,8 @@ type operation struct {
 	level  level
 	sub    string // a query parameter, or a header with a capital letter, that must be there; empty: none
 	name   string
-	action string     // of policies; empty: the handler asks
-	perm   permission // what an ACL must give on the bucket; ownerOnly; empty: the handler asks
+	action string             // of policies; empty: the handler asks
+	perm   objects.Permission // what an ACL must give on the bucket; ownerOnly; empty: the handler asks
 	do     func(*request) error
 }
 
@@ -30,43 +32,43 @@ func init() {
 	operations = []operation{
 		{"GET", onService, "", "ListBuckets", "", "", (*request).listBuckets},
 
-		{"GET", onBucket, "location", "GetBucketLocation", "s3:GetBucketLocation", permRead, (*request).getLocation},
-		{"GET", onBucket, "acl", "GetBucketAcl", "s3:GetBucketAcl", permReadACP, (*request).getBucketACL},
-		{"PUT", onBucket, "acl", "PutBucketAcl", "s3:PutBucketAcl", permWriteACP, (*request).putBucketACL},
-		{"GET", onBucket, "policyStatus", "GetBucketPolicyStatus", "s3:GetBucketPolicyStatus", ownerOnly, (*request).getPolicyStatus},
-		{"GET", onBucket, "policy", "GetBucketPolicy", "s3:GetBucketPolicy", ownerOnly, (*request).getPolicy},
-		{"PUT", onBucket, "policy", "PutBucketPolicy", "s3:PutBucketPolicy", ownerOnly, (*request).putPolicy},
-		{"DELETE", onBucket, "policy", "DeleteBucketPolicy", "s3:DeleteBucketPolicy", ownerOnly, (*request).deletePolicy},
-		{"GET", onBucket, "publicAccessBlock", "GetPublicAccessBlock", "s3:GetBucketPublicAccessBlock", ownerOnly, (*request).getBlock},
-		{"PUT", onBucket, "publicAccessBlock", "PutPublicAccessBlock", "s3:PutBucketPublicAccessBlock", ownerOnly, (*request).putBlock},
-		{"DELETE", onBucket, "publicAccessBlock", "DeletePublicAccessBlock", "s3:PutBucketPublicAccessBlock", ownerOnly, (*request).deleteBlock},
-		{"GET", onBucket, "ownershipControls", "GetBucketOwnershipControls", "s3:GetBucketOwnershipControls", ownerOnly, (*request).getOwnership},
-		{"PUT", onBucket, "ownershipControls", "PutBucketOwnershipControls", "s3:PutBucketOwnershipControls", ownerOnly, (*request).putOwnership},
-		{"DELETE", onBucket, "ownershipControls", "DeleteBucketOwnershipControls", "s3:PutBucketOwnershipControls", ownerOnly, (*request).deleteOwnership},
-		{"GET", onBucket, "cors", "GetBucketCors", "s3:GetBucketCORS", ownerOnly, (*request).getCORS},
-		{"PUT", onBucket, "cors", "PutBucketCors", "s3:PutBucketCORS", ownerOnly, (*request).putCORS},
-		{"DELETE", onBucket, "cors", "DeleteBucketCors", "s3:PutBucketCORS", ownerOnly, (*request).deleteCORS},
-		{"GET", onBucket, "lifecycle", "GetBucketLifecycleConfiguration", "s3:GetLifecycleConfiguration", ownerOnly, (*request).getLifecycle},
-		{"PUT", onBucket, "lifecycle", "PutBucketLifecycleConfiguration", "s3:PutLifecycleConfiguration", ownerOnly, (*request).putLifecycle},
-		{"DELETE", onBucket, "lifecycle", "DeleteBucketLifecycle", "s3:PutLifecycleConfiguration", ownerOnly, (*request).deleteLifecycle},
-		{"GET", onBucket, "versioning", "GetBucketVersioning", "s3:GetBucketVersioning", ownerOnly, (*request).getVersioning},
-		{"PUT", onBucket, "versioning", "PutBucketVersioning", "s3:PutBucketVersioning", ownerOnly, (*request).putVersioning},
-		{"GET", onBucket, "object-lock", "GetObjectLockConfiguration", "s3:GetBucketObjectLockConfiguration", ownerOnly, (*request).getLockConfig},
-		{"PUT", onBucket, "object-lock", "PutObjectLockConfiguration", "s3:PutBucketObjectLockConfiguration", ownerOnly, (*request).putLockConfig},
-		{"GET", onBucket, "tagging", "GetBucketTagging", "s3:GetBucketTagging", ownerOnly, (*request).getBucketTags},
-		{"PUT", onBucket, "tagging", "PutBucketTagging", "s3:PutBucketTagging", ownerOnly, (*request).putBucketTags},
-		{"DELETE", onBucket, "tagging", "DeleteBucketTagging", "s3:PutBucketTagging", ownerOnly, (*request).deleteBucketTags},
-		{"GET", onBucket, "requestPayment", "GetBucketRequestPayment", "s3:GetBucketRequestPayment", ownerOnly, (*request).getRequestPayment},
-		{"GET", onBucket, "encryption", "GetBucketEncryption", "s3:GetEncryptionConfiguration", ownerOnly, (*request).getEncryption},
-		{"PUT", onBucket, "encryption", "PutBucketEncryption", "s3:PutEncryptionConfiguration", ownerOnly, (*request).putEncryption},
-		{"DELETE", onBucket, "encryption", "DeleteBucketEncryption", "s3:PutEncryptionConfiguration", ownerOnly, (*request).deleteEncryption},
-		{"GET", onBucket, "uploads", "ListMultipartUploads", "s3:ListBucketMultipartUploads", permRead, (*request).listUploads},
-		{"GET", onBucket, "versions", "ListObjectVersions", "s3:ListBucketVersions", permRead, (*request).listVersions},
+		{"GET", onBucket, "location", "GetBucketLocation", "s3:GetBucketLocation", objects.PermRead, (*request).getLocation},
+		{"GET", onBucket, "acl", "GetBucketAcl", "s3:GetBucketAcl", objects.PermReadACP, (*request).getBucketACL},
+		{"PUT", onBucket, "acl", "PutBucketAcl", "s3:PutBucketAcl", objects.PermWriteACP, (*request).putBucketACL},
+		{"GET", onBucket, "policyStatus", "GetBucketPolicyStatus", "s3:GetBucketPolicyStatus", objects.OwnerOnly, (*request).getPolicyStatus},
+		{"GET", onBucket, "policy", "GetBucketPolicy", "s3:GetBucketPolicy", objects.OwnerOnly, (*request).getPolicy},
+		{"PUT", onBucket, "policy", "PutBucketPolicy", "s3:PutBucketPolicy", objects.OwnerOnly, (*request).putPolicy},
+		{"DELETE", onBucket, "policy", "DeleteBucketPolicy", "s3:DeleteBucketPolicy", objects.OwnerOnly, (*request).deletePolicy},
+		{"GET", onBucket, "publicAccessBlock", "GetPublicAccessBlock", "s3:GetBucketPublicAccessBlock", objects.OwnerOnly, (*request).getBlock},
+		{"PUT", onBucket, "publicAccessBlock", "PutPublicAccessBlock", "s3:PutBucketPublicAccessBlock", objects.OwnerOnly, (*request).putBlock},
+		{"DELETE", onBucket, "publicAccessBlock", "DeletePublicAccessBlock", "s3:PutBucketPublicAccessBlock", objects.OwnerOnly, (*request).deleteBlock},
+		{"GET", onBucket, "ownershipControls", "GetBucketOwnershipControls", "s3:GetBucketOwnershipControls", objects.OwnerOnly, (*request).getOwnership},
+		{"PUT", onBucket, "ownershipControls", "PutBucketOwnershipControls", "s3:PutBucketOwnershipControls", objects.OwnerOnly, (*request).putOwnership},
+		{"DELETE", onBucket, "ownershipControls", "DeleteBucketOwnershipControls", "s3:PutBucketOwnershipControls", objects.OwnerOnly, (*request).deleteOwnership},
+		{"GET", onBucket, "cors", "GetBucketCors", "s3:GetBucketCORS", objects.OwnerOnly, (*request).getCORS},
+		{"PUT", onBucket, "cors", "PutBucketCors", "s3:PutBucketCORS", objects.OwnerOnly, (*request).putCORS},
+		{"DELETE", onBucket, "cors", "DeleteBucketCors", "s3:PutBucketCORS", objects.OwnerOnly, (*request).deleteCORS},
+		{"GET", onBucket, "lifecycle", "GetBucketLifecycleConfiguration", "s3:GetLifecycleConfiguration", objects.OwnerOnly, (*request).getLifecycle},
+		{"PUT", onBucket, "lifecycle", "PutBucketLifecycleConfiguration", "s3:PutLifecycleConfiguration", objects.OwnerOnly, (*request).putLifecycle},
+		{"DELETE", onBucket, "lifecycle", "DeleteBucketLifecycle", "s3:PutLifecycleConfiguration", objects.OwnerOnly, (*request).deleteLifecycle},
+		{"GET", onBucket, "versioning", "GetBucketVersioning", "s3:GetBucketVersioning", objects.OwnerOnly, (*request).getVersioning},
+		{"PUT", onBucket, "versioning", "PutBucketVersioning", "s3:PutBucketVersioning", objects.OwnerOnly, (*request).putVersioning},
+		{"GET", onBucket, "object-lock", "GetObjectLockConfiguration", "s3:GetBucketObjectLockConfiguration", objects.OwnerOnly, (*request).getLockConfig},
+		{"PUT", onBucket, "object-lock", "PutObjectLockConfiguration", "s3:PutBucketObjectLockConfiguration", objects.OwnerOnly, (*request).putLockConfig},
+		{"GET", onBucket, "tagging", "GetBucketTagging", "s3:GetBucketTagging", objects.OwnerOnly, (*request).getBucketTags},
+		{"PUT", onBucket, "tagging", "PutBucketTagging", "s3:PutBucketTagging", objects.OwnerOnly, (*request).putBucketTags},
+		{"DELETE", onBucket, "tagging", "DeleteBucketTagging", "s3:PutBucketTagging", objects.OwnerOnly, (*request).deleteBucketTags},
+		{"GET", onBucket, "requestPayment", "GetBucketRequestPayment", "s3:GetBucketRequestPayment", objects.OwnerOnly, (*request).getRequestPayment},
+		{"GET", onBucket, "encryption", "GetBucketEncryption", "s3:GetEncryptionConfiguration", objects.OwnerOnly, (*request).getEncryption},
+		{"PUT", onBucket, "encryption", "PutBucketEncryption", "s3:PutEncryptionConfiguration", objects.OwnerOnly, (*request).putEncryption},
+		{"DELETE", onBucket, "encryption", "DeleteBucketEncryption", "s3:PutEncryptionConfiguration", objects.OwnerOnly, (*request).deleteEncryption},
+		{"GET", onBucket, "uploads", "ListMultipartUploads", "s3:ListBucketMultipartUploads", objects.PermRead, (*request).listUploads},
+		{"GET", onBucket, "versions", "ListObjectVersions", "s3:ListBucketVersions", objects.PermRead, (*request).listVersions},
 		{"POST", onBucket, "delete", "DeleteObjects", "", "", (*request).deleteObjects},
 		{"POST", onBucket, "", "PostObject", "", "", (*request).postObject},
-		{"GET", onBucket, "list-type", "ListObjectsV2", "s3:ListBucket", permRead, (*request).listObjects},
-		{"GET", onBucket, "", "ListObjects", "s3:ListBucket", permRead, (*request).listObjects},
-		{"HEAD", onBucket, "", "HeadBucket", "s3:ListBucket", permRead, (*request).headBucket},
+		{"GET", onBucket, "list-type", "ListObjectsV2", "s3:ListBucket", objects.PermRead, (*request).listObjects},
+		{"GET", onBucket, "", "ListObjects", "s3:ListBucket", objects.PermRead, (*request).listObjects},
+		{"HEAD", onBucket, "", "HeadBucket", "s3:ListBucket", objects.PermRead, (*request).headBucket},
 		{"PUT", onBucket, "", "CreateBucket", "", "", (*request).createBucket},
 		{"DELETE", onBucket, "", "DeleteBucket", "", "", (*request).deleteBucket},
 

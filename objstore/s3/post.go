@@ -16,6 +16,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"pillarbox/objstore/s3/internal/objects"
 )
 
 // A browser puts an object by a form: its fields, a policy that says which
@@ -29,7 +31,7 @@ func (q *request) postObject() error {
 	if err != nil || kind != "multipart/form-data" {
 		return failWith("MalformedPOSTRequest", "The body must be multipart/form-data.")
 	}
-	if _, err := q.g.store.loadBucket(q.ctx, q.bucket); err != nil {
+	if _, err := q.g.store.LoadBucket(q.ctx, q.bucket); err != nil {
 		return err
 	}
 	head := &formHead{ctx: q.ctx, body: q.r.Body}
@@ -42,11 +44,11 @@ func (q *request) postObject() error {
 		return failWith("InvalidArgument", "Bucket POST must contain a field named 'key'.")
 	}
 	q.key = strings.ReplaceAll(key, "${filename}", path.Base("/"+strings.ReplaceAll(file.FileName(), `\`, "/")))
-	if len(q.key) > maxKey {
+	if len(q.key) > objects.MaxKey {
 		return fail("KeyTooLongError")
 	}
 	fields["key"] = q.key
-	low, high := int64(0), int64(maxPut)
+	low, high := int64(0), int64(objects.MaxPut)
 	if fields["policy"] != "" {
 		if q.user, err = q.formUser(fields); err != nil {
 			return err
@@ -97,7 +99,7 @@ func readForm(form *multipart.Reader) (fields map[string]string, file *multipart
 }
 
 // putForm makes the object of a form's file, of low to high bytes.
-func (q *request) putForm(file io.Reader, low, high int64) (*version, error) {
+func (q *request) putForm(file io.Reader, low, high int64) (*objects.Version, error) {
 	o, err := q.newObject()
 	if err != nil {
 		return nil, err
@@ -106,14 +108,14 @@ func (q *request) putForm(file io.Reader, low, high int64) (*version, error) {
 	if body.algorithm, body.value, err = wantedSum(q.r.Header); err != nil {
 		return nil, err
 	}
-	body.sum = newHash(body.algorithm)
-	verify := func(o *object) error {
+	body.sum = objects.NewHash(body.algorithm)
+	verify := func(o *objects.Object) error {
 		if body.read < low {
 			return fail("EntityTooSmall")
 		}
 		return body.verify(o)
 	}
-	return q.to.write(o, payload{Reader: body, size: -1, verify: verify}, conditions{size: -1})
+	return q.to.Write(o, objects.Payload{Reader: body, Size: -1, Verify: verify}, objects.Conditions{Size: -1})
 }
 
 // sized refuses more than is allowed.
@@ -143,7 +145,7 @@ func (q *request) fieldsToHeaders(fields map[string]string) {
 			name == "x-amz-storage-class", name == "x-amz-website-redirect-location":
 			h.Set(name, v)
 		}
-		for _, k := range kept {
+		for _, k := range objects.StoredHeaders {
 			if strings.EqualFold(k, name) {
 				h.Set(k, v)
 			}
@@ -173,11 +175,11 @@ func (q *request) formUser(fields map[string]string) (*User, error) {
 		if err != nil {
 			return nil, err
 		}
-		user, secret, err := q.g.store.lookKey(q.ctx, cred.key)
+		user, secret, err := q.g.store.LookKey(q.ctx, cred.key)
 		if err != nil {
 			return nil, err
 		}
-		if !same(fmt.Sprintf("%x", hmacSHA256(signingKey(secret, cred), fields["policy"])), fields["x-amz-signature"]) {
+		if !objects.SameSecret(fmt.Sprintf("%x", hmacSHA256(signingKey(secret, cred), fields["policy"])), fields["x-amz-signature"]) {
 			return nil, fail("SignatureDoesNotMatch")
 		}
 		return user, nil
@@ -186,11 +188,11 @@ func (q *request) formUser(fields map[string]string) (*User, error) {
 	if !ok || fields["signature"] == "" {
 		return nil, failWith("InvalidArgument", "The form's signature is missing.")
 	}
-	user, secret, err := q.g.store.lookKey(q.ctx, key)
+	user, secret, err := q.g.store.LookKey(q.ctx, key)
 	if err != nil {
 		return nil, err
 	}
-	if !same(signV2(secret, fields["policy"]), fields["signature"]) {
+	if !objects.SameSecret(signV2(secret, fields["policy"]), fields["signature"]) {
 		return nil, fail("SignatureDoesNotMatch")
 	}
 	return user, nil
@@ -219,7 +221,7 @@ func (q *request) checkForm(fields map[string]string) (low, high int64, err erro
 	if q.now.After(t) {
 		return 0, 0, failWith("AccessDenied", "Invalid according to Policy: Policy expired.")
 	}
-	low, high = 0, maxPut
+	low, high = 0, objects.MaxPut
 	fields["bucket"] = q.bucket
 	allowed := map[string]bool{"policy": true, "signature": true, "x-amz-signature": true, "awsaccesskeyid": true, "file": true, "bucket": true}
 	for _, c := range conds {
@@ -307,7 +309,7 @@ type postXML struct {
 	ETag     string
 }
 
-func (q *request) answerForm(fields map[string]string, v *version) error {
+func (q *request) answerForm(fields map[string]string, v *objects.Version) error {
 	to := fields["success_action_redirect"]
 	if to == "" {
 		to = fields["redirect"]

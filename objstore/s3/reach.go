@@ -8,24 +8,18 @@ import (
 	"strings"
 
 	"pillarbox/objstore"
+	"pillarbox/objstore/s3/internal/objects"
 )
-
-// Tree is the part of a store that Survey reads.
-type Tree interface {
-	GetAttr(ctx context.Context, ino objstore.Ino) (objstore.Attr, error)
-	ReadDir(ctx context.Context, dir objstore.Ino, after uint64, max int, attrs bool) ([]objstore.DirEntry, error)
-	GetXattr(ctx context.Context, ino objstore.Ino, name string) ([]byte, error)
-}
 
 // BucketInfo summarizes the access settings of a top-level directory.
 type BucketInfo struct {
-	Name   string       `json:"name"`
-	Dir    objstore.Ino `json:"dir"`
-	Uid    uint32       `json:"uid"`
-	Owner  string       `json:"owner,omitempty"`
-	Bound  *binding     `json:"bound,omitempty"`
-	Shared []string     `json:"shared,omitempty"` // users that the ACL or policy allows something
-	Public bool         `json:"public,omitempty"` // the ACL or policy allows all users something
+	Name   string           `json:"name"`
+	Dir    objstore.Ino     `json:"dir"`
+	Uid    uint32           `json:"uid"`
+	Owner  string           `json:"owner,omitempty"`
+	Bound  *objects.Binding `json:"bound,omitempty"`
+	Shared []string         `json:"shared,omitempty"` // users that the ACL or policy allows something
+	Public bool             `json:"public,omitempty"` // the ACL or policy allows all users something
 }
 
 // SurveyPage is one part of a survey.
@@ -38,7 +32,7 @@ const surveyPageSize = 256
 
 // Survey describes the top-level directories. Pass 0 for the first page.
 func Survey(ctx context.Context, tree Tree, after uint64) (page SurveyPage, _ error) {
-	entries, err := tree.ReadDir(ctx, topDir, after, surveyPageSize, false)
+	entries, err := tree.ReadDir(ctx, objects.TopDir, after, surveyPageSize, false)
 	if err != nil {
 		return page, fmt.Errorf("list the buckets: %w", err)
 	}
@@ -50,7 +44,7 @@ func Survey(ctx context.Context, tree Tree, after uint64) (page SurveyPage, _ er
 			continue
 		}
 		info, err := describe(ctx, tree, e)
-		if isGone(err) {
+		if objects.IsGone(err) {
 			continue
 		}
 		if err != nil {
@@ -68,36 +62,36 @@ func describe(ctx context.Context, tree Tree, e objstore.DirEntry) (BucketInfo, 
 	if err != nil || !a.HasXattr {
 		return info, err
 	}
-	var rec bucketRecord
-	if _, err := readRecord(ctx, tree, e.Ino, bucketAttr, &rec); err != nil {
+	var rec objects.BucketRecord
+	if _, err := objects.ReadRecord(ctx, tree, e.Ino, objects.BucketAttr, &rec); err != nil {
 		return info, err
 	}
 	info.Uid, info.Owner, info.Bound = a.Uid, rec.Owner, rec.Bound
-	var block publicBlock
+	var block objects.PublicBlock
 	if rec.Block != nil {
 		block = *rec.Block
 	}
 	for _, g := range rec.Grants {
 		switch {
-		case rec.Ownership == ownerEnforced:
+		case rec.Ownership == objects.OwnerEnforced:
 		case g.Group == "":
 			info.Shared = append(info.Shared, g.User)
 		case !block.IgnorePublicACLs:
 			info.Public = true
 		}
 	}
-	for _, acl := range []containerACL{rec.Readers, rec.Writers} {
-		if rec.Ownership != ownerEnforced {
+	for _, acl := range []objects.ContainerACL{rec.Readers, rec.Writers} {
+		if rec.Ownership != objects.OwnerEnforced {
 			info.Shared = slices.AppendSeq(info.Shared, maps.Keys(acl.Users))
-			info.Public = info.Public || acl.public() && !block.IgnorePublicACLs
+			info.Public = info.Public || acl.Public() && !block.IgnorePublicACLs
 		}
 	}
 	if len(rec.Policy) > 0 {
-		p, err := parsePolicy(rec.Policy)
+		p, err := objects.ParsePolicy(rec.Policy)
 		if err != nil {
 			return info, err
 		}
-		restricted := block.RestrictPublicBuckets && p.public()
+		restricted := block.RestrictPublicBuckets && p.Public()
 		for _, s := range p.Statement {
 			if s.Effect == "Allow" && !restricted {
 				info.Public = info.Public || slices.Contains(s.Principal, "*")
@@ -132,9 +126,9 @@ func Reaches(users []*User, buckets []BucketInfo) (reaches []Reach, public []str
 		dirs[b.Name] = b.Dir
 		owned := false
 		if i, ok := index[b.Owner]; ok {
-			if owned = b.Bound.holds(b.Dir, users[i], users[i].right(b.Name, b.Dir)); owned {
+			if owned = b.Bound.Holds(b.Dir, users[i], users[i].Right(b.Name, b.Dir)); owned {
 				reaches[i].Buckets = append(reaches[i].Buckets, b.Name)
-				if isDomain(b.Name, b.Uid, users[i]) {
+				if objects.IsDomain(b.Name, b.Uid, users[i]) {
 					reaches[i].MailDomains = append(reaches[i].MailDomains, b.Name)
 				}
 			}
@@ -153,7 +147,7 @@ func Reaches(users []*User, buckets []BucketInfo) (reaches []Reach, public []str
 	}
 	for i, u := range users {
 		for name := range u.Grants {
-			if dir, ok := dirs[name]; !ok || u.right(name, dir) == "" {
+			if dir, ok := dirs[name]; !ok || u.Right(name, dir) == "" {
 				reaches[i].StaleGrants = append(reaches[i].StaleGrants, name)
 			}
 		}

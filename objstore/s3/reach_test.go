@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"pillarbox/objstore"
+	"pillarbox/objstore/s3/internal/objects"
 )
 
 func TestMailFileNames(t *testing.T) {
@@ -23,7 +24,7 @@ func TestMailFileNames(t *testing.T) {
 		"new/1700000000.d/notes":       false,
 		"storage/m.txt":                false,
 	} {
-		if got := mailFile.MatchString(key); got != want {
+		if got := objects.MailFile.MatchString(key); got != want {
 			t.Errorf("%q: mail is %v, want %v", key, got, want)
 		}
 	}
@@ -35,7 +36,7 @@ func BenchmarkReaches(b *testing.B) {
 		users, buckets := make([]*User, n), make([]BucketInfo, n)
 		for i := range n {
 			id := fmt.Sprint("u", i)
-			users[i] = &User{ID: id, Grants: map[string]string{id: rightRead}}
+			users[i] = &User{ID: id, Grants: map[string]string{id: objects.RightRead}}
 			buckets[i] = BucketInfo{Name: id, Dir: objstore.Ino(i + 2), Owner: id, Shared: []string{"u0"}, Public: true}
 		}
 		b.Run(fmt.Sprint(n), func(b *testing.B) {

@@ -15,6 +15,7 @@ import (
 	"pillarbox/cachefs"
 	"pillarbox/cachefs/storetest"
 	"pillarbox/objstore"
+	"pillarbox/objstore/s3/internal/objects"
 	"pillarbox/objstore/s3/internal/swift"
 )
 
@@ -109,12 +110,12 @@ func (s *swiftSite) as(user string, status int, line, body string, headers ...st
 	return s.send(status, strings.Replace(line, " ", " /v1/AUTH_"+user, 1), body, append(headers, s.token(user))...)
 }
 
-func (s *swiftSite) configure(name string, change func(*bucket)) {
+func (s *swiftSite) configure(name string, change func(*objects.Bucket)) {
 	s.t.Helper()
-	b, err := s.g.store.loadBucket(s.t.Context(), name)
+	b, err := s.g.store.LoadBucket(s.t.Context(), name)
 	s.must(err)
 	change(b)
-	s.must(b.save(s.t.Context()))
+	s.must(b.Save(s.t.Context()))
 }
 
 // policy replaces a bucket's policy. Each statement is "EFFECT ACTION RESOURCE", for everyone.
@@ -124,7 +125,9 @@ func (s *swiftSite) policy(name string, statements ...string) {
 		f := strings.Fields(statement)
 		statements[i] = fmt.Sprintf(`{"Effect":%q,"Principal":"*","Action":"s3:%s","Resource":"arn:aws:s3:::%s"}`, f[0], f[1], f[2])
 	}
-	s.configure(name, func(b *bucket) { b.rec.Policy = []byte(`{"Statement":[` + strings.Join(statements, ",") + `]}`) })
+	s.configure(name, func(b *objects.Bucket) {
+		b.Rec.Policy = []byte(`{"Statement":[` + strings.Join(statements, ",") + `]}`)
+	})
 }
 
 func tempURL(method, path, key string) string {
@@ -146,7 +149,7 @@ func TestSwiftTokens(t *testing.T) {
 	s.send(401, account, "")
 	s.send(401, account, "", token+"x")
 	s.send(403, "HEAD /v1/AUTH_bob", "", token)
-	s.send(401, account, "", "X-Auth-Token: "+swift.NewToken("alice", "secret", s.users["alice"].identity(), time.Now()).Text())
+	s.send(401, account, "", "X-Auth-Token: "+swift.NewToken("alice", "secret", s.users["alice"].Identity(), time.Now()).Text())
 	s.users["alice"] = &User{ID: "alice", Suspended: true}
 	s.send(401, account, "", token)
 	s.send(401, "GET /auth/v1.0", "", "X-Auth-User: alice", "X-Auth-Key: secret")
@@ -182,7 +185,7 @@ func TestSwiftObjects(t *testing.T) {
 		return s.as("alice", status, line, body, headers...)
 	}
 	etag := md5Hex("0123456789")
-	a(422, "PUT /c/o", "0123456789", "Etag: "+emptyMD5)
+	a(422, "PUT /c/o", "0123456789", "Etag: "+objects.EmptyMD5)
 	a(404, "PUT /none/o", "x")
 	a(201, "PUT /c/o", "0123456789", "Etag: "+etag, "X-Object-Meta-Color: red", "Content-Type: a/b", "X-Amz-Acl: public-read").is("", "Etag: "+etag)
 	s.send(403, "GET /c/o", "")
@@ -307,10 +310,10 @@ func TestSwiftAccess(t *testing.T) {
 		denied, segment := 403, 403
 		if mail {
 			denied, segment = 404, 400
-			s.configure("seg", func(b *bucket) { // as if written through a mount
-				p, err := b.find(t.Context(), key)
+			s.configure("seg", func(b *objects.Bucket) { // as if written through a mount
+				p, err := b.Find(t.Context(), key)
 				s.must(err)
-				s.must(b.ns.RemoveXattr(t.Context(), objstore.RemoveXattr{Ino: p.attr.Ino, Name: objectAttr}))
+				s.must(b.NS.RemoveXattr(t.Context(), objstore.RemoveXattr{Ino: p.Attr.Ino, Name: objects.ObjectAttr}))
 			})
 			a(204, "GET /seg?delimiter=/", "").is("", "X-Container-Object-Count: 0")
 			a(200, "GET /c/dlo", "").is("")
@@ -338,9 +341,9 @@ func TestSwiftAccess(t *testing.T) {
 		a(200, "POST ?bulk-delete", "seg/"+key+"\nseg/free", "Accept: application/json").is(want[mail])
 		a(404, "HEAD /c/x", "")
 
-		s.configure("seg", func(b *bucket) { b.rec.Policy = nil })
+		s.configure("seg", func(b *objects.Bucket) { b.Rec.Policy = nil })
 		s.as("bob", 403, "POST /seg", "", "X-Container-Meta-A: b")
-		s.users["bob"].Grants = map[string]string{"seg": rightRead}
+		s.users["bob"].Grants = map[string]string{"seg": objects.RightRead}
 		s.as("bob", 200, "GET /seg/"+key, "").is(text)
 		s.as("bob", 403, "DELETE /seg/"+key, "")
 	}
@@ -349,7 +352,9 @@ func TestSwiftAccess(t *testing.T) {
 func TestSwiftObjectLock(t *testing.T) {
 	s := newSwiftSite(t)
 	s.policy("c", "Allow * c/*")
-	s.configure("c", func(b *bucket) { b.rec.Versioning, b.rec.Lock = "Enabled", &lockConfig{Mode: compliance, Days: 1} })
+	s.configure("c", func(b *objects.Bucket) {
+		b.Rec.Versioning, b.Rec.Lock = "Enabled", &objects.LockConfig{Mode: objects.Compliance, Days: 1}
+	})
 	s.as("alice", 201, "PUT /seg/1", "kept")
 	s.as("alice", 201, "PUT /c/plain", "kept")
 	s.as("alice", 201, "PUT /c/slo?multipart-manifest=put", `[{"path":"seg/1"}]`)
@@ -374,7 +379,7 @@ func TestSwiftMetadataAndTempURL(t *testing.T) {
 	s.send(401, tempURL("PUT", object, ""), "x")
 	s.as("alice", 204, "POST ", "", "X-Account-Meta-Temp-Url-Key: account", "X-Account-Meta-A: 1", "X-Account-Meta-B: 2")
 	s.as("alice", 204, "POST ", "", "X-Remove-Account-Meta-A: x")
-	s.as("alice", 400, "POST ", "", "X-Account-Meta-B: "+strings.Repeat("x", maxMetadata))
+	s.as("alice", 400, "POST ", "", "X-Account-Meta-B: "+strings.Repeat("x", objects.MaxMetadata))
 	s.as("alice", 204, "HEAD ", "").is("", "X-Account-Meta-A: ", "X-Account-Meta-B: 2", "X-Account-Container-Count: 2")
 	s.as("alice", 202, "PUT /c", "", "X-Container-Meta-Temp-Url-Key-2: container", "X-Container-Meta-A: 1")
 
@@ -427,15 +432,15 @@ func TestSwiftChangesAreCommittedBeforeTheResponse(t *testing.T) {
 func TestSwiftStoredFormats(t *testing.T) {
 	s := newSwiftSite(t)
 	s.as("alice", 201, "PUT /c/o", "", "X-Object-Manifest: seg/")
-	s.configure("c", func(b *bucket) {
-		p, err := b.find(t.Context(), "o")
+	s.configure("c", func(b *objects.Bucket) {
+		p, err := b.Find(t.Context(), "o")
 		s.must(err)
 		set := func(ino objstore.Ino, name, value string) {
-			s.must(b.ns.SetXattr(t.Context(), objstore.SetXattr{Ino: ino, Name: name, Value: []byte(value)}))
+			s.must(b.NS.SetXattr(t.Context(), objstore.SetXattr{Ino: ino, Name: name, Value: []byte(value)}))
 		}
-		set(b.dir, "trusted.pillarbox.swift", fmt.Sprintf(`{"owner":"alice 0001-01-01T00:00:00Z","dir":%d,"values":{"a":"Yg=="}}`, b.dir))
-		set(p.attr.Ino, "trusted.pillarbox.s3", fmt.Sprintf(`{"etag":"%s-1","size":0,"mtime":%d}`, emptyMD5, p.attr.Mtime))
-		set(p.attr.Ino, "trusted.pillarbox.swift.manifest", "\x1f\x8b\x08\x00\x00\x00\x00\x00\x02\x03\x8b\xae\x56\xca\x4b\xcc\x4d\x55\xb2\x52\xd2\x2f\xd6\x37\x54\xd2\x51\xca\x48\x2c\xce\x00\xf2\x32\x80\xcc\xa4\xca\x92\xd4\x62\x25\x2b\x63\x1d\xa5\xa2\xc4\xbc\x74\x90\x1a\x03\x5d\x43\xa5\xda\x58\x2e\x00\x4a\xd8\x3e\x28\x35\x00\x00\x00")
+		set(b.Dir, "trusted.pillarbox.swift", fmt.Sprintf(`{"owner":"alice 0001-01-01T00:00:00Z","dir":%d,"values":{"a":"Yg=="}}`, b.Dir))
+		set(p.Attr.Ino, "trusted.pillarbox.s3", fmt.Sprintf(`{"etag":"%s-1","size":0,"mtime":%d}`, objects.EmptyMD5, p.Attr.Mtime))
+		set(p.Attr.Ino, "trusted.pillarbox.swift.manifest", "\x1f\x8b\x08\x00\x00\x00\x00\x00\x02\x03\x8b\xae\x56\xca\x4b\xcc\x4d\x55\xb2\x52\xd2\x2f\xd6\x37\x54\xd2\x51\xca\x48\x2c\xce\x00\xf2\x32\x80\xcc\xa4\xca\x92\xd4\x62\x25\x2b\x63\x1d\xa5\xa2\xc4\xbc\x74\x90\x1a\x03\x5d\x43\xa5\xda\x58\x2e\x00\x4a\xd8\x3e\x28\x35\x00\x00\x00")
 	})
 	s.as("alice", 204, "HEAD /c", "").is("", "X-Container-Meta-A: b")
 	s.as("alice", 200, "GET /c/o?multipart-manifest=get&format=raw", "").is(`[{"path":"/s/1","etag":"h","size_bytes":3,"range":"0-1"}]`)

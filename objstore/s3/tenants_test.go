@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"pillarbox/objstore"
+	"pillarbox/objstore/s3/internal/objects"
 )
 
 // guest sends a request to a path below alice's account.
@@ -54,7 +55,9 @@ func TestContainerACLs(t *testing.T) {
 	s.as("alice", 404, "HEAD /new", "")
 	s.as("alice", 204, "POST /c", "", "X-Container-Read: .r:*")
 	s.send(200, "GET /c/o", "")
-	s.configure("c", func(b *bucket) { b.rec.Block = &publicBlock{BlockPublicACLs: true, IgnorePublicACLs: true} })
+	s.configure("c", func(b *objects.Bucket) {
+		b.Rec.Block = &objects.PublicBlock{BlockPublicACLs: true, IgnorePublicACLs: true}
+	})
 	s.guest("", 401, "GET /c/o", "")
 	s.as("alice", 403, "POST /c", "", "X-Container-Write: *:*")
 }
@@ -62,7 +65,7 @@ func TestContainerACLs(t *testing.T) {
 func TestContainerACLsOpenNoMail(t *testing.T) {
 	s := newSwiftSite(t)
 	const message = "/c/new/1700000000.M1.mx"
-	s.users["mx"] = &User{ID: "mx", Grants: map[string]string{"c": rightWrite}}
+	s.users["mx"] = &User{ID: "mx", Grants: map[string]string{"c": objects.RightWrite}}
 	s.as("alice", 204, "POST /c", "", "X-Container-Read: .r:*,.rlistings,bob", "X-Container-Write: *:*")
 	s.guest("bob", 201, "PUT /c/bait", "", "X-Object-Manifest: c/new/")
 	s.as("mx", 201, "PUT "+message, "private")
@@ -88,7 +91,7 @@ func TestUploadsAvoidForeignContainers(t *testing.T) {
 	s.as("alice", 201, "PUT /seg/1", "original")
 	s.as("alice", 201, "PUT /c/film", "", "X-Object-Manifest: seg/")
 	s.as("alice", 204, "DELETE /seg/1", "")
-	s.must(s.g.ns.Remove(t.Context(), objstore.Remove{Parent: topDir, Name: "seg", Dir: true}))
+	s.must(s.g.ns.Remove(t.Context(), objstore.Remove{Parent: objects.TopDir, Name: "seg", Dir: true}))
 	s.as("bob", 201, "PUT /seg", "", "X-Container-Read: alice")
 	s.as("bob", 201, "PUT /seg/1", "replaced")
 	s.as("alice", 200, "GET /c/film", "").is("original")
@@ -158,7 +161,7 @@ func TestDocumentLimits(t *testing.T) {
 		s.send(200, "POST /c?delete", list(1000))
 	}
 	s.send(400, "POST /c?delete", list(1001))
-	part := `<Part><PartNumber>1</PartNumber><ETag>"` + emptyMD5 + `"</ETag><ChecksumCRC32>AAAAAA==</ChecksumCRC32></Part>`
+	part := `<Part><PartNumber>1</PartNumber><ETag>"` + objects.EmptyMD5 + `"</ETag><ChecksumCRC32>AAAAAA==</ChecksumCRC32></Part>`
 	for n, status := range map[int]int{10_000: 404, 10_001: 400} {
 		s.send(status, "POST /c/o?uploadId=1", "<CompleteMultipartUpload>"+strings.Repeat(part, n)+"</CompleteMultipartUpload>")
 	}

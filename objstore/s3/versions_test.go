@@ -15,6 +15,7 @@ import (
 	"pillarbox/cachefs"
 	"pillarbox/cachefs/storetest"
 	"pillarbox/objstore"
+	"pillarbox/objstore/s3/internal/objects"
 )
 
 // memoryNamespace adapts a cachefs.FS over an in-memory store.
@@ -38,7 +39,7 @@ func (n memoryNamespace) Create(ctx context.Context, c objstore.Create) (objstor
 
 // openBucket is a versioned bucket that anonymous requests may use.
 type openBucket struct {
-	*bucket
+	*objects.Bucket
 	t     *testing.T
 	g     *Gateway
 	store *storetest.Store
@@ -52,12 +53,12 @@ func newOpenBucket(t *testing.T) *openBucket {
 	o.must(err)
 	t.Cleanup(func() { o.must(fs.Close()) })
 	o.g = New(memoryNamespace{fs}, Options{Users: one{}, Log: log})
-	_, err = fs.Make(t.Context(), objstore.Create{Parent: topDir, Name: "b", Mode: objstore.ModeDir | 0o700})
+	_, err = fs.Make(t.Context(), objstore.Create{Parent: objects.TopDir, Name: "b", Mode: objstore.ModeDir | 0o700})
 	o.must(err)
-	o.bucket, err = o.g.store.loadBucket(t.Context(), "b")
+	o.Bucket, err = o.g.store.LoadBucket(t.Context(), "b")
 	o.must(err)
-	o.rec.Owner = alice.ID
-	o.rec.Policy = []byte(`{"Statement":[{"Effect":"Allow","Principal":"*","Action":"s3:*","Resource":["arn:aws:s3:::b","arn:aws:s3:::b/*"]}]}`)
+	o.Rec.Owner = alice.ID
+	o.Rec.Policy = []byte(`{"Statement":[{"Effect":"Allow","Principal":"*","Action":"s3:*","Resource":["arn:aws:s3:::b","arn:aws:s3:::b/*"]}]}`)
 	o.setVersioning("Enabled")
 	return o
 }
@@ -70,8 +71,8 @@ func (o *openBucket) must(err error) {
 }
 
 func (o *openBucket) setVersioning(state string) {
-	o.rec.Versioning = state
-	o.must(o.save(o.t.Context()))
+	o.Rec.Versioning = state
+	o.must(o.Save(o.t.Context()))
 }
 
 func (o *openBucket) do(method, target, body string) *httptest.ResponseRecorder {
@@ -87,7 +88,7 @@ func (o *openBucket) drain() (bodies []string) {
 		w := o.do("GET", "/b/d/k", "")
 		id := w.Header().Get("X-Amz-Version-Id")
 		if id == "" {
-			if empty, err := o.isEmpty(o.t.Context()); err != nil || !empty {
+			if empty, err := o.IsEmpty(o.t.Context()); err != nil || !empty {
 				o.t.Errorf("names are left after the last version was deleted (%v)", err)
 			}
 			return bodies
@@ -173,18 +174,18 @@ func TestLifecycleRechecks(t *testing.T) {
 		o.must(xml.Unmarshal([]byte("<LifecycleConfiguration><Rule><Status>Enabled</Status>"+c.rule+"</Rule></LifecycleConfiguration>"), &rules))
 		o.do("PUT", "/b/d/k", "1")
 		target := "/b/d/k?versionId=" + o.do("PUT", "/b/d/k", "2").Header().Get("X-Amz-Version-Id")
-		h, err := o.snapshot(t.Context(), "d/k")
+		h, err := o.Snapshot(t.Context(), "d/k")
 		o.must(err)
 		l := &Lifecycle{Gateway: o.g, Day: time.Nanosecond}
-		q := &guard{bucket: o.bucket, caller: caller{ctx: t.Context(), now: time.Now(), user: alice}}
-		if remove, expire := l.expired(q, rules.Rules, "d/k", h.versions); len(remove) == 0 && !expire {
+		q := &objects.Guard{Bucket: o.Bucket, Caller: objects.Caller{Ctx: t.Context(), Now: time.Now(), User: alice}}
+		if remove, expire := l.expired(q, rules.Rules, "d/k", h.Versions); len(remove) == 0 && !expire {
 			t.Fatalf("%s expires nothing", c.rule)
 		}
 		if c.method == "PUT" {
 			target = "/b/d/k"
 		}
 		o.do(c.method, target, "new")
-		o.must(l.object(q, rules.Rules, "d/k", h.versions))
+		o.must(l.object(q, rules.Rules, "d/k", h.Versions))
 		if w := o.do("GET", "/b/d/k", ""); w.Body.String() != c.want {
 			t.Errorf("%s: GET returns %d %s, want %s", c.rule, w.Code, w.Body, c.want)
 		}
@@ -192,8 +193,8 @@ func TestLifecycleRechecks(t *testing.T) {
 }
 
 func TestVersionOrderIgnoresClockSkew(t *testing.T) {
-	ahead := &version{object: object{Version: versionAt(time.Now().Add(time.Hour).UnixNano()) + "00000000"}}
-	ids := []string{(&bucket{}).nextVersion(ahead), ahead.Version}
+	ahead := &objects.Version{Object: objects.Object{Version: objects.VersionAt(time.Now().Add(time.Hour).UnixNano()) + "00000000"}}
+	ids := []string{(&objects.Bucket{}).NextVersion(ahead), ahead.Version}
 	if !slices.IsSorted(ids) {
 		t.Errorf("the new version sorts as the older one: %v", ids)
 	}

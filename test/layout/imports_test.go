@@ -35,6 +35,8 @@ var forbidden = map[string][]string{
 	"cmd/internal":      {"github.com/urfave/cli/v2"},
 	"cmd/pillarbox":     {"osd/osdrpc", "mon/monrpc", "objstore/ship", "objstore/keep", "net/http"},
 	"cmd/internal/node": {"cmd/internal/daemon"},
+
+	"objstore/s3/internal/objects": {"objstore/s3/internal/swift"},
 }
 
 func within(pkg, dir string) bool { return pkg == dir || strings.HasPrefix(pkg, dir+"/") }
