@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"pillarbox/objstore"
+	"pillarbox/objstore/quota"
 )
 
 // A write is checked against the quotas before it is buffered. A refusal at the commit
@@ -80,4 +81,9 @@ func (fs *FS) StatFSAt(ctx context.Context, ino objstore.Ino) (objstore.StatFS, 
 		return st, err
 	}
 	return fs.opt.Quotas(ctx, ino).Restrict(st), nil
+}
+
+// Quotas returns the quotas that apply to an inode. Share does not check them.
+func (fs *FS) Quotas(ctx context.Context, ino objstore.Ino) quota.Status {
+	return fs.opt.Quotas(ctx, ino)
 }

@@ -125,6 +125,7 @@ var handlers = []handler{
 	handle(moncmd.S3KeyRemove, (*Monitor).cmdS3KeyRemove),
 	handle(moncmd.S3QuotaSet, (*Monitor).cmdS3Quota),
 	handle(moncmd.S3Grant, (*Monitor).cmdS3Grant),
+	handle(moncmd.S3TempURLSecret, (*Monitor).cmdS3TempURLSecret),
 	handle(moncmd.S3Bind, (*Monitor).cmdS3Bind),
 }
 

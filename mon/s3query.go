@@ -46,6 +46,7 @@ func (m *Monitor) cmdS3UserList(ctx context.Context, req moncmd.S3Query) ([]S3Us
 	}
 	list, err := s.query(ctx, req)
 	for _, u := range list {
+		delete(u.Keys, moncmd.TempURLSecretPrefix+u.ID)
 		for access := range u.Keys {
 			u.Keys[access] = ""
 		}

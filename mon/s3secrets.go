@@ -5,10 +5,13 @@ import (
 	"crypto/aes"
 	"crypto/cipher"
 	"crypto/hkdf"
+	"crypto/rand"
 	"crypto/sha256"
 	"encoding/base64"
 	"fmt"
+	"maps"
 
+	"pillarbox/internal/mon/moncmd"
 	"pillarbox/objstore"
 )
 
@@ -60,4 +63,19 @@ func (m *Monitor) decryptSecrets(ctx context.Context, users []S3User) error {
 		}
 	}
 	return nil
+}
+
+// cmdS3TempURLSecret creates a user's TempURL secret, unless it exists.
+func (m *Monitor) cmdS3TempURLSecret(ctx context.Context, req moncmd.ID) (Changed, error) {
+	c, err := m.s3Cipher(ctx)
+	if err != nil {
+		return Changed{}, err
+	}
+	name := moncmd.TempURLSecretPrefix + req.ID
+	return Changed{}, m.changeS3User(ctx, req.ID, func(u *S3User) error {
+		keys := map[string]string{name: sealSecret(c, name, rand.Text()+rand.Text())}
+		maps.Copy(keys, u.Keys)
+		u.Keys = keys
+		return nil
+	})
 }

@@ -117,10 +117,7 @@ func (q *request) copyPart(u *objects.Upload, number int) error {
 	}
 	defer f.Release()
 	p := &objects.Pending{Ino: a.Ino, File: f, Digest: objects.NewDigest(u.Algorithm)}
-	if err := q.to.CheckQuota(n); err != nil {
-		return err
-	}
-	if err := q.to.CopyRange(p, v.Attr.Ino, off, n, true); err != nil {
+	if err := q.to.WithinQuotas(p, n, func() error { return q.to.CopyRange(p, v.Attr.Ino, off, n, true) }); err != nil {
 		return err
 	}
 	o, err := q.keepPart(u, p, number, u.Algorithm)

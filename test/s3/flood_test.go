@@ -76,9 +76,7 @@ func TestGatewayFlood(t *testing.T) {
 		noise[i] = byte(r.Uint32())
 	}
 	d.must(alice.put("open", "large", string(noise)))
-	keys, err := alice.keys.Retrieve(t.Context())
-	d.must(err)
-	login := (&site{addr: addr, access: keys.AccessKeyID, secret: keys.SecretAccessKey}).swiftConnection()
+	login := alice.asSite().swiftConnection()
 	d.must(login.Authenticate(t.Context()))
 	token, account := "X-Auth-Token: "+login.AuthToken+"\r\n", "/v1/AUTH_alice"
 	fill := func(unit string) string { return strings.Repeat(unit, 2_000_000/len(unit)) }

@@ -3,6 +3,7 @@ package daemon
 import (
 	"context"
 	"errors"
+	"fmt"
 	"log/slog"
 	"os"
 	"os/signal"
@@ -16,6 +17,7 @@ import (
 	"pillarbox/cmd/internal/version"
 	"pillarbox/internal/objstore/gateway"
 	"pillarbox/mon"
+	"pillarbox/objstore"
 )
 
 // bufferPerRequest bounds the buffered part of an upload, in bytes.
@@ -49,6 +51,9 @@ func RunGateway(ctx context.Context, opt GatewayOptions) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, s.Close()) }()
+	if s.Cluster().Member.Restricted() {
+		return fmt.Errorf("the credentials in %s are restricted to a directory; a gateway needs a token created without --dir: %w", opt.Conf, objstore.NotPermitted)
+	}
 	g, err := gateway.Serve(ctx, opt.S3, gateway.Backend{FS: s.FS, Client: s.Client, Monitors: s.Cluster().Member.Mons.Command, Log: opt.Log})
 	if err != nil {
 		return err

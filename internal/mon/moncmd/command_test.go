@@ -95,6 +95,7 @@ var released = []sample{
 	pin(S3KeyRemove, "s3 key rm K"),
 	pin(S3QuotaSet, "s3 quota set u 9"),
 	pin(S3Grant, "s3 grant b u read --dir=5"),
+	pin(S3TempURLSecret, "s3 tempurl-secret u"),
 	pin(S3Bind, "s3 bind u b 0"),
 	pin(S3Survey, "s3 survey 4"),
 }

@@ -28,10 +28,7 @@ import (
 	"pillarbox/objstore/s3"
 )
 
-const (
-	drainTimeout  = 30 * time.Second // for requests in progress when the gateway closes
-	healthTimeout = 3 * time.Second
-)
+const drainTimeout = 30 * time.Second // for requests in progress when the gateway closes
 
 // Options configure Serve.
 type Options struct {
@@ -87,6 +84,7 @@ type Server struct {
 	listener  net.Listener
 	accessLog *os.File // may be nil
 	metrics   *requestMetrics
+	health    healthCheck
 	draining  atomic.Bool
 	served    chan error
 	stop      context.CancelFunc
@@ -136,23 +134,6 @@ func (s *Server) Addr() string { return s.listener.Addr().String() }
 
 // Metrics returns the collector of the gateway's requests.
 func (s *Server) Metrics() prometheus.Collector { return s.metrics }
-
-// withHealthCheck serves /healthz for load balancers.
-func (s *Server) withHealthCheck(next http.Handler) http.Handler {
-	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if r.URL.Path != "/healthz" || r.Header.Get("Authorization") != "" || r.URL.RawQuery != "" {
-			next.ServeHTTP(w, r)
-			return
-		}
-		ctx, cancel := context.WithTimeout(r.Context(), healthTimeout)
-		defer cancel()
-		if _, err := s.backend.FS.GetAttr(ctx, objstore.VolumeRoot(objstore.RootVolume)); err != nil || s.draining.Load() {
-			http.Error(w, "not ready", http.StatusServiceUnavailable)
-			return
-		}
-		_, _ = fmt.Fprintln(w, "ok")
-	})
-}
 
 func (s *Server) record(a s3.Access) {
 	s.metrics.record(a)

@@ -2,6 +2,7 @@ package gateway
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"strings"
 	"sync"
@@ -10,6 +11,8 @@ import (
 	"golang.org/x/sync/semaphore"
 	"golang.org/x/sync/singleflight"
 
+	"pillarbox/internal/mon/moncmd"
+	"pillarbox/internal/mon/monop"
 	"pillarbox/mon"
 	"pillarbox/objstore"
 	"pillarbox/objstore/s3"
@@ -131,6 +134,9 @@ func putBounded[V any](m map[userName]V, key userName, value V, limit int) {
 }
 
 func (u *userCache) ByKey(ctx context.Context, key string) (*s3.User, string, error) {
+	if strings.HasPrefix(key, moncmd.TempURLSecretPrefix) {
+		return nil, "", s3.ErrNoKey
+	}
 	e, err := u.look(ctx, userName{mon.S3ByKey, key})
 	if err == nil && e.user == nil {
 		err = s3.ErrNoKey
@@ -152,4 +158,24 @@ func (u *userCache) user(ctx context.Context, n userName) (*s3.User, error) {
 		err = s3.ErrNoUser
 	}
 	return e.user, err
+}
+
+// TempURLSecret returns the secret that encrypts a user's TempURL keys, or "" if the monitors are too old.
+func (u *userCache) TempURLSecret(ctx context.Context, user *s3.User) (string, error) {
+	name := userName{mon.S3ByKey, moncmd.TempURLSecretPrefix + user.ID}
+	e, err := u.look(ctx, name)
+	if err != nil || e.user != nil && e.user.Created.Equal(user.Created) {
+		return e.secret, err
+	}
+	_, err = monop.S3TempURLSecret.Call(ctx, u.mons, moncmd.ID{ID: user.ID})
+	// An older monitor refuses the unknown command in one way for a client, and in another for an admin.
+	if errors.Is(err, objstore.NotPermitted) || errors.Is(err, objstore.Invalid) && strings.Contains(err.Error(), "no command") {
+		return "", nil
+	} else if err == nil {
+		e, err = u.fetch(ctx, name)
+	}
+	if err == nil && e.user == nil {
+		err = s3.ErrNoUser
+	}
+	return e.secret, err
 }

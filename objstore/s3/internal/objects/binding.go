@@ -106,7 +106,8 @@ func (g *Store) saveBinding(ctx context.Context, id grantID, dir objstore.Ino) e
 	return nil
 }
 
-// BindAll binds the unbound grants of some users, and all unbound bucket records.
+// BindAll binds the unbound grants of some users, and all unbound bucket records. It also
+// encrypts the TempURL keys of older releases.
 func (g *Store) BindAll(ctx context.Context, users []*User) error {
 	var saveErr error
 	for _, u := range users {
@@ -133,7 +134,7 @@ func (g *Store) BindAll(ctx context.Context, users []*User) error {
 		}
 		return ctx.Err() == nil
 	})
-	return errors.Join(saveErr, bucketErr, err)
+	return errors.Join(saveErr, bucketErr, err, g.encryptOldKeys(ctx, TopDir))
 }
 
 // Owner returns the user that a bucket record names. If there is none, it

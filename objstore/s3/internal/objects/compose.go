@@ -71,25 +71,20 @@ func (w *Writer) Compose(o *Object, c Composition, cond Conditions) (*Version, e
 		return nil, Fail("EntityTooLarge")
 	case o.ETag == EmptyMD5: // may be a directory
 		return w.Write(o, EmptyPayload(), cond)
-	case !c.SameData || w.Versioned():
-		if err := w.CheckQuota(size); err != nil {
-			return nil, err
-		}
 	}
 	file, err := w.Begin(w.Ctx, w.Key, "")
 	if err != nil {
 		return nil, err
 	}
 	defer file.File.Release()
-	for _, p := range c.Pieces.Slice(0, size) {
-		if w.Progress(); p.Data != nil {
-			err = file.add(w.Ctx, p.Data[p.Off:][:p.N])
-		} else if err = w.CopyRange(file, p.attr.Ino, p.Off, p.N, o.ETag == ""); err == nil {
-			err = w.unchanged(p.attr)
-		}
-		if err != nil {
-			return nil, err
-		}
+	fill := func() error { return w.copyPieces(file, c.Pieces.Slice(0, size), o.ETag == "") }
+	if c.SameData && !w.Versioned() {
+		err = fill()
+	} else {
+		err = w.WithinQuotas(file, size, fill)
+	}
+	if err != nil {
+		return nil, err
 	}
 	if len(c.Manifest) > 0 {
 		if err := w.NS.SetXattr(w.Ctx, objstore.SetXattr{Ino: file.Ino, Name: ManifestAttr, Value: c.Manifest}); err != nil {
@@ -103,9 +98,6 @@ func (w *Writer) Compose(o *Object, c Composition, cond Conditions) (*Version, e
 // CopyFrom makes an object of another's bytes, which are shared where both are in
 // one volume. What was known of them holds for the copy.
 func (w *Writer) CopyFrom(v *Version, o *Object, algorithm string, cond Conditions) (*Version, error) {
-	if err := w.CheckQuota(v.Attr.Size); err != nil {
-		return nil, err
-	}
 	p, err := w.Begin(w.Ctx, w.Key, algorithm)
 	if err != nil {
 		return nil, err
@@ -116,7 +108,7 @@ func (w *Writer) CopyFrom(v *Version, o *Object, algorithm string, cond Conditio
 		return nil, err
 	}
 	known := algorithm == "" || v.Sum != nil && v.Sum.Algorithm == algorithm
-	if err := w.CopyRange(p, v.Attr.Ino, 0, v.Attr.Size, !known); err != nil {
+	if err := w.WithinQuotas(p, v.Attr.Size, func() error { return w.CopyRange(p, v.Attr.Ino, 0, v.Attr.Size, !known) }); err != nil {
 		return nil, err
 	}
 	if err := w.unchanged(v.Attr); err != nil {
@@ -140,6 +132,20 @@ func (w *Writer) unchanged(was objstore.Attr) error {
 	}
 	if a.Size != was.Size || a.Mtime != was.Mtime {
 		return ErrBusy(w.Bucket, w.Key)
+	}
+	return nil
+}
+
+func (w *Writer) copyPieces(file *Pending, list Pieces, sum bool) (err error) {
+	for _, p := range list {
+		if w.Progress(); p.Data != nil {
+			err = file.add(w.Ctx, p.Data[p.Off:][:p.N])
+		} else if err = w.CopyRange(file, p.attr.Ino, p.Off, p.N, sum); err == nil {
+			err = w.unchanged(p.attr)
+		}
+		if err != nil {
+			return err
+		}
 	}
 	return nil
 }

@@ -22,10 +22,11 @@ const (
 // Owner and Dir match, so that neither a copy nor a later user with the same name
 // inherits the TempURL keys.
 type SwiftMetadata struct {
-	Owner    string            `json:"owner"` // User.identity
-	Dir      objstore.Ino      `json:"dir"`
-	Values   map[string][]byte `json:"values,omitempty"`   // by name in lower case
-	Modified int64             `json:"modified,omitempty"` // Unix time
+	Owner     string            `json:"owner"` // User.identity
+	Dir       objstore.Ino      `json:"dir"`
+	Values    map[string][]byte `json:"values,omitempty"`    // by name in lower case
+	Encrypted map[string][]byte `json:"encrypted,omitempty"` // the TempURL keys
+	Modified  int64             `json:"modified,omitempty"`  // Unix time
 }
 
 func IsTempURLKey(name string) bool { return name == "temp-url-key" || name == "temp-url-key-2" }
@@ -68,6 +69,12 @@ func (g *Store) ReadMetadata(ctx context.Context, dir objstore.Ino, owner *User)
 	if err != nil || m.Owner != owner.Identity() || m.Dir != dir {
 		m = SwiftMetadata{Owner: owner.Identity(), Dir: dir}
 	}
+	if m.Values == nil {
+		m.Values = map[string][]byte{}
+	}
+	if err == nil {
+		err = g.decryptKeys(ctx, &m, owner)
+	}
 	return m, err
 }
 
@@ -80,13 +87,13 @@ func (g *Store) ChangeMetadata(ctx context.Context, dir objstore.Ino, owner *Use
 		if err != nil {
 			return err
 		}
-		if m.Values == nil {
-			m.Values = map[string][]byte{}
-		}
 		m.Modified = time.Now().Unix()
 		maps.Copy(m.Values, changes)
 		maps.DeleteFunc(m.Values, func(_ string, value []byte) bool { return len(value) == 0 })
 		if err := CheckMetadataSize(m.Values); err != nil {
+			return err
+		}
+		if err := g.encryptKeys(ctx, &m, owner); err != nil {
 			return err
 		}
 		return commitRecord(ctx, g.NS, dir, swiftAttr, &m)

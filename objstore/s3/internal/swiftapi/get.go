@@ -49,7 +49,7 @@ func (s *request) send() error {
 	s.Size = int64(size)
 	s.objectHeaders(v, etag)
 	status, body := http.StatusOK, c.Slice(0, size)
-	if len(ranges) > 0 {
+	if len(ranges) == 1 || len(ranges) > 1 && !isDynamic(v) { // as in Swift
 		status = http.StatusPartialContent
 		if body, err = rangedBody(s.Ctx, s.w.Header(), c.Pieces, ranges); err != nil {
 			return err
