@@ -74,7 +74,7 @@ func (p *grantPins) drop(id grantID) {
 	delete(p.dirs, id)
 }
 
-// right is User.right, but binds an unbound grant first.
+// right is User.Right, but binds an unbound grant first.
 func (g *Store) right(ctx context.Context, u *User, name string, dir objstore.Ino) string {
 	if u == nil {
 		return ""

@@ -58,7 +58,7 @@ func (p Piece) Read(ctx context.Context, ns Namespace, fn func([]byte) error) er
 // Composition is an object that consists of ranges of others.
 type Composition struct {
 	Pieces   Pieces
-	Manifest []byte // the value of manifestAttr, if any
+	Manifest []byte // the value of ManifestAttr, if any
 	SameData bool   // only the metadata of the current object changes
 }
 

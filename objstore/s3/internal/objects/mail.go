@@ -14,7 +14,7 @@ import (
 )
 
 // This file recognizes mail, which only a grant makes accessible. docs/s3.md
-// states the rule. Reads enforce it in bucket.load, writes in guard.MayWrite.
+// states the rule. Reads enforce it in Bucket.load, writes in Guard.MayWrite.
 
 // ErrMail reports a file that is hidden from the caller. It wraps NotFound
 // because a hidden file must look like a missing one.

@@ -215,7 +215,7 @@ type Version struct {
 
 // load reads what is kept of a file. Where the file was changed since, by
 // another way than S3, what was known of its contents is forgotten. It returns
-// errMail for mail that the caller may not see.
+// ErrMail for mail that the caller may not see.
 func (b *Bucket) load(ctx context.Context, key string, p place) (*Version, error) {
 	v := &Version{Key: key, place: p, Latest: true}
 	if p.Attr.HasXattr {

@@ -12,7 +12,7 @@ import (
 // This file stores the metadata of Swift accounts and containers, which S3 lacks.
 
 const (
-	swiftAttr = "trusted.pillarbox.swift" // swiftMetadata, as JSON
+	swiftAttr = "trusted.pillarbox.swift" // SwiftMetadata, as JSON
 	// AccountsDir is a top-level volume with one directory for each account that has
 	// metadata. Its name is not a valid bucket name.
 	AccountsDir = objstore.SwiftAccountsDir
@@ -22,7 +22,7 @@ const (
 // Owner and Dir match, so that neither a copy nor a later user with the same name
 // inherits the TempURL keys.
 type SwiftMetadata struct {
-	Owner     string            `json:"owner"` // User.identity
+	Owner     string            `json:"owner"` // User.Identity
 	Dir       objstore.Ino      `json:"dir"`
 	Values    map[string][]byte `json:"values,omitempty"`    // by name in lower case
 	Encrypted map[string][]byte `json:"encrypted,omitempty"` // the TempURL keys
