@@ -33,6 +33,7 @@ const (
 	FlushSkipsGroup
 	FlushAwaited
 	FlushFailed
+	RemainsErased
 	BatchDivided
 	WALTornTail
 	WALSegmentReused
@@ -92,6 +93,7 @@ var names = [paths]string{
 	FlushSkipsGroup:         "a flush leaves out a group with uncommitted entries",
 	FlushAwaited:            "a change waits for a flush",
 	FlushFailed:             "a failed flush or database stops an OSD",
+	RemainsErased:           "an erasure pass completes",
 	BatchDivided:            "a database batch takes several transactions",
 	WALTornTail:             "a start cuts off a torn WAL tail",
 	WALSegmentReused:        "the WAL reuses a segment",

@@ -26,6 +26,7 @@ func Prepare() {
 // Limits replace thresholds of an OSD. A zero field keeps the production value.
 type Limits struct {
 	Linger     time.Duration // of freed chunks on a primary site
+	EraseEvery time.Duration // between erasure passes, while there are deletions
 	FlushEvery time.Duration
 	FlushSoft  int64 // unflushed bytes that start a flush
 	FlushHard  int64 // unflushed bytes at which changes wait

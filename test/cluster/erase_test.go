@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"bytes"
+	"encoding/base64"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -181,6 +182,67 @@ func TestPurgedMailIsErasedOnSingleNode(t *testing.T) {
 	}
 	e.stop(node)
 	e.run("fsck", "--data", e.path("node"))
+}
+
+// Passes complete while mail arrives and is purged, and lose none of it.
+func TestErasureUnderLoad(t *testing.T) {
+	harness.Long(t)
+	clock := shiftDaemons(t)
+	c := smallCluster(t, 3)
+	e := &erasureTest{restoreTest: newRestoreTest(c), clock: clock}
+	c.healthy(3)
+	osds := slices.Clone(c.all[1:4])
+	point, _ := c.mount("mx1", "key-file="+c.path("keys"))
+	e.deliver(point)
+	c.run("key", "encrypt", point+"/example.org")
+	e.must(os.Mkdir(point+"/example.org/encrypted", 0o700))
+	c.asAdmin("trash", "set", "--yes", point, "off")
+	e.purge(point)
+	stop, done := make(chan struct{}), make(chan error, 1)
+	go func() { done <- e.churn(point, stop) }()
+	for pass := 1; pass <= 2; pass++ {
+		for _, d := range osds {
+			e.awaitFreed(c.path(d.name))
+		}
+		time.Sleep(6 * time.Second) // a flush records new deletions
+		clock.Set(time.Duration(pass) * 8 * 24 * time.Hour)
+		for _, d := range osds {
+			d.Await("an erasure pass", func() bool { return strings.Count(d.Log(), erasedLine) >= pass })
+		}
+	}
+	close(stop)
+	e.must(<-done)
+	for _, d := range osds {
+		d.Kill()
+		if found := e.search(c.path(d.name)); len(found) > 0 {
+			t.Errorf("purged mail remains: %q", found)
+		}
+		c.restart(d)
+	}
+	other, _ := c.mount("mx2", "key-file="+c.path("keys"))
+	e.kept.verify(t, other)
+	t.Log("messages:", len(e.kept))
+}
+
+// churn delivers base64 messages and deletes a third of them.
+func (e *erasureTest) churn(point string, stop <-chan struct{}) error {
+	for n := 0; ; n++ {
+		name := fmt.Sprint("example.org/", []string{"stayer", "encrypted"}[n%2], "/new.", n)
+		e.kept[name] = base64.StdEncoding.AppendEncode([]byte(name+"\n"), harness.Incompressible(byte(100+n%100), 200<<(n%10)))
+		err := put(filepath.Join(point, name), e.kept[name])
+		if n%3 == 0 {
+			delete(e.kept, name)
+			err = errors.Join(err, os.Remove(filepath.Join(point, name)))
+		}
+		select {
+		case <-stop:
+			return err
+		case <-time.After(5 * time.Millisecond):
+			if err != nil {
+				return err
+			}
+		}
+	}
 }
 
 // The cluster has a shipper, a standby, a backup, a tiered pack, and a host that misses the purge.

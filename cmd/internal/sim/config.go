@@ -52,6 +52,7 @@ func drawConfig(r *rand.Rand) config {
 	if chance(r, 0.25) {
 		c.StandbyOSDs, c.Limits.Linger = pick(r, 1, 3), pick(r, 0, time.Millisecond, time.Millisecond)
 	}
+	c.Limits.EraseEvery = pick[time.Duration](r, 0, 0, 0, 15) * time.Second
 	return c
 }
 

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"pillarbox/internal/erasure"
+	"pillarbox/internal/rare"
 	"pillarbox/objstore"
 	"pillarbox/osd/chunkstore"
 	"pillarbox/osd/internal/wait"
@@ -31,14 +32,15 @@ func (eng *Engine) RunErasure(ctx context.Context) {
 		_ = eng.writeBatch(func(*batch) error { return nil }) // Failure reports it
 	}
 	eng.flushMu.Unlock()
-	for pause := erasePoll; wait.Sleep(ctx, pause) == nil; {
+	for pause := erasePoll; wait.Sleep(ctx, cmp.Or(eng.limits.EraseEvery, pause)) == nil; {
 		pause = erasePoll
 		since := eng.erasure.since.Load()
-		if since == 0 || !erasure.Due(time.Unix(since, 0), time.Now()) {
+		if since == 0 || eng.limits.EraseEvery == 0 && !erasure.Due(time.Unix(since, 0), time.Now()) {
 			continue
 		}
 		began := time.Now()
 		if err := eng.erase(ctx); err == nil {
+			rare.Hit(rare.RemainsErased)
 			eng.log.Info("erased the remains of deleted files", "deleted_before", began.Format(time.RFC3339))
 		} else if ctx.Err() == nil {
 			eng.log.Warn("cannot erase all remains of deleted files", "retry_in", eraseRetry, "err", err)
