@@ -89,6 +89,8 @@ func TestUploadsAvoidForeignContainers(t *testing.T) {
 		s.as("alice", 409, "PUT /c/film", "", "X-Object-Manifest: "+c.name+"/")
 	}
 	s.as("alice", 201, "PUT /seg/1", "original")
+	s.as("alice", 201, "PUT /team/film", "", "X-Object-Manifest: seg/")
+	s.as("bob", 200, "GET /team/film", "").is("original")
 	s.as("alice", 201, "PUT /c/film", "", "X-Object-Manifest: seg/")
 	s.as("alice", 204, "DELETE /seg/1", "")
 	s.must(s.g.ns.Remove(t.Context(), objstore.Remove{Parent: objects.TopDir, Name: "seg", Dir: true}))

@@ -37,7 +37,7 @@ func (s *request) contents(h *objects.Handle, v *objects.Version) (content, erro
 		return content{}, err
 	}
 	c, err := s.dynamicContents(dynamicManifest{&v.Object, h, v.Key, body})
-	if errors.Is(err, errForeignSegments) && v.Attr.Size > 0 { // somebody has taken the name since the upload
+	if errors.Is(err, errForeignSegments) && v.Attr.Size > 0 { // they are a guest's, or somebody has taken the name
 		return wholeFile(v), nil
 	}
 	return c, err
@@ -75,6 +75,9 @@ func (s *request) dynamicContents(m dynamicManifest) (content, error) {
 		return content{}, err
 	}
 	c, err := m.list(reader, prefix.Object)
+	if objects.HasCode(err, "AccessDenied") && !reader.SameOwner(m.container.Bucket) {
+		err = errForeignSegments
+	}
 	if err != nil || c.s3ETag() == m.ETag || author.User.IDOrEmpty() == s.User.IDOrEmpty() {
 		return c, err
 	}
