@@ -91,6 +91,9 @@ var handlers = []handler{
 	handle(moncmd.PoolRuleRemove, (*Monitor).cmdRuleRemove),
 	handle(moncmd.TrashSet, (*Monitor).cmdTrashSet),
 	handle(moncmd.TrashUnset, (*Monitor).cmdTrashUnset),
+	handle(moncmd.HoldSet, (*Monitor).cmdHoldSet),
+	handle(moncmd.HoldLock, (*Monitor).cmdHoldLock),
+	handle(moncmd.HoldRemove, (*Monitor).cmdHoldRemove),
 	handle(moncmd.TierSet, (*Monitor).cmdTierSet),
 	handle(moncmd.TierUnset, (*Monitor).cmdTierUnset),
 

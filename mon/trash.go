@@ -16,6 +16,8 @@ type TrashReport struct {
 	Counting bool   `json:"counting,omitempty"` // Bytes is incomplete
 	Bytes    uint64 `json:"bytes,omitempty"`    // of one copy
 
+	HeldBytes uint64 `json:"held_bytes,omitempty"` // the part of Bytes in held accounts
+
 	// After a recent eviction: its time, and when the newest evicted file was deleted.
 	Evicted        time.Time `json:"evicted,omitzero"`
 	EvictedThrough time.Time `json:"evicted_through,omitzero"`
@@ -42,6 +44,7 @@ func (st *Status) TrashBytes() *uint64 {
 func (st *Status) checkTrash() {
 	st.checkEviction()
 	st.checkExpiry()
+	st.checkHolds()
 }
 
 func (st *Status) checkExpiry() {

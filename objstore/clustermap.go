@@ -158,6 +158,7 @@ type Map struct {
 	Ratios      Ratios     `json:"ratios,omitzero"`
 	Balancer    Balancer   `json:"balancer,omitzero"`
 	Trash       TrashRules `json:"trash,omitempty"`
+	Holds       Holds      `json:"holds,omitempty"`
 	Tier        TierRules  `json:"tier,omitempty"`
 
 	Compression Compression `json:"compression,omitzero"`
@@ -172,6 +173,7 @@ func (m *Map) Clone() *Map {
 	c := &Map{FSID: m.FSID, Epoch: m.Epoch, Format: m.Format, VolumeDepth: m.VolumeDepth, Founder: m.Founder, Site: m.Site}
 	c.Mons, c.OSDs, c.Pools, c.Flags = slices.Clone(m.Mons), slices.Clone(m.OSDs), slices.Clone(m.Pools), slices.Clone(m.Flags)
 	c.Rules, c.Ratios, c.Balancer = slices.Clone(m.Rules), m.Ratios, m.Balancer
+	c.Holds = slices.Clone(m.Holds)
 	c.Trash, c.Compression = slices.Clone(m.Trash), m.Compression
 	c.Tier, c.Revoked = slices.Clone(m.Tier), maps.Clone(m.Revoked)
 	for i := range c.Pools {
@@ -250,6 +252,9 @@ func (m *Map) fault() string {
 		return why
 	}
 	if why := m.witnessFault(); why != "" {
+		return why
+	}
+	if why := m.Holds.fault(); why != "" {
 		return why
 	}
 	if why := m.Trash.fault(); why != "" {

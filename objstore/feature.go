@@ -24,6 +24,7 @@ const (
 	FeatureTwoServers // a witness, or manual failover
 	FeatureSites      // a standby, or a restore into a cluster
 	FeatureBase64     // compressed blocks may be base64 frames
+	FeatureHolds
 )
 
 // features maps each feature to its map format. A feature without usedBy leaves no
@@ -50,6 +51,7 @@ var features = [...]struct {
 	FeatureTwoServers:    {WitnessFormat, (*Map).usesTwoServerFormat},
 	FeatureSites:         {SiteFormat, func(m *Map) bool { return m.Site != Site{} }},
 	FeatureBase64:        {format: WitnessFormat},
+	FeatureHolds:         {SiteFormat, func(m *Map) bool { return len(m.Holds) > 0 }},
 }
 
 func somePool(match func(Pool) bool) func(*Map) bool {

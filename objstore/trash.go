@@ -77,7 +77,8 @@ type TrashEntry struct {
 const MaxTrashBatch = 1000
 
 // EmptyTrash removes trash entries, and frees the inodes that nothing else refers to.
-// It ignores missing entries. Result.Orphan is not 0 if the change must be repeated.
+// It ignores missing entries and those that a hold retains.
+// Result.Orphan is not 0 if the change must be repeated.
 type EmptyTrash struct {
 	Vol     VolumeID
 	Entries []TrashID

@@ -52,7 +52,7 @@ func (o *OSD) Apply(ctx context.Context, pg uint32, r objstore.Request, c objsto
 	if dir := quota.ChangedBy(c); dir != 0 {
 		o.domains.Forget(dir)
 	}
-	if res.Next != 0 && (o.roomToGrow() != nil || o.nearQuota(pg, c.Volume())) {
+	if res.Next != 0 && (o.roomToGrow() != nil || o.nearQuota(pg, c.Volume()) || o.underHold(pg, c.Volume())) {
 		res.Next = 0 // it has to ask, and hears when there is no room
 	}
 	if len(delta) > 0 {
@@ -113,7 +113,7 @@ func grows(c objstore.Change) bool {
 	case objstore.Create, objstore.Link, objstore.Share, objstore.ReserveVolume, objstore.AttachVolume:
 		return true // not InitVolume: every start does that to the root, a full store's, too
 	case objstore.SetXattr:
-		return c.Name != quota.Attr // the admin of a full store must be able to limit an account
+		return c.Name != quota.Attr && c.Name != objstore.HeldAttr // the admin of a full store must be able to limit or hold an account
 	case objstore.Write:
 		for _, e := range c.Extents {
 			if e.Kind != objstore.Hole && e.Kind != objstore.Pooled {

@@ -34,7 +34,8 @@ func (e events) Leading(pg uint32) {
 }
 
 func (e events) TrashPolicy() volume.TrashPolicy {
-	return volume.TrashPolicy{Rules: e.o.Map().Trash, Now: e.o.clock.Now().UnixNano()}
+	m := e.o.Map()
+	return volume.TrashPolicy{Rules: m.Trash, Holds: m.Holds, Cutoff: e.o.clock.Cutoff, Now: e.o.clock.Now().UnixNano()}
 }
 
 func (e events) AwaitShipped(ctx context.Context, upTo uint64) error {

@@ -28,6 +28,18 @@ func (o *OSD) Trash(ctx context.Context, pg uint32, vol objstore.VolumeID, after
 // TrashStatus describes the trash of the groups that the OSD leads.
 func (o *OSD) TrashStatus() trash.Status { return o.expirer.Status() }
 
+// underHold reports whether a hold may refuse changes to a volume.
+func (o *OSD) underHold(pg uint32, vol objstore.VolumeID) (held bool) {
+	if len(o.Map().Holds) == 0 {
+		return false
+	}
+	err := reapStore{o}.View(pg, func(v volume.View) (err error) {
+		held, err = events{o: o}.TrashPolicy().Held(v, vol)
+		return err
+	})
+	return held || err != nil
+}
+
 // afterTrashChange does what the change's delta does not show to be due.
 func (o *OSD) afterTrashChange(pg uint32, c objstore.Change) error {
 	if _, ok := c.(objstore.DropVolume); ok {

@@ -42,6 +42,10 @@ var examples = map[string][]string{
 		"pillarbox image map /mail/images/vms/disk0",
 		"pillarbox image unmap /dev/loop0",
 	},
+	"pillarbox hold": {
+		"pillarbox hold set --keep 7y /mail/example.org",
+		"pillarbox hold export /mail/example.org/alice /srv/export",
+	},
 	"pillarbox trash": {
 		"pillarbox trash ls --headers /mail/example.org/alice",
 		"pillarbox trash restore --since 1h /mail/example.org/alice",

@@ -21,7 +21,7 @@ type category struct {
 // categories lists every visible top-level command in display order.
 func categories() []category {
 	return []category{
-		{"Mounts and mail", []string{"up", "mount", "umount", "reload", "import", "trash", "tier", "compression", "quota", "s3", "image"}},
+		{"Mounts and mail", []string{"up", "mount", "umount", "reload", "import", "trash", "hold", "tier", "compression", "quota", "s3", "image"}},
 		{"Monitoring", []string{"status", "health", "dashboard", "df", "usage", "stats", "where", "pg"}},
 		{"Cluster administration", []string{"init", "mon", "osd", "pool", "balancer", "set", "unset", "failover", "failback"}},
 		{"Access control", []string{"token", "join", "auth", "client", "audit"}},

@@ -153,7 +153,7 @@ var lostText = map[monrebuild.Item]string{
 	monrebuild.ClientList:   "the list of clients",
 	monrebuild.BackupMaxAge: "the maximum age of backups: set it again with 'pillarbox backup max-age'",
 	monrebuild.BackupTimes:  "the time of the last backup and the shipping lag, until their next report",
-	monrebuild.MapChanges:   "any later changes of the cluster map: check pools, flags, and the trash and tier rules",
+	monrebuild.MapChanges:   "any later changes of the cluster map: check pools, flags, holds, and the trash and tier rules",
 }
 
 func monRebuiltText(opt daemon.RebuildOptions, r *monrebuild.Result) string {

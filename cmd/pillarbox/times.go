@@ -15,7 +15,7 @@ func parseTime(flag, value string, now time.Time) (time.Time, error) {
 	if ago, ok := units.ParseSpan(value); ok {
 		return now.Add(-ago), nil
 	}
-	for _, layout := range []string{time.RFC3339, "2006-01-02T15:04:05", "2006-01-02T15:04", time.DateOnly} {
+	for _, layout := range timeLayouts {
 		switch t, err := time.ParseInLocation(layout, strings.Replace(value, " ", "T", 1), now.Location()); {
 		case err != nil || t.Unix() <= 0:
 		case t.After(now):
@@ -29,3 +29,5 @@ func parseTime(flag, value string, now time.Time) (time.Time, error) {
 
 // formatTime prints a time so that --at accepts it.
 func formatTime(t time.Time) string { return t.Local().Format("2006-01-02T15:04:05.000Z07:00") }
+
+var timeLayouts = []string{time.RFC3339, "2006-01-02T15:04:05", "2006-01-02T15:04", time.DateOnly}

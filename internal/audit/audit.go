@@ -13,6 +13,7 @@ const (
 	Reload       Command = "reload"
 	TrashRestore Command = "trash restore"
 	TrashPurge   Command = "trash purge"
+	HoldExport   Command = "hold export"
 	ImageCreate  Command = "image create"
 	ImageClone   Command = "image clone"
 	ImageResize  Command = "image resize"

@@ -51,6 +51,9 @@ func apply(v View, c objstore.Change, now int64, policy TrashPolicy) (*tx, objst
 		return nil, objstore.Result{}, err
 	}
 	t.policy = policy
+	if err := t.enforceHolds(c); err != nil {
+		return nil, objstore.Result{}, err
+	}
 	var res objstore.Result
 	switch c := c.(type) {
 	case objstore.Create:

@@ -107,11 +107,17 @@ func (t *tx) link(c objstore.Link) (res objstore.Result, err error) {
 	case in.Nlink == 0:
 		t.del(t.inoKey(kOrphan, in.Ino))
 	}
+	if _, err = t.holdName(parent, c.Name, in.Ino); err != nil {
+		return res, err
+	}
 	in.Nlink++
 	t.changed(in)
 	if c.Over == 0 {
 		t.addEntry(parent.Ino, c.Name, in.Ino, in.Mode&objstore.ModeType)
 	} else {
+		if err = t.holdReplaced(parent, c.Name, old); err != nil {
+			return res, err
+		}
 		if res, err = t.unname(old, 0); err != nil {
 			return res, err
 		}

@@ -86,6 +86,7 @@ type inode struct {
 	dirty  bool
 	gone   bool // to be deleted instead of written
 
+	message   bool          // a hold on its account protects it, under any name
 	trashRefs uint32        // trash entries that refer to it
 	counted   trashCounters // its trashShare when it was read
 }
@@ -95,6 +96,7 @@ const (
 	flagXattr     = 1
 	flagShared    = 2
 	flagTrash     = 4 // the number of trash entries follows the flags
+	flagMessage   = 8
 )
 
 func (in *inode) maxLen() int {
@@ -112,6 +114,9 @@ func (in *inode) appendTo(b []byte) []byte {
 	}
 	if in.shared {
 		flags |= flagShared
+	}
+	if in.message {
+		flags |= flagMessage
 	}
 	if in.trashRefs == 0 {
 		b = append(b, recordV1, flags)
@@ -149,6 +154,7 @@ func decodeInode(in *inode, ino objstore.Ino, key, val []byte) error {
 	*in = inode{}
 	in.Ino = ino
 	in.HasXattr, in.shared = flags&flagXattr != 0, flags&flagShared != 0
+	in.message = flags&flagMessage != 0
 	if flags&flagTrash != 0 {
 		in.trashRefs = r.uvarint32()
 	}
@@ -164,7 +170,7 @@ func decodeInode(in *inode, ino objstore.Ino, key, val []byte) error {
 	case objstore.ModeRegular:
 		in.raw, r.b = r.b, nil
 	}
-	if r.bad || ver != recordV1 || flags > flagXattr|flagShared|flagTrash || len(r.b) != 0 || !validType(in.Mode) || in.Size > objstore.MaxFileSize {
+	if r.bad || ver != recordV1 || flags > flagXattr|flagShared|flagTrash|flagMessage || len(r.b) != 0 || !validType(in.Mode) || in.Size > objstore.MaxFileSize {
 		return corrupt(key, "bad inode record")
 	}
 	in.counted = in.trashShare()

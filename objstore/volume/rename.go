@@ -28,6 +28,9 @@ func (t *tx) rename(c objstore.Rename) (res objstore.Result, err error) {
 		}
 		return res, nil
 	}
+	if err = t.holdRename(m); err != nil {
+		return res, err
+	}
 	if c.Exchange {
 		return t.exchange(m)
 	}

@@ -4,15 +4,19 @@ import "pillarbox/objstore"
 
 // TrashPolicy decides whether removed names go to the trash. With the zero value none
 // does. A policy affects neither a change's result nor the volume's next number, so
-// Foresee needs none.
+// Foresee needs none. A hold can refuse a change, so held accounts are not delegated.
 type TrashPolicy struct {
 	Rules objstore.TrashRules
 	Now   int64 // the leader's time; a change's own time may come from a client
+
+	Holds  objstore.Holds
+	Cutoff objstore.Cutoff // measures the age of holds and entries
 }
 
 // trashName records the removal of a name if the policy keeps it. It must precede unname.
 func (t *tx) trashName(dir *inode, name string, e dirent) error {
-	if len(t.policy.Rules) == 0 {
+	held := t.held || t.id == objstore.RootVolume && e.isDir() && t.policy.covers(e.ino, dir.Ino)
+	if len(t.policy.Rules) == 0 && !held {
 		return nil
 	}
 	var in *inode // nil for an account
@@ -28,7 +32,7 @@ func (t *tx) trashName(dir *inode, name string, e dirent) error {
 			return err
 		}
 	}
-	if on, err := t.trashEnabled(e.isDir()); err != nil || !on {
+	if on, err := t.trashEnabled(e.isDir()); err != nil || !on && !held {
 		return err
 	}
 	// Two names of an inode may go at the same reading of the clock.
@@ -104,6 +108,9 @@ func (t *tx) removeFromTrash(id objstore.TrashID, left *int) (done bool, err err
 	key := appendTrashKey(t.grab(trashKeyLen), t.id, id)
 	val, err := t.v.Get(key)
 	if err != nil || val == nil {
+		return true, err
+	}
+	if held, err := t.retained(key, val); err != nil || held {
 		return true, err
 	}
 	if *left <= 0 {

@@ -15,6 +15,9 @@ func IsDeletionName(name string) bool { return strings.HasPrefix(name, "..DOVECO
 
 // worthKeeping reports whether the trash should record the unlink of a file.
 func (t *tx) worthKeeping(dir *inode, name string, in *inode) (bool, error) {
+	if held, err := t.holdName(dir, name, in.Ino); err != nil || held && in.Nlink == 1 {
+		return true, err
+	}
 	typ := in.Mode & objstore.ModeType
 	if typ != objstore.ModeRegular && typ != objstore.ModeSymlink || t.wasMoved(name, in) || isTemporaryName(name) {
 		return false, nil

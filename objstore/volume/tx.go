@@ -14,6 +14,7 @@ type tx struct {
 	id  objstore.VolumeID
 
 	policy TrashPolicy
+	held   bool // the volume is an account under a hold
 
 	vol      volRecord
 	volDirty bool

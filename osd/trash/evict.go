@@ -36,7 +36,9 @@ func (e *Expirer) Evict(ctx context.Context) (evicted bool) {
 	}
 	e.refresh(ctx)
 	byAge := func(a, b located) int { return cmp.Compare(a.OldestFile, b.OldestFile) }
-	queue, _ := e.find(func(l located) bool { return l.OldestFile != 0 })
+	holds := e.store.Map().Holds
+	evictable := func(l located) bool { return l.OldestFile != 0 && l.OldestFile <= e.released(holds, l) }
+	queue, _ := e.find(evictable)
 	slices.SortFunc(queue, byAge)
 	var freed uint64
 	var newest int64
@@ -45,6 +47,8 @@ func (e *Expirer) Evict(ctx context.Context) (evicted bool) {
 		if queue = queue[1:]; len(queue) > 0 {
 			last = queue[0].OldestFile
 		}
+		holds = e.store.Map().Holds
+		last = min(last, e.released(holds, l))
 		err := e.remove(ctx, l, func(entry objstore.TrashEntry) verdict {
 			switch {
 			case entry.Deleted > last || freed >= step:
@@ -64,7 +68,7 @@ func (e *Expirer) Evict(ctx context.Context) (evicted bool) {
 			e.report(ctx, "cannot evict trash", err)
 			continue
 		}
-		if evicted = newest != 0; l.OldestFile != 0 {
+		if evicted = newest != 0; evictable(l) {
 			i, _ := slices.BinarySearchFunc(queue, l, byAge)
 			queue = slices.Insert(queue, i, l)
 		}

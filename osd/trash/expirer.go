@@ -64,12 +64,13 @@ type Expirer struct {
 
 	refreshing simsync.Mutex // before a group's lock
 
-	mu       sync.Mutex // a leaf, but for the lock of ages
-	groups   map[uint32]*group
-	changed  map[objstore.VolumeID]struct{}
-	counted  bool // groups has all led groups
-	eviction Eviction
-	delay    time.Duration // see Status
+	mu        sync.Mutex // a leaf, but for the lock of ages
+	groups    map[uint32]*group
+	changed   map[objstore.VolumeID]struct{}
+	counted   bool // groups has all led groups
+	eviction  Eviction
+	delay     time.Duration // see Status
+	heldBytes uint64
 }
 
 // New returns an Expirer that trusts clock. It starts its work with Run.
@@ -84,9 +85,10 @@ func NewWithRetentionClock(store Store, clock clockwork.Clock, ages RetentionClo
 
 // Status describes the trash of the groups that an OSD leads.
 type Status struct {
-	Counted  bool // Bytes is known
-	Bytes    uint64
-	Eviction Eviction // zero unless there was one recently
+	Counted   bool // Bytes is known
+	Bytes     uint64
+	HeldBytes uint64   // the part of Bytes in held accounts
+	Eviction  Eviction // zero unless there was one recently
 
 	// Delay is how much longer than its retention an entry is kept at least, because a
 	// clock was wrong or the store was stopped. It is 0 for less than a day.
@@ -99,6 +101,7 @@ func (e *Expirer) Status() Status {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	s.Counted, s.Delay = s.Counted || e.counted, e.delay
+	s.HeldBytes = e.heldBytes
 	for _, g := range e.groups {
 		s.Bytes += g.bytes
 	}
@@ -145,7 +148,14 @@ func (e *Expirer) expire(ctx context.Context) int {
 		return cutoffs[r]
 	}
 	var delay time.Duration
+	var heldBytes uint64
+	holds := e.store.Map().Holds
 	due, total := e.find(func(l located) bool {
+		if last := e.released(holds, l); l.Entries > 0 && last != math.MaxInt64 {
+			if heldBytes += l.Bytes; l.Oldest > last {
+				return false
+			}
+		}
 		if l.Entries == 0 || l.Oldest <= cutoff(l) {
 			return true
 		}
@@ -155,11 +165,14 @@ func (e *Expirer) expire(ctx context.Context) int {
 		return false
 	})
 	e.noteDelay(delay)
+	e.mu.Lock()
+	e.heldBytes = heldBytes
+	e.mu.Unlock()
 	for _, l := range due {
 		// The account may have moved to a domain with a longer retention.
 		var err error
 		if l.TrashSummary, err = e.summarize(l.pg, l.vol); err == nil {
-			last := cutoff(l)
+			last := min(cutoff(l), e.released(holds, l))
 			err = e.remove(ctx, l, func(entry objstore.TrashEntry) verdict {
 				if entry.Deleted > last {
 					return stop
@@ -170,6 +183,14 @@ func (e *Expirer) expire(ctx context.Context) int {
 		e.report(ctx, "cannot remove expired trash", err)
 	}
 	return total
+}
+
+// released returns the latest deletion time that an account's holds do not retain.
+func (e *Expirer) released(holds objstore.Holds, l located) int64 {
+	if l.vol == objstore.RootVolume {
+		return math.MaxInt64 // EmptyTrash leaves the entries of held directories
+	}
+	return holds.Covering(objstore.VolumeRoot(l.vol), l.Domain).Released(e.ages.Cutoff)
 }
 
 // cutoff returns the latest deletion time that has expired.

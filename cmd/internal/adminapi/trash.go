@@ -37,6 +37,7 @@ var (
 // TrashSettings are the trash rules and what is needed to change them.
 type TrashSettings struct {
 	Rules       objstore.TrashRules
+	Holds       objstore.Holds `json:",omitempty"`
 	FSID        string
 	VolumeDepth int
 	SingleNode  bool // for older commands
@@ -44,7 +45,7 @@ type TrashSettings struct {
 
 // TrashSettingsOf returns what a cluster map says about the trash.
 func TrashSettingsOf(cm *objstore.Map) TrashSettings {
-	return TrashSettings{Rules: cm.Trash, FSID: cm.FSID, VolumeDepth: cm.VolumeDepth}
+	return TrashSettings{Rules: cm.Trash, Holds: cm.Holds, FSID: cm.FSID, VolumeDepth: cm.VolumeDepth}
 }
 
 // TrashRequest asks for the page of a volume's trash that follows an entry.

@@ -3,6 +3,7 @@ package node
 import (
 	"context"
 	"errors"
+	"strings"
 
 	"pillarbox/cachefs"
 	"pillarbox/cmd/internal/adminapi"
@@ -110,7 +111,7 @@ func (s *Store) copyXattrs(ctx context.Context, from, to objstore.Ino) error {
 		return err
 	}
 	for _, name := range names {
-		if name == seal.KeyAttr {
+		if name == seal.KeyAttr || strings.HasPrefix(name, objstore.OldKeyAttrPrefix) {
 			continue
 		}
 		value, err := s.Client.GetXattr(ctx, from, name)

@@ -33,7 +33,7 @@ type poolPlan struct {
 }
 
 func (plan poolPlan) settings(ctx context.Context, from, to *objstore.Map) (*moncmd.SiteSettings, error) {
-	s := &moncmd.SiteSettings{Rules: from.Rules, Trash: from.Trash, Tier: from.Tier, Compression: from.Compression}
+	s := &moncmd.SiteSettings{Rules: from.Rules, Trash: from.Trash, Holds: from.Holds, Tier: from.Tier, Compression: from.Compression}
 	var errs []error
 	for _, source := range from.Pools {
 		p, err := plan.pool(ctx, source, to)

@@ -2,8 +2,11 @@ package trash
 
 import (
 	"context"
+	"fmt"
+	"maps"
 
 	"pillarbox/internal/audit"
+	"pillarbox/objstore"
 )
 
 // Purged counts the files that Purge removed.
@@ -15,6 +18,7 @@ type Purged struct {
 // Purge removes the entries at or below the path from the trash. A removed account
 // goes with its last entry, and so does its key.
 func (m *Mount) Purge(ctx context.Context, p Period, dryRun bool) (total Purged, _ error) {
+	held := 0
 	err := m.eachTree(ctx, func(t *tree) error {
 		gone := removal{}
 		for _, f := range t.files {
@@ -34,10 +38,37 @@ func (m *Mount) Purge(ctx context.Context, p Period, dryRun bool) (total Purged,
 		if dryRun {
 			return nil
 		}
-		return gone.commit(ctx, m)
+		asked := maps.Clone(gone)
+		if err := gone.commit(ctx, m); err != nil {
+			return err
+		}
+		n, err := asked.remaining(ctx, m)
+		held += n
+		return err
 	})
+	if err == nil && held > 0 {
+		err = fmt.Errorf("a hold keeps deleted mail at %q (entries: %d); see 'pillarbox hold ls'", m.Path, held)
+	}
 	if !dryRun {
 		m.record(ctx, audit.TrashPurge, p, total.Files, err)
 	}
 	return total, err
+}
+
+// remaining counts the entries that are still in the trash.
+func (r removal) remaining(ctx context.Context, m *Mount) (n int, _ error) {
+	for vol, ids := range r {
+		entries, err := m.entries(ctx, vol)
+		if err != nil {
+			return 0, err
+		}
+		left := map[objstore.TrashID]int{}
+		for _, e := range entries {
+			left[e.TrashID] = 1
+		}
+		for _, id := range ids {
+			n += left[id]
+		}
+	}
+	return n, nil
 }

@@ -85,6 +85,7 @@ func Report(ctx context.Context, o *osd.OSD) mon.Report {
 	}
 	trash := o.TrashStatus()
 	r.Trash = mon.TrashReport{Counting: !trash.Counted, Bytes: trash.Bytes, Evicted: trash.Eviction.Time, EvictedThrough: trash.Eviction.Deleted}
+	r.Trash.HeldBytes = trash.HeldBytes
 	r.Trash.DelaySeconds = int64(trash.Delay.Seconds())
 	last, p := o.ScrubState()
 	r.Scrub = &mon.ScrubReport{Ended: last.Ended, Skipped: len(last.Skipped), Lost: st.LostChunks, Unrepaired: terminal.Escape(st.Unrepaired)}

@@ -53,6 +53,7 @@ var remedies = map[string]string{
 	"POOL_VERSIONED":        "Turn the bucket's versioning off, or expire old versions and set `allow_versioning` in the pool file.",
 	"SERVICE_DOWN":          "Remove the cause that the detail names. The mount retries every 5 seconds and still serves mail.",
 	"SINGLE_COPY":           "Bring the other server back; it catches up by itself. Until then, do not stop the listed server, and run backups more often.",
+	"HOLD_SPACE_LOW":        "Add space. Held mail is never evicted.",
 	"TRASH_EVICTED":         "Add space, or shorten the retention with `pillarbox trash set`.",
 	"TRASH_EXPIRY_DELAYED":  "Check the clocks. If they are correct, wait, or run `pillarbox trash purge`.",
 }

@@ -30,6 +30,7 @@ type SiteSettings struct {
 	Pools       []objstore.Pool      `json:"pools"`
 	Rules       []objstore.PoolRule  `json:"rules"`
 	Trash       objstore.TrashRules  `json:"trash"`
+	Holds       objstore.Holds       `json:"holds,omitempty"`
 	Tier        objstore.TierRules   `json:"tier"`
 	Compression objstore.Compression `json:"compression"`
 }

@@ -42,6 +42,9 @@ var (
 	PoolRuleRemove = returning[mon.Changed](moncmd.PoolRuleRemove)
 	TrashSet       = returning[mon.Changed](moncmd.TrashSet)
 	TrashUnset     = returning[mon.Changed](moncmd.TrashUnset)
+	HoldSet        = returning[mon.Changed](moncmd.HoldSet)
+	HoldLock       = returning[mon.Changed](moncmd.HoldLock)
+	HoldRemove     = returning[mon.Changed](moncmd.HoldRemove)
 	TierSet        = returning[mon.Changed](moncmd.TierSet)
 	TierUnset      = returning[mon.Changed](moncmd.TierUnset)
 

@@ -1,0 +1,134 @@
+package admin
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"pillarbox/internal/fusefs/mountpoint"
+	"pillarbox/internal/fusefs/trash"
+	"pillarbox/internal/mon/moncmd"
+	"pillarbox/internal/mon/monop"
+	"pillarbox/mon"
+	"pillarbox/objstore"
+)
+
+// Hold is a legal hold or a minimum retention.
+type Hold struct {
+	RulePlace
+	Seconds int64     `json:"keep_seconds"`
+	Until   time.Time `json:"until,omitzero"`
+	Locked  bool      `json:"locked"`
+}
+
+// Holds returns the holds above, at and below the selected path.
+func (s *Store) Holds(ctx context.Context) ([]Hold, error) {
+	v, err := s.trashView(ctx)
+	if err != nil {
+		return nil, err
+	}
+	list := []Hold{}
+	for _, h := range v.Holds {
+		shown := Hold{Seconds: h.Seconds, Locked: h.Locked}
+		if shown.RulePlace, err = v.at.locate(ctx, RulePlace{Dir: h.Dir, Path: h.Path}); err != nil {
+			return nil, err
+		}
+		if h.Until != 0 {
+			shown.Until = time.Unix(h.Until, 0)
+		}
+		if mountpoint.Within(shown.Path, v.at.path) || mountpoint.Within(v.at.path, shown.Path) {
+			list = append(list, shown)
+		}
+	}
+	return list, nil
+}
+
+// SetHold holds the selected path. It returns when every leader enforces the hold.
+func (s *Store) SetHold(ctx context.Context, h Hold, force bool, progress func()) error {
+	v, err := s.trashView(ctx)
+	if err != nil {
+		return err
+	}
+	if err := v.at.checkRuleTarget(v.VolumeDepth); err != nil {
+		return err
+	}
+	m, err := OpenTrash(v.at.path)
+	if err != nil {
+		return err
+	}
+	defer m.Close()
+	req := moncmd.Hold{Dir: v.at.dirs[0], Path: v.at.inStore(), Above: v.at.dirs[1:], Seconds: h.Seconds, Until: max(0, h.Until.Unix()), Force: force}
+	done, err := monop.HoldSet.Call(ctx, s.Command, req)
+	if err != nil {
+		return err
+	}
+	var uncovered []string
+	if err = s.awaitOSDEpoch(ctx, done.Epoch); err == nil {
+		uncovered, err = m.MarkHeld(ctx, progress)
+	}
+	switch {
+	case err != nil:
+		return fmt.Errorf("the hold is set, but does not protect all mail yet; repeat the command: %w", err)
+	case len(uncovered) > 0:
+		return fmt.Errorf("the hold is set, but cannot protect mbox, mdbox or mail outside accounts, such as %q (files: %d); --lock was not applied", uncovered[0], len(uncovered))
+	case h.Locked:
+		_, err = monop.HoldLock.Call(ctx, s.Command, moncmd.RuleDir{Dir: req.Dir})
+	}
+	return err
+}
+
+// awaitOSDEpoch waits until every OSD that is up has the map of an epoch.
+func (s *Store) awaitOSDEpoch(ctx context.Context, epoch uint64) error {
+	ctx, cancel := context.WithTimeout(ctx, time.Minute)
+	defer cancel()
+	for {
+		st, err := s.Status(ctx)
+		if err != nil {
+			return err
+		}
+		i := slices.IndexFunc(st.OSDs, func(o mon.OSDStatus) bool { return o.Up && (o.Report == nil || o.Report.Epoch < epoch) })
+		if i < 0 {
+			return nil
+		}
+		select {
+		case <-time.After(200 * time.Millisecond):
+		case <-ctx.Done():
+			return fmt.Errorf("osd.%d has not confirmed the change: %w", st.OSDs[i].ID, ctx.Err())
+		}
+	}
+}
+
+// RemoveHold removes the hold of the selected path.
+func (s *Store) RemoveHold(ctx context.Context) error {
+	at, err := s.place()
+	if err != nil {
+		return err
+	}
+	holds, err := s.Holds(ctx)
+	if err != nil {
+		return err
+	}
+	i := slices.IndexFunc(holds, func(h Hold) bool { return h.Dir == at.dirs[0] })
+	if i < 0 {
+		i = slices.IndexFunc(holds, func(h Hold) bool { return h.Path == at.path })
+	}
+	if i < 0 {
+		return fmt.Errorf("%s has no hold of its own: %w", at.path, objstore.NotFound)
+	}
+	done, err := monop.HoldRemove.Call(ctx, s.Command, moncmd.RuleDir{Dir: holds[i].Dir})
+	if err != nil {
+		return err
+	}
+	return s.awaitOSDEpoch(ctx, done.Epoch)
+}
+
+// ExportHold copies the live and deleted mail of the selected path into a new directory.
+func (s *Store) ExportHold(ctx context.Context, dir string, progress func()) (trash.Exported, error) {
+	m, err := OpenTrash(s.sel.Path)
+	if err != nil {
+		return trash.Exported{}, err
+	}
+	defer m.Close()
+	return m.Export(ctx, dir, progress)
+}

@@ -1,0 +1,130 @@
+package main
+
+import (
+	"fmt"
+	"io"
+	"strconv"
+	"strings"
+	"text/tabwriter"
+	"time"
+
+	"github.com/urfave/cli/v2"
+
+	"pillarbox/cmd/internal/admin"
+	"pillarbox/cmd/internal/units"
+	"pillarbox/internal/fusefs/trash"
+	"pillarbox/objstore"
+)
+
+func holdCommand() *cli.Command {
+	return &cli.Command{
+		Name: "hold", Usage: "protect mail from removal and change, and export it",
+		Subcommands: []*cli.Command{
+			{
+				Name: "set", Usage: "set or change the hold of a domain or an account", ArgsUsage: "PATH",
+				Flags: adminFlags(forceFlag(),
+					&cli.StringFlag{Name: "keep", Usage: "keep mail for this `DURATION` after its deletion, such as 90d or 7y"},
+					&cli.StringFlag{Name: "until", Usage: "keep all mail until `TIME`, such as 2040-01-31"},
+					&cli.BoolFlag{Name: "lock", Usage: "allow only extensions of the hold; this is irreversible"}),
+				Action: withRules(setHold, "PATH"),
+			},
+			{Name: "ls", Usage: "list the holds above, at and below a path", ArgsUsage: "[PATH]", Flags: reportFlags(), Action: withRules(listHolds)},
+			{
+				Name: "rm", Usage: "remove a hold that is not locked", ArgsUsage: "PATH",
+				Flags:  adminFlags(&cli.BoolFlag{Name: "yes", Usage: "confirm that deleted mail may expire at once"}),
+				Action: withRules(removeHold, "PATH"),
+			},
+			{
+				Name: "export", Usage: "copy live and deleted mail into a new directory, with hashes", ArgsUsage: "PATH DIR",
+				Flags: adminFlags(), Action: withRules(exportHold, "PATH", "DIR"),
+			},
+		},
+	}
+}
+
+func parseHold(c *cli.Context) (h admin.Hold, err error) {
+	if h.Locked = c.Bool("lock"); !c.IsSet("keep") && !c.IsSet("until") {
+		return h, usageError("give --keep or --until")
+	}
+	if value := c.String("keep"); c.IsSet("keep") {
+		keep, ok := units.ParseSpan(value)
+		if years, err := strconv.ParseUint(strings.TrimSuffix(value, "y"), 10, 8); err == nil && strings.HasSuffix(value, "y") {
+			keep, ok = time.Duration(years*365+(years+3)/4)*24*time.Hour, true // with every possible leap day
+		}
+		if !ok || keep < time.Second || keep > objstore.MaxTrashRetention {
+			return h, usageError("--keep %q: must be a duration from 1s to 99y, such as 90d or 7y", value)
+		}
+		h.Seconds = int64(keep / time.Second)
+	}
+	if !c.IsSet("until") {
+		return h, nil
+	}
+	for _, layout := range timeLayouts {
+		if h.Until, err = time.ParseInLocation(layout, strings.Replace(c.String("until"), " ", "T", 1), time.Local); err == nil && h.Until.After(time.Now()) {
+			return h, nil
+		}
+	}
+	return h, usageError("--until %q: must be a future time, such as 2040-01-31", c.String("until"))
+}
+
+// countingFiles shows how many files run has visited.
+func countingFiles(label string, run func(visited func()) error) error {
+	bar, files := newBar(label), int64(0)
+	defer bar.close()
+	return run(func() { files++; bar.show(label, files, 0) })
+}
+
+func setHold(c *cli.Context, s *admin.Store) error {
+	h, err := parseHold(c)
+	if err != nil {
+		return err
+	}
+	if err := countingFiles("protecting", func(visited func()) error { return s.SetHold(c.Context, h, c.Bool("force"), visited) }); err != nil {
+		return err
+	}
+	return listHolds(c, s)
+}
+
+func listHolds(c *cli.Context, s *admin.Store) error {
+	holds, err := s.Holds(c.Context)
+	if err != nil {
+		return err
+	}
+	return show(c, holds, func(w io.Writer) error {
+		t := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
+		_, _ = fmt.Fprintln(t, "KEEP\tUNTIL\tLOCKED\tSET ON")
+		for _, h := range holds {
+			until := "-"
+			if !h.Until.IsZero() {
+				until = h.Until.Format(time.RFC3339)
+			}
+			_, _ = fmt.Fprintf(t, "%s\t%s\t%t\t%s\n", units.Retention(time.Duration(h.Seconds)*time.Second), until, h.Locked, rulePath(h.RulePlace))
+		}
+		return t.Flush()
+	})
+}
+
+func removeHold(c *cli.Context, s *admin.Store) error {
+	if !c.Bool("yes") {
+		return usageError("without the hold, deleted mail may expire at once; add --yes to confirm")
+	}
+	if err := s.RemoveHold(c.Context); err != nil {
+		return err
+	}
+	return listHolds(c, s)
+}
+
+func exportHold(c *cli.Context, s *admin.Store) error {
+	var done trash.Exported
+	err := countingFiles("exporting", func(visited func()) (err error) {
+		done, err = s.ExportHold(c.Context, c.Args().Get(1), visited)
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	return show(c, done, func(w io.Writer) error {
+		_, err := fmt.Fprintf(w, "live files: %d; deleted files: %d\n", done.Live, done.Deleted)
+		return err
+	})
+}

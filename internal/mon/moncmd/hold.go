@@ -1,0 +1,30 @@
+package moncmd
+
+import "pillarbox/objstore"
+
+// The commands of holds.
+var (
+	HoldSet    = declare[Hold](Spec{Name: "hold set"}).checked(checkHold)
+	HoldLock   = declare[RuleDir](Spec{Name: "hold lock"})
+	HoldRemove = declare[RuleDir](Spec{Name: "hold rm"})
+)
+
+// Hold sets a hold; see objstore.Hold. Seconds and Until keep their values if they are 0.
+type Hold struct {
+	Dir            objstore.Ino
+	Path           string
+	Seconds, Until int64
+	Above          []objstore.Ino
+	Force          bool
+}
+
+func (h *Hold) params() []param {
+	return []param{arg(&h.Dir, inode), arg(&h.Path, text), arg(&h.Seconds, seconds), arg(&h.Until, seconds), list(&h.Above, inode), force(&h.Force)}
+}
+
+func checkHold(h *Hold, args []string, err error) error {
+	if err != nil || !isDirectory(h.Dir, h.Path) {
+		return invalid("hold %q", args)
+	}
+	return nil
+}

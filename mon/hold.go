@@ -1,0 +1,72 @@
+package mon
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/dustin/go-humanize"
+
+	"pillarbox/internal/mon/moncmd"
+	"pillarbox/objstore"
+)
+
+func lockedHold(h objstore.Hold) error {
+	return fmt.Errorf("the hold on %q is locked and can only be extended: %w", h.Path, objstore.NotPermitted)
+}
+
+func holdIndex(cm *objstore.Map, dir objstore.Ino) int {
+	return slices.IndexFunc(cm.Holds, func(h objstore.Hold) bool { return h.Dir == dir })
+}
+
+func (m *Monitor) cmdHoldSet(ctx context.Context, req moncmd.Hold) (Changed, error) {
+	return m.change(ctx, req.Force, func(cm *objstore.Map) error {
+		old := objstore.Hold{Dir: req.Dir, Since: time.Now().Unix()}
+		if i := holdIndex(cm, req.Dir); i >= 0 {
+			old = cm.Holds[i]
+		}
+		h := old
+		h.Path, h.Above, h.Seconds, h.Until = req.Path, req.Above, cmp.Or(req.Seconds, old.Seconds), cmp.Or(req.Until, old.Until)
+		if old.Locked && (h.Seconds < old.Seconds || h.Until < old.Until) {
+			return lockedHold(old)
+		}
+		cm.Holds.Set(h)
+		return nil
+	})
+}
+
+func (m *Monitor) cmdHoldLock(ctx context.Context, req moncmd.RuleDir) (Changed, error) {
+	return m.change(ctx, req.Force, func(cm *objstore.Map) error {
+		i := holdIndex(cm, req.Dir)
+		if i < 0 {
+			return fmt.Errorf("directory %v has no hold: %w", req.Dir, objstore.NotFound)
+		}
+		cm.Holds[i].Locked = true
+		return nil
+	})
+}
+
+func (m *Monitor) cmdHoldRemove(ctx context.Context, req moncmd.RuleDir) (Changed, error) {
+	return m.change(ctx, req.Force, func(cm *objstore.Map) error {
+		if i := holdIndex(cm, req.Dir); i >= 0 {
+			if cm.Holds[i].Locked {
+				return lockedHold(cm.Holds[i])
+			}
+			cm.Holds = slices.Delete(cm.Holds, i, i+1)
+		}
+		return nil
+	})
+}
+
+func (st *Status) checkHolds() {
+	var detail []string
+	for _, o := range st.OSDs {
+		if r := o.Report; r != nil && r.Trash.HeldBytes > r.Free {
+			detail = append(detail, fmt.Sprintf("osd.%d leads held accounts with %s of deleted mail, and has %s free",
+				o.ID, humanize.IBytes(r.Trash.HeldBytes), humanize.IBytes(r.Free)))
+		}
+	}
+	st.note("HOLD_SPACE_LOW", HealthWarn, "deleted mail under a hold exceeds the free space (OSDs: %d)", detail)
+}
