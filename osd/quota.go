@@ -81,7 +81,7 @@ func (o *OSD) farFromQuota(ctx context.Context, pg uint32, vol objstore.VolumeID
 		return true
 	}
 	_, err := o.Quotas(ctx, pg, objstore.VolumeRoot(vol))
-	return err == nil && !o.nearQuota(pg, vol)
+	return err == nil && !o.nearQuota(pg, vol) && !o.underHold(pg, vol)
 }
 
 // endDelegationsNearQuota tells the client to send the next changes of such accounts to the leader.
@@ -90,7 +90,7 @@ func (o *OSD) endDelegationsNearQuota(pg uint32, list []objstore.Made, out []obj
 	for i, m := range list {
 		vol := m.Change.Volume()
 		if _, known := near[vol]; !known {
-			near[vol] = o.nearQuota(pg, vol)
+			near[vol] = o.nearQuota(pg, vol) || o.underHold(pg, vol)
 		}
 		if near[vol] {
 			out[i].Next = 0

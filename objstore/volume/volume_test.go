@@ -20,6 +20,7 @@ type store struct {
 	now int64
 
 	trash objstore.TrashRules
+	holds objstore.Holds
 }
 
 const startTime = 1_000_000
@@ -35,7 +36,7 @@ func newStore(t testing.TB, vols ...objstore.VolumeID) *store {
 func (s *store) apply(c objstore.Change) (objstore.Result, error) {
 	s.t.Helper()
 	foreseen := s.foresee(c)
-	d, res, err := ApplyWithTrash(&s.v, c, s.now, TrashPolicy{s.trash, s.now})
+	d, res, err := ApplyWithTrash(&s.v, c, s.now, TrashPolicy{Rules: s.trash, Now: s.now, Holds: s.holds})
 	defer func() { foreseen.compare(s.t, &s.v, c, res, err) }()
 	if err != nil {
 		if d != nil || !reflect.DeepEqual(res, objstore.Result{}) {
@@ -332,7 +333,7 @@ func BenchmarkDeliver(b *testing.B) {
 	root := objstore.VolumeRoot(1)
 	tmp, fresh, cur := s.dir(root, "tmp"), s.dir(root, "new"), s.dir(root, "cur")
 	step := func(c objstore.Change) {
-		d, _, err := ApplyWithTrash(&s.v, c, s.now, TrashPolicy{s.trash, s.now})
+		d, _, err := ApplyWithTrash(&s.v, c, s.now, TrashPolicy{Rules: s.trash, Now: s.now, Holds: s.holds})
 		if err != nil {
 			b.Fatal(err)
 		}
