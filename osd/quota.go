@@ -77,11 +77,14 @@ func (o *OSD) nearQuota(pg uint32, vol objstore.VolumeID) bool {
 
 // farFromQuota is the opposite of nearQuota for an account whose domain this OSD may not have read yet.
 func (o *OSD) farFromQuota(ctx context.Context, pg uint32, vol objstore.VolumeID) bool {
+	if o.underHold(pg, vol) {
+		return false // a hold rules out a delegation too
+	}
 	if !o.quotasApply(vol) {
 		return true
 	}
 	_, err := o.Quotas(ctx, pg, objstore.VolumeRoot(vol))
-	return err == nil && !o.nearQuota(pg, vol) && !o.underHold(pg, vol)
+	return err == nil && !o.nearQuota(pg, vol)
 }
 
 // endDelegationsNearQuota tells the client to send the next changes of such accounts to the leader.

@@ -18,6 +18,7 @@ import (
 type trashSite struct {
 	*site
 	keys string
+	conf string // a cluster's admin credentials
 }
 
 func newTrashSite(t *testing.T, clustered bool) trashSite {
@@ -30,6 +31,7 @@ func newTrashSite(t *testing.T, clustered bool) trashSite {
 		return s
 	}
 	c := harness.StartCluster(t)
+	s.conf = c.Conf
 	c.Join("mx", base+"/client")
 	harness.Start(t, harness.Options{Conf: base + "/client", Mount: s.mail, Args: s.args})
 	return s
