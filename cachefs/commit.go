@@ -37,7 +37,7 @@ func (f *file) flush(ctx context.Context, p objstore.Promise) error {
 }
 
 // flushLocked commits what is dirty and says whether there was anything. After
-// an error all of it is dirty again, unless that is Fenced: then it is given up.
+// an error all of it is dirty again, unless that is Fenced or NotPermitted: then it is given up.
 // Under commitMu.
 func (f *file) flushLocked(ctx context.Context, p objstore.Promise) (did bool, err error) {
 	ctx = f.pin(ctx)
@@ -83,7 +83,7 @@ func (f *file) flushLocked(ctx context.Context, p objstore.Promise) (did bool, e
 	}
 	f.csize = csize
 	if err != nil {
-		if errors.Is(err, objstore.Fenced) {
+		if errors.Is(err, objstore.Fenced) || errors.Is(err, objstore.NotPermitted) { // readers must not see what a hold refused
 			rare.Hit(rare.WritesDiscarded)
 			f.giveUp()
 		} else {

@@ -72,7 +72,7 @@ func testHold(t *testing.T, s trashSite, admin ...string) {
 	d.doveadm(t, "expunge", "-u", user, "mailbox", "INBOX", "1:3")
 	d.wants(t, user, map[string]int{"INBOX": 1})
 	hold(false, "live files", "export", home, s.base+"/export")
-	must(t, 0, "sh", "-c", `cd "$0" && sha256sum -c SHA256SUMS && test $(grep -c /cur/ SHA256SUMS) = 4`, s.base+"/export")
+	must(t, 0, "sh", "-c", `cd "$0" && sha256sum -c SHA256SUMS && test $(grep -c -e /cur/ -e /new/ SHA256SUMS) = 4`, s.base+"/export")
 	harness.Run(t, "trash", "restore", home+"/Maildir")
 	wantOutput(t, false, "files restored: 0", "trash", "restore", home+"/Maildir")
 	d.wants(t, user, map[string]int{"INBOX": 4})
@@ -83,5 +83,5 @@ func testHold(t *testing.T, s trashSite, admin ...string) {
 	wantOutput(t, false, "", append([]string{"trash", "set", "--yes", s.mail, "off"}, admin...)...)
 	wantOutput(t, true, "a hold keeps", "trash", "purge", "--yes", domain)
 	hold(false, "live files: 0", "export", home, s.base+"/removed")
-	must(t, 0, "sh", "-c", `test $(grep -c /cur/ "$0") = 7`, s.base+"/removed/SHA256SUMS")
+	must(t, 0, "sh", "-c", `test $(grep -c -e /cur/ -e /new/ "$0") = 7`, s.base+"/removed/SHA256SUMS")
 }
