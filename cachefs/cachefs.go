@@ -37,6 +37,8 @@ type FS struct {
 	forgets atomic.Bool // Forget will be called
 
 	commits, commitExtents, commitBytes atomic.Uint64
+
+	refused sync.Map // inodes whose pages in the kernel may contain a refused write
 }
 
 // New starts an FS over a store. Close it to flush what it buffers.

@@ -83,7 +83,11 @@ func (f *file) flushLocked(ctx context.Context, p objstore.Promise) (did bool, e
 	}
 	f.csize = csize
 	if err != nil {
-		if errors.Is(err, objstore.Fenced) || errors.Is(err, objstore.NotPermitted) { // readers must not see what a hold refused
+		refused := errors.Is(err, objstore.NotPermitted) // readers must not see what a hold refused
+		if refused {
+			f.fs.refused.Store(f.ino, true)
+		}
+		if refused || errors.Is(err, objstore.Fenced) {
 			rare.Hit(rare.WritesDiscarded)
 			f.giveUp()
 		} else {

@@ -103,7 +103,10 @@ func (fs *FS) open(ctx context.Context, ino objstore.Ino, a *objstore.Attr) (*Ha
 
 // Unchanged says that what the kernel has of the file since it was last open is
 // still good.
-func (h *Handle) Unchanged() bool { return h.keep || h.f.fs.shared.kernel() == nil }
+func (h *Handle) Unchanged() bool {
+	_, refused := h.f.fs.refused.Load(h.f.ino)
+	return !refused && (h.keep || h.f.fs.shared.kernel() == nil)
+}
 
 // Ino is the inode the handle has open.
 func (h *Handle) Ino() objstore.Ino { return h.f.ino }
