@@ -92,6 +92,8 @@ var handlers = []handler{
 	handle(moncmd.TrashSet, (*Monitor).cmdTrashSet),
 	handle(moncmd.TrashUnset, (*Monitor).cmdTrashUnset),
 	handle(moncmd.HoldSet, (*Monitor).cmdHoldSet),
+	handle(moncmd.HoldList, (*Monitor).cmdHolds),
+	handle(moncmd.HoldExport, (*Monitor).cmdHolds),
 	handle(moncmd.HoldLock, (*Monitor).cmdHoldLock),
 	handle(moncmd.HoldRemove, (*Monitor).cmdHoldRemove),
 	handle(moncmd.TierSet, (*Monitor).cmdTierSet),

@@ -60,13 +60,28 @@ func (m *Monitor) cmdHoldRemove(ctx context.Context, req moncmd.RuleDir) (Change
 	})
 }
 
+func (m *Monitor) cmdHolds(ctx context.Context, _ moncmd.HoldPath) (objstore.Holds, error) {
+	cm, err := m.Map(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return cm.Holds, nil
+}
+
+// checkHolds also names OSDs that are filling up, because any of them may store held mail.
 func (st *Status) checkHolds() {
-	var detail []string
+	var held uint64
 	for _, o := range st.OSDs {
-		if r := o.Report; r != nil && r.Trash.HeldBytes > r.Free {
-			detail = append(detail, fmt.Sprintf("osd.%d leads held accounts with %s of deleted mail, and has %s free",
-				o.ID, humanize.IBytes(r.Trash.HeldBytes), humanize.IBytes(r.Free)))
+		if o.Report != nil {
+			held += o.Report.Trash.HeldBytes
 		}
 	}
-	st.note("HOLD_SPACE_LOW", HealthWarn, "deleted mail under a hold exceeds the free space (OSDs: %d)", detail)
+	var detail []string
+	for _, o := range st.OSDs {
+		if r := o.Report; r != nil && held > 0 && !o.Witness && (r.Trash.HeldBytes > r.Free || o.Full != "") {
+			detail = append(detail, fmt.Sprintf("osd.%d has %s free, and holds keep %s of deleted mail in the store",
+				o.ID, humanize.IBytes(r.Free), humanize.IBytes(held)))
+		}
+	}
+	st.note("HOLD_SPACE_LOW", HealthWarn, "space is low, and deleted mail under a hold cannot be evicted (OSDs: %d)", detail)
 }

@@ -4,16 +4,25 @@ import (
 	"fmt"
 	"math"
 	"slices"
+	"strings"
 	"time"
 )
 
 // Extended attributes of holds.
 const (
-	// HeldAttr marks a message that is older than its hold. Removing it does not clear the mark.
+	// HeldAttr is not stored. Setting it marks a message that is older than its hold, and
+	// fails outside a held account.
 	HeldAttr = "trusted.pillarbox.held"
 	// OldKeyAttrPrefix begins the names under which a held account keeps replaced wrapped keys.
 	OldKeyAttrPrefix = "trusted.pillarbox.oldkey."
+	// RestoredAttrPrefix and a deletion time mark a held trash entry that has been restored.
+	RestoredAttrPrefix = "trusted.pillarbox.restored."
 )
+
+// IsHoldAttr reports whether holds maintain an attribute. A copy of the file must not get it.
+func IsHoldAttr(name string) bool {
+	return strings.HasPrefix(name, OldKeyAttrPrefix) || strings.HasPrefix(name, RestoredAttrPrefix)
+}
 
 // Hold protects the mail of the store, a domain or an account from removal and change.
 type Hold struct {

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"context"
 	"fmt"
 	"io"
 	"strconv"
@@ -79,14 +80,17 @@ func setHold(c *cli.Context, s *admin.Store) error {
 	if err != nil {
 		return err
 	}
-	if err := countingFiles("protecting", func(visited func()) error { return s.SetHold(c.Context, h, c.Bool("force"), visited) }); err != nil {
+	notice := func(text string) error { return warn(c.App.ErrWriter, text) }
+	if err := countingFiles("protecting", func(visited func()) error { return s.SetHold(c.Context, h, c.Bool("force"), visited, notice) }); err != nil {
 		return err
 	}
-	return listHolds(c, s)
+	return showHolds(c, s.HoldsInMap)
 }
 
-func listHolds(c *cli.Context, s *admin.Store) error {
-	holds, err := s.Holds(c.Context)
+func listHolds(c *cli.Context, s *admin.Store) error { return showHolds(c, s.Holds) }
+
+func showHolds(c *cli.Context, list func(context.Context) ([]admin.Hold, error)) error {
+	holds, err := list(c.Context)
 	if err != nil {
 		return err
 	}
@@ -111,7 +115,7 @@ func removeHold(c *cli.Context, s *admin.Store) error {
 	if err := s.RemoveHold(c.Context); err != nil {
 		return err
 	}
-	return listHolds(c, s)
+	return showHolds(c, s.HoldsInMap)
 }
 
 func exportHold(c *cli.Context, s *admin.Store) error {

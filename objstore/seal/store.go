@@ -124,7 +124,7 @@ func (s *Store) volume(ctx context.Context, vol objstore.VolumeID) (*volume, err
 }
 
 func (s *Store) findKey(ctx context.Context, vol objstore.VolumeID) (*volume, error) {
-	value, err := s.Base.GetXattr(ctx, objstore.VolumeRoot(vol), KeyAttr)
+	value, err := s.GetXattr(ctx, objstore.VolumeRoot(vol), KeyAttr)
 	if errors.Is(err, objstore.NoAttr) {
 		return &volume{}, nil
 	}
@@ -365,7 +365,7 @@ func (s *Store) sealWrite(ctx context.Context, w objstore.Write) (objstore.Write
 // attributes would carry it elsewhere, where it means nothing.
 func (s *Store) ListXattr(ctx context.Context, ino objstore.Ino) ([]string, error) {
 	names, err := s.Base.ListXattr(ctx, ino)
-	return slices.DeleteFunc(names, func(n string) bool { return n == KeyAttr || n == MasterAttr }), err
+	return slices.DeleteFunc(names, func(n string) bool { return n == KeyAttr || n == MasterAttr || objstore.IsHoldAttr(n) }), err
 }
 
 // changeKey puts another value in the place of a volume's wrapped key: the same
@@ -375,7 +375,7 @@ func (s *Store) changeKey(ctx context.Context, c objstore.SetXattr) (objstore.Re
 		return objstore.Result{}, fmt.Errorf("set a key of inode %v, which is no volume's top directory: %w", c.Ino, objstore.NotPermitted)
 	}
 	vol := c.Ino.Volume()
-	old, err := s.Base.GetXattr(ctx, c.Ino, KeyAttr)
+	old, err := s.GetXattr(ctx, c.Ino, KeyAttr)
 	if errors.Is(err, objstore.NoAttr) {
 		return objstore.Result{}, fmt.Errorf("volume %d is not encrypted: %w", vol, objstore.NotPermitted)
 	}

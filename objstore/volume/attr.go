@@ -106,6 +106,14 @@ func (t *tx) setXattr(c objstore.SetXattr) (res objstore.Result, err error) {
 	if err != nil {
 		return res, err
 	}
+	if c.Name == objstore.HeldAttr {
+		return t.markHeld(in)
+	}
+	if c.Name == objstore.KeyAttr && in.HasXattr && !t.held {
+		if err = t.dropOldKeys(c.Ino); err != nil {
+			return res, err
+		}
+	}
 	if c.CreateOnly || c.ReplaceOnly {
 		val, err := t.v.Get(appendNameKey(t.scratch[:0], kXattr, c.Ino, c.Name))
 		switch {

@@ -67,7 +67,11 @@ func listingEdits(delta Delta) (edits []ListingEdit) {
 func Foresee(k Known, next uint64, c objstore.Change, now int64) (f Foreseen, err error) {
 	v := known{Known: k, next: next}
 	switch c := c.(type) {
-	case objstore.Create, objstore.Link, objstore.Remove, objstore.Rename, objstore.SetXattr:
+	case objstore.Create, objstore.Link, objstore.Remove, objstore.Rename:
+	case objstore.SetXattr:
+		if c.Name == objstore.HeldAttr {
+			return f, ErrUnknown
+		}
 	case objstore.Write:
 		v.extents = c.Ino
 	case objstore.SetAttr:

@@ -2,6 +2,7 @@ package volume
 
 import (
 	"bytes"
+	"cmp"
 	"crypto/sha256"
 	"fmt"
 	"slices"
@@ -10,10 +11,9 @@ import (
 	"pillarbox/objstore"
 )
 
-// keyAttr is seal.KeyAttr, whose package imports this one.
-const keyAttr = "trusted.pillarbox.key"
-
 var errHeld = fmt.Errorf("the account is under a hold: %w", objstore.NotPermitted)
+
+var messageDirs = []string{"cur", "new", "dbox-Mails"}
 
 // IsMessage reports whether a file in a directory of this name is a Maildir or sdbox message.
 func IsMessage(dir, name string) bool {
@@ -22,7 +22,7 @@ func IsMessage(dir, name string) bool {
 		return ok && isNumber(uid)
 	}
 	// With LAYOUT=fs, these may be folders that contain indexes.
-	return (dir == "cur" || dir == "new") && !strings.HasPrefix(name, "dovecot") && !isTemporaryName(name)
+	return (dir == "cur" || dir == "new") && !strings.HasPrefix(name, ".") && !strings.HasPrefix(name, "dovecot") && !isTemporaryName(name)
 }
 
 // Held reports whether an account is under a hold.
@@ -41,12 +41,26 @@ func (p TrashPolicy) covers(dir, parent objstore.Ino) bool {
 	return p.Holds.Covering(dir, parent).Active(p.Cutoff)
 }
 
+// pins reports whether a hold is set on a directory or below it. Such a directory keeps
+// its name, because a new directory of that name would have no hold.
+func (p TrashPolicy) pins(dir objstore.Ino) bool {
+	return slices.ContainsFunc(p.Holds, func(h objstore.Hold) bool {
+		return (h.Dir == dir || slices.Contains(h.Above, dir)) && objstore.Holds{h}.Active(p.Cutoff)
+	})
+}
+
 // enforceHolds refuses a change that would alter held mail or make it unreadable.
 func (t *tx) enforceHolds(c objstore.Change) (err error) {
 	if t.held, err = t.policy.Held(t.v, t.id); err != nil || !t.held {
 		return err
 	}
 	switch c := c.(type) {
+	case objstore.Create:
+		return t.holdCreate(c)
+	case objstore.SealVolume:
+		if !c.Undo && !t.vol.sealed && t.policy.pins(objstore.VolumeRoot(t.id)) {
+			return errHeld
+		}
 	case objstore.Write:
 		return t.refuseMessage(c.Ino)
 	case objstore.Share:
@@ -58,7 +72,7 @@ func (t *tx) enforceHolds(c objstore.Change) (err error) {
 	case objstore.SetXattr:
 		return t.holdXattr(c)
 	case objstore.RemoveXattr:
-		if c.Name == keyAttr || strings.HasPrefix(c.Name, objstore.OldKeyAttrPrefix) {
+		if c.Name == objstore.KeyAttr || strings.HasPrefix(c.Name, objstore.OldKeyAttrPrefix) {
 			return errHeld
 		}
 	case objstore.Reparent:
@@ -69,16 +83,32 @@ func (t *tx) enforceHolds(c objstore.Change) (err error) {
 		}
 	case objstore.Link, objstore.Remove, objstore.Rename, objstore.EmptyTrash:
 		// These consult the holds once they have found their inodes.
-	case objstore.Create, objstore.MoveChunk, objstore.Pack, objstore.Purge, objstore.FreeChunks, objstore.InitVolume,
-		objstore.ReserveVolume, objstore.AttachVolume, objstore.PendVolume, objstore.SealVolume, objstore.DropVolume:
+	case objstore.MoveChunk, objstore.Pack, objstore.Purge, objstore.FreeChunks, objstore.InitVolume,
+		objstore.ReserveVolume, objstore.AttachVolume, objstore.PendVolume, objstore.DropVolume:
 		// These preserve every file that has a name or a trash entry.
 	}
 	return nil
 }
 
+// holdCreate refuses to write a message in place: the leader cannot tell when it is complete.
+func (t *tx) holdCreate(c objstore.Create) error {
+	if c.Name == "" || c.Mode&objstore.ModeType != objstore.ModeRegular {
+		return nil
+	}
+	dir, err := t.openDir(c.Parent)
+	if err != nil {
+		return err
+	}
+	if is, err := t.isMessageName(dir, c.Name); err != nil || !is {
+		return err
+	}
+	return cmp.Or(t.free(c.Parent, c.Name), errHeld)
+}
+
+// refuseMessage lets an empty message receive its contents, which may follow its rename.
 func (t *tx) refuseMessage(ino objstore.Ino) error {
 	in, err := t.live(ino)
-	if err == nil && in.message {
+	if err == nil && in.message && in.Size > 0 {
 		return errHeld
 	}
 	return err
@@ -88,16 +118,10 @@ func (t *tx) holdXattr(c objstore.SetXattr) error {
 	switch {
 	case strings.HasPrefix(c.Name, objstore.OldKeyAttrPrefix):
 		return errHeld
-	case c.Name == objstore.HeldAttr:
-		in, err := t.live(c.Ino)
-		if err == nil {
-			in.markMessage()
-		}
-		return err
-	case c.Name != keyAttr:
+	case c.Name != objstore.KeyAttr:
 		return nil
 	}
-	old, err := t.v.Get(appendNameKey(nil, kXattr, c.Ino, keyAttr))
+	old, err := t.v.Get(appendNameKey(nil, kXattr, c.Ino, objstore.KeyAttr))
 	if err != nil || old == nil && t.vol.inodes == 1 { // a new account gets its key
 		return err
 	}
@@ -109,9 +133,25 @@ func (t *tx) holdXattr(c objstore.SetXattr) error {
 	return nil
 }
 
-// markMessage leaves out empty files, whose contents may be yet to come.
+// dropOldKeys removes the keys that an ended hold has kept, so that none outlives a destroyed key.
+func (t *tx) dropOldKeys(top objstore.Ino) error {
+	return t.v.Scan(appendNameKey(nil, kXattr, top, objstore.OldKeyAttrPrefix), nil, func(key, _ []byte) bool {
+		t.delCopy(key)
+		return true
+	})
+}
+
+// markHeld carries out objstore.HeldAttr. It keeps the ctime, which is Dovecot's save date.
+func (t *tx) markHeld(in *inode) (objstore.Result, error) {
+	if !t.held {
+		return objstore.Result{}, fmt.Errorf("the account is not under a hold: %w", objstore.NotPermitted)
+	}
+	in.markMessage()
+	return objstore.Result{Attr: in.Attr}, nil
+}
+
 func (in *inode) markMessage() {
-	if in.Mode&objstore.ModeType == objstore.ModeRegular && in.Size > 0 {
+	if in.Mode&objstore.ModeType == objstore.ModeRegular && !in.message {
 		in.message, in.dirty = true, true
 	}
 }
@@ -125,17 +165,26 @@ func (t *tx) holdName(dir *inode, name string, ino objstore.Ino) (bool, error) {
 	if err != nil {
 		return false, err
 	}
-	for _, dirName := range [...]string{"cur", "new", "dbox-Mails"} {
-		if in.message || !IsMessage(dirName, name) {
+	if in.message {
+		return true, nil
+	}
+	is, err := t.isMessageName(dir, name)
+	if is {
+		in.markMessage()
+	}
+	return in.message, err
+}
+
+func (t *tx) isMessageName(dir *inode, name string) (bool, error) {
+	for _, dirName := range messageDirs {
+		if !IsMessage(dirName, name) {
 			continue
 		}
-		if inside, err := t.hasPath(dir, dirName); err != nil {
-			return false, err
-		} else if inside {
-			in.markMessage()
+		if inside, err := t.hasPath(dir, dirName); err != nil || inside {
+			return inside, err
 		}
 	}
-	return in.message, nil
+	return false, nil
 }
 
 // holdReplaced moves a held message to the trash before another file takes its name.
@@ -147,25 +196,50 @@ func (t *tx) holdReplaced(dir *inode, name string, e dirent) error {
 }
 
 func (t *tx) holdRename(m moving) error {
-	if err := t.holdMoved(m, m.old, m.from); err != nil || !m.over {
+	if err := t.holdMoved(m, m.old, m.c.OldName, m.c.NewName); err != nil || !m.over {
 		return err
 	}
 	if m.c.Exchange {
-		return t.holdMoved(m, m.new, m.to)
+		return t.holdMoved(m, m.new, m.c.NewName, m.c.OldName)
+	}
+	if t.policy.pins(m.new.ino) {
+		return errHeld
 	}
 	return t.holdReplaced(m.to, m.c.NewName, m.new)
 }
 
-// holdMoved marks a renamed message, and keeps a held account in its domain.
-func (t *tx) holdMoved(m moving, e dirent, from *inode) error {
-	if t.id == objstore.RootVolume && e.isDir() && m.from != m.to && t.policy.covers(e.ino, from.Ino) {
-		return errHeld
+// holdMoved marks a renamed message. It refuses to move an account out of a hold, or into
+// one, where its messages would have no mark.
+func (t *tx) holdMoved(m moving, e dirent, oldName, newName string) error {
+	if t.id == objstore.RootVolume && e.isDir() {
+		if t.policy.pins(e.ino) || m.from != m.to && (t.policy.covers(e.ino, m.from.Ino) || t.policy.covers(e.ino, m.to.Ino)) {
+			return errHeld
+		}
+		return nil
+	}
+	if e.isDir() {
+		return t.refuseNewMessages(e.ino, oldName, newName)
 	}
 	_, err := t.holdName(m.from, m.c.OldName, e.ino)
 	if err == nil {
 		_, err = t.holdName(m.to, m.c.NewName, e.ino)
 	}
 	return err
+}
+
+// refuseNewMessages refuses to rename a directory if that turns its files into messages.
+func (t *tx) refuseNewMessages(dir objstore.Ino, oldName, newName string) (refusal error) {
+	if !t.held || oldName == newName || !slices.Contains(messageDirs, newName) {
+		return nil
+	}
+	err := t.v.Scan(appendInoKey(nil, kCookie, dir), nil, func(key, val []byte) bool {
+		e, name, err := decodeCookieRecord(key, val)
+		if refusal = err; err == nil && !e.isDir() && IsMessage(newName, string(name)) && !IsMessage(oldName, string(name)) {
+			refusal = errHeld
+		}
+		return refusal == nil
+	})
+	return cmp.Or(err, refusal)
 }
 
 // retained reports whether a hold keeps a trash entry.

@@ -31,7 +31,7 @@ func TestHoldKeepsMessages(t *testing.T) {
 	s.unlink(cur, "c")
 	for _, c := range []objstore.Change{
 		objstore.Write{Ino: a, Size: 5000}, objstore.SetAttr{Ino: a, Set: objstore.SetSize}, objstore.Share{Ino: a, Src: b, Len: 1},
-		objstore.SetXattr{Ino: accountRoot, Name: keyAttr, Value: []byte{0}}, objstore.RemoveXattr{Ino: accountRoot, Name: keyAttr},
+		objstore.SetXattr{Ino: accountRoot, Name: objstore.KeyAttr, Value: []byte{0}}, objstore.RemoveXattr{Ino: accountRoot, Name: objstore.KeyAttr},
 	} {
 		if _, _, err := ApplyWithTrash(&s.v, c, s.now, TrashPolicy{Holds: s.holds}); !errors.Is(err, errHeld) {
 			t.Errorf("%T: %v, want a refusal", c, err)
@@ -51,4 +51,48 @@ func TestHoldEndsByConfirmedAge(t *testing.T) {
 			t.Errorf("with the cutoff %v, want held = %t", cutoff, want)
 		}
 	}
+}
+
+func TestHoldLeavesNoMessageUnmarked(t *testing.T) {
+	s := newStore(t, account)
+	cur, other := s.dir(accountRoot, "cur"), s.dir(accountRoot, "other")
+	old := s.file(cur, "old")
+	s.fillFile(old, 1)
+	s.file(other, "m")
+	refused := func(c objstore.Change) {
+		t.Helper()
+		if _, _, err := ApplyWithTrash(&s.v, c, s.now, TrashPolicy{Holds: s.holds}); !errors.Is(err, objstore.NotPermitted) {
+			t.Errorf("%+v: %v, want a refusal", c, err)
+		}
+	}
+	mark := objstore.SetXattr{Ino: old, Name: objstore.HeldAttr}
+	refused(mark)
+	s.holds.Set(objstore.Hold{Dir: accountRoot, Seconds: 60})
+	s.now += 100
+	if a := s.must(mark).Attr; a.Ctime == s.now || a.HasXattr {
+		t.Errorf("the mark changed the attributes to %+v", a)
+	}
+	late := s.file(cur, ".temporary")
+	s.must(objstore.Rename{OldParent: cur, OldName: ".temporary", NewParent: cur, NewName: "late"})
+	s.fillFile(late, 1)
+	refused(objstore.Write{Ino: old, Size: 5000})
+	refused(objstore.Write{Ino: late, Size: 5000})
+	refused(objstore.Create{Parent: cur, Name: "direct", Mode: objstore.ModeRegular})
+	refused(objstore.Rename{OldParent: accountRoot, OldName: "other", NewParent: accountRoot, NewName: "new"})
+}
+
+func TestOldKeysEndAfterHold(t *testing.T) {
+	s := newStore(t, account)
+	setKey := func(value byte, attrs int) {
+		t.Helper()
+		s.must(objstore.SetXattr{Ino: accountRoot, Name: objstore.KeyAttr, Value: []byte{value}})
+		if names, err := ListXattr(&s.v, accountRoot); len(names) != attrs {
+			t.Errorf("the attributes are %q (%v), want %d", names, err, attrs)
+		}
+	}
+	s.holds.Set(objstore.Hold{Dir: accountRoot, Seconds: 60})
+	setKey(1, 1)
+	setKey(3, 2)
+	s.holds = nil
+	setKey(2, 1)
 }

@@ -171,6 +171,8 @@ func (t *tx) remove(c objstore.Remove) (res objstore.Result, err error) {
 		return res, objstore.IsDir
 	case c.Only != 0 && c.Only != e.ino:
 		return res, objstore.Exist
+	case e.ino.Volume() == objstore.RootVolume && t.policy.pins(e.ino): // an account refuses SealVolume
+		return res, errHeld
 	}
 	if err = t.trashName(parent, c.Name, e); err != nil {
 		return res, err

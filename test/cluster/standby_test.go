@@ -57,9 +57,7 @@ func (c *cluster) asAdmin(args ...string) string {
 
 func (c *cluster) wantRefusal(text string, args ...string) {
 	c.t.Helper()
-	if _, err := c.try(append(args, "--conf", c.admin)...); err == nil || !strings.Contains(err.Error(), text) {
-		c.t.Fatalf("pillarbox %v: got %v, want an error with %q", args, err, text)
-	}
+	c.wantFailure(text, append(args, "--conf", c.admin)...)
 }
 
 func (c *cluster) fullStatus() (st mon.Status) {

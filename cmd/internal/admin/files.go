@@ -70,6 +70,14 @@ func (s socket) Remove(ctx context.Context, vol objstore.VolumeID, ids []objstor
 	return outcome(adminapi.EmptyTrash.Call(ctx, s.mount, objstore.EmptyTrash{Vol: vol, Entries: ids}))
 }
 
+func (s socket) MarkRestored(ctx context.Context, id objstore.TrashID) error {
+	return outcome(adminapi.MarkRestored.Call(ctx, s.mount, id))
+}
+
+func (s socket) WasRestored(ctx context.Context, id objstore.TrashID) (bool, error) {
+	return adminapi.Unpack(adminapi.WasRestored.Call(ctx, s.mount, id))
+}
+
 func (s socket) SetKey(ctx context.Context, vol objstore.VolumeID, key []byte) error {
 	return outcome(adminapi.SetTrashedKey.Call(ctx, s.mount, adminapi.VolumeKey{Volume: vol, Key: key}))
 }

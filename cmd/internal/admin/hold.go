@@ -22,22 +22,43 @@ type Hold struct {
 	Locked  bool      `json:"locked"`
 }
 
-// Holds returns the holds above, at and below the selected path.
+// Holds returns the holds above, at and below the selected path. The audit log records the call.
 func (s *Store) Holds(ctx context.Context) ([]Hold, error) {
-	v, err := s.trashView(ctx)
+	at, err := s.place()
 	if err != nil {
 		return nil, err
 	}
+	holds, err := monop.HoldList.Call(ctx, s.Command, moncmd.HoldPath{Path: at.inStore()})
+	if err != nil {
+		return nil, err
+	}
+	return at.locateHolds(ctx, holds)
+}
+
+// HoldsInMap is Holds without the audit entry, for a command that has its own.
+func (s *Store) HoldsInMap(ctx context.Context) ([]Hold, error) {
+	at, err := s.place()
+	if err != nil {
+		return nil, err
+	}
+	cm, err := s.Map(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return at.locateHolds(ctx, cm.Holds)
+}
+
+func (at place) locateHolds(ctx context.Context, holds objstore.Holds) (_ []Hold, err error) {
 	list := []Hold{}
-	for _, h := range v.Holds {
+	for _, h := range holds {
 		shown := Hold{Seconds: h.Seconds, Locked: h.Locked}
-		if shown.RulePlace, err = v.at.locate(ctx, RulePlace{Dir: h.Dir, Path: h.Path}); err != nil {
+		if shown.RulePlace, err = at.locate(ctx, RulePlace{Dir: h.Dir, Path: h.Path}); err != nil {
 			return nil, err
 		}
 		if h.Until != 0 {
 			shown.Until = time.Unix(h.Until, 0)
 		}
-		if mountpoint.Within(shown.Path, v.at.path) || mountpoint.Within(v.at.path, shown.Path) {
+		if mountpoint.Within(shown.Path, at.path) || mountpoint.Within(at.path, shown.Path) {
 			list = append(list, shown)
 		}
 	}
@@ -45,23 +66,32 @@ func (s *Store) Holds(ctx context.Context) ([]Hold, error) {
 }
 
 // SetHold holds the selected path. It returns when every leader enforces the hold.
-func (s *Store) SetHold(ctx context.Context, h Hold, force bool, progress func()) error {
-	v, err := s.trashView(ctx)
+func (s *Store) SetHold(ctx context.Context, h Hold, force bool, progress func(), warn func(string) error) error {
+	cm, err := s.Map(ctx)
 	if err != nil {
 		return err
 	}
-	if err := v.at.checkRuleTarget(v.VolumeDepth); err != nil {
+	at, err := s.place()
+	if err != nil {
 		return err
 	}
-	m, err := OpenTrash(v.at.path)
+	if err := at.checkRuleTarget(cm.VolumeDepth); err != nil {
+		return err
+	}
+	m, err := OpenTrash(at.path)
 	if err != nil {
 		return err
 	}
 	defer m.Close()
-	req := moncmd.Hold{Dir: v.at.dirs[0], Path: v.at.inStore(), Above: v.at.dirs[1:], Seconds: h.Seconds, Until: max(0, h.Until.Unix()), Force: force}
+	req := moncmd.Hold{Dir: at.dirs[0], Path: at.inStore(), Above: at.dirs[1:], Seconds: h.Seconds, Until: max(0, h.Until.Unix()), Force: force}
 	done, err := monop.HoldSet.Call(ctx, s.Command, req)
 	if err != nil {
 		return err
+	}
+	if !cm.Allows(objstore.FeatureHolds) {
+		if err := warn(formatNotice(cm)); err != nil {
+			return err
+		}
 	}
 	var uncovered []string
 	if err = s.awaitOSDEpoch(ctx, done.Epoch); err == nil {
@@ -71,11 +101,26 @@ func (s *Store) SetHold(ctx context.Context, h Hold, force bool, progress func()
 	case err != nil:
 		return fmt.Errorf("the hold is set, but does not protect all mail yet; repeat the command: %w", err)
 	case len(uncovered) > 0:
-		return fmt.Errorf("the hold is set, but cannot protect mbox, mdbox or mail outside accounts, such as %q (files: %d); --lock was not applied", uncovered[0], len(uncovered))
+		err = fmt.Errorf("the hold is set, but cannot protect mbox, mdbox or mail outside accounts, such as %q (files: %d)", uncovered[0], len(uncovered))
+		if h.Locked {
+			err = fmt.Errorf("%w; --lock was not applied", err)
+		}
 	case h.Locked:
 		_, err = monop.HoldLock.Call(ctx, s.Command, moncmd.RuleDir{Dir: req.Dir})
 	}
 	return err
+}
+
+// formatNotice describes the side effects of the first hold on a store with the given map.
+func formatNotice(before *objstore.Map) string {
+	text := fmt.Sprintf("the cluster map now has format %d, which earlier releases cannot read", objstore.FeatureHolds.Format())
+	if !before.Allows(objstore.FeatureBase64) {
+		text += "; compression now uses the base64 codec"
+	}
+	if !before.Allows(objstore.FeatureDenseStorage) {
+		text += "; small bodies are now stored densely"
+	}
+	return text
 }
 
 // awaitOSDEpoch waits until every OSD that is up has the map of an epoch.
@@ -105,7 +150,7 @@ func (s *Store) RemoveHold(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	holds, err := s.Holds(ctx)
+	holds, err := s.HoldsInMap(ctx)
 	if err != nil {
 		return err
 	}
@@ -125,7 +170,14 @@ func (s *Store) RemoveHold(ctx context.Context) error {
 
 // ExportHold copies the live and deleted mail of the selected path into a new directory.
 func (s *Store) ExportHold(ctx context.Context, dir string, progress func()) (trash.Exported, error) {
-	m, err := OpenTrash(s.sel.Path)
+	at, err := s.place()
+	if err == nil {
+		_, err = monop.HoldExport.Call(ctx, s.Command, moncmd.HoldPath{Path: at.inStore()})
+	}
+	if err != nil {
+		return trash.Exported{}, err
+	}
+	m, err := OpenTrash(at.path)
 	if err != nil {
 		return trash.Exported{}, err
 	}

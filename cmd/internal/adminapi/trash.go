@@ -16,7 +16,12 @@ var (
 	PathOfDir   = Route[objstore.Ino, Result[string]]{endpoint{http.MethodPost, "/trash/path", readOnly}, 0}
 	ReadTrashed = Route[ByteRange, Result[[]byte]]{endpoint{http.MethodPost, "/trash/read", readOnly}, 0}
 	SeekTrashed = Route[ByteRange, Result[ByteRange]]{endpoint{http.MethodPost, "/trash/seek", readOnly}, 0}
+	WasRestored = Route[objstore.TrashID, Result[bool]]{endpoint{http.MethodPost, "/trash/restored", readOnly}, 0}
 
+	MarkRestored = Change[objstore.TrashID, None]{
+		endpoint: endpoint{http.MethodPost, "/trash/mark", auditedByCaller(audit.TrashRestore)},
+		feature:  objstore.FeatureHolds,
+	}
 	EmptyTrash = Change[objstore.EmptyTrash, None]{
 		endpoint: endpoint{http.MethodPost, "/trash/empty", auditedByCaller(audit.TrashPurge, audit.TrashRestore)},
 		feature:  objstore.FeatureTrash,
@@ -37,7 +42,6 @@ var (
 // TrashSettings are the trash rules and what is needed to change them.
 type TrashSettings struct {
 	Rules       objstore.TrashRules
-	Holds       objstore.Holds `json:",omitempty"`
 	FSID        string
 	VolumeDepth int
 	SingleNode  bool // for older commands
@@ -45,7 +49,7 @@ type TrashSettings struct {
 
 // TrashSettingsOf returns what a cluster map says about the trash.
 func TrashSettingsOf(cm *objstore.Map) TrashSettings {
-	return TrashSettings{Rules: cm.Trash, Holds: cm.Holds, FSID: cm.FSID, VolumeDepth: cm.VolumeDepth}
+	return TrashSettings{Rules: cm.Trash, FSID: cm.FSID, VolumeDepth: cm.VolumeDepth}
 }
 
 // TrashRequest asks for the page of a volume's trash that follows an entry.

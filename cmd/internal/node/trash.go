@@ -3,7 +3,7 @@ package node
 import (
 	"context"
 	"errors"
-	"strings"
+	"fmt"
 
 	"pillarbox/cachefs"
 	"pillarbox/cmd/internal/adminapi"
@@ -53,16 +53,31 @@ func (m *mount) serveTrash(s *adminapi.Server, store adminapi.Enforcer) {
 	adminapi.SetTrashedKey.Serve(s, store, func(ctx context.Context, k adminapi.VolumeKey) (none, error) {
 		return none{}, m.FS.SetXattr(ctx, objstore.SetXattr{Ino: objstore.VolumeRoot(k.Volume), Name: seal.KeyAttr, Value: k.Key})
 	})
+	adminapi.MarkRestored.Serve(s, store, func(ctx context.Context, id objstore.TrashID) (none, error) {
+		return none{}, m.FS.SetXattr(ctx, objstore.SetXattr{Ino: id.Ino, Name: restoredAttr(id)})
+	})
+	adminapi.WasRestored.Serve(s, func(ctx context.Context, id objstore.TrashID) (adminapi.Result[bool], error) {
+		_, err := m.Client.GetXattr(ctx, id.Ino, restoredAttr(id))
+		if errors.Is(err, objstore.NoAttr) || objstore.Gone(err) {
+			return adminapi.ResultOf(false, nil)
+		}
+		return adminapi.ResultOf(err == nil, err)
+	})
 	adminapi.CopyXattrs.Serve(s, store, func(ctx context.Context, p adminapi.InodePair) (none, error) {
 		return none{}, m.copyXattrs(ctx, p.From, p.To)
 	})
+}
+
+func restoredAttr(id objstore.TrashID) string {
+	return fmt.Sprint(objstore.RestoredAttrPrefix, id.Deleted)
 }
 
 func (s *Store) statTrashed(ctx context.Context, ino objstore.Ino) (inode trash.Inode, err error) {
 	if inode.Attr, err = s.Client.GetAttr(ctx, ino); err != nil {
 		return inode, err
 	}
-	if inode.Key, err = s.Client.GetXattr(ctx, ino, seal.KeyAttr); errors.Is(err, objstore.NoAttr) {
+	inode.Held = ino.IsVolumeRoot() && len(s.Client.Map().Holds.Covering(ino, inode.Attr.Parent)) > 0
+	if inode.Key, err = s.FS.GetXattr(ctx, ino, seal.KeyAttr); errors.Is(err, objstore.NoAttr) {
 		err = nil
 	}
 	return inode, err
@@ -111,7 +126,7 @@ func (s *Store) copyXattrs(ctx context.Context, from, to objstore.Ino) error {
 		return err
 	}
 	for _, name := range names {
-		if name == seal.KeyAttr || strings.HasPrefix(name, objstore.OldKeyAttrPrefix) {
+		if name == seal.KeyAttr || objstore.IsHoldAttr(name) {
 			continue
 		}
 		value, err := s.Client.GetXattr(ctx, from, name)

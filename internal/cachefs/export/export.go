@@ -115,13 +115,20 @@ func (e *exporter) dir(ctx context.Context, a objstore.Attr, path string) error 
 }
 
 func (e *exporter) file(ctx context.Context, a objstore.Attr, path string) (err error) {
-	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
+	if _, err := os.Lstat(path); err == nil { // the file system may ignore case
+		return fs.ErrExist
+	}
+	// A partial file could pass for the message, and a hold refuses to create one in place.
+	f, err := os.CreateTemp(filepath.Dir(path), ".temp.")
 	if err != nil {
 		return err
 	}
 	defer func() {
-		if err = errors.Join(err, f.Close()); err != nil { // a partial file could pass for the message
-			err = errors.Join(err, os.Remove(path))
+		if err = errors.Join(err, f.Close()); err == nil {
+			err = os.Rename(f.Name(), path)
+		}
+		if err != nil {
+			err = errors.Join(err, os.Remove(f.Name()))
 		}
 	}()
 	h, err := e.fs.Open(ctx, a.Ino)

@@ -39,6 +39,12 @@ func (m *Mount) Export(ctx context.Context, dir string, progress func()) (_ Expo
 	if dir, err = mountpoint.Resolve(dir); err != nil {
 		return Exported{}, err
 	}
+	for _, path := range spellings(m.Path) {
+		if _, _, err := lstat(path); err == nil {
+			m.Path = path
+			break
+		}
+	}
 	if mountpoint.Within(dir, m.Path) {
 		return Exported{}, fault.Usage.Errorf("%s is inside the exported path", dir)
 	}
@@ -54,28 +60,8 @@ func (m *Mount) Export(ctx context.Context, dir string, progress func()) (_ Expo
 }
 
 func (x *export) run(ctx context.Context) error {
-	// A message can move behind the walk, so it repeats until it finds nothing new.
-	const passes = 10
-	copied := map[string]bool{}
-	for pass := 1; ; pass++ {
-		before := x.Live
-		err := x.m.eachLive(ctx, func(f *os.File) error {
-			if copied[f.Name()] {
-				return nil
-			}
-			err := x.add("live", f.Name(), func(w io.Writer) error { _, err := io.Copy(w, f); return err })
-			if copied[f.Name()] = err == nil; err == nil {
-				x.Live++
-			}
-			return err
-		})
-		if err != nil && !isMissing(err) {
-			return err
-		} else if err == nil && x.Live == before {
-			break
-		} else if pass == passes {
-			return errors.New("the mail keeps changing")
-		}
+	if err := (liveWalk{Mount: x.m, file: x.addLive}).run(ctx, x.m.Path); err != nil {
+		return err
 	}
 	// The trash comes second, because it receives what was deleted meanwhile.
 	if err := x.m.eachTree(ctx, func(t *tree) error { return x.addTrash(ctx, t) }); err != nil {
@@ -93,6 +79,17 @@ func (x *export) run(ctx context.Context) error {
 	return errors.Join(os.Rename(sums+".tmp", sums), dir.Sync())
 }
 
+func (x *export) addLive(f *os.File) error {
+	st, err := f.Stat()
+	if err == nil {
+		err = x.add("live", f.Name(), st.ModTime(), func(w io.Writer) error { _, err := io.Copy(w, f); return err })
+	}
+	if err == nil {
+		x.Live++
+	}
+	return err
+}
+
 func (x *export) addTrash(ctx context.Context, t *tree) error {
 	files := t.files
 	for _, d := range t.dirs {
@@ -103,7 +100,7 @@ func (x *export) addTrash(ctx context.Context, t *tree) error {
 			continue
 		}
 		entry := fmt.Sprintf("%s-%d", time.Unix(0, f.Deleted).UTC().Format("20060102T150405.000000000Z"), uint64(f.Ino))
-		if err := x.add("deleted", filepath.Join(f.path(), entry), func(w io.Writer) error { return x.m.read(ctx, w, f, f.Attr.Size) }); err != nil {
+		if err := x.add("deleted", filepath.Join(f.path(), entry), time.Unix(0, f.Attr.Mtime), func(w io.Writer) error { return x.m.read(ctx, w, f, f.Attr.Size) }); err != nil {
 			return err
 		}
 		x.Deleted++
@@ -114,7 +111,7 @@ func (x *export) addTrash(ctx context.Context, t *tree) error {
 // sumEscaper escapes a name as sha256sum does.
 var sumEscaper = strings.NewReplacer(`\`, `\\`, "\n", `\n`, "\r", `\r`)
 
-func (x *export) add(part, path string, fill func(io.Writer) error) error {
+func (x *export) add(part, path string, mtime time.Time, fill func(io.Writer) error) error {
 	name := filepath.Join(part, strings.TrimPrefix(path, x.m.top.Name()))
 	if err := os.MkdirAll(filepath.Join(x.dir, filepath.Dir(name)), 0o700); err != nil {
 		return err
@@ -124,7 +121,7 @@ func (x *export) add(part, path string, fill func(io.Writer) error) error {
 		return err
 	}
 	sum := sha256.New()
-	if err := errors.Join(fill(io.MultiWriter(out, sum)), out.Close()); err != nil {
+	if err := errors.Join(fill(io.MultiWriter(out, sum)), out.Close(), os.Chtimes(out.Name(), mtime, mtime)); err != nil {
 		return errors.Join(fmt.Errorf("copy %q: %w", path, err), os.Remove(out.Name()))
 	}
 	escaped := sumEscaper.Replace(name)

@@ -4,52 +4,30 @@ import (
 	"context"
 	"errors"
 	"io"
-	"io/fs"
 	"os"
 	"path/filepath"
 	"strings"
 
 	"golang.org/x/sys/unix"
 
+	"pillarbox/internal/fusefs/mountpoint"
 	"pillarbox/objstore"
-	"pillarbox/objstore/volume"
 )
-
-// eachLive opens each regular file below the path. It fails if a name goes away meanwhile.
-func (m *Mount) eachLive(ctx context.Context, fn func(*os.File) error) error {
-	return filepath.WalkDir(m.Path, func(path string, e fs.DirEntry, err error) error {
-		if path == m.Path && isMissing(err) {
-			return nil
-		}
-		if err != nil || !e.Type().IsRegular() {
-			return errors.Join(err, ctx.Err())
-		}
-		return m.inDir(filepath.Dir(path), func(dir *os.File) error {
-			f, err := openAt(dir, e.Name(), unix.O_RDONLY, 0)
-			if isMissing(err) && !isMessagePath(path) {
-				return nil // a lock file, or a delivery in progress
-			} else if err != nil {
-				return err
-			}
-			return errors.Join(fn(f), f.Close(), ctx.Err())
-		})
-	})
-}
-
-func isMessagePath(path string) bool {
-	return volume.IsMessage(filepath.Base(filepath.Dir(path)), filepath.Base(path))
-}
 
 // MarkHeld write-protects the existing messages below a held path. It returns the files
 // that a hold cannot protect: mbox and mdbox files, and messages outside accounts.
 func (m *Mount) MarkHeld(ctx context.Context, progress func()) (uncovered []string, _ error) {
-	err := m.eachLive(ctx, func(f *os.File) error {
+	w := liveWalk{Mount: m}
+	// The mark on an account's top fails unless its leader enforces the hold.
+	w.account = func(top *os.File) error { return errors.Join(markHeld(top), top.Sync()) }
+	w.file = func(f *os.File) error {
 		progress()
 		if isMessagePath(f.Name()) {
 			if ino, _, err := lstat(f.Name()); err == nil && ino.Volume() == objstore.RootVolume {
 				uncovered = append(uncovered, f.Name())
+				return nil
 			}
-			return errors.Join(os.NewSyscallError("setxattr", unix.Fsetxattr(int(f.Fd()), objstore.HeldAttr, []byte{1}, 0)), f.Sync())
+			return markHeld(f)
 		}
 		head, err := io.ReadAll(io.LimitReader(f, 5))
 		dir := filepath.Base(filepath.Dir(f.Name()))
@@ -57,6 +35,53 @@ func (m *Mount) MarkHeld(ctx context.Context, progress func()) (uncovered []stri
 			uncovered = append(uncovered, f.Name())
 		}
 		return err
-	})
+	}
+	err := w.run(ctx, m.Path)
 	return uncovered, err
+}
+
+func markHeld(f *os.File) error {
+	if err := unix.Fsetxattr(int(f.Fd()), objstore.HeldAttr, []byte{1}, 0); err != nil {
+		return &os.PathError{Op: "protect", Path: f.Name(), Err: err}
+	}
+	return nil
+}
+
+const noteRestored = "skipped held files that were restored before; to restore one again, give its path"
+
+// withoutRestored leaves out the entries that a hold has kept after their restore.
+func (r *restore) withoutRestored(ctx context.Context, vol objstore.VolumeID, files []*file) (rest []*file, _ error) {
+	if len(files) == 0 {
+		return nil, nil
+	}
+	top, err := r.source.Stat(ctx, objstore.VolumeRoot(vol))
+	if err != nil {
+		return nil, err
+	}
+	r.held = top.Held
+	for _, f := range files {
+		if f.Attr.HasXattr && f.path() != r.Path {
+			was, err := r.source.WasRestored(ctx, f.TrashID)
+			if err != nil && !errors.Is(err, mountpoint.ErrNotServed) { // an older mount has no holds
+				return nil, err
+			}
+			if was {
+				r.note(noteRestored)
+				continue
+			}
+		}
+		rest = append(rest, f)
+	}
+	return rest, nil
+}
+
+func (r *restore) markRestored(ctx context.Context, batch []*job) error {
+	for _, j := range batch {
+		if r.held && j.err == nil {
+			if err := r.source.MarkRestored(ctx, j.TrashID); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
 }

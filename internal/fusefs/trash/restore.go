@@ -57,6 +57,7 @@ type restore struct {
 	made    map[string]bool      // paths of the directories that were created
 	nested  map[*directory]bool  // see nestsFolders
 	account *directory           // the top of the current volume
+	held    bool                 // the current volume has a hold
 
 	encrypted map[objstore.VolumeID]bool
 }
@@ -100,6 +101,10 @@ func (r *restore) tree(ctx context.Context, t *tree) error {
 		return f.isControl() || !r.selects(r.Period, f.path(), f.Deleted) || r.To.isSet() && !f.isMessage() ||
 			r.Shallow && f.item().Folder != r.Path
 	})
+	files, err := r.withoutRestored(ctx, t.volume, files)
+	if err != nil {
+		return err
+	}
 	r.total += int64(len(files))
 	var batch []*job
 	if slices.ContainsFunc(files, (*file).conflicts) { // a part of the mail would not match its indexes
@@ -219,6 +224,9 @@ func (r *restore) run(ctx context.Context, batch []*job) error {
 	}
 	if failed != nil {
 		return failed
+	}
+	if err := r.markRestored(ctx, batch); err != nil {
+		return err
 	}
 	return r.gone.commit(ctx, r.Mount)
 }

@@ -22,6 +22,9 @@ type Source interface {
 	CopyXattrs(ctx context.Context, from, to objstore.Ino) error
 	// Remove deletes up to objstore.MaxTrashBatch entries permanently.
 	Remove(ctx context.Context, vol objstore.VolumeID, ids []objstore.TrashID) error
+	// MarkRestored marks an entry that a hold keeps after its restore.
+	MarkRestored(ctx context.Context, id objstore.TrashID) error
+	WasRestored(ctx context.Context, id objstore.TrashID) (bool, error)
 	// SetKey replaces the wrapped key of a removed account.
 	SetKey(ctx context.Context, vol objstore.VolumeID, key []byte) error
 	// Record adds a change and its outcome to the audit log.
@@ -35,4 +38,5 @@ type Connect func(*mountpoint.Entry) Source
 type Inode struct {
 	Attr objstore.Attr
 	Key  []byte // the wrapped key, if it is the top of an encrypted volume
+	Held bool   // it is the top of an account with a hold
 }

@@ -68,6 +68,8 @@ var released = []sample{
 	pin(TrashSet, "trash set 5 /a 60"),
 	pin(TrashUnset, "trash unset 5"),
 	pin(HoldSet, "hold set 5 /a 60 0 1"),
+	pin(HoldList, "hold ls /a"),
+	pin(HoldExport, "hold export /a"),
 	pin(HoldLock, "hold lock 5"),
 	pin(HoldRemove, "hold rm 5"),
 	pin(TierSet, "tier set 5 /a 60 p"),

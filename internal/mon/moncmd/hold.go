@@ -7,6 +7,10 @@ var (
 	HoldSet    = declare[Hold](Spec{Name: "hold set"}).checked(checkHold)
 	HoldLock   = declare[RuleDir](Spec{Name: "hold lock"})
 	HoldRemove = declare[RuleDir](Spec{Name: "hold rm"})
+
+	// These change nothing, but the audit log records them.
+	HoldList   = declare[HoldPath](Spec{Name: "hold ls"})
+	HoldExport = declare[HoldPath](Spec{Name: "hold export"})
 )
 
 // Hold sets a hold; see objstore.Hold. Seconds and Until keep their values if they are 0.
@@ -28,3 +32,8 @@ func checkHold(h *Hold, args []string, err error) error {
 	}
 	return nil
 }
+
+// HoldPath is a path from the root of the store.
+type HoldPath struct{ Path string }
+
+func (h *HoldPath) params() []param { return []param{arg(&h.Path, text)} }

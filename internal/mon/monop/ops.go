@@ -43,6 +43,8 @@ var (
 	TrashSet       = returning[mon.Changed](moncmd.TrashSet)
 	TrashUnset     = returning[mon.Changed](moncmd.TrashUnset)
 	HoldSet        = returning[mon.Changed](moncmd.HoldSet)
+	HoldList       = returning[objstore.Holds](moncmd.HoldList)
+	HoldExport     = returning[objstore.Holds](moncmd.HoldExport)
 	HoldLock       = returning[mon.Changed](moncmd.HoldLock)
 	HoldRemove     = returning[mon.Changed](moncmd.HoldRemove)
 	TierSet        = returning[mon.Changed](moncmd.TierSet)

@@ -1,0 +1,135 @@
+package trash
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"pillarbox/objstore"
+	"pillarbox/objstore/volume"
+)
+
+// maxPasses limits how often a liveWalk lists one account.
+const maxPasses = 20
+
+// liveWalk visits the regular files below a path while users work. It visits every message
+// that exists throughout the walk, once for each folder that it is found in.
+type liveWalk struct {
+	*Mount
+	file    func(*os.File) error
+	account func(top *os.File) error // optional; called after an account's files
+}
+
+// listing is the state of a liveWalk in one account, or above the accounts.
+type listing struct {
+	liveWalk
+	top      string
+	start    time.Time
+	paths    map[string]bool
+	messages map[filedMessage]bool
+	settled  bool // the current pass has met no sign of a rename
+}
+
+// filedMessage identifies a message across changes of its flags.
+type filedMessage struct {
+	folder string
+	ino    objstore.Ino
+}
+
+// run repeats the listing until it is settled, because a file can move behind it.
+func (w liveWalk) run(ctx context.Context, top string) error {
+	l := &listing{liveWalk: w, top: top, start: time.Now(), paths: map[string]bool{}, messages: map[filedMessage]bool{}}
+	for pass := 0; !l.settled || pass < 2; pass++ {
+		if pass == maxPasses {
+			return fmt.Errorf("the files in %q keep changing", top)
+		}
+		l.settled = true
+		err := filepath.WalkDir(top, func(path string, e fs.DirEntry, err error) error {
+			if err == nil {
+				err = l.visit(ctx, path, e)
+			}
+			if !isMissing(err) {
+				return err
+			}
+			if path != top && (e.IsDir() || isMessagePath(path)) { // not a lock file, or a delivery in progress
+				l.settled = false
+			}
+			return nil
+		})
+		if err != nil {
+			return err
+		}
+	}
+	if w.account == nil {
+		return nil
+	}
+	ino, _, err := lstat(top)
+	if err != nil || ino.Volume() == objstore.RootVolume {
+		return err
+	}
+	return w.inDir(top, w.account)
+}
+
+func (l *listing) visit(ctx context.Context, path string, e fs.DirEntry) error {
+	switch {
+	case ctx.Err() != nil:
+		return context.Cause(ctx)
+	case e.IsDir() && path != l.top:
+		return l.visitDir(ctx, path)
+	case !e.Type().IsRegular() || l.paths[path]:
+		return nil
+	}
+	return l.inDir(filepath.Dir(path), func(dir *os.File) error {
+		f, err := openAt(dir, e.Name(), unix.O_RDONLY, 0)
+		if err != nil {
+			return err
+		}
+		err = errors.Join(l.visitFile(f), f.Close())
+		l.paths[path] = err == nil
+		return err
+	})
+}
+
+// visitDir gives each account a listing of its own.
+func (l *listing) visitDir(ctx context.Context, path string) error {
+	if ino, _, err := lstat(path); err != nil || !ino.IsVolumeRoot() {
+		return err
+	}
+	if !l.paths[path] {
+		if err := l.run(ctx, path); err != nil {
+			return err
+		}
+		l.paths[path], l.settled = true, false
+	}
+	return filepath.SkipDir
+}
+
+func (l *listing) visitFile(f *os.File) error {
+	if !isMessagePath(f.Name()) {
+		return l.file(f)
+	}
+	var st unix.Stat_t
+	if err := unix.Fstat(int(f.Fd()), &st); err != nil {
+		return &os.PathError{Op: "stat", Path: f.Name(), Err: err}
+	}
+	id := filedMessage{filepath.Dir(filepath.Dir(f.Name())), objstore.Ino(st.Ino)}
+	if l.messages[id] {
+		return nil
+	}
+	if st.Mtim.Nano() < l.start.UnixNano() { // deliveries must not prolong the walk
+		l.settled = false
+	}
+	err := l.file(f)
+	l.messages[id] = err == nil
+	return err
+}
+
+func isMessagePath(path string) bool {
+	return volume.IsMessage(filepath.Base(filepath.Dir(path)), filepath.Base(path))
+}
