@@ -20,17 +20,20 @@ func TestOldKeyReplacesGarbage(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	set(objstore.OldKeyAttrPrefix+"a", make([]byte, len(good)))
-	set(objstore.OldKeyAttrPrefix+"b", good)
+	replace := func(value []byte) { // as the leader of a held account does
+		set(seal.KeyAttr, value)
+		set(objstore.OldKeyAttrPrefix+"a", make([]byte, len(good)))
+		set(objstore.OldKeyAttrPrefix+"b", good)
+	}
 	for _, at := range []int{0, 1, len(good) - 1} { // the version, the master key's ID and the tag
 		bad := bytes.Clone(good)
 		bad[at] ^= 0x80
-		set(seal.KeyAttr, bad)
+		replace(bad)
 		if sealed, err := open(t, mem, keyFile).Sealed(t.Context(), objstore.RootVolume); !sealed {
 			t.Errorf("with byte %d changed: %v", at, err)
 		}
 	}
-	set(seal.KeyAttr, seal.Destroyed())
+	replace(seal.Destroyed())
 	if _, err := open(t, mem, keyFile).Sealed(t.Context(), objstore.RootVolume); !errors.Is(err, objstore.ErrKeyDestroyed) {
 		t.Errorf("with a destroyed key: %v", err)
 	}

@@ -57,6 +57,15 @@ func (c *cluster) wantHeld(point string, admin ...string) {
 	harness.WantExport(c.t, point+heldAccount, heldMail(), admin...)
 }
 
+// wantHeldInBackup checks a restored copy of a single-node store, and returns its mount point.
+func (h holdTest) wantHeldInBackup(point string) string {
+	h.run(h.with("backup", "--to", h.path("backups"), point)...)
+	h.run(h.with("restore", "--from", h.path("backups"), "--data", h.path("restored"))...)
+	restored, _ := h.up("restored")
+	h.wantHeld(restored)
+	return restored
+}
+
 func TestHoldThroughTieringAndBackup(t *testing.T) {
 	h := newHoldTest(bareCluster(t))
 	point, _ := h.up("node", "--encrypt")
@@ -66,10 +75,7 @@ func TestHoldThroughTieringAndBackup(t *testing.T) {
 		return strings.Contains(h.run("where", "--format", "json", point+heldAccount+"/cur/live"), `"pooled"`)
 	})
 	h.wantHeld(point)
-	h.run(h.with("backup", "--to", h.path("backups"), point)...)
-	h.run(h.with("restore", "--from", h.path("backups"), "--data", h.path("restored"))...)
-	restored, _ := h.up("restored")
-	h.wantHeld(restored)
+	restored := h.wantHeldInBackup(point)
 
 	h.run(h.with("restore", "--from", h.path("backups"), "--account", heldAccount[1:], "--to", point+heldAccount+".restored")...)
 	h.run("import", restored+heldAccount, point+heldAccount+".imported")
@@ -94,6 +100,7 @@ func TestHoldWithForeignKey(t *testing.T) {
 	h.restart(d)
 	awaitMount(d, point)
 	h.wantHeld(point)
+	h.wantHeldInBackup(point)
 }
 
 func TestHoldExportOfDamagedMail(t *testing.T) {
@@ -175,7 +182,8 @@ func TestHoldAcrossClusters(t *testing.T) {
 		}
 	}
 
-	restored, standby := smallCluster(t, 1), smallCluster(t, 1)
+	restored, standby := smallCluster(t, 3), smallCluster(t, 1)
+	restored.healthy(3)
 	h.asAdmin(h.with("backup", "--to", h.path("backups"), "--work-dir", h.path("work"))...)
 	restored.asAdmin(h.with("restore", "--from", h.path("backups"))...)
 	standby.start("replicate", "replicate", "--conf", standby.admin, "--peer", h.admin)

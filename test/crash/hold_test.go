@@ -15,6 +15,7 @@ import (
 
 // TestHoldOnFullDisk checks that eviction takes only the trash that is not held.
 func TestHoldOnFullDisk(t *testing.T) {
+	harness.Long(t)
 	n := harness.Start(t, harness.Options{Data: filepath.Join(newDisk(t, smallDisk).dir, "data")})
 	dirs, k := makeMaildirs(t, n.Mount), newKept()
 	account := filepath.Dir(filepath.Join(n.Mount, dirs[0]))

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"sync"
 
 	"pillarbox/objstore"
@@ -77,10 +78,28 @@ func (in *inventory) addKey(vol objstore.VolumeID, masters *seal.MasterKeys) err
 		}
 		in.keys[vol], err = masters.Unwrap(vol, wrapped)
 		if err != nil && !errors.Is(err, objstore.ErrKeyDestroyed) { // a destroyed key is restored as it was
-			in.keyErrors[vol] = err
+			if in.keys[vol] = previousKey(v, vol, masters); in.keys[vol] == nil {
+				in.keyErrors[vol] = err
+			}
 		}
 		return nil
 	})
+}
+
+// previousKey returns a volume's key from an earlier wrapping that a hold has kept, or nil.
+func previousKey(v volume.View, vol objstore.VolumeID, masters *seal.MasterKeys) []byte {
+	top := objstore.VolumeRoot(vol)
+	names, _ := volume.ListXattr(v, top) // the caller reports the current key's error
+	for _, name := range names {
+		wrapped, err := volume.GetXattr(v, top, name)
+		if err != nil || !strings.HasPrefix(name, objstore.OldKeyAttrPrefix) {
+			continue
+		}
+		if key, err := masters.Unwrap(vol, wrapped); err == nil {
+			return key
+		}
+	}
+	return nil
 }
 
 func (in *inventory) addChunks(ctx context.Context, vol objstore.VolumeID) error {
