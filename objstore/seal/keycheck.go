@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 
 	"pillarbox/objstore"
 )
@@ -31,6 +32,9 @@ func (s *Store) checkKeys(ctx context.Context, keys *MasterKeys, claim bool) err
 		return err
 	} else if wrapped != nil {
 		_, err := keys.Unwrap(objstore.RootVolume, wrapped)
+		if err != nil && !claim && s.hasOldKey(ctx, root) {
+			return nil
+		}
 		return err
 	}
 	recorded, err := s.xattr(ctx, root, MasterAttr)
@@ -59,6 +63,9 @@ func (s *Store) checkKeys(ctx context.Context, keys *MasterKeys, claim bool) err
 		return nil
 	}
 	if keys.Find(id) == nil {
+		if !claim && slices.ContainsFunc(sample.accounts, func(top objstore.Ino) bool { return s.hasOldKey(ctx, top) }) {
+			return nil
+		}
 		return fmt.Errorf("the store uses master key %s, which is not in the key file of this host: %w", id, objstore.NoKey)
 	}
 	_, err = s.Base.Apply(ctx, objstore.SetXattr{Ino: root, Name: MasterAttr, Value: id[:], CreateOnly: recorded == nil}, objstore.Committed)
@@ -87,7 +94,7 @@ func (s *Store) ownKeys(ctx context.Context) (*MasterKeys, error) {
 
 // xattr returns an extended attribute, or nil if it or its inode does not exist.
 func (s *Store) xattr(ctx context.Context, ino objstore.Ino, name string) ([]byte, error) {
-	value, err := s.GetXattr(ctx, ino, name)
+	value, err := s.Base.GetXattr(ctx, ino, name)
 	if errors.Is(err, objstore.NoAttr) || errors.Is(err, objstore.Stale) {
 		return nil, nil
 	}
@@ -102,6 +109,7 @@ const (
 // keySample finds the master key that most of the first encrypted accounts use.
 type keySample struct {
 	store           *Store
+	accounts        []objstore.Ino // the encrypted ones
 	uses            map[MasterID]int
 	commonest       MasterID
 	seen, encrypted int
@@ -146,6 +154,7 @@ func (k *keySample) add(ctx context.Context, account objstore.Ino) error {
 	// A missing, destroyed or damaged key says nothing about the key file.
 	if id, ok, _ := WrappedBy(wrapped); ok {
 		k.encrypted++
+		k.accounts = append(k.accounts, account)
 		if k.uses[id]++; k.uses[id] > k.uses[k.commonest] {
 			k.commonest = id
 		}

@@ -109,10 +109,8 @@ func (t *tx) setXattr(c objstore.SetXattr) (res objstore.Result, err error) {
 	if c.Name == objstore.HeldAttr {
 		return t.markHeld(in)
 	}
-	if c.Name == objstore.KeyAttr && in.HasXattr && !t.held {
-		if err = t.dropOldKeys(c.Ino); err != nil {
-			return res, err
-		}
+	if err = t.holdKey(in, c); err != nil {
+		return res, err
 	}
 	if c.CreateOnly || c.ReplaceOnly {
 		val, err := t.v.Get(appendNameKey(t.scratch[:0], kXattr, c.Ino, c.Name))
@@ -139,6 +137,9 @@ func (t *tx) removeXattr(c objstore.RemoveXattr) (res objstore.Result, err error
 	in, err := t.live(c.Ino)
 	if err != nil {
 		return res, err
+	}
+	if t.keepsKey(c.Name) {
+		return res, errHeld
 	}
 	key := appendNameKey(t.grab(inoKeyLen+len(c.Name)), kXattr, c.Ino, c.Name)
 	val, err := t.v.Get(key)

@@ -69,19 +69,13 @@ func (t *tx) enforceHolds(c objstore.Change) (err error) {
 		if c.Set&objstore.SetSize != 0 {
 			return t.refuseMessage(c.Ino)
 		}
-	case objstore.SetXattr:
-		return t.holdXattr(c)
-	case objstore.RemoveXattr:
-		if c.Name == objstore.KeyAttr || strings.HasPrefix(c.Name, objstore.OldKeyAttrPrefix) {
-			return errHeld
-		}
 	case objstore.Reparent:
 		if c.From != c.To && slices.ContainsFunc(t.policy.Holds, func(h objstore.Hold) bool {
 			return h.Dir == c.From && objstore.Holds{h}.Active(t.policy.Cutoff)
 		}) {
 			return errHeld
 		}
-	case objstore.Link, objstore.Remove, objstore.Rename, objstore.EmptyTrash:
+	case objstore.Link, objstore.Remove, objstore.Rename, objstore.EmptyTrash, objstore.SetXattr, objstore.RemoveXattr:
 		// These consult the holds once they have found their inodes.
 	case objstore.MoveChunk, objstore.Pack, objstore.Purge, objstore.FreeChunks, objstore.InitVolume,
 		objstore.ReserveVolume, objstore.AttachVolume, objstore.PendVolume, objstore.DropVolume:
@@ -114,15 +108,25 @@ func (t *tx) refuseMessage(ino objstore.Ino) error {
 	return err
 }
 
-func (t *tx) holdXattr(c objstore.SetXattr) error {
-	switch {
-	case strings.HasPrefix(c.Name, objstore.OldKeyAttrPrefix):
-		return errHeld
-	case c.Name != objstore.KeyAttr:
+// keepsKey reports whether an attribute is a key that a hold protects. Every hold protects
+// the root volume's key, which a mount needs to start.
+func (t *tx) keepsKey(name string) bool {
+	return (name == objstore.KeyAttr || strings.HasPrefix(name, objstore.OldKeyAttrPrefix)) &&
+		(t.held || t.id == objstore.RootVolume && t.policy.Holds.Active(t.policy.Cutoff))
+}
+
+// holdKey precedes a change of an attribute, and maintains the previous keys.
+func (t *tx) holdKey(in *inode, c objstore.SetXattr) error {
+	switch keeps := t.keepsKey(c.Name); {
+	case !keeps && c.Name == objstore.KeyAttr && in.HasXattr:
+		return t.dropOldKeys(c.Ino)
+	case !keeps:
 		return nil
+	case c.Name != objstore.KeyAttr:
+		return errHeld
 	}
 	old, err := t.v.Get(appendNameKey(nil, kXattr, c.Ino, objstore.KeyAttr))
-	if err != nil || old == nil && t.vol.inodes == 1 { // a new account gets its key
+	if err != nil || old == nil && (t.vol.inodes == 1 || !t.held) { // a new account gets its key
 		return err
 	}
 	if len(old) != 1+len(c.Value) {

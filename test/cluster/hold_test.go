@@ -82,17 +82,21 @@ func TestHoldThroughTieringAndBackup(t *testing.T) {
 	harness.WantImmutable(t, point+heldAccount+".*/cur/*", 2)
 }
 
-// TestHoldWithForeignKey has a host rewrap the account's key with a master key that is then lost.
+// TestHoldWithForeignKey has a host rewrap all keys with a master key that is then lost.
 func TestHoldWithForeignKey(t *testing.T) {
+	t.Run("plain root", func(t *testing.T) { testHoldWithForeignKey(t) })
+	t.Run("encrypted root", func(t *testing.T) { testHoldWithForeignKey(t, "--encrypt") })
+}
+
+func testHoldWithForeignKey(t *testing.T, flags ...string) {
 	h := newHoldTest(bareCluster(t))
-	point, d := h.up("node")
+	point, d := h.up("node", flags...)
 	h.run("key", "encrypt", point)
-	h.write(point, map[string]string{"other.org/a/x": "", "other.org/b/x": ""}, map[string]string{})
 	h.hold(point)
 	keys, err := os.ReadFile(h.path("keys"))
 	h.must(err)
 	h.run(h.with("key", "rotate")...)
-	if out := h.run(h.with("key", "rewrap", point+"/example.org")...); !strings.Contains(out, "1 of 1") {
+	if out := h.run(h.with("key", "rewrap", point)...); strings.HasPrefix(out, "0 of") {
 		t.Fatalf("key rewrap printed %q", out)
 	}
 	h.stop(d)
@@ -101,6 +105,12 @@ func TestHoldWithForeignKey(t *testing.T) {
 	awaitMount(d, point)
 	h.wantHeld(point)
 	h.wantHeldInBackup(point)
+	if os.Mkdir(point+"/example.org/bob", 0o700) == nil {
+		t.Error("an outdated key file wrapped a new account's key")
+	}
+	h.run(h.with("key", "rotate")...)
+	h.run(h.with("key", "rewrap", point)...)
+	h.must(os.Mkdir(point+"/example.org/bob", 0o700))
 }
 
 func TestHoldExportOfDamagedMail(t *testing.T) {
