@@ -25,6 +25,7 @@ import (
 var unaudited = map[string]string{
 	"Where": "readOnly", "GetQuota": "readOnly", "ListQuotas": "readOnly", "Usage": "readOnly", "ListTrash": "readOnly",
 	"StatTrashed": "readOnly", "PathOfDir": "readOnly", "ReadTrashed": "readOnly", "SeekTrashed": "readOnly",
+	"WasRestored": "readOnly",
 
 	"Drop": "maintenance", "Warmup": "maintenance", "Convert": "maintenance", "Backup": "maintenance",
 	"Scrub": "maintenance", "Rewrapped": "maintenance", "TrackDevice": "maintenance",
