@@ -66,7 +66,7 @@ func (o *OSD) Acquire(ctx context.Context, pg uint32, vol objstore.VolumeID) (gr
 	if err == nil {
 		grant.Delegation, err = g.Clients().AcquireLocks(ctx, lease, vol)
 	}
-	if grant.Delegation != 0 && o.roomToGrow() == nil && o.farFromQuota(ctx, pg, vol) {
+	if grant.Delegation != 0 && o.roomToGrow() == nil && !o.underHold(pg, vol) && o.farFromQuota(ctx, pg, vol) {
 		grant.NextID, err = replica.DelegateChanges(ctx, g, lease, vol)
 	}
 	return grant, err

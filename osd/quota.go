@@ -77,9 +77,6 @@ func (o *OSD) nearQuota(pg uint32, vol objstore.VolumeID) bool {
 
 // farFromQuota is the opposite of nearQuota for an account whose domain this OSD may not have read yet.
 func (o *OSD) farFromQuota(ctx context.Context, pg uint32, vol objstore.VolumeID) bool {
-	if o.underHold(pg, vol) {
-		return false // a hold rules out a delegation too
-	}
 	if !o.quotasApply(vol) {
 		return true
 	}

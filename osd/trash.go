@@ -33,7 +33,7 @@ func (o *OSD) underHold(pg uint32, vol objstore.VolumeID) (held bool) {
 	if len(o.Map().Holds) == 0 {
 		return false
 	}
-	err := reapStore{o}.View(pg, func(v volume.View) (err error) {
+	err := o.View(pg, func(v volume.View) (err error) {
 		held, err = events{o: o}.TrashPolicy().Held(v, vol)
 		return err
 	})

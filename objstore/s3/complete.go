@@ -47,8 +47,12 @@ func (q *request) completeUpload() error {
 		sums[http.CanonicalHeaderKey(sumHeader(a))] = q.r.Header[http.CanonicalHeaderKey(sumHeader(a))]
 		q.r.Header.Del(sumHeader(a))
 	}
+	data, err := q.document()
+	if err != nil {
+		return err
+	}
 	var doc completeXML
-	if err := q.parseXML(&doc); err != nil {
+	if err := decodeXML(q.ctx, data, objects.MaxParts, &doc); err != nil {
 		return err
 	}
 	id := q.query.Get("uploadId")

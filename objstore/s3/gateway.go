@@ -370,9 +370,6 @@ func (q *request) parseXML(v any) error {
 	if err != nil {
 		return err
 	}
-	if q.query.Has("uploadId") {
-		return decodeXML(q.ctx, b, objects.MaxParts, v)
-	}
 	return decodeXML(q.ctx, b, maxEntries, v)
 }
 

@@ -65,7 +65,7 @@ var errNoToken = objects.FailWith("Unauthorized", "The token is missing, invalid
 // authenticate sets the request's user. Only a request that reads can be anonymous.
 func (s *request) authenticate() error {
 	if s.query.Has(swift.SignatureParam) {
-		return s.checkTempURL(s.account)
+		return s.checkTempURL()
 	}
 	if swiftToken(s.r.Header) == "" && s.reads() {
 		return nil
@@ -86,20 +86,20 @@ func (s *request) authenticate() error {
 }
 
 // checkTempURL lets a request with a valid signature act as the account's user.
-func (s *request) checkTempURL(account string) error {
+func (s *request) checkTempURL() error {
 	signature, err := swift.ParseTempURL(s.query)
 	if err != nil {
 		return objects.FailWith("Unauthorized", fmt.Sprintf("Invalid temporary URL: %v.", err))
 	}
 	denied := objects.FailWith("Unauthorized", "The temporary URL is invalid or has expired.")
-	user, err := s.Store.Users.ByID(s.Ctx, account)
+	user, err := s.Store.Users.ByID(s.Ctx, s.account)
 	if errors.Is(err, objects.ErrNoUser) || err == nil && (user.Suspended || s.Path.Object == "" || s.r.Method == "COPY") {
 		return denied
 	}
 	if err != nil {
 		return err
 	}
-	use := swift.Use{Method: s.r.Method, User: account, Path: s.Path, Remote: s.Facts.Remote, Time: s.Now}
+	use := swift.Use{Method: s.r.Method, User: s.account, Path: s.Path, Remote: s.Facts.Remote, Time: s.Now}
 	meta, err := s.Store.AccountMetadata(s.Ctx, user)
 	if err != nil {
 		return err
