@@ -1,0 +1,5 @@
+name 'pillarbox'
+description 'Manages the Pillarbox package, its settings file and its services on one node'
+version '0.1.0'
+chef_version '>= 18'
+supports 'debian'
