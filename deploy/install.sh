@@ -65,7 +65,7 @@ install_files() {
 	install -D -m 0644 -t "$to/share/doc/pillarbox" "$deploy"/../*.md
 	install -D -m 0644 -t "$to/share/doc/pillarbox/docs" "$deploy"/../docs/*.*
 	install -D -m 0644 -t "$to/share/doc/pillarbox/docs/design" "$deploy"/../docs/design/*.*
-	(cd "$deploy" && find ansible monitoring puppet -type f ! -name '*.pyc') | while read -r file; do
+	(cd "$deploy" && find ansible chef monitoring puppet -type f ! -name '*.pyc') | while read -r file; do
 		install -D -m 0644 "$deploy/$file" "$to/share/pillarbox/$file"
 	done
 	[ -e "$root$etc/pillarbox.toml" ] || copy "$deploy/pillarbox.toml" "$root$etc/pillarbox.toml"
