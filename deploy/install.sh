@@ -1,8 +1,10 @@
 #!/bin/bash
 # Installs or removes Pillarbox's files below $DESTDIR$PREFIX. The Makefile runs it.
 #
-#   deploy/install.sh install PROGRAM
+#   deploy/install.sh install PROGRAM [NATIVE]
 #   deploy/install.sh uninstall
+#
+# If PROGRAM is cross-compiled, NATIVE is a build for this host, which writes the man pages.
 set -eu -o pipefail
 umask 022
 
@@ -57,7 +59,7 @@ install_files() {
 	for unit in "$deploy"/systemd/*.{service,timer}; do
 		copy "$unit" "$to/lib/systemd/system/${unit##*/}"
 	done
-	install_man_pages "$1"
+	install_man_pages "$2"
 	copy "$deploy/completion/pillarbox.bash" "$bash"
 	copy "$deploy/completion/pillarbox.zsh" "$zsh"
 	copy "$deploy/completion/pillarbox.fish" "$fish"
@@ -87,7 +89,7 @@ hook() {
 
 case ${1:-} in
 install)
-	install_files "$2"
+	install_files "$2" "${3:-$2}"
 	hook postinstall configure
 	;;
 uninstall)
@@ -96,7 +98,7 @@ uninstall)
 	hook postremove remove
 	;;
 *)
-	echo "usage: $0 install PROGRAM | uninstall" >&2
+	echo "usage: $0 install PROGRAM [NATIVE] | uninstall" >&2
 	exit 2
 	;;
 esac

@@ -96,7 +96,7 @@ func (m *mount) unmount() {
 // syncMount makes the kernel write back dirty memory maps. It uses a child
 // process, because a process that is killed while it waits for its own response never exits.
 func syncMount(point string) error {
-	if out, err := exec.Command("sync", "--file-system", point).CombinedOutput(); err != nil {
+	if out, err := exec.Command("sync", "-f", point).CombinedOutput(); err != nil {
 		return fmt.Errorf("sync: %w: %s", err, bytes.TrimSpace(out))
 	}
 	return nil
