@@ -52,7 +52,8 @@ func connect(point string, o Options) (_ *Connection, err error) {
 	// With default_permissions the kernel checks access, including supplementary groups.
 	data := fmt.Sprintf("fd=%d,rootmode=%o,user_id=%d,group_id=%d,max_read=%d,default_permissions,allow_other",
 		fd, unix.S_IFDIR, os.Geteuid(), os.Getegid(), maxWrite)
-	if err := unix.Mount(o.Source, point, "fuse."+fsType, o.MountFlags(), data); err != nil {
+	mount := func(data string) error { return unix.Mount(o.Source, point, "fuse."+fsType, o.MountFlags(), data) }
+	if err := mountLabeled(data, o.SELinuxContext, mount); err != nil {
 		return nil, errors.Join(err, c.Close())
 	}
 	if err = c.negotiate(o); err == nil {

@@ -38,6 +38,9 @@ type Options struct {
 	// ServeOnly promises that this process never opens a file in the mount. Mount then makes
 	// no request to it either: a process that is killed while it waits for its own response never exits.
 	ServeOnly bool
+
+	// SELinuxContext, unless empty, labels every file, as the mount option context= does.
+	SELinuxContext string
 }
 
 func (o Options) withDefaults() Options {

@@ -12,6 +12,7 @@ import (
 
 	"pillarbox/cmd/internal/metrics"
 	"pillarbox/cmd/internal/node"
+	"pillarbox/fusefs"
 	"pillarbox/internal/fusefs/mountpoint"
 	"pillarbox/objstore"
 )
@@ -105,8 +106,20 @@ func kernelOptions() []option {
 		{name: "noexec", bare: true, set: always(noExec, true)}, {name: "exec", bare: true, set: always(noExec, false)},
 		{name: "suid", set: onOff("suid", suid)}, {name: "nosuid", bare: true, set: always(suid, false)},
 		{name: "dev", set: onOff("dev", dev)}, {name: "nodev", bare: true, set: always(dev, false)},
+		{name: "context", set: setContext},
 		{name: "remount", bare: true, set: always(func(o *upOptions) *bool { return &o.remount }, true)},
 	}
+}
+
+func setContext(o *upOptions, v string) error {
+	if len(v) > 1 && v[0] == '"' && v[len(v)-1] == '"' {
+		v = v[1 : len(v)-1]
+	}
+	if err := fusefs.CheckSELinuxContext(v); err != nil {
+		return usageError("mount option context: %w", err)
+	}
+	o.SELinuxContext = v
+	return nil
 }
 
 func cacheOptions() []option {

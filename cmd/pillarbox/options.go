@@ -117,13 +117,25 @@ func (o *upOptions) apply(c *cli.Context, options []option) error {
 	return nil
 }
 
+// splitOptions splits the argument of -o at commas, except those in a quoted SELinux context.
+func splitOptions(list string) (items []string) {
+	for part := range strings.SplitSeq(list, ",") {
+		if last := len(items) - 1; last >= 0 && strings.HasPrefix(items[last], `context="`) && strings.Count(items[last], `"`) == 1 {
+			items[last] += "," + part
+		} else {
+			items = append(items, part)
+		}
+	}
+	return items
+}
+
 // parseOptionList parses the argument of -o, which includes what mount(8) passes
 // on from /etc/fstab. It refuses unknown options, which could change the meaning of the mount.
 func parseOptionList(list string, options []option) (settings []setting, _ error) {
 	// These already apply, or are meant for mount(8).
 	accepted := []string{"", "defaults", "auto", "noauto", "nofail", "nouser", "_netdev", "async", "comment",
 		"noatime", "relatime", "nodiratime", "lazytime", "allow_other", "default_permissions"}
-	for item := range strings.SplitSeq(list, ",") {
+	for _, item := range splitOptions(list) {
 		name, value, _ := strings.Cut(item, "=")
 		if slices.Contains(accepted, name) || strings.HasPrefix(name, "x-") {
 			continue

@@ -91,7 +91,7 @@ func applySettings(c *cli.Context, list []settings.Setting) (*cli.Context, origi
 				result, err = withOperand(c, s.Values[0])
 			}
 		case s.Key == optionsKey:
-			items := slices.DeleteFunc(strings.Split(s.Values[0], ","), func(item string) bool { return overridden[optionKey(item)] })
+			items := slices.DeleteFunc(splitOptions(s.Values[0]), func(item string) bool { return overridden[optionKey(item)] })
 			for _, item := range items {
 				from[optionKey(item)] = s.Place
 			}
@@ -115,7 +115,7 @@ func overriddenKeys(c *cli.Context) map[string]bool {
 	for _, name := range c.LocalFlagNames() {
 		keys[name] = true
 	}
-	for item := range strings.SplitSeq(c.String("o"), ",") {
+	for _, item := range splitOptions(c.String("o")) {
 		keys[optionKey(item)] = true
 	}
 	if c.Command.ArgsUsage == "MOUNTPOINT" && (keys["data"] || keys["conf"] || c.NArg() == 2) { // each selects the store

@@ -137,7 +137,7 @@ func checkDuration(value string) error {
 
 func checkOptionList(list string) error {
 	options := allMountOptions()
-	for item := range strings.SplitSeq(list, ",") {
+	for _, item := range splitOptions(list) {
 		given, err := parseOptionList(item, options)
 		if err == nil && len(given) > 0 {
 			err = checkOption(given[0])

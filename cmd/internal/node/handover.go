@@ -80,7 +80,7 @@ func (m *mount) takeOver(ctx context.Context, signals <-chan os.Signal) error {
 	}
 	var warning string
 	if m.opt.Flags != m.link.Flags || cmp.Or(m.opt.Timeout, defaultTimeout) != m.link.Timeout {
-		warning = "changes of ro, noexec, suid, dev and timeout take full effect only at the next mount"
+		warning = "changes of ro, noexec, suid, dev, context and timeout take full effect only at the next mount"
 	}
 	state, err := m.link.Prepared(m.opt.WorkerArgs, warning)
 	if err != nil {

@@ -130,6 +130,7 @@ func (m *mount) fuseOptions(ctx context.Context) fusefs.Options {
 	return fusefs.Options{
 		Helper: o.Helper, Source: mountpoint.SourcePrefix + m.home.Path, Shared: o.Data == "",
 		Suid: o.Suid, Dev: o.Dev, NoExec: o.NoExec, ReadOnly: o.ReadOnly, Log: m.log, Base: ctx, ServeOnly: true,
+		SELinuxContext: o.SELinuxContext,
 	}
 }
 

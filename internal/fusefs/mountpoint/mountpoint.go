@@ -126,7 +126,10 @@ func CheckFUSE() error {
 }
 
 // Flags are the mount options that the kernel enforces.
-type Flags struct{ ReadOnly, Suid, Dev, NoExec bool }
+type Flags struct {
+	ReadOnly, Suid, Dev, NoExec bool
+	SELinuxContext              string `json:",omitempty"` // Remount cannot change it
+}
 
 // Remount changes the flags of a Pillarbox mount. With dryRun it only checks the mount point.
 func Remount(point string, f Flags, dryRun bool) error {
