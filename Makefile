@@ -73,7 +73,7 @@ test-deps: modules
 modules:
 	go mod download
 
-test-full-deps: $(RELEASED) $(NFPM)
+test-full-deps: $(RELEASED) $(NFPM) $(IMAGE_PACKAGES)
 	@test/install.sh full
 
 $(LINTER):
@@ -103,7 +103,7 @@ runner: test-deps
 
 # The suites that run the real program. They go first because their tests are the longest.
 SUITES = cluster e2e outside crash s3 posix space monitoring image dashboard boot admin
-PACKAGES = ./test/deploy $(SUITES:%=./test/%) ./test/install ./test/sim ./mon ./osd ./...
+PACKAGES = ./test/deploy ./test/container $(SUITES:%=./test/%) ./test/install ./test/sim ./mon ./osd ./...
 
 # Tests in bubbles of testing/synctest make the race detector itself crash now and then
 # (golang/go#78156), the client's about once in sixty runs: soak has them with it.
@@ -139,13 +139,17 @@ test-upgrade: runner $(RELEASED)
 test-deploy: runner test-full-deps
 	$(RUNNER) ./test/deploy
 
+.PHONY: test-container
+test-container: runner test-full-deps
+	$(RUNNER) ./test/container
+
 vet:
 	@unformatted=$$(gofmt -l $$(git ls-files --cached --others --exclude-standard '*.go')); \
 	if [ -n "$$unformatted" ]; then echo "not formatted with gofmt:" $$unformatted; exit 1; fi
 	go vet ./...
 
 unit: runner
-	$(RUNNER) -race "$(RACE)" $$(go list ./... | grep -v -e /test/deploy $(SUITES:%=-e /test/%))
+	$(RUNNER) -race "$(RACE)" $$(go list ./... | grep -v -e /test/deploy -e /test/container $(SUITES:%=-e /test/%))
 
 # Go fuzzes one target of one package at a time.
 fuzz:

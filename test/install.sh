@@ -170,6 +170,16 @@ host_root() {
 	echo $packages >$dir/.done
 }
 
+# The tests start their own Podman service. Docker's packages bring a runc of their own.
+containers() {
+	command -v runc >/dev/null || apt_install runc
+	if ! have podman; then
+		apt_install podman
+		systemctl disable podman.socket podman.service podman-restart.service podman-auto-update.service podman-auto-update.timer >/dev/null 2>&1 || true
+	fi
+	apt_install buildah docker-compose
+}
+
 # The real mail: some 6,000 messages of the SpamAssassin corpus, one file each.
 mail_set() {
 	[ ! -e "$cache/spam-assassin/.done" ] || return 0
@@ -190,6 +200,6 @@ fi
 case ${1:-} in
 run) run_deps ;;
 test) test_deps ;;
-full) test_deps; apt_install man-db rpm; dovecot24; host_root ;;
+full) test_deps; apt_install man-db rpm; dovecot24; host_root; containers ;;
 *) die "usage: test/install.sh run|test|full" ;;
 esac

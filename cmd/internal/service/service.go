@@ -30,6 +30,22 @@ func Ready(log *slog.Logger) {
 	if err := notify("READY=1"); err != nil {
 		log.Warn("cannot send the readiness notification to systemd", "err", err)
 	}
+	if err := writeReadyFile(); err != nil {
+		log.Warn("cannot write the file for the container's health check", "err", err)
+	}
+}
+
+// writeReadyFile records this process's ID and start time for deploy/container/healthcheck.sh.
+func writeReadyFile() error {
+	dir := os.Getenv("PILLARBOX_READY_DIR")
+	if dir == "" {
+		return nil
+	}
+	stat, err := os.ReadFile("/proc/self/stat")
+	if err != nil {
+		return err
+	}
+	return os.WriteFile(filepath.Join(dir, "pillarbox-ready."+strconv.Itoa(os.Getpid())), stat, 0o644)
 }
 
 // progress sends a notification that precedes Ready. Only systemd gets it, because

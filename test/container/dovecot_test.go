@@ -1,0 +1,132 @@
+package container
+
+import (
+	"encoding/base64"
+	"errors"
+	"fmt"
+	"net"
+	"net/textproto"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/emersion/go-imap/v2"
+	"github.com/emersion/go-imap/v2/imapclient"
+
+	"pillarbox/test/harness"
+)
+
+const user = "alice@example.org"
+
+// dovecotConf completes the example configuration.
+const dovecotConf = `protocols = imap lmtp
+listen = 127.0.0.1
+log_path = /dev/stderr
+ssl = no
+passdb static {
+  password = secret
+}
+service imap-login {
+  inet_listener imap {
+    port = %s
+  }
+}
+service lmtp {
+  inet_listener lmtp {
+    port = %s
+  }
+}
+`
+
+// buildDovecot makes an image of the Dovecot 2.4 that test/install.sh has unpacked.
+func buildDovecot(s shell) {
+	s.run(`mkdir etc
+		for u in root:0 dovecot:101 dovenull:102 vmail:5000; do
+			echo "${u/:/:x:}:${u#*:}::/:/bin/false" >>etc/passwd
+			echo "${u/:/:x:}:" >>etc/group
+		done
+		tar -cf dovecot.tar -C /var/cache/pillarbox-test/dovecot24 . -C "$PWD" etc/passwd etc/group
+		podman import --change 'CMD ["/usr/sbin/dovecot", "-F"]' dovecot.tar localhost/dovecot`)
+}
+
+// mailbox is one user's view of the mail server.
+type mailbox struct {
+	t          *testing.T
+	imap, lmtp string
+	accepted   []string
+}
+
+func newMailbox(t *testing.T) *mailbox {
+	return &mailbox{t: t, imap: harness.FreePort(t), lmtp: harness.FreePort(t)}
+}
+
+func (m *mailbox) serverConf() string {
+	_, imapPort, _ := strings.Cut(m.imap, ":")
+	_, lmtpPort, _ := strings.Cut(m.lmtp, ":")
+	return fmt.Sprintf(dovecotConf, imapPort, lmtpPort)
+}
+
+func (m *mailbox) dial(addr string) (conn net.Conn) {
+	harness.Eventually(m.t, "Dovecot listens", func() bool {
+		conn, _ = net.Dial("tcp", addr)
+		return conn != nil
+	})
+	must(m.t, conn.SetDeadline(time.Now().Add(harness.Timeout)))
+	return conn
+}
+
+// deliver sends a message over LMTP. Every second one is large enough for a data pool.
+func (m *mailbox) deliver() error {
+	n := len(m.accepted)
+	text := fmt.Sprintf("Subject: %d\r\n\r\n", n)
+	var body strings.Builder
+	for line := range slices.Chunk(harness.Incompressible(byte(n), 100+n%2*200_000), 57) {
+		body.WriteString(base64.StdEncoding.EncodeToString(line) + "\r\n")
+	}
+	text += body.String()
+	c := textproto.NewConn(m.dial(m.lmtp))
+	defer func() { _ = c.Close() }()
+	if _, _, err := c.ReadResponse(220); err != nil {
+		return err
+	}
+	for _, step := range []struct {
+		line string
+		code int
+	}{{"LHLO test", 250}, {"MAIL FROM:<>", 250}, {"RCPT TO:<" + user + ">", 250}, {"DATA", 354}, {text + ".", 250}} {
+		must(m.t, c.PrintfLine("%s", step.line))
+		if _, _, err := c.ReadResponse(step.code); err != nil {
+			return err
+		}
+	}
+	m.accepted = append(m.accepted, text)
+	return nil
+}
+
+func (m *mailbox) checkDefers() {
+	m.t.Helper()
+	err := m.deliver()
+	if reply, ok := errors.AsType[*textproto.Error](err); !ok || reply.Code/100 != 4 {
+		m.t.Fatalf("delivery without the mount: %v, want a 4xx reply", err)
+	}
+}
+
+// checkWorks delivers, and compares the inbox with all accepted mail. The IMAP session
+// stays open, so that the mount is busy when it stops.
+func (m *mailbox) checkWorks() {
+	m.t.Helper()
+	must(m.t, errors.Join(m.deliver(), m.deliver()))
+	c := imapclient.New(m.dial(m.imap), nil)
+	m.t.Cleanup(func() { _ = c.Close() })
+	must(m.t, c.Login(user, "secret").Wait())
+	_, err := c.Select("INBOX", nil).Wait()
+	must(m.t, err)
+	whole := &imap.FetchItemBodySection{}
+	got, err := c.Fetch(imap.SeqSet{{Start: 1}}, &imap.FetchOptions{BodySection: []*imap.FetchItemBodySection{whole}}).Collect()
+	must(m.t, err)
+	if !slices.EqualFunc(got, m.accepted, func(msg *imapclient.FetchMessageBuffer, text string) bool {
+		return strings.HasSuffix(string(msg.FindBodySection(whole)), text)
+	}) {
+		m.t.Fatalf("the %d messages in the inbox differ from the %d accepted ones", len(got), len(m.accepted))
+	}
+}
