@@ -1,0 +1,8 @@
+# A Pillarbox cluster. See kubernetes.md in the manual.
+apiVersion: kustomize.config.k8s.io/v1beta1
+kind: Kustomization
+namespace: pillarbox
+resources: [namespace.yaml, mon.yaml, osd.yaml, mount.yaml, s3.yaml]
+configMapGenerator:
+  - name: pillarbox
+    files: [member.sh, pillarbox.toml]

@@ -1,0 +1,3 @@
+FROM scratch
+COPY . /
+CMD ["/usr/sbin/dovecot", "-F", "-c", "/config/dovecot.conf"]

@@ -1,0 +1,3 @@
+FROM scratch
+COPY root/usr/bin/busybox /sleep
+ENTRYPOINT ["/sleep", "1d"]
