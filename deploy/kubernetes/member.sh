@@ -26,7 +26,6 @@ as_admin() (
 )
 
 token() { await "the monitors must issue a token" as_admin token create "$@"; }
-join_client() { joined "$1" || token client "client.$2" | pillarbox join --conf "$1"; }
 
 # monitors NAME COUNT succeeds if the cluster map has that many monitors of the name.
 monitors() { list=$(as_admin mon stat) && [ "$(echo "$list" | grep -c "^mon\.$1 ")" = "$2" ]; }
@@ -58,6 +57,8 @@ create() {
 		rm -rf $new
 		pillarbox init --data $new/mon --conf $new/admin --name 0 --addr "$ADDRESS:7100" "$@" >/dev/null
 	fi
+	# The Secret must also work while mon.0 is down.
+	sed -i -E 's/^ *(".*-mon-)0(\.[^"]*")$/\10\2, \11\2, \12\2/' $new/admin/cluster.json
 	tar -c -C $new/admin .
 }
 
@@ -66,14 +67,11 @@ shift
 case $step in
 create) create "$@" ;;
 join-mon) join_mon ;;
-join-client) join_client $member "$1" ;;
-join-osd)
-	join_client /data/client "$POD" # for ok-to-stop
-	joined $member || token osd >/tmp/token
-	;;
+join-client) joined $member || token client "client.${1:0:57}" | pillarbox join --conf $member ;; # 64 bytes at most
+join-osd) joined $member || token osd >/tmp/token ;;
 ok-to-stop)
 	id=$(sed -n 's/^ *"osd": *\([0-9]*\).*/\1/p' $member/cluster.json)
-	await "osd.$id is still needed" pillarbox osd ok-to-stop --conf /data/client "$id" >/proc/1/fd/2 2>&1
+	await "osd.$id is still needed" as_admin osd ok-to-stop "$id" >/proc/1/fd/2 2>&1
 	;;
 listens) netstat -ltn | grep ":$1 " ;; # a TCP probe would count as rejected traffic
 mount)

@@ -46,9 +46,11 @@ spec:
             - {name: config, mountPath: /config}
             - {name: tmp, mountPath: /tmp}
             - {name: store, mountPath: /store, mountPropagation: Bidirectional}
+            - {name: sys, mountPath: /sys} # writable, to set the read-ahead
       volumes:
         - {name: config, configMap: {name: pillarbox}}
         - {name: secret, secret: {secretName: pillarbox-admin}}
         - {name: tmp, emptyDir: {medium: Memory}}
         - {name: data, hostPath: {path: /var/lib/pillarbox-node/data, type: DirectoryOrCreate}}
         - {name: store, hostPath: {path: /var/lib/pillarbox-node/store, type: DirectoryOrCreate}}
+        - {name: sys, hostPath: {path: /sys}}

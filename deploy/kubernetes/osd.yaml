@@ -36,8 +36,6 @@ spec:
           image: localhost/pillarbox
           imagePullPolicy: IfNotPresent
           command: [sh, /config/member.sh, join-osd]
-          env:
-            - {name: POD, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true
@@ -71,6 +69,7 @@ spec:
             - {name: data, mountPath: /data}
             - {name: config, mountPath: /config}
             - {name: tmp, mountPath: /tmp}
+            - {name: secret, mountPath: /secret} # for ok-to-stop
       volumes:
         - {name: config, configMap: {name: pillarbox}}
         - {name: secret, secret: {secretName: pillarbox-admin}}

@@ -60,6 +60,7 @@ func (n *node) install() {
 	n.run(`kubectl apply -k "$TESTDATA"`)
 	n.run(createCluster)
 	n.awaitHealth()
+	n.run(`log=$(kubectl logs daemonset/pillarbox-mount); ! grep read-ahead <<<"$log"`)
 	n.run("install -d -o 5000 -g 5000 /var/lib/pillarbox-node/store/mail/example.org")
 	n.run(`kubectl apply --dry-run=server -k "$ROOT/deploy/kubernetes"`)
 }
