@@ -79,14 +79,14 @@ func (n *node) addresses() []string {
 func (n *node) rollingUpdate() {
 	before := n.addresses()
 	n.run(admin + "set norecover") // makes ok-to-stop refuse
-	n.run("kubectl rollout restart statefulset")
+	n.run("kubectl rollout restart statefulset/pillarbox-osd")
 	n.await("kubectl logs pillarbox-osd-2 -c osd", "the norecover flag is set")
 	n.deliver()
-	n.run("kubectl rollout status statefulset/pillarbox-mon")
-	if now := n.addresses(); !slices.Equal(now[3:], before[3:]) {
+	n.await("kubectl logs pillarbox-osd-2 -c osd | grep norecover | tail -n +3", "norecover") // the hook keeps asking
+	if now := n.addresses(); !slices.Equal(now, before) {
 		n.t.Fatalf("an OSD was replaced although ok-to-stop refused: addresses %v, then %v", before, now)
 	}
-	n.run(admin + "unset norecover")
+	n.run(admin + "unset norecover; kubectl rollout restart statefulset/pillarbox-mon")
 	harness.Eventually(n.t, "all pods have new addresses", func() bool {
 		n.deliver()
 		out, err := n.try(getAddresses)

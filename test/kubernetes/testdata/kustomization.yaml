@@ -1,5 +1,6 @@
 namespace: pillarbox
 resources: [../../../deploy/kubernetes, dovecot.yaml]
+replicas: [{name: pillarbox-s3, count: 1}]
 # The test has one node and no DNS cache.
 patches:
   - target: {kind: StatefulSet}
