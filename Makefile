@@ -103,7 +103,7 @@ runner: test-deps
 
 # The suites that run the real program. They go first because their tests are the longest.
 SUITES = cluster e2e outside crash s3 posix space monitoring image dashboard boot admin
-PACKAGES = ./test/deploy ./test/container $(SUITES:%=./test/%) ./test/install ./test/sim ./mon ./osd ./...
+PACKAGES = ./test/deploy ./test/kubernetes ./test/container $(SUITES:%=./test/%) ./test/install ./test/sim ./mon ./osd ./...
 
 # Tests in bubbles of testing/synctest make the race detector itself crash now and then
 # (golang/go#78156), the client's about once in sixty runs: soak has them with it.
@@ -125,7 +125,7 @@ BULK_TESTS = DamageWhileOpen DamageWhileRunning FileModel HistoryIsBounded Listi
 	SplitUnderLoadAndKills TransferWritesTheDifference VerifyUnderLoad
 BULK = ^Test($(subst $() ,|,$(BULK_TESTS)))$$
 
-test-full: runner lint apidiff test-full-deps
+test-full: runner lint apidiff kubernetes-deps
 	$(RUNNER) -resume -race "$(RACE)" -bulk '$(BULK)' $(PACKAGES)
 
 .PHONY: apidiff
@@ -143,13 +143,20 @@ test-deploy: runner test-full-deps
 test-container: runner test-full-deps
 	$(RUNNER) ./test/container
 
+.PHONY: kubernetes-deps test-kubernetes
+kubernetes-deps: test-full-deps
+	@test/kubernetes/install.sh
+
+test-kubernetes: runner kubernetes-deps
+	$(RUNNER) ./test/kubernetes
+
 vet:
 	@unformatted=$$(gofmt -l $$(git ls-files --cached --others --exclude-standard '*.go')); \
 	if [ -n "$$unformatted" ]; then echo "not formatted with gofmt:" $$unformatted; exit 1; fi
 	go vet ./...
 
 unit: runner
-	$(RUNNER) -race "$(RACE)" $$(go list ./... | grep -v -e /test/deploy -e /test/container $(SUITES:%=-e /test/%))
+	$(RUNNER) -race "$(RACE)" $$(go list ./... | grep -v -e /test/deploy -e /test/container -e /test/kubernetes $(SUITES:%=-e /test/%))
 
 # Go fuzzes one target of one package at a time.
 fuzz:
@@ -171,7 +178,7 @@ $(SUITES): runner
 
 soak: export PILLARBOX_TEST_SEED = $(SEED)
 soak: export PILLARBOX_TEST_SOAK = 1
-soak: runner test-full-deps fuzz sim
+soak: runner kubernetes-deps fuzz sim
 	$(RUNNER) -race . $(BUBBLES)
 	$(RUNNER) $(PACKAGES)
 	$(RUNNER) -timeout 0 -v -run '^(TestKill9|TestPowerCut|TestDamage)$$' ./test/crash -- -rounds $(ROUNDS) -trials $(TRIALS)

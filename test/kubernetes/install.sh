@@ -1,6 +1,6 @@
 #!/bin/sh
 # Unpacks the programs of a Kubernetes node from conda-forge and Debian. It installs no
-# service. Needs root, micromamba and current apt lists.
+# service. Needs root and micromamba.
 set -eu
 
 dir=/var/cache/pillarbox-test/kubernetes
@@ -12,6 +12,7 @@ command -v micromamba >/dev/null || { echo "install: the Kubernetes test needs m
 rm -rf $dir
 micromamba create -q -y -p $dir --override-channels -c conda-forge $conda
 cd $dir
+apt-get update -qq
 apt-get download -qq $debian
 for deb in *.deb; do
 	dpkg-deb -x "$deb" .
