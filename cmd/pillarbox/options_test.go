@@ -15,7 +15,7 @@ func TestOptionsReachBackgroundProcess(t *testing.T) {
 		"cache-free": "2GiB", "cache-ahead": "0", "cache-memory": "64MiB", "s3": "off", "s3-domain": "s3.example.org", "s3-region": "eu",
 		"s3-access-log": "/log", "s3-tls-cert": "/cert2", "s3-tls-key": "/key2", "s3-lifecycle-day": "1s", "durability": "remote",
 		"backlog": "1GiB", "ship": "a", "pack-after": "1h", "retention": "7d", "metrics": "127.0.0.1:1", "metrics-config": "/web.yml",
-		"ship-bodies": "off", "pprof": "127.0.0.1:2", "log-format": "json", "log-file": "/l",
+		"ship-bodies": "off", "pprof": "127.0.0.1:2", "log-format": "json", "log-file": "/l", "context": `"u:r:t:s0:c1,c2"`,
 	}
 	base := strings.Fields("--key-file /k --pool a=/a.json --encrypt=false --cache-dir /c --s3-tls-cert /cert --s3-tls-key /key --metrics 127.0.0.1:3")
 	parse := func(args ...string) (*upOptions, []string) {

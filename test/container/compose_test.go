@@ -43,7 +43,7 @@ func testCompose(s shell) {
 	setUpProject(s, m, "compose.yaml")
 	composeUp(s)
 	s.run(createAccount)
-	s.expect("docker-compose exec -T pillarbox pillarbox status /store/mail", "HEALTH_")
+	s.expect("podman exec store pillarbox status /store/mail", "health       ok")
 	m.checkWorks()
 	const mailStart = "podman inspect -f '{{.State.StartedAt}}' mail"
 	started := s.run(mailStart)

@@ -55,6 +55,7 @@ type mailbox struct {
 	t          *testing.T
 	imap, lmtp string
 	accepted   []string
+	uids       []string // of the accepted messages that IMAP has shown
 }
 
 func newMailbox(t *testing.T) *mailbox {
@@ -119,14 +120,26 @@ func (m *mailbox) checkWorks() {
 	c := imapclient.New(m.dial(m.imap), nil)
 	m.t.Cleanup(func() { _ = c.Close() })
 	must(m.t, c.Login(user, "secret").Wait())
-	_, err := c.Select("INBOX", nil).Wait()
+	inbox, err := c.Select("INBOX", nil).Wait()
 	must(m.t, err)
 	whole := &imap.FetchItemBodySection{}
-	got, err := c.Fetch(imap.SeqSet{{Start: 1}}, &imap.FetchOptions{BodySection: []*imap.FetchItemBodySection{whole}}).Collect()
+	got, err := c.Fetch(imap.SeqSet{{Start: 1}}, &imap.FetchOptions{UID: true, BodySection: []*imap.FetchItemBodySection{whole}}).Collect()
 	must(m.t, err)
-	if !slices.EqualFunc(got, m.accepted, func(msg *imapclient.FetchMessageBuffer, text string) bool {
-		return strings.HasSuffix(string(msg.FindBodySection(whole)), text)
-	}) {
-		m.t.Fatalf("the %d messages in the inbox differ from the %d accepted ones", len(got), len(m.accepted))
+	if len(got) != len(m.accepted) {
+		m.t.Fatalf("the inbox has %d messages, want %d", len(got), len(m.accepted))
+	}
+	// After a crash that leaves its lock file, Dovecot may number new messages in any order.
+	for n, text := range m.accepted {
+		i := slices.IndexFunc(got, func(msg *imapclient.FetchMessageBuffer) bool {
+			return strings.HasSuffix(string(msg.FindBodySection(whole)), text)
+		})
+		if i < 0 {
+			m.t.Fatalf("message %d is missing or damaged", n)
+		}
+		if uid := fmt.Sprint(inbox.UIDValidity, "/", got[i].UID); n == len(m.uids) {
+			m.uids = append(m.uids, uid)
+		} else if uid != m.uids[n] {
+			m.t.Errorf("the UID of message %d changed from %s to %s", n, m.uids[n], uid)
+		}
 	}
 }
