@@ -9,17 +9,17 @@ import (
 	"pillarbox/test/harness"
 )
 
-// TestReadme runs the commands for one machine in docs/cluster.md as they stand there,
+// TestReadme runs the commands for one machine in CONTRIBUTING.md as they stand there,
 // all at once, as who pastes them does: each must wait for what the one before began.
 func TestReadme(t *testing.T) {
 	c := bareCluster(t)
-	readme, err := os.ReadFile("../../docs/cluster.md")
+	readme, err := os.ReadFile("../../CONTRIBUTING.md")
 	if err != nil {
 		t.Fatal(err)
 	}
 	_, section, found := strings.Cut(string(readme), "\n## One machine, step by step\n")
 	if !found {
-		t.Fatal("docs/cluster.md has no steps for one machine")
+		t.Fatal("CONTRIBUTING.md has no steps for one machine")
 	}
 	var script strings.Builder
 	for _, line := range strings.Split(section, "\n") {

@@ -65,7 +65,7 @@ func TestRemovedButHeld(t *testing.T) {
 	held := map[string]int{}
 	for _, kind := range kinds[1:] {
 		if kind == "file" && clusterConf != "" {
-			continue // O_PATH does not keep a regular file; see docs/limits.md
+			continue // O_PATH does not keep a regular file; see docs/design/fuse.md
 		}
 		makeKind(t, kind, dir+"/"+kind)
 		held[kind] = open(t, dir+"/"+kind, unix.O_PATH|unix.O_NOFOLLOW, 0)

@@ -6,7 +6,7 @@ import (
 	"pillarbox/objstore"
 )
 
-// model knows what the store has promised, following docs/durability.md:
+// model knows what the store has promised, following docs/design/consistency.md:
 //
 //   - A synced change is never lost.
 //   - An acknowledged change is visible on every host. It may be lost only if its mount
