@@ -26,6 +26,7 @@ const (
 	setFlag
 	readElsewhere
 	deliverAgain
+	loginWithNewMail
 	coldSteps
 )
 
@@ -33,6 +34,7 @@ func (s coldStep) String() string {
 	return [coldSteps]string{
 		"LMTP to a cold account", "The next LMTP to it", "Login, SELECT and 20 envelopes, cold", "Then FETCH 100 bodies",
 		"Then set a flag", "Read a new message on the other host", "Deliver again after that",
+		"A cold login with two new messages",
 	}[s]
 }
 
@@ -143,7 +145,8 @@ func (h *coldHosts) session(t *testing.T, pair []string, meter func() float64) (
 	var c *imapclient.Client
 	var total int
 	open := func() { c = h.dovecots[1].login(t, user, nil); total = selectBox(t, c, "INBOX") }
-	measure(coldLogin, func() { open(); fetchLast(t, c, total, 20, &imap.FetchOptions{Envelope: true}) })
+	list := func() { open(); fetchLast(t, c, total, 20, &imap.FetchOptions{Envelope: true}) }
+	measure(coldLogin, list)
 	measure(fetchBodies, func() { fetchLast(t, c, total, 100, bodies) })
 	measure(setFlag, func() {
 		ok(t, "STORE", storeFlags(c, imap.SeqSetNum(uint32(total)), imap.StoreFlagsAdd, imap.FlagFlagged))
@@ -157,13 +160,17 @@ func (h *coldHosts) session(t *testing.T, pair []string, meter func() float64) (
 	}
 	ok(t, "LOGOUT", c.Logout().Wait())
 	measure(deliverAgain, deliver)
+
+	user = pair[0]
+	measure(loginWithNewMail, list)
+	ok(t, "LOGOUT", c.Logout().Wait())
 	return cost
 }
 
 // TestColdAccountRequests limits the requests that Dovecot waits for, one after another.
 // Dovecot's rescans and the mount's background work depend on timing, so the best session counts.
 func TestColdAccountRequests(t *testing.T) {
-	limits := [coldSteps]float64{coldDelivery: 10, nextDelivery: 5, coldLogin: 5, fetchBodies: 12, setFlag: 2, readElsewhere: 9, deliverAgain: 9}
+	limits := [coldSteps]float64{coldDelivery: 10, nextDelivery: 5, coldLogin: 5, fetchBodies: 12, setFlag: 2, readElsewhere: 9, deliverAgain: 9, loginWithNewMail: 10}
 	h, s := startColdCluster(t)
 	waits := func() (n float64) {
 		for _, name := range coldHostNames {
