@@ -16,7 +16,7 @@ import (
 )
 
 // hostNames are the possible hosts. A host's address ends with its index plus one.
-var hostNames = []string{"control", "s1", "s2", "s3", "s4", "mx1"}
+var hostNames = []string{"control", "s1", "s2", "s3", "s4", "mx1", "witness"}
 
 // site is a private network of hosts. Its bridge is on the control host, which runs Ansible.
 type site struct {
