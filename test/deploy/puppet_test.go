@@ -61,5 +61,13 @@ func TestPuppet(t *testing.T) {
 		t.Fatalf("the error does not name the setting:\n%s", out)
 	}
 	h.expect("grep dirs /etc/pillarbox/pillarbox.toml", "dirsync = true")
+
+	t.Log("Each run repeats a failed reload.")
+	manifest = strings.Replace(manifest, "'dirsync' => true", "'key-file' => '/root/keys'", 1)
+	h.puppet(manifest, puppetChanged|puppetFailed)
+	h.puppet(manifest, puppetFailed)
+	h.run("pillarbox key create --key-file /root/keys")
+	h.puppet(manifest, puppetChanged)
+	h.puppet(manifest, puppetUnchanged)
 	finishWriting()
 }

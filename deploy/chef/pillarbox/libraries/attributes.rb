@@ -2,7 +2,7 @@ module Pillarbox
   # Validates node['pillarbox'] before the run changes anything.
   class Attributes
     NAMES = %w(settings services version package_file restart_daemons).freeze
-    SERVICE = /\A(mount|mon|s3|ship|backup|dashboard|osd@[\w-]+)\z/
+    SERVICE = /\A(mount|mon|s3|ship|replicate|backup|dashboard|osd@[\w-]+)\z/
 
     # In the attributes file, Chef would merge these two with a role's values.
     # Every storage host would then mount a single-node store.

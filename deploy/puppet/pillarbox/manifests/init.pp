@@ -16,7 +16,7 @@ class pillarbox (
   Pillarbox::Settings $settings = {
     'mount' => { 'mountpoint' => '/mail', 'data' => '/var/lib/pillarbox/store' },
   },
-  Array[Pattern[/\A(mount|mon|s3|ship|backup|dashboard|osd@[\w-]+)\z/]] $services = ['mount'],
+  Array[Pattern[/\A(mount|mon|s3|ship|replicate|backup|dashboard|osd@[\w-]+)\z/]] $services = ['mount'],
   String[1] $version = 'installed',
   Optional[Pattern[/\A\//]] $package_file = undef,
   Boolean $restart_daemons = false,
@@ -47,7 +47,16 @@ class pillarbox (
 
     service { $unit: ensure => running, enable => true, provider => systemd, require => $inputs }
     if $service == 'mount' or $restart_daemons {
-      $inputs ~> Service[$unit]
+      # Puppet forgets notifications when a run ends. This file makes the next run retry after a failure.
+      $pending = "/run/${unit}.puppet-pending"
+      $refresh = $service ? { 'mount' => 'try-reload-or-restart', default => 'try-restart' }
+      exec { "mark ${unit} as outdated": command => ['/bin/touch', $pending], refreshonly => true, subscribe => $inputs }
+      -> exec { "refresh ${unit}":
+        command => "/bin/systemctl ${refresh} ${unit} && /bin/rm ${pending}",
+        onlyif  => "/usr/bin/test -e ${pending}",
+        timeout => 0,
+        before  => Service[$unit],
+      }
     }
 
     if $service == 'mount' {
@@ -61,7 +70,6 @@ class pillarbox (
         creates => $mountpoint,
         before  => Service[$unit],
       }
-      Service[$unit] { restart => "/bin/systemctl reload ${unit}" }
     }
   }
 }
