@@ -18,7 +18,11 @@ const override = `services:
     volumes: [./dovecot.conf:/etc/dovecot/dovecot.conf]
 `
 
-const createAccount = "install -d -o 5000 -g 5000 -m 0700 shared/mail/example.org/alice"
+const (
+	createAccount = "install -d -o 5000 -g 5000 -m 0700 shared/mail/example.org/alice"
+	composeRun    = "docker-compose run --rm -T pillarbox "
+	keyFile       = " --key-file /etc/pillarbox/mail.keys"
+)
 
 func setUpProject(s shell, m *mailbox, files string) {
 	s.run(`cp -r "$REPO"/deploy/compose/. . && mkdir -p data shared/mail`)
@@ -41,6 +45,8 @@ func composeUp(s shell) {
 func testCompose(s shell) {
 	m := newMailbox(s.t)
 	setUpProject(s, m, "compose.yaml")
+	s.run(composeRun + "key create" + keyFile)
+	s.run(`printf 'key-file = "/etc/pillarbox/mail.keys"\nencrypt = true\n' >>config/pillarbox.toml`)
 	composeUp(s)
 	s.run(createAccount)
 	s.expect("podman exec store pillarbox status /store/mail", "health       ok")
@@ -54,7 +60,13 @@ func testCompose(s shell) {
 		m.checkWorks()
 	}
 
-	s.expect("docker-compose stop pillarbox; podman inspect -f 'exit {{.State.ExitCode}}' store", "exit 0")
+	m.deliverDuring(s, "podman exec store pillarbox reload /store/mail")
+	m.deliverDuring(s, "mkdir data/backup; podman exec store pillarbox backup --to /var/lib/pillarbox/backup /store/mail"+keyFile)
+	if m.deferred > 0 {
+		s.t.Errorf("a reload and a backup deferred %d messages", m.deferred)
+	}
+	m.deliverDuring(s, "docker-compose stop pillarbox")
+	s.expect("podman inspect -f 'exit {{.State.ExitCode}}' store", "exit 0")
 	s.expect("podman logs store 2>&1", "flushed and closed")
 	s.run("! podman logs store 2>&1 | grep -e ERROR -e err=")
 	m.checkDefers()
@@ -63,7 +75,7 @@ func testCompose(s shell) {
 	const worker = ` $(pgrep -P "$(podman inspect -f '{{.State.Pid}}' store)")`
 	s.expect("kill -STOP"+worker+"; timeout 60 podman exec store pillarbox-healthcheck || true; kill -CONT"+worker, "does not respond")
 
-	s.run("podman stop --time 0 store")
+	m.deliverDuring(s, "podman stop --time 0 store")
 	s.expect("stat -f shared/mail 2>&1 || true", "not connected")
 	m.checkDefers()
 	resume()
@@ -83,7 +95,6 @@ func testCompose(s shell) {
 // testBucket loses a host, and rebuilds on another from the key file and the pool file.
 func testBucket(old, fresh shell) {
 	const files = "compose.yaml:compose.s3.yaml"
-	const run = "docker-compose run --rm -T pillarbox "
 	pool, _ := provider.Pillarbox(old.t)
 	pool["type"] = "s3"
 	poolFile, err := json.Marshal(pool)
@@ -91,7 +102,7 @@ func testBucket(old, fresh shell) {
 	m := newMailbox(old.t)
 	setUpProject(old, m, files)
 	old.write("config/cloud.json", string(poolFile))
-	old.run(run + "key create --key-file /etc/pillarbox/mail.keys")
+	old.run(composeRun + "key create" + keyFile)
 	composeUp(old)
 	old.run(createAccount)
 	m.checkWorks()
@@ -101,10 +112,10 @@ func testBucket(old, fresh shell) {
 	fresh.run("cp -p ../old/config/{cloud.json,mail.keys} config")
 	// A start without the rebuild must not serve an empty store, and neither must the restart.
 	for range 2 {
-		fresh.expect("timeout 60 "+run+"2>&1 || true", "the location belongs to another store")
+		fresh.expect("timeout 60 "+composeRun+"2>&1 || true", "the location belongs to another store")
 	}
 	fresh.run("rm -r data/store")
-	fresh.run(run + "rebuild --from /etc/pillarbox/cloud.json --key-file /etc/pillarbox/mail.keys --data /var/lib/pillarbox/store")
+	fresh.run(composeRun + "rebuild --from /etc/pillarbox/cloud.json --data /var/lib/pillarbox/store" + keyFile)
 	composeUp(fresh)
 	m.checkWorks()
 	fresh.run("docker-compose down")

@@ -1,6 +1,7 @@
 package container
 
 import (
+	"bytes"
 	"encoding/base64"
 	"errors"
 	"fmt"
@@ -54,7 +55,8 @@ func buildDovecot(s shell) {
 type mailbox struct {
 	t          *testing.T
 	imap, lmtp string
-	accepted   []string
+	accepted   [][]byte
+	deferred   int      // during an interruption; these may be stored too
 	uids       []string // of the accepted messages that IMAP has shown
 }
 
@@ -100,16 +102,35 @@ func (m *mailbox) deliver() error {
 			return err
 		}
 	}
-	m.accepted = append(m.accepted, text)
+	m.accepted = append(m.accepted, []byte(text))
 	return nil
+}
+
+func isDeferral(err error) bool {
+	reply, ok := errors.AsType[*textproto.Error](err)
+	return ok && reply.Code/100 == 4
 }
 
 func (m *mailbox) checkDefers() {
 	m.t.Helper()
-	err := m.deliver()
-	if reply, ok := errors.AsType[*textproto.Error](err); !ok || reply.Code/100 != 4 {
+	if err := m.deliver(); !isDeferral(err) {
 		m.t.Fatalf("delivery without the mount: %v, want a 4xx reply", err)
 	}
+}
+
+// deliverDuring sends mail without a pause while a script runs. No message may bounce.
+func (m *mailbox) deliverDuring(s shell, script string) {
+	m.t.Helper()
+	p := harness.Daemon(m.t, s.command(script))
+	for !p.Exited() {
+		if err := m.deliver(); isDeferral(err) {
+			m.deferred++
+		} else {
+			must(m.t, err)
+		}
+	}
+	must(m.t, p.Wait())
+	m.t.Logf("%d accepted and %d deferred after: %s", len(m.accepted), m.deferred, script)
 }
 
 // checkWorks delivers, and compares the inbox with all accepted mail. The IMAP session
@@ -125,13 +146,13 @@ func (m *mailbox) checkWorks() {
 	whole := &imap.FetchItemBodySection{}
 	got, err := c.Fetch(imap.SeqSet{{Start: 1}}, &imap.FetchOptions{UID: true, BodySection: []*imap.FetchItemBodySection{whole}}).Collect()
 	must(m.t, err)
-	if len(got) != len(m.accepted) {
+	if len(got) < len(m.accepted) || len(got) > len(m.accepted)+m.deferred {
 		m.t.Fatalf("the inbox has %d messages, want %d", len(got), len(m.accepted))
 	}
 	// After a crash that leaves its lock file, Dovecot may number new messages in any order.
 	for n, text := range m.accepted {
 		i := slices.IndexFunc(got, func(msg *imapclient.FetchMessageBuffer) bool {
-			return strings.HasSuffix(string(msg.FindBodySection(whole)), text)
+			return bytes.HasSuffix(msg.FindBodySection(whole), text)
 		})
 		if i < 0 {
 			m.t.Fatalf("message %d is missing or damaged", n)
