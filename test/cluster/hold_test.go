@@ -63,6 +63,9 @@ func (h holdTest) wantHeldInBackup(point string) string {
 	h.run(h.with("restore", "--from", h.path("backups"), "--data", h.path("restored"))...)
 	restored, _ := h.up("restored")
 	h.wantHeld(restored)
+	if out := h.run("audit", "ls", restored); !strings.Contains(out, heldAccount+" files=0") {
+		h.t.Errorf("the audit log must not count held files as purged:\n%s", out)
+	}
 	return restored
 }
 

@@ -21,13 +21,13 @@ func (m *Mount) Purge(ctx context.Context, p Period, dryRun bool) (total Purged,
 	held := 0
 	err := m.eachTree(ctx, func(t *tree) error {
 		gone := removal{}
+		var counted []*file
 		for _, f := range t.files {
 			if !m.selects(p, f.path(), f.Deleted) {
 				continue
 			}
 			if gone.file(f); !f.isControl() {
-				total.Files++
-				total.Bytes += f.Attr.Size
+				counted = append(counted, f)
 			}
 		}
 		for _, d := range t.dirs {
@@ -35,15 +35,18 @@ func (m *Mount) Purge(ctx context.Context, p Period, dryRun bool) (total Purged,
 				gone.finish(d)
 			}
 		}
-		if dryRun {
-			return nil
+		var left map[objstore.TrashID]bool
+		var err error
+		if !dryRun {
+			left, err = gone.purge(ctx, m)
 		}
-		asked := maps.Clone(gone)
-		if err := gone.commit(ctx, m); err != nil {
-			return err
+		held += len(left)
+		for _, f := range counted {
+			if !left[f.TrashID] {
+				total.Files++
+				total.Bytes += f.Attr.Size
+			}
 		}
-		n, err := asked.remaining(ctx, m)
-		held += n
 		return err
 	})
 	if err == nil && held > 0 {
@@ -55,20 +58,27 @@ func (m *Mount) Purge(ctx context.Context, p Period, dryRun bool) (total Purged,
 	return total, err
 }
 
-// remaining counts the entries that are still in the trash.
-func (r removal) remaining(ctx context.Context, m *Mount) (n int, _ error) {
-	for vol, ids := range r {
+// purge commits the removal, and returns those of its entries that a hold has kept.
+func (r removal) purge(ctx context.Context, m *Mount) (map[objstore.TrashID]bool, error) {
+	asked := maps.Clone(r)
+	if err := r.commit(ctx, m); err != nil {
+		return nil, err
+	}
+	left := map[objstore.TrashID]bool{}
+	for vol, ids := range asked {
 		entries, err := m.entries(ctx, vol)
 		if err != nil {
-			return 0, err
+			return nil, err
 		}
-		left := map[objstore.TrashID]int{}
+		listed := map[objstore.TrashID]bool{}
 		for _, e := range entries {
-			left[e.TrashID] = 1
+			listed[e.TrashID] = true
 		}
 		for _, id := range ids {
-			n += left[id]
+			if listed[id] {
+				left[id] = true
+			}
 		}
 	}
-	return n, nil
+	return left, nil
 }
