@@ -24,6 +24,9 @@ type TrashReport struct {
 
 	// DelaySeconds is how much longer than its retention some trash is kept, if that is a day or more.
 	DelaySeconds int64 `json:"delay_seconds,omitempty"`
+
+	// ErasureFailure is why the remains of purged mail are still on the OSD's disk.
+	ErasureFailure string `json:"erasure_failure,omitempty"`
 }
 
 // TrashBytes returns the size of one copy of all trash, or nil if it is unknown.
@@ -45,6 +48,17 @@ func (st *Status) checkTrash() {
 	st.checkEviction()
 	st.checkExpiry()
 	st.checkHolds()
+	st.checkErasure()
+}
+
+func (st *Status) checkErasure() {
+	var detail []string
+	for _, o := range st.OSDs {
+		if o.Report != nil && o.Report.Trash.ErasureFailure != "" {
+			detail = append(detail, fmt.Sprintf("osd.%d: %s", o.ID, o.Report.Trash.ErasureFailure))
+		}
+	}
+	st.note("TRASH_NOT_ERASED", HealthWarn, "the text of purged mail could not be erased (OSDs: %d)", detail)
 }
 
 func (st *Status) checkExpiry() {

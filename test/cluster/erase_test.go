@@ -184,6 +184,42 @@ func TestPurgedMailIsErasedOnSingleNode(t *testing.T) {
 	e.run("fsck", "--data", e.path("node"))
 }
 
+// A damaged body keeps its zone, and the purged mail in it, from being rewritten.
+func TestFailedErasureRaisesHealthWarning(t *testing.T) {
+	harness.Long(t)
+	e := &erasureTest{restoreTest: newRestoreTest(bareCluster(t)), clock: shiftDaemons(t)}
+	point, node := e.up("node")
+	e.deliver(point)
+	e.awaitFound(e.path("node"), everyPlaceOfAnOSD...)
+	e.purge(point)
+	e.awaitFreed(e.path("node"))
+	found := e.search(e.path("node"))
+	segment, _, _ := strings.Cut(found[slices.IndexFunc(found, regexp.MustCompile(`\.seg has .*/secret$`).MatchString)], " has ")
+	replace := func(old, with []byte) {
+		e.stop(node)
+		data, err := os.ReadFile(segment)
+		e.must(err)
+		e.must(os.WriteFile(segment, bytes.Replace(data, old, with, 1), 0o600))
+		e.restart(node)
+		awaitMount(node, point)
+	}
+	warns := func() bool {
+		out, err := e.try("health", "detail", point)
+		return strings.Contains(fmt.Sprint(out, err), "TRASH_NOT_ERASED")
+	}
+	good, bad := e.kept["example.org/stayer/5000.0"][200:232], bytes.Repeat([]byte("rot!"), 8)
+	replace(good, bad)
+	e.clock.Set(8 * 24 * time.Hour)
+	harness.Eventually(t, "the warning", warns)
+
+	replace(bad, good)
+	e.wantErased([]*daemon{node}, e.dir)
+	if warns() {
+		t.Error("the warning outlasts a complete pass")
+	}
+	e.kept.verify(t, point)
+}
+
 // Passes complete while mail arrives and is purged, and lose none of it.
 func TestErasureUnderLoad(t *testing.T) {
 	harness.Long(t)

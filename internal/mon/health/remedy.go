@@ -55,6 +55,7 @@ var remedies = map[string]string{
 	"SINGLE_COPY":           "Bring the other server back; it catches up by itself. Until then, do not stop the listed server, and run backups more often.",
 	"HOLD_SPACE_LOW":        "Add space. Held mail is never evicted.",
 	"TRASH_EVICTED":         "Add space, or shorten the retention with `pillarbox trash set`.",
+	"TRASH_NOT_ERASED":      "Remove the cause. The OSD retries every six hours, and after a restart.",
 	"TRASH_EXPIRY_DELAYED":  "Check the clocks. If they are correct, wait, or run `pillarbox trash purge`.",
 }
 

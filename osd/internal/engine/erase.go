@@ -40,13 +40,23 @@ func (eng *Engine) RunErasure(ctx context.Context) {
 		}
 		began := time.Now()
 		if err := eng.erase(ctx); err == nil {
+			eng.erasure.failure.Store(nil)
 			rare.Hit(rare.RemainsErased)
 			eng.log.Info("erased the remains of deleted files", "deleted_before", began.Format(time.RFC3339))
 		} else if ctx.Err() == nil {
+			eng.erasure.failure.Store(&err)
 			eng.log.Warn("cannot erase all remains of deleted files", "retry_in", eraseRetry, "err", err)
 			pause = eraseRetry
 		}
 	}
+}
+
+// ErasureFailure returns the error of the latest pass since the start, or nil.
+func (eng *Engine) ErasureFailure() error {
+	if err := eng.erasure.failure.Load(); err != nil {
+		return *err
+	}
+	return nil
 }
 
 // erase runs one pass. If it fails, the deletions stay due.

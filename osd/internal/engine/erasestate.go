@@ -19,6 +19,8 @@ type erasureState struct {
 
 	next    int64   // like since, for the deletions after the latest pass began
 	logFrom wal.LSN // the log before this is retired
+
+	failure atomic.Pointer[error] // of the latest pass; it needs no lock
 }
 
 // loadErasure reads the schedule. It must follow loadTotals, and precede the first transaction.
