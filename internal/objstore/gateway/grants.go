@@ -116,7 +116,7 @@ func (b Backend) bind(ctx context.Context, g *s3.Gateway, limit time.Duration) b
 		err = g.Bind(attempt, Users(list))
 	}
 	if err != nil && ctx.Err() == nil {
-		b.Log.Warn("not all S3 grants and buckets are bound to their directories yet; do not reuse their names", "err", err)
+		b.Log.Warn("not all S3 grants, buckets and TempURL keys are upgraded yet; do not reuse the names of their directories", "err", err)
 	}
 	return err == nil
 }
