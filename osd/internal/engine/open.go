@@ -1,6 +1,7 @@
 package engine
 
 import (
+	"bytes"
 	"context"
 	"encoding/binary"
 	"errors"
@@ -231,6 +232,10 @@ func (eng *Engine) findRecent(m mark) error {
 	eng.table.base = eng.base
 	err := eng.chunks.Scan(chunkstore.Pooled, m.pooled, func(id objstore.ChunkID, loc chunkstore.Loc) error {
 		known, ok, err := eng.base.locate(id)
+		if ok && known != loc && eng.contradicts(id, known, loc) {
+			eng.log.Warn("ignored a record that differs from the stored chunk with its ID", "chunk", id.String())
+			return nil
+		}
 		if earlier, again := eng.table.recent[id]; again {
 			known, ok = earlier, true
 		}
@@ -262,6 +267,16 @@ func (eng *Engine) findRecent(m mark) error {
 		return err
 	}
 	return errors.Join(eng.chunks.Free(leftover), eng.chunks.TrimZones(m.resident, eng.zones.used))
+}
+
+// contradicts reports whether a scanned record would change an intact chunk. Chunks are immutable,
+// so it is user data that looks like a record, inside a torn one. Only a shard can replace another.
+func (eng *Engine) contradicts(id objstore.ChunkID, known, scanned chunkstore.Loc) bool {
+	stored, found := make([]byte, known.Len), make([]byte, scanned.Len)
+	if pool := eng.Map().PoolOf(id); pool == nil || pool.Coding != nil || eng.chunks.Read(known, id, 0, stored) != nil {
+		return false
+	}
+	return eng.chunks.Read(scanned, id, 0, found) != nil || !bytes.Equal(stored, found)
 }
 
 // ErrClosed is the cause of failures after Close.
