@@ -2,6 +2,7 @@ package adminapi
 
 import (
 	"net/http"
+	"syscall"
 	"time"
 
 	"pillarbox/objstore/fault"
@@ -16,6 +17,21 @@ type BackupRequest struct {
 	KeyFile   string
 	Retention time.Duration // 0 prunes nothing
 	Full      bool          `json:",omitempty"` // see ship.BackupOptions
+
+	// ToDir is the directory that the caller sees at To, if any.
+	ToDir DirectoryID `json:",omitzero"`
+}
+
+// DirectoryID identifies a directory across the mount namespaces of a host.
+type DirectoryID struct{ Device, Inode uint64 }
+
+// DirectoryAt returns the zero ID if the path is not a directory.
+func DirectoryAt(path string) DirectoryID {
+	var st syscall.Stat_t
+	if syscall.Stat(path+"/.", &st) != nil { // the suffix also triggers an automount
+		return DirectoryID{}
+	}
+	return DirectoryID{st.Dev, st.Ino}
 }
 
 // BackupLine is the progress of a backup; see ship.BackupOptions.Progress.

@@ -12,6 +12,7 @@ import (
 // FollowBackup has a single-node store write a backup, and passes on its progress. After a
 // reload, it has the new worker continue. If only the prune fails, it returns both results.
 func FollowBackup(ctx context.Context, store Target, req BackupRequest, progress func(done, total int64)) (*BackupReport, error) {
+	req.ToDir = DirectoryAt(req.To)
 	var interruption error
 	for {
 		var last BackupLine

@@ -54,6 +54,9 @@ func (m *mount) checkBackup(req adminapi.BackupRequest) error {
 	if mountpoint.Within(req.To, m.fuse.Point()) || mountpoint.Within(req.To, m.Local.dir.Path) {
 		return fault.Usage.Errorf("%s is inside the store that is being backed up", req.To)
 	}
+	if req.ToDir != (adminapi.DirectoryID{}) && req.ToDir != adminapi.DirectoryAt(req.To) {
+		return fmt.Errorf("the store's process writes the backup, and does not see the same directory at %s; mount it there in the store's container or mount namespace", req.To)
+	}
 	own := m.Store.opt.Stack.KeyFile
 	if own == "" {
 		return nil
