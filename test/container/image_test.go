@@ -54,9 +54,17 @@ mount.mountpoint = "/mail"
 	s.run(run + "--privileged -d --name mount localhost/pillarbox")
 	s.awaitHealthy("mount")
 	s.expect("podman exec mount sh -c 'echo hello >/mail/file && pillarbox reload /mail && cat /mail/file'", "hello")
-	for _, name := range []string{"mount", "s3", "osd0", "mon"} {
+	stop := func(name string) {
 		s.expect("podman stop --time 60 "+name+"; podman inspect -f 'exit {{.State.ExitCode}}' "+name, "exit 0")
+	}
+	for _, name := range []string{"mount", "s3", "osd0", "mon"} {
+		stop(name)
 	}
 	// Without a monitor the OSD cannot finish starting, although it did before.
 	s.expect("podman restart osd1; podman exec osd1 pillarbox-healthcheck || echo exit $?", "not ready; see the container's log\nexit 1")
+	for _, name := range []string{"s3", "mount"} {
+		s.run("podman start " + name)
+		harness.Eventually(s.t, name+" waits", func() bool { return s.succeeds("podman logs " + name + " 2>&1 | grep 'waiting for the monitors'") })
+		stop(name)
+	}
 }

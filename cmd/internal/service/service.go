@@ -15,14 +15,17 @@ import (
 // notifyTimeout bounds a write to a listener that has stopped reading.
 const notifyTimeout = 5 * time.Second
 
-// Managed reports whether this process is a service, or the mount helper of a systemd
-// mount unit. A command in a shell is neither, although it can inherit systemd's variables.
+// readyDirVariable is set in the container image.
+const readyDirVariable = "PILLARBOX_READY_DIR"
+
+// Managed reports whether this process is a service, runs in the container image, or is the mount helper
+// of a systemd mount unit. A command in a host's shell is not, although it can inherit systemd's variables.
 func Managed() bool {
 	started := os.Getpid()
 	if filepath.Base(os.Args[0]) == "mount.pillarbox" {
 		started = os.Getppid() // systemd runs mount(8)
 	}
-	return os.Getenv("NOTIFY_SOCKET") != "" || os.Getenv("SYSTEMD_EXEC_PID") == strconv.Itoa(started)
+	return os.Getenv("NOTIFY_SOCKET") != "" || os.Getenv(readyDirVariable) != "" || os.Getenv("SYSTEMD_EXEC_PID") == strconv.Itoa(started)
 }
 
 // Ready tells the service manager, if there is one, that the process serves.
@@ -37,7 +40,7 @@ func Ready(log *slog.Logger) {
 
 // writeReadyFile records this process's ID and start time for deploy/container/healthcheck.sh.
 func writeReadyFile() error {
-	dir := os.Getenv("PILLARBOX_READY_DIR")
+	dir := os.Getenv(readyDirVariable)
 	if dir == "" {
 		return nil
 	}
