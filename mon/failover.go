@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
@@ -18,6 +19,9 @@ import (
 // failoverEpochs is how many epochs a failover skips. The monitor may have dropped its last
 // entries, which the other monitor has already published.
 const failoverEpochs = 100
+
+// firstBeatWait is how long a failback waits for heartbeats. A client gives a monitor 5 seconds to respond.
+const firstBeatWait = 2 * time.Second
 
 func switchManualFailover(cm *objstore.Map, on bool) error {
 	switch w, servers := cm.Witness(), len(cm.Servers()); {
@@ -67,9 +71,29 @@ func (m *Monitor) Fence(ctx context.Context, host string) error {
 	})
 }
 
+// unheard reports whether an OSD that holds data has sent no heartbeat since its latest start.
+func unheard(o *objstore.OSDInfo, reports map[int]Report) bool {
+	r, ok := reports[o.ID]
+	return o.In && (!ok || r.Run != o.Run)
+}
+
+// awaitFencedOSDs returns the reports, once fenced OSDs that have just started have had time for a heartbeat.
+func (m *Monitor) awaitFencedOSDs(ctx context.Context) (map[int]Report, error) {
+	for deadline := time.Now().Add(firstBeatWait); ; time.Sleep(judgeEvery) {
+		cm, err := m.Map(ctx)
+		if err != nil {
+			return nil, err
+		}
+		reports, err := m.reports(ctx)
+		if err != nil || time.Now().After(deadline) || !slices.ContainsFunc(cm.FencedOSDs(), func(id int) bool { return unheard(cm.OSD(id), reports) }) {
+			return reports, err
+		}
+	}
+}
+
 // cmdFailback lifts the fence. The OSDs then announce themselves and catch up.
 func (m *Monitor) cmdFailback(ctx context.Context, _ moncmd.None) (Changed, error) {
-	reports, err := m.reports(ctx)
+	reports, err := m.awaitFencedOSDs(ctx)
 	if err != nil {
 		return Changed{}, err
 	}
@@ -87,7 +111,7 @@ func (m *Monitor) cmdFailback(ctx context.Context, _ moncmd.None) (Changed, erro
 		for _, id := range fenced {
 			o := cm.OSD(id)
 			// An OSD of a server that has also failed over talks only to its own monitor.
-			if r, ok := reports[id]; o.In && (!ok || r.Run != o.Run) {
+			if unheard(o, reports) {
 				return fmt.Errorf("osd.%d on %s has not contacted this monitor: start it, or remove it with 'pillarbox osd rm --force' if its disk is lost; "+
 					"if %[2]s has failed over too, copy its newer mail from its mount instead: %w", id, o.Host, objstore.NotPermitted)
 			}

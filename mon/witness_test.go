@@ -4,7 +4,9 @@ import (
 	"errors"
 	"strings"
 	"testing"
+	"time"
 
+	"pillarbox/internal/mon/moncmd"
 	"pillarbox/objstore"
 )
 
@@ -42,23 +44,31 @@ func TestWitnessJoins(t *testing.T) {
 	}
 }
 
-// A report from before the failover must not count as contact with the fenced server.
-func TestFenceForgetsReports(t *testing.T) {
-	ctx := t.Context()
-	m, err := Open(ctx, Options{Dir: t.TempDir(), Cluster: true})
+func openForFence(t *testing.T) *Monitor {
+	m, err := Open(t.Context(), Options{Dir: t.TempDir(), Cluster: true})
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer func() {
+	t.Cleanup(func() {
 		if err := m.Close(); err != nil {
 			t.Error(err)
 		}
-	}()
-	beats, err := m.BeginBeats(ctx, 0)
+	})
+	return m
+}
+
+func sendBeat(t *testing.T, m *Monitor, osd int, r Report) error {
+	beats, err := m.BeginBeats(t.Context(), osd)
 	if err != nil {
-		t.Fatal(err)
+		return err
 	}
-	if err := errors.Join(beats.Beat(ctx, Report{}), m.Fence(ctx, "b")); err != nil {
+	return beats.Beat(t.Context(), r)
+}
+
+// A report from before the failover must not count as contact with the fenced server.
+func TestFenceForgetsReports(t *testing.T) {
+	ctx, m := t.Context(), openForFence(t)
+	if err := errors.Join(sendBeat(t, m, 0, Report{}), m.Fence(ctx, "b")); err != nil {
 		t.Fatal(err)
 	}
 	if reports, err := m.reports(ctx); err != nil || len(reports) > 0 {
@@ -79,5 +89,29 @@ func TestFailbackNeedsTwoServers(t *testing.T) {
 	cm.OSDs[1].In = false
 	if why := whyNotCaughtUp(cm, reports); why != oneServer {
 		t.Errorf("with b's OSD out: %q", why)
+	}
+}
+
+// systemd reports an OSD as started just before its first heartbeat.
+func TestFailbackWaitsForFirstHeartbeat(t *testing.T) {
+	ctx, m := t.Context(), openForFence(t)
+	_, err := m.change(ctx, true, func(cm *objstore.Map) error {
+		cm.OSDs = []objstore.OSDInfo{{Host: "a", Weight: 1, Up: true, In: true}, {ID: 1, Host: "b", Weight: 1, Up: true, In: true}}
+		return nil
+	})
+	if err := errors.Join(err, m.Fence(ctx, "b")); err != nil {
+		t.Fatal(err)
+	}
+	cm, err := m.Map(ctx)
+	if err != nil {
+		t.Fatal(err)
+	}
+	sent := make(chan error)
+	time.AfterFunc(100*time.Millisecond, func() {
+		sent <- errors.Join(sendBeat(t, m, 0, Report{Epoch: cm.Epoch, Leads: cm.Meta().PGs}), sendBeat(t, m, 1, Report{}))
+	})
+	_, err = m.cmdFailback(ctx, moncmd.None{})
+	if err := errors.Join(err, <-sent); err != nil {
+		t.Error(err)
 	}
 }
