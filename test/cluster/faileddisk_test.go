@@ -55,12 +55,14 @@ func (d loopDisk) revive() {
 	d.run("mount", "-o", "loop", d.image, d.dir)
 }
 
-// blamesNoMail waits for the damage to show as unknown.
-func (s healthStore) blamesNoMail(cause string) {
+// blamesNoMail waits for a health report with these texts, which must not call any mail lost.
+func (s healthStore) blamesNoMail(want ...string) string {
 	s.t.Helper()
-	if out := s.await("ERR CHUNKS_UNREPAIRED", cause); strings.Contains(out, "OSD_SCRUB_ERRORS") || strings.Contains(out, "damaged file") {
+	out := s.await(want...)
+	if strings.Contains(out, "OSD_SCRUB_ERRORS") || strings.Contains(out, "damaged file") {
 		s.t.Fatalf("health calls mail lost:\n%s", out)
 	}
+	return out
 }
 
 func readUncached(name string) ([]byte, error) {
@@ -97,13 +99,17 @@ func TestFailedDiskOfOneOSD(t *testing.T) {
 			t.Errorf("%s: %v, or other bytes", path, err)
 		}
 	}
-	s.blamesNoMail("osd.1 has")
+	// If a log write meets the dead disk first, the OSD fails, and no read may reach its chunks.
+	readFirst := strings.Contains(s.blamesNoMail("HEALTH_ERR", "osd.1"), "ERR CHUNKS_UNREPAIRED")
 	if out, err := c.try("scrub", "--conf", c.admin); err == nil || strings.Contains(err.Error(), "good copy") {
 		t.Errorf("scrub: %v\n%s", err, out)
 	}
 	s.await("OSD_FAILED")
 	writeRandom(t, r, filepath.Join(s.point, "example.org/a/later"), 5000)
-	s.blamesNoMail("the OSD has failed")
+	s.blamesNoMail("OSD_FAILED")
+	if readFirst {
+		s.blamesNoMail("ERR CHUNKS_UNREPAIRED", "osd.1 has", "the OSD has failed")
+	}
 	c.all[2].Kill() // it cannot shut down cleanly
 }
 
@@ -179,7 +185,7 @@ func TestGoodCopyOnDownOSD(t *testing.T) {
 	if out, err := c.try("scrub", "--conf", c.admin); exitCodeOf(err) != 9 {
 		t.Errorf("scrub: %v, want exit code 9\n%s", err, out)
 	}
-	s.blamesNoMail("osd.2 is down and may have a good copy")
+	s.blamesNoMail("ERR CHUNKS_UNREPAIRED", "osd.2 is down and may have a good copy")
 	c.restart(s.osds[2])
 	s.await("HEALTH_OK")
 }
