@@ -99,13 +99,8 @@ func TestFailbackWaitsForFirstHeartbeat(t *testing.T) {
 		cm.OSDs = []objstore.OSDInfo{{Host: "a", Weight: 1, Up: true, In: true}, {ID: 1, Host: "b", Weight: 1, Up: true, In: true}}
 		return nil
 	})
-	if err := errors.Join(err, m.Fence(ctx, "b")); err != nil {
-		t.Fatal(err)
-	}
-	cm, err := m.Map(ctx)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, errors.Join(err, m.Fence(ctx, "b")))
+	cm := mapOf(t, m)
 	sent := make(chan error)
 	time.AfterFunc(100*time.Millisecond, func() {
 		sent <- errors.Join(sendBeat(t, m, 0, Report{Epoch: cm.Epoch, Leads: cm.Meta().PGs}), sendBeat(t, m, 1, Report{}))

@@ -32,6 +32,8 @@ type Stats struct {
 	Damaged   []objstore.Ino // the files that own the LostChunks
 	Failure   error          // why the OSD, or one of its groups, refuses all requests
 
+	ErasureFailure error // why the remains of purged mail could not be erased
+
 	ReceivingBytes int64 // of small bodies that the Receiving replicas are known to lack
 	MissingBytes   int64 // of the Missing chunks
 
@@ -51,7 +53,7 @@ func (o *OSD) Stats() (s Stats) {
 	s.LostChunks, s.Unrepaired = damage.Lost, damage.Cause
 	s.Moved, s.Seen, s.Lost, s.Missing, s.Copied = p.Bytes, p.Scanned, p.Lost, p.Missing, p.Copied
 	s.MissingBytes = p.MissingBytes
-	s.Failure = o.eng.Failure()
+	s.Failure, s.ErasureFailure = o.eng.Failure(), o.eng.ErasureFailure()
 	s.Quarantined, _ = Quarantined(o.opt.Dir) // a disk that fails shows as Failure
 	for _, g := range o.replicas.Hosted() {
 		s.addGroup(m, o.opt.ID, g)

@@ -28,9 +28,6 @@ func (o *OSD) Trash(ctx context.Context, pg uint32, vol objstore.VolumeID, after
 // TrashStatus describes the trash of the groups that the OSD leads.
 func (o *OSD) TrashStatus() trash.Status { return o.expirer.Status() }
 
-// ErasureFailure returns the reason why the remains of purged mail could not be erased, or nil.
-func (o *OSD) ErasureFailure() error { return o.eng.ErasureFailure() }
-
 // underHold reports whether a hold may refuse changes to a volume.
 func (o *OSD) underHold(pg uint32, vol objstore.VolumeID) (held bool) {
 	if len(o.Map().Holds) == 0 {

@@ -87,8 +87,8 @@ func Report(ctx context.Context, o *osd.OSD) mon.Report {
 	r.Trash = mon.TrashReport{Counting: !trash.Counted, Bytes: trash.Bytes, Evicted: trash.Eviction.Time, EvictedThrough: trash.Eviction.Deleted}
 	r.Trash.HeldBytes = trash.HeldBytes
 	r.Trash.DelaySeconds = int64(trash.Delay.Seconds())
-	if err := o.ErasureFailure(); err != nil {
-		r.Trash.ErasureFailure = terminal.Escape(err.Error())
+	if st.ErasureFailure != nil {
+		r.Trash.ErasureFailure = terminal.Escape(st.ErasureFailure.Error())
 	}
 	last, p := o.ScrubState()
 	r.Scrub = &mon.ScrubReport{Ended: last.Ended, Skipped: len(last.Skipped), Lost: st.LostChunks, Unrepaired: terminal.Escape(st.Unrepaired)}
