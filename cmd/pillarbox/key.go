@@ -96,7 +96,7 @@ func keyForget(c *cli.Context) error {
 	if err := accountKeys(c).Forget(c.Context, c.String("key-file"), args[0], args[1]); err != nil {
 		return err
 	}
-	return warn(c.App.ErrWriter, "backups and shipped history from before 'key rewrap' still need this key, and so does the first backup to each location after it; keep an older copy of the key file until they expire")
+	return warn(c.App.ErrWriter, "backups and shipped history from before 'key rewrap' still need this key; keep an older copy of the key file until they expire. If a location has had no backup since 'key rewrap', its next backup needs the key too")
 }
 
 func accountKeys(c *cli.Context) accountkeys.Accounts {
