@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"pillarbox/internal/audit"
+	"pillarbox/internal/newfile"
 	"pillarbox/objstore"
 	"pillarbox/objstore/fault"
 )
@@ -35,18 +36,24 @@ func (l location) create(size int64, fill func(*file) error) (Info, error) {
 	if _, err := os.Lstat(l.path); err == nil {
 		return Info{}, &os.PathError{Op: "create", Path: l.path, Err: unix.EEXIST}
 	}
-	f, err := l.openFile(filepath.Dir(l.path), unix.O_TMPFILE|unix.O_RDWR)
+	dir, err := os.OpenFile(filepath.Dir(l.path), unix.O_PATH|unix.O_DIRECTORY|unix.O_NOFOLLOW, 0)
 	if err != nil {
 		return Info{}, err
 	}
-	defer f.close()
+	defer func() { _ = dir.Close() }()
+	unnamed, err := newfile.Create(dir, filepath.Base(l.path))
+	if err != nil {
+		return Info{}, err
+	}
+	defer func() { _ = unnamed.Close() }() // Sync has reported the write errors
+	f := &file{unnamed.File, l}
 	if err := f.Truncate(size); err != nil {
 		return Info{}, err
 	}
 	if err := fill(f); err != nil {
 		return Info{}, err
 	}
-	if err := unix.Linkat(unix.AT_FDCWD, fmt.Sprint("/proc/self/fd/", f.fd()), unix.AT_FDCWD, l.path, unix.AT_SYMLINK_FOLLOW); err != nil {
+	if err := unnamed.Link(); err != nil {
 		return Info{}, &os.PathError{Op: "create", Path: l.path, Err: err}
 	}
 	if err := f.Sync(); err != nil { // covers the link too

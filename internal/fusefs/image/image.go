@@ -99,14 +99,10 @@ func (l location) open(flags int) (*file, error) {
 	if !isImage(info) {
 		return nil, fault.Usage.Errorf("%s is not an image: that is a regular file of at least 1 MiB whose size is a multiple of 512 bytes", l.path)
 	}
-	return l.openFile(l.path, flags)
-}
-
-// openFile avoids os.OpenFile, which would make the descriptor non-blocking and poll it.
-func (l location) openFile(path string, flags int) (*file, error) {
-	fd, err := unix.Open(path, flags|unix.O_CLOEXEC|unix.O_NOFOLLOW, 0o600)
+	// os.OpenFile would make the descriptor non-blocking and poll it.
+	fd, err := unix.Open(l.path, flags|unix.O_CLOEXEC|unix.O_NOFOLLOW, 0o600)
 	if err != nil {
-		return nil, &os.PathError{Op: "open", Path: path, Err: err}
+		return nil, &os.PathError{Op: "open", Path: l.path, Err: err}
 	}
 	return &file{os.NewFile(uintptr(fd), l.path), l}, nil
 }

@@ -10,6 +10,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"pillarbox/internal/newfile"
 	"pillarbox/objstore"
 )
 
@@ -49,22 +50,21 @@ func (m *Mount) copyData(ctx context.Context, out *os.File, f *file) error {
 
 // createFile writes a file without a name, and then links it.
 func (m *Mount) createFile(ctx context.Context, dir *os.File, name string, like objstore.Attr, fill func(*os.File) error) error {
-	out, err := openAt(dir, ".", unix.O_TMPFILE|unix.O_WRONLY, 0o600)
+	out, err := newfile.Create(dir, name)
 	if err != nil {
 		return err
 	}
 	defer func() { _ = out.Close() }() // Sync has reported the write errors
-	if err := fill(out); err != nil {
+	if err := fill(out.File); err != nil {
 		return err
 	}
-	if err := errors.Join(out.Sync(), m.copyMetadata(ctx, out, like)); err != nil {
+	if err := errors.Join(out.Sync(), m.copyMetadata(ctx, out.File, like)); err != nil {
 		return err
 	}
-	self := fmt.Sprint("/proc/self/fd/", out.Fd())
-	if err := unix.UtimesNano(self, timesOf(like)); err != nil {
+	if err := unix.UtimesNano(out.ProcPath(), timesOf(like)); err != nil {
 		return fmt.Errorf("set the times: %w", err)
 	}
-	return unix.Linkat(unix.AT_FDCWD, self, int(dir.Fd()), name, unix.AT_SYMLINK_FOLLOW)
+	return out.Link()
 }
 
 func timesOf(a objstore.Attr) []unix.Timespec {
