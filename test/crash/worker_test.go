@@ -243,7 +243,8 @@ func TestKilledWorkerCanExit(t *testing.T) {
 	for _, osd := range c.OSDs {
 		osd.Thaw()
 	}
-	if !canResend() { // the supervisor has aborted the mount
+	if !canResend() {
+		s.wantAborted()
 		return
 	}
 	harness.Eventually(t, "the mount serves again", func() bool { got, _ := os.ReadFile(f.Name()); return string(got) == content })

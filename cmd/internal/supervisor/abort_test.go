@@ -43,7 +43,7 @@ func TestAbortSparesMountWithReusedNumber(t *testing.T) {
 	other := liveConnection(t)
 	s.keeper.Dev = other.Dev
 
-	s.release()
+	s.release(true)
 	if other.Ended() || log.Len() > 0 {
 		t.Fatalf("after a clean unmount, the other mount is aborted: %v; log: %s", other.Ended(), &log)
 	}

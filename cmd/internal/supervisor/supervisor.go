@@ -126,19 +126,34 @@ func (s *supervisor) handleSignals(ctx context.Context) (done func()) {
 	return func() { signal.Stop(signals); close(signals) }
 }
 
+// attached reports whether the mount table still lists this mount.
+func (s *supervisor) attached() bool {
+	e, _ := mountpoint.At(s.Point)
+	dir, ours := e.Dir()
+	return ours && dir == s.Dir.Path
+}
+
 // detach unmounts lazily. If that fails, the next start removes the dead mount.
 func (s *supervisor) detach() {
-	e, _ := mountpoint.At(s.Point)
-	if dir, ours := e.Dir(); ours && dir == s.Dir.Path {
+	if s.attached() {
 		_ = mountpoint.Detach(s.Point)
 	}
+}
+
+// aborted returns an error if the connection has ended without a signal or an unmount.
+// The exit code then makes the service manager mount again.
+func (s *supervisor) aborted() error {
+	if s.stopping.Err() == nil && s.keeper.Unmounted() && s.attached() {
+		return fmt.Errorf("the FUSE connection of %s was aborted; mount the store again", s.Point)
+	}
+	return nil
 }
 
 func (s *supervisor) supervise(w *worker) error {
 	for backoff := time.Duration(0); ; {
 		started := time.Now()
 		if w = s.serve(w); w != nil && !w.crashed {
-			return w.result
+			return errors.Join(w.result, s.aborted())
 		}
 		if w != nil && s.stopping.Err() != nil {
 			return fmt.Errorf("stop the mount: %w", w.result)
@@ -183,11 +198,12 @@ func (s *supervisor) restart(backoff *time.Duration) (*worker, error) {
 		*backoff = min(max(2**backoff, firstBackoff), longestBackoff)
 		if s.stopping.Err() != nil || s.keeper.Unmounted() {
 			s.Log.Warn("stopping without a worker; the next start replays the log", "mountpoint", s.Point)
+			err := s.aborted()
 			s.detach()
 			if request != nil {
 				s.answer(*request, nil, adminapi.ReloadReport{}, errStopping)
 			}
-			return nil, nil
+			return nil, err
 		}
 		var w *worker
 		var err error
@@ -332,7 +348,7 @@ type event struct {
 func (s *supervisor) receive(w *worker, stop <-chan struct{}, reloads <-chan reloadRequest) (event, error) {
 	check := time.NewTicker(dyingCheck)
 	defer check.Stop()
-	for dying := 0; ; {
+	for dying, released := time.Duration(0), false; ; {
 		select {
 		case m, ok := <-w.messages:
 			if !ok {
@@ -347,9 +363,9 @@ func (s *supervisor) receive(w *worker, stop <-chan struct{}, reloads <-chan rel
 		case <-s.refuseAt:
 			s.refuse()
 		case <-check.C:
-			if !w.served.IsZero() && w.dying() {
-				if dying++; dying == 2 {
-					s.release()
+			if !released && !w.served.IsZero() && w.dying() {
+				if dying += dyingCheck; dying > dyingCheck {
+					released = s.release(dying > s.Timeout || w.writesToFUSE())
 				}
 			}
 		}
@@ -358,16 +374,21 @@ func (s *supervisor) receive(w *worker, stop <-chan struct{}, reloads <-chan rel
 
 // release frees a killed worker. One of its threads can be in the kernel, waiting to
 // invalidate a file on which a request is pending. That request needs an answer.
-func (s *supervisor) release() {
-	if s.keeper.Resend() {
+//
+// Before Linux 6.9, only an abort of the mount provides one. A worker that merely waits for
+// its disk exits without that, so release does nothing and returns false unless mayAbort is set.
+func (s *supervisor) release(mayAbort bool) bool {
+	switch {
+	case s.keeper.Resend():
 		s.refuse()
-		return
+	case s.keeper.Unmounted(): // no request is pending; the worker is only slow to exit
+	case !mayAbort:
+		return false
+	default:
+		s.Log.Error("the crashed worker cannot exit while the mount is connected; aborting the mount", "mountpoint", s.Point)
+		if err := mountpoint.Abort(&s.keeper.Connection); err != nil {
+			s.Log.Error("cannot abort the mount", "err", err)
+		}
 	}
-	if s.keeper.Unmounted() { // no request is pending; the worker is only slow to exit
-		return
-	}
-	s.Log.Error("the crashed worker cannot exit while the mount is connected; aborting the mount", "mountpoint", s.Point)
-	if err := mountpoint.Abort(&s.keeper.Connection); err != nil {
-		s.Log.Error("cannot abort the mount", "err", err)
-	}
+	return true
 }

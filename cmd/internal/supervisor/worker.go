@@ -8,6 +8,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"runtime"
+	"slices"
 	"strconv"
 	"sync/atomic"
 	"time"
@@ -181,4 +182,18 @@ func (w *worker) dying() bool {
 	}
 	stat, err := main.Stat()
 	return err == nil && stat.Flags&exiting != 0
+}
+
+// writesToFUSE reports whether a thread is known to be blocked in a write to the FUSE device.
+func (w *worker) writesToFUSE() bool {
+	threads, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/*", w.process.Pid))
+	return slices.ContainsFunc(threads, func(thread string) bool {
+		var call, fd int
+		state, _ := os.ReadFile(thread + "/syscall")
+		if _, err := fmt.Sscan(string(state), &call, &fd); err != nil || call != unix.SYS_WRITE && call != unix.SYS_WRITEV {
+			return false
+		}
+		file, _ := os.Readlink(fmt.Sprint(thread, "/fd/", fd))
+		return file == "/dev/fuse"
+	})
 }
