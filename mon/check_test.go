@@ -55,9 +55,14 @@ func fileOf(t *testing.T, dir, pattern string) (path string, data []byte) {
 	return names[0], b
 }
 
-// TestCheckFindsFlips flips a bit in many of the bytes that etcd has written.
+// TestCheckFindsFlips flips a bit in many of the bytes that etcd has written. Each flip
+// is detected or harmless: unused pages and the log's padding are in no checksum.
 func TestCheckFindsFlips(t *testing.T) {
-	dir, _ := specimen(t, 5)
+	dir, last := specimen(t, 5)
+	cm, err := open(t, clone(t, dir)).Map(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
 	for _, name := range []string{"member/snap/db", "member/wal/*.wal"} {
 		path, b := fileOf(t, dir, name)
 		f, err := os.OpenFile(path, os.O_WRONLY, 0)
@@ -77,20 +82,20 @@ func TestCheckFindsFlips(t *testing.T) {
 			}
 			put(c^1<<(at%8), at)
 			err := Check(dir)
-			put(c, at)
 			tried++
 			var damage *FileError
 			if errors.As(err, &damage) {
 				seen++
 			} else if err != nil {
 				t.Errorf("%s: byte %d: %v", name, at, err)
+			} else {
+				wantRefusedOrIntact(t, clone(t, dir), fmt.Sprintf("%s: byte %d", name, at), cm, last)
 			}
+			put(c, at)
 		}
 		t.Logf("%s: %d of %d", name, seen, tried)
-		// Most pages of the database belong to older transactions, and the type
-		// of some of the log's records and the padding are in no checksum.
-		if least := map[string]int{"member/snap/db": tried / 4, "member/wal/*.wal": tried - 3}[name]; seen < least {
-			t.Errorf("%s: %d of %d flips were seen, want %d", name, seen, tried, least)
+		if seen == 0 {
+			t.Errorf("%s: none of %d flips was detected", name, tried)
 		}
 	}
 }
@@ -112,23 +117,29 @@ func TestDamageIsSeen(t *testing.T) {
 		if err := os.WriteFile(path, b, 0o600); err != nil {
 			t.Fatal(err)
 		}
-		m, err := Open(t.Context(), Options{Dir: dir, FSID: cm.FSID, Log: quiet()})
-		if err != nil {
-			if !errors.Is(err, objstore.Corrupt) || !strings.Contains(err.Error(), dir) {
-				t.Errorf("%s: %s: %v", filepath.Base(path), what, err)
-			}
-			continue
+		wantRefusedOrIntact(t, dir, filepath.Base(path)+": "+what, cm, last)
+	}
+}
+
+// wantRefusedOrIntact opens a damaged monitor that had the map cm and had issued session last.
+func wantRefusedOrIntact(t *testing.T, dir, what string, cm *objstore.Map, last uint64) {
+	t.Helper()
+	m, err := Open(t.Context(), Options{Dir: dir, FSID: cm.FSID, Log: quiet()})
+	if err != nil {
+		if !errors.Is(err, objstore.Corrupt) || !strings.Contains(err.Error(), dir) {
+			t.Errorf("%s: %v", what, err)
 		}
-		id, err := m.NewSession(t.Context())
-		if err != nil || id <= last {
-			t.Errorf("%s: %s: session %d after %d: %v", filepath.Base(path), what, id, last, err)
-		}
-		if now, err := m.Map(t.Context()); err != nil || !reflect.DeepEqual(now, cm) {
-			t.Errorf("%s: %s: map %+v, was %+v: %v", filepath.Base(path), what, now, cm, err)
-		}
-		if err := m.Close(); err != nil {
-			t.Error(err)
-		}
+		return
+	}
+	id, err := m.NewSession(t.Context())
+	if err != nil || id <= last {
+		t.Errorf("%s: session %d after %d: %v", what, id, last, err)
+	}
+	if now, err := m.Map(t.Context()); err != nil || !reflect.DeepEqual(now, cm) {
+		t.Errorf("%s: map %+v, was %+v: %v", what, now, cm, err)
+	}
+	if err := m.Close(); err != nil {
+		t.Error(err)
 	}
 }
 
