@@ -37,7 +37,7 @@ VS  ?=
 
 # The released commits. Files added after the first are linted.
 RELEASE = 4c32eff
-RELEASES = $(RELEASE) 5f49252
+RELEASES = $(RELEASE) 5f49252 843da94d
 RELEASED = $(foreach commit,$(RELEASES),.cache/release/$(commit)/pillarbox)
 
 LINT_VERSION = v2.15.0
@@ -66,6 +66,10 @@ install-deps:
 
 test-deps: modules
 	@test/install.sh test
+
+.PHONY: test-suites-deps
+test-suites-deps: modules
+	@test/install.sh suites
 
 # Tests run the go command without a network. They need the whole module graph, and a
 # build downloads only a part of it.
@@ -103,7 +107,12 @@ runner: test-deps
 
 # The suites that run the real program. They go first because their tests are the longest.
 SUITES = cluster e2e outside crash s3 posix space monitoring image dashboard boot admin
-PACKAGES = ./test/deploy ./test/kubernetes ./test/container $(SUITES:%=./test/%) ./test/install ./test/sim ./mon ./osd ./...
+SUITE_PACKAGES = $(addprefix ./test/,deploy kubernetes container $(SUITES) install sim)
+PACKAGES = $(SUITE_PACKAGES) ./mon ./osd ./...
+UNIT_PACKAGES = $(filter-out $(SUITE_PACKAGES:./%=pillarbox/%),$(shell go list -find ./mon ./osd ./...))
+
+# The tests of the suites that `make test` runs. `make test-suites` runs the others.
+QUICK = /test/(sim TestSchedules|e2e Test(Tour|PostfixVirtual|DovecotLMTP|TwoHosts)|s3 TestSharing)$$
 
 # Tests in bubbles of testing/synctest make the race detector itself crash now and then
 # (golang/go#78156), the client's about once in sixty runs: soak has them with it.
@@ -112,12 +121,33 @@ BUBBLES = ./objstore/client ./objstore/pool/layer
 # Packages that start no goroutine, so the race detector can find nothing.
 SEQUENTIAL = ./mon/balance ./objstore/crush ./objstore/volume
 
-# Packages whose tests use the race detector: in `make test`, and at full size.
+# Packages whose tests use the race detector: in CI, and at full size.
 RACE_SHORT = /(fusefs|diskcache|chunkstore|seal|guard)$$
 RACE = $$(go list ./... | grep -v -e /test/ $(patsubst .%,-e '%$$',$(BUBBLES) $(SEQUENTIAL)) | sed 's/$$/$$/' | paste -sd '|')
 
-test: runner lint
-	$(RUNNER) -short -race '$(RACE_SHORT)' $(PACKAGES)
+# The race detector needs a second build of most dependencies, so only CI sets WITH_RACE.
+test: runner
+	@$(RUNNER) -short $(if $(WITH_RACE),-race '$(RACE_SHORT)') -only '$(QUICK)|^($(subst $() ,|,$(UNIT_PACKAGES))) ' \
+		./test/sim ./test/e2e ./test/s3 $(UNIT_PACKAGES)
+
+.PHONY: test-suites test-ci
+test-suites: runner test-suites-deps
+	$(RUNNER) -short -except '$(QUICK)' $(SUITE_PACKAGES)
+
+test-ci: lint test-suites
+
+# The Debian releases whose kernels `make test-kernels` boots: Linux 6.1 and 5.10.
+KERNELS ?= bookworm bullseye
+
+.PHONY: test-kernels kernel-deps
+test-kernels: $(KERNELS:%=.cache/kernel/%) | kernel-deps
+	test/kernels/run.sh $^
+
+kernel-deps: modules
+	@test/install.sh kernels
+
+.cache/kernel/%: | kernel-deps
+	test/kernels/fetch.sh $* $@
 
 # Tests that repeat the same steps many times. The race detector runs their short size.
 BULK_TESTS = DamageWhileOpen DamageWhileRunning FileModel HistoryIsBounded ListingsMatchModel \
@@ -132,7 +162,7 @@ test-full: runner lint apidiff kubernetes-deps
 apidiff: $(APIDIFF) modules
 	test/apidiff.sh $(APIDIFF) $(RELEASES)
 
-test-upgrade: runner $(RELEASED)
+test-upgrade: runner test-suites-deps $(RELEASED)
 	$(RUNNER) -run '^TestUpgrade' ./test/cluster ./test/s3
 
 .PHONY: test-deploy
@@ -156,7 +186,7 @@ vet:
 	go vet ./...
 
 unit: runner
-	$(RUNNER) -race "$(RACE)" $$(go list ./... | grep -v -e /test/deploy -e /test/container -e /test/kubernetes $(SUITES:%=-e /test/%))
+	$(RUNNER) -race "$(RACE)" $(UNIT_PACKAGES)
 
 # Go fuzzes one target of one package at a time.
 fuzz:
@@ -173,7 +203,7 @@ sim: modules
 	go test -C test/sim -count=1 -timeout 0 -v -run TestSchedules -args -seed $(SEED) -seeds $(SEEDS) -repeat $(REPEAT) -traces $(CURDIR)/bin/sim
 
 cluster e2e: test-full-deps
-$(SUITES): runner
+$(SUITES): runner test-suites-deps
 	$(RUNNER) ./test/$@
 
 soak: export PILLARBOX_TEST_SEED = $(SEED)
@@ -197,25 +227,25 @@ lint: vet $(LINTER)
 
 # Compares the S3 gateway with Ceph's, on one disk and in turns; docs/performance.md has a
 # result. Takes some minutes, and sets up a Ceph of its own, which goes again.
-bench-s3: test-deps
+bench-s3: test-suites-deps
 	@command -v radosgw >/dev/null || apt-get install -y --no-install-recommends ceph-mon ceph-osd ceph-mgr ceph-common radosgw
 	go test -tags ceph -count=1 -timeout 60m -v -run '^TestBesideCeph$$' ./test/s3
 
 # Times pages of S3 listings in a small bucket, a large one and a cluster; see docs/performance.md.
-bench-s3-list: test-deps
+bench-s3-list: test-suites-deps
 	go test -tags scale -count=1 -timeout 60m -v -run '^TestBenchListings$$' ./test/s3 $(LIST)
 
 # Compares a store of one host and a cluster of three OSDs with ext4, go-fuse's loopback,
 # ceph-fuse and GlusterFS on one disk and in turns; docs/performance.md has a result.
 # Sets up those two, which go again. BESIDE="-beside-workers 1,8,32" measures more.
-bench-beside: test-deps cephfs-deps
+bench-beside: test-suites-deps cephfs-deps
 	@command -v glusterd >/dev/null || apt-get install -y --no-install-recommends glusterfs-server
 	go test -tags beside -count=1 -timeout 120m -v -run '^TestBeside$$' ./test/cluster $(BESIDE)
 
 # Measures real Dovecot servers: on one host beside ext4, and with LMTP and IMAP on two hosts
 # beside ceph-fuse. MAIL_BENCH selects a part, and LOAD="-load-rounds 10" measures longer.
 MAIL_BENCH ?= TwoHosts|Beside|Requests
-bench-mail: test-deps cephfs-deps
+bench-mail: test-suites-deps cephfs-deps
 	go test -tags beside -count=1 -timeout 120m -v -run '^TestMail($(MAIL_BENCH))$$' ./test/e2e $(LOAD)
 
 .PHONY: cephfs-deps
@@ -224,38 +254,38 @@ cephfs-deps:
 
 # Compares the costs of a small and a large cluster; see docs/performance.md.
 # SCALE="-accounts 400 -messages 4000 -operations 200 -rounds 1" is a quick run.
-bench-scale: test-deps
+bench-scale: test-suites-deps
 	@command -v ss >/dev/null || apt-get install -y --no-install-recommends iproute2
 	go test -tags scale -count=1 -timeout 0 -v ./test/scale $(SCALE)
 
 # Measures the disk space per byte of mail, and the speed beside the first release; see docs/performance.md.
-bench-space: test-deps $(RELEASED)
+bench-space: test-suites-deps $(RELEASED)
 	go test -C test/space -tags space -count=1 -timeout 60m -run '^TestBench' $(SPACE)
 
 # Compares block images with a loop device on the local disk; see docs/performance.md.
 # FIO="-seconds 30" measures longer.
 .PHONY: bench-image
-bench-image: test-deps
+bench-image: test-suites-deps
 	go test -C test/image -tags fio -count=1 -timeout 60m -v -run '^TestBench$$' $(FIO)
 
 # The cost of a distant witness, and its disk space.
 .PHONY: bench-witness
-bench-witness: test-deps
+bench-witness: test-suites-deps
 	go test ./test/e2e -count=1 -timeout 30m -run '^$$' -bench Witness -benchtime 5x
 
 # The lag and promotion of a standby, and the speed of restores.
 .PHONY: bench-recovery
-bench-recovery: test-deps
+bench-recovery: test-suites-deps
 	go test -tags scale -p 1 -count=1 -timeout 30m -v -run '^TestBench(Standby|Restore)$$' ./test/e2e ./test/cluster
 
 # The round trips that Dovecot's users wait for in a cold account.
 .PHONY: bench-latency
-bench-latency: test-deps cephfs-deps
+bench-latency: test-suites-deps cephfs-deps
 	go test -tags beside -count=1 -timeout 30m -v -run '^TestBenchLatency$$' ./test/e2e $(LATENCY)
 
 # Runs the conformance suite of outside pools, and mail servers over a store with one,
 # against Ceph's gateway and Ceph itself, which it sets up and takes away again.
-test-ceph: test-deps
+test-ceph: test-suites-deps
 	@command -v radosgw >/dev/null || apt-get install -y --no-install-recommends ceph-mon ceph-osd ceph-mgr ceph-common radosgw
 	@test -e /usr/include/rados/librados.h || apt-get install -y --no-install-recommends librados-dev
 	go vet -tags ceph,rados ./objstore/pool/radospool ./test/harness ./test/s3 ./test/e2e

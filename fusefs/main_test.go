@@ -88,6 +88,7 @@ type mounted struct {
 // mount gives the test a fresh mount, gone at its end whatever happens.
 func mount(t *testing.T) *mounted {
 	t.Helper()
+	harness.NeedRoot(t)
 	dir := t.TempDir()
 	// Others must get there for the tests of permissions.
 	for _, d := range []string{dir, filepath.Dir(dir)} {

@@ -25,6 +25,7 @@ func require(t *testing.T, err error) {
 // smallDisk mounts a small filesystem. fill uses up all its free
 // space, and release gives that space back.
 func smallDisk(t *testing.T) (dir string, fill, release func()) {
+	harness.NeedRoot(t)
 	dir = t.TempDir()
 	require(t, unix.Mount("tmpfs", dir, "tmpfs", 0, "size=160m"))
 	t.Cleanup(func() { require(t, unix.Unmount(dir, unix.MNT_DETACH)) })

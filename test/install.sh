@@ -1,9 +1,11 @@
 #!/bin/sh
 # Installs what Pillarbox and its tests need on Debian or Ubuntu.
 #
-#   test/install.sh run     what `pillarbox up` needs
-#   test/install.sh test    what the tests need
-#   test/install.sh full    also what `make test-full` needs
+#   test/install.sh run      for `pillarbox up`
+#   test/install.sh test     for `make test`
+#   test/install.sh suites   also for `make test-suites`
+#   test/install.sh full     also for `make test-full`
+#   test/install.sh kernels  for `make test-kernels`
 #
 # Run again it finds everything in place and does not call apt. Postfix, Exim,
 # Courier and maildrop exclude one another, or a real server of this machine, as
@@ -65,13 +67,22 @@ apt_install() {
 	allow_start
 }
 
+# install_service PACKAGE UNIT...: installs a daemon's package and disables its units,
+# unless the machine has the package already.
+install_service() {
+	! have "$1" || return 0
+	apt_install "$1"
+	shift
+	[ ! -d /run/systemd/system ] || systemctl disable --now "$@" >/dev/null 2>&1 || true
+}
+
 # unpack NAME...: the packages' files below $servers, and the libraries they
 # depend on installed.
 unpack() {
-	[ "$(cat "$servers/.done" 2>/dev/null)" != "$*" ] || return 0
+	! grep -qsxF "$*" "$servers/.done" || return 0
 	apt_update
 	say "unpacking $* into $servers"
-	rm -rf "$servers" && mkdir -p "$servers" "$cache/debs"
+	mkdir -p "$servers" "$cache/debs"
 	rm -f "$cache"/debs/*.deb
 	(cd "$cache/debs" && apt-get download -q "$@" >"$cache/apt.log" 2>&1) || { cat "$cache/apt.log" >&2; die "apt-get download failed"; }
 	libs=
@@ -83,7 +94,7 @@ unpack() {
 	rm -rf "$cache/debs"
 	# The tests run them as the user they mean; nothing set-uid may lie around.
 	find "$servers" -type f -perm /6000 -exec chmod ug-s {} +
-	echo "$*" >"$servers/.done"
+	echo "$*" >>"$servers/.done"
 }
 
 add_user() { # NAME UID HOME
@@ -105,23 +116,11 @@ test_deps() {
 	run_deps
 	command -v gcc >/dev/null || apt_install gcc libc6-dev
 	command -v npm >/dev/null || apt_install npm
-	fresh=
-	have dovecot-core || fresh=yes
-	apt_install dovecot-core dovecot-imapd dovecot-pop3d dovecot-lmtpd \
-		mutt isync rsync attr inotify-tools procps ed util-linux mount tar e2fsprogs fio iproute2 nftables \
-		awscli s3cmd rclone s3fs python3-boto3 haproxy python3-swift python3-swiftclient restic systemd groff-base chromium fonts-liberation
-	if [ -n "$fresh" ] && [ -d /run/systemd/system ]; then
-		systemctl disable --now dovecot.service dovecot.socket haproxy.service >/dev/null 2>&1 || true
-	fi
-	if ! have prometheus; then
-		apt_install prometheus
-		[ ! -d /run/systemd/system ] || systemctl disable --now prometheus.service >/dev/null 2>&1 || true
-	fi
-	unpack postfix exim4-base exim4-daemon-light \
-		courier-imap courier-base courier-authlib libcourier-unicode4 maildrop
-	for group in postdrop; do getent group $group >/dev/null || groupadd --system $group; done
+	install_service dovecot-core dovecot.service dovecot.socket
+	apt_install dovecot-imapd dovecot-pop3d dovecot-lmtpd awscli procps util-linux mount
+	unpack postfix
+	getent group postdrop >/dev/null || groupadd --system postdrop
 	add_user postfix any /nonexistent
-	add_user Debian-exim any /nonexistent
 	# local(8) finds a recipient's home in the user database. The tests make
 	# that directory a link to the store they run on.
 	mkdir -p /var/lib/pillarbox-test
@@ -129,7 +128,22 @@ test_deps() {
 	add_user pbalice 5001 /var/lib/pillarbox-test/home/pbalice
 	add_user pbbob 5002 /var/lib/pillarbox-test/home/pbbob
 	mail_set
+}
+
+suite_deps() {
+	test_deps
+	install_service haproxy haproxy.service
+	install_service prometheus prometheus.service
+	apt_install mutt isync rsync attr inotify-tools ed tar e2fsprogs fio iproute2 nftables \
+		s3cmd rclone s3fs python3-boto3 python3-swift python3-swiftclient restic systemd groff-base chromium fonts-liberation
+	unpack exim4-base exim4-daemon-light courier-imap courier-base courier-authlib libcourier-unicode4 maildrop
+	add_user Debian-exim any /nonexistent
 	azurite
+}
+
+kernel_deps() {
+	install_service dovecot-core dovecot.service dovecot.socket
+	apt_install qemu-system-x86 kmod cpio xz-utils e2fsprogs iproute2 debian-archive-keyring
 }
 
 # Azurite, which is Azure's storage on one machine, with all it needs at the versions
@@ -200,6 +214,8 @@ fi
 case ${1:-} in
 run) run_deps ;;
 test) test_deps ;;
-full) test_deps; apt_install man-db rpm; dovecot24; host_root; containers ;;
-*) die "usage: test/install.sh run|test|full" ;;
+suites) suite_deps ;;
+kernels) kernel_deps ;;
+full) suite_deps; apt_install man-db rpm; dovecot24; host_root; containers ;;
+*) die "usage: test/install.sh run|test|suites|full|kernels" ;;
 esac

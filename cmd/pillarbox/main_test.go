@@ -14,12 +14,11 @@ import (
 	"syscall"
 	"testing"
 
-	"pillarbox/test/harness"
-
 	"golang.org/x/sys/unix"
 
 	"pillarbox/cmd/internal/datadir"
 	"pillarbox/internal/fusefs/mountpoint"
+	"pillarbox/test/harness"
 )
 
 // The tests run the program as a process: this test binary, told by the
@@ -72,6 +71,7 @@ func expect(t *testing.T, code int, args ...string) (stdout, stderr string) {
 // holds the one is killed and whatever is mounted on the other is unmounted.
 func place(t *testing.T) (data, point string) {
 	t.Helper()
+	harness.NeedRoot(t)
 	dir, err := filepath.EvalSymlinks(t.TempDir())
 	if err != nil {
 		t.Fatal(err)

@@ -32,7 +32,7 @@ func TestMain(m *testing.M) {
 	if words := os.Getenv(tortureEnv); words != "" {
 		os.Exit(beTorturer(words))
 	}
-	os.Exit(harness.Main(m))
+	os.Exit(harness.Suite(m.Run, harness.RealMail, "/usr/bin/aws", "haproxy", "ip", "nft", "mkfs.ext4", "cc"))
 }
 
 // daemon is a process of the cluster.

@@ -24,6 +24,7 @@ import (
 const (
 	firstRelease  = "4c32eff"
 	secondRelease = "5f49252"
+	thirdRelease  = "843da94d"
 )
 
 // releasedCluster runs the first release until upgrade is called.
@@ -96,7 +97,7 @@ func (c *cluster) upgradeNode(args ...string) (*mail, *daemon) {
 }
 
 func TestUpgradePlainStore(t *testing.T) {
-	for _, release := range []string{firstRelease, secondRelease} {
+	for _, release := range []string{firstRelease, secondRelease, thirdRelease} {
 		t.Run(release, func(t *testing.T) {
 			c := clusterOfRelease(t, release)
 			_, d := c.upgradeNode()

@@ -25,20 +25,29 @@ type liveUpgrade struct {
 	store   []string  // selects the store for a backup
 }
 
-// TestUpgradeLiveNode reloads a busy single-node store of the second release into the
+func fromReloadableReleases(t *testing.T, test func(*restoreTest)) {
+	harness.Long(t)
+	for _, release := range []string{secondRelease, thirdRelease} {
+		t.Run(release, func(t *testing.T) { test(newRestoreTest(clusterOfRelease(t, release))) })
+	}
+}
+
+// TestUpgradeLiveNode reloads a busy single-node store of an earlier release into the
 // current program, which continues its backups and its log shipping.
-func TestUpgradeLiveNode(t *testing.T) {
-	r := newRestoreTest(clusterOfRelease(t, secondRelease))
+func TestUpgradeLiveNode(t *testing.T) { fromReloadableReleases(t, upgradeLiveNode) }
+
+func upgradeLiveNode(r *restoreTest) {
 	var d *daemon
-	r.point, d = r.up("node", append([]string{"--retention", "1d", "--durability", "remote"}, r.pool...)...)
+	r.point, d = r.up("node", slices.Concat([]string{"--retention", "1d", "--durability", "remote"}, r.pool, r.withoutBodies())...)
 	u := &liveUpgrade{restoreTest: r, mounted: d, shipper: d, store: []string{"--data", r.path("node")}}
 	u.shipped = func() { r.must(syncDir(r.point)) }
 	u.check()
 }
 
 // TestUpgradeLiveCluster is TestUpgradeLiveNode with a rolling restart of a cluster.
-func TestUpgradeLiveCluster(t *testing.T) {
-	r := newRestoreTest(clusterOfRelease(t, secondRelease))
+func TestUpgradeLiveCluster(t *testing.T) { fromReloadableReleases(t, upgradeLiveCluster) }
+
+func upgradeLiveCluster(r *restoreTest) {
 	r.found(3)
 	r.healthy(3)
 	u := &liveUpgrade{restoreTest: r, others: slices.Clone(r.all)}
@@ -48,9 +57,19 @@ func TestUpgradeLiveCluster(t *testing.T) {
 	r.adminCommand("set", "shipped")
 	r.point, u.mounted = r.mount("mx", "key-file="+r.path("keys"), "pool=cloud="+r.path("cloud.json"))
 	access := append([]string{"--conf", r.path("client.mx")}, r.pool...)
-	u.shipper = r.start("ship", append(r.with("ship", "--data", r.path("copy"), "--retention", "1d"), access...)...)
+	u.shipper = r.start("ship", slices.Concat(r.with("ship", "--data", r.path("copy"), "--retention", "1d"), access, r.withoutBodies())...)
 	u.others, u.store = append(u.others, u.shipper), append(access, "--work-dir", r.path("work"))
 	u.check()
+}
+
+const shipNoBodies = "--ship-bodies=off"
+
+// withoutBodies makes a release ship no bodies of OSD pools, which the second release never does.
+func (r *restoreTest) withoutBodies() []string {
+	if r.bin == harness.ReleasedBinary(r.t, secondRelease) {
+		return nil
+	}
+	return []string{shipNoBodies}
 }
 
 func (u *liveUpgrade) check() {
@@ -146,11 +165,12 @@ func (u *liveUpgrade) upgradeUnderLoad() {
 	u.must(syncDir(u.point + "/load.org/user-0"))
 }
 
-// shipBodies adds the bodies in OSD pools, which the second release did not ship, and stops the shipper.
+// shipBodies adds the bodies in OSD pools, which the earlier release did not ship, and stops the shipper.
 func (u *liveUpgrade) shipBodies() {
 	dryRun := []string{"rebuild", "--from", u.path("cloud.json"), "--dry-run"}
 	u.stop(u.shipper)
 	u.refused(9, "", dryRun...)
+	u.shipper.args = slices.DeleteFunc(u.shipper.args, func(arg string) bool { return arg == shipNoBodies })
 	u.shipper.args = slices.Insert(u.shipper.args, 1, "--ship-bodies", "on")
 	u.restart(u.shipper)
 	u.shipper.Await("the shipped data is complete", func() bool { _, err := u.try(u.with(dryRun...)...); return err == nil })

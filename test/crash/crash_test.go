@@ -24,7 +24,7 @@ var (
 	roundsFlag = flag.Int("rounds", 4, "deaths per test")
 )
 
-func TestMain(m *testing.M) { os.Exit(harness.Main(m)) }
+func TestMain(m *testing.M) { os.Exit(harness.Suite(m.Run, "mkfs.ext4")) }
 
 const workers = 6
 

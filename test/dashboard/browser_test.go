@@ -31,7 +31,7 @@ func startBrowser(t *testing.T, origin string) *browser {
 	t.Helper()
 	program, err := exec.LookPath("chromium")
 	if err != nil {
-		t.Fatalf("%v; run make test-deps", err)
+		t.Fatalf("%v; run make test-suites-deps", err)
 	}
 	home := t.TempDir()
 	ctx, stop := chromedp.NewExecAllocator(context.Background(), append(chromedp.DefaultExecAllocatorOptions[:],

@@ -1,5 +1,5 @@
 // Package e2e holds no code, only tests: real mail servers and shell tools, of
-// the Debian packages that `make test-deps` brings, work on a mounted store.
+// the Debian packages that `make test-suites-deps` brings, work on a mounted store.
 //
 // Each test makes its own store, users' directories and servers, in a directory
 // of its own and on free ports of 127.0.0.1, and ends them in t.Cleanup. A

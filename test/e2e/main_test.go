@@ -27,17 +27,12 @@ func basePrefix() string { return fmt.Sprintf("%s/e2e-%d-", os.TempDir(), os.Get
 
 // TestMain lets one run at a time onto the machine (local users have one home)
 // and fails when a test left a process or a mount behind.
-func TestMain(m *testing.M) { os.Exit(run(m)) }
+func TestMain(m *testing.M) {
+	os.Exit(harness.Suite(func() int { return run(m) }, harness.RealMail, harness.Azurite,
+		serversRoot+"/usr/sbin/exim4", "/usr/lib/dovecot/pop3", "mutt", "mbsync", "rsync", "nft", "inotifywait"))
+}
 
 func run(m *testing.M) int {
-	if os.Geteuid() != 0 {
-		fmt.Fprintln(os.Stderr, "the end-to-end tests must run as root: they start servers under several users")
-		return 1
-	}
-	if _, err := os.Stat(filepath.Join(serversRoot, ".done")); err != nil {
-		fmt.Fprintln(os.Stderr, "run `make test-deps` first:", err)
-		return 1
-	}
 	lock, err := os.Open(filepath.Dir(localHomes)) // each sandbox has its own
 	if err == nil {
 		err = syscall.Flock(int(lock.Fd()), syscall.LOCK_EX)

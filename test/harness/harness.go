@@ -4,8 +4,6 @@
 package harness
 
 import (
-	"fmt"
-	"os"
 	"os/exec"
 	"path/filepath"
 	"slices"
@@ -38,18 +36,10 @@ type Node struct {
 	log  string
 }
 
-// Main runs a test binary's tests. It fails without root: mounts need it.
-func Main(m *testing.M) int {
-	if os.Geteuid() != 0 {
-		fmt.Fprintln(os.Stderr, "these tests must run as root: they mount filesystems")
-		return 1
-	}
-	return m.Run()
-}
-
 // Start starts a node and waits until it serves.
 func Start(t testing.TB, o Options) *Node {
 	t.Helper()
+	NeedRoot(t)
 	n := &Node{t: t, Mount: o.Mount, Data: o.Data, log: filepath.Join(t.TempDir(), "log")}
 	if n.bin = o.Binary; n.bin == "" {
 		n.bin = Binary(t)

@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-// Long marks a test that runs in `make test-full` but not in `make test`.
+// Long marks a test that runs in `make test-full` but not in CI.
 func Long(t testing.TB) {
 	t.Helper()
 	if testing.Short() {
@@ -15,7 +15,7 @@ func Long(t testing.TB) {
 	}
 }
 
-// Scale chooses a size or a number of rounds: short for `make test`, full otherwise.
+// Scale chooses a size or a number of rounds: short for `make test` and CI, full otherwise.
 func Scale[T ~int | ~int64 | ~uint64](short, full T) T {
 	if testing.Short() {
 		return short

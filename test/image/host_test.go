@@ -23,7 +23,7 @@ const (
 	exitFailure, exitUsage, exitMount, exitInUse = 1, 2, 4, 5
 )
 
-func TestMain(m *testing.M) { os.Exit(harness.Main(m)) }
+func TestMain(m *testing.M) { os.Exit(harness.Suite(m.Run, "fio", "mkfs.ext4")) }
 
 func must(t *testing.T, err error) {
 	t.Helper()

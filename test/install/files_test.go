@@ -12,7 +12,7 @@ import (
 	"pillarbox/test/harness"
 )
 
-func TestMain(m *testing.M) { os.Exit(harness.Main(m)) }
+func TestMain(m *testing.M) { os.Exit(harness.Suite(m.Run, "systemd-analyze", "groff")) }
 
 func check(t *testing.T, err error) {
 	t.Helper()

@@ -1,12 +1,14 @@
 package mailset
 
-import "testing"
+import (
+	"testing"
+
+	"pillarbox/test/harness"
+)
 
 func TestLoad(t *testing.T) {
 	set, err := Load()
-	if err != nil {
-		t.Fatal(err)
-	}
+	harness.Need(t, err)
 	if len(set) < 6000 {
 		t.Fatalf("only %d messages", len(set))
 	}

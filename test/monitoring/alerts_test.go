@@ -17,7 +17,7 @@ const (
 	manual     = "../../docs/monitoring.md"
 )
 
-func TestMain(m *testing.M) { os.Exit(harness.Main(m)) }
+func TestMain(m *testing.M) { os.Exit(harness.Suite(m.Run, "prometheus", "promtool")) }
 
 func check(t *testing.T, err error) {
 	t.Helper()

@@ -11,7 +11,9 @@ import (
 	"pillarbox/test/harness"
 )
 
-func TestMain(m *testing.M) { os.Exit(harness.Main(m)) }
+func TestMain(m *testing.M) {
+	os.Exit(harness.Suite(m.Run, harness.RealMail, harness.Azurite, "swift"))
+}
 
 // noSecrets: an error of a request that did not reach the store tells no secret.
 func noSecrets(t *testing.T, secret string, request func(ctx context.Context) error) {

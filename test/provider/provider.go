@@ -12,7 +12,7 @@ import (
 	"pillarbox/test/harness"
 )
 
-// cached is a path below what `make test-deps` leaves in .cache.
+// cached is a path below what `make test-suites-deps` leaves in .cache.
 func cached(t *testing.T, path string) string {
 	t.Helper()
 	root, err := harness.Root()
@@ -21,7 +21,7 @@ func cached(t *testing.T, path string) string {
 	}
 	path = filepath.Join(root, ".cache", path)
 	if _, err := os.Stat(path); err != nil {
-		t.Fatalf("run `make test-deps`: %v", err)
+		t.Fatalf("run `make test-suites-deps`: %v", err)
 	}
 	return path
 }

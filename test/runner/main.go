@@ -27,6 +27,8 @@ func main() {
 	sandbox.Init()
 	var o suite.Options
 	flag.StringVar(&o.Run, "run", "", "run the tests that match this `regexp`, as in go test")
+	flag.StringVar(&o.Only, "only", "", "run the tests whose import path, a space and name match this `regexp`")
+	flag.StringVar(&o.Except, "except", "", "leave out the tests that -only would select with this `regexp`")
 	flag.StringVar(&o.Race, "race", "", "use the race detector for import paths that match this `regexp`")
 	flag.StringVar(&o.Bulk, "bulk", "", "use the race detector only at the short size for tests that match this `regexp`")
 	flag.BoolVar(&o.Resume, "resume", false, "record the tests that pass, and leave them out when this commit is tested again")

@@ -26,7 +26,9 @@ import (
 	"pillarbox/test/harness"
 )
 
-func TestMain(m *testing.M) { os.Exit(harness.Main(m)) }
+func TestMain(m *testing.M) {
+	os.Exit(harness.Suite(m.Run, "/usr/bin/aws", "rclone", "restic", "s3cmd", "s3fs", "swift"))
+}
 
 // site is a store that is mounted and serves S3, and one user's keys.
 type site struct {

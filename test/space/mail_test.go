@@ -20,7 +20,7 @@ import (
 	"pillarbox/test/mailset"
 )
 
-func TestMain(m *testing.M) { os.Exit(harness.Main(m)) }
+func TestMain(m *testing.M) { os.Exit(harness.Suite(m.Run, harness.RealMail)) }
 
 func check(t *testing.T, err error) {
 	t.Helper()

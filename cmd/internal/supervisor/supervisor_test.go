@@ -13,11 +13,13 @@ import (
 
 	"pillarbox/cmd/internal/adminapi"
 	"pillarbox/fusefs"
+	"pillarbox/test/harness"
 )
 
 // unmountedKeeper holds the connection of a mount that has just been unmounted.
 func unmountedKeeper(t *testing.T, point string) *fusefs.Keeper {
 	t.Helper()
+	harness.NeedRoot(t)
 	fd, err := unix.Open("/dev/fuse", unix.O_RDWR|unix.O_CLOEXEC, 0)
 	if err != nil {
 		t.Fatal(err)

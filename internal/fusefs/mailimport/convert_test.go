@@ -18,6 +18,8 @@ import (
 	"github.com/ulikunitz/xz"
 	"golang.org/x/sys/unix"
 	"golang.org/x/text/encoding/unicode"
+
+	"pillarbox/test/harness"
 )
 
 func mail(subject string) string { return "From: bob@example.org\nSubject: " + subject + "\n\nText.\n" }
@@ -137,6 +139,7 @@ func TestFolderLayouts(t *testing.T) {
 }
 
 func TestUsersStayApart(t *testing.T) {
+	harness.NeedRoot(t)
 	o := source(t, "inbox", mbox("x"), "bob/Sent", mbox("y"), "bob/Work", mbox("z"))
 	must(t, os.Chown(o.Src+"/bob", 1234, 1234))
 	imported(t, o)
@@ -251,6 +254,7 @@ func TestServerState(t *testing.T) {
 }
 
 func TestSpoolFileThenFolders(t *testing.T) {
+	harness.NeedRoot(t)
 	o := source(t, "spool", sep+"X-Keywords: first\n"+mail("one"), "mail/inbox", sep+"X-Keywords: second\n"+mail("two"))
 	must(t, os.Chown(o.Src+"/spool", 1234, 1234))
 	imported(t, options(t, o.Src+"/spool", o.Dst))

@@ -14,6 +14,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"pillarbox/test/harness"
 )
 
 func must(t testing.TB, err error) {
@@ -80,6 +82,7 @@ func describe(t testing.TB, root string) map[string]string {
 
 // maildirs makes a tree of two accounts with everything an import keeps.
 func maildirs(t testing.TB) string {
+	harness.NeedRoot(t)
 	src := filepath.Join(t.TempDir(), "src")
 	for u := range 2 {
 		box := filepath.Join(src, "example.org", fmt.Sprintf("user%d", u), "Maildir")

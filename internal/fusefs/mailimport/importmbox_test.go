@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"pillarbox/test/harness"
 )
 
 // mails are the messages in a Maildir by contents: where each is.
@@ -48,6 +50,7 @@ func wantMails(t testing.TB, maildir string, want map[string]string) {
 }
 
 func TestMboxFile(t *testing.T) {
+	harness.NeedRoot(t)
 	box, dst := filepath.Join(t.TempDir(), "box"), filepath.Join(t.TempDir(), "dst")
 	put(t, box, sep+"Status: RO\nX-Status: F\n\n>From a\n\n"+
 		"From b@c Fri Jul  9 13:04:05 2004\nA: b\n\nnew\n\n"+

@@ -6,10 +6,13 @@ import (
 	"testing"
 
 	"golang.org/x/sys/unix"
+
+	"pillarbox/test/harness"
 )
 
 func mountAt(t *testing.T, kind, dir string) {
 	t.Helper()
+	harness.NeedRoot(t)
 	must(t, os.MkdirAll(dir, 0o755))
 	must(t, unix.Mount("none", dir, kind, 0, ""))
 	t.Cleanup(func() {
@@ -63,6 +66,7 @@ func TestAttributesThatAreRefused(t *testing.T) {
 }
 
 func TestFullDestination(t *testing.T) {
+	harness.NeedRoot(t)
 	src, dst := filepath.Join(t.TempDir(), "src"), t.TempDir()
 	put(t, src+"/a", string(make([]byte, 1<<20)))
 	must(t, unix.Mount("none", dst, "tmpfs", 0, "size=64k"))

@@ -5,13 +5,14 @@ import (
 	"regexp"
 	"testing"
 
+	"pillarbox/test/harness"
 	"pillarbox/test/mailset"
 )
 
 // All real mail in one mbox, as mboxrd, comes back byte for byte.
 func TestRealMailAsMbox(t *testing.T) {
 	set, err := mailset.Load()
-	must(t, err)
+	harness.Need(t, err)
 	quote := regexp.MustCompile(`(?m)^(>*From )`)
 	var box, want bytes.Buffer
 	for _, m := range set {

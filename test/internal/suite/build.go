@@ -63,8 +63,16 @@ func build(ctx context.Context, o Options, binDir string) ([]test, error) {
 	return splitBulk(ctx, tests, bulk, filepath.Join(binDir, "bulk"))
 }
 
-// list returns the tests of compiled packages that match Options.Run.
+// list returns the tests of compiled packages that the options select.
 func list(ctx context.Context, o Options, packages []*testPackage) ([]test, error) {
+	only, err := regexp.Compile(o.Only)
+	if err != nil {
+		return nil, fmt.Errorf("-only: %w", err)
+	}
+	except, err := regexp.Compile(cmp.Or(o.Except, "^$"))
+	if err != nil {
+		return nil, fmt.Errorf("-except: %w", err)
+	}
 	top, _, _ := strings.Cut(o.Run, "/")
 	tests := make([][]test, len(packages))
 	g, ctx := errgroup.WithContext(ctx)
@@ -73,14 +81,15 @@ func list(ctx context.Context, o Options, packages []*testPackage) ([]test, erro
 		g.Go(func() error {
 			names, err := output(ctx, p.dir, p.binary, "-test.list", cmp.Or(top, "."))
 			for name := range strings.FieldsSeq(names) {
-				if !strings.HasPrefix(name, "Benchmark") {
-					tests[i] = append(tests[i], test{pkg: p, name: name, short: o.Short})
+				t := test{pkg: p, name: name, short: o.Short}
+				if !strings.HasPrefix(name, "Benchmark") && only.MatchString(t.String()) && !except.MatchString(t.String()) {
+					tests[i] = append(tests[i], t)
 				}
 			}
 			return err
 		})
 	}
-	err := g.Wait()
+	err = g.Wait()
 	return slices.Concat(tests...), err
 }
 

@@ -19,14 +19,15 @@ import (
 
 // Options select tests and say how to run them; see the flags of test/runner.
 type Options struct {
-	Packages    []string
-	Args        []string // for the test binaries
-	Run, Race   string
-	Bulk        string
-	Short       bool
-	Resume      bool
-	Count, Jobs int
-	Timeout     time.Duration
+	Packages     []string
+	Args         []string // for the test binaries
+	Run, Race    string
+	Only, Except string
+	Bulk         string
+	Short        bool
+	Resume       bool
+	Count, Jobs  int
+	Timeout      time.Duration
 }
 
 // Status is the outcome of a test.
@@ -121,7 +122,7 @@ func (t test) run(ctx context.Context, o Options, program string) Result {
 		fmt.Sprint("-test.short=", t.short), fmt.Sprint("-test.timeout=", o.Timeout),
 	}, o.Args...)...)
 	cmd.Dir = t.pkg.dir
-	cmd.Env = append(cmd.Environ(), harness.BinaryEnv+"="+program, raceEnv)
+	cmd.Env = append(cmd.Environ(), harness.BinaryEnv+"="+program, harness.StrictEnv+"=1", raceEnv)
 	start := time.Now()
 	out, err := cmd.CombinedOutput()
 	r := Result{Name: t.String(), Status: Failed, Output: string(out), Wall: time.Since(start)}

@@ -1,0 +1,41 @@
+#!/bin/bash
+# The init process of the guest that run.sh boots.
+set -eu
+export PATH=/usr/bin HOME=/tmp PILLARBOX_TEST_BINARY=/usr/bin/pillarbox PILLARBOX_TEST_STRICT=1
+mount -t proc proc /proc
+mount -t sysfs sys /sys
+mount -t devtmpfs dev /dev
+for module in /modules/*; do insmod "$module"; done
+ip link set lo up
+echo guest >/proc/sys/kernel/hostname
+ulimit -n 65536
+mount -t tmpfs -o size=90% run /run
+truncate -s 16G /run/disk
+mkfs.ext4 -q -J size=16 /run/disk
+mount -o loop,discard /run/disk /tmp
+chmod 1777 /tmp
+cd /src/test/bin
+
+passed=0 failed=0
+run() { # SUITE TEST...
+	for name in "${@:2}"; do
+		if "./$1.test" -test.v -test.timeout=10m -test.run="^Test${name/\//\$/}\$" >/run/log 2>&1 && grep -q -e "--- PASS: Test$name " /run/log; then
+			echo "ok   $1 Test$name"
+			passed=$((passed + 1))
+		else
+			cat /run/log
+			echo "FAIL $1 Test$name"
+			failed=$((failed + 1))
+		fi
+	done
+}
+
+run e2e Tour
+run admin RestoreAndImagesWithoutTmpfile
+run posix Link Rename Flock FcntlLocks Mmap UnlinkedButOpen
+run crash Reload/single_node WorkerCrash/single_node WorkerCrashUnderLoad/single_node \
+	WorkerKilledOnStalledDisk AbortedMountExitsWithFailure KilledWorkerCanExit
+
+echo "$passed passed, $failed failed"
+sleep 1 # lets the console drain
+echo b >/proc/sysrq-trigger
