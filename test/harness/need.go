@@ -66,7 +66,9 @@ func Main(m *testing.M) int { return Suite(m.Run) }
 // Suite runs tests that all need root. A plain `go test -short` skips them without root,
 // or without one of the programs and files that they use.
 func Suite(run func() int, uses ...string) int {
-	flag.Parse()
+	if !flag.Parsed() { // a second call would undo the changes of a TestMain
+		flag.Parse()
+	}
 	missing := checkRoot()
 	for _, name := range uses {
 		if missing == nil && maySkip() {

@@ -17,7 +17,7 @@ install test/kernels/guest.sh "$root/init"
 cp README.md "$root/src"
 {
 	dpkg -L coreutils | grep 'bin/.'
-	PATH=/usr/bin:/usr/sbin command -v bash doveconf fsfreeze grep insmod ip mkfs.ext4 mount setpriv sh umount
+	PATH=/usr/bin:/usr/sbin command -v bash doveconf flock fsfreeze grep insmod ip mkfs.ext4 mount setpriv sh umount
 } | xargs install -t "$root/usr/bin"
 cp -a --parents /usr/lib/dovecot /etc/mke2fs.conf "$root"
 { ldd "$root"/usr/bin/* /usr/lib/dovecot/dovecot-lda || true; } | grep -oP '\s\K/\S+(?= \(0x)' | sort -u |
