@@ -256,6 +256,9 @@ func (c *Client) Lookup(ctx context.Context, dir objstore.Ino, name string) (obj
 		return *e.Attr, nil
 	}
 	a, err := c.GetAttr(ctx, e.Ino)
+	if objstore.Gone(err) && e.Ino.IsVolumeRoot() && lostAccount(ctx, c, dir, name) == e.Ino {
+		return a, fmt.Errorf("only the name is left of account %q: %w", name, objstore.NotFound) // so mkdir can replace it
+	}
 	if err == nil && a.Parent != dir && e.Ino.IsVolumeRoot() {
 		return c.reparent(ctx, dir, name, a), nil
 	}

@@ -77,15 +77,24 @@ func (c *Client) makeAccount(ctx context.Context, ch objstore.Create, p objstore
 		ch.Mode |= objstore.ModeSetgid
 	}
 	res, err := c.apply(ctx, objstore.ReserveVolume{Parent: ch.Parent, Name: ch.Name}, objstore.Committed)
+	if errors.Is(err, objstore.Exist) && removeLostAccount(ctx, c, ch.Parent, ch.Name) {
+		return c.makeAccount(ctx, ch, p)
+	}
 	if err != nil {
 		return objstore.Result{}, err
 	}
 	vol := res.Attr.Ino.Volume()
 	initVolume := objstore.InitVolume{Vol: vol, Parent: ch.Parent, Mode: ch.Mode, Uid: ch.Uid, Gid: ch.Gid}
-	if _, err = c.apply(ctx, initVolume, objstore.Committed); errors.Is(err, objstore.Fenced) {
+	if res, err = c.apply(ctx, initVolume, objstore.Committed); errors.Is(err, objstore.Fenced) {
 		// The group's new leader has no lease for this client, which may only have scanned the
 		// group. The change is idempotent, and depends on nothing that a lease protects.
-		_, err = c.apply(ctx, initVolume, objstore.Committed)
+		res, err = c.apply(ctx, initVolume, objstore.Committed)
+	}
+	if err == nil && wasUsed(res.Attr) {
+		if err := nameFoundAccount(ctx, c, vol); err != nil {
+			return objstore.Result{}, err
+		}
+		return c.makeAccount(ctx, ch, p)
 	}
 	if err == nil && c.opt.Found != nil {
 		err = c.found(ctx, vol, ch.Parent)
@@ -359,7 +368,7 @@ func (c *Client) settle(ctx context.Context, pending []objstore.VolumeID) error 
 		if named[vol] && objstore.Gone(err) {
 			// Another client has just removed it, or the metadata is damaged.
 			// The note stays, in case that client does not finish.
-			c.opt.Log.Warn("skipping an interrupted account operation, because the account's volume is missing; run 'pillarbox fsck' if this repeats", "volume", vol)
+			c.opt.Log.Warn("skipping an interrupted account operation, because the account's volume is missing; run 'pillarbox scrub' if this repeats", "volume", vol)
 			continue
 		}
 		if err != nil {

@@ -1,0 +1,53 @@
+package client
+
+import (
+	"context"
+	"fmt"
+
+	"pillarbox/objstore"
+)
+
+// An account's name and its volume are in different placement groups. When a group is forced
+// to continue without its last changes, either can remain without the other.
+
+// lostAccount returns the inode that a name leads to if its volume does not exist, or else 0.
+func lostAccount(ctx context.Context, c *Client, dir objstore.Ino, name string) objstore.Ino {
+	e, err := c.lookup(ctx, dir, name)
+	if err != nil || !e.Ino.IsVolumeRoot() || c.Map().Site.ReadOnly() { // a standby may receive the name first
+		return 0
+	}
+	if _, err := c.GetAttr(ctx, e.Ino); !objstore.Gone(err) {
+		return 0
+	}
+	return e.Ino
+}
+
+// removeLostAccount reports whether it has removed a name that leads to no volume.
+func removeLostAccount(ctx context.Context, c *Client, dir objstore.Ino, name string) bool {
+	top := lostAccount(ctx, c, dir, name)
+	if top == 0 {
+		return false
+	}
+	_, err := c.apply(ctx, objstore.PendVolume{Vol: top.Volume()}, objstore.Committed)
+	if err != nil {
+		return false
+	}
+	_, err = c.apply(ctx, objstore.Remove{Parent: dir, Name: name, Dir: true, Sealed: top, Only: top}, objstore.Committed)
+	c.settleLater(c.opt.Timeout, []objstore.VolumeID{top.Volume()})
+	if err == nil {
+		c.opt.Log.Warn("replacing an account of which only the name was left", "name", name)
+	}
+	return err == nil
+}
+
+// wasUsed reports whether a top directory has changed since InitVolume created it. A new account
+// must not get that volume, because it has another person's mail.
+func wasUsed(top objstore.Attr) bool { return top.Nlink > 2 || top.HasXattr || top.Ctime != top.Atime }
+
+// nameFoundAccount gives a reserved volume that already exists the name that a salvage would give it.
+func nameFoundAccount(ctx context.Context, c *Client, vol objstore.VolumeID) error {
+	name := fmt.Sprint("lost-account-", vol)
+	c.opt.Log.Warn("found an account without a name, and placing it at the top of the store", "name", name)
+	_, err := c.apply(ctx, objstore.AttachVolume{Vol: vol, Parent: objstore.VolumeRoot(objstore.RootVolume), Name: name}, objstore.Committed)
+	return err
+}
