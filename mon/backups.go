@@ -1,6 +1,7 @@
 package mon
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -22,6 +23,7 @@ const (
 	keyBackupPolicy   = prefixRecord + "backup/policy"
 	keyLastBackup     = prefixRecord + "backup/last"
 	keyCompleteBackup = prefixRecord + "backup/complete"
+	keyForkedBackup   = prefixRecord + "backup/forked"
 )
 
 // featureBackupAge is announced by a monitor that checks the age of backups.
@@ -79,6 +81,15 @@ func (m *Monitor) cmdBackupReport(ctx context.Context, req moncmd.Backup) (moncm
 	return moncmd.None{}, m.saveBackups(ctx, nil, b)
 }
 
+// reportForkedBackup records that a location has a newer history than the store. The next backup ends that.
+func reportForkedBackup(m *Monitor, ctx context.Context, _ moncmd.None) (none moncmd.None, _ error) {
+	put, err := putRecord(keyForkedBackup, BackupRun{Began: m.now().UTC()})
+	if err != nil {
+		return none, err
+	}
+	return none, m.write(ctx, put)
+}
+
 // AdoptBackups takes over the policy and the backups of the store that this cluster continues.
 func (m *Monitor) AdoptBackups(ctx context.Context, b *BackupStatus) error {
 	if b.MaxAgeSeconds == 0 {
@@ -94,6 +105,9 @@ func (m *Monitor) saveBackups(ctx context.Context, policy *BackupPolicy, b *Back
 	ops, completeErr := appendRecord(ops, keyCompleteBackup, b.LastComplete)
 	if err := errors.Join(policyErr, lastErr, completeErr); err != nil {
 		return err
+	}
+	if b.Last != nil {
+		ops = append(ops, clientv3.OpDelete(keyForkedBackup))
 	}
 	return m.write(ctx, ops...)
 }
@@ -145,7 +159,12 @@ func (m *Monitor) readBackups(ctx context.Context, opts ...clientv3.OpOption) (*
 func (m *Monitor) NoteBackups(ctx context.Context, st *Status) {
 	b, err := m.readBackups(ctx, clientv3.WithSerializable())
 	st.Backup = b
-	if err != nil {
+	refused, unreadable := readRecord[BackupRun](ctx, m, keyForkedBackup, clientv3.WithSerializable())
+	if refused != nil {
+		st.Add(HealthCheck{"BACKUP_FORKED", HealthErr, "the store has gone back in time since its last backup", []string{
+			"the backup of " + refused.Began.Format(time.RFC3339) + " was refused; restore any lost mail from that location, and back up to a new one"}})
+	}
+	if err = cmp.Or(err, unreadable); err != nil {
 		b.Unknown = "cannot read the record of backups: " + err.Error()
 	} else if b.MaxAgeSeconds == 0 {
 		return

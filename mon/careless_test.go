@@ -12,8 +12,11 @@ import (
 // TestCarelessCommands: what would lose data or have mail stand still needs --force.
 func TestCarelessCommands(t *testing.T) {
 	m := open(t, t.TempDir())
+	// Remove the single node's OSD first, or the new osd.0 would count as the only holder of its chunks.
+	if _, err := m.Update(t.Context(), func(cm *objstore.Map) error { cm.OSDs = nil; return nil }); err != nil {
+		t.Fatal(err)
+	}
 	if _, err := m.Update(t.Context(), func(cm *objstore.Map) error {
-		cm.OSDs = nil
 		for i := range 4 {
 			cm.OSDs = append(cm.OSDs, objstore.OSDInfo{ID: i, Host: fmt.Sprint("h", i), Weight: 1, In: true})
 		}

@@ -21,12 +21,13 @@ func (r *Report) LostChunks() int {
 
 // checkDamage reports lost chunks, and separately those whose state is unknown.
 func (st *Status) checkDamage() {
-	var lost, unrepaired []string
+	var lost, unrepaired, inconsistent []string
 	for _, o := range st.OSDs {
 		r := o.Report
 		if r == nil {
 			continue
 		}
+		inconsistent = append(inconsistent, r.Inconsistent...)
 		if n := r.LostChunks(); n > 0 {
 			lost = append(lost, fmt.Sprintf("osd.%d has %s with no good copy on another OSD", o.ID, plural.Count(n, "damaged chunk", "damaged chunks")))
 		}
@@ -34,6 +35,7 @@ func (st *Status) checkDamage() {
 			unrepaired = append(unrepaired, fmt.Sprintf("osd.%d has %s not known to be lost: %s", o.ID, plural.Count(n, "unreadable chunk that is", "unreadable chunks that are"), r.whyUnrepaired()))
 		}
 	}
+	st.note("VOLUME_INCONSISTENT", HealthErr, "scrub found errors in directories or inodes (findings: %d)", inconsistent)
 	st.note(CodeDamage, HealthErr, plural.Word(len(lost), "%d OSD has damaged chunks", "%d OSDs have damaged chunks"), lost)
 	st.note(CodeUnrepaired, HealthErr, plural.Word(len(unrepaired), "%d OSD has chunks that await repair", "%d OSDs have chunks that await repair"), unrepaired)
 }

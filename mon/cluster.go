@@ -3,6 +3,7 @@ package mon
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"slices"
 	"strconv"
@@ -70,6 +71,11 @@ type Report struct {
 
 	Misplaced int               `json:"misplaced,omitempty"` // of Degraded, groups that are moving and have all replicas meanwhile
 	Files     map[uint32]uint64 `json:"files,omitempty"`     // inodes in each group that it leads; nil until they are counted
+
+	FilesChecked map[uint32]uint64  `json:"files_checked,omitempty"` // by group, the epoch at which the last scrub checked its files
+	Inconsistent []string           `json:"inconsistent,omitempty"`  // volumes in which that scrub found errors
+	LogEnds      map[uint32]uint64  `json:"log_ends,omitempty"`      // while a server is fenced; see osd.Stats
+	BadChunks    []objstore.ChunkID `json:"bad_chunks,omitempty"`    // at most MaxDamaged of Bad
 }
 
 // MaxDamaged is the most files that a Report lists.
@@ -347,7 +353,7 @@ func (m *Monitor) judge(ctx context.Context, missing map[int]bool) error {
 	if err != nil {
 		return err
 	}
-	cm, err := m.Map(ctx)
+	cm, rev, err := m.get(ctx)
 	if err != nil {
 		return err
 	}
@@ -388,7 +394,7 @@ func (m *Monitor) judge(ctx context.Context, missing map[int]bool) error {
 		if changes := m.slowTimers.changes(now, cm, there); len(changes) > 0 {
 			return m.markSlow(ctx, changes)
 		}
-		return m.splitNext(ctx, cm, there)
+		return errors.Join(settleHolders(ctx, m, cm, rev, there), m.splitNext(ctx, cm, there))
 	}
 	_, err = m.Update(ctx, func(cm *objstore.Map) error {
 		for i := range cm.OSDs {

@@ -213,6 +213,9 @@ func (m *Monitor) cmdRemove(ctx context.Context, req moncmd.OneOSD) (Changed, er
 			if err := recovered(cm, reports); err != nil {
 				return false, fmt.Errorf("osd.%d may have the last copy of some data and cannot rejoin after removal: %w; wait until 'pillarbox health' shows recovery is complete, or use --force", id, err)
 			}
+			if err := checkDispensable(ctx, m, cm, reports, id); err != nil {
+				return false, err
+			}
 		}
 		cm.OSDs = slices.DeleteFunc(cm.OSDs, func(o objstore.OSDInfo) bool { return o.ID == id })
 		return true, nil

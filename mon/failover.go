@@ -3,12 +3,15 @@ package mon
 import (
 	"context"
 	"fmt"
+	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"pillarbox/internal/mon/moncmd"
+	"pillarbox/internal/plural"
 	"pillarbox/objstore"
 )
 
@@ -52,6 +55,7 @@ func (m *Monitor) Fence(ctx context.Context, host string) error {
 			if err != nil {
 				return err
 			}
+			prev := cm.Clone()
 			cm.Epoch += failoverEpochs
 			cm.Mons = slices.DeleteFunc(cm.Mons, func(o objstore.MonInfo) bool { return o.Name != m.etcd.Config().Name })
 			if !cm.HasFlag(objstore.FlagManualFailover) {
@@ -64,7 +68,7 @@ func (m *Monitor) Fence(ctx context.Context, host string) error {
 				}
 			}
 			cm.Enable(objstore.FeatureTwoServers)
-			if ok, err := m.replaceMap(ctx, cm, rev); ok || err != nil {
+			if ok, err := m.replaceMap(ctx, prev, cm, rev); ok || err != nil {
 				return err
 			}
 		}
@@ -91,6 +95,29 @@ func (m *Monitor) awaitFencedOSDs(ctx context.Context) (map[int]Report, error) {
 	}
 }
 
+// fencedAhead describes the fenced OSDs that have committed entries which the remaining server
+// lacked at the failover. That server must have been rolled back.
+func fencedAhead(cm *objstore.Map, reports map[int]Report) (list []string) {
+	common := map[uint32]uint64{}
+	for id, r := range reports {
+		if cm.Hold(id) != objstore.HeldForFailover {
+			maps.Copy(common, r.LogEnds)
+		}
+	}
+	for _, id := range cm.FencedOSDs() {
+		groups := 0
+		for pg, committed := range reports[id].LogEnds {
+			if end, known := common[pg]; known && committed > end {
+				groups++
+			}
+		}
+		if groups > 0 {
+			list = append(list, fmt.Sprintf("osd.%d on %s has changes in %s that the remaining server has lost", id, cm.OSD(id).Host, plural.Count(groups, "placement group", "placement groups")))
+		}
+	}
+	return list
+}
+
 // cmdFailback lifts the fence. The OSDs then announce themselves and catch up.
 func (m *Monitor) cmdFailback(ctx context.Context, _ moncmd.None) (Changed, error) {
 	reports, err := m.awaitFencedOSDs(ctx)
@@ -107,6 +134,9 @@ func (m *Monitor) cmdFailback(ctx context.Context, _ moncmd.None) (Changed, erro
 		fenced := cm.FencedOSDs()
 		if len(fenced) > 0 && leaderless(cm, reports) > 0 {
 			return fmt.Errorf("the failover is not complete; start all OSDs of the remaining server first: %w", objstore.NotPermitted)
+		}
+		if ahead := fencedAhead(cm, reports); len(ahead) > 0 {
+			return fmt.Errorf("%s; a failback would overwrite them; keep that server's directories, and replace it as a lost one: %w", strings.Join(ahead, "; "), objstore.NotPermitted)
 		}
 		for _, id := range fenced {
 			o := cm.OSD(id)

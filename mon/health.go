@@ -103,6 +103,9 @@ func (m *Monitor) Status(ctx context.Context) (*Status, error) {
 		st.note("MON_FORGOT", HealthErr, "the monitors have an older cluster map than the OSDs (%d reason)", []string{forgotten(cm, newest).Error()})
 	}
 	st.check(cm, m.outage.observe(time.Now(), leaderless(cm, there) > 0), cm.Balancer.StepEpoch == cm.Epoch)
+	if err := noteUnfound(ctx, m, st, cm, there); err != nil {
+		return nil, err
+	}
 	st.checkSlow(cm, there)
 	st.checkTwoServers(cm, there)
 	st.checkClocks(m.clocks.read(time.Now()))

@@ -29,7 +29,7 @@ func (m *Monitor) cmdHoldSet(ctx context.Context, req moncmd.Hold) (Changed, err
 		}
 		h := old
 		h.Path, h.Above, h.Seconds, h.Until = req.Path, req.Above, cmp.Or(req.Seconds, old.Seconds), cmp.Or(req.Until, old.Until)
-		if old.Locked && (h.Seconds < old.Seconds || h.Until < old.Until) {
+		if old.Locked && !h.Includes(old) {
 			return lockedHold(old)
 		}
 		cm.Holds.Set(h)

@@ -254,11 +254,7 @@ func (m *Monitor) update(ctx context.Context, forced bool, fn func(*objstore.Map
 				return nil, err
 			}
 		}
-		b, err := json.Marshal(cm)
-		if err != nil {
-			return nil, fmt.Errorf("encode the cluster map: %w", err)
-		}
-		ok, err := m.swap(ctx, keyMap, rev, b)
+		ok, err := storeMap(ctx, m, prev, cm, rev)
 		if err != nil {
 			return nil, fmt.Errorf("change the cluster map: %w", err)
 		}

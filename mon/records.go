@@ -11,6 +11,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.etcd.io/etcd/server/v3/lease"
 
+	"pillarbox/mon/internal/holders"
 	"pillarbox/objstore"
 )
 
@@ -27,7 +28,7 @@ const (
 
 // record is a JSON value that the monitors store under a common key prefix.
 type record interface {
-	token | Credential | ClientInfo | AuditEntry | BackupPolicy | BackupRun | ShippingStatus | coverageRecord | SiteStatus
+	token | Credential | ClientInfo | AuditEntry | BackupPolicy | BackupRun | ShippingStatus | coverageRecord | SiteStatus | holders.List
 }
 
 // keyed is a record with its key.

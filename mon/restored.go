@@ -2,7 +2,6 @@ package mon
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
 
 	"pillarbox/objstore"
@@ -66,7 +65,7 @@ func (m *Monitor) adopt(ctx context.Context, newest *objstore.Map) error {
 	for i := range next.OSDs {
 		markDown(&next.OSDs[i], m.now())
 	}
-	ok, err := m.replaceMap(ctx, next, rev)
+	ok, err := m.replaceMap(ctx, newest, next, rev)
 	if err != nil {
 		return fmt.Errorf("take the cluster map from the OSDs: %w", err)
 	}
@@ -78,16 +77,12 @@ func (m *Monitor) adopt(ctx context.Context, newest *objstore.Map) error {
 
 // replaceMap stores a map on monitors that may have lost their last changes, unless the stored
 // map has changed since revision rev. It skips the session IDs that they may have issued.
-func (m *Monitor) replaceMap(ctx context.Context, next *objstore.Map, rev int64) (bool, error) {
+func (m *Monitor) replaceMap(ctx context.Context, prev, next *objstore.Map, rev int64) (bool, error) {
 	if err := next.Validate(); err != nil {
 		return false, err
 	}
 	if _, err := m.session(ctx, restoredSessions); err != nil {
 		return false, fmt.Errorf("skip session IDs that may have been used: %w", err)
 	}
-	b, err := json.Marshal(next)
-	if err != nil {
-		return false, fmt.Errorf("encode the cluster map: %w", err)
-	}
-	return m.swap(ctx, keyMap, rev, b)
+	return storeMap(ctx, m, prev, next, rev)
 }

@@ -1,6 +1,7 @@
 package mon
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"time"
@@ -25,6 +26,7 @@ type SiteStatus struct {
 	Silence    time.Time          `json:"last_failed_contact,omitzero"`
 	Problem    string             `json:"problem,omitempty"`
 	Missing    []objstore.ChunkID `json:"missing_chunks,omitempty"` // unreadable at the primary
+	PeerGroups int                `json:"peer_groups,omitempty"`    // of its metadata pool, when this site last followed it
 }
 
 // SiteState is what the programs that manage a site need to know.
@@ -33,6 +35,9 @@ type SiteState struct {
 	Status  SiteStatus    `json:"status"`
 	Session uint64        `json:"session"` // the last ID that is used up
 	Now     time.Time     `json:"now"`
+
+	Damaged map[int][]objstore.ChunkID `json:"damaged,omitempty"` // Report.BadChunks, by OSD
+	Lost    int                        `json:"lost,omitempty"`    // the most chunks that an OSD reports as lost
 }
 
 func readSite(ctx context.Context, m *Monitor, site objstore.Site) (SiteStatus, error) {
@@ -52,6 +57,16 @@ func getSite(m *Monitor, ctx context.Context, _ moncmd.None) (s SiteState, err e
 	}
 	if s.Session, _, err = m.lastSession(ctx); err != nil {
 		return s, err
+	}
+	reports, err := m.reports(ctx)
+	if err != nil {
+		return s, err
+	}
+	s.Damaged = map[int][]objstore.ChunkID{}
+	for id, r := range reports {
+		if len(r.BadChunks) > 0 && r.Failure == "" {
+			s.Damaged[id], s.Lost = r.BadChunks, max(s.Lost, r.LostChunks())
+		}
 	}
 	s.Status, err = readSite(ctx, m, s.Map.Site)
 	s.Now = m.now()
@@ -83,6 +98,7 @@ func reportSite(m *Monitor, ctx context.Context, req moncmd.SiteProgress) (none 
 	if req.Missing != nil {
 		s.Missing = req.Missing
 	}
+	s.PeerGroups = cmp.Or(req.Groups, s.PeerGroups)
 	put, err := putRecord(keySite, s)
 	if err != nil {
 		return none, err
@@ -107,6 +123,10 @@ func (st *Status) checkSite(site objstore.Site, now time.Time) {
 	switch {
 	case site.Role == objstore.SiteRestoring:
 		readOnly("a restore is not complete; if 'pillarbox rebuild' has stopped, run it again")
+		return
+	case site.Role == objstore.SiteSuperseded && site.Handover == objstore.HandoverForked:
+		st.Add(HealthCheck{"STANDBY_AHEAD", HealthErr, "the primary has lost changes that this site has, so replication has stopped",
+			[]string{"run 'pillarbox rejoin' to deliver this site's mail to the primary, or 'pillarbox promote --force' to continue here"}})
 		return
 	case site.Role == objstore.SiteSuperseded:
 		st.Add(HealthCheck{"SITE_SUPERSEDED", HealthErr, "the other site was promoted, and this one accepts no mail",

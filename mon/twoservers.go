@@ -15,6 +15,9 @@ func (st *Status) checkTwoServers(cm *objstore.Map, reports map[int]Report) {
 		return
 	}
 	single := singleCopies(cm, func(id int) bool { return cm.OSD(id).Up }, "with")
+	if slices.ContainsFunc(st.Checks, func(c HealthCheck) bool { return c.Code == codeUnfound }) {
+		single = nil // the running server may not have even one copy
+	}
 	st.note("SINGLE_COPY", HealthWarn, plural.Word(len(single), "mail has a single copy (%d reason)", "mail has a single copy (%d reasons)"), single)
 
 	var held, broken []string
@@ -30,6 +33,7 @@ func (st *Status) checkTwoServers(cm *objstore.Map, reports map[int]Report) {
 	}
 	st.note("OSD_HELD_DOWN", HealthWarn, plural.Word(len(held), "%d OSD is held down", "%d OSDs are held down"), held)
 	st.note("LINK_DOWN", HealthWarn, plural.Word(len(broken), "%d connection between running OSDs fails", "%d connections between running OSDs fail"), broken)
+	st.note("FENCED_AHEAD", HealthErr, "the fenced server has mail that the remaining one has lost (OSDs: %d)", fencedAhead(cm, reports))
 	gaps := failoverGaps(cm)
 	st.note("FAILOVER_NOT_READY", HealthWarn, plural.Word(len(gaps), "the cluster cannot survive the loss of a server (%d reason)", "the cluster cannot survive the loss of a server (%d reasons)"), gaps)
 }

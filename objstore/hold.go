@@ -19,6 +19,10 @@ const (
 	RestoredAttrPrefix = "trusted.pillarbox.restored."
 )
 
+// LocalAttrPrefix begins the attributes in which commands keep notes about one store. Listings
+// leave them out, so that no copy of a directory gets them.
+const LocalAttrPrefix = "trusted.pillarbox.local."
+
 // IsHoldAttr reports whether holds maintain an attribute. A copy of the file must not get it.
 func IsHoldAttr(name string) bool {
 	return strings.HasPrefix(name, OldKeyAttrPrefix) || strings.HasPrefix(name, RestoredAttrPrefix)
@@ -55,6 +59,11 @@ func (holds Holds) Covering(dir, parent Ino) (found Holds) {
 		}
 	}
 	return found
+}
+
+// Includes reports whether a hold protects mail at least as long and as firmly as another.
+func (h Hold) Includes(other Hold) bool {
+	return h.Seconds >= other.Seconds && h.Until >= other.Until && (h.Locked || !other.Locked)
 }
 
 // Released returns the latest deletion time, in nanoseconds, that no hold retains.

@@ -28,6 +28,10 @@ const (
 	HandoverReceived Handover = "received"
 )
 
+// HandoverForked marks a site whose history has forked from its peer's, so that equal IDs
+// may name different data. It ends when one site has a new, complete copy of the other.
+const HandoverForked Handover = "forked"
+
 // Site describes a cluster's relation to another site. It is zero if there never was one.
 type Site struct {
 	Role SiteRole `json:"role,omitempty"`

@@ -103,3 +103,18 @@ func (s scrubStore) Paused() bool { return s.o.Map().HasFlag(objstore.FlagNoScru
 func (s scrubStore) CompareReplicas(ctx context.Context, pg uint32, rate int, report func(complete bool, d *Differing)) error {
 	return s.o.comparer.CompareReplicas(ctx, pg, rate, report)
 }
+
+var _ scrub.FileChecker = scrubStore{}
+
+func (s scrubStore) CheckVolumes(ctx context.Context, pg uint32, fn func(scrub.Volume) error) (uint64, error) {
+	return s.o.checks.CheckVolumes(ctx, pg, s.statVolume, fn)
+}
+
+func (s scrubStore) statVolume(ctx context.Context, vol objstore.VolumeID) error {
+	_, err := s.o.Above(ctx, objstore.VolumeRoot(vol))
+	return err
+}
+
+func (s scrubStore) Missing(ctx context.Context, ids []objstore.ChunkID) ([]objstore.ChunkID, string, error) {
+	return s.o.recovery.Missing(ctx, ids)
+}

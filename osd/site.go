@@ -3,6 +3,8 @@ package osd
 import (
 	"cmp"
 	"context"
+	"errors"
+	"fmt"
 
 	"pillarbox/internal/osd/siteapi"
 	"pillarbox/objstore"
@@ -48,6 +50,20 @@ func (s siteService) ChunkSize(_ context.Context, id objstore.ChunkID) (int, err
 	}
 	h, err := ec.ParseHeader(head)
 	return cmp.Or(h.Plain, h.Length), err
+}
+
+func (s siteService) Repair(ctx context.Context, id objstore.ChunkID, body []byte) error {
+	if !s.o.Map().Site.Receives() {
+		return fmt.Errorf("only a standby takes a body from another site: %w", objstore.NotPermitted)
+	}
+	if id.Resident() && len(body) > 0 {
+		if _, err := s.o.FetchChunk(ctx, id); errors.Is(err, objstore.Corrupt) {
+			if err := (recoveryStore{s.o}).ReplaceBody(id, body); err != nil {
+				return err
+			}
+		}
+	}
+	return s.o.scrubber.Recheck(ctx, id)
 }
 
 // ingestHost implements ingest.Host.

@@ -37,10 +37,15 @@ type Stats struct {
 	ReceivingBytes int64 // of small bodies that the Receiving replicas are known to lack
 	MissingBytes   int64 // of the Missing chunks
 
+	// While a server is fenced, LogEnds says for each group where the common history ends. It
+	// is the last committed index on a fenced OSD, and the last before the failover on the others.
+	LogEnds map[uint32]uint64
+
 	Quarantined []string // directories with damaged databases that the OSD has replaced
 
-	LostChunks int    // of Bad, chunks that are known to have no good copy on any OSD
-	Unrepaired string // why one of the other Bad chunks is not repaired
+	BadChunks  []objstore.ChunkID // the IDs of Bad, as far as they are listed
+	LostChunks int                // of Bad, chunks that are known to have no good copy on any OSD
+	Unrepaired string             // why one of the other Bad chunks is not repaired
 }
 
 // Stats counts.
@@ -50,13 +55,16 @@ func (o *OSD) Stats() (s Stats) {
 	s.Epoch, s.Unchecked = m.Epoch, o.topology.unchecked(m, p)
 	damage := o.scrubber.Damage()
 	s.Bad, s.Damaged, s.Replicas = damage.Chunks, damage.Inodes, o.scrubber.Last().Replicas
-	s.LostChunks, s.Unrepaired = damage.Lost, damage.Cause
+	s.BadChunks, s.LostChunks, s.Unrepaired = damage.IDs, damage.Lost, damage.Cause
 	s.Moved, s.Seen, s.Lost, s.Missing, s.Copied = p.Bytes, p.Scanned, p.Lost, p.Missing, p.Copied
 	s.MissingBytes = p.MissingBytes
 	s.Failure, s.ErasureFailure = o.eng.Failure(), o.eng.ErasureFailure()
 	s.Quarantined, _ = Quarantined(o.opt.Dir) // a disk that fails shows as Failure
 	for _, g := range o.replicas.Hosted() {
 		s.addGroup(m, o.opt.ID, g)
+	}
+	if len(m.FencedOSDs()) > 0 {
+		s.LogEnds = o.replicas.LogEnds()
 	}
 	if s.Failure != nil && s.Bad > 0 { // its own copies may be intact once the disk works again
 		s.LostChunks, s.Damaged, s.Unrepaired = 0, nil, "the OSD has failed"

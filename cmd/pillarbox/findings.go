@@ -33,7 +33,7 @@ func findingsSummary(f shipping.Findings) (parts []string) {
 		parts = append(parts, fmt.Sprintf("%s cannot be decrypted (add the missing master keys with 'pillarbox key import')", plural.Count(n, "account", "accounts")))
 	}
 	if n := len(f.MetadataErrors); n > 0 {
-		parts = append(parts, fmt.Sprintf("the metadata has %s (see 'pillarbox fsck')", plural.Count(n, "error", "errors")))
+		parts = append(parts, fmt.Sprintf("the metadata has %s (see 'pillarbox scrub')", plural.Count(n, "error", "errors")))
 	}
 	return parts
 }

@@ -30,7 +30,10 @@ func keyCommand() *cli.Command {
 			{Name: "rotate", Before: needs("key-file"), Usage: "add a master key for new accounts and for 'key rewrap'", Flags: file, ArgsUsage: " ", Action: keyRotate},
 			{Name: "rewrap", Before: needs("key-file"), Usage: "re-encrypt account keys with the newest master key; bodies are unchanged", Flags: file, ArgsUsage: "MOUNTPOINT", Action: audited(audit.KeyRewrap, keyRewrap)},
 			{Name: "import", Before: needs("key-file"), Usage: "add the master keys of another key file, to recover accounts created with it", Flags: file, ArgsUsage: "OTHER", Action: keyImport},
-			{Name: "forget", Before: needs("key-file"), Usage: "remove a master key that no account on the mount uses", Flags: file, ArgsUsage: "ID MOUNTPOINT", Action: audited(audit.KeyForget, keyForget)},
+			{
+				Name: "forget", Before: needs("key-file"), Usage: "remove a master key that no account and no backup needs", ArgsUsage: "ID MOUNTPOINT", Action: audited(audit.KeyForget, keyForget),
+				Flags: append([]cli.Flag{&cli.BoolFlag{Name: "abandon-backups", Usage: "remove the key even if backups cannot be restored without it"}}, file...),
+			},
 			{
 				Name: "encrypt", Usage: "enable encryption for new accounts under a directory", ArgsUsage: "DIRECTORY",
 				Flags: []cli.Flag{&cli.BoolFlag{Name: "off", Usage: "disable encryption for new accounts instead"}}, Action: audited(audit.KeyEncrypt, keyEncrypt),
@@ -93,10 +96,10 @@ func keyForget(c *cli.Context) error {
 	if err != nil {
 		return err
 	}
-	if err := accountKeys(c).Forget(c.Context, c.String("key-file"), args[0], args[1]); err != nil {
+	if err := accountKeys(c).Forget(c.Context, c.String("key-file"), args[0], args[1], c.Bool("abandon-backups")); err != nil {
 		return err
 	}
-	return warn(c.App.ErrWriter, "backups and shipped history from before 'key rewrap' still need this key; keep an older copy of the key file until they expire. If a location has had no backup since 'key rewrap', its next backup needs the key too")
+	return warn(c.App.ErrWriter, "retained log shipping history from before 'key rewrap' still needs this key; keep an older copy of the key file until it expires")
 }
 
 func accountKeys(c *cli.Context) accountkeys.Accounts {

@@ -59,7 +59,7 @@ func promoteCommand() *cli.Command {
 				err = show(c, p, func(w io.Writer) error { return errorOf(io.WriteString(w, promotionText(p))) })
 			}
 			if err == nil && p.MissingChunks > 0 {
-				return failure(exitDamaged, "the cluster lacks %s that the former primary could not read; 'pillarbox status --format json' lists them", plural.Count(p.MissingChunks, "chunk", "chunks"))
+				return failure(exitDamaged, "the cluster lacks %s that one of the sites could not read; 'pillarbox status --format json' lists them", plural.Count(p.MissingChunks, "chunk", "chunks"))
 			}
 			return err
 		}),

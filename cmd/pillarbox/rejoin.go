@@ -18,12 +18,12 @@ import (
 func rejoinCommand() *cli.Command {
 	return &cli.Command{
 		Name: "rejoin", Usage: "deliver the mail that only a former primary site has, and make that site the standby", ArgsUsage: " ",
-		Description: "--conf names the former primary, and --peer the promoted site. Maildir messages go into their folders. " +
-			"Other changed files are saved in a directory rescued-N of their account.",
+		Description: "--conf names the former primary, or a standby that is ahead of its primary. --peer names the primary. Maildir messages go into their folders. " +
+			"Other changed files are saved in a directory rescued-N of their account. Deleted mail under a hold goes into the trash.",
 		Flags: append(pairFlags(),
 			&cli.StringFlag{Name: "key-file", Usage: "`FILE` with the master keys"},
 			&cli.BoolFlag{Name: "dry-run", Usage: "only list the files"},
-			&cli.BoolFlag{Name: "force", Usage: "give up the files that cannot be copied"},
+			&cli.BoolFlag{Name: "force", Usage: "give up the files and holds that cannot be copied, unless a hold is locked"},
 			formatFlag()),
 		Before: needs("peer"),
 		Action: func(c *cli.Context) error {
@@ -48,7 +48,7 @@ func rejoinCommand() *cli.Command {
 				text += "This cluster is now the standby.\n"
 			}
 			if err == nil && len(r.Failed) > 0 {
-				if err = fmt.Errorf("%s cannot be copied", plural.Count(len(r.Failed), "file", "files")); !c.Bool("dry-run") {
+				if err = fmt.Errorf("%s cannot be copied", plural.Count(len(r.Failed), "file or hold", "files or holds")); !c.Bool("dry-run") {
 					err = failure(exitDamaged, "%v", err)
 				}
 			}
@@ -66,6 +66,7 @@ func rescuedText(r *rescue.Report) string {
 	}
 	list("delivered", r.Delivered)
 	list("saved", r.Saved)
+	list("held in the trash", r.Held)
 	list("failed", r.Failed)
 	fmt.Fprintf(&text, "%s delivered, %s saved, %d failed\n", plural.Count(len(r.Delivered), "message", "messages"), plural.Count(len(r.Saved), "other file", "other files"), len(r.Failed))
 	return text.String()

@@ -18,8 +18,8 @@ func scrubCommand() *cli.Command {
 		Name:      "scrub",
 		Usage:     "verify replicas and chunks on OSDs and repair damage",
 		ArgsUsage: "[OSD...]",
-		Description: "Scrubs the given OSDs, all OSDs that are up, or a running single-node store, and waits for the result. Exits with 9 if a damaged chunk " +
-			"cannot be repaired or metadata replicas differ. OSDs also scrub automatically about once a week, and resume an interrupted scrub in the background.",
+		Description: "Scrubs the given OSDs, all OSDs that are up, or a running single-node store, and waits for the result. Exits with 9 if a chunk is missing or " +
+			"cannot be repaired, or if metadata is inconsistent. OSDs also scrub automatically about once a week, and resume an interrupted scrub in the background.",
 		Flags: append(reportFlags(),
 			&cli.BoolFlag{Name: "resume", Usage: "continue an unfinished scrub at full speed instead of starting again"},
 			&cli.BoolFlag{Name: "status", Usage: "show the progress of scrubs without starting one"},
@@ -88,6 +88,9 @@ func scrubVerdict(answers []adminapi.ScrubResult) error {
 		}
 		if a.MonitorDamage != "" {
 			return failure(exitDamaged, "%s; run 'pillarbox backup' now, because the store may not start again", a.MonitorDamage)
+		}
+		if len(a.Inconsistent) > 0 {
+			return failure(exitDamaged, "osd.%d found errors in directories or inodes; see 'pillarbox health detail'", a.OSD)
 		}
 		bad += a.Bad
 		skipped += len(a.Skipped)

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"log/slog"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -365,7 +366,9 @@ func (s *Store) sealWrite(ctx context.Context, w objstore.Write) (objstore.Write
 // attributes would carry it elsewhere, where it means nothing.
 func (s *Store) ListXattr(ctx context.Context, ino objstore.Ino) ([]string, error) {
 	names, err := s.Base.ListXattr(ctx, ino)
-	return slices.DeleteFunc(names, func(n string) bool { return n == KeyAttr || n == MasterAttr || objstore.IsHoldAttr(n) }), err
+	return slices.DeleteFunc(names, func(n string) bool {
+		return n == KeyAttr || n == MasterAttr || objstore.IsHoldAttr(n) || strings.HasPrefix(n, objstore.LocalAttrPrefix)
+	}), err
 }
 
 // changeKey puts another value in the place of a volume's wrapped key: the same

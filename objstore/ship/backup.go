@@ -63,6 +63,9 @@ type BackupOptions struct {
 	// locked directory. A backup takes over the lock that this writer left behind.
 	Writer string
 
+	// Bookmarks makes the backup fail with ErrForked if the store has gone back. It may be nil.
+	Bookmarks Bookmarks
+
 	// Full reads the unchanged volumes too, and checks that the location has each object.
 	Full bool
 
@@ -138,7 +141,7 @@ func createBackups(ctx context.Context, opt BackupOptions) (*Backups, error) {
 	} else if err != nil {
 		return nil, err
 	}
-	return bs, putMark(ctx, opt.Store, bs.sealer, opt.Keys, bs.mark)
+	return bs, bs.advanceMark(ctx, opt)
 }
 
 var errLogLost = errors.New("the store has discarded log entries that the backup needs, because its disk is full or it has logged more than 1 GiB")
@@ -174,6 +177,7 @@ func (w *backupWriter) write(ctx context.Context, l *lock, fill backupFiller) (*
 	if err != nil {
 		return nil, err
 	}
+	w.backup.Began = time.Now().UTC()
 	if err := fill(ctx, w, times); err != nil {
 		return nil, err
 	}
@@ -200,6 +204,11 @@ func (w *backupWriter) write(ctx context.Context, l *lock, fill backupFiller) (*
 	}
 	if err := l.check(); err != nil {
 		return nil, err
+	}
+	if w.opt.Bookmarks != nil { // covers the changes during the backup
+		if err := w.advanceMark(ctx, w.opt); err != nil {
+			return nil, err
+		}
 	}
 	return b, w.sealer.put(ctx, w.store, backupName(b.Time), content)
 }

@@ -34,7 +34,8 @@ const (
 // and its bodies after their chunks, so backups share the objects that are equal.
 type Backup struct {
 	Format int             `json:"format"`
-	Time   time.Time       `json:"time"` // it contains no later change
+	Time   time.Time       `json:"time"`           // it contains no later change
+	Began  time.Time       `json:"began,omitzero"` // it contains every earlier change; zero from older releases
 	Host   string          `json:"host"`
 	About  json.RawMessage `json:"about"`
 

@@ -29,6 +29,8 @@ type Mark struct {
 	FSID    string    `json:"fsid"`
 	Host    string    `json:"host"`
 	Created time.Time `json:"created"`
+
+	Bookmark Bookmark `json:"bookmark,omitzero"` // of a backup location
 }
 
 // NewID makes an identity for an owner.

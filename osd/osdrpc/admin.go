@@ -30,7 +30,7 @@ func (a *adminServer) Scrub(ctx context.Context, req *osdv1.ScrubRequest) (*osdv
 	if err != nil {
 		return nil, err
 	}
-	m := &osdv1.Scrubbed{Ended: s.Ended.Unix(), Chunks: uint64(s.Chunks), Healed: uint64(s.Healed), Bad: uint64(s.Bad), Groups: uint64(s.Groups), Skipped: s.Skipped}
+	m := &osdv1.Scrubbed{Ended: s.Ended.Unix(), Chunks: uint64(s.Chunks), Healed: uint64(s.Healed), Bad: uint64(s.Bad), Groups: uint64(s.Groups), Skipped: s.Skipped, Inconsistent: s.Inconsistent}
 	for _, d := range s.Replicas {
 		m.Replicas = append(m.Replicas, &osdv1.Differing{Pg: d.PG, What: []byte(d.What), Replaced: d.Replaced})
 	}
@@ -53,7 +53,7 @@ func (c *Conn) scrub(ctx context.Context, req *osdv1.ScrubRequest) (osd.Scrubbed
 	if err != nil {
 		return osd.Scrubbed{}, c.fail(ctx, err)
 	}
-	s := osd.Scrubbed{Ended: time.Unix(m.GetEnded(), 0), Chunks: int(m.GetChunks()), Healed: int(m.GetHealed()), Bad: int(m.GetBad()), Groups: int(m.GetGroups()), Skipped: m.GetSkipped()}
+	s := osd.Scrubbed{Ended: time.Unix(m.GetEnded(), 0), Chunks: int(m.GetChunks()), Healed: int(m.GetHealed()), Bad: int(m.GetBad()), Groups: int(m.GetGroups()), Skipped: m.GetSkipped(), Inconsistent: m.GetInconsistent()}
 	for _, d := range m.GetReplicas() {
 		s.Replicas = append(s.Replicas, osd.Differing{PG: d.GetPg(), What: string(d.GetWhat()), Replaced: d.GetReplaced()})
 	}

@@ -69,6 +69,20 @@ func (s *siteServer) ChunkSize(ctx context.Context, m *osdv1.ChunkID) (*osdv1.Si
 	return &osdv1.SiteChunkSize{Size: uint32(size)}, err
 }
 
+func (s *siteServer) Bookmark(ctx context.Context, m *osdv1.BookmarkRequest) (*osdv1.SiteBookmark, error) {
+	count, err := s.backend.Site().Bookmark(ctx, m.GetPg(), siteapi.Bookmark{Lane: m.GetLane(), Have: m.GetHave(), Index: m.GetIndex(), Term: m.GetTerm()})
+	return &osdv1.SiteBookmark{Count: count}, err
+}
+
+func (s *siteServer) Repair(ctx context.Context, m *osdv1.PutChunkRequest) (*osdv1.Done, error) {
+	var d decoder
+	id, body := d.chunk(m.GetId()), d.bytes("body", m.GetData(), objstore.StoredMax, objstore.Invalid)
+	if d.err != nil {
+		return nil, d.err
+	}
+	return &osdv1.Done{}, s.backend.Site().Repair(ctx, id, body)
+}
+
 // Site returns the OSD's service for replication between sites and for restores. It needs
 // an admin's credentials.
 func (c *Conn) Site() siteapi.Service { return siteConn{c} }
@@ -121,4 +135,14 @@ func (s siteConn) ChunkSize(ctx context.Context, id objstore.ChunkID) (int, erro
 		return 0, s.c.bad("a chunk of %d bytes", m.GetSize())
 	}
 	return int(m.GetSize()), s.c.fail(ctx, err)
+}
+
+func (s siteConn) Bookmark(ctx context.Context, pg uint32, b siteapi.Bookmark) (uint64, error) {
+	m, err := s.short().Bookmark(ctx, &osdv1.BookmarkRequest{Pg: pg, Lane: b.Lane, Have: b.Have, Index: b.Index, Term: b.Term})
+	return m.GetCount(), s.c.fail(ctx, err)
+}
+
+func (s siteConn) Repair(ctx context.Context, id objstore.ChunkID, body []byte) error {
+	_, err := osdv1.NewSiteClient(s.c.linkFor(len(body))).Repair(ctx, &osdv1.PutChunkRequest{Id: chunkToWire(id), Data: body})
+	return s.c.fail(ctx, err)
 }

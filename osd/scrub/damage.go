@@ -25,9 +25,10 @@ const (
 // Damage is the unrepaired damage that reads and scrubs have found.
 type Damage struct {
 	Chunks int
-	Lost   int            // those of Chunks that are known to have no good copy
-	Inodes []objstore.Ino // that own the lost chunks, sorted
-	Cause  string         // why one of the other chunks is not repaired; "" if there is none
+	IDs    []objstore.ChunkID // of those that are listed, sorted
+	Lost   int                // those of Chunks that are known to have no good copy
+	Inodes []objstore.Ino     // that own the lost chunks, sorted
+	Cause  string             // why one of the other chunks is not repaired; "" if there is none
 }
 
 // Damage returns the known damage.
@@ -35,8 +36,10 @@ func (s *Scrubber) Damage() Damage {
 	l := s.damage
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	d := Damage{Chunks: len(l.chunks) + l.unlisted}
-	for id, c := range l.chunks {
+	all := maps.Clone(l.missing)
+	maps.Copy(all, l.chunks)
+	d := Damage{Chunks: len(all) + l.unlisted, IDs: slices.SortedFunc(maps.Keys(all), compareIDs)}
+	for id, c := range all {
 		if c.lost {
 			d.Lost, d.Inodes = d.Lost+1, append(d.Inodes, id.Ino)
 		} else {
@@ -45,7 +48,7 @@ func (s *Scrubber) Damage() Damage {
 	}
 	switch {
 	case d.Cause != "":
-	case d.Lost < len(l.chunks):
+	case d.Lost < len(all):
 		d.Cause = "their repair is in progress"
 	case l.unlisted > 0:
 		d.Cause = "the list of damaged chunks is incomplete; run 'pillarbox scrub'"
@@ -53,6 +56,16 @@ func (s *Scrubber) Damage() Damage {
 	slices.Sort(d.Inodes)
 	d.Inodes = slices.Compact(d.Inodes)
 	return d
+}
+
+func compareIDs(a, b objstore.ChunkID) int {
+	return cmp.Or(cmp.Compare(a.Ino, b.Ino), cmp.Compare(a.Index, b.Index), cmp.Compare(a.Version, b.Version))
+}
+
+// Recheck verifies a chunk at once, and repairs it if necessary.
+func (s *Scrubber) Recheck(ctx context.Context, id objstore.ChunkID) error {
+	_, _, err := s.check(ctx, id)
+	return err
 }
 
 // Report records that a read found a chunk damaged or missing. It does not block.
@@ -70,7 +83,7 @@ func (s *Scrubber) RunRepairs(ctx context.Context) {
 		case <-ctx.Done():
 		}
 		// A restart must not forget damage, even if the repair below takes long.
-		if err := errors.Join(s.damage.save(), s.review(ctx), s.damage.save()); err != nil {
+		if err := errors.Join(s.damage.save(), s.review(ctx), s.reviewMissing(ctx), s.damage.save()); err != nil {
 			s.log.Warn("cannot update the list of damaged chunks", "err", err)
 		}
 	}
@@ -112,12 +125,14 @@ type damageList struct {
 
 	mu       sync.Mutex
 	chunks   map[objstore.ChunkID]damagedChunk
-	unlisted int // found by the last scrub and not in chunks
+	missing  map[objstore.ChunkID]damagedChunk // pooled chunks that no running OSD has
+	unlisted int                               // found by the last scrub and not in chunks
 	dirty    bool
 }
 
 type savedDamage struct {
 	Chunks   []objstore.ChunkID `json:"chunks"`
+	Missing  []objstore.ChunkID `json:"missing,omitempty"`
 	Unlisted int                `json:"unlisted,omitempty"`
 }
 
@@ -132,7 +147,10 @@ func loadDamage(dir string, scrubbed int, log *slog.Logger) *damageList {
 			saved.Unlisted = max(scrubbed, 1) // the file is written only after damage
 		}
 	}
-	l.unlisted = saved.Unlisted
+	l.unlisted, l.missing = saved.Unlisted, map[objstore.ChunkID]damagedChunk{}
+	for _, id := range saved.Missing {
+		l.missing[id] = damagedChunk{}
+	}
 	for _, id := range saved.Chunks {
 		l.chunks[id] = damagedChunk{}
 	}
@@ -208,7 +226,7 @@ func (l *damageList) save() error {
 		l.mu.Unlock()
 		return nil
 	}
-	saved := savedDamage{Chunks: slices.Collect(maps.Keys(l.chunks)), Unlisted: l.unlisted}
+	saved := savedDamage{Chunks: slices.Collect(maps.Keys(l.chunks)), Missing: slices.Collect(maps.Keys(l.missing)), Unlisted: l.unlisted}
 	l.dirty = false
 	l.mu.Unlock()
 	err := save(l.file, saved)

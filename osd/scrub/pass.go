@@ -40,6 +40,9 @@ type position struct {
 	Healed   int              `json:"healed,omitempty"`
 	Bad      int              `json:"bad,omitempty"`
 	Unlisted int              `json:"unlisted,omitempty"` // those of Bad that the damage list had no room for
+
+	FilesChecked map[uint32]uint64 `json:"files_checked,omitempty"` // see Result
+	Inconsistent []string          `json:"inconsistent,omitempty"`
 }
 
 // pass is one run of a scrub, from a position to the end or to an interruption.
@@ -131,6 +134,9 @@ func (p *pass) compareGroups(ctx context.Context) error {
 		pg := led[i]
 		tried[pg] = true
 		outcome, err := p.s.compare(ctx, pg, p.rate())
+		if err == nil {
+			outcome, err = p.checkFiles(ctx, pg, outcome)
+		}
 		if err != nil {
 			return err
 		}
@@ -169,9 +175,21 @@ func (p *pass) verifyChunk(ctx context.Context, id objstore.ChunkID) error {
 	if err != nil {
 		return err
 	}
-	switch state {
-	case removed:
+	if p.count(state); state == removed {
 		p.Total--
+	} else {
+		p.Chunks++
+	}
+	p.After = id
+	if err := p.advance(); err != nil || !p.scheduled {
+		return err
+	}
+	return p.s.sleep(ctx, time.Duration(size)*time.Second/scheduledRate)
+}
+
+// count adds a repair or damage to the result.
+func (p *pass) count(state chunkState) {
+	switch state {
 	case repaired:
 		p.Healed++
 	case damaged:
@@ -180,12 +198,4 @@ func (p *pass) verifyChunk(ctx context.Context, id objstore.ChunkID) error {
 		p.Bad++
 		p.Unlisted++
 	}
-	if state != removed {
-		p.Chunks++
-	}
-	p.After = id
-	if err := p.advance(); err != nil || !p.scheduled {
-		return err
-	}
-	return p.s.sleep(ctx, time.Duration(size)*time.Second/scheduledRate)
 }

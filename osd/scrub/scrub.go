@@ -61,7 +61,7 @@ type Result struct {
 	Ended  time.Time `json:"ended"`
 	Chunks int       `json:"chunks"` // read
 	Healed int       `json:"healed"` // damaged and repaired
-	Bad    int       `json:"bad"`    // damaged and not repaired
+	Bad    int       `json:"bad"`    // damaged and not repaired, or missing
 
 	Groups   int             `json:"groups,omitempty"` // placement groups whose replicas were all compared
 	Replicas []Inconsistency `json:"replicas,omitempty"`
@@ -69,6 +69,10 @@ type Result struct {
 	// Skipped lists the placement groups that were due and not fully compared, because
 	// a replica did not respond or leadership moved. The scrub is complete if there are none.
 	Skipped []uint32 `json:"skipped,omitempty"`
+
+	// FilesChecked holds, for each group whose files were checked, the map epoch at that time.
+	FilesChecked map[uint32]uint64 `json:"files_checked,omitempty"`
+	Inconsistent []string          `json:"inconsistent,omitempty"` // errors in the records of volumes
 }
 
 // savedState is the content of resultFile. Earlier releases ignore Unfinished, and
@@ -173,7 +177,7 @@ func (s *Scrubber) request(ctx context.Context, resume bool) (Result, error) {
 func (s *Scrubber) scrub(ctx context.Context, p *pass, resume bool) (Result, error) {
 	s.begin(p, resume)
 	err := p.run(ctx)
-	r := Result{Chunks: p.Chunks, Healed: p.Healed, Bad: p.Bad, Groups: p.Compared}
+	r := Result{Chunks: p.Chunks, Healed: p.Healed, Bad: p.Bad, Groups: p.Compared, FilesChecked: p.FilesChecked, Inconsistent: p.Inconsistent}
 	s.mu.Lock()
 	s.active = false
 	if err == nil {

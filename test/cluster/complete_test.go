@@ -216,7 +216,7 @@ func TestVerifyNeedsAccountKeys(t *testing.T) {
 	r.run(append(r.with("key", "rewrap"), point)...)
 	r.run(backup...)
 	r.run(r.with("backup", "verify", "--from", from)...)
-	r.run(append(r.with("key", "forget"), strings.Fields(list)[0], point)...)
+	r.run(append(r.with("key", "forget", "--abandon-backups"), strings.Fields(list)[0], point)...)
 	r.stop(d)
 
 	r.refused(9, "1 of 2 backups is incomplete", "backup", "verify", "--from", from)

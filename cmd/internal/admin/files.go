@@ -27,6 +27,9 @@ func Images() image.Host {
 func AccountKeys(warn func(string) error) accountkeys.Accounts {
 	return accountkeys.Accounts{
 		Trash: trashOf, Warn: warn,
+		Backups: func(ctx context.Context, point string) ([]accountkeys.BackupLocation, error) {
+			return adminapi.Unpack(adminapi.BackupLocations.Call(ctx, adminapi.Mount(point), adminapi.None{}))
+		},
 		AwaitRewrap: func(ctx context.Context, point string) error {
 			_, err := adminapi.Rewrapped.Call(ctx, adminapi.Mount(point), adminapi.None{})
 			return err

@@ -5,11 +5,15 @@ import (
 	"syscall"
 	"time"
 
+	"pillarbox/internal/fusefs/accountkeys"
 	"pillarbox/objstore/fault"
 )
 
 // LastBackup describes the store's latest backup. The value is nil if none is recorded.
 var LastBackup = Route[None, Result[*BackupReport]]{endpoint{http.MethodGet, "/backup/last", readOnly}, 5 * time.Second}
+
+// BackupLocations lists the locations that the store was backed up to.
+var BackupLocations = Route[None, Result[[]accountkeys.BackupLocation]]{endpoint{http.MethodGet, "/backup/locations", readOnly}, time.Minute}
 
 // BackupRequest starts a backup. Its paths are absolute.
 type BackupRequest struct {

@@ -155,7 +155,8 @@ type ScrubResult struct {
 	Error    string          `json:"error,omitempty"`
 	Damaged  bool            `json:"damaged,omitempty"` // Error reports damage to the OSD's metadata
 
-	MonitorDamage string `json:"monitor_damage,omitempty"` // in a single-node store
+	Inconsistent  []string `json:"inconsistent,omitempty"`   // errors in the records of volumes
+	MonitorDamage string   `json:"monitor_damage,omitempty"` // in a single-node store
 }
 
 // SetMonitor fills in what the monitor's Verify returned. Call it after Set.
@@ -170,7 +171,7 @@ func (r *ScrubResult) SetMonitor(err error) {
 // Set fills in what an OSD's Scrub returned.
 func (r *ScrubResult) Set(s osd.Scrubbed, err error) {
 	r.Ended, r.Chunks, r.Healed, r.Bad, r.Groups, r.Replicas = s.Ended, s.Chunks, s.Healed, s.Bad, s.Groups, s.Replicas
-	r.Skipped = s.Skipped
+	r.Skipped, r.Inconsistent = s.Skipped, s.Inconsistent
 	if err != nil {
 		r.Error, r.Damaged = err.Error(), errors.Is(err, objstore.Corrupt)
 	}

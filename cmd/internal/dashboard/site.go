@@ -22,7 +22,7 @@ func siteCards(st *mon.Status) []card {
 	if hasCheck(st, "STANDBY_BEHIND") {
 		c.Tone = toneWarn
 	}
-	if hasCheck(st, "STANDBY_INCOMPLETE") || hasCheck(st, "SITE_SUPERSEDED") {
+	if hasCheck(st, "STANDBY_INCOMPLETE") || hasCheck(st, "STANDBY_AHEAD") || hasCheck(st, "SITE_SUPERSEDED") {
 		c.Tone = toneError
 	}
 	return []card{c}

@@ -40,6 +40,7 @@ func (m *mount) adminServer() *adminapi.Server {
 	adminapi.FailedDevices.Serve(s, func(context.Context, none) ([]image.Attached, error) { return m.images.Failed(), nil })
 	adminapi.TierRules.Serve(s, m.tierRules)
 	adminapi.LastBackup.Serve(s, m.lastBackup)
+	adminapi.BackupLocations.Serve(s, m.backupLocations)
 	if m.Local != nil {
 		adminapi.Command.Serve(s, m.command)
 		adminapi.Migrate.Serve(s, m.migrate)

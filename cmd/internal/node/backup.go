@@ -7,6 +7,7 @@ import (
 
 	"pillarbox/cmd/internal/adminapi"
 	"pillarbox/cmd/internal/shipping"
+	"pillarbox/internal/fusefs/accountkeys"
 	"pillarbox/internal/fusefs/mountpoint"
 	"pillarbox/objstore/fault"
 	"pillarbox/objstore/seal"
@@ -48,6 +49,10 @@ func (m *mount) backup(req adminapi.BackupRequest) (adminapi.Job[adminapi.Backup
 
 func (m *mount) lastBackup(ctx context.Context, _ none) (adminapi.Result[*adminapi.BackupReport], error) {
 	return adminapi.ResultOf(shipping.LastBackup(ctx, m.Client))
+}
+
+func (m *mount) backupLocations(ctx context.Context, _ none) (adminapi.Result[[]accountkeys.BackupLocation], error) {
+	return adminapi.ResultOf(shipping.BackupLocations(ctx, m.Client))
 }
 
 func (m *mount) checkBackup(req adminapi.BackupRequest) error {

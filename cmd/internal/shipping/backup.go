@@ -102,10 +102,14 @@ func Backup(ctx context.Context, store BackupStore, req adminapi.BackupRequest, 
 	if err != nil {
 		return nil, err
 	}
+	book := &locationBook{client: store.Client, path: req.To}
 	b, err := store.write(ctx, ship.BackupOptions{
 		Store: location, Keys: keys, FSID: store.Client.Map().FSID, About: store.About.Encode, Writer: store.Dir,
-		Full: req.Full, Progress: progress, Log: store.Log,
+		Bookmarks: book, Full: req.Full, Progress: progress, Log: store.Log,
 	})
+	if errors.Is(err, ship.ErrForked) {
+		err = fault.Foreign.Errorf("%w", errors.Join(err, reportFork(ctx, store.About.Users)))
+	}
 	if errors.Is(err, objstore.NoSpace) {
 		err = fmt.Errorf("%w; free some space, for example with 'pillarbox backup prune', and run the backup again", err)
 	}
@@ -119,14 +123,17 @@ func Backup(ctx context.Context, store BackupStore, req adminapi.BackupRequest, 
 	if err := reportBackup(ctx, store.About.Users, report, began); err != nil {
 		store.Log.Error("the backup is written, but status and health will not count it", "err", err)
 	}
-	if req.Retention == 0 {
-		return report, nil
-	}
 	backups, err := ship.OpenBackups(ctx, location, keys)
-	if err == nil {
+	if err != nil {
+		return report, classify(fmt.Errorf("the backup is written, but its location cannot be read: %w", err))
+	}
+	if req.Retention != 0 {
 		var p ship.Pruned
 		p, err = backups.Expire(ctx, req.Retention, store.Dir)
 		report.Pruned, report.PrunedBytes, report.Held = p.Backups, p.Bytes, p.Held
+	}
+	if err := book.noteOldest(ctx, backups, keys.Newest().String()); err != nil {
+		store.Log.Warn("cannot record the oldest backup; 'key forget' may refuse until the next backup", "err", err)
 	}
 	if errors.Is(err, ship.ErrIncomplete) {
 		return report, classify(err)

@@ -2,14 +2,11 @@ package shipping
 
 import (
 	"context"
-	"encoding/json"
-	"errors"
-	"fmt"
 	"time"
 
 	"pillarbox/cmd/internal/adminapi"
+	"pillarbox/internal/mon/moncmd"
 	"pillarbox/mon"
-	"pillarbox/objstore"
 	"pillarbox/objstore/client"
 )
 
@@ -25,14 +22,7 @@ type backupRecord struct {
 }
 
 func recordBackup(ctx context.Context, c *client.Client, report *adminapi.BackupReport) error {
-	value, err := json.Marshal(backupRecord{c.Map().FSID, *report})
-	if err != nil {
-		return err
-	}
-	ctx, cancel := context.WithTimeout(ctx, recordTimeout)
-	defer cancel()
-	_, err = c.Apply(ctx, objstore.SetXattr{Ino: objstore.VolumeRoot(objstore.RootVolume), Name: backupAttr, Value: value}, objstore.Committed)
-	return err
+	return writeRootAttr(ctx, c, backupAttr, backupRecord{c.Map().FSID, *report})
 }
 
 // reportBackup tells the monitors, which check the age of the last backup.
@@ -42,22 +32,19 @@ func reportBackup(ctx context.Context, mons mon.S3Client, report *adminapi.Backu
 	return mons.ReportBackup(ctx, report.Time, time.Since(began), report.Unreadable)
 }
 
+// reportFork makes health show that a backup was refused with ship.ErrForked.
+func reportFork(ctx context.Context, mons mon.S3Client) error {
+	ctx, cancel := context.WithTimeout(ctx, recordTimeout)
+	defer cancel()
+	return moncmd.BackupForked.Send(ctx, mons, moncmd.None{}, &moncmd.None{})
+}
+
 // LastBackup returns the report of the store's latest backup, or nil if none is recorded.
 // It does not check that the backup still exists.
 func LastBackup(ctx context.Context, c *client.Client) (*adminapi.BackupReport, error) {
-	value, err := c.GetXattr(ctx, objstore.VolumeRoot(objstore.RootVolume), backupAttr)
-	if errors.Is(err, objstore.NoAttr) {
-		return nil, nil
-	}
 	var record backupRecord
-	if err == nil {
-		err = json.Unmarshal(value, &record)
-	}
-	switch {
-	case err != nil:
-		return nil, fmt.Errorf("read the record of the last backup: %w", err)
-	case record.FSID != c.Map().FSID:
-		return nil, nil
+	if err := readRootAttr(ctx, c, backupAttr, &record); err != nil || record.FSID != c.Map().FSID {
+		return nil, err
 	}
 	return &record.BackupReport, nil
 }

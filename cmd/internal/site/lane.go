@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/binary"
 	"errors"
+	"slices"
 	"sync"
 	"time"
 
@@ -29,6 +30,12 @@ type lane struct {
 	// gap means that the uncommitted writes name a body that the primary has freed. They can
 	// only be committed together with the log up to the present.
 	gap bool
+
+	bookmark uint64 // in the source group; see history.go
+	diverged bool   // the standby's volumes may be of another history
+	// children start after the first check of the bookmark. They have split off this lane, so
+	// that bookmark may cover their volumes, and their claim would delete it.
+	children []*lane
 
 	mu      sync.Mutex // guards the rest
 	asOf    time.Time  // the standby has everything that was committed by then
@@ -76,6 +83,11 @@ func (l *lane) catchUp(ctx context.Context) error {
 		return err
 	}
 	defer l.comparing.Release(1)
+	if l.diverged {
+		if err := l.dropDiffering(ctx); err != nil {
+			return err
+		}
+	}
 	// The first pass skips the volumes with a gap, so that the second has little to stage.
 	if done, err := l.compare(ctx, false); err != nil || done {
 		return err
@@ -84,10 +96,11 @@ func (l *lane) catchUp(ctx context.Context) error {
 	return err
 }
 
-// position is the stored form of lane.at.
+// position is the stored form of lane.at and lane.bookmark.
 type position struct {
-	Group uint32
-	At    osd.Entry
+	Group    uint32
+	At       osd.Entry
+	Bookmark uint64 // absent if an older release stored the position
 }
 
 // reset discards the uncommitted writes.
@@ -95,17 +108,33 @@ func (l *lane) reset(ctx context.Context) error {
 	w, stored, err := l.to.claim(ctx, l.toMap, l.id)
 	l.w, l.at, l.gap = w, osd.Entry{}, false
 	w.limit = cmp.Or(l.batchBytes, w.limit)
-	var p position
-	if _, err := binary.Decode(stored, binary.BigEndian, &p); err == nil && p.Group == l.source {
-		l.at = p.At
+	if err != nil {
+		return err
 	}
-	return err
+	var p position
+	_, absent := binary.Decode(slices.Concat(stored, make([]byte, 8)), binary.BigEndian, &p)
+	l.bookmark, l.diverged = p.Bookmark, absent != nil && l.to.Map().Site.Handover == objstore.HandoverForked
+	if l.bookmark > 0 {
+		if err := l.checkBookmark(ctx, p.Group, osd.Entry{}); err != nil {
+			return err
+		}
+	}
+	if p.Group == l.source {
+		l.at = p.At
+	} else {
+		l.bookmark = 0
+	}
+	for _, child := range l.children {
+		l.tasks.Go(func() { child.run(ctx) })
+	}
+	l.children = nil
+	return nil
 }
 
 // partMode returns the mode for writes that do not end a commit. Until its first complete
 // copy, a standby cannot be promoted, and staging would only double the work.
 func (l *lane) partMode() siteapi.Mode {
-	if l.asOf.IsZero() && !l.to.Map().Site.Seeded {
+	if l.asOf.IsZero() && !l.to.Map().Site.Seeded && !l.diverged {
 		return siteapi.Direct
 	}
 	return siteapi.Stage
@@ -137,7 +166,7 @@ func (l *lane) commit(ctx context.Context) error {
 		rare.HitIf(rare.StandbyGap, l.gap)
 		return err
 	}
-	stored, err := binary.Append(nil, binary.BigEndian, position{l.source, l.at})
+	stored, err := binary.Append(nil, binary.BigEndian, position{l.source, l.at, l.bookmark})
 	if err != nil {
 		return err
 	}
@@ -158,6 +187,9 @@ func (l *lane) followLog(ctx context.Context) error {
 		})
 		if errors.Is(err, objstore.Stale) {
 			return errLogLost
+		}
+		if err == nil && len(c.Delta) > 0 {
+			err = l.checkBookmark(ctx, l.source, c.Last)
 		}
 		if err == nil && (c.Last != l.at || l.gap) {
 			l.at, l.gap = c.Last, l.gap && c.More
@@ -216,12 +248,16 @@ func (l *lane) eachDifference(ctx context.Context, end func() error) (head osd.E
 		return head, err
 	}
 	defer from.Close()
-	return osd.Entry{Index: from.Head().Index, Term: from.Head().Term}, from.Differing(ctx, to, func(vol objstore.VolumeID, exists bool) (err error) {
+	head = osd.Entry{Index: from.Head().Index, Term: from.Head().Term}
+	if err := l.checkBookmark(ctx, l.source, head); err != nil {
+		return head, err
+	}
+	return head, from.Differing(ctx, to, func(vol objstore.VolumeID, exists bool) (err error) {
 		complete := true
 		switch {
 		case !l.id.Holds(vol):
 			return nil
-		case exists:
+		case exists && !l.diverged:
 			complete, err = from.Diff(ctx, to, vol, func(d volume.Delta) error { return l.add(ctx, d) })
 		default:
 			err = to.Keys(ctx, vol, func(w volume.Write) error { return l.add(ctx, volume.Delta{{Key: w.Key}}) })

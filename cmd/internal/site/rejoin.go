@@ -5,10 +5,13 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"reflect"
 	"time"
 
 	"pillarbox/cachefs/stack"
 	"pillarbox/internal/cachefs/rescue"
+	"pillarbox/internal/mon/moncmd"
+	"pillarbox/mon"
 	"pillarbox/objstore"
 	"pillarbox/objstore/fault"
 )
@@ -27,7 +30,8 @@ type RejoinOptions struct {
 const clockSlack = time.Minute
 
 // Rejoin delivers the mail that only a former primary has into the new one, and then makes
-// the former primary its standby. It can be repeated after an interruption.
+// the former primary its standby. A standby whose primary has gone back in time counts as a
+// former primary. It can be repeated after an interruption.
 func Rejoin(ctx context.Context, opt RejoinOptions) (_ *rescue.Report, err error) {
 	old, err := Open(ctx, opt.Old, opt.Log)
 	if err != nil {
@@ -62,16 +66,38 @@ func Rejoin(ctx context.Context, opt RejoinOptions) (_ *rescue.Report, err error
 	if err != nil {
 		return nil, err
 	}
-	report, err := rescueFiles(ctx, opt, rescue.Options{
+	which := rescue.Options{
 		Forks: all.Forks, Since: time.Unix(now.ForkedAt, 0).Add(-clockSlack), Dir: fmt.Sprint("rescued-", now.Term), DryRun: opt.DryRun, Progress: opt.Progress,
-	})
-	if err != nil || opt.DryRun {
+	}
+	if was.Handover == objstore.HandoverForked || now.Handover == objstore.HandoverForked {
+		which.Diverged, which.Forks, which.Dir = true, nil, fmt.Sprint(which.Dir, "-", was.Since) // one term can have several forks
+	}
+	holds := old.Map().Holds
+	report, err := rescueFiles(ctx, opt, which)
+	switch {
+	case err != nil || opt.DryRun:
 		return report, err
+	case report.Locked > 0:
+		return report, errors.New("a locked hold or its mail is not at the primary yet, so this cluster keeps its mail; remove the listed causes and run the command again")
+	case len(report.Failed) > 0 && !opt.Force:
+		return report, errors.New("some files or holds could not be copied, so this cluster keeps its mail; remove the cause and run the command again, or copy them from its mount and use --force")
 	}
-	if len(report.Failed) > 0 && !opt.Force {
-		return report, errors.New("some files could not be copied, so this cluster keeps its mail; remove the cause and run the command again, or copy them from its mount and use --force")
-	}
-	return report, old.advance(ctx, was, func(s *objstore.Site) { s.Role, s.Term = objstore.SiteStandby, now.Term })
+	return report, old.change(ctx, func(s mon.SiteState, req *moncmd.SiteChange) error {
+		switch {
+		case req.Site.Role == objstore.SiteStandby:
+			return nil
+		case req.Site.Since != was.Since:
+			return errRoleChanged
+		case !reflect.DeepEqual(s.Map.Holds, holds):
+			return errors.New("a hold was changed meanwhile; run the command again")
+		}
+		if req.Site.Role, req.Site.Term = objstore.SiteStandby, now.Term; which.Diverged {
+			req.Site.Seeded, req.Site.Handover = false, objstore.HandoverForked
+		}
+		cm := s.Map
+		req.Settings = &moncmd.SiteSettings{Pools: cm.Pools, Rules: cm.Rules, Trash: cm.Trash, Tier: cm.Tier, Compression: cm.Compression, Holds: current.Map().Holds}
+		return nil
+	})
 }
 
 func rescueFiles(ctx context.Context, opt RejoinOptions, which rescue.Options) (_ *rescue.Report, err error) {
@@ -88,6 +114,5 @@ func rescueFiles(ctx context.Context, opt RejoinOptions, which rescue.Options) (
 		return nil, err
 	}
 	defer func() { err = errors.Join(err, to.Close()) }()
-	which.Trash = to.Client.Trash
-	return rescue.Run(ctx, from.FS, to.FS, which)
+	return rescue.Run(ctx, rescue.Store{FS: from.FS, Client: from.Client}, rescue.Store{FS: to.FS, Client: to.Client}, which)
 }

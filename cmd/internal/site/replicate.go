@@ -128,6 +128,9 @@ func (r *Replicator) step(ctx context.Context) error {
 		r.Log.Warn("the old primary has returned; making it read-only", "conf", b.access.Conf)
 		return b.advance(ctx, b.site(), func(s *objstore.Site) { s.Role = objstore.SiteSuperseded })
 	case awaitRejoin:
+		if b.site().Handover == objstore.HandoverForked {
+			return errForked
+		}
 		return errors.New("the old primary may have mail that the new one lacks; run 'pillarbox rejoin' on it")
 	case conflict:
 		return errors.New("both sites were promoted and accept mail; run 'pillarbox demote --force' on one, and then 'pillarbox rejoin'")
@@ -151,8 +154,20 @@ func (r *Replicator) stopStream() {
 
 // follow runs the stream, and completes a demotion. The sites were read after began.
 func (r *Replicator) follow(ctx context.Context, from, to side, began time.Time) (err error) {
-	if term := from.site().Term; to.site().Term != term || to.site().Handover != "" {
-		if err := to.advance(ctx, to.site(), func(s *objstore.Site) { s.Term, s.Handover = term, "" }); err != nil {
+	if r.stream != nil && r.stream.forked.Load() || mapWentBack(from, to) {
+		return r.keepStandby(ctx, to)
+	}
+	var handover objstore.Handover
+	if !to.site().Seeded { // a fork ends with the next complete copy
+		handover = to.site().Handover
+	}
+	if term := from.site().Term; to.site().Term != term || to.site().Handover != handover {
+		if err := to.advance(ctx, to.site(), func(s *objstore.Site) { s.Term, s.Handover = term, handover }); err != nil {
+			return err
+		}
+	}
+	if from.site().Handover == objstore.HandoverForked { // rejoin has passed the mark to the standby
+		if err := from.advance(ctx, from.site(), func(s *objstore.Site) { s.Handover = "" }); err != nil {
 			return err
 		}
 	}
@@ -176,7 +191,7 @@ func (r *Replicator) follow(ctx context.Context, from, to side, began time.Time)
 		return problem
 	}
 	if !to.site().Seeded {
-		if err := to.advance(ctx, to.site(), func(s *objstore.Site) { s.Seeded = true }); err != nil {
+		if err := to.advance(ctx, to.site(), func(s *objstore.Site) { s.Seeded, s.Handover = true, "" }); err != nil {
 			return err
 		}
 		r.Log.Info("the standby has a complete copy")
@@ -184,6 +199,9 @@ func (r *Replicator) follow(ctx context.Context, from, to side, began time.Time)
 	r.asOf = asOf
 	if frozen := r.stream.frozen.Load(); frozen == nil || !asOf.After(*frozen) || !began.After(*frozen) {
 		return problem
+	}
+	if damaged, err := to.needRepair(ctx, to.read); err != nil || len(damaged) > 0 {
+		return cmp.Or(err, errors.New("the standby has damaged chunks that must be copied again; see 'pillarbox health detail' there"))
 	}
 	if n := len(to.read.Status.Missing); n > 0 {
 		r.Log.Warn("the standby lacks chunks that the demoted site cannot read either", "chunks", n)
@@ -225,6 +243,9 @@ func (r *Replicator) report(ctx context.Context, problem error) {
 		}
 		p.Since, p.Session = to.site().Since, other.read.Session
 		p.Contact, p.Silent = other.read.Map != nil, other.read.Map == nil
+		if p.Groups = 0; r.stream != nil && r.stream.to == to.Cluster {
+			p.Groups = r.stream.fromMap.Meta().PGs
+		}
 		if !r.asOf.IsZero() {
 			p.AsOf, p.Lag = r.asOf, time.Since(r.asOf)
 		}

@@ -41,6 +41,7 @@ type stream struct {
 	cancel context.CancelFunc
 	tasks  sync.WaitGroup
 	frozen atomic.Pointer[time.Time] // when the demoted primary had stopped changing
+	forked atomic.Bool               // a lane has found that the primary lacks its bookmark
 
 	reporting simsync.Mutex // orders the reports to the standby; guards missing
 	missing   []objstore.ChunkID
@@ -70,8 +71,15 @@ func startStream(ctx context.Context, from, to side, received *atomic.Int64, bat
 		l := &lane{stream: s, id: laneOf(finer, pg)}
 		l.source = groupOf(s.fromMap, l.id)
 		s.lanes = append(s.lanes, l)
+		if int(pg) >= finer.Meta().InitialPGs() {
+			parent := s.lanes[finer.Meta().Ancestor(pg, int(pg))]
+			parent.children = append(parent.children, l)
+		}
+	}
+	for _, l := range s.lanes[:finer.Meta().InitialPGs()] {
 		s.tasks.Go(func() { l.run(ctx) })
 	}
+	s.tasks.Go(func() { s.repairStandby(ctx) })
 	s.tasks.Go(func() { s.retryMissing(ctx) })
 	if s.fromMap.Site.Role == objstore.SiteDemoted {
 		s.tasks.Go(func() { s.freezeSource(ctx) })

@@ -76,7 +76,7 @@ type Promotion struct {
 	Planned bool `json:"planned"` // the cluster has all mail of the former primary
 	// CompleteUntil is set if it may not: all changes before this time are there.
 	CompleteUntil time.Time `json:"complete_until,omitzero"`
-	MissingChunks int       `json:"missing_chunks"` // that the former primary could not read
+	MissingChunks int       `json:"missing_chunks"` // that one of the sites could not read
 	Repairs       []string  `json:"repairs,omitempty"`
 }
 
@@ -90,7 +90,7 @@ func (c *Cluster) Promote(ctx context.Context, force bool, progress func(string)
 		return Promotion{Planned: true}, c.advance(ctx, site, func(s *objstore.Site) { s.Role = objstore.SitePrimary })
 	}
 	err = c.change(ctx, func(now mon.SiteState, req *moncmd.SiteChange) error {
-		switch p.MissingChunks = len(now.Status.Missing); {
+		switch p.MissingChunks = max(len(now.Status.Missing), now.Lost); {
 		case req.Site.Role == objstore.SitePromoting:
 			return nil
 		case req.Site.Since != s.Map.Site.Since:
@@ -114,7 +114,11 @@ func (c *Cluster) Promote(ctx context.Context, force bool, progress func(string)
 		err = retry(ctx, commandTime, func() (err error) { p.Repairs, err = c.repairAccounts(ctx, site.Since); return err })
 	}
 	if err == nil {
-		err = c.advance(ctx, site, func(s *objstore.Site) { s.Role, s.Handover = objstore.SitePrimary, "" })
+		err = c.advance(ctx, site, func(s *objstore.Site) {
+			if s.Role = objstore.SitePrimary; s.Handover != objstore.HandoverForked { // rejoin needs that mark
+				s.Handover = ""
+			}
+		})
 	}
 	if err != nil {
 		return p, fmt.Errorf("the promotion is not complete; check 'pillarbox health' and run the command again: %w", err)
@@ -134,12 +138,14 @@ func (c *Cluster) awaitPromotable(ctx context.Context, force bool, progress func
 			return s, errors.New(noContact + ", or make sure that the other site was not promoted and use --force")
 		case site.Role == objstore.SiteDemoted, site.Role == objstore.SitePromoting, site.Handover == objstore.HandoverReceived:
 			return s, nil
+		case site.Role == objstore.SiteSuperseded && site.Handover == objstore.HandoverForked && !force:
+			return s, errors.New("each site may have mail that the other lacks; use --force to continue here, and then run 'pillarbox rejoin' for the other site")
 		case site.Role == objstore.SiteSuperseded && !force:
 			return s, errors.New("the other site was promoted after this one, and has newer mail; run 'pillarbox rejoin', or use --force if that site is lost")
 		case site.Role != objstore.SiteStandby && site.Role != objstore.SiteSuperseded:
 			return s, wrongRole("promote", "a standby", site)
 		case !site.Seeded:
-			return s, errors.New("the standby has never had a complete copy, and cannot be promoted; restore a backup instead")
+			return s, errors.New("the standby does not have a complete copy, and cannot be promoted; restore a backup instead")
 		case force:
 			return s, nil
 		case site.Handover == objstore.HandoverSent:

@@ -25,7 +25,7 @@ func (r *rescuer) resolve(ctx context.Context, dir *node, create bool) (objstore
 	if errors.Is(err, objstore.NotFound) && create {
 		mkdir := r.to.Make
 		if dir.attr.Ino.IsVolumeRoot() && parent.Volume() == objstore.RootVolume {
-			mkdir = r.to.MakeAccount
+			mkdir = func(ctx context.Context, c objstore.Create) (objstore.Attr, error) { return r.makeAccount(ctx, c, dir) }
 		}
 		if a, err = mkdir(ctx, creation(parent, dir.name, dir.attr)); errors.Is(err, objstore.Exist) {
 			a, err = r.to.Lookup(ctx, parent, dir.name)
@@ -34,10 +34,23 @@ func (r *rescuer) resolve(ctx context.Context, dir *node, create bool) (objstore
 	if err == nil && !a.IsDir() {
 		return 0, fmt.Errorf("%q: %w", dir.path(), objstore.NotDir)
 	}
-	if err == nil && create && dir.attr.Ino.Volume() == objstore.RootVolume && r.isNew(dir) {
+	if err == nil && create && dir.attr.Ino != 0 && dir.attr.Ino.Volume() == objstore.RootVolume && r.isNew(dir) {
 		err = r.keepEncrypted(ctx, dir.attr.Ino, a.Ino)
 	}
 	return a.Ino, err
+}
+
+// originAttr marks an account that a rescue has created, so that a repeated run recognizes it.
+const originAttr = "pillarbox.rescued"
+
+func (r *rescuer) origin(top *node) string { return fmt.Sprint(r.opt.Dir, " ", top.attr.Ino.Volume()) }
+
+func (r *rescuer) makeAccount(ctx context.Context, c objstore.Create, top *node) (objstore.Attr, error) {
+	a, err := r.to.MakeAccount(ctx, c)
+	if err == nil {
+		err = r.to.SetXattr(ctx, objstore.SetXattr{Ino: a.Ino, Name: originAttr, Value: []byte(r.origin(top))})
+	}
+	return a, err
 }
 
 // keepEncrypted carries over the encryption policy of a new domain, before its accounts are created.
@@ -105,7 +118,32 @@ func (r *rescuer) checkEncryption(ctx context.Context, from, to objstore.VolumeI
 }
 
 func (r *rescuer) copyContents(ctx context.Context, src objstore.Attr, out *cachefs.Handle) error {
-	in, err := r.from.Open(ctx, src.Ino)
+	err := r.from.read(ctx, src, func(data []byte, off uint64) error {
+		_, err := out.Write(ctx, data, off, cachefs.WriteOptions{})
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	return out.Fsync(ctx)
+}
+
+// damagedTwin reports whether the new primary has a file but not its contents. That matters
+// in diverged stores, because the old one then gives up its copy.
+func (r *rescuer) damagedTwin(ctx context.Context, twin *objstore.Attr) (bool, error) {
+	if twin == nil || !r.opt.Diverged || twin.Mode&objstore.ModeType != objstore.ModeRegular {
+		return false, nil
+	}
+	err := r.to.read(ctx, *twin, func([]byte, uint64) error { return nil })
+	if errors.Is(err, errDamaged) || objstore.Gone(err) {
+		return true, nil
+	}
+	return false, err
+}
+
+// read passes the contents of a file to fn.
+func (s Store) read(ctx context.Context, src objstore.Attr, fn func(data []byte, off uint64) error) error {
+	in, err := s.Open(ctx, src.Ino)
 	if err != nil {
 		return err
 	}
@@ -114,17 +152,20 @@ func (r *rescuer) copyContents(ctx context.Context, src objstore.Attr, out *cach
 	for off := uint64(0); off < src.Size; off += uint64(len(buf)) {
 		buf = buf[:min(uint64(len(buf)), src.Size-off)]
 		n, err := in.Read(ctx, buf, off)
+		if errors.Is(err, objstore.Corrupt) && !errors.Is(err, objstore.Unavailable) {
+			return fmt.Errorf("%w: %w", errDamaged, err)
+		}
 		if err == nil && n < len(buf) {
 			err = io.ErrUnexpectedEOF
 		}
 		if err == nil {
-			_, err = out.Write(ctx, buf, off, cachefs.WriteOptions{})
+			err = fn(buf, off)
 		}
 		if err != nil {
 			return err
 		}
 	}
-	return out.Fsync(ctx)
+	return nil
 }
 
 func (r *rescuer) copyAttrs(ctx context.Context, src objstore.Attr, dst objstore.Ino) error {

@@ -1,11 +1,13 @@
 // Package rescue copies the files that a former primary accepted after its standby was promoted.
 //
 // Maildir messages go into their folders. Other files cannot be merged, and are saved in a
-// directory of their account. Deletions and changed flags are not carried over.
+// directory of their account. Deletions and changed flags are not carried over, but deleted
+// mail under a hold goes into the new primary's trash.
 package rescue
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"iter"
 	"path"
@@ -19,6 +21,8 @@ import (
 
 	"pillarbox/cachefs"
 	"pillarbox/objstore"
+	"pillarbox/objstore/client"
+	"pillarbox/objstore/volume"
 )
 
 const workers = 8 // accounts
@@ -32,15 +36,33 @@ type Options struct {
 	Dir      string // for the files that are no messages
 	DryRun   bool
 	Progress func(files int64)
-	// Trash returns a page of the new primary's trash.
-	Trash func(context.Context, objstore.VolumeID, objstore.TrashID) ([]objstore.TrashEntry, error)
+	// Diverged means that both stores may have issued the same volume IDs and inode numbers.
+	Diverged bool
+}
+
+// Store is one of the two stores.
+type Store struct {
+	*cachefs.FS
+	Client *client.Client
+}
+
+// trash returns the trash entries of a volume.
+func (s Store) trash(ctx context.Context, vol objstore.VolumeID) (all []objstore.TrashEntry, _ error) {
+	for after := (objstore.TrashID{}); ; after = all[len(all)-1].TrashID {
+		page, err := s.Client.Trash(ctx, vol, after)
+		if all = append(all, page...); err != nil || len(page) < objstore.MaxTrashBatch {
+			return all, err
+		}
+	}
 }
 
 // Report lists paths in the new primary.
 type Report struct {
 	Delivered []string `json:"delivered"`
 	Saved     []string `json:"saved"`
+	Held      []string `json:"held"`   // in the trash
 	Failed    []string `json:"failed"` // each with its cause
+	Locked    int      `json:"locked"` // those of Failed that a locked hold protects
 }
 
 // node is a name in the former primary.
@@ -62,7 +84,7 @@ func (n *node) isMessage() bool {
 }
 
 type rescuer struct {
-	from, to *cachefs.FS
+	from, to Store
 	opt      Options
 	accounts *errgroup.Group
 	seen     atomic.Int64
@@ -72,8 +94,8 @@ type rescuer struct {
 }
 
 // Run compares all files. Every change of to must be durable when it returns.
-func Run(ctx context.Context, from, to *cachefs.FS, opt Options) (*Report, error) {
-	r := &rescuer{from: from, to: to, opt: opt, report: Report{[]string{}, []string{}, []string{}}}
+func Run(ctx context.Context, from, to Store, opt Options) (*Report, error) {
+	r := &rescuer{from: from, to: to, opt: opt, report: Report{Delivered: []string{}, Saved: []string{}, Held: []string{}, Failed: []string{}}}
 	root, err := from.GetAttr(ctx, objstore.VolumeRoot(objstore.RootVolume))
 	if err != nil {
 		return nil, err
@@ -82,14 +104,14 @@ func Run(ctx context.Context, from, to *cachefs.FS, opt Options) (*Report, error
 	r.accounts.SetLimit(workers + 1)
 	r.accounts.Go(func() error { return r.volume(ctx, &node{attr: root}) })
 	err = r.accounts.Wait()
-	for _, list := range [][]string{r.report.Delivered, r.report.Saved, r.report.Failed} {
+	for _, list := range [][]string{r.report.Delivered, r.report.Saved, r.report.Held, r.report.Failed} {
 		slices.Sort(list)
 	}
 	return &r.report, err
 }
 
 // walk yields the names below a directory, with their attributes. It does not enter other volumes.
-func walk(ctx context.Context, fs *cachefs.FS, dir *node) iter.Seq2[*node, error] {
+func walk(ctx context.Context, fs Store, dir *node) iter.Seq2[*node, error] {
 	const pageSize = 1000
 	return func(yield func(*node, error) bool) {
 		for queue := []*node{dir}; len(queue) > 0; queue = queue[1:] {
@@ -120,7 +142,8 @@ func walk(ctx context.Context, fs *cachefs.FS, dir *node) iter.Seq2[*node, error
 }
 
 func (r *rescuer) volume(ctx context.Context, top *node) error {
-	a := &account{rescuer: r, top: top}
+	a := r.newAccount(top)
+	above := map[objstore.Ino]*node{top.attr.Ino: top} // in the root volume: all directories
 	for n, err := range walk(ctx, r.from, top) {
 		if err != nil {
 			return err
@@ -129,16 +152,39 @@ func (r *rescuer) volume(ctx context.Context, top *node) error {
 		switch kind := n.attr.Mode & objstore.ModeType; {
 		case n.attr.Ino.IsVolumeRoot():
 			r.accounts.Go(func() error { return r.volume(ctx, n) })
+		case kind == objstore.ModeDir && top.parent == nil:
+			above[n.attr.Ino] = n
 		case kind != objstore.ModeRegular && kind != objstore.ModeSymlink:
 		case r.isNew(n) || n.attr.Ctime >= r.opt.Since.UnixNano():
-			if err := a.rescue(ctx, n); ctx.Err() != nil {
-				return context.Cause(ctx)
-			} else if err != nil {
-				r.note(&r.report.Failed, fmt.Sprintf("%s: %v", n.path(), err))
-			}
+			a.noteFailure(n, a.rescue(ctx, n))
+		case len(a.holds) > 0 && volume.IsMessage(n.parent.name, n.name): // the new primary may have purged it
+			a.noteFailure(n, a.keepHeld(ctx, n))
+		}
+		if ctx.Err() != nil {
+			return context.Cause(ctx)
 		}
 	}
-	return nil
+	if top.parent == nil {
+		return r.holdsAboveAccounts(ctx, above)
+	}
+	return a.rescueHeld(ctx)
+}
+
+// errDamaged marks the failure of a file that nobody can read any more.
+var errDamaged = errors.New("it is damaged")
+
+func (a *account) noteFailure(n *node, err error) {
+	if err != nil {
+		a.fail(n, err, !errors.Is(err, errDamaged) && slices.ContainsFunc(a.holds, func(h objstore.Hold) bool { return h.Locked }))
+	}
+}
+
+func (r *rescuer) fail(n *node, err error, locked bool) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.report.Failed = append(r.report.Failed, fmt.Sprintf("%s: %v", n.path(), err)); locked {
+		r.report.Locked++
+	}
 }
 
 func (r *rescuer) isNew(n *node) bool { return n.attr.Ino.Local() >= r.opt.Forks[n.attr.Ino.Volume()] }

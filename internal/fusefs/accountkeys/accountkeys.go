@@ -24,6 +24,7 @@ type Accounts struct {
 	Warn  func(string) error
 	// AwaitRewrap returns once the shipped data of a mount needs only the newest master key.
 	AwaitRewrap func(ctx context.Context, point string) error
+	Backups     func(ctx context.Context, point string) ([]BackupLocation, error)
 }
 
 // Count returns how many accounts below a directory need each master key.
@@ -40,6 +41,7 @@ func (a Accounts) Count(ctx context.Context, dir string) (map[string]int, error)
 
 // Rewrap wraps the account keys below a directory with the newest master key.
 func (a Accounts) Rewrap(ctx context.Context, dir string, keys *seal.MasterKeys) (rewrapped, total int, err error) {
+	replaced := map[seal.MasterID]bool{}
 	err = a.eachKey(ctx, dir, func(vol objstore.VolumeID, value []byte, replace func([]byte) error) error {
 		id, ok, err := seal.WrappedBy(value)
 		if err != nil || !ok {
@@ -58,16 +60,21 @@ func (a Accounts) Rewrap(ctx context.Context, dir string, keys *seal.MasterKeys)
 			return err
 		}
 		rewrapped++
+		replaced[id] = true
 		return replace(wrapped)
 	})
 	if _, absent := getAttr(dir, seal.MasterAttr); err == nil && absent == nil {
 		err = setAttr(dir, seal.MasterAttr, keys.Newest().ID[:])
 	}
+	if err == nil {
+		err = retireOldKeys(dir, keys, replaced)
+	}
 	return rewrapped, total, err
 }
 
 // Forget removes a master key from a key file, unless the store at a mount point needs it.
-func (a Accounts) Forget(ctx context.Context, keyFile, id, point string) error {
+// Without abandonBackups, its backups must not need it either.
+func (a Accounts) Forget(ctx context.Context, keyFile, id, point string, abandonBackups bool) error {
 	keys, err := seal.ReadKeys(keyFile)
 	if err != nil {
 		return err
@@ -81,6 +88,11 @@ func (a Accounts) Forget(ctx context.Context, keyFile, id, point string) error {
 		}
 		if err := a.checkUnused(ctx, id, point); err != nil {
 			return err
+		}
+		if !abandonBackups {
+			if err := a.checkBackups(ctx, m, point); err != nil {
+				return fmt.Errorf("%w, or give the backups up with --abandon-backups", err)
+			}
 		}
 		return seal.WriteKeys(keyFile, keys.Without(m.ID))
 	}

@@ -25,6 +25,7 @@ import (
 //	X "PATH" SIZE MTIME 0             as F, a hard link that had to become a copy
 //	B "PATH" SIZE MTIME CRC32C        an mbox with these contents goes to the Maildir PATH
 //	R "NAME" 0 0 0                    the destination refused an extended attribute NAME
+//	H "" COUNT 0 NONCE                the destination has this bookmark; see history.go
 //	S                                 all above is on stable storage, names too
 //
 // PATH is relative to DST and quoted as in Go, MTIME in nanoseconds. A last
@@ -58,6 +59,7 @@ const (
 type journal struct {
 	known   map[pathKey]record
 	resumed bool
+	history *history // nil unless root imports into a Pillarbox mount
 
 	mu     sync.Mutex // held while syncing, so that a line S covers all above it
 	f      *os.File
@@ -88,6 +90,9 @@ func openJournal(path, src, dst string) (j *journal, err error) {
 	j = &journal{f: f, known: map[pathKey]record{}, dirs: map[string]bool{}, synced: time.Now()}
 	head := fmt.Sprintf("pillarbox-import 1 %q %q", src, dst)
 	if err := j.load(path, head); err != nil {
+		return nil, err
+	}
+	if err := j.checkHistory(path, src, dst); err != nil {
 		return nil, err
 	}
 	if !j.resumed {
@@ -156,7 +161,7 @@ func unseal(line string) (string, bool) {
 func parseRecord(payload string) (string, record, error) {
 	r := record{kind: payload[0]}
 	bad := fmt.Errorf("record %q is not understood", payload)
-	if len(payload) < 2 || !strings.ContainsRune("FXBR", rune(r.kind)) {
+	if len(payload) < 2 || !strings.ContainsRune("FXBRH", rune(r.kind)) {
 		return "", r, bad
 	}
 	quoted, err := strconv.QuotedPrefix(payload[2:])
@@ -186,7 +191,7 @@ func (j *journal) eachEarlier(fn func(path string, r record) error) error {
 			continue
 		}
 		path, r, err := parseRecord(payload)
-		if err == nil && r.kind != 'R' && j.known[keyOf(keyPrefix(r.kind)+path)].line == n {
+		if err == nil && r.kind != 'R' && r.kind != 'H' && j.known[keyOf(keyPrefix(r.kind)+path)].line == n {
 			err = fn(path, r)
 		}
 		if err != nil {
@@ -275,6 +280,9 @@ func (j *journal) syncLocked() error {
 		return err
 	}
 	if j.fresh > 0 {
+		if err := j.advanceHistory(); err != nil {
+			return err
+		}
 		if err := j.write("S"); err != nil {
 			return err
 		}

@@ -80,7 +80,7 @@ func Report(ctx context.Context, o *osd.OSD) mon.Report {
 		Missing: uint64(st.Missing), Lost: uint64(st.Lost), Moved: uint64(st.Moved), Unchecked: st.Unchecked,
 		Bad: st.Bad, Damaged: st.Damaged[:min(len(st.Damaged), mon.MaxDamaged)], Unasked: st.Unasked,
 		Pools: map[int]mon.PoolUse{}, Quorums: st.Quorums,
-		Misplaced: st.Misplaced, Files: o.LedFiles(),
+		Misplaced: st.Misplaced, Files: o.LedFiles(), LogEnds: st.LogEnds,
 		ReceivingBytes: uint64(st.ReceivingBytes), MissingBytes: uint64(st.MissingBytes),
 	}
 	trash := o.TrashStatus()
@@ -92,6 +92,7 @@ func Report(ctx context.Context, o *osd.OSD) mon.Report {
 	}
 	last, p := o.ScrubState()
 	r.Scrub = &mon.ScrubReport{Ended: last.Ended, Skipped: len(last.Skipped), Lost: st.LostChunks, Unrepaired: terminal.Escape(st.Unrepaired)}
+	r.FilesChecked, r.Inconsistent, r.BadChunks = last.FilesChecked, last.Inconsistent, st.BadChunks[:min(len(st.BadChunks), mon.MaxDamaged)]
 	if s := r.Scrub; p != nil {
 		s.Started, s.Running, s.Groups, s.TotalGroups, s.Chunks, s.TotalChunks = p.Started, p.Running, p.Groups, p.TotalGroups, p.Chunks, p.TotalChunks
 	}

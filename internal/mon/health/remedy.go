@@ -2,20 +2,24 @@ package health
 
 // remedies are the short forms of the entries in docs/health.md. Backquotes enclose commands.
 var remedies = map[string]string{
+	"BACKUP_FORKED":         "Restore any lost mail from the backup location, and back up to a new one.",
 	"BACKUP_INCOMPLETE":     "Find the damaged files with `pillarbox scrub` or `pillarbox verify`. Restore them from an earlier backup before it expires, then run a backup.",
 	"BACKUP_OLD":            "Read `journalctl -u pillarbox-backup` on the backup host and remove the cause. Then run `systemctl start pillarbox-backup`.",
 	"BACKUP_UNKNOWN":        "Remove the cause that the detail names. If a clock was wrong, set it and run a backup.",
 	"CACHE_DISABLED":        "Check the disk, permissions and other users of the cache directory. The mount retries every 30 seconds and still serves mail.",
 	"CERT_ENDING":           "Check that the daemon or mount can reach the monitors and write to its directory. After expiry it must join again.",
 	"CHUNKS_MISPLACED":      "No action is needed while recovery makes progress. Otherwise look for the flag `norecover` and for down or full OSDs.",
+	"CHUNKS_UNFOUND":        "Start the listed OSDs. If their disks are lost, run `pillarbox scrub` to see whether mail is missing.",
 	"CHUNKS_UNREPAIRED":     "Do not delete mail. Remove the cause that the detail names: start the down OSDs, or replace the failed disk. Then run `pillarbox scrub`.",
 	"CLOCK_SKEW":            "Set the clock of each listed host, and check that it runs NTP.",
 	"CLUSTER_UNKNOWN":       "Run `pillarbox health detail` with an admin's credentials.",
 	"SITE_READ_ONLY":        "Finish the switch with `pillarbox promote`, or the restore with `pillarbox rebuild`.",
 	"SITE_SUPERSEDED":       "Run `pillarbox rejoin` to deliver this site's last mail into the new primary.",
+	"STANDBY_AHEAD":         "Run `pillarbox rejoin` to deliver this site's mail to the primary, or `pillarbox promote --force` to continue here.",
 	"STANDBY_BEHIND":        "Check the link between the sites, and that `pillarbox replicate` is running.",
 	"STANDBY_INCOMPLETE":    "Run `pillarbox scrub` on the primary, and restore or delete the damaged files.",
 	"FAILOVER_NOT_READY":    "Add the missing monitor, or move the mail to a replicated pool. After a manual failover, run `pillarbox failback`.",
+	"FENCED_AHEAD":          "Stop the fenced server and keep its OSD directories, which have the only copy of some mail. Then replace it as a lost server.",
 	"IMAGE_FAILED":          "Unmount the device, run `pillarbox image unmap --force DEVICE`, and map the image again.",
 	"KEY_MISSING":           "Restart the mount with `--key-file`. Until then, mail for encrypted accounts is deferred.",
 	"LINK_DOWN":             "Check the network and the firewalls between the listed hosts.",
@@ -57,6 +61,7 @@ var remedies = map[string]string{
 	"TRASH_EVICTED":         "Add space, or shorten the retention with `pillarbox trash set`.",
 	"TRASH_NOT_ERASED":      "Remove the cause. The OSD retries every six hours, and after a restart.",
 	"TRASH_EXPIRY_DELAYED":  "Check the clocks. If they are correct, wait, or run `pillarbox trash purge`.",
+	"VOLUME_INCONSISTENT":   "Replace the account with an imported or restored copy. If only its name is left, create it again. Then run `pillarbox scrub`.",
 }
 
 const enlargeDisk = "Enlarge the store's file system, purge the trash or delete mail."
@@ -73,6 +78,7 @@ var singleNodeRemedies = map[string]string{
 	"PG_AVAILABILITY":       "Read the store's log, check its disk, and restart the store.",
 	"POOL_BEHIND":           "Check the network, and the provider's endpoint, credentials and quota. During the initial upload, wait.",
 	"POOL_FULL":             enlargeDisk + " New mail is deferred until there is space.",
+	"VOLUME_INCONSISTENT":   "Stop the store and run `pillarbox fsck --repair`. Then start it and run `pillarbox scrub`.",
 }
 
 // Remedy says what to do about a health code. It returns "" for a code of a newer release.

@@ -7,6 +7,7 @@ var (
 	BackupStatus    = declareBare(Spec{Name: "backup status", Access: AnyClient})
 	BackupMaxAge    = declare[MaxAge](Spec{Name: "backup max-age"})
 	BackupReport    = declare[Backup](Spec{Name: "backup report", Access: AnyClient}).checked(checkBackup)
+	BackupForked    = declareBare(Spec{Name: "backup report forked", Access: AnyClient})
 	ShipReport      = declare[Lag](Spec{Name: "ship report", Access: AnyClient})
 	UncoveredReport = declare[Uncovered](Spec{Name: "ship report uncovered", Access: AnyClient})
 )

@@ -41,6 +41,7 @@ type SiteProgress struct {
 	Contact bool   `json:"contact,omitempty"` // the peer's monitors respond
 	Silent  bool   `json:"silent,omitempty"`  // they were asked, and did not
 	Session uint64 `json:"session,omitempty"` // the peer's last session ID
+	Groups  int    `json:"groups,omitempty"`  // of the primary's metadata pool; 0 keeps the last value
 	Problem string `json:"problem,omitempty"`
 
 	// The standby has all changes up to AsOf, which was Lag ago. Zero keeps the last value.

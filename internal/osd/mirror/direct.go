@@ -157,7 +157,7 @@ func (w *walk) amendRoot(ctx context.Context) error {
 		_, stored := w.agreed[id]
 		_, named := now.Named[id]
 		if named && !stored { // damage, which the backup must not hide
-			w.log.Error("an account has no volume in the cluster or in the backup; run 'pillarbox fsck'", "name", w.accounts.Named[id].Name, "volume", id)
+			w.log.Error("an account has no volume in the cluster or in the backup; run 'pillarbox scrub'", "name", w.accounts.Named[id].Name, "volume", id)
 		}
 		if stored {
 			pend, err = w.roster.Pend(id)

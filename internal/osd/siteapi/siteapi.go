@@ -23,6 +23,20 @@ type Service interface {
 	Referenced(ctx context.Context, pg uint32, ids []objstore.ChunkID) ([]bool, error)
 	// ChunkSize returns the size of a pooled chunk of which the OSD has a copy or a shard.
 	ChunkSize(ctx context.Context, id objstore.ChunkID) (int, error)
+	// Bookmark returns a lane's bookmark in a group of the primary. A result below b.Have
+	// means that the group has lost changes that the standby has. Otherwise it first advances
+	// the bookmark if b.Index is set, and fails with Stale if the log lacks that entry.
+	Bookmark(ctx context.Context, pg uint32, b Bookmark) (uint64, error)
+	// Repair makes a standby's OSD check a damaged chunk again. Body replaces a small body.
+	Repair(ctx context.Context, id objstore.ChunkID, body []byte) error
+}
+
+// Bookmark is a request for a lane's counter in the primary's replicated state. The counter
+// goes back whenever that state does.
+type Bookmark struct {
+	Lane        uint32
+	Have        uint64 // the value that the standby has stored
+	Index, Term uint64 // the last log entry that the lane has read
 }
 
 // Lane is a set of volumes that lies within one placement group at each site.

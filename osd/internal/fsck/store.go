@@ -1,4 +1,5 @@
 // Package fsck checks and repairs the volumes of an OSD that has every placement group.
+// For a scrub, it checks those of one group.
 // The engine verifies and salvages the database files below them.
 //
 // The package has no lock and no goroutine. It changes volumes only through their groups' logs.

@@ -12,9 +12,10 @@ import (
 
 // Key prefixes; docs/format.md describes the records.
 const (
-	lanes  = replica.SitePrefix + "l"
-	stages = replica.SitePrefix + "s"
-	forks  = replica.SitePrefix + "f"
+	lanes     = replica.SitePrefix + "l"
+	stages    = replica.SitePrefix + "s"
+	forks     = replica.SitePrefix + "f"
+	bookmarks = replica.SitePrefix + "b"
 
 	stagePrefixLen = len(stages) + 4
 )

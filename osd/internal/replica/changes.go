@@ -68,6 +68,18 @@ func (g *Group) ConfirmCommitted(ctx context.Context) error {
 	return g.AwaitCommit(ctx, at)
 }
 
+// HasCommitted reports whether an entry is committed and still in the log.
+func (g *Group) HasCommitted(e Entry) bool {
+	g.mu.RLock()
+	defer g.mu.RUnlock()
+	return g.hasCommitted(e)
+}
+
+func (g *Group) hasCommitted(e Entry) bool {
+	term, err := g.storage.Term(e.Index)
+	return err == nil && term == e.Term && e.Index <= g.committed
+}
+
 // entriesAfter returns as many committed entries as fit one response, and records the
 // follower's position.
 func (g *Group) entriesAfter(ctx context.Context, after Entry) (entries []*raftpb.Entry, sp engine.Span, more bool, err error) {
@@ -80,7 +92,7 @@ func (g *Group) entriesAfter(ctx context.Context, after Entry) (entries []*raftp
 	if err := objstore.CheckSplits(ctx, g.id, sp.Splits()); err != nil {
 		return nil, sp, false, err
 	}
-	if term, err := g.storage.Term(after.Index); err != nil || term != after.Term || after.Index > g.committed {
+	if !g.hasCommitted(after) {
 		return nil, sp, false, fmt.Errorf("placement group %d: the log does not lead on from entry %d: %w", g.id, after.Index, objstore.Stale)
 	}
 	g.followed, g.followedAt = after.Index, g.set.ticks.Load()

@@ -46,6 +46,24 @@ func (rs *Set) ForgetLost(lost []int) error {
 	return err
 }
 
+// LogEnds returns an index for each group in which this OSD votes. On a fenced OSD, it is the
+// last committed one. On the others, it is the last before the fenced members left the group.
+func (rs *Set) LogEnds() map[uint32]uint64 {
+	ends, fenced := map[uint32]uint64{}, rs.store.Map().Hold(rs.store.ID()) == objstore.HeldForFailover
+	for _, g := range rs.Hosted() {
+		g.mu.RLock()
+		switch {
+		case !slices.Contains(g.members.GetVoters(), rs.member()):
+		case fenced:
+			ends[g.id] = g.committed
+		case g.leads:
+			ends[g.id] = max(g.hard.membersIndex, 1) - 1
+		}
+		g.mu.RUnlock()
+	}
+	return ends
+}
+
 // withoutLost returns the remaining voters. It returns nil if the group still has a quorum,
 // or this OSD is no voter.
 func (g *Group) withoutLost(lost []int) *raftpb.ConfState {

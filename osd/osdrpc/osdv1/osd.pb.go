@@ -80,6 +80,7 @@ type Scrubbed struct {
 	Groups        uint64                 `protobuf:"varint,5,opt,name=groups,proto3" json:"groups,omitempty"`
 	Replicas      []*Differing           `protobuf:"bytes,6,rep,name=replicas,proto3" json:"replicas,omitempty"`
 	Skipped       []uint32               `protobuf:"varint,7,rep,packed,name=skipped,proto3" json:"skipped,omitempty"` // placement groups
+	Inconsistent  []string               `protobuf:"bytes,8,rep,name=inconsistent,proto3" json:"inconsistent,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -159,6 +160,13 @@ func (x *Scrubbed) GetReplicas() []*Differing {
 func (x *Scrubbed) GetSkipped() []uint32 {
 	if x != nil {
 		return x.Skipped
+	}
+	return nil
+}
+
+func (x *Scrubbed) GetInconsistent() []string {
+	if x != nil {
+		return x.Inconsistent
 	}
 	return nil
 }
@@ -7866,7 +7874,7 @@ const file_osd_osdrpc_osdv1_osd_proto_rawDesc = "" +
 	"\x1aosd/osdrpc/osdv1/osd.proto\x12\x10pillarbox.osd.v1\x1a\n" +
 	"raft.proto\"&\n" +
 	"\fScrubRequest\x12\x16\n" +
-	"\x06resume\x18\x01 \x01(\bR\x06resume\"\xcd\x01\n" +
+	"\x06resume\x18\x01 \x01(\bR\x06resume\"\xf1\x01\n" +
 	"\bScrubbed\x12\x14\n" +
 	"\x05ended\x18\x01 \x01(\x03R\x05ended\x12\x16\n" +
 	"\x06chunks\x18\x02 \x01(\x04R\x06chunks\x12\x16\n" +
@@ -7874,7 +7882,8 @@ const file_osd_osdrpc_osdv1_osd_proto_rawDesc = "" +
 	"\x03bad\x18\x04 \x01(\x04R\x03bad\x12\x16\n" +
 	"\x06groups\x18\x05 \x01(\x04R\x06groups\x127\n" +
 	"\breplicas\x18\x06 \x03(\v2\x1b.pillarbox.osd.v1.DifferingR\breplicas\x12\x18\n" +
-	"\askipped\x18\a \x03(\rR\askipped\"K\n" +
+	"\askipped\x18\a \x03(\rR\askipped\x12\"\n" +
+	"\finconsistent\x18\b \x03(\tR\finconsistent\"K\n" +
 	"\tDiffering\x12\x0e\n" +
 	"\x02pg\x18\x01 \x01(\rR\x02pg\x12\x12\n" +
 	"\x04what\x18\x02 \x01(\fR\x04what\x12\x1a\n" +

@@ -397,6 +397,126 @@ func (x *SiteChunkSize) GetSize() uint32 {
 	return 0
 }
 
+type BookmarkRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Pg            uint32                 `protobuf:"varint,1,opt,name=pg,proto3" json:"pg,omitempty"`
+	Lane          uint32                 `protobuf:"varint,2,opt,name=lane,proto3" json:"lane,omitempty"`
+	Have          uint64                 `protobuf:"varint,3,opt,name=have,proto3" json:"have,omitempty"`
+	Index         uint64                 `protobuf:"varint,4,opt,name=index,proto3" json:"index,omitempty"`
+	Term          uint64                 `protobuf:"varint,5,opt,name=term,proto3" json:"term,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *BookmarkRequest) Reset() {
+	*x = BookmarkRequest{}
+	mi := &file_osd_osdrpc_osdv1_site_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *BookmarkRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*BookmarkRequest) ProtoMessage() {}
+
+func (x *BookmarkRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_osd_osdrpc_osdv1_site_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use BookmarkRequest.ProtoReflect.Descriptor instead.
+func (*BookmarkRequest) Descriptor() ([]byte, []int) {
+	return file_osd_osdrpc_osdv1_site_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *BookmarkRequest) GetPg() uint32 {
+	if x != nil {
+		return x.Pg
+	}
+	return 0
+}
+
+func (x *BookmarkRequest) GetLane() uint32 {
+	if x != nil {
+		return x.Lane
+	}
+	return 0
+}
+
+func (x *BookmarkRequest) GetHave() uint64 {
+	if x != nil {
+		return x.Have
+	}
+	return 0
+}
+
+func (x *BookmarkRequest) GetIndex() uint64 {
+	if x != nil {
+		return x.Index
+	}
+	return 0
+}
+
+func (x *BookmarkRequest) GetTerm() uint64 {
+	if x != nil {
+		return x.Term
+	}
+	return 0
+}
+
+type SiteBookmark struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Count         uint64                 `protobuf:"varint,1,opt,name=count,proto3" json:"count,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SiteBookmark) Reset() {
+	*x = SiteBookmark{}
+	mi := &file_osd_osdrpc_osdv1_site_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SiteBookmark) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SiteBookmark) ProtoMessage() {}
+
+func (x *SiteBookmark) ProtoReflect() protoreflect.Message {
+	mi := &file_osd_osdrpc_osdv1_site_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SiteBookmark.ProtoReflect.Descriptor instead.
+func (*SiteBookmark) Descriptor() ([]byte, []int) {
+	return file_osd_osdrpc_osdv1_site_proto_rawDescGZIP(), []int{7}
+}
+
+func (x *SiteBookmark) GetCount() uint64 {
+	if x != nil {
+		return x.Count
+	}
+	return 0
+}
+
 var File_osd_osdrpc_osdv1_site_proto protoreflect.FileDescriptor
 
 const file_osd_osdrpc_osdv1_site_proto_rawDesc = "" +
@@ -433,14 +553,24 @@ const file_osd_osdrpc_osdv1_site_proto_rawDesc = "" +
 	"\aremoved\x18\x02 \x01(\bR\aremoved\x12\x14\n" +
 	"\x05empty\x18\x03 \x01(\bR\x05empty\"#\n" +
 	"\rSiteChunkSize\x12\x12\n" +
-	"\x04size\x18\x01 \x01(\rR\x04size2\xf1\x02\n" +
+	"\x04size\x18\x01 \x01(\rR\x04size\"s\n" +
+	"\x0fBookmarkRequest\x12\x0e\n" +
+	"\x02pg\x18\x01 \x01(\rR\x02pg\x12\x12\n" +
+	"\x04lane\x18\x02 \x01(\rR\x04lane\x12\x12\n" +
+	"\x04have\x18\x03 \x01(\x04R\x04have\x12\x14\n" +
+	"\x05index\x18\x04 \x01(\x04R\x05index\x12\x12\n" +
+	"\x04term\x18\x05 \x01(\x04R\x04term\"$\n" +
+	"\fSiteBookmark\x12\x14\n" +
+	"\x05count\x18\x01 \x01(\x04R\x05count2\x85\x04\n" +
 	"\x04Site\x12E\n" +
 	"\aReceive\x12\x1b.pillarbox.osd.v1.SiteBatch\x1a\x1d.pillarbox.osd.v1.SiteReceipt\x12A\n" +
 	"\x06Freeze\x12\x1f.pillarbox.osd.v1.FreezeRequest\x1a\x16.pillarbox.osd.v1.Done\x12F\n" +
 	"\x06Survey\x12\x1e.pillarbox.osd.v1.GroupRequest\x1a\x1c.pillarbox.osd.v1.SiteSurvey\x12N\n" +
 	"\n" +
 	"Referenced\x12%.pillarbox.osd.v1.WantedChunksRequest\x1a\x19.pillarbox.osd.v1.Answers\x12G\n" +
-	"\tChunkSize\x12\x19.pillarbox.osd.v1.ChunkID\x1a\x1f.pillarbox.osd.v1.SiteChunkSizeB\x1cZ\x1apillarbox/osd/osdrpc/osdv1b\x06proto3"
+	"\tChunkSize\x12\x19.pillarbox.osd.v1.ChunkID\x1a\x1f.pillarbox.osd.v1.SiteChunkSize\x12M\n" +
+	"\bBookmark\x12!.pillarbox.osd.v1.BookmarkRequest\x1a\x1e.pillarbox.osd.v1.SiteBookmark\x12C\n" +
+	"\x06Repair\x12!.pillarbox.osd.v1.PutChunkRequest\x1a\x16.pillarbox.osd.v1.DoneB\x1cZ\x1apillarbox/osd/osdrpc/osdv1b\x06proto3"
 
 var (
 	file_osd_osdrpc_osdv1_site_proto_rawDescOnce sync.Once
@@ -454,7 +584,7 @@ func file_osd_osdrpc_osdv1_site_proto_rawDescGZIP() []byte {
 	return file_osd_osdrpc_osdv1_site_proto_rawDescData
 }
 
-var file_osd_osdrpc_osdv1_site_proto_msgTypes = make([]protoimpl.MessageInfo, 7)
+var file_osd_osdrpc_osdv1_site_proto_msgTypes = make([]protoimpl.MessageInfo, 9)
 var file_osd_osdrpc_osdv1_site_proto_goTypes = []any{
 	(*SiteBatch)(nil),           // 0: pillarbox.osd.v1.SiteBatch
 	(*SiteReceipt)(nil),         // 1: pillarbox.osd.v1.SiteReceipt
@@ -462,29 +592,36 @@ var file_osd_osdrpc_osdv1_site_proto_goTypes = []any{
 	(*SiteSurvey)(nil),          // 3: pillarbox.osd.v1.SiteSurvey
 	(*SiteVolume)(nil),          // 4: pillarbox.osd.v1.SiteVolume
 	(*SiteChunkSize)(nil),       // 5: pillarbox.osd.v1.SiteChunkSize
-	nil,                         // 6: pillarbox.osd.v1.SiteSurvey.ForksEntry
-	(*ChunkID)(nil),             // 7: pillarbox.osd.v1.ChunkID
-	(*GroupRequest)(nil),        // 8: pillarbox.osd.v1.GroupRequest
-	(*WantedChunksRequest)(nil), // 9: pillarbox.osd.v1.WantedChunksRequest
-	(*Done)(nil),                // 10: pillarbox.osd.v1.Done
-	(*Answers)(nil),             // 11: pillarbox.osd.v1.Answers
+	(*BookmarkRequest)(nil),     // 6: pillarbox.osd.v1.BookmarkRequest
+	(*SiteBookmark)(nil),        // 7: pillarbox.osd.v1.SiteBookmark
+	nil,                         // 8: pillarbox.osd.v1.SiteSurvey.ForksEntry
+	(*ChunkID)(nil),             // 9: pillarbox.osd.v1.ChunkID
+	(*GroupRequest)(nil),        // 10: pillarbox.osd.v1.GroupRequest
+	(*WantedChunksRequest)(nil), // 11: pillarbox.osd.v1.WantedChunksRequest
+	(*PutChunkRequest)(nil),     // 12: pillarbox.osd.v1.PutChunkRequest
+	(*Done)(nil),                // 13: pillarbox.osd.v1.Done
+	(*Answers)(nil),             // 14: pillarbox.osd.v1.Answers
 }
 var file_osd_osdrpc_osdv1_site_proto_depIdxs = []int32{
-	7,  // 0: pillarbox.osd.v1.SiteReceipt.external:type_name -> pillarbox.osd.v1.ChunkID
+	9,  // 0: pillarbox.osd.v1.SiteReceipt.external:type_name -> pillarbox.osd.v1.ChunkID
 	4,  // 1: pillarbox.osd.v1.SiteSurvey.volumes:type_name -> pillarbox.osd.v1.SiteVolume
-	6,  // 2: pillarbox.osd.v1.SiteSurvey.forks:type_name -> pillarbox.osd.v1.SiteSurvey.ForksEntry
+	8,  // 2: pillarbox.osd.v1.SiteSurvey.forks:type_name -> pillarbox.osd.v1.SiteSurvey.ForksEntry
 	0,  // 3: pillarbox.osd.v1.Site.Receive:input_type -> pillarbox.osd.v1.SiteBatch
 	2,  // 4: pillarbox.osd.v1.Site.Freeze:input_type -> pillarbox.osd.v1.FreezeRequest
-	8,  // 5: pillarbox.osd.v1.Site.Survey:input_type -> pillarbox.osd.v1.GroupRequest
-	9,  // 6: pillarbox.osd.v1.Site.Referenced:input_type -> pillarbox.osd.v1.WantedChunksRequest
-	7,  // 7: pillarbox.osd.v1.Site.ChunkSize:input_type -> pillarbox.osd.v1.ChunkID
-	1,  // 8: pillarbox.osd.v1.Site.Receive:output_type -> pillarbox.osd.v1.SiteReceipt
-	10, // 9: pillarbox.osd.v1.Site.Freeze:output_type -> pillarbox.osd.v1.Done
-	3,  // 10: pillarbox.osd.v1.Site.Survey:output_type -> pillarbox.osd.v1.SiteSurvey
-	11, // 11: pillarbox.osd.v1.Site.Referenced:output_type -> pillarbox.osd.v1.Answers
-	5,  // 12: pillarbox.osd.v1.Site.ChunkSize:output_type -> pillarbox.osd.v1.SiteChunkSize
-	8,  // [8:13] is the sub-list for method output_type
-	3,  // [3:8] is the sub-list for method input_type
+	10, // 5: pillarbox.osd.v1.Site.Survey:input_type -> pillarbox.osd.v1.GroupRequest
+	11, // 6: pillarbox.osd.v1.Site.Referenced:input_type -> pillarbox.osd.v1.WantedChunksRequest
+	9,  // 7: pillarbox.osd.v1.Site.ChunkSize:input_type -> pillarbox.osd.v1.ChunkID
+	6,  // 8: pillarbox.osd.v1.Site.Bookmark:input_type -> pillarbox.osd.v1.BookmarkRequest
+	12, // 9: pillarbox.osd.v1.Site.Repair:input_type -> pillarbox.osd.v1.PutChunkRequest
+	1,  // 10: pillarbox.osd.v1.Site.Receive:output_type -> pillarbox.osd.v1.SiteReceipt
+	13, // 11: pillarbox.osd.v1.Site.Freeze:output_type -> pillarbox.osd.v1.Done
+	3,  // 12: pillarbox.osd.v1.Site.Survey:output_type -> pillarbox.osd.v1.SiteSurvey
+	14, // 13: pillarbox.osd.v1.Site.Referenced:output_type -> pillarbox.osd.v1.Answers
+	5,  // 14: pillarbox.osd.v1.Site.ChunkSize:output_type -> pillarbox.osd.v1.SiteChunkSize
+	7,  // 15: pillarbox.osd.v1.Site.Bookmark:output_type -> pillarbox.osd.v1.SiteBookmark
+	13, // 16: pillarbox.osd.v1.Site.Repair:output_type -> pillarbox.osd.v1.Done
+	10, // [10:17] is the sub-list for method output_type
+	3,  // [3:10] is the sub-list for method input_type
 	3,  // [3:3] is the sub-list for extension type_name
 	3,  // [3:3] is the sub-list for extension extendee
 	0,  // [0:3] is the sub-list for field type_name
@@ -502,7 +639,7 @@ func file_osd_osdrpc_osdv1_site_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_osd_osdrpc_osdv1_site_proto_rawDesc), len(file_osd_osdrpc_osdv1_site_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   7,
+			NumMessages:   9,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

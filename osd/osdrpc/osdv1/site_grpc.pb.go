@@ -24,6 +24,8 @@ const (
 	Site_Survey_FullMethodName     = "/pillarbox.osd.v1.Site/Survey"
 	Site_Referenced_FullMethodName = "/pillarbox.osd.v1.Site/Referenced"
 	Site_ChunkSize_FullMethodName  = "/pillarbox.osd.v1.Site/ChunkSize"
+	Site_Bookmark_FullMethodName   = "/pillarbox.osd.v1.Site/Bookmark"
+	Site_Repair_FullMethodName     = "/pillarbox.osd.v1.Site/Repair"
 )
 
 // SiteClient is the client API for Site service.
@@ -38,6 +40,8 @@ type SiteClient interface {
 	Survey(ctx context.Context, in *GroupRequest, opts ...grpc.CallOption) (*SiteSurvey, error)
 	Referenced(ctx context.Context, in *WantedChunksRequest, opts ...grpc.CallOption) (*Answers, error)
 	ChunkSize(ctx context.Context, in *ChunkID, opts ...grpc.CallOption) (*SiteChunkSize, error)
+	Bookmark(ctx context.Context, in *BookmarkRequest, opts ...grpc.CallOption) (*SiteBookmark, error)
+	Repair(ctx context.Context, in *PutChunkRequest, opts ...grpc.CallOption) (*Done, error)
 }
 
 type siteClient struct {
@@ -98,6 +102,26 @@ func (c *siteClient) ChunkSize(ctx context.Context, in *ChunkID, opts ...grpc.Ca
 	return out, nil
 }
 
+func (c *siteClient) Bookmark(ctx context.Context, in *BookmarkRequest, opts ...grpc.CallOption) (*SiteBookmark, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(SiteBookmark)
+	err := c.cc.Invoke(ctx, Site_Bookmark_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *siteClient) Repair(ctx context.Context, in *PutChunkRequest, opts ...grpc.CallOption) (*Done, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(Done)
+	err := c.cc.Invoke(ctx, Site_Repair_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // SiteServer is the server API for Site service.
 // All implementations must embed UnimplementedSiteServer
 // for forward compatibility.
@@ -110,6 +134,8 @@ type SiteServer interface {
 	Survey(context.Context, *GroupRequest) (*SiteSurvey, error)
 	Referenced(context.Context, *WantedChunksRequest) (*Answers, error)
 	ChunkSize(context.Context, *ChunkID) (*SiteChunkSize, error)
+	Bookmark(context.Context, *BookmarkRequest) (*SiteBookmark, error)
+	Repair(context.Context, *PutChunkRequest) (*Done, error)
 	mustEmbedUnimplementedSiteServer()
 }
 
@@ -134,6 +160,12 @@ func (UnimplementedSiteServer) Referenced(context.Context, *WantedChunksRequest)
 }
 func (UnimplementedSiteServer) ChunkSize(context.Context, *ChunkID) (*SiteChunkSize, error) {
 	return nil, status.Error(codes.Unimplemented, "method ChunkSize not implemented")
+}
+func (UnimplementedSiteServer) Bookmark(context.Context, *BookmarkRequest) (*SiteBookmark, error) {
+	return nil, status.Error(codes.Unimplemented, "method Bookmark not implemented")
+}
+func (UnimplementedSiteServer) Repair(context.Context, *PutChunkRequest) (*Done, error) {
+	return nil, status.Error(codes.Unimplemented, "method Repair not implemented")
 }
 func (UnimplementedSiteServer) mustEmbedUnimplementedSiteServer() {}
 func (UnimplementedSiteServer) testEmbeddedByValue()              {}
@@ -246,6 +278,42 @@ func _Site_ChunkSize_Handler(srv interface{}, ctx context.Context, dec func(inte
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Site_Bookmark_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(BookmarkRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(SiteServer).Bookmark(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Site_Bookmark_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(SiteServer).Bookmark(ctx, req.(*BookmarkRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Site_Repair_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(PutChunkRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(SiteServer).Repair(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Site_Repair_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(SiteServer).Repair(ctx, req.(*PutChunkRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // Site_ServiceDesc is the grpc.ServiceDesc for Site service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -272,6 +340,14 @@ var Site_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "ChunkSize",
 			Handler:    _Site_ChunkSize_Handler,
+		},
+		{
+			MethodName: "Bookmark",
+			Handler:    _Site_Bookmark_Handler,
+		},
+		{
+			MethodName: "Repair",
+			Handler:    _Site_Repair_Handler,
 		},
 	},
 	Streams:  []grpc.StreamDesc{},

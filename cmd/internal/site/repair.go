@@ -1,0 +1,88 @@
+package site
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"pillarbox/mon"
+	"pillarbox/objstore"
+	"pillarbox/osd/osdrpc"
+)
+
+const repairEvery = 5 * time.Second
+
+// repairStandby copies the chunks again that the standby's OSDs report as damaged or missing.
+func (s *stream) repairStandby(ctx context.Context) {
+	for pause := repairEvery; sleep(ctx, pause) == nil; {
+		state, err := s.to.state(ctx)
+		if pause = repairEvery; err != nil {
+			continue // the replicator reports that
+		}
+		damaged, err := s.to.needRepair(ctx, state)
+		for id, osds := range damaged {
+			if failed := s.repair(ctx, id, osds); failed != nil {
+				err = fmt.Errorf("chunk %v: %w", id, failed)
+			}
+		}
+		if err != nil && ctx.Err() == nil {
+			s.to.log.Warn("cannot repair the standby from the primary; retrying", "err", err)
+			pause = missingRetry
+		}
+	}
+}
+
+// needRepair returns the damaged chunks that files use, each with the OSDs that report it.
+// It leaves out those that the primary cannot read either.
+func (c *Cluster) needRepair(ctx context.Context, state mon.SiteState) (map[objstore.ChunkID][]int, error) {
+	damaged := map[objstore.ChunkID][]int{}
+	for osd, ids := range state.Damaged {
+		unused, err := c.unreferenced(ctx, ids)
+		if err != nil {
+			return nil, err
+		}
+		for _, id := range ids {
+			if !slices.Contains(unused, id) && !slices.Contains(state.Status.Missing, id) {
+				damaged[id] = append(damaged[id], osd)
+			}
+		}
+	}
+	return damaged, nil
+}
+
+func (s *stream) repair(ctx context.Context, id objstore.ChunkID, osds []int) (err error) {
+	if asOf, _, _ := s.progress(); time.Since(asOf) > missingRetry { // after a fork, the ID could name another body
+		return errors.New("the standby is not current")
+	}
+	var body []byte
+	if id.Resident() {
+		body, err = s.readBody(ctx, id)
+	} else if err = s.copier.copy(ctx, id); errors.Is(err, errUnreadable) {
+		return s.addMissing(ctx, id)
+	}
+	for i := 0; i < len(osds) && err == nil; i++ {
+		_, err = askOSD(ctx, s.to, osds[i], func(ctx context.Context, conn *osdrpc.Conn) (struct{}, error) {
+			return struct{}{}, conn.Site().Repair(ctx, id, body)
+		})
+	}
+	return err
+}
+
+// readBody reads a small body at the primary.
+func (s *stream) readBody(ctx context.Context, id objstore.ChunkID) ([]byte, error) {
+	snap, err := s.from.snapshot(ctx, s.fromMap, s.fromMap.Group(id.Ino.Volume()))
+	if err != nil {
+		return nil, err
+	}
+	defer snap.Close()
+	bodies, err := snap.Snapshot.Bodies(ctx, []objstore.ChunkID{id})
+	if err == nil && (len(bodies) == 0 || len(bodies[0]) == 0) {
+		err = errFreed
+	}
+	if err != nil {
+		return nil, err
+	}
+	return bodies[0], nil
+}

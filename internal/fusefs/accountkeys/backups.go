@@ -1,0 +1,72 @@
+package accountkeys
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"pillarbox/internal/terminal"
+	"pillarbox/objstore"
+	"pillarbox/objstore/seal"
+)
+
+// BackupLocation describes a location as of its last backup.
+type BackupLocation struct {
+	Path   string    `json:"path"`
+	Key    string    `json:"key"`    // the master key that wraps the location's own key
+	Oldest time.Time `json:"oldest"` // when its oldest backup began; zero if unknown
+	Newest time.Time `json:"newest"`
+}
+
+// retire takes a master key that no account of the store uses, and returns since when that is
+// known. With justNow, an account has used the key until this moment.
+func retire(top string, key *seal.MasterKey, justNow bool) (since time.Time, _ error) {
+	attr := objstore.LocalAttrPrefix + "retired." + key.String()
+	value, err := getAttr(top, attr)
+	if justNow || errors.Is(err, unix.ENODATA) {
+		since = time.Now()
+		return since, setAttr(top, attr, []byte(since.Format(time.RFC3339Nano)))
+	}
+	if err != nil {
+		return since, err
+	}
+	return time.Parse(time.RFC3339Nano, string(value))
+}
+
+// retireOldKeys follows a rewrap of dir, and does nothing unless that is the whole store.
+func retireOldKeys(dir string, keys *seal.MasterKeys, replaced map[seal.MasterID]bool) error {
+	top, err := isTop(dir)
+	for _, key := range keys.List()[1:] {
+		if top && err == nil {
+			_, err = retire(dir, key, replaced[key.ID])
+		}
+	}
+	return err
+}
+
+// checkBackups fails if a backup may need a master key that the store no longer uses.
+func (a Accounts) checkBackups(ctx context.Context, key *seal.MasterKey, point string) error {
+	locations, err := a.Backups(ctx, point)
+	var retired time.Time
+	if len(locations) > 0 {
+		retired, err = retire(point, key, false)
+	}
+	if err != nil {
+		return fmt.Errorf("cannot tell whether backups need master key %s: %w; remove the cause", key, err)
+	}
+	var needy []string
+	for _, l := range locations {
+		if l.Key == key.String() || l.Oldest.Before(retired) && !l.Newest.Before(key.Created) {
+			needy = append(needy, terminal.Escape(l.Path))
+		}
+	}
+	if len(needy) == 0 {
+		return nil
+	}
+	return fmt.Errorf("backups in %s may need master key %s; run backups with the new key file until those from before %s have expired",
+		strings.Join(needy, " and "), key, retired.Local().Format(time.DateTime))
+}

@@ -1,0 +1,122 @@
+package mon
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"reflect"
+	"slices"
+	"strings"
+
+	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"pillarbox/mon/internal/holders"
+	"pillarbox/objstore"
+)
+
+// keyHolders is not part of the map, so that the end of a recovery needs no new epoch.
+const keyHolders = prefixRecord + "holders"
+
+const codeUnfound = "CHUNKS_UNFOUND"
+
+// readHolders must follow a read of the map, which makes this monitor's copy current.
+func readHolders(ctx context.Context, m *Monitor) (holders.List, error) {
+	list, err := readRecord[holders.List](ctx, m, keyHolders, clientv3.WithSerializable())
+	if list == nil || len(*list) == 0 {
+		return nil, err
+	}
+	return *list, nil
+}
+
+// commitHolders stores the list together with other writes, unless the map has changed since revision rev.
+func commitHolders(ctx context.Context, m *Monitor, rev int64, list holders.List, ops ...clientv3.Op) (bool, error) {
+	put, err := putRecord(keyHolders, list)
+	if err != nil {
+		return false, err
+	}
+	if err := m.grantRecordLease(ctx); err != nil {
+		return false, m.cause(err)
+	}
+	return m.commit(ctx, keyMap, rev, append(ops, put)...)
+}
+
+// storeMap replaces the map prev of revision rev, and records the sets of OSDs that end with it.
+func storeMap(ctx context.Context, m *Monitor, prev, next *objstore.Map, rev int64) (bool, error) {
+	b, err := json.Marshal(next)
+	if err != nil {
+		return false, fmt.Errorf("encode the cluster map: %w", err)
+	}
+	was, err := readHolders(ctx, m)
+	if err != nil {
+		return false, err
+	}
+	if list := was.After(prev, next); !reflect.DeepEqual(list, was) {
+		return commitHolders(ctx, m, rev, list, clientv3.OpPut(keyMap, seal(keyMap, b)))
+	}
+	return m.swap(ctx, keyMap, rev, b)
+}
+
+// settleHolders forgets the sets whose chunks have been recovered. The map has revision rev.
+func settleHolders(ctx context.Context, m *Monitor, cm *objstore.Map, rev int64, reports map[int]Report) error {
+	was, err := readHolders(ctx, m)
+	if list := was.Pending(cm, evidence(cm, reports)); len(list) < len(was) {
+		_, err = commitHolders(ctx, m, rev, list)
+	}
+	return err
+}
+
+func evidence(cm *objstore.Map, reports map[int]Report) holders.Evidence {
+	e := holders.Evidence{Clean: map[int]bool{}}
+	scrubbed := make([]uint64, cm.Meta().PGs)
+	for id, r := range reports {
+		if o := cm.OSD(id); o != nil && o.Up {
+			e.Clean[id] = r.Epoch == cm.Epoch && !r.Unchecked && r.Missing == 0 && r.Failure == "" && r.Bad == r.LostChunks()
+			for pg := range scrubbed {
+				scrubbed[pg] = max(scrubbed[pg], r.FilesChecked[uint32(pg)])
+			}
+		}
+	}
+	e.Scrubbed = slices.Min(scrubbed)
+	return e
+}
+
+// checkDispensable fails if an OSD that is down may have the only good copy of a chunk.
+func checkDispensable(ctx context.Context, m *Monitor, cm *objstore.Map, reports map[int]Report, osd int) error {
+	list, err := readHolders(ctx, m)
+	if err != nil {
+		return err
+	}
+	if ahead := fencedAhead(cm, reports); len(ahead) > 0 {
+		return fmt.Errorf("%s; rescue that mail, or use --force to give it up: %w", ahead[0], objstore.NotPermitted)
+	}
+	if slices.ContainsFunc(slices.Collect(maps.Values(reports)), func(r Report) bool { return r.Bad > r.LostChunks() }) {
+		return fmt.Errorf("osd.%d may have the only good copy of the chunks that 'pillarbox health detail' reports; start it, or use --force to give them up: %w", osd, objstore.NotPermitted)
+	}
+	if list.Pending(cm, evidence(cm, reports)).Needs(cm, osd) {
+		return fmt.Errorf("osd.%d may have the only copy of mail that other OSDs missed; start it, run 'pillarbox scrub' to show that nothing is missing, or use --force to give that mail up: %w", osd, objstore.NotPermitted)
+	}
+	return nil
+}
+
+// noteUnfound reports the chunks that may be only on OSDs that are down or removed.
+func noteUnfound(ctx context.Context, m *Monitor, st *Status, cm *objstore.Map, reports map[int]Report) error {
+	list, err := readHolders(ctx, m)
+	absent := list.Pending(cm, evidence(cm, reports)).Unreadable(cm)
+	var detail []string
+	for _, pool := range slices.Sorted(maps.Keys(absent)) {
+		var names []string
+		advice := "run 'pillarbox scrub' to list the lost files"
+		for _, id := range absent[pool] {
+			if o := cm.OSD(id); o == nil {
+				names = append(names, "a removed OSD")
+			} else {
+				names = append(names, fmt.Sprintf("osd.%d on host %s", id, o.Host))
+				advice = "start the OSDs that are down, or run 'pillarbox scrub' to see whether mail is missing"
+			}
+		}
+		detail = append(detail, fmt.Sprintf("pool %s: some bodies may be only on %s; %s", cm.Pool(pool).Name, strings.Join(names, ", "), advice))
+	}
+	st.note(codeUnfound, HealthErr, "mail may be only on OSDs that are down or removed (pools: %d)", detail)
+	return err
+}

@@ -1,0 +1,45 @@
+package ingest
+
+import (
+	"context"
+	"fmt"
+
+	"pillarbox/internal/osd/siteapi"
+	"pillarbox/objstore"
+	"pillarbox/objstore/volume"
+	"pillarbox/osd/internal/engine"
+	"pillarbox/osd/internal/replica"
+)
+
+// Bookmark implements siteapi.Service.
+func (r *Receiver) Bookmark(ctx context.Context, pg uint32, b siteapi.Bookmark) (count uint64, _ error) {
+	g, err := r.replicas.Group(pg)
+	if err != nil {
+		return 0, err
+	}
+	if !r.eng.Map().Allows(objstore.FeatureSites) {
+		return 0, fmt.Errorf("the OSD's cluster map has no standby yet: %w", objstore.Unavailable)
+	}
+	if err := g.ConfirmCommitted(ctx); err != nil { // a deposed leader would report an old value
+		return 0, err
+	}
+	if b.Index != 0 && !g.HasCommitted(replica.Entry{Index: b.Index, Term: b.Term}) {
+		return 0, fmt.Errorf("placement group %d: entry %d is not in the log: %w", pg, b.Index, objstore.Stale)
+	}
+	key := be.AppendUint32([]byte(bookmarks), b.Lane)
+	at, err := g.Rewrite(func(st *engine.State) (volume.Delta, error) {
+		value, err := st.Get(key)
+		if len(value) == 8 {
+			count = be.Uint64(value)
+		}
+		if err != nil || count < b.Have || b.Index == 0 {
+			return nil, err
+		}
+		count++
+		return volume.Delta{{Key: key, Value: be.AppendUint64(nil, count)}}, nil
+	})
+	if err != nil {
+		return 0, err
+	}
+	return count, g.AwaitDurable(ctx, at)
+}
