@@ -2,6 +2,7 @@ package sim
 
 import (
 	"bytes"
+	_ "embed" // for rarePaths
 	"encoding/json"
 	"flag"
 	"fmt"
@@ -12,6 +13,7 @@ import (
 	"runtime"
 	"slices"
 	"strconv"
+	"strings"
 	"sync"
 	"syscall"
 	"testing"
@@ -32,7 +34,12 @@ var (
 )
 
 // fixedSeeds run in 'make test'.
-var fixedSeeds = []uint64{1, 2, 3, 4, 5, 6}
+var fixedSeeds = []uint64{1, 2, 3, 4, 5, 6, 84, 224}
+
+// rarePaths lists the paths that the fixed seeds must reach, one on each line.
+//
+//go:embed testdata/rare-paths
+var rarePaths string
 
 // result is what the simulator writes to result.json.
 type result struct {
@@ -66,6 +73,11 @@ func TestSchedules(t *testing.T) {
 	}
 	if err := running.Wait(); err != nil {
 		t.Error(err)
+	}
+	for path := range strings.Lines(rarePaths) {
+		if path = strings.TrimSpace(path); *firstSeed == "" && summary.reached["rare path: "+path] == 0 {
+			t.Errorf("no fixed seed reaches this rare path any more: %s", path)
+		}
 	}
 	t.Log(summary.String())
 }

@@ -45,7 +45,8 @@ type osdNode struct {
 	starts    uint64
 	history   int // grows when the disk may have lost chunks
 	founded   bool
-	discarded bool // its metadata, after damage
+	lost      []int // see osd.Options
+	discarded bool  // its metadata, after damage
 	run       *osdRun
 }
 
@@ -99,7 +100,7 @@ func (n *osdNode) tryStart() error {
 	}})}
 	o, err := osd.Open(ctx, osd.Options{
 		Dir: n.data, ID: n.id, Map: m, Log: n.log, Peers: n.run.conns, Founder: m.Founder == info.UUID && !n.founded,
-		ExpireTrash: true, LeftoverAfter: orphanGrace, Reserve: diskReserve,
+		ExpireTrash: true, LeftoverAfter: orphanGrace, Reserve: diskReserve, Lost: n.lost,
 	})
 	if err != nil {
 		return err
@@ -183,6 +184,9 @@ func (n *osdNode) scrub() (osd.Scrubbed, error) {
 	r, err := n.osd().Scrub(n.sim.ctx)
 	if len(r.Replicas) > 0 {
 		n.sim.fail("", "the scrub of %s finds different replicas: %v", n.name, r.Replicas)
+	}
+	if len(r.Inconsistent) > 0 {
+		n.sim.fail("", "the scrub of %s finds inconsistent volumes: %v", n.name, r.Inconsistent)
 	}
 	if r.Healed > 0 && !n.damaged.Load() {
 		n.sim.fail("", "the scrub of %s has repaired %d chunks, but no fault has damaged its disk", n.name, r.Healed)

@@ -28,6 +28,8 @@ const (
 	faultTime = 45 * time.Second // of the phase with faults
 	patience  = 5 * time.Minute  // for each condition that a healed cluster must reach
 	runLimit  = 30 * time.Minute
+
+	adminEvery = 7 // seeds that are a multiple of it have permanent failures
 )
 
 // Options configure Run.
@@ -91,6 +93,17 @@ func (s *simulation) run() {
 	s.phase("start")
 	s.startCluster()
 	s.createAccounts()
+	if s.opt.Seed%adminEvery == 0 {
+		s.runAdmin()
+	} else {
+		s.runFaults()
+	}
+	s.phase("passed")
+	s.exit("")
+}
+
+// runFaults is a run whose faults all heal.
+func (s *simulation) runFaults() {
 	s.startHosts()
 	finishStandby := s.startStandby()
 	s.phase("inject faults")
@@ -102,10 +115,9 @@ func (s *simulation) run() {
 	s.phase("the hosts have stopped")
 	s.checkContents()
 	s.checkReplicas()
+	s.checkLastWrite()
 	s.phase("delete everything")
 	s.checkSpaceReturns()
-	s.phase("passed")
-	s.exit("")
 }
 
 func (s *simulation) phase(name string) { s.trace.add(faultEvent, "== %s", name) }

@@ -48,13 +48,7 @@ func (s *simulation) startStandby() (finish func()) {
 	if s.cfg.StandbyOSDs == 0 {
 		return func() {}
 	}
-	b := &standby{rng: stream(s.opt.Seed, "standby"), simulation: &simulation{
-		opt: s.opt, cfg: s.cfg, ctx: s.ctx, trace: s.trace, net: s.net, model: s.model,
-	}}
-	b.startSite(s.cfg.standbyMap())
-	b.local.Conf, b.peer.Conf = b.enroll(pki.Admin, linkToStandby), s.enroll(pki.Admin, linkToPrimary)
-	b.notePromise()
-	b.startReplicator()
+	b := s.newStandby()
 	ctx, stop := context.WithCancel(s.ctx)
 	go func() {
 		for ; ctx.Err() == nil; time.Sleep(time.Second) {
@@ -82,6 +76,26 @@ func (s *simulation) startStandby() (finish func()) {
 			n.shutDown()
 		}
 	}
+}
+
+func (s *simulation) newStandby() *standby {
+	b := &standby{rng: stream(s.opt.Seed, "standby"), simulation: &simulation{
+		opt: s.opt, cfg: s.cfg, ctx: s.ctx, trace: s.trace, net: s.net, model: s.model,
+	}}
+	b.startSite(s.cfg.standbyMap())
+	b.local.Conf, b.peer.Conf = b.enroll(pki.Admin, linkToStandby), s.enroll(pki.Admin, linkToPrimary)
+	b.notePromise()
+	b.startReplicator()
+	return b
+}
+
+// hasAllBefore fails unless the standby has every change that was committed before a time.
+func (b *standby) hasAllBefore(t time.Time) error {
+	st, err := b.monitor.Status(b.ctx)
+	if err == nil && (st.Site == nil || !st.Site.AsOf.After(t)) {
+		err = fmt.Errorf("the standby is behind: %+v", st.Site)
+	}
+	return err
 }
 
 // churn rewrites a large file, so that the primary frees chunks before they are copied.

@@ -1,0 +1,84 @@
+package sim
+
+import (
+	"bytes"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"time"
+
+	"pillarbox/cachefs"
+	"pillarbox/cachefs/stack"
+	"pillarbox/objstore"
+)
+
+// ledger maps the digests of message bodies to their paths. Unlike the model, it does not
+// depend on inode numbers, which a rescue changes.
+type ledger map[[sha256.Size]byte]string
+
+// store writes a file and makes its name durable.
+func (p *process) store(e entry, body []byte) error {
+	fsync := p.openDir(e.dir)
+	f, err := p.create(entry{dir: e.dir})
+	if err != nil {
+		return err
+	}
+	_, err = f.write(body, 0, cachefs.WriteOptions{})
+	if err = errors.Join(err, f.fsync()); err == nil {
+		err = p.link(f.ino, e)
+	}
+	return errors.Join(err, f.close(), fsync())
+}
+
+// mkdirAll returns a directory below dir, and creates it if necessary.
+func (p *process) mkdirAll(dir objstore.Ino, names ...string) (objstore.Ino, error) {
+	for _, name := range names {
+		a, err := p.lookup(dir, name)
+		if errors.Is(err, objstore.NotFound) {
+			a.Ino, err = p.mkdir(dir, name)
+		}
+		if dir = a.Ino; err != nil {
+			return 0, err
+		}
+	}
+	return dir, nil
+}
+
+// readTree adds the readable files below a directory to a ledger. Its error names the others.
+func (p *process) readTree(dir objstore.Ino, path string, found ledger) error {
+	list, err := p.list(dir)
+	for _, e := range list {
+		if name := path + "/" + e.Name; e.Type == objstore.ModeDir {
+			err = errors.Join(err, p.readTree(e.Ino, name, found))
+		} else if body, unreadable := p.readFile(e.Ino); unreadable != nil {
+			err = errors.Join(err, fmt.Errorf("%s: %w", name, unreadable))
+		} else {
+			found[sha256.Sum256(body)] = name
+		}
+	}
+	return err
+}
+
+// checkLastWrite cuts the power of all OSDs at the moment when a large message is acknowledged.
+// A fault at a random time rarely comes before the next background sync.
+func (s *simulation) checkLastWrite() {
+	r, p := stream(s.opt.Seed, "last write"), s.startLastMount("client.last")
+	e, body := entry{dir: s.model.accounts[0].tmp}, content(r, 4*objstore.ResidentMax)
+	s.await("store a large message", time.Second, func() error {
+		e.name = fmt.Sprint("last", r.Uint64())
+		return p.store(e, body)
+	})
+	in := &injection{simulation: s, name: "power loss after a write", rng: rand.New(r), length: time.Second}
+	in.blackout()
+	s.await("recover", time.Second, s.healthyInUse)
+	s.must("stop "+p.name, p.close())
+
+	p = s.startProcess("client.reader", stack.Options{})
+	a, err := p.lookup(e.dir, e.name)
+	s.must("find the last message", err)
+	if got, err := p.readFile(a.Ino); !bytes.Equal(got, body) {
+		s.fail("", "a power loss has damaged an acknowledged message: %v", err)
+	}
+	s.must("stop "+p.name, p.close())
+}
