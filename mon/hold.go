@@ -21,8 +21,19 @@ func holdIndex(cm *objstore.Map, dir objstore.Ino) int {
 	return slices.IndexFunc(cm.Holds, func(h objstore.Hold) bool { return h.Dir == dir })
 }
 
+// changeHolds refuses on a standby. The replicator would undo the change, or take a locked
+// hold for one that the primary has lost.
+func changeHolds(ctx context.Context, m *Monitor, forced bool, fn func(*objstore.Map) error) (Changed, error) {
+	return m.change(ctx, forced, func(cm *objstore.Map) error {
+		if cm.Site.Role == objstore.SiteStandby {
+			return fmt.Errorf("a standby takes its holds from the primary; change them there: %w", objstore.NotPermitted)
+		}
+		return fn(cm)
+	})
+}
+
 func (m *Monitor) cmdHoldSet(ctx context.Context, req moncmd.Hold) (Changed, error) {
-	return m.change(ctx, req.Force, func(cm *objstore.Map) error {
+	return changeHolds(ctx, m, req.Force, func(cm *objstore.Map) error {
 		old := objstore.Hold{Dir: req.Dir, Since: time.Now().Unix()}
 		if i := holdIndex(cm, req.Dir); i >= 0 {
 			old = cm.Holds[i]
@@ -38,7 +49,7 @@ func (m *Monitor) cmdHoldSet(ctx context.Context, req moncmd.Hold) (Changed, err
 }
 
 func (m *Monitor) cmdHoldLock(ctx context.Context, req moncmd.RuleDir) (Changed, error) {
-	return m.change(ctx, req.Force, func(cm *objstore.Map) error {
+	return changeHolds(ctx, m, req.Force, func(cm *objstore.Map) error {
 		i := holdIndex(cm, req.Dir)
 		if i < 0 {
 			return fmt.Errorf("directory %v has no hold: %w", req.Dir, objstore.NotFound)
@@ -49,7 +60,7 @@ func (m *Monitor) cmdHoldLock(ctx context.Context, req moncmd.RuleDir) (Changed,
 }
 
 func (m *Monitor) cmdHoldRemove(ctx context.Context, req moncmd.RuleDir) (Changed, error) {
-	return m.change(ctx, req.Force, func(cm *objstore.Map) error {
+	return changeHolds(ctx, m, req.Force, func(cm *objstore.Map) error {
 		if i := holdIndex(cm, req.Dir); i >= 0 {
 			if cm.Holds[i].Locked {
 				return lockedHold(cm.Holds[i])

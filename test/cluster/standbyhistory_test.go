@@ -135,6 +135,7 @@ func TestRejoinKeepsHeldMail(t *testing.T) {
 	}
 	a.awaitReplicated()
 	a.healthy(1)
+	a.wantRefusal("takes its holds from the primary", "hold", "set", "--keep", "9y", a.point+"/secret.org")
 }
 
 func TestStandbyIsRepairedFromPrimary(t *testing.T) {
