@@ -7,11 +7,14 @@ import (
 
 	"github.com/hanwen/go-fuse/v2/fuse"
 	"golang.org/x/sys/unix"
+
+	"pillarbox/test/harness"
 )
 
 // TestReplaceDevice covers the recovery on kernels that cannot resend: the requests of the
 // crashed process fail, and the mount lives on.
 func TestReplaceDevice(t *testing.T) {
+	harness.NeedRoot(t)
 	point := t.TempDir()
 	c, err := connect(point, Options{}.withDefaults())
 	if err != nil {

@@ -8,10 +8,12 @@ import (
 	"golang.org/x/sys/unix"
 
 	"pillarbox/objstore"
+	"pillarbox/test/harness"
 )
 
 // TestWatches finds what this process watches, in a file system that takes the mount's place.
 func TestWatches(t *testing.T) {
+	harness.NeedRoot(t)
 	if ns, err := os.Readlink("/proc/self/ns/pid"); err != nil || ns != allPIDs {
 		if !lookForWatches(0).all {
 			t.Errorf("in %s, %v, somebody may watch unseen", ns, err)

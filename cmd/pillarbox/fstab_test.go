@@ -9,6 +9,8 @@ import (
 	"testing"
 
 	"golang.org/x/sys/unix"
+
+	"pillarbox/test/harness"
 )
 
 // mountHelper makes mount(8) find this program until the test ends.
@@ -40,6 +42,7 @@ func mountHelper(t *testing.T) {
 
 // TestFstab mounts, remounts and unmounts as an admin does, by mount(8) and a line in fstab.
 func TestFstab(t *testing.T) {
+	harness.NeedRoot(t)
 	mountHelper(t)
 	data, point := place(t)
 	name := filepath.Join(point, "mail")

@@ -353,6 +353,7 @@ func cutOff(t *testing.T, c *net.TCPConn) {
 // A partition that no packet tells of is found by silence, for raft's stream as
 // for a call that waits for its answer.
 func TestSilentPartition(t *testing.T) {
+	harness.NeedRoot(t)
 	t.Parallel()
 	a, l := newAuthority(t), newListener(t)
 	entered := make(chan struct{}, 10)

@@ -6,10 +6,13 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"pillarbox/test/harness"
 )
 
 // A thread other than the main thread gets the timer slack.
 func TestCalmSysmon(t *testing.T) {
+	harness.NeedRoot(t)
 	CalmSysmon()
 	tasks, err := os.ReadDir("/proc/self/task")
 	if err != nil {
