@@ -12,6 +12,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"pillarbox/mon"
 	"pillarbox/test/harness"
 )
 
@@ -129,9 +130,9 @@ func (u *liveUpgrade) upgradeUnderLoad() {
 		u.stop(d)
 		u.restart(d)
 		harness.Eventually(t, "health warns only of the bodies that are not shipped", func() bool {
-			st := u.status()
+			st := u.fullStatus() // the command exits with 1 once a shipper has counted those bodies
 			return len(st.Checks) == 1 && st.Checks[0].Code == "POOL_NOT_COVERED" &&
-				!slices.ContainsFunc(st.OSDs, func(o osdStatus) bool { return !o.Up || o.Report == nil })
+				!slices.ContainsFunc(st.OSDs, func(o mon.OSDStatus) bool { return !o.Up || o.Report == nil })
 		})
 		p.goesOn(u.cluster, "with the new "+d.name)
 	}
