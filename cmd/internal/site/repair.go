@@ -77,7 +77,7 @@ func (s *stream) readBody(ctx context.Context, id objstore.ChunkID) ([]byte, err
 		return nil, err
 	}
 	defer snap.Close()
-	bodies, err := snap.Snapshot.Bodies(ctx, []objstore.ChunkID{id})
+	bodies, err := snap.Bodies(ctx, []objstore.ChunkID{id})
 	if err == nil && (len(bodies) == 0 || len(bodies[0]) == 0) {
 		err = errFreed
 	}
