@@ -120,6 +120,7 @@ type segment struct {
 	id     uint32
 	stream Stream
 	dense  bool // it consists of zones
+	salt   salt
 	f      disk.File
 	direct disk.File // writes past the page cache; nil where the filesystem cannot
 	path   string
@@ -155,7 +156,8 @@ type Store struct {
 	log      *slog.Logger
 	streams  [streams]stream
 	mode     atomic.Uint32 // a Mode
-	maxSize  int64         // of a segment
+	salted   atomic.Bool
+	maxSize  int64 // of a segment
 
 	segMu  sync.RWMutex
 	segs   map[uint32]*segment
@@ -224,7 +226,8 @@ func (s *Store) openSegment(name string) error {
 	head := make([]byte, align)
 	n, _ := f.ReadAt(head, 0)
 	kind, ok := decodeSegmentHeader(head[:n], id)
-	if !ok {
+	secret, intact := decodeSalt(head)
+	if !ok || !intact {
 		f.Close()
 		if st.Size() > align {
 			return &CorruptError{File: path, Offset: 0, Why: "segment header"}
@@ -235,7 +238,7 @@ func (s *Store) openSegment(name string) error {
 		// A crash while the segment was being made: nothing was ever put in it.
 		return disk.Remove(path)
 	}
-	s.segs[id] = &segment{id: id, stream: kind, dense: head[denseAt] == 1, f: f, path: path, size: st.Size()}
+	s.segs[id] = &segment{id: id, stream: kind, dense: head[denseAt] == 1, salt: secret, f: f, path: path, size: st.Size()}
 	return nil
 }
 
@@ -253,7 +256,7 @@ func (s *Store) newSegment(kind Stream, dense bool) (*segment, error) {
 	id := s.nextID
 	s.nextID++
 	s.segMu.Unlock()
-	path := filepath.Join(s.dir, segmentName(id))
+	path, secret := filepath.Join(s.dir, segmentName(id)), s.newSalt()
 	f, err := disk.OpenFile(path, os.O_RDWR|os.O_CREATE|os.O_EXCL, 0o600)
 	if err != nil {
 		return nil, fmt.Errorf("make chunk segment: %w", noSpace(err))
@@ -262,7 +265,7 @@ func (s *Store) newSegment(kind Stream, dense bool) (*segment, error) {
 		err = s.WriteHook(kind)
 	}
 	if err == nil {
-		_, err = f.WriteAt(encodeSegmentHeader(id, kind, dense), 0)
+		_, err = f.WriteAt(encodeSegmentHeader(id, kind, dense, secret), 0)
 	}
 	if err == nil {
 		err = f.Sync()
@@ -275,7 +278,7 @@ func (s *Store) newSegment(kind Stream, dense bool) (*segment, error) {
 		disk.Remove(path)
 		return nil, fmt.Errorf("make chunk segment %s: %w", path, noSpace(err))
 	}
-	seg := &segment{id: id, stream: kind, dense: dense, f: f, path: path}
+	seg := &segment{id: id, stream: kind, dense: dense, salt: secret, f: f, path: path}
 	if direct, err := disk.OpenFile(path, os.O_WRONLY|unix.O_DIRECT, 0); err == nil {
 		seg.direct = direct
 	}
@@ -333,7 +336,7 @@ func (s *Store) write(kind Stream, id objstore.ChunkID, shape Loc, fill func(*se
 	if rest := ZoneSize - st.off%ZoneSize; dense && size > rest {
 		st.off += rest
 	}
-	if st.active == nil || st.active.dense != dense || st.off+size > s.maxSize {
+	if st.active == nil || st.active.dense != dense || st.active.salt == 0 && s.Salted() || st.off+size > s.maxSize {
 		seg, err := s.newSegment(kind, dense)
 		if err != nil {
 			st.mu.Unlock()
@@ -372,7 +375,7 @@ func (s *Store) writeRecord(seg *segment, at int64, id objstore.ChunkID, data []
 		defer s.bufs.Put(bp)
 		b := appendHeader((*bp)[:0], id, data)
 		b = append(b, data...)
-		_, err := seg.f.WriteAt(b, at)
+		_, err := seg.f.WriteAt(seg.salt.toggle(b, at), at)
 		return err
 	}
 	if len(data) >= directSize {
@@ -383,7 +386,7 @@ func (s *Store) writeRecord(seg *segment, at int64, id objstore.ChunkID, data []
 	if _, err := seg.f.WriteAt(data, at+int64(len(head))); err != nil {
 		return err
 	}
-	_, err := seg.f.WriteAt(head, at)
+	_, err := seg.f.WriteAt(seg.salt.toggle(head, at), at)
 	return err
 }
 
@@ -404,7 +407,7 @@ func (s *Store) writeLarge(seg *segment, at int64, id objstore.ChunkID, data []b
 	if seg.direct != nil {
 		f = seg.direct
 	}
-	_, err = f.WriteAt(rec, at)
+	_, err = f.WriteAt(seg.salt.toggle(rec, at), at)
 	return err
 }
 

@@ -21,6 +21,7 @@ func open(t *testing.T, dir string) *Store {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { s.Close() })
+	s.SetSalted(true)
 	return s
 }
 
@@ -266,7 +267,7 @@ func TestFailedSyncIsFinal(t *testing.T) {
 func FuzzDecodeHeader(f *testing.F) {
 	f.Add(appendHeader(nil, chunk(1), body(1, 100000)))
 	f.Fuzz(func(t *testing.T, b []byte) {
-		if _, length, s, ok := decodeHeader(b); ok && len(s) != 4*blocks(int(length)) {
+		if _, length, s, ok := decodeHeader(b, 0); ok && len(s) != 4*blocks(int(length)) {
 			t.Fatal("checksums do not fit the length")
 		}
 	})

@@ -38,7 +38,7 @@ func dataOffset(length int) int {
 // recordSize is what a chunk takes in a segment.
 func recordSize(length int) int { return (dataOffset(length) + length + align - 1) &^ (align - 1) }
 
-func encodeSegmentHeader(id uint32, kind Stream, dense bool) []byte {
+func encodeSegmentHeader(id uint32, kind Stream, dense bool, v salt) []byte {
 	b := make([]byte, align)
 	copy(b, segmentMagic)
 	binary.LittleEndian.PutUint32(b[8:], id)
@@ -46,7 +46,12 @@ func encodeSegmentHeader(id uint32, kind Stream, dense bool) []byte {
 	if dense {
 		b[denseAt] = 1
 	}
+	b[saltedAt] = byte(min(v, 1))
 	binary.LittleEndian.PutUint32(b[16:], checksum(b[:16]))
+	if v != 0 {
+		binary.LittleEndian.PutUint32(b[saltAt:], uint32(v))
+		binary.LittleEndian.PutUint32(b[saltAt+4:], checksum(b[:saltAt+4]))
+	}
 	return b
 }
 
@@ -85,7 +90,7 @@ func appendHeader(b []byte, id objstore.ChunkID, data []byte) []byte {
 }
 
 // decodeHeader reads a record's header; b may reach beyond it.
-func decodeHeader(b []byte) (id objstore.ChunkID, length uint32, s sums, ok bool) {
+func decodeHeader(b []byte, mask uint32) (id objstore.ChunkID, length uint32, s sums, ok bool) {
 	if len(b) < fixedHeader || binary.LittleEndian.Uint32(b) != recordMagic {
 		return id, 0, nil, false
 	}
@@ -94,7 +99,7 @@ func decodeHeader(b []byte) (id objstore.ChunkID, length uint32, s sums, ok bool
 		return id, 0, nil, false
 	}
 	n := headerSize(int(length))
-	if len(b) < n || binary.LittleEndian.Uint32(b[4:]) != checksum(b[8:n]) {
+	if len(b) < n || binary.LittleEndian.Uint32(b[4:]) != checksum(b[8:n])^mask {
 		return id, 0, nil, false
 	}
 	id = objstore.ChunkID{

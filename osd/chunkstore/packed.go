@@ -93,14 +93,14 @@ type packedHeader struct {
 }
 
 // decodePacked reads a record's header; b may reach beyond it.
-func decodePacked(b []byte) (h packedHeader, ok bool) {
+func decodePacked(b []byte, mask uint32) (h packedHeader, ok bool) {
 	le := binary.LittleEndian
 	if len(b) < packedFixed || string(b[:4]) != packedMagic {
 		return h, false
 	}
 	h.length, h.form = int(le.Uint32(b[8:])&(1<<24-1)), Form(b[11])
 	h.size = packedHeaderSize(h.length)
-	if h.length == 0 || h.length > MaxChunk || h.form == 0 || h.form > forms || len(b) < h.size || le.Uint32(b[4:]) != checksum(b[8:h.size]) {
+	if h.length == 0 || h.length > MaxChunk || h.form == 0 || h.form > forms || len(b) < h.size || le.Uint32(b[4:]) != checksum(b[8:h.size])^mask {
 		return h, false
 	}
 	h.id = objstore.ChunkID{Index: le.Uint32(b[12:]), Ino: objstore.Ino(le.Uint64(b[16:])), Version: le.Uint64(b[24:])}
@@ -167,7 +167,7 @@ func (s *Store) readPacked(seg *segment, loc Loc, id objstore.ChunkID, off int, 
 	if err := s.pread(seg, head, loc.offset()); err != nil {
 		return err
 	}
-	h, ok := decodePacked(head)
+	h, ok := decodePacked(head, seg.salt.mask(loc.offset()))
 	if !ok || h.id != id || h.length != int(loc.Len) || h.size != int(loc.Size) {
 		return &CorruptError{File: seg.path, Offset: loc.offset(), Why: fmt.Sprintf("header of chunk %v", id)}
 	}
@@ -231,15 +231,15 @@ func (s *Store) appendAs(mode Mode, kind Stream, id objstore.ChunkID, c blocklis
 	return s.appendRecord(kind, encoded, direct)
 }
 
-// appendRecord writes an encoded packed record, which is padded if direct is set.
+// appendRecord writes a packed record without a salt, which is padded if direct is set.
 func (s *Store) appendRecord(kind Stream, record []byte, direct bool) (Loc, error) {
-	h, _ := decodePacked(record) // encoded or checked by the caller
+	h, _ := decodePacked(record, 0) // encoded or checked by the caller
 	seg, at, err := s.write(kind, h.id, h.locAt(0, 0), func(seg *segment, at int64) error {
 		f := seg.f
 		if direct && seg.direct != nil {
 			f = seg.direct
 		}
-		_, err := f.WriteAt(record, at)
+		_, err := f.WriteAt(seg.salt.toggle(record, at), at)
 		return err
 	})
 	if err != nil {

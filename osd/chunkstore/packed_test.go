@@ -178,7 +178,7 @@ func TestTrimZonesKeepsOnlyUsedPages(t *testing.T) {
 func FuzzDecodePacked(f *testing.F) {
 	f.Add(appendPacked(nil, chunk(1), InZone|Tried, compress.Zstd, blocklist.Chunk{Data: mixed(1, 300)}))
 	f.Fuzz(func(t *testing.T, b []byte) {
-		h, ok := decodePacked(b)
+		h, ok := decodePacked(b, 0)
 		if ok && (h.length > MaxChunk || h.size > packedHeaderSize(h.length)+h.length) {
 			t.Fatalf("accepted %+v", h)
 		}

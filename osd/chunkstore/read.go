@@ -50,7 +50,7 @@ func (s *Store) Read(loc Loc, id objstore.ChunkID, off uint32, p []byte) error {
 	if err := s.pread(seg, buf[:n], loc.offset()); err != nil {
 		return err
 	}
-	got, length, stored, ok := decodeHeader(buf[:hs])
+	got, length, stored, ok := decodeHeader(buf[:hs], seg.salt.mask(loc.offset()))
 	if !ok || got != id || length != loc.Len {
 		return &CorruptError{File: seg.path, Offset: loc.offset(), Why: fmt.Sprintf("header of chunk %v", id)}
 	}
@@ -207,9 +207,9 @@ func (s *Store) scanSegment(seg *segment, at int64, fn func(objstore.ChunkID, Lo
 		if err != nil && !errors.Is(err, io.EOF) {
 			return fmt.Errorf("scan %s at %d: %w", seg.path, at, err)
 		}
-		id, length, _, ok := decodeHeader(head[:n])
+		id, length, _, ok := decodeHeader(head[:n], seg.salt.mask(at))
 		loc := Loc{Seg: seg.id, Off: uint32(at / align), Len: length}
-		if h, packed := decodePacked(head[:n]); packed && h.form&InZone == 0 {
+		if h, packed := decodePacked(head[:n], seg.salt.mask(at)); packed && h.form&InZone == 0 {
 			id, loc, ok = h.id, h.locAt(seg.id, at), true
 		}
 		if ok {

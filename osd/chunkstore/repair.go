@@ -17,7 +17,7 @@ func (s *Store) RepairHeaders(ctx context.Context) error {
 		if ctx.Err() != nil {
 			return context.Cause(ctx)
 		}
-		repaired, err := disk.RepairHeader(seg.path, encodeSegmentHeader(seg.id, seg.stream, seg.dense))
+		repaired, err := disk.RepairHeader(seg.path, encodeSegmentHeader(seg.id, seg.stream, seg.dense, seg.salt))
 		if _, removed := s.segment(seg.id); err != nil && removed == nil {
 			return err
 		}

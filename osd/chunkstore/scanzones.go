@@ -23,7 +23,7 @@ func (s *Store) ScanZones(fn func(objstore.ChunkID, Loc) error) error {
 					break
 				}
 				at += skip
-				h, ok := decodePacked(data[at:])
+				h, ok := decodePacked(data[at:], seg.salt.mask(start+int64(at)))
 				if !ok || at+h.size > len(data) || !h.intact(data[at:][:h.size], scratch) {
 					at++
 					continue

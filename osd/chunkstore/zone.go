@@ -77,7 +77,7 @@ func (s *Store) CopyZone(z Zone, wanted func(objstore.ChunkID, Loc) (bool, error
 			return copies, damaged, nil
 		}
 		at += skip
-		h, ok := decodePacked(data[at:])
+		h, ok := decodePacked(data[at:], seg.salt.mask(start+int64(at)))
 		if ok = ok && at+h.size <= len(data); ok {
 			if ok, err = wanted(h.id, h.locAt(z.Seg, start+int64(at))); err != nil {
 				return nil, nil, err
@@ -87,7 +87,7 @@ func (s *Store) CopyZone(z Zone, wanted func(objstore.ChunkID, Loc) (bool, error
 			at++
 			continue
 		}
-		record := data[at:][:h.size]
+		record := seg.salt.toggle(data[at:][:h.size], start+int64(at))
 		if at += h.size; !h.intact(record, scratch) {
 			damaged = append(damaged, h.id)
 			continue
