@@ -74,6 +74,7 @@ type Report struct {
 
 	FilesChecked map[uint32]uint64  `json:"files_checked,omitempty"` // by group, the epoch at which the last scrub checked its files
 	Inconsistent []string           `json:"inconsistent,omitempty"`  // volumes in which that scrub found errors
+	Bookmark     uint64             `json:"bookmark,omitempty"`      // grows while the OSD writes
 	LogEnds      map[uint32]uint64  `json:"log_ends,omitempty"`      // while a server is fenced; see osd.Stats
 	BadChunks    []objstore.ChunkID `json:"bad_chunks,omitempty"`    // at most MaxDamaged of Bad
 }
@@ -141,7 +142,7 @@ func (m *Monitor) Join(ctx context.Context, r JoinRequest) (*Joined, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := admit(cm, r.MapFormat); err != nil {
+	if err := admit(cm, t.Role, r.MapFormat); err != nil {
 		return nil, err
 	}
 	j := &Joined{Identity: pki.Identity{Role: t.Role, Name: t.Name}, OSD: -1}
@@ -214,7 +215,7 @@ func (m *Monitor) BootWithFormat(ctx context.Context, b objstore.OSDInfo, format
 		return nil, err
 	}
 	return m.Update(ctx, func(cm *objstore.Map) error {
-		if err := admit(cm, format); err != nil {
+		if err := admit(cm, pki.OSD, format); err != nil {
 			return err
 		}
 		o := cm.OSD(b.ID)
@@ -231,6 +232,9 @@ func (m *Monitor) BootWithFormat(ctx context.Context, b objstore.OSDInfo, format
 			if _, ok := there[b.ID]; ok {
 				return fmt.Errorf("osd.%d is still running at %s; stop it first: %w", b.ID, o.Addr, objstore.Unavailable)
 			}
+		}
+		if err := checkBookmark(ctx, m, o, b); err != nil {
+			return err
 		}
 		if cm.Founder == "" {
 			cm.Founder = b.UUID
@@ -259,6 +263,9 @@ type Beats struct {
 	key   string
 	lease clientv3.LeaseID
 	last  string
+
+	osd      int
+	bookmark uint64 // as saved
 }
 
 // BeginBeats notes that an OSD is there.
@@ -267,7 +274,7 @@ func (m *Monitor) BeginBeats(ctx context.Context, id int) (*Beats, error) {
 	if err != nil {
 		return nil, fmt.Errorf("heartbeat of osd.%d: %w", id, m.cause(err))
 	}
-	return &Beats{m: m, key: prefixBeat + strconv.Itoa(id), lease: lease.ID}, nil
+	return &Beats{m: m, key: prefixBeat + strconv.Itoa(id), lease: lease.ID, osd: id}, nil
 }
 
 // Beat passes on a sign of life.
@@ -275,6 +282,7 @@ func (b *Beats) Beat(ctx context.Context, r Report) error {
 	if _, err := b.m.client.KeepAliveOnce(ctx, b.lease); err != nil {
 		return fmt.Errorf("%s: %w", b.key, b.m.cause(err))
 	}
+	defer b.saveBookmark(ctx, r)
 	v, err := json.Marshal(r)
 	if err != nil || string(v) == b.last {
 		return err

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"pillarbox/internal/discard"
 	"pillarbox/internal/mon/moncmd"
 	"pillarbox/internal/plural"
 	"pillarbox/objstore"
@@ -207,15 +208,12 @@ func (m *Monitor) cmdRemove(ctx context.Context, req moncmd.OneOSD) (Changed, er
 			return false, nil
 		case o.Up:
 			return false, fmt.Errorf("osd.%d is up; stop it first: %w", id, objstore.NotPermitted)
-		case o.In && !req.Force:
-			return false, fmt.Errorf("osd.%d is in: run 'pillarbox osd out' and wait for recovery, or use --force: %w", id, objstore.NotPermitted)
-		case !req.Force:
-			if err := recovered(cm, reports); err != nil {
-				return false, fmt.Errorf("osd.%d may have the last copy of some data and cannot rejoin after removal: %w; wait until 'pillarbox health' shows recovery is complete, or use --force", id, err)
-			}
-			if err := checkDispensable(ctx, m, cm, reports, id); err != nil {
-				return false, err
-			}
+		}
+		if err := cmp.Or(
+			discard.RemoveOSD.CheckReadable(checkFenced(cm, reports), cm.Holds, req.Force),
+			discard.RemoveOSD.Check(checkDispensable(ctx, m, cm, reports, id), req.Force),
+		); err != nil {
+			return false, err
 		}
 		cm.OSDs = slices.DeleteFunc(cm.OSDs, func(o objstore.OSDInfo) bool { return o.ID == id })
 		return true, nil

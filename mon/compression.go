@@ -7,13 +7,14 @@ import (
 	"pillarbox/objstore"
 )
 
-// startCompression gives a new store's map its compression mode. A cluster starts without
-// the base64 codec, because hosts with an older release may join it.
+// startCompression gives a new store's map its compression mode and the newest formats. A
+// cluster starts without the base64 codec, because mail hosts with an older release may join it.
 func startCompression(cm *objstore.Map, opt Options) {
 	if !opt.Compress {
 		return
 	}
 	cm.Compression.Mode = objstore.CompressionOn
+	cm.Enable(objstore.FeatureHistory)
 	if cm.Format = cm.NeededFormat(); !opt.Cluster {
 		cm.Enable(objstore.FeatureBase64)
 	}

@@ -10,6 +10,7 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"pillarbox/internal/discard"
 	"pillarbox/internal/mon/moncmd"
 	"pillarbox/internal/plural"
 	"pillarbox/objstore"
@@ -118,6 +119,13 @@ func fencedAhead(cm *objstore.Map, reports map[int]Report) (list []string) {
 	return list
 }
 
+func checkFenced(cm *objstore.Map, reports map[int]Report) error {
+	if ahead := fencedAhead(cm, reports); len(ahead) > 0 {
+		return fmt.Errorf("%s; stop that server's daemons, run 'pillarbox rescue' with its OSD directories, and replace it as a lost one: %w", strings.Join(ahead, "; "), objstore.NotPermitted)
+	}
+	return nil
+}
+
 // cmdFailback lifts the fence. The OSDs then announce themselves and catch up.
 func (m *Monitor) cmdFailback(ctx context.Context, _ moncmd.None) (Changed, error) {
 	reports, err := m.awaitFencedOSDs(ctx)
@@ -135,15 +143,15 @@ func (m *Monitor) cmdFailback(ctx context.Context, _ moncmd.None) (Changed, erro
 		if len(fenced) > 0 && leaderless(cm, reports) > 0 {
 			return fmt.Errorf("the failover is not complete; start all OSDs of the remaining server first: %w", objstore.NotPermitted)
 		}
-		if ahead := fencedAhead(cm, reports); len(ahead) > 0 {
-			return fmt.Errorf("%s; a failback would overwrite them; keep that server's directories, and replace it as a lost one: %w", strings.Join(ahead, "; "), objstore.NotPermitted)
+		if err := discard.Failback.Check(checkFenced(cm, reports), false); err != nil {
+			return err
 		}
 		for _, id := range fenced {
 			o := cm.OSD(id)
 			// An OSD of a server that has also failed over talks only to its own monitor.
 			if unheard(o, reports) {
 				return fmt.Errorf("osd.%d on %s has not contacted this monitor: start it, or remove it with 'pillarbox osd rm --force' if its disk is lost; "+
-					"if %[2]s has failed over too, copy its newer mail from its mount instead: %w", id, o.Host, objstore.NotPermitted)
+					"if %[2]s has failed over too, get its newer mail with 'pillarbox rescue' instead: %w", id, o.Host, objstore.NotPermitted)
 			}
 			o.HeldDown = ""
 		}

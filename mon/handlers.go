@@ -67,6 +67,8 @@ var handlers = []handler{
 	handle(moncmd.BalancerOff, switchBalancer(false)),
 	handle(moncmd.CompressionOn, setCompression(objstore.CompressionOn)),
 	handle(moncmd.CompressionOff, setCompression(objstore.CompressionOff)),
+	handle(moncmd.UpgradeStatus, (*Monitor).cmdUpgradeStatus),
+	handle(moncmd.UpgradeEnable, (*Monitor).cmdUpgradeEnable),
 	handle(moncmd.CompressionBase64, (*Monitor).enableBase64),
 	handle(moncmd.QuotaEnable, (*Monitor).cmdEnableQuotas),
 
@@ -113,6 +115,7 @@ var handlers = []handler{
 	handle(moncmd.BackupForked, reportForkedBackup), // before BackupReport
 	handle(moncmd.BackupReport, (*Monitor).cmdBackupReport),
 	handle(moncmd.UncoveredReport, (*Monitor).cmdCoverageReport), // before ShipReport
+	handle(moncmd.ShipForked, (*Monitor).cmdShipForked),
 	handle(moncmd.ShipReport, (*Monitor).cmdShipReport),
 
 	handle(moncmd.SiteGet, getSite),

@@ -87,14 +87,17 @@ func checkDispensable(ctx context.Context, m *Monitor, cm *objstore.Map, reports
 	if err != nil {
 		return err
 	}
-	if ahead := fencedAhead(cm, reports); len(ahead) > 0 {
-		return fmt.Errorf("%s; rescue that mail, or use --force to give it up: %w", ahead[0], objstore.NotPermitted)
+	if cm.OSD(osd).In {
+		return fmt.Errorf("osd.%d is in: run 'pillarbox osd out' and wait for recovery: %w", osd, objstore.NotPermitted)
+	}
+	if err := recovered(cm, reports); err != nil {
+		return fmt.Errorf("osd.%d may have the last copy of some data and cannot rejoin after removal: %w; wait until 'pillarbox health' shows recovery is complete", osd, err)
 	}
 	if slices.ContainsFunc(slices.Collect(maps.Values(reports)), func(r Report) bool { return r.Bad > r.LostChunks() }) {
-		return fmt.Errorf("osd.%d may have the only good copy of the chunks that 'pillarbox health detail' reports; start it, or use --force to give them up: %w", osd, objstore.NotPermitted)
+		return fmt.Errorf("osd.%d may have the only good copy of the chunks that 'pillarbox health detail' reports; start it: %w", osd, objstore.NotPermitted)
 	}
 	if list.Pending(cm, evidence(cm, reports)).Needs(cm, osd) {
-		return fmt.Errorf("osd.%d may have the only copy of mail that other OSDs missed; start it, run 'pillarbox scrub' to show that nothing is missing, or use --force to give that mail up: %w", osd, objstore.NotPermitted)
+		return fmt.Errorf("osd.%d may have the only copy of mail that other OSDs missed; start it, or run 'pillarbox scrub' to show that nothing is missing: %w", osd, objstore.NotPermitted)
 	}
 	return nil
 }

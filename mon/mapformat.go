@@ -2,6 +2,7 @@ package mon
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"net/url"
@@ -11,6 +12,7 @@ import (
 	"sync"
 
 	"pillarbox/internal/mon/moncmd"
+	"pillarbox/mon/pki"
 	"pillarbox/objstore"
 )
 
@@ -116,26 +118,53 @@ func osdsWithout(cm *objstore.Map, reports map[int]Report, format int) (names []
 // orForce is advice that only applies to commands with that flag.
 const orForce = ", or use --force"
 
-// checkFormat refuses to raise the map to cm.Format while a daemon may be unable
-// to read it. Unless forced, connected clients must read it too.
-func (m *Monitor) checkFormat(ctx context.Context, cm *objstore.Map, forced bool) error {
-	daemons, err := m.monsWithout(ctx, featureMapFormat(cm.Format))
+// daemonsWithout returns the monitors and OSDs that are not known to support a format.
+func daemonsWithout(ctx context.Context, m *Monitor, cm *objstore.Map, format int) ([]string, error) {
+	daemons, err := m.monsWithout(ctx, featureMapFormat(format))
 	if err != nil {
-		return err
+		return nil, err
 	}
 	for i := range daemons {
 		daemons[i] += " (down or older release)"
 	}
 	reports, err := m.reports(ctx)
-	if err != nil {
+	return append(daemons, osdsWithout(cm, reports, format)...), err
+}
+
+func checkDaemons(ctx context.Context, m *Monitor, cm *objstore.Map, format int) error {
+	daemons, err := daemonsWithout(ctx, m, cm, format)
+	if err != nil || len(daemons) == 0 {
 		return err
 	}
-	if daemons = append(daemons, osdsWithout(cm, reports, cm.Format)...); len(daemons) > 0 {
-		return fmt.Errorf("this change needs cluster map format %d, which these daemons are not known to support: %s; upgrade, start or remove them: %w",
-			cm.Format, strings.Join(daemons, ", "), objstore.NotPermitted)
+	return fmt.Errorf("this change needs cluster map format %d, which these daemons are not known to support: %s; upgrade, start or remove them: %w",
+		format, strings.Join(daemons, ", "), objstore.NotPermitted)
+}
+
+// cmdUpgradeStatus says what keeps the store from this release's formats.
+func (m *Monitor) cmdUpgradeStatus(ctx context.Context, _ moncmd.None) (st moncmd.Upgrade, _ error) {
+	cm, err := m.Map(ctx)
+	if err != nil {
+		return st, err
 	}
-	if forced {
-		return nil
+	st = moncmd.Upgrade{Enabled: cm.Allows(objstore.FeatureHistory), Daemons: []string{}, Clients: []string{}}
+	daemons, daemonErr := daemonsWithout(ctx, m, cm, objstore.MapFormat)
+	clients, err := m.clientsWithout(ctx, objstore.MapFormat)
+	st.Daemons, st.Clients = append(st.Daemons, daemons...), append(st.Clients, clients...)
+	return st, errors.Join(daemonErr, err)
+}
+
+func (m *Monitor) cmdUpgradeEnable(ctx context.Context, _ moncmd.None) (Changed, error) {
+	return m.change(ctx, false, func(cm *objstore.Map) error {
+		cm.Enable(objstore.FeatureHistory)
+		return checkDaemons(ctx, m, cm, cm.DaemonFormat)
+	})
+}
+
+// checkFormat refuses to raise the map to cm.Format while a daemon may be unable
+// to read it. Unless forced, connected clients must read it too.
+func (m *Monitor) checkFormat(ctx context.Context, cm *objstore.Map, forced bool) error {
+	if err := checkDaemons(ctx, m, cm, cm.Format); err != nil || forced {
+		return err
 	}
 	clients, err := m.clientsWithout(ctx, cm.Format)
 	if err != nil || len(clients) == 0 {
@@ -168,9 +197,13 @@ func (m *Monitor) checkFeature(ctx context.Context, c moncmd.Spec, forced bool) 
 }
 
 // admit refuses a program that reads up to the given format if the map is newer.
-func admit(cm *objstore.Map, format int) error {
-	if format = max(format, baseFormat); cm.Format > format {
-		return fmt.Errorf("the cluster map has format %d, but this program reads up to %d; upgrade it: %w", cm.Format, format, objstore.Unsupported)
+func admit(cm *objstore.Map, role pki.Role, format int) error {
+	needed := cm.Format
+	if role == pki.OSD || role == pki.Mon {
+		needed = max(needed, cm.DaemonFormat)
+	}
+	if format = max(format, baseFormat); needed > format {
+		return fmt.Errorf("the cluster map has format %d, but this program reads up to %d; upgrade it: %w", needed, format, objstore.Unsupported)
 	}
 	return nil
 }

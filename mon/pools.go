@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 
+	"pillarbox/internal/discard"
 	"pillarbox/internal/mon/moncmd"
 	"pillarbox/internal/plural"
 	"pillarbox/objstore"
@@ -147,10 +148,8 @@ func (m *Monitor) cmdPoolRemove(ctx context.Context, req moncmd.Target) (Changed
 		if err := checkNoTierRule(cm, p); err != nil {
 			return err
 		}
-		if !req.Force {
-			if err := unused(cm, p, reports); err != nil {
-				return fmt.Errorf("cannot remove pool %q: %w; --force removes it and all its data", p.Name, err)
-			}
+		if err := discard.RemovePool.CheckReadable(unused(cm, p, reports), cm.Holds, req.Force); err != nil {
+			return fmt.Errorf("cannot remove pool %q with all its data: %w", p.Name, err)
 		}
 		id := p.ID
 		cm.Rules = slices.DeleteFunc(cm.Rules, func(r objstore.PoolRule) bool { return r.Pool == id })

@@ -28,7 +28,7 @@ const (
 
 // record is a JSON value that the monitors store under a common key prefix.
 type record interface {
-	token | Credential | ClientInfo | AuditEntry | BackupPolicy | BackupRun | ShippingStatus | coverageRecord | SiteStatus | holders.List
+	token | Credential | ClientInfo | AuditEntry | BackupPolicy | BackupRun | ShippingStatus | coverageRecord | SiteStatus | holders.List | osdBookmark
 }
 
 // keyed is a record with its key.

@@ -24,6 +24,7 @@ const shipperGrace = 30 * time.Second
 type ShippingStatus struct {
 	AsOf       time.Time `json:"as_of,omitzero"`        // everything committed by then is shipped
 	LagSeconds *int64    `json:"lag_seconds,omitempty"` // the age of AsOf; nil if it is unknown
+	Forked     bool      `json:"forked,omitempty"`      // the cluster has lost shipped changes, and shipping has stopped
 }
 
 // ReportShipped records that everything that was committed lag ago is shipped.
@@ -32,11 +33,19 @@ func (c S3Client) ReportShipped(ctx context.Context, lag time.Duration) error {
 }
 
 func (m *Monitor) cmdShipReport(ctx context.Context, req moncmd.Lag) (moncmd.None, error) {
-	put, err := putRecord(keyShipped, ShippingStatus{AsOf: m.timeAgo(req.Lag)})
+	return moncmd.None{}, storeShipping(ctx, m, ShippingStatus{AsOf: m.timeAgo(req.Lag)})
+}
+
+func (m *Monitor) cmdShipForked(ctx context.Context, _ moncmd.None) (moncmd.None, error) {
+	return moncmd.None{}, storeShipping(ctx, m, ShippingStatus{Forked: true})
+}
+
+func storeShipping(ctx context.Context, m *Monitor, s ShippingStatus) error {
+	put, err := putRecord(keyShipped, s)
 	if err != nil {
-		return moncmd.None{}, err
+		return err
 	}
-	return moncmd.None{}, m.write(ctx, put)
+	return m.write(ctx, put)
 }
 
 // noteShipping adds the shipping lag to the status of a cluster that is shipped.
@@ -51,6 +60,12 @@ func (m *Monitor) noteShipping(ctx context.Context, st *Status) error {
 	if s == nil { // shippers of older releases do not report
 		st.Shipping = &ShippingStatus{}
 		return err
+	}
+	if s.Forked {
+		st.Shipping = s
+		st.Add(HealthCheck{string(objstore.PoolBehind), HealthErr, "log shipping has stopped, because the cluster has lost shipped changes",
+			[]string{"get that mail with 'pillarbox restore' and 'pillarbox rescue', and ship to a new pool from an empty directory"}})
+		return nil
 	}
 	st.Shipping, s.LagSeconds = s, m.shippingLag.seconds(s.AsOf, m.now())
 	if s.LagSeconds == nil {

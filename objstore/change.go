@@ -275,6 +275,8 @@ type Request struct {
 	Made int64
 	// Borrow: the session would go on by itself from now on (Result.Next).
 	Borrow bool
+	// MailHost is set by the server for a Relocation without an admin's credentials.
+	MailHost bool
 }
 
 // Made is a change that a client has made by itself, in a volume that is lent to it.

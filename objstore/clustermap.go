@@ -25,7 +25,8 @@ const (
 	DenseFormat    = 9  // OSDs store small bodies densely; there may be compression and tier rules
 	WitnessFormat  = 10 // the two-server layout; base64 frames
 	SiteFormat     = 11 // a standby, or a restore into a cluster
-	MapFormat      = SiteFormat
+	HistoryFormat  = 12 // only for Map.DaemonFormat; see FeatureHistory
+	MapFormat      = HistoryFormat
 )
 
 // PoolKind says what a pool holds.
@@ -62,6 +63,8 @@ type OSDInfo struct {
 	// the directory, or one from a backup, lacks what the OSD has acknowledged since.
 	Starts uint64 `json:"starts,omitempty"`
 	Run    string `json:"run,omitempty"`
+	// Bookmark is only part of a start's announcement, and reveals a disk snapshot. 0 skips that check.
+	Bookmark uint64 `json:"-"`
 
 	Class DeviceClass `json:"class,omitempty"`
 	UpAt  int64       `json:"up_at,omitempty"` // when it was last marked up, in seconds since 1970; 0: unknown
@@ -165,6 +168,9 @@ type Map struct {
 	Revoked     Revocations `json:"revoked,omitempty"`
 	Site        Site        `json:"site,omitzero"`
 
+	// DaemonFormat is the format that monitors and OSDs must support. Clients need only Format.
+	DaemonFormat int `json:"daemon_format,omitempty"`
+
 	placed atomic.Pointer[placement]
 }
 
@@ -173,7 +179,7 @@ func (m *Map) Clone() *Map {
 	c := &Map{FSID: m.FSID, Epoch: m.Epoch, Format: m.Format, VolumeDepth: m.VolumeDepth, Founder: m.Founder, Site: m.Site}
 	c.Mons, c.OSDs, c.Pools, c.Flags = slices.Clone(m.Mons), slices.Clone(m.OSDs), slices.Clone(m.Pools), slices.Clone(m.Flags)
 	c.Rules, c.Ratios, c.Balancer = slices.Clone(m.Rules), m.Ratios, m.Balancer
-	c.Holds = slices.Clone(m.Holds)
+	c.Holds, c.DaemonFormat = slices.Clone(m.Holds), m.DaemonFormat
 	c.Trash, c.Compression = slices.Clone(m.Trash), m.Compression
 	c.Tier, c.Revoked = slices.Clone(m.Tier), maps.Clone(m.Revoked)
 	for i := range c.Pools {

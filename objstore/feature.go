@@ -25,6 +25,9 @@ const (
 	FeatureSites      // a standby, or a restore into a cluster
 	FeatureBase64     // compressed blocks may be base64 frames
 	FeatureHolds
+	// FeatureHistory salts segment records and the IDs of small bodies, and logs commit
+	// indexes and the bookmarks of log shippers. It does not concern older clients.
+	FeatureHistory
 )
 
 // features maps each feature to its map format. A feature without usedBy leaves no
@@ -52,6 +55,7 @@ var features = [...]struct {
 	FeatureSites:         {SiteFormat, func(m *Map) bool { return m.Site != Site{} }},
 	FeatureBase64:        {format: WitnessFormat},
 	FeatureHolds:         {SiteFormat, func(m *Map) bool { return len(m.Holds) > 0 }},
+	FeatureHistory:       {format: HistoryFormat},
 }
 
 func somePool(match func(Pool) bool) func(*Map) bool {
@@ -74,11 +78,18 @@ func (f Feature) Format() int { return features[f].format }
 // In reports whether a map format has the feature.
 func (f Feature) In(format int) bool { return format >= f.Format() }
 
-// Allows reports whether every program that reads the map understands the feature.
-func (m *Map) Allows(f Feature) bool { return f.In(m.Format) }
+// Allows reports whether every program that the feature concerns understands it.
+func (m *Map) Allows(f Feature) bool { return f.In(*m.formatFor(f)) }
 
 // Enable raises the map's format to that of the feature, if it is lower.
-func (m *Map) Enable(f Feature) { m.Format = max(m.Format, f.Format()) }
+func (m *Map) Enable(f Feature) { *m.formatFor(f) = max(*m.formatFor(f), f.Format()) }
+
+func (m *Map) formatFor(f Feature) *int {
+	if f == FeatureHistory {
+		return &m.DaemonFormat
+	}
+	return &m.Format
+}
 
 // NeededFormat returns the oldest format that has every feature which the map uses.
 func (m *Map) NeededFormat() int {

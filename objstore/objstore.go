@@ -83,6 +83,10 @@ type ChunkID struct {
 // replicas instead of in a data pool.
 const ResidentVersion uint64 = 1 << 63
 
+// BodySalt covers the bits of an unencrypted resident chunk's version that the writer chooses,
+// in the Chunk of its extent. The volume's counter is below them. It needs FeatureHistory.
+const BodySalt uint64 = 1<<60 - 1<<38
+
 // A pooled chunk's version, from the top: resident (1 bit), sealed (1), upper
 // bits of the pool (2), session (24), lower bits of the pool (4), count (32). The
 // pool is its id less one, so that the chunks of a store's first data pool look

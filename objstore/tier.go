@@ -78,6 +78,7 @@ type ColdQuery struct {
 	From     VolumeID // the Next of the previous page, or 0
 	HasKeys  bool     // the worker can read encrypted volumes
 	External []int    // the external pools that the worker can reach
+	SkipHeld bool     // the worker may not move mail under a hold; the server sets this
 }
 
 // ColdPage lists files of one volume. The leader reserves the volume for the worker for a while.

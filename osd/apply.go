@@ -22,7 +22,7 @@ func (o *OSD) Apply(ctx context.Context, pg uint32, r objstore.Request, c objsto
 	if err != nil {
 		return objstore.Result{}, err
 	}
-	if err := g.CheckHolds(c.Volume()); err != nil {
+	if err := cmp.Or(g.CheckHolds(c.Volume()), o.checkMover(pg, r, c)); err != nil {
 		return objstore.Result{}, err
 	}
 	var noRoom error // must not fail the retry of a change that was made

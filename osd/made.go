@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 
 	"pillarbox/internal/rare"
 	"pillarbox/objstore"
@@ -26,6 +27,9 @@ func (o *OSD) ApplyMade(ctx context.Context, pg uint32, r objstore.Request, list
 	lease, ok := objstore.LeaseOf(ctx)
 	if !ok || lease.Session != r.Session {
 		return fmt.Errorf("changes of a session under no lease of its own: %w", objstore.Invalid)
+	}
+	if slices.ContainsFunc(list, func(m objstore.Made) bool { _, moves := m.Change.(objstore.Relocation); return moves }) {
+		return fmt.Errorf("a delegation does not cover relocations: %w", objstore.Invalid) // see checkMover
 	}
 	if r.Made != 0 {
 		rare.Hit(rare.ReplayAfterFailover)

@@ -53,6 +53,9 @@ type Options struct {
 	ReadOnly bool // for checking: nothing is changed, nothing can be
 	Log      *slog.Logger
 
+	// WholeLog, with ReadOnly, also shows the changes that are not known to be committed.
+	WholeLog bool
+
 	// Peers reaches the other OSDs; nil when there are none, ever.
 	Peers Peers
 
@@ -222,7 +225,7 @@ func (o *OSD) load(ctx context.Context) (removing []engine.Span, err error) {
 	}
 	o.opt.Map, o.opt.ID = o.Map(), o.eng.ID() // they may come from the directory
 	if o.opt.ReadOnly {
-		err = o.replicas.ReplayReadOnly()
+		err = o.replicas.ReplayReadOnly(o.opt.WholeLog)
 	} else {
 		err = o.topology.resume()
 	}

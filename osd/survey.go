@@ -69,3 +69,14 @@ func (s *Survey) noteChunk(id objstore.ChunkID) {
 		s.Session = max(s.Session, id.Session())
 	}
 }
+
+// ReplicaOf returns the group whose local replica holds a volume, and the last log index in its state.
+// The index is 0 if there is no such replica.
+func (o *OSD) ReplicaOf(vol objstore.VolumeID) (pg uint32, index uint64) {
+	for _, g := range o.replicas.Hosted() {
+		if st := g.Status(); st.Executed > index && g.CheckHolds(vol) == nil {
+			pg, index = g.ID(), st.Executed
+		}
+	}
+	return pg, index
+}

@@ -1,7 +1,9 @@
 package osd
 
 import (
+	"cmp"
 	"context"
+	"fmt"
 
 	"pillarbox/objstore"
 	"pillarbox/objstore/volume"
@@ -38,7 +40,7 @@ func (o *OSD) Relocate(ctx context.Context, pg uint32, r objstore.Request, c obj
 	if err != nil {
 		return objstore.Result{}, err
 	}
-	if err := g.CheckHolds(c.Volume()); err != nil {
+	if err := cmp.Or(g.CheckHolds(c.Volume()), o.checkMover(pg, r, c)); err != nil {
 		return objstore.Result{}, err
 	}
 	if err := g.Clients().AdmitRelocation(ctx, c.Volume()); err != nil {
@@ -61,6 +63,20 @@ func (o *OSD) Relocate(ctx context.Context, pg uint32, r objstore.Request, c obj
 	// a delegation holder may have newer ones.
 	_, err = g.Clients().Invalidate(ctx, 0, objstore.Push{Volume: c.Volume(), Events: c.Relocated()})
 	return res, err
+}
+
+// checkMover keeps mail hosts from moving held mail. An OSD has no keys, and so cannot verify the copy.
+func (o *OSD) checkMover(pg uint32, r objstore.Request, c objstore.Change) error {
+	if !r.MailHost || len(o.Map().Holds) == 0 {
+		return nil
+	}
+	return o.View(pg, func(v volume.View) error {
+		held, err := events{o: o}.TrashPolicy().Held(v, c.Volume())
+		if held {
+			return fmt.Errorf("the account is under a hold, and only an admin's credentials can move its mail: %w", objstore.NotPermitted)
+		}
+		return err
+	})
 }
 
 // tierStore implements tier.Store.

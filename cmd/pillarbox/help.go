@@ -23,9 +23,9 @@ func categories() []category {
 	return []category{
 		{"Mounts and mail", []string{"up", "mount", "umount", "reload", "import", "trash", "hold", "tier", "compression", "quota", "s3", "image"}},
 		{"Monitoring", []string{"status", "health", "dashboard", "df", "usage", "stats", "where", "pg"}},
-		{"Cluster administration", []string{"init", "mon", "osd", "pool", "balancer", "set", "unset", "failover", "failback"}},
+		{"Cluster administration", []string{"init", "mon", "osd", "pool", "balancer", "set", "unset", "failover", "failback", "upgrade"}},
 		{"Access control", []string{"token", "join", "auth", "client", "audit"}},
-		{"Integrity and disaster recovery", []string{"fsck", "scrub", "verify", "backup", "ship", "rebuild"}},
+		{"Integrity and disaster recovery", []string{"fsck", "scrub", "verify", "backup", "ship", "rebuild", "rescue"}},
 		{"A second site", []string{"replicate", "demote", "promote", "rejoin", "detach"}},
 		{"Encryption", []string{"key", "destroy-keys"}},
 		{"Cache and performance", []string{"cache", "warmup", "profile", "bench"}},

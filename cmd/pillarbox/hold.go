@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"strconv"
@@ -13,6 +14,7 @@ import (
 
 	"pillarbox/cmd/internal/admin"
 	"pillarbox/cmd/internal/units"
+	"pillarbox/internal/discard"
 	"pillarbox/internal/fusefs/trash"
 	"pillarbox/objstore"
 )
@@ -109,8 +111,8 @@ func showHolds(c *cli.Context, list func(context.Context) ([]admin.Hold, error))
 }
 
 func removeHold(c *cli.Context, s *admin.Store) error {
-	if !c.Bool("yes") {
-		return usageError("without the hold, deleted mail may expire at once; add --yes to confirm")
+	if err := discard.RemoveHold.Check(errors.New("without the hold, deleted mail may expire at once"), c.Bool("yes")); err != nil {
+		return err
 	}
 	if err := s.RemoveHold(c.Context); err != nil {
 		return err

@@ -60,7 +60,7 @@ func newApp(stdout, stderr io.Writer) *cli.App {
 			handingOver("conf", joinCommand()), scrubCommand(), whereCommand(), pgCommand(), withSettings("s3", unprivileged("conf", s3Command())), keyCommand(), destroyKeysCommand(), verifyCommand(),
 			withSettings("ship", unprivileged("data", shipCommand())), withSettings("backup", backupCommand()), handingOver("data", rebuildCommand()),
 			withSettings("replicate", unprivileged("conf", replicateCommand())), demoteCommand(), promoteCommand(), rejoinCommand(), detachCommand(),
-			unprivileged("data", failoverCommand()), failbackCommand(), compressionCommand(), withSettings(dashboardTable, dashboardCommand()),
+			unprivileged("data", failoverCommand()), failbackCommand(), rescueCommand(), upgradeCommand(), compressionCommand(), withSettings(dashboardTable, dashboardCommand()),
 			trashCommand(), holdCommand(), imageCommand(), tierCommand(), settingsCommand(), manualCommand(), completeCommand(),
 		}, clusterCommands()...),
 		Flags:          []cli.Flag{cli.HelpFlag, &cli.BoolFlag{Name: "version", Usage: "print the version and commit"}},

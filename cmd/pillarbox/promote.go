@@ -8,6 +8,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"pillarbox/cmd/internal/site"
+	"pillarbox/internal/discard"
 	"pillarbox/internal/plural"
 	"pillarbox/internal/terminal"
 	"pillarbox/mon"
@@ -89,8 +90,8 @@ func detachCommand() *cli.Command {
 		Description: "The other cluster can never be paired with this one again. If it is a former primary, nothing makes it read-only.",
 		Flags:       adminFlags(&cli.BoolFlag{Name: "yes", Usage: "confirm that the other site is given up"}),
 		Action: onSite(func(c *cli.Context, cluster *site.Cluster) error {
-			if !c.Bool("yes") {
-				return usageError("this cannot be undone, and a new standby needs a full copy; confirm with --yes")
+			if err := discard.Detach.Check(errors.New("this cannot be undone, and a new standby needs a full copy"), c.Bool("yes")); err != nil {
+				return err
 			}
 			if err := cluster.Detach(c.Context); err != nil {
 				return err

@@ -10,6 +10,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"pillarbox/cmd/internal/admin"
+	"pillarbox/internal/discard"
 	"pillarbox/internal/fusefs/trash"
 	"pillarbox/internal/terminal"
 )
@@ -162,8 +163,9 @@ func purgeTrash(c *cli.Context, m *trash.Mount, p trash.Period) error {
 		return err
 	}
 	amount := fmt.Sprintf("%d (%s)", purged.Files, humanize.IBytes(purged.Bytes))
-	if !c.Bool("yes") && !c.Bool("dry-run") {
-		return usageError("this permanently removes the deleted files at %s: %s; add --yes to confirm", terminal.Quote(m.Path), amount)
+	loss := fmt.Errorf("this permanently removes the deleted files at %s: %s", terminal.Quote(m.Path), amount)
+	if err := discard.PurgeTrash.Check(loss, c.Bool("yes") || c.Bool("dry-run")); err != nil {
+		return err
 	}
 	return show(c, purged, func(w io.Writer) error {
 		verb := "purged"

@@ -308,7 +308,7 @@ func (c *Client) Renew(ctx context.Context, request []byte) (cert []byte, err er
 // Boot says that an OSD is up at an address, and returns the map that says so.
 func (c *Client) Boot(ctx context.Context, o objstore.OSDInfo) (m *objstore.Map, err error) {
 	err = c.call(ctx, "announce the OSD", func(ctx context.Context, mc monv1.MonClient) error {
-		r, err := mc.Boot(ctx, &monv1.BootRequest{Id: int32(o.ID), Uuid: o.UUID, Addr: o.Addr, Starts: o.Starts, Run: o.Run, DeviceClass: string(o.Class), MapFormat: objstore.MapFormat})
+		r, err := mc.Boot(ctx, &monv1.BootRequest{Id: int32(o.ID), Uuid: o.UUID, Addr: o.Addr, Starts: o.Starts, Run: o.Run, Bookmark: o.Bookmark, DeviceClass: string(o.Class), MapFormat: objstore.MapFormat})
 		if err == nil {
 			m, err = objstore.ParseMap(r.Map)
 		}

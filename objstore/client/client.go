@@ -120,6 +120,7 @@ func New(ctx context.Context, m *objstore.Map, session uint64, osds Router, opt 
 		c.restore(opt.Resume)
 		return c, nil
 	}
+	c.chunks.Store(randomBits() % firstChunkRange)
 	if opt.Follow != nil {
 		opt.Follow(c)
 	}
@@ -373,6 +374,9 @@ func (c *Client) Apply(ctx context.Context, ch objstore.Change, p objstore.Promi
 			objstore.FreeChunks, objstore.EmptyTrash:
 			// These take one step, as in any other volume.
 		}
+	}
+	if w, ok := ch.(objstore.Write); ok && c.Map().Allows(objstore.FeatureHistory) {
+		ch = saltBodies(w)
 	}
 	res, err := c.apply(ctx, ch, p)
 	if purge, ok := ch.(objstore.Purge); ok && err == nil {

@@ -51,6 +51,9 @@ type Options struct {
 	Least   int                         // an account's bodies that are worth an object; default 64
 	Live    float64                     // packs of which less is left are packed anew; default 0.5
 	Log     *slog.Logger
+
+	// Skip, if set, names the volumes that must stay as they are.
+	Skip func(context.Context, objstore.VolumeID) bool
 }
 
 // Packer packs until Close.
@@ -152,6 +155,9 @@ func (p *Packer) sweep(ctx context.Context) error {
 	}
 	var errs []error
 	for _, vol := range slices.Sorted(maps.Keys(small)) {
+		if p.opt.Skip != nil && p.opt.Skip(ctx, vol) {
+			continue
+		}
 		err := p.volume(ctx, vol, low[vol])
 		if errors.Is(err, objstore.Unavailable) || ctx.Err() != nil { // so would the others be
 			return errors.Join(append(errs, err)...)

@@ -34,7 +34,7 @@ func (s *Shipper) connect(ctx context.Context) error {
 		return err
 	}
 	s.man = man
-	if s.opt.State.Runs < man.Open.Number { // that is on the disk before it is outside
+	if s.opt.State.Forked || s.opt.State.Runs < man.Open.Number { // that is on the disk before it is outside
 		return s.behind()
 	}
 	return s.resume(ctx)
@@ -223,6 +223,14 @@ func (s *Shipper) same(r *record, name string, at Position) error {
 	return nil
 }
 
+// ErrAhead stops log shipping for a store that has gone back in time, or has a clone.
+var ErrAhead = fmt.Errorf("log shipping is disabled: the external pool is newer than this store or has diverged from it; the store is an old copy, or a copy of it was started elsewhere; "+
+	"ship to a new pool, and get the newer mail with 'pillarbox restore' and 'pillarbox rescue': %w", objstore.Exist)
+
 func (s *Shipper) behind() error {
-	return fmt.Errorf("log shipping is disabled: the external pool is newer than this data directory or has diverged from it; the directory is an old copy, or a copy of it was started elsewhere: %w", objstore.Exist)
+	if st := s.opt.State; !st.Forked {
+		st.Forked = true
+		return errors.Join(ErrAhead, st.Save())
+	}
+	return ErrAhead
 }

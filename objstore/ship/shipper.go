@@ -255,6 +255,13 @@ func (s *Shipper) Wait(ctx context.Context, upTo uint64) error {
 	return nil
 }
 
+// WrappedBy returns the master key that opens the shipped data, or zero if that is not known yet.
+func (s *Shipper) WrappedBy() seal.MasterID {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.wrapped
+}
+
 // Rewrapped returns when what is outside needs no master key but the newest one.
 func (s *Shipper) Rewrapped(ctx context.Context) error {
 	keys, err := s.opt.Keys()

@@ -30,6 +30,8 @@ type State struct {
 
 	CopyBodies bool `json:"copy_bodies,omitempty"` // the chunks of OSD pools are shipped too
 
+	Forked bool `json:"forked,omitempty"` // see ErrAhead
+
 	Pos Position `json:"-"`
 	dir string
 }

@@ -13,7 +13,7 @@ import (
 func (a *auditor) noteChunks(ino objstore.Ino, region uint32, ext []objstore.Extent) {
 	eachChunk(ext, func(id objstore.ChunkID) bool {
 		if id.Resident() && !id.Sealed() {
-			a.number(id.Version &^ objstore.ResidentVersion)
+			a.number(id.Version &^ (objstore.ResidentVersion | objstore.BodySalt))
 		}
 		if !isNative(ino, region, id) {
 			a.borrowed[id]++

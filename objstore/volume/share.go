@@ -196,7 +196,7 @@ func (t *tx) shareRegion(in *inode, region uint32, put []objstore.Extent) error 
 		// More than the record may carry: they become bodies.
 		for i := range put {
 			if e := &put[i]; e.Kind == objstore.Inline {
-				e.Kind, e.Chunk, e.ChunkOff = objstore.Resident, t.newBody(in.Ino, e.Off, bytes.Clone(e.Data)), 0
+				e.Kind, e.Chunk, e.ChunkOff = objstore.Resident, t.newBody(in.Ino, e.Off, bytes.Clone(e.Data), 0), 0
 				e.Data = nil
 			}
 		}

@@ -97,7 +97,7 @@ func (t *tx) writeRegion(in *inode, region uint32, ext []objstore.Extent, made *
 					return err
 				}
 			} else {
-				e.Chunk = t.newBody(in.Ino, e.Off, e.Data)
+				e.Chunk = t.newBody(in.Ino, e.Off, e.Data, e.Chunk.Version&objstore.BodySalt)
 			}
 			*made = append(*made, e.Chunk)
 			e.Data = nil
@@ -158,8 +158,8 @@ func (t *tx) putSealedBody(e objstore.Extent, earlier []objstore.Extent) error {
 }
 
 // newBody writes a resident body, and names it.
-func (t *tx) newBody(ino objstore.Ino, off uint64, data []byte) objstore.ChunkID {
-	id := objstore.ChunkID{Ino: ino, Index: uint32(off / objstore.ChunkSize), Version: objstore.ResidentVersion | t.number()}
+func (t *tx) newBody(ino objstore.Ino, off uint64, data []byte, salt uint64) objstore.ChunkID {
+	id := objstore.ChunkID{Ino: ino, Index: uint32(off / objstore.ChunkSize), Version: objstore.ResidentVersion | salt | t.number()}
 	t.put(appendChunkKey(t.grab(bodyKeyLen), kBody, id), data)
 	return id
 }

@@ -63,6 +63,12 @@ func boundCaller(ctx context.Context) (state tls.ConnectionState, bound bool) {
 	return state, err == nil && pki.Role(role).Dir() != 0
 }
 
+// isMailHost reports whether a caller has no more than a client's credentials.
+func isMailHost(ctx context.Context) bool {
+	role, _, err := caller(ctx)
+	return err != nil || role != roleAdmin
+}
+
 // authorize refuses a call of a role that may not make it. NotPermitted.
 func authorize(ctx context.Context, service string) error {
 	role, name, err := caller(ctx)

@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc/keepalive"
 
 	"pillarbox/guard"
+	"pillarbox/internal/osd/siteapi"
 	"pillarbox/objstore"
 	"pillarbox/objstore/client"
 	"pillarbox/objstore/locks"
@@ -164,6 +165,9 @@ func (s *Server) guardUnary(ctx context.Context, req any, info *grpc.UnaryServer
 	name, ours := service(info.FullMethod)
 	if !ours {
 		return handle(ctx, req)
+	}
+	if b, ok := req.(*osdv1.BookmarkRequest); ok && b.GetLane() >= siteapi.FirstShipperLane {
+		name = followService
 	}
 	if err := authorize(ctx, name); err != nil {
 		s.Dropped.DropCall(ctx, guard.Role, err)

@@ -61,7 +61,7 @@ func (o *osdService) relocator(ctx context.Context) (client.Relocator, error) {
 
 func (o *osdService) ColdFiles(ctx context.Context, m *osdv1.ColdFilesRequest) (*osdv1.ColdFilesResponse, error) {
 	var d decoder
-	q := objstore.ColdQuery{Worker: m.GetWorker(), From: d.volume(m.GetFrom()), HasKeys: m.GetHasKeys()}
+	q := objstore.ColdQuery{Worker: m.GetWorker(), From: d.volume(m.GetFrom()), HasKeys: m.GetHasKeys(), SkipHeld: isMailHost(ctx)}
 	d.list("pools", len(m.GetExternal()), objstore.MaxDataPool)
 	if d.err != nil {
 		return nil, d.err
@@ -97,9 +97,18 @@ func (o *osdService) Relocate(ctx context.Context, m *osdv1.RelocateRequest) (*o
 	if err != nil {
 		return nil, err
 	}
-	res, err := r.Relocate(ctx, m.GetPg(), requestFromWire(m.GetRequest()), c)
+	res, err := r.Relocate(ctx, m.GetPg(), requestFor(ctx, m.GetRequest(), c), c)
 	if err != nil {
 		return nil, err
 	}
 	return resultToWire(&res), nil
+}
+
+// requestFor decodes the request of a change, and marks a mail host's relocation.
+func requestFor(ctx context.Context, m *osdv1.Request, c objstore.Change) objstore.Request {
+	r := requestFromWire(m)
+	if _, moves := c.(objstore.Relocation); moves {
+		r.MailHost = isMailHost(ctx)
+	}
+	return r
 }

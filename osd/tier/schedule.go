@@ -183,7 +183,7 @@ func (r *request) visit(vol objstore.VolumeID, a *account, page *objstore.ColdPa
 		return false, err
 	}
 	s := a.scan
-	if s == nil || !r.capable(s) || s.worker != r.query.Worker && r.now.Before(s.reserved) {
+	if s == nil || !r.capable(s) || r.query.SkipHeld && r.held(vol, a) || s.worker != r.query.Worker && r.now.Before(s.reserved) {
 		return false, nil
 	}
 	for !s.listing {
@@ -240,6 +240,10 @@ func (r *request) prepare(v volume.View, vol objstore.VolumeID, a *account) erro
 		a.scan = &scan{selection: chosen, key: key, after: objstore.MakeIno(vol, 0), next: cutoff.Add(rule.Age() + rule.Interval())}
 	}
 	return err
+}
+
+func (r *request) held(vol objstore.VolumeID, a *account) bool {
+	return r.cm.Holds.Covering(objstore.VolumeRoot(vol), a.domain).Active(func(age time.Duration) time.Time { return r.now.Add(-age) })
 }
 
 func (r *request) capable(s *scan) bool {

@@ -12,6 +12,10 @@ import (
 	"testing"
 	"time"
 
+	"golang.org/x/sys/unix"
+
+	"pillarbox/cachefs/stack"
+	"pillarbox/objstore"
 	"pillarbox/test/harness"
 )
 
@@ -254,4 +258,33 @@ func TestUpgradeHold(t *testing.T) {
 			harness.WantImmutable(t, point+"/held.org/alice/cur/*", 1)
 		})
 	}
+}
+
+func TestOnlyAdminsMoveHeldMail(t *testing.T) {
+	h := newHoldTest(oneOSDCluster(t))
+	point, _ := h.mount("mx")
+	h.hold(point, "--conf", h.admin)
+	h.write(point, map[string]string{"other.org/bob/cur/m": noise(5000)}, map[string]string{})
+	h.asAdmin("pool", "create", "--force", "--size", "1", "cold")
+	h.asAdmin("tier", "set", point, "cold", "1s")
+	harness.Eventually(t, "the mail without a hold is packed", func() bool { return h.pooled(point + "/other.org/bob/cur/m")["cold"] > 0 })
+
+	host, err := stack.Connect(t.Context(), h.path("client.mx"), stack.Options{})
+	h.must(err)
+	var st unix.Stat_t
+	h.must(unix.Stat(point+heldAccount+"/cur/live", &st))
+	ino := objstore.Ino(st.Ino)
+	for _, c := range []objstore.Change{objstore.MoveChunk{Ino: ino}, objstore.Pack{Vol: ino.Volume()}} {
+		if _, err := host.Client.Apply(t.Context(), c, objstore.Committed); !errors.Is(err, objstore.NotPermitted) {
+			t.Errorf("%T with a mail host's credentials: %v", c, err)
+		}
+	}
+	h.must(host.Close())
+	if pools := h.pooled(point + heldAccount + "/cur/live"); len(pools) > 0 {
+		t.Errorf("a mail host has moved held mail to %v", pools)
+	}
+	h.wantRefusal("does not override a locked hold", "pool", "rm", "--force", "data")
+	h.asAdmin("pool", "migrate", point, "cold")
+	harness.Eventually(t, "the empty pool is removed", func() bool { _, err := h.try("pool", "rm", "--conf", h.admin, "data"); return err == nil })
+	h.wantHeld(point, "--conf", h.admin)
 }

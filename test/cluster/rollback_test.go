@@ -1,7 +1,9 @@
 package cluster
 
 import (
+	"bytes"
 	"errors"
+	"fmt"
 	"os"
 	"os/exec"
 	"strings"
@@ -86,4 +88,109 @@ func TestKeyOfBackupsIsNotForgotten(t *testing.T) {
 	for _, location := range []string{"backups", "second"} {
 		r.run(r.with("backup", "verify", "--from", r.path(location))...)
 	}
+}
+
+// shippedTest has two external pools, and the flags for them.
+func shippedTest(c *cluster) (r *restoreTest, pools []string) {
+	r = localRestoreTest(c)
+	_, settings := c.provider()
+	for _, name := range []string{"cloud", "second"} {
+		own := fmt.Appendf(nil, `%s, "prefix": %q}`, bytes.TrimSuffix(settings, []byte("}")), name)
+		r.must(os.WriteFile(r.path(name+".json"), own, 0o600))
+		pools = append(pools, "--pool", name+"="+r.path(name+".json"))
+	}
+	return r, pools
+}
+
+// sameSizes delivers messages that get the same inode numbers and counters after a rollback.
+func (r *restoreTest) sameSizes(point, name string, files map[string]string) {
+	for _, account := range []string{plainAccount, sealedAccount} {
+		for _, size := range []int{3000, 100_000} {
+			r.write(point, map[string]string{fmt.Sprint(account, "/cur/", name, size): noise(size)}, files)
+		}
+	}
+}
+
+func TestShippedNodeGoesBack(t *testing.T) {
+	r, pools := shippedTest(bareCluster(t))
+	point, d := r.up("node", append(pools, "--encrypt")...)
+	files := map[string]string{}
+	r.sameSizes(point, "common", files)
+	rollBack := r.snapshot(d)
+	awaitMount(d, point)
+	r.sameSizes(point, "lost", files)
+	r.shippedUntil(r.path("node"), time.Now())
+	rollBack()
+	awaitMount(d, point)
+	r.sameSizes(point, "new", files)
+	r.awaitText(r.printed("health", "detail", point), "pillarbox rescue")
+	r.stop(d)
+
+	_, d = r.up("node", append(pools, "--ship", "second", "--retention", "1d")...)
+	r.shippedUntil(r.path("node"), time.Now())
+	r.stop(d)
+	r.run(r.with("restore", "--from", r.path("cloud.json"), pools[2], pools[3], "--data", r.path("copy"))...)
+	r.run(append(r.with("rescue", "--data", r.path("node"), r.path("copy")), pools...)...)
+	r.restart(d)
+	awaitMount(d, point)
+	r.sameText(point, files)
+	r.wantKeyKept(point, "second")
+}
+
+func (r *restoreTest) wantKeyKept(point, pool string) {
+	_, list, _ := strings.Cut(r.run(r.with("key", "ls")...), "\n")
+	r.run(r.with("key", "rotate")...)
+	r.run(r.with("key", "rewrap", point)...)
+	r.wantFailure("the shipped data of pool "+pool, r.with("key", "forget", strings.Fields(list)[0], point)...)
+}
+
+func TestShippedClusterGoesBack(t *testing.T) {
+	r, pools := shippedTest(oneOSDCluster(t))
+	for _, name := range []string{"cloud", "second"} {
+		r.asAdmin("pool", "create", name, "--type", "s3", "--config", r.path(name+".json"))
+	}
+	r.asAdmin("set", "shipped")
+	r.must(os.Mkdir(r.path("cache"), 0o700))
+	point, mount := r.mount("mx", "key-file="+r.path("keys"))
+	cached, reader := r.mount("reader", "key-file="+r.path("keys"), "cache-dir="+r.path("cache"))
+	r.must(os.Mkdir(point+"/secret.org", 0o755))
+	r.run("key", "encrypt", point+"/secret.org")
+	r.run("join", "--conf", r.path("client.ship"), r.asAdmin("token", "create", "client", "client.ship"))
+	ship := func(pool string) *daemon {
+		return r.start("to-"+pool, append(r.with("ship", "--conf", r.path("client.ship"), "--data", r.path("to-"+pool), "--ship", pool, "--retention", "1d"), pools...)...)
+	}
+	restartCluster := func(fn func()) {
+		r.stop(mount)
+		r.stop(reader)
+		fn()
+		r.awaitUp()
+		r.restart(mount)
+		awaitMount(mount, point)
+		r.restart(reader)
+		awaitMount(reader, cached)
+	}
+	lost, kept := map[string]string{}, map[string]string{}
+	r.sameSizes(point, "common", kept)
+	var rollBack func()
+	restartCluster(func() { rollBack = r.snapshot(r.all[1], r.all[0]) })
+	shipper := ship("cloud")
+	r.sameSizes(point, "lost", lost)
+	r.sameText(cached, lost)
+	r.shippedUntil(r.path("to-cloud"), time.Now())
+	shipper.Kill()
+	restartCluster(rollBack)
+	r.sameSizes(point, "new", kept)
+	r.sameText(cached, kept)
+
+	r.restart(shipper)
+	r.awaitHealthDetail("the cluster has lost shipped changes")
+	r.stop(shipper)
+	r.run(r.with("restore", "--from", r.path("cloud.json"), pools[2], pools[3], "--data", r.path("copy"))...)
+	r.asAdmin(append(r.with("rescue", r.path("copy")), pools...)...)
+	r.sameText(cached, lost)
+	r.sameText(cached, kept)
+	ship("second")
+	r.shippedUntil(r.path("to-second"), time.Now())
+	r.healthy(1)
+	r.wantKeyKept(point, "second")
 }

@@ -1,30 +1,29 @@
 package e2e
 
 import (
-	"os"
+	"strings"
 	"testing"
 
 	"pillarbox/test/harness"
 )
 
-// TestFailbackKeepsNewerServer fails over to a server that was rolled back.
-func TestFailbackKeepsNewerServer(t *testing.T) {
+// TestRescueFromFencedServer fails over to a server that was rolled back while mail arrived.
+func TestRescueFromFencedServer(t *testing.T) {
 	harness.Long(t)
 	c := startWithoutWitness(t)
-	snapshot := c.Path("snapshot", "")
+	keys, snapshot := c.Path("keys", ""), c.Path("snapshot", "")
+	c.Run("a", "key", "create", "--key-file", keys)
+	p := startMail(t, c, "--key-file", keys, "--encrypt")
 	thaw := c.Freeze("a")
-	must(t, 0, "cp", "-a", "--sparse=always", c.Path("a", ""), snapshot)
+	must(t, 0, "mkdir", snapshot)
+	must(t, 0, "cp", "-a", "--sparse=always", c.Path("a", "mon"), c.Path("a", "osd"), snapshot)
 	thaw()
-	file := c.Mount("b") + "/newer-mail"
-	harness.Eventually(t, "a write", func() bool { return os.WriteFile(file, []byte("text"), 0o644) == nil })
-	must(t, 0, "sync", file)
-	harness.Eventually(t, "server b has flushed it", func() bool {
-		return must(t, 0, "sh", "-c", `grep -rl newer-mail "$0" || true`, c.Path("b", "osd/osd/db")) != ""
-	})
+	p.awaitRecovery()
 	c.PowerOff("a")
 	c.PowerOff("b")
-	// Like a disk snapshot, this keeps the inodes.
-	must(t, 0, "rsync", "-a", "--inplace", "--delete", "--ignore-times", snapshot+"/", c.Path("a", ""))
+	for _, dir := range []string{"mon", "osd"} { // like a disk snapshot, this keeps the inodes
+		must(t, 0, "rsync", "-a", "--inplace", "--delete", "--ignore-times", snapshot+"/"+dir+"/", c.Path("a", dir))
+	}
 
 	c.Restart("a")
 	harness.Eventually(t, "the failover", func() bool {
@@ -33,5 +32,16 @@ func TestFailbackKeepsNewerServer(t *testing.T) {
 	})
 	c.Restart("b")
 	c.AwaitHealth("a", "FENCED_AHEAD")
-	refused(t, c, "a failback would overwrite them", "a", "failback")
+	refused(t, c, "pillarbox rescue", "a", "failback")
+	p.awaitDeliveries("after the failover", "a")
+	p.stopMail()
+
+	rescue := []string{"rescue", "--key-file", keys, c.Path("b", "osd")}
+	refused(t, c, "stop osd.1 first", "a", rescue...)
+	c.PowerOff("b")
+	refused(t, c, "give --key-file", "a", "rescue", c.Path("b", "osd"))
+	if first, again := c.Run("a", rescue...), c.Run("a", rescue...); !strings.Contains(first, "delivered: ") || strings.Contains(again, "delivered: ") {
+		t.Errorf("the rescue printed\n%s\nand then\n%s", first, again)
+	}
+	p.checkMail("a")
 }

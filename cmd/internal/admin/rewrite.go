@@ -7,7 +7,9 @@ import (
 
 	"pillarbox/cachefs/stack"
 	"pillarbox/cmd/internal/adminapi"
+	"pillarbox/cmd/internal/daemon"
 	"pillarbox/cmd/internal/node"
+	"pillarbox/internal/cachefs/rescue"
 	"pillarbox/internal/objstore/poolmove"
 	"pillarbox/objstore/fault"
 )
@@ -90,4 +92,15 @@ func (s *Store) OpenData(ctx context.Context, access stack.Options) (*node.Store
 		return nil, err
 	}
 	return node.Open(ctx, node.StoreOptions{Data: s.sel.Data, Conf: conf, Stack: access})
+}
+
+// Rescue copies the mail that only some directories have into the store. It may return a report together with an error.
+func (s *Store) Rescue(ctx context.Context, dirs []string, access stack.Options, opt rescue.Options) (*rescue.Report, error) {
+	access.DirSync = true
+	store, err := s.OpenData(ctx, access)
+	if err != nil {
+		return nil, err
+	}
+	report, err := daemon.Rescue(ctx, dirs, access, store.Stack, opt)
+	return report, errors.Join(err, store.Close())
 }

@@ -2,11 +2,13 @@ package admin
 
 import (
 	"context"
+	"fmt"
 	"slices"
 	"time"
 
 	"pillarbox/cmd/internal/adminapi"
 	"pillarbox/cmd/internal/units"
+	"pillarbox/internal/discard"
 	"pillarbox/internal/fusefs/trash"
 	"pillarbox/internal/mon/moncmd"
 	"pillarbox/internal/mon/monop"
@@ -120,7 +122,7 @@ func (v trashView) checkShortening(ctx context.Context, from, to time.Duration, 
 	defer m.Close()
 	older, err := m.Purge(ctx, trash.Period{Until: time.Now().Add(-to)}, true)
 	if err == nil && older.Files > 0 {
-		err = fault.Usage.Errorf("the retention %s can permanently remove files that are in the trash now: %d; add --yes to confirm", units.Retention(to), older.Files)
+		err = discard.PurgeTrash.Check(fmt.Errorf("the retention %s can permanently remove files that are in the trash now: %d", units.Retention(to), older.Files), opt.Confirmed)
 	}
 	return err
 }

@@ -16,6 +16,7 @@ import (
 	"pillarbox/cmd/internal/datadir"
 	"pillarbox/cmd/internal/metrics"
 	"pillarbox/guard"
+	"pillarbox/internal/bookmark"
 	"pillarbox/internal/mon/health"
 	"pillarbox/internal/osd/latency"
 	"pillarbox/internal/osd/links"
@@ -56,7 +57,8 @@ type osdDaemon struct {
 	self *member.Member
 	info objstore.OSDInfo // as announced to the monitors
 
-	ready func() // calls opt.Ready once
+	bookmark *bookmark.Counter
+	ready    func() // calls opt.Ready once
 }
 
 // RunOSD joins the cluster if necessary, and serves.
@@ -90,6 +92,9 @@ func RunOSD(ctx context.Context, opt OSDOptions) (err error) {
 		return err
 	}
 	d := &osdDaemon{opt: opt, self: self, ready: sync.OnceFunc(opt.Ready)}
+	if d.bookmark, err = bookmark.OpenCounter(opt.Dir); err != nil {
+		return err
+	}
 	for {
 		err := d.open(ctx)
 		if errors.Is(err, errFailover) && ctx.Err() == nil {
@@ -195,7 +200,7 @@ func (d *osdDaemon) serve(ctx context.Context, o *osd.OSD, conns *osdrpc.Conns, 
 	prober := &links.Prober{Self: d.info.ID, Map: o.Map, Ping: func(ctx context.Context, id int) error { return links.Ping(ctx, conns, id) }}
 	report := func() mon.Report {
 		r := health.Report(ctx, o)
-		r.Latency, r.Unreachable = meter.Report(), prober.Unreachable()
+		r.Latency, r.Unreachable, r.Bookmark = meter.Report(), prober.Unreachable(), d.bookmark.Value()
 		r.Dropped, r.Unrenewed = server.Dropped.Counts(), *renewalFailure.Load()
 		r.MapFormat, r.Run, r.Revocation = objstore.MapFormat, d.info.Run, true
 		if newest := d.self.Mons.Told(); newest > 0 && newest < r.Epoch { // the monitors were restored from a backup
@@ -211,6 +216,7 @@ func (d *osdDaemon) serve(ctx context.Context, o *osd.OSD, conns *osdrpc.Conns, 
 		return nil
 	})
 	g.Go(func() error { prober.Run(ctx); return nil })
+	g.Go(func() error { d.bookmark.Run(ctx, o.LoggedTo, log); return nil })
 	g.Go(func() error { meter.Run(ctx); return nil })
 	g.Go(func() error { d.self.Mons.Beat(ctx, report); return nil })
 	g.Go(func() error { <-ctx.Done(); server.Stop(); return nil })

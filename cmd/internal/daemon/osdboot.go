@@ -119,6 +119,9 @@ func (d *osdDaemon) announce(ctx context.Context) (m *objstore.Map, err error) {
 		return nil, err
 	}
 	d.info = objstore.OSDInfo{ID: *conf.OSD, UUID: conf.UUID, Addr: conf.Addr, Starts: conf.Starts + 1, Run: conf.Run, Class: d.opt.Class}
+	if !d.opt.Restored {
+		d.info.Bookmark = d.bookmark.Value()
+	}
 	err = (&service.Waiter{Log: d.opt.Log}).Retry(ctx, func() (err error) {
 		m, err = d.register(ctx)
 		return service.Unreachable("", err) // only the monitors

@@ -22,14 +22,14 @@ import (
 func lockStoppedOSD(path string) (*datadir.Dir, *member.Conf, error) {
 	d := &datadir.Dir{Path: path}
 	if _, err := os.Stat(d.File(member.ConfFile)); errors.Is(err, os.ErrNotExist) {
-		return nil, nil, fault.Foreign.Errorf("%s holds no OSD of a cluster: %s is missing; check --data, and that the disk is mounted", path, member.ConfFile)
+		return nil, nil, fault.Foreign.Errorf("%s holds no OSD of a cluster: %s is missing; check the path, and that the disk is mounted", path, member.ConfFile)
 	}
 	conf, err := member.ReadConf(path)
 	if err != nil {
 		return nil, nil, err
 	}
 	if conf.OSD == nil {
-		return nil, nil, fault.Foreign.Errorf("%s belongs to %s, which is not an OSD; check --data", path, conf.Name)
+		return nil, nil, fault.Foreign.Errorf("%s belongs to %s, which is not an OSD; check the path", path, conf.Name)
 	}
 	if err := d.Lock(); err != nil {
 		return nil, nil, fmt.Errorf("%w; stop %s first", err, conf.Name)

@@ -15,7 +15,9 @@ import (
 	"pillarbox/cmd/internal/service"
 	"pillarbox/cmd/internal/shipping"
 	"pillarbox/cmd/internal/version"
+	"pillarbox/internal/fusefs/accountkeys"
 	"pillarbox/internal/mon/health"
+	"pillarbox/internal/mon/moncmd"
 	"pillarbox/internal/osd/mirror"
 	"pillarbox/mon"
 	"pillarbox/objstore"
@@ -122,6 +124,9 @@ func RunShipper(ctx context.Context, opt ShipperOptions) (err error) {
 	if s.mirror, err = mirror.New(s.osd, s.cluster.Conns, cm, opt.Log); err != nil {
 		return err
 	}
+	if err := s.mirror.CheckHistory(dir.File("bookmarks.json")); err != nil {
+		return err
+	}
 	backend := s.cluster.Backend()
 	backend.Follow = func(apply func(*objstore.Map)) {
 		s.cluster.Follow(func(cm *objstore.Map) { apply(cm); s.mirror.SetMap(cm) })
@@ -152,6 +157,7 @@ func (s *shipper) run(ctx context.Context) (err error) {
 	var tasks sync.WaitGroup
 	ctx, stop := whileAccepted(ctx, s.cluster)
 	defer func() { err = stop(err); tasks.Wait() }()
+	tasks.Go(func() { s.reportState(ctx) })
 	begin := s.mirror.Begin
 	if s.ship.Unshipped() {
 		begin = s.mirror.Seed
@@ -194,6 +200,30 @@ func (s *shipper) run(ctx context.Context) (err error) {
 			return cause
 		}
 		return nil
+	}
+}
+
+// reportState tells the cluster which keys its shipped data needs, or that shipping has stopped for good.
+func (s *shipper) reportState(ctx context.Context) {
+	var recorded accountkeys.BackupLocation
+	for ctx.Err() == nil {
+		var err error
+		if s.mirror.Forked() != nil {
+			if err = moncmd.ShipForked.Send(ctx, s.cluster.Member.Mons.Command, moncmd.None{}, &moncmd.None{}); err == nil {
+				return
+			}
+		} else if l, ok := s.ship.Location(); ok && l != recorded {
+			if err = shipping.RecordShipped(ctx, s.reader.Client, l); err == nil {
+				recorded = l
+			}
+		}
+		if err != nil {
+			s.opt.Log.Debug("cannot report the state of log shipping; retrying", "err", err)
+		}
+		select {
+		case <-time.After(time.Second):
+		case <-ctx.Done():
+		}
 	}
 }
 
@@ -269,6 +299,10 @@ func (s *shipper) health(ctx context.Context) *mon.Status {
 	st := mon.SingleNodeStatus(s.osd.Map(), health.Report(ctx, s.osd))
 	if !s.mirror.Map().HasFlag(objstore.FlagShipped) {
 		health.Raise(st, objstore.PoolBehind.Errorf("the flag 'shipped' is not set: mail hosts remove bodies that a rebuild would need; run 'pillarbox set shipped'"))
+	}
+	if err := s.mirror.Forked(); err != nil {
+		health.Raise(st, objstore.PoolBehind.Errorf("%w", err))
+		return st
 	}
 	if since, err := s.mirror.Health(); err != nil && time.Since(since) > shipping.StallLimit {
 		health.Raise(st, objstore.PoolBehind.Errorf("the local copy of the cluster has not been fully updated for %v: %w", time.Since(since).Round(time.Second), err))

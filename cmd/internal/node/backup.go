@@ -52,7 +52,13 @@ func (m *mount) lastBackup(ctx context.Context, _ none) (adminapi.Result[*admina
 }
 
 func (m *mount) backupLocations(ctx context.Context, _ none) (adminapi.Result[[]accountkeys.BackupLocation], error) {
-	return adminapi.ResultOf(shipping.BackupLocations(ctx, m.Client))
+	list, err := shipping.BackupLocations(ctx, m.Client)
+	if m.Local != nil {
+		if l, ok := m.Local.Shipping.Location(); ok {
+			list = append(list, l)
+		}
+	}
+	return adminapi.ResultOf(list, err)
 }
 
 func (m *mount) checkBackup(req adminapi.BackupRequest) error {

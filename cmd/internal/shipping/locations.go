@@ -6,12 +6,14 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
 	"pillarbox/internal/fusefs/accountkeys"
 	"pillarbox/objstore"
 	"pillarbox/objstore/client"
+	"pillarbox/objstore/seal"
 	"pillarbox/objstore/ship"
 )
 
@@ -60,6 +62,20 @@ func (l *locationBook) noteOldest(ctx context.Context, backups *ship.Backups, ke
 	return l.Save(ctx, l.id, l.record.Bookmark)
 }
 
+// Location describes the keys that the shipped data needs, once that is known.
+func (s *Shipping) Location() (l accountkeys.BackupLocation, ok bool) {
+	shipper := s.Shipper()
+	if shipper == nil || shipper.WrappedBy() == (seal.MasterID{}) {
+		return l, false
+	}
+	return accountkeys.BackupLocation{Path: "the shipped data of pool " + s.Pool.Name, Key: shipper.WrappedBy().String(), Oldest: shipper.Oldest(), Shipped: true}, true
+}
+
+// RecordShipped makes BackupLocations list the Location of a cluster's log shipper.
+func RecordShipped(ctx context.Context, c *client.Client, l accountkeys.BackupLocation) error {
+	return writeRootAttr(ctx, c, locationPrefix+"shipped", locationRecord{BackupLocation: l})
+}
+
 // BackupLocations returns what the store knows of the locations that it was backed up to.
 func BackupLocations(ctx context.Context, c *client.Client) (list []accountkeys.BackupLocation, _ error) {
 	names, err := c.ListXattr(ctx, objstore.VolumeRoot(objstore.RootVolume))
@@ -72,11 +88,13 @@ func BackupLocations(ctx context.Context, c *client.Client) (list []accountkeys.
 			if err := readRootAttr(ctx, c, name, &r); err != nil {
 				return nil, err
 			}
-			list = append(list, r.BackupLocation)
+			if !r.Shipped || c.Map().HasFlag(objstore.FlagShipped) {
+				list = append(list, r.BackupLocation)
+			}
 		}
 	}
 	last, err := LastBackup(ctx, c)
-	if len(list) == 0 && last != nil {
+	if last != nil && !slices.ContainsFunc(list, func(l accountkeys.BackupLocation) bool { return !l.Shipped }) {
 		list = append(list, accountkeys.BackupLocation{Path: "a location that an older release has written", Newest: last.Time})
 	}
 	return list, err

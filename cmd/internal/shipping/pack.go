@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"pillarbox/cachefs/stack"
+	"pillarbox/internal/wallclock"
 	"pillarbox/objstore"
 	"pillarbox/objstore/pack"
 )
@@ -18,6 +19,14 @@ func StartPacking(ctx context.Context, s *stack.Stack, src pack.Source, after ti
 	return pack.Start(ctx, src, pack.Options{
 		Store: s.Store, After: after, Log: log,
 		Outside: func(id objstore.ChunkID) bool { return s.Client.Map().OutsideOf(id) != nil },
+		Skip: func(ctx context.Context, vol objstore.VolumeID) bool { // a client's credentials cannot move held mail
+			holds := s.Client.Map().Holds
+			if s.Cluster() == nil || len(holds) == 0 {
+				return false
+			}
+			top, err := s.Client.GetAttr(ctx, objstore.VolumeRoot(vol))
+			return err == nil && holds.Covering(top.Ino, top.Parent).Active(wallclock.Ago)
+		},
 	})
 }
 

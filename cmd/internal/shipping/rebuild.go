@@ -11,6 +11,7 @@ import (
 
 	"pillarbox/cmd/internal/datadir"
 	"pillarbox/internal/cachefs/export"
+	"pillarbox/internal/discard"
 	"pillarbox/mon"
 	"pillarbox/objstore"
 	"pillarbox/objstore/durable"
@@ -81,11 +82,10 @@ type Rebuilt struct {
 func Rebuild(ctx context.Context, opt RebuildOptions) (_ Rebuilt, err error) {
 	defer func() {
 		if errors.Is(err, ship.ErrStale) {
-			alternative := "pass --allow-stale to accept the loss of the newer changes"
-			if errors.Is(err, objstore.Corrupt) { // --allow-stale does not skip a missing object
-				alternative = "restore a backup"
+			err = fmt.Errorf("%w; try again when the provider's replicas have caught up, or restore a backup", err)
+			if !errors.Is(err, objstore.Corrupt) { // --allow-stale does not skip a missing object
+				err = discard.RestoreStale.Check(err, false) // see tolerate
 			}
-			err = fmt.Errorf("%w; try again when the provider's replicas have caught up, or %s", err, alternative)
 		}
 		err = fault.Opening(err)
 	}()

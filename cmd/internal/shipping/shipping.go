@@ -102,6 +102,13 @@ func Plan(dir string, opt Options, files poolconf.Files, cm *objstore.Map, log *
 		}
 	case err != nil:
 		return nil, err
+	case st.Forked && opt.Pool != st.Pool && files[opt.Pool] != "":
+		log.Warn("log shipping starts over; the earlier pool keeps its data", "pool", opt.Pool, "earlier", st.Pool)
+		st.Pool, st.ID, st.Epoch, st.Runs, st.Checkpoints = opt.Pool, ship.NewID(), 1, 0, 0
+		st.Claimed, st.Forked, st.Pos = false, false, ship.Position{}
+		if err := st.Save(); err != nil {
+			return nil, err
+		}
 	case opt.Pool != "" && opt.Pool != st.Pool:
 		return nil, fault.Usage.Errorf("--ship %s: this store is shipped to pool %s; to start over with another pool, remove ship.json and ship.pos in %s", opt.Pool, st.Pool, dir)
 	case files[st.Pool] == "":

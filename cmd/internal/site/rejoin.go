@@ -10,10 +10,10 @@ import (
 
 	"pillarbox/cachefs/stack"
 	"pillarbox/internal/cachefs/rescue"
+	"pillarbox/internal/discard"
 	"pillarbox/internal/mon/moncmd"
 	"pillarbox/mon"
 	"pillarbox/objstore"
-	"pillarbox/objstore/fault"
 )
 
 // RejoinOptions configure Rejoin.
@@ -78,9 +78,12 @@ func Rejoin(ctx context.Context, opt RejoinOptions) (_ *rescue.Report, err error
 	case err != nil || opt.DryRun:
 		return report, err
 	case report.Locked > 0:
-		return report, errors.New("a locked hold or its mail is not at the primary yet, so this cluster keeps its mail; remove the listed causes and run the command again")
-	case len(report.Failed) > 0 && !opt.Force:
-		return report, errors.New("some files or holds could not be copied, so this cluster keeps its mail; remove the cause and run the command again, or copy them from its mount and use --force")
+		return report, discard.Rejoin.Locked(errors.New("a hold or its mail is not at the primary yet; remove the listed causes and run the command again"))
+	case len(report.Failed) > 0:
+		loss := errors.New("some files or holds could not be copied, so this cluster keeps its mail; remove the cause and run the command again")
+		if err := discard.Rejoin.Check(loss, opt.Force); err != nil {
+			return report, err
+		}
 	}
 	return report, old.change(ctx, func(s mon.SiteState, req *moncmd.SiteChange) error {
 		switch {
@@ -106,13 +109,10 @@ func rescueFiles(ctx context.Context, opt RejoinOptions, which rescue.Options) (
 		return nil, err
 	}
 	defer func() { err = errors.Join(err, from.Close()) }()
-	if lacks, _ := from.Store.LacksKeyFile(ctx); lacks { // after an error, each encrypted file fails by itself
-		return nil, fault.Usage.Errorf("the store has encrypted accounts; give --key-file")
-	}
 	to, err := stack.Connect(ctx, opt.New.Conf, stack.Options{KeyFile: opt.KeyFile, Pools: opt.New.Pools, DirSync: true, Log: opt.Log})
 	if err != nil {
 		return nil, err
 	}
 	defer func() { err = errors.Join(err, to.Close()) }()
-	return rescue.Run(ctx, rescue.Store{FS: from.FS, Client: from.Client}, rescue.Store{FS: to.FS, Client: to.Client}, which)
+	return rescue.Run(ctx, from, to, which)
 }

@@ -7,15 +7,14 @@ import (
 	"slices"
 	"time"
 
+	"pillarbox/internal/wallclock"
 	"pillarbox/objstore"
 )
-
-func ago(age time.Duration) time.Time { return time.Now().Add(-age) }
 
 // holdsOn returns the holds that protect all mail below a directory and have not ended.
 func (s Store) holdsOn(dir, parent objstore.Ino) objstore.Holds {
 	return slices.DeleteFunc(s.Client.Map().Holds.Covering(dir, parent), func(h objstore.Hold) bool {
-		return slices.Contains(h.Above, dir) || !objstore.Holds{h}.Active(ago)
+		return slices.Contains(h.Above, dir) || !objstore.Holds{h}.Active(wallclock.Ago)
 	})
 }
 
@@ -54,7 +53,7 @@ func (r *rescuer) requireHold(ctx context.Context, dir *node, h objstore.Hold) e
 	if h.Locked {
 		command += " --lock"
 	}
-	r.fail(dir, fmt.Errorf("the primary lacks its hold; run '%s' on this directory there", command), h.Locked)
+	r.fail(dir, fmt.Errorf("the destination lacks its hold; run '%s' on this directory there", command), h.Locked)
 	return nil
 }
 
@@ -62,7 +61,7 @@ func (r *rescuer) requireHold(ctx context.Context, dir *node, h objstore.Hold) e
 // mail of removed accounts.
 func (r *rescuer) holdsAboveAccounts(ctx context.Context, dirs map[objstore.Ino]*node) error {
 	for _, h := range r.from.Client.Map().Holds {
-		if dir := dirs[h.Dir]; dir != nil && (objstore.Holds{h}).Active(ago) {
+		if dir := dirs[h.Dir]; dir != nil && (objstore.Holds{h}).Active(wallclock.Ago) {
 			if err := r.requireHold(ctx, dir, h); err != nil {
 				return err
 			}
@@ -99,7 +98,7 @@ func (a *account) rescueHeld(ctx context.Context) error {
 	if err := errors.Join(err, a.locate(ctx)); err != nil {
 		return err
 	}
-	released := a.holds.Released(ago)
+	released := a.holds.Released(wallclock.Ago)
 	for _, e := range trash {
 		if e.Name != "" && e.Attr.Mode&objstore.ModeType == objstore.ModeRegular && e.Deleted > released {
 			n := &node{a.top, e.Name, e.Attr}
@@ -162,7 +161,7 @@ func (a *account) copyToTrash(ctx context.Context, src, dst *node) error {
 		if lacks, err := a.lacksHold(ctx, a.target, h); err != nil {
 			return err
 		} else if lacks {
-			return errors.New("it is held, and its account at the primary does not have that hold")
+			return errors.New("it is held, and its account at the destination does not have that hold")
 		}
 	}
 	if err := a.copy(ctx, src, dst); err != nil {

@@ -1,4 +1,5 @@
 // Package rescue copies the files that a former primary accepted after its standby was promoted.
+// A copy of a store that has gone back in time counts as a former primary.
 //
 // Maildir messages go into their folders. Other files cannot be merged, and are saved in a
 // directory of their account. Deletions and changed flags are not carried over, but deleted
@@ -20,8 +21,10 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"pillarbox/cachefs"
+	"pillarbox/cachefs/stack"
 	"pillarbox/objstore"
 	"pillarbox/objstore/client"
+	"pillarbox/objstore/fault"
 	"pillarbox/objstore/volume"
 )
 
@@ -94,7 +97,14 @@ type rescuer struct {
 }
 
 // Run compares all files. Every change of to must be durable when it returns.
-func Run(ctx context.Context, from, to Store, opt Options) (*Report, error) {
+func Run(ctx context.Context, from, to *stack.Stack, opt Options) (*Report, error) {
+	if lacks, _ := from.Store.LacksKeyFile(ctx); lacks { // after an error, each encrypted file fails by itself
+		return nil, fault.Usage.Errorf("the store has encrypted accounts; give --key-file")
+	}
+	return run(ctx, Store{from.FS, from.Client}, Store{to.FS, to.Client}, opt)
+}
+
+func run(ctx context.Context, from, to Store, opt Options) (*Report, error) {
 	r := &rescuer{from: from, to: to, opt: opt, report: Report{Delivered: []string{}, Saved: []string{}, Held: []string{}, Failed: []string{}}}
 	root, err := from.GetAttr(ctx, objstore.VolumeRoot(objstore.RootVolume))
 	if err != nil {

@@ -9,6 +9,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"pillarbox/internal/discard"
 	"pillarbox/internal/fusefs/mountpoint"
 	"pillarbox/internal/fusefs/trash"
 	"pillarbox/internal/plural"
@@ -89,10 +90,8 @@ func (a Accounts) Forget(ctx context.Context, keyFile, id, point string, abandon
 		if err := a.checkUnused(ctx, id, point); err != nil {
 			return err
 		}
-		if !abandonBackups {
-			if err := a.checkBackups(ctx, m, point); err != nil {
-				return fmt.Errorf("%w, or give the backups up with --abandon-backups", err)
-			}
+		if err := discard.ForgetKey.Check(a.checkBackups(ctx, m, point), abandonBackups); err != nil {
+			return err
 		}
 		return seal.WriteKeys(keyFile, keys.Without(m.ID))
 	}

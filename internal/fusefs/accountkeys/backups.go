@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -20,6 +21,16 @@ type BackupLocation struct {
 	Key    string    `json:"key"`    // the master key that wraps the location's own key
 	Oldest time.Time `json:"oldest"` // when its oldest backup began; zero if unknown
 	Newest time.Time `json:"newest"`
+
+	// Shipped marks the data of log shipping. Its Oldest is zero without a retention.
+	Shipped bool `json:"shipped,omitempty"`
+}
+
+// rewrapTime is how long a cluster's log shipper may take to report a new master key.
+const rewrapTime = 10 * time.Second
+
+func (l BackupLocation) needs(key *seal.MasterKey, retired time.Time) bool {
+	return l.Key == key.String() || l.Oldest.Before(retired) && (!l.Newest.Before(key.Created) || l.Shipped && !l.Oldest.IsZero())
 }
 
 // retire takes a master key that no account of the store uses, and returns since when that is
@@ -51,8 +62,13 @@ func retireOldKeys(dir string, keys *seal.MasterKeys, replaced map[seal.MasterID
 // checkBackups fails if a backup may need a master key that the store no longer uses.
 func (a Accounts) checkBackups(ctx context.Context, key *seal.MasterKey, point string) error {
 	locations, err := a.Backups(ctx, point)
+	lags := func(l BackupLocation) bool { return l.Shipped && l.Key == key.String() }
+	for end := time.Now().Add(rewrapTime); slices.ContainsFunc(locations, lags) && time.Now().Before(end); {
+		time.Sleep(time.Second)
+		locations, err = a.Backups(ctx, point)
+	}
 	var retired time.Time
-	if len(locations) > 0 {
+	if err == nil && len(locations) > 0 {
 		retired, err = retire(point, key, false)
 	}
 	if err != nil {
@@ -60,13 +76,13 @@ func (a Accounts) checkBackups(ctx context.Context, key *seal.MasterKey, point s
 	}
 	var needy []string
 	for _, l := range locations {
-		if l.Key == key.String() || l.Oldest.Before(retired) && !l.Newest.Before(key.Created) {
+		if l.needs(key, retired) {
 			needy = append(needy, terminal.Escape(l.Path))
 		}
 	}
 	if len(needy) == 0 {
 		return nil
 	}
-	return fmt.Errorf("backups in %s may need master key %s; run backups with the new key file until those from before %s have expired",
+	return fmt.Errorf("backups in %s may need master key %s; give the new key file to backups and log shipping, and wait until those from before %s have expired",
 		strings.Join(needy, " and "), key, retired.Local().Format(time.DateTime))
 }

@@ -11,6 +11,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"pillarbox/internal/discard"
 	"pillarbox/internal/fusefs/mountpoint"
 	"pillarbox/internal/fusefs/trash"
 	"pillarbox/objstore"
@@ -33,8 +34,8 @@ func (a Accounts) Destroy(ctx context.Context, path string, confirmed bool) erro
 		if found = found || len(removed) > 0; !found {
 			return nil
 		}
-		if !confirmed {
-			return fault.Usage.Errorf("this makes all mail of the removed account %s permanently unreadable; add --yes to confirm", path)
+		if err := discard.DestroyKeys.Check(fmt.Errorf("this makes all mail of the removed account %s permanently unreadable", path), confirmed); err != nil {
+			return err
 		}
 		for _, r := range removed {
 			if err := m.SetKey(ctx, r.Volume, seal.Destroyed()); err != nil {
@@ -64,8 +65,8 @@ func destroyLive(path string, confirmed bool) error {
 	} else if top {
 		return fault.Usage.Errorf("%s is the mount point: give an account's directory", path)
 	}
-	if !confirmed {
-		return fault.Usage.Errorf("this makes all mail in %s permanently unreadable; add --yes to confirm", path)
+	if err := discard.DestroyKeys.Check(fmt.Errorf("this makes all mail in %s permanently unreadable", path), confirmed); err != nil {
+		return err
 	}
 	if err := setAttr(path, seal.KeyAttr, seal.Destroyed()); err != nil {
 		return err

@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"pillarbox/internal/audit"
+	"pillarbox/internal/discard"
 	"pillarbox/internal/newfile"
 	"pillarbox/objstore"
 	"pillarbox/objstore/fault"
@@ -154,10 +155,11 @@ func (f *file) resize(ctx context.Context, size int64, allowShrink bool) error {
 		if err = unix.Fallocate(f.fd(), 0, size-1, 1); err != nil {
 			err = &os.PathError{Op: "grow", Path: f.path, Err: err}
 		}
-	case size < st.Size && !allowShrink:
-		err = fault.Usage.Errorf("shrinking %s from %s to %s destroys the data at its end; add --allow-shrink to confirm",
-			f.path, humanize.IBytes(uint64(st.Size)), humanize.IBytes(uint64(size)))
 	case size < st.Size:
+		loss := fault.Usage.Errorf("shrinking %s from %s to %s destroys the data at its end", f.path, humanize.IBytes(uint64(st.Size)), humanize.IBytes(uint64(size)))
+		if err = discard.ShrinkImage.Check(loss, allowShrink); err != nil {
+			break
+		}
 		if err = f.lock(ctx, unix.LOCK_EX, DefaultWait); err == nil {
 			err = f.Truncate(size)
 		}

@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"pillarbox/fusefs"
+	"pillarbox/internal/discard"
 	"pillarbox/internal/fusefs/mountpoint"
 	"pillarbox/objstore"
 	"pillarbox/objstore/fault"
@@ -166,7 +167,7 @@ func CheckUnmapped(point string) error {
 	}
 	devices, err := devicesOn(point, func(s *unix.LoopInfo64) bool { return s.Device == dev && isLabeled(s) })
 	if len(devices) > 0 {
-		return fault.MountInUse.Errorf("images on %s are mapped to %s; unmap them first, or add --force to make these devices fail", point, strings.Join(devices, ", "))
+		return discard.UnmapImage.Check(fault.MountInUse.Errorf("images on %s are mapped to %s; unmap them first, or these devices fail", point, strings.Join(devices, ", ")), false)
 	}
 	return err
 }

@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"pillarbox/fusefs"
+	"pillarbox/internal/discard"
 	"pillarbox/internal/fusefs/mountpoint"
 	"pillarbox/objstore/fault"
 )
@@ -40,8 +41,10 @@ func Unmap(ctx context.Context, device string, force bool) (Mapping, error) {
 			return errors.New("another program has unmapped it")
 		}
 		if !m.ReadOnly {
-			if err := unix.Fsync(fd); err != nil && !force {
-				return fmt.Errorf("flush: %w; add --force to unmap it and lose its unflushed writes", err)
+			if err := unix.Fsync(fd); err != nil {
+				if err := discard.UnmapImage.Check(fmt.Errorf("flush: %w; its unflushed writes would be lost", err), force); err != nil {
+					return err
+				}
 			}
 		}
 		return unix.IoctlSetInt(fd, unix.LOOP_CLR_FD, 0)

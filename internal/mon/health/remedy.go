@@ -19,7 +19,7 @@ var remedies = map[string]string{
 	"STANDBY_BEHIND":        "Check the link between the sites, and that `pillarbox replicate` is running.",
 	"STANDBY_INCOMPLETE":    "Run `pillarbox scrub` on the primary, and restore or delete the damaged files.",
 	"FAILOVER_NOT_READY":    "Add the missing monitor, or move the mail to a replicated pool. After a manual failover, run `pillarbox failback`.",
-	"FENCED_AHEAD":          "Stop the fenced server and keep its OSD directories, which have the only copy of some mail. Then replace it as a lost server.",
+	"FENCED_AHEAD":          "Stop the fenced server's daemons, and run `pillarbox rescue` with its OSD directories. Then replace it as a lost server.",
 	"IMAGE_FAILED":          "Unmount the device, run `pillarbox image unmap --force DEVICE`, and map the image again.",
 	"KEY_MISSING":           "Restart the mount with `--key-file`. Until then, mail for encrypted accounts is deferred.",
 	"LINK_DOWN":             "Check the network and the firewalls between the listed hosts.",

@@ -20,6 +20,8 @@ var (
 	CompressionOn     = declare[Switch](Spec{Name: "compression on", Feature: objstore.FeatureCompression})
 	CompressionBase64 = declare[Switch](Spec{Name: "compression enable-base64", Feature: objstore.FeatureBase64})
 	CompressionOff    = declare[Switch](Spec{Name: "compression off", Feature: objstore.FeatureCompression})
+	UpgradeStatus     = declareBare(Spec{Name: "upgrade status", Access: AdminQuery})
+	UpgradeEnable     = declareBare(Spec{Name: "upgrade enable"})
 	QuotaEnable       = declare[Switch](Spec{Name: "quota enable", Feature: objstore.FeatureQuotas})
 )
 
@@ -39,6 +41,13 @@ var (
 	SetBackfillFullRatio = declare[Ratio](Spec{Name: "osd set-backfillfull-ratio", Feature: objstore.FeatureBackfillRatio})
 	SetFullRatio         = declare[Ratio](Spec{Name: "osd set-full-ratio", Feature: objstore.FeatureFullRatios})
 )
+
+// Upgrade says whether a store uses this release's formats, and which programs may be older.
+type Upgrade struct {
+	Enabled bool     `json:"enabled"`
+	Daemons []string `json:"daemons_behind"`
+	Clients []string `json:"clients_behind"`
+}
 
 // None is an empty request or response.
 type None = struct{}

@@ -9,6 +9,7 @@ var (
 	BackupReport    = declare[Backup](Spec{Name: "backup report", Access: AnyClient}).checked(checkBackup)
 	BackupForked    = declareBare(Spec{Name: "backup report forked", Access: AnyClient})
 	ShipReport      = declare[Lag](Spec{Name: "ship report", Access: AnyClient})
+	ShipForked      = declareBare(Spec{Name: "ship report forked", Access: AnyClient})
 	UncoveredReport = declare[Uncovered](Spec{Name: "ship report uncovered", Access: AnyClient})
 )
 

@@ -18,6 +18,8 @@ var (
 	BalancerOn           = returning[*mon.BalancerStatus](moncmd.BalancerOn)
 	BalancerOff          = returning[*mon.BalancerStatus](moncmd.BalancerOff)
 	CompressionOn        = returning[mon.Changed](moncmd.CompressionOn)
+	UpgradeStatus        = returning[moncmd.Upgrade](moncmd.UpgradeStatus)
+	UpgradeEnable        = returning[mon.Changed](moncmd.UpgradeEnable)
 	CompressionBase64    = returning[mon.Changed](moncmd.CompressionBase64)
 	CompressionOff       = returning[mon.Changed](moncmd.CompressionOff)
 	QuotaEnable          = returning[mon.Changed](moncmd.QuotaEnable)

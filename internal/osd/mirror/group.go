@@ -85,7 +85,17 @@ func (m *Mirror) catchUp(ctx context.Context, cm *objstore.Map, pg uint32) error
 			return nil
 		}
 		m.log.Debug("required log entries are no longer retained; resynchronizing the placement group", "pg", pg)
+		if err := m.checkBookmark(ctx, cm, pg, osd.Entry{}); err != nil {
+			return err
+		}
 		if complete, err = m.resync(ctx, cm, pg); err != nil {
+			return err
+		}
+		at, err := m.o.Followed(pg)
+		if err == nil {
+			err = m.checkBookmark(ctx, cm, pg, at)
+		}
+		if err != nil && !errors.Is(err, objstore.Stale) { // followLog finds that too
 			return err
 		}
 	}
@@ -106,6 +116,11 @@ func (m *Mirror) followLog(ctx context.Context, cm *objstore.Map, pg uint32) err
 		c, after, err := m.changes(ctx, cm, pg)
 		if err != nil || c.Last == after {
 			return err
+		}
+		if len(c.Delta) > 0 {
+			if err := m.checkBookmark(ctx, cm, pg, c.Last); err != nil {
+				return err
+			}
 		}
 		accounts, err := m.changedAccounts(c.Delta)
 		if err != nil {

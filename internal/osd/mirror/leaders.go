@@ -5,6 +5,7 @@ import (
 	"errors"
 	"sync/atomic"
 
+	"pillarbox/internal/osd/siteapi"
 	"pillarbox/objstore"
 	"pillarbox/osd"
 	"pillarbox/osd/osdrpc"
@@ -17,6 +18,7 @@ type source interface {
 	State(ctx context.Context, pg uint32, take func(osd.GroupPiece) error) error
 	ReadChunk(ctx context.Context, pg uint32, id objstore.ChunkID, off uint32, p []byte) error
 	Apply(ctx context.Context, pg uint32, r objstore.Request, c objstore.Change, p objstore.Promise) (objstore.Result, error)
+	Site() siteapi.Service
 }
 
 // leaders finds the leaders of a cluster's placement groups.

@@ -12,6 +12,7 @@
 package mirror
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -42,6 +43,8 @@ type Mirror struct {
 	copying  atomic.Int32 // snapshots that are being read
 	received atomic.Int64 // bytes
 	seeding  atomic.Bool  // see Seed
+	history  *history     // nil without CheckHistory
+	forked   atomic.Bool
 	blocked  atomic.Pointer[blockage]
 
 	mu     sync.Mutex                     // held during a round, and while a picture begins; before the others
@@ -122,6 +125,9 @@ func (m *Mirror) end(ctx context.Context, cm *objstore.Map) error {
 		if err := m.o.Sync(ctx, pg); err != nil {
 			return err
 		}
+	}
+	if err := cmp.Or(m.Forked(), m.history.save()); err != nil {
+		return err
 	}
 	m.ended(end{m.o.LoggedTo(), m.all})
 	return nil

@@ -57,7 +57,7 @@ func (m *Mirror) KeepLog(from uint64) {
 func (m *Mirror) Shipped() time.Time {
 	m.endMu.Lock()
 	defer m.endMu.Unlock()
-	if len(m.ends) == 0 || m.ends[0].at > m.shipped {
+	if len(m.ends) == 0 || m.ends[0].at > m.shipped || m.forked.Load() {
 		return time.Time{}
 	}
 	return m.ends[0].asOf
@@ -123,6 +123,9 @@ func (m *Mirror) betweenRounds(begin func(from uint64) error, read func(begin fu
 	return read(func(from uint64) error {
 		defer m.mu.Unlock()
 		begun = true
+		if err := m.Forked(); err != nil {
+			return err
+		}
 		return begin(from)
 	})
 }

@@ -93,3 +93,6 @@ type Volume struct {
 	Removed bool // it accepts no entries, and needs no name
 	Empty   bool // its top directory has no entries
 }
+
+// FirstShipperLane begins the lanes of log shippers. A client may use only their bookmarks.
+const FirstShipperLane = 1 << 31

@@ -600,6 +600,7 @@ type BootRequest struct {
 	Run           string                 `protobuf:"bytes,8,opt,name=run,proto3" json:"run,omitempty"`                                     // a word that tells this start from others
 	MapFormat     uint32                 `protobuf:"varint,9,opt,name=map_format,json=mapFormat,proto3" json:"map_format,omitempty"`       // as in JoinRequest
 	DeviceClass   string                 `protobuf:"bytes,10,opt,name=device_class,json=deviceClass,proto3" json:"device_class,omitempty"` // for an OSD that has none yet
+	Bookmark      uint64                 `protobuf:"varint,11,opt,name=bookmark,proto3" json:"bookmark,omitempty"`                         // see objstore.OSDInfo
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -702,6 +703,13 @@ func (x *BootRequest) GetDeviceClass() string {
 		return x.DeviceClass
 	}
 	return ""
+}
+
+func (x *BootRequest) GetBookmark() uint64 {
+	if x != nil {
+		return x.Bookmark
+	}
+	return 0
 }
 
 type BeatRequest struct {
@@ -1026,7 +1034,7 @@ const file_mon_monrpc_monv1_mon_proto_rawDesc = "" +
 	"\x0eSessionRequest\"<\n" +
 	"\fSessionReply\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x1c\n" +
-	"\tsignature\x18\x02 \x01(\fR\tsignature\"\xf1\x01\n" +
+	"\tsignature\x18\x02 \x01(\fR\tsignature\"\x8d\x02\n" +
 	"\vBootRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x05R\x02id\x12\x12\n" +
 	"\x04uuid\x18\x02 \x01(\tR\x04uuid\x12\x12\n" +
@@ -1039,7 +1047,8 @@ const file_mon_monrpc_monv1_mon_proto_rawDesc = "" +
 	"\n" +
 	"map_format\x18\t \x01(\rR\tmapFormat\x12!\n" +
 	"\fdevice_class\x18\n" +
-	" \x01(\tR\vdeviceClass\"%\n" +
+	" \x01(\tR\vdeviceClass\x12\x1a\n" +
+	"\bbookmark\x18\v \x01(\x04R\bbookmark\"%\n" +
 	"\vBeatRequest\x12\x16\n" +
 	"\x06report\x18\x01 \x01(\fR\x06report\"\v\n" +
 	"\tBeatReply\"\f\n" +

@@ -109,13 +109,16 @@ type storeRecord struct {
 }
 
 // diskFormat is the version of everything an OSD writes; see docs/format.md.
-const diskFormat = 4
+const diskFormat = 5
 
 // format returns the oldest version that describes the database, so that an older
 // program can open it whenever that is safe. Called with flushMu held.
 func (eng *Engine) format() int {
 	if eng.omitsBodies {
 		return omittingFormat
+	}
+	if eng.chunks.Salted() { // also if an older monitor has dropped the feature from the map
+		return diskFormat
 	}
 	if len(eng.transfers) > 0 {
 		return max(mapDiskFormat(eng.Map()), 2)
@@ -125,6 +128,9 @@ func (eng *Engine) format() int {
 
 // mapDiskFormat returns the oldest version that a cluster map allows.
 func mapDiskFormat(m *objstore.Map) int {
+	if m.Allows(objstore.FeatureHistory) {
+		return diskFormat
+	}
 	if m.Allows(objstore.FeatureDenseStorage) {
 		return 3
 	}

@@ -156,6 +156,7 @@ func (eng *Engine) checkStore() error {
 	}
 	have, id := r.Map, r.OSD
 	eng.omitsBodies = r.Format == omittingFormat
+	eng.chunks.SetSalted(r.Format == diskFormat)
 	switch {
 	case eng.omitsBodies && !eng.opt.OmitBodies:
 		return fmt.Errorf("%s belongs to a log shipper, and holds no small bodies: %w", eng.opt.Dir, ErrForeign)
@@ -189,7 +190,8 @@ func (eng *Engine) claim() error {
 // record saves the map, in one transaction with kvs.
 func (eng *Engine) record(kvs []Write) error {
 	m := eng.Map() // before the format, which only grows with it
-	v, err := encodeStoreRecord(m, eng.opt.ID, eng.format())
+	format := eng.format()
+	v, err := encodeStoreRecord(m, eng.opt.ID, format)
 	if err != nil {
 		return err
 	}
@@ -199,6 +201,7 @@ func (eng *Engine) record(kvs []Write) error {
 		return fmt.Errorf("claim the database: %w", err)
 	}
 	eng.chunks.SetMode(storageMode(m)) // older programs refuse the directory from now on
+	eng.chunks.SetSalted(format == diskFormat)
 	return nil
 }
 
@@ -270,7 +273,7 @@ func (eng *Engine) findRecent(m mark) error {
 }
 
 // contradicts reports whether a scanned record would change an intact chunk. Chunks are immutable,
-// so it is user data that looks like a record, inside a torn one. Only a shard can replace another.
+// so it is user data inside a torn record of an unsalted segment. Only a shard can replace another.
 func (eng *Engine) contradicts(id objstore.ChunkID, known, scanned chunkstore.Loc) bool {
 	stored, found := make([]byte, known.Len), make([]byte, scanned.Len)
 	if pool := eng.Map().PoolOf(id); pool == nil || pool.Coding != nil || eng.chunks.Read(known, id, 0, stored) != nil {

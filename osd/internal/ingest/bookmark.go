@@ -17,8 +17,8 @@ func (r *Receiver) Bookmark(ctx context.Context, pg uint32, b siteapi.Bookmark) 
 	if err != nil {
 		return 0, err
 	}
-	if !r.eng.Map().Allows(objstore.FeatureSites) {
-		return 0, fmt.Errorf("the OSD's cluster map has no standby yet: %w", objstore.Unavailable)
+	if m := r.eng.Map(); !m.Allows(objstore.FeatureSites) && !m.Allows(objstore.FeatureHistory) {
+		return 0, fmt.Errorf("the OSD's cluster map allows no bookmarks yet: %w", objstore.Unavailable)
 	}
 	if err := g.ConfirmCommitted(ctx); err != nil { // a deposed leader would report an old value
 		return 0, err

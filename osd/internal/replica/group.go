@@ -81,9 +81,10 @@ type Group struct {
 	clients    *coherence.Group // has its own locks, which come after mu
 	heard      map[uint64]int64 // tick of each member's last message; for this member, of its creation
 
-	slow       []uint64 // witnesses, and members that the map marked slow at the leader's last reconfigure
-	witnessAck witnessAck
-	forcedAt   uint64 // index of a forced change of members in this run; see lost.go
+	slow         []uint64 // witnesses, and members that the map marked slow at the leader's last reconfigure
+	witnessAck   witnessAck
+	forcedAt     uint64 // index of a forced change of members in this run; see lost.go
+	loggedCommit uint64 // see logCommit
 
 	campaign    int       // ticks for which a new child stands for election (split.go)
 	commitMarks [2]uint64 // committed, as sampled at the last two full seconds; the older first
@@ -151,6 +152,11 @@ func (g *Group) replayRecord(lsn wal.LSN, r wal.Record) error {
 		g.hard.term = binary.BigEndian.Uint64(r.Payload)
 		g.hard.vote = binary.BigEndian.Uint64(r.Payload[8:])
 		g.hardDirty = true
+	case recCommit:
+		if len(r.Payload) != 8 {
+			return fmt.Errorf("group %d: commit index of %d bytes: %w", g.id, len(r.Payload), objstore.Corrupt)
+		}
+		g.loggedCommit = binary.BigEndian.Uint64(r.Payload)
 	case recMembers:
 		members, index, err := decodeMembers(r.Payload)
 		if err != nil {

@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"encoding/binary"
 	"fmt"
 	"slices"
 
@@ -46,6 +47,17 @@ func (rs *Set) ForgetLost(lost []int) error {
 	return err
 }
 
+// logCommit lets LogEnds know the commits since the last flush after a crash. The record needs
+// no sync of its own. Called with mu held.
+func (g *Group) logCommit(m *objstore.Map) error {
+	if g.committed <= max(g.loggedCommit, g.hard.applied) || !m.HasFlag(objstore.FlagManualFailover) || !m.Allows(objstore.FeatureHistory) {
+		return nil
+	}
+	g.loggedCommit = g.committed
+	_, _, err := g.set.store.AppendLog(wal.Record{Group: g.id, Type: recCommit, Payload: binary.BigEndian.AppendUint64(nil, g.committed)})
+	return err
+}
+
 // LogEnds returns an index for each group in which this OSD votes. On a fenced OSD, it is the
 // last committed one. On the others, it is the last before the fenced members left the group.
 func (rs *Set) LogEnds() map[uint32]uint64 {
@@ -55,7 +67,7 @@ func (rs *Set) LogEnds() map[uint32]uint64 {
 		switch {
 		case !slices.Contains(g.members.GetVoters(), rs.member()):
 		case fenced:
-			ends[g.id] = g.committed
+			ends[g.id] = max(g.committed, g.loggedCommit)
 		case g.leads:
 			ends[g.id] = max(g.hard.membersIndex, 1) - 1
 		}

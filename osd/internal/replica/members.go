@@ -275,7 +275,7 @@ func (g *Group) tick(m *objstore.Map, now int64) error {
 			}
 		}
 	}
-	if err := errors.Join(g.campaignForChild(), g.process()); err != nil {
+	if err := errors.Join(g.campaignForChild(), g.process(), g.logCommit(m)); err != nil {
 		return err
 	}
 	if g.leads {

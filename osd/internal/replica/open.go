@@ -71,10 +71,10 @@ func (w owner) EndReplay() error {
 	return nil
 }
 
-// ReplayReadOnly applies the logs of sole voters to their states, without Raft.
-func (rs *Set) ReplayReadOnly() error {
+// ReplayReadOnly applies the logs of sole voters, or all logs, to their states, without Raft.
+func (rs *Set) ReplayReadOnly(all bool) error {
 	for _, g := range rs.Hosted() {
-		if g.last == g.executed || !g.soleVoter() {
+		if g.last == g.executed || !all && !g.soleVoter() {
 			continue // the other members may have replaced these entries
 		}
 		entries, err := g.storage.Entries(g.executed+1, g.last+1, 1<<62)

@@ -81,6 +81,7 @@ const (
 	recHardState uint8 = 2 // term(8) vote(8)
 	// 3 belongs to the engine.
 	recMembers uint8 = 4 // index(8) of the entry, members as raft's protobuf message
+	recCommit  uint8 = 5 // index(8); see logCommit
 )
 
 func encodeMembers(m *raftpb.ConfState, index uint64) []byte {

@@ -1,0 +1,57 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+
+	"github.com/urfave/cli/v2"
+
+	"pillarbox/cmd/internal/admin"
+	"pillarbox/internal/mon/moncmd"
+	"pillarbox/internal/mon/monop"
+	"pillarbox/internal/terminal"
+)
+
+func upgradeCommand() *cli.Command {
+	return onStore(&cli.Command{
+		Name: "upgrade", Usage: "list the programs that run an older release, and enable the new formats",
+		Description: "After --enable, monitors and OSDs cannot be downgraded. Mounts and gateways of older releases keep working.",
+		Flags:       append(reportFlags(), &cli.BoolFlag{Name: "enable", Usage: "enable this release's formats, unless a monitor or OSD is behind"}),
+		Action: func(c *cli.Context) error {
+			if _, err := operands(c); err != nil {
+				return err
+			}
+			st, err := query(c, selector(c), func(s *admin.Store, ctx context.Context) (moncmd.Upgrade, error) {
+				if c.Bool("enable") {
+					if _, err := monop.UpgradeEnable.Call(ctx, s.Command, moncmd.None{}); err != nil {
+						return moncmd.Upgrade{}, err
+					}
+				}
+				return monop.UpgradeStatus.Call(ctx, s.Command, moncmd.None{})
+			})
+			if err != nil {
+				return err
+			}
+			return show(c, st, func(w io.Writer) error { return errorOf(io.WriteString(w, upgradeText(st))) })
+		},
+	})
+}
+
+func upgradeText(st moncmd.Upgrade) string {
+	var text strings.Builder
+	for _, name := range slices.Concat(st.Daemons, st.Clients) {
+		fmt.Fprintln(&text, "behind:", terminal.Escape(name))
+	}
+	switch {
+	case st.Enabled:
+		text.WriteString("The new formats are enabled.\n")
+	case len(st.Daemons) > 0:
+		text.WriteString("Upgrade, start or remove these monitors and OSDs, and then repeat the command with --enable.\n")
+	default:
+		text.WriteString("All monitors and OSDs are upgraded. Repeat the command with --enable.\n")
+	}
+	return text.String()
+}

@@ -1,0 +1,39 @@
+package mon
+
+import (
+	"context"
+	"fmt"
+	"strconv"
+
+	"pillarbox/objstore"
+)
+
+// osdBookmark is the last bookmark.Counter that an OSD has reported. Unlike the report, it outlives the OSD's process.
+type osdBookmark struct {
+	Run   string `json:"run"`
+	Value uint64 `json:"value"`
+}
+
+func bookmarkKey(osd int) string { return prefixRecord + "bookmark/" + strconv.Itoa(osd) }
+
+// saveBookmark does not fail a heartbeat. The next one tries again.
+func (b *Beats) saveBookmark(ctx context.Context, r Report) {
+	if r.Bookmark == b.bookmark {
+		return
+	}
+	if put, err := putRecord(bookmarkKey(b.osd), osdBookmark{r.Run, r.Bookmark}); err == nil && b.m.write(ctx, put) == nil {
+		b.bookmark = r.Bookmark
+	}
+}
+
+// checkBookmark refuses a start from a disk snapshot that was taken during the OSD's last run.
+func checkBookmark(ctx context.Context, m *Monitor, last *objstore.OSDInfo, boot objstore.OSDInfo) error {
+	if boot.Bookmark == 0 || boot.Run == last.Run {
+		return nil
+	}
+	known, err := readRecord[osdBookmark](ctx, m, bookmarkKey(boot.ID))
+	if known != nil && known.Run == last.Run && boot.Bookmark < known.Value {
+		return fmt.Errorf("the disk of osd.%d has gone back in time, and lacks acknowledged writes; use --restored only if no other OSD has them: %w", boot.ID, objstore.NotPermitted)
+	}
+	return err
+}
