@@ -30,6 +30,10 @@ type admin struct {
 	mail       ledger // acknowledged
 	replicated ledger // known to be at the standby
 	overridden bool   // the admin has accepted a loss after a refusal
+	rolledBack bool   // the whole site, and the standby has not rejoined yet
+	held       bool   // the domain has a locked hold
+	backedUp   bool
+	unusable   *osdNode // its disk was rolled back
 }
 
 func (s *simulation) runAdmin() {
@@ -37,6 +41,17 @@ func (s *simulation) runAdmin() {
 	if chance(a.rng, 0.7) {
 		s.cfg.StandbyOSDs = 1
 		a.standby = s.newStandby()
+	}
+	if a.backedUp, a.held = chance(a.rng, 0.6), chance(a.rng, 0.5); a.held {
+		a.must(command(s, moncmd.HoldSet, moncmd.Hold{Dir: s.model.domain, Path: "/" + domainName, Above: []objstore.Ino{rootDir}, Seconds: 86400}))
+		a.must(command(s, moncmd.HoldLock, moncmd.RuleDir{Dir: s.model.domain}))
+		a.await("enforce the hold", time.Second, a.healthy)
+	}
+	a.deliver()
+	a.protect()
+	if chance(a.rng, 0.35) {
+		s.phase("all machines are rolled back")
+		a.rollBackSite()
 	}
 	s.phase("one OSD misses mail, and others fail for good")
 	failed := a.failTwice()
@@ -48,24 +63,43 @@ func (s *simulation) runAdmin() {
 
 func (a *admin) mount(at *simulation) *process {
 	a.mounts++
-	return at.startProcess(fmt.Sprint("client.mx", a.mounts), stack.Options{Timeout: 15 * time.Second})
+	opt := stack.Options{Timeout: 15 * time.Second}
+	if a.cfg.History && at == a.simulation { // all mounts use one cache
+		opt.Cache.Dir, opt.Cache.Size = a.mkdir("cache"), 64<<20
+	}
+	return at.startProcess(fmt.Sprint("client.mx", a.mounts), opt)
 }
 
-// deliver stores some messages, also in new accounts. Those that fail stay out of the ledger.
-func (a *admin) deliver() {
-	p := a.mount(a.simulation)
+func (a *admin) deliver() { a.deliverLike(a.rng.Uint64()) }
+
+// deliverLike stores some messages, also in new accounts, and deletes some of them again. The shape
+// decides their accounts and sizes. Failed ones stay out of the ledger, and so do deleted ones without a hold.
+func (a *admin) deliverLike(shape uint64) {
+	p, r := a.mount(a.simulation), stream(shape, "shape")
 	defer func() { _ = p.close() }() // fails for the same reasons
 	for i := range 6 {
-		user, name := fmt.Sprint("person", a.rng.IntN(2*a.mounts)), fmt.Sprint(a.mounts, ".", i)
-		body := append([]byte(name), content(a.rng, pick(a.rng, 2000, 2*objstore.ResidentMax))...)
+		user, name := fmt.Sprint("person", r.IntN(pick(r, 2, 8))), fmt.Sprint(a.mounts, ".", i)
+		body, deleted := content(a.rng, pick(r, 2000, 2*objstore.ResidentMax)), chance(r, 0.2)
+		copy(body, name+"\n")
 		dir, err := p.mkdirAll(a.model.domain, user, "cur")
 		if err == nil {
 			err = p.store(entry{dir, name}, body)
 		}
-		if a.trace.add(faultEvent, "delivery of %s to %s: error %v", name, user, err); err == nil {
+		if err == nil && deleted {
+			err = p.remove(entry{dir, name}, false)
+		}
+		if a.trace.add(faultEvent, "delivery of %s to %s, deleted %v: error %v", name, user, deleted, err); err == nil && (a.held || !deleted) {
 			a.mail[sha256.Sum256(body)] = user
 		}
 	}
+}
+
+// protect brings the backup and the standby up to date.
+func (a *admin) protect() {
+	if a.backedUp {
+		a.await("back up", time.Second, a.writeBackup)
+	}
+	a.awaitStandby()
 }
 
 func (a *admin) stop(n *osdNode) {
@@ -82,11 +116,17 @@ func (a *admin) start(n *osdNode) {
 
 // failTwice returns the one or two OSDs that have failed before another could catch up.
 func (a *admin) failTwice() (failed []*osdNode) {
-	a.deliver()
-	a.awaitStandby()
 	nodes := slices.DeleteFunc(slices.Clone(a.osds), func(n *osdNode) bool { return a.first.IsWitness(n.id) })
 	a.rng.Shuffle(len(nodes), func(i, j int) { nodes[i], nodes[j] = nodes[j], nodes[i] })
 	stale, failed := nodes[0], nodes[1:min(len(nodes), pick(a.rng, 2, 3, 3))]
+	if chance(a.rng, 0.25) {
+		a.unusable = failed[0]
+		a.stop(a.unusable)
+		rollBack := a.unusable.snapshot()
+		defer func() { rollBack(); a.startRolledBack(a.unusable) }()
+		a.start(a.unusable)
+		time.Sleep(10 * time.Second) // it advances its bookmark
+	}
 	a.stop(stale)
 	a.deliver()
 	a.awaitStandby()
@@ -129,7 +169,7 @@ func (a *admin) replace(failed []*osdNode) {
 		case !errors.Is(err, objstore.NotPermitted):
 			a.must(line, err)
 			a.trace.count("admin: removals")
-		case intact:
+		case intact && n != a.unusable:
 			a.start(n)
 			a.trace.count("admin: heeded refusals")
 		default:
@@ -208,7 +248,7 @@ func (a *admin) rejoinIfAhead() {
 	if b.clusterMap().Site.Role != objstore.SiteSuperseded {
 		return
 	}
-	if !a.overridden {
+	if !a.overridden && !a.rolledBack {
 		a.fail("", "the standby has stopped although the primary has lost nothing")
 	}
 	report, err := site.Rejoin(a.ctx, site.RejoinOptions{Old: b.local, New: b.peer, KeyFile: a.keyFile(), Progress: func(int64) {}, Log: a.trace.logger("rejoin")})

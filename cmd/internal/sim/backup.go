@@ -32,12 +32,22 @@ type backups struct {
 // backUp writes a backup while the workload runs. If that succeeds, one account is restored
 // from it and must have everything that was durable at the start. It needs backups.running.
 func (s *simulation) backUp(r *rand.Rand) error {
-	b := &s.backups
-	if b.runs++; b.conf == "" {
+	a := pick(r, s.model.accounts...)
+	expected := s.model.expect(a)
+	if err := s.writeBackup(); err != nil {
+		return err
+	}
+	to := s.restoreAccount(a.name)
+	s.must("read the restored files", errors.Join(s.checkRestored(expected, to), os.RemoveAll(to)))
+	s.trace.count("restored backups")
+	return nil
+}
+
+func (s *simulation) writeBackup() error {
+	b, log, location := &s.backups, s.trace.logger(backupName), s.mkdir("backups")
+	if b.conf == "" {
 		b.conf = s.enroll(pki.Client, backupName)
 	}
-	a, log, location := pick(r, s.model.accounts...), s.trace.logger(backupName), s.mkdir("backups")
-	expected := s.model.expect(a)
 	ctx, cancel := context.WithTimeout(s.ctx, patience)
 	defer cancel()
 	report, err := daemon.BackUp(ctx, daemon.BackupOptions{
@@ -54,15 +64,21 @@ func (s *simulation) backUp(r *rand.Rand) error {
 	if report.Unreadable > 0 {
 		return fmt.Errorf("the backup lacks %d chunks", report.Unreadable)
 	}
-	to := s.path(fmt.Sprint("restored", b.runs))
-	restored, err := shipping.Rebuild(s.ctx, shipping.RebuildOptions{From: location, KeyFile: s.keyFile(), Account: domainName + "/" + a.name, To: to, Log: log, Progress: ignoreProgress})
-	s.must("restore "+a.name, err)
-	if restored.Lost > 0 || len(restored.Account.Damaged) > 0 {
-		s.fail("", "the restored account %s lacks %d chunks, of the files %q", a.name, restored.Lost, restored.Account.Damaged)
-	}
-	s.must("read the restored files", errors.Join(s.checkRestored(expected, to), os.RemoveAll(to)))
-	s.trace.count("restored backups")
 	return nil
+}
+
+// restoreAccount returns a directory with an account of the newest backup.
+func (s *simulation) restoreAccount(name string) string {
+	s.backups.runs++
+	to := s.path(fmt.Sprint("restored", s.backups.runs))
+	restored, err := shipping.Rebuild(s.ctx, shipping.RebuildOptions{
+		From: s.path("backups"), KeyFile: s.keyFile(), Account: domainName + "/" + name, To: to, Log: s.trace.logger(backupName), Progress: ignoreProgress,
+	})
+	s.must("restore "+name, err)
+	if restored.Lost > 0 || len(restored.Account.Damaged) > 0 {
+		s.fail("", "the restored account %s lacks %d chunks, of the files %q", name, restored.Lost, restored.Account.Damaged)
+	}
+	return to
 }
 
 func (s *simulation) checkRestored(e expectation, root string) error {

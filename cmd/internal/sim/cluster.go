@@ -8,6 +8,7 @@ import (
 	"net"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"pillarbox/cmd/internal/sim/simnet"
@@ -64,16 +65,29 @@ func (s *simulation) osdNode(id int) *osdNode { return s.osds[id-s.osds[0].id] }
 func (s *simulation) startMonitor() {
 	first, name := s.first, s.first.Mons[0].Name
 	log := s.trace.logger(name)
-	ca, err := pki.NewCA(first.FSID)
-	s.must("create the certificate authority", err)
-	s.monitor, err = mon.Open(s.ctx, mon.Options{Dir: s.path(name, "mon"), Cluster: true, Seed: &mon.Seed{Map: first}, OutAfter: s.cfg.OutAfter, Log: log})
+	m, err := mon.Open(s.ctx, mon.Options{Dir: s.path(name, "mon"), Cluster: true, Seed: &mon.Seed{Map: first}, OutAfter: s.cfg.OutAfter, Log: log})
 	s.must("open the monitor", err)
-	s.must("store the certificate authority", s.monitor.KeepCA(s.ctx, ca))
-	cfg, err := pki.Open(s.enroll(pki.Mon, name))
+	if s.monitor = m; s.stopMonitor == nil {
+		ca, err := pki.NewCA(first.FSID)
+		s.must("create the certificate authority", err)
+		s.must("store the certificate authority", m.KeepCA(s.ctx, ca))
+		s.enroll(pki.Mon, name)
+	}
+	cfg, err := pki.Open(s.path(name))
 	s.must("read the monitor's credentials", err)
-	server, l := monrpc.NewServer(s.monitor, cfg, log), s.net.Listen(name)
-	go func() { s.must("serve the monitor", server.Serve(l)) }()
-	go func() { s.must("run the monitor", s.monitor.Serve(s.ctx, first.Mons[0])) }()
+	s.net.Revive(name)
+	server, l := monrpc.NewServer(m, cfg, log), s.net.Listen(name)
+	ctx, cancel := context.WithCancel(s.ctx)
+	var tasks sync.WaitGroup
+	tasks.Go(func() { s.must("serve the monitor", server.Serve(l)) })
+	tasks.Go(func() { s.must("run the monitor", m.Serve(ctx, first.Mons[0])) })
+	s.stopMonitor = func() {
+		cancel()
+		server.Stop()
+		tasks.Wait()
+		s.net.Kill(name, false)
+		s.must("close the monitor", m.Close())
+	}
 }
 
 // enroll creates the directory of a new member, with its credentials.

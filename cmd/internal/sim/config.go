@@ -15,7 +15,7 @@ type config struct {
 	MetaPGs, DataPGs, ChunkSize    int
 	StandbyOSDs                    int // 0 without a second site
 
-	Encrypt, Compress, Quota, DirSync, DiskCache, TwoServers bool
+	Encrypt, Compress, Quota, DirSync, DiskCache, TwoServers, History bool
 
 	Coding         objstore.Coding // zero for replication
 	Trash, TierAge time.Duration   // zero for off
@@ -53,6 +53,7 @@ func drawConfig(r *rand.Rand) config {
 		c.StandbyOSDs, c.Limits.Linger = pick(r, 1, 3), pick(r, 0, time.Millisecond, time.Millisecond)
 	}
 	c.Limits.EraseEvery = pick[time.Duration](r, 0, 0, 0, 15) * time.Second
+	c.History = chance(r, 0.8)
 	return c
 }
 
@@ -91,6 +92,9 @@ func (c config) clusterMap() *objstore.Map {
 	}
 	if c.Compress {
 		m.Compression.Mode = objstore.CompressionOn
+	}
+	if c.History {
+		m.Enable(objstore.FeatureHistory)
 	}
 	if m.Format = m.NeededFormat(); c.Quota {
 		m.Enable(objstore.FeatureQuotas)

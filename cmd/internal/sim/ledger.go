@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"path/filepath"
 	"time"
 
 	"pillarbox/cachefs"
@@ -45,19 +46,37 @@ func (p *process) mkdirAll(dir objstore.Ino, names ...string) (objstore.Ino, err
 	return dir, nil
 }
 
-// readTree adds the readable files below a directory to a ledger. Its error names the others.
+// readTree adds the readable files below a directory to a ledger, also held ones in the trash.
+// Its error names the others.
 func (p *process) readTree(dir objstore.Ino, path string, found ledger) error {
 	list, err := p.list(dir)
+	if dir.IsVolumeRoot() {
+		trash, unlisted := p.stack.Load().Client.Trash(p.ctx, dir.Volume(), objstore.TrashID{})
+		for _, e := range trash {
+			if p.sim.clusterMap().Holds != nil && !e.Attr.IsDir() { // other entries may expire meanwhile
+				list = append(list, objstore.DirEntry{Name: e.Name, Ino: e.Ino})
+			}
+		}
+		err = errors.Join(err, unlisted)
+	}
 	for _, e := range list {
 		if name := path + "/" + e.Name; e.Type == objstore.ModeDir {
 			err = errors.Join(err, p.readTree(e.Ino, name, found))
 		} else if body, unreadable := p.readFile(e.Ino); unreadable != nil {
 			err = errors.Join(err, fmt.Errorf("%s: %w", name, unreadable))
 		} else {
+			p.sim.checkText(name, body)
 			found[sha256.Sum256(body)] = name
 		}
 	}
 	return err
+}
+
+// checkText requires that a message of the admin's runs begins with its name.
+func (s *simulation) checkText(name string, body []byte) {
+	if len(body) > 0 && !bytes.HasPrefix(body, []byte(filepath.Base(name)+"\n")) {
+		s.fail("", "%s has the text of another message", name)
+	}
 }
 
 // checkLastWrite cuts the power of all OSDs at the moment when a large message is acknowledged.

@@ -11,6 +11,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"pillarbox/internal/bookmark"
 	"pillarbox/internal/disk/faulty"
 	"pillarbox/internal/mon/health"
 	"pillarbox/internal/osd/links"
@@ -63,12 +64,16 @@ func newOSDNode(s *simulation, id int) *osdNode {
 	n := &osdNode{sim: s, id: id, name: fmt.Sprint("osd.", id)}
 	n.conf, n.log = s.enroll(pki.OSD, n.name), s.trace.logger(n.name)
 	n.data = filepath.Join(n.conf, "osd")
-	var err error
-	n.disk, err = faulty.New(faulty.Options{Dir: n.data, Seed: stream(s.opt.Seed, n.name).Uint64(), Capacity: 4 << 30, DurableFrees: true})
-	s.must("create the disk of "+n.name, err)
 	n.hook = simhook.Register(n.data, s.cfg.Limits)
-	n.healDisk()
+	n.mountDisk()
 	return n
+}
+
+func (n *osdNode) mountDisk() {
+	var err error
+	n.disk, err = faulty.New(faulty.Options{Dir: n.data, Seed: stream(n.sim.opt.Seed, n.name).Uint64(), Capacity: 4 << 30, DurableFrees: true})
+	n.sim.must("create the disk of "+n.name, err)
+	n.healDisk()
 }
 
 func (n *osdNode) osd() *osd.OSD { return n.current.Load() }
@@ -89,7 +94,18 @@ func (n *osdNode) tryStart() error {
 	n.starts++
 	info := objstore.OSDInfo{ID: n.id, UUID: uuid(n.id + 1), Addr: address(n.name), Starts: n.starts, Run: fmt.Sprintf("%016d.%d", n.history, n.starts)}
 	var m *objstore.Map
-	s.await("announce "+n.name, time.Second, func() (err error) { m, err = self.Mons.Boot(s.ctx, info); return err })
+	counter, err := bookmark.OpenCounter(n.conf)
+	s.must("start "+n.name, err)
+	info.Bookmark = counter.Value()
+	s.await("announce "+n.name, time.Second, func() error {
+		if m, err = self.Mons.Boot(s.ctx, info); errors.Is(err, objstore.NotPermitted) {
+			return nil
+		}
+		return err
+	})
+	if err != nil {
+		return errors.Join(err, self.Close())
+	}
 
 	var opened atomic.Pointer[osd.OSD]
 	ctx, cancel := context.WithCancel(s.ctx)
@@ -108,11 +124,11 @@ func (n *osdNode) tryStart() error {
 	n.founded = true
 	opened.Store(o)
 	n.current.Store(o)
-	n.serve(ctx, o, info)
+	n.serve(ctx, o, info, counter)
 	return nil
 }
 
-func (n *osdNode) serve(ctx context.Context, o *osd.OSD, info objstore.OSDInfo) {
+func (n *osdNode) serve(ctx context.Context, o *osd.OSD, info objstore.OSDInfo, counter *bookmark.Counter) {
 	s, r := n.sim, n.run
 	s.must("connect "+n.name, r.conns.SetMap(o.Map()))
 	var err error
@@ -122,12 +138,13 @@ func (n *osdNode) serve(ctx context.Context, o *osd.OSD, info objstore.OSDInfo) 
 	l := s.net.Listen(n.name)
 	r.tasks.Go(func() { _ = r.server.Serve(l) }) // fails when the node is killed
 	prober := &links.Prober{Self: n.id, Map: o.Map, Ping: func(ctx context.Context, id int) error { return links.Ping(ctx, r.conns, id) }}
+	r.tasks.Go(func() { counter.Run(ctx, o.LoggedTo, n.log) })
 	r.tasks.Go(func() { prober.Run(ctx) })
 	r.tasks.Go(func() {
 		r.self.Mons.Beat(ctx, func() mon.Report {
 			report := health.Report(ctx, o)
 			report.MapFormat, report.Run, report.Revocation = objstore.MapFormat, info.Run, true
-			report.Unreachable = prober.Unreachable()
+			report.Unreachable, report.Bookmark = prober.Unreachable(), counter.Value()
 			return report
 		})
 	})

@@ -57,12 +57,13 @@ type simulation struct {
 	net   *simnet.Network
 	model *model
 
-	first    *objstore.Map
-	monitor  *mon.Monitor
-	osds     []*osdNode
-	hosts    []*host
-	backups  backups
-	activity chan activity // offered by each operation as it starts
+	first       *objstore.Map
+	monitor     *mon.Monitor
+	stopMonitor func()
+	osds        []*osdNode
+	hosts       []*host
+	backups     backups
+	activity    chan activity // offered by each operation as it starts
 
 	diskFilled    atomic.Bool // a disk has been full, so NoSpace is explained
 	administering sync.Mutex  // held by a command that depends on the current map
