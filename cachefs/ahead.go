@@ -8,7 +8,7 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"pillarbox/internal/objstore/prefetch"
+	"pillarbox/internal/prefetch"
 	"pillarbox/objstore"
 )
 

@@ -5,7 +5,7 @@ import (
 	"sync"
 	"time"
 
-	"pillarbox/internal/objstore/prefetch"
+	"pillarbox/internal/prefetch"
 	"pillarbox/internal/rare"
 	"pillarbox/objstore"
 )

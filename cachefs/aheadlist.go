@@ -3,7 +3,7 @@ package cachefs
 import (
 	"slices"
 
-	"pillarbox/internal/objstore/prefetch"
+	"pillarbox/internal/prefetch"
 	"pillarbox/objstore"
 )
 

@@ -4,7 +4,7 @@ import (
 	"context"
 	"fmt"
 
-	"pillarbox/internal/mon/moncmd"
+	"pillarbox/internal/moncmd"
 	"pillarbox/internal/plural"
 	"pillarbox/objstore"
 )

@@ -12,7 +12,7 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
-	"pillarbox/internal/mon/moncmd"
+	"pillarbox/internal/moncmd"
 )
 
 // prefixClient is followed by the certificate's name, a slash, the client's ID and the monitor that had the contact.

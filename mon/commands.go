@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"pillarbox/internal/discard"
-	"pillarbox/internal/mon/moncmd"
+	"pillarbox/internal/moncmd"
 	"pillarbox/internal/plural"
 	"pillarbox/objstore"
 )

@@ -3,7 +3,7 @@ package mon
 import (
 	"context"
 
-	"pillarbox/internal/mon/moncmd"
+	"pillarbox/internal/moncmd"
 	"pillarbox/objstore"
 )
 

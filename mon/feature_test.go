@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"pillarbox/internal/mon/moncmd"
+	"pillarbox/internal/moncmd"
 	"pillarbox/objstore"
 )
 

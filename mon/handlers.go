@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"pillarbox/internal/mon/moncmd"
+	"pillarbox/internal/moncmd"
 	"pillarbox/objstore"
 )
 

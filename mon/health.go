@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"pillarbox/internal/mon/moncmd"
+	"pillarbox/internal/moncmd"
 	"pillarbox/internal/plural"
 	"pillarbox/objstore"
 )

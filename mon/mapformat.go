@@ -11,7 +11,7 @@ import (
 	"strings"
 	"sync"
 
-	"pillarbox/internal/mon/moncmd"
+	"pillarbox/internal/moncmd"
 	"pillarbox/mon/pki"
 	"pillarbox/objstore"
 )

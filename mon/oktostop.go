@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"pillarbox/internal/mon/moncmd"
+	"pillarbox/internal/moncmd"
 	"pillarbox/internal/plural"
 	"pillarbox/objstore"
 )

@@ -5,7 +5,7 @@ import (
 	"context"
 	"fmt"
 
-	"pillarbox/internal/mon/moncmd"
+	"pillarbox/internal/moncmd"
 	"pillarbox/objstore"
 )
 

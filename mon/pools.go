@@ -10,7 +10,7 @@ import (
 	"strings"
 
 	"pillarbox/internal/discard"
-	"pillarbox/internal/mon/moncmd"
+	"pillarbox/internal/moncmd"
 	"pillarbox/internal/plural"
 	"pillarbox/objstore"
 )

@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"pillarbox/internal/mon/moncmd"
+	"pillarbox/internal/moncmd"
 )
 
 func TestPoolWithoutSpareWarns(t *testing.T) {

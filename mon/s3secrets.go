@@ -11,7 +11,7 @@ import (
 	"fmt"
 	"maps"
 
-	"pillarbox/internal/mon/moncmd"
+	"pillarbox/internal/moncmd"
 	"pillarbox/objstore"
 )
 

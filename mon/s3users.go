@@ -11,7 +11,7 @@ import (
 	"strings"
 	"time"
 
-	"pillarbox/internal/mon/moncmd"
+	"pillarbox/internal/moncmd"
 	"pillarbox/objstore"
 )
 

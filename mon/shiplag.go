@@ -8,7 +8,7 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
-	"pillarbox/internal/mon/moncmd"
+	"pillarbox/internal/moncmd"
 	"pillarbox/objstore"
 )
 

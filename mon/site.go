@@ -8,11 +8,11 @@ import (
 	"fmt"
 	"strconv"
 
-	"pillarbox/internal/mon/moncmd"
+	"pillarbox/internal/moncmd"
 	"pillarbox/objstore"
 )
 
-// The monitors store a cluster's site role. Package cmd/internal/site decides on its changes,
+// The monitors store a cluster's site role. Package internal/offsite/site decides on its changes,
 // because only that sees both clusters.
 
 func setSite(m *Monitor, ctx context.Context, req moncmd.SiteChange) (*objstore.Map, error) {

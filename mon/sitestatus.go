@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"time"
 
-	"pillarbox/internal/mon/moncmd"
+	"pillarbox/internal/moncmd"
 	"pillarbox/internal/plural"
 	"pillarbox/objstore"
 )

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"slices"
 
-	"pillarbox/internal/mon/moncmd"
+	"pillarbox/internal/moncmd"
 	"pillarbox/objstore"
 )
 

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"pillarbox/internal/mon/moncmd"
+	"pillarbox/internal/moncmd"
 	"pillarbox/objstore"
 )
 

@@ -3,7 +3,7 @@ package osd
 import (
 	"context"
 
-	"pillarbox/internal/objstore/prefetch"
+	"pillarbox/internal/prefetch"
 	"pillarbox/objstore"
 	"pillarbox/objstore/volume"
 )

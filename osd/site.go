@@ -6,7 +6,7 @@ import (
 	"errors"
 	"fmt"
 
-	"pillarbox/internal/osd/siteapi"
+	"pillarbox/internal/siteapi"
 	"pillarbox/objstore"
 	"pillarbox/objstore/ec"
 	"pillarbox/objstore/volume"

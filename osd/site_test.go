@@ -7,7 +7,7 @@ import (
 	"log/slog"
 	"testing"
 
-	"pillarbox/internal/osd/siteapi"
+	"pillarbox/internal/siteapi"
 	"pillarbox/objstore"
 	"pillarbox/objstore/volume"
 	"pillarbox/test/harness"

@@ -10,8 +10,8 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"pillarbox/internal/mon/moncmd"
-	"pillarbox/internal/mon/monop"
+	"pillarbox/internal/moncmd"
+	"pillarbox/internal/monop"
 	"pillarbox/internal/terminal"
 	"pillarbox/mon"
 )

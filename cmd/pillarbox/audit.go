@@ -13,9 +13,9 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"pillarbox/cmd/internal/admin"
-	"pillarbox/cmd/internal/adminapi"
+	"pillarbox/internal/adminapi"
 	"pillarbox/internal/audit"
-	"pillarbox/internal/fusefs/mountpoint"
+	"pillarbox/internal/mountpoint"
 	"pillarbox/mon"
 )
 

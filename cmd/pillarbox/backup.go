@@ -14,9 +14,9 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"pillarbox/cmd/internal/admin"
-	"pillarbox/cmd/internal/adminapi"
-	"pillarbox/cmd/internal/shipping"
-	"pillarbox/internal/osd/mirror"
+	"pillarbox/internal/adminapi"
+	"pillarbox/internal/offsite/mirror"
+	"pillarbox/internal/offsite/shipping"
 	"pillarbox/internal/plural"
 	"pillarbox/internal/terminal"
 )

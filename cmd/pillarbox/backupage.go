@@ -10,11 +10,11 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"pillarbox/cmd/internal/admin"
-	"pillarbox/cmd/internal/units"
-	"pillarbox/internal/mon/moncmd"
-	"pillarbox/internal/mon/monop"
+	"pillarbox/internal/moncmd"
+	"pillarbox/internal/monop"
 	"pillarbox/internal/plural"
 	"pillarbox/internal/terminal"
+	"pillarbox/internal/units"
 	"pillarbox/mon"
 	"pillarbox/objstore"
 )

@@ -9,7 +9,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"pillarbox/cmd/internal/shipping"
+	"pillarbox/internal/offsite/shipping"
 	"pillarbox/internal/plural"
 )
 

@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"pillarbox/cmd/internal/datadir"
+	"pillarbox/internal/datadir"
 )
 
 func TestBannerMentionsCtrlCOnlyOnTerminal(t *testing.T) {

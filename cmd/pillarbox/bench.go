@@ -15,7 +15,7 @@ import (
 	"golang.org/x/term"
 
 	"pillarbox/cmd/internal/bench"
-	"pillarbox/cmd/internal/units"
+	"pillarbox/internal/units"
 )
 
 func benchCommand() *cli.Command {

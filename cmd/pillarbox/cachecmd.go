@@ -11,8 +11,8 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"pillarbox/cmd/internal/admin"
-	"pillarbox/cmd/internal/adminapi"
 	"pillarbox/cmd/internal/summary"
+	"pillarbox/internal/adminapi"
 	"pillarbox/internal/plural"
 	"pillarbox/internal/terminal"
 	"pillarbox/objstore/client"

@@ -6,8 +6,8 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"pillarbox/cmd/internal/daemon"
 	"pillarbox/cmd/internal/dashboard"
+	"pillarbox/internal/daemon"
 )
 
 const dashboardTable = "dashboard"

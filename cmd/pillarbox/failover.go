@@ -11,7 +11,7 @@ import (
 	"golang.org/x/term"
 
 	"pillarbox/cmd/internal/admin"
-	"pillarbox/cmd/internal/failover"
+	"pillarbox/internal/failover"
 	"pillarbox/internal/terminal"
 )
 

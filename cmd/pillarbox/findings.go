@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"strings"
 
-	"pillarbox/cmd/internal/shipping"
+	"pillarbox/internal/offsite/shipping"
 	"pillarbox/internal/plural"
 	"pillarbox/internal/terminal"
 )

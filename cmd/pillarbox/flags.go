@@ -10,11 +10,11 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"pillarbox/cachefs/stack"
-	"pillarbox/cmd/internal/daemon"
-	"pillarbox/cmd/internal/metrics"
 	"pillarbox/cmd/internal/node"
-	"pillarbox/cmd/internal/service"
-	"pillarbox/internal/fusefs/mountpoint"
+	"pillarbox/internal/daemon"
+	"pillarbox/internal/metrics"
+	"pillarbox/internal/mountpoint"
+	"pillarbox/internal/service"
 	"pillarbox/mon/member"
 	"pillarbox/objstore/pool/poolconf"
 )

@@ -13,9 +13,9 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"pillarbox/cmd/internal/admin"
-	"pillarbox/cmd/internal/units"
 	"pillarbox/internal/discard"
-	"pillarbox/internal/fusefs/trash"
+	"pillarbox/internal/trash"
+	"pillarbox/internal/units"
 	"pillarbox/objstore"
 )
 

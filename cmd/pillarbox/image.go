@@ -10,9 +10,9 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"pillarbox/cmd/internal/admin"
-	"pillarbox/cmd/internal/units"
-	"pillarbox/internal/fusefs/image"
+	"pillarbox/internal/image"
 	"pillarbox/internal/terminal"
+	"pillarbox/internal/units"
 )
 
 func imageCommand() *cli.Command {

@@ -15,8 +15,8 @@ import (
 	"github.com/urfave/cli/v2"
 	"golang.org/x/sys/unix"
 
-	"pillarbox/internal/fusefs/mailimport"
-	"pillarbox/internal/fusefs/mountpoint"
+	"pillarbox/internal/mailimport"
+	"pillarbox/internal/mountpoint"
 	"pillarbox/internal/plural"
 	"pillarbox/internal/terminal"
 )

@@ -5,7 +5,7 @@ import (
 	"io"
 	"text/tabwriter"
 
-	"pillarbox/internal/fusefs/mailimport"
+	"pillarbox/internal/mailimport"
 	"pillarbox/internal/terminal"
 )
 

@@ -4,7 +4,7 @@ import (
 	"os"
 	"strings"
 
-	"pillarbox/cmd/internal/tuning"
+	"pillarbox/internal/tuning"
 )
 
 // The writes of a block image pass through the mount's worker and the OSDs.

@@ -9,8 +9,8 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"pillarbox/cmd/internal/admin"
+	"pillarbox/internal/accountkeys"
 	"pillarbox/internal/audit"
-	"pillarbox/internal/fusefs/accountkeys"
 	"pillarbox/internal/plural"
 	"pillarbox/objstore/seal"
 )

@@ -17,10 +17,10 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"pillarbox/cmd/internal/adminapi"
-	"pillarbox/cmd/internal/tuning"
-	"pillarbox/cmd/internal/version"
+	"pillarbox/internal/adminapi"
 	"pillarbox/internal/terminal"
+	"pillarbox/internal/tuning"
+	"pillarbox/internal/version"
 )
 
 func main() {

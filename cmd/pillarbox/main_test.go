@@ -16,8 +16,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"pillarbox/cmd/internal/datadir"
-	"pillarbox/internal/fusefs/mountpoint"
+	"pillarbox/internal/datadir"
+	"pillarbox/internal/mountpoint"
 	"pillarbox/test/harness"
 )
 

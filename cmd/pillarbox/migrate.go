@@ -10,8 +10,8 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"pillarbox/cmd/internal/admin"
-	"pillarbox/internal/objstore/poolmove"
 	"pillarbox/internal/plural"
+	"pillarbox/internal/poolmove"
 	"pillarbox/internal/terminal"
 )
 

@@ -7,9 +7,9 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"pillarbox/cmd/internal/daemon"
 	"pillarbox/cmd/internal/node"
-	"pillarbox/internal/mon/monop"
+	"pillarbox/internal/daemon"
+	"pillarbox/internal/monop"
 	"pillarbox/mon"
 	"pillarbox/mon/member"
 )

@@ -8,7 +8,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"pillarbox/cmd/internal/admin"
-	"pillarbox/internal/mon/monop"
+	"pillarbox/internal/monop"
 	"pillarbox/mon"
 )
 

@@ -11,8 +11,8 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"pillarbox/cmd/internal/daemon"
-	"pillarbox/internal/mon/monrebuild"
+	"pillarbox/internal/daemon"
+	"pillarbox/internal/monrebuild"
 	"pillarbox/internal/plural"
 	"pillarbox/internal/terminal"
 )

@@ -10,13 +10,13 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"pillarbox/cmd/internal/adminapi"
 	"pillarbox/cmd/internal/background"
-	"pillarbox/cmd/internal/datadir"
 	"pillarbox/cmd/internal/node"
-	"pillarbox/cmd/internal/service"
-	"pillarbox/internal/fusefs/mountpoint"
-	"pillarbox/internal/mon/health"
+	"pillarbox/internal/adminapi"
+	"pillarbox/internal/datadir"
+	"pillarbox/internal/health"
+	"pillarbox/internal/mountpoint"
+	"pillarbox/internal/service"
 	"pillarbox/internal/terminal"
 	"pillarbox/mon"
 	"pillarbox/objstore"

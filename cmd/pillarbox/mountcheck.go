@@ -6,8 +6,8 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"pillarbox/cmd/internal/datadir"
-	"pillarbox/internal/fusefs/mountpoint"
+	"pillarbox/internal/datadir"
+	"pillarbox/internal/mountpoint"
 	"pillarbox/objstore/fault"
 )
 

@@ -10,10 +10,10 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"pillarbox/cmd/internal/metrics"
 	"pillarbox/cmd/internal/node"
 	"pillarbox/fusefs"
-	"pillarbox/internal/fusefs/mountpoint"
+	"pillarbox/internal/metrics"
+	"pillarbox/internal/mountpoint"
 	"pillarbox/objstore"
 )
 

@@ -7,7 +7,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"pillarbox/internal/mon/monop"
+	"pillarbox/internal/monop"
 	"pillarbox/mon"
 )
 

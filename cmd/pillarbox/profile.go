@@ -11,11 +11,11 @@ import (
 	"github.com/urfave/cli/v2"
 	"golang.org/x/sys/unix"
 
-	"pillarbox/cmd/internal/adminapi"
-	"pillarbox/cmd/internal/units"
 	"pillarbox/fusefs"
+	"pillarbox/internal/adminapi"
 	"pillarbox/internal/plural"
 	"pillarbox/internal/terminal"
+	"pillarbox/internal/units"
 )
 
 func profileCommand() *cli.Command {

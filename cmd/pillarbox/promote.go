@@ -7,8 +7,8 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"pillarbox/cmd/internal/site"
 	"pillarbox/internal/discard"
+	"pillarbox/internal/offsite/site"
 	"pillarbox/internal/plural"
 	"pillarbox/internal/terminal"
 	"pillarbox/mon"

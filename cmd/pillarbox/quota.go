@@ -13,10 +13,10 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"pillarbox/cmd/internal/admin"
-	"pillarbox/cmd/internal/adminapi"
-	"pillarbox/cmd/internal/units"
-	"pillarbox/internal/mon/monop"
+	"pillarbox/internal/adminapi"
+	"pillarbox/internal/monop"
 	"pillarbox/internal/terminal"
+	"pillarbox/internal/units"
 	"pillarbox/objstore/quota"
 )
 

@@ -11,9 +11,9 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"pillarbox/cmd/internal/shipping"
-	"pillarbox/cmd/internal/site"
-	"pillarbox/internal/fusefs/mountpoint"
+	"pillarbox/internal/mountpoint"
+	"pillarbox/internal/offsite/shipping"
+	"pillarbox/internal/offsite/site"
 	"pillarbox/internal/plural"
 	"pillarbox/internal/terminal"
 )

@@ -11,8 +11,8 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"pillarbox/cmd/internal/admin"
-	"pillarbox/cmd/internal/site"
-	"pillarbox/internal/cachefs/rescue"
+	"pillarbox/internal/offsite/rescue"
+	"pillarbox/internal/offsite/site"
 	"pillarbox/internal/plural"
 	"pillarbox/internal/terminal"
 )

@@ -9,10 +9,10 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"pillarbox/cmd/internal/adminapi"
 	"pillarbox/cmd/internal/settings"
+	"pillarbox/internal/adminapi"
 	"pillarbox/internal/audit"
-	"pillarbox/internal/fusefs/mountpoint"
+	"pillarbox/internal/mountpoint"
 	"pillarbox/internal/terminal"
 	"pillarbox/objstore/fault"
 )

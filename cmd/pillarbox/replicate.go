@@ -9,9 +9,9 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"pillarbox/cachefs/stack"
-	"pillarbox/cmd/internal/daemon"
-	"pillarbox/cmd/internal/metrics"
-	"pillarbox/cmd/internal/site"
+	"pillarbox/internal/daemon"
+	"pillarbox/internal/metrics"
+	"pillarbox/internal/offsite/site"
 )
 
 func replicateCommand() *cli.Command {

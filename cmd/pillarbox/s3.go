@@ -10,10 +10,10 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"pillarbox/cmd/internal/admin"
-	"pillarbox/cmd/internal/daemon"
-	"pillarbox/cmd/internal/units"
-	"pillarbox/internal/mon/moncmd"
-	"pillarbox/internal/mon/monop"
+	"pillarbox/internal/daemon"
+	"pillarbox/internal/moncmd"
+	"pillarbox/internal/monop"
+	"pillarbox/internal/units"
 	"pillarbox/mon"
 )
 

@@ -13,7 +13,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"pillarbox/cmd/internal/admin"
-	"pillarbox/internal/objstore/gateway"
+	"pillarbox/internal/gateway"
 	"pillarbox/internal/terminal"
 	"pillarbox/mon"
 	"pillarbox/objstore/s3"

@@ -3,8 +3,8 @@ package main
 import (
 	"github.com/urfave/cli/v2"
 
-	"pillarbox/cmd/internal/datadir"
 	"pillarbox/cmd/internal/serviceuser"
+	"pillarbox/internal/datadir"
 )
 
 // unprivileged makes a daemon run as the service user if that user owns the directory of dirFlag.

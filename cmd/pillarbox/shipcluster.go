@@ -5,9 +5,9 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"pillarbox/cmd/internal/daemon"
-	"pillarbox/cmd/internal/shipping"
-	"pillarbox/internal/fusefs/mountpoint"
+	"pillarbox/internal/daemon"
+	"pillarbox/internal/mountpoint"
+	"pillarbox/internal/offsite/shipping"
 )
 
 func shipCommand() *cli.Command {

@@ -13,9 +13,9 @@ import (
 	"github.com/urfave/cli/v2"
 	"golang.org/x/sys/unix"
 
-	"pillarbox/cmd/internal/adminapi"
 	"pillarbox/cmd/internal/summary"
-	"pillarbox/cmd/internal/units"
+	"pillarbox/internal/adminapi"
+	"pillarbox/internal/units"
 )
 
 func statsCommand() *cli.Command {

@@ -12,9 +12,9 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"pillarbox/cmd/internal/admin"
-	"pillarbox/cmd/internal/adminapi"
-	"pillarbox/cmd/internal/units"
+	"pillarbox/internal/adminapi"
 	"pillarbox/internal/plural"
+	"pillarbox/internal/units"
 )
 
 func statusCommand() *cli.Command {

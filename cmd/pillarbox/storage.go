@@ -6,7 +6,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"pillarbox/cmd/internal/daemon"
+	"pillarbox/internal/daemon"
 	"pillarbox/objstore"
 )
 

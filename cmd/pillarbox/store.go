@@ -10,8 +10,8 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"pillarbox/cmd/internal/admin"
-	"pillarbox/cmd/internal/adminapi"
-	"pillarbox/internal/fusefs/mountpoint"
+	"pillarbox/internal/adminapi"
+	"pillarbox/internal/mountpoint"
 	"pillarbox/internal/terminal"
 )
 

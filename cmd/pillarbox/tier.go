@@ -11,8 +11,8 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"pillarbox/cmd/internal/admin"
-	"pillarbox/cmd/internal/units"
 	"pillarbox/internal/terminal"
+	"pillarbox/internal/units"
 	"pillarbox/objstore"
 )
 

@@ -4,7 +4,7 @@ import (
 	"strings"
 	"time"
 
-	"pillarbox/cmd/internal/units"
+	"pillarbox/internal/units"
 )
 
 // parseTime parses a flag such as --at: a time in the past, or how long ago it was. It returns zero for "".

@@ -11,8 +11,8 @@ import (
 
 	"pillarbox/cmd/internal/admin"
 	"pillarbox/internal/discard"
-	"pillarbox/internal/fusefs/trash"
 	"pillarbox/internal/terminal"
+	"pillarbox/internal/trash"
 )
 
 func trashCommand() *cli.Command {

@@ -3,10 +3,10 @@ package main
 import (
 	"github.com/urfave/cli/v2"
 
-	"pillarbox/cmd/internal/datadir"
 	"pillarbox/cmd/internal/node"
-	"pillarbox/internal/fusefs/image"
-	"pillarbox/internal/fusefs/mountpoint"
+	"pillarbox/internal/datadir"
+	"pillarbox/internal/image"
+	"pillarbox/internal/mountpoint"
 )
 
 func umountCommand() *cli.Command {

@@ -9,11 +9,11 @@ import (
 	"github.com/urfave/cli/v2"
 	"golang.org/x/sys/unix"
 
-	"pillarbox/cmd/internal/datadir"
 	"pillarbox/cmd/internal/node"
-	"pillarbox/cmd/internal/service"
 	"pillarbox/cmd/internal/supervisor"
+	"pillarbox/internal/datadir"
 	"pillarbox/internal/plural"
+	"pillarbox/internal/service"
 )
 
 func optionListFlag() cli.Flag {

@@ -11,9 +11,9 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"pillarbox/cmd/internal/adminapi"
-	"pillarbox/cmd/internal/datadir"
-	"pillarbox/internal/fusefs/mountpoint"
+	"pillarbox/internal/adminapi"
+	"pillarbox/internal/datadir"
+	"pillarbox/internal/mountpoint"
 )
 
 func notMounted(t *testing.T, point string) {

@@ -7,9 +7,9 @@ import (
 	"strings"
 	"testing"
 
-	"pillarbox/cmd/internal/adminapi"
-	"pillarbox/internal/fusefs/mailimport"
-	"pillarbox/internal/objstore/poolmove"
+	"pillarbox/internal/adminapi"
+	"pillarbox/internal/mailimport"
+	"pillarbox/internal/poolmove"
 )
 
 const awkwardName = "a\x1b[2J\u202e\nb"

@@ -14,9 +14,9 @@ import (
 	"golang.org/x/sys/unix"
 
 	"pillarbox/cachefs"
-	"pillarbox/cmd/internal/adminapi"
-	"pillarbox/cmd/internal/units"
+	"pillarbox/internal/adminapi"
 	"pillarbox/internal/plural"
+	"pillarbox/internal/units"
 )
 
 func warmupCommand() *cli.Command {

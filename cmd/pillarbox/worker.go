@@ -9,7 +9,7 @@ import (
 
 	"pillarbox/cmd/internal/node"
 	"pillarbox/cmd/internal/supervisor"
-	"pillarbox/cmd/internal/tuning"
+	"pillarbox/internal/tuning"
 )
 
 // workerFlag follows "up" in the command line of a mount's worker.

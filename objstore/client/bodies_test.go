@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"pillarbox/internal/objstore/prefetch"
+	"pillarbox/internal/prefetch"
 	"pillarbox/objstore"
 )
 

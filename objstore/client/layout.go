@@ -5,7 +5,7 @@ import (
 	"errors"
 	"fmt"
 
-	"pillarbox/internal/objstore/prefetch"
+	"pillarbox/internal/prefetch"
 	"pillarbox/objstore"
 )
 

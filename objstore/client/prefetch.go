@@ -5,7 +5,7 @@ import (
 	"context"
 	"errors"
 
-	"pillarbox/internal/objstore/prefetch"
+	"pillarbox/internal/prefetch"
 	"pillarbox/internal/rare"
 	"pillarbox/objstore"
 )

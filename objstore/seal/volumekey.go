@@ -5,7 +5,7 @@ import (
 	"encoding/binary"
 	"fmt"
 
-	"pillarbox/internal/objstore/prefetch"
+	"pillarbox/internal/prefetch"
 	"pillarbox/objstore"
 )
 

@@ -4,7 +4,7 @@ import (
 	"context"
 	"fmt"
 
-	"pillarbox/internal/objstore/prefetch"
+	"pillarbox/internal/prefetch"
 	"pillarbox/objstore"
 	"pillarbox/osd"
 	"pillarbox/osd/osdrpc/osdv1"

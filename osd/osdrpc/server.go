@@ -12,7 +12,7 @@ import (
 	"google.golang.org/grpc/keepalive"
 
 	"pillarbox/guard"
-	"pillarbox/internal/osd/siteapi"
+	"pillarbox/internal/siteapi"
 	"pillarbox/objstore"
 	"pillarbox/objstore/client"
 	"pillarbox/objstore/locks"

@@ -4,7 +4,7 @@ import (
 	"context"
 	"math"
 
-	"pillarbox/internal/osd/siteapi"
+	"pillarbox/internal/siteapi"
 	"pillarbox/objstore"
 	"pillarbox/objstore/volume"
 	"pillarbox/osd"

@@ -2,6 +2,7 @@
 package layout
 
 import (
+	"os"
 	"os/exec"
 	"slices"
 	"strings"
@@ -12,15 +13,18 @@ import (
 // its own line and the lines before it. An entry covers the packages below it,
 // unless a longer entry does.
 var layers = [][]string{
-	{"objstore", "guard", "mon/pki", "internal", "internal/mon/moncmd", "internal/objstore/prefetch"},
+	{"objstore", "guard", "mon/pki", "internal", "docs"},
 	{"objstore/client", "objstore/seal", "objstore/pool", "objstore/s3", "objstore/ship", "objstore/keep", "objstore/pack", "objstore/tier", "objstore/internal/upload"},
-	{"osd", "internal/osd/siteapi", "mon", "cachefs"},
+	{"osd", "internal/siteapi", "mon", "cachefs"},
 	{"osd/osdrpc", "mon/monrpc", "mon/member", "fusefs"},
 	{"cachefs/stack"},
-	{"cachefs/mailstore", "internal/objstore", "internal/osd", "internal/mon", "internal/cachefs", "internal/fusefs"},
-	{"cmd/internal"},
-	{"cmd/internal/node", "cmd/internal/daemon"},
-	{"cmd/internal/admin", "cmd/internal/bench", "cmd/internal/dashboard", "cmd/internal/verify", "cmd/internal/sim"},
+	{
+		"cachefs/mailstore", "internal/accountkeys", "internal/gateway", "internal/health", "internal/image", "internal/latency", "internal/links",
+		"internal/maildir", "internal/mailimport", "internal/monop", "internal/monrebuild", "internal/mountpoint", "internal/poolmove", "internal/trash",
+	},
+	{"internal/adminapi", "internal/datadir", "internal/failover", "internal/metrics", "internal/service", "internal/offsite", "cmd/internal"},
+	{"cmd/internal/node", "internal/daemon"},
+	{"cmd/internal/admin", "cmd/internal/bench", "cmd/internal/dashboard", "cmd/internal/verify", "internal/sim"},
 	{"cmd/pillarbox"},
 	{"test"},
 }
@@ -34,7 +38,7 @@ var forbidden = map[string][]string{
 	"internal":          {"github.com/urfave/cli/v2"},
 	"cmd/internal":      {"github.com/urfave/cli/v2"},
 	"cmd/pillarbox":     {"osd/osdrpc", "mon/monrpc", "objstore/ship", "objstore/keep", "net/http"},
-	"cmd/internal/node": {"cmd/internal/daemon"},
+	"cmd/internal/node": {"internal/daemon"},
 
 	"objstore/s3/internal/objects": {"objstore/s3/internal/swift"},
 }
@@ -90,8 +94,27 @@ func TestImportsPointDownwards(t *testing.T) {
 // The client, encryption and the caches are assembled in one place.
 func TestOneAssembly(t *testing.T) {
 	out, err := exec.Command("grep", "-rlE", "--include=*.go", "--exclude=*_test.go", "--exclude-dir=storetest",
-		`\b(client|seal|cachefs)\.New\(|\bdiskcache\.Open\(`, "../../cmd", "../../cachefs", "../../fusefs").Output()
+		`\b(client|seal|cachefs)\.New\(|\bdiskcache\.Open\(`, "../../cmd", "../../internal", "../../cachefs", "../../fusefs").Output()
 	if got := strings.Fields(string(out)); err != nil || !slices.Equal(got, []string{"../../cachefs/stack/stack.go"}) {
 		t.Errorf("stores are assembled in %q (%v); use stack.Open", got, err)
+	}
+}
+
+// An owner's private packages are in OWNER/internal, and features in internal/FEATURE.
+func TestFeaturesAreNotFiledUnderOwners(t *testing.T) {
+	for _, owner := range []string{"cachefs", "cmd", "fusefs", "mon", "objstore", "osd"} {
+		if _, err := os.Stat("../../internal/" + owner); err == nil {
+			t.Errorf("internal/%s exists; use %[1]s/internal or internal/FEATURE", owner)
+		}
+	}
+	wiring := strings.Fields("admin background bench dashboard node serviceuser settings summary supervisor verify")
+	entries, err := os.ReadDir("../../cmd/internal")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, e := range entries {
+		if !slices.Contains(wiring, e.Name()) {
+			t.Errorf("cmd/internal/%s is not known as flags, output or process wiring; move it to internal", e.Name())
+		}
 	}
 }

@@ -1,2 +1,2 @@
-// Package sim runs the cluster simulator, cmd/internal/sim, with one process for each seed.
+// Package sim runs the cluster simulator, internal/sim, with one process for each seed.
 package sim

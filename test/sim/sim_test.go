@@ -89,7 +89,7 @@ func build(t *testing.T) string {
 		t.Fatal(err)
 	}
 	path := filepath.Join(root, "bin", "test", "simulator")
-	out, err := exec.Command("go", "test", "-c", "-vet=off", "-ldflags=-w", "-tags=sim", "-o", path, "pillarbox/cmd/internal/sim").CombinedOutput()
+	out, err := exec.Command("go", "test", "-c", "-vet=off", "-ldflags=-w", "-tags=sim", "-o", path, "pillarbox/internal/sim").CombinedOutput()
 	if err != nil {
 		t.Fatalf("build the simulator: %v\n%s", err, out)
 	}

@@ -5,10 +5,10 @@ import (
 	"context"
 
 	"pillarbox/cachefs/stack"
-	"pillarbox/cmd/internal/adminapi"
-	"pillarbox/cmd/internal/daemon"
-	"pillarbox/internal/fusefs/mountpoint"
-	"pillarbox/internal/osd/mirror"
+	"pillarbox/internal/adminapi"
+	"pillarbox/internal/daemon"
+	"pillarbox/internal/mountpoint"
+	"pillarbox/internal/offsite/mirror"
 	"pillarbox/objstore/fault"
 )
 

@@ -3,12 +3,12 @@ package admin
 import (
 	"context"
 
-	"pillarbox/cmd/internal/adminapi"
+	"pillarbox/internal/accountkeys"
+	"pillarbox/internal/adminapi"
 	"pillarbox/internal/audit"
-	"pillarbox/internal/fusefs/accountkeys"
-	"pillarbox/internal/fusefs/image"
-	"pillarbox/internal/fusefs/mountpoint"
-	"pillarbox/internal/fusefs/trash"
+	"pillarbox/internal/image"
+	"pillarbox/internal/mountpoint"
+	"pillarbox/internal/trash"
 	"pillarbox/objstore"
 )
 

@@ -6,8 +6,8 @@ import (
 	"fmt"
 	"time"
 
-	"pillarbox/cmd/internal/adminapi"
-	"pillarbox/internal/mon/health"
+	"pillarbox/internal/adminapi"
+	"pillarbox/internal/health"
 	"pillarbox/internal/terminal"
 	"pillarbox/mon"
 	"pillarbox/mon/pki"

@@ -6,10 +6,10 @@ import (
 	"slices"
 	"time"
 
-	"pillarbox/internal/fusefs/mountpoint"
-	"pillarbox/internal/fusefs/trash"
-	"pillarbox/internal/mon/moncmd"
-	"pillarbox/internal/mon/monop"
+	"pillarbox/internal/moncmd"
+	"pillarbox/internal/monop"
+	"pillarbox/internal/mountpoint"
+	"pillarbox/internal/trash"
 	"pillarbox/mon"
 	"pillarbox/objstore"
 )

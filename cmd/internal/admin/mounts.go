@@ -3,9 +3,9 @@ package admin
 import (
 	"context"
 
-	"pillarbox/cmd/internal/adminapi"
-	"pillarbox/cmd/internal/datadir"
-	"pillarbox/internal/fusefs/mountpoint"
+	"pillarbox/internal/adminapi"
+	"pillarbox/internal/datadir"
+	"pillarbox/internal/mountpoint"
 	"pillarbox/internal/terminal"
 	"pillarbox/mon/member"
 	"pillarbox/objstore/fault"

@@ -10,9 +10,9 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"pillarbox/cmd/internal/adminapi"
-	"pillarbox/internal/fusefs/mountpoint"
-	"pillarbox/internal/objstore/poolmove"
+	"pillarbox/internal/adminapi"
+	"pillarbox/internal/mountpoint"
+	"pillarbox/internal/poolmove"
 	"pillarbox/objstore"
 	"pillarbox/objstore/fault"
 )

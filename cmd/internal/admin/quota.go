@@ -3,7 +3,7 @@ package admin
 import (
 	"context"
 
-	"pillarbox/cmd/internal/adminapi"
+	"pillarbox/internal/adminapi"
 	"pillarbox/objstore/quota"
 )
 

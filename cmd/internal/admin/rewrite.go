@@ -6,11 +6,11 @@ import (
 	"errors"
 
 	"pillarbox/cachefs/stack"
-	"pillarbox/cmd/internal/adminapi"
-	"pillarbox/cmd/internal/daemon"
 	"pillarbox/cmd/internal/node"
-	"pillarbox/internal/cachefs/rescue"
-	"pillarbox/internal/objstore/poolmove"
+	"pillarbox/internal/adminapi"
+	"pillarbox/internal/daemon"
+	"pillarbox/internal/offsite/rescue"
+	"pillarbox/internal/poolmove"
 	"pillarbox/objstore/fault"
 )
 

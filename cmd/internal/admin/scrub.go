@@ -7,7 +7,7 @@ import (
 	"sync"
 
 	"pillarbox/cachefs/stack"
-	"pillarbox/cmd/internal/adminapi"
+	"pillarbox/internal/adminapi"
 	"pillarbox/objstore/fault"
 )
 

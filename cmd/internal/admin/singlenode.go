@@ -6,10 +6,10 @@ import (
 	"encoding/json"
 	"path/filepath"
 
-	"pillarbox/cmd/internal/adminapi"
-	"pillarbox/internal/mon/moncmd"
-	"pillarbox/internal/mon/monop"
-	"pillarbox/internal/objstore/poolmove"
+	"pillarbox/internal/adminapi"
+	"pillarbox/internal/moncmd"
+	"pillarbox/internal/monop"
+	"pillarbox/internal/poolmove"
 	"pillarbox/mon"
 	"pillarbox/objstore"
 )

@@ -5,9 +5,9 @@ import (
 	"slices"
 	"time"
 
-	"pillarbox/cmd/internal/adminapi"
-	"pillarbox/internal/mon/moncmd"
-	"pillarbox/internal/mon/monop"
+	"pillarbox/internal/adminapi"
+	"pillarbox/internal/moncmd"
+	"pillarbox/internal/monop"
 	"pillarbox/objstore"
 	"pillarbox/objstore/fault"
 )

@@ -6,12 +6,12 @@ import (
 	"slices"
 	"time"
 
-	"pillarbox/cmd/internal/adminapi"
-	"pillarbox/cmd/internal/units"
+	"pillarbox/internal/adminapi"
 	"pillarbox/internal/discard"
-	"pillarbox/internal/fusefs/trash"
-	"pillarbox/internal/mon/moncmd"
-	"pillarbox/internal/mon/monop"
+	"pillarbox/internal/moncmd"
+	"pillarbox/internal/monop"
+	"pillarbox/internal/trash"
+	"pillarbox/internal/units"
 	"pillarbox/objstore"
 	"pillarbox/objstore/fault"
 )

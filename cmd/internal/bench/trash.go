@@ -4,7 +4,7 @@ import (
 	"context"
 
 	"pillarbox/cmd/internal/admin"
-	"pillarbox/internal/fusefs/trash"
+	"pillarbox/internal/trash"
 )
 
 // purgeTrash keeps the benchmark's files from filling a store's trash. It does nothing

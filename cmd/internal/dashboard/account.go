@@ -12,8 +12,8 @@ import (
 	"strings"
 	"time"
 
-	"pillarbox/cmd/internal/adminapi"
-	"pillarbox/cmd/internal/units"
+	"pillarbox/internal/adminapi"
+	"pillarbox/internal/units"
 	"pillarbox/objstore/quota"
 )
 

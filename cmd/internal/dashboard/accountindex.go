@@ -7,7 +7,7 @@ import (
 	"time"
 	"unicode/utf8"
 
-	"pillarbox/cmd/internal/adminapi"
+	"pillarbox/internal/adminapi"
 	"pillarbox/objstore"
 	"pillarbox/objstore/quota"
 )

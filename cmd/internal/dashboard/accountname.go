@@ -12,8 +12,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"pillarbox/cmd/internal/admin"
-	"pillarbox/internal/fusefs/trash"
 	"pillarbox/internal/terminal"
+	"pillarbox/internal/trash"
 	"pillarbox/objstore"
 	"pillarbox/objstore/quota"
 )

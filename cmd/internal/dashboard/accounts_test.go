@@ -10,7 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"pillarbox/internal/fusefs/trash"
+	"pillarbox/internal/trash"
 	"pillarbox/objstore/quota"
 )
 

@@ -6,8 +6,8 @@ import (
 	"os"
 	"time"
 
-	"pillarbox/internal/mon/moncmd"
-	"pillarbox/internal/mon/monop"
+	"pillarbox/internal/moncmd"
+	"pillarbox/internal/monop"
 	"pillarbox/mon"
 )
 

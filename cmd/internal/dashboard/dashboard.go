@@ -19,8 +19,8 @@ import (
 	"sync"
 	"time"
 
-	"pillarbox/cmd/internal/datadir"
-	"pillarbox/cmd/internal/service"
+	"pillarbox/internal/datadir"
+	"pillarbox/internal/service"
 	"pillarbox/objstore/fault"
 )
 

@@ -5,7 +5,7 @@ import (
 	"errors"
 	"slices"
 
-	"pillarbox/internal/mon/health"
+	"pillarbox/internal/health"
 	"pillarbox/internal/terminal"
 	"pillarbox/mon"
 	"pillarbox/objstore"

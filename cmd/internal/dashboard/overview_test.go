@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"pillarbox/cmd/internal/adminapi"
+	"pillarbox/internal/adminapi"
 	"pillarbox/mon"
 	"pillarbox/objstore"
 	"pillarbox/objstore/fault"

@@ -11,7 +11,7 @@ import (
 	"strings"
 	"time"
 
-	"pillarbox/cmd/internal/version"
+	"pillarbox/internal/version"
 )
 
 //go:embed templates

@@ -12,8 +12,8 @@ import (
 	"sync"
 	"time"
 
-	"pillarbox/cmd/internal/adminapi"
-	"pillarbox/internal/fusefs/trash"
+	"pillarbox/internal/adminapi"
+	"pillarbox/internal/trash"
 )
 
 const (

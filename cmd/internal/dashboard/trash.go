@@ -12,9 +12,9 @@ import (
 	"time"
 
 	"pillarbox/cmd/internal/admin"
-	"pillarbox/internal/fusefs/maildir"
-	"pillarbox/internal/fusefs/trash"
+	"pillarbox/internal/maildir"
 	"pillarbox/internal/terminal"
+	"pillarbox/internal/trash"
 	"pillarbox/objstore"
 )
 

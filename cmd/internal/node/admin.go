@@ -7,11 +7,11 @@ import (
 	"os"
 	"time"
 
-	"pillarbox/cmd/internal/adminapi"
-	"pillarbox/cmd/internal/shipping"
 	"pillarbox/fusefs"
-	"pillarbox/internal/fusefs/image"
-	"pillarbox/internal/objstore/gateway"
+	"pillarbox/internal/adminapi"
+	"pillarbox/internal/gateway"
+	"pillarbox/internal/image"
+	"pillarbox/internal/offsite/shipping"
 	"pillarbox/mon"
 	"pillarbox/objstore"
 )

@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"pillarbox/cmd/internal/adminapi"
+	"pillarbox/internal/adminapi"
 	"pillarbox/mon"
 )
 

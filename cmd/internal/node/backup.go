@@ -5,10 +5,10 @@ import (
 	"fmt"
 	"sync/atomic"
 
-	"pillarbox/cmd/internal/adminapi"
-	"pillarbox/cmd/internal/shipping"
-	"pillarbox/internal/fusefs/accountkeys"
-	"pillarbox/internal/fusefs/mountpoint"
+	"pillarbox/internal/accountkeys"
+	"pillarbox/internal/adminapi"
+	"pillarbox/internal/mountpoint"
+	"pillarbox/internal/offsite/shipping"
 	"pillarbox/objstore/fault"
 	"pillarbox/objstore/seal"
 )

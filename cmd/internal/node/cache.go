@@ -4,7 +4,7 @@ import (
 	"context"
 
 	"pillarbox/cachefs"
-	"pillarbox/cmd/internal/adminapi"
+	"pillarbox/internal/adminapi"
 	"pillarbox/internal/terminal"
 	"pillarbox/objstore"
 	"pillarbox/objstore/fault"

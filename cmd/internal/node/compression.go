@@ -8,11 +8,11 @@ import (
 	"sync/atomic"
 	"time"
 
-	"pillarbox/cmd/internal/adminapi"
-	"pillarbox/internal/mon/health"
-	"pillarbox/internal/mon/moncmd"
-	"pillarbox/internal/mon/monop"
-	"pillarbox/internal/objstore/poolmove"
+	"pillarbox/internal/adminapi"
+	"pillarbox/internal/health"
+	"pillarbox/internal/moncmd"
+	"pillarbox/internal/monop"
+	"pillarbox/internal/poolmove"
 	"pillarbox/mon"
 	"pillarbox/objstore"
 )

@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"log/slog"
 
-	"pillarbox/cmd/internal/datadir"
+	"pillarbox/internal/datadir"
 	"pillarbox/mon"
 	"pillarbox/objstore"
 	"pillarbox/osd"

@@ -5,7 +5,7 @@ import (
 	"errors"
 	"fmt"
 
-	"pillarbox/internal/mon/health"
+	"pillarbox/internal/health"
 	"pillarbox/internal/plural"
 	"pillarbox/internal/terminal"
 	"pillarbox/mon"

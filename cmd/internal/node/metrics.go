@@ -4,11 +4,11 @@ import (
 	"context"
 	"time"
 
-	"pillarbox/cmd/internal/adminapi"
-	"pillarbox/cmd/internal/metrics"
-	"pillarbox/cmd/internal/shipping"
 	"pillarbox/fusefs"
-	"pillarbox/internal/mon/health"
+	"pillarbox/internal/adminapi"
+	"pillarbox/internal/health"
+	"pillarbox/internal/metrics"
+	"pillarbox/internal/offsite/shipping"
 	"pillarbox/objstore/client"
 )
 

@@ -7,10 +7,10 @@ import (
 	"sync/atomic"
 
 	"pillarbox/cachefs"
-	"pillarbox/cmd/internal/adminapi"
-	"pillarbox/internal/mon/monop"
-	"pillarbox/internal/objstore/poolmove"
+	"pillarbox/internal/adminapi"
+	"pillarbox/internal/monop"
 	"pillarbox/internal/plural"
+	"pillarbox/internal/poolmove"
 	"pillarbox/objstore"
 	"pillarbox/objstore/fault"
 )

@@ -9,8 +9,8 @@ import (
 	"os"
 	"slices"
 
-	"pillarbox/cmd/internal/datadir"
-	"pillarbox/internal/mon/health"
+	"pillarbox/internal/datadir"
+	"pillarbox/internal/health"
 	"pillarbox/internal/plural"
 	"pillarbox/mon"
 	"pillarbox/objstore"

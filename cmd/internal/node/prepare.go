@@ -4,8 +4,8 @@ import (
 	"cmp"
 	"time"
 
-	"pillarbox/cmd/internal/datadir"
-	"pillarbox/internal/fusefs/mountpoint"
+	"pillarbox/internal/datadir"
+	"pillarbox/internal/mountpoint"
 	"pillarbox/mon"
 	"pillarbox/objstore/fault"
 	"pillarbox/objstore/pool/poolconf"

@@ -7,9 +7,9 @@ import (
 	"path"
 	"strings"
 
-	"pillarbox/cmd/internal/adminapi"
-	"pillarbox/internal/mon/moncmd"
-	"pillarbox/internal/mon/monop"
+	"pillarbox/internal/adminapi"
+	"pillarbox/internal/moncmd"
+	"pillarbox/internal/monop"
 	"pillarbox/objstore"
 	"pillarbox/objstore/quota"
 )

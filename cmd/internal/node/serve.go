@@ -6,12 +6,12 @@ import (
 	"errors"
 	"time"
 
-	"pillarbox/cmd/internal/datadir"
-	"pillarbox/cmd/internal/metrics"
-	"pillarbox/cmd/internal/service"
 	"pillarbox/cmd/internal/supervisor"
-	"pillarbox/internal/fusefs/mountpoint"
-	"pillarbox/internal/objstore/gateway"
+	"pillarbox/internal/datadir"
+	"pillarbox/internal/gateway"
+	"pillarbox/internal/metrics"
+	"pillarbox/internal/mountpoint"
+	"pillarbox/internal/service"
 	"pillarbox/objstore"
 )
 

@@ -13,8 +13,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"golang.org/x/sys/unix"
 
-	"pillarbox/cmd/internal/metrics"
-	"pillarbox/internal/objstore/gateway"
+	"pillarbox/internal/gateway"
+	"pillarbox/internal/metrics"
 	"pillarbox/internal/terminal"
 	"pillarbox/objstore/durable"
 )

@@ -5,9 +5,9 @@ import (
 	"math"
 	"time"
 
-	"pillarbox/cmd/internal/shipping"
-	"pillarbox/cmd/internal/units"
-	"pillarbox/internal/fusefs/mountpoint"
+	"pillarbox/internal/mountpoint"
+	"pillarbox/internal/offsite/shipping"
+	"pillarbox/internal/units"
 	"pillarbox/objstore"
 	"pillarbox/objstore/fault"
 )

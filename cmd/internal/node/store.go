@@ -10,9 +10,9 @@ import (
 	"time"
 
 	"pillarbox/cachefs/stack"
-	"pillarbox/cmd/internal/datadir"
-	"pillarbox/cmd/internal/shipping"
-	"pillarbox/internal/fusefs/image"
+	"pillarbox/internal/datadir"
+	"pillarbox/internal/image"
+	"pillarbox/internal/offsite/shipping"
 	"pillarbox/mon"
 	"pillarbox/objstore"
 )

@@ -3,7 +3,7 @@ package node
 import (
 	"context"
 
-	"pillarbox/cmd/internal/adminapi"
+	"pillarbox/internal/adminapi"
 )
 
 func (m *mount) tierRules(ctx context.Context, _ none) (adminapi.TierSettings, error) {

@@ -6,8 +6,8 @@ import (
 	"fmt"
 
 	"pillarbox/cachefs"
-	"pillarbox/cmd/internal/adminapi"
-	"pillarbox/internal/fusefs/trash"
+	"pillarbox/internal/adminapi"
+	"pillarbox/internal/trash"
 	"pillarbox/objstore"
 	"pillarbox/objstore/seal"
 )

@@ -6,9 +6,9 @@ import (
 	"os/exec"
 	"time"
 
-	"pillarbox/cmd/internal/datadir"
 	"pillarbox/fusefs"
-	"pillarbox/internal/fusefs/mountpoint"
+	"pillarbox/internal/datadir"
+	"pillarbox/internal/mountpoint"
 	"pillarbox/objstore/fault"
 )
 

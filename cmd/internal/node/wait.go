@@ -7,9 +7,9 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"pillarbox/cmd/internal/datadir"
-	"pillarbox/cmd/internal/service"
-	"pillarbox/internal/fusefs/mountpoint"
+	"pillarbox/internal/datadir"
+	"pillarbox/internal/mountpoint"
+	"pillarbox/internal/service"
 )
 
 // MarkUnreachable marks a worker's error as service.Pending if other hosts did not respond.

@@ -13,14 +13,14 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"pillarbox/cmd/internal/datadir"
 	"pillarbox/cmd/internal/supervisor"
-	"pillarbox/cmd/internal/tuning"
-	"pillarbox/cmd/internal/version"
 	"pillarbox/fusefs"
-	"pillarbox/internal/fusefs/image"
-	"pillarbox/internal/fusefs/mountpoint"
-	"pillarbox/internal/mon/health"
+	"pillarbox/internal/datadir"
+	"pillarbox/internal/health"
+	"pillarbox/internal/image"
+	"pillarbox/internal/mountpoint"
+	"pillarbox/internal/tuning"
+	"pillarbox/internal/version"
 	"pillarbox/mon"
 	"pillarbox/objstore/fault"
 )

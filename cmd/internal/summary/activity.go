@@ -4,8 +4,8 @@ import (
 	"time"
 
 	"pillarbox/cachefs/diskcache"
-	"pillarbox/cmd/internal/adminapi"
 	"pillarbox/fusefs"
+	"pillarbox/internal/adminapi"
 	"pillarbox/objstore/client"
 )
 

@@ -4,8 +4,8 @@ import (
 	"testing"
 	"time"
 
-	"pillarbox/cmd/internal/adminapi"
 	"pillarbox/fusefs"
+	"pillarbox/internal/adminapi"
 	"pillarbox/mon"
 	"pillarbox/objstore"
 )

@@ -9,8 +9,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"pillarbox/cmd/internal/version"
 	"pillarbox/fusefs"
+	"pillarbox/internal/version"
 )
 
 // Link is a worker's end of the protocol. It belongs to one goroutine.

@@ -10,9 +10,9 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"pillarbox/cmd/internal/service"
 	"pillarbox/fusefs"
-	"pillarbox/internal/fusefs/mountpoint"
+	"pillarbox/internal/mountpoint"
+	"pillarbox/internal/service"
 	"pillarbox/internal/terminal"
 	"pillarbox/objstore/fault"
 )

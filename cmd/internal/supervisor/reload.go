@@ -8,7 +8,7 @@ import (
 	"os"
 	"time"
 
-	"pillarbox/cmd/internal/adminapi"
+	"pillarbox/internal/adminapi"
 	"pillarbox/internal/terminal"
 )
 

@@ -20,11 +20,11 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"pillarbox/cmd/internal/adminapi"
-	"pillarbox/cmd/internal/datadir"
-	"pillarbox/cmd/internal/service"
 	"pillarbox/fusefs"
-	"pillarbox/internal/fusefs/mountpoint"
+	"pillarbox/internal/adminapi"
+	"pillarbox/internal/datadir"
+	"pillarbox/internal/mountpoint"
+	"pillarbox/internal/service"
 	"pillarbox/objstore/fault"
 )
 

@@ -11,8 +11,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"pillarbox/cmd/internal/adminapi"
 	"pillarbox/fusefs"
+	"pillarbox/internal/adminapi"
 	"pillarbox/test/harness"
 )
 

@@ -8,7 +8,7 @@ import (
 	"hash/maphash"
 	"maps"
 
-	"pillarbox/cmd/internal/shipping"
+	"pillarbox/internal/offsite/shipping"
 	"pillarbox/internal/plural"
 	"pillarbox/objstore"
 	"pillarbox/objstore/pool"

@@ -5,7 +5,7 @@ import (
 	"context"
 	"slices"
 
-	"pillarbox/internal/osd/siteapi"
+	"pillarbox/internal/siteapi"
 	"pillarbox/objstore"
 	"pillarbox/objstore/volume"
 	"pillarbox/osd/internal/engine"

@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"slices"
 
-	"pillarbox/internal/osd/siteapi"
+	"pillarbox/internal/siteapi"
 	"pillarbox/objstore"
 	"pillarbox/objstore/volume"
 	"pillarbox/osd/internal/engine"

@@ -4,7 +4,7 @@ import (
 	"bytes"
 	"encoding/binary"
 
-	"pillarbox/internal/osd/siteapi"
+	"pillarbox/internal/siteapi"
 	"pillarbox/objstore"
 	"pillarbox/objstore/volume"
 	"pillarbox/osd/internal/replica"

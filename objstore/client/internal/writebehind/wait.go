@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"slices"
 
-	"pillarbox/internal/objstore/prefetch"
+	"pillarbox/internal/prefetch"
 	"pillarbox/objstore"
 )
 

@@ -1,0 +1,61 @@
+package adminapi
+
+import (
+	"net/http"
+	"syscall"
+	"time"
+
+	"pillarbox/internal/accountkeys"
+	"pillarbox/objstore/fault"
+)
+
+// LastBackup describes the store's latest backup. The value is nil if none is recorded.
+var LastBackup = Route[None, Result[*BackupReport]]{endpoint{http.MethodGet, "/backup/last", readOnly}, 5 * time.Second}
+
+// BackupLocations lists the locations that the store was backed up to.
+var BackupLocations = Route[None, Result[[]accountkeys.BackupLocation]]{endpoint{http.MethodGet, "/backup/locations", readOnly}, time.Minute}
+
+// BackupRequest starts a backup. Its paths are absolute.
+type BackupRequest struct {
+	To        string // a directory or a pool configuration file
+	KeyFile   string
+	Retention time.Duration // 0 prunes nothing
+	Full      bool          `json:",omitempty"` // see ship.BackupOptions
+
+	// ToDir is the directory that the caller sees at To, if any.
+	ToDir DirectoryID `json:",omitzero"`
+}
+
+// DirectoryID identifies a directory across the mount namespaces of a host.
+type DirectoryID struct{ Device, Inode uint64 }
+
+// DirectoryAt returns the zero ID if the path is not a directory.
+func DirectoryAt(path string) DirectoryID {
+	var st syscall.Stat_t
+	if syscall.Stat(path+"/.", &st) != nil { // the suffix also triggers an automount
+		return DirectoryID{}
+	}
+	return DirectoryID{st.Dev, st.Ino}
+}
+
+// BackupLine is the progress of a backup; see ship.BackupOptions.Progress.
+type BackupLine struct {
+	Copied, Total int64
+	Done          bool
+	Report        *BackupReport
+	Failure
+	Class fault.Class // of the failure
+}
+
+// BackupReport describes a complete backup.
+type BackupReport struct {
+	Time       time.Time `json:"time"`
+	Host       string    `json:"host"`
+	Bytes      int64     `json:"bytes"`
+	Added      int64     `json:"added_bytes"`
+	Unreadable int       `json:"unreadable"` // chunks that were damaged in the store
+
+	Pruned      int   `json:"pruned,omitempty"` // backups
+	PrunedBytes int64 `json:"pruned_bytes,omitempty"`
+	Held        int   `json:"held,omitempty"` // see ship.Pruned
+}

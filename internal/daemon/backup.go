@@ -1,0 +1,110 @@
+package daemon
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"time"
+
+	"pillarbox/cachefs/stack"
+	"pillarbox/internal/adminapi"
+	"pillarbox/internal/datadir"
+	"pillarbox/internal/offsite/mirror"
+	"pillarbox/internal/offsite/shipping"
+	"pillarbox/objstore"
+	"pillarbox/objstore/fault"
+	"pillarbox/objstore/ship"
+	"pillarbox/osd"
+)
+
+// BackupOptions configure BackUp.
+type BackupOptions struct {
+	adminapi.BackupRequest
+	Conf, Dir string        // the credentials, and the resolved work directory
+	Stack     stack.Options // with a Log
+	Progress  func(done, total int64)
+
+	// Copying, if set, receives the progress of reading the cluster. Progress follows only with a local copy.
+	Copying func(mirror.Progress)
+}
+
+// BackUp writes a backup of a cluster. It keeps a local copy only while an OSD is of an older release.
+func BackUp(ctx context.Context, opt BackupOptions) (_ *adminapi.BackupReport, err error) {
+	defer func() { err = fault.Opening(err) }()
+	log := opt.Stack.Log
+	if d := (&datadir.Dir{Path: opt.Dir}); d.Has(ship.StateFile) || d.Has(datadir.StoreFile) {
+		return nil, fault.Foreign.Errorf("%s holds a store or is used for log shipping; give the backup its own --work-dir", opt.Dir)
+	}
+	cluster, err := stack.Dial(ctx, opt.Conf, log)
+	if err != nil {
+		return nil, err
+	}
+	defer func() { err = errors.Join(err, cluster.Close()) }()
+	if site := cluster.Map.Site; site.Receives() {
+		return nil, fmt.Errorf("the cluster may lack mail, because its site role is %q; back up the primary, or complete the restore", site.Role)
+	}
+	ctx, stop := whileAccepted(ctx, cluster)
+	defer func() { err = stop(err) }()
+	dir, err := lockMirrorDir(opt.Dir, cluster.Map.FSID)
+	if err != nil {
+		return nil, err
+	}
+	defer func() { err = errors.Join(err, dir.Unlock()) }()
+	direct := mirror.NewDirect(cluster.Conns, cluster.Map, log)
+	backend := cluster.Backend()
+	backend.Follow = func(apply func(*objstore.Map)) {
+		cluster.Follow(func(cm *objstore.Map) { apply(cm); direct.SetMap(cm) })
+	}
+	st, err := stack.Open(ctx, backend, opt.Stack)
+	if err != nil {
+		return nil, err
+	}
+	defer func() { err = errors.Join(err, st.Close()) }()
+	describe := func(ctx context.Context) (shipping.About, error) {
+		session, _, err := cluster.Member.Mons.NewSession(ctx) // newer than that of any chunk in the backup
+		if err != nil {
+			return shipping.About{}, err
+		}
+		return describeCluster(direct.Map(), session, time.Now())
+	}
+	store := shipping.BackupStore{
+		Dir: dir.Path, Client: st.Client, Log: log,
+		About: &shipping.AboutCache{Describe: describe, Users: cluster.Member.Mons.Command},
+		Walk:  func(ctx context.Context, sink ship.VolumeSink) error { return direct.Walk(ctx, sink, opt.Copying) },
+	}
+	report, err := shipping.Backup(ctx, store, opt.BackupRequest, opt.Progress)
+	if errors.Is(err, mirror.ErrNeedsCopy) {
+		log.Warn("copying the cluster's metadata and small bodies to the work directory; upgrade all OSDs to avoid this", "cause", mirror.ErrNeedsCopy)
+		return backUpCopy(ctx, opt, dir, direct, store)
+	}
+	if report != nil {
+		if err := removeCopy(dir); err != nil {
+			log.Warn("cannot delete the unused copy of the cluster from the work directory", "err", err)
+		}
+	}
+	return report, err
+}
+
+// backUpCopy updates a local copy of the cluster, and writes the backup from it.
+func backUpCopy(ctx context.Context, opt BackupOptions, dir *datadir.Dir, direct *mirror.Direct, store shipping.BackupStore) (_ *adminapi.BackupReport, err error) {
+	if store.OSD, err = openMirror(ctx, dir, direct.Map(), osd.Options{Log: store.Log}); err != nil {
+		return nil, err
+	}
+	defer func() { err = errors.Join(err, store.OSD.Close()) }()
+	m := direct.Mirror(store.OSD)
+	store.Walk, store.Update = nil, func(ctx context.Context) error { return m.CatchUp(ctx, opt.Copying) }
+	return shipping.Backup(ctx, store, opt.BackupRequest, opt.Progress)
+}
+
+// removeCopy deletes the copy of backUpCopy. It renames the copy first, so that no backup opens a part of it.
+func removeCopy(dir *datadir.Dir) error {
+	const unused = datadir.OSDDir + ".unused"
+	if err := dir.Remove(unused); err != nil || !dir.Has(datadir.OSDDir) {
+		return err
+	}
+	if err := os.Rename(dir.File(datadir.OSDDir), dir.File(unused)); err != nil {
+		return err
+	}
+	return dir.Remove(unused)
+}

@@ -1,0 +1,258 @@
+package daemon
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"os"
+	"path/filepath"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"pillarbox/guard"
+	"pillarbox/internal/bookmark"
+	"pillarbox/internal/datadir"
+	"pillarbox/internal/health"
+	"pillarbox/internal/latency"
+	"pillarbox/internal/links"
+	"pillarbox/internal/metrics"
+	"pillarbox/mon"
+	"pillarbox/mon/member"
+	"pillarbox/objstore"
+	"pillarbox/objstore/fault"
+	"pillarbox/osd"
+	"pillarbox/osd/osdrpc"
+)
+
+// osdData is the subdirectory with an OSD's data.
+const osdData = "osd"
+
+// OSDOptions configure RunOSD.
+type OSDOptions struct {
+	Common
+	Dir, Addr string
+
+	// For the first start. Host defaults to the host name, Weight to the disk size in TiB.
+	Token      JoinToken
+	Host, Rack string
+	Weight     float64
+	Witness    bool
+
+	Class objstore.DeviceClass // applies if the OSD has none yet
+
+	LeftoverAfter time.Duration // see osd.Options
+	Lost          []int
+	Restored      bool // the directory comes from a backup
+}
+
+// forgetOneStart clears the options that apply to one start.
+func (o *OSDOptions) forgetOneStart() { o.Class, o.Lost, o.Restored = objstore.NoClass, nil, false }
+
+type osdDaemon struct {
+	opt  OSDOptions
+	self *member.Member
+	info objstore.OSDInfo // as announced to the monitors
+
+	bookmark *bookmark.Counter
+	ready    func() // calls opt.Ready once
+}
+
+// RunOSD joins the cluster if necessary, and serves.
+func RunOSD(ctx context.Context, opt OSDOptions) (err error) {
+	if err := os.MkdirAll(opt.Dir, 0o700); err != nil {
+		return err
+	}
+	dir, err := datadir.LockDaemon(opt.Dir)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, dir.Unlock()) }()
+	if err := joinOSD(ctx, opt); err != nil {
+		return err
+	}
+	self, err := member.Open(opt.Dir, opt.Log)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, self.Close()) }()
+	if self.Conf.OSD == nil {
+		return fault.Foreign.Errorf("%s belongs to %s, which is not an OSD; check --data", opt.Dir, self.Conf.Name)
+	}
+	if opt.Addr != "" && opt.Addr != self.Conf.Addr {
+		self.Conf.Addr = opt.Addr
+		if err := self.Save(); err != nil {
+			return err
+		}
+	}
+	if err := checkAddr("addr", self.Conf.Addr); err != nil {
+		return err
+	}
+	d := &osdDaemon{opt: opt, self: self, ready: sync.OnceFunc(opt.Ready)}
+	if d.bookmark, err = bookmark.OpenCounter(opt.Dir); err != nil {
+		return err
+	}
+	for {
+		err := d.open(ctx)
+		if errors.Is(err, errFailover) && ctx.Err() == nil {
+			opt.Log.Warn("reopening the OSD to continue without the fenced server")
+			d.opt.forgetOneStart()
+			continue
+		}
+		damage := osd.MetadataDamage(err)
+		if damage == nil || ctx.Err() != nil {
+			return err
+		}
+		if err := d.discardDamaged(ctx, damage); err != nil {
+			return err
+		}
+		d.opt.forgetOneStart()
+	}
+}
+
+// open announces the OSD, opens it and serves.
+func (d *osdDaemon) open(ctx context.Context) (err error) {
+	conf, log := d.self.Conf, d.opt.Log
+	l, err := net.Listen("tcp", mon.BindAddr(conf.Addr))
+	if err != nil {
+		return fmt.Errorf("serve: %w", err)
+	}
+	defer func() { _ = l.Close() }() // the server closes it too
+	m, err := d.boot(ctx)
+	if err != nil {
+		return err
+	}
+	if me := m.OSD(d.info.ID); me != nil && d.opt.Class != objstore.NoClass && me.Class != d.opt.Class {
+		log.Warn("--class was not applied; upgrade the monitors if needed, and run 'pillarbox osd crush set-device-class'", "flag", d.opt.Class, "class", me.Class)
+	}
+	if d.opt.Witness && !m.IsWitness(d.info.ID) {
+		return fault.Usage.Errorf("osd.%d holds data and cannot become a witness; start a witness with an empty directory", d.info.ID)
+	}
+	d.info.Class = objstore.NoClass // registering again must not undo rm-device-class
+	var opened atomic.Pointer[osd.OSD]
+	conns := osdrpc.NewConns(osdrpc.Options{Self: d.info.ID, TLS: d.self.TLS, Log: log, OnLost: func(peer int) {
+		if o := opened.Load(); o != nil {
+			o.PeerLost(peer)
+		}
+	}})
+	defer func() { err = errors.Join(err, conns.Close()) }()
+	founder := m.Founder == conf.UUID && !conf.Founded
+	o, err := osd.Open(ctx, osd.Options{
+		ExpireTrash: true,
+		Dir:         filepath.Join(d.opt.Dir, osdData), ID: d.info.ID, Map: m, Log: log, Peers: conns,
+		Founder: founder, LeftoverAfter: d.opt.LeftoverAfter, Lost: d.opt.Lost,
+	})
+	if errors.Is(err, osd.ErrForeign) {
+		err = fault.Foreign.Errorf("%w", err)
+	}
+	if err != nil {
+		return fault.Opening(err)
+	}
+	opened.Store(o)
+	defer func() { err = errors.Join(err, d.close(o)) }()
+	if founder {
+		conf.Founded = true
+		if err := d.self.Save(); err != nil {
+			return err
+		}
+	}
+	if err := conns.SetMap(o.Map()); err != nil { // it may be newer than m
+		return err
+	}
+	return d.serve(ctx, o, conns, l)
+}
+
+func (d *osdDaemon) close(o *osd.OSD) error {
+	if err := o.Close(); err != nil {
+		return fmt.Errorf("close the OSD: %w", err)
+	}
+	d.self.Conf.Running = ""
+	if err := d.self.Save(); err != nil { // the disk may be full
+		d.opt.Log.Warn("cannot record the clean shutdown; a copy of this directory will be rejected", "err", err)
+	}
+	return nil
+}
+
+func (d *osdDaemon) serve(ctx context.Context, o *osd.OSD, conns *osdrpc.Conns, l net.Listener) (err error) {
+	log := d.opt.Log
+	server, err := osdrpc.NewServer(o, osdrpc.ServerOptions{TLS: d.self.TLS, Log: log, Heard: conns.Retry})
+	if err != nil {
+		return err
+	}
+	server.Gate.SetMap(o.Map())
+	exporter, err := metrics.Serve(d.opt.Metrics, log, metrics.Collector{Log: log, Gather: func(ctx context.Context, sink metrics.Sink) error {
+		sink.OSD(health.Report(ctx, o))
+		sink.Dropped(server.Dropped)
+		return nil
+	}})
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, exporter.Close()) }()
+
+	var renewalFailure atomic.Pointer[string]
+	renewalFailure.Store(new(string))
+	g, ctx := errgroup.WithContext(ctx)
+	meter := &latency.Meter{Self: d.info.ID, Dir: d.opt.Dir, Map: o.Map, Peers: conns}
+	prober := &links.Prober{Self: d.info.ID, Map: o.Map, Ping: func(ctx context.Context, id int) error { return links.Ping(ctx, conns, id) }}
+	report := func() mon.Report {
+		r := health.Report(ctx, o)
+		r.Latency, r.Unreachable, r.Bookmark = meter.Report(), prober.Unreachable(), d.bookmark.Value()
+		r.Dropped, r.Unrenewed = server.Dropped.Counts(), *renewalFailure.Load()
+		r.MapFormat, r.Run, r.Revocation = objstore.MapFormat, d.info.Run, true
+		if newest := d.self.Mons.Told(); newest > 0 && newest < r.Epoch { // the monitors were restored from a backup
+			r.Map = o.Map()
+		}
+		return r
+	}
+	log.Info("serving", "osd", d.info.ID, "addr", d.self.Conf.Addr, "fsid", d.self.Conf.FSID)
+	g.Go(func() error { return server.Serve(l) })
+	g.Go(func() error { return d.followMap(ctx, o, conns, &server.Gate) })
+	g.Go(func() error {
+		member.KeepRenewing(ctx, d.self.Renew, log, func(failure string) { renewalFailure.Store(&failure) })
+		return nil
+	})
+	g.Go(func() error { prober.Run(ctx); return nil })
+	g.Go(func() error { d.bookmark.Run(ctx, o.LoggedTo, log); return nil })
+	g.Go(func() error { meter.Run(ctx); return nil })
+	g.Go(func() error { d.self.Mons.Beat(ctx, report); return nil })
+	g.Go(func() error { <-ctx.Done(); server.Stop(); return nil })
+	g.Go(func() error { return stopOnDamage(ctx, o) })
+	d.ready()
+	return g.Wait()
+}
+
+// errFailover makes the daemon reopen the OSD, because only Open forces a change of members.
+var errFailover = errors.New("the other server was fenced")
+
+// followMap applies new maps. It fails if a copy of this OSD has started elsewhere, and
+// with errFailover.
+func (d *osdDaemon) followMap(ctx context.Context, o *osd.OSD, conns *osdrpc.Conns, gate *guard.Gate) (superseded error) {
+	ctx, stop := context.WithCancel(ctx)
+	defer stop()
+	fenced := len(o.Map().FencedOSDs()) > 0
+	d.self.Watch(ctx, func(m *objstore.Map) error {
+		gate.SetMap(m)
+		err := errors.Join(conns.SetMap(m), o.SetMap(m))
+		switch me := m.OSD(d.info.ID); {
+		case me == nil:
+		case me.Starts > d.info.Starts:
+			superseded = fault.Foreign.Errorf("osd.%d was started at %s with a copy of %s, which is out of date now", me.ID, me.Addr, d.opt.Dir)
+			stop()
+		case me.HeldDown != "":
+		case !fenced && len(m.FencedOSDs()) > 0:
+			superseded = errFailover
+			stop()
+		case !me.Up: // marked down by mistake
+			if err := d.self.Reannounce(ctx, d.info); err != nil {
+				d.opt.Log.Warn("cannot re-register with the monitors", "err", err)
+			}
+		}
+		fenced = len(m.FencedOSDs()) > 0
+		return err
+	})
+	return superseded
+}

@@ -1,0 +1,153 @@
+package daemon
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+
+	"golang.org/x/sys/unix"
+
+	"pillarbox/internal/service"
+	"pillarbox/mon"
+	"pillarbox/mon/member"
+	"pillarbox/mon/pki"
+	"pillarbox/objstore"
+	"pillarbox/objstore/fault"
+)
+
+// joinOSD uses the token of an OSD that has not joined a cluster yet.
+func joinOSD(ctx context.Context, opt OSDOptions) error {
+	if member.CheckUnused(opt.Dir) != nil {
+		return nil
+	}
+	if opt.Token.missing() {
+		return fault.Usage.Errorf("%s has not joined a cluster: pass --token with a token from 'pillarbox token create osd', or name a file that holds it with --token-file", opt.Dir)
+	}
+	if _, err := os.Stat(filepath.Join(opt.Dir, osdData)); !errors.Is(err, fs.ErrNotExist) {
+		return fault.Foreign.Errorf("%s holds another OSD's data but no %s; start a new OSD with an empty directory", opt.Dir, member.ConfFile)
+	}
+	token, err := opt.Token.read()
+	if err != nil {
+		return err
+	}
+	if err := checkAddr("addr", opt.Addr); err != nil {
+		return err
+	}
+	o := objstore.OSDInfo{UUID: mon.NewFSID(), Host: opt.Host, Rack: opt.Rack, Weight: opt.Weight, Witness: opt.Witness}
+	if o.Witness && o.Weight != 0 {
+		return fault.Usage.Errorf("a witness holds no data pool and takes no --weight")
+	}
+	if o.Host == "" {
+		if o.Host, err = os.Hostname(); err != nil {
+			return err
+		}
+	}
+	if o.Weight == 0 && !o.Witness {
+		if o.Weight, err = diskWeight(opt.Dir); err != nil {
+			return err
+		}
+	}
+	_, err = member.Join(ctx, opt.Dir, token, o, member.Conf{Addr: opt.Addr})
+	return err
+}
+
+// diskWeight is the default weight of an OSD: the size of its disk in TiB.
+func diskWeight(dir string) (float64, error) {
+	var st unix.Statfs_t
+	if err := unix.Statfs(dir, &st); err != nil {
+		return 0, fmt.Errorf("size of the disk of %s: %w", dir, err)
+	}
+	return max(float64(st.Blocks)*float64(st.Bsize)/(1<<40), 0.001), nil
+}
+
+// boot checks that the directory is the OSD's current one, and marks the OSD up.
+func (d *osdDaemon) boot(ctx context.Context) (*objstore.Map, error) {
+	continueHistory(d.self.Conf, d.opt.Restored, bootID())
+	if err := d.refuseCopy(); err != nil {
+		return nil, err
+	}
+	if conf := d.self.Conf; d.opt.Restored { // let the directory pass for the newest one
+		m, err := d.self.Mons.Map(ctx)
+		if err != nil {
+			return nil, err
+		}
+		if me := m.OSD(*conf.OSD); me != nil {
+			conf.Starts = max(conf.Starts, me.Starts)
+		}
+	}
+	return d.announce(ctx)
+}
+
+// refuseCopy detects a copy that was taken while the OSD ran, or after it was
+// killed. Such a copy may lack acknowledged writes. Its key file is a different
+// inode with a later birth time.
+func (d *osdDaemon) refuseCopy() error {
+	conf := d.self.Conf
+	identity, err := directoryIdentity(d.opt.Dir)
+	if err != nil {
+		return err
+	}
+	if conf.Running != "" && conf.Running != identity && !d.opt.Restored {
+		return fault.Foreign.Errorf("%s is a copy of the directory of %s, taken without a clean shutdown, and may lack acknowledged writes: start the original or, if it is lost, start this copy once with --restored", d.opt.Dir, conf.Name)
+	}
+	conf.Running = identity
+	return nil
+}
+
+// directoryIdentity returns a text that differs between an OSD's directory and its copies.
+func directoryIdentity(dir string) (string, error) {
+	key := filepath.Join(dir, pki.KeyFile)
+	var st unix.Statx_t
+	if err := unix.Statx(unix.AT_FDCWD, key, 0, unix.STATX_BTIME|unix.STATX_INO, &st); err != nil {
+		return "", fmt.Errorf("inspect %s: %w", key, err)
+	}
+	return fmt.Sprintf("%d.%d.%d", st.Ino, st.Btime.Sec, st.Btime.Nsec), nil
+}
+
+// announce reports another start of this directory. Of two copies, the monitors
+// let only one start. It waits for the monitors, which may start later after a
+// power failure.
+func (d *osdDaemon) announce(ctx context.Context) (m *objstore.Map, err error) {
+	conf := d.self.Conf
+	if conf.Run == "" { // otherwise the last start never learned whether it was counted
+		conf.Run = conf.History + "." + mon.NewFSID()
+	}
+	if err := d.self.Save(); err != nil {
+		return nil, err
+	}
+	d.info = objstore.OSDInfo{ID: *conf.OSD, UUID: conf.UUID, Addr: conf.Addr, Starts: conf.Starts + 1, Run: conf.Run, Class: d.opt.Class}
+	if !d.opt.Restored {
+		d.info.Bookmark = d.bookmark.Value()
+	}
+	err = (&service.Waiter{Log: d.opt.Log}).Retry(ctx, func() (err error) {
+		m, err = d.register(ctx)
+		return service.Unreachable("", err) // only the monitors
+	})
+	return m, err
+}
+
+// register is one attempt of announce.
+func (d *osdDaemon) register(ctx context.Context) (*objstore.Map, error) {
+	conf := d.self.Conf
+	m, err := d.self.Mons.Map(ctx)
+	if err == nil && m.Epoch < conf.Epoch {
+		// The monitors accept no boot until heartbeats have brought them the newer
+		// map. They then mark the OSD down, and followMap boots it.
+		d.opt.Log.Error("the monitors have an outdated cluster map from a backup; restart the monitor with --restored", "epoch", m.Epoch, "newest", conf.Epoch)
+		return m, nil
+	}
+	if err == nil {
+		m, err = d.self.Mons.Boot(ctx, d.info)
+	}
+	switch {
+	case errors.Is(err, objstore.NotPermitted):
+		return nil, fault.Foreign.Errorf("%s cannot be used: %w; replace the OSD using an empty directory and a new token", d.opt.Dir, err)
+	case err != nil:
+		return nil, err
+	}
+	conf.Starts, conf.Run = d.info.Starts, ""
+	return m, d.self.Save()
+}

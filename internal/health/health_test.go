@@ -1,0 +1,51 @@
+package health
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+
+	"pillarbox/mon"
+	"pillarbox/objstore"
+)
+
+func read(t *testing.T, name string) string {
+	t.Helper()
+	b, err := os.ReadFile("../../" + name)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return string(b)
+}
+
+func TestEveryCodeHasRuleAndRunbookEntry(t *testing.T) {
+	manual := read(t, "docs/health.md")
+	code := regexp.MustCompile(`"([A-Z]+_[A-Z_]+)"`)
+	for _, m := range code.FindAllStringSubmatch(read(t, "mon/health.go")+read(t, "objstore/problem.go"), -1) {
+		if !strings.HasPrefix(m[1], "HEALTH_") && !strings.Contains(manual, "\n### "+m[1]+"\n") {
+			t.Errorf("docs/health.md has no entry for %s", m[1])
+		}
+	}
+	for _, m := range code.FindAllStringSubmatch(read(t, "objstore/problem.go"), -1) {
+		if _, ok := rules[objstore.HealthCode(m[1])]; !ok {
+			t.Errorf("%s has no severity", m[1])
+		}
+	}
+}
+
+func TestRaise(t *testing.T) {
+	st := &mon.Status{Health: mon.HealthOK}
+	Raise(st, nil, objstore.PoolSlow.Errorf("pool a"), fmt.Errorf("wrapped: %w", objstore.PoolSlow.Errorf("pool\nb")))
+	if Level(st) != 1 || len(st.Checks) != 1 {
+		t.Errorf("after two warnings with one code: %+v", st)
+	}
+	Raise(st, errors.New("timeout"), objstore.PoolBehind.Errorf("stalled"))
+	want := []string{"POOL_SLOW: pool a", `POOL_SLOW: pool\nb`, "PG_AVAILABILITY: timeout", "POOL_BEHIND: stalled"}
+	if got := Lines(st); Level(st) != 2 || !slices.Equal(got, want) {
+		t.Errorf("%s %q, want HEALTH_ERR %q", st.Health, got, want)
+	}
+}

@@ -1,0 +1,186 @@
+package mailimport
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"golang.org/x/sys/unix"
+
+	"pillarbox/internal/maildir"
+)
+
+// removedSize marks a journal record whose file --delete has removed.
+const removedSize = -1
+
+// inSource notes a path of the destination that the source still has.
+func (r *run) inSource(rel string) {
+	if r.j == nil || !r.j.resumed {
+		return
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.current[keyOf(rel)] = true
+}
+
+// extras finds what earlier runs imported and the source no longer has.
+type extras struct {
+	*run
+	folder  string            // whose messages are in renamed
+	renamed map[string]string // paths by unique name
+	emptied map[string]bool   // directories
+}
+
+// handleExtras reports or removes the extra files. It needs a complete pass over the
+// source, because it takes every path that the pass did not reach for deleted.
+func (r *run) handleExtras(ctx context.Context) error {
+	if !r.j.resumed || r.rep.Failed > 0 {
+		return nil
+	}
+	x := &extras{run: r, emptied: map[string]bool{}}
+	err := r.j.eachEarlier(func(rel string, rec record) error {
+		switch {
+		case r.current[keyOf(rel)] || rec.size == removedSize || !filepath.IsLocal(rel):
+			return context.Cause(ctx)
+		case r.opt.Delete && r.rep.Files+r.rep.Mboxes == 0:
+			return fmt.Errorf("the source %s has no files, so --delete would remove everything; check that it is mounted", r.opt.Src)
+		case rec.kind == 'B':
+			x.emptied[rel] = true
+			return nil
+		}
+		return r.soft(x.file(rel, rec))
+	})
+	if err != nil || !r.opt.Delete || r.opt.DryRun {
+		return err
+	}
+	for dir := range x.emptied {
+		if err := r.soft(x.prune(dir)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (x *extras) file(rel string, rec record) error {
+	var st unix.Stat_t
+	found := rel
+	err := unix.Lstat(x.dst(rel), &st)
+	if errors.Is(err, unix.ENOENT) {
+		if found = x.renamedTo(rel); found != "" {
+			err = unix.Lstat(x.dst(found), &st)
+		}
+	}
+	remove := x.opt.Delete && !x.opt.DryRun
+	switch {
+	case errors.Is(err, unix.ENOENT) || errors.Is(err, unix.ENOTDIR):
+	case err != nil:
+		return at("lstat", x.dst(rel), err)
+	case st.Size != rec.size || mtimeOf(&st) != rec.mtime:
+		x.note(Notice{Kind: Warning, Path: x.dst(found), Reason: "no longer in the source, but kept because it has changed since the import"})
+		return nil
+	case !x.opt.Delete:
+		x.rep.Extra++
+		x.note(Notice{Kind: Extra, Path: x.dst(found), Reason: "imported earlier, but no longer in the source"})
+	default:
+		if remove {
+			if err := os.Remove(x.dst(found)); err != nil {
+				return err
+			}
+		}
+		x.rep.Deleted++
+		x.note(Notice{Kind: Deleted, Path: x.dst(found), Reason: "no longer in the source"})
+	}
+	if !remove {
+		return nil
+	}
+	x.emptied[filepath.Dir(rel)] = true
+	changed := ""
+	if err == nil {
+		changed = filepath.Dir(x.dst(found))
+	}
+	return x.j.add('F', rel, changed, removedSize, 0, 0) // the source may use the name again
+}
+
+// renamedTo finds a message whose flags a mail server has changed in the destination.
+func (x *extras) renamedTo(rel string) string {
+	if box := filepath.Base(filepath.Dir(rel)); box != "cur" && box != "new" {
+		return ""
+	}
+	if folder := filepath.Dir(filepath.Dir(rel)); folder != x.folder {
+		x.folder, x.renamed = folder, map[string]string{}
+		list, _ := os.ReadDir(x.dst(folder + "/cur")) // a missing folder has no messages
+		for _, d := range list {
+			path := filepath.Join(folder, "cur", d.Name())
+			if known, imported := x.j.file(path); !x.current[keyOf(path)] && (!imported || known.size == removedSize) {
+				x.renamed[uniqueName(path)] = path
+			}
+		}
+	}
+	return x.renamed[uniqueName(rel)]
+}
+
+func uniqueName(path string) string {
+	name, _, _ := strings.Cut(filepath.Base(path), maildir.FlagsMark)
+	return name
+}
+
+// prune removes the directories at and above dir that the source lacks, if they are empty.
+// It removes a Maildir whole or not at all, because mail may have been delivered to it.
+func (x *extras) prune(dir string) error {
+	if slices.Contains(maildirParts, filepath.Base(dir)) {
+		dir = filepath.Dir(dir)
+	}
+	for ; dir != "." && !x.current[keyOf(dir)]; dir = filepath.Dir(dir) {
+		var paths []string
+		errUsed := errors.New("the directory is in use")
+		err := filepath.WalkDir(x.dst(dir), func(path string, d fs.DirEntry, err error) error {
+			if paths = append(paths, path); err == nil && !d.IsDir() && d.Name() != "maildirfolder" {
+				return errUsed
+			}
+			return err
+		})
+		if err == errUsed {
+			return nil
+		} else if errors.Is(err, fs.ErrNotExist) {
+			continue
+		}
+		for _, path := range slices.Backward(paths) {
+			if err == nil {
+				err = os.Remove(path)
+			}
+		}
+		if err != nil {
+			return err
+		}
+		x.j.touch(filepath.Dir(x.dst(dir)))
+	}
+	return nil
+}
+
+// previewExtras is handleExtras for a dry run.
+func (r *run) previewExtras(ctx context.Context) (err error) {
+	if _, err := os.Stat(r.opt.State); err != nil {
+		return nil // no earlier run
+	}
+	if r.j, err = openJournal(r.opt.State, r.opt.Src, r.opt.Dst); err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, r.j.close()) }()
+	r.rep.Journal, r.rep.Resumed = r.opt.State, r.j.resumed
+	p := r.workers(ctx)
+	err = p.wait(r.walk(p.ctx, func(error) {}, func(e *entry) error { // the scan has reported the errors
+		if e.kind == mboxKind {
+			return r.messages(e, p, func(*item, *buffers) error { return nil })
+		}
+		return nil
+	}))
+	if err != nil {
+		return err
+	}
+	return r.handleExtras(ctx)
+}

@@ -1,0 +1,105 @@
+package mailimport
+
+import (
+	"slices"
+	"strings"
+	"unicode/utf8"
+
+	"golang.org/x/text/encoding/charmap"
+	"golang.org/x/text/unicode/norm"
+
+	"pillarbox/internal/maildir"
+)
+
+func cutSuffixFold(name string, suffixes ...string) string {
+	for _, s := range suffixes {
+		if i := len(name) - len(s); i > 0 && strings.EqualFold(name[i:], s) {
+			return name[:i]
+		}
+	}
+	return name
+}
+
+// uncompressedName removes the suffix of a compression program.
+func uncompressedName(name string) string { return cutSuffixFold(name, ".gz", ".bz2", ".xz", ".zst") }
+
+// mboxName returns the name that a user knows an mbox file by.
+func mboxName(file string) string {
+	return cutSuffixFold(uncompressedName(file), ".mbox", ".mbx", ".mbs")
+}
+
+// parentName returns the folder whose subfolders a directory holds. It reports whether
+// the name is that of Thunderbird, Apple Mail or KMail.
+func parentName(dir string) (string, bool) {
+	name := cutSuffixFold(dir, ".sbd", ".mbox")
+	if kmail, ok := strings.CutSuffix(dir, ".directory"); ok && len(kmail) > 1 && kmail[0] == '.' {
+		name = kmail[1:]
+	}
+	return name, name != dir
+}
+
+func isInbox(name string) bool { return strings.EqualFold(name, "INBOX") }
+
+// folderDir returns the Maildir++ directory of a folder, or "." for the inbox.
+func folderDir(levels []string) string {
+	if len(levels) == 1 && isInbox(levels[0]) {
+		return "."
+	}
+	return "." + folderPath(levels)
+}
+
+// folderPath joins the levels of a folder's name as Maildir++ stores them.
+func folderPath(levels []string) string {
+	encoded := make([]string, len(levels))
+	for i, level := range levels {
+		encoded[i] = encodeLevel(level)
+	}
+	if isInbox(levels[0]) {
+		encoded[0] = "INBOX"
+	} else if rest, ok := strings.CutPrefix(encoded[0], "~"); ok { // Dovecot takes it for a home directory
+		encoded[0] = "_" + rest
+	}
+	return strings.Join(encoded, ".")
+}
+
+// encodeLevel converts one level to modified UTF-7, which an IMAP server's files already
+// use. A dot would start another level.
+func encodeLevel(name string) string {
+	if len(name) > 1 {
+		name = strings.TrimPrefix(name, ".")
+	}
+	name = strings.ReplaceAll(name, ".", "_")
+	if _, encoded := maildir.DecodeName(name); encoded {
+		return name
+	}
+	if !utf8.ValidString(name) {
+		name, _ = charmap.Windows1252.NewDecoder().String(name) // it accepts any bytes
+	}
+	return maildir.EncodeName(norm.NFC.String(name)) // macOS decomposes accents
+}
+
+// displayName returns the IMAP name of a Maildir++ directory.
+func displayName(dir string) string {
+	name, isFolder := strings.CutPrefix(dir, ".")
+	if !isFolder || name == "" {
+		return "INBOX"
+	}
+	if decoded, ok := maildir.DecodeName(name); ok {
+		name = decoded
+	}
+	return strings.ReplaceAll(name, ".", "/")
+}
+
+// convertSubscriptions turns the list of Dovecot or UW IMAP into that of a Maildir++.
+// Version 2 of Dovecot's file separates levels by tabs.
+func convertSubscriptions(text string) (paths []string) {
+	for line := range strings.Lines(strings.TrimPrefix(text, utf8BOM)) {
+		levels := strings.FieldsFunc(strings.TrimRight(line, "\r\n"), func(r rune) bool { return r == '/' || r == '\t' })
+		if len(levels) == 0 || paths == nil && slices.Equal(levels, []string{"V", "2"}) {
+			continue
+		}
+		levels[len(levels)-1] = mboxName(levels[len(levels)-1])
+		paths = append(paths, folderPath(levels))
+	}
+	return paths
+}

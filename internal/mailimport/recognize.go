@@ -1,0 +1,107 @@
+package mailimport
+
+import (
+	"io/fs"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+
+	"pillarbox/internal/maildir"
+)
+
+var (
+	maildirParts = []string{"cur", "new", "tmp"}
+
+	messageName = regexp.MustCompile(`^\d{9,}[._]|2,[A-Za-z]*$`)
+	// changedColon matches the flags of a message whose name passed through a system
+	// without colons. U+F03A and U+F022 are the substitutes of Cygwin and of macOS on SMB.
+	changedColon = regexp.MustCompile(`(?:[;!_\x{f03a}\x{f022}\x{ff1a}]|%3[Aa])2(?:,|%2[Cc])([DFPRST]*[a-z]*)$`)
+)
+
+// isMaildir also recognizes a Maildir that lost its empty directories, as in an object store.
+func isMaildir(path string, list []fs.DirEntry) bool {
+	parts := 0
+	for _, d := range list {
+		switch name := d.Name(); {
+		case d.IsDir() && slices.Contains(maildirParts, name):
+			parts++
+		case name == "maildirfolder" || name == "dovecot-uidlist" || name == "courierimapuiddb":
+			return true
+		}
+	}
+	return parts == len(maildirParts) || parts > 0 && (parts == len(list) && filepath.Base(path)[0] == '.' || holdsMessages(path+"/cur") || holdsMessages(path+"/new"))
+}
+
+func isDbox(path string) bool {
+	_, err := os.Lstat(path + "/mailboxes/INBOX/dbox-Mails")
+	return err == nil
+}
+
+func holdsMessages(dir string) bool {
+	const sample = 20
+	f, err := os.Open(dir)
+	if err != nil {
+		return false
+	}
+	defer func() { _ = f.Close() }()   // it was only read
+	names, _ := f.Readdirnames(sample) // the walk reports errors
+	return slices.ContainsFunc(names, messageName.MatchString)
+}
+
+// maildirName restores the colon in the name of a message.
+func maildirName(name string) string {
+	if strings.Contains(name, maildir.FlagsMark) {
+		return name
+	}
+	return changedColon.ReplaceAllString(name, maildir.FlagsMark+"$1")
+}
+
+// isClutter recognizes what macOS, Windows and object storage tools add to a tree.
+func isClutter(name string) bool {
+	return strings.HasPrefix(name, "._") || strings.HasSuffix(name, "_$folder$") || strings.HasSuffix(name, ":Zone.Identifier") ||
+		slices.Contains([]string{".DS_Store", "__MACOSX", "Thumbs.db", "desktop.ini", ".s3keep"}, name)
+}
+
+// isMboxIndex recognizes what Dovecot, Thunderbird, Apple Mail and Evolution keep beside an mbox.
+func isMboxIndex(name string) bool {
+	return slices.Contains([]string{".imap", "table_of_contents", "Info.plist"}, name) ||
+		slices.Contains([]string{".msf", ".mozmsgs", ".cmeta"}, filepath.Ext(name)) || strings.Contains(name, ".ibex.index")
+}
+
+// isServerFile recognizes the files that a mail server reads as they are.
+func isServerFile(path string) bool {
+	name := filepath.Base(path)
+	return strings.HasPrefix(name, "dovecot.") || strings.HasPrefix(name, "dovecot-") || strings.HasPrefix(name, ".dovecot.") ||
+		slices.Contains([]string{".sieve", ".svbin"}, filepath.Ext(name)) || slices.Contains(subscriptionFiles, name) || maildir.IsDboxFile(path)
+}
+
+// whyUnconverted describes a file outside a Maildir that is copied as it is. It returns
+// "" for a file that needs no mention.
+func whyUnconverted(e *entry) string {
+	if isServerFile(e.src) || filepath.Base(e.src) == "subscriptions" {
+		return ""
+	}
+	if st, err := os.Stat(e.src); err != nil || !st.Mode().IsRegular() {
+		return ""
+	}
+	switch c, err := sniff(e.src); {
+	case e.kind == symlinkKind && c.mbox:
+		return "a symbolic link to an mbox; import its target"
+	case e.kind == symlinkKind || err != nil: // the copy reports the error
+		return ""
+	case e.inMaildir && (c.mbox || c.message):
+		return "mail outside cur and new, where no mail server looks"
+	case e.inMaildir:
+		return ""
+	case c.mbox:
+		return "it begins like an mbox, but is not among mail folders; to convert it, import it by itself"
+	case e.private && !c.message:
+		return ""
+	case c.empty:
+		return "an empty file"
+	default:
+		return c.other
+	}
+}

@@ -1,0 +1,171 @@
+package mailimport
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"path/filepath"
+	"strings"
+
+	"pillarbox/internal/maildir"
+)
+
+// NoticeKind says what happened to the file of a Notice.
+type NoticeKind string
+
+// The kinds of notice.
+const (
+	Skipped     NoticeKind = "skipped"
+	Unconverted NoticeKind = "unconverted" // copied as it is
+	Warning     NoticeKind = "warning"
+	Extra       NoticeKind = "extra"   // in the destination; see Options.Delete
+	Deleted     NoticeKind = "deleted" // from the destination
+)
+
+// Notice is something that the admin should check.
+type Notice struct {
+	Kind   NoticeKind `json:"kind"`
+	Path   string     `json:"path"`
+	Line   int        `json:"line,omitempty"`
+	Reason string     `json:"reason"`
+}
+
+// Mailbox is a folder that the source has.
+type Mailbox struct {
+	Format      string `json:"format"`
+	Folder      string `json:"folder"`             // as an IMAP client shows it
+	Messages    *int64 `json:"messages,omitempty"` // nil for dbox, whose index has the number
+	Source      string `json:"source"`
+	Destination string `json:"destination"`
+}
+
+func (r *run) note(n Notice) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.rep.Notices = append(r.rep.Notices, n)
+}
+
+// scan counts the source, and collects the notices about it.
+func (r *run) scan(ctx context.Context) error {
+	fail := func(err error) {
+		if r.opt.DryRun { // otherwise the copy reports it
+			r.failed(err)
+		}
+	}
+	counts := map[string]*int64{} // of the Maildirs, in a dry run
+	w := r.newWalker(ctx, fail, func(e *entry) error {
+		r.countEntry(e)
+		if r.opt.DryRun {
+			r.listMailbox(e, counts)
+		}
+		if e.kind != mboxKind {
+			return nil
+		}
+		if err := r.scanMbox(e); err != nil && e.src == r.opt.Src {
+			return err
+		} else if err != nil {
+			fail(err)
+		}
+		return nil
+	})
+	w.note = r.note
+	return w.run()
+}
+
+func (r *run) countEntry(e *entry) {
+	switch c := &r.rep; e.kind {
+	case dirKind:
+		c.Directories++
+	case fileKind:
+		c.Files++
+		c.Bytes += e.bytes()
+	case linkKind:
+		c.HardLinks++
+	case symlinkKind:
+		c.Symlinks++
+	case lockKind:
+		c.LocksLeft++
+		r.note(Notice{Kind: Skipped, Path: e.src, Reason: "a lock file"})
+		return
+	case specialKind:
+		c.Special++
+		r.note(Notice{Kind: Skipped, Path: e.src, Reason: "a socket, pipe or device"})
+		return
+	case partsKind:
+		if _, ok := maildir.DecodeName(filepath.Base(e.rel)); !ok && strings.HasPrefix(filepath.Base(e.rel), ".") {
+			r.note(Notice{Kind: Warning, Path: e.src, Reason: "the name is not modified UTF-7, so Dovecot can open the folder only with the UTF-8 option of mail_location"})
+		}
+		return
+	case mboxKind, inboxKind:
+		return
+	}
+	if e.inMaildir && filepath.Base(e.rel) != filepath.Base(e.src) && e.kind != dirKind {
+		r.rep.Renamed++
+	}
+	if e.kind != dirKind && !r.opt.NoConvert && (!e.inMaildir || e.besideCur) {
+		if reason := whyUnconverted(e); reason != "" {
+			r.note(Notice{Kind: Unconverted, Path: e.src, Reason: reason})
+		}
+	}
+}
+
+// listMailbox adds the Maildir and dbox folders to the report.
+func (r *run) listMailbox(e *entry, counts map[string]*int64) {
+	box := Mailbox{Source: e.src, Destination: r.dst(e.rel)}
+	parent := filepath.Dir(e.src)
+	switch {
+	case e.kind == partsKind:
+		box.Format, box.Folder, box.Messages = "Maildir", displayName(filepath.Base(e.rel)), new(int64)
+		counts[e.src+"/cur"], counts[e.src+"/new"] = box.Messages, box.Messages
+	case e.kind == dirKind && filepath.Base(e.src) == "dbox-Mails":
+		_, name, _ := strings.Cut(parent, "/mailboxes/")
+		box.Format, box.Folder = "dbox", displayName("."+name)
+	default:
+		if n := counts[parent]; n != nil && (e.kind == fileKind || e.kind == linkKind || e.kind == symlinkKind) {
+			*n++
+		}
+		return
+	}
+	r.rep.Mailboxes = append(r.rep.Mailboxes, box)
+}
+
+func (r *run) scanMbox(e *entry) error {
+	r.rep.Mboxes++
+	m, err := openMbox(e)
+	if err != nil {
+		return err
+	}
+	r.rep.Bytes += m.Size()
+	var messages int64
+	var state folderState
+	lines := lineCounter{m: m}
+	err = indexMbox(m, m.Size(), func(seg segment) error {
+		if seg.Internal {
+			r.rep.Internal++
+		} else {
+			messages++
+			state.letters(seg.Keywords)
+		}
+		for _, d := range seg.Doubts {
+			line, err := lines.lineAt(d.offset)
+			if err != nil {
+				return err
+			}
+			r.note(Notice{Kind: Warning, Path: e.src, Line: line, Reason: d.reason})
+		}
+		return nil
+	})
+	if len(state.dropped) > 0 {
+		reason := fmt.Sprintf("a Maildir holds %d keywords, so these are not set: %s", len(state.keywords), strings.Join(state.dropped, " "))
+		r.note(Notice{Kind: Warning, Path: e.src, Reason: reason})
+	}
+	if strings.Contains(m.format, "UTF-16") {
+		r.note(Notice{Kind: Warning, Path: e.src, Reason: "converted from UTF-16; text in other character sets than UTF-8 may be garbled"})
+	}
+	if text := state.keywords.String(); text != "" {
+		r.keywords[e.rel] = text
+	}
+	r.rep.Messages += messages
+	r.rep.Mailboxes = append(r.rep.Mailboxes, Mailbox{m.format, e.folder, &messages, e.src, r.dst(e.rel)})
+	return errors.Join(at("mbox", e.src, err), m.release())
+}

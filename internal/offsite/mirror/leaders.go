@@ -1,0 +1,76 @@
+package mirror
+
+import (
+	"context"
+	"errors"
+	"sync/atomic"
+
+	"pillarbox/internal/siteapi"
+	"pillarbox/objstore"
+	"pillarbox/osd"
+	"pillarbox/osd/osdrpc"
+)
+
+// source is an OSD of the cluster.
+type source interface {
+	Changes(ctx context.Context, pg uint32, after osd.Entry) (osd.Changed, error)
+	OpenState(ctx context.Context, pg uint32) (osd.Snapshot, error)
+	State(ctx context.Context, pg uint32, take func(osd.GroupPiece) error) error
+	ReadChunk(ctx context.Context, pg uint32, id objstore.ChunkID, off uint32, p []byte) error
+	Apply(ctx context.Context, pg uint32, r objstore.Request, c objstore.Change, p objstore.Promise) (objstore.Result, error)
+	Site() siteapi.Service
+}
+
+// leaders finds the leaders of a cluster's placement groups.
+type leaders struct {
+	dial func(id int) (source, error)
+	now  atomic.Pointer[objstore.Map]
+	last [objstore.MaxPGs]atomic.Int32 // the OSD that responded last for each group
+}
+
+func newLeaders(conns *osdrpc.Conns, cm *objstore.Map) *leaders {
+	l := &leaders{dial: func(id int) (source, error) { return conns.Conn(id) }}
+	l.now.Store(cm)
+	return l
+}
+
+// Map returns the cluster map in use.
+func (l *leaders) Map() *objstore.Map { return l.now.Load() }
+
+// SetMap installs a newer cluster map.
+func (l *leaders) SetMap(cm *objstore.Map) { l.now.Store(cm) }
+
+// ask sends a request to a group's leader, which it looks for among the members.
+func (l *leaders) ask(ctx context.Context, pg uint32, request func(source) error) (err error) {
+	cm := l.now.Load()
+	members := cm.Acting(cm.Meta(), pg)
+	id := int(l.last[pg].Load())
+	for i := range len(members) + 2 {
+		var conn source
+		if conn, err = l.dial(id); err == nil {
+			err = request(conn)
+		}
+		if !errors.Is(err, objstore.Elsewhere) && !errors.Is(err, objstore.Unavailable) || ctx.Err() != nil {
+			l.last[pg].Store(int32(id))
+			return err
+		}
+		var other *objstore.LeaderError
+		if errors.As(err, &other) && other.Leader >= 0 && other.Leader != id {
+			id = other.Leader
+		} else if len(members) > 0 {
+			id = members[i%len(members)]
+		}
+	}
+	return err
+}
+
+// changesAfter requests the changes that follow an entry of a group.
+func (l *leaders) changesAfter(ctx context.Context, pg uint32, splits int, after osd.Entry) (c osd.Changed, err error) {
+	err = l.ask(ctx, pg, func(leader source) (err error) {
+		short, cancel := context.WithTimeout(objstore.WithSplits(ctx, splits), askTime)
+		defer cancel()
+		c, err = leader.Changes(short, pg, after)
+		return err
+	})
+	return c, err
+}

@@ -1,0 +1,187 @@
+package shipping
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"path/filepath"
+	"time"
+
+	"pillarbox/internal/adminapi"
+	"pillarbox/objstore"
+	"pillarbox/objstore/client"
+	"pillarbox/objstore/fault"
+	"pillarbox/objstore/seal"
+	"pillarbox/objstore/ship"
+	"pillarbox/objstore/volume"
+	"pillarbox/osd"
+)
+
+// BackupStore is the running store that Backup reads.
+type BackupStore struct {
+	OSD    *osd.OSD // of a single-node store, or the local copy of a cluster
+	Dir    string   // the locked data or work directory
+	Client *client.Client
+	About  *AboutCache // its connection to the monitors also reports the backup
+	Log    *slog.Logger
+
+	// Update brings the copy of a cluster up to date. It is nil for a single-node store.
+	Update func(context.Context) error
+
+	// Walk reads a cluster without a copy; see ship.ClusterSource. It replaces OSD and Update.
+	Walk func(context.Context, ship.VolumeSink) error
+}
+
+// journalFile is the name of ship.ClusterSource.Journal in BackupStore.Dir.
+const journalFile = "backup.journal"
+
+func (s BackupStore) write(ctx context.Context, opt ship.BackupOptions) (*ship.Backup, error) {
+	src := &backupSource{OSD: s.OSD, store: s}
+	if s.Walk == nil {
+		return ship.WriteBackup(ctx, src, opt)
+	}
+	return ship.WriteClusterBackup(ctx, ship.ClusterSource{Walk: s.Walk, ReadChunk: src.ReadChunk, Journal: filepath.Join(s.Dir, journalFile)}, opt)
+}
+
+// backupSource implements ship.VolumeSource.
+type backupSource struct {
+	*osd.OSD
+	store   BackupStore
+	updated time.Time // when the copy of a cluster last changed
+}
+
+var _ ship.VolumeSource = (*backupSource)(nil)
+
+func (s *backupSource) CatchUp(ctx context.Context) error {
+	if s.store.Update != nil {
+		defer func() { s.updated = time.Now() }()
+		return s.store.Update(ctx)
+	}
+	for pg := range uint32(s.Groups()) {
+		if err := s.Sync(ctx, pg); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (s *backupSource) Position() (uint64, time.Time) {
+	pos := s.LoggedTo()
+	if s.store.Update != nil {
+		return pos, s.updated
+	}
+	return pos, time.Now()
+}
+
+func (s *backupSource) ReadChunk(ctx context.Context, id objstore.ChunkID, off uint32, p []byte) error {
+	err := s.store.Client.ReadChunk(ctx, id, off, p)
+	if external := s.store.Client.Map().OutsideOf(id); err != nil && external != nil && !objstore.Gone(err) && !errors.Is(err, objstore.Corrupt) {
+		return fmt.Errorf("cannot read external pool %q; check the provider and --pool %[1]s=FILE: %w", external.Name, err)
+	}
+	return err
+}
+
+func (s *backupSource) References(id objstore.ChunkID) (referenced bool, err error) {
+	err = s.View(s.Map().Group(id.Ino.Volume()), func(v volume.View) (err error) {
+		referenced, err = volume.References(v, id)
+		return err
+	})
+	return referenced, err
+}
+
+// Backup writes a backup, and then prunes if the request has a retention. If only
+// the prune fails, it returns both the report and the error.
+func Backup(ctx context.Context, store BackupStore, req adminapi.BackupRequest, progress func(done, total int64)) (*adminapi.BackupReport, error) {
+	began := time.Now()
+	keys, err := seal.ReadKeys(req.KeyFile)
+	if err != nil {
+		return nil, err
+	}
+	location, _, err := openLocation(ctx, req.To)
+	if err != nil {
+		return nil, err
+	}
+	book := &locationBook{client: store.Client, path: req.To}
+	b, err := store.write(ctx, ship.BackupOptions{
+		Store: location, Keys: keys, FSID: store.Client.Map().FSID, About: store.About.Encode, Writer: store.Dir,
+		Bookmarks: book, Full: req.Full, Progress: progress, Log: store.Log,
+	})
+	if errors.Is(err, ship.ErrForked) {
+		err = fault.Foreign.Errorf("%w", errors.Join(err, reportFork(ctx, store.About.Users)))
+	}
+	if errors.Is(err, objstore.NoSpace) {
+		err = fmt.Errorf("%w; free some space, for example with 'pillarbox backup prune', and run the backup again", err)
+	}
+	if err != nil {
+		return nil, classify(fmt.Errorf("back up to %s: %w", req.To, err))
+	}
+	report := reportOf(b)
+	if err := recordBackup(ctx, store.Client, report); err != nil {
+		store.Log.Error("the backup is complete, but the dashboard will not show it", "err", err)
+	}
+	if err := reportBackup(ctx, store.About.Users, report, began); err != nil {
+		store.Log.Error("the backup is written, but status and health will not count it", "err", err)
+	}
+	backups, err := ship.OpenBackups(ctx, location, keys)
+	if err != nil {
+		return report, classify(fmt.Errorf("the backup is written, but its location cannot be read: %w", err))
+	}
+	if req.Retention != 0 {
+		var p ship.Pruned
+		p, err = backups.Expire(ctx, req.Retention, store.Dir)
+		report.Pruned, report.PrunedBytes, report.Held = p.Backups, p.Bytes, p.Held
+	}
+	if err := book.noteOldest(ctx, backups, keys.Newest().String()); err != nil {
+		store.Log.Warn("cannot record the oldest backup; 'key forget' may refuse until the next backup", "err", err)
+	}
+	if errors.Is(err, ship.ErrIncomplete) {
+		return report, classify(err)
+	}
+	if err != nil {
+		return report, classify(fmt.Errorf("the backup is complete, but pruning failed: %w", err))
+	}
+	return report, nil
+}
+
+func classify(err error) error {
+	if errors.Is(err, ship.ErrLocked) {
+		return fault.Locked.Errorf("%w", err)
+	}
+	return fault.Opening(err)
+}
+
+func reportOf(b *ship.Backup) *adminapi.BackupReport {
+	return &adminapi.BackupReport{Time: b.Time, Host: b.Host, Bytes: b.Bytes, Added: b.Added, Unreadable: b.Unreadable}
+}
+
+// ListBackups describes the complete backups in a location, oldest first.
+func ListBackups(ctx context.Context, location, keyFile string) ([]*adminapi.BackupReport, error) {
+	backups, err := backupsIn(ctx, location, keyFile)
+	if err != nil {
+		return nil, err
+	}
+	times, err := backups.Times(ctx)
+	if err != nil {
+		return nil, err
+	}
+	list := []*adminapi.BackupReport{}
+	for _, t := range times {
+		b, err := backups.Get(ctx, t)
+		if err != nil {
+			return nil, classify(err)
+		}
+		list = append(list, reportOf(b))
+	}
+	return list, nil
+}
+
+// PruneBackups deletes the backups that are no longer within a retention.
+func PruneBackups(ctx context.Context, location, keyFile string, retention time.Duration) (ship.Pruned, error) {
+	backups, err := backupsIn(ctx, location, keyFile)
+	if err != nil {
+		return ship.Pruned{}, err
+	}
+	p, err := backups.Prune(ctx, retention, ship.NewID())
+	return p, classify(err)
+}

@@ -1,0 +1,286 @@
+package site
+
+import (
+	"context"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"sync/atomic"
+
+	"github.com/dustin/go-humanize"
+
+	"pillarbox/internal/moncmd"
+	"pillarbox/internal/monop"
+	"pillarbox/internal/siteapi"
+	"pillarbox/mon"
+	"pillarbox/objstore"
+	"pillarbox/objstore/fault"
+	"pillarbox/objstore/volume"
+)
+
+// Origin describes the state that a cluster is restored from.
+type Origin struct {
+	Source  string        // see objstore.Site
+	Map     *objstore.Map // with the original layout of the pools
+	Session uint64        // at least the highest ID that its chunks use
+	Users   []mon.S3User
+	Bytes   int64 // a lower bound of its size
+}
+
+// Restore fills a cluster. The caller loads the metadata in numbered steps, visits the
+// volumes to store their chunks, and calls Finish. Each phase resumes after a failure.
+type Restore struct {
+	c       *Cluster
+	layout  *objstore.Map
+	writers []*writer // by group
+	cursors []cursor
+
+	buffered int // bytes
+}
+
+// cursor is the position of a lane in a restore.
+type cursor struct {
+	Steps  uint64            // of the metadata that all lanes have; only in the first lane
+	Loaded bool              // all steps are done; likewise
+	AsOf   int64             // of the loaded state, in nanoseconds since 1970; likewise
+	Volume objstore.VolumeID // the lane's volumes below it are restored without a finding
+}
+
+// BeginRestore checks that the cluster is empty and can hold the pools, and makes it read-only.
+// It also accepts a cluster in which a restore of the same store was interrupted.
+func (c *Cluster) BeginRestore(ctx context.Context, o Origin, layouts Layouts) (*Restore, error) {
+	was := c.Map().Site
+	switch {
+	case was.Role == objstore.SiteAlone:
+		if err := errors.Join(c.checkEmpty(ctx, o.Map.VolumeDepth), c.checkSpace(ctx, o.Bytes)); err != nil {
+			return nil, err
+		}
+	case was.Role != objstore.SiteRestoring || was.Peer != o.Map.FSID:
+		return nil, fault.Foreign.Errorf("the cluster has the role %s for store %s; --conf must name a new, empty cluster", was.Role, was.Peer)
+	}
+	for name := range c.access.Pools {
+		if o.Map.PoolNamed(name) == nil {
+			return nil, fault.Usage.Errorf("--new-pool: the store has no pool %q", name)
+		}
+	}
+	if err := layouts.check(o.Map); err != nil {
+		return nil, err
+	}
+	err := c.change(ctx, func(s mon.SiteState, req *moncmd.SiteChange) (err error) {
+		if req.Site.Since != was.Since && req.Site.Source != o.Source {
+			return errRoleChanged
+		}
+		plan := poolPlan{layouts: layouts, external: c.access.Pools, filled: req.Site.Role == objstore.SiteRestoring}
+		req.Site, req.Session = objstore.Site{Role: objstore.SiteRestoring, Peer: o.Map.FSID, Source: o.Source}, o.Session+sessionMargin
+		req.Settings, err = plan.settings(ctx, o.Map, s.Map)
+		return err
+	})
+	if err != nil {
+		return nil, err
+	}
+	since := c.Map().Site.Since
+	if err := errors.Join(c.setUsers(ctx, since, o.Users), c.openChunks(ctx), c.awaitSplits(ctx)); err != nil {
+		return nil, err
+	}
+	r := &Restore{c: c, layout: c.Map()}
+	if r.layout.Site.Since != since {
+		return nil, errRoleChanged
+	}
+	return r, r.claim(ctx)
+}
+
+func (c *Cluster) checkSpace(ctx context.Context, need int64) error {
+	st, err := call(ctx, c, monop.Status, moncmd.None{})
+	if err != nil {
+		return err
+	}
+	for _, o := range st.OSDs {
+		if o.In && !o.Up {
+			return fmt.Errorf("osd.%d is down; start all OSDs first", o.ID)
+		}
+		if o.In && o.Report == nil { // it has just started
+			return nil
+		}
+	}
+	if len(c.access.Pools) == 0 && uint64(need) > st.Free {
+		return fmt.Errorf("one copy of the mail takes %s, and the cluster has %s free; add OSDs: %w", humanize.IBytes(uint64(need)), humanize.IBytes(st.Free), objstore.NoSpace)
+	}
+	return nil
+}
+
+// awaitSplits waits while the monitors raise the number of groups.
+func (c *Cluster) awaitSplits(ctx context.Context) error {
+	for c.Map().Meta().TargetPGs != 0 {
+		before := c.Map().Meta().PGs
+		err := retry(ctx, commandTime, func() error {
+			if meta := c.Map().Meta(); meta.PGs == before && meta.TargetPGs != 0 {
+				return fmt.Errorf("the metadata pool has only %d of %d groups; see 'pillarbox health': %w", before, meta.TargetPGs, objstore.Unavailable)
+			}
+			return nil
+		})
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (r *Restore) claim(ctx context.Context) error {
+	r.writers, r.cursors = make([]*writer, r.layout.Meta().PGs), make([]cursor, r.layout.Meta().PGs)
+	err := eachGroup(ctx, r.layout, func(ctx context.Context, pg uint32) error {
+		return retry(ctx, commandTime, func() error {
+			w, stored, err := r.c.claim(ctx, r.layout, laneOf(r.layout, pg))
+			_, _ = binary.Decode(stored, binary.BigEndian, &r.cursors[pg]) // without one, the lane starts again
+			r.writers[pg] = w
+			return err
+		})
+	})
+	if err != nil || r.cursors[0] != (cursor{}) {
+		return err
+	}
+	clear(r.cursors)
+	return eachGroup(ctx, r.layout, func(ctx context.Context, pg uint32) error { return r.clear(ctx, r.writers[pg]) })
+}
+
+// clear deletes a new cluster's root volume, or what a restore of another state has left.
+func (r *Restore) clear(ctx context.Context, w *writer) error {
+	return retry(ctx, commandTime, func() error {
+		for found := true; found; { // the second snapshot flushes the deletions, before the same bodies return
+			snap, err := r.c.snapshot(ctx, r.layout, w.pg)
+			if err != nil {
+				return err
+			}
+			found = false
+			err = snap.Volumes(ctx, func(vol objstore.VolumeID) error {
+				found = true
+				return snap.Keys(ctx, vol, func(key volume.Write) error {
+					if w.add(volume.Write{Key: key.Key}); !w.full() {
+						return nil
+					}
+					return w.flush(ctx, siteapi.Commit, siteapi.Commit, nil)
+				})
+			})
+			if snap.Close(); err == nil {
+				err = w.flush(ctx, siteapi.Commit, siteapi.Commit, nil)
+			}
+			if err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+}
+
+// Loaded returns how many steps an earlier run has completed. If those were all, it also
+// returns the argument of EndLoad.
+func (r *Restore) Loaded() (steps int, all bool, asOf int64) {
+	return int(r.cursors[0].Steps), r.cursors[0].Loaded, r.cursors[0].AsOf
+}
+
+// loadBuffer is how many bytes Load collects before it writes to all groups at once.
+const loadBuffer = 16 << 20
+
+// Load adds metadata and small bodies. They follow the given number of complete steps.
+func (r *Restore) Load(ctx context.Context, steps int, d volume.Delta) error {
+	for _, w := range d {
+		vol, ok := volume.KeyVolume(w.Key)
+		if !ok {
+			return fmt.Errorf("restore key %x: %w", w.Key, objstore.Corrupt)
+		}
+		r.writers[r.layout.Group(vol)].add(w)
+		r.buffered += sizeOf(w)
+	}
+	if r.buffered < loadBuffer {
+		return nil
+	}
+	return r.flush(ctx, cursor{Steps: uint64(steps)})
+}
+
+// EndLoad records that all metadata is loaded.
+func (r *Restore) EndLoad(ctx context.Context, asOf int64) error {
+	return r.flush(ctx, cursor{Loaded: true, AsOf: asOf})
+}
+
+func (r *Restore) flush(ctx context.Context, next cursor) error {
+	err := eachGroup(ctx, r.layout, func(ctx context.Context, pg uint32) error {
+		if len(r.writers[pg].pending) == 0 {
+			return nil
+		}
+		return r.save(ctx, pg)
+	})
+	if err != nil {
+		return err
+	}
+	r.buffered, r.cursors[0] = 0, next
+	return r.save(ctx, 0)
+}
+
+func (r *Restore) save(ctx context.Context, pg uint32) error {
+	stored, err := binary.Append(nil, binary.BigEndian, r.cursors[pg])
+	if err != nil {
+		return err
+	}
+	return r.writers[pg].flush(ctx, siteapi.Direct, siteapi.Direct, stored)
+}
+
+// Volumes lists the loaded volumes.
+func (r *Restore) Volumes(ctx context.Context) ([]siteapi.Volume, error) {
+	all, err := r.c.survey(ctx)
+	return all.Volumes, err
+}
+
+// Visitor restores a volume's chunks. Clean means that it has nothing to report, so a later run may skip the volume.
+type Visitor func(ctx context.Context, vol objstore.VolumeID, keys volume.View) (clean bool, _ error)
+
+// Visit calls fn concurrently for the volumes that no earlier run has finished. Progress counts all volumes.
+func (r *Restore) Visit(ctx context.Context, fn Visitor, progress func(done int64)) error {
+	var done atomic.Int64
+	return eachGroup(ctx, r.layout, func(ctx context.Context, pg uint32) error {
+		next, allClean := objstore.VolumeID(0), true
+		visit := func() error {
+			snap, err := r.c.snapshot(ctx, r.layout, pg)
+			if err != nil {
+				return err
+			}
+			defer snap.Close()
+			return snap.Volumes(ctx, func(vol objstore.VolumeID) error {
+				if vol < next {
+					return nil
+				}
+				if vol >= r.cursors[pg].Volume {
+					keys, err := readVolume(ctx, snap, vol)
+					if err != nil {
+						return err
+					}
+					clean, err := fn(ctx, vol, keys)
+					if err != nil {
+						return err
+					}
+					if allClean = allClean && clean; allClean {
+						r.cursors[pg].Volume = vol + 1
+						if err := r.save(ctx, pg); err != nil {
+							return err
+						}
+					}
+				}
+				next = vol + 1
+				progress(done.Add(1))
+				return nil
+			})
+		}
+		for { // as long as an attempt gets further
+			before := next
+			if err := retry(ctx, commandTime, visit); !temporary(err) || next == before {
+				return err
+			}
+		}
+	})
+}
+
+// Finish lets the cluster serve mail.
+func (r *Restore) Finish(ctx context.Context) error {
+	if err := eachGroup(ctx, r.layout, r.save); err != nil { // fails if another restore has claimed a lane
+		return err
+	}
+	return r.c.advance(ctx, r.layout.Site, func(s *objstore.Site) { s.Role, s.Peer, s.Source = objstore.SiteAlone, "", "" })
+}

@@ -1,0 +1,122 @@
+package site
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"maps"
+	"slices"
+	"time"
+
+	"pillarbox/internal/moncmd"
+	"pillarbox/internal/monop"
+	"pillarbox/mon"
+	"pillarbox/objstore"
+)
+
+// settingsCopier keeps the standby's pools, rules and S3 users equal to the primary's.
+type settingsCopier struct {
+	layouts Layouts
+
+	epochs [2]uint64 // of both maps at the last copy
+	users  [2]string // their versions, likewise
+	seen   time.Time // when the primary's map was first read
+}
+
+// copy takes the time up to which the standby has the primary's mail.
+func (c *settingsCopier) copy(ctx context.Context, from, to side, asOf time.Time) error {
+	source := from.read.Map
+	if source.Epoch != c.epochs[0] {
+		c.epochs, c.seen = [2]uint64{source.Epoch}, time.Now()
+	}
+	removed := slices.ContainsFunc(to.read.Map.Pools, func(p objstore.Pool) bool { return source.Pool(p.ID) == nil })
+	if to.read.Map.Epoch != c.epochs[1] || removed {
+		plan := poolPlan{layouts: c.layouts, external: to.access.Pools, shrink: true, filled: true, keepRemoved: !asOf.After(c.seen)}
+		err := to.change(ctx, func(s mon.SiteState, req *moncmd.SiteChange) (err error) {
+			if req.Site.Since != to.site().Since {
+				return errRoleChanged
+			}
+			req.Settings, err = plan.settings(ctx, source, s.Map)
+			return err
+		})
+		if err != nil {
+			return err
+		}
+		c.epochs[1] = to.read.Map.Epoch
+	}
+	return c.copyUsers(ctx, from, to)
+}
+
+func (c *settingsCopier) copyUsers(ctx context.Context, from, to side) (err error) {
+	var versions [2]string
+	for i, s := range []side{from, to} {
+		if versions[i], err = s.users().Version(ctx); err != nil {
+			return err
+		}
+	}
+	if versions == c.users {
+		return nil
+	}
+	users, err := from.users().Keys(ctx)
+	if err == nil {
+		err = to.setUsers(ctx, to.site().Since, users)
+	}
+	if err == nil {
+		c.users = versions
+	}
+	return err
+}
+
+func (c *Cluster) users() mon.S3Client { return c.conn.Member.Mons.Command }
+
+// userBatch is how many S3 users one command changes.
+const userBatch = 100
+
+// setUsers replaces the cluster's S3 users.
+func (c *Cluster) setUsers(ctx context.Context, since uint64, users []mon.S3User) error {
+	want := map[string]json.RawMessage{}
+	for _, u := range users {
+		b, err := json.Marshal(u)
+		if err != nil {
+			return err
+		}
+		want[u.ID] = b
+	}
+	have, err := c.users().Keys(ctx)
+	if err != nil {
+		return err
+	}
+	var remove []string
+	for _, u := range have {
+		var next mon.S3User
+		if b, err := json.Marshal(u); err == nil && bytes.Equal(b, want[u.ID]) {
+			delete(want, u.ID)
+		} else if json.Unmarshal(want[u.ID], &next) != nil || releasesName(u, next) {
+			remove = append(remove, u.ID)
+		}
+	}
+	var batches []moncmd.SiteUserBatch
+	for ids := range slices.Chunk(remove, userBatch) {
+		batches = append(batches, moncmd.SiteUserBatch{Since: since, Remove: ids})
+	}
+	for put := range slices.Chunk(slices.Collect(maps.Values(want)), userBatch) {
+		batches = append(batches, moncmd.SiteUserBatch{Since: since, Put: put})
+	}
+	for _, b := range batches {
+		if _, err := call(ctx, c, monop.SiteUsers, b); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// releasesName reports whether a user gives up an access key or an address. Another user may
+// have taken it, so the old record must go first.
+func releasesName(was, now mon.S3User) bool {
+	for access := range was.Keys {
+		if _, kept := now.Keys[access]; !kept {
+			return true
+		}
+	}
+	return was.Email != now.Email
+}

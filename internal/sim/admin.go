@@ -1,0 +1,260 @@
+package sim
+
+import (
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"maps"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"time"
+
+	"pillarbox/cachefs/stack"
+	"pillarbox/internal/moncmd"
+	"pillarbox/internal/offsite/site"
+	"pillarbox/objstore"
+)
+
+// recoveryTime is how long the admin waits for recovery before overriding a refusal.
+const recoveryTime = 40 * time.Second
+
+// admin is a run with permanent failures, which an admin remedies as the manual says.
+type admin struct {
+	*simulation
+	rng     *rand.Rand
+	standby *standby // may be nil
+
+	stopped    map[*osdNode]bool
+	mounts     int
+	mail       ledger // acknowledged
+	replicated ledger // known to be at the standby
+	overridden bool   // the admin has accepted a loss after a refusal
+	rolledBack bool   // the whole site, and the standby has not rejoined yet
+	held       bool   // the domain has a locked hold
+	backedUp   bool
+	unusable   *osdNode // its disk was rolled back
+}
+
+func (s *simulation) runAdmin() {
+	a := &admin{simulation: s, rng: stream(s.opt.Seed, "admin"), stopped: map[*osdNode]bool{}, mail: ledger{}}
+	if chance(a.rng, 0.7) {
+		s.cfg.StandbyOSDs = 1
+		a.standby = s.newStandby()
+	}
+	if a.backedUp, a.held = chance(a.rng, 0.6), chance(a.rng, 0.5); a.held {
+		a.must(command(s, moncmd.HoldSet, moncmd.Hold{Dir: s.model.domain, Path: "/" + domainName, Above: []objstore.Ino{rootDir}, Seconds: 86400}))
+		a.must(command(s, moncmd.HoldLock, moncmd.RuleDir{Dir: s.model.domain}))
+		a.await("enforce the hold", time.Second, a.healthy)
+	}
+	a.deliver()
+	a.protect()
+	if chance(a.rng, 0.35) {
+		s.phase("all machines are rolled back")
+		a.rollBackSite()
+	}
+	s.phase("one OSD misses mail, and others fail for good")
+	failed := a.failTwice()
+	s.phase("the admin replaces the failed OSDs")
+	a.replace(failed)
+	s.phase("check the mail")
+	a.checkMail()
+}
+
+func (a *admin) mount(at *simulation) *process {
+	a.mounts++
+	opt := stack.Options{Timeout: 15 * time.Second}
+	if a.cfg.History && at == a.simulation { // all mounts use one cache
+		opt.Cache.Dir, opt.Cache.Size = a.mkdir("cache"), 64<<20
+	}
+	return at.startProcess(fmt.Sprint("client.mx", a.mounts), opt)
+}
+
+func (a *admin) deliver() { a.deliverLike(a.rng.Uint64()) }
+
+// deliverLike stores some messages, also in new accounts, and deletes some of them again. The shape
+// decides their accounts and sizes. Failed ones stay out of the ledger, and so do deleted ones without a hold.
+func (a *admin) deliverLike(shape uint64) {
+	p, r := a.mount(a.simulation), stream(shape, "shape")
+	defer func() { _ = p.close() }() // fails for the same reasons
+	for i := range 6 {
+		user, name := fmt.Sprint("person", r.IntN(pick(r, 2, 8))), fmt.Sprint(a.mounts, ".", i)
+		body, deleted := content(a.rng, pick(r, 2000, 2*objstore.ResidentMax)), chance(r, 0.2)
+		copy(body, name+"\n")
+		dir, err := p.mkdirAll(a.model.domain, user, "cur")
+		if err == nil {
+			err = p.store(entry{dir, name}, body)
+		}
+		if err == nil && deleted {
+			err = p.remove(entry{dir, name}, false)
+		}
+		if a.trace.add(faultEvent, "delivery of %s to %s, deleted %v: error %v", name, user, deleted, err); err == nil && (a.held || !deleted) {
+			a.mail[sha256.Sum256(body)] = user
+		}
+	}
+}
+
+// protect brings the backup and the standby up to date.
+func (a *admin) protect() {
+	if a.backedUp {
+		a.await("back up", time.Second, a.writeBackup)
+	}
+	a.awaitStandby()
+}
+
+func (a *admin) stop(n *osdNode) {
+	a.trace.add(faultEvent, "%s stops", n.name)
+	n.kill(false)
+	a.stopped[n] = true
+}
+
+func (a *admin) start(n *osdNode) {
+	a.trace.add(faultEvent, "%s starts", n.name)
+	n.start()
+	delete(a.stopped, n)
+}
+
+// failTwice returns the one or two OSDs that have failed before another could catch up.
+func (a *admin) failTwice() (failed []*osdNode) {
+	nodes := slices.DeleteFunc(slices.Clone(a.osds), func(n *osdNode) bool { return a.first.IsWitness(n.id) })
+	a.rng.Shuffle(len(nodes), func(i, j int) { nodes[i], nodes[j] = nodes[j], nodes[i] })
+	stale, failed := nodes[0], nodes[1:min(len(nodes), pick(a.rng, 2, 3, 3))]
+	if chance(a.rng, 0.25) {
+		a.unusable = failed[0]
+		a.stop(a.unusable)
+		rollBack := a.unusable.snapshot()
+		defer func() { rollBack(); a.startRolledBack(a.unusable) }()
+		a.start(a.unusable)
+		time.Sleep(10 * time.Second) // it advances its bookmark
+	}
+	a.stop(stale)
+	a.deliver()
+	a.awaitStandby()
+	if chance(a.rng, 0.3) {
+		a.start(stale)
+		time.Sleep(upTo(a.rng, time.Second, 5*time.Second))
+	}
+	for _, n := range failed {
+		a.stop(n)
+	}
+	if a.stopped[stale] {
+		a.start(stale)
+	}
+	time.Sleep(15 * time.Second) // the monitor marks them down
+	return failed
+}
+
+func (a *admin) awaitStandby() {
+	if now := time.Now(); a.standby != nil {
+		a.await("replicate", time.Second, func() error { return a.standby.hasAllBefore(now) })
+		a.replicated = maps.Clone(a.mail)
+	}
+}
+
+// replace follows "Replace an OSD". If a removal is refused, the admin starts the OSD if its disk
+// is intact, and otherwise follows "Permanent loss of quorum".
+func (a *admin) replace(failed []*osdNode) {
+	intact := chance(a.rng, 0.3)
+	for _, n := range failed {
+		a.addOSD(a.first.OSD(n.id).Host)
+		a.must(command(a.simulation, moncmd.OSDOut, moncmd.OSDs{OSDs: []moncmd.OSD{moncmd.OSD(n.name)}}))
+	}
+	time.Sleep(recoveryTime)
+	var lost []int
+	for _, n := range failed {
+		time.Sleep(5 * time.Second) // for the reports on the last map
+		req := moncmd.OneOSD{OSD: moncmd.OSD(n.name)}
+		line, err := command(a.simulation, moncmd.OSDRemove, req)
+		switch a.trace.add(faultEvent, "%s: error %v", line, err); {
+		case !errors.Is(err, objstore.NotPermitted):
+			a.must(line, err)
+			a.trace.count("admin: removals")
+		case intact && n != a.unusable:
+			a.start(n)
+			a.trace.count("admin: heeded refusals")
+		default:
+			req.Force, a.overridden, lost = true, true, append(lost, n.id)
+			a.must(command(a.simulation, moncmd.OSDRemove, req))
+			a.trace.count("admin: overrides")
+		}
+	}
+	for _, n := range a.osds {
+		if len(lost) > 0 && !a.stopped[n] {
+			n.shutDown()
+			n.lost = lost
+			n.start()
+		}
+	}
+}
+
+func (a *admin) addOSD(host string) {
+	id := len(a.osds)
+	_, err := a.monitor.Update(a.ctx, func(m *objstore.Map) error {
+		m.OSDs = append(m.OSDs, objstore.OSDInfo{ID: id, UUID: uuid(id + 1), Host: host, Weight: 1, In: true})
+		return nil
+	})
+	a.must("add an OSD", err)
+	a.osds = append(a.osds, newOSDNode(a.simulation, id))
+	a.start(a.osds[id])
+}
+
+// checkMail requires that no message is destroyed without an override, that health is not OK
+// with an unreadable file, and that no message is destroyed which the standby had. No message
+// may turn up in another person's account.
+func (a *admin) checkMail() {
+	time.Sleep(recoveryTime)
+	a.deliver() // may reuse the IDs of lost mail
+	if a.standby != nil {
+		a.rejoinIfAhead()
+	}
+	for _, n := range a.osds {
+		if !a.stopped[n] {
+			_, err := n.osd().Scrub(a.ctx)
+			a.must("scrub "+n.name, err)
+		}
+	}
+	time.Sleep(5 * time.Second) // for the reports
+	found, unhealthy := ledger{}, a.healthy()
+	if err := a.mount(a.simulation).readTree(a.model.domain, "", found); err != nil && unhealthy == nil {
+		a.fail("", "health is OK after a scrub, but: %v", err)
+	} else if err != nil {
+		a.trace.count("admin: losses that health reports")
+	}
+	for digest, path := range found {
+		if user, ok := a.mail[digest]; ok && !strings.HasPrefix(path, "/"+user+"/") && !strings.HasPrefix(path, "/"+user+".rescued-") {
+			a.fail("", "a message of %s is now %s", user, path)
+		}
+	}
+	if !a.overridden {
+		a.wantMail(a.mail, found, "without an override")
+	}
+	if a.standby != nil {
+		err := a.mount(a.standby.simulation).readTree(a.model.domain, "", found)
+		a.wantMail(a.replicated, found, fmt.Sprint("at both sites; reading the standby: error ", err))
+	}
+}
+
+func (a *admin) wantMail(want, found ledger, how string) {
+	for digest, user := range want {
+		if _, ok := found[digest]; !ok {
+			a.fail("", "a message of %s was destroyed %s", user, how)
+		}
+	}
+}
+
+func (a *admin) rejoinIfAhead() {
+	b := a.standby
+	time.Sleep(recoveryTime)
+	if b.clusterMap().Site.Role != objstore.SiteSuperseded {
+		return
+	}
+	if !a.overridden && !a.rolledBack {
+		a.fail("", "the standby has stopped although the primary has lost nothing")
+	}
+	report, err := site.Rejoin(a.ctx, site.RejoinOptions{Old: b.local, New: b.peer, KeyFile: a.keyFile(), Progress: func(int64) {}, Log: a.trace.logger("rejoin")})
+	a.trace.add(faultEvent, "rejoin: %+v", report)
+	a.must("rejoin", err)
+	a.trace.count("admin: rescues from a standby")
+	now := time.Now()
+	a.await("replicate again", time.Second, func() error { return b.hasAllBefore(now) })
+}

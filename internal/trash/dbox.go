@@ -1,0 +1,38 @@
+package trash
+
+import (
+	"errors"
+	"os"
+	"path/filepath"
+	"slices"
+
+	"pillarbox/internal/maildir"
+)
+
+// Dovecot's dbox formats number their files from 1, and show only the messages in their index.
+
+var errDboxConflict = errors.New("newer dbox mail has taken the file names; move the new account or folder aside, " +
+	"repeat the restore, and then merge the new mail with 'doveadm import'")
+
+const (
+	noteResync = "Dovecot does not show the restored dbox messages yet; run: doveadm force-resync -u USER '*'"
+	noteMdbox  = "mdbox keeps expunged mail in its own files, not in the trash; until 'doveadm purge', 'doveadm import' can read it as mdbox_deleted"
+)
+
+// conflicts reports whether other dbox mail has a file's name. An interrupted restore may have
+// left the file's own copy there.
+func (f *file) conflicts() bool {
+	if !maildir.IsDboxFile(f.path()) {
+		return false
+	}
+	st, err := os.Lstat(f.path())
+	return err == nil && (uint64(st.Size()) != f.Attr.Size || st.ModTime().UnixNano() != f.Attr.Mtime)
+}
+
+// hasMdbox reports whether the path is a home or a mail directory with mdbox storage.
+func (m *Mount) hasMdbox() bool {
+	return slices.ContainsFunc([]string{".", "mdbox", "mail"}, func(name string) bool {
+		dir := filepath.Join(m.Path, name)
+		return exists(dir, "storage") && exists(dir, "mailboxes")
+	})
+}

@@ -1,0 +1,216 @@
+package trash
+
+import (
+	"context"
+	"errors"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+	"unicode"
+
+	"golang.org/x/sys/unix"
+
+	"pillarbox/internal/maildir"
+	"pillarbox/internal/mountpoint"
+	"pillarbox/objstore"
+	"pillarbox/objstore/fault"
+)
+
+// Folder is the Maildir folder that restored messages go to.
+type Folder struct {
+	path string // of a folder's directory
+	name string // of a Maildir++ folder's directory in each message's own Maildir; "." for INBOX
+}
+
+// ParseFolder takes a folder's name as an IMAP client shows it, or an absolute path.
+func ParseFolder(s string) (Folder, error) {
+	if filepath.IsAbs(s) {
+		path, err := mountpoint.Resolve(s)
+		return Folder{path: path}, err
+	}
+	if strings.EqualFold(s, "INBOX") {
+		return Folder{name: "."}, nil
+	}
+	levels := strings.ReplaceAll(strings.TrimPrefix(s, "."), "/", ".")
+	name := maildir.EncodeName("." + levels)
+	if objstore.CheckName(name) != nil || strings.ContainsFunc(s, unicode.IsControl) || slices.Contains(strings.Split(levels, "."), "") {
+		return Folder{}, fault.Usage.Errorf("folder %q: must be a name such as Restored or Archive/2026, or an absolute path", s)
+	}
+	return Folder{name: name}, nil
+}
+
+func (f Folder) isSet() bool { return f != Folder{} }
+
+func (f Folder) check(m *Mount) error {
+	if f.path == "" {
+		return nil
+	}
+	parent, _, err := lstat(filepath.Dir(f.path))
+	if err != nil {
+		return err
+	}
+	self, _, _ := lstat(f.path) // it may be an account itself
+	if !mountpoint.Within(f.path, m.top.Name()) || parent.Volume() == objstore.RootVolume && self.Volume() == objstore.RootVolume {
+		return fault.Usage.Errorf("folder %s is not in an account below %s", f.path, m.top.Name())
+	}
+	return nil
+}
+
+// folder is a live Maildir folder that receives messages.
+type folder struct {
+	path     string
+	messages map[string]bool // names without flags
+	letters  map[keywordSource]letterMap
+	err      error
+}
+
+const noteMoved = "skipped messages that are still in another folder; to restore them too, use --to"
+
+// planMessage is plan for a message. Its flags may differ from those of a message that
+// exists, and its keyword letters are valid only in its old folder.
+func (r *restore) planMessage(ctx context.Context, j *job) error {
+	// The leader takes the unlink of a slow move for a deletion.
+	if j.Attr.Nlink > 0 && !j.file.dir.removed() && !r.To.isSet() && r.Path != j.path() {
+		r.note(noteMoved)
+		return unix.EEXIST
+	}
+	source := j.file.dir.parent
+	path, err := r.prepareFolder(ctx, j.file.dir)
+	if err != nil {
+		return err
+	}
+	j.dir = filepath.Join(path, filepath.Base(j.dir))
+	to := r.folders[path]
+	if to == nil {
+		to = &folder{path: path, messages: map[string]bool{}, letters: map[keywordSource]letterMap{}}
+		r.folders[path], to.err = to, r.readFolder(to)
+	}
+	base, flags, hasFlags := strings.Cut(j.name, maildir.FlagsMark)
+	if to.err != nil {
+		return to.err
+	} else if to.messages[unmarkedName(base)] {
+		return unix.EEXIST
+	}
+	to.messages[unmarkedName(base)] = true
+	if source.path == path && hasHiddenUID(j.file) {
+		base = markedName(base, j.file)
+	}
+	if !r.KeepDeleted {
+		flags = strings.ReplaceAll(flags, "T", "")
+	}
+	if strings.ContainsFunc(flags, isKeywordLetter) && !r.DryRun && (source.removed() || source.path != path || len(source.keywords) > 0) {
+		if flags, err = r.translateKeywords(ctx, flags, keywordSourceOf(j.file), to); err != nil {
+			return err
+		}
+	}
+	if j.name = base; hasFlags {
+		j.name += maildir.FlagsMark + flags
+	}
+	return nil
+}
+
+// prepareFolder creates the folder for the messages of a cur or new directory, and returns its path.
+func (r *restore) prepareFolder(ctx context.Context, dir *directory) (path string, err error) {
+	top := dir.parent
+	if !r.To.isSet() {
+		return top.path, r.ensure(ctx, dir)
+	}
+	parent, levels := filepath.Dir(r.To.path), []string{filepath.Base(r.To.path)}
+	if r.To.path == "" {
+		top = r.inboxOf(top)
+		parent, levels, err = top.path, []string{r.To.name}, r.ensure(ctx, top)
+		if r.To.name != "." && r.nestsFolders(top) {
+			levels = strings.Split(r.To.name[1:], ".")
+		}
+	}
+	if path = filepath.Join(parent, filepath.Join(levels...)); err != nil || r.DryRun || r.folders[path] != nil {
+		return path, err
+	}
+	if path == parent {
+		levels = nil
+	}
+	err = r.makeLike(ctx, parent, levels...)
+	for _, part := range maildirParts {
+		if err == nil {
+			err = r.makeLike(ctx, path, part)
+		}
+	}
+	if err == nil && strings.HasPrefix(filepath.Base(path), ".") {
+		err = r.markFolder(ctx, path)
+	}
+	return path, err
+}
+
+// inboxOf returns the top of the Maildir that holds a folder.
+func (r *restore) inboxOf(folder *directory) *directory {
+	for d := folder; d.parent != nil && d != r.account; d = d.parent {
+		if d.parent.isMaildir() || exists(d.parent.path, "cur") {
+			folder = d.parent
+		}
+	}
+	return folder
+}
+
+// nestsFolders reports whether a Maildir has Dovecot's LAYOUT=fs: its folders' names begin with no dot.
+func (r *restore) nestsFolders(top *directory) bool {
+	nests, known := r.nested[top]
+	if known {
+		return nests
+	}
+	plain := map[bool]int{}
+	entries, _ := os.ReadDir(top.path) // a dry run has not created it
+	for _, e := range entries {
+		if e.IsDir() && exists(top.path, e.Name()+"/cur") {
+			plain[e.Name()[0] != '.']++
+		}
+	}
+	for _, d := range top.children {
+		if d.isMaildir() {
+			plain[filepath.Base(d.path)[0] != '.']++
+		}
+	}
+	r.nested[top] = plain[true] > plain[false]
+	return r.nested[top]
+}
+
+// markFolder creates the empty file that identifies a Maildir++ folder.
+func (r *restore) markFolder(ctx context.Context, path string) error {
+	like, err := fileAttrIn(path)
+	if err != nil {
+		return err
+	}
+	err = r.inDir(path, func(dir *os.File) error {
+		return r.createFile(ctx, dir, "maildirfolder", like, func(*os.File) error { return nil })
+	})
+	if errors.Is(err, unix.EEXIST) {
+		return nil
+	}
+	return err
+}
+
+// fileAttrIn returns the attributes for a new file in a directory.
+func fileAttrIn(dir string) (objstore.Attr, error) {
+	a, err := attrOf(dir)
+	a.Mode, a.Mtime = a.Mode&0o666, time.Now().UnixNano()
+	a.Atime = a.Mtime
+	return a, err
+}
+
+func (r *restore) readFolder(f *folder) error {
+	for _, part := range []string{"new", "cur"} { // messages move in this order
+		err := r.inDir(filepath.Join(f.path, part), func(dir *os.File) error {
+			names, err := dir.Readdirnames(-1)
+			for _, name := range names {
+				base, _, _ := strings.Cut(name, maildir.FlagsMark)
+				f.messages[unmarkedName(base)] = true
+			}
+			return err
+		})
+		if err != nil && !errors.Is(err, unix.ENOENT) {
+			return err
+		}
+	}
+	return nil
+}

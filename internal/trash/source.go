@@ -1,0 +1,42 @@
+package trash
+
+import (
+	"context"
+
+	"pillarbox/internal/audit"
+	"pillarbox/internal/mountpoint"
+	"pillarbox/objstore"
+)
+
+// Source is the process that serves a mount. It reaches the files in the trash, which have
+// no names. Its methods fail with mountpoint.ErrNotServed if the process is too old.
+type Source interface {
+	// List returns up to objstore.MaxTrashBatch entries that follow after.
+	List(ctx context.Context, vol objstore.VolumeID, after objstore.TrashID) ([]objstore.TrashEntry, error)
+	Stat(ctx context.Context, ino objstore.Ino) (Inode, error)
+	// Read returns a part of a file or of a link's target. The result may be shorter than length.
+	Read(ctx context.Context, ino objstore.Ino, off, length uint64) ([]byte, error)
+	// NextData returns a file's first run of data at or after off. Its length is 0 if there is none.
+	NextData(ctx context.Context, ino objstore.Ino, off uint64) (start, length uint64, err error)
+	// CopyXattrs copies all extended attributes except an account's key.
+	CopyXattrs(ctx context.Context, from, to objstore.Ino) error
+	// Remove deletes up to objstore.MaxTrashBatch entries permanently.
+	Remove(ctx context.Context, vol objstore.VolumeID, ids []objstore.TrashID) error
+	// MarkRestored marks an entry that a hold keeps after its restore.
+	MarkRestored(ctx context.Context, id objstore.TrashID) error
+	WasRestored(ctx context.Context, id objstore.TrashID) (bool, error)
+	// SetKey replaces the wrapped key of a removed account.
+	SetKey(ctx context.Context, vol objstore.VolumeID, key []byte) error
+	// Record adds a change and its outcome to the audit log.
+	Record(ctx context.Context, outcome error, c audit.Command, args ...string)
+}
+
+// Connect returns the Source of a mount.
+type Connect func(*mountpoint.Entry) Source
+
+// Inode describes an inode that may have no name.
+type Inode struct {
+	Attr objstore.Attr
+	Key  []byte // the wrapped key, if it is the top of an encrypted volume
+	Held bool   // it is the top of an account with a hold
+}

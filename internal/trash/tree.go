@@ -1,0 +1,146 @@
+package trash
+
+import (
+	"fmt"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"pillarbox/internal/maildir"
+	"pillarbox/objstore"
+	"pillarbox/objstore/volume"
+)
+
+// lostDir receives the entries whose directory is unknown, below the account's top.
+const lostDir = "lost+found"
+
+const courierUIDs = "courierimapuiddb"
+
+// directory is a live or a removed directory.
+type directory struct {
+	path   string
+	parent *directory // nil for the mount point, and may be nil for a live directory
+
+	keywords []*file // its deleted maildir.KeywordsFile, newest first
+
+	// The rest describes a removed directory.
+	attr      objstore.Attr
+	volume    objstore.VolumeID // that has its entries
+	entries   []objstore.TrashID
+	deleted   int64
+	byServer  bool // Dovecot deleted it, or a directory above
+	unindexed bool // it was restored without its index
+	children  []*directory
+	control   []*file // newest first
+	users     int     // children and other files that are still in the trash
+	finished  bool    // restored or purged; its entries go with its last user
+}
+
+func (d *directory) removed() bool { return d.attr.Ino != 0 }
+
+// isMaildir reports whether a removed directory was a Maildir folder.
+func (d *directory) isMaildir() bool {
+	return slices.ContainsFunc(d.children, func(c *directory) bool { return filepath.Base(c.path) == "cur" })
+}
+
+// file is a trash entry that is not a directory.
+type file struct {
+	objstore.TrashEntry
+	dir *directory
+}
+
+func (f *file) path() string { return filepath.Join(f.dir.path, f.Name) }
+
+// isMessage reports whether the file was in a Maildir.
+func (f *file) isMessage() bool {
+	name := filepath.Base(f.dir.path)
+	return (name == "cur" || name == "new") && f.dir.parent != nil
+}
+
+// isControl reports whether a mail server derives the file from a folder's contents.
+// Such a file is valid only in the directory that it was made for.
+func (f *file) isControl() bool {
+	return f.isIndex() || slices.ContainsFunc([]string{maildir.UIDListFile, maildir.KeywordsFile, "dovecot-uidvalidity", courierUIDs},
+		func(prefix string) bool { return strings.HasPrefix(f.Name, prefix) })
+}
+
+func (f *file) isIndex() bool {
+	return strings.HasPrefix(f.Name, "dovecot.") && (strings.Contains(f.Name, ".index") || strings.HasPrefix(f.Name, "dovecot.mailbox.log"))
+}
+
+// tree gives paths to the trash entries of one volume.
+type tree struct {
+	volume objstore.VolumeID
+	top    *directory
+	files  []*file      // newest first; without the control files of removed directories
+	dirs   []*directory // the removed ones, newest first
+
+	known   map[objstore.Ino]*directory
+	removed map[objstore.Ino][]objstore.TrashEntry
+}
+
+// newTree takes the entries oldest first. Live holds the volume's top and its live
+// directories. For the root volume it may omit directories, and their entries are ignored.
+func newTree(vol objstore.VolumeID, entries []objstore.TrashEntry, live map[objstore.Ino]*directory) *tree {
+	t := &tree{volume: vol, top: live[objstore.VolumeRoot(vol)], known: live, removed: map[objstore.Ino][]objstore.TrashEntry{}}
+	for _, e := range entries {
+		if e.Attr.IsDir() && e.Name != "" {
+			t.removed[e.Ino] = append(t.removed[e.Ino], e)
+		}
+	}
+	listed := map[*directory]bool{}
+	for _, e := range slices.Backward(entries) {
+		if e.Attr.IsDir() {
+			if d := t.resolve(e.Ino); d != nil && d.removed() && !listed[d] {
+				t.dirs, listed[d] = append(t.dirs, d), true
+			}
+		} else if dir := t.resolve(e.Parent); dir != nil && e.Name != "" {
+			t.add(&file{e, dir})
+		}
+	}
+	return t
+}
+
+func (t *tree) add(f *file) {
+	if f.Name == maildir.KeywordsFile {
+		f.dir.keywords = append(f.dir.keywords, f)
+	}
+	if f.isControl() && f.dir.removed() {
+		f.dir.control = append(f.dir.control, f)
+		return
+	}
+	f.dir.users++
+	t.files = append(t.files, f)
+}
+
+// resolve returns a directory, or nil if it lies outside the known part of the root volume.
+func (t *tree) resolve(ino objstore.Ino) *directory {
+	if d, ok := t.known[ino]; ok {
+		return d
+	}
+	t.known[ino] = nil // ends a loop in damaged records
+	entries := t.removed[ino]
+	if len(entries) == 0 {
+		if t.volume != objstore.RootVolume {
+			t.known[ino] = &directory{path: filepath.Join(t.top.path, lostDir, fmt.Sprint(ino.Local())), parent: t.top}
+		}
+		return t.known[ino]
+	}
+	last := entries[len(entries)-1]
+	d, origin := &directory{attr: last.Attr, volume: t.volume, deleted: last.Deleted}, last
+	for _, e := range entries {
+		if d.entries = append(d.entries, e.TrashID); volume.IsDeletionName(e.Name) {
+			d.byServer = true
+		} else {
+			origin = e
+		}
+	}
+	if d.parent = t.resolve(origin.Parent); d.parent == nil {
+		return nil
+	}
+	d.path, d.byServer = filepath.Join(d.parent.path, origin.Name), d.byServer || d.parent.byServer
+	d.parent.children = append(d.parent.children, d)
+	d.parent.users++
+	t.known[ino] = d
+	return d
+}
