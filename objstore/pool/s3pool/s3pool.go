@@ -5,6 +5,8 @@ package s3pool
 import (
 	"bytes"
 	"context"
+	"crypto/md5"
+	"encoding/base64"
 	"errors"
 	"fmt"
 	"io"
@@ -15,6 +17,7 @@ import (
 	"time"
 
 	"github.com/aws/aws-sdk-go-v2/aws"
+	awshttp "github.com/aws/aws-sdk-go-v2/aws/transport/http"
 	"github.com/aws/aws-sdk-go-v2/config"
 	"github.com/aws/aws-sdk-go-v2/credentials"
 	"github.com/aws/aws-sdk-go-v2/service/s3"
@@ -66,6 +69,7 @@ func Open(ctx context.Context, settings map[string]string) (*Store, error) {
 	}
 	options := []func(*config.LoadOptions) error{
 		config.WithRetryer(func() aws.Retryer { return aws.NopRetryer{} }),
+		config.WithHTTPClient(awshttp.NewBuildableClient().WithTransportOptions(func(t *http.Transport) { t.MaxIdleConnsPerHost = t.MaxIdleConns })),
 	}
 	if region != "" {
 		options = append(options, config.WithRegion(region))
@@ -157,9 +161,10 @@ func (s *Store) put(ctx context.Context, name string, data []byte, unless *strin
 	if pool.IsBody(name) {
 		class = s.storageClass
 	}
+	sum := md5.Sum(data) // a bucket with Object Lock requires it
 	out, err := s.client.PutObject(ctx, &s3.PutObjectInput{
 		Bucket: &s.bucket, Key: s.key(name), Body: bytes.NewReader(data), ContentLength: aws.Int64(int64(len(data))),
-		StorageClass: class, ServerSideEncryption: s.encryption, IfNoneMatch: unless,
+		StorageClass: class, ServerSideEncryption: s.encryption, IfNoneMatch: unless, ContentMD5: aws.String(base64.StdEncoding.EncodeToString(sum[:])),
 	})
 	if err == nil {
 		s.Uploaded(aws.ToString(out.VersionId))
