@@ -44,7 +44,23 @@ func (s *Shipper) due() bool {
 	if time.Now().Before(s.rest) {
 		return false
 	}
-	return s.man == nil || !s.running() || len(s.man.Closed) > maxClosed || s.grown > max(s.opt.Grow, s.man.Checkpoint.Bytes) || s.aged()
+	return s.man == nil || !s.running() || len(s.man.Closed) > maxClosed || s.grown > max(s.opt.Grow, s.man.Checkpoint.Bytes) || s.aged() ||
+		s.man.longLog(s.seq)
+}
+
+// A rebuild requests each log object. One request takes about as long as objectCost bytes of a checkpoint.
+const (
+	logObjects = 100_000
+	objectCost = 64 << 10
+)
+
+// longLog reports whether the objects before number next of the open run would dominate a rebuild.
+func (m *Manifest) longLog(next uint64) bool {
+	objects := int64(next) - int64(m.Open.First)
+	for _, r := range m.Closed {
+		objects += int64(r.Last + 1 - r.First)
+	}
+	return objects > max(logObjects, m.Checkpoint.Bytes/objectCost)
 }
 
 func (s *Shipper) startPicture(ctx context.Context) {

@@ -125,9 +125,10 @@ var errLater = errors.New("the object is later than the requested time")
 // readRun calls fn for a run's objects, and says which was the last that fn accepted.
 func (f *Found) readRun(ctx context.Context, r Run, fn func(rec *record, size int) error) (last uint64, err error) {
 	before, open, retried := r.Before, r.Last == openEnd, uint64(0)
+	objects := &runReader{f: f, run: r}
 	for seq := r.First; seq <= r.Last; seq++ {
 		name := runName(r.Epoch, r.Number, seq)
-		b, salt, err := f.sealer.get(ctx, f.store, name)
+		b, salt, err := objects.get(ctx, seq)
 		if errors.Is(err, objstore.NotFound) && open && r.Created && f.Taken {
 			if err = f.end(ctx, name); err == nil {
 				b, salt, err = f.sealer.get(ctx, f.store, name)

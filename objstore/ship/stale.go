@@ -128,9 +128,9 @@ func (f *Found) reaches(s *Survey, end logPosition) error {
 
 // lastObject returns the number of the object before the first missing one of a run.
 func (f *Found) lastObject(ctx context.Context, r Run) (uint64, error) {
-	for first := r.First; ; first += beyond {
+	for first, n := r.First, uint64(beyond); ; first, n = first+n, min(2*n, maxAhead) {
 		var g errgroup.Group
-		var found [beyond]bool
+		found := make([]bool, n)
 		for i := range found {
 			g.Go(func() (err error) {
 				found[i], err = f.exists(ctx, runName(r.Epoch, r.Number, first+uint64(i)))
@@ -140,7 +140,7 @@ func (f *Found) lastObject(ctx context.Context, r Run) (uint64, error) {
 		if err := g.Wait(); err != nil {
 			return 0, err
 		}
-		if i := slices.Index(found[:], false); i >= 0 {
+		if i := slices.Index(found, false); i >= 0 {
 			return first + uint64(i) - 1, nil
 		}
 	}
