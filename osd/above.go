@@ -4,9 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"time"
 
+	"pillarbox/internal/leader"
 	"pillarbox/objstore"
 )
 
@@ -39,28 +39,21 @@ func (o *OSD) Above(ctx context.Context, dir objstore.Ino) (objstore.Ino, error)
 func (o *OSD) askLeader(ctx context.Context, pg uint32, request func(context.Context, Peer) error) error {
 	ctx, cancel := context.WithTimeout(objstore.WithoutLease(ctx), aboveTime)
 	defer cancel()
-	m := o.Map()
-	// A group can be led by one that the map does not want there any more, such as this one.
-	ask := []int{o.opt.ID}
-	for _, id := range m.Acting(m.Meta(), pg) {
-		if id != o.opt.ID {
-			ask = append(ask, id)
-		}
-	}
 	var failed []error
-	for i := 0; i < len(ask) && ctx.Err() == nil; i++ {
-		peer, err := o.peer(ask[i])
+	// A group can be led by one that the map does not want there any more, such as this one.
+	_, err := leader.Ask(ctx, o.Map(), pg, o.opt.ID, func(id int) error {
+		peer, err := o.peer(id)
 		if err == nil {
 			err = request(ctx, peer)
 		}
-		var hint *objstore.LeaderError
-		switch {
-		case err == nil || errors.Is(err, objstore.Stale):
+		if err == nil || errors.Is(err, objstore.Stale) {
 			return err
-		case errors.As(err, &hint) && hint.Leader >= 0 && !slices.Contains(ask[:i+1], hint.Leader):
-			ask = slices.Insert(ask, i+1, hint.Leader)
 		}
 		failed = append(failed, err)
+		return errors.Join(objstore.Unavailable, err)
+	})
+	if leader.Temporary(err) {
+		return fmt.Errorf("%w: %v", objstore.Unavailable, errors.Join(failed...))
 	}
-	return fmt.Errorf("%w: %v", objstore.Unavailable, errors.Join(failed...))
+	return err
 }

@@ -2,9 +2,9 @@ package mirror
 
 import (
 	"context"
-	"errors"
 	"sync/atomic"
 
+	"pillarbox/internal/leader"
 	"pillarbox/internal/siteapi"
 	"pillarbox/objstore"
 	"pillarbox/osd"
@@ -25,7 +25,7 @@ type source interface {
 type leaders struct {
 	dial func(id int) (source, error)
 	now  atomic.Pointer[objstore.Map]
-	last [objstore.MaxPGs]atomic.Int32 // the OSD that responded last for each group
+	last leader.Cache
 }
 
 func newLeaders(conns *osdrpc.Conns, cm *objstore.Map) *leaders {
@@ -41,27 +41,14 @@ func (l *leaders) Map() *objstore.Map { return l.now.Load() }
 func (l *leaders) SetMap(cm *objstore.Map) { l.now.Store(cm) }
 
 // ask sends a request to a group's leader, which it looks for among the members.
-func (l *leaders) ask(ctx context.Context, pg uint32, request func(source) error) (err error) {
-	cm := l.now.Load()
-	members := cm.Acting(cm.Meta(), pg)
-	id := int(l.last[pg].Load())
-	for i := range len(members) + 2 {
-		var conn source
-		if conn, err = l.dial(id); err == nil {
-			err = request(conn)
-		}
-		if !errors.Is(err, objstore.Elsewhere) && !errors.Is(err, objstore.Unavailable) || ctx.Err() != nil {
-			l.last[pg].Store(int32(id))
+func (l *leaders) ask(ctx context.Context, pg uint32, request func(source) error) error {
+	return l.last.Ask(ctx, l.Map(), pg, func(id int) error {
+		conn, err := l.dial(id)
+		if err != nil {
 			return err
 		}
-		var other *objstore.LeaderError
-		if errors.As(err, &other) && other.Leader >= 0 && other.Leader != id {
-			id = other.Leader
-		} else if len(members) > 0 {
-			id = members[i%len(members)]
-		}
-	}
-	return err
+		return request(conn)
+	})
 }
 
 // changesAfter requests the changes that follow an entry of a group.

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"pillarbox/cachefs/stack"
+	"pillarbox/internal/leader"
 	"pillarbox/internal/moncmd"
 	"pillarbox/internal/monop"
 	"pillarbox/mon"
@@ -52,7 +53,7 @@ type Cluster struct {
 
 	current atomic.Pointer[objstore.Map]
 	client  atomic.Pointer[client.Client] // see openChunks
-	leaders []atomic.Int32                // by group: the OSD that responded last, plus 1
+	leaders leader.Cache
 }
 
 // Open connects to a cluster. Ctx bounds only the call.
@@ -64,7 +65,7 @@ func Open(ctx context.Context, access Access, log *slog.Logger) (*Cluster, error
 		return nil, err
 	}
 	c := &Cluster{
-		access: access, conn: conn, log: log, leaders: make([]atomic.Int32, objstore.MaxPGs),
+		access: access, conn: conn, log: log,
 		openPool: access.Pools.Opener(conn.Map.FSID, layer.NewMetrics()),
 	}
 	c.current.Store(conn.Map)

@@ -2,13 +2,13 @@ package site
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"sync"
 	"time"
 
 	"golang.org/x/sync/errgroup"
 
+	"pillarbox/internal/leader"
 	"pillarbox/internal/siteapi"
 	"pillarbox/objstore"
 	"pillarbox/osd/osdrpc"
@@ -17,25 +17,12 @@ import (
 // ask sends a request that can be repeated to a group's leader. Layout is the map that pg refers to.
 func ask[T any](ctx context.Context, c *Cluster, layout *objstore.Map, pg uint32, request func(context.Context, *osdrpc.Conn) (T, error)) (res T, _ error) {
 	ctx = objstore.WithSplits(ctx, layout.Meta().Splits(pg))
-	err := retry(ctx, leaderTime, func() (err error) {
-		cm, asked := c.Map(), map[int]bool{-1: true}
-		err = fmt.Errorf("no OSD is up: %w", objstore.Unavailable)
-		for order := append([]int{int(c.leaders[pg].Load()) - 1}, cm.Acting(cm.Meta(), pg)...); len(order) > 0; order = order[1:] {
-			id := order[0]
-			if o := cm.OSD(id); asked[id] || o == nil || !o.Up {
-				continue
-			}
-			asked[id] = true
-			if res, err = askOSD(ctx, c, id, request); !temporary(err) {
-				c.leaders[pg].Store(int32(id + 1))
-				return err
-			}
-			if hint := (*objstore.LeaderError)(nil); errors.As(err, &hint) {
-				order = append([]int{id, hint.Leader}, order[1:]...)
-			}
-		}
-		return fmt.Errorf("placement group %d of %s: %w", pg, c.access.Conf, err)
+	err := retry(ctx, leaderTime, func() error {
+		return c.leaders.Ask(ctx, c.Map(), pg, func(id int) (err error) { res, err = askOSD(ctx, c, id, request); return err })
 	})
+	if leader.Temporary(err) {
+		err = fmt.Errorf("placement group %d of %s: %w", pg, c.access.Conf, err)
+	}
 	return res, err
 }
 
@@ -49,14 +36,10 @@ func askOSD[T any](ctx context.Context, c *Cluster, id int, request func(context
 	return request(ctx, conn)
 }
 
-func temporary(err error) bool {
-	return errors.Is(err, objstore.Unavailable) || errors.Is(err, objstore.Elsewhere)
-}
-
 // retry repeats fn for some time after its first temporary failure.
 func retry(ctx context.Context, patience time.Duration, fn func() error) error {
 	err := fn()
-	for end := time.Now().Add(patience); temporary(err) && time.Now().Before(end) && sleep(ctx, retryEvery) == nil; {
+	for end := time.Now().Add(patience); leader.Temporary(err) && time.Now().Before(end) && sleep(ctx, retryEvery) == nil; {
 		err = fn()
 	}
 	return err

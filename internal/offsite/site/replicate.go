@@ -11,6 +11,7 @@ import (
 
 	"github.com/dustin/go-humanize"
 
+	"pillarbox/internal/leader"
 	"pillarbox/internal/moncmd"
 	"pillarbox/internal/monop"
 	"pillarbox/internal/terminal"
@@ -78,7 +79,7 @@ func (r *Replicator) Run(ctx context.Context) (err error) {
 			return fault.Foreign.Errorf("%w: the cluster of %s was detached", errNotPaired, r.Local.Conf)
 		}
 		starting := !paired || r.peer.Cluster == nil
-		if errors.Is(problem, errNotPaired) || problem != nil && starting && !temporary(problem) && !errors.Is(problem, context.DeadlineExceeded) {
+		if errors.Is(problem, errNotPaired) || problem != nil && starting && !leader.Temporary(problem) && !errors.Is(problem, context.DeadlineExceeded) {
 			return problem
 		}
 		if paired && !ready {

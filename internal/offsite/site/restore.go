@@ -9,6 +9,7 @@ import (
 
 	"github.com/dustin/go-humanize"
 
+	"pillarbox/internal/leader"
 	"pillarbox/internal/moncmd"
 	"pillarbox/internal/monop"
 	"pillarbox/internal/siteapi"
@@ -270,7 +271,7 @@ func (r *Restore) Visit(ctx context.Context, fn Visitor, progress func(done int6
 		}
 		for { // as long as an attempt gets further
 			before := next
-			if err := retry(ctx, commandTime, visit); !temporary(err) || next == before {
+			if err := retry(ctx, commandTime, visit); !leader.Temporary(err) || next == before {
 				return err
 			}
 		}

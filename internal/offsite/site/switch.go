@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"time"
 
+	"pillarbox/internal/leader"
 	"pillarbox/internal/moncmd"
 	"pillarbox/mon"
 	"pillarbox/objstore"
@@ -51,7 +52,7 @@ func (c *Cluster) Demote(ctx context.Context, force bool, progress func(string))
 	for last := ""; err == nil; err = sleep(ctx, retryEvery) {
 		s, err := c.state(ctx)
 		switch {
-		case err != nil && !temporary(err):
+		case err != nil && !leader.Temporary(err):
 			return "", err
 		case err != nil:
 		case s.Map.Site.Role == objstore.SiteStandby:
