@@ -45,7 +45,7 @@ func (o *OSD) Apply(ctx context.Context, pg uint32, r objstore.Request, c objsto
 			return objstore.Result{}, err
 		}
 	}
-	delta, res, at, err := g.Apply(ctx, r, c, p, cmp.Or(noRoom, o.quotaRefusal(ctx, pg, r, c)))
+	delta, res, at, err := g.Apply(ctx, leaseIn(ctx), r, c, p, cmp.Or(noRoom, o.quotaRefusal(ctx, pg, r, c)))
 	if err != nil {
 		return objstore.Result{}, err
 	}
@@ -86,6 +86,14 @@ func (o *OSD) Apply(ctx context.Context, pg uint32, r objstore.Request, c objsto
 		Volume: c.Volume(), Events: objstore.EventsOf(c, res), Index: res.Index, Attrs: objstore.AttrsOf(res),
 	})
 	return res, err
+}
+
+// leaseIn returns the lease that the exported API passes in a context, or nil.
+func leaseIn(ctx context.Context) *objstore.Lease {
+	if lease, ok := objstore.LeaseOf(ctx); ok {
+		return &lease
+	}
+	return nil
 }
 
 // Sync waits until everything a group has logged so far is committed. Unavailable: the

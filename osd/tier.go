@@ -46,7 +46,7 @@ func (o *OSD) Relocate(ctx context.Context, pg uint32, r objstore.Request, c obj
 	if err := g.Clients().AdmitRelocation(ctx, c.Volume()); err != nil {
 		return objstore.Result{}, err
 	}
-	delta, res, at, err := g.Relocate(ctx, r, c)
+	delta, res, at, err := g.Relocate(leaseIn(ctx), r, c)
 	if err != nil {
 		return objstore.Result{}, err
 	}

@@ -25,8 +25,8 @@ func (g *Group) place(res *objstore.Result, c objstore.Change) {
 }
 
 // Apply executes a change and logs it. A new and valid change fails with refusal, unless
-// that is nil.
-func (g *Group) Apply(ctx context.Context, r objstore.Request, c objstore.Change, p objstore.Promise, refusal error) (delta volume.Delta, res objstore.Result, at Position, err error) {
+// that is nil. Lease is nil only for a client that caches nothing, or on a single node.
+func (g *Group) Apply(ctx context.Context, lease *objstore.Lease, r objstore.Request, c objstore.Change, p objstore.Promise, refusal error) (delta volume.Delta, res objstore.Result, at Position, err error) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	refusal = cmp.Or(refusal, g.waitRoom()) // canLead reports a failure of the group
@@ -38,12 +38,10 @@ func (g *Group) Apply(ctx context.Context, r objstore.Request, c objstore.Change
 		return nil, res, at, fmt.Errorf("%w: %w", objstore.Unavailable, context.Cause(ctx))
 	}
 	// The end of a lease is logged under mu, and other clients proceed after it.
-	var lease *objstore.Lease
-	if l, ok := objstore.LeaseOf(ctx); ok {
-		if err := g.set.sessions.Check(l); err != nil {
+	if lease != nil {
+		if err := g.set.sessions.Check(*lease); err != nil {
 			return nil, res, at, err
 		}
-		lease = &l
 	}
 	if r.Session != 0 {
 		if before, made, err := g.results.result(&g.st, r); made || err != nil {
@@ -85,7 +83,7 @@ func (g *Group) Apply(ctx context.Context, r objstore.Request, c objstore.Change
 }
 
 // Relocate logs a relocation, unless the request was executed before.
-func (g *Group) Relocate(ctx context.Context, r objstore.Request, c objstore.Relocation) (delta volume.Delta, res objstore.Result, at Position, err error) {
+func (g *Group) Relocate(lease *objstore.Lease, r objstore.Request, c objstore.Relocation) (delta volume.Delta, res objstore.Result, at Position, err error) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if err := g.waitRoom(); err != nil {
@@ -103,7 +101,7 @@ func (g *Group) Relocate(ctx context.Context, r objstore.Request, c objstore.Rel
 		return nil, res, at, err
 	}
 	// The end of a lease is logged under mu. After it, the new chunk may have been collected.
-	if lease, ok := objstore.LeaseOf(ctx); ok && !g.clients.MayChange(lease.Session) {
+	if lease != nil && !g.clients.MayChange(lease.Session) {
 		return nil, res, at, fmt.Errorf("session %d has no lease in placement group %d: %w", lease.Session, g.id, objstore.Fenced)
 	}
 	delta, res, err = volume.ApplyWithTrash(&g.st, c, g.set.opt.Hook.Now().UnixNano(), g.set.opt.Host.TrashPolicy())
