@@ -39,6 +39,8 @@ type BackupRun struct {
 	Time       time.Time `json:"time"`       // its name in its location, by the clock of the host that wrote it
 	Began      time.Time `json:"began"`      // by the monitors' clock
 	Unreadable int       `json:"unreadable"` // chunks that it lacks because they were damaged in the store
+
+	Verified time.Time `json:"verified,omitzero"` // all its objects were read or written after this
 }
 
 // BackupStatus is what the monitors know about backups. They do not check that a backup still exists.
@@ -79,6 +81,16 @@ func (m *Monitor) cmdBackupReport(ctx context.Context, req moncmd.Backup) (moncm
 		b.LastComplete = &run
 	}
 	return moncmd.None{}, m.saveBackups(ctx, nil, b)
+}
+
+// reportVerifiedBackup follows cmdBackupReport.
+func reportVerifiedBackup(m *Monitor, ctx context.Context, req moncmd.Lag) (none moncmd.None, _ error) {
+	last, err := readRecord[BackupRun](ctx, m, keyLastBackup)
+	if last == nil {
+		return none, err
+	}
+	last.Verified = m.timeAgo(req.Lag)
+	return none, m.saveBackups(ctx, nil, &BackupStatus{Last: last})
 }
 
 // reportForkedBackup records that a location has a newer history than the store. The next backup ends that.
@@ -166,7 +178,7 @@ func (m *Monitor) NoteBackups(ctx context.Context, st *Status) {
 	}
 	if err = cmp.Or(err, unreadable); err != nil {
 		b.Unknown = "cannot read the record of backups: " + err.Error()
-	} else if b.MaxAgeSeconds == 0 {
+	} else if b.MaxAgeSeconds == 0 || st.Site != nil && (objstore.Site{Role: st.Site.Role}).Receives() {
 		return
 	}
 	st.checkBackups(b)
@@ -182,6 +194,10 @@ func (st *Status) checkBackups(b *BackupStatus) {
 	case *b.AgeSeconds > b.MaxAgeSeconds:
 		detail := fmt.Sprintf("the last complete backup began %v ago; the maximum age is %v", time.Duration(*b.AgeSeconds)*time.Second, limit)
 		st.Add(HealthCheck{"BACKUP_OLD", HealthWarn, "the last complete backup is too old", []string{detail}})
+	}
+	// A round counts from its start, and until the next one has ended.
+	if b.Last != nil && !b.Last.Verified.IsZero() && b.Last.Began.Sub(b.Last.Verified) > 3*moncmd.VerifyPeriod {
+		st.Add(HealthCheck{"BACKUP_UNVERIFIED", HealthWarn, "parts of the backup have not been verified for a long time", []string{"all of it was last verified after " + b.Last.Verified.Format(time.RFC3339)}})
 	}
 	if b.Last != nil && b.Last.Unreadable > 0 {
 		detail := fmt.Sprintf("the backup of %s lacks %s damaged in the store", b.Last.Time.Format(time.RFC3339), plural.Count(b.Last.Unreadable, "chunk that was", "chunks that were"))

@@ -112,6 +112,7 @@ var handlers = []handler{
 
 	handle(moncmd.BackupStatus, (*Monitor).cmdBackupStatus),
 	handle(moncmd.BackupMaxAge, (*Monitor).cmdBackupMaxAge),
+	handle(moncmd.BackupVerified, reportVerifiedBackup),
 	handle(moncmd.BackupForked, reportForkedBackup), // before BackupReport
 	handle(moncmd.BackupReport, (*Monitor).cmdBackupReport),
 	handle(moncmd.UncoveredReport, (*Monitor).cmdCoverageReport), // before ShipReport

@@ -109,8 +109,11 @@ func (m *Monitor) Status(ctx context.Context) (*Status, error) {
 	st.checkSlow(cm, there)
 	st.checkTwoServers(cm, there)
 	st.checkClocks(m.clocks.read(time.Now()))
+	if err := noteSite(ctx, m, st, cm.Site); err != nil {
+		return nil, err
+	}
 	m.NoteBackups(ctx, st)
-	if err := errors.Join(m.noteUncheckedBackups(ctx, st), m.noteShipping(ctx, st), m.noteCoverage(ctx, st, cm), noteSite(ctx, m, st, cm.Site)); err != nil {
+	if err := errors.Join(m.noteUncheckedBackups(ctx, st), m.noteShipping(ctx, st), m.noteCoverage(ctx, st, cm)); err != nil {
 		return nil, err
 	}
 	if few := poolsWithFewPGs(cm); len(few) > 0 {

@@ -35,6 +35,7 @@ type SiteState struct {
 	Status  SiteStatus    `json:"status"`
 	Session uint64        `json:"session"` // the last ID that is used up
 	Now     time.Time     `json:"now"`
+	Backups *BackupPolicy `json:"backups,omitempty"`
 
 	Damaged map[int][]objstore.ChunkID `json:"damaged,omitempty"` // Report.BadChunks, by OSD
 	Lost    int                        `json:"lost,omitempty"`    // the most chunks that an OSD reports as lost
@@ -53,6 +54,9 @@ func readSite(ctx context.Context, m *Monitor, site objstore.Site) (SiteStatus, 
 
 func getSite(m *Monitor, ctx context.Context, _ moncmd.None) (s SiteState, err error) {
 	if s.Map, _, err = m.current(ctx); err != nil {
+		return s, err
+	}
+	if s.Backups, err = readRecord[BackupPolicy](ctx, m, keyBackupPolicy); err != nil {
 		return s, err
 	}
 	if s.Session, _, err = m.lastSession(ctx); err != nil {

@@ -39,6 +39,7 @@ func backupCommand() *cli.Command {
 		Flags: []cli.Flag{
 			&cli.StringFlag{Name: "to", Usage: "`LOCATION` for the backups: an existing directory, or a pool configuration file with its own prefix"},
 			keyFile(), retention(),
+			&cli.BoolFlag{Name: "adopt", Usage: "use LOCATION although its earlier backups are gone, or are those of the store that this one was restored from"},
 			&cli.BoolFlag{Name: "full", Usage: "also read the unchanged accounts, and upload every object that is missing from LOCATION"},
 			&cli.StringFlag{Name: "data", Usage: "data `DIR` of a running single-node store (instead of --conf)"}, confFlag(),
 			&cli.StringFlag{Name: "work-dir", Usage: "for a cluster: `DIR` for the backup's lock and journal; created if missing"},
@@ -77,6 +78,7 @@ func parseBackup(c *cli.Context) (opt admin.BackupOptions, _ error) {
 	}
 	opt = admin.BackupOptions{WorkDir: c.String("work-dir"), Access: store.Stack}
 	opt.To, opt.KeyFile, opt.Retention, opt.Full = c.String("to"), store.Stack.KeyFile, *retention, c.Bool("full")
+	opt.Adopt = c.Bool("adopt")
 	if store.Data != "" {
 		err = opt.Check(true)
 	}

@@ -21,6 +21,7 @@ type BackupRequest struct {
 	KeyFile   string
 	Retention time.Duration // 0 prunes nothing
 	Full      bool          `json:",omitempty"` // see ship.BackupOptions
+	Adopt     bool          `json:",omitempty"` // accept a location that was emptied, or that the original of this store has used
 
 	// ToDir is the directory that the caller sees at To, if any.
 	ToDir DirectoryID `json:",omitzero"`

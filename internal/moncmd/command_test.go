@@ -89,6 +89,7 @@ var released = []sample{
 	pin(UpgradeStatus, "upgrade status"),
 	pin(UpgradeEnable, "upgrade enable"),
 	pin(ShipForked, "ship report forked"),
+	pin(BackupVerified, "backup report verified 3s"),
 	pin(ShipReport, "ship report 3s"),
 	pin(UncoveredReport, "ship report uncovered unknown"),
 	pin(UncoveredReport, "ship report uncovered 7"),

@@ -8,10 +8,14 @@ var (
 	BackupMaxAge    = declare[MaxAge](Spec{Name: "backup max-age"})
 	BackupReport    = declare[Backup](Spec{Name: "backup report", Access: AnyClient}).checked(checkBackup)
 	BackupForked    = declareBare(Spec{Name: "backup report forked", Access: AnyClient})
+	BackupVerified  = declare[Lag](Spec{Name: "backup report verified", Access: AnyClient})
 	ShipReport      = declare[Lag](Spec{Name: "ship report", Access: AnyClient})
 	ShipForked      = declareBare(Spec{Name: "ship report forked", Access: AnyClient})
 	UncoveredReport = declare[Uncovered](Spec{Name: "ship report uncovered", Access: AnyClient})
 )
+
+// VerifyPeriod is the time in which the backups to a location read all of it back.
+const VerifyPeriod = 30 * 24 * time.Hour
 
 // MaxAge sets the age of the last backup at which health warns.
 type MaxAge struct {
@@ -45,7 +49,7 @@ func checkBackup(_ *Backup, args []string, err error) error {
 	return nil
 }
 
-// Lag reports that all changes older than Lag are shipped.
+// Lag reports that all changes older than Lag are shipped, or that a backup was verified within Lag.
 type Lag struct{ Lag time.Duration }
 
 func (r *Lag) params() []param {

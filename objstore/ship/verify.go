@@ -1,6 +1,7 @@
 package ship
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -75,4 +76,38 @@ func (bs *Backups) check(ctx context.Context, names []string, damaged map[string
 		})
 	}
 	return g.Wait()
+}
+
+// Mark returns the location's owner marker.
+func (bs *Backups) Mark() Mark { return bs.mark }
+
+// VerifySome reads the objects of a backup's volumes, from one ID on, until it has read about
+// budget bytes. It returns the damaged objects, and the next ID, or 0 after the last volume.
+func (bs *Backups) VerifySome(ctx context.Context, b *Backup, from objstore.VolumeID, budget int64) (damaged []string, next objstore.VolumeID, _ error) {
+	var names []string
+	w := &walker{Backups: bs, only: map[objstore.VolumeID]bool{}, visit: func(o storedObject) { names = append(names, o.Name) }}
+	for i, _ := b.findPage(pageNumber(from)); i < len(b.Catalog) && next == 0; i++ {
+		entries, err := bs.page(ctx, b.Parts[i])
+		if err := w.tolerate(err); err != nil {
+			return nil, 0, err
+		}
+		for _, e := range entries {
+			if e.ID > from && budget <= 0 {
+				next = cmp.Or(next, e.ID)
+			} else if e.ID >= from {
+				w.only[e.ID], budget = true, budget-e.Bytes
+			}
+		}
+	}
+	invalid, checked := w.walk(ctx, b), map[string]bool{}
+	if err := w.tolerate(invalid); err != nil {
+		return nil, 0, err
+	}
+	if err := bs.check(ctx, names, checked, func(_, _ int64) {}); err != nil {
+		return nil, 0, err
+	}
+	if damaged = slices.DeleteFunc(names, func(name string) bool { return !checked[name] }); len(damaged) > 0 {
+		invalid = nil
+	}
+	return damaged, next, invalid
 }

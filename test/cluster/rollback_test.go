@@ -57,6 +57,8 @@ func TestBackupAndImportAfterRollback(t *testing.T) {
 	r.sameText(r.path("restored"), files)
 
 	r.must(errors.Join(os.Rename(r.path("backups"), r.path("kept")), os.Mkdir(r.path("backups"), 0o700), os.Remove(r.path("journal"))))
+	r.refused(7, "the earlier backups are no longer there", backup...)
+	backup = append(backup, "--adopt")
 	deliver("cur/wednesday")
 	r.sameText(point+"/"+plainAccount, files)
 	r.run("health", point)

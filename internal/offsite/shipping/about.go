@@ -26,6 +26,8 @@ type About struct {
 	Map         *objstore.Map `json:"map"`
 	S3          []mon.S3User  `json:"s3"`
 	Layout      *Layout       `json:"layout,omitempty"` // nil in the copies of earlier releases
+
+	Backups mon.BackupPolicy `json:"backups,omitzero"`
 }
 
 // AboutCache encodes About for the manifest. The shipper asks every few seconds,
@@ -41,6 +43,7 @@ type AboutCache struct {
 	mu      sync.Mutex
 	version string // of users
 	users   []mon.S3User
+	backups mon.BackupPolicy
 	rest    []byte // the description without users
 	encoded json.RawMessage
 }
@@ -60,6 +63,10 @@ func (c *AboutCache) refresh(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	if b := c.Users.Backups(ctx); b.Unknown == "" || b.MaxAgeSeconds > 0 { // older monitors have no policy
+		c.backups = b.BackupPolicy
+	}
+	about.Backups = c.backups
 	rest, err := json.Marshal(about)
 	if err != nil {
 		return err

@@ -103,10 +103,15 @@ func Backup(ctx context.Context, store BackupStore, req adminapi.BackupRequest, 
 		return nil, err
 	}
 	book := &locationBook{client: store.Client, path: req.To}
-	b, err := store.write(ctx, ship.BackupOptions{
-		Store: location, Keys: keys, FSID: store.Client.Map().FSID, About: store.About.Encode, Writer: store.Dir,
+	owner, err := book.admit(ctx, location, keys, req.Adopt)
+	if err != nil {
+		return nil, classify(fmt.Errorf("back up to %s: %w", req.To, err))
+	}
+	verified := book.record.Verified
+	backups, b, err := store.writeVerified(ctx, ship.BackupOptions{
+		Store: location, Keys: keys, FSID: owner, About: store.About.Encode, Writer: store.Dir,
 		Bookmarks: book, Full: req.Full, Progress: progress, Log: store.Log,
-	})
+	}, &verified)
 	if errors.Is(err, ship.ErrForked) {
 		err = fault.Foreign.Errorf("%w", errors.Join(err, reportFork(ctx, store.About.Users)))
 	}
@@ -123,16 +128,15 @@ func Backup(ctx context.Context, store BackupStore, req adminapi.BackupRequest, 
 	if err := reportBackup(ctx, store.About.Users, report, began); err != nil {
 		store.Log.Error("the backup is written, but status and health will not count it", "err", err)
 	}
-	backups, err := ship.OpenBackups(ctx, location, keys)
-	if err != nil {
-		return report, classify(fmt.Errorf("the backup is written, but its location cannot be read: %w", err))
+	if err := reportVerified(ctx, store.About.Users, verified); err != nil {
+		store.Log.Warn("status will not show when the backup was verified", "err", err)
 	}
 	if req.Retention != 0 {
 		var p ship.Pruned
 		p, err = backups.Expire(ctx, req.Retention, store.Dir)
 		report.Pruned, report.PrunedBytes, report.Held = p.Backups, p.Bytes, p.Held
 	}
-	if err := book.noteOldest(ctx, backups, keys.Newest().String()); err != nil {
+	if err := book.noteOldest(ctx, backups, keys.Newest().String(), verified); err != nil {
 		store.Log.Warn("cannot record the oldest backup; 'key forget' may refuse until the next backup", "err", err)
 	}
 	if errors.Is(err, ship.ErrIncomplete) {

@@ -80,7 +80,7 @@ func (c *clusterRestore) origin(ctx context.Context) (o site.Origin, err error) 
 		}
 		o.Source, o.Bytes = backupSourcePrefix+c.s.backup.Time.UTC().Format(time.RFC3339Nano), c.s.backup.Bytes
 	}
-	o.Map, o.Session, o.Users = originalMap(c.s.about), c.s.about.Session, c.s.about.S3
+	o.Map, o.Session, o.Users, o.Backups = originalMap(c.s.about), c.s.about.Session, c.s.about.S3, c.s.about.Backups
 	return o, nil
 }
 

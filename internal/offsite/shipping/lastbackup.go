@@ -2,11 +2,13 @@ package shipping
 
 import (
 	"context"
+	"errors"
 	"time"
 
 	"pillarbox/internal/adminapi"
 	"pillarbox/internal/moncmd"
 	"pillarbox/mon"
+	"pillarbox/objstore"
 	"pillarbox/objstore/client"
 )
 
@@ -30,6 +32,20 @@ func reportBackup(ctx context.Context, mons mon.S3Client, report *adminapi.Backu
 	ctx, cancel := context.WithTimeout(ctx, recordTimeout)
 	defer cancel()
 	return mons.ReportBackup(ctx, report.Time, time.Since(began), report.Unreadable)
+}
+
+// reportVerified tells the monitors when a location was last read in full.
+func reportVerified(ctx context.Context, mons mon.S3Client, v verification) error {
+	if v.Whole.IsZero() {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, recordTimeout)
+	defer cancel()
+	err := moncmd.BackupVerified.Send(ctx, mons, moncmd.Lag{Lag: max(time.Since(v.Whole), 0)}, &moncmd.None{})
+	if errors.Is(err, objstore.Invalid) { // the monitor runs an older release
+		return nil
+	}
+	return err
 }
 
 // reportFork makes health show that a backup was refused with ship.ErrForked.

@@ -13,6 +13,8 @@ import (
 	"pillarbox/internal/accountkeys"
 	"pillarbox/objstore"
 	"pillarbox/objstore/client"
+	"pillarbox/objstore/fault"
+	"pillarbox/objstore/pool"
 	"pillarbox/objstore/seal"
 	"pillarbox/objstore/ship"
 )
@@ -23,6 +25,8 @@ const locationPrefix = backupAttr + "."
 type locationRecord struct {
 	accountkeys.BackupLocation
 	Bookmark ship.Bookmark `json:"bookmark"`
+	Store    string        `json:"store,omitempty"` // the FSID of the last writer
+	Verified verification  `json:"verified,omitzero"`
 }
 
 // locationBook maintains the record of one location during a backup. It implements ship.Bookmarks.
@@ -34,6 +38,33 @@ type locationBook struct {
 	record locationRecord
 }
 
+// admit checks that a location is the one that the store, or its other site, has written
+// to before. It returns the FSID that the location belongs to.
+func (l *locationBook) admit(ctx context.Context, location pool.Store, keys *seal.MasterKeys, adopt bool) (owner string, _ error) {
+	cm := l.client.Map()
+	backups, err := ship.OpenBackups(ctx, location, keys)
+	if errors.Is(err, objstore.NotFound) && !adopt {
+		known, err := locationRecords(ctx, l.client)
+		if slices.ContainsFunc(known, func(r locationRecord) bool { return r.Path == l.path && r.Store == cm.FSID }) {
+			err = fault.Foreign.Errorf("the earlier backups are no longer there; check that the right disk or bucket is attached, or add --adopt to start over")
+		}
+		return cm.FSID, err
+	}
+	if err != nil {
+		return cm.FSID, nil //nolint:nilerr // the backup meets the cause again, after it has checked the owner
+	}
+	mark := backups.Mark()
+	switch _, err := l.Load(ctx, mark.ID); {
+	case err != nil || l.record.Store == "":
+		return cm.FSID, err
+	case l.record.Store == cm.FSID || l.record.Store == cm.Site.Peer:
+		return mark.FSID, nil
+	case adopt:
+		return mark.FSID, l.Save(ctx, mark.ID, mark.Bookmark)
+	}
+	return "", fmt.Errorf("the location belongs to another store, of which this one is a copy; if that store is gone, add --adopt to continue its backups: %w", objstore.NotPermitted)
+}
+
 func (l *locationBook) Load(ctx context.Context, id string) (ship.Bookmark, error) {
 	l.id, l.record = id, locationRecord{}
 	err := readRootAttr(ctx, l.client, locationPrefix+id, &l.record)
@@ -42,11 +73,12 @@ func (l *locationBook) Load(ctx context.Context, id string) (ship.Bookmark, erro
 
 func (l *locationBook) Save(ctx context.Context, id string, b ship.Bookmark) error {
 	l.record.Bookmark, l.record.Path, l.record.Newest = b, l.path, time.Now()
+	l.record.Store = l.client.Map().FSID
 	return writeRootAttr(ctx, l.client, locationPrefix+id, l.record)
 }
 
 // noteOldest records how far back the location reaches after a backup.
-func (l *locationBook) noteOldest(ctx context.Context, backups *ship.Backups, key string) error {
+func (l *locationBook) noteOldest(ctx context.Context, backups *ship.Backups, key string, verified verification) error {
 	times, err := backups.Times(ctx)
 	if err != nil || len(times) == 0 {
 		return err
@@ -58,7 +90,7 @@ func (l *locationBook) noteOldest(ctx context.Context, backups *ship.Backups, ke
 	if _, err := l.Load(ctx, l.id); err != nil { // the location is unlocked, so another backup may have begun
 		return err
 	}
-	l.record.Oldest, l.record.Key = cmp.Or(oldest.Began, oldest.Time), key
+	l.record.Oldest, l.record.Key, l.record.Verified = cmp.Or(oldest.Began, oldest.Time), key, verified
 	return l.Save(ctx, l.id, l.record.Bookmark)
 }
 
@@ -76,21 +108,26 @@ func RecordShipped(ctx context.Context, c *client.Client, l accountkeys.BackupLo
 	return writeRootAttr(ctx, c, locationPrefix+"shipped", locationRecord{BackupLocation: l})
 }
 
+func locationRecords(ctx context.Context, c *client.Client) (list []locationRecord, _ error) {
+	names, err := c.ListXattr(ctx, objstore.VolumeRoot(objstore.RootVolume))
+	for _, name := range names {
+		if err == nil && strings.HasPrefix(name, locationPrefix) {
+			list = append(list, locationRecord{})
+			err = readRootAttr(ctx, c, name, &list[len(list)-1])
+		}
+	}
+	return list, err
+}
+
 // BackupLocations returns what the store knows of the locations that it was backed up to.
 func BackupLocations(ctx context.Context, c *client.Client) (list []accountkeys.BackupLocation, _ error) {
-	names, err := c.ListXattr(ctx, objstore.VolumeRoot(objstore.RootVolume))
+	records, err := locationRecords(ctx, c)
 	if err != nil {
 		return nil, err
 	}
-	for _, name := range names {
-		if strings.HasPrefix(name, locationPrefix) {
-			var r locationRecord
-			if err := readRootAttr(ctx, c, name, &r); err != nil {
-				return nil, err
-			}
-			if !r.Shipped || c.Map().HasFlag(objstore.FlagShipped) {
-				list = append(list, r.BackupLocation)
-			}
+	for _, r := range records {
+		if !r.Shipped || c.Map().HasFlag(objstore.FlagShipped) {
+			list = append(list, r.BackupLocation)
 		}
 	}
 	last, err := LastBackup(ctx, c)

@@ -246,7 +246,7 @@ func (r *rebuild) fill(ctx context.Context, d *datadir.Dir, s *snapshot) error {
 	if err != nil {
 		return err
 	}
-	if err := errors.Join(m.KeepS3(ctx, about.S3), m.Close()); err != nil {
+	if err := errors.Join(m.KeepS3(ctx, about.S3), m.AdoptBackups(ctx, &mon.BackupStatus{BackupPolicy: about.Backups}), m.Close()); err != nil {
 		return err
 	}
 	opt := osd.Options{Dir: d.File(datadir.OSDDir), Map: about.Map, Keep: new(uint64), Log: r.opt.Log}

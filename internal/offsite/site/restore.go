@@ -25,6 +25,7 @@ type Origin struct {
 	Map     *objstore.Map // with the original layout of the pools
 	Session uint64        // at least the highest ID that its chunks use
 	Users   []mon.S3User
+	Backups mon.BackupPolicy
 	Bytes   int64 // a lower bound of its size
 }
 
@@ -78,6 +79,11 @@ func (c *Cluster) BeginRestore(ctx context.Context, o Origin, layouts Layouts) (
 	})
 	if err != nil {
 		return nil, err
+	}
+	if o.Backups.MaxAgeSeconds > 0 {
+		if err := c.setBackupPolicy(ctx, o.Backups); err != nil {
+			return nil, err
+		}
 	}
 	since := c.Map().Site.Since
 	if err := errors.Join(c.setUsers(ctx, since, o.Users), c.openChunks(ctx), c.awaitSplits(ctx)); err != nil {

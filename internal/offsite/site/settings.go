@@ -21,6 +21,8 @@ type settingsCopier struct {
 	epochs [2]uint64 // of both maps at the last copy
 	users  [2]string // their versions, likewise
 	seen   time.Time // when the primary's map was first read
+
+	refused time.Time // when the standby last refused the policy for backups
 }
 
 // copy takes the time up to which the standby has the primary's mail.
@@ -44,7 +46,18 @@ func (c *settingsCopier) copy(ctx context.Context, from, to side, asOf time.Time
 		}
 		c.epochs[1] = to.read.Map.Epoch
 	}
+	if want, have := from.read.Backups, to.read.Backups; want != nil && (have == nil || *have != *want) && time.Since(c.refused) > time.Minute {
+		if err := to.setBackupPolicy(ctx, *want); err != nil { // it needs every monitor, and replication does not
+			c.refused = time.Now()
+			to.log.Warn("cannot copy the maximum age of backups; retrying", "err", err)
+		}
+	}
 	return c.copyUsers(ctx, from, to)
+}
+
+func (c *Cluster) setBackupPolicy(ctx context.Context, p mon.BackupPolicy) error {
+	_, err := call(ctx, c, monop.BackupMaxAge, moncmd.MaxAge{Age: time.Duration(p.MaxAgeSeconds) * time.Second})
+	return err
 }
 
 func (c *settingsCopier) copyUsers(ctx context.Context, from, to side) (err error) {
