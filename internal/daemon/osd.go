@@ -1,6 +1,7 @@
 package daemon
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -47,6 +48,30 @@ type OSDOptions struct {
 	LeftoverAfter time.Duration // see osd.Options
 	Lost          []int
 	Restored      bool // the directory comes from a backup
+
+	Machine *Machine // nil outside the simulator
+}
+
+// Machine is a simulated host. Its OSD exits on damaged metadata, and does not measure latencies.
+type Machine struct {
+	BootID  string
+	Reserve uint64 // see osd.Options
+	Listen  func() net.Listener
+	Opened  func(*osd.OSD) osdrpc.Backend
+}
+
+func (m *Machine) bootID() string {
+	if m == nil {
+		return bootID()
+	}
+	return m.BootID
+}
+
+func (m *Machine) listen(addr string) (net.Listener, error) {
+	if m == nil {
+		return net.Listen("tcp", mon.BindAddr(addr))
+	}
+	return m.Listen(), nil
 }
 
 // forgetOneStart clears the options that apply to one start.
@@ -103,7 +128,7 @@ func RunOSD(ctx context.Context, opt OSDOptions) (err error) {
 			continue
 		}
 		damage := osd.MetadataDamage(err)
-		if damage == nil || ctx.Err() != nil {
+		if damage == nil || ctx.Err() != nil || opt.Machine != nil {
 			return err
 		}
 		if err := d.discardDamaged(ctx, damage); err != nil {
@@ -116,7 +141,7 @@ func RunOSD(ctx context.Context, opt OSDOptions) (err error) {
 // open announces the OSD, opens it and serves.
 func (d *osdDaemon) open(ctx context.Context) (err error) {
 	conf, log := d.self.Conf, d.opt.Log
-	l, err := net.Listen("tcp", mon.BindAddr(conf.Addr))
+	l, err := d.opt.Machine.listen(conf.Addr)
 	if err != nil {
 		return fmt.Errorf("serve: %w", err)
 	}
@@ -143,7 +168,7 @@ func (d *osdDaemon) open(ctx context.Context) (err error) {
 	o, err := osd.Open(ctx, osd.Options{
 		ExpireTrash: true,
 		Dir:         filepath.Join(d.opt.Dir, osdData), ID: d.info.ID, Map: m, Log: log, Peers: conns,
-		Founder: founder, LeftoverAfter: d.opt.LeftoverAfter, Lost: d.opt.Lost,
+		Founder: founder, LeftoverAfter: d.opt.LeftoverAfter, Lost: d.opt.Lost, Reserve: cmp.Or(d.opt.Machine, &Machine{}).Reserve,
 	})
 	if errors.Is(err, osd.ErrForeign) {
 		err = fault.Foreign.Errorf("%w", err)
@@ -177,8 +202,11 @@ func (d *osdDaemon) close(o *osd.OSD) error {
 }
 
 func (d *osdDaemon) serve(ctx context.Context, o *osd.OSD, conns *osdrpc.Conns, l net.Listener) (err error) {
-	log := d.opt.Log
-	server, err := osdrpc.NewServer(o, osdrpc.ServerOptions{TLS: d.self.TLS, Log: log, Heard: conns.Retry})
+	log, backend := d.opt.Log, osdrpc.Backend(o)
+	if d.opt.Machine != nil {
+		backend = d.opt.Machine.Opened(o)
+	}
+	server, err := osdrpc.NewServer(backend, osdrpc.ServerOptions{TLS: d.self.TLS, Log: log, Heard: conns.Retry})
 	if err != nil {
 		return err
 	}
@@ -217,7 +245,11 @@ func (d *osdDaemon) serve(ctx context.Context, o *osd.OSD, conns *osdrpc.Conns, 
 	})
 	g.Go(func() error { prober.Run(ctx); return nil })
 	g.Go(func() error { d.bookmark.Run(ctx, o.LoggedTo, log); return nil })
-	g.Go(func() error { meter.Run(ctx); return nil })
+	if d.opt.Machine == nil {
+		g.Go(func() error { meter.Run(ctx); return nil })
+	} else {
+		defer server.GracefulStop() // waits for the handlers, which no exit of a process will end
+	}
 	g.Go(func() error { d.self.Mons.Beat(ctx, report); return nil })
 	g.Go(func() error { <-ctx.Done(); server.Stop(); return nil })
 	g.Go(func() error { return stopOnDamage(ctx, o) })

@@ -65,7 +65,7 @@ func diskWeight(dir string) (float64, error) {
 
 // boot checks that the directory is the OSD's current one, and marks the OSD up.
 func (d *osdDaemon) boot(ctx context.Context) (*objstore.Map, error) {
-	continueHistory(d.self.Conf, d.opt.Restored, bootID())
+	continueHistory(d.self.Conf, d.opt.Restored, d.opt.Machine.bootID())
 	if err := d.refuseCopy(); err != nil {
 		return nil, err
 	}

@@ -80,7 +80,7 @@ func (d *osdDaemon) tryDiscard(ctx context.Context, conns *osdrpc.Conns, damage 
 		return err
 	}
 	// A new history makes the other OSDs check all chunks that they share with this one.
-	continueHistory(d.self.Conf, true, bootID())
+	continueHistory(d.self.Conf, true, d.opt.Machine.bootID())
 	d.self.Conf.Founded = d.self.Conf.Founded || m.Founder == d.self.Conf.UUID
 	if err := d.self.Save(); err != nil {
 		return err

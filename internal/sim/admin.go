@@ -123,7 +123,7 @@ func (a *admin) failTwice() (failed []*osdNode) {
 		a.unusable = failed[0]
 		a.stop(a.unusable)
 		rollBack := a.unusable.snapshot()
-		defer func() { rollBack(); a.startRolledBack(a.unusable) }()
+		defer a.startRolledBack(a.unusable, rollBack)
 		a.start(a.unusable)
 		time.Sleep(10 * time.Second) // it advances its bookmark
 	}

@@ -51,7 +51,7 @@ func (s *simulation) writeBackup() error {
 	ctx, cancel := context.WithTimeout(s.ctx, patience)
 	defer cancel()
 	report, err := daemon.BackUp(ctx, daemon.BackupOptions{
-		BackupRequest: adminapi.BackupRequest{To: location, KeyFile: s.keyFile()},
+		BackupRequest: adminapi.BackupRequest{To: location, KeyFile: s.keyFile(), Adopt: true},
 		Conf:          b.conf, Dir: s.path("mirror"), Stack: stack.Options{KeyFile: s.keyFile(), Log: log},
 		Progress: ignoreProgress,
 	})

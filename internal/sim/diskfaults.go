@@ -138,7 +138,9 @@ func (in *injection) damageMetadata() {
 		_, err = osd.DiscardMetadata(n.data, err)
 		in.must("discard the metadata of "+n.name, err)
 		n.discarded = true
-		n.history++
+		conf := n.readConf()
+		conf.History, conf.Run = "", "" // the other OSDs must check its chunks
+		n.saveConf(conf)
 		n.start()
 	})
 }

@@ -6,20 +6,17 @@ import (
 	"fmt"
 	"log/slog"
 	"math/rand/v2"
+	"net"
 	"path/filepath"
 	"sync"
 	"sync/atomic"
 	"time"
 
-	"pillarbox/internal/bookmark"
+	"pillarbox/internal/daemon"
 	"pillarbox/internal/disk/faulty"
-	"pillarbox/internal/health"
-	"pillarbox/internal/links"
 	"pillarbox/internal/simhook"
-	"pillarbox/mon"
 	"pillarbox/mon/member"
 	"pillarbox/mon/pki"
-	"pillarbox/objstore"
 	"pillarbox/osd"
 	"pillarbox/osd/osdrpc"
 )
@@ -27,8 +24,7 @@ import (
 // orphanGrace replaces the hour for which an OSD keeps an orphaned chunk.
 const orphanGrace = 20 * time.Second
 
-// osdNode is a storage host with one disk. It runs the OSD as daemon.RunOSD does, which
-// offers no way to kill it.
+// osdNode is a storage host with one disk.
 type osdNode struct {
 	sim  *simulation
 	id   int
@@ -43,31 +39,31 @@ type osdNode struct {
 	current atomic.Pointer[osd.OSD] // the last one that was opened
 
 	faulted   sync.Mutex // held by a fault of the process or the disk; guards the rest
-	starts    uint64
-	history   int // grows when the disk may have lost chunks
-	founded   bool
-	lost      []int // see osd.Options
-	discarded bool  // its metadata, after damage
-	run       *osdRun
-}
-
-// osdRun is one process of an OSD.
-type osdRun struct {
-	self   *member.Member
-	conns  *osdrpc.Conns
-	server *osdrpc.Server
-	cancel context.CancelFunc
-	tasks  sync.WaitGroup
+	boots     int
+	lost      []int        // see osd.Options
+	discarded bool         // its metadata, after damage
+	stop      func() error // ends the daemon, and returns its result
 }
 
 func newOSDNode(s *simulation, id int) *osdNode {
 	n := &osdNode{sim: s, id: id, name: fmt.Sprint("osd.", id)}
 	n.conf, n.log = s.enroll(pki.OSD, n.name), s.trace.logger(n.name)
 	n.data = filepath.Join(n.conf, "osd")
+	conf := n.readConf()
+	conf.OSD, conf.UUID, conf.Addr = &id, uuid(id+1), address(n.name)
+	n.saveConf(conf)
 	n.hook = simhook.Register(n.data, s.cfg.Limits)
 	n.mountDisk()
 	return n
 }
+
+func (n *osdNode) readConf() *member.Conf {
+	conf, err := member.ReadConf(n.conf)
+	n.sim.must("read the configuration of "+n.name, err)
+	return conf
+}
+
+func (n *osdNode) saveConf(conf *member.Conf) { n.sim.must("configure "+n.name, conf.Save(n.conf)) }
 
 func (n *osdNode) mountDisk() {
 	var err error
@@ -87,77 +83,28 @@ func (n *osdNode) healDisk() {
 func (n *osdNode) start() { n.sim.must("open "+n.name, n.tryStart()) }
 
 func (n *osdNode) tryStart() error {
-	s := n.sim
+	s, ready, ended := n.sim, make(chan struct{}), make(chan struct{})
 	s.net.Revive(n.name)
-	self, err := member.Open(n.conf, n.log)
-	s.must("read the credentials of "+n.name, err)
-	n.starts++
-	info := objstore.OSDInfo{ID: n.id, UUID: uuid(n.id + 1), Addr: address(n.name), Starts: n.starts, Run: fmt.Sprintf("%016d.%d", n.history, n.starts)}
-	var m *objstore.Map
-	counter, err := bookmark.OpenCounter(n.conf)
-	s.must("start "+n.name, err)
-	info.Bookmark = counter.Value()
-	s.await("announce "+n.name, time.Second, func() error {
-		if m, err = self.Mons.Boot(s.ctx, info); errors.Is(err, objstore.NotPermitted) {
-			return nil
-		}
-		return err
-	})
-	if err != nil {
-		return errors.Join(err, self.Close())
-	}
-
-	var opened atomic.Pointer[osd.OSD]
 	ctx, cancel := context.WithCancel(s.ctx)
-	n.run = &osdRun{self: self, cancel: cancel, conns: osdrpc.NewConns(osdrpc.Options{Self: n.id, TLS: self.TLS, Log: n.log, OnLost: func(peer int) {
-		if o := opened.Load(); o != nil {
-			o.PeerLost(peer)
-		}
-	}})}
-	o, err := osd.Open(ctx, osd.Options{
-		Dir: n.data, ID: n.id, Map: m, Log: n.log, Peers: n.run.conns, Founder: m.Founder == info.UUID && !n.founded,
-		ExpireTrash: true, LeftoverAfter: orphanGrace, Reserve: diskReserve, Lost: n.lost,
-	})
-	if err != nil {
+	var err error
+	n.stop = func() error { cancel(); <-ended; return err }
+	go func() {
+		defer close(ended)
+		err = daemon.RunOSD(ctx, daemon.OSDOptions{
+			Common: daemon.Common{Log: n.log, Ready: func() { close(ready) }}, Dir: n.conf, LeftoverAfter: orphanGrace, Lost: n.lost,
+			Machine: &daemon.Machine{
+				BootID: fmt.Sprint(n.boots), Reserve: diskReserve,
+				Listen: func() net.Listener { return s.net.Listen(n.name) },
+				Opened: func(o *osd.OSD) osdrpc.Backend { n.current.Store(o); return skewedPeers{o, s} },
+			},
+		})
+	}()
+	select {
+	case <-ready:
+		return nil
+	case <-ended:
 		return err
 	}
-	n.founded = true
-	opened.Store(o)
-	n.current.Store(o)
-	n.serve(ctx, o, info, counter)
-	return nil
-}
-
-func (n *osdNode) serve(ctx context.Context, o *osd.OSD, info objstore.OSDInfo, counter *bookmark.Counter) {
-	s, r := n.sim, n.run
-	s.must("connect "+n.name, r.conns.SetMap(o.Map()))
-	var err error
-	r.server, err = osdrpc.NewServer(skewedPeers{o, s}, osdrpc.ServerOptions{TLS: r.self.TLS, Log: n.log, Heard: r.conns.Retry})
-	s.must("serve "+n.name, err)
-	r.server.Gate.SetMap(o.Map())
-	l := s.net.Listen(n.name)
-	r.tasks.Go(func() { _ = r.server.Serve(l) }) // fails when the node is killed
-	prober := &links.Prober{Self: n.id, Map: o.Map, Ping: func(ctx context.Context, id int) error { return links.Ping(ctx, r.conns, id) }}
-	r.tasks.Go(func() { counter.Run(ctx, o.LoggedTo, n.log) })
-	r.tasks.Go(func() { prober.Run(ctx) })
-	r.tasks.Go(func() {
-		r.self.Mons.Beat(ctx, func() mon.Report {
-			report := health.Report(ctx, o)
-			report.MapFormat, report.Run, report.Revocation = objstore.MapFormat, info.Run, true
-			report.Unreachable, report.Bookmark = prober.Unreachable(), counter.Value()
-			return report
-		})
-	})
-	r.tasks.Go(func() {
-		r.self.Watch(ctx, func(m *objstore.Map) error {
-			r.server.Gate.SetMap(m)
-			err := errors.Join(r.conns.SetMap(m), o.SetMap(m))
-			if !m.OSD(n.id).Up && m.Hold(n.id) == "" { // marked down by mistake
-				err = errors.Join(err, r.self.Reannounce(ctx, info))
-			}
-			return err
-		})
-	})
 }
 
 // skewedPeers shows an OSD the wall clocks of its peers, which package osdrpc does not know.
@@ -170,25 +117,14 @@ func (p skewedPeers) ObserveClock(peer int, sent time.Time) {
 	p.OSD.ObserveClock(peer, p.sim.osdNode(peer).hook.Now().Add(-time.Since(sent)))
 }
 
-// stopServing returns when no request is running.
-func (r *osdRun) stopServing() {
-	r.cancel()
-	if r.server != nil {
-		r.server.Stop()
-		r.server.GracefulStop() // unlike Stop, it waits for the handlers
-	}
-	r.tasks.Wait()
-}
-
-func (r *osdRun) disconnect() { _, _ = r.conns.Close(), r.self.Close() } // they fail on broken connections
-
 // kill ends the process at once. A power loss also drops the unsynced writes.
 func (n *osdNode) kill(powerLoss bool) {
-	n.sim.net.Kill(n.name, powerLoss)
+	defer n.saveConf(n.readConf()) // the daemon would record a clean shutdown
 	n.disk.Stop()
-	n.sim.must("kill "+n.name, n.hook.Kill(func() { n.run.stopServing(); n.run.disconnect() }))
+	// The network goes last, because the daemon closes the OSD when its listener fails.
+	n.sim.must("kill "+n.name, n.hook.Kill(func() { n.sim.net.Kill(n.name, powerLoss); _ = n.stop() }))
 	if powerLoss {
-		n.history++
+		n.boots++
 		n.sim.must("cut the power of "+n.name, n.disk.PowerCut())
 	} else {
 		n.disk.Resume()
@@ -223,8 +159,7 @@ func (n *osdNode) confirmReplicated() error {
 
 // shutDown stops the OSD as a signal does.
 func (n *osdNode) shutDown() {
-	n.run.stopServing()
-	n.sim.must("close "+n.name, n.osd().Close())
+	n.sim.must("stop "+n.name, n.stop())
 	n.kill(false)
 }
 

@@ -14,6 +14,7 @@ import (
 	"pillarbox/internal/datadir"
 	"pillarbox/internal/offsite/rescue"
 	"pillarbox/internal/offsite/shipping"
+	"pillarbox/mon/pki"
 	"pillarbox/objstore"
 	"pillarbox/objstore/ship"
 )
@@ -25,19 +26,22 @@ func (s *simulation) snapshotDir(dir string) (rollBack func()) {
 		if err != nil || e.IsDir() {
 			return errors.Join(err, os.Mkdir(to, 0o700))
 		}
+		if e.Name() == pki.KeyFile { // a disk snapshot keeps its inode
+			return os.Link(path, to)
+		}
 		data, err := os.ReadFile(path)
 		return errors.Join(err, os.WriteFile(to, bytes.TrimRight(data, "\x00"), 0o600), os.Truncate(to, int64(len(data))))
 	}))
 	return func() { s.must("roll back "+dir, errors.Join(os.RemoveAll(dir), os.Rename(dir+".snapshot", dir))) }
 }
 
-// snapshot needs a stopped OSD. The count of its starts stays, as if the snapshot was taken in its last run.
+// snapshot needs a stopped OSD.
 func (n *osdNode) snapshot() (rollBack func()) {
 	files := n.sim.snapshotDir(n.conf)
 	return func() {
 		n.sim.must("unmount the disk of "+n.name, n.disk.Close())
 		files()
-		n.history++
+		n.boots++
 		n.mountDisk()
 	}
 }
@@ -127,7 +131,10 @@ func (a *admin) checkBackedUp() {
 }
 
 // startRolledBack requires that the monitor refuses an OSD that has lost acknowledged writes.
-func (a *admin) startRolledBack(n *osdNode) {
+func (a *admin) startRolledBack(n *osdNode, rollBack func()) {
+	conf := n.readConf()
+	rollBack()
+	n.saveConf(conf) // as if the snapshot was taken during its last run
 	if err := n.tryStart(); !errors.Is(err, objstore.NotPermitted) {
 		a.fail("", "%s starts from an old snapshot: error %v", n.name, err)
 	}
