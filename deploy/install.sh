@@ -65,7 +65,7 @@ install_files() {
 	copy "$deploy/completion/pillarbox.fish" "$fish"
 	install -D -m 0644 -t "$to/share/pillarbox/examples" "$deploy"/examples/* "$deploy/pillarbox.toml"
 	install -D -m 0644 -t "$to/share/doc/pillarbox" "$deploy"/../*.md
-	install -D -m 0644 -t "$to/share/doc/pillarbox/docs" "$deploy"/../docs/*.*
+	install -D -m 0644 -t "$to/share/doc/pillarbox/docs" "$deploy"/../docs/*.md "$deploy"/../docs/*.png "$deploy"/../docs/*.cfg
 	install -D -m 0644 -t "$to/share/doc/pillarbox/docs/design" "$deploy"/../docs/design/*.*
 	(cd "$deploy" && find ansible chef monitoring puppet -type f ! -name '*.pyc') | while read -r file; do
 		install -D -m 0644 "$deploy/$file" "$to/share/pillarbox/$file"

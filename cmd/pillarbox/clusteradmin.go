@@ -13,6 +13,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"pillarbox/cmd/internal/admin"
+	"pillarbox/internal/health"
 	"pillarbox/internal/monop"
 	"pillarbox/internal/terminal"
 	"pillarbox/mon"
@@ -111,7 +112,11 @@ func writeHealth(w io.Writer, st *mon.Status, detail bool) error {
 		if !detail {
 			continue
 		}
-		for _, line := range ch.Detail {
+		lines := ch.Detail
+		if remedy := health.Remedy(ch.Code, len(st.OSDs) == 1 && st.OSDs[0].UUID == ""); remedy != "" {
+			lines = append(slices.Clone(lines), "What to do: "+remedy)
+		}
+		for _, line := range lines {
 			if _, err := fmt.Fprintf(w, "    %s\n", line); err != nil {
 				return err
 			}

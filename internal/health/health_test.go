@@ -6,7 +6,6 @@ import (
 	"os"
 	"regexp"
 	"slices"
-	"strings"
 	"testing"
 
 	"pillarbox/mon"
@@ -22,14 +21,8 @@ func read(t *testing.T, name string) string {
 	return string(b)
 }
 
-func TestEveryCodeHasRuleAndRunbookEntry(t *testing.T) {
-	manual := read(t, "docs/health.md")
+func TestEveryCodeHasRule(t *testing.T) {
 	code := regexp.MustCompile(`"([A-Z]+_[A-Z_]+)"`)
-	for _, m := range code.FindAllStringSubmatch(read(t, "mon/health.go")+read(t, "objstore/problem.go"), -1) {
-		if !strings.HasPrefix(m[1], "HEALTH_") && !strings.Contains(manual, "\n### "+m[1]+"\n") {
-			t.Errorf("docs/health.md has no entry for %s", m[1])
-		}
-	}
 	for _, m := range code.FindAllStringSubmatch(read(t, "objstore/problem.go"), -1) {
 		if _, ok := rules[objstore.HealthCode(m[1])]; !ok {
 			t.Errorf("%s has no severity", m[1])

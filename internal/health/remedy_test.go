@@ -1,39 +1,32 @@
 package health
 
 import (
-	"path/filepath"
+	"os/exec"
 	"regexp"
 	"strings"
 	"testing"
+
+	"pillarbox/docs"
 )
 
 func TestEveryCodeHasRemedy(t *testing.T) {
-	files, err := filepath.Glob("../../mon/*.go")
+	raised, err := exec.Command("grep", "-rhoE", "--include=*.go", "--exclude=*_test.go", `"[A-Z]+_[A-Z_]+"`, "../../mon", "../../objstore/problem.go", ".").Output()
 	if err != nil {
 		t.Fatal(err)
 	}
-	source := read(t, "objstore/problem.go")
-	for _, name := range files {
-		if !strings.HasSuffix(name, "_test.go") {
-			source += read(t, "mon/"+filepath.Base(name))
-		}
-	}
-	codes := map[string]bool{}
-	for _, m := range regexp.MustCompile(`(?m)(?:"|^### )([A-Z]+_[A-Z_]+)(?:"|$)`).FindAllStringSubmatch(source+read(t, "docs/health.md"), -1) {
-		if !strings.HasPrefix(m[1], "HEALTH_") {
-			codes[m[1]] = true
-		}
-	}
-	for code := range codes {
-		if Remedy(code, false) == "" {
-			t.Errorf("%s has no remedy in remedy.go", code)
-		}
-	}
-	for _, table := range []map[string]string{remedies, singleNodeRemedies} {
-		for code, text := range table {
-			if !codes[code] || strings.Count(text, "`")%2 != 0 {
-				t.Errorf("the remedy of %s has no health check, or an unpaired backquote", code)
+	for code := range strings.FieldsSeq(strings.ReplaceAll(string(raised), `"`, "")) {
+		for _, singleNode := range []bool{false, true} {
+			if text := Remedy(code, singleNode); text == "" && !strings.HasPrefix(code, "HEALTH_") || strings.ContainsAny(text, "[*#") || strings.Count(text, "`")%2 != 0 {
+				t.Errorf("the entry of %s in docs/health.md gives the remedy %q", code, text)
 			}
 		}
+	}
+	for _, m := range regexp.MustCompile(`\n### (.*)`).FindAllStringSubmatch(docs.Health, -1) {
+		if !strings.Contains(string(raised), m[1]) && m[1] != "CLUSTER_UNKNOWN" { // the command line raises that
+			t.Errorf("nothing raises %s", m[1])
+		}
+	}
+	if cluster, alone := Remedy("OSD_FULL", false), Remedy("OSD_FULL", true); strings.Contains(cluster, "Enlarge") || !strings.HasPrefix(alone, "Enlarge") {
+		t.Errorf("OSD_FULL has the remedies %q and %q", cluster, alone)
 	}
 }

@@ -1,0 +1,9 @@
+// Package docs holds the pages of the manual that the program itself quotes.
+package docs
+
+import _ "embed" // for the pages
+
+// Health declares each health code with its remedy.
+//
+//go:embed health.md
+var Health string
