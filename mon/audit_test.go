@@ -7,6 +7,9 @@ import (
 	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"pillarbox/mon/internal/access"
+	"pillarbox/mon/internal/db"
 )
 
 func auditLog(t *testing.T, m *Monitor, since time.Time, last int) []AuditEntry {
@@ -49,7 +52,7 @@ done: s3 user create alice --access-key=ACCESSKEY1 --secret-key=REDACTED`
 
 func TestReportsDoNotDisplaceOwnAuditEntries(t *testing.T) {
 	m := open(t, t.TempDir())
-	m.auditLimit = 3
+	m.access.AuditLimit = 3
 	ctx := WithActor(t.Context(), Actor{Name: "admin"})
 	if _, err := m.Command(ctx, []string{"set", "noout"}, nil); err != nil {
 		t.Fatal(err)
@@ -66,13 +69,13 @@ func TestReportsDoNotDisplaceOwnAuditEntries(t *testing.T) {
 }
 
 func TestAuditPages(t *testing.T) {
-	const total = 2*auditPage + 7
+	const total = 2*access.AuditPage + 7
 	m, start := open(t, t.TempDir()), time.Now().Add(-time.Hour)
 	ops := make([]clientv3.Op, total)
 	for i := range ops {
 		e := AuditEntry{ID: fmt.Sprintf("%016x", i), Time: start.Add(time.Duration(i) * time.Second), Command: fmt.Sprint(i)}
 		var err error
-		if ops[i], err = putRecord([]string{prefixAuditOwn, prefixAuditOwn, prefixAuditReported}[i%3]+e.ID, e); err != nil {
+		if ops[i], err = db.PutRecord([]string{access.PrefixAuditOwn, access.PrefixAuditOwn, access.PrefixAuditReported}[i%3]+e.ID, e); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -82,7 +85,7 @@ func TestAuditPages(t *testing.T) {
 	for _, c := range []struct {
 		since       time.Time
 		last, first int
-	}{{time.Time{}, 0, 0}, {time.Time{}, auditPage, total - auditPage}, {start.Add(3 * time.Second), 0, 3}, {start, 1, total - 1}} {
+	}{{time.Time{}, 0, 0}, {time.Time{}, access.AuditPage, total - access.AuditPage}, {start.Add(3 * time.Second), 0, 3}, {start, 1, total - 1}} {
 		entries := auditLog(t, m, c.since, c.last)
 		if len(entries) != total-c.first {
 			t.Fatalf("%+v: %d entries, want %d", c, len(entries), total-c.first)

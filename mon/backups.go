@@ -13,44 +13,22 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"pillarbox/internal/moncmd"
-	"pillarbox/internal/plural"
+	"pillarbox/mon/internal/db"
+	"pillarbox/mon/internal/status"
 	"pillarbox/objstore"
 )
 
 // These are records and not part of the cluster map, because an older monitor
 // would drop them when it rewrites the map.
 const (
-	keyBackupPolicy   = prefixRecord + "backup/policy"
-	keyLastBackup     = prefixRecord + "backup/last"
-	keyCompleteBackup = prefixRecord + "backup/complete"
-	keyForkedBackup   = prefixRecord + "backup/forked"
+	keyBackupPolicy   = db.PrefixRecord + "backup/policy"
+	keyLastBackup     = db.PrefixRecord + "backup/last"
+	keyCompleteBackup = db.PrefixRecord + "backup/complete"
+	keyForkedBackup   = db.PrefixRecord + "backup/forked"
 )
 
 // featureBackupAge is announced by a monitor that checks the age of backups.
 const featureBackupAge = "backup-age"
-
-// BackupPolicy is what the admin requires of backups.
-type BackupPolicy struct {
-	MaxAgeSeconds int64 `json:"max_age_seconds"` // 0 if health ignores backups
-}
-
-// BackupRun describes a backup that has ended.
-type BackupRun struct {
-	Time       time.Time `json:"time"`       // its name in its location, by the clock of the host that wrote it
-	Began      time.Time `json:"began"`      // by the monitors' clock
-	Unreadable int       `json:"unreadable"` // chunks that it lacks because they were damaged in the store
-
-	Verified time.Time `json:"verified,omitzero"` // all its objects were read or written after this
-}
-
-// BackupStatus is what the monitors know about backups. They do not check that a backup still exists.
-type BackupStatus struct {
-	BackupPolicy
-	Last         *BackupRun `json:"last,omitempty"`
-	LastComplete *BackupRun `json:"last_complete,omitempty"`
-	AgeSeconds   *int64     `json:"age_seconds,omitempty"` // of LastComplete; nil if there is none or Unknown is set
-	Unknown      string     `json:"unknown,omitempty"`     // why the age is unknown
-}
 
 // IsProtectionCommand reports whether words report a backup or the shipping lag, or
 // request the BackupStatus. Unrestricted clients may send these commands.
@@ -85,7 +63,7 @@ func (m *Monitor) cmdBackupReport(ctx context.Context, req moncmd.Backup) (moncm
 
 // reportVerifiedBackup follows cmdBackupReport.
 func reportVerifiedBackup(m *Monitor, ctx context.Context, req moncmd.Lag) (none moncmd.None, _ error) {
-	last, err := readRecord[BackupRun](ctx, m, keyLastBackup)
+	last, err := db.ReadRecord[BackupRun](ctx, database{m}, keyLastBackup)
 	if last == nil {
 		return none, err
 	}
@@ -95,7 +73,7 @@ func reportVerifiedBackup(m *Monitor, ctx context.Context, req moncmd.Lag) (none
 
 // reportForkedBackup records that a location has a newer history than the store. The next backup ends that.
 func reportForkedBackup(m *Monitor, ctx context.Context, _ moncmd.None) (none moncmd.None, _ error) {
-	put, err := putRecord(keyForkedBackup, BackupRun{Began: m.now().UTC()})
+	put, err := db.PutRecord(keyForkedBackup, BackupRun{Began: m.now().UTC()})
 	if err != nil {
 		return none, err
 	}
@@ -112,9 +90,9 @@ func (m *Monitor) AdoptBackups(ctx context.Context, b *BackupStatus) error {
 
 // saveBackups writes the policy and the runs that are not nil.
 func (m *Monitor) saveBackups(ctx context.Context, policy *BackupPolicy, b *BackupStatus) error {
-	ops, policyErr := appendRecord(nil, keyBackupPolicy, policy)
-	ops, lastErr := appendRecord(ops, keyLastBackup, b.Last)
-	ops, completeErr := appendRecord(ops, keyCompleteBackup, b.LastComplete)
+	ops, policyErr := db.AppendRecord(nil, keyBackupPolicy, policy)
+	ops, lastErr := db.AppendRecord(ops, keyLastBackup, b.Last)
+	ops, completeErr := db.AppendRecord(ops, keyCompleteBackup, b.LastComplete)
 	if err := errors.Join(policyErr, lastErr, completeErr); err != nil {
 		return err
 	}
@@ -148,15 +126,15 @@ func (m *Monitor) ReadBackups(ctx context.Context) (*BackupStatus, error) { retu
 
 func (m *Monitor) readBackups(ctx context.Context, opts ...clientv3.OpOption) (*BackupStatus, error) {
 	b := &BackupStatus{}
-	policy, err := readRecord[BackupPolicy](ctx, m, keyBackupPolicy, opts...)
+	policy, err := db.ReadRecord[BackupPolicy](ctx, database{m}, keyBackupPolicy, opts...)
 	if policy != nil {
 		b.BackupPolicy = *policy
 	}
 	if err == nil {
-		b.Last, err = readRecord[BackupRun](ctx, m, keyLastBackup, clientv3.WithSerializable())
+		b.Last, err = db.ReadRecord[BackupRun](ctx, database{m}, keyLastBackup, clientv3.WithSerializable())
 	}
 	if err == nil {
-		b.LastComplete, err = readRecord[BackupRun](ctx, m, keyCompleteBackup, clientv3.WithSerializable())
+		b.LastComplete, err = db.ReadRecord[BackupRun](ctx, database{m}, keyCompleteBackup, clientv3.WithSerializable())
 	}
 	if err != nil || b.LastComplete == nil {
 		return b, err
@@ -171,9 +149,9 @@ func (m *Monitor) readBackups(ctx context.Context, opts ...clientv3.OpOption) (*
 func (m *Monitor) NoteBackups(ctx context.Context, st *Status) {
 	b, err := m.readBackups(ctx, clientv3.WithSerializable())
 	st.Backup = b
-	refused, unreadable := readRecord[BackupRun](ctx, m, keyForkedBackup, clientv3.WithSerializable())
+	refused, unreadable := db.ReadRecord[BackupRun](ctx, database{m}, keyForkedBackup, clientv3.WithSerializable())
 	if refused != nil {
-		st.Add(HealthCheck{"BACKUP_FORKED", HealthErr, "the store has gone back in time since its last backup", []string{
+		st.Add(HealthCheck{Code: "BACKUP_FORKED", Severity: HealthErr, Summary: "the store has gone back in time since its last backup", Detail: []string{
 			"the backup of " + refused.Began.Format(time.RFC3339) + " was refused; restore any lost mail from that location, and back up to a new one"}})
 	}
 	if err = cmp.Or(err, unreadable); err != nil {
@@ -181,32 +159,7 @@ func (m *Monitor) NoteBackups(ctx context.Context, st *Status) {
 	} else if b.MaxAgeSeconds == 0 || st.Site != nil && (objstore.Site{Role: st.Site.Role}).Receives() {
 		return
 	}
-	st.checkBackups(b)
-}
-
-func (st *Status) checkBackups(b *BackupStatus) {
-	limit := time.Duration(b.MaxAgeSeconds) * time.Second
-	switch {
-	case b.Unknown != "":
-		st.backupUnknown(b.Unknown)
-	case b.LastComplete == nil:
-		st.Add(HealthCheck{"BACKUP_OLD", HealthWarn, "no complete backup is recorded", []string{fmt.Sprintf("no complete backup is recorded; the maximum age is %v", limit)}})
-	case *b.AgeSeconds > b.MaxAgeSeconds:
-		detail := fmt.Sprintf("the last complete backup began %v ago; the maximum age is %v", time.Duration(*b.AgeSeconds)*time.Second, limit)
-		st.Add(HealthCheck{"BACKUP_OLD", HealthWarn, "the last complete backup is too old", []string{detail}})
-	}
-	// A round counts from its start, and until the next one has ended.
-	if b.Last != nil && !b.Last.Verified.IsZero() && b.Last.Began.Sub(b.Last.Verified) > 3*moncmd.VerifyPeriod {
-		st.Add(HealthCheck{"BACKUP_UNVERIFIED", HealthWarn, "parts of the backup have not been verified for a long time", []string{"all of it was last verified after " + b.Last.Verified.Format(time.RFC3339)}})
-	}
-	if b.Last != nil && b.Last.Unreadable > 0 {
-		detail := fmt.Sprintf("the backup of %s lacks %s damaged in the store", b.Last.Time.Format(time.RFC3339), plural.Count(b.Last.Unreadable, "chunk that was", "chunks that were"))
-		st.Add(HealthCheck{"BACKUP_INCOMPLETE", HealthWarn, "the last backup lacks some mail", []string{detail}})
-	}
-}
-
-func (st *Status) backupUnknown(why string) {
-	st.Add(HealthCheck{"BACKUP_UNKNOWN", HealthWarn, "the age of the last backup is unknown", []string{why}})
+	status.CheckBackups(st, b)
 }
 
 // noteUncheckedBackups names the monitors that were downgraded after the maximum age was set.
@@ -217,7 +170,7 @@ func (m *Monitor) noteUncheckedBackups(ctx context.Context, st *Status) error {
 	peers, err := m.peerWords(ctx)
 	for _, name := range slices.Sorted(maps.Keys(peers)) {
 		if words := peers[name]; len(words) > 0 && !slices.Contains(words, featureBackupAge) {
-			st.backupUnknown(name + " runs an older release, whose health reports ignore backups; upgrade it")
+			status.BackupUnknown(st, name+" runs an older release, whose health reports ignore backups; upgrade it")
 		}
 	}
 	return err

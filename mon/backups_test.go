@@ -108,8 +108,8 @@ func TestShippingLag(t *testing.T) {
 func connect(t *testing.T, m *Monitor, kind ClientKind) (disconnect func()) {
 	t.Helper()
 	done := m.TrackConnection(ClientInfo{Name: "client.a", Program: Program{Kind: kind, Host: "a"}})
-	must(t, m.saveContacts(t.Context()))
-	return func() { done(); must(t, m.saveContacts(t.Context())) }
+	must(t, m.access.SaveContacts(t.Context()))
+	return func() { done(); must(t, m.access.SaveContacts(t.Context())) }
 }
 
 // No OSD reports a lack of polls here, just as while a backup polls them.

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"pillarbox/mon/balance"
+	"pillarbox/mon/internal/status"
 	"pillarbox/objstore"
 )
 
@@ -115,7 +116,7 @@ func (v *balancerView) obstacle() string {
 			return fmt.Sprintf("osd.%d is moving or recovering data", o.ID)
 		}
 	}
-	if leaderless(v.cm, v.reports) != 0 {
+	if status.Leaderless(v.cm, v.reports) != 0 {
 		return "placement groups are changing their leaders"
 	}
 	return ""

@@ -8,6 +8,7 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"pillarbox/mon/internal/db"
 	"pillarbox/objstore"
 )
 
@@ -73,7 +74,7 @@ func (c *balancedCluster) report(fn func(*Report)) {
 		}
 		b, err := json.Marshal(r)
 		if key := fmt.Sprint(prefixBeat, o.ID); err == nil {
-			_, err = c.m.client.Put(c.t.Context(), key, seal(key, b), clientv3.WithLease(lease.ID))
+			_, err = c.m.client.Put(c.t.Context(), key, db.Seal(key, b), clientv3.WithLease(lease.ID))
 		}
 		if err != nil {
 			c.t.Fatal(err)

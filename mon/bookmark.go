@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"strconv"
 
+	"pillarbox/mon/internal/db"
 	"pillarbox/objstore"
 )
 
@@ -14,14 +15,14 @@ type osdBookmark struct {
 	Value uint64 `json:"value"`
 }
 
-func bookmarkKey(osd int) string { return prefixRecord + "bookmark/" + strconv.Itoa(osd) }
+func bookmarkKey(osd int) string { return db.PrefixRecord + "bookmark/" + strconv.Itoa(osd) }
 
 // saveBookmark does not fail a heartbeat. The next one tries again.
 func (b *Beats) saveBookmark(ctx context.Context, r Report) {
 	if r.Bookmark == b.bookmark {
 		return
 	}
-	if put, err := putRecord(bookmarkKey(b.osd), osdBookmark{r.Run, r.Bookmark}); err == nil && b.m.write(ctx, put) == nil {
+	if put, err := db.PutRecord(bookmarkKey(b.osd), osdBookmark{r.Run, r.Bookmark}); err == nil && b.m.write(ctx, put) == nil {
 		b.bookmark = r.Bookmark
 	}
 }
@@ -31,7 +32,7 @@ func checkBookmark(ctx context.Context, m *Monitor, last *objstore.OSDInfo, boot
 	if boot.Bookmark == 0 || boot.Run == last.Run {
 		return nil
 	}
-	known, err := readRecord[osdBookmark](ctx, m, bookmarkKey(boot.ID))
+	known, err := db.ReadRecord[osdBookmark](ctx, database{m}, bookmarkKey(boot.ID))
 	if known != nil && known.Run == last.Run && boot.Bookmark < known.Value {
 		return fmt.Errorf("the disk of osd.%d has gone back in time, and lacks acknowledged writes; use --restored only if no other OSD has them: %w", boot.ID, objstore.NotPermitted)
 	}

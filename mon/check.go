@@ -7,7 +7,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"hash/crc32"
 	"hash/fnv"
 	"io"
 	"io/fs"
@@ -27,6 +26,9 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 	"google.golang.org/protobuf/proto"
 
+	"pillarbox/mon/internal/access"
+	"pillarbox/mon/internal/db"
+	"pillarbox/mon/internal/s3users"
 	"pillarbox/objstore"
 )
 
@@ -325,7 +327,7 @@ func (t *tree) expected(bucket, key string, value []byte) bool {
 	case "lease":
 		var l leasepb.Lease
 		return len(key) == 8 && proto.Unmarshal(value, &l) == nil && uint64(l.ID) == binary.BigEndian.Uint64([]byte(key)) &&
-			(l.ID != recordLease || l.TTL == recordLeaseTTL) // its expiry would delete all records
+			(l.ID != db.RecordLease || l.TTL == db.RecordLeaseTTL) // its expiry would delete all records
 	case "members_removed":
 		return string(value) == "removed"
 	case "members":
@@ -352,9 +354,9 @@ func (t *tree) revision(key, value []byte, at int64) error {
 		return t.damage(at, "revision %d: %v", rev, err)
 	}
 	name := string(kv.Key)
-	fleeting := strings.HasPrefix(name, prefixToken) || strings.HasPrefix(name, prefixBeat) || strings.HasPrefix(name, prefixMon)
-	removable := fleeting || isS3Entry(name)
-	if !removable && (gone || name != keyMap && name != keySession && name != keyCA && name != keyS3) {
+	fleeting := strings.HasPrefix(name, db.PrefixToken) || strings.HasPrefix(name, prefixBeat) || strings.HasPrefix(name, prefixMon)
+	removable := fleeting || s3users.IsEntry(name)
+	if !removable && (gone || name != keyMap && name != keySession && name != access.KeyCA && name != db.KeyS3) {
 		return t.damage(at, "revision %d: unknown key %q", rev, name)
 	}
 	t.history.add(rev, int64(binary.BigEndian.Uint64(key[9:])), t.latest[name] == nil && kv.Version != 1, at)
@@ -362,7 +364,7 @@ func (t *tree) revision(key, value []byte, at int64) error {
 		delete(t.latest, name)
 		return nil
 	}
-	if _, err := unseal(name, kv.Value); errors.Is(err, objstore.Unsupported) {
+	if _, err := db.Unseal(name, kv.Value); errors.Is(err, objstore.Unsupported) {
 		return err
 	} else if err != nil {
 		return t.damage(at, "revision %d: %v", rev, err)
@@ -578,42 +580,4 @@ func (t *tree) filled(page []byte, at int64, end int) error {
 		return t.damage(at, "%d more pages belong to it and are not used", more)
 	}
 	return nil
-}
-
-// The monitor's values are stored in an envelope: format (1), CRC-32C of format,
-// key and value (4, big-endian), value.
-const (
-	valueFormat   = 1
-	indexedFormat = 2 // of keyS3 only: the users are in the indexed layout
-	sealSize      = 5
-)
-
-var castagnoli = crc32.MakeTable(crc32.Castagnoli)
-
-func sealSum(format byte, key string, value []byte) uint32 {
-	sum := crc32.Update(0, castagnoli, []byte{format})
-	return crc32.Update(crc32.Update(sum, castagnoli, []byte(key)), castagnoli, value)
-}
-
-// seal puts a value of key into its envelope.
-func seal(key string, value []byte) string { return sealAs(valueFormat, key, value) }
-
-func sealAs(format byte, key string, value []byte) string {
-	b := binary.BigEndian.AppendUint32([]byte{format}, sealSum(format, key, value))
-	return string(append(b, value...))
-}
-
-// unseal takes a value of key out of its envelope. Corrupt; Unsupported for a
-// newer format.
-func unseal(key string, b []byte) ([]byte, error) {
-	if len(b) < sealSize || sealSum(b[0], key, b[sealSize:]) != binary.BigEndian.Uint32(b[1:]) {
-		if json.Valid(b) {
-			return nil, fmt.Errorf("value of %s has no checksum, as before the first release: %w", key, objstore.Corrupt)
-		}
-		return nil, fmt.Errorf("checksum of the value of %s: %w", key, objstore.Corrupt)
-	}
-	if b[0] != valueFormat && (key != keyS3 || b[0] != indexedFormat) {
-		return nil, fmt.Errorf("value of %s has format %d, this Pillarbox reads %d: %w", key, b[0], valueFormat, objstore.Unsupported)
-	}
-	return b[sealSize:], nil
 }

@@ -16,6 +16,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 	"go.uber.org/zap"
 
+	"pillarbox/mon/internal/db"
 	"pillarbox/objstore"
 	"pillarbox/test/harness"
 )
@@ -243,26 +244,26 @@ func TestLostLogIsSeen(t *testing.T) {
 }
 
 func TestValuesAreSealed(t *testing.T) {
-	sealed := []byte(seal(keySession, []byte("41")))
-	if b, err := unseal(keySession, sealed); err != nil || string(b) != "41" {
+	sealed := []byte(db.Seal(keySession, []byte("41")))
+	if b, err := db.Unseal(keySession, sealed); err != nil || string(b) != "41" {
 		t.Errorf("unseal: %q, %v", b, err)
 	}
-	if _, err := unseal(keyMap, sealed); !errors.Is(err, objstore.Corrupt) {
+	if _, err := db.Unseal(keyMap, sealed); !errors.Is(err, objstore.Corrupt) {
 		t.Errorf("value of another key: %v", err)
 	}
 	for i := range sealed {
 		sealed[i] ^= 4
-		if b, err := unseal(keySession, sealed); !errors.Is(err, objstore.Corrupt) {
+		if b, err := db.Unseal(keySession, sealed); !errors.Is(err, objstore.Corrupt) {
 			t.Errorf("byte %d damaged: %q, %v", i, b, err)
 		}
 		sealed[i] ^= 4
 	}
-	newer := []byte{valueFormat + 1, 0, 0, 0, 0, '7'}
-	binary.BigEndian.PutUint32(newer[1:], sealSum(newer[0], keySession, newer[sealSize:]))
-	if _, err := unseal(keySession, newer); !errors.Is(err, objstore.Unsupported) {
+	newer := []byte{db.ValueFormat + 1, 0, 0, 0, 0, '7'}
+	binary.BigEndian.PutUint32(newer[1:], db.SealSum(newer[0], keySession, newer[db.SealSize:]))
+	if _, err := db.Unseal(keySession, newer); !errors.Is(err, objstore.Unsupported) {
 		t.Errorf("newer format: %v", err)
 	}
-	if _, err := unseal(keySession, []byte("41")); !errors.Is(err, objstore.Corrupt) || !strings.Contains(err.Error(), "no checksum") {
+	if _, err := db.Unseal(keySession, []byte("41")); !errors.Is(err, objstore.Corrupt) || !strings.Contains(err.Error(), "no checksum") {
 		t.Errorf("value without an envelope: %v", err)
 	}
 }

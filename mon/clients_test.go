@@ -4,6 +4,9 @@ import (
 	"fmt"
 	"testing"
 	"time"
+
+	"pillarbox/mon/internal/access"
+	"pillarbox/mon/internal/db"
 )
 
 func TestClientList(t *testing.T) {
@@ -13,7 +16,7 @@ func TestClientList(t *testing.T) {
 	}
 	fromOtherMonitor := func(c ClientInfo, age time.Duration, connected bool) {
 		c.LastContact, c.Connected = time.Now().Add(-age), connected
-		op, err := putRecord(prefixClient+c.Name+"/"+c.id()+"-other", c)
+		op, err := db.PutRecord(access.PrefixClient+c.Name+"/"+c.Host+"-other", c)
 		if err == nil {
 			err = m.write(t.Context(), op)
 		}
@@ -27,8 +30,8 @@ func TestClientList(t *testing.T) {
 	defer m.TrackConnection(client("b-moved", "2"))()
 	fromOtherMonitor(client("b-moved", "1"), -time.Minute, false)
 	m.TrackConnection(client("c-stopped", "2"))()
-	fromOtherMonitor(client("d-monitor-died", "2"), contactLost, true)
-	fromOtherMonitor(client("e-retired", "2"), clientRetention, false)
+	fromOtherMonitor(client("d-monitor-died", "2"), access.ContactLost, true)
+	fromOtherMonitor(client("e-retired", "2"), access.ClientRetention, false)
 
 	list, want := give[[]ClientInfo](t, m, "client ls"), []bool{true, true, false, false}
 	if len(list) != len(want) {
@@ -49,12 +52,12 @@ func TestOneNameHasLimitedRecords(t *testing.T) {
 	connect("client.mx1", "other")
 	connect("client.mx", "oldest")
 	give[[]ClientInfo](t, m, "client ls") // saves both
-	for i := range maxNameRecords {
+	for i := range access.MaxNameRecords {
 		connect("client.mx", fmt.Sprint("host", i))
 	}
 	list := give[[]ClientInfo](t, m, "client ls")
-	if len(list) != maxNameRecords+1 || list[maxNameRecords].Host != "other" {
-		t.Fatalf("client ls shows %d clients, want %d of client.mx and one of client.mx1", len(list), maxNameRecords)
+	if len(list) != access.MaxNameRecords+1 || list[access.MaxNameRecords].Host != "other" {
+		t.Fatalf("client ls shows %d clients, want %d of client.mx and one of client.mx1", len(list), access.MaxNameRecords)
 	}
 	for _, c := range list {
 		if c.Host == "oldest" {

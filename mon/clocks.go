@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"pillarbox/internal/plural"
+	"pillarbox/mon/internal/status"
 )
 
 const (
@@ -128,7 +129,7 @@ func (m *Monitor) now() time.Time {
 	return own
 }
 
-func (st *Status) checkClocks(readings []reading) {
+func checkClocks(st *Status, readings []reading) {
 	agreed, majority := agreedTime(readings)
 	if agreed.IsZero() {
 		return // a single-node store has one clock
@@ -151,5 +152,5 @@ func (st *Status) checkClocks(readings []reading) {
 	}
 	slices.Sort(detail)
 	detail = slices.Compact(detail)
-	st.note("CLOCK_SKEW", HealthWarn, plural.Word(len(detail), "%d member has a wrong clock", "%d members have a wrong clock"), detail)
+	status.Note(st, "CLOCK_SKEW", HealthWarn, plural.Word(len(detail), "%d member has a wrong clock", "%d members have a wrong clock"), detail)
 }

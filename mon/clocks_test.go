@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"pillarbox/mon/internal/failure"
 	"pillarbox/mon/pki"
 	"pillarbox/objstore"
 )
@@ -47,7 +48,7 @@ func TestSkewNamesTheWrongClock(t *testing.T) {
 			m.TrackClock(ClockOwner{k.name, k.host, strings.HasPrefix(k.name, "osd.")}).Record(time.Now(), time.Now().Add(k.offset))
 		}
 		st := &Status{}
-		st.checkClocks(m.clocks.read(time.Now()))
+		checkClocks(st, m.clocks.read(time.Now()))
 		var got []string
 		for _, check := range st.Checks {
 			got = append(got, check.Detail...)
@@ -92,7 +93,7 @@ func TestTokensUseTheAgreedTime(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		found, err := m.lookToken(t.Context(), secret.Hash())
+		found, err := m.access.LookToken(t.Context(), secret.Hash())
 		if err != nil || (time.Until(found.Expires)-offset-time.Hour).Abs() > time.Minute {
 			t.Errorf("with the other clocks at %v: the token expires at %v: %v", offset, found.Expires, err)
 		}
@@ -102,11 +103,11 @@ func TestTokensUseTheAgreedTime(t *testing.T) {
 
 func TestAuditOrderSurvivesWrongDates(t *testing.T) {
 	m, start := open(t, t.TempDir()), time.Now()
-	m.auditLimit = 3
+	m.access.AuditLimit = 3
 	ctx := WithActor(t.Context(), Actor{Name: "admin"})
 	for i, offset := range []time.Duration{week, 0, 0, 0, -week, 0} {
 		undo := outvote(m, offset)
-		if err := m.audited(ctx, fmt.Sprint(i), func() error { return nil }); err != nil {
+		if err := m.access.Audited(ctx, fmt.Sprint(i), func() error { return nil }); err != nil {
 			t.Fatal(err)
 		}
 		undo()
@@ -133,7 +134,7 @@ func TestOutTimerIgnoresTheDateInTheMap(t *testing.T) {
 			t.Fatal(err)
 		}
 		for _, m.outAfter = range []time.Duration{time.Hour, time.Nanosecond} {
-			if err := m.judge(t.Context(), map[int]bool{}); err != nil {
+			if err := m.judge(t.Context(), &failure.Judge{}); err != nil {
 				t.Fatal(err)
 			}
 			if cm, err := m.Map(t.Context()); err != nil || cm.OSD(1).In != (m.outAfter == time.Hour) {

@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -14,88 +13,20 @@ import (
 
 	"pillarbox/internal/moncmd"
 	"pillarbox/internal/plural"
+	"pillarbox/mon/internal/db"
+	"pillarbox/mon/internal/failure"
 	"pillarbox/mon/pki"
 	"pillarbox/objstore"
 )
 
-// Report is what an OSD tells with its signs of life.
-type Report struct {
-	Epoch     uint64 `json:"epoch"` // of the map it goes by
-	Total     uint64 `json:"total"` // bytes of its disk
-	Free      uint64 `json:"free"`  // bytes the store may still use of it
-	Groups    int    `json:"groups"`
-	Leads     int    `json:"leads"`
-	Degraded  int    `json:"degraded"`            // groups it leads that lack members
-	Missing   uint64 `json:"missing"`             // chunks it still has to bring to where they belong
-	Lost      uint64 `json:"lost,omitempty"`      // of these, shards that nobody holds, made again from others
-	Bad       int    `json:"bad,omitempty"`       // chunks that scrub could not heal
-	Unchecked bool   `json:"unchecked,omitempty"` // it has yet to see which these are
-	Seen      uint64 `json:"seen,omitempty"`      // while unchecked: chunks that it has been through
-	Moved     uint64 `json:"moved,omitempty"`     // bytes of chunks that it has given to others since it started
-
-	Unasked  int      `json:"unasked,omitempty"`  // placement groups that 'pillarbox ship' has not asked for changes for half a minute
-	Differ   []string `json:"differ,omitempty"`   // placement groups that scrub found different replicas of, and what differs
-	Replaced []string `json:"replaced,omitempty"` // those whose wrong replicas it had replaced
-
-	Receiving int            `json:"receiving,omitempty"` // replicas that wait for a snapshot
-	Damaged   []objstore.Ino `json:"damaged,omitempty"`   // files with Bad chunks; at most MaxDamaged
-	Failure   string         `json:"failure,omitempty"`   // why it refuses requests
-
-	Quorums []objstore.Quorum `json:"quorums,omitempty"` // of the groups that it leads
-
-	MapFormat int    `json:"map_format,omitempty"` // the newest that it reads; 0 from the first release
-	Run       string `json:"run,omitempty"`        // OSDInfo.Run of the process that reports
-
-	Revocation bool `json:"revocation,omitempty"` // it enforces Map.Revoked
-
-	Scrub          *ScrubReport `json:"scrub,omitempty"`           // nil from OSDs of earlier releases
-	ReceivingBytes uint64       `json:"receiving_bytes,omitempty"` // of small bodies that the Receiving replicas are known to lack
-	MissingBytes   uint64       `json:"missing_bytes,omitempty"`   // of the Missing chunks
-
-	Trash TrashReport `json:"trash,omitzero"`
-
-	Latency *LatencyReport `json:"latency,omitempty"` // nil from OSDs of earlier releases
-
-	Unreachable []int `json:"unreachable,omitempty"` // on two servers: OSDs of other hosts that do not respond
-
-	Unrenewed string `json:"unrenewed,omitempty"` // why its certificate cannot be renewed
-
-	Quarantined []string `json:"quarantined,omitempty"` // directories with damaged databases that it has replaced
-
-	Map *objstore.Map `json:"map,omitempty"` // that it goes by, if the monitors have told it an older one since
-
-	Dropped map[string]uint64 `json:"dropped,omitempty"` // what came to its port and was not for it, by reason (package guard)
-
-	Pools map[int]PoolUse `json:"pools,omitempty"` // what it holds of each data pool
-	Space *SpaceReport    `json:"space,omitempty"` // nil from OSDs of earlier releases
-
-	Misplaced int               `json:"misplaced,omitempty"` // of Degraded, groups that are moving and have all replicas meanwhile
-	Files     map[uint32]uint64 `json:"files,omitempty"`     // inodes in each group that it leads; nil until they are counted
-
-	FilesChecked map[uint32]uint64  `json:"files_checked,omitempty"` // by group, the epoch at which the last scrub checked its files
-	Inconsistent []string           `json:"inconsistent,omitempty"`  // volumes in which that scrub found errors
-	Bookmark     uint64             `json:"bookmark,omitempty"`      // grows while the OSD writes
-	LogEnds      map[uint32]uint64  `json:"log_ends,omitempty"`      // while a server is fenced; see osd.Stats
-	BadChunks    []objstore.ChunkID `json:"bad_chunks,omitempty"`    // at most MaxDamaged of Bad
-}
-
-// MaxDamaged is the most files that a Report lists.
-const MaxDamaged = 100
-
 const (
 	prefixBeat = "pillarbox/beat/"
 
-	// beatTTL is how long an OSD may be silent, in seconds, before it is down.
-	beatTTL = 3
-	// judgeEvery is how often the leading monitor looks who is there.
-	judgeEvery = 500 * time.Millisecond
 	// settleTime is how long a monitor that has just begun to lead waits before it
 	// judges: OSDs have to find their way to the monitors first.
 	settleTime = 5 * time.Second
 	// OutAfter is how long an OSD is down before its data are brought elsewhere.
 	OutAfter = 10 * time.Minute
-	// minIn is the part of the OSDs that stay in whatever happens.
-	minIn = 0.5
 )
 
 // AllotOSD adds a new OSD to the map: in, but not up before it boots.
@@ -134,7 +65,7 @@ type Joined struct {
 
 // Join trades a token for a certificate.
 func (m *Monitor) Join(ctx context.Context, r JoinRequest) (*Joined, error) {
-	t, err := m.lookToken(ctx, r.TokenHash)
+	t, err := m.access.LookToken(ctx, r.TokenHash)
 	if err != nil {
 		return nil, err
 	}
@@ -161,7 +92,7 @@ func (m *Monitor) Join(ctx context.Context, r JoinRequest) (*Joined, error) {
 			return nil, err
 		}
 	}
-	if err := m.spendToken(ctx, r.TokenHash); err != nil {
+	if err := m.access.SpendToken(ctx, r.TokenHash); err != nil {
 		return nil, err
 	}
 	if t.Role == pki.OSD && !r.rejoins() {
@@ -178,10 +109,10 @@ func (m *Monitor) Join(ctx context.Context, r JoinRequest) (*Joined, error) {
 		}
 		j.Identity.Name = "osd." + strconv.Itoa(j.OSD)
 	}
-	if j.Cert, j.CA, err = m.sign(ctx, r.Request, j.Identity, j.Map.Epoch); err != nil {
+	if j.Cert, j.CA, err = m.access.Sign(ctx, r.Request, j.Identity, j.Map.Epoch); err != nil {
 		return nil, err
 	}
-	m.auditJoin(ctx, j.Identity, r.TokenHash)
+	m.access.AuditJoin(ctx, j.Identity, r.TokenHash)
 	return j, nil
 }
 
@@ -270,7 +201,7 @@ type Beats struct {
 
 // BeginBeats notes that an OSD is there.
 func (m *Monitor) BeginBeats(ctx context.Context, id int) (*Beats, error) {
-	lease, err := m.client.Grant(ctx, beatTTL)
+	lease, err := m.client.Grant(ctx, failure.BeatTTL)
 	if err != nil {
 		return nil, fmt.Errorf("heartbeat of osd.%d: %w", id, m.cause(err))
 	}
@@ -287,7 +218,7 @@ func (b *Beats) Beat(ctx context.Context, r Report) error {
 	if err != nil || string(v) == b.last {
 		return err
 	}
-	if _, err := b.m.client.Put(ctx, b.key, seal(b.key, v), clientv3.WithLease(b.lease)); err != nil {
+	if _, err := b.m.client.Put(ctx, b.key, db.Seal(b.key, v), clientv3.WithLease(b.lease)); err != nil {
 		return fmt.Errorf("%s: %w", b.key, b.m.cause(err))
 	}
 	b.last = string(v)
@@ -312,7 +243,7 @@ func (m *Monitor) reports(ctx context.Context) (map[int]Report, error) {
 		var r Report
 		var b []byte
 		if err == nil {
-			b, err = unseal(string(kv.Key), kv.Value)
+			b, err = db.Unseal(string(kv.Key), kv.Value)
 		}
 		if err == nil && json.Unmarshal(b, &r) == nil {
 			out[id] = r
@@ -323,10 +254,10 @@ func (m *Monitor) reports(ctx context.Context) (map[int]Report, error) {
 
 // Judge marks OSDs down and out, as long as this monitor leads, until ctx ends.
 func (m *Monitor) Judge(ctx context.Context) error {
-	tick := time.NewTicker(judgeEvery)
+	tick := time.NewTicker(failure.JudgeEvery)
 	defer tick.Stop()
 	var since time.Time // this monitor leads
-	missing := map[int]bool{}
+	var judge failure.Judge
 	for {
 		select {
 		case <-tick.C:
@@ -341,20 +272,18 @@ func (m *Monitor) Judge(ctx context.Context) error {
 		}
 		if since.IsZero() {
 			since = time.Now()
-			clear(missing)
-			clear(m.slowTimers)
-			m.arbiter = arbiter{}
+			judge = failure.Judge{}
 		}
 		if time.Since(since) < settleTime {
 			continue
 		}
-		if err := m.judge(ctx, missing); err != nil && ctx.Err() == nil {
+		if err := m.judge(ctx, &judge); err != nil && ctx.Err() == nil {
 			m.log.Warn("cannot update OSD states", "err", err)
 		}
 	}
 }
 
-func (m *Monitor) judge(ctx context.Context, missing map[int]bool) error {
+func (m *Monitor) judge(ctx context.Context, j *failure.Judge) error {
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
 	defer cancel()
 	there, err := m.reports(ctx)
@@ -368,74 +297,13 @@ func (m *Monitor) judge(ctx context.Context, missing map[int]bool) error {
 	if newest := newerMap(cm, there); newest != nil {
 		return m.adopt(ctx, newest)
 	}
-	now := time.Now()
-	downFor := m.downTimer.observe(now, cm)
-	m.arbiter.observe(now, cm, there)
-	down, out := []int{}, []int{}
-	in := 0
-	for _, o := range cm.OSDs {
-		if o.In {
-			in++
-		}
-	}
-	for _, o := range cm.OSDs {
-		_, ok := there[o.ID]
-		switch {
-		case ok && o.HeldDown == "" || o.Addr == "":
-			delete(missing, o.ID)
-		case o.Up && missing[o.ID] && !cm.HasFlag(objstore.FlagNoDown) && !m.arbiter.excuses(o):
-			down = append(down, o.ID) // missed twice
-		case o.Up:
-			missing[o.ID] = true
-		case o.In && downFor[o.ID] > m.outAfter && !cm.HasFlag(objstore.FlagNoOut) && mayGoOut(cm, o):
-			if float64(in-1) >= minIn*float64(len(cm.OSDs)) {
-				out = append(out, o.ID)
-				in--
-			}
-		}
-	}
-	full := fullness(cm, there)
-	if len(down)+len(out)+len(full) == 0 {
-		if holds := m.arbiter.changes(); len(holds) > 0 {
-			return m.setHolds(ctx, cm.Epoch, holds)
-		}
-		if changes := m.slowTimers.changes(now, cm, there); len(changes) > 0 {
-			return m.markSlow(ctx, changes)
-		}
+	downFor := m.down.Observe(time.Now(), cm)
+	v := j.Decide(time.Now(), cm, there, func(osd int) bool { return downFor[osd] > m.outAfter })
+	if v == nil {
 		return errors.Join(settleHolders(ctx, m, cm, rev, there), m.splitNext(ctx, cm, there))
 	}
-	_, err = m.Update(ctx, func(cm *objstore.Map) error {
-		for i := range cm.OSDs {
-			o := &cm.OSDs[i]
-			if slices.Contains(down, o.ID) {
-				markDown(o, m.now())
-			}
-			if slices.Contains(out, o.ID) && !o.Up {
-				o.In, o.AutoOut = false, true
-			}
-			if how, ok := full[o.ID]; ok {
-				o.Full = how
-			}
-		}
-		return nil
-	})
-	if err == nil {
-		m.log.Warn("OSDs marked", "down", down, "out", out, "full", full)
+	if _, err = m.Update(ctx, func(cm *objstore.Map) error { return v.Apply(cm, m.now()) }); err == nil {
+		m.log.Warn("OSDs marked", "down", v.Down, "out", v.Out, "full", v.Full, "held", v.Held, "slow", fmt.Sprintf("%+v", v.Slow))
 	}
 	return err
-}
-
-// fullness tells the OSDs whose disks are more or less full than the map has it.
-func fullness(cm *objstore.Map, there map[int]Report) map[int]objstore.Fullness {
-	changed := map[int]objstore.Fullness{}
-	for _, o := range cm.OSDs {
-		r, ok := there[o.ID]
-		if !ok {
-			continue
-		}
-		if how := cm.Ratios.Fullness(r.Total, r.Free, o.Full); how != o.Full {
-			changed[o.ID] = how
-		}
-	}
-	return changed
 }

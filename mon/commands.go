@@ -13,14 +13,10 @@ import (
 	"pillarbox/internal/discard"
 	"pillarbox/internal/moncmd"
 	"pillarbox/internal/plural"
+	"pillarbox/mon/internal/access"
+	"pillarbox/mon/internal/failure"
 	"pillarbox/objstore"
 )
-
-// Changed answers a command that changes the map.
-type Changed struct {
-	Epoch uint64 `json:"epoch"`          // of the map with the change
-	Note  string `json:"note,omitempty"` // what an admin should know
-}
 
 // Command carries out an admin's command: words as typed, options by name. The
 // answer is encoded as JSON for the admin's program. Doing a command again
@@ -38,7 +34,7 @@ func (m *Monitor) Command(ctx context.Context, words []string, options map[strin
 	if h.Access != moncmd.AdminChange {
 		return h.run(ctx, m, args, options)
 	}
-	err = m.audited(ctx, CommandText(moncmd.AuditWords(words, options)...), func() (err error) {
+	err = m.access.Audited(ctx, CommandText(moncmd.AuditWords(words, options)...), func() (err error) {
 		answer, err = h.run(ctx, m, args, options)
 		return err
 	})
@@ -130,13 +126,7 @@ func markIn(in bool) handlerFunc[moncmd.OSDs, Changed] {
 }
 
 func (m *Monitor) cmdOSDDown(ctx context.Context, req moncmd.OSDs) (Changed, error) {
-	return m.changeOSDs(ctx, req, func(o *objstore.OSDInfo) { markDown(o, m.now()) })
-}
-
-func markDown(o *objstore.OSDInfo, now time.Time) {
-	if o.Up {
-		o.Up, o.DownAt = false, now.Unix()
-	}
+	return m.changeOSDs(ctx, req, func(o *objstore.OSDInfo) { failure.MarkDown(o, m.now()) })
 }
 
 func (m *Monitor) cmdReweight(ctx context.Context, req moncmd.Reweight) (Changed, error) {
@@ -267,5 +257,5 @@ func (m *Monitor) cmdToken(ctx context.Context, req moncmd.NewToken) (moncmd.Tok
 	if err != nil {
 		return moncmd.Token{}, err
 	}
-	return moncmd.Token{Token: t.String(), ID: t.Hash()[:tokenIDLength], Expires: m.now().Add(ttl).UTC().Truncate(time.Second)}, nil
+	return moncmd.Token{Token: t.String(), ID: t.Hash()[:access.TokenIDLength], Expires: m.now().Add(ttl).UTC().Truncate(time.Second)}, nil
 }

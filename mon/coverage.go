@@ -10,10 +10,12 @@ import (
 
 	"pillarbox/internal/moncmd"
 	"pillarbox/internal/plural"
+	"pillarbox/mon/internal/db"
+	"pillarbox/mon/internal/status"
 	"pillarbox/objstore"
 )
 
-const keyCoverage = prefixRecord + "coverage"
+const keyCoverage = db.PrefixRecord + "coverage"
 
 // coverageRecord is the shipper's latest count of the files that it leaves out.
 type coverageRecord struct {
@@ -27,7 +29,7 @@ func (c S3Client) ReportUncovered(ctx context.Context, files *int64) error {
 }
 
 func (m *Monitor) cmdCoverageReport(ctx context.Context, req moncmd.Uncovered) (moncmd.None, error) {
-	put, err := putRecord(keyCoverage, coverageRecord{Files: req.Files, Time: m.now().UTC()})
+	put, err := db.PutRecord(keyCoverage, coverageRecord{Files: req.Files, Time: m.now().UTC()})
 	if err != nil {
 		return moncmd.None{}, err
 	}
@@ -40,7 +42,7 @@ func (m *Monitor) noteCoverage(ctx context.Context, st *Status, cm *objstore.Map
 	if !cm.HasFlag(objstore.FlagShipped) {
 		return nil
 	}
-	record, err := readRecord[coverageRecord](ctx, m, keyCoverage, clientv3.WithSerializable())
+	record, err := db.ReadRecord[coverageRecord](ctx, database{m}, keyCoverage, clientv3.WithSerializable())
 	if record != nil && m.now().Sub(record.Time).Abs() < maxShippingLag {
 		st.Uncovered = record.Files
 	}
@@ -48,11 +50,11 @@ func (m *Monitor) noteCoverage(ctx context.Context, st *Status, cm *objstore.Map
 	if st.Uncovered == nil {
 		var pools []string
 		for _, p := range cm.Pools {
-			if p.Kind == objstore.DataPool && p.Outside == nil && st.holdsFileData(p.ID) {
+			if p.Kind == objstore.DataPool && p.Outside == nil && holdsFileData(st, p.ID) {
 				pools = append(pools, fmt.Sprintf("the shipper has not confirmed that it covers the files in pool %s; %s", p.Name, advice))
 			}
 		}
-		st.note(string(objstore.PoolNotCovered), HealthWarn, plural.Word(len(pools), "log shipping may not cover the files in %d pool", "log shipping may not cover the files in %d pools"), pools)
+		status.Note(st, string(objstore.PoolNotCovered), HealthWarn, plural.Word(len(pools), "log shipping may not cover the files in %d pool", "log shipping may not cover the files in %d pools"), pools)
 	} else if files := *st.Uncovered; files > 0 {
 		detail := fmt.Sprintf("a rebuild cannot restore %s; %s", plural.Count(files, "file", "files"), advice)
 		st.Add(HealthCheck{string(objstore.PoolNotCovered), HealthWarn, fmt.Sprintf("log shipping does not cover %s", plural.Count(files, "file", "files")), []string{detail}})
@@ -60,7 +62,7 @@ func (m *Monitor) noteCoverage(ctx context.Context, st *Status, cm *objstore.Map
 	return err
 }
 
-func (st *Status) holdsFileData(pool int) bool {
+func holdsFileData(st *Status, pool int) bool {
 	return slices.ContainsFunc(st.OSDs, func(o OSDStatus) bool {
 		return o.Report != nil && o.Report.Space != nil && o.Report.Space.Pools[pool].Logical > 0
 	})

@@ -13,6 +13,8 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"pillarbox/internal/plural"
+	"pillarbox/mon/internal/db"
+	"pillarbox/mon/internal/status"
 	"pillarbox/objstore/durable"
 )
 
@@ -95,7 +97,7 @@ func (v *verifier) announcement() string {
 // damage in its files.
 func (m *Monitor) NoteDamage(st *Status) {
 	if err := m.files.damage(); err != nil {
-		st.noteDamaged([]string{err.Error() + "; run 'pillarbox backup' now, because the store may not start again"})
+		noteDamaged(st, []string{err.Error() + "; run 'pillarbox backup' now, because the store may not start again"})
 	}
 }
 
@@ -107,7 +109,7 @@ func (m *Monitor) noteDamagedMonitors(ctx context.Context, st *Status) error {
 	}
 	var detail []string
 	for _, kv := range res.Kvs {
-		said, err := unseal(string(kv.Key), kv.Value)
+		said, err := db.Unseal(string(kv.Key), kv.Value)
 		if err != nil {
 			return fmt.Errorf("look for damaged monitors: %w", err)
 		}
@@ -115,10 +117,10 @@ func (m *Monitor) noteDamagedMonitors(ctx context.Context, st *Status) error {
 			detail = append(detail, strings.TrimPrefix(string(kv.Key), prefixMon)+" has a damaged file and may not start again; join a new monitor, then remove this one")
 		}
 	}
-	st.noteDamaged(detail)
+	noteDamaged(st, detail)
 	return nil
 }
 
-func (st *Status) noteDamaged(detail []string) {
-	st.note("MON_DAMAGED", HealthErr, plural.Word(len(detail), "%d monitor has damaged files", "%d monitors have damaged files"), detail)
+func noteDamaged(st *Status, detail []string) {
+	status.Note(st, "MON_DAMAGED", HealthErr, plural.Word(len(detail), "%d monitor has damaged files", "%d monitors have damaged files"), detail)
 }

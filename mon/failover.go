@@ -3,7 +3,6 @@ package mon
 import (
 	"context"
 	"fmt"
-	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -12,7 +11,8 @@ import (
 
 	"pillarbox/internal/discard"
 	"pillarbox/internal/moncmd"
-	"pillarbox/internal/plural"
+	"pillarbox/mon/internal/failure"
+	"pillarbox/mon/internal/status"
 	"pillarbox/objstore"
 )
 
@@ -45,7 +45,7 @@ func switchManualFailover(cm *objstore.Map, on bool) error {
 // Fence completes a failover on a monitor that was opened with Peer.Alone. It fences the OSDs
 // of a host, and removes the other monitors from the map. Repeating it is harmless.
 func (m *Monitor) Fence(ctx context.Context, host string) error {
-	return m.audited(ctx, CommandText("failover", host), func() error {
+	return m.access.Audited(ctx, CommandText("failover", host), func() error {
 		// etcd renews all leases when it starts. The fenced OSDs' last reports would pass for new ones.
 		if err := m.write(ctx, clientv3.OpDelete(prefixBeat, clientv3.WithPrefix())); err != nil {
 			return fmt.Errorf("remove the reports of the OSDs: %w", err)
@@ -64,7 +64,7 @@ func (m *Monitor) Fence(ctx context.Context, host string) error {
 			}
 			for i := range cm.OSDs {
 				if o := &cm.OSDs[i]; o.Host == host {
-					markDown(o, m.now())
+					failure.MarkDown(o, m.now())
 					o.HeldDown = objstore.HeldForFailover
 				}
 			}
@@ -84,7 +84,7 @@ func unheard(o *objstore.OSDInfo, reports map[int]Report) bool {
 
 // awaitFencedOSDs returns the reports, once fenced OSDs that have just started have had time for a heartbeat.
 func (m *Monitor) awaitFencedOSDs(ctx context.Context) (map[int]Report, error) {
-	for deadline := time.Now().Add(firstBeatWait); ; time.Sleep(judgeEvery) {
+	for deadline := time.Now().Add(firstBeatWait); ; time.Sleep(failure.JudgeEvery) {
 		cm, err := m.Map(ctx)
 		if err != nil {
 			return nil, err
@@ -96,31 +96,8 @@ func (m *Monitor) awaitFencedOSDs(ctx context.Context) (map[int]Report, error) {
 	}
 }
 
-// fencedAhead describes the fenced OSDs that have committed entries which the remaining server
-// lacked at the failover. That server must have been rolled back.
-func fencedAhead(cm *objstore.Map, reports map[int]Report) (list []string) {
-	common := map[uint32]uint64{}
-	for id, r := range reports {
-		if cm.Hold(id) != objstore.HeldForFailover {
-			maps.Copy(common, r.LogEnds)
-		}
-	}
-	for _, id := range cm.FencedOSDs() {
-		groups := 0
-		for pg, committed := range reports[id].LogEnds {
-			if end, known := common[pg]; known && committed > end {
-				groups++
-			}
-		}
-		if groups > 0 {
-			list = append(list, fmt.Sprintf("osd.%d on %s has changes in %s that the remaining server has lost", id, cm.OSD(id).Host, plural.Count(groups, "placement group", "placement groups")))
-		}
-	}
-	return list
-}
-
 func checkFenced(cm *objstore.Map, reports map[int]Report) error {
-	if ahead := fencedAhead(cm, reports); len(ahead) > 0 {
+	if ahead := status.FencedAhead(cm, reports); len(ahead) > 0 {
 		return fmt.Errorf("%s; stop that server's daemons, run 'pillarbox rescue' with its OSD directories, and replace it as a lost one: %w", strings.Join(ahead, "; "), objstore.NotPermitted)
 	}
 	return nil
@@ -140,7 +117,7 @@ func (m *Monitor) cmdFailback(ctx context.Context, _ moncmd.None) (Changed, erro
 			return fmt.Errorf("%s: %w", oneServer, objstore.NotPermitted)
 		}
 		fenced := cm.FencedOSDs()
-		if len(fenced) > 0 && leaderless(cm, reports) > 0 {
+		if len(fenced) > 0 && status.Leaderless(cm, reports) > 0 {
 			return fmt.Errorf("the failover is not complete; start all OSDs of the remaining server first: %w", objstore.NotPermitted)
 		}
 		if err := discard.Failback.Check(checkFenced(cm, reports), false); err != nil {

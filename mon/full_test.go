@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"pillarbox/mon/internal/failure"
 	"pillarbox/objstore"
 )
 
@@ -48,7 +49,7 @@ func TestFullOSDs(t *testing.T) {
 		if err := b.Beat(t.Context(), Report{Total: 1000, Free: c.free}); err != nil {
 			t.Fatal(err)
 		}
-		if err := m.judge(t.Context(), map[int]bool{}); err != nil {
+		if err := m.judge(t.Context(), &failure.Judge{}); err != nil {
 			t.Fatal(err)
 		}
 		st, err := m.Status(t.Context())

@@ -5,6 +5,8 @@ import (
 	"time"
 
 	"pillarbox/internal/moncmd"
+	"pillarbox/mon/internal/access"
+	"pillarbox/mon/internal/s3users"
 	"pillarbox/objstore"
 )
 
@@ -33,6 +35,14 @@ func handle[Req, Res any](c moncmd.Command[Req], fn handlerFunc[Req, Res]) handl
 		}
 		return publicResponse(res), nil
 	}}
+}
+
+func usersCommand[Req, Res any](fn func(*s3users.Service, context.Context, Req) (Res, error)) handlerFunc[Req, Res] {
+	return func(m *Monitor, ctx context.Context, req Req) (Res, error) { return fn(m.users, ctx, req) }
+}
+
+func accessCommand[Req, Res any](fn func(*access.Service, context.Context, Req) (Res, error)) handlerFunc[Req, Res] {
+	return func(m *Monitor, ctx context.Context, req Req) (Res, error) { return fn(m.access, ctx, req) }
 }
 
 // publicResponse converts a response of an internal type to the type that callers of Monitor.Command expect.
@@ -101,14 +111,14 @@ var handlers = []handler{
 	handle(moncmd.TierSet, (*Monitor).cmdTierSet),
 	handle(moncmd.TierUnset, (*Monitor).cmdTierUnset),
 
-	handle(moncmd.AuthList, (*Monitor).cmdAuthList),
+	handle(moncmd.AuthList, accessCommand((*access.Service).AuthList)),
 	handle(moncmd.AuthRevoke, (*Monitor).cmdAuthRevoke),
 	handle(moncmd.TokenCreate, (*Monitor).cmdToken),
-	handle(moncmd.TokenList, (*Monitor).cmdTokenList),
-	handle(moncmd.TokenRemove, (*Monitor).cmdTokenRemove),
-	handle(moncmd.ClientList, (*Monitor).cmdClientList),
-	handle(moncmd.AuditList, (*Monitor).cmdAuditList),
-	handle(moncmd.AuditAdd, (*Monitor).cmdAuditAdd),
+	handle(moncmd.TokenList, accessCommand((*access.Service).TokenList)),
+	handle(moncmd.TokenRemove, accessCommand((*access.Service).TokenRemove)),
+	handle(moncmd.ClientList, accessCommand((*access.Service).ClientList)),
+	handle(moncmd.AuditList, accessCommand((*access.Service).AuditList)),
+	handle(moncmd.AuditAdd, accessCommand((*access.Service).AuditAdd)),
 
 	handle(moncmd.BackupStatus, (*Monitor).cmdBackupStatus),
 	handle(moncmd.BackupMaxAge, (*Monitor).cmdBackupMaxAge),
@@ -124,19 +134,19 @@ var handlers = []handler{
 	handle(moncmd.SiteReport, reportSite),
 	handle(moncmd.SiteUsers, setSiteUsers),
 
-	handle(moncmd.S3UserList, (*Monitor).cmdS3UserList),
-	handle(moncmd.S3Version, (*Monitor).cmdS3Version), // before S3Keys
-	handle(moncmd.S3Keys, (*Monitor).cmdS3Keys),
-	handle(moncmd.S3UserCreate, (*Monitor).cmdS3UserCreate),
-	handle(moncmd.S3UserRemove, (*Monitor).cmdS3UserRemove),
-	handle(moncmd.S3UserSuspend, suspendS3User(true)),
-	handle(moncmd.S3UserEnable, suspendS3User(false)),
-	handle(moncmd.S3KeyCreate, (*Monitor).cmdS3KeyCreate),
-	handle(moncmd.S3KeyRemove, (*Monitor).cmdS3KeyRemove),
-	handle(moncmd.S3QuotaSet, (*Monitor).cmdS3Quota),
-	handle(moncmd.S3Grant, (*Monitor).cmdS3Grant),
-	handle(moncmd.S3TempURLSecret, (*Monitor).cmdS3TempURLSecret),
-	handle(moncmd.S3Bind, (*Monitor).cmdS3Bind),
+	handle(moncmd.S3UserList, usersCommand((*s3users.Service).UserList)),
+	handle(moncmd.S3Version, usersCommand((*s3users.Service).Version)), // before S3Keys
+	handle(moncmd.S3Keys, usersCommand((*s3users.Service).Keys)),
+	handle(moncmd.S3UserCreate, usersCommand((*s3users.Service).UserCreate)),
+	handle(moncmd.S3UserRemove, usersCommand((*s3users.Service).UserRemove)),
+	handle(moncmd.S3UserSuspend, usersCommand(s3users.Suspend(true))),
+	handle(moncmd.S3UserEnable, usersCommand(s3users.Suspend(false))),
+	handle(moncmd.S3KeyCreate, usersCommand((*s3users.Service).KeyCreate)),
+	handle(moncmd.S3KeyRemove, usersCommand((*s3users.Service).KeyRemove)),
+	handle(moncmd.S3QuotaSet, usersCommand((*s3users.Service).Quota)),
+	handle(moncmd.S3Grant, usersCommand((*s3users.Service).Grant)),
+	handle(moncmd.S3TempURLSecret, usersCommand((*s3users.Service).TempURLSecret)),
+	handle(moncmd.S3Bind, usersCommand((*s3users.Service).Bind)),
 }
 
 func (m *Monitor) cmdMap(ctx context.Context, _ moncmd.None) (*objstore.Map, error) {

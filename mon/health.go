@@ -4,59 +4,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"time"
 
 	"pillarbox/internal/moncmd"
 	"pillarbox/internal/plural"
-	"pillarbox/objstore"
-)
-
-// Status is the cluster at a glance.
-type Status struct {
-	FSID   string              `json:"fsid"`
-	Epoch  uint64              `json:"epoch"`
-	Health string              `json:"health"` // HEALTH_OK, HEALTH_WARN or HEALTH_ERR
-	Checks []HealthCheck       `json:"checks"`
-	Mons   []objstore.MonInfo  `json:"mons"`
-	Away   []string            `json:"mons_away,omitempty"` // those of them that are down
-	OSDs   []OSDStatus         `json:"osds"`
-	Pools  []objstore.Pool     `json:"pools"`
-	Rules  []objstore.PoolRule `json:"pool_rules,omitempty"`
-	Flags  []string            `json:"flags,omitempty"`
-	Ratios objstore.Ratios     `json:"ratios"` // of full disks
-	Total  uint64              `json:"total_bytes"`
-	Free   uint64              `json:"free_bytes"`
-
-	Backup   *BackupStatus   `json:"backup,omitempty"`   // nil from a monitor of an older release
-	Shipping *ShippingStatus `json:"shipping,omitempty"` // of a cluster with the flag "shipped"
-	Site     *SiteStatus     `json:"site,omitempty"`     // of a cluster with a site role
-
-	Uncovered *int64 `json:"uncovered_files,omitempty"` // that log shipping leaves out; nil while unknown
-}
-
-// HealthCheck is one thing that is not as it should be. Codes are stable.
-type HealthCheck struct {
-	Code     string   `json:"code"`
-	Severity string   `json:"severity"` // HEALTH_WARN or HEALTH_ERR
-	Summary  string   `json:"summary"`
-	Detail   []string `json:"detail,omitempty"`
-}
-
-// OSDStatus is an OSD as the map has it, with its last report.
-type OSDStatus struct {
-	objstore.OSDInfo
-	Report *Report `json:"report,omitempty"` // nil: it is not there
-}
-
-// CodeDamage is the health code for chunks that have no good copy.
-const CodeDamage = "OSD_SCRUB_ERRORS"
-
-// The severities of health.
-const (
-	HealthOK   = "HEALTH_OK"
-	HealthWarn = "HEALTH_WARN"
-	HealthErr  = "HEALTH_ERR"
+	"pillarbox/mon/internal/failure"
+	"pillarbox/mon/internal/status"
 )
 
 func (m *Monitor) cmdStatus(ctx context.Context, _ moncmd.None) (*Status, error) {
@@ -77,7 +30,7 @@ func (m *Monitor) Status(ctx context.Context) (*Status, error) {
 	if err != nil {
 		return nil, err
 	}
-	st := newStatus(cm, there)
+	st := status.New(cm, there)
 	var away, ending []string
 	for _, mon := range cm.Mons {
 		why, ok := mons[mon.Name]
@@ -94,21 +47,21 @@ func (m *Monitor) Status(ctx context.Context) (*Status, error) {
 			ending = append(ending, fmt.Sprintf("osd.%d: %s", o.ID, o.Report.Unrenewed))
 		}
 	}
-	st.note("CERT_ENDING", HealthWarn, plural.Word(len(ending), "%d certificate is expiring and cannot be renewed", "%d certificates are expiring and cannot be renewed"), ending)
-	st.note("MON_DOWN", HealthWarn, plural.Word(len(away), "%d monitor down", "%d monitors down"), away)
+	status.Note(st, "CERT_ENDING", HealthWarn, plural.Word(len(ending), "%d certificate is expiring and cannot be renewed", "%d certificates are expiring and cannot be renewed"), ending)
+	status.Note(st, "MON_DOWN", HealthWarn, plural.Word(len(away), "%d monitor down", "%d monitors down"), away)
 	if err := m.noteDamagedMonitors(ctx, st); err != nil {
 		return nil, err
 	}
 	if newest := newerMap(cm, there); newest != nil {
-		st.note("MON_FORGOT", HealthErr, "the monitors have an older cluster map than the OSDs (%d reason)", []string{forgotten(cm, newest).Error()})
+		status.Note(st, "MON_FORGOT", HealthErr, "the monitors have an older cluster map than the OSDs (%d reason)", []string{forgotten(cm, newest).Error()})
 	}
-	st.check(cm, m.outage.observe(time.Now(), leaderless(cm, there) > 0), cm.Balancer.StepEpoch == cm.Epoch)
+	status.CheckOSDs(st, cm, m.outage.Observe(time.Now(), status.Leaderless(cm, there) > 0), cm.Balancer.StepEpoch == cm.Epoch)
 	if err := noteUnfound(ctx, m, st, cm, there); err != nil {
 		return nil, err
 	}
-	st.checkSlow(cm, there)
-	st.checkTwoServers(cm, there)
-	st.checkClocks(m.clocks.read(time.Now()))
+	failure.CheckSlow(st, cm, there)
+	status.CheckTwoServers(st, cm, there)
+	checkClocks(st, m.clocks.read(time.Now()))
 	if err := noteSite(ctx, m, st, cm.Site); err != nil {
 		return nil, err
 	}
@@ -119,263 +72,23 @@ func (m *Monitor) Status(ctx context.Context) (*Status, error) {
 	if few := poolsWithFewPGs(cm); len(few) > 0 {
 		// Groups cannot split during an upgrade, and the warning would hold up the next restart.
 		if down, outdated, err := m.unreadyDaemons(ctx, there); err != nil || len(down)+len(outdated) == 0 {
-			st.note("POOL_TOO_FEW_PGS", HealthWarn, plural.Word(len(few), "%d pool has too few placement groups", "%d pools have too few placement groups"), few)
+			status.Note(st, "POOL_TOO_FEW_PGS", HealthWarn, plural.Word(len(few), "%d pool has too few placement groups", "%d pools have too few placement groups"), few)
 		}
 	}
 	return st, nil
 }
 
-// SingleNodeStatus is the status of a single-node store whose OSD gave report r.
-// Such a store accepts mail until only the OSD's reserve is free.
-func SingleNodeStatus(cm *objstore.Map, r Report) *Status {
-	cm = cm.Clone()
-	cm.Ratios = objstore.Ratios{BackfillFull: 1, Full: 1}
-	st := newStatus(cm, map[int]Report{cm.OSDs[0].ID: r})
-	st.check(cm, 0, false)
-	return st
-}
-
-func newStatus(cm *objstore.Map, there map[int]Report) *Status {
-	st := &Status{FSID: cm.FSID, Epoch: cm.Epoch, Health: HealthOK, Mons: cm.Mons, Pools: cm.Pools, Rules: cm.Rules, Flags: cm.Flags, Ratios: cm.Ratios.Used(), Checks: []HealthCheck{}}
-	for _, o := range cm.OSDs {
-		s := OSDStatus{OSDInfo: o}
-		if r, ok := there[o.ID]; ok {
-			s.Report = &r
-			if !o.Witness {
-				st.Total += r.Total
-				st.Free += r.Free
-			}
-		}
-		st.OSDs = append(st.OSDs, s)
+// watchLeaders updates the outage and down timers. Every monitor keeps its own, because
+// any of them may be asked for the status, or become the leader.
+func (m *Monitor) watchLeaders(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, failure.JudgeEvery)
+	defer cancel()
+	reports, err := m.reports(ctx)
+	if err != nil {
+		return // no quorum, so Status fails as well
 	}
-	slices.SortFunc(st.OSDs, func(a, b OSDStatus) int { return a.ID - b.ID })
-	return st
-}
-
-// check fills in health. outage is how long some groups have had no leader.
-// balancing means that the balancer made the last change of the map.
-func (st *Status) check(cm *objstore.Map, outage time.Duration, balancing bool) {
-	var down, failed, near, tooFull, full, moving, unknown, differ, unasked []string
-	degraded, misplaced := st.incompleteGroups(balancing)
-	led := 0
-	for _, o := range st.OSDs {
-		name := fmt.Sprintf("osd.%d", o.ID)
-		if !o.Up && o.In {
-			down = append(down, name+" on host "+o.Host+" is down")
-		}
-		r := o.Report
-		if r == nil {
-			if o.Up {
-				unknown = append(unknown, name+" is marked up but sends no heartbeats")
-			}
-			continue
-		}
-		if r.Failure != "" {
-			failed = append(failed, name+": "+r.Failure)
-		}
-		if r.Total == 0 {
-			unknown = append(unknown, name+" cannot read the size of its disk")
-			continue
-		}
-		how := fmt.Sprintf("%s is %.0f %% full", name, 100*(1-float64(r.Free)/float64(r.Total)))
-		switch cm.Ratios.Fullness(r.Total, r.Free, o.Full) {
-		case objstore.Full:
-			full = append(full, how)
-		case objstore.BackfillFull:
-			tooFull = append(tooFull, how)
-		case objstore.NearFull:
-			near = append(near, how)
-		}
-		led += r.Leads
-		if balancing && r.Epoch == cm.Epoch-1 {
-			misplaced = append(misplaced, name+" has not reported on the balancer's step yet")
-		} else if r.Epoch < cm.Epoch {
-			unknown = append(unknown, fmt.Sprintf("%s has not reported on epoch %d yet", name, cm.Epoch))
-		}
-		if r.Lost > 0 {
-			degraded = append(degraded, fmt.Sprintf("%s has %s to reconstruct", name, plural.Count(r.Lost, "shard", "shards")))
-		}
-		differ = append(differ, r.Differ...)
-		if r.Unasked > 0 {
-			unasked = append(unasked, fmt.Sprintf("%s led by %s %s had no log shipping request for 30 seconds; check that 'pillarbox ship' is running", plural.Count(r.Unasked, "placement group", "placement groups"), name, plural.Word(r.Unasked, "has", "have")))
-		}
-		switch {
-		case r.Missing > 0:
-			moving = append(moving, fmt.Sprintf("%s has %s to recover or rebalance", name, plural.Count(r.Missing, "chunk", "chunks")))
-		case r.Unchecked:
-			moving = append(moving, name+" is scanning for misplaced chunks")
-		}
-	}
-	availability := HealthWarn
-	if n := cm.Meta().PGs - led; n > 0 && len(st.OSDs) > 0 {
-		unknown = append(unknown, fmt.Sprintf("%s %s no leader", plural.Of(n, cm.Meta().PGs, "placement group", "placement groups"), plural.Word(n, "has", "have")))
-		if outage >= leaderlessLimit {
-			availability = HealthErr
-			unknown = append(unknown, st.whyLeaderless(cm, n)...)
-		}
-	}
-	st.note("OSD_FAILED", HealthErr, plural.Word(len(failed), "%d OSD has failed and refuses requests", "%d OSDs have failed and refuse requests"), failed)
-	st.note("OSD_DOWN", HealthWarn, plural.Word(len(down), "%d OSD down", "%d OSDs down"), down)
-	st.note("OSD_NEARFULL", HealthWarn, plural.Word(len(near), "%d OSD near full", "%d OSDs near full"), near)
-	st.note("OSD_BACKFILLFULL", HealthWarn, plural.Word(len(tooFull), "%d OSD too full for recovery", "%d OSDs too full for recovery"), tooFull)
-	st.note("OSD_FULL", HealthErr, plural.Word(len(full), "%d OSD full", "%d OSDs full"), full)
-	filled := fullPools(cm)
-	st.note("POOL_FULL", HealthErr, plural.Word(len(filled), "%d pool with full placement groups", "%d pools with full placement groups"), filled)
-	st.checkQuarantine()
-	st.checkDamage()
-	st.checkTrash()
-	st.note("PG_INCONSISTENT", HealthErr, plural.Word(len(differ), "%d placement group with replicas that differ", "%d placement groups with replicas that differ"), differ)
-	st.note("PG_AVAILABILITY", availability, plural.Word(len(unknown), "volume availability is reduced or unknown (%d reason)", "volume availability is reduced or unknown (%d reasons)"), unknown)
-	for i := range cm.Pools {
-		if p := &cm.Pools[i]; p.Kind == objstore.DataPool && len(down) > 0 {
-			if groups, lacking := st.lacking(cm, p); groups > 0 {
-				degraded = append(degraded, fmt.Sprintf("pool %s: %s %s %d of %d %s", p.Name, plural.Of(groups, p.PGs, "placement group", "placement groups"), plural.Word(groups, "lacks", "lack"), lacking, p.PGs*cm.Replicas(p), plural.Word(p.PGs*p.Size, "replica", p.Pieces())))
-			}
-		}
-	}
-	st.note("PG_DEGRADED", HealthWarn, plural.Word(len(degraded), "degraded placement groups (%d reason)", "degraded placement groups (%d reasons)"), degraded)
-	st.note("PG_MISPLACED", HealthWarn, plural.Word(len(misplaced), "placement groups are moving with full redundancy (%d reason)", "placement groups are moving with full redundancy (%d reasons)"), misplaced)
-	st.note("CHUNKS_MISPLACED", HealthWarn, plural.Word(len(moving), "%d OSD has chunks to move", "%d OSDs have chunks to move"), moving)
-	st.note("POOL_BEHIND", HealthWarn, plural.Word(len(unasked), "log shipping is stalled for volumes on %d OSD", "log shipping is stalled for volumes on %d OSDs"), unasked)
-	odd := slices.DeleteFunc(slices.Clone(st.Flags), func(f string) bool { return f == objstore.FlagShipped || f == objstore.FlagManualFailover }) // which is as it should be
-	st.note("OSDMAP_FLAGS", HealthWarn, plural.Word(len(odd), "%d flag set", "%d flags set"), odd)
-	var few []string
-	for i := range cm.Pools {
-		p := &cm.Pools[i]
-		if p.Outside != nil {
-			continue
-		}
-		short := 0
-		for pg := range uint32(p.PGs) {
-			found := 0
-			for _, id := range cm.Acting(p, pg) {
-				if id >= 0 {
-					found++
-				}
-			}
-			if found < cm.Replicas(p) && len(cm.FencedOSDs()) == 0 {
-				short++
-			}
-		}
-		if short > 0 {
-			few = append(few, fmt.Sprintf("pool %s of size %d: %s %s too few failure domains (%s)", p.Name, p.Size, plural.Of(short, p.PGs, "placement group", "placement groups"), plural.Word(short, "has", "have"), p.DomainName()))
-		}
-	}
-	st.note("POOL_TOO_FEW_OSDS", HealthWarn, plural.Word(len(few), "%d pool has too few OSDs", "%d pools have too few OSDs"), few)
-	fragile := fragilePools(cm)
-	st.note("POOL_NO_REDUNDANCY", HealthWarn, plural.Word(len(fragile), "%d pool cannot survive the failure of an OSD", "%d pools cannot survive the failure of an OSD"), fragile)
-}
-
-// incompleteGroups describes the metadata groups that lack replicas, and those that
-// only move. An OSD that receives a group cannot tell which it is, but the leader can.
-func (st *Status) incompleteGroups(balancing bool) (degraded, misplaced []string) {
-	var receiving []string
-	for _, o := range st.OSDs {
-		r := o.Report
-		if r == nil {
-			continue
-		}
-		if n := r.Degraded - r.Misplaced; n > 0 {
-			degraded = append(degraded, fmt.Sprintf("%s led by osd.%d %s replicas that are missing or catching up", plural.Count(n, "placement group", "placement groups"), o.ID, plural.Word(n, "has", "have")))
-		}
-		if r.Misplaced > 0 {
-			misplaced = append(misplaced, fmt.Sprintf("%s led by osd.%d %s moving to other OSDs", plural.Count(r.Misplaced, "placement group", "placement groups"), o.ID, plural.Word(r.Misplaced, "is", "are")))
-		}
-		if r.Receiving > 0 {
-			receiving = append(receiving, fmt.Sprintf("osd.%d is catching up: it has yet to receive %s", o.ID, plural.Count(r.Receiving, "placement group", "placement groups")))
-		}
-	}
-	if len(degraded) == 0 && (balancing || len(misplaced) > 0) {
-		return nil, append(misplaced, receiving...)
-	}
-	return append(degraded, receiving...), misplaced
-}
-
-// fragilePools lists the pools that one failed OSD makes unavailable. With a
-// single OSD no setting could prevent that.
-func fragilePools(cm *objstore.Map) (list []string) {
-	for _, p := range cm.Pools {
-		switch {
-		case len(cm.OSDs) < 2 || p.Outside != nil:
-		case p.Size == 1:
-			list = append(list, fmt.Sprintf("pool %s has size 1: a failed disk loses mail; run 'pillarbox pool set %[1]s size 3'", p.Name))
-		case p.Size == 2 && p.Kind == objstore.MetaPool && !cm.HasFlag(objstore.FlagManualFailover):
-			list = append(list, fmt.Sprintf("pool %s has size 2: a majority needs both replicas; run 'pillarbox pool set %[1]s size 3'", p.Name))
-		}
-	}
-	return list
-}
-
-// fullPools tells the pools with placement groups that take nothing that grows:
-// of volumes, whose first OSD is full; of chunks, with too few others.
-func fullPools(cm *objstore.Map) (list []string) {
-	if !slices.ContainsFunc(cm.OSDs, func(o objstore.OSDInfo) bool { return o.Full == objstore.Full }) {
-		return nil // computing where every group lies is for when it can matter
-	}
-	for i := range cm.Pools {
-		p := &cm.Pools[i]
-		groups := 0
-		for pg := range uint32(p.PGs) {
-			acting := cm.Acting(p, pg)
-			if p.Kind == objstore.MetaPool {
-				acting = acting[:min(1, len(acting))]
-			}
-			full, left := 0, 0
-			for _, id := range acting {
-				switch {
-				case cm.FullOSD(id):
-					full++
-				case id >= 0:
-					left++
-				}
-			}
-			if full > 0 && (p.Kind == objstore.MetaPool || left < p.MinSize) {
-				groups++
-			}
-		}
-		if groups > 0 {
-			list = append(list, fmt.Sprintf("pool %s: %s %s new data", p.Name, plural.Of(groups, p.PGs, "placement group", "placement groups"), plural.Word(groups, "is full and rejects", "are full and reject")))
-		}
-	}
-	return list
-}
-
-// lacking counts the placement groups of a data pool with places on OSDs that
-// are down, and these places.
-func (st *Status) lacking(cm *objstore.Map, p *objstore.Pool) (groups, places int) {
-	for pg := range uint32(p.PGs) {
-		down := 0
-		for _, id := range cm.Acting(p, pg) {
-			if id >= 0 && !cm.OSD(id).Up {
-				down++
-			}
-		}
-		if down > 0 {
-			groups++
-			places += down
-		}
-	}
-	return groups, places
-}
-
-func (st *Status) note(code, severity, summary string, detail []string) {
-	if len(detail) > 0 {
-		st.Add(HealthCheck{code, severity, fmt.Sprintf(summary, len(detail)), detail})
-	}
-}
-
-// Add raises a health check. The details of checks with the same code are merged.
-func (st *Status) Add(c HealthCheck) {
-	if st.Health == "" || st.Health == HealthOK || c.Severity == HealthErr {
-		st.Health = c.Severity
-	}
-	i := slices.IndexFunc(st.Checks, func(o HealthCheck) bool { return o.Code == c.Code })
-	if i < 0 {
-		st.Checks = append(st.Checks, c)
-		return
-	}
-	st.Checks[i].Detail = append(st.Checks[i].Detail, c.Detail...)
-	if c.Severity == HealthErr {
-		st.Checks[i].Severity = HealthErr
+	if cm, err := m.Map(ctx); err == nil {
+		m.outage.Observe(time.Now(), status.Leaderless(cm, reports) > 0)
+		m.down.Observe(time.Now(), cm)
 	}
 }

@@ -7,8 +7,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/dustin/go-humanize"
-
 	"pillarbox/internal/moncmd"
 	"pillarbox/objstore"
 )
@@ -77,22 +75,4 @@ func (m *Monitor) cmdHolds(ctx context.Context, _ moncmd.HoldPath) (objstore.Hol
 		return nil, err
 	}
 	return cm.Holds, nil
-}
-
-// checkHolds also names OSDs that are filling up, because any of them may store held mail.
-func (st *Status) checkHolds() {
-	var held uint64
-	for _, o := range st.OSDs {
-		if o.Report != nil {
-			held += o.Report.Trash.HeldBytes
-		}
-	}
-	var detail []string
-	for _, o := range st.OSDs {
-		if r := o.Report; r != nil && held > 0 && !o.Witness && (r.Trash.HeldBytes > r.Free || o.Full != "") {
-			detail = append(detail, fmt.Sprintf("osd.%d has %s free, and holds keep %s of deleted mail in the store",
-				o.ID, humanize.IBytes(r.Free), humanize.IBytes(held)))
-		}
-	}
-	st.note("HOLD_SPACE_LOW", HealthWarn, "space is low, and deleted mail under a hold cannot be evicted (OSDs: %d)", detail)
 }

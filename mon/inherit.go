@@ -7,6 +7,9 @@ import (
 	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"pillarbox/mon/internal/access"
+	"pillarbox/mon/internal/db"
 )
 
 // inheritBatch is the number of records that Inherit writes in one transaction.
@@ -32,13 +35,13 @@ func (m *Monitor) Contents(ctx context.Context) (c *Contents, err error) {
 	if c.S3, err = m.S3Keys(ctx); err != nil {
 		return nil, err
 	}
-	res, err := m.client.Get(ctx, prefixRecord, clientv3.WithPrefix())
+	res, err := m.client.Get(ctx, db.PrefixRecord, clientv3.WithPrefix())
 	if err != nil {
-		return nil, fmt.Errorf("read %s: %w", prefixRecord, m.cause(err))
+		return nil, fmt.Errorf("read %s: %w", db.PrefixRecord, m.cause(err))
 	}
 	for _, kv := range res.Kvs {
-		if key := string(kv.Key); !strings.HasPrefix(key, prefixCredential) {
-			c.records = append(c.records, clientv3.OpPut(key, string(kv.Value), clientv3.WithLease(recordLease)))
+		if key := string(kv.Key); !strings.HasPrefix(key, access.PrefixCredential) {
+			c.records = append(c.records, clientv3.OpPut(key, string(kv.Value), clientv3.WithLease(db.RecordLease)))
 		}
 	}
 	return c, nil
@@ -52,7 +55,7 @@ func (m *Monitor) Inherit(ctx context.Context, c *Contents, command string) erro
 			return fmt.Errorf("copy the old monitor's records: %w", err)
 		}
 	}
-	return m.audited(ctx, command, func() error { return m.KeepS3(ctx, c.S3) })
+	return m.access.Audited(ctx, command, func() error { return m.KeepS3(ctx, c.S3) })
 }
 
 // SessionFloor returns the lowest ID that a monitor gives to a session at a time.

@@ -11,18 +11,18 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"pillarbox/mon/internal/db"
 	"pillarbox/mon/internal/holders"
+	"pillarbox/mon/internal/status"
 	"pillarbox/objstore"
 )
 
 // keyHolders is not part of the map, so that the end of a recovery needs no new epoch.
-const keyHolders = prefixRecord + "holders"
-
-const codeUnfound = "CHUNKS_UNFOUND"
+const keyHolders = db.PrefixRecord + "holders"
 
 // readHolders must follow a read of the map, which makes this monitor's copy current.
 func readHolders(ctx context.Context, m *Monitor) (holders.List, error) {
-	list, err := readRecord[holders.List](ctx, m, keyHolders, clientv3.WithSerializable())
+	list, err := db.ReadRecord[holders.List](ctx, database{m}, keyHolders, clientv3.WithSerializable())
 	if list == nil || len(*list) == 0 {
 		return nil, err
 	}
@@ -31,7 +31,7 @@ func readHolders(ctx context.Context, m *Monitor) (holders.List, error) {
 
 // commitHolders stores the list together with other writes, unless the map has changed since revision rev.
 func commitHolders(ctx context.Context, m *Monitor, rev int64, list holders.List, ops ...clientv3.Op) (bool, error) {
-	put, err := putRecord(keyHolders, list)
+	put, err := db.PutRecord(keyHolders, list)
 	if err != nil {
 		return false, err
 	}
@@ -52,7 +52,7 @@ func storeMap(ctx context.Context, m *Monitor, prev, next *objstore.Map, rev int
 		return false, err
 	}
 	if list := was.After(prev, next); !reflect.DeepEqual(list, was) {
-		return commitHolders(ctx, m, rev, list, clientv3.OpPut(keyMap, seal(keyMap, b)))
+		return commitHolders(ctx, m, rev, list, clientv3.OpPut(keyMap, db.Seal(keyMap, b)))
 	}
 	return m.swap(ctx, keyMap, rev, b)
 }
@@ -120,6 +120,6 @@ func noteUnfound(ctx context.Context, m *Monitor, st *Status, cm *objstore.Map, 
 		}
 		detail = append(detail, fmt.Sprintf("pool %s: some bodies may be only on %s; %s", cm.Pool(pool).Name, strings.Join(names, ", "), advice))
 	}
-	st.note(codeUnfound, HealthErr, "mail may be only on OSDs that are down or removed (pools: %d)", detail)
+	status.Note(st, status.CodeUnfound, HealthErr, "mail may be only on OSDs that are down or removed (pools: %d)", detail)
 	return err
 }

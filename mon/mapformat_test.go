@@ -7,6 +7,7 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"pillarbox/mon/internal/db"
 	"pillarbox/objstore"
 )
 
@@ -33,7 +34,7 @@ func putLasting(t *testing.T, m *Monitor, key, value string) {
 	t.Helper()
 	lease, err := m.client.Grant(t.Context(), 3600)
 	must(t, err)
-	_, err = m.client.Put(t.Context(), key, seal(key, []byte(value)), clientv3.WithLease(lease.ID))
+	_, err = m.client.Put(t.Context(), key, db.Seal(key, []byte(value)), clientv3.WithLease(lease.ID))
 	must(t, err)
 }
 

@@ -16,6 +16,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"pillarbox/internal/moncmd"
+	"pillarbox/mon/internal/db"
 	"pillarbox/objstore"
 )
 
@@ -174,7 +175,7 @@ func (m *Monitor) present(ctx context.Context, info objstore.MonInfo, p *presenc
 		return err
 	}
 	key := prefixMon + info.Name
-	_, err = m.client.Put(ctx, key, seal(key, []byte(say)), clientv3.WithLease(res.ID))
+	_, err = m.client.Put(ctx, key, db.Seal(key, []byte(say)), clientv3.WithLease(res.ID))
 	if err == nil {
 		p.lease, p.said = res.ID, say
 	}
@@ -190,7 +191,7 @@ func (m *Monitor) monsThere(ctx context.Context) (map[string]string, error) {
 	}
 	there := map[string]string{}
 	for _, kv := range res.Kvs {
-		said, err := unseal(string(kv.Key), kv.Value)
+		said, err := db.Unseal(string(kv.Key), kv.Value)
 		if err != nil {
 			return nil, fmt.Errorf("look for monitors: %w", err)
 		}
@@ -230,7 +231,7 @@ func (m *Monitor) peerWords(ctx context.Context) (map[string][]string, error) {
 		}
 		var said []byte
 		if len(res.Kvs) > 0 {
-			if said, err = unseal(key, res.Kvs[0].Value); err != nil {
+			if said, err = db.Unseal(key, res.Kvs[0].Value); err != nil {
 				return nil, fmt.Errorf("look for monitors: %w", err)
 			}
 		}

@@ -17,6 +17,11 @@ import (
 	"go.etcd.io/etcd/server/v3/embed"
 
 	"pillarbox/mon/balance"
+	"pillarbox/mon/internal/access"
+	"pillarbox/mon/internal/db"
+	"pillarbox/mon/internal/failure"
+	"pillarbox/mon/internal/s3users"
+	"pillarbox/mon/internal/status"
 	"pillarbox/objstore"
 )
 
@@ -41,25 +46,22 @@ type Monitor struct {
 	started  time.Time
 
 	unrenewed atomic.Pointer[string] // see Unrenewed
-	outage    outageTimer
+	outage    status.OutageTimer
 	mapAge    epochTimer
 	outdated  outdatedClients
-	contacts  contacts
+	access    *access.Service
+	users     *s3users.Service
 
-	clocks     clockTable
-	downTimer  downTimer
-	slowTimers slowTimers
-	arbiter    arbiter
-	quorum     quorumProbe
+	clocks clockTable
+	down   failure.DownTimer
+	quorum quorumProbe
 
 	backupAge, shippingLag, standbyLag ageMeter
 
-	reclaiming  gate
+	reclaiming  db.Gate
 	liveBytes   atomic.Int64 // of the database after the last compaction
 	defragAfter atomic.Int64 // Unix nanoseconds; set when defragmenting fails
-	changingS3  gate         // spares this monitor's changes of S3 users from conflicts
 	s3Budget    int64        // maxS3Bytes, except in tests
-	auditLimit  int64        // maxAuditEntries, except in tests
 
 	recordLeased atomic.Bool // recordLease exists
 
@@ -93,15 +95,18 @@ func Open(ctx context.Context, opt Options) (*Monitor, error) {
 	}
 	m := &Monitor{log: log, etcd: e, files: files, client: files.client(), outAfter: opt.OutAfter, restored: opt.Restored, format: opt.Format, started: time.Now()}
 	m.run, m.cancel = context.WithCancelCause(context.WithoutCancel(ctx))
-	m.reclaiming, m.changingS3, m.s3Budget = make(gate, 1), make(gate, 1), maxS3Bytes
-	m.contacts.saving, m.auditLimit = make(gate, 1), maxAuditEntries
-	m.slowTimers = slowTimers{}
+	m.reclaiming, m.s3Budget = make(db.Gate, 1), maxS3Bytes
+	m.access = &access.Service{DB: database{m}, Map: m.Map, Now: m.now, Log: log, Member: e.Server.MemberID().String(), AuditLimit: access.MaxAuditEntries, Saving: make(db.Gate, 1)}
+	m.users = &s3users.Service{
+		DB: database{m}, CA: m.CA, Changing: make(db.Gate, 1), MarkIndexed: m.markIndexed, CheckSpace: m.checkS3Space,
+		OlderMonitors: func(ctx context.Context) ([]string, error) { return m.monsWithout(ctx, featureS3Index) },
+	}
 	if err := m.bootstrap(ctx, opt); err != nil {
 		return nil, errors.Join(fmt.Errorf("open the monitor in %s: %w", opt.Dir, err), m.Close())
 	}
 	m.watches.Go(m.maintain)
 	m.watches.Go(m.keepVerifying)
-	m.watches.Go(m.keepContacts)
+	m.watches.Go(func() { m.access.KeepContacts(m.run) })
 	if opt.Peer != nil {
 		m.watches.Go(func() { m.quorum.run(m.run, log, m.confirmQuorum) })
 	}
@@ -136,7 +141,7 @@ func (m *Monitor) bootstrap(ctx context.Context, opt Options) error {
 	}
 	res, err := m.client.Txn(ctx).
 		If(clientv3.Compare(clientv3.CreateRevision(keyMap), "=", 0), clientv3.Compare(clientv3.CreateRevision(keySession), "=", 0)).
-		Then(clientv3.OpPut(keyMap, seal(keyMap, b)), clientv3.OpPut(keySession, seal(keySession, strconv.AppendUint(nil, session, 10)))).Commit()
+		Then(clientv3.OpPut(keyMap, db.Seal(keyMap, b)), clientv3.OpPut(keySession, db.Seal(keySession, strconv.AppendUint(nil, session, 10)))).Commit()
 	if err != nil {
 		return fmt.Errorf("make the cluster map: %w", err)
 	}
@@ -216,7 +221,7 @@ func (m *Monitor) read(ctx context.Context) (cm *objstore.Map, changed, now int6
 }
 
 func parseMap(sealed []byte) (*objstore.Map, error) {
-	b, err := unseal(keyMap, sealed)
+	b, err := db.Unseal(keyMap, sealed)
 	if err != nil {
 		return nil, fmt.Errorf("read the cluster map: %w", err)
 	}
@@ -299,7 +304,7 @@ func (m *Monitor) lastSession(ctx context.Context) (last uint64, rev int64, _ er
 	if len(res.Kvs) == 0 {
 		return 0, 0, fmt.Errorf("the counter is missing: %w", objstore.Corrupt)
 	}
-	b, err := unseal(keySession, res.Kvs[0].Value)
+	b, err := db.Unseal(keySession, res.Kvs[0].Value)
 	if err != nil {
 		return 0, 0, err
 	}
@@ -333,7 +338,7 @@ func (m *Monitor) session(ctx context.Context, skip uint64) (uint64, error) {
 // swap sets a key unless it has changed since revision rev. On return it is in
 // the log and in the database, so that a log that loses it is found out.
 func (m *Monitor) swap(ctx context.Context, key string, rev int64, value []byte) (bool, error) {
-	return m.commit(ctx, key, rev, clientv3.OpPut(key, seal(key, value)))
+	return m.commit(ctx, key, rev, clientv3.OpPut(key, db.Seal(key, value)))
 }
 
 // commit is swap for several writes. It reclaims space first, so that no loop of

@@ -9,6 +9,7 @@ import (
 
 	"pillarbox/internal/moncmd"
 	"pillarbox/internal/plural"
+	"pillarbox/mon/internal/status"
 	"pillarbox/objstore"
 )
 
@@ -92,7 +93,7 @@ func (c *stopCheck) decide() StopVerdict {
 		c.checkRecovery()
 	}
 	if c.cm.TwoServers() {
-		c.verdict.Warnings = append(c.verdict.Warnings, singleCopies(c.cm, c.remains, "would have")...)
+		c.verdict.Warnings = append(c.verdict.Warnings, status.SingleCopies(c.cm, c.remains, "would have")...)
 	}
 	c.verdict.OK = len(c.verdict.Reasons) == 0
 	return c.verdict

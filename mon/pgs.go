@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"pillarbox/internal/moncmd"
+	"pillarbox/mon/internal/status"
 	"pillarbox/objstore"
 )
 
@@ -87,7 +88,7 @@ func readyToSplit(cm *objstore.Map, reports map[int]Report) bool {
 			return false
 		}
 	}
-	return len(reports) > 0 && leaderless(cm, reports) == 0
+	return len(reports) > 0 && status.Leaderless(cm, reports) == 0
 }
 
 // splitNext splits the next batch of metadata groups, if one is due.

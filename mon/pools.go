@@ -21,12 +21,6 @@ const (
 	defaultPGs  = 128
 )
 
-// PoolUse is what an OSD holds of a data pool.
-type PoolUse struct {
-	Chunks uint64 `json:"chunks"`
-	Bytes  uint64 `json:"bytes"` // as they are on disk: copies and coding included
-}
-
 func findPool(cm *objstore.Map, name string) (*objstore.Pool, error) {
 	if p := cm.PoolNamed(name); p != nil {
 		return p, nil

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 
+	"pillarbox/mon/internal/failure"
 	"pillarbox/objstore"
 )
 
@@ -63,7 +64,7 @@ func (m *Monitor) adopt(ctx context.Context, newest *objstore.Map) error {
 	next := newest.Clone()
 	next.Epoch, next.Mons = newest.Epoch+1, cm.Mons
 	for i := range next.OSDs {
-		markDown(&next.OSDs[i], m.now())
+		failure.MarkDown(&next.OSDs[i], m.now())
 	}
 	ok, err := m.replaceMap(ctx, newest, next, rev)
 	if err != nil {

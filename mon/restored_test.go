@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"pillarbox/mon/internal/failure"
 	"pillarbox/objstore"
 )
 
@@ -38,11 +39,11 @@ func TestMonitorFromABackup(t *testing.T) {
 	if st, err := m.Status(t.Context()); err != nil || st.Health != HealthErr || st.Checks[0].Code != "MON_FORGOT" {
 		t.Errorf("health: %+v, %v", st, err)
 	}
-	if err := m.judge(t.Context(), map[int]bool{}); !errors.Is(err, objstore.Unavailable) {
+	if err := m.judge(t.Context(), &failure.Judge{}); !errors.Is(err, objstore.Unavailable) {
 		t.Errorf("judge: %v", err)
 	}
 	m.restored = true
-	if err := m.judge(t.Context(), map[int]bool{}); err != nil {
+	if err := m.judge(t.Context(), &failure.Judge{}); err != nil {
 		t.Error(err)
 	}
 	cm, err := m.Map(t.Context())

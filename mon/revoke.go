@@ -97,7 +97,7 @@ func (m *Monitor) cmdAuthRevoke(ctx context.Context, req moncmd.Target) (Changed
 	if len(l.mons) > 0 {
 		return Changed{}, fmt.Errorf("%s: %w", l.warning(name), objstore.NotPermitted)
 	}
-	known, err := m.isKnown(ctx, name)
+	known, err := m.access.IsKnown(ctx, name)
 	if err != nil {
 		return Changed{}, err
 	}
@@ -111,7 +111,7 @@ func (m *Monitor) cmdAuthRevoke(ctx context.Context, req moncmd.Target) (Changed
 	if done.Note = l.warning(name); done.Note == "" && !known {
 		done.Note = "the monitors have never seen a certificate of " + name + "; if that is a typo, the intended host still has access; see 'pillarbox auth ls'"
 	}
-	if err := m.removeTokens(ctx, name); err != nil {
+	if err := m.access.RemoveTokens(ctx, name); err != nil {
 		return done, fmt.Errorf("%s is revoked, but its unused tokens remain; repeat the command: %w", name, err)
 	}
 	return done, nil
@@ -126,30 +126,6 @@ func checkRevocable(cm *objstore.Map, name string, forced bool) error {
 		return fmt.Errorf("%s is a member of the cluster, and could never serve its data again; remove it with 'pillarbox osd rm', or use --force: %w", name, objstore.NotPermitted)
 	}
 	return nil
-}
-
-// isKnown reports whether the monitors have a record of a certificate of a name.
-func (m *Monitor) isKnown(ctx context.Context, name string) (bool, error) {
-	if err := m.saveContacts(ctx); err != nil {
-		return false, err
-	}
-	records, err := readRecords[Credential](ctx, m, prefixCredential+name+"/", clientv3.WithPrefix())
-	return len(records) > 0, err
-}
-
-// removeTokens deletes the unused tokens of a name.
-func (m *Monitor) removeTokens(ctx context.Context, name string) error {
-	tokens, err := readRecords[token](ctx, m, prefixToken, clientv3.WithRange(endOfTokens))
-	if err != nil {
-		return err
-	}
-	var ops []clientv3.Op
-	for _, t := range tokens {
-		if t.value.Name == name {
-			ops = append(ops, clientv3.OpDelete(t.key))
-		}
-	}
-	return m.write(ctx, ops...)
 }
 
 // revocationPoll is how often FollowLocalMap looks for a change.

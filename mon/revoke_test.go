@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"pillarbox/mon/internal/access"
 	"pillarbox/mon/pki"
 	"pillarbox/objstore"
 )
@@ -137,7 +138,7 @@ func TestTokenRemoval(t *testing.T) {
 		_, err := m.Command(t.Context(), []string{"token", "rm", id}, nil)
 		return err
 	}
-	id := tokens["client.removed"].Hash()[:tokenIDLength]
+	id := tokens["client.removed"].Hash()[:access.TokenIDLength]
 	if err := remove(id[:1]); !errors.Is(err, objstore.Invalid) {
 		t.Errorf("removing a token by one digit: %v", err)
 	}
@@ -149,7 +150,7 @@ func TestTokenRemoval(t *testing.T) {
 		t.Errorf("token ls shows %+v, want only client.kept", list)
 	}
 	for name, token := range tokens {
-		if _, err := m.lookToken(t.Context(), token.Hash()); (err == nil) != (name == "client.kept") {
+		if _, err := m.access.LookToken(t.Context(), token.Hash()); (err == nil) != (name == "client.kept") {
 			t.Errorf("the token of %s: %v", name, err)
 		}
 	}

@@ -9,6 +9,9 @@ import (
 	"path/filepath"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"pillarbox/mon/internal/s3users"
+	"pillarbox/objstore"
 )
 
 // indexedMarker is an empty file in the directory of a monitor that may hold
@@ -57,7 +60,7 @@ func createDurably(dir, name string) error {
 
 // noticeIndexed marks this monitor after another one has converted the users.
 func (m *Monitor) noticeIndexed(ctx context.Context) error {
-	res, err := m.client.Get(ctx, keyS3Serial, clientv3.WithSerializable(), clientv3.WithCountOnly())
+	res, err := m.client.Get(ctx, s3users.SerialKey, clientv3.WithSerializable(), clientv3.WithCountOnly())
 	if err != nil {
 		return fmt.Errorf("read the S3 users: %w", m.cause(err))
 	}
@@ -65,4 +68,21 @@ func (m *Monitor) noticeIndexed(ctx context.Context) error {
 		return nil
 	}
 	return m.markIndexed()
+}
+
+// maxS3Bytes of the database may hold S3 users. All of them must fit into a log shipping manifest.
+const maxS3Bytes = 240 << 20
+
+// checkS3Space keeps S3 users from taking the space that the cluster map needs.
+func (m *Monitor) checkS3Space(ctx context.Context) error {
+	if m.etcd.Server.Backend().SizeInUse() <= m.s3Budget {
+		return nil
+	}
+	if err := m.compact(ctx); err != nil {
+		return err
+	}
+	if m.etcd.Server.Backend().SizeInUse() <= m.s3Budget {
+		return nil
+	}
+	return fmt.Errorf("the S3 users fill their %d MiB of the monitor's database; remove users, keys or grants: %w", m.s3Budget>>20, objstore.NoSpace)
 }

@@ -12,6 +12,8 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"pillarbox/mon/internal/db"
+	"pillarbox/mon/internal/s3users"
 	"pillarbox/objstore"
 	"pillarbox/test/harness"
 )
@@ -34,9 +36,9 @@ func numberedUsers(n int) []S3User {
 
 func indexed(t *testing.T, m *Monitor) bool {
 	t.Helper()
-	s, err := m.openS3(t.Context())
+	res, err := m.client.Get(t.Context(), db.KeyS3)
 	must(t, err)
-	return s.table == nil
+	return len(res.Kvs) > 0 && res.Kvs[0].Value[0] == db.IndexedFormat
 }
 
 func wantUsers(t *testing.T, m *Monitor, want []S3User) {
@@ -53,7 +55,7 @@ func owner(t *testing.T, m *Monitor, by S3Index, name string) string {
 	users, err := m.S3Client().Find(t.Context(), by, name)
 	must(t, err)
 	for _, u := range users {
-		if by.matches(&u, name) {
+		if _, has := u.Keys[name]; by == S3ByKey && has || by == S3ByEmail && name != "" && u.Email == name || by == S3ByID && u.ID == name {
 			return u.ID
 		}
 	}
@@ -119,7 +121,7 @@ func TestS3CommandsFollowModel(t *testing.T) {
 			}
 		}
 		if others > 0 {
-			res, err := m.client.Get(t.Context(), prefixS3, clientv3.WithPrefix(), clientv3.WithCountOnly())
+			res, err := m.client.Get(t.Context(), s3users.Prefix, clientv3.WithPrefix(), clientv3.WithCountOnly())
 			must(t, err)
 			if want := 1 + 3*others + len(model[S3ByID]) + len(model[S3ByKey]) + len(model[S3ByEmail]); int(res.Count) != want {
 				t.Errorf("%d keys are stored, want %d", res.Count, want)
@@ -131,7 +133,7 @@ func TestS3CommandsFollowModel(t *testing.T) {
 }
 
 func TestManyS3Users(t *testing.T) {
-	dir, users := t.TempDir(), numberedUsers(harness.Scale(2*s3PageUsers+1, 100_000))
+	dir, users := t.TempDir(), numberedUsers(harness.Scale(2*s3users.PageUsers+1, 100_000))
 	m := open(t, dir)
 	must(t, m.KeepS3(t.Context(), users[:10]))
 	must(t, m.KeepS3(t.Context(), users[10:]))
@@ -153,7 +155,7 @@ func TestManyS3Users(t *testing.T) {
 	from := m.etcd.Server.KV().Rev()
 	_, err = m.Command(t.Context(), []string{"s3", "user", "suspend", users[7].ID}, nil)
 	must(t, err)
-	res, err := m.client.Get(t.Context(), keyS3, clientv3.WithPrefix(), clientv3.WithMinModRev(from+1), clientv3.WithKeysOnly())
+	res, err := m.client.Get(t.Context(), db.KeyS3, clientv3.WithPrefix(), clientv3.WithMinModRev(from+1), clientv3.WithKeysOnly())
 	must(t, err)
 	if len(res.Kvs) != 2 {
 		t.Errorf("the change wrote %d keys", len(res.Kvs))
@@ -192,10 +194,10 @@ func TestIndexedS3Fixture(t *testing.T) {
 func TestS3Limits(t *testing.T) {
 	m := open(t, t.TempDir())
 	full := S3User{ID: "full", Keys: map[string]string{}, Grants: map[string]string{}}
-	for i := range maxS3Keys {
+	for i := range s3users.MaxKeys {
 		full.Keys[fmt.Sprint("K", i)] = "12345678"
 	}
-	for i := range maxS3Grants {
+	for i := range s3users.MaxGrants {
 		full.Grants[fmt.Sprint("d", i)] = "read"
 	}
 	must(t, m.KeepS3(t.Context(), []S3User{full, {ID: "wide"}}))
@@ -204,7 +206,7 @@ func TestS3Limits(t *testing.T) {
 		return err
 	}
 	grant := func(user string, n, length int) error {
-		return m.changeS3User(t.Context(), user, func(u *S3User) error {
+		return m.users.ChangeS3User(t.Context(), user, func(u *S3User) error {
 			u.Grants = map[string]string{}
 			for i := range n {
 				u.Grants[fmt.Sprintf("%0*d", length, i)] = "read"
@@ -214,7 +216,7 @@ func TestS3Limits(t *testing.T) {
 	}
 	for want, err := range map[string]error{
 		"limit of 1000 access keys": command("s3 key create full", nil),
-		"limit of 10000 grants":     grant("full", maxS3Grants+1, 5),
+		"limit of 10000 grants":     grant("full", s3users.MaxGrants+1, 5),
 		"limit of 1 MiB":            grant("wide", 5000, 255),
 		"the limit is 254":          command("s3 user create long", map[string]string{"email": strings.Repeat("a", 250) + "@b.org"}),
 	} {

@@ -9,23 +9,17 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"pillarbox/internal/moncmd"
+	"pillarbox/mon/internal/db"
 	"pillarbox/objstore"
 )
 
-const keyShipped = prefixRecord + "shipped"
+const keyShipped = db.PrefixRecord + "shipped"
 
 // maxShippingLag is the lag beyond which a cluster's health warns.
 const maxShippingLag = 10 * time.Minute
 
 // shipperGrace is how long health accepts the absence of a shipper, so that it can restart.
 const shipperGrace = 30 * time.Second
-
-// ShippingStatus is the progress of a cluster's log shipping, as the shipper last reported it.
-type ShippingStatus struct {
-	AsOf       time.Time `json:"as_of,omitzero"`        // everything committed by then is shipped
-	LagSeconds *int64    `json:"lag_seconds,omitempty"` // the age of AsOf; nil if it is unknown
-	Forked     bool      `json:"forked,omitempty"`      // the cluster has lost shipped changes, and shipping has stopped
-}
 
 // ReportShipped records that everything that was committed lag ago is shipped.
 func (c S3Client) ReportShipped(ctx context.Context, lag time.Duration) error {
@@ -41,7 +35,7 @@ func (m *Monitor) cmdShipForked(ctx context.Context, _ moncmd.None) (moncmd.None
 }
 
 func storeShipping(ctx context.Context, m *Monitor, s ShippingStatus) error {
-	put, err := putRecord(keyShipped, s)
+	put, err := db.PutRecord(keyShipped, s)
 	if err != nil {
 		return err
 	}
@@ -54,17 +48,17 @@ func (m *Monitor) noteShipping(ctx context.Context, st *Status) error {
 		return nil
 	}
 	if why := m.shipperAbsence(ctx); why != "" {
-		st.Add(HealthCheck{string(objstore.PoolBehind), HealthWarn, "log shipping is not running", []string{why}})
+		st.Add(HealthCheck{Code: string(objstore.PoolBehind), Severity: HealthWarn, Summary: "log shipping is not running", Detail: []string{why}})
 	}
-	s, err := readRecord[ShippingStatus](ctx, m, keyShipped, clientv3.WithSerializable())
+	s, err := db.ReadRecord[ShippingStatus](ctx, database{m}, keyShipped, clientv3.WithSerializable())
 	if s == nil { // shippers of older releases do not report
 		st.Shipping = &ShippingStatus{}
 		return err
 	}
 	if s.Forked {
 		st.Shipping = s
-		st.Add(HealthCheck{string(objstore.PoolBehind), HealthErr, "log shipping has stopped, because the cluster has lost shipped changes",
-			[]string{"get that mail with 'pillarbox restore' and 'pillarbox rescue', and ship to a new pool from an empty directory"}})
+		st.Add(HealthCheck{Code: string(objstore.PoolBehind), Severity: HealthErr, Summary: "log shipping has stopped, because the cluster has lost shipped changes",
+			Detail: []string{"get that mail with 'pillarbox restore' and 'pillarbox rescue', and ship to a new pool from an empty directory"}})
 		return nil
 	}
 	st.Shipping, s.LagSeconds = s, m.shippingLag.seconds(s.AsOf, m.now())
@@ -73,7 +67,7 @@ func (m *Monitor) noteShipping(ctx context.Context, st *Status) error {
 	}
 	if lag := time.Duration(*s.LagSeconds) * time.Second; lag > maxShippingLag {
 		detail := fmt.Sprintf("the changes of the last %v are not known to be shipped; run 'pillarbox health detail --data DIR' on the shipping host", lag)
-		st.Add(HealthCheck{string(objstore.PoolBehind), HealthWarn, "log shipping is behind", []string{detail}})
+		st.Add(HealthCheck{Code: string(objstore.PoolBehind), Severity: HealthWarn, Summary: "log shipping is behind", Detail: []string{detail}})
 	}
 	return nil
 }
@@ -81,7 +75,7 @@ func (m *Monitor) noteShipping(ctx context.Context, st *Status) error {
 // shipperAbsence describes the lack of a shipper, or returns "". The OSDs also report that
 // no shipper polls them, but they take the polls of a running backup for a shipper's.
 func (m *Monitor) shipperAbsence(ctx context.Context) string {
-	clients, _, err := m.readClients(ctx, clientv3.WithSerializable())
+	clients, _, err := m.access.ReadClients(ctx, clientv3.WithSerializable())
 	if err != nil {
 		return "cannot tell whether 'pillarbox ship' is running: " + err.Error()
 	}

@@ -9,6 +9,7 @@ import (
 	"strconv"
 
 	"pillarbox/internal/moncmd"
+	"pillarbox/mon/internal/access"
 	"pillarbox/objstore"
 )
 
@@ -45,7 +46,7 @@ func setSite(m *Monitor, ctx context.Context, req moncmd.SiteChange) (*objstore.
 	if req.Site.Role == was.Site.Role {
 		err = update()
 	} else {
-		err = m.audited(ctx, CommandText("site", "role", cmp.Or(string(req.Site.Role), "none")), update)
+		err = m.access.Audited(ctx, CommandText("site", "role", cmp.Or(string(req.Site.Role), "none")), update)
 	}
 	return next, err
 }
@@ -82,10 +83,10 @@ func sameMap(a, b *objstore.Map) bool {
 
 // refuseConnected fails if a client is connected whose session could not write afterwards.
 func refuseConnected(ctx context.Context, m *Monitor) error {
-	clients, err := m.cmdClientList(ctx, moncmd.None{})
+	clients, err := m.access.ClientList(ctx, moncmd.None{})
 	for _, c := range clients {
 		if c.Connected && (c.Kind == MountClient || c.Kind == GatewayClient || c.Kind == LibraryClient) {
-			return fmt.Errorf("a %s on host %q uses the cluster; stop it for now, or wait up to %v if it has stopped: %w", c.Kind, c.Host, contactLost, objstore.NotPermitted)
+			return fmt.Errorf("a %s on host %q uses the cluster; stop it for now, or wait up to %v if it has stopped: %w", c.Kind, c.Host, access.ContactLost, objstore.NotPermitted)
 		}
 	}
 	return err
@@ -133,13 +134,7 @@ func setSiteUsers(m *Monitor, ctx context.Context, req moncmd.SiteUserBatch) (no
 			return none, fmt.Errorf("S3 user: %w: %w", objstore.Invalid, err)
 		}
 	}
-	err = m.changeS3(ctx, func(s *s3Store) error {
-		for _, id := range req.Remove {
-			s.changes[id] = nil
-		}
-		return nil
-	})
-	if err != nil {
+	if err := m.users.Remove(ctx, req.Remove); err != nil {
 		return none, err
 	}
 	return none, m.KeepS3(ctx, users)

@@ -23,20 +23,6 @@ const (
 	reclaimTime  = time.Minute
 )
 
-// gate is a mutex whose waiters give up when their context ends.
-type gate chan struct{}
-
-func (g gate) enter(ctx context.Context) error {
-	select {
-	case g <- struct{}{}:
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
-	}
-}
-
-func (g gate) leave() { <-g }
-
 // maintain runs until the monitor closes. It reacts to heartbeats, and to the
 // writes and alarms of other monitors; commit covers this monitor's commands.
 func (m *Monitor) maintain() {
@@ -62,10 +48,10 @@ func (m *Monitor) reclaim(ctx context.Context) error {
 	if !m.reclaimDue() {
 		return nil
 	}
-	if err := m.reclaiming.enter(ctx); err != nil {
+	if err := m.reclaiming.Enter(ctx); err != nil {
 		return err
 	}
-	defer m.reclaiming.leave()
+	defer m.reclaiming.Leave()
 	if !m.reclaimDue() {
 		return nil
 	}

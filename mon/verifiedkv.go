@@ -16,11 +16,14 @@ import (
 	"go.etcd.io/etcd/server/v3/storage/mvcc"
 	"google.golang.org/grpc"
 
+	"pillarbox/mon/internal/access"
+	"pillarbox/mon/internal/db"
+	"pillarbox/mon/internal/s3users"
 	"pillarbox/objstore"
 )
 
 // guardKeys are the keys whose revisions transactions compare.
-var guardKeys = []string{keyMap, keySession, keyCA, keyS3, keyS3Serial}
+var guardKeys = []string{keyMap, keySession, access.KeyCA, db.KeyS3, s3users.SerialKey}
 
 // checkedKeys is how many keys checkKeys reads at once.
 const checkedKeys = 1000
@@ -149,7 +152,7 @@ func (v *verifier) stopped() bool {
 // checkRecords verifies records that were read at a revision.
 func (v *verifier) checkRecords(ctx context.Context, records []*mvccpb.KeyValue, rev int64) error {
 	for _, kv := range records {
-		if _, err := unseal(string(kv.Key), kv.Value); errors.Is(err, objstore.Corrupt) {
+		if _, err := db.Unseal(string(kv.Key), kv.Value); errors.Is(err, objstore.Corrupt) {
 			return v.fail(v.damaged("revision %d of key %q has a wrong checksum", kv.ModRevision, kv.Key))
 		}
 		index, err := v.etcd.Load().KV().Range(ctx, kv.Key, nil, mvcc.RangeOptions{Rev: rev, FastKeysOnly: true})

@@ -27,6 +27,8 @@ import (
 	"golang.org/x/sync/errgroup"
 	"google.golang.org/protobuf/encoding/protowire"
 
+	"pillarbox/mon/internal/access"
+	"pillarbox/mon/internal/db"
 	"pillarbox/mon/pki"
 	"pillarbox/objstore"
 	"pillarbox/test/harness"
@@ -42,7 +44,7 @@ type contents struct {
 	Map     *objstore.Map
 	CA      []byte
 	Users   []S3User
-	Tokens  []keyed[token]
+	Tokens  []db.Keyed[access.Token]
 	session uint64 // the last one issued
 }
 
@@ -56,7 +58,7 @@ func fill(t *testing.T, m *Monitor) {
 		tok, err := m.NewToken(ctx, pki.Client, fmt.Sprint("client.", i), 24*time.Hour)
 		must(t, err)
 		if i%2 == 0 {
-			must(t, m.spendToken(ctx, tok.Hash()))
+			must(t, m.access.SpendToken(ctx, tok.Hash()))
 		}
 		_, err = m.NewSession(ctx)
 		must(t, err)
@@ -72,8 +74,8 @@ func (c *contents) compare(t *testing.T, m *Monitor) error {
 	errs := []error{
 		same(t, "the map", &c.Map, func() (*objstore.Map, error) { return m.Map(ctx) }),
 		same(t, "the S3 users", &c.Users, func() ([]S3User, error) { return m.S3Keys(ctx) }),
-		same(t, "the tokens", &c.Tokens, func() ([]keyed[token], error) {
-			return readRecords[token](ctx, m, prefixToken, clientv3.WithRange(endOfTokens))
+		same(t, "the tokens", &c.Tokens, func() ([]db.Keyed[access.Token], error) {
+			return db.ReadRecords[access.Token](ctx, database{m}, db.PrefixToken, clientv3.WithRange(db.EndOfTokens))
 		}),
 		same(t, "the CA", &c.CA, func() ([]byte, error) {
 			ca, err := m.CA(ctx)
@@ -153,7 +155,7 @@ func TestDamageWhileRunning(t *testing.T) {
 	from := t.TempDir()
 	m, want := open(t, from), contents{}
 	for i := range 1100 { // enough changes for a snapshot file
-		must(t, m.write(t.Context(), clientv3.OpDelete(fmt.Sprint(prefixRecord, i))))
+		must(t, m.write(t.Context(), clientv3.OpDelete(fmt.Sprint(db.PrefixRecord, i))))
 	}
 	fill(t, m)
 	must(t, want.compare(t, m))
@@ -291,7 +293,7 @@ func TestDamagedDatabaseIsNotSent(t *testing.T) {
 	fill(t, leader)
 	must(t, q.mons[behind].Close())
 	for i := range 300 { // more than the leader keeps in its log
-		must(t, leader.write(t.Context(), clientv3.OpDelete(fmt.Sprint(prefixRecord, i))))
+		must(t, leader.write(t.Context(), clientv3.OpDelete(fmt.Sprint(db.PrefixRecord, i))))
 	}
 	flipInDatabase(t, leader, []byte("client.7"), 0) // a token, which nothing reads meanwhile
 	m, err := Open(t.Context(), q.opts[behind])
@@ -321,7 +323,7 @@ func TestLostKeyIsRemembered(t *testing.T) {
 	m := open(t, dir)
 	fill(t, m)
 	must(t, m.compact(t.Context())) // so that the file alone shows no gap
-	loseKey(t, m, keyCA)
+	loseKey(t, m, access.KeyCA)
 	must(t, m.Close())
 	_, err := Open(t.Context(), Options{Dir: dir, Log: quiet()})
 	wantCorrupt(t, "a start without the CA", err)
@@ -351,7 +353,7 @@ func TestCheckFindsLostRevision(t *testing.T) {
 	dir := t.TempDir()
 	m := open(t, dir)
 	fill(t, m)
-	loseKey(t, m, keyCA)
+	loseKey(t, m, access.KeyCA)
 	wantCorrupt(t, "a database without the CA", Check(dir))
 }
 
@@ -360,7 +362,7 @@ func TestDamagedHistoryIsRemoved(t *testing.T) {
 	m, want := open(t, dir), contents{}
 	fill(t, m)
 	flipRevision(t, m, keySession)
-	_, err := m.etcd.Server.Put(t.Context(), &etcdserverpb.PutRequest{Key: []byte(keySession), Value: []byte(seal(keySession, []byte("7")))})
+	_, err := m.etcd.Server.Put(t.Context(), &etcdserverpb.PutRequest{Key: []byte(keySession), Value: []byte(db.Seal(keySession, []byte("7")))})
 	must(t, err)
 	m.etcd.Server.Backend().ForceCommit()
 	wantCorrupt(t, "before the repair", Check(dir))
@@ -393,9 +395,9 @@ func TestVerifyUnderLoad(t *testing.T) {
 	g.Go(func() (err error) {
 		defer done.Store(true)
 		for i := 0; i < harness.Scale(400, 6000) && err == nil; i++ {
-			key := fmt.Sprint(prefixRecord, i%7)
-			put := clientv3.OpPut(key, seal(key, make([]byte, 20<<10)), clientv3.WithLease(recordLease))
-			err = m.write(ctx, put, clientv3.OpDelete(fmt.Sprint(prefixRecord, (i+3)%7)))
+			key := fmt.Sprint(db.PrefixRecord, i%7)
+			put := clientv3.OpPut(key, db.Seal(key, make([]byte, 20<<10)), clientv3.WithLease(db.RecordLease))
+			err = m.write(ctx, put, clientv3.OpDelete(fmt.Sprint(db.PrefixRecord, (i+3)%7)))
 			if i%50 == 49 {
 				err = errors.Join(err, m.compact(ctx), m.etcd.Server.Defragment())
 			}

@@ -8,6 +8,7 @@ apidiff=$1
 shift
 
 moved='Changed|CheckOptions|CheckProblem|CheckReport|DatabaseError|Digest|Entry|GroupHead|GroupPiece|Item|ItemRange|KeySum|PoolUse|RaftMessage|Snapshot|SnapshotPeers|Stretch'
+monitor='Actor|AuditEntry|AuditResult|BackupPolicy|BackupRun|BackupStatus|Changed|ClientInfo|ClientKind|Conversion|Credential|CredentialState|HealthCheck|LatencyReport|OSDStatus|PoolUsage|PoolUse|Program|Report|S3Index|S3Key|S3User|ScrubReport|ShippingStatus|SiteStatus|SpaceReport|Status|TokenInfo|TrashReport'
 gateway='EncryptionReporter|Error|Excluder|File|Namespace|Tree|User|Users'
 
 # Reports that break no program.
@@ -22,6 +23,9 @@ accepted=(
 	"- \./osd\.($moved): changed from \1 to pillarbox/osd/internal/[a-z]+\.\1"
 	# The uses of all these aliases are reported as well, with the same type on both sides.
 	"- \./osd(/osdrpc)?\.[^ ]+: changed from (.*(Differing|Scrubbed|Subscription|$moved).*) to \2"
+	# The same for the monitor, whose check is mon/aliases_test.go.
+	"- \./[^ ]+: changed from (\[\]|\*|map\[int\])?(pillarbox/mon\.)?($monitor) to (\[\]|\*|map\[int\])?pillarbox/mon/internal/[a-z0-9]+\.\3"
+	"- \./[^ ]+: changed from (.*($monitor).*) to \1"
 	# The same for the gateway, whose check is objstore/s3/aliases_test.go.
 	"- \./objstore/s3(\.Options)?\.($gateway): changed from \2 to pillarbox/objstore/s3/internal/objects\.\2"
 	# Programs could not name this type, and it has the same fields.

@@ -1,7 +1,6 @@
-package mon
+package status
 
 import (
-	"context"
 	"fmt"
 	"maps"
 	"slices"
@@ -17,16 +16,17 @@ import (
 // error. An election takes up to four seconds.
 const leaderlessLimit = 15 * time.Second
 
-// outageTimer measures how long some placement groups have been without a leader.
-type outageTimer struct {
+// OutageTimer measures how long some placement groups have been without a leader.
+type OutageTimer struct {
 	mu    sync.Mutex
 	since time.Time // zero while every group has one
 }
 
-func (t *outageTimer) observe(now time.Time, leaderless bool) time.Duration {
+// Observe returns the length of the current outage.
+func (t *OutageTimer) Observe(now time.Time, out bool) time.Duration {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if !leaderless {
+	if !out {
 		t.since = time.Time{}
 		return 0
 	}
@@ -36,23 +36,8 @@ func (t *outageTimer) observe(now time.Time, leaderless bool) time.Duration {
 	return now.Sub(t.since)
 }
 
-// watchLeaders updates the outage and down timers. Every monitor keeps its own, because
-// any of them may be asked for the status, or become the leader.
-func (m *Monitor) watchLeaders(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, judgeEvery)
-	defer cancel()
-	reports, err := m.reports(ctx)
-	if err != nil {
-		return // no quorum, so Status fails as well
-	}
-	if cm, err := m.Map(ctx); err == nil {
-		m.outage.observe(time.Now(), leaderless(cm, reports) > 0)
-		m.downTimer.observe(time.Now(), cm)
-	}
-}
-
-// leaderless counts the metadata groups that no OSD reports leading.
-func leaderless(cm *objstore.Map, reports map[int]Report) int {
+// Leaderless counts the metadata groups that no OSD reports leading.
+func Leaderless(cm *objstore.Map, reports map[int]Report) int {
 	if len(cm.OSDs) == 0 {
 		return 0
 	}

@@ -1,4 +1,5 @@
-package mon
+// Package s3users stores the users of the S3 gateways, with their keys and grants.
+package s3users
 
 import (
 	"cmp"
@@ -12,13 +13,27 @@ import (
 	"time"
 
 	"pillarbox/internal/moncmd"
+	"pillarbox/mon/internal/db"
+	"pillarbox/mon/internal/status"
+	"pillarbox/mon/pki"
 	"pillarbox/objstore"
 )
 
+// Service executes the commands for S3 users.
+type Service struct {
+	DB       db.Store
+	CA       func(context.Context) (*pki.CA, error)
+	Changing db.Gate // spares this monitor's changes from conflicts
+
+	OlderMonitors func(context.Context) ([]string, error) // that may not read the indexed layout
+	MarkIndexed   func() error                            // precedes the conversion to that layout
+	CheckSpace    func(context.Context) error             // precedes a change that needs more
+}
+
 // Limits of one S3 user.
 const (
-	maxS3Keys      = 1000
-	maxS3Grants    = 10000
+	MaxKeys        = 1000
+	MaxGrants      = 10000
 	maxS3UserBytes = 1 << 20
 	maxS3Email     = 254
 )
@@ -32,7 +47,7 @@ type S3Key struct {
 
 // KeepS3 takes over users with their secrets in clear, of a store that this one
 // continues.
-func (m *Monitor) KeepS3(ctx context.Context, list []S3User) error {
+func (m *Service) KeepS3(ctx context.Context, list []S3User) error {
 	if len(list) == 0 {
 		return nil
 	}
@@ -74,7 +89,7 @@ func checkS3Name(what, s string) error {
 }
 
 // newS3Key makes an access key; the request may say which.
-func (m *Monitor) newS3Key(ctx context.Context, req moncmd.NewS3Key) (k S3Key, sealed string, err error) {
+func (m *Service) newS3Key(ctx context.Context, req moncmd.NewS3Key) (k S3Key, sealed string, err error) {
 	k = S3Key{req.User, req.Access, req.Secret}
 	if k.Access == "" {
 		k.Access = strings.ToUpper(rand.Text()[:20])
@@ -128,10 +143,10 @@ func (s *s3Store) update(ctx context.Context, id string, fn func(*S3User) error)
 	switch {
 	case err != nil:
 		return fmt.Errorf("encode S3 user %q: %w", id, err)
-	case len(u.Keys) > max(keys, maxS3Keys):
-		return fmt.Errorf("S3 user %q has reached the limit of %d access keys; remove one first: %w", id, maxS3Keys, objstore.Invalid)
-	case len(u.Grants) > max(grants, maxS3Grants):
-		return fmt.Errorf("S3 user %q has reached the limit of %d grants; remove one first: %w", id, maxS3Grants, objstore.Invalid)
+	case len(u.Keys) > max(keys, MaxKeys):
+		return fmt.Errorf("S3 user %q has reached the limit of %d access keys; remove one first: %w", id, MaxKeys, objstore.Invalid)
+	case len(u.Grants) > max(grants, MaxGrants):
+		return fmt.Errorf("S3 user %q has reached the limit of %d grants; remove one first: %w", id, MaxGrants, objstore.Invalid)
 	case len(b) > maxS3UserBytes && len(u.Keys)+len(u.Grants) > keys+grants:
 		return fmt.Errorf("S3 user %q has reached the limit of %d MiB of keys and grants; remove some first: %w", id, maxS3UserBytes>>20, objstore.Invalid)
 	}
@@ -139,8 +154,8 @@ func (s *s3Store) update(ctx context.Context, id string, fn func(*S3User) error)
 	return nil
 }
 
-// cmdS3UserCreate returns the user's first key.
-func (m *Monitor) cmdS3UserCreate(ctx context.Context, req moncmd.NewS3User) (S3Key, error) {
+// UserCreate returns the user's first key.
+func (m *Service) UserCreate(ctx context.Context, req moncmd.NewS3User) (S3Key, error) {
 	u := S3User{ID: req.User, Name: req.DisplayName, Email: strings.ToLower(req.Email), Created: time.Now().UTC()}
 	if u.Name == "" {
 		u.Name = u.ID
@@ -171,15 +186,16 @@ func (m *Monitor) cmdS3UserCreate(ctx context.Context, req moncmd.NewS3User) (S3
 	})
 }
 
-func suspendS3User(suspended bool) handlerFunc[moncmd.ID, Changed] {
-	return func(m *Monitor, ctx context.Context, req moncmd.ID) (Changed, error) {
-		return Changed{}, m.changeS3User(ctx, req.ID, func(u *S3User) error { u.Suspended = suspended; return nil })
+// Suspend returns the command that suspends or enables a user.
+func Suspend(suspended bool) func(*Service, context.Context, moncmd.ID) (status.Changed, error) {
+	return func(m *Service, ctx context.Context, req moncmd.ID) (status.Changed, error) {
+		return status.Changed{}, m.ChangeS3User(ctx, req.ID, func(u *S3User) error { u.Suspended = suspended; return nil })
 	}
 }
 
-// cmdS3UserRemove succeeds if the user does not exist.
-func (m *Monitor) cmdS3UserRemove(ctx context.Context, req moncmd.ID) (Changed, error) {
-	var done Changed
+// UserRemove succeeds if the user does not exist.
+func (m *Service) UserRemove(ctx context.Context, req moncmd.ID) (status.Changed, error) {
+	var done status.Changed
 	err := m.changeS3(ctx, func(s *s3Store) error {
 		done.Note = fmt.Sprintf("there was no S3 user %q", req.ID)
 		u, err := s.find(ctx, S3ByID, req.ID)
@@ -191,16 +207,18 @@ func (m *Monitor) cmdS3UserRemove(ctx context.Context, req moncmd.ID) (Changed, 
 	return done, err
 }
 
-// changeS3User changes one user with fn, which may be called several times.
-func (m *Monitor) changeS3User(ctx context.Context, id string, fn func(*S3User) error) error {
+// ChangeS3User changes one user with fn, which may be called several times.
+func (m *Service) ChangeS3User(ctx context.Context, id string, fn func(*S3User) error) error {
 	return m.changeS3(ctx, func(s *s3Store) error { return s.update(ctx, id, fn) })
 }
 
-func (m *Monitor) cmdS3Quota(ctx context.Context, req moncmd.S3Quota) (Changed, error) {
-	return Changed{}, m.changeS3User(ctx, req.User, func(u *S3User) error { u.Quota = req.Bytes; return nil })
+// Quota executes the command of that name.
+func (m *Service) Quota(ctx context.Context, req moncmd.S3Quota) (status.Changed, error) {
+	return status.Changed{}, m.ChangeS3User(ctx, req.User, func(u *S3User) error { u.Quota = req.Bytes; return nil })
 }
 
-func (m *Monitor) cmdS3KeyCreate(ctx context.Context, req moncmd.NewS3Key) (S3Key, error) {
+// KeyCreate executes the command of that name.
+func (m *Service) KeyCreate(ctx context.Context, req moncmd.NewS3Key) (S3Key, error) {
 	k, sealed, err := m.newS3Key(ctx, req)
 	if err != nil {
 		return S3Key{}, err
@@ -219,9 +237,9 @@ func (m *Monitor) cmdS3KeyCreate(ctx context.Context, req moncmd.NewS3Key) (S3Ke
 	})
 }
 
-// cmdS3KeyRemove succeeds if the key does not exist.
-func (m *Monitor) cmdS3KeyRemove(ctx context.Context, req moncmd.ID) (Changed, error) {
-	var done Changed
+// KeyRemove succeeds if the key does not exist.
+func (m *Service) KeyRemove(ctx context.Context, req moncmd.ID) (status.Changed, error) {
+	var done status.Changed
 	err := m.changeS3(ctx, func(s *s3Store) error {
 		done.Note = fmt.Sprintf("there was no access key %q", req.ID)
 		u, err := s.find(ctx, S3ByKey, req.ID)
@@ -232,4 +250,14 @@ func (m *Monitor) cmdS3KeyRemove(ctx context.Context, req moncmd.ID) (Changed, e
 		return err
 	})
 	return done, err
+}
+
+// Remove removes users in one change.
+func (m *Service) Remove(ctx context.Context, ids []string) error {
+	return m.changeS3(ctx, func(s *s3Store) error {
+		for _, id := range ids {
+			s.changes[id] = nil
+		}
+		return nil
+	})
 }

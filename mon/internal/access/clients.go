@@ -1,4 +1,4 @@
-package mon
+package access
 
 import (
 	"cmp"
@@ -13,16 +13,17 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"pillarbox/internal/moncmd"
+	"pillarbox/mon/internal/db"
 )
 
-// prefixClient is followed by the certificate's name, a slash, the client's ID and the monitor that had the contact.
-const prefixClient = prefixRecord + "client/"
+// PrefixClient is followed by the certificate's name, a slash, the client's ID and the monitor that had the contact.
+const PrefixClient = db.PrefixRecord + "client/"
 
 const (
-	// contactLost is the age at which a connected client's record shows that its monitor has stopped.
-	contactLost = 2*contactEvery + 15*time.Second
-	// clientRetention is how long a client is listed after its last contact.
-	clientRetention = 30 * 24 * time.Hour
+	// ContactLost is the age at which a connected client's record shows that its monitor has stopped.
+	ContactLost = 2*contactEvery + 15*time.Second
+	// ClientRetention is how long a client is listed after its last contact.
+	ClientRetention = 30 * 24 * time.Hour
 )
 
 // ClientKind is the job of a client.
@@ -62,21 +63,21 @@ func (c ClientInfo) id() string {
 	return hex.EncodeToString(sum[:12])
 }
 
-// cmdClientList also deletes the records that have passed clientRetention.
-func (m *Monitor) cmdClientList(ctx context.Context, _ moncmd.None) ([]ClientInfo, error) {
-	if err := m.saveContacts(ctx); err != nil {
+// ClientList also deletes the records that have passed ClientRetention.
+func (m *Service) ClientList(ctx context.Context, _ moncmd.None) ([]ClientInfo, error) {
+	if err := m.SaveContacts(ctx); err != nil {
 		return nil, err
 	}
-	list, outdated, err := m.readClients(ctx)
+	list, outdated, err := m.ReadClients(ctx)
 	if err != nil {
 		return nil, err
 	}
-	return list, m.write(ctx, outdated...)
+	return list, m.DB.Write(ctx, outdated...)
 }
 
-// readClients returns the clients, and the deletions of the records that have passed clientRetention.
-func (m *Monitor) readClients(ctx context.Context, opts ...clientv3.OpOption) (_ []ClientInfo, outdated []clientv3.Op, _ error) {
-	records, err := readRecords[ClientInfo](ctx, m, prefixClient, append(opts, clientv3.WithPrefix())...)
+// ReadClients returns the clients, and the deletions of the records that have passed ClientRetention.
+func (m *Service) ReadClients(ctx context.Context, opts ...clientv3.OpOption) (_ []ClientInfo, outdated []clientv3.Op, _ error) {
+	records, err := db.ReadRecords[ClientInfo](ctx, m.DB, PrefixClient, append(opts, clientv3.WithPrefix())...)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -84,14 +85,14 @@ func (m *Monitor) readClients(ctx context.Context, opts ...clientv3.OpOption) (_
 	if err != nil {
 		return nil, nil, err
 	}
-	byID, now := map[string]ClientInfo{}, m.now()
+	byID, now := map[string]ClientInfo{}, m.Now()
 	for _, r := range records {
-		c, age := r.value, now.Sub(r.value.LastContact)
-		if age > clientRetention {
-			outdated = append(outdated, clientv3.OpDelete(r.key))
+		c, age := r.Value, now.Sub(r.Value.LastContact)
+		if age > ClientRetention {
+			outdated = append(outdated, clientv3.OpDelete(r.Key))
 			continue
 		}
-		c.Connected, c.Revoked = c.Connected && age < contactLost, cm.Revoked.Check(c.Name, c.JoinEpoch) != nil
+		c.Connected, c.Revoked = c.Connected && age < ContactLost, cm.Revoked.Check(c.Name, c.JoinEpoch) != nil
 		// A monitor may notice the end of a connection after the client has reached another monitor.
 		if other, ok := byID[c.id()]; !ok || c.Connected && !other.Connected || c.Connected == other.Connected && c.LastContact.After(other.LastContact) {
 			byID[c.id()] = c

@@ -1,4 +1,4 @@
-package mon
+package access
 
 import (
 	"cmp"
@@ -14,19 +14,20 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"pillarbox/internal/moncmd"
+	"pillarbox/mon/internal/db"
 	"pillarbox/mon/pki"
 	"pillarbox/objstore"
 )
 
 // The audit log has two parts, so that a mail host's entries cannot displace the monitors' own.
 const (
-	prefixAuditOwn      = prefixRecord + "audit/mon/"
-	prefixAuditReported = prefixRecord + "audit/host/"
+	PrefixAuditOwn      = db.PrefixRecord + "audit/mon/"
+	PrefixAuditReported = db.PrefixRecord + "audit/host/"
 
-	maxAuditEntries = 50_000 // of each part
+	MaxAuditEntries = 50_000 // of each part
 	maxAuditText    = 1024   // bytes of an entry's command
 	maxActorText    = 128
-	auditPage       = 500
+	AuditPage       = 500
 )
 
 // Actor is the source of a change.
@@ -111,16 +112,16 @@ func shorten(text string, limit int) string {
 
 // newAuditEntry makes an entry whose ID sorts after all earlier ones, whatever the clocks
 // showed. The IDs decide which entries are deleted first.
-func (m *Monitor) newAuditEntry(ctx context.Context, actor Actor, command string, result AuditResult) (AuditEntry, error) {
-	now := m.now().UTC()
+func (m *Service) newAuditEntry(ctx context.Context, actor Actor, command string, result AuditResult) (AuditEntry, error) {
+	now := m.Now().UTC()
 	position := now.UnixNano()
-	for _, prefix := range []string{prefixAuditOwn, prefixAuditReported} {
-		later, err := m.client.Get(ctx, fmt.Sprintf("%s%016x", prefix, position), clientv3.WithRange(clientv3.GetPrefixRangeEnd(prefix)), clientv3.WithKeysOnly())
+	for _, prefix := range []string{PrefixAuditOwn, PrefixAuditReported} {
+		later, err := m.DB.Get(ctx, fmt.Sprintf("%s%016x", prefix, position), clientv3.WithRange(clientv3.GetPrefixRangeEnd(prefix)), clientv3.WithKeysOnly())
 		if err != nil {
-			return AuditEntry{}, fmt.Errorf("write the audit log: %w", m.cause(err))
+			return AuditEntry{}, fmt.Errorf("write the audit log: %w", err)
 		}
 		if n := len(later.Kvs); n > 0 {
-			position = max(position, auditPosition(string(later.Kvs[n-1].Key[len(prefix):]))+1)
+			position = max(position, AuditPosition(string(later.Kvs[n-1].Key[len(prefix):]))+1)
 		}
 	}
 	actor.User = shorten(actor.User, maxActorText)
@@ -130,9 +131,9 @@ func (m *Monitor) newAuditEntry(ctx context.Context, actor Actor, command string
 	}, nil
 }
 
-// auditPosition returns the number that begins an ID, or 0. As Unix nanoseconds, it
+// AuditPosition returns the number that begins an ID, or 0. As Unix nanoseconds, it
 // is no earlier than the time of this entry or any before it.
-func auditPosition(id string) int64 {
+func AuditPosition(id string) int64 {
 	digits, _, _ := strings.Cut(id, "-")
 	position, err := strconv.ParseInt(digits, 16, 64)
 	if err != nil {
@@ -141,8 +142,8 @@ func auditPosition(id string) int64 {
 	return position
 }
 
-// audited runs a change of the actor in ctx. It saves the entry first, so that no change goes unrecorded.
-func (m *Monitor) audited(ctx context.Context, command string, change func() error) error {
+// Audited runs a change of the actor in ctx. It saves the entry first, so that no change goes unrecorded.
+func (m *Service) Audited(ctx context.Context, command string, change func() error) error {
 	actor, ok := ActorOf(ctx)
 	if !ok {
 		return change()
@@ -157,59 +158,60 @@ func (m *Monitor) audited(ctx context.Context, command string, change func() err
 	err = change()
 	e.Result = AuditResultOf(err)
 	if err := m.finishAudit(ctx, e); err != nil {
-		m.log.Warn("cannot record the outcome of a change", "err", err)
+		m.Log.Warn("cannot record the outcome of a change", "err", err)
 	}
 	return err
 }
 
-// auditJoin does not fail the join, whose token is already used.
-func (m *Monitor) auditJoin(ctx context.Context, id pki.Identity, tokenHash string) {
+// AuditJoin does not fail the join, whose token is already used.
+func (m *Service) AuditJoin(ctx context.Context, id pki.Identity, tokenHash string) {
 	actor, _ := ActorOf(ctx)
 	actor.Name = id.Name
-	command := fmt.Sprintf("join as %s with token %.*s", id.Role, tokenIDLength, tokenHash)
+	command := fmt.Sprintf("join as %s with token %.*s", id.Role, TokenIDLength, tokenHash)
 	e, err := m.newAuditEntry(ctx, actor, command, AuditDone)
 	if err == nil {
 		err = m.finishAudit(ctx, e)
 	}
 	if err != nil {
-		m.log.Warn("cannot record a join", "err", err)
+		m.Log.Warn("cannot record a join", "err", err)
 	}
 }
 
 // finishAudit saves an entry with its outcome. It also logs it, for log collectors.
-func (m *Monitor) finishAudit(ctx context.Context, e AuditEntry) error {
-	m.log.Info("audit", "name", e.Name, "addr", e.Addr, "user", e.User, "command", e.Command, "result", e.Result)
+func (m *Service) finishAudit(ctx context.Context, e AuditEntry) error {
+	m.Log.Info("audit", "name", e.Name, "addr", e.Addr, "user", e.User, "command", e.Command, "result", e.Result)
 	return m.saveAudit(ctx, e)
 }
 
 // saveAudit writes an entry, and deletes the oldest ones above the limit.
-func (m *Monitor) saveAudit(ctx context.Context, e AuditEntry) error {
-	prefix := prefixAuditOwn
+func (m *Service) saveAudit(ctx context.Context, e AuditEntry) error {
+	prefix := PrefixAuditOwn
 	if e.Reported {
-		prefix = prefixAuditReported
+		prefix = PrefixAuditReported
 	}
-	put, err := putRecord(prefix+e.ID, e)
+	put, err := db.PutRecord(prefix+e.ID, e)
 	if err != nil {
 		return err
 	}
 	const mostRemoved = 4
-	oldest, err := m.client.Get(ctx, prefix, clientv3.WithPrefix(), clientv3.WithKeysOnly(), clientv3.WithLimit(mostRemoved), clientv3.WithSerializable())
+	oldest, err := m.DB.Get(ctx, prefix, clientv3.WithPrefix(), clientv3.WithKeysOnly(), clientv3.WithLimit(mostRemoved), clientv3.WithSerializable())
 	if err != nil {
-		return fmt.Errorf("write the audit log: %w", m.cause(err))
+		return fmt.Errorf("write the audit log: %w", err)
 	}
 	ops := []clientv3.Op{put}
 	for i, kv := range oldest.Kvs {
-		if key := string(kv.Key); oldest.Count-int64(i) > m.auditLimit && key != prefix+e.ID {
+		if key := string(kv.Key); oldest.Count-int64(i) > m.AuditLimit && key != prefix+e.ID {
 			ops = append(ops, clientv3.OpDelete(key))
 		}
 	}
-	if err := m.write(ctx, ops...); err != nil {
+	if err := m.DB.Write(ctx, ops...); err != nil {
 		return fmt.Errorf("write the audit log: %w", err)
 	}
 	return nil
 }
 
-func (m *Monitor) cmdAuditAdd(ctx context.Context, req moncmd.AuditReport) (moncmd.None, error) {
+// AuditAdd executes the command of that name.
+func (m *Service) AuditAdd(ctx context.Context, req moncmd.AuditReport) (moncmd.None, error) {
 	actor, _ := ActorOf(ctx)
 	e, err := m.newAuditEntry(ctx, actor, req.Command, AuditResult(req.Result))
 	if err != nil {
@@ -222,54 +224,30 @@ func (m *Monitor) cmdAuditAdd(ctx context.Context, req moncmd.AuditReport) (monc
 	return moncmd.None{}, m.finishAudit(ctx, e)
 }
 
-func (m *Monitor) cmdAuditList(ctx context.Context, req moncmd.AuditPage) ([]AuditEntry, error) {
+// AuditList executes the command of that name.
+func (m *Service) AuditList(ctx context.Context, req moncmd.AuditPage) ([]AuditEntry, error) {
 	page := []AuditEntry{}
-	for _, prefix := range []string{prefixAuditOwn, prefixAuditReported} {
+	for _, prefix := range []string{PrefixAuditOwn, PrefixAuditReported} {
 		end := clientv3.GetPrefixRangeEnd(prefix)
 		if req.Before != "" {
 			end = prefix + req.Before
 		}
 		// A descending range with a limit would load every value.
-		keys, err := m.client.Get(ctx, prefix, clientv3.WithRange(end), clientv3.WithKeysOnly())
+		keys, err := m.DB.Get(ctx, prefix, clientv3.WithRange(end), clientv3.WithKeysOnly())
 		if err != nil {
-			return nil, fmt.Errorf("read the audit log: %w", m.cause(err))
+			return nil, fmt.Errorf("read the audit log: %w", err)
 		}
 		if len(keys.Kvs) == 0 {
 			continue
 		}
-		records, err := readRecords[AuditEntry](ctx, m, string(keys.Kvs[max(0, len(keys.Kvs)-auditPage)].Key), clientv3.WithRange(end))
+		records, err := db.ReadRecords[AuditEntry](ctx, m.DB, string(keys.Kvs[max(0, len(keys.Kvs)-AuditPage)].Key), clientv3.WithRange(end))
 		if err != nil {
 			return nil, err
 		}
 		for _, r := range records {
-			page = append(page, r.value)
+			page = append(page, r.Value)
 		}
 	}
 	slices.SortFunc(page, func(a, b AuditEntry) int { return cmp.Compare(b.ID, a.ID) })
-	return page[:min(len(page), auditPage)], nil
-}
-
-// AuditLog returns the entries since a time, oldest first. Unless last is 0, it returns only so many.
-func (c S3Client) AuditLog(ctx context.Context, since time.Time, last int) ([]AuditEntry, error) {
-	entries := []AuditEntry{}
-	for before, more := "", true; more; {
-		var page []AuditEntry
-		if err := moncmd.AuditList.Send(ctx, c, moncmd.AuditPage{Before: before}, &page); err != nil {
-			return nil, err
-		}
-		more = len(page) == auditPage
-		for _, e := range page {
-			early := e.Time.Before(since) // perhaps only by a wrong clock
-			if early && time.Unix(0, auditPosition(e.ID)).Before(since) || last > 0 && len(entries) == last {
-				more = false
-				break
-			}
-			if !early {
-				entries = append(entries, e)
-			}
-			before = e.ID
-		}
-	}
-	slices.Reverse(entries)
-	return entries, nil
+	return page[:min(len(page), AuditPage)], nil
 }

@@ -1,4 +1,4 @@
-package mon
+package s3users
 
 import (
 	"context"
@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"pillarbox/internal/moncmd"
+	"pillarbox/mon/internal/status"
 	"pillarbox/objstore"
 )
 
@@ -28,18 +29,16 @@ type S3User struct {
 	GrantDirs map[string]objstore.Ino `json:"grant_dirs,omitempty"`
 }
 
-// S3GrantDirOption is the option of "s3 grant" that holds the directory's inode number.
-const S3GrantDirOption = moncmd.GrantDirOption
-
-func (m *Monitor) cmdS3Grant(ctx context.Context, req moncmd.Grant) (Changed, error) {
+// Grant executes the command of that name.
+func (m *Service) Grant(ctx context.Context, req moncmd.Grant) (status.Changed, error) {
 	name, right := req.Bucket, req.Right
 	if err := objstore.CheckName(name); err != nil {
-		return Changed{}, fmt.Errorf("bucket %q: %w", name, err)
+		return status.Changed{}, fmt.Errorf("bucket %q: %w", name, err)
 	}
 	if !slices.Contains([]moncmd.Right{moncmd.RightRead, moncmd.RightWrite, moncmd.RightNone}, right) {
-		return Changed{}, fmt.Errorf("%q: must be read, write or none: %w", right, objstore.Invalid)
+		return status.Changed{}, fmt.Errorf("%q: must be read, write or none: %w", right, objstore.Invalid)
 	}
-	return Changed{}, m.changeS3User(ctx, req.User, func(u *S3User) error {
+	return status.Changed{}, m.ChangeS3User(ctx, req.User, func(u *S3User) error {
 		delete(u.GrantDirs, name)
 		if right == moncmd.RightNone {
 			delete(u.Grants, name)
@@ -56,20 +55,9 @@ func (m *Monitor) cmdS3Grant(ctx context.Context, req moncmd.Grant) (Changed, er
 	})
 }
 
-// S3BindCommand is the command with which a gateway binds a grant to its directory.
-func S3BindCommand(user, name string, dir objstore.Ino) []string {
-	words, _ := moncmd.S3Bind.Encode(moncmd.Binding{User: user, Bucket: name, Dir: dir})
-	return words
-}
-
-// IsS3BindCommand reports whether words is an S3BindCommand. Clients may send it,
-// because it can only narrow a grant.
-func IsS3BindCommand(words []string) bool {
-	return len(words) > len(moncmd.S3Bind.Words()) && moncmd.S3Bind.Begins(words)
-}
-
-func (m *Monitor) cmdS3Bind(ctx context.Context, req moncmd.Binding) (Changed, error) {
-	return Changed{}, m.changeS3User(ctx, req.User, func(u *S3User) error { u.bind(req.Bucket, req.Dir); return nil })
+// Bind executes the command of that name.
+func (m *Service) Bind(ctx context.Context, req moncmd.Binding) (status.Changed, error) {
+	return status.Changed{}, m.ChangeS3User(ctx, req.User, func(u *S3User) error { u.bind(req.Bucket, req.Dir); return nil })
 }
 
 // bind sets the directory of an existing grant that has none.

@@ -1,4 +1,4 @@
-package mon
+package status
 
 import (
 	"cmp"
@@ -35,9 +35,9 @@ func (st *Status) checkDamage() {
 			unrepaired = append(unrepaired, fmt.Sprintf("osd.%d has %s not known to be lost: %s", o.ID, plural.Count(n, "unreadable chunk that is", "unreadable chunks that are"), r.whyUnrepaired()))
 		}
 	}
-	st.note("VOLUME_INCONSISTENT", HealthErr, "scrub found errors in directories or inodes (findings: %d)", inconsistent)
-	st.note(CodeDamage, HealthErr, plural.Word(len(lost), "%d OSD has damaged chunks", "%d OSDs have damaged chunks"), lost)
-	st.note(CodeUnrepaired, HealthErr, plural.Word(len(unrepaired), "%d OSD has chunks that await repair", "%d OSDs have chunks that await repair"), unrepaired)
+	Note(st, "VOLUME_INCONSISTENT", HealthErr, "scrub found errors in directories or inodes (findings: %d)", inconsistent)
+	Note(st, CodeDamage, HealthErr, plural.Word(len(lost), "%d OSD has damaged chunks", "%d OSDs have damaged chunks"), lost)
+	Note(st, CodeUnrepaired, HealthErr, plural.Word(len(unrepaired), "%d OSD has chunks that await repair", "%d OSDs have chunks that await repair"), unrepaired)
 }
 
 func (r *Report) whyUnrepaired() string {
@@ -50,3 +50,6 @@ func (r *Report) whyUnrepaired() string {
 	}
 	return cmp.Or(why, "the OSD runs an earlier release; upgrade it")
 }
+
+// CodeUnfound is the health code for chunks that may be only on OSDs that are down.
+const CodeUnfound = "CHUNKS_UNFOUND"

@@ -1,4 +1,4 @@
-package mon
+package access
 
 import (
 	"context"
@@ -10,17 +10,16 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"pillarbox/mon/internal/db"
 	"pillarbox/mon/pki"
 	"pillarbox/objstore"
 )
 
-const (
-	keyCA       = "pillarbox/ca"
-	prefixToken = "pillarbox/token/"
-)
+// KeyCA holds the certificate authority.
+const KeyCA = "pillarbox/ca"
 
-// token is what the monitors keep of one: whom it may make, and until when.
-type token struct {
+// Token is the stored form of a join token.
+type Token struct {
 	Role    pki.Role  `json:"role"`
 	Name    string    `json:"name,omitempty"` // empty for OSDs, whose number is allotted
 	Expires time.Time `json:"expires"`
@@ -34,14 +33,14 @@ type storedCA struct {
 }
 
 // CA is the cluster's certificate authority, made on first use.
-func (m *Monitor) CA(ctx context.Context) (*pki.CA, error) {
+func (m *Service) CA(ctx context.Context) (*pki.CA, error) {
 	for {
-		res, err := m.client.Get(ctx, keyCA)
+		res, err := m.DB.Get(ctx, KeyCA)
 		if err != nil {
-			return nil, fmt.Errorf("read the certificate authority: %w", m.cause(err))
+			return nil, fmt.Errorf("read the certificate authority: %w", err)
 		}
 		if len(res.Kvs) > 0 {
-			b, err := unseal(keyCA, res.Kvs[0].Value)
+			b, err := db.Unseal(KeyCA, res.Kvs[0].Value)
 			if err != nil {
 				return nil, fmt.Errorf("read the certificate authority: %w", err)
 			}
@@ -67,14 +66,14 @@ func (m *Monitor) CA(ctx context.Context) (*pki.CA, error) {
 		if err != nil {
 			return nil, fmt.Errorf("encode the certificate authority: %w", err)
 		}
-		if _, err := m.swap(ctx, keyCA, 0, b); err != nil {
+		if _, err := m.DB.Commit(ctx, KeyCA, 0, clientv3.OpPut(KeyCA, db.Seal(KeyCA, b))); err != nil {
 			return nil, fmt.Errorf("save the certificate authority: %w", err)
 		}
 	}
 }
 
 // KeepCA makes an authority the cluster's, which must have none yet.
-func (m *Monitor) KeepCA(ctx context.Context, ca *pki.CA) error {
+func (m *Service) KeepCA(ctx context.Context, ca *pki.CA) error {
 	var s storedCA
 	var err error
 	if s.Cert, s.Key, err = ca.PEM(); err != nil {
@@ -84,7 +83,7 @@ func (m *Monitor) KeepCA(ctx context.Context, ca *pki.CA) error {
 	if err != nil {
 		return fmt.Errorf("encode the certificate authority: %w", err)
 	}
-	ok, err := m.swap(ctx, keyCA, 0, b)
+	ok, err := m.DB.Commit(ctx, KeyCA, 0, clientv3.OpPut(KeyCA, db.Seal(KeyCA, b)))
 	if err == nil && !ok {
 		err = fmt.Errorf("a certificate authority already exists: %w", objstore.Exist)
 	}
@@ -116,7 +115,7 @@ func IssueBy(ca *pki.CA, id pki.Identity) (*pki.Credentials, error) {
 }
 
 // Issue makes credentials for an identity.
-func (m *Monitor) Issue(ctx context.Context, id pki.Identity) (*pki.Credentials, error) {
+func (m *Service) Issue(ctx context.Context, id pki.Identity) (*pki.Credentials, error) {
 	key, request, err := pki.Request()
 	if err != nil {
 		return nil, err
@@ -125,7 +124,7 @@ func (m *Monitor) Issue(ctx context.Context, id pki.Identity) (*pki.Credentials,
 	if err != nil {
 		return nil, err
 	}
-	cert, ca, err := m.sign(ctx, request, id, cm.Epoch)
+	cert, ca, err := m.Sign(ctx, request, id, cm.Epoch)
 	if err != nil {
 		return nil, err
 	}
@@ -133,13 +132,13 @@ func (m *Monitor) Issue(ctx context.Context, id pki.Identity) (*pki.Credentials,
 }
 
 // Renew makes a certificate for who has one.
-func (m *Monitor) Renew(ctx context.Context, request []byte, id pki.Identity) ([]byte, error) {
-	cert, _, err := m.sign(ctx, request, id, 0)
+func (m *Service) Renew(ctx context.Context, request []byte, id pki.Identity) ([]byte, error) {
+	cert, _, err := m.Sign(ctx, request, id, 0)
 	return cert, err
 }
 
 // RenewCertificate is Renew for the holder of a certificate, unless that is revoked.
-func (m *Monitor) RenewCertificate(ctx context.Context, request []byte, old *x509.Certificate) ([]byte, error) {
+func (m *Service) RenewCertificate(ctx context.Context, request []byte, old *x509.Certificate) ([]byte, error) {
 	id, err := pki.Holder(old)
 	if err != nil {
 		return nil, err
@@ -151,13 +150,13 @@ func (m *Monitor) RenewCertificate(ctx context.Context, request []byte, old *x50
 	if err := pki.CheckRevoked(old, cm.Revoked); err != nil {
 		return nil, err
 	}
-	cert, _, err := m.sign(ctx, request, id, pki.JoinEpoch(old))
+	cert, _, err := m.Sign(ctx, request, id, pki.JoinEpoch(old))
 	return cert, err
 }
 
-// sign makes a certificate; a monitor's shows the authority with it, for those
+// Sign makes a certificate; a monitor's shows the authority with it, for those
 // who know only its fingerprint.
-func (m *Monitor) sign(ctx context.Context, request []byte, id pki.Identity, joined uint64) (cert, caCert []byte, err error) {
+func (m *Service) Sign(ctx context.Context, request []byte, id pki.Identity, joined uint64) (cert, caCert []byte, err error) {
 	ca, err := m.CA(ctx)
 	if err != nil {
 		return nil, nil, err
@@ -175,7 +174,7 @@ func (m *Monitor) sign(ctx context.Context, request []byte, id pki.Identity, joi
 }
 
 // NewToken makes a one-time token for a role, and a name unless it is an OSD's.
-func (m *Monitor) NewToken(ctx context.Context, role pki.Role, name string, ttl time.Duration) (pki.Token, error) {
+func (m *Service) NewToken(ctx context.Context, role pki.Role, name string, ttl time.Duration) (pki.Token, error) {
 	switch {
 	case role == pki.OSD && name != "":
 		return pki.Token{}, fmt.Errorf("an OSD token takes no name; the OSD receives its ID when it joins: %w", objstore.Invalid)
@@ -213,41 +212,35 @@ func (m *Monitor) NewToken(ctx context.Context, role pki.Role, name string, ttl 
 		return pki.Token{}, fmt.Errorf("no monitor has an address to join at: %w", objstore.Unavailable)
 	}
 	t := pki.NewToken(print, addrs)
-	b, err := json.Marshal(token{role, name, m.now().Add(ttl).UTC()})
+	b, err := json.Marshal(Token{role, name, m.Now().Add(ttl).UTC()})
 	if err != nil {
 		return pki.Token{}, fmt.Errorf("encode a token: %w", err)
 	}
-	// A lease removes what nobody used.
-	lease, err := m.client.Grant(ctx, int64(ttl/time.Second)+1)
-	if err != nil {
-		return pki.Token{}, fmt.Errorf("save a token: %w", m.cause(err))
-	}
-	key := prefixToken + t.Hash()
-	if _, err := m.client.Put(ctx, key, seal(key, b), clientv3.WithLease(lease.ID)); err != nil {
-		return pki.Token{}, fmt.Errorf("save a token: %w", m.cause(err))
+	if err := m.DB.PutExpiring(ctx, db.PrefixToken+t.Hash(), b, ttl); err != nil {
+		return pki.Token{}, fmt.Errorf("save a token: %w", err)
 	}
 	return t, nil
 }
 
-// lookToken is what a token permits. NotPermitted: it does not exist any more.
-func (m *Monitor) lookToken(ctx context.Context, hash string) (token, error) {
-	found, err := readRecords[token](ctx, m, prefixToken+hash)
+// LookToken is what a token permits. NotPermitted: it does not exist any more.
+func (m *Service) LookToken(ctx context.Context, hash string) (Token, error) {
+	found, err := db.ReadRecords[Token](ctx, m.DB, db.PrefixToken+hash)
 	if err != nil {
-		return token{}, fmt.Errorf("look for the token: %w", err)
+		return Token{}, fmt.Errorf("look for the token: %w", err)
 	}
-	if len(found) != 1 || m.now().After(found[0].value.Expires) {
-		return token{}, errNoToken
+	if len(found) != 1 || m.Now().After(found[0].Value.Expires) {
+		return Token{}, errNoToken
 	}
-	return found[0].value, nil
+	return found[0].Value, nil
 }
 
 var errNoToken = fmt.Errorf("the token is unknown, used or expired; create another with 'pillarbox token create': %w", objstore.NotPermitted)
 
-// spendToken ends a token: of several that try, one succeeds.
-func (m *Monitor) spendToken(ctx context.Context, hash string) error {
-	res, err := m.client.Delete(ctx, prefixToken+hash)
+// SpendToken ends a token: of several that try, one succeeds.
+func (m *Service) SpendToken(ctx context.Context, hash string) error {
+	res, err := m.DB.Delete(ctx, db.PrefixToken+hash)
 	if err != nil {
-		return fmt.Errorf("redeem the token: %w", m.cause(err))
+		return fmt.Errorf("redeem the token: %w", err)
 	}
 	if res.Deleted != 1 {
 		return errNoToken

@@ -1,4 +1,4 @@
-package mon
+package access
 
 import (
 	"context"
@@ -11,22 +11,22 @@ import (
 	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"pillarbox/mon/internal/db"
 )
 
 const (
 	seenEvery    = time.Hour        // how often the use of a credential is saved
 	contactEvery = 30 * time.Second // how often the contact with a connected client is saved
 
-	// maxNameRecords limits the certificates, and the clients, that are recorded under one name.
+	// MaxNameRecords limits the certificates, and the clients, that are recorded under one name.
 	// A host chooses its own keys and host names, and must not fill the database with them.
-	maxNameRecords = 1000
+	MaxNameRecords = 1000
 )
 
 // contacts collects the callers of one monitor, so that their requests need no write.
 // The mutex is a leaf.
 type contacts struct {
-	saving gate // orders the writes of saveContacts
-
 	mu          sync.Mutex
 	credentials map[string]*contact[Credential] // by key
 	clients     map[string]*contact[ClientInfo]
@@ -51,7 +51,7 @@ func contactOf[T Credential | ClientInfo](table *map[string]*contact[T], key str
 }
 
 // TrackCredential records that a certificate is in use from an address, until done is called.
-func (m *Monitor) TrackCredential(cert *x509.Certificate, addr string) (done func()) {
+func (m *Service) TrackCredential(cert *x509.Certificate, addr string) (done func()) {
 	credential, all := credentialOf(cert, addr), &m.contacts
 	all.mu.Lock()
 	defer all.mu.Unlock()
@@ -72,11 +72,11 @@ func (m *Monitor) TrackCredential(cert *x509.Certificate, addr string) (done fun
 }
 
 // TrackConnection records that a client is connected, until done is called.
-func (m *Monitor) TrackConnection(client ClientInfo) (done func()) {
+func (m *Service) TrackConnection(client ClientInfo) (done func()) {
 	all := &m.contacts
 	all.mu.Lock()
 	defer all.mu.Unlock()
-	c := contactOf(&all.clients, fmt.Sprintf("%s%s/%s-%s", prefixClient, client.Name, client.id(), m.etcd.Server.MemberID()))
+	c := contactOf(&all.clients, fmt.Sprintf("%s%s/%s-%s", PrefixClient, client.Name, client.id(), m.Member))
 	c.value = client
 	c.connections++
 	c.changes++
@@ -106,7 +106,7 @@ func addDue[T Credential | ClientInfo](b *contactBatch, table map[string]*contac
 		if changes == 0 && b.now.Sub(c.saved) <= every {
 			continue
 		}
-		op, err := putRecord(key, stamp(c))
+		op, err := db.PutRecord(key, stamp(c))
 		if err != nil {
 			return err
 		}
@@ -136,19 +136,19 @@ func (all *contacts) due(date time.Time) (*contactBatch, error) {
 	})
 }
 
-// saveContacts writes the contacts that are due. After a failure they remain due.
-func (m *Monitor) saveContacts(ctx context.Context) error {
+// SaveContacts writes the contacts that are due. After a failure they remain due.
+func (m *Service) SaveContacts(ctx context.Context) error {
 	all := &m.contacts
-	if err := all.saving.enter(ctx); err != nil {
+	if err := m.Saving.Enter(ctx); err != nil {
 		return err
 	}
-	defer all.saving.leave()
-	b, err := all.due(m.now())
+	defer m.Saving.Leave()
+	b, err := all.due(m.Now())
 	if err == nil {
-		err = m.write(ctx, b.ops...)
+		err = m.DB.Write(ctx, b.ops...)
 	}
 	if err == nil {
-		err = m.trimRecords(ctx, b.grown, maxNameRecords)
+		err = m.trimRecords(ctx, b.grown, MaxNameRecords)
 	}
 	if err != nil {
 		return fmt.Errorf("record the monitor's contacts: %w", err)
@@ -161,18 +161,33 @@ func (m *Monitor) saveContacts(ctx context.Context) error {
 	return nil
 }
 
-// keepContacts saves the contacts until the monitor closes.
-func (m *Monitor) keepContacts() {
+// KeepContacts saves the contacts until ctx ends.
+func (m *Service) KeepContacts(ctx context.Context) {
 	tick := time.NewTicker(time.Second)
 	defer tick.Stop()
 	for {
 		select {
-		case <-m.run.Done():
+		case <-ctx.Done():
 			return
 		case <-tick.C:
 		}
-		if err := m.saveContacts(m.run); err != nil {
-			m.log.Debug("cannot save the contacts yet", "err", err) // health reports a lost quorum
+		if err := m.SaveContacts(ctx); err != nil {
+			m.Log.Debug("cannot save the contacts yet", "err", err) // health reports a lost quorum
 		}
 	}
+}
+
+// trimRecords deletes all but the most recently written records below each prefix.
+func (m *Service) trimRecords(ctx context.Context, prefixes []string, keep int) error {
+	var ops []clientv3.Op
+	for _, prefix := range prefixes {
+		res, err := m.DB.Get(ctx, prefix, clientv3.WithPrefix(), clientv3.WithKeysOnly(), clientv3.WithSort(clientv3.SortByModRevision, clientv3.SortDescend))
+		if err != nil {
+			return fmt.Errorf("read %s: %w", prefix, err)
+		}
+		for _, kv := range res.Kvs[min(keep, len(res.Kvs)):] {
+			ops = append(ops, clientv3.OpDelete(string(kv.Key)))
+		}
+	}
+	return m.DB.Write(ctx, ops...)
 }

@@ -1,4 +1,4 @@
-package mon
+package status
 
 import (
 	"fmt"
@@ -9,16 +9,16 @@ import (
 	"pillarbox/objstore"
 )
 
-// checkTwoServers adds the health checks of the two-server layout.
-func (st *Status) checkTwoServers(cm *objstore.Map, reports map[int]Report) {
+// CheckTwoServers adds the health checks of the two-server layout.
+func CheckTwoServers(st *Status, cm *objstore.Map, reports map[int]Report) {
 	if !cm.TwoServers() {
 		return
 	}
-	single := singleCopies(cm, func(id int) bool { return cm.OSD(id).Up }, "with")
-	if slices.ContainsFunc(st.Checks, func(c HealthCheck) bool { return c.Code == codeUnfound }) {
+	single := SingleCopies(cm, func(id int) bool { return cm.OSD(id).Up }, "with")
+	if slices.ContainsFunc(st.Checks, func(c HealthCheck) bool { return c.Code == CodeUnfound }) {
 		single = nil // the running server may not have even one copy
 	}
-	st.note("SINGLE_COPY", HealthWarn, plural.Word(len(single), "mail has a single copy (%d reason)", "mail has a single copy (%d reasons)"), single)
+	Note(st, "SINGLE_COPY", HealthWarn, plural.Word(len(single), "mail has a single copy (%d reason)", "mail has a single copy (%d reasons)"), single)
 
 	var held, broken []string
 	for _, o := range cm.OSDs {
@@ -31,11 +31,11 @@ func (st *Status) checkTwoServers(cm *objstore.Map, reports map[int]Report) {
 			}
 		}
 	}
-	st.note("OSD_HELD_DOWN", HealthWarn, plural.Word(len(held), "%d OSD is held down", "%d OSDs are held down"), held)
-	st.note("LINK_DOWN", HealthWarn, plural.Word(len(broken), "%d connection between running OSDs fails", "%d connections between running OSDs fail"), broken)
-	st.note("FENCED_AHEAD", HealthErr, "the fenced server has mail that the remaining one has lost (OSDs: %d)", fencedAhead(cm, reports))
+	Note(st, "OSD_HELD_DOWN", HealthWarn, plural.Word(len(held), "%d OSD is held down", "%d OSDs are held down"), held)
+	Note(st, "LINK_DOWN", HealthWarn, plural.Word(len(broken), "%d connection between running OSDs fails", "%d connections between running OSDs fail"), broken)
+	Note(st, "FENCED_AHEAD", HealthErr, "the fenced server has mail that the remaining one has lost (OSDs: %d)", FencedAhead(cm, reports))
 	gaps := failoverGaps(cm)
-	st.note("FAILOVER_NOT_READY", HealthWarn, plural.Word(len(gaps), "the cluster cannot survive the loss of a server (%d reason)", "the cluster cannot survive the loss of a server (%d reasons)"), gaps)
+	Note(st, "FAILOVER_NOT_READY", HealthWarn, plural.Word(len(gaps), "the cluster cannot survive the loss of a server (%d reason)", "the cluster cannot survive the loss of a server (%d reasons)"), gaps)
 }
 
 var holdReasons = map[objstore.HoldReason]string{
@@ -44,9 +44,9 @@ var holdReasons = map[objstore.HoldReason]string{
 	objstore.HeldForFailover: "its server is fenced until 'pillarbox failback'",
 }
 
-// singleCopies describes the placement groups that have only one OSD for which up is true.
+// SingleCopies describes the placement groups that have only one OSD for which up is true.
 // The verb joins the groups to "a single copy".
-func singleCopies(cm *objstore.Map, up func(id int) bool, verb string) (list []string) {
+func SingleCopies(cm *objstore.Map, up func(id int) bool, verb string) (list []string) {
 	for i := range cm.Pools {
 		p := &cm.Pools[i]
 		if !cm.Mirrored(p) {
@@ -82,4 +82,27 @@ func failoverGaps(cm *objstore.Map) (gaps []string) {
 		}
 	}
 	return gaps
+}
+
+// FencedAhead describes the fenced OSDs that have committed entries which the remaining server
+// lacked at the failover. That server must have been rolled back.
+func FencedAhead(cm *objstore.Map, reports map[int]Report) (list []string) {
+	common := map[uint32]uint64{}
+	for id, r := range reports {
+		if cm.Hold(id) != objstore.HeldForFailover {
+			maps.Copy(common, r.LogEnds)
+		}
+	}
+	for _, id := range cm.FencedOSDs() {
+		groups := 0
+		for pg, committed := range reports[id].LogEnds {
+			if end, known := common[pg]; known && committed > end {
+				groups++
+			}
+		}
+		if groups > 0 {
+			list = append(list, fmt.Sprintf("osd.%d on %s has changes in %s that the remaining server has lost", id, cm.OSD(id).Host, plural.Count(groups, "placement group", "placement groups")))
+		}
+	}
+	return list
 }

@@ -1,23 +1,16 @@
-package mon
+package failure
 
 import (
 	"cmp"
-	"context"
 	"fmt"
 	"slices"
 	"strings"
 	"time"
 
 	"pillarbox/internal/plural"
+	"pillarbox/mon/internal/status"
 	"pillarbox/objstore"
 )
-
-// LatencyReport has the medians of an OSD's recent probes, in milliseconds.
-// A probe with too few results is absent.
-type LatencyReport struct {
-	Disk  *int64        `json:"disk_ms,omitempty"`  // to write and sync one block
-	Peers map[int]int64 `json:"peers_ms,omitempty"` // for another OSD to respond, by its ID
-}
 
 const (
 	// An OSD is slow if it takes slowMillis, and slowFactor times as long as its peers.
@@ -38,7 +31,7 @@ type latencies map[int]int64
 
 // responseTimes takes the best time that any peer measures for an OSD, and needs two
 // peers. A slow OSD, to which every peer seems slow, therefore cannot blame another.
-func responseTimes(cm *objstore.Map, reports map[int]Report) latencies {
+func responseTimes(cm *objstore.Map, reports map[int]status.Report) latencies {
 	seen := map[int][]int64{}
 	for _, r := range reports {
 		if r.Latency != nil {
@@ -57,7 +50,7 @@ func responseTimes(cm *objstore.Map, reports map[int]Report) latencies {
 }
 
 // syncTimes groups the disks by device class, so that an HDD is not compared with SSDs.
-func syncTimes(cm *objstore.Map, reports map[int]Report) map[objstore.DeviceClass]latencies {
+func syncTimes(cm *objstore.Map, reports map[int]status.Report) map[objstore.DeviceClass]latencies {
 	classes := map[objstore.DeviceClass]latencies{}
 	for _, o := range cm.OSDs {
 		if l := reports[o.ID].Latency; o.Up && !o.Witness && l != nil && l.Disk != nil {
@@ -94,7 +87,7 @@ func (l latencies) outlier(o objstore.OSDInfo, action string) string {
 }
 
 // slowOSDs describes each OSD that the latest reports show to be slow.
-func slowOSDs(cm *objstore.Map, reports map[int]Report) map[int]string {
+func slowOSDs(cm *objstore.Map, reports map[int]status.Report) map[int]string {
 	responses, syncs := responseTimes(cm, reports), syncTimes(cm, reports)
 	slow := map[int]string{}
 	for _, o := range cm.OSDs {
@@ -147,7 +140,7 @@ func (t *slowTimer) due(now time.Time, marked, slow bool) bool {
 type slowMark struct{ slow, avoidLeading bool }
 
 // changes returns the marks that must change in the map.
-func (timers slowTimers) changes(now time.Time, cm *objstore.Map, reports map[int]Report) map[int]slowMark {
+func (timers slowTimers) changes(now time.Time, cm *objstore.Map, reports map[int]status.Report) map[int]slowMark {
 	// An OSD of an older release would hand leadership back to the slow one every second.
 	understood := true
 	for _, r := range reports {
@@ -166,26 +159,8 @@ func (timers slowTimers) changes(now time.Time, cm *objstore.Map, reports map[in
 	return changes
 }
 
-// markSlow updates the marks of slow OSDs in the map.
-func (m *Monitor) markSlow(ctx context.Context, changes map[int]slowMark) error {
-	_, err := m.Update(ctx, func(cm *objstore.Map) error {
-		for id, mark := range changes {
-			if o := cm.OSD(id); o != nil {
-				o.Slow, o.AvoidLeading = mark.slow, mark.avoidLeading
-			}
-		}
-		return nil
-	})
-	if err != nil {
-		return fmt.Errorf("mark slow OSDs: %w", err)
-	}
-	for id, mark := range changes {
-		m.log.Warn("OSD marked", "osd", id, "slow", mark.slow, "avoid_leading", mark.avoidLeading)
-	}
-	return nil
-}
-
-func (st *Status) checkSlow(cm *objstore.Map, reports map[int]Report) {
+// CheckSlow adds the health check for slow OSDs.
+func CheckSlow(st *status.Status, cm *objstore.Map, reports map[int]status.Report) {
 	slow := slowOSDs(cm, reports)
 	var detail []string
 	for _, o := range st.OSDs {
@@ -198,5 +173,5 @@ func (st *Status) checkSlow(cm *objstore.Map, reports map[int]Report) {
 		}
 		detail = append(detail, line)
 	}
-	st.note("OSD_SLOW", HealthWarn, plural.Word(len(detail), "%d OSD is much slower than its peers", "%d OSDs are much slower than their peers"), detail)
+	status.Note(st, "OSD_SLOW", status.HealthWarn, plural.Word(len(detail), "%d OSD is much slower than its peers", "%d OSDs are much slower than their peers"), detail)
 }

@@ -1,4 +1,4 @@
-package mon
+package failure
 
 import (
 	"sync"
@@ -7,9 +7,9 @@ import (
 	"pillarbox/objstore"
 )
 
-// downTimer measures how long OSDs have been down, on the monotonic clock. The map's
+// DownTimer measures how long OSDs have been down, on the monotonic clock. The map's
 // DownAt cannot tell: it comes from another monitor's clock, or from before a clock was set.
-type downTimer struct {
+type DownTimer struct {
 	mu    sync.Mutex // a leaf
 	since map[downEvent]time.Time
 }
@@ -20,8 +20,8 @@ type downEvent struct {
 	downAt int64
 }
 
-// observe returns for how long this monitor has seen each OSD down.
-func (t *downTimer) observe(now time.Time, cm *objstore.Map) map[int]time.Duration {
+// Observe returns for how long this monitor has seen each OSD down.
+func (t *DownTimer) Observe(now time.Time, cm *objstore.Map) map[int]time.Duration {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	since, down := map[downEvent]time.Time{}, map[int]time.Duration{}

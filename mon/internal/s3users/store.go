@@ -1,4 +1,4 @@
-package mon
+package s3users
 
 import (
 	"context"
@@ -11,6 +11,7 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"pillarbox/mon/internal/db"
 	"pillarbox/objstore"
 )
 
@@ -18,17 +19,15 @@ import (
 // layout, which the first release reads: keyS3 holds all users. When the table
 // outgrows maxS3Table, one transaction converts it to the indexed layout: keyS3
 // becomes an empty value of indexedFormat, and each user, access key and email
-// address gets a key below prefixS3.
+// address gets a key below Prefix.
 const (
-	keyS3       = "pillarbox/s3"
-	prefixS3    = keyS3 + "/"
-	keyS3Serial = prefixS3 + "serial" // rewritten by every change in the indexed layout
+	Prefix    = db.KeyS3 + "/"
+	SerialKey = Prefix + "serial" // rewritten by every change in the indexed layout
 
 	maxS3Table      = 64 << 10
 	maxMixedS3Table = 1400 << 10 // while the table cannot be converted; the first release accepts requests of 1.5 MiB
-	maxS3Bytes      = 240 << 20  // of the database; all users must fit into a log shipping manifest
 
-	s3PageUsers = 2000
+	PageUsers   = 2000
 	s3PageBytes = 1 << 20
 )
 
@@ -41,10 +40,10 @@ const (
 	S3ByKey   S3Index = "key"
 	S3ByEmail S3Index = "email"
 
-	s3Unbound S3Index = "unbound" // by ID, the users with a grant that is not bound to a directory
+	Unbound S3Index = "unbound" // by ID, the users with a grant that is not bound to a directory
 )
 
-func (by S3Index) key(name string) string { return prefixS3 + string(by) + "/" + name }
+func (by S3Index) key(name string) string { return Prefix + string(by) + "/" + name }
 
 func (by S3Index) matches(u *S3User, name string) bool {
 	switch by {
@@ -59,7 +58,7 @@ func (by S3Index) matches(u *S3User, name string) bool {
 
 // s3Store is one attempt to read or change the users. Secrets are encrypted.
 type s3Store struct {
-	m       *Monitor
+	m       *Service
 	table   map[string]*S3User // nil in the indexed layout
 	size    int                // of the encoded table
 	guard   string             // the key that every change rewrites
@@ -69,38 +68,39 @@ type s3Store struct {
 }
 
 // openS3 is a linearizable read, so the store's later reads can be local.
-func (m *Monitor) openS3(ctx context.Context) (*s3Store, error) {
-	res, err := m.client.Txn(ctx).Then(clientv3.OpGet(keyS3), clientv3.OpGet(keyS3Serial)).Commit()
-	if err != nil {
-		return nil, fmt.Errorf("read the S3 users: %w", m.cause(err))
-	}
-	s := &s3Store{m: m, guard: keyS3, table: map[string]*S3User{}, version: "0", changes: map[string]*S3User{}}
-	tables, serials := res.Responses[0].GetResponseRange().Kvs, res.Responses[1].GetResponseRange().Kvs
-	if len(tables) == 0 {
-		return s, nil
-	}
-	kv := tables[0]
-	b, err := unseal(keyS3, kv.Value)
+func (m *Service) openS3(ctx context.Context) (*s3Store, error) {
+	res, err := m.DB.Get(ctx, db.KeyS3)
 	if err != nil {
 		return nil, fmt.Errorf("read the S3 users: %w", err)
 	}
-	if kv.Value[0] != indexedFormat {
+	s := &s3Store{m: m, guard: db.KeyS3, table: map[string]*S3User{}, version: "0", changes: map[string]*S3User{}}
+	if len(res.Kvs) == 0 {
+		return s, nil
+	}
+	kv := res.Kvs[0]
+	b, err := db.Unseal(db.KeyS3, kv.Value)
+	if err != nil {
+		return nil, fmt.Errorf("read the S3 users: %w", err)
+	}
+	if kv.Value[0] != db.IndexedFormat {
 		if err := json.Unmarshal(b, &s.table); err != nil {
 			return nil, fmt.Errorf("read the S3 users: %w: %w", objstore.Corrupt, err)
 		}
 		s.size = len(b)
-	} else if len(serials) == 0 {
-		return nil, fmt.Errorf("read the S3 users: %s is missing: %w", keyS3Serial, objstore.Corrupt)
+	} else if res, err = m.DB.Get(ctx, SerialKey, clientv3.WithSerializable()); err != nil {
+		return nil, fmt.Errorf("read the S3 users: %w", err)
+	} else if len(res.Kvs) == 0 {
+		return nil, fmt.Errorf("read the S3 users: %s is missing: %w", SerialKey, objstore.Corrupt)
 	} else {
-		s.table, s.guard, kv = nil, keyS3Serial, serials[0]
+		s.table, s.guard, kv = nil, SerialKey, res.Kvs[0]
 	}
 	// The checksum tells equal revisions apart after a restore from a backup.
-	s.rev, s.version = kv.ModRevision, fmt.Sprintf("%d-%08x", kv.ModRevision, sealSum(0, "", kv.Value))
+	s.rev, s.version = kv.ModRevision, fmt.Sprintf("%d-%08x", kv.ModRevision, db.SealSum(0, "", kv.Value))
 	return s, nil
 }
 
 func decodeS3User(key string, sealed []byte) (*S3User, error) {
-	b, err := unseal(key, sealed)
+	b, err := db.Unseal(key, sealed)
 	if err != nil {
 		return nil, fmt.Errorf("read the S3 users: %w", err)
 	}
@@ -122,9 +122,9 @@ func (s *s3Store) find(ctx context.Context, by S3Index, name string) (*S3User, e
 		return nil, nil
 	}
 	key := by.key(name)
-	res, err := s.m.client.Get(ctx, key, clientv3.WithSerializable())
+	res, err := s.m.DB.Get(ctx, key, clientv3.WithSerializable())
 	if err != nil {
-		return nil, fmt.Errorf("read the S3 users: %w", s.m.cause(err))
+		return nil, fmt.Errorf("read the S3 users: %w", err)
 	}
 	if len(res.Kvs) == 0 {
 		return nil, nil
@@ -132,7 +132,7 @@ func (s *s3Store) find(ctx context.Context, by S3Index, name string) (*S3User, e
 	if by == S3ByID {
 		return decodeS3User(key, res.Kvs[0].Value)
 	}
-	id, err := unseal(key, res.Kvs[0].Value)
+	id, err := db.Unseal(key, res.Kvs[0].Value)
 	if err != nil {
 		return nil, fmt.Errorf("read the S3 users: %w", err)
 	}
@@ -143,7 +143,7 @@ func (s *s3Store) find(ctx context.Context, by S3Index, name string) (*S3User, e
 	return u, nil
 }
 
-// page returns the next users of the index S3ByID or s3Unbound, or none at the
+// page returns the next users of the index S3ByID or Unbound, or none at the
 // end. The table layout has no indexes and returns all users for both.
 func (s *s3Store) page(ctx context.Context, by S3Index, after string) ([]S3User, error) {
 	list := []S3User{}
@@ -155,18 +155,18 @@ func (s *s3Store) page(ctx context.Context, by S3Index, after string) ([]S3User,
 		}
 		return list, nil
 	}
-	res, err := s.m.client.Get(ctx, by.key(after)+"\x00", clientv3.WithRange(clientv3.GetPrefixRangeEnd(by.key(""))),
-		clientv3.WithLimit(s3PageUsers), clientv3.WithSerializable())
+	res, err := s.m.DB.Get(ctx, by.key(after)+"\x00", clientv3.WithRange(clientv3.GetPrefixRangeEnd(by.key(""))),
+		clientv3.WithLimit(PageUsers), clientv3.WithSerializable())
 	if err != nil {
-		return nil, fmt.Errorf("list the S3 users: %w", s.m.cause(err))
+		return nil, fmt.Errorf("list the S3 users: %w", err)
 	}
 	size := 0
 	for _, kv := range res.Kvs {
 		if by != S3ByID {
 			id := strings.TrimPrefix(string(kv.Key), by.key(""))
-			user, err := s.m.client.Get(ctx, S3ByID.key(id), clientv3.WithSerializable())
+			user, err := s.m.DB.Get(ctx, S3ByID.key(id), clientv3.WithSerializable())
 			if err != nil {
-				return nil, fmt.Errorf("list the S3 users: %w", s.m.cause(err))
+				return nil, fmt.Errorf("list the S3 users: %w", err)
 			}
 			if len(user.Kvs) == 0 { // removed meanwhile
 				continue
@@ -186,11 +186,11 @@ func (s *s3Store) page(ctx context.Context, by S3Index, after string) ([]S3User,
 }
 
 // changeS3 commits the changes that fn records. fn may be called several times.
-func (m *Monitor) changeS3(ctx context.Context, fn func(*s3Store) error) error {
-	if err := m.changingS3.enter(ctx); err != nil {
+func (m *Service) changeS3(ctx context.Context, fn func(*s3Store) error) error {
+	if err := m.Changing.Enter(ctx); err != nil {
 		return fmt.Errorf("change the S3 users: %w", err)
 	}
-	defer m.changingS3.leave()
+	defer m.Changing.Leave()
 	for {
 		s, err := m.openS3(ctx)
 		if err != nil {
@@ -207,7 +207,7 @@ func (m *Monitor) changeS3(ctx context.Context, fn func(*s3Store) error) error {
 		if err != nil {
 			return err
 		}
-		if ok, err := m.commit(ctx, s.guard, s.rev, ops...); err != nil {
+		if ok, err := m.DB.Commit(ctx, s.guard, s.rev, ops...); err != nil {
 			return fmt.Errorf("save the S3 users: %w", err)
 		} else if ok {
 			return nil
@@ -223,12 +223,12 @@ func (s *s3Store) tableWrites(ctx context.Context) ([]clientv3.Op, error) {
 	if err != nil {
 		return nil, fmt.Errorf("encode the S3 users: %w", err)
 	}
-	ops := []clientv3.Op{clientv3.OpPut(keyS3, seal(keyS3, b))}
+	ops := []clientv3.Op{clientv3.OpPut(db.KeyS3, db.Seal(db.KeyS3, b))}
 	// A table that does not grow is kept, so that users can be removed before a downgrade.
 	if len(b) <= max(maxS3Table, s.size) {
 		return ops, nil
 	}
-	lacking, err := s.m.monsWithout(ctx, featureS3Index)
+	lacking, err := s.m.OlderMonitors(ctx)
 	switch {
 	case err != nil:
 		return nil, err
@@ -237,11 +237,11 @@ func (s *s3Store) tableWrites(ctx context.Context) ([]clientv3.Op, error) {
 	case len(lacking) > 0:
 		return ops, nil
 	}
-	if err := s.m.markIndexed(); err != nil {
+	if err := s.m.MarkIndexed(); err != nil {
 		return nil, err
 	}
 	// keyS3 comes first, so that it is the first new value an older program reads.
-	ops = []clientv3.Op{clientv3.OpPut(keyS3, sealAs(indexedFormat, keyS3, nil)), nextS3Serial()}
+	ops = []clientv3.Op{clientv3.OpPut(db.KeyS3, db.SealAs(db.IndexedFormat, db.KeyS3, nil)), nextS3Serial()}
 	for _, u := range s.table {
 		entries, err := s3Entries(u)
 		if err != nil {
@@ -285,27 +285,13 @@ func (s *s3Store) indexedWrites(ctx context.Context) ([]clientv3.Op, error) {
 		}
 	}
 	if grows {
-		return ops, s.m.checkS3Space(ctx)
+		return ops, s.m.CheckSpace(ctx)
 	}
 	return ops, nil
 }
 
-// checkS3Space keeps S3 users from taking the space that the cluster map needs.
-func (m *Monitor) checkS3Space(ctx context.Context) error {
-	if m.etcd.Server.Backend().SizeInUse() <= m.s3Budget {
-		return nil
-	}
-	if err := m.compact(ctx); err != nil {
-		return err
-	}
-	if m.etcd.Server.Backend().SizeInUse() <= m.s3Budget {
-		return nil
-	}
-	return fmt.Errorf("the S3 users fill their %d MiB of the monitor's database; remove users, keys or grants: %w", m.s3Budget>>20, objstore.NoSpace)
-}
-
 func nextS3Serial() clientv3.Op {
-	return clientv3.OpPut(keyS3Serial, seal(keyS3Serial, []byte(rand.Text())))
+	return clientv3.OpPut(SerialKey, db.Seal(SerialKey, []byte(rand.Text())))
 }
 
 // s3Entries returns a user's keys and values in the indexed layout; none for nil.
@@ -318,7 +304,7 @@ func s3Entries(u *S3User) (map[string]string, error) {
 		return nil, fmt.Errorf("encode S3 user %q: %w", u.ID, err)
 	}
 	entries := map[string]string{}
-	add := func(key string, value []byte) { entries[key] = seal(key, value) }
+	add := func(key string, value []byte) { entries[key] = db.Seal(key, value) }
 	add(S3ByID.key(u.ID), b)
 	for access := range u.Keys {
 		add(S3ByKey.key(access), []byte(u.ID))
@@ -328,16 +314,16 @@ func s3Entries(u *S3User) (map[string]string, error) {
 	}
 	for name := range u.Grants {
 		if _, bound := u.GrantDirs[name]; !bound {
-			add(s3Unbound.key(u.ID), []byte(u.ID))
+			add(Unbound.key(u.ID), []byte(u.ID))
 			break
 		}
 	}
 	return entries, nil
 }
 
-// isS3Entry reports whether a key belongs to the indexed layout.
-func isS3Entry(key string) bool {
-	return key == keyS3Serial || slices.ContainsFunc([]S3Index{S3ByID, S3ByKey, S3ByEmail, s3Unbound}, func(by S3Index) bool {
+// IsEntry reports whether a key belongs to the indexed layout.
+func IsEntry(key string) bool {
+	return key == SerialKey || slices.ContainsFunc([]S3Index{S3ByID, S3ByKey, S3ByEmail, Unbound}, func(by S3Index) bool {
 		return strings.HasPrefix(key, by.key(""))
 	})
 }

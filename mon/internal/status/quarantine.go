@@ -1,4 +1,4 @@
-package mon
+package status
 
 import (
 	"fmt"
@@ -18,5 +18,5 @@ func (st *Status) checkQuarantine() {
 			replaced = append(replaced, fmt.Sprintf("osd.%d on host %s had a damaged database; check its disk, then remove %s", o.ID, o.Host, dir))
 		}
 	}
-	st.note("OSD_DATABASE_REPLACED", HealthWarn, plural.Word(len(replaced), "%d damaged database was replaced", "%d damaged databases were replaced"), replaced)
+	Note(st, "OSD_DATABASE_REPLACED", HealthWarn, plural.Word(len(replaced), "%d damaged database was replaced", "%d damaged databases were replaced"), replaced)
 }

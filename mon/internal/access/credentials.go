@@ -1,4 +1,4 @@
-package mon
+package access
 
 import (
 	"cmp"
@@ -13,11 +13,12 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"pillarbox/internal/moncmd"
+	"pillarbox/mon/internal/db"
 	"pillarbox/mon/pki"
 )
 
-// prefixCredential is followed by the holder's name, a slash and the key's ID.
-const prefixCredential = prefixRecord + "auth/"
+// PrefixCredential is followed by the holder's name, a slash and the key's ID.
+const PrefixCredential = db.PrefixRecord + "auth/"
 
 // CredentialState says whether a certificate gives access.
 type CredentialState string
@@ -52,27 +53,28 @@ func credentialOf(cert *x509.Certificate, addr string) Credential {
 	}
 }
 
-func (c Credential) key() string { return prefixCredential + c.Name + "/" + c.KeyID }
+func (c Credential) key() string { return PrefixCredential + c.Name + "/" + c.KeyID }
 
 // noteIssued records a new certificate. If the write fails, keepContacts repeats it.
-func (m *Monitor) noteIssued(ctx context.Context, certPEM []byte) error {
+func (m *Service) noteIssued(ctx context.Context, certPEM []byte) error {
 	cert, err := pki.ParseCertificate(certPEM)
 	if err != nil {
 		return err
 	}
 	actor, _ := ActorOf(ctx)
 	m.TrackCredential(cert, actor.Addr)()
-	if err := m.saveContacts(ctx); err != nil {
-		m.log.Warn("cannot record a new certificate yet", "name", cert.Subject.CommonName, "err", err)
+	if err := m.SaveContacts(ctx); err != nil {
+		m.Log.Warn("cannot record a new certificate yet", "name", cert.Subject.CommonName, "err", err)
 	}
 	return nil
 }
 
-func (m *Monitor) cmdAuthList(ctx context.Context, _ moncmd.None) ([]Credential, error) {
-	if err := m.saveContacts(ctx); err != nil {
+// AuthList executes the command of that name.
+func (m *Service) AuthList(ctx context.Context, _ moncmd.None) ([]Credential, error) {
+	if err := m.SaveContacts(ctx); err != nil {
 		return nil, err
 	}
-	records, err := readRecords[Credential](ctx, m, prefixCredential, clientv3.WithPrefix())
+	records, err := db.ReadRecords[Credential](ctx, m.DB, PrefixCredential, clientv3.WithPrefix())
 	if err != nil {
 		return nil, err
 	}
@@ -80,9 +82,9 @@ func (m *Monitor) cmdAuthList(ctx context.Context, _ moncmd.None) ([]Credential,
 	if err != nil {
 		return nil, err
 	}
-	list, unlisted, now := []Credential{}, maps.Clone(cm.Revoked), m.now()
+	list, unlisted, now := []Credential{}, maps.Clone(cm.Revoked), m.Now()
 	for _, r := range records {
-		c := r.value
+		c := r.Value
 		switch {
 		case cm.Revoked.Check(c.Name, c.JoinEpoch) != nil:
 			c.State, c.Revoked = CredentialRevoked, cm.Revoked[c.Name].Time
@@ -101,4 +103,28 @@ func (m *Monitor) cmdAuthList(ctx context.Context, _ moncmd.None) ([]Credential,
 		return cmp.Or(cmp.Compare(a.Name, b.Name), cmp.Compare(a.JoinEpoch, b.JoinEpoch), a.Expires.Compare(b.Expires), cmp.Compare(a.KeyID, b.KeyID))
 	})
 	return list, nil
+}
+
+// IsKnown reports whether the monitors have a record of a certificate of a name.
+func (m *Service) IsKnown(ctx context.Context, name string) (bool, error) {
+	if err := m.SaveContacts(ctx); err != nil {
+		return false, err
+	}
+	records, err := db.ReadRecords[Credential](ctx, m.DB, PrefixCredential+name+"/", clientv3.WithPrefix())
+	return len(records) > 0, err
+}
+
+// RemoveTokens deletes the unused tokens of a name.
+func (m *Service) RemoveTokens(ctx context.Context, name string) error {
+	tokens, err := db.ReadRecords[Token](ctx, m.DB, db.PrefixToken, clientv3.WithRange(db.EndOfTokens))
+	if err != nil {
+		return err
+	}
+	var ops []clientv3.Op
+	for _, t := range tokens {
+		if t.Value.Name == name {
+			ops = append(ops, clientv3.OpDelete(t.Key))
+		}
+	}
+	return m.DB.Write(ctx, ops...)
 }

@@ -1,4 +1,4 @@
-package mon
+package s3users
 
 import (
 	"context"
@@ -12,12 +12,13 @@ import (
 	"maps"
 
 	"pillarbox/internal/moncmd"
+	"pillarbox/mon/internal/status"
 	"pillarbox/objstore"
 )
 
 // s3Cipher seals secrets with a key made of the cluster's CA key, so that a copy
 // of the users alone is worth nothing.
-func (m *Monitor) s3Cipher(ctx context.Context) (cipher.AEAD, error) {
+func (m *Service) s3Cipher(ctx context.Context) (cipher.AEAD, error) {
 	ca, err := m.CA(ctx)
 	if err != nil {
 		return nil, err
@@ -42,7 +43,7 @@ func sealSecret(c cipher.AEAD, access, secret string) string {
 }
 
 // decryptSecrets replaces the users' secrets with their clear text.
-func (m *Monitor) decryptSecrets(ctx context.Context, users []S3User) error {
+func (m *Service) decryptSecrets(ctx context.Context, users []S3User) error {
 	if len(users) == 0 {
 		return nil
 	}
@@ -65,14 +66,14 @@ func (m *Monitor) decryptSecrets(ctx context.Context, users []S3User) error {
 	return nil
 }
 
-// cmdS3TempURLSecret creates a user's TempURL secret, unless it exists.
-func (m *Monitor) cmdS3TempURLSecret(ctx context.Context, req moncmd.ID) (Changed, error) {
+// TempURLSecret creates a user's TempURL secret, unless it exists.
+func (m *Service) TempURLSecret(ctx context.Context, req moncmd.ID) (status.Changed, error) {
 	c, err := m.s3Cipher(ctx)
 	if err != nil {
-		return Changed{}, err
+		return status.Changed{}, err
 	}
 	name := moncmd.TempURLSecretPrefix + req.ID
-	return Changed{}, m.changeS3User(ctx, req.ID, func(u *S3User) error {
+	return status.Changed{}, m.ChangeS3User(ctx, req.ID, func(u *S3User) error {
 		keys := map[string]string{name: sealSecret(c, name, rand.Text()+rand.Text())}
 		maps.Copy(keys, u.Keys)
 		u.Keys = keys

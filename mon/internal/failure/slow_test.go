@@ -1,4 +1,4 @@
-package mon
+package failure
 
 import (
 	"maps"
@@ -6,22 +6,23 @@ import (
 	"testing"
 	"time"
 
+	"pillarbox/mon/internal/status"
 	"pillarbox/objstore"
 )
 
 // probed returns a map and reports in which OSD i measures rows[i][j] for
 // OSD j, and rows[i][i] for its disk. A negative time is missing.
-func probed(rows ...[]int64) (*objstore.Map, map[int]Report) {
-	cm, reports := &objstore.Map{}, map[int]Report{}
+func probed(rows ...[]int64) (*objstore.Map, map[int]status.Report) {
+	cm, reports := &objstore.Map{}, map[int]status.Report{}
 	for id, row := range rows {
 		cm.OSDs = append(cm.OSDs, objstore.OSDInfo{ID: id, Up: true})
-		l := &LatencyReport{Peers: map[int]int64{}, Disk: &row[id]}
+		l := &status.LatencyReport{Peers: map[int]int64{}, Disk: &row[id]}
 		for peer, ms := range row {
 			if peer != id && ms >= 0 {
 				l.Peers[peer] = ms
 			}
 		}
-		reports[id] = Report{Latency: l}
+		reports[id] = status.Report{Latency: l}
 	}
 	return cm, reports
 }
@@ -77,7 +78,7 @@ func TestSlowMarkDoesNotFlap(t *testing.T) {
 		{0, minRecovery * 3 / 2, false},
 	} {
 		*reports[1].Latency.Disk = step.ms
-		for end := now.Add(step.lasts); now.Before(end); now = now.Add(judgeEvery) {
+		for end := now.Add(step.lasts); now.Before(end); now = now.Add(JudgeEvery) {
 			if mark, ok := timers.changes(now, cm, reports)[1]; ok {
 				o.Slow, o.AvoidLeading = mark.slow, mark.avoidLeading
 			}
@@ -91,7 +92,7 @@ func TestSlowMarkDoesNotFlap(t *testing.T) {
 func TestSlowOSDLeadsWhileOlderOSDsRun(t *testing.T) {
 	cm, reports := probed([]int64{0, 0, 0}, []int64{0, 400, 0}, []int64{0, 0, 0})
 	cm.OSDs[1].Slow, cm.OSDs[1].AvoidLeading = true, true
-	reports[2] = Report{}
+	reports[2] = status.Report{}
 	want := map[int]slowMark{1: {slow: true}}
 	if got := (slowTimers{}).changes(time.Now(), cm, reports); !maps.Equal(got, want) {
 		t.Errorf("changes %v, want %v", got, want)

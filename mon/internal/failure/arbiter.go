@@ -1,12 +1,11 @@
-package mon
+package failure
 
 import (
 	"cmp"
-	"context"
-	"fmt"
 	"slices"
 	"time"
 
+	"pillarbox/mon/internal/status"
 	"pillarbox/objstore"
 )
 
@@ -47,13 +46,13 @@ const (
 // arbiter decides which OSDs of two servers are held down. Only Judge uses it.
 type arbiter struct {
 	cm      *objstore.Map
-	reports map[int]Report
+	reports map[int]status.Report
 	now     time.Time
 	since   map[symptom]time.Time
 }
 
 // observe notes the current symptoms, and forgets the others.
-func (a *arbiter) observe(now time.Time, cm *objstore.Map, reports map[int]Report) {
+func (a *arbiter) observe(now time.Time, cm *objstore.Map, reports map[int]status.Report) {
 	before := a.since
 	*a = arbiter{cm: cm, reports: reports, now: now, since: map[symptom]time.Time{}}
 	note := func(s symptom) { a.since[s] = cmp.Or(before[s], now) }
@@ -221,23 +220,4 @@ func mayGoOut(cm *objstore.Map, o objstore.OSDInfo) bool {
 	return (o.HeldDown == "" || o.HeldDown == objstore.HeldForFailure) && slices.ContainsFunc(cm.OSDs, func(p objstore.OSDInfo) bool {
 		return p.Host == o.Host && p.Up && p.In && p.Weight > 0
 	})
-}
-
-// setHolds applies the arbiter's decision on the map of an epoch. A released OSD announces itself.
-func (m *Monitor) setHolds(ctx context.Context, epoch uint64, holds map[int]objstore.HoldReason) error {
-	_, err := m.Update(ctx, func(cm *objstore.Map) error {
-		if cm.Epoch != epoch {
-			return fmt.Errorf("the cluster map has changed meanwhile: %w", objstore.Unavailable)
-		}
-		for id, why := range holds {
-			o := cm.OSD(id)
-			markDown(o, m.now())
-			o.HeldDown = why
-		}
-		return nil
-	})
-	if err == nil {
-		m.log.Warn("changed the holds of OSDs; an empty reason is a release", "holds", holds)
-	}
-	return err
 }

@@ -1,0 +1,106 @@
+// Package db is the interface to the monitors' database, and the encoding of its values.
+package db
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"time"
+
+	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"pillarbox/objstore"
+)
+
+// Store is the monitors' database. Its errors are Unavailable if another attempt may succeed.
+type Store interface {
+	Get(ctx context.Context, key string, opts ...clientv3.OpOption) (*clientv3.GetResponse, error)
+	Delete(ctx context.Context, key string, opts ...clientv3.OpOption) (*clientv3.DeleteResponse, error)
+	// Write commits unconditional writes.
+	Write(ctx context.Context, ops ...clientv3.Op) error
+	// Commit writes unless a key has changed since revision rev.
+	Commit(ctx context.Context, key string, rev int64, ops ...clientv3.Op) (bool, error)
+	// PutExpiring writes a value that the database deletes after some time.
+	PutExpiring(ctx context.Context, key string, value []byte, ttl time.Duration) error
+}
+
+// The first release reports a database as damaged if it has an unknown key, but accepts any key
+// below PrefixToken that has a lease. Newer records lie there, under a lease that never ends, so
+// that such a monitor can still run in the cluster.
+const (
+	PrefixToken  = "pillarbox/token/"
+	PrefixRecord = PrefixToken + "records/"
+	EndOfTokens  = PrefixToken + "g" // a token's key ends in hexadecimal digits
+
+	RecordLease    = 1
+	RecordLeaseTTL = 100 * 365 * 24 * 60 * 60 // seconds; each new leader restarts it
+)
+
+// Keyed is a record with its key.
+type Keyed[T any] struct {
+	Key   string
+	Value T
+}
+
+// ReadRecords returns the records in a range of keys.
+func ReadRecords[T any](ctx context.Context, s Store, key string, opts ...clientv3.OpOption) ([]Keyed[T], error) {
+	res, err := s.Get(ctx, key, opts...)
+	if err != nil {
+		return nil, fmt.Errorf("read %s: %w", key, err)
+	}
+	list := make([]Keyed[T], len(res.Kvs))
+	for i, kv := range res.Kvs {
+		list[i].Key = string(kv.Key)
+		b, err := Unseal(list[i].Key, kv.Value)
+		if err != nil {
+			return nil, err
+		}
+		if err := json.Unmarshal(b, &list[i].Value); err != nil {
+			return nil, fmt.Errorf("value of %s: %w: %w", kv.Key, objstore.Corrupt, err)
+		}
+	}
+	return list, nil
+}
+
+// ReadRecord returns the record of one key, or nil.
+func ReadRecord[T any](ctx context.Context, s Store, key string, opts ...clientv3.OpOption) (*T, error) {
+	list, err := ReadRecords[T](ctx, s, key, opts...)
+	if len(list) == 0 {
+		return nil, err
+	}
+	return &list[0].Value, nil
+}
+
+// AppendRecord adds the write of a record to ops, unless the record is nil.
+func AppendRecord[T any](ops []clientv3.Op, key string, value *T) ([]clientv3.Op, error) {
+	if value == nil {
+		return ops, nil
+	}
+	put, err := PutRecord(key, *value)
+	return append(ops, put), err
+}
+
+// PutRecord returns the write of a record.
+func PutRecord[T any](key string, value T) (clientv3.Op, error) {
+	b, err := json.Marshal(value)
+	if err != nil {
+		return clientv3.Op{}, fmt.Errorf("encode %s: %w", key, err)
+	}
+	return clientv3.OpPut(key, Seal(key, b), clientv3.WithLease(RecordLease)), nil
+}
+
+// Gate is a mutex whose waiters give up when their context ends.
+type Gate chan struct{}
+
+// Enter locks the gate.
+func (g Gate) Enter(ctx context.Context) error {
+	select {
+	case g <- struct{}{}:
+		return nil
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
+
+// Leave unlocks it.
+func (g Gate) Leave() { <-g }

@@ -1,0 +1,107 @@
+package status
+
+import (
+	"time"
+
+	"pillarbox/objstore"
+)
+
+// Report is what an OSD tells with its signs of life.
+type Report struct {
+	Epoch     uint64 `json:"epoch"` // of the map it goes by
+	Total     uint64 `json:"total"` // bytes of its disk
+	Free      uint64 `json:"free"`  // bytes the store may still use of it
+	Groups    int    `json:"groups"`
+	Leads     int    `json:"leads"`
+	Degraded  int    `json:"degraded"`            // groups it leads that lack members
+	Missing   uint64 `json:"missing"`             // chunks it still has to bring to where they belong
+	Lost      uint64 `json:"lost,omitempty"`      // of these, shards that nobody holds, made again from others
+	Bad       int    `json:"bad,omitempty"`       // chunks that scrub could not heal
+	Unchecked bool   `json:"unchecked,omitempty"` // it has yet to see which these are
+	Seen      uint64 `json:"seen,omitempty"`      // while unchecked: chunks that it has been through
+	Moved     uint64 `json:"moved,omitempty"`     // bytes of chunks that it has given to others since it started
+
+	Unasked  int      `json:"unasked,omitempty"`  // placement groups that 'pillarbox ship' has not asked for changes for half a minute
+	Differ   []string `json:"differ,omitempty"`   // placement groups that scrub found different replicas of, and what differs
+	Replaced []string `json:"replaced,omitempty"` // those whose wrong replicas it had replaced
+
+	Receiving int            `json:"receiving,omitempty"` // replicas that wait for a snapshot
+	Damaged   []objstore.Ino `json:"damaged,omitempty"`   // files with Bad chunks; at most MaxDamaged
+	Failure   string         `json:"failure,omitempty"`   // why it refuses requests
+
+	Quorums []objstore.Quorum `json:"quorums,omitempty"` // of the groups that it leads
+
+	MapFormat int    `json:"map_format,omitempty"` // the newest that it reads; 0 from the first release
+	Run       string `json:"run,omitempty"`        // OSDInfo.Run of the process that reports
+
+	Revocation bool `json:"revocation,omitempty"` // it enforces Map.Revoked
+
+	Scrub          *ScrubReport `json:"scrub,omitempty"`           // nil from OSDs of earlier releases
+	ReceivingBytes uint64       `json:"receiving_bytes,omitempty"` // of small bodies that the Receiving replicas are known to lack
+	MissingBytes   uint64       `json:"missing_bytes,omitempty"`   // of the Missing chunks
+
+	Trash TrashReport `json:"trash,omitzero"`
+
+	Latency *LatencyReport `json:"latency,omitempty"` // nil from OSDs of earlier releases
+
+	Unreachable []int `json:"unreachable,omitempty"` // on two servers: OSDs of other hosts that do not respond
+
+	Unrenewed string `json:"unrenewed,omitempty"` // why its certificate cannot be renewed
+
+	Quarantined []string `json:"quarantined,omitempty"` // directories with damaged databases that it has replaced
+
+	Map *objstore.Map `json:"map,omitempty"` // that it goes by, if the monitors have told it an older one since
+
+	Dropped map[string]uint64 `json:"dropped,omitempty"` // what came to its port and was not for it, by reason (package guard)
+
+	Pools map[int]PoolUse `json:"pools,omitempty"` // what it holds of each data pool
+	Space *SpaceReport    `json:"space,omitempty"` // nil from OSDs of earlier releases
+
+	Misplaced int               `json:"misplaced,omitempty"` // of Degraded, groups that are moving and have all replicas meanwhile
+	Files     map[uint32]uint64 `json:"files,omitempty"`     // inodes in each group that it leads; nil until they are counted
+
+	FilesChecked map[uint32]uint64  `json:"files_checked,omitempty"` // by group, the epoch at which the last scrub checked its files
+	Inconsistent []string           `json:"inconsistent,omitempty"`  // volumes in which that scrub found errors
+	Bookmark     uint64             `json:"bookmark,omitempty"`      // grows while the OSD writes
+	LogEnds      map[uint32]uint64  `json:"log_ends,omitempty"`      // while a server is fenced; see osd.Stats
+	BadChunks    []objstore.ChunkID `json:"bad_chunks,omitempty"`    // at most MaxDamaged of Bad
+}
+
+// MaxDamaged is the most files that a Report lists.
+const MaxDamaged = 100
+
+// ScrubReport describes an OSD's last finished scrub and its unfinished one, and the
+// state of its repairs.
+type ScrubReport struct {
+	Ended   time.Time `json:"ended,omitzero"`           // of the last finished scrub
+	Skipped int       `json:"skipped_groups,omitempty"` // placement groups that it could not compare
+
+	Started     time.Time `json:"started,omitzero"` // zero if no scrub is unfinished
+	Running     bool      `json:"running,omitempty"`
+	Groups      int       `json:"groups,omitempty"`
+	TotalGroups int       `json:"total_groups,omitempty"`
+	Chunks      int       `json:"chunks,omitempty"`
+	TotalChunks int       `json:"total_chunks,omitempty"` // 0 until the chunks are counted
+
+	Lost       int    `json:"lost_chunks,omitempty"` // of Report.Bad, chunks that have no good copy; see Report.LostChunks
+	Unrepaired string `json:"unrepaired,omitempty"`  // why one of the others is not repaired
+}
+
+// LatencyReport has the medians of an OSD's recent probes, in milliseconds.
+// A probe with too few results is absent.
+type LatencyReport struct {
+	Disk  *int64        `json:"disk_ms,omitempty"`  // to write and sync one block
+	Peers map[int]int64 `json:"peers_ms,omitempty"` // for another OSD to respond, by its ID
+}
+
+// PoolUse is what an OSD holds of a data pool.
+type PoolUse struct {
+	Chunks uint64 `json:"chunks"`
+	Bytes  uint64 `json:"bytes"` // as they are on disk: copies and coding included
+}
+
+// Changed answers a command that changes the map.
+type Changed struct {
+	Epoch uint64 `json:"epoch"`          // of the map with the change
+	Note  string `json:"note,omitempty"` // what an admin should know
+}
