@@ -30,7 +30,7 @@ func TestInvariantChecksFire(t *testing.T) {
 	leader, err := rs.Group(pg)
 	require(t, err)
 	apply := func(r objstore.Request, c objstore.Change) objstore.Ino {
-		_, res, _, err := leader.Apply(t.Context(), r, c, objstore.Committed, nil)
+		_, res, _, err := leader.Apply(t.Context(), nil, r, c, objstore.Committed, nil)
 		require(t, err)
 		return res.Attr.Ino
 	}
