@@ -51,6 +51,7 @@ type ShipperOptions struct {
 	Log       *slog.Logger
 	Waiter    *service.Waiter // nil to fail if the cluster is unreachable
 	Ready     func()          // called when the shipper answers status requests
+	NoSocket  bool            // for the simulator, whose time a socket would stop
 }
 
 // shipper keeps a local copy of a cluster's metadata and ships its log.
@@ -141,6 +142,9 @@ func RunShipper(ctx context.Context, opt ShipperOptions) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, exporter.Close()) }()
+	if opt.NoSocket {
+		return s.run(ctx)
+	}
 	admin := adminapi.NewServer(opt.Log)
 	adminapi.Status.Serve(admin, s.status)
 	adminapi.Health.Serve(admin, func(ctx context.Context, _ adminapi.None) (*mon.Status, error) { return s.health(ctx), nil })

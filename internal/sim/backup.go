@@ -37,7 +37,7 @@ func (s *simulation) backUp(r *rand.Rand) error {
 	if err := s.writeBackup(); err != nil {
 		return err
 	}
-	to := s.restoreAccount(a.name)
+	to := s.restoreAccount(s.path("backups"), a.name)
 	s.must("read the restored files", errors.Join(s.checkRestored(expected, to), os.RemoveAll(to)))
 	s.trace.count("restored backups")
 	return nil
@@ -67,12 +67,12 @@ func (s *simulation) writeBackup() error {
 	return nil
 }
 
-// restoreAccount returns a directory with an account of the newest backup.
-func (s *simulation) restoreAccount(name string) string {
+// restoreAccount returns a directory with an account of the newest backup or of shipped data.
+func (s *simulation) restoreAccount(from, name string) string {
 	s.backups.runs++
 	to := s.path(fmt.Sprint("restored", s.backups.runs))
 	restored, err := shipping.Rebuild(s.ctx, shipping.RebuildOptions{
-		From: s.path("backups"), KeyFile: s.keyFile(), Account: domainName + "/" + name, To: to, Log: s.trace.logger(backupName), Progress: ignoreProgress,
+		From: from, KeyFile: s.keyFile(), Account: domainName + "/" + name, To: to, Log: s.trace.logger(backupName), Progress: ignoreProgress,
 	})
 	s.must("restore "+name, err)
 	if restored.Lost > 0 || len(restored.Account.Damaged) > 0 {

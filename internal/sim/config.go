@@ -15,7 +15,7 @@ type config struct {
 	MetaPGs, DataPGs, ChunkSize    int
 	StandbyOSDs                    int // 0 without a second site
 
-	Encrypt, Compress, Quota, DirSync, DiskCache, TwoServers, History bool
+	Encrypt, Compress, Quota, DirSync, DiskCache, TwoServers, History, Shipped bool
 
 	Coding         objstore.Coding // zero for replication
 	Trash, TierAge time.Duration   // zero for off
@@ -54,6 +54,7 @@ func drawConfig(r *rand.Rand) config {
 	}
 	c.Limits.EraseEvery = pick[time.Duration](r, 0, 0, 0, 15) * time.Second
 	c.History = chance(r, 0.8)
+	c.Shipped = c.StandbyOSDs == 0 && chance(r, 0.3)
 	return c
 }
 

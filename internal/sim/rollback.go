@@ -121,7 +121,7 @@ func (a *admin) checkBackedUp() {
 		users[user] = true
 	}
 	for user := range users {
-		paths, _ := filepath.Glob(a.restoreAccount(user) + "/cur/*") // the pattern is valid
+		paths, _ := filepath.Glob(a.restoreAccount(a.path("backups"), user) + "/cur/*") // the pattern is valid
 		for _, path := range paths {
 			body, err := os.ReadFile(path)
 			a.must("read a restored file", err)

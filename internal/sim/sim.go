@@ -106,12 +106,13 @@ func (s *simulation) run() {
 // runFaults is a run whose faults all heal.
 func (s *simulation) runFaults() {
 	s.startHosts()
-	finishStandby := s.startStandby()
+	finishStandby, finishShipping := s.startStandby(), s.startShipping()
 	s.phase("inject faults")
 	s.injectFaults()
 	s.phase("all faults are healed")
 	finishStandby()
 	s.checkBackup()
+	finishShipping()
 	s.checkProgress()
 	s.phase("the hosts have stopped")
 	s.checkContents()

@@ -479,3 +479,30 @@ func FuzzIndexEntry(f *testing.F) {
 		}
 	})
 }
+
+// TestSharesCoverEachObject loses each object in turn, and verifies one volume at a time.
+func TestSharesCoverEachObject(t *testing.T) {
+	s, ctx := newStampedStore(t), t.Context()
+	s.addAccount(2, 3)
+	s.addAccount(3*pageVolumes, 3)
+	b := s.write()
+	bs := s.open()
+	names, err := bs.names(ctx, b)
+	must(t, err)
+	for _, name := range names {
+		content, err := bs.object(ctx, name)
+		must(t, errors.Join(err, bs.store.Delete(ctx, []string{name})))
+		var found []string
+		shares := 0
+		for next := objstore.VolumeID(0); shares == 0 || next != 0; shares++ {
+			var damaged []string
+			damaged, next, err = bs.VerifySome(ctx, b, next, 1)
+			must(t, err)
+			found = append(found, damaged...)
+		}
+		if !slices.Equal(slices.Compact(found), []string{name}) || shares < 2 && !isPage(name) {
+			t.Errorf("without %s, %d shares found %q", name, shares, found)
+		}
+		must(t, bs.sealer.put(ctx, bs.store, name, content))
+	}
+}

@@ -21,6 +21,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"pillarbox/internal/simsync"
 	"pillarbox/objstore"
 	"pillarbox/osd"
 	"pillarbox/osd/osdrpc"
@@ -47,7 +48,7 @@ type Mirror struct {
 	forked   atomic.Bool
 	blocked  atomic.Pointer[blockage]
 
-	mu     sync.Mutex                     // held during a round, and while a picture begins; before the others
+	mu     simsync.Mutex                  // held during a round, and while a picture begins; before the others
 	whole  bool                           // the last round ended
 	all    time.Time                      // when the last round began in which all groups answered
 	freeMu sync.Mutex                     // a leaf

@@ -6,9 +6,9 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"sync"
 	"time"
 
+	"pillarbox/internal/simsync"
 	"pillarbox/mon"
 	"pillarbox/objstore"
 	"pillarbox/objstore/pool"
@@ -40,7 +40,7 @@ type AboutCache struct {
 	// is still shipped while its monitors are unreachable.
 	AllowStale bool
 
-	mu      sync.Mutex
+	mu      simsync.Mutex
 	version string // of users
 	users   []mon.S3User
 	backups mon.BackupPolicy

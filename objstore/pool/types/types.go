@@ -2,6 +2,9 @@
 package types
 
 import (
+	"maps"
+
+	"pillarbox/internal/simpool"
 	"pillarbox/objstore/pool"
 	"pillarbox/objstore/pool/azurepool"
 	"pillarbox/objstore/pool/dropboxpool"
@@ -12,11 +15,13 @@ import (
 
 // All are the types by their names.
 func All() map[string]pool.Type {
-	return map[string]pool.Type{
+	all := map[string]pool.Type{
 		"azure":   azurepool.Type(),
 		"dropbox": dropboxpool.Type(),
 		"rados":   radospool.Type(),
 		"s3":      s3pool.Type(),
 		"swift":   swiftpool.Type(),
 	}
+	maps.Copy(all, simpool.Types)
+	return all
 }
