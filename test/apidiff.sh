@@ -26,7 +26,9 @@ accepted=(
 	# The same for the monitor, whose check is mon/aliases_test.go.
 	"- \./[^ ]+: changed from (\[\]|\*|map\[int\])?(pillarbox/mon\.)?($monitor) to (\[\]|\*|map\[int\])?pillarbox/mon/internal/[a-z0-9]+\.\3"
 	"- \./[^ ]+: changed from (.*($monitor).*) to \1"
-	# The same for the gateway, whose check is objstore/s3/aliases_test.go.
+	# These internal packages have moved. Programs could not name their types.
+	'- \./osd[^ ]+: changed from (.*pillarbox/internal)/(objstore|osd)(/(prefetch|siteapi)\..*) to \1\3'
+	# The gateway's types are aliases too. Their check is objstore/s3/aliases_test.go.
 	"- \./objstore/s3(\.Options)?\.($gateway): changed from \2 to pillarbox/objstore/s3/internal/objects\.\2"
 	# Programs could not name this type, and it has the same fields.
 	'- \./objstore/s3\.BucketInfo\.Bound: changed from \*binding to \*pillarbox/objstore/s3/internal/objects\.Binding'

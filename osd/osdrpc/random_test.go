@@ -42,6 +42,10 @@ func (f filler) fill(v reflect.Value) {
 	case *objstore.Promise:
 		*p = objstore.Promise(f.IntN(2))
 		return
+	case *objstore.Request:
+		f.fields(v)
+		p.MailHost = false // the server sets it
+		return
 	case *objstore.Extent:
 		f.fields(v)
 		f.fitExtent(p)

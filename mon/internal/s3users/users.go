@@ -80,7 +80,8 @@ func (m *Service) KeepS3(ctx context.Context, list []S3User) error {
 // printed or signed.
 func checkS3Name(what, s string) error {
 	bad := func(r rune) bool {
-		return !(r >= '0' && r <= '9' || r >= 'a' && r <= 'z' || r >= 'A' && r <= 'Z' || strings.ContainsRune("._-$@+", r))
+		allowed := r >= '0' && r <= '9' || r >= 'a' && r <= 'z' || r >= 'A' && r <= 'Z' || strings.ContainsRune("._-$@+", r)
+		return !allowed
 	}
 	if s == "" || len(s) > 128 || strings.ContainsFunc(s, bad) {
 		return fmt.Errorf("%s %q: letters, digits and ._-$@+, up to 128: %w", what, s, objstore.Invalid)
