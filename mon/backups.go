@@ -152,7 +152,7 @@ func (m *Monitor) NoteBackups(ctx context.Context, st *Status) {
 	refused, unreadable := db.ReadRecord[BackupRun](ctx, database{m}, keyForkedBackup, clientv3.WithSerializable())
 	if refused != nil {
 		st.Add(HealthCheck{Code: "BACKUP_FORKED", Severity: HealthErr, Summary: "the store has gone back in time since its last backup", Detail: []string{
-			"the backup of " + refused.Began.Format(time.RFC3339) + " was refused; restore any lost mail from that location, and back up to a new one"}})
+			"the backup job that started at " + refused.Began.Format(time.RFC3339) + " was refused; its log names the location"}})
 	}
 	if err = cmp.Or(err, unreadable); err != nil {
 		b.Unknown = "cannot read the record of backups: " + err.Error()

@@ -80,7 +80,7 @@ func statusReport(name, usage string, open func(*cli.Context, func(*admin.Store)
 func runHealth(c *cli.Context) error {
 	detail := c.Args().First() == "detail"
 	if c.NArg() > 1 || c.NArg() == 1 && !detail {
-		return usageError("pillarbox health accepts only the optional argument 'detail' and the path of a mount point, such as /mail")
+		return usageError("pillarbox health accepts only the optional argument 'detail' and the path of a mount point, such as /mail or ./mail")
 	}
 	var st *mon.Status
 	err := withAdmin(c, func(s *admin.Store) (err error) {

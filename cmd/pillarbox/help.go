@@ -191,6 +191,8 @@ func unknownCommand(parent *cli.Command, name string) error {
 	hint := ""
 	if match := closestName(name, names); match != "" {
 		hint = fmt.Sprintf(" (did you mean %q?)", match)
+	} else if !isPath(name) && isMountPoint(name) {
+		hint = fmt.Sprintf(" (for the mount point, write %q)", "./"+name)
 	}
 	return usageError("unknown command %q%s; see '%s --help'", name, hint, parent.HelpName)
 }

@@ -46,7 +46,7 @@ func rescueCommand() *cli.Command {
 	return &cli.Command{
 		Name: "rescue", Usage: "deliver the mail that only stopped OSDs, or another copy of the store, still have", ArgsUsage: "SOURCE...",
 		Description: "SOURCE is the directory of each stopped OSD, or that of a stopped single-node store, such as a restored backup. It is not changed. " +
-			"The mail goes into the cluster of --conf, or the stopped store of --data, as with 'pillarbox rejoin'.",
+			"The mail goes into the cluster of --conf, or the stopped store of --data.",
 		Flags: append(reportFlags(),
 			&cli.StringFlag{Name: "key-file", Usage: "`FILE` with the master keys"},
 			&cli.StringSliceFlag{Name: "pool", Usage: "external pool and its credentials file, as `NAME=FILE`"},

@@ -18,7 +18,7 @@ import (
 func upgradeCommand() *cli.Command {
 	return onStore(&cli.Command{
 		Name: "upgrade", Usage: "list the programs that run an older release, and enable the new formats",
-		Description: "After --enable, monitors and OSDs cannot be downgraded. Mounts and gateways of older releases keep working.",
+		Description: "The store must be running. After --enable, monitors and OSDs cannot be downgraded. Mounts and gateways of older releases keep working.",
 		Flags:       append(reportFlags(), &cli.BoolFlag{Name: "enable", Usage: "enable this release's formats, unless a monitor or OSD is behind"}),
 		Action: func(c *cli.Context) error {
 			if _, err := operands(c); err != nil {
@@ -47,7 +47,7 @@ func upgradeText(st moncmd.Upgrade) string {
 	}
 	switch {
 	case st.Enabled:
-		text.WriteString("The new formats are enabled.\n")
+		text.WriteString("The store uses this release's formats.\n")
 	case len(st.Daemons) > 0:
 		text.WriteString("Upgrade, start or remove these monitors and OSDs, and then repeat the command with --enable.\n")
 	default:

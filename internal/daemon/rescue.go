@@ -3,10 +3,12 @@ package daemon
 import (
 	"context"
 	"errors"
+	"os"
 
 	"pillarbox/cachefs/stack"
 	"pillarbox/internal/datadir"
 	"pillarbox/internal/offsite/rescue"
+	"pillarbox/mon/member"
 	"pillarbox/objstore/fault"
 )
 
@@ -40,6 +42,12 @@ func lockSource(path, fsid string) (d *datadir.Dir, osd int, data string, err er
 			err = d.Lock()
 		}
 		return d, 0, datadir.OSDDir, err
+	}
+	if _, err := os.Stat(path); err != nil {
+		return nil, 0, "", fault.Usage.Errorf("cannot read the source: %w", err)
+	}
+	if !(&datadir.Dir{Path: path}).Has(member.ConfFile) {
+		return nil, 0, "", fault.Foreign.Errorf("%s is the data directory of neither an OSD nor a single-node store; if it holds backups or shipped data, restore them into a new directory first", path)
 	}
 	d, conf, err := lockStoppedOSD(path)
 	if err != nil {

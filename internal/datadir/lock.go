@@ -34,7 +34,10 @@ func (d *Dir) Lock() error {
 		d.lock = f
 		return nil
 	case errors.Is(err, unix.EWOULDBLOCK):
-		err = fault.Locked.Errorf("data directory %s is in use by another process (pid %s)", d.Path, readPid(f))
+		err = fault.Locked.Errorf("data directory %s is in use by another process", d.Path)
+		if pid, bad := strconv.Atoi(readPid(f)); bad == nil && !hasExited(pid) { // only daemons record theirs
+			err = fmt.Errorf("%w (pid %d)", err, pid)
+		}
 	default:
 		err = fmt.Errorf("lock data directory %s: %w", d.Path, err)
 	}

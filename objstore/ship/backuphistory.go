@@ -19,7 +19,7 @@ type Bookmarks interface {
 }
 
 // ErrForked refuses a backup of a store that may have reused the chunk IDs of earlier backups.
-var ErrForked = errors.New("the store has gone back in time or was cloned since the last backup there, and that backup may have mail that the store has lost; keep that location for restores, and back up to a new one")
+var ErrForked = errors.New("the store has gone back in time or was cloned since the last backup there, and that backup may have mail that the store has lost; restore that backup into a new directory, deliver its mail with 'pillarbox rescue', and then back up to a new location")
 
 // advanceMark checks the store's history, and writes the owner marker with a new bookmark.
 func (bs *Backups) advanceMark(ctx context.Context, opt BackupOptions) error {

@@ -4,6 +4,9 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
+	"os"
+	"slices"
 
 	"pillarbox/cachefs/stack"
 	"pillarbox/cmd/internal/node"
@@ -96,11 +99,22 @@ func (s *Store) OpenData(ctx context.Context, access stack.Options) (*node.Store
 
 // Rescue copies the mail that only some directories have into the store. It may return a report together with an error.
 func (s *Store) Rescue(ctx context.Context, dirs []string, access stack.Options, opt rescue.Options) (*rescue.Report, error) {
+	if slices.ContainsFunc(dirs, func(dir string) bool { return sameDir(dir, s.sel.Data) }) {
+		return nil, fault.Usage.Errorf("%s is both a source and the destination", s.sel.Data)
+	}
 	access.DirSync = true
 	store, err := s.OpenData(ctx, access)
-	if err != nil {
+	if errors.Is(err, fault.Locked) {
+		return nil, fmt.Errorf("%w; stop the store first", err)
+	} else if err != nil {
 		return nil, err
 	}
 	report, err := daemon.Rescue(ctx, dirs, access, store.Stack, opt)
 	return report, errors.Join(err, store.Close())
+}
+
+func sameDir(a, b string) bool {
+	infoA, errA := os.Stat(a)
+	infoB, errB := os.Stat(b)
+	return errA == nil && errB == nil && os.SameFile(infoA, infoB)
 }
