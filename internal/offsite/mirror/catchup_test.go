@@ -143,7 +143,8 @@ func (s *site) OpenState(ctx context.Context, pg uint32) (osd.Snapshot, error) {
 		return nil, err
 	}
 	snap, err := s.OSD.OpenState(ctx, pg)
-	return withExtensions(hookedSnapshot{snap, func() error { return s.onBodies(pg) }}, snap), err
+	comparer, _ := snap.(osd.VolumeComparer) // nil after an error
+	return osd.SnapshotReader{Snapshot: hookedSnapshot{snap, func() error { return s.onBodies(pg) }}, VolumeComparer: comparer}, err
 }
 
 type hookedSnapshot struct {

@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"pillarbox/internal/offsite"
 	"pillarbox/internal/rare"
 	"pillarbox/internal/simsync"
 	"pillarbox/objstore"
@@ -196,41 +197,7 @@ func (m *Mirror) readSnapshot(ctx context.Context, leader source, pg uint32, cou
 	if m.seeding.Load() {
 		follow = m.o.FollowOutline
 	}
-	return follow(ctx, pg, withExtensions(countedSnapshot{snap, count}, snap))
-}
-
-// withExtensions gives a wrapper the optional methods of the snapshot that it wraps.
-func withExtensions(wrapper, snap osd.Snapshot) osd.Snapshot {
-	comparer, ok := snap.(osd.VolumeComparer)
-	if !ok {
-		return wrapper
-	}
-	return struct {
-		osd.Snapshot
-		osd.VolumeComparer
-	}{wrapper, comparer}
-}
-
-// countedSnapshot reports the bytes of the items and bodies that are read.
-type countedSnapshot struct {
-	osd.Snapshot
-	count func(bytes int)
-}
-
-func (s countedSnapshot) Items(ctx context.Context, after, last []byte) ([]osd.Item, bool, error) {
-	items, more, err := s.Snapshot.Items(ctx, after, last)
-	for _, it := range items {
-		s.count(len(it.Key) + len(it.Value))
-	}
-	return items, more, err
-}
-
-func (s countedSnapshot) Bodies(ctx context.Context, ids []objstore.ChunkID) ([][]byte, error) {
-	bodies, err := s.Snapshot.Bodies(ctx, ids)
-	for _, b := range bodies {
-		s.count(len(b))
-	}
-	return bodies, err
+	return follow(ctx, pg, offsite.Reader(ctx, snap, openTime, count).Snapshot)
 }
 
 // rootDigest hashes the copy of the root volume, if the source group holds that volume.

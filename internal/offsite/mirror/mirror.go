@@ -30,7 +30,7 @@ import (
 const (
 	every    = time.Second      // between rounds
 	askTime  = 5 * time.Second  // for an answer that is no whole state
-	openTime = 30 * time.Second // for opening a snapshot
+	openTime = 30 * time.Second // for opening a snapshot, and for a request to it
 	atOnce   = 8                // groups
 )
 

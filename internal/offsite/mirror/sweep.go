@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"pillarbox/internal/offsite"
 	"pillarbox/internal/rare"
 	"pillarbox/objstore"
 	"pillarbox/objstore/volume"
@@ -24,12 +25,7 @@ type volumeRange struct {
 
 type visitor func(context.Context, *remoteVolume) error
 
-// leaderError is a failure that a new snapshot may overcome.
-type leaderError struct{ error }
-
-func (e leaderError) Unwrap() error { return e.error }
-
-// sweep visits some volumes. After a leaderError, it visits that volume again in a new snapshot.
+// sweep visits some volumes. After an offsite.ReadError, it visits that volume again in a new snapshot.
 func (d *Direct) sweep(ctx context.Context, r volumeRange, visit visitor) error {
 	var first time.Time // of the failures without progress
 	for failures := 0; r.from < r.end; {
@@ -46,7 +42,7 @@ func (d *Direct) sweep(ctx context.Context, r volumeRange, visit visitor) error 
 			return context.Cause(ctx)
 		case err == nil:
 			continue
-		case !errors.As(err, new(leaderError)):
+		case !errors.As(err, new(offsite.ReadError)):
 			return err
 		}
 		if failures++; failures == 1 {
@@ -82,21 +78,18 @@ func (d *Direct) sweepSnapshot(ctx context.Context, cm *objstore.Map, r *volumeR
 	defer snap.Close()
 	for opened, more := time.Now(), true; more; {
 		var sums []osd.VolumeSum
-		short, cancel := context.WithTimeout(ctx, readTime)
-		sums, more, err = snap.VolumeSums(short, r.from)
-		cancel()
-		if err != nil {
-			return leaderError{err}
+		if sums, more, err = snap.VolumeSums(ctx, r.from); err != nil {
+			return err
 		}
 		for _, s := range sums {
 			if s.Volume < r.from {
-				return snap.invalid("volumes out of order")
+				return fmt.Errorf("the snapshot of placement group %d has volumes out of order: %w", r.pg, objstore.Invalid)
 			}
 			if s.Volume >= r.end {
 				more = false
 				break
 			}
-			v := &remoteVolume{snap: snap, id: s.Volume, stamp: volume.Stamp(s.Sum[:]), at: osd.Entry{Index: snap.Head().Index, Term: snap.Head().Term}}
+			v := &remoteVolume{VolumeReader: snap.Volume(s.Volume), snap: snap, id: s.Volume, stamp: volume.Stamp(s.Sum[:]), at: osd.Entry{Index: snap.Head().Index, Term: snap.Head().Term}}
 			if err := visit(ctx, v); err != nil {
 				return err
 			}
@@ -111,15 +104,10 @@ func (d *Direct) sweepSnapshot(ctx context.Context, cm *objstore.Map, r *volumeR
 
 // groupSnapshot is an open snapshot of a group.
 type groupSnapshot struct {
-	osd.Snapshot
-	osd.VolumeComparer
+	osd.SnapshotReader
 	leaders *leaders
 	pg      uint32
 	splits  int
-}
-
-func (s *groupSnapshot) invalid(what string) error {
-	return fmt.Errorf("the snapshot of placement group %d has %s: %w", s.pg, what, objstore.Invalid)
 }
 
 func (d *Direct) open(ctx context.Context, pg uint32, splits int) (*groupSnapshot, error) {
@@ -134,14 +122,13 @@ func (d *Direct) open(ctx context.Context, pg uint32, splits int) (*groupSnapsho
 		return nil, ErrNeedsCopy
 	}
 	if err != nil {
-		return nil, leaderError{err}
+		return nil, offsite.ReadError{Cause: err}
 	}
-	comparer, ok := snap.(osd.VolumeComparer)
-	if !ok {
+	r := offsite.Reader(ctx, snap, readTime, func(bytes int) { d.received.Add(int64(bytes)) })
+	if r.VolumeComparer == nil {
 		snap.Close()
 		return nil, ErrNeedsCopy
 	}
 	rare.Hit(rare.GroupMirrored)
-	counted := countedSnapshot{snap, func(bytes int) { d.received.Add(int64(bytes)) }}
-	return &groupSnapshot{counted, comparer, d.leaders, pg, splits}, nil
+	return &groupSnapshot{r, d.leaders, pg, splits}, nil
 }

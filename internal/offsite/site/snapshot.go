@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 
+	"pillarbox/internal/offsite"
 	"pillarbox/objstore"
 	"pillarbox/objstore/volume"
 	"pillarbox/osd"
@@ -16,44 +17,12 @@ func (c *Cluster) snapshot(ctx context.Context, layout *objstore.Map, pg uint32)
 	if err != nil {
 		return osd.SnapshotReader{}, err
 	}
-	comparer, ok := snap.(osd.VolumeComparer)
-	if !ok {
+	r := offsite.Reader(ctx, snap, transferTime, func(int) {})
+	if r.VolumeComparer == nil {
 		snap.Close()
 		return osd.SnapshotReader{}, fmt.Errorf("the leader of placement group %d runs an older release: %w", pg, objstore.Unsupported)
 	}
-	s := slowSnapshot{snap, comparer, ctx}
-	return osd.SnapshotReader{Snapshot: s, VolumeComparer: s}, nil
-}
-
-// slowSnapshot replaces the time limits of a local network by transferTime.
-type slowSnapshot struct {
-	osd.Snapshot
-	comparer osd.VolumeComparer
-	life     context.Context
-}
-
-func (s slowSnapshot) Items(_ context.Context, after, last []byte) ([]osd.Item, bool, error) {
-	ctx, cancel := context.WithTimeout(s.life, transferTime)
-	defer cancel()
-	return s.Snapshot.Items(ctx, after, last)
-}
-
-func (s slowSnapshot) Bodies(_ context.Context, ids []objstore.ChunkID) ([][]byte, error) {
-	ctx, cancel := context.WithTimeout(s.life, transferTime)
-	defer cancel()
-	return s.Snapshot.Bodies(ctx, ids)
-}
-
-func (s slowSnapshot) RangesTo(_ context.Context, after, last []byte) ([]osd.ItemRange, error) {
-	ctx, cancel := context.WithTimeout(s.life, transferTime)
-	defer cancel()
-	return s.comparer.RangesTo(ctx, after, last)
-}
-
-func (s slowSnapshot) VolumeSums(_ context.Context, from objstore.VolumeID) ([]osd.VolumeSum, bool, error) {
-	ctx, cancel := context.WithTimeout(s.life, transferTime)
-	defer cancel()
-	return s.comparer.VolumeSums(ctx, from)
+	return r, nil
 }
 
 // readVolume loads a volume's keys. The value of a small body is only its length.

@@ -134,6 +134,3 @@ func (s *State) Overlay(delta volume.Delta) {
 		s.active.put(w)
 	}
 }
-
-// Narrow restricts a fork to the volumes of a descendant of its group.
-func (s *State) Narrow(pg uint32, splits int) { s.span.PG, s.span.Stride = pg, s.span.First<<splits }

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"encoding/binary"
 	"fmt"
-	"iter"
 
 	"github.com/tidwall/btree"
 
@@ -228,23 +227,6 @@ func (s *State) nextVolume(behind []byte) (vol objstore.VolumeID, found bool, er
 		return false
 	})
 	return vol, found, err
-}
-
-// InOrder yields the keys of all volumes, and then those of the bodies without values. That
-// is the order of a snapshot transfer.
-func (s *State) InOrder(err *error) iter.Seq2[[]byte, []byte] {
-	return func(yield func(key, value []byte) bool) {
-		more := true
-		*err = s.Scan(nil, nil, func(key, value []byte) bool {
-			if IsVolumeKey(key) && !IsBody(key) {
-				more = yield(key, value)
-			}
-			return more
-		})
-		if *err == nil && more {
-			*err = s.BodyKeys(nil, func(key []byte) bool { return yield(key, nil) })
-		}
-	}
 }
 
 // StrideAfter returns a group record's stride once the layer is flushed.

@@ -2,26 +2,45 @@ package transfer
 
 import (
 	"bytes"
+	"cmp"
 	"context"
+	"encoding/binary"
 	"fmt"
+	"time"
 
+	"pillarbox/objstore"
+	"pillarbox/objstore/volume"
 	"pillarbox/osd/internal/engine"
+	"pillarbox/osd/internal/replica"
 )
 
-// receiver is a copy of a group that is made equal to a Snapshot: a replica or a follower.
+// receiver is a copy of a group that is made equal to a Snapshot.
 type receiver interface {
-	// items calls fn in order with the local items that follow after, until fn returns false.
-	items(after []byte, fn func(engine.Item) bool) error
-	// reconcile turns the local items in a range into the remote ones.
-	reconcile(after, last []byte, remote []remoteItem) error
-	// invalid returns the error for a malformed response.
-	invalid(what string) error
+	// items calls fn in order with the local items, until fn returns false.
+	items(b engine.ItemBounds, fn func(engine.StagedItem) bool) error
+	// put is called for each remote item. Local is the zero value if the copy lacks the key.
+	put(local engine.StagedItem, remote remoteItem) error
+	remove(local engine.StagedItem) error
+}
+
+// remoteItem is an item of the leader. Body is set if the body came with it.
+type remoteItem struct {
+	engine.Item
+	body []byte
+}
+
+// requestTime bounds one request to the leader, because other transfers wait for its turn.
+const requestTime = 30 * time.Second
+
+func invalid(what string) error {
+	return fmt.Errorf("the leader's snapshot has %s: %w", what, objstore.Invalid)
 }
 
 // rangeComparison finds the ranges in which a receiver differs from a Snapshot.
 type rangeComparison struct {
 	snap     Snapshot
 	local    receiver
+	span     engine.Span
 	distrust bool // treat every range as different
 }
 
@@ -54,12 +73,12 @@ func (c rangeComparison) comparePage(ctx context.Context, after []byte) (next []
 // equalRanges reports for each range whether the local items have the same digest.
 func (c rangeComparison) equalRanges(after []byte, ranges []ItemRange) ([]bool, error) {
 	if len(ranges) == 0 {
-		return nil, c.local.invalid("no ranges")
+		return nil, invalid("no ranges")
 	}
 	previous := after
 	for i, r := range ranges {
 		if final := i == len(ranges)-1 && len(r.Last) == 0; !final && bytes.Compare(r.Last, previous) <= 0 {
-			return nil, c.local.invalid("ranges out of order")
+			return nil, invalid("ranges out of order")
 		}
 		previous = r.Last
 	}
@@ -68,11 +87,11 @@ func (c rangeComparison) equalRanges(after []byte, ranges []ItemRange) ([]bool, 
 		return equal, nil
 	}
 	i, d := 0, engine.NewRangeDigest()
-	err := c.local.items(after, func(local engine.Item) bool {
+	err := c.local.items(engine.ItemBounds{After: after, Last: previous}, func(local engine.StagedItem) bool {
 		for ; i < len(ranges) && engine.Beyond(local.Key, ranges[i].Last); i++ {
 			equal[i] = d.Finish() == ranges[i].Sum
 		}
-		d.Add(local)
+		d.Add(local.Item)
 		return i < len(ranges)
 	})
 	for ; i < len(ranges); i++ {
@@ -95,13 +114,13 @@ func (c rangeComparison) readRange(ctx context.Context, after, last []byte) erro
 			remote[i].Item = it
 		}
 		if !more {
-			return c.local.reconcile(after, last, remote)
+			return c.reconcile(after, last, remote)
 		}
 		if len(items) == 0 {
-			return c.local.invalid("an empty page")
+			return invalid("an empty page")
 		}
 		upTo := items[len(items)-1].Key
-		if err := c.local.reconcile(after, upTo, remote); err != nil {
+		if err := c.reconcile(after, upTo, remote); err != nil {
 			return err
 		}
 		after = upTo
@@ -109,19 +128,94 @@ func (c rangeComparison) readRange(ctx context.Context, after, last []byte) erro
 }
 
 // checkItems verifies that items are well-formed, in order and within a range and a span.
-func checkItems(r receiver, sp engine.Span, after, last []byte, items []remoteItem) error {
+func checkItems(sp engine.Span, after, last []byte, items []remoteItem) error {
 	for _, it := range items {
 		if bytes.Compare(it.Key, after) <= 0 || engine.Beyond(it.Key, last) {
-			return r.invalid(fmt.Sprintf("key %x out of order", it.Key))
+			return invalid(fmt.Sprintf("key %x out of order", it.Key))
 		}
 		id, body := engine.BodyOfItem(it.Key)
 		if it.Key[0] == engine.BodyItemPrefix && (!body || !id.Resident() || len(it.Value) != 4) {
-			return r.invalid(fmt.Sprintf("the malformed body %x", it.Key))
+			return invalid(fmt.Sprintf("the malformed body %x", it.Key))
 		}
 		if !sp.HoldsItem(it.Key) {
-			return r.invalid(fmt.Sprintf("key %x of another group", it.Key))
+			return invalid(fmt.Sprintf("key %x of another group", it.Key))
 		}
 		after = it.Key
 	}
 	return nil
+}
+
+// reconcile turns the local items in a range into the remote ones.
+func (c rangeComparison) reconcile(after, last []byte, remote []remoteItem) (err error) {
+	if err := checkItems(c.span, after, last, remote); err != nil {
+		return err
+	}
+	// putBefore takes the remote items that precede a key, or all if the key is nil.
+	putBefore := func(key []byte) {
+		for ; err == nil && len(remote) > 0 && (key == nil || bytes.Compare(remote[0].Key, key) < 0); remote = remote[1:] {
+			err = c.local.put(engine.StagedItem{}, remote[0])
+		}
+	}
+	failed := c.local.items(engine.ItemBounds{After: after, Last: last}, func(local engine.StagedItem) bool {
+		switch putBefore(local.Key); {
+		case err != nil:
+		case len(remote) > 0 && bytes.Equal(remote[0].Key, local.Key):
+			err, remote = c.local.put(local, remote[0]), remote[1:]
+		default:
+			err = c.local.remove(local)
+		}
+		return err == nil
+	})
+	if failed != nil {
+		return failed
+	}
+	putBefore(nil)
+	return err
+}
+
+// readStream divides the snapshot of a leader that can only send everything into ranges.
+func readStream(pull func(func(GroupPiece) error) error, begin func(replica.GroupHead) error, reconcile func(after, last []byte, page []remoteItem) error) error {
+	var after []byte
+	var page []remoteItem
+	size, begun := 0, false
+	err := pull(func(p GroupPiece) (err error) {
+		switch {
+		case p.Head != nil:
+			begun = true
+			return begin(*p.Head)
+		case !begun || len(p.Key) == 0:
+			return invalid("a piece out of place")
+		}
+		it := remoteItem{Item: engine.Item{Key: bytes.Clone(p.Key), Value: append([]byte{}, p.Value...)}}
+		if id, ok := volume.ParseBodyKey(p.Key); ok {
+			it = remoteItem{engine.BodyItem(id, uint32(len(p.Value))), it.Value}
+		}
+		page = append(page, it)
+		if size += len(p.Key) + len(p.Value) + engine.ItemOverhead; size >= responseBytes {
+			err = reconcile(after, it.Key, page)
+			after, page, size = it.Key, nil, 0
+		}
+		return err
+	})
+	if err != nil || !begun {
+		return cmp.Or(err, invalid("no head"))
+	}
+	return reconcile(after, nil, page)
+}
+
+// fetchBodies reads the bodies of a non-empty prefix of some items. A removed body is empty.
+func fetchBodies(ctx context.Context, snap Snapshot, wanted []engine.Item) ([][]byte, error) {
+	length := func(i int) int { return int(binary.BigEndian.Uint32(wanted[i].Value)) }
+	var ids []objstore.ChunkID
+	for i, size := 0, 0; i < min(len(wanted), maxBodies) && size < responseBytes; i++ {
+		id, _ := engine.BodyOfItem(wanted[i].Key)
+		ids, size = append(ids, id), size+length(i)
+	}
+	bodies, err := VolumeReader{snap: snap}.Bodies(ctx, ids)
+	for i, body := range bodies {
+		if len(body) > 0 && len(body) != length(i) {
+			return nil, invalid(fmt.Sprintf("%d bytes for chunk %v of %d bytes", len(body), ids[i], length(i)))
+		}
+	}
+	return bodies, err
 }

@@ -1,16 +1,12 @@
 package transfer
 
 import (
-	"bytes"
 	"context"
 	"encoding/binary"
-	"errors"
 	"fmt"
-	"iter"
 
 	"pillarbox/objstore"
 	"pillarbox/objstore/volume"
-	"pillarbox/osd/internal/engine"
 	"pillarbox/osd/internal/replica"
 )
 
@@ -99,130 +95,6 @@ func (mgr *Manager) Follow(pg uint32, d volume.Delta, last replica.Entry) error 
 	return err
 }
 
-// FollowState makes the copy of a group equal to a snapshot that pull streams from State,
-// and logs the difference. Ctx says how often the source group has split; see
-// objstore.WithSplits.
-func (mgr *Manager) FollowState(ctx context.Context, pg uint32, pull func(take func(GroupPiece) error) error) error {
-	unlock, err := mgr.eng.KeepOpen()
-	if err != nil {
-		return err
-	}
-	defer unlock()
-	_, local := mgr.followKey(pg)
-	g, err := mgr.replicas.Group(local)
-	if err != nil {
-		return err
-	}
-	index := g.Status().Executed
-	mgr.replicas.SyncNow()
-	st, release, err := g.StateAt(ctx, index)
-	if err != nil {
-		return fmt.Errorf("placement group %d: %w", pg, err)
-	}
-	defer release()
-	st.Narrow(pg, objstore.SplitsOf(ctx))
-	next, stop := iter.Pull2(st.InOrder(&err))
-	defer stop()
-	f := &following{followBuffer: followBuffer{mgr: mgr, pg: pg}, next: next}
-	f.step()
-	if failed := pull(f.take); failed != nil || err != nil {
-		return errors.Join(failed, err)
-	}
-	if f.head == (replica.Entry{}) {
-		return fmt.Errorf("placement group %d: an empty answer: %w", pg, objstore.Invalid)
-	}
-	if failed := f.goTo(nil); failed != nil || err != nil {
-		return errors.Join(failed, err)
-	}
-	return f.log(f.head)
-}
-
-// following merges a streamed snapshot with the local copy.
-type following struct {
-	followBuffer
-	next func() (key, value []byte, ok bool)
-
-	key, value []byte // the next local item; nil at the end
-	head       replica.Entry
-}
-
-func (f *following) step() {
-	key, value, ok := f.next()
-	f.key, f.value = nil, nil
-	if ok {
-		f.key, f.value = bytes.Clone(key), bytes.Clone(value)
-	}
-}
-
-// before reports whether key a precedes key b in a snapshot. Nil is the end.
-func before(a, b []byte) bool {
-	switch {
-	case a == nil || b == nil:
-		return a != nil
-	case engine.IsBody(a) != engine.IsBody(b):
-		return engine.IsBody(b)
-	}
-	return bytes.Compare(a, b) < 0
-}
-
-// goTo deletes the local keys that precede a key of the snapshot.
-func (f *following) goTo(key []byte) error {
-	for before(f.key, key) {
-		if err := f.add(volume.Write{Key: f.key}); err != nil {
-			return err
-		}
-		f.step()
-	}
-	return nil
-}
-
-func (f *following) take(p GroupPiece) error {
-	if p.Head != nil {
-		f.head = replica.Entry{Index: p.Head.Index, Term: p.Head.Term}
-		return nil
-	}
-	if !engine.IsVolumeKey(p.Key) {
-		return nil
-	}
-	if err := f.goTo(p.Key); err != nil {
-		return err
-	}
-	if bytes.Equal(f.key, p.Key) {
-		same := engine.IsBody(p.Key) || bytes.Equal(f.value, p.Value) // bodies never change
-		f.step()
-		if same {
-			return nil
-		}
-	}
-	return f.add(volume.Write{Key: bytes.Clone(p.Key), Value: append([]byte{}, p.Value...)})
-}
-
-// followBuffer collects the differences between a snapshot and the copy of a group.
-type followBuffer struct {
-	mgr   *Manager
-	pg    uint32
-	delta volume.Delta
-	size  int
-}
-
-func (f *followBuffer) add(w volume.Write) error {
-	f.delta = append(f.delta, w)
-	if f.size += len(w.Key) + len(w.Value); f.size < stateRoom {
-		return nil
-	}
-	return f.log(replica.Entry{})
-}
-
-// log logs the buffered writes; see Follow.
-func (f *followBuffer) log(last replica.Entry) error {
-	d := f.delta
-	f.delta, f.size = nil, 0
-	return f.mgr.Follow(f.pg, d, last)
-}
-
 // followPrefix starts the key that holds the position in a source group. No volume's key
 // starts with it.
 const followPrefix = 0xfc
-
-// stateRoom is the size of the log entries that copy a snapshot.
-const stateRoom = 4 << 20

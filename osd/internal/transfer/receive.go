@@ -5,16 +5,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"time"
 
 	"pillarbox/objstore"
-	"pillarbox/objstore/volume"
 	"pillarbox/osd/internal/engine"
 	"pillarbox/osd/internal/replica"
 )
-
-// requestTime bounds one request to the leader, because other transfers wait for its turn.
-const requestTime = 30 * time.Second
 
 // reception is one attempt to stage a leader's snapshot.
 type reception struct {
@@ -31,12 +26,6 @@ type reception struct {
 	stage *engine.Stage // of in
 
 	keys, bodies int64 // received, for the log
-}
-
-// remoteItem is an item of the leader. Body is set if the body came with it.
-type remoteItem struct {
-	engine.Item
-	body []byte
 }
 
 // receive stages the whole difference between the replica and the leader's snapshot.
@@ -64,7 +53,7 @@ func (t *reception) receive(ctx context.Context) error {
 	if err := t.begin(ctx, snap.Head()); err != nil {
 		return err
 	}
-	c := rangeComparison{snap: snap, local: t, distrust: t.rewrite}
+	c := rangeComparison{snap: snap, local: t, span: t.stage.Span(), distrust: t.rewrite}
 	if err := t.inSteps(ctx, nil, func(after []byte) ([]byte, error) { return c.comparePage(ctx, after) }); err != nil {
 		return err
 	}
@@ -92,7 +81,7 @@ func (t *reception) inSteps(ctx context.Context, after []byte, step func(after [
 func (t *reception) begin(ctx context.Context, head replica.GroupHead) error {
 	g, mgr := t.g, t.mgr
 	if t.head != nil || head.Members == nil || head.Index == 0 {
-		return t.invalid("a second or incomplete head")
+		return invalid("a second or incomplete head")
 	}
 	t.head = &head
 	if err := g.PrepareSnapshot(ctx, head); err != nil {
@@ -100,7 +89,7 @@ func (t *reception) begin(ctx context.Context, head replica.GroupHead) error {
 	}
 	sp := engine.SpanOf(mgr.eng.Map(), g.ID()).WithStride(head.Stride)
 	if !sp.Valid() {
-		return t.invalid(fmt.Sprint("stride ", head.Stride))
+		return invalid(fmt.Sprint("stride ", head.Stride))
 	}
 	in, err := g.StageSnapshot(head, t.term, sp)
 	if err != nil {
@@ -110,47 +99,16 @@ func (t *reception) begin(ctx context.Context, head replica.GroupHead) error {
 	return nil
 }
 
-func (t *reception) invalid(what string) error {
-	return fmt.Errorf("the snapshot of placement group %d from osd.%d has %s: %w", t.g.ID(), t.from, what, objstore.Invalid)
+func (t *reception) items(b engine.ItemBounds, fn func(engine.StagedItem) bool) error {
+	return t.stage.View(b.After, func(local engine.StagedItem) bool { return !engine.Beyond(local.Key, b.Last) && fn(local) })
 }
 
-func (t *reception) items(after []byte, fn func(engine.Item) bool) error {
-	return t.stage.View(after, func(local engine.StagedItem) bool { return fn(local.Item) })
+func (t *reception) remove(local engine.StagedItem) error {
+	return t.stage.Put(local, engine.StagedItem{Item: engine.Item{Key: bytes.Clone(local.Key)}, Op: engine.StagedDelete}, nil)
 }
 
-// reconcile stages what turns the local items in a range into the remote ones.
-func (t *reception) reconcile(after, last []byte, remote []remoteItem) (err error) {
-	if err := checkItems(t, t.stage.Span(), after, last, remote); err != nil {
-		return err
-	}
-	// addBefore stages the remote items that precede a key, or all if the key is nil.
-	addBefore := func(key []byte) {
-		for ; err == nil && len(remote) > 0 && (key == nil || bytes.Compare(remote[0].Key, key) < 0); remote = remote[1:] {
-			err = t.stageItem(engine.StagedItem{}, remote[0])
-		}
-	}
-	failed := t.stage.View(after, func(local engine.StagedItem) bool {
-		if engine.Beyond(local.Key, last) {
-			return false
-		}
-		switch addBefore(local.Key); {
-		case err != nil:
-		case len(remote) > 0 && bytes.Equal(remote[0].Key, local.Key):
-			err, remote = t.stageItem(local, remote[0]), remote[1:]
-		default:
-			err = t.stage.Put(local, engine.StagedItem{Item: engine.Item{Key: bytes.Clone(local.Key)}, Op: engine.StagedDelete}, nil)
-		}
-		return err == nil
-	})
-	if failed != nil {
-		return failed
-	}
-	addBefore(nil)
-	return err
-}
-
-// stageItem stages a remote item unless local, which may be the zero value, equals it.
-func (t *reception) stageItem(local engine.StagedItem, remote remoteItem) error {
+// put stages a remote item unless local, which may be the zero value, equals it.
+func (t *reception) put(local engine.StagedItem, remote remoteItem) error {
 	trusted := local.Key != nil && (local.Op != engine.NotStaged || !t.rewrite)
 	if trusted && bytes.Equal(local.Value, remote.Value) && (local.Op != engine.StagedWant || remote.body == nil) {
 		return nil
@@ -174,69 +132,29 @@ func (t *reception) fetchBodies(ctx context.Context, snap Snapshot, base engine.
 	if err != nil || len(wanted) == 0 {
 		return nil, err
 	}
-	ids := make([]objstore.ChunkID, len(wanted))
+	items := make([]engine.Item, len(wanted))
 	for i, w := range wanted {
-		ids[i], _ = engine.BodyOfItem(w.Key)
+		items[i] = w.Item
 	}
-	ctx, cancel := context.WithTimeout(ctx, requestTime)
-	defer cancel()
-	bodies, err := snap.Bodies(ctx, ids)
-	if err != nil {
-		return nil, err
-	}
-	if len(bodies) == 0 || len(bodies) > len(ids) {
-		return nil, t.invalid(fmt.Sprintf("%d bodies for a request of %d", len(bodies), len(ids)))
-	}
-	for i, body := range bodies {
-		switch w := wanted[i]; int64(len(body)) {
-		case 0:
-			err = t.stage.Put(w, engine.StagedItem{Item: engine.Item{Key: w.Key}, Op: engine.StagedDelete}, nil)
-		case w.Length():
-			err = t.stageItem(w, remoteItem{w.Item, body})
-		default:
-			err = t.invalid(fmt.Sprintf("%d bytes for chunk %v of %d bytes", len(body), ids[i], w.Length()))
-		}
-		if err != nil {
-			return nil, err
+	bodies, err := fetchBodies(ctx, snap, items)
+	for i := 0; i < len(bodies) && err == nil; i++ {
+		if next = items[i].Key; len(bodies[i]) == 0 {
+			err = t.remove(wanted[i])
+		} else {
+			err = t.put(wanted[i], remoteItem{items[i], bodies[i]})
 		}
 	}
-	return wanted[len(bodies)-1].Key, nil
+	return next, err
 }
 
 // receiveWhole stages the difference from a leader that can only send everything.
 func (t *reception) receiveWhole(ctx context.Context) error {
-	mgr := t.mgr
-	var (
-		after []byte
-		page  []remoteItem
-		size  int
-	)
-	take := func(p GroupPiece) error {
-		switch {
-		case p.Head != nil:
-			return t.begin(ctx, *p.Head)
-		case t.head == nil || len(p.Key) == 0:
-			return t.invalid("a piece out of place")
-		}
-		it := remoteItem{Item: engine.Item{Key: bytes.Clone(p.Key), Value: bytes.Clone(p.Value)}}
-		if id, ok := volume.ParseBodyKey(p.Key); ok {
-			it = remoteItem{engine.BodyItem(id, uint32(len(p.Value))), append([]byte{}, p.Value...)}
-		}
-		page = append(page, it)
-		if size += len(p.Key) + len(p.Value) + engine.ItemOverhead; size < responseBytes {
-			return nil
-		}
-		err := errors.Join(t.reconcile(after, it.Key, page), t.stage.Commit())
-		after, page, size = it.Key, nil, 0
-		return err
+	pull := func(take func(GroupPiece) error) error {
+		return t.mgr.opt.Source.PullGroup(ctx, t.from, t.g.ID(), take)
 	}
-	return mgr.pulls.streams.do(ctx, func() error {
-		if err := mgr.opt.Source.PullGroup(ctx, t.from, t.g.ID(), take); err != nil {
-			return err
-		}
-		if t.head == nil {
-			return t.invalid("no head")
-		}
-		return errors.Join(t.reconcile(after, nil, page), t.stage.Commit())
+	return t.mgr.pulls.streams.do(ctx, func() error {
+		return readStream(pull, func(head replica.GroupHead) error { return t.begin(ctx, head) }, func(after, last []byte, page []remoteItem) error {
+			return errors.Join(rangeComparison{local: t, span: t.stage.Span()}.reconcile(after, last, page), t.stage.Commit())
+		})
 	})
 }
