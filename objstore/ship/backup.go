@@ -1,7 +1,6 @@
 package ship
 
 import (
-	"cmp"
 	"context"
 	"crypto/rand"
 	"encoding/json"
@@ -14,8 +13,7 @@ import (
 	"sync"
 	"time"
 
-	"golang.org/x/sync/errgroup"
-
+	"pillarbox/internal/bodycopy"
 	"pillarbox/objstore"
 	"pillarbox/objstore/pool"
 	"pillarbox/objstore/seal"
@@ -216,7 +214,7 @@ func (w *backupWriter) write(ctx context.Context, l *lock, fill backupFiller) (*
 // putIndex lists the copied chunks that the catalog does not list.
 func (w *backupWriter) putIndex(ctx context.Context) error {
 	index := make(volume.Delta, 0, len(w.copied))
-	for _, id := range slices.SortedFunc(maps.Keys(w.copied), compareChunks) {
+	for _, id := range slices.SortedFunc(maps.Keys(w.copied), bodycopy.Compare) {
 		c := w.copied[id]
 		index = append(index, volume.Write{Key: volume.BodyKey(id), Value: c.encode()[:lengthSize]})
 		w.backup.Bytes += c.size
@@ -229,7 +227,7 @@ func (w *backupWriter) putIndex(ctx context.Context) error {
 // putState appends the writes that produce adds to the backup's Parts, and notes the chunks that they reference.
 func (w *backupWriter) putState(ctx context.Context, produce producer) error {
 	parts, err := w.putParts(ctx, flatParts, produce, func(d volume.Delta) error {
-		return d.Extents(func(extents []objstore.Extent) { eachPooled(extents, w.want) })
+		return d.Extents(func(extents []objstore.Extent) { bodycopy.Needed(extents, w.want) })
 	})
 	w.backup.Parts, w.backup.Bytes = append(w.backup.Parts, namesOf(parts)...), w.backup.Bytes+sizeOf(parts)
 	return err
@@ -322,20 +320,6 @@ func (w *backupWriter) copyLog(ctx context.Context, src BackupSource, from, upTo
 	return nil
 }
 
-// eachPooled calls fn with the pooled chunks of a file, and the Lengths that it needs of them.
-// Only the extents tell the length of an unencrypted chunk.
-func eachPooled(extents []objstore.Extent, fn func(id objstore.ChunkID, length uint32)) {
-	for _, e := range extents {
-		switch {
-		case e.Kind != objstore.Pooled:
-		case e.Chunk.Sealed():
-			fn(e.Chunk, 0)
-		default:
-			fn(e.Chunk, e.ChunkOff+e.Len)
-		}
-	}
-}
-
 // want notes a chunk for copyChunks.
 func (w *backupWriter) want(id objstore.ChunkID, length uint32) {
 	w.mu.Lock()
@@ -345,48 +329,21 @@ func (w *backupWriter) want(id objstore.ChunkID, length uint32) {
 	}
 }
 
-// compareChunks orders chunks by ID, which is roughly their order on disk.
-func compareChunks(a, b objstore.ChunkID) int {
-	return cmp.Or(cmp.Compare(a.Ino, b.Ino), cmp.Compare(a.Index, b.Index), cmp.Compare(a.Version, b.Version))
-}
-
 // copyChunks copies the wanted chunks, and returns those that are deleted or damaged.
 func (w *backupWriter) copyChunks(ctx context.Context) (map[objstore.ChunkID]error, error) {
-	g, ctx := errgroup.WithContext(ctx)
-	g.SetLimit(transfers)
-	failed, done, total := map[objstore.ChunkID]error{}, int64(0), int64(len(w.wanted))
-	for _, id := range slices.SortedFunc(maps.Keys(w.wanted), compareChunks) {
-		length := w.wanted[id]
-		g.Go(func() error {
-			var readErr error
-			size, err := w.put(ctx, bodyName(id, length), func() (b []byte, _ error) {
-				b, readErr = w.readChunk(ctx, id, length)
-				return b, readErr
-			})
+	defer clear(w.wanted)
+	return bodycopy.Each(ctx, maps.Keys(w.wanted), transfers, w.opt.Progress, func(ctx context.Context, id objstore.ChunkID) (unreadable, _ error) {
+		size, err := w.put(ctx, bodyName(id, w.wanted[id]), func() (b []byte, _ error) {
+			b, unreadable = bodycopy.Read(id, w.wanted[id], func(off uint32, p []byte) error { return w.readStored(ctx, id, off, p) })
+			return b, unreadable
+		})
+		if objstore.Gone(unreadable) || errors.Is(unreadable, objstore.Corrupt) {
+			return unreadable, nil
+		} else if err == nil {
 			w.mu.Lock()
 			defer w.mu.Unlock()
-			switch {
-			case objstore.Gone(readErr) || errors.Is(readErr, objstore.Corrupt):
-				failed[id] = readErr
-			case err != nil:
-				return err
-			default:
-				w.copied[id] = heldChunk{length, size}
-			}
-			done++
-			w.opt.Progress(done, total)
-			return nil
-		})
-	}
-	clear(w.wanted)
-	return failed, g.Wait()
-}
-
-func (w *backupWriter) readChunk(ctx context.Context, id objstore.ChunkID, length uint32) ([]byte, error) {
-	read := func(off uint32, p []byte) error { return w.readStored(ctx, id, off, p) }
-	if id.Sealed() {
-		return seal.ReadStored(read)
-	}
-	b := make([]byte, length)
-	return b, read(0, b)
+			w.copied[id] = heldChunk{w.wanted[id], size}
+		}
+		return nil, err
+	})
 }

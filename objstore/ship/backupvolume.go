@@ -8,6 +8,7 @@ import (
 	"maps"
 	"slices"
 
+	"pillarbox/internal/bodycopy"
 	"pillarbox/objstore"
 	"pillarbox/objstore/volume"
 )
@@ -55,7 +56,7 @@ func (w *backupWriter) putVolume(ctx context.Context, v VolumeReader, d *volumeD
 	for _, p := range append(parts, bodies.parts...) {
 		index, d.Bytes = append(index, p.encode()), d.Bytes+p.Size
 	}
-	for _, id := range slices.SortedFunc(maps.Keys(files.pooled), compareChunks) {
+	for _, id := range slices.SortedFunc(maps.Keys(files.pooled), bodycopy.Compare) {
 		held, ok := oldChunks[id]
 		if length := files.pooled[id]; !ok || held.length != length || w.opt.Full {
 			held = heldChunk{length: length}
@@ -135,7 +136,7 @@ func (f fileTags) scan(d volume.Delta) error {
 			f.versions[ino] = fileVersion{a.Size, a.Mtime}
 		}
 		err := d[i : i+1].Extents(func(extents []objstore.Extent) {
-			eachPooled(extents, func(id objstore.ChunkID, length uint32) { f.pooled[id] = max(f.pooled[id], length) })
+			bodycopy.Needed(extents, func(id objstore.ChunkID, length uint32) { f.pooled[id] = max(f.pooled[id], length) })
 			for _, e := range extents {
 				if e.Kind == objstore.Resident {
 					f.tags[e.Chunk] += f.versions[ino].tag(e)
@@ -206,7 +207,7 @@ func (p *bodyPacker) put(ctx context.Context, old []volumePart) error {
 	if err := p.pack(ctx, bodyParts, survivors); err != nil {
 		return err
 	}
-	return p.pack(ctx, bodyParts, slices.SortedFunc(maps.Keys(unpacked), func(a, b smallBody) int { return compareChunks(a.id, b.id) }))
+	return p.pack(ctx, bodyParts, slices.SortedFunc(maps.Keys(unpacked), func(a, b smallBody) int { return bodycopy.Compare(a.id, b.id) }))
 }
 
 // pack reads bodies and stores them in new parts.

@@ -6,18 +6,15 @@ import (
 	"fmt"
 	"log/slog"
 	"maps"
-	"sync"
 	"sync/atomic"
 	"time"
 
-	"golang.org/x/sync/errgroup"
-
+	"pillarbox/internal/bodycopy"
 	"pillarbox/internal/plural"
 	"pillarbox/internal/simsync"
 	"pillarbox/objstore"
 	"pillarbox/objstore/internal/upload"
 	"pillarbox/objstore/pool"
-	"pillarbox/objstore/seal"
 	"pillarbox/objstore/volume"
 )
 
@@ -67,38 +64,21 @@ type copier struct {
 func (c *copier) named(d volume.Delta) (wanted, error) {
 	chunks := wanted{}
 	err := d.Extents(func(extents []objstore.Extent) {
-		for _, e := range extents {
-			switch {
-			case e.Kind != objstore.Pooled || !c.src.OnOSDs(e.Chunk):
-			case e.Chunk.Sealed():
-				chunks[e.Chunk] = 0
-			default:
-				chunks[e.Chunk] = max(chunks[e.Chunk], e.ChunkOff+e.Len)
+		bodycopy.Needed(extents, func(id objstore.ChunkID, length uint32) {
+			if c.src.OnOSDs(id) {
+				chunks[id] = max(chunks[id], length)
 			}
-		}
+		})
 	})
 	return chunks, err
 }
 
 // copyAll uploads the chunks that the pool lacks. An error means that the provider fails.
 func (c *copier) copyAll(ctx context.Context, chunks wanted) (copyFailures, error) {
-	var mu sync.Mutex
 	var unresponsive atomic.Bool
-	failures := copyFailures{}
-	g, ctx := errgroup.WithContext(ctx)
-	g.SetLimit(copiesAtOnce)
-	for id, length := range chunks {
-		g.Go(func() error {
-			f, err := c.copyOne(ctx, id, length, &unresponsive)
-			if f.cause != nil {
-				mu.Lock()
-				defer mu.Unlock()
-				failures[id] = f
-			}
-			return err
-		})
-	}
-	return failures, g.Wait()
+	return bodycopy.Each(ctx, maps.Keys(chunks), copiesAtOnce, nil, func(ctx context.Context, id objstore.ChunkID) (copyFailure, error) {
+		return c.copyOne(ctx, id, chunks[id], &unresponsive)
+	})
 }
 
 func (c *copier) copyOne(ctx context.Context, id objstore.ChunkID, length uint32, unresponsive *atomic.Bool) (none copyFailure, _ error) {
@@ -135,18 +115,13 @@ func (c *copier) read(ctx context.Context, id objstore.ChunkID, length uint32, u
 	}
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
-	read := func(off uint32, p []byte) error {
+	return bodycopy.Read(id, length, func(off uint32, p []byte) error {
 		err := c.src.ReadChunk(ctx, id, off, p)
 		if err != nil && (ctx.Err() != nil || errors.Is(err, objstore.Unavailable)) {
 			unresponsive.Store(true)
 		}
 		return err
-	}
-	if id.Sealed() {
-		return seal.ReadStored(read)
-	}
-	chunk := make([]byte, length)
-	return chunk, read(0, chunk)
+	})
 }
 
 func (c *copier) catchUp(ctx context.Context) error {

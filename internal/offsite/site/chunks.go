@@ -9,9 +9,9 @@ import (
 	"slices"
 	"sync/atomic"
 
-	"golang.org/x/sync/errgroup"
 	"golang.org/x/sync/semaphore"
 
+	"pillarbox/internal/bodycopy"
 	"pillarbox/objstore"
 	"pillarbox/objstore/client"
 	"pillarbox/objstore/seal"
@@ -29,7 +29,7 @@ const (
 // the primary has freed the chunk.
 type chunkCache map[objstore.ChunkID]bool
 
-// copier copies pooled chunks as they are stored, so it needs no keys.
+// copier copies pooled chunks from one site to the other.
 type copier struct {
 	from, to *Cluster
 	slots    *semaphore.Weighted
@@ -58,25 +58,18 @@ func (c *copier) copyNamed(ctx context.Context, d volume.Delta, cache *chunkCach
 	if err != nil {
 		return false, err
 	}
-	results := make([]error, len(ids))
-	g, ctx := errgroup.WithContext(ctx)
-	g.SetLimit(chunkWorkers)
-	for i, id := range ids {
-		g.Go(func() error {
-			if results[i] = c.copy(ctx, id); errors.Is(results[i], errUnreadable) {
-				results[i] = c.unreadable(ctx, id)
-			}
-			if errors.Is(results[i], errFreed) {
-				return nil
-			}
-			return results[i]
-		})
-	}
-	err = g.Wait()
-	for i, id := range ids {
-		if gone := errors.Is(results[i], errFreed); gone || results[i] == nil {
-			(*cache)[id], freed = gone, freed || gone
+	type outcome struct{ copied, freed bool }
+	outcomes, err := bodycopy.Each(ctx, slices.Values(ids), chunkWorkers, nil, func(ctx context.Context, id objstore.ChunkID) (outcome, error) {
+		err := c.copy(ctx, id)
+		if errors.Is(err, errFreed) {
+			return outcome{freed: true}, nil
+		} else if errors.Is(err, errUnreadable) {
+			err = c.unreadable(ctx, id)
 		}
+		return outcome{copied: true}, err
+	})
+	for id, o := range outcomes {
+		(*cache)[id], freed = o.freed, freed || o.freed
 	}
 	return freed, err
 }
