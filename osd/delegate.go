@@ -24,7 +24,7 @@ func (o *OSD) PoolSpace() (pools map[int]objstore.PoolSpace, counted bool) {
 }
 
 // Restore writes keys and bodies from a backup into a store that is not in use yet. They are
-// durable after Close.
+// durable on return.
 func (o *OSD) Restore(d volume.Delta) error {
 	return o.eng.Restore(d)
 }

@@ -9,7 +9,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"pillarbox/internal/offsite/shipping"
+	"pillarbox/internal/offsite/restore"
 	"pillarbox/internal/plural"
 )
 
@@ -23,7 +23,7 @@ func verifyBackups(c *cli.Context) error {
 	}
 	defer interruptible(c)()
 	progress := startProgress(c.App.ErrWriter, "verifying")
-	results, err := shipping.VerifyBackups(c.Context, c.String("from"), c.String("key-file"), at, func(done, total int64) { progress.show("verifying", done, total) })
+	results, err := restore.VerifyBackups(c.Context, c.String("from"), c.String("key-file"), at, func(done, total int64) { progress.show("verifying", done, total) })
 	if progress.close(); err != nil {
 		return err
 	}
@@ -45,7 +45,7 @@ func verifyBackups(c *cli.Context) error {
 	return errors.Join(err, show(c, results, func(w io.Writer) error { _, err := io.WriteString(w, text); return err }))
 }
 
-func verifiedText(v shipping.VerifiedBackup) string {
+func verifiedText(v restore.VerifiedBackup) string {
 	if v.Complete() {
 		return fmt.Sprintf("backup %s: complete\n", formatTime(v.Time))
 	}

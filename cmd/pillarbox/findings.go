@@ -4,13 +4,13 @@ import (
 	"fmt"
 	"strings"
 
-	"pillarbox/internal/offsite/shipping"
+	"pillarbox/internal/offsite/restore"
 	"pillarbox/internal/plural"
 	"pillarbox/internal/terminal"
 )
 
 // findingsText has one line for each thing that a restore cannot bring back.
-func findingsText(f shipping.Findings, indent string) string {
+func findingsText(f restore.Findings, indent string) string {
 	var text strings.Builder
 	for _, path := range f.LostPaths {
 		text.WriteString(indent + "unreadable, because its data is missing: " + terminal.Quote(path) + "\n")
@@ -25,7 +25,7 @@ func findingsText(f shipping.Findings, indent string) string {
 }
 
 // findingsSummary counts the findings, and gives their remedies.
-func findingsSummary(f shipping.Findings) (parts []string) {
+func findingsSummary(f restore.Findings) (parts []string) {
 	if f.LostFiles > 0 {
 		parts = append(parts, fmt.Sprintf("%s cannot be restored, because %s data is missing or damaged", plural.Count(f.LostFiles, "file", "files"), plural.Word(f.LostFiles, "its", "their")))
 	}

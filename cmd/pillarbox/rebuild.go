@@ -12,7 +12,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"pillarbox/internal/mountpoint"
-	"pillarbox/internal/offsite/shipping"
+	"pillarbox/internal/offsite/restore"
 	"pillarbox/internal/offsite/site"
 	"pillarbox/internal/plural"
 	"pillarbox/internal/terminal"
@@ -70,7 +70,7 @@ func runRebuild(c *cli.Context) error {
 	if err != nil {
 		return err
 	}
-	opt := shipping.RebuildOptions{
+	opt := restore.Options{
 		From: c.String("from"), KeyFile: c.String("key-file"), Dir: store.Data, Account: c.String("account"), To: c.String("to"), Pools: store.Stack.Pools,
 		Backup: c.String("backup"), AllowStale: c.Bool("allow-stale"), Log: slog.New(slog.NewTextHandler(c.App.ErrWriter, &slog.HandlerOptions{Level: slog.LevelWarn})),
 	}
@@ -89,13 +89,13 @@ func runRebuild(c *cli.Context) error {
 			return err
 		}
 		activity = "preparing the cluster"
-		opt.Cluster = &shipping.ClusterTarget{Access: access, Layouts: layouts, Step: func(step string) { activity = step; opt.Progress(0, 0) }}
+		opt.Cluster = &restore.ClusterTarget{Access: access, Layouts: layouts, Step: func(step string) { activity = step; opt.Progress(0, 0) }}
 	}
 	defer interruptible(c)()
 	progress := startProgress(c.App.ErrWriter, activity)
 	opt.Progress = func(done, total int64) { progress.show(activity, done, total) }
-	r, err := shipping.Rebuild(c.Context, opt)
-	if progress.close(); err != nil && opt.Cluster != nil && c.Err() != nil {
+	r, err := restore.Run(c.Context, opt)
+	if progress.close(); err != nil && (opt.Cluster != nil || opt.Dir != "") && c.Err() != nil {
 		return fmt.Errorf("the restore was interrupted; repeat the command to continue: %w", c.Err())
 	} else if err != nil {
 		return err
@@ -107,7 +107,7 @@ func runRebuild(c *cli.Context) error {
 }
 
 // rebuiltError fails a restore that lacks something, and a dry run that could not check everything.
-func rebuiltError(opt shipping.RebuildOptions, r shipping.Rebuilt) error {
+func rebuiltError(opt restore.Options, r restore.Result) error {
 	switch {
 	case r.Account != nil && r.LostFiles > 0:
 		return failure(exitDamaged, "%s could not be restored", plural.Count(r.LostFiles, "file", "files"))
@@ -128,7 +128,7 @@ func rebuiltError(opt shipping.RebuildOptions, r shipping.Rebuilt) error {
 	return nil
 }
 
-func changesText(changes []shipping.Change) (text string) {
+func changesText(changes []restore.Change) (text string) {
 	for _, c := range changes {
 		object := "store"
 		if c.Pool != "" {
@@ -143,7 +143,7 @@ func changesText(changes []shipping.Change) (text string) {
 	return text
 }
 
-func rebuiltText(opt shipping.RebuildOptions, r shipping.Rebuilt) (text string) {
+func rebuiltText(opt restore.Options, r restore.Result) (text string) {
 	backup, size := r.Pool == "", formatSize(r.Bytes)
 	if backup {
 		text = "read the backup of " + formatTime(r.AsOf) + "\n"

@@ -8,7 +8,7 @@ import (
 	"slices"
 
 	"pillarbox/internal/datadir"
-	"pillarbox/internal/offsite/shipping"
+	"pillarbox/internal/offsite/restore"
 )
 
 // takeOverShipping fills a new shipper's directory from the shipped metadata, if
@@ -23,7 +23,7 @@ func takeOverShipping(ctx context.Context, opt ShipperOptions, fsid string) erro
 	}
 	name := cmp.Or(opt.Pool, slices.Min(slices.Collect(maps.Keys(opt.Pools))))
 	opt.Log.Info("taking log shipping over; downloading the shipped metadata", "pool", name)
-	_, err := shipping.Rebuild(ctx, shipping.RebuildOptions{
+	_, err := restore.Run(ctx, restore.Options{
 		From: opt.Pools[name], KeyFile: opt.KeyFile, Dir: opt.Dir, MirrorOf: fsid, Progress: func(int64, int64) {}, Log: opt.Log,
 	})
 	if err != nil {

@@ -12,7 +12,7 @@ import (
 	"pillarbox/cachefs/stack"
 	"pillarbox/internal/adminapi"
 	"pillarbox/internal/daemon"
-	"pillarbox/internal/offsite/shipping"
+	"pillarbox/internal/offsite/restore"
 	"pillarbox/internal/rare"
 	"pillarbox/internal/sim/simnet"
 	"pillarbox/internal/simsync"
@@ -71,7 +71,7 @@ func (s *simulation) writeBackup() error {
 func (s *simulation) restoreAccount(from, name string) string {
 	s.backups.runs++
 	to := s.path(fmt.Sprint("restored", s.backups.runs))
-	restored, err := shipping.Rebuild(s.ctx, shipping.RebuildOptions{
+	restored, err := restore.Run(s.ctx, restore.Options{
 		From: from, KeyFile: s.keyFile(), Account: domainName + "/" + name, To: to, Log: s.trace.logger(backupName), Progress: ignoreProgress,
 	})
 	s.must("restore "+name, err)

@@ -13,7 +13,7 @@ import (
 	"pillarbox/cachefs/stack"
 	"pillarbox/internal/datadir"
 	"pillarbox/internal/offsite/rescue"
-	"pillarbox/internal/offsite/shipping"
+	"pillarbox/internal/offsite/restore"
 	"pillarbox/mon/pki"
 	"pillarbox/objstore"
 	"pillarbox/objstore/ship"
@@ -101,7 +101,7 @@ func (a *admin) backUpAgain() (forked bool) {
 		return false
 	}
 	dir, log := a.path("restored"), a.trace.logger("rescue")
-	_, err = shipping.Rebuild(a.ctx, shipping.RebuildOptions{From: a.path("backups"), KeyFile: a.keyFile(), Dir: dir, Log: log, Progress: ignoreProgress})
+	_, err = restore.Run(a.ctx, restore.Options{From: a.path("backups"), KeyFile: a.keyFile(), Dir: dir, Log: log, Progress: ignoreProgress})
 	a.must("restore the backup", err)
 	var disks rescue.Disks
 	a.must("open the restored store", disks.Add(a.ctx, 0, filepath.Join(dir, datadir.OSDDir), log))

@@ -234,8 +234,8 @@ func (bs *Backups) partsOf(ctx context.Context, entries []volumeEntry) ([]string
 	return slices.Concat(names...), err
 }
 
-// expandPages replaces each page in a list by the parts of its volumes.
-func (bs *Backups) expandPages(ctx context.Context, names []string) (parts []string, _ error) {
+// ExpandPages replaces each page in a list by the parts of its volumes.
+func (bs *Backups) ExpandPages(ctx context.Context, names []string) (parts []string, _ error) {
 	for _, name := range names {
 		if !isPage(name) {
 			parts = append(parts, name)

@@ -248,7 +248,7 @@ const readBatch = 2 << 20
 // Read calls fn with the deltas in the given parts, in order. A page of a catalog
 // stands for the parts of its volumes. Progress counts parts.
 func (bs *Backups) Read(ctx context.Context, parts []string, fn func(volume.Delta) error, progress func(done, total int64)) error {
-	parts, err := bs.expandPages(ctx, parts)
+	parts, err := bs.ExpandPages(ctx, parts)
 	if err != nil {
 		return err
 	}

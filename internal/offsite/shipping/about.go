@@ -11,6 +11,7 @@ import (
 	"pillarbox/internal/simsync"
 	"pillarbox/mon"
 	"pillarbox/objstore"
+	"pillarbox/objstore/fault"
 	"pillarbox/objstore/pool"
 	"pillarbox/objstore/seal"
 	"pillarbox/objstore/ship"
@@ -98,14 +99,72 @@ func Find(ctx context.Context, store pool.Store, keyFile string) (*ship.Found, *
 	if err != nil {
 		return nil, nil, err
 	}
-	about, err := parseAbout(found.Manifest.About)
+	about, err := ParseAbout(found.Manifest.About)
 	return found, about, err
 }
 
-func parseAbout(b json.RawMessage) (*About, error) {
+// ParseAbout decodes the description in a manifest.
+func ParseAbout(b json.RawMessage) (*About, error) {
 	about := &About{}
 	if err := json.Unmarshal(b, about); err != nil || about.Map == nil {
 		return nil, fmt.Errorf("cannot identify the store from the shipped data: %w", errors.Join(objstore.Corrupt, err))
 	}
 	return about, about.Map.Validate()
+}
+
+// Layout holds the settings of a cluster that About.Map, the map of a single-node
+// store, cannot express. It is empty for a single-node store.
+type Layout struct {
+	OSDs        int             `json:"osds,omitempty"`
+	Pools       []PoolLayout    `json:"pools,omitempty"`
+	Flags       []string        `json:"flags,omitempty"`
+	Ratios      objstore.Ratios `json:"ratios,omitzero"`
+	BalancerOff bool            `json:"balancer_off,omitempty"`
+}
+
+// PoolLayout describes how a cluster stored a pool on its OSDs.
+type PoolLayout struct {
+	Name    string               `json:"name"`
+	Size    int                  `json:"size"`
+	MinSize int                  `json:"min_size"`
+	PGs     int                  `json:"pgs"`
+	Coding  *objstore.Coding     `json:"coding,omitempty"`
+	Class   objstore.DeviceClass `json:"class,omitempty"`
+}
+
+// LayoutOf returns the layout of a cluster.
+func LayoutOf(cm *objstore.Map) *Layout {
+	l := &Layout{OSDs: len(cm.OSDs), Flags: cm.Flags, Ratios: cm.Ratios, BalancerOff: cm.Balancer.Off}
+	for _, p := range cm.Pools {
+		if p.Outside == nil {
+			l.Pools = append(l.Pools, PoolLayout{Name: p.Name, Size: p.Size, MinSize: p.MinSize, PGs: p.PGs, Coding: p.Coding, Class: p.Class})
+		}
+	}
+	return l
+}
+
+// LatestAbout reads the description in the newest backup or the shipped data of a location. It changes nothing.
+func LatestAbout(ctx context.Context, location, keyFile string) (about *About, err error) {
+	defer func() {
+		if err != nil {
+			err = fault.Opening(fmt.Errorf("%s: %w", location, err))
+		}
+	}()
+	store, _, err := OpenLocation(ctx, location)
+	if err != nil {
+		return nil, err
+	}
+	backups, err := OpenBackups(ctx, store, keyFile)
+	if errors.Is(err, objstore.NotFound) {
+		_, about, err = Find(ctx, store, keyFile)
+		return about, err
+	}
+	if err != nil {
+		return nil, err
+	}
+	b, err := backups.At(ctx, time.Time{})
+	if err != nil {
+		return nil, err
+	}
+	return ParseAbout(b.About)
 }

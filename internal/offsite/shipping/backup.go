@@ -37,7 +37,7 @@ type BackupStore struct {
 const journalFile = "backup.journal"
 
 func (s BackupStore) write(ctx context.Context, opt ship.BackupOptions) (*ship.Backup, error) {
-	src := &backupSource{OSD: s.OSD, store: s}
+	src := s.Source()
 	if s.Walk == nil {
 		return ship.WriteBackup(ctx, src, opt)
 	}
@@ -51,7 +51,8 @@ type backupSource struct {
 	updated time.Time // when the copy of a cluster last changed
 }
 
-var _ ship.VolumeSource = (*backupSource)(nil)
+// Source returns the reader of s.OSD.
+func (s BackupStore) Source() ship.VolumeSource { return &backupSource{OSD: s.OSD, store: s} }
 
 func (s *backupSource) CatchUp(ctx context.Context) error {
 	if s.store.Update != nil {
@@ -98,7 +99,7 @@ func Backup(ctx context.Context, store BackupStore, req adminapi.BackupRequest, 
 	if err != nil {
 		return nil, err
 	}
-	location, _, err := openLocation(ctx, req.To)
+	location, _, err := OpenLocation(ctx, req.To)
 	if err != nil {
 		return nil, err
 	}
@@ -161,7 +162,7 @@ func reportOf(b *ship.Backup) *adminapi.BackupReport {
 
 // ListBackups describes the complete backups in a location, oldest first.
 func ListBackups(ctx context.Context, location, keyFile string) ([]*adminapi.BackupReport, error) {
-	backups, err := backupsIn(ctx, location, keyFile)
+	backups, err := BackupsIn(ctx, location, keyFile)
 	if err != nil {
 		return nil, err
 	}
@@ -182,7 +183,7 @@ func ListBackups(ctx context.Context, location, keyFile string) ([]*adminapi.Bac
 
 // PruneBackups deletes the backups that are no longer within a retention.
 func PruneBackups(ctx context.Context, location, keyFile string, retention time.Duration) (ship.Pruned, error) {
-	backups, err := backupsIn(ctx, location, keyFile)
+	backups, err := BackupsIn(ctx, location, keyFile)
 	if err != nil {
 		return ship.Pruned{}, err
 	}

@@ -101,13 +101,13 @@ func countUncovered(ctx context.Context, src Source, shipper *ship.Shipper, refu
 	for _, id := range shipper.MissingCopies() {
 		lacking[id] = true
 	}
-	vols, err := volumesOf(src.OSD)
+	vols, err := VolumesOf(src.OSD)
 	if err != nil {
 		return 0, err
 	}
 	var last objstore.Ino
 	for _, vol := range vols {
-		err := eachExtent(ctx, osdState{src.OSD}, vol, func(_ volume.View, file *objstore.Attr, e objstore.Extent) {
+		err := EachExtent(ctx, ViewerOf(src.OSD), vol, func(_ volume.View, file *objstore.Attr, e objstore.Extent) {
 			if file.Ino != last && e.Kind == objstore.Pooled && (!copied && cm.OutsideOf(e.Chunk) == nil || lacking[e.Chunk]) {
 				files, last = files+1, file.Ino
 			}

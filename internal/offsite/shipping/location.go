@@ -21,11 +21,11 @@ import (
 	"pillarbox/objstore/ship"
 )
 
-// opener opens one directory of a location, or all of it if dir is empty.
-type opener func(ctx context.Context, dir string) (pool.Store, error)
+// Opener opens one directory of a location, or all of it if dir is empty.
+type Opener func(ctx context.Context, dir string) (pool.Store, error)
 
-// openLocation opens a backup directory, or the external pool that a configuration file describes.
-func openLocation(ctx context.Context, path string) (pool.Store, opener, error) {
+// OpenLocation opens a backup directory, or the external pool that a configuration file describes.
+func OpenLocation(ctx context.Context, path string) (pool.Store, Opener, error) {
 	open, listsDirectories, err := locate(path)
 	if err != nil {
 		return nil, nil, err
@@ -38,7 +38,7 @@ func openLocation(ctx context.Context, path string) (pool.Store, opener, error) 
 }
 
 // locate reads a configuration file only once, because it may be a pipe.
-func locate(path string) (_ opener, listsDirectories bool, _ error) {
+func locate(path string) (_ Opener, listsDirectories bool, _ error) {
 	if st, err := os.Stat(path); err != nil || !st.IsDir() {
 		l, err := poolconf.Load(path)
 		if errors.Is(err, fs.ErrNotExist) {
@@ -60,20 +60,21 @@ func locate(path string) (_ opener, listsDirectories bool, _ error) {
 	}, true, nil
 }
 
-// backupsIn opens the backups in a directory, or in the pool that a configuration file describes.
-func backupsIn(ctx context.Context, location, keyFile string) (*ship.Backups, error) {
-	store, _, err := openLocation(ctx, location)
+// BackupsIn opens the backups in a directory, or in the pool that a configuration file describes.
+func BackupsIn(ctx context.Context, location, keyFile string) (*ship.Backups, error) {
+	store, _, err := OpenLocation(ctx, location)
 	if err != nil {
 		return nil, err
 	}
-	backups, err := openBackups(ctx, store, keyFile)
+	backups, err := OpenBackups(ctx, store, keyFile)
 	if err != nil {
 		return nil, fault.Opening(fmt.Errorf("%s: %w", location, err))
 	}
 	return backups, nil
 }
 
-func openBackups(ctx context.Context, store pool.Store, keyFile string) (*ship.Backups, error) {
+// OpenBackups fails with NotFound if the location holds no backups.
+func OpenBackups(ctx context.Context, store pool.Store, keyFile string) (*ship.Backups, error) {
 	keys, err := seal.ReadKeys(keyFile)
 	if err != nil {
 		return nil, err
@@ -87,22 +88,19 @@ func openBackups(ctx context.Context, store pool.Store, keyFile string) (*ship.B
 	return backups, err
 }
 
-// openPools opens each external pool once. It is safe for concurrent use.
-type openPools struct {
-	open   poolconf.Opener
-	mu     sync.Mutex
-	stores map[string]pool.Store // by name
-}
-
-func (o *openPools) get(ctx context.Context, p *objstore.Pool) (pool.Store, error) {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	if o.stores[p.Name] == nil {
-		store, err := o.open(ctx, p)
-		if err != nil {
-			return nil, fmt.Errorf("open pool %q (--pool NAME=FILE): %w", p.Name, err)
+// OpenOnce returns an opener that keeps each pool in stores, by name. It is safe for concurrent use.
+func OpenOnce(open poolconf.Opener, stores map[string]pool.Store) poolconf.Opener {
+	var mu sync.Mutex
+	return func(ctx context.Context, p *objstore.Pool) (pool.Store, error) {
+		mu.Lock()
+		defer mu.Unlock()
+		if stores[p.Name] == nil {
+			store, err := open(ctx, p)
+			if err != nil {
+				return nil, fmt.Errorf("open pool %q (--pool NAME=FILE): %w", p.Name, err)
+			}
+			stores[p.Name] = store
 		}
-		o.stores[p.Name] = store
+		return stores[p.Name], nil
 	}
-	return o.stores[p.Name], nil
 }

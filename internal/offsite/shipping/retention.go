@@ -29,7 +29,7 @@ func (retaining) Delete(context.Context, []string) error { return nil }
 // releaser returns the function for ship.Options.Release. A former primary can receive a freed
 // chunk again from the other site. So a chunk that may be in use is left to orphan collection.
 func releaser(src Source) func(context.Context, []objstore.ChunkID) error {
-	stores := &openPools{open: src.Open, stores: map[string]pool.Store{}}
+	open := OpenOnce(src.Open, map[string]pool.Store{})
 	return func(ctx context.Context, ids []objstore.ChunkID) error {
 		cm, names := src.Map(), map[*objstore.Pool][]string{}
 		if cm.Site.ReadOnly() {
@@ -45,7 +45,7 @@ func releaser(src Source) func(context.Context, []objstore.ChunkID) error {
 			}
 		}
 		for p, list := range names {
-			store, err := stores.get(ctx, p)
+			store, err := open(ctx, p)
 			if err == nil {
 				err = store.Delete(ctx, list)
 			}

@@ -53,7 +53,7 @@ func (eng *Engine) ReplaceBodies(bodies []Body) error {
 }
 
 // Restore writes keys and bodies from a backup into a store that is not in use yet. They are
-// durable after Close.
+// durable on return.
 func (eng *Engine) Restore(d volume.Delta) error {
 	eng.flushMu.Lock()
 	defer eng.flushMu.Unlock()

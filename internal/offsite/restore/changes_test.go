@@ -1,9 +1,10 @@
-package shipping
+package restore
 
 import (
 	"slices"
 	"testing"
 
+	"pillarbox/internal/offsite/shipping"
 	"pillarbox/objstore"
 )
 
@@ -16,7 +17,7 @@ func TestChangesOf(t *testing.T) {
 		{Name: "data", Size: 1, MinSize: 1, PGs: 8}, {Name: "cold", Size: 1, MinSize: 1, PGs: 8},
 		{Name: "cloud", Outside: &objstore.Outside{Type: "s3"}},
 	}}
-	got := changesOf(&About{FSID: "old", Map: local, Layout: LayoutOf(cluster)}, true)
+	got := changesOf(&shipping.About{FSID: "old", Map: local, Layout: shipping.LayoutOf(cluster)}, true)
 	want := []Change{
 		{"", "flags", "shipped", ""},
 		{"data", "size", "3", "1"}, {"data", "class", "ssd", ""}, {"data", "pgs", "16", "8"},
@@ -26,10 +27,10 @@ func TestChangesOf(t *testing.T) {
 	if got[0].Was != "cluster of 3 OSDs" || !slices.Equal(got[1:], want) {
 		t.Errorf("a cluster's backup: %q", got)
 	}
-	if got := changesOf(&About{Map: local, Layout: &Layout{}}, false); len(got) > 0 {
+	if got := changesOf(&shipping.About{Map: local, Layout: &shipping.Layout{}}, false); len(got) > 0 {
 		t.Errorf("a shipped single-node store: %q", got)
 	}
-	if got := changesOf(&About{Map: local}, false); len(got) != 1 || got[0].Setting != "layout" {
+	if got := changesOf(&shipping.About{Map: local}, false); len(got) != 1 || got[0].Setting != "layout" {
 		t.Errorf("a copy without a layout: %q", got)
 	}
 }

@@ -1,4 +1,4 @@
-package shipping
+package restore
 
 import (
 	"cmp"
@@ -7,6 +7,7 @@ import (
 	"path"
 	"slices"
 
+	"pillarbox/internal/offsite/shipping"
 	"pillarbox/objstore"
 	"pillarbox/objstore/volume"
 )
@@ -23,32 +24,10 @@ type Findings struct {
 // Incomplete reports whether something is known not to be restorable.
 func (f Findings) Incomplete() bool { return f.LostFiles+len(f.KeyErrors)+len(f.MetadataErrors) > 0 }
 
-// findings checks the structure of the metadata, and names what the inventory lacks.
-func (in *inventory) findings(ctx context.Context) (f Findings, _ error) {
-	needsName := map[objstore.VolumeID]bool{}
-	for _, vol := range in.volumes {
-		err := in.view(vol, func(v volume.View) error {
-			exists, needs, err := volume.NeedsName(v, vol)
-			if exists || err != nil {
-				needsName[vol] = needs && err == nil
-			}
-			return err
-		})
-		if err := in.noteDamage(err); err != nil {
-			return f, err
-		}
-	}
-	accounts, err := in.nameAccounts(ctx, needsName)
-	if err != nil {
-		return f, err
-	}
-	return in.checkVolumes(ctx, accounts)
-}
-
 // nameAccounts returns the paths of the accounts. NeedsName has an entry for each volume that exists.
 func (in *inventory) nameAccounts(ctx context.Context, needsName map[objstore.VolumeID]bool) (map[objstore.VolumeID]string, error) {
 	accounts := map[objstore.VolumeID]string{objstore.RootVolume: "/"}
-	err := walk(ctx, in.tree(), objstore.RootVolume, "/", func(ino objstore.Ino, name string) {
+	err := in.walk(ctx, objstore.RootVolume, "/", func(ino objstore.Ino, name string) {
 		if ino.IsVolumeRoot() {
 			accounts[ino.Volume()] = name
 		}
@@ -79,7 +58,6 @@ func (in *inventory) checkVolumes(ctx context.Context, accounts map[objstore.Vol
 		}
 	}
 	f.MetadataErrors = in.metadataErrors
-	f.sort()
 	return f, nil
 }
 
@@ -123,7 +101,7 @@ func (in *inventory) checkVolume(vol objstore.VolumeID, account string) error {
 // addFiles adds the files of a volume that use lost or unchecked chunks.
 func (in *inventory) addFiles(ctx context.Context, f *Findings, vol objstore.VolumeID, account string) error {
 	named, unchecked := map[objstore.Ino]bool{}, map[objstore.Ino]bool{} // named has every lost file
-	err := eachExtent(ctx, in.state, vol, func(_ volume.View, file *objstore.Attr, e objstore.Extent) {
+	err := shipping.EachExtent(ctx, in.view, vol, func(_ volume.View, file *objstore.Attr, e objstore.Extent) {
 		if in.lost[e.Chunk] != nil {
 			named[file.Ino] = false
 		} else if in.unchecked[e.Chunk] {
@@ -132,7 +110,7 @@ func (in *inventory) addFiles(ctx context.Context, f *Findings, vol objstore.Vol
 	})
 	f.LostFiles, f.UncheckedFiles = f.LostFiles+len(named), f.UncheckedFiles+len(unchecked)
 	if err == nil && len(named) > 0 {
-		err = walk(ctx, in.tree(), vol, account, func(ino objstore.Ino, name string) {
+		err = in.walk(ctx, vol, account, func(ino objstore.Ino, name string) {
 			if _, lost := named[ino]; lost {
 				named[ino], f.LostPaths = true, append(f.LostPaths, name)
 			}
@@ -148,8 +126,9 @@ func (in *inventory) addFiles(ctx context.Context, f *Findings, vol objstore.Vol
 
 // walk visits every name in a volume. Unlike objstore.Paths, it takes the volume's
 // path, which would cost a listing of the domain for each account.
-func walk(ctx context.Context, tree objstore.Tree, vol objstore.VolumeID, top string, visit func(objstore.Ino, string)) error {
+func (in *inventory) walk(ctx context.Context, vol objstore.VolumeID, top string, visit func(objstore.Ino, string)) error {
 	seen := map[objstore.Ino]bool{} // damaged metadata can have loops
+	var tree objstore.Tree
 	var list func(objstore.Ino, string) error
 	list = func(dir objstore.Ino, dirName string) error {
 		seen[dir] = true
@@ -170,5 +149,5 @@ func walk(ctx context.Context, tree objstore.Tree, vol objstore.VolumeID, top st
 		}
 		return nil
 	}
-	return list(objstore.VolumeRoot(vol), top)
+	return in.view(vol, func(v volume.View) error { tree = volume.Tree{View: v}; return list(objstore.VolumeRoot(vol), top) })
 }

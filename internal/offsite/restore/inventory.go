@@ -1,23 +1,20 @@
-package shipping
+package restore
 
 import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
-	"slices"
 	"strings"
-	"sync"
 
+	"pillarbox/internal/offsite/shipping"
 	"pillarbox/objstore"
 	"pillarbox/objstore/seal"
 	"pillarbox/objstore/volume"
-	"pillarbox/osd"
 )
 
 // inventory lists what the files of some restored volumes need, and what of it is lacking.
 type inventory struct {
-	state
+	view    shipping.Viewer
 	volumes []objstore.VolumeID
 	chunks  map[objstore.ChunkID]uint32 // pooled ones, with the number of bytes that files use
 
@@ -25,31 +22,15 @@ type inventory struct {
 	keyErrors      map[objstore.VolumeID]error
 	metadataErrors []string
 
-	mu        sync.Mutex                 // guards the rest while chunks are fetched
 	lost      map[objstore.ChunkID]error // NotFound or Corrupt
 	unchecked map[objstore.ChunkID]bool  // their pool could not be asked
 }
 
-func newInventory(s state) *inventory {
+func newInventory(view shipping.Viewer) *inventory {
 	return &inventory{
-		state: s, chunks: map[objstore.ChunkID]uint32{}, lost: map[objstore.ChunkID]error{}, unchecked: map[objstore.ChunkID]bool{},
+		view: view, chunks: map[objstore.ChunkID]uint32{}, lost: map[objstore.ChunkID]error{}, unchecked: map[objstore.ChunkID]bool{},
 		keys: map[objstore.VolumeID][]byte{}, keyErrors: map[objstore.VolumeID]error{},
 	}
-}
-
-// takeInventory adds all volumes of an OSD.
-func takeInventory(ctx context.Context, o *osd.OSD, masters *seal.MasterKeys) (*inventory, error) {
-	all, err := volumesOf(o)
-	if err != nil {
-		return nil, err
-	}
-	in := newInventory(osdState{o})
-	for _, vol := range all {
-		if err := in.add(ctx, vol, masters); err != nil {
-			return nil, err
-		}
-	}
-	return in, nil
 }
 
 // add unwraps a volume's key, looks up its small bodies and lists its pooled chunks.
@@ -104,7 +85,7 @@ func previousKey(v volume.View, vol objstore.VolumeID, masters *seal.MasterKeys)
 
 func (in *inventory) addChunks(ctx context.Context, vol objstore.VolumeID) error {
 	var failed error
-	err := eachExtent(ctx, in.state, vol, func(v volume.View, _ *objstore.Attr, e objstore.Extent) {
+	err := shipping.EachExtent(ctx, in.view, vol, func(v volume.View, _ *objstore.Attr, e objstore.Extent) {
 		if e.Kind == objstore.Pooled {
 			in.chunks[e.Chunk] = max(in.chunks[e.Chunk], e.ChunkOff+e.Len)
 		} else if body, err := v.Get(volume.BodyKey(e.Chunk)); err != nil {
@@ -114,19 +95,6 @@ func (in *inventory) addChunks(ctx context.Context, vol objstore.VolumeID) error
 		}
 	})
 	return errors.Join(err, failed)
-}
-
-// available returns the pooled chunks that are not known to be lost or unreachable.
-func (in *inventory) available() []objstore.ChunkID {
-	return slices.DeleteFunc(slices.Collect(maps.Keys(in.chunks)), func(id objstore.ChunkID) bool {
-		return in.lost[id] != nil || in.unchecked[id]
-	})
-}
-
-func (in *inventory) lose(id objstore.ChunkID, cause error) {
-	in.mu.Lock()
-	defer in.mu.Unlock()
-	in.lost[id] = cause
 }
 
 // validate checks that the stored bytes of a chunk hold what its files need.

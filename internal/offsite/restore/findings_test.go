@@ -1,4 +1,4 @@
-package shipping
+package restore
 
 import (
 	"context"
@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"pillarbox/internal/offsite/shipping"
 	"pillarbox/mon"
 	"pillarbox/objstore"
 	"pillarbox/objstore/volume"
@@ -44,7 +45,7 @@ func TestFindingsOfDamagedMetadata(t *testing.T) {
 		"small body": {drop: func(key []byte) bool { _, body := volume.ParseBodyKey(key); return body }, lost: []string{"/message"}},
 		"inode":      {drop: func(key []byte) bool { ino, _ := volume.KeyInode(key); return ino == file }, problem: volume.ProblemDangling},
 	} {
-		s := &snapshot{about: &About{Map: cm}, read: func(_ context.Context, fn func(volume.Delta) error) (int64, time.Time, error) {
+		s := &source{about: &shipping.About{Map: cm}, read: func(_ context.Context, _ int, fn func(int, volume.Delta) error) (time.Time, error) {
 			var d volume.Delta
 			_ = state.Scan(nil, nil, func(key, value []byte) bool { // never fails
 				if !c.drop(key) {
@@ -52,9 +53,9 @@ func TestFindingsOfDamagedMetadata(t *testing.T) {
 				}
 				return true
 			})
-			return 0, time.Time{}, fn(d)
+			return time.Time{}, fn(0, d)
 		}}
-		r := &rebuild{opt: RebuildOptions{Log: log}}
+		r := &driver{opt: Options{Log: log}}
 		if err := r.dryRun(t.Context(), s, nil, nil); err != nil {
 			t.Fatal(err)
 		}

@@ -1,4 +1,4 @@
-package shipping
+package restore
 
 import (
 	"context"
@@ -8,7 +8,9 @@ import (
 	"slices"
 	"time"
 
+	"pillarbox/internal/offsite/shipping"
 	"pillarbox/objstore"
+	"pillarbox/objstore/fault"
 	"pillarbox/objstore/seal"
 	"pillarbox/objstore/ship"
 )
@@ -27,8 +29,8 @@ func (v VerifiedBackup) Complete() bool { return len(v.Damaged)+v.Unreadable == 
 
 // VerifyBackups checks the latest backup that is not after a time, or all backups if that is zero.
 func VerifyBackups(ctx context.Context, location, keyFile string, at time.Time, progress func(done, total int64)) (results []VerifiedBackup, err error) {
-	defer func() { err = classify(err) }()
-	backups, err := backupsIn(ctx, location, keyFile)
+	defer func() { err = fault.Opening(err) }()
+	backups, err := shipping.BackupsIn(ctx, location, keyFile)
 	if err != nil {
 		return nil, err
 	}
@@ -46,7 +48,7 @@ func VerifyBackups(ctx context.Context, location, keyFile string, at time.Time, 
 		times = times[max(len(times)-1, 0):]
 	}
 	v := &verifier{
-		rebuild: rebuild{opt: RebuildOptions{Progress: progress, Log: slog.New(slog.DiscardHandler)}, keys: keys},
+		driver:  driver{opt: Options{Progress: progress, Log: slog.New(slog.DiscardHandler)}, keys: keys},
 		backups: backups, intact: map[checkedBody]bool{},
 	}
 	for _, t := range times {
@@ -90,16 +92,16 @@ func requestRepair(ctx context.Context, backups *ship.Backups, results []Verifie
 
 // verifier rehearses the restore of several backups, and reads the bodies that they share once.
 type verifier struct {
-	rebuild
+	driver
 	backups *ship.Backups
 	intact  map[checkedBody]bool
 }
 
 // checkedBody identifies an object of a backup, and the check that it has passed.
 type checkedBody struct {
-	id             objstore.ChunkID
-	stored, needed uint32
-	decrypted      bool
+	id                objstore.ChunkID
+	stored, needed    uint32
+	listed, decrypted bool
 }
 
 func (v *verifier) check(ctx context.Context, result *VerifiedBackup) error {
@@ -108,25 +110,23 @@ func (v *verifier) check(ctx context.Context, result *VerifiedBackup) error {
 		return err
 	}
 	result.Unreadable = b.Unreadable
-	s, err := v.openBackup(ctx, v.backups, b)
+	s, err := openBackup(ctx, v.backups, b, v.opt.Progress)
 	if err != nil {
 		return err
 	}
-	return v.rehearse(ctx, s, func(in *inventory) (err error) {
+	err = v.rehearse(ctx, s, func(ctx context.Context, b *batch) error {
 		body := func(id objstore.ChunkID) checkedBody {
-			return checkedBody{id, s.bodies[id], in.chunks[id], in.keys[id.Ino.Volume()] != nil}
+			stored, listed := b.index(id)[id]
+			return checkedBody{id, stored, b.chunks[id], listed, b.keys[id.Ino.Volume()] != nil}
 		}
-		ids := slices.DeleteFunc(in.available(), func(id objstore.ChunkID) bool {
-			_, listed := s.bodies[id]
-			return listed && v.intact[body(id)]
-		})
-		if err := v.fetchChunks(ctx, s, in, ids, discardChunk); err != nil {
-			return err
+		err := b.fetch(ctx, func(id objstore.ChunkID) bool { return !v.intact[body(id)] })
+		for id := range b.chunks {
+			v.intact[body(id)] = err == nil && b.lost[id] == nil
 		}
-		for _, id := range ids {
-			v.intact[body(id)] = in.lost[id] == nil
-		}
-		result.Findings, err = in.findings(ctx)
 		return err
 	})
+	if err == nil {
+		result.Findings = v.result.Findings
+	}
+	return err
 }

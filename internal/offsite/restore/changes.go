@@ -1,44 +1,16 @@
-package shipping
+package restore
 
 import (
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 
+	"pillarbox/internal/offsite/shipping"
+	"pillarbox/internal/offsite/site"
 	"pillarbox/internal/plural"
 	"pillarbox/objstore"
 )
-
-// Layout holds the settings of a cluster that About.Map, the map of a single-node
-// store, cannot express. It is empty for a single-node store.
-type Layout struct {
-	OSDs        int             `json:"osds,omitempty"`
-	Pools       []PoolLayout    `json:"pools,omitempty"`
-	Flags       []string        `json:"flags,omitempty"`
-	Ratios      objstore.Ratios `json:"ratios,omitzero"`
-	BalancerOff bool            `json:"balancer_off,omitempty"`
-}
-
-// PoolLayout describes how a cluster stored a pool on its OSDs.
-type PoolLayout struct {
-	Name    string               `json:"name"`
-	Size    int                  `json:"size"`
-	MinSize int                  `json:"min_size"`
-	PGs     int                  `json:"pgs"`
-	Coding  *objstore.Coding     `json:"coding,omitempty"`
-	Class   objstore.DeviceClass `json:"class,omitempty"`
-}
-
-// LayoutOf returns the layout of a cluster.
-func LayoutOf(cm *objstore.Map) *Layout {
-	l := &Layout{OSDs: len(cm.OSDs), Flags: cm.Flags, Ratios: cm.Ratios, BalancerOff: cm.Balancer.Off}
-	for _, p := range cm.Pools {
-		if p.Outside == nil {
-			l.Pools = append(l.Pools, PoolLayout{Name: p.Name, Size: p.Size, MinSize: p.MinSize, PGs: p.PGs, Coding: p.Coding, Class: p.Class})
-		}
-	}
-	return l
-}
 
 // Change is a setting that a restored store does not have as the original had it.
 type Change struct {
@@ -58,7 +30,7 @@ func (c *changes) add(pool, setting, was, now string) {
 
 // changesOf compares the original with the store that is restored from it. A detached
 // store has the map that detachedMap returns.
-func changesOf(about *About, detached bool) []Change {
+func changesOf(about *shipping.About, detached bool) []Change {
 	c := changes{}
 	if about.Layout == nil {
 		c.add("", "layout", "not recorded by the release that wrote this copy", "single node, without any replicas, erasure coding or device classes")
@@ -76,7 +48,7 @@ func changesOf(about *About, detached bool) []Change {
 	return c
 }
 
-func (c *changes) addCluster(l *Layout, restored *objstore.Map) {
+func (c *changes) addCluster(l *shipping.Layout, restored *objstore.Map) {
 	c.add("", "layout", fmt.Sprintf("cluster of %s", plural.Count(l.OSDs, "OSD", "OSDs")), "single node, without the cluster's members and certificates")
 	c.add("", "flags", strings.Join(l.Flags, ","), strings.Join(restored.Flags, ","))
 	c.add("", "ratios", ratiosText(l.Ratios), ratiosText(restored.Ratios))
@@ -102,4 +74,56 @@ func (c *changes) addCluster(l *Layout, restored *objstore.Map) {
 func ratiosText(r objstore.Ratios) string {
 	r = r.Used()
 	return fmt.Sprintf("nearfull %g, backfillfull %g, full %g", r.NearFull, r.BackfillFull, r.Full)
+}
+
+// originalMap returns the store's map with the pools as its cluster had them. Those of a
+// single-node store get the size of a new cluster's.
+func originalMap(about *shipping.About) *objstore.Map {
+	cm := about.Map.Clone()
+	for i := range cm.Pools {
+		if p := &cm.Pools[i]; p.Outside == nil {
+			was := recordedLayout(about, p.Name)
+			if was == nil {
+				was = &shipping.PoolLayout{Size: 3, MinSize: 2, PGs: p.PGs}
+			}
+			p.Size, p.MinSize, p.PGs, p.Coding, p.Class = was.Size, was.MinSize, was.PGs, was.Coding, was.Class
+		}
+	}
+	return cm
+}
+
+func recordedLayout(about *shipping.About, pool string) *shipping.PoolLayout {
+	if l := about.Layout; l != nil {
+		if i := slices.IndexFunc(l.Pools, func(p shipping.PoolLayout) bool { return p.Name == pool }); i >= 0 {
+			return &l.Pools[i]
+		}
+	}
+	return nil
+}
+
+// clusterChanges compares the original with the cluster that is restored from it.
+func clusterChanges(about *shipping.About, now *objstore.Map) []Change {
+	c := changes{}
+	c.add("", "id", about.FSID, now.FSID)
+	if l := about.Layout; l != nil && l.OSDs > 0 {
+		c.add("", "flags", strings.Join(l.Flags, ","), strings.Join(now.Flags, ","))
+		c.add("", "ratios", ratiosText(l.Ratios), ratiosText(now.Ratios))
+		if l.BalancerOff && !now.Balancer.Off {
+			c.add("", "balancer", "off", "on")
+		}
+	}
+	for _, was := range originalMap(about).Pools {
+		p, layout := now.Pool(was.ID), site.Describe(&was)
+		switch {
+		case was.Outside != nil:
+		case about.Layout == nil:
+			layout = "not recorded by the release that wrote this copy"
+		case about.Layout.OSDs == 0:
+			layout = "1"
+		default:
+			c.add(was.Name, "pgs", strconv.Itoa(was.PGs), strconv.Itoa(p.PGs))
+		}
+		c.add(was.Name, "layout", layout, site.Describe(p))
+	}
+	return c
 }

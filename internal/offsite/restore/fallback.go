@@ -1,4 +1,4 @@
-package shipping
+package restore
 
 import (
 	"context"
@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"pillarbox/internal/offsite/shipping"
 	"pillarbox/objstore"
 	"pillarbox/objstore/fault"
 	"pillarbox/objstore/ship"
@@ -20,12 +21,12 @@ type fallback struct {
 	times   []time.Time // in the order of writing
 }
 
-// openFallback opens RebuildOptions.Backup, and refuses the backups of another store.
-func (r *rebuild) openFallback(ctx context.Context, s *snapshot) (*fallback, error) {
+// openFallback opens Options.Backup, and refuses the backups of another store.
+func (r *driver) openFallback(ctx context.Context, s *source) (*fallback, error) {
 	if s.found == nil {
 		return nil, fault.Usage.Errorf("--backup applies only to shipped data, but %s holds backups", r.opt.From)
 	}
-	backups, err := backupsIn(ctx, r.opt.Backup, r.opt.KeyFile)
+	backups, err := shipping.BackupsIn(ctx, r.opt.Backup, r.opt.KeyFile)
 	if err != nil {
 		return nil, err
 	}
@@ -33,7 +34,7 @@ func (r *rebuild) openFallback(ctx context.Context, s *snapshot) (*fallback, err
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", r.opt.Backup, err)
 	}
-	about, err := parseAbout(newest.About)
+	about, err := shipping.ParseAbout(newest.About)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", r.opt.Backup, err)
 	}
@@ -44,51 +45,40 @@ func (r *rebuild) openFallback(ctx context.Context, s *snapshot) (*fallback, err
 	return &fallback{backups, times}, err
 }
 
-// recoverChunks passes missing chunks from the fallback to store, newest backup first.
-func (r *rebuild) recoverChunks(ctx context.Context, in *inventory, store chunkSink) error {
-	if r.fallback == nil {
-		return nil
-	}
-	missing := map[objstore.ChunkID]bool{}
-	for id, cause := range in.lost {
-		if errors.Is(cause, objstore.NotFound) {
-			missing[id] = true
-		}
-	}
-	for _, t := range slices.Backward(r.fallback.times) {
+// fallBack takes the missing chunks from the fallback, newest backup first.
+func (b *batch) fallBack(ctx context.Context) error {
+	missing := maps.Clone(b.lost)
+	maps.DeleteFunc(missing, func(_ objstore.ChunkID, cause error) bool { return !errors.Is(cause, objstore.NotFound) })
+	for _, t := range slices.Backward(b.r.fallback.times) {
 		if len(missing) == 0 {
 			break
 		}
-		s, ids, err := r.matchBackup(ctx, t, in, missing)
+		offered, err := b.matchBackup(ctx, t, missing)
 		if errors.Is(err, objstore.Corrupt) {
-			r.opt.Log.Warn("skipping a damaged backup", "backup", t, "err", err)
+			b.r.opt.Log.Warn("skipping a damaged backup", "backup", t, "err", err)
 			continue
-		}
-		if err != nil {
+		} else if err != nil {
 			return err
 		}
-		err = r.eachChunk(ctx, ids, func(ctx context.Context, id objstore.ChunkID) error {
-			data, err := s.chunk(ctx, id)
+		for id := range offered {
+			delete(b.lost, id)
+		}
+		err = b.each(ctx, maps.Keys(offered), func(ctx context.Context, id objstore.ChunkID) (_, _ error) {
+			data, err := b.r.fallback.backups.Body(ctx, offered, id)
 			if err == nil {
-				err = in.validate(id, data)
-			}
-			if isLoss(err) {
-				in.lose(id, err)
-				return nil
+				err = b.validate(id, data)
 			}
 			if err != nil {
-				return err
+				return asLoss(err)
 			}
-			in.mu.Lock()
-			delete(in.lost, id)
-			delete(missing, id)
-			r.result.FromBackup++
-			in.mu.Unlock()
-			return store(ctx, id, in.padPack(id, data))
+			return nil, b.to.PutChunk(ctx, id, b.padPack(id, data))
 		})
 		if err != nil {
 			return err
 		}
+		before := len(missing)
+		maps.DeleteFunc(missing, func(id objstore.ChunkID, _ error) bool { return b.lost[id] == nil })
+		b.fromBackup += before - len(missing)
 	}
 	return nil
 }
@@ -96,54 +86,47 @@ func (r *rebuild) recoverChunks(ctx context.Context, in *inventory, store chunkS
 // matchBackup returns the missing chunks that a backup can supply. An equal ID does
 // not prove equal contents: a store that was started from a copy of its directory
 // reuses IDs. The backup must also have an unchanged file that uses the chunk.
-func (r *rebuild) matchBackup(ctx context.Context, t time.Time, in *inventory, missing map[objstore.ChunkID]bool) (*snapshot, []objstore.ChunkID, error) {
-	b, err := r.fallback.backups.Get(ctx, t)
-	if err == nil && len(in.volumes) == 1 {
-		b, err = r.fallback.backups.Select(ctx, b, in.volumes...)
+func (b *batch) matchBackup(ctx context.Context, t time.Time, missing map[objstore.ChunkID]error) (ship.Lengths, error) {
+	backups := b.r.fallback.backups
+	backup, err := backups.Get(ctx, t)
+	if err == nil && len(b.volumes) == 1 {
+		backup, err = backups.Select(ctx, backup, b.volumes...)
 	}
 	if err != nil {
-		return nil, nil, err
+		return nil, err
 	}
-	s, err := r.openBackup(ctx, r.fallback.backups, b)
+	offered, err := backups.Bodies(ctx, backup)
+	maps.DeleteFunc(offered, func(id objstore.ChunkID, _ uint32) bool { return missing[id] == nil })
+	if err != nil || len(offered) == 0 {
+		return nil, err
+	}
+	uses, err := b.usesOf(ctx, offered)
 	if err != nil {
-		return nil, nil, err
-	}
-	offered := map[objstore.ChunkID]bool{}
-	for id := range s.bodies {
-		if missing[id] {
-			offered[id] = true
-		}
-	}
-	if len(offered) == 0 {
-		return s, nil, nil
-	}
-	uses, err := in.usesOf(ctx, offered)
-	if err != nil {
-		return nil, nil, err
+		return nil, err
 	}
 	var files volume.MapView
-	_, _, err = s.read(ctx, func(d volume.Delta) error {
+	err = backups.Read(ctx, backup.Parts, func(d volume.Delta) error {
 		files.Apply(slices.DeleteFunc(d, func(w volume.Write) bool {
 			ino, _ := volume.KeyInode(w.Key)
 			return !volume.IsExtentKey(w.Key) || uses[ino] == nil
 		}))
 		return nil
-	})
+	}, b.progress)
 	if err != nil {
-		return nil, nil, err
+		return nil, err
 	}
-	matched := map[objstore.ChunkID]bool{}
+	matched := ship.Lengths{}
 	for ino, list := range uses {
 		for _, u := range list {
 			if u.existsIn(&files, ino) {
-				matched[u.chunk] = true
+				matched[u.chunk] = offered[u.chunk]
 			}
 		}
 	}
 	if n := len(offered) - len(matched); n > 0 {
-		r.opt.Log.Warn("not using some bodies of a backup, because their files differ from the shipped ones", "backup", t, "bodies", n)
+		b.r.opt.Log.Warn("not using some bodies of a backup, because their files differ from the shipped ones", "backup", t, "bodies", n)
 	}
-	return s, slices.Collect(maps.Keys(matched)), nil
+	return matched, nil
 }
 
 // chunkUse is an extent, together with the version of its file.
@@ -169,18 +152,18 @@ func (u chunkUse) existsIn(v volume.View, ino objstore.Ino) bool {
 }
 
 // usesOf returns the uses of some chunks, by file.
-func (in *inventory) usesOf(ctx context.Context, ids map[objstore.ChunkID]bool) (map[objstore.Ino][]chunkUse, error) {
+func (in *inventory) usesOf(ctx context.Context, ids ship.Lengths) (map[objstore.Ino][]chunkUse, error) {
 	vols, uses := map[objstore.VolumeID]bool{}, map[objstore.Ino][]chunkUse{}
 	for id := range ids {
 		vols[id.Ino.Volume()] = true
 	}
 	for vol := range vols {
-		err := eachExtent(ctx, in.state, vol, func(_ volume.View, file *objstore.Attr, e objstore.Extent) {
-			if ids[e.Chunk] {
+		err := shipping.EachExtent(ctx, in.view, vol, func(_ volume.View, file *objstore.Attr, e objstore.Extent) {
+			if _, ok := ids[e.Chunk]; ok {
 				uses[file.Ino] = append(uses[file.Ino], useOf(file, e))
 			}
 		})
-		if err != nil && !errors.Is(err, objstore.Corrupt) { // takeInventory has noted the damage
+		if err != nil && !errors.Is(err, objstore.Corrupt) { // add has noted the damage
 			return nil, err
 		}
 	}

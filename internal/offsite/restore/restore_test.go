@@ -1,4 +1,4 @@
-package shipping
+package restore
 
 import (
 	"bytes"
@@ -16,6 +16,7 @@ import (
 
 	"pillarbox/cachefs/stack"
 	"pillarbox/internal/datadir"
+	"pillarbox/internal/offsite/shipping"
 	"pillarbox/objstore"
 	"pillarbox/objstore/client"
 	"pillarbox/objstore/seal"
@@ -96,18 +97,18 @@ func (s *testStore) addPack(account objstore.Ino, n int) (id objstore.ChunkID, f
 }
 
 // backUp writes a backup, and returns the options that read it.
-func (s *testStore) backUp() RebuildOptions {
+func (s *testStore) backUp() Options {
 	t := s.t
-	opt := RebuildOptions{From: t.TempDir(), KeyFile: filepath.Join(t.TempDir(), "keys"), Progress: func(_, _ int64) {}, Log: discardLog}
+	opt := Options{From: t.TempDir(), KeyFile: filepath.Join(t.TempDir(), "keys"), Progress: func(_, _ int64) {}, Log: discardLog}
 	keys := new(seal.MasterKeys).With(seal.NewMasterKey())
 	must(t, seal.CreateKeys(opt.KeyFile, keys))
-	location, _, err := openLocation(t.Context(), opt.From)
+	location, _, err := shipping.OpenLocation(t.Context(), opt.From)
 	must(t, err)
 	cm := s.osd.Map()
 	about := func(context.Context) (json.RawMessage, error) {
-		return json.Marshal(About{FSID: cm.FSID, VolumeDepth: cm.VolumeDepth, Session: 1, Map: cm})
+		return json.Marshal(shipping.About{FSID: cm.FSID, VolumeDepth: cm.VolumeDepth, Session: 1, Map: cm})
 	}
-	_, err = ship.WriteBackup(t.Context(), &backupSource{OSD: s.osd, store: BackupStore{Client: s.Client}}, ship.BackupOptions{
+	_, err = ship.WriteBackup(t.Context(), shipping.BackupStore{OSD: s.osd, Client: s.Client}.Source(), ship.BackupOptions{
 		Store: location, Keys: keys, FSID: cm.FSID, About: about, Writer: "test", Progress: opt.Progress, Log: discardLog,
 	})
 	must(t, err)
@@ -115,10 +116,10 @@ func (s *testStore) backUp() RebuildOptions {
 }
 
 // wantAccount restores an account that addPack has filled.
-func wantAccount(t *testing.T, opt RebuildOptions, account string) {
+func wantAccount(t *testing.T, opt Options, account string) {
 	t.Helper()
 	opt.Account, opt.To = account, t.TempDir()
-	_, err := Rebuild(t.Context(), opt)
+	_, err := Run(t.Context(), opt)
 	must(t, err)
 	for i := range 2 {
 		if got, err := os.ReadFile(filepath.Join(opt.To, fmt.Sprint(i))); err != nil || !bytes.Equal(got, message(i)) {
@@ -151,7 +152,7 @@ func TestRestorePackWithUnusedEnd(t *testing.T) {
 	}
 
 	opt.Dir = t.TempDir()
-	rebuilt, err := Rebuild(t.Context(), opt)
+	rebuilt, err := Run(t.Context(), opt)
 	if err != nil || rebuilt.Incomplete() {
 		t.Fatalf("restore the store: %+v, %v", rebuilt, err)
 	}
@@ -169,20 +170,21 @@ func TestRestorePackWithUnusedEnd(t *testing.T) {
 // Padding must never stand in for a byte of a message.
 func TestRestoreTruncatedPack(t *testing.T) {
 	s := openStore(t, t.TempDir(), testMap(), 1)
-	s.addPack(s.addAccount("alice"), 3*messageSize)
+	alice := s.addAccount("alice")
+	s.addPack(alice, 3*messageSize)
 	opt := s.backUp()
-	location, open, err := openLocation(t.Context(), opt.From)
+	location, open, err := shipping.OpenLocation(t.Context(), opt.From)
 	must(t, err)
-	r := &rebuild{opt: opt}
+	r := &driver{opt: opt}
 	snap, err := r.find(t.Context(), location, open)
 	must(t, err)
 	read := snap.chunk
-	snap.chunk = func(ctx context.Context, id objstore.ChunkID) ([]byte, error) {
-		b, err := read(ctx, id)
+	snap.chunk = func(ctx context.Context, index chunkIndex, id objstore.ChunkID) ([]byte, error) {
+		b, err := read(ctx, index, id)
 		return b[:max(len(b)-1, 0)], err
 	}
-	r.opt.Account, r.opt.To = "alice", t.TempDir()
-	must(t, r.restoreAccount(t.Context(), snap))
+	r.opt.To = t.TempDir()
+	must(t, r.export(t.Context(), snap, alice))
 	damaged := filepath.Join(r.opt.To, "1")
 	if _, err := os.Stat(damaged); !errors.Is(err, os.ErrNotExist) || r.result.Lost != 1 || !slices.Equal(r.result.Account.Damaged, []string{damaged}) {
 		t.Errorf("%d lost chunks, damaged files %q, stat: %v", r.result.Lost, r.result.Account.Damaged, err)

@@ -1,0 +1,92 @@
+package restore
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"pillarbox/internal/offsite/shipping"
+	"pillarbox/internal/offsite/site"
+	"pillarbox/objstore"
+	"pillarbox/objstore/fault"
+	"pillarbox/objstore/volume"
+)
+
+// ClusterTarget is the empty cluster that Run fills.
+type ClusterTarget struct {
+	site.Access
+	Layouts site.Layouts
+	Step    func(string) // is told what Options.Progress counts next
+}
+
+// clusterSink holds the metadata of a few accounts at a time.
+type clusterSink struct {
+	*site.Restore
+	*site.Cluster
+	step    func(string)
+	volumes int64
+}
+
+func (r *driver) restoreCluster(ctx context.Context, s *source) (err error) {
+	c := &clusterSink{step: r.opt.Cluster.Step}
+	if c.Cluster, err = site.Open(ctx, r.opt.Cluster.Access, r.opt.Log); err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, c.Close()) }()
+	// An interrupted restore continues with its backup, even if there is a newer one.
+	if begun, err := time.Parse(time.RFC3339Nano, strings.TrimPrefix(c.Map().Site.Source, backupIDPrefix)); err == nil && s.backups != nil && r.opt.At.IsZero() {
+		if b, err := s.backups.Get(ctx, begun); err == nil { // otherwise it has expired
+			if s, err = openBackup(ctx, s.backups, b, r.opt.Progress); err != nil {
+				return err
+			}
+		}
+	}
+	for _, p := range s.about.Map.Pools {
+		if s.found != nil && p.Outside != nil && p.Name != s.about.Pool && r.opt.Pools[p.Name] == "" {
+			return fault.Usage.Errorf("the bodies in external pool %s need --pool %[1]s=FILE", p.Name)
+		}
+	}
+	origin := site.Origin{Source: s.id, Bytes: s.bytes, Map: originalMap(s.about), Session: s.about.Session, Users: s.about.S3, Backups: s.about.Backups}
+	if c.Restore, err = c.BeginRestore(ctx, origin, r.opt.Cluster.Layouts); err != nil {
+		return err
+	}
+	r.result.Cluster, r.result.Changes = c.Map().FSID, clusterChanges(s.about, c.Map())
+	c.step("restoring metadata")
+	if err = r.copy(ctx, s, c, fetchAll); err == nil {
+		err = c.Finish(ctx)
+	}
+	if err != nil {
+		return fmt.Errorf("%w; the cluster stays read-only until the same command has completed", err)
+	}
+	return nil
+}
+
+func viewerOf(keys volume.View) shipping.Viewer {
+	return func(_ objstore.VolumeID, fn func(volume.View) error) error { return fn(keys) }
+}
+
+func (c *clusterSink) survey(ctx context.Context) (*inventory, map[objstore.VolumeID]bool, error) {
+	c.step("restoring the bodies of accounts")
+	volumes, err := c.Volumes(ctx)
+	if err != nil {
+		return nil, nil, err
+	}
+	needsName := map[objstore.VolumeID]bool{}
+	for _, v := range volumes {
+		needsName[v.ID] = !v.Removed
+	}
+	c.volumes = int64(len(volumes))
+	root, err := c.Root(ctx)
+	return newInventory(viewerOf(root)), needsName, err
+}
+
+func (c *clusterSink) visit(ctx context.Context, progress progressFunc, fn visitor) error {
+	return c.Visit(ctx, func(ctx context.Context, vol objstore.VolumeID, keys volume.View) (bool, error) {
+		return fn(ctx, viewerOf(keys), []objstore.VolumeID{vol}, noProgress)
+	}, func(done int64) { progress(min(done, c.volumes), c.volumes) })
+}
+
+// held finds nothing, because visit skips whole accounts.
+func (*clusterSink) held(context.Context, objstore.ChunkID) []byte { return nil }

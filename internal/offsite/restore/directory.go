@@ -1,0 +1,183 @@
+package restore
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"os"
+	"strings"
+
+	"pillarbox/internal/datadir"
+	"pillarbox/mon"
+	"pillarbox/objstore"
+	"pillarbox/objstore/durable"
+	"pillarbox/objstore/fault"
+	"pillarbox/objstore/pool"
+	"pillarbox/objstore/ship"
+	"pillarbox/objstore/volume"
+	"pillarbox/osd"
+)
+
+// skippedSessions is how many session IDs a rebuild leaves out. The old host may
+// have used them after its last upload.
+const skippedSessions = 4096
+
+// manifestAttempts is how often a rebuild that has fenced the old host asks for a current manifest.
+const manifestAttempts = 10
+
+func (r *driver) restoreStore(ctx context.Context, s *source, location pool.Store) (err error) {
+	d, err := prepareDir(r.opt.Dir)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, d.Unlock()) }()
+	if s.found != nil {
+		s, err = r.takeOver(ctx, d, s, location)
+	} else {
+		err = r.fill(ctx, d, s)
+	}
+	if err != nil {
+		return err
+	}
+	if r.opt.MirrorOf != "" {
+		if err := durable.Write(d.File(datadir.MirrorMark), nil); err != nil {
+			return err
+		}
+		return os.Remove(d.File(datadir.RebuildMark))
+	}
+	// The mark goes before store.json appears, so that no later rebuild clears a store.
+	if err := os.Remove(d.File(datadir.RebuildMark)); err != nil {
+		return err
+	}
+	format := datadir.EncryptedFormat
+	if r.staged {
+		format = datadir.StagedFormat
+	}
+	return d.Initialize(datadir.Info{Format: format, FSID: s.about.FSID, Created: s.about.Created, VolumeDepth: s.about.VolumeDepth, Complete: true})
+}
+
+// takeOver fences the old host, and fills the directory with what it shipped.
+func (r *driver) takeOver(ctx context.Context, d *datadir.Dir, claimed *source, store pool.Store) (*source, error) {
+	if err := pool.Claim(ctx, store, claimed.about.FSID); err != nil {
+		return nil, fmt.Errorf("take the store over: %w", err)
+	}
+	state, err := claimed.found.Claim(ctx, d.Path, r.result.Pool)
+	if err != nil {
+		return nil, fmt.Errorf("take the store over: %w", err)
+	}
+	// The old host is fenced now, so this manifest has everything that it wrote.
+	s, err := r.findShipped(ctx, store)
+	for attempt := 1; attempt < manifestAttempts && errors.Is(err, ship.ErrStale); attempt++ { // another replica responded
+		s, err = r.findShipped(ctx, store)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("the old host is fenced, but the rebuild must be repeated: %w", err)
+	}
+	if s.found.Mark.Epoch != claimed.found.Mark.Epoch {
+		return nil, fmt.Errorf("another rebuild of this store has just finished: %w", objstore.Fenced)
+	}
+	s.found.Taken = true
+	if err := r.fill(ctx, d, s); err != nil {
+		return nil, err
+	}
+	b, err := json.Marshal(s.about)
+	if err != nil {
+		return nil, err
+	}
+	if err := s.found.TakeOver(ctx, state, 0, b); err != nil {
+		return nil, fmt.Errorf("take the store over: %w", err)
+	}
+	return s, nil
+}
+
+// prepareDir creates and locks the directory. Of an interrupted restore, it keeps the OSD and the cursor.
+func prepareDir(path string) (d *datadir.Dir, err error) {
+	if d = (&datadir.Dir{Path: path}); !d.Has(datadir.RebuildMark) {
+		if d, err = datadir.Find(path); err != nil {
+			return nil, err
+		}
+		if d.Info != nil {
+			return nil, fault.Foreign.Errorf("%s already holds a store; use an empty directory", path)
+		}
+	}
+	if err := d.Create(); err != nil {
+		return nil, err
+	}
+	if err := d.Lock(); err != nil {
+		return nil, err
+	}
+	if !d.Has(datadir.RebuildMark) {
+		err = durable.Write(d.File(datadir.RebuildMark), nil)
+	}
+	if err := errors.Join(err, d.Remove(datadir.StoreFile, datadir.MonDir, ship.StateFile, ship.PosFile)); err != nil {
+		return nil, errors.Join(err, d.Unlock())
+	}
+	return d, nil
+}
+
+// readCursor returns how far an interrupted restore of the same state has got, or a new cursor.
+func (r *driver) readCursor(ctx context.Context, d *datadir.Dir, s *source) (c cursor, _ error) {
+	fresh := cursor{Source: strings.Join([]string{s.about.FSID, s.id, r.opt.MirrorOf}, " "), FSID: mon.NewFSID()}
+	b, err := os.ReadFile(d.File(datadir.RebuildMark))
+	if err != nil {
+		return c, err
+	}
+	usable := durable.UnmarshalJSON(b, &c) == nil && c.Source == fresh.Source && d.Has(datadir.OSDDir) && !r.result.Stale
+	if usable && c.Loaded && s.found != nil { // TakeOver needs the log's end, which may have moved
+		if _, err := s.read(ctx, c.Steps, func(int, volume.Delta) error { return nil }); err != nil {
+			return c, err
+		}
+		usable = s.logObjects == c.LogObjects
+	}
+	if usable {
+		return c, nil
+	}
+	if err := durable.Replace(d.File(datadir.RebuildMark), nil); err != nil {
+		return c, err
+	}
+	return fresh, d.Remove(datadir.OSDDir)
+}
+
+// fill creates the monitor and the OSD.
+func (r *driver) fill(ctx context.Context, d *datadir.Dir, s *source) (err error) {
+	about, dst := s.about, &osdSink{}
+	if dst.at, err = r.readCursor(ctx, d, s); err != nil {
+		return err
+	}
+	if about.Session += skippedSessions; s.found == nil {
+		about.Map = detachedMap(about.Map)
+		about.FSID, about.Map.FSID = dst.at.FSID, dst.at.FSID
+	}
+	m, err := mon.Open(ctx, mon.Options{
+		Dir: d.File(datadir.MonDir), FSID: about.FSID, VolumeDepth: about.VolumeDepth, Log: r.opt.Log,
+		Seed: &mon.Seed{Map: about.Map, Session: about.Session},
+	})
+	if err != nil {
+		return err
+	}
+	if err := errors.Join(m.KeepS3(ctx, about.S3), m.AdoptBackups(ctx, &mon.BackupStatus{BackupPolicy: about.Backups}), m.Close()); err != nil {
+		return err
+	}
+	mirror := r.opt.MirrorOf != ""
+	dst.opt = osd.Options{Dir: d.File(datadir.OSDDir), Map: about.Map, Keep: new(uint64), Follows: mirror, OmitBodies: mirror, Log: r.opt.Log}
+	dst.save = func(c cursor) error {
+		c.LogObjects = s.logObjects
+		b, _ := json.Marshal(c) // never fails
+		return durable.Replace(d.File(datadir.RebuildMark), durable.AddChecksum(b))
+	}
+	if err := dst.open(ctx); err != nil {
+		return fmt.Errorf("%w; empty %s to start again", err, d.Path)
+	}
+	defer func() { err, r.staged = errors.Join(err, dst.Close()), dst.KeptUse().Chunks > 0 }()
+	if mirror {
+		return r.load(ctx, s, dst)
+	}
+	return r.copy(ctx, s, dst, func(ctx context.Context, b *batch) error {
+		if err := b.locate(ctx); err != nil {
+			return err
+		}
+		// A shipped store leaves the bodies of external pools where they are.
+		return b.fetch(ctx, func(id objstore.ChunkID) bool { return s.found == nil || s.isCopied(id) })
+	})
+}

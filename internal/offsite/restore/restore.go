@@ -1,0 +1,118 @@
+// Package restore copies a source, which is a backup or shipped data, into a sink: a data
+// directory, a cluster, the files of one account, or nothing. One driver serves all pairs.
+package restore
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"time"
+
+	"pillarbox/internal/discard"
+	"pillarbox/internal/offsite/export"
+	"pillarbox/internal/offsite/shipping"
+	"pillarbox/objstore"
+	"pillarbox/objstore/fault"
+	"pillarbox/objstore/pool/poolconf"
+	"pillarbox/objstore/seal"
+	"pillarbox/objstore/ship"
+)
+
+// Options configure Run. Without Dir, Cluster and Account, it only reads.
+type Options struct {
+	From    string // a pool configuration file, or a backup directory
+	KeyFile string
+	At      time.Time // zero for the newest state
+
+	Backup string // with shipped data: the location of backups that supply missing bodies
+
+	AllowStale bool // use the shipped state even if the pool has signs of a newer one
+
+	Dir string // resolved: the data directory to create
+
+	Cluster *ClusterTarget
+
+	// MirrorOf is the FSID of a running cluster whose shipper takes over in Dir. The
+	// directory then gets no bodies of OSD pools, and cannot be mounted.
+	MirrorOf string
+
+	Account string         // a path in the store
+	To      string         // resolved: the directory for the account's files
+	Pools   poolconf.Files // further external pools that hold bodies
+
+	Progress func(done, total int64)
+	Log      *slog.Logger
+}
+
+// Result describes what Run read.
+type Result struct {
+	FSID    string         `json:"fsid"`
+	Host    string         `json:"host"`           // that shipped it
+	Pool    string         `json:"pool,omitempty"` // of log shipping; "" for a backup
+	Bytes   int64          `json:"bytes"`
+	AsOf    time.Time      `json:"as_of,omitzero"`  // of the backup, or of the last change if that is known
+	Oldest  time.Time      `json:"oldest,omitzero"` // of the shipped history
+	Lost    int            `json:"lost_chunks"`
+	Stale   bool           `json:"stale,omitempty"` // AllowStale was needed
+	Account *export.Report `json:"account,omitempty"`
+	Changes []Change       `json:"changes,omitempty"` // of a store's settings
+
+	FromBackup int `json:"chunks_from_backup,omitempty"` // see Options.Backup
+
+	Cluster string `json:"cluster,omitempty"` // the FSID of the cluster that was filled
+	Resumed bool   `json:"resumed,omitempty"`
+	Findings
+}
+
+// Run restores a single-node store, a cluster or one account. Only the rebuild of a
+// single-node store from shipped data fences the old host; all others leave the source unchanged.
+func Run(ctx context.Context, opt Options) (_ Result, err error) {
+	defer func() {
+		if errors.Is(err, ship.ErrStale) {
+			err = fmt.Errorf("%w; try again when the provider's replicas have caught up, or restore a backup", err)
+			if !errors.Is(err, objstore.Corrupt) { // --allow-stale does not skip a missing object
+				err = discard.RestoreStale.Check(err, false) // see tolerate
+			}
+		}
+		err = fault.Opening(err)
+	}()
+	location, open, err := shipping.OpenLocation(ctx, opt.From)
+	if err != nil {
+		return Result{}, err
+	}
+	r := &driver{opt: opt}
+	if r.keys, err = seal.ReadKeys(opt.KeyFile); err != nil {
+		return Result{}, err
+	}
+	s, err := r.find(ctx, location, open)
+	if err != nil {
+		return Result{}, err
+	}
+	if opt.MirrorOf != "" && (s.found == nil || s.about.FSID != opt.MirrorOf) {
+		return Result{}, fault.Foreign.Errorf("%s does not hold the shipped data of cluster %s; check --pool and --ship", opt.From, opt.MirrorOf)
+	}
+	if opt.Backup != "" {
+		if r.fallback, err = r.openFallback(ctx, s); err != nil {
+			return Result{}, err
+		}
+	}
+	r.result.FSID, r.result.Host = s.about.FSID, s.host
+	if s.found != nil {
+		r.result.Pool, r.result.Oldest = s.about.Pool, s.found.Manifest.Oldest()
+	}
+	if opt.Account == "" {
+		r.result.Changes = changesOf(s.about, s.found == nil)
+	}
+	switch {
+	case opt.Account != "":
+		err = r.restoreAccount(ctx, s)
+	case opt.Cluster != nil:
+		err = r.restoreCluster(ctx, s)
+	case opt.Dir != "":
+		err = r.restoreStore(ctx, s, location)
+	default:
+		err = r.dryRun(ctx, s, location, open)
+	}
+	return r.result, err
+}

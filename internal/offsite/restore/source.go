@@ -1,0 +1,235 @@
+package restore
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"pillarbox/internal/offsite/shipping"
+	"pillarbox/mon"
+	"pillarbox/objstore"
+	"pillarbox/objstore/pool"
+	"pillarbox/objstore/pool/layer"
+	"pillarbox/objstore/pool/poolconf"
+	"pillarbox/objstore/seal"
+	"pillarbox/objstore/ship"
+	"pillarbox/objstore/volume"
+)
+
+// source is one state of a store, in a backup or in shipped data.
+type source struct {
+	about *shipping.About
+	host  string
+	id    string // differs for another state
+	bytes int64  // read adds the shipped log
+
+	// read passes the metadata and small bodies to fn, and returns their time. It starts after
+	// skip steps, and tells fn how many are complete once d is stored.
+	read func(ctx context.Context, skip int, fn func(steps int, d volume.Delta) error) (time.Time, error)
+	// index lists the pooled chunks that a backup holds of some volumes, and perhaps of others.
+	index func(ctx context.Context, vols []objstore.VolumeID) (chunkIndex, error)
+	// chunk returns a pooled chunk as its pool stores it. NotFound and Corrupt mean that it is lost.
+	chunk func(ctx context.Context, index chunkIndex, id objstore.ChunkID) ([]byte, error)
+
+	backups *ship.Backups // nil for shipped data
+	backup  *ship.Backup
+
+	found      *ship.Found // nil for a backup
+	openPool   poolconf.Opener
+	logObjects int // that read has passed on
+}
+
+// chunkIndex returns a list that has the longest copy of a chunk, if there is a copy.
+type chunkIndex func(objstore.ChunkID) ship.Lengths
+
+const (
+	backupIDPrefix = "backup of "
+	partsPerStep   = 32
+)
+
+// find selects the state for Options.At.
+func (r *driver) find(ctx context.Context, location pool.Store, open shipping.Opener) (*source, error) {
+	backups, err := shipping.OpenBackups(ctx, location, r.opt.KeyFile)
+	if errors.Is(err, objstore.NotFound) {
+		if r.survey, err = r.takeSurvey(ctx, open); err != nil {
+			return nil, err
+		}
+		return r.findShipped(ctx, location)
+	}
+	if err != nil {
+		return nil, err
+	}
+	b, err := backups.At(ctx, r.opt.At)
+	if err != nil {
+		return nil, err
+	}
+	return openBackup(ctx, backups, b, r.opt.Progress)
+}
+
+// openBackup returns a backup as a source. If vols are given, only they are complete.
+func openBackup(ctx context.Context, backups *ship.Backups, b *ship.Backup, progress progressFunc, vols ...objstore.VolumeID) (_ *source, err error) {
+	if len(vols) > 0 {
+		if b, err = backups.Select(ctx, b, vols...); err != nil {
+			return nil, err
+		}
+	}
+	s := &source{host: b.Host, id: backupIDPrefix + b.Time.UTC().Format(time.RFC3339Nano), bytes: b.Bytes, backups: backups, backup: b}
+	s.read = func(ctx context.Context, skip int, fn func(int, volume.Delta) error) (time.Time, error) {
+		return b.Time, s.readBackup(ctx, skip, fn, progress)
+	}
+	uncatalogued := sync.OnceValues(func() (ship.Lengths, error) { return backups.UncataloguedBodies(ctx, b) })
+	s.index = func(ctx context.Context, vols []objstore.VolumeID) (chunkIndex, error) {
+		if len(vols) > 1 {
+			all, err := backups.Bodies(ctx, b)
+			return func(objstore.ChunkID) ship.Lengths { return all }, err
+		}
+		rest, restErr := uncatalogued()
+		own, err := backups.VolumeBodies(ctx, b, vols[0])
+		return func(id objstore.ChunkID) ship.Lengths {
+			if length, ok := own[id]; ok && length >= rest[id] {
+				return own
+			}
+			return rest
+		}, cmp.Or(err, restErr)
+	}
+	s.chunk = func(ctx context.Context, index chunkIndex, id objstore.ChunkID) ([]byte, error) {
+		return backups.Body(ctx, index(id), id)
+	}
+	s.about, err = shipping.ParseAbout(b.About)
+	return s, err
+}
+
+// readBackup lists the parts of one catalog page at a time.
+func (s *source) readBackup(ctx context.Context, skip int, fn func(int, volume.Delta) error, progress progressFunc) error {
+	const scale = 1000 // of the progress within a section
+	steps, pages := 0, len(s.backup.Catalog)
+	sections := slices.Collect(slices.Chunk(s.backup.Parts[:pages], 1))
+	if rest := s.backup.Parts[pages:]; len(rest) > 0 {
+		sections = append(sections, rest)
+	}
+	for i, section := range sections {
+		parts, err := s.backups.ExpandPages(ctx, section)
+		for first := 0; first < len(parts) && err == nil; first += partsPerStep {
+			if steps++; steps <= skip {
+				continue
+			}
+			end := min(first+partsPerStep, len(parts))
+			if err = s.backups.Read(ctx, parts[first:end], func(d volume.Delta) error { return fn(steps-1, d) }, noProgress); err == nil {
+				err = fn(steps, nil)
+			}
+			progress(int64(i*scale+end*scale/len(parts)), int64(len(sections)*scale))
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func noProgress(_, _ int64) {}
+
+func (r *driver) findShipped(ctx context.Context, location pool.Store) (*source, error) {
+	found, about, err := shipping.Find(ctx, location, r.opt.KeyFile)
+	if err == nil {
+		err = r.tolerate(found.CheckCurrent(ctx, r.survey))
+	}
+	if err == nil && !r.opt.At.IsZero() {
+		err = found.At(r.opt.At)
+	}
+	if err != nil {
+		return nil, err
+	}
+	id, parts, size := found.Checkpoint()
+	s := &source{about: about, host: found.Mark.Host, id: id + " at " + r.opt.At.UTC().Format(time.RFC3339Nano), bytes: size, found: found}
+	s.read = func(ctx context.Context, steps int, fn func(int, volume.Delta) error) (time.Time, error) {
+		found.SkipParts, s.logObjects = steps, 0 // the log is repeated
+		err := found.Read(ctx, func(d volume.Delta) error {
+			if steps++; steps > parts {
+				s.logObjects++
+			}
+			return fn(min(steps, parts), d)
+		}, func(done, total int64) { s.bytes = max(s.bytes, done); r.opt.Progress(done, total) })
+		return found.AsOf, err
+	}
+	s.openPool, s.chunk = shipping.OpenOnce(r.opt.Pools.Opener(about.FSID, layer.NewMetrics()), map[string]pool.Store{about.Pool: location}), s.shippedChunk
+	s.index = func(context.Context, []objstore.VolumeID) (chunkIndex, error) { return nil, nil }
+	return s, nil
+}
+
+var errNotShipped = fmt.Errorf("the chunk is in an OSD pool and was not shipped: %w", objstore.NotFound)
+
+// isCopied reports whether shipped data may have a copy of a chunk in an OSD pool.
+func (s *source) isCopied(id objstore.ChunkID) bool {
+	return s.found != nil && s.found.Manifest.Copies != "" && !id.Resident() && s.about.Map.OutsideOf(id) == nil
+}
+
+func (s *source) shippedChunk(ctx context.Context, _ chunkIndex, id objstore.ChunkID) ([]byte, error) {
+	if p := s.about.Map.OutsideOf(id); p != nil {
+		store, err := s.openPool(ctx, p)
+		if err != nil {
+			return nil, err
+		}
+		return seal.ReadStored(func(off uint32, b []byte) error { return store.Get(ctx, pool.Name(id), int64(off), b) })
+	}
+	if !s.isCopied(id) {
+		return nil, errNotShipped
+	}
+	data, err := s.found.Copy(ctx, id)
+	switch {
+	case errors.Is(err, objstore.NotFound):
+		return nil, errNotShipped
+	case errors.Is(err, objstore.Corrupt): // nothing of it is usable, so a backup may replace it
+		return nil, fmt.Errorf("%w: %w", err, objstore.NotFound)
+	}
+	return data, err
+}
+
+// takeSurvey lists the shipped objects, without the far more numerous bodies.
+func (r *driver) takeSurvey(ctx context.Context, open shipping.Opener) (*ship.Survey, error) {
+	meta, err := open(ctx, strings.TrimSuffix(ship.Prefix, "/"))
+	if err != nil {
+		return nil, err
+	}
+	survey, err := ship.TakeSurvey(ctx, meta)
+	switch {
+	case errors.Is(err, fs.ErrNotExist): // a directory without shipped data
+		return &ship.Survey{}, nil
+	case errors.Is(err, objstore.NotPermitted):
+		return &ship.Survey{}, r.tolerate(fmt.Errorf("%w: %w", ship.ErrStale, err))
+	}
+	return survey, err
+}
+
+// tolerate drops ship.ErrStale if Options.AllowStale is set.
+func (r *driver) tolerate(err error) error {
+	if r.opt.AllowStale && errors.Is(err, ship.ErrStale) {
+		if !r.result.Stale {
+			r.opt.Log.Warn("recent mail may be missing; continuing because of --allow-stale", "err", err)
+		}
+		r.result.Stale, err = true, nil
+	}
+	return err
+}
+
+// detachedMap returns the map of an independent store. It has a new identity and
+// local pools only, so it can never modify the external pools of the original.
+func detachedMap(cm *objstore.Map) *objstore.Map {
+	m := cm.Clone()
+	m.FSID = mon.NewFSID()
+	for i := range m.Pools {
+		if p := &m.Pools[i]; p.Outside != nil {
+			name := p.Name
+			for m.PoolNamed(name) != nil {
+				name += "-restored"
+			}
+			p.Name, p.Outside = name, nil
+		}
+	}
+	return m
+}
