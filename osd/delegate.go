@@ -147,7 +147,12 @@ func (o *OSD) ReadLog(from, upTo uint64, room int) (deltas []volume.Delta, next 
 // retain the log. It then calls fn with every key and small body as of that position or
 // later. It may omit items that the log deletes afterwards.
 func (o *OSD) Picture(ctx context.Context, begin func(from uint64) error, fn func(volume.Write) error) error {
-	return o.transfers.Picture(ctx, begin, fn)
+	return o.PictureExcept(ctx, begin, fn, func(objstore.ChunkID) bool { return false })
+}
+
+// PictureExcept is Picture without the small bodies that skip selects.
+func (o *OSD) PictureExcept(ctx context.Context, begin func(from uint64) error, fn func(volume.Write) error, skip func(objstore.ChunkID) bool) error {
+	return o.transfers.Picture(ctx, begin, fn, skip)
 }
 
 // Outline is Picture without the bytes of small bodies. It calls body with each of them instead.

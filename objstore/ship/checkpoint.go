@@ -5,11 +5,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
+	"path/filepath"
 	"time"
-
-	"golang.org/x/sync/errgroup"
-
-	"pillarbox/objstore/volume"
 )
 
 const (
@@ -24,6 +22,9 @@ type picture struct {
 	number uint32
 	first  uint64 // position where the present run began
 	cancel context.CancelFunc
+
+	published uint32   // the number of the manifest's checkpoint, if that is of this epoch
+	unnoted   []string // parts that no later checkpoint can adopt
 
 	started chan struct{} // from is known
 	from    uint64
@@ -75,6 +76,9 @@ func (s *Shipper) startPicture(ctx context.Context) {
 	}
 	ctx, p.cancel = context.WithCancel(ctx)
 	s.picture = p
+	if s.man != nil && s.man.Checkpoint.Epoch == s.opt.State.Epoch {
+		p.published = s.man.Checkpoint.Number
+	}
 	if p.fresh {
 		s.ledger.beginScan()
 	}
@@ -83,69 +87,6 @@ func (s *Shipper) startPicture(ctx context.Context) {
 		p.err = s.take(ctx, p)
 		p.upTo = s.src.LoggedTo()
 	})
-}
-
-// take reads the whole state and writes it outside in parts.
-func (s *Shipper) take(ctx context.Context, p *picture) error {
-	g, ctx := errgroup.WithContext(ctx)
-	g.SetLimit(partsAtOnce)
-	refs := map[int]*Ref{}
-	var part volume.Delta
-	size := 0
-	write := func() {
-		d, i, ref := part, len(refs), &Ref{}
-		refs[i], part, size = ref, nil, 0
-		g.Go(func() error {
-			if err := s.opt.Bodies.Send(ctx, d, s.own); err != nil {
-				return err
-			}
-			if p.fresh && s.copying() { // otherwise the log has named its chunks, or a scan will
-				if err := s.copyPart(ctx, d); err != nil {
-					return err
-				}
-			}
-			name := partName(s.opt.State.Epoch, p.number, i)
-			obj, salt, err := s.sealer.seal(name, d.AppendTo(nil))
-			if err != nil {
-				return err
-			}
-			put, cancel := context.WithTimeout(ctx, objectTime)
-			defer cancel()
-			if err := s.opt.Store.Put(put, name, obj); err != nil {
-				return fmt.Errorf("write object %s: %w", name, err)
-			}
-			ref.Salt, ref.Size = salt[:], len(obj)
-			return nil
-		})
-	}
-	err := s.src.Picture(ctx, func(from uint64) error {
-		if !p.fresh && from < p.first {
-			return errEarly
-		}
-		if p.fresh {
-			s.src.KeepLog(from)
-		}
-		p.from = from
-		close(p.started)
-		return nil
-	}, func(w volume.Write) error {
-		part = append(part, w)
-		if size += len(w.Key) + len(w.Value); size >= PartSize {
-			write()
-		}
-		return nil
-	})
-	if err == nil && len(part) > 0 {
-		write()
-	}
-	if failed := g.Wait(); failed != nil && (err == nil || errors.Is(err, context.Canceled)) {
-		err = failed
-	}
-	for i := range len(refs) {
-		p.parts = append(p.parts, *refs[i])
-		p.bytes += int64(refs[i].Size)
-	}
-	return err
 }
 
 // pictureDone wakes the loop when the checkpoint under way wants something. quiet:
@@ -238,7 +179,7 @@ func (s *Shipper) finishPicture(ctx context.Context) error {
 	s.stats.Checkpoints++
 	s.mu.Unlock()
 	s.log.Info("checkpoint uploaded", "objects", len(p.parts), "bytes", p.bytes)
-	return nil
+	return os.RemoveAll(filepath.Join(s.opt.State.dir, PartsDir))
 }
 
 // closed reports whether c is closed.
@@ -260,6 +201,5 @@ func (s *Shipper) dropPicture(ctx context.Context, p *picture) error {
 	if errors.Is(p.err, errEarly) {
 		return nil
 	}
-	left := Span{Epoch: s.opt.State.Epoch, Number: p.number, Last: uint64(max(len(p.parts), 1) - 1)}
-	return errors.Join(fmt.Errorf("make a checkpoint: %w", p.err), s.opt.Store.Delete(ctx, left.names()))
+	return errors.Join(fmt.Errorf("make a checkpoint: %w", p.err), s.opt.Store.Delete(ctx, p.unnoted))
 }

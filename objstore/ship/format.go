@@ -40,6 +40,10 @@ type Salt [saltSize]byte
 type Ref struct {
 	Salt []byte `json:"salt"`
 	Size int    `json:"size"` // stored
+
+	// A part that an interrupted checkpoint has uploaded keeps that name.
+	Number uint32 `json:"number,omitempty"`
+	Index  int    `json:"index,omitempty"`
 }
 
 // sealer makes and opens objects. Its encoder and decoder are made once: they are large.

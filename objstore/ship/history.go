@@ -138,9 +138,7 @@ func (m *Manifest) retain(retention time.Duration, now, cutoff time.Time) {
 
 // spans returns the objects of a generation.
 func (g Generation) spans() (spans []Span) {
-	if c := g.Checkpoint; len(c.Parts) > 0 {
-		spans = append(spans, Span{Epoch: c.Epoch, Number: c.Number, Last: uint64(len(c.Parts) - 1)})
-	}
+	spans = g.Checkpoint.spans()
 	for _, r := range g.Runs {
 		if r.Last >= r.First {
 			spans = append(spans, Span{Epoch: r.Epoch, Number: r.Number, Run: true, First: r.First, Last: r.Last, Timed: r.Timed})

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"pillarbox/objstore"
@@ -18,6 +19,7 @@ const (
 	createdFormat = 2
 	historyFormat = 3 // there is a retention, or a timed run
 	copiesFormat  = 4 // the pool has copies of chunks in OSD pools
+	resumedFormat = 5 // a checkpoint has parts of an interrupted one
 )
 
 // Manifest says what makes the state, and what else a store is. It is written
@@ -94,8 +96,8 @@ func parseManifest(b []byte) (*Manifest, error) {
 	}{&m.Format}); err != nil {
 		return nil, fmt.Errorf("manifest: %w: %w", objstore.Corrupt, err)
 	}
-	if m.Format > copiesFormat {
-		return nil, fmt.Errorf("manifest of format %d, this program knows %d: %w", m.Format, copiesFormat, objstore.Unsupported)
+	if m.Format > resumedFormat {
+		return nil, fmt.Errorf("manifest of format %d, this program knows %d: %w", m.Format, resumedFormat, objstore.Unsupported)
 	}
 	if err := json.Unmarshal(b, m); err != nil {
 		return nil, fmt.Errorf("manifest: %w: %w", objstore.Corrupt, err)
@@ -139,6 +141,9 @@ func (s *sealer) putManifest(ctx context.Context, store pool.Store, epoch uint32
 	}
 	if m.Copies != "" {
 		m.Format = copiesFormat
+	}
+	if slices.ContainsFunc(m.generations(), func(g Generation) bool { return len(g.Checkpoint.spans()) > 1 }) {
+		m.Format = resumedFormat
 	}
 	b, err := json.Marshal(m)
 	if err != nil {

@@ -269,16 +269,12 @@ func (f *Found) Names() map[string]bool {
 	for epoch := uint32(1); epoch <= f.newest; epoch++ {
 		names[ownerName(epoch)], names[manifestName(epoch)] = true, true
 	}
-	c := f.Manifest.Checkpoint
-	for i := range c.Parts {
-		names[partName(c.Epoch, c.Number, i)] = true
-	}
 	for _, r := range f.runs {
 		for seq := r.First; seq <= r.Last; seq++ {
 			names[runName(r.Epoch, r.Number, seq)] = true
 		}
 	}
-	spans := slices.Concat(f.Manifest.Garbage, f.Manifest.Ends, f.ends) // the first are about to go
+	spans := slices.Concat(f.Manifest.Garbage, f.Manifest.Ends, f.ends, f.Manifest.Checkpoint.spans()) // the first are about to go
 	for _, g := range f.Manifest.History {
 		spans = append(spans, g.spans()...)
 	}

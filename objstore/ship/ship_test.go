@@ -222,7 +222,9 @@ func newBench(t *testing.T) *bench {
 	return &bench{t, newMemStore(), newMemSource(), t.TempDir(), (*seal.MasterKeys)(nil).With(seal.NewMasterKey())}
 }
 
-func (b *bench) start(change ...func(*Options)) *Shipper {
+func (b *bench) start(change ...func(*Options)) *Shipper { return b.startFrom(b.src, change...) }
+
+func (b *bench) startFrom(src Source, change ...func(*Options)) *Shipper {
 	b.t.Helper()
 	st, err := LoadState(b.dir)
 	if errors.Is(err, objstore.NotFound) {
@@ -239,7 +241,7 @@ func (b *bench) start(change ...func(*Options)) *Shipper {
 	for _, fn := range change {
 		fn(&opt)
 	}
-	return Start(b.t.Context(), b.src, opt)
+	return Start(b.t.Context(), src, opt)
 }
 
 func (b *bench) settle(s *Shipper) {

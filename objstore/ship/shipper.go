@@ -58,6 +58,9 @@ type Options struct {
 	// Chunks supplies the bodies in OSD pools, which are copied if State.CopyBodies is set. It may be nil.
 	Chunks ChunkSource
 
+	// Resume reports whether a checkpoint may continue an interrupted one, which needs manifest format 5. It may be nil.
+	Resume func() bool
+
 	// Clock stamps the history and decides when it expires. The default trusts the wall clock.
 	Clock RetentionClock
 

@@ -89,7 +89,7 @@ func (f *Found) CheckCurrent(ctx context.Context, s *Survey) (err error) {
 		return fmt.Errorf("%w: the manifest names a checkpoint that a later one has replaced", ErrStale)
 	}
 	if c := f.Manifest.Checkpoint; len(c.Parts) > 0 { // the listing may lag too
-		name := partName(c.Epoch, c.Number, 0)
+		name := c.partName(0)
 		if found, err := f.exists(ctx, name); !found {
 			return cmp.Or(err, fmt.Errorf("%w: object %s is missing: %w", ErrStale, name, objstore.Corrupt))
 		}

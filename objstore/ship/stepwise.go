@@ -45,7 +45,7 @@ func (f *Found) readCheckpoint(ctx context.Context, c Checkpoint, fn func(d volu
 			numbers = append(numbers, i)
 		}
 		parts, err := fetchAll(ctx, numbers, func(ctx context.Context, i int) ([]byte, error) {
-			return f.sealer.getRef(ctx, f.store, partName(c.Epoch, c.Number, i), c.Parts[i])
+			return f.sealer.getRef(ctx, f.store, c.partName(i), c.Parts[i])
 		})
 		if err != nil {
 			return err
@@ -56,7 +56,7 @@ func (f *Found) readCheckpoint(ctx context.Context, c Checkpoint, fn func(d volu
 				err = fn(d, c.Parts[i].Size)
 			}
 			if err != nil {
-				return fmt.Errorf("object %s: %w", partName(c.Epoch, c.Number, i), err)
+				return fmt.Errorf("object %s: %w", c.partName(i), err)
 			}
 		}
 	}

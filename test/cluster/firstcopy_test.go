@@ -9,15 +9,15 @@ import (
 	"testing"
 	"time"
 
+	"pillarbox/osd"
 	"pillarbox/test/harness"
 )
 
-// After SIGKILL during the first copy of a cluster, backup reads only the rest. Ship repeats
-// its checkpoint, and reads the mail for nothing else.
+// After SIGKILL during the first copy of a cluster, backup and ship read only the rest.
 func TestFirstCopySurvivesKill(t *testing.T) {
 	harness.Long(t)
 	const accounts, messages, messageSize = 100, 8, 60_000
-	const total = accounts * messages * messageSize
+	const total, percent = accounts * messages * messageSize, 130
 	c := newCluster(t, 3)
 	c.healthy(3)
 	osds := c.all[1:4]
@@ -45,7 +45,7 @@ func TestFirstCopySurvivesKill(t *testing.T) {
 		}
 		return n
 	}
-	copyWithKill := func(name string, args []string, percent int64, finish func(*daemon)) {
+	copyWithKill := func(name string, args []string, finish func(*daemon)) {
 		before, d := sent(), c.start(name, args...)
 		d.FreezeWhen("most of the cluster is copied", func() bool { return sent()-before > total*6/10 })
 		d.Kill()
@@ -59,9 +59,9 @@ func TestFirstCopySurvivesKill(t *testing.T) {
 		}
 	}
 
-	copyWithKill("backup", append(c.backupOf("client.mx"), "--pool", with[3]), 130, func(d *daemon) { succeeds(t, d.Wait()) })
+	copyWithKill("backup", append(c.backupOf("client.mx"), "--pool", with[3]), func(d *daemon) { succeeds(t, d.Wait()) })
 	c.run("set", "shipped", "--conf", c.admin)
-	copyWithKill("ship", append(ship, "--data", c.path("copy")), 199, func(*daemon) { c.shippedUntil(c.path("copy"), time.Now()) })
+	copyWithKill("ship", append(ship, "--data", c.path("copy")), func(*daemon) { c.shippedUntil(c.path("copy"), time.Now()) })
 
 	c.burn("work", "copy")
 	c.run("rebuild", "--from", c.path("backups"), "--key-file", c.path("keys"), "--data", c.path("restored"))

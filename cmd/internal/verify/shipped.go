@@ -85,7 +85,7 @@ func (v *verifier) compareShipped(ctx context.Context, store pool.Store) error {
 			}
 		}
 		maps.Copy(v.referenced, found.Names())
-		v.Compared, v.ShippedKeys = true, len(shipped.keys)
+		v.shipped, v.Compared, v.ShippedKeys = found, true, len(shipped.keys)
 		if n > 0 {
 			return fmt.Errorf("the data shipped to pool %s does not match the store: %s %s", v.pool.Name, plural.Of(n, len(shipped.keys), "key", "keys"), plural.Word(n, "differs", "differ"))
 		}

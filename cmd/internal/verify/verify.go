@@ -42,6 +42,7 @@ type verifier struct {
 	opt        Options
 	pool       *objstore.Pool
 	referenced map[string]bool // object names
+	shipped    *ship.Found     // set with Compared
 }
 
 // Run reads every body that the store has in an external pool.
@@ -111,7 +112,7 @@ func (v *verifier) orphans(ctx context.Context, store pool.Store) error {
 	var old []string
 	err := pool.Each(ctx, store, func(o pool.Object) error {
 		_, body := pool.ParseName(o.Name)
-		if ours := body || v.Compared && ship.Is(o.Name); ours && !v.referenced[o.Name] {
+		if ours := body || v.Compared && ship.Is(o.Name) && !v.shipped.Unfinished(o.Name); ours && !v.referenced[o.Name] {
 			v.Orphans++
 			if time.Since(o.Modified) > minOrphanAge {
 				old = append(old, o.Name)

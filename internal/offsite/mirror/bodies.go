@@ -17,7 +17,8 @@ import (
 
 const (
 	fetchBatch  = 256 // bodies in memory
-	fetchAtOnce = 8   // requests for each group
+	fetchBytes  = 4 << 20
+	fetchAtOnce = 8 // requests for each group
 	maxDeferred = 1 << 16
 )
 
@@ -35,18 +36,23 @@ type omittedBody struct {
 type bodyFetcher struct {
 	m    *Mirror
 	emit func(volume.Write) error
+	skip func(objstore.ChunkID) bool
 
 	batch    []*omittedBody
+	size     uint32         // of batch
 	deferred []*omittedBody // the last read has failed, usually because the body was deleted
 	skipped  bool
 }
 
 func (f *bodyFetcher) add(ctx context.Context, id objstore.ChunkID, length uint32) error {
-	if f.batch = append(f.batch, &omittedBody{id: id, length: length}); len(f.batch) < fetchBatch {
+	if !f.skip(id) {
+		f.batch, f.size = append(f.batch, &omittedBody{id: id, length: length}), f.size+length
+	}
+	if len(f.batch) < fetchBatch && f.size < fetchBytes {
 		return nil
 	}
 	err := f.fetch(ctx, f.batch)
-	if f.batch = nil; err != nil || len(f.deferred) < maxDeferred {
+	if f.batch, f.size = nil, 0; err != nil || len(f.deferred) < maxDeferred {
 		return err
 	}
 	return f.settle(ctx)

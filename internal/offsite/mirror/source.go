@@ -93,10 +93,15 @@ func (m *Mirror) ReadLog(from, upTo uint64, room int) ([]volume.Delta, uint64, e
 
 // Picture implements ship.Source: it is of the end of a round. It needs Run if the copy omits small bodies.
 func (m *Mirror) Picture(ctx context.Context, begin func(from uint64) error, fn func(volume.Write) error) error {
+	return m.PictureExcept(ctx, begin, fn, func(objstore.ChunkID) bool { return false })
+}
+
+// PictureExcept is Picture without the small bodies that skip selects.
+func (m *Mirror) PictureExcept(ctx context.Context, begin func(from uint64) error, fn func(volume.Write) error, skip func(objstore.ChunkID) bool) error {
 	if !m.o.OmitsBodies() {
-		return m.betweenRounds(begin, func(begin func(uint64) error) error { return m.o.Picture(ctx, begin, fn) })
+		return m.betweenRounds(begin, func(begin func(uint64) error) error { return m.o.PictureExcept(ctx, begin, fn, skip) })
 	}
-	bodies := &bodyFetcher{m: m, emit: fn}
+	bodies := &bodyFetcher{m: m, emit: fn, skip: skip}
 	err := m.betweenRounds(begin, func(begin func(uint64) error) error {
 		return m.o.Outline(ctx, begin, fn, func(id objstore.ChunkID, length uint32) error { return bodies.add(ctx, id, length) })
 	})

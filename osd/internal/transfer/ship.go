@@ -38,13 +38,13 @@ func (mgr *Manager) ReadLog(from, upTo uint64, room int) (deltas []volume.Delta,
 
 // Picture streams a full snapshot. It calls begin with a log position, from which begin may
 // retain the log. It then calls fn with every key and small body as of that position or
-// later. It may omit items that the log deletes afterwards.
-func (mgr *Manager) Picture(ctx context.Context, begin func(from uint64) error, fn func(volume.Write) error) error {
+// later. It may omit items that the log deletes afterwards, and omits the bodies that skip selects.
+func (mgr *Manager) Picture(ctx context.Context, begin func(from uint64) error, fn func(volume.Write) error, skip func(objstore.ChunkID) bool) error {
 	return mgr.eng.WithFlushed(ctx, begin, func(base engine.Snapshot) error {
 		if err := mgr.keysOf(ctx, base, fn); err != nil {
 			return err
 		}
-		return mgr.bodiesOf(ctx, base, fn)
+		return mgr.bodiesOf(ctx, base, fn, skip)
 	})
 }
 
@@ -74,9 +74,9 @@ func (mgr *Manager) keysOf(ctx context.Context, base engine.Snapshot, fn func(vo
 	return nil
 }
 
-func (mgr *Manager) bodiesOf(ctx context.Context, base engine.Snapshot, fn func(volume.Write) error) error {
+func (mgr *Manager) bodiesOf(ctx context.Context, base engine.Snapshot, fn func(volume.Write) error, skip func(objstore.ChunkID) bool) error {
 	return base.ChunkIDs(objstore.ChunkID{}, func(id objstore.ChunkID) (bool, error) {
-		if !id.Resident() || ctx.Err() != nil {
+		if !id.Resident() || ctx.Err() != nil || skip(id) {
 			return true, ctx.Err()
 		}
 		b, err := base.Body(id)
