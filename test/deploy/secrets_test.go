@@ -24,7 +24,7 @@ func watchProcesses(t *testing.T) (finish func()) {
 			processes, _ := filepath.Glob("/proc/[0-9]*")
 			for _, dir := range processes {
 				// Other tests pass tokens as arguments. The processes of test hosts have another root.
-				if _, err := os.Stat(dir + "/root/etc/sudoers.d/admin"); err != nil {
+				if _, err := os.Stat(dir + "/root" + sudoersFile); err != nil {
 					continue
 				}
 				args, _ := os.ReadFile(dir + "/cmdline") // the process may have exited

@@ -2,6 +2,7 @@ package deploy
 
 import (
 	"fmt"
+	"os"
 	"os/exec"
 	"path/filepath"
 	"regexp"
@@ -60,6 +61,9 @@ func hostsFile() string {
 	return script
 }
 
+// sudoersFile also tells the hosts of this test from those of tests that run beside it.
+var sudoersFile = fmt.Sprint("/etc/sudoers.d/admin", os.Getpid())
+
 // add boots a new host with an empty disk on /srv/disk0. Ansible can log in as root, or as admin with sudo.
 func (s *site) add(name string) *host {
 	s.t.Helper()
@@ -70,7 +74,7 @@ func (s *site) add(name string) *host {
 	h.upload(s.control.path("/root/.ssh/id_ed25519.pub"), "/root/.ssh/authorized_keys")
 	h.run(hostsFile() + `
 		useradd --create-home admin; cp -r /root/.ssh /home/admin; chown -R admin /home/admin
-		echo 'admin ALL=(ALL) NOPASSWD: ALL' >/etc/sudoers.d/admin`)
+		echo 'admin ALL=(ALL) NOPASSWD: ALL' >` + sudoersFile)
 	h.addDisk()
 	return h
 }
