@@ -200,7 +200,7 @@ func (m *Monitor) cmdRemove(ctx context.Context, req moncmd.OneOSD) (Changed, er
 			return false, fmt.Errorf("osd.%d is up; stop it first: %w", id, objstore.NotPermitted)
 		}
 		if err := cmp.Or(
-			discard.RemoveOSD.CheckReadable(checkFenced(cm, reports), cm.Holds, req.Force),
+			discard.RemoveOSD.CheckReadable(failure.CheckFenced(cm, reports), cm.Holds, req.Force),
 			discard.RemoveOSD.Check(checkDispensable(ctx, m, cm, reports, id), req.Force),
 		); err != nil {
 			return false, err
@@ -208,28 +208,6 @@ func (m *Monitor) cmdRemove(ctx context.Context, req moncmd.OneOSD) (Changed, er
 		cm.OSDs = slices.DeleteFunc(cm.OSDs, func(o objstore.OSDInfo) bool { return o.ID == id })
 		return true, nil
 	})
-}
-
-// recovered is nil when the OSDs that are in have all that belongs on them.
-func recovered(cm *objstore.Map, reports map[int]Report) error {
-	led := 0
-	for _, o := range cm.OSDs {
-		if !o.In {
-			continue
-		}
-		r, there := reports[o.ID]
-		switch {
-		case !there || r.Epoch < cm.Epoch:
-			return fmt.Errorf("osd.%d has not reported its recovery state yet: %w", o.ID, objstore.NotPermitted)
-		case r.Unchecked || r.Missing > 0 || r.Degraded > 0 || r.Receiving > 0:
-			return fmt.Errorf("osd.%d is still recovering data: %w", o.ID, objstore.NotPermitted)
-		}
-		led += r.Leads
-	}
-	if led < cm.Meta().PGs {
-		return fmt.Errorf("%s no leader: %w", plural.Count(cm.Meta().PGs-led, "placement group has", "placement groups have"), objstore.NotPermitted)
-	}
-	return nil
 }
 
 func flag(on bool) handlerFunc[moncmd.Flag, Changed] {

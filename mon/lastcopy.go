@@ -12,6 +12,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"pillarbox/mon/internal/db"
+	"pillarbox/mon/internal/failure"
 	"pillarbox/mon/internal/holders"
 	"pillarbox/mon/internal/status"
 	"pillarbox/objstore"
@@ -90,7 +91,7 @@ func checkDispensable(ctx context.Context, m *Monitor, cm *objstore.Map, reports
 	if cm.OSD(osd).In {
 		return fmt.Errorf("osd.%d is in: run 'pillarbox osd out' and wait for recovery: %w", osd, objstore.NotPermitted)
 	}
-	if err := recovered(cm, reports); err != nil {
+	if err := failure.Recovered(cm, reports); err != nil {
 		return fmt.Errorf("osd.%d may have the last copy of some data and cannot rejoin after removal: %w; wait until 'pillarbox health' shows recovery is complete", osd, err)
 	}
 	if slices.ContainsFunc(slices.Collect(maps.Values(reports)), func(r Report) bool { return r.Bad > r.LostChunks() }) {

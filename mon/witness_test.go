@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"pillarbox/internal/moncmd"
+	"pillarbox/mon/internal/failure"
 	"pillarbox/objstore"
 )
 
@@ -83,11 +84,11 @@ func TestFailbackNeedsTwoServers(t *testing.T) {
 	}
 	cm.OSDs = []objstore.OSDInfo{{Host: "a", Weight: 1, Up: true, In: true}, {ID: 1, Host: "b", Weight: 1, Up: true, In: true}}
 	reports := map[int]Report{0: {Epoch: cm.Epoch, Leads: cm.Meta().PGs}, 1: {Epoch: cm.Epoch}}
-	if why := whyNotCaughtUp(cm, reports); why != "" {
+	if why := failure.WhyNotCaughtUp(cm, reports); why != "" {
 		t.Errorf("with both servers: %q", why)
 	}
 	cm.OSDs[1].In = false
-	if why := whyNotCaughtUp(cm, reports); why != oneServer {
+	if why := failure.WhyNotCaughtUp(cm, reports); why != failure.OneServer {
 		t.Errorf("with b's OSD out: %q", why)
 	}
 }

@@ -1,0 +1,125 @@
+package failure
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"pillarbox/internal/discard"
+	"pillarbox/internal/plural"
+	"pillarbox/mon/internal/status"
+	"pillarbox/objstore"
+)
+
+// Two servers without a witness stop when either fails. A failover makes one monitor the only
+// one, and fences the OSDs of the other server. A failback reverses that in the opposite
+// order, so a server has a voting monitor only while it has all mail.
+
+// failoverEpochs is how many epochs a failover skips. The monitor may have dropped its last
+// entries, which the other monitor has already published.
+const failoverEpochs = 100
+
+// Unheard reports whether an OSD that holds data has sent no heartbeat since its latest start.
+func Unheard(o *objstore.OSDInfo, reports map[int]status.Report) bool {
+	r, ok := reports[o.ID]
+	return o.In && (!ok || r.Run != o.Run)
+}
+
+// CheckFenced fails if a fenced OSD has changes that the others lack.
+func CheckFenced(cm *objstore.Map, reports map[int]status.Report) error {
+	if ahead := status.FencedAhead(cm, reports); len(ahead) > 0 {
+		return fmt.Errorf("%s; stop that server's daemons, run 'pillarbox rescue' with its OSD directories, and replace it as a lost one: %w", strings.Join(ahead, "; "), objstore.NotPermitted)
+	}
+	return nil
+}
+
+// OneServer is the reason why a cluster cannot fail back yet.
+const OneServer = "only one server has OSDs that are in; run 'pillarbox osd in' for those of the other, or join new ones"
+
+// WhyNotCaughtUp returns "" if both servers are up to date.
+func WhyNotCaughtUp(cm *objstore.Map, reports map[int]status.Report) string {
+	if len(cm.Servers()) < 2 {
+		return OneServer
+	}
+	var chunks uint64
+	groups := 0
+	for _, o := range cm.OSDs {
+		switch {
+		case o.HeldDown == objstore.HeldForFailover:
+			return fmt.Sprintf("server %s is fenced", o.Host)
+		case o.In && !o.Up:
+			return fmt.Sprintf("osd.%d is down", o.ID)
+		}
+		chunks, groups = chunks+reports[o.ID].Missing, groups+reports[o.ID].Degraded
+	}
+	if Recovered(cm, reports) != nil {
+		return fmt.Sprintf("catching up: metadata groups left: %d, chunks known to be left: %d", groups, chunks)
+	}
+	return ""
+}
+
+// Recovered is nil when the OSDs that are in have all that belongs on them.
+func Recovered(cm *objstore.Map, reports map[int]status.Report) error {
+	led := 0
+	for _, o := range cm.OSDs {
+		if !o.In {
+			continue
+		}
+		r, there := reports[o.ID]
+		switch {
+		case !there || r.Epoch < cm.Epoch:
+			return fmt.Errorf("osd.%d has not reported its recovery state yet: %w", o.ID, objstore.NotPermitted)
+		case r.Unchecked || r.Missing > 0 || r.Degraded > 0 || r.Receiving > 0:
+			return fmt.Errorf("osd.%d is still recovering data: %w", o.ID, objstore.NotPermitted)
+		}
+		led += r.Leads
+	}
+	if led < cm.Meta().PGs {
+		return fmt.Errorf("%s no leader: %w", plural.Count(cm.Meta().PGs-led, "placement group has", "placement groups have"), objstore.NotPermitted)
+	}
+	return nil
+}
+
+// Fence holds the OSDs of a host down, and leaves only one monitor in the map.
+func Fence(cm *objstore.Map, host, monitor string, now time.Time) {
+	cm.Epoch += failoverEpochs
+	cm.Mons = slices.DeleteFunc(cm.Mons, func(o objstore.MonInfo) bool { return o.Name != monitor })
+	if !cm.HasFlag(objstore.FlagManualFailover) {
+		cm.Flags = append(cm.Flags, objstore.FlagManualFailover)
+	}
+	for i := range cm.OSDs {
+		if o := &cm.OSDs[i]; o.Host == host {
+			MarkDown(o, now)
+			o.HeldDown = objstore.HeldForFailover
+		}
+	}
+	cm.Enable(objstore.FeatureTwoServers)
+}
+
+// Failback lifts the fence.
+func Failback(cm *objstore.Map, reports map[int]status.Report) error {
+	if !cm.HasFlag(objstore.FlagManualFailover) {
+		return fmt.Errorf("this cluster has had no manual failover: %w", objstore.NotPermitted)
+	}
+	if len(cm.Servers()) < 2 {
+		return fmt.Errorf("%s: %w", OneServer, objstore.NotPermitted)
+	}
+	fenced := cm.FencedOSDs()
+	if len(fenced) > 0 && status.Leaderless(cm, reports) > 0 {
+		return fmt.Errorf("the failover is not complete; start all OSDs of the remaining server first: %w", objstore.NotPermitted)
+	}
+	if err := discard.Failback.Check(CheckFenced(cm, reports), false); err != nil {
+		return err
+	}
+	for _, id := range fenced {
+		o := cm.OSD(id)
+		// An OSD of a server that has also failed over talks only to its own monitor.
+		if Unheard(o, reports) {
+			return fmt.Errorf("osd.%d on %s has not contacted this monitor: start it, or remove it with 'pillarbox osd rm --force' if its disk is lost; "+
+				"if %[2]s has failed over too, get its newer mail with 'pillarbox rescue' instead: %w", id, o.Host, objstore.NotPermitted)
+		}
+		o.HeldDown = ""
+	}
+	return nil
+}
