@@ -17,7 +17,8 @@ const inheritBatch = 500
 
 // Contents is what a monitor passes on to a successor with another certificate authority.
 type Contents struct {
-	Seed // the secrets of its S3 users are in clear
+	Seed                  // the secrets of its S3 users are in clear
+	Backups *BackupPolicy // from a backup, if there is no old monitor
 
 	records []clientv3.Op
 }
@@ -50,7 +51,11 @@ func (m *Monitor) Contents(ctx context.Context) (c *Contents, err error) {
 // Inherit completes a monitor that was opened with the Seed of c. It stores the S3
 // users and the records, and adds a command of the actor in ctx to the audit log.
 func (m *Monitor) Inherit(ctx context.Context, c *Contents, command string) error {
-	for rest := c.records; len(rest) > 0; rest = rest[min(inheritBatch, len(rest)):] {
+	rest, err := db.AppendRecord(c.records, keyBackupPolicy, c.Backups)
+	if err != nil {
+		return err
+	}
+	for ; len(rest) > 0; rest = rest[min(inheritBatch, len(rest)):] {
 		if err := m.write(ctx, rest[:min(inheritBatch, len(rest))]...); err != nil {
 			return fmt.Errorf("copy the old monitor's records: %w", err)
 		}

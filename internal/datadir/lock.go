@@ -120,10 +120,7 @@ func ConfOfMount(dir string) (confDir string, ok bool) {
 func readPid(f *os.File) string {
 	b := make([]byte, 32)
 	n, _ := f.ReadAt(b, 0) // the file is shorter than b
-	if pid := strings.TrimSpace(string(b[:n])); pid != "" {
-		return pid
-	}
-	return "not written yet"
+	return strings.TrimSpace(string(b[:n]))
 }
 
 // Holder returns the ID of the process that has locked a directory, or 0.

@@ -93,9 +93,12 @@ func Combine(s Sources) (*Plan, error) {
 		return nil, err
 	}
 	p.Lost = []Item{Certificates, Tokens}
-	if s.Monitor != nil {
+	switch {
+	case s.Monitor != nil:
 		*p.Contents = *s.Monitor
-	} else {
+	case s.Backup != nil && s.Backup.Policy.MaxAgeSeconds > 0:
+		p.Contents.Backups, p.Lost = &s.Backup.Policy, append(p.Lost, AuditLog, ClientList, BackupTimes)
+	default:
 		p.Lost = append(p.Lost, AuditLog, ClientList, BackupMaxAge, BackupTimes)
 	}
 	switch {
@@ -255,4 +258,5 @@ type Backup struct {
 	Session uint64
 	Map     *objstore.Map
 	S3      []mon.S3User
+	Policy  mon.BackupPolicy
 }

@@ -9,7 +9,6 @@ import (
 	"testing"
 	"time"
 
-	"pillarbox/osd"
 	"pillarbox/test/harness"
 )
 

@@ -332,6 +332,7 @@ func TestMonRebuildSingleNode(t *testing.T) {
 	r.run("trash", "set", r.point, "30d")
 	_, err := r.createUser(1, "--data", r.path("node"))
 	r.must(err)
+	r.run("backup", "max-age", "36h", r.point)
 	r.run(r.with("backup", "--to", r.path("backups"), "--data", r.path("node"))...)
 	volume, session := r.writeAccount("example.org/last")
 	rebuild := []string{"mon", "rebuild", "--data", r.path("node")}
@@ -348,6 +349,9 @@ func TestMonRebuildSingleNode(t *testing.T) {
 		r.point, node = r.up("node")
 		r.wantTree(r.point, want)
 		r.wantUsers(1-round, "--data", r.path("node"))
+		if out := r.run("backup", "max-age", "--format", "json", r.point); strings.Contains(out, "129600") != (args != nil) {
+			t.Errorf("the maximum age of backups with %q: %s", args, out)
+		}
 		session = r.wantFreshIDs(fmt.Sprint("example.org/fresh", round), volume, session)
 		if out := r.run("trash", "get", r.point); !strings.Contains(out, "30d") {
 			t.Errorf("the trash rule is lost: %s", out)
