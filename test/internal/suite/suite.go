@@ -12,7 +12,6 @@ import (
 	"time"
 
 	"github.com/prometheus/procfs"
-	"golang.org/x/sys/unix"
 
 	"pillarbox/test/harness"
 	"pillarbox/test/internal/sandbox"
@@ -161,8 +160,5 @@ func (m *idleMeter) idleCPUs() float64 {
 	}
 	last := *m
 	*m = idleMeter{time.Now(), st.CPUTotal.Idle}
-	if inverted, _ := unix.Getpriority(unix.PRIO_PROCESS, 0); inverted >= 20 { // niced work yields to the tests
-		m.idle += st.CPUTotal.Nice
-	}
 	return (m.idle - last.idle) / m.at.Sub(last.at).Seconds()
 }
