@@ -48,10 +48,16 @@ func awaitStall(ticks *atomic.Int64) {
 		switch now := cpuTime(); {
 		case ticks.Load() != lastTick:
 			moved = now
-		case now-lastCPU < idleCPU || now-moved > spinsCPU:
+		case now-lastCPU < idleCPU && !starved() || now-moved > spinsCPU:
 			return
 		}
 	}
+}
+
+// starved reports whether a goroutine only waits for a CPU or for the kernel.
+func starved() bool {
+	s := stacks()
+	return strings.Contains(s, " [runnable") || strings.Contains(s, " [syscall")
 }
 
 func cpuTime() time.Duration {
