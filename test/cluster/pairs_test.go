@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -39,6 +40,7 @@ func TestCopyPairsOfNode(t *testing.T) {
 	if job.Wait() == nil {
 		t.Error("the backup of a killed store has succeeded")
 	}
+	r.must(syscall.Unmount(r.point, syscall.MNT_DETACH))
 	_, d = r.up("node", r.pool...)
 	p.killHalfway(d, r.bucket)
 	r.restart(d)

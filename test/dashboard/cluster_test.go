@@ -56,7 +56,7 @@ func TestCluster(t *testing.T) {
 
 	b.click(`nav [href="/"]`)
 	c.OSDs[2].Kill()
-	b.await("#health", "Warning", "OSD_DOWN", "osd.2 on host h2 is down", "then restart or replace it")
+	b.await("#health", "Warning", "OSD_DOWN", "osd.2 on host h2 is down", "Restart or replace it")
 	b.await("#health", "Mail is less protected") // once the elections are over
 	b.await("#recovery", "Waiting")
 	b.screenshot("warning")
