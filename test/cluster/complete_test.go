@@ -165,8 +165,8 @@ func TestRebuildWithBackup(t *testing.T) {
 // TestRebuildRefusesOtherContents offers backups whose chunk IDs are those of the shipped store.
 func TestRebuildRefusesOtherContents(t *testing.T) {
 	r := newRestoreTest(bareCluster(t))
-	// Without compression, a new store has the older formats, whose IDs have no random part.
-	args, name := append([]string{"--no-compression", "--encrypt=false", "--ship-bodies", "off"}, r.pool...), plainAccount+"/large"
+	harness.Unpack(t, "testdata/store-11.tar.zst", r.dir) // its chunk IDs have no random part
+	args, name := append([]string{"--encrypt=false", "--ship-bodies", "off"}, r.pool...), plainAccount+"/large"
 	deliver := func(store string, text int, backups string, args ...string) {
 		point, d := r.up(store, args...)
 		r.write(point, map[string]string{name: oldText(text, 100_000)}, map[string]string{})

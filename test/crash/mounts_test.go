@@ -119,7 +119,7 @@ func (s *service) crash() {
 		s.t.Fatal("the mount has no worker")
 	}
 	check(s.t, unix.Kill(pid, unix.SIGKILL))
-	s.Await("the worker exits", func() bool { return unix.Kill(pid, 0) != nil })
+	harness.Eventually(s.t, "the worker exits", func() bool { return unix.Kill(pid, 0) != nil }) // the supervisor may follow at once
 }
 
 // finish stops the mount, and checks a single-node store.
