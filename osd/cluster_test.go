@@ -22,6 +22,7 @@ import (
 )
 
 func TestGroupsSpreadOverNewOSDs(t *testing.T) {
+	t.Parallel()
 	f := newFabric(t, 1)
 	f.makeVolumes(0, 1, 2, 3)
 	r := rand.New(rand.NewPCG(1, 2))
@@ -81,6 +82,7 @@ func TestGroupsSpreadOverNewOSDs(t *testing.T) {
 // TestNoAcknowledgedChangeIsLost kills leaders under load and checks that every
 // change was made exactly once.
 func TestNoAcknowledgedChangeIsLost(t *testing.T) {
+	t.Parallel()
 	f := newFabric(t, 3)
 	harness.Eventually(f.t, "three voters everywhere", f.whole)
 	f.makeVolumes(0, 1, 2, 3, 4)
@@ -154,6 +156,7 @@ func TestNoAcknowledgedChangeIsLost(t *testing.T) {
 
 // TestALeaderCutOffServesNothing: what it took in meanwhile is undone.
 func TestALeaderCutOffServesNothing(t *testing.T) {
+	t.Parallel()
 	f := newFabric(t, 3)
 	harness.Eventually(f.t, "three voters everywhere", f.whole)
 	f.makeVolumes(0, 1)
@@ -199,6 +202,7 @@ func TestALeaderCutOffServesNothing(t *testing.T) {
 // TestALeaderThatDoesNotLeadYetOffersItsStateAgain: a new leader needs a member
 // that lacks its state, and the first offer of it was lost.
 func TestALeaderThatDoesNotLeadYetOffersItsStateAgain(t *testing.T) {
+	t.Parallel()
 	f := newFabric(t, 3)
 	harness.Eventually(f.t, "three voters everywhere", f.whole)
 	f.makeVolumes(0, 1)
@@ -257,6 +261,7 @@ func TestALeaderThatDoesNotLeadYetOffersItsStateAgain(t *testing.T) {
 // TestReplicaMoves takes an OSD out of four: another takes its place, and its
 // own replicas go.
 func TestReplicaMoves(t *testing.T) {
+	t.Parallel()
 	f := newFabric(t, 4)
 	harness.Eventually(f.t, "three voters everywhere", f.whole)
 	f.makeVolumes(0, 1, 2, 3, 4, 5)
@@ -293,6 +298,7 @@ func TestReplicaMoves(t *testing.T) {
 // TestOutWhileAnotherIsDead takes a live OSD out while a dead one is still in: its
 // groups must not be left to the dead one and a single live one, who decide nothing.
 func TestOutWhileAnotherIsDead(t *testing.T) {
+	t.Parallel()
 	f := newFabric(t, 3)
 	harness.Eventually(f.t, "three voters everywhere", f.whole)
 	f.makeVolumes(0, 1, 2, 3, 4, 5)
@@ -321,6 +327,7 @@ func TestOutWhileAnotherIsDead(t *testing.T) {
 // TestLostForGood loses two OSDs of three with their disks: the third goes on alone
 // once it is told so, and new ones get everything from it.
 func TestLostForGood(t *testing.T) {
+	t.Parallel()
 	f := newFabric(t, 3)
 	harness.Eventually(f.t, "three voters everywhere", f.whole)
 	f.makeVolumes(0, 1, 2, 3, 4, 5)
@@ -363,6 +370,7 @@ func TestLostForGood(t *testing.T) {
 // TestNobodyIsAbsentBetweenHeartbeats looks at an idle cluster whose members answer every
 // other heartbeat: at no moment does one count as absent.
 func TestNobodyIsAbsentBetweenHeartbeats(t *testing.T) {
+	t.Parallel()
 	f := newFabric(t, 3)
 	f.makeVolumes(0, 1, 2)
 	for pg := range uint32(f.m.Meta().PGs) {
@@ -391,6 +399,7 @@ func TestNobodyIsAbsentBetweenHeartbeats(t *testing.T) {
 
 // TestShortAbsence restarts an OSD while others are changed and flush: it goes on where it was.
 func TestShortAbsence(t *testing.T) {
+	t.Parallel()
 	f := newFabric(t, 3)
 	f.makeVolumes(0, 1, 2)
 	harness.Eventually(f.t, "three voters everywhere", f.whole)

@@ -156,6 +156,7 @@ func TestCompactionUnderReads(t *testing.T) {
 
 // TestCompactionIsCrashSafe stops a compaction at each of its syncs, and at a write.
 func TestCompactionIsCrashSafe(t *testing.T) {
+	t.Parallel()
 	for step := range 6 {
 		dir := t.TempDir()
 		m := fillMailbox(t, openCompressed(t, dir), 300, 30_000)
@@ -228,6 +229,7 @@ func TestCompactionKeepsDamagedAndStagedBodies(t *testing.T) {
 }
 
 func TestConversionResumes(t *testing.T) {
+	t.Parallel()
 	for pool, c := range []struct{ n, size int }{{500, 22_000}, {24, 500_000}} {
 		dir := t.TempDir()
 		m := fillMailbox(t, open(t, dir), c.n, c.size)

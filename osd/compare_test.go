@@ -103,6 +103,7 @@ func (f *fabric) clean() {
 
 // TestAReplicaThatDiffersIsReplaced spoils the database of a follower, or the leader.
 func TestAReplicaThatDiffersIsReplaced(t *testing.T) {
+	t.Parallel()
 	for _, who := range []string{"follower", "leader"} {
 		t.Run(who, func(t *testing.T) {
 			f := newFabric(t, 3)
@@ -139,6 +140,7 @@ func TestAReplicaThatDiffersIsReplaced(t *testing.T) {
 
 // TestRotInADatabase: an OSD with a damaged table fails, and gets its replicas back from the others.
 func TestRotInADatabase(t *testing.T) {
+	t.Parallel()
 	f := newFabric(t, 3)
 	harness.Eventually(f.t, "three voters everywhere", f.whole)
 	f.makeVolumes(0, 1)
@@ -193,6 +195,7 @@ func TestRotInADatabase(t *testing.T) {
 // TestNobodyKnowsWhichReplicaIsRight: of two that differ, none is replaced, until a third
 // has the leader's state.
 func TestNobodyKnowsWhichReplicaIsRight(t *testing.T) {
+	t.Parallel()
 	f := newFabric(t, 3, func(m *objstore.Map) { m.Pools[0].Size = 2 })
 	harness.Eventually(f.t, "two voters everywhere", f.whole)
 	f.makeVolumes(0, 1)
@@ -234,6 +237,7 @@ func (d digestless) Digest(context.Context, uint32, Stretch) (Digest, error) { r
 // TestMembersWithoutDigests: an OSD of an older version is passed over; one that cannot read
 // its database is told of.
 func TestMembersWithoutDigests(t *testing.T) {
+	t.Parallel()
 	f := newFabric(t, 3)
 	harness.Eventually(f.t, "three voters everywhere", f.whole)
 	f.makeVolumes(0, 1)
@@ -263,6 +267,7 @@ func TestMembersWithoutDigests(t *testing.T) {
 // TestNoReplicaIsGivenUpThatIsNeeded: while the third member is away, nobody else has what
 // the second acknowledged.
 func TestNoReplicaIsGivenUpThatIsNeeded(t *testing.T) {
+	t.Parallel()
 	f := newFabric(t, 3)
 	harness.Eventually(f.t, "three voters everywhere", f.whole)
 	f.makeVolumes(0, 1)
@@ -290,6 +295,7 @@ func TestNoReplicaIsGivenUpThatIsNeeded(t *testing.T) {
 // TestNoFalseAlarm compares replicas without an end while files come and go, OSDs are killed
 // and start again, and groups move.
 func TestNoFalseAlarm(t *testing.T) {
+	t.Parallel()
 	f := newFabric(t, 4)
 	harness.Eventually(f.t, "three voters everywhere", f.whole)
 	f.makeVolumes(0, 1, 2, 3, 4)

@@ -18,6 +18,7 @@ import (
 
 // TestAPictureIsOfItsEntry compares what a member says it was at an entry with what it was.
 func TestAPictureIsOfItsEntry(t *testing.T) {
+	t.Parallel()
 	f := newFabric(t, 3)
 	harness.Eventually(f.t, "three voters everywhere", f.whole)
 	f.makeVolumes(0, 1)
@@ -65,6 +66,7 @@ func TestAPictureIsOfItsEntry(t *testing.T) {
 // TestDigestsGoThroughEverything: stretch by stretch, members tell the same keys, each once,
 // whatever of them is in their databases.
 func TestDigestsGoThroughEverything(t *testing.T) {
+	t.Parallel()
 	f := newFabric(t, 3)
 	harness.Eventually(f.t, "three voters everywhere", f.whole)
 	pg := f.m.Group(1)

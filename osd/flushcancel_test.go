@@ -11,6 +11,7 @@ import (
 
 // A snapshot begins with a flush, and its receiver may disconnect at any time.
 func TestCanceledFlushDoesNotFailOSD(t *testing.T) {
+	t.Parallel()
 	f := newFabric(t, 3)
 	harness.Eventually(t, "three voters everywhere", f.whole)
 	f.makeVolumes(0, 1)

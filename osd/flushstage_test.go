@@ -65,6 +65,7 @@ func wantNoSpace(t *testing.T, err error) {
 
 // TestFlushOutOfSpace fills the disk before each write of a flush in turn.
 func TestFlushOutOfSpace(t *testing.T) {
+	t.Parallel()
 	const messages = 2               // in each of two groups
 	const steps = 1 + 2*messages + 1 // segment header, bodies, database
 	for step := 1; step <= steps; step++ {
@@ -135,6 +136,7 @@ func TestLogSegmentOutOfSpace(t *testing.T) {
 // TestFlushOfLargeValues flushes more bytes than one database transaction holds,
 // in few keys. Only followers collect that much in one layer.
 func TestFlushOfLargeValues(t *testing.T) {
+	t.Parallel()
 	f := newFabric(t, 3)
 	harness.Eventually(t, "three voters everywhere", f.whole)
 	f.makeVolumes(0, 1)
@@ -152,6 +154,7 @@ func TestFlushOfLargeValues(t *testing.T) {
 
 // TestFollowerOutOfSpace sends a follower more than its log holds while its disk is full.
 func TestFollowerOutOfSpace(t *testing.T) {
+	t.Parallel()
 	const follower = 2
 	dir, fill, release := smallDisk(t)
 	f := newFabric(t, 1)

@@ -12,6 +12,7 @@ import (
 // A leader executes an entry, a flush gives up waiting for its commit, and the leader
 // is deposed. The entry is then in no layer, so the next flush must keep it in the WAL.
 func TestFlushKeepsTheEntriesOfADeposedLeader(t *testing.T) {
+	t.Parallel()
 	f := newFabric(t, 3)
 	harness.Eventually(t, "three voters everywhere", f.whole)
 	f.makeVolumes(0, 1)

@@ -61,6 +61,7 @@ func resync(ctx context.Context, o, leader *OSD, pg uint32) error {
 // TestFollow: a store that follows a cluster has what that has, whoever leads, and
 // also after it was away for longer than logs are kept.
 func TestFollow(t *testing.T) {
+	t.Parallel()
 	f := newFabric(t, 3, func(m *objstore.Map) { m.Flags = []string{objstore.FlagShipped} })
 	harness.Eventually(f.t, "all groups are whole", f.whole)
 	vols := []objstore.VolumeID{objstore.RootVolume, 7, 8, 9, 10, 11}

@@ -184,6 +184,7 @@ func TestComparisonInPages(t *testing.T) {
 // A mirror that compares by volume becomes equal to a cluster after failovers, snapshot
 // transfers, splits and its own interruptions, and keeps the stamps of unchanged volumes.
 func TestComparisonThroughFailures(t *testing.T) {
+	t.Parallel()
 	f, r, dir := newFabric(t, 3), harness.Rand(t), t.TempDir()
 	vols, mirror, serial := f.splitVolumes(), openMirror(t, dir), 0
 	change := func() {

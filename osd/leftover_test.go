@@ -12,6 +12,7 @@ import (
 // TestLeftovers: chunks that were never named go when their session has ended, not
 // before, and named ones never; so do inodes without a name that it had open.
 func TestLeftovers(t *testing.T) {
+	t.Parallel()
 	f := newFabricOf(t, 3, 50*time.Millisecond)
 	harness.Eventually(f.t, "three voters everywhere", f.whole)
 	f.makeVolumes(0, 1)

@@ -33,6 +33,7 @@ func lockRequest(op locks.Op, owner uint64) locks.Request {
 // TestLentLocks: the only host that knows a volume locks there without asking; another that comes
 // finds its locks, also with the next leader.
 func TestLentLocks(t *testing.T) {
+	t.Parallel()
 	f := newFabric(t, 3)
 	harness.Eventually(f.t, "three voters everywhere", f.whole)
 	f.makeVolumes(0, 1)
@@ -101,6 +102,7 @@ func TestLentLocks(t *testing.T) {
 // TestRecall: locks are lent to who knows what that is and is alone. He is asked for them before
 // another is granted any, and waited for until his lease is over.
 func TestRecall(t *testing.T) {
+	t.Parallel()
 	f := newFabric(t, 1)
 	f.makeVolumes(0, 1)
 	o, pg := f.osds[0], f.m.Group(1)
@@ -190,6 +192,7 @@ func TestRecall(t *testing.T) {
 // TestNoLockBeforeWhatWasMadeWithoutAsking: who was lent locks lets them go without asking. Others have
 // them after the commit of what he did meanwhile, or had given up.
 func TestNoLockBeforeWhatWasMadeWithoutAsking(t *testing.T) {
+	t.Parallel()
 	f := newFabric(t, 3)
 	harness.Eventually(f.t, "three voters everywhere", f.whole)
 	f.makeVolumes(0, 1)
@@ -230,6 +233,7 @@ func TestNoLockBeforeWhatWasMadeWithoutAsking(t *testing.T) {
 // TestLentCycle: who waits for one another in volumes that are lent is told so: at once where both
 // are, and also if one waits at a leader.
 func TestLentCycle(t *testing.T) {
+	t.Parallel()
 	f := newFabric(t, 3)
 	harness.Eventually(f.t, "three voters everywhere", f.whole)
 	f.makeVolumes(0, 1, 2)
@@ -278,6 +282,7 @@ func TestLentCycle(t *testing.T) {
 // TestLentTorture has processes of two hosts lock while the volume is lent to one of them, recalled,
 // and leaders die: there are never two holders.
 func TestLentTorture(t *testing.T) {
+	t.Parallel()
 	f := newFabric(t, 3)
 	harness.Eventually(f.t, "three voters everywhere", f.whole)
 	f.makeVolumes(0, 1)

@@ -125,6 +125,7 @@ func TestShownWhileLent(t *testing.T) {
 // TestMadeHere: who alone knows a volume changes it without asking. Another host that comes sees all of
 // it, as the next leader does.
 func TestMadeHere(t *testing.T) {
+	t.Parallel()
 	for _, dies := range []bool{false, true} {
 		t.Run(fmt.Sprint("leader dies ", dies), func(t *testing.T) {
 			f := newFabric(t, 3)
@@ -344,6 +345,7 @@ func TestMadeHereModel(t *testing.T) {
 // TestPurgeWhileRecalled: a host's purge does not wait for what it makes meanwhile, and may be on its way when another
 // host comes. What it had answered is made all the same.
 func TestPurgeWhileRecalled(t *testing.T) {
+	t.Parallel()
 	f := newFabric(t, 3)
 	harness.Eventually(f.t, "three voters everywhere", f.whole)
 	f.makeVolumes(0, 1)
@@ -375,6 +377,7 @@ func TestPurgeWhileRecalled(t *testing.T) {
 
 // TestSaidAgainAfterOthersCame: what a host says again is known to be made, also when the volume is its own no more.
 func TestSaidAgainAfterOthersCame(t *testing.T) {
+	t.Parallel()
 	f := newFabric(t, 3)
 	harness.Eventually(f.t, "three voters everywhere", f.whole)
 	f.makeVolumes(0, 1)

@@ -11,6 +11,7 @@ import (
 
 // TestReplayLargerThanLogEntry replays a batch whose key writes exceed one WAL record.
 func TestReplayLargerThanLogEntry(t *testing.T) {
+	t.Parallel()
 	f := newFabric(t, 3)
 	harness.Eventually(t, "three voters everywhere", f.whole)
 	f.makeVolumes(0, 1)

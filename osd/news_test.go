@@ -14,6 +14,7 @@ import (
 // TestNewsOfCommits: followers are told at ticks that something is committed, not after each
 // change, and know all soon after the last. An entry that the network loses is found missing.
 func TestNewsOfCommits(t *testing.T) {
+	t.Parallel()
 	f := newFabric(t, 3)
 	harness.Eventually(f.t, "three voters everywhere", f.whole)
 	f.makeVolumes(0, 1)
@@ -76,6 +77,7 @@ func TestSeenIsCommitted(t *testing.T) {
 // TestCommitsGoToWhomTheyNeed: an entry that somebody waits for goes to one of two followers, and to the other
 // together with those that follow; one that hears nothing any more is not waited for.
 func TestCommitsGoToWhomTheyNeed(t *testing.T) {
+	t.Parallel()
 	f := newFabric(t, 3)
 	harness.Eventually(f.t, "three voters everywhere", f.whole)
 	f.makeVolumes(0, 1)

@@ -161,6 +161,7 @@ func (f *fabric) hush(pg uint32, leader int) {
 // TestAnsweredEarly: what the only host that knows a volume was answered outlives the leader
 // that had told nobody of it, and no other host sees the volume without it.
 func TestAnsweredEarly(t *testing.T) {
+	t.Parallel()
 	f := newFabric(t, 3)
 	harness.Eventually(f.t, "three voters everywhere", f.whole)
 	f.makeVolumes(0, 1)
@@ -215,6 +216,7 @@ func TestAnsweredEarly(t *testing.T) {
 // TestAnsweredEarlyBesideOthers: what a host was answered outlives the leader also where hosts that use
 // other volumes of the placement group have said nothing to the next one yet.
 func TestAnsweredEarlyBesideOthers(t *testing.T) {
+	t.Parallel()
 	f := newFabric(t, 3)
 	harness.Eventually(f.t, "three voters everywhere", f.whole)
 	pg, other := f.m.Group(1), objstore.VolumeID(2)
@@ -288,6 +290,7 @@ func TestOwnerLost(t *testing.T) {
 // TestOwnerLeftDuringFailover: a host that ends in good order before it has said to the next leader what it had is
 // not waited for.
 func TestOwnerLeftDuringFailover(t *testing.T) {
+	t.Parallel()
 	f := newFabric(t, 3)
 	harness.Eventually(f.t, "three voters everywhere", f.whole)
 	f.makeVolumes(0, 1)
@@ -312,6 +315,7 @@ func TestOwnerLeftDuringFailover(t *testing.T) {
 // TestReign: who waits for an entry is not told that it is committed when its leader lost the lead
 // and has others' entries in its place.
 func TestReign(t *testing.T) {
+	t.Parallel()
 	f := newFabric(t, 3)
 	harness.Eventually(f.t, "three voters everywhere", f.whole)
 	f.makeVolumes(0, 1)
@@ -349,6 +353,7 @@ func TestReign(t *testing.T) {
 // TestForgotten: a host that has not used a volume for long says so, and who goes on using it
 // has it for his own again. One that has asked a moment ago is not believed.
 func TestForgotten(t *testing.T) {
+	t.Parallel()
 	f := newFabric(t, 3) // a client takes a lone one for an embedded store
 	harness.Eventually(f.t, "three voters everywhere", f.whole)
 	f.makeVolumes(0, 1)
@@ -405,6 +410,7 @@ func TestOwnerKeys(t *testing.T) {
 // TestOnlyALeaderEndsALease says something again to an OSD that does not lead, as one that has just lost the
 // lead: whose lease is over it cannot know.
 func TestOnlyALeaderEndsALease(t *testing.T) {
+	t.Parallel()
 	f := newFabric(t, 3)
 	harness.Eventually(f.t, "three voters everywhere", f.whole)
 	f.makeVolumes(0, 1)

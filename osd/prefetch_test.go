@@ -80,6 +80,7 @@ func (a *coldAccount) contents(c *client.Client, ino objstore.Ino) (data []byte)
 }
 
 func TestBundleIsBoundedAndHasNoMail(t *testing.T) {
+	t.Parallel()
 	a := newColdAccount(t, 40, 6)
 	b, err := a.lead.Prefetch(t.Context(), a.m.Group(1), objstore.VolumeRoot(1))
 	if err != nil || len(b.Dirs) != 4 || len(b.Files) != 6 {
@@ -99,6 +100,7 @@ func TestBundleIsBoundedAndHasNoMail(t *testing.T) {
 
 // A scan lists each directory before it looks up the names there, as du does.
 func TestScanPrefetchesNoBody(t *testing.T) {
+	t.Parallel()
 	a := newColdAccount(t, 40, 2)
 	c := a.host(11, 1)
 	for dirs := []objstore.Ino{objstore.VolumeRoot(1)}; len(dirs) > 0; dirs = dirs[1:] {
@@ -118,6 +120,7 @@ func TestScanPrefetchesNoBody(t *testing.T) {
 }
 
 func TestPrefetchedIndexFollowsOtherHost(t *testing.T) {
+	t.Parallel()
 	a := newColdAccount(t, 0, 1)
 	c, other, index := a.enter(11), a.enter(12), a.files["dovecot.0"]
 	if before := c.Stats().Waits; len(a.contents(c, index)) != 60_000 || c.Stats().Waits != before {
@@ -133,6 +136,7 @@ func TestPrefetchedIndexFollowsOtherHost(t *testing.T) {
 }
 
 func TestAcquiredDelegationSurvivesFailover(t *testing.T) {
+	t.Parallel()
 	a := newColdAccount(t, 0, 1)
 	c := a.enter(11)
 	before := c.Stats().Waits
@@ -155,6 +159,7 @@ func TestAcquiredDelegationSurvivesFailover(t *testing.T) {
 
 // What a delegation's holder serves from its edited cache equals the leader's state.
 func TestLocalChangesKeepCacheExact(t *testing.T) {
+	t.Parallel()
 	a := newColdAccount(t, 8, 1)
 	c, r, dirs := a.enter(11), rand.New(rand.NewPCG(1, 2)), []objstore.Ino{a.cur, a.tmp}
 	index, written := a.files["dovecot.0"], make([]byte, 60_000)

@@ -10,6 +10,7 @@ import (
 )
 
 func TestQuorumsOmitLaggingVoter(t *testing.T) {
+	t.Parallel()
 	f := newFabric(t, 3)
 	harness.Eventually(t, "three voters everywhere", f.whole)
 	pg, all := f.m.Group(0), []int{0, 1, 2}

@@ -18,6 +18,7 @@ import (
 // TestLeasedReadsAskNobody: for who has a lease a leader need not make sure each time that it
 // leads.
 func TestLeasedReadsAskNobody(t *testing.T) {
+	t.Parallel()
 	f := newFabric(t, 3)
 	harness.Eventually(f.t, "three voters everywhere", f.whole)
 	f.makeVolumes(0, 1)
@@ -50,6 +51,7 @@ const heartbeatEvery = replica.HeartbeatTimeForTest // raft repeats a question w
 // TestNoAnswerOfTheLeaderBefore: a leader that is cut off, and does not know of the next, answers
 // a client that both know only as long as the next one answers no change.
 func TestNoAnswerOfTheLeaderBefore(t *testing.T) {
+	t.Parallel()
 	f := newFabric(t, 3)
 	harness.Eventually(f.t, "three voters everywhere", f.whole)
 	f.makeVolumes(0, 1)
@@ -125,6 +127,7 @@ func TestNoAnswerOfTheLeaderBefore(t *testing.T) {
 // TestOwnChangesAreSeenAtOnce: who owns a volume sees in it what he was answered before that is committed,
 // but no bodies, and nobody's change whose answer is not out.
 func TestOwnChangesAreSeenAtOnce(t *testing.T) {
+	t.Parallel()
 	f := newFabric(t, 3)
 	harness.Eventually(f.t, "three voters everywhere", f.whole)
 	f.makeVolumes(0, 1)

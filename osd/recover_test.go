@@ -50,6 +50,7 @@ func (f *fabric) has(osd int, ids ...objstore.ChunkID) (n int) {
 }
 
 func TestRecoveryCopiesWhatIsMissingAndWanted(t *testing.T) {
+	t.Parallel()
 	f := newFabric(t, 3)
 	harness.Eventually(f.t, "three voters everywhere", f.whole)
 	f.makeVolumes(0, 1, 2)
@@ -85,6 +86,7 @@ func TestRecoveryCopiesWhatIsMissingAndWanted(t *testing.T) {
 }
 
 func TestChunksMoveWhenAnOSDGoesOut(t *testing.T) {
+	t.Parallel()
 	f := newFabric(t, 4)
 	harness.Eventually(f.t, "three voters everywhere", f.whole)
 	f.makeVolumes(0, 1)
@@ -111,6 +113,7 @@ func TestChunksMoveWhenAnOSDGoesOut(t *testing.T) {
 // TestTooFullForRecovery: an OSD that is backfillfull is given neither chunks nor
 // groups, until it is not.
 func TestTooFullForRecovery(t *testing.T) {
+	t.Parallel()
 	f := newFabric(t, 4)
 	harness.Eventually(f.t, "three voters everywhere", f.whole)
 	f.makeVolumes(0, 1)
@@ -156,6 +159,7 @@ func rot(t *testing.T, o *OSD, loc chunkstore.Loc, at int64) {
 // TestResidentBodiesHeal: small bodies beside a group's replicas, at the leader
 // when they are read, elsewhere by a scrub.
 func TestResidentBodiesHeal(t *testing.T) {
+	t.Parallel()
 	f := newFabric(t, 3)
 	harness.Eventually(f.t, "three voters everywhere", f.whole)
 	f.makeVolumes(0, 1)
@@ -208,6 +212,7 @@ func TestResidentBodiesHeal(t *testing.T) {
 }
 
 func TestScrubHeals(t *testing.T) {
+	t.Parallel()
 	f := newFabric(t, 3)
 	harness.Eventually(f.t, "three voters everywhere", f.whole)
 	f.makeVolumes(0, 1)
@@ -244,6 +249,7 @@ func TestScrubHeals(t *testing.T) {
 // lies where it does not belong, goes with a scrub some time. Until then it does not
 // count as to be brought elsewhere, for nobody does that.
 func TestLeftoversKeepNothingWaiting(t *testing.T) {
+	t.Parallel()
 	lookedThrough := func(f *fabric) {
 		t.Helper()
 		f.setMap(func(*objstore.Map) {})
@@ -277,6 +283,7 @@ func TestLeftoversKeepNothingWaiting(t *testing.T) {
 }
 
 func TestIncompleteWriteIsRepairedWithoutAMapChange(t *testing.T) {
+	t.Parallel()
 	f := newFabric(t, 3)
 	harness.Eventually(t, "three voters everywhere", f.whole)
 	f.makeVolumes(0, 1)

@@ -99,6 +99,7 @@ func (f *fabric) inPlace(ids []objstore.ChunkID) bool {
 func right(shard int, acting []int) int { return acting[shard] }
 
 func TestLackingShardsAreMade(t *testing.T) {
+	t.Parallel()
 	f := codedFabric(t, 5)
 	var ids []objstore.ChunkID
 	for n := range 24 {
@@ -121,6 +122,7 @@ func TestLackingShardsAreMade(t *testing.T) {
 }
 
 func TestShardsMoveWhenAnOSDGoesOut(t *testing.T) {
+	t.Parallel()
 	f := codedFabric(t, 6)
 	var ids []objstore.ChunkID
 	for n := range 24 {
@@ -137,6 +139,7 @@ func TestShardsMoveWhenAnOSDGoesOut(t *testing.T) {
 
 // TestWrongShards: recovery of shards that lie on OSDs of others of the chunk.
 func TestWrongShards(t *testing.T) {
+	t.Parallel()
 	f := codedFabric(t, 5)
 	var ids []objstore.ChunkID
 	for n := range 12 {
@@ -159,6 +162,7 @@ func TestWrongShards(t *testing.T) {
 // TestShardsAreChecked: what an OSD takes for a coded pool, and what it knows of
 // it after a crash.
 func TestShardsAreChecked(t *testing.T) {
+	t.Parallel()
 	f := codedFabric(t, 4)
 	id := f.putShards(0, right)
 	shards := f.shardsOf(0)
@@ -194,6 +198,7 @@ func TestShardsAreChecked(t *testing.T) {
 }
 
 func TestScrubHealsShards(t *testing.T) {
+	t.Parallel()
 	f := codedFabric(t, 5)
 	id := f.putShards(0, right)
 	o := f.osds[f.acting(id)[3]]

@@ -13,6 +13,7 @@ import (
 // TestReplaceWaitsForRunningTransfer covers two scrubs that find the same difference. This happens
 // when a faulty leader hands over its leadership while the next leader is scrubbing too.
 func TestReplaceWaitsForRunningTransfer(t *testing.T) {
+	t.Parallel()
 	f := newFabric(t, 3)
 	harness.Eventually(t, "every group has three voters", f.whole)
 	f.makeVolumes(0, 1)

@@ -10,6 +10,7 @@ import (
 
 // Other hosts wait while the new leader has no room for the changes that the old one acknowledged.
 func TestReplayToFullLeader(t *testing.T) {
+	t.Parallel()
 	f := newFabric(t, 3)
 	harness.Eventually(t, "three voters everywhere", f.whole)
 	f.makeVolumes(0, 1)

@@ -11,6 +11,7 @@ import (
 
 // A client takes NoSpace for proof that its change was not made.
 func TestRetryOnFullCluster(t *testing.T) {
+	t.Parallel()
 	f := newFabric(t, 3)
 	harness.Eventually(f.t, "three voters everywhere", f.whole)
 	f.makeVolumes(0, 1)
@@ -31,6 +32,7 @@ func TestRetryOnFullCluster(t *testing.T) {
 // client was answered is refused, also by the next leader, and what was kept for
 // a client that is silent for long goes.
 func TestRequestsOnce(t *testing.T) {
+	t.Parallel()
 	f := newFabric(t, 3)
 	harness.Eventually(f.t, "three voters everywhere", f.whole)
 	f.makeVolumes(0, 1)

@@ -81,6 +81,7 @@ func (m *mailbox) checkCopy(t *testing.T, logFrom uint64, log []volume.Delta) {
 // TestRotWhileRunning damages the log or a segment of a running OSD, then compacts,
 // scrubs, copies and restarts it. Only damaged messages may fail, and scrub counts them.
 func TestRotWhileRunning(t *testing.T) {
+	t.Parallel()
 	for n := range harness.Scale(12, 40) {
 		t.Run(fmt.Sprint(n), func(t *testing.T) {
 			r, dir := rand.New(rand.NewPCG(harness.Seed(t), uint64(n))), t.TempDir()

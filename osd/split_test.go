@@ -69,6 +69,7 @@ func (f *fabric) sameContents() {
 }
 
 func TestSplitKeepsEveryKey(t *testing.T) {
+	t.Parallel()
 	f := newFabric(t, 3)
 	vols := f.splitVolumes()
 	for _, v := range vols {
@@ -116,6 +117,7 @@ func TestSplitKeepsEveryKey(t *testing.T) {
 
 // A request that the parent applied is not applied again by the child.
 func TestSplitKeepsRequestResults(t *testing.T) {
+	t.Parallel()
 	f := newFabric(t, 3)
 	moved := f.movedBy(8, f.splitVolumes())
 	request, change := objstore.Request{Session: 9, Seq: 1}, objstore.Create{Parent: objstore.VolumeRoot(moved), Name: "m", Mode: objstore.ModeRegular}
@@ -132,6 +134,7 @@ func TestSplitKeepsRequestResults(t *testing.T) {
 // An OSD that missed the splits, and the log entries for them, reuses its data. Its
 // votes count in the children at once, because it has acknowledged nothing there.
 func TestSplitWhileAnOSDIsDown(t *testing.T) {
+	t.Parallel()
 	f := newFabric(t, 3)
 	vols := f.splitVolumes()
 	for _, v := range vols {
@@ -189,6 +192,7 @@ func TestSplitGroupsMove(t *testing.T) {
 // Locks and changes that only the client knows survive a split, also for a client
 // that receives the map late.
 func TestSplitKeepsLocksAndDelegatedChanges(t *testing.T) {
+	t.Parallel()
 	f := newFabric(t, 3)
 	vols := f.splitVolumes()
 	moved := f.movedBy(8, vols)
@@ -264,6 +268,7 @@ func TestSplitRefusesOutdatedLeases(t *testing.T) {
 // Two hosts create files while groups split and OSDs are killed at random moments
 // of the split. Every create succeeds exactly once.
 func TestSplitUnderLoadAndKills(t *testing.T) {
+	t.Parallel()
 	f := newFabric(t, 3)
 	vols := f.splitVolumes()
 	r := harness.Rand(t)
@@ -328,6 +333,7 @@ func TestSplitUnderLoadAndKills(t *testing.T) {
 
 // The shipper's copy keeps its initial groups and follows the cluster through splits.
 func TestFollowThroughSplits(t *testing.T) {
+	t.Parallel()
 	f := newFabric(t, 3, func(m *objstore.Map) { m.Flags = []string{objstore.FlagShipped} })
 	vols := f.splitVolumes()
 	opt := testOptions(t.TempDir())

@@ -98,6 +98,7 @@ func attrWrite(vol objstore.VolumeID, name int, value []byte) volume.Write {
 // Whatever happens to a data directory, a stamp stands for one state of its volume, and
 // a mirror that relies on the stamps becomes equal.
 func TestStampsIdentifyContents(t *testing.T) {
+	t.Parallel()
 	const volumes = 9
 	r, dir, mirror := harness.Rand(t), t.TempDir(), openMirror(t, t.TempDir())
 	o, serial := open(t, dir), 0

@@ -10,6 +10,7 @@ import (
 
 // A follower that answers heartbeats but lacks entries does not count as a replica.
 func TestLaggingReplicaIsDegraded(t *testing.T) {
+	t.Parallel()
 	f := newFabric(t, 3)
 	harness.Eventually(t, "three voters everywhere", f.whole)
 	degraded := func() (n int) {

@@ -104,6 +104,7 @@ func TestTotalsSurviveRestarts(t *testing.T) {
 }
 
 func TestInodeCountsFollowASplit(t *testing.T) {
+	t.Parallel()
 	f := newFabric(t, 3)
 	vols := f.splitVolumes()
 	f.setMap(withPGs(7))

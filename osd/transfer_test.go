@@ -230,6 +230,7 @@ func (f *fabric) caughtUp(pg uint32, follower, bodies int) {
 
 // TestTransferSurvivesKills kills the receiver or the leader at each step of a transfer.
 func TestTransferSurvivesKills(t *testing.T) {
+	t.Parallel()
 	const missed = 110 // four responses
 	f, pg, follower := absentFollower(t, missed)
 	spy := f.spy(pg)
@@ -271,6 +272,7 @@ func TestTransferSurvivesKills(t *testing.T) {
 // TestTransferUnderLoad writes more than the leader normally retains, during the transfer
 // and between its end and the switch. The follower must need no second transfer.
 func TestTransferUnderLoad(t *testing.T) {
+	t.Parallel()
 	f, pg, follower := absentFollower(t, 1)
 	doomed := f.deliverBodies(1, "doomed", 1)[0]
 	f.truncateLogs()
@@ -304,6 +306,7 @@ func TestTransferUnderLoad(t *testing.T) {
 
 // TestLargeTransferDoesNotBlockOthers holds one group's transfer while another's finishes.
 func TestLargeTransferDoesNotBlockOthers(t *testing.T) {
+	t.Parallel()
 	f, pg, follower := absentFollower(t, 1)
 	other := objstore.VolumeID(2)
 	for f.m.Group(other) == pg {
@@ -335,6 +338,7 @@ func TestLargeTransferDoesNotBlockOthers(t *testing.T) {
 
 // TestObsoleteStageIsDiscarded lets a follower catch up from another leader's log.
 func TestObsoleteStageIsDiscarded(t *testing.T) {
+	t.Parallel()
 	f := newFabric(t, 3)
 	harness.Eventually(t, "three voters everywhere", f.whole)
 	f.makeVolumes(0, 1)
@@ -357,6 +361,7 @@ func TestObsoleteStageIsDiscarded(t *testing.T) {
 // TestLostLogDoesNotVote restarts a member whose log lacks acknowledged entries in the
 // middle of its transfer. It keeps its old replica, but must not help to elect a leader.
 func TestLostLogDoesNotVote(t *testing.T) {
+	t.Parallel()
 	f, pg, follower := absentFollower(t, 3)
 	leader := f.leader(pg)
 	status := member(leader, pg).Status()
@@ -400,6 +405,7 @@ func TestLostLogDoesNotVote(t *testing.T) {
 
 // TestReplaceRepairsDamagedBodies replaces a replica whose keys are right.
 func TestReplaceRepairsDamagedBodies(t *testing.T) {
+	t.Parallel()
 	f := newFabric(t, 3)
 	harness.Eventually(t, "three voters everywhere", f.whole)
 	f.makeVolumes(0, 1)

@@ -155,6 +155,7 @@ func countBodies(items map[string]string) (n int) {
 // TestTransferWritesTheDifference changes a group at random, abandons some transfers, and
 // checks that each installed snapshot equals the leader's state.
 func TestTransferWritesTheDifference(t *testing.T) {
+	t.Parallel()
 	for _, kind := range []string{"digests", "whole"} {
 		t.Run(kind, func(t *testing.T) {
 			const pg, keys = 1, 12_000 // three volumes fill more than one page of ranges

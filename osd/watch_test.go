@@ -152,6 +152,7 @@ func create(name string) objstore.Create {
 // TestToldOfTheGone: others hear of a change whose author gave up, or died, before it
 // was committed.
 func TestToldOfTheGone(t *testing.T) {
+	t.Parallel()
 	f := newFabric(t, 3)
 	f.makeVolumes(0, 1)
 	pg, root := f.m.Group(1), objstore.VolumeRoot(1)
@@ -245,6 +246,7 @@ func TestTold(t *testing.T) {
 // TestFrozenListener: a change waits for one who does not answer, but not longer
 // than its lease; then it is no listener any more.
 func TestFrozenListener(t *testing.T) {
+	t.Parallel()
 	f := newFabric(t, 1)
 	f.makeVolumes(0, 1)
 	o, pg := f.osds[0], f.m.Group(1)
@@ -283,6 +285,7 @@ func TestFrozenListener(t *testing.T) {
 
 // TestNewLeaderWaitsForListeners of the one before.
 func TestNewLeaderWaitsForListeners(t *testing.T) {
+	t.Parallel()
 	f := newFabric(t, 3)
 	harness.Eventually(f.t, "three voters everywhere", f.whole)
 	f.makeVolumes(0, 1)
@@ -336,6 +339,7 @@ func TestNewLeaderWaitsForListeners(t *testing.T) {
 // who is silent does, whatever became of those who waited for it; no later leader
 // believes what it has.
 func TestDeafListener(t *testing.T) {
+	t.Parallel()
 	f := newFabric(t, 1)
 	f.makeVolumes(0, 1)
 	o, pg := f.osds[0], f.m.Group(1)
@@ -472,6 +476,7 @@ func TestLockTurns(t *testing.T) {
 // TestNoLockBeforeTheRecord: a session whose record no next leader would find is
 // granted no lock, for that leader would not wait to hear of it.
 func TestNoLockBeforeTheRecord(t *testing.T) {
+	t.Parallel()
 	f := newFabric(t, 3)
 	harness.Eventually(f.t, "three voters everywhere", f.whole)
 	f.makeVolumes(0, 1)
@@ -501,6 +506,7 @@ func TestNoLockBeforeTheRecord(t *testing.T) {
 // TestLockWaitsForItsRecordOnly: what is not committed yet keeps a lock from nobody, but
 // where others know the volume it keeps it from being let go.
 func TestLockWaitsForItsRecordOnly(t *testing.T) {
+	t.Parallel()
 	f := newFabric(t, 3)
 	harness.Eventually(f.t, "three voters everywhere", f.whole)
 	f.makeVolumes(0, 1)
@@ -541,6 +547,7 @@ func TestLockWaitsForItsRecordOnly(t *testing.T) {
 // TestNoLockBeforeWhatWasMadeUnderIt: however a lock is let go, others have it after the
 // commit of what its holder did, or had given up.
 func TestNoLockBeforeWhatWasMadeUnderIt(t *testing.T) {
+	t.Parallel()
 	f := newFabric(t, 3)
 	harness.Eventually(f.t, "three voters everywhere", f.whole)
 	f.makeVolumes(0, 1)

@@ -15,6 +15,7 @@ import (
 // TestWitnessDoesNotReplaceAServer withholds the log from a server that still responds. A
 // commit must wait for that server, but not forever.
 func TestWitnessDoesNotReplaceAServer(t *testing.T) {
+	t.Parallel()
 	f := newFabric(t, 3, func(m *objstore.Map) {
 		m.OSDs[2].Witness, m.OSDs[2].Weight = true, 0
 		m.Enable(objstore.FeatureTwoServers)

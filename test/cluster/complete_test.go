@@ -162,10 +162,10 @@ func TestRebuildWithBackup(t *testing.T) {
 	r.stop(d)
 }
 
-// TestRebuildRefusesOtherContents offers backups whose chunk IDs are those of the shipped store.
+// TestRebuildRefusesOtherContents offers the backups of another store, of a clone, and of a file
+// that has the same chunk ID and another time.
 func TestRebuildRefusesOtherContents(t *testing.T) {
 	r := newRestoreTest(bareCluster(t))
-	harness.Unpack(t, "testdata/store-11.tar.zst", r.dir) // its chunk IDs have no random part
 	args, name := append([]string{"--encrypt=false", "--ship-bodies", "off"}, r.pool...), plainAccount+"/large"
 	deliver := func(store string, text int, backups string, args ...string) {
 		point, d := r.up(store, args...)
@@ -189,7 +189,14 @@ func TestRebuildRefusesOtherContents(t *testing.T) {
 	if _, err := os.Stat(r.path("never")); !errors.Is(err, os.ErrNotExist) {
 		t.Errorf("a refused rebuild created its directory: %v", err)
 	}
-	r.refused(9, "their files differ from the shipped ones", append(from, "--backup", r.path("backups"), "--dry-run")...)
+	r.refused(9, "1 file cannot be restored", append(from, "--backup", r.path("backups"), "--dry-run")...)
+
+	deliver("node", 4, r.path("own"), args...)
+	r.run(r.with(append(from, "--backup", r.path("own"), "--dry-run")...)...)
+	point, d = r.up("node", args...)
+	r.must(os.Chtimes(filepath.Join(point, name), time.Time{}, time.Unix(1, 0)))
+	r.stop(d)
+	r.refused(9, "their files differ from the shipped ones", append(from, "--backup", r.path("own"), "--dry-run")...)
 }
 
 func TestDryRunNeedsEveryPool(t *testing.T) {
