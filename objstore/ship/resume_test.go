@@ -88,15 +88,6 @@ func TestCheckpointResumes(t *testing.T) {
 			t.Errorf("part %s does not count as needed", name)
 		}
 	}
-	// GEN
-	if dir := os.Getenv("GEN"); dir != "" {
-		for name, o := range b.store.objects {
-			os.MkdirAll(filepath.Dir(dir+"/bucket/"+name), 0o700)
-			os.WriteFile(dir+"/bucket/"+name, o, 0o600)
-		}
-		seal.CreateKeys(dir+"/keys", b.keys)
-	}
-	// END
 }
 
 func TestResumedFixture(t *testing.T) {
