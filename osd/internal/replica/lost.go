@@ -76,8 +76,8 @@ func (rs *Set) LogEnds() map[uint32]uint64 {
 	return ends
 }
 
-// withoutLost returns the remaining voters. It returns nil if the group still has a quorum,
-// or this OSD is no voter.
+// withoutLost returns the remaining voters, or else the learners. It returns nil if the group
+// still has a quorum, or this OSD is not among them.
 func (g *Group) withoutLost(lost []int) *raftpb.ConfState {
 	isLost := func(id uint64) bool { return slices.Contains(lost, osdID(id)) }
 	stuck := false
@@ -86,6 +86,9 @@ func (g *Group) withoutLost(lost []int) *raftpb.ConfState {
 		live := slices.DeleteFunc(slices.Clone(voters), isLost)
 		stuck = stuck || len(voters) > 0 && len(live) <= len(voters)/2
 		left = append(left, live...)
+	}
+	if len(left) == 0 && len(g.set.store.Map().FencedOSDs()) == 0 { // a fenced voter may return
+		left = slices.DeleteFunc(slices.Clone(g.members.GetLearners()), isLost)
 	}
 	slices.Sort(left)
 	if left = slices.Compact(left); !stuck || !slices.Contains(left, g.set.member()) {
