@@ -135,6 +135,11 @@ func (a *account) keepHeld(ctx context.Context, n *node) error {
 	if err != nil {
 		return err
 	}
+	if a.opt.Diverged && !a.deleted && same != nil { // a volume that has lost its name has left the hold too
+		if top, err := a.resolve(ctx, a.top, false); err != nil || top != a.top.attr.Ino {
+			same = nil
+		}
+	}
 	damaged, err := a.damagedTwin(ctx, same)
 	if err != nil || same != nil && !damaged {
 		return err
