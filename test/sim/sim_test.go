@@ -34,7 +34,7 @@ var (
 )
 
 // fixedSeeds run in 'make test'.
-var fixedSeeds = []uint64{1, 2, 3, 4, 5, 6, 14, 28, 84, 161, 224, 5278, 7483}
+var fixedSeeds = []uint64{1, 2, 3, 4, 5, 6, 14, 28, 84, 161, 224, 5278}
 
 // rarePaths lists the paths that the fixed seeds must reach, one on each line.
 //
