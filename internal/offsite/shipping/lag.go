@@ -15,6 +15,7 @@ const (
 
 	lagReportInterval = 15 * time.Second
 	lagRetryInterval  = time.Minute // older monitors refuse every report
+	lagReportTime     = time.Second // a report that arrives later understates the lag by as much
 )
 
 // lagMark is the end of the log at a time.
@@ -115,11 +116,16 @@ func (s *Shipping) ReportLag(ctx context.Context, mons mon.S3Client, log *slog.L
 	for failing := false; ; {
 		wait := markInterval
 		if asOf := s.shippedAsOf(); !asOf.IsZero() {
-			err := mons.ReportShipped(ctx, time.Since(asOf))
+			short, cancel := context.WithTimeout(ctx, lagReportTime)
+			err := mons.ReportShipped(short, time.Since(asOf))
+			late := short.Err() != nil
+			cancel()
 			if err != nil && !failing && ctx.Err() == nil {
 				log.Warn("cannot report the shipping lag; the monitors are unreachable or of an older release", "err", err)
 			}
-			if wait, failing = lagReportInterval, err != nil; failing {
+			if wait, failing = lagReportInterval, err != nil; failing && late {
+				wait = markInterval
+			} else if failing {
 				wait = lagRetryInterval
 			}
 		}
