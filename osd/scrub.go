@@ -28,6 +28,11 @@ func (o *OSD) ResumeScrub(ctx context.Context) (Scrubbed, error) {
 	return o.scrubbed(o.scrubber.Resume(ctx))
 }
 
+// ScrubGroups compares the replicas and checks the files of those groups that the OSD leads.
+func (o *OSD) ScrubGroups(ctx context.Context, pgs []uint32) (Scrubbed, error) {
+	return o.scrubbed(o.scrubber.CheckGroups(ctx, pgs))
+}
+
 // ScrubState returns the last finished scrub, and the unfinished one or nil.
 func (o *OSD) ScrubState() (Scrubbed, *scrub.Progress) {
 	return o.scrubber.Last(), o.scrubber.Progress()

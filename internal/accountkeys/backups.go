@@ -18,7 +18,7 @@ import (
 // BackupLocation describes a location as of its last backup.
 type BackupLocation struct {
 	Path   string    `json:"path"`
-	Key    string    `json:"key"`    // the master key that wraps the location's own key
+	Key    string    `json:"key"`    // the master key that wraps the location's own key; empty if unknown
 	Oldest time.Time `json:"oldest"` // when its oldest backup began; zero if unknown
 	Newest time.Time `json:"newest"`
 
@@ -62,10 +62,14 @@ func retireOldKeys(dir string, keys *seal.MasterKeys, replaced map[seal.MasterID
 // checkBackups fails if a backup may need a master key that the store no longer uses.
 func (a Accounts) checkBackups(ctx context.Context, key *seal.MasterKey, point string) error {
 	locations, err := a.Backups(ctx, point)
-	lags := func(l BackupLocation) bool { return l.Shipped && l.Key == key.String() }
+	unknown := func(l BackupLocation) bool { return l.Shipped && l.Key == "" }
+	lags := func(l BackupLocation) bool { return unknown(l) || l.Shipped && l.Key == key.String() }
 	for end := time.Now().Add(rewrapTime); slices.ContainsFunc(locations, lags) && time.Now().Before(end); {
 		time.Sleep(time.Second)
 		locations, err = a.Backups(ctx, point)
+	}
+	if err == nil && slices.ContainsFunc(locations, unknown) {
+		err = errors.New("log shipping is stopped, or has not reached its pool")
 	}
 	var retired time.Time
 	if err == nil && len(locations) > 0 {

@@ -36,6 +36,7 @@ func Rescue(ctx context.Context, dirs []string, access stack.Options, to *stack.
 }
 
 // lockSource accepts a single-node store of any ID, because a restored backup has a new one.
+// rescue.Run refuses an unrelated store.
 func lockSource(path, fsid string) (d *datadir.Dir, osd int, data string, err error) {
 	if (&datadir.Dir{Path: path}).Has(datadir.StoreFile) {
 		if d, err = datadir.FindStore(path); err == nil {

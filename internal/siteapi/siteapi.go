@@ -85,6 +85,8 @@ type Survey struct {
 	// Forks holds the volumes' next numbers at the cluster's last forced promotion. A split
 	// leaves them with the parent group.
 	Forks map[objstore.VolumeID]uint64
+	// Positions holds the last Batch.Position of each lane, also after a change of the role.
+	Positions map[uint32][]byte
 }
 
 // Volume describes a volume that exists.

@@ -3,6 +3,7 @@ package client
 import (
 	"context"
 	"fmt"
+	"slices"
 
 	"pillarbox/objstore"
 )
@@ -45,9 +46,15 @@ func removeLostAccount(ctx context.Context, c *Client, dir objstore.Ino, name st
 func wasUsed(top objstore.Attr) bool { return top.Nlink > 2 || top.HasXattr || top.Ctime != top.Atime }
 
 // nameFoundAccount gives a reserved volume that already exists the name that a salvage would give it.
-func nameFoundAccount(ctx context.Context, c *Client, vol objstore.VolumeID) error {
-	name := fmt.Sprint("lost-account-", vol)
-	c.opt.Log.Warn("found an account without a name, and placing it at the top of the store", "name", name)
-	_, err := c.apply(ctx, objstore.AttachVolume{Vol: vol, Parent: objstore.VolumeRoot(objstore.RootVolume), Name: name}, objstore.Committed)
+// An account of a held domain stays in that domain, so that the hold's export includes it.
+func nameFoundAccount(ctx context.Context, c *Client, top objstore.Attr) error {
+	attach := objstore.AttachVolume{Vol: top.Ino.Volume(), Parent: objstore.VolumeRoot(objstore.RootVolume), Name: fmt.Sprint("lost-account-", top.Ino.Volume())}
+	if slices.ContainsFunc(c.Map().Holds, func(h objstore.Hold) bool { return h.Dir == top.Parent }) {
+		if domain, err := c.GetAttr(ctx, top.Parent); err == nil && domain.IsDir() {
+			attach.Parent = top.Parent
+		}
+	}
+	c.opt.Log.Warn("naming an account that had lost its name", "name", attach.Name)
+	_, err := c.apply(ctx, attach, objstore.Committed)
 	return err
 }

@@ -3,6 +3,7 @@ package client_test
 import (
 	"bytes"
 	"errors"
+	"fmt"
 	"testing"
 
 	"pillarbox/objstore"
@@ -64,6 +65,17 @@ func TestAccountsAfterOneGroupLosesChanges(t *testing.T) {
 		if _, err := cl.Lookup(t.Context(), domain, "bob"); !errors.Is(err, objstore.NotFound) {
 			t.Errorf("lookup of a name without a volume: %v", err)
 		}
-		mkdir(mkdir(domain, "bob"), "Maildir")
+		before = c.keys(objstore.RootVolume)
+		bob = mkdir(domain, "bob")
+		mkdir(bob, "Maildir")
+
+		held := cl.Map().Clone()
+		held.Epoch, held.Holds = held.Epoch+1, objstore.Holds{{Dir: domain, Seconds: 60}}
+		cl.SetMap(held)
+		c.rollBack(objstore.RootVolume, before)
+		mkdir(domain, "carol")
+		if found, err := cl.Lookup(t.Context(), domain, fmt.Sprint("lost-account-", bob.Volume())); found.Ino != bob {
+			t.Errorf("the found account has left its held domain: %v", err)
+		}
 	})
 }

@@ -91,7 +91,7 @@ func (c *Client) makeAccount(ctx context.Context, ch objstore.Create, p objstore
 		res, err = c.apply(ctx, initVolume, objstore.Committed)
 	}
 	if err == nil && wasUsed(res.Attr) {
-		if err := nameFoundAccount(ctx, c, vol); err != nil {
+		if err := nameFoundAccount(ctx, c, res.Attr); err != nil {
 			return objstore.Result{}, err
 		}
 		return c.makeAccount(ctx, ch, p)

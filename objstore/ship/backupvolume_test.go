@@ -481,7 +481,9 @@ func FuzzIndexEntry(f *testing.F) {
 }
 
 // TestSharesCoverEachObject loses each object in turn, and verifies one volume at a time.
-func TestSharesCoverEachObject(t *testing.T) {
+func TestSharesCoverEachObject(t *testing.T) { synctest.Test(t, sharesCoverEachObject) }
+
+func sharesCoverEachObject(t *testing.T) {
 	s, ctx := newStampedStore(t), t.Context()
 	s.addAccount(2, 3)
 	s.addAccount(3*pageVolumes, 3)

@@ -83,3 +83,9 @@ func (r *Roster) apply(c objstore.Change, policy TrashPolicy) (Delta, error) {
 	}
 	return d, err
 }
+
+// NextVolume returns the first ID that a root volume has not reserved.
+func NextVolume(root View) (objstore.VolumeID, error) {
+	rec, _, err := loadVolume(root, objstore.RootVolume, nil)
+	return rec.nextVol, err
+}

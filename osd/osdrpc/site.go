@@ -39,7 +39,7 @@ func (s *siteServer) Freeze(ctx context.Context, m *osdv1.FreezeRequest) (*osdv1
 
 func (s *siteServer) Survey(ctx context.Context, m *osdv1.GroupRequest) (*osdv1.SiteSurvey, error) {
 	survey, err := s.backend.Site().Survey(ctx, m.GetPg())
-	resp := &osdv1.SiteSurvey{Forks: map[uint32]uint64{}}
+	resp := &osdv1.SiteSurvey{Positions: survey.Positions, Forks: map[uint32]uint64{}}
 	for _, v := range survey.Volumes {
 		resp.Volumes = append(resp.Volumes, &osdv1.SiteVolume{Id: uint32(v.ID), Removed: v.Removed, Empty: v.Empty})
 	}
@@ -111,7 +111,7 @@ func (s siteConn) Freeze(ctx context.Context, pg uint32, since uint64, fork bool
 
 func (s siteConn) Survey(ctx context.Context, pg uint32) (siteapi.Survey, error) {
 	m, err := s.short().Survey(ctx, &osdv1.GroupRequest{Pg: pg})
-	survey := siteapi.Survey{Forks: map[objstore.VolumeID]uint64{}}
+	survey := siteapi.Survey{Positions: m.GetPositions(), Forks: map[objstore.VolumeID]uint64{}}
 	for _, v := range m.GetVolumes() {
 		survey.Volumes = append(survey.Volumes, siteapi.Volume{ID: objstore.VolumeID(v.GetId()), Removed: v.GetRemoved(), Empty: v.GetEmpty()})
 	}

@@ -133,24 +133,14 @@ func (p *pass) compareGroups(ctx context.Context) error {
 		}
 		pg := led[i]
 		tried[pg] = true
-		outcome, err := p.s.compare(ctx, pg, p.rate())
-		if err == nil {
-			outcome, err = p.checkFiles(ctx, pg, outcome)
-		}
+		done, err := p.checkGroup(ctx, pg)
 		if err != nil {
 			return err
 		}
 		p.findGroups() // while pg is still pending: it may have split during the comparison
-		switch outcome {
-		case notLeader:
+		if !done {
 			continue
-		case compared:
-			p.Compared++
-		case incomplete:
-			p.Skipped = append(p.Skipped, pg)
-		case unreplicated:
 		}
-		p.Done = append(p.Done, pg)
 		p.Pending = slices.DeleteFunc(slices.Clone(p.Pending), func(other uint32) bool { return other == pg })
 		if err := p.advance(); err != nil {
 			return err

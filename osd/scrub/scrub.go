@@ -177,7 +177,7 @@ func (s *Scrubber) request(ctx context.Context, resume bool) (Result, error) {
 func (s *Scrubber) scrub(ctx context.Context, p *pass, resume bool) (Result, error) {
 	s.begin(p, resume)
 	err := p.run(ctx)
-	r := Result{Chunks: p.Chunks, Healed: p.Healed, Bad: p.Bad, Groups: p.Compared, FilesChecked: p.FilesChecked, Inconsistent: p.Inconsistent}
+	r := p.result()
 	s.mu.Lock()
 	s.active = false
 	if err == nil {

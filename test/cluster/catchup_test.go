@@ -191,7 +191,7 @@ func TestUpgradeCatchUp(t *testing.T) {
 	catchUp(2, released)
 	catchUp(0, released) // a rollback after a finished transfer
 	c.bin = current
-	c.scrubChunks()
+	c.asAdmin("scrub")
 	c.healthy(3)
 	c.stop(osds[1])
 	l.verify(t.Context())

@@ -136,7 +136,7 @@ func TestChunkSize(t *testing.T) {
 		c.migrate("/"+pool+".org/alice", pool)
 		c.same(c.sums(here, f), pool)
 	}
-	if out := c.scrubChunks(); strings.Contains(out, "not be healed") {
+	if out := c.asAdmin("scrub"); strings.Contains(out, "not be healed") {
 		t.Error(out)
 	}
 	c.stop(d2)

@@ -161,17 +161,6 @@ func (c *cluster) run(args ...string) string {
 
 const scrubIncomplete = "the scrub is incomplete"
 
-// scrubChunks runs a scrub that must read every chunk and leave no damage. It may skip the
-// comparison of a group, because leaders move at any time.
-func (c *cluster) scrubChunks(args ...string) string {
-	c.t.Helper()
-	out, err := c.try(slices.Concat([]string{"scrub"}, args, []string{"--conf", c.admin})...)
-	if err != nil && !strings.Contains(err.Error(), scrubIncomplete) {
-		c.t.Fatal(err)
-	}
-	return strings.TrimSpace(out)
-}
-
 // start runs a daemon. It dies with the test's process, whatever happens.
 func (c *cluster) start(name string, args ...string) *daemon {
 	c.t.Helper()

@@ -118,7 +118,7 @@ func TestCodedPool(t *testing.T) {
 	}
 	for _, want := range [][2]int{{len(marks), rotten}, {}} {
 		var found []struct{ Healed, Bad int }
-		if err := json.Unmarshal([]byte(c.scrubChunks("--format", "json")), &found); err != nil {
+		if err := json.Unmarshal([]byte(c.asAdmin("scrub", "--format", "json")), &found); err != nil {
 			t.Fatal(err)
 		}
 		healed := 0

@@ -73,7 +73,7 @@ func TestDamagedDatabaseRecovers(t *testing.T) {
 	c.healthy(3)
 	m.goesOn(c, "after the recovery")
 	m.end()
-	if out := c.scrubChunks(); strings.Contains(out, "replaced") {
+	if out := c.asAdmin("scrub"); strings.Contains(out, "replaced") {
 		t.Errorf("the replicas differ:\n%s", out)
 	}
 	c.stop(host)

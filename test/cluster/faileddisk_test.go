@@ -90,7 +90,7 @@ func TestFailedDiskOfOneOSD(t *testing.T) {
 		}
 	}
 	harness.Eventually(t, "osd.1 has flushed all bodies", func() bool {
-		return strings.Contains(strings.Join(strings.Fields(c.scrubChunks("1")), " "), "osd.1 12 ")
+		return strings.Contains(strings.Join(strings.Fields(c.asAdmin("scrub", "1")), " "), "osd.1 12 ")
 	})
 	reader, _ := c.mount("mx2") // the writer has the small bodies in its cache
 	disk.fail()
@@ -128,7 +128,7 @@ func TestFailedDiskEndsLeases(t *testing.T) {
 		writeRandom(t, r, writer+name, 5000)
 		names = append(names, name)
 	}
-	c.scrubChunks("1")
+	c.asAdmin("scrub", "1")
 	disk.fail()
 	if out, err := c.try("scrub", "--conf", c.admin); err == nil {
 		t.Errorf("scrub succeeds:\n%s", out)

@@ -70,7 +70,7 @@ func TestRestoreIntoCluster(t *testing.T) {
 	c.run("trash", "restore", point+"/"+sealedAccount)
 	r.write(point, map[string]string{sealedAccount + "/cur/later": oldText(1, 100_000), "example.org/new/cur/1": "new"}, files)
 	r.sameText(point, files)
-	c.scrubChunks()
+	c.asAdmin("scrub")
 	c.wantRefusal("holds mail", restore...)
 }
 

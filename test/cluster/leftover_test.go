@@ -58,7 +58,7 @@ func TestLeftovers(t *testing.T) {
 		want += replicas * uint64(st.Size())
 	}
 	harness.Eventually(c.t, "the room of what is not named comes back", func() bool {
-		c.scrubChunks()
+		c.asAdmin("scrub")
 		return c.poolUse()["data"] == want
 	})
 	c.same(kept, "data")

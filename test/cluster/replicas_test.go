@@ -59,7 +59,7 @@ func TestScrubComparesReplicas(t *testing.T) {
 		}
 	}
 	c.stop(d)
-	if out := c.scrubChunks(); strings.Contains(out, "group") {
+	if out := c.asAdmin("scrub"); strings.Contains(out, "group") {
 		t.Errorf("scrub finds something in a good cluster:\n%s", out)
 	}
 	victim := c.all[2]
@@ -108,7 +108,7 @@ func TestScrubComparesReplicas(t *testing.T) {
 	})
 	harness.Eventually(c.t, "a scrub succeeds", func() bool { _, err := c.try("scrub", "--conf", c.admin); return err == nil })
 	c.healthy(3)
-	if out := c.scrubChunks(); strings.Contains(out, "placement group") {
+	if out := c.asAdmin("scrub"); strings.Contains(out, "placement group") {
 		t.Errorf("scrub finds more:\n%s", out)
 	}
 	c.stop(victim)

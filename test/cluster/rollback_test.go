@@ -136,14 +136,26 @@ func TestShippedNodeGoesBack(t *testing.T) {
 	r.restart(d)
 	awaitMount(d, point)
 	r.sameText(point, files)
-	r.wantKeyKept(point, "second")
+	r.wantKeyKept(point, "the shipped data of pool second")
+
+	_, d = r.up("unrelated")
+	r.stop(d)
+	r.refused(7, "not a copy of this store", "rescue", "--data", r.path("unrelated"), r.path("copy"))
 }
 
-func (r *restoreTest) wantKeyKept(point, pool string) {
+func TestKeyIsKeptUntilShipperReports(t *testing.T) {
+	r, _ := shippedTest(oneOSDCluster(t))
+	r.asAdmin("pool", "create", "cloud", "--type", "s3", "--config", r.path("cloud.json"))
+	r.asAdmin("set", "shipped")
+	point, _ := r.mount("mx", "key-file="+r.path("keys"))
+	r.wantKeyKept(point, "log shipping is stopped")
+}
+
+func (r *restoreTest) wantKeyKept(point, cause string) {
 	_, list, _ := strings.Cut(r.run(r.with("key", "ls")...), "\n")
 	r.run(r.with("key", "rotate")...)
 	r.run(r.with("key", "rewrap", point)...)
-	r.wantFailure("the shipped data of pool "+pool, r.with("key", "forget", strings.Fields(list)[0], point)...)
+	r.wantFailure(cause, r.with("key", "forget", strings.Fields(list)[0], point)...)
 }
 
 func TestShippedClusterGoesBack(t *testing.T) {
@@ -194,5 +206,5 @@ func TestShippedClusterGoesBack(t *testing.T) {
 	ship("second")
 	r.shippedUntil(r.path("to-second"), time.Now())
 	r.healthy(1)
-	r.wantKeyKept(point, "second")
+	r.wantKeyKept(point, "the shipped data of pool second")
 }

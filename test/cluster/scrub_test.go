@@ -60,14 +60,14 @@ func TestScrub(t *testing.T) {
 	}
 	for _, healed := range []int{3, 0} {
 		var found []struct{ OSD, Chunks, Healed, Bad int }
-		if err := json.Unmarshal([]byte(c.scrubChunks("osd.1", "--format", "json")), &found); err != nil {
+		if err := json.Unmarshal([]byte(c.asAdmin("scrub", "osd.1", "--format", "json")), &found); err != nil {
 			t.Fatal(err)
 		}
 		if len(found) != 1 || found[0].OSD != 1 || found[0].Chunks < 4 || found[0].Healed != healed || found[0].Bad != 0 {
 			t.Errorf("scrub says %+v; want %d healed", found, healed)
 		}
 	}
-	if out := c.scrubChunks(); !strings.Contains(out, "osd.2 ") {
+	if out := c.asAdmin("scrub"); !strings.Contains(out, "osd.2 ") {
 		t.Errorf("scrub of all says\n%s", out)
 	}
 	c.stop(d)

@@ -198,7 +198,7 @@ func TestStandby(t *testing.T) {
 	b.awaitReplicated()
 	a.wantTree(standby, a.tree(a.point))
 	b.healthy(1)
-	b.scrubChunks()
+	b.asAdmin("scrub")
 
 	a.asAdmin("detach", "--yes")
 	if err := replicator.Wait(); err == nil || a.fullStatus().Site != nil {

@@ -24,14 +24,19 @@ func sitePair(t *testing.T) (a *restoreTest, b *cluster, mount, replicator *daem
 
 // TestPrimaryGoesBack rolls the whole primary back. It then issues the same volume IDs, inode
 // numbers and chunk IDs again, before the replicator sees it.
-func TestPrimaryGoesBack(t *testing.T) { primaryGoesBack(t, false) }
+func TestPrimaryGoesBack(t *testing.T) { primaryGoesBack(t, false, false) }
 
 func TestPrimaryGoesBackAndStandbyContinues(t *testing.T) {
 	harness.Long(t)
-	primaryGoesBack(t, true)
+	primaryGoesBack(t, true, false)
 }
 
-func primaryGoesBack(t *testing.T, promote bool) {
+func TestPrimaryGoesBackAfterPromotion(t *testing.T) {
+	harness.Long(t)
+	primaryGoesBack(t, true, true)
+}
+
+func primaryGoesBack(t *testing.T, promote, early bool) {
 	a, b, mount, replicator := sitePair(t)
 	files := map[string]string{}
 	deliver := func(name, newUser string) (toReusedAddress map[string]string) {
@@ -64,14 +69,20 @@ func primaryGoesBack(t *testing.T, promote bool) {
 	restartPrimary(rollBack)
 	kept := deliver("new", "dave")
 
-	b.restart(replicator)
-	b.awaitCode("STANDBY_AHEAD")
+	if early {
+		b.asAdmin("promote", "--force")
+	}
+	if b.restart(replicator); !early {
+		b.awaitCode("STANDBY_AHEAD")
+		b.wantRefusal("each site may have mail", "promote")
+	}
 	other, otherMount := b.mount("mx", "key-file="+a.path("keys"))
 	a.sameText(other, before)
-	b.wantRefusal("each site may have mail", "promote")
 	primary, standby, point := a.cluster, b, a.point
-	if promote {
+	if promote && !early {
 		b.asAdmin("promote", "--force")
+	}
+	if promote {
 		a.awaitCode("SITE_SUPERSEDED")
 		primary, standby, point, otherMount, rescued, kept = b, a.cluster, other, mount, kept, rescued
 	}

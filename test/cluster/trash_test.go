@@ -48,7 +48,7 @@ func TestTrash(t *testing.T) {
 	if m := c.migrate("/", "other"); m.Chunks < len(sums) || m.Errors > 0 {
 		t.Errorf("the migration of %d trashed files: %+v", len(sums), m)
 	}
-	c.scrubChunks()
+	c.asAdmin("scrub")
 	lost := c.all[slices.IndexFunc(c.all, func(d *daemon) bool { return d.name == "osd.0" })]
 	lost.Kill()
 	c.run("trash", "restore", filepath.Join(second, account))

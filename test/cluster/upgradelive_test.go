@@ -157,6 +157,12 @@ func (u *liveUpgrade) upgradeUnderLoad() {
 	u.sameText(u.point, map[string]string{heldName: oldText(30, 9000) + oldText(31, 9000)})
 
 	p.goesOn(u.cluster, "after the reload")
+	enable := []string{"upgrade", "--enable", "--conf", u.admin}
+	if len(u.others) == 0 {
+		enable = append(enable[:2], u.store...)
+	}
+	u.awaitText(u.printed(enable...), "uses this release's formats")
+	p.goesOn(u.cluster, "with the new formats")
 	p.end()
 	if len(p.failed) > 0 {
 		t.Errorf("calls failed during the upgrade: %s", p)

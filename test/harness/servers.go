@@ -186,6 +186,15 @@ func (s *Servers) PowerOff(machine string) {
 	}
 }
 
+// Kill ends one daemon of a machine, such as "osd", and returns its arguments for Start.
+func (s *Servers) Kill(machine, command string) []string {
+	i := slices.IndexFunc(s.daemons[machine], func(p *Process) bool { return slices.Contains(p.Cmd.Args, command) })
+	p := s.daemons[machine][i]
+	p.Kill()
+	s.daemons[machine] = slices.Delete(s.daemons[machine], i, i+1)
+	return p.Cmd.Args[slices.Index(p.Cmd.Args, command):]
+}
+
 // Restart heals the network, and starts the daemons of a machine after PowerOff.
 func (s *Servers) Restart(machine string) {
 	s.t.Helper()

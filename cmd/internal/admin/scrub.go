@@ -2,13 +2,19 @@ package admin
 
 import (
 	"context"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
+	"time"
 
 	"pillarbox/cachefs/stack"
 	"pillarbox/internal/adminapi"
+	"pillarbox/internal/wait"
+	"pillarbox/objstore"
 	"pillarbox/objstore/fault"
+	"pillarbox/osd"
+	"pillarbox/osd/osdrpc"
 )
 
 // FindOSDs parses names such as 3 or osd.3, and checks that the store has these OSDs.
@@ -63,25 +69,81 @@ func (c *cluster) scrub(ctx context.Context, osds []int, resume bool) (results [
 	for _, id := range osds {
 		results = append(results, adminapi.ScrubResult{OSD: id})
 	}
-	for _, o := range session.Map.OSDs {
-		if o.Up && len(osds) == 0 {
+	if len(osds) == 0 {
+		results = runningOSDs(session.Map)
+	}
+	request := (*osdrpc.Conn).Scrub
+	if resume {
+		request = (*osdrpc.Conn).ResumeScrub
+	}
+	found := scrubEach(ctx, session, results, request)
+	// Nobody knows which groups an older or a failed OSD has covered.
+	if len(found) == 0 || slices.ContainsFunc(found, func(s osd.Scrubbed) bool { return s.FilesChecked == nil }) {
+		return results, nil
+	}
+	for pg := range uint32(session.Map.Meta().PGs) {
+		if len(osds) == 0 && !slices.ContainsFunc(found, func(s osd.Scrubbed) bool { return slices.Contains(s.Skipped, pg) }) {
+			results[0].Skipped = append(results[0].Skipped, pg)
+		}
+	}
+	scrubMissed(ctx, session, results, found)
+	return results, nil
+}
+
+func runningOSDs(cm *objstore.Map) (results []adminapi.ScrubResult) {
+	for _, o := range cm.OSDs {
+		if o.Up {
 			results = append(results, adminapi.ScrubResult{OSD: o.ID})
 		}
 	}
+	return results
+}
+
+func scrubEach(ctx context.Context, session *stack.Cluster, results []adminapi.ScrubResult, request func(*osdrpc.Conn, context.Context) (osd.Scrubbed, error)) []osd.Scrubbed {
+	found := make([]osd.Scrubbed, len(results))
 	var scrubs sync.WaitGroup
 	for i := range results {
-		r := &results[i]
 		scrubs.Go(func() {
-			switch conn, err := session.Conns.Conn(r.OSD); {
-			case err != nil:
-				r.Error = err.Error()
-			case resume:
-				r.Set(conn.ResumeScrub(ctx))
-			default:
-				r.Set(conn.Scrub(ctx))
+			conn, err := session.Conns.Conn(results[i].OSD)
+			if err == nil {
+				found[i], err = request(conn, ctx)
 			}
+			results[i].Set(found[i], err)
 		})
 	}
 	scrubs.Wait()
-	return results, nil
+	return found
+}
+
+// scrubMissed has the current leaders check the skipped groups, because leaders move during a
+// scrub. While an OSD is down, a second attempt would fail like the first.
+func scrubMissed(ctx context.Context, session *stack.Cluster, results []adminapi.ScrubResult, found []osd.Scrubbed) {
+	attempts := 10
+	if slices.ContainsFunc(session.Map.OSDs, func(o objstore.OSDInfo) bool { return o.In && !o.Up }) {
+		attempts = 0
+	}
+	for ; ; attempts-- {
+		var missed []uint32
+		for i := range results {
+			r := &results[i]
+			r.Skipped = slices.DeleteFunc(slices.Clone(r.Skipped), func(pg uint32) bool {
+				return slices.ContainsFunc(found, func(s osd.Scrubbed) bool { return s.Covers(pg) })
+			})
+			missed = append(missed, r.Skipped...)
+		}
+		if len(missed) == 0 || attempts <= 0 || wait.Sleep(ctx, time.Second) != nil {
+			return
+		}
+		more := runningOSDs(session.Map)
+		found = scrubEach(ctx, session, more, func(conn *osdrpc.Conn, ctx context.Context) (osd.Scrubbed, error) {
+			return conn.ScrubGroups(ctx, missed)
+		})
+		for i, s := range found {
+			r := &results[max(0, slices.IndexFunc(results, func(r adminapi.ScrubResult) bool { return r.OSD == more[i].OSD }))]
+			r.Healed, r.Bad, r.Groups = r.Healed+s.Healed, max(r.Bad, s.Bad), r.Groups+s.Groups
+			if r.Replicas, r.Inconsistent = append(r.Replicas, s.Replicas...), append(r.Inconsistent, s.Inconsistent...); s.FilesChecked == nil {
+				attempts = 0
+			}
+		}
+	}
 }

@@ -53,10 +53,9 @@ func (m *mount) lastBackup(ctx context.Context, _ none) (adminapi.Result[*admina
 
 func (m *mount) backupLocations(ctx context.Context, _ none) (adminapi.Result[[]accountkeys.BackupLocation], error) {
 	list, err := shipping.BackupLocations(ctx, m.Client)
-	if m.Local != nil {
-		if l, ok := m.Local.Shipping.Location(); ok {
-			list = append(list, l)
-		}
+	if m.Local != nil && m.Local.Shipping.Enabled() {
+		l, _ := m.Local.Shipping.Location()
+		list = append(list, l)
 	}
 	return adminapi.ResultOf(list, err)
 }

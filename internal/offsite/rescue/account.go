@@ -117,14 +117,17 @@ func (a *account) place(ctx context.Context, src, dst *node, list *[]string) err
 
 // locate finds the account in the new primary, where it may have another name. An equal
 // name alone does not prove that two accounts belong to the same person.
-func (a *account) locate(ctx context.Context) error {
+func (a *account) locate(ctx context.Context) (err error) {
 	if a.top.parent == nil {
 		a.target = a.top
 	}
 	if a.target != nil {
 		return nil
 	}
-	shared, err := a.sharesVolume(ctx)
+	shared := true
+	if a.opt.Diverged {
+		shared, err = a.sharesFile(ctx, a.top)
+	}
 	if err != nil {
 		return err
 	}
@@ -159,21 +162,18 @@ func (a *account) locate(ctx context.Context) error {
 	return nil
 }
 
-// sharesVolume reports whether the account's volume ID means the same account in the new
-// primary. In diverged stores, only a file from before the fork proves that.
-func (a *account) sharesVolume(ctx context.Context) (bool, error) {
-	if !a.opt.Diverged {
-		return true, nil
-	}
-	for n, err := range walk(ctx, a.from, a.top) {
-		if err != nil {
-			return false, err
+// sharesFile reports whether both stores have a file below a directory. In diverged stores, only
+// that proves that a volume ID means the same account.
+func (r *rescuer) sharesFile(ctx context.Context, top *node) (shares bool, _ error) {
+	for n, err := range walk(ctx, r.from, top) {
+		var same *objstore.Attr
+		if err == nil && n.attr.Ino.IsVolumeRoot() {
+			shares, err = r.sharesFile(ctx, n)
+		} else if err == nil && !n.attr.IsDir() && n.attr.Size > 0 {
+			same, err = r.twin(ctx, n)
 		}
-		if n.attr.IsDir() || n.attr.Size == 0 {
-			continue
-		}
-		if same, err := a.twin(ctx, n); err != nil || same != nil {
-			return same != nil, err
+		if err != nil || shares || same != nil {
+			return err == nil, err
 		}
 	}
 	return false, nil

@@ -31,7 +31,7 @@ func (d *Disks) Add(ctx context.Context, id int, dir string, log *slog.Logger) e
 	case d.Map == nil:
 		d.Map, d.osds = m, map[int]*osd.OSD{}
 	case m.FSID != d.Map.FSID || d.osds[id] != nil:
-		return errors.Join(fault.Usage.Errorf("%s is no further OSD of the same cluster; rescue it separately", dir), o.Close())
+		return errors.Join(fault.Usage.Errorf("%s belongs to another store, or is a second copy of an OSD; rescue it separately", dir), o.Close())
 	case m.Epoch > d.Map.Epoch:
 		d.Map = m
 	}

@@ -101,12 +101,11 @@ func Run(ctx context.Context, from, to *stack.Stack, opt Options) (*Report, erro
 	if lacks, _ := from.Store.LacksKeyFile(ctx); lacks { // after an error, each encrypted file fails by itself
 		return nil, fault.Usage.Errorf("the store has encrypted accounts; give --key-file")
 	}
-	return run(ctx, Store{from.FS, from.Client}, Store{to.FS, to.Client}, opt)
-}
-
-func run(ctx context.Context, from, to Store, opt Options) (*Report, error) {
-	r := &rescuer{from: from, to: to, opt: opt, report: Report{Delivered: []string{}, Saved: []string{}, Held: []string{}, Failed: []string{}}}
-	root, err := from.GetAttr(ctx, objstore.VolumeRoot(objstore.RootVolume))
+	r := &rescuer{from: Store{from.FS, from.Client}, to: Store{to.FS, to.Client}, opt: opt, report: Report{Delivered: []string{}, Saved: []string{}, Held: []string{}, Failed: []string{}}}
+	root, err := r.from.GetAttr(ctx, objstore.VolumeRoot(objstore.RootVolume))
+	if cm, id := to.Client.Map(), from.Client.Map().FSID; err == nil && id != cm.FSID && id != cm.Site.Peer {
+		err = r.checkRelated(ctx, &node{attr: root})
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -221,4 +220,16 @@ func (r *rescuer) disposable(ctx context.Context, n *node) bool {
 	}
 	return slices.ContainsFunc([]string{"dovecot-uid", "dovecot.index", "dovecot.list.index", "dovecot.mailbox.log", "courierimapuiddb", "maildirsize", "maildirfolder"},
 		func(prefix string) bool { return strings.HasPrefix(n.name, prefix) }) && r.isFolder(ctx, n.parent)
+}
+
+// checkRelated requires a common past of stores with different IDs, as after a restore. The
+// atime of the root directory is the time of the store's creation, unless a program has set it.
+func (r *rescuer) checkRelated(ctx context.Context, root *node) error {
+	if same, err := r.to.GetAttr(ctx, root.attr.Ino); err != nil || same.Atime == root.attr.Atime {
+		return err
+	}
+	if shares, err := r.sharesFile(ctx, root); err != nil || shares {
+		return err
+	}
+	return fault.Foreign.Errorf("the source is not a copy of this store; check its path, or mount it and use 'pillarbox import'")
 }

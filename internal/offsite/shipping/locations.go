@@ -94,11 +94,11 @@ func (l *locationBook) noteOldest(ctx context.Context, backups *ship.Backups, ke
 	return l.Save(ctx, l.id, l.record.Bookmark)
 }
 
-// Location describes the keys that the shipped data needs, once that is known.
+// Location describes the keys that the shipped data needs. Unless ok, they are not known yet.
 func (s *Shipping) Location() (l accountkeys.BackupLocation, ok bool) {
 	shipper := s.Shipper()
 	if shipper == nil || shipper.WrappedBy() == (seal.MasterID{}) {
-		return l, false
+		return accountkeys.BackupLocation{Shipped: true}, false
 	}
 	return accountkeys.BackupLocation{Path: "the shipped data of pool " + s.Pool.Name, Key: shipper.WrappedBy().String(), Oldest: shipper.Oldest(), Shipped: true}, true
 }
@@ -129,6 +129,9 @@ func BackupLocations(ctx context.Context, c *client.Client) (list []accountkeys.
 		if !r.Shipped || c.Map().HasFlag(objstore.FlagShipped) {
 			list = append(list, r.BackupLocation)
 		}
+	}
+	if c.Map().HasFlag(objstore.FlagShipped) && !slices.ContainsFunc(records, func(r locationRecord) bool { return r.Shipped }) {
+		list = append(list, accountkeys.BackupLocation{Shipped: true})
 	}
 	last, err := LastBackup(ctx, c)
 	if last != nil && !slices.ContainsFunc(list, func(l accountkeys.BackupLocation) bool { return !l.Shipped }) {

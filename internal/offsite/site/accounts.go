@@ -24,11 +24,11 @@ func (c *Cluster) repairAccounts(ctx context.Context, since uint64) ([]string, e
 	if cm.Site.Since != since {
 		return nil, errRoleChanged
 	}
-	w, _, err := c.claim(ctx, cm, laneOf(cm, 0))
+	all, err := c.survey(ctx)
 	if err != nil {
 		return nil, err
 	}
-	all, err := c.survey(ctx)
+	w, _, err := c.claim(ctx, cm, laneOf(cm, 0))
 	if err != nil {
 		return nil, err
 	}
@@ -40,7 +40,7 @@ func (c *Cluster) repairAccounts(ctx context.Context, since uint64) ([]string, e
 		return nil, err
 	}
 	w.add(r.writes...)
-	return r.notes, w.flush(ctx, siteapi.Stage, siteapi.Commit, nil)
+	return r.notes, w.flush(ctx, siteapi.Stage, siteapi.Commit, all.Positions[0]) // for wentBack
 }
 
 type rootRepair struct {

@@ -3,6 +3,7 @@ package site
 import (
 	"context"
 	"fmt"
+	"maps"
 	"sync"
 	"time"
 
@@ -82,7 +83,7 @@ func (c *Cluster) survey(ctx context.Context) (all siteapi.Survey, err error) {
 	var mu sync.Mutex
 	err = retry(ctx, commandTime, func() error {
 		cm := c.Map()
-		all = siteapi.Survey{Forks: map[objstore.VolumeID]uint64{}}
+		all = siteapi.Survey{Positions: map[uint32][]byte{}, Forks: map[objstore.VolumeID]uint64{}}
 		return eachGroup(ctx, cm, func(ctx context.Context, pg uint32) error {
 			s, err := ask(ctx, c, cm, pg, func(ctx context.Context, conn *osdrpc.Conn) (siteapi.Survey, error) {
 				return conn.Site().Survey(ctx, pg)
@@ -90,6 +91,7 @@ func (c *Cluster) survey(ctx context.Context) (all siteapi.Survey, err error) {
 			mu.Lock()
 			defer mu.Unlock()
 			all.Volumes = append(all.Volumes, s.Volumes...)
+			maps.Copy(all.Positions, s.Positions)
 			for vol, next := range s.Forks { // a volume that moved during a promotion has two
 				if other, ok := all.Forks[vol]; !ok || next < other {
 					all.Forks[vol] = next

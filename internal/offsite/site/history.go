@@ -2,6 +2,7 @@ package site
 
 import (
 	"context"
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"slices"
@@ -68,4 +69,23 @@ func (l *lane) dropDiffering(ctx context.Context) error {
 	_, err := l.eachDifference(ctx, func() error { return l.w.flush(ctx, siteapi.Stage, siteapi.Commit, nil) })
 	l.diverged = err != nil
 	return err
+}
+
+// wentBack reports whether a former primary lacks a bookmark that its standby had at the promotion.
+func (c *Cluster) wentBack(ctx context.Context, positions map[uint32][]byte) (bool, error) {
+	for id, stored := range positions {
+		var p position
+		if _, err := binary.Decode(stored, binary.BigEndian, &p); err != nil || p.Bookmark == 0 {
+			continue
+		}
+		l := &lane{stream: &stream{from: c, fromMap: c.Map()}, id: siteapi.Lane{ID: id}, bookmark: p.Bookmark}
+		if int(p.Group) >= l.fromMap.Meta().PGs {
+			return true, nil
+		} else if err := l.checkBookmark(ctx, p.Group, osd.Entry{}); errors.Is(err, errForked) {
+			return true, nil
+		} else if err != nil {
+			return false, err
+		}
+	}
+	return false, nil
 }

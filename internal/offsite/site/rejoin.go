@@ -69,7 +69,11 @@ func Rejoin(ctx context.Context, opt RejoinOptions) (_ *rescue.Report, err error
 	which := rescue.Options{
 		Forks: all.Forks, Since: time.Unix(now.ForkedAt, 0).Add(-clockSlack), Dir: fmt.Sprint("rescued-", now.Term), DryRun: opt.DryRun, Progress: opt.Progress,
 	}
-	if was.Handover == objstore.HandoverForked || now.Handover == objstore.HandoverForked {
+	wentBack, err := old.wentBack(ctx, all.Positions)
+	if err != nil {
+		return nil, err
+	}
+	if wentBack || was.Handover == objstore.HandoverForked || now.Handover == objstore.HandoverForked {
 		which.Diverged, which.Forks, which.Dir = true, nil, fmt.Sprint(which.Dir, "-", was.Since) // one term can have several forks
 	}
 	holds := old.Map().Holds

@@ -14,12 +14,12 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"pillarbox/internal/rare"
+	"pillarbox/internal/wait"
 	"pillarbox/objstore"
 	"pillarbox/objstore/volume"
 	"pillarbox/osd/coherence"
 	"pillarbox/osd/internal/engine"
 	"pillarbox/osd/internal/replica"
-	"pillarbox/osd/internal/wait"
 	"pillarbox/osd/scrub"
 )
 

@@ -8,11 +8,11 @@ import (
 	"time"
 
 	"pillarbox/internal/rare"
+	"pillarbox/internal/wait"
 	"pillarbox/objstore"
 	"pillarbox/objstore/volume"
 	"pillarbox/osd/chunkstore"
 	"pillarbox/osd/internal/kvdb"
-	"pillarbox/osd/internal/wait"
 )
 
 // Limits of the work under one hold of flushMu, so that flushes of other groups can

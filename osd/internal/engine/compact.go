@@ -6,9 +6,9 @@ import (
 	"time"
 
 	"pillarbox/internal/rare"
+	"pillarbox/internal/wait"
 	"pillarbox/objstore"
 	"pillarbox/osd/chunkstore"
-	"pillarbox/osd/internal/wait"
 )
 
 // Compaction returns the space of deleted small bodies; see chunkstore.Zone.

@@ -6,10 +6,10 @@ import (
 	"fmt"
 	"time"
 
+	"pillarbox/internal/wait"
 	"pillarbox/objstore"
 	"pillarbox/osd/chunkstore"
 	"pillarbox/osd/internal/kvdb"
-	"pillarbox/osd/internal/wait"
 )
 
 // Conversion rewrites the records that were written while compression was off. Each

@@ -9,9 +9,9 @@ import (
 
 	"pillarbox/internal/erasure"
 	"pillarbox/internal/rare"
+	"pillarbox/internal/wait"
 	"pillarbox/objstore"
 	"pillarbox/osd/chunkstore"
-	"pillarbox/osd/internal/wait"
 	"pillarbox/osd/wal"
 )
 

@@ -10,9 +10,9 @@ import (
 
 	"pillarbox/internal/invariant"
 	"pillarbox/internal/rare"
+	"pillarbox/internal/wait"
 	"pillarbox/objstore"
 	"pillarbox/osd/chunkstore"
-	"pillarbox/osd/internal/wait"
 	"pillarbox/osd/wal"
 )
 

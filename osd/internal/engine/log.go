@@ -5,7 +5,7 @@ import (
 	"path/filepath"
 	"time"
 
-	"pillarbox/osd/internal/wait"
+	"pillarbox/internal/wait"
 	"pillarbox/osd/wal"
 )
 

@@ -5,10 +5,10 @@ import (
 	"fmt"
 	"maps"
 
+	"pillarbox/internal/wait"
 	"pillarbox/objstore"
 	"pillarbox/objstore/volume"
 	"pillarbox/osd/chunkstore"
-	"pillarbox/osd/internal/wait"
 )
 
 const totalsFormat = 2

@@ -116,7 +116,24 @@ func (st *Store) findLostAccounts(ctx context.Context, root volume.View, stat St
 		}
 	}
 	if len(lost) == 0 {
-		return "", nil
+		return st.findNamelessAccount(ctx, root, stat)
 	}
 	return fmt.Sprintf("only the name is left of %s: %q", plural.Count(len(lost), "account", "accounts"), lost[:min(len(lost), maxNames)]), nil
+}
+
+// findNamelessAccount looks for a volume whose creation the root volume's group has lost. IDs
+// are consecutive, so it only has to pass those of accounts that were removed again.
+func (st *Store) findNamelessAccount(ctx context.Context, root volume.View, stat Stat) (problem string, _ error) {
+	const maxGap = 16
+	first, err := volume.NextVolume(root)
+	for vol, next := first, first; vol < min(first+maxGap, objstore.MaxVolume) && err == nil; vol++ {
+		if err = stat(ctx, vol); objstore.Gone(err) {
+			err = nil
+		} else if err == nil {
+			if next, err = query(st, 0, volume.NextVolume); err == nil && next <= vol {
+				return fmt.Sprintf("an account has lost its name; create and remove accounts until it appears as lost-account-%d", vol), nil
+			}
+		}
+	}
+	return "", err
 }

@@ -121,8 +121,15 @@ func (r *Receiver) Survey(ctx context.Context, pg uint32) (s siteapi.Survey, _ e
 			return s, err
 		}
 	}
-	s.Forks = map[objstore.VolumeID]uint64{}
+	s.Forks, s.Positions = map[objstore.VolumeID]uint64{}, map[uint32][]byte{}
 	return s, r.replicas.View(pg, func(v volume.View) error {
+		err := v.Scan([]byte(lanes), nil, func(key, value []byte) bool {
+			s.Positions[be.Uint32(key[len(lanes):])] = parseLane(value).position
+			return true
+		})
+		if err != nil {
+			return err
+		}
 		return v.Scan([]byte(forks), nil, func(key, value []byte) bool {
 			if len(value) == 16 && be.Uint64(value) == r.eng.Map().Site.Term {
 				s.Forks[objstore.VolumeID(be.Uint32(key[len(forks):]))] = be.Uint64(value[8:])

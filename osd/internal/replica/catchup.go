@@ -9,9 +9,9 @@ import (
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
 
+	"pillarbox/internal/wait"
 	"pillarbox/objstore"
 	"pillarbox/objstore/volume"
-	"pillarbox/osd/internal/wait"
 )
 
 // catchUp is a member's progress towards a snapshot. The group's mu guards it.

@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"pillarbox/osd/internal/wait"
+	"pillarbox/internal/wait"
 )
 
 // lazySync is the longest delay of a sync without waiters, and of entries for a member that

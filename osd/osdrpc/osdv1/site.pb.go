@@ -245,6 +245,7 @@ type SiteSurvey struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Volumes       []*SiteVolume          `protobuf:"bytes,1,rep,name=volumes,proto3" json:"volumes,omitempty"`
 	Forks         map[uint32]uint64      `protobuf:"bytes,2,rep,name=forks,proto3" json:"forks,omitempty" protobuf_key:"varint,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
+	Positions     map[uint32][]byte      `protobuf:"bytes,3,rep,name=positions,proto3" json:"positions,omitempty" protobuf_key:"varint,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -289,6 +290,13 @@ func (x *SiteSurvey) GetVolumes() []*SiteVolume {
 func (x *SiteSurvey) GetForks() map[uint32]uint64 {
 	if x != nil {
 		return x.Forks
+	}
+	return nil
+}
+
+func (x *SiteSurvey) GetPositions() map[uint32][]byte {
+	if x != nil {
+		return x.Positions
 	}
 	return nil
 }
@@ -538,15 +546,19 @@ const file_osd_osdrpc_osdv1_site_proto_rawDesc = "" +
 	"\rFreezeRequest\x12\x0e\n" +
 	"\x02pg\x18\x01 \x01(\rR\x02pg\x12\x14\n" +
 	"\x05since\x18\x02 \x01(\x04R\x05since\x12\x12\n" +
-	"\x04fork\x18\x03 \x01(\bR\x04fork\"\xbd\x01\n" +
+	"\x04fork\x18\x03 \x01(\bR\x04fork\"\xc6\x02\n" +
 	"\n" +
 	"SiteSurvey\x126\n" +
 	"\avolumes\x18\x01 \x03(\v2\x1c.pillarbox.osd.v1.SiteVolumeR\avolumes\x12=\n" +
-	"\x05forks\x18\x02 \x03(\v2'.pillarbox.osd.v1.SiteSurvey.ForksEntryR\x05forks\x1a8\n" +
+	"\x05forks\x18\x02 \x03(\v2'.pillarbox.osd.v1.SiteSurvey.ForksEntryR\x05forks\x12I\n" +
+	"\tpositions\x18\x03 \x03(\v2+.pillarbox.osd.v1.SiteSurvey.PositionsEntryR\tpositions\x1a8\n" +
 	"\n" +
 	"ForksEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\rR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"L\n" +
+	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\x1a<\n" +
+	"\x0ePositionsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\rR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\fR\x05value:\x028\x01\"L\n" +
 	"\n" +
 	"SiteVolume\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\rR\x02id\x12\x18\n" +
@@ -584,7 +596,7 @@ func file_osd_osdrpc_osdv1_site_proto_rawDescGZIP() []byte {
 	return file_osd_osdrpc_osdv1_site_proto_rawDescData
 }
 
-var file_osd_osdrpc_osdv1_site_proto_msgTypes = make([]protoimpl.MessageInfo, 9)
+var file_osd_osdrpc_osdv1_site_proto_msgTypes = make([]protoimpl.MessageInfo, 10)
 var file_osd_osdrpc_osdv1_site_proto_goTypes = []any{
 	(*SiteBatch)(nil),           // 0: pillarbox.osd.v1.SiteBatch
 	(*SiteReceipt)(nil),         // 1: pillarbox.osd.v1.SiteReceipt
@@ -595,36 +607,38 @@ var file_osd_osdrpc_osdv1_site_proto_goTypes = []any{
 	(*BookmarkRequest)(nil),     // 6: pillarbox.osd.v1.BookmarkRequest
 	(*SiteBookmark)(nil),        // 7: pillarbox.osd.v1.SiteBookmark
 	nil,                         // 8: pillarbox.osd.v1.SiteSurvey.ForksEntry
-	(*ChunkID)(nil),             // 9: pillarbox.osd.v1.ChunkID
-	(*GroupRequest)(nil),        // 10: pillarbox.osd.v1.GroupRequest
-	(*WantedChunksRequest)(nil), // 11: pillarbox.osd.v1.WantedChunksRequest
-	(*PutChunkRequest)(nil),     // 12: pillarbox.osd.v1.PutChunkRequest
-	(*Done)(nil),                // 13: pillarbox.osd.v1.Done
-	(*Answers)(nil),             // 14: pillarbox.osd.v1.Answers
+	nil,                         // 9: pillarbox.osd.v1.SiteSurvey.PositionsEntry
+	(*ChunkID)(nil),             // 10: pillarbox.osd.v1.ChunkID
+	(*GroupRequest)(nil),        // 11: pillarbox.osd.v1.GroupRequest
+	(*WantedChunksRequest)(nil), // 12: pillarbox.osd.v1.WantedChunksRequest
+	(*PutChunkRequest)(nil),     // 13: pillarbox.osd.v1.PutChunkRequest
+	(*Done)(nil),                // 14: pillarbox.osd.v1.Done
+	(*Answers)(nil),             // 15: pillarbox.osd.v1.Answers
 }
 var file_osd_osdrpc_osdv1_site_proto_depIdxs = []int32{
-	9,  // 0: pillarbox.osd.v1.SiteReceipt.external:type_name -> pillarbox.osd.v1.ChunkID
+	10, // 0: pillarbox.osd.v1.SiteReceipt.external:type_name -> pillarbox.osd.v1.ChunkID
 	4,  // 1: pillarbox.osd.v1.SiteSurvey.volumes:type_name -> pillarbox.osd.v1.SiteVolume
 	8,  // 2: pillarbox.osd.v1.SiteSurvey.forks:type_name -> pillarbox.osd.v1.SiteSurvey.ForksEntry
-	0,  // 3: pillarbox.osd.v1.Site.Receive:input_type -> pillarbox.osd.v1.SiteBatch
-	2,  // 4: pillarbox.osd.v1.Site.Freeze:input_type -> pillarbox.osd.v1.FreezeRequest
-	10, // 5: pillarbox.osd.v1.Site.Survey:input_type -> pillarbox.osd.v1.GroupRequest
-	11, // 6: pillarbox.osd.v1.Site.Referenced:input_type -> pillarbox.osd.v1.WantedChunksRequest
-	9,  // 7: pillarbox.osd.v1.Site.ChunkSize:input_type -> pillarbox.osd.v1.ChunkID
-	6,  // 8: pillarbox.osd.v1.Site.Bookmark:input_type -> pillarbox.osd.v1.BookmarkRequest
-	12, // 9: pillarbox.osd.v1.Site.Repair:input_type -> pillarbox.osd.v1.PutChunkRequest
-	1,  // 10: pillarbox.osd.v1.Site.Receive:output_type -> pillarbox.osd.v1.SiteReceipt
-	13, // 11: pillarbox.osd.v1.Site.Freeze:output_type -> pillarbox.osd.v1.Done
-	3,  // 12: pillarbox.osd.v1.Site.Survey:output_type -> pillarbox.osd.v1.SiteSurvey
-	14, // 13: pillarbox.osd.v1.Site.Referenced:output_type -> pillarbox.osd.v1.Answers
-	5,  // 14: pillarbox.osd.v1.Site.ChunkSize:output_type -> pillarbox.osd.v1.SiteChunkSize
-	7,  // 15: pillarbox.osd.v1.Site.Bookmark:output_type -> pillarbox.osd.v1.SiteBookmark
-	13, // 16: pillarbox.osd.v1.Site.Repair:output_type -> pillarbox.osd.v1.Done
-	10, // [10:17] is the sub-list for method output_type
-	3,  // [3:10] is the sub-list for method input_type
-	3,  // [3:3] is the sub-list for extension type_name
-	3,  // [3:3] is the sub-list for extension extendee
-	0,  // [0:3] is the sub-list for field type_name
+	9,  // 3: pillarbox.osd.v1.SiteSurvey.positions:type_name -> pillarbox.osd.v1.SiteSurvey.PositionsEntry
+	0,  // 4: pillarbox.osd.v1.Site.Receive:input_type -> pillarbox.osd.v1.SiteBatch
+	2,  // 5: pillarbox.osd.v1.Site.Freeze:input_type -> pillarbox.osd.v1.FreezeRequest
+	11, // 6: pillarbox.osd.v1.Site.Survey:input_type -> pillarbox.osd.v1.GroupRequest
+	12, // 7: pillarbox.osd.v1.Site.Referenced:input_type -> pillarbox.osd.v1.WantedChunksRequest
+	10, // 8: pillarbox.osd.v1.Site.ChunkSize:input_type -> pillarbox.osd.v1.ChunkID
+	6,  // 9: pillarbox.osd.v1.Site.Bookmark:input_type -> pillarbox.osd.v1.BookmarkRequest
+	13, // 10: pillarbox.osd.v1.Site.Repair:input_type -> pillarbox.osd.v1.PutChunkRequest
+	1,  // 11: pillarbox.osd.v1.Site.Receive:output_type -> pillarbox.osd.v1.SiteReceipt
+	14, // 12: pillarbox.osd.v1.Site.Freeze:output_type -> pillarbox.osd.v1.Done
+	3,  // 13: pillarbox.osd.v1.Site.Survey:output_type -> pillarbox.osd.v1.SiteSurvey
+	15, // 14: pillarbox.osd.v1.Site.Referenced:output_type -> pillarbox.osd.v1.Answers
+	5,  // 15: pillarbox.osd.v1.Site.ChunkSize:output_type -> pillarbox.osd.v1.SiteChunkSize
+	7,  // 16: pillarbox.osd.v1.Site.Bookmark:output_type -> pillarbox.osd.v1.SiteBookmark
+	14, // 17: pillarbox.osd.v1.Site.Repair:output_type -> pillarbox.osd.v1.Done
+	11, // [11:18] is the sub-list for method output_type
+	4,  // [4:11] is the sub-list for method input_type
+	4,  // [4:4] is the sub-list for extension type_name
+	4,  // [4:4] is the sub-list for extension extendee
+	0,  // [0:4] is the sub-list for field type_name
 }
 
 func init() { file_osd_osdrpc_osdv1_site_proto_init() }
@@ -639,7 +653,7 @@ func file_osd_osdrpc_osdv1_site_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_osd_osdrpc_osdv1_site_proto_rawDesc), len(file_osd_osdrpc_osdv1_site_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   9,
+			NumMessages:   10,
 			NumExtensions: 0,
 			NumServices:   1,
 		},
