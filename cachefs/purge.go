@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"pillarbox/internal/plural"
+	"pillarbox/internal/wait"
 	"pillarbox/objstore"
 )
 
@@ -55,16 +56,9 @@ func (p *purger) add(inos ...objstore.Ino) {
 		full = full || len(p.queue[v]) >= purgeBatch
 	}
 	p.mu.Unlock()
-	signal(p.wake)
+	wait.Kick(p.wake)
 	if full {
-		signal(p.full)
-	}
-}
-
-func signal(c chan struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
+		wait.Kick(p.full)
 	}
 }
 

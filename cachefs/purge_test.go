@@ -7,6 +7,7 @@ import (
 	"testing/synctest"
 
 	"pillarbox/cachefs/storetest"
+	"pillarbox/internal/wait"
 	"pillarbox/objstore"
 )
 
@@ -19,7 +20,7 @@ type slowPurge struct {
 
 func (s *slowPurge) Apply(ctx context.Context, c objstore.Change, p objstore.Promise) (objstore.Result, error) {
 	if _, ok := c.(objstore.Purge); ok {
-		signal(s.started)
+		wait.Kick(s.started)
 		if <-s.finish; s.trash {
 			return objstore.Result{}, nil
 		}

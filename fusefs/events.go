@@ -14,6 +14,7 @@ import (
 
 	"github.com/hanwen/go-fuse/v2/fuse"
 
+	"pillarbox/internal/wait"
 	"pillarbox/objstore"
 )
 
@@ -116,10 +117,7 @@ func (e *events) add(ev objstore.Event) {
 	if n > 0 && !e.watches.has(ev) {
 		return // it waits with the others
 	}
-	select {
-	case e.more <- struct{}{}:
-	default:
-	}
+	wait.Kick(e.more)
 }
 
 // force has the helper repeat a modification of a file next, whether or not it is watched.
@@ -144,10 +142,7 @@ func (e *events) force(ino objstore.Ino) <-chan struct{} {
 		e.forced = map[objstore.Ino]chan struct{}{}
 	}
 	e.forced[ino] = done
-	select {
-	case e.more <- struct{}{}:
-	default:
-	}
+	wait.Kick(e.more)
 	return done
 }
 

@@ -9,6 +9,8 @@ import (
 
 	"github.com/hanwen/go-fuse/v2/fuse"
 	"golang.org/x/sys/unix"
+
+	"pillarbox/internal/wait"
 )
 
 // notifier invalidates the kernel's caches. Dropping pages or names waits for requests
@@ -131,9 +133,7 @@ func (n *notifier) stalls(ctx context.Context, interval time.Duration) bool {
 			return true
 		}
 		wasActive, before = active, left
-		select {
-		case <-tick.C:
-		case <-ctx.Done():
+		if wait.For(ctx, tick.C) != nil {
 			return false
 		}
 	}
@@ -149,10 +149,5 @@ func (n *notifier) resume() {
 }
 
 func await(ctx context.Context, done <-chan struct{}) error {
-	select {
-	case <-done:
-		return nil
-	case <-ctx.Done():
-		return context.Cause(ctx)
-	}
+	return wait.For(ctx, done)
 }

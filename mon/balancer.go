@@ -10,6 +10,7 @@ import (
 	"sync"
 	"time"
 
+	"pillarbox/internal/wait"
 	"pillarbox/mon/balance"
 	"pillarbox/mon/internal/status"
 	"pillarbox/objstore"
@@ -160,15 +161,8 @@ type emptyPlan struct {
 
 // runBalancer runs on every monitor until ctx ends. Only the leader takes steps.
 func (m *Monitor) runBalancer(ctx context.Context) {
-	tick := time.NewTicker(balanceEvery)
-	defer tick.Stop()
 	var idle emptyPlan
-	for {
-		select {
-		case <-tick.C:
-		case <-ctx.Done():
-			return
-		}
+	for range wait.Ticks(ctx, balanceEvery) {
 		attempt, cancel := context.WithTimeout(ctx, balanceTimeout)
 		err := m.balanceOnce(attempt, &idle)
 		cancel()

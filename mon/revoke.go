@@ -11,6 +11,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"pillarbox/internal/moncmd"
+	"pillarbox/internal/wait"
 	"pillarbox/mon/pki"
 	"pillarbox/objstore"
 )
@@ -154,15 +155,8 @@ func (m *Monitor) FollowLocalMap(fn func(*objstore.Map)) {
 	}
 	poll()
 	m.watches.Go(func() {
-		tick := time.NewTicker(revocationPoll)
-		defer tick.Stop()
-		for {
-			select {
-			case <-tick.C:
-				poll()
-			case <-m.run.Done():
-				return
-			}
+		for range wait.Ticks(m.run, revocationPoll) {
+			poll()
 		}
 	})
 }

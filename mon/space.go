@@ -9,6 +9,8 @@ import (
 	"go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"pillarbox/internal/wait"
 )
 
 const (
@@ -26,14 +28,7 @@ const (
 // maintain runs until the monitor closes. It reacts to heartbeats, and to the
 // writes and alarms of other monitors; commit covers this monitor's commands.
 func (m *Monitor) maintain() {
-	tick := time.NewTicker(reclaimEvery)
-	defer tick.Stop()
-	for {
-		select {
-		case <-m.run.Done():
-			return
-		case <-tick.C:
-		}
+	for range wait.Ticks(m.run, reclaimEvery) {
 		ctx, cancel := context.WithTimeout(m.run, reclaimTime)
 		if err := errors.Join(m.noticeIndexed(ctx), m.reclaim(ctx)); err != nil && m.run.Err() == nil {
 			m.log.Warn("cannot maintain the monitor's database", "err", err)

@@ -16,6 +16,7 @@ import (
 	"go.etcd.io/etcd/server/v3/storage/mvcc"
 	"google.golang.org/grpc"
 
+	"pillarbox/internal/wait"
 	"pillarbox/mon/internal/access"
 	"pillarbox/mon/internal/db"
 	"pillarbox/mon/internal/s3users"
@@ -141,12 +142,7 @@ func (v *verifier) explain(panicked any) error {
 
 // stopped reports whether etcd may have closed the database.
 func (v *verifier) stopped() bool {
-	select {
-	case <-v.etcd.Load().StoppingNotify():
-		return true
-	default:
-		return false
-	}
+	return wait.Closed(v.etcd.Load().StoppingNotify())
 }
 
 // checkRecords verifies records that were read at a revision.

@@ -19,6 +19,7 @@ import (
 	"go.uber.org/zap/zapcore"
 	"golang.org/x/sys/unix"
 
+	"pillarbox/internal/wait"
 	"pillarbox/objstore"
 )
 
@@ -69,12 +70,10 @@ func (m *Monitor) keepVerifying() {
 	timer := time.NewTimer(verifyEvery)
 	defer timer.Stop()
 	for {
-		select {
-		case <-m.run.Done():
+		if wait.For(m.run, timer.C) != nil {
 			// The last chance to compare the file with the keys that should be in it.
 			_ = m.files.checkDatabase(context.WithoutCancel(m.run)) // it records what Check could miss
 			return
-		case <-timer.C:
 		}
 		began := time.Now()
 		ctx, cancel := context.WithTimeout(m.run, reclaimTime)
@@ -196,10 +195,8 @@ func (v *verifier) checkLog(ctx context.Context) error {
 		if attempt == logAttempts {
 			break
 		}
-		select {
-		case <-time.After(logPause):
-		case <-ctx.Done():
-			return context.Cause(ctx)
+		if err := wait.Sleep(ctx, logPause); err != nil {
+			return err
 		}
 	}
 	if errors.Is(err, unix.EIO) {

@@ -12,6 +12,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"pillarbox/internal/plural"
+	"pillarbox/internal/wait"
 	"pillarbox/mon"
 )
 
@@ -97,12 +98,7 @@ func followScrubs(ctx context.Context, source statusSource, osds []int) (stop fu
 	drawing.Go(func() {
 		defer b.close()
 		started := map[int]mon.ScrubReport{}
-		for {
-			select {
-			case <-ctx.Done():
-				return
-			case <-time.After(time.Second):
-			}
+		for wait.Sleep(ctx, time.Second) == nil {
 			// The scrub itself reports failures.
 			if st, err := source(ctx); err == nil {
 				b.show(sumScrubs(started, scrubStates(st, osds)))

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"pillarbox/cachefs/stack"
+	"pillarbox/internal/wait"
 	"pillarbox/objstore"
 )
 
@@ -19,14 +20,7 @@ func whileAccepted(ctx context.Context, cluster *stack.Cluster) (_ context.Conte
 	ctx, cancel := context.WithCancelCause(ctx)
 	var checker sync.WaitGroup
 	checker.Go(func() {
-		tick := time.NewTicker(credentialInterval)
-		defer tick.Stop()
-		for {
-			select {
-			case <-ctx.Done():
-				return
-			case <-tick.C:
-			}
+		for range wait.Ticks(ctx, credentialInterval) {
 			if _, err := cluster.Member.Mons.Map(ctx); errors.Is(err, objstore.NotPermitted) {
 				cancel(err)
 			}

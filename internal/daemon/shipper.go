@@ -19,6 +19,7 @@ import (
 	"pillarbox/internal/offsite/shipping"
 	"pillarbox/internal/service"
 	"pillarbox/internal/version"
+	"pillarbox/internal/wait"
 	"pillarbox/mon"
 	"pillarbox/objstore"
 	"pillarbox/objstore/fault"
@@ -196,15 +197,12 @@ func (s *shipper) run(ctx context.Context) (err error) {
 			err = errors.Join(err, client.Close())
 		}()
 	}
-	select {
-	case <-s.ship.Fenced():
+	if cause := wait.For(ctx, s.ship.Fenced()); cause == nil {
 		return s.ship.FencedError()
-	case <-ctx.Done():
-		if cause := context.Cause(ctx); errors.Is(cause, objstore.NotPermitted) {
-			return cause
-		}
-		return nil
+	} else if errors.Is(cause, objstore.NotPermitted) {
+		return cause
 	}
+	return nil
 }
 
 // reportState tells the cluster which keys its shipped data needs, or that shipping has stopped for good.
@@ -253,14 +251,7 @@ func (s *shipper) deleteFreed(ctx context.Context) {
 		}
 		return stores[p.ID].Delete(ctx, names)
 	}
-	tick := time.NewTicker(deleteInterval)
-	defer tick.Stop()
-	for {
-		select {
-		case <-tick.C:
-		case <-ctx.Done():
-			return
-		}
+	for range wait.Ticks(ctx, deleteInterval) {
 		if err := s.mirror.Empty(ctx, remove); err != nil && ctx.Err() == nil {
 			s.opt.Log.Warn("remove freed bodies from external pools", "err", err)
 		}

@@ -6,6 +6,8 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"pillarbox/internal/wait"
 )
 
 const (
@@ -59,13 +61,8 @@ func (w *window) median() (int64, bool) {
 // fill times probe until ctx ends. The pauses are random, because a fixed
 // interval could miss every one of a series of regular stalls.
 func (w *window) fill(ctx context.Context, meanPause time.Duration, probe func(context.Context) error) {
-	for {
-		select {
-		case <-time.After(rand.N(2 * meanPause)):
-			w.measure(ctx, probe)
-		case <-ctx.Done():
-			return
-		}
+	for wait.Sleep(ctx, rand.N(2*meanPause)) == nil {
+		w.measure(ctx, probe)
 	}
 }
 

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"pillarbox/internal/plural"
+	"pillarbox/internal/wait"
 	"pillarbox/objstore"
 	"pillarbox/objstore/pool"
 )
@@ -126,14 +127,7 @@ func (c *Client) readOutside(ctx context.Context, p *objstore.Pool, r chunkRange
 // emptyOutside removes what was freed in outside pools, from time to time. Every
 // client that can does it; removing what is gone changes nothing.
 func (c *Client) emptyOutside() {
-	t := time.NewTicker(c.opt.Empty)
-	defer t.Stop()
-	for {
-		select {
-		case <-t.C:
-		case <-c.life.Done():
-			return
-		}
+	for range wait.Ticks(c.life, c.opt.Empty) {
 		if err := c.EmptyOutside(c.life); err != nil && c.life.Err() == nil {
 			c.opt.Log.Warn("remove freed chunks from external pools", "err", err)
 		}

@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"pillarbox/internal/wait"
 	"pillarbox/objstore"
 	"pillarbox/objstore/client/internal/writebehind"
 	"pillarbox/objstore/locks"
@@ -84,14 +85,7 @@ func (c *Client) SetWatcher(w Watcher) {
 // forgetIdle goes on telling OSDs which volumes this host has not used for long: their changes
 // need not wait for it, and who uses them alone has his answered early.
 func (c *Client) forgetIdle(to Watcher) {
-	tick := time.NewTicker(c.opt.Idle / 4)
-	defer tick.Stop()
-	for {
-		select {
-		case <-tick.C:
-		case <-c.life.Done():
-			return
-		}
+	for range wait.Ticks(c.life, c.opt.Idle/4) {
 		c.present.prune(c.opt.Idle)
 		m, byPG, idle := c.layout.Load(), map[uint32][]objstore.VolumeID{}, map[objstore.VolumeID]bool{}
 		for _, v := range to.Idle(max(c.opt.Idle, 2*c.opt.Timeout)) { // what was asked before is answered
@@ -176,12 +170,7 @@ func (s *stream) beat(sent time.Time) { s.until.Store(int64(sent.Sub(started) + 
 func (s *stream) live() bool { return !s.over() && int64(time.Since(started)) < s.until.Load() }
 
 func (s *stream) over() bool {
-	select {
-	case <-s.ended:
-		return true
-	default:
-		return false
-	}
+	return wait.Closed(s.ended)
 }
 
 // leased makes a question to the leader of a placement group one under a lease.
@@ -419,10 +408,8 @@ func (c *Client) stream(ctx context.Context, id int, w Watchable) (*stream, erro
 		c.watch.streams[id] = s
 	}
 	c.watch.mu.Unlock()
-	select {
-	case <-s.begun:
-	case <-ctx.Done():
-		return nil, fmt.Errorf("%w: %w", objstore.Unavailable, context.Cause(ctx))
+	if err := wait.For(ctx, s.begun); err != nil {
+		return nil, fmt.Errorf("%w: %w", objstore.Unavailable, err)
 	}
 	if s.over() {
 		return nil, fmt.Errorf("osd.%d does not send invalidations: %w", id, objstore.Unavailable)

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"pillarbox/internal/wait"
 	"pillarbox/internal/wallclock"
 	"pillarbox/objstore"
 	"pillarbox/objstore/s3/internal/objects"
@@ -251,12 +252,7 @@ type Lifecycle struct {
 // once: what one has removed, another does not find.
 func (l *Lifecycle) Run(ctx context.Context) {
 	_ = l.syncClock(ctx) // so that the wait for the first round counts; the round reports an error
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-time.After(l.Every):
-		}
+	for wait.Sleep(ctx, l.Every) == nil {
 		if err := l.Round(ctx); err != nil && ctx.Err() == nil {
 			l.Gateway.log.Error("carry out lifecycles", "err", err)
 		}

@@ -11,6 +11,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"pillarbox/internal/wait"
 	"pillarbox/objstore"
 	"pillarbox/objstore/pool"
 )
@@ -68,14 +69,7 @@ func (l *lock) renew(ctx context.Context) error {
 }
 
 func (l *lock) keepRenewing(ctx context.Context) {
-	tick := time.NewTicker(lockRenew)
-	defer tick.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-tick.C:
-		}
+	for range wait.Ticks(ctx, lockRenew) {
 		if l.check() != nil { // a lock that may have expired stays lost
 			return
 		}

@@ -8,6 +8,8 @@ import (
 	"os"
 	"path/filepath"
 	"time"
+
+	"pillarbox/internal/wait"
 )
 
 const (
@@ -118,8 +120,8 @@ func (s *Shipper) finishPicture(ctx context.Context) error {
 	}
 	// Read done before started. In the other order, a checkpoint that starts and
 	// ends between the two reads would be published without a run.
-	done := closed(p.done)
-	if p.fresh && !p.begun && closed(p.started) {
+	done := wait.Closed(p.done)
+	if p.fresh && !p.begun && wait.Closed(p.started) {
 		if err := s.begin(p.from); err != nil {
 			return err
 		}
@@ -180,16 +182,6 @@ func (s *Shipper) finishPicture(ctx context.Context) error {
 	s.mu.Unlock()
 	s.log.Info("checkpoint uploaded", "objects", len(p.parts), "bytes", p.bytes)
 	return os.RemoveAll(filepath.Join(s.opt.State.dir, PartsDir))
-}
-
-// closed reports whether c is closed.
-func closed(c <-chan struct{}) bool {
-	select {
-	case <-c:
-		return true
-	default:
-		return false
-	}
 }
 
 // dropPicture ends a checkpoint that failed.

@@ -10,6 +10,7 @@ import (
 	"sync"
 	"time"
 
+	"pillarbox/internal/wait"
 	"pillarbox/objstore"
 	"pillarbox/objstore/pool"
 	"pillarbox/objstore/seal"
@@ -239,7 +240,7 @@ func (s *Shipper) Wait(ctx context.Context, upTo uint64) error {
 		s.waiting[&upTo] = struct{}{}
 		changed := s.changed
 		s.mu.Unlock()
-		kick(s.now)
+		wait.Kick(s.now)
 		var err error
 		select {
 		case <-changed:
@@ -355,13 +356,6 @@ func (s *Shipper) fence() {
 		s.log.Error("another host has taken this store over: local writes are no longer shipped")
 		s.failed = ErrFenced
 		close(s.fenced)
-	}
-}
-
-func kick(c chan struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
 	}
 }
 

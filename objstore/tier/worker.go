@@ -15,6 +15,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"pillarbox/internal/wait"
 	"pillarbox/objstore"
 	"pillarbox/objstore/client"
 	"pillarbox/objstore/seal"
@@ -52,19 +53,19 @@ func (w *Worker) Stats() Stats {
 // Run works until ctx ends. It sends no request while all rules are off.
 func (w *Worker) Run(ctx context.Context) {
 	var rules objstore.TierRules
-	var wait time.Duration
+	var delay time.Duration
 	var next time.Time
-	for sleep(ctx, time.Second) {
+	for wait.Sleep(ctx, time.Second) == nil {
 		if now := w.Client.Map().Tier; !slices.Equal(now, rules) {
-			rules, wait, next = now, 0, time.Time{}
+			rules, delay, next = now, 0, time.Time{}
 		}
 		if rules.Poll() == 0 || time.Now().Before(next) {
 			continue
 		}
 		w.sweep(ctx)
 		// The first polls come quickly, because a leader may receive a new rule later than this host.
-		wait = min(max(2*wait, time.Second), rules.Poll())
-		next = time.Now().Add(wait - time.Second)
+		delay = min(max(2*delay, time.Second), rules.Poll())
+		next = time.Now().Add(delay - time.Second)
 	}
 }
 
@@ -141,7 +142,7 @@ func (w *Worker) finish(ctx context.Context, j *job, failure error) {
 		return
 	}
 	w.backoff = min(max(2*w.backoff, time.Second), w.Client.Map().Tier.Poll())
-	sleep(ctx, w.backoff)
+	_ = wait.Sleep(ctx, w.backoff) // the caller checks ctx
 	w.busySince = time.Now()
 }
 
@@ -149,20 +150,8 @@ func (w *Worker) finish(ctx context.Context, j *job, failure error) {
 func (w *Worker) rest(ctx context.Context) error {
 	const slice = 20 * time.Millisecond
 	if busy := time.Since(w.busySince); busy >= slice {
-		sleep(ctx, busy)
+		_ = wait.Sleep(ctx, busy) // the caller checks ctx
 		w.busySince = time.Now()
 	}
 	return context.Cause(ctx)
-}
-
-// sleep reports whether the time has passed before ctx ended.
-func sleep(ctx context.Context, d time.Duration) bool {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-t.C:
-		return true
-	case <-ctx.Done():
-		return false
-	}
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/jonboulle/clockwork"
 
 	"pillarbox/internal/rare"
+	"pillarbox/internal/wait"
 	"pillarbox/objstore"
 	"pillarbox/objstore/locks"
 )
@@ -248,10 +249,7 @@ func (s *Subscription) send(m Message) {
 }
 
 func (s *Subscription) wake() {
-	select {
-	case s.more <- struct{}{}:
-	default:
-	}
+	wait.Kick(s.more)
 }
 
 // invalidate sends an invalidation and returns the channel for its acknowledgement.

@@ -10,6 +10,7 @@ import (
 
 	"google.golang.org/grpc"
 
+	"pillarbox/internal/wait"
 	"pillarbox/osd"
 	"pillarbox/osd/osdrpc/osdv1"
 )
@@ -60,10 +61,7 @@ func (s *sender) send(ms []osd.RaftMessage) {
 		s.bytes += n
 	}
 	s.mu.Unlock()
-	select {
-	case s.wake <- struct{}{}:
-	default:
-	}
+	wait.Kick(s.wake)
 }
 
 // messageSize is about what a message takes up on the wire, and no less.
@@ -179,9 +177,7 @@ func (s *sender) pump(ctx context.Context, stream grpc.BidiStreamingClient[osdv1
 				return // listen has the reason
 			}
 		}
-		select {
-		case <-s.wake:
-		case <-ctx.Done():
+		if wait.For(ctx, s.wake) != nil {
 			return
 		}
 	}

@@ -15,6 +15,7 @@ import (
 
 	"github.com/jonboulle/clockwork"
 
+	"pillarbox/internal/wait"
 	"pillarbox/objstore"
 	"pillarbox/objstore/volume"
 )
@@ -93,10 +94,7 @@ func add[K comparable](r *Reaper, set *map[K]struct{}, key K) {
 }
 
 func (r *Reaper) signal() {
-	select {
-	case r.wake <- struct{}{}:
-	default:
-	}
+	wait.Kick(r.wake)
 }
 
 // CheckVolume reports that a change has freed chunks of a volume. It does not wait.

@@ -143,11 +143,3 @@ func checkLength(osd, got, want int) error {
 	}
 	return nil
 }
-
-// signal wakes the goroutine that receives from c, without waiting.
-func signal(c chan struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
-	}
-}

@@ -3,6 +3,7 @@ package recovery
 import (
 	"sync"
 
+	"pillarbox/internal/wait"
 	"pillarbox/objstore"
 )
 
@@ -22,7 +23,7 @@ func (in *inbox) add(id objstore.ChunkID, position uint64) {
 	defer in.mu.Unlock()
 	if in.chunks == nil {
 		in.chunks = map[objstore.ChunkID]uint64{}
-		signal(in.filled)
+		wait.Kick(in.filled)
 	}
 	switch have, ok := in.chunks[id]; {
 	case ok:

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"pillarbox/internal/rare"
+	"pillarbox/internal/wait"
 	"pillarbox/objstore"
 )
 
@@ -112,7 +113,7 @@ func (c *Collector) CheckChunks(ctx context.Context, ids []objstore.ChunkID) {
 			c.chunks[id] = now
 		}
 	}
-	signal(c.wake)
+	wait.Kick(c.wake)
 }
 
 // orphaned asks the metadata leaders which chunks are orphaned. After an error,
@@ -161,7 +162,7 @@ func (c *Collector) CheckGroup(pg uint32) {
 	c.mu.Lock()
 	c.queued[pg] = true
 	c.mu.Unlock()
-	signal(c.wake)
+	wait.Kick(c.wake)
 }
 
 // collectInodes performs the first and second checks of groups that are due.

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"pillarbox/internal/simsync"
+	"pillarbox/internal/wait"
 	"pillarbox/objstore"
 	"pillarbox/objstore/ec"
 )
@@ -116,7 +117,7 @@ func (r *Recoverer) Progress() Progress {
 }
 
 // MapChanged schedules the checks that a new map requires. It does not wait.
-func (r *Recoverer) MapChanged() { signal(r.mapChanged) }
+func (r *Recoverer) MapChanged() { wait.Kick(r.mapChanged) }
 
 // Stored schedules the check of a chunk that the OSD has just stored. It does not wait.
 func (r *Recoverer) Stored(id objstore.ChunkID, position uint64) {

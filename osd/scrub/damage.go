@@ -12,6 +12,7 @@ import (
 	"sync"
 	"time"
 
+	"pillarbox/internal/wait"
 	"pillarbox/objstore"
 )
 
@@ -186,10 +187,7 @@ func (l *damageList) put(id objstore.ChunkID, c damagedChunk) bool {
 			return false
 		}
 		l.dirty = true
-		select {
-		case l.added <- struct{}{}:
-		default:
-		}
+		wait.Kick(l.added)
 	}
 	l.chunks[id] = c
 	return true

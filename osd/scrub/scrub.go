@@ -20,6 +20,7 @@ import (
 	"github.com/jonboulle/clockwork"
 
 	"pillarbox/internal/simsync"
+	"pillarbox/internal/wait"
 	"pillarbox/objstore"
 )
 
@@ -321,10 +322,5 @@ func provesLoss(err error) bool {
 func (s *Scrubber) sleep(ctx context.Context, d time.Duration) error {
 	t := s.clock.NewTimer(d)
 	defer t.Stop()
-	select {
-	case <-t.Chan():
-		return nil
-	case <-ctx.Done():
-		return context.Cause(ctx)
-	}
+	return wait.For(ctx, t.Chan())
 }

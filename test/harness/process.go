@@ -15,6 +15,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"pillarbox/internal/wait"
 )
 
 // Process is a background process of a test. It dies with the test binary.
@@ -101,12 +103,7 @@ func (p *Process) Done() <-chan struct{} { return p.done }
 
 // Exited reports whether the process has exited.
 func (p *Process) Exited() bool {
-	select {
-	case <-p.done:
-		return true
-	default:
-		return false
-	}
+	return wait.Closed(p.done)
 }
 
 // Await polls until ready returns true, and fails the test if the process exits first.

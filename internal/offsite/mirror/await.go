@@ -4,6 +4,8 @@ import (
 	"context"
 	"fmt"
 	"time"
+
+	"pillarbox/internal/wait"
 )
 
 const awaitPoll = 50 * time.Millisecond
@@ -11,10 +13,8 @@ const awaitPoll = 50 * time.Millisecond
 // AwaitRound returns when Run has copied everything that was committed before the call.
 func (m *Mirror) AwaitRound(ctx context.Context) error {
 	for called := time.Now(); !m.copiedAsOf().After(called); {
-		select {
-		case <-time.After(awaitPoll):
-		case <-ctx.Done():
-			return fmt.Errorf("wait for the cluster's newest changes: %w", context.Cause(ctx))
+		if err := wait.Sleep(ctx, awaitPoll); err != nil {
+			return fmt.Errorf("wait for the cluster's newest changes: %w", err)
 		}
 	}
 	return nil

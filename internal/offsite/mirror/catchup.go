@@ -10,6 +10,7 @@ import (
 	"github.com/dustin/go-humanize"
 
 	"pillarbox/internal/plural"
+	"pillarbox/internal/wait"
 	"pillarbox/objstore"
 	"pillarbox/osd"
 )
@@ -106,7 +107,7 @@ func (m *Mirror) retry(ctx context.Context, judge func(ended bool, err error) (d
 		if done, err := judge(ended, err); done {
 			return err
 		}
-		if err := pause(ctx); err != nil {
+		if err := wait.Sleep(ctx, every); err != nil {
 			return err
 		}
 	}
@@ -126,15 +127,8 @@ func repeat(ctx context.Context, interval time.Duration, fn func(context.Context
 	ctx, cancel := context.WithCancel(ctx)
 	var task sync.WaitGroup
 	task.Go(func() {
-		tick := time.NewTicker(interval)
-		defer tick.Stop()
-		for {
-			select {
-			case <-tick.C:
-				fn(ctx)
-			case <-ctx.Done():
-				return
-			}
+		for range wait.Ticks(ctx, interval) {
+			fn(ctx)
 		}
 	})
 	return func() { cancel(); task.Wait() }

@@ -22,6 +22,7 @@ import (
 	"time"
 
 	"pillarbox/internal/simsync"
+	"pillarbox/internal/wait"
 	"pillarbox/objstore"
 	"pillarbox/osd"
 	"pillarbox/osd/osdrpc"
@@ -96,22 +97,11 @@ func (m *Mirror) note(err error) {
 
 // Run makes rounds until ctx ends.
 func (m *Mirror) Run(ctx context.Context) {
-	for pause(ctx) == nil {
+	for wait.Sleep(ctx, every) == nil {
 		_, err := m.round(ctx, m.now.Load())
 		if ctx.Err() == nil {
 			m.note(err)
 		}
-	}
-}
-
-func pause(ctx context.Context) error {
-	t := time.NewTimer(every)
-	defer t.Stop()
-	select {
-	case <-t.C:
-		return nil
-	case <-ctx.Done():
-		return context.Cause(ctx)
 	}
 }
 

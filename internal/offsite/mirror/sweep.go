@@ -8,6 +8,7 @@ import (
 
 	"pillarbox/internal/offsite"
 	"pillarbox/internal/rare"
+	"pillarbox/internal/wait"
 	"pillarbox/objstore"
 	"pillarbox/objstore/volume"
 	"pillarbox/osd"
@@ -52,7 +53,7 @@ func (d *Direct) sweep(ctx context.Context, r volumeRange, visit visitor) error 
 		if failures >= minFailures && time.Since(first) > patience {
 			return fmt.Errorf("read placement group %d: %w; check 'pillarbox health' and run the command again", r.pg, err)
 		}
-		if err := pause(ctx); err != nil {
+		if err := wait.Sleep(ctx, every); err != nil {
 			return err
 		}
 	}

@@ -11,6 +11,7 @@ import (
 
 	"pillarbox/internal/leader"
 	"pillarbox/internal/siteapi"
+	"pillarbox/internal/wait"
 	"pillarbox/objstore"
 	"pillarbox/osd/osdrpc"
 )
@@ -40,19 +41,10 @@ func askOSD[T any](ctx context.Context, c *Cluster, id int, request func(context
 // retry repeats fn for some time after its first temporary failure.
 func retry(ctx context.Context, patience time.Duration, fn func() error) error {
 	err := fn()
-	for end := time.Now().Add(patience); leader.Temporary(err) && time.Now().Before(end) && sleep(ctx, retryEvery) == nil; {
+	for end := time.Now().Add(patience); leader.Temporary(err) && time.Now().Before(end) && wait.Sleep(ctx, retryEvery) == nil; {
 		err = fn()
 	}
 	return err
-}
-
-func sleep(ctx context.Context, d time.Duration) error {
-	select {
-	case <-time.After(d):
-		return nil
-	case <-ctx.Done():
-		return context.Cause(ctx)
-	}
 }
 
 // eachGroup calls fn concurrently for the groups of a map.

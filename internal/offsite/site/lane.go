@@ -11,6 +11,7 @@ import (
 
 	"pillarbox/internal/rare"
 	"pillarbox/internal/siteapi"
+	"pillarbox/internal/wait"
 	"pillarbox/objstore"
 	"pillarbox/objstore/volume"
 	"pillarbox/osd"
@@ -55,7 +56,7 @@ func (l *lane) run(ctx context.Context) {
 			l.err = err
 			l.mu.Unlock()
 		}
-		_ = sleep(ctx, pollEvery-time.Since(began)) // the loop checks ctx
+		_ = wait.Sleep(ctx, pollEvery-time.Since(began)) // the loop checks ctx
 	}
 }
 

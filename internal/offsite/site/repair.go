@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"pillarbox/internal/wait"
 	"pillarbox/mon"
 	"pillarbox/objstore"
 	"pillarbox/osd/osdrpc"
@@ -16,7 +17,7 @@ const repairEvery = 5 * time.Second
 
 // repairStandby copies the chunks again that the standby's OSDs report as damaged or missing.
 func (s *stream) repairStandby(ctx context.Context) {
-	for pause := repairEvery; sleep(ctx, pause) == nil; {
+	for pause := repairEvery; wait.Sleep(ctx, pause) == nil; {
 		state, err := s.to.state(ctx)
 		if pause = repairEvery; err != nil {
 			continue // the replicator reports that

@@ -15,6 +15,7 @@ import (
 	"pillarbox/internal/moncmd"
 	"pillarbox/internal/monop"
 	"pillarbox/internal/terminal"
+	"pillarbox/internal/wait"
 	"pillarbox/mon"
 	"pillarbox/objstore"
 	"pillarbox/objstore/fault"
@@ -87,7 +88,7 @@ func (r *Replicator) Run(ctx context.Context) (err error) {
 			r.Ready()
 		}
 		r.report(ctx, problem)
-		if sleep(ctx, pollEvery) != nil {
+		if wait.Sleep(ctx, pollEvery) != nil {
 			return nil
 		}
 	}

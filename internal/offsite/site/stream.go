@@ -14,6 +14,7 @@ import (
 	"pillarbox/internal/moncmd"
 	"pillarbox/internal/monop"
 	"pillarbox/internal/simsync"
+	"pillarbox/internal/wait"
 	"pillarbox/mon"
 	"pillarbox/objstore"
 )
@@ -107,7 +108,7 @@ func (s *stream) freezeSource(ctx context.Context) {
 			s.frozen.Store(new(time.Now()))
 			return
 		}
-		if sleep(ctx, pollEvery) != nil {
+		if wait.Sleep(ctx, pollEvery) != nil {
 			return
 		}
 		s.from.log.Warn("cannot stop the writes of the demoted site; retrying", "err", err)
@@ -158,7 +159,7 @@ func (s *stream) addMissing(ctx context.Context, id objstore.ChunkID) error {
 
 // retryMissing copies the unreadable chunks once they are repaired, and forgets those of deleted files.
 func (s *stream) retryMissing(ctx context.Context) {
-	for sleep(ctx, missingRetry) == nil {
+	for wait.Sleep(ctx, missingRetry) == nil {
 		s.reporting.Lock()
 		ids := s.missing
 		s.reporting.Unlock()

@@ -9,6 +9,7 @@ import (
 
 	"pillarbox/internal/leader"
 	"pillarbox/internal/moncmd"
+	"pillarbox/internal/wait"
 	"pillarbox/mon"
 	"pillarbox/objstore"
 )
@@ -49,7 +50,7 @@ func (c *Cluster) Demote(ctx context.Context, force bool, progress func(string))
 		req.Site.Role = objstore.SiteDemoted
 		return nil
 	})
-	for last := ""; err == nil; err = sleep(ctx, retryEvery) {
+	for last := ""; err == nil; err = wait.Sleep(ctx, retryEvery) {
 		s, err := c.state(ctx)
 		switch {
 		case err != nil && !leader.Temporary(err):
@@ -160,7 +161,7 @@ func (c *Cluster) awaitPromotable(ctx context.Context, force bool, progress func
 		case first:
 			progress("waiting to see whether the other site still responds")
 		}
-		if err := sleep(ctx, retryEvery); err != nil {
+		if err := wait.Sleep(ctx, retryEvery); err != nil {
 			return s, err
 		}
 	}

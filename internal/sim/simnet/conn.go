@@ -7,6 +7,8 @@ import (
 	"os"
 	"slices"
 	"time"
+
+	"pillarbox/internal/wait"
 )
 
 // segment is one write on its way, or the end of the stream.
@@ -33,10 +35,7 @@ func newConn(n *Network, local string) *conn {
 }
 
 func (c *conn) wake() {
-	select {
-	case c.changed <- struct{}{}:
-	default:
-	}
+	wait.Kick(c.changed)
 }
 
 func (c *conn) Read(p []byte) (int, error) {

@@ -12,6 +12,7 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"pillarbox/internal/wait"
 	"pillarbox/mon/internal/db"
 )
 
@@ -163,14 +164,7 @@ func (m *Service) SaveContacts(ctx context.Context) error {
 
 // KeepContacts saves the contacts until ctx ends.
 func (m *Service) KeepContacts(ctx context.Context) {
-	tick := time.NewTicker(time.Second)
-	defer tick.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-tick.C:
-		}
+	for range wait.Ticks(ctx, time.Second) {
 		if err := m.SaveContacts(ctx); err != nil {
 			m.Log.Debug("cannot save the contacts yet", "err", err) // health reports a lost quorum
 		}

@@ -9,6 +9,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"pillarbox/internal/rare"
+	"pillarbox/internal/wait"
 	"pillarbox/objstore"
 	"pillarbox/osd/coherence"
 	"pillarbox/osd/internal/engine"
@@ -30,14 +31,7 @@ func (rs *Set) stalled() bool { return int64(time.Since(started))-rs.ticked.Load
 
 // RunTicks drives time in all groups.
 func (rs *Set) RunTicks(ctx context.Context) {
-	tick := time.NewTicker(tickEvery)
-	defer tick.Stop()
-	for {
-		select {
-		case <-tick.C:
-		case <-ctx.Done():
-			return
-		}
+	for range wait.Ticks(ctx, tickEvery) {
 		rs.ticked.Store(int64(time.Since(started)))
 		now, m := rs.ticks.Add(1), rs.store.Map()
 		rs.sessions.Expire(now)

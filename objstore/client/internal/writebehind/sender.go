@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"pillarbox/internal/rare"
+	"pillarbox/internal/wait"
 	"pillarbox/objstore"
 )
 
@@ -44,10 +45,7 @@ func (q *Queue) startSender(g *group) {
 
 // wake makes the sender check for work.
 func (g *group) wake() {
-	select {
-	case g.wakeup <- struct{}{}:
-	default:
-	}
+	wait.Kick(g.wakeup)
 }
 
 // batchReady reports whether the unsent changes should not wait for more.
