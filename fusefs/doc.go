@@ -31,6 +31,6 @@
 // lets go of directories and special files that lost their last name. go-fuse calls the methods from many goroutines at once; request and
 // reply memory is go-fuse's and is not touched after a method returned. Open
 // files live in one table by handle number, which shared memory mirrors for the next
-// process (docs/design/reload.md). Changes are never cancelled by
+// process (docs/design/fuse.md). Changes are never cancelled by
 // signals, and reads are not either: programs do not expect EINTR from a file.
 package fusefs

@@ -1,5 +1,5 @@
 // Package siteapi declares the requests with which an admin's program copies state into a
-// cluster, for a standby or a restore. See docs/design/standby.md.
+// cluster, for a standby or a restore. See docs/design/failover.md.
 package siteapi
 
 import (

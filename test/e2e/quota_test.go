@@ -96,7 +96,7 @@ func TestQuotaCourier(t *testing.T) {
 	}
 }
 
-// TestQuotaReplies checks the table in docs/design/quotas.md, for a refused create and a refused write.
+// TestQuotaReplies checks the table in docs/design/volumes.md, for a refused create and a refused write.
 func TestQuotaReplies(t *testing.T) {
 	harness.Long(t)
 	for name, limit := range map[string]string{"full": "1KiB", "message too large": "300KiB"} {

@@ -2,7 +2,7 @@
 //
 // The supervisor is the process that the administrator starts. It holds the lock of the
 // store's directory and the FUSE connection, and does no file system work. Its child, the
-// worker, opens the store and serves the kernel's requests. docs/design/reload.md describes
+// worker, opens the store and serves the kernel's requests. docs/design/fuse.md describes
 // the protocol.
 package supervisor
 

@@ -1,5 +1,5 @@
 // Package site copies mail into a cluster: from another cluster for a standby, and for
-// package shipping from a backup. It also changes the sites' roles. See docs/design/standby.md.
+// package shipping from a backup. It also changes the sites' roles. See docs/design/failover.md.
 //
 // It keeps nothing on the local disk. Positions are in the receiving groups, and roles and
 // progress are in the monitors.

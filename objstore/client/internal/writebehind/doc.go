@@ -10,7 +10,7 @@
 // a failover. Replay gives the same results only in the original order. A request may
 // therefore be acknowledged before commit only if no other request of its volume is in
 // flight, and every request first waits until the leader has the volume's unsent changes.
-// docs/design/delegations.md describes the protocol, including the leader's side.
+// docs/design/consistency.md describes the protocol, including the leader's side.
 //
 // # States of a change
 //
