@@ -34,12 +34,12 @@ func backupCommand() *cli.Command {
 	}
 	return onStore(&cli.Command{
 		Name: "backup", Usage: "write an incremental, encrypted backup of a running store", ArgsUsage: " ",
-		Description: "A backup is a consistent state of the whole store, with the large bodies of every data pool. Only objects that " +
-			"LOCATION lacks are uploaded, so an interrupted backup resumes. Restore with 'pillarbox rebuild'.",
+		Description: "A backup has a consistent state of each account, with the large bodies of every data pool. Only objects that " +
+			"LOCATION lacks are uploaded, so an interrupted backup resumes. Restore with 'pillarbox restore'.",
 		Flags: []cli.Flag{
 			&cli.StringFlag{Name: "to", Usage: "`LOCATION` for the backups: an existing directory, or a pool configuration file with its own prefix"},
 			keyFile(), retention(),
-			&cli.BoolFlag{Name: "adopt", Usage: "use LOCATION although its earlier backups are gone, or are those of the store that this one was restored from"},
+			&cli.BoolFlag{Name: "adopt", Usage: "start over in an emptied LOCATION, or continue the original's backups after a restore"},
 			&cli.BoolFlag{Name: "full", Usage: "also read the unchanged accounts, and upload every object that is missing from LOCATION"},
 			&cli.StringFlag{Name: "data", Usage: "data `DIR` of a running single-node store (instead of --conf)"}, confFlag(),
 			&cli.StringFlag{Name: "work-dir", Usage: "for a cluster: `DIR` for the backup's lock and journal; created if missing"},

@@ -79,7 +79,7 @@ func backupRows(b *mon.BackupStatus) string {
 		text += fmt.Sprintf("\n\tthe last backup (%s) is incomplete: it lacks %s", formatTime(b.Last.Time), plural.Count(b.Last.Unreadable, "damaged chunk", "damaged chunks"))
 	}
 	if b.Last != nil && !b.Last.Verified.IsZero() {
-		text += "\n\tall of it was verified since " + formatTime(b.Last.Verified)
+		text += "\n\tlast full verification: " + formatTime(b.Last.Verified)
 	}
 	return text + "\n"
 }

@@ -92,7 +92,7 @@ func backUpCopy(ctx context.Context, opt BackupOptions, dir *datadir.Dir, direct
 		return nil, err
 	}
 	defer func() { err = errors.Join(err, store.OSD.Close()) }()
-	m := direct.Mirror(store.OSD)
+	m := mirror.New(store.OSD, direct.Source, store.Log)
 	store.Walk, store.Update = nil, func(ctx context.Context) error { return m.CatchUp(ctx, opt.Copying) }
 	return shipping.Backup(ctx, store, opt.BackupRequest, opt.Progress)
 }

@@ -15,6 +15,7 @@ import (
 	"pillarbox/internal/health"
 	"pillarbox/internal/metrics"
 	"pillarbox/internal/moncmd"
+	"pillarbox/internal/offsite"
 	"pillarbox/internal/offsite/mirror"
 	"pillarbox/internal/offsite/shipping"
 	"pillarbox/internal/service"
@@ -123,9 +124,7 @@ func RunShipper(ctx context.Context, opt ShipperOptions) (err error) {
 			err = errors.Join(err, fmt.Errorf("close the copy: %w", closeErr))
 		}
 	}()
-	if s.mirror, err = mirror.New(s.osd, s.cluster.Conns, cm, opt.Log); err != nil {
-		return err
-	}
+	s.mirror = mirror.New(s.osd, offsite.NewSource(s.cluster.Conns, cm), opt.Log)
 	if err := s.mirror.CheckHistory(dir.File("bookmarks.json")); err != nil {
 		return err
 	}

@@ -16,9 +16,12 @@ func (e ReadError) Error() string { return e.Cause.Error() }
 func (e ReadError) Unwrap() error { return e.Cause }
 
 // Reader wraps a leader's snapshot. Its requests end only with ctx or after limit, fail with a
-// ReadError, and report their bytes to count. The VolumeComparer of an older leader is nil.
+// ReadError, and report their bytes to count, if set. The VolumeComparer of an older leader is nil.
 func Reader(ctx context.Context, snap osd.Snapshot, limit time.Duration, count func(bytes int)) osd.SnapshotReader {
 	comparer, ok := snap.(osd.VolumeComparer)
+	if count == nil {
+		count = func(int) {}
+	}
 	s := snapshot{snap, comparer, ctx, limit, count}
 	if !ok {
 		return osd.SnapshotReader{Snapshot: struct{ osd.Snapshot }{s}}

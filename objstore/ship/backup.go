@@ -1,6 +1,7 @@
 package ship
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"encoding/json"
@@ -152,7 +153,7 @@ type backupWriter struct {
 	slots      chan struct{} // limits the transfers
 	pages      []*pageDraft
 	orphans    bool // it has uploaded objects that the backup may not need
-	// freed are the chunks that the log of this pass has freed. The backup's state does not reference them.
+	// freed are the chunks that the log has freed. The backup's state does not reference them.
 	freed map[objstore.ChunkID]bool
 
 	mu      *sync.Mutex     // guards the rest; branches share it, and damaged
@@ -248,7 +249,6 @@ func (w *backupWriter) putCheckpoint(ctx context.Context, src BackupSource, time
 }
 
 // copyStore writes a checkpoint, the log that makes it consistent, and the chunks.
-// If a chunk is deleted before it is copied, the backup advances to a later state.
 func (w *backupWriter) copyStore(ctx context.Context, src BackupSource, times []time.Time) error {
 	if err := src.CatchUp(ctx); err != nil {
 		return err
@@ -259,66 +259,44 @@ func (w *backupWriter) copyStore(ctx context.Context, src BackupSource, times []
 	if err := w.putCheckpoint(ctx, src, times, hold); err != nil {
 		return err
 	}
-	damaged := map[objstore.ChunkID]bool{}
-	for range maxPasses {
+	return w.advance(ctx, nil, nil, func(failed map[objstore.ChunkID]error, fn func(volume.Delta) error) error {
+		if err := w.findFreed(ctx, src, failed); err != nil {
+			return err
+		}
 		upTo, at := src.Position()
-		w.backup.Time = roundUp(at)
-		if err := w.copyLog(ctx, src, pos, upTo); err != nil {
-			return err
-		}
-		pos, release = upTo, src.HoldLog(upTo)
-		maps.DeleteFunc(w.wanted, func(id objstore.ChunkID, _ uint32) bool { return damaged[id] })
-		failed, err := w.copyChunks(ctx)
-		maps.DeleteFunc(failed, func(id objstore.ChunkID, _ error) bool { return w.freed[id] })
-		clear(w.freed)
-		if w.backup.Unreadable = len(damaged); err != nil || len(failed) == 0 {
-			return err
-		}
-		if err := src.CatchUp(ctx); err != nil {
-			return err
-		}
-		for id, cause := range failed {
-			if referenced, err := src.References(id); err != nil {
-				return err
-			} else if referenced {
-				damaged[id] = true
-				w.logDamaged(id, cause)
+		for w.backup.Time = roundUp(at); pos < upTo; {
+			deltas, next, err := src.ReadLog(pos, upTo, PartSize)
+			if errors.Is(err, objstore.NotFound) {
+				return errLogLost
+			} else if err == nil {
+				err = fn(slices.Concat(deltas...))
 			}
+			if err != nil || next == pos {
+				return err
+			}
+			pos = next
 		}
-		if err := src.CatchUp(ctx); err != nil { // References may have seen changes that were not yet durable
-			return err
-		}
+		return hold(upTo)
+	})
+}
+
+// findFreed notes the unreadable chunks that no file uses. The log of a cluster's copy may not show that.
+func (w *backupWriter) findFreed(ctx context.Context, src BackupSource, failed map[objstore.ChunkID]error) error {
+	if len(failed) == 0 {
+		return nil
 	}
-	return errOutpaced
+	err := src.CatchUp(ctx)
+	for id := range failed {
+		referenced, unknown := src.References(id)
+		w.freed[id], err = !referenced, cmp.Or(err, unknown)
+	}
+	if err != nil {
+		return err
+	}
+	return src.CatchUp(ctx) // References may have seen changes that were not yet durable
 }
 
 var errOutpaced = fmt.Errorf("large files are deleted faster than the backup can copy them: %w", objstore.Unavailable)
-
-func (w *backupWriter) logDamaged(id objstore.ChunkID, cause error) {
-	w.opt.Log.Error("a damaged chunk is missing from the backup", "chunk", id.String(), "err", cause)
-}
-
-func (w *backupWriter) copyLog(ctx context.Context, src BackupSource, from, upTo uint64) error {
-	for from < upTo {
-		deltas, next, err := src.ReadLog(from, upTo, PartSize)
-		if errors.Is(err, objstore.NotFound) {
-			return errLogLost
-		}
-		if err != nil || next == from {
-			return err
-		}
-		for _, write := range slices.Concat(deltas...) {
-			if id, ok := volume.ParseFreedChunk(write.Key); ok && write.Value != nil {
-				w.freed[id] = true
-			}
-		}
-		if err := w.putState(ctx, each(merge(deltas))); err != nil {
-			return err
-		}
-		from = next
-	}
-	return nil
-}
 
 // want notes a chunk for copyChunks.
 func (w *backupWriter) want(id objstore.ChunkID, length uint32) {

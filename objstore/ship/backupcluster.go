@@ -68,7 +68,9 @@ func WriteClusterBackup(ctx context.Context, src ClusterSource, opt BackupOption
 		if err := src.Walk(ctx, c); err != nil {
 			return err
 		}
-		c.draftPages()
+		for _, id := range slices.Sorted(maps.Keys(c.done)) {
+			w.draft(*c.done[id])
+		}
 		w.backup.Time = roundUp(time.Now())
 		return nil
 	})
@@ -94,10 +96,7 @@ func (c *clusterWriter) loadBase(ctx context.Context, times []time.Time) error {
 	if err != nil {
 		return err
 	}
-	pages, err := fetchAll(ctx, base.pageNames(), func(ctx context.Context, name string) ([]volumeEntry, error) {
-		entries, err := c.w.page(ctx, name)
-		return entries, c.w.baseFailed(err, name)
-	})
+	pages, err := fetchAll(ctx, base.pageNames(), c.w.basePage)
 	for _, page := range pages {
 		for i := range page {
 			c.base[page[i].ID] = &page[i]
@@ -146,20 +145,4 @@ func (c *clusterWriter) Put(ctx context.Context, id objstore.VolumeID, stamp vol
 
 func (c *clusterWriter) Amend(ctx context.Context, d volume.Delta) error {
 	return c.w.putState(ctx, each(merge([]volume.Delta{d})))
-}
-
-// draftPages arranges the volumes for putCatalog.
-func (c *clusterWriter) draftPages() {
-	ids := slices.Sorted(maps.Keys(c.done))
-	for len(ids) > 0 {
-		page := &pageDraft{CatalogPage: CatalogPage{Number: pageNumber(ids[0])}}
-		var stamps []stampedVolume
-		for ; len(ids) > 0 && pageNumber(ids[0]) == page.Number; ids = ids[1:] {
-			entry, v := c.done[ids[0]], stampedVolume{id: ids[0]}
-			copy(v.stamp[:], entry.Stamp)
-			page.volumes, stamps = append(page.volumes, &volumeDraft{volumeEntry: *entry}), append(stamps, v)
-		}
-		page.Digest = pageDigest(stamps)
-		c.w.pages = append(c.w.pages, page)
-	}
 }

@@ -33,15 +33,18 @@ func (w *backupWriter) putLive(ctx context.Context, v LiveVolume, e volumeEntry,
 	if len(d.lacking)+len(failed) == 0 {
 		return &e, nil
 	}
-	return &e, w.advance(ctx, v, d.lacking, failed)
+	return &e, w.advance(ctx, d.lacking, failed, func(_ map[objstore.ChunkID]error, fn func(volume.Delta) error) error { return v.Log(ctx, fn) })
 }
 
-// advance follows a volume's log until the backup has all the bodies of one state, except
+// logReader passes the newest changes to fn. They must be later than the failed reads.
+type logReader func(failed map[objstore.ChunkID]error, fn func(volume.Delta) error) error
+
+// advance follows a log until the backup has all the bodies of one state, except
 // damaged ones. Lacking are small bodies and failed are pooled chunks that could not be read.
-func (w *backupWriter) advance(ctx context.Context, v LiveVolume, lacking []objstore.ChunkID, failed map[objstore.ChunkID]error) error {
+func (w *backupWriter) advance(ctx context.Context, lacking []objstore.ChunkID, failed map[objstore.ChunkID]error, log logReader) error {
 	damaged := map[objstore.ChunkID]error{}
 	for range maxPasses {
-		if err := w.putVolumeLog(ctx, v); err != nil {
+		if err := w.putLog(ctx, log, failed); err != nil {
 			return err
 		}
 		for _, id := range lacking {
@@ -58,7 +61,7 @@ func (w *backupWriter) advance(ctx context.Context, v LiveVolume, lacking []objs
 		}
 		if len(failed) == 0 {
 			for id, cause := range damaged {
-				w.logDamaged(id, cause)
+				w.opt.Log.Error("a damaged chunk is missing from the backup", "chunk", id.String(), "err", cause)
 			}
 			w.backup.Unreadable = len(damaged)
 			return nil
@@ -67,8 +70,8 @@ func (w *backupWriter) advance(ctx context.Context, v LiveVolume, lacking []objs
 	return errOutpaced
 }
 
-// putVolumeLog stores a volume's newest changes, and notes the bodies that they free.
-func (w *backupWriter) putVolumeLog(ctx context.Context, v LiveVolume) error {
+// putLog stores the newest changes, and notes the bodies that they free.
+func (w *backupWriter) putLog(ctx context.Context, log logReader, failed map[objstore.ChunkID]error) error {
 	var deltas []volume.Delta
 	size := 0
 	flush := func() error {
@@ -76,7 +79,7 @@ func (w *backupWriter) putVolumeLog(ctx context.Context, v LiveVolume) error {
 		deltas, size = nil, 0
 		return w.putState(ctx, each(merged))
 	}
-	err := v.Log(ctx, func(d volume.Delta) error {
+	err := log(failed, func(d volume.Delta) error {
 		for _, write := range d {
 			if id, ok := volume.ParseFreedChunk(write.Key); ok && write.Value != nil {
 				w.freed[id] = true

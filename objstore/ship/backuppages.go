@@ -28,11 +28,6 @@ type pageDraft struct {
 	volumes []*volumeDraft
 }
 
-type stampedVolume struct {
-	id    objstore.VolumeID
-	stamp volume.Stamp
-}
-
 // findBase returns the backup whose objects the new one reuses, or an empty one. Any
 // backup would be correct. It prefers the latest that is not dated in the future.
 func (w *backupWriter) findBase(ctx context.Context, times []time.Time, now time.Time) (*Backup, error) {
@@ -71,66 +66,55 @@ func (w *backupWriter) baseFailed(err error, names ...string) error {
 
 // putVolumes stores the keys and small bodies of the volumes that differ from the base, and drafts the catalog.
 func (w *backupWriter) putVolumes(ctx context.Context, c volume.Catalog, base *Backup) error {
+	err := c.Volumes(func(id objstore.VolumeID, stamp volume.Stamp) error {
+		w.draft(volumeEntry{ID: id, Stamp: stamp[:]})
+		return nil
+	})
 	g, ctx := errgroup.WithContext(ctx)
 	g.SetLimit(transfers)
-	var page []stampedVolume
-	flush := func() error {
-		draft, old, err := w.draftPage(ctx, page, base)
-		if err != nil {
-			return err
+	for _, p := range w.pages {
+		var old []volumeEntry
+		if i, ok := base.findPage(p.Number); ok && bytes.Equal(base.Catalog[i].Digest, p.digest()) && !w.opt.Full {
+			*p = pageDraft{CatalogPage: base.Catalog[i], name: base.Parts[i]}
+		} else if ok && err == nil {
+			old, err = w.basePage(ctx, base.Parts[i])
 		}
-		w.pages = append(w.pages, draft)
-		if draft.name != "" {
-			page = page[:0]
+		if err = cmp.Or(err, ctx.Err()); err != nil {
+			break
 		}
-		for _, v := range page {
-			d, before := &volumeDraft{}, findVolume(old, v.id)
-			draft.volumes = append(draft.volumes, d)
-			if before.hasStamp(v.stamp) && !w.opt.Full {
+		for _, d := range p.volumes {
+			if before := findVolume(old, d.ID); before.hasStamp(volume.Stamp(d.Stamp)) && !w.opt.Full {
 				d.volumeEntry = *before
-				continue
+			} else {
+				g.Go(func() error { return w.putVolume(ctx, catalogVolume{c, d.ID}, d, before) })
 			}
-			d.ID, d.Stamp = v.id, v.stamp[:]
-			g.Go(func() error { return w.putVolume(ctx, catalogVolume{c, v.id}, d, before) })
 		}
-		page = page[:0]
-		return ctx.Err()
-	}
-	err := c.Volumes(func(id objstore.VolumeID, stamp volume.Stamp) (err error) {
-		if len(page) > 0 && pageNumber(id) != pageNumber(page[0].id) {
-			err = flush()
-		}
-		page = append(page, stampedVolume{id, stamp})
-		return err
-	})
-	if err == nil && len(page) > 0 {
-		err = flush()
 	}
 	return cmp.Or(g.Wait(), err)
 }
 
-// pageDigest returns CatalogPage.Digest.
-func pageDigest(vols []stampedVolume) []byte {
+func (w *backupWriter) basePage(ctx context.Context, name string) ([]volumeEntry, error) {
+	entries, err := w.page(ctx, name)
+	return entries, w.baseFailed(err, name)
+}
+
+// draft adds a volume to the catalog. IDs must ascend.
+func (w *backupWriter) draft(e volumeEntry) {
+	if len(w.pages) == 0 || w.pages[len(w.pages)-1].Number != pageNumber(e.ID) {
+		w.pages = append(w.pages, &pageDraft{CatalogPage: CatalogPage{Number: pageNumber(e.ID)}})
+	}
+	p := w.pages[len(w.pages)-1]
+	p.volumes = append(p.volumes, &volumeDraft{volumeEntry: e})
+}
+
+// digest returns CatalogPage.Digest.
+func (p *pageDraft) digest() []byte {
 	var stamps []byte
-	for _, v := range vols {
-		stamps = append(binary.BigEndian.AppendUint32(stamps, uint32(v.id)), v.stamp[:]...)
+	for _, v := range p.volumes {
+		stamps = append(binary.BigEndian.AppendUint32(stamps, uint32(v.ID)), v.Stamp...)
 	}
 	digest := sha256.Sum256(stamps)
 	return digest[:]
-}
-
-// draftPage reuses a page of the base if none of its volumes has changed. Otherwise it returns the base's entries.
-func (w *backupWriter) draftPage(ctx context.Context, vols []stampedVolume, base *Backup) (*pageDraft, []volumeEntry, error) {
-	draft := &pageDraft{CatalogPage: CatalogPage{Number: pageNumber(vols[0].id), Digest: pageDigest(vols)}}
-	i, ok := base.findPage(draft.Number)
-	if !ok {
-		return draft, nil, nil
-	}
-	if bytes.Equal(base.Catalog[i].Digest, draft.Digest) && !w.opt.Full {
-		return &pageDraft{CatalogPage: base.Catalog[i], name: base.Parts[i]}, nil, nil
-	}
-	old, err := w.page(ctx, base.Parts[i])
-	return draft, old, w.baseFailed(err, base.Parts[i])
 }
 
 // putCatalog stores the drafted pages, once the pooled chunks are copied. It removes
@@ -155,6 +139,7 @@ func (w *backupWriter) putPage(ctx context.Context, p *pageDraft) error {
 	if err != nil {
 		return err
 	}
+	p.Digest = p.digest()
 	for _, e := range entries {
 		if p.Bytes += e.Bytes; len(e.Stamp) == 0 {
 			p.Digest = nil

@@ -110,7 +110,7 @@ func (w *partWriter) flush() {
 	w.parts, w.next, w.size, w.total = append(w.parts, part), nil, 0, w.total+w.size
 	w.uploads.Go(func() (err error) {
 		part.Ref, err = w.upload(w.ctx, partName(w.s.opt.State.Epoch, w.p.number, i), d)
-		part.noted = err == nil && w.resumes && w.s.saveNote(Ref{part.Salt, part.Size, w.p.number, i}, d)
+		part.noted = err == nil && w.resumes && w.saveNote(Ref{part.Salt, part.Size, w.p.number, i}, d)
 		return err
 	})
 }

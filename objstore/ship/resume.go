@@ -31,32 +31,32 @@ type partNote struct {
 	Keys [][]byte `json:"keys"` // of the bodies, sorted
 }
 
-func (s *Shipper) notePath(r Ref) string {
-	return filepath.Join(s.opt.State.dir, PartsDir, path.Base(partName(0, r.Number, r.Index)))
+func (w *partWriter) notePath(r Ref) string {
+	return filepath.Join(w.s.opt.State.dir, PartsDir, path.Base(partName(0, r.Number, r.Index)))
 }
 
 // saveNote reports whether a later checkpoint can adopt a part.
-func (s *Shipper) saveNote(r Ref, part volume.Delta) bool {
+func (w *partWriter) saveNote(r Ref, part volume.Delta) bool {
 	n := partNote{Ref: r}
-	for _, w := range part {
-		if _, body := volume.ParseBodyKey(w.Key); !body || w.Value == nil {
+	for _, write := range part {
+		if _, body := volume.ParseBodyKey(write.Key); !body || write.Value == nil {
 			return false
 		}
-		n.Keys = append(n.Keys, w.Key)
+		n.Keys = append(n.Keys, write.Key)
 	}
 	slices.SortFunc(n.Keys, bytes.Compare)
 	b, _ := json.Marshal(n) // never fails
-	b, _, err := s.sealer.seal(PartsDir+s.opt.State.ID, b)
-	if err = cmp.Or(err, os.MkdirAll(filepath.Dir(s.notePath(r)), 0o700), os.WriteFile(s.notePath(r), b, 0o600)); err != nil {
-		s.log.Warn("cannot note the checkpoint's progress", "err", err)
+	b, _, err := w.s.sealer.seal(PartsDir+w.s.opt.State.ID, b)
+	if err = cmp.Or(err, os.MkdirAll(filepath.Dir(w.notePath(r)), 0o700), os.WriteFile(w.notePath(r), b, 0o600)); err != nil {
+		w.s.log.Warn("cannot note the checkpoint's progress", "err", err)
 	}
 	return err == nil
 }
 
-func (s *Shipper) readNote(file string) (n partNote, ok bool) {
+func (w *partWriter) readNote(file string) (n partNote, ok bool) {
 	b, err := os.ReadFile(file)
 	if err == nil {
-		b, _, err = s.sealer.open(PartsDir+s.opt.State.ID, b)
+		b, _, err = w.s.sealer.open(PartsDir+w.s.opt.State.ID, b)
 	}
 	ok = err == nil && json.Unmarshal(b, &n) == nil && len(n.Keys) > 0
 	return n, ok
@@ -74,12 +74,15 @@ func (w *partWriter) findParts(ctx context.Context) (*adoption, error) {
 	s, dir := w.s, filepath.Join(w.s.opt.State.dir, PartsDir)
 	files, _ := os.ReadDir(dir) // without notes, everything is uploaded
 	notes, err := fetchAll(ctx, files, func(ctx context.Context, f os.DirEntry) (none partNote, _ error) {
-		n, ok := s.readNote(filepath.Join(dir, f.Name()))
+		n, ok := w.readNote(filepath.Join(dir, f.Name()))
 		if !ok || n.Number <= w.p.published { // it could become garbage
 			return none, nil
 		}
 		head := make([]byte, headSize)
 		err := s.opt.Store.Get(ctx, partName(s.opt.State.Epoch, n.Number, n.Index), 0, head)
+		if err == nil { // it may be truncated
+			err = s.opt.Store.Get(ctx, partName(s.opt.State.Epoch, n.Number, n.Index), int64(n.Size-1), make([]byte, 1))
+		}
 		if errors.Is(err, objstore.NotFound) || errors.Is(err, objstore.Corrupt) {
 			return none, nil
 		} else if err != nil || !bytes.HasSuffix(head, n.Salt) {
@@ -96,7 +99,7 @@ func (w *partWriter) findParts(ctx context.Context) (*adoption, error) {
 func (a *adoption) has(id objstore.ChunkID) bool {
 	key := volume.BodyKey(id)
 	for ; len(a.notes) > 0 && bytes.Compare(a.notes[0].Keys[0], key) <= 0; a.notes = a.notes[1:] {
-		if n, ok := a.w.s.readNote(a.w.s.notePath(a.notes[0].Ref)); ok {
+		if n, ok := a.w.readNote(a.w.notePath(a.notes[0].Ref)); ok {
 			a.w.endKeys()
 			a.w.parts, a.keys = append(a.w.parts, &part{n.Ref, true}), append(a.keys, n.Keys...)
 			slices.SortFunc(a.keys, bytes.Compare)

@@ -17,7 +17,7 @@ func TestBackupRepairsLostAndDamagedObjects(t *testing.T) {
 		r.run(backup...)
 		r.run(r.with("backup", "verify", "--from", r.path("backups"))...)
 	}
-	r.awaitText(r.printed("status", point), "all of it was verified since")
+	r.awaitText(r.printed("status", point), "last full verification")
 }
 
 func TestBackupsContinueAfterSwitchAndRestore(t *testing.T) {

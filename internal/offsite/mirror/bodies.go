@@ -10,6 +10,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"pillarbox/internal/offsite"
 	"pillarbox/objstore"
 	"pillarbox/objstore/volume"
 	"pillarbox/osd"
@@ -104,8 +105,7 @@ func (f *bodyFetcher) fetch(ctx context.Context, bodies []*omittedBody) error {
 	tasks.SetLimit(atOnce)
 	for pg, some := range byGroup {
 		tasks.Go(func() error {
-			ctx := objstore.WithSplits(ctx, cm.Meta().Splits(pg))
-			if err := f.m.ask(ctx, pg, func(leader source) error { return readBodies(ctx, leader, pg, some) }); err != nil {
+			if err := f.m.Ask(ctx, cm, pg, 0, func(ctx context.Context, leader offsite.OSD) error { return readBodies(ctx, leader, pg, some) }); err != nil {
 				for _, b := range some {
 					b.err = err
 				}
@@ -128,10 +128,10 @@ func (f *bodyFetcher) fetch(ctx context.Context, bodies []*omittedBody) error {
 }
 
 // readBodies sets the data or the error of some bodies of a group.
-func readBodies(ctx context.Context, leader source, pg uint32, bodies []*omittedBody) error {
+func readBodies(ctx context.Context, leader offsite.OSD, pg uint32, bodies []*omittedBody) error {
 	// Any member serves chunks, but a deposed leader may have other bytes under an ID that it
 	// never committed. Only a confirmed leader responds with Stale to this request.
-	short, cancel := context.WithTimeout(ctx, askTime)
+	short, cancel := context.WithTimeout(ctx, offsite.AskTime)
 	defer cancel()
 	if _, err := leader.Changes(short, pg, osd.Entry{Index: math.MaxInt64}); err != nil && !errors.Is(err, objstore.Stale) {
 		return err
@@ -140,7 +140,7 @@ func readBodies(ctx context.Context, leader source, pg uint32, bodies []*omitted
 	tasks.SetLimit(fetchAtOnce)
 	for _, b := range bodies {
 		tasks.Go(func() error {
-			ctx, cancel := context.WithTimeout(ctx, readTime)
+			ctx, cancel := context.WithTimeout(ctx, offsite.ReadTime)
 			defer cancel()
 			b.data = make([]byte, b.length)
 			if b.err = leader.ReadChunk(ctx, pg, b.id, 0, b.data); errors.Is(b.err, objstore.Unavailable) || ctx.Err() != nil {

@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"pillarbox/internal/offsite"
 	"pillarbox/objstore"
 	"pillarbox/objstore/volume"
 	"pillarbox/osd"
@@ -60,7 +61,7 @@ func TestCheckpointReadsCluster(t *testing.T) {
 		}
 		return nil
 	}}
-	m.dial = func(int) (source, error) { return hooked, nil }
+	m.Dial = func(int) (offsite.OSD, error) { return hooked, nil }
 	var run sync.WaitGroup
 	t.Cleanup(run.Wait)
 	var state volume.MapView

@@ -89,7 +89,7 @@ func (m *Mirror) CatchUp(ctx context.Context, progress func(Progress)) error {
 func (m *Mirror) retry(ctx context.Context, judge func(ended bool, err error) (done bool, _ error)) error {
 	for {
 		// With the root volume up to date, the round rarely has to poll the other groups twice.
-		cm, ended := m.now.Load(), false
+		cm, ended := m.Map(), false
 		m.mu.Lock()
 		m.whole = false
 		_, err := m.pollAndRetain(ctx, cm, []uint32{cm.Group(objstore.RootVolume)}, false)

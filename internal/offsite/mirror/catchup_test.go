@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"pillarbox/internal/offsite"
 	"pillarbox/objstore"
 	"pillarbox/objstore/volume"
 	"pillarbox/osd"
@@ -161,9 +162,8 @@ func (s hookedSnapshot) Bodies(ctx context.Context, ids []objstore.ChunkID) ([][
 
 // mirror starts a Mirror, as a new process would.
 func (s *site) mirror() *Mirror {
-	m, err := New(s.copy, nil, s.cm, slog.New(slog.DiscardHandler))
-	s.must(err)
-	m.dial = func(int) (source, error) { return s, nil }
+	m := New(s.copy, offsite.NewSource(nil, s.cm), slog.New(slog.DiscardHandler))
+	m.Dial = func(int) (offsite.OSD, error) { return s, nil }
 	return m
 }
 

@@ -13,10 +13,10 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"pillarbox/internal/offsite"
 	"pillarbox/objstore"
 	"pillarbox/objstore/ship"
 	"pillarbox/objstore/volume"
-	"pillarbox/osd"
 	"pillarbox/osd/osdrpc"
 )
 
@@ -26,18 +26,15 @@ var ErrNeedsCopy = errors.New("an OSD does not serve single accounts")
 
 // Direct reads a cluster's volumes from their leaders, without a local copy.
 type Direct struct {
-	*leaders
+	*offsite.Source
 	log      *slog.Logger
 	received atomic.Int64 // bytes
 }
 
 // NewDirect returns a reader of a cluster.
 func NewDirect(conns *osdrpc.Conns, cm *objstore.Map, log *slog.Logger) *Direct {
-	return &Direct{leaders: newLeaders(conns, cm), log: log}
+	return &Direct{Source: offsite.NewSource(conns, cm), log: log}
 }
-
-// Mirror returns a Mirror in o that shares the cluster map with d.
-func (d *Direct) Mirror(o *osd.OSD) *Mirror { return newMirror(o, d.leaders, d.log) }
 
 // walk is one pass over the cluster.
 type walk struct {

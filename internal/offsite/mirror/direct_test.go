@@ -11,6 +11,7 @@ import (
 	"sync"
 	"testing"
 
+	"pillarbox/internal/offsite"
 	"pillarbox/objstore"
 	"pillarbox/objstore/pool/pooltest"
 	"pillarbox/objstore/seal"
@@ -36,7 +37,7 @@ func newBackupSite(t *testing.T) *backupSite {
 
 func (s *backupSite) backUp() (*ship.Backup, error) {
 	d := NewDirect(nil, s.cm, s.opt.Log)
-	d.dial = func(int) (source, error) { return s, nil }
+	d.Dial = func(int) (offsite.OSD, error) { return s, nil }
 	defer func() { s.received = d.received.Load() }()
 	return ship.WriteClusterBackup(s.t.Context(), ship.ClusterSource{
 		Journal: s.journal,
@@ -244,7 +245,7 @@ func TestSweepFollowsSplit(t *testing.T) {
 			want = append(want, vol)
 		}
 	}
-	d := &Direct{leaders: s.mirror().leaders}
+	d := &Direct{Source: s.mirror().Source}
 	s.must(d.sweep(t.Context(), volumeRange{pg: 1, stride: 2, from: 5, end: 100}, func(_ context.Context, v *remoteVolume) error {
 		got = append(got, v.id)
 		return nil

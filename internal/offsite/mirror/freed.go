@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 
+	"pillarbox/internal/offsite"
 	"pillarbox/internal/plural"
 	"pillarbox/objstore"
 	"pillarbox/objstore/pool"
@@ -61,14 +62,14 @@ func (m *Mirror) noteChanges(d volume.Delta) {
 // Empty removes what was freed in outside pools until the last round: remove does it,
 // once that is shipped.
 func (m *Mirror) Empty(ctx context.Context, remove func(context.Context, *objstore.Pool, []string) error) error {
-	if m.now.Load().Site.ReadOnly() { // the other site may send a freed chunk again
+	if m.Map().Site.ReadOnly() { // the other site may send a freed chunk again
 		return nil
 	}
 	freed, err := m.freedOutside()
 	if err != nil {
 		return err
 	}
-	cm := m.now.Load()
+	cm := m.Map()
 	for vol, all := range freed {
 		for ids := range slices.Chunk(all, freedBatch) {
 			names := map[*objstore.Pool][]string{}
@@ -82,11 +83,8 @@ func (m *Mirror) Empty(ctx context.Context, remove func(context.Context, *objsto
 				}
 			}
 			pg := cm.Group(vol)
-			err := m.ask(ctx, pg, func(leader source) error {
-				short, cancel := context.WithTimeout(ctx, askTime)
-				defer cancel()
-				_, err := leader.Apply(short, pg, objstore.Request{}, objstore.FreeChunks{Vol: vol, Chunks: ids}, objstore.Committed)
-				return err
+			_, err := offsite.Query(ctx, m.Source, cm, pg, func(ctx context.Context, leader offsite.OSD) (objstore.Result, error) {
+				return leader.Apply(ctx, pg, objstore.Request{}, objstore.FreeChunks{Vol: vol, Chunks: ids}, objstore.Committed)
 			})
 			if err != nil && !errors.Is(err, objstore.NotFound) && !errors.Is(err, objstore.Stale) { // those: the volume is gone
 				return fmt.Errorf("record the removal of %s of volume %d: %w", plural.Count(len(ids), "body", "bodies"), vol, err)
@@ -103,7 +101,7 @@ func (m *Mirror) freedOutside() (map[objstore.VolumeID][]objstore.ChunkID, error
 	if !m.whole {
 		return nil, nil
 	}
-	cm := m.now.Load()
+	cm := m.Map()
 	out := map[objstore.VolumeID][]objstore.ChunkID{}
 	m.freeMu.Lock()
 	defer m.freeMu.Unlock()

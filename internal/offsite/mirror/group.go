@@ -107,7 +107,7 @@ func (m *Mirror) changes(ctx context.Context, cm *objstore.Map, pg uint32) (c os
 	if after, err = m.o.Followed(pg); err != nil {
 		return c, after, err
 	}
-	c, err = m.changesAfter(ctx, pg, cm.Meta().Splits(pg), after)
+	c, err = m.Changes(ctx, cm, pg, after)
 	return c, after, err
 }
 
@@ -152,8 +152,7 @@ func (m *Mirror) resync(ctx context.Context, cm *objstore.Map, pg uint32) (compl
 	if err != nil {
 		return false, err
 	}
-	ctx = objstore.WithSplits(ctx, cm.Meta().Splits(pg))
-	err = m.ask(ctx, pg, func(leader source) (err error) {
+	err = m.Ask(ctx, cm, pg, 0, func(ctx context.Context, leader offsite.OSD) (err error) {
 		progressed := false
 		complete, err = m.readSnapshot(ctx, leader, pg, func(bytes int) {
 			progressed = progressed || bytes > 0
@@ -175,8 +174,8 @@ func (m *Mirror) resync(ctx context.Context, cm *objstore.Map, pg uint32) (compl
 }
 
 // readSnapshot reads what differs from a leader's snapshot, or all of it from an older OSD.
-func (m *Mirror) readSnapshot(ctx context.Context, leader source, pg uint32, count func(bytes int)) (complete bool, err error) {
-	opening, cancel := context.WithTimeout(ctx, openTime)
+func (m *Mirror) readSnapshot(ctx context.Context, leader offsite.OSD, pg uint32, count func(bytes int)) (complete bool, err error) {
+	opening, cancel := context.WithTimeout(ctx, offsite.OpenTime)
 	defer cancel()
 	snap, err := leader.OpenState(opening, pg)
 	// An older OSD denies clients the services that it does not know. If the credentials
@@ -197,7 +196,7 @@ func (m *Mirror) readSnapshot(ctx context.Context, leader source, pg uint32, cou
 	if m.seeding.Load() {
 		follow = m.o.FollowOutline
 	}
-	return follow(ctx, pg, offsite.Reader(ctx, snap, openTime, count).Snapshot)
+	return follow(ctx, pg, offsite.Reader(ctx, snap, offsite.OpenTime, count).Snapshot)
 }
 
 // rootDigest hashes the copy of the root volume, if the source group holds that volume.

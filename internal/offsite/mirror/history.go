@@ -1,6 +1,7 @@
 package mirror
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -10,6 +11,7 @@ import (
 	"os"
 	"sync"
 
+	"pillarbox/internal/offsite"
 	"pillarbox/internal/siteapi"
 	"pillarbox/objstore"
 	"pillarbox/objstore/durable"
@@ -49,8 +51,7 @@ func (m *Mirror) Forked() error {
 	return nil
 }
 
-// checkBookmark fails if a group lacks the mirror's bookmark. Unless read is zero, it then
-// advances the bookmark past that entry. Stale: the entry is no longer in the group's log.
+// checkBookmark is offsite.Source.Bookmark with the saved count.
 func (m *Mirror) checkBookmark(ctx context.Context, cm *objstore.Map, pg uint32, read osd.Entry) error {
 	h := m.history
 	if h == nil {
@@ -59,26 +60,19 @@ func (m *Mirror) checkBookmark(ctx context.Context, cm *objstore.Map, pg uint32,
 	h.mu.Lock()
 	have := h.Counts[pg]
 	h.mu.Unlock()
-	var count uint64
-	if cm.Allows(objstore.FeatureHistory) {
-		err := m.ask(ctx, pg, func(leader source) (err error) {
-			short, cancel := context.WithTimeout(ctx, askTime)
-			defer cancel()
-			count, err = leader.Site().Bookmark(short, pg, siteapi.Bookmark{Lane: h.Lane, Have: have, Index: read.Index, Term: read.Term})
-			return err
-		})
-		if err != nil {
-			return err
-		}
+	if !cm.Allows(objstore.FeatureHistory) { // no command disables it
+		m.forked.CompareAndSwap(false, have > 0)
+		return m.Forked()
 	}
+	count, err := m.Bookmark(ctx, cm, pg, h.Lane, have, read)
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if count < have {
+	if errors.Is(err, offsite.ErrForked) {
 		m.forked.Store(true)
-	} else if count > have {
+	} else if err == nil && count > have {
 		h.Counts[pg], h.dirty = count, true
 	}
-	return m.Forked()
+	return cmp.Or(m.Forked(), err)
 }
 
 // save precedes the end of a round, and so the shipping of its changes.

@@ -21,23 +21,21 @@ import (
 	"sync/atomic"
 	"time"
 
+	"pillarbox/internal/offsite"
 	"pillarbox/internal/simsync"
 	"pillarbox/internal/wait"
 	"pillarbox/objstore"
 	"pillarbox/osd"
-	"pillarbox/osd/osdrpc"
 )
 
 const (
-	every    = time.Second      // between rounds
-	askTime  = 5 * time.Second  // for an answer that is no whole state
-	openTime = 30 * time.Second // for opening a snapshot, and for a request to it
-	atOnce   = 8                // groups
+	every  = time.Second // between rounds
+	atOnce = 8           // groups
 )
 
 // Mirror follows a cluster. Its methods may be called from any goroutine.
 type Mirror struct {
-	*leaders
+	*offsite.Source
 	o      *osd.OSD
 	log    *slog.Logger
 	groups []group // by number
@@ -66,12 +64,8 @@ type Mirror struct {
 }
 
 // New makes a Mirror in o, which was opened to follow.
-func New(o *osd.OSD, conns *osdrpc.Conns, cm *objstore.Map, log *slog.Logger) (*Mirror, error) {
-	return newMirror(o, newLeaders(conns, cm), log), nil
-}
-
-func newMirror(o *osd.OSD, l *leaders, log *slog.Logger) *Mirror {
-	return &Mirror{leaders: l, o: o, log: log, groups: make([]group, objstore.MaxPGs), freed: map[objstore.VolumeID]struct{}{}, listed: map[uint32]bool{}}
+func New(o *osd.OSD, l *offsite.Source, log *slog.Logger) *Mirror {
+	return &Mirror{Source: l, o: o, log: log, groups: make([]group, objstore.MaxPGs), freed: map[objstore.VolumeID]struct{}{}, listed: map[uint32]bool{}}
 }
 
 // Health is what keeps rounds from ending, or groups from being asked, and since when;
@@ -98,7 +92,7 @@ func (m *Mirror) note(err error) {
 // Run makes rounds until ctx ends.
 func (m *Mirror) Run(ctx context.Context) {
 	for wait.Sleep(ctx, every) == nil {
-		_, err := m.round(ctx, m.now.Load())
+		_, err := m.round(ctx, m.Map())
 		if ctx.Err() == nil {
 			m.note(err)
 		}

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"pillarbox/internal/offsite"
 	"pillarbox/objstore"
 	"pillarbox/objstore/volume"
 	"pillarbox/osd"
@@ -27,10 +28,7 @@ func TestRoundsAreShippedWhole(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer func() { _ = o.Close() }()
-	m, err := New(o, nil, cm, slog.Default())
-	if err != nil {
-		t.Fatal(err)
-	}
+	m := New(o, offsite.NewSource(nil, cm), slog.Default())
 	began, start := time.Now(), o.LoggedTo()
 	var ends []uint64
 	for round := range 4 {

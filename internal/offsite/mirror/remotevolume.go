@@ -3,7 +3,6 @@ package mirror
 import (
 	"bytes"
 	"context"
-	"time"
 
 	"pillarbox/internal/offsite"
 	"pillarbox/objstore"
@@ -12,12 +11,11 @@ import (
 	"pillarbox/osd"
 )
 
-const readTime = time.Minute // for one request of a backup
-
 // remoteVolume is a volume in a leader's snapshot. It implements ship.LiveVolume.
 type remoteVolume struct {
 	ship.VolumeReader
-	snap    *groupSnapshot
+	source  *offsite.Source
+	layout  *objstore.Map
 	id      objstore.VolumeID
 	stamp   volume.Stamp
 	at      osd.Entry          // Log continues after it
@@ -35,7 +33,7 @@ func (v *remoteVolume) Keys(ctx context.Context, fn func(volume.Write) error) er
 
 func (v *remoteVolume) Log(ctx context.Context, fn func(volume.Delta) error) error {
 	for {
-		c, err := v.snap.leaders.changesAfter(ctx, v.snap.pg, v.snap.splits, v.at)
+		c, err := v.source.Changes(ctx, v.layout, v.layout.Group(v.id), v.at)
 		if err != nil {
 			return offsite.ReadError{Cause: err}
 		}

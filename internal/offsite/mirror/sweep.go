@@ -72,10 +72,13 @@ func (d *Direct) sweepSplit(ctx context.Context, cm *objstore.Map, r volumeRange
 
 // sweepSnapshot visits volumes in one snapshot, and advances r past them.
 func (d *Direct) sweepSnapshot(ctx context.Context, cm *objstore.Map, r *volumeRange, visit visitor) error {
-	snap, err := d.open(ctx, r.pg, cm.Meta().Splits(r.pg))
-	if err != nil {
+	snap, err := d.Snapshot(ctx, cm, r.pg, func(bytes int) { d.received.Add(int64(bytes)) })
+	if errors.Is(err, objstore.Unsupported) || refused(err) {
+		return ErrNeedsCopy
+	} else if err != nil {
 		return err
 	}
+	rare.Hit(rare.GroupMirrored)
 	defer snap.Close()
 	for opened, more := time.Now(), true; more; {
 		var sums []osd.VolumeSum
@@ -90,7 +93,7 @@ func (d *Direct) sweepSnapshot(ctx context.Context, cm *objstore.Map, r *volumeR
 				more = false
 				break
 			}
-			v := &remoteVolume{VolumeReader: snap.Volume(s.Volume), snap: snap, id: s.Volume, stamp: volume.Stamp(s.Sum[:]), at: osd.Entry{Index: snap.Head().Index, Term: snap.Head().Term}}
+			v := &remoteVolume{VolumeReader: snap.Volume(s.Volume), source: d.Source, layout: cm, id: s.Volume, stamp: volume.Stamp(s.Sum[:]), at: osd.Entry{Index: snap.Head().Index, Term: snap.Head().Term}}
 			if err := visit(ctx, v); err != nil {
 				return err
 			}
@@ -101,35 +104,4 @@ func (d *Direct) sweepSnapshot(ctx context.Context, cm *objstore.Map, r *volumeR
 	}
 	r.from = r.end
 	return nil
-}
-
-// groupSnapshot is an open snapshot of a group.
-type groupSnapshot struct {
-	osd.SnapshotReader
-	leaders *leaders
-	pg      uint32
-	splits  int
-}
-
-func (d *Direct) open(ctx context.Context, pg uint32, splits int) (*groupSnapshot, error) {
-	var snap osd.Snapshot
-	err := d.ask(ctx, pg, func(leader source) (err error) {
-		opening, cancel := context.WithTimeout(objstore.WithSplits(ctx, splits), openTime)
-		defer cancel()
-		snap, err = leader.OpenState(opening, pg)
-		return err
-	})
-	if errors.Is(err, objstore.Unsupported) || refused(err) {
-		return nil, ErrNeedsCopy
-	}
-	if err != nil {
-		return nil, offsite.ReadError{Cause: err}
-	}
-	r := offsite.Reader(ctx, snap, readTime, func(bytes int) { d.received.Add(int64(bytes)) })
-	if r.VolumeComparer == nil {
-		snap.Close()
-		return nil, ErrNeedsCopy
-	}
-	rare.Hit(rare.GroupMirrored)
-	return &groupSnapshot{r, d.leaders, pg, splits}, nil
 }

@@ -2,7 +2,6 @@ package restore
 
 import (
 	"context"
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"slices"
@@ -53,7 +52,7 @@ func (r *driver) export(ctx context.Context, s *source, top objstore.Ino) error 
 			return err
 		}
 		if r.result.Account, err = export.Tree(ctx, st.FS, top, r.opt.To); err == nil {
-			r.result.Findings = Findings{LostFiles: len(r.result.Account.Damaged)} // the other accounts are missing on purpose
+			r.result.Findings = Findings{LostFiles: len(r.result.Account.Damaged), MetadataErrors: r.result.MetadataErrors}
 		}
 		return errors.Join(err, st.Close())
 	})
@@ -92,6 +91,7 @@ func ofVolumes(d volume.Delta, vols ...objstore.VolumeID) volume.Delta {
 		if vol, pending := volume.ParsePendingKey(w.Key); pending {
 			return !slices.Contains(vols, vol)
 		}
-		return len(w.Key) < 4 || !slices.Contains(vols, objstore.VolumeID(binary.BigEndian.Uint32(w.Key)))
+		vol, ok := volume.KeyVolume(w.Key)
+		return !ok || !slices.Contains(vols, vol)
 	})
 }

@@ -77,7 +77,9 @@ func (r *driver) copy(ctx context.Context, s *source, dst sink, fetch func(conte
 	if err != nil {
 		return err
 	}
-	r.result.Findings = Findings{MetadataErrors: root.metadataErrors}
+	if r.result.Findings = (Findings{}); r.opt.Account == "" { // otherwise the other accounts are missing on purpose
+		r.result.MetadataErrors = root.metadataErrors
+	}
 	defer r.result.sort()
 	return dst.visit(ctx, r.opt.Progress, func(ctx context.Context, view shipping.Viewer, vols []objstore.VolumeID, progress progressFunc) (bool, error) {
 		b := &batch{inventory: newInventory(view), r: r, from: s, to: dst, progress: progress}

@@ -26,10 +26,11 @@ type cursor struct {
 // osdSink is a sink in a local directory.
 type osdSink struct {
 	*osd.OSD
-	opt    osd.Options
-	at     cursor
-	save   func(cursor) error
-	filter func(volume.Delta) volume.Delta // may be nil
+	opt     osd.Options
+	at      cursor
+	save    func(cursor) error
+	filter  func(volume.Delta) volume.Delta // may be nil
+	volumes []objstore.VolumeID             // set by survey
 }
 
 // withTempSink calls fn with a sink that keeps the filtered writes until fn returns.
@@ -90,6 +91,7 @@ func (s *osdSink) EndLoad(ctx context.Context, asOf int64) error {
 func (s *osdSink) survey(context.Context) (*inventory, map[objstore.VolumeID]bool, error) {
 	in, needsName := newInventory(shipping.ViewerOf(s.OSD)), map[objstore.VolumeID]bool{}
 	vols, err := shipping.VolumesOf(s.OSD)
+	s.volumes = vols
 	for _, vol := range vols {
 		err = cmp.Or(err, in.noteDamage(in.view(vol, func(v volume.View) error {
 			exists, needs, err := volume.NeedsName(v, vol)
@@ -103,10 +105,7 @@ func (s *osdSink) survey(context.Context) (*inventory, map[objstore.VolumeID]boo
 }
 
 func (s *osdSink) visit(ctx context.Context, progress progressFunc, fn visitor) error {
-	vols, err := shipping.VolumesOf(s.OSD)
-	if err == nil {
-		_, err = fn(ctx, shipping.ViewerOf(s.OSD), vols, progress)
-	}
+	_, err := fn(ctx, shipping.ViewerOf(s.OSD), s.volumes, progress)
 	return err
 }
 

@@ -1,14 +1,12 @@
 package restore
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io/fs"
 	"slices"
 	"strings"
-	"sync"
 	"time"
 
 	"pillarbox/internal/offsite/shipping"
@@ -83,20 +81,22 @@ func openBackup(ctx context.Context, backups *ship.Backups, b *ship.Backup, prog
 	s.read = func(ctx context.Context, skip int, fn func(int, volume.Delta) error) (time.Time, error) {
 		return b.Time, s.readBackup(ctx, skip, fn, progress)
 	}
-	uncatalogued := sync.OnceValues(func() (ship.Lengths, error) { return backups.UncataloguedBodies(ctx, b) })
+	rest, err := backups.UncataloguedBodies(ctx, b)
+	if err != nil {
+		return nil, err
+	}
 	s.index = func(ctx context.Context, vols []objstore.VolumeID) (chunkIndex, error) {
 		if len(vols) > 1 {
 			all, err := backups.Bodies(ctx, b)
 			return func(objstore.ChunkID) ship.Lengths { return all }, err
 		}
-		rest, restErr := uncatalogued()
 		own, err := backups.VolumeBodies(ctx, b, vols[0])
 		return func(id objstore.ChunkID) ship.Lengths {
 			if length, ok := own[id]; ok && length >= rest[id] {
 				return own
 			}
 			return rest
-		}, cmp.Or(err, restErr)
+		}, err
 	}
 	s.chunk = func(ctx context.Context, index chunkIndex, id objstore.ChunkID) ([]byte, error) {
 		return backups.Body(ctx, index(id), id)

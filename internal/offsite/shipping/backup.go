@@ -14,7 +14,6 @@ import (
 	"pillarbox/objstore/fault"
 	"pillarbox/objstore/seal"
 	"pillarbox/objstore/ship"
-	"pillarbox/objstore/volume"
 	"pillarbox/osd"
 )
 
@@ -46,25 +45,22 @@ func (s BackupStore) write(ctx context.Context, opt ship.BackupOptions) (*ship.B
 
 // backupSource implements ship.VolumeSource.
 type backupSource struct {
-	*osd.OSD
+	localOSD
 	store   BackupStore
 	updated time.Time // when the copy of a cluster last changed
 }
 
 // Source returns the reader of s.OSD.
-func (s BackupStore) Source() ship.VolumeSource { return &backupSource{OSD: s.OSD, store: s} }
+func (s BackupStore) Source() ship.VolumeSource {
+	return &backupSource{localOSD: localOSD{s.OSD}, store: s}
+}
 
 func (s *backupSource) CatchUp(ctx context.Context) error {
 	if s.store.Update != nil {
 		defer func() { s.updated = time.Now() }()
 		return s.store.Update(ctx)
 	}
-	for pg := range uint32(s.Groups()) {
-		if err := s.Sync(ctx, pg); err != nil {
-			return err
-		}
-	}
-	return nil
+	return s.syncAll(ctx)
 }
 
 func (s *backupSource) Position() (uint64, time.Time) {
@@ -81,14 +77,6 @@ func (s *backupSource) ReadChunk(ctx context.Context, id objstore.ChunkID, off u
 		return fmt.Errorf("cannot read external pool %q; check the provider and --pool %[1]s=FILE: %w", external.Name, err)
 	}
 	return err
-}
-
-func (s *backupSource) References(id objstore.ChunkID) (referenced bool, err error) {
-	err = s.View(s.Map().Group(id.Ino.Volume()), func(v volume.View) (err error) {
-		referenced, err = volume.References(v, id)
-		return err
-	})
-	return referenced, err
 }
 
 // Backup writes a backup, and then prunes if the request has a retention. If only

@@ -42,6 +42,9 @@ func (s BackupStore) writeVerified(ctx context.Context, opt ship.BackupOptions, 
 			return nil, nil, fmt.Errorf("the backup is written, but its location cannot be read: %w", err)
 		}
 		now := time.Now()
+		if v.Next != 0 && now.Sub(v.Began) > moncmd.VerifyPeriod*3/2 { // backups have paused, so everything is due
+			v.Next, v.Last = 0, v.Began
+		}
 		damaged, next, err := backups.VerifySome(ctx, b, v.Next, v.share(b.Bytes, now))
 		switch {
 		case err != nil:

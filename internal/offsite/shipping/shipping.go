@@ -205,7 +205,7 @@ func (s *Shipping) Start(ctx context.Context, src Source) error {
 	shipper := ship.Start(ctx, src.Log, ship.Options{
 		Store: store, State: s.state, Bodies: src.Bodies, About: src.About.Encode, FSID: src.FSID, Log: s.log, Release: releaser(src),
 		Keys: func() (*seal.MasterKeys, error) { return seal.ReadKeys(src.KeyFile) }, Clock: src.OSD.RetentionClock(),
-		Chunks: chunkSource{src}, Resume: func() bool { return src.Map().Allows(objstore.FeatureHistory) },
+		Chunks: chunkSource{localOSD{src.OSD}, src}, Resume: func() bool { return src.Map().Allows(objstore.FeatureHistory) },
 	})
 	s.osd, s.covered = src.OSD, newCoverage(src, shipper)
 	s.measureLag(src, shipper.Behind)

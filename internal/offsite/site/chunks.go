@@ -12,12 +12,12 @@ import (
 	"golang.org/x/sync/semaphore"
 
 	"pillarbox/internal/bodycopy"
+	"pillarbox/internal/offsite"
 	"pillarbox/objstore"
 	"pillarbox/objstore/client"
 	"pillarbox/objstore/seal"
 	"pillarbox/objstore/volume"
 	"pillarbox/osd"
-	"pillarbox/osd/osdrpc"
 )
 
 const (
@@ -120,7 +120,7 @@ func (c *Cluster) readChunk(ctx context.Context, id objstore.ChunkID) ([]byte, e
 }
 
 // chunkSize asks the OSDs that should have a chunk, and then the others.
-func (c *Cluster) chunkSize(ctx context.Context, id objstore.ChunkID) (int, error) {
+func (c *Cluster) chunkSize(ctx context.Context, id objstore.ChunkID) (size int, _ error) {
 	if c.Map().PoolOf(id) == nil {
 		if _, err := c.state(ctx); err != nil { // the pool may be new
 			return 0, err
@@ -148,7 +148,10 @@ func (c *Cluster) chunkSize(ctx context.Context, id objstore.ChunkID) (int, erro
 			doubt = fmt.Errorf("osd.%d is down: %w", holder, objstore.Unavailable)
 			continue
 		}
-		size, err := askOSD(ctx, c, holder, func(ctx context.Context, conn *osdrpc.Conn) (int, error) { return conn.Site().ChunkSize(ctx, id) })
+		err := c.AskOSD(ctx, holder, transferTime, func(ctx context.Context, o offsite.OSD) (err error) {
+			size, err = o.Site().ChunkSize(ctx, id)
+			return err
+		})
 		if err == nil {
 			return size, nil
 		}
@@ -168,7 +171,7 @@ func (c *Cluster) unreferenced(ctx context.Context, ids []objstore.ChunkID) (unu
 	}
 	for pg, all := range byGroup {
 		for ids := range slices.Chunk(all, osd.MaxChunkList) {
-			used, err := ask(ctx, c, cm, pg, func(ctx context.Context, conn *osdrpc.Conn) ([]bool, error) {
+			used, err := offsite.Query(ctx, c.Source, cm, pg, func(ctx context.Context, conn offsite.OSD) ([]bool, error) {
 				return conn.Site().Referenced(ctx, pg, ids)
 			})
 			if err != nil {

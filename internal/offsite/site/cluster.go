@@ -14,9 +14,9 @@ import (
 	"time"
 
 	"pillarbox/cachefs/stack"
-	"pillarbox/internal/leader"
 	"pillarbox/internal/moncmd"
 	"pillarbox/internal/monop"
+	"pillarbox/internal/offsite"
 	"pillarbox/mon"
 	"pillarbox/objstore"
 	"pillarbox/objstore/client"
@@ -46,14 +46,13 @@ type Access struct {
 
 // Cluster is an admin's connection to one site.
 type Cluster struct {
+	*offsite.Source
 	access   Access
 	conn     *stack.Cluster
 	openPool poolconf.Opener
 	log      *slog.Logger
 
-	current atomic.Pointer[objstore.Map]
-	client  atomic.Pointer[client.Client] // see openChunks
-	leaders leader.Cache
+	client atomic.Pointer[client.Client] // see openChunks
 }
 
 // Open connects to a cluster. Ctx bounds only the call.
@@ -65,10 +64,10 @@ func Open(ctx context.Context, access Access, log *slog.Logger) (*Cluster, error
 		return nil, err
 	}
 	c := &Cluster{
-		access: access, conn: conn, log: log,
+		Source: offsite.NewSource(conn.Conns, conn.Map), access: access, conn: conn, log: log,
 		openPool: access.Pools.Opener(conn.Map.FSID, layer.NewMetrics()),
 	}
-	c.current.Store(conn.Map)
+	c.Name, c.Patience, c.MinTime = access.Conf, leaderTime, transferTime
 	if _, err = c.state(ctx); errors.Is(err, objstore.Invalid) {
 		err = fmt.Errorf("the monitors run an older release; upgrade the cluster: %w", err)
 	}
@@ -87,16 +86,11 @@ func (c *Cluster) Close() (err error) {
 	return errors.Join(err, c.conn.Close())
 }
 
-// Map returns the newest known cluster map.
-func (c *Cluster) Map() *objstore.Map { return c.current.Load() }
-
 func (c *Cluster) setMap(cm *objstore.Map) {
 	if err := c.conn.Conns.SetMap(cm); err != nil {
 		c.log.Warn("cannot connect to the OSDs of a new cluster map", "err", err)
 	}
-	for was := c.Map(); cm.Epoch > was.Epoch && !c.current.CompareAndSwap(was, cm); {
-		was = c.Map()
-	}
+	c.SetMap(cm)
 	if cl := c.client.Load(); cl != nil {
 		cl.SetMap(cm)
 	}

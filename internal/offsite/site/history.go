@@ -7,10 +7,10 @@ import (
 	"fmt"
 	"slices"
 
+	"pillarbox/internal/offsite"
 	"pillarbox/internal/siteapi"
 	"pillarbox/objstore"
 	"pillarbox/osd"
-	"pillarbox/osd/osdrpc"
 )
 
 // A primary cannot see that it has gone back in time, so the standby checks that. Before a lane
@@ -19,12 +19,9 @@ import (
 
 var errForked = errors.New("the primary has lost changes that the standby has; see 'pillarbox health detail' at the standby")
 
-// checkBookmark fails if a group of the primary lacks the lane's bookmark. Unless read is
-// zero, it then advances the bookmark past that entry.
+// checkBookmark is offsite.Source.Bookmark with the lane's count.
 func (l *lane) checkBookmark(ctx context.Context, pg uint32, read osd.Entry) error {
-	count, err := ask(ctx, l.from, l.fromMap, pg, func(ctx context.Context, conn *osdrpc.Conn) (uint64, error) {
-		return conn.Site().Bookmark(ctx, pg, siteapi.Bookmark{Lane: l.id.ID, Have: l.bookmark, Index: read.Index, Term: read.Term})
-	})
+	count, err := l.from.Bookmark(ctx, l.fromMap, pg, l.id.ID, l.bookmark, read)
 	switch {
 	case errors.Is(err, objstore.Unsupported) && l.bookmark == 0: // the leader runs an older release
 		return nil
@@ -32,15 +29,13 @@ func (l *lane) checkBookmark(ctx context.Context, pg uint32, read osd.Entry) err
 		return fmt.Errorf("the leader of placement group %d at the primary runs an older release, which cannot confirm its history; upgrade it", pg)
 	case errors.Is(err, objstore.Stale):
 		return errLogLost
-	case err != nil:
-		return err
-	case count < l.bookmark:
+	case errors.Is(err, offsite.ErrForked):
 		l.forked.Store(true)
 		return errForked
-	case read != (osd.Entry{}):
+	case err == nil && read != (osd.Entry{}):
 		l.bookmark = count
 	}
-	return nil
+	return err
 }
 
 // mapWentBack reports whether the primary's map lacks groups or locked holds that the standby
@@ -78,10 +73,7 @@ func (c *Cluster) wentBack(ctx context.Context, positions map[uint32][]byte) (bo
 		if _, err := binary.Decode(stored, binary.BigEndian, &p); err != nil || p.Bookmark == 0 {
 			continue
 		}
-		l := &lane{stream: &stream{from: c, fromMap: c.Map()}, id: siteapi.Lane{ID: id}, bookmark: p.Bookmark}
-		if int(p.Group) >= l.fromMap.Meta().PGs {
-			return true, nil
-		} else if err := l.checkBookmark(ctx, p.Group, osd.Entry{}); errors.Is(err, errForked) {
+		if _, err := c.Bookmark(ctx, c.Map(), p.Group, id, p.Bookmark, osd.Entry{}); errors.Is(err, offsite.ErrForked) {
 			return true, nil
 		} else if err != nil {
 			return false, err

@@ -15,7 +15,6 @@ import (
 	"pillarbox/objstore"
 	"pillarbox/objstore/volume"
 	"pillarbox/osd"
-	"pillarbox/osd/osdrpc"
 )
 
 // lane keeps some volumes of the standby current. Each commit takes a volume from one state
@@ -183,9 +182,7 @@ func (l *lane) followLog(ctx context.Context) error {
 	defer l.following.Release(1)
 	for {
 		asked := time.Now()
-		c, err := ask(ctx, l.from, l.fromMap, l.source, func(ctx context.Context, conn *osdrpc.Conn) (osd.Changed, error) {
-			return conn.Changes(ctx, l.source, l.at)
-		})
+		c, err := l.from.Changes(ctx, l.fromMap, l.source, l.at)
 		if errors.Is(err, objstore.Stale) {
 			return errLogLost
 		}
@@ -239,12 +236,12 @@ func (l *lane) compare(ctx context.Context, last bool) (done bool, _ error) {
 
 // eachDifference adds the writes of each volume that differs, and then calls end.
 func (l *lane) eachDifference(ctx context.Context, end func() error) (head osd.Entry, _ error) {
-	to, err := l.to.snapshot(ctx, l.toMap, l.w.pg)
+	to, err := l.to.Snapshot(ctx, l.toMap, l.w.pg, nil)
 	if err != nil {
 		return head, err
 	}
 	defer to.Close()
-	from, err := l.from.snapshot(ctx, l.fromMap, l.source)
+	from, err := l.from.Snapshot(ctx, l.fromMap, l.source, nil)
 	if err != nil {
 		return head, err
 	}

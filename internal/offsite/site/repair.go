@@ -7,10 +7,10 @@ import (
 	"slices"
 	"time"
 
+	"pillarbox/internal/offsite"
 	"pillarbox/internal/wait"
 	"pillarbox/mon"
 	"pillarbox/objstore"
-	"pillarbox/osd/osdrpc"
 )
 
 const repairEvery = 5 * time.Second
@@ -64,16 +64,14 @@ func (s *stream) repair(ctx context.Context, id objstore.ChunkID, osds []int) (e
 		return s.addMissing(ctx, id)
 	}
 	for i := 0; i < len(osds) && err == nil; i++ {
-		_, err = askOSD(ctx, s.to, osds[i], func(ctx context.Context, conn *osdrpc.Conn) (struct{}, error) {
-			return struct{}{}, conn.Site().Repair(ctx, id, body)
-		})
+		err = s.to.AskOSD(ctx, osds[i], transferTime, func(ctx context.Context, o offsite.OSD) error { return o.Site().Repair(ctx, id, body) })
 	}
 	return err
 }
 
 // readBody reads a small body at the primary.
 func (s *stream) readBody(ctx context.Context, id objstore.ChunkID) ([]byte, error) {
-	snap, err := s.from.snapshot(ctx, s.fromMap, s.fromMap.Group(id.Ino.Volume()))
+	snap, err := s.from.Snapshot(ctx, s.fromMap, s.fromMap.Group(id.Ino.Volume()), nil)
 	if err != nil {
 		return nil, err
 	}

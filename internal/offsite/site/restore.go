@@ -12,6 +12,7 @@ import (
 	"pillarbox/internal/leader"
 	"pillarbox/internal/moncmd"
 	"pillarbox/internal/monop"
+	"pillarbox/internal/offsite"
 	"pillarbox/internal/siteapi"
 	"pillarbox/mon"
 	"pillarbox/objstore"
@@ -119,7 +120,7 @@ func (c *Cluster) checkSpace(ctx context.Context, need int64) error {
 func (c *Cluster) awaitSplits(ctx context.Context) error {
 	for c.Map().Meta().TargetPGs != 0 {
 		before := c.Map().Meta().PGs
-		err := retry(ctx, commandTime, func() error {
+		err := offsite.Retry(ctx, commandTime, func() error {
 			if meta := c.Map().Meta(); meta.PGs == before && meta.TargetPGs != 0 {
 				return fmt.Errorf("the metadata pool has only %d of %d groups; see 'pillarbox health': %w", before, meta.TargetPGs, objstore.Unavailable)
 			}
@@ -135,7 +136,7 @@ func (c *Cluster) awaitSplits(ctx context.Context) error {
 func (r *Restore) claim(ctx context.Context) error {
 	r.writers, r.cursors = make([]*writer, r.layout.Meta().PGs), make([]cursor, r.layout.Meta().PGs)
 	err := eachGroup(ctx, r.layout, func(ctx context.Context, pg uint32) error {
-		return retry(ctx, commandTime, func() error {
+		return offsite.Retry(ctx, commandTime, func() error {
 			w, stored, err := r.c.claim(ctx, r.layout, laneOf(r.layout, pg))
 			_, _ = binary.Decode(stored, binary.BigEndian, &r.cursors[pg]) // without one, the lane starts again
 			r.writers[pg] = w
@@ -151,9 +152,9 @@ func (r *Restore) claim(ctx context.Context) error {
 
 // clear deletes a new cluster's root volume, or what a restore of another state has left.
 func (r *Restore) clear(ctx context.Context, w *writer) error {
-	return retry(ctx, commandTime, func() error {
+	return offsite.Retry(ctx, commandTime, func() error {
 		for found := true; found; { // the second snapshot flushes the deletions, before the same bodies return
-			snap, err := r.c.snapshot(ctx, r.layout, w.pg)
+			snap, err := r.c.Snapshot(ctx, r.layout, w.pg, nil)
 			if err != nil {
 				return err
 			}
@@ -245,7 +246,7 @@ func (r *Restore) Visit(ctx context.Context, fn Visitor, progress func(done int6
 	return eachGroup(ctx, r.layout, func(ctx context.Context, pg uint32) error {
 		next, allClean := objstore.VolumeID(0), true
 		visit := func() error {
-			snap, err := r.c.snapshot(ctx, r.layout, pg)
+			snap, err := r.c.Snapshot(ctx, r.layout, pg, nil)
 			if err != nil {
 				return err
 			}
@@ -277,7 +278,7 @@ func (r *Restore) Visit(ctx context.Context, fn Visitor, progress func(done int6
 		}
 		for { // as long as an attempt gets further
 			before := next
-			if err := retry(ctx, commandTime, visit); !leader.Temporary(err) || next == before {
+			if err := offsite.Retry(ctx, commandTime, visit); !leader.Temporary(err) || next == before {
 				return err
 			}
 		}

@@ -9,6 +9,7 @@ import (
 
 	"pillarbox/internal/leader"
 	"pillarbox/internal/moncmd"
+	"pillarbox/internal/offsite"
 	"pillarbox/internal/wait"
 	"pillarbox/mon"
 	"pillarbox/objstore"
@@ -113,7 +114,7 @@ func (c *Cluster) Promote(ctx context.Context, force bool, progress func(string)
 	progress("ending replication in all placement groups")
 	if err = c.freeze(ctx, site.Since, !p.Planned); err == nil && !p.Planned {
 		progress("checking the accounts")
-		err = retry(ctx, commandTime, func() (err error) { p.Repairs, err = c.repairAccounts(ctx, site.Since); return err })
+		err = offsite.Retry(ctx, commandTime, func() (err error) { p.Repairs, err = c.repairAccounts(ctx, site.Since); return err })
 	}
 	if err == nil {
 		err = c.advance(ctx, site, func(s *objstore.Site) {

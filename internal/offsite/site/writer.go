@@ -4,11 +4,11 @@ import (
 	"context"
 	"math/rand/v2"
 
+	"pillarbox/internal/offsite"
 	"pillarbox/internal/siteapi"
 	"pillarbox/objstore"
 	"pillarbox/objstore/pool"
 	"pillarbox/objstore/volume"
-	"pillarbox/osd/osdrpc"
 )
 
 // writer sends the batches of one lane. After an error, the lane must be claimed again.
@@ -90,7 +90,7 @@ func (w *writer) send(ctx context.Context, mode siteapi.Mode, d volume.Delta, po
 	w.last.Seq++
 	b := w.last
 	b.Mode, b.Delta, b.Position = mode, d, position
-	r, err := ask(ctx, w.to, w.layout, w.pg, func(ctx context.Context, conn *osdrpc.Conn) (siteapi.Receipt, error) {
+	r, err := offsite.Query(ctx, w.to.Source, w.layout, w.pg, func(ctx context.Context, conn offsite.OSD) (siteapi.Receipt, error) {
 		return conn.Site().Receive(ctx, w.pg, b)
 	})
 	w.to.deleteExternal(ctx, r.External)

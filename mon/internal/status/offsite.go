@@ -45,8 +45,8 @@ func CheckBackups(st *Status, b *BackupStatus) {
 		st.Add(HealthCheck{"BACKUP_OLD", HealthWarn, "the last complete backup is too old", []string{detail}})
 	}
 	// A round counts from its start, and until the next one has ended.
-	if b.Last != nil && !b.Last.Verified.IsZero() && b.Last.Began.Sub(b.Last.Verified) > 3*moncmd.VerifyPeriod {
-		st.Add(HealthCheck{"BACKUP_UNVERIFIED", HealthWarn, "parts of the backup have not been verified for a long time", []string{"all of it was last verified after " + b.Last.Verified.Format(time.RFC3339)}})
+	if b.Last != nil && !b.Last.Verified.IsZero() && b.AgeSeconds != nil && b.LastComplete.Began.Sub(b.Last.Verified)+time.Duration(*b.AgeSeconds)*time.Second > 3*moncmd.VerifyPeriod {
+		st.Add(HealthCheck{"BACKUP_UNVERIFIED", HealthWarn, "parts of the backup have not been verified for a long time", []string{"the last full verification began at " + b.Last.Verified.Format(time.RFC3339)}})
 	}
 	if b.Last != nil && b.Last.Unreadable > 0 {
 		detail := fmt.Sprintf("the backup of %s lacks %s damaged in the store", b.Last.Time.Format(time.RFC3339), plural.Count(b.Last.Unreadable, "chunk that was", "chunks that were"))
