@@ -61,7 +61,7 @@ func changeToWire(c objstore.Change) (*osdv1.Change, error) {
 	case objstore.RemoveXattr:
 		m.Change = &osdv1.Change_RemoveXattr{RemoveXattr: &osdv1.RemoveXattr{Ino: uint64(c.Ino), Name: []byte(c.Name)}}
 	case objstore.Purge:
-		m.Change = &osdv1.Change_Purge{Purge: &osdv1.Purge{Vol: uint32(c.Vol), Inos: inosToWire(c.Inos)}}
+		m.Change = &osdv1.Change_Purge{Purge: &osdv1.Purge{Vol: uint32(c.Vol), Inos: numbers[uint64](c.Inos)}}
 	case objstore.EmptyTrash:
 		m.Change = &osdv1.Change_EmptyTrash{EmptyTrash: emptyTrashToWire(c)}
 	case objstore.FreeChunks:

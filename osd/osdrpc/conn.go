@@ -92,18 +92,23 @@ func (c *Conn) bad(format string, args ...any) error {
 	return fmt.Errorf("answer of osd.%d: %s: %w", c.id, fmt.Sprintf(format, args...), objstore.Corrupt)
 }
 
+// decode returns the converted response of a call that ended with err.
+func decode[Wire, T any](ctx context.Context, c *Conn, m Wire, err error, convert func(*decoder, Wire) T) (zero T, _ error) {
+	if err != nil {
+		return zero, c.fail(ctx, err)
+	}
+	var d decoder
+	v := convert(&d, m)
+	if d.err != nil {
+		return zero, c.bad("%v", d.err)
+	}
+	return v, nil
+}
+
 // Lookup implements client.OSD.
 func (c *Conn) Lookup(ctx context.Context, pg uint32, dir objstore.Ino, name string) (objstore.DirEntry, error) {
 	m, err := c.osd().Lookup(ctx, &osdv1.LookupRequest{Pg: pg, Dir: uint64(dir), Name: []byte(name)})
-	if err != nil {
-		return objstore.DirEntry{}, c.fail(ctx, err)
-	}
-	var d decoder
-	e := d.entry(m)
-	if d.err != nil {
-		return objstore.DirEntry{}, c.bad("%v", d.err)
-	}
-	return e, nil
+	return decode(ctx, c, m, err, (*decoder).entry)
 }
 
 // GetAttr implements client.OSD.
@@ -150,46 +155,19 @@ func (c *Conn) ReadDir(ctx context.Context, pg uint32, dir objstore.Ino, after u
 // Readlink implements client.OSD.
 func (c *Conn) Readlink(ctx context.Context, pg uint32, ino objstore.Ino) (string, error) {
 	m, err := c.osd().Readlink(ctx, &osdv1.InodeRequest{Pg: pg, Ino: uint64(ino)})
-	if err != nil {
-		return "", c.fail(ctx, err)
-	}
-	var d decoder
-	target := d.target(m.GetTarget())
-	if d.err != nil {
-		return "", c.bad("%v", d.err)
-	}
-	return target, nil
+	return decode(ctx, c, m.GetTarget(), err, (*decoder).target)
 }
 
 // GetXattr implements client.OSD.
 func (c *Conn) GetXattr(ctx context.Context, pg uint32, ino objstore.Ino, name string) ([]byte, error) {
 	m, err := c.osd().GetXattr(ctx, &osdv1.GetXattrRequest{Pg: pg, Ino: uint64(ino), Name: []byte(name)})
-	if err != nil {
-		return nil, c.fail(ctx, err)
-	}
-	var d decoder
-	v := d.value(m.GetValue())
-	if d.err != nil {
-		return nil, c.bad("%v", d.err)
-	}
-	return v, nil
+	return decode(ctx, c, m.GetValue(), err, (*decoder).value)
 }
 
 // ListXattr implements client.OSD.
 func (c *Conn) ListXattr(ctx context.Context, pg uint32, ino objstore.Ino) ([]string, error) {
 	m, err := c.osd().ListXattr(ctx, &osdv1.InodeRequest{Pg: pg, Ino: uint64(ino)})
-	if err != nil {
-		return nil, c.fail(ctx, err)
-	}
-	var d decoder
-	var out []string
-	for _, name := range m.GetNames() {
-		out = append(out, d.xattrName(name))
-	}
-	if d.err != nil {
-		return nil, c.bad("%v", d.err)
-	}
-	return out, nil
+	return decode(ctx, c, m.GetNames(), err, func(d *decoder, names [][]byte) []string { return each(names, d.xattrName) })
 }
 
 // Extents implements client.OSD. Long lists take several calls.
@@ -201,13 +179,9 @@ func (c *Conn) Extents(ctx context.Context, pg uint32, ino objstore.Ino, off, n 
 	var out []objstore.Extent
 	for {
 		m, err := c.osd().Extents(ctx, &osdv1.ExtentsRequest{Pg: pg, Ino: uint64(ino), Off: off, Len: end - off})
+		es, err := decode(ctx, c, m.GetExtents(), err, (*decoder).extents)
 		if err != nil {
-			return nil, c.fail(ctx, err)
-		}
-		var d decoder
-		es := d.extents(m.GetExtents())
-		if d.err != nil {
-			return nil, c.bad("%v", d.err)
+			return nil, err
 		}
 		out = append(out, es...)
 		if !m.GetMore() {
@@ -223,48 +197,21 @@ func (c *Conn) Extents(ctx context.Context, pg uint32, ino objstore.Ino, off, n 
 // Pending implements client.OSD.
 func (c *Conn) Pending(ctx context.Context, pg uint32) ([]objstore.VolumeID, error) {
 	m, err := c.osd().Pending(ctx, &osdv1.GroupRequest{Pg: pg})
-	if err != nil {
-		return nil, c.fail(ctx, err)
-	}
-	var d decoder
-	var out []objstore.VolumeID
-	for _, v := range m.GetVolumes() {
-		out = append(out, d.volume(v))
-	}
-	if d.err != nil {
-		return nil, c.bad("%v", d.err)
-	}
-	return out, nil
+	return decode(ctx, c, m.GetVolumes(), err, func(d *decoder, vols []uint32) []objstore.VolumeID { return each(vols, d.volume) })
 }
 
 // Orphans implements client.OSD. It returns at most 65536.
 func (c *Conn) Orphans(ctx context.Context, pg uint32, vol objstore.VolumeID, limit int) ([]objstore.Ino, error) {
 	limit = min(max(limit, 0), maxList)
 	m, err := c.osd().Orphans(ctx, &osdv1.OrphansRequest{Pg: pg, Volume: uint32(vol), Max: uint32(limit)})
-	if err != nil {
-		return nil, c.fail(ctx, err)
-	}
-	var d decoder
-	out := d.inos(m.GetInos(), limit)
-	if d.err != nil {
-		return nil, c.bad("%v", d.err)
-	}
-	return out, nil
+	return decode(ctx, c, m.GetInos(), err, func(d *decoder, inos []uint64) []objstore.Ino { return d.inos(inos, limit) })
 }
 
 // Freed implements client.OSD. It returns at most maxFreed.
 func (c *Conn) Freed(ctx context.Context, pg uint32, limit int) ([]objstore.ChunkID, error) {
 	limit = min(max(limit, 0), maxFreed)
 	m, err := c.osd().Freed(ctx, &osdv1.FreedRequest{Pg: pg, Max: uint32(limit)})
-	if err != nil {
-		return nil, c.fail(ctx, err)
-	}
-	var d decoder
-	out := d.chunks(m.GetIds(), limit)
-	if d.err != nil {
-		return nil, c.bad("%v", d.err)
-	}
-	return out, nil
+	return decode(ctx, c, m.GetIds(), err, func(d *decoder, ids []*osdv1.ChunkID) []objstore.ChunkID { return d.chunks(ids, limit) })
 }
 
 // Apply implements client.OSD.
@@ -274,15 +221,7 @@ func (c *Conn) Apply(ctx context.Context, pg uint32, r objstore.Request, ch objs
 		return objstore.Result{}, err
 	}
 	m, err := c.osd().Apply(ctx, &osdv1.ApplyRequest{Pg: pg, Request: requestToWire(r), Promise: uint32(p), Change: w})
-	if err != nil {
-		return objstore.Result{}, c.fail(ctx, err)
-	}
-	var d decoder
-	res := d.result(m)
-	if d.err != nil {
-		return objstore.Result{}, c.bad("%v", d.err)
-	}
-	return res, nil
+	return decode(ctx, c, m, err, (*decoder).result)
 }
 
 // Sync implements client.OSD.
@@ -340,11 +279,7 @@ func (c *Conn) HeldShards(ctx context.Context, ids []objstore.ChunkID) ([]int, e
 	if len(m.GetHeld()) != len(ids) {
 		return nil, c.bad("%d answers to %d questions", len(m.GetHeld()), len(ids))
 	}
-	held := make([]int, len(ids))
-	for i, n := range m.GetHeld() {
-		held[i] = int(n) - 1
-	}
-	return held, nil
+	return each(m.GetHeld(), func(n byte) int { return int(n) - 1 }), nil
 }
 
 func (c *Conn) answers(ctx context.Context, m *osdv1.Answers, err error, n int) ([]bool, error) {
@@ -394,12 +329,7 @@ func (c *Conn) Members(ctx context.Context, pg uint32) (term uint64, osds []int,
 		return 0, nil, c.fail(ctx, err)
 	}
 	var d decoder
-	if !d.list("members", len(m.GetOsds()), maxMembers) {
-		return 0, nil, c.bad("%v", d.err)
-	}
-	for _, id := range m.GetOsds() {
-		osds = append(osds, d.osd(int64(id)))
-	}
+	osds = bounded(&d, "members", m.GetOsds(), maxMembers, func(id uint32) int { return d.osd(int64(id)) })
 	if d.err != nil {
 		return 0, nil, c.bad("%v", d.err)
 	}
@@ -409,15 +339,7 @@ func (c *Conn) Members(ctx context.Context, pg uint32) (term uint64, osds []int,
 // Digest implements osd.Peer.
 func (c *Conn) Digest(ctx context.Context, pg uint32, s osd.Stretch) (osd.Digest, error) {
 	m, err := osdv1.NewPeerClient(c.bulk).Digest(ctx, &osdv1.DigestRequest{Pg: pg, Index: s.Index, After: s.After, List: s.List})
-	if err != nil {
-		return osd.Digest{}, c.fail(ctx, err)
-	}
-	var d decoder
-	a := d.digest(m)
-	if d.err != nil {
-		return osd.Digest{}, c.bad("%v", d.err)
-	}
-	return a, nil
+	return decode(ctx, c, m, err, (*decoder).digest)
 }
 
 // Replace implements osd.Peer.

@@ -2,12 +2,35 @@ package osdrpc
 
 import (
 	"fmt"
+	"slices"
 
 	"pillarbox/guard"
 	"pillarbox/objstore"
 	"pillarbox/osd"
 	"pillarbox/osd/osdrpc/osdv1"
 )
+
+// each converts the elements of a list. The result is nil for an empty list.
+func each[From, To any](in []From, convert func(From) To) []To {
+	out := slices.Grow([]To(nil), len(in))
+	for _, v := range in {
+		out = append(out, convert(v))
+	}
+	return out
+}
+
+// numbers converts a list of integers to another type.
+func numbers[To, From ~int | ~uint32 | ~uint64](in []From) []To {
+	return each(in, func(n From) To { return To(n) })
+}
+
+// bounded is each for a received list, which may have up to limit elements.
+func bounded[From, To any](d *decoder, what string, in []From, limit int, convert func(From) To) []To {
+	if !d.list(what, len(in), limit) {
+		return nil
+	}
+	return each(in, convert)
+}
 
 // decoder turns wire types into Go's and keeps the first thing found wrong.
 type decoder struct{ err error }
@@ -67,23 +90,8 @@ func (d *decoder) osd(id int64) int {
 	return int(id)
 }
 
-func inosToWire(in []objstore.Ino) []uint64 {
-	out := make([]uint64, len(in))
-	for i, ino := range in {
-		out[i] = uint64(ino)
-	}
-	return out
-}
-
 func (d *decoder) inos(in []uint64, limit int) []objstore.Ino {
-	if len(in) == 0 || !d.list("inodes", len(in), limit) {
-		return nil
-	}
-	out := make([]objstore.Ino, len(in))
-	for i, ino := range in {
-		out[i] = objstore.Ino(ino)
-	}
-	return out
+	return bounded(d, "inodes", in, limit, func(n uint64) objstore.Ino { return objstore.Ino(n) })
 }
 
 func chunkToWire(id objstore.ChunkID) *osdv1.ChunkID {
@@ -97,23 +105,10 @@ func (d *decoder) chunk(m *osdv1.ChunkID) objstore.ChunkID {
 	return objstore.ChunkID{Ino: objstore.Ino(m.GetIno()), Index: m.GetIndex(), Version: m.GetVersion()}
 }
 
-func chunksToWire(in []objstore.ChunkID) []*osdv1.ChunkID {
-	out := make([]*osdv1.ChunkID, len(in))
-	for i, id := range in {
-		out[i] = chunkToWire(id)
-	}
-	return out
-}
+func chunksToWire(in []objstore.ChunkID) []*osdv1.ChunkID { return each(in, chunkToWire) }
 
 func (d *decoder) chunks(in []*osdv1.ChunkID, limit int) []objstore.ChunkID {
-	if len(in) == 0 || !d.list("chunks", len(in), limit) {
-		return nil
-	}
-	out := make([]objstore.ChunkID, len(in))
-	for i, id := range in {
-		out[i] = d.chunk(id)
-	}
-	return out
+	return bounded(d, "chunks", in, limit, d.chunk)
 }
 
 // span checks that bytes lie within a chunk as it is stored.
@@ -135,14 +130,7 @@ func extentsToWire(in []objstore.Extent) []*osdv1.Extent {
 }
 
 func (d *decoder) extents(in []*osdv1.Extent) []objstore.Extent {
-	if len(in) == 0 || !d.list("extents", len(in), maxList) {
-		return nil
-	}
-	out := make([]objstore.Extent, len(in))
-	for i, e := range in {
-		out[i] = d.extent(e)
-	}
-	return out
+	return bounded(d, "extents", in, maxList, d.extent)
 }
 
 func (d *decoder) extent(m *osdv1.Extent) objstore.Extent {
@@ -187,7 +175,7 @@ func attrFromWire(m *osdv1.Attr) objstore.Attr {
 	}
 }
 
-func entryToWire(e *objstore.DirEntry) *osdv1.DirEntry {
+func entryToWire(e objstore.DirEntry) *osdv1.DirEntry {
 	m := &osdv1.DirEntry{Name: []byte(e.Name), Ino: uint64(e.Ino), Type: e.Type, Cookie: e.Cookie}
 	if e.Attr != nil {
 		m.Attr = attrToWire(e.Attr)
@@ -211,9 +199,7 @@ func resultToWire(r *objstore.Result) *osdv1.Result {
 			m.Dirs = append(m.Dirs, attrToWire(&r.Dirs[i]))
 		}
 	}
-	for _, id := range r.Chunks {
-		m.Chunks = append(m.Chunks, chunkToWire(id))
-	}
+	m.Chunks = chunksToWire(r.Chunks)
 	return m
 }
 

@@ -103,7 +103,7 @@ func roundTrip[T any, M proto.Message](t *testing.T, encode func(T) M, decode fu
 
 func TestTypesRoundTrip(t *testing.T) {
 	roundTrip(t, func(a objstore.Attr) *osdv1.Attr { return attrToWire(&a) }, func(_ *decoder, m *osdv1.Attr) objstore.Attr { return attrFromWire(m) })
-	roundTrip(t, func(e objstore.DirEntry) *osdv1.DirEntry { return entryToWire(&e) }, (*decoder).entry)
+	roundTrip(t, func(e objstore.DirEntry) *osdv1.DirEntry { return entryToWire(e) }, (*decoder).entry)
 	roundTrip(t, func(e objstore.Extent) *osdv1.Extent { return extentsToWire([]objstore.Extent{e})[0] }, (*decoder).extent)
 	roundTrip(t, func(r objstore.Result) *osdv1.Result { return resultToWire(&r) }, func(d *decoder, m *osdv1.Result) objstore.Result { return d.result(m) })
 	roundTrip(t, requestToWire, func(_ *decoder, m *osdv1.Request) objstore.Request { return requestFromWire(m) })

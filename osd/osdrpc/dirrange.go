@@ -58,14 +58,7 @@ func (o *osdService) ReadDirRange(ctx context.Context, m *osdv1.ReadDirRangeRequ
 		return nil, d.err
 	}
 	page, err := readDirRange(ctx, o.of(ctx), m.GetPg(), r)
-	if err != nil {
-		return nil, err
-	}
-	res := &osdv1.ReadDirRangeResponse{Entries: make([]*osdv1.DirEntry, len(page.Entries)), Xattrs: page.Xattrs, More: page.More}
-	for i := range page.Entries {
-		res.Entries[i] = entryToWire(&page.Entries[i])
-	}
-	return res, nil
+	return &osdv1.ReadDirRangeResponse{Entries: each(page.Entries, entryToWire), Xattrs: page.Xattrs, More: page.More}, err
 }
 
 func readDirRange(ctx context.Context, b clientBackend, pg uint32, r objstore.DirRange) (objstore.DirPage, error) {
@@ -79,12 +72,10 @@ func readDirRange(ctx context.Context, b clientBackend, pg uint32, r objstore.Di
 // ReadDirRange serves only the client's accounts. Outside accounts, some names and
 // extended attributes are hidden from the client, so it must use ReadDir.
 func (t *subtree) ReadDirRange(ctx context.Context, pg uint32, r objstore.DirRange) (objstore.DirPage, error) {
-	p, err := t.place(ctx, r.Dir)
+	_, err := t.visible(ctx, "list", r.Dir)
 	switch {
 	case err != nil:
 		return objstore.DirPage{}, err
-	case p == elsewhere:
-		return objstore.DirPage{}, t.refused("list", r.Dir)
 	case r.Dir.Volume() == objstore.RootVolume:
 		return objstore.DirPage{}, fmt.Errorf("read a range of directory %v, which is in no account: %w", r.Dir, objstore.Unsupported)
 	}

@@ -48,12 +48,9 @@ func heldToWire(held []locks.Held) (list []*osdv1.HeldLock) {
 }
 
 func (d *decoder) held(list []*osdv1.HeldLock) (held []locks.Held) {
-	if d.list("locks", len(list), maxList) {
-		for _, h := range list {
-			held = append(held, locks.Held{Ino: objstore.Ino(h.GetIno()), Lock: d.lock(h.GetLock())})
-		}
-	}
-	return held
+	return bounded(d, "locks", list, maxList, func(h *osdv1.HeldLock) locks.Held {
+		return locks.Held{Ino: objstore.Ino(h.GetIno()), Lock: d.lock(h.GetLock())}
+	})
 }
 
 // Lock implements the service.
@@ -68,10 +65,7 @@ func (o *osdService) Lock(ctx context.Context, m *osdv1.LockRequest) (*osdv1.Loc
 	}
 	r.Op = locks.Op(m.GetOp())
 	a, err := o.of(ctx).Lock(ctx, m.GetPg(), r)
-	if err != nil {
-		return nil, err
-	}
-	return &osdv1.LockAnswer{Granted: a.Granted, Holder: lockToWire(a.Holder), Loan: a.Loan}, nil
+	return &osdv1.LockAnswer{Granted: a.Granted, Holder: lockToWire(a.Holder), Loan: a.Loan}, err
 }
 
 // maxWaits is how many waiting owners an OSD tells of, and for how many each waits.
@@ -85,11 +79,7 @@ func (c *Conn) Waits(ctx context.Context) ([]locks.Waiting, error) {
 	}
 	var list []locks.Waiting
 	for _, w := range m.GetWaiting() {
-		one := locks.Waiting{Owner: ownerFromWire(w.GetOwner()), Wait: w.GetWait()}
-		for _, o := range w.GetBlockers() {
-			one.For = append(one.For, ownerFromWire(o))
-		}
-		list = append(list, one)
+		list = append(list, locks.Waiting{Owner: ownerFromWire(w.GetOwner()), Wait: w.GetWait(), For: each(w.GetBlockers(), ownerFromWire)})
 	}
 	return list, nil
 }
@@ -103,9 +93,7 @@ func (o *osdService) Waits(ctx context.Context, _ *osdv1.WaitsRequest) (*osdv1.W
 	m := &osdv1.WaitsResponse{}
 	for _, w := range list[:min(len(list), maxWaits)] {
 		one := &osdv1.Waiting{Owner: ownerToWire(w.Owner), Wait: w.Wait}
-		for _, o := range w.For[:min(len(w.For), maxWaits)] {
-			one.Blockers = append(one.Blockers, ownerToWire(o))
-		}
+		one.Blockers = each(w.For[:min(len(w.For), maxWaits)], ownerToWire)
 		m.Waiting = append(m.Waiting, one)
 	}
 	return m, nil

@@ -27,7 +27,7 @@ func (o *osdService) Lookup(ctx context.Context, m *osdv1.LookupRequest) (*osdv1
 	if err != nil {
 		return nil, err
 	}
-	return entryToWire(&e), nil
+	return entryToWire(e), nil
 }
 
 func (o *osdService) GetAttr(ctx context.Context, m *osdv1.InodeRequest) (*osdv1.Attr, error) {
@@ -43,22 +43,12 @@ func (o *osdService) ReadDir(ctx context.Context, m *osdv1.ReadDirRequest) (*osd
 		return nil, fmt.Errorf("list %d entries: %w", m.GetMax(), objstore.Invalid)
 	}
 	es, index, err := o.of(ctx).ReadDir(ctx, m.GetPg(), objstore.Ino(m.GetDir()), m.GetAfter(), int(m.GetMax()), m.GetAttrs())
-	if err != nil {
-		return nil, err
-	}
-	out := make([]*osdv1.DirEntry, len(es))
-	for i := range es {
-		out[i] = entryToWire(&es[i])
-	}
-	return &osdv1.ReadDirResponse{Entries: out, Index: index}, nil
+	return &osdv1.ReadDirResponse{Entries: each(es, entryToWire), Index: index}, err
 }
 
 func (o *osdService) Readlink(ctx context.Context, m *osdv1.InodeRequest) (*osdv1.ReadlinkResponse, error) {
 	target, err := o.of(ctx).Readlink(ctx, m.GetPg(), objstore.Ino(m.GetIno()))
-	if err != nil {
-		return nil, err
-	}
-	return &osdv1.ReadlinkResponse{Target: []byte(target)}, nil
+	return &osdv1.ReadlinkResponse{Target: []byte(target)}, err
 }
 
 func (o *osdService) GetXattr(ctx context.Context, m *osdv1.GetXattrRequest) (*osdv1.GetXattrResponse, error) {
@@ -68,22 +58,12 @@ func (o *osdService) GetXattr(ctx context.Context, m *osdv1.GetXattrRequest) (*o
 		return nil, d.err
 	}
 	v, err := o.of(ctx).GetXattr(ctx, m.GetPg(), objstore.Ino(m.GetIno()), name)
-	if err != nil {
-		return nil, err
-	}
-	return &osdv1.GetXattrResponse{Value: v}, nil
+	return &osdv1.GetXattrResponse{Value: v}, err
 }
 
 func (o *osdService) ListXattr(ctx context.Context, m *osdv1.InodeRequest) (*osdv1.ListXattrResponse, error) {
 	names, err := o.of(ctx).ListXattr(ctx, m.GetPg(), objstore.Ino(m.GetIno()))
-	if err != nil {
-		return nil, err
-	}
-	out := make([][]byte, len(names))
-	for i, name := range names {
-		out[i] = []byte(name)
-	}
-	return &osdv1.ListXattrResponse{Names: out}, nil
+	return &osdv1.ListXattrResponse{Names: each(names, func(name string) []byte { return []byte(name) })}, err
 }
 
 func (o *osdService) Extents(ctx context.Context, m *osdv1.ExtentsRequest) (*osdv1.ExtentsResponse, error) {
@@ -101,14 +81,7 @@ func (o *osdService) Extents(ctx context.Context, m *osdv1.ExtentsRequest) (*osd
 
 func (o *osdService) Pending(ctx context.Context, m *osdv1.GroupRequest) (*osdv1.PendingResponse, error) {
 	vols, err := o.of(ctx).Pending(ctx, m.GetPg())
-	if err != nil {
-		return nil, err
-	}
-	out := make([]uint32, len(vols))
-	for i, v := range vols {
-		out[i] = uint32(v)
-	}
-	return &osdv1.PendingResponse{Volumes: out}, nil
+	return &osdv1.PendingResponse{Volumes: numbers[uint32](vols)}, err
 }
 
 func (o *osdService) Orphans(ctx context.Context, m *osdv1.OrphansRequest) (*osdv1.OrphansResponse, error) {
@@ -119,10 +92,7 @@ func (o *osdService) Orphans(ctx context.Context, m *osdv1.OrphansRequest) (*osd
 		return nil, d.err
 	}
 	inos, err := o.of(ctx).Orphans(ctx, m.GetPg(), vol, int(m.GetMax()))
-	if err != nil {
-		return nil, err
-	}
-	return &osdv1.OrphansResponse{Inos: inosToWire(inos)}, nil
+	return &osdv1.OrphansResponse{Inos: numbers[uint64](inos)}, err
 }
 
 // maxFreed bounds one answer of Freed.
@@ -135,10 +105,7 @@ func (o *osdService) Freed(ctx context.Context, m *osdv1.FreedRequest) (*osdv1.C
 		return nil, d.err
 	}
 	ids, err := o.of(ctx).Freed(ctx, m.GetPg(), int(m.GetMax()))
-	if err != nil {
-		return nil, err
-	}
-	return &osdv1.ChunkList{Ids: chunksToWire(ids)}, nil
+	return &osdv1.ChunkList{Ids: chunksToWire(ids)}, err
 }
 
 func (o *osdService) Apply(ctx context.Context, m *osdv1.ApplyRequest) (*osdv1.Result, error) {
@@ -187,10 +154,7 @@ func (o *osdService) PutChunk(ctx context.Context, m *osdv1.PutChunkRequest) (*o
 
 func (o *osdService) Space(ctx context.Context, _ *osdv1.SpaceRequest) (*osdv1.SpaceResponse, error) {
 	d, err := o.of(ctx).Space(ctx)
-	if err != nil {
-		return nil, err
-	}
-	return &osdv1.SpaceResponse{Total: d.Total, Free: d.Free, Files: d.Files}, nil
+	return &osdv1.SpaceResponse{Total: d.Total, Free: d.Free, Files: d.Files}, err
 }
 
 func (o *osdService) Changes(ctx context.Context, m *osdv1.ChangesRequest) (*osdv1.ChangesResponse, error) {

@@ -9,6 +9,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/protobuf/proto"
 
+	"pillarbox/internal/wait"
 	"pillarbox/objstore"
 	"pillarbox/osd"
 	"pillarbox/osd/osdrpc/osdv1"
@@ -27,10 +28,7 @@ func (p *peerService) HasChunks(ctx context.Context, m *osdv1.ChunkList) (*osdv1
 		return nil, d.err
 	}
 	has, err := p.s.backend.HasChunks(ctx, ids)
-	if err != nil {
-		return nil, err
-	}
-	return &osdv1.Answers{Yes: has}, nil
+	return &osdv1.Answers{Yes: has}, err
 }
 
 func (p *peerService) HeldShards(ctx context.Context, m *osdv1.ChunkList) (*osdv1.Shards, error) {
@@ -40,14 +38,7 @@ func (p *peerService) HeldShards(ctx context.Context, m *osdv1.ChunkList) (*osdv
 		return nil, d.err
 	}
 	held, err := p.s.backend.HeldShards(ctx, ids)
-	if err != nil {
-		return nil, err
-	}
-	b := make([]byte, len(held))
-	for i, n := range held {
-		b[i] = byte(n + 1)
-	}
-	return &osdv1.Shards{Held: b}, nil
+	return &osdv1.Shards{Held: each(held, func(n int) byte { return byte(n + 1) })}, err
 }
 
 func (p *peerService) FetchChunk(ctx context.Context, m *osdv1.ChunkID) (*osdv1.FetchChunkResponse, error) {
@@ -87,22 +78,12 @@ func ownersAnswers(ctx context.Context, m *osdv1.WantedChunksRequest, ask func(c
 		return nil, d.err
 	}
 	yes, err := ask(ctx, m.GetPg(), ids)
-	if err != nil {
-		return nil, err
-	}
-	return &osdv1.Answers{Yes: yes}, nil
+	return &osdv1.Answers{Yes: yes}, err
 }
 
 func (p *peerService) Members(ctx context.Context, m *osdv1.GroupRequest) (*osdv1.MembersResponse, error) {
 	term, osds, err := p.s.backend.Members(ctx, m.GetPg())
-	if err != nil {
-		return nil, err
-	}
-	out := make([]uint32, len(osds))
-	for i, id := range osds {
-		out[i] = uint32(id)
-	}
-	return &osdv1.MembersResponse{Term: term, Osds: out}, nil
+	return &osdv1.MembersResponse{Term: term, Osds: numbers[uint32](osds)}, err
 }
 
 func (p *peerService) Digest(ctx context.Context, m *osdv1.DigestRequest) (*osdv1.DigestResponse, error) {
@@ -112,10 +93,7 @@ func (p *peerService) Digest(ctx context.Context, m *osdv1.DigestRequest) (*osdv
 		return nil, d.err
 	}
 	a, err := p.s.backend.Digest(ctx, m.GetPg(), osd.Stretch{Index: m.GetIndex(), After: after, List: m.GetList()})
-	if err != nil {
-		return nil, err
-	}
-	return digestToWire(a), nil
+	return digestToWire(a), err
 }
 
 func (p *peerService) Replace(ctx context.Context, m *osdv1.ReplaceRequest) (*osdv1.Done, error) {
@@ -219,9 +197,7 @@ func (p *peerService) sendBeats(ctx context.Context, stream grpc.BidiStreamingSe
 	tick := time.NewTicker(p.s.beat)
 	defer tick.Stop()
 	for stream.Send(&osdv1.Beat{}) == nil {
-		select {
-		case <-tick.C:
-		case <-ctx.Done():
+		if wait.For(ctx, tick.C) != nil {
 			return
 		}
 	}

@@ -19,15 +19,7 @@ var (
 // Prefetch implements prefetch.Source. An older OSD returns Unsupported.
 func (c *Conn) Prefetch(ctx context.Context, pg uint32, ino objstore.Ino) (prefetch.Bundle, error) {
 	m, err := c.osd().Prefetch(ctx, &osdv1.InodeRequest{Pg: pg, Ino: uint64(ino)})
-	if err != nil {
-		return prefetch.Bundle{}, c.fail(ctx, err)
-	}
-	var d decoder
-	b := d.bundle(m, ino.Volume())
-	if d.err != nil {
-		return prefetch.Bundle{}, c.bad("%v", d.err)
-	}
-	return b, nil
+	return decode(ctx, c, m, err, func(d *decoder, m *osdv1.Bundle) prefetch.Bundle { return d.bundle(m, ino.Volume()) })
 }
 
 func (d *decoder) bundle(m *osdv1.Bundle, vol objstore.VolumeID) (b prefetch.Bundle) {
@@ -62,11 +54,7 @@ func (d *decoder) bundle(m *osdv1.Bundle, vol objstore.VolumeID) (b prefetch.Bun
 func bundleToWire(b prefetch.Bundle) *osdv1.Bundle {
 	m := &osdv1.Bundle{Attr: attrToWire(&b.Attr), Key: b.Key}
 	for _, dir := range b.Dirs {
-		w := &osdv1.Bundle_Dir{Ino: uint64(dir.Ino), Complete: dir.Complete}
-		for i := range dir.Entries {
-			w.Entries = append(w.Entries, entryToWire(&dir.Entries[i]))
-		}
-		m.Dirs = append(m.Dirs, w)
+		m.Dirs = append(m.Dirs, &osdv1.Bundle_Dir{Ino: uint64(dir.Ino), Complete: dir.Complete, Entries: each(dir.Entries, entryToWire)})
 	}
 	for _, f := range b.Files {
 		w := &osdv1.Bundle_File{Ino: uint64(f.Ino), Extents: extentsToWire(f.Extents)}
@@ -80,10 +68,7 @@ func bundleToWire(b prefetch.Bundle) *osdv1.Bundle {
 
 func (o *osdService) Prefetch(ctx context.Context, m *osdv1.InodeRequest) (*osdv1.Bundle, error) {
 	b, err := prefetchFrom(ctx, o.of(ctx), m.GetPg(), objstore.Ino(m.GetIno()))
-	if err != nil {
-		return nil, err
-	}
-	return bundleToWire(b), nil
+	return bundleToWire(b), err
 }
 
 func prefetchFrom(ctx context.Context, b clientBackend, pg uint32, ino objstore.Ino) (prefetch.Bundle, error) {

@@ -15,22 +15,14 @@ var (
 
 // Usage implements quota.Reader.
 func (c *Conn) Usage(ctx context.Context, pg uint32, accounts []objstore.VolumeID) ([]quota.Usage, error) {
-	req := &osdv1.UsageRequest{Pg: pg, Volumes: make([]uint32, len(accounts))}
-	for i, vol := range accounts {
-		req.Volumes[i] = uint32(vol)
-	}
-	m, err := c.osd().Usage(ctx, req)
+	m, err := c.osd().Usage(ctx, &osdv1.UsageRequest{Pg: pg, Volumes: numbers[uint32](accounts)})
 	if err != nil {
 		return nil, c.fail(ctx, err)
 	}
 	if len(m.GetAccounts()) != len(accounts) {
 		return nil, c.bad("usage of %d accounts instead of %d", len(m.GetAccounts()), len(accounts))
 	}
-	list := make([]quota.Usage, len(accounts))
-	for i, u := range m.GetAccounts() {
-		list[i] = usageFromWire(u)
-	}
-	return list, nil
+	return each(m.GetAccounts(), usageFromWire), nil
 }
 
 // Quotas implements quota.Reader.
@@ -44,12 +36,7 @@ func (c *Conn) Quotas(ctx context.Context, pg uint32, ino objstore.Ino) (quota.S
 
 func (o *osdService) Usage(ctx context.Context, m *osdv1.UsageRequest) (*osdv1.UsageResponse, error) {
 	var d decoder
-	var accounts []objstore.VolumeID
-	if d.list("accounts", len(m.GetVolumes()), quota.MaxBatch) {
-		for _, vol := range m.GetVolumes() {
-			accounts = append(accounts, d.volume(vol))
-		}
-	}
+	accounts := bounded(&d, "accounts", m.GetVolumes(), quota.MaxBatch, d.volume)
 	if d.err != nil {
 		return nil, d.err
 	}
@@ -58,14 +45,7 @@ func (o *osdService) Usage(ctx context.Context, m *osdv1.UsageRequest) (*osdv1.U
 		return nil, err
 	}
 	list, err := r.Usage(ctx, m.GetPg(), accounts)
-	if err != nil {
-		return nil, err
-	}
-	res := &osdv1.UsageResponse{}
-	for _, u := range list {
-		res.Accounts = append(res.Accounts, usageToWire(u))
-	}
-	return res, nil
+	return &osdv1.UsageResponse{Accounts: each(list, usageToWire)}, err
 }
 
 func (o *osdService) Quotas(ctx context.Context, m *osdv1.InodeRequest) (*osdv1.QuotasResponse, error) {
@@ -74,10 +54,7 @@ func (o *osdService) Quotas(ctx context.Context, m *osdv1.InodeRequest) (*osdv1.
 		return nil, err
 	}
 	s, err := r.Quotas(ctx, m.GetPg(), objstore.Ino(m.GetIno()))
-	if err != nil {
-		return nil, err
-	}
-	return &osdv1.QuotasResponse{Account: usageToWire(s.Account), Domain: usageToWire(s.Domain)}, nil
+	return &osdv1.QuotasResponse{Account: usageToWire(s.Account), Domain: usageToWire(s.Domain)}, err
 }
 
 // Usage is limited to the client's own accounts.

@@ -130,10 +130,7 @@ func (s *sender) run() {
 			continue
 		}
 		// The connection is there, but the peer wants no stream.
-		select {
-		case <-time.After(delay):
-		case <-s.ctx.Done():
-		}
+		_ = wait.Sleep(s.ctx, delay) // the loop checks the context
 		delay = min(2*delay, maxDelay)
 	}
 }

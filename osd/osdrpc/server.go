@@ -159,7 +159,7 @@ func service(method string) (string, bool) {
 	return name, strings.HasPrefix(name, servicePrefix)
 }
 
-// guardUnary lets in who may come in and encodes errors.
+// guardUnary lets in who may come in and encodes errors. It drops the response of a failed call.
 func (s *Server) guardUnary(ctx context.Context, req any, info *grpc.UnaryServerInfo, handle grpc.UnaryHandler) (any, error) {
 	guard.Handled(ctx)
 	name, ours := service(info.FullMethod)

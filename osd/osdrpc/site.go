@@ -50,13 +50,7 @@ func (s *siteServer) Survey(ctx context.Context, m *osdv1.GroupRequest) (*osdv1.
 }
 
 func (s *siteServer) Referenced(ctx context.Context, m *osdv1.WantedChunksRequest) (*osdv1.Answers, error) {
-	var d decoder
-	ids := d.chunks(m.GetIds(), osd.MaxChunkList)
-	if d.err != nil {
-		return nil, d.err
-	}
-	used, err := s.backend.Site().Referenced(ctx, m.GetPg(), ids)
-	return &osdv1.Answers{Yes: used}, err
+	return ownersAnswers(ctx, m, s.backend.Site().Referenced)
 }
 
 func (s *siteServer) ChunkSize(ctx context.Context, m *osdv1.ChunkID) (*osdv1.SiteChunkSize, error) {
@@ -123,10 +117,7 @@ func (s siteConn) Survey(ctx context.Context, pg uint32) (siteapi.Survey, error)
 
 func (s siteConn) Referenced(ctx context.Context, pg uint32, ids []objstore.ChunkID) ([]bool, error) {
 	m, err := s.short().Referenced(ctx, &osdv1.WantedChunksRequest{Pg: pg, Ids: chunksToWire(ids)})
-	if err == nil && len(m.GetYes()) != len(ids) {
-		return nil, s.c.bad("%d results for %d chunks", len(m.GetYes()), len(ids))
-	}
-	return m.GetYes(), s.c.fail(ctx, err)
+	return s.c.answers(ctx, m, err, len(ids))
 }
 
 func (s siteConn) ChunkSize(ctx context.Context, id objstore.ChunkID) (int, error) {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"time"
 
@@ -151,6 +152,15 @@ func (t *subtree) refused(what string, of any) error {
 	return fmt.Errorf("%s %v: the client is bound to directory %v: %w", what, of, t.dir, objstore.NotPermitted)
 }
 
+// visible is place, but refuses an inode that is elsewhere.
+func (t *subtree) visible(ctx context.Context, what string, ino objstore.Ino) (place, error) {
+	p, err := t.place(ctx, ino)
+	if err == nil && p == elsewhere {
+		err = t.refused(what, ino)
+	}
+	return p, err
+}
+
 // inside refuses what is not within the client's directory.
 func (t *subtree) inside(ctx context.Context, what string, ino objstore.Ino) error {
 	p, err := t.place(ctx, ino)
@@ -169,12 +179,9 @@ func (t *subtree) account(ctx context.Context, what string, vol objstore.VolumeI
 }
 
 func (t *subtree) Lookup(ctx context.Context, pg uint32, dir objstore.Ino, name string) (e objstore.DirEntry, err error) {
-	p, err := t.place(ctx, dir)
+	p, err := t.visible(ctx, "look into", dir)
 	if err != nil {
 		return e, err
-	}
-	if p == elsewhere {
-		return e, t.refused("look into", dir)
 	}
 	e, err = t.s.backend.Lookup(ctx, pg, dir, name)
 	if err != nil || p == within {
@@ -190,21 +197,14 @@ func (t *subtree) Lookup(ctx context.Context, pg uint32, dir objstore.Ino, name 
 }
 
 func (t *subtree) GetAttr(ctx context.Context, pg uint32, ino objstore.Ino) (objstore.Attr, error) {
-	p, err := t.place(ctx, ino)
-	if err == nil && p == elsewhere {
-		err = t.refused("stat", ino)
-	}
-	if err != nil {
+	if _, err := t.visible(ctx, "stat", ino); err != nil {
 		return objstore.Attr{}, err
 	}
 	return t.s.backend.GetAttr(ctx, pg, ino)
 }
 
 func (t *subtree) ReadDir(ctx context.Context, pg uint32, dir objstore.Ino, after uint64, max int, attrs bool) ([]objstore.DirEntry, uint64, error) {
-	p, err := t.place(ctx, dir)
-	if err == nil && p == elsewhere {
-		err = t.refused("list", dir)
-	}
+	p, err := t.visible(ctx, "list", dir)
 	if err != nil {
 		return nil, 0, err
 	}
@@ -240,12 +240,10 @@ func (t *subtree) Readlink(ctx context.Context, pg uint32, ino objstore.Ino) (st
 
 // GetXattr has nothing to tell of the directories above.
 func (t *subtree) GetXattr(ctx context.Context, pg uint32, ino objstore.Ino, name string) ([]byte, error) {
-	p, err := t.place(ctx, ino)
+	p, err := t.visible(ctx, "read an attribute of", ino)
 	switch {
 	case err != nil:
 		return nil, err
-	case p == elsewhere:
-		return nil, t.refused("read an attribute of", ino)
 	case p == onTheWay:
 		return nil, fmt.Errorf("attribute %q of inode %v: %w", name, ino, objstore.NoAttr)
 	}
@@ -253,12 +251,8 @@ func (t *subtree) GetXattr(ctx context.Context, pg uint32, ino objstore.Ino, nam
 }
 
 func (t *subtree) ListXattr(ctx context.Context, pg uint32, ino objstore.Ino) ([]string, error) {
-	p, err := t.place(ctx, ino)
-	switch {
-	case err != nil || p == onTheWay:
+	if p, err := t.visible(ctx, "list the attributes of", ino); err != nil || p == onTheWay {
 		return nil, err
-	case p == elsewhere:
-		return nil, t.refused("list the attributes of", ino)
 	}
 	return t.s.backend.ListXattr(ctx, pg, ino)
 }
@@ -375,12 +369,7 @@ func (t *subtree) Hold(ctx context.Context, pg uint32, vols []objstore.VolumeID,
 	if err := g.Wait(); err != nil {
 		return false, err
 	}
-	var seen []objstore.VolumeID
-	for _, v := range vols {
-		if mine[v] {
-			seen = append(seen, v)
-		}
-	}
+	seen := slices.DeleteFunc(slices.Clone(vols), func(v objstore.VolumeID) bool { return !mine[v] })
 	var kept []locks.Held
 	for _, h := range held {
 		p, err := t.sees(ctx, h.Ino)

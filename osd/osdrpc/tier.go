@@ -13,10 +13,7 @@ var _ client.Relocator = (*Conn)(nil)
 
 // ColdFiles implements client.Relocator.
 func (c *Conn) ColdFiles(ctx context.Context, pg uint32, q objstore.ColdQuery) (objstore.ColdPage, error) {
-	req := &osdv1.ColdFilesRequest{Pg: pg, Worker: q.Worker, From: uint32(q.From), HasKeys: q.HasKeys}
-	for _, id := range q.External {
-		req.External = append(req.External, uint32(id))
-	}
+	req := &osdv1.ColdFilesRequest{Pg: pg, Worker: q.Worker, From: uint32(q.From), HasKeys: q.HasKeys, External: numbers[uint32](q.External)}
 	m, err := c.osd().ColdFiles(ctx, req)
 	if err != nil {
 		return objstore.ColdPage{}, c.fail(ctx, err)
@@ -40,15 +37,7 @@ func (c *Conn) Relocate(ctx context.Context, pg uint32, r objstore.Request, ch o
 		return objstore.Result{}, err
 	}
 	m, err := c.osd().Relocate(ctx, &osdv1.RelocateRequest{Pg: pg, Request: requestToWire(r), Change: change})
-	if err != nil {
-		return objstore.Result{}, c.fail(ctx, err)
-	}
-	var d decoder
-	res := d.result(m)
-	if d.err != nil {
-		return objstore.Result{}, c.bad("%v", d.err)
-	}
-	return res, nil
+	return decode(ctx, c, m, err, (*decoder).result)
 }
 
 func (o *osdService) relocator(ctx context.Context) (client.Relocator, error) {
@@ -66,9 +55,7 @@ func (o *osdService) ColdFiles(ctx context.Context, m *osdv1.ColdFilesRequest) (
 	if d.err != nil {
 		return nil, d.err
 	}
-	for _, id := range m.GetExternal() {
-		q.External = append(q.External, int(id))
-	}
+	q.External = numbers[int](m.GetExternal())
 	r, err := o.relocator(ctx)
 	if err != nil {
 		return nil, err
@@ -98,10 +85,7 @@ func (o *osdService) Relocate(ctx context.Context, m *osdv1.RelocateRequest) (*o
 		return nil, err
 	}
 	res, err := r.Relocate(ctx, m.GetPg(), requestFor(ctx, m.GetRequest(), c), c)
-	if err != nil {
-		return nil, err
-	}
-	return resultToWire(&res), nil
+	return resultToWire(&res), err
 }
 
 // requestFor decodes the request of a change, and marks a mail host's relocation.

@@ -18,19 +18,12 @@ func trashIDFromWire(m *osdv1.TrashID) objstore.TrashID {
 }
 
 func emptyTrashToWire(c objstore.EmptyTrash) *osdv1.EmptyTrash {
-	m := &osdv1.EmptyTrash{Vol: uint32(c.Vol)}
-	for _, id := range c.Entries {
-		m.Entries = append(m.Entries, trashIDToWire(id))
-	}
-	return m
+	return &osdv1.EmptyTrash{Vol: uint32(c.Vol), Entries: each(c.Entries, trashIDToWire)}
 }
 
 func (d *decoder) emptyTrash(m *osdv1.EmptyTrash) objstore.EmptyTrash {
 	c := objstore.EmptyTrash{Vol: d.volume(m.GetVol())}
-	d.list("trash entries", len(m.GetEntries()), objstore.MaxTrashBatch)
-	for _, id := range m.GetEntries() {
-		c.Entries = append(c.Entries, trashIDFromWire(id))
-	}
+	c.Entries = bounded(d, "trash entries", m.GetEntries(), objstore.MaxTrashBatch, trashIDFromWire)
 	return c
 }
 

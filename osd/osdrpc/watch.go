@@ -64,21 +64,8 @@ func (s *Server) receiveLease(ctx context.Context) (context.Context, error) {
 	return objstore.WithLease(ctx, l), nil
 }
 
-func volumesToWire(vols []objstore.VolumeID) []uint32 {
-	list := make([]uint32, len(vols))
-	for i, v := range vols {
-		list[i] = uint32(v)
-	}
-	return list
-}
-
 func (d *decoder) volumes(list []uint32) (vols []objstore.VolumeID) {
-	if d.list("volumes", len(list), maxHeld) {
-		for _, v := range list {
-			vols = append(vols, d.volume(v))
-		}
-	}
-	return vols
+	return bounded(d, "volumes", list, maxHeld, d.volume)
 }
 
 // Hold implements client.Watchable.
@@ -87,7 +74,7 @@ func (c *Conn) Hold(ctx context.Context, pg uint32, vols []objstore.VolumeID, he
 	if len(vols) > maxHeld { // it would not hear of changes in those left out
 		return false, fmt.Errorf("hold %d volumes of placement group %d: %w", len(vols), pg, objstore.Invalid)
 	}
-	req.Volumes = volumesToWire(vols)
+	req.Volumes = numbers[uint32](vols)
 	m, err := c.osd().Hold(ctx, req)
 	return m.GetKnown(), c.fail(ctx, err)
 }
@@ -95,7 +82,7 @@ func (c *Conn) Hold(ctx context.Context, pg uint32, vols []objstore.VolumeID, he
 // Forget implements client.Watchable.
 func (c *Conn) Forget(ctx context.Context, pg uint32, vols []objstore.VolumeID) error {
 	for part := range slices.Chunk(vols, maxHeld) {
-		if _, err := c.osd().Forget(ctx, &osdv1.ForgetRequest{Pg: pg, Volumes: volumesToWire(part)}); err != nil {
+		if _, err := c.osd().Forget(ctx, &osdv1.ForgetRequest{Pg: pg, Volumes: numbers[uint32](part)}); err != nil {
 			return c.fail(ctx, err)
 		}
 	}
@@ -159,7 +146,7 @@ func (c *Conn) Watch(ctx context.Context, session uint64, w client.Watching) err
 				continue
 			}
 			w.Push(push, func(a objstore.Ack) {
-				send(&osdv1.FromWatcher{Ack: &osdv1.Ack{Seq: push.Seq, Busy: inosToWire(a.Busy), Releasing: a.Releasing}})
+				send(&osdv1.FromWatcher{Ack: &osdv1.Ack{Seq: push.Seq, Busy: numbers[uint64](a.Busy), Releasing: a.Releasing}})
 			})
 		}
 	}
@@ -239,10 +226,7 @@ func (o *osdService) Hold(ctx context.Context, m *osdv1.HoldRequest) (*osdv1.Hol
 		return nil, d.err
 	}
 	known, err := o.of(ctx).Hold(ctx, m.GetPg(), vols, held)
-	if err != nil {
-		return nil, err
-	}
-	return &osdv1.HoldResponse{Known: known}, nil
+	return &osdv1.HoldResponse{Known: known}, err
 }
 
 // Forget implements the service.
@@ -352,9 +336,7 @@ func (d *decoder) push(m *osdv1.Push) objstore.Push {
 	if !d.list("events", len(m.GetEvents()), maxList) || !d.list("attributes", len(m.GetAttrs()), maxList) {
 		return p
 	}
-	for _, a := range m.GetAttrs() {
-		p.Attrs = append(p.Attrs, attrFromWire(a))
-	}
+	p.Attrs = each(m.GetAttrs(), attrFromWire)
 	for _, e := range m.GetEvents() {
 		if k := e.GetKind(); k == 0 || k > uint32(objstore.Purged) {
 			d.fail(objstore.Unsupported, "event of kind %d", k)
