@@ -57,10 +57,7 @@ type balancerView struct {
 }
 
 func (m *Monitor) balancerView(ctx context.Context) (v balancerView, err error) {
-	if v.reports, err = m.reports(ctx); err != nil {
-		return v, err
-	}
-	if v.cm, err = m.Map(ctx); err != nil {
+	if v.cm, _, v.reports, err = m.state(ctx); err != nil {
 		return v, err
 	}
 	v.age = m.mapAge.observe(time.Now(), v.cm.Epoch)

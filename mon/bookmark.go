@@ -22,7 +22,7 @@ func (b *Beats) saveBookmark(ctx context.Context, r Report) {
 	if r.Bookmark == b.bookmark {
 		return
 	}
-	if put, err := db.PutRecord(bookmarkKey(b.osd), osdBookmark{r.Run, r.Bookmark}); err == nil && b.m.write(ctx, put) == nil {
+	if db.WriteRecord(ctx, database{b.m}, bookmarkKey(b.osd), osdBookmark{r.Run, r.Bookmark}) == nil {
 		b.bookmark = r.Bookmark
 	}
 }

@@ -1,7 +1,6 @@
 package mon
 
 import (
-	"context"
 	"fmt"
 
 	"pillarbox/internal/moncmd"
@@ -42,27 +41,21 @@ func setPoolClass(cm *objstore.Map, p *objstore.Pool, value string, forced bool)
 	return checkClassDomains(cm, p)
 }
 
-func (m *Monitor) cmdRemoveClass(ctx context.Context, req moncmd.OSDs) (Changed, error) {
-	return m.cmdSetClass(ctx, moncmd.Class{Class: objstore.NoClass, OSDs: req.OSDs, Force: req.Force})
+func removeClass(cm *objstore.Map, req moncmd.OSDs) error {
+	return setClass(cm, moncmd.Class{Class: objstore.NoClass, OSDs: req.OSDs, Force: req.Force})
 }
 
-func (m *Monitor) cmdSetClass(ctx context.Context, req moncmd.Class) (Changed, error) {
-	return m.change(ctx, req.Force, func(cm *objstore.Map) error {
-		was := cm.Clone()
-		for _, name := range req.OSDs {
-			o, err := findOSD(cm, name)
-			if err != nil {
+func setClass(cm *objstore.Map, req moncmd.Class) error {
+	was := cm.Clone()
+	if err := eachOSD(cm, req.OSDs, func(o *objstore.OSDInfo) { o.Class = req.Class }); err != nil {
+		return err
+	}
+	for i := range cm.Pools {
+		if p := &cm.Pools[i]; !req.Force && cm.PoolDomains(p) < was.PoolDomains(p) {
+			if err := checkClassDomains(cm, p); err != nil {
 				return err
 			}
-			o.Class = req.Class
 		}
-		for i := range cm.Pools {
-			if p := &cm.Pools[i]; !req.Force && cm.PoolDomains(p) < was.PoolDomains(p) {
-				if err := checkClassDomains(cm, p); err != nil {
-					return err
-				}
-			}
-		}
-		return nil
-	})
+	}
+	return nil
 }

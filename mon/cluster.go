@@ -13,6 +13,7 @@ import (
 
 	"pillarbox/internal/moncmd"
 	"pillarbox/internal/plural"
+	"pillarbox/internal/wait"
 	"pillarbox/mon/internal/db"
 	"pillarbox/mon/internal/failure"
 	"pillarbox/mon/pki"
@@ -33,11 +34,8 @@ const (
 func (m *Monitor) allotOSD(ctx context.Context, o objstore.OSDInfo) (int, error) {
 	id := -1
 	_, err := m.Update(ctx, func(cm *objstore.Map) (err error) {
-		for i := range cm.OSDs {
-			if cm.OSDs[i].UUID == o.UUID { // joined before, and did not hear the answer
-				id = cm.OSDs[i].ID
-				return nil
-			}
+		if id, err = osdWithUUID(cm, o.UUID); err == nil { // joined before, and did not hear the answer
+			return nil
 		}
 		id, err = insertOSD(cm, o)
 		return err
@@ -240,12 +238,7 @@ func (m *Monitor) reports(ctx context.Context) (map[int]Report, error) {
 	out := map[int]Report{}
 	for _, kv := range res.Kvs {
 		id, err := strconv.Atoi(strings.TrimPrefix(string(kv.Key), prefixBeat))
-		var r Report
-		var b []byte
-		if err == nil {
-			b, err = db.Unseal(string(kv.Key), kv.Value)
-		}
-		if err == nil && json.Unmarshal(b, &r) == nil {
+		if r, decodeErr := db.Decode[Report](string(kv.Key), kv.Value); err == nil && decodeErr == nil {
 			out[id] = r
 		}
 	}
@@ -254,16 +247,9 @@ func (m *Monitor) reports(ctx context.Context) (map[int]Report, error) {
 
 // Judge marks OSDs down and out, as long as this monitor leads, until ctx ends.
 func (m *Monitor) Judge(ctx context.Context) error {
-	tick := time.NewTicker(failure.JudgeEvery)
-	defer tick.Stop()
 	var since time.Time // this monitor leads
 	var judge failure.Judge
-	for {
-		select {
-		case <-tick.C:
-		case <-ctx.Done():
-			return nil
-		}
+	for range wait.Ticks(ctx, failure.JudgeEvery) {
 		m.watchLeaders(ctx)
 		s := m.etcd.Server
 		if s.Leader() != s.MemberID() {
@@ -281,16 +267,13 @@ func (m *Monitor) Judge(ctx context.Context) error {
 			m.log.Warn("cannot update OSD states", "err", err)
 		}
 	}
+	return nil
 }
 
 func (m *Monitor) judge(ctx context.Context, j *failure.Judge) error {
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
 	defer cancel()
-	there, err := m.reports(ctx)
-	if err != nil {
-		return err
-	}
-	cm, rev, err := m.get(ctx)
+	cm, rev, there, err := m.state(ctx)
 	if err != nil {
 		return err
 	}

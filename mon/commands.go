@@ -106,80 +106,72 @@ func stopsWrites(was, cm *objstore.Map) error {
 	return nil
 }
 
-func (m *Monitor) changeOSDs(ctx context.Context, req moncmd.OSDs, fn func(*objstore.OSDInfo)) (Changed, error) {
-	return m.change(ctx, req.Force, func(cm *objstore.Map) error {
-		for _, name := range req.OSDs {
-			o, err := findOSD(cm, name)
-			if err != nil {
-				return err
-			}
-			fn(o)
+func eachOSD(cm *objstore.Map, names []moncmd.OSD, fn func(*objstore.OSDInfo)) error {
+	for _, name := range names {
+		o, err := findOSD(cm, name)
+		if err != nil {
+			return err
 		}
-		return nil
-	})
+		fn(o)
+	}
+	return nil
 }
 
-func markIn(in bool) handlerFunc[moncmd.OSDs, Changed] {
-	return func(m *Monitor, ctx context.Context, req moncmd.OSDs) (Changed, error) {
-		return m.changeOSDs(ctx, req, func(o *objstore.OSDInfo) { o.In, o.AutoOut = in, false })
+func markIn(in bool) editFunc[moncmd.OSDs] {
+	return func(cm *objstore.Map, req moncmd.OSDs) error {
+		return eachOSD(cm, req.OSDs, func(o *objstore.OSDInfo) { o.In, o.AutoOut = in, false })
 	}
 }
 
 func (m *Monitor) cmdOSDDown(ctx context.Context, req moncmd.OSDs) (Changed, error) {
-	return m.changeOSDs(ctx, req, func(o *objstore.OSDInfo) { failure.MarkDown(o, m.now()) })
+	return m.change(ctx, req.Force, func(cm *objstore.Map) error {
+		return eachOSD(cm, req.OSDs, func(o *objstore.OSDInfo) { failure.MarkDown(o, m.now()) })
+	})
 }
 
-func (m *Monitor) cmdReweight(ctx context.Context, req moncmd.Reweight) (Changed, error) {
-	return m.change(ctx, req.Force, func(cm *objstore.Map) error {
-		o, err := findOSD(cm, req.OSD)
-		if err != nil {
-			return err
-		}
-		if req.Factor == 0 {
-			o.In = false
-			return nil
-		}
-		o.Reweight, o.In = req.Factor, true
+func reweightOSD(cm *objstore.Map, req moncmd.Reweight) error {
+	o, err := findOSD(cm, req.OSD)
+	if err != nil {
+		return err
+	}
+	if req.Factor == 0 {
+		o.In = false
 		return nil
-	})
+	}
+	o.Reweight, o.In = req.Factor, true
+	return nil
 }
 
 // ratio sets one of the ratios of full disks.
-func ratio(of func(*objstore.Ratios) *float64) handlerFunc[moncmd.Ratio, Changed] {
-	return func(m *Monitor, ctx context.Context, req moncmd.Ratio) (Changed, error) {
-		return m.change(ctx, req.Force, func(cm *objstore.Map) error {
-			*of(&cm.Ratios) = req.Ratio
-			return nil
-		})
+func ratio(of func(*objstore.Ratios) *float64) editFunc[moncmd.Ratio] {
+	return func(cm *objstore.Map, req moncmd.Ratio) error {
+		*of(&cm.Ratios) = req.Ratio
+		return nil
 	}
 }
 
-func (m *Monitor) cmdCrushReweight(ctx context.Context, req moncmd.Weight) (Changed, error) {
-	return m.change(ctx, req.Force, func(cm *objstore.Map) error {
-		o, err := findOSD(cm, req.OSD)
-		if err == nil {
-			o.Weight = req.Weight
-		}
-		return err
-	})
+func setOSDWeight(cm *objstore.Map, req moncmd.Weight) error {
+	o, err := findOSD(cm, req.OSD)
+	if err == nil {
+		o.Weight = req.Weight
+	}
+	return err
 }
 
-func (m *Monitor) cmdMove(ctx context.Context, req moncmd.Move) (Changed, error) {
-	return m.change(ctx, req.Force, func(cm *objstore.Map) error {
-		o, err := findOSD(cm, req.OSD)
-		if err != nil {
-			return err
+func moveOSD(cm *objstore.Map, req moncmd.Move) error {
+	o, err := findOSD(cm, req.OSD)
+	if err != nil {
+		return err
+	}
+	for _, to := range req.To {
+		switch to.Level {
+		case moncmd.Host:
+			o.Host = to.Name
+		case moncmd.Rack:
+			o.Rack = to.Name
 		}
-		for _, to := range req.To {
-			switch to.Level {
-			case moncmd.Host:
-				o.Host = to.Name
-			case moncmd.Rack:
-				o.Rack = to.Name
-			}
-		}
-		return nil
-	})
+	}
+	return nil
 }
 
 func (m *Monitor) cmdRemove(ctx context.Context, req moncmd.OneOSD) (Changed, error) {
@@ -210,22 +202,20 @@ func (m *Monitor) cmdRemove(ctx context.Context, req moncmd.OneOSD) (Changed, er
 	})
 }
 
-func flag(on bool) handlerFunc[moncmd.Flag, Changed] {
-	return func(m *Monitor, ctx context.Context, req moncmd.Flag) (Changed, error) {
+func flag(on bool) editFunc[moncmd.Flag] {
+	return func(cm *objstore.Map, req moncmd.Flag) error {
 		known := []string{objstore.FlagNoOut, objstore.FlagNoDown, objstore.FlagNoScrub, objstore.FlagNoRecover, objstore.FlagNoRebalance, objstore.FlagShipped, objstore.FlagManualFailover}
 		if !slices.Contains(known, req.Name) {
-			return Changed{}, fmt.Errorf("flag %q: must be one of %s: %w", req.Name, strings.Join(known, ", "), objstore.Invalid)
+			return fmt.Errorf("flag %q: must be one of %s: %w", req.Name, strings.Join(known, ", "), objstore.Invalid)
 		}
-		return m.change(ctx, req.Force, func(cm *objstore.Map) error {
-			cm.Flags = slices.DeleteFunc(cm.Flags, func(f string) bool { return f == req.Name })
-			if on {
-				cm.Flags = append(cm.Flags, req.Name)
-			}
-			if req.Name == objstore.FlagManualFailover {
-				return switchManualFailover(cm, on)
-			}
-			return nil
-		})
+		cm.Flags = slices.DeleteFunc(cm.Flags, func(f string) bool { return f == req.Name })
+		if on {
+			cm.Flags = append(cm.Flags, req.Name)
+		}
+		if req.Name == objstore.FlagManualFailover {
+			return switchManualFailover(cm, on)
+		}
+		return nil
 	}
 }
 

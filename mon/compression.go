@@ -1,8 +1,6 @@
 package mon
 
 import (
-	"context"
-
 	"pillarbox/internal/moncmd"
 	"pillarbox/objstore"
 )
@@ -20,18 +18,14 @@ func startCompression(cm *objstore.Map, opt Options) {
 	}
 }
 
-func setCompression(mode objstore.CompressionMode) handlerFunc[moncmd.Switch, Changed] {
-	return func(m *Monitor, ctx context.Context, req moncmd.Switch) (Changed, error) {
-		return m.change(ctx, req.Force, func(cm *objstore.Map) error {
-			cm.Compression.Mode = mode
-			return nil
-		})
+func setCompression(mode objstore.CompressionMode) editFunc[moncmd.Switch] {
+	return func(cm *objstore.Map, _ moncmd.Switch) error {
+		cm.Compression.Mode = mode
+		return nil
 	}
 }
 
-func (m *Monitor) enableBase64(ctx context.Context, req moncmd.Switch) (Changed, error) {
-	return m.change(ctx, req.Force, func(cm *objstore.Map) error {
-		cm.Enable(objstore.FeatureBase64)
-		return nil
-	})
+func enableBase64(cm *objstore.Map, _ moncmd.Switch) error {
+	cm.Enable(objstore.FeatureBase64)
+	return nil
 }

@@ -29,11 +29,7 @@ func (c S3Client) ReportUncovered(ctx context.Context, files *int64) error {
 }
 
 func (m *Monitor) cmdCoverageReport(ctx context.Context, req moncmd.Uncovered) (moncmd.None, error) {
-	put, err := db.PutRecord(keyCoverage, coverageRecord{Files: req.Files, Time: m.now().UTC()})
-	if err != nil {
-		return moncmd.None{}, err
-	}
-	return moncmd.None{}, m.write(ctx, put)
+	return moncmd.None{}, db.WriteRecord(ctx, database{m}, keyCoverage, coverageRecord{Files: req.Files, Time: m.now().UTC()})
 }
 
 // noteCoverage warns about files that log shipping leaves out. Without a recent

@@ -1,19 +1,15 @@
 package mon
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"io/fs"
+	"maps"
 	"os"
 	"path/filepath"
 	"slices"
-	"strings"
-
-	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"pillarbox/internal/plural"
-	"pillarbox/mon/internal/db"
 	"pillarbox/mon/internal/status"
 	"pillarbox/objstore/durable"
 )
@@ -102,23 +98,14 @@ func (m *Monitor) NoteDamage(st *Status) {
 }
 
 // noteDamagedMonitors raises MON_DAMAGED for the members of a cluster.
-func (m *Monitor) noteDamagedMonitors(ctx context.Context, st *Status) error {
-	res, err := m.client.Get(ctx, prefixMon, clientv3.WithPrefix())
-	if err != nil {
-		return fmt.Errorf("look for damaged monitors: %w", m.cause(err))
-	}
+func noteDamagedMonitors(st *Status, mons map[string]announced) {
 	var detail []string
-	for _, kv := range res.Kvs {
-		said, err := db.Unseal(string(kv.Key), kv.Value)
-		if err != nil {
-			return fmt.Errorf("look for damaged monitors: %w", err)
-		}
-		if line, _, _ := strings.Cut(string(said), "\n"); slices.Contains(strings.Fields(line), wordDamaged) {
-			detail = append(detail, strings.TrimPrefix(string(kv.Key), prefixMon)+" has a damaged file and may not start again; join a new monitor, then remove this one")
+	for _, name := range slices.Sorted(maps.Keys(mons)) {
+		if slices.Contains(mons[name].words, wordDamaged) {
+			detail = append(detail, name+" has a damaged file and may not start again; join a new monitor, then remove this one")
 		}
 	}
 	noteDamaged(st, detail)
-	return nil
 }
 
 func noteDamaged(st *Status, detail []string) {

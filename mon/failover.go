@@ -57,11 +57,7 @@ func (m *Monitor) Fence(ctx context.Context, host string) error {
 // awaitFencedOSDs returns the reports, once fenced OSDs that have just started have had time for a heartbeat.
 func (m *Monitor) awaitFencedOSDs(ctx context.Context) (map[int]Report, error) {
 	for deadline := time.Now().Add(firstBeatWait); ; time.Sleep(failure.JudgeEvery) {
-		cm, err := m.Map(ctx)
-		if err != nil {
-			return nil, err
-		}
-		reports, err := m.reports(ctx)
+		cm, _, reports, err := m.state(ctx)
 		if err != nil || time.Now().After(deadline) || !slices.ContainsFunc(cm.FencedOSDs(), func(id int) bool { return failure.Unheard(cm.OSD(id), reports) }) {
 			return reports, err
 		}
@@ -78,11 +74,7 @@ func (m *Monitor) cmdFailback(ctx context.Context, _ moncmd.None) (Changed, erro
 }
 
 func (m *Monitor) cmdFailbackStatus(ctx context.Context, _ moncmd.None) (moncmd.Failback, error) {
-	reports, err := m.reports(ctx)
-	if err != nil {
-		return moncmd.Failback{}, err
-	}
-	cm, err := m.Map(ctx)
+	cm, _, reports, err := m.state(ctx)
 	if err != nil {
 		return moncmd.Failback{}, err
 	}

@@ -37,6 +37,21 @@ func handle[Req, Res any](c moncmd.Command[Req], fn handlerFunc[Req, Res]) handl
 	}}
 }
 
+// editFunc is a command that only changes the map. It may be called several times.
+type editFunc[Req any] = func(*objstore.Map, Req) error
+
+func editMap[Req any](c moncmd.Command[Req], edit editFunc[Req]) handler {
+	return handle(c, func(m *Monitor, ctx context.Context, req Req) (Changed, error) {
+		_, options := c.Encode(req)
+		return m.change(ctx, moncmd.Forced(options), func(cm *objstore.Map) error { return edit(cm, req) })
+	})
+}
+
+// query is a command without parameters.
+func query[Res any](fn func(*Monitor, context.Context) (Res, error)) handlerFunc[moncmd.None, Res] {
+	return func(m *Monitor, ctx context.Context, _ moncmd.None) (Res, error) { return fn(m, ctx) }
+}
+
 func usersCommand[Req, Res any](fn func(*s3users.Service, context.Context, Req) (Res, error)) handlerFunc[Req, Res] {
 	return func(m *Monitor, ctx context.Context, req Req) (Res, error) { return fn(m.users, ctx, req) }
 }
@@ -64,10 +79,10 @@ func findHandler(words []string, options map[string]string) *handler {
 }
 
 var handlers = []handler{
-	handle(moncmd.Status, (*Monitor).cmdStatus),
-	handle(moncmd.Map, (*Monitor).cmdMap),
-	handle(moncmd.SetFlag, flag(true)),
-	handle(moncmd.UnsetFlag, flag(false)),
+	handle(moncmd.Status, query((*Monitor).Status)),
+	handle(moncmd.Map, query((*Monitor).Map)),
+	editMap(moncmd.SetFlag, flag(true)),
+	editMap(moncmd.UnsetFlag, flag(false)),
 	handle(moncmd.MonRemove, (*Monitor).cmdMonRemove),
 	handle(moncmd.MonRejoin, (*Monitor).cmdMonRejoin),
 	handle(moncmd.FailbackStart, (*Monitor).cmdFailback),
@@ -75,41 +90,41 @@ var handlers = []handler{
 	handle(moncmd.BalancerStatus, (*Monitor).cmdBalancerStatus),
 	handle(moncmd.BalancerOn, switchBalancer(true)),
 	handle(moncmd.BalancerOff, switchBalancer(false)),
-	handle(moncmd.CompressionOn, setCompression(objstore.CompressionOn)),
-	handle(moncmd.CompressionOff, setCompression(objstore.CompressionOff)),
+	editMap(moncmd.CompressionOn, setCompression(objstore.CompressionOn)),
+	editMap(moncmd.CompressionOff, setCompression(objstore.CompressionOff)),
 	handle(moncmd.UpgradeStatus, (*Monitor).cmdUpgradeStatus),
 	handle(moncmd.UpgradeEnable, (*Monitor).cmdUpgradeEnable),
-	handle(moncmd.CompressionBase64, (*Monitor).enableBase64),
-	handle(moncmd.QuotaEnable, (*Monitor).cmdEnableQuotas),
+	editMap(moncmd.CompressionBase64, enableBase64),
+	editMap(moncmd.QuotaEnable, enableQuotas),
 
 	handle(moncmd.OSDOKToStop, (*Monitor).cmdOKToStop),
-	handle(moncmd.OSDIn, markIn(true)),
-	handle(moncmd.OSDOut, markIn(false)),
+	editMap(moncmd.OSDIn, markIn(true)),
+	editMap(moncmd.OSDOut, markIn(false)),
 	handle(moncmd.OSDDown, (*Monitor).cmdOSDDown),
 	handle(moncmd.OSDRemove, (*Monitor).cmdRemove),
-	handle(moncmd.OSDReweight, (*Monitor).cmdReweight),
-	handle(moncmd.OSDSetWeight, (*Monitor).cmdCrushReweight),
-	handle(moncmd.OSDMove, (*Monitor).cmdMove),
-	handle(moncmd.OSDSetClass, (*Monitor).cmdSetClass),
-	handle(moncmd.OSDRemoveClass, (*Monitor).cmdRemoveClass),
-	handle(moncmd.SetNearFullRatio, ratio(func(r *objstore.Ratios) *float64 { return &r.NearFull })),
-	handle(moncmd.SetBackfillFullRatio, ratio(func(r *objstore.Ratios) *float64 { return &r.BackfillFull })),
-	handle(moncmd.SetFullRatio, ratio(func(r *objstore.Ratios) *float64 { return &r.Full })),
+	editMap(moncmd.OSDReweight, reweightOSD),
+	editMap(moncmd.OSDSetWeight, setOSDWeight),
+	editMap(moncmd.OSDMove, moveOSD),
+	editMap(moncmd.OSDSetClass, setClass),
+	editMap(moncmd.OSDRemoveClass, removeClass),
+	editMap(moncmd.SetNearFullRatio, ratio(func(r *objstore.Ratios) *float64 { return &r.NearFull })),
+	editMap(moncmd.SetBackfillFullRatio, ratio(func(r *objstore.Ratios) *float64 { return &r.BackfillFull })),
+	editMap(moncmd.SetFullRatio, ratio(func(r *objstore.Ratios) *float64 { return &r.Full })),
 
 	handle(moncmd.PoolCreate, (*Monitor).cmdPoolCreate),
 	handle(moncmd.PoolRemove, (*Monitor).cmdPoolRemove),
 	handle(moncmd.PoolSet, (*Monitor).cmdPoolSet),
-	handle(moncmd.PoolRuleSet, (*Monitor).cmdRuleSet),
-	handle(moncmd.PoolRuleRemove, (*Monitor).cmdRuleRemove),
-	handle(moncmd.TrashSet, (*Monitor).cmdTrashSet),
-	handle(moncmd.TrashUnset, (*Monitor).cmdTrashUnset),
-	handle(moncmd.HoldSet, (*Monitor).cmdHoldSet),
+	editMap(moncmd.PoolRuleSet, setPoolRule),
+	editMap(moncmd.PoolRuleRemove, removePoolRule),
+	editMap(moncmd.TrashSet, setTrashRule),
+	editMap(moncmd.TrashUnset, unsetTrashRule),
+	editHolds(moncmd.HoldSet, setHold),
 	handle(moncmd.HoldList, (*Monitor).cmdHolds),
 	handle(moncmd.HoldExport, (*Monitor).cmdHolds),
-	handle(moncmd.HoldLock, (*Monitor).cmdHoldLock),
-	handle(moncmd.HoldRemove, (*Monitor).cmdHoldRemove),
-	handle(moncmd.TierSet, (*Monitor).cmdTierSet),
-	handle(moncmd.TierUnset, (*Monitor).cmdTierUnset),
+	editHolds(moncmd.HoldLock, lockHold),
+	editHolds(moncmd.HoldRemove, removeHold),
+	editMap(moncmd.TierSet, setTierRule),
+	editMap(moncmd.TierUnset, unsetTierRule),
 
 	handle(moncmd.AuthList, accessCommand((*access.Service).AuthList)),
 	handle(moncmd.AuthRevoke, (*Monitor).cmdAuthRevoke),
@@ -147,8 +162,4 @@ var handlers = []handler{
 	handle(moncmd.S3Grant, usersCommand((*s3users.Service).Grant)),
 	handle(moncmd.S3TempURLSecret, usersCommand((*s3users.Service).TempURLSecret)),
 	handle(moncmd.S3Bind, usersCommand((*s3users.Service).Bind)),
-}
-
-func (m *Monitor) cmdMap(ctx context.Context, _ moncmd.None) (*objstore.Map, error) {
-	return m.Map(ctx)
 }

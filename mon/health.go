@@ -6,23 +6,14 @@ import (
 	"fmt"
 	"time"
 
-	"pillarbox/internal/moncmd"
 	"pillarbox/internal/plural"
 	"pillarbox/mon/internal/failure"
 	"pillarbox/mon/internal/status"
 )
 
-func (m *Monitor) cmdStatus(ctx context.Context, _ moncmd.None) (*Status, error) {
-	return m.Status(ctx)
-}
-
 // Status looks at the cluster.
 func (m *Monitor) Status(ctx context.Context) (*Status, error) {
-	there, err := m.reports(ctx)
-	if err != nil {
-		return nil, err
-	}
-	cm, err := m.Map(ctx)
+	cm, _, there, err := m.state(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -33,13 +24,13 @@ func (m *Monitor) Status(ctx context.Context) (*Status, error) {
 	st := status.New(cm, there)
 	var away, ending []string
 	for _, mon := range cm.Mons {
-		why, ok := mons[mon.Name]
+		said, ok := mons[mon.Name]
 		if !ok {
 			away = append(away, mon.Name+" at "+mon.Addr+" is down")
 			st.Away = append(st.Away, mon.Name)
 		}
-		if why != "" {
-			ending = append(ending, mon.Name+": "+why)
+		if said.unrenewed != "" {
+			ending = append(ending, mon.Name+": "+said.unrenewed)
 		}
 	}
 	for _, o := range st.OSDs {
@@ -49,9 +40,7 @@ func (m *Monitor) Status(ctx context.Context) (*Status, error) {
 	}
 	status.Note(st, "CERT_ENDING", HealthWarn, plural.Word(len(ending), "%d certificate is expiring and cannot be renewed", "%d certificates are expiring and cannot be renewed"), ending)
 	status.Note(st, "MON_DOWN", HealthWarn, plural.Word(len(away), "%d monitor down", "%d monitors down"), away)
-	if err := m.noteDamagedMonitors(ctx, st); err != nil {
-		return nil, err
-	}
+	noteDamagedMonitors(st, mons)
 	if newest := newerMap(cm, there); newest != nil {
 		status.Note(st, "MON_FORGOT", HealthErr, "the monitors have an older cluster map than the OSDs (%d reason)", []string{forgotten(cm, newest).Error()})
 	}
@@ -83,12 +72,10 @@ func (m *Monitor) Status(ctx context.Context) (*Status, error) {
 func (m *Monitor) watchLeaders(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, failure.JudgeEvery)
 	defer cancel()
-	reports, err := m.reports(ctx)
+	cm, _, reports, err := m.state(ctx)
 	if err != nil {
 		return // no quorum, so Status fails as well
 	}
-	if cm, err := m.Map(ctx); err == nil {
-		m.outage.Observe(time.Now(), status.Leaderless(cm, reports) > 0)
-		m.down.Observe(time.Now(), cm)
-	}
+	m.outage.Observe(time.Now(), status.Leaderless(cm, reports) > 0)
+	m.down.Observe(time.Now(), cm)
 }

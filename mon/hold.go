@@ -19,54 +19,48 @@ func holdIndex(cm *objstore.Map, dir objstore.Ino) int {
 	return slices.IndexFunc(cm.Holds, func(h objstore.Hold) bool { return h.Dir == dir })
 }
 
-// changeHolds refuses on a standby. The replicator would undo the change, or take a locked
+// editHolds refuses on a standby. The replicator would undo the change, or take a locked
 // hold for one that the primary has lost.
-func changeHolds(ctx context.Context, m *Monitor, forced bool, fn func(*objstore.Map) error) (Changed, error) {
-	return m.change(ctx, forced, func(cm *objstore.Map) error {
+func editHolds[Req any](c moncmd.Command[Req], edit editFunc[Req]) handler {
+	return editMap(c, func(cm *objstore.Map, req Req) error {
 		if cm.Site.Role == objstore.SiteStandby {
 			return fmt.Errorf("a standby takes its holds from the primary; change them there: %w", objstore.NotPermitted)
 		}
-		return fn(cm)
+		return edit(cm, req)
 	})
 }
 
-func (m *Monitor) cmdHoldSet(ctx context.Context, req moncmd.Hold) (Changed, error) {
-	return changeHolds(ctx, m, req.Force, func(cm *objstore.Map) error {
-		old := objstore.Hold{Dir: req.Dir, Since: time.Now().Unix()}
-		if i := holdIndex(cm, req.Dir); i >= 0 {
-			old = cm.Holds[i]
-		}
-		h := old
-		h.Path, h.Above, h.Seconds, h.Until = req.Path, req.Above, cmp.Or(req.Seconds, old.Seconds), cmp.Or(req.Until, old.Until)
-		if old.Locked && !h.Includes(old) {
-			return lockedHold(old)
-		}
-		cm.Holds.Set(h)
-		return nil
-	})
+func setHold(cm *objstore.Map, req moncmd.Hold) error {
+	old := objstore.Hold{Dir: req.Dir, Since: time.Now().Unix()}
+	if i := holdIndex(cm, req.Dir); i >= 0 {
+		old = cm.Holds[i]
+	}
+	h := old
+	h.Path, h.Above, h.Seconds, h.Until = req.Path, req.Above, cmp.Or(req.Seconds, old.Seconds), cmp.Or(req.Until, old.Until)
+	if old.Locked && !h.Includes(old) {
+		return lockedHold(old)
+	}
+	cm.Holds.Set(h)
+	return nil
 }
 
-func (m *Monitor) cmdHoldLock(ctx context.Context, req moncmd.RuleDir) (Changed, error) {
-	return changeHolds(ctx, m, req.Force, func(cm *objstore.Map) error {
-		i := holdIndex(cm, req.Dir)
-		if i < 0 {
-			return fmt.Errorf("directory %v has no hold: %w", req.Dir, objstore.NotFound)
-		}
-		cm.Holds[i].Locked = true
-		return nil
-	})
+func lockHold(cm *objstore.Map, req moncmd.RuleDir) error {
+	i := holdIndex(cm, req.Dir)
+	if i < 0 {
+		return fmt.Errorf("directory %v has no hold: %w", req.Dir, objstore.NotFound)
+	}
+	cm.Holds[i].Locked = true
+	return nil
 }
 
-func (m *Monitor) cmdHoldRemove(ctx context.Context, req moncmd.RuleDir) (Changed, error) {
-	return changeHolds(ctx, m, req.Force, func(cm *objstore.Map) error {
-		if i := holdIndex(cm, req.Dir); i >= 0 {
-			if cm.Holds[i].Locked {
-				return lockedHold(cm.Holds[i])
-			}
-			cm.Holds = slices.Delete(cm.Holds, i, i+1)
+func removeHold(cm *objstore.Map, req moncmd.RuleDir) error {
+	if i := holdIndex(cm, req.Dir); i >= 0 {
+		if cm.Holds[i].Locked {
+			return lockedHold(cm.Holds[i])
 		}
-		return nil
-	})
+		cm.Holds = slices.Delete(cm.Holds, i, i+1)
+	}
+	return nil
 }
 
 func (m *Monitor) cmdHolds(ctx context.Context, _ moncmd.HoldPath) (objstore.Holds, error) {

@@ -3,6 +3,7 @@ package mon
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -55,8 +56,8 @@ func (m *Monitor) Inherit(ctx context.Context, c *Contents, command string) erro
 	if err != nil {
 		return err
 	}
-	for ; len(rest) > 0; rest = rest[min(inheritBatch, len(rest)):] {
-		if err := m.write(ctx, rest[:min(inheritBatch, len(rest))]...); err != nil {
+	for batch := range slices.Chunk(rest, inheritBatch) {
+		if err := m.write(ctx, batch...); err != nil {
 			return fmt.Errorf("copy the old monitor's records: %w", err)
 		}
 	}

@@ -182,21 +182,26 @@ func (m *Monitor) present(ctx context.Context, info objstore.MonInfo, p *presenc
 	return err
 }
 
-// monsThere are the names of the monitors that are there, each with why its certificate
-// cannot be renewed.
-func (m *Monitor) monsThere(ctx context.Context) (map[string]string, error) {
+// announced is the value of a monitor's key.
+type announced struct {
+	words     []string // its address and its features
+	unrenewed string   // why its certificate cannot be renewed
+}
+
+// monsThere returns the announcements of the running monitors, by name.
+func (m *Monitor) monsThere(ctx context.Context) (map[string]announced, error) {
 	res, err := m.client.Get(ctx, prefixMon, clientv3.WithPrefix())
 	if err != nil {
 		return nil, fmt.Errorf("look for monitors: %w", m.cause(err))
 	}
-	there := map[string]string{}
+	there := map[string]announced{}
 	for _, kv := range res.Kvs {
 		said, err := db.Unseal(string(kv.Key), kv.Value)
 		if err != nil {
 			return nil, fmt.Errorf("look for monitors: %w", err)
 		}
-		_, why, _ := strings.Cut(string(said), "\n")
-		there[strings.TrimPrefix(string(kv.Key), prefixMon)] = why
+		line, why, _ := strings.Cut(string(said), "\n")
+		there[strings.TrimPrefix(string(kv.Key), prefixMon)] = announced{strings.Fields(line), why}
 	}
 	return there, nil
 }
@@ -220,23 +225,14 @@ func (m *Monitor) peerWords(ctx context.Context) (map[string][]string, error) {
 	if err != nil {
 		return nil, fmt.Errorf("list the monitors: %w", m.cause(err))
 	}
+	there, err := m.monsThere(ctx)
+	if err != nil {
+		return nil, err
+	}
 	for _, mem := range list.Members {
-		if mem.ID == uint64(m.etcd.Server.MemberID()) {
-			continue
+		if mem.ID != uint64(m.etcd.Server.MemberID()) {
+			peers[cmp.Or(mem.Name, strings.Join(mem.PeerURLs, ","))] = there[mem.Name].words
 		}
-		key := prefixMon + mem.Name
-		res, err := m.client.Get(ctx, key)
-		if err != nil {
-			return nil, fmt.Errorf("look for monitors: %w", m.cause(err))
-		}
-		var said []byte
-		if len(res.Kvs) > 0 {
-			if said, err = db.Unseal(key, res.Kvs[0].Value); err != nil {
-				return nil, fmt.Errorf("look for monitors: %w", err)
-			}
-		}
-		line, _, _ := strings.Cut(string(said), "\n")
-		peers[cmp.Or(mem.Name, strings.Join(mem.PeerURLs, ","))] = strings.Fields(line)
 	}
 	return peers, nil
 }

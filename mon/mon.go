@@ -15,6 +15,7 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.etcd.io/etcd/server/v3/embed"
+	"golang.org/x/sync/semaphore"
 
 	"pillarbox/mon/balance"
 	"pillarbox/mon/internal/access"
@@ -58,7 +59,7 @@ type Monitor struct {
 
 	backupAge, shippingLag, standbyLag ageMeter
 
-	reclaiming  db.Gate
+	reclaiming  *semaphore.Weighted
 	liveBytes   atomic.Int64 // of the database after the last compaction
 	defragAfter atomic.Int64 // Unix nanoseconds; set when defragmenting fails
 	s3Budget    int64        // maxS3Bytes, except in tests
@@ -95,10 +96,10 @@ func Open(ctx context.Context, opt Options) (*Monitor, error) {
 	}
 	m := &Monitor{log: log, etcd: e, files: files, client: files.client(), outAfter: opt.OutAfter, restored: opt.Restored, format: opt.Format, started: time.Now()}
 	m.run, m.cancel = context.WithCancelCause(context.WithoutCancel(ctx))
-	m.reclaiming, m.s3Budget = make(db.Gate, 1), maxS3Bytes
-	m.access = &access.Service{DB: database{m}, Map: m.Map, Now: m.now, Log: log, Member: e.Server.MemberID().String(), AuditLimit: access.MaxAuditEntries, Saving: make(db.Gate, 1)}
+	m.reclaiming, m.s3Budget = semaphore.NewWeighted(1), maxS3Bytes
+	m.access = &access.Service{DB: database{m}, Map: m.Map, Now: m.now, Log: log, Member: e.Server.MemberID().String(), AuditLimit: access.MaxAuditEntries, Saving: semaphore.NewWeighted(1)}
 	m.users = &s3users.Service{
-		DB: database{m}, CA: m.CA, Changing: make(db.Gate, 1), MarkIndexed: m.markIndexed, CheckSpace: m.checkS3Space,
+		DB: database{m}, CA: m.CA, Changing: semaphore.NewWeighted(1), MarkIndexed: m.markIndexed, CheckSpace: m.checkS3Space,
 		OlderMonitors: func(ctx context.Context) ([]string, error) { return m.monsWithout(ctx, featureS3Index) },
 	}
 	if err := m.bootstrap(ctx, opt); err != nil {
@@ -160,25 +161,15 @@ func newMap(opt Options) (*objstore.Map, error) {
 	if err != nil {
 		return nil, fmt.Errorf("get the host name: %w", err)
 	}
-	if opt.Cluster {
-		m := &objstore.Map{
-			FSID: opt.FSID, Epoch: 1, Format: objstore.FirstMapFormat, VolumeDepth: opt.VolumeDepth,
-			Pools: []objstore.Pool{
-				{ID: 0, Name: "meta", Kind: objstore.MetaPool, Size: 3, MinSize: 2, PGs: 64},
-				{ID: 1, Name: "data", Kind: objstore.DataPool, Size: 3, MinSize: 2, PGs: 128, ChunkSize: objstore.ChunkSize},
-			},
-		}
-		startTrash(m, opt.TrashRetention)
-		startCompression(m, opt)
-		return m, m.Validate()
+	m := &objstore.Map{FSID: opt.FSID, Epoch: 1, Format: objstore.FirstMapFormat, VolumeDepth: opt.VolumeDepth}
+	size, minSize := 3, 2
+	if !opt.Cluster {
+		size, minSize = 1, 1
+		m.OSDs = []objstore.OSDInfo{{ID: 0, Host: host, Weight: 1, Up: true, In: true}}
 	}
-	m := &objstore.Map{
-		FSID: opt.FSID, Epoch: 1, Format: objstore.FirstMapFormat, VolumeDepth: opt.VolumeDepth,
-		OSDs: []objstore.OSDInfo{{ID: 0, Host: host, Weight: 1, Up: true, In: true}},
-		Pools: []objstore.Pool{
-			{ID: 0, Name: "meta", Kind: objstore.MetaPool, Size: 1, MinSize: 1, PGs: 64},
-			{ID: 1, Name: "data", Kind: objstore.DataPool, Size: 1, MinSize: 1, PGs: 128, ChunkSize: objstore.ChunkSize},
-		},
+	m.Pools = []objstore.Pool{
+		{ID: 0, Name: "meta", Kind: objstore.MetaPool, Size: size, MinSize: minSize, PGs: 64},
+		{ID: 1, Name: "data", Kind: objstore.DataPool, Size: size, MinSize: minSize, PGs: 128, ChunkSize: objstore.ChunkSize},
 	}
 	startTrash(m, opt.TrashRetention)
 	startCompression(m, opt)

@@ -46,22 +46,14 @@ const (
 const oldOSDSettleTime = time.Minute
 
 func (m *Monitor) cmdOKToStop(ctx context.Context, req moncmd.OSDs) (StopVerdict, error) {
-	reports, err := m.reports(ctx)
-	if err != nil {
-		return StopVerdict{}, err
-	}
-	cm, err := m.Map(ctx)
+	cm, _, reports, err := m.state(ctx)
 	if err != nil {
 		return StopVerdict{}, err
 	}
 	now := m.now()
 	c := stopCheck{cm: cm, reports: reports, now: now, monStart: now.Add(-time.Since(m.started))}
-	for _, name := range req.OSDs {
-		o, err := findOSD(cm, name)
-		if err != nil {
-			return StopVerdict{}, err
-		}
-		c.stop = append(c.stop, o.ID)
+	if err := eachOSD(cm, req.OSDs, func(o *objstore.OSDInfo) { c.stop = append(c.stop, o.ID) }); err != nil {
+		return StopVerdict{}, err
 	}
 	return c.decide(), nil
 }

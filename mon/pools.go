@@ -239,31 +239,27 @@ func (m *Monitor) cmdPoolSet(ctx context.Context, req moncmd.PoolChange) (Change
 	})
 }
 
-func (m *Monitor) cmdRuleSet(ctx context.Context, req moncmd.PoolRule) (Changed, error) {
-	return m.change(ctx, req.Force, func(cm *objstore.Map) error {
-		p, err := findPool(cm, req.Pool)
-		if err != nil {
-			return err
-		}
-		if r := cm.Rule(req.Dir); r != nil {
-			r.Path, r.Pool = req.Path, p.ID
-			return nil
-		}
-		cm.Rules = append(cm.Rules, objstore.PoolRule{Dir: req.Dir, Path: req.Path, Pool: p.ID})
+func setPoolRule(cm *objstore.Map, req moncmd.PoolRule) error {
+	p, err := findPool(cm, req.Pool)
+	if err != nil {
+		return err
+	}
+	if r := cm.Rule(req.Dir); r != nil {
+		r.Path, r.Pool = req.Path, p.ID
 		return nil
-	})
+	}
+	cm.Rules = append(cm.Rules, objstore.PoolRule{Dir: req.Dir, Path: req.Path, Pool: p.ID})
+	return nil
 }
 
-func (m *Monitor) cmdRuleRemove(ctx context.Context, req moncmd.PoolRuleDir) (Changed, error) {
-	return m.change(ctx, req.Force, func(cm *objstore.Map) error {
-		cm.Rules = slices.DeleteFunc(cm.Rules, func(r objstore.PoolRule) bool {
-			if req.Dir != 0 {
-				return r.Dir == req.Dir
-			}
-			return r.Path == req.Path
-		})
-		return nil
+func removePoolRule(cm *objstore.Map, req moncmd.PoolRuleDir) error {
+	cm.Rules = slices.DeleteFunc(cm.Rules, func(r objstore.PoolRule) bool {
+		if req.Dir != 0 {
+			return r.Dir == req.Dir
+		}
+		return r.Path == req.Path
 	})
+	return nil
 }
 
 // warnOfNoSpare returns a warning if a change makes a redundant data pool need all of a group's OSDs.

@@ -5,6 +5,8 @@ import (
 	"log/slog"
 	"sync"
 	"time"
+
+	"pillarbox/internal/wait"
 )
 
 const (
@@ -34,14 +36,8 @@ func (q *quorumProbe) untilLost() context.Context {
 
 // run calls read, which needs a quorum, until ctx ends.
 func (q *quorumProbe) run(ctx context.Context, log *slog.Logger, read func(context.Context) error) {
-	tick := time.NewTicker(quorumProbeEvery)
-	defer tick.Stop()
-	for misses := 0; ; {
-		select {
-		case <-ctx.Done():
-			return
-		case <-tick.C:
-		}
+	misses := 0
+	for range wait.Ticks(ctx, quorumProbeEvery) {
 		probe, cancel := context.WithTimeout(ctx, quorumProbeTime)
 		err := read(probe)
 		cancel()

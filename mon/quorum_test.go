@@ -99,7 +99,7 @@ func (q *quorum) raise(full *Monitor) (release func()) {
 	q.t.Helper()
 	ctx := q.t.Context()
 	for _, m := range q.mons {
-		must(q.t, m.reclaiming.Enter(ctx))
+		must(q.t, m.reclaiming.Acquire(ctx, 1))
 	}
 	req := &etcdserverpb.AlarmRequest{Action: etcdserverpb.AlarmRequest_ACTIVATE, MemberID: uint64(full.etcd.Server.MemberID()), Alarm: etcdserverpb.AlarmType_NOSPACE}
 	harness.Eventually(q.t, "the alarm is raised", func() bool { _, err := full.etcd.Server.Alarm(ctx, req); return err == nil })
@@ -111,7 +111,7 @@ func (q *quorum) raise(full *Monitor) (release func()) {
 	}
 	return func() {
 		for _, m := range q.mons {
-			m.reclaiming.Leave()
+			m.reclaiming.Release(1)
 		}
 	}
 }

@@ -1,8 +1,6 @@
 package mon
 
 import (
-	"context"
-
 	"pillarbox/internal/moncmd"
 	"pillarbox/objstore"
 )
@@ -10,9 +8,7 @@ import (
 // EnableQuotasCommand raises the cluster map to the format that quotas need.
 var EnableQuotasCommand = moncmd.QuotaEnable.Words()
 
-func (m *Monitor) cmdEnableQuotas(ctx context.Context, req moncmd.Switch) (Changed, error) {
-	return m.change(ctx, req.Force, func(cm *objstore.Map) error {
-		cm.Enable(moncmd.QuotaEnable.Feature)
-		return nil
-	})
+func enableQuotas(cm *objstore.Map, _ moncmd.Switch) error {
+	cm.Enable(moncmd.QuotaEnable.Feature)
+	return nil
 }

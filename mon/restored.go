@@ -24,13 +24,18 @@ func newerMap(cm *objstore.Map, reports map[int]Report) *objstore.Map {
 	return newest
 }
 
+// state returns the map, its revision and the OSDs' reports. It reads the map last; see newerMap.
+func (m *Monitor) state(ctx context.Context) (cm *objstore.Map, rev int64, reports map[int]Report, err error) {
+	if reports, err = m.reports(ctx); err != nil {
+		return nil, 0, nil, err
+	}
+	cm, rev, err = m.get(ctx)
+	return cm, rev, reports, err
+}
+
 // current is the map for who goes by it or changes it. Unavailable: the OSDs know a newer one.
 func (m *Monitor) current(ctx context.Context) (*objstore.Map, int64, error) {
-	reports, err := m.reports(ctx)
-	if err != nil {
-		return nil, 0, err
-	}
-	cm, rev, err := m.get(ctx)
+	cm, rev, reports, err := m.state(ctx)
 	if err != nil {
 		return nil, 0, err
 	}

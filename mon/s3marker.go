@@ -12,6 +12,7 @@ import (
 
 	"pillarbox/mon/internal/s3users"
 	"pillarbox/objstore"
+	"pillarbox/objstore/durable"
 )
 
 // indexedMarker is an empty file in the directory of a monitor that may hold
@@ -36,7 +37,7 @@ func (m *Monitor) markIndexed() error {
 	if m.marked {
 		return nil
 	}
-	err := createDurably(m.etcd.Config().Dir, indexedMarker)
+	err := durable.Replace(filepath.Join(m.etcd.Config().Dir, indexedMarker), nil)
 	if err == nil && m.format != nil {
 		err = m.format.Rewrite()
 	}
@@ -45,17 +46,6 @@ func (m *Monitor) markIndexed() error {
 	}
 	m.marked = true
 	return nil
-}
-
-func createDurably(dir, name string) error {
-	if err := os.WriteFile(filepath.Join(dir, name), nil, 0o600); err != nil {
-		return err
-	}
-	d, err := os.Open(dir)
-	if err != nil {
-		return err
-	}
-	return errors.Join(d.Sync(), d.Close())
 }
 
 // noticeIndexed marks this monitor after another one has converted the users.

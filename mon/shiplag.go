@@ -27,19 +27,11 @@ func (c S3Client) ReportShipped(ctx context.Context, lag time.Duration) error {
 }
 
 func (m *Monitor) cmdShipReport(ctx context.Context, req moncmd.Lag) (moncmd.None, error) {
-	return moncmd.None{}, storeShipping(ctx, m, ShippingStatus{AsOf: m.timeAgo(req.Lag)})
+	return moncmd.None{}, db.WriteRecord(ctx, database{m}, keyShipped, ShippingStatus{AsOf: m.timeAgo(req.Lag)})
 }
 
 func (m *Monitor) cmdShipForked(ctx context.Context, _ moncmd.None) (moncmd.None, error) {
-	return moncmd.None{}, storeShipping(ctx, m, ShippingStatus{Forked: true})
-}
-
-func storeShipping(ctx context.Context, m *Monitor, s ShippingStatus) error {
-	put, err := db.PutRecord(keyShipped, s)
-	if err != nil {
-		return err
-	}
-	return m.write(ctx, put)
+	return moncmd.None{}, db.WriteRecord(ctx, database{m}, keyShipped, ShippingStatus{Forked: true})
 }
 
 // noteShipping adds the shipping lag to the status of a cluster that is shipped.

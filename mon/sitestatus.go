@@ -87,11 +87,7 @@ func reportSite(m *Monitor, ctx context.Context, req moncmd.SiteProgress) (none 
 		s.Missing = req.Missing
 	}
 	s.PeerGroups = cmp.Or(req.Groups, s.PeerGroups)
-	put, err := db.PutRecord(keySite, s)
-	if err != nil {
-		return none, err
-	}
-	return none, m.write(ctx, put)
+	return none, db.WriteRecord(ctx, database{m}, keySite, s)
 }
 
 func noteSite(ctx context.Context, m *Monitor, st *Status, site objstore.Site) error {

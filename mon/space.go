@@ -43,10 +43,10 @@ func (m *Monitor) reclaim(ctx context.Context) error {
 	if !m.reclaimDue() {
 		return nil
 	}
-	if err := m.reclaiming.Enter(ctx); err != nil {
+	if err := m.reclaiming.Acquire(ctx, 1); err != nil {
 		return err
 	}
-	defer m.reclaiming.Leave()
+	defer m.reclaiming.Release(1)
 	if !m.reclaimDue() {
 		return nil
 	}

@@ -30,7 +30,7 @@ func TestQuotaAlarmIsCleared(t *testing.T) {
 	raiseAlarm(t, m)
 	harness.Eventually(t, "an idle monitor clears the alarm", func() bool { return len(m.spaceAlarms()) == 0 })
 
-	must(t, m.reclaiming.Enter(t.Context())) // keeps the alarm until the monitor has stopped
+	must(t, m.reclaiming.Acquire(t.Context(), 1)) // keeps the alarm until the monitor has stopped
 	raiseAlarm(t, m)
 	if _, err := m.client.Grant(t.Context(), 1); !errors.Is(err, rpctypes.ErrNoSpace) {
 		t.Fatalf("a write during the alarm: %v", err)

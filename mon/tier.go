@@ -1,7 +1,6 @@
 package mon
 
 import (
-	"context"
 	"fmt"
 	"slices"
 
@@ -9,32 +8,28 @@ import (
 	"pillarbox/objstore"
 )
 
-func (m *Monitor) cmdTierSet(ctx context.Context, req moncmd.TierRule) (Changed, error) {
-	return m.change(ctx, req.Force, func(cm *objstore.Map) error {
-		rule := objstore.TierRule{Dir: req.Dir, Path: req.Path, Seconds: req.Seconds}
-		if !rule.Off() {
-			p, err := findPool(cm, req.Pool)
-			if err != nil {
-				return err
-			}
-			if p.Kind != objstore.DataPool {
-				return fmt.Errorf("pool %q is the metadata pool; name a data pool: %w", p.Name, objstore.Invalid)
-			}
-			rule.Pool = p.ID
+func setTierRule(cm *objstore.Map, req moncmd.TierRule) error {
+	rule := objstore.TierRule{Dir: req.Dir, Path: req.Path, Seconds: req.Seconds}
+	if !rule.Off() {
+		p, err := findPool(cm, req.Pool)
+		if err != nil {
+			return err
 		}
-		// Turning off tiering that was never on must not raise the format.
-		if !rule.Off() || len(cm.Tier) > 0 || rule.Path != "/" {
-			cm.Tier.Set(rule)
+		if p.Kind != objstore.DataPool {
+			return fmt.Errorf("pool %q is the metadata pool; name a data pool: %w", p.Name, objstore.Invalid)
 		}
-		return nil
-	})
+		rule.Pool = p.ID
+	}
+	// Turning off tiering that was never on must not raise the format.
+	if !rule.Off() || len(cm.Tier) > 0 || rule.Path != "/" {
+		cm.Tier.Set(rule)
+	}
+	return nil
 }
 
-func (m *Monitor) cmdTierUnset(ctx context.Context, req moncmd.RuleDir) (Changed, error) {
-	return m.change(ctx, req.Force, func(cm *objstore.Map) error {
-		cm.Tier = slices.DeleteFunc(cm.Tier, func(r objstore.TierRule) bool { return r.Dir == req.Dir })
-		return nil
-	})
+func unsetTierRule(cm *objstore.Map, req moncmd.RuleDir) error {
+	cm.Tier = slices.DeleteFunc(cm.Tier, func(r objstore.TierRule) bool { return r.Dir == req.Dir })
+	return nil
 }
 
 // checkNoTierRule refuses the removal of a pool that a tier rule names.

@@ -1,7 +1,6 @@
 package mon
 
 import (
-	"context"
 	"slices"
 	"time"
 
@@ -17,20 +16,16 @@ func startTrash(cm *objstore.Map, retention time.Duration) {
 	}
 }
 
-func (m *Monitor) cmdTrashSet(ctx context.Context, req moncmd.TrashRule) (Changed, error) {
-	return m.change(ctx, req.Force, func(cm *objstore.Map) error {
-		rule := objstore.TrashRule{Dir: req.Dir, Path: req.Path, Seconds: req.Seconds}
-		// Turning off a trash that was never on must not raise the format.
-		if req.Seconds > 0 || len(cm.Trash) > 0 || rule.Path != "/" {
-			cm.Trash.Set(rule)
-		}
-		return nil
-	})
+func setTrashRule(cm *objstore.Map, req moncmd.TrashRule) error {
+	rule := objstore.TrashRule{Dir: req.Dir, Path: req.Path, Seconds: req.Seconds}
+	// Turning off a trash that was never on must not raise the format.
+	if req.Seconds > 0 || len(cm.Trash) > 0 || rule.Path != "/" {
+		cm.Trash.Set(rule)
+	}
+	return nil
 }
 
-func (m *Monitor) cmdTrashUnset(ctx context.Context, req moncmd.RuleDir) (Changed, error) {
-	return m.change(ctx, req.Force, func(cm *objstore.Map) error {
-		cm.Trash = slices.DeleteFunc(cm.Trash, func(r objstore.TrashRule) bool { return r.Dir == req.Dir })
-		return nil
-	})
+func unsetTrashRule(cm *objstore.Map, req moncmd.RuleDir) error {
+	cm.Trash = slices.DeleteFunc(cm.Trash, func(r objstore.TrashRule) bool { return r.Dir == req.Dir })
+	return nil
 }

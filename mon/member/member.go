@@ -12,6 +12,7 @@ import (
 	"slices"
 	"time"
 
+	"pillarbox/internal/wait"
 	"pillarbox/mon/monrpc"
 	"pillarbox/mon/pki"
 	"pillarbox/objstore"
@@ -110,9 +111,7 @@ func KeepRenewing(ctx context.Context, renew func(context.Context) error, log *s
 			failure = err.Error()
 		}
 		report(failure)
-		select {
-		case <-tick.C:
-		case <-ctx.Done():
+		if wait.For(ctx, tick.C) != nil {
 			return
 		}
 	}

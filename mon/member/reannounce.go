@@ -5,6 +5,7 @@ import (
 	"errors"
 	"time"
 
+	"pillarbox/internal/wait"
 	"pillarbox/mon/monrpc"
 	"pillarbox/objstore"
 )
@@ -17,9 +18,7 @@ func (m *Member) Reannounce(ctx context.Context, info objstore.OSDInfo) error {
 		if !errors.Is(err, monrpc.ErrAway) {
 			return err
 		}
-		select {
-		case <-time.After(time.Second):
-		case <-ctx.Done():
+		if wait.Sleep(ctx, time.Second) != nil {
 			return err
 		}
 	}

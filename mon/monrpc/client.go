@@ -20,6 +20,7 @@ import (
 	"google.golang.org/grpc/keepalive"
 
 	"pillarbox/internal/dialhook"
+	"pillarbox/internal/wait"
 	"pillarbox/mon"
 	"pillarbox/mon/monrpc/monv1"
 	"pillarbox/mon/pki"
@@ -174,10 +175,7 @@ func (c *Client) call(ctx context.Context, what string, fn func(context.Context,
 var ErrAway = errors.New("no monitor is reachable")
 
 func pause(ctx context.Context, d time.Duration) {
-	select {
-	case <-time.After(d):
-	case <-ctx.Done():
-	}
+	_ = wait.Sleep(ctx, d) // the callers check ctx
 }
 
 // Map is the cluster map.
@@ -285,9 +283,7 @@ func (c *Client) deliver(encoded []byte, epoch *uint64, fn func(*objstore.Map)) 
 func (c *Client) NewSession(ctx context.Context) (id uint64, signature []byte, err error) {
 	err = c.call(ctx, "begin a session", func(ctx context.Context, mc monv1.MonClient) error {
 		r, err := mc.Session(ctx, &monv1.SessionRequest{})
-		if err == nil {
-			id, signature = r.Id, r.Signature
-		}
+		id, signature = r.GetId(), r.GetSignature()
 		return err
 	})
 	return id, signature, err
@@ -297,9 +293,7 @@ func (c *Client) NewSession(ctx context.Context) (id uint64, signature []byte, e
 func (c *Client) Renew(ctx context.Context, request []byte) (cert []byte, err error) {
 	err = c.call(ctx, "renew the certificate", func(ctx context.Context, mc monv1.MonClient) error {
 		r, err := mc.Renew(ctx, &monv1.RenewRequest{Request: request})
-		if err == nil {
-			cert = r.Certificate
-		}
+		cert = r.GetCertificate()
 		return err
 	})
 	return cert, err
@@ -353,10 +347,8 @@ func beatWith(ctx context.Context, mc monv1.MonClient, report func() mon.Report)
 			_, rerr := s.CloseAndRecv() // says why
 			return errors.Join(rerr, err)
 		}
-		select {
-		case <-tick.C:
-		case <-s.Context().Done():
-			return context.Cause(s.Context())
+		if err := wait.For(s.Context(), tick.C); err != nil {
+			return err
 		}
 	}
 }

@@ -7,6 +7,8 @@ import (
 	"log/slog"
 	"time"
 
+	"golang.org/x/sync/semaphore"
+
 	"pillarbox/mon/internal/db"
 	"pillarbox/objstore"
 )
@@ -18,9 +20,9 @@ type Service struct {
 	Now func() time.Time // as most hosts have it
 	Log *slog.Logger
 
-	Member     string  // identifies the monitor
-	AuditLimit int64   // entries in each part of the log
-	Saving     db.Gate // orders the writes of contacts
+	Member     string              // identifies the monitor
+	AuditLimit int64               // entries in each part of the log
+	Saving     *semaphore.Weighted // orders the writes of contacts
 
 	contacts contacts
 }

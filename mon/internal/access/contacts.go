@@ -140,10 +140,10 @@ func (all *contacts) due(date time.Time) (*contactBatch, error) {
 // SaveContacts writes the contacts that are due. After a failure they remain due.
 func (m *Service) SaveContacts(ctx context.Context) error {
 	all := &m.contacts
-	if err := m.Saving.Enter(ctx); err != nil {
+	if err := m.Saving.Acquire(ctx, 1); err != nil {
 		return err
 	}
-	defer m.Saving.Leave()
+	defer m.Saving.Release(1)
 	b, err := all.due(m.Now())
 	if err == nil {
 		err = m.DB.Write(ctx, b.ops...)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/x509"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -35,19 +36,11 @@ type storedCA struct {
 // CA is the cluster's certificate authority, made on first use.
 func (m *Service) CA(ctx context.Context) (*pki.CA, error) {
 	for {
-		res, err := m.DB.Get(ctx, KeyCA)
+		s, err := db.ReadRecord[storedCA](ctx, m.DB, KeyCA)
 		if err != nil {
 			return nil, fmt.Errorf("read the certificate authority: %w", err)
 		}
-		if len(res.Kvs) > 0 {
-			b, err := db.Unseal(KeyCA, res.Kvs[0].Value)
-			if err != nil {
-				return nil, fmt.Errorf("read the certificate authority: %w", err)
-			}
-			var s storedCA
-			if err := json.Unmarshal(b, &s); err != nil {
-				return nil, fmt.Errorf("read the certificate authority: %w: %w", objstore.Corrupt, err)
-			}
+		if s != nil {
 			return pki.ParseCA(s.Cert, s.Key)
 		}
 		cm, err := m.Map(ctx)
@@ -58,16 +51,8 @@ func (m *Service) CA(ctx context.Context) (*pki.CA, error) {
 		if err != nil {
 			return nil, err
 		}
-		var s storedCA
-		if s.Cert, s.Key, err = ca.PEM(); err != nil {
+		if err := m.KeepCA(ctx, ca); err != nil && !errors.Is(err, objstore.Exist) { // another monitor may be first
 			return nil, err
-		}
-		b, err := json.Marshal(s)
-		if err != nil {
-			return nil, fmt.Errorf("encode the certificate authority: %w", err)
-		}
-		if _, err := m.DB.Commit(ctx, KeyCA, 0, clientv3.OpPut(KeyCA, db.Seal(KeyCA, b))); err != nil {
-			return nil, fmt.Errorf("save the certificate authority: %w", err)
 		}
 	}
 }

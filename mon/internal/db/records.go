@@ -51,12 +51,8 @@ func ReadRecords[T any](ctx context.Context, s Store, key string, opts ...client
 	list := make([]Keyed[T], len(res.Kvs))
 	for i, kv := range res.Kvs {
 		list[i].Key = string(kv.Key)
-		b, err := Unseal(list[i].Key, kv.Value)
-		if err != nil {
+		if list[i].Value, err = Decode[T](list[i].Key, kv.Value); err != nil {
 			return nil, err
-		}
-		if err := json.Unmarshal(b, &list[i].Value); err != nil {
-			return nil, fmt.Errorf("value of %s: %w: %w", kv.Key, objstore.Corrupt, err)
 		}
 	}
 	return list, nil
@@ -89,18 +85,23 @@ func PutRecord[T any](key string, value T) (clientv3.Op, error) {
 	return clientv3.OpPut(key, Seal(key, b), clientv3.WithLease(RecordLease)), nil
 }
 
-// Gate is a mutex whose waiters give up when their context ends.
-type Gate chan struct{}
-
-// Enter locks the gate.
-func (g Gate) Enter(ctx context.Context) error {
-	select {
-	case g <- struct{}{}:
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
+// WriteRecord stores a record.
+func WriteRecord[T any](ctx context.Context, s Store, key string, value T) error {
+	put, err := PutRecord(key, value)
+	if err != nil {
+		return err
 	}
+	return s.Write(ctx, put)
 }
 
-// Leave unlocks it.
-func (g Gate) Leave() { <-g }
+// Decode returns the record in a stored value.
+func Decode[T any](key string, sealed []byte) (value T, _ error) {
+	b, err := Unseal(key, sealed)
+	if err != nil {
+		return value, err
+	}
+	if err := json.Unmarshal(b, &value); err != nil {
+		return value, fmt.Errorf("value of %s: %w: %w", key, objstore.Corrupt, err)
+	}
+	return value, nil
+}

@@ -99,18 +99,6 @@ func (m *Service) openS3(ctx context.Context) (*s3Store, error) {
 	return s, nil
 }
 
-func decodeS3User(key string, sealed []byte) (*S3User, error) {
-	b, err := db.Unseal(key, sealed)
-	if err != nil {
-		return nil, fmt.Errorf("read the S3 users: %w", err)
-	}
-	u := &S3User{}
-	if err := json.Unmarshal(b, u); err != nil {
-		return nil, fmt.Errorf("read %q: %w: %w", key, objstore.Corrupt, err)
-	}
-	return u, nil
-}
-
 // find returns a stored user, or nil if there is none.
 func (s *s3Store) find(ctx context.Context, by S3Index, name string) (*S3User, error) {
 	if s.table != nil {
@@ -122,15 +110,15 @@ func (s *s3Store) find(ctx context.Context, by S3Index, name string) (*S3User, e
 		return nil, nil
 	}
 	key := by.key(name)
+	if by == S3ByID {
+		return db.ReadRecord[S3User](ctx, s.m.DB, key, clientv3.WithSerializable())
+	}
 	res, err := s.m.DB.Get(ctx, key, clientv3.WithSerializable())
 	if err != nil {
 		return nil, fmt.Errorf("read the S3 users: %w", err)
 	}
 	if len(res.Kvs) == 0 {
 		return nil, nil
-	}
-	if by == S3ByID {
-		return decodeS3User(key, res.Kvs[0].Value)
 	}
 	id, err := db.Unseal(key, res.Kvs[0].Value)
 	if err != nil {
@@ -173,11 +161,11 @@ func (s *s3Store) page(ctx context.Context, by S3Index, after string) ([]S3User,
 			}
 			kv = user.Kvs[0]
 		}
-		u, err := decodeS3User(string(kv.Key), kv.Value)
+		u, err := db.Decode[S3User](string(kv.Key), kv.Value)
 		if err != nil {
 			return nil, err
 		}
-		list = append(list, *u)
+		list = append(list, u)
 		if size += len(kv.Value); size >= s3PageBytes {
 			break
 		}
@@ -187,10 +175,10 @@ func (s *s3Store) page(ctx context.Context, by S3Index, after string) ([]S3User,
 
 // changeS3 commits the changes that fn records. fn may be called several times.
 func (m *Service) changeS3(ctx context.Context, fn func(*s3Store) error) error {
-	if err := m.Changing.Enter(ctx); err != nil {
+	if err := m.Changing.Acquire(ctx, 1); err != nil {
 		return fmt.Errorf("change the S3 users: %w", err)
 	}
-	defer m.Changing.Leave()
+	defer m.Changing.Release(1)
 	for {
 		s, err := m.openS3(ctx)
 		if err != nil {

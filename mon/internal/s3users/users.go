@@ -12,6 +12,8 @@ import (
 	"strings"
 	"time"
 
+	"golang.org/x/sync/semaphore"
+
 	"pillarbox/internal/moncmd"
 	"pillarbox/mon/internal/db"
 	"pillarbox/mon/internal/status"
@@ -23,7 +25,7 @@ import (
 type Service struct {
 	DB       db.Store
 	CA       func(context.Context) (*pki.CA, error)
-	Changing db.Gate // spares this monitor's changes from conflicts
+	Changing *semaphore.Weighted // spares this monitor's changes from conflicts
 
 	OlderMonitors func(context.Context) ([]string, error) // that may not read the indexed layout
 	MarkIndexed   func() error                            // precedes the conversion to that layout
