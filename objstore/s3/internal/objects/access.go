@@ -192,17 +192,10 @@ func (g *Guard) condition(key string, extra map[string][]string) []string {
 	case "s3:signatureversion":
 		return []string{map[string]string{"SigV4": "AWS4-HMAC-SHA256", "SigV2": "AWS"}[g.Facts.SigKind]}
 	}
-	if name, ok := cutFold(key, "s3:x-amz-"); ok {
+	if name, ok := strings.CutPrefix(key, "s3:x-amz-"); ok {
 		return header("X-Amz-" + name)
 	}
 	return nil
-}
-
-func cutFold(s, prefix string) (string, bool) {
-	if len(s) < len(prefix) || s[:len(prefix)] != prefix {
-		return "", false
-	}
-	return s[len(prefix):], true
 }
 
 // missing is the error of an object that is not there: who may not list must not

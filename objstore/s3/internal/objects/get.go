@@ -8,7 +8,9 @@ import (
 func (h *Handle) Lookup(key, id string) (*Version, error) {
 	var v *Version
 	var err error
+	missingCode, markerCode := "NoSuchKey", "NoSuchKey"
 	if id != "" {
+		missingCode, markerCode = "NoSuchVersion", "MethodNotAllowed"
 		v, err = h.byID(h.Ctx, key, id)
 	} else {
 		v, err = h.latest(h.Ctx, key)
@@ -16,22 +18,15 @@ func (h *Handle) Lookup(key, id string) (*Version, error) {
 	if err != nil {
 		return nil, err
 	}
-	code := "NoSuchKey"
-	if id != "" {
-		code = "NoSuchVersion"
-	}
 	if v == nil {
-		err := h.missing(key, code)
+		err := h.missing(key, missingCode)
 		err.Headers = map[string]string{"X-Amz-Delete-Marker": "false"}
 		return nil, err
 	}
 	if !v.Marker {
 		return v, nil
 	}
-	e := Fail(code)
-	if id != "" {
-		e = Fail("MethodNotAllowed")
-	}
+	e := Fail(markerCode)
 	e.Headers = map[string]string{"X-Amz-Delete-Marker": "true", "X-Amz-Version-Id": v.ID()}
 	if id != "" {
 		e.Headers["Last-Modified"] = v.HTTPTime()

@@ -6,6 +6,7 @@ import (
 	"encoding/binary"
 	"sync"
 
+	"pillarbox/internal/wait"
 	"pillarbox/objstore"
 )
 
@@ -40,10 +41,8 @@ func (l *keyLocks) lock(ctx context.Context, k lockedKey) error {
 		if !held {
 			return nil
 		}
-		select {
-		case <-released:
-		case <-ctx.Done():
-			return context.Cause(ctx)
+		if err := wait.For(ctx, released); err != nil {
+			return err
 		}
 	}
 }

@@ -267,13 +267,8 @@ func (b *Bucket) isMbox(ctx context.Context, a *objstore.Attr) (bool, error) {
 	if mbox, ok := b.mboxes.get(id); ok {
 		return mbox, nil
 	}
-	f, err := b.NS.Open(ctx, a.Ino)
-	if err != nil {
-		return false, err
-	}
-	defer f.Release()
 	var head []byte
-	if err := readFile(ctx, f, 0, min(a.Size, mboxProbe), func(p []byte) error { head = append(head, p...); return nil }); err != nil {
+	if err := (Piece{attr: *a, N: min(a.Size, mboxProbe)}).Read(ctx, b.NS, func(p []byte) error { head = append(head, p...); return nil }); err != nil {
 		return false, err
 	}
 	mbox := mboxStart.Match(head)

@@ -1,6 +1,7 @@
 package objects
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"strconv"
@@ -98,10 +99,7 @@ func (b *Bucket) Uploads(ctx context.Context) ([]*Upload, error) {
 		out = append(out, u)
 	}
 	slices.SortFunc(out, func(x, y *Upload) int {
-		if c := strings.Compare(x.Key, y.Key); c != 0 {
-			return c
-		}
-		return strings.Compare(x.ID, y.ID)
+		return cmp.Or(strings.Compare(x.Key, y.Key), strings.Compare(x.ID, y.ID))
 	})
 	return out, nil
 }

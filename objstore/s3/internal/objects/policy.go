@@ -50,17 +50,8 @@ func (s *statements) UnmarshalJSON(b []byte) error {
 		*s = make(statements, 1)
 		return strictJSON(b, &(*s)[0])
 	}
-	var list []json.RawMessage
-	if err := json.Unmarshal(b, &list); err != nil {
-		return err
-	}
-	*s = make(statements, len(list))
-	for i, raw := range list {
-		if err := strictJSON(raw, &(*s)[i]); err != nil {
-			return err
-		}
-	}
-	return nil
+	*s = nil // a repeated key replaces the earlier statements
+	return strictJSON(b, (*[]statement)(s))
 }
 
 func strictJSON(b []byte, v any) error {
@@ -197,14 +188,8 @@ func (s *statement) covers(user, action, resource string, value func(string) []s
 	matches := func(list []string, v string) bool {
 		return slices.ContainsFunc(list, func(p string) bool { return Wildcard(p, v) })
 	}
-	fold := func(list []string) []string {
-		out := make([]string, len(list))
-		for i := range list {
-			out[i] = strings.ToLower(list[i])
-		}
-		return out
-	}
-	if len(s.Action) > 0 && !matches(fold(s.Action), strings.ToLower(action)) || len(s.NotAction) > 0 && matches(fold(s.NotAction), strings.ToLower(action)) {
+	isAction := func(p string) bool { return Wildcard(strings.ToLower(p), strings.ToLower(action)) }
+	if len(s.Action) > 0 && !slices.ContainsFunc(s.Action, isAction) || slices.ContainsFunc(s.NotAction, isAction) {
 		return false
 	}
 	if len(s.Resource) > 0 && !matches(s.Resource, resource) || len(s.NotResource) > 0 && matches(s.NotResource, resource) {

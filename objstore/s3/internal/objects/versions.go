@@ -96,7 +96,7 @@ func (b *Bucket) Current(ctx context.Context, key string) (*Version, error) {
 		}
 		return v, err
 	}
-	return nil, fmt.Errorf("object %s/%s changes all the time: %w", b.Name, key, objstore.Unavailable)
+	return nil, ErrBusy(b, key)
 }
 
 // earlier lists the key's versions below versionsDir, newest first.
