@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"io"
 	"strings"
-	"text/tabwriter"
 	"time"
 
 	"github.com/urfave/cli/v2"
@@ -25,16 +24,12 @@ func authCommand() *cli.Command {
 			Description: "Monitors and OSDs close the holder's connections and end its leases and locks. " +
 				"The name can join again with a new token; the revoked certificates stay invalid.",
 			Flags:  adminFlags(&cli.BoolFlag{Name: "force", Usage: "revoke even your own name, or an OSD that is in the cluster"}),
-			Action: revokeName,
+			Action: withOperands(revokeName),
 		},
 	}}
 }
 
-func revokeName(c *cli.Context) error {
-	args, err := operands(c, "NAME")
-	if err != nil {
-		return err
-	}
+func revokeName(c *cli.Context, args []string) error {
 	done, err := askCluster(c, monop.AuthRevoke, moncmd.Target{Name: args[0], Force: c.Bool("force")})
 	if err != nil {
 		return err
@@ -61,15 +56,11 @@ func tokenCommand() *cli.Command {
 		listing(monop.TokenList, "list the unused tokens by ID", []string{"ID", "ROLE", "NAME", "EXPIRES"}, func(t mon.TokenInfo) []string {
 			return []string{t.ID, string(t.Role), t.Name, timeCell(t.Expires, time.DateTime)}
 		}),
-		{Name: "rm", Usage: "invalidate an unused token", ArgsUsage: "ID", Flags: adminFlags(), Action: removeToken},
+		{Name: "rm", Usage: "invalidate an unused token", ArgsUsage: "ID", Flags: adminFlags(), Action: withOperands(removeToken)},
 	}}
 }
 
-func removeToken(c *cli.Context) error {
-	args, err := operands(c, "ID")
-	if err != nil {
-		return err
-	}
+func removeToken(c *cli.Context, args []string) error {
 	if err := mon.CheckTokenID(args[0]); err != nil { // a token given by mistake must not reach the audit log
 		return usageError("%w", err)
 	}
@@ -77,10 +68,7 @@ func removeToken(c *cli.Context) error {
 	if err != nil {
 		return err
 	}
-	return show(c, done, func(w io.Writer) error {
-		_, err := io.WriteString(w, "removed token "+args[0]+"\n")
-		return err
-	})
+	return showText(c, done, "removed token "+args[0]+"\n")
 }
 
 func clientCommand() *cli.Command {
@@ -103,16 +91,7 @@ func clientRow(c mon.ClientInfo) []string {
 
 // listing is a subcommand that prints the monitors' response as a table.
 func listing[T any](op monop.Op[moncmd.None, []T], usage string, header []string, row func(T) []string) *cli.Command {
-	return onStore(&cli.Command{Name: lastWord(op.Name), Usage: usage, Flags: adminFlags(), Action: func(c *cli.Context) error {
-		if _, err := operands(c); err != nil {
-			return err
-		}
-		list, err := askCluster(c, op, moncmd.None{})
-		if err != nil {
-			return err
-		}
-		return show(c, list, func(w io.Writer) error { return writeRows(w, header, list, row) })
-	}})
+	return onStore(responseCommand(op, usage, func(w io.Writer, list []T) error { return writeRows(w, header, list, row) }))
 }
 
 // writeRows prints a table whose cells may hold text from other hosts.
@@ -125,11 +104,7 @@ func writeRows[T any](w io.Writer, header []string, list []T, row func(T) []stri
 		}
 		lines = append(lines, strings.Join(cells, "\t"))
 	}
-	table := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
-	if _, err := io.WriteString(table, strings.Join(lines, "\n")+"\n"); err != nil {
-		return err
-	}
-	return table.Flush()
+	return writeTable(w, strings.Join(lines, "\n")+"\n")
 }
 
 func timeCell(t time.Time, layout string) string {

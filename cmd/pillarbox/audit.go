@@ -26,14 +26,11 @@ func auditCommand() *cli.Command {
 			&cli.StringFlag{Name: "since", Usage: "list changes at or after `TIME`: an age such as 1h or 2d, or \"2026-03-01 14:30\""},
 			&cli.UintFlag{Name: "last", Usage: "list only the newest `N` changes", DefaultText: "all"},
 		),
-		Action: listAudit,
+		Action: noOperands(listAudit),
 	})}}
 }
 
 func listAudit(c *cli.Context) error {
-	if _, err := operands(c); err != nil {
-		return err
-	}
 	since, err := parseTime("since", c.String("since"), time.Now())
 	if err != nil {
 		return err

@@ -4,12 +4,10 @@ import (
 	"fmt"
 	"io"
 	"strings"
-	"text/tabwriter"
 	"time"
 
 	"github.com/urfave/cli/v2"
 
-	"pillarbox/internal/moncmd"
 	"pillarbox/internal/monop"
 	"pillarbox/internal/plural"
 	"pillarbox/mon"
@@ -17,22 +15,10 @@ import (
 )
 
 func balancerCommand() *cli.Command {
-	sub := func(op monop.Op[moncmd.None, *mon.BalancerStatus], usage string) *cli.Command {
-		return &cli.Command{Name: lastWord(op.Name), Usage: usage, Flags: adminFlags(), Action: func(c *cli.Context) error {
-			if _, err := operands(c); err != nil {
-				return err
-			}
-			st, err := askCluster(c, op, moncmd.None{})
-			if err != nil {
-				return err
-			}
-			return show(c, st, func(w io.Writer) error { return writeBalancer(w, st) })
-		}}
-	}
 	return &cli.Command{Name: "balancer", Usage: "even out data and metadata leaders across OSDs", Subcommands: []*cli.Command{
-		onStore(sub(monop.BalancerStatus, "show what the balancer is doing and how evenly each pool is placed")),
-		sub(monop.BalancerOn, "turn the balancer on (the default) and start without delay"),
-		sub(monop.BalancerOff, "stop balancing after the current step; split placement groups are still placed"),
+		onStore(responseCommand(monop.BalancerStatus, "show what the balancer is doing and how evenly each pool is placed", writeBalancer)),
+		responseCommand(monop.BalancerOn, "turn the balancer on (the default) and start without delay", writeBalancer),
+		responseCommand(monop.BalancerOff, "stop balancing after the current step; split placement groups are still placed", writeBalancer),
 	}}
 }
 
@@ -53,11 +39,7 @@ func writeBalancer(w io.Writer, st *mon.BalancerStatus) error {
 	for _, p := range st.Pools {
 		fmt.Fprintf(&text, "%s\t%d\t%d\t%d\t%d\t%d\t%.0f%%\n", p.Name, p.PGs, p.TargetPGs, p.PlacedPGs, p.RecommendedPGs, p.Upmaps, 100*p.Usable)
 	}
-	tw := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
-	if _, err := io.WriteString(tw, text.String()); err != nil {
-		return err
-	}
-	return tw.Flush()
+	return writeTable(w, text.String())
 }
 
 // growthProgress returns a line for each pool whose groups are being split or placed.

@@ -40,12 +40,12 @@ func benchCommand() *cli.Command {
 			&cli.BoolFlag{Name: "drop-caches", Value: true, Usage: "drop the kernel's caches before cold rows (needs root)"},
 			&cli.StringFlag{Name: "format", Value: "text", Usage: "output `FORMAT`: text or json"},
 		},
-		Action: runBench,
+		Action: withOperands(runBench),
 	}
 }
 
-func runBench(c *cli.Context) error {
-	o, err := benchOptions(c)
+func runBench(c *cli.Context, args []string) error {
+	o, err := benchOptions(c, args)
 	if err != nil {
 		return err
 	}
@@ -64,17 +64,10 @@ func runBench(c *cli.Context) error {
 	case err != nil:
 		return fmt.Errorf("bench: %w", err)
 	}
-	if c.String("format") == "json" {
-		return errors.Join(err, rep.WriteJSON(c.App.Writer))
-	}
-	return errors.Join(err, rep.WriteText(c.App.Writer))
+	return errors.Join(err, show(c, rep, rep.WriteText))
 }
 
-func benchOptions(c *cli.Context) (bench.Options, error) {
-	args, err := operands(c, "DIR")
-	if err != nil {
-		return bench.Options{}, err
-	}
+func benchOptions(c *cli.Context, args []string) (bench.Options, error) {
 	o := bench.Defaults(args[0])
 	o.Versus, o.Messages, o.MailDir, o.Seed = c.String("vs"), c.Int("messages"), c.String("mail"), c.Uint64("seed")
 	o.Rounds, o.DropCaches = c.Int("rounds"), c.Bool("drop-caches")

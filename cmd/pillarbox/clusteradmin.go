@@ -63,10 +63,7 @@ func clusterCommands() []*cli.Command {
 
 // statusReport is a subcommand that prints a view of the status. open is withAdmin or withCluster.
 func statusReport(name, usage string, open func(*cli.Context, func(*admin.Store) error) error, text func(io.Writer, *mon.Status) error) *cli.Command {
-	return onStore(&cli.Command{Name: name, Usage: usage, Flags: adminFlags(), Action: func(c *cli.Context) error {
-		if _, err := operands(c); err != nil {
-			return err
-		}
+	return onStore(&cli.Command{Name: name, Usage: usage, Flags: adminFlags(), Action: noOperands(func(c *cli.Context) error {
 		return open(c, func(s *admin.Store) error {
 			st, err := s.Status(c.Context)
 			if err != nil {
@@ -74,7 +71,7 @@ func statusReport(name, usage string, open func(*cli.Context, func(*admin.Store)
 			}
 			return show(c, st, func(w io.Writer) error { return text(w, st) })
 		})
-	}})
+	})})
 }
 
 func runHealth(c *cli.Context) error {
@@ -93,7 +90,9 @@ func runHealth(c *cli.Context) error {
 		return nil
 	})
 	if err == nil {
-		err = show(c, st, func(w io.Writer) error { return writeHealth(w, st, detail) })
+		var text strings.Builder
+		writeHealth(&text, st, detail)
+		err = showText(c, st, text.String())
 	}
 	if err == nil && st.Health != mon.HealthOK {
 		return failure(exitFailure, "%s", st.Health)
@@ -101,14 +100,10 @@ func runHealth(c *cli.Context) error {
 	return err
 }
 
-func writeHealth(w io.Writer, st *mon.Status, detail bool) error {
-	if _, err := fmt.Fprintln(w, st.Health); err != nil {
-		return err
-	}
+func writeHealth(w *strings.Builder, st *mon.Status, detail bool) {
+	fmt.Fprintln(w, st.Health)
 	for _, ch := range st.Checks {
-		if _, err := fmt.Fprintf(w, "%s %s: %s\n", strings.TrimPrefix(ch.Severity, "HEALTH_"), ch.Code, ch.Summary); err != nil {
-			return err
-		}
+		fmt.Fprintf(w, "%s %s: %s\n", strings.TrimPrefix(ch.Severity, "HEALTH_"), ch.Code, ch.Summary)
 		if !detail {
 			continue
 		}
@@ -117,43 +112,36 @@ func writeHealth(w io.Writer, st *mon.Status, detail bool) error {
 			lines = append(slices.Clone(lines), "What to do: "+remedy)
 		}
 		for _, line := range lines {
-			if _, err := fmt.Fprintf(w, "    %s\n", line); err != nil {
-				return err
-			}
+			fmt.Fprintf(w, "    %s\n", line)
 		}
 	}
 	if !detail {
-		return nil
+		return
 	}
 	for _, o := range st.OSDs {
 		if o.Report == nil {
 			continue
 		}
 		for _, line := range o.Report.Replaced {
-			if _, err := fmt.Fprintf(w, "INFO the last scrub replaced replicas: %s\n", line); err != nil {
-				return err
-			}
+			fmt.Fprintf(w, "INFO the last scrub replaced replicas: %s\n", line)
 		}
 	}
-	return writeDropped(w, st)
+	writeDropped(w, st)
 }
 
 // writeDropped says what came to OSDs' ports since they were started and was not
 // for them. It makes nothing unhealthy: anybody in the network can bring it about.
-func writeDropped(w io.Writer, st *mon.Status) error {
+func writeDropped(w *strings.Builder, st *mon.Status) {
 	for _, o := range st.OSDs {
 		if o.Report == nil {
 			continue
 		}
 		for _, reason := range slices.Sorted(maps.Keys(o.Report.Dropped)) {
 			if n := o.Report.Dropped[reason]; n > 0 {
-				if _, err := fmt.Fprintf(w, "INFO osd.%d dropped incoming traffic: count %d, reason %s\n", o.ID, n, reason); err != nil {
-					return err
-				}
+				fmt.Fprintf(w, "INFO osd.%d dropped incoming traffic: count %d, reason %s\n", o.ID, n, reason)
 			}
 		}
 	}
-	return nil
 }
 
 func upDown(o mon.OSDStatus) string {

@@ -17,6 +17,7 @@ import (
 	"pillarbox/cmd/internal/admin"
 	"pillarbox/cmd/internal/summary"
 	"pillarbox/internal/plural"
+	"pillarbox/internal/wait"
 	"pillarbox/mon"
 	"pillarbox/objstore"
 )
@@ -101,10 +102,8 @@ func watchStore(c *cli.Context, s *admin.Store) error {
 			return err
 		}
 		last, at = st, now
-		select {
-		case <-ctx.Done():
+		if wait.Sleep(ctx, watchEvery) != nil {
 			return nil
-		case <-time.After(watchEvery):
 		}
 	}
 }
@@ -153,7 +152,7 @@ func writeChanges(w io.Writer, was, is *mon.Status, at time.Time, passed time.Du
 
 // clusterDF shows the space of a cluster.
 func clusterDF(c *cli.Context) error {
-	st, err := readStatus(c)
+	st, err := query(c, selector(c), (*admin.Store).Status)
 	if err != nil {
 		return err
 	}

@@ -2,9 +2,6 @@ package main
 
 import (
 	"cmp"
-	"context"
-	"fmt"
-	"io"
 
 	"github.com/urfave/cli/v2"
 
@@ -19,56 +16,39 @@ func compressionCommand() *cli.Command {
 	flags := func() []cli.Flag {
 		return append(reportFlags(), &cli.BoolFlag{Name: "force", Usage: "raise the cluster map format although older clients are connected"})
 	}
-	set := func(mode objstore.CompressionMode, usage string) *cli.Command {
+	set := func(op monop.Op[moncmd.Switch, mon.Changed], usage string) *cli.Command {
 		return onStore(&cli.Command{
-			Name: string(mode), Usage: usage, Flags: flags(),
+			Name: lastWord(op.Name), Usage: usage, Flags: flags(),
 			Description: "This raises the cluster map to format 9, which older releases cannot read.",
-			Action:      func(c *cli.Context) error { return setCompression(c, mode) },
+			Action:      noOperands(func(c *cli.Context) error { return setCompression(c, op) }),
 		})
 	}
 	return &cli.Command{Name: "compression", Usage: "turn compression on or off, and compress existing mail", Subcommands: []*cli.Command{
-		onStore(&cli.Command{Name: "status", Usage: "show the compression mode", Flags: reportFlags(), Action: showCompression}),
-		set(objstore.CompressionOn, "compress the mail of all accounts (the default of a new store)"),
-		set(objstore.CompressionOff, "store new mail uncompressed; compressed mail stays readable"),
+		onStore(&cli.Command{Name: "status", Usage: "show the compression mode", Flags: reportFlags(), Action: noOperands(showCompression)}),
+		set(monop.CompressionOn, "compress the mail of all accounts (the default of a new store)"),
+		set(monop.CompressionOff, "store new mail uncompressed; compressed mail stays readable"),
 		onStore(&cli.Command{
 			Name: "enable-base64", Usage: "store new base64 attachments decoded, which takes less CPU time than zstd", Flags: flags(),
 			Description: "This raises the cluster map to format 10, which older releases cannot read. It cannot be undone.",
-			Action:      enableBase64,
+			Action:      noOperands(enableBase64),
 		}),
 		onStore(convertCommand()),
 	}}
 }
 
-func setCompression(c *cli.Context, mode objstore.CompressionMode) error {
-	if _, err := operands(c); err != nil {
-		return err
-	}
-	op := monop.CompressionOn
-	if mode == objstore.CompressionOff {
-		op = monop.CompressionOff
-	}
-	if _, err := query(c, selector(c), func(s *admin.Store, ctx context.Context) (mon.Changed, error) {
-		return op.Call(ctx, s.Command, moncmd.Switch{Force: c.Bool("force")})
-	}); err != nil {
+func setCompression(c *cli.Context, op monop.Op[moncmd.Switch, mon.Changed]) error {
+	if _, err := ask(c, op, moncmd.Switch{Force: c.Bool("force")}); err != nil {
 		return err
 	}
 	return showCompression(c)
 }
 
 func enableBase64(c *cli.Context) error {
-	if _, err := operands(c); err != nil {
-		return err
-	}
-	changed, err := query(c, selector(c), func(s *admin.Store, ctx context.Context) (mon.Changed, error) {
-		return monop.CompressionBase64.Call(ctx, s.Command, moncmd.Switch{Force: c.Bool("force")})
-	})
+	changed, err := ask(c, monop.CompressionBase64, moncmd.Switch{Force: c.Bool("force")})
 	if err != nil {
 		return err
 	}
-	return show(c, changed, func(w io.Writer) error {
-		_, err := fmt.Fprintln(w, "the base64 codec is enabled")
-		return err
-	})
+	return showf(c, changed, "the base64 codec is enabled\n")
 }
 
 // compressionStatus is the output of "compression status".
@@ -78,20 +58,14 @@ type compressionStatus struct {
 }
 
 func showCompression(c *cli.Context) error {
-	if _, err := operands(c); err != nil {
-		return err
-	}
 	cm, err := query(c, selector(c), (*admin.Store).Map)
 	if err != nil {
 		return err
 	}
 	st := compressionStatus{Mode: cmp.Or(string(cm.Compression.Mode), "unset"), Base64: cm.Allows(objstore.FeatureBase64)}
-	return show(c, st, func(w io.Writer) error {
-		note := ""
-		if cm.Compression.Mode == objstore.CompressionUnset {
-			note = " (only encrypted accounts are compressed)"
-		}
-		_, err := fmt.Fprintf(w, "compression  %s%s\n", st.Mode, note)
-		return err
-	})
+	note := ""
+	if cm.Compression.Mode == objstore.CompressionUnset {
+		note = " (only encrypted accounts are compressed)"
+	}
+	return showf(c, st, "compression  %s%s\n", st.Mode, note)
 }

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"strings"
 
 	"github.com/dustin/go-humanize"
@@ -22,19 +21,16 @@ func convertCommand() *cli.Command {
 		Description: "Mail can be read and delivered during the conversion. To resume after an interruption, run the command " +
 			"again. Encrypted accounts need --key-file; a running single-node store already has it.",
 		Flags: append(reportFlags(), keyFileFlag(), poolFlag(), &cli.IntFlag{Name: "workers", Value: 4, Usage: "rewrite `N` files in parallel"}),
-		Action: func(c *cli.Context) error {
-			if _, err := operands(c); err != nil {
-				return err
-			}
+		Action: noOperands(func(c *cli.Context) error {
 			rep, err := convertStore(c)
 			if rep != nil {
-				err = errors.Join(err, show(c, rep, func(w io.Writer) error { return writeConverted(w, rep) }))
+				err = errors.Join(err, showText(c, rep, convertedText(rep)))
 			}
 			if err == nil && rep.Errors > 0 {
 				err = failure(exitFailure, "%s not converted", plural.Count(rep.Errors, "body could not be read and was", "bodies could not be read and were"))
 			}
 			return err
-		},
+		}),
 	}
 }
 
@@ -50,7 +46,7 @@ func convertStore(c *cli.Context) (*adminapi.ConvertReport, error) {
 	})
 }
 
-func writeConverted(w io.Writer, rep *adminapi.ConvertReport) error {
+func convertedText(rep *adminapi.ConvertReport) string {
 	var text strings.Builder
 	for _, f := range rep.Failed {
 		fmt.Fprintf(&text, "%s: %s\n", terminal.Quote(f.Path), terminal.Escape(f.Error))
@@ -59,6 +55,5 @@ func writeConverted(w io.Writer, rep *adminapi.ConvertReport) error {
 	if rep.Complete {
 		text.WriteString("the conversion is complete\n")
 	}
-	_, err := io.WriteString(w, text.String())
-	return err
+	return text.String()
 }

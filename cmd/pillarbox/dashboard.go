@@ -26,7 +26,7 @@ func dashboardCommand() *cli.Command {
 			&cli.DurationFlag{Name: "interval", Value: 5 * time.Second, Usage: "`TIME` between readings of the store"},
 			adminConfFlag(),
 		}, logFlags()...),
-		Action: runDashboard,
+		Action: withOperands(runDashboard),
 	}
 }
 
@@ -49,10 +49,7 @@ func parseDashboard(c *cli.Context) (dashboard.Options, error) {
 	return opt, opt.Check()
 }
 
-func runDashboard(c *cli.Context) error {
-	if _, err := operands(c, "MOUNTPOINT"); err != nil {
-		return err
-	}
+func runDashboard(c *cli.Context, _ []string) error {
 	opt, err := parseDashboard(c)
 	if err != nil {
 		return err

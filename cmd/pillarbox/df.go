@@ -20,10 +20,14 @@ func dfCommand() *cli.Command {
 		ArgsUsage: "[MOUNTPOINT]",
 		Flags:     reportFlags(),
 		Action: func(c *cli.Context) error {
-			if c.String("data") != "" || c.Args().Present() {
-				return report(c, writeSpace)
+			if c.String("data") == "" && !c.Args().Present() {
+				return clusterDF(c)
 			}
-			return clusterDF(c)
+			st, err := processStatus(c)
+			if err != nil {
+				return err
+			}
+			return show(c, st, func(w io.Writer) error { return writeSpace(w, st) })
 		},
 	}
 }

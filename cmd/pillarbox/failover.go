@@ -24,11 +24,7 @@ func failoverCommand() *cli.Command {
 			&cli.BoolFlag{Name: "yes", Usage: "accept the stated risk without a prompt"},
 			formatFlag(),
 		},
-		Action: func(c *cli.Context) error {
-			args, err := operands(c, "FAILED-SERVER")
-			if err != nil {
-				return err
-			}
+		Action: withOperands(func(c *cli.Context, args []string) error {
 			plan, err := failover.Prepare(c.Context, failover.Dir(c.String("data")), args[0])
 			if err != nil {
 				return err
@@ -39,15 +35,12 @@ func failoverCommand() *cli.Command {
 			if err := plan.Execute(c.Context, progressLines(c)); err != nil {
 				return err
 			}
-			err = show(c, plan, func(w io.Writer) error {
-				_, err := fmt.Fprintf(w, "%s continues alone. When %s runs again, run 'pillarbox failback'.\n", terminal.Escape(plan.Remaining), terminal.Escape(plan.Fenced))
-				return err
-			})
+			err = showf(c, plan, "%s continues alone. When %s runs again, run 'pillarbox failback'.\n", terminal.Escape(plan.Remaining), terminal.Escape(plan.Fenced))
 			if err == nil && len(plan.Stranded) > 0 {
 				return failure(exitFailure, "%s", strandedPools(plan))
 			}
 			return err
-		},
+		}),
 	}
 }
 
@@ -87,21 +80,15 @@ func failbackCommand() *cli.Command {
 	return &cli.Command{
 		Name: "failback", Flags: adminFlags(),
 		Usage: "bring back the server that 'failover' has fenced, and wait until it has caught up",
-		Action: func(c *cli.Context) error {
-			if _, err := operands(c); err != nil {
-				return err
-			}
+		Action: noOperands(func(c *cli.Context) error {
 			return withCluster(c, func(s *admin.Store) error {
 				st, err := failover.Failback(c.Context, s.Command, progressLines(c))
 				if err != nil {
 					return err
 				}
-				return show(c, st, func(w io.Writer) error {
-					_, err := io.WriteString(w, "Both servers are up to date and have a monitor.\n")
-					return err
-				})
+				return showText(c, st, "Both servers are up to date and have a monitor.\n")
 			})
-		},
+		}),
 	}
 }
 

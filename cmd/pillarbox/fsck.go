@@ -1,7 +1,6 @@
 package main
 
 import (
-	"encoding/json"
 	"fmt"
 	"io"
 	"os"
@@ -77,9 +76,7 @@ func runFsck(c *cli.Context) (*osd.CheckReport, error) {
 
 func printFsck(w io.Writer, format string, rep *osd.CheckReport) error {
 	if format == "json" {
-		enc := json.NewEncoder(w)
-		enc.SetIndent("", "  ")
-		return enc.Encode(rep)
+		return writeJSON(w, rep)
 	}
 	for _, p := range rep.Problems {
 		fmt.Fprintln(w, terminal.Escape(p.String()))

@@ -3,11 +3,9 @@ package main
 import (
 	"context"
 	"errors"
-	"fmt"
 	"io"
 	"strconv"
 	"strings"
-	"text/tabwriter"
 	"time"
 
 	"github.com/urfave/cli/v2"
@@ -97,16 +95,9 @@ func showHolds(c *cli.Context, list func(context.Context) ([]admin.Hold, error))
 		return err
 	}
 	return show(c, holds, func(w io.Writer) error {
-		t := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
-		_, _ = fmt.Fprintln(t, "KEEP\tUNTIL\tLOCKED\tSET ON")
-		for _, h := range holds {
-			until := "-"
-			if !h.Until.IsZero() {
-				until = h.Until.Format(time.RFC3339)
-			}
-			_, _ = fmt.Fprintf(t, "%s\t%s\t%t\t%s\n", units.Retention(time.Duration(h.Seconds)*time.Second), until, h.Locked, rulePath(h.RulePlace))
-		}
-		return t.Flush()
+		return writeRows(w, []string{"KEEP", "UNTIL", "LOCKED", "SET ON"}, holds, func(h admin.Hold) []string {
+			return []string{units.Retention(wholeSeconds(h.Seconds)), timeCell(h.Until, time.RFC3339), strconv.FormatBool(h.Locked), rulePath(h.RulePlace)}
+		})
 	})
 }
 
@@ -129,8 +120,5 @@ func exportHold(c *cli.Context, s *admin.Store) error {
 	if err != nil {
 		return err
 	}
-	return show(c, done, func(w io.Writer) error {
-		_, err := fmt.Fprintf(w, "live files: %d; deleted files: %d\n", done.Live, done.Deleted)
-		return err
-	})
+	return showf(c, done, "live files: %d; deleted files: %d\n", done.Live, done.Deleted)
 }

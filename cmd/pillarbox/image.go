@@ -17,14 +17,10 @@ import (
 
 func imageCommand() *cli.Command {
 	command := func(name, args, usage string, run func(*cli.Context, []string) error, flags ...cli.Flag) *cli.Command {
-		return &cli.Command{Name: name, ArgsUsage: args, Usage: usage, Flags: append(flags, formatFlag()), Action: func(c *cli.Context) error {
-			given, err := operands(c, strings.Fields(args)...)
-			if err != nil {
-				return err
-			}
+		return &cli.Command{Name: name, ArgsUsage: args, Usage: usage, Flags: append(flags, formatFlag()), Action: withOperands(func(c *cli.Context, given []string) error {
 			defer interruptible(c)()
 			return run(c, given)
-		}}
+		})}
 	}
 	return &cli.Command{
 		Name: "image", Usage: "create block images and map them to loop devices",
@@ -110,10 +106,7 @@ func mapImage(c *cli.Context, args []string) error {
 	if err != nil {
 		return err
 	}
-	return show(c, m, func(w io.Writer) error {
-		_, err := fmt.Fprintln(w, m.Device)
-		return err
-	})
+	return showf(c, m, "%s\n", m.Device)
 }
 
 func listImages(c *cli.Context, args []string) error {

@@ -2,10 +2,10 @@ package main
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"os"
 	"os/signal"
 	"path/filepath"
@@ -42,15 +42,11 @@ func importCommand() *cli.Command {
 			&cli.StringFlag{Name: "state", Usage: "the journal `FILE` (default: one for SRC and DST in $XDG_STATE_HOME/pillarbox or ~/.local/state/pillarbox)"},
 			&cli.StringFlag{Name: "format", Value: "text", Usage: "output `FORMAT`: text or json"},
 		},
-		Action: runImport,
+		Action: withOperands(runImport),
 	}
 }
 
-func runImport(c *cli.Context) error {
-	args, err := operands(c, "SRC", "DST")
-	if err != nil {
-		return err
-	}
+func runImport(c *cli.Context, args []string) error {
 	format := c.String("format")
 	if format != "text" && format != "json" {
 		return usageError("import: --format %q: must be text or json", format)
@@ -97,9 +93,7 @@ func importVerdict(ctx context.Context, err error, rep *mailimport.Report) error
 
 func printImport(w io.Writer, format string, rep *mailimport.Report, o *mailimport.Options) error {
 	if format == "json" {
-		enc := json.NewEncoder(w)
-		enc.SetIndent("", "  ")
-		return enc.Encode(rep)
+		return writeJSON(w, rep)
 	}
 	line := func(format string, args ...any) { fmt.Fprintf(w, format+"\n", args...) }
 	if err := writeImportDetails(w, rep, o.DryRun); err != nil {
@@ -131,12 +125,7 @@ func printImport(w io.Writer, format string, rep *mailimport.Report, o *mailimpo
 	if rep.SplitLinks > 0 {
 		line("%s accounts", plural.Count(rep.SplitLinks, "hard link became a copy because it spans", "hard links became copies because they span"))
 	}
-	names := make([]string, 0, len(rep.Refused))
-	for name := range rep.Refused {
-		names = append(names, name)
-	}
-	slices.Sort(names)
-	for _, name := range names {
+	for _, name := range slices.Sorted(maps.Keys(rep.Refused)) {
 		line("the destination does not accept the attribute %s: skipped on %s", terminal.Quote(name), plural.Count(rep.Refused[name], "entry", "entries"))
 	}
 	for _, e := range rep.Errors {

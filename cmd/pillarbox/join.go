@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"strings"
 
 	"github.com/urfave/cli/v2"
@@ -79,10 +78,7 @@ func tokenCreateCommand() *cli.Command {
 			if err != nil {
 				return err
 			}
-			return show(c, t, func(w io.Writer) error {
-				_, err := fmt.Fprintln(w, t.Token)
-				return err
-			})
+			return showf(c, t, "%s\n", t.Token)
 		},
 	}
 }

@@ -25,27 +25,24 @@ func keyCommand() *cli.Command {
 		Name: "key", Usage: "manage the master keys of encrypted accounts",
 		Description: "Back up the key file. Encrypted mail cannot be recovered without it.",
 		Subcommands: []*cli.Command{
-			{Name: "create", Before: needs("key-file"), Usage: "create a key file with a new master key", Flags: file, ArgsUsage: " ", Action: keyCreate},
+			{Name: "create", Before: needs("key-file"), Usage: "create a key file with a new master key", Flags: file, ArgsUsage: " ", Action: noOperands(keyCreate)},
 			{Name: "ls", Before: needs("key-file"), Usage: "list master keys and the number of accounts on a mount that use each", Flags: append([]cli.Flag{dataFlag(), confFlag()}, file...), ArgsUsage: "[MOUNTPOINT]", Action: keyList},
-			{Name: "rotate", Before: needs("key-file"), Usage: "add a master key for new accounts and for 'key rewrap'", Flags: file, ArgsUsage: " ", Action: keyRotate},
-			{Name: "rewrap", Before: needs("key-file"), Usage: "re-encrypt account keys with the newest master key; bodies are unchanged", Flags: file, ArgsUsage: "MOUNTPOINT", Action: audited(audit.KeyRewrap, keyRewrap)},
-			{Name: "import", Before: needs("key-file"), Usage: "add the master keys of another key file, to recover accounts created with it", Flags: file, ArgsUsage: "OTHER", Action: keyImport},
+			{Name: "rotate", Before: needs("key-file"), Usage: "add a master key for new accounts and for 'key rewrap'", Flags: file, ArgsUsage: " ", Action: noOperands(keyRotate)},
+			{Name: "rewrap", Before: needs("key-file"), Usage: "re-encrypt account keys with the newest master key; bodies are unchanged", Flags: file, ArgsUsage: "MOUNTPOINT", Action: audited(audit.KeyRewrap, withOperands(keyRewrap))},
+			{Name: "import", Before: needs("key-file"), Usage: "add the master keys of another key file, to recover accounts created with it", Flags: file, ArgsUsage: "OTHER", Action: withOperands(keyImport)},
 			{
-				Name: "forget", Before: needs("key-file"), Usage: "remove a master key that no account and no backup needs", ArgsUsage: "ID MOUNTPOINT", Action: audited(audit.KeyForget, keyForget),
+				Name: "forget", Before: needs("key-file"), Usage: "remove a master key that no account and no backup needs", ArgsUsage: "ID MOUNTPOINT", Action: audited(audit.KeyForget, withOperands(keyForget)),
 				Flags: append([]cli.Flag{&cli.BoolFlag{Name: "abandon-backups", Usage: "remove the key even if backups cannot be restored without it"}}, file...),
 			},
 			{
 				Name: "encrypt", Usage: "enable encryption for new accounts under a directory", ArgsUsage: "DIRECTORY",
-				Flags: []cli.Flag{&cli.BoolFlag{Name: "off", Usage: "disable encryption for new accounts instead"}}, Action: audited(audit.KeyEncrypt, keyEncrypt),
+				Flags: []cli.Flag{&cli.BoolFlag{Name: "off", Usage: "disable encryption for new accounts instead"}}, Action: audited(audit.KeyEncrypt, withOperands(keyEncrypt)),
 			},
 		},
 	}
 }
 
 func keyCreate(c *cli.Context) error {
-	if _, err := operands(c); err != nil {
-		return err
-	}
 	m := seal.NewMasterKey()
 	if err := seal.CreateKeys(c.String("key-file"), (*seal.MasterKeys)(nil).With(m)); err != nil {
 		return err
@@ -55,9 +52,6 @@ func keyCreate(c *cli.Context) error {
 }
 
 func keyRotate(c *cli.Context) error {
-	if _, err := operands(c); err != nil {
-		return err
-	}
 	keys, err := seal.ReadKeys(c.String("key-file"))
 	if err != nil {
 		return err
@@ -70,11 +64,7 @@ func keyRotate(c *cli.Context) error {
 	return err
 }
 
-func keyImport(c *cli.Context) error {
-	args, err := operands(c, "OTHER")
-	if err != nil {
-		return err
-	}
+func keyImport(c *cli.Context, args []string) error {
 	keys, err := seal.ReadKeys(c.String("key-file"))
 	if err != nil {
 		return err
@@ -91,11 +81,7 @@ func keyImport(c *cli.Context) error {
 	return err
 }
 
-func keyForget(c *cli.Context) error {
-	args, err := operands(c, "ID", "MOUNTPOINT")
-	if err != nil {
-		return err
-	}
+func keyForget(c *cli.Context, args []string) error {
 	if err := accountKeys(c).Forget(c.Context, c.String("key-file"), args[0], args[1], c.Bool("abandon-backups")); err != nil {
 		return err
 	}
@@ -156,11 +142,7 @@ func printKeys(w io.Writer, keys *seal.MasterKeys, count map[string]int, counted
 	return t.Flush()
 }
 
-func keyRewrap(c *cli.Context) error {
-	args, err := operands(c, "MOUNTPOINT")
-	if err != nil {
-		return err
-	}
+func keyRewrap(c *cli.Context, args []string) error {
 	keys, err := seal.ReadKeys(c.String("key-file"))
 	if err != nil {
 		return err
@@ -172,11 +154,7 @@ func keyRewrap(c *cli.Context) error {
 	return err
 }
 
-func keyEncrypt(c *cli.Context) error {
-	args, err := operands(c, "DIRECTORY")
-	if err != nil {
-		return err
-	}
+func keyEncrypt(c *cli.Context, args []string) error {
 	return accountkeys.SetEncryption(args[0], !c.Bool("off"))
 }
 
@@ -186,15 +164,11 @@ func destroyKeysCommand() *cli.Command {
 		Description: "PATH is the directory of an encrypted account on a mount. Its trash is purged, also if the account was removed. Backups may still contain copies of the key; see " +
 			"docs/encryption.md.",
 		Flags: []cli.Flag{&cli.BoolFlag{Name: "yes", Usage: "confirm this irreversible operation"}},
-		Action: audited(audit.DestroyKeys, func(c *cli.Context) error {
-			args, err := operands(c, "PATH")
-			if err != nil {
-				return err
-			}
+		Action: audited(audit.DestroyKeys, withOperands(func(c *cli.Context, args []string) error {
 			if err := accountKeys(c).Destroy(c.Context, args[0], c.Bool("yes")); err != nil {
 				return err
 			}
 			return warn(c.App.ErrWriter, "earlier backups and shipped history still contain the account's key until they expire; see docs/backup.md")
-		}),
+		})),
 	}
 }

@@ -96,12 +96,9 @@ func finishCommands(parent string, list []*cli.Command) {
 		cmd.HideHelpCommand = true
 		cmd.HelpName = parent + " " + cmd.Name
 		if cmd.Action == nil && len(cmd.Subcommands) > 0 {
-			cmd.Action = func(c *cli.Context) error {
-				if _, err := operands(c); err != nil {
-					return err
-				}
+			cmd.Action = noOperands(func(c *cli.Context) error {
 				return usageError("%s needs a command; see '%[1]s --help'", c.Command.HelpName)
-			}
+			})
 		}
 		finishCommands(cmd.HelpName, cmd.Subcommands)
 	}
@@ -150,12 +147,8 @@ func arrange(app *cli.App, args []string) []string {
 		return args
 	}
 	words := 2 // the subcommand, and its own
-	for len(args) > words && cmd.Subcommands != nil {
-		i := slices.IndexFunc(cmd.Subcommands, func(sub *cli.Command) bool { return sub.HasName(args[words]) })
-		if i < 0 {
-			break
-		}
-		cmd = cmd.Subcommands[i]
+	for len(args) > words && cmd.Command(args[words]) != nil {
+		cmd = cmd.Command(args[words])
 		words++
 	}
 	var flags, operands []string
@@ -189,13 +182,9 @@ func arrange(app *cli.App, args []string) []string {
 
 // takesValue says whether a flag's value is the next argument.
 func takesValue(cmd *cli.Command, arg string) bool {
-	name := strings.TrimLeft(arg, "-")
-	for _, f := range cmd.Flags {
-		if _, isBool := f.(*cli.BoolFlag); !isBool && slices.Contains(f.Names(), name) {
-			return true
-		}
-	}
-	return false
+	f := flagNamed(cmd, strings.TrimLeft(arg, "-"))
+	_, isBool := f.(*cli.BoolFlag)
+	return f != nil && !isBool
 }
 
 // operands returns the command's operands, named by want, or a usage error. Of the last
@@ -218,6 +207,27 @@ func operands(c *cli.Context, want ...string) ([]string, error) {
 		}
 	}
 	return c.Args().Slice(), nil
+}
+
+// noOperands is the action of a command that takes no operands.
+func noOperands(run cli.ActionFunc) cli.ActionFunc {
+	return func(c *cli.Context) error {
+		if _, err := operands(c); err != nil {
+			return err
+		}
+		return run(c)
+	}
+}
+
+// withOperands is the action of a command that requires every operand in its ArgsUsage.
+func withOperands(run func(c *cli.Context, args []string) error) cli.ActionFunc {
+	return func(c *cli.Context) error {
+		args, err := operands(c, strings.Fields(c.Command.ArgsUsage)...)
+		if err != nil {
+			return err
+		}
+		return run(c, args)
+	}
 }
 
 // needs refuses a command without these flags in one line. (With Required the

@@ -18,18 +18,14 @@ import (
 func manualCommand() *cli.Command {
 	return &cli.Command{
 		Name: "write-man-pages", Hidden: true, Usage: "write the man pages into a directory", ArgsUsage: "DIR",
-		Action: func(c *cli.Context) error {
-			args, err := operands(c, "DIR")
-			if err != nil {
-				return err
-			}
+		Action: withOperands(func(c *cli.Context, args []string) error {
 			for name, page := range manPages(c.App) {
 				if err := os.WriteFile(filepath.Join(args[0], name), []byte(page), 0o644); err != nil {
 					return err
 				}
 			}
 			return nil
-		},
+		}),
 	}
 }
 

@@ -31,10 +31,7 @@ func initCommand() *cli.Command {
 			confFlag(),
 		}, logFlags()...),
 		Before: needs("data", "addr"),
-		Action: func(c *cli.Context) error {
-			if _, err := operands(c); err != nil {
-				return err
-			}
+		Action: noOperands(func(c *cli.Context) error {
 			log, err := newLog(c.App.ErrWriter, c.String("log-format"), c.Bool("debug"))
 			if err != nil {
 				return err
@@ -49,7 +46,7 @@ func initCommand() *cli.Command {
 				return usageError("--from keeps the store's compression mode, and cannot be combined with --no-compression")
 			}
 			return initCluster(c, log)
-		},
+		}),
 	}
 }
 
@@ -99,16 +96,13 @@ func monCommand() *cli.Command {
 			changeCommand(monop.MonRemove, "remove a monitor from the quorum, and revoke its credentials", "mon.NAME"),
 			handingOver("data", monRebuildCommand()),
 		},
-		Action: func(c *cli.Context) error {
-			if _, err := operands(c); err != nil {
-				return err
-			}
+		Action: noOperands(func(c *cli.Context) error {
 			opt, err := parseMonitor(c)
 			if err != nil {
 				return err
 			}
 			return daemon.UntilSignal(c.Context, opt.Common, func(ctx context.Context) error { return daemon.RunMonitor(ctx, opt) })
-		},
+		}),
 	}
 }
 

@@ -1,24 +1,21 @@
 package main
 
 import (
-	"fmt"
+	"context"
 	"io"
 	"strings"
 
 	"github.com/urfave/cli/v2"
 
 	"pillarbox/cmd/internal/admin"
+	"pillarbox/internal/moncmd"
 	"pillarbox/internal/monop"
 	"pillarbox/mon"
 )
 
 // ask sends a request to the monitors of the store that the command names.
-func ask[Req, Res any](c *cli.Context, op monop.Op[Req, Res], req Req) (res Res, _ error) {
-	err := withAdmin(c, func(s *admin.Store) (err error) {
-		res, err = op.Call(c.Context, s.Command, req)
-		return err
-	})
-	return res, err
+func ask[Req, Res any](c *cli.Context, op monop.Op[Req, Res], req Req) (Res, error) {
+	return query(c, selector(c), func(s *admin.Store, ctx context.Context) (Res, error) { return op.Call(ctx, s.Command, req) })
 }
 
 // withCluster is withAdmin for a command that has no meaning on a single-node store.
@@ -38,15 +35,6 @@ func askCluster[Req, Res any](c *cli.Context, op monop.Op[Req, Res], req Req) (r
 		return err
 	})
 	return res, err
-}
-
-// readStatus returns the status of the store that the command names.
-func readStatus(c *cli.Context) (st *mon.Status, _ error) {
-	err := withAdmin(c, func(s *admin.Store) (err error) {
-		st, err = s.Status(c.Context)
-		return err
-	})
-	return st, err
 }
 
 // parseRequest reads a request from --force and from the operands, whose names are in args.
@@ -82,11 +70,19 @@ func changeCommand[Req any](op monop.Op[Req, mon.Changed], usage, args string, f
 	}}
 }
 
+// responseCommand is a subcommand without operands that prints the response of a cluster's monitors.
+func responseCommand[Res any](op monop.Op[moncmd.None, Res], usage string, text func(io.Writer, Res) error) *cli.Command {
+	return &cli.Command{Name: lastWord(op.Name), Usage: usage, Flags: adminFlags(), Action: noOperands(func(c *cli.Context) error {
+		res, err := askCluster(c, op, moncmd.None{})
+		if err != nil {
+			return err
+		}
+		return show(c, res, func(w io.Writer) error { return text(w, res) })
+	})}
+}
+
 func showChanged(c *cli.Context, done mon.Changed) error {
-	return show(c, done, func(w io.Writer) error {
-		_, err := fmt.Fprintf(w, "done; epoch %d%s\n", done.Epoch, noteOf(done))
-		return err
-	})
+	return showf(c, done, "done; epoch %d%s\n", done.Epoch, noteOf(done))
 }
 
 // noteOf returns the suffix for "done" that tells the admin more about a change.

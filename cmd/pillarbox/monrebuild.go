@@ -3,7 +3,6 @@ package main
 import (
 	"encoding/json"
 	"fmt"
-	"io"
 	"log/slog"
 	"os"
 	"slices"
@@ -27,17 +26,14 @@ func osdExportCommand() *cli.Command {
 		Description: "The report has the OSD's last cluster map and its highest session ID, and no secrets. The command does not change the OSD.",
 		Flags:       []cli.Flag{&cli.StringFlag{Name: "data", Usage: "the OSD's data `DIR`"}},
 		Before:      needs("data"),
-		Action: func(c *cli.Context) error {
-			if _, err := operands(c); err != nil {
-				return err
-			}
+		Action: noOperands(func(c *cli.Context) error {
 			defer interruptible(c)()
 			report, err := daemon.ExportOSD(c.Context, c.String("data"), warningLog(c))
 			if err != nil {
 				return err
 			}
 			return json.NewEncoder(c.App.Writer).Encode(report)
-		},
+		}),
 	}
 }
 
@@ -63,10 +59,7 @@ func osdRejoinCommand() *cli.Command {
 				OSD  int      `json:"osd"`
 				Mons []string `json:"mons"`
 			}{conf.FSID, *conf.OSD, conf.Mons}
-			return show(c, joined, func(w io.Writer) error {
-				_, err := fmt.Fprintf(w, "%s has rejoined cluster %s. Start it with: pillarbox osd --data %s\n", conf.Name, conf.FSID, shellQuote(c.String("data")))
-				return err
-			})
+			return showf(c, joined, "%s has rejoined cluster %s. Start it with: pillarbox osd --data %s\n", conf.Name, conf.FSID, shellQuote(c.String("data")))
 		},
 	}
 }
@@ -101,10 +94,7 @@ func monRebuildCommand() *cli.Command {
 			if err != nil {
 				return err
 			}
-			return show(c, r, func(w io.Writer) error {
-				_, err := io.WriteString(w, monRebuiltText(opt, r))
-				return err
-			})
+			return showText(c, r, monRebuiltText(opt, r))
 		},
 	}
 }

@@ -2,7 +2,6 @@ package main
 
 import (
 	"fmt"
-	"io"
 	"strings"
 
 	"github.com/urfave/cli/v2"
@@ -24,7 +23,7 @@ func okToStopCommand() *cli.Command {
 			if err != nil {
 				return err
 			}
-			err = show(c, v, func(w io.Writer) error { return writeVerdict(w, &v) })
+			err = showText(c, v, verdictText(&v))
 			if err == nil && !v.OK {
 				return failure(exitUnsafe, "it is not safe to stop %s now", osdNames(v.OSDs))
 			}
@@ -33,7 +32,7 @@ func okToStopCommand() *cli.Command {
 	})
 }
 
-func writeVerdict(w io.Writer, v *mon.StopVerdict) error {
+func verdictText(v *mon.StopVerdict) string {
 	text := ""
 	if v.OK {
 		text = "ok to stop " + osdNames(v.OSDs) + "\n"
@@ -44,8 +43,7 @@ func writeVerdict(w io.Writer, v *mon.StopVerdict) error {
 	for _, warning := range v.Warnings {
 		text += "warning: " + warning + "\n"
 	}
-	_, err := io.WriteString(w, text)
-	return err
+	return text
 }
 
 func osdNames(ids []int) string {

@@ -3,7 +3,6 @@ package main
 import (
 	"errors"
 	"fmt"
-	"io"
 	"strings"
 
 	"github.com/urfave/cli/v2"
@@ -18,11 +17,7 @@ func poolCheckCommand() *cli.Command {
 		Description: "Writes about 270 objects, 9 MiB in all, to a new directory below the pool's prefix, and deletes them again. " +
 			"It needs no store, and the pool may be in use. Exits with 1 if a check fails; warnings do not count.",
 		Flags: []cli.Flag{formatFlag()},
-		Action: func(c *cli.Context) error {
-			args, err := operands(c, "FILE")
-			if err != nil {
-				return err
-			}
+		Action: withOperands(func(c *cli.Context, args []string) error {
 			defer interruptible(c)()
 			report, err := poolcheck.Run(c.Context, args[0])
 			if err != nil {
@@ -31,14 +26,11 @@ func poolCheckCommand() *cli.Command {
 			if failed := report.Failed(); len(failed) > 0 {
 				err = fmt.Errorf("failed checks: %s", strings.Join(failed, ", "))
 			}
-			return errors.Join(err, show(c, report, func(w io.Writer) error {
-				var text string
-				for _, r := range report.Checks {
-					text += strings.TrimSpace(fmt.Sprintf("%-17s  %-7s  %s", r.Name, r.Status, terminal.Escape(r.Detail))) + "\n"
-				}
-				_, err := io.WriteString(w, text)
-				return err
-			}))
-		},
+			var text string
+			for _, r := range report.Checks {
+				text += strings.TrimSpace(fmt.Sprintf("%-17s  %-7s  %s", r.Name, r.Status, terminal.Escape(r.Detail))) + "\n"
+			}
+			return errors.Join(err, showText(c, report, text))
+		}),
 	}
 }

@@ -31,7 +31,7 @@ func poolCommand() *cli.Command {
 		poolCreateCommand(),
 		poolCheckCommand(),
 		poolRemoveCommand(),
-		onStore(&cli.Command{Name: "ls", Usage: "list pools and their directory assignments", Flags: adminFlags(), Action: listPools}),
+		onStore(&cli.Command{Name: "ls", Usage: "list pools and their directory assignments", Flags: adminFlags(), Action: noOperands(listPools)}),
 		{Name: "rules", Usage: "show the pool assignment that applies at a path, and those below it", ArgsUsage: "[/PATH]", Flags: reportFlags(), Action: listPoolRules},
 		{Name: "get", Usage: "show a pool's settings, or the pool for a directory's new bodies", ArgsUsage: "POOL [MOUNTPOINT] | /PATH", Flags: reportFlags(), Action: getPool},
 		{
@@ -64,12 +64,12 @@ func poolCreateCommand() *cli.Command {
 			&cli.StringFlag{Name: "type", Value: replicatedType, Usage: "pool `TYPE`: replicated, erasure, or an external storage type: " + poolconf.TypeNames()},
 			&cli.StringFlag{Name: "config", Usage: "configuration `FILE` of an external pool"},
 		),
-		Action: createPool,
+		Action: withOperands(createPool),
 	}
 }
 
-func createPool(c *cli.Context) error {
-	req, external, err := parseNewPool(c)
+func createPool(c *cli.Context, args []string) error {
+	req, external, err := parseNewPool(c, args)
 	if err != nil {
 		return err
 	}
@@ -90,11 +90,7 @@ func createPool(c *cli.Context) error {
 	})
 }
 
-func parseNewPool(c *cli.Context) (req moncmd.NewPool, external bool, _ error) {
-	args, err := operands(c, "POOL")
-	if err != nil {
-		return req, false, err
-	}
+func parseNewPool(c *cli.Context, args []string) (req moncmd.NewPool, external bool, err error) {
 	given := func(flag string) *int {
 		if !c.IsSet(flag) {
 			return nil
@@ -171,9 +167,7 @@ func poolRemoveCommand() *cli.Command {
 			if err != nil {
 				return err
 			}
-			return changePoolRule(c, func(s *admin.Store, ctx context.Context) (mon.Changed, error) {
-				return monop.PoolRemove.Call(ctx, s.Command, moncmd.Target{Name: args[0], Force: c.Bool("force")})
-			})
+			return change(c, monop.PoolRemove, moncmd.Target{Name: args[0], Force: c.Bool("force")})
 		},
 	}
 }
@@ -203,10 +197,7 @@ func changePoolRule(c *cli.Context, apply func(*admin.Store, context.Context) (m
 	if err != nil {
 		return err
 	}
-	return show(c, done, func(w io.Writer) error {
-		_, err := fmt.Fprintf(w, "done; epoch %d%s\n", done.Epoch, noteOf(done))
-		return err
-	})
+	return showChanged(c, done)
 }
 
 func listPoolRules(c *cli.Context) error {
@@ -234,9 +225,6 @@ type poolList struct {
 }
 
 func listPools(c *cli.Context) error {
-	if _, err := operands(c); err != nil {
-		return err
-	}
 	cm, err := query(c, selector(c), (*admin.Store).Map)
 	if err != nil {
 		return err
@@ -302,10 +290,7 @@ func getPool(c *cli.Context) error {
 	if pool.TargetPGs != 0 {
 		pgs += fmt.Sprintf(" (splitting to %d)", pool.TargetPGs)
 	}
-	return show(c, pool, func(w io.Writer) error {
-		_, err := fmt.Fprintf(w, "id: %d\nkind: %s\nsize: %s\nmin_size: %d\npgs: %s\nfailure_domain: %s\nchunk_size: %s\nclass: %s\n", pool.ID, pool.Kind, redundancy(pool), pool.MinSize, pgs, pool.Domain(), chunksOf(pool), cmp.Or(pool.Class, "any"))
-		return err
-	})
+	return showf(c, pool, "id: %d\nkind: %s\nsize: %s\nmin_size: %d\npgs: %s\nfailure_domain: %s\nchunk_size: %s\nclass: %s\n", pool.ID, pool.Kind, redundancy(pool), pool.MinSize, pgs, pool.Domain(), chunksOf(pool), cmp.Or(pool.Class, "any"))
 }
 
 func getChosen(c *cli.Context) error {
@@ -313,12 +298,9 @@ func getChosen(c *cli.Context) error {
 	if err != nil {
 		return err
 	}
-	return show(c, ans, func(w io.Writer) error {
-		rule := "by default"
-		if ans.Rule != "" {
-			rule = "assigned to " + ans.Rule
-		}
-		_, err := fmt.Fprintf(w, "%s (%s)\n", ans.Pool, terminal.Escape(rule))
-		return err
-	})
+	rule := "by default"
+	if ans.Rule != "" {
+		rule = "assigned to " + ans.Rule
+	}
+	return showf(c, ans, "%s (%s)\n", ans.Pool, terminal.Escape(rule))
 }

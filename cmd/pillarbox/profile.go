@@ -1,7 +1,6 @@
 package main
 
 import (
-	"encoding/json"
 	"fmt"
 	"io"
 	"os/signal"
@@ -64,9 +63,7 @@ func runProfile(c *cli.Context) error {
 	case live || err != nil:
 		return err
 	case format == "json":
-		enc := json.NewEncoder(c.App.Writer)
-		enc.SetIndent("", "  ")
-		return enc.Encode(last)
+		return writeJSON(c.App.Writer, last)
 	}
 	return writeProfile(c.App.Writer, &last, c.Int("rows"))
 }

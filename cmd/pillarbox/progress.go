@@ -1,10 +1,13 @@
 package main
 
 import (
+	"context"
 	"io"
 	"log/slog"
 	"sync"
 	"time"
+
+	"pillarbox/internal/wait"
 )
 
 // progressInterval is the time between two log entries about a long command.
@@ -13,11 +16,11 @@ const progressInterval = 10 * time.Second
 // progress reports the steps of a long command on stderr: as a bar on a terminal, and
 // otherwise as log entries. These continue while a step hangs, so that the log shows where.
 type progress struct {
-	bar     *bar
-	log     *slog.Logger
-	began   time.Time
-	stopped chan struct{}
-	logger  sync.WaitGroup
+	bar    *bar
+	log    *slog.Logger
+	began  time.Time
+	stop   context.CancelFunc
+	logger sync.WaitGroup
 
 	mu          sync.Mutex // guards the rest
 	step        string
@@ -26,18 +29,12 @@ type progress struct {
 
 // startProgress shows the first step on a terminal. A log gets its first entry after progressInterval.
 func startProgress(stderr io.Writer, step string) *progress {
-	p := &progress{bar: newBar(step), log: slog.New(slog.NewTextHandler(stderr, nil)), began: time.Now(), stopped: make(chan struct{})}
+	ctx, stop := context.WithCancel(context.Background())
+	p := &progress{bar: newBar(step), log: slog.New(slog.NewTextHandler(stderr, nil)), began: time.Now(), stop: stop}
 	p.show(step, 0, 0)
 	p.logger.Go(func() {
-		tick := time.NewTicker(progressInterval)
-		defer tick.Stop()
-		for {
-			select {
-			case <-tick.C:
-				p.logStep()
-			case <-p.stopped:
-				return
-			}
+		for range wait.Ticks(ctx, progressInterval) {
+			p.logStep()
 		}
 	})
 	return p
@@ -65,7 +62,7 @@ func (p *progress) logStep() {
 }
 
 func (p *progress) close() {
-	close(p.stopped)
+	p.stop()
 	p.logger.Wait()
 	p.bar.close()
 }

@@ -3,7 +3,6 @@ package main
 import (
 	"errors"
 	"fmt"
-	"io"
 
 	"github.com/urfave/cli/v2"
 
@@ -17,22 +16,19 @@ import (
 
 // onSite returns an action that works on the cluster of --conf.
 func onSite(fn func(*cli.Context, *site.Cluster) error) cli.ActionFunc {
-	return func(c *cli.Context) error {
-		if _, err := operands(c); err != nil {
-			return err
-		}
+	return noOperands(func(c *cli.Context) error {
 		cluster, err := site.Open(c.Context, site.Access{Conf: c.String("conf")}, errorLog(c))
 		if err != nil {
 			return err
 		}
 		return errors.Join(fn(c, cluster), cluster.Close())
-	}
+	})
 }
 
 func showRole(c *cli.Context, role objstore.SiteRole, text string) error {
-	return show(c, struct {
+	return showText(c, struct {
 		Role objstore.SiteRole `json:"role"`
-	}{role}, func(w io.Writer) error { return errorOf(fmt.Fprintln(w, text)) })
+	}{role}, text+"\n")
 }
 
 func demoteCommand() *cli.Command {
@@ -57,7 +53,7 @@ func promoteCommand() *cli.Command {
 		Action: onSite(func(c *cli.Context, cluster *site.Cluster) error {
 			p, err := cluster.Promote(c.Context, c.Bool("force"), progressLines(c))
 			if err == nil {
-				err = show(c, p, func(w io.Writer) error { return errorOf(io.WriteString(w, promotionText(p))) })
+				err = showText(c, p, promotionText(p))
 			}
 			if err == nil && p.MissingChunks > 0 {
 				return failure(exitDamaged, "the cluster lacks %s that one of the sites could not read; 'pillarbox status --format json' lists them", plural.Count(p.MissingChunks, "chunk", "chunks"))

@@ -28,9 +28,9 @@ func quotaCommand() *cli.Command {
 			Flags:       []cli.Flag{&cli.Uint64Flag{Name: "files", Usage: "allow `N` files and directories", DefaultText: "unchanged"}, formatFlag()},
 			Action:      runQuotaSet,
 		},
-		{Name: "get", Usage: "show the quota and usage of an account or domain on a mount", ArgsUsage: "PATH", Flags: []cli.Flag{formatFlag()}, Action: runQuotaGet},
-		{Name: "ls", Usage: "list the quotas at or below a directory on a mount, or all quotas", ArgsUsage: "[PATH]", Flags: reportFlags(), Action: runQuotaList},
-		{Name: "rm", Usage: "remove the quota of an account or domain on a mount", ArgsUsage: "PATH", Flags: []cli.Flag{formatFlag()}, Action: runQuotaRemove},
+		{Name: "get", Usage: "show the quota and usage of an account or domain on a mount", ArgsUsage: "PATH", Flags: []cli.Flag{formatFlag()}, Action: withRules(runQuotaGet, "PATH")},
+		{Name: "ls", Usage: "list the quotas at or below a directory on a mount, or all quotas", ArgsUsage: "[PATH]", Flags: reportFlags(), Action: withRules(runQuotaList)},
+		{Name: "rm", Usage: "remove the quota of an account or domain on a mount", ArgsUsage: "PATH", Flags: []cli.Flag{formatFlag()}, Action: withOperands(runQuotaRemove)},
 		changeCommand(monop.QuotaEnable, "allow quotas in a cluster from an older release; older programs can then no longer connect", "", forceFlag()),
 	}}
 }
@@ -66,10 +66,7 @@ func runQuotaSet(c *cli.Context) error {
 	return changeQuota(c, change)
 }
 
-func runQuotaRemove(c *cli.Context) error {
-	if _, err := operands(c, "PATH"); err != nil {
-		return err
-	}
+func runQuotaRemove(c *cli.Context, _ []string) error {
 	return changeQuota(c, adminapi.QuotaChange{Bytes: new(uint64), Files: new(uint64)})
 }
 
@@ -85,24 +82,16 @@ func changeQuota(c *cli.Context, change adminapi.QuotaChange) error {
 	return show(c, e, func(w io.Writer) error { return writeUsage(w, e) })
 }
 
-func runQuotaGet(c *cli.Context) error {
-	sel, err := atPath(c, "PATH")
-	if err != nil {
-		return err
-	}
-	e, err := query(c, sel, (*admin.Store).Quota)
+func runQuotaGet(c *cli.Context, s *admin.Store) error {
+	e, err := s.Quota(c.Context)
 	if err != nil {
 		return err
 	}
 	return show(c, e, func(w io.Writer) error { return writeUsage(w, e) })
 }
 
-func runQuotaList(c *cli.Context) error {
-	sel, err := atOptionalPath(c)
-	if err != nil {
-		return err
-	}
-	list, err := query(c, sel, (*admin.Store).Quotas)
+func runQuotaList(c *cli.Context, s *admin.Store) error {
+	list, err := s.Quotas(c.Context)
 	if err != nil {
 		return err
 	}

@@ -4,8 +4,6 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"io"
-	"log/slog"
 	"strings"
 	"time"
 
@@ -42,10 +40,7 @@ func rebuildCommand() *cli.Command {
 			formatFlag(),
 		},
 		Before: needs("from", "key-file"),
-		Action: func(c *cli.Context) error {
-			if _, err := operands(c); err != nil {
-				return err
-			}
+		Action: noOperands(func(c *cli.Context) error {
 			switch account, data, dry := c.String("account") != "", c.String("data") != "", c.Bool("dry-run"); {
 			case account != (c.String("to") != ""):
 				return usageError("--account PATH and --to DIR must be used together")
@@ -61,7 +56,7 @@ func rebuildCommand() *cli.Command {
 				return usageError("rebuild needs --data DIR, or --dry-run, or --account PATH with --to DIR, or --conf DIR")
 			}
 			return runRebuild(c)
-		},
+		}),
 	}
 }
 
@@ -72,7 +67,7 @@ func runRebuild(c *cli.Context) error {
 	}
 	opt := restore.Options{
 		From: c.String("from"), KeyFile: c.String("key-file"), Dir: store.Data, Account: c.String("account"), To: c.String("to"), Pools: store.Stack.Pools,
-		Backup: c.String("backup"), AllowStale: c.Bool("allow-stale"), Log: slog.New(slog.NewTextHandler(c.App.ErrWriter, &slog.HandlerOptions{Level: slog.LevelWarn})),
+		Backup: c.String("backup"), AllowStale: c.Bool("allow-stale"), Log: warningLog(c),
 	}
 	opt.At, err = parseTime("at", c.String("at"), time.Now())
 	if err := cmp.Or(err, mountpoint.ResolveIfSet(&opt.Dir), mountpoint.ResolveIfSet(&opt.To)); err != nil {
@@ -100,10 +95,7 @@ func runRebuild(c *cli.Context) error {
 	} else if err != nil {
 		return err
 	}
-	return errors.Join(rebuiltError(opt, r), show(c, r, func(w io.Writer) error {
-		_, err := io.WriteString(w, findingsText(r.Findings, "")+changesText(r.Changes)+rebuiltText(opt, r))
-		return err
-	}))
+	return errors.Join(rebuiltError(opt, r), showText(c, r, findingsText(r.Findings, "")+changesText(r.Changes)+rebuiltText(opt, r)))
 }
 
 // rebuiltError fails a restore that lacks something, and a dry run that could not check everything.

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"strings"
 
 	"github.com/urfave/cli/v2"
@@ -85,7 +84,7 @@ func showRescue(c *cli.Context, success string, run func(progress func(files int
 			err = failure(exitDamaged, "%v", err)
 		}
 	}
-	return errors.Join(err, show(c, r, func(w io.Writer) error { return errorOf(io.WriteString(w, text)) }))
+	return errors.Join(err, showText(c, r, text))
 }
 
 func rescuedText(r *rescue.Report) string {

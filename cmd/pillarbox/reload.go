@@ -3,7 +3,6 @@ package main
 import (
 	"errors"
 	"fmt"
-	"io"
 	"path/filepath"
 	"slices"
 
@@ -68,11 +67,8 @@ func reload(c *cli.Context) error {
 	if err := noteMissingFlags(c, point); err != nil {
 		return err
 	}
-	return show(c, r, func(w io.Writer) error {
-		_, err := fmt.Fprintf(w, "%s now runs %s, version %s (was %s); file operations waited %.2f s\n",
-			terminal.Quote(r.Mountpoint), terminal.Quote(r.Binary), terminal.Escape(r.Version), terminal.Escape(r.OldVersion), r.Pause)
-		return err
-	})
+	return showf(c, r, "%s now runs %s, version %s (was %s); file operations waited %.2f s\n",
+		terminal.Quote(r.Mountpoint), terminal.Quote(r.Binary), terminal.Escape(r.Version), terminal.Escape(r.OldVersion), r.Pause)
 }
 
 func reloadTarget(c *cli.Context) (string, error) {

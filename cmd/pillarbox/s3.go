@@ -39,16 +39,13 @@ func s3Command() *cli.Command {
 	return &cli.Command{
 		Name: "s3", Usage: "run a cluster's S3 gateway in the foreground, or manage S3 users",
 		Flags: append([]cli.Flag{confFlag(), metricsFlag(), metricsConfigFlag(), keyFileFlag(), poolFlag(), &cli.StringFlag{Name: "addr", Value: s3Addr, Usage: "`HOST:PORT` to serve on"}}, append(flagsOf(s3Options()), logFlags()...)...),
-		Action: func(c *cli.Context) error {
-			if _, err := operands(c); err != nil {
-				return err
-			}
+		Action: noOperands(func(c *cli.Context) error {
 			opt, err := parseGateway(c)
 			if err != nil {
 				return err
 			}
 			return daemon.RunGateway(c.Context, opt)
-		},
+		}),
 		Subcommands: []*cli.Command{
 			{Name: "user", Usage: "manage S3 users", Subcommands: []*cli.Command{
 				{
@@ -59,7 +56,7 @@ func s3Command() *cli.Command {
 						&cli.StringFlag{Name: "uid", Usage: "`ID` of the owner of the files in the user's buckets (default: 0)"},
 						&cli.StringFlag{Name: "gid", Usage: "group `ID` of the files in the user's buckets (default: 0)"},
 					}, keyFlags...), where...),
-					Action: s3CreateUser,
+					Action: withOperands(s3CreateUser),
 				},
 				onStore(&cli.Command{
 					Name: "ls", Usage: "list users with their grants and the buckets that they can reach", Action: s3ListUsers,
@@ -71,11 +68,11 @@ func s3Command() *cli.Command {
 			}},
 			{Name: "key", Usage: "create or remove access keys", Subcommands: []*cli.Command{
 				{Name: "create", Usage: "create an access key; the secret is shown only once", ArgsUsage: "USER", Flags: append(keyFlags, where...),
-					Action: s3CreateKey},
+					Action: withOperands(s3CreateKey)},
 				changed(monop.S3KeyRemove, "remove a key", "ACCESS-KEY"),
 			}},
 			{Name: "quota", Usage: "limit the total size of a user's buckets", Subcommands: []*cli.Command{{
-				Name: "set", Usage: "set a quota in bytes or with a unit (10GiB); 0 means unlimited", ArgsUsage: "USER SIZE", Flags: where, Action: s3SetQuota,
+				Name: "set", Usage: "set a quota in bytes or with a unit (10GiB); 0 means unlimited", ArgsUsage: "USER SIZE", Flags: where, Action: withOperands(s3SetQuota),
 			}}},
 			{
 				Name: "grant", Usage: "set a user's access (read, write or none) to a top-level directory and the mail in it; renaming the directory ends the access",
@@ -131,14 +128,11 @@ func s3Change[Req any](c *cli.Context, op monop.Op[Req, mon.Changed], req Req) e
 }
 
 func showS3Changed(c *cli.Context, done mon.Changed) error {
-	return show(c, &done, func(w io.Writer) error {
-		_, err := fmt.Fprintf(w, "done%s\n", noteOf(done))
-		return err
-	})
+	return showf(c, &done, "done%s\n", noteOf(done))
 }
 
-func s3CreateUser(c *cli.Context) error {
-	key, err := parseS3Key(c)
+func s3CreateUser(c *cli.Context, args []string) error {
+	key, err := parseS3Key(c, args)
 	if err != nil {
 		return err
 	}
@@ -149,19 +143,15 @@ func s3CreateUser(c *cli.Context) error {
 	return s3IssueKey(c, monop.S3UserCreate, req)
 }
 
-func s3CreateKey(c *cli.Context) error {
-	req, err := parseS3Key(c)
+func s3CreateKey(c *cli.Context, args []string) error {
+	req, err := parseS3Key(c, args)
 	if err != nil {
 		return err
 	}
 	return s3IssueKey(c, monop.S3KeyCreate, req)
 }
 
-func parseS3Key(c *cli.Context) (key moncmd.NewS3Key, _ error) {
-	args, err := operands(c, "USER")
-	if err != nil {
-		return key, err
-	}
+func parseS3Key(c *cli.Context, args []string) (key moncmd.NewS3Key, err error) {
 	key.User, key.Access = args[0], c.String("access-key")
 	path := c.String("secret-key-file")
 	if (key.Access == "") != (path == "") {
@@ -191,17 +181,10 @@ func s3IssueKey[Req any](c *cli.Context, op monop.Op[Req, mon.S3Key], req Req) e
 	if err != nil {
 		return err
 	}
-	return show(c, k, func(w io.Writer) error {
-		_, err := fmt.Fprintf(w, "user        %s\naccess key  %s\nsecret key  %s\n", k.User, k.Access, k.Secret)
-		return err
-	})
+	return showf(c, k, "user        %s\naccess key  %s\nsecret key  %s\n", k.User, k.Access, k.Secret)
 }
 
-func s3SetQuota(c *cli.Context) error {
-	args, err := operands(c, "USER", "SIZE")
-	if err != nil {
-		return err
-	}
+func s3SetQuota(c *cli.Context, args []string) error {
 	n, err := units.ParseSize(args[1])
 	if err != nil {
 		return usageError("size %q: must be a number of bytes or a size such as 10GiB", args[1])

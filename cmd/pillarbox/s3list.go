@@ -53,14 +53,11 @@ func showS3Users(c *cli.Context, store *admin.Store) error {
 	}
 	reaches, public := s3.Reaches(gateway.Users(users), buckets)
 	if c.Bool("public") {
-		return show(c, append([]string{}, public...), func(w io.Writer) error {
-			for _, name := range public {
-				if _, err := fmt.Fprintln(w, terminal.Quote(name)); err != nil {
-					return err
-				}
-			}
-			return nil
-		})
+		var text strings.Builder
+		for _, name := range public {
+			fmt.Fprintln(&text, terminal.Quote(name))
+		}
+		return showText(c, append([]string{}, public...), text.String())
 	}
 	if err != nil {
 		_, _ = fmt.Fprintf(c.App.ErrWriter, "warning: buckets and stale grants are not shown: %s\n", terminal.Escape(err.Error()))
@@ -129,8 +126,6 @@ func joinNames(names []string, suffix func(string) string) string {
 
 // markIn returns mark if the sorted list contains name.
 func markIn(sorted []string, name, mark string) string {
-	if _, found := slices.BinarySearch(sorted, name); found {
-		return mark
-	}
-	return ""
+	_, found := slices.BinarySearch(sorted, name)
+	return when(found, mark)
 }

@@ -1,12 +1,12 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
 	"slices"
 	"sync"
-	"text/tabwriter"
 	"time"
 
 	"github.com/urfave/cli/v2"
@@ -60,12 +60,7 @@ func showScrubStatus(c *cli.Context, source statusSource, osds []int) error {
 }
 
 func writeScrubStates(w io.Writer, states []scrubState) error {
-	when := func(t time.Time) string {
-		if t.IsZero() {
-			return "-"
-		}
-		return t.Local().Format(time.DateTime)
-	}
+	when := func(t time.Time) string { return cmp.Or(timeCell(t, time.DateTime), "-") }
 	part := func(done, total int) string {
 		if total == 0 {
 			return "-"
@@ -80,11 +75,7 @@ func writeScrubStates(w io.Writer, states []scrubState) error {
 		}
 		text += fmt.Sprintf("osd.%d\t%s\t%s\t%s\t%s\t%s\n", s.OSD, s.State, when(s.Started), part(s.Groups, s.TotalGroups), part(s.Chunks, s.TotalChunks), last)
 	}
-	t := tabwriter.NewWriter(w, 0, 8, 2, ' ', 0)
-	if _, err := io.WriteString(t, text); err != nil {
-		return err
-	}
-	return t.Flush()
+	return writeTable(w, text)
 }
 
 // followScrubs draws a progress bar on a terminal until stop is called.

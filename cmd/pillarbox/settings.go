@@ -88,7 +88,7 @@ func applySettings(c *cli.Context, list []settings.Setting) (*cli.Context, origi
 		switch {
 		case s.Key == mountpointKey:
 			if c.NArg() == 0 {
-				result, err = withOperand(c, s.Values[0])
+				result, err = replaceOperands(c, s.Values[0])
 			}
 		case s.Key == optionsKey:
 			items := slices.DeleteFunc(splitOptions(s.Values[0]), func(item string) bool { return overridden[optionKey(item)] })
@@ -135,12 +135,12 @@ func optionKey(item string) string {
 	return ""
 }
 
-// withOperand returns a context with the flags of c and one operand.
-func withOperand(c *cli.Context, operand string) (*cli.Context, error) {
+// replaceOperands returns a context with the flags of c and other operands.
+func replaceOperands(c *cli.Context, args ...string) (*cli.Context, error) {
 	set := flag.NewFlagSet(c.Command.Name, flag.ContinueOnError)
 	child := cli.NewContext(c.App, set, c)
 	child.Command = c.Command
-	return child, set.Parse([]string{"--", operand})
+	return child, set.Parse(append([]string{"--"}, args...))
 }
 
 // origins records where the settings file set each flag.

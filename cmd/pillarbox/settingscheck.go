@@ -2,7 +2,6 @@ package main
 
 import (
 	"errors"
-	"fmt"
 	"io"
 
 	"github.com/urfave/cli/v2"
@@ -17,23 +16,19 @@ func settingsCommand() *cli.Command {
 			Name: "check", Usage: "check the syntax, keys and values of a settings file", ArgsUsage: "FILE",
 			Description: "The command starts nothing. A table may be incomplete, because a host runs only some services. A service checks the rest when it starts, such as its required keys, its files and the address to join with.",
 			Flags:       []cli.Flag{formatFlag()},
-			Action:      checkSettings,
+			Action:      withOperands(checkSettings),
 		}},
 	}
 }
 
-func checkSettings(c *cli.Context) error {
-	given, err := operands(c, "FILE")
-	if err != nil {
-		return err
-	}
-	file, err := settings.Load(given[0], settingsSchema())
+func checkSettings(c *cli.Context, args []string) error {
+	file, err := settings.Load(args[0], settingsSchema())
 	if err != nil {
 		return err
 	}
 	for _, table := range settingsTables() {
 		for _, instance := range append([]string{""}, file.Instances(table.name)...) {
-			if err := checkValues(c, table, given[0], instance); err != nil {
+			if err := checkValues(c, table, args[0], instance); err != nil {
 				return err
 			}
 		}
@@ -41,10 +36,7 @@ func checkSettings(c *cli.Context) error {
 	result := struct {
 		Valid bool `json:"valid"`
 	}{true}
-	return show(c, result, func(w io.Writer) error {
-		_, err := fmt.Fprintln(w, "the settings are valid")
-		return err
-	})
+	return showf(c, result, "the settings are valid\n")
 }
 
 // checkValues has a table's command parse its settings. It reports only the errors that a line of the file causes.

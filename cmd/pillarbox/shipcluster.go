@@ -27,10 +27,7 @@ func shipCommand() *cli.Command {
 			shipBodiesFlag(), retentionFlag(), metricsFlag(), metricsConfigFlag(),
 		}, logFlags()...),
 		Before: needs("data", "key-file"),
-		Action: func(c *cli.Context) error {
-			if _, err := operands(c); err != nil {
-				return err
-			}
+		Action: noOperands(func(c *cli.Context) error {
 			opt, err := parseShipper(c)
 			if err != nil {
 				return err
@@ -41,7 +38,7 @@ func shipCommand() *cli.Command {
 			}
 			opt.Metrics, opt.Log, opt.Waiter, opt.Ready = common.Metrics, common.Log, common.Waiter, common.Ready
 			return daemon.UntilSignal(c.Context, common, func(ctx context.Context) error { return daemon.RunShipper(ctx, opt) })
-		},
+		}),
 	}
 }
 

@@ -12,10 +12,12 @@ import (
 	"github.com/dustin/go-humanize"
 	"github.com/urfave/cli/v2"
 	"golang.org/x/sys/unix"
+	"golang.org/x/term"
 
 	"pillarbox/cmd/internal/summary"
 	"pillarbox/internal/adminapi"
 	"pillarbox/internal/units"
+	"pillarbox/internal/wait"
 )
 
 func statsCommand() *cli.Command {
@@ -65,9 +67,7 @@ func runStats(c *cli.Context) error {
 	tick := time.NewTicker(interval)
 	defer tick.Stop()
 	for i := 0; count == 0 || i < count; i++ {
-		select {
-		case <-tick.C:
-		case <-ctx.Done():
+		if wait.For(ctx, tick.C) != nil {
 			return nil
 		}
 		now, err := ask()
@@ -120,9 +120,5 @@ func shortBytes(n float64) string { return strings.ReplaceAll(humanize.IBytes(ui
 
 func isTerminal(w io.Writer) bool {
 	f, ok := w.(*os.File)
-	if !ok {
-		return false
-	}
-	_, err := unix.IoctlGetTermios(int(f.Fd()), unix.TCGETS)
-	return err == nil
+	return ok && term.IsTerminal(int(f.Fd()))
 }

@@ -62,9 +62,6 @@ func storeStatus(c *cli.Context) error {
 }
 
 func clusterStatus(c *cli.Context) error {
-	if _, err := operands(c); err != nil {
-		return err
-	}
 	st, err := query(c, selector(c), (*admin.Store).Status)
 	if err != nil {
 		return err
@@ -81,15 +78,6 @@ func uncoveredError(files *int64) error {
 		return nil
 	}
 	return failure(exitFailure, "log shipping does not cover %s; see 'pillarbox health detail'", plural.Count(*files, "file", "files"))
-}
-
-// report asks a running store, or the one behind a mount point, and writes the answer, as text or JSON.
-func report(c *cli.Context, text func(io.Writer, *adminapi.StatusReport) error) error {
-	st, err := processStatus(c)
-	if err != nil {
-		return err
-	}
-	return show(c, st, func(w io.Writer) error { return text(w, st) })
 }
 
 func processStatus(c *cli.Context) (*adminapi.StatusReport, error) {

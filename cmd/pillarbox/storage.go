@@ -32,16 +32,13 @@ func osdCommand() *cli.Command {
 			pprofFlag(),
 		}, logFlags()...),
 		Subcommands: append(osdAdminCommands(), unprivileged("data", osdExportCommand()), unprivileged("data", osdRejoinCommand())),
-		Action: func(c *cli.Context) error {
-			if _, err := operands(c); err != nil {
-				return err
-			}
+		Action: noOperands(func(c *cli.Context) error {
 			opt, err := parseOSD(c)
 			if err != nil {
 				return err
 			}
 			return daemon.UntilSignal(c.Context, opt.Common, func(ctx context.Context) error { return daemon.RunOSD(ctx, opt) })
-		},
+		}),
 	}
 }
 

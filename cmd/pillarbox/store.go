@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"flag"
 	"os"
 	"slices"
 	"strings"
@@ -29,7 +28,7 @@ type mountPointKey struct{}
 // and takes a mount point out of the operands, which must not otherwise be paths.
 func onStore(cmd *cli.Command) *cli.Command {
 	for _, f := range []cli.Flag{dataFlag(), confFlag()} {
-		if !slices.ContainsFunc(cmd.Flags, func(has cli.Flag) bool { return has.Names()[0] == f.Names()[0] }) {
+		if flagNamed(cmd, f.Names()[0]) == nil {
 			cmd.Flags = slices.Insert(slices.Clone(cmd.Flags), min(1, len(cmd.Flags)), f)
 		}
 	}
@@ -43,12 +42,11 @@ func onStore(cmd *cli.Command) *cli.Command {
 		if i < 0 {
 			return action(c)
 		}
-		rest := flag.NewFlagSet(cmd.Name, flag.ContinueOnError)
-		if err := rest.Parse(slices.Concat([]string{"--"}, args[:i], args[i+1:])); err != nil {
+		inner, err := replaceOperands(c, slices.Concat(args[:i], args[i+1:])...)
+		if err != nil {
 			return err
 		}
-		inner := cli.NewContext(c.App, rest, c) // it finds the flags in c
-		inner.Command, inner.Context = c.Command, context.WithValue(c.Context, mountPointKey{}, args[i])
+		inner.Context = context.WithValue(c.Context, mountPointKey{}, args[i])
 		return action(inner)
 	}
 	return cmd
@@ -104,7 +102,7 @@ func atOptionalPath(c *cli.Context) (admin.Selector, error) {
 	return atPath(c, "PATH")
 }
 
-// withRules is the action of a command for directory rules. Without names, its PATH is optional.
+// withRules is the action of a command for directory rules or quotas. Without names, its PATH is optional.
 func withRules(run func(*cli.Context, *admin.Store) error, names ...string) cli.ActionFunc {
 	return func(c *cli.Context) error {
 		sel, err := atOptionalPath(c)

@@ -1,11 +1,9 @@
 package main
 
 import (
-	"cmp"
 	"fmt"
 	"io"
 	"slices"
-	"text/tabwriter"
 	"time"
 
 	"github.com/urfave/cli/v2"
@@ -59,16 +57,13 @@ func listTierRules(c *cli.Context, s *admin.Store) error {
 		_, _ = fmt.Fprintln(c.App.ErrWriter, "warning: log shipping covers mail that has moved to a pool on OSDs only with --ship-bodies on")
 	}
 	return show(c, rules, func(w io.Writer) error {
-		t := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
-		_, _ = fmt.Fprintln(t, "AGE\tPOOL\tSET ON")
-		for _, r := range rules {
+		return writeRows(w, []string{"AGE", "POOL", "SET ON"}, rules, func(r admin.TierRule) []string {
 			age := units.Retention(time.Duration(r.Seconds) * time.Second)
 			if r.SmallOnly {
 				age += " (small bodies only)"
 			}
-			_, _ = fmt.Fprintf(t, "%s\t%s\t%s\n", age, terminal.Quote(cmp.Or(r.Pool, "-")), rulePath(r.RulePlace))
-		}
-		return t.Flush()
+			return []string{age, terminal.Quote(r.Pool), rulePath(r.RulePlace)}
+		})
 	})
 }
 

@@ -54,11 +54,7 @@ func trashCommand() *cli.Command {
 
 // withTrash is the action of a command that takes a PATH and a period.
 func withTrash(run func(*cli.Context, *trash.Mount, trash.Period) error) cli.ActionFunc {
-	return func(c *cli.Context) error {
-		args, err := operands(c, "PATH")
-		if err != nil {
-			return err
-		}
+	return withOperands(func(c *cli.Context, args []string) (err error) {
 		var p trash.Period
 		now := time.Now()
 		if p.Since, err = parseTime("since", c.String("since"), now); err != nil {
@@ -77,7 +73,7 @@ func withTrash(run func(*cli.Context, *trash.Mount, trash.Period) error) cli.Act
 		defer m.Close()
 		defer interruptible(c)()
 		return run(c, m, p)
-	}
+	})
 }
 
 func listTrash(c *cli.Context, m *trash.Mount, p trash.Period) error {
@@ -167,12 +163,9 @@ func purgeTrash(c *cli.Context, m *trash.Mount, p trash.Period) error {
 	if err := discard.PurgeTrash.Check(loss, c.Bool("yes") || c.Bool("dry-run")); err != nil {
 		return err
 	}
-	return show(c, purged, func(w io.Writer) error {
-		verb := "purged"
-		if dryRun {
-			verb = "to purge"
-		}
-		_, err := fmt.Fprintf(w, "files %s: %s\n", verb, amount)
-		return err
-	})
+	verb := "purged"
+	if dryRun {
+		verb = "to purge"
+	}
+	return showf(c, purged, "files %s: %s\n", verb, amount)
 }

@@ -1,9 +1,7 @@
 package main
 
 import (
-	"fmt"
 	"io"
-	"text/tabwriter"
 	"time"
 
 	"github.com/urfave/cli/v2"
@@ -42,12 +40,9 @@ func getRetention(c *cli.Context, s *admin.Store) error {
 		return err
 	}
 	return show(c, rules, func(w io.Writer) error {
-		t := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
-		_, _ = fmt.Fprintln(t, "RETENTION\tSET ON")
-		for _, r := range rules {
-			_, _ = fmt.Fprintf(t, "%s\t%s\n", units.Retention(r.Retention()), rulePath(r.RulePlace))
-		}
-		return t.Flush()
+		return writeRows(w, []string{"RETENTION", "SET ON"}, rules, func(r admin.TrashRule) []string {
+			return []string{units.Retention(r.Retention()), rulePath(r.RulePlace)}
+		})
 	})
 }
 

@@ -18,11 +18,7 @@ func umountCommand() *cli.Command {
 			&cli.DurationFlag{Name: "timeout", Value: datadir.FlushTimeout, Usage: "maximum `TIME` to wait for the flush"},
 			&cli.BoolFlag{Name: "force", Usage: "unmount even if images are mapped; their devices fail"},
 		},
-		Action: func(c *cli.Context) error {
-			args, err := operands(c, "MOUNTPOINT")
-			if err != nil {
-				return err
-			}
+		Action: withOperands(func(c *cli.Context, args []string) error {
 			point, err := mountpoint.Resolve(args[0])
 			if err != nil {
 				return failure(exitInUse, "%w", err)
@@ -33,6 +29,6 @@ func umountCommand() *cli.Command {
 				}
 			}
 			return node.Stop(point, c.Duration("timeout"))
-		},
+		}),
 	}
 }

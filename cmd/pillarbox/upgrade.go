@@ -3,7 +3,6 @@ package main
 import (
 	"context"
 	"fmt"
-	"io"
 	"slices"
 	"strings"
 
@@ -20,10 +19,7 @@ func upgradeCommand() *cli.Command {
 		Name: "upgrade", Usage: "list the programs that run an older release, and enable the new formats",
 		Description: "The store must be running. After --enable, monitors and OSDs cannot be downgraded. Mounts and gateways of older releases keep working.",
 		Flags:       append(reportFlags(), &cli.BoolFlag{Name: "enable", Usage: "enable this release's formats, unless a monitor or OSD is behind"}),
-		Action: func(c *cli.Context) error {
-			if _, err := operands(c); err != nil {
-				return err
-			}
+		Action: noOperands(func(c *cli.Context) error {
 			st, err := query(c, selector(c), func(s *admin.Store, ctx context.Context) (moncmd.Upgrade, error) {
 				if c.Bool("enable") {
 					if _, err := monop.UpgradeEnable.Call(ctx, s.Command, moncmd.None{}); err != nil {
@@ -35,8 +31,8 @@ func upgradeCommand() *cli.Command {
 			if err != nil {
 				return err
 			}
-			return show(c, st, func(w io.Writer) error { return errorOf(io.WriteString(w, upgradeText(st))) })
-		},
+			return showText(c, st, upgradeText(st))
+		}),
 	})
 }
 

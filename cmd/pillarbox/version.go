@@ -13,14 +13,11 @@ func versionCommand() *cli.Command {
 	return &cli.Command{
 		Name:   "version",
 		Usage:  "print the version and commit",
-		Action: printVersion,
+		Action: noOperands(printVersion),
 	}
 }
 
 func printVersion(c *cli.Context) error {
-	if _, err := operands(c); err != nil {
-		return err
-	}
 	_, err := fmt.Fprintf(c.App.Writer, "pillarbox %s %s %s/%s\n", version.String(), runtime.Version(), runtime.GOOS, runtime.GOARCH)
 	return err
 }

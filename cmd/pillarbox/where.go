@@ -1,7 +1,6 @@
 package main
 
 import (
-	"encoding/json"
 	"fmt"
 	"io"
 	"text/tabwriter"
@@ -20,15 +19,11 @@ func whereCommand() *cli.Command {
 		Usage:     "show where a file on a mount is stored",
 		ArgsUsage: "PATH",
 		Flags:     []cli.Flag{formatFlag()},
-		Action:    runWhere,
+		Action:    withOperands(runWhere),
 	}
 }
 
-func runWhere(c *cli.Context) error {
-	args, err := operands(c, "PATH")
-	if err != nil {
-		return err
-	}
+func runWhere(c *cli.Context, args []string) error {
 	files, err := adminapi.GroupByMount(args)
 	if err != nil {
 		return err
@@ -56,22 +51,17 @@ func writeWhere(w io.Writer, a *adminapi.FileLocation) error {
 
 func pgCommand() *cli.Command {
 	return &cli.Command{Name: "pg", Usage: "inspect placement groups", Subcommands: []*cli.Command{onStore(&cli.Command{
-		Name: "dump", Usage: "list all placement groups and their OSDs", Flags: adminFlags(), Action: runPGDump,
+		Name: "dump", Usage: "list all placement groups and their OSDs", Flags: adminFlags(), Action: noOperands(runPGDump),
 	})}}
 }
 
 func runPGDump(c *cli.Context) error {
-	if _, err := operands(c); err != nil {
-		return err
-	}
 	list, err := query(c, selector(c), (*admin.Store).PlacementGroups)
 	if err != nil {
 		return err
 	}
 	if c.String("format") == "json" {
-		enc := json.NewEncoder(c.App.Writer)
-		enc.SetIndent("", "  ")
-		return enc.Encode(list)
+		return writeJSON(c.App.Writer, list)
 	}
 	t := tabwriter.NewWriter(c.App.Writer, 0, 8, 2, ' ', 0)
 	fmt.Fprintln(t, "PG\tACTING\tUP")
