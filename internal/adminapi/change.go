@@ -94,12 +94,12 @@ func (c Change[Req, Res]) ServePlan(s *Server, store Enforcer, plan func(context
 		}
 		return p.Apply()
 	}
-	c.route().Serve(s, func(ctx context.Context, req Req) (Result[Res], error) {
+	ServeResult(s, c.route(), func(ctx context.Context, req Req) (Res, error) {
 		res, err := run(ctx, req)
 		if c.effect.recorder == server {
 			store.Audit(ctx, auditEntry(c.effect.commands[0], c.args(req), err))
 		}
-		return ResultOf(res, err)
+		return res, err
 	})
 }
 

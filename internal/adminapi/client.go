@@ -115,9 +115,6 @@ func (rt Stream[Req, Line]) Follow(ctx context.Context, t Target, req Req, take 
 	return receive(ctx, t, rt.endpoint, req, take)
 }
 
-// ErrNoRoute means that a process does not know a request.
-var ErrNoRoute = mountpoint.ErrNotServed
-
 // errExited means that a response ended before its last line.
 var errExited = errors.New("the mount process exited")
 
@@ -138,7 +135,7 @@ func receive[Req, Line any](ctx context.Context, t Target, e endpoint, req Req, 
 	if res.StatusCode != http.StatusOK {
 		b, _ := io.ReadAll(io.LimitReader(res.Body, 1<<10))
 		if res.StatusCode == http.StatusNotFound {
-			return fmt.Errorf("query the Pillarbox process on %s: %s: %w", dir, res.Status, ErrNoRoute)
+			return fmt.Errorf("query the Pillarbox process on %s: %s: %w", dir, res.Status, mountpoint.ErrNotServed)
 		}
 		return fmt.Errorf("query the Pillarbox process on %s: %s: %s", dir, res.Status, strings.TrimSpace(string(b)))
 	}

@@ -1,6 +1,7 @@
 package adminapi
 
 import (
+	"context"
 	"net/http"
 	"strconv"
 
@@ -28,9 +29,12 @@ type Result[T any] struct {
 	Failure
 }
 
-// ResultOf encodes what a function returned.
-func ResultOf[T any](value T, err error) (Result[T], error) {
-	return Result[T]{value, FailureOf(err)}, nil
+// ServeResult registers a handler whose error reaches the client in the Result.
+func ServeResult[Req, Res any](s *Server, rt Route[Req, Result[Res]], fn func(context.Context, Req) (Res, error)) {
+	rt.Serve(s, func(ctx context.Context, req Req) (Result[Res], error) {
+		value, err := fn(ctx, req)
+		return Result[Res]{value, FailureOf(err)}, nil
+	})
 }
 
 // Unpack decodes what a call returned.

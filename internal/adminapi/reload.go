@@ -38,7 +38,7 @@ func sendToWorker(ctx context.Context, dir string, e endpoint, body []byte) (*ht
 		if !errors.Is(err, fault.NotRunning) || e.Socket() != datadir.SocketFile {
 			return res, err
 		}
-		why, unsupervised := Outage.Call(ctx, func() (string, error) { return dir, nil }, None{})
+		why, unsupervised := Outage.Call(ctx, In(dir), None{})
 		switch {
 		case unsupervised != nil:
 			return nil, err

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"pillarbox/internal/moncmd"
+	"pillarbox/internal/wait"
 	"pillarbox/mon"
 	"pillarbox/objstore"
 	"pillarbox/objstore/s3"
@@ -124,10 +125,8 @@ func (b Backend) bind(ctx context.Context, g *s3.Gateway, limit time.Duration) b
 // keepBinding binds until it succeeds or ctx ends.
 func (b Backend) keepBinding(ctx context.Context, g *s3.Gateway) {
 	for !b.bind(ctx, g, time.Hour) {
-		select {
-		case <-ctx.Done():
+		if wait.Sleep(ctx, bindRetry) != nil {
 			return
-		case <-time.After(bindRetry):
 		}
 	}
 }

@@ -19,6 +19,7 @@ import (
 
 	"pillarbox/internal/audit"
 	"pillarbox/internal/mountpoint"
+	"pillarbox/internal/wait"
 	"pillarbox/objstore"
 	"pillarbox/objstore/fault"
 )
@@ -131,8 +132,8 @@ func (f *file) tryLock(how int) (bool, error) {
 }
 
 // lock waits for a lock, and checks that the path still names the file.
-func (f *file) lock(ctx context.Context, how int, wait time.Duration) error {
-	locked, err := poll(ctx, wait, func() (bool, error) { return f.tryLock(how) })
+func (f *file) lock(ctx context.Context, how int, limit time.Duration) error {
+	locked, err := poll(ctx, limit, func() (bool, error) { return f.tryLock(how) })
 	if err != nil {
 		return err
 	}
@@ -164,10 +165,8 @@ func poll(ctx context.Context, limit time.Duration, done func() (bool, error)) (
 		if ok, err := done(); ok || err != nil || time.Now().After(end) {
 			return ok, err
 		}
-		select {
-		case <-ctx.Done():
-			return false, context.Cause(ctx)
-		case <-time.After(pollInterval):
+		if err := wait.Sleep(ctx, pollInterval); err != nil {
+			return false, err
 		}
 	}
 }

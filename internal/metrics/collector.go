@@ -3,8 +3,6 @@ package metrics
 import (
 	"context"
 	"log/slog"
-	"maps"
-	"slices"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -42,14 +40,13 @@ func (s Sink) With(label, value string) Sink {
 	return Sink{s.ch, prometheus.Labels{label: value}}
 }
 
-func (s Sink) desc(name, help string) (*prometheus.Desc, []string) {
-	return prometheus.NewDesc(name, help, slices.Collect(maps.Keys(s.labels)), nil), slices.Collect(maps.Values(s.labels))
+func (s Sink) desc(name, help string) *prometheus.Desc {
+	return prometheus.NewDesc(name, help, nil, s.labels)
 }
 
 // Gauge reports a value that can go down.
 func (s Sink) Gauge(name, help string, value float64) {
-	desc, labels := s.desc(name, help)
-	s.ch <- prometheus.MustNewConstMetric(desc, prometheus.GaugeValue, value, labels...)
+	s.ch <- prometheus.MustNewConstMetric(s.desc(name, help), prometheus.GaugeValue, value)
 }
 
 // Flag reports a gauge that is 1 or 0.
@@ -63,12 +60,10 @@ func (s Sink) Flag(name, help string, set bool) {
 
 // Counter reports a value that only grows.
 func (s Sink) Counter(name, help string, value uint64) {
-	desc, labels := s.desc(name, help)
-	s.ch <- prometheus.MustNewConstMetric(desc, prometheus.CounterValue, float64(value), labels...)
+	s.ch <- prometheus.MustNewConstMetric(s.desc(name, help), prometheus.CounterValue, float64(value))
 }
 
 // Histogram reports durations. Buckets maps upper bounds in seconds to cumulative counts.
 func (s Sink) Histogram(name, help string, count uint64, sum time.Duration, buckets map[float64]uint64) {
-	desc, labels := s.desc(name, help)
-	s.ch <- prometheus.MustNewConstHistogram(desc, count, sum.Seconds(), buckets, labels...)
+	s.ch <- prometheus.MustNewConstHistogram(s.desc(name, help), count, sum.Seconds(), buckets)
 }

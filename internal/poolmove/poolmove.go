@@ -22,7 +22,7 @@ import (
 	"pillarbox/objstore/chunkmove"
 )
 
-// Options say what is to be moved. All but Workers and Progress must be set.
+// Options say what is to be moved. All but Progress must be set.
 type Options struct {
 	Store  objstore.Store // new chunks below Dir must go to Pool by then
 	Sealed func(ctx context.Context, vol objstore.VolumeID) (bool, error)
@@ -37,7 +37,7 @@ type Options struct {
 	// Rewrite, if set, chooses the chunks instead of Sealed, Map and Pool.
 	Rewrite Rewriter
 
-	Workers  int                     // files at a time; 0: 4
+	Workers  int                     // files at a time
 	Progress func(done, total int64) // bytes; called by one at a time; nil: nobody looks
 }
 
@@ -94,9 +94,6 @@ func Check(ctx context.Context, opt Options) error {
 // meanwhile may be missed by one look through them all, so it looks again until
 // there is nothing to move.
 func Run(ctx context.Context, opt Options) (*Report, error) {
-	if opt.Workers == 0 {
-		opt.Workers = 4
-	}
 	if opt.Progress == nil {
 		opt.Progress = func(int64, int64) {}
 	}

@@ -3,6 +3,7 @@ package poolmove
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 	"sync/atomic"
 
@@ -11,10 +12,7 @@ import (
 	"pillarbox/objstore"
 )
 
-const (
-	page = 1000
-	span = 1 << 30 // bytes of a file that are looked at in one go
-)
+const span = 1 << 30 // bytes of a file that are looked at in one go
 
 // file is one that may have bodies to move.
 type file struct {
@@ -35,24 +33,18 @@ func (r *run) entries(ctx context.Context, dir objstore.Ino, path string, fn fun
 			}
 		}
 	}
-	for after := uint64(0); ; {
-		list, err := r.opt.Store.ReadDir(ctx, dir, after, page, false)
+	for e, err := range objstore.Entries(ctx, r.opt.Store, dir) {
 		if objstore.Gone(err) {
 			return nil
 		}
 		if err != nil {
 			return fmt.Errorf("%s: %w", path, err)
 		}
-		for i := range list {
-			after = list[i].Cookie
-			if err := fn(&list[i], strings.TrimSuffix(path, "/")+"/"+list[i].Name); err != nil {
-				return err
-			}
-		}
-		if len(list) < page {
-			return nil
+		if err := fn(&e, strings.TrimSuffix(path, "/")+"/"+e.Name); err != nil {
+			return err
 		}
 	}
+	return nil
 }
 
 // elsewhere says whether another pool was chosen for a directory itself.
@@ -142,12 +134,7 @@ func (r *run) extents(ctx context.Context, f file, fn func(list []objstore.Exten
 		if err != nil {
 			return fmt.Errorf("%s: %w", f.path, err)
 		}
-		kept := list[:0:0]
-		for _, e := range list {
-			if e.Kind == objstore.Pooled && r.selects(e.Chunk) {
-				kept = append(kept, e)
-			}
-		}
+		kept := slices.DeleteFunc(slices.Clone(list), func(e objstore.Extent) bool { return e.Kind != objstore.Pooled || !r.selects(e.Chunk) })
 		if len(kept) > 0 {
 			if err := fn(kept); err != nil {
 				return err

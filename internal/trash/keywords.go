@@ -14,6 +14,7 @@ import (
 
 	"pillarbox/internal/maildir"
 	"pillarbox/internal/mountpoint"
+	"pillarbox/internal/wait"
 )
 
 const (
@@ -166,10 +167,8 @@ func withUIDListLock(ctx context.Context, dir *os.File, fn func() error) error {
 		if !errors.Is(err, unix.EEXIST) {
 			return err
 		}
-		select {
-		case <-time.After(50 * time.Millisecond):
-		case <-ctx.Done():
-			return fmt.Errorf("wait for the lock %s in %s: %w", uidListLock, dir.Name(), context.Cause(ctx))
+		if err := wait.Sleep(ctx, 50*time.Millisecond); err != nil {
+			return fmt.Errorf("wait for the lock %s in %s: %w", uidListLock, dir.Name(), err)
 		}
 	}
 }

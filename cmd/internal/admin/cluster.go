@@ -88,7 +88,7 @@ func roleOf(dir string) pki.Role {
 
 func isAdmin(dir string) bool { return roleOf(dir) == pki.Admin }
 
-func (c *cluster) command(ctx context.Context, words []string, options map[string]string, answer any) error {
+func (c *cluster) Command(ctx context.Context, words []string, options map[string]string, answer any) error {
 	self, err := c.member()
 	if err != nil {
 		return err
@@ -123,22 +123,22 @@ func (c *cluster) explaining(send mon.S3Client) mon.S3Client {
 	}
 }
 
-func (c *cluster) status(ctx context.Context) (*mon.Status, error) {
-	return monop.Status.Call(ctx, c.command, moncmd.None{})
+func (c *cluster) Status(ctx context.Context) (*mon.Status, error) {
+	return monop.Status.Call(ctx, c.Command, moncmd.None{})
 }
 
-func (c *cluster) clusterMap(ctx context.Context) (*objstore.Map, error) {
+func (c *cluster) Map(ctx context.Context) (*objstore.Map, error) {
 	self, err := c.member()
 	switch {
 	case err != nil:
 		return nil, err
 	case isAdmin(self.Dir):
-		return monop.Map.Call(ctx, c.command, moncmd.None{})
+		return monop.Map.Call(ctx, c.Command, moncmd.None{})
 	}
 	return self.Mons.Map(ctx) // as a mount reads it
 }
 
-func (c *cluster) findDirectory(ctx context.Context, path string) (*poolmove.Directory, error) {
+func (c *cluster) FindDirectory(ctx context.Context, path string) (*poolmove.Directory, error) {
 	s, err := c.connect(ctx)
 	if err != nil {
 		return nil, err
@@ -156,13 +156,13 @@ func (c *cluster) connect(ctx context.Context) (*stack.Stack, error) {
 	return stack.Connect(ctx, self.Dir, stack.Options{MetadataOnly: true, Log: c.sel.Log})
 }
 
-func (c *cluster) withTree(ctx context.Context, fn func(mon.S3Client) error) error {
+func (c *cluster) WithTree(ctx context.Context, fn func(mon.S3Client) error) error {
 	s, err := c.connect(ctx)
 	if err != nil {
 		return err
 	}
 	defer func() { _ = s.Close() }() // nothing was written
-	return fn(gateway.Commands(s.Client, c.command))
+	return fn(gateway.Commands(s.Client, c.Command))
 }
 
 // refresh saves the monitors' addresses and renews the certificate, if the monitors have
@@ -180,7 +180,7 @@ func (c *cluster) refresh(ctx context.Context) {
 	}
 }
 
-func (c *cluster) close() error {
+func (c *cluster) Close() error {
 	if self := c.opened.Load(); self != nil {
 		return self.Close()
 	}

@@ -10,6 +10,7 @@ import (
 	"pillarbox/internal/monop"
 	"pillarbox/internal/mountpoint"
 	"pillarbox/internal/trash"
+	"pillarbox/internal/wait"
 	"pillarbox/mon"
 	"pillarbox/objstore"
 )
@@ -136,9 +137,7 @@ func (s *Store) awaitOSDEpoch(ctx context.Context, epoch uint64) error {
 		if i < 0 {
 			return nil
 		}
-		select {
-		case <-time.After(200 * time.Millisecond):
-		case <-ctx.Done():
+		if wait.Sleep(ctx, 200*time.Millisecond) != nil {
 			return fmt.Errorf("osd.%d has not confirmed the change: %w", st.OSDs[i].ID, ctx.Err())
 		}
 	}

@@ -37,7 +37,7 @@ func (s *Store) poolPlace(ctx context.Context) (place, error) {
 	if err := poolmove.CheckPath(s.sel.Dir); err != nil {
 		return place{}, err
 	}
-	dir, err := s.findDirectory(ctx, s.sel.Dir)
+	dir, err := s.FindDirectory(ctx, s.sel.Dir)
 	if err != nil {
 		return place{}, err
 	}

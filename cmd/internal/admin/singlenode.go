@@ -21,7 +21,7 @@ func openSingleNode(sel Selector, process adminapi.Target) *Store {
 	return &Store{backend: singleNode{process}, sel: sel, process: process}
 }
 
-func (n singleNode) command(ctx context.Context, words []string, options map[string]string, answer any) error {
+func (n singleNode) Command(ctx context.Context, words []string, options map[string]string, answer any) error {
 	r, err := adminapi.Command.Call(ctx, n.process, adminapi.CommandRequest{Words: words, Options: options})
 	if err = cmp.Or(err, r.Err()); err != nil || answer == nil {
 		return err
@@ -29,17 +29,17 @@ func (n singleNode) command(ctx context.Context, words []string, options map[str
 	return json.Unmarshal(r.Answer, answer)
 }
 
-// status asks the process, because its monitor receives no reports.
-func (n singleNode) status(ctx context.Context) (*mon.Status, error) {
+// Status asks the process, because its monitor receives no reports.
+func (n singleNode) Status(ctx context.Context) (*mon.Status, error) {
 	return adminapi.Health.Call(ctx, n.process, adminapi.None{})
 }
 
-func (n singleNode) clusterMap(ctx context.Context) (*objstore.Map, error) {
-	return monop.Map.Call(ctx, n.command, moncmd.None{})
+func (n singleNode) Map(ctx context.Context) (*objstore.Map, error) {
+	return monop.Map.Call(ctx, n.Command, moncmd.None{})
 }
 
-// findDirectory goes through the mount, because the process has no route for lookups.
-func (n singleNode) findDirectory(ctx context.Context, path string) (*poolmove.Directory, error) {
+// FindDirectory goes through the mount, because the process has no route for lookups.
+func (n singleNode) FindDirectory(ctx context.Context, path string) (*poolmove.Directory, error) {
 	point, err := Mount{Process: n.process}.Point(ctx)
 	if err != nil {
 		return nil, err
@@ -51,8 +51,8 @@ func (n singleNode) findDirectory(ctx context.Context, path string) (*poolmove.D
 	return at.directory()
 }
 
-func (n singleNode) withTree(_ context.Context, fn func(mon.S3Client) error) error {
-	return fn(n.command)
+func (n singleNode) WithTree(_ context.Context, fn func(mon.S3Client) error) error {
+	return fn(n.Command)
 }
 
-func (singleNode) close() error { return nil }
+func (singleNode) Close() error { return nil }

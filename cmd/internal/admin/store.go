@@ -49,15 +49,22 @@ func (sel Selector) mountPath() string { return terminal.Quote(cmp.Or(sel.Point,
 
 // backend is what differs between a single-node store and a cluster.
 type backend interface {
-	command(ctx context.Context, words []string, options map[string]string, answer any) error
-	status(ctx context.Context) (*mon.Status, error)
-	clusterMap(ctx context.Context) (*objstore.Map, error)
-	findDirectory(ctx context.Context, path string) (*poolmove.Directory, error)
+	// Command sends a command to the monitors, and decodes their response into answer,
+	// which may be nil. It is a mon.S3Client.
+	Command(ctx context.Context, words []string, options map[string]string, answer any) error
+	// Status returns the state of the whole store.
+	Status(ctx context.Context) (*mon.Status, error)
+	// Map returns the current cluster map. A client's credentials are enough.
+	Map(ctx context.Context) (*objstore.Map, error)
+	// FindDirectory looks up an account, or a directory above accounts, by its path from the root of the store.
+	FindDirectory(ctx context.Context, path string) (*poolmove.Directory, error)
+	// WithTree calls fn with a client for the commands that also read the file tree.
+	WithTree(ctx context.Context, fn func(mon.S3Client) error) error
+	// Close disconnects from the store.
+	Close() error
+
 	scrub(ctx context.Context, osds []int, resume bool) ([]adminapi.ScrubResult, error)
 	backup(ctx context.Context, opt BackupOptions, progress BackupProgress) (*adminapi.BackupReport, error)
-	// withTree calls fn with a client whose commands may read the file tree.
-	withTree(ctx context.Context, fn func(mon.S3Client) error) error
-	close() error
 }
 
 // Store is a store that an admin has named. It is safe for concurrent use.
@@ -132,28 +139,8 @@ func With(ctx context.Context, sel Selector, fn func(*Store) error) error {
 	return errors.Join(err, s.Close())
 }
 
-// Close disconnects from the store.
-func (s *Store) Close() error { return s.close() }
-
 // SingleNode reports whether the store runs in one process.
 func (s *Store) SingleNode() bool { return s.cluster == nil }
-
-// Command sends a command to the monitors, and decodes their response into answer,
-// which may be nil. It is a mon.S3Client.
-func (s *Store) Command(ctx context.Context, words []string, options map[string]string, answer any) error {
-	return s.command(ctx, words, options, answer)
-}
-
-// WithTree calls fn with a client for the commands that also read the file tree.
-func (s *Store) WithTree(ctx context.Context, fn func(mon.S3Client) error) error {
-	return s.withTree(ctx, fn)
-}
-
-// Status returns the state of the whole store.
-func (s *Store) Status(ctx context.Context) (*mon.Status, error) { return s.status(ctx) }
-
-// Map returns the current cluster map. A client's credentials are enough.
-func (s *Store) Map(ctx context.Context) (*objstore.Map, error) { return s.clusterMap(ctx) }
 
 // Credentials returns the directory with the credentials that are used for a cluster, or "".
 func (s *Store) Credentials() (string, error) {
@@ -165,9 +152,4 @@ func (s *Store) Credentials() (string, error) {
 		return "", err
 	}
 	return self.Dir, nil
-}
-
-// FindDirectory looks up an account, or a directory above accounts, by its path from the root of the store.
-func (s *Store) FindDirectory(ctx context.Context, path string) (*poolmove.Directory, error) {
-	return s.findDirectory(ctx, path)
 }

@@ -31,10 +31,6 @@ func (s *Store) TierRules(ctx context.Context) ([]TierRule, error) {
 	if err != nil {
 		return nil, err
 	}
-	return s.tierRulesAt(ctx, at)
-}
-
-func (s *Store) tierRulesAt(ctx context.Context, at place) ([]TierRule, error) {
 	t, err := askProcess(ctx, s, adminapi.TierRules, adminapi.TierSettingsOf)
 	if err != nil {
 		return nil, err
@@ -94,7 +90,7 @@ func (s *Store) RemoveTier(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	rules, err := s.tierRulesAt(ctx, at)
+	rules, err := s.TierRules(ctx)
 	if i := slices.IndexFunc(rules, func(r TierRule) bool { return r.Path == at.path }); i >= 0 {
 		_, err = monop.TierUnset.Call(ctx, s.Command, moncmd.RuleDir{Dir: rules[i].Dir})
 	}

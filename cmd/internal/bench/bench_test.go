@@ -58,7 +58,7 @@ func TestEveryRowAgainstAnotherDirectory(t *testing.T) {
 	}
 	wantEmpty(t, o.Dir, o.Versus)
 	var text, js bytes.Buffer
-	if err := errors.Join(rep.WriteText(&text), rep.WriteJSON(&js)); err != nil {
+	if err := errors.Join(rep.WriteText(&text), json.NewEncoder(&js).Encode(rep)); err != nil {
 		t.Fatal(err)
 	}
 	for _, want := range append(RowNames(), "3 workers", "1 worker\n", "ran with warm caches") {

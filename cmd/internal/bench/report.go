@@ -1,7 +1,6 @@
 package bench
 
 import (
-	"encoding/json"
 	"fmt"
 	"io"
 	"slices"
@@ -93,13 +92,6 @@ func (t *tally) measured() Measure {
 		Ops: t.ops, Seconds: s, Rate: over(float64(t.ops), s), MBps: over(float64(t.bytes)/1e6, s),
 		P50: us(50), P95: us(95), P99: us(99),
 	}
-}
-
-// WriteJSON writes the report as one JSON object.
-func (r *Report) WriteJSON(w io.Writer) error {
-	enc := json.NewEncoder(w)
-	enc.SetIndent("", "  ")
-	return enc.Encode(r)
 }
 
 // WriteText writes the report as tables, one per number of workers.

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"runtime"
+	"slices"
 	"strings"
 	"time"
 
@@ -160,7 +161,7 @@ func (p *phase) pass(r Row, s *site, t *tally, verify bool) error {
 			return fmt.Errorf("prepare: %w", err)
 		}
 		if verify && r.Name == "expunge" {
-			if _, err := s.each((*worker).verifyBox); err != nil {
+			if _, err := s.each((*worker).readAll); err != nil {
 				return err
 			}
 		}
@@ -175,7 +176,7 @@ func (p *phase) pass(r Row, s *site, t *tally, verify bool) error {
 		}
 	}
 	if verify {
-		_, err := s.each((*worker).verifyBox)
+		_, err := s.each((*worker).readAll)
 		return err
 	}
 	return nil
@@ -183,12 +184,7 @@ func (p *phase) pass(r Row, s *site, t *tally, verify bool) error {
 
 // reads says whether a chosen row reads all messages anyway.
 func (p *phase) reads() bool {
-	for _, r := range p.rows {
-		if strings.HasPrefix(r.Name, "read-") {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(p.rows, func(r Row) bool { return strings.HasPrefix(r.Name, "read-") })
 }
 
 // calm makes the caches cold or warm and the disks quiet.

@@ -9,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 	"runtime"
+	"slices"
 	"sync"
 	"time"
 
@@ -144,10 +145,7 @@ func dropCaches() error {
 
 // checkSpace refuses a run that would fill a disk.
 func checkSpace(o *Options, mean int) error {
-	most := 0
-	for _, w := range o.Workers {
-		most = max(most, w)
-	}
+	most := slices.Max(o.Workers)
 	perDir := float64(most*o.Messages)*float64(mean+4096)*1.2 + float64(min(most, attachers)*o.AttachSize)
 	inodes := uint64(most * (o.Messages + 20))
 	devs := map[uint64]float64{}

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"path/filepath"
+	"slices"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -92,13 +93,10 @@ func writeFile(path string, head, body []byte, sync bool) (err error) {
 	if done, err := unix.Writev(fd, [][]byte{head, body[:n]}); err != nil || done != len(head)+n {
 		return failed("write", path, cmp.Or(err, io.ErrShortWrite))
 	}
-	body = body[n:]
-	for len(body) > 0 {
-		n := min(len(body), writePiece)
-		if err := writeAll(fd, path, body[:n]); err != nil {
+	for piece := range slices.Chunk(body[n:], writePiece) {
+		if err := writeAll(fd, path, piece); err != nil {
 			return err
 		}
-		body = body[n:]
 	}
 	if sync {
 		return failed("fsync", path, unix.Fsync(fd))
@@ -132,19 +130,6 @@ func (w *worker) verify(m *message) (err error) {
 	}
 	if !want.whole() {
 		return &MismatchError{path, fmt.Sprintf("ends after %d of %d bytes", want.off, m.size)}
-	}
-	return nil
-}
-
-// verifyBox reads all messages, unmeasured.
-func (w *worker) verifyBox() error {
-	for i := range w.box {
-		if err := w.verify(&w.box[i]); err != nil {
-			return err
-		}
-		if w.ctx.Err() != nil {
-			return context.Cause(w.ctx)
-		}
 	}
 	return nil
 }

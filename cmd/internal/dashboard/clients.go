@@ -20,7 +20,7 @@ type clientsPage struct {
 func (s *server) clients(w http.ResponseWriter, r *http.Request) {
 	snap := s.poller.current(time.Now())
 	page := &clientsPage{frame: s.frameOf(snap, "Clients")}
-	if s.store.singleNode() {
+	if s.store.admin.SingleNode() {
 		own := mon.ClientInfo{Name: "local", Program: mon.Program{Kind: mon.MountClient, Place: s.store.point}}
 		own.Host, page.Err = os.Hostname()
 		if snap.mount != nil {

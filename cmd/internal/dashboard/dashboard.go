@@ -81,7 +81,7 @@ func Run(ctx context.Context, opt Options) (err error) {
 	if err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, st.close()) }()
+	defer func() { err = errors.Join(err, st.admin.Close()) }()
 	dir := &datadir.Dir{Path: opt.StateDir}
 	if err := dir.Create(); err != nil {
 		return err

@@ -52,7 +52,7 @@ func (s *server) overview(w http.ResponseWriter, _ *http.Request) {
 	now := time.Now()
 	snap := s.poller.current(now)
 	s.render(w, http.StatusOK, "overview", &overviewPage{
-		frame: s.frameOf(snap, "Overview"), Redundancy: describeRedundancy(snap.status, s.store.singleNode()),
+		frame: s.frameOf(snap, "Overview"), Redundancy: describeRedundancy(snap.status, s.store.admin.SingleNode()),
 		Cards: append([]card{capacityCard(snap.status), growthCard(snap, now), recoveryCard(snap), backupCard(snap, now)}, siteCards(snap.status)...),
 	})
 }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"pillarbox/cmd/internal/summary"
+	"pillarbox/internal/wait"
 )
 
 // activitySpan is the period that the charts of operations and latency cover.
@@ -59,9 +60,7 @@ func (p *poller) run(ctx context.Context) {
 		}
 		next.usage, last = p.history.recent(next.time), next
 		p.latest.Store(next)
-		select {
-		case <-tick.C:
-		case <-ctx.Done():
+		if wait.For(ctx, tick.C) != nil {
 			return
 		}
 	}

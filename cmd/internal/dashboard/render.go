@@ -35,8 +35,8 @@ type page interface{ layout() *frame }
 
 func (s *server) frameOf(snap *snapshot, section string) frame {
 	return frame{
-		Title: section, Section: section, Refresh: max(s.poller.interval, time.Second), Health: healthOf(&snap.reading, s.store.singleNode()),
-		FSID: s.store.fsid, Version: version.String(), SingleNode: s.store.singleNode(),
+		Title: section, Section: section, Refresh: max(s.poller.interval, time.Second), Health: healthOf(&snap.reading, s.store.admin.SingleNode()),
+		FSID: s.store.fsid, Version: version.String(), SingleNode: s.store.admin.SingleNode(),
 	}
 }
 

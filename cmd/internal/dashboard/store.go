@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"log/slog"
 	"sync"
 	"time"
 
@@ -28,7 +27,6 @@ type store struct {
 	admin *admin.Store
 	fsid  string
 	depth int // of accounts below the mount point
-	log   *slog.Logger
 }
 
 func openStore(ctx context.Context, opt Options) (*store, error) {
@@ -36,7 +34,7 @@ func openStore(ctx context.Context, opt Options) (*store, error) {
 	if err != nil {
 		return nil, err
 	}
-	s := &store{point: point, mount: adminapi.Mount(point), log: opt.Log}
+	s := &store{point: point, mount: adminapi.Mount(point)}
 	status, err := adminapi.Status.Call(ctx, s.mount, adminapi.None{})
 	if err != nil {
 		return nil, err
@@ -46,7 +44,7 @@ func openStore(ctx context.Context, opt Options) (*store, error) {
 		return nil, err
 	}
 	if err := s.checkCredentials(ctx); err != nil {
-		return nil, errors.Join(err, s.close())
+		return nil, errors.Join(err, s.admin.Close())
 	}
 	return s, nil
 }
@@ -69,10 +67,6 @@ func (s *store) checkCredentials(ctx context.Context) error {
 	}
 	return nil
 }
-
-func (s *store) singleNode() bool { return s.admin.SingleNode() }
-
-func (s *store) close() error { return s.admin.Close() }
 
 // reading is the state of the store at one time. A part that could not be read is nil.
 type reading struct {
@@ -101,7 +95,7 @@ func (s *store) read(ctx context.Context) *reading {
 	calls.Go(func() { own, healthErr = adminapi.Health.Call(ctx, s.mount, none) })
 	calls.Go(func() { r.stats, _ = adminapi.Stats.Call(ctx, s.mount, none) }) // the charts show a gap
 	calls.Go(func() { r.backup, r.backupErr = adminapi.Unpack(adminapi.LastBackup.Call(ctx, s.mount, none)) })
-	if !s.singleNode() {
+	if !s.admin.SingleNode() {
 		var status *mon.Status
 		if status, r.statusErr = s.admin.Status(ctx); r.statusErr == nil {
 			r.status = status
@@ -114,7 +108,7 @@ func (s *store) read(ctx context.Context) *reading {
 	switch {
 	case healthErr != nil:
 		r.mount, r.stats, r.backup, r.mountErr, r.backupErr = nil, nil, nil, healthErr, healthErr
-	case s.singleNode():
+	case s.admin.SingleNode():
 		r.status = own
 	default:
 		r.mountChecks = own.Checks

@@ -39,8 +39,8 @@ func (m *mount) adminServer() *adminapi.Server {
 	adminapi.TrackDevice.Serve(s, func(_ context.Context, d image.Attached) (none, error) { return none{}, m.images.Add(d) })
 	adminapi.FailedDevices.Serve(s, func(context.Context, none) ([]image.Attached, error) { return m.images.Failed(), nil })
 	adminapi.TierRules.Serve(s, m.tierRules)
-	adminapi.LastBackup.Serve(s, m.lastBackup)
-	adminapi.BackupLocations.Serve(s, m.backupLocations)
+	adminapi.ServeResult(s, adminapi.LastBackup, m.lastBackup)
+	adminapi.ServeResult(s, adminapi.BackupLocations, m.backupLocations)
 	if m.Local != nil {
 		adminapi.Command.Serve(s, m.command)
 		adminapi.Migrate.Serve(s, m.migrate)

@@ -47,17 +47,17 @@ func (m *mount) backup(req adminapi.BackupRequest) (adminapi.Job[adminapi.Backup
 	}, nil
 }
 
-func (m *mount) lastBackup(ctx context.Context, _ none) (adminapi.Result[*adminapi.BackupReport], error) {
-	return adminapi.ResultOf(shipping.LastBackup(ctx, m.Client))
+func (m *mount) lastBackup(ctx context.Context, _ none) (*adminapi.BackupReport, error) {
+	return shipping.LastBackup(ctx, m.Client)
 }
 
-func (m *mount) backupLocations(ctx context.Context, _ none) (adminapi.Result[[]accountkeys.BackupLocation], error) {
+func (m *mount) backupLocations(ctx context.Context, _ none) ([]accountkeys.BackupLocation, error) {
 	list, err := shipping.BackupLocations(ctx, m.Client)
 	if m.Local != nil && m.Local.Shipping.Enabled() {
 		l, _ := m.Local.Shipping.Location()
 		list = append(list, l)
 	}
-	return adminapi.ResultOf(list, err)
+	return list, err
 }
 
 func (m *mount) checkBackup(req adminapi.BackupRequest) error {

@@ -13,6 +13,7 @@ import (
 	"pillarbox/internal/moncmd"
 	"pillarbox/internal/monop"
 	"pillarbox/internal/poolmove"
+	"pillarbox/internal/wait"
 	"pillarbox/mon"
 	"pillarbox/objstore"
 )
@@ -101,10 +102,8 @@ func (s *Store) awaitConversion(ctx context.Context, epoch uint64, progress func
 		case c.Left == 0 && !c.Counting:
 			return nil
 		}
-		select {
-		case <-tick.C:
-		case <-ctx.Done():
-			return context.Cause(ctx)
+		if err := wait.For(ctx, tick.C); err != nil {
+			return err
 		}
 	}
 }

@@ -16,6 +16,7 @@ import (
 	"pillarbox/internal/monop"
 	"pillarbox/internal/offsite/shipping"
 	"pillarbox/internal/poolmove"
+	"pillarbox/internal/wait"
 	"pillarbox/mon"
 	"pillarbox/objstore"
 	"pillarbox/objstore/client"
@@ -160,10 +161,8 @@ func (l *Local) start(ctx context.Context, s *stack.Stack, session uint64, opt S
 
 // openStaged opens an external pool together with its bodies that are staged on this disk.
 func (l *Local) openStaged(ctx context.Context, p *objstore.Pool) (pool.Store, error) {
-	select {
-	case <-l.started:
-	case <-ctx.Done():
-		return nil, context.Cause(ctx)
+	if err := wait.For(ctx, l.started); err != nil {
+		return nil, err
 	}
 	store, err := l.staging.Pool(ctx, p)
 	if err != nil {

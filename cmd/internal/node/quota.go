@@ -15,15 +15,13 @@ import (
 )
 
 func (m *mount) serveQuotas(s *adminapi.Server, store adminapi.Enforcer) {
-	adminapi.GetQuota.Serve(s, func(ctx context.Context, dir quota.Dir) (adminapi.Result[quota.Entry], error) {
-		return adminapi.ResultOf(m.getQuota(ctx, dir))
-	})
+	adminapi.ServeResult(s, adminapi.GetQuota, m.getQuota)
 	adminapi.SetQuota.ServePlan(s, store, m.planQuota)
-	adminapi.ListQuotas.Serve(s, func(ctx context.Context, dir quota.Dir) (adminapi.Result[[]quota.Entry], error) {
-		return adminapi.ResultOf(quota.List(ctx, m.Client, dir))
+	adminapi.ServeResult(s, adminapi.ListQuotas, func(ctx context.Context, dir quota.Dir) ([]quota.Entry, error) {
+		return quota.List(ctx, m.Client, dir)
 	})
-	adminapi.Usage.Serve(s, func(ctx context.Context, r adminapi.UsageRequest) (adminapi.Result[quota.Report], error) {
-		return adminapi.ResultOf(quota.Largest(ctx, m.Client, r.Dir, r.Top))
+	adminapi.ServeResult(s, adminapi.Usage, func(ctx context.Context, r adminapi.UsageRequest) (quota.Report, error) {
+		return quota.Largest(ctx, m.Client, r.Dir, r.Top)
 	})
 }
 

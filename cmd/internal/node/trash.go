@@ -22,27 +22,19 @@ func (m *mount) serveTrash(s *adminapi.Server, store adminapi.Enforcer) {
 		settings.SingleNode = m.Local != nil
 		return settings, nil
 	})
-	adminapi.ListTrash.Serve(s, func(ctx context.Context, r adminapi.TrashRequest) (adminapi.Result[[]adminapi.TrashEntry], error) {
+	adminapi.ServeResult(s, adminapi.ListTrash, func(ctx context.Context, r adminapi.TrashRequest) ([]adminapi.TrashEntry, error) {
 		entries, err := m.Client.Trash(ctx, r.Volume, r.After)
 		page := make([]adminapi.TrashEntry, len(entries))
 		for i, e := range entries {
 			page[i].Name, e.Name = []byte(e.Name), ""
 			page[i].Entry = e
 		}
-		return adminapi.ResultOf(page, err)
+		return page, err
 	})
-	adminapi.StatTrashed.Serve(s, func(ctx context.Context, ino objstore.Ino) (adminapi.Result[trash.Inode], error) {
-		return adminapi.ResultOf(m.statTrashed(ctx, ino))
-	})
-	adminapi.PathOfDir.Serve(s, func(ctx context.Context, dir objstore.Ino) (adminapi.Result[string], error) {
-		return adminapi.ResultOf(m.FS.PathOf(ctx, dir))
-	})
-	adminapi.ReadTrashed.Serve(s, func(ctx context.Context, r adminapi.ByteRange) (adminapi.Result[[]byte], error) {
-		return adminapi.ResultOf(m.readTrashed(ctx, r))
-	})
-	adminapi.SeekTrashed.Serve(s, func(ctx context.Context, r adminapi.ByteRange) (adminapi.Result[adminapi.ByteRange], error) {
-		return adminapi.ResultOf(m.seekTrashed(ctx, r))
-	})
+	adminapi.ServeResult(s, adminapi.StatTrashed, m.statTrashed)
+	adminapi.ServeResult(s, adminapi.PathOfDir, m.FS.PathOf)
+	adminapi.ServeResult(s, adminapi.ReadTrashed, m.readTrashed)
+	adminapi.ServeResult(s, adminapi.SeekTrashed, m.seekTrashed)
 	adminapi.EmptyTrash.Serve(s, store, func(ctx context.Context, c objstore.EmptyTrash) (none, error) {
 		for {
 			if res, err := m.Store.Store.Apply(ctx, c, objstore.Committed); err != nil || res.Orphan == 0 {
@@ -56,12 +48,12 @@ func (m *mount) serveTrash(s *adminapi.Server, store adminapi.Enforcer) {
 	adminapi.MarkRestored.Serve(s, store, func(ctx context.Context, id objstore.TrashID) (none, error) {
 		return none{}, m.FS.SetXattr(ctx, objstore.SetXattr{Ino: id.Ino, Name: restoredAttr(id)})
 	})
-	adminapi.WasRestored.Serve(s, func(ctx context.Context, id objstore.TrashID) (adminapi.Result[bool], error) {
+	adminapi.ServeResult(s, adminapi.WasRestored, func(ctx context.Context, id objstore.TrashID) (bool, error) {
 		_, err := m.Client.GetXattr(ctx, id.Ino, restoredAttr(id))
 		if errors.Is(err, objstore.NoAttr) || objstore.Gone(err) {
-			return adminapi.ResultOf(false, nil)
+			return false, nil
 		}
-		return adminapi.ResultOf(err == nil, err)
+		return err == nil, err
 	})
 	adminapi.CopyXattrs.Serve(s, store, func(ctx context.Context, p adminapi.InodePair) (none, error) {
 		return none{}, m.copyXattrs(ctx, p.From, p.To)
