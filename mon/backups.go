@@ -73,11 +73,7 @@ func reportVerifiedBackup(m *Monitor, ctx context.Context, req moncmd.Lag) (none
 
 // reportForkedBackup records that a location has a newer history than the store. The next backup ends that.
 func reportForkedBackup(m *Monitor, ctx context.Context, _ moncmd.None) (none moncmd.None, _ error) {
-	put, err := db.PutRecord(keyForkedBackup, BackupRun{Began: m.now().UTC()})
-	if err != nil {
-		return none, err
-	}
-	return none, m.write(ctx, put)
+	return none, db.WriteRecord(ctx, database{m}, keyForkedBackup, BackupRun{Began: m.now().UTC()})
 }
 
 // AdoptBackups takes over the policy and the backups of the store that this cluster continues.

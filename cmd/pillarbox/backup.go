@@ -46,16 +46,16 @@ func backupCommand() *cli.Command {
 			&cli.StringSliceFlag{Name: "pool", Usage: "for a cluster: external pool and its credentials file, as `NAME=FILE`; repeat for each one"},
 			formatFlag(),
 		},
-		Action: runBackup,
+		Action: noOperands(runBackup),
 		Subcommands: []*cli.Command{
-			{Name: "ls", Usage: "list the backups in a location", ArgsUsage: " ", Flags: reading(), Before: needs("from", "key-file"), Action: listBackups},
+			{Name: "ls", Usage: "list the backups in a location", ArgsUsage: " ", Flags: reading(), Before: needs("from", "key-file"), Action: noOperands(listBackups)},
 			{
-				Name: "verify", Usage: "check the keys, bodies and metadata that a restore needs", ArgsUsage: " ", Before: needs("from", "key-file"), Action: verifyBackups,
+				Name: "verify", Usage: "check the keys, bodies and metadata that a restore needs", ArgsUsage: " ", Before: needs("from", "key-file"), Action: noOperands(verifyBackups),
 				Flags: reading(&cli.StringFlag{Name: "at", Usage: "check only the latest backup that is not after `TIME`"}),
 			},
 			{
 				Name: "prune", Usage: "delete expired backups and the objects of interrupted ones", ArgsUsage: " ",
-				Flags: reading(retention()), Before: needs("from", "key-file", "retention"), Action: pruneBackups,
+				Flags: reading(retention()), Before: needs("from", "key-file", "retention"), Action: noOperands(pruneBackups),
 			},
 			backupMaxAgeCommand(),
 		},
@@ -108,9 +108,6 @@ func backUp(c *cli.Context, s *admin.Store, opt admin.BackupOptions) (*adminapi.
 }
 
 func runBackup(c *cli.Context) error {
-	if _, err := operands(c); err != nil {
-		return err
-	}
 	opt, err := parseBackup(c)
 	if err != nil {
 		return err
@@ -123,14 +120,11 @@ func runBackup(c *cli.Context) error {
 	if r.Unreadable > 0 {
 		err = errors.Join(failure(exitDamaged, "the backup lacks %s damaged in the store; find the files with 'pillarbox scrub' or 'pillarbox verify'", plural.Count(r.Unreadable, "chunk that is", "chunks that are")), err)
 	}
-	return errors.Join(err, show(c, r, func(w io.Writer) error {
-		text := fmt.Sprintf("backup %s: %s, of which %s is new\n", formatTime(r.Time), formatSize(r.Bytes), formatSize(r.Added))
-		if opt.Retention > 0 {
-			text += prunedText(r.Pruned, r.PrunedBytes, r.Held)
-		}
-		_, err := io.WriteString(w, text)
-		return err
-	}))
+	text := fmt.Sprintf("backup %s: %s, of which %s is new\n", formatTime(r.Time), formatSize(r.Bytes), formatSize(r.Added))
+	if opt.Retention > 0 {
+		text += prunedText(r.Pruned, r.PrunedBytes, r.Held)
+	}
+	return errors.Join(err, showText(c, r, text))
 }
 
 func formatSize(n int64) string { return humanize.IBytes(uint64(n)) }
@@ -144,9 +138,6 @@ func prunedText(backups int, bytes int64, held int) string {
 }
 
 func listBackups(c *cli.Context) error {
-	if _, err := operands(c); err != nil {
-		return err
-	}
 	list, err := shipping.ListBackups(c.Context, c.String("from"), c.String("key-file"))
 	if err != nil {
 		return err
@@ -163,9 +154,6 @@ func listBackups(c *cli.Context) error {
 }
 
 func pruneBackups(c *cli.Context) error {
-	if _, err := operands(c); err != nil {
-		return err
-	}
 	retention, err := shipping.ParseRetention(c.String("retention"))
 	if err != nil {
 		return err
@@ -178,8 +166,5 @@ func pruneBackups(c *cli.Context) error {
 	if err != nil {
 		return err
 	}
-	return show(c, p, func(w io.Writer) error {
-		_, err := io.WriteString(w, prunedText(p.Backups, p.Bytes, p.Held))
-		return err
-	})
+	return showText(c, p, prunedText(p.Backups, p.Bytes, p.Held))
 }

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"time"
 
 	"github.com/urfave/cli/v2"
@@ -53,10 +52,7 @@ func backupMaxAge(c *cli.Context) error {
 	} else if err != nil {
 		return err
 	}
-	return show(c, policy, func(w io.Writer) error {
-		_, err := fmt.Fprintf(w, "maximum age  %s\n", units.Retention(wholeSeconds(policy.MaxAgeSeconds)))
-		return err
-	})
+	return showf(c, policy, "maximum age  %s\n", units.Retention(wholeSeconds(policy.MaxAgeSeconds)))
 }
 
 func wholeSeconds(n int64) time.Duration { return time.Duration(n) * time.Second }

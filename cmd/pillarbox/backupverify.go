@@ -3,7 +3,6 @@ package main
 import (
 	"errors"
 	"fmt"
-	"io"
 	"strings"
 	"time"
 
@@ -14,9 +13,6 @@ import (
 )
 
 func verifyBackups(c *cli.Context) error {
-	if _, err := operands(c); err != nil {
-		return err
-	}
 	at, err := parseTime("at", c.String("at"), time.Now())
 	if err != nil {
 		return err
@@ -42,7 +38,7 @@ func verifyBackups(c *cli.Context) error {
 	if bad > 0 {
 		err = failure(exitDamaged, "%s %s incomplete%s", plural.Of(bad, len(results), "backup", "backups"), plural.Word(bad, "is", "are"), advice)
 	}
-	return errors.Join(err, show(c, results, func(w io.Writer) error { _, err := io.WriteString(w, text); return err }))
+	return errors.Join(err, showText(c, results, text))
 }
 
 func verifiedText(v restore.VerifiedBackup) string {

@@ -275,7 +275,7 @@ func writeFile(path string, data []byte) error {
 	if err != nil {
 		return errors.Join(err, os.Remove(f.Name()))
 	}
-	return nil
+	return durable.SyncDir(filepath.Dir(path))
 }
 
 // Load reads credentials from a directory. A key that others can read is refused.
