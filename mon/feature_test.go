@@ -12,7 +12,7 @@ import (
 // The dispatcher refuses early on the strength of a declared feature, so the command must need it.
 func TestDeclaredFeaturesAreNeeded(t *testing.T) {
 	args := map[string]string{
-		moncmd.SetNearFullRatio.Name: "0.5", moncmd.SetBackfillFullRatio.Name: "0.9", moncmd.SetFullRatio.Name: "0.97",
+		moncmd.SetBackgroundRatio.Name: "0.5", moncmd.SetNearFullRatio.Name: "0.5", moncmd.SetBackfillFullRatio.Name: "0.9", moncmd.SetFullRatio.Name: "0.97",
 		moncmd.PoolRuleSet.Name: "1 / data",
 	}
 	for _, h := range handlers {

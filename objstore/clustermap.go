@@ -170,6 +170,8 @@ type Map struct {
 
 	// DaemonFormat is the format that monitors and OSDs must support. Clients need only Format.
 	DaemonFormat int `json:"daemon_format,omitempty"`
+	// BackgroundRatio is 0 for the default; see BackgroundShare.
+	BackgroundRatio float64 `json:"background_ratio,omitempty"`
 
 	placed atomic.Pointer[placement]
 }
@@ -180,7 +182,7 @@ func (m *Map) Clone() *Map {
 	c.Mons, c.OSDs, c.Pools, c.Flags = slices.Clone(m.Mons), slices.Clone(m.OSDs), slices.Clone(m.Pools), slices.Clone(m.Flags)
 	c.Rules, c.Ratios, c.Balancer = slices.Clone(m.Rules), m.Ratios, m.Balancer
 	c.Holds, c.DaemonFormat = slices.Clone(m.Holds), m.DaemonFormat
-	c.Trash, c.Compression = slices.Clone(m.Trash), m.Compression
+	c.Trash, c.Compression, c.BackgroundRatio = slices.Clone(m.Trash), m.Compression, m.BackgroundRatio
 	c.Tier, c.Revoked = slices.Clone(m.Tier), maps.Clone(m.Revoked)
 	for i := range c.Pools {
 		p := &c.Pools[i]

@@ -38,6 +38,7 @@ func (o *OSD) putChunk(ctx context.Context, id objstore.ChunkID, c blocklist.Chu
 // volume. Stale when the chunk is no longer there, Corrupt when its checksum
 // does not match.
 func (o *OSD) ReadChunk(ctx context.Context, pg uint32, id objstore.ChunkID, off uint32, p []byte) error {
+	o.eng.Budget().NoteMail()
 	find := func() (chunkstore.Loc, error) { return o.eng.LocatePooled(id) }
 	if id.Resident() {
 		g, err := o.replicas.Group(pg)

@@ -40,6 +40,7 @@ func osdAdminCommands() []*cli.Command {
 		changeCommand(monop.SetNearFullRatio, "set the disk usage that raises OSD_NEARFULL (default: 0.85)", "RATIO"),
 		changeCommand(monop.SetBackfillFullRatio, "set the disk usage at which recovery skips an OSD (default: 0.90)", "RATIO"),
 		changeCommand(monop.SetFullRatio, "set the disk usage at which an OSD rejects new data (default: 0.95)", "RATIO"),
+		backgroundRatioCommand(),
 		changeCommand(monop.OSDRemove, "remove an OSD that is down and out, and revoke its credentials", "OSD", forceFlag()),
 		{Name: "crush", Usage: "change the location, weight or device class of an OSD", Subcommands: []*cli.Command{
 			changeCommand(monop.OSDSetWeight, "set an OSD's weight", "OSD WEIGHT", forceFlag()),

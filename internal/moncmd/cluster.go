@@ -39,6 +39,7 @@ var (
 	OSDRemoveClass       = declare[OSDs](Spec{Name: "osd crush rm-device-class"})
 	SetNearFullRatio     = declare[Ratio](Spec{Name: "osd set-nearfull-ratio", Feature: objstore.FeatureFullRatios})
 	SetBackfillFullRatio = declare[Ratio](Spec{Name: "osd set-backfillfull-ratio", Feature: objstore.FeatureBackfillRatio})
+	SetBackgroundRatio   = declare[Ratio](Spec{Name: "osd set-background-ratio", Feature: objstore.FeatureHistory, MonitorsOnly: "the background ratio"})
 	SetFullRatio         = declare[Ratio](Spec{Name: "osd set-full-ratio", Feature: objstore.FeatureFullRatios})
 )
 

@@ -59,6 +59,7 @@ var released = []sample{
 	pin(OSDRemoveClass, "osd crush rm-device-class 1"),
 	pin(SetNearFullRatio, "osd set-nearfull-ratio 0.8"),
 	pin(SetBackfillFullRatio, "osd set-backfillfull-ratio 0.9"),
+	pin(SetBackgroundRatio, "osd set-background-ratio 0.5"),
 	pin(SetFullRatio, "osd set-full-ratio 0.95"),
 	pin(PoolCreate, "pool create p --size=3 --min_size=2 --k=4 --m=2 --pgs=8 --chunk_size=65536 --failure_domain=rack --class=any --outside={}"),
 	pin(PoolRemove, "pool rm p"),

@@ -35,6 +35,7 @@ var (
 	OSDRemoveClass       = returning[mon.Changed](moncmd.OSDRemoveClass)
 	SetNearFullRatio     = returning[mon.Changed](moncmd.SetNearFullRatio)
 	SetBackfillFullRatio = returning[mon.Changed](moncmd.SetBackfillFullRatio)
+	SetBackgroundRatio   = returning[mon.Changed](moncmd.SetBackgroundRatio)
 	SetFullRatio         = returning[mon.Changed](moncmd.SetFullRatio)
 
 	PoolCreate     = returning[mon.Changed](moncmd.PoolCreate)

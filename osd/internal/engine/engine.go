@@ -28,6 +28,7 @@ import (
 	"pillarbox/internal/simsync"
 	"pillarbox/objstore"
 	"pillarbox/osd/chunkstore"
+	"pillarbox/osd/internal/budget"
 	"pillarbox/osd/internal/kvdb"
 	"pillarbox/osd/wal"
 )
@@ -78,6 +79,7 @@ type Engine struct {
 	table      chunkTable
 	zones      zoneTable
 	full       fullness
+	budget     *budget.Budget
 	generation nonce // of the volume stamps; constant while the engine is open
 	unclean    bool  // the last run did not close properly
 
@@ -116,6 +118,7 @@ func New(opt Options) *Engine {
 		opt: opt, log: opt.Log, limits: simhook.For(opt.Dir).Limits(), holds: map[uint64]int{},
 		flushNow: make(chan struct{}, 1), recountNow: make(chan struct{}, 1),
 	}
+	eng.budget = budget.New(func() float64 { return eng.Map().BackgroundShare() })
 	eng.table.init()
 	if opt.TrackUnnamed {
 		eng.table.unnamed = make(map[objstore.ChunkID]struct{})
@@ -170,3 +173,6 @@ func (eng *Engine) SaveMap() error {
 
 // Map returns the cluster map in use.
 func (eng *Engine) Map() *objstore.Map { return eng.cmap.Load() }
+
+// Budget paces all background I/O of the OSD.
+func (eng *Engine) Budget() *budget.Budget { return eng.budget }

@@ -3,6 +3,7 @@ package engine
 import (
 	"os"
 	"path/filepath"
+	"slices"
 	"time"
 
 	"pillarbox/internal/wait"
@@ -18,6 +19,10 @@ func (eng *Engine) WAL() *wal.Log { return eng.wal }
 
 // AppendLog logs records and returns where they start and end. A failure is fatal.
 func (eng *Engine) AppendLog(recs ...wal.Record) (from, to wal.LSN, err error) {
+	const minChange = 80 // bytes; elections and changes of members log less
+	if slices.ContainsFunc(recs, func(r wal.Record) bool { return len(r.Payload) >= minChange }) {
+		eng.budget.NoteMail()
+	}
 	return eng.wal.Append(recs...)
 }
 

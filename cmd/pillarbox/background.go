@@ -1,0 +1,31 @@
+package main
+
+import (
+	"context"
+
+	"github.com/urfave/cli/v2"
+
+	"pillarbox/cmd/internal/admin"
+	"pillarbox/internal/monop"
+	"pillarbox/mon"
+)
+
+func backgroundRatioCommand() *cli.Command {
+	op := monop.SetBackgroundRatio
+	return onStore(&cli.Command{
+		Name: lastWord(op.Name), Usage: "set the share of a disk's time for scrub, recovery and compaction (default: 0.25)", ArgsUsage: "RATIO",
+		Description: "RATIO is from 0.05 to 1. It applies while an OSD serves mail. An idle OSD works at full speed.",
+		Flags:       reportFlags(),
+		Action: func(c *cli.Context) error {
+			req, err := parseRequest(c, op, "RATIO")
+			if err != nil {
+				return err
+			}
+			done, err := query(c, selector(c), func(s *admin.Store, ctx context.Context) (mon.Changed, error) { return op.Call(ctx, s.Command, req) })
+			if err != nil {
+				return err
+			}
+			return showChanged(c, done)
+		},
+	})
+}
