@@ -95,6 +95,7 @@ var (
 		Files          map[uint32]uint64
 		FilesChecked   map[uint32]uint64
 		Inconsistent   []string
+		ScrubOverdue   bool
 		Bookmark       uint64
 		LogEnds        map[uint32]uint64
 		BadChunks      []objstore.ChunkID

@@ -4,9 +4,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 
 	"pillarbox/objstore"
 	"pillarbox/objstore/volume"
+	"pillarbox/osd/internal/engine"
 	"pillarbox/osd/scrub"
 )
 
@@ -51,16 +53,63 @@ func (o *OSD) scrubbed(s Scrubbed, err error) (Scrubbed, error) {
 // scrubStore implements scrub.Store.
 type scrubStore struct{ o *OSD }
 
-func (s scrubStore) EachChunk(ctx context.Context, after objstore.ChunkID, counted func(int), fn func([]objstore.ChunkID) error) error {
-	err := s.o.eng.EachChunkAfter(ctx, after, counted, func(ids []objstore.ChunkID) error {
+// EachChunk checks that the chunks are referenced and on the right OSDs. In the order of their
+// IDs, the other OSDs read their indexes sequentially.
+func (s scrubStore) EachChunk(ctx context.Context, after objstore.ChunkID, _ func(int), fn func([]objstore.ChunkID) error) error {
+	if !s.o.topology.distributed() {
+		return nil
+	}
+	return s.o.eng.EachChunkAfter(ctx, after, func(batch []engine.Record) error {
+		ids := make([]objstore.ChunkID, len(batch))
+		for i, r := range batch {
+			ids[i] = r.ID
+		}
 		s.o.orphans.CheckChunks(ctx, ids)
 		s.o.recovery.Recheck(ids)
 		return fn(ids)
 	})
+}
+
+var _ scrub.DiskReader = scrubStore{}
+
+func (s scrubStore) StoredBytes() (total int64) {
+	pools, _ := s.o.eng.PoolSpace()
+	for _, p := range pools {
+		total += p.Stored
+	}
+	return total
+}
+
+func (s scrubStore) ReadDisk(ctx context.Context, after objstore.ChunkID, from uint64, fn func(scrub.Batch) error) error {
+	var data []byte
+	eng := s.o.eng
+	err := eng.InDiskOrder(ctx, after, from, engine.DiskWindow, func(records []engine.Record, left int) error {
+		unlock, err := eng.KeepOpen()
+		if err != nil {
+			return err
+		}
+		defer unlock()
+		b := scrub.Batch{Next: records[len(records)-1].Position() + 1, Left: left}
+		err = eng.Budget().Do(ctx, func() error {
+			for _, r := range records {
+				data = slices.Grow(data[:0], int(min(r.Loc.Len, objstore.StoredMax)))[:min(r.Loc.Len, objstore.StoredMax)]
+				if b.Bytes += r.Loc.DiskSize(); len(data) > 0 && eng.ReadAt(r.Loc, r.ID, 0, data) == nil && s.o.checkShard(r.ID, data) == nil {
+					b.Intact = append(b.Intact, r.ID)
+				} else {
+					b.Suspect = append(b.Suspect, r.ID)
+				}
+			}
+			return nil
+		})
+		if err != nil {
+			return err
+		}
+		return fn(b)
+	})
 	if err != nil {
 		return err
 	}
-	return s.o.eng.RepairHeaders(ctx)
+	return eng.RepairHeaders(ctx)
 }
 
 func (s scrubStore) VerifyDatabase(done func(bytes int) error) error {

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 
 	"pillarbox/internal/terminal"
 	"pillarbox/mon"
@@ -93,6 +94,7 @@ func Report(ctx context.Context, o *osd.OSD) mon.Report {
 	last, p := o.ScrubState()
 	r.Scrub = &mon.ScrubReport{Ended: last.Ended, Skipped: len(last.Skipped), Lost: st.LostChunks, Unrepaired: terminal.Escape(st.Unrepaired)}
 	r.FilesChecked, r.Inconsistent, r.BadChunks = last.FilesChecked, last.Inconsistent, st.BadChunks[:min(len(st.BadChunks), mon.MaxDamaged)]
+	r.ScrubOverdue = p.Overdue(time.Now())
 	if s := r.Scrub; p != nil {
 		s.Started, s.Running, s.Groups, s.TotalGroups, s.Chunks, s.TotalChunks = p.Started, p.Running, p.Groups, p.TotalGroups, p.Chunks, p.TotalChunks
 	}

@@ -37,3 +37,22 @@ func (s *Store) ScanZones(fn func(objstore.ChunkID, Loc) error) error {
 	}
 	return nil
 }
+
+// Headers lists the records of a zone by their headers. In an unsalted segment, some may be text of a message.
+func (s *Store) Headers(z Zone) (records []Copy, _ error) {
+	seg, err := s.segment(z.Seg)
+	if err != nil {
+		return nil, err
+	}
+	start, end := z.bounds()
+	data, err := readZone(seg, start, end)
+	for at := 0; ; at++ {
+		skip := bytes.Index(data[at:], []byte(packedMagic))
+		if at += skip; skip < 0 {
+			return records, err
+		}
+		if h, ok := decodePacked(data[at:], seg.salt.mask(start+int64(at))); ok {
+			records = append(records, Copy{h.id, h.locAt(seg.id, start+int64(at))})
+		}
+	}
+}

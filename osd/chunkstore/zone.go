@@ -42,7 +42,7 @@ func (l Loc) Zone() (z Zone, used int64) {
 	return z, roundUp(l.offset()+l.size()) - start
 }
 
-// Copy is a record that CopyZone has copied.
+// Copy is a record in a zone, such as one that CopyZone has written.
 type Copy struct {
 	ID objstore.ChunkID
 	To Loc
@@ -143,15 +143,20 @@ func (s *Store) FreeZone(z Zone) error {
 	if err := seg.punch(start, end); err != nil {
 		return err
 	}
+	s.markDirty(seg)
+	if err := s.Sync(Resident); err != nil {
+		return err
+	}
+	return s.removeIfEmpty(seg)
+}
+
+// markDirty makes the next Sync cover a dense segment.
+func (s *Store) markDirty(seg *segment) {
 	st := &s.streams[Resident]
 	st.mu.Lock()
 	st.appended++
 	st.dirty[seg] = struct{}{}
 	st.mu.Unlock()
-	if err := s.Sync(Resident); err != nil {
-		return err
-	}
-	return s.removeIfEmpty(seg)
 }
 
 // TrimZones frees what a crash left behind the used part of each zone, in the

@@ -235,3 +235,10 @@ func (l *damageList) save() error {
 	}
 	return err
 }
+
+// among returns those of some chunks that are listed.
+func (l *damageList) among(ids []objstore.ChunkID) []objstore.ChunkID {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return slices.DeleteFunc(slices.Clone(ids), func(id objstore.ChunkID) bool { _, listed := l.chunks[id]; return !listed })
+}

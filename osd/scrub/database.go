@@ -1,8 +1,8 @@
 package scrub
 
 import (
+	"cmp"
 	"context"
-	"time"
 )
 
 // DatabaseVerifier is a Store that can also verify the files of its database.
@@ -17,9 +17,6 @@ func (p *pass) verifyDatabase(ctx context.Context) error {
 		return nil
 	}
 	return db.VerifyDatabase(func(bytes int) error {
-		if !p.scheduled {
-			return ctx.Err()
-		}
-		return p.s.sleep(ctx, time.Duration(bytes)*time.Second/scheduledRate)
+		return cmp.Or(ctx.Err(), p.pace(ctx, int64(bytes)))
 	})
 }

@@ -40,7 +40,7 @@ func (r Result) Covers(pg uint32) bool {
 
 // checkGroup reports whether the group needs no further attempt.
 func (p *pass) checkGroup(ctx context.Context, pg uint32) (done bool, _ error) {
-	outcome, err := p.s.compare(ctx, pg, p.rate())
+	outcome, err := p.s.compare(ctx, pg, p.rate)
 	if err == nil {
 		outcome, err = p.checkFiles(ctx, pg, outcome)
 	}

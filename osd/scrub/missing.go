@@ -1,11 +1,11 @@
 package scrub
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"maps"
 	"slices"
-	"time"
 
 	"pillarbox/objstore"
 )
@@ -87,10 +87,7 @@ func (p *pass) noteVolume(ctx context.Context, v Volume) error {
 		}
 		p.count(state)
 	}
-	if !p.scheduled {
-		return ctx.Err()
-	}
-	return p.s.sleep(ctx, time.Duration(v.Chunks)*(recordBytes*time.Second/scheduledRate))
+	return cmp.Or(ctx.Err(), p.pace(ctx, int64(v.Chunks)*recordBytes))
 }
 
 // searchMissing looks for pooled chunks on the OSDs, and updates the damage list.

@@ -34,7 +34,9 @@ type position struct {
 	Skipped  []uint32 `json:"skipped,omitempty"`  // those of Done that were not fully compared
 	Compared int      `json:"compared,omitempty"` // the number that were
 
-	After    objstore.ChunkID `json:"after"` // chunks up to this one are verified
+	After    objstore.ChunkID `json:"after"`            // chunks up to this one are verified
+	Placed   objstore.ChunkID `json:"placed,omitzero"`  // the position of a DiskReader's EachChunk
+	Offset   uint64           `json:"offset,omitempty"` // and of its ReadDisk
 	Total    int              `json:"total"`
 	Chunks   int              `json:"chunks"`
 	Healed   int              `json:"healed,omitempty"`
@@ -52,16 +54,12 @@ type pass struct {
 	s         *Scrubber
 	scheduled bool
 	savedAt   time.Time
-}
-
-func (p *pass) rate() int {
-	if p.scheduled {
-		return scheduledRate
-	}
-	return 0
+	rate      int       // bytes per second; 0 means no limit
+	due       time.Time // when the work so far should have ended
 }
 
 func (p *pass) run(ctx context.Context) error {
+	p.plan()
 	p.findGroups()
 	p.s.publish(p.position)
 	p.save()
@@ -146,35 +144,6 @@ func (p *pass) compareGroups(ctx context.Context) error {
 			return err
 		}
 	}
-}
-
-func (p *pass) verifyChunks(ctx context.Context) error {
-	counted := func(left int) { p.Total = p.Chunks + left }
-	return p.s.store.EachChunk(ctx, p.After, counted, func(ids []objstore.ChunkID) error {
-		for _, id := range ids {
-			if err := p.verifyChunk(ctx, id); err != nil {
-				return err
-			}
-		}
-		return nil
-	})
-}
-
-func (p *pass) verifyChunk(ctx context.Context, id objstore.ChunkID) error {
-	state, size, err := p.s.check(ctx, id)
-	if err != nil {
-		return err
-	}
-	if p.count(state); state == removed {
-		p.Total--
-	} else {
-		p.Chunks++
-	}
-	p.After = id
-	if err := p.advance(); err != nil || !p.scheduled {
-		return err
-	}
-	return p.s.sleep(ctx, time.Duration(size)*time.Second/scheduledRate)
 }
 
 // count adds a repair or damage to the result.

@@ -12,7 +12,7 @@ const (
 	firstWithin   = 24 * time.Hour // of the first start
 	retryInterval = time.Hour
 	resumeDelay   = 30 * time.Second // lets a restarted OSD regain its leaderships
-	scheduledRate = 16 << 20         // bytes per second
+	scheduledRate = 16 << 20         // bytes per second, at least
 )
 
 var errRequested = errors.New("an admin requested a scrub")
@@ -108,3 +108,30 @@ func (s *Scrubber) preempt() (release func()) {
 		}
 	}
 }
+
+// plan gives a scheduled scrub the rate that ends it in half of its remaining time. The other half
+// is for the hours in which mail needs the disk.
+func (p *pass) plan() {
+	if !p.scheduled {
+		return
+	}
+	p.rate, p.due = scheduledRate, p.s.clock.Now()
+	if disk, ok := p.s.store.(DiskReader); ok {
+		left := min(max(p.s.clock.Until(p.Started.Add(interval)), time.Hour), interval)
+		p.rate = max(p.rate, int(float64(disk.StoredBytes())/(left/2).Seconds()))
+	}
+}
+
+// pace sleeps while the scrub is ahead of its plan.
+func (p *pass) pace(ctx context.Context, bytes int64) error {
+	if p.rate == 0 {
+		return nil
+	}
+	if p.due = p.due.Add(time.Duration(float64(bytes) / float64(p.rate) * float64(time.Second))); !p.due.After(p.s.clock.Now()) {
+		return ctx.Err()
+	}
+	return p.s.sleep(ctx, p.s.clock.Until(p.due))
+}
+
+// Overdue reports whether a scrub has taken longer than the interval between scrubs.
+func (p *Progress) Overdue(now time.Time) bool { return p != nil && now.Sub(p.Started) > interval }

@@ -21,13 +21,16 @@ func (r *Report) LostChunks() int {
 
 // checkDamage reports lost chunks, and separately those whose state is unknown.
 func (st *Status) checkDamage() {
-	var lost, unrepaired, inconsistent []string
+	var lost, unrepaired, inconsistent, overdue []string
 	for _, o := range st.OSDs {
 		r := o.Report
 		if r == nil {
 			continue
 		}
 		inconsistent = append(inconsistent, r.Inconsistent...)
+		if r.ScrubOverdue {
+			overdue = append(overdue, fmt.Sprintf("osd.%d has not finished its scrub within a week", o.ID))
+		}
 		if n := r.LostChunks(); n > 0 {
 			lost = append(lost, fmt.Sprintf("osd.%d has %s with no good copy on another OSD", o.ID, plural.Count(n, "damaged chunk", "damaged chunks")))
 		}
@@ -36,6 +39,7 @@ func (st *Status) checkDamage() {
 		}
 	}
 	Note(st, "VOLUME_INCONSISTENT", HealthErr, "scrub found errors in directories or inodes (findings: %d)", inconsistent)
+	Note(st, "SCRUB_OVERDUE", HealthWarn, "scrubs take longer than their interval (OSDs: %d)", overdue)
 	Note(st, CodeDamage, HealthErr, plural.Word(len(lost), "%d OSD has damaged chunks", "%d OSDs have damaged chunks"), lost)
 	Note(st, CodeUnrepaired, HealthErr, plural.Word(len(unrepaired), "%d OSD has chunks that await repair", "%d OSDs have chunks that await repair"), unrepaired)
 }

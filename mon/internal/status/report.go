@@ -62,9 +62,10 @@ type Report struct {
 
 	FilesChecked map[uint32]uint64  `json:"files_checked,omitempty"` // by group, the epoch at which the last scrub checked its files
 	Inconsistent []string           `json:"inconsistent,omitempty"`  // volumes in which that scrub found errors
-	Bookmark     uint64             `json:"bookmark,omitempty"`      // grows while the OSD writes
-	LogEnds      map[uint32]uint64  `json:"log_ends,omitempty"`      // while a server is fenced; see osd.Stats
-	BadChunks    []objstore.ChunkID `json:"bad_chunks,omitempty"`    // at most MaxDamaged of Bad
+	ScrubOverdue bool               `json:"scrub_overdue,omitempty"`
+	Bookmark     uint64             `json:"bookmark,omitempty"`   // grows while the OSD writes
+	LogEnds      map[uint32]uint64  `json:"log_ends,omitempty"`   // while a server is fenced; see osd.Stats
+	BadChunks    []objstore.ChunkID `json:"bad_chunks,omitempty"` // at most MaxDamaged of Bad
 }
 
 // MaxDamaged is the most files that a Report lists.

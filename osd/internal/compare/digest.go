@@ -35,6 +35,12 @@ func (o *Comparer) Digest(ctx context.Context, pg uint32, s Stretch) (Digest, er
 		return Digest{}, fmt.Errorf("placement group %d as of entry %d: %w", pg, s.Index, err)
 	}
 	defer release()
+	var d Digest
+	err = o.eng.Budget().Do(ctx, func() (err error) { d, err = digestOf(ctx, st, s); return err })
+	return d, err
+}
+
+func digestOf(ctx context.Context, st *engine.State, s Stretch) (_ Digest, err error) {
 	d := digester{list: s.List, sum: sha256.New()}
 	see := func(key, value []byte) bool { return ctx.Err() == nil && d.add(key, value) }
 	bodies := s.After

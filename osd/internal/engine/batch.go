@@ -95,8 +95,9 @@ type batch struct {
 
 	zones, changedZones map[chunkstore.Zone]zoneUse // changed by the transaction, and by the batch
 
-	volumes   changedVolumes // by the transaction
-	relocates bool           // the batch only moves bodies, so it changes no volume
+	volumes     changedVolumes // by the transaction
+	relocates   bool           // the batch only moves bodies, so it changes no volume
+	emptiesZone bool           // the zone of the old records is freed next
 }
 
 func newBatch(eng *Engine) *batch {
@@ -114,9 +115,9 @@ func (b *batch) add(kvs []Write) {
 	for _, e := range kvs {
 		size += int64(len(e.key)+len(e.value)) + 32
 	}
-	n := int64(len(kvs)) // each may also change two zone records and a stamp
+	n := int64(len(kvs)) // each may also change two zone records, a stamp and a keyDead record
 	maxCount, maxSize := b.eng.db.Limits()
-	if b.count > 0 && (b.count+4*n > maxCount-16 || b.size+size+n*(2*zoneWriteSize+changeWriteSize)+b.totals.maxSize() > maxSize-4096) {
+	if b.count > 0 && (b.count+5*n > maxCount-16 || b.size+size+n*(2*zoneWriteSize+changeWriteSize+deadWriteSize)+b.totals.maxSize() > maxSize-4096) {
 		rare.Hit(rare.BatchDivided)
 		b.next()
 	}

@@ -1,6 +1,7 @@
 package engine
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"time"
@@ -24,9 +25,6 @@ const (
 	liveShare = 10
 	freeShare = 8
 
-	// restFactor is how much longer background work rests than it works.
-	restFactor = 2
-
 	compactEvery = time.Second
 
 	// compactForRoomTime limits how long a write waits for compaction on a full disk.
@@ -37,53 +35,60 @@ const (
 func (eng *Engine) RunCompaction(ctx context.Context) {
 	for wait.Sleep(ctx, compactEvery) == nil {
 		// It fails only if the disk is full or the OSD has failed, which the flush reports.
-		_ = eng.compact(ctx, func(worked time.Duration) bool { return wait.Sleep(ctx, restFactor*worked) == nil })
+		_ = eng.compact(ctx, func(z chunkstore.Zone) error {
+			return eng.budget.Do(ctx, func() error { eng.preload(z); return eng.compactZone(z) })
+		})
+	}
+}
+
+// preload caches a zone and its keys, so that compactZone does not seek while it delays flushes.
+// It leaves any error to compactZone.
+func (eng *Engine) preload(z chunkstore.Zone) {
+	base, release := eng.HoldSnapshot()
+	defer release()
+	records, _ := eng.chunks.Headers(z)
+	for _, r := range records {
+		_, _, _ = base.locate(r.ID)
 	}
 }
 
 // compactForRoom compacts without rest until the disk has room to grow.
 func (eng *Engine) compactForRoom(ctx context.Context) error {
-	deadline := time.Now().Add(compactForRoomTime)
-	more := func(time.Duration) bool {
-		eng.full.update()
-		return errors.Is(eng.DiskRoom(), objstore.NoSpace) && time.Now().Before(deadline)
+	needed, cancel := context.WithTimeout(ctx, compactForRoomTime)
+	defer cancel()
+	check := func() {
+		if eng.full.update(); !errors.Is(eng.DiskRoom(), objstore.NoSpace) {
+			cancel()
+		}
 	}
-	if !more(0) {
-		return nil
-	}
-	if err := eng.compact(ctx, more); !errors.Is(err, objstore.NoSpace) {
+	check()
+	if err := eng.compact(needed, func(z chunkstore.Zone) error { defer check(); return eng.compactZone(z) }); err != nil && !errors.Is(err, objstore.NoSpace) {
 		return err
 	}
-	return nil
+	return ctx.Err()
 }
 
-// compact compacts zones until none is due, or more returns false. More receives the
-// time that the last zone took.
-func (eng *Engine) compact(ctx context.Context, more func(worked time.Duration) bool) error {
-	for {
+// compact calls step for the zones that are due, until none is left or ctx ends.
+func (eng *Engine) compact(ctx context.Context, step func(chunkstore.Zone) error) error {
+	for more := true; more && ctx.Err() == nil; {
 		floor := eng.compactionFloor()
 		zones := eng.zones.worst(floor)
 		for _, z := range zones {
-			began := time.Now()
-			err := eng.compactZone(z)
+			err := step(z)
 			if errors.Is(err, objstore.NoSpace) || eng.flushFailure.Load() != nil {
 				return err
 			}
-			if err != nil {
+			if err != nil && ctx.Err() == nil {
 				eng.log.Warn("cannot compact a zone; its space stays in use", "zone", z.String(), "err", err)
 				eng.zones.pin(z)
 			}
-			if ctx.Err() != nil || !more(time.Since(began)) {
-				return ctx.Err()
-			}
-			if eng.compactionFloor() != floor {
+			if ctx.Err() != nil || eng.compactionFloor() != floor {
 				break
 			}
 		}
-		if len(zones) == 0 {
-			return nil
-		}
+		more = len(zones) > 0
 	}
+	return nil
 }
 
 // compactionFloor returns the floor for zoneTable.worst.
@@ -105,6 +110,8 @@ func (eng *Engine) compactionDue() bool { return len(eng.zones.worst(eng.compact
 // compactZone moves a zone's live records and frees it. A crash before the move commits
 // leaves copies that the next start trims. After that, it leaves a zone without live records.
 func (eng *Engine) compactZone(z chunkstore.Zone) error {
+	eng.zones.rewriting.Lock()
+	defer eng.zones.rewriting.Unlock()
 	eng.flushMu.Lock()
 	defer eng.flushMu.Unlock()
 	u, err := readZone(eng.base.get, z)
@@ -127,7 +134,11 @@ func (eng *Engine) compactZone(z chunkstore.Zone) error {
 	}
 	if len(copies) > 0 {
 		err = eng.writeBatch(func(b *batch) error {
-			b.relocates = true
+			left := u.live
+			for _, c := range copies {
+				left -= int64(c.To.Size)
+			}
+			b.relocates, b.emptiesZone = true, left == 0
 			for _, c := range copies {
 				b.add([]Write{{chunkKey(c.ID), encodeLoc(nil, c.To)}})
 			}
@@ -148,7 +159,10 @@ func (eng *Engine) compactZone(z chunkstore.Zone) error {
 	if err := eng.chunks.FreeZone(z); err != nil {
 		return err
 	}
-	return eng.writeBatch(func(b *batch) error { b.setZone(z, zoneUse{}); return nil })
+	return eng.writeBatch(func(b *batch) error {
+		b.setZone(z, zoneUse{})
+		return eng.base.db.Scan(deadPrefix(z), nil, func(key, _ []byte) error { b.add([]Write{{bytes.Clone(key), nil}}); return nil })
+	})
 }
 
 // canWriteMore is canWrite for a batch that also appends n bytes to segments.

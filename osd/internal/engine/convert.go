@@ -82,19 +82,18 @@ func (eng *Engine) RunConversion(ctx context.Context) {
 // convertPass visits every chunk once, and returns how many it converted.
 func (eng *Engine) convertPass(ctx context.Context) (converted int, _ error) {
 	for from := []byte{keyChunk}; from != nil && eng.conversionDue(); {
-		began := time.Now()
-		ids, next, err := eng.findUnconverted(from)
+		err := eng.budget.Do(ctx, func() error {
+			ids, next, err := eng.findUnconverted(from)
+			if err != nil {
+				return err
+			}
+			n, err := eng.convert(ctx, ids)
+			converted, from = converted+n, next
+			return err
+		})
 		if err != nil {
 			return converted, err
 		}
-		n, err := eng.convert(ctx, ids)
-		if converted += n; err == nil {
-			err = wait.Sleep(ctx, restFactor*time.Since(began))
-		}
-		if err != nil {
-			return converted, err
-		}
-		from = next
 	}
 	return converted, nil
 }

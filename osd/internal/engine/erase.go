@@ -4,19 +4,17 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"time"
 
 	"pillarbox/internal/erasure"
 	"pillarbox/internal/rare"
 	"pillarbox/internal/wait"
-	"pillarbox/objstore"
 	"pillarbox/osd/chunkstore"
 	"pillarbox/osd/wal"
 )
 
 // An erasure pass removes the bytes of deleted files from the zones, the database and the
-// log. It runs the ordinary compactions and the flush where they would not be worth the space.
+// log. For the last two, it runs the ordinary compactions and the flush early.
 
 const (
 	erasePoll     = time.Second
@@ -64,14 +62,18 @@ func (eng *Engine) erase(ctx context.Context) error {
 	e := &eng.erasure
 	eng.flushMu.Lock()
 	previous, version := e.version, eng.ts
+	first, searched := e.segment, e.segment
+	if len(eng.transfers) == 0 { // a transfer may yet discard its bodies
+		searched = eng.chunks.Position(chunkstore.Resident).Seg
+	}
 	e.next = 0
 	eng.flushMu.Unlock()
-	if err := errors.Join(eng.eraseZones(ctx, previous), eng.eraseDatabase(ctx, version), eng.eraseLog(ctx)); err != nil {
+	if err := errors.Join(eng.eraseZones(ctx, previous, first), eng.eraseDatabase(ctx, version), eng.eraseLog(ctx)); err != nil {
 		return err
 	}
 	return eng.writeOneBatch(func(*batch) error {
 		e.since.Store(e.next)
-		e.version, e.unsaved = version, true
+		e.version, e.segment, e.unsaved = version, searched, true
 		return nil
 	})
 }
@@ -86,50 +88,10 @@ func (eng *Engine) writeOneBatch(fill func(*batch) error) error {
 	return eng.writeBatch(fill)
 }
 
-// eraseZones compacts the zones that have lost an unencrypted body after a database version.
-func (eng *Engine) eraseZones(ctx context.Context, after uint64) (failed error) {
-	for _, z := range eng.zones.all() {
-		began := time.Now()
-		remains, err := eng.hasRemains(z, after)
-		if remains && err == nil {
-			err = eng.compactZone(z)
-		}
-		if remains && err == nil && eng.zones.used(z) > 0 {
-			err = fmt.Errorf("%v has a body that is damaged or in a snapshot transfer", z)
-		}
-		failed = cmp.Or(failed, err)
-		if err := cmp.Or(eng.Failure(), wait.Sleep(ctx, restFactor*time.Since(began))); err != nil {
-			return err
-		}
-	}
-	return failed
-}
-
-// hasRemains reports whether a zone has an unencrypted record that nothing references. It
-// reads only a zone that has changed after a database version. The counts alone cannot
-// tell such a record from padding.
-func (eng *Engine) hasRemains(z chunkstore.Zone, after uint64) (found bool, _ error) {
-	eng.flushMu.Lock()
-	defer eng.flushMu.Unlock()
-	_, changed, err := eng.base.db.GetVersion(zoneKey(z))
-	if err != nil || changed <= after {
-		return false, err
-	}
-	_, _, err = eng.chunks.CopyZone(z, func(id objstore.ChunkID, loc chunkstore.Loc) (wanted bool, err error) {
-		if !found && !id.Sealed() {
-			var known chunkstore.Loc
-			known, _, err = eng.base.locate(id)
-			found = known != loc
-		}
-		return false, err
-	})
-	return found, err
-}
-
 // eraseDatabase removes the values that were deleted up to a version. Inode records
 // contain the text of tiny files.
 func (eng *Engine) eraseDatabase(ctx context.Context, version uint64) error {
-	err := repeatUntil(ctx, "a backup, scrub or transfer still reads an old snapshot", func() (bool, error) { return !eng.heldBefore(version), nil })
+	err := repeatUntil(ctx, "a backup or transfer still reads an old snapshot", func() (bool, error) { return !eng.heldBefore(version), nil })
 	if err != nil {
 		return err
 	}
@@ -151,12 +113,13 @@ func (eng *Engine) mergeDatabase(ctx context.Context) error {
 	}
 	err := repeatUntil(ctx, "the database has not flushed its memtable", func() (bool, error) { return !eng.db.Flushing(), eng.db.Err() })
 	for level := 0; err == nil && level < eng.db.LastLevel(); level++ {
-		err = repeatUntil(ctx, "the database compaction has not ended", func() (bool, error) {
+		err = repeatUntil(ctx, "the database compaction has not ended", func() (empty bool, err error) {
 			// In the worst case, one compaction rewrites every table.
 			if err := cmp.Or(eng.Failure(), eng.full.roomFor(eng.unflushed.Load()+dbRoom+eng.db.Size())); err != nil {
 				return false, err
 			}
-			return eng.db.MergeDown(level)
+			err = eng.budget.Do(ctx, func() (err error) { empty, err = eng.db.MergeDown(level); return err })
+			return empty, err
 		})
 	}
 	return err
@@ -192,11 +155,10 @@ func repeatUntil(ctx context.Context, obstacle string, step func() (done bool, e
 	ctx, cancel := context.WithTimeoutCause(ctx, erasePatience, errors.New(obstacle))
 	defer cancel()
 	for ctx.Err() == nil {
-		began := time.Now()
 		if done, err := step(); done || err != nil {
 			return err
 		}
-		_ = wait.Sleep(ctx, max(eraseMinRest, restFactor*time.Since(began))) // the loop checks ctx
+		_ = wait.Sleep(ctx, eraseMinRest) // the loop checks ctx
 	}
 	return context.Cause(ctx)
 }

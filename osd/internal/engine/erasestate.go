@@ -11,10 +11,11 @@ import (
 )
 
 // erasureState schedules the erasure passes. It changes under flushMu. The value of
-// keyErasure is since (8) and version (8).
+// keyErasure is since (8), version (8) and segment (4).
 type erasureState struct {
 	since   atomic.Int64 // Unix time of the oldest deletion that is not erased; 0 if there is none
 	version uint64       // of the database when the last complete pass began
+	segment uint32       // in earlier segments, keyDead lists all remains
 	unsaved bool         // the next transaction writes keyErasure
 
 	next    int64   // like since, for the deletions after the latest pass began
@@ -32,9 +33,12 @@ func (eng *Engine) loadErasure() error {
 		return err
 	case eng.ts == 0: // a new database
 		e.unsaved = true
-	case len(v) == 16 && eng.totals.Load() != nil:
+	case len(v) >= 16 && eng.totals.Load() != nil:
 		e.since.Store(int64(binary.BigEndian.Uint64(v)))
 		e.version = binary.BigEndian.Uint64(v[8:])
+		if len(v) == 20 { // an older program rewrites the record without it
+			e.segment = binary.BigEndian.Uint32(v[16:])
+		}
 	default: // an older program or a salvage may have deleted files
 		e.noteDeletion()
 	}
@@ -68,5 +72,6 @@ func (b *batch) writeErasure() error {
 		return nil
 	}
 	e.unsaved = false
-	return b.txn.Put([]byte{keyErasure}, binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(nil, uint64(e.since.Load())), e.version))
+	v := binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(nil, uint64(e.since.Load())), e.version)
+	return b.txn.Put([]byte{keyErasure}, binary.BigEndian.AppendUint32(v, e.segment))
 }

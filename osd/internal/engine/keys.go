@@ -24,6 +24,7 @@ const (
 
 	keyZone    = 'Z' // segment(4) zone(4): see zones.go
 	keyErasure = 'X' // see erasureState
+	keyDead    = 'Q' // zone(8) location(20): see erasezones.go
 
 	keyGeneration = 'E' // see stamps.go
 	keyChange     = 'V' // volume(4): see stamps.go

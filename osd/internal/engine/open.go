@@ -93,7 +93,7 @@ func (eng *Engine) Open(groups Groups) error {
 // lastSegment returns the highest segment ID in the flush mark and in the records of
 // space to be freed. That segment may have been removed.
 func (eng *Engine) lastSegment(m mark) uint32 {
-	last := max(m.resident.Seg, m.pooled.Seg)
+	last := max(m.resident.Seg, m.pooled.Seg, eng.erasure.segment)
 	for _, loc := range eng.garbage {
 		last = max(last, loc.Seg)
 	}
@@ -269,7 +269,7 @@ func (eng *Engine) findRecent(m mark) error {
 	if err != nil {
 		return err
 	}
-	return errors.Join(eng.chunks.Free(leftover), eng.chunks.TrimZones(m.resident, eng.zones.used))
+	return errors.Join(eng.chunks.Free(leftover), eng.chunks.FinishWipe(eng.zones.used), eng.chunks.TrimZones(m.resident, eng.zones.used))
 }
 
 // contradicts reports whether a scanned record would change an intact chunk. Chunks are immutable,

@@ -2,7 +2,6 @@ package engine
 
 import (
 	"context"
-	"time"
 
 	"pillarbox/objstore"
 	"pillarbox/objstore/volume"
@@ -48,7 +47,7 @@ func (p Probe) Free() int64 { p.eng.full.update(); return p.eng.full.free() }
 
 // Compact compacts all zones that are due.
 func (p Probe) Compact(ctx context.Context) error {
-	return p.eng.compact(ctx, func(time.Duration) bool { return true })
+	return p.eng.compact(ctx, p.eng.compactZone)
 }
 
 // CompactZone compacts one zone.

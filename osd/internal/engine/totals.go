@@ -1,6 +1,7 @@
 package engine
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"maps"
@@ -163,7 +164,7 @@ func (b *batch) account(e Write) error {
 	}
 	old, err := b.txn.Get(e.key)
 	if old != nil {
-		err = add(old, -1)
+		err = cmp.Or(add(old, -1), b.noteDead(e, old))
 	}
 	if err != nil || e.value == nil {
 		return err

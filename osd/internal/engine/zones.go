@@ -8,6 +8,7 @@ import (
 	"slices"
 	"sync"
 
+	"pillarbox/internal/simsync"
 	"pillarbox/objstore"
 	"pillarbox/osd/chunkstore"
 )
@@ -99,6 +100,8 @@ func (b *batch) writeZones() (err error) {
 
 // zoneTable is a copy of the zone records, from which compaction chooses.
 type zoneTable struct {
+	rewriting simsync.Mutex // held while a zone is compacted or wiped; before flushMu
+
 	mu      sync.Mutex // a leaf
 	zones   map[chunkstore.Zone]zoneUse
 	total   zoneUse

@@ -35,7 +35,8 @@ func (st *Store) CheckVolumes(ctx context.Context, pg uint32, stat Stat, fn func
 	vols, err := volume.Volumes(state)
 	for i := 0; i < len(vols) && err == nil; i++ {
 		var v scrub.Volume
-		if v, err = checkVolume(state, vols[i]); m.Site.Receives() {
+		err = st.eng.Budget().Do(ctx, func() (err error) { v, err = checkVolume(state, vols[i]); return err })
+		if m.Site.Receives() {
 			v.Problem = "" // a standby applies a large commit in several steps
 		} else if err == nil && v.Problem == "" && vols[i] == objstore.RootVolume {
 			v.Problem, err = st.findLostAccounts(ctx, state, stat)

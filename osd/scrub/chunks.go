@@ -1,0 +1,86 @@
+package scrub
+
+import (
+	"context"
+
+	"pillarbox/objstore"
+)
+
+// DiskReader is a Store that verifies its chunks in the order of the disk. Its EachChunk only
+// has to run its own checks, and need not count.
+type DiskReader interface {
+	// ReadDisk reads the chunks that follow an ID, from a position on the disk on.
+	ReadDisk(ctx context.Context, after objstore.ChunkID, from uint64, fn func(Batch) error) error
+	// StoredBytes returns about how much a scrub reads.
+	StoredBytes() int64
+}
+
+// Batch is the result of reading some adjacent chunks.
+type Batch struct {
+	Intact  []objstore.ChunkID
+	Suspect []objstore.ChunkID // damaged, moved or removed
+	Bytes   int64
+	Left    int    // chunks, including these
+	Next    uint64 // the position after them
+}
+
+func (p *pass) verifyChunks(ctx context.Context) error {
+	disk, ok := p.s.store.(DiskReader)
+	if !ok {
+		return p.verifyByID(ctx)
+	}
+	err := p.s.store.EachChunk(ctx, p.Placed, func(int) {}, func(ids []objstore.ChunkID) error {
+		p.Placed = ids[len(ids)-1]
+		return p.step(ctx, int64(len(ids))*recordBytes)
+	})
+	if err != nil {
+		return err
+	}
+	return disk.ReadDisk(ctx, p.After, p.Offset, func(b Batch) error {
+		p.Total = p.Chunks + b.Left
+		listed := p.s.damage.among(b.Intact) // only a read of the current copy can clear them
+		for _, id := range append(b.Suspect, listed...) {
+			if _, err := p.verifyChunk(ctx, id); err != nil {
+				return err
+			}
+		}
+		p.Chunks, p.Offset = p.Chunks+len(b.Intact)-len(listed), b.Next
+		return p.step(ctx, b.Bytes)
+	})
+}
+
+func (p *pass) verifyByID(ctx context.Context) error {
+	return p.s.store.EachChunk(ctx, p.After, func(left int) { p.Total = p.Chunks + left }, func(ids []objstore.ChunkID) error {
+		for _, id := range ids {
+			size, err := p.verifyChunk(ctx, id)
+			if err != nil {
+				return err
+			}
+			p.After = id
+			if err := p.step(ctx, int64(size)); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+}
+
+func (p *pass) verifyChunk(ctx context.Context, id objstore.ChunkID) (size int, _ error) {
+	state, size, err := p.s.check(ctx, id)
+	if err != nil {
+		return 0, err
+	}
+	if p.count(state); state == removed {
+		p.Total--
+	} else {
+		p.Chunks++
+	}
+	return size, nil
+}
+
+func (p *pass) step(ctx context.Context, bytes int64) error {
+	if err := p.advance(); err != nil {
+		return err
+	}
+	return p.pace(ctx, bytes)
+}
