@@ -3,10 +3,12 @@
 PREFIX ?= /usr/local
 DESTDIR ?=
 
-# The version of the package and of its program. Later commits sort later, and before the release.
+# The version of the package and of its program. Later commits sort later.
 VERSION ?= $(shell sed -n 's/^var release = "\(.*\)"/\1/p' internal/version/version.go | tr - '~')$(COMMIT_SUFFIX)
 COMMIT_SUFFIX = $(shell TZ=UTC git log -1 --format=+%cd.g%h --date=format-local:%Y%m%d%H%M%S 2>/dev/null)
 DIST ?= dist
+# Minimal systems do not install /usr/share/doc.
+NOTICES = usr/share/pillarbox/THIRD-PARTY-NOTICES
 
 # ARCH=arm64 or ARCH=amd64 cross-compiles, without cgo.
 ARCH = $(shell go env GOARCH)
@@ -40,12 +42,14 @@ package-options:
 	@[[ '$(ARCH)' =~ ^(amd64|arm64|$(HOST_ARCH))$$ ]] || { echo 'ARCH must be amd64 or arm64' >&2; exit 2; }
 	@[[ '$(TAGS)' != *rados* || -z '$(CROSS)$(filter container,$(MAKECMDGOALS))' ]] || { echo 'TAGS=rados needs cgo, so it works only in packages for this architecture' >&2; exit 2; }
 
-# A package holds what `make install PREFIX=/usr` installs.
+# A package holds what `make install PREFIX=/usr` installs, and the licence notices.
 package-root: package-options
 	rm -rf '$(DIST)/build'
 	$(if $(CROSS),$(STATIC_BUILD),$(GO_BUILD)) -o '$(DIST)/build/pillarbox' ./cmd/pillarbox
 	$(if $(CROSS),GOARCH=$(HOST_ARCH) $(GO_BUILD) -o '$(DIST)/build/native' ./cmd/pillarbox)
 	PREFIX=/usr DESTDIR='$(DIST)/build/root' deploy/install.sh install '$(DIST)/build/pillarbox' $(if $(CROSS),'$(DIST)/build/native')
+	deploy/notices.sh '$(DIST)/build/pillarbox' >'$(DIST)/build/notices'
+	install -m 0644 '$(DIST)/build/notices' '$(DIST)/build/root/$(NOTICES)'
 	cp deploy/package/* '$(DIST)/build'
 
 deb: PACKAGE = pillarbox_$(VERSION)_$(ARCH).deb
@@ -63,6 +67,8 @@ container-root: package-options $(IMAGE_PACKAGES)
 	rm -rf '$(DIST)/container'
 	deploy/container/root.sh $(IMAGE_PACKAGES) '$(DIST)/container/root'
 	umask 022 && $(STATIC_BUILD) -o '$(DIST)/container/root/usr/bin/pillarbox' ./cmd/pillarbox
+	deploy/notices.sh '$(DIST)/container/root/usr/bin/pillarbox' >'$(DIST)/container/notices'
+	install -D -m 0644 '$(DIST)/container/notices' '$(DIST)/container/root/$(NOTICES)'
 
 # The local image has Docker's format, because the OCI format has no health check.
 container: container-root

@@ -96,6 +96,7 @@ var (
 		FilesChecked   map[uint32]uint64
 		Inconsistent   []string
 		ScrubOverdue   bool
+		Version        string
 		Bookmark       uint64
 		LogEnds        map[uint32]uint64
 		BadChunks      []objstore.ChunkID

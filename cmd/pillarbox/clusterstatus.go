@@ -1,12 +1,15 @@
 package main
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"os"
 	"os/signal"
+	"slices"
 	"text/tabwriter"
 	"time"
 
@@ -17,6 +20,7 @@ import (
 	"pillarbox/cmd/internal/admin"
 	"pillarbox/cmd/internal/summary"
 	"pillarbox/internal/plural"
+	"pillarbox/internal/terminal"
 	"pillarbox/internal/wait"
 	"pillarbox/mon"
 	"pillarbox/objstore"
@@ -27,6 +31,7 @@ const watchEvery = time.Second
 
 func writeCluster(w io.Writer, st *mon.Status) error {
 	up, in, leads, degraded, groups := 0, 0, 0, 0, 0
+	versions := map[string]int{}
 	for _, o := range st.OSDs {
 		if o.Up {
 			up++
@@ -35,6 +40,7 @@ func writeCluster(w io.Writer, st *mon.Status) error {
 			in++
 		}
 		if o.Report != nil {
+			versions[cmp.Or(terminal.Escape(o.Report.Version), "0.3 or older")]++
 			leads += o.Report.Leads
 			degraded += o.Report.Degraded - o.Report.Misplaced
 		}
@@ -50,6 +56,9 @@ func writeCluster(w io.Writer, st *mon.Status) error {
 	}
 	fmt.Fprintf(tw, "mon\t%d: %d in the quorum, epoch %d\n", len(st.Mons), len(st.Mons)-len(st.Away), st.Epoch)
 	fmt.Fprintf(tw, "osd\t%d: %d up, %d in\n", len(st.OSDs), up, in)
+	for _, v := range slices.Sorted(maps.Keys(versions)) {
+		fmt.Fprintf(tw, "\t%d with version %s\n", versions[v], v)
+	}
 	fmt.Fprintf(tw, "pools\t%d, %s\n", len(st.Pools), plural.Count(groups, "placement group", "placement groups"))
 	for _, line := range growthProgress(st.Pools) {
 		fmt.Fprintf(tw, "\t%s\n", line)

@@ -162,11 +162,11 @@ var examples = map[string][]string{
 		"pillarbox backup verify --from /backup --key-file mail.keys",
 		"pillarbox backup max-age 36h",
 	},
-	"pillarbox rebuild": {
-		"pillarbox rebuild --from cloud.json --key-file mail.keys --dry-run",
-		"pillarbox rebuild --from cloud.json --key-file mail.keys --data /var/lib/pillarbox/store",
-		"pillarbox rebuild --from /backup --key-file mail.keys --at 2d --account example.org/alice --to /srv/alice",
-		"pillarbox rebuild --from /backup --key-file mail.keys --conf /etc/pillarbox --map-pool cold=3",
+	"pillarbox restore": {
+		"pillarbox restore --from cloud.json --key-file mail.keys --dry-run",
+		"pillarbox restore --from cloud.json --key-file mail.keys --data /var/lib/pillarbox/store",
+		"pillarbox restore --from /backup --key-file mail.keys --at 2d --account example.org/alice --to /srv/alice",
+		"pillarbox restore --from /backup --key-file mail.keys --conf /etc/pillarbox --map-pool cold=3",
 	},
 	"pillarbox replicate": {"pillarbox replicate --conf /root/standby --peer /root/primary"},
 	"pillarbox demote":    {"pillarbox demote"},

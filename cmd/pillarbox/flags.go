@@ -48,7 +48,7 @@ func shipBodiesFlag() cli.Flag {
 }
 
 func retentionFlag() cli.Flag {
-	return &cli.StringFlag{Name: "retention", Usage: "keep shipped history for 'pillarbox rebuild --at' for `DURATION`, such as 14d, or off (default: the previous setting, initially off)"}
+	return &cli.StringFlag{Name: "retention", Usage: "keep shipped history for 'pillarbox restore --at' for `DURATION`, such as 14d, or off (default: the previous setting, initially off)"}
 }
 
 // addPool parses one value of --pool.

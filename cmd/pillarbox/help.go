@@ -21,11 +21,12 @@ type category struct {
 // categories lists every visible top-level command in display order.
 func categories() []category {
 	return []category{
-		{"Mounts and mail", []string{"up", "mount", "umount", "reload", "import", "trash", "hold", "tier", "compression", "quota", "s3", "image"}},
-		{"Monitoring", []string{"status", "health", "dashboard", "df", "usage", "stats", "where", "pg"}},
+		{"Common commands", []string{"mount", "umount", "status", "health", "import", "backup", "restore", "trash", "quota", "scrub"}},
+		{"Mounts and mail", []string{"up", "reload", "hold", "tier", "compression", "s3", "image"}},
+		{"Monitoring", []string{"dashboard", "df", "usage", "stats", "where", "pg"}},
 		{"Cluster administration", []string{"init", "mon", "osd", "pool", "balancer", "set", "unset", "failover", "failback", "upgrade"}},
 		{"Access control", []string{"token", "join", "auth", "client", "audit"}},
-		{"Integrity and disaster recovery", []string{"fsck", "scrub", "verify", "backup", "ship", "rebuild", "rescue"}},
+		{"Integrity and disaster recovery", []string{"fsck", "verify", "ship", "rescue"}},
 		{"A second site", []string{"replicate", "demote", "promote", "rejoin", "detach"}},
 		{"Encryption", []string{"key", "destroy-keys"}},
 		{"Cache and performance", []string{"cache", "warmup", "profile", "bench"}},

@@ -203,7 +203,7 @@ func shipOptions() []option {
 			flagWins: true, set: text(func(o *upOptions) *string { return &o.Text.Backlog }),
 		},
 		{
-			flag:     &cli.StringFlag{Name: "ship", Usage: "with --data: `NAME` of the external pool for log shipping and 'pillarbox rebuild', or off (default: the first --pool)"},
+			flag:     &cli.StringFlag{Name: "ship", Usage: "with --data: `NAME` of the external pool for log shipping and 'pillarbox restore', or off (default: the first --pool)"},
 			flagWins: true, set: text(func(o *upOptions) *string { return &o.Ship.Pool }),
 		},
 		{flag: shipBodiesFlag(), flagWins: true, set: text(func(o *upOptions) *string { return &o.Text.ShipBodies })},

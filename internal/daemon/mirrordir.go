@@ -27,7 +27,7 @@ func lockMirrorDir(path, fsid string) (d *datadir.Dir, err error) {
 			return nil, fault.Foreign.Errorf("%s holds store %s, the cluster is %s", path, d.Info.FSID, fsid)
 		}
 		if st, err := ship.LoadState(path); d.Info != nil && (err != nil || st.Runs > 1) { // it may have mail that the cluster lacks
-			return nil, fault.Foreign.Errorf("%s holds a store that was in use; use an empty directory or one just created by 'pillarbox rebuild'", path)
+			return nil, fault.Foreign.Errorf("%s holds a store that was in use; use an empty directory or one just created by 'pillarbox restore'", path)
 		}
 	}
 	if err := d.Create(); err != nil {

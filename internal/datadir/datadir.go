@@ -114,7 +114,7 @@ func (d *Dir) checkUnused(entries []fs.DirEntry) error {
 		return fault.Foreign.Errorf("data directory %s is part of cluster %s, as %s", d.Path, conf.FSID, conf.Name)
 	}
 	if d.Has(RebuildMark) {
-		return fault.Foreign.Errorf("data directory %s holds an interrupted rebuild: run 'pillarbox rebuild' again", d.Path)
+		return fault.Foreign.Errorf("data directory %s holds an interrupted restore: run 'pillarbox restore' again", d.Path)
 	}
 	for _, e := range entries {
 		if !harmless(e.Name()) {

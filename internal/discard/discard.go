@@ -29,7 +29,7 @@ var (
 	Rejoin       = declare("force", "rejoin")
 	Failback     = declare("", "failback")
 	ForgetKey    = declare("abandon-backups", "key forget")
-	RestoreStale = declare("allow-stale", "rebuild")
+	RestoreStale = declare("allow-stale", "restore")
 	UnmapImage   = declare("force", "image unmap", "umount")
 	ShrinkImage  = declare("allow-shrink", "image resize")
 	DestroyKeys  = declare(confirm, "destroy-keys")

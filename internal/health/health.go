@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"pillarbox/internal/terminal"
+	"pillarbox/internal/version"
 	"pillarbox/mon"
 	"pillarbox/objstore"
 	"pillarbox/osd"
@@ -94,7 +95,7 @@ func Report(ctx context.Context, o *osd.OSD) mon.Report {
 	last, p := o.ScrubState()
 	r.Scrub = &mon.ScrubReport{Ended: last.Ended, Skipped: len(last.Skipped), Lost: st.LostChunks, Unrepaired: terminal.Escape(st.Unrepaired)}
 	r.FilesChecked, r.Inconsistent, r.BadChunks = last.FilesChecked, last.Inconsistent, st.BadChunks[:min(len(st.BadChunks), mon.MaxDamaged)]
-	r.ScrubOverdue = p.Overdue(time.Now())
+	r.ScrubOverdue, r.Version = p.Overdue(time.Now()), version.String()
 	if s := r.Scrub; p != nil {
 		s.Started, s.Running, s.Groups, s.TotalGroups, s.Chunks, s.TotalChunks = p.Started, p.Running, p.Groups, p.TotalGroups, p.Chunks, p.TotalChunks
 	}

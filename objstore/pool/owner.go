@@ -46,7 +46,7 @@ func (o *owned) claim(ctx context.Context) error {
 		case errors.Is(err, objstore.Corrupt): // the marker is shorter, so nothing was read
 			return fmt.Errorf("the location belongs to another store or to another use of this one: object %s does not say %q; configure a different prefix: %w", OwnerName, o.mark, objstore.NotPermitted)
 		case err == nil && string(there) != string(o.mark):
-			return fmt.Errorf("the location belongs to another store according to object %s (%q; this store is %q); configure a different prefix, or, if that store is lost, restore it with 'pillarbox rebuild': %w", OwnerName, there, o.mark, objstore.NotPermitted)
+			return fmt.Errorf("the location belongs to another store according to object %s (%q; this store is %q); configure a different prefix, or, if that store is lost, restore it with 'pillarbox restore': %w", OwnerName, there, o.mark, objstore.NotPermitted)
 		case err != nil:
 			return fmt.Errorf("read the pool's owner marker: %w", err)
 		}

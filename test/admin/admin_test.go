@@ -35,7 +35,7 @@ func TestSingleNode(t *testing.T) {
 	testOtherReports(t, []string{n.Mount}, []string{"--data", n.Data})
 	fails(t, 2, "needs a single-node store to be stopped", "verify", "--overwritten", n.Mount)
 	testUnprivileged(t, []string{n.Mount}, []string{"--data", n.Data})
-	expect(t, "pillarbox rebuild", "restore", "--help")
+	expect(t, "pillarbox restore", "rebuild", "--help")
 }
 
 func TestCluster(t *testing.T) {

@@ -12,6 +12,7 @@ func TestContainers(t *testing.T) {
 	harness.Long(t)
 	s := startEngine(t)
 	s.run(`make -C "$REPO" container VERSION=1.0 DIST="$PWD/dist" IMAGE_ARCHIVE="$PWD/image.tar"`)
+	s.run("grep -q go-fuse dist/container/root/usr/share/pillarbox/THIRD-PARTY-NOTICES")
 	buildDovecot(s)
 	t.Run("Roles", func(t *testing.T) { testRoles(s.in(t, "roles")) })
 	t.Run("Compose", func(t *testing.T) { testCompose(s.in(t, "local")) })

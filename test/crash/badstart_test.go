@@ -136,7 +136,7 @@ func TestBadDataDirectory(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		refused(t, exitForeign, dir, mount, []string{dir}, dir, "run 'pillarbox rebuild' again")
+		refused(t, exitForeign, dir, mount, []string{dir}, dir, "run 'pillarbox restore' again")
 	})
 	t.Run("a newer format", func(t *testing.T) {
 		info := filepath.Join(data, "store.json")

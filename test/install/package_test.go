@@ -61,7 +61,7 @@ func TestDeb(t *testing.T) {
 	harness.Long(t)
 	first, second := buildPackage(t, "deb", "1.0"), buildPackage(t, "deb", "1.1")
 	h := newHost(t, filepath.Dir(first), filepath.Dir(second))
-	checkLifecycle(h, "dpkg -i "+first, "dpkg -i "+second+"; pillarbox version | grep '^pillarbox 1.1 '", "dpkg --purge pillarbox")
+	checkLifecycle(h, "dpkg -i "+first, "dpkg -i "+second+"; grep -q go-fuse /usr/share/pillarbox/THIRD-PARTY-NOTICES; pillarbox version | grep '^pillarbox 1.1 '", "dpkg --purge pillarbox")
 }
 
 func TestRPM(t *testing.T) {
@@ -69,7 +69,7 @@ func TestRPM(t *testing.T) {
 	first, second := buildPackage(t, "rpm", "1.0"), buildPackage(t, "rpm", "1.1")
 	h := newHost(t, filepath.Dir(first), filepath.Dir(second))
 	const rpm = "rpm --force-debian --nodeps " // this machine's libraries are not in rpm's database
-	checkLifecycle(h, rpm+"-i "+first, rpm+"-U "+second+"; pillarbox version | grep '^pillarbox 1.1 '", rpm+"-e pillarbox")
+	checkLifecycle(h, rpm+"-i "+first, rpm+"-U "+second+"; grep -q go-fuse /usr/share/pillarbox/THIRD-PARTY-NOTICES; pillarbox version | grep '^pillarbox 1.1 '", rpm+"-e pillarbox")
 }
 
 // The clone has the last commit, without uncommitted changes.

@@ -89,7 +89,7 @@ func CheckSite(st *Status, site objstore.Site, now time.Time) {
 	}
 	switch {
 	case site.Role == objstore.SiteRestoring:
-		readOnly("a restore is not complete; if 'pillarbox rebuild' has stopped, run it again")
+		readOnly("a restore is not complete; if 'pillarbox restore' has stopped, run it again")
 		return
 	case site.Role == objstore.SiteSuperseded && site.Handover == objstore.HandoverForked:
 		st.Add(HealthCheck{"STANDBY_AHEAD", HealthErr, "the primary has lost changes that this site has, so replication has stopped",

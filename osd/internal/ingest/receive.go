@@ -83,7 +83,7 @@ func (q *request) accept(st *engine.State, b siteapi.Batch) (lane laneRecord, d 
 		lane.staged = false
 		d, err = evictOverlapping(st, b.Lane)
 	case lane.writer != b.Writer:
-		err = fmt.Errorf("another 'pillarbox replicate' or 'pillarbox rebuild' writes to this cluster: %w", objstore.Fenced)
+		err = fmt.Errorf("another 'pillarbox replicate' or 'pillarbox restore' writes to this cluster: %w", objstore.Fenced)
 	case b.Mode == siteapi.Stage:
 		d, lane.staged = stage(b), true
 	case lane.staged:
