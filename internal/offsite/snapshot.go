@@ -1,8 +1,9 @@
-// Package offsite has what the copies of a store share. Its subpackages make the copies.
+// Package offsite has the driver that copies a cluster. Its subpackages have the sinks.
 package offsite
 
 import (
 	"context"
+	"fmt"
 	"time"
 
 	"pillarbox/objstore"
@@ -16,12 +17,9 @@ func (e ReadError) Error() string { return e.Cause.Error() }
 func (e ReadError) Unwrap() error { return e.Cause }
 
 // Reader wraps a leader's snapshot. Its requests end only with ctx or after limit, fail with a
-// ReadError, and report their bytes to count, if set. The VolumeComparer of an older leader is nil.
+// ReadError, and report their bytes to count. The VolumeComparer of an older leader is nil.
 func Reader(ctx context.Context, snap osd.Snapshot, limit time.Duration, count func(bytes int)) osd.SnapshotReader {
 	comparer, ok := snap.(osd.VolumeComparer)
-	if count == nil {
-		count = func(int) {}
-	}
 	s := snapshot{snap, comparer, ctx, limit, count}
 	if !ok {
 		return osd.SnapshotReader{Snapshot: struct{ osd.Snapshot }{s}}
@@ -70,4 +68,20 @@ func (s snapshot) RangesTo(_ context.Context, after, last []byte) (ranges []osd.
 func (s snapshot) VolumeSums(_ context.Context, from objstore.VolumeID) (sums []osd.VolumeSum, more bool, err error) {
 	err = s.call(func(ctx context.Context) error { sums, more, err = s.comparer.VolumeSums(ctx, from); return err })
 	return sums, more, err
+}
+
+// Head returns the last log entry that a snapshot includes.
+func Head(s osd.Snapshot) osd.Entry { return osd.Entry{Index: s.Head().Index, Term: s.Head().Term} }
+
+// Snapshot opens the state of a group; see Reader. Unsupported: the leader runs an older release.
+func (d *Driver) Snapshot(ctx context.Context, layout *objstore.Map, pg uint32) (r osd.SnapshotReader, _ error) {
+	var snap osd.Snapshot
+	if err := d.Ask(ctx, layout, pg, OpenTime, func(ctx context.Context, o OSD) (err error) { snap, err = o.OpenState(ctx, pg); return err }); err != nil {
+		return r, ReadError{err}
+	}
+	if r = Reader(ctx, snap, max(ReadTime, d.MinTime), func(bytes int) { d.Received.Add(int64(bytes)) }); r.VolumeComparer == nil {
+		snap.Close()
+		return r, fmt.Errorf("the leader of placement group %d runs an older release: %w", pg, objstore.Unsupported)
+	}
+	return r, nil
 }

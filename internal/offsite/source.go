@@ -2,7 +2,6 @@ package offsite
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"sync/atomic"
 	"time"
@@ -105,34 +104,4 @@ func Query[T any](ctx context.Context, s *Source, layout *objstore.Map, pg uint3
 // Changes returns the changes after a log entry. Stale: the leader no longer has them.
 func (s *Source) Changes(ctx context.Context, layout *objstore.Map, pg uint32, after osd.Entry) (osd.Changed, error) {
 	return Query(ctx, s, layout, pg, func(ctx context.Context, o OSD) (osd.Changed, error) { return o.Changes(ctx, pg, after) })
-}
-
-// Snapshot opens the state of a group; see Reader. Unsupported: the leader runs an older release.
-func (s *Source) Snapshot(ctx context.Context, layout *objstore.Map, pg uint32, count func(bytes int)) (r osd.SnapshotReader, _ error) {
-	var snap osd.Snapshot
-	if err := s.Ask(ctx, layout, pg, OpenTime, func(ctx context.Context, o OSD) (err error) { snap, err = o.OpenState(ctx, pg); return err }); err != nil {
-		return r, ReadError{err}
-	}
-	if r = Reader(ctx, snap, max(ReadTime, s.MinTime), count); r.VolumeComparer == nil {
-		snap.Close()
-		return r, fmt.Errorf("the leader of placement group %d runs an older release: %w", pg, objstore.Unsupported)
-	}
-	return r, nil
-}
-
-// ErrForked means that a cluster has gone back in time, and lacks changes that its copy has.
-var ErrForked = errors.New("the cluster has lost changes that its copy has")
-
-// Bookmark fails with ErrForked if a group lacks a copy's bookmark. Unless read is zero, it then
-// advances the bookmark past that entry. Stale: the entry is no longer in the group's log.
-func (s *Source) Bookmark(ctx context.Context, layout *objstore.Map, pg, lane uint32, have uint64, read osd.Entry) (count uint64, err error) {
-	if int(pg) < layout.Meta().PGs {
-		count, err = Query(ctx, s, layout, pg, func(ctx context.Context, o OSD) (uint64, error) {
-			return o.Site().Bookmark(ctx, pg, siteapi.Bookmark{Lane: lane, Have: have, Index: read.Index, Term: read.Term})
-		})
-	}
-	if err == nil && count < have {
-		err = ErrForked
-	}
-	return count, err
 }

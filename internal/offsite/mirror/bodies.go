@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"math"
 	"slices"
 	"time"
@@ -72,13 +73,13 @@ func (f *bodyFetcher) finish(ctx context.Context) error {
 
 // settle retries the deferred bodies until each is read or deleted.
 func (f *bodyFetcher) settle(ctx context.Context) error {
-	defer f.m.blocked.Store(nil)
-	for since, attempt := time.Now(), 1; len(f.deferred) > 0; attempt++ {
+	defer f.m.blocked.Note(time.Time{}, nil)
+	for attempt := 1; len(f.deferred) > 0; attempt++ {
 		b := f.deferred[0]
 		cause := fmt.Errorf("read chunk %v: %w", b.id, b.err)
-		f.m.blocked.Store(&blockage{since, cause})
-		if attempt == minFailures {
-			f.m.log.Warn("the checkpoint waits for small bodies that cannot be read", "bodies", len(f.deferred), "err", cause)
+		f.m.blocked.Note(time.Now(), cause)
+		if attempt == offsite.MinFailures {
+			f.m.Log.Warn("the checkpoint waits for small bodies that cannot be read", "bodies", len(f.deferred), "err", cause)
 		}
 		if err := f.m.AwaitRound(ctx); err != nil {
 			return err
@@ -101,19 +102,15 @@ func (f *bodyFetcher) fetch(ctx context.Context, bodies []*omittedBody) error {
 		pg := cm.Group(b.id.Ino.Volume())
 		byGroup[pg] = append(byGroup[pg], b)
 	}
-	var tasks errgroup.Group
-	tasks.SetLimit(atOnce)
-	for pg, some := range byGroup {
-		tasks.Go(func() error {
-			if err := f.m.Ask(ctx, cm, pg, 0, func(ctx context.Context, leader offsite.OSD) error { return readBodies(ctx, leader, pg, some) }); err != nil {
-				for _, b := range some {
-					b.err = err
-				}
+	err := f.m.Each(ctx, slices.Collect(maps.Keys(byGroup)), func(ctx context.Context, pg uint32) error {
+		if err := f.m.Ask(ctx, cm, pg, 0, func(ctx context.Context, leader offsite.OSD) error { return readBodies(ctx, leader, pg, byGroup[pg]) }); err != nil {
+			for _, b := range byGroup[pg] {
+				b.err = err
 			}
-			return context.Cause(ctx)
-		})
-	}
-	if err := tasks.Wait(); err != nil {
+		}
+		return context.Cause(ctx)
+	})
+	if err != nil {
 		return err
 	}
 	for _, b := range bodies {
@@ -152,16 +149,5 @@ func readBodies(ctx context.Context, leader offsite.OSD, pg uint32, bodies []*om
 	return tasks.Wait()
 }
 
-// blockage is the reason why a checkpoint waits.
-type blockage struct {
-	since time.Time
-	cause error
-}
-
 // CheckpointHealth returns the failure for which a checkpoint waits, or nil.
-func (m *Mirror) CheckpointHealth() (since time.Time, err error) {
-	if b := m.blocked.Load(); b != nil {
-		return b.since, b.cause
-	}
-	return time.Time{}, nil
-}
+func (m *Mirror) CheckpointHealth() (since time.Time, err error) { return m.blocked.Health() }

@@ -4,12 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"sync"
 	"time"
 
-	"github.com/dustin/go-humanize"
-
-	"pillarbox/internal/plural"
+	"pillarbox/internal/offsite"
 	"pillarbox/internal/wait"
 	"pillarbox/objstore"
 	"pillarbox/osd"
@@ -21,31 +18,13 @@ const (
 )
 
 // Progress says how far the cluster has been copied.
-type Progress struct {
-	Copied, Groups int   // placement groups
-	Bytes          int64 // received by this process
-}
-
-func (p Progress) String() string {
-	return fmt.Sprintf("%s, %s received", plural.Of(p.Copied, p.Groups, "placement group", "placement groups"), humanize.IBytes(uint64(p.Bytes)))
-}
-
-// Progress returns how far the cluster has been copied.
-func (m *Mirror) Progress() Progress {
-	p := Progress{Groups: m.Map().Meta().PGs, Bytes: m.received.Load()}
-	for pg := range p.Groups {
-		if m.groups[pg].copied.Load() {
-			p.Copied++
-		}
-	}
-	return p
-}
+type Progress = offsite.Progress
 
 // Begin makes the first round, and logs its progress. It fails only if the credentials
 // may not read the whole cluster, or if ctx ends.
 func (m *Mirror) Begin(ctx context.Context) error {
-	defer m.report(logEvery, func(p Progress) {
-		m.log.Info("copying the cluster", "groups_copied", p.Copied, "groups", p.Groups, "bytes", p.Bytes)
+	defer m.Report(logEvery, func(p Progress) {
+		m.Log.Info("copying the cluster", "groups_copied", p.Copied, "groups", p.Groups, "bytes", p.Bytes)
 	})()
 	return m.retry(ctx, func(ended bool, _ error) (bool, error) { return ended, nil })
 }
@@ -61,9 +40,7 @@ func (m *Mirror) Seed(ctx context.Context) error {
 // CatchUp makes one round in which every group responds. It is an alternative to Run.
 // It fails like Begin, and also if a group keeps failing. Progress may be nil.
 func (m *Mirror) CatchUp(ctx context.Context, progress func(Progress)) error {
-	if progress != nil {
-		defer m.report(reportEvery, progress)()
-	}
+	defer m.Report(reportEvery, progress)()
 	return m.retry(ctx, func(_ bool, err error) (bool, error) {
 		if err == nil || errors.Is(err, errAccountsChange) {
 			return err == nil, nil
@@ -72,11 +49,12 @@ func (m *Mirror) CatchUp(ctx context.Context, progress func(Progress)) error {
 			return true, fmt.Errorf("update the local copy of the cluster's metadata: %w; delete the work directory and run the command again", damage)
 		}
 		failed := false
-		for pg := range m.groups {
-			if err := m.groups[pg].stalled(); err != nil {
-				return true, fmt.Errorf("copy the cluster's metadata: %w; check 'pillarbox health' and run the command again", err)
+		for _, pg := range offsite.GroupsOf(m.Map()) {
+			_, err := m.State(pg).Health()
+			if m.State(pg).Stalled(m.GiveUp) {
+				return true, fmt.Errorf("copy the cluster's metadata: placement group %d: %w; check 'pillarbox health' and run the command again", pg, err)
 			}
-			failed = failed || m.groups[pg].failing()
+			failed = failed || err != nil
 		}
 		if !failed { // the copy itself has failed
 			return true, fmt.Errorf("copy the cluster's metadata: %w", err)
@@ -115,21 +93,3 @@ func (m *Mirror) retry(ctx context.Context, judge func(ended bool, err error) (d
 
 // refused reports whether an error is one that no retry can overcome.
 func refused(err error) bool { return errors.Is(err, objstore.NotPermitted) }
-
-// report calls fn at once and then at an interval, until stop.
-func (m *Mirror) report(interval time.Duration, fn func(Progress)) (stop func()) {
-	fn(m.Progress())
-	return repeat(context.Background(), interval, func(context.Context) { fn(m.Progress()) })
-}
-
-// repeat calls fn at an interval. Stop cancels fn's context and waits for it.
-func repeat(ctx context.Context, interval time.Duration, fn func(context.Context)) (stop func()) {
-	ctx, cancel := context.WithCancel(ctx)
-	var task sync.WaitGroup
-	task.Go(func() {
-		for range wait.Ticks(ctx, interval) {
-			fn(ctx)
-		}
-	})
-	return func() { cancel(); task.Wait() }
-}

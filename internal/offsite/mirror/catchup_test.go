@@ -10,7 +10,6 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
-	"time"
 
 	"pillarbox/internal/offsite"
 	"pillarbox/objstore"
@@ -333,13 +332,15 @@ func TestCatchUpFailsWithCause(t *testing.T) {
 	down := s.cm.Group(s.fill(0))
 	s.onChanges = func(pg uint32) error {
 		if pg == down {
+			requests.Add(1)
 			return objstore.Unavailable
 		}
 		return nil
 	}
 	m := s.mirror()
-	m.groups[down].failures, m.groups[down].first = 1, time.Now().Add(-patience)
-	if err := m.CatchUp(t.Context(), nil); !errors.Is(err, objstore.Unavailable) || m.groups[down].failures != minFailures {
-		t.Errorf("a group without a leader: %v after %d failures", err, m.groups[down].failures)
+	m.GiveUp = 0
+	requests.Store(0)
+	if err := m.CatchUp(t.Context(), nil); !errors.Is(err, objstore.Unavailable) || requests.Load() != offsite.MinFailures {
+		t.Errorf("a group without a leader: %v after %d failures", err, requests.Load())
 	}
 }

@@ -2,16 +2,11 @@ package mirror
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"log/slog"
-	"maps"
 	"slices"
 	"sync"
-	"sync/atomic"
 	"time"
-
-	"golang.org/x/sync/errgroup"
 
 	"pillarbox/internal/offsite"
 	"pillarbox/objstore"
@@ -20,20 +15,15 @@ import (
 	"pillarbox/osd/osdrpc"
 )
 
-// ErrNeedsCopy means that a leader has refused to serve single volumes. Either it is of an
-// older release, or the credentials are restricted. A Mirror tells these cases apart.
-var ErrNeedsCopy = errors.New("an OSD does not serve single accounts")
+// ErrNeedsCopy means that the backup needs a Mirror, which tells the causes apart.
+var ErrNeedsCopy = offsite.ErrNoVolumes
 
 // Direct reads a cluster's volumes from their leaders, without a local copy.
-type Direct struct {
-	*offsite.Source
-	log      *slog.Logger
-	received atomic.Int64 // bytes
-}
+type Direct struct{ *offsite.Driver }
 
 // NewDirect returns a reader of a cluster.
 func NewDirect(conns *osdrpc.Conns, cm *objstore.Map, log *slog.Logger) *Direct {
-	return &Direct{Source: offsite.NewSource(conns, cm), log: log}
+	return &Direct{Driver: offsite.NewDriver(offsite.NewSource(conns, cm), atOnce, log)}
 }
 
 // walk is one pass over the cluster.
@@ -52,31 +42,18 @@ type walk struct {
 // and takes the names of removed ones out of the root volume. Progress may be nil.
 func (d *Direct) Walk(ctx context.Context, sink ship.VolumeSink, progress func(Progress)) (err error) {
 	cm := d.Map()
-	var copied atomic.Int32
-	if progress != nil {
-		report := func(context.Context) { progress(Progress{int(copied.Load()), cm.Meta().PGs, d.received.Load()}) }
-		report(ctx)
-		defer repeat(ctx, reportEvery, report)()
-	}
+	defer d.Report(reportEvery, progress)()
 	w := &walk{Direct: d, sink: sink, agreed: map[objstore.VolumeID]bool{}}
-	w.roster, w.accounts, err = d.readRoot(ctx, func(ctx context.Context, v *remoteVolume) error {
-		if sink.Reuse(v.id, v.stamp) {
+	w.roster, w.accounts, err = d.readRoot(ctx, func(ctx context.Context, v *offsite.Volume) error {
+		if sink.Reuse(v.ID, v.Stamp) {
 			return nil
 		}
-		return sink.Put(ctx, v.id, v.stamp, v)
+		return sink.Put(ctx, v.ID, v.Stamp, v)
 	})
 	if err != nil {
 		return err
 	}
-	tasks, running := errgroup.WithContext(ctx)
-	tasks.SetLimit(atOnce)
-	for _, pg := range groupsOf(cm) {
-		tasks.Go(func() error {
-			defer copied.Add(1)
-			return d.sweep(running, volumeRange{pg, cm.Meta().Stride(pg), objstore.RootVolume + 1, w.accounts.Next}, w.putAccount)
-		})
-	}
-	if err := tasks.Wait(); err != nil {
+	if err := d.Sweep(ctx, cm, objstore.RootVolume+1, w.accounts.Next, w.putAccount); err != nil {
 		return err
 	}
 	for _, p := range cm.Pools { // the backup records the newest map, and its volumes may use the pool
@@ -88,13 +65,12 @@ func (d *Direct) Walk(ctx context.Context, sink ship.VolumeSink, progress func(P
 }
 
 // readRoot reads the root volume's roster. It includes the changes that visit reads from the log.
-func (d *Direct) readRoot(ctx context.Context, visit visitor) (*volume.Roster, volume.Accounts, error) {
-	cm, roster := d.Map(), new(volume.Roster)
-	pg := cm.Group(objstore.RootVolume)
-	err := d.sweep(ctx, volumeRange{pg, cm.Meta().Stride(pg), objstore.RootVolume, objstore.RootVolume + 1}, func(ctx context.Context, v *remoteVolume) error {
+func (d *Direct) readRoot(ctx context.Context, visit offsite.Visitor) (*volume.Roster, volume.Accounts, error) {
+	roster := new(volume.Roster)
+	err := d.SweepRoot(ctx, func(ctx context.Context, v *offsite.Volume) error {
 		roster = new(volume.Roster)
-		v.observe = roster.Add
-		if err := v.scan(ctx); err != nil {
+		v.Observe = roster.Add
+		if err := v.Scan(ctx); err != nil {
 			return err
 		}
 		return visit(ctx, v)
@@ -106,44 +82,44 @@ func (d *Direct) readRoot(ctx context.Context, visit visitor) (*volume.Roster, v
 	return roster, accounts, err
 }
 
-func (w *walk) putAccount(ctx context.Context, v *remoteVolume) error {
+func (w *walk) putAccount(ctx context.Context, v *offsite.Volume) error {
 	var record volume.MapView
-	v.observe = func(write volume.Write) {
+	v.Observe = func(write volume.Write) {
 		if volume.IsRecordKey(write.Key) {
 			record.Apply(volume.Delta{write})
 		}
 	}
 	inUse := func() bool { // a damaged record is backed up as it is
-		exists, needsName, err := volume.NeedsName(&record, v.id)
+		exists, needsName, err := volume.NeedsName(&record, v.ID)
 		return exists && needsName || err != nil
 	}
-	if _, named := w.accounts.Named[v.id]; !named && w.accounts.Pending[v.id] {
-		if err := v.scan(ctx); err != nil || inUse() { // its creation had not ended
+	if _, named := w.accounts.Named[v.ID]; !named && w.accounts.Pending[v.ID] {
+		if err := v.Scan(ctx); err != nil || inUse() { // its creation had not ended
 			return err
 		}
 	}
 	// A volume that has not changed since the previous backup had this state when the root volume was read.
-	agreed := w.sink.Reuse(v.id, v.stamp)
+	agreed := w.sink.Reuse(v.ID, v.Stamp)
 	if !agreed {
-		if err := w.sink.Put(ctx, v.id, v.stamp, v); err != nil {
+		if err := w.sink.Put(ctx, v.ID, v.Stamp, v); err != nil {
 			return err
 		}
 		agreed = inUse()
 	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.agreed[v.id] = agreed
+	w.agreed[v.ID] = agreed
 	return nil
 }
 
 // amendRoot records the removals that began after the root volume was read. It leaves them
 // pending, as a crash would, so the first client of a restored store completes them.
 func (w *walk) amendRoot(ctx context.Context) error {
-	removed := slices.DeleteFunc(slices.Sorted(maps.Keys(w.accounts.Named)), func(id objstore.VolumeID) bool { return w.agreed[id] })
+	removed, _ := offsite.Reconcile(w.accounts.Named, w.agreed)
 	if len(removed) == 0 {
 		return nil
 	}
-	_, now, err := w.readRoot(ctx, func(context.Context, *remoteVolume) error { return nil })
+	_, now, err := w.readRoot(ctx, func(context.Context, *offsite.Volume) error { return nil })
 	if err != nil {
 		return err
 	}
@@ -154,7 +130,7 @@ func (w *walk) amendRoot(ctx context.Context) error {
 		_, stored := w.agreed[id]
 		_, named := now.Named[id]
 		if named && !stored { // damage, which the backup must not hide
-			w.log.Error("an account has no volume in the cluster or in the backup; run 'pillarbox scrub'", "name", w.accounts.Named[id].Name, "volume", id)
+			w.Log.Error("an account has no volume in the cluster or in the backup; run 'pillarbox scrub'", "name", w.accounts.Named[id].Name, "volume", id)
 		}
 		if stored {
 			pend, err = w.roster.Pend(id)

@@ -10,6 +10,7 @@ import (
 	"slices"
 	"sync"
 	"testing"
+	"time"
 
 	"pillarbox/internal/offsite"
 	"pillarbox/objstore"
@@ -38,7 +39,7 @@ func newBackupSite(t *testing.T) *backupSite {
 func (s *backupSite) backUp() (*ship.Backup, error) {
 	d := NewDirect(nil, s.cm, s.opt.Log)
 	d.Dial = func(int) (offsite.OSD, error) { return s, nil }
-	defer func() { s.received = d.received.Load() }()
+	defer func() { s.received = d.Received.Load() }()
 	return ship.WriteClusterBackup(s.t.Context(), ship.ClusterSource{
 		Journal: s.journal,
 		Walk:    func(ctx context.Context, sink ship.VolumeSink) error { return d.Walk(ctx, sink, nil) },
@@ -226,7 +227,7 @@ func TestDirectResumes(t *testing.T) {
 		if s.opt.About = about; pruned {
 			backups, err := ship.OpenBackups(t.Context(), s.opt.Store, s.opt.Keys)
 			s.must(err)
-			_, err = backups.Prune(t.Context(), patience, "test")
+			_, err = backups.Prune(t.Context(), time.Minute, "test")
 			s.must(err)
 		}
 		s.wantState(s.restored())
@@ -241,13 +242,16 @@ func TestSweepFollowsSplit(t *testing.T) {
 	s := newSite(t)
 	var want, got []objstore.VolumeID
 	for range 30 {
-		if vol, _ := s.createAccount(); vol.Hash()%2 == 1 && vol >= 5 {
+		if vol, _ := s.createAccount(); vol >= 5 {
 			want = append(want, vol)
 		}
 	}
-	d := &Direct{Source: s.mirror().Source}
-	s.must(d.sweep(t.Context(), volumeRange{pg: 1, stride: 2, from: 5, end: 100}, func(_ context.Context, v *remoteVolume) error {
-		got = append(got, v.id)
+	before := &objstore.Map{Pools: []objstore.Pool{{Kind: objstore.MetaPool, PGs: 2}}}
+	var mu sync.Mutex
+	s.must(s.mirror().Sweep(t.Context(), before, 5, 100, func(_ context.Context, v *offsite.Volume) error {
+		mu.Lock()
+		defer mu.Unlock()
+		got = append(got, v.ID)
 		return nil
 	}))
 	if slices.Sort(got); !slices.Equal(got, want) {

@@ -35,17 +35,15 @@ const (
 
 // Mirror follows a cluster. Its methods may be called from any goroutine.
 type Mirror struct {
-	*offsite.Source
-	o      *osd.OSD
-	log    *slog.Logger
-	groups []group // by number
+	*offsite.Driver
+	offsite.Failures // of the rounds
+	o                *osd.OSD
+	groups           []group // by number
 
-	copying  atomic.Int32 // snapshots that are being read
-	received atomic.Int64 // bytes
-	seeding  atomic.Bool  // see Seed
-	history  *history     // nil without CheckHistory
-	forked   atomic.Bool
-	blocked  atomic.Pointer[blockage]
+	copying atomic.Int32     // snapshots that are being read
+	seeding atomic.Bool      // see Seed
+	history *history         // nil without CheckHistory
+	blocked offsite.Failures // of the checkpoint that waits for bodies
 
 	mu     simsync.Mutex                  // held during a round, and while a picture begins; before the others
 	whole  bool                           // the last round ended
@@ -57,36 +55,19 @@ type Mirror struct {
 	endMu   sync.Mutex // a leaf
 	ends    []end      // from the last that was shipped on
 	shipped uint64     // position in the log
-
-	errMu sync.Mutex // a leaf
-	err   error
-	since time.Time
 }
 
 // New makes a Mirror in o, which was opened to follow.
 func New(o *osd.OSD, l *offsite.Source, log *slog.Logger) *Mirror {
-	return &Mirror{Source: l, o: o, log: log, groups: make([]group, objstore.MaxPGs), freed: map[objstore.VolumeID]struct{}{}, listed: map[uint32]bool{}}
-}
-
-// Health is what keeps rounds from ending, or groups from being asked, and since when;
-// nil: nothing.
-func (m *Mirror) Health() (since time.Time, err error) {
-	m.errMu.Lock()
-	defer m.errMu.Unlock()
-	return m.since, m.err
+	return &Mirror{Driver: offsite.NewDriver(l, atOnce, log), o: o, groups: make([]group, objstore.MaxPGs), freed: map[objstore.VolumeID]struct{}{}, listed: map[uint32]bool{}}
 }
 
 func (m *Mirror) note(err error) {
-	m.errMu.Lock()
-	defer m.errMu.Unlock()
-	if err != nil && m.err == nil {
-		m.since = time.Now()
-		m.log.Warn("cannot replicate from the cluster; retrying", "err", err)
+	if changed := m.Note(time.Now(), err); changed && err != nil {
+		m.Log.Warn("cannot replicate from the cluster; retrying", "err", err)
+	} else if changed {
+		m.Log.Info("replication from the cluster resumed")
 	}
-	if err == nil && m.err != nil {
-		m.log.Info("replication from the cluster resumed")
-	}
-	m.err = err
 }
 
 // Run makes rounds until ctx ends.
@@ -111,7 +92,7 @@ func (m *Mirror) end(ctx context.Context, cm *objstore.Map) error {
 			return err
 		}
 	}
-	if err := cmp.Or(m.Forked(), m.history.save()); err != nil {
+	if err := cmp.Or(m.Forked(), m.history.save(m.Driver)); err != nil {
 		return err
 	}
 	m.ended(end{m.o.LoggedTo(), m.all})

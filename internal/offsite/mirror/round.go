@@ -10,8 +10,7 @@ import (
 	"slices"
 	"time"
 
-	"golang.org/x/sync/errgroup"
-
+	"pillarbox/internal/offsite"
 	"pillarbox/internal/plural"
 	"pillarbox/objstore"
 	"pillarbox/objstore/volume"
@@ -35,7 +34,7 @@ func (m *Mirror) round(ctx context.Context, cm *objstore.Map) (ended bool, err e
 	defer m.mu.Unlock()
 	defer func() { m.whole = ended }()
 	began, root := time.Now(), cm.Group(objstore.RootVolume)
-	others := slices.DeleteFunc(groupsOf(cm), func(pg uint32) bool { return pg == root })
+	others := slices.DeleteFunc(offsite.GroupsOf(cm), func(pg uint32) bool { return pg == root })
 	var away error
 	for pass, due := 0, others; pass < passes; pass++ {
 		retained, err := m.pollAndRetain(ctx, cm, due, pass == 0)
@@ -49,7 +48,7 @@ func (m *Mirror) round(ctx context.Context, cm *objstore.Map) (ended bool, err e
 			}
 		}
 		due = slices.DeleteFunc(slices.Clone(others), func(pg uint32) bool { return m.groups[pg].settled.Load() })
-		if slices.ContainsFunc(due, func(pg uint32) bool { return m.groups[pg].failing() }) {
+		if slices.ContainsFunc(due, func(pg uint32) bool { _, err := m.State(pg).Health(); return err != nil }) {
 			return false, away
 		}
 		if len(due) > 0 {
@@ -64,19 +63,11 @@ func (m *Mirror) round(ctx context.Context, cm *objstore.Map) (ended bool, err e
 	return false, cmp.Or(away, errAccountsChange)
 }
 
-func groupsOf(cm *objstore.Map) []uint32 {
-	all := make([]uint32, cm.Meta().PGs)
-	for pg := range all {
-		all[pg] = uint32(pg)
-	}
-	return all
-}
-
 // pollAndRetain updates some groups. While that involves a snapshot, it also follows the
 // logs of all other groups, which their leaders would otherwise discard, and reports that
 // it did. With refresh, a group that loses its log all the same becomes due again.
 func (m *Mirror) pollAndRetain(ctx context.Context, cm *objstore.Map, pgs []uint32, refresh bool) (retained bool, err error) {
-	stop := repeat(ctx, every, func(ctx context.Context) {
+	stop := offsite.Repeat(ctx, every, func(ctx context.Context) {
 		if m.copying.Load() > 0 {
 			retained = true
 			m.followIdle(ctx, cm, refresh)
@@ -88,18 +79,14 @@ func (m *Mirror) pollAndRetain(ctx context.Context, cm *objstore.Map, pgs []uint
 }
 
 func (m *Mirror) poll(ctx context.Context, cm *objstore.Map, pgs []uint32) error {
-	tasks, ctx := errgroup.WithContext(ctx)
-	tasks.SetLimit(atOnce)
-	errs := make([]error, len(pgs))
-	for i, pg := range pgs {
-		tasks.Go(func() error {
-			if errs[i] = m.update(ctx, cm, pg); refused(errs[i]) {
-				return errs[i]
-			}
-			return nil
-		})
-	}
-	if err := tasks.Wait(); err != nil {
+	errs := make([]error, cm.Meta().PGs)
+	err := m.Each(ctx, pgs, func(ctx context.Context, pg uint32) error {
+		if errs[pg] = m.update(ctx, cm, pg); refused(errs[pg]) {
+			return errs[pg]
+		}
+		return nil
+	})
+	if err != nil {
 		return err
 	}
 	failed := slices.DeleteFunc(errs, func(err error) bool { return err == nil })
@@ -111,26 +98,25 @@ func (m *Mirror) poll(ctx context.Context, cm *objstore.Map, pgs []uint32) error
 
 // followIdle follows the logs of the copied groups that are not being updated.
 func (m *Mirror) followIdle(ctx context.Context, cm *objstore.Map, refresh bool) {
-	var tasks errgroup.Group
-	tasks.SetLimit(atOnce)
-	for _, pg := range groupsOf(cm) {
-		tasks.Go(func() error {
-			if g := &m.groups[pg]; g.copied.Load() && g.mu.TryLock() {
-				defer g.mu.Unlock()
-				if err := m.followLog(ctx, cm, pg); refresh && errors.Is(err, objstore.Stale) {
-					g.settled.Store(false)
-				}
+	_ = m.Each(ctx, offsite.GroupsOf(cm), func(ctx context.Context, pg uint32) error {
+		if g, s := &m.groups[pg], m.sink(cm, pg); s.Copied.Load() && g.mu.TryLock() {
+			defer g.mu.Unlock()
+			if err := s.FollowLog(ctx, s); refresh && errors.Is(err, offsite.ErrLogLost) {
+				g.settled.Store(false)
 			}
-			return nil // the group's next update reports a lasting failure
-		})
-	}
-	_ = tasks.Wait() // no task fails
+		}
+		return nil // the group's next update reports a lasting failure
+	})
 }
 
 // rootAgrees reports whether the root volume's changes that the copy lacks leave the
 // accounts of some groups alone. It does not apply them.
 func (m *Mirror) rootAgrees(ctx context.Context, cm *objstore.Map, pgs []uint32) bool {
-	c, _, err := m.changes(ctx, cm, cm.Group(objstore.RootVolume))
+	after, err := m.o.Followed(cm.Group(objstore.RootVolume))
+	if err != nil {
+		return false
+	}
+	c, err := m.Changes(ctx, cm, cm.Group(objstore.RootVolume), after)
 	if err != nil || c.More {
 		return false
 	}

@@ -57,7 +57,7 @@ func (m *Mirror) KeepLog(from uint64) {
 func (m *Mirror) Shipped() time.Time {
 	m.endMu.Lock()
 	defer m.endMu.Unlock()
-	if len(m.ends) == 0 || m.ends[0].at > m.shipped || m.forked.Load() {
+	if len(m.ends) == 0 || m.ends[0].at > m.shipped || m.Forked() != nil {
 		return time.Time{}
 	}
 	return m.ends[0].asOf

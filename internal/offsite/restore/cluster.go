@@ -69,15 +69,15 @@ func viewerOf(keys volume.View) shipping.Viewer {
 
 func (c *clusterSink) survey(ctx context.Context) (*inventory, map[objstore.VolumeID]bool, error) {
 	c.step("restoring the bodies of accounts")
-	volumes, err := c.Volumes(ctx)
+	all, err := c.Survey(ctx)
 	if err != nil {
 		return nil, nil, err
 	}
 	needsName := map[objstore.VolumeID]bool{}
-	for _, v := range volumes {
+	for _, v := range all.Volumes {
 		needsName[v.ID] = !v.Removed
 	}
-	c.volumes = int64(len(volumes))
+	c.volumes = int64(len(all.Volumes))
 	root, err := c.Root(ctx)
 	return newInventory(viewerOf(root)), needsName, err
 }

@@ -4,9 +4,9 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"path"
 	"slices"
 
+	"pillarbox/internal/offsite"
 	"pillarbox/internal/offsite/shipping"
 	"pillarbox/objstore"
 	"pillarbox/objstore/volume"
@@ -27,7 +27,7 @@ func (f Findings) Incomplete() bool { return f.LostFiles+len(f.KeyErrors)+len(f.
 // nameAccounts returns the paths of the accounts. NeedsName has an entry for each volume that exists.
 func (in *inventory) nameAccounts(ctx context.Context, needsName map[objstore.VolumeID]bool) (map[objstore.VolumeID]string, error) {
 	accounts := map[objstore.VolumeID]string{objstore.RootVolume: "/"}
-	err := in.walk(ctx, objstore.RootVolume, "/", func(ino objstore.Ino, name string) {
+	err := in.walk(ctx, objstore.RootVolume, "/", func(_, ino objstore.Ino, name string) {
 		if ino.IsVolumeRoot() {
 			accounts[ino.Volume()] = name
 		}
@@ -77,14 +77,15 @@ func (in *inventory) checkAccounts(accounts map[objstore.VolumeID]string, needsN
 	if err != nil {
 		return err
 	}
-	for vol, needs := range needsName {
-		if needs && accounts[vol] == "" && !slices.Contains(pending, vol) {
+	dangling, unnamed := offsite.Reconcile(accounts, needsName)
+	for _, vol := range unnamed {
+		if !slices.Contains(pending, vol) {
 			in.metadataErrors = append(in.metadataErrors, fmt.Sprintf("volume %d: no directory leads to this account", vol))
 		}
 	}
-	for vol, name := range accounts {
+	for _, vol := range dangling {
 		if _, exists := needsName[vol]; !exists && !slices.Contains(pending, vol) {
-			in.metadataErrors = append(in.metadataErrors, fmt.Sprintf("%s: volume %d is missing", name, vol))
+			in.metadataErrors = append(in.metadataErrors, fmt.Sprintf("%s: volume %d is missing", accounts[vol], vol))
 		}
 	}
 	return nil
@@ -110,7 +111,7 @@ func (in *inventory) addFiles(ctx context.Context, f *Findings, vol objstore.Vol
 	})
 	f.LostFiles, f.UncheckedFiles = f.LostFiles+len(named), f.UncheckedFiles+len(unchecked)
 	if err == nil && len(named) > 0 {
-		err = in.walk(ctx, vol, account, func(ino objstore.Ino, name string) {
+		err = in.walk(ctx, vol, account, func(_, ino objstore.Ino, name string) {
 			if _, lost := named[ino]; lost {
 				named[ino], f.LostPaths = true, append(f.LostPaths, name)
 			}
@@ -124,30 +125,11 @@ func (in *inventory) addFiles(ctx context.Context, f *Findings, vol objstore.Vol
 	return err
 }
 
-// walk visits every name in a volume. Unlike objstore.Paths, it takes the volume's
-// path, which would cost a listing of the domain for each account.
-func (in *inventory) walk(ctx context.Context, vol objstore.VolumeID, top string, visit func(objstore.Ino, string)) error {
-	seen := map[objstore.Ino]bool{} // damaged metadata can have loops
-	var tree objstore.Tree
-	var list func(objstore.Ino, string) error
-	list = func(dir objstore.Ino, dirName string) error {
-		seen[dir] = true
-		for e, err := range objstore.Entries(ctx, tree, dir) {
-			if objstore.Gone(err) { // a removed account, or damage that volume.Check reports
-				return nil
-			}
-			if err != nil {
-				return err
-			}
-			name := path.Join(dirName, e.Name)
-			visit(e.Ino, name)
-			if e.Type == objstore.ModeDir && e.Ino.Volume() == vol && !seen[e.Ino] {
-				if err := list(e.Ino, name); err != nil {
-					return err
-				}
-			}
+func (in *inventory) walk(ctx context.Context, vol objstore.VolumeID, top string, visit func(dir, ino objstore.Ino, name string)) error {
+	return in.view(vol, func(v volume.View) error {
+		if err := offsite.Walk(ctx, v, vol, top, visit); !objstore.Gone(err) {
+			return err
 		}
-		return nil
-	}
-	return in.view(vol, func(v volume.View) error { tree = volume.Tree{View: v}; return list(objstore.VolumeRoot(vol), top) })
+		return nil // a removed account, or damage that volume.Check reports
+	})
 }

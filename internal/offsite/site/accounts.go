@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"pillarbox/internal/offsite"
 	"pillarbox/internal/siteapi"
 	"pillarbox/objstore"
 	"pillarbox/objstore/volume"
@@ -17,6 +18,13 @@ const lostAndFound = "lost+found"
 
 var rootDir = objstore.VolumeRoot(objstore.RootVolume)
 
+// Root loads the keys of the root volume.
+func (c *Cluster) Root(ctx context.Context) (*volume.MapView, error) {
+	root := &volume.MapView{}
+	err := c.SweepRoot(ctx, func(ctx context.Context, v *offsite.Volume) (err error) { root, err = v.Load(ctx); return err })
+	return root, err
+}
+
 // repairAccounts makes the root volume agree with the other volumes. Each lane stopped at its
 // own time, and the creation or removal of an account spans two.
 func (c *Cluster) repairAccounts(ctx context.Context, since uint64) ([]string, error) {
@@ -24,7 +32,7 @@ func (c *Cluster) repairAccounts(ctx context.Context, since uint64) ([]string, e
 	if cm.Site.Since != since {
 		return nil, errRoleChanged
 	}
-	all, err := c.survey(ctx)
+	all, err := c.Survey(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -57,39 +65,27 @@ func (r *rootRepair) apply(c objstore.Change) (objstore.Ino, error) {
 }
 
 func (r *rootRepair) run(volumes []siteapi.Volume) error {
-	unnamed := map[objstore.VolumeID]bool{}
+	needsName, empty := map[objstore.VolumeID]bool{}, map[objstore.VolumeID]bool{}
 	for _, v := range volumes {
-		unnamed[v.ID] = !v.Removed && v.ID != objstore.RootVolume
+		needsName[v.ID], empty[v.ID] = !v.Removed, v.Empty
 	}
-	if err := r.checkNames(rootDir, "/", unnamed); err != nil {
+	paths := map[objstore.VolumeID]volume.AccountName{} // Name is the whole path
+	err := offsite.Walk(context.Background(), r.root, objstore.RootVolume, "/", func(dir, ino objstore.Ino, name string) {
+		if ino.Volume() != objstore.RootVolume {
+			paths[ino.Volume()] = volume.AccountName{Parent: dir, Name: name}
+		}
+	})
+	if err != nil {
 		return err
 	}
-	for _, v := range slices.DeleteFunc(slices.Clone(volumes), func(v siteapi.Volume) bool { return !unnamed[v.ID] }) {
-		_, err := r.apply(objstore.PendVolume{Vol: v.ID}) // the next mount drops it, unless it gets a name
-		if err == nil && !v.Empty {
-			err = r.adopt(v.ID)
-		}
-		if err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// checkNames removes the names of volumes that are missing or removed, and clears unnamed for the others.
-func (r *rootRepair) checkNames(dir objstore.Ino, name string, unnamed map[objstore.VolumeID]bool) error {
-	for e, err := range objstore.Entries(context.Background(), volume.Tree{View: r.root}, dir) {
-		switch vol := e.Ino.Volume(); {
-		case err != nil:
-		case vol == objstore.RootVolume && e.Type == objstore.ModeDir:
-			err = r.checkNames(e.Ino, path.Join(name, e.Name), unnamed)
-		case vol == objstore.RootVolume || unnamed[vol]:
-			unnamed[vol] = false
-		default:
-			r.notes = append(r.notes, fmt.Sprintf("removed the name %s: the account was being created or removed", path.Join(name, e.Name)))
-			if _, err = r.apply(objstore.PendVolume{Vol: vol}); err == nil {
-				_, err = r.apply(objstore.Remove{Parent: dir, Name: e.Name, Dir: true, Sealed: e.Ino})
-			}
+	dangling, unnamed := offsite.Reconcile(paths, needsName)
+	for _, vol := range slices.Concat(dangling, unnamed) {
+		_, err := r.apply(objstore.PendVolume{Vol: vol}) // the next mount drops it, unless it gets a name
+		if at, named := paths[vol]; err == nil && named {
+			r.notes = append(r.notes, fmt.Sprintf("removed the name %s: the account was being created or removed", at.Name))
+			_, err = r.apply(objstore.Remove{Parent: at.Parent, Name: path.Base(at.Name), Dir: true, Sealed: objstore.VolumeRoot(vol)})
+		} else if err == nil && !empty[vol] {
+			err = r.adopt(vol)
 		}
 		if err != nil {
 			return err

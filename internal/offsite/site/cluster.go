@@ -46,11 +46,10 @@ type Access struct {
 
 // Cluster is an admin's connection to one site.
 type Cluster struct {
-	*offsite.Source
+	*offsite.Driver
 	access   Access
 	conn     *stack.Cluster
 	openPool poolconf.Opener
-	log      *slog.Logger
 
 	client atomic.Pointer[client.Client] // see openChunks
 }
@@ -64,10 +63,10 @@ func Open(ctx context.Context, access Access, log *slog.Logger) (*Cluster, error
 		return nil, err
 	}
 	c := &Cluster{
-		Source: offsite.NewSource(conn.Conns, conn.Map), access: access, conn: conn, log: log,
+		Driver: offsite.NewDriver(offsite.NewSource(conn.Conns, conn.Map), groupWorkers, log), access: access, conn: conn,
 		openPool: access.Pools.Opener(conn.Map.FSID, layer.NewMetrics()),
 	}
-	c.Name, c.Patience, c.MinTime = access.Conf, leaderTime, transferTime
+	c.Name, c.Patience, c.MinTime, c.GiveUp = access.Conf, leaderTime, transferTime, commandTime
 	if _, err = c.state(ctx); errors.Is(err, objstore.Invalid) {
 		err = fmt.Errorf("the monitors run an older release; upgrade the cluster: %w", err)
 	}
@@ -88,7 +87,7 @@ func (c *Cluster) Close() (err error) {
 
 func (c *Cluster) setMap(cm *objstore.Map) {
 	if err := c.conn.Conns.SetMap(cm); err != nil {
-		c.log.Warn("cannot connect to the OSDs of a new cluster map", "err", err)
+		c.Log.Warn("cannot connect to the OSDs of a new cluster map", "err", err)
 	}
 	c.SetMap(cm)
 	if cl := c.client.Load(); cl != nil {
@@ -103,7 +102,7 @@ func (c *Cluster) openChunks(ctx context.Context) error {
 	}
 	b := c.conn.Backend()
 	b.Map, b.Pools = c.Map(), c.openPool
-	_, err := stack.OpenChunks(ctx, b, stack.Options{Log: c.log, Timeout: transferTime}, func(cl *client.Client) { c.client.Store(cl); cl.SetMap(c.Map()) })
+	_, err := stack.OpenChunks(ctx, b, stack.Options{Log: c.Log, Timeout: transferTime}, func(cl *client.Client) { c.client.Store(cl); cl.SetMap(c.Map()) })
 	if err != nil {
 		c.client.Store(nil)
 	}

@@ -5,40 +5,28 @@ import (
 	"maps"
 	"sync"
 
-	"golang.org/x/sync/errgroup"
-
 	"pillarbox/internal/offsite"
 	"pillarbox/internal/siteapi"
 	"pillarbox/objstore"
 )
 
-// eachGroup calls fn concurrently for the groups of a map.
-func eachGroup(ctx context.Context, cm *objstore.Map, fn func(context.Context, uint32) error) error {
-	g, ctx := errgroup.WithContext(ctx)
-	g.SetLimit(groupWorkers)
-	for pg := range uint32(cm.Meta().PGs) {
-		g.Go(func() error { return fn(ctx, pg) })
-	}
-	return g.Wait()
-}
-
 // freeze calls siteapi.Service.Freeze in every group.
 func (c *Cluster) freeze(ctx context.Context, since uint64, fork bool) error {
 	return offsite.Retry(ctx, commandTime, func() error {
 		cm := c.Map()
-		return eachGroup(ctx, cm, func(ctx context.Context, pg uint32) error {
+		return c.Each(ctx, offsite.GroupsOf(cm), func(ctx context.Context, pg uint32) error {
 			return c.Ask(ctx, cm, pg, transferTime, func(ctx context.Context, o offsite.OSD) error { return o.Site().Freeze(ctx, pg, since, fork) })
 		})
 	})
 }
 
-// survey lists the volumes of all groups.
-func (c *Cluster) survey(ctx context.Context) (all siteapi.Survey, err error) {
+// Survey lists the volumes of all groups.
+func (c *Cluster) Survey(ctx context.Context) (all siteapi.Survey, err error) {
 	var mu sync.Mutex
 	err = offsite.Retry(ctx, commandTime, func() error {
 		cm := c.Map()
 		all = siteapi.Survey{Positions: map[uint32][]byte{}, Forks: map[objstore.VolumeID]uint64{}}
-		return eachGroup(ctx, cm, func(ctx context.Context, pg uint32) error {
+		return c.Each(ctx, offsite.GroupsOf(cm), func(ctx context.Context, pg uint32) error {
 			s, err := offsite.Query(ctx, c.Source, cm, pg, func(ctx context.Context, conn offsite.OSD) (siteapi.Survey, error) {
 				return conn.Site().Survey(ctx, pg)
 			})

@@ -4,7 +4,6 @@ import (
 	"context"
 	"encoding/binary"
 	"errors"
-	"fmt"
 	"slices"
 
 	"pillarbox/internal/offsite"
@@ -13,30 +12,7 @@ import (
 	"pillarbox/osd"
 )
 
-// A primary cannot see that it has gone back in time, so the standby checks that. Before a lane
-// commits what it has read, it advances a bookmark in the primary's group. A group that has the
-// bookmark therefore has everything that the lane has committed.
-
 var errForked = errors.New("the primary has lost changes that the standby has; see 'pillarbox health detail' at the standby")
-
-// checkBookmark is offsite.Source.Bookmark with the lane's count.
-func (l *lane) checkBookmark(ctx context.Context, pg uint32, read osd.Entry) error {
-	count, err := l.from.Bookmark(ctx, l.fromMap, pg, l.id.ID, l.bookmark, read)
-	switch {
-	case errors.Is(err, objstore.Unsupported) && l.bookmark == 0: // the leader runs an older release
-		return nil
-	case errors.Is(err, objstore.Unsupported):
-		return fmt.Errorf("the leader of placement group %d at the primary runs an older release, which cannot confirm its history; upgrade it", pg)
-	case errors.Is(err, objstore.Stale):
-		return errLogLost
-	case errors.Is(err, offsite.ErrForked):
-		l.forked.Store(true)
-		return errForked
-	case err == nil && read != (osd.Entry{}):
-		l.bookmark = count
-	}
-	return err
-}
 
 // mapWentBack reports whether the primary's map lacks groups or locked holds that the standby
 // has seen. No command removes either.
@@ -73,7 +49,9 @@ func (c *Cluster) wentBack(ctx context.Context, positions map[uint32][]byte) (bo
 		if _, err := binary.Decode(stored, binary.BigEndian, &p); err != nil || p.Bookmark == 0 {
 			continue
 		}
-		if _, err := c.Bookmark(ctx, c.Map(), p.Group, id, p.Bookmark, osd.Entry{}); errors.Is(err, offsite.ErrForked) {
+		f := offsite.Feed{Driver: c.Driver, Group: c.State(id), Layout: c.Map(), Lane: id}
+		f.Mark.Store(p.Bookmark)
+		if err := f.Confirm(ctx, p.Group, osd.Entry{}); errors.Is(err, offsite.ErrForked) {
 			return true, nil
 		} else if err != nil {
 			return false, err

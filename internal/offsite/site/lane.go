@@ -4,25 +4,24 @@ import (
 	"cmp"
 	"context"
 	"encoding/binary"
-	"errors"
 	"slices"
-	"sync"
+	"sync/atomic"
 	"time"
 
+	"pillarbox/internal/offsite"
 	"pillarbox/internal/rare"
 	"pillarbox/internal/siteapi"
-	"pillarbox/internal/wait"
 	"pillarbox/objstore"
 	"pillarbox/objstore/volume"
 	"pillarbox/osd"
 )
 
-// lane keeps some volumes of the standby current. Each commit takes a volume from one state
+// lane is the offsite.Sink for some volumes. Each commit takes a volume from one state
 // that it had at the primary to a later one, with all bodies of that state.
 type lane struct {
 	*stream
-	id     siteapi.Lane
-	source uint32 // the primary's group
+	offsite.Feed // from the primary's group
+	id           siteapi.Lane
 
 	w      *writer
 	at     osd.Entry // of the source's log, with the writes in w; zero if a comparison must come first
@@ -31,72 +30,47 @@ type lane struct {
 	// only be committed together with the log up to the present.
 	gap bool
 
-	bookmark uint64 // in the source group; see history.go
-	diverged bool   // the standby's volumes may be of another history
+	diverged bool // the standby's volumes may be of another history
 	// children start after the first check of the bookmark. They have split off this lane, so
 	// that bookmark may cover their volumes, and their claim would delete it.
 	children []*lane
 
-	mu      sync.Mutex // guards the rest
-	asOf    time.Time  // the standby has everything that was committed by then
-	err     error
-	failing time.Time // since when
+	asOf atomic.Pointer[time.Time] // the standby has everything that was committed by then
 }
 
-func (l *lane) run(ctx context.Context) {
-	for ctx.Err() == nil {
-		began := time.Now()
-		if err := l.catchUp(ctx); err != nil {
-			l.w = nil
-			l.mu.Lock()
-			if l.err == nil {
-				l.failing = began
-			}
-			l.err = err
-			l.mu.Unlock()
-		}
-		_ = wait.Sleep(ctx, pollEvery-time.Since(began)) // the loop checks ctx
-	}
-}
+func (l *lane) run(ctx context.Context) { l.Run(ctx, l, func() { l.w = nil }) }
 
-func (l *lane) reached(t time.Time) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.asOf, l.err = t, nil
-}
-
-func (l *lane) catchUp(ctx context.Context) error {
+func (l *lane) Position(ctx context.Context) (_ osd.Entry, err error) {
 	if l.w == nil {
-		if err := l.reset(ctx); err != nil {
-			return err
-		}
+		err = l.reset(ctx)
 	}
+	if err == nil && l.at == (osd.Entry{}) {
+		err = offsite.ErrLogLost
+	}
+	return l.at, err
+}
+
+// Resync is never enough, so that health reports a lane that keeps losing the log.
+func (l *lane) Resync(ctx context.Context) (enough bool, _ error) {
 	if l.at != (osd.Entry{}) {
-		if err := l.followLog(ctx); !errors.Is(err, errLogLost) {
-			return err
-		}
 		if err := l.reset(ctx); err != nil {
-			return err
+			return false, err
 		}
 	}
-	if err := l.comparing.Acquire(ctx, 1); err != nil {
-		return err
-	}
-	defer l.comparing.Release(1)
 	if l.diverged {
 		if err := l.dropDiffering(ctx); err != nil {
-			return err
+			return false, err
 		}
 	}
 	// The first pass skips the volumes with a gap, so that the second has little to stage.
-	if done, err := l.compare(ctx, false); err != nil || done {
-		return err
+	done, err := l.compare(ctx, false)
+	if err == nil && !done {
+		_, err = l.compare(ctx, true)
 	}
-	_, err := l.compare(ctx, true)
-	return err
+	return false, err
 }
 
-// position is the stored form of lane.at and lane.bookmark.
+// position is the stored form of lane.at and lane.Mark.
 type position struct {
 	Group    uint32
 	At       osd.Entry
@@ -113,16 +87,15 @@ func (l *lane) reset(ctx context.Context) error {
 	}
 	var p position
 	_, absent := binary.Decode(slices.Concat(stored, make([]byte, 8)), binary.BigEndian, &p)
-	l.bookmark, l.diverged = p.Bookmark, absent != nil && l.to.Map().Site.Handover == objstore.HandoverForked
-	if l.bookmark > 0 {
-		if err := l.checkBookmark(ctx, p.Group, osd.Entry{}); err != nil {
-			return err
-		}
+	l.diverged = absent != nil && l.to.Map().Site.Handover == objstore.HandoverForked
+	l.Mark.Store(p.Bookmark)
+	if err := l.Confirm(ctx, p.Group, osd.Entry{}); err != nil {
+		return err
 	}
-	if p.Group == l.source {
+	if p.Group == l.PG {
 		l.at = p.At
 	} else {
-		l.bookmark = 0
+		l.Mark.Store(0)
 	}
 	for _, child := range l.children {
 		l.tasks.Go(func() { child.run(ctx) })
@@ -134,7 +107,7 @@ func (l *lane) reset(ctx context.Context) error {
 // partMode returns the mode for writes that do not end a commit. Until its first complete
 // copy, a standby cannot be promoted, and staging would only double the work.
 func (l *lane) partMode() siteapi.Mode {
-	if l.asOf.IsZero() && !l.to.Map().Site.Seeded && !l.diverged {
+	if l.asOf.Load() == nil && !l.to.Map().Site.Seeded && !l.diverged {
 		return siteapi.Direct
 	}
 	return siteapi.Stage
@@ -142,7 +115,7 @@ func (l *lane) partMode() siteapi.Mode {
 
 func (l *lane) add(ctx context.Context, d volume.Delta) error {
 	for _, w := range d {
-		l.received.Add(int64(sizeOf(w)))
+		l.Received.Add(int64(sizeOf(w)))
 	}
 	if l.w.add(d...); !l.w.full() {
 		return nil
@@ -166,44 +139,25 @@ func (l *lane) commit(ctx context.Context) error {
 		rare.HitIf(rare.StandbyGap, l.gap)
 		return err
 	}
-	stored, err := binary.Append(nil, binary.BigEndian, position{l.source, l.at, l.bookmark})
+	stored, err := binary.Append(nil, binary.BigEndian, position{l.PG, l.at, l.Mark.Load()})
 	if err != nil {
 		return err
 	}
 	return l.w.flush(ctx, l.partMode(), siteapi.Commit, stored)
 }
 
-var errLogLost = errors.New("the primary has discarded log entries before they were copied; the link may be too slow")
-
-func (l *lane) followLog(ctx context.Context) error {
-	if err := l.following.Acquire(ctx, 1); err != nil {
-		return err
-	}
-	defer l.following.Release(1)
-	for {
-		asked := time.Now()
-		c, err := l.from.Changes(ctx, l.fromMap, l.source, l.at)
-		if errors.Is(err, objstore.Stale) {
-			return errLogLost
-		}
-		if err == nil && len(c.Delta) > 0 {
-			err = l.checkBookmark(ctx, l.source, c.Last)
-		}
-		if err == nil && (c.Last != l.at || l.gap) {
-			l.at, l.gap = c.Last, l.gap && c.More
-			if err = l.add(ctx, c.Delta); err == nil {
-				err = l.commit(ctx)
-			}
-		}
-		if err != nil {
-			return err
-		}
-		if !c.More && !l.gap {
-			l.chunks = nil
-			l.reached(asked)
-			return nil
+func (l *lane) Apply(ctx context.Context, after osd.Entry, c osd.Changed, asked time.Time) (more bool, err error) {
+	if c.Last != after || l.gap {
+		l.at, l.gap = c.Last, l.gap && c.More
+		if err = l.add(ctx, c.Delta); err == nil {
+			err = l.commit(ctx)
 		}
 	}
+	if more = c.More || l.gap; err == nil && !more {
+		l.chunks = nil
+		l.asOf.Store(&asked)
+	}
+	return more, err
 }
 
 // compare copies the differences between snapshots of both sites. A volume with a gap is
@@ -229,25 +183,26 @@ func (l *lane) compare(ctx context.Context, last bool) (done bool, _ error) {
 		return false, err
 	}
 	if !l.gap {
-		l.reached(opened)
+		l.asOf.Store(&opened)
+		l.Note(opened, nil)
 	}
-	return true, l.followLog(ctx)
+	return true, nil
 }
 
 // eachDifference adds the writes of each volume that differs, and then calls end.
 func (l *lane) eachDifference(ctx context.Context, end func() error) (head osd.Entry, _ error) {
-	to, err := l.to.Snapshot(ctx, l.toMap, l.w.pg, nil)
+	to, err := l.to.Snapshot(ctx, l.toMap, l.w.pg)
 	if err != nil {
 		return head, err
 	}
 	defer to.Close()
-	from, err := l.from.Snapshot(ctx, l.fromMap, l.source, nil)
+	from, err := l.from.Snapshot(ctx, l.fromMap, l.PG)
 	if err != nil {
 		return head, err
 	}
 	defer from.Close()
-	head = osd.Entry{Index: from.Head().Index, Term: from.Head().Term}
-	if err := l.checkBookmark(ctx, l.source, head); err != nil {
+	head = offsite.Head(from)
+	if err := l.Confirm(ctx, l.PG, head); err != nil {
 		return head, err
 	}
 	return head, from.Differing(ctx, to, func(vol objstore.VolumeID, exists bool) (err error) {

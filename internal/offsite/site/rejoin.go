@@ -62,7 +62,7 @@ func Rejoin(ctx context.Context, opt RejoinOptions) (_ *rescue.Report, err error
 			return nil, err
 		}
 	}
-	all, err := current.survey(ctx)
+	all, err := current.Survey(ctx)
 	if err != nil {
 		return nil, err
 	}

@@ -29,7 +29,7 @@ func (s *stream) repairStandby(ctx context.Context) {
 			}
 		}
 		if err != nil && ctx.Err() == nil {
-			s.to.log.Warn("cannot repair the standby from the primary; retrying", "err", err)
+			s.to.Log.Warn("cannot repair the standby from the primary; retrying", "err", err)
 			pause = missingRetry
 		}
 	}
@@ -54,7 +54,7 @@ func (c *Cluster) needRepair(ctx context.Context, state mon.SiteState) (map[objs
 }
 
 func (s *stream) repair(ctx context.Context, id objstore.ChunkID, osds []int) (err error) {
-	if asOf, _, _ := s.progress(); time.Since(asOf) > missingRetry { // after a fork, the ID could name another body
+	if asOf, _ := s.progress(); time.Since(asOf) > missingRetry { // after a fork, the ID could name another body
 		return errors.New("the standby is not current")
 	}
 	var body []byte
@@ -71,7 +71,7 @@ func (s *stream) repair(ctx context.Context, id objstore.ChunkID, osds []int) (e
 
 // readBody reads a small body at the primary.
 func (s *stream) readBody(ctx context.Context, id objstore.ChunkID) ([]byte, error) {
-	snap, err := s.from.Snapshot(ctx, s.fromMap, s.fromMap.Group(id.Ino.Volume()), nil)
+	snap, err := s.from.Snapshot(ctx, s.fromMap, s.fromMap.Group(id.Ino.Volume()))
 	if err != nil {
 		return nil, err
 	}

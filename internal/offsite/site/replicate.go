@@ -9,11 +9,10 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/dustin/go-humanize"
-
 	"pillarbox/internal/leader"
 	"pillarbox/internal/moncmd"
 	"pillarbox/internal/monop"
+	"pillarbox/internal/offsite"
 	"pillarbox/internal/terminal"
 	"pillarbox/internal/wait"
 	"pillarbox/mon"
@@ -34,8 +33,8 @@ type Replicator struct {
 	local, peer side
 	stream      *stream
 	settings    settingsCopier
-	asOf        time.Time // to report, or zero
-	failing     time.Time // since when each step has failed
+	asOf        time.Time        // to report, or zero
+	failures    offsite.Failures // of the steps
 	logged      time.Time
 }
 
@@ -156,7 +155,7 @@ func (r *Replicator) stopStream() {
 
 // follow runs the stream, and completes a demotion. The sites were read after began.
 func (r *Replicator) follow(ctx context.Context, from, to side, began time.Time) (err error) {
-	if r.stream != nil && r.stream.forked.Load() || mapWentBack(from, to) {
+	if r.stream != nil && r.stream.driver.Forked() != nil || mapWentBack(from, to) {
 		return r.keepStandby(ctx, to)
 	}
 	var handover objstore.Handover
@@ -181,14 +180,14 @@ func (r *Replicator) follow(ctx context.Context, from, to side, began time.Time)
 			return err
 		}
 	}
-	asOf, copied, problem := r.stream.progress()
+	asOf, problem := r.stream.progress()
 	problem = cmp.Or(from.checkPoolFiles(), to.checkPoolFiles(), problem)
 	if err := r.settings.copy(ctx, from, to, asOf); err != nil {
 		return fmt.Errorf("copy the pools, rules and S3 users: %w", err)
 	}
 	if asOf.IsZero() {
 		if problem == nil && !to.site().Seeded {
-			return fmt.Errorf("%w: %d of %d groups, %s received", errSeeding, copied, len(r.stream.lanes), humanize.IBytes(uint64(r.Received.Load())))
+			return fmt.Errorf("%w: %v", errSeeding, r.stream.driver.Progress())
 		}
 		return problem
 	}
@@ -222,12 +221,8 @@ const (
 // report tells the monitors of both sites the result of a step.
 func (r *Replicator) report(ctx context.Context, problem error) {
 	var p moncmd.SiteProgress
-	switch {
-	case problem == nil:
-		r.failing = time.Time{}
-	case r.failing.IsZero():
-		r.failing = time.Now()
-	case time.Since(r.failing) > problemGrace:
+	r.failures.Note(time.Now(), problem)
+	if since, _ := r.failures.Health(); problem != nil && time.Since(since) > problemGrace {
 		if p.Problem = terminal.OneLine(problem); time.Since(r.logged) > logEvery {
 			r.logged = time.Now()
 			r.Log.Warn("the standby is not current", "cause", p.Problem)

@@ -135,7 +135,7 @@ func (c *Cluster) awaitSplits(ctx context.Context) error {
 
 func (r *Restore) claim(ctx context.Context) error {
 	r.writers, r.cursors = make([]*writer, r.layout.Meta().PGs), make([]cursor, r.layout.Meta().PGs)
-	err := eachGroup(ctx, r.layout, func(ctx context.Context, pg uint32) error {
+	err := r.c.Each(ctx, offsite.GroupsOf(r.layout), func(ctx context.Context, pg uint32) error {
 		return offsite.Retry(ctx, commandTime, func() error {
 			w, stored, err := r.c.claim(ctx, r.layout, laneOf(r.layout, pg))
 			_, _ = binary.Decode(stored, binary.BigEndian, &r.cursors[pg]) // without one, the lane starts again
@@ -147,36 +147,35 @@ func (r *Restore) claim(ctx context.Context) error {
 		return err
 	}
 	clear(r.cursors)
-	return eachGroup(ctx, r.layout, func(ctx context.Context, pg uint32) error { return r.clear(ctx, r.writers[pg]) })
+	return r.clear(ctx)
+}
+
+// sweep visits all volumes. It repeats a visit after a temporary failure.
+func (r *Restore) sweep(ctx context.Context, visit offsite.Visitor) error {
+	return r.c.Sweep(ctx, r.layout, objstore.RootVolume, objstore.MaxVolume+1, func(ctx context.Context, v *offsite.Volume) error {
+		err := visit(ctx, v)
+		if leader.Temporary(err) {
+			return offsite.ReadError{Cause: err}
+		}
+		return err
+	})
 }
 
 // clear deletes a new cluster's root volume, or what a restore of another state has left.
-func (r *Restore) clear(ctx context.Context, w *writer) error {
-	return offsite.Retry(ctx, commandTime, func() error {
-		for found := true; found; { // the second snapshot flushes the deletions, before the same bodies return
-			snap, err := r.c.Snapshot(ctx, r.layout, w.pg, nil)
-			if err != nil {
-				return err
-			}
-			found = false
-			err = snap.Volumes(ctx, func(vol objstore.VolumeID) error {
-				found = true
-				return snap.Keys(ctx, vol, func(key volume.Write) error {
-					if w.add(volume.Write{Key: key.Key}); !w.full() {
-						return nil
-					}
-					return w.flush(ctx, siteapi.Commit, siteapi.Commit, nil)
-				})
-			})
-			if snap.Close(); err == nil {
-				err = w.flush(ctx, siteapi.Commit, siteapi.Commit, nil)
-			}
-			if err != nil {
-				return err
-			}
+func (r *Restore) clear(ctx context.Context) error {
+	var found atomic.Bool
+	err := r.sweep(ctx, func(ctx context.Context, v *offsite.Volume) error {
+		found.Store(true)
+		w := r.writers[r.layout.Group(v.ID)]
+		if err := v.Snapshot.Keys(ctx, v.ID, func(key volume.Write) error { w.add(volume.Write{Key: key.Key}); return nil }); err != nil {
+			return err
 		}
-		return nil
+		return w.flush(ctx, siteapi.Commit, siteapi.Commit, nil)
 	})
+	if err != nil || !found.Load() {
+		return err
+	}
+	return r.clear(ctx) // the second snapshot flushes the deletions, before the same bodies return
 }
 
 // Loaded returns how many steps an earlier run has completed. If those were all, it also
@@ -210,7 +209,7 @@ func (r *Restore) EndLoad(ctx context.Context, asOf int64) error {
 }
 
 func (r *Restore) flush(ctx context.Context, next cursor) error {
-	err := eachGroup(ctx, r.layout, func(ctx context.Context, pg uint32) error {
+	err := r.c.Each(ctx, offsite.GroupsOf(r.layout), func(ctx context.Context, pg uint32) error {
 		if len(r.writers[pg].pending) == 0 {
 			return nil
 		}
@@ -231,63 +230,39 @@ func (r *Restore) save(ctx context.Context, pg uint32) error {
 	return r.writers[pg].flush(ctx, siteapi.Direct, siteapi.Direct, stored)
 }
 
-// Volumes lists the loaded volumes.
-func (r *Restore) Volumes(ctx context.Context) ([]siteapi.Volume, error) {
-	all, err := r.c.survey(ctx)
-	return all.Volumes, err
-}
-
 // Visitor restores a volume's chunks. Clean means that it has nothing to report, so a later run may skip the volume.
 type Visitor func(ctx context.Context, vol objstore.VolumeID, keys volume.View) (clean bool, _ error)
 
 // Visit calls fn concurrently for the volumes that no earlier run has finished. Progress counts all volumes.
 func (r *Restore) Visit(ctx context.Context, fn Visitor, progress func(done int64)) error {
 	var done atomic.Int64
-	return eachGroup(ctx, r.layout, func(ctx context.Context, pg uint32) error {
-		next, allClean := objstore.VolumeID(0), true
-		visit := func() error {
-			snap, err := r.c.Snapshot(ctx, r.layout, pg, nil)
+	held := make([]bool, len(r.cursors)) // the group's cursor must not advance
+	return r.sweep(ctx, func(ctx context.Context, v *offsite.Volume) error {
+		if pg := r.layout.Group(v.ID); v.ID >= r.cursors[pg].Volume {
+			keys, err := v.Load(ctx)
 			if err != nil {
 				return err
 			}
-			defer snap.Close()
-			return snap.Volumes(ctx, func(vol objstore.VolumeID) error {
-				if vol < next {
-					return nil
-				}
-				if vol >= r.cursors[pg].Volume {
-					keys, err := readVolume(ctx, snap, vol)
-					if err != nil {
-						return err
-					}
-					clean, err := fn(ctx, vol, keys)
-					if err != nil {
-						return err
-					}
-					if allClean = allClean && clean; allClean {
-						r.cursors[pg].Volume = vol + 1
-						if err := r.save(ctx, pg); err != nil {
-							return err
-						}
-					}
-				}
-				next = vol + 1
-				progress(done.Add(1))
-				return nil
-			})
-		}
-		for { // as long as an attempt gets further
-			before := next
-			if err := offsite.Retry(ctx, commandTime, visit); !leader.Temporary(err) || next == before {
+			clean, err := fn(ctx, v.ID, keys)
+			if err != nil {
 				return err
 			}
+			split := laneOf(v.Layout, pg) != laneOf(r.layout, pg) // the volumes are then out of order
+			if held[pg] = held[pg] || !clean || split; !held[pg] {
+				r.cursors[pg].Volume = v.ID + 1
+				if err := r.save(ctx, pg); err != nil {
+					return err
+				}
+			}
 		}
+		progress(done.Add(1))
+		return nil
 	})
 }
 
 // Finish lets the cluster serve mail.
 func (r *Restore) Finish(ctx context.Context) error {
-	if err := eachGroup(ctx, r.layout, r.save); err != nil { // fails if another restore has claimed a lane
+	if err := r.c.Each(ctx, offsite.GroupsOf(r.layout), r.save); err != nil { // fails if another restore has claimed a lane
 		return err
 	}
 	return r.c.advance(ctx, r.layout.Site, func(s *objstore.Site) { s.Role, s.Peer, s.Source = objstore.SiteAlone, "", "" })

@@ -121,7 +121,7 @@ func (c *Cluster) checkEmpty(ctx context.Context, volumeDepth int) error {
 	case len(cm.Servers()) == 0:
 		return fmt.Errorf("the cluster of %s has no OSDs; add all of them first", c.access.Conf)
 	}
-	all, err := c.survey(ctx)
+	all, err := c.Survey(ctx)
 	if err != nil {
 		return err
 	}

@@ -49,7 +49,7 @@ func (c *settingsCopier) copy(ctx context.Context, from, to side, asOf time.Time
 	if want, have := from.read.Backups, to.read.Backups; want != nil && (have == nil || *have != *want) && time.Since(c.refused) > time.Minute {
 		if err := to.setBackupPolicy(ctx, *want); err != nil { // it needs every monitor, and replication does not
 			c.refused = time.Now()
-			to.log.Warn("cannot copy the maximum age of backups; retrying", "err", err)
+			to.Log.Warn("cannot copy the maximum age of backups; retrying", "err", err)
 		}
 	}
 	return c.copyUsers(ctx, from, to)

@@ -1,6 +1,7 @@
 package site
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -13,6 +14,7 @@ import (
 
 	"pillarbox/internal/moncmd"
 	"pillarbox/internal/monop"
+	"pillarbox/internal/offsite"
 	"pillarbox/internal/simsync"
 	"pillarbox/internal/wait"
 	"pillarbox/mon"
@@ -20,7 +22,6 @@ import (
 )
 
 const (
-	followingLanes = 128 // each buffers a few megabytes
 	// failureGrace keeps a change of leader out of health.
 	failureGrace = 30 * time.Second
 
@@ -32,17 +33,15 @@ const (
 type stream struct {
 	from, to       *Cluster
 	fromMap, toMap *objstore.Map // at its start
-	received       *atomic.Int64 // bytes
+	driver         *offsite.Driver
 	batchBytes     int
 
-	lanes                []*lane
-	copier               copier
-	comparing, following *semaphore.Weighted
+	lanes  []*lane
+	copier copier
 
 	cancel context.CancelFunc
 	tasks  sync.WaitGroup
 	frozen atomic.Pointer[time.Time] // when the demoted primary had stopped changing
-	forked atomic.Bool               // a lane has found that the primary lacks its bookmark
 
 	reporting simsync.Mutex // orders the reports to the standby; guards missing
 	missing   []objstore.ChunkID
@@ -59,9 +58,10 @@ func startStream(ctx context.Context, from, to side, received *atomic.Int64, bat
 		return nil, err
 	}
 	s := &stream{
-		from: from.Cluster, to: to.Cluster, fromMap: from.read.Map, toMap: to.read.Map, received: received, batchBytes: batchBytes,
-		comparing: semaphore.NewWeighted(groupWorkers), following: semaphore.NewWeighted(followingLanes), missing: current.Status.Missing,
+		from: from.Cluster, to: to.Cluster, fromMap: from.read.Map, toMap: to.read.Map, batchBytes: batchBytes,
+		driver: offsite.NewDriver(from.Source, groupWorkers, from.Log), missing: current.Status.Missing,
 	}
+	s.driver.Received, s.driver.ForkError = received, errForked
 	s.copier = copier{s.from, s.to, semaphore.NewWeighted(chunkWorkers), received, s.addMissing}
 	ctx, s.cancel = context.WithCancel(ctx)
 	finer := s.fromMap
@@ -70,7 +70,7 @@ func startStream(ctx context.Context, from, to side, received *atomic.Int64, bat
 	}
 	for pg := range uint32(finer.Meta().PGs) {
 		l := &lane{stream: s, id: laneOf(finer, pg)}
-		l.source = groupOf(s.fromMap, l.id)
+		l.Feed = offsite.Feed{Driver: s.driver, Group: s.driver.State(pg), Layout: s.fromMap, PG: groupOf(s.fromMap, l.id), Lane: pg}
 		s.lanes = append(s.lanes, l)
 		if int(pg) >= finer.Meta().InitialPGs() {
 			parent := s.lanes[finer.Meta().Ancestor(pg, int(pg))]
@@ -111,27 +111,22 @@ func (s *stream) freezeSource(ctx context.Context) {
 		if wait.Sleep(ctx, pollEvery) != nil {
 			return
 		}
-		s.from.log.Warn("cannot stop the writes of the demoted site; retrying", "err", err)
+		s.from.Log.Warn("cannot stop the writes of the demoted site; retrying", "err", err)
 	}
 }
 
 // progress returns the time up to which all lanes are complete, or zero, and what holds them up.
-func (s *stream) progress() (asOf time.Time, copied int, problem error) {
+func (s *stream) progress() (asOf time.Time, problem error) {
 	asOf = time.Now()
 	for _, l := range s.lanes {
-		l.mu.Lock()
-		if l.asOf.Before(asOf) {
-			asOf = l.asOf
+		if t := cmp.Or(l.asOf.Load(), new(time.Time)); t.Before(asOf) {
+			asOf = *t
 		}
-		if !l.asOf.IsZero() {
-			copied++
+		if since, err := l.Health(); problem == nil && time.Since(since) > failureGrace {
+			problem = err
 		}
-		if problem == nil && l.err != nil && time.Since(l.failing) > failureGrace {
-			problem = l.err
-		}
-		l.mu.Unlock()
 	}
-	return asOf, copied, problem
+	return asOf, problem
 }
 
 // editMissing changes the list of unreadable chunks in the standby's monitors, and then here.
@@ -153,7 +148,7 @@ func (s *stream) editMissing(ctx context.Context, id objstore.ChunkID, missing b
 }
 
 func (s *stream) addMissing(ctx context.Context, id objstore.ChunkID) error {
-	s.to.log.Error("the primary cannot read a chunk; replication continues without it", "chunk", id.String())
+	s.to.Log.Error("the primary cannot read a chunk; replication continues without it", "chunk", id.String())
 	return s.editMissing(ctx, id, true)
 }
 

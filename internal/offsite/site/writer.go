@@ -111,7 +111,7 @@ func (c *Cluster) deleteExternal(ctx context.Context, ids []objstore.ChunkID) {
 			err = store.Delete(ctx, list)
 		}
 		if err != nil {
-			c.log.Warn("cannot delete bodies from an external pool; they remain as orphans", "pool", p.Name, "err", err)
+			c.Log.Warn("cannot delete bodies from an external pool; they remain as orphans", "pool", p.Name, "err", err)
 		}
 	}
 }

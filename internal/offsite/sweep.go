@@ -1,0 +1,118 @@
+package offsite
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"pillarbox/internal/rare"
+	"pillarbox/internal/wait"
+	"pillarbox/objstore"
+	"pillarbox/objstore/volume"
+	"pillarbox/osd"
+)
+
+// snapshotAge is the age after which the next volume is read from a new snapshot. An old
+// snapshot lacks more bodies, and makes its leader retain more log.
+const snapshotAge = 30 * time.Second
+
+// volumeRange selects the volumes with Hash()%stride == pg and from <= ID < end.
+type volumeRange struct {
+	pg, stride uint32
+	from, end  objstore.VolumeID
+}
+
+// ErrNoVolumes means that a leader runs an older release, or that the credentials are restricted.
+var ErrNoVolumes = errors.New("an OSD does not serve single accounts")
+
+// Visitor is the sink of a sweep. After a ReadError, it gets the same volume in a new snapshot.
+type Visitor func(context.Context, *Volume) error
+
+// Sweep visits the volumes with from <= ID < end in all groups. A group's volumes come one at
+// a time, and in order unless it splits.
+func (d *Driver) Sweep(ctx context.Context, cm *objstore.Map, from, end objstore.VolumeID, visit Visitor) error {
+	return d.Each(ctx, GroupsOf(cm), func(ctx context.Context, pg uint32) error {
+		err := d.sweep(ctx, volumeRange{pg, cm.Meta().Stride(pg), from, end}, visit)
+		d.State(pg).Copied.Store(err == nil)
+		return err
+	})
+}
+
+// SweepRoot visits the root volume.
+func (d *Driver) SweepRoot(ctx context.Context, visit Visitor) error {
+	return d.sweep(ctx, volumeRange{0, d.Map().Meta().Stride(0), objstore.RootVolume, objstore.RootVolume + 1}, visit)
+}
+
+func (d *Driver) sweep(ctx context.Context, r volumeRange, visit Visitor) error {
+	var failures Failures
+	for r.from < r.end {
+		cm, from := d.Map(), r.from
+		if cm.Meta().Stride(r.pg) > r.stride { // continue in the groups into which it has split
+			for pg := r.pg; pg < uint32(cm.Meta().PGs); pg += r.stride {
+				if err := d.sweep(ctx, volumeRange{pg, cm.Meta().Stride(pg), r.from, r.end}, visit); err != nil {
+					return err
+				}
+			}
+			return nil
+		}
+		err := d.sweepSnapshot(ctx, cm, &r, visit)
+		if r.from > from {
+			failures.Progressed()
+		}
+		switch {
+		case ctx.Err() != nil:
+			return context.Cause(ctx)
+		case err == nil:
+			continue
+		case errors.Is(err, ErrNoVolumes) || !errors.As(err, new(ReadError)):
+			return err
+		}
+		if failures.Note(time.Now(), err) {
+			d.Log.Warn("cannot copy a placement group; retrying", "pg", r.pg, "err", err)
+		}
+		if failures.Stalled(d.GiveUp) {
+			return fmt.Errorf("copy placement group %d: %w; check 'pillarbox health' and run the command again", r.pg, err)
+		}
+		if err := wait.Sleep(ctx, pollEvery); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// sweepSnapshot visits volumes in one snapshot, and advances r past them.
+func (d *Driver) sweepSnapshot(ctx context.Context, cm *objstore.Map, r *volumeRange, visit Visitor) error {
+	snap, err := d.Snapshot(ctx, cm, r.pg)
+	if errors.Is(err, objstore.Unsupported) || errors.Is(err, objstore.NotPermitted) {
+		return fmt.Errorf("%w: %w", ErrNoVolumes, err)
+	} else if err != nil {
+		return err
+	}
+	rare.Hit(rare.GroupMirrored)
+	defer snap.Close()
+	for opened, more := time.Now(), true; more; {
+		var sums []osd.VolumeSum
+		if sums, more, err = snap.VolumeSums(ctx, r.from); err != nil {
+			return err
+		}
+		for _, s := range sums {
+			if s.Volume < r.from {
+				return fmt.Errorf("the snapshot of placement group %d has volumes out of order: %w", r.pg, objstore.Invalid)
+			}
+			if s.Volume >= r.end {
+				more = false
+				break
+			}
+			v := &Volume{VolumeReader: snap.Volume(s.Volume), source: d.Source, Snapshot: snap, Layout: cm, ID: s.Volume, Stamp: volume.Stamp(s.Sum[:]), at: Head(snap)}
+			if err := visit(ctx, v); err != nil {
+				return err
+			}
+			if r.from = s.Volume + 1; r.from == r.end || time.Since(opened) > snapshotAge {
+				return nil
+			}
+		}
+	}
+	r.from = r.end
+	return nil
+}
