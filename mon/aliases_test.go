@@ -87,6 +87,8 @@ var (
 		Unreachable    []int
 		Unrenewed      string
 		Quarantined    []string
+		DBTotal        uint64
+		DBFree         uint64
 		Map            *objstore.Map
 		Dropped        map[string]uint64
 		Pools          map[int]PoolUse

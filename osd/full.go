@@ -1,6 +1,7 @@
 package osd
 
 import (
+	"cmp"
 	"context"
 	"errors"
 
@@ -15,7 +16,7 @@ func (o *OSD) roomToGrow() error {
 			return err
 		}
 	}
-	return o.eng.DiskRoom()
+	return cmp.Or(o.eng.DiskRoom(), o.eng.DatabaseRoom())
 }
 
 // makeRoom is roomToGrow for who would be refused: what was freed, and has its room
@@ -45,3 +46,6 @@ func (o *OSD) Space(context.Context) (objstore.Disk, error) {
 	d.Files = files
 	return d, err
 }
+
+// DatabaseSpace is Space for the separate database device. It is zero if there is none.
+func (o *OSD) DatabaseSpace() (objstore.Disk, error) { return o.eng.DatabaseDisk() }

@@ -73,6 +73,9 @@ type Options struct {
 	// disk, at least 96 MiB, at most 4 GiB.
 	Reserve uint64
 
+	// Memory is the OSD's memory target in bytes, which sizes the database cache. 0 selects the smallest cache.
+	Memory int64
+
 	// Unclean says that the state is that of a run which did not end: its files
 	// that were open and have no name are removed.
 	Unclean bool
@@ -170,13 +173,13 @@ func Open(ctx context.Context, opt Options) (*OSD, error) {
 	removing, err := o.load(ctx)
 	if err != nil {
 		_ = o.eng.Close() // err is the cause
-		return nil, fmt.Errorf("open osd.%d: %w", opt.ID, err)
+		return nil, fmt.Errorf("open osd.%d: %w", opt.ID, cmp.Or(MetadataDamage(err), err))
 	}
 	if opt.ReadOnly {
 		return o, nil
 	}
 	if err := o.start(ctx, removing); err != nil {
-		return nil, errors.Join(fmt.Errorf("open osd.%d: %w", opt.ID, err), o.Close())
+		return nil, errors.Join(fmt.Errorf("open osd.%d: %w", opt.ID, cmp.Or(MetadataDamage(err), err)), o.Close())
 	}
 	return o, nil
 }
@@ -188,8 +191,8 @@ func assemble(opt Options) *OSD {
 	policy, hook := o.topology.policy(), simhook.For(opt.Dir)
 	o.eng = engine.New(engine.Options{
 		Dir: opt.Dir, ID: opt.ID, Map: opt.Map, ReadOnly: opt.ReadOnly, Log: o.log, Reserve: opt.Reserve, Keep: opt.Keep, Observer: events{o},
-		Lazy:      opt.Follows && opt.Keep == nil, // a backup opens its mirror on every run, and reads little of it
-		Salvaging: opt.salvaging, Unclean: opt.Unclean, OmitBodies: opt.OmitBodies && opt.Follows,
+		Lazy:   opt.Follows && opt.Keep == nil, // a backup opens its mirror on every run, and reads little of it
+		Memory: opt.Memory, Salvaging: opt.salvaging, Unclean: opt.Unclean, OmitBodies: opt.OmitBodies && opt.Follows,
 		KeepNewerMap: policy.keepNewerMap, UseRatios: policy.useRatios, TrackUnnamed: policy.trackUnnamed,
 	})
 	o.replicas = replica.New(o.eng, replica.Options{
@@ -262,7 +265,7 @@ func (o *OSD) start(ctx context.Context, removing []engine.Span) error {
 			return err
 		}
 	}
-	o.spawn(o.eng.RunFlush)
+	o.spawn(o.eng.RunFlush, o.eng.RunVerification)
 	if reaps {
 		o.spawn(func(ctx context.Context) {
 			if o.reaper.CleanUp(ctx, suspects) {

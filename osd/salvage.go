@@ -25,7 +25,7 @@ func Salvage(ctx context.Context, opt Options, check CheckOptions, damage error)
 		return nil, fmt.Errorf("salvage the database: %w", err)
 	}
 	rare.Hit(rare.DatabaseSalvaged)
-	quarantine := filepath.Join(opt.Dir, state.Quarantine)
+	quarantine := filepath.Join(state.Home, state.Quarantine)
 	if err := saveUnreferenced(ctx, opt, filepath.Join(quarantine, "bodies")); err != nil {
 		return nil, fmt.Errorf("save the bodies of lost files: %w", err)
 	}

@@ -30,7 +30,7 @@ const s3Addr = "127.0.0.1:7480" // the port of Ceph's gateway
 
 // mountOptions declares every option of up and mount.
 func mountOptions(logFile cli.Flag) []option {
-	return slices.Concat(storeMountOptions(), kernelOptions(), cacheOptions(), []option{
+	return slices.Concat(storeMountOptions(), localOSDOptions(), kernelOptions(), cacheOptions(), []option{
 		{
 			flag: &cli.StringFlag{Name: "s3", Value: s3Addr, Usage: "with --data: `HOST:PORT` to serve S3 on, or off"},
 			set:  text(func(o *upOptions) *string { return &o.S3.Addr }),
@@ -93,6 +93,24 @@ func storeMountOptions() []option {
 			set:  boolean(func(o *upOptions) *bool { return &o.Encrypt }),
 		},
 		{flag: poolFlag(), set: func(o *upOptions, v string) error { return addPool(&o.Stack, v) }},
+	}
+}
+
+func localOSDOptions() []option {
+	inCluster := func(o *upOptions) string { return when(o.Conf != "", "with --conf; see 'pillarbox osd --help'") }
+	return []option{
+		{
+			flag: &cli.StringFlag{Name: "db-dir", Usage: "with --data: " + dbDirUsage},
+			set:  file(func(o *upOptions) *string { return &o.DBDir }), ignored: inCluster,
+		},
+		{
+			flag: &cli.StringFlag{Name: "osd-memory", Usage: "with --data: " + osdMemoryUsage},
+			set: func(o *upOptions, v string) (err error) {
+				o.OSDMemory, err = parseOSDMemory("osd-memory", v)
+				return err
+			},
+			ignored: inCluster,
+		},
 	}
 }
 

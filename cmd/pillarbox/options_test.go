@@ -11,7 +11,7 @@ import (
 // Every option reaches the background process, whether it was a flag or came after -o.
 func TestOptionsReachBackgroundProcess(t *testing.T) {
 	values := map[string]string{
-		"data": "/other", "volume-depth": "3", "key-file": "/k2", "pool": "b=/b.json", "cache-dir": "/c2", "cache-size": "1GiB",
+		"data": "/other", "db-dir": "/fast", "osd-memory": "512MiB", "volume-depth": "3", "key-file": "/k2", "pool": "b=/b.json", "cache-dir": "/c2", "cache-size": "1GiB",
 		"cache-free": "2GiB", "cache-ahead": "0", "cache-memory": "64MiB", "s3": "off", "s3-domain": "s3.example.org", "s3-region": "eu",
 		"s3-access-log": "/log", "s3-tls-cert": "/cert2", "s3-tls-key": "/key2", "s3-lifecycle-day": "1s", "durability": "remote",
 		"backlog": "1GiB", "ship": "a", "pack-after": "1h", "retention": "7d", "metrics": "127.0.0.1:1", "metrics-config": "/web.yml",
@@ -67,7 +67,7 @@ func TestPathOptionsBecomeAbsolute(t *testing.T) {
 			got = append(got, p.key()+":"+value)
 		}
 	}
-	want := "data:/a=b conf:/a=b key-file:/a=b pool:a=/b cache-dir:/a=b s3-access-log:/a=b s3-tls-cert:/a=b s3-tls-key:/a=b metrics-config:/a=b"
+	want := "data:/a=b conf:/a=b key-file:/a=b pool:a=/b db-dir:/a=b cache-dir:/a=b s3-access-log:/a=b s3-tls-cert:/a=b s3-tls-key:/a=b metrics-config:/a=b"
 	if strings.Join(got, " ") != want {
 		t.Errorf("got %s, want %s", got, want)
 	}

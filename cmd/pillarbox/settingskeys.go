@@ -48,6 +48,7 @@ func errorOf[T any](_ T, err error) error { return err }
 var refusedKeys = map[string]string{
 	"token":    "it is a secret; put it in a file and set token-file",
 	"alone":    oneStartOnly,
+	"db-lost":  oneStartOnly,
 	"lost":     oneStartOnly,
 	"restored": oneStartOnly,
 }

@@ -17,6 +17,7 @@ import (
 	"pillarbox/guard"
 	"pillarbox/internal/bookmark"
 	"pillarbox/internal/datadir"
+	"pillarbox/internal/dbdir"
 	"pillarbox/internal/health"
 	"pillarbox/internal/latency"
 	"pillarbox/internal/links"
@@ -36,6 +37,10 @@ const osdData = "osd"
 type OSDOptions struct {
 	Common
 	Dir, Addr string
+
+	DBDir  string // see dbdir.Attach
+	DBLost bool   // recover the metadata from other OSDs if its device is missing
+	Memory int64  // see osd.Options
 
 	// For the first start. Host defaults to the host name, Weight to the disk size in TiB.
 	Token      JoinToken
@@ -75,7 +80,9 @@ func (m *Machine) listen(addr string) (net.Listener, error) {
 }
 
 // forgetOneStart clears the options that apply to one start.
-func (o *OSDOptions) forgetOneStart() { o.Class, o.Lost, o.Restored = objstore.NoClass, nil, false }
+func (o *OSDOptions) forgetOneStart() {
+	o.Class, o.Lost, o.Restored, o.DBLost = objstore.NoClass, nil, false, false
+}
 
 type osdDaemon struct {
 	opt  OSDOptions
@@ -96,6 +103,9 @@ func RunOSD(ctx context.Context, opt OSDOptions) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, dir.Unlock()) }()
+	if err := datadir.CheckMounted(opt.DBDir); err != nil {
+		return err
+	}
 	if err := joinOSD(ctx, opt); err != nil {
 		return err
 	}
@@ -128,6 +138,9 @@ func RunOSD(ctx context.Context, opt OSDOptions) (err error) {
 			continue
 		}
 		damage := osd.MetadataDamage(err)
+		if d.lostDatabase(err) {
+			damage = errors.New("the database device is lost")
+		}
 		if damage == nil || ctx.Err() != nil || opt.Machine != nil {
 			return err
 		}
@@ -138,9 +151,17 @@ func RunOSD(ctx context.Context, opt OSDOptions) (err error) {
 	}
 }
 
+func (d *osdDaemon) lostDatabase(err error) bool {
+	return d.opt.DBLost && errors.Is(err, dbdir.ErrMissing)
+}
+
 // open announces the OSD, opens it and serves.
 func (d *osdDaemon) open(ctx context.Context) (err error) {
 	conf, log := d.self.Conf, d.opt.Log
+	// This precedes boot, so that an OSD without its database is not marked up at every attempt.
+	if err := dbdir.Attach(ctx, filepath.Join(d.opt.Dir, osdData), d.opt.DBDir, log); err != nil && !d.lostDatabase(err) {
+		return err
+	}
 	l, err := d.opt.Machine.listen(conf.Addr)
 	if err != nil {
 		return fmt.Errorf("serve: %w", err)
@@ -166,8 +187,8 @@ func (d *osdDaemon) open(ctx context.Context) (err error) {
 	defer func() { err = errors.Join(err, conns.Close()) }()
 	founder := m.Founder == conf.UUID && !conf.Founded
 	o, err := osd.Open(ctx, osd.Options{
-		ExpireTrash: true,
-		Dir:         filepath.Join(d.opt.Dir, osdData), ID: d.info.ID, Map: m, Log: log, Peers: conns,
+		ExpireTrash: true, Memory: d.opt.Memory,
+		Dir: filepath.Join(d.opt.Dir, osdData), ID: d.info.ID, Map: m, Log: log, Peers: conns,
 		Founder: founder, LeftoverAfter: d.opt.LeftoverAfter, Lost: d.opt.Lost, Reserve: cmp.Or(d.opt.Machine, &Machine{}).Reserve,
 	})
 	if errors.Is(err, osd.ErrForeign) {

@@ -108,8 +108,9 @@ func Report(ctx context.Context, o *osd.OSD) mon.Report {
 	if st.Unchecked {
 		r.Seen = uint64(st.Seen)
 	}
-	if d, err := o.Space(ctx); err == nil {
-		r.Total, r.Free = d.Total, d.Free
+	db, dbErr := o.DatabaseSpace()
+	if d, err := o.Space(ctx); err == nil && dbErr == nil {
+		r.Total, r.Free, r.DBTotal, r.DBFree = d.Total, d.Free, db.Total, db.Free
 	}
 	for _, d := range st.Replicas {
 		if d.Replaced {

@@ -8,13 +8,14 @@ import (
 	"runtime/debug"
 )
 
-const minMemoryLimit = 384 << 20
+// MinMemory is the memory limit of a process with the default caches.
+const MinMemory = 384 << 20
 
 // LimitMemory sets the garbage collector's soft limit to at least twice the
 // bytes that caches may hold. A lower limit would make it run all the time.
 func LimitMemory(cached int64) {
 	if os.Getenv("GOMEMLIMIT") == "" {
-		debug.SetMemoryLimit(max(minMemoryLimit, 2*cached))
+		debug.SetMemoryLimit(max(MinMemory, 2*cached))
 	}
 }
 

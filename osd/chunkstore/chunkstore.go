@@ -31,6 +31,7 @@ import (
 	"pillarbox/internal/blocklist"
 	"pillarbox/internal/disk"
 	"pillarbox/internal/simhook"
+	"pillarbox/internal/simsync"
 	"pillarbox/objstore"
 )
 
@@ -114,6 +115,9 @@ type Options struct {
 	Dir      string
 	ReadOnly bool
 	Log      *slog.Logger
+
+	// Lazy makes Open read only the newest segments. The others are opened on first use.
+	Lazy bool
 }
 
 type segment struct {
@@ -149,7 +153,7 @@ type stream struct {
 	err      error // sticky: a sync failed
 }
 
-// Store is an open chunk store. Lock order: stream.mu before segMu.
+// Store is an open chunk store. Lock order: stream.mu or opening before segMu.
 type Store struct {
 	dir      string
 	readOnly bool
@@ -162,6 +166,9 @@ type Store struct {
 	segMu  sync.RWMutex
 	segs   map[uint32]*segment
 	nextID uint32
+
+	opening  simsync.Mutex
+	unopened map[uint32]bool // guarded by segMu
 
 	bufs  sync.Pool
 	large largeBuffers
@@ -194,21 +201,15 @@ func Open(o Options) (*Store, error) {
 	if err != nil && !(o.ReadOnly && errors.Is(err, os.ErrNotExist)) {
 		return nil, fmt.Errorf("list chunk store: %w", err)
 	}
-	for _, e := range names {
-		if err := s.openSegment(e.Name()); err != nil {
-			s.Close()
-			return nil, err
-		}
+	if err := s.adopt(names, o.Lazy); err != nil {
+		s.Close()
+		return nil, err
 	}
 	return s, nil
 }
 
-func (s *Store) openSegment(name string) error {
-	path := filepath.Join(s.dir, name)
-	var id uint32
-	if n, err := fmt.Sscanf(name, "%08x.seg", &id); n != 1 || err != nil || segmentName(id) != name {
-		return fmt.Errorf("chunk store holds a file that is none of its own: %s", path)
-	}
+func (s *Store) openSegment(id uint32) error {
+	path := filepath.Join(s.dir, segmentName(id))
 	flag := os.O_RDWR
 	if s.readOnly {
 		flag = os.O_RDONLY
@@ -222,15 +223,14 @@ func (s *Store) openSegment(name string) error {
 		f.Close()
 		return fmt.Errorf("stat chunk segment: %w", err)
 	}
-	s.nextID = max(s.nextID, id+1)
 	head := make([]byte, align)
-	n, _ := f.ReadAt(head, 0)
+	n, err := f.ReadAt(head, 0)
 	kind, ok := decodeSegmentHeader(head[:n], id)
 	secret, intact := decodeSalt(head)
 	if !ok || !intact {
 		f.Close()
 		if st.Size() > align {
-			return &CorruptError{File: path, Offset: 0, Why: "segment header"}
+			return headerError(path, err)
 		}
 		if s.readOnly {
 			return nil
@@ -238,6 +238,8 @@ func (s *Store) openSegment(name string) error {
 		// A crash while the segment was being made: nothing was ever put in it.
 		return disk.Remove(path)
 	}
+	s.segMu.Lock()
+	defer s.segMu.Unlock()
 	s.segs[id] = &segment{id: id, stream: kind, dense: head[denseAt] == 1, salt: secret, f: f, path: path, size: st.Size()}
 	return nil
 }
@@ -468,18 +470,22 @@ func (s *Store) Position(kind Stream) Position {
 	for st.inflight > 0 {
 		st.cond.Wait()
 	}
+	recent := s.firstRecent()
+	if st.active != nil && st.active.id < recent {
+		st.active = nil // or a Scan from here would open all later segments of the other stream
+	}
 	if st.active == nil {
-		return s.endOf(kind)
+		return s.endOf(kind, recent)
 	}
 	st.off = roundUp(st.off)
 	return Position{Seg: st.active.id, Off: uint32(st.off / align)}
 }
 
 // endOf is the position behind all segments found at Open.
-func (s *Store) endOf(kind Stream) Position {
+func (s *Store) endOf(kind Stream, recent uint32) Position {
 	s.segMu.RLock()
 	defer s.segMu.RUnlock()
-	var p Position
+	p := Position{Seg: recent}
 	for _, seg := range s.segs {
 		if seg.stream == kind && seg.id >= p.Seg {
 			p = Position{Seg: seg.id, Off: uint32((seg.size + align - 1) / align)}
@@ -490,17 +496,19 @@ func (s *Store) endOf(kind Stream) Position {
 
 // Close closes the files; it does not sync.
 func (s *Store) Close() error {
+	s.opening.Lock()
+	defer s.opening.Unlock()
 	s.segMu.Lock()
 	defer s.segMu.Unlock()
 	var errs []error
 	for _, seg := range s.segs {
 		errs = append(errs, seg.close())
 	}
-	s.segs = map[uint32]*segment{}
+	s.segs, s.unopened = map[uint32]*segment{}, nil
 	return errors.Join(append(errs, s.large.free())...)
 }
 
-// sorted returns a stream's segments from position p on, ascending.
+// sorted returns a stream's open segments from position p on, ascending.
 func (s *Store) sorted(kind Stream, from uint32) []*segment {
 	s.segMu.RLock()
 	defer s.segMu.RUnlock()

@@ -11,16 +11,6 @@ import (
 	"pillarbox/objstore"
 )
 
-func (s *Store) segment(id uint32) (*segment, error) {
-	s.segMu.RLock()
-	defer s.segMu.RUnlock()
-	seg := s.segs[id]
-	if seg == nil {
-		return nil, fmt.Errorf("chunk segment %s is missing: %w", segmentName(id), objstore.Corrupt)
-	}
-	return seg, nil
-}
-
 // Read fills p with the chunk's bytes from off on, after checking the checksums
 // of all blocks it touches. A *CorruptError names file and offset; p's content
 // is undefined then.
@@ -124,6 +114,7 @@ func (s *Store) Free(locs []Loc) error {
 	for _, l := range locs {
 		seg, err := s.segment(l.Seg)
 		if err != nil || seg.dense {
+			errs = append(errs, unlessMissing(err))
 			continue // its segment went when it became empty
 		}
 		if err := seg.punch(l.offset(), l.offset()+l.size()); err != nil {
@@ -172,6 +163,9 @@ func (s *Store) removeIfEmpty(seg *segment) error {
 // It is how the caller learns after a crash of chunks that it had not yet
 // written down. Torn records are passed over, and so are dense segments; see TrimZones.
 func (s *Store) Scan(kind Stream, from Position, fn func(objstore.ChunkID, Loc) error) error {
+	if err := s.openFrom(from.Seg); err != nil {
+		return err
+	}
 	for _, seg := range s.sorted(kind, from.Seg) {
 		if seg.dense {
 			continue

@@ -7,7 +7,7 @@ import (
 	"pillarbox/internal/disk"
 )
 
-// RepairHeaders rewrites damaged segment headers. Only Open reads them, so their
+// RepairHeaders rewrites the damaged headers of open segments. They are read once, so their
 // damage would otherwise stay hidden until it prevents a start.
 func (s *Store) RepairHeaders(ctx context.Context) error {
 	if s.readOnly {

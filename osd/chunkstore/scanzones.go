@@ -9,6 +9,9 @@ import (
 // ScanZones is Scan for all dense segments. It also finds records that were deleted
 // and not yet compacted away.
 func (s *Store) ScanZones(fn func(objstore.ChunkID, Loc) error) error {
+	if err := s.openFrom(0); err != nil {
+		return err
+	}
 	scratch := make([]byte, blockSize)
 	for _, seg := range s.sorted(Resident, 0) {
 		for z := (Zone{Seg: seg.id}); seg.dense && int64(z.Index)*ZoneSize < seg.size; z.Index++ {

@@ -55,7 +55,7 @@ type Copy struct {
 func (s *Store) CopyZone(z Zone, wanted func(objstore.ChunkID, Loc) (bool, error)) (copies []Copy, damaged []objstore.ChunkID, _ error) {
 	seg, err := s.segment(z.Seg)
 	if err != nil {
-		return nil, nil, nil // it was removed when its last zone was freed
+		return nil, nil, unlessMissing(err) // it was removed when its last zone was freed
 	}
 	start, end := z.bounds()
 	st := &s.streams[Resident]
@@ -137,7 +137,7 @@ func (h *packedHeader) intact(record, scratch []byte) bool {
 func (s *Store) FreeZone(z Zone) error {
 	seg, err := s.segment(z.Seg)
 	if err != nil {
-		return nil // it was removed when its last zone was freed
+		return unlessMissing(err) // it was removed when its last zone was freed
 	}
 	start, end := z.bounds()
 	if err := seg.punch(start, end); err != nil {

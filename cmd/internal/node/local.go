@@ -12,6 +12,7 @@ import (
 
 	"pillarbox/cachefs/stack"
 	"pillarbox/internal/datadir"
+	"pillarbox/internal/dbdir"
 	"pillarbox/internal/moncmd"
 	"pillarbox/internal/monop"
 	"pillarbox/internal/offsite/shipping"
@@ -57,6 +58,9 @@ func openLocal(ctx context.Context, d *datadir.Dir, opt StoreOptions) (_ *Local,
 			err = fault.Opening(errors.Join(err, l.close(false)))
 		}
 	}()
+	if err := dbdir.Attach(ctx, d.File(datadir.OSDDir), opt.DBDir, log); err != nil {
+		return nil, b, err
+	}
 	if l.mon, err = openMonitor(ctx, d, log); err != nil {
 		return nil, b, err
 	}
@@ -67,7 +71,7 @@ func openLocal(ctx context.Context, d *datadir.Dir, opt StoreOptions) (_ *Local,
 		return nil, b, err
 	}
 	l.staged.Store(d.Info.Staged())
-	osdOpt := osd.Options{Dir: d.File(datadir.OSDDir), Map: b.Map, Kept: l.staged.Load(), ExpireTrash: opt.mounted, OpenInodes: opt.openInodes, Log: log}
+	osdOpt := osd.Options{Dir: d.File(datadir.OSDDir), Map: b.Map, Kept: l.staged.Load(), ExpireTrash: opt.mounted, OpenInodes: opt.openInodes, Memory: opt.OSDMemory, Log: log}
 	if l.OSD, err = osd.Open(ctx, l.Shipping.OSDOptions(osdOpt)); err != nil {
 		return nil, b, adviseRepair(err)
 	}

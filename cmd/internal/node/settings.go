@@ -33,10 +33,24 @@ type MountSettings struct {
 
 // Check verifies how the options combine, and completes MountOptions from Text and the defaults.
 func (o *MountSettings) Check() error {
-	for _, check := range []func() error{o.checkS3, o.checkKeys, o.checkShipping, o.checkPacking, o.checkCache, o.Metrics.Check} {
+	for _, check := range []func() error{o.checkOSD, o.checkS3, o.checkKeys, o.checkShipping, o.checkPacking, o.checkCache, o.Metrics.Check} {
 		if err := check(); err != nil {
 			return err
 		}
+	}
+	return nil
+}
+
+func (o *MountSettings) checkOSD() error {
+	if o.Conf != "" {
+		o.DBDir, o.OSDMemory = "", 0
+	}
+	dir := o.DBDir
+	if err := mountpoint.ResolveIfSet(&dir); err != nil {
+		return fault.Usage.Errorf("--db-dir: %v", err)
+	}
+	if dir != "" && mountpoint.Within(dir, o.Point) {
+		return fault.Usage.Errorf("--db-dir %s is inside the mount point; choose another directory", o.DBDir)
 	}
 	return nil
 }

@@ -15,6 +15,8 @@ import (
 	"pillarbox/internal/offsite/shipping"
 	"pillarbox/mon"
 	"pillarbox/objstore"
+	"pillarbox/objstore/fault"
+	"pillarbox/osd"
 )
 
 // StoreOptions select and configure a store.
@@ -25,6 +27,8 @@ type StoreOptions struct {
 	Stack stack.Options // with a Log
 
 	// For a single-node store.
+	DBDir     string // see dbdir.Attach
+	OSDMemory int64  // see osd.Options
 	Ship      shipping.Options
 	PackAfter time.Duration // 0 keeps small messages on the local disk
 
@@ -88,6 +92,9 @@ func open(ctx context.Context, d *datadir.Dir, opt StoreOptions) (s *Store, err 
 	}
 	s.Command, s.latestMap = s.Local.mon.S3Client(), s.Local.mon.Map
 	if s.Stack, err = stack.Open(ctx, backend, opt.Stack); err != nil {
+		if damage := osd.MetadataDamage(err); damage != nil {
+			err = fault.Opening(adviseRepair(damage))
+		}
 		return nil, errors.Join(err, s.Local.close(false))
 	}
 	s.keepPoolDamage(d)

@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"os/signal"
@@ -33,7 +34,7 @@ func awaitFilesystem(ctx context.Context, opt *MountOptions) error {
 	ctx, stop := signal.NotifyContext(ctx, unix.SIGINT, unix.SIGTERM, unix.SIGHUP)
 	defer stop()
 	err := opt.Waiter.Retry(ctx, func() error {
-		err := check(*dir)
+		err := cmp.Or(check(*dir), datadir.CheckMounted(opt.DBDir))
 		if errors.Is(err, datadir.ErrNotMounted) {
 			return service.Pending("a file system", err)
 		}

@@ -121,7 +121,7 @@ func (m *mount) connect() {
 }
 
 func (m *mount) tune() {
-	tuning.LimitMemory(m.Memory.Total)
+	tuning.LimitMemory(m.Memory.Total + m.opt.OSDMemory/2)
 	tuning.ForMount()
 }
 

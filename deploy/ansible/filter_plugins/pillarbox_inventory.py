@@ -48,7 +48,7 @@ TYPE_NAMES = {str: "a string", bool: "true or false", int: "a whole number", lis
 
 # Settings that the playbook writes itself.
 MANAGED = {"data", "conf", "addr", "peer-addr", "witness", "token", "token-file", "mountpoint", "key-file", "pool", "s3-tls-cert", "s3-tls-key"}
-DISK_KEYS = ("path", "name", "class", "weight")
+DISK_KEYS = ("path", "name", "class", "weight", "db-dir", "memory")
 
 
 class Invalid(Exception):

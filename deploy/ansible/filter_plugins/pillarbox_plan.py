@@ -100,6 +100,8 @@ class Host:
                 yield {"path": path, "owner": owner, "recurse": bool(daemon.directory["entries"])}
             if daemon.kind == "mount" and not daemon.service["running"]:
                 yield {"path": daemon.settings["mountpoint"]}
+            if "db-dir" in daemon.changed_keys() and daemon.settings.get("db-dir"):
+                yield {"path": daemon.settings["db-dir"], "owner": owner}
             if "cache-dir" in daemon.changed_keys() and daemon.settings.get("cache-dir"):
                 yield {"path": daemon.settings["cache-dir"]}
 

@@ -122,7 +122,8 @@ func fullness(cm *objstore.Map, there map[int]status.Report) map[int]objstore.Fu
 		if !ok {
 			continue
 		}
-		if how := cm.Ratios.Fullness(r.Total, r.Free, o.Full); how != o.Full {
+		total, free, _ := status.FullestDevice(&r)
+		if how := cm.Ratios.Fullness(total, free, o.Full); how != o.Full {
 			changed[o.ID] = how
 		}
 	}

@@ -50,6 +50,10 @@ type Report struct {
 
 	Quarantined []string `json:"quarantined,omitempty"` // directories with damaged databases that it has replaced
 
+	// DBTotal and DBFree are Total and Free of the separate database device, if there is one.
+	DBTotal uint64 `json:"db_total,omitempty"`
+	DBFree  uint64 `json:"db_free,omitempty"`
+
 	Map *objstore.Map `json:"map,omitempty"` // that it goes by, if the monitors have told it an older one since
 
 	Dropped map[string]uint64 `json:"dropped,omitempty"` // what came to its port and was not for it, by reason (package guard)
@@ -106,4 +110,12 @@ type PoolUse struct {
 type Changed struct {
 	Epoch uint64 `json:"epoch"`          // of the map with the change
 	Note  string `json:"note,omitempty"` // what an admin should know
+}
+
+// FullestDevice returns the space of the device that decides an OSD's fullness.
+func FullestDevice(r *Report) (total, free uint64, database bool) {
+	if float64(r.DBFree)*float64(r.Total) < float64(r.Free)*float64(r.DBTotal) {
+		return r.DBTotal, r.DBFree, true
+	}
+	return r.Total, r.Free, false
 }

@@ -111,8 +111,12 @@ func CheckOSDs(st *Status, cm *objstore.Map, outage time.Duration, balancing boo
 			unknown = append(unknown, name+" cannot read the size of its disk")
 			continue
 		}
-		how := fmt.Sprintf("%s is %.0f %% full", name, 100*(1-float64(r.Free)/float64(r.Total)))
-		switch cm.Ratios.Fullness(r.Total, r.Free, o.Full) {
+		total, free, database := FullestDevice(r)
+		how := fmt.Sprintf("%s is %.0f %% full", name, 100*(1-float64(free)/float64(total)))
+		if database {
+			how = "the database device of " + how
+		}
+		switch cm.Ratios.Fullness(total, free, o.Full) {
 		case objstore.Full:
 			full = append(full, how)
 		case objstore.BackfillFull:

@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"strings"
 
+	"pillarbox/internal/dbdir"
 	"pillarbox/internal/disk"
 	"pillarbox/internal/rare"
 	"pillarbox/objstore"
@@ -19,8 +20,8 @@ import (
 
 // Names in the OSD's directory.
 const (
-	dbDir     = "db"
-	walDir    = "wal"
+	dbDir     = dbdir.DB
+	walDir    = dbdir.WAL
 	chunksDir = "chunks"
 
 	// quarantinePrefix starts the name of a directory with the files of a damaged
@@ -77,7 +78,17 @@ func (eng *Engine) AwaitDamage(ctx context.Context) error {
 }
 
 // Quarantined lists the directories in which an OSD keeps damaged databases.
-func Quarantined(dir string) (paths []string, err error) {
+func Quarantined(dir string) ([]string, error) {
+	paths, err := quarantinedIn(dir)
+	home, homeErr := dbdir.Resolve(dir)
+	if err = errors.Join(err, homeErr); err != nil || home == dir {
+		return paths, err
+	}
+	more, err := quarantinedIn(home)
+	return append(paths, more...), err
+}
+
+func quarantinedIn(dir string) (paths []string, err error) {
 	entries, err := os.ReadDir(dir)
 	for _, e := range entries {
 		if e.IsDir() && strings.HasPrefix(e.Name(), quarantinePrefix) {
@@ -109,7 +120,12 @@ const maxQuarantined = 3
 // which it returns. Call ConfirmReplicated first. The next Open finds the pooled chunks
 // in their segments, and frees the small bodies.
 func DiscardMetadata(dir string, damage error) (string, error) {
-	earlier, err := Quarantined(dir)
+	if home, err := dbdir.Resolve(dir); err == nil {
+		dir = home
+	} else if !errors.Is(err, dbdir.ErrMissing) { // of a lost device, only the link is left to discard
+		return "", err
+	}
+	earlier, err := quarantinedIn(dir)
 	if err != nil {
 		return "", err
 	}

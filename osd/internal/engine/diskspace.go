@@ -37,6 +37,7 @@ var ErrNoRoom = errors.New("the disk is full, and not with this store's data")
 type fullness struct {
 	dir     string
 	reserve uint64
+	db      *fullness // of the separate database device, or nil
 
 	mu    sync.Mutex
 	until time.Time
@@ -93,12 +94,25 @@ func (f *fullness) check(pending int64, ratios objstore.Ratios) error {
 
 // DiskRoom returns nil while the disk has space for the store to grow, and NoSpace
 // otherwise.
-func (eng *Engine) DiskRoom() error {
+func (eng *Engine) DiskRoom() error { return eng.roomOn(&eng.full) }
+
+// DatabaseRoom is DiskRoom for the separate database device, if there is one.
+func (eng *Engine) DatabaseRoom() error {
+	if eng.full.db == nil {
+		return nil
+	}
+	if err := eng.roomOn(eng.full.db); err != nil {
+		return fmt.Errorf("database directory %s: %w", eng.dbHome, err)
+	}
+	return nil
+}
+
+func (eng *Engine) roomOn(f *fullness) error {
 	ratios := objstore.Ratios{NearFull: 1, Full: 1}
 	if eng.opt.UseRatios {
 		ratios = eng.Map().Ratios
 	}
-	return eng.full.check(eng.unflushed.Load(), ratios)
+	return f.check(eng.unflushed.Load(), ratios)
 }
 
 // update measures the free space again.
@@ -118,9 +132,14 @@ func (f *fullness) free() int64 {
 	return int64(f.avail - min(f.avail, f.reserve))
 }
 
-// roomFor returns nil if n bytes are free now, including the reserve. Otherwise the error
+// roomFor returns nil if n bytes are free on each device, including the reserve. Otherwise the error
 // wraps ErrNoRoom and objstore.NoSpace.
 func (f *fullness) roomFor(n int64) error {
+	if f.db != nil {
+		if err := f.db.roomFor(n); err != nil {
+			return err
+		}
+	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.refresh(); f.err != nil {
@@ -149,8 +168,17 @@ func (eng *Engine) CanCompact() bool {
 }
 
 // Disk returns the size of the disk, and its free space above the reserve.
-func (eng *Engine) Disk() (objstore.Disk, error) {
-	f := &eng.full
+func (eng *Engine) Disk() (objstore.Disk, error) { return eng.full.size() }
+
+// DatabaseDisk is Disk for the separate database device. It is zero if there is none.
+func (eng *Engine) DatabaseDisk() (objstore.Disk, error) {
+	if eng.full.db == nil {
+		return objstore.Disk{}, nil
+	}
+	return eng.full.db.size()
+}
+
+func (f *fullness) size() (objstore.Disk, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if time.Now().After(f.until) {

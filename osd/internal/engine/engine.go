@@ -1,4 +1,4 @@
-// Package engine stores an OSD's data in one directory: the write-ahead log, the chunk
+// Package engine stores an OSD's data in three parts: the write-ahead log, the chunk
 // segments and the database. It treats group records and log entries as opaque bytes.
 //
 // A group's owner logs a change and applies it to a [State], in memory. A flush takes the
@@ -43,9 +43,10 @@ type Options struct {
 	Log      *slog.Logger
 	Reserve  uint64  // bytes that stay free; 0 selects a default
 	Keep     *uint64 // log position from which a shipper reads; nil if there is none
+	Memory   int64   // see osd.Options
 	Observer Observer
 
-	Lazy         bool // verify database tables on first use, not at the start
+	Lazy         bool // verify files only on first use, not at the start or in the background
 	OmitBodies   bool // create a directory without small bodies, or accept one; see omitted.go
 	Unclean      bool // treat the last run as crashed
 	Salvaging    bool // accept a directory whose salvage is unfinished
@@ -73,6 +74,7 @@ type Engine struct {
 	cmap    atomic.Pointer[objstore.Map]
 	started bool // see Start
 
+	dbHome     string // holds dbDir and walDir
 	db         *kvdb.DB
 	wal        *wal.Log
 	chunks     *chunkstore.Store

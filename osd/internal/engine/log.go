@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"pillarbox/internal/dbdir"
 	"pillarbox/internal/wait"
 	"pillarbox/osd/wal"
 )
@@ -45,7 +46,8 @@ func (eng *Engine) ReserveChange() error {
 
 // LastWrite returns when the log in an OSD's directory was last written, or the zero time.
 func LastWrite(dir string) (last time.Time) {
-	segments, _ := os.ReadDir(filepath.Join(dir, walDir)) // an unknown time only delays expiry
+	home, _ := dbdir.Resolve(dir)                          // Open reports the error
+	segments, _ := os.ReadDir(filepath.Join(home, walDir)) // an unknown time only delays expiry
 	for _, s := range segments {
 		if info, err := s.Info(); err == nil && info.ModTime().After(last) {
 			last = info.ModTime()

@@ -9,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 
+	"pillarbox/internal/dbdir"
 	"pillarbox/internal/rare"
 	"pillarbox/objstore"
 	"pillarbox/osd/chunkstore"
@@ -20,11 +21,12 @@ import (
 // The caller must call Close even if it fails.
 func (eng *Engine) Open(groups Groups) error {
 	eng.owner = groups
-	if err := eng.openDB(); err != nil {
+	lazy := eng.opensLazily()
+	if err := eng.openDB(lazy); err != nil {
 		return err
 	}
 	var err error
-	eng.chunks, err = chunkstore.Open(chunkstore.Options{Dir: filepath.Join(eng.opt.Dir, chunksDir), ReadOnly: eng.opt.ReadOnly, Log: eng.log})
+	eng.chunks, err = chunkstore.Open(chunkstore.Options{Dir: filepath.Join(eng.opt.Dir, chunksDir), ReadOnly: eng.opt.ReadOnly, Lazy: lazy, Log: eng.log})
 	if err != nil {
 		return err
 	}
@@ -57,7 +59,7 @@ func (eng *Engine) Open(groups Groups) error {
 	}
 	eng.released = m.lsn
 	replayed := 0
-	eng.wal, err = wal.Open(wal.Options{Dir: filepath.Join(eng.opt.Dir, walDir), ReadOnly: eng.opt.ReadOnly, Keep: (*wal.LSN)(eng.opt.Keep), Log: eng.log}, m.lsn,
+	eng.wal, err = wal.Open(wal.Options{Dir: filepath.Join(eng.dbHome, walDir), ReadOnly: eng.opt.ReadOnly, Keep: (*wal.LSN)(eng.opt.Keep), Log: eng.log}, m.lsn,
 		func(lsn wal.LSN, r wal.Record) error {
 			if r.Type == recFlush {
 				return eng.checkFlushed(r.Payload)
@@ -83,6 +85,9 @@ func (eng *Engine) Open(groups Groups) error {
 	}
 	if eng.opt.ReadOnly {
 		return nil
+	}
+	if err := os.RemoveAll(filepath.Join(eng.opt.Dir, suspectFile)); err != nil {
+		return err
 	}
 	if err := eng.ensureTotals(); err != nil {
 		return err
@@ -112,7 +117,10 @@ func (eng *Engine) checkFlushed(payload []byte) error {
 	return publicError(eng.db.Reaches(binary.BigEndian.Uint64(payload)))
 }
 
-func (eng *Engine) openDB() error {
+func (eng *Engine) openDB(lazy bool) (err error) {
+	if eng.dbHome, err = dbdir.Resolve(eng.opt.Dir); err != nil {
+		return err
+	}
 	if !eng.opt.ReadOnly {
 		if err := os.MkdirAll(eng.opt.Dir, 0o700); err != nil {
 			return fmt.Errorf("create database: %w", err)
@@ -121,6 +129,12 @@ func (eng *Engine) openDB() error {
 	if err := eng.full.init(eng.opt.Dir, eng.opt.Reserve); err != nil {
 		return err
 	}
+	if eng.dbHome != eng.opt.Dir {
+		eng.full.db = &fullness{}
+		if err := eng.full.db.init(eng.dbHome, eng.opt.Reserve); err != nil {
+			return err
+		}
+	}
 	if err := eng.full.roomFor(openRoom); err != nil && !eng.opt.ReadOnly {
 		return err
 	}
@@ -128,7 +142,11 @@ func (eng *Engine) openDB() error {
 		return err
 	}
 
-	db, err := kvdb.Open(kvdb.Options{Dir: filepath.Join(eng.opt.Dir, dbDir), ReadOnly: eng.opt.ReadOnly, Lazy: eng.opt.Lazy, Log: eng.log, MemTable: eng.limits.MemTable})
+	opt := kvdb.Options{Dir: filepath.Join(eng.dbHome, dbDir), ReadOnly: eng.opt.ReadOnly, Lazy: lazy, Log: eng.log, MemTable: eng.limits.MemTable, Memory: eng.opt.Memory}
+	if !eng.opt.Lazy {
+		opt.Eager = verifiedAtStart
+	}
+	db, err := kvdb.Open(opt)
 	if err != nil {
 		return publicError(err)
 	}
@@ -308,11 +326,7 @@ func (eng *Engine) Close() error {
 func (eng *Engine) WatchDatabase(ctx context.Context) {
 	select {
 	case <-eng.db.Failed():
-		eng.flushMu.Lock()
-		defer eng.flushMu.Unlock()
-		if eng.flushErr == nil {
-			eng.fail(eng.db.Err())
-		}
+		eng.failAndSuspect(eng.db.Err())
 	case <-ctx.Done():
 	}
 }

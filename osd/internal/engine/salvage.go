@@ -12,6 +12,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"pillarbox/internal/dbdir"
 	"pillarbox/objstore"
 	"pillarbox/objstore/durable"
 	"pillarbox/osd/internal/kvdb"
@@ -20,12 +21,13 @@ import (
 
 // salvageFile exists from before a salvaged database replaces the damaged one until its
 // volumes are repaired. Open refuses the OSD meanwhile.
-const salvageFile = "salvage.json"
+const salvageFile = dbdir.SalvageFile
 
 // SalvageState is the content of salvageFile.
 type SalvageState struct {
-	Quarantine string         `json:"quarantine"` // relative to the OSD's directory
+	Quarantine string         `json:"quarantine"` // relative to Home
 	Salvaged   *kvdb.Salvaged `json:"salvaged"`
+	Home       string         `json:"-"` // the directory that holds the database
 }
 
 // refuseUnfinishedSalvage keeps a store with lost records from serving them as absent.
@@ -38,22 +40,27 @@ func refuseUnfinishedSalvage(dir string) error {
 
 // ReplaceDatabase exchanges the damaged database for a salvaged one, unless an earlier run has.
 func ReplaceDatabase(ctx context.Context, opt Options, groups GroupRepair, damage error) (state SalvageState, err error) {
+	home, err := dbdir.Resolve(opt.Dir)
+	if err != nil {
+		return state, err
+	}
 	state, err = loadSalvage(opt.Dir)
 	if errors.Is(err, fs.ErrNotExist) {
-		state, err = beginSalvage(ctx, opt, groups, damage)
+		state, err = beginSalvage(ctx, opt, home, groups, damage)
 	}
 	if err != nil {
 		return state, err
 	}
-	current := filepath.Join(opt.Dir, dbDir)
-	quarantine := filepath.Join(opt.Dir, state.Quarantine)
+	state.Home = home
+	current := filepath.Join(home, dbDir)
+	quarantine := filepath.Join(home, state.Quarantine)
 	for _, move := range [][2]string{{current, filepath.Join(quarantine, dbDir)}, {filepath.Join(quarantine, "new"), current}} {
 		// A move that an earlier run has made fails with one of these errors.
 		err := unix.Renameat2(unix.AT_FDCWD, move[0], unix.AT_FDCWD, move[1], unix.RENAME_NOREPLACE)
 		if err != nil && !errors.Is(err, fs.ErrExist) && !errors.Is(err, fs.ErrNotExist) {
 			return state, fmt.Errorf("rename %s to %s: %w", move[0], move[1], err)
 		}
-		if err := errors.Join(durable.SyncDir(quarantine), durable.SyncDir(opt.Dir)); err != nil {
+		if err := errors.Join(durable.SyncDir(quarantine), durable.SyncDir(home)); err != nil {
 			return state, err
 		}
 	}
@@ -70,13 +77,13 @@ func loadSalvage(dir string) (state SalvageState, err error) {
 }
 
 // beginSalvage builds the new database in a quarantine directory.
-func beginSalvage(ctx context.Context, opt Options, groups GroupRepair, damage error) (state SalvageState, err error) {
-	quarantine, err := newQuarantine(opt.Dir, damage)
+func beginSalvage(ctx context.Context, opt Options, home string, groups GroupRepair, damage error) (state SalvageState, err error) {
+	quarantine, err := newQuarantine(home, damage)
 	if err != nil {
 		return state, err
 	}
 	state.Quarantine = filepath.Base(quarantine)
-	if state.Salvaged, err = salvageDatabase(ctx, opt, groups, filepath.Join(quarantine, "new")); err != nil {
+	if state.Salvaged, err = salvageDatabase(ctx, opt, home, groups, filepath.Join(quarantine, "new")); err != nil {
 		return state, errors.Join(err, os.RemoveAll(quarantine))
 	}
 	saved, err := json.Marshal(state)

@@ -21,6 +21,7 @@ import (
 type dbSalvage struct {
 	*kvdb.Salvaged
 	opt  Options
+	home string // holds dbDir and walDir
 	db   *kvdb.DB
 	base Snapshot // what was left
 
@@ -32,9 +33,9 @@ type dbSalvage struct {
 }
 
 // salvageDatabase writes the new database to a directory. It changes nothing else.
-func salvageDatabase(ctx context.Context, opt Options, groups GroupRepair, to string) (_ *kvdb.Salvaged, err error) {
-	s := &dbSalvage{opt: opt, groups: groups}
-	if s.Salvaged, err = kvdb.Salvage(ctx, filepath.Join(opt.Dir, dbDir), to); err != nil {
+func salvageDatabase(ctx context.Context, opt Options, home string, groups GroupRepair, to string) (_ *kvdb.Salvaged, err error) {
+	s := &dbSalvage{opt: opt, home: home, groups: groups}
+	if s.Salvaged, err = kvdb.Salvage(ctx, filepath.Join(home, dbDir), to); err != nil {
 		return nil, err
 	}
 	if s.db, err = kvdb.Open(kvdb.Options{Dir: to, Log: opt.Log}); err != nil {
@@ -56,7 +57,7 @@ func inGap(gaps []kvdb.Gap, prefix ...byte) bool {
 
 // readLog restores the flush mark, and notes where the log of each group begins.
 func (s *dbSalvage) readLog() error {
-	dir := filepath.Join(s.opt.Dir, walDir)
+	dir := filepath.Join(s.home, walDir)
 	v, err := s.base.get([]byte{keyMark})
 	if v != nil {
 		s.mark, err = decodeMark(v)
@@ -80,7 +81,7 @@ func (s *dbSalvage) readLog() error {
 		return err
 	}
 	if s.flushed > s.Version || outdated && !inGap(s.Gaps, keyMark) { // the last transactions are missing
-		s.Gaps = append(s.Gaps, kvdb.Gap{File: filepath.Join(s.opt.Dir, dbDir), Offset: -1, Newest: math.MaxUint64})
+		s.Gaps = append(s.Gaps, kvdb.Gap{File: filepath.Join(s.home, dbDir), Offset: -1, Newest: math.MaxUint64})
 	}
 	if inGap(s.Gaps, keyChunk) {
 		s.mark.pooled = chunkstore.Position{} // Open finds all pooled chunks again

@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 
+	"pillarbox/internal/dbdir"
 	"pillarbox/objstore"
 	"pillarbox/osd/internal/kvdb"
 )
@@ -15,11 +16,15 @@ import (
 // Inspect returns the saved map and ID of a stopped OSD, and passes its database to scan.
 // It ignores the log and changes nothing. It fails with NotFound if the OSD has never run.
 func Inspect(dir string, log *slog.Logger, scan func(Stored) error) (m *objstore.Map, id int, err error) {
+	home, err := dbdir.Resolve(dir)
+	if err != nil {
+		return nil, 0, err
+	}
 	empty := fmt.Errorf("%s holds no OSD: %w", dir, objstore.NotFound)
-	if _, err := os.Stat(filepath.Join(dir, dbDir)); errors.Is(err, fs.ErrNotExist) {
+	if _, err := os.Stat(filepath.Join(home, dbDir)); errors.Is(err, fs.ErrNotExist) {
 		return nil, 0, empty
 	}
-	db, err := kvdb.Open(kvdb.Options{Dir: filepath.Join(dir, dbDir), ReadOnly: true, Log: log})
+	db, err := kvdb.Open(kvdb.Options{Dir: filepath.Join(home, dbDir), ReadOnly: true, Log: log})
 	if err != nil {
 		return nil, 0, publicError(err)
 	}

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"hash/crc32"
 	"io/fs"
+	"maps"
 	"os"
 	"path/filepath"
 	"slices"
@@ -45,9 +46,11 @@ func (e *DatabaseError) Unwrap() error { return objstore.Corrupt }
 // own. So every checksum is verified first, and that no transaction is missing:
 // they are numbered without gaps.
 type dbFiles struct {
-	dir    string
-	lazy   bool   // see Options.Lazy
-	newest uint64 // the last transaction found
+	dir     string
+	lazy    bool   // see Options.Lazy
+	eager   int64  // the rest of Options.Eager
+	partial bool   // a table was not verified whole
+	newest  uint64 // the last transaction found
 	// lastTable is the highest ID in the MANIFEST.
 	lastTable uint64
 	// torn is the newest memtable log and where its last whole transaction
@@ -77,7 +80,7 @@ func checkFiles(d *dbFiles) (*dbFiles, error) {
 	if err := cmp.Or(d.keyRegistry(), d.logHeaders()); err != nil {
 		return nil, err
 	}
-	for id := range manifest.Tables {
+	for _, id := range slices.Sorted(maps.Keys(manifest.Tables)) { // roughly in disk order
 		d.lastTable = max(d.lastTable, id)
 		last, err := d.listedTable(id)
 		if err != nil {
@@ -168,13 +171,17 @@ func (d *dbFiles) keyRegistry() error {
 
 // table verifies a table whole and returns its last transaction.
 func (d *dbFiles) table(id uint64) (last uint64, err error) {
-	return verifyFile(table.NewFilename(id, d.dir))
+	return verifyFile(table.NewFilename(id, d.dir), unpaced)
 }
 
 // listedTable is table for one that the MANIFEST lists.
 func (d *dbFiles) listedTable(id uint64) (last uint64, err error) {
-	if d.lazy {
-		if last, err := verifyFileEnd(table.NewFilename(id, d.dir)); err == nil {
+	path := table.NewFilename(id, d.dir)
+	if info, err := os.Stat(path); err == nil && info.Size() <= d.eager {
+		d.eager -= info.Size()
+	} else if d.lazy {
+		if last, err := verifyFileEnd(path); err == nil {
+			d.partial = true
 			return last, nil
 		}
 	}

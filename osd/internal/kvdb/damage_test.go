@@ -194,7 +194,7 @@ func TestDamageWhileOpen(t *testing.T) {
 			served++
 		}
 		// A flipped bit can turn one Snappy encoding into another of the same bytes.
-		if _, damage := verifyFile(path); damage != nil {
+		if _, damage := verifyFile(path, unpaced); damage != nil {
 			wantDamage(t, db.Verify(func(int) error { return nil }), path)
 		}
 		if err := db.Close(); err != nil {

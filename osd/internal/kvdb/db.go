@@ -17,6 +17,7 @@
 package kvdb
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -41,6 +42,11 @@ type Options struct {
 	// Lazy makes Open verify only the parts of each table that it reads. Damage to the
 	// rest then fails the read or the compaction that meets it.
 	Lazy bool
+	// Eager is how many bytes of whole tables Open verifies despite Lazy.
+	Eager int64
+
+	// Memory, unless 0, is the OSD's memory target in bytes.
+	Memory int64
 
 	// MemTable, unless 0, is the size of a memtable. Simulators set it, to 1 MiB or more.
 	MemTable int64
@@ -83,7 +89,7 @@ func Open(opt Options) (_ *DB, err error) {
 			return nil, fmt.Errorf("create database: %w", err)
 		}
 	}
-	if d.found, err = checkFiles(&dbFiles{dir: opt.Dir, lazy: opt.Lazy}); err != nil {
+	if d.found, err = checkFiles(&dbFiles{dir: opt.Dir, lazy: opt.Lazy, eager: opt.Eager}); err != nil {
 		return nil, err
 	}
 	logs, err := filesIn(opt.Dir, ".mem") // a clean shutdown removes them
@@ -92,7 +98,7 @@ func Open(opt Options) (_ *DB, err error) {
 	}
 	d.unclean = len(logs) > 0
 	d.compactions.init(d.found.lastTable + 1)
-	settings := badgerOptions(opt.Dir).WithLogger(logger{d}).WithReadOnly(opt.ReadOnly)
+	settings := badgerOptions(opt.Dir).WithLogger(logger{d}).WithReadOnly(opt.ReadOnly).WithBlockCacheSize(cacheSize(opt.Memory))
 	if opt.MemTable > 0 {
 		settings = settings.WithMemTableSize(opt.MemTable).WithValueThreshold(opt.MemTable / 8).
 			WithBaseTableSize(opt.MemTable).WithBlockCacheSize(opt.MemTable).WithIndexCacheSize(opt.MemTable)
@@ -116,7 +122,7 @@ func Open(opt Options) (_ *DB, err error) {
 	d.version.Store(d.badger.MaxVersion())
 	d.tables.init(d.badger)
 	close(d.opened)
-	if err := d.Reaches(d.found.newest); err != nil {
+	if err := cmp.Or(d.Reaches(d.found.newest), d.fitCache()); err != nil {
 		return nil, errors.Join(err, d.Close())
 	}
 	return d, nil
@@ -126,7 +132,7 @@ func badgerOptions(dir string) badger.Options {
 	opt := badger.DefaultOptions(dir).
 		WithSyncWrites(true).WithDetectConflicts(false).WithMetricsEnabled(false).
 		WithMemTableSize(32 << 20).WithNumMemtables(2).WithNumCompactors(2).
-		WithBlockCacheSize(32 << 20).WithIndexCacheSize(16 << 20).
+		WithBlockCacheSize(minCache).WithIndexCacheSize(16 << 20).
 		WithValueThreshold(1 << 20).WithValueLogFileSize(16 << 20). // values stay in the tree: bodies live in segments
 		WithCompression(options.Snappy).WithChecksumVerificationMode(options.OnBlockRead)
 	opt.VerifyValueChecksum = true

@@ -111,8 +111,8 @@ func verifyLastBlocks(path string, data []byte, n int) (last uint64, err error) 
 }
 
 // verifyFile is verifyTable for the bytes on the disk.
-func verifyFile(path string) (last uint64, err error) {
-	data, free, err := readDisk(path)
+func verifyFile(path string, pace Pacer) (last uint64, err error) {
+	data, free, err := readPaced(path, pace)
 	if errors.Is(err, fs.ErrNotExist) {
 		return 0, &DatabaseError{path, -1, "it is missing, and " + badger.ManifestFilename + " lists it"}
 	}
@@ -140,5 +140,26 @@ func verifyFileEnd(path string) (last uint64, err error) {
 		return 0, fmt.Errorf("map %s: %w", path, err)
 	}
 	defer func() { _ = unix.Munmap(data) }() // fails only for a bad address
+	prefetchIndex(f, data)
 	return verifyLastBlocks(path, data, 1)
+}
+
+// prefetchIndex requests only the end of a mapped table. A page fault would also read
+// megabytes around it. A failure only costs time.
+func prefetchIndex(f *os.File, data []byte) {
+	const step = 128 << 10 // the kernel may shorten a larger request
+	_ = unix.Madvise(data, unix.MADV_RANDOM)
+	_ = unix.Fadvise(int(f.Fd()), 0, 0, unix.FADV_RANDOM)
+	tail := make([]byte, min(len(data), 8*sectorSize))
+	if _, err := f.ReadAt(tail, int64(len(data)-len(tail))); err != nil {
+		return
+	}
+	rest, _, ok := cutField(tail)
+	if !ok || len(rest) < 4 {
+		return
+	}
+	index := int64(binary.BigEndian.Uint32(rest[len(rest)-4:]))
+	for at := max(int64(len(data))-index-2*sectorSize, 0) &^ (sectorSize - 1); at < int64(len(data)); at += step {
+		_ = unix.Fadvise(int(f.Fd()), at, step, unix.FADV_WILLNEED)
+	}
 }

@@ -1,0 +1,90 @@
+package engine
+
+import (
+	"context"
+	"errors"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"time"
+
+	"pillarbox/internal/wait"
+	"pillarbox/objstore"
+	"pillarbox/objstore/durable"
+	"pillarbox/osd/internal/kvdb"
+)
+
+const (
+	// suspectFile makes the next start verify all files, so that known damage stops it.
+	suspectFile = "suspect"
+
+	// verifiedAtStart is how many bytes of whole tables a start reads. They cost as much as a few seeks.
+	verifiedAtStart = 4 << 20
+
+	// verifyAfter leaves the disk to the mail that has waited for the start.
+	verifyAfter = 5 * time.Second
+	verifyRetry = time.Minute
+)
+
+// opensLazily reports whether Open may leave files unverified. Offline checks verify all.
+func (eng *Engine) opensLazily() bool {
+	_, err := os.Stat(filepath.Join(eng.opt.Dir, suspectFile))
+	return eng.opt.Lazy || !eng.opt.ReadOnly && errors.Is(err, fs.ErrNotExist)
+}
+
+// failAndSuspect stops all groups, and writes suspectFile.
+func (eng *Engine) failAndSuspect(cause error) {
+	eng.flushMu.Lock()
+	if eng.flushErr == nil {
+		eng.fail(cause)
+	}
+	eng.flushMu.Unlock()
+	if err := durable.Replace(filepath.Join(eng.opt.Dir, suspectFile), nil); err != nil {
+		eng.log.Warn("cannot record the failure; the next start will verify the files in the background", "err", err)
+	}
+}
+
+// RunVerification verifies the segment headers and the tables that Open has skipped.
+// Damage fails the OSD.
+func (eng *Engine) RunVerification(ctx context.Context) {
+	tablesDone := eng.db.VerifiedAtOpen()
+	for !eng.opt.Lazy {
+		err := eng.openSegments(ctx)
+		if !tablesDone && wait.Sleep(ctx, verifyAfter) == nil {
+			tablesErr := eng.VerifyDatabasePaced(ctx)
+			tablesDone, err = tablesErr == nil, errors.Join(err, tablesErr)
+		}
+		if err == nil || ctx.Err() != nil || eng.Failure() != nil || eng.db.Err() != nil {
+			return
+		}
+		eng.log.Error("cannot verify the OSD's files; retrying", "err", err)
+		if wait.Sleep(ctx, verifyRetry) != nil {
+			return
+		}
+	}
+}
+
+func (eng *Engine) openSegments(ctx context.Context) (failed error) {
+	for _, id := range eng.chunks.Unopened() {
+		switch err := eng.budget.Do(ctx, func() error { return eng.chunks.OpenSegment(id) }); {
+		case ctx.Err() != nil:
+			return ctx.Err()
+		case errors.Is(err, objstore.Corrupt) && !errors.Is(err, objstore.Unavailable):
+			eng.failAndSuspect(&kvdb.Failure{Cause: err}) // which defers mail
+			return err
+		case err != nil:
+			failed = err
+		}
+	}
+	return failed
+}
+
+// VerifyDatabasePaced is VerifyDatabase within the I/O budget.
+func (eng *Engine) VerifyDatabasePaced(ctx context.Context) error {
+	unlock, err := eng.KeepOpen()
+	if err != nil {
+		return err
+	}
+	defer unlock()
+	return eng.db.VerifyPaced(func(read func() error) error { return eng.budget.Do(ctx, read) })
+}
