@@ -95,7 +95,7 @@ func (s *Store) FinishWipe(used func(Zone) int64) error {
 			continue
 		}
 		seg, err := s.segment(page.Seg)
-		if errors.Is(err, objstore.Corrupt) { // reads and scrubs report that
+		if errors.Is(err, errMissing) { // reads and scrubs report that
 			continue
 		} else if err == nil {
 			_, err = seg.f.WriteAt(entry[8:], page.offset())
