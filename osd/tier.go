@@ -4,9 +4,11 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"time"
 
 	"pillarbox/objstore"
 	"pillarbox/objstore/volume"
+	"pillarbox/osd/tier"
 )
 
 // The requests of tiering workers. Neither recalls a delegation, changes a volume's
@@ -83,5 +85,24 @@ func (o *OSD) checkMover(pg uint32, r objstore.Request, c objstore.Change) error
 type tierStore struct{ *OSD }
 
 func (s tierStore) Volumes(pg uint32) ([]objstore.VolumeID, error) {
-	return s.findVolumes(pg, volume.IsRecordKey, false)
+	return s.ledAccounts(pg, s.inBackground)
+}
+
+func (s tierStore) View(pg uint32, fn func(volume.View) error) error {
+	return s.inBackground(func() error { return s.OSD.View(pg, fn) })
+}
+
+var _ tier.Hints = tierStore{}
+
+func (s tierStore) Domain(pg uint32, vol objstore.VolumeID) (objstore.Ino, error) {
+	a, err := s.replicas.Account(pg, vol)
+	return a.Domain, err
+}
+
+func (s tierStore) Predecessor(pg uint32) (time.Time, objstore.TierRules) {
+	g, err := s.replicas.Group(pg)
+	if err != nil {
+		return time.Time{}, nil
+	}
+	return g.Predecessor()
 }

@@ -1,6 +1,7 @@
 package osd
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"time"
@@ -92,7 +93,24 @@ func (s trashStore) Led() map[uint32]trash.Generation {
 }
 
 func (s trashStore) Volumes(pg uint32) ([]objstore.VolumeID, error) {
-	return s.o.findVolumes(pg, volume.IsRecordKey, false)
+	return s.o.ledAccounts(pg, func(step func() error) error { return cmp.Or(s.o.life.Err(), step()) })
+}
+
+var _ trash.SummaryCache = trashStore{}
+
+func (s trashStore) Preload(pg uint32, urgent func() bool) error {
+	_, err := s.o.ledAccounts(pg, func(step func() error) error {
+		if urgent() && s.o.life.Err() == nil {
+			return step()
+		}
+		return s.o.inBackground(step)
+	})
+	return err
+}
+
+func (s trashStore) Summary(pg uint32, vol objstore.VolumeID) (volume.TrashSummary, error) {
+	a, err := s.o.replicas.Account(pg, vol)
+	return a.Trash, err
 }
 
 func (s trashStore) EvictionStep() uint64 {

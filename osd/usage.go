@@ -18,15 +18,18 @@ const refreshPerAccount = 100 * time.Microsecond
 
 // Usage implements quota.Reader.
 func (o *OSD) Usage(_ context.Context, pg uint32, accounts []objstore.VolumeID) ([]quota.Usage, error) {
-	return view(o, pg, func(v volume.View) (list []quota.Usage, err error) {
-		list = make([]quota.Usage, len(accounts))
-		for i, vol := range accounts {
-			if list[i], err = usageOf(v, vol); err != nil && !objstore.Gone(err) {
-				return nil, err
-			}
+	list := make([]quota.Usage, len(accounts))
+	for i, vol := range accounts {
+		a, err := o.replicas.Account(pg, vol)
+		if errors.Is(err, objstore.Corrupt) { // the damage may be in another part of the summary
+			a.Usage, err = view(o, pg, func(v volume.View) (quota.Usage, error) { return usageOf(v, vol) })
 		}
-		return list, nil
-	})
+		if err != nil && !objstore.Gone(err) {
+			return nil, err
+		}
+		list[i] = a.Usage
+	}
+	return list, nil
 }
 
 func usageOf(v volume.View, vol objstore.VolumeID) (u quota.Usage, err error) {
@@ -53,7 +56,11 @@ func (o *OSD) loadDomain(ctx context.Context, domain objstore.Ino) (u quota.Usag
 	if err != nil || u.Limit == (quota.Amount{}) {
 		return u, domains.Refresh, err
 	}
-	accounts, err := o.accountsIn(pg, domain)
+	dir, err := view(o, pg, func(v volume.View) (objstore.Attr, error) { return volume.GetAttr(v, domain) })
+	if err != nil {
+		return u, 0, err
+	}
+	accounts, err := o.domains.Accounts(dir, func() ([]objstore.VolumeID, error) { return o.accountsIn(pg, domain) })
 	if err != nil {
 		return u, 0, err
 	}

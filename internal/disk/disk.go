@@ -45,6 +45,7 @@ const (
 	Sync      // of a file or a directory
 	Commit    // an atomic write that bypasses the seam and syncs itself
 	Link      // creates, renames or removes a file
+	Lookup    // a read of the database, which bypasses the seam
 )
 
 // Device replaces the file system below a directory. Its methods correspond to the

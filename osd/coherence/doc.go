@@ -17,7 +17,7 @@
 // Propose, and ends with Invalidate and Responded.
 //
 // The package reaches the OSD through Host and the Raft group through Replica. It
-// starts no goroutines: the OSD calls Sessions.Expire and Group.Expire every Tick.
+// starts no goroutines: the OSD calls Sessions.Expire and Group.ExpiryDue every Tick.
 //
 // The lock order is the Replica's lock, Group.mu, the lock table's mu, Sessions.mu,
 // Subscription.mu. Methods that need the Replica's lock say so. Methods that take a

@@ -23,7 +23,8 @@ type Replica interface {
 	CanLead() error
 	// Status needs the lock, shared or exclusive.
 	Status() Status
-	// State includes the uncommitted entries. It needs the lock, shared or exclusive.
+	// State includes the uncommitted entries. It needs the exclusive lock. During a read,
+	// the replica may commit entries or call StepDown.
 	State() volume.View
 	// Propose logs a delta and applies it to the state. It needs the exclusive lock.
 	Propose(volume.Delta) (index uint64, err error)

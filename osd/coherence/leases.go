@@ -281,8 +281,25 @@ func (g *Group) closeSession(session uint64) {
 	}
 }
 
+// ExpiryDue reports whether Expire may have work. It does not read the state.
+func (g *Group) ExpiryDue(now int64) bool {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	for session, c := range g.clients {
+		if c.removal != 0 || g.hasEnded(session, c, now) {
+			return true
+		}
+	}
+	return false
+}
+
+// hasEnded needs mu.
+func (g *Group) hasEnded(session uint64, c *client, now int64) bool {
+	return c.closed || c.reclaimed && !g.sessions.connected(session) || !c.reclaimed && now > c.deadline
+}
+
 // Expire logs the removal of ended sessions, and releases their state once that
-// removal has committed. The leader calls it on every tick, with the replica's
+// removal has committed. The leader calls it when ExpiryDue, with the replica's
 // exclusive lock. An error is from Replica.Propose; the next tick retries.
 func (g *Group) Expire(now int64) error {
 	g.releaseRemoved(g.replica.Status().Committed)
@@ -314,7 +331,7 @@ func (g *Group) endedSessions(now int64) (sessions []uint64) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	for session, c := range g.clients {
-		if c.removal == 0 && (c.closed || c.reclaimed && !g.sessions.connected(session) || !c.reclaimed && now > c.deadline) {
+		if c.removal == 0 && g.hasEnded(session, c, now) {
 			sessions = append(sessions, session)
 		}
 	}

@@ -156,6 +156,9 @@ func (g *Group) skipLostNumbers(revocations volume.Delta) (delta volume.Delta) {
 		}
 		rare.Hit(rare.InodeNumbersSkipped)
 		skip, err := volume.SkipNumbers(g.replica.State(), vol, lostNumbers)
+		if g.replica.CanLead() != nil {
+			return nil // Propose fails too
+		}
 		if err != nil { // a damaged volume must not keep the lease alive
 			g.sessions.log.Warn("cannot retire the inode numbers of an expired client", "volume", vol, "err", err)
 		}

@@ -36,6 +36,13 @@ type Cache struct {
 	mu        sync.Mutex // a leaf
 	entries   map[objstore.Ino]*entry
 	nextSweep time.Time
+	listings  map[objstore.Ino]listing
+}
+
+// listing holds the accounts of a domain that has a quota.
+type listing struct {
+	dir      objstore.Attr
+	accounts []objstore.VolumeID
 }
 
 type entry struct {
@@ -46,7 +53,7 @@ type entry struct {
 
 // New returns an empty cache.
 func New(load Loader) *Cache {
-	c := &Cache{load: load, entries: map[objstore.Ino]*entry{}}
+	c := &Cache{load: load, entries: map[objstore.Ino]*entry{}, listings: map[objstore.Ino]listing{}}
 	c.life, c.stop = context.WithCancel(context.Background())
 	return c
 }
@@ -86,6 +93,26 @@ func (c *Cache) Forget(domain objstore.Ino) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	delete(c.entries, domain)
+	delete(c.listings, domain)
+}
+
+// Accounts returns a domain's accounts, which the caller must not change. It calls list only if
+// the attributes of the domain's directory have changed.
+func (c *Cache) Accounts(dir objstore.Attr, list func() ([]objstore.VolumeID, error)) ([]objstore.VolumeID, error) {
+	c.mu.Lock()
+	known := c.listings[dir.Ino]
+	c.mu.Unlock()
+	if known.dir == dir {
+		return known.accounts, nil
+	}
+	accounts, err := list()
+	if err != nil {
+		return nil, err
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.listings[dir.Ino] = listing{dir, accounts}
+	return accounts, nil
 }
 
 // lookup starts a load if one is due. If u has expired, loaded is closed when it is replaced.

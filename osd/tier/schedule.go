@@ -32,6 +32,7 @@ const (
 	pageBytes   = 64 << 20
 	pageExtents = 4096
 
+	scanTime       = 2 * time.Second // per request; the disk may be slow or busy with mail
 	minReservation = 10 * time.Second
 )
 
@@ -42,6 +43,14 @@ type Store interface {
 	// Volumes lists a group's volumes in ascending order.
 	Volumes(pg uint32) ([]objstore.VolumeID, error)
 	View(pg uint32, fn func(volume.View) error) error
+}
+
+// Hints is an optional extension of a Store that lets a Scheduler skip volumes without reading them.
+type Hints interface {
+	// Domain returns the directory that contains an account.
+	Domain(pg uint32, vol objstore.VolumeID) (objstore.Ino, error)
+	// Predecessor returns until when another OSD led the group, and under which rules.
+	Predecessor(pg uint32) (time.Time, objstore.TierRules)
 }
 
 // Scheduler hands out tiering work. Its methods are safe for concurrent use.
@@ -175,10 +184,11 @@ func (r *request) visit(vol objstore.VolumeID, a *account, page *objstore.ColdPa
 	if a.rule != r.cm.Tier.Nearest(objstore.VolumeRoot(vol), a.domain) {
 		a.scan, a.notBefore = nil, time.Time{}
 	}
-	if r.now.Before(a.notBefore) {
+	if r.now.Before(a.notBefore) || r.postpone(vol, a) {
 		return false, nil
 	}
 	r.budget -= volumeCost
+	defer r.checkTime()
 	if err := r.store.View(r.pg, func(v volume.View) error { return r.prepare(v, vol, a) }); err != nil {
 		return false, err
 	}
@@ -211,6 +221,34 @@ func (r *request) visit(vol objstore.VolumeID, a *account, page *objstore.ColdPa
 	}
 	a.scan, a.notBefore = nil, r.now.Add(again) // the next scan finds what failed to move
 	return false, nil
+}
+
+// checkTime ends a request that has used up scanTime.
+func (r *request) checkTime() {
+	if r.clock.Since(r.now) > scanTime {
+		r.budget = 0
+	}
+}
+
+// postpone reschedules a volume whose rule is off, or whose current cutoff the previous leader
+// had two polls to handle. The next cutoff includes any files that it left.
+func (r *request) postpone(vol objstore.VolumeID, a *account) bool {
+	hints, ok := r.store.(Hints)
+	if !ok || a.scan != nil {
+		return false
+	}
+	domain, err := hints.Domain(r.pg, vol)
+	if err != nil {
+		return false // prepare reports it, if it concerns tiering
+	}
+	root, poll := objstore.VolumeRoot(vol), r.cm.Tier.Poll()
+	a.domain, a.rule = domain, r.cm.Tier.Nearest(root, domain)
+	if until, rules := hints.Predecessor(r.pg); a.rule.Off() {
+		a.notBefore = r.now.Add(poll)
+	} else if a.rule == rules.Nearest(root, domain) {
+		a.notBefore = cutoffAt(until.Add(-2*poll), a.rule, vol).Add(a.rule.Age() + a.rule.Interval())
+	}
+	return r.now.Before(a.notBefore)
 }
 
 // prepare starts a scan, or checks that the one in progress still has the right rule and key.
@@ -252,6 +290,7 @@ func (r *request) capable(s *scan) bool {
 
 // advance scans one batch of inodes.
 func (r *request) advance(s *scan, visit func(objstore.ColdFile) bool) error {
+	defer r.checkTime()
 	return r.store.View(r.pg, func(v volume.View) (err error) {
 		var scanned int
 		s.after, scanned, err = volume.SelectExtents(v, s.after, scanBatch, s.wants, visit)

@@ -119,6 +119,7 @@ func (e *Expirer) Run(ctx context.Context) {
 	var nextPass time.Time
 	for {
 		if e.possible() {
+			e.preload(ctx)
 			e.refresh(ctx)
 			if now := e.clock.Now(); !now.Before(nextPass) {
 				nextPass = now.Add(time.Duration(e.expire(ctx)) * passCost)

@@ -17,6 +17,14 @@ type Generation struct {
 	Groups     int    // in the cluster map
 }
 
+// SummaryCache is an optional extension of a Store that saves a new leader the read of every volume.
+type SummaryCache interface {
+	// Preload reads the summaries that the cache lacks. It yields to mail while urgent is false.
+	Preload(pg uint32, urgent func() bool) error
+	// Summary is volume.SummarizeTrash in a led group.
+	Summary(pg uint32, vol objstore.VolumeID) (volume.TrashSummary, error)
+}
+
 // group indexes the volumes of a led group that have trash.
 type group struct {
 	generation Generation
@@ -86,7 +94,7 @@ func (e *Expirer) scan(ctx context.Context, pg uint32, generation Generation) er
 	}
 	g := &group{generation: generation, volumes: map[objstore.VolumeID]volume.TrashSummary{}}
 	for _, vol := range vols {
-		s, err := e.summarize(pg, vol)
+		s, err := e.cachedSummary(pg, vol)
 		if errors.Is(err, objstore.Corrupt) { // it must not stop expiry in the other volumes
 			e.report(ctx, "cannot read the trash of a volume", err)
 			continue
@@ -100,6 +108,35 @@ func (e *Expirer) scan(ctx context.Context, pg uint32, generation Generation) er
 	defer e.mu.Unlock()
 	e.groups[pg] = g
 	return nil
+}
+
+// preload does the disk reads of the next refresh. It holds no lock, because a delivery may wait
+// for the refresh in Evict.
+func (e *Expirer) preload(ctx context.Context) {
+	cache, more := e.store.(SummaryCache)
+	for done := map[uint32]bool{}; more; { // the OSD may gain groups meanwhile
+		more = false
+		for pg, generation := range e.store.Led() {
+			e.mu.Lock()
+			indexed := e.groups[pg] != nil && e.groups[pg].generation == generation
+			e.counted = e.counted && indexed
+			e.mu.Unlock()
+			if !indexed && !done[pg] {
+				done[pg], more = true, true
+				err := cache.Preload(pg, func() bool { return underPressure(e.store.Map()) })
+				e.report(ctx, "cannot index the trash of a placement group", err)
+			}
+		}
+	}
+}
+
+func (e *Expirer) cachedSummary(pg uint32, vol objstore.VolumeID) (volume.TrashSummary, error) {
+	if cache, ok := e.store.(SummaryCache); ok {
+		if s, err := cache.Summary(pg, vol); !errors.Is(err, objstore.Corrupt) { // the damage may be outside the trash
+			return s, err
+		}
+	}
+	return e.summarize(pg, vol)
 }
 
 // summarize reads a volume's summary, and stores it if the group is indexed.

@@ -20,6 +20,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"pillarbox/internal/disk"
@@ -64,8 +65,9 @@ var errLie = errors.New("the sync is skipped")
 
 // Disk is a faulty disk below one directory.
 type Disk struct {
-	opt     Options
-	unmount func()
+	opt      Options
+	unmount  func()
+	onLookup atomic.Pointer[func()]
 
 	mu        sync.Mutex // held during each operation, but for the delay of a sync
 	rand      *rand.Rand
@@ -170,6 +172,9 @@ func (d *Disk) SetSyncDelay(limit time.Duration) {
 	d.syncDelay = limit
 }
 
+// OnLookup calls fn before each read of the database, to count or delay it. Those reads never fail.
+func (d *Disk) OnLookup(fn func()) { d.onLookup.Store(&fn) }
+
 // Inject adds a fault.
 func (d *Disk) Inject(f Fault) {
 	d.mu.Lock()
@@ -225,6 +230,12 @@ func within(path, dir string) bool { return path == dir || strings.HasPrefix(pat
 type device struct{ *Disk }
 
 func (d device) Admit(op disk.Op, path string) error {
+	if op == disk.Lookup {
+		if fn := d.onLookup.Load(); fn != nil {
+			(*fn)()
+		}
+		return nil
+	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return d.admit(op, path)

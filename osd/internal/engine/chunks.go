@@ -226,7 +226,7 @@ func (eng *Engine) LocatePooled(id objstore.ChunkID) (chunkstore.Loc, error) {
 }
 
 // DropChunks removes pooled chunks. It ignores unknown ones.
-func (eng *Engine) DropChunks(ids []objstore.ChunkID) error { return eng.table.drop(ids) }
+func (eng *Engine) DropChunks(ids []objstore.ChunkID) error { return eng.table.dropEach(ids) }
 
 // SyncChunks makes all stored pooled chunks durable.
 func (eng *Engine) SyncChunks() error { return eng.chunks.Sync(chunkstore.Pooled) }

@@ -79,6 +79,7 @@ func (s *State) IsFrozen(l *Layer) bool { return s.frozen == l }
 func (s *State) Thaw() {
 	under, over := s.frozen, s.active
 	before := under.size() + over.size()
+	under.beginWrites()
 	over.keys.Scan(func(key string, value []byte) bool {
 		under.put(volume.Write{Key: []byte(key), Value: value})
 		return true
@@ -130,6 +131,7 @@ func (s *State) Fork(sp Span) (fork *State, release func()) {
 
 // Overlay applies a delta to a fork. It does not count towards the next flush.
 func (s *State) Overlay(delta volume.Delta) {
+	s.active.beginWrites()
 	for _, w := range delta {
 		s.active.put(w)
 	}

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/binary"
 	"fmt"
+	"sync/atomic"
 
 	"github.com/tidwall/btree"
 
@@ -22,6 +23,29 @@ type Layer struct {
 	last   uint64
 	term   uint64
 	splits []Split // the flush creates their children
+
+	sharers atomic.Int32 // pinned copies that may use the nodes of keys
+}
+
+// share lets another layer read the current keys until unshare. Both accept a nil l.
+func (l *Layer) share(with *Layer) {
+	if l != nil {
+		l.sharers.Add(1)
+		with.keys = l.keys
+	}
+}
+
+func (l *Layer) unshare() {
+	if l != nil {
+		l.sharers.Add(-1)
+	}
+}
+
+// beginWrites precedes put. It turns on copy-on-write for the nodes that are shared.
+func (l *Layer) beginWrites() {
+	if l.sharers.Load() > 0 {
+		l.keys = *l.keys.Copy()
+	}
 }
 
 func (l *Layer) put(w volume.Write) (bodyBytes int) {
@@ -54,6 +78,7 @@ type State struct {
 	active *Layer
 	frozen *Layer // nil unless a flush is under way
 	base   Snapshot
+	reader *reader // nil unless the state is a pinned copy
 }
 
 // Get implements volume.View.
@@ -69,6 +94,8 @@ func (s *State) Get(key []byte) ([]byte, error) {
 			return v, nil
 		}
 	}
+	s.reader.begin(true)
+	defer s.reader.end(true)
 	if id, ok := volume.ParseBodyKey(key); ok {
 		return s.base.Body(id)
 	}
@@ -153,13 +180,19 @@ func (s *State) scanOver(below func(fn func(key, value []byte) bool) (more bool,
 			}
 		}
 	}
+	seek := true
+	s.reader.begin(seek)
 	more, err := below(func(key, value []byte) bool {
+		s.reader.end(seek)
+		seek = false
+		defer s.reader.begin(seek)
 		shadowed, more := emit(string(key), true)
 		if !more || shadowed {
 			return more
 		}
 		return fn(key, value)
 	})
+	s.reader.end(seek)
 	if err == nil && more {
 		emit("", false)
 	}
@@ -184,6 +217,8 @@ func (s *State) LocateBody(id objstore.ChunkID) ([]byte, chunkstore.Loc, error) 
 			return v, chunkstore.Loc{}, nil
 		}
 	}
+	s.reader.begin(true)
+	defer s.reader.end(true)
 	loc, ok, err := s.base.locate(id)
 	if err == nil && !ok {
 		err = fmt.Errorf("chunk %v: %w", id, objstore.Stale)
@@ -213,6 +248,11 @@ func (s *State) BodyKeys(after []byte, fn func(key []byte) bool) (err error) {
 		vol, found, err = s.nextVolume(append(prefix[:4], 0xff))
 	}
 	return err
+}
+
+// FirstVolume returns the first volume whose ID is at least from.
+func (s *State) FirstVolume(from objstore.VolumeID) (vol objstore.VolumeID, found bool, err error) {
+	return s.nextVolume(volumePrefix(from))
 }
 
 // nextVolume returns the volume of the first key after behind. It ignores bodies.

@@ -11,6 +11,8 @@ import (
 	"github.com/dgraph-io/badger/v4"
 	"github.com/dgraph-io/badger/v4/table"
 	"github.com/dgraph-io/badger/v4/y"
+
+	"pillarbox/internal/disk"
 )
 
 // Iterator reads keys in ascending order. It stops at a failure, so the caller must
@@ -33,7 +35,7 @@ type tableRun struct {
 }
 
 func (d *DB) newIterator(open func() *badger.Iterator) *Iterator {
-	it := &Iterator{db: d}
+	it := &Iterator{db: d, err: disk.Admit(disk.Lookup, d.opt.Dir)}
 	it.runs = it.inline[:0]
 	if d.badger.IsClosed() {
 		it.err = badger.ErrDBClosed

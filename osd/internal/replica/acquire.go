@@ -5,6 +5,7 @@ import (
 
 	"pillarbox/objstore"
 	"pillarbox/objstore/volume"
+	"pillarbox/osd/internal/engine"
 )
 
 // DelegateChanges makes a session the owner of a volume, and returns the volume's next free ID.
@@ -22,8 +23,8 @@ func DelegateChanges(ctx context.Context, g *Group, lease objstore.Lease, vol ob
 }
 
 func offerChanges(g *Group, lease objstore.Lease, vol objstore.VolumeID) (next uint64, pending Position, _ error) {
-	g.mu.Lock()
-	defer g.mu.Unlock()
+	changeLock{g}.Lock()
+	defer changeLock{g}.Unlock()
 	writable := g.waitRoom() == nil
 	if err := g.canLead(); err != nil {
 		return 0, pending, err
@@ -31,8 +32,11 @@ func offerChanges(g *Group, lease objstore.Lease, vol objstore.VolumeID) (next u
 	if err := g.st.Span().Check(vol); err != nil {
 		return 0, pending, err
 	}
-	writable = writable && siteRefusal(g.set.store.Map().Site, &g.st, lease.Session, false) == nil
-	next, err := volume.Next(&g.st, vol)
+	err := g.readState(func(st *engine.State) (err error) {
+		writable = writable && siteRefusal(g.set.store.Map().Site, st, lease.Session, false) == nil
+		next, err = volume.Next(st, vol)
+		return err
+	})
 	if err != nil || next == 0 || !writable {
 		return 0, pending, err
 	}

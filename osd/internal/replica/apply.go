@@ -8,27 +8,36 @@ import (
 	"pillarbox/internal/invariant"
 	"pillarbox/objstore"
 	"pillarbox/objstore/volume"
+	"pillarbox/osd/internal/engine"
 )
 
-// place adds the change's log index and the attributes of its directories to a result, which
-// saves clients a request. Called with mu held, right after the change.
-func (g *Group) place(res *objstore.Result, c objstore.Change) {
+// place adds the change's log index, the attributes of its directories and a delegation's next ID
+// to a result, which saves clients a request. It needs the changeLock, right after the change.
+func (g *Group) place(res *objstore.Result, c objstore.Change, delegated bool) error {
 	res.Index = g.executed
-	for i, dir := range objstore.DirsOf(c) {
-		if dir == 0 {
-			continue
+	return g.readState(func(st *engine.State) error {
+		if delegated {
+			if next, err := volume.Next(st, c.Volume()); err == nil {
+				res.Next = next
+			}
 		}
-		if a, err := volume.GetAttr(&g.st, dir); err == nil {
-			res.Dirs[i] = a
+		for i, dir := range objstore.DirsOf(c) {
+			if dir == 0 {
+				continue
+			}
+			if a, err := volume.GetAttr(st, dir); err == nil {
+				res.Dirs[i] = a
+			}
 		}
-	}
+		return nil
+	})
 }
 
 // Apply executes a change and logs it. A new and valid change fails with refusal, unless
 // that is nil. Lease is nil only for a client that caches nothing, or on a single node.
 func (g *Group) Apply(ctx context.Context, lease *objstore.Lease, r objstore.Request, c objstore.Change, p objstore.Promise, refusal error) (delta volume.Delta, res objstore.Result, at Position, err error) {
-	g.mu.Lock()
-	defer g.mu.Unlock()
+	changeLock{g}.Lock()
+	defer changeLock{g}.Unlock()
 	refusal = cmp.Or(refusal, g.waitRoom()) // canLead reports a failure of the group
 	if err := g.canLead(); err != nil {
 		return nil, res, at, err
@@ -37,31 +46,33 @@ func (g *Group) Apply(ctx context.Context, lease *objstore.Lease, r objstore.Req
 	if ctx.Err() != nil {
 		return nil, res, at, fmt.Errorf("%w: %w", objstore.Unavailable, context.Cause(ctx))
 	}
-	// The end of a lease is logged under mu, and other clients proceed after it.
+	// The end of a lease is logged under turn, and other clients proceed after it.
 	if lease != nil {
 		if err := g.set.sessions.Check(*lease); err != nil {
 			return nil, res, at, err
 		}
 	}
 	if r.Session != 0 {
-		if before, made, err := g.results.result(&g.st, r); made || err != nil {
+		if before, made, err := g.results.result(unlockingView{g}, r); made || err != nil {
 			return nil, before, g.position(g.executed), err
 		}
 		if p == objstore.Ordered && !g.clients.MayAckEarly(c.Volume(), r) {
 			return nil, res, at, fmt.Errorf("volume %d: %w", c.Volume(), objstore.Shared)
 		}
 	}
-	delta, res, err = volume.ApplyWithTrash(&g.st, c, cmp.Or(r.Made, g.set.opt.Hook.Now().UnixNano()), g.set.opt.Host.TrashPolicy())
+	err = g.readState(func(st *engine.State) (err error) {
+		delta, res, err = volume.ApplyWithTrash(st, c, cmp.Or(r.Made, g.set.opt.Hook.Now().UnixNano()), g.set.opt.Host.TrashPolicy())
+		if err != nil || len(delta) == 0 {
+			return err
+		}
+		err = cmp.Or(siteRefusal(g.set.store.Map().Site, st, r.Session, r.Made != 0), refusal)
+		if invariant.Enabled && err == nil {
+			err = checkChange(st, r, c, delta, res)
+		}
+		return err
+	})
 	if err != nil || len(delta) == 0 {
 		return nil, res, g.position(g.executed), err
-	}
-	if refusal = cmp.Or(siteRefusal(g.set.store.Map().Site, &g.st, r.Session, r.Made != 0), refusal); refusal != nil {
-		return nil, objstore.Result{}, at, refusal
-	}
-	if invariant.Enabled {
-		if err := checkChange(&g.st, r, c, delta, res); err != nil {
-			return nil, objstore.Result{}, at, err
-		}
 	}
 	logged := delta
 	if r.Session != 0 {
@@ -72,20 +83,17 @@ func (g *Group) Apply(ctx context.Context, lease *objstore.Lease, r objstore.Req
 	g.unawaited = false
 	if err == nil && lease != nil {
 		res.Own = entry.Owner
-		if entry.Delegated {
-			if next, err := volume.Next(&g.st, c.Volume()); err == nil {
-				res.Next = next
-			}
+		if err = g.place(&res, c, entry.Delegated); err != nil {
+			g.clients.Responded(c.Volume())
 		}
-		g.place(&res, c)
 	}
 	return delta, res, g.position(entry.Index), err
 }
 
 // Relocate logs a relocation, unless the request was executed before.
 func (g *Group) Relocate(lease *objstore.Lease, r objstore.Request, c objstore.Relocation) (delta volume.Delta, res objstore.Result, at Position, err error) {
-	g.mu.Lock()
-	defer g.mu.Unlock()
+	changeLock{g}.Lock()
+	defer changeLock{g}.Unlock()
 	if err := g.waitRoom(); err != nil {
 		return nil, res, at, err
 	}
@@ -93,18 +101,21 @@ func (g *Group) Relocate(lease *objstore.Lease, r objstore.Request, c objstore.R
 		return nil, res, at, err
 	}
 	if r.Session != 0 {
-		if before, made, err := g.results.result(&g.st, r); made || err != nil {
+		if before, made, err := g.results.result(unlockingView{g}, r); made || err != nil {
 			return nil, before, g.position(g.executed), err
 		}
 	}
-	if err := siteRefusal(g.set.store.Map().Site, &g.st, r.Session, false); err != nil {
+	if err := siteRefusal(g.set.store.Map().Site, unlockingView{g}, r.Session, false); err != nil {
 		return nil, res, at, err
 	}
-	// The end of a lease is logged under mu. After it, the new chunk may have been collected.
+	// The end of a lease is logged under turn. After it, the new chunk may have been collected.
 	if lease != nil && !g.clients.MayChange(lease.Session) {
 		return nil, res, at, fmt.Errorf("session %d has no lease in placement group %d: %w", lease.Session, g.id, objstore.Fenced)
 	}
-	delta, res, err = volume.ApplyWithTrash(&g.st, c, g.set.opt.Hook.Now().UnixNano(), g.set.opt.Host.TrashPolicy())
+	err = g.readState(func(st *engine.State) (err error) {
+		delta, res, err = volume.ApplyWithTrash(st, c, g.set.opt.Hook.Now().UnixNano(), g.set.opt.Host.TrashPolicy())
+		return err
+	})
 	if err != nil || len(delta) == 0 {
 		return nil, res, g.position(g.executed), err
 	}
@@ -134,9 +145,9 @@ func (g *Group) AwaitExecuted(ctx context.Context, since Position) error {
 
 // Submit logs a delta that does not depend on the state. It first waits for room.
 func (g *Group) Submit(delta volume.Delta) (Position, error) {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	err := g.waitRoom()
+	changeLock{g}.Lock()
+	defer changeLock{g}.Unlock()
+	err := cmp.Or(g.waitRoom(), g.canLead())
 	if err == nil {
 		_, err = g.propose(delta)
 	}
@@ -146,9 +157,18 @@ func (g *Group) Submit(delta volume.Delta) (Position, error) {
 // Edit logs the delta that fn derives from the state. It does not wait for room, so the
 // caller must flush between large edits.
 func (g *Group) Edit(fn func(volume.View) (volume.Delta, error)) (Position, error) {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	delta, err := fn(&g.st)
+	changeLock{g}.Lock()
+	defer changeLock{g}.Unlock()
+	return g.edit(func(st *engine.State) (volume.Delta, error) { return fn(st) })
+}
+
+// edit needs the changeLock.
+func (g *Group) edit(fn func(*engine.State) (volume.Delta, error)) (Position, error) {
+	if err := g.canLead(); err != nil {
+		return Position{}, err
+	}
+	var delta volume.Delta
+	err := g.readState(func(st *engine.State) (err error) { delta, err = fn(st); return err })
 	if err == nil && len(delta) > 0 {
 		_, err = g.propose(delta)
 	}

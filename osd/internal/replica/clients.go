@@ -24,13 +24,13 @@ func (h coherenceHost) Groups() (list []*coherence.Group) {
 // coherenceReplica implements coherence.Replica.
 type coherenceReplica struct{ g *Group }
 
-func (r coherenceReplica) Lock() { r.g.mu.Lock() }
+func (r coherenceReplica) Lock() { changeLock(r).Lock() }
 
-func (r coherenceReplica) Unlock() { r.g.mu.Unlock() }
+func (r coherenceReplica) Unlock() { changeLock(r).Unlock() }
 
-func (r coherenceReplica) RLock() { r.g.mu.RLock() }
+func (r coherenceReplica) RLock() { readLock(r).Lock() }
 
-func (r coherenceReplica) RUnlock() { r.g.mu.RUnlock() }
+func (r coherenceReplica) RUnlock() { readLock(r).Unlock() }
 
 func (r coherenceReplica) CanLead() error { return r.g.canLead() }
 
@@ -43,9 +43,14 @@ func (r coherenceReplica) Status() coherence.Status {
 	return coherence.Status{Logged: g.executed, Committed: g.committed, Generation: g.generation, SoleVoter: g.soleVoter(), Confirmed: g.reads.led, Splits: g.st.Span().Splits()}
 }
 
-func (r coherenceReplica) State() volume.View { return &r.g.st }
+func (r coherenceReplica) State() volume.View { return unlockingView(r) }
 
-func (r coherenceReplica) Propose(delta volume.Delta) (uint64, error) { return r.g.propose(delta) }
+func (r coherenceReplica) Propose(delta volume.Delta) (uint64, error) {
+	if err := r.g.canLead(); err != nil { // it may have stepped down during a read of State
+		return 0, err
+	}
+	return r.g.propose(delta)
+}
 
 func (r coherenceReplica) Confirm(ctx context.Context) error { return r.g.confirm(ctx) }
 

@@ -15,7 +15,7 @@ import (
 )
 
 // waitRoom waits until the active layer can take another change, and reserves log space for
-// it. Called with mu held, which it releases while it waits.
+// it. It needs the changeLock, which it releases while it waits.
 func (g *Group) waitRoom() error {
 	for g.err == nil && g.st.Full() {
 		postponed, err := g.set.store.RequestFlush()

@@ -36,9 +36,13 @@ type Group struct {
 	id  uint32
 	set *Set
 
-	// mu guards everything below. Reads of the state hold it shared.
+	// turn orders the requests, and guards results. Reads hold it shared. See diskreads.go.
+	turn    simsync.RWMutex
+	results resultTable
+
+	// mu guards everything below.
 	mu      simsync.RWMutex
-	room    *sync.Cond // on mu: a flush made room
+	room    *sync.Cond // on the changeLock: a flush made room
 	rn      *raft.RawNode
 	storage *raft.MemoryStorage
 	st      engine.State
@@ -77,7 +81,7 @@ type Group struct {
 	deferred   map[uint64]*raftpb.Message // for followers, to be sent at the next tick (post)
 	unawaited  bool                       // the current proposal has no waiter
 	reads      readQueue
-	results    resultTable
+	inUpkeep   bool             // see startUpkeep
 	clients    *coherence.Group // has its own locks, which come after mu
 	heard      map[uint64]int64 // tick of each member's last message; for this member, of its creation
 
@@ -92,6 +96,9 @@ type Group struct {
 	followed   uint64 // the latest follower's position; see changes.go
 	followedAt int64  // tick of its latest request
 	polls      polls
+
+	accounts    accountTable
+	predecessor predecessor
 }
 
 // waiter waits for the commit of an index.
@@ -115,7 +122,8 @@ type unsynced struct {
 func newGroup(rs *Set, id uint32, rec groupRecord) (*Group, error) {
 	g := &Group{id: id, set: rs, led: make(chan struct{}), pinned: map[*pin]struct{}{}, deferred: map[uint64]*raftpb.Message{}, heard: map[uint64]int64{rs.member(): rs.ticks.Load()}}
 	g.clients = rs.sessions.NewGroup(id, coherenceReplica{g})
-	g.room = sync.NewCond(&g.mu)
+	g.room = sync.NewCond(changeLock{g})
+	g.accounts.byVolume = map[objstore.VolumeID]*accountEntry{}
 	g.hard, g.members = rec, rec.members
 	g.executed, g.committed = rec.applied, rec.applied
 	g.commitMarks = [2]uint64{rec.applied, rec.applied}
@@ -443,12 +451,13 @@ func (g *Group) execute(e *raftpb.Entry) error {
 	if err := noteSplit(&g.st, e); err != nil {
 		return err
 	}
+	g.accounts.invalidate(delta)
 	g.st.Execute(delta, e.GetIndex(), e.GetTerm())
 	g.executed = e.GetIndex()
 	return nil
 }
 
-// propose logs a delta and applies it. Called with mu held.
+// propose logs a delta and applies it. It needs the changeLock.
 func (g *Group) propose(delta volume.Delta) (index uint64, err error) {
 	for _, w := range delta {
 		if err := g.st.Span().CheckKey(w.Key); err != nil {

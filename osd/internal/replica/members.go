@@ -132,6 +132,9 @@ func (g *Group) postEntries(late bool) {
 // send passes a message to the network. A snapshot message carries no state, because its
 // receiver fetches that.
 func (g *Group) send(m *raftpb.Message) {
+	if g.set.hung.Load() {
+		return
+	}
 	g.set.opt.Network.Send(osdID(m.GetTo()), []RaftMessage{{PG: g.id, Msg: m}})
 }
 
@@ -148,26 +151,6 @@ func (g *Group) noteRole(s *raft.SoftState) {
 	case g.role != raft.StateLeader && was == raft.StateLeader:
 		g.stepDown()
 	}
-}
-
-// noteLeads lets a new leader serve once the entries of earlier leaders are committed and
-// executed. Called with mu held.
-func (g *Group) noteLeads() {
-	if g.role != raft.StateLeader || g.leads || g.committed < g.barrier {
-		return
-	}
-	if err := errors.Join(g.results.load(&g.st), g.clients.Lead(&g.st)); err != nil {
-		g.stop(fmt.Errorf("group %d: %w", g.id, err))
-		return
-	}
-	g.leads = true
-	g.beginFollowed()
-	select {
-	case <-g.led:
-	default:
-		close(g.led)
-	}
-	g.set.opt.Host.Leading(g.id)
 }
 
 // stepDown undoes the uncommitted entries that the member executed as the leader, and
@@ -200,6 +183,7 @@ func (g *Group) stopServing() {
 // rebuild resets the state to the last committed entry. It drops the newer layers and
 // executes the log again.
 func (g *Group) rebuild() error {
+	g.accounts.undo(g.committed)
 	from, droppedFrozen := g.st.Undo(g.hard.applied, g.committed, g.hard.stride)
 	if droppedFrozen {
 		g.hardDirty = true // the flush under way skips the group
@@ -278,19 +262,10 @@ func (g *Group) tick(m *objstore.Map, now int64) error {
 	if err := errors.Join(g.campaignForChild(), g.process(), g.logCommit(m)); err != nil {
 		return err
 	}
-	if g.leads {
-		if err := g.clients.Expire(now); err != nil {
-			g.set.log.Debug("end leases", "pg", g.id, "err", err) // the next tick tries again, if this member leads then
-			if g.err != nil {
-				return g.err
-			}
-		}
+	if g.leads && (g.clients.ExpiryDue(now) || g.splitDue(m)) {
+		g.startUpkeep()
 	}
-	if g.leads { // after Expire, so that the child inherits no closed session
-		if err := g.splitIfDue(m); err != nil && now%100 == 0 {
-			g.set.log.Warn("cannot split the placement group; retrying", "pg", g.id, "err", err)
-		}
-	}
+	g.notePredecessor(m, now)
 	if now%10 == 0 {
 		g.expirePins()
 		g.commitMarks = [2]uint64{g.commitMarks[1], g.committed}
@@ -303,12 +278,9 @@ func (g *Group) tick(m *objstore.Map, now int64) error {
 	g.retrySnapshots()
 	if g.leads {
 		g.reconfigure(m)
-		if old := g.results.silent(now); len(old) > 0 {
-			if _, err := g.propose(old); err != nil {
-				return err
-			}
+		if err := g.expireResults(now); err != nil {
+			return err
 		}
-		g.results.expire(now)
 	}
 	return g.process()
 }

@@ -175,8 +175,9 @@ func (rs *Set) restoreStage(pg uint32, r engine.TransferRecord) error {
 	return nil
 }
 
-// Fail stops all groups for good.
+// Fail stops all groups for good, and waits for their reads of the database.
 func (rs *Set) Fail(err error) {
+	defer rs.readers.Wait()
 	for _, g := range rs.Hosted() {
 		g.mu.Lock()
 		g.stop(err)

@@ -201,6 +201,6 @@ func (g *Group) OpenSnapshot(ctx context.Context, follower bool) (Outgoing, erro
 func (g *Group) BodyRemoved(id objstore.ChunkID) (bool, error) {
 	g.mu.RLock()
 	defer g.mu.RUnlock()
-	_, _, err := g.st.LocateBody(id)
+	_, _, err := g.locateBody(id)
 	return objstore.Gone(err), g.err
 }

@@ -16,11 +16,20 @@ import (
 	"pillarbox/osd/internal/engine"
 )
 
-// LocateBody is engine.State.LocateBody under the group's lock.
+// LocateBody is engine.State.LocateBody for the member's current state.
 func (g *Group) LocateBody(id objstore.ChunkID) ([]byte, chunkstore.Loc, error) {
 	g.mu.RLock()
 	defer g.mu.RUnlock()
-	return g.st.LocateBody(id)
+	return g.locateBody(id)
+}
+
+// locateBody needs mu shared, and releases it meanwhile.
+func (g *Group) locateBody(id objstore.ChunkID) (body []byte, loc chunkstore.Loc, err error) {
+	err = g.readPinned(g.mu.RUnlock, g.mu.RLock, func(st *engine.State) (err error) {
+		body, loc, err = st.LocateBody(id)
+		return err
+	})
+	return body, loc, err
 }
 
 // readQueue holds the reads that wait until a majority confirms the leadership. Reads that
@@ -103,12 +112,12 @@ func (rs *Set) View(pg uint32, fn func(volume.View) error) error {
 	if err != nil {
 		return err
 	}
-	g.mu.RLock()
-	defer g.mu.RUnlock()
+	readLock{g}.Lock()
+	defer readLock{g}.Unlock()
 	if err := g.canLead(); err != nil && !rs.opt.ReadOnly {
 		return err
 	}
-	return fn(&g.st)
+	return g.readStateShared(func(st *engine.State) error { return fn(st) })
 }
 
 func (g *Group) canLead() error {
@@ -185,10 +194,10 @@ func Read[T any](ctx context.Context, g *Group, vol objstore.VolumeID, ask func(
 	if err := begin(ctx, vol); err != nil {
 		return answer, 0, err
 	}
-	g.mu.RLock()
+	readLock{g}.Lock()
 	err = g.canLead()
 	if err == nil {
-		answer, err = ask(&g.st)
+		err = g.readStateShared(func(st *engine.State) (err error) { answer, err = ask(st); return err })
 	}
 	// On a single node, a logged change is final. A cluster's clients treat what they read as
 	// committed, and do not sync it.
@@ -200,7 +209,7 @@ func Read[T any](ctx context.Context, g *Group, vol objstore.VolumeID, ask func(
 		bundle, _ := any(answer).(prefetch.Bundle)
 		final = !bodies && len(bundle.Files) == 0 && g.clients.WillReplay(ctx, vol)
 	}
-	g.mu.RUnlock()
+	readLock{g}.Unlock()
 	if err != nil || final {
 		return answer, at.index, err
 	}

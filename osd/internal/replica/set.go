@@ -8,6 +8,7 @@
 //
 // Locks are taken in this order:
 //
+//	Group.turn    by requests, never by Raft or a flush
 //	Set.makeMu    while a member is created or removed
 //	the engine's flush lock
 //	Set.syncing
@@ -29,6 +30,7 @@ import (
 	"pillarbox/internal/simsync"
 	"pillarbox/objstore"
 	"pillarbox/osd/coherence"
+	"pillarbox/osd/internal/engine"
 	"pillarbox/osd/wal"
 )
 
@@ -60,6 +62,8 @@ type Set struct {
 	leaves    chan *Group             // candidates for removal
 	ticks     atomic.Int64
 	ticked    atomic.Int64 // when the last tick began, in nanoseconds since started
+	readers   *engine.Readers
+	hung      atomic.Bool // see watchReads
 
 	makeMu simsync.Mutex      // guards the fields of this block
 	terms  map[uint32]uint64  // lowest allowed term of each group that has no state here
@@ -78,7 +82,7 @@ type Set struct {
 // New returns an empty set. The engine fills it through Owner when it opens.
 func New(store Storage, opt Options) *Set {
 	rs := &Set{
-		store: store, opt: opt, log: opt.Log, limits: opt.Hook.Limits(),
+		store: store, opt: opt, log: opt.Log, limits: opt.Hook.Limits(), readers: engine.NewReaders(),
 		groups: make([]atomic.Pointer[Group], objstore.MaxPGs), leaves: make(chan *Group, objstore.MaxPGs),
 		terms: map[uint32]uint64{}, since: map[uint32]wal.LSN{},
 		syncNow: make(chan struct{}, 1), pending: map[*Group]struct{}{},

@@ -44,17 +44,10 @@ func siteRefusal(site objstore.Site, v volume.View, session uint64, acknowledged
 
 // Rewrite is Edit for a leader that serves clients. It first waits for room.
 func (g *Group) Rewrite(fn func(*engine.State) (volume.Delta, error)) (Position, error) {
-	g.mu.Lock()
-	defer g.mu.Unlock()
+	changeLock{g}.Lock()
+	defer changeLock{g}.Unlock()
 	if err := g.waitRoom(); err != nil {
 		return Position{}, err
 	}
-	if err := g.canLead(); err != nil {
-		return Position{}, err
-	}
-	delta, err := fn(&g.st)
-	if err == nil && len(delta) > 0 {
-		_, err = g.propose(delta)
-	}
-	return g.position(g.executed), err
+	return g.edit(fn)
 }

@@ -1,7 +1,6 @@
 package replica
 
 import (
-	"bytes"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -95,22 +94,27 @@ func splitOf(e *raftpb.Entry) (*split, error) {
 
 var errTruncated = errors.New("the entry is truncated")
 
-// splitIfDue logs a split if the map asks for one. It needs mu and the leadership.
+// splitDue reports whether the member leads and the map asks for a split. It needs mu.
+func (g *Group) splitDue(m *objstore.Map) bool {
+	return g.leads && m.Meta().Stride(g.id) > g.st.Span().Stride && !g.membersChanging()
+}
+
+// splitIfDue logs a split if one is due. It needs the changeLock.
 func (g *Group) splitIfDue(m *objstore.Map) error {
-	if m.Meta().Stride(g.id) <= g.st.Span().Stride || g.membersChanging() {
+	if !g.splitDue(m) {
 		return nil
 	}
-	if committing, err := g.st.Get([]byte(CommittingKey)); err != nil || committing != nil {
+	if committing, err := (unlockingView{g}).Get([]byte(CommittingKey)); err != nil || committing != nil {
 		return err
 	}
 	if err := g.set.store.RoomToFlush(); err != nil {
 		return err
 	}
-	s, err := g.planSplit()
-	if err != nil {
+	records, err := g.clientRecords()
+	if err != nil || !g.splitDue(m) { // a change of members may have begun during the read
 		return err
 	}
-	data, err := s.encode()
+	data, err := g.planSplit(records).encode()
 	if err != nil {
 		return err
 	}
@@ -141,26 +145,19 @@ func (g *Group) membersChanging() bool {
 }
 
 // planSplit divides the client records between the group and its next child.
-func (g *Group) planSplit() (*split, error) {
+func (g *Group) planSplit(records volume.Delta) *split {
 	s := &split{stride: 2 * g.st.Span().Stride, members: g.members}
 	child := engine.Span{PG: s.child(g.id), First: g.st.Span().First, Stride: s.stride}
-	for _, prefix := range [][]byte{{coherence.OwnerPrefix}, []byte(FrozenKey), {coherence.SessionPrefix}, {ResultPrefix}} {
-		err := g.st.Scan(prefix, nil, func(key, value []byte) bool {
-			w := volume.Write{Key: bytes.Clone(key), Value: append([]byte{}, value...)}
-			if vol, isOwner := coherence.ParseOwnerKey(key); isOwner {
-				if !child.Holds(vol) {
-					return true
-				}
-				s.removed = append(s.removed, volume.Write{Key: w.Key})
+	for _, w := range records {
+		if vol, isOwner := coherence.ParseOwnerKey(w.Key); isOwner {
+			if !child.Holds(vol) {
+				continue
 			}
-			s.inherited = append(s.inherited, w)
-			return true
-		})
-		if err != nil {
-			return nil, err
+			s.removed = append(s.removed, volume.Write{Key: w.Key})
 		}
+		s.inherited = append(s.inherited, w)
 	}
-	return s, nil
+	return s
 }
 
 // record returns the first group record of the child.

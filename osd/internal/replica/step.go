@@ -25,7 +25,7 @@ var started = time.Now()
 // to elect a new leader.
 const stallTime = 1500 * time.Millisecond
 
-// stalled reports whether the ticks have stopped, as when a disk hangs. Others may lead the
+// stalled reports whether the ticks have stopped, as when a write hangs. Others may lead the
 // groups by now, although no member here has stepped down.
 func (rs *Set) stalled() bool { return int64(time.Since(started))-rs.ticked.Load() > int64(stallTime) }
 
@@ -34,6 +34,7 @@ func (rs *Set) RunTicks(ctx context.Context) {
 	for range wait.Ticks(ctx, tickEvery) {
 		rs.ticked.Store(int64(time.Since(started)))
 		now, m := rs.ticks.Add(1), rs.store.Map()
+		rs.watchReads()
 		rs.sessions.Expire(now)
 		for _, g := range rs.Hosted() {
 			g.mu.Lock()
@@ -53,6 +54,9 @@ func (rs *Set) RunTicks(ctx context.Context) {
 func (rs *Set) Step(ctx context.Context, from int, ms []RaftMessage) error {
 	if m := rs.store.Map(); m.Hold(from) != "" || m.Hold(rs.store.ID()) != "" {
 		return nil // the other server must lead
+	}
+	if rs.hung.Load() {
+		return nil
 	}
 	var errs error // the first; the other messages may be for other groups
 	for _, m := range ms {

@@ -9,13 +9,14 @@ import (
 	"pillarbox/internal/invariant"
 	"pillarbox/objstore"
 	"pillarbox/objstore/volume"
+	"pillarbox/osd/internal/engine"
 )
 
 // ApplyBatch executes changes that a client has made under its delegations, in order and in
 // as few log entries as possible.
 func (g *Group) ApplyBatch(ctx context.Context, lease objstore.Lease, r objstore.Request, list []objstore.Made, p objstore.Promise) (volume.Delta, []objstore.Outcome, Position, error) {
-	g.mu.Lock()
-	defer g.mu.Unlock()
+	changeLock{g}.Lock()
+	defer changeLock{g}.Unlock()
 	err := g.waitRoom()
 	if err == nil {
 		err = g.canLead()
@@ -35,18 +36,25 @@ func (g *Group) ApplyBatch(ctx context.Context, lease objstore.Lease, r objstore
 	var logged volume.Delta
 	out := make([]objstore.Outcome, 0, len(list))
 	for len(out) < len(list) {
-		all := &overlay{View: &g.st, keys: map[string][]byte{}, events: map[objstore.VolumeID][]objstore.Event{}}
-		for len(out) < len(list) && all.size < batchEntryBytes {
-			m := list[len(out)]
-			r.Seq = m.Seq
-			out = append(out, g.applyOne(all, r, m))
+		all := &overlay{keys: map[string][]byte{}, events: map[objstore.VolumeID][]objstore.Event{}}
+		err := g.readState(func(st *engine.State) error {
+			all.View = st
+			for len(out) < len(list) && all.size < batchEntryBytes {
+				m := list[len(out)]
+				r.Seq = m.Seq
+				out = append(out, g.applyOne(all, r, m))
+			}
+			return nil
+		})
+		if err != nil {
+			return nil, nil, Position{}, err
 		}
 		delta := all.delta()
 		if len(delta) == 0 {
 			continue
 		}
 		g.unawaited = p == objstore.Ordered
-		_, err := g.propose(delta)
+		_, err = g.propose(delta)
 		g.unawaited = false
 		if err != nil {
 			return nil, nil, Position{}, err
@@ -63,7 +71,7 @@ func (g *Group) ApplyBatch(ctx context.Context, lease objstore.Lease, r objstore
 // change, such as a truncation, can write megabytes of keys.
 const batchEntryBytes = 2 << 20
 
-// applyOne adds one change to others of the same entry. Called with mu held.
+// applyOne adds one change to others of the same entry. It needs turn, but not mu.
 func (g *Group) applyOne(all *overlay, r objstore.Request, m objstore.Made) objstore.Outcome {
 	vol := m.Change.Volume()
 	before, made, err := g.results.result(all, r)
@@ -73,7 +81,7 @@ func (g *Group) applyOne(all *overlay, r objstore.Request, m objstore.Made) objs
 	if g.clients.Owner(vol) != r.Session {
 		return objstore.Outcome{Err: fmt.Errorf("volume %d: %w", vol, objstore.Shared)}
 	}
-	if err := siteRefusal(g.set.store.Map().Site, &g.st, r.Session, true); err != nil {
+	if err := siteRefusal(g.set.store.Map().Site, all.View, r.Session, true); err != nil {
 		return objstore.Outcome{Err: err}
 	}
 	delta, res, err := volume.ApplyWithTrash(all, m.Change, m.When, g.set.opt.Host.TrashPolicy())
