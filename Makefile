@@ -258,6 +258,12 @@ bench-scale: test-suites-deps
 	@command -v ss >/dev/null || apt-get install -y --no-install-recommends iproute2
 	go test -tags scale -count=1 -timeout 0 -v ./test/scale $(SCALE)
 
+# Measures aged stores on modelled hard disks. docs/design/benchmarks.md lists the options,
+# such as DISKS="-rows scrub,striping -messages 100000". BINARY measures another build.
+.PHONY: bench-disks
+bench-disks: test-suites-deps
+	$(if $(BINARY),PILLARBOX_TEST_BINARY=$(abspath $(BINARY))) go test -C test/disks -tags scale -count=1 -timeout 0 -v -run '^TestBench$$' $(DISKS)
+
 # Measures the disk space per byte of mail, and the speed beside the first release; see docs/performance.md.
 bench-space: test-suites-deps $(RELEASED)
 	go test -C test/space -tags space -count=1 -timeout 60m -run '^TestBench' $(SPACE)
