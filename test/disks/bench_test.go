@@ -44,10 +44,22 @@ type job struct {
 	alone bool  // it needs the CPUs
 }
 
-var fills = []job{}
+var fills = []job{
+	{name: "fill", run: fillNode},
+	{name: "replicate", run: fillCluster},
+}
 
 var rows = []job{
+	{name: "start", run: benchStart, needs: 1},
+	{name: "scrub", run: benchScrub, needs: 1},
+	{name: "scrub-mail", run: benchScrubWithMail, needs: 1},
+	{name: "erasure", run: benchErasure, needs: 1},
+	{name: "recovery-mail", run: benchRecoveryWithMail, needs: 1},
+	{name: "catch-up", run: benchCatchUp, needs: 2},
+	{name: "leaders", run: benchLeaders, needs: 2},
 	{name: "striping", run: benchStriping, osds: []int{3, 12}},
+	{name: "recovery", run: benchRecovery, needs: 1, alone: true},
+	{name: "deliveries", run: benchDeliveries, osds: []int{3, 9}, alone: true},
 }
 
 func TestMain(m *testing.M) {

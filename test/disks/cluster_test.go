@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os/exec"
 	"path/filepath"
+	"syscall"
 	"testing"
 	"time"
 
@@ -78,6 +79,26 @@ func (c *cluster) addOSD(mountPoint string) {
 	id := len(c.osds)
 	c.startOSD(id, mountPoint, "--addr", osdAddr(id), "--host", fmt.Sprint("h", id), "--weight", "1", "--token", c.run("token", "create", "osd"))
 	c.osds[id].Await("the OSD joins", func() bool { return len(c.status().OSDs) > id })
+}
+
+func (c *cluster) stopOSDs() {
+	for _, p := range c.osds {
+		p.Signal(syscall.SIGTERM)
+	}
+	for _, p := range c.osds {
+		check(c.t, p.Wait())
+	}
+}
+
+func (c *cluster) stop() {
+	c.stopOSDs()
+	check(c.t, c.mon.Stop())
+}
+
+func (c *cluster) setReplicas(n int) {
+	for _, pool := range []string{"meta", "data"} {
+		c.run("pool", "set", pool, "size", fmt.Sprint(n), "--force")
+	}
 }
 
 func (c *cluster) status() (st mon.Status) {

@@ -64,3 +64,43 @@ func sequentialRates(t *testing.T, timing Timing) (write, read float64) {
 	d.Evict()
 	return write, measure(t, func() { readBack(t, path, data) }).rate(size)
 }
+
+// outcome is the cost of a job that had the time limit.
+type outcome struct {
+	cost
+	ended bool
+}
+
+// measureJob calls start and waits for done.
+func measureJob(t *testing.T, start func(), done func() bool, disks ...*Disk) (o outcome) {
+	o.cost = measure(t, func() { start(); o.ended = within(*limit, done) }, disks...)
+	return o
+}
+
+func (o outcome) duration() string {
+	if !o.ended {
+		return fmt.Sprintf("DID NOT END in %.0f s", o.seconds)
+	}
+	return fmt.Sprintf("%.1f s", o.seconds)
+}
+
+// progress describes a job that has processed a share of the mail.
+func (o outcome) progress(m mail, share, sequential float64) string {
+	if o.ended {
+		share = 1
+	}
+	rate := share * o.rate(m.bytes())
+	return fmt.Sprintf("%s, %.1f%% of %.0f MB of mail, %.2f MB/s, %.3f of the sequential rate (%.0f MB/s)",
+		o.duration(), 100*share, mb(m.bytes()), rate, rate/sequential, sequential)
+}
+
+func cpuSeconds(t *testing.T, processes ...*harness.Process) (sum float64) {
+	for _, p := range processes {
+		proc, err := procfs.NewProc(p.Pid())
+		check(t, err)
+		st, err := proc.Stat()
+		check(t, err)
+		sum += st.CPUTime()
+	}
+	return sum
+}
