@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"sync/atomic"
 
 	"pillarbox/internal/blocklist"
 	"pillarbox/objstore"
@@ -16,6 +17,27 @@ import (
 type chunkPuts struct {
 	// locks order concurrent puts of one ID. They come before chunkTable.moving.
 	locks [256]sync.Mutex
+
+	recovered atomic.Int64 // bytes that storeRecovered has not synced
+}
+
+// recoverySyncBytes limits the recovered data that a sync for mail may have to write.
+const recoverySyncBytes = 8 << 20
+
+// storeRecovered is store for recovery. A new chunk needs no sync of its own: other OSDs rely on
+// it only after HasChunks or HeldShards, which sync. A shard that overwrites another is
+// synced at once, because the sender may overwrite its other copy next.
+func (p *chunkPuts) storeRecovered(ctx context.Context, o *OSD, id objstore.ChunkID, c blocklist.Chunk, tag uint8) error {
+	_, err := o.eng.LocatePooled(id)
+	isNew := errors.Is(err, objstore.NotFound)
+	if err := p.store(ctx, o, id, c, tag); err != nil {
+		return err
+	}
+	if isNew && p.recovered.Add(int64(len(c.Data))) < recoverySyncBytes {
+		return nil
+	}
+	p.recovered.Store(0)
+	return o.eng.SyncChunks()
 }
 
 // store stores a chunk or shard, unless the OSD has an intact one with the same ID

@@ -9,6 +9,7 @@ import (
 	"pillarbox/objstore"
 	"pillarbox/objstore/volume"
 	"pillarbox/osd/chunkstore"
+	"pillarbox/osd/internal/pace"
 )
 
 // PutChunk stores a pooled chunk, durable on return; see objstore.Store.
@@ -28,6 +29,10 @@ func (o *OSD) putChunk(ctx context.Context, id objstore.ChunkID, c blocklist.Chu
 	if err != nil {
 		return err
 	}
+	if pace.Paced(ctx) {
+		return o.eng.Pace(ctx, func() error { return o.puts.storeRecovered(pace.With(ctx, false), o, id, c, tag) })
+	}
+	o.eng.Budget().NoteMail()
 	if err := o.puts.store(ctx, o, id, c, tag); err != nil {
 		return err
 	}

@@ -14,22 +14,34 @@ import (
 var _ Peer = (*OSD)(nil)
 
 // HasChunks implements Peer.
-func (o *OSD) HasChunks(_ context.Context, ids []objstore.ChunkID) ([]bool, error) {
-	has := make([]bool, len(ids))
-	for i, id := range ids {
+func (o *OSD) HasChunks(ctx context.Context, ids []objstore.ChunkID) ([]bool, error) {
+	return confirmChunks(ctx, o.eng, ids, func(id objstore.ChunkID) (bool, error) {
 		_, err := o.eng.LocatePooled(id)
-		if err != nil && !errors.Is(err, objstore.NotFound) {
-			return nil, err
+		if errors.Is(err, objstore.NotFound) {
+			return false, nil
 		}
-		has[i] = err == nil
-	}
-	return has, o.eng.SyncChunks() // the peer will not ask again
+		return err == nil, err
+	})
+}
+
+// confirmChunks looks up chunks and makes them durable, because the peer will not ask again.
+func confirmChunks[T bool | int](ctx context.Context, eng *engine.Engine, ids []objstore.ChunkID, lookup func(objstore.ChunkID) (T, error)) ([]T, error) {
+	found := make([]T, len(ids))
+	return found, eng.Pace(ctx, func() (err error) {
+		for i, id := range ids {
+			if found[i], err = lookup(id); err != nil {
+				return err
+			}
+		}
+		return eng.SyncChunks()
+	})
 }
 
 // FetchChunk implements Peer. A failed OSD still serves the chunks that it can read. Its
 // errors are Unavailable, because they do not prove that it lacks a good copy.
-func (o *OSD) FetchChunk(_ context.Context, id objstore.ChunkID) ([]byte, error) {
-	data, err := o.fetchChunk(id)
+func (o *OSD) FetchChunk(ctx context.Context, id objstore.ChunkID) ([]byte, error) {
+	var data []byte
+	err := o.eng.Pace(ctx, func() (err error) { data, err = o.fetchChunk(id); return err })
 	if errors.Is(err, objstore.Corrupt) && !id.Resident() {
 		if pool := o.Map().PoolOf(id); pool != nil && pool.Coding != nil {
 			o.scrubber.Report(id) // recovery cannot move the other shards until this one is repaired

@@ -34,6 +34,14 @@ func (s recoveryStore) EachPooled(ctx context.Context, fn func([]recovery.Chunk)
 	})
 }
 
+var _ recovery.Disk = recoveryStore{}
+
+func (s recoveryStore) Pace(ctx context.Context, step func() error) error {
+	return s.o.eng.Pace(ctx, step)
+}
+
+func (s recoveryStore) TempFile() (*os.File, error) { return s.o.eng.TempFile() }
+
 func (s recoveryStore) End() uint64 { return s.o.eng.PooledEnd() }
 
 // checkpointPath names the file in which recovery keeps its pending work.

@@ -53,15 +53,8 @@ func (o *OSD) belongs(id objstore.ChunkID, shard int) bool {
 }
 
 // HeldShards implements Peer.
-func (o *OSD) HeldShards(_ context.Context, ids []objstore.ChunkID) ([]int, error) {
-	held := make([]int, len(ids))
-	for i, id := range ids {
-		var err error
-		if held[i], err = o.shardOf(id); err != nil {
-			return nil, err
-		}
-	}
-	return held, o.eng.SyncChunks() // the peer will not ask again
+func (o *OSD) HeldShards(ctx context.Context, ids []objstore.ChunkID) ([]int, error) {
+	return confirmChunks(ctx, o.eng, ids, o.shardOf)
 }
 
 // shardOf says which shard of a chunk is here, -1 if none is. It is read where

@@ -177,7 +177,7 @@ func (s *Server) guardUnary(ctx context.Context, req any, info *grpc.UnaryServer
 	if err != nil {
 		return nil, errToWire(err)
 	}
-	resp, err := handle(ctx, req)
+	resp, err := handle(receivePace(ctx), req)
 	if err != nil {
 		s.Dropped.Refuse(ctx, err)
 		return nil, errToWire(err)

@@ -9,6 +9,7 @@ import (
 
 	"pillarbox/objstore"
 	"pillarbox/osd"
+	"pillarbox/osd/internal/replica"
 	"pillarbox/osd/osdrpc/osdv1"
 )
 
@@ -31,6 +32,7 @@ type remoteSnapshot struct {
 	head   osd.GroupHead
 
 	comparesVolumes bool
+	plans, urgent   bool // as of the latest response
 }
 
 // comparingSnapshot is a snapshot on an OSD that implements osd.VolumeComparer.
@@ -60,6 +62,9 @@ func (c *Conn) openSnapshot(ctx context.Context, pg uint32, service snapshotClie
 	if err := s.open(ctx, life, pg, service); err != nil {
 		cancel()
 		return nil, err
+	}
+	if s.plans {
+		return planningSnapshot{comparingSnapshot{s}}, nil
 	}
 	if s.comparesVolumes {
 		return comparingSnapshot{s}, nil
@@ -91,6 +96,11 @@ func (s *remoteSnapshot) call(ctx context.Context, req *osdv1.SnapshotRequest) (
 		return nil, s.c.fail(ctx, err)
 	}
 	resp, err := s.stream.Recv()
+	if err == nil {
+		s.plans, s.urgent = resp.GetPlans(), resp.GetUrgent()
+	} else if len(s.stream.Trailer().Get(postponedKey)) > 0 {
+		return nil, replica.ErrPostponed
+	}
 	return resp, s.c.fail(ctx, err)
 }
 

@@ -7,9 +7,12 @@ import (
 	"io"
 
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/metadata"
 
 	"pillarbox/objstore"
 	"pillarbox/osd"
+	"pillarbox/osd/internal/replica"
+	"pillarbox/osd/internal/transfer"
 	"pillarbox/osd/osdrpc/osdv1"
 )
 
@@ -40,7 +43,11 @@ func (p *peerService) Snapshot(stream snapshotStream) error {
 	if !ok {
 		return errNoSnapshots
 	}
-	return serveSnapshot(stream.Context(), stream, backend.OpenSnapshot)
+	err := serveSnapshot(stream.Context(), stream, backend.OpenSnapshot)
+	if errors.Is(err, replica.ErrPostponed) {
+		stream.SetTrailer(metadata.Pairs(postponedKey, "1"))
+	}
+	return err
 }
 
 type followerService struct {
@@ -78,6 +85,9 @@ func serveSnapshot(ctx context.Context, stream snapshotStream, open func(context
 	resp := &osdv1.SnapshotResponse{Head: pieceToWire(osd.GroupPiece{Head: new(snap.Head())})}
 	_, resp.ComparesVolumes = snap.(osd.VolumeComparer)
 	for {
+		if planner, ok := snap.(transfer.Planner); ok {
+			resp.Plans, resp.Urgent = true, planner.Urgent()
+		}
 		if err := stream.Send(resp); err != nil {
 			return err
 		}
@@ -146,5 +156,5 @@ func answerSnapshot(ctx context.Context, snap osd.Snapshot, req *osdv1.SnapshotR
 		resp.Bodies = bodies
 		return resp, err
 	}
-	return nil, fmt.Errorf("unexpected request to an open snapshot: %w", objstore.Invalid)
+	return answerPlanner(ctx, snap, req)
 }

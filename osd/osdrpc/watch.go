@@ -24,7 +24,7 @@ import (
 const leaseKey = "pillarbox-lease"
 
 func sendLease(ctx context.Context, method string, req, reply any, cc *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
-	return invoke(nameLease(ctx), method, req, reply, cc, opts...)
+	return invoke(sendPace(nameLease(ctx)), method, req, reply, cc, opts...)
 }
 
 func nameLease(ctx context.Context) context.Context {

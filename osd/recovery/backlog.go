@@ -1,10 +1,13 @@
 package recovery
 
 import (
+	"cmp"
 	"math"
+	"slices"
 	"time"
 
 	"pillarbox/objstore"
+	"pillarbox/osd/internal/diskorder"
 )
 
 // state is the result of a chunk's latest check. A later state is more urgent.
@@ -111,24 +114,27 @@ func (s sweeps) covering(g groupID, position uint64) *task {
 }
 
 // backlog lists every local chunk that is not known to be in place: individually up
-// to a limit, and through sweeps beyond it. It is not safe for concurrent use.
+// to a limit, and through the queue and sweeps beyond it. It is not safe for concurrent use.
 type backlog struct {
 	limit    int
 	layout   *layout    // nil before the first call of setLayout
 	members  membership // of layout, or from the checkpoint
 	chunks   map[objstore.ChunkID]*task
+	queue    queue
 	sweeps   sweeps
 	sweeping sweeps                // the sweeps in progress
 	advanced map[groupID]time.Time // when another OSD last completed an awaited chunk
 }
 
-func newBacklog() backlog {
-	return backlog{limit: maxTasks, chunks: map[objstore.ChunkID]*task{}, sweeps: sweeps{}, advanced: map[groupID]time.Time{}}
+func newBacklog(d Disk) backlog {
+	q := queue{list: diskorder.New(d.TempFile), groups: sweeps{}}
+	return backlog{queue: q, limit: maxTasks, chunks: map[objstore.ChunkID]*task{}, sweeps: sweeps{}, advanced: map[groupID]time.Time{}}
 }
 
 // setLayout schedules the work that a new cluster map causes.
 func (b *backlog) setLayout(l *layout, now time.Time) {
 	b.sweeps, b.sweeping = b.sweeps.inherit(l, b.members), b.sweeping.inherit(l, b.members)
+	b.queue.groups = b.queue.groups.inherit(l, b.members)
 	for g, p := range l.groups {
 		ancestor, ok := l.ancestor(g, b.members)
 		if disks, member := b.members[g.Pool].Disks[ancestor.PG]; !ok || member && disks != p.disks {
@@ -219,35 +225,58 @@ func (b *backlog) overdue(id objstore.ChunkID, t task, now time.Time) bool {
 
 // dueChunks returns a batch of chunks to check now, and one of chunks to transfer.
 func (b *backlog) dueChunks(now time.Time) (checks, transfers []objstore.ChunkID) {
+	var due, lack []Chunk
 	for id, t := range b.chunks {
 		switch {
 		case t.state == lacking:
-			if len(transfers) < transferBatch {
-				transfers = append(transfers, id)
-			}
-		case t.isDue(now) && len(checks) < BatchSize:
+			lack = append(lack, Chunk{ID: id, Position: t.position})
+		case !t.isDue(now):
+		case t.state == unchecked:
+			due = append(due, Chunk{ID: id, Position: t.position})
+		case len(checks) < BatchSize/2: // retries come in any order, so that none starves
 			checks = append(checks, id)
 		}
 	}
-	return checks, transfers
+	return append(checks, firstOnDisk(due, BatchSize-len(checks))...), firstOnDisk(lack, transferBatch)
+}
+
+func firstOnDisk(chunks []Chunk, n int) (ids []objstore.ChunkID) {
+	slices.SortFunc(chunks, func(a, b Chunk) int { return cmp.Compare(a.Position, b.Position) })
+	for _, c := range chunks[:min(n, len(chunks))] {
+		ids = append(ids, c.ID)
+	}
+	return ids
 }
 
 // startSweeps moves the sweeps that are due to sweeping, and reports whether there
 // are any. A sweep that only waited for room in the list starts only if drained.
+// A sweep builds the queue again, so retries wait until that is empty.
 func (b *backlog) startSweeps(now time.Time, drained bool) bool {
 	b.sweeping = sweeps{}
 	for g, t := range b.sweeps {
-		if t.isDue(now) && (drained || t.state != lacking) {
+		if t.isDue(now) && (drained || t.state != lacking) && (t.state == unchecked || len(b.queue.groups) == 0) {
 			t.verdict, t.bytes = verdict{state: t.state}, 0 // the sweep counts again
 			b.sweeping[g] = t
 			delete(b.sweeps, g)
 		}
 	}
-	return len(b.sweeping) > 0
+	if len(b.sweeping) == 0 {
+		return false
+	}
+	b.queue.moveTo(b.sweeping)
+	return true
 }
 
 // endSweeps forgets the sweeps in progress, or schedules them again after a failure.
-func (b *backlog) endSweeps(ok bool, now time.Time) {
+// Retries wait in proportion to the time that the walk took.
+func (b *backlog) endSweeps(ok bool, began, now time.Time) {
+	b.queue.list.Sort()
+	rested := now.Add(sweepRest * now.Sub(began))
+	for _, t := range b.sweeps {
+		if t.state != unchecked && t.state != lacking && t.isDue(rested) {
+			t.due = rested
+		}
+	}
 	for g, t := range b.sweeping {
 		if !ok {
 			t.state, t.due = failed, now.Add(retryInterval)
@@ -277,7 +306,8 @@ func (b *backlog) summarize() summary {
 	for _, t := range b.chunks {
 		count(t)
 	}
-	for _, some := range []sweeps{b.sweeps, b.sweeping} {
+	count(&b.queue.total)
+	for _, some := range []sweeps{b.sweeps, b.sweeping, b.queue.groups} {
 		for _, t := range some {
 			count(t)
 		}

@@ -3,10 +3,7 @@ package recovery
 import (
 	"context"
 	"errors"
-	"fmt"
 	"slices"
-
-	"golang.org/x/sync/errgroup"
 
 	"pillarbox/objstore"
 )
@@ -19,14 +16,16 @@ type inspection struct {
 
 	verdict
 	transfer func(context.Context) error // set in state lacking
+	data     []byte                      // the local chunk, if readAhead has read it
 }
 
 // checkListed checks chunks that have a task of their own.
 func (r *Recoverer) checkListed(ctx context.Context, ids []objstore.ChunkID, transfer bool) {
 	var batch []*inspection
-	for _, id := range ids {
+	chunks, errs := r.statAll(ctx, ids)
+	for i, c := range chunks {
+		id, err := ids[i], errs[i]
 		t := *r.backlog.chunks[id]
-		c, err := r.store.Stat(id)
 		switch {
 		case err == nil:
 			batch = append(batch, &inspection{Chunk: c, before: t})
@@ -49,6 +48,22 @@ func (r *Recoverer) checkListed(ctx context.Context, ids []objstore.ChunkID, tra
 		r.backlog.put(id, t)
 	}
 	r.check(ctx, batch, transfer)
+}
+
+// statAll returns the results of Stat for ids, or for a prefix if ctx ends.
+func (r *Recoverer) statAll(ctx context.Context, ids []objstore.ChunkID) (chunks []Chunk, errs []error) {
+	for part := range slices.Chunk(ids, lookupBatch) {
+		if err := diskOf(r.store).Pace(ctx, func() error {
+			for _, id := range part {
+				c, err := r.store.Stat(id)
+				chunks, errs = append(chunks, c), append(errs, err)
+			}
+			return nil
+		}); err != nil {
+			break
+		}
+	}
+	return chunks, errs
 }
 
 // reclaim fetches a dropped surplus copy again if it now belongs on the local OSD.
@@ -83,6 +98,10 @@ func (r *Recoverer) check(ctx context.Context, batch []*inspection, transfer boo
 		}
 	}
 	for _, c := range batch {
+		// If the queue's file cannot grow, the chunk is listed or left to another sweep.
+		if c.state == lacking && len(r.backlog.sweeping) > 0 && r.backlog.enqueue(c, r.opt.Clock.Now()) == nil {
+			continue
+		}
 		r.backlog.record(c.Chunk, c.before, c.verdict, r.opt.Clock.Now())
 	}
 }
@@ -159,48 +178,6 @@ func (r *Recoverer) skipUnreferenced(ctx context.Context, m *objstore.Map, batch
 // error, the result lacks the chunks of the groups that did not respond.
 func (r *Recoverer) referenced(ctx context.Context, m *objstore.Map, ids []objstore.ChunkID) (map[objstore.ChunkID]bool, error) {
 	return queryLeaders(ctx, r.store, r.opt.ID, m, ids, Peer.WantedChunks)
-}
-
-// runTransfers runs the transfers of a batch and returns the chunks that had no error.
-func (r *Recoverer) runTransfers(ctx context.Context, batch []*inspection) []*inspection {
-	batch = inState(batch, lacking)
-	var g errgroup.Group
-	g.SetLimit(maxTransfers)
-	for _, c := range batch {
-		g.Go(func() error {
-			err := c.transfer(ctx)
-			if err != nil {
-				c.state, err = failed, fmt.Errorf("chunk %v: %w", c.ID, err)
-			}
-			return err
-		})
-	}
-	err := g.Wait()
-	sent := inState(batch, lacking)
-	if err != nil && ctx.Err() == nil {
-		r.opt.Log.Warn("recovery of chunks failed; retrying", "chunks", len(batch)-len(sent), "err", err)
-	}
-	return sent
-}
-
-// send stores a chunk or a shard on an OSD.
-func (r *Recoverer) send(ctx context.Context, id objstore.ChunkID, data []byte, osd int) error {
-	peer := r.store.Local()
-	var err error
-	if osd != r.opt.ID {
-		peer, err = r.store.Peer(osd)
-	}
-	if err == nil {
-		ctx, cancel := context.WithTimeout(ctx, requestTimeout)
-		defer cancel()
-		err = peer.PutChunk(ctx, id, data)
-	}
-	if err != nil {
-		return fmt.Errorf("osd.%d: %w", osd, err)
-	}
-	r.copied.Add(1)
-	r.bytes.Add(int64(len(data)))
-	return nil
 }
 
 // otherOSDs lists the other OSDs that are up and either in set or outside it.

@@ -77,6 +77,9 @@ func (r *Recoverer) checkpoint() {
 	for g, t := range b.sweeps {
 		pending.add(g, *t)
 	}
+	for g, t := range b.queue.groups {
+		pending.add(g, *t)
+	}
 	for id, t := range b.chunks {
 		if g, ok := b.layout.groupOf(id); ok && t.position != noPosition {
 			pending.add(g, *t)

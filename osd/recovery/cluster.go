@@ -1,10 +1,12 @@
 package recovery
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"log/slog"
+	"slices"
 	"sync"
 	"time"
 
@@ -19,6 +21,8 @@ const (
 	BatchSize = 1000
 
 	requestTimeout = 20 * time.Second
+	// lookupBatch is the number of lookups that a busy hard disk completes within requestTimeout.
+	lookupBatch = 128
 )
 
 // Peer is the part of osd.Peer that this package uses.
@@ -64,8 +68,6 @@ type leaderQuery func(p Peer, ctx context.Context, pg uint32, ids []objstore.Chu
 
 // queryLeader tries the members of a metadata placement group until one responds.
 func queryLeader(ctx context.Context, c Cluster, self int, m *objstore.Map, pg uint32, ids []objstore.ChunkID, query leaderQuery) (response []bool, err error) {
-	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
-	defer cancel()
 	err = fmt.Errorf("the group has no OSDs: %w", objstore.Unavailable)
 	for _, osd := range m.Acting(m.Meta(), pg) {
 		peer := c.Local()
@@ -74,9 +76,7 @@ func queryLeader(ctx context.Context, c Cluster, self int, m *objstore.Map, pg u
 				continue
 			}
 		}
-		if response, err = query(peer, ctx, pg, ids); err == nil {
-			err = checkLength(osd, len(response), len(ids))
-		}
+		response, err = lookUp(ctx, osd, ids, func(ctx context.Context, ids []objstore.ChunkID) ([]bool, error) { return query(peer, ctx, pg, ids) })
 		if err == nil {
 			return response, nil
 		}
@@ -105,8 +105,6 @@ func queryLeaders(ctx context.Context, c Cluster, self int, m *objstore.Map, ids
 // queryPeers asks OSDs in parallel about their chunks. The result is indexed by OSD,
 // and lacks those that did not respond.
 func queryPeers[T bool | int](ctx context.Context, c Cluster, log *slog.Logger, ask map[int][]objstore.ChunkID, query func(Peer, context.Context, []objstore.ChunkID) ([]T, error)) map[int]map[objstore.ChunkID]T {
-	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
-	defer cancel()
 	result := make(map[int]map[objstore.ChunkID]T, len(ask))
 	var mu sync.Mutex
 	var wg sync.WaitGroup
@@ -115,10 +113,7 @@ func queryPeers[T bool | int](ctx context.Context, c Cluster, log *slog.Logger, 
 			var response []T
 			peer, err := c.Peer(osd)
 			if err == nil {
-				response, err = query(peer, ctx, ids)
-			}
-			if err == nil {
-				err = checkLength(osd, len(response), len(ids))
+				response, err = lookUp(ctx, osd, ids, func(ctx context.Context, ids []objstore.ChunkID) ([]T, error) { return query(peer, ctx, ids) })
 			}
 			if err != nil {
 				log.Debug("recovery: ask for chunks", "peer", osd, "err", err)
@@ -135,6 +130,20 @@ func queryPeers[T bool | int](ctx context.Context, c Cluster, log *slog.Logger, 
 	}
 	wg.Wait()
 	return result
+}
+
+// lookUp divides a query into requests, each with its own time limit.
+func lookUp[T bool | int](ctx context.Context, osd int, ids []objstore.ChunkID, query func(context.Context, []objstore.ChunkID) ([]T, error)) (all []T, _ error) {
+	for part := range slices.Chunk(ids, lookupBatch) {
+		short, cancel := context.WithTimeout(ctx, requestTimeout)
+		response, err := query(short, part)
+		cancel()
+		if err := cmp.Or(err, checkLength(osd, len(response), len(part))); err != nil {
+			return nil, err
+		}
+		all = append(all, response...)
+	}
+	return all, nil
 }
 
 func checkLength(osd, got, want int) error {

@@ -30,7 +30,7 @@ func TestCycleWithDamagedShards(t *testing.T) {
 						c.advance(retryInterval)
 					}
 					for _, o := range c.osds { // as the scrubber does
-						if _, err := o.readOrRepair(t.Context(), id); err != nil {
+						if _, err := o.readOrRepair(t.Context(), &inspection{Chunk: Chunk{ID: id}}); err != nil {
 							t.Fatal(err)
 						}
 					}

@@ -2,6 +2,7 @@ package recovery
 
 import (
 	"context"
+	"errors"
 	"sync/atomic"
 	"time"
 
@@ -9,6 +10,7 @@ import (
 	"pillarbox/internal/wait"
 	"pillarbox/objstore"
 	"pillarbox/objstore/ec"
+	"pillarbox/osd/internal/pace"
 )
 
 const (
@@ -24,7 +26,10 @@ const (
 
 	maxTasks      = 1 << 17 // chunks that are tracked individually
 	transferBatch = 256
-	maxTransfers  = 2 // concurrent; low, because clients have priority
+	maxTransfers  = 16      // concurrent
+	transferBytes = 8 << 20 // of the concurrent transfers
+	readBytes     = 4 << 20 // in one step
+	sweepRest     = 4       // the least pause before a sweep is repeated, in multiples of its duration
 )
 
 // Chunk is a local pooled chunk or shard.
@@ -104,7 +109,7 @@ type Progress struct {
 
 // New returns a Recoverer. Repairs work at once; checks start with Resume and Run.
 func New(store Store, opt Options) *Recoverer {
-	r := &Recoverer{store: store, opt: opt, mapChanged: make(chan struct{}, 1), inbox: newInbox(), backlog: newBacklog()}
+	r := &Recoverer{store: store, opt: opt, mapChanged: make(chan struct{}, 1), inbox: newInbox(), backlog: newBacklog(diskOf(store))}
 	r.published.Store(&Progress{})
 	return r
 }
@@ -138,6 +143,8 @@ func (r *Recoverer) Recheck(ids []objstore.ChunkID) {
 
 // Run performs the checks that are due until ctx ends.
 func (r *Recoverer) Run(ctx context.Context) {
+	ctx = pace.With(ctx, true)
+	defer r.backlog.queue.reset()
 	defer r.checkpoint()
 	clock := r.opt.Clock
 	next := clock.Now().Add(settleDelay) // of the next round; zero: none is needed
@@ -187,11 +194,14 @@ func (r *Recoverer) round(ctx context.Context) (next time.Time, worked bool) {
 			return next, true
 		case b.startSweeps(clock.Now(), len(transfers) == 0):
 			r.sweep(ctx)
-		case len(checks)+len(transfers) == 0:
+		case len(checks)+len(transfers)+len(b.queue.groups) == 0:
 			return next, worked
 		default:
 			r.checkListed(ctx, checks, false)
 			r.checkListed(ctx, transfers, true)
+			if err := b.dequeue(transferBatch, clock.Now()); err != nil {
+				r.opt.Log.Warn("recovery must list the local chunks again", "err", err)
+			}
 		}
 	}
 	return time.Time{}, worked
@@ -236,9 +246,9 @@ func (r *Recoverer) publish() time.Time {
 }
 
 // sweep walks the local chunks and checks those that the started sweeps cover. It
-// makes no transfers, so that it does not hold a database snapshot for long.
+// only queues the transfers, because it walks in the order of the keys.
 func (r *Recoverer) sweep(ctx context.Context) {
-	b := &r.backlog
+	b, began := &r.backlog, r.opt.Clock.Now()
 	var batch []*inspection
 	check := func() {
 		r.check(ctx, batch, false)
@@ -259,11 +269,19 @@ func (r *Recoverer) sweep(ctx context.Context) {
 			}
 		}
 		r.scanned.Add(int64(len(chunks)))
-		return ctx.Err()
+		return r.interrupted(ctx)
 	})
 	check()
-	if err != nil && ctx.Err() == nil {
+	if err != nil && r.interrupted(ctx) == nil {
 		r.opt.Log.Warn("recovery cannot list the local chunks; retrying", "err", err)
 	}
-	b.endSweeps(err == nil, r.opt.Clock.Now())
+	b.endSweeps(err == nil, began, r.opt.Clock.Now())
+}
+
+// interrupted returns an error if the work in progress must stop.
+func (r *Recoverer) interrupted(ctx context.Context) error {
+	if r.store.Map().HasFlag(objstore.FlagNoRecover) {
+		return errors.New("the norecover flag is set")
+	}
+	return ctx.Err()
 }

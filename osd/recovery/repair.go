@@ -104,10 +104,13 @@ func (r *Recoverer) repairShard(ctx context.Context, m *objstore.Map, pool *objs
 }
 
 // readOrRepair reads a local chunk or shard, and repairs it if it is damaged.
-func (r *Recoverer) readOrRepair(ctx context.Context, id objstore.ChunkID) ([]byte, error) {
-	data, err := r.store.Local().FetchChunk(ctx, id)
+func (r *Recoverer) readOrRepair(ctx context.Context, c *inspection) ([]byte, error) {
+	if c.data != nil {
+		return c.data, nil
+	}
+	data, err := r.store.Local().FetchChunk(ctx, c.ID)
 	if errors.Is(err, objstore.Corrupt) {
-		return r.Repair(ctx, id)
+		return r.Repair(ctx, c.ID)
 	}
 	return data, err
 }

@@ -54,7 +54,7 @@ func (r *Recoverer) judgeReplicas(m *objstore.Map, c *inspection, has map[int]ma
 	switch {
 	case len(targets) > 0 && (source == self || source < 0 || c.before.takeover):
 		c.state, c.missing = lacking, len(targets)
-		c.transfer = func(ctx context.Context) error { return r.copyChunk(ctx, c.ID, targets) }
+		c.transfer = func(ctx context.Context) error { return r.copyChunk(ctx, c, targets) }
 	case !member && holders == m.Replicas(m.PoolOf(c.ID)):
 		c.state = released
 	case len(targets) > 0 || !member && c.state != blocked:
@@ -62,14 +62,14 @@ func (r *Recoverer) judgeReplicas(m *objstore.Map, c *inspection, has map[int]ma
 	}
 }
 
-func (r *Recoverer) copyChunk(ctx context.Context, id objstore.ChunkID, targets []int) error {
-	data, err := r.readOrRepair(ctx, id)
+func (r *Recoverer) copyChunk(ctx context.Context, c *inspection, targets []int) error {
+	data, err := r.readOrRepair(ctx, c)
 	if err != nil {
 		return err
 	}
 	var errs []error
 	for _, osd := range targets {
-		errs = append(errs, r.send(ctx, id, data, osd))
+		errs = append(errs, r.send(ctx, c.ID, data, osd))
 	}
 	return errors.Join(errs...)
 }

@@ -261,7 +261,7 @@ func (r *Recoverer) runShardJob(ctx context.Context, j *shardJob) error {
 
 // sendShard copies the local shard to its OSD.
 func (r *Recoverer) sendShard(ctx context.Context, c *codedChunk) error {
-	data, err := r.readOrRepair(ctx, c.ID)
+	data, err := r.readOrRepair(ctx, c.inspection)
 	if err != nil {
 		return err
 	}

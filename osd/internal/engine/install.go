@@ -9,6 +9,7 @@ import (
 	"slices"
 
 	"pillarbox/objstore"
+	"pillarbox/osd/internal/pace"
 )
 
 // ApplyStaged moves a group's staged items into its state and deletes the transfer
@@ -26,7 +27,7 @@ func (eng *Engine) ApplyStaged(ctx context.Context, sp Span) error {
 // returns for it. With finish, it also deletes the transfer record.
 func (eng *Engine) drainStaged(ctx context.Context, pg uint32, handle func(*batch, StagedItem) ([]Write, error), finish bool) error {
 	var after []byte
-	return eng.writeBatches(ctx, func(b *batch) (done bool, err error) {
+	return eng.pacedBatches(ctx, func(b *batch) (done bool, err error) {
 		c := eng.base.staged(pg, after)
 		defer c.close()
 		for ; c.ok && !b.full(); c.next() {
@@ -120,4 +121,23 @@ func (eng *Engine) RemoveSpan(ctx context.Context, sp Span) error {
 		return err
 	}
 	return eng.DiscardStaged(ctx, sp.PG)
+}
+
+// pacedBatches is writeBatches within the budget, if ctx is paced. It waits for free space
+// outside the budget, because compaction needs the budget to free space.
+func (eng *Engine) pacedBatches(ctx context.Context, fill func(*batch) (done bool, err error)) error {
+	for writable := pace.Paced(ctx); writable; {
+		done := false
+		err := eng.Pace(ctx, func() error {
+			defer eng.Exclusive().Unlock()
+			if writable = eng.canWrite() == nil; !writable {
+				return nil
+			}
+			return eng.writeBatch(func(b *batch) (err error) { done, err = fill(b); return err })
+		})
+		if done || err != nil {
+			return err
+		}
+	}
+	return eng.writeBatches(ctx, fill)
 }

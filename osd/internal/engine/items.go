@@ -56,7 +56,7 @@ func (s Snapshot) ItemsIn(sp Span, b ItemBounds, fn func(Item) bool) error {
 	visit := func(it Item) bool { return !Beyond(it.Key, b.Last) && fn(it) }
 	if bytes.Compare(b.After, BeforeBodies) < 0 {
 		more, err := s.Scan(sp, nil, b.After, func(key, value []byte) bool { return visit(Item{key, value}) })
-		if err != nil || !more || Beyond(BeforeBodies, b.Last) {
+		if err != nil || !more || Beyond(BeforeBodies, b.Last) || bytes.Equal(b.Last, BeforeBodies) {
 			return err
 		}
 		b.After = BeforeBodies
@@ -164,6 +164,11 @@ func BoundsOfVolumes(first, last objstore.VolumeID) []ItemBounds {
 		{volumePrefix(first), end},
 		{bodyItemKey(objstore.ChunkID{Ino: objstore.MakeIno(first, 0)}), append([]byte{BodyItemPrefix}, end...)},
 	}
+}
+
+// BoundsOfClients returns the bounds of the keys that describe a group's clients.
+func BoundsOfClients() ItemBounds {
+	return ItemBounds{volumePrefix(objstore.MaxVolume + 1), BeforeBodies}
 }
 
 // VolumeItems is ItemsIn without the keys that describe a group's clients.

@@ -1,12 +1,14 @@
 package engine
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"maps"
 
 	"pillarbox/objstore"
 	"pillarbox/osd/chunkstore"
+	"pillarbox/osd/internal/kvdb"
 )
 
 // PooledChunk describes a stored pooled chunk.
@@ -37,33 +39,59 @@ func (eng *Engine) EachPooled(ctx context.Context, fn func([]PooledChunk) error)
 	maps.Copy(unflushed, eng.table.recent)
 	eng.table.mu.RUnlock()
 	var batch []PooledChunk
-	add := func(id objstore.ChunkID, loc chunkstore.Loc) error {
-		if batch = append(batch, PooledChunk{id, PositionOf(loc), int64(loc.Len)}); len(batch) < walkBatch {
+	add := func(c PooledChunk) error {
+		if batch = append(batch, c); len(batch) < walkBatch {
 			return nil
 		}
 		full := batch
 		batch = nil
 		return fn(full)
 	}
+	for from := new(objstore.ChunkID); from != nil; {
+		var page []PooledChunk
+		err := eng.Pace(ctx, func() (err error) { page, from, err = eng.pooledPage(*from); return err })
+		if err := cmp.Or(err, ctx.Err()); err != nil {
+			return err
+		}
+		for _, c := range page {
+			if _, newer := unflushed[c.ID]; newer {
+				continue
+			}
+			if err := add(c); err != nil {
+				return err
+			}
+		}
+	}
+	for id, loc := range unflushed {
+		if err := add(PooledChunk{id, PositionOf(loc), int64(loc.Len)}); err != nil {
+			return err
+		}
+	}
+	return fn(batch)
+}
+
+// pooledPageKeys is the number of chunk keys that EachPooled reads under one snapshot.
+const pooledPageKeys = 1 << 15
+
+// pooledPage lists some flushed pooled chunks, from one on. Next is nil after the last one.
+func (eng *Engine) pooledPage(from objstore.ChunkID) (page []PooledChunk, next *objstore.ChunkID, err error) {
 	base, release := eng.HoldSnapshot()
 	defer release()
-	err := base.scanChunks(objstore.ChunkID{}, func(id objstore.ChunkID, value []byte) error {
-		if _, newer := unflushed[id]; newer || id.Resident() || ctx.Err() != nil {
-			return ctx.Err()
+	keys := 0
+	err = base.scanChunks(from, func(id objstore.ChunkID, value []byte) error {
+		if keys++; keys > pooledPageKeys {
+			next = new(id)
+			return kvdb.ErrStop
+		}
+		if id.Resident() {
+			return nil
 		}
 		loc, err := decodeLoc(value)
 		if err != nil {
 			return fmt.Errorf("location of chunk %v: %w", id, err)
 		}
-		return add(id, loc)
+		page = append(page, PooledChunk{id, PositionOf(loc), int64(loc.Len)})
+		return nil
 	})
-	if err != nil {
-		return err
-	}
-	for id, loc := range unflushed {
-		if err := add(id, loc); err != nil {
-			return err
-		}
-	}
-	return fn(batch)
+	return page, next, err
 }

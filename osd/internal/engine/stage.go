@@ -4,13 +4,22 @@ import (
 	"bytes"
 	"cmp"
 	"errors"
+	"fmt"
+	"slices"
 	"sync/atomic"
 
+	"pillarbox/objstore"
 	"pillarbox/osd/chunkstore"
 )
 
 // stageBytes is how much a stage buffers before it writes to the disk.
 const stageBytes = 2 << 20
+
+// Up to stageBodies bodies may take stageBodyBytes instead, because they add little to the transaction.
+const (
+	stageBodies    = 2048
+	stageBodyBytes = 8 << 20
+)
 
 // Stage holds the difference between a replica and a snapshot, under its own prefix in
 // the database. The replica is unchanged until the snapshot is installed. The staged
@@ -31,10 +40,10 @@ type Stage struct {
 	size   int
 }
 
-// View calls fn in order with the items after a key, as they would be if the staged
+// View calls fn in order with the items within bounds, as they would be if the staged
 // items of base were applied, until fn returns false.
-func (s *Stage) View(after []byte, fn func(StagedItem) bool) error {
-	c := s.base.staged(s.record.Span.PG, after)
+func (s *Stage) View(b ItemBounds, fn func(StagedItem) bool) error {
+	c := s.base.staged(s.record.Span.PG, b.After)
 	defer c.close()
 	more := true
 	// emit passes on the staged items up to last, and reports whether last was one of them.
@@ -46,14 +55,14 @@ func (s *Stage) View(after []byte, fn func(StagedItem) bool) error {
 		more = more && c.err == nil
 		return found
 	}
-	err := s.base.items(s.record.Span, after, func(it Item) bool {
+	err := s.base.ItemsIn(s.record.Span, b, func(it Item) bool {
 		if !emit(it.Key) && more {
 			more = fn(StagedItem{Item: it})
 		}
 		return more
 	})
 	if err == nil {
-		emit(nil)
+		emit(b.Last)
 	}
 	return errors.Join(err, c.err)
 }
@@ -74,7 +83,11 @@ func (s *Stage) Put(old, item StagedItem, body []byte) error {
 		s.bodies = append(s.bodies, body)
 	}
 	s.items = append(s.items, item)
-	if s.size += len(item.Key) + len(item.Value) + len(body) + ItemOverhead; s.size < cmp.Or(s.eng.limits.TransferBytes, stageBytes) && len(s.freed) < batchFrees {
+	limit := stageBytes
+	if item.Op == StagedBody && len(s.items) < stageBodies {
+		limit = stageBodyBytes
+	}
+	if s.size += len(item.Key) + len(item.Value) + len(body) + ItemOverhead; s.size < cmp.Or(s.eng.limits.TransferBytes, limit) && len(s.freed) < batchFrees {
 		return nil
 	}
 	return s.Commit()
@@ -167,18 +180,46 @@ func (s *Stage) addItems(b *batch) error {
 	return nil
 }
 
-// Wanted lists the next staged bodies that are yet to be fetched, about as many as fit
-// one response.
-func (s Snapshot) Wanted(pg uint32, after []byte, maxBytes int64, maxItems int) ([]StagedItem, error) {
+// Wanted lists the next staged bodies that are yet to be fetched.
+func (s Snapshot) Wanted(pg uint32, after []byte, maxItems int) ([]StagedItem, error) {
 	c := s.staged(pg, after)
 	defer c.close()
 	var items []StagedItem
-	for size := int64(0); c.ok && size < maxBytes && len(items) < maxItems; c.next() {
+	for ; c.ok && len(items) < maxItems; c.next() {
 		if c.item.Op == StagedWant {
-			items, size = append(items, c.item), size+c.item.Length()
+			items = append(items, c.item)
 		}
 	}
 	return items, c.err
+}
+
+// WantedBody returns the staged item of a body. It fails with Invalid unless the body is yet to be fetched.
+func (s Snapshot) WantedBody(pg uint32, id objstore.ChunkID) (StagedItem, error) {
+	key := bodyItemKey(id)
+	value, err := s.get(stagedKey(pg, key))
+	if err != nil || len(value) == 0 || stagedOp(value[0]) != StagedWant {
+		return StagedItem{}, cmp.Or(err, fmt.Errorf("chunk %v was not requested: %w", id, objstore.Invalid))
+	}
+	return decodeStagedItem(key, value)
+}
+
+// Volumes lists the volumes for which earlier transfers have staged items. It may repeat one.
+func (s *Stage) Volumes() (vols []objstore.VolumeID, _ error) {
+	for _, section := range [][]byte{nil, BeforeBodies} {
+		for after := section; ; {
+			c := s.base.staged(s.record.Span.PG, after)
+			c.close()
+			if c.err != nil {
+				return nil, c.err
+			}
+			vol, ok := VolumeOfKey(bytes.TrimPrefix(c.item.Key, section))
+			if !ok {
+				break
+			}
+			vols, after = append(vols, vol), slices.Concat(section, volumePrefix(vol+1))
+		}
+	}
+	return vols, nil
 }
 
 // wantedBytes adds up the staged bodies that are yet to be fetched.

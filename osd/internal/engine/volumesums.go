@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"time"
 
 	"pillarbox/objstore"
 	"pillarbox/objstore/volume"
@@ -18,6 +19,7 @@ import (
 // Limits of one call of VolumeSums.
 const (
 	pageVolumes = 512
+	pageTime    = 5 * time.Second
 	pageBytes   = 4 << 20 // of items that are read
 )
 
@@ -38,7 +40,7 @@ func (s *Summer) Page(ctx context.Context, from objstore.VolumeID) (sums []Volum
 	it := s.base.db.Iterator([]byte{keyState})
 	defer it.Close()
 	var computed []Write
-	for budget := pageBytes; len(sums) < pageVolumes; {
+	for budget, began := pageBytes, time.Now(); len(sums) < pageVolumes && (len(sums) == 0 || time.Since(began) < pageTime); {
 		vol, found, err := seekVolume(it, s.span.PG%s.span.First, from)
 		if err := cmp.Or(err, ctx.Err()); err != nil {
 			return nil, false, err

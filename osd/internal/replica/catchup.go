@@ -14,12 +14,16 @@ import (
 	"pillarbox/objstore/volume"
 )
 
-// catchUp is a member's progress towards a snapshot. The group's mu guards it.
+// catchUp is a member's state as the receiver and the sender of snapshots. The group's mu guards it.
 type catchUp struct {
 	staged    uint64       // index of the snapshot that items are staged for; 0: none
 	cleaning  bool         // the staged items are being discarded
 	voteFrom  uint64       // the member lost entries that it had acknowledged, up to this index
 	bytesLeft atomic.Int64 // of bodies that are known to be missing; needs no lock
+
+	history history
+	outruns int                 // consecutive transfers whose pin was lost
+	favored atomic.Pointer[pin] // has a pinBudget of its own; needs no lock
 }
 
 // busy reports whether a goroutine is using the group's staged items. Called with mu held.

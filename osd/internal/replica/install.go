@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 
 	"go.etcd.io/raft/v3/raftpb"
 
@@ -18,11 +19,16 @@ type Incoming struct {
 	head    GroupHead
 	term    uint64 // in which the leader offered the snapshot
 	applied uint64 // flushed index of the replica that the stage is relative to
+	since   Entry  // see Since
 	stage   *engine.Stage
 }
 
 // Stage returns the difference between the replica and the snapshot.
 func (t *Incoming) Stage() *engine.Stage { return t.stage }
+
+// Since returns the last entry of the replica. It is zero if the replica may differ from the
+// snapshot in more than the later entries have written.
+func (t *Incoming) Since() Entry { return t.since }
 
 // PrepareSnapshot flushes the replica so that it can be compared with a snapshot. It fails
 // with ErrOvertaken if the member does not need the snapshot.
@@ -44,6 +50,9 @@ func (g *Group) StageSnapshot(head GroupHead, term uint64, sp engine.Span) (_ *I
 	t, record := &Incoming{g: g, head: head, term: term}, engine.TransferRecord{Index: head.Index, Span: sp}
 	g.mu.Lock()
 	t.applied = g.hard.applied
+	if g.mayVote() && g.flushedSpan() == sp {
+		t.since = Entry{Index: g.hard.applied, Term: g.hard.appliedTerm}
+	}
 	rare.HitIf(rare.TransferResumed, g.catchUp.staged != 0)
 	if (g.last > 0 || g.hard.holdsVolumes()) && !g.mayVote() {
 		record.LostLog, g.catchUp.voteFrom = true, head.Index
@@ -67,6 +76,11 @@ type GroupHead struct {
 	Members      *raftpb.ConfState
 	MembersIndex uint64
 	Stride       uint32 // the group holds 1/Stride of the volumes; 0 if it has never split
+}
+
+// Votes reports whether an OSD is a voter at the head of a snapshot.
+func Votes(head GroupHead, osd int) bool {
+	return slices.Contains(head.Members.GetVoters(), memberID(osd)) || slices.Contains(head.Members.GetVotersOutgoing(), memberID(osd))
 }
 
 var (

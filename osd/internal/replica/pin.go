@@ -2,8 +2,10 @@ package replica
 
 import (
 	"context"
+	"fmt"
 	"maps"
 	"math"
+	"slices"
 	"sync"
 
 	"go.etcd.io/raft/v3"
@@ -17,6 +19,7 @@ const (
 	// pinBudget bounds the bytes of log that pins retain on one OSD. The groups with
 	// pins share it equally. A group that exceeds its share drops them. Its receiver
 	// then needs a second transfer, which covers only the duration of the first.
+	// Such transfers run one at a time, with a pinBudget of their own.
 	pinBudget = 256 << 20
 	// entryOverhead approximates the memory of a log entry besides its data.
 	entryOverhead = 200
@@ -27,6 +30,7 @@ const (
 // pin retains the log after a snapshot until the receiver has caught up with it.
 type pin struct {
 	index    uint64
+	lost     bool  // the log after index exceeded the budget
 	closed   bool  // the snapshot has been sent
 	closedAt int64 // in ticks; for a follower, also the time of its latest request
 
@@ -81,7 +85,14 @@ func (g *Group) expirePins() {
 			return g.set.ticks.Load()-p.closedAt > pinTicks
 		}
 		p.index = max(p.index, slowest)
-		return !lagging || !replaying && g.set.ticks.Load()-p.closedAt > pinTicks
+		expired := !lagging || !replaying && g.set.ticks.Load()-p.closedAt > pinTicks
+		if expired {
+			g.catchUp.outruns = 0
+		}
+		if expired || p.lost {
+			g.catchUp.favored.CompareAndSwap(p, nil)
+		}
+		return expired || p.lost
 	})
 	if len(g.pinned) == 0 {
 		g.hasPins.Store(false)
@@ -118,10 +129,16 @@ func (g *Group) keepPinned(to uint64) uint64 {
 			groups++
 		}
 	}
+	if g.catchUp.favored.Load() != nil {
+		groups = 1
+	}
 	fits := g.fitting(to, pinBudget/max(groups, 1))
 	for p := range g.pinned {
 		if p.index >= fits {
 			to = min(to, p.index)
+		} else if !p.lost && !p.follower {
+			p.lost = true
+			g.catchUp.outruns++
 		}
 	}
 	return to
@@ -146,12 +163,64 @@ func (g *Group) fitting(to uint64, room int) uint64 {
 	return to
 }
 
+// Reasons to postpone a transfer. The leader offers the snapshot again.
+var (
+	ErrNoRecover = fmt.Errorf("the norecover flag is set: %w", ErrPostponed)
+	ErrPostponed = fmt.Errorf("the snapshot transfer is postponed: %w", objstore.Unavailable)
+)
+
 // canSend returns nil if the member may open a snapshot. Called with mu held.
-func (g *Group) canSend() error {
-	if g.err == nil && g.role != raft.StateLeader {
+func (g *Group) canSend(follower bool) error {
+	switch {
+	case g.err != nil:
+		return g.err
+	case g.role != raft.StateLeader:
 		return g.notLeader()
+	case follower || g.lacksQuorum():
+		return nil
+	case g.set.store.Map().HasFlag(objstore.FlagNoRecover):
+		return ErrNoRecover
+	case g.catchUp.outruns > 0 && g.set.favorsPin():
+		return ErrPostponed
 	}
-	return g.err
+	return nil
+}
+
+// favorsPin reports whether a group has a favored pin.
+func (rs *Set) favorsPin() bool {
+	return slices.ContainsFunc(rs.Hosted(), func(g *Group) bool { return g.hasPins.Load() && g.catchUp.favored.Load() != nil })
+}
+
+// lacksQuorum reports whether the group cannot commit until a member has caught up. A former
+// leader knows only whether it has a successor. Called with mu held.
+func (g *Group) lacksQuorum() bool {
+	if g.err != nil || g.role != raft.StateLeader {
+		return g.leader == 0
+	}
+	lacks := func(voters []uint64) bool {
+		live := 0
+		for _, id := range voters {
+			if g.lives(g.set.store.Map(), id) {
+				live++
+			}
+		}
+		return len(voters) > 0 && live <= len(voters)/2
+	}
+	return lacks(g.members.GetVoters()) || lacks(g.members.GetVotersOutgoing())
+}
+
+// TransferUrgent reports whether a transfer to a member must bypass the I/O budget, because
+// mail waits for it or the log has outrun two transfers. It fails if the transfer must stop.
+func (g *Group) TransferUrgent() (bool, error) {
+	g.mu.RLock()
+	defer g.mu.RUnlock()
+	switch {
+	case g.lacksQuorum():
+		return true, nil
+	case g.set.store.Map().HasFlag(objstore.FlagNoRecover):
+		return false, ErrNoRecover
+	}
+	return g.catchUp.outruns > 1 && g.catchUp.favored.Load() != nil, nil
 }
 
 // Outgoing is a leader's flushed state. The log after it is retained until the receiver has caught up.
@@ -166,7 +235,7 @@ type Outgoing struct {
 // that is no member. The caller keeps the engine open.
 func (g *Group) OpenSnapshot(ctx context.Context, follower bool) (Outgoing, error) {
 	g.mu.RLock()
-	err, unflushed := g.canSend(), g.last > g.hard.applied
+	err, unflushed := g.canSend(follower), g.last > g.hard.applied
 	g.mu.RUnlock()
 	if err == nil && unflushed {
 		err = g.set.store.Flush(ctx)
@@ -178,11 +247,14 @@ func (g *Group) OpenSnapshot(ctx context.Context, follower bool) (Outgoing, erro
 	defer x.Unlock()
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if err := g.canSend(); err != nil {
+	if err := g.canSend(follower); err != nil {
 		return Outgoing{}, err
 	}
 	p := g.pinLog(g.hard.applied)
 	p.follower = follower
+	if !follower && g.catchUp.outruns > 0 && !g.set.favorsPin() {
+		g.catchUp.favored.Store(p)
+	}
 	base, release := x.Hold()
 	return Outgoing{
 		Head: GroupHead{Index: g.hard.applied, Term: g.hard.appliedTerm, Members: g.hard.members, MembersIndex: g.hard.membersIndex, Stride: g.hard.stride},

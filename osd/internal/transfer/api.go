@@ -49,6 +49,22 @@ type VolumeComparer interface {
 	RangesTo(ctx context.Context, after, last []byte) ([]ItemRange, error)
 }
 
+// Planner is an optional extension of Snapshot. With it, a member compares only the volumes
+// that it has missed changes of, and the leader reads the bodies in the order of its disk.
+type Planner interface {
+	VolumeComparer
+	// Urgent reports whether the latest request bypassed the leader's I/O budget.
+	Urgent() bool
+	// Changed is replica.Group.ChangedSince.
+	Changed(ctx context.Context, since replica.Entry) (vols []objstore.VolumeID, known bool, err error)
+	// Plan announces bodies that the member needs, and returns the length of the prefix that
+	// the leader has accepted. After 0, or a call of Ready, the leader accepts no more.
+	Plan(ctx context.Context, ids []objstore.ChunkID) (int, error)
+	// Ready waits a while for the leader to read planned bodies, and lists those to pass to
+	// Bodies next. It omits bodies that it cannot read. More reports that others may follow.
+	Ready(ctx context.Context) (ids []objstore.ChunkID, more bool, err error)
+}
+
 // ItemRange describes the items that follow the previous range.
 type ItemRange struct {
 	Last []byte // key of the last item; empty if the range reaches the end of the snapshot

@@ -21,6 +21,8 @@ type receiver interface {
 	// put is called for each remote item. Local is the zero value if the copy lacks the key.
 	put(local engine.StagedItem, remote remoteItem) error
 	remove(local engine.StagedItem) error
+	// step runs calls of the other methods, when the copy may use its disk.
+	step(ctx context.Context, fn func() error) error
 }
 
 // remoteItem is an item of the leader. Body is set if the body came with it.
@@ -30,6 +32,7 @@ type remoteItem struct {
 }
 
 // requestTime bounds one request to the leader, because other transfers wait for its turn.
+// A leader with a slow disk keeps to it by sending less; see package pace.
 const requestTime = 30 * time.Second
 
 func invalid(what string) error {
@@ -52,7 +55,8 @@ func (c rangeComparison) comparePage(ctx context.Context, after []byte) (next []
 	if err != nil {
 		return nil, err
 	}
-	equal, err := c.equalRanges(after, ranges)
+	var equal []bool
+	err = c.local.step(ctx, func() (err error) { equal, err = c.equalRanges(after, ranges); return err })
 	if err != nil {
 		return nil, err
 	}
@@ -114,13 +118,13 @@ func (c rangeComparison) readRange(ctx context.Context, after, last []byte) erro
 			remote[i].Item = it
 		}
 		if !more {
-			return c.reconcile(after, last, remote)
+			return c.local.step(ctx, func() error { return c.reconcile(after, last, remote) })
 		}
 		if len(items) == 0 {
 			return invalid("an empty page")
 		}
 		upTo := items[len(items)-1].Key
-		if err := c.reconcile(after, upTo, remote); err != nil {
+		if err := c.local.step(ctx, func() error { return c.reconcile(after, upTo, remote) }); err != nil {
 			return err
 		}
 		after = upTo
@@ -207,7 +211,7 @@ func readStream(pull func(func(GroupPiece) error) error, begin func(replica.Grou
 func fetchBodies(ctx context.Context, snap Snapshot, wanted []engine.Item) ([][]byte, error) {
 	length := func(i int) int { return int(binary.BigEndian.Uint32(wanted[i].Value)) }
 	var ids []objstore.ChunkID
-	for i, size := 0, 0; i < min(len(wanted), maxBodies) && size < responseBytes; i++ {
+	for i, size := 0, 0; i < min(len(wanted), maxBodies) && size < batchBytes; i++ {
 		id, _ := engine.BodyOfItem(wanted[i].Key)
 		ids, size = append(ids, id), size+length(i)
 	}

@@ -62,6 +62,8 @@ func (d *differ) fetch(ctx context.Context, snap Snapshot) error {
 	return err
 }
 
+func (*differ) step(_ context.Context, fn func() error) error { return fn() }
+
 func (d *differ) items(b engine.ItemBounds, fn func(engine.StagedItem) bool) error {
 	if len(b.Last) == 0 {
 		b.Last = d.last

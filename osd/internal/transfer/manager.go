@@ -1,7 +1,7 @@
 // Package transfer copies the state of placement groups. One snapshot format serves
 // members that have fallen behind, stores that follow a cluster, backups and log shipping.
 //
-// The package holds no lock of its own. It keeps the engine open while it reads a
+// The package keeps the engine open while it reads a
 // snapshot, and changes a group only through the methods of package replica.
 package transfer
 
@@ -40,11 +40,12 @@ type Manager struct {
 	opt      Options
 	log      *slog.Logger
 	pulls    pullQueue
+	elevator *elevator
 }
 
 // New returns a manager. It receives snapshots only while Run runs.
 func New(eng *engine.Engine, replicas *replica.Set, opt Options) *Manager {
-	return &Manager{eng, replicas, opt, opt.Log, newPullQueue(objstore.MaxPGs)}
+	return &Manager{eng, replicas, opt, opt.Log, newPullQueue(objstore.MaxPGs), newElevator(eng, opt)}
 }
 
 // Enqueue schedules a transfer. It never blocks, because a group has at most one.

@@ -19,6 +19,7 @@ type Staged struct {
 // StageForTest receives a leader's snapshot without installing it.
 func (mgr *Manager) StageForTest(ctx context.Context, g *replica.Group, from int) (Staged, error) {
 	t := &reception{mgr: mgr, g: g, from: from}
+	defer t.release()
 	if err := t.receive(ctx); err != nil {
 		return Staged{}, err
 	}

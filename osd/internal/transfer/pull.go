@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"pillarbox/internal/rare"
+	"pillarbox/internal/wait"
+	"pillarbox/osd/internal/pace"
 	"pillarbox/osd/internal/replica"
 )
 
@@ -26,6 +28,7 @@ const (
 	maxStreams   = 2   // transfers through PullGroup, which cannot pause between steps
 
 	transferTries = 3 // when a flush changes the replica during a transfer
+	postponeTime  = 2 * time.Second
 )
 
 // limiter bounds concurrency. Callers proceed in the order of their arrival.
@@ -45,10 +48,11 @@ func (l limiter) do(ctx context.Context, fn func() error) error {
 type pullQueue struct {
 	jobs                      chan *replica.Pull
 	transfers, steps, streams limiter
+	urgent                    limiter // for the steps that must not wait behind paced ones
 }
 
 func newPullQueue(groups int) pullQueue {
-	return pullQueue{make(chan *replica.Pull, groups), make(limiter, maxTransfers), make(limiter, maxSteps), make(limiter, maxStreams)}
+	return pullQueue{make(chan *replica.Pull, groups), make(limiter, maxTransfers), make(limiter, maxSteps), make(limiter, maxStreams), make(limiter, maxSteps)}
 }
 
 // Run runs the snapshot transfers, each in its own goroutine.
@@ -71,8 +75,9 @@ func (mgr *Manager) runPull(ctx context.Context, job *replica.Pull) {
 		return
 	}
 	if err := mgr.pull(ctx, job); err != nil && ctx.Err() == nil {
-		from, _ := job.From()
-		mgr.log.Warn("snapshot transfer of a placement group failed; the leader will retry", "pg", job.Group().ID(), "from", from, "err", err)
+		if from, _ := job.From(); !errors.Is(err, replica.ErrPostponed) {
+			mgr.log.Warn("snapshot transfer of a placement group failed; the leader will retry", "pg", job.Group().ID(), "from", from, "err", err)
+		}
 		job.Report(err)
 	}
 }
@@ -87,14 +92,19 @@ func (mgr *Manager) pull(ctx context.Context, job *replica.Pull) error {
 			t = &reception{mgr: mgr, g: job.Group(), rewrite: job.Replaces()}
 			t.from, t.term = job.From()
 			if err = t.receive(ctx); err == nil {
-				g, err = t.in.Install(ctx)
+				// A voter cannot vote while it installs, so an election may be waiting for it.
+				g, err = t.in.Install(pace.With(ctx, !t.urgent() && !replica.Votes(*t.head, mgr.eng.ID())))
 			}
+			t.release()
 			if !errors.Is(err, replica.ErrReplicaMoved) {
 				break
 			}
 		}
 		return err
 	})
+	if errors.Is(err, replica.ErrPostponed) && !job.Replaces() {
+		err = errors.Join(err, wait.Sleep(ctx, postponeTime))
+	}
 	job.End()
 	switch {
 	case errors.Is(err, replica.ErrOvertaken) && !job.Replaces():

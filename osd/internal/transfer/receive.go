@@ -5,9 +5,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 
 	"pillarbox/objstore"
 	"pillarbox/osd/internal/engine"
+	"pillarbox/osd/internal/pace"
 	"pillarbox/osd/internal/replica"
 )
 
@@ -21,6 +23,8 @@ type reception struct {
 	// a damaged block of the database can hide a key from one scan and not from another.
 	rewrite bool
 
+	snap  Snapshot // nil if the leader can only send everything
+	last  []byte   // where the items under comparison end; empty means no limit
 	head  *replica.GroupHead
 	in    *replica.Incoming
 	stage *engine.Stage // of in
@@ -28,7 +32,8 @@ type reception struct {
 	keys, bodies int64 // received, for the log
 }
 
-// receive stages the whole difference between the replica and the leader's snapshot.
+// receive stages the whole difference between the replica and the leader's snapshot. The caller
+// calls release, also after an error.
 func (t *reception) receive(ctx context.Context) error {
 	defer func() {
 		if t.stage != nil {
@@ -37,7 +42,7 @@ func (t *reception) receive(ctx context.Context) error {
 	}()
 	mgr := t.mgr
 	var snap Snapshot
-	err := mgr.pulls.steps.do(ctx, func() (err error) {
+	err := mgr.pulls.urgent.do(ctx, func() (err error) {
 		short, cancel := context.WithTimeout(ctx, requestTime)
 		defer cancel()
 		snap, err = mgr.opt.Source.OpenSnapshot(short, t.from, t.g.ID())
@@ -49,32 +54,99 @@ func (t *reception) receive(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	defer snap.Close()
+	t.snap = snap
 	if err := t.begin(ctx, snap.Head()); err != nil {
 		return err
 	}
-	c := rangeComparison{snap: snap, local: t, span: t.stage.Span(), distrust: t.rewrite}
-	if err := t.inSteps(ctx, nil, func(after []byte) ([]byte, error) { return c.comparePage(ctx, after) }); err != nil {
+	bounds, err := t.missed(ctx)
+	if err == nil {
+		err = t.compare(ctx, bounds)
+	}
+	if planner, ok := snap.(Planner); ok && err == nil {
+		err = t.fetchPlanned(ctx, planner)
+	}
+	if err != nil {
 		return err
 	}
-	base, release := mgr.eng.HoldSnapshot()
-	defer release()
-	return t.inSteps(ctx, engine.BeforeBodies, func(after []byte) ([]byte, error) { return t.fetchBodies(ctx, snap, base, after) })
+	return t.eachWanted(ctx, func(wanted []engine.StagedItem) (int, error) { return t.fetchBodies(ctx, wanted) })
 }
 
-// inSteps calls step until it returns no key to continue after. Transfers take turns
-// step by step and buffer nothing between steps. This bounds the OSD's memory and keeps
-// a large group from delaying small ones.
-func (t *reception) inSteps(ctx context.Context, after []byte, step func(after []byte) (next []byte, err error)) error {
-	for {
-		err := t.mgr.pulls.steps.do(ctx, func() (err error) {
-			after, err = step(after)
-			return errors.Join(err, t.stage.Commit())
-		})
-		if err != nil || len(after) == 0 {
-			return err
-		}
+// release closes the snapshot. The leader retains its log only for a short time after that.
+func (t *reception) release() {
+	if t.snap != nil {
+		t.snap.Close()
 	}
+}
+
+// urgent reports whether the transfer bypasses the I/O budget. An older leader does not
+// say whether mail waits, which is possible for any voter.
+func (t *reception) urgent() bool {
+	if planner, ok := t.snap.(Planner); ok {
+		return planner.Urgent()
+	}
+	return replica.Votes(*t.head, t.mgr.eng.ID())
+}
+
+func (t *reception) step(ctx context.Context, fn func() error) error {
+	if !t.urgent() && t.mgr.eng.Map().HasFlag(objstore.FlagNoRecover) {
+		return replica.ErrNoRecover
+	}
+	return t.mgr.eng.Pace(pace.With(ctx, !t.urgent()), fn)
+}
+
+// missed returns the parts of the replica that may differ from the snapshot.
+func (t *reception) missed(ctx context.Context) ([]engine.ItemBounds, error) {
+	everything := []engine.ItemBounds{{}}
+	planner, ok := t.snap.(Planner)
+	if !ok || t.rewrite || t.in.Since().Index == 0 {
+		return everything, nil
+	}
+	short, cancel := context.WithTimeout(ctx, requestTime)
+	defer cancel()
+	vols, known, err := planner.Changed(short, t.in.Since())
+	if err != nil || !known {
+		return everything, err
+	}
+	staged, err := t.stage.Volumes()
+	vols = append(vols, staged...)
+	slices.Sort(vols)
+	var keys, bodies []engine.ItemBounds
+	for _, vol := range slices.Compact(vols) {
+		b := engine.BoundsOfVolumes(vol, vol)
+		keys, bodies = append(keys, b[0]), append(bodies, b[1])
+	}
+	return append(append(keys, engine.BoundsOfClients()), bodies...), err
+}
+
+// compare stages the differences within some bounds, but fetches no bodies.
+func (t *reception) compare(ctx context.Context, bounds []engine.ItemBounds) (err error) {
+	c := rangeComparison{snap: t.snap, local: t, span: t.stage.Span(), distrust: t.rewrite}
+	for err == nil && len(bounds) > 0 {
+		err = t.turn(ctx, func() (err error) {
+			for late := pace.Timer(); err == nil && len(bounds) > 0 && !late(); {
+				b := &bounds[0]
+				t.last = b.Last
+				if planner, ok := t.snap.(Planner); ok {
+					c.snap = boundedSnapshot{t.snap, planner, b.Last}
+				}
+				if b.After, err = c.comparePage(ctx, b.After); len(b.After) == 0 {
+					bounds = bounds[1:]
+				}
+			}
+			return err
+		})
+	}
+	return err
+}
+
+// turn runs fn and commits the stage. Transfers take turns and buffer nothing in between.
+// This bounds the OSD's memory and keeps a large group from delaying small ones.
+func (t *reception) turn(ctx context.Context, fn func() error) error {
+	turns := t.mgr.pulls.steps
+	if t.urgent() {
+		turns = t.mgr.pulls.urgent
+	}
+	return turns.do(ctx, func() error { return errors.Join(fn(), t.step(ctx, t.stage.Commit)) })
 }
 
 // begin accepts the snapshot's head and fixes the local state to compare with.
@@ -100,7 +172,10 @@ func (t *reception) begin(ctx context.Context, head replica.GroupHead) error {
 }
 
 func (t *reception) items(b engine.ItemBounds, fn func(engine.StagedItem) bool) error {
-	return t.stage.View(b.After, func(local engine.StagedItem) bool { return !engine.Beyond(local.Key, b.Last) && fn(local) })
+	if len(b.Last) == 0 {
+		b.Last = t.last
+	}
+	return t.stage.View(b, fn)
 }
 
 func (t *reception) remove(local engine.StagedItem) error {
@@ -126,27 +201,6 @@ func (t *reception) put(local engine.StagedItem, remote remoteItem) error {
 	return t.stage.Put(local, item, remote.body)
 }
 
-// fetchBodies fetches the next bodies that are wanted in base.
-func (t *reception) fetchBodies(ctx context.Context, snap Snapshot, base engine.Snapshot, after []byte) (next []byte, err error) {
-	wanted, err := base.Wanted(t.g.ID(), after, responseBytes, maxBodies)
-	if err != nil || len(wanted) == 0 {
-		return nil, err
-	}
-	items := make([]engine.Item, len(wanted))
-	for i, w := range wanted {
-		items[i] = w.Item
-	}
-	bodies, err := fetchBodies(ctx, snap, items)
-	for i := 0; i < len(bodies) && err == nil; i++ {
-		if next = items[i].Key; len(bodies[i]) == 0 {
-			err = t.remove(wanted[i])
-		} else {
-			err = t.put(wanted[i], remoteItem{items[i], bodies[i]})
-		}
-	}
-	return next, err
-}
-
 // receiveWhole stages the difference from a leader that can only send everything.
 func (t *reception) receiveWhole(ctx context.Context) error {
 	pull := func(take func(GroupPiece) error) error {
@@ -154,7 +208,9 @@ func (t *reception) receiveWhole(ctx context.Context) error {
 	}
 	return t.mgr.pulls.streams.do(ctx, func() error {
 		return readStream(pull, func(head replica.GroupHead) error { return t.begin(ctx, head) }, func(after, last []byte, page []remoteItem) error {
-			return errors.Join(rangeComparison{local: t, span: t.stage.Span()}.reconcile(after, last, page), t.stage.Commit())
+			return t.step(ctx, func() error {
+				return errors.Join(rangeComparison{local: t, span: t.stage.Span()}.reconcile(after, last, page), t.stage.Commit())
+			})
 		})
 	})
 }

@@ -10,6 +10,7 @@ import (
 	"pillarbox/objstore"
 	"pillarbox/objstore/volume"
 	"pillarbox/osd/internal/engine"
+	"pillarbox/osd/internal/pace"
 	"pillarbox/osd/internal/replica"
 )
 
@@ -33,13 +34,22 @@ type leaderSnapshot struct {
 	close func()
 
 	follower bool // the snapshot omits the keys that describe the group's clients
+	urgent   bool // see Planner
 }
 
 // OpenSnapshot opens a snapshot of a group that this OSD leads. The snapshot includes
 // every entry that a member has acknowledged, because the caller may have lost its log.
 // A new leader serves snapshots before it serves clients: it may need the caller's vote.
 func (mgr *Manager) OpenSnapshot(ctx context.Context, pg uint32) (Snapshot, error) {
-	return mgr.openSnapshot(ctx, pg, false)
+	s, err := mgr.openSnapshot(ctx, pg, false)
+	if err != nil {
+		return nil, err
+	}
+	if _, err := s.admit(ctx); err != nil {
+		s.Close()
+		return nil, err
+	}
+	return memberSnapshot{s, mgr.elevator.open(s.base)}, nil
 }
 
 func (mgr *Manager) openSnapshot(ctx context.Context, pg uint32, follower bool) (*leaderSnapshot, error) {
@@ -63,16 +73,39 @@ func (s *leaderSnapshot) Head() replica.GroupHead { return s.head }
 
 func (s *leaderSnapshot) Close() { s.close() }
 
-func (s *leaderSnapshot) scan(ctx context.Context, b engine.ItemBounds, fn func(engine.Item) bool) error {
-	unlock, err := s.mgr.eng.KeepOpenFor(ctx)
+// admit returns the context for the I/O of a request. It fails if the transfer must stop.
+func (s *leaderSnapshot) admit(ctx context.Context) (_ context.Context, err error) {
+	if s.follower {
+		return ctx, nil
+	}
+	s.urgent, err = s.g.TransferUrgent()
+	return pace.With(ctx, !s.urgent), err
+}
+
+// step runs the I/O of a request, which should respond with a partial result once it is late.
+func (s *leaderSnapshot) step(ctx context.Context, fn func(late func() bool) error) error {
+	ctx, err := s.admit(ctx)
 	if err != nil {
 		return err
 	}
-	defer unlock()
+	return s.mgr.eng.Pace(ctx, func() error {
+		unlock, err := s.mgr.eng.KeepOpenFor(ctx)
+		if err != nil {
+			return err
+		}
+		defer unlock()
+		return fn(pace.Timer())
+	})
+}
+
+func (s *leaderSnapshot) scan(ctx context.Context, b engine.ItemBounds, fn func(it engine.Item, late func() bool) bool) error {
+	items := s.base.ItemsIn
 	if s.follower {
-		return s.base.VolumeItems(s.span, b, fn)
+		items = s.base.VolumeItems
 	}
-	return s.base.ItemsIn(s.span, b, fn)
+	return s.step(ctx, func(late func() bool) error {
+		return items(s.span, b, func(it engine.Item) bool { return fn(it, late) })
+	})
 }
 
 func (s *leaderSnapshot) Ranges(ctx context.Context, after []byte) ([]ItemRange, error) {
@@ -92,14 +125,15 @@ func (s *leaderSnapshot) VolumeSums(ctx context.Context, from objstore.VolumeID)
 
 func (s *leaderSnapshot) RangesTo(ctx context.Context, after, last []byte) ([]ItemRange, error) {
 	var ranges []ItemRange
-	d := engine.NewRangeDigest()
-	err := s.scan(ctx, engine.ItemBounds{After: after, Last: last}, func(it engine.Item) bool {
+	d, more := engine.NewRangeDigest(), false
+	err := s.scan(ctx, engine.ItemBounds{After: after, Last: last}, func(it engine.Item, late func() bool) bool {
 		if d.Add(it); d.Full(rangeItems, rangeBytes) {
 			ranges = append(ranges, ItemRange{Last: bytes.Clone(it.Key), Sum: d.Finish()})
+			more = len(ranges) == pageRanges || late()
 		}
-		return len(ranges) < pageRanges
+		return !more
 	})
-	if len(ranges) < pageRanges {
+	if !more {
 		ranges = append(ranges, ItemRange{Sum: d.Finish()})
 	}
 	return ranges, err
@@ -107,8 +141,8 @@ func (s *leaderSnapshot) RangesTo(ctx context.Context, after, last []byte) ([]It
 
 func (s *leaderSnapshot) Items(ctx context.Context, after, last []byte) (items []engine.Item, more bool, err error) {
 	size := 0
-	err = s.scan(ctx, engine.ItemBounds{After: after, Last: last}, func(it engine.Item) bool {
-		if more = size >= cmp.Or(s.mgr.opt.Limits.TransferBytes, responseBytes); more {
+	err = s.scan(ctx, engine.ItemBounds{After: after, Last: last}, func(it engine.Item, late func() bool) bool {
+		if more = size >= cmp.Or(s.mgr.opt.Limits.TransferBytes, responseBytes) || size > 0 && late(); more {
 			return false
 		}
 		items = append(items, engine.Item{Key: bytes.Clone(it.Key), Value: bytes.Clone(it.Value)})
@@ -118,29 +152,48 @@ func (s *leaderSnapshot) Items(ctx context.Context, after, last []byte) (items [
 	return items, more, err
 }
 
-func (s *leaderSnapshot) Bodies(ctx context.Context, ids []objstore.ChunkID) ([][]byte, error) {
-	var bodies [][]byte
-	for size := 0; len(bodies) < len(ids) && size < cmp.Or(s.mgr.opt.Limits.TransferBytes, responseBytes); {
-		b, err := s.body(ctx, ids[len(bodies)])
-		if err != nil {
-			return nil, err
+func (s *leaderSnapshot) Bodies(ctx context.Context, ids []objstore.ChunkID) (bodies [][]byte, err error) {
+	err = s.step(ctx, func(late func() bool) error {
+		for size := 0; len(bodies) < len(ids) && size < cmp.Or(s.mgr.opt.Limits.TransferBytes, responseBytes) && (len(bodies) == 0 || !late()); {
+			b, err := s.body(ids[len(bodies)])
+			if err != nil {
+				return err
+			}
+			bodies, size = append(bodies, b), size+len(b)
 		}
-		bodies, size = append(bodies, b), size+len(b)
+		return nil
+	})
+	if errors.Is(err, objstore.Corrupt) { // outside the step, because a repair waits for other OSDs
+		var b []byte
+		b, err = s.repair(ctx, ids[len(bodies)])
+		bodies = append(bodies, b)
+	}
+	if err != nil {
+		return nil, err
 	}
 	return bodies, nil
 }
 
-// body reads a small body, and repairs it if it is damaged. It returns nil if the
-// body has been removed since the snapshot was opened.
-func (s *leaderSnapshot) body(ctx context.Context, id objstore.ChunkID) ([]byte, error) {
-	mgr := s.mgr
-	unlock, err := mgr.eng.KeepOpenFor(ctx)
+func (s *leaderSnapshot) repair(ctx context.Context, id objstore.ChunkID) ([]byte, error) {
+	unlock, err := s.mgr.eng.KeepOpenFor(ctx)
 	if err != nil {
 		return nil, err
 	}
 	defer unlock()
+	return s.mgr.opt.Repair(ctx, id)
+}
+
+func (s *leaderSnapshot) checkBody(id objstore.ChunkID) error {
 	if !id.Resident() || !s.span.Holds(id.Ino.Volume()) {
-		return nil, fmt.Errorf("chunk %v is no small body of placement group %d: %w", id, s.g.ID(), objstore.Invalid)
+		return fmt.Errorf("chunk %v is no small body of placement group %d: %w", id, s.g.ID(), objstore.Invalid)
+	}
+	return nil
+}
+
+// body reads a small body. It returns nil if the body has been removed since the snapshot was opened.
+func (s *leaderSnapshot) body(id objstore.ChunkID) ([]byte, error) {
+	if err := s.checkBody(id); err != nil {
+		return nil, err
 	}
 	b, err := s.base.Body(id)
 	switch {
@@ -152,7 +205,7 @@ func (s *leaderSnapshot) body(ctx context.Context, id objstore.ChunkID) ([]byte,
 	if removed, err := s.g.BodyRemoved(id); removed || err != nil {
 		return nil, err
 	}
-	return mgr.opt.Repair(ctx, id)
+	return nil, err
 }
 
 // PullGroup sends a whole snapshot of a group that this OSD leads; see OpenSnapshot.
@@ -192,9 +245,9 @@ func (s *leaderSnapshot) sendItem(ctx context.Context, it engine.Item, send func
 	if !ok {
 		return send(GroupPiece{Key: it.Key, Value: it.Value})
 	}
-	b, err := s.body(ctx, id)
-	if err != nil || b == nil {
+	b, err := s.Bodies(ctx, []objstore.ChunkID{id})
+	if err != nil || b[0] == nil {
 		return err
 	}
-	return send(GroupPiece{Key: volume.BodyKey(id), Value: b})
+	return send(GroupPiece{Key: volume.BodyKey(id), Value: b[0]})
 }

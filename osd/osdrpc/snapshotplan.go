@@ -1,0 +1,68 @@
+package osdrpc
+
+import (
+	"context"
+	"fmt"
+
+	"pillarbox/objstore"
+	"pillarbox/osd"
+	"pillarbox/osd/internal/transfer"
+	"pillarbox/osd/osdrpc/osdv1"
+)
+
+// postponedKey is in the trailer of a snapshot stream that has ended with replica.ErrPostponed.
+const postponedKey = "pillarbox-postponed"
+
+// planningSnapshot is a snapshot on an OSD that implements transfer.Planner.
+type planningSnapshot struct{ comparingSnapshot }
+
+var _ transfer.Planner = planningSnapshot{}
+
+func (s planningSnapshot) Urgent() bool { return s.urgent }
+
+func (s planningSnapshot) Changed(ctx context.Context, since osd.Entry) ([]objstore.VolumeID, bool, error) {
+	resp, err := s.call(ctx, &osdv1.SnapshotRequest{Request: &osdv1.SnapshotRequest_Changed{Changed: &osdv1.ChangesRequest{Index: since.Index, Term: since.Term}}})
+	if err != nil {
+		return nil, false, err
+	}
+	vols, err := decode(ctx, s.c, resp.GetChanged(), nil, func(d *decoder, vols []uint32) []objstore.VolumeID { return each(vols, d.volume) })
+	return vols, resp.GetChangesKnown(), err
+}
+
+func (s planningSnapshot) Plan(ctx context.Context, ids []objstore.ChunkID) (int, error) {
+	resp, err := s.call(ctx, &osdv1.SnapshotRequest{Request: &osdv1.SnapshotRequest_Plan{Plan: &osdv1.ChunkList{Ids: chunksToWire(ids)}}})
+	if int(resp.GetPlanned()) > len(ids) {
+		return 0, s.c.bad("%d of %d bodies planned", resp.GetPlanned(), len(ids))
+	}
+	return int(resp.GetPlanned()), err
+}
+
+func (s planningSnapshot) Ready(ctx context.Context) ([]objstore.ChunkID, bool, error) {
+	resp, err := s.call(ctx, &osdv1.SnapshotRequest{Request: &osdv1.SnapshotRequest_Ready{Ready: &osdv1.Done{}}})
+	if err != nil {
+		return nil, false, err
+	}
+	ids, err := decode(ctx, s.c, resp.GetReady(), nil, func(d *decoder, ids []*osdv1.ChunkID) []objstore.ChunkID { return d.chunks(ids, osd.MaxChunkList) })
+	return ids, resp.GetMore(), err
+}
+
+// answerPlanner serves the requests of transfer.Planner.
+func answerPlanner(ctx context.Context, snap osd.Snapshot, req *osdv1.SnapshotRequest) (*osdv1.SnapshotResponse, error) {
+	switch planner, ok := snap.(transfer.Planner); {
+	case ok && req.GetChanged() != nil:
+		vols, known, err := planner.Changed(ctx, osd.Entry{Index: req.GetChanged().GetIndex(), Term: req.GetChanged().GetTerm()})
+		return &osdv1.SnapshotResponse{Changed: numbers[uint32](vols), ChangesKnown: known}, err
+	case ok && req.GetPlan() != nil:
+		var d decoder
+		ids := d.chunks(req.GetPlan().GetIds(), osd.MaxChunkList)
+		if d.err != nil {
+			return nil, d.err
+		}
+		n, err := planner.Plan(ctx, ids)
+		return &osdv1.SnapshotResponse{Planned: uint32(n)}, err
+	case ok && req.GetReady() != nil:
+		ids, more, err := planner.Ready(ctx)
+		return &osdv1.SnapshotResponse{Ready: chunksToWire(ids), More: more}, err
+	}
+	return nil, fmt.Errorf("unexpected request to an open snapshot: %w", objstore.Invalid)
+}
