@@ -1,11 +1,14 @@
 package osd
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 
+	"pillarbox/internal/wait"
 	"pillarbox/objstore"
 	"pillarbox/objstore/volume"
 	"pillarbox/osd/internal/engine"
@@ -65,7 +68,11 @@ func (s scrubStore) EachChunk(ctx context.Context, after objstore.ChunkID, _ fun
 			ids[i] = r.ID
 		}
 		s.o.orphans.CheckChunks(ctx, ids)
-		s.o.recovery.Recheck(ids)
+		for s.o.recovery.Recheck(ids); s.o.recovery.Crowded(); {
+			if err := wait.Sleep(ctx, time.Second); err != nil {
+				return err
+			}
+		}
 		return fn(ids)
 	})
 }
@@ -113,7 +120,7 @@ func (s scrubStore) ReadDisk(ctx context.Context, after objstore.ChunkID, from u
 }
 
 func (s scrubStore) VerifyDatabase(done func(bytes int) error) error {
-	return s.o.eng.VerifyDatabase(done)
+	return s.o.eng.VerifyDatabase(cmp.Or(s.o.life, context.Background()), done)
 }
 
 func (s scrubStore) Verify(ctx context.Context, id objstore.ChunkID) (int, error) {

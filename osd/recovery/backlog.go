@@ -288,6 +288,7 @@ func (b *backlog) endSweeps(ok bool, began, now time.Time) {
 
 // summary describes a backlog.
 type summary struct {
+	unchecked int64 // listed chunks
 	verdict
 	bytes    int64
 	degraded bool
@@ -304,7 +305,9 @@ func (b *backlog) summarize() summary {
 		s.next = earlier(s.next, t.due)
 	}
 	for _, t := range b.chunks {
-		count(t)
+		if count(t); t.state == unchecked {
+			s.unchecked++
+		}
 	}
 	count(&b.queue.total)
 	for _, some := range []sweeps{b.sweeps, b.sweeping, b.queue.groups} {

@@ -2,6 +2,7 @@ package recovery
 
 import (
 	"sync"
+	"sync/atomic"
 
 	"pillarbox/internal/wait"
 	"pillarbox/objstore"
@@ -9,7 +10,8 @@ import (
 
 // inbox passes new chunks to the goroutine that owns the backlog.
 type inbox struct {
-	filled chan struct{}
+	filled    chan struct{}
+	unchecked atomic.Int64 // chunks in the backlog
 
 	mu       sync.Mutex                  // a leaf
 	chunks   map[objstore.ChunkID]uint64 // with their positions
@@ -42,4 +44,12 @@ func (in *inbox) take() (chunks map[objstore.ChunkID]uint64, overflow uint64) {
 	chunks, overflow = in.chunks, in.overflow
 	in.chunks, in.overflow = nil, noPosition
 	return chunks, overflow
+}
+
+// Crowded reports whether Recheck should wait, because it drops the chunks that do not fit.
+func (r *Recoverer) Crowded() bool {
+	paused := r.store.Map().HasFlag(objstore.FlagNoRecover)
+	r.inbox.mu.Lock()
+	defer r.inbox.mu.Unlock()
+	return !paused && len(r.inbox.chunks)+int(r.inbox.unchecked.Load()) > maxTasks/4
 }

@@ -234,6 +234,7 @@ func (r *Recoverer) refresh() {
 // publish updates Progress and returns the time at which a task is due.
 func (r *Recoverer) publish() time.Time {
 	s := r.backlog.summarize()
+	r.inbox.unchecked.Store(s.unchecked)
 	p := Progress{
 		Missing: s.missing, MissingBytes: s.bytes, Lost: s.lost, Blocked: s.blocked,
 		Degraded: s.degraded, CleanEpoch: r.published.Load().CleanEpoch,

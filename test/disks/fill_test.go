@@ -31,7 +31,7 @@ func openInProcess(t *testing.T, data string) *cachefs.FS {
 	check(t, err)
 	session, err := m.NewSession(ctx)
 	check(t, err)
-	o, err := osd.Open(ctx, osd.Options{Dir: d.File(datadir.OSDDir), Map: cm, Log: log})
+	o, err := osd.Open(ctx, osd.Options{Dir: d.File(datadir.OSDDir), Map: cm, Log: log, Memory: 2 << 30})
 	check(t, err)
 	t.Cleanup(func() { check(t, o.Close()) })
 	s, err := stack.Open(ctx, stack.Backend{Map: cm, Session: session, OSDs: client.Embedded(o)}, stack.Options{Log: log, Timeout: fillPatience})

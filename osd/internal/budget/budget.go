@@ -7,10 +7,13 @@ package budget
 
 import (
 	"context"
+	"fmt"
+	"sync"
 	"sync/atomic"
 	"time"
 
 	"pillarbox/internal/wait"
+	"pillarbox/objstore"
 )
 
 const (
@@ -27,6 +30,8 @@ type Budget struct {
 	ratio     func() float64
 	created   time.Time
 	busyUntil atomic.Int64 // nanoseconds after created
+	closed    chan struct{}
+	closing   sync.Once
 
 	turn   chan struct{} // guards the rest
 	worked time.Duration // in this burst
@@ -35,7 +40,7 @@ type Budget struct {
 
 // New takes the share of the time that background work gets beside mail.
 func New(ratio func() float64) *Budget {
-	return &Budget{ratio: ratio, created: time.Now(), turn: make(chan struct{}, 1)}
+	return &Budget{ratio: ratio, created: time.Now(), closed: make(chan struct{}), turn: make(chan struct{}, 1)}
 }
 
 // NoteMail records a request for mail.
@@ -47,6 +52,8 @@ func (b *Budget) Do(ctx context.Context, step func() error) error {
 	select {
 	case b.turn <- struct{}{}:
 		defer func() { <-b.turn }()
+	case <-b.closed:
+		return fmt.Errorf("the OSD is closing: %w", objstore.Unavailable)
 	case <-ctx.Done():
 		return context.Cause(ctx)
 	}
@@ -68,3 +75,6 @@ func (b *Budget) Do(ctx context.Context, step func() error) error {
 	b.worked += b.ended.Sub(began)
 	return err
 }
+
+// Close fails the steps that wait for their turn. Their callers may be keeping the engine open.
+func (b *Budget) Close() { b.closing.Do(func() { close(b.closed) }) }

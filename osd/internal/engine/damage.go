@@ -151,16 +151,6 @@ func DiscardMetadata(dir string, damage error) (string, error) {
 // DatabaseErr returns the failure of the open database, or nil.
 func (eng *Engine) DatabaseErr() error { return eng.db.Err() }
 
-// VerifyDatabase reads all files of the database, and reports its progress to done.
-func (eng *Engine) VerifyDatabase(done func(bytes int) error) error {
-	unlock, err := eng.KeepOpen()
-	if err != nil {
-		return err
-	}
-	defer unlock()
-	return eng.db.Verify(done)
-}
-
 // RepairHeaders rewrites damaged headers of log and chunk segments.
 func (eng *Engine) RepairHeaders(ctx context.Context) error {
 	return errors.Join(eng.wal.RepairHeaders(), eng.chunks.RepairHeaders(ctx))

@@ -305,6 +305,7 @@ var ErrClosed = errors.New("osd closed")
 
 // Close waits for the callers of KeepOpen and closes all files. It does not flush.
 func (eng *Engine) Close() error {
+	eng.budget.Close()
 	eng.files.Lock()
 	defer eng.files.Unlock()
 	eng.filesClosed = true

@@ -51,7 +51,7 @@ func (eng *Engine) RunVerification(ctx context.Context) {
 	for !eng.opt.Lazy {
 		err := eng.openSegments(ctx)
 		if !tablesDone && wait.Sleep(ctx, verifyAfter) == nil {
-			tablesErr := eng.VerifyDatabasePaced(ctx)
+			tablesErr := eng.VerifyDatabase(ctx, func(int) error { return nil })
 			tablesDone, err = tablesErr == nil, errors.Join(err, tablesErr)
 		}
 		if err == nil || ctx.Err() != nil || eng.Failure() != nil || eng.db.Err() != nil {
@@ -79,12 +79,12 @@ func (eng *Engine) openSegments(ctx context.Context) (failed error) {
 	return failed
 }
 
-// VerifyDatabasePaced is VerifyDatabase within the I/O budget.
-func (eng *Engine) VerifyDatabasePaced(ctx context.Context) error {
+// VerifyDatabase reads all tables from the disk, within the I/O budget. It calls done with the size of each.
+func (eng *Engine) VerifyDatabase(ctx context.Context, done func(bytes int) error) error {
 	unlock, err := eng.KeepOpen()
 	if err != nil {
 		return err
 	}
 	defer unlock()
-	return eng.db.VerifyPaced(func(read func() error) error { return eng.budget.Do(ctx, read) })
+	return eng.db.Verify(func(read func() error) error { return eng.budget.Do(ctx, read) }, done)
 }

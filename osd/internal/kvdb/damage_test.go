@@ -195,7 +195,7 @@ func TestDamageWhileOpen(t *testing.T) {
 		}
 		// A flipped bit can turn one Snappy encoding into another of the same bytes.
 		if _, damage := verifyFile(path, unpaced); damage != nil {
-			wantDamage(t, db.Verify(func(int) error { return nil }), path)
+			wantDamage(t, db.Verify(unpaced, func(int) error { return nil }), path)
 		}
 		if err := db.Close(); err != nil {
 			t.Fatal(err)
@@ -236,7 +236,7 @@ func TestCompactionOfIntactTables(t *testing.T) {
 		t.Fatalf("%d tables are left: %v", len(db.badger.Tables()), db.Err())
 	}
 	delete(s.want, "key00300")
-	if err := errors.Join(s.check(t, db, true), s.check(t, db, false), db.Verify(func(int) error { return nil }), db.Close()); err != nil {
+	if err := errors.Join(s.check(t, db, true), s.check(t, db, false), db.Verify(unpaced, func(int) error { return nil }), db.Close()); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -269,7 +269,7 @@ func TestVerifyFindsDamagedManifest(t *testing.T) {
 		db, path := open(t, dir), filepath.Join(dir, "MANIFEST")
 		f := must(os.OpenFile(path, os.O_WRONLY, 0))
 		must(f.WriteAt([]byte{must(os.ReadFile(path))[at] ^ 0x20}, at))
-		wantDamage(t, db.Verify(func(int) error { return nil }), path)
+		wantDamage(t, db.Verify(unpaced, func(int) error { return nil }), path)
 		if err := errors.Join(f.Close(), db.Close()); err != nil {
 			t.Fatal(err)
 		}
@@ -368,7 +368,7 @@ func TestDamagedLogHeader(t *testing.T) {
 		path := must(filesIn(dir, suffix))[0]
 		f := must(os.OpenFile(path, os.O_WRONLY, 0))
 		must(f.WriteAt([]byte{1}, 2))
-		wantDamage(t, db.Verify(func(int) error { return nil }), path)
+		wantDamage(t, db.Verify(unpaced, func(int) error { return nil }), path)
 		if _, err := checkDB(dir); !errors.Is(err, objstore.Corrupt) {
 			t.Errorf("the next start finds %v in %s", err, path)
 		}

@@ -33,7 +33,7 @@ func TestCrashLeavesEmptyFile(t *testing.T) {
 						t.Errorf("%s is %q, %v; want %q", key, got, err, want)
 					}
 				}
-				if err := errors.Join(db.Verify(func(int) error { return nil }), db.Close()); err != nil {
+				if err := errors.Join(db.Verify(unpaced, func(int) error { return nil }), db.Close()); err != nil {
 					t.Error(err)
 				}
 				// Badger removes a table that is not in the MANIFEST even when it is read-only.

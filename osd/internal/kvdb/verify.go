@@ -15,15 +15,7 @@ import (
 // Verify reads the manifest and every table from the disk, and fails the database if
 // one is damaged or unreadable. It calls done with the size of each table, and stops if that fails.
 // The caller must not close the database meanwhile.
-func (d *DB) Verify(done func(bytes int) error) error { return d.verify(unpaced, done) }
-
-// VerifyPaced is Verify with all reads of tables run by pace.
-func (d *DB) VerifyPaced(pace Pacer) error { return d.verify(pace, func(int) error { return nil }) }
-
-// VerifiedAtOpen reports whether Open has read all tables whole.
-func (d *DB) VerifiedAtOpen() bool { return !d.found.partial }
-
-func (d *DB) verify(pace Pacer, done func(bytes int) error) error {
+func (d *DB) Verify(pace Pacer, done func(bytes int) error) error {
 	if err := d.Err(); err != nil {
 		return err
 	}
@@ -79,3 +71,6 @@ func (d *DB) failIfDamaged(err error) error {
 	}
 	return err
 }
+
+// VerifiedAtOpen reports whether Open has read all tables whole.
+func (d *DB) VerifiedAtOpen() bool { return !d.found.partial }
