@@ -92,7 +92,7 @@ func newAhead(fs *FS) *ahead {
 		places: map[objstore.Ino]mailPlace{}, brought: map[objstore.Ino]int64{},
 	}
 	if fs.opt.Bodies == nil {
-		a.buffer = &aheadBuffer{fs: fs, extents: map[extentEnd]*bufferedExtent{}}
+		a.buffer = fs.buffer
 	}
 	a.ctx, a.cancel = context.WithCancel(prefetch.InBackground(fs.base))
 	return a

@@ -22,9 +22,14 @@ func (fs *FS) keep(id objstore.ChunkID, data []byte) {
 
 // fetch fills a part of a read from near, or else from the store.
 func (fs *FS) fetch(ctx context.Context, j fetch) error {
-	if a := fs.ahead; a != nil && a.buffer != nil && a.buffer.take(ctx, j) {
+	if fs.buffer.take(ctx, j) {
 		return nil
 	}
+	return fs.fetchStored(ctx, j)
+}
+
+// fetchStored is fetch without the prefetched extents.
+func (fs *FS) fetchStored(ctx context.Context, j fetch) error {
 	near := fs.opt.Bodies
 	if near == nil || j.id.Sealed() || fs.opt.Local(j.id) {
 		return fs.store.ReadChunk(ctx, j.id, j.off, j.p)

@@ -28,10 +28,11 @@ type FS struct {
 	upSem  chan struct{}
 	bufs   buffers
 	named  named
+	buffer *aheadBuffer
 	bodies atomic.Int64       // bytes of files' bodies
 	fills  singleflight.Group // chunks being read whole, to be kept
-	ahead  *ahead             // nil: nothing is read ahead
-	wg     sync.WaitGroup     // uploads
+	ahead  *ahead             // nil: no messages are read ahead
+	wg     sync.WaitGroup     // uploads and prefetches
 
 	shared  shared
 	forgets atomic.Bool // Forget will be called
@@ -59,6 +60,7 @@ func New(store objstore.Store, o Options) (*FS, error) {
 	fs.table.init()
 	fs.budget.init(o.DirtyMax)
 	fs.purger.start(fs)
+	fs.buffer = &aheadBuffer{fs: fs, extents: map[extentEnd]*bufferedExtent{}}
 	fs.ahead = newAhead(fs)
 	return fs, nil
 }
@@ -68,6 +70,7 @@ func New(store objstore.Store, o Options) (*FS, error) {
 // committed. Nothing may be called on the FS or its handles afterwards.
 func (fs *FS) Close() error {
 	fs.ahead.close()
+	fs.buffer.removeAll()
 	var errs []error
 	vols := map[objstore.VolumeID]bool{}
 	for _, f := range fs.table.all() {

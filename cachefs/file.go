@@ -70,6 +70,8 @@ type Handle struct {
 
 	lost  atomic.Uint64 // of the volume, as last told; see Leaser.Lost
 	wrote atomic.Bool
+
+	stream stream
 }
 
 // Open opens a regular file. Stale if it is gone.
@@ -113,7 +115,10 @@ func (h *Handle) Ino() objstore.Ino { return h.f.ino }
 
 // Release ends the handle, which must not be used again. A flush came before,
 // so that errors could be told; what a mapping wrote since is committed here.
-func (h *Handle) Release() { h.f.fs.release(h.f) }
+func (h *Handle) Release() {
+	h.stream.close(h.f.fs)
+	h.f.fs.release(h.f)
+}
 
 // Flush commits what is dirty in the file with promise Ordered, as close(2)
 // needs it. The data of a file without a name is not worth it.

@@ -45,7 +45,7 @@ func (h *Handle) Read(ctx context.Context, p []byte, off uint64) (done int, err 
 	}
 	for done < len(p) {
 		part := p[done:min(len(p), done+readMax)]
-		n, err := h.f.read(ctx, part, off+uint64(done))
+		n, err := h.f.read(ctx, &h.stream, part, off+uint64(done))
 		done += n
 		if err != nil || n < len(part) {
 			return done, errors.Join(err, h.fenced())
@@ -54,7 +54,7 @@ func (h *Handle) Read(ctx context.Context, p []byte, off uint64) (done int, err 
 	return done, h.fenced()
 }
 
-func (f *file) read(ctx context.Context, p []byte, off uint64) (int, error) {
+func (f *file) read(ctx context.Context, s *stream, p []byte, off uint64) (int, error) {
 	f.checkLease()
 	again := false
 	for try := 0; ; try++ {
@@ -63,7 +63,7 @@ func (f *file) read(ctx context.Context, p []byte, off uint64) (int, error) {
 		}
 		f.awaitWrites()
 		f.mu.Lock()
-		gen := f.gen
+		gen, extents := f.gen, f.win.list
 		f.oldPages = false
 		if off >= f.size {
 			f.mu.Unlock()
@@ -84,6 +84,9 @@ func (f *file) read(ctx context.Context, p []byte, off uint64) (int, error) {
 		case need:
 			err = f.loadWindow(ctx, miss)
 		default:
+			if len(jobs) > 0 {
+				s.advance(ctx, f.fs, extents, off, uint64(n))
+			}
 			if err = f.fs.fetchAll(ctx, jobs); err == nil {
 				return n, nil
 			}

@@ -5,6 +5,7 @@ import "context"
 type (
 	bodiesKey     struct{}
 	backgroundKey struct{}
+	endKey        struct{}
 )
 
 // WithBodies marks a request for the extents of a small file that the caller is about to read.
@@ -22,3 +23,14 @@ func InBackground(ctx context.Context) context.Context {
 
 // IsBackground reports whether ctx comes from InBackground.
 func IsBackground(ctx context.Context) bool { return ctx.Value(backgroundKey{}) != nil }
+
+// Until marks the reads of a caller that will read a file in order up to an offset, and no further.
+func Until(ctx context.Context, end uint64) context.Context {
+	return context.WithValue(ctx, endKey{}, end)
+}
+
+// End returns the offset that was given to Until.
+func End(ctx context.Context) (end uint64, known bool) {
+	end, known = ctx.Value(endKey{}).(uint64)
+	return end, known
+}

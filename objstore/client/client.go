@@ -74,6 +74,7 @@ type Client struct {
 	cache cache
 	locks heldLocks
 	reads readState
+	spare spareNumbers
 	codes ec.Codes
 	late  chan struct{}
 	space space

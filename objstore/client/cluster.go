@@ -91,6 +91,8 @@ type epoch struct {
 	only  OSD             // the embedded store's OSD; nil in a cluster
 	past  []*objstore.Map // some before, newest first: what is not in its place yet may be in an earlier one
 	ended chan struct{}   // closed when there is a newer one
+
+	stripes stripeTables
 }
 
 // pastEpochs is how many earlier maps are kept.

@@ -56,7 +56,7 @@ func (cr *codedRead) readRange(ctx context.Context, l codedLayout, off int, p []
 	if cr.whole() {
 		tries = []try{{-1, cr.direct}, decode}
 	}
-	got, err := cr.c.gather(ctx, 1, tries)
+	got, err := cr.c.gather(ctx, 1, len(p), tries)
 	if err != nil {
 		return err
 	}
@@ -80,7 +80,7 @@ func (cr *codedRead) measure(ctx context.Context) (codedLayout, error) {
 				return piece{data: b}, err
 			}})
 		}
-		got, err := cr.c.gather(ctx, 1, tries)
+		got, err := cr.c.gather(ctx, 1, ec.HeaderSize, tries)
 		if err != nil {
 			return l, err
 		}
@@ -216,7 +216,7 @@ func (cr *codedRead) decodeParts(ctx context.Context, parts []ec.Part, b []byte)
 	for _, p := range cr.places {
 		tries = append(tries, try{p.osd, func(ctx context.Context) (piece, error) { return cr.stretch(ctx, p, from, to) }})
 	}
-	got, err := cr.c.gather(ctx, cr.code.K, tries)
+	got, err := cr.c.gather(ctx, cr.code.K, to-from, tries)
 	if err != nil {
 		return err
 	}

@@ -1,7 +1,6 @@
 package client
 
 import (
-	"slices"
 	"sync"
 	"time"
 
@@ -11,8 +10,9 @@ import (
 // readState is what a client learned by reading. The zero value is ready.
 type readState struct {
 	mu      sync.Mutex // a leaf
-	times   [64]time.Duration
-	n       int
+	small   readTimes
+	large   readTimes // per hedgeUnit
+	active  []activeRead
 	bads    map[badReplica]time.Time         // until when they are not the first choice
 	lengths map[objstore.ChunkID]codedLayout // of chunks of erasure-coded pools
 	buffers sync.Pool                        // *[]byte
@@ -47,27 +47,6 @@ func (s *readState) bad(id objstore.ChunkID, osd int) bool {
 		return false
 	}
 	return ok
-}
-
-// took notes how long a read took.
-func (s *readState) took(d time.Duration) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.times[s.n%len(s.times)] = d
-	s.n++
-}
-
-// hedge is after what time a read takes long: three times the median of the
-// last ones, but not less than least.
-func (s *readState) hedge(least time.Duration) time.Duration {
-	s.mu.Lock()
-	times, n := s.times, min(s.n, len(s.times))
-	s.mu.Unlock()
-	if n == 0 {
-		return least
-	}
-	slices.Sort(times[:n])
-	return max(least, 3*times[n/2])
 }
 
 func (s *readState) layout(id objstore.ChunkID) (codedLayout, bool) {

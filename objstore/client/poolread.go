@@ -108,7 +108,11 @@ func (c *Client) readRound(ctx context.Context, e *epoch, r chunkRange) (done bo
 	}
 	places := placesOf(e.Map, pool, r.id)
 	down := slices.ContainsFunc(places, func(p place) bool { return !e.up(p.osd) })
-	if err := c.readFrom(ctx, pool, r, c.preferred(e, r.id, places)); err == nil {
+	order, equal := c.preferred(e, r.id, places)
+	if pool.Coding == nil && equal > 0 && len(r.p) >= largeRead {
+		defer c.reads.claim(r.id, order[:equal])()
+	}
+	if err := c.readFrom(ctx, pool, r, order); err == nil {
 		return true, &misses{}
 	} else if m.add(err); m.final != nil {
 		return true, m
@@ -130,7 +134,8 @@ func (c *Client) readRound(ctx context.Context, e *epoch, r chunkRange) (done bo
 	others, some := c.elsewhere(e, pool, r.id)
 	down = down || some
 	if pool.Coding != nil { // some shards may be here, some there
-		others = append(c.preferred(e, r.id, places), others...)
+		order, _ = c.preferred(e, r.id, places)
+		others = append(order, others...)
 	}
 	if err := c.readFrom(ctx, pool, r, others); err == nil {
 		return true, &misses{}
@@ -159,10 +164,11 @@ func (c *Client) named(ctx context.Context, r chunkRange) (bool, error) {
 
 // preferred lists the places that are up: OSDs of this host first, then the
 // others, begun at another one for every chunk; last those that failed lately.
-func (c *Client) preferred(e *epoch, id objstore.ChunkID, places []place) []place {
+// It also returns how many are as good as the first.
+func (c *Client) preferred(e *epoch, id objstore.ChunkID, places []place) (_ []place, equal int) {
 	up := slices.DeleteFunc(slices.Clone(places), func(p place) bool { return !e.up(p.osd) })
 	if len(up) == 0 {
-		return nil
+		return nil, 0
 	}
 	first := int((id.Version ^ uint64(id.Index)) % uint64(len(up)))
 	up = slices.Concat(up[first:], up[:first])
@@ -180,7 +186,10 @@ func (c *Client) preferred(e *epoch, id objstore.ChunkID, places []place) []plac
 		return n
 	}
 	slices.SortStableFunc(up, func(a, b place) int { return rank(a) - rank(b) })
-	return up
+	for equal < len(up) && rank(up[equal]) == rank(up[0]) {
+		equal++
+	}
+	return up, equal
 }
 
 // elsewhere lists the OSDs that a chunk can be on against the map: where it
@@ -219,8 +228,17 @@ func (c *Client) readFrom(ctx context.Context, pool *objstore.Pool, r chunkRange
 	if pool.Coding != nil {
 		return c.readCoded(ctx, pool, r, places)
 	}
-	var tries []try
-	for _, p := range places {
+	if len(places) == 0 {
+		return &misses{}
+	}
+	// The first replica nearly always wins, so it reads into the caller's buffer.
+	firstErr := make(chan error, 1)
+	tries := []try{{places[0].osd, func(ctx context.Context) (piece, error) {
+		err := c.fetch(ctx, places[0].osd, r, r.off, r.p)
+		firstErr <- err
+		return piece{}, err
+	}}}
+	for _, p := range places[1:] {
 		tries = append(tries, try{p.osd, func(ctx context.Context) (piece, error) {
 			b := c.reads.buffer(len(r.p))
 			if err := c.fetch(ctx, p.osd, r, r.off, b); err != nil {
@@ -229,7 +247,10 @@ func (c *Client) readFrom(ctx context.Context, pool *objstore.Pool, r chunkRange
 			return piece{data: b}, nil
 		}})
 	}
-	got, err := c.gather(ctx, 1, tries)
+	got, err := c.gather(ctx, 1, len(r.p), tries)
+	if <-firstErr == nil { // gather has cancelled it, so the wait is short
+		return nil
+	}
 	if err != nil {
 		return err
 	}
@@ -244,7 +265,7 @@ func (c *Client) fetch(ctx context.Context, osd int, r chunkRange, off uint32, b
 	err := c.bulk(ctx, osd, func(ctx context.Context, o OSD) error { return o.ReadChunk(ctx, r.pg, r.id, off, b) })
 	switch {
 	case err == nil:
-		c.reads.took(time.Since(began))
+		c.reads.took(len(b), time.Since(began))
 	case ctx.Err() != nil: // another was faster
 	case errors.Is(err, objstore.Corrupt) || objstore.Gone(err):
 		c.reads.noteBad(r.id, osd)
@@ -269,7 +290,7 @@ type piece struct {
 
 // gather makes tries until want of them have brought different pieces: so many
 // at once, and one more whenever one fails or they take long. The error is a *misses.
-func (c *Client) gather(ctx context.Context, want int, tries []try) ([]piece, error) {
+func (c *Client) gather(ctx context.Context, want, size int, tries []try) ([]piece, error) {
 	type result struct {
 		try int
 		piece
@@ -291,7 +312,7 @@ func (c *Client) gather(ctx context.Context, want int, tries []try) ([]piece, er
 	for range want {
 		begin()
 	}
-	delay := c.reads.hedge(c.opt.Hedge)
+	delay := c.reads.hedge(size, c.opt.Hedge)
 	hedge := time.NewTimer(delay)
 	defer hedge.Stop()
 	hedged := false

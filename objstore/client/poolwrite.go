@@ -21,7 +21,7 @@ func (c *Client) NewChunk(ctx context.Context, ino objstore.Ino, index uint32) (
 	if err != nil {
 		return objstore.ChunkID{}, err
 	}
-	return c.NewChunkIn(pool, ino, index)
+	return c.newStripedChunk(ctx, pool, ino, index)
 }
 
 // ChunkSize implements objstore.Store.

@@ -122,6 +122,9 @@ func (s *Store) readNear(ctx context.Context, id objstore.ChunkID, off uint32, p
 		s.keep(id, b)
 		return b, nil
 	})
+	if errors.Is(err, context.Canceled) && ctx.Err() == nil { // the request belonged to another reader
+		return s.readNear(ctx, id, off, p)
+	}
 	if err != nil {
 		return err
 	}

@@ -11,6 +11,7 @@ import (
 	"hash/crc32"
 	"hash/crc64"
 
+	"pillarbox/internal/prefetch"
 	"pillarbox/objstore"
 	"pillarbox/objstore/s3/internal/budget"
 )
@@ -87,6 +88,7 @@ func readFile(ctx context.Context, f File, off, n uint64, fn func([]byte) error)
 		return err
 	}
 	defer release()
+	ctx = prefetch.Until(ctx, off+n)
 	for n > 0 {
 		got, err := f.Read(ctx, buf[:min(n, uint64(len(buf)))], off)
 		if err != nil {
