@@ -21,7 +21,7 @@ import (
 )
 
 // bufferPerRequest bounds the buffered part of an upload, in bytes.
-const bufferPerRequest = 8 << 20
+const bufferPerRequest = 16 << 20
 
 // GatewayOptions configure RunGateway.
 type GatewayOptions struct {
