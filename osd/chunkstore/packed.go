@@ -171,6 +171,7 @@ func (s *Store) readPacked(seg *segment, loc Loc, id objstore.ChunkID, off int, 
 	if !ok || h.id != id || h.length != int(loc.Len) || h.size != int(loc.Size) {
 		return &CorruptError{File: seg.path, Offset: loc.offset(), Why: fmt.Sprintf("header of chunk %v", id)}
 	}
+	seg.announceBlocks(loc.offset()+int64(at), h.stored, off, len(p))
 	var ahead []byte // stored bytes that have been read, from block i on
 	if len(head) == h.size {
 		ahead = head[at:]

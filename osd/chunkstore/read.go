@@ -60,6 +60,7 @@ func (s *Store) Read(loc Loc, id objstore.ChunkID, off uint32, p []byte) error {
 // straight into p, all at once; of one that is wanted in part buf gets the whole.
 func (s *Store) readBlocks(seg *segment, loc Loc, id objstore.ChunkID, stored sums, off uint32, p, buf []byte) error {
 	base := loc.offset() + int64(dataOffset(int(loc.Len)))
+	seg.announce(base+int64(off)/blockSize*blockSize, blocks(int(off)%blockSize+len(p))*blockSize)
 	for len(p) > 0 {
 		block, from := off/blockSize, off%blockSize
 		begin := block * blockSize
