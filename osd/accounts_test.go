@@ -30,7 +30,7 @@ func TestUpkeepReadsOnlyChangedAccounts(t *testing.T) {
 		}
 		domain := must(objstore.Create{Parent: root, Name: "example.org", Mode: objstore.ModeDir})
 		must(objstore.SetXattr{Ino: domain, Name: quota.Attr, Value: []byte{0: 1, 14: 1, 16: 0}}) // 65,536 files
-		must(objstore.ReserveVolume{Parent: domain, Name: "next"})                                                            // volume 1 exists
+		must(objstore.ReserveVolume{Parent: domain, Name: "next"})                                // volume 1 exists
 		var last objstore.Ino
 		for i := range accounts {
 			last = must(objstore.ReserveVolume{Parent: domain, Name: "next"})

@@ -127,7 +127,8 @@ func (st *Store) findLostAccounts(ctx context.Context, root volume.View, stat St
 func (st *Store) findNamelessAccount(ctx context.Context, root volume.View, stat Stat) (problem string, _ error) {
 	const maxGap = 16
 	first, err := volume.NextVolume(root)
-	for vol, next := first, first; vol < min(first+maxGap, objstore.MaxVolume) && err == nil; vol++ {
+	var next objstore.VolumeID
+	for vol := first; vol < min(first+maxGap, objstore.MaxVolume) && err == nil; vol++ {
 		if err = stat(ctx, vol); objstore.Gone(err) {
 			err = nil
 		} else if err == nil {
