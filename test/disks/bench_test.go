@@ -23,6 +23,7 @@ import (
 var (
 	rowNames = flag.String("rows", "", "comma-separated rows; all if empty")
 	sizes    = flag.String("messages", "100000,1000000", "comma-separated sizes of the aged stores")
+	minBody  = flag.Int("body", 1000, "least size of a body, up to 131072; the largest has twice as much")
 	keep     = flag.String("keep", "", "absolute path of a directory that keeps the aged stores between runs")
 	fillOnly = flag.Bool("fill-only", false, "create the aged stores and measure nothing")
 	limit    = flag.Duration("limit", time.Minute, "time limit of a scrub, recovery, catch-up or erasure")
@@ -151,7 +152,7 @@ func runJobs(t *testing.T, list ...job) {
 
 // runChild passes the results of a job on at once, and returns its test log.
 func runChild(ctx context.Context, self, name string, size int) ([]byte, error) {
-	cmd := sandbox.Command(ctx, self, "-test.run", "^TestBench$", "-child", name, "-child-size", fmt.Sprint(size),
+	cmd := sandbox.Command(ctx, self, "-test.run", "^TestBench$", "-child", name, "-child-size", fmt.Sprint(size), "-body", fmt.Sprint(*minBody),
 		"-keep", *keep, "-limit", limit.String(), "-sample", sample.String())
 	cmd.Stderr = os.Stdout
 	return cmd.Output()

@@ -48,5 +48,5 @@ func bodySize(message int) int {
 	if message%largeEvery == 0 {
 		return largeSize
 	}
-	return 1000 + message*7919%1000
+	return *minBody + message*7919%*minBody
 }

@@ -98,6 +98,7 @@ type batch struct {
 	volumes     changedVolumes // by the transaction
 	relocates   bool           // the batch only moves bodies, so it changes no volume
 	emptiesZone bool           // the zone of the old records is freed next
+	onlyStages  bool           // the batch replaces no staged body, so it need not read the old items
 }
 
 func newBatch(eng *Engine) *batch {

@@ -156,6 +156,7 @@ func (s *Stage) appendBodies() (err error) {
 // one transaction; stageBytes and batchFrees keep it small enough.
 func (s *Stage) addItems(b *batch) error {
 	eng := s.eng
+	b.onlyStages = len(s.freed) == 0
 	var atomic []Write
 	for _, item := range s.items {
 		write := Write{stagedKey(s.record.Span.PG, item.Key), item.encode()}

@@ -141,6 +141,9 @@ func (b *batch) account(e Write) error {
 			item, _ := decodeStagedItem(e.key[3:], value)
 			return b.countInZone(item.loc, n)
 		}
+		if b.onlyStages {
+			return add(e.value, 1)
+		}
 	case b.totals == nil:
 		return nil
 	case volume.IsCleanupKey(key):

@@ -30,7 +30,6 @@ type lane struct{ large, paced bool }
 // plan holds the bodies that the receiver of one snapshot needs. Once it has started, the
 // elevator's lock guards it.
 type plan struct {
-	base    engine.Snapshot
 	list    *diskorder.List
 	total   int64 // bytes added to list
 	started time.Time
@@ -68,8 +67,8 @@ func (e *elevator) update(fn func()) {
 	e.changed = make(chan struct{})
 }
 
-func (e *elevator) open(base engine.Snapshot) *plan {
-	p := &plan{base: base, list: diskorder.New(e.eng.TempFile)}
+func (e *elevator) open() *plan {
+	p := &plan{list: diskorder.New(e.eng.TempFile)}
 	e.update(func() { e.plans = append(e.plans, p) })
 	return p
 }
@@ -154,7 +153,7 @@ func (e *elevator) read(ctx context.Context, l lane) error {
 		first, _ := p.list.First()
 		size += int(first.Size)
 		// The receiver requests an omitted body again, which repairs it or reports the error.
-		if b, err := p.base.Body(first.ID); err == nil {
+		if b, err := e.eng.ReadBody(first); err == nil {
 			p.ids, p.bodies, p.size, p.lastRead = append(p.ids, first.ID), append(p.bodies, b), p.size+len(b), time.Now()
 		}
 		if err := p.list.Next(); err != nil {

@@ -49,7 +49,7 @@ func (mgr *Manager) OpenSnapshot(ctx context.Context, pg uint32) (Snapshot, erro
 		s.Close()
 		return nil, err
 	}
-	return memberSnapshot{s, mgr.elevator.open(s.base)}, nil
+	return memberSnapshot{s, mgr.elevator.open()}, nil
 }
 
 func (mgr *Manager) openSnapshot(ctx context.Context, pg uint32, follower bool) (*leaderSnapshot, error) {
