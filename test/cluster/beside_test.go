@@ -25,6 +25,7 @@ var (
 	besideWorkers  = flag.String("beside-workers", "8", "numbers of workers, as bench --workers")
 	besideMessages = flag.Int("beside-messages", 100, "messages in each worker's mailbox")
 	besideRounds   = flag.Int("beside-rounds", 3, "rounds of each comparison")
+	besideRows     = flag.String("beside-rows", "", "workloads to run, as bench --rows; all by default")
 	besideOnly     = flag.String("beside-only", "", "`regexp` that selects comparisons by their titles")
 )
 
@@ -126,8 +127,14 @@ func (c *cluster) mounted(point string) {
 // beside prints one comparison.
 func (c *cluster) beside(a, b string) {
 	c.t.Helper()
-	out := c.run("bench", "--format", "json", "--workers", *besideWorkers, "--messages", fmt.Sprint(*besideMessages),
-		"--rounds", fmt.Sprint(*besideRounds), "--vs", b, a)
+	args := []string{
+		"bench", "--format", "json", "--workers", *besideWorkers, "--messages", fmt.Sprint(*besideMessages),
+		"--rounds", fmt.Sprint(*besideRounds), "--vs", b,
+	}
+	if *besideRows != "" {
+		args = append(args, "--rows", *besideRows)
+	}
+	out := c.run(append(args, a)...)
 	type measure struct {
 		Ops float64 `json:"ops_per_second"`
 		MB  float64 `json:"mb_per_second"` // of attachments

@@ -4,6 +4,7 @@ package e2e
 
 import (
 	"context"
+	"flag"
 	"fmt"
 	"path/filepath"
 	"slices"
@@ -30,6 +31,8 @@ const (
 	// message that another client delivered waits 5 seconds.
 	cephTick = "mds tick interval = 0.02"
 )
+
+var loadOneClient = flag.Bool("load-one-client", false, "limit TestMailTwoHosts to the loads of a single client, without Ceph")
 
 // mailHost is a mount with a Dovecot server.
 type mailHost struct {
@@ -120,12 +123,12 @@ func rateOf(n int, work func()) float64 {
 // that with both on one mount, and with two ceph-fuse mounts.
 func TestMailTwoHosts(t *testing.T) {
 	set := loadMail(t, 0)
-	c, ceph := harness.StartCluster(t), harness.StartCephFS(t, cephTick)
+	c := harness.StartCluster(t)
 	a, b := clusterHost(t, c, "a"), clusterHost(t, c, "b")
-	layouts := [layoutCount]*layout{
-		twoMounts:     {"two.test", a, b},
-		oneMount:      {"one.test", a, a},
-		twoCephMounts: {"ceph.test", cephHost(t, ceph), cephHost(t, ceph)},
+	layouts := []*layout{twoMounts: {"two.test", a, b}, oneMount: {"one.test", a, a}}
+	if !*loadOneClient {
+		ceph := harness.StartCephFS(t, cephTick)
+		layouts = append(layouts, &layout{"ceph.test", cephHost(t, ceph), cephHost(t, ceph)})
 	}
 	for _, l := range layouts {
 		for i := range loadUsers {
@@ -139,7 +142,9 @@ func TestMailTwoHosts(t *testing.T) {
 			ok(t, "LOGOUT", client.Logout().Wait())
 		}
 	}
-	layouts[twoMounts].handOvers(t)
+	if !*loadOneClient {
+		layouts[twoMounts].handOvers(t)
+	}
 	r := &results{rates: map[string]*[layoutCount][]float64{}}
 	defer func() {
 		if t.Failed() {
@@ -147,8 +152,12 @@ func TestMailTwoHosts(t *testing.T) {
 		}
 	}()
 	for round := range *loadRounds {
-		for _, index := range [...]int{round % 2, 1 - round%2, twoCephMounts} {
+		for _, index := range []int{round % 2, 1 - round%2, twoCephMounts}[:len(layouts)] {
 			l, record := layouts[index], r.recorder(index)
+			if *loadOneClient {
+				l.oneClient(t, set, round, record)
+				continue
+			}
 			l.manyClients(t, set, round, record)
 			l.oneClient(t, set, round, record)
 			if index != twoCephMounts {
