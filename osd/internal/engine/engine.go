@@ -131,7 +131,10 @@ func New(opt Options) *Engine {
 
 // Start ends the start-up: from now on, bulk writes wait for disk space instead of failing.
 // It must precede any concurrent use.
-func (eng *Engine) Start() { eng.started = true }
+func (eng *Engine) Start() {
+	eng.started = true
+	eng.budget.NoteMail() // it has waited for the start
+}
 
 // ID returns the OSD's number.
 func (eng *Engine) ID() int { return eng.opt.ID }

@@ -25,6 +25,10 @@ const (
 // the database. The replica is unchanged until the snapshot is installed. The staged
 // items survive a restart, and the next transfer starts from them.
 type Stage struct {
+	// gap has no staged item of base, except for its Last. A seek there would pass all deleted
+	// items of earlier transfers again.
+	gap *ItemBounds
+
 	eng     *Engine
 	missing *atomic.Int64 // bytes of the bodies that are yet to be fetched
 	onSave  func()        // runs under flushMu after each write
@@ -43,8 +47,16 @@ type Stage struct {
 // View calls fn in order with the items within bounds, as they would be if the staged
 // items of base were applied, until fn returns false.
 func (s *Stage) View(b ItemBounds, fn func(StagedItem) bool) error {
+	if g := s.gap; g != nil && bytes.Compare(b.After, g.After) >= 0 && (g.Last == nil || Beyond(g.Last, b.Last)) {
+		return s.base.ItemsIn(s.record.Span, b, func(it Item) bool { return fn(StagedItem{Item: it}) })
+	}
 	c := s.base.staged(s.record.Span.PG, b.After)
 	defer c.close()
+	if c.err == nil {
+		if s.gap = (&ItemBounds{After: bytes.Clone(b.After)}); c.ok {
+			s.gap.Last = bytes.Clone(c.item.Key)
+		}
+	}
 	more := true
 	// emit passes on the staged items up to last, and reports whether last was one of them.
 	emit := func(last []byte) (found bool) {
