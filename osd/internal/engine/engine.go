@@ -80,6 +80,7 @@ type Engine struct {
 	chunks     *chunkstore.Store
 	table      chunkTable
 	zones      zoneTable
+	offers     offers
 	full       fullness
 	budget     *budget.Budget
 	generation nonce // of the volume stamps; constant while the engine is open

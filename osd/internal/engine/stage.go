@@ -27,7 +27,8 @@ const (
 type Stage struct {
 	// gap has no staged item of base, except for its Last. A seek there would pass all deleted
 	// items of earlier transfers again.
-	gap *ItemBounds
+	gap     *ItemBounds
+	offered bool // see Offer; flushMu then guards the buffer
 
 	eng     *Engine
 	missing *atomic.Int64 // bytes of the bodies that are yet to be fetched
@@ -107,7 +108,7 @@ func (s *Stage) Put(old, item StagedItem, body []byte) error {
 
 // Commit makes the buffered items durable.
 func (s *Stage) Commit() error {
-	if len(s.items) == 0 {
+	if !s.offered && len(s.items) == 0 {
 		return nil
 	}
 	return s.save()
@@ -122,13 +123,22 @@ func (s *Stage) save() error {
 	eng := s.eng
 	eng.flushMu.Lock()
 	defer eng.flushMu.Unlock()
+	if s.offered && len(s.items) == 0 {
+		return nil
+	}
 	if err := eng.canWrite(); err != nil {
 		return err
 	}
 	if err := s.appendBodies(); err != nil {
 		return err
 	}
-	err := eng.writeBatch(func(b *batch) error {
+	all := []*Stage{s}
+	for _, other := range s.companions() {
+		if other.appendBodies() == nil { // otherwise its own commit reports the error
+			all = append(all, other)
+		}
+	}
+	err := eng.writeBatch(func(b *batch) (err error) {
 		if !s.saved {
 			writes, err := eng.setTransfer(s.record.Span.PG, &s.record)
 			if err != nil {
@@ -136,13 +146,18 @@ func (s *Stage) save() error {
 			}
 			b.add(writes)
 		}
-		return s.addItems(b)
+		for _, s := range all {
+			err = cmp.Or(err, s.addItems(b))
+		}
+		return err
 	})
 	if err != nil {
 		return err
 	}
-	s.saved, s.items, s.bodies, s.freed, s.size = true, nil, nil, nil, 0
-	s.onSave()
+	for _, s := range all {
+		s.saved, s.items, s.bodies, s.freed, s.size = true, nil, nil, nil, 0
+		s.onSave()
+	}
 	return nil
 }
 

@@ -82,7 +82,11 @@ func (e *elevator) remove(p *plan) {
 
 // full reports whether a plan has used its share of the buffer. Called with mu held.
 func (e *elevator) full(p *plan) bool {
-	return len(p.ids) >= maxBodies || p.size >= cmp.Or(e.opt.Limits.TransferBytes, min(batchBytes, bufferBytes/max(len(e.plans), 1)))
+	return len(p.ids) >= maxBodies || p.size >= e.share()
+}
+
+func (e *elevator) share() int {
+	return cmp.Or(e.opt.Limits.TransferBytes, min(batchBytes, bufferBytes/max(len(e.plans), 1)))
 }
 
 // next returns the plan with a lane's next body, or nil if the lane must wait. Called with mu held.
@@ -116,7 +120,7 @@ func (e *elevator) ready(ctx context.Context, p *plan) (ids []objstore.ChunkID, 
 	})
 	for err == nil && time.Since(began) < readyTime {
 		e.mu.Lock()
-		if _, more = p.list.First(); !more || e.full(p) {
+		if _, more = p.list.First(); !more || e.full(p) || p.size > e.share()/2 && e.next(l) == nil { // the receiver syncs concurrent batches together
 			ids = slices.Clone(p.ids)
 			e.mu.Unlock()
 			return ids, more, nil

@@ -25,6 +25,7 @@ import (
 const (
 	maxTransfers = 256 // open snapshots
 	maxSteps     = 4   // steps of transfers; each buffers a few responses
+	maxFetches   = 16  // batches of planned bodies
 	maxStreams   = 2   // transfers through PullGroup, which cannot pause between steps
 
 	transferTries = 3 // when a flush changes the replica during a transfer
@@ -49,10 +50,11 @@ type pullQueue struct {
 	jobs                      chan *replica.Pull
 	transfers, steps, streams limiter
 	urgent                    limiter // for the steps that must not wait behind paced ones
+	fetches                   limiter
 }
 
 func newPullQueue(groups int) pullQueue {
-	return pullQueue{make(chan *replica.Pull, groups), make(limiter, maxTransfers), make(limiter, maxSteps), make(limiter, maxStreams), make(limiter, maxSteps)}
+	return pullQueue{make(chan *replica.Pull, groups), make(limiter, maxTransfers), make(limiter, maxSteps), make(limiter, maxStreams), make(limiter, maxSteps), make(limiter, maxFetches)}
 }
 
 // Run runs the snapshot transfers, each in its own goroutine.

@@ -122,7 +122,7 @@ func (t *reception) missed(ctx context.Context) ([]engine.ItemBounds, error) {
 func (t *reception) compare(ctx context.Context, bounds []engine.ItemBounds) (err error) {
 	c := rangeComparison{snap: t.snap, local: t, span: t.stage.Span(), distrust: t.rewrite}
 	for err == nil && len(bounds) > 0 {
-		err = t.turn(ctx, func() (err error) {
+		err = t.turn(ctx, t.mgr.pulls.steps, func() (err error) {
 			for late := pace.Timer(); err == nil && len(bounds) > 0 && !late(); {
 				b := &bounds[0]
 				t.last = b.Last
@@ -141,12 +141,16 @@ func (t *reception) compare(ctx context.Context, bounds []engine.ItemBounds) (er
 
 // turn runs fn and commits the stage. Transfers take turns and buffer nothing in between.
 // This bounds the OSD's memory and keeps a large group from delaying small ones.
-func (t *reception) turn(ctx context.Context, fn func() error) error {
-	turns := t.mgr.pulls.steps
+func (t *reception) turn(ctx context.Context, turns limiter, fn func() error) error {
 	if t.urgent() {
 		turns = t.mgr.pulls.urgent
 	}
-	return turns.do(ctx, func() error { return errors.Join(fn(), t.step(ctx, t.stage.Commit)) })
+	return turns.do(ctx, func() error { return errors.Join(fn(), t.commit(ctx)) })
+}
+
+func (t *reception) commit(ctx context.Context) error {
+	defer t.stage.Offer()()
+	return t.step(ctx, t.stage.Commit)
 }
 
 // begin accepts the snapshot's head and fixes the local state to compare with.

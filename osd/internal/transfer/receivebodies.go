@@ -13,7 +13,7 @@ func (t *reception) eachWanted(ctx context.Context, fn func([]engine.StagedItem)
 	base, release := t.mgr.eng.HoldSnapshot()
 	defer release()
 	for after := engine.BeforeBodies; after != nil && err == nil; {
-		err = t.turn(ctx, func() error {
+		err = t.turn(ctx, t.mgr.pulls.steps, func() error {
 			var wanted []engine.StagedItem
 			err := t.step(ctx, func() (err error) { wanted, err = base.Wanted(t.g.ID(), after, maxBodies); return err })
 			if after = nil; err != nil || len(wanted) == 0 {
@@ -68,7 +68,7 @@ func (t *reception) fetchPlanned(ctx context.Context, planner Planner) error {
 		ids, more, err = planner.Ready(short) // outside a turn, because it waits for other transfers
 		cancel()
 		if err == nil && len(ids) > 0 {
-			err = t.turn(ctx, func() error { return t.fetchReady(ctx, ids) })
+			err = t.turn(ctx, t.mgr.pulls.fetches, func() error { return t.fetchReady(ctx, ids) })
 		}
 	}
 	return err
