@@ -25,7 +25,7 @@ func backgroundRatioCommand() *cli.Command {
 			if err != nil {
 				return err
 			}
-			return showChanged(c, done)
+			return showf(c, done, "background work gets %.0f%% of a busy disk's time\n", 100*req.Ratio)
 		},
 	})
 }

@@ -41,6 +41,9 @@ func Attach(ctx context.Context, osdDir, dir string, log *slog.Logger) error {
 		}
 	}
 	if err = l.check(osdDir, dir); errors.Is(err, ErrMissing) {
+		if dir != l.DBDir && errors.Is(l.check(osdDir, l.DBDir), ErrMissing) {
+			return fmt.Errorf("check the path in db-dir, which was %s before: %w", l.DBDir, err)
+		}
 		return cmp.Or(l.check(osdDir, l.DBDir), fault.Usage.Errorf("--db-dir %s: the database is in %s; correct the path, or move the files first", dir, l.DBDir))
 	} else if err != nil {
 		return err

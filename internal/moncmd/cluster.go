@@ -39,7 +39,7 @@ var (
 	OSDRemoveClass       = declare[OSDs](Spec{Name: "osd crush rm-device-class"})
 	SetNearFullRatio     = declare[Ratio](Spec{Name: "osd set-nearfull-ratio", Feature: objstore.FeatureFullRatios})
 	SetBackfillFullRatio = declare[Ratio](Spec{Name: "osd set-backfillfull-ratio", Feature: objstore.FeatureBackfillRatio})
-	SetBackgroundRatio   = declare[Ratio](Spec{Name: "osd set-background-ratio", Feature: objstore.FeatureHistory, MonitorsOnly: "the background ratio"})
+	SetBackgroundRatio   = declare[Share](Spec{Name: "osd set-background-ratio", Feature: objstore.FeatureHistory, MonitorsOnly: "the background ratio"})
 	SetFullRatio         = declare[Ratio](Spec{Name: "osd set-full-ratio", Feature: objstore.FeatureFullRatios})
 )
 
@@ -203,3 +203,10 @@ type Ratio struct {
 }
 
 func (r *Ratio) params() []param { return []param{arg(&r.Ratio, number(0.01, 1)), force(&r.Force)} }
+
+// Share sets the background ratio.
+type Share struct{ Ratio float64 }
+
+func (s *Share) params() []param {
+	return []param{arg(&s.Ratio, number(objstore.MinBackgroundRatio, 1))}
+}
