@@ -71,7 +71,7 @@ type Handle struct {
 	lost  atomic.Uint64 // of the volume, as last told; see Leaser.Lost
 	wrote atomic.Bool
 
-	stream stream
+	stream *stream
 }
 
 // Open opens a regular file. Stale if it is gone.
@@ -97,7 +97,7 @@ func (fs *FS) open(ctx context.Context, ino objstore.Ino, a *objstore.Attr) (*Ha
 	}
 	// The kernel drops the pages only when the first open returns, and a second one can overtake it.
 	keep = keep && !f.oldPages
-	h := &Handle{f: f, keep: keep, born: f.fences.Load(), told: f.losses}
+	h := &Handle{f: f, stream: new(stream), keep: keep, born: f.fences.Load(), told: f.losses}
 	times, _ := fs.lost(ino.Volume())
 	h.lost.Store(times)
 	return h, nil

@@ -106,7 +106,7 @@ func (fs *FS) Reopen(ino objstore.Ino, s HandleState) (*Handle, error) {
 	f.changes.Add(1)
 	f.xattr.Store(1)
 	f.isNew.Store(s.New)
-	h := &Handle{f: f}
+	h := &Handle{f: f, stream: new(stream)}
 	times, _ := fs.lost(ino.Volume())
 	if s.Untold {
 		times--

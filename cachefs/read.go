@@ -45,7 +45,7 @@ func (h *Handle) Read(ctx context.Context, p []byte, off uint64) (done int, err 
 	}
 	for done < len(p) {
 		part := p[done:min(len(p), done+readMax)]
-		n, err := h.f.read(ctx, &h.stream, part, off+uint64(done))
+		n, err := h.f.read(ctx, h.stream, part, off+uint64(done))
 		done += n
 		if err != nil || n < len(part) {
 			return done, errors.Join(err, h.fenced())
