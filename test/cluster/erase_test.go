@@ -184,7 +184,7 @@ func TestPurgedMailIsErasedOnSingleNode(t *testing.T) {
 	e.run("fsck", "--data", e.path("node"))
 }
 
-// A damaged body keeps its zone, and the purged mail in it, from being rewritten.
+// Damaged record headers prevent both wiping the purged mail in place and rewriting its zone.
 func TestFailedErasureRaisesHealthWarning(t *testing.T) {
 	harness.Long(t)
 	e := &erasureTest{restoreTest: newRestoreTest(bareCluster(t)), clock: shiftDaemons(t)}
@@ -199,7 +199,7 @@ func TestFailedErasureRaisesHealthWarning(t *testing.T) {
 		e.stop(node)
 		data, err := os.ReadFile(segment)
 		e.must(err)
-		e.must(os.WriteFile(segment, bytes.Replace(data, old, with, 1), 0o600))
+		e.must(os.WriteFile(segment, bytes.ReplaceAll(data, old, with), 0o600))
 		e.restart(node)
 		awaitMount(node, point)
 	}
@@ -207,7 +207,7 @@ func TestFailedErasureRaisesHealthWarning(t *testing.T) {
 		out, err := e.try("health", "detail", point)
 		return strings.Contains(fmt.Sprint(out, err), "TRASH_NOT_ERASED")
 	}
-	good, bad := e.kept["example.org/stayer/5000.0"][200:232], bytes.Repeat([]byte("rot!"), 8)
+	good, bad := []byte("PCH2"), []byte("rot!") // the magic number of a record
 	replace(good, bad)
 	e.clock.Set(8 * 24 * time.Hour)
 	harness.Eventually(t, "the warning", warns)
