@@ -82,3 +82,10 @@ func TestScrub(t *testing.T) {
 	}
 	c.stop(d)
 }
+
+func TestScrubFailsWithoutRunningOSDs(t *testing.T) {
+	c := oneOSDCluster(t)
+	c.stop(c.all[1])
+	c.awaitCode("OSD_DOWN")
+	c.wantRefusal("no OSD is up", "scrub")
+}

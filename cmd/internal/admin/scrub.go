@@ -2,6 +2,7 @@ package admin
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"strconv"
 	"strings"
@@ -72,13 +73,16 @@ func (c *cluster) scrub(ctx context.Context, osds []int, resume bool) (results [
 	if len(osds) == 0 {
 		results = runningOSDs(session.Map)
 	}
+	if len(results) == 0 {
+		return nil, errors.New("cannot scrub, because no OSD is up; start the OSDs and run the command again")
+	}
 	request := (*osdrpc.Conn).Scrub
 	if resume {
 		request = (*osdrpc.Conn).ResumeScrub
 	}
 	found := scrubEach(ctx, session, results, request)
-	// Nobody knows which groups an older or a failed OSD has covered.
-	if len(found) == 0 || slices.ContainsFunc(found, func(s osd.Scrubbed) bool { return s.FilesChecked == nil }) {
+	// An older or a failed OSD does not report the groups that it has covered.
+	if slices.ContainsFunc(found, func(s osd.Scrubbed) bool { return s.FilesChecked == nil }) {
 		return results, nil
 	}
 	for pg := range uint32(session.Map.Meta().PGs) {
