@@ -17,25 +17,32 @@ type adminServer struct {
 // scrubResumer is a Backend that can continue an unfinished scrub. Others start again.
 type scrubResumer interface {
 	ResumeScrub(ctx context.Context) (osd.Scrubbed, error)
+}
+
+// groupScrubber is a Backend that can check single groups.
+type groupScrubber interface {
 	ScrubGroups(ctx context.Context, pgs []uint32) (osd.Scrubbed, error)
 }
 
-var _ scrubResumer = (*osd.OSD)(nil)
+var (
+	_ scrubResumer  = (*osd.OSD)(nil)
+	_ groupScrubber = (*osd.OSD)(nil)
+)
 
 func (a *adminServer) Scrub(ctx context.Context, req *osdv1.ScrubRequest) (*osdv1.Scrubbed, error) {
 	scrub := a.s.backend.Scrub
-	r, ok := a.s.backend.(scrubResumer)
-	if ok && req.GetResume() {
+	g, checksGroups := a.s.backend.(groupScrubber)
+	if r, ok := a.s.backend.(scrubResumer); ok && req.GetResume() {
 		scrub = r.ResumeScrub
-	} else if ok && len(req.GetGroups()) > 0 {
-		scrub = func(ctx context.Context) (osd.Scrubbed, error) { return r.ScrubGroups(ctx, req.GetGroups()) }
+	} else if checksGroups && len(req.GetGroups()) > 0 {
+		scrub = func(ctx context.Context) (osd.Scrubbed, error) { return g.ScrubGroups(ctx, req.GetGroups()) }
 	}
 	s, err := scrub(ctx)
 	if err != nil {
 		return nil, err
 	}
 	m := &osdv1.Scrubbed{Ended: s.Ended.Unix(), Chunks: uint64(s.Chunks), Healed: uint64(s.Healed), Bad: uint64(s.Bad), Groups: uint64(s.Groups), Skipped: s.Skipped, Inconsistent: s.Inconsistent}
-	m.FilesChecked, m.ChecksGroups = s.FilesChecked, ok
+	m.FilesChecked, m.ChecksGroups = s.FilesChecked, checksGroups
 	for _, d := range s.Replicas {
 		m.Replicas = append(m.Replicas, &osdv1.Differing{Pg: d.PG, What: []byte(d.What), Replaced: d.Replaced})
 	}
