@@ -20,7 +20,7 @@ func rebuildCommand() *cli.Command {
 	return &cli.Command{
 		Name: "restore", Aliases: []string{"rebuild"}, Usage: "restore a single-node store, a cluster or one account from shipped data or a backup", ArgsUsage: " ",
 		Description: "DIR must be empty or hold an interrupted restore, which then resumes. Afterwards, run " +
-			"'pillarbox up' with the usual options. A rebuild of the store from shipped data fences the old host: it stops if it " +
+			"'pillarbox up' with the usual options. Restoring the store from shipped data fences the old host: it stops if it " +
 			"is running and cannot serve the store again. Restoring a backup or one account does not affect the live store. " +
 			"Nor does a restore into a cluster, which continues where it was interrupted.",
 		Flags: []cli.Flag{
