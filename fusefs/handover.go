@@ -10,6 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"pillarbox/cachefs"
+	"pillarbox/internal/wait"
 	"pillarbox/objstore"
 	"pillarbox/objstore/locks"
 )
@@ -253,7 +254,7 @@ func (m *Mounted) awaitIdle(ctx context.Context, limit time.Duration, committing
 		}
 	}()
 	for _, n := range m.runs {
-		if err := await(ctx, n.stopped); err != nil {
+		if err := wait.For(ctx, n.stopped); err != nil {
 			return err
 		}
 	}
@@ -266,7 +267,7 @@ func (m *Mounted) awaitIdle(ctx context.Context, limit time.Duration, committing
 		<-committing
 		close(committed)
 	}()
-	if err := await(ctx, committed); err != nil {
+	if err := wait.For(ctx, committed); err != nil {
 		return err
 	}
 	if failed != nil {

@@ -117,7 +117,7 @@ func (n *notifier) pause(ctx context.Context) error {
 	}
 	n.idle = idle
 	n.mu.Unlock()
-	return await(ctx, idle)
+	return wait.For(ctx, idle)
 }
 
 // stalls reports whether calls are in progress and none returns for a whole interval. It
@@ -146,8 +146,4 @@ func (n *notifier) resume() {
 		close(n.closed)
 		n.closed = nil
 	}
-}
-
-func await(ctx context.Context, done <-chan struct{}) error {
-	return wait.For(ctx, done)
 }

@@ -1,13 +1,9 @@
 package main
 
 import (
-	"context"
-
 	"github.com/urfave/cli/v2"
 
-	"pillarbox/cmd/internal/admin"
 	"pillarbox/internal/monop"
-	"pillarbox/mon"
 )
 
 func backgroundRatioCommand() *cli.Command {
@@ -21,7 +17,7 @@ func backgroundRatioCommand() *cli.Command {
 			if err != nil {
 				return err
 			}
-			done, err := query(c, selector(c), func(s *admin.Store, ctx context.Context) (mon.Changed, error) { return op.Call(ctx, s.Command, req) })
+			done, err := ask(c, op, req)
 			if err != nil {
 				return err
 			}

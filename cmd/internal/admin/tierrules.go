@@ -31,6 +31,10 @@ func (s *Store) TierRules(ctx context.Context) ([]TierRule, error) {
 	if err != nil {
 		return nil, err
 	}
+	return s.tierRulesAt(ctx, at)
+}
+
+func (s *Store) tierRulesAt(ctx context.Context, at place) ([]TierRule, error) {
 	t, err := askProcess(ctx, s, adminapi.TierRules, adminapi.TierSettingsOf)
 	if err != nil {
 		return nil, err
@@ -90,7 +94,7 @@ func (s *Store) RemoveTier(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	rules, err := s.TierRules(ctx)
+	rules, err := s.tierRulesAt(ctx, at)
 	if i := slices.IndexFunc(rules, func(r TierRule) bool { return r.Path == at.path }); i >= 0 {
 		_, err = monop.TierUnset.Call(ctx, s.Command, moncmd.RuleDir{Dir: rules[i].Dir})
 	}

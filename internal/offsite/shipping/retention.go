@@ -40,7 +40,7 @@ func releaser(src Source) func(context.Context, []objstore.ChunkID) error {
 			if p == nil {
 				continue
 			}
-			if referenced, err := (chunkSource{localOSD{src.OSD}, src}).References(id); !referenced && err == nil {
+			if referenced, err := (localOSD{src.OSD}).References(id); !referenced && err == nil {
 				names[p] = append(names[p], pool.Name(id))
 			}
 		}

@@ -7,6 +7,7 @@ import (
 
 	"go.etcd.io/raft/v3"
 
+	"pillarbox/internal/wait"
 	"pillarbox/objstore/volume"
 	"pillarbox/osd/coherence"
 	"pillarbox/osd/internal/engine"
@@ -78,9 +79,7 @@ func (g *Group) lead() {
 	}
 	g.leads = true
 	g.beginFollowed()
-	select {
-	case <-g.led:
-	default:
+	if !wait.Closed(g.led) {
 		close(g.led)
 	}
 	g.set.opt.Host.Leading(g.id)
