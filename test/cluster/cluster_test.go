@@ -267,7 +267,8 @@ type osdStatus struct {
 type status struct {
 	Health string `json:"health"`
 	Checks []struct {
-		Code string `json:"code"`
+		Code   string   `json:"code"`
+		Detail []string `json:"detail"`
 	} `json:"checks"`
 	OSDs []osdStatus `json:"osds"`
 	Mons []struct {
@@ -288,8 +289,14 @@ func (c *cluster) status() (st status) {
 
 func (c *cluster) healthy(osds int) {
 	c.t.Helper()
+	var st status
+	defer func() {
+		if c.t.Failed() {
+			c.t.Logf("last health: %s %q", st.Health, st.Checks)
+		}
+	}()
 	harness.Eventually(c.t, "HEALTH_OK", func() bool {
-		st := c.status()
+		st = c.status()
 		up := 0
 		for _, o := range st.OSDs {
 			if o.Up && o.Report != nil {

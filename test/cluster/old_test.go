@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"crypto/sha256"
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -68,6 +69,13 @@ func (c *cluster) startAll() {
 
 func TestOldCluster(t *testing.T) {
 	c := oldCluster(t)
+	// The fixture warns at 80 % full, so its health must not depend on this machine's disk.
+	for i := range 3 {
+		disk := c.path(fmt.Sprint("osd.", i))
+		if err := errors.Join(os.Mkdir(disk, 0o700), unix.Mount("tmpfs", disk, "tmpfs", 0, "size=4g,mode=700")); err != nil {
+			t.Fatal(err)
+		}
+	}
 	harness.Unpack(t, "testdata/cluster-1.tar.zst", c.dir)
 	c.startAll()
 	if err := os.Mkdir(c.path("mnt.mx1"), 0o755); err != nil {

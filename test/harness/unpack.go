@@ -35,7 +35,7 @@ func Unpack(t testing.TB, archive, dir string) {
 		}
 		path := filepath.Join(dir, h.Name)
 		if h.Typeflag == tar.TypeDir {
-			err = os.Mkdir(path, h.FileInfo().Mode().Perm())
+			err = os.MkdirAll(path, h.FileInfo().Mode().Perm())
 		} else {
 			err = unpackFile(path, h, r)
 		}
