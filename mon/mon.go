@@ -45,6 +45,7 @@ type Monitor struct {
 	outAfter time.Duration
 	restored bool // see Options
 	started  time.Time
+	startRev int64 // of the database; see noteOldReports
 
 	unrenewed atomic.Pointer[string] // see Unrenewed
 	outage    status.OutageTimer
@@ -96,6 +97,7 @@ func Open(ctx context.Context, opt Options) (*Monitor, error) {
 	}
 	m := &Monitor{log: log, etcd: e, files: files, client: files.client(), outAfter: opt.OutAfter, restored: opt.Restored, format: opt.Format, started: time.Now()}
 	m.run, m.cancel = context.WithCancelCause(context.WithoutCancel(ctx))
+	m.startRev = e.Server.KV().Rev()
 	m.reclaiming, m.s3Budget = semaphore.NewWeighted(1), maxS3Bytes
 	m.access = &access.Service{DB: database{m}, Map: m.Map, Now: m.now, Log: log, Member: e.Server.MemberID().String(), AuditLimit: access.MaxAuditEntries, Saving: semaphore.NewWeighted(1)}
 	m.users = &s3users.Service{

@@ -15,14 +15,16 @@ import (
 	"pillarbox/internal/adminapi"
 	"pillarbox/internal/plural"
 	"pillarbox/internal/units"
+	"pillarbox/mon"
 )
 
 func statusCommand() *cli.Command {
 	return &cli.Command{
-		Name:      "status",
-		Usage:     "show the status of a cluster, a running single-node store or a mount",
-		ArgsUsage: "[MOUNTPOINT]",
-		Flags:     append(reportFlags(), &cli.BoolFlag{Name: "watch", Aliases: []string{"w"}, Usage: "keep running and print a line for each change"}),
+		Name:        "status",
+		Usage:       "show the status of a cluster, a running single-node store or a mount",
+		ArgsUsage:   "[MOUNTPOINT]",
+		Description: "With MOUNTPOINT or --data, the exit code is 1 if health reports an error.",
+		Flags:       append(reportFlags(), &cli.BoolFlag{Name: "watch", Aliases: []string{"w"}, Usage: "keep running and print a line for each change"}),
 		Action: func(c *cli.Context) error {
 			switch {
 			case c.Bool("watch"):
@@ -55,10 +57,23 @@ func storeStatus(c *cli.Context) error {
 	}); err != nil {
 		return err
 	}
-	if err := show(c, st, func(w io.Writer) error { return writeStatus(w, st) }); err != nil || st.Shipped == nil {
+	if err := show(c, st, func(w io.Writer) error { return writeStatus(w, st) }); err != nil {
 		return err
 	}
-	return uncoveredError(st.Shipped.Uncovered)
+	if st.Shipped != nil {
+		err = uncoveredError(st.Shipped.Uncovered)
+	}
+	if err == nil && (st.healthWord() == "error" || st.Cluster != nil && st.Cluster.Health == mon.HealthErr) {
+		return failure(exitFailure, "health reports an error; see 'pillarbox health detail'")
+	}
+	return err
+}
+
+func (st mountStatus) healthWord() string {
+	if st.Severity == mon.HealthWarn {
+		return "warning"
+	}
+	return st.Health
 }
 
 func clusterStatus(c *cli.Context) error {
@@ -91,7 +106,7 @@ func processStatus(c *cli.Context) (*adminapi.StatusReport, error) {
 func writeStatus(w io.Writer, st mountStatus) error {
 	tw := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
 	row := func(name, format string, args ...any) { fmt.Fprintf(tw, name+"\t"+format+"\n", args...) }
-	row("health", "%s", st.Health)
+	row("health", "%s", st.healthWord())
 	for _, p := range st.Problems {
 		row("", "%s", p)
 	}

@@ -36,7 +36,7 @@ spec:
           imagePullPolicy: IfNotPresent
           command: [sh, /config/member.sh, mount]
           readinessProbe:
-            exec: {command: [pillarbox, status, /store/mail]}
+            exec: {command: [sh, -c, "pillarbox status /store/mail | grep -q ^running"]}
             periodSeconds: 5
             timeoutSeconds: 5
           securityContext:

@@ -26,7 +26,8 @@ type StatusReport struct {
 	WorkerPid  int             `json:"worker_pid,omitempty"` // of a mount, whose Pid is the supervisor's
 	Crashes    uint32          `json:"crashes,omitempty"`    // of its workers, since it was mounted
 	Uptime     float64         `json:"uptime_seconds"`
-	Health     string          `json:"health"` // "ok" or "error"
+	Health     string          `json:"health"`             // "ok" or "error"
+	Severity   string          `json:"severity,omitempty"` // as in mon.Status.Health; absent before release 0.4
 	Problems   []string        `json:"problems"`
 	Mountpoint string          `json:"mountpoint"`
 	Data       string          `json:"data,omitempty"`
@@ -51,7 +52,7 @@ type StatusReport struct {
 func NewStatusReport(m *objstore.Map, started time.Time, checks *mon.Status) *StatusReport {
 	st := &StatusReport{
 		FSID: m.FSID, Version: version.String(), Pid: os.Getpid(), Uptime: time.Since(started).Seconds(),
-		Health: "ok", Problems: health.Lines(checks), Backup: checks.Backup,
+		Health: "ok", Severity: checks.Health, Problems: health.Lines(checks), Backup: checks.Backup,
 		Epoch: m.Epoch, Depth: m.VolumeDepth, PGs: m.Meta().PGs, Pools: m.Pools, OSDs: OSDCounts{Total: len(m.OSDs)},
 	}
 	if checks.Health != mon.HealthOK {

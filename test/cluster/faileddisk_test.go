@@ -158,8 +158,8 @@ func TestFailedDiskOfSingleNode(t *testing.T) {
 		t.Fatalf("read from a failed disk: %v, want EIO", err)
 	}
 	harness.Eventually(t, "the repair has failed", func() bool { return strings.Contains(n.Log(), "scrub: damaged chunk") })
-	out, _ := c.try("status", n.Mount) // the exit code follows health
-	if !strings.Contains(out, "CHUNKS_UNREPAIRED") || strings.Contains(out, "damaged file") {
+	out, failure := c.try("status", n.Mount)
+	if failure == nil || !strings.Contains(out, "CHUNKS_UNREPAIRED") || strings.Contains(out, "damaged file") {
 		t.Errorf("status:\n%s", out)
 	}
 	n.Kill9()

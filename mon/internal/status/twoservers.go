@@ -34,7 +34,7 @@ func CheckTwoServers(st *Status, cm *objstore.Map, reports map[int]Report) {
 	Note(st, "OSD_HELD_DOWN", HealthWarn, plural.Word(len(held), "%d OSD is held down", "%d OSDs are held down"), held)
 	Note(st, "LINK_DOWN", HealthWarn, plural.Word(len(broken), "%d connection between running OSDs fails", "%d connections between running OSDs fail"), broken)
 	Note(st, "FENCED_AHEAD", HealthErr, "the fenced server has mail that the remaining one has lost (OSDs: %d)", FencedAhead(cm, reports))
-	gaps := failoverGaps(cm)
+	gaps := append(failoverGaps(cm), witnessGaps(st, cm, reports)...)
 	Note(st, "FAILOVER_NOT_READY", HealthWarn, plural.Word(len(gaps), "the cluster cannot survive the loss of a server (%d reason)", "the cluster cannot survive the loss of a server (%d reasons)"), gaps)
 }
 
@@ -105,4 +105,19 @@ func FencedAhead(cm *objstore.Map, reports map[int]Report) (list []string) {
 		}
 	}
 	return list
+}
+
+// witnessGaps lists the stopped daemons that an automatic failover needs.
+func witnessGaps(st *Status, cm *objstore.Map, reports map[int]Report) (gaps []string) {
+	w := cm.Witness()
+	if w == nil {
+		return nil
+	}
+	if r, running := reports[w.ID]; !running || !w.Up || r.Failure != "" {
+		gaps = append(gaps, fmt.Sprintf("the witness osd.%d on %s is down", w.ID, w.Host))
+	}
+	for _, name := range st.Away {
+		gaps = append(gaps, "the monitor "+name+" is down")
+	}
+	return gaps
 }
