@@ -25,7 +25,7 @@ var harmless = map[string]string{
 		image clone, key create, key rotate, key import`,
 	"it removes a copy only after it has stored another": `osd in, osd out, osd reweight, osd crush reweight, osd crush move,
 		osd crush set-device-class, osd crush rm-device-class, pool set, pool migrate, tier set, compression convert, balancer on,
-		balancer off, scrub, key rewrap`,
+		balancer off, scrub, key rewrap, skip-uids`,
 	"it removes only caches, its own files or unreferenced chunks":       `cache drop, warmup, bench, pool check, verify, fsck`,
 	"the other server or site keeps its mail until a guarded command":    `failover, promote, demote, replicate, osd`,
 	"it deletes as a user does, subject to the trash and to holds":       `up, mount, s3, import, image rm, dashboard`,

@@ -187,8 +187,9 @@ var examples = map[string][]string{
 		"pillarbox cache stats /mail",
 		"pillarbox cache drop /mail/example.org/alice",
 	},
-	"pillarbox warmup":  {"pillarbox warmup --bytes 10GiB /mail/example.org"},
-	"pillarbox profile": {"pillarbox profile --seconds 30 --by account /mail"},
+	"pillarbox skip-uids": {"pillarbox skip-uids --since 2026-03-01T14:30:00Z /mail"},
+	"pillarbox warmup":    {"pillarbox warmup --bytes 10GiB /mail/example.org"},
+	"pillarbox profile":   {"pillarbox profile --seconds 30 --by account /mail"},
 	"pillarbox bench": {
 		"pillarbox bench --vs /var/tmp /mail",
 		"pillarbox bench --rows deliver-link --workers 8 --seconds 30 /mail",

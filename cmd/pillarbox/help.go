@@ -26,7 +26,7 @@ func categories() []category {
 		{"Monitoring", []string{"dashboard", "df", "usage", "stats", "where", "pg"}},
 		{"Cluster administration", []string{"init", "mon", "osd", "pool", "balancer", "set", "unset", "failover", "failback", "upgrade"}},
 		{"Access control", []string{"token", "join", "auth", "client", "audit"}},
-		{"Integrity and disaster recovery", []string{"fsck", "verify", "ship", "rescue"}},
+		{"Integrity and disaster recovery", []string{"fsck", "verify", "ship", "rescue", "skip-uids"}},
 		{"A second site", []string{"replicate", "demote", "promote", "rejoin", "detach"}},
 		{"Encryption", []string{"key", "destroy-keys"}},
 		{"Cache and performance", []string{"cache", "warmup", "profile", "bench"}},

@@ -3,6 +3,7 @@ package main
 import (
 	"errors"
 	"fmt"
+	"time"
 
 	"github.com/urfave/cli/v2"
 
@@ -51,9 +52,10 @@ func promoteCommand() *cli.Command {
 		Description: "On a site whose demotion is not complete, this cancels the demotion.",
 		Flags:       adminFlags(&cli.BoolFlag{Name: "force", Usage: "promote even if the other site is not known to be down; its last changes then need 'pillarbox rejoin'"}),
 		Action: onSite(func(c *cli.Context, cluster *site.Cluster) error {
+			began := time.Now()
 			p, err := cluster.Promote(c.Context, c.Bool("force"), progressLines(c))
 			if err == nil {
-				err = showText(c, p, promotionText(p))
+				err = showText(c, p, promotionText(p, began))
 			}
 			if err == nil && p.MissingChunks > 0 {
 				return failure(exitDamaged, "the cluster lacks %s that one of the sites could not read; 'pillarbox status --format json' lists them", plural.Count(p.MissingChunks, "chunk", "chunks"))
@@ -63,7 +65,7 @@ func promoteCommand() *cli.Command {
 	}
 }
 
-func promotionText(p site.Promotion) (text string) {
+func promotionText(p site.Promotion, began time.Time) (text string) {
 	for _, line := range p.Repairs {
 		text += terminal.Escape(line) + "\n"
 	}
@@ -77,7 +79,7 @@ func promotionText(p site.Promotion) (text string) {
 	default:
 		text += "It has all changes up to " + formatTime(p.CompleteUntil) + ", and may have later ones.\n"
 	}
-	return text + "Keep 'pillarbox replicate' running: it makes the old primary read-only when that returns.\n"
+	return text + "Keep 'pillarbox replicate' running: it makes the old primary read-only when that returns.\n" + skipUIDsAdvice(began)
 }
 
 func detachCommand() *cli.Command {

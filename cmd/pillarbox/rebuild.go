@@ -89,13 +89,18 @@ func runRebuild(c *cli.Context) error {
 	defer interruptible(c)()
 	progress := startProgress(c.App.ErrWriter, activity)
 	opt.Progress = func(done, total int64) { progress.show(activity, done, total) }
+	began := time.Now()
 	r, err := restore.Run(c.Context, opt)
 	if progress.close(); err != nil && (opt.Cluster != nil || opt.Dir != "") && c.Err() != nil {
 		return fmt.Errorf("the restore was interrupted; repeat the command to continue: %w", c.Err())
 	} else if err != nil {
 		return err
 	}
-	return errors.Join(rebuiltError(opt, r), showText(c, r, findingsText(r.Findings, "")+changesText(r.Changes)+rebuiltText(opt, r)))
+	text := findingsText(r.Findings, "") + changesText(r.Changes) + rebuiltText(opt, r)
+	if opt.Cluster != nil || opt.Dir != "" {
+		text += skipUIDsAdvice(began)
+	}
+	return errors.Join(rebuiltError(opt, r), showText(c, r, text))
 }
 
 // rebuiltError fails a restore that lacks something, and a dry run that could not check everything.

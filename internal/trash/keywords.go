@@ -14,14 +14,9 @@ import (
 
 	"pillarbox/internal/maildir"
 	"pillarbox/internal/mountpoint"
-	"pillarbox/internal/wait"
 )
 
-const (
-	uidListLock = "dovecot-uidlist.lock" // Dovecot holds it to change the UID list or the keywords
-	lockTimeout = 2 * time.Minute
-	maxKeywords = 1 << 20 // bytes of maildir.KeywordsFile
-)
+const maxKeywords = 1 << 20 // bytes of maildir.KeywordsFile
 
 // letterMap translates the keyword letters of one folder to those of another.
 type letterMap map[rune]rune
@@ -113,7 +108,7 @@ func (r *restore) addKeyword(ctx context.Context, path, name string, letter rune
 	}
 	i := -1
 	err := r.inDir(path, func(dir *os.File) error {
-		return withUIDListLock(ctx, dir, func() error {
+		return maildir.WithLock(ctx, dir, maildir.UIDListLock, func() error {
 			k, err := readKeywords(dir)
 			if err != nil {
 				return err
@@ -154,21 +149,4 @@ func (r *restore) writeKeywords(ctx context.Context, dir *os.File, k maildir.Key
 		return err
 	}
 	return os.NewSyscallError("rename", unix.Renameat(fd, temporary, fd, maildir.KeywordsFile))
-}
-
-func withUIDListLock(ctx context.Context, dir *os.File, fn func() error) error {
-	ctx, cancel := context.WithTimeout(ctx, lockTimeout)
-	defer cancel()
-	for {
-		lock, err := openAt(dir, uidListLock, unix.O_CREAT|unix.O_EXCL|unix.O_WRONLY, 0o644)
-		if err == nil {
-			return errors.Join(lock.Close(), fn(), unix.Unlinkat(int(dir.Fd()), uidListLock, 0))
-		}
-		if !errors.Is(err, unix.EEXIST) {
-			return err
-		}
-		if err := wait.Sleep(ctx, 50*time.Millisecond); err != nil {
-			return fmt.Errorf("wait for the lock %s in %s: %w", uidListLock, dir.Name(), err)
-		}
-	}
 }

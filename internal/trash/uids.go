@@ -49,7 +49,7 @@ func (r *restore) withNewUIDs(ctx context.Context, folder string, jobs []*job, c
 	}
 	slices.Sort(names)
 	return r.inDir(folder, func(dir *os.File) error {
-		return withUIDListLock(ctx, dir, func() error {
+		return maildir.WithLock(ctx, dir, maildir.UIDListLock, func() error {
 			err := appendTo(dir, maildir.UIDListFile, maxUIDList, func(list string) string { return maildir.NewUIDs(list, names) })
 			if err == nil {
 				copyAll()

@@ -1,0 +1,36 @@
+package maildir
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"pillarbox/internal/wait"
+)
+
+// UIDListLock is the file that Dovecot holds to change the UID list or the keywords.
+const UIDListLock = UIDListFile + ".lock"
+
+const lockTimeout = 2 * time.Minute
+
+// WithLock calls fn while it holds a lock file in dir.
+func WithLock(ctx context.Context, dir *os.File, name string, fn func() error) error {
+	ctx, cancel := context.WithTimeout(ctx, lockTimeout)
+	defer cancel()
+	for {
+		fd, err := unix.Openat(int(dir.Fd()), name, unix.O_CREAT|unix.O_EXCL|unix.O_WRONLY|unix.O_CLOEXEC, 0o644)
+		if err == nil {
+			return errors.Join(unix.Close(fd), fn(), unix.Unlinkat(int(dir.Fd()), name, 0))
+		}
+		if errors.Is(err, unix.EEXIST) {
+			err = wait.Sleep(ctx, 50*time.Millisecond)
+		}
+		if err != nil {
+			return fmt.Errorf("take the lock %s in %s: %w", name, dir.Name(), err)
+		}
+	}
+}

@@ -1,0 +1,131 @@
+// Package uidskip keeps mail servers from reusing the UIDs of mail that a restore has lost.
+// A client that knows such a UID would never fetch the new message.
+package uidskip
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path"
+	"path/filepath"
+	"sync"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+	"golang.org/x/sys/unix"
+
+	"pillarbox/internal/mountpoint"
+	"pillarbox/objstore"
+)
+
+const (
+	workers     = 8
+	maxFailures = 100
+)
+
+// Options configure Run.
+type Options struct {
+	Path        string    // a mount, a domain or an account
+	Since       time.Time // when the store went back; mail that has arrived since gets new UIDs
+	DovecotConf string
+	Progress    func(accounts int)
+}
+
+// Result counts the work of Run.
+type Result struct {
+	Accounts   int      `json:"accounts"`
+	Folders    int      `json:"folders"`
+	Renumbered int      `json:"renumbered_messages"`
+	Failed     int      `json:"failed_accounts"`
+	Failures   []string `json:"failures,omitempty"` // the first maxFailures
+}
+
+// Run raises the next UID of every folder. Mail servers can keep running, and Run can be repeated.
+func Run(ctx context.Context, opt Options) (total Result, err error) {
+	if opt.Path, err = mountpoint.Resolve(opt.Path); err != nil {
+		return total, err
+	}
+	if _, err := mountpoint.Of(opt.Path); err != nil {
+		return total, err
+	}
+	var mu sync.Mutex
+	add := func(dir string, r Result, err error) {
+		mu.Lock()
+		defer mu.Unlock()
+		total.Accounts, total.Folders, total.Renumbered = total.Accounts+1, total.Folders+r.Folders, total.Renumbered+r.Renumbered
+		if err != nil {
+			if total.Failed++; total.Failed <= maxFailures {
+				total.Failures = append(total.Failures, fmt.Sprintf("%s: %v", dir, err))
+			}
+		}
+		opt.Progress(total.Accounts)
+	}
+	var jobs errgroup.Group
+	jobs.SetLimit(workers)
+	err = filepath.WalkDir(opt.Path, func(dir string, d fs.DirEntry, err error) error {
+		if ctx.Err() != nil || err == nil && !d.IsDir() {
+			return ctx.Err()
+		}
+		var st unix.Stat_t
+		if err := errors.Join(err, unix.Lstat(dir, &st)); err != nil {
+			add(dir, Result{}, err)
+			return fs.SkipDir
+		}
+		if objstore.Ino(st.Ino).Volume() == objstore.RootVolume && !holdsFolder(dir) {
+			return nil
+		}
+		jobs.Go(func() error {
+			r, err := skipAccount(ctx, dir, opt)
+			add(dir, r, err)
+			return nil
+		})
+		return fs.SkipDir
+	})
+	err = errors.Join(err, jobs.Wait())
+	return total, err
+}
+
+// holdsFolder finds mail above the store's volume depth.
+func holdsFolder(dir string) bool {
+	for name := range listLocks {
+		if _, err := os.Lstat(filepath.Join(dir, name)); err == nil {
+			return true
+		}
+	}
+	_, err := os.Lstat(filepath.Join(dir, "dovecot-uidvalidity"))
+	return err == nil
+}
+
+func skipAccount(ctx context.Context, dir string, opt Options) (r Result, errs error) {
+	account, err := os.OpenRoot(dir)
+	if err != nil {
+		return r, err
+	}
+	indexed := false
+	err = fs.WalkDir(account.FS(), ".", func(name string, d fs.DirEntry, err error) error {
+		switch base := path.Base(name); {
+		case err != nil:
+		case d.IsDir() && (base == "dbox-Mails" || base == ".imap"):
+			indexed = true
+			return fs.SkipDir
+		case d.IsDir() && (base == "cur" || base == "new" || base == "tmp"):
+			return fs.SkipDir
+		case d.Type().IsRegular() && listLocks[base] != "":
+			var dropped int
+			if dropped, err = skipInFile(ctx, account, name, opt.Since); err == nil {
+				r.Folders, r.Renumbered = r.Folders+1, r.Renumbered+dropped
+			}
+		}
+		if err != nil {
+			errs = errors.Join(errs, fmt.Errorf("%s: %w", name, err))
+		}
+		return ctx.Err()
+	})
+	if indexed {
+		more, err := doveadm{opt.DovecotConf}.skip(ctx, dir, opt.Since)
+		r.Folders, r.Renumbered, errs = r.Folders+more.Folders, r.Renumbered+more.Renumbered, errors.Join(errs, err)
+	}
+	return r, errors.Join(errs, err, account.Close())
+}
