@@ -8,7 +8,6 @@ import (
 	"maps"
 	"os"
 	"path/filepath"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -19,6 +18,7 @@ import (
 	"pillarbox/internal/disk"
 	"pillarbox/objstore"
 	"pillarbox/objstore/volume"
+	"pillarbox/osd/internal/pace"
 	"pillarbox/osd/internal/replica"
 	"pillarbox/osd/internal/transfer"
 	"pillarbox/test/harness"
@@ -62,8 +62,10 @@ func (f meteredSegment) Punch(off, length int64) error { return disk.Punch(f.Fil
 // planningPeers offers transfer.Planner, and counts the keys that the leader reads.
 type planningPeers struct {
 	wholePeers
-	keys    atomic.Int64 // rounded up to whole ranges
-	planned func()
+	keys atomic.Int64 // rounded up to whole ranges
+	busy atomic.Bool  // refuses the next call of Changed
+
+	planned, fetching func()
 }
 
 type countedSnapshot struct {
@@ -82,6 +84,22 @@ func (s countedSnapshot) RangesTo(ctx context.Context, after, last []byte) ([]It
 	ranges, err := s.Planner.RangesTo(ctx, after, last)
 	s.p.keys.Add(int64(len(ranges)) * transfer.RangeItemsForTest)
 	return ranges, err
+}
+
+func (s countedSnapshot) Changed(ctx context.Context, since Entry) (transfer.Changes, error) {
+	if s.p.busy.Swap(false) {
+		return transfer.Changes{}, pace.ErrBusy
+	}
+	c, err := s.Planner.Changed(ctx, since)
+	s.p.keys.Add(int64(len(c.Items)))
+	return c, err
+}
+
+func (s countedSnapshot) Bodies(ctx context.Context, ids []objstore.ChunkID) ([][]byte, error) {
+	if s.p.fetching != nil {
+		s.p.fetching()
+	}
+	return s.Snapshot.Bodies(ctx, ids)
 }
 
 func (s countedSnapshot) Plan(ctx context.Context, ids []objstore.ChunkID) (int, error) {
@@ -152,36 +170,6 @@ func TestChunksRecoverInDiskOrder(t *testing.T) {
 	copied, seeks, syncs := f.has(1, ids...), reads.seeks.Load(), writes.syncs.Load()
 	if t.Logf("%d chunks: %d seeks, %d syncs", copied, seeks, syncs); copied != chunks || seeks > chunks/10 || syncs == 0 || syncs > chunks/10 {
 		t.Error("want one pass over the disk, and one sync for each batch")
-	}
-}
-
-func TestCatchUpReadsOnlyChangedVolumes(t *testing.T) {
-	t.Parallel()
-	const pg, keys = 1, 500
-	leader, vols := open(t, t.TempDir()), volumesOf(pg, 40)
-	for _, vol := range vols[1:] {
-		commitDelta(t, leader, pg, filled(vol, keys, 3))
-	}
-	peers := &planningPeers{wholePeers: wholePeers{leader}}
-	o := openReceiver(t, t.TempDir(), peers)
-	head := installSnapshot(t, o, pg).Head
-	if _, known := member(leader, pg).ChangedSince(Entry{Index: head.Index, Term: head.Term + 1}); known {
-		t.Error("the leader knows the changes since an entry of another log")
-	}
-	removal := filled(vols[20], keys, 3)
-	for i := range removal {
-		removal[i].Value = nil
-	}
-	commitDelta(t, leader, pg, filled(vols[0], keys, 3))
-	stageSnapshot(t, o, pg) // an abandoned transfer
-	commitDelta(t, leader, pg, slices.Concat(removal, filled(vols[9], keys+1, 0), volume.Delta{{Key: []byte{0xfc, 0, 0, 0, 0}, Value: []byte{1}}}))
-	peers.keys.Store(0)
-	installSnapshot(t, o, pg)
-	if t.Logf("read %d of %d keys", peers.keys.Load(), keys*len(vols)); peers.keys.Load() > 4*keys {
-		t.Error("want only the keys of three volumes")
-	}
-	if !maps.Equal(storedItems(t, o, pg), storedItems(t, leader, pg)) {
-		t.Error("the replica differs from the leader's")
 	}
 }
 

@@ -9,6 +9,7 @@ import (
 
 	"pillarbox/objstore"
 	"pillarbox/osd"
+	"pillarbox/osd/internal/pace"
 	"pillarbox/osd/internal/replica"
 	"pillarbox/osd/osdrpc/osdv1"
 )
@@ -24,7 +25,7 @@ func (c *Conns) OpenSnapshot(ctx context.Context, from int, pg uint32) (osd.Snap
 	return conn.OpenSnapshot(ctx, pg)
 }
 
-// remoteSnapshot is a snapshot on another OSD. A failed call ends it.
+// remoteSnapshot is a snapshot on another OSD. A failed call ends it, except for pace.ErrBusy.
 type remoteSnapshot struct {
 	c      *Conn
 	stream grpc.BidiStreamingClient[osdv1.SnapshotRequest, osdv1.SnapshotResponse]
@@ -92,6 +93,7 @@ func (s *remoteSnapshot) open(ctx, life context.Context, pg uint32, service snap
 
 func (s *remoteSnapshot) call(ctx context.Context, req *osdv1.SnapshotRequest) (*osdv1.SnapshotResponse, error) {
 	defer context.AfterFunc(ctx, s.cancel)()
+	req.Repeats = pace.Repeats(ctx)
 	if err := s.stream.Send(req); err != nil && !errors.Is(err, io.EOF) { // after EOF, Recv returns the cause
 		return nil, s.c.fail(ctx, err)
 	}
@@ -100,6 +102,9 @@ func (s *remoteSnapshot) call(ctx context.Context, req *osdv1.SnapshotRequest) (
 		s.plans, s.urgent = resp.GetPlans(), resp.GetUrgent()
 	} else if len(s.stream.Trailer().Get(postponedKey)) > 0 {
 		return nil, replica.ErrPostponed
+	}
+	if resp.GetBusy() {
+		return nil, pace.ErrBusy
 	}
 	return resp, s.c.fail(ctx, err)
 }

@@ -20,13 +20,22 @@ var _ transfer.Planner = planningSnapshot{}
 
 func (s planningSnapshot) Urgent() bool { return s.urgent }
 
-func (s planningSnapshot) Changed(ctx context.Context, since osd.Entry) ([]objstore.VolumeID, bool, error) {
+func (s planningSnapshot) Changed(ctx context.Context, since osd.Entry) (transfer.Changes, error) {
 	resp, err := s.call(ctx, &osdv1.SnapshotRequest{Request: &osdv1.SnapshotRequest_Changed{Changed: &osdv1.ChangesRequest{Index: since.Index, Term: since.Term}}})
 	if err != nil {
-		return nil, false, err
+		return transfer.Changes{}, err
 	}
-	vols, err := decode(ctx, s.c, resp.GetChanged(), nil, func(d *decoder, vols []uint32) []objstore.VolumeID { return each(vols, d.volume) })
-	return vols, resp.GetChangesKnown(), err
+	return decode(ctx, s.c, resp, nil, func(d *decoder, resp *osdv1.SnapshotResponse) transfer.Changes {
+		c := transfer.Changes{Known: resp.GetChangesKnown(), Volumes: each(resp.GetChanged(), d.volume), More: resp.GetMore()}
+		for _, it := range resp.GetItems() {
+			item := osd.Item{Key: d.bytes("key", it.GetKey(), maxKey, objstore.Invalid)}
+			if !it.GetDeleted() {
+				item.Value = append([]byte{}, it.GetValue()...)
+			}
+			c.Items = append(c.Items, item)
+		}
+		return c
+	})
 }
 
 func (s planningSnapshot) Plan(ctx context.Context, ids []objstore.ChunkID) (int, error) {
@@ -50,8 +59,12 @@ func (s planningSnapshot) Ready(ctx context.Context) ([]objstore.ChunkID, bool, 
 func answerPlanner(ctx context.Context, snap osd.Snapshot, req *osdv1.SnapshotRequest) (*osdv1.SnapshotResponse, error) {
 	switch planner, ok := snap.(transfer.Planner); {
 	case ok && req.GetChanged() != nil:
-		vols, known, err := planner.Changed(ctx, osd.Entry{Index: req.GetChanged().GetIndex(), Term: req.GetChanged().GetTerm()})
-		return &osdv1.SnapshotResponse{Changed: numbers[uint32](vols), ChangesKnown: known}, err
+		c, err := planner.Changed(ctx, osd.Entry{Index: req.GetChanged().GetIndex(), Term: req.GetChanged().GetTerm()})
+		resp := &osdv1.SnapshotResponse{Changed: numbers[uint32](c.Volumes), ChangesKnown: c.Known, More: c.More}
+		for _, it := range c.Items {
+			resp.Items = append(resp.Items, &osdv1.Item{Key: it.Key, Value: it.Value, Deleted: it.Value == nil})
+		}
+		return resp, err
 	case ok && req.GetPlan() != nil:
 		var d decoder
 		ids := d.chunks(req.GetPlan().GetIds(), osd.MaxChunkList)

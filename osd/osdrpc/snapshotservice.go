@@ -11,6 +11,7 @@ import (
 
 	"pillarbox/objstore"
 	"pillarbox/osd"
+	"pillarbox/osd/internal/pace"
 	"pillarbox/osd/internal/replica"
 	"pillarbox/osd/internal/transfer"
 	"pillarbox/osd/osdrpc/osdv1"
@@ -96,7 +97,9 @@ func serveSnapshot(ctx context.Context, stream snapshotStream, open func(context
 		} else if err != nil {
 			return err
 		}
-		if resp, err = answerSnapshot(ctx, snap, req); err != nil {
+		if resp, err = answerSnapshot(pace.WithRepeat(ctx, req.GetRepeats()), snap, req); errors.Is(err, pace.ErrBusy) {
+			resp = &osdv1.SnapshotResponse{Busy: true}
+		} else if err != nil {
 			return err
 		}
 	}

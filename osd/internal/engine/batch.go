@@ -225,7 +225,10 @@ func (b *batch) group(f Frozen, collect func([]Write)) error {
 	if err != nil {
 		return fmt.Errorf("group %d: %w", sp.PG, err)
 	}
-	var records []Write
+	records, err := b.eng.extendHistory(l, collect)
+	if err != nil {
+		return err
+	}
 	for _, s := range l.splits {
 		child := s.Child(sp.PG)
 		for _, w := range s.Keys {

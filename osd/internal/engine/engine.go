@@ -81,6 +81,8 @@ type Engine struct {
 	table      chunkTable
 	zones      zoneTable
 	offers     offers
+	recentKeys recentKeys
+	installing simsync.Mutex // see pacedBatches; before the budget
 	full       fullness
 	budget     *budget.Budget
 	generation nonce // of the volume stamps; constant while the engine is open
@@ -92,12 +94,12 @@ type Engine struct {
 	filesClosed bool
 	abandonDB   bool // Close leaves the database as a crash would
 
-	flushMu   simsync.Mutex       // guards the fields of this block
-	ts        uint64              // database version of base
-	released  wal.LSN             // the log before this is not needed
-	garbage   []chunkstore.Loc    // durably unreferenced; the space is to be freed
-	transfers map[uint32]struct{} // groups that have a transfer record
-	flushErr  error               // sticky
+	flushMu   simsync.Mutex     // guards the fields of this block
+	ts        uint64            // database version of base
+	released  wal.LSN           // the log before this is not needed
+	garbage   []chunkstore.Loc  // durably unreferenced; the space is to be freed
+	transfers map[uint32]uint64 // stagedSince of the groups that have a transfer record
+	flushErr  error             // sticky
 	erasure   erasureState
 
 	baseMu sync.RWMutex

@@ -28,7 +28,7 @@ func (eng *Engine) ApplyStaged(ctx context.Context, sp Span) error {
 func (eng *Engine) drainStaged(ctx context.Context, pg uint32, handle func(*batch, StagedItem) ([]Write, error), finish bool) error {
 	var after []byte
 	return eng.pacedBatches(ctx, func(b *batch) (done bool, err error) {
-		c := eng.base.staged(pg, after)
+		c := eng.base.staged(pg, eng.stagedSince(pg), after)
 		defer c.close()
 		for ; c.ok && !b.full(); c.next() {
 			writes, err := handle(b, c.item)
@@ -128,6 +128,7 @@ func (eng *Engine) RemoveSpan(ctx context.Context, sp Span) error {
 func (eng *Engine) pacedBatches(ctx context.Context, fill func(*batch) (done bool, err error)) error {
 	for writable := pace.Paced(ctx); writable; {
 		done := false
+		eng.installing.Lock() // requests of other OSDs then wait behind one batch, not one for each group
 		err := eng.Pace(ctx, func() error {
 			defer eng.Exclusive().Unlock()
 			if writable = eng.canWrite() == nil; !writable {
@@ -135,6 +136,7 @@ func (eng *Engine) pacedBatches(ctx context.Context, fill func(*batch) (done boo
 			}
 			return eng.writeBatch(func(b *batch) (err error) { done, err = fill(b); return err })
 		})
+		eng.installing.Unlock()
 		if done || err != nil {
 			return err
 		}

@@ -34,10 +34,7 @@ func BodyOfItem(key []byte) (objstore.ChunkID, bool) {
 
 // HoldsItem reports whether an item belongs to the group.
 func (s Span) HoldsItem(key []byte) bool {
-	if id, ok := BodyOfItem(key); ok {
-		return s.Holds(id.Ino.Volume())
-	}
-	vol, ok := VolumeOfKey(key)
+	vol, ok := VolumeOfItem(key)
 	return !ok || s.Holds(vol)
 }
 
@@ -64,6 +61,28 @@ func (s Snapshot) ItemsIn(sp Span, b ItemBounds, fn func(Item) bool) error {
 	return s.eachBody(sp, b.After[1:], bytes.TrimPrefix(b.Last, BeforeBodies), func(id objstore.ChunkID, loc chunkstore.Loc) bool {
 		return visit(BodyItem(id, loc.Len))
 	})
+}
+
+// Item looks up a flushed item. Its value is nil if it does not exist.
+func (s Snapshot) Item(sp Span, key []byte) (Item, error) {
+	id, body := BodyOfItem(key)
+	if !body {
+		value, err := s.get(sp.Key(key))
+		return Item{key, value}, err
+	}
+	loc, ok, err := s.locate(id)
+	if !ok {
+		return Item{Key: key}, err
+	}
+	return BodyItem(id, loc.Len), nil
+}
+
+// VolumeOfItem returns the volume that an item belongs to.
+func VolumeOfItem(key []byte) (objstore.VolumeID, bool) {
+	if id, body := BodyOfItem(key); body {
+		return id.Ino.Volume(), true
+	}
+	return VolumeOfKey(key)
 }
 
 // eachBody calls fn in order with the small bodies of a span that follow the body key

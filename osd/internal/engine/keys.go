@@ -30,6 +30,9 @@ const (
 	keyChange     = 'V' // volume(4): see stamps.go
 	keySum        = 'D' // volume(4): see volumesums.go
 
+	keyHistory    = 'H' // group(2): see history.go
+	keyLastChange = 'I' // first group(2) volume(4): see history.go
+
 	keyTransfer = 'R' // group(2): an unfinished snapshot transfer or removal
 	keyStaged   = 'T' // group(2) item key: a difference between the replica and a snapshot
 )

@@ -11,6 +11,7 @@ type Split struct {
 	Stride uint32       // of both groups afterwards
 	Keys   volume.Delta // the child's own keys
 	Record []byte       // the child's group record
+	At     Entry        // where the child's log starts
 }
 
 // Child returns the number of the group that splits off parent.
@@ -40,6 +41,7 @@ func (s *State) Execute(delta volume.Delta, index, term uint64) {
 		eng.StartFlush()
 	}
 	s.active.last, s.active.term = index, term
+	s.active.terms = appendTerms(s.active.terms, Entry{index, term})
 }
 
 // Split narrows the state to the parent's half.
@@ -63,11 +65,13 @@ func (s *State) Full() bool {
 	return s.active.keys.Len() > cmp.Or(eng.limits.LayerKeys, LayerKeys) || s.active.meta > layerMeta || eng.unflushed.Load() > cmp.Or(eng.limits.FlushHard, flushHard)
 }
 
-// Freeze hands the active layer to a flush. An empty layer gets the given log position.
+// Freeze hands the active layer to a flush. Index and term give the last flushed entry.
 func (s *State) Freeze(index, term uint64) *Layer {
 	if s.active.last == 0 {
 		s.active.last, s.active.term = index, term
 	}
+	s.active.from, s.active.span = Entry{index, term}, s.span
+	s.active.span.Stride >>= len(s.active.splits)
 	s.frozen, s.active = s.active, &Layer{}
 	return s.frozen
 }
@@ -87,6 +91,7 @@ func (s *State) Thaw() {
 	if over.last > 0 {
 		under.last, under.term = over.last, over.term
 	}
+	under.terms = appendTerms(under.terms, over.terms...)
 	under.splits = append(under.splits, over.splits...)
 	s.active, s.frozen = under, nil
 	s.base.eng.unflushed.Add(under.size() - before)

@@ -4,11 +4,10 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"maps"
+	"slices"
 
 	"pillarbox/objstore"
 	"pillarbox/osd/chunkstore"
-	"pillarbox/osd/internal/kvdb"
 )
 
 // PooledChunk describes a stored pooled chunk.
@@ -33,65 +32,27 @@ func (eng *Engine) PooledEnd() uint64 {
 // added during the call, and may include removed ones. Only the OSD's own goroutines
 // may call it, because Close waits for no others.
 func (eng *Engine) EachPooled(ctx context.Context, fn func([]PooledChunk) error) error {
-	unflushed := map[objstore.ChunkID]chunkstore.Loc{}
-	eng.table.mu.RLock()
-	maps.Copy(unflushed, eng.table.writing[0])
-	maps.Copy(unflushed, eng.table.recent)
-	eng.table.mu.RUnlock()
-	var batch []PooledChunk
-	add := func(c PooledChunk) error {
-		if batch = append(batch, c); len(batch) < walkBatch {
-			return nil
-		}
-		full := batch
-		batch = nil
-		return fn(full)
-	}
-	for from := new(objstore.ChunkID); from != nil; {
-		var page []PooledChunk
-		err := eng.Pace(ctx, func() (err error) { page, from, err = eng.pooledPage(*from); return err })
+	for after, more := (objstore.ChunkID{}), true; more; {
+		var page []Record
+		err := eng.Pace(ctx, func() (err error) { page, more, err = eng.indexPage(after); return err })
 		if err := cmp.Or(err, ctx.Err()); err != nil {
 			return err
 		}
-		for _, c := range page {
-			if _, newer := unflushed[c.ID]; newer {
+		var pooled []PooledChunk
+		for _, r := range page {
+			if after = r.ID; r.ID.Resident() {
 				continue
 			}
-			if err := add(c); err != nil {
+			if r.Loc == (chunkstore.Loc{}) {
+				return fmt.Errorf("location of chunk %v: %w", r.ID, objstore.Corrupt)
+			}
+			pooled = append(pooled, PooledChunk{r.ID, PositionOf(r.Loc), int64(r.Loc.Len)})
+		}
+		for batch := range slices.Chunk(pooled, walkBatch) {
+			if err := fn(batch); err != nil {
 				return err
 			}
 		}
 	}
-	for id, loc := range unflushed {
-		if err := add(PooledChunk{id, PositionOf(loc), int64(loc.Len)}); err != nil {
-			return err
-		}
-	}
-	return fn(batch)
-}
-
-// pooledPageKeys is the number of chunk keys that EachPooled reads under one snapshot.
-const pooledPageKeys = 1 << 15
-
-// pooledPage lists some flushed pooled chunks, from one on. Next is nil after the last one.
-func (eng *Engine) pooledPage(from objstore.ChunkID) (page []PooledChunk, next *objstore.ChunkID, err error) {
-	base, release := eng.HoldSnapshot()
-	defer release()
-	keys := 0
-	err = base.scanChunks(from, func(id objstore.ChunkID, value []byte) error {
-		if keys++; keys > pooledPageKeys {
-			next = new(id)
-			return kvdb.ErrStop
-		}
-		if id.Resident() {
-			return nil
-		}
-		loc, err := decodeLoc(value)
-		if err != nil {
-			return fmt.Errorf("location of chunk %v: %w", id, err)
-		}
-		page = append(page, PooledChunk{id, PositionOf(loc), int64(loc.Len)})
-		return nil
-	})
-	return page, next, err
+	return nil
 }

@@ -2,6 +2,7 @@ package engine
 
 import (
 	"context"
+	"math"
 
 	"pillarbox/objstore"
 	"pillarbox/objstore/volume"
@@ -112,11 +113,14 @@ func (p Probe) SumVersion(vol objstore.VolumeID) (uint64, error) {
 	return version, err
 }
 
+// Held reports whether a snapshot keeps erasure waiting.
+func (p Probe) Held() bool { return p.eng.heldBefore(math.MaxUint64) }
+
 // FirstStaged returns the key of a group's first staged item, or nil.
 func (p Probe) FirstStaged(pg uint32) ([]byte, error) {
 	base, release := p.eng.HoldSnapshot()
 	defer release()
-	c := base.staged(pg, nil)
+	c := base.staged(pg, 0, nil)
 	defer c.close()
 	return c.item.Key, c.err
 }

@@ -40,15 +40,3 @@ func (eng *Engine) ReadBody(e diskorder.Entry) ([]byte, error) {
 	loc := chunkstore.Loc{Seg: uint32(e.Position >> 32), Off: uint32(e.Position) >> 12, Skip: uint16(e.Position % (1 << 12)), Len: e.Size, Form: chunkstore.Form(note), Size: note >> 8}
 	return body, eng.ReadChunk(loc, e.ID, 0, body)
 }
-
-// EachVolume calls fn with each volume in which the layer writes or deletes a key.
-func (l *Layer) EachVolume(fn func(objstore.VolumeID)) {
-	last := objstore.MaxVolume + 1
-	l.keys.Scan(func(key string, _ []byte) bool {
-		if vol, ok := VolumeOfKey([]byte(key[:min(len(key), 4)])); ok && vol != last {
-			last = vol
-			fn(vol)
-		}
-		return true
-	})
-}

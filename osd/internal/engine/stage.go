@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync"
 	"sync/atomic"
 
 	"pillarbox/objstore"
@@ -36,6 +37,7 @@ type Stage struct {
 	release func()        // of base
 
 	record TransferRecord
+	since  uint64   // see stagedSince
 	saved  bool     // record is in the database
 	base   Snapshot // the replica and the staged items when the transfer began
 
@@ -51,7 +53,7 @@ func (s *Stage) View(b ItemBounds, fn func(StagedItem) bool) error {
 	if g := s.gap; g != nil && bytes.Compare(b.After, g.After) >= 0 && (g.Last == nil || Beyond(g.Last, b.Last)) {
 		return s.base.ItemsIn(s.record.Span, b, func(it Item) bool { return fn(StagedItem{Item: it}) })
 	}
-	c := s.base.staged(s.record.Span.PG, b.After)
+	c := s.base.staged(s.record.Span.PG, s.since, b.After)
 	defer c.close()
 	if c.err == nil {
 		if s.gap = (&ItemBounds{After: bytes.Clone(b.After)}); c.ok {
@@ -209,8 +211,10 @@ func (s *Stage) addItems(b *batch) error {
 }
 
 // Wanted lists the next staged bodies that are yet to be fetched.
-func (s Snapshot) Wanted(pg uint32, after []byte, maxItems int) ([]StagedItem, error) {
-	c := s.staged(pg, after)
+func (s *Stage) Wanted(after []byte, maxItems int) ([]StagedItem, error) {
+	base, release := s.eng.HoldSnapshot()
+	defer release()
+	c := base.staged(s.record.Span.PG, s.since, after)
 	defer c.close()
 	var items []StagedItem
 	for ; c.ok && len(items) < maxItems; c.next() {
@@ -235,7 +239,7 @@ func (s Snapshot) WantedBody(pg uint32, id objstore.ChunkID) (StagedItem, error)
 func (s *Stage) Volumes() (vols []objstore.VolumeID, _ error) {
 	for _, section := range [][]byte{nil, BeforeBodies} {
 		for after := section; ; {
-			c := s.base.staged(s.record.Span.PG, after)
+			c := s.base.staged(s.record.Span.PG, s.since, after)
 			c.close()
 			if c.err != nil {
 				return nil, c.err
@@ -251,8 +255,8 @@ func (s *Stage) Volumes() (vols []objstore.VolumeID, _ error) {
 }
 
 // wantedBytes adds up the staged bodies that are yet to be fetched.
-func (s Snapshot) wantedBytes(pg uint32) (n int64, err error) {
-	c := s.staged(pg, BeforeBodies)
+func (s *Stage) wantedBytes() (n int64, err error) {
+	c := s.base.staged(s.record.Span.PG, s.since, BeforeBodies)
 	defer c.close()
 	for ; c.ok; c.next() {
 		if c.item.Op == StagedWant {
@@ -266,8 +270,11 @@ func (s Snapshot) wantedBytes(pg uint32) (n int64, err error) {
 // missing. The caller must call Release if it succeeds.
 func (eng *Engine) OpenStage(r TransferRecord, missing *atomic.Int64, onSave func()) (*Stage, error) {
 	s := &Stage{eng: eng, record: r, missing: missing, onSave: onSave}
-	s.base, s.release = eng.HoldSnapshot()
-	left, err := s.base.wantedBytes(r.Span.PG)
+	x := eng.Exclusive()
+	base, release := x.Hold()
+	s.base, s.release, s.since = base, sync.OnceFunc(release), eng.stagedSince(r.Span.PG)
+	x.Unlock()
+	left, err := s.wantedBytes()
 	missing.Store(left)
 	if err == nil && r.LostLog {
 		err = s.save()
@@ -282,5 +289,8 @@ func (eng *Engine) OpenStage(r TransferRecord, missing *atomic.Int64, onSave fun
 // Span returns the span of the staged snapshot.
 func (s *Stage) Span() Span { return s.record.Span }
 
-// Release ends the use of the stage. The committed items stay.
+// Stored returns an item of the replica, without regard to staged items; see Snapshot.Item.
+func (s *Stage) Stored(key []byte) (Item, error) { return s.base.Item(s.record.Span, key) }
+
+// Release ends the use of View, Stored and Volumes. It may be called again.
 func (s *Stage) Release() { s.release() }

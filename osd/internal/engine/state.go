@@ -24,6 +24,10 @@ type Layer struct {
 	term   uint64
 	splits []Split // the flush creates their children
 
+	terms []Entry // the first entry of each term
+	from  Entry   // precedes the layer; set by Freeze
+	span  Span    // as of from
+
 	sharers atomic.Int32 // pinned copies that may use the nodes of keys
 }
 

@@ -139,7 +139,7 @@ func (s *store) Freeze(cut wal.LSN) ([]Frozen, wal.LSN) {
 	if !s.state.Changed() {
 		return nil, cut
 	}
-	s.frozen = s.state.Freeze(s.last, 1)
+	s.frozen = s.state.Freeze(s.state.active.terms[0].Index-1, 1)
 	return []Frozen{s}, cut
 }
 

@@ -114,9 +114,18 @@ type stagedCursor struct {
 	err  error
 }
 
+// stagedSince returns a database version that precedes all staged items of a group. A cursor
+// would otherwise pass the deleted items of earlier transfers. Called with flushMu held.
+func (eng *Engine) stagedSince(pg uint32) uint64 {
+	if version, ok := eng.transfers[pg]; ok {
+		return version
+	}
+	return eng.ts
+}
+
 // staged returns a cursor at the first staged item that follows after. The caller closes it.
-func (s Snapshot) staged(pg uint32, after []byte) *stagedCursor {
-	c := &stagedCursor{it: s.db.Iterator(stagedKey(pg, nil))}
+func (s Snapshot) staged(pg uint32, since uint64, after []byte) *stagedCursor {
+	c := &stagedCursor{it: s.db.IteratorSince(stagedKey(pg, nil), since)}
 	c.it.Seek(append(stagedKey(pg, after), 0))
 	c.load()
 	return c
@@ -143,12 +152,12 @@ func (c *stagedCursor) close() { c.it.Close() }
 
 // findTransfers notes which groups have a transfer record.
 func (eng *Engine) findTransfers() error {
-	eng.transfers = map[uint32]struct{}{}
+	eng.transfers = map[uint32]uint64{}
 	return eng.base.db.Scan([]byte{keyTransfer}, nil, func(key, _ []byte) error {
 		if len(key) != 3 {
 			return fmt.Errorf("transfer key %x: %w", key, objstore.Corrupt)
 		}
-		eng.transfers[uint32(binary.BigEndian.Uint16(key[1:]))] = struct{}{}
+		eng.transfers[uint32(binary.BigEndian.Uint16(key[1:]))] = 0
 		return nil
 	})
 }
@@ -157,12 +166,12 @@ func (eng *Engine) findTransfers() error {
 // r is nil, together with the resulting format version. They must go into one
 // transaction. Called with flushMu held.
 func (eng *Engine) setTransfer(pg uint32, r *TransferRecord) ([]Write, error) {
-	before := eng.format()
+	before, since := eng.format(), eng.stagedSince(pg)
 	writes := []Write{{transferKey(pg), nil}}
 	delete(eng.transfers, pg)
 	if r != nil {
 		writes[0].value = r.encode()
-		eng.transfers[pg] = struct{}{}
+		eng.transfers[pg] = since
 	}
 	if eng.format() == before {
 		return writes, nil

@@ -42,8 +42,13 @@ func (s *Snapshot) GetVersion(key []byte) (value []byte, version uint64, err err
 }
 
 // Iterator returns an iterator over the keys with a prefix. Call Seek first.
-func (s *Snapshot) Iterator(prefix []byte) *Iterator {
-	return s.db.newIterator(func() *badger.Iterator { return s.txn.NewIterator(badger.IteratorOptions{Prefix: prefix}) })
+func (s *Snapshot) Iterator(prefix []byte) *Iterator { return s.IteratorSince(prefix, 0) }
+
+// IteratorSince is Iterator for the keys written after a version. It reads no older table.
+func (s *Snapshot) IteratorSince(prefix []byte, version uint64) *Iterator {
+	return s.db.newIterator(func() *badger.Iterator {
+		return s.txn.NewIterator(badger.IteratorOptions{Prefix: prefix, SinceTs: version})
+	})
 }
 
 // ErrStop ends a Scan without an error.

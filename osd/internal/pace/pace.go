@@ -4,19 +4,38 @@ package pace
 
 import (
 	"context"
+	"fmt"
 	"time"
 
+	"pillarbox/objstore"
 	"pillarbox/osd/internal/budget"
 )
 
 const (
-	// maxWait keeps a request within its time limit, however many steps wait for the budget.
-	maxWait = 8 * time.Second
+	// maxWait keeps a repeatable request within its time limit.
+	maxWait = 20 * time.Second
 	// stepTime ends a step early on a disk that must seek for each item.
 	stepTime = 250 * time.Millisecond
 )
 
-type key struct{}
+// ErrBusy says that a repeatable request has done nothing, because it is still waiting for the budget.
+var ErrBusy = fmt.Errorf("the background I/O budget is in use: %w", objstore.Unavailable)
+
+type (
+	key       struct{}
+	repeatKey struct{}
+)
+
+// WithRepeat sets whether the sender of a request repeats it after ErrBusy.
+func WithRepeat(ctx context.Context, repeats bool) context.Context {
+	return context.WithValue(ctx, repeatKey{}, repeats)
+}
+
+// Repeats reports what WithRepeat has set.
+func Repeats(ctx context.Context) bool {
+	repeats, _ := ctx.Value(repeatKey{}).(bool)
+	return repeats
+}
 
 // With sets whether the work under a context is paced.
 func With(ctx context.Context, paced bool) context.Context {
@@ -34,14 +53,12 @@ func Do(ctx context.Context, b *budget.Budget, step func() error) error {
 	if !Paced(ctx) {
 		return step()
 	}
-	short, cancel := context.WithTimeout(ctx, maxWait)
-	defer cancel()
-	ran := false
-	err := b.Do(short, func() error { ran = true; return step() })
-	if ran || ctx.Err() != nil {
-		return err
+	if !Repeats(ctx) {
+		return b.Do(ctx, step)
 	}
-	return step()
+	short, cancel := context.WithTimeoutCause(ctx, maxWait, ErrBusy)
+	defer cancel()
+	return b.Do(short, step)
 }
 
 // Timer returns a function that reports whether a step that begins now should end.

@@ -1,6 +1,7 @@
 package pace
 
 import (
+	"errors"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -8,16 +9,20 @@ import (
 	"pillarbox/osd/internal/budget"
 )
 
-func TestWaitIsBounded(t *testing.T) {
+func TestPacedStepsNeverBypassTheBudget(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := budget.New(func() float64 { return 1 })
-		go func() { _ = b.Do(t.Context(), func() error { <-t.Context().Done(); return nil }) }()
+		b, began := budget.New(func() float64 { return 1 }), time.Now()
+		go func() { _ = b.Do(t.Context(), func() error { time.Sleep(time.Hour); return nil }) }()
 		synctest.Wait()
-		for paced, want := range map[bool]time.Duration{false: 0, true: maxWait} {
-			began, runs := time.Now(), 0
-			err := Do(With(t.Context(), paced), b, func() error { runs++; return nil })
-			if waited := time.Since(began); err != nil || runs != 1 || waited != want {
-				t.Errorf("paced %t: %d runs after %v: %v", paced, runs, waited, err)
+		for _, c := range []struct {
+			paced, repeats bool
+			ends           time.Duration
+			err            error
+		}{{false, true, 0, nil}, {true, true, maxWait, ErrBusy}, {true, false, time.Hour, nil}} {
+			ran := false
+			err := Do(WithRepeat(With(t.Context(), c.paced), c.repeats), b, func() error { ran = true; return nil })
+			if !errors.Is(err, c.err) || ran != (err == nil) || time.Since(began) != c.ends {
+				t.Errorf("%+v: ran %t after %v: %v", c, ran, time.Since(began), err)
 			}
 		}
 	})

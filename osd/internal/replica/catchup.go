@@ -21,9 +21,9 @@ type catchUp struct {
 	voteFrom  uint64       // the member lost entries that it had acknowledged, up to this index
 	bytesLeft atomic.Int64 // of bodies that are known to be missing; needs no lock
 
-	history history
-	outruns int                 // consecutive transfers whose pin was lost
-	favored atomic.Pointer[pin] // has a pinBudget of its own; needs no lock
+	inherited Entry               // see heir.since; zero after a restart
+	outruns   int                 // consecutive transfers whose pin was lost
+	favored   atomic.Pointer[pin] // has a pinBudget of its own; needs no lock
 }
 
 // busy reports whether a goroutine is using the group's staged items. Called with mu held.

@@ -204,7 +204,6 @@ func (w owner) Rebase(base engine.Snapshot, flushed []engine.Frozen) {
 		l := took[g]
 		g.st.Rebase(base, l)
 		if l != nil {
-			g.noteFlushed(l)
 			g.hard.applied, g.hard.appliedTerm = l.Last()
 			g.hard.stride = l.StrideAfter(g.hard.stride)
 			g.compact()

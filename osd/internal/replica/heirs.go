@@ -37,7 +37,8 @@ func (g *Group) storedSpan() engine.Span {
 // It keeps the child's outdated volumes until it receives a snapshot of its own or leaves.
 type heir struct {
 	span    engine.Span
-	lostLog bool // the OSD may have acknowledged entries of the child, so it must not vote
+	lostLog bool  // the OSD may have acknowledged entries of the child, so it must not vote
+	since   Entry // the parent's storedEntry
 }
 
 // heirs lists the children that have split off when a replica moves to a snapshot's
@@ -45,7 +46,7 @@ type heir struct {
 func (g *Group) heirs(next engine.Span) (heirs []heir) {
 	for sp := g.flushedSpan(); g.hard.holdsVolumes() && sp.Stride < next.Stride; sp.Stride *= 2 {
 		rare.Hit(rare.SplitSkipped)
-		heirs = append(heirs, heir{engine.Span{PG: sp.PG + sp.Stride, First: sp.First, Stride: 2 * sp.Stride}, !g.mayVote()})
+		heirs = append(heirs, heir{engine.Span{PG: sp.PG + sp.Stride, First: sp.First, Stride: 2 * sp.Stride}, !g.mayVote(), g.storedEntry()})
 	}
 	return heirs
 }
@@ -75,6 +76,7 @@ func (rs *Set) startHeirs(heirs []heir) error {
 		if err != nil {
 			return err
 		}
+		g.catchUp.inherited = h.since
 		if h.lostLog {
 			g.catchUp.staged, g.catchUp.voteFrom = 1, 1
 		}

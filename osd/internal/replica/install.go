@@ -30,6 +30,18 @@ func (t *Incoming) Stage() *engine.Stage { return t.stage }
 // snapshot in more than the later entries have written.
 func (t *Incoming) Since() Entry { return t.since }
 
+// storedEntry returns the last entry that the flushed volumes include, or zero if that is
+// uncertain. Called with mu held.
+func (g *Group) storedEntry() Entry {
+	switch {
+	case !g.mayVote():
+		return Entry{}
+	case g.hard.applied == 0:
+		return g.catchUp.inherited
+	}
+	return Entry{Index: g.hard.applied, Term: g.hard.appliedTerm}
+}
+
 // PrepareSnapshot flushes the replica so that it can be compared with a snapshot. It fails
 // with ErrOvertaken if the member does not need the snapshot.
 func (g *Group) PrepareSnapshot(ctx context.Context, head GroupHead) error {
@@ -50,8 +62,8 @@ func (g *Group) StageSnapshot(head GroupHead, term uint64, sp engine.Span) (_ *I
 	t, record := &Incoming{g: g, head: head, term: term}, engine.TransferRecord{Index: head.Index, Span: sp}
 	g.mu.Lock()
 	t.applied = g.hard.applied
-	if g.mayVote() && g.flushedSpan() == sp {
-		t.since = Entry{Index: g.hard.applied, Term: g.hard.appliedTerm}
+	if g.flushedSpan().Stride <= sp.Stride {
+		t.since = g.storedEntry()
 	}
 	rare.HitIf(rare.TransferResumed, g.catchUp.staged != 0)
 	if (g.last > 0 || g.hard.holdsVolumes()) && !g.mayVote() {

@@ -229,6 +229,8 @@ type Outgoing struct {
 	Span  engine.Span
 	Base  engine.Snapshot
 	Close func()
+
+	ReleaseBase func() // ends the use of Base before Close
 }
 
 // OpenSnapshot pins the state of a member that Raft has elected. A follower is a receiver
@@ -256,9 +258,10 @@ func (g *Group) OpenSnapshot(ctx context.Context, follower bool) (Outgoing, erro
 		g.catchUp.favored.Store(p)
 	}
 	base, release := x.Hold()
+	release = sync.OnceFunc(release)
 	return Outgoing{
 		Head: GroupHead{Index: g.hard.applied, Term: g.hard.appliedTerm, Members: g.hard.members, MembersIndex: g.hard.membersIndex, Stride: g.hard.stride},
-		Span: g.flushedSpan(), Base: base,
+		Span: g.flushedSpan(), Base: base, ReleaseBase: release,
 		Close: sync.OnceFunc(func() {
 			release()
 			g.mu.Lock()

@@ -210,6 +210,6 @@ func noteSplit(st *engine.State, e *raftpb.Entry) error {
 	if sp := st.Span(); s.stride != 2*sp.Stride || s.child(sp.PG) >= objstore.MaxPGs {
 		return fmt.Errorf("entry %d splits a group of stride %d to stride %d: %w", e.GetIndex(), sp.Stride, s.stride, objstore.Corrupt)
 	}
-	st.Split(engine.Split{Stride: s.stride, Keys: s.inherited, Record: s.record().encode()})
+	st.Split(engine.Split{Stride: s.stride, Keys: s.inherited, Record: s.record().encode(), At: engine.Entry(s.at)})
 	return nil
 }

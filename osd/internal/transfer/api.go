@@ -49,20 +49,29 @@ type VolumeComparer interface {
 	RangesTo(ctx context.Context, after, last []byte) ([]ItemRange, error)
 }
 
-// Planner is an optional extension of Snapshot. With it, a member compares only the volumes
-// that it has missed changes of, and the leader reads the bodies in the order of its disk.
+// Planner is an optional extension of Snapshot. With it, a member reads only the changes
+// that it has missed, and the leader reads the bodies in the order of its disk.
 type Planner interface {
 	VolumeComparer
 	// Urgent reports whether the latest request bypassed the leader's I/O budget.
 	Urgent() bool
-	// Changed is replica.Group.ChangedSince.
-	Changed(ctx context.Context, since replica.Entry) (vols []objstore.VolumeID, known bool, err error)
+	// Changed lists the changes to volumes after an entry. Further calls continue the list.
+	Changed(ctx context.Context, since replica.Entry) (Changes, error)
 	// Plan announces bodies that the member needs, and returns the length of the prefix that
 	// the leader has accepted. After 0, or a call of Ready, the leader accepts no more.
 	Plan(ctx context.Context, ids []objstore.ChunkID) (int, error)
 	// Ready waits a while for the leader to read planned bodies, and lists those to pass to
 	// Bodies next. It omits bodies that it cannot read. More reports that others may follow.
+	// Afterwards, the snapshot serves only bodies.
 	Ready(ctx context.Context) (ids []objstore.ChunkID, more bool, err error)
+}
+
+// Changes is one response of Planner.Changed.
+type Changes struct {
+	Known   bool                // otherwise the member must compare everything
+	Volumes []objstore.VolumeID // to compare in full; only without Items
+	Items   []engine.Item       // in order; a deleted one has a nil value
+	More    bool
 }
 
 // ItemRange describes the items that follow the previous range.

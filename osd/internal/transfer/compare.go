@@ -5,12 +5,14 @@ import (
 	"cmp"
 	"context"
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"time"
 
 	"pillarbox/objstore"
 	"pillarbox/objstore/volume"
 	"pillarbox/osd/internal/engine"
+	"pillarbox/osd/internal/pace"
 	"pillarbox/osd/internal/replica"
 )
 
@@ -28,12 +30,25 @@ type receiver interface {
 // remoteItem is an item of the leader. Body is set if the body came with it.
 type remoteItem struct {
 	engine.Item
-	body []byte
+	body    []byte
+	deleted bool // only in Changes
 }
 
 // requestTime bounds one request to the leader, because other transfers wait for its turn.
 // A leader with a slow disk keeps to it by sending less; see package pace.
 const requestTime = 30 * time.Second
+
+// request runs a request to the leader, and repeats it while it waits for the leader's I/O budget.
+func request(ctx context.Context, fn func(context.Context) error) error {
+	for {
+		short, cancel := context.WithTimeout(pace.WithRepeat(ctx, true), requestTime)
+		err := fn(short)
+		cancel()
+		if !errors.Is(err, pace.ErrBusy) {
+			return err
+		}
+	}
+}
 
 func invalid(what string) error {
 	return fmt.Errorf("the leader's snapshot has %s: %w", what, objstore.Invalid)
@@ -49,9 +64,8 @@ type rangeComparison struct {
 
 // comparePage reconciles the differences in the next ranges of the snapshot.
 func (c rangeComparison) comparePage(ctx context.Context, after []byte) (next []byte, err error) {
-	short, cancel := context.WithTimeout(ctx, requestTime)
-	defer cancel()
-	ranges, err := c.snap.Ranges(short, after)
+	var ranges []ItemRange
+	err = request(ctx, func(ctx context.Context) (err error) { ranges, err = c.snap.Ranges(ctx, after); return err })
 	if err != nil {
 		return nil, err
 	}
@@ -107,9 +121,9 @@ func (c rangeComparison) equalRanges(after []byte, ranges []ItemRange) ([]bool, 
 // readRange reads the snapshot's items in a range and reconciles the differences.
 func (c rangeComparison) readRange(ctx context.Context, after, last []byte) error {
 	for {
-		short, cancel := context.WithTimeout(ctx, requestTime)
-		items, more, err := c.snap.Items(short, after, last)
-		cancel()
+		var items []engine.Item
+		var more bool
+		err := request(ctx, func(ctx context.Context) (err error) { items, more, err = c.snap.Items(ctx, after, last); return err })
 		if err != nil {
 			return err
 		}
@@ -138,7 +152,7 @@ func checkItems(sp engine.Span, after, last []byte, items []remoteItem) error {
 			return invalid(fmt.Sprintf("key %x out of order", it.Key))
 		}
 		id, body := engine.BodyOfItem(it.Key)
-		if it.Key[0] == engine.BodyItemPrefix && (!body || !id.Resident() || len(it.Value) != 4) {
+		if it.Key[0] == engine.BodyItemPrefix && (!body || !id.Resident() || len(it.Value) != 4 && !it.deleted) {
 			return invalid(fmt.Sprintf("the malformed body %x", it.Key))
 		}
 		if !sp.HoldsItem(it.Key) {
@@ -192,7 +206,7 @@ func readStream(pull func(func(GroupPiece) error) error, begin func(replica.Grou
 		}
 		it := remoteItem{Item: engine.Item{Key: bytes.Clone(p.Key), Value: append([]byte{}, p.Value...)}}
 		if id, ok := volume.ParseBodyKey(p.Key); ok {
-			it = remoteItem{engine.BodyItem(id, uint32(len(p.Value))), it.Value}
+			it = remoteItem{Item: engine.BodyItem(id, uint32(len(p.Value))), body: it.Value}
 		}
 		page = append(page, it)
 		if size += len(p.Key) + len(p.Value) + engine.ItemOverhead; size >= responseBytes {

@@ -54,7 +54,7 @@ func (d *differ) fetch(ctx context.Context, snap Snapshot) error {
 	for i, body := range bodies {
 		if len(body) == 0 {
 			d.lacksBodies = true
-		} else if err := d.put(engine.StagedItem{}, remoteItem{d.wanted[i], body}); err != nil {
+		} else if err := d.put(engine.StagedItem{}, remoteItem{Item: d.wanted[i], body: body}); err != nil {
 			return err
 		}
 	}

@@ -104,10 +104,9 @@ func (v VolumeReader) BodyIDs(ctx context.Context, fn func(objstore.ChunkID) err
 
 // Bodies is Snapshot.Bodies for any number of IDs.
 func (v VolumeReader) Bodies(ctx context.Context, ids []objstore.ChunkID) ([][]byte, error) {
-	ctx, cancel := context.WithTimeout(ctx, requestTime)
-	defer cancel()
 	ids = ids[:min(len(ids), maxBodies)]
-	bodies, err := v.snap.Bodies(ctx, ids)
+	var bodies [][]byte
+	err := request(ctx, func(ctx context.Context) (err error) { bodies, err = v.snap.Bodies(ctx, ids); return err })
 	if err != nil || len(bodies) == 0 || len(bodies) > len(ids) {
 		return nil, cmp.Or(err, invalid(fmt.Sprintf("%d bodies for a request of %d", len(bodies), len(ids))))
 	}

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 
 	"pillarbox/objstore"
 	"pillarbox/osd/internal/engine"
@@ -58,10 +57,11 @@ func (t *reception) receive(ctx context.Context) error {
 	if err := t.begin(ctx, snap.Head()); err != nil {
 		return err
 	}
-	bounds, err := t.missed(ctx)
+	bounds, err := t.stageMissed(ctx)
 	if err == nil {
 		err = t.compare(ctx, bounds)
 	}
+	t.stage.Release() // the bodies may take days, and erasure waits for old database versions
 	if planner, ok := snap.(Planner); ok && err == nil {
 		err = t.fetchPlanned(ctx, planner)
 	}
@@ -92,30 +92,6 @@ func (t *reception) step(ctx context.Context, fn func() error) error {
 		return replica.ErrNoRecover
 	}
 	return t.mgr.eng.Pace(pace.With(ctx, !t.urgent()), fn)
-}
-
-// missed returns the parts of the replica that may differ from the snapshot.
-func (t *reception) missed(ctx context.Context) ([]engine.ItemBounds, error) {
-	everything := []engine.ItemBounds{{}}
-	planner, ok := t.snap.(Planner)
-	if !ok || t.rewrite || t.in.Since().Index == 0 {
-		return everything, nil
-	}
-	short, cancel := context.WithTimeout(ctx, requestTime)
-	defer cancel()
-	vols, known, err := planner.Changed(short, t.in.Since())
-	if err != nil || !known {
-		return everything, err
-	}
-	staged, err := t.stage.Volumes()
-	vols = append(vols, staged...)
-	slices.Sort(vols)
-	var keys, bodies []engine.ItemBounds
-	for _, vol := range slices.Compact(vols) {
-		b := engine.BoundsOfVolumes(vol, vol)
-		keys, bodies = append(keys, b[0]), append(bodies, b[1])
-	}
-	return append(append(keys, engine.BoundsOfClients()), bodies...), err
 }
 
 // compare stages the differences within some bounds, but fetches no bodies.

@@ -10,12 +10,10 @@ import (
 // eachWanted passes the bodies that are yet to be fetched to fn, which returns how many it has
 // handled. It stops after 0.
 func (t *reception) eachWanted(ctx context.Context, fn func([]engine.StagedItem) (int, error)) (err error) {
-	base, release := t.mgr.eng.HoldSnapshot()
-	defer release()
 	for after := engine.BeforeBodies; after != nil && err == nil; {
 		err = t.turn(ctx, t.mgr.pulls.steps, func() error {
 			var wanted []engine.StagedItem
-			err := t.step(ctx, func() (err error) { wanted, err = base.Wanted(t.g.ID(), after, maxBodies); return err })
+			err := t.step(ctx, func() (err error) { wanted, err = t.stage.Wanted(after, maxBodies); return err })
 			if after = nil; err != nil || len(wanted) == 0 {
 				return err
 			}
@@ -44,7 +42,7 @@ func (t *reception) fetchBodies(ctx context.Context, wanted []engine.StagedItem)
 			if len(bodies[i]) == 0 {
 				err = t.remove(wanted[i])
 			} else {
-				err = t.put(wanted[i], remoteItem{items[i], bodies[i]})
+				err = t.put(wanted[i], remoteItem{Item: items[i], body: bodies[i]})
 			}
 		}
 		return err
@@ -58,15 +56,14 @@ func (t *reception) fetchPlanned(ctx context.Context, planner Planner) error {
 		for i, w := range wanted {
 			ids[i], _ = engine.BodyOfItem(w.Key)
 		}
-		short, cancel := context.WithTimeout(ctx, requestTime)
-		defer cancel()
-		return planner.Plan(short, ids)
+		var n int
+		err := request(ctx, func(ctx context.Context) (err error) { n, err = planner.Plan(ctx, ids); return err })
+		return n, err
 	})
 	for more := true; more && err == nil; {
 		var ids []objstore.ChunkID
-		short, cancel := context.WithTimeout(ctx, requestTime)
-		ids, more, err = planner.Ready(short) // outside a turn, because it waits for other transfers
-		cancel()
+		// Outside a turn, because it waits for other transfers.
+		err = request(ctx, func(ctx context.Context) (err error) { ids, more, err = planner.Ready(ctx); return err })
 		if err == nil && len(ids) > 0 {
 			err = t.turn(ctx, t.mgr.pulls.fetches, func() error { return t.fetchReady(ctx, ids) })
 		}

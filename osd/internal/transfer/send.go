@@ -33,6 +33,9 @@ type leaderSnapshot struct {
 	sums  *engine.Summer
 	close func()
 
+	releaseBase func()
+	released    bool // base is no longer readable
+
 	follower bool // the snapshot omits the keys that describe the group's clients
 	urgent   bool // see Planner
 }
@@ -49,7 +52,7 @@ func (mgr *Manager) OpenSnapshot(ctx context.Context, pg uint32) (Snapshot, erro
 		s.Close()
 		return nil, err
 	}
-	return memberSnapshot{s, mgr.elevator.open()}, nil
+	return &memberSnapshot{leaderSnapshot: s, plan: mgr.elevator.open()}, nil
 }
 
 func (mgr *Manager) openSnapshot(ctx context.Context, pg uint32, follower bool) (*leaderSnapshot, error) {
@@ -66,7 +69,7 @@ func (mgr *Manager) openSnapshot(ctx context.Context, pg uint32, follower bool) 
 	if err != nil {
 		return nil, err
 	}
-	return &leaderSnapshot{mgr: mgr, g: g, head: out.Head, span: out.Span, base: out.Base, sums: out.Base.Sums(out.Span), close: out.Close, follower: follower}, nil
+	return &leaderSnapshot{mgr: mgr, g: g, head: out.Head, span: out.Span, base: out.Base, sums: out.Base.Sums(out.Span), close: out.Close, releaseBase: out.ReleaseBase, follower: follower}, nil
 }
 
 func (s *leaderSnapshot) Head() replica.GroupHead { return s.head }
@@ -98,12 +101,27 @@ func (s *leaderSnapshot) step(ctx context.Context, fn func(late func() bool) err
 	})
 }
 
+var errOnlyBodies = fmt.Errorf("the snapshot serves only bodies by now: %w", objstore.Invalid)
+
+// readBase is step for a request that needs base.
+func (s *leaderSnapshot) readBase(ctx context.Context, fn func(late func() bool) error) error {
+	if s.released {
+		return errOnlyBodies
+	}
+	return s.step(ctx, fn)
+}
+
+// hasRoom reports whether a response of some bytes takes another item.
+func (s *leaderSnapshot) hasRoom(size int, late func() bool) bool {
+	return size == 0 || size < cmp.Or(s.mgr.opt.Limits.TransferBytes, responseBytes) && !late()
+}
+
 func (s *leaderSnapshot) scan(ctx context.Context, b engine.ItemBounds, fn func(it engine.Item, late func() bool) bool) error {
 	items := s.base.ItemsIn
 	if s.follower {
 		items = s.base.VolumeItems
 	}
-	return s.step(ctx, func(late func() bool) error {
+	return s.readBase(ctx, func(late func() bool) error {
 		return items(s.span, b, func(it engine.Item) bool { return fn(it, late) })
 	})
 }
@@ -115,6 +133,9 @@ func (s *leaderSnapshot) Ranges(ctx context.Context, after []byte) ([]ItemRange,
 var _ VolumeComparer = (*leaderSnapshot)(nil)
 
 func (s *leaderSnapshot) VolumeSums(ctx context.Context, from objstore.VolumeID) ([]engine.VolumeSum, bool, error) {
+	if s.released {
+		return nil, false, errOnlyBodies
+	}
 	unlock, err := s.mgr.eng.KeepOpenFor(ctx)
 	if err != nil {
 		return nil, false, err
@@ -142,7 +163,7 @@ func (s *leaderSnapshot) RangesTo(ctx context.Context, after, last []byte) ([]It
 func (s *leaderSnapshot) Items(ctx context.Context, after, last []byte) (items []engine.Item, more bool, err error) {
 	size := 0
 	err = s.scan(ctx, engine.ItemBounds{After: after, Last: last}, func(it engine.Item, late func() bool) bool {
-		if more = size >= cmp.Or(s.mgr.opt.Limits.TransferBytes, responseBytes) || size > 0 && late(); more {
+		if more = !s.hasRoom(size, late); more {
 			return false
 		}
 		items = append(items, engine.Item{Key: bytes.Clone(it.Key), Value: bytes.Clone(it.Value)})
@@ -154,8 +175,14 @@ func (s *leaderSnapshot) Items(ctx context.Context, after, last []byte) (items [
 
 func (s *leaderSnapshot) Bodies(ctx context.Context, ids []objstore.ChunkID) (bodies [][]byte, err error) {
 	err = s.step(ctx, func(late func() bool) error {
+		base := s.base
+		if s.released { // bodies are immutable, so a later version serves as well
+			var release func()
+			base, release = s.mgr.eng.HoldSnapshot()
+			defer release()
+		}
 		for size := 0; len(bodies) < len(ids) && size < cmp.Or(s.mgr.opt.Limits.TransferBytes, responseBytes) && (len(bodies) == 0 || !late()); {
-			b, err := s.body(ids[len(bodies)])
+			b, err := s.body(base, ids[len(bodies)])
 			if err != nil {
 				return err
 			}
@@ -191,14 +218,17 @@ func (s *leaderSnapshot) checkBody(id objstore.ChunkID) error {
 }
 
 // body reads a small body. It returns nil if the body has been removed since the snapshot was opened.
-func (s *leaderSnapshot) body(id objstore.ChunkID) ([]byte, error) {
+func (s *leaderSnapshot) body(base engine.Snapshot, id objstore.ChunkID) ([]byte, error) {
 	if err := s.checkBody(id); err != nil {
 		return nil, err
 	}
-	b, err := s.base.Body(id)
+	b, err := base.Body(id)
 	switch {
 	case err == nil && b == nil:
-		return nil, fmt.Errorf("chunk %v is not in the snapshot of placement group %d: %w", id, s.g.ID(), objstore.NotFound)
+		err = fmt.Errorf("chunk %v is not in the snapshot of placement group %d: %w", id, s.g.ID(), objstore.NotFound)
+		if !s.released {
+			return nil, err
+		}
 	case !errors.Is(err, objstore.Corrupt):
 		return b, err
 	}

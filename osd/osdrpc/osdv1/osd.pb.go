@@ -6896,6 +6896,7 @@ type SnapshotRequest struct {
 	//	*SnapshotRequest_Plan
 	//	*SnapshotRequest_Ready
 	Request       isSnapshotRequest_Request `protobuf_oneof:"request"`
+	Repeats       bool                      `protobuf:"varint,9,opt,name=repeats,proto3" json:"repeats,omitempty"` // the caller understands busy
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -7007,6 +7008,13 @@ func (x *SnapshotRequest) GetReady() *Done {
 		}
 	}
 	return nil
+}
+
+func (x *SnapshotRequest) GetRepeats() bool {
+	if x != nil {
+		return x.Repeats
+	}
+	return false
 }
 
 type isSnapshotRequest_Request interface {
@@ -7127,9 +7135,10 @@ type SnapshotResponse struct {
 	Plans         bool       `protobuf:"varint,8,opt,name=plans,proto3" json:"plans,omitempty"`
 	Urgent        bool       `protobuf:"varint,9,opt,name=urgent,proto3" json:"urgent,omitempty"`
 	Changed       []uint32   `protobuf:"varint,10,rep,packed,name=changed,proto3" json:"changed,omitempty"` // volumes
-	ChangesKnown  bool       `protobuf:"varint,11,opt,name=changes_known,json=changesKnown,proto3" json:"changes_known,omitempty"`
 	Planned       uint32     `protobuf:"varint,12,opt,name=planned,proto3" json:"planned,omitempty"`
 	Ready         []*ChunkID `protobuf:"bytes,13,rep,name=ready,proto3" json:"ready,omitempty"`
+	ChangesKnown  bool       `protobuf:"varint,14,opt,name=changes_known,json=changesKnown,proto3" json:"changes_known,omitempty"` // changed and items cover all changes
+	Busy          bool       `protobuf:"varint,15,opt,name=busy,proto3" json:"busy,omitempty"`                                     // the request has done nothing, and is to be repeated
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -7234,13 +7243,6 @@ func (x *SnapshotResponse) GetChanged() []uint32 {
 	return nil
 }
 
-func (x *SnapshotResponse) GetChangesKnown() bool {
-	if x != nil {
-		return x.ChangesKnown
-	}
-	return false
-}
-
 func (x *SnapshotResponse) GetPlanned() uint32 {
 	if x != nil {
 		return x.Planned
@@ -7253,6 +7255,20 @@ func (x *SnapshotResponse) GetReady() []*ChunkID {
 		return x.Ready
 	}
 	return nil
+}
+
+func (x *SnapshotResponse) GetChangesKnown() bool {
+	if x != nil {
+		return x.ChangesKnown
+	}
+	return false
+}
+
+func (x *SnapshotResponse) GetBusy() bool {
+	if x != nil {
+		return x.Busy
+	}
+	return false
 }
 
 type VolumeSum struct {
@@ -7363,6 +7379,7 @@ type Item struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Key           []byte                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
 	Value         []byte                 `protobuf:"bytes,2,opt,name=value,proto3" json:"value,omitempty"`
+	Deleted       bool                   `protobuf:"varint,3,opt,name=deleted,proto3" json:"deleted,omitempty"` // only in the response to changed
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -7409,6 +7426,13 @@ func (x *Item) GetValue() []byte {
 		return x.Value
 	}
 	return nil
+}
+
+func (x *Item) GetDeleted() bool {
+	if x != nil {
+		return x.Deleted
+	}
+	return false
 }
 
 type RaftBatch struct {
@@ -8500,7 +8524,7 @@ const file_osd_osdrpc_osdv1_osd_proto_rawDesc = "" +
 	"\x04term\x18\x02 \x01(\x04R\x04term\x12+\n" +
 	"\amembers\x18\x03 \x01(\v2\x11.raftpb.ConfStateR\amembers\x12#\n" +
 	"\rmembers_index\x18\x04 \x01(\x04R\fmembersIndex\x12\x16\n" +
-	"\x06stride\x18\x05 \x01(\rR\x06stride\"\xb7\x03\n" +
+	"\x06stride\x18\x05 \x01(\rR\x06stride\"\xd1\x03\n" +
 	"\x0fSnapshotRequest\x124\n" +
 	"\x04open\x18\x01 \x01(\v2\x1e.pillarbox.osd.v1.GroupRequestH\x00R\x04open\x126\n" +
 	"\x06ranges\x18\x02 \x01(\v2\x1c.pillarbox.osd.v1.ItemBoundsH\x00R\x06ranges\x124\n" +
@@ -8509,12 +8533,13 @@ const file_osd_osdrpc_osdv1_osd_proto_rawDesc = "" +
 	"\tsums_from\x18\x05 \x01(\rH\x00R\bsumsFrom\x12<\n" +
 	"\achanged\x18\x06 \x01(\v2 .pillarbox.osd.v1.ChangesRequestH\x00R\achanged\x121\n" +
 	"\x04plan\x18\a \x01(\v2\x1b.pillarbox.osd.v1.ChunkListH\x00R\x04plan\x12.\n" +
-	"\x05ready\x18\b \x01(\v2\x16.pillarbox.osd.v1.DoneH\x00R\x05readyB\t\n" +
+	"\x05ready\x18\b \x01(\v2\x16.pillarbox.osd.v1.DoneH\x00R\x05ready\x12\x18\n" +
+	"\arepeats\x18\t \x01(\bR\arepeatsB\t\n" +
 	"\arequest\"6\n" +
 	"\n" +
 	"ItemBounds\x12\x14\n" +
 	"\x05after\x18\x01 \x01(\fR\x05after\x12\x12\n" +
-	"\x04last\x18\x02 \x01(\fR\x04last\"\xe7\x03\n" +
+	"\x04last\x18\x02 \x01(\fR\x04last\"\x81\x04\n" +
 	"\x10SnapshotResponse\x120\n" +
 	"\x04head\x18\x01 \x01(\v2\x1c.pillarbox.osd.v1.GroupPieceR\x04head\x123\n" +
 	"\x06ranges\x18\x02 \x03(\v2\x1b.pillarbox.osd.v1.ItemRangeR\x06ranges\x12,\n" +
@@ -8526,19 +8551,21 @@ const file_osd_osdrpc_osdv1_osd_proto_rawDesc = "" +
 	"\x05plans\x18\b \x01(\bR\x05plans\x12\x16\n" +
 	"\x06urgent\x18\t \x01(\bR\x06urgent\x12\x18\n" +
 	"\achanged\x18\n" +
-	" \x03(\rR\achanged\x12#\n" +
-	"\rchanges_known\x18\v \x01(\bR\fchangesKnown\x12\x18\n" +
+	" \x03(\rR\achanged\x12\x18\n" +
 	"\aplanned\x18\f \x01(\rR\aplanned\x12/\n" +
-	"\x05ready\x18\r \x03(\v2\x19.pillarbox.osd.v1.ChunkIDR\x05ready\"5\n" +
+	"\x05ready\x18\r \x03(\v2\x19.pillarbox.osd.v1.ChunkIDR\x05ready\x12#\n" +
+	"\rchanges_known\x18\x0e \x01(\bR\fchangesKnown\x12\x12\n" +
+	"\x04busy\x18\x0f \x01(\bR\x04busyJ\x04\b\v\x10\f\"5\n" +
 	"\tVolumeSum\x12\x16\n" +
 	"\x06volume\x18\x01 \x01(\rR\x06volume\x12\x10\n" +
 	"\x03sum\x18\x02 \x01(\fR\x03sum\"1\n" +
 	"\tItemRange\x12\x12\n" +
 	"\x04last\x18\x01 \x01(\fR\x04last\x12\x10\n" +
-	"\x03sum\x18\x02 \x01(\fR\x03sum\".\n" +
+	"\x03sum\x18\x02 \x01(\fR\x03sum\"H\n" +
 	"\x04Item\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\fR\x05value\"_\n" +
+	"\x05value\x18\x02 \x01(\fR\x05value\x12\x18\n" +
+	"\adeleted\x18\x03 \x01(\bR\adeleted\"_\n" +
 	"\tRaftBatch\x129\n" +
 	"\bmessages\x18\x01 \x03(\v2\x1d.pillarbox.osd.v1.RaftMessageR\bmessages\x12\x17\n" +
 	"\asent_at\x18\x02 \x01(\x03R\x06sentAt\"@\n" +
