@@ -7,6 +7,7 @@ import (
 	"pillarbox/objstore"
 	"pillarbox/objstore/quota"
 	"pillarbox/objstore/volume"
+	"pillarbox/osd/internal/replica"
 )
 
 // A client with a delegation creates files without asking, so an account keeps its
@@ -36,7 +37,7 @@ func (o *OSD) accountQuota(pg uint32, vol objstore.VolumeID) (u quota.Usage, dom
 	err = o.View(pg, func(v volume.View) error {
 		root, err := volume.GetAttr(v, objstore.VolumeRoot(vol))
 		if err == nil {
-			u, err = usageOf(v, vol)
+			u, err = replica.ReadUsage(v, vol)
 		}
 		domain = root.Parent
 		return err

@@ -9,6 +9,7 @@ import (
 	"pillarbox/objstore/quota"
 	"pillarbox/objstore/volume"
 	"pillarbox/osd/domains"
+	"pillarbox/osd/internal/replica"
 )
 
 var _ quota.Reader = (*OSD)(nil)
@@ -22,7 +23,7 @@ func (o *OSD) Usage(_ context.Context, pg uint32, accounts []objstore.VolumeID) 
 	for i, vol := range accounts {
 		a, err := o.replicas.Account(pg, vol)
 		if errors.Is(err, objstore.Corrupt) { // the damage may be in another part of the summary
-			a.Usage, err = view(o, pg, func(v volume.View) (quota.Usage, error) { return usageOf(v, vol) })
+			a.Usage, err = view(o, pg, func(v volume.View) (quota.Usage, error) { return replica.ReadUsage(v, vol) })
 		}
 		if err != nil && !objstore.Gone(err) {
 			return nil, err
@@ -30,14 +31,6 @@ func (o *OSD) Usage(_ context.Context, pg uint32, accounts []objstore.VolumeID) 
 		list[i] = a.Usage
 	}
 	return list, nil
-}
-
-func usageOf(v volume.View, vol objstore.VolumeID) (u quota.Usage, err error) {
-	if u.Used.Files, u.Used.Bytes, err = volume.Usage(v, vol); err != nil {
-		return u, err
-	}
-	u.Limit, err = volume.Quota(v, objstore.VolumeRoot(vol))
-	return u, err
 }
 
 // loadDomain implements domains.Loader. The leader of the root volume sums a domain,
