@@ -265,7 +265,7 @@ func (o *OSD) start(ctx context.Context, removing []engine.Span) error {
 			return err
 		}
 	}
-	o.spawn(o.eng.RunFlush, o.eng.RunVerification)
+	o.spawn(o.eng.RunFlush, o.eng.Verifier().Run)
 	if reaps {
 		o.spawn(func(ctx context.Context) {
 			if o.reaper.CleanUp(ctx, suspects) {
@@ -276,7 +276,7 @@ func (o *OSD) start(ctx context.Context, removing []engine.Span) error {
 	} else {
 		close(o.settled)
 	}
-	o.spawn(o.eng.RunRecount, o.eng.RunCompaction, o.eng.RunErasure, o.eng.RunConversion, o.clock.Run)
+	o.spawn(o.eng.RunRecount, o.eng.RunCompaction, o.eng.Eraser().Run, o.eng.RunConversion, o.clock.Run)
 	if o.opt.ExpireTrash {
 		o.spawn(o.expirer.Run)
 	}

@@ -90,15 +90,15 @@ func (s scrubStore) StoredBytes() (total int64) {
 func (s scrubStore) ReadDisk(ctx context.Context, after objstore.ChunkID, from uint64, fn func(scrub.Batch) error) error {
 	var data []byte
 	eng := s.o.eng
-	err := eng.InDiskOrder(ctx, after, from, engine.DiskWindow, func(records []engine.Record, left int) error {
+	err := eng.InDiskOrder(ctx, engine.DiskCursor{After: after, From: from}, func(batch engine.DiskBatch) error {
 		unlock, err := eng.KeepOpen()
 		if err != nil {
 			return err
 		}
 		defer unlock()
-		b := scrub.Batch{Next: records[len(records)-1].Position() + 1, Left: left}
+		b := scrub.Batch{After: batch.Next.After, Next: batch.Next.From, Left: batch.Left}
 		err = eng.Budget().Do(ctx, func() error {
-			for _, r := range records {
+			for _, r := range batch.Records {
 				data = slices.Grow(data[:0], int(min(r.Loc.Len, objstore.StoredMax)))[:min(r.Loc.Len, objstore.StoredMax)]
 				if b.Bytes += r.Loc.DiskSize(); len(data) > 0 && eng.ReadAt(r.Loc, r.ID, 0, data) == nil && s.o.checkShard(r.ID, data) == nil {
 					b.Intact = append(b.Intact, r.ID)
@@ -120,7 +120,7 @@ func (s scrubStore) ReadDisk(ctx context.Context, after objstore.ChunkID, from u
 }
 
 func (s scrubStore) VerifyDatabase(done func(bytes int) error) error {
-	return s.o.eng.VerifyDatabase(cmp.Or(s.o.life, context.Background()), done)
+	return s.o.eng.Verifier().VerifyDatabase(cmp.Or(s.o.life, context.Background()), done)
 }
 
 func (s scrubStore) Verify(ctx context.Context, id objstore.ChunkID) (int, error) {

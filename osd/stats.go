@@ -34,6 +34,8 @@ type Stats struct {
 
 	ErasureFailure error // why the remains of purged mail could not be erased
 
+	DBDir string // empty unless the database has a separate directory
+
 	ReceivingBytes int64 // of small bodies that the Receiving replicas are known to lack
 	MissingBytes   int64 // of the Missing chunks
 
@@ -58,7 +60,8 @@ func (o *OSD) Stats() (s Stats) {
 	s.BadChunks, s.LostChunks, s.Unrepaired = damage.IDs, damage.Lost, damage.Cause
 	s.Moved, s.Seen, s.Lost, s.Missing, s.Copied = p.Bytes, p.Scanned, p.Lost, p.Missing, p.Copied
 	s.MissingBytes = p.MissingBytes
-	s.Failure, s.ErasureFailure = o.eng.Failure(), o.eng.ErasureFailure()
+	s.Failure, s.ErasureFailure = o.eng.Failure(), o.eng.Eraser().Failure()
+	s.DBDir = o.eng.DatabaseDir()
 	s.Quarantined, _ = Quarantined(o.opt.Dir) // a disk that fails shows as Failure
 	for _, g := range o.replicas.Hosted() {
 		s.addGroup(m, o.opt.ID, g)

@@ -20,8 +20,11 @@ type Batch struct {
 	Intact  []objstore.ChunkID
 	Suspect []objstore.ChunkID // damaged, moved or removed
 	Bytes   int64
-	Left    int    // chunks, including these
-	Next    uint64 // the position after them
+	Left    int // chunks, including these
+
+	// After and Next are the arguments with which ReadDisk continues.
+	After objstore.ChunkID
+	Next  uint64
 }
 
 func (p *pass) verifyChunks(ctx context.Context) error {
@@ -44,7 +47,7 @@ func (p *pass) verifyChunks(ctx context.Context) error {
 				return err
 			}
 		}
-		p.Chunks, p.Offset = p.Chunks+len(b.Intact)-len(listed), b.Next
+		p.Chunks, p.After, p.Offset = p.Chunks+len(b.Intact)-len(listed), b.After, b.Next
 		return p.step(ctx, b.Bytes)
 	})
 }

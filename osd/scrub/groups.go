@@ -4,6 +4,7 @@ import (
 	"context"
 	"maps"
 	"slices"
+	"time"
 )
 
 // CheckGroups makes up for groups that a scrub has missed. It checks those that the OSD leads,
@@ -24,10 +25,8 @@ func (s *Scrubber) CheckGroups(ctx context.Context, pgs []uint32) (r Result, _ e
 	r = p.result()
 	s.mu.Lock()
 	r.Replicas = slices.DeleteFunc(slices.Clone(s.last.Replicas), func(d Inconsistency) bool { return !slices.Contains(p.Done, d.PG) })
-	checked := map[uint32]uint64{}
-	maps.Copy(checked, s.last.FilesChecked)
-	maps.Copy(checked, r.FilesChecked)
-	s.last.FilesChecked, s.last.Skipped = checked, slices.DeleteFunc(slices.Clone(s.last.Skipped), r.Covers)
+	s.last.FilesChecked, s.last.CoveredAt = merged(s.last.FilesChecked, r.FilesChecked), merged(s.last.CoveredAt, r.CoveredAt)
+	s.last.Skipped = slices.DeleteFunc(slices.Clone(s.last.Skipped), r.Covers)
 	s.last.Inconsistent = slices.Compact(slices.Sorted(slices.Values(slices.Concat(s.last.Inconsistent, r.Inconsistent))))
 	s.mu.Unlock()
 	return r, s.save()
@@ -52,10 +51,21 @@ func (p *pass) checkGroup(ctx context.Context, pg uint32) (done bool, _ error) {
 	case outcome == incomplete:
 		p.Skipped = append(p.Skipped, pg)
 	}
+	if p.result().Covers(pg) {
+		p.CoveredAt = merged(p.CoveredAt, map[uint32]int64{pg: p.s.clock.Now().Round(time.Second).Unix()})
+	}
 	p.Done = append(p.Done, pg)
 	return true, nil
 }
 
 func (p *pass) result() Result {
-	return Result{Chunks: p.Chunks, Healed: p.Healed, Bad: p.Bad, Groups: p.Compared, Skipped: p.Skipped, FilesChecked: p.FilesChecked, Inconsistent: p.Inconsistent}
+	return Result{Chunks: p.Chunks, Healed: p.Healed, Bad: p.Bad, Groups: p.Compared, Skipped: p.Skipped, FilesChecked: p.FilesChecked, CoveredAt: p.CoveredAt, Inconsistent: p.Inconsistent}
+}
+
+// merged returns a new map, because published results and positions share the older one.
+func merged[V int64 | uint64](older, newer map[uint32]V) map[uint32]V {
+	both := map[uint32]V{}
+	maps.Copy(both, older)
+	maps.Copy(both, newer)
+	return both
 }

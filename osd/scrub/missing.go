@@ -69,9 +69,7 @@ func (p *pass) checkFiles(ctx context.Context, pg uint32, outcome comparison) (c
 		p.s.log.Warn("cannot check the files of a placement group", "pg", pg, "err", err)
 		return incomplete, nil
 	}
-	checked := map[uint32]uint64{pg: epoch} // published copies of the position share the old map
-	maps.Copy(checked, p.FilesChecked)
-	p.FilesChecked = checked
+	p.FilesChecked = merged(map[uint32]uint64{pg: epoch}, p.FilesChecked)
 	return outcome, nil
 }
 

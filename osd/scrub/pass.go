@@ -44,6 +44,7 @@ type position struct {
 	Unlisted int              `json:"unlisted,omitempty"` // those of Bad that the damage list had no room for
 
 	FilesChecked map[uint32]uint64 `json:"files_checked,omitempty"` // see Result
+	CoveredAt    map[uint32]int64  `json:"covered_at,omitempty"`
 	Inconsistent []string          `json:"inconsistent,omitempty"`
 }
 

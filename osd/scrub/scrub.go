@@ -74,6 +74,9 @@ type Result struct {
 	// FilesChecked holds, for each group whose files were checked, the map epoch at that time.
 	FilesChecked map[uint32]uint64 `json:"files_checked,omitempty"`
 	Inconsistent []string          `json:"inconsistent,omitempty"` // errors in the records of volumes
+
+	Started   time.Time        `json:"started,omitzero"`
+	CoveredAt map[uint32]int64 `json:"covered_at,omitempty"` // by group, the Unix time of its complete check
 }
 
 // savedState is the content of resultFile. Earlier releases ignore Unfinished, and
@@ -182,7 +185,7 @@ func (s *Scrubber) scrub(ctx context.Context, p *pass, resume bool) (Result, err
 	s.mu.Lock()
 	s.active = false
 	if err == nil {
-		r.Ended, r.Replicas = s.clock.Now().Round(time.Second), s.last.Replicas
+		r.Started, r.Ended, r.Replicas = p.Started, s.clock.Now().Round(time.Second), s.last.Replicas
 		r.Skipped = slices.Sorted(slices.Values(slices.Concat(p.Skipped, p.Pending)))
 		s.last, s.unfinished = r, nil
 	}

@@ -3,12 +3,13 @@ package engine
 import (
 	"cmp"
 	"context"
+	"encoding/binary"
 	"maps"
-	"math"
 	"slices"
 
 	"pillarbox/objstore"
 	"pillarbox/osd/chunkstore"
+	"pillarbox/osd/internal/diskorder"
 	"pillarbox/osd/internal/kvdb"
 )
 
@@ -18,9 +19,6 @@ import (
 const (
 	indexStep = 16 * walkBatch // keys
 	diskStep  = 2 << 20        // bytes
-
-	// DiskWindow is the number of chunks for each scan of the index. Sorting them takes about 70 MB.
-	DiskWindow = 1 << 20
 )
 
 // compareChunks orders chunks as the database orders their keys.
@@ -37,6 +35,21 @@ type Record struct {
 // Position orders records by their segments and offsets.
 func (r Record) Position() uint64 {
 	return uint64(r.Loc.Seg)<<32 | uint64(r.Loc.Off)<<12 | uint64(r.Loc.Skip)
+}
+
+// entry encodes a record, without the Tag of its location.
+func (r Record) entry() diskorder.Entry {
+	e := diskorder.Entry{ID: r.ID, Position: r.Position(), Size: r.Loc.Len}
+	binary.BigEndian.PutUint32(e.Note[:], r.Loc.Size<<8|uint32(r.Loc.Form))
+	return e
+}
+
+func recordOf(e diskorder.Entry) Record {
+	note := binary.BigEndian.Uint32(e.Note[:])
+	return Record{e.ID, chunkstore.Loc{
+		Seg: uint32(e.Position >> 32), Off: uint32(e.Position) >> 12, Skip: uint16(e.Position % (1 << 12)),
+		Len: e.Size, Form: chunkstore.Form(note), Size: note >> 8,
+	}}
 }
 
 // EachChunkAfter calls fn with batches of the chunks that follow after, in the order of their IDs.
@@ -88,45 +101,91 @@ func (eng *Engine) indexPage(after objstore.ChunkID) (page []Record, more bool, 
 	return page, more, err
 }
 
-// InDiskOrder calls fn with batches of the chunks that follow an ID and are at or after a position.
-// Left includes the batch. Only the index knows which records are live, so it is scanned for each window.
-func (eng *Engine) InDiskOrder(ctx context.Context, after objstore.ChunkID, from uint64, window int, fn func(batch []Record, left int) error) error {
-	for {
-		next, left, err := eng.nextOnDisk(ctx, after, from, window)
-		for err == nil && len(next) > 0 {
-			n := 0
-			for size := 0; n < len(next) && size < diskStep; n++ {
-				size += int(next[n].Loc.Len)
-			}
-			err = fn(next[:n], left)
-			from, left, next = next[n-1].Position()+1, left-n, next[n:]
-		}
-		if err != nil || left == 0 {
-			return err
-		}
-	}
+// DiskCursor is the progress of InDiskOrder. The zero value is the start.
+type DiskCursor struct {
+	After objstore.ChunkID // the chunks up to this ID are done
+	From  uint64           // and so are those before this position
 }
 
-func (eng *Engine) nextOnDisk(ctx context.Context, after objstore.ChunkID, from uint64, window int) (next []Record, left int, _ error) {
-	end := uint64(math.MaxUint64)
-	trim := func() {
-		if slices.SortFunc(next, func(a, b Record) int { return cmp.Compare(a.Position(), b.Position()) }); len(next) > window {
-			next, end = next[:window], next[window].Position()
+// DiskBatch is some chunks in the order of the disk.
+type DiskBatch struct {
+	Records []Record
+	Left    int        // listed chunks, including these
+	Next    DiskCursor // resumes after them
+}
+
+// InDiskOrder calls fn with the chunks that follow a cursor. It scans the index once, and sorts it in
+// a temporary file. Without space for that file, it sorts one range of IDs at a time, which costs seeks.
+func (eng *Engine) InDiskOrder(ctx context.Context, at DiskCursor, fn func(DiskBatch) error) error {
+	w := diskWalk{eng: eng, at: at, list: diskorder.New(eng.TempFile)}
+	defer w.list.Close()
+	for first := true; first || w.overflow != nil; first = false {
+		if err := w.fill(ctx); err != nil {
+			return err
 		}
-	}
-	err := eng.EachChunkAfter(ctx, after, func(batch []Record) error {
-		for _, r := range batch {
-			if at := r.Position(); at >= from {
-				if left++; at < end {
-					next = append(next, r)
-				}
+		if first && w.overflow != nil {
+			eng.log.Warn("cannot sort all chunks at once; the scrub will be slower", "err", w.overflow)
+		}
+		for w.left > 0 {
+			var b DiskBatch
+			if err := eng.budget.Do(ctx, func() (err error) { b, err = w.take(); return err }); err != nil {
+				return err
+			}
+			if err := fn(b); err != nil {
+				return err
 			}
 		}
-		if len(next) > window+window/2 {
-			trim()
+	}
+	return nil
+}
+
+// diskWalk is the state of InDiskOrder.
+type diskWalk struct {
+	eng      *Engine
+	at       DiskCursor
+	list     *diskorder.List
+	left     int              // entries in list
+	last     objstore.ChunkID // the highest listed ID
+	overflow error            // why the list lacks the IDs after last
+}
+
+// fill lists as many of the remaining chunks as it can.
+func (w *diskWalk) fill(ctx context.Context) error {
+	w.list.Close()
+	w.overflow = nil
+	err := w.eng.EachChunkAfter(ctx, w.at.After, func(batch []Record) error {
+		for _, r := range batch {
+			if r.Position() < w.at.From {
+				continue
+			}
+			if w.overflow = w.list.Add(r.entry()); w.overflow != nil {
+				return w.overflow
+			}
+			w.left, w.last = w.left+1, r.ID
 		}
 		return nil
 	})
-	trim()
-	return next, left, err
+	if w.list.Sort(); w.overflow != nil {
+		return nil
+	}
+	return err
+}
+
+// take removes the next batch from the list.
+func (w *diskWalk) take() (DiskBatch, error) {
+	b := DiskBatch{Left: w.left}
+	for size := 0; w.left > 0 && size < diskStep; w.left-- {
+		e, _ := w.list.First()
+		b.Records, size = append(b.Records, recordOf(e)), size+int(e.Size)
+		if err := w.list.Next(); err != nil {
+			return b, err
+		}
+	}
+	if w.overflow == nil { // otherwise unlisted chunks may precede this position
+		w.at.From = b.Records[len(b.Records)-1].Position() + 1
+	} else if w.left == 0 {
+		w.at.After = w.last
+	}
+	b.Next = w.at
+	return b, nil
 }

@@ -100,7 +100,7 @@ type Engine struct {
 	garbage   []chunkstore.Loc  // durably unreferenced; the space is to be freed
 	transfers map[uint32]uint64 // stagedSince of the groups that have a transfer record
 	flushErr  error             // sticky
-	erasure   erasureState
+	erasure   Eraser
 
 	baseMu sync.RWMutex
 	base   Snapshot // as of the last flush; changes under flushMu and baseMu
@@ -124,6 +124,7 @@ func New(opt Options) *Engine {
 		flushNow: make(chan struct{}, 1), recountNow: make(chan struct{}, 1),
 	}
 	eng.budget = budget.New(func() float64 { return eng.Map().BackgroundShare() })
+	eng.erasure.eng = eng
 	eng.table.init()
 	if opt.TrackUnnamed {
 		eng.table.unnamed = make(map[objstore.ChunkID]struct{})
@@ -141,6 +142,14 @@ func (eng *Engine) Start() {
 
 // ID returns the OSD's number.
 func (eng *Engine) ID() int { return eng.opt.ID }
+
+// DatabaseDir returns the separate directory of the database and the log, or "".
+func (eng *Engine) DatabaseDir() string {
+	if eng.dbHome == eng.opt.Dir {
+		return ""
+	}
+	return eng.dbHome
+}
 
 // Unclean reports whether the last run ended without a complete Close.
 func (eng *Engine) Unclean() bool { return eng.unclean }

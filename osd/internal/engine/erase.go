@@ -23,55 +23,54 @@ const (
 	eraseMinRest  = 20 * time.Millisecond
 )
 
-// RunErasure runs a pass whenever a deletion is old enough, until ctx ends.
-func (eng *Engine) RunErasure(ctx context.Context) {
-	eng.flushMu.Lock()
-	if eng.erasure.unsaved && eng.canWrite() == nil { // or each start of an idle, upgraded store would begin the delay again
-		_ = eng.writeBatch(func(*batch) error { return nil }) // Failure reports it
+// Run runs a pass whenever a deletion is old enough, until ctx ends.
+func (e *Eraser) Run(ctx context.Context) {
+	e.eng.flushMu.Lock()
+	if e.unsaved && e.eng.canWrite() == nil { // or each start of an idle, upgraded store would begin the delay again
+		_ = e.eng.writeBatch(func(*batch) error { return nil }) // Engine.Failure reports it
 	}
-	eng.flushMu.Unlock()
-	for pause := erasePoll; wait.Sleep(ctx, cmp.Or(eng.limits.EraseEvery, pause)) == nil; {
+	e.eng.flushMu.Unlock()
+	for pause := erasePoll; wait.Sleep(ctx, cmp.Or(e.eng.limits.EraseEvery, pause)) == nil; {
 		pause = erasePoll
-		since := eng.erasure.since.Load()
-		if since == 0 || eng.limits.EraseEvery == 0 && !erasure.Due(time.Unix(since, 0), time.Now()) {
+		since := e.since.Load()
+		if since == 0 || e.eng.limits.EraseEvery == 0 && !erasure.Due(time.Unix(since, 0), time.Now()) {
 			continue
 		}
 		began := time.Now()
-		if err := eng.erase(ctx); err == nil {
-			eng.erasure.failure.Store(nil)
+		if err := e.erase(ctx); err == nil {
+			e.failure.Store(nil)
 			rare.Hit(rare.RemainsErased)
-			eng.log.Info("erased the remains of deleted files", "deleted_before", began.Format(time.RFC3339))
+			e.eng.log.Info("erased the remains of deleted files", "deleted_before", began.Format(time.RFC3339))
 		} else if ctx.Err() == nil {
-			eng.erasure.failure.Store(&err)
-			eng.log.Warn("cannot erase all remains of deleted files", "retry_in", eraseRetry, "err", err)
+			e.failure.Store(&err)
+			e.eng.log.Warn("cannot erase all remains of deleted files", "retry_in", eraseRetry, "err", err)
 			pause = eraseRetry
 		}
 	}
 }
 
-// ErasureFailure returns the error of the latest pass since the start, or nil.
-func (eng *Engine) ErasureFailure() error {
-	if err := eng.erasure.failure.Load(); err != nil {
+// Failure returns the error of the latest pass since the start, or nil.
+func (e *Eraser) Failure() error {
+	if err := e.failure.Load(); err != nil {
 		return *err
 	}
 	return nil
 }
 
 // erase runs one pass. If it fails, the deletions stay due.
-func (eng *Engine) erase(ctx context.Context) error {
-	e := &eng.erasure
-	eng.flushMu.Lock()
-	previous, version := e.version, eng.ts
+func (e *Eraser) erase(ctx context.Context) error {
+	e.eng.flushMu.Lock()
+	previous, version := e.version, e.eng.ts
 	first, searched := e.segment, e.segment
-	if len(eng.transfers) == 0 { // a transfer may yet discard its bodies
-		searched = eng.chunks.Position(chunkstore.Resident).Seg
+	if len(e.eng.transfers) == 0 { // a transfer may yet discard its bodies
+		searched = e.eng.chunks.Position(chunkstore.Resident).Seg
 	}
 	e.next = 0
-	eng.flushMu.Unlock()
-	if err := errors.Join(eng.eraseZones(ctx, previous, first), eng.eraseDatabase(ctx, version), eng.eraseLog(ctx)); err != nil {
+	e.eng.flushMu.Unlock()
+	if err := errors.Join(e.eraseZones(ctx, previous, first), e.eraseDatabase(ctx, version), e.eraseLog(ctx)); err != nil {
 		return err
 	}
-	return eng.writeOneBatch(func(*batch) error {
+	return e.eng.writeOneBatch(func(*batch) error {
 		e.since.Store(e.next)
 		e.version, e.segment, e.unsaved = version, searched, true
 		return nil
@@ -90,35 +89,35 @@ func (eng *Engine) writeOneBatch(fill func(*batch) error) error {
 
 // eraseDatabase removes the values that were deleted up to a version. Inode records
 // contain the text of tiny files.
-func (eng *Engine) eraseDatabase(ctx context.Context, version uint64) error {
-	err := repeatUntil(ctx, "a backup or transfer still reads an old snapshot", func() (bool, error) { return !eng.heldBefore(version), nil })
+func (e *Eraser) eraseDatabase(ctx context.Context, version uint64) error {
+	err := repeatUntil(ctx, "a backup or transfer still reads an old snapshot", func() (bool, error) { return !e.eng.heldBefore(version), nil })
 	if err != nil {
 		return err
 	}
-	if err := eng.mergeDatabase(ctx); err != nil {
+	if err := e.mergeDatabase(ctx); err != nil {
 		return err
 	}
 	stale := false
-	err = eng.writeOneBatch(func(b *batch) (err error) { stale, err = b.txn.TouchStaleTables(); return err })
+	err = e.eng.writeOneBatch(func(b *batch) (err error) { stale, err = b.txn.TouchStaleTables(); return err })
 	if err != nil || !stale {
 		return err
 	}
-	return eng.mergeDatabase(ctx)
+	return e.mergeDatabase(ctx)
 }
 
 // mergeDatabase moves all committed writes to the last level of the database.
-func (eng *Engine) mergeDatabase(ctx context.Context) error {
-	if err := eng.writeOneBatch(func(*batch) error { eng.db.EndMemTable(); return nil }); err != nil { // it writes the totals
+func (e *Eraser) mergeDatabase(ctx context.Context) error {
+	if err := e.eng.writeOneBatch(func(*batch) error { e.eng.db.EndMemTable(); return nil }); err != nil { // it writes the totals
 		return err
 	}
-	err := repeatUntil(ctx, "the database has not flushed its memtable", func() (bool, error) { return !eng.db.Flushing(), eng.db.Err() })
-	for level := 0; err == nil && level < eng.db.LastLevel(); level++ {
+	err := repeatUntil(ctx, "the database has not flushed its memtable", func() (bool, error) { return !e.eng.db.Flushing(), e.eng.db.Err() })
+	for level := 0; err == nil && level < e.eng.db.LastLevel(); level++ {
 		err = repeatUntil(ctx, "the database compaction has not ended", func() (empty bool, err error) {
 			// In the worst case, one compaction rewrites every table.
-			if err := cmp.Or(eng.Failure(), eng.full.roomFor(eng.unflushed.Load()+dbRoom+eng.db.Size())); err != nil {
+			if err := cmp.Or(e.eng.Failure(), e.eng.full.roomFor(e.eng.unflushed.Load()+dbRoom+e.eng.db.Size())); err != nil {
 				return false, err
 			}
-			err = eng.budget.Do(ctx, func() (err error) { empty, err = eng.db.MergeDown(level); return err })
+			err = e.eng.budget.Do(ctx, func() (err error) { empty, err = e.eng.db.MergeDown(level); return err })
 			return empty, err
 		})
 	}
@@ -126,27 +125,27 @@ func (eng *Engine) mergeDatabase(ctx context.Context) error {
 }
 
 // eraseLog replaces all files of the log. It waits for the records that are still needed.
-func (eng *Engine) eraseLog(ctx context.Context) error {
-	if err := cmp.Or(ctx.Err(), eng.Failure(), eng.full.roomFor(eng.unflushed.Load()+dbRoom+wal.SegmentSize)); err != nil {
+func (e *Eraser) eraseLog(ctx context.Context) error {
+	if err := cmp.Or(ctx.Err(), e.eng.Failure(), e.eng.full.roomFor(e.eng.unflushed.Load()+dbRoom+wal.SegmentSize)); err != nil {
 		return err
 	}
-	from, err := eng.wal.Retire()
+	from, err := e.eng.wal.Retire()
 	if err != nil {
 		return err
 	}
-	eng.flushMu.Lock()
-	eng.erasure.logFrom = from
-	eng.flushMu.Unlock()
-	if err := eng.Flush(ctx); err != nil {
+	e.eng.flushMu.Lock()
+	e.logFrom = from
+	e.eng.flushMu.Unlock()
+	if err := e.eng.Flush(ctx); err != nil {
 		return err
 	}
 	return repeatUntil(ctx, "log shipping, a backup or a group without quorum still needs the write-ahead log", func() (bool, error) {
-		eng.flushMu.Lock()
-		defer eng.flushMu.Unlock()
-		if err := cmp.Or(eng.flushErr, eng.wal.Release(eng.released)); err != nil {
+		e.eng.flushMu.Lock()
+		defer e.eng.flushMu.Unlock()
+		if err := cmp.Or(e.eng.flushErr, e.eng.wal.Release(e.eng.released)); err != nil {
 			return false, err
 		}
-		return eng.wal.Retired()
+		return e.eng.wal.Retired()
 	})
 }
 

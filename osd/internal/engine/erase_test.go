@@ -25,7 +25,7 @@ func TestErasureIsDueOnlyAfterADeletion(t *testing.T) {
 	require(t, cmp.Or(s.commit(volume.Delta{{Key: key, Value: []byte("only logged")}}), s.commit(volume.Delta{{Key: key}})))
 	wantDue("after a deletion", true)
 	zones := maps.Clone(s.eng.zones.zones)
-	require(t, s.eng.erase(t.Context()))
+	require(t, s.eng.erasure.erase(t.Context()))
 	wantDue("after the pass", false)
 	if len(zones) != 1 || !maps.Equal(zones, s.eng.zones.zones) {
 		t.Errorf("zones without a deleted body went from %v to %v", zones, s.eng.zones.zones)
@@ -47,7 +47,7 @@ func TestPowerCutsDuringErasure(t *testing.T) {
 		require(t, cmp.Or(w.eng.Flush(t.Context()), w.commit(w.pending), w.eng.Flush(t.Context())))
 		w.acknowledge()
 		w.disk.StopAfter(step)
-		err := w.eng.erase(t.Context())
+		err := w.eng.erasure.erase(t.Context())
 		if done = err == nil; !done && !errors.Is(err, faulty.ErrStopped) {
 			t.Fatalf("step %d: the pass ended with %v", step, err)
 		}

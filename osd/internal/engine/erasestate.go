@@ -10,9 +10,11 @@ import (
 	"pillarbox/osd/wal"
 )
 
-// erasureState schedules the erasure passes. It changes under flushMu. The value of
+// Eraser schedules and runs the erasure passes. It changes under flushMu. The value of
 // keyErasure is since (8), version (8) and segment (4).
-type erasureState struct {
+type Eraser struct {
+	eng *Engine
+
 	since   atomic.Int64 // Unix time of the oldest deletion that is not erased; 0 if there is none
 	version uint64       // of the database when the last complete pass began
 	segment uint32       // in earlier segments, keyDead lists all remains
@@ -24,16 +26,18 @@ type erasureState struct {
 	failure atomic.Pointer[error] // of the latest pass; it needs no lock
 }
 
-// loadErasure reads the schedule. It must follow loadTotals, and precede the first transaction.
-func (eng *Engine) loadErasure() error {
-	e := &eng.erasure
-	v, err := eng.base.get([]byte{keyErasure})
+// Eraser returns the engine's eraser.
+func (eng *Engine) Eraser() *Eraser { return &eng.erasure }
+
+// load reads the schedule. It must follow loadTotals, and precede the first transaction.
+func (e *Eraser) load() error {
+	v, err := e.eng.base.get([]byte{keyErasure})
 	switch {
 	case err != nil:
 		return err
-	case eng.ts == 0: // a new database
+	case e.eng.ts == 0: // a new database
 		e.unsaved = true
-	case len(v) >= 16 && eng.totals.Load() != nil:
+	case len(v) >= 16 && e.eng.totals.Load() != nil:
 		e.since.Store(int64(binary.BigEndian.Uint64(v)))
 		e.version = binary.BigEndian.Uint64(v[8:])
 		if len(v) == 20 { // an older program rewrites the record without it
@@ -45,13 +49,13 @@ func (eng *Engine) loadErasure() error {
 	return nil
 }
 
-func (e *erasureState) noteDeletion() {
+func (e *Eraser) noteDeletion() {
 	e.next = cmp.Or(e.next, time.Now().Unix())
 	e.unsaved = e.since.CompareAndSwap(0, e.next) || e.unsaved
 }
 
 // wantsFlush reports whether a flush without changes would release the retired log.
-func (e *erasureState) wantsFlush(released, cut wal.LSN) bool {
+func (e *Eraser) wantsFlush(released, cut wal.LSN) bool {
 	return released < e.logFrom && e.logFrom <= cut
 }
 

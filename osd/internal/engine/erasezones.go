@@ -40,27 +40,27 @@ func (b *batch) noteDead(w Write, old []byte) error {
 	return nil
 }
 
-// eraseZones removes the deleted bodies. After and first are those of erasureState.
-func (eng *Engine) eraseZones(ctx context.Context, after uint64, first uint32) (failed error) {
+// eraseZones removes the deleted bodies. After and first are those of Eraser.
+func (e *Eraser) eraseZones(ctx context.Context, after uint64, first uint32) (failed error) {
 	rewrite := map[chunkstore.Zone]bool{}
 	for from := []byte{keyDead}; from != nil && failed == nil; {
-		failed = eng.budget.Do(ctx, func() (err error) { from, err = eng.wipeSome(from, rewrite); return err })
+		failed = e.eng.budget.Do(ctx, func() (err error) { from, err = e.wipeSome(from, rewrite); return err })
 	}
-	zones := slices.DeleteFunc(eng.zones.all(), func(z chunkstore.Zone) bool { return z.Seg < first && !rewrite[z] })
+	zones := slices.DeleteFunc(e.eng.zones.all(), func(z chunkstore.Zone) bool { return z.Seg < first && !rewrite[z] })
 	slices.SortFunc(zones, func(a, b chunkstore.Zone) int {
 		return cmp.Or(cmp.Compare(a.Seg, b.Seg), cmp.Compare(a.Index, b.Index))
 	})
 	for _, z := range zones {
-		failed = cmp.Or(failed, eng.budget.Do(ctx, func() error {
-			if found, err := eng.hasUnknown(z, after); err != nil || !found && !rewrite[z] {
+		failed = cmp.Or(failed, e.eng.budget.Do(ctx, func() error {
+			if found, err := e.hasUnknown(z, after); err != nil || !found && !rewrite[z] {
 				return err
 			}
-			if err := eng.compactZone(z); err != nil || eng.zones.used(z) == 0 {
+			if err := e.eng.compactZone(z); err != nil || e.eng.zones.used(z) == 0 {
 				return err
 			}
 			return fmt.Errorf("%v has a body that is damaged or in a snapshot transfer", z)
 		}))
-		if err := cmp.Or(eng.Failure(), context.Cause(ctx)); err != nil {
+		if err := cmp.Or(e.eng.Failure(), context.Cause(ctx)); err != nil {
 			return err
 		}
 	}
@@ -68,10 +68,10 @@ func (eng *Engine) eraseZones(ctx context.Context, after uint64, first uint32) (
 }
 
 // wipeSome wipes the next deleted bodies, and adds the zones of damaged ones to rewrite. Next is nil at the end.
-func (eng *Engine) wipeSome(from []byte, rewrite map[chunkstore.Zone]bool) (next []byte, _ error) {
-	eng.zones.rewriting.Lock()
-	defer eng.zones.rewriting.Unlock()
-	base, release := eng.HoldSnapshot()
+func (e *Eraser) wipeSome(from []byte, rewrite map[chunkstore.Zone]bool) (next []byte, _ error) {
+	e.eng.zones.rewriting.Lock()
+	defer e.eng.zones.rewriting.Unlock()
+	base, release := e.eng.HoldSnapshot()
 	defer release()
 	var done []chunkstore.Loc
 	var dead []chunkstore.Copy
@@ -83,7 +83,7 @@ func (eng *Engine) wipeSome(from []byte, rewrite map[chunkstore.Zone]bool) (next
 		id, _ := parseChunkKey(value) // Wipe compares it with the record
 		loc, err := decodeLoc(key[min(len(key), 9):])
 		known, _, unknown := base.locate(id) // a salvage may have adopted the record
-		if z, _ := loc.Zone(); known != loc && eng.zones.used(z) > 0 {
+		if z, _ := loc.Zone(); known != loc && e.eng.zones.used(z) > 0 {
 			dead = append(dead, chunkstore.Copy{ID: id, To: loc})
 		}
 		done = append(done, loc)
@@ -92,14 +92,14 @@ func (eng *Engine) wipeSome(from []byte, rewrite map[chunkstore.Zone]bool) (next
 	if err != nil || len(done) == 0 {
 		return nil, err
 	}
-	if err := cmp.Or(eng.Failure(), eng.RoomToFlush(), eng.chunks.FinishWipe(eng.zones.used)); err != nil {
+	if err := cmp.Or(e.eng.Failure(), e.eng.RoomToFlush(), e.eng.chunks.FinishWipe(e.eng.zones.used)); err != nil {
 		return nil, err
 	}
-	damaged, err := eng.chunks.Wipe(dead)
+	damaged, err := e.eng.chunks.Wipe(dead)
 	if err != nil {
 		return nil, err
 	}
-	return next, eng.writeOneBatch(func(b *batch) error {
+	return next, e.eng.writeOneBatch(func(b *batch) error {
 		for _, loc := range done {
 			if z, _ := loc.Zone(); slices.Contains(damaged, loc) {
 				rewrite[z] = true
@@ -113,10 +113,10 @@ func (eng *Engine) wipeSome(from []byte, rewrite map[chunkstore.Zone]bool) (next
 
 // hasUnknown reports whether a zone that has changed after a database version has an
 // unencrypted record that is neither referenced nor listed as dead.
-func (eng *Engine) hasUnknown(z chunkstore.Zone, after uint64) (bool, error) {
-	eng.zones.rewriting.Lock()
-	defer eng.zones.rewriting.Unlock()
-	base, release := eng.HoldSnapshot()
+func (e *Eraser) hasUnknown(z chunkstore.Zone, after uint64) (bool, error) {
+	e.eng.zones.rewriting.Lock()
+	defer e.eng.zones.rewriting.Unlock()
+	base, release := e.eng.HoldSnapshot()
 	defer release()
 	if _, changed, err := base.db.GetVersion(zoneKey(z)); err != nil || changed <= after {
 		return false, err
@@ -125,7 +125,7 @@ func (eng *Engine) hasUnknown(z chunkstore.Zone, after uint64) (bool, error) {
 	if err != nil || u.live == 0 {
 		return true, err
 	}
-	records, err := eng.chunks.Headers(z)
+	records, err := e.eng.chunks.Headers(z)
 	records = slices.DeleteFunc(records, func(r chunkstore.Copy) bool { _, end := r.To.Zone(); return end > u.used }) // newer than base
 	for _, r := range records {
 		u.live -= int64(r.To.Size)

@@ -23,7 +23,7 @@ const (
 	keyCleanup = 'W' // the rest of a keyState key: see cleanup.go
 
 	keyZone    = 'Z' // segment(4) zone(4): see zones.go
-	keyErasure = 'X' // see erasureState
+	keyErasure = 'X' // see Eraser
 	keyDead    = 'Q' // zone(8) location(20): see erasezones.go
 
 	keyGeneration = 'E' // see stamps.go

@@ -34,7 +34,7 @@ func (eng *Engine) Open(groups Groups) error {
 	if err := eng.loadTotals(); err != nil {
 		return err
 	}
-	if err := eng.loadErasure(); err != nil {
+	if err := eng.erasure.load(); err != nil {
 		return err
 	}
 	if eng.generation, err = loadGeneration(eng.base.db); err != nil {

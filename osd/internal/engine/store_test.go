@@ -55,6 +55,11 @@ type store struct {
 // newStore opens an empty store. Odd seeds turn compression on.
 func newStore(t *testing.T, seed uint64) *store {
 	t.Helper()
+	return storeIn(t, filepath.Join(t.TempDir(), "osd"), seed)
+}
+
+func storeIn(t *testing.T, dir string, seed uint64) *store {
+	t.Helper()
 	m := &objstore.Map{FSID: "test", Epoch: 1, Format: 1, VolumeDepth: 2, OSDs: []objstore.OSDInfo{{Weight: 1, Up: true, In: true}}, Pools: []objstore.Pool{
 		{ID: 0, Name: "meta", Kind: objstore.MetaPool, Size: 1, MinSize: 1, PGs: 1},
 		{ID: 1, Name: "data", Kind: objstore.DataPool, Size: 1, MinSize: 1, PGs: 8, ChunkSize: objstore.ChunkSize},
@@ -62,7 +67,6 @@ func newStore(t *testing.T, seed uint64) *store {
 	if seed%2 == 1 {
 		m.Format, m.Compression.Mode = objstore.DenseFormat, objstore.CompressionOn
 	}
-	dir := filepath.Join(t.TempDir(), "osd")
 	d, err := faulty.New(faulty.Options{Dir: dir, Seed: seed})
 	require(t, err)
 	hook := simhook.Register(dir, simhook.Limits{WALSegment: 128 << 10, ChunkSegment: 256 << 10, MemTable: 1 << 20})

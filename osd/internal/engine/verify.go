@@ -44,33 +44,39 @@ func (eng *Engine) failAndSuspect(cause error) {
 	}
 }
 
-// RunVerification verifies the segment headers and the tables that Open has skipped.
+// Verifier checks the files of an open engine.
+type Verifier struct{ eng *Engine }
+
+// Verifier returns the engine's verifier.
+func (eng *Engine) Verifier() Verifier { return Verifier{eng} }
+
+// Run verifies the segment headers and the tables that Open has skipped.
 // Damage fails the OSD.
-func (eng *Engine) RunVerification(ctx context.Context) {
-	tablesDone := eng.db.VerifiedAtOpen()
-	for !eng.opt.Lazy {
-		err := eng.openSegments(ctx)
+func (v Verifier) Run(ctx context.Context) {
+	tablesDone := v.eng.db.VerifiedAtOpen()
+	for !v.eng.opt.Lazy {
+		err := v.openSegments(ctx)
 		if !tablesDone && wait.Sleep(ctx, verifyAfter) == nil {
-			tablesErr := eng.VerifyDatabase(ctx, func(int) error { return nil })
+			tablesErr := v.VerifyDatabase(ctx, func(int) error { return nil })
 			tablesDone, err = tablesErr == nil, errors.Join(err, tablesErr)
 		}
-		if err == nil || ctx.Err() != nil || eng.Failure() != nil || eng.db.Err() != nil {
+		if err == nil || ctx.Err() != nil || v.eng.Failure() != nil || v.eng.db.Err() != nil {
 			return
 		}
-		eng.log.Error("cannot verify the OSD's files; retrying", "err", err)
+		v.eng.log.Error("cannot verify the OSD's files; retrying", "err", err)
 		if wait.Sleep(ctx, verifyRetry) != nil {
 			return
 		}
 	}
 }
 
-func (eng *Engine) openSegments(ctx context.Context) (failed error) {
-	for _, id := range eng.chunks.Unopened() {
-		switch err := eng.budget.Do(ctx, func() error { return eng.chunks.OpenSegment(id) }); {
+func (v Verifier) openSegments(ctx context.Context) (failed error) {
+	for _, id := range v.eng.chunks.Unopened() {
+		switch err := v.eng.budget.Do(ctx, func() error { return v.eng.chunks.OpenSegment(id) }); {
 		case ctx.Err() != nil:
 			return ctx.Err()
 		case errors.Is(err, objstore.Corrupt) && !errors.Is(err, objstore.Unavailable):
-			eng.failAndSuspect(&kvdb.Failure{Cause: err}) // which defers mail
+			v.eng.failAndSuspect(&kvdb.Failure{Cause: err}) // which defers mail
 			return err
 		case err != nil:
 			failed = err
@@ -80,11 +86,11 @@ func (eng *Engine) openSegments(ctx context.Context) (failed error) {
 }
 
 // VerifyDatabase reads all tables from the disk, within the I/O budget. It calls done with the size of each.
-func (eng *Engine) VerifyDatabase(ctx context.Context, done func(bytes int) error) error {
-	unlock, err := eng.KeepOpen()
+func (v Verifier) VerifyDatabase(ctx context.Context, done func(bytes int) error) error {
+	unlock, err := v.eng.KeepOpen()
 	if err != nil {
 		return err
 	}
 	defer unlock()
-	return eng.db.Verify(func(read func() error) error { return eng.budget.Do(ctx, read) }, done)
+	return v.eng.db.Verify(func(read func() error) error { return v.eng.budget.Do(ctx, read) }, done)
 }
