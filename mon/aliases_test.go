@@ -89,6 +89,9 @@ var (
 		Quarantined    []string
 		DBTotal        uint64
 		DBFree         uint64
+		DBDir          string
+		SkippedAt      map[uint32]int64
+		CoveredAt      map[uint32]int64
 		Map            *objstore.Map
 		Dropped        map[string]uint64
 		Pools          map[int]PoolUse
@@ -145,6 +148,8 @@ var (
 		Shipping  *ShippingStatus
 		Site      *SiteStatus
 		Uncovered *int64
+
+		BackgroundRatio float64
 	}{})
 	_ = HealthCheck(struct {
 		Code     string

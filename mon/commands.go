@@ -227,8 +227,3 @@ func (m *Monitor) cmdToken(ctx context.Context, req moncmd.NewToken) (moncmd.Tok
 	}
 	return moncmd.Token{Token: t.String(), ID: t.Hash()[:access.TokenIDLength], Expires: m.now().Add(ttl).UTC().Truncate(time.Second)}, nil
 }
-
-func setBackgroundRatio(cm *objstore.Map, req moncmd.Share) error {
-	cm.BackgroundRatio = req.Ratio
-	return nil
-}

@@ -109,7 +109,7 @@ var handlers = []handler{
 	editMap(moncmd.OSDRemoveClass, removeClass),
 	editMap(moncmd.SetNearFullRatio, ratio(func(r *objstore.Ratios) *float64 { return &r.NearFull })),
 	editMap(moncmd.SetBackfillFullRatio, ratio(func(r *objstore.Ratios) *float64 { return &r.BackfillFull })),
-	editMap(moncmd.SetBackgroundRatio, setBackgroundRatio),
+	handle(moncmd.SetBackgroundRatio, (*Monitor).cmdSetBackgroundRatio),
 	editMap(moncmd.SetFullRatio, ratio(func(r *objstore.Ratios) *float64 { return &r.Full })),
 
 	handle(moncmd.PoolCreate, (*Monitor).cmdPoolCreate),

@@ -11,6 +11,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"pillarbox/cmd/internal/admin"
 	"pillarbox/internal/plural"
 	"pillarbox/internal/wait"
 	"pillarbox/mon"
@@ -36,6 +37,7 @@ func scrubStates(st *mon.Status, osds []int) []scrubState {
 		s := scrubState{OSD: o.ID, State: "unknown"}
 		if o.Up && o.Report != nil && o.Report.Scrub != nil {
 			s.ScrubReport = *o.Report.Scrub
+			s.Skipped -= admin.CoveredElsewhere(st, o)
 			switch {
 			case s.Running:
 				s.State = "running"

@@ -7,6 +7,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"pillarbox/cmd/internal/settings"
+	"pillarbox/internal/dbdir"
 )
 
 func settingsCommand() *cli.Command {
@@ -14,7 +15,7 @@ func settingsCommand() *cli.Command {
 		Name: "settings", Usage: "check a settings file",
 		Subcommands: []*cli.Command{{
 			Name: "check", Usage: "check the syntax, keys and values of a settings file", ArgsUsage: "FILE",
-			Description: "The command starts nothing. A table may be incomplete, because a host runs only some services. A service checks the rest when it starts, such as its required keys, its files and the address to join with.",
+			Description: "The command starts nothing. A table may be incomplete, because a host runs only some services. Each db-dir must exist. A service checks the rest when it starts, such as its required keys, its files and the address to join with.",
 			Flags:       []cli.Flag{formatFlag()},
 			Action:      withOperands(checkSettings),
 		}},
@@ -53,4 +54,20 @@ func checkValues(c *cli.Context, table settingsTable, file, instance string) err
 		return err
 	}
 	return nil
+}
+
+func checkMountSettings(c *cli.Context) error {
+	opt, err := parseUp(c, allMountOptions())
+	if err != nil {
+		return err
+	}
+	return dbdir.CheckExists(opt.DBDir)
+}
+
+func checkOSDSettings(c *cli.Context) error {
+	opt, err := parseOSD(c)
+	if err != nil {
+		return err
+	}
+	return dbdir.CheckExists(opt.DBDir)
 }

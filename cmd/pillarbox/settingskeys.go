@@ -29,9 +29,9 @@ type settingsTable struct {
 
 func settingsTables() []settingsTable {
 	return []settingsTable{
-		{mountTable, upCommand, func(c *cli.Context) error { return errorOf(parseUp(c, allMountOptions())) }},
+		{mountTable, upCommand, checkMountSettings},
 		{"mon", monCommand, func(c *cli.Context) error { return errorOf(parseMonitor(c)) }},
-		{"osd", osdCommand, func(c *cli.Context) error { return errorOf(parseOSD(c)) }},
+		{"osd", osdCommand, checkOSDSettings},
 		{"s3", s3Command, func(c *cli.Context) error { return errorOf(parseGateway(c)) }},
 		{"ship", shipCommand, func(c *cli.Context) error { return cmp.Or(errorOf(daemonOptions(c)), errorOf(parseShipper(c))) }},
 		{"replicate", replicateCommand, func(c *cli.Context) error { return cmp.Or(errorOf(daemonOptions(c)), errorOf(parseReplicator(c))) }},

@@ -132,6 +132,12 @@ func writeStatus(w io.Writer, st mountStatus) error {
 	row("osds", "%d: %d up, %d in", st.OSDs.Total, st.OSDs.Up, st.OSDs.In)
 	row("groups", "%d", st.PGs)
 	row("space", "%s, %s used, %s available", humanize.IBytes(st.Bytes.Total), humanize.IBytes(st.Bytes.Used), humanize.IBytes(st.Bytes.Avail))
+	if st.Database != nil {
+		row("db-dir", "%s", databaseCell(st.Database))
+	}
+	if st.BackgroundRatio != 0 {
+		row("background", "ratio %v", st.BackgroundRatio)
+	}
 	if sh := st.Shipped; sh != nil {
 		if !sh.Whole {
 			row("shipped", "initial upload incomplete")

@@ -46,6 +46,24 @@ type StatusReport struct {
 	Backup *mon.BackupStatus `json:"backup,omitempty"` // nil for a cluster's mount
 
 	PoolUsage map[string]mon.PoolUsage `json:"pool_usage,omitempty"` // of a single-node store, by pool name
+
+	BackgroundRatio float64   `json:"background_ratio,omitempty"` // of a single-node store
+	Database        *Database `json:"database,omitempty"`         // of a single-node store with a db-dir
+}
+
+// Database is an OSD's db-dir and the space of its device.
+type Database struct {
+	Dir   string `json:"dir"`
+	Total uint64 `json:"total"`
+	Free  uint64 `json:"free"`
+}
+
+// DatabaseOf returns nil unless an OSD has reported a db-dir.
+func DatabaseOf(r *mon.Report) *Database {
+	if r == nil || r.DBDir == "" {
+		return nil
+	}
+	return &Database{Dir: r.DBDir, Total: r.DBTotal, Free: r.DBFree}
 }
 
 // NewStatusReport fills in the fields that every process reports.

@@ -58,6 +58,17 @@ func Attach(ctx context.Context, osdDir, dir string, log *slog.Logger) error {
 	return remove(osdDir, moving, WAL)
 }
 
+// CheckExists fails unless the value of --db-dir is empty or names a directory.
+func CheckExists(dir string) error {
+	if dir == "" {
+		return nil
+	}
+	if _, err := os.Stat(dir + "/"); err != nil {
+		return fault.Usage.Errorf("--db-dir %s: %w; check the path, mount the device and create the directory", dir, errors.Unwrap(err))
+	}
+	return nil
+}
+
 // move copies the files, and then replaces the database by a link in one step.
 func move(ctx context.Context, osdDir, dir string, log *slog.Logger) (l link, err error) {
 	if _, err := os.Stat(filepath.Join(osdDir, SalvageFile)); err == nil {

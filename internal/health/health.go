@@ -3,6 +3,7 @@
 package health
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -95,6 +96,10 @@ func Report(ctx context.Context, o *osd.OSD) mon.Report {
 	last, p := o.ScrubState()
 	r.Scrub = &mon.ScrubReport{Ended: last.Ended, Skipped: len(last.Skipped), Lost: st.LostChunks, Unrepaired: terminal.Escape(st.Unrepaired)}
 	r.FilesChecked, r.Inconsistent, r.BadChunks = last.FilesChecked, last.Inconsistent, st.BadChunks[:min(len(st.BadChunks), mon.MaxDamaged)]
+	r.DBDir, r.CoveredAt, r.SkippedAt = st.DBDir, last.CoveredAt, map[uint32]int64{}
+	for _, pg := range last.Skipped {
+		r.SkippedAt[pg] = cmp.Or(last.Started, last.Ended).Unix()
+	}
 	r.ScrubOverdue, r.Version = p.Overdue(time.Now()), version.String()
 	if s := r.Scrub; p != nil {
 		s.Started, s.Running, s.Groups, s.TotalGroups, s.Chunks, s.TotalChunks = p.Started, p.Running, p.Groups, p.TotalGroups, p.Chunks, p.TotalChunks

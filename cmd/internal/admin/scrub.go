@@ -83,6 +83,12 @@ func (c *cluster) scrub(ctx context.Context, osds []int, resume bool) (results [
 	found := scrubEach(ctx, session, results, request)
 	// An older or a failed OSD does not report the groups that it has covered.
 	if slices.ContainsFunc(found, func(s osd.Scrubbed) bool { return s.FilesChecked == nil }) {
+		for i, s := range found {
+			results[i].OlderRelease = s.FilesChecked == nil && results[i].Error == ""
+		}
+		if len(osds) == 0 {
+			results[0].Missed = countMissed(replicatedGroups(session.Map), found)
+		}
 		return results, nil
 	}
 	for pg := range uint32(session.Map.Meta().PGs) {

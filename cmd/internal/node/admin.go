@@ -76,6 +76,10 @@ func (m *mount) status(ctx context.Context, _ none) (*adminapi.StatusReport, err
 	}
 	if m.Local != nil {
 		st.Shipped, st.Packed = m.Local.Shipping.Report(), shipping.Packed(m.Local.packer)
+		st.BackgroundRatio = checks.BackgroundRatio
+		if len(checks.OSDs) > 0 {
+			st.Database = adminapi.DatabaseOf(checks.OSDs[0].Report)
+		}
 		st.PoolUsage = map[string]mon.PoolUsage{}
 		for _, p := range checks.Pools {
 			st.PoolUsage[p.Name] = checks.Usage(&p)

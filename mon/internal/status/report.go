@@ -53,6 +53,11 @@ type Report struct {
 	// DBTotal and DBFree are Total and Free of the separate database device, if there is one.
 	DBTotal uint64 `json:"db_total,omitempty"`
 	DBFree  uint64 `json:"db_free,omitempty"`
+	DBDir   string `json:"db_dir,omitempty"`
+
+	// By group, in Unix time: the start of the last scrub if it skipped the group, and the last complete check.
+	SkippedAt map[uint32]int64 `json:"skipped_at,omitempty"`
+	CoveredAt map[uint32]int64 `json:"covered_at,omitempty"`
 
 	Map *objstore.Map `json:"map,omitempty"` // that it goes by, if the monitors have told it an older one since
 

@@ -32,6 +32,8 @@ type Status struct {
 	Site     *SiteStatus     `json:"site,omitempty"`     // of a cluster with a site role
 
 	Uncovered *int64 `json:"uncovered_files,omitempty"` // that log shipping leaves out; nil while unknown
+
+	BackgroundRatio float64 `json:"background_ratio,omitempty"` // 0 from a monitor of an older release
 }
 
 // HealthCheck is one thing that is not as it should be. Codes are stable.
@@ -71,6 +73,7 @@ func SingleNodeStatus(cm *objstore.Map, r Report) *Status {
 // New returns a status without checks.
 func New(cm *objstore.Map, there map[int]Report) *Status {
 	st := &Status{FSID: cm.FSID, Epoch: cm.Epoch, Health: HealthOK, Mons: cm.Mons, Pools: cm.Pools, Rules: cm.Rules, Flags: cm.Flags, Ratios: cm.Ratios.Used(), Checks: []HealthCheck{}}
+	st.BackgroundRatio = cm.BackgroundShare()
 	for _, o := range cm.OSDs {
 		s := OSDStatus{OSDInfo: o}
 		if r, ok := there[o.ID]; ok {
