@@ -36,17 +36,6 @@ type erasureTest struct {
 	secrets, kept coldMail
 }
 
-// shiftDaemons gives all processes that start later a clock that the test can advance.
-func shiftDaemons(t *testing.T) *harness.Clock {
-	harness.Binary(t) // the compiler needs no shifted clock
-	clock := harness.ShiftedClock(t, 0)
-	for _, setting := range clock.Env[len(os.Environ()):] {
-		name, value, _ := strings.Cut(setting, "=")
-		t.Setenv(name, value)
-	}
-	return clock
-}
-
 // deliver writes secrets of each size class. The other mail keeps ordinary compaction from running.
 func (e *erasureTest) deliver(point string) {
 	e.secrets, e.kept = coldMail{erasedMessage: harness.Incompressible(1, 3000)}, coldMail{}
@@ -158,7 +147,7 @@ func (e *erasureTest) wantErased(daemons []*daemon, dirs ...string) {
 var everyPlaceOfAnOSD = []string{`\.log has .*/400$`, `\.log has .*/5000$`, `\.mem has .*/400$`, `\.seg has .*/5000$`, `\.seg has .*/200000$`, `\.seg has .*/secret$`}
 
 func TestPurgedMailIsErasedOnSingleNode(t *testing.T) {
-	e := &erasureTest{restoreTest: newRestoreTest(bareCluster(t)), clock: shiftDaemons(t)}
+	e := &erasureTest{restoreTest: newRestoreTest(bareCluster(t)), clock: harness.ShiftDaemons(t)}
 	point, node := e.up("node")
 	restart := func() {
 		e.stop(node)
@@ -187,7 +176,7 @@ func TestPurgedMailIsErasedOnSingleNode(t *testing.T) {
 // Damaged record headers prevent both wiping the purged mail in place and rewriting its zone.
 func TestFailedErasureRaisesHealthWarning(t *testing.T) {
 	harness.Long(t)
-	e := &erasureTest{restoreTest: newRestoreTest(bareCluster(t)), clock: shiftDaemons(t)}
+	e := &erasureTest{restoreTest: newRestoreTest(bareCluster(t)), clock: harness.ShiftDaemons(t)}
 	point, node := e.up("node")
 	e.deliver(point)
 	e.awaitFound(e.path("node"), everyPlaceOfAnOSD...)
@@ -223,7 +212,7 @@ func TestFailedErasureRaisesHealthWarning(t *testing.T) {
 // Passes complete while mail arrives and is purged, and lose none of it.
 func TestErasureUnderLoad(t *testing.T) {
 	harness.Long(t)
-	clock := shiftDaemons(t)
+	clock := harness.ShiftDaemons(t)
 	c := smallCluster(t, 3)
 	e := &erasureTest{restoreTest: newRestoreTest(c), clock: clock}
 	c.healthy(3)
@@ -284,7 +273,7 @@ func (e *erasureTest) churn(point string, stop <-chan struct{}) error {
 // The cluster has a shipper, a standby, a backup, a tiered pack, and a host that misses the purge.
 func TestPurgedMailIsErasedInCluster(t *testing.T) {
 	harness.Long(t)
-	clock := shiftDaemons(t)
+	clock := harness.ShiftDaemons(t)
 	c, standby := smallCluster(t, 3), smallCluster(t, 1)
 	e := &erasureTest{restoreTest: newRestoreTest(c), clock: clock}
 	c.healthy(3)

@@ -89,13 +89,19 @@ func prepareAccounts(t *testing.T, mount string) {
 	}
 }
 
-// startMailOn starts the servers and senders. Every second message is large enough for the data pool.
-func startMailOn(t *testing.T, cluster *harness.Servers, mounts map[string]string) *pair {
-	p := &pair{Servers: cluster, t: t, servers: map[string]*mailServer{}, set: slices.Repeat(loadMail(t, 0), 2)}
+// mixedMail repeats the mail set. Every second message is large enough for the data pool.
+func mixedMail(t *testing.T, times int) []mailset.Message {
+	set := slices.Repeat(loadMail(t, 0), times)
 	large := []byte("\n" + strings.Repeat("large enough for the data pool\n", 3000))
-	for i := 0; i < len(p.set); i += 2 {
-		p.set[i].Raw = slices.Concat(p.set[i].Raw, large)
+	for i := 0; i < len(set); i += 2 {
+		set[i].Raw = slices.Concat(set[i].Raw, large)
 	}
+	return set
+}
+
+// startMailOn starts the servers and senders.
+func startMailOn(t *testing.T, cluster *harness.Servers, mounts map[string]string) *pair {
+	p := &pair{Servers: cluster, t: t, servers: map[string]*mailServer{}, set: mixedMail(t, 2)}
 	stop := make(chan struct{})
 	p.stop = sync.OnceFunc(func() { close(stop) })
 	p.work, p.failed = errgroup.WithContext(t.Context())

@@ -65,3 +65,14 @@ func (c *Clock) Set(shift time.Duration) {
 		c.t.Fatalf("set the shifted clock: %v", err)
 	}
 }
+
+// ShiftDaemons gives all processes that start later a clock that the test can advance.
+func ShiftDaemons(t testing.TB) *Clock {
+	Binary(t) // the compiler needs no shifted clock
+	clock := ShiftedClock(t, 0)
+	for _, setting := range clock.Env[len(os.Environ()):] {
+		name, value, _ := strings.Cut(setting, "=")
+		t.Setenv(name, value)
+	}
+	return clock
+}
