@@ -94,7 +94,7 @@ func (d doveadm) skipFolder(ctx context.Context, user string, f row, since time.
 	if len(early) == 0 {
 		return 0, err
 	}
-	// In mdbox, "doveadm move" within one folder leaves both messages.
+	// With mdbox, "doveadm move" within one folder can leave both messages.
 	if _, err = d.run(ctx, append([]string{"copy", "-u", user, "--", f.Mailbox}, query...)...); err == nil {
 		_, err = d.run(ctx, append([]string{"expunge", "-u", user}, query...)...)
 	}

@@ -28,7 +28,9 @@ func skipsUIDs(t *testing.T, serve func(*site) (login func() *imapclient.Client,
 	s := newTrashSite(t, false)
 	s.account(t, "example.org", "a", vmailID)
 	login, _ := serve(s.site)
-	old := appendTwo(t, login())
+	first := login()
+	old := appendTwo(t, first)
+	ok(t, "LOGOUT", first.Logout().Wait()) // a backup lacks unsynced index changes, after which Dovecot rebuilds an mdbox
 	mkdir(t, s.base+"/backup", 0, 0o700)
 	harness.Run(t, "backup", "--key-file", s.keys, "--to", s.base+"/backup", s.mail)
 	known := appendTwo(t, login())
