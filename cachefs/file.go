@@ -320,7 +320,7 @@ func (h *Handle) accept(ctx context.Context, p []byte, off uint64, o WriteOption
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if err := h.fencedLocked(); err != nil {
+	if err := errors.Join(h.fencedLocked(), checkLockFile(ctx)); err != nil {
 		return 0, 0, false, err
 	}
 	if o.Append {

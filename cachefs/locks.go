@@ -120,7 +120,7 @@ func (h *Handle) Pin(ctx context.Context) (context.Context, error) {
 	if l := h.f.fs.shared.locks; l != nil && (l.Locked(h.f.ino) || l.LostLock(h.f.ino)) {
 		ctx = pinned
 	}
-	return ctx, h.fenced()
+	return ctx, errors.Join(h.fenced(), checkLockFile(ctx))
 }
 
 // ErrLost says that what was written is lost, for the lease was over. Under no lock it may be written again.

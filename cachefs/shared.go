@@ -89,6 +89,8 @@ const maxVersions = 1 << 16
 
 // shared is what an FS knows of a store that others change, too.
 type shared struct {
+	lockFiles atomic.Pointer[LockFiles]
+
 	mount  atomic.Pointer[Kernel]
 	locks  Locker   // nil: a store without locks
 	leases Leaser   // nil: a store without leases
@@ -252,7 +254,7 @@ func (fs *FS) Idle(since time.Duration) (idle []objstore.VolumeID) {
 		delete(old, f.ino.Volume())
 	}
 	for v, last := range old {
-		if fs.shared.vols.CompareAndDelete(v, last) {
+		if !fs.lockFiles().HoldsIn(v) && fs.shared.vols.CompareAndDelete(v, last) {
 			idle = append(idle, v)
 			fs.shared.forgetVersions(v)
 		}
@@ -306,6 +308,10 @@ func (fs *FS) Known(in func(objstore.VolumeID) bool) (vols []objstore.VolumeID) 
 
 // Told implements client.Watcher.
 func (fs *FS) Told(p objstore.Push, ack func(objstore.Ack)) {
+	if fs.answerProbe(p, ack) {
+		return
+	}
+	fs.loseOverridden(p.Events)
 	a := objstore.Ack{Seq: p.Seq}
 	k := fs.shared.kernel()
 	var drop []objstore.Ino
@@ -356,6 +362,9 @@ func (fs *FS) Told(p objstore.Push, ack func(objstore.Ack)) {
 
 // Void implements client.Watcher.
 func (fs *FS) Void(in func(objstore.VolumeID) bool, fenced bool) {
+	if fenced {
+		fs.lockFiles().Lose(func(ino objstore.Ino) bool { return in(ino.Volume()) })
+	}
 	var drop []objstore.Ino
 	for _, f := range fs.table.all() {
 		if !in(f.ino.Volume()) {

@@ -7,6 +7,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"pillarbox/cachefs"
+	"pillarbox/fusefs/internal/dotlock"
 	"pillarbox/objstore"
 )
 
@@ -46,6 +47,10 @@ func (r *raw) fillEntry(l lent, a *objstore.Attr, keep bool, out *fuse.EntryOut)
 		// Invalidating this name would break getcwd and mounts below it, so it expires instead.
 		r.shown.add(l.name, r.dirTimeout)
 		out.SetEntryTimeout(r.keep(l, l.vol, func(*keptVolume) {}))
+	} else if dotlock.IsLock(l.name.name, a) {
+		if r.dotlocks.Holds(a.Ino) { // only a lookup notices that a lock is stale
+			out.SetEntryTimeout(min(r.keepsName(l), lentTimeout))
+		}
 	} else {
 		out.SetEntryTimeout(r.keepsName(l))
 	}
@@ -116,6 +121,7 @@ func (r *raw) GetAttr(_ <-chan struct{}, in *fuse.GetAttrIn, out *fuse.AttrOut) 
 	ctx, l := r.beginRead(&in.InHeader, "")
 	a, err := r.fs.GetAttr(ctx, objstore.Ino(in.NodeId))
 	if err != nil {
+		r.dotlocks.StatFailed(in.Pid, objstore.Ino(in.NodeId), err)
 		return r.status("getattr", in.NodeId, err)
 	}
 	r.publish(ctx, in.Pid, &a)
@@ -133,6 +139,12 @@ func (r *raw) SetAttr(_ <-chan struct{}, in *fuse.SetAttrIn, out *fuse.AttrOut) 
 		return r.setAttrAgain(in, out)
 	}
 	ctx := r.ctx
+	if _, ok := in.GetSize(); ok {
+		var err error
+		if ctx, err = r.dotlocks.GuardFile(ctx, in.Pid, objstore.Ino(in.NodeId)); err != nil {
+			return r.status("setattr", in.NodeId, err)
+		}
+	}
 	if fh, ok := in.GetFh(); ok {
 		h, st := r.handles.get(fh, unix.EAGAIN)
 		if h == nil {

@@ -23,7 +23,7 @@ func (r *raw) Lookup(_ <-chan struct{}, in *fuse.InHeader, name string, out *fus
 	dir := objstore.Ino(in.NodeId)
 	before := r.dirs.any.now()
 	ctx, l := r.beginRead(in, name)
-	a, err := r.fs.Lookup(ctx, dir, name)
+	a, err := r.lookupLive(ctx, dir, name)
 	keep := r.shared && !l.peek && err == nil && a.IsDir()
 	if keep {
 		// Who takes the name away after this waits for it, and who did before is seen.
@@ -35,6 +35,7 @@ func (r *raw) Lookup(_ <-chan struct{}, in *fuse.InHeader, name string, out *fus
 		return fuse.OK
 	}
 	if err != nil {
+		r.dotlocks.StatFailed(in.Pid, dir, err)
 		return r.status("lookup", in.NodeId, err)
 	}
 	r.publish(ctx, in.Pid, &a)
@@ -87,7 +88,7 @@ func (r *raw) Link(_ <-chan struct{}, in *fuse.LinkIn, name string, out *fuse.En
 	defer r.dirs.change(in.NodeId, in.NodeId)()
 	l := r.lent(objstore.Ino(in.NodeId), name)
 	c := objstore.Link{Ino: objstore.Ino(in.Oldnodeid), Parent: objstore.Ino(in.NodeId), Name: name}
-	a, err := r.forceReply(&in.InHeader, c.Ino, false, func() (objstore.Attr, error) { return r.fs.Link(r.ctx, c) })
+	a, err := r.forceReply(&in.InHeader, c.Ino, false, func() (objstore.Attr, error) { return r.dotlocks.Link(r.ctx, in.Pid, c) })
 	if errors.Is(err, objstore.Unavailable) && !r.shared {
 		// The link was applied but not shipped, and a retry would duplicate the message.
 		// In a cluster the name might be another host's, so it stays.
@@ -109,7 +110,7 @@ func (r *raw) Unlink(_ <-chan struct{}, in *fuse.InHeader, name string) fuse.Sta
 		return fuse.OK
 	}
 	defer r.dirs.change(in.NodeId, in.NodeId)()
-	return r.status("unlink", in.NodeId, r.fs.Remove(r.ctx, objstore.Remove{Parent: objstore.Ino(in.NodeId), Name: name}))
+	return r.status("unlink", in.NodeId, r.dotlocks.Remove(r.ctx, in.Pid, objstore.Remove{Parent: objstore.Ino(in.NodeId), Name: name}))
 }
 
 // Rmdir implements fuse.RawFileSystem.
@@ -141,7 +142,7 @@ func (r *raw) Rename(_ <-chan struct{}, in *fuse.RenameIn, oldName, newName stri
 		note()
 		defer note()
 	}
-	return r.status("rename", in.NodeId, r.fs.Rename(r.ctx, objstore.Rename{
+	return r.status("rename", in.NodeId, r.dotlocks.Rename(r.ctx, in.Pid, objstore.Rename{
 		OldParent: objstore.Ino(in.NodeId), OldName: oldName,
 		NewParent: objstore.Ino(in.Newdir), NewName: newName,
 		NoReplace: in.Flags&unix.RENAME_NOREPLACE != 0,

@@ -1,6 +1,7 @@
 package fusefs
 
 import (
+	"context"
 	"errors"
 	"syscall"
 
@@ -66,9 +67,13 @@ func (r *raw) create(op string, in *fuse.CreateIn, name string, out *fuse.Create
 		return fuse.EAGAIN
 	}
 	l := r.lent(objstore.Ino(in.NodeId), name)
-	a, h, err := createFor(r.ctx, r.fs, in.Pid, objstore.Create{
+	var h *cachefs.Handle
+	a, err := r.dotlocks.Create(r.ctx, in.Pid, objstore.Create{
 		Parent: objstore.Ino(in.NodeId), Name: name,
 		Mode: objstore.ModeRegular | in.Mode&0o7777, Uid: in.Uid, Gid: in.Gid,
+	}, func(ctx context.Context, c objstore.Create) (a objstore.Attr, err error) {
+		a, h, err = createFor(ctx, r.fs, in.Pid, c)
+		return a, err
 	})
 	if err != nil {
 		r.writers.closed(in.Flags, false)
@@ -104,7 +109,11 @@ func (r *raw) Write(_ <-chan struct{}, in *fuse.WriteIn, data []byte) (uint32, f
 	}
 	h.beginWrite()
 	defer h.endWrite()
-	at, err := h.Place(r.ctx, data, in.Offset, cachefs.WriteOptions{
+	ctx, err := r.dotlocks.GuardFile(r.ctx, in.Pid, h.Ino())
+	if err != nil {
+		return 0, r.status("write", in.NodeId, err)
+	}
+	at, err := h.Place(ctx, data, in.Offset, cachefs.WriteOptions{
 		Append:    in.Flags&syscall.O_APPEND != 0 && in.WriteFlags&fuse.WRITE_CACHE == 0,
 		DropSetID: in.WriteFlags&fuse.WRITE_KILL_SUIDGID != 0,
 		By:        cachefs.Caller{Uid: in.Uid, Gid: in.Gid},
@@ -121,6 +130,7 @@ func (r *raw) Flush(_ <-chan struct{}, in *fuse.FlushIn) fuse.Status {
 	h, st := r.handles.get(in.Fh, unix.EAGAIN)
 	if h == nil {
 		r.unlockFailed(in)
+		r.dotlocks.CloseFailed(in.Pid, objstore.Ino(in.NodeId))
 		return st
 	}
 	var err error
@@ -134,6 +144,9 @@ func (r *raw) Flush(_ <-chan struct{}, in *fuse.FlushIn) fuse.Status {
 		err = errors.Join(err, r.unlock(h, owner))
 	}
 	r.owners.flushed(in.NodeId, owner)
+	if err != nil {
+		r.dotlocks.CloseFailed(in.Pid, objstore.Ino(in.NodeId))
+	}
 	return r.status("flush", in.NodeId, err)
 }
 
@@ -182,7 +195,11 @@ func (r *raw) CopyFileRange(_ <-chan struct{}, in *fuse.CopyFileRangeIn) (uint32
 	}
 	dst.beginWrite()
 	defer dst.endWrite()
-	n, err := src.CopyRange(r.ctx, dst.Handle, in.OffIn, in.OffOut, in.Len)
+	ctx, err := r.dotlocks.GuardFile(r.ctx, in.Pid, dst.Ino())
+	if err != nil {
+		return 0, r.status("copy_file_range", in.NodeId, err)
+	}
+	n, err := src.CopyRange(ctx, dst.Handle, in.OffIn, in.OffOut, in.Len)
 	return uint32(n), r.status("copy_file_range", in.NodeId, err)
 }
 
@@ -209,5 +226,9 @@ func (r *raw) Fallocate(_ <-chan struct{}, in *fuse.FallocateIn) fuse.Status {
 	default:
 		return fuse.Status(syscall.EOPNOTSUPP)
 	}
-	return r.status("fallocate", in.NodeId, h.Allocate(r.ctx, in.Offset, in.Length, mode))
+	ctx, err := r.dotlocks.GuardFile(r.ctx, in.Pid, h.Ino())
+	if err != nil {
+		return r.status("fallocate", in.NodeId, err)
+	}
+	return r.status("fallocate", in.NodeId, h.Allocate(ctx, in.Offset, in.Length, mode))
 }

@@ -69,6 +69,7 @@ func Attach(point string, fs *cachefs.FS, o Options, c *Connection, state *State
 	if m.crashed = state == nil; m.crashed {
 		r.handles.journal.recordCrash()
 	}
+	r.startLockFiles()
 	if r.shared {
 		r.shown.unknownUntil = time.Now().Add(r.dirTimeout + onTheWay)
 	}
@@ -148,6 +149,7 @@ func (m *Mounted) recover() {
 		}
 	}
 	r.fs.Recover()
+	r.dotlocks.Recover(r.ctx)
 	if r.shared {
 		return // the FS drops the pages, and names expire within a second
 	}

@@ -10,6 +10,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"pillarbox/fusefs/internal/dotlock"
 	"pillarbox/objstore"
 )
 
@@ -34,6 +35,7 @@ type journalFile struct {
 	used       uint64 // no record from this index on was ever written
 	volumes    [volumeSlots]volumeRecord
 	records    [maxRecords]record
+	lockFiles  dotlock.Journal // older releases map the file without it
 }
 
 // record describes a handle, or with handle 0 what a crash would lose of a file.
@@ -70,6 +72,13 @@ func createJournal() (*os.File, error) {
 }
 
 func mapJournal(f *os.File) (*journal, error) {
+	info, err := f.Stat()
+	if size := int64(unsafe.Sizeof(journalFile{})); err == nil && info.Size() < size {
+		err = f.Truncate(size) // an older release created it
+	}
+	if err != nil {
+		return nil, fmt.Errorf("extend the table of open files: %w", err)
+	}
 	memory, err := unix.Mmap(int(f.Fd()), 0, int(unsafe.Sizeof(journalFile{})), unix.PROT_READ|unix.PROT_WRITE, unix.MAP_SHARED)
 	if err != nil {
 		return nil, fmt.Errorf("map the table of open files: %w", err)
@@ -131,6 +140,7 @@ func (j *journal) list() (handles []*record, files map[objstore.Ino]*record) {
 // recordCrash fails the handles of all files that had unsynced data or locks.
 func (j *journal) recordCrash() {
 	j.crashes++
+	j.lockFiles.RecordCrash()
 	for i := range j.volumes {
 		j.volumes[i].recordCrash(time.Now())
 	}

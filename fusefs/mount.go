@@ -123,6 +123,7 @@ func Mount(mountpoint string, fs *cachefs.FS, o Options) (*Mounted, error) {
 	}
 	m, err := newMounted(point, fs, o, c)
 	if err == nil {
+		m.raw.startLockFiles()
 		err = m.Resume()
 	}
 	if err != nil {
@@ -149,6 +150,7 @@ func newMounted(point string, fs *cachefs.FS, o Options, c *Connection) (_ *Moun
 		timeout:       o.Timeout,
 		dirTimeout:    o.DirTimeout,
 		shared:        o.Shared,
+		readOnly:      o.ReadOnly,
 		handles:       handles{m: map[uint64]*handle{}, files: map[objstore.Ino]*openFile{}},
 	}
 	if r.handles.journal, err = mapJournal(c.Journal); err != nil {

@@ -9,6 +9,7 @@ import (
 	"github.com/hanwen/go-fuse/v2/fuse"
 
 	"pillarbox/cachefs"
+	"pillarbox/fusefs/internal/dotlock"
 	"pillarbox/objstore"
 )
 
@@ -30,6 +31,8 @@ type raw struct {
 	shown              shown // names of directories
 	kept               kept  // of volumes that are lent to this host
 	keptDirs           keptDirs
+	dotlocks           dotlock.Table
+	readOnly           bool
 	owners             lockOwners
 	events             *events // nil: nobody else changes the store
 	meter              meter

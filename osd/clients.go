@@ -77,7 +77,7 @@ func (o *OSD) Acquire(ctx context.Context, pg uint32, vol objstore.VolumeID) (gr
 // that the wait would never end.
 func (o *OSD) Lock(ctx context.Context, pg uint32, r locks.Request) (locks.Answer, error) {
 	lease, ok := objstore.LeaseOf(ctx)
-	if !ok || r.Lock.Start > r.Lock.End || r.Op < locks.Test || r.Op > locks.Unlock {
+	if !ok || r.Lock.Start > r.Lock.End || r.Op < locks.Test || r.Op > locks.Probe {
 		return locks.Answer{}, fmt.Errorf("lock inode %v: %w", r.Ino, objstore.Invalid)
 	}
 	g, err := o.replicas.Group(pg)

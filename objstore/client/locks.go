@@ -197,6 +197,9 @@ func (c *Client) LostLock(ino objstore.Ino) bool {
 // Lock tests, sets or clears a lock. A request that waits ends with ctx, and
 // then leaves the owner what it had. Deadlock, locks.ErrTooMany.
 func (c *Client) Lock(ctx context.Context, r locks.Request) (locks.Answer, error) {
+	if r.Op == locks.Probe {
+		return c.probeLockFile(ctx, r)
+	}
 	r.Lock.Owner.Session = c.session.ID
 	pg := c.pg(r.Ino)
 	if !c.locks.admits(r, func(ino objstore.Ino) bool { return c.pg(ino) == pg }) {

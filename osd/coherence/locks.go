@@ -23,6 +23,9 @@ const lockWait = 2 * time.Second
 // ctx. A waiting request returns as not granted after a while, and the client repeats
 // it. Deadlock means that the wait would never end.
 func (g *Group) Lock(ctx context.Context, lease objstore.Lease, r locks.Request) (locks.Answer, error) {
+	if r.Op == locks.Probe {
+		return g.probeLockFile(ctx, lease.Session, r.Ino)
+	}
 	r.Lock.Owner.Session = lease.Session
 	valid := func() error {
 		if ctx.Err() != nil {

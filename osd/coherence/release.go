@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"pillarbox/objstore"
+	"pillarbox/objstore/locks"
 )
 
 // A client that is idle in a volume that another client changes releases it: it drops its
@@ -71,7 +72,9 @@ func (g *Group) sessionsWith(vol objstore.VolumeID, self uint64, match func(volu
 }
 
 // concernsObservers reports whether observers must acknowledge an event.
-func concernsObservers(e objstore.Event) bool { return e.Kind == objstore.Purged || e.UnnamesDir() }
+func concernsObservers(e objstore.Event) bool {
+	return e.Kind == objstore.Purged || e.UnnamesDir() || locks.IsProbe(e)
+}
 
 // AwaitsObservers reports whether an owner's change needs Invalidate instead of Notify.
 func (g *Group) AwaitsObservers(self uint64, vol objstore.VolumeID, events []objstore.Event) bool {

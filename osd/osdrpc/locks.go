@@ -57,7 +57,7 @@ func (d *decoder) held(list []*osdv1.HeldLock) (held []locks.Held) {
 func (o *osdService) Lock(ctx context.Context, m *osdv1.LockRequest) (*osdv1.LockAnswer, error) {
 	var d decoder
 	r := locks.Request{Ino: objstore.Ino(m.GetIno()), Lock: d.lock(m.GetLock()), Wait: m.GetWait(), Borrow: m.GetBorrow()}
-	if m.GetOp() > uint32(locks.Unlock) {
+	if m.GetOp() > uint32(locks.Probe) {
 		d.fail(objstore.Invalid, "lock operation %d", m.GetOp())
 	}
 	if d.err != nil {

@@ -13,6 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"pillarbox/cachefs"
+	"pillarbox/internal/maildir"
 	"pillarbox/objstore"
 	"pillarbox/objstore/durable"
 	"pillarbox/objstore/fault"
@@ -71,6 +72,9 @@ func (e *exporter) copy(ctx context.Context, ino objstore.Ino, path string) erro
 	case objstore.ModeDir:
 		return e.dir(ctx, a, path)
 	case objstore.ModeRegular:
+		if name := filepath.Base(path); maildir.IsLockName(name) || maildir.IsMarkedLock(name, a.Rdev) {
+			return nil // its owner does not hold the copy
+		}
 		if err = e.file(ctx, a, path); errors.Is(err, objstore.Corrupt) {
 			e.Damaged = append(e.Damaged, path)
 			return nil

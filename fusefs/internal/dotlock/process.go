@@ -1,0 +1,36 @@
+package dotlock
+
+import (
+	"fmt"
+	"os"
+	"strconv"
+	"strings"
+)
+
+// actsFor reports whether a thread belongs to the owner's process or to a descendant. All
+// threads outside the mount's PID namespace have the ID 0, and count as one process.
+func actsFor(thread, owner uint32) bool {
+	if thread == owner {
+		return true
+	}
+	want, _ := processOf(owner)
+	for want != 0 && thread != 0 {
+		var process uint32
+		if process, thread = processOf(thread); process == want {
+			return true
+		}
+	}
+	return false
+}
+
+// processOf returns zeros for a thread that has ended.
+func processOf(thread uint32) (process, parent uint32) {
+	status, _ := os.ReadFile(fmt.Sprintf("/proc/%d/status", thread))
+	field := func(name string) uint32 {
+		_, rest, _ := strings.Cut(string(status), "\n"+name+":\t")
+		value, _, _ := strings.Cut(rest, "\n")
+		n, _ := strconv.ParseUint(value, 10, 32)
+		return uint32(n)
+	}
+	return field("Tgid"), field("PPid")
+}

@@ -1,0 +1,49 @@
+package maildir
+
+import (
+	"regexp"
+	"strings"
+)
+
+// CourierLock, in a folder's tmp directory, protects Courier's UID list.
+const CourierLock = "courier.lock"
+
+// IsLockName reports whether a mail server holds a lock by the existence of a file with this
+// name. Files that are locked with fcntl, such as dovecot-vsize.lock, do not count.
+func IsLockName(name string) bool {
+	switch name {
+	case UIDListLock, CourierLock, "subscriptions.lock", ".subscriptions.lock", "maildirsize.lock",
+		"dovecot-acl.lock", "dovecot-attributes.lock", ".dovecot.lda-dupes.lock":
+		return true
+	}
+	return strings.HasSuffix(name, "lock") && indexLock.MatchString(name)
+}
+
+var (
+	indexLock = regexp.MustCompile(`^dovecot\.(list\.|map\.)?index(\.pvt)?\.(log\.newlock|log\.lock|cache\.lock|thread\.lock)$`)
+	eximPost  = regexp.MustCompile(`\.lock\..+\.[0-9a-f]{8}\.[0-9a-f]{8}$`)
+)
+
+// A mount stores a mark in the device number of a regular file that may become a lock. The mark
+// says that the mount tracks the lock's owner.
+const (
+	markKnownName = 1 // a lock while its name satisfies IsLockName
+	markMbox      = 2 // a lock while its name ends in .lock
+)
+
+// LockMark returns the mark for a new file, or 0. Besides locks it covers the temporary files
+// that Dovecot, Courier and Exim link to a lock's name.
+func LockMark(name string) uint32 {
+	switch {
+	case IsLockName(name), strings.HasPrefix(strings.TrimPrefix(name, "."), "temp."), strings.Contains(name, "_courierlock"):
+		return markKnownName
+	case strings.Contains(name, ".lock.") && eximPost.MatchString(name):
+		return markMbox
+	}
+	return 0
+}
+
+// IsMarkedLock reports whether a regular file with this name and mark is a lock.
+func IsMarkedLock(name string, mark uint32) bool {
+	return mark == markKnownName && IsLockName(name) || mark == markMbox && strings.HasSuffix(name, ".lock")
+}
