@@ -31,6 +31,7 @@ func TestStatus(t *testing.T) {
 		{"link", away, syscall.EAGAIN},
 		{"lookup", away, syscall.EAGAIN},
 		{"create", away, syscall.EAGAIN},
+		{"create", objstore.Fenced, syscall.EAGAIN},
 		{"setattr", away, syscall.EAGAIN},
 		{"setlk", away, syscall.EIO}, // EAGAIN would mean that the file is locked
 		{"fsync", objstore.NoKey, syscall.EAGAIN},
