@@ -81,8 +81,8 @@ func (m *Monitor) cmdFailbackStatus(ctx context.Context, _ moncmd.None) (moncmd.
 	if why := failure.WhyNotCaughtUp(cm, reports); why != "" {
 		return moncmd.Failback{Waiting: why}, nil
 	}
-	if len(cm.Mons) < 2 {
-		return moncmd.Failback{CaughtUp: true, Waiting: "waiting for the monitor of the returning server, which must be running"}, nil
+	if failure.LacksMonitor(cm) {
+		return moncmd.Failback{CaughtUp: true, Waiting: "waiting for the monitor of each returning machine, which must be running"}, nil
 	}
 	return moncmd.Failback{CaughtUp: true}, nil
 }

@@ -17,6 +17,7 @@ import (
 
 	"pillarbox/internal/moncmd"
 	"pillarbox/mon/internal/db"
+	"pillarbox/mon/internal/failure"
 	"pillarbox/objstore"
 )
 
@@ -100,6 +101,7 @@ func (m *Monitor) Announce(ctx context.Context, info objstore.MonInfo) error {
 	_, err = m.Update(ctx, func(cm *objstore.Map) error {
 		cm.Mons = slices.DeleteFunc(cm.Mons, func(o objstore.MonInfo) bool { return o.Name == info.Name })
 		cm.Mons = append(cm.Mons, info)
+		failure.EndFailback(cm)
 		return nil
 	})
 	return err

@@ -251,7 +251,7 @@ func (c *stopCheck) checkPool(p *objstore.Pool) {
 		acting := c.cm.Acting(p, pg)
 		before, after := countOSDs(acting, c.serves), countOSDs(acting, c.remains)
 		writable := func(up func(int) bool) bool {
-			return countOSDs(acting, func(id int) bool { return up(id) && !c.cm.FullOSD(id) }) >= c.cm.WriteQuorum(p, countOSDs(acting, up))
+			return status.AcceptsChunks(c.cm, p, acting, up)
 		}
 		affected = affected || after < before
 		switch {

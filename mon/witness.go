@@ -24,8 +24,10 @@ func insertOSD(cm *objstore.Map, o objstore.OSDInfo) (id int, err error) {
 	if o.Witness && slices.Contains(cm.Servers(), o.Host) {
 		return 0, fmt.Errorf("host %q is a server; a witness needs a machine of its own: %w", o.Host, objstore.NotPermitted)
 	}
-	if ids := cm.FencedOSDs(); len(ids) > 0 && (o.Witness || cm.OSD(ids[0]).Host == o.Host) {
-		return 0, fmt.Errorf("server %s is fenced; run 'pillarbox failback' or remove its OSDs first: %w", cm.OSD(ids[0]).Host, objstore.NotPermitted)
+	for _, fenced := range cm.FencedOSDs() {
+		if host := cm.OSD(fenced).Host; o.Witness || host == o.Host {
+			return 0, fmt.Errorf("server %s is fenced; run 'pillarbox failback' or remove its OSDs first: %w", host, objstore.NotPermitted)
+		}
 	}
 	for cm.OSD(id) != nil {
 		id++

@@ -72,7 +72,10 @@ type OSDInfo struct {
 	// The monitors set these while the OSD is much slower than its peers. They need no map
 	// format: AvoidLeading is set only while every running OSD understands it.
 	Slow         bool `json:"slow,omitempty"`
-	AvoidLeading bool `json:"avoid_leading,omitempty"` // it leads a group only if no other member can
+	AvoidLeading bool `json:"avoid_leading,omitempty"` // it leads a group only if no other member can; see also Map.Bypassed
+
+	// KeepTrash means that evicting all trash would not lower Full.
+	KeepTrash bool `json:"keep_trash,omitempty"`
 
 	// For the two-server layout; see twoservers.go.
 	Witness  bool       `json:"witness,omitempty"` // it holds only metadata replicas, and has weight 0

@@ -88,3 +88,10 @@ func (m *Map) NoBackfill(id int) bool {
 	o := m.OSD(id)
 	return o != nil && (o.Full == Full || o.Full == BackfillFull)
 }
+
+// Bypassed reports whether the monitors let new mail continue without a full OSD. It serves
+// reads and follows the metadata log, but other OSDs lead, and chunk writes count it as down.
+func (m *Map) Bypassed(id int) bool {
+	o := m.OSD(id)
+	return o != nil && o.Full == Full && o.AvoidLeading
+}

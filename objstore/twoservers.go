@@ -124,11 +124,10 @@ func (m *Map) witnessOf(p *Pool) *OSDInfo {
 
 // twoServerVoters adapts the OSDs that CRUSH has selected for a metadata group.
 func (m *Map) twoServerVoters(p *Pool, set []int) []int {
-	set = slices.DeleteFunc(set, func(id int) bool { return m.Hold(id) == HeldForFailover })
 	if w := m.witnessOf(p); w != nil {
 		set = append(set, w.ID)
 	}
-	return set
+	return slices.DeleteFunc(set, func(id int) bool { return m.Hold(id) == HeldForFailover })
 }
 
 func (m *Map) usesTwoServerFormat() bool {

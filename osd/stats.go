@@ -1,6 +1,7 @@
 package osd
 
 import (
+	"fmt"
 	"slices"
 
 	"pillarbox/objstore"
@@ -68,6 +69,9 @@ func (o *OSD) Stats() (s Stats) {
 	}
 	if len(m.FencedOSDs()) > 0 {
 		s.LogEnds = o.replicas.LogEnds()
+	}
+	if s.Failure != nil {
+		s.Failure = fmt.Errorf("%w (%s)", s.Failure, o.location)
 	}
 	if s.Failure != nil && s.Bad > 0 { // its own copies may be intact once the disk works again
 		s.LostChunks, s.Damaged, s.Unrepaired = 0, nil, "the OSD has failed"

@@ -58,7 +58,7 @@ func (o *OSD) afterTrashChange(pg uint32, c objstore.Change) error {
 	return o.reapUnwritten(pg, inos)
 }
 
-// evictForRoom evicts trash until the disk has room to grow, or no trash is left.
+// evictForRoom evicts trash until the disk has room to grow, unless the trash is too small for that.
 func (o *OSD) evictForRoom() error {
 	ctx, cancel := context.WithTimeout(o.life, evictionTime)
 	defer cancel()
@@ -69,7 +69,7 @@ func (o *OSD) evictForRoom() error {
 			return o.roomToGrow()
 		}
 		// Garbage goes before the trash, unless the disk is too full even for compaction.
-		if !o.eng.CanCompact() && !o.expirer.Evict(ctx) {
+		if !o.eng.CanCompact() && (o.eng.DatabaseRoom() != nil || o.expirer.Evictable(ctx) < o.eng.Shortage() || !o.expirer.Evict(ctx)) {
 			return o.roomToGrow()
 		}
 		if err := o.reclaim(); err != nil {

@@ -18,7 +18,7 @@ import (
 func failoverCommand() *cli.Command {
 	return &cli.Command{
 		Name: "failover", ArgsUsage: "FAILED-SERVER",
-		Usage: "on two servers without a witness: fence the failed server, and continue on this one",
+		Usage: "on two servers without a working witness: fence the failed server, and continue on this one",
 		Flags: []cli.Flag{
 			&cli.StringFlag{Name: "data", Value: "/var/lib/pillarbox/mon", Usage: "data `DIR` of this server's running monitor"},
 			&cli.BoolFlag{Name: "yes", Usage: "accept the stated risk without a prompt"},
@@ -56,6 +56,12 @@ func confirmFailover(c *cli.Context, p *failover.Plan) error {
 - If %[1]s has already failed over, its mail since then is missing here, and the
   servers cannot be joined again. Make sure that nobody has run this command there.
 `, fenced, remaining, osdNames(p.OSDs))
+	if p.Witness != "" {
+		risk += fmt.Sprintf(`- This also fences the witness %[3]s. Make sure that %[1]s and %[3]s are off: if %[2]s is only
+  cut off, they still accept mail. Mail that they accepted without %[2]s is missing here,
+  and needs 'pillarbox rescue'. Later, start them one at a time.
+`, fenced, remaining, terminal.Escape(p.Witness))
+	}
 	if len(p.Stranded) > 0 {
 		risk += "- " + strandedPools(p) + ".\n"
 	}

@@ -25,7 +25,7 @@ func (d *monitorDaemon) run(ctx context.Context) error {
 		if requested {
 			continue
 		}
-		if excluded, saveErr := requests.Excluded(ctx, d.conf); !excluded || saveErr != nil {
+		if excluded, saveErr := requests.Excluded(ctx, d.conf, err); !excluded || saveErr != nil {
 			return errors.Join(err, saveErr)
 		}
 		if err := d.rejoin(ctx); err != nil || ctx.Err() != nil {

@@ -286,7 +286,7 @@ var errFailover = errors.New("the other server was fenced")
 func (d *osdDaemon) followMap(ctx context.Context, o *osd.OSD, conns *osdrpc.Conns, gate *guard.Gate) (superseded error) {
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
-	fenced := len(o.Map().FencedOSDs()) > 0
+	fenced := len(o.Map().FencedOSDs())
 	d.self.Watch(ctx, func(m *objstore.Map) error {
 		gate.SetMap(m)
 		err := errors.Join(conns.SetMap(m), o.SetMap(m))
@@ -296,7 +296,7 @@ func (d *osdDaemon) followMap(ctx context.Context, o *osd.OSD, conns *osdrpc.Con
 			superseded = fault.Foreign.Errorf("osd.%d was started at %s with a copy of %s, which is out of date now", me.ID, me.Addr, d.opt.Dir)
 			stop()
 		case me.HeldDown != "":
-		case !fenced && len(m.FencedOSDs()) > 0:
+		case len(m.FencedOSDs()) > fenced:
 			superseded = errFailover
 			stop()
 		case !me.Up: // marked down by mistake
@@ -304,7 +304,7 @@ func (d *osdDaemon) followMap(ctx context.Context, o *osd.OSD, conns *osdrpc.Con
 				d.opt.Log.Warn("cannot re-register with the monitors", "err", err)
 			}
 		}
-		fenced = len(m.FencedOSDs()) > 0
+		fenced = len(m.FencedOSDs())
 		return err
 	})
 	return superseded

@@ -10,9 +10,11 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"time"
 
 	"pillarbox/internal/moncmd"
 	"pillarbox/internal/monop"
+	"pillarbox/internal/wait"
 	"pillarbox/mon/member"
 	"pillarbox/mon/monrpc"
 	"pillarbox/mon/pki"
@@ -138,16 +140,34 @@ func (d Dir) connectToOthers(conf *member.Conf) (*monrpc.Client, error) {
 }
 
 // excludingMap returns the map of another monitor that has failed over without this one, or nil.
+// It asks each one, because a third monitor may not know of the failover either.
 func (d Dir) excludingMap(ctx context.Context, conf *member.Conf) *objstore.Map {
-	mons, err := d.connectToOthers(conf)
+	last, err := d.lastMap()
 	if err != nil {
 		return nil
 	}
-	defer func() { _ = mons.Close() }() // only a query was sent
+	for _, other := range last.Mons {
+		if other.Addr == conf.Addr {
+			continue
+		}
+		if cm := probe(ctx, d, other.Addr, (*monrpc.Client).Map); cm != nil && excludes(cm, conf) {
+			return cm
+		}
+	}
+	return nil
+}
+
+// probe sends a query to one monitor. It returns nil if that is down or has no quorum.
+func probe[T any](ctx context.Context, d Dir, addr string, query func(*monrpc.Client, context.Context) (*T, error)) *T {
+	client, err := d.connect([]string{addr})
+	if err != nil {
+		return nil
+	}
+	defer func() { _ = client.Close() }() // only a query was sent
 	ctx, cancel := context.WithTimeout(ctx, probeTime)
 	defer cancel()
-	if cm, err := mons.Map(ctx); err == nil && excludes(cm, conf) {
-		return cm
+	if response, err := query(client, ctx); err == nil {
+		return response
 	}
 	return nil
 }
@@ -156,13 +176,21 @@ func excludes(cm *objstore.Map, conf *member.Conf) bool {
 	return cm.HasFlag(objstore.FlagManualFailover) && !hasMonitor(cm, conf.Name)
 }
 
-// Excluded reports whether another monitor has failed over without this one. It saves
-// that monitor's map, which makes a later Prepare refuse.
-func (d Dir) Excluded(ctx context.Context, conf *member.Conf) (bool, error) {
-	if cm := d.excludingMap(ctx, conf); cm != nil {
-		return true, d.SaveMap(cm)
+// Excluded reports whether this monitor has stopped with an error because another has failed over.
+// It saves that monitor's map, which makes a later Prepare refuse.
+func (d Dir) Excluded(ctx context.Context, conf *member.Conf, stopped error) (bool, error) {
+	deadline := time.Now()
+	if last, err := d.lastMap(); err == nil && last.TwoServers() && errors.Is(stopped, objstore.Unavailable) {
+		deadline = deadline.Add(reopenTime)
 	}
-	return false, nil
+	for {
+		if cm := d.excludingMap(ctx, conf); cm != nil {
+			return true, d.SaveMap(cm)
+		}
+		if time.Now().After(deadline) || wait.Sleep(ctx, pollEvery) != nil {
+			return false, nil
+		}
+	}
 }
 
 // AwaitFailback adds an excluded monitor to the others again, once its server has caught up.

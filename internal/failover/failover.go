@@ -1,4 +1,4 @@
-// Package failover switches two servers without a witness to one server, and back.
+// Package failover switches two servers without a working witness to one server, and back.
 //
 // A monitor without a quorum executes no command. So the failover command reads the map that
 // the local monitor saved last, and passes its request through the monitor's directory.
@@ -18,6 +18,7 @@ import (
 	"pillarbox/internal/monop"
 	"pillarbox/mon"
 	"pillarbox/mon/member"
+	"pillarbox/mon/monrpc"
 	"pillarbox/objstore"
 	"pillarbox/objstore/fault"
 )
@@ -28,6 +29,8 @@ const (
 
 	// acceptTime is how long a running monitor needs to take a request.
 	acceptTime = 10 * time.Second
+	// reopenTime is how long a monitor may take to serve after it has expelled the others.
+	reopenTime = 30 * time.Second
 	// resumeTime includes the restart of the OSDs.
 	resumeTime = 5 * time.Minute
 )
@@ -39,6 +42,8 @@ type Plan struct {
 	OSDs      []int    `json:"fenced_osds"`
 	Monitors  []string `json:"removed_monitors"`
 	Reachable bool     `json:"fenced_server_reachable"` // one of its OSDs accepts connections
+
+	Witness string `json:"fenced_witness,omitempty"` // its host; OSDs does not list it
 
 	// Stranded names the data pools that the remaining server cannot serve in full.
 	Stranded []string `json:"unavailable_pools"`
@@ -75,31 +80,72 @@ func Prepare(ctx context.Context, dir Dir, host string) (*Plan, error) {
 		switch {
 		case o.Host == host:
 			p.Reachable = p.Reachable || accepts(ctx, o.Addr)
+		case o.Witness:
+			if o.In && o.HeldDown == "" && accepts(ctx, o.Addr) {
+				return nil, fmt.Errorf("the witness osd.%d is running, so the cluster fails over by itself; start its monitor, or stop the witness if it has failed", o.ID)
+			}
 		case o.In && !accepts(ctx, o.Addr):
 			return nil, fmt.Errorf("osd.%d of the remaining server %s does not respond at %s; start it first", o.ID, o.Host, o.Addr)
+		}
+	}
+	for _, m := range cm.Mons {
+		if st := probe(ctx, dir, m.Addr, queryStatus); st != nil {
+			return p, p.checkStatus(st)
 		}
 	}
 	return p, nil
 }
 
-func plan(cm *objstore.Map, monitor, host string) (*Plan, error) {
+func queryStatus(c *monrpc.Client, ctx context.Context) (*mon.Status, error) {
+	return monop.Status.Call(ctx, c.Command, moncmd.None{})
+}
+
+// checkStatus applies what the monitors know, if they have a quorum.
+func (p *Plan) checkStatus(st *mon.Status) error {
+	for _, o := range st.OSDs {
+		switch {
+		case !o.In || o.Report == nil:
+		case o.Host == p.Remaining && o.Report.Failure != "":
+			return fmt.Errorf("osd.%d of the remaining server %s has failed; restart it, or run 'pillarbox failover %[2]s' on %s", o.ID, o.Host, p.Fenced)
+		case o.Witness && o.Up:
+			return fmt.Errorf("the witness osd.%d still reports to the monitors, so the cluster fails over by itself; check this server's network", o.ID)
+		}
+	}
+	return nil
+}
+
+// serversOf also counts a failed server whose OSDs were all marked out. They still vote.
+func serversOf(cm *objstore.Map, failed string) []string {
 	servers := cm.Servers()
+	if len(servers) == 1 && servers[0] != failed && slices.ContainsFunc(cm.OSDs, func(o objstore.OSDInfo) bool { return o.Host == failed && !o.Witness }) {
+		return append(servers, failed)
+	}
+	return servers
+}
+
+func plan(cm *objstore.Map, monitor, host string) (*Plan, error) {
+	servers := serversOf(cm, host)
 	switch {
 	case !hasMonitor(cm, monitor):
 		return nil, errors.New("the other server has taken over, and this one lacks its newer mail; run 'pillarbox failback'")
-	case cm.Witness() != nil:
-		return nil, errors.New("this cluster has a witness and fails over by itself; start the witness or the other server")
 	case len(servers) != 2:
 		return nil, fmt.Errorf("failover needs two servers, and this cluster has OSDs on %d", len(servers))
 	case !slices.Contains(servers, host):
 		return nil, fault.Usage.Errorf("there is no server %q; the servers are %s", host, strings.Join(servers, " and "))
 	}
 	p := &Plan{Fenced: host, Remaining: servers[1-slices.Index(servers, host)], Monitors: []string{}, Stranded: []string{}}
+	if w := cm.Witness(); w != nil {
+		p.Witness = w.Host
+	}
 	for _, o := range cm.OSDs {
-		if o.Host == host {
+		switch {
+		case o.Host == host:
 			p.OSDs = append(p.OSDs, o.ID)
-		} else if o.HeldDown == objstore.HeldForFailover {
+		case o.Witness:
+		case o.HeldDown == objstore.HeldForFailover:
 			return nil, fmt.Errorf("server %s is fenced and lacks newer mail; run 'pillarbox failback'", o.Host)
+		case o.In && !o.Up && p.Witness != "" && cm.Witness().HeldDown == "":
+			return nil, fmt.Errorf("osd.%d on %s was down, so %s and the witness may have newer mail; start one of them, or see \"Permanent loss of quorum\" in the manual", o.ID, o.Host, host)
 		}
 	}
 	for _, m := range cm.Mons {
@@ -127,7 +173,7 @@ func survives(cm *objstore.Map, p *objstore.Pool, server string) bool {
 	after := cm.Clone()
 	after.Flags = append(after.Flags, objstore.FlagManualFailover)
 	for pg := range uint32(p.PGs) {
-		acting, local := cm.Acting(p, pg), 0
+		acting, local := slices.DeleteFunc(cm.Acting(p, pg), cm.IsWitness), 0 // a commit waits for both servers
 		for _, id := range acting {
 			if id >= 0 && cm.OSD(id).Host == server {
 				local++
@@ -198,7 +244,7 @@ var errNotFenced = errors.New("the server is not fenced, because the monitor res
 func (p *Plan) pending(st *mon.Status) (string, error) {
 	led := 0
 	for _, o := range st.OSDs {
-		if o.Host == p.Fenced && o.HeldDown != objstore.HeldForFailover {
+		if (o.Host == p.Fenced || o.Witness) && o.HeldDown != objstore.HeldForFailover {
 			return "", errNotFenced
 		}
 		if o.Up && o.Report != nil && o.Report.Epoch == st.Epoch {

@@ -36,12 +36,26 @@ func parseFstab(text string) (points []string) {
 
 // Containing returns the mount point of the file system that holds a path, which need not exist.
 func Containing(path string) (string, error) {
+	e, err := holding(path)
+	return e.Point, err
+}
+
+// Device names the device that holds a directory, for messages.
+func Device(dir string) string {
+	if resolved, err := Resolve(dir); err == nil {
+		dir = resolved
+	}
+	e, _ := holding(dir) // the source is then empty
+	return cmp.Or(e.Source, "an unknown device")
+}
+
+func holding(path string) (Entry, error) {
 	entries, err := Table(os.Getpid())
-	point := "/"
+	found := Entry{Point: "/"}
 	for _, e := range entries {
-		if len(e.Point) > len(point) && Within(path, e.Point) {
-			point = e.Point
+		if len(e.Point) >= len(found.Point) && Within(path, e.Point) {
+			found = e
 		}
 	}
-	return point, err
+	return found, err
 }

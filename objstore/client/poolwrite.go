@@ -123,7 +123,7 @@ func placesOf(m *objstore.Map, pool *objstore.Pool, id objstore.ChunkID) []place
 func (e *epoch) writeQuorum(pool *objstore.Pool, places []place) int {
 	up := 0
 	for _, p := range places {
-		if e.up(p.osd) {
+		if e.up(p.osd) && !e.Bypassed(p.osd) {
 			up++
 		}
 	}

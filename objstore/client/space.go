@@ -3,6 +3,7 @@ package client
 import (
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"pillarbox/internal/simsync"
@@ -52,6 +53,9 @@ func (c *Client) StatFS(ctx context.Context) (objstore.StatFS, error) {
 		p = e.Meta()
 	}
 	st.Total, st.Free, st.Avail = PoolSpace(e.Map, p, disks)
+	if st.Total == 0 && len(disks) < len(e.OSDs) { // for example, only the witness responds
+		return objstore.StatFS{}, fmt.Errorf("free space: no OSD of pool %s responds: %w", p.Name, objstore.Unavailable)
+	}
 	return st, nil
 }
 
@@ -140,7 +144,7 @@ func PoolSpace(m *objstore.Map, pool *objstore.Pool, disks map[int]objstore.Disk
 		if weights > 0 {
 			share = copies * weight(o) / weights
 		}
-		if share == 0 {
+		if share == 0 || m.Bypassed(o.ID) && writableWithoutBypassed(m, pool) {
 			continue
 		}
 		// An OSD takes a chunk, or a shard of it, once.
@@ -150,6 +154,14 @@ func PoolSpace(m *objstore.Map, pool *objstore.Pool, disks map[int]objstore.Disk
 	}
 	total, free = uint64(raw*parts/copies), uint64(rawFree*parts/copies)
 	return total, free, min(uint64(max(least, 0)), free)
+}
+
+// writableWithoutBypassed reports whether every group of a pool can do without its bypassed OSDs.
+func writableWithoutBypassed(m *objstore.Map, pool *objstore.Pool) bool {
+	bypassed := m.Clone()
+	bypassed.OSDs = slices.DeleteFunc(bypassed.OSDs, func(o objstore.OSDInfo) bool { return !m.Bypassed(o.ID) })
+	left := min(pool.Size, m.PoolDomains(pool)) - bypassed.PoolDomains(pool)
+	return left >= m.WriteQuorum(pool, left)
 }
 
 func weight(o objstore.OSDInfo) float64 {

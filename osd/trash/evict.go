@@ -20,12 +20,35 @@ type Eviction struct {
 	Deleted time.Time // when the newest evicted file was deleted
 }
 
-// underPressure reports whether an OSD is close to refusing writes. Any volume may have
-// chunks on it, so all leaders evict.
-func underPressure(m *objstore.Map) bool {
-	return slices.ContainsFunc(m.OSDs, func(o objstore.OSDInfo) bool {
-		return o.Up && o.In && !o.Witness && (o.Full == objstore.BackfillFull || o.Full == objstore.Full)
-	})
+// underPressure reports whether an OSD is close to refusing writes.
+func underPressure(m *objstore.Map) bool { return slices.ContainsFunc(m.OSDs, lacksSpace) }
+
+func lacksSpace(o objstore.OSDInfo) bool {
+	return o.Up && o.In && !o.Witness && (o.Full == objstore.BackfillFull || o.Full == objstore.Full)
+}
+
+// evictionHelps reports whether eviction can relieve such an OSD. Any volume may have chunks on
+// it, so all leaders evict.
+func evictionHelps(m *objstore.Map) bool {
+	return slices.ContainsFunc(m.OSDs, func(o objstore.OSDInfo) bool { return lacksSpace(o) && !o.KeepTrash })
+}
+
+// Evictable returns an upper bound of the bytes that repeated calls of Evict can free.
+func (e *Expirer) Evictable(ctx context.Context) (bytes uint64) {
+	if !e.possible() {
+		return 0
+	}
+	e.refresh(ctx)
+	holds := e.store.Map().Holds
+	found, _ := e.find(func(l located) bool { return e.evictable(holds, l) })
+	for _, l := range found {
+		bytes += l.Bytes
+	}
+	return bytes
+}
+
+func (e *Expirer) evictable(holds objstore.Holds, l located) bool {
+	return l.OldestFile != 0 && l.OldestFile <= e.released(holds, l)
 }
 
 // Evict removes the oldest files from the trash, about one Store.EvictionStep of them,
@@ -37,7 +60,7 @@ func (e *Expirer) Evict(ctx context.Context) (evicted bool) {
 	e.refresh(ctx)
 	byAge := func(a, b located) int { return cmp.Compare(a.OldestFile, b.OldestFile) }
 	holds := e.store.Map().Holds
-	evictable := func(l located) bool { return l.OldestFile != 0 && l.OldestFile <= e.released(holds, l) }
+	evictable := func(l located) bool { return e.evictable(holds, l) }
 	queue, _ := e.find(evictable)
 	slices.SortFunc(queue, byAge)
 	var freed uint64

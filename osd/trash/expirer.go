@@ -124,7 +124,7 @@ func (e *Expirer) Run(ctx context.Context) {
 			if now := e.clock.Now(); !now.Before(nextPass) {
 				nextPass = now.Add(time.Duration(e.expire(ctx)) * passCost)
 			}
-			if underPressure(e.store.Map()) {
+			if evictionHelps(e.store.Map()) {
 				e.Evict(ctx)
 			}
 		}

@@ -2,12 +2,15 @@ package cluster
 
 import (
 	"encoding/json"
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
+
+	"golang.org/x/sys/unix"
 
 	"pillarbox/test/harness"
 )
@@ -59,10 +62,22 @@ func TestTrash(t *testing.T) {
 	if out := c.run("trash", "set", first, "30d", "--conf", c.admin); !strings.Contains(out, "30d") {
 		t.Errorf("trash set prints %q", out)
 	}
+	// Eviction must be able to bring the disk below the ratio. This file is deleted last.
+	large := filepath.Join(first, "example.org/bob/large")
+	if err := errors.Join(os.Mkdir(filepath.Dir(large), 0o755), put(large, harness.Incompressible(1, 128<<20))); err != nil {
+		t.Fatal(err)
+	}
 	remove()
-	c.run("osd", "set-nearfull-ratio", "0.6", "--conf", c.admin)
-	c.run("osd", "set-backfillfull-ratio", "0.6", "--conf", c.admin)
-	defer c.fill("osd.1", 0.6)()
+	defer c.fill("osd.1", 0.5)()
+	var disk unix.Statfs_t
+	if err := errors.Join(os.Remove(large), unix.Statfs(c.path("osd.1"), &disk)); err != nil {
+		t.Fatal(err)
+	}
+	const reserve = 1.0 / 16
+	used := 1 + reserve - float64(disk.Bavail)/float64(disk.Blocks-disk.Bfree+disk.Bavail)
+	ratio := fmt.Sprintf("%.3f", used-0.02)
+	c.run("osd", "set-nearfull-ratio", ratio, "--conf", c.admin)
+	c.run("osd", "set-backfillfull-ratio", ratio, "--conf", c.admin)
 	harness.Eventually(t, "the trash gives way", func() bool {
 		health, _ := c.try("health", "detail", "--conf", c.admin)
 		n := c.trashBytes()

@@ -34,6 +34,7 @@ type Verdict struct {
 	Full      map[int]objstore.Fullness
 	Held      map[int]objstore.HoldReason // an empty reason is a release
 	Slow      map[int]slowMark
+	KeepTrash map[int]bool
 
 	epoch uint64
 }
@@ -45,13 +46,17 @@ func (j *Judge) Decide(now time.Time, cm *objstore.Map, reports map[int]status.R
 	}
 	j.arbiter.observe(now, cm, reports)
 	v := &Verdict{Full: fullness(cm, reports), epoch: cm.Epoch}
+	v.KeepTrash = keepTrash(cm, reports, v.Full)
 	if v.Down, v.Out = j.absent(cm, reports, overdue); len(v.Down)+len(v.Out)+len(v.Full) > 0 {
 		return v
 	}
 	if v.Held = j.arbiter.changes(); len(v.Held) > 0 {
 		return v
 	}
-	if v.Slow = j.slow.changes(now, cm, reports); len(v.Slow) > 0 {
+	if v.Held = witnessRelease(cm, reports); len(v.Held) > 0 {
+		return v
+	}
+	if v.Slow = j.slow.changes(now, cm, reports); len(v.Slow)+len(v.KeepTrash) > 0 {
 		return v
 	}
 	return nil
@@ -99,6 +104,9 @@ func (v *Verdict) Apply(cm *objstore.Map, now time.Time) error {
 		}
 		if how, ok := v.Full[o.ID]; ok {
 			o.Full = how
+		}
+		if keep, ok := v.KeepTrash[o.ID]; ok {
+			o.KeepTrash = keep
 		}
 		if mark, ok := v.Slow[o.ID]; ok {
 			o.Slow, o.AvoidLeading = mark.slow, mark.avoidLeading

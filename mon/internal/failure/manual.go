@@ -13,8 +13,8 @@ import (
 )
 
 // Two servers without a witness stop when either fails. A failover makes one monitor the only
-// one, and fences the OSDs of the other server. A failback reverses that in the opposite
-// order, so a server has a voting monitor only while it has all mail.
+// one, and fences the OSDs of the other server and a lost witness. A failback reverses that in
+// the opposite order, so a server has a voting monitor only while it has all mail.
 
 // failoverEpochs is how many epochs a failover skips. The monitor may have dropped its last
 // entries, which the other monitor has already published.
@@ -46,6 +46,8 @@ func WhyNotCaughtUp(cm *objstore.Map, reports map[int]status.Report) string {
 	groups := 0
 	for _, o := range cm.OSDs {
 		switch {
+		case fencedWitness(o):
+			return fmt.Sprintf("the witness osd.%d must be running, and rejoins when both servers have all metadata", o.ID)
 		case o.HeldDown == objstore.HeldForFailover:
 			return fmt.Sprintf("server %s is fenced", o.Host)
 		case o.In && !o.Up:
@@ -81,7 +83,7 @@ func Recovered(cm *objstore.Map, reports map[int]status.Report) error {
 	return nil
 }
 
-// Fence holds the OSDs of a host down, and leaves only one monitor in the map.
+// Fence holds the OSDs of a host and the witness down, and leaves only one monitor in the map.
 func Fence(cm *objstore.Map, host, monitor string, now time.Time) {
 	cm.Epoch += failoverEpochs
 	cm.Mons = slices.DeleteFunc(cm.Mons, func(o objstore.MonInfo) bool { return o.Name != monitor })
@@ -89,7 +91,7 @@ func Fence(cm *objstore.Map, host, monitor string, now time.Time) {
 		cm.Flags = append(cm.Flags, objstore.FlagManualFailover)
 	}
 	for i := range cm.OSDs {
-		if o := &cm.OSDs[i]; o.Host == host {
+		if o := &cm.OSDs[i]; o.Host == host || o.Witness {
 			MarkDown(o, now)
 			o.HeldDown = objstore.HeldForFailover
 		}
@@ -97,7 +99,7 @@ func Fence(cm *objstore.Map, host, monitor string, now time.Time) {
 	cm.Enable(objstore.FeatureTwoServers)
 }
 
-// Failback lifts the fence.
+// Failback lifts the fence of the server. See witnessRelease for that of the witness.
 func Failback(cm *objstore.Map, reports map[int]status.Report) error {
 	if !cm.HasFlag(objstore.FlagManualFailover) {
 		return fmt.Errorf("this cluster has had no manual failover: %w", objstore.NotPermitted)
@@ -119,7 +121,49 @@ func Failback(cm *objstore.Map, reports map[int]status.Report) error {
 			return fmt.Errorf("osd.%d on %s has not contacted this monitor: start it, or remove it with 'pillarbox osd rm --force' if its disk is lost; "+
 				"if %[2]s has failed over too, get its newer mail with 'pillarbox rescue' instead: %w", id, o.Host, objstore.NotPermitted)
 		}
-		o.HeldDown = ""
+		if !o.Witness {
+			o.HeldDown = ""
+		}
 	}
 	return nil
+}
+
+func fencedWitness(o objstore.OSDInfo) bool {
+	return o.Witness && o.HeldDown == objstore.HeldForFailover
+}
+
+// witnessRelease lifts the fence of a witness once no server has a replica from before the
+// failover. Such a replica and the witness would be a majority of the group's former members.
+func witnessRelease(cm *objstore.Map, reports map[int]status.Report) map[int]objstore.HoldReason {
+	released := map[int]objstore.HoldReason{}
+	replicas, complete := 0, 0
+	for _, o := range cm.OSDs {
+		switch r := reports[o.ID]; {
+		case Unheard(&o, reports):
+			return nil
+		case fencedWitness(o):
+			released[o.ID] = ""
+		case o.HeldDown != "" || o.In && (!o.Up || r.Epoch < cm.Epoch):
+			return nil
+		default:
+			replicas, complete = replicas+r.Groups, complete+r.Leads-r.Degraded
+		}
+	}
+	groups, copies := cm.Meta().PGs, min(cm.Meta().Size, max(2, len(cm.Servers())))
+	if len(released) == 0 || complete != groups || replicas != copies*groups || CheckFenced(cm, reports) != nil {
+		return nil
+	}
+	return released
+}
+
+// LacksMonitor reports whether a server or the witness has yet to get its monitor back.
+func LacksMonitor(cm *objstore.Map) bool {
+	return len(cm.Mons) < 2 || len(cm.Mons) < 3 && cm.Witness() != nil
+}
+
+// EndFailback clears the flag that Fence has set in a cluster with a witness, once all have rejoined.
+func EndFailback(cm *objstore.Map) {
+	if cm.Witness() != nil && len(cm.FencedOSDs()) == 0 && !LacksMonitor(cm) {
+		cm.Flags = slices.DeleteFunc(cm.Flags, func(f string) bool { return f == objstore.FlagManualFailover })
+	}
 }

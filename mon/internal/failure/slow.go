@@ -152,7 +152,7 @@ func (timers slowTimers) changes(now time.Time, cm *objstore.Map, reports map[in
 			timers[o.ID] = &slowTimer{}
 		}
 		marked := o.Slow != timers[o.ID].due(now, o.Slow, slow[o.ID] != "")
-		if next := (slowMark{marked, marked && understood}); next != (slowMark{o.Slow, o.AvoidLeading}) {
+		if next := (slowMark{marked, understood && avoidsLeading(cm, o, marked)}); next != (slowMark{o.Slow, o.AvoidLeading}) {
 			changes[o.ID] = next
 		}
 	}
@@ -168,7 +168,7 @@ func CheckSlow(st *status.Status, cm *objstore.Map, reports map[int]status.Repor
 			continue
 		}
 		line := fmt.Sprintf("osd.%d on host %s %s", o.ID, o.Host, cmp.Or(slow[o.ID], "was slow until recently"))
-		if !o.AvoidLeading {
+		if !o.AvoidLeading && avoidsLeading(cm, o.OSDInfo, true) {
 			line += "; it keeps leading placement groups until all OSDs are upgraded"
 		}
 		detail = append(detail, line)

@@ -61,9 +61,10 @@ func current(cm *objstore.Map) (sets map[string]Set, blocked map[int]bool) {
 		}
 		for pg := range uint32(p.PGs) {
 			acting := slices.Sorted(slices.Values(cm.Acting(p, pg)))
-			s := Set{Pool: p.ID, Needed: 1, OSDs: slices.DeleteFunc(acting, func(id int) bool { return !up(id) })}
+			down := slices.ContainsFunc(acting, func(id int) bool { return !up(id) })
+			s := Set{Pool: p.ID, Needed: 1, OSDs: slices.DeleteFunc(acting, func(id int) bool { return !up(id) || cm.Bypassed(id) })}
 			quorum := cm.WriteQuorum(p, len(s.OSDs))
-			if len(s.OSDs) < quorum || needsAll && len(cm.OSDs) == 2 && len(s.OSDs) < len(acting) { // no file can commit then
+			if len(s.OSDs) < quorum || needsAll && len(cm.OSDs) == 2 && down { // no file can commit then
 				blocked[p.ID] = true
 				continue
 			}

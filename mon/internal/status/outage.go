@@ -73,10 +73,47 @@ func (st *Status) whyLeaderless(cm *objstore.Map, n int) (causes []string) {
 	if noQuorum > 0 {
 		causes = append(causes, fmt.Sprintf("%s lost quorum: %s", plural.Count(min(n, noQuorum), "placement group has", "placement groups have"), strings.Join(names, ", ")))
 	}
+	if host := st.serverToFence(cm); host != "" {
+		return append(causes, fmt.Sprintf("mail waits for server %s: restart its down or failed OSDs, or %s", host, failoverAdvice(host)))
+	}
 	if n > noQuorum {
 		causes = append(causes, fmt.Sprintf("%s cannot elect a leader although most of %s OSDs are up: "+
 			"check the network between the OSDs, and start any OSD that was marked out before its data had moved",
 			plural.Count(n-noQuorum, "placement group", "placement groups"), plural.Word(n-noQuorum, "its", "their")))
 	}
 	return causes
+}
+
+func works(o OSDStatus) bool { return o.Report != nil && o.Report.Failure == "" }
+
+func (st *Status) witnessWorks(cm *objstore.Map) bool {
+	w := cm.Witness()
+	return w != nil && w.Up && slices.ContainsFunc(st.OSDs, func(o OSDStatus) bool { return o.ID == w.ID && works(o) })
+}
+
+// serverToFence returns the only broken one of two servers that no witness covers for, or "".
+// An OSD that is out still votes if its groups have had no quorum since.
+func (st *Status) serverToFence(cm *objstore.Map) string {
+	if !cm.TwoServers() || st.witnessWorks(cm) || len(cm.FencedOSDs()) > 0 {
+		return ""
+	}
+	for _, in := range []bool{true, false} {
+		var hosts []string
+		for _, o := range st.OSDs {
+			if o.In == in && !o.Witness && !works(o) && !slices.Contains(hosts, o.Host) {
+				hosts = append(hosts, o.Host)
+			}
+		}
+		if len(hosts) > 1 {
+			break
+		}
+		if len(hosts) == 1 {
+			return hosts[0]
+		}
+	}
+	return ""
+}
+
+func failoverAdvice(host string) string {
+	return fmt.Sprintf("run 'pillarbox failover %s' on the other server", host)
 }

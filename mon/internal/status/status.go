@@ -160,6 +160,7 @@ func CheckOSDs(st *Status, cm *objstore.Map, outage time.Duration, balancing boo
 	Note(st, "OSD_NEARFULL", HealthWarn, plural.Word(len(near), "%d OSD near full", "%d OSDs near full"), near)
 	Note(st, "OSD_BACKFILLFULL", HealthWarn, plural.Word(len(tooFull), "%d OSD too full for recovery", "%d OSDs too full for recovery"), tooFull)
 	Note(st, "OSD_FULL", HealthErr, plural.Word(len(full), "%d OSD full", "%d OSDs full"), full)
+	st.noteBypassed(cm)
 	filled := fullPools(cm)
 	Note(st, "POOL_FULL", HealthErr, plural.Word(len(filled), "%d pool with full placement groups", "%d pools with full placement groups"), filled)
 	st.checkQuarantine()
@@ -242,40 +243,6 @@ func fragilePools(cm *objstore.Map) (list []string) {
 			list = append(list, fmt.Sprintf("pool %s has size 1: a failed disk loses mail; run 'pillarbox pool set %[1]s size 3'", p.Name))
 		case p.Size == 2 && p.Kind == objstore.MetaPool && !cm.HasFlag(objstore.FlagManualFailover):
 			list = append(list, fmt.Sprintf("pool %s has size 2: a majority needs both replicas; run 'pillarbox pool set %[1]s size 3'", p.Name))
-		}
-	}
-	return list
-}
-
-// fullPools tells the pools with placement groups that take nothing that grows:
-// of volumes, whose first OSD is full; of chunks, with too few others.
-func fullPools(cm *objstore.Map) (list []string) {
-	if !slices.ContainsFunc(cm.OSDs, func(o objstore.OSDInfo) bool { return o.Full == objstore.Full }) {
-		return nil // computing where every group lies is for when it can matter
-	}
-	for i := range cm.Pools {
-		p := &cm.Pools[i]
-		groups := 0
-		for pg := range uint32(p.PGs) {
-			acting := cm.Acting(p, pg)
-			if p.Kind == objstore.MetaPool {
-				acting = acting[:min(1, len(acting))]
-			}
-			full, left := 0, 0
-			for _, id := range acting {
-				switch {
-				case cm.FullOSD(id):
-					full++
-				case id >= 0:
-					left++
-				}
-			}
-			if full > 0 && (p.Kind == objstore.MetaPool || left < p.MinSize) {
-				groups++
-			}
-		}
-		if groups > 0 {
-			list = append(list, fmt.Sprintf("pool %s: %s %s new data", p.Name, plural.Of(groups, p.PGs, "placement group", "placement groups"), plural.Word(groups, "is full and rejects", "are full and reject")))
 		}
 	}
 	return list

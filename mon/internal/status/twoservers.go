@@ -14,7 +14,7 @@ func CheckTwoServers(st *Status, cm *objstore.Map, reports map[int]Report) {
 	if !cm.TwoServers() {
 		return
 	}
-	single := SingleCopies(cm, func(id int) bool { return cm.OSD(id).Up }, "with")
+	single := SingleCopies(cm, func(id int) bool { return cm.OSD(id).Up && !cm.Bypassed(id) }, "with")
 	if slices.ContainsFunc(st.Checks, func(c HealthCheck) bool { return c.Code == CodeUnfound }) {
 		single = nil // the running server may not have even one copy
 	}

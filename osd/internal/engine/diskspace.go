@@ -107,12 +107,22 @@ func (eng *Engine) DatabaseRoom() error {
 	return nil
 }
 
-func (eng *Engine) roomOn(f *fullness) error {
-	ratios := objstore.Ratios{NearFull: 1, Full: 1}
+func (eng *Engine) roomOn(f *fullness) error { return f.check(eng.unflushed.Load(), eng.ratios()) }
+
+func (eng *Engine) ratios() objstore.Ratios {
 	if eng.opt.UseRatios {
-		ratios = eng.Map().Ratios
+		return eng.Map().Ratios.Used()
 	}
-	return f.check(eng.unflushed.Load(), ratios)
+	return objstore.Ratios{NearFull: 1, Full: 1}
+}
+
+// Shortage returns the least number of bytes that must be freed before DiskRoom succeeds.
+func (eng *Engine) Shortage() uint64 {
+	f, ratio := &eng.full, eng.ratios().Full
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	needed := f.reserve + uint64((1-ratio)*float64(f.total))
+	return needed - min(needed, f.avail)
 }
 
 // update measures the free space again.

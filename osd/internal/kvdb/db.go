@@ -69,6 +69,8 @@ type DB struct {
 	failure  atomic.Pointer[Failure]
 	failed   chan struct{}
 	failOnce sync.Once
+
+	flushFailed chan error // passes Close the error of a memtable flush, which Badger retries every second
 }
 
 // Failure is the error of a database that has failed while it was open. Its kind is
@@ -83,7 +85,7 @@ func (f *Failure) Unwrap() error { return objstore.Unavailable }
 
 // Open verifies the files of a database and opens it. Damage is a *DatabaseError.
 func Open(opt Options) (_ *DB, err error) {
-	d := &DB{opt: opt, opened: make(chan struct{}), failed: make(chan struct{})}
+	d := &DB{opt: opt, opened: make(chan struct{}), failed: make(chan struct{}), flushFailed: make(chan error)}
 	if !opt.ReadOnly {
 		if err := errors.Join(os.MkdirAll(opt.Dir, 0o700), removeClones(filepath.Dir(opt.Dir))); err != nil {
 			return nil, fmt.Errorf("create database: %w", err)
@@ -189,8 +191,8 @@ func (d *DB) fail(cause error) error {
 	return d.Err()
 }
 
-// Close closes the database. If a compaction was stopped, Badger cannot close and
-// its files stay as they are.
+// Close closes the database. If a compaction was stopped or the memtable cannot be written,
+// Badger cannot close and its files stay as they are.
 func (d *DB) Close() error {
 	if !d.opt.ReadOnly {
 		if err := disk.Admit(disk.Commit, d.opt.Dir); err != nil { // a simulator calls Crash next
@@ -206,6 +208,7 @@ func (d *DB) Close() error {
 		d.closed.Store(true)
 	case <-d.compactions.stopped:
 		err = d.Err()
+	case err = <-d.flushFailed:
 	}
 	return errors.Join(err, d.removeClone())
 }
