@@ -1,17 +1,24 @@
 package osd
 
 import (
-	"fmt"
+	"path/filepath"
 
 	"pillarbox/internal/dbdir"
-	"pillarbox/internal/mountpoint"
 )
 
-// describeLocation names an OSD's directories and their devices. It needs a working disk.
-func describeLocation(dir string) string {
-	text := fmt.Sprintf("directory %s on %s", dir, mountpoint.Device(dir))
+// resolveDirs returns Stats.Dirs. It runs at the start, because it needs a working disk.
+func resolveDirs(dir string) []string {
+	dirs := []string{dir}
 	if db, err := dbdir.Resolve(dir); err == nil && db != dir {
-		text += fmt.Sprintf(", database %s on %s", db, mountpoint.Device(db))
+		dirs = append(dirs, db)
 	}
-	return text
+	for i := range dirs {
+		if abs, err := filepath.Abs(dirs[i]); err == nil {
+			dirs[i] = abs
+		}
+		if resolved, err := filepath.EvalSymlinks(dirs[i]); err == nil {
+			dirs[i] = resolved
+		}
+	}
+	return dirs
 }

@@ -134,7 +134,7 @@ type OSD struct {
 	opt      Options
 	log      *slog.Logger
 	topology topology
-	location string // see describeLocation
+	dirs     []string // see Stats
 
 	eng       *engine.Engine
 	replicas  *replica.Set
@@ -176,7 +176,7 @@ func Open(ctx context.Context, opt Options) (*OSD, error) {
 		_ = o.eng.Close() // err is the cause
 		return nil, fmt.Errorf("open osd.%d: %w", opt.ID, cmp.Or(MetadataDamage(err), err))
 	}
-	o.location = describeLocation(opt.Dir)
+	o.dirs = resolveDirs(opt.Dir)
 	if opt.ReadOnly {
 		return o, nil
 	}

@@ -1,7 +1,6 @@
 package osd
 
 import (
-	"fmt"
 	"slices"
 
 	"pillarbox/objstore"
@@ -32,6 +31,8 @@ type Stats struct {
 	Receiving int            // replicas that wait for a snapshot from their leader
 	Damaged   []objstore.Ino // the files that own the LostChunks
 	Failure   error          // why the OSD, or one of its groups, refuses all requests
+
+	Dirs []string // the resolved data directory, and then a separate database directory
 
 	ErasureFailure error // why the remains of purged mail could not be erased
 
@@ -70,9 +71,7 @@ func (o *OSD) Stats() (s Stats) {
 	if len(m.FencedOSDs()) > 0 {
 		s.LogEnds = o.replicas.LogEnds()
 	}
-	if s.Failure != nil {
-		s.Failure = fmt.Errorf("%w (%s)", s.Failure, o.location)
-	}
+	s.Dirs = slices.Clone(o.dirs)
 	if s.Failure != nil && s.Bad > 0 { // its own copies may be intact once the disk works again
 		s.LostChunks, s.Damaged, s.Unrepaired = 0, nil, "the OSD has failed"
 	}

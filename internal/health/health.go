@@ -10,6 +10,7 @@ import (
 	"slices"
 	"time"
 
+	"pillarbox/internal/mountpoint"
 	"pillarbox/internal/terminal"
 	"pillarbox/internal/version"
 	"pillarbox/mon"
@@ -106,6 +107,9 @@ func Report(ctx context.Context, o *osd.OSD) mon.Report {
 	}
 	if st.Failure != nil {
 		r.Failure = terminal.Escape(st.Failure.Error())
+		for _, dir := range st.Dirs {
+			r.Failure += terminal.Escape("; directory " + dir + " is on " + mountpoint.Device(dir))
+		}
 	}
 	for _, dir := range st.Quarantined {
 		r.Quarantined = append(r.Quarantined, terminal.Quote(dir))

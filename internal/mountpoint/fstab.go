@@ -40,11 +40,8 @@ func Containing(path string) (string, error) {
 	return e.Point, err
 }
 
-// Device names the device that holds a directory, for messages.
+// Device names the device that holds a resolved directory, without touching it.
 func Device(dir string) string {
-	if resolved, err := Resolve(dir); err == nil {
-		dir = resolved
-	}
 	e, _ := holding(dir) // the source is then empty
 	return cmp.Or(e.Source, "an unknown device")
 }

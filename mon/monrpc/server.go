@@ -363,7 +363,7 @@ func toWire(err error) error {
 	}
 	var kind objstore.Kind
 	if errors.Is(err, context.DeadlineExceeded) && !errors.As(err, &kind) {
-		err = fmt.Errorf("this monitor has no quorum (too few monitors are up; on two servers without a witness, see 'pillarbox failover'), or is too slow: %w: %w", objstore.Unavailable, err)
+		err = fmt.Errorf("this monitor has no quorum (too few monitors are up; on two servers, see 'pillarbox failover'), or is too slow: %w: %w", objstore.Unavailable, err)
 	}
 	if errors.As(err, &kind) {
 		return status.Error(codes.FailedPrecondition, hex.EncodeToString([]byte{byte(kind)})+" "+strings.ToValidUTF8(err.Error(), "?"))

@@ -133,7 +133,7 @@ func TestFailedDiskEndsLeases(t *testing.T) {
 	if out, err := c.try("scrub", "--conf", c.admin); err == nil {
 		t.Errorf("scrub succeeds:\n%s", out)
 	}
-	healthStore{cluster: c, target: []string{"--conf", c.admin}}.await("OSD_FAILED")
+	healthStore{cluster: c, target: []string{"--conf", c.admin}}.await("OSD_FAILED", "/osd is on ")
 	for _, name := range names {
 		if err := os.Remove(remover + name); err != nil {
 			t.Fatal(err)
