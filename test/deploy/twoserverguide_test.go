@@ -35,11 +35,11 @@ func TestTwoServerGuide(t *testing.T) {
 
 	const daemons = " pillarbox-mon pillarbox-osd@disk0"
 	s2.run("systemctl stop" + daemons)
-	s1.write("/root/failover", g.take("Without a witness"))
+	s1.write("/root/failover", g.take("Manual failover"))
 	s1.run("echo s2 | script -qec 'sh /root/failover' /dev/null") // the prompt needs a terminal
 	s1.run("pillarbox import /mail/example.org/alice /mail/example.org/bob")
 	s2.run("systemctl start" + daemons)
-	g.run("Without a witness")
+	g.run("Manual failover")
 	s1.expectCluster(2, 2)
 
 	s.followAddMonitor(witness, "mon.c")
