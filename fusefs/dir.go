@@ -194,8 +194,8 @@ const (
 // ReadDir implements fuse.RawFileSystem.
 func (r *raw) ReadDir(_ <-chan struct{}, in *fuse.ReadIn, out *fuse.DirEntryList) fuse.Status {
 	ctx, _ := r.beginRead(&in.InHeader, "")
-	err := r.list(ctx, in, out, entryGuess, false, func(e *objstore.DirEntry) (bool, error) {
-		return out.AddDirEntry(fuse.DirEntry{Name: e.Name, Ino: uint64(e.Ino), Mode: e.Type, Off: e.Cookie}), nil
+	err := r.list(ctx, in, out, entryGuess, false, func(e *objstore.DirEntry) bool {
+		return out.AddDirEntry(fuse.DirEntry{Name: e.Name, Ino: uint64(e.Ino), Mode: e.Type, Off: e.Cookie})
 	})
 	return r.status("readdir", in.NodeId, err)
 }
@@ -204,28 +204,21 @@ func (r *raw) ReadDir(_ <-chan struct{}, in *fuse.ReadIn, out *fuse.DirEntryList
 func (r *raw) ReadDirPlus(_ <-chan struct{}, in *fuse.ReadIn, out *fuse.DirEntryList) fuse.Status {
 	before := r.dirs.any.now()
 	ctx, l := r.beginRead(&in.InHeader, "")
-	err := r.list(ctx, in, out, entryPlusGuess, true, func(e *objstore.DirEntry) (bool, error) {
-		if e.Cookie > offsetDotDot && e.Attr == nil {
-			// Another volume's root, or removed just now: then the bare name goes out.
-			if a, err := r.fs.GetAttr(ctx, e.Ino); err == nil {
-				e.Attr = &a
-			} else if !errors.Is(err, objstore.Stale) {
-				return false, err
-			}
-		}
+	err := r.list(ctx, in, out, entryPlusGuess, true, func(e *objstore.DirEntry) bool {
+		// An account has no attributes here. Its placement group may be unavailable, so only its name goes out.
 		reply := out.AddDirLookupEntry(fuse.DirEntry{Name: e.Name, Ino: uint64(e.Ino), Mode: e.Type, Off: e.Cookie})
 		if reply != nil && e.Attr != nil {
 			l.name.name = e.Name
 			r.publish(ctx, in.Pid, e.Attr)
 			r.fillEntry(l, e.Attr, before.unchanged(), reply)
 		}
-		return reply != nil, nil
+		return reply != nil
 	})
 	return r.status("readdirplus", in.NodeId, err)
 }
 
 // list feeds add with the entries behind the request's offset until the reply is full.
-func (r *raw) list(ctx context.Context, in *fuse.ReadIn, out *fuse.DirEntryList, guess int, attrs bool, add func(*objstore.DirEntry) (bool, error)) error {
+func (r *raw) list(ctx context.Context, in *fuse.ReadIn, out *fuse.DirEntryList, guess int, attrs bool, add func(*objstore.DirEntry) bool) error {
 	dir, after := objstore.Ino(in.NodeId), in.Offset
 	if after < offsetDotDot {
 		a, err := r.fs.GetAttr(ctx, dir)
@@ -237,8 +230,8 @@ func (r *raw) list(ctx context.Context, in *fuse.ReadIn, out *fuse.DirEntryList,
 			{Name: "..", Ino: a.Parent, Type: objstore.ModeDir, Cookie: offsetDotDot},
 		}
 		for i := after; i < offsetDotDot; i++ {
-			if ok, err := add(&dots[i]); !ok || err != nil {
-				return err
+			if !add(&dots[i]) {
+				return nil
 			}
 		}
 	}
@@ -251,11 +244,7 @@ func (r *raw) list(ctx context.Context, in *fuse.ReadIn, out *fuse.DirEntryList,
 		}
 		added := 0
 		for i := range entries {
-			ok, err := add(&entries[i])
-			if err != nil {
-				return err
-			}
-			if !ok {
+			if !add(&entries[i]) {
 				break
 			}
 			added++
