@@ -160,7 +160,8 @@ func (s *simulation) fsck() error {
 
 // checkSpaceReturns deletes all accounts, and requires that no volume and no chunk remains.
 func (s *simulation) checkSpaceReturns() {
-	p := s.startLastMount("client.cleanup")
+	p := s.startProcess("client.cleanup", stack.Options{})
+	s.checkAccountsUsable(p)
 	s.await("delete the accounts", time.Second, func() error { return p.removeAll(s.model.domain) })
 	s.must("stop "+p.name, p.close())
 	s.await("free the space", 5*time.Second, func() error {
@@ -174,7 +175,7 @@ func (s *simulation) checkSpaceReturns() {
 	s.await("drop the volumes", orphanGrace/2, func() error {
 		if s.onlyRootRemains() != nil { // a mount that starts drops those of interrupted operations
 			mounts++
-			p := s.startLastMount(fmt.Sprint("client.cleanup", mounts))
+			p := s.startProcess(fmt.Sprint("client.cleanup", mounts), stack.Options{Settle: lastMountSettles})
 			time.Sleep(2 * lastMountSettles)
 			s.must("stop "+p.name, p.close())
 		}
@@ -182,12 +183,22 @@ func (s *simulation) checkSpaceReturns() {
 	})
 }
 
-// lastMountSettles replaces the five minutes that a mount leaves to other mounts for their mkdir or rmdir.
+// lastMountSettles replaces the five minutes after which a mount drops an empty volume without a name.
 const lastMountSettles = time.Second
 
-// startLastMount starts a mount when all others have ended.
-func (s *simulation) startLastMount(name string) *process {
-	return s.startProcess(name, stack.Options{Settle: lastMountSettles})
+// checkAccountsUsable requires that no interrupted rmdir has left an account sealed.
+func (s *simulation) checkAccountsUsable(p *process) {
+	s.await("use every account", time.Second, func() error {
+		list, err := p.list(s.model.domain)
+		for i := 0; i < len(list) && err == nil; i++ {
+			if _, err = p.mkdir(list[i].Ino, "usable"); errors.Is(err, objstore.Exist) {
+				err = nil
+			} else if objstore.Gone(err) {
+				s.fail(list[i].Name, "account %s has a name, but refuses mkdir: %v", list[i].Name, err)
+			}
+		}
+		return err
+	})
 }
 
 func (s *simulation) onlyRootRemains() error {

@@ -82,7 +82,7 @@ func (s *simulation) checkText(name string, body []byte) {
 // checkLastWrite cuts the power of all OSDs at the moment when a large message is acknowledged.
 // A fault at a random time rarely comes before the next background sync.
 func (s *simulation) checkLastWrite() {
-	r, p := stream(s.opt.Seed, "last write"), s.startLastMount("client.last")
+	r, p := stream(s.opt.Seed, "last write"), s.startProcess("client.last", stack.Options{})
 	e, body := entry{dir: s.model.accounts[0].tmp}, content(r, 4*objstore.ResidentMax)
 	s.await("store a large message", time.Second, func() error {
 		e.name = fmt.Sprint("last", r.Uint64())

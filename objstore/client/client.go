@@ -380,6 +380,9 @@ func (c *Client) Apply(ctx context.Context, ch objstore.Change, p objstore.Promi
 		ch = saltBodies(w)
 	}
 	res, err := c.apply(ctx, ch, p)
+	if create, ok := ch.(objstore.Create); ok && create.Parent.IsVolumeRoot() && errors.Is(err, objstore.NotFound) {
+		return c.createInSealed(ctx, create, p)
+	}
 	if purge, ok := ch.(objstore.Purge); ok && err == nil {
 		err = c.dropIfDoomed(ctx, purge.Vol)
 	}

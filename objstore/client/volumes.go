@@ -152,7 +152,7 @@ func (c *Client) rmdirInRoot(ctx context.Context, ch objstore.Remove, p objstore
 	if err != nil {
 		return objstore.Result{}, err
 	}
-	return c.replacing(ctx, vol, func(sealed objstore.Ino) (objstore.Result, error) {
+	return c.replacing(ctx, vol, ch.Parent, ch.Name, func(sealed objstore.Ino) (objstore.Result, error) {
 		ch.Sealed = sealed
 		return c.apply(ctx, ch, p)
 	})
@@ -174,7 +174,7 @@ func (c *Client) renameInRoot(ctx context.Context, ch objstore.Rename, p objstor
 	if from.Type != objstore.ModeDir || from.Ino == objstore.VolumeRoot(vol) {
 		vol = 0 // fails, or does nothing, without anybody's volume being sealed
 	}
-	return c.replacing(ctx, vol, func(sealed objstore.Ino) (objstore.Result, error) {
+	return c.replacing(ctx, vol, ch.NewParent, ch.NewName, func(sealed objstore.Ino) (objstore.Result, error) {
 		ch.Sealed = sealed
 		return c.apply(ctx, ch, p)
 	})
@@ -183,7 +183,7 @@ func (c *Client) renameInRoot(ctx context.Context, ch objstore.Rename, p objstor
 // replacing runs a change that takes the name of volume vol away (0: of none):
 // the volume is noted as pending and sealed, which it must be empty for; then
 // the change, then what is left of the volume is dropped.
-func (c *Client) replacing(ctx context.Context, vol objstore.VolumeID, change func(sealed objstore.Ino) (objstore.Result, error)) (objstore.Result, error) {
+func (c *Client) replacing(ctx context.Context, vol objstore.VolumeID, dir objstore.Ino, name string, change func(sealed objstore.Ino) (objstore.Result, error)) (objstore.Result, error) {
 	c.accounts.RLock()
 	defer c.accounts.RUnlock()
 	if vol == objstore.RootVolume {
@@ -205,6 +205,9 @@ func (c *Client) replacing(ctx context.Context, vol objstore.VolumeID, change fu
 	}
 	// The name must be gone for good before the volume is.
 	if err := c.Sync(ctx, objstore.RootVolume); err != nil {
+		return objstore.Result{}, c.unfinished(vol, err)
+	}
+	if err := c.confirmRemoval(ctx, objstore.AttachVolume{Vol: vol, Parent: dir, Name: name}); err != nil {
 		return objstore.Result{}, c.unfinished(vol, err)
 	}
 	return res, c.doom(ctx, vol)
@@ -363,7 +366,7 @@ func (c *Client) settle(ctx context.Context, pending []objstore.VolumeID) error 
 		if named[vol] {
 			err = c.keep(ctx, vol)
 		} else {
-			err = c.discard(ctx, vol)
+			err = c.discardOrName(ctx, vol)
 		}
 		if named[vol] && objstore.Gone(err) {
 			// Another client has just removed it, or the metadata is damaged.
