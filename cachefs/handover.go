@@ -129,7 +129,7 @@ func (fs *FS) Resume(s *State) {
 }
 
 // Recover continues after a crash. Call it after Reopen. In a cluster it drops the kernel's
-// pages, and subscribes in the background to the volumes with open or watched files.
+// pages, and subscribes in the background to the volumes with open files.
 func (fs *FS) Recover() {
 	vols := map[objstore.VolumeID]struct{}{}
 	var inos []objstore.Ino
@@ -137,14 +137,11 @@ func (fs *FS) Recover() {
 		f.recovered.Store(true)
 		inos, vols[f.ino.Volume()] = append(inos, f.ino), struct{}{}
 	}
-	k := fs.shared.kernel()
-	if k == nil {
+	if fs.shared.kernel() == nil {
 		return
 	}
 	fs.dropPages(inos...)
 	fs.wg.Go(func() {
-		watched, _ := k.Watched() // an unknown watcher subscribes with its next request
-		maps.Copy(vols, watched)
 		var g errgroup.Group
 		g.SetLimit(handoverRequests)
 		for _, vol := range slices.Sorted(maps.Keys(vols)) {

@@ -40,6 +40,7 @@ func splitTime(ns int64) (sec uint64, nsec uint32) {
 // fillEntry is the reply that makes the kernel know a name and its attributes, learned while l
 // was. keep says that a directory's attributes may be kept.
 func (r *raw) fillEntry(l lent, a *objstore.Attr, keep bool, out *fuse.EntryOut) {
+	r.handles.journal.watches.add(a.Ino.Volume())
 	out.NodeId = uint64(a.Ino)
 	out.Generation = generation
 	fillAttr(a, &out.Attr)

@@ -2,11 +2,14 @@ package fusefs
 
 import (
 	"bufio"
+	"cmp"
+	"context"
 	"encoding/json"
 	"fmt"
 	"io"
 	"log/slog"
 	"os/exec"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -32,17 +35,20 @@ type events struct {
 	log     *slog.Logger
 	prepare func(*objstore.Event) // runs before each event is repeated
 	finish  func(*objstore.Event) // runs afterwards
+	rewatch func(context.Context) // runs beside the helper
+	gaps    *gaps                 // receives the volumes of lost events
 	dev     uint64                // of the mount
 	tid     atomic.Uint32         // of the helper's thread; 0: there is none
 	now     atomic.Pointer[objstore.Event]
 	asked   atomic.Pointer[objstore.Event] // whose directory the kernel has been made to look up
 
-	mu      sync.Mutex // a leaf
+	mu      sync.Mutex // before gaps.mu
 	watches watches
 	queue   []event
 	forced  map[objstore.Ino]chan struct{} // see force; closed when done
 	more    chan struct{}
-	stop    chan struct{}
+	stop    <-chan struct{}
+	cancel  context.CancelFunc // closes stop
 	done    chan struct{}
 	closed  bool
 	going   bool       // between start and pause
@@ -55,8 +61,7 @@ type event struct {
 	since time.Time
 }
 
-// maxEvents is how many wait at most; the oldest are dropped, for who watches a
-// directory looks at all of it when told of anything.
+// maxEvents is how many wait at most; the oldest are dropped, and leave gaps.
 const maxEvents = 8192
 
 func newEvents(command []string, point string, dev uint64, log *slog.Logger) *events {
@@ -71,8 +76,9 @@ func (e *events) start() {
 	defer e.mu.Unlock()
 	if !e.closed && !e.going {
 		e.going = true
-		e.stop, e.done = make(chan struct{}), make(chan struct{})
-		go e.run()
+		ctx, cancel := context.WithCancel(context.Background())
+		e.stop, e.cancel, e.done = ctx.Done(), cancel, make(chan struct{})
+		go e.run(ctx)
 		e.woken.Broadcast()
 	}
 }
@@ -83,7 +89,7 @@ func (e *events) pause() {
 	done := e.done
 	if e.going {
 		e.going = false
-		close(e.stop)
+		e.cancel()
 	}
 	e.mu.Unlock()
 	if done != nil {
@@ -111,6 +117,9 @@ func (e *events) add(ev objstore.Event) {
 		return
 	}
 	if n >= maxEvents {
+		for _, dropped := range e.queue[:n/2] {
+			e.lose(dropped.Event)
+		}
 		e.queue = append(e.queue[:0], e.queue[n/2:]...)
 	}
 	e.queue = append(e.queue, event{ev, time.Now()})
@@ -118,6 +127,19 @@ func (e *events) add(ev objstore.Event) {
 		return // it waits with the others
 	}
 	wait.Kick(e.more)
+}
+
+// lose records that watches have not received an event.
+func (e *events) lose(ev objstore.Event) { e.gaps.add(cmp.Or(ev.Dir, ev.Ino).Volume()) }
+
+// deliveredUntil returns when the oldest queued event arrived, or else the current time.
+func (e *events) deliveredUntil() time.Time {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	if len(e.queue) > 0 {
+		return e.queue[0].since
+	}
+	return time.Now()
 }
 
 // force has the helper repeat a modification of a file next, whether or not it is watched.
@@ -201,7 +223,7 @@ func (e *events) next() (ev objstore.Event, forced chan struct{}, ok bool) {
 		}
 		select {
 		case <-look:
-			w := lookForWatches(e.dev)
+			w := lookForWatches(e.dev, maxLooked)
 			e.mu.Lock()
 			e.watches = w
 			e.mu.Unlock()
@@ -241,8 +263,11 @@ func (e *events) take() (ev objstore.Event, ok bool, look <-chan time.Time) {
 }
 
 // run keeps a helper going.
-func (e *events) run() {
+func (e *events) run(ctx context.Context) {
 	defer close(e.done)
+	var beside sync.WaitGroup
+	defer beside.Wait()
+	beside.Go(func() { e.rewatch(ctx) })
 	for {
 		err := e.serve()
 		select {
@@ -295,6 +320,9 @@ func (e *events) serve() error {
 		err := e.tell(in, lines, ev)
 		e.now.Store(nil)
 		e.finish(&ev)
+		if err != nil {
+			e.lose(ev)
+		}
 		if forced != nil {
 			close(forced)
 		}
@@ -333,6 +361,9 @@ func (e *events) tell(in io.Writer, answers *bufio.Reader, ev objstore.Event) er
 	answer, err := answers.ReadString('\n')
 	if err != nil {
 		return err
+	}
+	if strings.Contains(answer, syscall.EIO.Error()) || strings.Contains(answer, syscall.EAGAIN.Error()) { // an outage
+		e.lose(ev)
 	}
 	e.log.Debug("told inotify watches", "event", ev.Kind, "dir", ev.Dir, "name", ev.Name, "answer", answer)
 	return nil
@@ -400,8 +431,11 @@ func (r *raw) entryAgain(ev *objstore.Event, in *fuse.InHeader, out *fuse.EntryO
 	ctx := objstore.WithPeek(r.ctx)
 	if ev.Kind == objstore.Created {
 		a, err := r.attrAgain(in, ev.Ino)
-		if err != nil {
+		if objstore.Gone(err) {
 			return fuse.ENOENT // gone since
+		}
+		if err != nil {
+			return r.status("getattr", in.NodeId, err)
 		}
 		r.fillEntry(lent{}, &a, false, out)
 		return fuse.OK

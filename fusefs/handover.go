@@ -72,6 +72,9 @@ func Attach(point string, fs *cachefs.FS, o Options, c *Connection, state *State
 	r.startLockFiles()
 	if r.shared {
 		r.shown.unknownUntil = time.Now().Add(r.dirTimeout + onTheWay)
+		if m.events != nil {
+			m.events.gaps.add(append(r.handles.journal.watches.volumes(), objstore.RootVolume)...)
+		}
 	}
 	if err := r.reopenFiles(); err != nil {
 		return nil, err

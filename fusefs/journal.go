@@ -36,6 +36,7 @@ type journalFile struct {
 	volumes    [volumeSlots]volumeRecord
 	records    [maxRecords]record
 	lockFiles  dotlock.Journal // older releases map the file without it
+	watches    watchRecord     // releases before 0.4 neither map nor update it
 }
 
 // record describes a handle, or with handle 0 what a crash would lose of a file.
@@ -64,17 +65,13 @@ func createJournal() (*os.File, error) {
 	if err != nil {
 		return nil, fmt.Errorf("create the table of open files: %w", err)
 	}
-	f := os.NewFile(uintptr(fd), "table of open files")
-	if err := f.Truncate(int64(unsafe.Sizeof(journalFile{}))); err != nil {
-		return nil, errors.Join(err, f.Close())
-	}
-	return f, nil
+	return os.NewFile(uintptr(fd), "table of open files"), nil
 }
 
 func mapJournal(f *os.File) (*journal, error) {
 	info, err := f.Stat()
 	if size := int64(unsafe.Sizeof(journalFile{})); err == nil && info.Size() < size {
-		err = f.Truncate(size) // an older release created it
+		err = f.Truncate(size)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("extend the table of open files: %w", err)

@@ -2,6 +2,7 @@ package fusefs
 
 import (
 	"maps"
+	"math"
 	"slices"
 	"sync"
 	"time"
@@ -99,8 +100,19 @@ func (k kernel) Watched() (vols map[objstore.VolumeID]struct{}, ok bool) {
 	if k.events == nil {
 		return nil, true
 	}
-	w := lookForWatches(k.events.dev)
-	return w.vols, !w.all
+	w := lookForWatches(k.events.dev, math.MaxInt)
+	vols = map[objstore.VolumeID]struct{}{}
+	for vol := range w.vols {
+		vols[vol] = struct{}{}
+	}
+	return vols, !w.all
+}
+
+// Interrupted implements cachefs.WatchKeeper.
+func (k kernel) Interrupted(vols []objstore.VolumeID) {
+	if k.events != nil {
+		k.events.gaps.add(vols...)
+	}
 }
 
 // Happened implements cachefs.Kernel.

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/hanwen/go-fuse/v2/fuse"
+	"golang.org/x/sync/semaphore"
 	"golang.org/x/sys/unix"
 
 	"pillarbox/cachefs"
@@ -164,6 +165,8 @@ func newMounted(point string, fs *cachefs.FS, o Options, c *Connection) (_ *Moun
 		r.events = newEvents(o.Helper, point, c.Dev, o.Log)
 		r.events.prepare = r.prepareEvent
 		r.events.finish = r.repeatedEvent
+		r.events.gaps = newGaps(&r.handles.journal.watches)
+		r.events.rewatch = (&rewatcher{fs, r.events, r.events.gaps, semaphore.NewWeighted(maxWalks)}).run
 	}
 	if o.Shared {
 		fs.SetKernel(kernel{r.notifier, r.events, &r.shown, &r.kept, &r.keptDirs, r.resized})

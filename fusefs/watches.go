@@ -22,10 +22,12 @@ import (
 // are looked for when something happens in an account that is none of them.
 type watches struct {
 	dev  uint64 // of the mount
-	vols map[objstore.VolumeID]struct{}
+	vols map[objstore.VolumeID]inodeSet
 	all  bool      // who watches is not known: all accounts may be watched
 	seen time.Time // when they were looked for
 }
+
+type inodeSet map[objstore.Ino]struct{}
 
 const (
 	lookEvery   = 400 * time.Millisecond // at most: it takes 5 ms of processor for 1,000 descriptors
@@ -50,13 +52,14 @@ func (w *watches) has(e objstore.Event) bool {
 }
 
 // lookForWatches finds out who watches what in the file system of a device.
-func lookForWatches(dev uint64) watches {
-	w := watches{dev: dev, vols: map[objstore.VolumeID]struct{}{}, seen: time.Now()}
-	w.all = w.find() != nil
+// It gives up after limit descriptors.
+func lookForWatches(dev uint64, limit int) watches {
+	w := watches{dev: dev, vols: map[objstore.VolumeID]inodeSet{}, seen: time.Now()}
+	w.all = w.find(limit) != nil
 	return w
 }
 
-func (w *watches) find() error {
+func (w *watches) find(limit int) error {
 	if ns, err := os.Readlink("/proc/self/ns/pid"); err != nil || ns != allPIDs {
 		return fmt.Errorf("other processes are not seen from %s: %v", ns, err)
 	}
@@ -73,8 +76,8 @@ func (w *watches) find() error {
 		if err != nil && !gone(err) {
 			return err
 		}
-		if looked += n; looked > maxLooked {
-			return fmt.Errorf("more than %d descriptors", maxLooked)
+		if looked += n; looked > limit {
+			return fmt.Errorf("more than %d descriptors", limit)
 		}
 	}
 	return nil
@@ -131,7 +134,11 @@ func (w *watches) read(info string) error {
 			return fmt.Errorf("%s: %q: %w", info, lines.Text(), err)
 		}
 		if dev == want {
-			w.vols[objstore.Ino(ino).Volume()] = struct{}{}
+			vol := objstore.Ino(ino).Volume()
+			if w.vols[vol] == nil {
+				w.vols[vol] = inodeSet{}
+			}
+			w.vols[vol][objstore.Ino(ino)] = struct{}{}
 		}
 	}
 	return lines.Err()

@@ -1,6 +1,7 @@
 package fusefs
 
 import (
+	"math"
 	"os"
 	"testing"
 	"time"
@@ -15,7 +16,7 @@ import (
 func TestWatches(t *testing.T) {
 	harness.NeedRoot(t)
 	if ns, err := os.Readlink("/proc/self/ns/pid"); err != nil || ns != allPIDs {
-		if !lookForWatches(0).all {
+		if !lookForWatches(0, math.MaxInt).all {
 			t.Errorf("in %s, %v, somebody may watch unseen", ns, err)
 		}
 		return
@@ -33,9 +34,9 @@ func TestWatches(t *testing.T) {
 	defer unix.Close(fd)
 	look := func(dev uint64, want bool) {
 		t.Helper()
-		w := lookForWatches(dev)
+		w := lookForWatches(dev, math.MaxInt)
 		if w.all {
-			t.Fatal(w.find())
+			t.Fatal(w.find(math.MaxInt))
 		}
 		if got := w.has(happened); got != want {
 			t.Errorf("watched: %v", got)
@@ -67,9 +68,9 @@ func TestTakeWatched(t *testing.T) {
 		}
 	}
 	watched := func(vols ...objstore.VolumeID) {
-		e.watches.seen, e.watches.vols = time.Now(), map[objstore.VolumeID]struct{}{}
+		e.watches.seen, e.watches.vols = time.Now(), map[objstore.VolumeID]inodeSet{}
 		for _, v := range vols {
-			e.watches.vols[v] = struct{}{}
+			e.watches.vols[v] = inodeSet{}
 		}
 	}
 	e.add(at(2, "before anybody looked"))

@@ -363,6 +363,7 @@ func (c *Client) resume(ctx context.Context, pg uint32, s *stream, w Watchable, 
 		to.Void(in, true)
 		c.locks.found(in)
 	}
+	defer reportInterruption(to, in)
 	defer c.cache.void(in) // of what was kept under the stream of before
 	c.watch.mu.Lock()
 	defer c.watch.mu.Unlock()
@@ -498,4 +499,5 @@ func (c *Client) void(to Watcher, pgs []uint32) {
 	in := func(v objstore.VolumeID) bool { return slices.Contains(pgs, c.group(v)) }
 	c.cache.void(in)
 	to.Void(in, false)
+	reportInterruption(to, in)
 }

@@ -71,3 +71,12 @@ func (w watcher) DropCaches(ctx context.Context, v objstore.VolumeID) error {
 	}
 	return next.DropCaches(ctx, v)
 }
+
+// Interrupted implements client.InterruptionWatcher.
+func (w watcher) Interrupted(in func(objstore.VolumeID) bool) {
+	if next, ok := w.next.(interface {
+		Interrupted(func(objstore.VolumeID) bool)
+	}); ok {
+		next.Interrupted(in)
+	}
+}
