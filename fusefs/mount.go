@@ -166,7 +166,7 @@ func newMounted(point string, fs *cachefs.FS, o Options, c *Connection) (_ *Moun
 		r.events.prepare = r.prepareEvent
 		r.events.finish = r.repeatedEvent
 		r.events.gaps = newGaps(&r.handles.journal.watches)
-		r.events.rewatch = (&rewatcher{fs, r.events, r.events.gaps, semaphore.NewWeighted(maxWalks)}).run
+		r.events.rewatch = (&rewatcher{fs: fs, events: r.events, gaps: r.events.gaps, walks: semaphore.NewWeighted(maxWalks)}).run
 	}
 	if o.Shared {
 		fs.SetKernel(kernel{r.notifier, r.events, &r.shown, &r.kept, &r.keptDirs, r.resized})

@@ -21,6 +21,7 @@ type rewatcher struct {
 	events *events
 	gaps   *gaps
 	walks  *semaphore.Weighted
+	tasks  sync.WaitGroup
 }
 
 const (
@@ -31,9 +32,8 @@ const (
 
 // run returns when ctx ends. The next run continues with the remaining gaps.
 func (r *rewatcher) run(ctx context.Context) {
-	var tasks sync.WaitGroup
-	defer tasks.Wait()
-	tasks.Go(func() {
+	defer r.tasks.Wait()
+	r.tasks.Go(func() {
 		for wait.Sleep(ctx, advanceEvery) == nil {
 			r.gaps.advance(r.events.deliveredUntil())
 		}
@@ -50,7 +50,7 @@ func (r *rewatcher) run(ctx context.Context) {
 		w.all = w.all || w.find(math.MaxInt) != nil
 		nextScan = time.Now().Add(time.Since(w.seen)) // scans take at most half of the time
 		for pg, list := range groups {                // an unavailable group must not delay the others
-			tasks.Go(func() {
+			r.tasks.Go(func() {
 				defer r.gaps.release(pg)
 				r.closeGaps(ctx, list, &w)
 			})
@@ -135,5 +135,32 @@ func (r *rewatcher) wake(ctx context.Context, g gap, a *objstore.Attr) error {
 	if a.Ctime < g.since.Add(-clockSkew).UnixNano() {
 		return nil
 	}
-	return wait.For(ctx, r.events.force(a.Ino))
+	ino, ctime := a.Ino, a.Ctime
+	if err := wait.For(ctx, r.events.force(ino)); err != nil {
+		return err
+	}
+	r.tasks.Go(func() {
+		if err := r.remind(ctx, ino, ctime); err != nil && !objstore.Gone(err) {
+			r.gaps.add(g.vol)
+		}
+	})
+	return nil
+}
+
+// remind wakes an inode's watches again if it changes soon after wake. Dovecot can miss an event
+// while a woken session returns to hibernation, and deferred mail arrives at just that time.
+func (r *rewatcher) remind(ctx context.Context, ino objstore.Ino, ctime int64) error {
+	for _, delay := range [...]time.Duration{5 * time.Second, 15 * time.Second} {
+		if err := wait.Sleep(ctx, delay); err != nil {
+			return err
+		}
+		a, err := r.fs.GetAttr(ctx, ino)
+		if err != nil {
+			return err
+		}
+		if a.Ctime != ctime {
+			r.events.force(ino)
+		}
+	}
+	return nil
 }
