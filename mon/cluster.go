@@ -211,6 +211,11 @@ func (b *Beats) Beat(ctx context.Context, r Report) error {
 	if _, err := b.m.client.KeepAliveOnce(ctx, b.lease); err != nil {
 		return fmt.Errorf("%s: %w", b.key, b.m.cause(err))
 	}
+	if r.Stopping {
+		if err := b.markDown(ctx, r.Run); err != nil {
+			return err
+		}
+	}
 	defer b.saveBookmark(ctx, r)
 	v, err := json.Marshal(r)
 	if err != nil || string(v) == b.last {

@@ -188,3 +188,7 @@ func (o *OSD) Digest(ctx context.Context, pg uint32, s Stretch) (Digest, error) 
 func (o *OSD) Replace(ctx context.Context, pg uint32, from int) error {
 	return o.topology.replace(ctx, pg, from)
 }
+
+// HandOver prepares for Close: it passes the leadership of each group to another OSD, where one
+// can take it. The OSD keeps serving meanwhile.
+func (o *OSD) HandOver(ctx context.Context) error { return o.replicas.HandOver(ctx) }

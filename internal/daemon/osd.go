@@ -22,6 +22,7 @@ import (
 	"pillarbox/internal/latency"
 	"pillarbox/internal/links"
 	"pillarbox/internal/metrics"
+	"pillarbox/internal/wait"
 	"pillarbox/mon"
 	"pillarbox/mon/member"
 	"pillarbox/objstore"
@@ -90,7 +91,8 @@ type osdDaemon struct {
 	info objstore.OSDInfo // as announced to the monitors
 
 	bookmark *bookmark.Counter
-	ready    func() // calls opt.Ready once
+	ready    func()      // calls opt.Ready once
+	stopping atomic.Bool // see withdraw
 }
 
 // RunOSD joins the cluster if necessary, and serves.
@@ -244,6 +246,9 @@ func (d *osdDaemon) serve(ctx context.Context, o *osd.OSD, conns *osdrpc.Conns, 
 
 	var renewalFailure atomic.Pointer[string]
 	renewalFailure.Store(new(string))
+	stopRequested := ctx.Done()
+	ctx, stop := context.WithCancel(context.WithoutCancel(ctx))
+	defer stop()
 	g, ctx := errgroup.WithContext(ctx)
 	meter := &latency.Meter{Self: d.info.ID, Dir: d.opt.Dir, Map: o.Map, Peers: conns}
 	prober := &links.Prober{Self: d.info.ID, Map: o.Map, Ping: func(ctx context.Context, id int) error { return links.Ping(ctx, conns, id) }}
@@ -252,6 +257,7 @@ func (d *osdDaemon) serve(ctx context.Context, o *osd.OSD, conns *osdrpc.Conns, 
 		r.Latency, r.Unreachable, r.Bookmark = meter.Report(), prober.Unreachable(), d.bookmark.Value()
 		r.Dropped, r.Unrenewed = server.Dropped.Counts(), *renewalFailure.Load()
 		r.MapFormat, r.Run, r.Revocation = objstore.MapFormat, d.info.Run, true
+		r.Stopping = d.stopping.Load()
 		if newest := d.self.Mons.Told(); newest > 0 && newest < r.Epoch { // the monitors were restored from a backup
 			r.Map = o.Map()
 		}
@@ -264,6 +270,16 @@ func (d *osdDaemon) serve(ctx context.Context, o *osd.OSD, conns *osdrpc.Conns, 
 		member.KeepRenewing(ctx, d.self.Renew, log, func(failure string) { renewalFailure.Store(&failure) })
 		return nil
 	})
+	g.Go(func() error {
+		defer stop()
+		if wait.For(ctx, stopRequested) == nil {
+			d.stopping.Store(true)
+			g.Go(func() error { d.self.Mons.Beat(ctx, report); return nil }) // reports at once
+			d.withdraw(ctx, o)
+		}
+		return nil
+	})
+	g.Go(func() error { d.preferWitnessMonitor(ctx, o); return nil })
 	g.Go(func() error { prober.Run(ctx); return nil })
 	g.Go(func() error { d.bookmark.Run(ctx, o.LoggedTo, log); return nil })
 	if d.opt.Machine == nil {
@@ -299,7 +315,7 @@ func (d *osdDaemon) followMap(ctx context.Context, o *osd.OSD, conns *osdrpc.Con
 		case len(m.FencedOSDs()) > fenced:
 			superseded = errFailover
 			stop()
-		case !me.Up: // marked down by mistake
+		case !me.Up && !d.stopping.Load(): // marked down by mistake
 			if err := d.self.Reannounce(ctx, d.info); err != nil {
 				d.opt.Log.Warn("cannot re-register with the monitors", "err", err)
 			}

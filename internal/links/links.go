@@ -1,4 +1,4 @@
-// Package links tests an OSD's connections to the other hosts of a two-server cluster. The
+// Package links tests an OSD's connections to the other hosts of its cluster. The
 // monitors use the results to tell a dead server from a broken link.
 package links
 
@@ -42,7 +42,7 @@ type Prober struct {
 	heard map[int]int // the round of each peer's last response
 }
 
-// Run probes until ctx ends. It sends nothing in other layouts.
+// Run probes until ctx ends.
 func (p *Prober) Run(ctx context.Context) {
 	var pings sync.WaitGroup
 	defer pings.Wait()
@@ -60,7 +60,7 @@ func (p *Prober) Run(ctx context.Context) {
 	}
 }
 
-// nextRound returns the peers to ping.
+// nextRound returns the peers to ping: all on two servers, otherwise one OSD of each host.
 func (p *Prober) nextRound() (ids []int) {
 	m := p.Map()
 	self := m.OSD(p.Self)
@@ -68,12 +68,18 @@ func (p *Prober) nextRound() (ids []int) {
 	defer p.mu.Unlock()
 	p.round++
 	before := p.heard
-	if p.heard = nil; self == nil || !m.TwoServers() {
+	if p.heard = nil; self == nil {
 		return nil
 	}
 	p.heard = map[int]int{}
+	all, chosen := m.TwoServers(), map[string]*objstore.OSDInfo{}
+	for i, o := range m.OSDs {
+		if other := chosen[o.Host]; other == nil || o.Up && !other.Up {
+			chosen[o.Host] = &m.OSDs[i]
+		}
+	}
 	for _, o := range m.OSDs {
-		if o.Host == self.Host || o.Addr == "" {
+		if o.Host == self.Host || o.Addr == "" || !all && chosen[o.Host].ID != o.ID {
 			continue
 		}
 		ids, p.heard[o.ID] = append(ids, o.ID), p.round

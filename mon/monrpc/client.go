@@ -35,6 +35,8 @@ type Client struct {
 	told    atomic.Uint64                 // see Told
 	program atomic.Pointer[monv1.Program] // see Describe
 
+	replaced atomic.Pointer[grpc.ClientConn] // closed by switchTo
+
 	mu    sync.Mutex
 	addrs []string
 	conn  *grpc.ClientConn // to addrs[0]; nil: none
@@ -217,6 +219,9 @@ func (c *Client) Watch(ctx context.Context, fn func(*objstore.Map)) {
 		if ctx.Err() != nil {
 			return
 		}
+		if conn != nil && conn == c.replaced.Load() {
+			continue
+		}
 		reason, _ := fromWire(err)
 		if errors.Is(reason, objstore.NotPermitted) && !refused {
 			c.log.Error("the monitors reject this process", "err", reason)
@@ -227,6 +232,9 @@ func (c *Client) Watch(ctx context.Context, fn func(*objstore.Map)) {
 			told = true
 		}
 		c.next(conn)
+		if !refused {
+			c.search(ctx)
+		}
 		pause(ctx, retryDelay(reason))
 	}
 }

@@ -281,6 +281,18 @@ func (g *Group) closeSession(session uint64) {
 	}
 }
 
+// AwaitsReclaim reports whether a session of an earlier leader has neither reclaimed nor been removed.
+func (g *Group) AwaitsReclaim() bool {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	for _, c := range g.clients {
+		if !c.reclaimed {
+			return true
+		}
+	}
+	return false
+}
+
 // ExpiryDue reports whether Expire may have work. It does not read the state.
 func (g *Group) ExpiryDue(now int64) bool {
 	g.mu.Lock()

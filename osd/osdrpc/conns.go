@@ -92,6 +92,11 @@ func (c *Conns) SetMap(m *objstore.Map) error {
 	c.epoch = m.Epoch
 	c.conns.Store(&now)
 	closeExcept(before, now)
+	for _, o := range m.OSDs {
+		if o.Up { // it may have just returned
+			c.Retry(o.ID)
+		}
+	}
 	return nil
 }
 

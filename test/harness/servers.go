@@ -188,9 +188,30 @@ func (s *Servers) PowerOff(machine string) {
 
 // Kill ends one daemon of a machine, such as "osd", and returns its arguments for Start.
 func (s *Servers) Kill(machine, command string) []string {
+	return s.end(machine, command, (*Process).Kill)
+}
+
+// Stop shuts daemons of a machine down, one after the other.
+func (s *Servers) Stop(machine string, commands ...string) (restart func()) {
+	var stopped [][]string
+	for _, command := range commands {
+		stopped = append(stopped, s.end(machine, command, func(p *Process) {
+			if err := p.Stop(); err != nil {
+				s.t.Errorf("stopping %s on %s: %v", command, machine, err)
+			}
+		}))
+	}
+	return func() {
+		for _, args := range slices.Backward(stopped) {
+			s.Start(machine, args...)
+		}
+	}
+}
+
+func (s *Servers) end(machine, command string, how func(*Process)) []string {
 	i := slices.IndexFunc(s.daemons[machine], func(p *Process) bool { return slices.Contains(p.Cmd.Args, command) })
 	p := s.daemons[machine][i]
-	p.Kill()
+	how(p)
 	s.daemons[machine] = slices.Delete(s.daemons[machine], i, i+1)
 	return p.Cmd.Args[slices.Index(p.Cmd.Args, command):]
 }

@@ -13,8 +13,6 @@ import (
 // also mark down an OSD that sends heartbeats but cannot do its part.
 
 const (
-	// mutualLinkTime is how long two OSDs must report each other unreachable.
-	mutualLinkTime = time.Second
 	// witnessedLinkTime suffices for one report if the witness reaches the other OSD. By
 	// then, the witness would have reported a dead one.
 	witnessedLinkTime = 2 * time.Second
@@ -49,12 +47,13 @@ type arbiter struct {
 	reports map[int]status.Report
 	now     time.Time
 	since   map[symptom]time.Time
+	links   linkFailures
 }
 
 // observe notes the current symptoms, and forgets the others.
 func (a *arbiter) observe(now time.Time, cm *objstore.Map, reports map[int]status.Report) {
 	before := a.since
-	*a = arbiter{cm: cm, reports: reports, now: now, since: map[symptom]time.Time{}}
+	*a = arbiter{cm: cm, reports: reports, now: now, since: map[symptom]time.Time{}, links: a.links}
 	note := func(s symptom) { a.since[s] = cmp.Or(before[s], now) }
 	troubled := map[int]bool{}
 	for _, o := range cm.OSDs {
@@ -81,6 +80,7 @@ func (a *arbiter) observe(now time.Time, cm *objstore.Map, reports map[int]statu
 			note(symptom{kind: seemsCured, osd: o.ID})
 		}
 	}
+	a.observeLinks()
 }
 
 // candidate reports whether an OSD is a data OSD that is up or could be released.
@@ -130,7 +130,7 @@ func (a *arbiter) changes() map[int]objstore.HoldReason {
 	changes := map[int]objstore.HoldReason{}
 	active := a.cm.TwoServers() && a.cm.Witness() != nil && !a.cm.HasFlag(objstore.FlagNoDown)
 	for _, o := range a.cm.OSDs {
-		cured := a.lasted(symptom{kind: seemsCured, osd: o.ID}, releaseTime)
+		cured := a.lasted(symptom{kind: seemsCured, osd: o.ID}, releaseTime) && !a.links.distrusts(o.Host, a.now)
 		if o.HeldDown != "" && o.HeldDown != objstore.HeldForFailover && (!active || cured || !a.otherServerWorks(o.Host)) {
 			changes[o.ID] = ""
 		}
@@ -172,7 +172,7 @@ func (a *arbiter) loserOf(o, peer *objstore.OSDInfo) *objstore.OSDInfo {
 		return nil
 	}
 	there, back := symptom{cannotReach, o.ID, peer.ID}, symptom{cannotReach, peer.ID, o.ID}
-	mutual := a.lasted(there, mutualLinkTime) && a.lasted(back, mutualLinkTime)
+	mutual := a.lasted(there, 0) && a.lasted(back, 0) // each report already means 2 s of silence
 	witnessed := a.witnessReaches(peer.ID) && a.lasted(there, witnessedLinkTime)
 	if !mutual && !witnessed && !a.lasted(there, oneWayLinkTime) {
 		return nil

@@ -35,8 +35,8 @@ func TestArbiter(t *testing.T) {
 		after   time.Duration
 		want    holds
 	}{
-		{"a broken link", nil, broken, mutualLinkTime, holds{1: objstore.HeldForLink}},
-		{"a link that has just broken", nil, broken, 0, nil},
+		{"a broken link", nil, broken, 0, holds{1: objstore.HeldForLink}},
+		{"the first report of a broken link", nil, map[int]status.Report{0: lost(1), 1: {}, 2: {}}, 0, nil},
 		{"the server that returned last yields", func(cm *objstore.Map) { cm.OSDs[0].UpAt++ }, broken, time.Minute, holds{0: objstore.HeldForLink}},
 		{"the server without the witness yields", nil, map[int]status.Report{0: lost(1, 2), 1: lost(0), 2: {}}, time.Minute, holds{0: objstore.HeldForLink}},
 		{"one direction", nil, map[int]status.Report{0: {}, 1: lost(0), 2: {}}, oneWayLinkTime, holds{0: objstore.HeldForLink}},

@@ -56,7 +56,7 @@ func (j *Judge) Decide(now time.Time, cm *objstore.Map, reports map[int]status.R
 	if v.Held = witnessRelease(cm, reports); len(v.Held) > 0 {
 		return v
 	}
-	if v.Slow = j.slow.changes(now, cm, reports); len(v.Slow)+len(v.KeepTrash) > 0 {
+	if v.Slow = j.slow.changes(now, cm, reports, j.arbiter.partlyReachable()); len(v.Slow)+len(v.KeepTrash) > 0 {
 		return v
 	}
 	return nil

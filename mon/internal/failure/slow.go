@@ -140,7 +140,7 @@ func (t *slowTimer) due(now time.Time, marked, slow bool) bool {
 type slowMark struct{ slow, avoidLeading bool }
 
 // changes returns the marks that must change in the map.
-func (timers slowTimers) changes(now time.Time, cm *objstore.Map, reports map[int]status.Report) map[int]slowMark {
+func (timers slowTimers) changes(now time.Time, cm *objstore.Map, reports map[int]status.Report, partlyReachable map[int]bool) map[int]slowMark {
 	// An OSD of an older release would hand leadership back to the slow one every second.
 	understood := true
 	for _, r := range reports {
@@ -152,7 +152,7 @@ func (timers slowTimers) changes(now time.Time, cm *objstore.Map, reports map[in
 			timers[o.ID] = &slowTimer{}
 		}
 		marked := o.Slow != timers[o.ID].due(now, o.Slow, slow[o.ID] != "")
-		if next := (slowMark{marked, understood && avoidsLeading(cm, o, marked)}); next != (slowMark{o.Slow, o.AvoidLeading}) {
+		if next := (slowMark{marked, understood && avoidsLeading(cm, o, marked || partlyReachable[o.ID])}); next != (slowMark{o.Slow, o.AvoidLeading}) {
 			changes[o.ID] = next
 		}
 	}

@@ -79,7 +79,7 @@ func TestSlowMarkDoesNotFlap(t *testing.T) {
 	} {
 		*reports[1].Latency.Disk = step.ms
 		for end := now.Add(step.lasts); now.Before(end); now = now.Add(JudgeEvery) {
-			if mark, ok := timers.changes(now, cm, reports)[1]; ok {
+			if mark, ok := timers.changes(now, cm, reports, nil)[1]; ok {
 				o.Slow, o.AvoidLeading = mark.slow, mark.avoidLeading
 			}
 		}
@@ -94,7 +94,7 @@ func TestSlowOSDLeadsWhileOlderOSDsRun(t *testing.T) {
 	cm.OSDs[1].Slow, cm.OSDs[1].AvoidLeading = true, true
 	reports[2] = status.Report{}
 	want := map[int]slowMark{1: {slow: true}}
-	if got := (slowTimers{}).changes(time.Now(), cm, reports); !maps.Equal(got, want) {
+	if got := (slowTimers{}).changes(time.Now(), cm, reports, nil); !maps.Equal(got, want) {
 		t.Errorf("changes %v, want %v", got, want)
 	}
 }

@@ -44,7 +44,8 @@ type Report struct {
 
 	Latency *LatencyReport `json:"latency,omitempty"` // nil from OSDs of earlier releases
 
-	Unreachable []int `json:"unreachable,omitempty"` // on two servers: OSDs of other hosts that do not respond
+	Unreachable []int `json:"unreachable,omitempty"` // probed OSDs of other hosts that do not respond
+	Stopping    bool  `json:"stopping,omitempty"`    // it asks to be marked down
 
 	Unrenewed string `json:"unrenewed,omitempty"` // why its certificate cannot be renewed
 

@@ -9,8 +9,9 @@ import (
 	"pillarbox/objstore"
 )
 
-// CheckTwoServers adds the health checks of the two-server layout.
+// CheckTwoServers adds the health checks of the two-server layout, and LINK_DOWN in any layout.
 func CheckTwoServers(st *Status, cm *objstore.Map, reports map[int]Report) {
+	checkLinks(st, cm, reports)
 	if !cm.TwoServers() {
 		return
 	}
@@ -20,19 +21,13 @@ func CheckTwoServers(st *Status, cm *objstore.Map, reports map[int]Report) {
 	}
 	Note(st, "SINGLE_COPY", HealthWarn, plural.Word(len(single), "mail has a single copy (%d reason)", "mail has a single copy (%d reasons)"), single)
 
-	var held, broken []string
+	var held []string
 	for _, o := range cm.OSDs {
 		if why := holdReasons[o.HeldDown]; why != "" {
 			held = append(held, fmt.Sprintf("osd.%d on %s is held down: %s", o.ID, o.Host, why))
 		}
-		for _, id := range reports[o.ID].Unreachable {
-			if _, running := reports[id]; running && cm.OSD(id) != nil {
-				broken = append(broken, fmt.Sprintf("osd.%d on %s cannot reach osd.%d on %s", o.ID, o.Host, id, cm.OSD(id).Host))
-			}
-		}
 	}
 	Note(st, "OSD_HELD_DOWN", HealthWarn, plural.Word(len(held), "%d OSD is held down", "%d OSDs are held down"), held)
-	Note(st, "LINK_DOWN", HealthWarn, plural.Word(len(broken), "%d connection between running OSDs fails", "%d connections between running OSDs fail"), broken)
 	Note(st, "FENCED_AHEAD", HealthErr, "the fenced server has mail that the remaining one has lost (OSDs: %d)", FencedAhead(cm, reports))
 	gaps := append(failoverGaps(cm), witnessGaps(st, cm, reports)...)
 	Note(st, "FAILOVER_NOT_READY", HealthWarn, plural.Word(len(gaps), "the cluster cannot survive the loss of a server (%d reason)", "the cluster cannot survive the loss of a server (%d reasons)"), gaps)

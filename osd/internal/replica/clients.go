@@ -12,7 +12,10 @@ type coherenceHost struct{ set *Set }
 
 func (h coherenceHost) Ticks() int64 { return h.set.ticks.Load() }
 
-func (h coherenceHost) Stalled() bool { return h.set.stalled() }
+// Stalled includes an OSD that is held down, because its peers replace its leaders at once.
+func (h coherenceHost) Stalled() bool {
+	return h.set.stalled() || h.set.store.Map().Hold(h.set.store.ID()) != ""
+}
 
 func (h coherenceHost) Groups() (list []*coherence.Group) {
 	for _, g := range h.set.Hosted() {

@@ -74,6 +74,7 @@ type Group struct {
 	isolated   bool  // ignores Raft messages, because its replica is being replaced
 	stays      int64 // tick until which the leadership is not handed over
 	campaignIn int   // ticks until an election after the leader's death; 0: none
+	retries    int   // further elections that campaignIn will time
 	pulling    bool  // a snapshot transfer is running
 	catchUp    catchUp
 	pinned     map[*pin]struct{}
@@ -206,7 +207,7 @@ func (g *Group) replayRecord(lsn wal.LSN, r wal.Record) error {
 	return nil
 }
 
-// Times in ticks. A follower starts an election after one to two election times without a
+// Times in ticks. A follower starts an election after one election time without a
 // message from its leader. Set.PeerLost reports a killed leader at once.
 const (
 	electionTicks  = 20

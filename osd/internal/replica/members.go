@@ -3,7 +3,6 @@ package replica
 import (
 	"errors"
 	"fmt"
-	"math"
 	"slices"
 
 	"go.etcd.io/raft/v3"
@@ -249,16 +248,11 @@ func (g *Group) tick(m *objstore.Map, now int64) error {
 	if g.rn == nil || g.err != nil {
 		return g.err
 	}
-	g.tickRaft(now)
+	if err := g.tickElection(now); err != nil {
+		return err
+	}
 	g.retryWitnessAck()
 	g.sendDeferred()
-	if g.campaignIn > 0 {
-		if g.campaignIn--; g.campaignIn == 0 && g.role != raft.StateLeader {
-			if err := g.rn.Campaign(); err != nil {
-				return err
-			}
-		}
-	}
 	if err := errors.Join(g.campaignForChild(), g.process(), g.logCommit(m)); err != nil {
 		return err
 	}
@@ -269,6 +263,9 @@ func (g *Group) tick(m *objstore.Map, now int64) error {
 	if now%10 == 0 {
 		g.expirePins()
 		g.commitMarks = [2]uint64{g.commitMarks[1], g.committed}
+	}
+	if g.leads && g.mustYield(m) && g.handOver(m, g.successors(m)) {
+		return g.process()
 	}
 	// Each group checks its members about once a second, on its own tick.
 	if (now+int64(g.id))%10 != 0 || g.role != raft.StateLeader {
@@ -313,29 +310,11 @@ func (g *Group) peerLost(peer uint64) error {
 		}
 		return g.process()
 	}
-	if g.leader != peer {
+	// A member that the leader could not reach is already asking for votes.
+	if g.leader != peer && (g.role != raft.StatePreCandidate || !slices.Contains(g.members.GetVoters(), peer)) {
 		return nil
 	}
-	if err := g.rn.ForgetLeader(); err != nil {
-		return err
-	}
-	m := g.set.store.Map()
-	turn := func(id uint64) uint64 {
-		if m.IsWitness(osdID(id)) {
-			return math.MaxUint64
-		}
-		return id ^ uint64(g.id)
-	}
-	rank := 0
-	for _, v := range g.members.GetVoters() {
-		if v != peer && turn(v) < turn(g.set.member()) {
-			rank++
-		}
-	}
-	if slices.Contains(g.members.GetVoters(), g.set.member()) {
-		g.campaignIn = 1 + 4*rank
-	}
-	return g.process()
+	return g.replaceLeader(peer)
 }
 
 // retrySnapshots offers a snapshot again to members that need one and are not receiving one.
@@ -432,7 +411,8 @@ func (g *Group) reconfigure(m *objstore.Map) {
 		}
 	}
 	if len(cc.Changes) == 0 {
-		if g.set.ticks.Load() >= g.stays {
+		// The next leader would start the wait for an absent client again.
+		if g.set.ticks.Load() >= g.stays && !g.clients.AwaitsReclaim() {
 			g.handOver(m, want)
 		}
 		return
@@ -503,6 +483,16 @@ func (g *Group) liveEnough(m *objstore.Map, next []uint64) bool {
 // handOver passes the leadership to the first wanted member that can take it, unless that is
 // this one. Members that must avoid leading come last, and the witness after them.
 func (g *Group) handOver(m *objstore.Map, want []uint64) bool {
+	id := g.nextLeader(m, want)
+	// The next leader would wait a lease period for a closed session that still has a record.
+	if id != 0 && !g.clients.ExpiryDue(g.set.ticks.Load()) {
+		g.rn.TransferLeader(id)
+	}
+	return id != 0
+}
+
+// nextLeader returns the member that handOver selects, or 0.
+func (g *Group) nextLeader(m *objstore.Map, want []uint64) uint64 {
 	var preferred, avoided []uint64
 	for _, id := range want {
 		if o := m.OSD(osdID(id)); o != nil && (o.AvoidLeading || o.Witness) {
@@ -513,16 +503,15 @@ func (g *Group) handOver(m *objstore.Map, want []uint64) bool {
 	}
 	for _, id := range append(preferred, avoided...) {
 		if id == g.set.member() {
-			return false
+			return 0
 		}
 		o := m.OSD(osdID(id))
 		if o == nil || !o.Up {
 			continue
 		}
 		if g.keepsUp(id) {
-			g.rn.TransferLeader(id)
-			return true
+			return id
 		}
 	}
-	return false
+	return 0
 }

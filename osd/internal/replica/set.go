@@ -64,6 +64,7 @@ type Set struct {
 	ticked    atomic.Int64 // when the last tick began, in nanoseconds since started
 	readers   *engine.Readers
 	hung      atomic.Bool // see watchReads
+	stopping  atomic.Bool // see HandOver
 
 	makeMu simsync.Mutex      // guards the fields of this block
 	terms  map[uint32]uint64  // lowest allowed term of each group that has no state here

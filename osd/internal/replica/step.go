@@ -146,6 +146,7 @@ func (g *Group) step(ctx context.Context, m *raftpb.Message) {
 		}
 		fallthrough
 	default: // raft's own
+		g.noteElection(m)
 		if m = g.limitWitnessAck(m); m == nil {
 			return
 		}

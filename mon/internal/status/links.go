@@ -1,0 +1,20 @@
+package status
+
+import (
+	"fmt"
+
+	"pillarbox/internal/plural"
+	"pillarbox/objstore"
+)
+
+func checkLinks(st *Status, cm *objstore.Map, reports map[int]Report) {
+	var broken []string
+	for _, o := range cm.OSDs {
+		for _, id := range reports[o.ID].Unreachable {
+			if _, running := reports[id]; running && cm.OSD(id) != nil {
+				broken = append(broken, fmt.Sprintf("osd.%d on %s cannot reach osd.%d on %s", o.ID, o.Host, id, cm.OSD(id).Host))
+			}
+		}
+	}
+	Note(st, "LINK_DOWN", HealthWarn, plural.Word(len(broken), "%d connection between running OSDs fails", "%d connections between running OSDs fail"), broken)
+}
