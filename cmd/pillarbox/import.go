@@ -15,6 +15,7 @@ import (
 	"github.com/urfave/cli/v2"
 	"golang.org/x/sys/unix"
 
+	"pillarbox/cmd/internal/admin"
 	"pillarbox/internal/mailimport"
 	"pillarbox/internal/mountpoint"
 	"pillarbox/internal/plural"
@@ -38,6 +39,7 @@ func importCommand() *cli.Command {
 			&cli.BoolFlag{Name: "no-convert", Usage: "copy the tree as it is, as for a restore: convert no mbox, and repair no Maildir"},
 			&cli.BoolFlag{Name: "delete", Usage: "remove files that an earlier run imported and SRC no longer has; other files in DST stay"},
 			&cli.BoolFlag{Name: "no-verify", Usage: "skip the final verification"},
+			&cli.BoolFlag{Name: "verify-all", Usage: "also compare the unchanged files that an earlier run has verified"},
 			&cli.BoolFlag{Name: "dry-run", Usage: "show the formats, folders and message counts, and change nothing"},
 			&cli.StringFlag{Name: "state", Usage: "the journal `FILE` (default: one for SRC and DST in $XDG_STATE_HOME/pillarbox or ~/.local/state/pillarbox)"},
 			&cli.StringFlag{Name: "format", Value: "text", Usage: "output `FORMAT`: text or json"},
@@ -62,6 +64,15 @@ func runImport(c *cli.Context, args []string) error {
 	}
 	if mountpoint.RequireMounted(o.Dst) != nil && mountpoint.RequireMounted(filepath.Dir(o.Dst)) != nil {
 		fmt.Fprintf(c.App.ErrWriter, "note: %s is not on a Pillarbox mount; the mail will not be stored in Pillarbox\n", terminal.Quote(o.Dst))
+	} else if store, err := admin.ImportTarget(c.Context, o.Dst); err != nil {
+		fmt.Fprintf(c.App.ErrWriter, "note: cannot check the store's depth: %s\n", terminal.Escape(err.Error()))
+	} else {
+		o.Store = store
+	}
+	if o.VerifyAll = c.Bool("verify-all"); !o.DryRun && format == "text" {
+		o.Warn = func(n mailimport.Notice) {
+			fmt.Fprintf(c.App.ErrWriter, "warning: %s: %s\n", terminal.Quote(n.Path), n.Reason)
+		}
 	}
 	ctx, stop := signal.NotifyContext(c.Context, os.Interrupt, unix.SIGTERM, unix.SIGHUP)
 	defer stop()

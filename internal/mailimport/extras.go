@@ -45,7 +45,7 @@ func (r *run) handleExtras(ctx context.Context) error {
 	x := &extras{run: r, emptied: map[string]bool{}}
 	err := r.j.eachEarlier(func(rel string, rec record) error {
 		switch {
-		case r.current[keyOf(rel)] || rec.size == removedSize || !filepath.IsLocal(rel):
+		case r.current[keyOf(rel)] || rec.size == removedSize || !filepath.IsLocal(rel) || r.only != "" && !within(r.only, rel):
 			return context.Cause(ctx)
 		case r.opt.Delete && r.rep.Files+r.rep.Mboxes == 0:
 			return fmt.Errorf("the source %s has no files, so --delete would remove everything; check that it is mounted", r.opt.Src)

@@ -21,8 +21,8 @@ import (
 // The journal is a text file of lines "CRC32C PAYLOAD". Payloads:
 //
 //	pillarbox-import 1 "SRC" "DST"    the first line
-//	F "PATH" SIZE MTIME 0             a file, message, symlink or hard link is in place
-//	X "PATH" SIZE MTIME 0             as F, a hard link that had to become a copy
+//	F "PATH" SIZE MTIME STAMP         a file, message, symlink or hard link is in place
+//	X "PATH" SIZE MTIME STAMP         as F, a hard link that had to become a copy
 //	B "PATH" SIZE MTIME CRC32C        an mbox with these contents goes to the Maildir PATH
 //	R "NAME" 0 0 0                    the destination refused an extended attribute NAME
 //	H "" COUNT 0 NONCE                the destination has this bookmark; see history.go
@@ -30,6 +30,7 @@ import (
 //
 // PATH is relative to DST and quoted as in Go, MTIME in nanoseconds. A last
 // line cut short is dropped. A SIZE of -1 says that the import has removed the file.
+// STAMP is 0 until the contents are verified; see item.stamp.
 
 // record is what the journal knows of a path.
 type record struct {

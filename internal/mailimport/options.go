@@ -37,6 +37,10 @@ type Options struct {
 	Delete    bool   // remove what earlier runs imported and the source no longer has
 	State     string // path of the journal; empty: one for Src and Dst below $XDG_STATE_HOME
 
+	VerifyAll bool         // also compare the files that an earlier run has verified
+	Store     Store        // that holds Dst
+	Warn      func(Notice) // if set, receives the Store.Misfits before the copy begins
+
 	// Progress, if set, hears how many bytes of a stage are done. Called from
 	// several goroutines, one at a time.
 	Progress func(stage string, done, total int64)
@@ -168,4 +172,24 @@ func hopeless(err error) bool {
 		}
 	}
 	return false
+}
+
+// joinEarlier continues the journal of an earlier import of a larger tree, if this one has none.
+// It then widens the options to that tree, and returns the path of this import in it.
+func (o *Options) joinEarlier() (only string) {
+	src, dst := o.Src, o.Dst
+	if own, _ := defaultState(src, dst); own != o.State || o.Mbox != Folders || !HoldsMail(src) {
+		return ""
+	}
+	for src != "/" {
+		if state, err := defaultState(src, dst); err == nil && unix.Access(state, unix.F_OK) == nil {
+			o.Src, o.Dst, o.State = src, dst, state
+			return only
+		}
+		if filepath.Base(src) != filepath.Base(dst) {
+			break
+		}
+		only, src, dst = filepath.Join(filepath.Base(src), only), filepath.Dir(src), filepath.Dir(dst)
+	}
+	return ""
 }

@@ -37,7 +37,8 @@ type item struct {
 	attrs  attrs
 	write  func(w io.Writer, buf []byte) error // its contents
 
-	generated bool // a mail server's file for a converted mbox
+	changed   int64 // the ctime of the source file; 0 for a part of an mbox
+	generated bool  // a mail server's file for a converted mbox
 }
 
 // item makes one of a file or symlink of the source.
@@ -46,26 +47,34 @@ func (e *entry) item() (*item, error) {
 	if err != nil {
 		return nil, err
 	}
-	it := &item{rel: e.rel, from: e.src, size: e.st.Size, mtime: mtimeOf(&e.st), attrs: a}
+	it := &item{rel: e.rel, from: e.src, size: e.st.Size, mtime: mtimeOf(&e.st), attrs: a, changed: e.st.Ctim.Nano()}
 	if e.kind == symlinkKind {
 		if it.target, err = os.Readlink(e.src); err != nil {
 			return nil, fmt.Errorf("read a symlink: %w", err)
 		}
 	}
 	it.write = func(w io.Writer, buf []byte) error {
-		f, err := os.Open(e.src)
+		f, err := os.OpenFile(e.src, os.O_RDONLY|unix.O_NOFOLLOW|unix.O_NONBLOCK, 0)
 		if err != nil {
 			return err
 		}
 		defer func() { _ = f.Close() }()
+		var st unix.Stat_t
+		if err := unix.Fstat(int(f.Fd()), &st); err != nil {
+			return at("stat", e.src, err)
+		} else if st.Uid != e.st.Uid || st.Mode&unix.S_IFMT != unix.S_IFREG {
+			return fmt.Errorf("%s %w", e.src, errChanged)
+		}
 		n, err := io.CopyBuffer(onlyWriter{w}, onlyReader{f}, buf)
 		if err == nil && n != e.st.Size {
-			err = fmt.Errorf("%s changed while it was read: it had %s, now %d", e.src, plural.Count(e.st.Size, "byte", "bytes"), n)
+			err = fmt.Errorf("%s %w: it had %s, now %d", e.src, errChanged, plural.Count(e.st.Size, "byte", "bytes"), n)
 		}
 		return err
 	}
 	return it, nil
 }
+
+var errChanged = errors.New("changed while it was read")
 
 // They keep io.CopyBuffer from going around the buffer.
 type onlyWriter struct{ io.Writer }
@@ -159,7 +168,7 @@ func (r *run) write(it *item, dst string, b *buffers) (err error) {
 		if err := it.attrs.apply(tmp, true, r.refused); err != nil {
 			return err
 		}
-	} else if err := r.writeFile(it, tmp, b); err != nil {
+	} else if err := it.writeFile(tmp, b, r.refused); err != nil {
 		return fmt.Errorf("copy %s: %w", it.from, err)
 	}
 	if err := unix.Rename(tmp, dst); err != nil {
@@ -168,7 +177,7 @@ func (r *run) write(it *item, dst string, b *buffers) (err error) {
 	return nil
 }
 
-func (r *run) writeFile(it *item, tmp string, b *buffers) (err error) {
+func (it *item) writeFile(tmp string, b *buffers, refused func(string)) (err error) {
 	f, err := os.OpenFile(tmp, os.O_WRONLY|os.O_CREATE|os.O_TRUNC|unix.O_NOFOLLOW, 0o600)
 	if err != nil {
 		return err
@@ -181,7 +190,7 @@ func (r *run) writeFile(it *item, tmp string, b *buffers) (err error) {
 	if err := b.w.Flush(); err != nil {
 		return err
 	}
-	if err := it.attrs.apply(tmp, false, r.refused); err != nil {
+	if err := it.attrs.apply(tmp, false, refused); err != nil {
 		return err
 	}
 	return f.Sync()
@@ -272,7 +281,9 @@ func (r *run) copyLink(e *entry, b *buffers) error {
 	case err != nil:
 		return at("lstat", dst, err)
 	case inodeOf(&st) == inodeOf(&want):
-		r.tally(&r.rep.Present)
+		if r.tally(&r.rep.Present); ours && rec.kind == 'F' && rec.durable {
+			return nil
+		}
 		return r.noteLink(e, dst)
 	case ours && rec.kind == 'X' || !ours:
 		return r.splitLink(e, b)

@@ -23,6 +23,9 @@ type run struct {
 	isMount bool            // the destination is a mount point: its attributes are not ours
 	split   map[string]bool // rel of hard links that became copies; written between the pools
 
+	only       string // the part of the source to import; see joinEarlier
+	splitBytes int64  // of the hard links that will become copies
+
 	keywords map[string]string // the keywords file of each mbox that needs one, by rel; from the scan
 	swept    map[pathKey]bool  // destination directories; used only by the goroutine that walks
 
@@ -42,6 +45,12 @@ func Run(ctx context.Context, o Options) (*Report, error) {
 	}
 	r := &run{opt: o, split: map[string]bool{}, current: map[pathKey]bool{}, keywords: map[string]string{}, swept: map[pathKey]bool{}}
 	r.rep = Report{Source: o.Src, Destination: o.Dst, Refused: map[string]int{}, Errors: []string{}, Notices: []Notice{}}
+	for _, n := range o.Store.Misfits(o.Src, o.Dst) {
+		if r.note(n); o.Warn != nil {
+			o.Warn(n)
+		}
+	}
+	r.only = r.opt.joinEarlier()
 	err := r.all(ctx)
 	if err == nil && r.rep.Failed > 0 {
 		err = ErrFailed
@@ -52,48 +61,50 @@ func Run(ctx context.Context, o Options) (*Report, error) {
 	return &r.rep, err
 }
 
-func (r *run) all(ctx context.Context) error {
+func (r *run) all(ctx context.Context) (err error) {
 	if err := r.scan(ctx); err != nil {
 		return err
 	}
 	if r.opt.DryRun {
-		return r.previewExtras(ctx)
+		return errors.Join(r.previewExtras(ctx), r.checkSpace())
 	}
-	j, err := openJournal(r.opt.State, r.opt.Src, r.opt.Dst)
-	if err != nil {
+	if r.j, err = openJournal(r.opt.State, r.opt.Src, r.opt.Dst); err != nil {
 		return err
 	}
-	r.j, r.rep.Journal, r.rep.Resumed = j, r.opt.State, j.resumed
-	err = r.checkSpace()
-	if err == nil {
-		err = r.copy(ctx)
-	}
-	if err = errors.Join(err, j.sync(), j.close()); err != nil {
+	defer func() { err = errors.Join(err, r.j.sync(), r.j.close()) }()
+	r.rep.Journal, r.rep.Resumed = r.opt.State, r.j.resumed
+	if err := r.checkSpace(); err != nil {
 		return err
 	}
-	if r.opt.NoVerify || r.rep.Failed > 0 {
-		return nil
+	if err := r.copy(ctx); err != nil {
+		return err
+	}
+	if err := r.j.sync(); err != nil || r.opt.NoVerify {
+		return err
+	}
+	if r.rep.Failed > 0 {
+		// The source may be in use. Verifying the rest now shortens the last pass, which reports the differences.
+		defer func(before Report) { r.rep = before }(r.rep)
 	}
 	r.rep.Mismatches += r.rep.Extra
 	return r.verify(ctx)
 }
 
 func (r *run) checkSpace() error {
-	if r.j.resumed {
-		return nil // what is there already was not counted
+	need := r.rep.Bytes + r.splitBytes
+	if r.j != nil {
+		for _, rec := range r.j.known {
+			if rec.kind == 'F' || rec.kind == 'X' {
+				need -= rec.size
+			}
+		}
 	}
-	var st unix.Statfs_t
-	dir := r.opt.Dst
-	if _, err := os.Stat(dir); errors.Is(err, fs.ErrNotExist) {
-		dir = filepath.Dir(dir)
+	err := CheckSpace(r.opt.Dst, need)
+	if err != nil && r.opt.DryRun {
+		r.note(Notice{Kind: Warning, Path: r.opt.Dst, Reason: err.Error()})
+		return nil
 	}
-	if err := unix.Statfs(dir, &st); err != nil {
-		return at("free space of", dir, err)
-	}
-	if free := int64(st.Bavail) * st.Frsize; st.Blocks > 0 && r.rep.Bytes > free {
-		return fmt.Errorf("the source has %d bytes, %s has %d free: %w", r.rep.Bytes, dir, free, unix.ENOSPC)
-	}
-	return nil
+	return err
 }
 
 // buffers are one worker's.

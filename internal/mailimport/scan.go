@@ -81,6 +81,9 @@ func (r *run) countEntry(e *entry) {
 		c.Bytes += e.bytes()
 	case linkKind:
 		c.HardLinks++
+		if r.opt.Store.accountOf(r.dst(e.rel)) != r.opt.Store.accountOf(r.dst(e.first)) {
+			r.splitBytes += e.st.Size
+		}
 	case symlinkKind:
 		c.Symlinks++
 	case lockKind:
@@ -155,6 +158,9 @@ func (r *run) scanMbox(e *entry) error {
 		}
 		return nil
 	})
+	if messages == 1 && e.src != r.opt.Src && strings.Trim(filepath.Base(e.src), "0123456789") == "" {
+		r.note(Notice{Kind: Warning, Path: e.src, Reason: "it becomes a folder, but looks like one message of an MH folder; join those into one mbox first, for example with packf"})
+	}
 	if len(state.dropped) > 0 {
 		reason := fmt.Sprintf("a Maildir holds %d keywords, so these are not set: %s", len(state.keywords), strings.Join(state.dropped, " "))
 		r.note(Notice{Kind: Warning, Path: e.src, Reason: reason})

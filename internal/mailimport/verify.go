@@ -4,7 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"hash/crc32"
 	"path/filepath"
+	"time"
 
 	"golang.org/x/sys/unix"
 )
@@ -81,6 +83,11 @@ func (r *run) check(it *item, b *buffers) error {
 	} else if err != nil {
 		return at("lstat", dst, err)
 	}
+	stamp, settled := it.stamp(&st), time.Since(time.Unix(0, it.changed)) > time.Second
+	rec, known := r.j.file(it.rel)
+	if known && rec.crc == stamp && !r.opt.VerifyAll {
+		return r.compare(&it.attrs, it.from, dst, it.target != "")
+	}
 	equal, err := it.equals(dst, &st, b, true)
 	if err != nil {
 		return fmt.Errorf("compare %s with %s: %w", dst, it.from, err)
@@ -89,7 +96,22 @@ func (r *run) check(it *item, b *buffers) error {
 		r.mismatch(dst, "differs from "+it.from)
 		return nil
 	}
+	if settled && !it.generated && mtimeOf(&st) == it.mtime {
+		kind := byte('F')
+		if rec.kind == 'X' || r.split[it.rel] {
+			kind = 'X'
+		}
+		if err := r.j.add(kind, it.rel, "", it.size, it.mtime, stamp); err != nil {
+			return err
+		}
+	}
 	return r.compare(&it.attrs, it.from, dst, it.target != "")
+}
+
+// stamp changes when the item or its copy does, unless both changes fall into one tick of the
+// filesystem's clock. It is never 0.
+func (it *item) stamp(copied *unix.Stat_t) uint32 {
+	return max(1, crc32.Checksum(fmt.Appendln(nil, it.size, it.mtime, it.changed, copied.Ino, copied.Size, copied.Ctim.Nano()), castagnoli))
 }
 
 // compare compares all but contents.

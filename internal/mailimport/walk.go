@@ -64,12 +64,13 @@ type walker struct {
 	visit func(*entry) error
 	fail  func(error) // what could not be looked at
 	note  func(Notice)
+	only  string // see run.only
 
 	converted map[string]bool // source paths that an mbox conversion has covered
 }
 
 func (r *run) newWalker(ctx context.Context, fail func(error), visit func(*entry) error) *walker {
-	return &walker{ctx: ctx, opt: &r.opt, names: map[inode]string{}, converted: map[string]bool{}, visit: visit, fail: fail, note: func(Notice) {}}
+	return &walker{ctx: ctx, opt: &r.opt, only: r.only, names: map[inode]string{}, converted: map[string]bool{}, visit: visit, fail: fail, note: func(Notice) {}}
 }
 
 // walk goes through the source, and notes the paths that it has.
@@ -87,9 +88,9 @@ func (r *run) walk(ctx context.Context, fail func(error), visit func(*entry) err
 
 func (w *walker) run() error {
 	o := w.opt
-	e := &entry{src: o.Src, rel: "."}
-	if err := unix.Lstat(o.Src, &e.st); err != nil {
-		return fmt.Errorf("source: lstat %s: %w", o.Src, err)
+	e := &entry{src: filepath.Join(o.Src, w.only), rel: filepath.Clean(w.only)}
+	if err := unix.Lstat(e.src, &e.st); err != nil {
+		return fmt.Errorf("source: lstat %s: %w", e.src, err)
 	}
 	switch e.st.Mode & unix.S_IFMT {
 	case unix.S_IFDIR:

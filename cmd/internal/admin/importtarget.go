@@ -1,0 +1,29 @@
+package admin
+
+import (
+	"context"
+	"errors"
+	"io/fs"
+	"os"
+	"path/filepath"
+
+	"pillarbox/internal/adminapi"
+	"pillarbox/internal/mailimport"
+	"pillarbox/internal/mountpoint"
+)
+
+// ImportTarget describes the store that holds a directory, which need not exist yet.
+func ImportTarget(ctx context.Context, dir string) (mailimport.Store, error) {
+	if _, err := os.Lstat(dir); errors.Is(err, fs.ErrNotExist) {
+		dir = filepath.Dir(dir)
+	}
+	mount, err := mountpoint.OfStore(dir)
+	if err != nil {
+		return mailimport.Store{}, err
+	}
+	st, err := adminapi.Status.Call(ctx, adminapi.MountAt(mount), adminapi.None{})
+	if err != nil {
+		return mailimport.Store{}, err
+	}
+	return mailimport.Store{Point: mount.Point, Depth: st.Depth}, nil
+}
