@@ -57,6 +57,11 @@ var examples = map[string][]string{
 	},
 	"pillarbox reload": {"pillarbox reload /mail", "pillarbox reload --binary /opt/pillarbox/new/pillarbox /mail"},
 	"pillarbox umount": {"pillarbox umount /mail"},
+	"pillarbox migrate": {
+		"pillarbox migrate --only example.org/alice /var/vmail /mail",
+		"pillarbox migrate --bwlimit 20MB /var/vmail /mail",
+		"pillarbox migrate --back /var/vmail /mail",
+	},
 	"pillarbox import": {
 		"pillarbox import --dry-run /var/vmail /mail",
 		"pillarbox import /var/vmail /mail",

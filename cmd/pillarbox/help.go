@@ -21,8 +21,8 @@ type category struct {
 // categories lists every visible top-level command in display order.
 func categories() []category {
 	return []category{
-		{"Common commands", []string{"mount", "umount", "status", "health", "import", "backup", "restore", "trash", "quota", "scrub"}},
-		{"Mounts and mail", []string{"up", "reload", "hold", "tier", "compression", "s3", "image"}},
+		{"Common commands", []string{"mount", "umount", "status", "health", "migrate", "backup", "restore", "trash", "quota", "scrub"}},
+		{"Mounts and mail", []string{"up", "reload", "import", "hold", "tier", "compression", "s3", "image"}},
 		{"Monitoring", []string{"dashboard", "df", "usage", "stats", "where", "pg"}},
 		{"Cluster administration", []string{"init", "mon", "osd", "pool", "balancer", "set", "unset", "failover", "failback", "upgrade"}},
 		{"Access control", []string{"token", "join", "auth", "client", "audit"}},

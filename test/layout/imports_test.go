@@ -20,7 +20,7 @@ var layers = [][]string{
 	{"cachefs/stack"},
 	{
 		"cachefs/mailstore", "internal/accountkeys", "internal/gateway", "internal/health", "internal/image", "internal/latency", "internal/links",
-		"internal/mailimport", "internal/monop", "internal/monrebuild", "internal/mountpoint", "internal/poolmove", "internal/trash", "internal/uidskip",
+		"internal/mailimport", "internal/migration", "internal/monop", "internal/monrebuild", "internal/mountpoint", "internal/poolmove", "internal/trash", "internal/uidskip",
 	},
 	{"internal/adminapi", "internal/datadir", "internal/failover", "internal/metrics", "internal/service", "internal/offsite", "cmd/internal"},
 	{"cmd/internal/node", "internal/daemon"},

@@ -1,0 +1,112 @@
+package migration
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"pillarbox/internal/wait"
+)
+
+// sessionPrograms serve a client that reconnects by itself.
+var sessionPrograms = []string{"imap", "pop3", "managesieve", "imapd", "pop3d", "courierpop3d"}
+
+// sessions are the processes that use an account.
+type sessions struct {
+	dir, account string
+	kick         string // see Options.Kick
+}
+
+// end terminates the IMAP and POP3 sessions, as "doveadm kick" does. It waits for them, and for
+// other local processes that have a file open for writing.
+func (s sessions) end(ctx context.Context) error {
+	top, err := os.Stat(s.dir)
+	if err := errors.Join(err, s.runKick(ctx)); err != nil {
+		return err
+	}
+	var users []process
+	err = eachEntry("/proc", func(name string) error {
+		pid, err := strconv.Atoi(name)
+		if err != nil || pid == os.Getpid() {
+			return nil
+		}
+		program, _ := os.ReadFile("/proc/" + name + "/comm") // the process may have ended
+		if p := (process{pid, strings.TrimSpace(string(program))}); p.uses(top) {
+			if users = append(users, p); p.isSession() {
+				_ = unix.Kill(pid, unix.SIGTERM) // the wait shows a failure
+			}
+		}
+		return nil
+	})
+	for _, p := range users {
+		for p.uses(top) {
+			if err := wait.Sleep(ctx, pollInterval); err != nil {
+				return fmt.Errorf("process %d (%s) is still using the account: %w", p.pid, p.program, err)
+			}
+		}
+	}
+	return err
+}
+
+func (s sessions) runKick(ctx context.Context) error {
+	if s.kick == "" {
+		return nil
+	}
+	user := filepath.Base(s.account)
+	if level(s.account) > 1 && !strings.Contains(user, "@") {
+		user += "@" + filepath.Base(filepath.Dir(s.account))
+	}
+	cmd := exec.CommandContext(ctx, "/bin/sh", "-c", s.kick, "kick", user, s.account)
+	cmd.WaitDelay = time.Second
+	const noSessions = 68 // the exit code of "doveadm kick"
+	if out, err := cmd.CombinedOutput(); err != nil && cmd.ProcessState.ExitCode() != noSessions {
+		return fmt.Errorf("the --kick command failed: %w: %s", err, strings.TrimSpace(string(out)))
+	}
+	return nil
+}
+
+type process struct {
+	pid     int
+	program string
+}
+
+func (p process) isSession() bool { return slices.Contains(sessionPrograms, p.program) }
+
+func (p process) path(name string) string { return fmt.Sprintf("/proc/%d/%s", p.pid, name) }
+
+func (p process) uses(account os.FileInfo) bool {
+	if p.isSession() && p.leadsInto("cwd", account) {
+		return true
+	}
+	fds, _ := os.ReadDir(p.path("fd")) // the process may have ended
+	return slices.ContainsFunc(fds, func(fd os.DirEntry) bool {
+		if !p.leadsInto("fd/"+fd.Name(), account) {
+			return false
+		}
+		link, err := fd.Info()
+		return err == nil && (p.isSession() || link.Mode()&0o200 != 0)
+	})
+}
+
+// leadsInto compares inodes, because a container has other paths.
+func (p process) leadsInto(link string, account os.FileInfo) bool {
+	path, _ := os.Readlink(p.path(link))
+	for ; filepath.IsAbs(path) && path != "/"; path = filepath.Dir(path) {
+		if filepath.Base(path) == account.Name() && slices.ContainsFunc([]string{p.path("root" + path), path}, func(dir string) bool {
+			info, err := os.Stat(dir)
+			return err == nil && os.SameFile(info, account)
+		}) {
+			return true
+		}
+	}
+	return false
+}
