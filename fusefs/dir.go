@@ -141,6 +141,9 @@ func (r *raw) Rename(_ <-chan struct{}, in *fuse.RenameIn, oldName, newName stri
 		}
 		note()
 		defer note()
+	} else if in.NodeId != in.Newdir && objstore.Ino(in.NodeId).Volume() == objstore.RootVolume {
+		defer r.dropListing(objstore.Ino(in.NodeId), oldName) // after an exchange
+		defer r.dropListing(objstore.Ino(in.Newdir), newName)
 	}
 	return r.status("rename", in.NodeId, r.dotlocks.Rename(r.ctx, in.Pid, objstore.Rename{
 		OldParent: objstore.Ino(in.NodeId), OldName: oldName,
@@ -148,6 +151,14 @@ func (r *raw) Rename(_ <-chan struct{}, in *fuse.RenameIn, oldName, newName stri
 		NoReplace: in.Flags&unix.RENAME_NOREPLACE != 0,
 		Exchange:  in.Flags&unix.RENAME_EXCHANGE != 0,
 	}))
+}
+
+// dropListing invalidates the kernel's listing of a moved account or domain, which has the old "..".
+// Renames within accounts do without this, because it would add a lookup to every delivery.
+func (r *raw) dropListing(dir objstore.Ino, name string) {
+	if a, err := r.fs.Lookup(r.ctx, dir, name); err == nil && a.IsDir() {
+		r.notifier.InodeNotify(uint64(a.Ino), 0, 0)
+	}
 }
 
 // OpenDir implements fuse.RawFileSystem. Listings need no handle; a kernel that

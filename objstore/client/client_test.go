@@ -212,7 +212,7 @@ func TestParentOfAMovedAccount(t *testing.T) {
 	parent(alice, two)
 	parent(bob, root)
 
-	f.left = 1
+	f.left = 2 // the ctime and the rename
 	if err := rename(c, two, "bob", one, "alice"); err != nil {
 		t.Fatal(err)
 	}

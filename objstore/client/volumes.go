@@ -160,8 +160,11 @@ func (c *Client) rmdirInRoot(ctx context.Context, ch objstore.Remove, p objstore
 
 // renameInRoot renames within the root volume; what is replaced may be an empty account.
 func (c *Client) renameInRoot(ctx context.Context, ch objstore.Rename, p objstore.Promise) (objstore.Result, error) {
-	if ch.NewParent.Volume() != objstore.RootVolume || ch.Exchange || ch.NoReplace {
+	if ch.NewParent.Volume() != objstore.RootVolume {
 		return c.apply(ctx, ch, p)
+	}
+	if ch.Exchange || ch.NoReplace {
+		return c.touchAndRename(ctx, ch, p)
 	}
 	from, err := c.lookup(ctx, ch.OldParent, ch.OldName)
 	if err != nil {
@@ -176,8 +179,28 @@ func (c *Client) renameInRoot(ctx context.Context, ch objstore.Rename, p objstor
 	}
 	return c.replacing(ctx, vol, ch.NewParent, ch.NewName, func(sealed objstore.Ino) (objstore.Result, error) {
 		ch.Sealed = sealed
-		return c.apply(ctx, ch, p)
+		return c.touchAndRename(ctx, ch, p)
 	})
+}
+
+// touchAndRename sets the ctime of each account that a rename moves, which a change of the root
+// volume cannot do. The ctime is committed first: a cleanup job that found the new name with the
+// old ctime would delete the account too early.
+func (c *Client) touchAndRename(ctx context.Context, ch objstore.Rename, p objstore.Promise) (objstore.Result, error) {
+	names := []nameKey{{ch.OldParent, ch.OldName}}
+	if ch.Exchange {
+		names = append(names, nameKey{ch.NewParent, ch.NewName})
+	}
+	for _, n := range names {
+		vol, err := c.volumeAt(ctx, n.dir, n.name)
+		if err == nil && vol != objstore.RootVolume {
+			_, err = c.apply(ctx, objstore.SetAttr{Ino: objstore.VolumeRoot(vol)}, objstore.Committed)
+		}
+		if err != nil && !objstore.Gone(err) { // the rename decides about a missing account
+			return objstore.Result{}, err
+		}
+	}
+	return c.apply(ctx, ch, p)
 }
 
 // replacing runs a change that takes the name of volume vol away (0: of none):
