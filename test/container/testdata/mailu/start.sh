@@ -1,0 +1,4 @@
+#!/bin/sh
+# The effect of Mailu's start on storage.
+chown 8:8 /mail
+exec "$@"
