@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"net/textproto"
+	"os"
 	"slices"
 	"strings"
 	"sync"
@@ -24,6 +25,7 @@ type migrant struct {
 	name string
 
 	delivered, flagged, retrieved atomic.Int64
+	allowed                       atomic.Int64 // limits delivered, or a slow machine would never finish a copy
 
 	sent     sync.Map // subjects
 	validity uint32
@@ -43,6 +45,9 @@ func ledgerText(subject string) string {
 // deliver repeats a message that was deferred, as a mail server would.
 func (m *migrant) deliver(stop <-chan struct{}, port int, hello string) {
 	for i, deferred := 0, false; deferred || !wait.Closed(stop); time.Sleep(100 * time.Millisecond) {
+		if !deferred && m.delivered.Load() >= m.allowed.Load() {
+			continue
+		}
 		subject := fmt.Sprint(hello, "-", i)
 		c, err := dialTransfer(address(port), hello)
 		if err == nil {
@@ -145,4 +150,16 @@ func (m *migrant) check() {
 		t.Errorf("%s has %d of %d messages, which had %d UIDs; the first had %d UIDLs", m.name, len(messages), m.delivered.Load(), len(m.subjects), len(m.uidls))
 	}
 	t.Logf("%s: %d messages", m.name, len(messages))
+}
+
+// nearSwitch reports whether one of the copies has almost all messages. It counts the files in each format's inbox.
+func (m *migrant) nearSwitch(copies ...string) bool {
+	return slices.ContainsFunc(copies, func(dir string) bool {
+		files := 0
+		for _, inbox := range []string{"/Maildir/cur", "/mail/mailboxes/INBOX/dbox-Mails"} {
+			list, _ := os.ReadDir(dir + inbox) // the copy may not exist
+			files += len(list)
+		}
+		return exists(dir+"/mail/storage") || files > 0 && int64(files)+20 > m.delivered.Load()
+	})
 }

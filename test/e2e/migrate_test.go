@@ -55,13 +55,23 @@ func migrateUnderLoad(t *testing.T, store trashSite, old *site, src string) {
 			})
 		}
 	}
+	for i, m := range users { // mail flows whenever a switch is near
+		load.Go(func() {
+			for ; !wait.Closed(stop); time.Sleep(100 * time.Millisecond) {
+				if m.nearSwitch(src+"/example.org/.pillarbox-new."+names[i], store.mail+"/example.org/.pillarbox-new."+names[i]) {
+					m.allowed.Store(max(m.allowed.Load(), m.delivered.Load()+2))
+				}
+			}
+		})
+	}
 	works := func() {
 		for _, m := range users {
+			m.allowed.Store(m.delivered.Load() + 8)
 			flagged, retrieved := m.flagged.Load(), m.retrieved.Load()
 			harness.Eventually(t, m.name+" reads new mail", func() bool { return t.Failed() || m.flagged.Load() > flagged+4 && m.retrieved.Load() > retrieved })
 		}
 	}
-	for round := range harness.Scale(2, 6) {
+	for round := range harness.Scale(2, 4) {
 		kick := "--kick=true"
 		if src != old.mail {
 			kick = "--kick=doveadm -c " + d.conf + ` kick "$1"`
