@@ -63,6 +63,7 @@ func measurePauses(t *testing.T, thirdOSDFlags ...string) {
 		{"stop-monitor", stop("mon")},
 		{"stop-mount", stop("up")},
 		{"stop-server", stop("up", "osd", "mon")},
+		{"stop-monitor-first", stop("up", "mon", "osd")}, // systemd does not order these two
 	} {
 		t.Run(event.name, func(t *testing.T) {
 			busy = startUsers(t, onB, boxes, "LMTP")
