@@ -46,6 +46,9 @@ func (m *Monitor) addMember(ctx context.Context, name, addr string) (initial str
 	known := func(mem *etcdserverpb.Member) bool { return slices.Contains(mem.PeerURLs, at) }
 	members := list.Members
 	if !slices.ContainsFunc(members, known) {
+		if slices.ContainsFunc(members, func(mem *etcdserverpb.Member) bool { return mem.Name == name }) {
+			return "", fmt.Errorf("a monitor named %s exists at another address; create a token for a new name, or run 'pillarbox mon rm' first: %w", name, objstore.NotPermitted)
+		}
 		res, err := m.client.MemberAddAsLearner(ctx, []string{at})
 		if err != nil {
 			return "", fmt.Errorf("add monitor %s: %w", name, m.cause(err)) // as right after another change

@@ -1,0 +1,14 @@
+package mon
+
+import (
+	"errors"
+	"testing"
+
+	"pillarbox/objstore"
+)
+
+func TestMonitorNameInUse(t *testing.T) {
+	if _, err := openForFence(t).addMember(t.Context(), memberName, "127.0.0.1:1"); !errors.Is(err, objstore.NotPermitted) {
+		t.Errorf("got %v", err)
+	}
+}
