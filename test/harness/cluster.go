@@ -16,25 +16,25 @@ type Cluster struct {
 	Mon  *Process
 	OSDs [3]*Process
 
-	t      *testing.T
+	t      testing.TB
 	osdDir string
 	flags  func() []string
 }
 
 // StartCluster starts a cluster that ends with the test, and waits until it is healthy.
-func StartCluster(t *testing.T) *Cluster {
+func StartCluster(t testing.TB) *Cluster {
 	t.Helper()
 	return StartClusterIn(t, t.TempDir())
 }
 
 // StartClusterIn is StartCluster with the OSDs' data below osdDir.
-func StartClusterIn(t *testing.T, osdDir string) *Cluster {
+func StartClusterIn(t testing.TB, osdDir string) *Cluster {
 	t.Helper()
 	return StartClusterWith(t, osdDir, func() []string { return nil })
 }
 
 // StartClusterWith is StartClusterIn with further flags. It calls flags once for each daemon.
-func StartClusterWith(t *testing.T, osdDir string, flags func() []string) *Cluster {
+func StartClusterWith(t testing.TB, osdDir string, flags func() []string) *Cluster {
 	t.Helper()
 	dir, bin := t.TempDir(), Binary(t)
 	c := &Cluster{t: t, osdDir: osdDir, flags: flags, Conf: filepath.Join(dir, "admin")}
