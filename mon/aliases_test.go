@@ -85,6 +85,7 @@ var (
 		Trash          TrashReport
 		Latency        *LatencyReport
 		Unreachable    []int
+		Stopping       bool
 		Unrenewed      string
 		Quarantined    []string
 		DBTotal        uint64

@@ -14,8 +14,9 @@ import (
 
 // Store is a Pillarbox mount. The zero value stands for another filesystem.
 type Store struct {
-	Point string
-	Depth int // of the accounts
+	Point   string
+	Depth   int // of the accounts
+	Cluster bool
 }
 
 func (s Store) names(path string) []string {

@@ -12,6 +12,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -19,6 +20,7 @@ import (
 	"golang.org/x/time/rate"
 
 	"pillarbox/internal/mailimport"
+	"pillarbox/internal/mountpoint"
 	"pillarbox/internal/wait"
 )
 
@@ -27,7 +29,7 @@ const (
 	maxListed = 100
 	// fileCost is what examining a file counts against Options.Rate.
 	fileCost  = 4 << 10
-	rateBurst = 1 << 20
+	rateBurst = 64 << 10
 	// NetworkSettle exceeds the time for which an NFS client caches a name.
 	NetworkSettle = 65 * time.Second
 )
@@ -124,7 +126,10 @@ func (m *migration) visit(ctx context.Context, n node) (err error) {
 // fail lists a failure, and returns an error if the run should end.
 func (m *migration) fail(account string, err error) error {
 	m.failed[account] = true
-	m.report.Failures = append(m.report.Failures, fmt.Sprintf("%s: %v", account, err))
+	if errors.Is(err, unix.EPERM) {
+		err = fmt.Errorf("%w; check 'pillarbox hold ls', because a hold refuses moves", err)
+	}
+	m.report.Failures = append(m.report.Failures, account+": "+strings.ReplaceAll(err.Error(), "\n", "; "))
 	if len(m.failed) >= maxListed || errors.Is(err, unix.ENOSPC) || errors.Is(err, unix.ENOTCONN) {
 		return errors.New("the migration has stopped; fix the listed failures, and repeat the command")
 	}
@@ -172,6 +177,9 @@ func (m *migration) move(ctx context.Context, account string) error {
 	if err := errors.Join(s.checkTarget(), m.makeParents(filepath.Dir(account))); err != nil {
 		return err
 	}
+	if err := s.makeStage(); err != nil {
+		return err
+	}
 	mirror := mailimport.Mirror{Src: s.from, Dst: s.stage, Workers: m.Workers, Visit: m.pace, Refused: m.refused}
 	// Further passes copy what has changed during a long one.
 	for range 4 {
@@ -212,7 +220,7 @@ func (m *migration) checkOld(ctx context.Context, s *switchover) error {
 	if s.Switched.IsZero() {
 		return s.conclude()
 	}
-	if isShared(s.old) {
+	if m.otherHostsMayUse(s.old) {
 		m.Progress("waiting for other hosts to leave the old directories", 0, 0)
 		if err := wait.Sleep(ctx, min(m.Settle, time.Until(s.Switched.Add(m.Settle)))); err != nil {
 			return err
@@ -222,4 +230,8 @@ func (m *migration) checkOld(ctx context.Context, s *switchover) error {
 		return m.fail(string(s.Account), err)
 	}
 	return ctx.Err()
+}
+
+func (m *migration) otherHostsMayUse(path string) bool {
+	return isShared(path) && (m.Store.Cluster || !mountpoint.Within(path, m.Store.Point))
 }

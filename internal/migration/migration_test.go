@@ -161,3 +161,11 @@ func TestStoredRecordOpensTheAccount(t *testing.T) {
 		t.Errorf("the mode is %s", mode)
 	}
 }
+
+func TestLongAndRenamedAccounts(t *testing.T) {
+	o := newSite(t)
+	must(t, os.Mkdir(o.Src+"/example.org/"+strings.Repeat("x", 255), 0o700))
+	wantMoved(t, o, 2)
+	must(t, os.Rename(o.Src+"/"+alice, o.Src+"/example.org/carol"))
+	wantRefusal(t, o, "only its link was renamed")
+}

@@ -73,14 +73,24 @@ func (r records) switchover(rec record) *switchover {
 		s.from, s.to = s.to, s.from
 	}
 	s.stage = stageOf(s.to)
-	s.old = filepath.Join(filepath.Dir(s.from), fmt.Sprintf("%sold.%s.%d", ownPrefix, filepath.Base(s.from), rec.Began))
+	s.old = filepath.Join(filepath.Dir(s.from), fmt.Sprintf("%sold.%s.%d", ownPrefix, shortName(s.from), rec.Began))
 	s.file = filepath.Join(r.dir, fmt.Sprintf("%d-%.8x.json", rec.Began, sha256.Sum256(rec.Account)))
 	return s
 }
 
 // stageOf is beside the account's future place, so the copy gets the domain's pool, encryption and quota.
 func stageOf(account string) string {
-	return filepath.Join(filepath.Dir(account), ownPrefix+"new."+filepath.Base(account))
+	return filepath.Join(filepath.Dir(account), ownPrefix+"new."+shortName(account))
+}
+
+// shortName leaves room in an account's name for a prefix and a time.
+func shortName(account string) string {
+	const limit = 200
+	name := filepath.Base(account)
+	if len(name) > limit {
+		return fmt.Sprintf("%s-%.8x", name[:limit], sha256.Sum256([]byte(name)))
+	}
+	return name
 }
 
 func (r records) each(fn func(*switchover) error) error {

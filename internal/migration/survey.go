@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"os"
 	"os/exec"
 	"path/filepath"
 	"regexp"
@@ -19,7 +20,7 @@ import (
 func (m *migration) survey(ctx context.Context) error {
 	r := &m.report
 	checkOwner := func(rel string) {
-		if reason := mailimport.OwnerMisfit(m.from(rel), m.to(rel)); reason != "" && !m.Back && m.to(rel) != m.Store.Point && len(r.Obstacles) < maxListed {
+		if reason := mailimport.OwnerMisfit(m.from(rel), m.to(rel)); reason != "" && m.to(rel) != m.Store.Point && len(r.Obstacles) < maxListed {
 			r.Obstacles = append(r.Obstacles, m.to(rel)+": "+reason)
 		}
 	}
@@ -32,7 +33,7 @@ func (m *migration) survey(ctx context.Context) error {
 	if err := m.refusal(); err != nil && !m.DryRun { // before the long walk
 		return err
 	}
-	if m.Kick == "" && isShared(m.source) {
+	if m.Kick == "" && m.otherHostsMayUse(m.source) {
 		m.notice("if other hosts serve this mail, end their sessions with --kick")
 	}
 	err := m.walk(func(n node) error {
@@ -49,6 +50,9 @@ func (m *migration) survey(ctx context.Context) error {
 			}
 		case skippedNode:
 			m.notice(n.rel + " stays: it is hidden, or holds no Maildir or dbox")
+		case renamedNode:
+			target, _ := os.Readlink(m.from(n.rel)) // the walk has just read it
+			return m.fail(n.rel, fmt.Errorf("only its link was renamed; move %s to %s, and point the link there", target, m.to(n.rel)))
 		case fileNode:
 		}
 		return ctx.Err()
@@ -56,8 +60,8 @@ func (m *migration) survey(ctx context.Context) error {
 	if err := mailimport.CheckSpace(m.target, r.Bytes); err != nil {
 		r.Obstacles = append(r.Obstacles, err.Error())
 	}
-	if err == nil && r.Accounts+r.MovedBefore == 0 {
-		err = fmt.Errorf("found no account at depth %d in %s; check that it is mounted", m.levels, m.source)
+	if err == nil && r.Accounts+r.MovedBefore+len(r.Failures) == 0 {
+		err = fmt.Errorf("found no account at depth %d in %s; check --only, and that it is mounted", m.levels, m.source)
 	}
 	return errors.Join(err, m.refusal())
 }

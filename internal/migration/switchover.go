@@ -14,6 +14,8 @@ import (
 
 	"pillarbox/internal/disk"
 	"pillarbox/internal/mailimport"
+	"pillarbox/internal/mountpoint"
+	"pillarbox/objstore"
 )
 
 // switchover replaces an account by a link to its copy. It has taken effect once the account's
@@ -30,6 +32,24 @@ func (s *switchover) checkTarget() error {
 		return nil
 	}
 	return errors.Join(fmt.Errorf("%s exists already and may hold other mail; move it away", s.to), err)
+}
+
+// makeStage creates the copy's directory under a visible name, because the store makes no account of a hidden one.
+func (s *switchover) makeStage() error {
+	if !exists(s.stage) {
+		visible := filepath.Join(filepath.Dir(s.stage), filepath.Base(s.stage)[1:])
+		if err := os.Mkdir(visible, 0o700); err != nil && !errors.Is(err, fs.ErrExist) {
+			return err
+		}
+		if err := os.Rename(visible, s.stage); err != nil {
+			return errors.Join(err, os.Remove(visible))
+		}
+	}
+	var st unix.Stat_t
+	if _, err := mountpoint.Of(s.stage); err == nil && unix.Lstat(s.stage, &st) == nil && !objstore.Ino(st.Ino).IsVolumeRoot() {
+		return fmt.Errorf("%s is not an account of the store; remove it", s.stage)
+	}
+	return nil
 }
 
 // run returns for how long the account was unavailable.
@@ -134,7 +154,7 @@ func (s *switchover) conclude() error {
 		err = s.undo()
 	}
 	if err != nil {
-		return fmt.Errorf("mail for %s may be deferred until this command is repeated: %w", s.Account, err)
+		return fmt.Errorf("mail for %s may be deferred until this command is repeated (its switch is recorded in %s): %w", s.Account, s.file, err)
 	}
 	return nil
 }
@@ -153,8 +173,16 @@ func (s *switchover) finish() error {
 		return err
 	}
 	s.Switched = time.Now()
-	// Closing a watched file wakes a hibernated IMAP session, which then follows the link.
-	return errors.Join(eachFile(s.old, s.Modes, func(f *os.File, _ savedMode) error { return f.Close() }), s.save())
+	return errors.Join(eachFile(s.old, s.Modes, wakeWatchers), s.save())
+}
+
+// wakeWatchers raises IN_MODIFY, so that a hibernated IMAP session follows the link. It closes f.
+func wakeWatchers(f *os.File, _ savedMode) error {
+	info, err := f.Stat()
+	if err == nil {
+		err = os.Chtimes(fmt.Sprint("/proc/self/fd/", f.Fd()), time.Time{}, info.ModTime())
+	}
+	return errors.Join(err, f.Close())
 }
 
 // undo opens the account first, because the other side may be unavailable.
@@ -207,7 +235,7 @@ func (s *switchover) checkOld() error {
 		}
 		changed, dir := st.Ctim.Nano() > s.Closed, filepath.Dir(path)
 		switch {
-		case d.IsDir() && isMaildirPart(path) && (!changed || d.Name() == "tmp"):
+		case d.IsDir() && isMaildirPart(path) && (st.Mtim.Nano() <= s.Closed || d.Name() == "tmp"):
 			return fs.SkipDir
 		case d.IsDir() || !changed || st.Mtim.Nano() <= s.Closed && !isMaildirPart(dir):
 		case strings.HasPrefix(d.Name(), "dovecot.") && mailimport.HasMaildirParts(dir): // Dovecot rebuilds these indexes

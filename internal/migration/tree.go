@@ -26,6 +26,7 @@ const (
 	domainNode  nodeKind = iota // a directory above the accounts
 	accountNode                 // yet to be moved
 	movedNode
+	renamedNode // a link to a moved account that has no link under its own name
 	fileNode
 	skippedNode
 )
@@ -51,7 +52,11 @@ func newTree(opt Options) (tree, error) {
 	switch {
 	case os.Geteuid() != 0:
 		return t, errors.New("a migration must run as root")
-	case !isDir(opt.Src) || !isDir(opt.Dst) || mountpoint.Within(opt.Src, opt.Store.Point) || mountpoint.Within(opt.Dst, opt.Src):
+	case !isDir(opt.Src):
+		return t, fault.Usage.Errorf("%s: no such directory", opt.Src)
+	case !isDir(opt.Dst):
+		return t, fault.Usage.Errorf("%s: no such directory", opt.Dst)
+	case mountpoint.Within(opt.Src, opt.Store.Point) || mountpoint.Within(opt.Dst, opt.Src):
 		return t, fault.Usage.Errorf("%s and %s must be separate directories, of which only the second is in the store", opt.Src, opt.Dst)
 	case t.levels < 1:
 		return t, fault.Usage.Errorf("%s is not above the store's accounts; give the top directories, and select accounts with --only", opt.Dst)
@@ -96,9 +101,12 @@ func (t tree) walkBelow(dir string, visit func(node) error) error {
 }
 
 func (t tree) classify(rel string, info fs.FileInfo) nodeKind {
-	switch {
-	case linksTo(t.from(rel), t.to(rel)):
+	target, _ := os.Readlink(t.from(rel)) // empty unless it is a link
+	switch linked, crosses := strings.CutPrefix(target, t.target+"/"); {
+	case crosses && linked == rel:
 		return movedNode
+	case crosses && level(linked) == t.levels && !exists(t.from(linked)):
+		return renamedNode
 	case info.Mode().IsRegular() || info.Mode().Type() == fs.ModeSymlink:
 		return fileNode
 	case !info.IsDir() || info.Name()[0] == '.' || info.Name() == "lost+found": // such as .snapshot

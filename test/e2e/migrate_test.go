@@ -3,8 +3,10 @@ package e2e
 import (
 	"context"
 	"fmt"
+	"net/textproto"
 	"os"
 	"os/exec"
+	"strings"
 	"sync"
 	"syscall"
 	"testing"
@@ -97,6 +99,7 @@ func migrateUnderLoad(t *testing.T, store trashSite, old *site, src string) {
 			}
 		}
 		if round == 0 {
+			wantOutput(t, false, "accounts: 2", "usage", store.mail)
 			harness.Run(t, "reload", store.mail)
 		}
 	}
@@ -177,4 +180,43 @@ func TestEximFollowsMigratedAccounts(t *testing.T) {
 	c := newCheck(set)
 	c.maildirs(t, old.mail+"/example.org/a/Maildir")
 	c.complete(t, 1)
+}
+
+func TestMigrateWakesHibernatedSessions(t *testing.T) {
+	harness.Long(t)
+	s, old := newSite(t), newOldSite(t)
+	old.dovecotSettings = "imap_hibernate_timeout = 1s\nservice imap {\nunix_listener imap-master {\nuser = $default_internal_user\n}\n}\n" +
+		"service imap-hibernate {\nunix_listener imap-hibernate {\nmode = 0666\n}\n}"
+	d := startDovecot(t, old)
+	for _, direction := range []string{"--back=false", "--back=true"} {
+		c, err := textproto.Dial("tcp", address(d.imap))
+		ok(t, "connecting", err)
+		ok(t, "IDLE", c.PrintfLine("a LOGIN a@example.org %s\r\nb SELECT INBOX\r\nc IDLE", dovecotPassword))
+		readUntil := func(text string) { // or until the connection ends
+			for line, err := c.ReadLine(); err == nil && !strings.Contains(line, text); {
+				line, err = c.ReadLine()
+			}
+		}
+		readUntil("+ idling")
+		time.Sleep(3 * time.Second)
+		harness.Run(t, "migrate", "--force", direction, old.mail, s.mail)
+		time.Sleep(3 * time.Second)
+		ok(t, "APPEND", appendMessage(d.login(t, "a@example.org", nil), []byte(ledgerText("new"))))
+		told := make(chan struct{})
+		go func() { readUntil("EXISTS"); close(told) }()
+		harness.Eventually(t, "the session hears of the message, or ends", func() bool { return wait.Closed(told) })
+		ok(t, "closing", c.Close())
+	}
+}
+
+func TestHoldKeepsMigratedAccounts(t *testing.T) {
+	s, old := newSite(t), newOldSite(t)
+	must(t, vmailID, "mkdir", "-p", old.mail+"/example.org/a/cur", old.mail+"/example.org/a/new")
+	harness.Run(t, "migrate", "--force", old.mail, s.mail)
+	harness.Run(t, "hold", "set", "--keep=1d", s.mail+"/example.org/a")
+	wantOutput(t, true, "a hold refuses", "migrate", "--back", old.mail, s.mail)
+	must(t, vmailID, "touch", old.mail+"/example.org/a/new/1")
+	if !exists(s.mail + "/example.org/a/new/1") {
+		t.Error("the account has left the store")
+	}
 }

@@ -25,5 +25,5 @@ func ImportTarget(ctx context.Context, dir string) (mailimport.Store, error) {
 	if err != nil {
 		return mailimport.Store{}, err
 	}
-	return mailimport.Store{Point: mount.Point, Depth: st.Depth}, nil
+	return mailimport.Store{Point: mount.Point, Depth: st.Depth, Cluster: st.Conf != ""}, nil
 }
