@@ -53,7 +53,7 @@ func rebuildCommand() *cli.Command {
 			case account && (data || dry):
 				return usageError("--account cannot be combined with --data or --dry-run")
 			case !account && data == dry:
-				return usageError("rebuild needs --data DIR, or --dry-run, or --account PATH with --to DIR, or --conf DIR")
+				return usageError("restore needs --data DIR, or --dry-run, or --account PATH with --to DIR, or --conf DIR")
 			}
 			return runRebuild(c)
 		}),

@@ -14,7 +14,7 @@ func shipCommand() *cli.Command {
 	return &cli.Command{
 		Name: "ship", Usage: "run log shipping from a cluster to an external pool", ArgsUsage: " ",
 		Description: "Maintains a copy of the cluster's metadata in DIR and ships it for use by 'pillarbox " +
-			"rebuild', together with the small bodies and those in OSD pools. DIR starts empty. Run 'pillarbox set shipped' first, then run this command on one host. It runs in " +
+			"restore', together with the small bodies and those in OSD pools. DIR starts empty. Run 'pillarbox set shipped' first, then run this command on one host. It runs in " +
 			"the foreground until Ctrl-C.",
 		Flags: append([]cli.Flag{
 			confFlag(),
