@@ -56,7 +56,7 @@ func TestStoreAway(t *testing.T) {
 		out, err := c.try("stats", "--interval", "10ms", "--count", "1", "--format", "json", point)
 		return err == nil && json.Unmarshal([]byte(out), &line) == nil && line.Away > 0
 	})
-	if out := c.run("status", point); !strings.Contains(out, " unreachable; ") {
+	if out, err := c.try("status", point); err == nil || !strings.Contains(out, " unreachable; ") {
 		t.Errorf("status of the mount:\n%s", out)
 	}
 	thaw()

@@ -29,7 +29,7 @@ type shipment struct {
 	}
 }
 
-// printStatus returns the output of status, which fails while some files are not covered.
+// printStatus returns the output of status, which fails on a health error or uncovered files.
 func (h *host) printStatus(args ...string) string {
 	h.Helper()
 	out, err := exec.CommandContext(h.Context(), harness.Binary(h), append([]string{"status", "--data", h.node.Data}, args...)...).Output()

@@ -89,7 +89,7 @@ func TestFaults(t *testing.T) {
 	if _, err := os.ReadFile(filepath.Join(dir, "m0")); err == nil {
 		t.Error("m0 was read without the provider")
 	}
-	if out := h.run("status", "--data", h.node.Data); !strings.Contains(out, `pool "cloud" fails every request`) {
+	if out := h.printStatus(); !strings.Contains(out, `pool "cloud" fails every request`) {
 		t.Errorf("status: %s", out)
 	}
 	p.set(0, none)

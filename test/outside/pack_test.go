@@ -35,7 +35,7 @@ type packStatus struct {
 
 func (h *host) packStatus() (st packStatus) {
 	h.Helper()
-	if err := json.Unmarshal([]byte(h.run("status", "--data", h.node.Data, "--format", "json")), &st); err != nil {
+	if err := json.Unmarshal([]byte(h.printStatus("--format", "json")), &st); err != nil {
 		h.Fatal(err)
 	}
 	return st
