@@ -25,7 +25,7 @@ func Ping(ctx context.Context, peers osd.Peers, id int) error {
 	if err != nil {
 		return err
 	}
-	if _, _, err = peer.Members(ctx, objstore.MaxPGs-1); errors.Is(err, objstore.Elsewhere) {
+	if _, _, err = peer.Members(ctx, objstore.MaxPGs-1); errors.Is(err, objstore.Elsewhere) || errors.Is(err, objstore.Invalid) { // 0.1 rejects the number
 		return nil
 	}
 	return err
