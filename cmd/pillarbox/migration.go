@@ -57,7 +57,10 @@ func migrationOptions(c *cli.Context, args []string) (opt migration.Options, err
 	if opt.Store, err = admin.ImportTarget(c.Context, opt.Dst); err != nil {
 		return opt, fmt.Errorf("DST must be in the store, also with --back: %w", err)
 	}
-	return opt, nil
+	if opt.Back {
+		opt.Held, err = query(c, admin.Selector{Path: opt.Dst, Log: errorLog(c)}, (*admin.Store).HeldPaths)
+	}
+	return opt, err
 }
 
 func runMigration(c *cli.Context, args []string) error {

@@ -66,13 +66,20 @@ func closeAccount(ctx context.Context, dir string, modes []savedMode, users sess
 		return err
 	}
 	logs := slices.DeleteFunc(slices.Clone(modes), func(m savedMode) bool { return !isIndexLog(string(m.Path)) })
-	if err := whileLocked(ctx, dir, logs, func() error { return errors.Join(chmodDir(dir, 0), setModes(dir, modes[1:], writeBits)) }); err != nil {
+	err := whileLocked(ctx, dir, logs, func() error {
+		if err := users.requireNone(); err != nil { // a delivery can still fail after its commit
+			return err
+		}
+		return errors.Join(chmodDir(dir, 0), setModes(dir, modes[1:], writeBits))
+	})
+	if err != nil {
 		return err
 	}
 	return users.end(ctx)
 }
 
-// whileLocked calls fn with a lock on each file. It never waits while it holds one, which could deadlock.
+// whileLocked calls fn with a lock on each file, and again after EAGAIN. It never waits while it
+// holds a lock, which could deadlock.
 func whileLocked(ctx context.Context, dir string, files []savedMode, fn func() error) error {
 	for {
 		var held []*os.File
@@ -90,7 +97,7 @@ func whileLocked(ctx context.Context, dir string, files []savedMode, fn func() e
 			return err
 		}
 		if wait.Sleep(ctx, pollInterval) != nil {
-			return fmt.Errorf("an index stays locked: %w", err)
+			return fmt.Errorf("the account stays busy: %w", err)
 		}
 	}
 }

@@ -40,6 +40,7 @@ type Options struct {
 	Store    mailimport.Store // that holds Dst
 	Only     []string         // accounts and domains, relative to Src; empty: all
 	Back     bool
+	Held     []string // directories under a hold, whose accounts may not leave
 	Workers  int
 	Rate     uint64        // bytes per second while an account is in use; 0: unlimited
 	Kick     string        // a shell command that ends a user's sessions on other hosts
@@ -126,9 +127,6 @@ func (m *migration) visit(ctx context.Context, n node) (err error) {
 // fail lists a failure, and returns an error if the run should end.
 func (m *migration) fail(account string, err error) error {
 	m.failed[account] = true
-	if errors.Is(err, unix.EPERM) {
-		err = fmt.Errorf("%w; check 'pillarbox hold ls', because a hold refuses moves", err)
-	}
 	m.report.Failures = append(m.report.Failures, account+": "+strings.ReplaceAll(err.Error(), "\n", "; "))
 	if len(m.failed) >= maxListed || errors.Is(err, unix.ENOSPC) || errors.Is(err, unix.ENOTCONN) {
 		return errors.New("the migration has stopped; fix the listed failures, and repeat the command")

@@ -20,6 +20,8 @@ import (
 // sessionPrograms serve a client that reconnects by itself.
 var sessionPrograms = []string{"imap", "pop3", "managesieve", "imapd", "pop3d", "courierpop3d"}
 
+var deliveryPrograms = []string{"lmtp", "dovecot-lda", "deliver"}
+
 // sessions are the processes that use an account.
 type sessions struct {
 	dir, account string
@@ -33,20 +35,7 @@ func (s sessions) end(ctx context.Context) error {
 	if err := errors.Join(err, s.runKick(ctx)); err != nil {
 		return err
 	}
-	var users []process
-	err = eachEntry("/proc", func(name string) error {
-		pid, err := strconv.Atoi(name)
-		if err != nil || pid == os.Getpid() {
-			return nil
-		}
-		program, _ := os.ReadFile("/proc/" + name + "/comm") // the process may have ended
-		if p := (process{pid, strings.TrimSpace(string(program))}); p.uses(top) {
-			if users = append(users, p); p.isSession() {
-				_ = unix.Kill(pid, unix.SIGTERM) // the wait shows a failure
-			}
-		}
-		return nil
-	})
+	users, err := stopUsers(top, func(process) bool { return true })
 	for _, p := range users {
 		for p.uses(top) {
 			if err := wait.Sleep(ctx, pollInterval); err != nil {
@@ -55,6 +44,37 @@ func (s sessions) end(ctx context.Context) error {
 		}
 	}
 	return err
+}
+
+// requireNone fails with EAGAIN while a local session or delivery uses the account.
+func (s sessions) requireNone() error {
+	top, err := os.Stat(s.dir)
+	if err != nil {
+		return err
+	}
+	users, err := stopUsers(top, func(p process) bool { return p.isSession() || slices.Contains(deliveryPrograms, p.program) })
+	if len(users) > 0 {
+		return fmt.Errorf("process %d (%s): %w", users[0].pid, users[0].program, unix.EAGAIN)
+	}
+	return err
+}
+
+// stopUsers returns the selected processes that use an account, and signals the sessions among them.
+func stopUsers(account os.FileInfo, selected func(process) bool) (users []process, _ error) {
+	err := eachEntry("/proc", func(name string) error {
+		pid, err := strconv.Atoi(name)
+		if err != nil || pid == os.Getpid() {
+			return nil
+		}
+		program, _ := os.ReadFile("/proc/" + name + "/comm") // the process may have ended
+		if p := (process{pid, strings.TrimSpace(string(program))}); selected(p) && p.uses(account) {
+			if users = append(users, p); p.isSession() {
+				_ = unix.Kill(pid, unix.SIGTERM) // the caller waits for its end
+			}
+		}
+		return nil
+	})
+	return users, err
 }
 
 func (s sessions) runKick(ctx context.Context) error {

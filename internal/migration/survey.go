@@ -9,11 +9,13 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 
 	"golang.org/x/sys/unix"
 
 	"pillarbox/internal/mailimport"
+	"pillarbox/internal/mountpoint"
 )
 
 // survey counts what is left to move, and fails if the migration would harm the site.
@@ -41,6 +43,9 @@ func (m *migration) survey(ctx context.Context) error {
 		case domainNode:
 			checkOwner(n.rel)
 		case accountNode:
+			if slices.ContainsFunc(m.Held, func(dir string) bool { return mountpoint.Within(m.from(n.rel), dir) }) {
+				return m.fail(n.rel, errors.New("a hold refuses the move; see 'pillarbox hold ls', or select other accounts with --only"))
+			}
 			r.Accounts++
 			r.Bytes += max(0, m.sizeOf(ctx, m.from(n.rel))-m.sizeOf(ctx, stageOf(m.to(n.rel))))
 			m.Progress(fmt.Sprintf("counting the mail (accounts: %d)", r.Accounts), 0, 0)

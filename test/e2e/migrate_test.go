@@ -213,10 +213,10 @@ func TestHoldKeepsMigratedAccounts(t *testing.T) {
 	s, old := newSite(t), newOldSite(t)
 	must(t, vmailID, "mkdir", "-p", old.mail+"/example.org/a/cur", old.mail+"/example.org/a/new")
 	harness.Run(t, "migrate", "--force", old.mail, s.mail)
-	harness.Run(t, "hold", "set", "--keep=1d", s.mail+"/example.org/a")
+	harness.Run(t, "hold", "set", "--keep=1d", s.mail+"/example.org")
 	wantOutput(t, true, "a hold refuses", "migrate", "--back", old.mail, s.mail)
-	must(t, vmailID, "touch", old.mail+"/example.org/a/new/1")
-	if !exists(s.mail + "/example.org/a/new/1") {
+	must(t, vmailID, "touch", old.mail+"/example.org/a/note")
+	if !exists(s.mail + "/example.org/a/note") {
 		t.Error("the account has left the store")
 	}
 }

@@ -27,3 +27,12 @@ func ImportTarget(ctx context.Context, dir string) (mailimport.Store, error) {
 	}
 	return mailimport.Store{Point: mount.Point, Depth: st.Depth, Cluster: st.Conf != ""}, nil
 }
+
+// HeldPaths returns the directories of the holds above, at and below the selected path.
+func (s *Store) HeldPaths(ctx context.Context) (paths []string, _ error) {
+	holds, err := s.HoldsInMap(ctx)
+	for _, h := range holds {
+		paths = append(paths, h.Path)
+	}
+	return paths, err
+}
