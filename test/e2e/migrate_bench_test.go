@@ -17,7 +17,7 @@ import (
 // BenchmarkMigrate moves an account of 10,000 messages of 16 kB, and copies it with rsync into the same store.
 func BenchmarkMigrate(b *testing.B) {
 	b.Run("single", func(b *testing.B) { migrateBesideRsync(b, harness.Options{}) })
-	b.Run("cluster", func(b *testing.B) { migrateBesideRsync(b, harness.Options{Conf: harness.StartCluster(b).Conf}) })
+	b.Run("cluster", func(b *testing.B) { migrateBesideRsync(b, harness.Options{Conf: harness.StartBenchCluster(b).Conf}) })
 }
 
 func migrateBesideRsync(b *testing.B, store harness.Options) {

@@ -22,23 +22,34 @@ type Cluster struct {
 }
 
 // StartCluster starts a cluster that ends with the test, and waits until it is healthy.
-func StartCluster(t testing.TB) *Cluster {
+func StartCluster(t *testing.T) *Cluster {
 	t.Helper()
 	return StartClusterIn(t, t.TempDir())
 }
 
 // StartClusterIn is StartCluster with the OSDs' data below osdDir.
-func StartClusterIn(t testing.TB, osdDir string) *Cluster {
+func StartClusterIn(t *testing.T, osdDir string) *Cluster {
 	t.Helper()
 	return StartClusterWith(t, osdDir, func() []string { return nil })
 }
 
 // StartClusterWith is StartClusterIn with further flags. It calls flags once for each daemon.
-func StartClusterWith(t testing.TB, osdDir string, flags func() []string) *Cluster {
+func StartClusterWith(t *testing.T, osdDir string, flags func() []string) *Cluster {
+	t.Helper()
+	return startCluster(t, osdDir, flags)
+}
+
+// StartBenchCluster is StartCluster for a benchmark.
+func StartBenchCluster(b *testing.B) *Cluster {
+	b.Helper()
+	return startCluster(b, b.TempDir(), func() []string { return nil })
+}
+
+func startCluster(t testing.TB, osdDir string, flags func() []string) *Cluster {
 	t.Helper()
 	dir, bin := t.TempDir(), Binary(t)
 	c := &Cluster{t: t, osdDir: osdDir, flags: flags, Conf: filepath.Join(dir, "admin")}
-	Run(t, "init", "--data", dir+"/mon", "--addr", FreePort(t), "--peer-addr", FreePort(t), "--conf", c.Conf)
+	Run(t, "init", "--data", dir+"/mon", "--addr", freePort(t), "--peer-addr", freePort(t), "--conf", c.Conf)
 	c.Mon = Daemon(t, exec.Command(bin, append([]string{"mon", "--data", dir + "/mon"}, flags()...)...))
 	c.Mon.Await("the monitor answers", func() bool { health, _ := c.Status(); return health != "" })
 	for i := range c.OSDs {
@@ -53,7 +64,7 @@ func StartClusterWith(t testing.TB, osdDir string, flags func() []string) *Clust
 func (c *Cluster) StartOSD(id int) *Process {
 	t := c.t
 	t.Helper()
-	args := []string{"osd", "--data", fmt.Sprint(c.osdDir, "/osd", id), "--addr", FreePort(t),
+	args := []string{"osd", "--data", fmt.Sprint(c.osdDir, "/osd", id), "--addr", freePort(t),
 		"--host", fmt.Sprint("h", id), "--weight", "1", "--token", Run(t, "token", "create", "osd", "--conf", c.Conf)}
 	p := Daemon(t, exec.Command(Binary(t), append(args, c.flags()...)...))
 	p.Await(fmt.Sprintf("osd.%d joins", id), func() bool { st := c.status(); return id < len(st.OSDs) && st.OSDs[id].Up })

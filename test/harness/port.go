@@ -10,7 +10,12 @@ import (
 // FreePort reserves a loopback address until the test ends. The reservation is a
 // bound socket that does not listen: the kernel assigns its port to no other
 // socket, while a server that sets SO_REUSEADDR can listen there, also after a restart.
-func FreePort(t testing.TB) string {
+func FreePort(t *testing.T) string {
+	t.Helper()
+	return freePort(t)
+}
+
+func freePort(t testing.TB) string {
 	t.Helper()
 	check := func(err error) {
 		t.Helper()
