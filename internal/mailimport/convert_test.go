@@ -101,6 +101,7 @@ func TestFolderLayouts(t *testing.T) {
 			".=1 .INBOX.a=1 .Work.Inbox=1 .Work=0", "skipped:Inbox.msf unconverted:popstate.dat"},
 		"Apple Mail": {Folders, []string{"INBOX.mbox/mbox", one, "INBOX.mbox/table_of_contents", "x", "Work.mbox/mbox", one, "Work/Sub.mbox/mbox", one},
 			".=1 .Work.Sub=1 .Work=1", "skipped:table_of_contents"},
+		"MH":            {Account, []string{"a/1", one}, ".=0 .a.1=1", "warning:1"},
 		"only an inbox": {Folders, []string{"Inbox", one}, ".=1", ""},
 		"two users": {Folders, []string{"alice/inbox", one, "alice/Work/a", one, "bob/mail/Sent", one, "root", one},
 			"alice/.Work.a=1 alice=1 bob/mail/.Sent=1 bob/mail=0 root=1", ""},

@@ -6,7 +6,9 @@ import (
 	"path/filepath"
 	"regexp"
 	"slices"
+	"strconv"
 	"strings"
+	"time"
 )
 
 // Patches, stored attachments and a mail reader's own files also begin like an mbox. A file's
@@ -39,6 +41,12 @@ func (l *listing) isOtherUser(d fs.DirEntry) bool {
 
 // isOtherLayout recognizes the folders of MH and Cyrus, whose files are single messages.
 func (l *listing) isOtherLayout() bool { return l.has(".mh_sequences", "cyrus.header") }
+
+// isMessageNumber recognizes the name of a message in an MH folder. A year is more likely an archive.
+func isMessageNumber(name string) bool {
+	n, err := strconv.ParseUint(name, 10, 32)
+	return err == nil && (n < 1990 || int(n) > time.Now().Year())
+}
 
 // holdsFolders reports whether the mbox files of a directory without traces of a mail program are folders.
 func (l *listing) holdsFolders() bool {

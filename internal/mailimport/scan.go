@@ -158,7 +158,7 @@ func (r *run) scanMbox(e *entry) error {
 		}
 		return nil
 	})
-	if messages == 1 && e.src != r.opt.Src && strings.Trim(filepath.Base(e.src), "0123456789") == "" {
+	if messages == 1 && e.src != r.opt.Src && isMessageNumber(filepath.Base(e.src)) {
 		r.note(Notice{Kind: Warning, Path: e.src, Reason: "it becomes a folder, but looks like one message of an MH folder; join those into one mbox first, for example with packf"})
 	}
 	if len(state.dropped) > 0 {
