@@ -8,6 +8,7 @@ import (
 	"github.com/dustin/go-humanize"
 	"github.com/urfave/cli/v2"
 
+	"pillarbox/cmd/internal/admin"
 	"pillarbox/internal/adminapi"
 	"pillarbox/internal/terminal"
 	"pillarbox/mon"
@@ -19,17 +20,16 @@ func dfCommand() *cli.Command {
 		Usage:     "show the space usage of a cluster, a running single-node store or a mount",
 		ArgsUsage: "[MOUNTPOINT]",
 		Flags:     reportFlags(),
-		Action: func(c *cli.Context) error {
-			if c.String("data") == "" && !c.Args().Present() {
-				return clusterDF(c)
-			}
-			st, err := processStatus(c)
-			if err != nil {
-				return err
-			}
-			return show(c, st, func(w io.Writer) error { return writeSpace(w, st) })
-		},
+		Action:    func(c *cli.Context) error { return byStoreKind(c, storeDF, clusterDF) },
 	}
+}
+
+func storeDF(c *cli.Context, sel admin.Selector) error {
+	st, err := processStatus(c, sel)
+	if err != nil {
+		return err
+	}
+	return show(c, st, func(w io.Writer) error { return writeSpace(w, st) })
 }
 
 func writeSpace(w io.Writer, st *adminapi.StatusReport) error {

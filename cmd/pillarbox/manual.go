@@ -104,6 +104,8 @@ func describeCommand(page *manPage, cmd *cli.Command, heading func(string)) {
 
 const settingsDescription = `/etc/pillarbox/pillarbox.toml is a TOML file with one table for each service. A daemon reads it when it is given --settings FILE. Each key is a long option of the table's command. The command line and environment variables override the file.
 
+An admin command that names no store uses the credentials in /etc/pillarbox, or else the store of [mount]. The file also supplies a missing mount point, key file, backup location or monitor directory, unless --data, --conf or PILLARBOX_CONF names a store. Commands that destroy data still require their target.
+
 Paths must be absolute. An unknown table or key, a wrong type or a bad value is an error that names the line, with exit code 2.
 
 A table [osd.NAME] holds the settings of pillarbox-osd@NAME.service and overrides [osd].`

@@ -55,6 +55,15 @@ func change[Req any](c *cli.Context, op monop.Op[Req, mon.Changed], req Req) err
 	return showChanged(c, done)
 }
 
+// changeCluster is change for a request that has no meaning on a single-node store.
+func changeCluster[Req any](c *cli.Context, op monop.Op[Req, mon.Changed], req Req) error {
+	done, err := askCluster(c, op, req)
+	if err != nil {
+		return err
+	}
+	return showChanged(c, done)
+}
+
 // changeCommand is a subcommand whose operands are the request for a change of a cluster's map.
 func changeCommand[Req any](op monop.Op[Req, mon.Changed], usage, args string, flags ...cli.Flag) *cli.Command {
 	return &cli.Command{Name: lastWord(op.Name), Usage: usage, ArgsUsage: args, Flags: adminFlags(flags...), Action: func(c *cli.Context) error {
@@ -62,11 +71,7 @@ func changeCommand[Req any](op monop.Op[Req, mon.Changed], usage, args string, f
 		if err != nil {
 			return err
 		}
-		done, err := askCluster(c, op, req)
-		if err != nil {
-			return err
-		}
-		return showChanged(c, done)
+		return changeCluster(c, op, req)
 	}}
 }
 

@@ -7,6 +7,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"pillarbox/cmd/internal/admin"
 	"pillarbox/internal/discard"
 	"pillarbox/internal/offsite/site"
 	"pillarbox/internal/plural"
@@ -18,6 +19,13 @@ import (
 // onSite returns an action that works on the cluster of --conf.
 func onSite(fn func(*cli.Context, *site.Cluster) error) cli.ActionFunc {
 	return noOperands(func(c *cli.Context) error {
+		sel, err := selector(c).OrHost()
+		if err != nil {
+			return err
+		}
+		if sel.Local() {
+			return failure(exitForeign, "%s applies to a whole cluster; %s", c.Command.HelpName, admin.RunOnServer)
+		}
 		cluster, err := site.Open(c.Context, site.Access{Conf: c.String("conf")}, errorLog(c))
 		if err != nil {
 			return err

@@ -55,8 +55,10 @@ func rescueCommand() *cli.Command {
 			if err := cmp.Or(errorOf(operands(c, "SOURCE...")), err); err != nil {
 				return err
 			}
+			sel := selector(c)
+			sel.Host = nil // the settings may still name the store that is being rescued
 			return showRescue(c, "", func(progress func(int64)) (*rescue.Report, error) {
-				return query(c, selector(c), func(s *admin.Store, ctx context.Context) (*rescue.Report, error) {
+				return query(c, sel, func(s *admin.Store, ctx context.Context) (*rescue.Report, error) {
 					return s.Rescue(ctx, c.Args().Slice(), store.Stack, rescue.Options{DryRun: c.Bool("dry-run"), Progress: progress})
 				})
 			})

@@ -20,7 +20,7 @@ func reloadCommand() *cli.Command {
 	return &cli.Command{
 		Name:      "reload",
 		Usage:     "replace a mount's process with the installed binary, without unmounting",
-		ArgsUsage: "MOUNTPOINT",
+		ArgsUsage: "[MOUNTPOINT]",
 		Description: "Open files, mappings, locks, inotify watches and bind mounts stay valid. File operations wait during a short pause. " +
 			"If the new binary cannot take over, the old one continues and the command exits with 1. " +
 			"If the file given with --settings is invalid, the command reloads nothing and exits with 2.",

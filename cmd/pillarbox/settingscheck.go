@@ -14,10 +14,15 @@ func settingsCommand() *cli.Command {
 	return &cli.Command{
 		Name: "settings", Usage: "check a settings file",
 		Subcommands: []*cli.Command{{
-			Name: "check", Usage: "check the syntax, keys and values of a settings file", ArgsUsage: "FILE",
-			Description: "The command starts nothing. A table may be incomplete, because a host runs only some services. Each db-dir must exist. A service checks the rest when it starts, such as its required keys, its files and the address to join with.",
+			Name: "check", Usage: "check the syntax, keys and values of a settings file", ArgsUsage: "[FILE]",
+			Description: "FILE defaults to " + hostSettingsFile + ". The command starts nothing. A table may be incomplete, because a host runs only some services. Each db-dir must exist. A service checks the rest when it starts, such as its required keys, its files and the address to join with.",
 			Flags:       []cli.Flag{formatFlag()},
-			Action:      withOperands(checkSettings),
+			Action: func(c *cli.Context) error {
+				if c.NArg() == 0 {
+					return checkSettings(c, []string{hostSettingsFile})
+				}
+				return withOperands(checkSettings)(c)
+			},
 		}},
 	}
 }

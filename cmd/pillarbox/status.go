@@ -23,16 +23,13 @@ func statusCommand() *cli.Command {
 		Name:        "status",
 		Usage:       "show the status of a cluster, a running single-node store or a mount",
 		ArgsUsage:   "[MOUNTPOINT]",
-		Description: "With MOUNTPOINT or --data, the exit code is 1 if health reports an error.",
+		Description: "For a mount or a single-node store, the exit code is 1 if health reports an error.",
 		Flags:       append(reportFlags(), &cli.BoolFlag{Name: "watch", Aliases: []string{"w"}, Usage: "keep running and print a line for each change"}),
 		Action: func(c *cli.Context) error {
-			switch {
-			case c.Bool("watch"):
+			if c.Bool("watch") {
 				return watchStatus(c)
-			case c.String("data") != "" || c.Args().Present():
-				return storeStatus(c)
 			}
-			return clusterStatus(c)
+			return byStoreKind(c, storeStatus, clusterStatus)
 		},
 	}
 }
@@ -43,13 +40,9 @@ type mountStatus struct {
 	Cluster *admin.ClusterHealth `json:"cluster,omitempty"` // nil unless a cluster's mount was named
 }
 
-func storeStatus(c *cli.Context) error {
-	sel, _, err := atMountPoint(c)
-	if err != nil {
-		return err
-	}
+func storeStatus(c *cli.Context, sel admin.Selector) (err error) {
 	var st mountStatus
-	if st.StatusReport, err = processStatus(c); err != nil {
+	if st.StatusReport, err = processStatus(c, sel); err != nil {
 		return err
 	}
 	if st.Cluster, err = query(c, sel, func(s *admin.Store, ctx context.Context) (*admin.ClusterHealth, error) {
@@ -95,12 +88,12 @@ func uncoveredError(files *int64) error {
 	return failure(exitFailure, "log shipping does not cover %s; see 'pillarbox health detail'", plural.Count(*files, "file", "files"))
 }
 
-func processStatus(c *cli.Context) (*adminapi.StatusReport, error) {
-	target, err := mountProcess(c)
+func processStatus(c *cli.Context, sel admin.Selector) (*adminapi.StatusReport, error) {
+	mounts, err := mountsOf(c, sel)
 	if err != nil {
 		return nil, err
 	}
-	return adminapi.Status.Call(c.Context, target, adminapi.None{})
+	return adminapi.Status.Call(c.Context, mounts[0].Process, adminapi.None{})
 }
 
 func writeStatus(w io.Writer, st mountStatus) error {

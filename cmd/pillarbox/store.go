@@ -59,14 +59,34 @@ func isMountPoint(path string) bool {
 	return path != "" && err == nil
 }
 
-// selector reads --data, --conf and the mount point that onStore has found.
+// selector reads --data, --conf and the mount point that onStore has found. Without them,
+// it selects this host's store.
 func selector(c *cli.Context) admin.Selector {
 	point, _ := c.Context.Value(mountPointKey{}).(string)
-	conf := c.String("conf")
-	return admin.Selector{
-		Point: point, Data: c.String("data"), Log: errorLog(c),
-		Conf: conf, ConfGiven: c.IsSet("conf") && conf != os.Getenv(confVariable),
+	sel := admin.Selector{Point: point, Data: c.String("data"), Conf: c.String("conf"), ConfGiven: confGiven(c), Log: errorLog(c)}
+	if meansHost(c) {
+		sel.Host = hostStore
 	}
+	return sel
+}
+
+func confGiven(c *cli.Context) bool {
+	return c.IsSet("conf") && c.String("conf") != os.Getenv(confVariable)
+}
+
+// byStoreKind runs local for a mount or a data directory, and cluster for a cluster's credentials.
+func byStoreKind(c *cli.Context, local func(*cli.Context, admin.Selector) error, cluster cli.ActionFunc) error {
+	sel, _, err := atMountPoint(c)
+	if err == nil {
+		sel, err = sel.OrHost()
+	}
+	switch {
+	case err != nil:
+		return err
+	case sel.Local():
+		return local(c, sel)
+	}
+	return cluster(c)
 }
 
 // withAdmin opens the store that the command names for the duration of fn.

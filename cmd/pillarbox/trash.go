@@ -30,7 +30,7 @@ func trashCommand() *cli.Command {
 		Description: "PATH is a path on a mount. For ls, restore and purge, it need not exist any more.",
 		Subcommands: append([]*cli.Command{
 			{
-				Name: "ls", Usage: "list the deleted files at or below a path", ArgsUsage: "PATH",
+				Name: "ls", Usage: "list the deleted files at or below a path", ArgsUsage: "[PATH]",
 				Flags:  flags(&cli.BoolFlag{Name: "headers", Usage: "show the sender and subject of each message"}),
 				Action: withTrash(listTrash),
 			},

@@ -101,7 +101,7 @@ func (c *cluster) Command(ctx context.Context, words []string, options map[strin
 }
 
 // errNeedsAdmin is part of an error that says that the mount's own credentials were not enough.
-var errNeedsAdmin = errors.New("add --conf DIR with an admin's credentials")
+var errNeedsAdmin = errors.New(RunOnServer)
 
 // explainRefusal says what to do if a client's credentials were not enough.
 func (c *cluster) explainRefusal(self *member.Member, err error) error {

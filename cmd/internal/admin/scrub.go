@@ -3,6 +3,7 @@ package admin
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"strconv"
 	"strings"
@@ -12,6 +13,7 @@ import (
 	"pillarbox/cachefs/stack"
 	"pillarbox/internal/adminapi"
 	"pillarbox/internal/wait"
+	"pillarbox/mon/pki"
 	"pillarbox/objstore"
 	"pillarbox/objstore/fault"
 	"pillarbox/osd"
@@ -61,6 +63,9 @@ func (c *cluster) scrub(ctx context.Context, osds []int, resume bool) (results [
 	self, err := c.member()
 	if err != nil {
 		return nil, err
+	}
+	if role := roleOf(self.Dir); role == pki.Client || role == pki.BoundClient { // every OSD would refuse
+		return nil, c.explainRefusal(self, fmt.Errorf("scrub needs an admin's credentials: %w", objstore.NotPermitted))
 	}
 	session, err := stack.Dial(ctx, self.Dir, c.sel.Log)
 	if err != nil {

@@ -41,6 +41,9 @@ type Selector struct {
 	Conf      string
 	ConfGiven bool
 
+	// Host, unless nil, supplies the store if nothing else names one and Conf has no credentials.
+	Host func() (Host, error)
+
 	Log *slog.Logger
 }
 
@@ -80,8 +83,11 @@ func Open(sel Selector) (*Store, error) {
 	if sel.Dir != "" && sel.onMount() {
 		sel.Path, sel.Dir, sel.Data = sel.Dir, "", ""
 	}
+	sel, err := sel.OrHost()
+	if err != nil {
+		return nil, err
+	}
 	var dir string
-	var err error
 	switch {
 	case sel.Data != "" && sel.Point+sel.Path != "":
 		return nil, fault.Usage.Errorf("a path on a mount cannot be combined with --data")
