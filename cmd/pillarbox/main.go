@@ -100,6 +100,7 @@ func finishCommands(parent string, list []*cli.Command) {
 				return usageError("%s needs a command; see '%[1]s --help'", c.Command.HelpName)
 			})
 		}
+		addHostDefault(cmd)
 		finishCommands(cmd.HelpName, cmd.Subcommands)
 	}
 }
@@ -220,9 +221,10 @@ func noOperands(run cli.ActionFunc) cli.ActionFunc {
 }
 
 // withOperands is the action of a command that requires every operand in its ArgsUsage.
+// An operand in brackets has a default, which the caller has already supplied.
 func withOperands(run func(c *cli.Context, args []string) error) cli.ActionFunc {
 	return func(c *cli.Context) error {
-		args, err := operands(c, strings.Fields(c.Command.ArgsUsage)...)
+		args, err := operands(c, strings.Fields(strings.Trim(c.Command.ArgsUsage, "[]"))...)
 		if err != nil {
 			return err
 		}
