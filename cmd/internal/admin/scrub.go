@@ -64,7 +64,7 @@ func (c *cluster) scrub(ctx context.Context, osds []int, resume bool) (results [
 	if err != nil {
 		return nil, err
 	}
-	if role := roleOf(self.Dir); role == pki.Client || role == pki.BoundClient { // every OSD would refuse
+	if role := roleOf(self.Dir); self.Dir == c.mountConf && (role == pki.Client || role == pki.BoundClient) { // every OSD would refuse
 		return nil, c.explainRefusal(self, fmt.Errorf("scrub needs an admin's credentials: %w", objstore.NotPermitted))
 	}
 	session, err := stack.Dial(ctx, self.Dir, c.sel.Log)
