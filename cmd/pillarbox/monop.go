@@ -46,17 +46,8 @@ func parseRequest[Req, Res any](c *cli.Context, op monop.Op[Req, Res], args stri
 	return op.Parse(given, c.Bool("force"))
 }
 
-// change sends a request that changes the map, and prints the new epoch.
+// change sends a request that changes a cluster's map, and prints the new epoch.
 func change[Req any](c *cli.Context, op monop.Op[Req, mon.Changed], req Req) error {
-	done, err := ask(c, op, req)
-	if err != nil {
-		return err
-	}
-	return showChanged(c, done)
-}
-
-// changeCluster is change for a request that has no meaning on a single-node store.
-func changeCluster[Req any](c *cli.Context, op monop.Op[Req, mon.Changed], req Req) error {
 	done, err := askCluster(c, op, req)
 	if err != nil {
 		return err
@@ -71,7 +62,7 @@ func changeCommand[Req any](op monop.Op[Req, mon.Changed], usage, args string, f
 		if err != nil {
 			return err
 		}
-		return changeCluster(c, op, req)
+		return change(c, op, req)
 	}}
 }
 
