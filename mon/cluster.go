@@ -85,6 +85,14 @@ func (m *Monitor) Join(ctx context.Context, r JoinRequest) (*Joined, error) {
 			return nil, err
 		}
 	}
+	if t.Role == pki.Host {
+		if j.Identity, err = hostIdentity(r); err == nil && j.Identity.Role == pki.Admin {
+			err = revokePredecessor(ctx, m, j.Identity.Name)
+		}
+		if err != nil {
+			return nil, err
+		}
+	}
 	if t.Role == pki.Mon { // which may fail for now, and is done once however often it is asked
 		if j.Initial, err = m.addMember(ctx, j.Identity.Name, r.PeerAddr); err != nil {
 			return nil, err

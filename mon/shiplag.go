@@ -2,8 +2,10 @@ package mon
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
@@ -43,9 +45,9 @@ func (m *Monitor) noteShipping(ctx context.Context, st *Status) error {
 		st.Add(HealthCheck{Code: string(objstore.PoolBehind), Severity: HealthWarn, Summary: "log shipping is not running", Detail: []string{why}})
 	}
 	s, err := db.ReadRecord[ShippingStatus](ctx, database{m}, keyShipped, clientv3.WithSerializable())
-	if s == nil { // shippers of older releases do not report
+	if s == nil {
 		st.Shipping = &ShippingStatus{}
-		return err
+		return errors.Join(err, noteSilentShipper(ctx, m, st))
 	}
 	if s.Forked {
 		st.Shipping = s
@@ -92,4 +94,16 @@ func (m *Monitor) shipperAbsence(ctx context.Context) string {
 			last.Host, last.LastContact.Format(time.RFC3339))
 	}
 	return ""
+}
+
+// noteSilentShipper warns of a shipper that has never reported a lag, unless its release may not report one.
+func noteSilentShipper(ctx context.Context, m *Monitor, st *Status) error {
+	clients, _, err := m.access.ReadClients(ctx, clientv3.WithSerializable())
+	for _, c := range clients {
+		if c.Connected && c.Kind == ShipperClient && c.Version != "" && !strings.HasPrefix(c.Version, "0.1.0") {
+			detail := fmt.Sprintf("the log shipper on host %q has no complete copy in its pool yet; run 'pillarbox health detail --data DIR' there", c.Host)
+			st.Add(HealthCheck{Code: string(objstore.PoolBehind), Severity: HealthWarn, Summary: "nothing is shipped yet", Detail: []string{detail}})
+		}
+	}
+	return err
 }

@@ -173,7 +173,7 @@ dovecot24() {
 # A minimal Debian 12 that test/deploy boots as containers, with Ansible and Puppet.
 host_root() {
 	dir=/var/cache/pillarbox-test/host
-	packages=systemd,systemd-sysv,dbus,openssh-server,openssh-client,python3,python3-apt,sudo,rsyslog,procps,iproute2,e2fsprogs,fuse3,ansible-core,puppet-agent
+	packages=systemd,systemd-sysv,dbus,openssh-server,openssh-client,python3,python3-apt,sudo,rsyslog,procps,iproute2,e2fsprogs,fuse3,ansible-core,puppet-agent,postfix,dovecot-imapd
 	[ "$(cat $dir/.done 2>/dev/null)" != $packages ] || return 0
 	apt_install mmdebstrap debian-archive-keyring
 	say "installing Debian into $dir"
@@ -181,6 +181,7 @@ host_root() {
 	mkdir -m 700 $dir # hides its set-uid programs from this machine's users
 	mmdebstrap --variant=apt --dpkgopt='path-exclude=/usr/share/locale/*' --include=$packages bookworm $dir/root >"$cache/apt.log" 2>&1 </dev/null ||
 		{ cat "$cache/apt.log" >&2; die "mmdebstrap failed"; }
+	chroot $dir/root systemctl --quiet disable postfix dovecot
 	echo $packages >$dir/.done
 }
 

@@ -3,10 +3,17 @@ package main
 // examples maps a command's full name to the command lines shown in its help.
 var examples = map[string][]string{
 	"pillarbox": {
-		"pillarbox up --data /var/lib/pillarbox/store /mail",
-		"pillarbox status /mail",
+		"pillarbox setup --disk /srv/disk0 --mount /mail",
+		"pillarbox status",
 		"pillarbox help pool create",
 	},
+	"pillarbox setup": {
+		"pillarbox setup --disk /srv/disk0 --mount /mail",
+		"pillarbox setup --join TOKEN --disk /srv/disk0 --mount /mail",
+		"pillarbox setup --join TOKEN --witness",
+		"pillarbox setup --disk /srv/disk1 --replace osd.3",
+	},
+	"pillarbox retire": {"pillarbox retire s3", "pillarbox retire --dry-run osd.3"},
 	"pillarbox up": {
 		"pillarbox up --data /var/lib/pillarbox/store /mail",
 		"pillarbox up --data /var/lib/pillarbox/store --key-file mail.keys --pool cloud=cloud.json /mail",

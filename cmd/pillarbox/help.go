@@ -21,12 +21,12 @@ type category struct {
 // categories lists every visible top-level command in display order.
 func categories() []category {
 	return []category{
-		{"Common commands", []string{"mount", "umount", "status", "health", "migrate", "backup", "restore", "trash", "quota", "scrub"}},
-		{"Mounts and mail", []string{"up", "reload", "import", "hold", "tier", "compression", "s3", "image"}},
+		{"Common commands", []string{"setup", "status", "health", "migrate", "backup", "restore", "trash", "quota"}},
+		{"Mounts and mail", []string{"mount", "umount", "up", "reload", "import", "hold", "tier", "compression", "s3", "image"}},
 		{"Monitoring", []string{"dashboard", "df", "usage", "stats", "where", "pg"}},
-		{"Cluster administration", []string{"init", "mon", "osd", "pool", "balancer", "set", "unset", "failover", "failback", "upgrade"}},
+		{"Cluster administration", []string{"retire", "init", "mon", "osd", "pool", "balancer", "set", "unset", "failover", "failback", "upgrade"}},
 		{"Access control", []string{"token", "join", "auth", "client", "audit"}},
-		{"Integrity and disaster recovery", []string{"fsck", "verify", "ship", "rescue", "skip-uids"}},
+		{"Integrity and disaster recovery", []string{"scrub", "fsck", "verify", "ship", "rescue", "skip-uids"}},
 		{"A second site", []string{"replicate", "demote", "promote", "rejoin", "detach"}},
 		{"Encryption", []string{"key", "destroy-keys"}},
 		{"Cache and performance", []string{"cache", "warmup", "profile", "bench"}},

@@ -64,7 +64,7 @@ func joinCommand() *cli.Command {
 
 func tokenCreateCommand() *cli.Command {
 	return &cli.Command{
-		Name: "create", Usage: "create a token for an OSD, a monitor, a client or an admin", ArgsUsage: "osd | mon mon.NAME | client client.NAME | admin",
+		Name: "create", Usage: "create a token for 'setup', an OSD, a monitor, a client or an admin", ArgsUsage: "host | osd | mon mon.NAME | client client.NAME | admin",
 		Flags: adminFlags(
 			&cli.StringFlag{Name: "ttl", Value: "1h", Usage: "`TIME` until the token expires"},
 			&cli.StringFlag{Name: "dir", Usage: "restrict the client to this `/PATH` in the store: an account or a directory above accounts"},
@@ -114,7 +114,11 @@ func tokenArg(c *cli.Context) (pki.Token, error) {
 	if c.NArg() > 1 {
 		return pki.Token{}, usageError("pillarbox %s takes at most one TOKEN, got %d arguments", c.Command.Name, c.NArg())
 	}
-	text := c.Args().First()
+	return readToken(c, c.Args().First())
+}
+
+// readToken parses text or, if that is empty, a line of standard input.
+func readToken(c *cli.Context, text string) (pki.Token, error) {
 	if text == "" {
 		line, err := bufio.NewReader(c.App.Reader).ReadString('\n')
 		if line == "" {

@@ -30,7 +30,7 @@ func initCommand() *cli.Command {
 			&cli.StringFlag{Name: "osd-addr", Usage: "with --from: `HOST:PORT` that the first OSD will listen on"},
 			confFlag(),
 		}, logFlags()...),
-		Before: needs("data", "addr"),
+		Before: needs("data", "addr", "conf"),
 		Action: noOperands(func(c *cli.Context) error {
 			log, err := newLog(c.App.ErrWriter, c.String("log-format"), c.Bool("debug"))
 			if err != nil {

@@ -28,21 +28,28 @@ func settingsCommand() *cli.Command {
 }
 
 func checkSettings(c *cli.Context, args []string) error {
-	file, err := settings.Load(args[0], settingsSchema())
-	if err != nil {
+	if err := checkSettingsFile(c, args[0]); err != nil {
 		return err
-	}
-	for _, table := range settingsTables() {
-		for _, instance := range append([]string{""}, file.Instances(table.name)...) {
-			if err := checkValues(c, table, args[0], instance); err != nil {
-				return err
-			}
-		}
 	}
 	result := struct {
 		Valid bool `json:"valid"`
 	}{true}
 	return showf(c, result, "the settings are valid\n")
+}
+
+func checkSettingsFile(c *cli.Context, name string) error {
+	file, err := settings.Load(name, settingsSchema())
+	if err != nil {
+		return err
+	}
+	for _, table := range settingsTables() {
+		for _, instance := range append([]string{""}, file.Instances(table.name)...) {
+			if err := checkValues(c, table, name, instance); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
 }
 
 // checkValues has a table's command parse its settings. It reports only the errors that a line of the file causes.

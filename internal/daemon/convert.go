@@ -11,6 +11,7 @@ import (
 	"pillarbox/mon"
 	"pillarbox/mon/member"
 	"pillarbox/mon/pki"
+	"pillarbox/objstore/durable"
 	"pillarbox/objstore/fault"
 )
 
@@ -92,12 +93,24 @@ func (c *conversion) finish(ctx context.Context, m *mon.Monitor, conf member.Con
 	if err := issue(ctx, m, pki.Identity{Role: pki.OSD, Name: conf.Name}, d.Path); err != nil {
 		return err
 	}
-	if err := os.Rename(d.File(datadir.OSDDir), d.File(osdData)); err != nil {
-		return err
-	}
 	if err := conf.Save(d.Path); err != nil {
 		return err
 	}
+	return CompleteConversion(d.Path)
+}
+
+// CompleteConversion removes the single-node parts from a store that has become an OSD.
+// It can be repeated after an interruption.
+func CompleteConversion(path string) error {
+	d := &datadir.Dir{Path: path}
 	// Without store.json, `pillarbox up` refuses the directory.
-	return errors.Join(os.Rename(d.File(datadir.StoreFile), d.File(datadir.StoreFile+".before")), d.Remove(datadir.MonDir))
+	for _, names := range [][2]string{{datadir.OSDDir, osdData}, {datadir.StoreFile, datadir.StoreFile + ".before"}} {
+		if !d.Has(names[0]) {
+			continue
+		}
+		if err := os.Rename(d.File(names[0]), d.File(names[1])); err != nil {
+			return err
+		}
+	}
+	return errors.Join(d.Remove(datadir.MonDir), durable.SyncDir(path))
 }

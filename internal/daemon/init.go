@@ -16,7 +16,7 @@ import (
 
 // InitOptions configure InitCluster.
 type InitOptions struct {
-	Dir, AdminDir  string // to create for the first monitor and for the admin
+	Dir, AdminDir  string // to create for the first monitor and, unless empty, for the admin
 	Name           string // of the monitor, without "mon."
 	Addr, PeerAddr string
 	VolumeDepth    int
@@ -44,7 +44,7 @@ func InitCluster(ctx context.Context, opt InitOptions) (c NewCluster, err error)
 		return c, err
 	}
 	for _, dir := range []string{opt.Dir, opt.AdminDir} {
-		if err := member.CheckUnused(dir); err != nil {
+		if err := member.CheckUnused(dir); dir != "" && err != nil {
 			return c, err
 		}
 	}
@@ -128,6 +128,9 @@ func saveMonitorConf(id pki.Identity, conf member.Conf, opt InitOptions) error {
 func createAdmin(ctx context.Context, m *mon.Monitor, id pki.Identity, conf member.Conf, opt InitOptions) error {
 	if err := m.Announce(ctx, objstore.MonInfo{Name: id.Name, Addr: opt.Addr}); err != nil {
 		return err
+	}
+	if opt.AdminDir == "" {
+		return nil
 	}
 	conf.Name = "admin"
 	if err := issue(ctx, m, pki.Identity{Role: pki.Admin, Name: conf.Name}, opt.AdminDir); err != nil {

@@ -10,6 +10,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"pillarbox/internal/datadir"
 	"pillarbox/internal/service"
 	"pillarbox/mon"
 	"pillarbox/mon/member"
@@ -21,6 +22,9 @@ import (
 // joinOSD uses the token of an OSD that has not joined a cluster yet.
 func joinOSD(ctx context.Context, opt OSDOptions) error {
 	if member.CheckUnused(opt.Dir) != nil {
+		if d := (&datadir.Dir{Path: opt.Dir}); d.Has(datadir.StoreFile) {
+			return fault.Foreign.Errorf("the conversion of the single-node store in %s was interrupted; run 'pillarbox setup --disk %[1]s'", opt.Dir)
+		}
 		return nil
 	}
 	if opt.Token.missing() {

@@ -67,6 +67,7 @@ func NewServer(m *mon.Monitor, cfg *tls.Config, log *slog.Logger) *Server {
 	)...)
 	monv1.RegisterMonServer(s.Server, s)
 	monv1.RegisterClockServer(s.Server, clockServer{mon: m})
+	monv1.RegisterPreflightServer(s.Server, preflightServer{mon: m})
 	return s
 }
 
@@ -80,6 +81,8 @@ var may = map[string][]pki.Role{
 	monv1.Mon_Boot_FullMethodName:    {pki.OSD},
 	monv1.Mon_Beat_FullMethodName:    {pki.OSD},
 	monv1.Mon_Command_FullMethodName: {pki.Admin, pki.Mon, pki.Client}, // who has a monitor's directory has the authority's key
+
+	monv1.Preflight_Check_FullMethodName: nil,
 }
 
 type callerKey struct{}

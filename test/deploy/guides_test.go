@@ -126,10 +126,10 @@ func followStoreRestore(h *host, g *guide) {
 
 func followClusterBackup(h *host, g *guide) {
 	const pool = "key-file = \"/etc/pillarbox/mail.keys\"\npool = [\"cloud=/etc/pillarbox/cloud.json\"]\n"
-	cluster := h.openGuide("cluster.md")
-	cluster.run("Convert a single-node store")
+	h.run(`pillarbox init --from /var/lib/pillarbox/store --osd-addr s1:7110 --data /var/lib/pillarbox/mon --addr s1:7100
+		chown -R pillarbox: /var/lib/pillarbox/store`)
 	h.setTable("[osd.store]\ndata = \"/var/lib/pillarbox/store\"")
-	cluster.run("Convert a single-node store")
+	h.run("systemctl enable --now pillarbox-mon pillarbox-osd@store")
 
 	g.run("Backups")
 	h.setTable("[backup]\n" + pool + `conf = "/var/lib/pillarbox/backup-conf"
@@ -140,8 +140,10 @@ func followClusterBackup(h *host, g *guide) {
 	expectMail(h, "/srv/alice")
 
 	h.setTable("[ship]\n" + pool + `conf = "/var/lib/pillarbox/ship-conf"
-		data = "/var/lib/pillarbox/ship"`)
+		data = "/var/lib/pillarbox/ship"
+take-over = true`)
 	g.run("Ship a cluster")
+	h.expectCluster(1, 1)
 	harness.Eventually(h.t, "the shipped data has the account", func() bool {
 		_, err := h.try("pillarbox restore --from /etc/pillarbox/cloud.json --key-file /etc/pillarbox/mail.keys --account example.org/alice --to /srv/shipped")
 		return err == nil

@@ -7,7 +7,7 @@ import (
 	"pillarbox/test/harness"
 )
 
-// TestTwoServerGuide runs every example of the two-server guide, and the cluster set-up that it refers to.
+// TestTwoServerGuide runs every example of the two-server guide, on servers that were set up in single steps.
 func TestTwoServerGuide(t *testing.T) {
 	harness.Long(t)
 	s := newSite(t, "s1", "s2", "witness")
@@ -25,7 +25,7 @@ func TestTwoServerGuide(t *testing.T) {
 		h.setTable(cluster.take("Add OSDs", "s2:", h.name+":"))
 		s.followJoin(h, cluster.take("Add OSDs"))
 	}
-	g.run("Without a witness")
+	s1.run("pillarbox set manual-failover")
 	for _, h := range []*host{s1, s2} {
 		h.setTable("[mount]\nmountpoint = \"/mail\"\nconf = \"/var/lib/pillarbox/client\"")
 		s.followJoin(h, h.openGuide("cluster.md").take("Add mail hosts", "mx1", h.name))
@@ -42,9 +42,7 @@ func TestTwoServerGuide(t *testing.T) {
 	g.run("Manual failover")
 	s1.expectCluster(2, 2)
 
-	s.followAddMonitor(witness, "mon.c")
-	witness.setTable(g.take("Set up"))
-	s.followJoin(witness, g.take("Set up"))
+	witness.run(g.take("Set up", "TOKEN", s1.run("pillarbox token create host")))
 	s1.expectCluster(3, 3)
 	s1.run("systemctl stop" + daemons)
 	s2.run("pillarbox import /mail/example.org/bob /mail/example.org/carol")

@@ -84,6 +84,24 @@ func HandOver(dir string) error {
 	return nil
 }
 
+// Give makes the service user the owner of a file, or of a directory and its contents.
+func Give(path string) error {
+	u, err := user.Lookup(Name)
+	if err != nil {
+		return err
+	}
+	uid, uidErr := strconv.Atoi(u.Uid)
+	gid, gidErr := strconv.Atoi(u.Gid)
+	st, err := os.Stat(path)
+	switch err := errors.Join(uidErr, gidErr, err); {
+	case err != nil:
+		return err
+	case st.IsDir():
+		return (&account{u, uid, gid}).chownTree(path)
+	}
+	return os.Chown(path, uid, gid)
+}
+
 // chownTree does not follow links out of dir, because the service user can create them.
 func (a *account) chownTree(dir string) error {
 	root, err := os.OpenRoot(dir)

@@ -163,7 +163,9 @@ func (m *Service) NewToken(ctx context.Context, role pki.Role, name string, ttl 
 	switch {
 	case role == pki.OSD && name != "":
 		return pki.Token{}, fmt.Errorf("an OSD token takes no name; the OSD receives its ID when it joins: %w", objstore.Invalid)
-	case role != pki.OSD:
+	case role == pki.Host && name != "":
+		return pki.Token{}, fmt.Errorf("a host token takes no name; the machine uses its host name: %w", objstore.Invalid)
+	case role != pki.OSD && role != pki.Host:
 		if role == pki.Admin && name == "" {
 			name = "admin"
 		}

@@ -24,12 +24,132 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
+type PreflightRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Secret        string                 `protobuf:"bytes,1,opt,name=secret,proto3" json:"secret,omitempty"`
+	Addrs         []string               `protobuf:"bytes,2,rep,name=addrs,proto3" json:"addrs,omitempty"` // where the caller listens; only with a host token
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PreflightRequest) Reset() {
+	*x = PreflightRequest{}
+	mi := &file_mon_monrpc_monv1_mon_proto_msgTypes[0]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PreflightRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PreflightRequest) ProtoMessage() {}
+
+func (x *PreflightRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_mon_monrpc_monv1_mon_proto_msgTypes[0]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PreflightRequest.ProtoReflect.Descriptor instead.
+func (*PreflightRequest) Descriptor() ([]byte, []int) {
+	return file_mon_monrpc_monv1_mon_proto_rawDescGZIP(), []int{0}
+}
+
+func (x *PreflightRequest) GetSecret() string {
+	if x != nil {
+		return x.Secret
+	}
+	return ""
+}
+
+func (x *PreflightRequest) GetAddrs() []string {
+	if x != nil {
+		return x.Addrs
+	}
+	return nil
+}
+
+type PreflightReply struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Role          string                 `protobuf:"bytes,1,opt,name=role,proto3" json:"role,omitempty"`
+	Map           []byte                 `protobuf:"bytes,2,opt,name=map,proto3" json:"map,omitempty"`
+	UnixMillis    int64                  `protobuf:"varint,3,opt,name=unix_millis,json=unixMillis,proto3" json:"unix_millis,omitempty"`
+	Unreachable   string                 `protobuf:"bytes,4,opt,name=unreachable,proto3" json:"unreachable,omitempty"` // why the monitor cannot connect to one of addrs
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PreflightReply) Reset() {
+	*x = PreflightReply{}
+	mi := &file_mon_monrpc_monv1_mon_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PreflightReply) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PreflightReply) ProtoMessage() {}
+
+func (x *PreflightReply) ProtoReflect() protoreflect.Message {
+	mi := &file_mon_monrpc_monv1_mon_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PreflightReply.ProtoReflect.Descriptor instead.
+func (*PreflightReply) Descriptor() ([]byte, []int) {
+	return file_mon_monrpc_monv1_mon_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *PreflightReply) GetRole() string {
+	if x != nil {
+		return x.Role
+	}
+	return ""
+}
+
+func (x *PreflightReply) GetMap() []byte {
+	if x != nil {
+		return x.Map
+	}
+	return nil
+}
+
+func (x *PreflightReply) GetUnixMillis() int64 {
+	if x != nil {
+		return x.UnixMillis
+	}
+	return 0
+}
+
+func (x *PreflightReply) GetUnreachable() string {
+	if x != nil {
+		return x.Unreachable
+	}
+	return ""
+}
+
 type JoinRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Secret        string                 `protobuf:"bytes,1,opt,name=secret,proto3" json:"secret,omitempty"`   // of the token
 	Request       []byte                 `protobuf:"bytes,2,opt,name=request,proto3" json:"request,omitempty"` // certificate request, PEM
 	Uuid          string                 `protobuf:"bytes,3,opt,name=uuid,proto3" json:"uuid,omitempty"`       // of an OSD's directory
-	Host          string                 `protobuf:"bytes,4,opt,name=host,proto3" json:"host,omitempty"`       // where an OSD stands
+	Host          string                 `protobuf:"bytes,4,opt,name=host,proto3" json:"host,omitempty"`       // where an OSD stands; with a host token, the requested name
 	Rack          string                 `protobuf:"bytes,5,opt,name=rack,proto3" json:"rack,omitempty"`
 	Weight        float64                `protobuf:"fixed64,6,opt,name=weight,proto3" json:"weight,omitempty"`
 	PeerUrl       string                 `protobuf:"bytes,7,opt,name=peer_url,json=peerUrl,proto3" json:"peer_url,omitempty"`        // of a monitor
@@ -41,7 +161,7 @@ type JoinRequest struct {
 
 func (x *JoinRequest) Reset() {
 	*x = JoinRequest{}
-	mi := &file_mon_monrpc_monv1_mon_proto_msgTypes[0]
+	mi := &file_mon_monrpc_monv1_mon_proto_msgTypes[2]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -53,7 +173,7 @@ func (x *JoinRequest) String() string {
 func (*JoinRequest) ProtoMessage() {}
 
 func (x *JoinRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mon_monrpc_monv1_mon_proto_msgTypes[0]
+	mi := &file_mon_monrpc_monv1_mon_proto_msgTypes[2]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -66,7 +186,7 @@ func (x *JoinRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinRequest.ProtoReflect.Descriptor instead.
 func (*JoinRequest) Descriptor() ([]byte, []int) {
-	return file_mon_monrpc_monv1_mon_proto_rawDescGZIP(), []int{0}
+	return file_mon_monrpc_monv1_mon_proto_rawDescGZIP(), []int{2}
 }
 
 func (x *JoinRequest) GetSecret() string {
@@ -148,7 +268,7 @@ type JoinReply struct {
 
 func (x *JoinReply) Reset() {
 	*x = JoinReply{}
-	mi := &file_mon_monrpc_monv1_mon_proto_msgTypes[1]
+	mi := &file_mon_monrpc_monv1_mon_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -160,7 +280,7 @@ func (x *JoinReply) String() string {
 func (*JoinReply) ProtoMessage() {}
 
 func (x *JoinReply) ProtoReflect() protoreflect.Message {
-	mi := &file_mon_monrpc_monv1_mon_proto_msgTypes[1]
+	mi := &file_mon_monrpc_monv1_mon_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -173,7 +293,7 @@ func (x *JoinReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinReply.ProtoReflect.Descriptor instead.
 func (*JoinReply) Descriptor() ([]byte, []int) {
-	return file_mon_monrpc_monv1_mon_proto_rawDescGZIP(), []int{1}
+	return file_mon_monrpc_monv1_mon_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *JoinReply) GetRole() string {
@@ -241,7 +361,7 @@ type RenewRequest struct {
 
 func (x *RenewRequest) Reset() {
 	*x = RenewRequest{}
-	mi := &file_mon_monrpc_monv1_mon_proto_msgTypes[2]
+	mi := &file_mon_monrpc_monv1_mon_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -253,7 +373,7 @@ func (x *RenewRequest) String() string {
 func (*RenewRequest) ProtoMessage() {}
 
 func (x *RenewRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mon_monrpc_monv1_mon_proto_msgTypes[2]
+	mi := &file_mon_monrpc_monv1_mon_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -266,7 +386,7 @@ func (x *RenewRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenewRequest.ProtoReflect.Descriptor instead.
 func (*RenewRequest) Descriptor() ([]byte, []int) {
-	return file_mon_monrpc_monv1_mon_proto_rawDescGZIP(), []int{2}
+	return file_mon_monrpc_monv1_mon_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *RenewRequest) GetRequest() []byte {
@@ -285,7 +405,7 @@ type RenewReply struct {
 
 func (x *RenewReply) Reset() {
 	*x = RenewReply{}
-	mi := &file_mon_monrpc_monv1_mon_proto_msgTypes[3]
+	mi := &file_mon_monrpc_monv1_mon_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -297,7 +417,7 @@ func (x *RenewReply) String() string {
 func (*RenewReply) ProtoMessage() {}
 
 func (x *RenewReply) ProtoReflect() protoreflect.Message {
-	mi := &file_mon_monrpc_monv1_mon_proto_msgTypes[3]
+	mi := &file_mon_monrpc_monv1_mon_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -310,7 +430,7 @@ func (x *RenewReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenewReply.ProtoReflect.Descriptor instead.
 func (*RenewReply) Descriptor() ([]byte, []int) {
-	return file_mon_monrpc_monv1_mon_proto_rawDescGZIP(), []int{3}
+	return file_mon_monrpc_monv1_mon_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *RenewReply) GetCertificate() []byte {
@@ -331,7 +451,7 @@ type WatchRequest struct {
 
 func (x *WatchRequest) Reset() {
 	*x = WatchRequest{}
-	mi := &file_mon_monrpc_monv1_mon_proto_msgTypes[4]
+	mi := &file_mon_monrpc_monv1_mon_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -343,7 +463,7 @@ func (x *WatchRequest) String() string {
 func (*WatchRequest) ProtoMessage() {}
 
 func (x *WatchRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mon_monrpc_monv1_mon_proto_msgTypes[4]
+	mi := &file_mon_monrpc_monv1_mon_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -356,7 +476,7 @@ func (x *WatchRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchRequest.ProtoReflect.Descriptor instead.
 func (*WatchRequest) Descriptor() ([]byte, []int) {
-	return file_mon_monrpc_monv1_mon_proto_rawDescGZIP(), []int{4}
+	return file_mon_monrpc_monv1_mon_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *WatchRequest) GetMapFormat() uint32 {
@@ -392,7 +512,7 @@ type Program struct {
 
 func (x *Program) Reset() {
 	*x = Program{}
-	mi := &file_mon_monrpc_monv1_mon_proto_msgTypes[5]
+	mi := &file_mon_monrpc_monv1_mon_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -404,7 +524,7 @@ func (x *Program) String() string {
 func (*Program) ProtoMessage() {}
 
 func (x *Program) ProtoReflect() protoreflect.Message {
-	mi := &file_mon_monrpc_monv1_mon_proto_msgTypes[5]
+	mi := &file_mon_monrpc_monv1_mon_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -417,7 +537,7 @@ func (x *Program) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Program.ProtoReflect.Descriptor instead.
 func (*Program) Descriptor() ([]byte, []int) {
-	return file_mon_monrpc_monv1_mon_proto_rawDescGZIP(), []int{5}
+	return file_mon_monrpc_monv1_mon_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *Program) GetKind() string {
@@ -458,7 +578,7 @@ type MapReply struct {
 
 func (x *MapReply) Reset() {
 	*x = MapReply{}
-	mi := &file_mon_monrpc_monv1_mon_proto_msgTypes[6]
+	mi := &file_mon_monrpc_monv1_mon_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -470,7 +590,7 @@ func (x *MapReply) String() string {
 func (*MapReply) ProtoMessage() {}
 
 func (x *MapReply) ProtoReflect() protoreflect.Message {
-	mi := &file_mon_monrpc_monv1_mon_proto_msgTypes[6]
+	mi := &file_mon_monrpc_monv1_mon_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -483,7 +603,7 @@ func (x *MapReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MapReply.ProtoReflect.Descriptor instead.
 func (*MapReply) Descriptor() ([]byte, []int) {
-	return file_mon_monrpc_monv1_mon_proto_rawDescGZIP(), []int{6}
+	return file_mon_monrpc_monv1_mon_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *MapReply) GetMap() []byte {
@@ -508,7 +628,7 @@ type SessionRequest struct {
 
 func (x *SessionRequest) Reset() {
 	*x = SessionRequest{}
-	mi := &file_mon_monrpc_monv1_mon_proto_msgTypes[7]
+	mi := &file_mon_monrpc_monv1_mon_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -520,7 +640,7 @@ func (x *SessionRequest) String() string {
 func (*SessionRequest) ProtoMessage() {}
 
 func (x *SessionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mon_monrpc_monv1_mon_proto_msgTypes[7]
+	mi := &file_mon_monrpc_monv1_mon_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -533,7 +653,7 @@ func (x *SessionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SessionRequest.ProtoReflect.Descriptor instead.
 func (*SessionRequest) Descriptor() ([]byte, []int) {
-	return file_mon_monrpc_monv1_mon_proto_rawDescGZIP(), []int{7}
+	return file_mon_monrpc_monv1_mon_proto_rawDescGZIP(), []int{9}
 }
 
 type SessionReply struct {
@@ -546,7 +666,7 @@ type SessionReply struct {
 
 func (x *SessionReply) Reset() {
 	*x = SessionReply{}
-	mi := &file_mon_monrpc_monv1_mon_proto_msgTypes[8]
+	mi := &file_mon_monrpc_monv1_mon_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -558,7 +678,7 @@ func (x *SessionReply) String() string {
 func (*SessionReply) ProtoMessage() {}
 
 func (x *SessionReply) ProtoReflect() protoreflect.Message {
-	mi := &file_mon_monrpc_monv1_mon_proto_msgTypes[8]
+	mi := &file_mon_monrpc_monv1_mon_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -571,7 +691,7 @@ func (x *SessionReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SessionReply.ProtoReflect.Descriptor instead.
 func (*SessionReply) Descriptor() ([]byte, []int) {
-	return file_mon_monrpc_monv1_mon_proto_rawDescGZIP(), []int{8}
+	return file_mon_monrpc_monv1_mon_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *SessionReply) GetId() uint64 {
@@ -607,7 +727,7 @@ type BootRequest struct {
 
 func (x *BootRequest) Reset() {
 	*x = BootRequest{}
-	mi := &file_mon_monrpc_monv1_mon_proto_msgTypes[9]
+	mi := &file_mon_monrpc_monv1_mon_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -619,7 +739,7 @@ func (x *BootRequest) String() string {
 func (*BootRequest) ProtoMessage() {}
 
 func (x *BootRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mon_monrpc_monv1_mon_proto_msgTypes[9]
+	mi := &file_mon_monrpc_monv1_mon_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -632,7 +752,7 @@ func (x *BootRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BootRequest.ProtoReflect.Descriptor instead.
 func (*BootRequest) Descriptor() ([]byte, []int) {
-	return file_mon_monrpc_monv1_mon_proto_rawDescGZIP(), []int{9}
+	return file_mon_monrpc_monv1_mon_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *BootRequest) GetId() int32 {
@@ -721,7 +841,7 @@ type BeatRequest struct {
 
 func (x *BeatRequest) Reset() {
 	*x = BeatRequest{}
-	mi := &file_mon_monrpc_monv1_mon_proto_msgTypes[10]
+	mi := &file_mon_monrpc_monv1_mon_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -733,7 +853,7 @@ func (x *BeatRequest) String() string {
 func (*BeatRequest) ProtoMessage() {}
 
 func (x *BeatRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mon_monrpc_monv1_mon_proto_msgTypes[10]
+	mi := &file_mon_monrpc_monv1_mon_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -746,7 +866,7 @@ func (x *BeatRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BeatRequest.ProtoReflect.Descriptor instead.
 func (*BeatRequest) Descriptor() ([]byte, []int) {
-	return file_mon_monrpc_monv1_mon_proto_rawDescGZIP(), []int{10}
+	return file_mon_monrpc_monv1_mon_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *BeatRequest) GetReport() []byte {
@@ -764,7 +884,7 @@ type BeatReply struct {
 
 func (x *BeatReply) Reset() {
 	*x = BeatReply{}
-	mi := &file_mon_monrpc_monv1_mon_proto_msgTypes[11]
+	mi := &file_mon_monrpc_monv1_mon_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -776,7 +896,7 @@ func (x *BeatReply) String() string {
 func (*BeatReply) ProtoMessage() {}
 
 func (x *BeatReply) ProtoReflect() protoreflect.Message {
-	mi := &file_mon_monrpc_monv1_mon_proto_msgTypes[11]
+	mi := &file_mon_monrpc_monv1_mon_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -789,7 +909,7 @@ func (x *BeatReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BeatReply.ProtoReflect.Descriptor instead.
 func (*BeatReply) Descriptor() ([]byte, []int) {
-	return file_mon_monrpc_monv1_mon_proto_rawDescGZIP(), []int{11}
+	return file_mon_monrpc_monv1_mon_proto_rawDescGZIP(), []int{13}
 }
 
 type ClockQuery struct {
@@ -800,7 +920,7 @@ type ClockQuery struct {
 
 func (x *ClockQuery) Reset() {
 	*x = ClockQuery{}
-	mi := &file_mon_monrpc_monv1_mon_proto_msgTypes[12]
+	mi := &file_mon_monrpc_monv1_mon_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -812,7 +932,7 @@ func (x *ClockQuery) String() string {
 func (*ClockQuery) ProtoMessage() {}
 
 func (x *ClockQuery) ProtoReflect() protoreflect.Message {
-	mi := &file_mon_monrpc_monv1_mon_proto_msgTypes[12]
+	mi := &file_mon_monrpc_monv1_mon_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -825,7 +945,7 @@ func (x *ClockQuery) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClockQuery.ProtoReflect.Descriptor instead.
 func (*ClockQuery) Descriptor() ([]byte, []int) {
-	return file_mon_monrpc_monv1_mon_proto_rawDescGZIP(), []int{12}
+	return file_mon_monrpc_monv1_mon_proto_rawDescGZIP(), []int{14}
 }
 
 type ClockReading struct {
@@ -838,7 +958,7 @@ type ClockReading struct {
 
 func (x *ClockReading) Reset() {
 	*x = ClockReading{}
-	mi := &file_mon_monrpc_monv1_mon_proto_msgTypes[13]
+	mi := &file_mon_monrpc_monv1_mon_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -850,7 +970,7 @@ func (x *ClockReading) String() string {
 func (*ClockReading) ProtoMessage() {}
 
 func (x *ClockReading) ProtoReflect() protoreflect.Message {
-	mi := &file_mon_monrpc_monv1_mon_proto_msgTypes[13]
+	mi := &file_mon_monrpc_monv1_mon_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -863,7 +983,7 @@ func (x *ClockReading) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClockReading.ProtoReflect.Descriptor instead.
 func (*ClockReading) Descriptor() ([]byte, []int) {
-	return file_mon_monrpc_monv1_mon_proto_rawDescGZIP(), []int{13}
+	return file_mon_monrpc_monv1_mon_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *ClockReading) GetHost() string {
@@ -891,7 +1011,7 @@ type CommandRequest struct {
 
 func (x *CommandRequest) Reset() {
 	*x = CommandRequest{}
-	mi := &file_mon_monrpc_monv1_mon_proto_msgTypes[14]
+	mi := &file_mon_monrpc_monv1_mon_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -903,7 +1023,7 @@ func (x *CommandRequest) String() string {
 func (*CommandRequest) ProtoMessage() {}
 
 func (x *CommandRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mon_monrpc_monv1_mon_proto_msgTypes[14]
+	mi := &file_mon_monrpc_monv1_mon_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -916,7 +1036,7 @@ func (x *CommandRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommandRequest.ProtoReflect.Descriptor instead.
 func (*CommandRequest) Descriptor() ([]byte, []int) {
-	return file_mon_monrpc_monv1_mon_proto_rawDescGZIP(), []int{14}
+	return file_mon_monrpc_monv1_mon_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *CommandRequest) GetWords() []string {
@@ -949,7 +1069,7 @@ type CommandReply struct {
 
 func (x *CommandReply) Reset() {
 	*x = CommandReply{}
-	mi := &file_mon_monrpc_monv1_mon_proto_msgTypes[15]
+	mi := &file_mon_monrpc_monv1_mon_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -961,7 +1081,7 @@ func (x *CommandReply) String() string {
 func (*CommandReply) ProtoMessage() {}
 
 func (x *CommandReply) ProtoReflect() protoreflect.Message {
-	mi := &file_mon_monrpc_monv1_mon_proto_msgTypes[15]
+	mi := &file_mon_monrpc_monv1_mon_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -974,7 +1094,7 @@ func (x *CommandReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommandReply.ProtoReflect.Descriptor instead.
 func (*CommandReply) Descriptor() ([]byte, []int) {
-	return file_mon_monrpc_monv1_mon_proto_rawDescGZIP(), []int{15}
+	return file_mon_monrpc_monv1_mon_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *CommandReply) GetAnswer() []byte {
@@ -988,7 +1108,16 @@ var File_mon_monrpc_monv1_mon_proto protoreflect.FileDescriptor
 
 const file_mon_monrpc_monv1_mon_proto_rawDesc = "" +
 	"\n" +
-	"\x1amon/monrpc/monv1/mon.proto\x12\x10pillarbox.mon.v1\"\xe7\x01\n" +
+	"\x1amon/monrpc/monv1/mon.proto\x12\x10pillarbox.mon.v1\"@\n" +
+	"\x10PreflightRequest\x12\x16\n" +
+	"\x06secret\x18\x01 \x01(\tR\x06secret\x12\x14\n" +
+	"\x05addrs\x18\x02 \x03(\tR\x05addrs\"y\n" +
+	"\x0ePreflightReply\x12\x12\n" +
+	"\x04role\x18\x01 \x01(\tR\x04role\x12\x10\n" +
+	"\x03map\x18\x02 \x01(\fR\x03map\x12\x1f\n" +
+	"\vunix_millis\x18\x03 \x01(\x03R\n" +
+	"unixMillis\x12 \n" +
+	"\vunreachable\x18\x04 \x01(\tR\vunreachable\"\xe7\x01\n" +
 	"\vJoinRequest\x12\x16\n" +
 	"\x06secret\x18\x01 \x01(\tR\x06secret\x12\x18\n" +
 	"\arequest\x18\x02 \x01(\fR\arequest\x12\x12\n" +
@@ -1076,7 +1205,9 @@ const file_mon_monrpc_monv1_mon_proto_rawDesc = "" +
 	"\x04Beat\x12\x1d.pillarbox.mon.v1.BeatRequest\x1a\x1b.pillarbox.mon.v1.BeatReply(\x01\x12K\n" +
 	"\aCommand\x12 .pillarbox.mon.v1.CommandRequest\x1a\x1e.pillarbox.mon.v1.CommandReply2R\n" +
 	"\x05Clock\x12I\n" +
-	"\x05Share\x12\x1e.pillarbox.mon.v1.ClockReading\x1a\x1c.pillarbox.mon.v1.ClockQuery(\x010\x01B\x1cZ\x1apillarbox/mon/monrpc/monv1b\x06proto3"
+	"\x05Share\x12\x1e.pillarbox.mon.v1.ClockReading\x1a\x1c.pillarbox.mon.v1.ClockQuery(\x010\x012Z\n" +
+	"\tPreflight\x12M\n" +
+	"\x05Check\x12\".pillarbox.mon.v1.PreflightRequest\x1a .pillarbox.mon.v1.PreflightReplyB\x1cZ\x1apillarbox/mon/monrpc/monv1b\x06proto3"
 
 var (
 	file_mon_monrpc_monv1_mon_proto_rawDescOnce sync.Once
@@ -1090,47 +1221,51 @@ func file_mon_monrpc_monv1_mon_proto_rawDescGZIP() []byte {
 	return file_mon_monrpc_monv1_mon_proto_rawDescData
 }
 
-var file_mon_monrpc_monv1_mon_proto_msgTypes = make([]protoimpl.MessageInfo, 17)
+var file_mon_monrpc_monv1_mon_proto_msgTypes = make([]protoimpl.MessageInfo, 19)
 var file_mon_monrpc_monv1_mon_proto_goTypes = []any{
-	(*JoinRequest)(nil),    // 0: pillarbox.mon.v1.JoinRequest
-	(*JoinReply)(nil),      // 1: pillarbox.mon.v1.JoinReply
-	(*RenewRequest)(nil),   // 2: pillarbox.mon.v1.RenewRequest
-	(*RenewReply)(nil),     // 3: pillarbox.mon.v1.RenewReply
-	(*WatchRequest)(nil),   // 4: pillarbox.mon.v1.WatchRequest
-	(*Program)(nil),        // 5: pillarbox.mon.v1.Program
-	(*MapReply)(nil),       // 6: pillarbox.mon.v1.MapReply
-	(*SessionRequest)(nil), // 7: pillarbox.mon.v1.SessionRequest
-	(*SessionReply)(nil),   // 8: pillarbox.mon.v1.SessionReply
-	(*BootRequest)(nil),    // 9: pillarbox.mon.v1.BootRequest
-	(*BeatRequest)(nil),    // 10: pillarbox.mon.v1.BeatRequest
-	(*BeatReply)(nil),      // 11: pillarbox.mon.v1.BeatReply
-	(*ClockQuery)(nil),     // 12: pillarbox.mon.v1.ClockQuery
-	(*ClockReading)(nil),   // 13: pillarbox.mon.v1.ClockReading
-	(*CommandRequest)(nil), // 14: pillarbox.mon.v1.CommandRequest
-	(*CommandReply)(nil),   // 15: pillarbox.mon.v1.CommandReply
-	nil,                    // 16: pillarbox.mon.v1.CommandRequest.OptionsEntry
+	(*PreflightRequest)(nil), // 0: pillarbox.mon.v1.PreflightRequest
+	(*PreflightReply)(nil),   // 1: pillarbox.mon.v1.PreflightReply
+	(*JoinRequest)(nil),      // 2: pillarbox.mon.v1.JoinRequest
+	(*JoinReply)(nil),        // 3: pillarbox.mon.v1.JoinReply
+	(*RenewRequest)(nil),     // 4: pillarbox.mon.v1.RenewRequest
+	(*RenewReply)(nil),       // 5: pillarbox.mon.v1.RenewReply
+	(*WatchRequest)(nil),     // 6: pillarbox.mon.v1.WatchRequest
+	(*Program)(nil),          // 7: pillarbox.mon.v1.Program
+	(*MapReply)(nil),         // 8: pillarbox.mon.v1.MapReply
+	(*SessionRequest)(nil),   // 9: pillarbox.mon.v1.SessionRequest
+	(*SessionReply)(nil),     // 10: pillarbox.mon.v1.SessionReply
+	(*BootRequest)(nil),      // 11: pillarbox.mon.v1.BootRequest
+	(*BeatRequest)(nil),      // 12: pillarbox.mon.v1.BeatRequest
+	(*BeatReply)(nil),        // 13: pillarbox.mon.v1.BeatReply
+	(*ClockQuery)(nil),       // 14: pillarbox.mon.v1.ClockQuery
+	(*ClockReading)(nil),     // 15: pillarbox.mon.v1.ClockReading
+	(*CommandRequest)(nil),   // 16: pillarbox.mon.v1.CommandRequest
+	(*CommandReply)(nil),     // 17: pillarbox.mon.v1.CommandReply
+	nil,                      // 18: pillarbox.mon.v1.CommandRequest.OptionsEntry
 }
 var file_mon_monrpc_monv1_mon_proto_depIdxs = []int32{
-	5,  // 0: pillarbox.mon.v1.WatchRequest.program:type_name -> pillarbox.mon.v1.Program
-	16, // 1: pillarbox.mon.v1.CommandRequest.options:type_name -> pillarbox.mon.v1.CommandRequest.OptionsEntry
-	0,  // 2: pillarbox.mon.v1.Mon.Join:input_type -> pillarbox.mon.v1.JoinRequest
-	2,  // 3: pillarbox.mon.v1.Mon.Renew:input_type -> pillarbox.mon.v1.RenewRequest
-	4,  // 4: pillarbox.mon.v1.Mon.Watch:input_type -> pillarbox.mon.v1.WatchRequest
-	7,  // 5: pillarbox.mon.v1.Mon.Session:input_type -> pillarbox.mon.v1.SessionRequest
-	9,  // 6: pillarbox.mon.v1.Mon.Boot:input_type -> pillarbox.mon.v1.BootRequest
-	10, // 7: pillarbox.mon.v1.Mon.Beat:input_type -> pillarbox.mon.v1.BeatRequest
-	14, // 8: pillarbox.mon.v1.Mon.Command:input_type -> pillarbox.mon.v1.CommandRequest
-	13, // 9: pillarbox.mon.v1.Clock.Share:input_type -> pillarbox.mon.v1.ClockReading
-	1,  // 10: pillarbox.mon.v1.Mon.Join:output_type -> pillarbox.mon.v1.JoinReply
-	3,  // 11: pillarbox.mon.v1.Mon.Renew:output_type -> pillarbox.mon.v1.RenewReply
-	6,  // 12: pillarbox.mon.v1.Mon.Watch:output_type -> pillarbox.mon.v1.MapReply
-	8,  // 13: pillarbox.mon.v1.Mon.Session:output_type -> pillarbox.mon.v1.SessionReply
-	6,  // 14: pillarbox.mon.v1.Mon.Boot:output_type -> pillarbox.mon.v1.MapReply
-	11, // 15: pillarbox.mon.v1.Mon.Beat:output_type -> pillarbox.mon.v1.BeatReply
-	15, // 16: pillarbox.mon.v1.Mon.Command:output_type -> pillarbox.mon.v1.CommandReply
-	12, // 17: pillarbox.mon.v1.Clock.Share:output_type -> pillarbox.mon.v1.ClockQuery
-	10, // [10:18] is the sub-list for method output_type
-	2,  // [2:10] is the sub-list for method input_type
+	7,  // 0: pillarbox.mon.v1.WatchRequest.program:type_name -> pillarbox.mon.v1.Program
+	18, // 1: pillarbox.mon.v1.CommandRequest.options:type_name -> pillarbox.mon.v1.CommandRequest.OptionsEntry
+	2,  // 2: pillarbox.mon.v1.Mon.Join:input_type -> pillarbox.mon.v1.JoinRequest
+	4,  // 3: pillarbox.mon.v1.Mon.Renew:input_type -> pillarbox.mon.v1.RenewRequest
+	6,  // 4: pillarbox.mon.v1.Mon.Watch:input_type -> pillarbox.mon.v1.WatchRequest
+	9,  // 5: pillarbox.mon.v1.Mon.Session:input_type -> pillarbox.mon.v1.SessionRequest
+	11, // 6: pillarbox.mon.v1.Mon.Boot:input_type -> pillarbox.mon.v1.BootRequest
+	12, // 7: pillarbox.mon.v1.Mon.Beat:input_type -> pillarbox.mon.v1.BeatRequest
+	16, // 8: pillarbox.mon.v1.Mon.Command:input_type -> pillarbox.mon.v1.CommandRequest
+	15, // 9: pillarbox.mon.v1.Clock.Share:input_type -> pillarbox.mon.v1.ClockReading
+	0,  // 10: pillarbox.mon.v1.Preflight.Check:input_type -> pillarbox.mon.v1.PreflightRequest
+	3,  // 11: pillarbox.mon.v1.Mon.Join:output_type -> pillarbox.mon.v1.JoinReply
+	5,  // 12: pillarbox.mon.v1.Mon.Renew:output_type -> pillarbox.mon.v1.RenewReply
+	8,  // 13: pillarbox.mon.v1.Mon.Watch:output_type -> pillarbox.mon.v1.MapReply
+	10, // 14: pillarbox.mon.v1.Mon.Session:output_type -> pillarbox.mon.v1.SessionReply
+	8,  // 15: pillarbox.mon.v1.Mon.Boot:output_type -> pillarbox.mon.v1.MapReply
+	13, // 16: pillarbox.mon.v1.Mon.Beat:output_type -> pillarbox.mon.v1.BeatReply
+	17, // 17: pillarbox.mon.v1.Mon.Command:output_type -> pillarbox.mon.v1.CommandReply
+	14, // 18: pillarbox.mon.v1.Clock.Share:output_type -> pillarbox.mon.v1.ClockQuery
+	1,  // 19: pillarbox.mon.v1.Preflight.Check:output_type -> pillarbox.mon.v1.PreflightReply
+	11, // [11:20] is the sub-list for method output_type
+	2,  // [2:11] is the sub-list for method input_type
 	2,  // [2:2] is the sub-list for extension type_name
 	2,  // [2:2] is the sub-list for extension extendee
 	0,  // [0:2] is the sub-list for field type_name
@@ -1147,9 +1282,9 @@ func file_mon_monrpc_monv1_mon_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_mon_monrpc_monv1_mon_proto_rawDesc), len(file_mon_monrpc_monv1_mon_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   17,
+			NumMessages:   19,
 			NumExtensions: 0,
-			NumServices:   2,
+			NumServices:   3,
 		},
 		GoTypes:           file_mon_monrpc_monv1_mon_proto_goTypes,
 		DependencyIndexes: file_mon_monrpc_monv1_mon_proto_depIdxs,

@@ -461,3 +461,107 @@ var Clock_ServiceDesc = grpc.ServiceDesc{
 	},
 	Metadata: "mon/monrpc/monv1/mon.proto",
 }
+
+const (
+	Preflight_Check_FullMethodName = "/pillarbox.mon.v1.Preflight/Check"
+)
+
+// PreflightClient is the client API for Preflight service.
+//
+// For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
+type PreflightClient interface {
+	// Check describes the cluster to the holder of a token, and leaves the token valid.
+	Check(ctx context.Context, in *PreflightRequest, opts ...grpc.CallOption) (*PreflightReply, error)
+}
+
+type preflightClient struct {
+	cc grpc.ClientConnInterface
+}
+
+func NewPreflightClient(cc grpc.ClientConnInterface) PreflightClient {
+	return &preflightClient{cc}
+}
+
+func (c *preflightClient) Check(ctx context.Context, in *PreflightRequest, opts ...grpc.CallOption) (*PreflightReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(PreflightReply)
+	err := c.cc.Invoke(ctx, Preflight_Check_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+// PreflightServer is the server API for Preflight service.
+// All implementations must embed UnimplementedPreflightServer
+// for forward compatibility.
+type PreflightServer interface {
+	// Check describes the cluster to the holder of a token, and leaves the token valid.
+	Check(context.Context, *PreflightRequest) (*PreflightReply, error)
+	mustEmbedUnimplementedPreflightServer()
+}
+
+// UnimplementedPreflightServer must be embedded to have
+// forward compatible implementations.
+//
+// NOTE: this should be embedded by value instead of pointer to avoid a nil
+// pointer dereference when methods are called.
+type UnimplementedPreflightServer struct{}
+
+func (UnimplementedPreflightServer) Check(context.Context, *PreflightRequest) (*PreflightReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method Check not implemented")
+}
+func (UnimplementedPreflightServer) mustEmbedUnimplementedPreflightServer() {}
+func (UnimplementedPreflightServer) testEmbeddedByValue()                   {}
+
+// UnsafePreflightServer may be embedded to opt out of forward compatibility for this service.
+// Use of this interface is not recommended, as added methods to PreflightServer will
+// result in compilation errors.
+type UnsafePreflightServer interface {
+	mustEmbedUnimplementedPreflightServer()
+}
+
+func RegisterPreflightServer(s grpc.ServiceRegistrar, srv PreflightServer) {
+	// If the following call panics, it indicates UnimplementedPreflightServer was
+	// embedded by pointer and is nil.  This will cause panics if an
+	// unimplemented method is ever invoked, so we test this at initialization
+	// time to prevent it from happening at runtime later due to I/O.
+	if t, ok := srv.(interface{ testEmbeddedByValue() }); ok {
+		t.testEmbeddedByValue()
+	}
+	s.RegisterService(&Preflight_ServiceDesc, srv)
+}
+
+func _Preflight_Check_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(PreflightRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(PreflightServer).Check(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Preflight_Check_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(PreflightServer).Check(ctx, req.(*PreflightRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+// Preflight_ServiceDesc is the grpc.ServiceDesc for Preflight service.
+// It's only intended for direct use with grpc.RegisterService,
+// and not to be introspected or modified (even as a copy)
+var Preflight_ServiceDesc = grpc.ServiceDesc{
+	ServiceName: "pillarbox.mon.v1.Preflight",
+	HandlerType: (*PreflightServer)(nil),
+	Methods: []grpc.MethodDesc{
+		{
+			MethodName: "Check",
+			Handler:    _Preflight_Check_Handler,
+		},
+	},
+	Streams:  []grpc.StreamDesc{},
+	Metadata: "mon/monrpc/monv1/mon.proto",
+}

@@ -1,0 +1,89 @@
+package setup
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"os"
+	"strings"
+
+	"pillarbox/internal/mountpoint"
+	"pillarbox/mon/pki"
+	"pillarbox/objstore/fault"
+	"pillarbox/objstore/seal"
+)
+
+// chooseMount checks the mount point and the key file, and fills in [mount].
+func (m *machine) chooseMount(ctx context.Context) error {
+	s := m.host.settings
+	current, running := s.Get("mount", "mountpoint"), active(ctx, mountService.unit())
+	if m.opt.Mount == "" && (!m.server || running && (m.store.dir != "" || m.opt.KeyFile != "") || !running && enabled(ctx, mountService.unit())) {
+		m.opt.Mount = current
+	}
+	s.Set("mount", "data")
+	s.Set("mount", "conf", m.host.confDir(mountService))
+	if file := m.opt.KeyFile; file != "" {
+		if _, err := seal.ReadKeys(file); err != nil {
+			return fmt.Errorf("%w; copy the cluster's key file there or, on the first machine, run 'pillarbox key create'", err)
+		}
+		s.Set("mount", "key-file", file)
+		s.Set("mount", "encrypt", "true")
+	}
+	point := m.opt.Mount
+	if point == "" {
+		return nil
+	}
+	for _, d := range append(m.host.disks(), disk{dir: stateDir}) {
+		if mountpoint.Within(d.dir, point) || mountpoint.Within(point, d.dir) {
+			return fault.Mountpoint.Errorf("the mount point %s and %s overlap", point, d.dir)
+		}
+	}
+	if resolved, _ := mountpoint.Resolve(current); running && point != resolved && point != current {
+		return fault.Mountpoint.Errorf("the store is mounted on %s; to move it, run 'systemctl stop pillarbox-mount' first", current)
+	}
+	if running {
+		return nil
+	}
+	for _, p := range m.cm.Pools {
+		if m.joining && p.Outside != nil && !strings.Contains(","+s.Get("mount", "pool"), ","+p.Name+"=") {
+			return fault.Usage.Errorf(`the mount needs the external pool %s; copy its pool file, and add pool = ["%[1]s=FILE"] to [mount] in %s`, p.Name, settingsFile)
+		}
+	}
+	s.Set("mount", "mountpoint", point)
+	s.Set("dashboard", "mountpoint", point)
+	if !exists(point) {
+		return mountpoint.CheckFUSE()
+	}
+	return cmp.Or(mountpoint.Check(point, s.Get("mount", "nonempty") == "true"), mountpoint.CheckFUSE())
+}
+
+func (m *machine) addMount(ctx context.Context) {
+	point, unit := m.opt.Mount, mountService.unit()
+	switch {
+	case point == "":
+	case m.store.dir != "" || !inService(ctx, unit):
+		m.add("mount the store on "+point, m.mount)
+	case m.opt.KeyFile != "":
+		m.add("reload the mount", func(ctx context.Context) error { return systemctl(ctx, "reload", unit) })
+	}
+}
+
+func (m *machine) mount(ctx context.Context) error {
+	point := m.opt.Mount
+	if err := m.enroll(ctx, mountService); err != nil {
+		return err
+	}
+	if mounted, err := mountpoint.At(point); err == nil && mounted == nil {
+		if err := os.MkdirAll(point, 0o755); err != nil {
+			return err
+		}
+		if err := mountpoint.Protect(point); err != nil {
+			m.warn(fmt.Sprintf("root can write into %s while the store is unmounted, because 'chattr +i' failed: %v", point, err))
+		}
+	}
+	return m.start(ctx, mountService.unit())
+}
+
+func (m *machine) enroll(ctx context.Context, s service) error {
+	return m.cluster.enroll(ctx, m.host.confDir(s), pki.Client, s.clientName(m.host.name))
+}

@@ -1,0 +1,120 @@
+// Package setup adds machines and disks to a cluster, and removes them. It writes the settings
+// file and starts the packaged units, as an admin would.
+//
+// A command first compares the host and the cluster with the request, and lists the missing
+// steps. Each step leaves a state from which the same command continues.
+package setup
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"regexp"
+
+	"pillarbox/cmd/internal/settings"
+	"pillarbox/internal/moncmd"
+	"pillarbox/mon"
+	"pillarbox/objstore/fault"
+)
+
+// Env is what a plan needs from its caller.
+type Env struct {
+	Schema settings.Schema
+	// CheckSettings validates the values in a settings file.
+	CheckSettings func(file string) error
+	Progress      func(line string)
+}
+
+// Plan is a checked list of steps.
+type Plan struct {
+	Steps    []string `json:"steps"`
+	Warnings []string `json:"warnings,omitempty"`
+
+	// Run sets these.
+	Health string            `json:"health,omitempty"`
+	Checks []mon.HealthCheck `json:"checks,omitempty"`
+	Token  *moncmd.Token     `json:"next_token,omitempty"`
+	// KeyFile is the file that the next machine needs a copy of, or "".
+	KeyFile string `json:"key_file,omitempty"`
+
+	actions []action
+	env     Env
+	host    *host
+	cluster *cluster
+}
+
+type action = func(context.Context) error
+
+// newPlan inspects this host, and lets fill add the steps.
+func newPlan(env Env, fill func(*Plan) error) (*Plan, error) {
+	h, err := openHost(env.Schema)
+	if err != nil {
+		return nil, err
+	}
+	p := &Plan{env: env, host: h, cluster: &cluster{host: h, progress: env.Progress}}
+	if err := fill(p); err != nil {
+		p.Close()
+		return nil, err
+	}
+	return p, nil
+}
+
+// Close lets other plans run on this host.
+func (p *Plan) Close() {
+	p.cluster.disconnect()
+	_ = p.host.lock.Close() // it was only read
+}
+
+func (p *Plan) add(step string, run action) {
+	p.Steps, p.actions = append(p.Steps, step), append(p.actions, run)
+}
+
+func (p *Plan) warn(text string) { p.Warnings = append(p.Warnings, text) }
+
+// Run executes the steps.
+func (p *Plan) Run(ctx context.Context) error {
+	for i, run := range p.actions {
+		p.env.Progress(fmt.Sprintf("[%d/%d] %s", i+1, len(p.Steps), p.Steps[i]))
+		if err := run(ctx); err != nil {
+			return fmt.Errorf("%s: %w; correct this and repeat the command", p.Steps[i], err)
+		}
+	}
+	return nil
+}
+
+// addHealth ends a change. Warnings that need the admin remain in the result.
+func (p *Plan) addHealth() {
+	p.add("wait until the cluster is healthy", func(ctx context.Context) error {
+		st, err := p.cluster.settle(ctx)
+		if err == nil {
+			p.Health, p.Checks = st.Health, st.Checks
+		}
+		return err
+	})
+}
+
+// checkSettings validates the edited settings before they are saved.
+func (p *Plan) checkSettings() error {
+	text, err := p.host.settings.Text()
+	if err != nil || !p.host.settings.Changed() {
+		return err
+	}
+	if tool := managedBy.FindStringSubmatch(text); tool != nil {
+		p.warn(tool[1] + " manages " + settingsFile + ", and its next run will undo these changes")
+	}
+	f, err := os.CreateTemp("", "pillarbox.toml.")
+	if err != nil {
+		return err
+	}
+	defer func() { _ = os.Remove(f.Name()) }()
+	_, err = f.WriteString(text)
+	err = cmp.Or(err, f.Close(), p.env.CheckSettings(f.Name()))
+	if line, ok := errors.AsType[*settings.LineError](err); ok {
+		return fault.Usage.Errorf("correct %s first: %w", settingsFile, line.Err)
+	}
+	return err
+}
+
+var managedBy = regexp.MustCompile(`^#.*(Ansible|Puppet|Chef)`)

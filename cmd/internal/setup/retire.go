@@ -1,0 +1,192 @@
+package setup
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+
+	"github.com/dustin/go-humanize"
+
+	"pillarbox/internal/datadir"
+	"pillarbox/internal/moncmd"
+	"pillarbox/internal/monop"
+	"pillarbox/mon"
+	"pillarbox/mon/member"
+	"pillarbox/mon/pki"
+	"pillarbox/objstore"
+	"pillarbox/objstore/fault"
+)
+
+// PrepareRetirement plans the removal of a host or an OSD. With forced, two servers may be left without a witness.
+func PrepareRetirement(ctx context.Context, env Env, target string, forced bool) (*Plan, error) {
+	return newPlan(env, func(p *Plan) error {
+		if !p.host.isAdmin() {
+			return fault.Usage.Errorf("this host has no admin's credentials; to retire a mail host, run 'systemctl disable --now pillarbox-mount' on it, and this command on a server")
+		}
+		cm, err := p.cluster.readMap(ctx)
+		if err != nil {
+			return err
+		}
+		p.host.adoptName(cm)
+		r := &removal{Plan: p}
+		r.find(target, cm, nil)
+		if err := r.checkTarget(ctx, target, cm); err != nil {
+			return err
+		}
+		st, err := call(ctx, p.cluster, monop.Status, moncmd.None{})
+		if err != nil {
+			return err
+		}
+		if err := cmp.Or(r.checkRemainder(cm, forced), r.checkSpace(cm, st), r.checkMonitors(cm, st)); err != nil {
+			return err
+		}
+		r.addRetirement()
+		return nil
+	})
+}
+
+func (r *removal) isSelf() bool { return r.machine == r.host.name }
+
+func (r *removal) checkTarget(ctx context.Context, target string, cm *objstore.Map) error {
+	names, err := r.credentials(ctx)
+	if err != nil {
+		return err
+	}
+	if r.empty() && len(names) == 0 && !r.isSelf() {
+		return fault.Usage.Errorf("the cluster has no host or OSD %q; see 'pillarbox osd tree' and 'pillarbox auth ls'", target)
+	}
+	if running := r.runningElsewhere(ctx, cm); running != "" {
+		return fault.Usage.Errorf("%s; run this command there", running)
+	}
+	if r.isSelf() {
+		for _, unit := range []string{shipService.unit(), s3Service.unit(), "pillarbox-replicate", "pillarbox-backup.timer"} {
+			if enabled(ctx, unit) {
+				return fmt.Errorf("this host runs %s; set it up on another host, and run 'systemctl disable --now %[1]s'", unit)
+			}
+		}
+		return nil
+	}
+	clients, err := call(ctx, r.cluster, monop.ClientList, moncmd.None{})
+	for _, c := range clients {
+		if c.Connected && slices.Contains(names, c.Name) {
+			return fmt.Errorf("%s is still connected, and would lose its unsynced changes; stop the Pillarbox services on %s first", c.Name, target)
+		}
+	}
+	return err
+}
+
+// without returns the map after the removal.
+func (r *removal) without(cm *objstore.Map) *objstore.Map {
+	after := cm.Clone()
+	after.OSDs = slices.DeleteFunc(after.OSDs, func(o objstore.OSDInfo) bool { return r.has(&o) })
+	return after
+}
+
+// checkRemainder refuses to leave a pool with too few replicas.
+func (r *removal) checkRemainder(cm *objstore.Map, forced bool) error {
+	if len(r.osds) == 0 {
+		return nil
+	}
+	after := r.without(cm)
+	if hosts, _ := servers(after); len(hosts) == 2 && !hasWitness(after) && !cm.HasFlag(objstore.FlagManualFailover) {
+		if !forced {
+			return errors.New("this would leave two servers without a witness, which defer mail while either is down; add the successor first, or accept that with --force")
+		}
+		after.Flags = append(after.Flags, objstore.FlagManualFailover)
+	}
+	for i := range after.Pools {
+		p := &after.Pools[i]
+		needed := p.Size
+		if after.Mirrored(p) {
+			needed = 2
+		}
+		if left := after.PoolDomains(p); p.Outside == nil && left < needed {
+			return fmt.Errorf("pool %s needs %d failure domains (%s), and would have %d; add the successor first, or use 'pillarbox setup --replace'", p.Name, needed, p.DomainName(), left)
+		}
+	}
+	return nil
+}
+
+// checkSpace refuses if the large bodies alone do not fit on the OSDs that must take them.
+func (r *removal) checkSpace(cm *objstore.Map, st *mon.Status) error {
+	hosts, _ := servers(r.without(cm))
+	var moving, free float64
+	for _, o := range st.OSDs {
+		switch {
+		case o.Report == nil || o.Witness || len(r.osds) == 0:
+		case r.has(&o.OSDInfo):
+			for _, use := range o.Report.Pools {
+				moving += float64(use.Bytes)
+			}
+		case o.In && (len(hosts) > replicas || !slices.Contains(hosts, r.osds[0].Host) || o.Host == r.osds[0].Host):
+			free += max(0, float64(o.Report.Free)-(1-st.Ratios.BackfillFull)*float64(o.Report.Total))
+		}
+	}
+	if moving > free && (r.machine == "" || len(hosts) >= replicas) { // otherwise each remaining server has all mail
+		return fmt.Errorf("%s must move, and the remaining disks can take %s; add a disk first", humanize.IBytes(uint64(moving)), humanize.IBytes(uint64(free)))
+	}
+	return nil
+}
+
+func (r *removal) checkMonitors(cm *objstore.Map, st *mon.Status) error {
+	if len(r.monitors) == 0 {
+		return nil
+	}
+	hosts, _ := servers(r.without(cm))
+	const advice = "run 'pillarbox setup' on a server that has no monitor"
+	switch few := len(cm.Mons)-len(r.monitors) < min(3, max(2, len(hosts))); {
+	case few && r.isSelf():
+		return errors.New("too few monitors would remain; first " + advice)
+	case few:
+		r.warn("too few monitors remain; " + advice)
+	case r.isSelf() && slices.ContainsFunc(st.Away, func(name string) bool { return !slices.Contains(r.monitors, name) }):
+		return errors.New(problems(st, "MON_DOWN") + "; start it first")
+	}
+	return nil
+}
+
+func (r *removal) addRetirement() {
+	all := func(objstore.OSDInfo) bool { return true }
+	if !r.isSelf() {
+		r.addMonitorRemoval()
+	}
+	if len(r.osds) > 0 {
+		r.add("check that all mail is available", r.checkQuorum)
+		r.addOut(all)
+		r.add("adapt the pools to the servers and disks", r.adaptLayout)
+		r.addRecovery()
+	}
+	if r.isSelf() {
+		r.add("stop the mount and its mail servers", func(ctx context.Context) error {
+			return cmp.Or(disable(ctx, "pillarbox-dashboard"), disable(ctx, mountService.unit()))
+		})
+	}
+	r.addStop()
+	r.addOSDRemoval(all)
+	if r.isSelf() {
+		r.addMonitorRemoval()
+	}
+	r.addHealth()
+	r.addRevocation(func(string) bool { return false })
+	if r.isSelf() {
+		r.add("delete this host's credentials and monitor directory", r.forget)
+	}
+}
+
+// forget lets the machine join again. A monitor's directory has the key of the certificate authority.
+func (r *removal) forget(ctx context.Context) error {
+	if active(ctx, monUnit) {
+		return errors.New("a monitor still runs on this host; see 'pillarbox mon stat'")
+	}
+	err := os.RemoveAll(filepath.Join(r.host.monDir(), datadir.MonDir))
+	for _, dir := range r.host.memberDirs() {
+		for _, name := range []string{member.ConfFile, pki.KeyFile, pki.CertFile, pki.CAFile, "last-map.json"} {
+			err = cmp.Or(err, os.RemoveAll(filepath.Join(dir, name)))
+		}
+	}
+	return err
+}

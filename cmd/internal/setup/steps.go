@@ -1,0 +1,113 @@
+package setup
+
+import (
+	"cmp"
+	"context"
+
+	"pillarbox/cmd/internal/serviceuser"
+	"pillarbox/internal/moncmd"
+	"pillarbox/internal/monop"
+	"pillarbox/mon/member"
+	"pillarbox/mon/pki"
+	"pillarbox/objstore"
+)
+
+func (m *machine) addSteps(ctx context.Context) {
+	h := m.host
+	if m.joining {
+		m.addJoin()
+	}
+	if !m.old.empty() {
+		m.add("check that all mail is available", m.old.checkQuorum)
+	}
+	if m.store.dir != "" {
+		m.add("stop the mount and its mail servers, and convert the store in "+m.store.dir, m.convert)
+	} else if h.settings.Changed() {
+		m.add("write "+settingsFile, func(context.Context) error { return h.settings.Save() })
+	}
+	if m.founding && m.store.dir == "" && !joined(h.monDir()) {
+		m.add("create a cluster", m.createCluster)
+	}
+	m.old.addBeforeJoin()
+	if m.monitor && !inService(ctx, monUnit) && len(m.cm.Mons) != 1 {
+		m.addMonitor()
+	}
+	if m.server && !m.joining && !joined(adminDir) {
+		m.add("save the credentials of admin."+h.name+" in "+adminDir, func(ctx context.Context) error {
+			return m.cluster.enroll(ctx, adminDir, pki.Admin, "admin."+h.name)
+		})
+	}
+	converting := exists(resumeFile) || m.store.dir != ""
+	if converting {
+		m.add("carry over the log shipping flag", m.keepShipping)
+	}
+	m.addFailback(ctx)
+	m.addDisks(ctx, m.disks)
+	m.old.addOut(func(o objstore.OSDInfo) bool { return o.Up })
+	if m.server {
+		m.add("adapt the pools to the servers and disks", m.adaptLayout)
+	}
+	m.addMount(ctx)
+	if converting {
+		m.add("resume the services of the single-node store", m.resume)
+	}
+	if !m.server {
+		return
+	}
+	m.old.addAfterJoin()
+	if m.monitor && !inService(ctx, monUnit) {
+		// 'failover' trusts that a server with the second monitor has all mail.
+		m.addRecovery()
+		m.addMonitor()
+	}
+	m.addHealth()
+	if m.founding || m.opt.Token != nil || len(m.newDisks()) == 0 && m.opt.Replace == "" {
+		m.add("create a token for the next machine", func(ctx context.Context) error {
+			token, err := call(ctx, m.cluster, monop.TokenCreate, moncmd.NewToken{Role: pki.Host})
+			m.Token, m.KeyFile = &token, h.settings.Get("mount", "key-file")
+			return err
+		})
+	}
+}
+
+func (m *machine) addJoin() {
+	dir, name, role := adminDir, "admin."+m.host.name, "a server"
+	if !m.server {
+		dir, name, role = m.host.confDir(mountService), mountService.clientName(m.host.name), "a mail host"
+	}
+	m.add("join the cluster as "+role, func(ctx context.Context) error {
+		_, err := member.Join(ctx, dir, *m.opt.Token, objstore.OSDInfo{Host: name}, member.Conf{})
+		return err
+	})
+}
+
+func (m *machine) addMonitor() {
+	m.monitor = false
+	m.add("start a monitor at "+cmp.Or(confOf(m.host.monDir()).Addr, withPort(m.addr, monPort)), func(ctx context.Context) error {
+		return m.startDaemon(ctx, monUnit, "mon", m.host.monDir(), moncmd.NewToken{Role: pki.Mon, Name: "mon." + m.host.name})
+	})
+}
+
+func (m *machine) addDisks(ctx context.Context, disks []disk) {
+	for _, d := range disks {
+		if joined(d.dir) && inService(ctx, d.unit()) {
+			continue
+		}
+		m.add("start an OSD on "+d.dir, func(ctx context.Context) error {
+			if !joined(d.dir) { // the unit may still run on the old disk
+				if err := systemctl(ctx, "stop", d.unit()); err != nil {
+					return err
+				}
+			}
+			if err := cmp.Or(m.startWithOneReplica(ctx), orderAfterDisk(d.unit(), d.dir)); err != nil {
+				return err
+			}
+			if db := m.host.settings.Get(d.table(), "db-dir"); db != "" {
+				if err := serviceuser.Give(db); err != nil {
+					return err
+				}
+			}
+			return m.startDaemon(ctx, d.unit(), d.table(), d.dir, moncmd.NewToken{Role: pki.OSD})
+		})
+	}
+}

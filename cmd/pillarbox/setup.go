@@ -1,0 +1,147 @@
+package main
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/urfave/cli/v2"
+
+	"pillarbox/cmd/internal/node"
+	"pillarbox/cmd/internal/setup"
+	"pillarbox/internal/mountpoint"
+	"pillarbox/internal/terminal"
+	"pillarbox/mon"
+)
+
+func planFlags() []cli.Flag {
+	return []cli.Flag{&cli.BoolFlag{Name: "dry-run", Usage: "run the checks and list the steps, but change nothing"}, formatFlag()}
+}
+
+func setupCommand() *cli.Command {
+	return &cli.Command{
+		Name: "setup", Usage: "set up this machine, or add or replace a disk or a server",
+		Description: "Without --join, the first run creates a cluster, or converts this host's single-node store. A machine without --disk becomes a mail host. " +
+			"The command writes /etc/pillarbox/pillarbox.toml, starts the units and waits until all data is in place. It formats nothing. Repeat it after a failure.",
+		Flags: append([]cli.Flag{
+			&cli.StringFlag{Name: "join", Usage: "join a cluster with a one-time `TOKEN`; - reads it from standard input"},
+			&cli.StringSliceFlag{Name: "disk", Usage: "store mail in the empty `DIR` on which a disk is mounted; repeat for each disk"},
+			&cli.StringFlag{Name: "mount", Usage: "mount the store on `DIR`"},
+			&cli.BoolFlag{Name: "witness", Usage: "join as the witness of two servers"},
+			&cli.StringFlag{Name: "replace", Usage: "take the place of `NAME`: an OSD of this host such as osd.3, or a dead host"},
+			&cli.StringFlag{Name: "key-file", Usage: "encrypt new accounts with the master keys in `FILE`, which every mount needs"},
+			&cli.StringFlag{Name: "addr", Usage: "name or IP `ADDRESS` at which other machines reach this one (default: detected)"},
+			&cli.IntFlag{Name: "volume-depth", Value: node.DefaultVolumeDepth, Usage: "for a new cluster: accounts are the directories `N` levels below the mount point"},
+			&cli.BoolFlag{Name: "force", Usage: "for a trial, accept disks that share a file system or are in memory"},
+		}, planFlags()...),
+		Action: func(c *cli.Context) error {
+			opt, err := parseSetup(c)
+			if err != nil {
+				return err
+			}
+			plan, err := setup.Prepare(c.Context, setupEnv(c), opt)
+			if err != nil {
+				return err
+			}
+			return runPlan(c, plan)
+		},
+	}
+}
+
+func retireCommand() *cli.Command {
+	return &cli.Command{
+		Name: "retire", Usage: "move the data off a server or a disk, and remove it from the cluster", ArgsUsage: "HOST|OSD",
+		Description: "Run it on the server itself, or on another server if that one is dead. The data stays on the old disks. Repeat the command after a failure.",
+		Flags:       append(planFlags(), &cli.BoolFlag{Name: "force", Usage: "accept that two servers remain without a witness"}),
+		Action: withOperands(func(c *cli.Context, args []string) error {
+			plan, err := setup.PrepareRetirement(c.Context, setupEnv(c), args[0], c.Bool("force"))
+			if err != nil {
+				return err
+			}
+			return runPlan(c, plan)
+		}),
+	}
+}
+
+func setupEnv(c *cli.Context) setup.Env {
+	return setup.Env{Schema: settingsSchema(), Progress: progressLines(c), CheckSettings: func(file string) error { return checkSettingsFile(c, file) }}
+}
+
+func parseSetup(c *cli.Context) (setup.Options, error) {
+	opt := setup.Options{
+		Disks: c.StringSlice("disk"), Mount: c.String("mount"), Witness: c.Bool("witness"), Replace: c.String("replace"),
+		KeyFile: c.String("key-file"), Addr: c.String("addr"), Force: c.Bool("force"),
+	}
+	if _, err := operands(c); err != nil {
+		return opt, err
+	}
+	for _, name := range []string{"join", "mount", "replace", "key-file", "addr"} {
+		if c.IsSet(name) && c.String(name) == "" {
+			return opt, usageError("--%s is empty", name)
+		}
+	}
+	if slices.Contains(opt.Disks, "") {
+		return opt, usageError("--disk is empty")
+	}
+	if c.IsSet("volume-depth") {
+		if opt.VolumeDepth = c.Int("volume-depth"); opt.VolumeDepth < 1 {
+			return opt, usageError("--volume-depth must be at least 1")
+		}
+	}
+	if text := c.String("join"); text != "" {
+		token, err := readToken(c, strings.TrimPrefix(text, "-"))
+		if err != nil {
+			return opt, err
+		}
+		opt.Token = &token
+	}
+	err := cmp.Or(mountpoint.ResolveIfSet(&opt.Mount), mountpoint.ResolveIfSet(&opt.KeyFile))
+	for i := range opt.Disks {
+		err = cmp.Or(err, mountpoint.ResolveIfSet(&opt.Disks[i]))
+	}
+	return opt, err
+}
+
+func runPlan(c *cli.Context, plan *setup.Plan) error {
+	defer plan.Close()
+	var text strings.Builder
+	var err error
+	if c.Bool("dry-run") {
+		text.WriteString("The checks passed, and nothing has changed. The steps would be:\n")
+		for i, step := range plan.Steps {
+			fmt.Fprintf(&text, "%2d. %s\n", i+1, terminal.Escape(step))
+		}
+	} else if err = plan.Run(c.Context); plan.Health != "" {
+		writeHealth(&text, &mon.Status{Health: plan.Health, Checks: plan.Checks}, true)
+	}
+	for _, warning := range plan.Warnings {
+		err = cmp.Or(err, warn(c.App.ErrWriter, terminal.Escape(warning)))
+	}
+	if err != nil {
+		return err
+	}
+	if plan.Token != nil {
+		writeNextMachine(c, &text, plan)
+	}
+	if err := showText(c, plan, text.String()); err != nil || plan.Health != mon.HealthErr {
+		return err
+	}
+	return failure(exitFailure, "%s", plan.Health)
+}
+
+func writeNextMachine(c *cli.Context, w *strings.Builder, plan *setup.Plan) {
+	args, first := " --disk /srv/disk0 --mount "+shellQuote(cmp.Or(c.String("mount"), "/mail")), ""
+	if plan.KeyFile != "" {
+		args, first = args+" --key-file "+shellQuote(plan.KeyFile), "copy the key file to it, and "
+	}
+	fmt.Fprintf(w, `
+To add a server, %srun this on it within an hour:
+
+    echo %s | pillarbox setup --join -%s
+
+Leave out --disk for a mail host. For a witness, give only --join and --witness.
+The token works once; 'pillarbox token create host' makes another.
+Configure the mail servers, and then run 'pillarbox doctor'.
+`, first, plan.Token.Token, args)
+}
