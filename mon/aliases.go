@@ -19,6 +19,7 @@ type (
 	BackupStatus    = status.BackupStatus
 	ShippingStatus  = status.ShippingStatus
 	SiteStatus      = status.SiteStatus
+	StopReservation = status.StopReservation
 	SpaceReport     = status.SpaceReport
 	PoolUsage       = status.PoolUsage
 	Conversion      = status.Conversion

@@ -148,6 +148,7 @@ var (
 		Backup    *BackupStatus
 		Shipping  *ShippingStatus
 		Site      *SiteStatus
+		Stop      *StopReservation
 		Uncovered *int64
 
 		BackgroundRatio float64

@@ -54,10 +54,14 @@ type balancerView struct {
 	age      time.Duration // of the map
 	monsDown []string
 	outdated []string // daemons that ignore Pool.Leaders
+	stop     *reservation
 }
 
 func (m *Monitor) balancerView(ctx context.Context) (v balancerView, err error) {
 	if v.cm, _, v.reports, err = m.state(ctx); err != nil {
+		return v, err
+	}
+	if v.stop, _, err = readReservation(ctx, m); err != nil {
 		return v, err
 	}
 	v.age = m.mapAge.observe(time.Now(), v.cm.Epoch)
@@ -95,6 +99,8 @@ func (v *balancerView) obstacle() string {
 		return "these daemons run an older release: " + strings.Join(v.outdated, ", ")
 	case len(v.monsDown) > 0:
 		return v.monsDown[0] + " is down"
+	case v.stop != nil:
+		return "the stop of " + strings.Join(v.stop.Targets, ", ") + " is reserved"
 	case len(v.cm.OSDs) == 0:
 		return "the cluster has no OSDs"
 	}
@@ -185,6 +191,9 @@ func (m *Monitor) balanceOnce(ctx context.Context, idle *emptyPlan) error {
 	}
 	if s := m.etcd.Server; s.Leader() != s.MemberID() || v.obstacle() != "" {
 		return nil
+	}
+	if v.growthDue() {
+		return growPools(ctx, m, v.cm.Epoch)
 	}
 	scope := v.scope()
 	if idle.epoch == v.cm.Epoch && idle.scope == scope && time.Since(idle.at) < balanceDelay {

@@ -95,12 +95,12 @@ func (v *balancerView) status() *BalancerStatus {
 
 func (v *balancerView) state(usage balance.Usage) (BalancerState, string) {
 	if why := v.obstacle(); why != "" {
-		if v.cm.Balancer.StepEpoch == v.cm.Epoch && len(v.outdated)+len(v.monsDown) == 0 {
+		if v.cm.Balancer.StepEpoch == v.cm.Epoch && len(v.outdated)+len(v.monsDown) == 0 && v.stop == nil {
 			return BalancerWorking, why
 		}
 		return BalancerWaiting, why
 	}
-	if step, _ := balance.Plan(v.cm, usage, v.scope()); !step.Empty() {
+	if step, _ := balance.Plan(v.cm, usage, v.scope()); !step.Empty() || v.growthDue() {
 		return BalancerWorking, ""
 	}
 	for _, p := range v.cm.Pools {
@@ -110,6 +110,9 @@ func (v *balancerView) state(usage balance.Usage) (BalancerState, string) {
 		case p.Placed() < p.PGs:
 			return BalancerWaiting, fmt.Sprintf("the OSDs for the next placement group of pool %s are too full", p.Name)
 		}
+	}
+	if pools := undersized(v.cm, objstore.AutoscaleOn); len(pools) > 0 {
+		return BalancerWaiting, fmt.Sprintf("pool %s gains placement groups once the map is unchanged for a minute, no OSD is full and no restore runs", pools[0].Name)
 	}
 	if v.cm.Balancer.Off {
 		return BalancerIdle, ""
@@ -127,11 +130,9 @@ func (v *balancerView) state(usage balance.Usage) (BalancerState, string) {
 
 // poolsWithFewPGs returns the details of POOL_TOO_FEW_PGS.
 func poolsWithFewPGs(cm *objstore.Map) (list []string) {
-	for i := range cm.Pools {
-		p := &cm.Pools[i]
-		if n := balance.RecommendedPGs(cm, p); n > max(p.PGs, p.TargetPGs) {
-			list = append(list, fmt.Sprintf("pool %s has %s, too few to fill its OSDs evenly; run 'pillarbox pool set %[1]s pgs %[3]d'", p.Name, plural.Count(p.PGs, "placement group", "placement groups"), n))
-		}
+	for _, p := range undersized(cm, objstore.AutoscaleWarn) {
+		list = append(list, fmt.Sprintf("pool %s has %s, too few to fill its OSDs evenly; run 'pillarbox pool set %[1]s pgs %[3]d'",
+			p.Name, plural.Count(p.PGs, "placement group", "placement groups"), balance.RecommendedPGs(cm, p)))
 	}
 	return list
 }

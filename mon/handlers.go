@@ -98,6 +98,8 @@ var handlers = []handler{
 	editMap(moncmd.QuotaEnable, enableQuotas),
 
 	handle(moncmd.OSDOKToStop, (*Monitor).cmdOKToStop),
+	handle(moncmd.StopReserve, reserveStop),
+	handle(moncmd.StopRelease, releaseStop),
 	editMap(moncmd.OSDIn, markIn(true)),
 	editMap(moncmd.OSDOut, markIn(false)),
 	handle(moncmd.OSDDown, (*Monitor).cmdOSDDown),

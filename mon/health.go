@@ -55,7 +55,7 @@ func (m *Monitor) Status(ctx context.Context) (*Status, error) {
 		return nil, err
 	}
 	m.NoteBackups(ctx, st)
-	if err := errors.Join(noteOldReports(ctx, m, st), m.noteUncheckedBackups(ctx, st), m.noteShipping(ctx, st), m.noteCoverage(ctx, st, cm)); err != nil {
+	if err := errors.Join(noteReservation(ctx, m, st), noteOldReports(ctx, m, st), m.noteUncheckedBackups(ctx, st), m.noteShipping(ctx, st), m.noteCoverage(ctx, st, cm)); err != nil {
 		return nil, err
 	}
 	if few := poolsWithFewPGs(cm); len(few) > 0 {

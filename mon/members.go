@@ -166,7 +166,7 @@ func (m *Monitor) present(ctx context.Context, info objstore.MonInfo, p *presenc
 		p.announced = true
 		m.log.Info("in the quorum", "name", info.Name)
 	}
-	say := strings.Join(append([]string{info.Addr, featureS3Index, featureRevocation, featureBackupAge}, m.formatWords()...), " ") + m.files.announcement()
+	say := strings.Join(append([]string{info.Addr, featureS3Index, featureRevocation, featureBackupAge, fmt.Sprint(runWord, m.started.UnixNano())}, m.formatWords()...), " ") + m.files.announcement()
 	if why := m.unrenewed.Load(); why != nil && *why != "" {
 		say += "\n" + *why
 	}
@@ -191,6 +191,7 @@ func (m *Monitor) present(ctx context.Context, info objstore.MonInfo, p *presenc
 type announced struct {
 	words     []string // its address and its features
 	unrenewed string   // why its certificate cannot be renewed
+	lease     int64
 }
 
 // monsThere returns the announcements of the running monitors, by name.
@@ -206,7 +207,7 @@ func (m *Monitor) monsThere(ctx context.Context) (map[string]announced, error) {
 			return nil, fmt.Errorf("look for monitors: %w", err)
 		}
 		line, why, _ := strings.Cut(string(said), "\n")
-		there[strings.TrimPrefix(string(kv.Key), prefixMon)] = announced{strings.Fields(line), why}
+		there[strings.TrimPrefix(string(kv.Key), prefixMon)] = announced{strings.Fields(line), why, kv.Lease}
 	}
 	return there, nil
 }

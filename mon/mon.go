@@ -163,7 +163,7 @@ func newMap(opt Options) (*objstore.Map, error) {
 	if err != nil {
 		return nil, fmt.Errorf("get the host name: %w", err)
 	}
-	m := &objstore.Map{FSID: opt.FSID, Epoch: 1, Format: objstore.FirstMapFormat, VolumeDepth: opt.VolumeDepth}
+	m := &objstore.Map{FSID: opt.FSID, Epoch: 1, Format: objstore.FirstMapFormat, VolumeDepth: opt.VolumeDepth, Autoscale: opt.Cluster}
 	size, minSize := 3, 2
 	if !opt.Cluster {
 		size, minSize = 1, 1

@@ -20,6 +20,17 @@ type StopVerdict struct {
 	Epoch    uint64       `json:"epoch"`
 	Reasons  []StopReason `json:"reasons"`  // empty if OK
 	Warnings []string     `json:"warnings"` // limits of the verdict
+
+	Mons        []string         `json:"mons,omitempty"`        // the monitors that stop with the OSDs
+	Reservation *StopReservation `json:"reservation,omitempty"` // set if this request made one
+}
+
+// Daemons returns the names of the OSDs and monitors that the verdict covers.
+func (v *StopVerdict) Daemons() (names []string) {
+	for _, id := range v.OSDs {
+		names = append(names, fmt.Sprint("osd.", id))
+	}
+	return append(names, v.Mons...)
 }
 
 // StopReason is one reason not to stop the OSDs.
@@ -39,30 +50,62 @@ const (
 	StopQuorum     StopCode = "quorum"     // metadata groups would lose their majority
 	StopMinSize    StopCode = "min_size"   // data groups would have too few OSDs
 	StopRecovering StopCode = "recovering" // some chunks may lack copies
+	StopMonQuorum  StopCode = "mon_quorum" // the monitors would lose their majority
+	StopReserved   StopCode = "reserved"   // another stop is reserved
 )
 
 // oldOSDSettleTime is how long an OSD of the first release must have been up before
 // it counts as caught up. It does not report snapshot transfers.
 const oldOSDSettleTime = time.Minute
 
-func (m *Monitor) cmdOKToStop(ctx context.Context, req moncmd.OSDs) (StopVerdict, error) {
-	cm, _, reports, err := m.state(ctx)
+func (m *Monitor) cmdOKToStop(ctx context.Context, req moncmd.Stop) (StopVerdict, error) {
+	held, _, err := readReservation(ctx, m)
 	if err != nil {
 		return StopVerdict{}, err
 	}
-	now := m.now()
-	c := stopCheck{cm: cm, reports: reports, now: now, monStart: now.Add(-time.Since(m.started))}
-	if err := eachOSD(cm, req.OSDs, func(o *objstore.OSDInfo) { c.stop = append(c.stop, o.ID) }); err != nil {
+	c, err := newStopCheck(ctx, m, req.Targets)
+	if err != nil {
 		return StopVerdict{}, err
 	}
-	return c.decide(), nil
+	v := c.decide()
+	switch {
+	case held == nil:
+	case held.covers(v.Daemons()):
+		v.Warnings = append(v.Warnings, held.String())
+	default:
+		held.refuse(&v)
+	}
+	return v, nil
 }
 
-// stopCheck decides whether all mail stays readable and writable without some OSDs.
+// newStopCheck reads the state of the cluster, and finds the daemons that the targets name.
+func newStopCheck(ctx context.Context, m *Monitor, targets []string) (*stopCheck, error) {
+	cm, _, reports, err := m.state(ctx)
+	if err != nil {
+		return nil, err
+	}
+	now := m.now()
+	c := &stopCheck{cm: cm, reports: reports, now: now, monStart: now.Add(-time.Since(m.started)), stop: []int{}}
+	if c.mons, err = readMonitors(ctx, m); err != nil {
+		return nil, err
+	}
+	for _, target := range targets {
+		if err := c.add(target); err != nil {
+			return nil, err
+		}
+	}
+	return c, nil
+}
+
+// stopCheck decides whether all mail stays readable and writable without some daemons.
 type stopCheck struct {
 	cm            *objstore.Map
 	reports       map[int]Report
+	mons          monitorView
+	targets       []string
 	stop          []int
+	stopMons      []string
+	doubts        []string // warnings about the targets
 	now, monStart time.Time
 
 	verdict StopVerdict
@@ -71,9 +114,42 @@ type stopCheck struct {
 func (c *stopCheck) decide() StopVerdict {
 	slices.Sort(c.stop)
 	c.stop = slices.Compact(c.stop)
-	c.verdict = StopVerdict{OSDs: c.stop, Epoch: c.cm.Epoch, Reasons: []StopReason{}, Warnings: []string{}}
+	slices.Sort(c.stopMons)
+	c.stopMons = slices.Compact(c.stopMons)
+	c.verdict = StopVerdict{OSDs: c.stop, Mons: c.stopMons, Epoch: c.cm.Epoch, Reasons: []StopReason{}, Warnings: append([]string{}, c.doubts...)}
+	if len(c.stop) > 0 {
+		c.checkOSDs()
+	}
+	if len(c.stopMons) > 0 {
+		c.checkMonitors()
+	}
+	c.verdict.OK = len(c.verdict.Reasons) == 0
+	return c.verdict
+}
+
+func (c *stopCheck) checkMonitors() {
+	voters, left, advice := c.mons.voters, 0, ""
+	for _, name := range voters {
+		switch {
+		case slices.Contains(c.stopMons, name):
+		case c.mons.up(name):
+			left++
+		default:
+			advice += "; " + name + " is down or unreachable"
+		}
+	}
+	if len(voters) < 3 {
+		advice += "; a stop without downtime needs three monitors"
+	}
+	if left <= len(voters)/2 {
+		c.refuse(StopMonQuorum, "without %s, %s would run, which is no majority%s",
+			strings.Join(c.stopMons, ", "), plural.Of(left, len(voters), "monitor", "monitors"), advice)
+	}
+}
+
+func (c *stopCheck) checkOSDs() {
 	if c.checkReports(); len(c.verdict.Reasons) > 0 {
-		return c.verdict // the other checks would rest on outdated reports
+		return // the other checks would rest on outdated reports
 	}
 	c.checkMetadata()
 	for i := range c.cm.Pools {
@@ -87,8 +163,6 @@ func (c *stopCheck) decide() StopVerdict {
 	if c.cm.TwoServers() {
 		c.verdict.Warnings = append(c.verdict.Warnings, status.SingleCopies(c.cm, c.remains, "would have")...)
 	}
-	c.verdict.OK = len(c.verdict.Reasons) == 0
-	return c.verdict
 }
 
 func (c *stopCheck) refuse(code StopCode, format string, args ...any) {

@@ -23,14 +23,19 @@ func (m *Monitor) cmdSetPGs(ctx context.Context, req moncmd.PoolChange) (Changed
 	if err != nil {
 		return Changed{}, err
 	}
+	pinned := false
 	done, err := m.change(ctx, req.Force, func(cm *objstore.Map) error {
 		p, err := findPool(cm, req.Pool)
 		if err != nil {
 			return err
 		}
+		pinned = pinPGs(cm, p)
 		return setPGs(cm, p, n, req.Force)
 	})
 	done.Note = cmp.Or(done.Note, "follow the progress with 'pillarbox balancer status'")
+	if pinned {
+		done.Note = "pg_autoscale_mode is now warn, so the pool keeps this count; " + done.Note
+	}
 	return done, err
 }
 
@@ -96,6 +101,9 @@ func (m *Monitor) splitNext(ctx context.Context, cm *objstore.Map, reports map[i
 	meta := cm.Meta()
 	if meta.TargetPGs == 0 || !readyToSplit(cm, reports) {
 		return nil
+	}
+	if held, _, err := readReservation(ctx, m); err != nil || held != nil {
+		return err
 	}
 	next, err := m.Update(ctx, func(now *objstore.Map) error {
 		if p := now.Meta(); p.PGs == meta.PGs && p.TargetPGs != 0 {

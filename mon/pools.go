@@ -65,6 +65,9 @@ func (m *Monitor) cmdPoolCreate(ctx context.Context, req moncmd.NewPool) (Change
 		if p.ID > objstore.MaxDataPool {
 			return fmt.Errorf("pool %q: there are %d data pools already: %w", p.Name, objstore.MaxDataPool, objstore.NoSpace)
 		}
+		if req.PGs != nil {
+			pinPGs(cm, p)
+		}
 		cm.Pools = append(cm.Pools, *p)
 		return nil
 	})
@@ -184,6 +187,9 @@ func (m *Monitor) cmdPoolSet(ctx context.Context, req moncmd.PoolChange) (Change
 	if req.Setting == moncmd.PoolPGs {
 		return m.cmdSetPGs(ctx, req)
 	}
+	if req.Setting == moncmd.PoolAutoscale {
+		return setAutoscale(ctx, m, req)
+	}
 	return m.change(ctx, req.Force, func(cm *objstore.Map) error {
 		p, err := findPool(cm, req.Pool)
 		if err != nil {
@@ -233,7 +239,7 @@ func (m *Monitor) cmdPoolSet(ctx context.Context, req moncmd.PoolChange) (Change
 			}
 			p.ChunkSize = n
 		default:
-			return fmt.Errorf("%q: must be size, min_size, pgs, failure_domain, class or chunk_size: %w", req.Setting, objstore.Invalid)
+			return fmt.Errorf("%q: must be size, min_size, pgs, pg_autoscale_mode, failure_domain, class or chunk_size: %w", req.Setting, objstore.Invalid)
 		}
 		return nil
 	})

@@ -111,6 +111,8 @@ type Pool struct {
 
 	Class DeviceClass `json:"class,omitempty"` // only OSDs of this class hold the pool
 
+	Autoscale AutoscaleMode `json:"pg_autoscale_mode,omitempty"` // empty: the default; see Map.AutoscaleMode
+
 	// These are zero until the pool gains placement groups; see pgs.go.
 	FirstPGs  int `json:"first_pgs,omitempty"`  // PGs when the pool was created
 	TargetPGs int `json:"target_pgs,omitempty"` // the monitors raise PGs to this; 0: no split is pending
@@ -175,6 +177,8 @@ type Map struct {
 	DaemonFormat int `json:"daemon_format,omitempty"`
 	// BackgroundRatio is 0 for the default; see BackgroundShare.
 	BackgroundRatio float64 `json:"background_ratio,omitempty"`
+	// Autoscale makes AutoscaleOn the default of all pools. It is set when a cluster is created.
+	Autoscale bool `json:"pg_autoscale,omitempty"`
 
 	placed atomic.Pointer[placement]
 }
@@ -184,7 +188,7 @@ func (m *Map) Clone() *Map {
 	c := &Map{FSID: m.FSID, Epoch: m.Epoch, Format: m.Format, VolumeDepth: m.VolumeDepth, Founder: m.Founder, Site: m.Site}
 	c.Mons, c.OSDs, c.Pools, c.Flags = slices.Clone(m.Mons), slices.Clone(m.OSDs), slices.Clone(m.Pools), slices.Clone(m.Flags)
 	c.Rules, c.Ratios, c.Balancer = slices.Clone(m.Rules), m.Ratios, m.Balancer
-	c.Holds, c.DaemonFormat = slices.Clone(m.Holds), m.DaemonFormat
+	c.Holds, c.DaemonFormat, c.Autoscale = slices.Clone(m.Holds), m.DaemonFormat, m.Autoscale
 	c.Trash, c.Compression, c.BackgroundRatio = slices.Clone(m.Trash), m.Compression, m.BackgroundRatio
 	c.Tier, c.Revoked = slices.Clone(m.Tier), maps.Clone(m.Revoked)
 	for i := range c.Pools {

@@ -67,6 +67,7 @@ func (c *conversion) readSeed(ctx context.Context, log *slog.Logger) (_ *mon.See
 		return nil, fault.Foreign.Errorf("%s is not a single-node store", d.Path)
 	}
 	seed := &mon.Seed{Map: cm.Clone()}
+	seed.Map.Autoscale = true
 	o := &seed.Map.OSDs[0]
 	o.UUID, o.Up, o.In = mon.NewFSID(), false, true
 	seed.Map.Epoch, seed.Map.Founder = cm.Epoch+1, o.UUID

@@ -27,7 +27,6 @@ var (
 
 // Commands for OSDs.
 var (
-	OSDOKToStop          = declare[OSDs](Spec{Name: "osd ok-to-stop", Access: AdminQuery})
 	OSDIn                = declare[OSDs](Spec{Name: "osd in"})
 	OSDOut               = declare[OSDs](Spec{Name: "osd out"})
 	OSDDown              = declare[OSDs](Spec{Name: "osd down"})

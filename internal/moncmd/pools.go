@@ -58,6 +58,7 @@ const (
 	PoolSize          PoolSetting = "size"
 	PoolMinSize       PoolSetting = "min_size"
 	PoolPGs           PoolSetting = "pgs"
+	PoolAutoscale     PoolSetting = "pg_autoscale_mode"
 	PoolChunkSize     PoolSetting = "chunk_size" // in bytes
 	PoolFailureDomain PoolSetting = "failure_domain"
 	PoolClass         PoolSetting = "class"

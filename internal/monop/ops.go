@@ -24,6 +24,8 @@ var (
 	CompressionOff       = returning[mon.Changed](moncmd.CompressionOff)
 	QuotaEnable          = returning[mon.Changed](moncmd.QuotaEnable)
 	OSDOKToStop          = returning[mon.StopVerdict](moncmd.OSDOKToStop)
+	StopReserve          = returning[mon.StopVerdict](moncmd.StopReserve)
+	StopRelease          = returning[mon.Changed](moncmd.StopRelease)
 	OSDIn                = returning[mon.Changed](moncmd.OSDIn)
 	OSDOut               = returning[mon.Changed](moncmd.OSDOut)
 	OSDDown              = returning[mon.Changed](moncmd.OSDDown)

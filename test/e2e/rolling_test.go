@@ -17,10 +17,10 @@ import (
 	"pillarbox/test/mailset"
 )
 
-// okToStop runs the command. It fails the test for any exit code but 0 and 11.
+// okToStop tries to reserve a stop. It fails the test for any exit code but 0 and 11.
 func (c *cluster) okToStop(osd int) bool {
 	c.t.Helper()
-	out, err := command(0, c.program, "osd", "ok-to-stop", fmt.Sprint(osd), "--conf", c.Conf).CombinedOutput()
+	out, err := command(0, c.program, "osd", "ok-to-stop", "--reserve", fmt.Sprint(osd), "--conf", c.Conf).CombinedOutput()
 	if exit := (*exec.ExitError)(nil); err != nil && (!errors.As(err, &exit) || exit.ExitCode() != 11) {
 		c.t.Fatalf("ok-to-stop %d: %v: %s", osd, err, out)
 	}

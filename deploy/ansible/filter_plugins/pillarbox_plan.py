@@ -293,7 +293,7 @@ class Planner:
     def restart(self, daemon):
         stale = daemon.service["stale"] or bool(daemon.changed_keys()) or daemon.host in self.outdated
         action = "reload" if daemon.kind == "mount" else "restart"
-        step = daemon.step(stale=stale, action=action, install=self.upgrade(daemon.host), osd=daemon.member.get("osd"), pause=0)
+        step = daemon.step(stale=stale, action=action, install=self.upgrade(daemon.host), member=daemon.member["name"], pause=0)
         if stale:
             self.plan["changes_clients"] |= daemon.kind not in ("mon", "osd", "witness")
             self.say(daemon.host, f"{action} {daemon.unit}")

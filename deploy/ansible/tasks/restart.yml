@@ -12,14 +12,24 @@
     pb_unwanted: MON_DOWN
   when: pb_daemon.kind == 'mon'
 
-- name: Wait until the OSD can stop
-  ansible.builtin.command: pillarbox osd ok-to-stop --conf /etc/pillarbox {{ pb_daemon.osd }}
+# The restart ends the reservation. A program or monitor before 0.4 cannot reserve, and checks only OSDs.
+- name: Reserve the stop
+  ansible.builtin.shell: |
+    daemon={{ pb_daemon.member | quote }}
+    out=$(pillarbox osd ok-to-stop --conf /etc/pillarbox --reserve --ttl {{ [pb_timeout | int, 86400] | min }}s "$daemon" 2>&1)
+    rc=$?
+    case "$rc $out" in
+    "2 "*reserve* | *"no command"*) [ {{ pb_daemon.kind }} = mon ] || pillarbox osd ok-to-stop --conf /etc/pillarbox "$daemon" ;;
+    *) echo "$out"; exit $rc ;;
+    esac
   register: pb_ok_to_stop
   until: pb_ok_to_stop.rc == 0
   retries: "{{ pb_retries }}"
   delay: 2
   changed_when: false
-  when: pb_daemon.kind in ('osd', 'witness') and not pb_spec.manual_failover
+  when: >-
+    pb_daemon.kind in ('osd', 'witness') and not pb_spec.manual_failover
+    or pb_daemon.kind == 'mon' and groups['pillarbox_mons'] | length > 2
 
 # Without a witness, every restart defers mail for a few seconds, so ok-to-stop never agrees.
 - name: Wait until both servers have all mail

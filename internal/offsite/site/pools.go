@@ -1,6 +1,7 @@
 package site
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -85,6 +86,7 @@ func (plan poolPlan) localPool(source objstore.Pool, to *objstore.Map) (objstore
 		p = *to.Meta()
 		p.Name, p.Upmaps, p.Leaders = source.Name, nil, nil
 	}
+	p.Autoscale = cmp.Or(p.Autoscale, source.Autoscale)
 	if source.Outside != nil {
 		p.PGs, want = defaultPGs, Layout{Size: defaultSize, Domain: crush.Host}
 	}

@@ -11,7 +11,10 @@
 #   A Debian package on the node, to install instead of one from the repositories.
 # @param restart_daemons
 #   Whether a changed package or setting restarts the services other than the mount,
-#   which is always reloaded. Puppet does not coordinate restarts between nodes.
+#   which is always reloaded.
+# @param reserve_restarts
+#   Whether a monitor or OSD restarts only after 'osd ok-to-stop' has reserved its stop.
+#   This needs admin credentials in /etc/pillarbox, and three monitors of release 0.4 or newer.
 class pillarbox (
   Pillarbox::Settings $settings = {
     'mount' => { 'mountpoint' => '/mail', 'data' => '/var/lib/pillarbox/store' },
@@ -20,6 +23,7 @@ class pillarbox (
   String[1] $version = 'installed',
   Optional[Pattern[/\A\//]] $package_file = undef,
   Boolean $restart_daemons = false,
+  Boolean $reserve_restarts = false,
 ) {
   if $package_file {
     package { 'pillarbox': ensure => latest, provider => dpkg, source => $package_file }
@@ -50,9 +54,17 @@ class pillarbox (
       # Puppet forgets notifications when a run ends. This file makes the next run retry after a failure.
       $pending = "/run/${unit}.puppet-pending"
       $refresh = $service ? { 'mount' => 'try-reload-or-restart', default => 'try-restart' }
+      if $reserve_restarts and $service =~ /\A(mon|osd@)/ {
+        $member = shellquote("${settings[$table]['data']}/cluster.json")
+        $daemon = "\"\$(/bin/grep -m1 '\"name\":' ${member} | /usr/bin/cut -d '\"' -f4)\""
+        $reserve = "/usr/bin/pillarbox osd ok-to-stop --conf /etc/pillarbox --reserve --wait 10m ${daemon}"
+        $guard = "/bin/systemctl is-active --quiet ${unit} && { ${reserve} || exit; }; "
+      } else {
+        $guard = ''
+      }
       exec { "mark ${unit} as outdated": command => ['/bin/touch', $pending], refreshonly => true, subscribe => $inputs }
       -> exec { "refresh ${unit}":
-        command => "/bin/systemctl ${refresh} ${unit} && /bin/rm ${pending}",
+        command => "${guard}/bin/systemctl ${refresh} ${unit} && /bin/rm ${pending}",
         onlyif  => "/usr/bin/test -e ${pending}",
         timeout => 0,
         before  => Service[$unit],

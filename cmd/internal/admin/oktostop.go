@@ -1,0 +1,42 @@
+package admin
+
+import (
+	"context"
+	"crypto/rand"
+	"fmt"
+	"strings"
+	"time"
+
+	"pillarbox/internal/moncmd"
+	"pillarbox/internal/monop"
+	"pillarbox/internal/wait"
+	"pillarbox/mon"
+)
+
+// StopOptions configure OKToStop.
+type StopOptions struct {
+	moncmd.Stop
+	Reserve time.Duration // how long to reserve the stop; 0 only checks
+	Wait    time.Duration // how long to repeat a check that refuses
+}
+
+// OKToStop asks the monitors whether daemons can stop, and returns their last verdict.
+func (s *Store) OKToStop(ctx context.Context, opt StopOptions) (v mon.StopVerdict, err error) {
+	id, deadline := rand.Text(), time.Now().Add(opt.Wait)
+	for {
+		if opt.Reserve > 0 {
+			v, err = monop.StopReserve.Call(ctx, s.Command, moncmd.Reservation{Stop: opt.Stop, TTL: opt.Reserve, ID: id})
+		} else {
+			v, err = monop.OSDOKToStop.Call(ctx, s.Command, opt.Stop)
+		}
+		if err != nil && (strings.Contains(err.Error(), "no command") || strings.Contains(err.Error(), "is not an OSD ID;")) {
+			return v, fmt.Errorf("the monitor runs an older release; upgrade it, or give OSD IDs without --reserve: %w", err)
+		}
+		if err != nil || v.OK || !time.Now().Before(deadline) {
+			return v, err
+		}
+		if err := wait.Sleep(ctx, time.Second); err != nil {
+			return v, err
+		}
+	}
+}
