@@ -59,6 +59,9 @@ func writeCluster(w io.Writer, st *mon.Status) error {
 	for _, v := range slices.Sorted(maps.Keys(versions)) {
 		fmt.Fprintf(tw, "\t%d with version %s\n", versions[v], v)
 	}
+	if st.Stop != nil {
+		fmt.Fprintf(tw, "stop\t%s\n", terminal.Escape(st.Stop.String()))
+	}
 	fmt.Fprintf(tw, "pools\t%d, %s\n", len(st.Pools), plural.Count(groups, "placement group", "placement groups"))
 	for _, line := range growthProgress(st.Pools) {
 		fmt.Fprintf(tw, "\t%s\n", line)

@@ -14,13 +14,13 @@ import (
 // harmless lists the commands that need no guard, by the reason.
 var harmless = map[string]string{
 	"it only reads": `status, health, df, usage, stats, where, pg dump, trash ls, trash rules, hold ls, tier ls, compression status,
-		quota get, quota ls, s3 user ls, image ls, mon stat, osd tree, osd df, osd ok-to-stop, osd export, pool ls, pool rules, pool get,
+		quota get, quota ls, s3 user ls, image ls, mon stat, osd tree, osd df, osd export, pool ls, pool rules, pool get,
 		balancer status, token ls, auth ls, client ls, audit ls, backup ls, backup verify, key ls, cache stats, profile, settings check,
 		help, version`,
 	"it changes settings or credentials, which hold no mail": `reload, upgrade, compression on, compression off, compression enable-base64,
 		quota set, quota rm, quota enable, s3 user create, s3 user suspend, s3 user enable, s3 user rm, s3 key create, s3 key rm,
 		s3 quota set, s3 grant, mon, mon rm, osd rejoin, osd down, osd set-nearfull-ratio, osd set-backfillfull-ratio, osd set-full-ratio, osd set-background-ratio,
-		pool create, pool unset, tier rm, set, unset, token create, token rm, join, auth revoke, backup max-age, key encrypt, image map`,
+		osd ok-to-stop, pool create, pool unset, tier rm, set, unset, token create, token rm, join, auth revoke, backup max-age, key encrypt, image map`,
 	"it only adds, and refuses a destination that is in use": `init, migrate, mon rebuild, rescue, trash restore, hold export, image create,
 		image clone, key create, key rotate, key import`,
 	"it removes a copy only after it has stored another": `osd in, osd out, osd reweight, osd crush reweight, osd crush move,

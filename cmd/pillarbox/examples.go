@@ -117,7 +117,7 @@ var examples = map[string][]string{
 		"pillarbox osd --settings /etc/pillarbox/pillarbox.toml --instance disk0",
 		"pillarbox osd tree",
 	},
-	"pillarbox osd ok-to-stop": {"pillarbox osd ok-to-stop 3 4"},
+	"pillarbox osd ok-to-stop": {"pillarbox osd ok-to-stop 3 4", "pillarbox osd ok-to-stop --reserve --wait 10m s1"},
 	"pillarbox osd out":        {"pillarbox osd out 3 4"},
 	"pillarbox osd reweight":   {"pillarbox osd reweight 3 0.8"},
 	"pillarbox osd crush move": {"pillarbox osd crush move 3 host=s2 rack=r1"},

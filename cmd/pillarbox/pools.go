@@ -35,7 +35,7 @@ func poolCommand() *cli.Command {
 		{Name: "rules", Usage: "show the pool assignment that applies at a path, and those below it", ArgsUsage: "[/PATH]", Flags: reportFlags(), Action: listPoolRules},
 		{Name: "get", Usage: "show a pool's settings, or the pool for a directory's new bodies", ArgsUsage: "POOL [MOUNTPOINT] | /PATH", Flags: reportFlags(), Action: getPool},
 		{
-			Name: "set", Usage: "set a pool's size, min_size, pgs, failure_domain, class or chunk_size, or assign a pool to a directory",
+			Name: "set", Usage: "set a pool's size, min_size, pgs, pg_autoscale_mode, failure_domain, class or chunk_size, or assign a pool to a directory",
 			ArgsUsage: "POOL SETTING VALUE | /PATH POOL", Flags: adminFlags(forceFlag()), Action: setPool,
 		},
 		poolMigrateCommand(),
@@ -60,7 +60,7 @@ func poolCreateCommand() *cli.Command {
 			&cli.StringFlag{Name: "failure-domain", Usage: "place each replica or shard in a different `DOMAIN`: osd, host or rack (default: host)"},
 			&cli.StringFlag{Name: "class", Usage: "use only OSDs of this device `CLASS`: ssd, hdd or any (default: any)"},
 			&cli.StringFlag{Name: "chunk-size", Usage: "split large files into chunks of `SIZE`, 64KiB to 4MiB (default: 4MiB)"},
-			&cli.IntFlag{Name: "pgs", Usage: "`N` placement groups (default: 128)"},
+			&cli.IntFlag{Name: "pgs", Usage: "keep `N` placement groups (default: start with 128)"},
 			&cli.StringFlag{Name: "type", Value: replicatedType, Usage: "pool `TYPE`: replicated, erasure, or an external storage type: " + poolconf.TypeNames()},
 			&cli.StringFlag{Name: "config", Usage: "configuration `FILE` of an external pool"},
 		),
@@ -290,7 +290,10 @@ func getPool(c *cli.Context) error {
 	if pool.TargetPGs != 0 {
 		pgs += fmt.Sprintf(" (splitting to %d)", pool.TargetPGs)
 	}
-	return showf(c, pool, "id: %d\nkind: %s\nsize: %s\nmin_size: %d\npgs: %s\nfailure_domain: %s\nchunk_size: %s\nclass: %s\n", pool.ID, pool.Kind, redundancy(pool), pool.MinSize, pgs, pool.Domain(), chunksOf(pool), cmp.Or(pool.Class, "any"))
+	shown := *pool
+	shown.Autoscale = cm.AutoscaleMode(pool)
+	return showf(c, &shown, "id: %d\nkind: %s\nsize: %s\nmin_size: %d\npgs: %s\nfailure_domain: %s\nchunk_size: %s\nclass: %s\npg_autoscale_mode: %s\n",
+		pool.ID, pool.Kind, redundancy(pool), pool.MinSize, pgs, pool.Domain(), chunksOf(pool), cmp.Or(pool.Class, "any"), shown.Autoscale)
 }
 
 func getChosen(c *cli.Context) error {
