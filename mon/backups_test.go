@@ -123,7 +123,7 @@ func TestShipperAbsence(t *testing.T) {
 	disconnect()
 
 	disconnect = connect(t, m, ShipperClient)
-	wantChecks(t, m, "during the first copy")
+	wantChecks(t, m, "with a shipper that may be too old to report")
 	disconnect()
 	wantChecks(t, m, "while the shipper restarts")
 	defer outvote(m, 2*time.Minute)()
@@ -161,4 +161,14 @@ func TestMaxAgeWithOlderMonitor(t *testing.T) {
 	wantChecks(t, m, "after a downgrade", "BACKUP_OLD", "BACKUP_UNKNOWN")
 	must(t, setMaxAge(t, m, "0"))
 	wantChecks(t, m, "turned off")
+}
+
+func TestShipperThatHasShippedNothing(t *testing.T) {
+	m := open(t, t.TempDir())
+	give[Changed](t, m, "set shipped")
+	defer m.TrackConnection(ClientInfo{Name: "client.a", Program: Program{Kind: ShipperClient, Version: "0.4.0"}})()
+	must(t, m.access.SaveContacts(t.Context()))
+	wantChecks(t, m, "before the first report", string(objstore.PoolBehind))
+	must(t, m.S3Client().ReportShipped(t.Context(), time.Second))
+	wantChecks(t, m, "after it")
 }

@@ -1,6 +1,7 @@
 package deploy
 
 import (
+	"os"
 	"regexp"
 	"strings"
 	"testing"
@@ -111,6 +112,8 @@ func TestSetupCluster(t *testing.T) {
 	})
 	s1.init.Kill() // the remaining servers received all mail through recovery
 	s2.awaitOSDDown("s1")
+	s2.change("timeout 600 pillarbox retire --force s1")
+	s2.expectCluster(2, 2)
 	s2.startMailServers()
 	mail.check(s2)
 }
@@ -136,6 +139,12 @@ func TestSetupTwoServers(t *testing.T) {
 		s2.change(join(server + " --replace s2"))
 		s1.expectCluster(2, 2)
 
+		// A reinstalled server keeps its disk.
+		s2.run("systemctl disable --now pillarbox-mount pillarbox-osd@disk0 pillarbox-mon; rm -r /var/lib/pillarbox/* /etc/pillarbox/cluster.json; cp /usr/share/pillarbox/examples/pillarbox.toml /etc/pillarbox")
+		s1.run("pillarbox failover --yes s2")
+		s2.change(join(server + " --replace s2"))
+		s1.expectCluster(2, 2)
+
 		witness := s.addServer("witness")
 		witness.change(join(" --witness"))
 		witness.init.Kill()
@@ -146,6 +155,10 @@ func TestSetupTwoServers(t *testing.T) {
 		s1.awaitOSDDown("s2")
 		s2 = s.addServer("s3")
 		s2.change(join(server + " --replace s2"))
+		s1.expectCluster(3, 3)
+
+		s.addServer("mx1").change(join(server))
+		s.hosts["s4"].change("timeout 600 pillarbox retire s4")
 		s1.expectCluster(3, 3)
 	})
 	s1.init.Kill()
@@ -160,6 +173,17 @@ func (h *host) interrupt(script string, steps ...string) {
 	for _, step := range steps {
 		h.run(": >/root/log; " + script + " --force 2>/root/log & until grep -q '" + step + "' /root/log; do kill -0 $! || { cat /root/log; exit 1; }; sleep 0.05; done; sleep 0.2; kill -9 $!; wait")
 	}
+}
+
+// withClockAhead makes a command line see a wrong time. That needs the dynamically linked test binary.
+func (h *host) withClockAhead(line string) string {
+	env := harness.ShiftedClock(h.t, time.Minute).Env[len(os.Environ()):]
+	for _, setting := range env {
+		_, file, _ := strings.Cut(setting, "=")
+		h.upload(file, file)
+	}
+	h.upload(harness.Binary(h.t), "/root/pillarbox")
+	return "chmod +x /root/pillarbox; " + strings.Join(env, " ") + " /root/" + line
 }
 
 func TestSetupChecksAndResumes(t *testing.T) {
@@ -206,6 +230,7 @@ func TestSetupChecksAndResumes(t *testing.T) {
 	s2.refuses(join+" --force --addr elsewhere", "cannot connect to this host")
 	s2.refuses(server+" --join "+s1.run("pillarbox token create client client.s2"), "token create host")
 	s2.refuses(server+" --join "+s1.run("pillarbox token create host --ttl 1s; sleep 2"), "expired")
+	s2.refuses(s2.withClockAhead(join), "clock differs")
 	s2.interrupt(join, "start an OSD", "start a monitor")
 	s2.change(join)
 	s2.expectCluster(2, 4)

@@ -44,6 +44,9 @@ func PrepareRetirement(ctx context.Context, env Env, target string, forced bool)
 		if err := cmp.Or(r.checkRemainder(cm, forced), r.checkSpace(cm, st), r.checkMonitors(cm, st)); err != nil {
 			return err
 		}
+		if st.Stop != nil {
+			return errors.New("a stop is reserved; wait until 'pillarbox status' no longer shows it")
+		}
 		r.addRetirement()
 		return nil
 	})

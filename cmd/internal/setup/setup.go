@@ -3,6 +3,7 @@ package setup
 import (
 	"context"
 	"fmt"
+	"path/filepath"
 	"slices"
 	"strings"
 	"time"
@@ -215,6 +216,9 @@ func (m *machine) chooseAddresses(ctx context.Context) (err error) {
 	m.monitor = m.founding || joined(h.monDir()) || !onlyDisks && len(m.cm.Mons)-len(m.old.monitors) < maxMonitors
 	if m.monitor && !joined(h.monDir()) {
 		if exists(h.monDir()) {
+			if m.founding && device(h.monDir()) != device(filepath.Dir(h.monDir())) {
+				return fault.Usage.Errorf("%s is a mount point; set data in [mon] of %s to a directory below it", h.monDir(), settingsFile)
+			}
 			if err := checkEmpty(h.monDir()); err != nil {
 				return err
 			}
