@@ -21,6 +21,7 @@ const (
 	KeyEncrypt   Command = "key encrypt"
 	KeyRewrap    Command = "key rewrap"
 	KeyForget    Command = "key forget"
+	KeyCheckCopy Command = "key check-copy"
 	DestroyKeys  Command = "destroy-keys"
 )
 

@@ -1,0 +1,85 @@
+package doctor
+
+import (
+	"context"
+	"slices"
+	"strings"
+	"time"
+
+	"pillarbox/internal/accountkeys"
+	"pillarbox/internal/adminapi"
+	"pillarbox/objstore/seal"
+)
+
+func (h *Host) checkBackups(ctx context.Context, r *Result) {
+	none := Finding{Problem: "The store has no complete backup.", Advice: "On one host, fill in [backup] and enable pillarbox-backup.timer (docs/backup.md)."}
+	for _, s := range h.services {
+		if s.Table == "backup" {
+			none.Advice, none.Fix = "", "systemctl start pillarbox-backup"
+			h.checkBackupService(ctx, s, r)
+		}
+	}
+	for _, s := range h.stores() {
+		if r.failed(s.err) {
+			continue
+		}
+		b := s.status.Backup
+		switch {
+		case b == nil:
+			r.unknown("the store runs an older release, which does not report backups")
+			continue
+		case b.Unknown != "":
+			r.unknown("%s", b.Unknown)
+		case b.AgeSeconds == nil:
+			r.add(none)
+		default:
+			r.examined("the last one began %v ago", time.Duration(*b.AgeSeconds)*time.Second)
+			s.reportCodes("BACKUP_", r)
+		}
+		if b.MaxAgeSeconds == 0 {
+			f := Finding{Problem: "Health will not warn when backups stop.", Fix: "pillarbox backup max-age 36h " + s.argument}
+			if h.credentials() != "" {
+				f.Advice = "In a cluster, run the command on a host with an admin's credentials."
+			}
+			r.add(f)
+		}
+	}
+}
+
+func (h *Host) checkBackupService(ctx context.Context, backup *service, r *Result) {
+	if timer, err := readUnit(ctx, "pillarbox-backup.timer"); !r.failed(err) && (!timer.enabled() || timer.state() != "active") {
+		r.fix("systemctl enable --now pillarbox-backup.timer", "The backup timer is off.")
+	}
+	if backup.Unit.state() == "failed" {
+		r.add(Finding{Problem: "The last backup failed.", Advice: "Find the cause with 'journalctl -e -u pillarbox-backup'.", Fix: "systemctl start pillarbox-backup"})
+	}
+	to := adminapi.DirectoryAt(backup.get("to")).Device // 0 for a pool file
+	for _, s := range h.services {
+		if (s.Table == "mount" || s.Table == "osd") && to != 0 && to == adminapi.DirectoryAt(s.get("data")).Device {
+			r.advise("Set 'to' in [backup] to another disk or to object storage.", "The backups in %s are on the same file system as %s.", backup.get("to"), s.get("data"))
+		}
+	}
+}
+
+func (h *Host) checkKeyCopies(_ context.Context, r *Result) {
+	for _, s := range h.configured(r) {
+		file := s.get("key-file")
+		if file == "" {
+			continue
+		}
+		keys, err := seal.ReadKeys(file)
+		if r.failed(err) {
+			continue
+		}
+		i := slices.IndexFunc(h.mounts, func(m *mount) bool { return m.mounted && (m.service == s || s.Table != "mount") })
+		if i < 0 {
+			r.unknown("the copies of %s are recorded in the store, which is not mounted on this host", file)
+			continue
+		}
+		missing, err := accountkeys.Uncopied(h.mounts[i].point, keys)
+		if r.examined("%s", file); !r.failed(err) && len(missing) > 0 {
+			r.advise(shell("Copy the file off site, then run: ssh HOST cat COPY | pillarbox key check-copy --key-file %s - %s", file, h.mounts[i].point),
+				"No copy of %s with master key %s has been checked. Without the file, encrypted mail and backups are lost.", file, strings.Join(missing, ", "))
+		}
+	}
+}

@@ -1,0 +1,145 @@
+package doctor
+
+import (
+	"context"
+	"errors"
+	"io/fs"
+	"maps"
+	"os"
+	"os/exec"
+	"os/user"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"syscall"
+
+	"pillarbox/cmd/internal/serviceuser"
+	"pillarbox/internal/datadir"
+	"pillarbox/internal/mountpoint"
+)
+
+// Kinds of paths in the settings file, by their key.
+var (
+	optionalKeys  = []string{"token-file", "work-dir", "state-dir", "log-file", "s3-access-log"}
+	secretKeys    = []string{"key-file", "pool", "peer-pool", "token-file", "to"}
+	directoryKeys = []string{"data", "db-dir", "conf", "peer", "cache-dir"}
+)
+
+// paths yields each key that names a file, with that file.
+func (s *service) paths(yield func(key, path string) bool) {
+	for _, key := range slices.Sorted(maps.Keys(s.Settings)) {
+		for _, path := range s.Settings[key] {
+			if strings.HasSuffix(key, "pool") {
+				_, path, _ = strings.Cut(path, "=")
+			}
+			if key != "mountpoint" && filepath.IsAbs(path) && !yield(key, filepath.Clean(path)) {
+				return
+			}
+		}
+	}
+}
+
+func (h *Host) checkSettings(ctx context.Context, r *Result) {
+	if h.settingsErr != nil {
+		r.advise("Correct the file. No service can start until then.", "%v", h.settingsErr)
+		return
+	}
+	for _, s := range h.configured(r) {
+		r.examined("%s", s.Origin)
+		for key, path := range s.paths {
+			h.checkPath(ctx, s, key, path, r)
+		}
+	}
+	for _, m := range h.mounts {
+		checkSameStore(m, r)
+	}
+	if h.hasSettings && len(r.Findings) == 0 { // it would repeat a finding about a path
+		if err := h.opt.Validate(); err != nil {
+			r.advise("Correct the file. The service cannot start until then.", "%v", err)
+		}
+	}
+}
+
+// checkSameStore finds a changed path, with which the next start would serve another store.
+func checkSameStore(m *mount, r *Result) {
+	if !m.mounted || m.Origin == byHand {
+		return
+	}
+	running, err := mountpoint.DirOf(m.point)
+	key := "data"
+	if conf, ok := datadir.ConfOfMount(running); ok {
+		key, running = "conf", conf
+	}
+	next := m.get(key)
+	if !r.failed(errors.Join(err, mountpoint.ResolveIfSet(&next))) && next != running {
+		r.advise("Set "+key+" to "+running+", unless you mean to change stores.", "%s serves %s, but %s names another store for the next start.", m.point, running, m.Origin)
+	}
+}
+
+func (h *Host) checkPath(ctx context.Context, s *service, key, path string, r *Result) {
+	subject := path + " (" + key + " in " + s.Origin + ")"
+	if h.inStore(path) {
+		r.advise("Move it to another file system, and change the setting.", "%s is inside the store, so it is unavailable when the store is.", subject)
+		return
+	}
+	if err := datadir.CheckMounted(path); errors.Is(err, datadir.ErrNotMounted) {
+		r.fix("mount -a", "%s is on a file system that is not mounted.", subject)
+		return
+	}
+	info, err := os.Stat(path)
+	switch missing := errors.Is(err, fs.ErrNotExist); {
+	case missing && slices.Contains(optionalKeys, key):
+	case missing && key == "cache-dir" && s.runsAsRoot():
+		r.fix(shell("install -d -m 0700 %s", path), "%s does not exist.", subject)
+	case missing:
+		r.advise("Correct the setting, mount the disk, or put the file back.", "%s does not exist.", subject)
+	case r.failed(err):
+	case slices.Contains(directoryKeys, key) && !info.IsDir():
+		r.advise("Correct the setting.", "%s is not a directory.", subject)
+	case slices.Contains(secretKeys, key) && !info.IsDir() && info.Mode().Perm()&0o077 != 0:
+		r.fix(shell("chmod 600 %s", path), "%s holds a secret, but other users have access to it.", subject)
+	case !s.runsAsRoot() && key != "token-file": // a token is read only once
+		checkReadable(ctx, subject, path, r)
+	}
+}
+
+// checkReadable asks the kernel, so that groups and access control lists count.
+func checkReadable(ctx context.Context, subject, path string, r *Result) {
+	account, err := serviceAccount()
+	if r.failed(err) {
+		return
+	}
+	denied := func(test, path string) bool {
+		cmd := exec.CommandContext(ctx, "test", test, path)
+		cmd.SysProcAttr = &syscall.SysProcAttr{Credential: account}
+		err := cmd.Run()
+		if exit, ok := errors.AsType[*exec.ExitError](err); ok && exit.ExitCode() == 1 {
+			return true
+		}
+		r.failed(err)
+		return false
+	}
+	if !denied("-r", path) {
+		return
+	}
+	command := shell("chown %s: %s && chmod u+rX %[2]s", serviceuser.Name, path)
+	for dir := filepath.Dir(path); dir != "/" && denied("-x", dir); dir = filepath.Dir(dir) {
+		command = shell("chgrp %s %s && chmod g+x %[2]s", serviceuser.Name, dir)
+	}
+	r.fix(command, "The user %s cannot read %s.", serviceuser.Name, subject)
+}
+
+func serviceAccount() (*syscall.Credential, error) {
+	u, err := user.Lookup(serviceuser.Name)
+	if err != nil {
+		return nil, err
+	}
+	groups, err := u.GroupIds()
+	var ids []uint32
+	for _, text := range append([]string{u.Uid, u.Gid}, groups...) {
+		id, bad := strconv.ParseUint(text, 10, 32)
+		ids, err = append(ids, uint32(id)), errors.Join(err, bad)
+	}
+	return &syscall.Credential{Uid: ids[0], Gid: ids[1], Groups: ids[2:]}, err
+}

@@ -1,0 +1,184 @@
+package doctor
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"pillarbox/cmd/internal/admin"
+	"pillarbox/internal/moncmd"
+	"pillarbox/internal/monop"
+	"pillarbox/mon"
+	"pillarbox/mon/member"
+)
+
+// store is the state of a store that this host mounts or serves.
+type store struct {
+	argument string // names it in a command
+	status   *mon.Status
+	err      error
+}
+
+// withStore differs from admin.With in that it never rewrites the credentials.
+func (h *Host) withStore(ctx context.Context, sel admin.Selector, fn func(context.Context, *admin.Store) error) error {
+	ctx, cancel := context.WithTimeout(ctx, timeLimit/3)
+	defer cancel()
+	sel.Log = h.opt.Log
+	s, err := admin.Open(sel)
+	if err != nil {
+		return err
+	}
+	return errors.Join(fn(ctx, s), s.Close())
+}
+
+// credentials returns the directory with the most rights in a cluster, or "".
+func (h *Host) credentials() string {
+	dirs := []string{h.opt.Conf}
+	for _, s := range h.services {
+		if s.Table == "mon" {
+			dirs = slices.Insert(dirs, 1, s.get("data"))
+		}
+		dirs = append(dirs, s.get("conf"))
+	}
+	for _, dir := range dirs {
+		if _, err := member.ReadConf(dir); dir != "" && err == nil {
+			return dir
+		}
+	}
+	return ""
+}
+
+func (h *Host) readStores(ctx context.Context) (stores []store) {
+	read := func(argument string, sel admin.Selector) {
+		s := store{argument: argument}
+		if err := h.withStore(ctx, sel, func(ctx context.Context, opened *admin.Store) (err error) {
+			s.status, err = opened.Overview(ctx)
+			return err
+		}); err != nil {
+			s.err = fmt.Errorf("read the store's status: %w", err)
+		}
+		stores = append(stores, s)
+	}
+	for _, m := range h.mounts {
+		if m.mounted {
+			read(shell("%s", m.point), admin.Selector{Point: m.point, Conf: h.opt.Conf})
+		} else {
+			stores = append(stores, store{err: m.requireMounted()})
+		}
+	}
+	if slices.ContainsFunc(h.mounts, func(m *mount) bool { return m.mounted }) {
+		return stores
+	}
+	if conf := h.credentials(); conf != "" {
+		read(shell("--conf %s", conf), admin.Selector{Conf: conf, ConfGiven: true})
+	} else if len(stores) == 0 {
+		return []store{{err: errors.New("this host has no credentials that may read the store's status; run doctor on a monitor's host too")}}
+	}
+	return stores
+}
+
+// severalMailHosts reports whether other hosts write to the store of a mount.
+func (h *Host) severalMailHosts(ctx context.Context, m *mount) (bool, error) {
+	if _, readOnly := m.Settings["ro"]; readOnly || m.get("data") != "" {
+		return false, nil
+	}
+	hosts := map[string]bool{}
+	err := h.withStore(ctx, admin.Selector{Point: m.point, Conf: h.credentials(), ConfGiven: true}, func(ctx context.Context, s *admin.Store) error {
+		if s.SingleNode() {
+			return nil
+		}
+		if cm, err := s.Map(ctx); err != nil || cm.Site.ReadOnly() {
+			return err
+		}
+		clients, err := monop.ClientList.Call(ctx, s.Command, moncmd.None{})
+		for _, c := range clients {
+			if !c.Revoked && (c.Kind == mon.MountClient || c.Kind == mon.UnknownClient) {
+				hosts[c.Host] = true
+			}
+		}
+		return err
+	})
+	return len(hosts) > 1, err
+}
+
+// reportCodes turns the health codes with a prefix into findings.
+func (s store) reportCodes(prefix string, r *Result) {
+	for _, c := range s.status.Checks {
+		if strings.HasPrefix(c.Code, prefix) {
+			r.advise(fmt.Sprintf("Run 'pillarbox health detail %s', and see docs/health.md#%s.", s.argument, strings.ToLower(c.Code)), "%s: %s", c.Code, c.Summary)
+		}
+	}
+}
+
+func (h *Host) checkHealth(_ context.Context, r *Result) {
+	for _, s := range h.stores() {
+		if !r.failed(s.err) {
+			r.examined("%s", s.status.Health)
+			s.reportCodes("", r)
+		}
+	}
+}
+
+func (h *Host) checkRedundancy(_ context.Context, r *Result) {
+	for _, s := range h.stores() {
+		if !r.failed(s.err) && len(s.status.OSDs) > 1 {
+			h.checkHostNames(s.status, r)
+			checkSpareSpace(s.status, r)
+		}
+	}
+}
+
+func (h *Host) checkHostNames(st *mon.Status, r *Result) {
+	var names []string
+	for _, s := range h.services {
+		if s.Table != "osd" {
+			continue
+		}
+		conf, err := member.ReadConf(s.get("data"))
+		if r.failed(err) || conf.FSID != st.FSID || conf.OSD == nil {
+			continue
+		}
+		for _, o := range st.OSDs {
+			if o.ID == *conf.OSD {
+				names = appendNew(names, o.Host)
+				r.examined("the host name of local OSDs")
+			}
+		}
+	}
+	if len(names) > 1 {
+		r.advise("Give them the same host in "+h.opt.SettingsPath+", restart them one at a time, and check 'pillarbox osd tree'.",
+			"The OSDs of this machine count as the hosts %s, so it may hold several replicas of a message.", strings.Join(names, ", "))
+	}
+}
+
+// checkSpareSpace applies only if the cluster has a spare host, and so restores lost replicas.
+func checkSpareSpace(st *mon.Status, r *Result) {
+	capacity := map[string]uint64{}
+	var total, used uint64
+	for _, o := range st.OSDs {
+		if o.Witness || !o.In {
+			continue
+		}
+		if o.Report == nil {
+			r.unknown("osd.%d has not reported its space", o.ID)
+			return
+		}
+		capacity[o.Host] += o.Report.Total
+		total, used = total+o.Report.Total, used+o.Report.Total-o.Report.Free
+	}
+	replicas := 1
+	for _, p := range st.Pools {
+		replicas = max(replicas, p.Size)
+	}
+	if len(capacity) <= replicas {
+		return
+	}
+	r.examined("the space to lose a host")
+	left := total - slices.Max(slices.Collect(maps.Values(capacity)))
+	if share := float64(used) / float64(left); share > st.Ratios.NearFull {
+		r.advise("Add disks.", "After the loss of the largest host, the others would be %.0f%% full.", 100*share)
+	}
+}

@@ -1,0 +1,91 @@
+package doctor
+
+import (
+	"context"
+	"errors"
+	"os"
+	"slices"
+	"strings"
+)
+
+// unit holds properties of a systemd unit.
+type unit map[string]string
+
+func readUnit(ctx context.Context, name string) (unit, error) {
+	if _, err := os.Stat("/run/systemd/system"); err != nil {
+		return nil, errors.New("systemd is not running")
+	}
+	out, err := output(ctx, "systemctl", "show", "--property=Id,Type,LoadState,ActiveState,UnitFileState,Requires,BindsTo,After,MemoryMax,NRestarts", name)
+	return assignments(out), err
+}
+
+func (u unit) name() string  { return u["Id"] }
+func (u unit) state() string { return u["ActiveState"] }
+func (u unit) loaded() bool  { return u["LoadState"] == "loaded" }
+func (u unit) enabled() bool { return u["UnitFileState"] == "enabled" }
+func (u unit) started() bool { return u.state() != "" && u.state() != "inactive" }
+
+func (u unit) waitsFor(other string) bool {
+	return slices.Contains(strings.Fields(u["After"]), other) && slices.Contains(strings.Fields(u["Requires"]+" "+u["BindsTo"]), other)
+}
+
+func (h *Host) checkServices(_ context.Context, r *Result) {
+	if len(h.services) == 0 {
+		r.advise("Run 'pillarbox setup'.", "No Pillarbox service or mount is set up on this host.")
+	}
+	for _, s := range h.services {
+		if s.Table == "backup" || r.failed(s.unitErr) {
+			continue
+		}
+		switch name := s.Unit.name(); {
+		case s.Origin == byHand:
+			r.advise("Unmount it, or configure it in [mount] and enable pillarbox-mount.", "%s was mounted by hand, and will be absent after a reboot.", s.get("mountpoint"))
+		case !s.Unit.loaded():
+			r.advise("Install or unmask the unit, and run 'systemctl daemon-reload'.", "%s is %s.", name, s.Unit["LoadState"])
+		case s.Origin != inFstab && !s.Unit.enabled():
+			r.fix(shell("systemctl enable --now %s", name), "%s will not start after a reboot.", name)
+		case !s.Unit.started():
+			r.fix(shell("systemctl start %s", name), "%s is stopped.", name)
+		case s.Unit.state() != "active" && s.Unit.state() != "reloading":
+			r.advise(shell("Find the cause with 'journalctl -e -u %s'.", name), "%s is not running: its state is %q.", name, s.Unit.state())
+		default:
+			r.examined("%s", strings.TrimSuffix(name, ".service"))
+		}
+	}
+}
+
+func (h *Host) checkStartOrder(ctx context.Context, r *Result) {
+	for _, m := range h.mounts {
+		servers := h.mailServers(ctx, m, r)
+		if len(servers) == 0 && len(r.Unknown) == 0 {
+			r.unknown("no Postfix, Dovecot or Exim of this host uses %s; check other servers and containers by hand", m.point)
+		}
+		for _, server := range servers {
+			if m.Origin == byHand {
+				r.unknown("%s was mounted by hand, so %s has no unit to wait for", m.point, server.Name)
+			} else if !r.failed(m.unitErr) {
+				checkWaits(ctx, server, m.Unit.name(), r)
+			}
+		}
+	}
+}
+
+// checkWaits examines the first of a server's possible units that exists.
+func checkWaits(ctx context.Context, server mailServer, mountUnit string, r *Result) {
+	for _, name := range server.units {
+		u, err := readUnit(ctx, name+".service")
+		if r.failed(err) {
+			return
+		}
+		if !u.loaded() {
+			continue
+		}
+		if r.examined("%s", name); !u.waitsFor(mountUnit) {
+			dir := "/etc/systemd/system/" + strings.Replace(u.name(), "@-", "@", 1) + ".d"
+			r.fix(shell("mkdir -p %s && ", dir)+printLines("", "[Unit]", "Requires="+mountUnit, "After="+mountUnit)+shell(" >>%s && systemctl daemon-reload", dir+"/pillarbox.conf"),
+				"%s can run without %s.", u.name(), mountUnit)
+		}
+		return
+	}
+	r.unknown("%s has no known systemd unit", server.Name)
+}

@@ -1,0 +1,45 @@
+package doctor
+
+import (
+	"context"
+	"errors"
+	"io/fs"
+	"os"
+	"slices"
+	"strings"
+
+	"pillarbox/internal/mountpoint"
+)
+
+func (h *Host) checkUpdatedb(_ context.Context, r *Result) {
+	program := findProgram("updatedb")
+	if program == "" || len(h.mounts) == 0 {
+		return
+	}
+	file, gnu := "/etc/updatedb.conf", strings.HasSuffix(resolve(program), ".findutils")
+	if gnu {
+		file = "/etc/updatedb.findutils.cron.local"
+	}
+	text, err := os.ReadFile(file)
+	if !errors.Is(err, fs.ErrNotExist) && r.failed(err) {
+		return
+	}
+	values := assignments(string(text))
+	list := func(name string) []string {
+		value, _, _ := strings.Cut(strings.TrimPrefix(values[name], `"`), `"`)
+		return strings.Fields(value)
+	}
+	command := printLines("", `PRUNEFS="fuse.pillarbox"`) + " >>" + file
+	if gnu {
+		command = printLines("", `PRUNEFS="$PRUNEFS fuse.pillarbox"`) + " >>" + file
+	} else if values["PRUNEFS"] != "" {
+		command = `sed -i 's/^\s*PRUNEFS\s*=\s*"/&fuse.pillarbox /' ` + file
+	}
+	r.examined("%s", file)
+	for _, m := range h.mounts {
+		if !slices.ContainsFunc(list("PRUNEFS"), func(t string) bool { return strings.EqualFold(t, "fuse.pillarbox") }) &&
+			!slices.ContainsFunc(list("PRUNEPATHS"), func(dir string) bool { return !strings.HasSuffix(dir, "/") && mountpoint.Within(m.point, dir) }) {
+			r.fix(command, "updatedb lists every message in %s each day, which loads the store and empties its caches.", m.point)
+		}
+	}
+}

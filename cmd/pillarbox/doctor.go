@@ -1,0 +1,106 @@
+package main
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"slices"
+	"strings"
+
+	"github.com/urfave/cli/v2"
+
+	"pillarbox/cmd/internal/doctor"
+	"pillarbox/cmd/internal/settings"
+	"pillarbox/internal/plural"
+	"pillarbox/internal/terminal"
+)
+
+func doctorCommand() *cli.Command {
+	return &cli.Command{
+		Name: "doctor", Usage: "check this host and its mail servers, and print how to fix each problem", ArgsUsage: " ",
+		Description: "Run it as root on every host. It changes nothing. The exit code is 1 if a check finds a problem or cannot run. The checks are " +
+			strings.Join(doctor.Names(), ", ") + ".",
+		Flags: []cli.Flag{
+			&cli.StringFlag{Name: "settings", Value: "/etc/pillarbox/pillarbox.toml", Usage: "the settings `FILE` of this host's services"},
+			&cli.StringSliceFlag{Name: "skip", Usage: "leave out a `CHECK`; may be repeated"},
+			&cli.StringFlag{Name: "bundle", Usage: "also write a new tar.gz `FILE` for a bug report; it names hosts and accounts, but has no keys, tokens or mail"},
+			confFlag(), formatFlag(),
+		},
+		Action: noOperands(runDoctor),
+	}
+}
+
+func runDoctor(c *cli.Context) error {
+	for _, name := range c.StringSlice("skip") {
+		if !slices.Contains(doctor.Names(), name) {
+			return usageError("--skip %q: the checks are %s", name, strings.Join(doctor.Names(), ", "))
+		}
+	}
+	host, err := doctor.Inspect(c.Context, doctor.Options{
+		SettingsPath: c.String("settings"), Conf: c.String("conf"), Log: errorLog(c),
+		Load:     func() (*settings.File, error) { return doctorSettings(c) },
+		Validate: func() error { return checkSettingsFile(c, c.String("settings")) },
+	})
+	if err != nil {
+		return err
+	}
+	report := host.Check(c.Context, c.StringSlice("skip"))
+	if err := showText(c, report, doctorText(report)); err != nil {
+		return err
+	}
+	if c.IsSet("bundle") {
+		if err := writeBundle(c, host, report); err != nil {
+			return fmt.Errorf("write the bundle: %w", err)
+		}
+	}
+	if report.Problems+report.Unknown > 0 {
+		return failure(exitFailure, "%s found; %s could not run", plural.Count(report.Problems, "problem", "problems"), plural.Count(report.Unknown, "check", "checks"))
+	}
+	return nil
+}
+
+// doctorSettings accepts a missing default file, because a host may mount from fstab.
+func doctorSettings(c *cli.Context) (*settings.File, error) {
+	path := c.String("settings")
+	if _, err := os.Lstat(path); errors.Is(err, fs.ErrNotExist) && !c.IsSet("settings") {
+		return nil, nil
+	}
+	return settings.Load(path, settingsSchema())
+}
+
+func writeBundle(c *cli.Context, host *doctor.Host, report doctor.Report) error {
+	f, err := os.OpenFile(c.String("bundle"), os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
+	if err != nil {
+		return err
+	}
+	if err := errors.Join(host.WriteBundle(c.Context, f, report), f.Close()); err != nil {
+		return errors.Join(err, os.Remove(f.Name()))
+	}
+	return errorOf(fmt.Fprintf(c.App.ErrWriter, "wrote %s; it names hosts and accounts, so read it before you share it\n", terminal.Quote(f.Name())))
+}
+
+func doctorText(report doctor.Report) string {
+	var text strings.Builder
+	line := func(prefix, s string) {
+		if s != "" {
+			text.WriteString(prefix + terminal.Escape(strings.TrimSpace(s)) + "\n")
+		}
+	}
+	for _, r := range report.Checks {
+		status, examined := string(r.Status), strings.Join(r.Examined, ", ")
+		if r.Status == doctor.Problem || r.Status == doctor.Unknown {
+			status, examined = strings.ToUpper(status), ""
+		}
+		line("", fmt.Sprintf("%-8s %-12s %s", status, r.Name, examined))
+		for _, f := range r.Findings {
+			line("  - ", f.Problem)
+			line("    ", f.Advice)
+			line("    fix: ", f.Fix)
+		}
+		for _, reason := range r.Unknown {
+			line("  - not checked: ", reason)
+		}
+	}
+	return text.String()
+}

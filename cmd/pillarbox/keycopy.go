@@ -1,0 +1,36 @@
+package main
+
+import (
+	"fmt"
+	"os"
+
+	"github.com/urfave/cli/v2"
+
+	"pillarbox/internal/accountkeys"
+	"pillarbox/internal/audit"
+	"pillarbox/internal/plural"
+)
+
+func keyCheckCopyCommand(flags []cli.Flag) *cli.Command {
+	return &cli.Command{
+		Name: "check-copy", Usage: "verify a copy of the key file, and record that it exists", ArgsUsage: "COPY MOUNTPOINT",
+		Description: "COPY is a file on another file system, or - for standard input. It must contain every key of the key file. " +
+			"The store records the IDs of the keys for 'pillarbox doctor'. Repeat the command after 'key rotate'.",
+		Flags: flags, Before: needs("key-file"), Action: audited(audit.KeyCheckCopy, withOperands(keyCheckCopy)),
+	}
+}
+
+func keyCheckCopy(c *cli.Context, args []string) (err error) {
+	duplicate := os.Stdin
+	if args[0] != "-" {
+		if duplicate, err = os.Open(args[0]); err != nil {
+			return err
+		}
+		defer func() { _ = duplicate.Close() }()
+	}
+	n, err := accountkeys.CheckCopy(c.String("key-file"), duplicate, args[1])
+	if err != nil {
+		return err
+	}
+	return errorOf(fmt.Fprintf(c.App.Writer, "the copy is complete; recorded %s\n", plural.Count(n, "master key", "master keys")))
+}

@@ -1,0 +1,124 @@
+package deploy
+
+import (
+	"encoding/json"
+	"os/exec"
+	"strings"
+	"testing"
+
+	"pillarbox/test/harness"
+)
+
+// doctorFiles copies Pillarbox ($2), Exim and Dovecot 2.4 into the root $1. The packages of the
+// last two conflict with the host's Postfix and Dovecot 2.3.
+const doctorFiles = `
+to=$1 cache=/var/cache/pillarbox-test
+servers=$cache/servers
+mkdir -p $to/etc/pillarbox $to/etc/exim4
+cp "$2" $to/usr/bin/pillarbox
+ln -s /usr/bin/pillarbox $to/usr/sbin/mount.pillarbox
+cp systemd/* $to/usr/lib/systemd/system
+cp pillarbox.toml $to/etc/pillarbox
+cp examples/* package/postinstall.sh $to/root
+cp $servers/etc/init.d/exim4 $to/etc/init.d
+cp $servers/usr/sbin/exim4 $to/usr/sbin
+ldd $servers/usr/sbin/exim4 | awk '$2 == "=>" { print $3 }' | xargs cp -t $to/usr/lib
+cp -a $cache/dovecot24 $to/opt
+`
+
+// doctorSettings follows docs/mail-servers.md, except for the outage settings.
+const doctorSettings = `
+cd /root; echo 127.0.0.1 localhost s1 >/etc/hosts; sh postinstall.sh
+useradd --uid 5000 vmail; useradd --system Debian-exim
+grep -v status_filter postfix-main.cf >>/etc/postfix/main.cf
+echo alice@example.org example.org/alice/Maildir/ >/etc/postfix/users
+cat dovecot-2.3.conf >>/etc/dovecot/dovecot.conf
+install -d -o Debian-exim /var/log/exim4 /var/spool/exim4
+{ printf 'keep_environment =\nbegin routers\n'; sed -n '/^mailbox:/,/^$/p' exim-routers.conf; echo begin transports; cat exim-transports.conf; } >/etc/exim4/exim4.conf
+ln -s true /usr/bin/updatedb; echo 'PRUNEFS="NFS fuse.sshfs"' >/etc/updatedb.conf
+mkdir /mail /backup; mount -t tmpfs backup /backup
+pillarbox key create --key-file /etc/pillarbox/mail.keys
+`
+
+const useDovecot24 = `
+cp /root/dovecot-2.4.conf /etc/dovecot/dovecot.conf
+mount --bind /etc /opt/dovecot24/etc; mount --rbind /dev /opt/dovecot24/dev
+printf '#!/bin/sh\nexec chroot /opt/dovecot24 doveconf "$@"\n' >/usr/bin/doveconf
+`
+
+// patient is a host on which a test runs doctor.
+type patient struct {
+	*host
+	skip string
+}
+
+func bootPatient(t *testing.T) *patient {
+	h := bootHost(t, "s1")
+	cmd := exec.Command("sh", "-ec", doctorFiles, "sh", h.path(""), harness.Binary(t))
+	cmd.Dir = "../../deploy"
+	if out, err := cmd.CombinedOutput(); err != nil {
+		t.Fatalf("copy the programs: %v\n%s", err, out)
+	}
+	h.run(doctorSettings)
+	return &patient{h, "clock,fsync"} // these depend on the machine that runs the test
+}
+
+// diagnose returns a line for each finding and each check that could not run, and the fixes.
+func (p *patient) diagnose() (lines, fixes []string) {
+	p.t.Helper()
+	// Postfix waits until its files are two seconds old.
+	out, err := p.command("touch -d yesterday /etc/postfix/*; pillarbox doctor --format json --skip " + p.skip).Output()
+	var report struct {
+		Checks []struct {
+			Name     string
+			Findings []struct{ Problem, Fix string }
+			Unknown  []string
+		}
+	}
+	must(p.t, json.Unmarshal(out, &report))
+	for _, c := range report.Checks {
+		for _, f := range c.Findings {
+			lines, fixes = append(lines, c.Name+": "+f.Problem), append(fixes, f.Fix)
+		}
+		for _, reason := range c.Unknown {
+			lines = append(lines, c.Name+" unknown: "+reason)
+		}
+	}
+	if (err == nil) != (len(lines) == 0) {
+		p.t.Fatalf("doctor ended with %v and reported %q", err, lines)
+	}
+	return lines, fixes
+}
+
+// mistake is made by one script. Another undoes it if doctor gives only advice.
+type mistake struct {
+	make, undo string
+	want       []string
+}
+
+// cure makes each mistake, requires its findings, runs the printed fixes, and requires a clean report.
+func (p *patient) cure(mistakes ...mistake) {
+	p.t.Helper()
+	for _, m := range mistakes {
+		p.run(m.make)
+		lines, fixes := p.diagnose()
+		for _, want := range m.want {
+			if text := strings.Join(lines, "\n"); !strings.Contains(text, want) {
+				p.t.Errorf("after %q, doctor does not report %q:\n%s", m.make, want, text)
+			}
+		}
+		for _, script := range append(fixes, m.undo) {
+			p.run(script)
+		}
+		if lines, _ = p.diagnose(); len(lines) > 0 {
+			p.t.Fatalf("after %q and the fixes %q, doctor reports:\n%s", m.make, fixes, strings.Join(lines, "\n"))
+		}
+	}
+}
+
+func fixable(script string, want ...string) mistake { return mistake{script, "", want} }
+
+// edited is a mistake that a sed script makes in a file.
+func edited(file, script string, want ...string) mistake {
+	return mistake{"sed -i.good '" + script + "' " + file, "mv " + file + ".good " + file, want}
+}
