@@ -34,6 +34,11 @@ var examples = map[string][]string{
 		"pillarbox dashboard /mail",
 		"pillarbox dashboard --addr 0.0.0.0:7490 --tls-cert dashboard.crt --tls-key dashboard.key /mail",
 	},
+	"pillarbox doctor": {
+		"pillarbox doctor",
+		"pillarbox doctor --skip clock --format json",
+		"pillarbox doctor --bundle report.tar.gz",
+	},
 	"pillarbox compression": {
 		"pillarbox compression status",
 		"pillarbox compression on --data /srv/pillarbox",

@@ -32,21 +32,22 @@ type defaultArgs struct {
 // mail must not get its target here.
 func hostDefaults() map[string]hostDefault {
 	return map[string]hostDefault{
-		"stats":         {lacksOperand, defaultMount},
-		"profile":       {lacksOperand, defaultMount},
-		"reload":        {lacksOperand, defaultMount},
-		"trash ls":      {lacksOperand, defaultMount},
-		"dashboard":     {lacksOperand, defaultDashboard},
-		"key ls":        {lacksFlag("key-file"), defaultKeysAndMount},
-		"key rewrap":    {lacksFlag("key-file"), defaultKeysAndMount},
-		"key rotate":    {lacksFlag("key-file"), defaultKeys},
-		"key import":    {lacksFlag("key-file"), defaultKeys},
-		"backup":        {lacksFlag("to", "key-file"), defaultBackup},
-		"backup ls":     {lacksFlag("from", "key-file"), defaultBackupSource},
-		"backup verify": {lacksFlag("from", "key-file"), defaultBackupSource},
-		"verify":        {lacksPools, defaultPools},
-		"fsck":          {lacksFlag("data"), defaultFsck},
-		"failover":      {lacksMonitor, defaultMonitor},
+		"stats":          {lacksOperand, defaultMount},
+		"profile":        {lacksOperand, defaultMount},
+		"reload":         {lacksOperand, defaultMount},
+		"trash ls":       {lacksOperand, defaultMount},
+		"dashboard":      {lacksOperand, defaultDashboard},
+		"key ls":         {lacksFlag("key-file"), defaultKeysAndMount},
+		"key rewrap":     {lacksFlag("key-file"), defaultKeysAndMount},
+		"key rotate":     {lacksFlag("key-file"), defaultKeys},
+		"key import":     {lacksFlag("key-file"), defaultKeys},
+		"key check-copy": {lacksFlag("key-file"), defaultKeys},
+		"backup":         {lacksFlag("to", "key-file"), defaultBackup},
+		"backup ls":      {lacksFlag("from", "key-file"), defaultBackupSource},
+		"backup verify":  {lacksFlag("from", "key-file"), defaultBackupSource},
+		"verify":         {lacksPools, defaultPools},
+		"fsck":           {lacksFlag("data"), defaultFsck},
+		"failover":       {lacksMonitor, defaultMonitor},
 	}
 }
 

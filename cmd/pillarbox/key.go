@@ -27,6 +27,7 @@ func keyCommand() *cli.Command {
 		Subcommands: []*cli.Command{
 			{Name: "create", Before: needs("key-file"), Usage: "create a key file with a new master key", Flags: file, ArgsUsage: " ", Action: noOperands(keyCreate)},
 			{Name: "ls", Before: needs("key-file"), Usage: "list master keys and the number of accounts on a mount that use each", Flags: append([]cli.Flag{dataFlag(), confFlag()}, file...), ArgsUsage: "[MOUNTPOINT]", Action: keyList},
+			keyCheckCopyCommand(file),
 			{Name: "rotate", Before: needs("key-file"), Usage: "add a master key for new accounts and for 'key rewrap'", Flags: file, ArgsUsage: " ", Action: noOperands(keyRotate)},
 			{Name: "rewrap", Before: needs("key-file"), Usage: "re-encrypt account keys with the newest master key; bodies are unchanged", Flags: file, ArgsUsage: "[MOUNTPOINT]", Action: audited(audit.KeyRewrap, withOperands(keyRewrap))},
 			{Name: "import", Before: needs("key-file"), Usage: "add the master keys of another key file, to recover accounts created with it", Flags: file, ArgsUsage: "OTHER", Action: withOperands(keyImport)},

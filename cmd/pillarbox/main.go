@@ -61,7 +61,7 @@ func newApp(stdout, stderr io.Writer) *cli.App {
 			withSettings("ship", unprivileged("data", shipCommand())), withSettings("backup", backupCommand()), handingOver("data", rebuildCommand()),
 			withSettings("replicate", unprivileged("conf", replicateCommand())), demoteCommand(), promoteCommand(), rejoinCommand(), detachCommand(),
 			unprivileged("data", failoverCommand()), failbackCommand(), rescueCommand(), upgradeCommand(), compressionCommand(), withSettings(dashboardTable, dashboardCommand()),
-			trashCommand(), holdCommand(), imageCommand(), tierCommand(), settingsCommand(), manualCommand(), completeCommand(),
+			trashCommand(), holdCommand(), imageCommand(), tierCommand(), doctorCommand(), settingsCommand(), manualCommand(), completeCommand(),
 		}, clusterCommands()...),
 		Flags:          []cli.Flag{cli.HelpFlag, &cli.BoolFlag{Name: "version", Usage: "print the version and commit"}},
 		ExitErrHandler: func(*cli.Context, error) {}, // run does it
