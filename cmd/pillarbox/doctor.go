@@ -22,7 +22,7 @@ func doctorCommand() *cli.Command {
 		Description: "Run it as root on every host. It changes nothing. The exit code is 1 if a check finds a problem or cannot run. The checks are " +
 			strings.Join(doctor.Names(), ", ") + ".",
 		Flags: []cli.Flag{
-			&cli.StringFlag{Name: "settings", Value: "/etc/pillarbox/pillarbox.toml", Usage: "the settings `FILE` of this host's services"},
+			&cli.StringFlag{Name: "settings", Value: hostSettingsFile, Usage: "the settings `FILE` of this host's services"},
 			&cli.StringSliceFlag{Name: "skip", Usage: "leave out a `CHECK`; may be repeated"},
 			&cli.StringFlag{Name: "bundle", Usage: "also write a new tar.gz `FILE` for a bug report; it names hosts and accounts, but has no keys, tokens or mail"},
 			confFlag(), formatFlag(),

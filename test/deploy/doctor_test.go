@@ -124,14 +124,11 @@ func (p *patient) cureCluster() {
 	p.setTable("[backup]")
 	p.setTable("[mount]\nmountpoint = \"/mail\"\nconf = \"/var/lib/pillarbox/client\"")
 	p.setTable("[osd.c]\ndata = \"/srv/c\"\naddr = \"s1:7110\"\ntoken-file = \"/etc/pillarbox/c.token\"")
-	p.run(doctorCluster)
-	harness.Eventually(p.t, "the cluster is healthy", func() bool {
-		out, _ := p.try("pillarbox health /mail")
-		return out == "HEALTH_OK"
-	})
+	const settle = `timeout 120 sh -c 'n=0; while [ $n -lt 5 ]; do sleep 1; pillarbox health /mail | grep -qx HEALTH_OK && n=$((n+1)) || n=0; done'`
+	p.run(doctorCluster + settle) // after a change of the map, OSDs briefly report chunks to move
 	p.cure(
 		fixable("touch /srv/c/stray", "/srv/c/stray does not belong", "will not warn"),
-		mistake{"pillarbox set noout", "pillarbox unset noout", []string{"health: OSDMAP_FLAGS"}},
+		mistake{"pillarbox set noout", "pillarbox unset noout; " + settle, []string{"health: OSDMAP_FLAGS"}},
 		fixable(`install -d -m 0700 /private; touch /private/web.yml; sed -i '/^token-file/a metrics = "127.0.0.1:9311"\nmetrics-config = "/private/web.yml"' `+settingsFile, "cannot read /private/web.yml"),
 	)
 	p.cureDovecot("mail_location = maildir:~/Maildir:INDEX=/var/index/%u", "mail_location = maildir:~/Maildir:INBOX=/var/mail/%u", "%Ln")

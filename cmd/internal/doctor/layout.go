@@ -132,6 +132,7 @@ func (h *Host) checkLayout(ctx context.Context, r *Result) {
 		}
 		accounts, err := m.accounts()
 		r.failed(err)
+		accounts = slices.DeleteFunc(slices.Clone(accounts), func(dir string) bool { return !holdsMail(dir) }) // an empty one proves nothing
 		compared := false
 		for _, source := range append(h.mailServers(ctx, m, r), mailServer{Name: "The store", Homes: accounts}) {
 			for _, path := range source.Homes {

@@ -97,11 +97,22 @@ func (h *Host) postfixUse(ctx context.Context, m *mount) (*mailServer, error) {
 		}
 		for line := range strings.Lines(out) {
 			if f := strings.Fields(line); len(f) == 2 && strings.HasSuffix(f[1], "/") && len(server.Homes) < sampleSize {
-				server.Homes = append(server.Homes, filepath.Join(p.virtualBase(), f[1]))
+				server.Homes = append(server.Homes, filepath.Join(p.virtualBase(), homeOf(f[0], f[1])))
 			}
 		}
 	}
 	return server, nil
+}
+
+// homeOf cuts the path of a mailbox after the directory that is named after its address, if there is one.
+func homeOf(address, mailbox string) string {
+	user, _, _ := strings.Cut(address, "@")
+	for dir := filepath.Clean("/" + mailbox); dir != "/"; dir = filepath.Dir(dir) {
+		if name := filepath.Base(dir); name == user || name == address {
+			return dir
+		}
+	}
+	return mailbox
 }
 
 func (h *Host) checkPostfix(ctx context.Context, r *Result) {
