@@ -137,5 +137,6 @@ func (p *patient) cureCluster() {
 
 	// A mail host has only a client's credentials, and a storage host only those of its daemons.
 	p.run(`sed -n '/^\[mount/,/^$/p' ` + settingsFile + " >/root/mx.toml; pillarbox doctor --settings /root/mx.toml --conf /none --skip " + p.skip)
+	p.run("echo mail_index_path = /var/index >>" + dovecotFile + "; pillarbox doctor --settings /root/mx.toml --conf /none | grep 'cannot be counted: the credentials'")
 	p.run("systemctl disable --now pillarbox-mount; rm -r /var/lib/pillarbox/client; pillarbox doctor --conf /none --skip " + p.skip)
 }

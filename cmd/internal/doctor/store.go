@@ -13,6 +13,7 @@ import (
 	"pillarbox/internal/monop"
 	"pillarbox/mon"
 	"pillarbox/mon/member"
+	"pillarbox/mon/pki"
 )
 
 // store is the state of a store that this host mounts or serves.
@@ -32,6 +33,23 @@ func (h *Host) withStore(ctx context.Context, sel admin.Selector, fn func(contex
 		return err
 	}
 	return errors.Join(fn(ctx, s), s.Close())
+}
+
+// requireRole avoids a request that the monitors would refuse and count as dropped.
+func requireRole(s *admin.Store, roles ...pki.Role) error {
+	dir, err := s.Credentials()
+	if err != nil || s.SingleNode() {
+		return err
+	}
+	credentials, err := pki.Load(dir)
+	if err != nil {
+		return err
+	}
+	id, err := credentials.Identity()
+	if err == nil && !slices.Contains(roles, id.Role.Kind()) {
+		err = fmt.Errorf("the credentials in %s do not allow it; add --conf DIR with an admin's", dir)
+	}
+	return err
 }
 
 // credentials returns the directory with the most rights in a cluster, or "".
@@ -55,6 +73,9 @@ func (h *Host) readStores(ctx context.Context) (stores []store) {
 	read := func(argument string, sel admin.Selector) {
 		s := store{argument: argument}
 		if err := h.withStore(ctx, sel, func(ctx context.Context, opened *admin.Store) (err error) {
+			if err := requireRole(opened, pki.Admin, pki.Mon, pki.Client); err != nil {
+				return err
+			}
 			s.status, err = opened.Overview(ctx)
 			return err
 		}); err != nil {
@@ -91,6 +112,9 @@ func (h *Host) severalMailHosts(ctx context.Context, m *mount) (bool, error) {
 			return nil
 		}
 		if cm, err := s.Map(ctx); err != nil || cm.Site.ReadOnly() {
+			return err
+		}
+		if err := requireRole(s, pki.Admin, pki.Mon); err != nil {
 			return err
 		}
 		clients, err := monop.ClientList.Call(ctx, s.Command, moncmd.None{})
