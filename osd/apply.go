@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 
+	"pillarbox/internal/activity"
 	"pillarbox/internal/rare"
 	"pillarbox/objstore"
 	"pillarbox/objstore/quota"
@@ -17,7 +18,9 @@ import (
 // Request, one that was made before is not made again but answered as then.
 // A LeaderError when another OSD has to be asked. Shared: a session wants a change only
 // Ordered, and does not own the volume.
-func (o *OSD) Apply(ctx context.Context, pg uint32, r objstore.Request, c objstore.Change, p objstore.Promise) (objstore.Result, error) {
+func (o *OSD) Apply(ctx context.Context, pg uint32, r objstore.Request, c objstore.Change, p objstore.Promise) (_ objstore.Result, err error) {
+	request, op := o.meter.Begin(ctx), changeOp(c)
+	defer func() { request.End(op, err) }()
 	g, err := o.replicas.Group(pg)
 	if err != nil {
 		return objstore.Result{}, err
@@ -98,7 +101,9 @@ func leaseIn(ctx context.Context) *objstore.Lease {
 
 // Sync waits until everything a group has logged so far is committed. Unavailable: the
 // session of ctx's lease has something to say first that an earlier leader had answered.
-func (o *OSD) Sync(ctx context.Context, pg uint32) error {
+func (o *OSD) Sync(ctx context.Context, pg uint32) (err error) {
+	request := o.meter.Begin(ctx)
+	defer func() { request.End(activity.Op{NoVolume: true}, err) }()
 	g, err := o.replicas.Group(pg)
 	if err != nil {
 		return err

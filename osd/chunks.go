@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 
+	"pillarbox/internal/activity"
 	"pillarbox/internal/blocklist"
 	"pillarbox/objstore"
 	"pillarbox/objstore/volume"
@@ -18,7 +19,9 @@ func (o *OSD) PutChunk(ctx context.Context, id objstore.ChunkID, data []byte) er
 	return o.putChunk(ctx, id, blocklist.Chunk{Data: data})
 }
 
-func (o *OSD) putChunk(ctx context.Context, id objstore.ChunkID, c blocklist.Chunk) error {
+func (o *OSD) putChunk(ctx context.Context, id objstore.ChunkID, c blocklist.Chunk) (err error) {
+	request := o.meter.Begin(ctx)
+	defer func() { request.End(activity.Op{Volume: id.Ino.Volume(), Written: len(c.Data)}, err) }()
 	if id.Resident() {
 		return fmt.Errorf("put chunk %v, a resident one: %w", id, objstore.Invalid)
 	}
@@ -42,7 +45,9 @@ func (o *OSD) putChunk(ctx context.Context, id objstore.ChunkID, c blocklist.Chu
 // ReadChunk fills p from a chunk; pg is the placement group of the chunk's
 // volume. Stale when the chunk is no longer there, Corrupt when its checksum
 // does not match.
-func (o *OSD) ReadChunk(ctx context.Context, pg uint32, id objstore.ChunkID, off uint32, p []byte) error {
+func (o *OSD) ReadChunk(ctx context.Context, pg uint32, id objstore.ChunkID, off uint32, p []byte) (err error) {
+	request := o.meter.Begin(ctx)
+	defer func() { request.End(activity.Op{Volume: id.Ino.Volume(), Read: len(p)}, err) }()
 	o.eng.Budget().NoteMail()
 	find := func() (chunkstore.Loc, error) { return o.eng.LocatePooled(id) }
 	if id.Resident() {

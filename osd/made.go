@@ -19,7 +19,13 @@ import (
 // ApplyMade makes changes that the session of ctx's lease has made in volumes that are lent to it,
 // in their order and in as few log entries as fit them. told hears what came of them once they are in order; p holds when
 // ApplyMade returns. Unavailable: the session has to say first what it has (Hold), unless it says these changes again (r.Made).
-func (o *OSD) ApplyMade(ctx context.Context, pg uint32, r objstore.Request, list []objstore.Made, p objstore.Promise, told func([]objstore.Outcome)) error {
+func (o *OSD) ApplyMade(ctx context.Context, pg uint32, r objstore.Request, list []objstore.Made, p objstore.Promise, told func([]objstore.Outcome)) (err error) {
+	request := o.meter.Begin(ctx)
+	defer func() {
+		for _, m := range list {
+			request.End(changeOp(m.Change), err)
+		}
+	}()
 	g, err := o.replicas.Group(pg)
 	if err != nil {
 		return err

@@ -25,6 +25,7 @@ import (
 	"github.com/jonboulle/clockwork"
 	"golang.org/x/sync/errgroup"
 
+	"pillarbox/internal/activity"
 	"pillarbox/internal/simhook"
 	"pillarbox/internal/simsync"
 	"pillarbox/internal/wallclock"
@@ -151,6 +152,7 @@ type OSD struct {
 	scrubber *scrub.Scrubber
 	domains  *domains.Cache
 	clock    *wallclock.Clock
+	meter    *activity.Meter
 
 	puts     chunkPuts
 	evicting simsync.Mutex // held by a write that evicts trash; before the locks of all layers
@@ -190,6 +192,7 @@ func Open(ctx context.Context, opt Options) (*OSD, error) {
 func assemble(opt Options) *OSD {
 	o := &OSD{opt: opt, log: opt.Log.With("osd", opt.ID), settled: make(chan struct{})}
 	o.topology = topologyOf(o)
+	o.meter = newMeter(o.topology)
 	policy, hook := o.topology.policy(), simhook.For(opt.Dir)
 	o.eng = engine.New(engine.Options{
 		Dir: opt.Dir, ID: opt.ID, Map: opt.Map, ReadOnly: opt.ReadOnly, Log: o.log, Reserve: opt.Reserve, Keep: opt.Keep, Observer: events{o},
@@ -242,7 +245,7 @@ func (o *OSD) load(ctx context.Context) (removing []engine.Span, err error) {
 
 // start starts the groups and the background jobs. The caller must Close the OSD if it fails.
 func (o *OSD) start(ctx context.Context, removing []engine.Span) error {
-	o.life, o.cancel = context.WithCancelCause(context.WithoutCancel(ctx))
+	o.life, o.cancel = context.WithCancelCause(activity.Uncounted(context.WithoutCancel(ctx)))
 	o.run = &errgroup.Group{}
 	o.eng.Start()
 	o.replicas.Bind(o.life, o.run)

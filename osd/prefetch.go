@@ -3,6 +3,7 @@ package osd
 import (
 	"context"
 
+	"pillarbox/internal/activity"
 	"pillarbox/internal/prefetch"
 	"pillarbox/objstore"
 	"pillarbox/objstore/volume"
@@ -10,9 +11,16 @@ import (
 
 // Prefetch implements prefetch.Source.
 func (o *OSD) Prefetch(ctx context.Context, pg uint32, ino objstore.Ino) (prefetch.Bundle, error) {
-	b, err := read(ctx, o, pg, ino.Volume(), func(v volume.View) (prefetch.Bundle, error) { return prefetch.Select(v, ino) })
+	request, op := o.meter.Begin(ctx), activity.Op{Volume: ino.Volume()}
+	b, err := read(activity.Uncounted(ctx), o, pg, ino.Volume(), func(v volume.View) (prefetch.Bundle, error) { return prefetch.Select(v, ino) })
 	if err == nil {
 		b.AddBodies(o.fetchBody)
 	}
+	for _, f := range b.Files {
+		for _, body := range f.Bodies {
+			op.Read += len(body.Data)
+		}
+	}
+	request.End(op, err)
 	return b, err
 }

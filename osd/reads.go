@@ -3,6 +3,7 @@ package osd
 import (
 	"context"
 
+	"pillarbox/internal/activity"
 	"pillarbox/objstore"
 	"pillarbox/objstore/volume"
 	"pillarbox/osd/internal/replica"
@@ -22,7 +23,10 @@ func readAt[T any](ctx context.Context, o *OSD, pg uint32, vol objstore.VolumeID
 	if err != nil {
 		return answer, 0, err
 	}
-	return replica.Read(ctx, g, vol, ask)
+	request := o.meter.Begin(ctx)
+	answer, index, err = replica.Read(ctx, g, vol, ask)
+	request.End(activity.Op{Volume: vol}, err)
+	return answer, index, err
 }
 
 // view is read for the OSD itself, as View has it.

@@ -130,8 +130,9 @@ var foreign = map[string]func(context.Context, *Conn) error{
 		return c.State(ctx, 1, func(osd.GroupPiece) error { return nil })
 	},
 	"Pending": nil, "Freed": nil, "Hold": nil, "Forget": nil, "Space": nil, "Waits": nil, // TestBoundAnswers
-	"Sync":    nil, // it tells nothing
-	"Release": nil, // as Forget, it changes only the session whose lease the caller owns
+	"Activity": nil, // TestActivityByRole
+	"Sync":     nil, // it tells nothing
+	"Release":  nil, // as Forget, it changes only the session whose lease the caller owns
 }
 
 func file(v objstore.VolumeID) objstore.Ino { return objstore.MakeIno(v, 9) }

@@ -37,7 +37,7 @@ func nameLease(ctx context.Context) context.Context {
 // receiveLease puts the lease that the metadata names into ctx. Invalid; Unavailable: who
 // is bound to a directory names one that is not his, or not any more.
 func (s *Server) receiveLease(ctx context.Context) (context.Context, error) {
-	ctx, err := receiveSplits(receivePeek(ctx))
+	ctx, err := receiveSplits(receivePeek(nameClient(ctx)))
 	if err != nil {
 		return nil, err
 	}

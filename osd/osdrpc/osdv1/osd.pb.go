@@ -7840,6 +7840,187 @@ func (x *RelocateRequest) GetChange() *Change {
 	return nil
 }
 
+type ActivityRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ActivityRequest) Reset() {
+	*x = ActivityRequest{}
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[118]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ActivityRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ActivityRequest) ProtoMessage() {}
+
+func (x *ActivityRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[118]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ActivityRequest.ProtoReflect.Descriptor instead.
+func (*ActivityRequest) Descriptor() ([]byte, []int) {
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{118}
+}
+
+// Package internal/activity describes the fields.
+type ActivitySample struct {
+	state         protoimpl.MessageState     `protogen:"open.v1"`
+	Total         *ActivityCounts            `protobuf:"bytes,1,opt,name=total,proto3" json:"total,omitempty"`
+	Accounts      map[uint32]*ActivityCounts `protobuf:"bytes,2,rep,name=accounts,proto3" json:"accounts,omitempty" protobuf_key:"varint,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	Clients       map[string]*ActivityCounts `protobuf:"bytes,3,rep,name=clients,proto3" json:"clients,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	Truncated     bool                       `protobuf:"varint,4,opt,name=truncated,proto3" json:"truncated,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ActivitySample) Reset() {
+	*x = ActivitySample{}
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[119]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ActivitySample) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ActivitySample) ProtoMessage() {}
+
+func (x *ActivitySample) ProtoReflect() protoreflect.Message {
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[119]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ActivitySample.ProtoReflect.Descriptor instead.
+func (*ActivitySample) Descriptor() ([]byte, []int) {
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{119}
+}
+
+func (x *ActivitySample) GetTotal() *ActivityCounts {
+	if x != nil {
+		return x.Total
+	}
+	return nil
+}
+
+func (x *ActivitySample) GetAccounts() map[uint32]*ActivityCounts {
+	if x != nil {
+		return x.Accounts
+	}
+	return nil
+}
+
+func (x *ActivitySample) GetClients() map[string]*ActivityCounts {
+	if x != nil {
+		return x.Clients
+	}
+	return nil
+}
+
+func (x *ActivitySample) GetTruncated() bool {
+	if x != nil {
+		return x.Truncated
+	}
+	return false
+}
+
+type ActivityCounts struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Ops           uint64                 `protobuf:"varint,1,opt,name=ops,proto3" json:"ops,omitempty"`
+	Read          uint64                 `protobuf:"varint,2,opt,name=read,proto3" json:"read,omitempty"`
+	Written       uint64                 `protobuf:"varint,3,opt,name=written,proto3" json:"written,omitempty"`
+	Nanoseconds   int64                  `protobuf:"varint,4,opt,name=nanoseconds,proto3" json:"nanoseconds,omitempty"`
+	Histogram     []uint32               `protobuf:"varint,5,rep,packed,name=histogram,proto3" json:"histogram,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ActivityCounts) Reset() {
+	*x = ActivityCounts{}
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[120]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ActivityCounts) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ActivityCounts) ProtoMessage() {}
+
+func (x *ActivityCounts) ProtoReflect() protoreflect.Message {
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[120]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ActivityCounts.ProtoReflect.Descriptor instead.
+func (*ActivityCounts) Descriptor() ([]byte, []int) {
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{120}
+}
+
+func (x *ActivityCounts) GetOps() uint64 {
+	if x != nil {
+		return x.Ops
+	}
+	return 0
+}
+
+func (x *ActivityCounts) GetRead() uint64 {
+	if x != nil {
+		return x.Read
+	}
+	return 0
+}
+
+func (x *ActivityCounts) GetWritten() uint64 {
+	if x != nil {
+		return x.Written
+	}
+	return 0
+}
+
+func (x *ActivityCounts) GetNanoseconds() int64 {
+	if x != nil {
+		return x.Nanoseconds
+	}
+	return 0
+}
+
+func (x *ActivityCounts) GetHistogram() []uint32 {
+	if x != nil {
+		return x.Histogram
+	}
+	return nil
+}
+
 type Bundle_Dir struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Ino           uint64                 `protobuf:"varint,1,opt,name=ino,proto3" json:"ino,omitempty"`
@@ -7851,7 +8032,7 @@ type Bundle_Dir struct {
 
 func (x *Bundle_Dir) Reset() {
 	*x = Bundle_Dir{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[119]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[122]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7863,7 +8044,7 @@ func (x *Bundle_Dir) String() string {
 func (*Bundle_Dir) ProtoMessage() {}
 
 func (x *Bundle_Dir) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[119]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[122]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7911,7 +8092,7 @@ type Bundle_File struct {
 
 func (x *Bundle_File) Reset() {
 	*x = Bundle_File{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[120]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[123]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7923,7 +8104,7 @@ func (x *Bundle_File) String() string {
 func (*Bundle_File) ProtoMessage() {}
 
 func (x *Bundle_File) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[120]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[123]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7970,7 +8151,7 @@ type Bundle_Body struct {
 
 func (x *Bundle_Body) Reset() {
 	*x = Bundle_Body{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[121]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[124]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7982,7 +8163,7 @@ func (x *Bundle_Body) String() string {
 func (*Bundle_Body) ProtoMessage() {}
 
 func (x *Bundle_Body) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[121]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[124]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8591,7 +8772,25 @@ const file_osd_osdrpc_osdv1_osd_proto_rawDesc = "" +
 	"\x0fRelocateRequest\x12\x0e\n" +
 	"\x02pg\x18\x01 \x01(\rR\x02pg\x123\n" +
 	"\arequest\x18\x02 \x01(\v2\x19.pillarbox.osd.v1.RequestR\arequest\x120\n" +
-	"\x06change\x18\x03 \x01(\v2\x18.pillarbox.osd.v1.ChangeR\x06change2\xb4\x13\n" +
+	"\x06change\x18\x03 \x01(\v2\x18.pillarbox.osd.v1.ChangeR\x06change\"\x11\n" +
+	"\x0fActivityRequest\"\xb8\x03\n" +
+	"\x0eActivitySample\x126\n" +
+	"\x05total\x18\x01 \x01(\v2 .pillarbox.osd.v1.ActivityCountsR\x05total\x12J\n" +
+	"\baccounts\x18\x02 \x03(\v2..pillarbox.osd.v1.ActivitySample.AccountsEntryR\baccounts\x12G\n" +
+	"\aclients\x18\x03 \x03(\v2-.pillarbox.osd.v1.ActivitySample.ClientsEntryR\aclients\x12\x1c\n" +
+	"\ttruncated\x18\x04 \x01(\bR\ttruncated\x1a]\n" +
+	"\rAccountsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\rR\x03key\x126\n" +
+	"\x05value\x18\x02 \x01(\v2 .pillarbox.osd.v1.ActivityCountsR\x05value:\x028\x01\x1a\\\n" +
+	"\fClientsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x126\n" +
+	"\x05value\x18\x02 \x01(\v2 .pillarbox.osd.v1.ActivityCountsR\x05value:\x028\x01\"\x90\x01\n" +
+	"\x0eActivityCounts\x12\x10\n" +
+	"\x03ops\x18\x01 \x01(\x04R\x03ops\x12\x12\n" +
+	"\x04read\x18\x02 \x01(\x04R\x04read\x12\x18\n" +
+	"\awritten\x18\x03 \x01(\x04R\awritten\x12 \n" +
+	"\vnanoseconds\x18\x04 \x01(\x03R\vnanoseconds\x12\x1c\n" +
+	"\thistogram\x18\x05 \x03(\rR\thistogram2\x85\x14\n" +
 	"\x03OSD\x12E\n" +
 	"\x06Lookup\x12\x1f.pillarbox.osd.v1.LookupRequest\x1a\x1a.pillarbox.osd.v1.DirEntry\x12A\n" +
 	"\aGetAttr\x12\x1e.pillarbox.osd.v1.InodeRequest\x1a\x16.pillarbox.osd.v1.Attr\x12N\n" +
@@ -8614,7 +8813,8 @@ const file_osd_osdrpc_osdv1_osd_proto_rawDesc = "" +
 	"\tReadChunk\x12\".pillarbox.osd.v1.ReadChunkRequest\x1a#.pillarbox.osd.v1.ReadChunkResponse\x12E\n" +
 	"\bPutChunk\x12!.pillarbox.osd.v1.PutChunkRequest\x1a\x16.pillarbox.osd.v1.Done\x12F\n" +
 	"\tPutBlocks\x12!.pillarbox.osd.v1.PutChunkRequest\x1a\x16.pillarbox.osd.v1.Done\x12H\n" +
-	"\x05Space\x12\x1e.pillarbox.osd.v1.SpaceRequest\x1a\x1f.pillarbox.osd.v1.SpaceResponse\x12H\n" +
+	"\x05Space\x12\x1e.pillarbox.osd.v1.SpaceRequest\x1a\x1f.pillarbox.osd.v1.SpaceResponse\x12O\n" +
+	"\bActivity\x12!.pillarbox.osd.v1.ActivityRequest\x1a .pillarbox.osd.v1.ActivitySample\x12H\n" +
 	"\x05Usage\x12\x1e.pillarbox.osd.v1.UsageRequest\x1a\x1f.pillarbox.osd.v1.UsageResponse\x12J\n" +
 	"\x06Quotas\x12\x1e.pillarbox.osd.v1.InodeRequest\x1a .pillarbox.osd.v1.QuotasResponse\x12E\n" +
 	"\x04Hold\x12\x1d.pillarbox.osd.v1.HoldRequest\x1a\x1e.pillarbox.osd.v1.HoldResponse\x12A\n" +
@@ -8660,7 +8860,7 @@ func file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP() []byte {
 	return file_osd_osdrpc_osdv1_osd_proto_rawDescData
 }
 
-var file_osd_osdrpc_osdv1_osd_proto_msgTypes = make([]protoimpl.MessageInfo, 122)
+var file_osd_osdrpc_osdv1_osd_proto_msgTypes = make([]protoimpl.MessageInfo, 127)
 var file_osd_osdrpc_osdv1_osd_proto_goTypes = []any{
 	(*ScrubRequest)(nil),         // 0: pillarbox.osd.v1.ScrubRequest
 	(*Scrubbed)(nil),             // 1: pillarbox.osd.v1.Scrubbed
@@ -8780,24 +8980,29 @@ var file_osd_osdrpc_osdv1_osd_proto_goTypes = []any{
 	(*ColdFile)(nil),             // 115: pillarbox.osd.v1.ColdFile
 	(*ColdFilesResponse)(nil),    // 116: pillarbox.osd.v1.ColdFilesResponse
 	(*RelocateRequest)(nil),      // 117: pillarbox.osd.v1.RelocateRequest
-	nil,                          // 118: pillarbox.osd.v1.Scrubbed.FilesCheckedEntry
-	(*Bundle_Dir)(nil),           // 119: pillarbox.osd.v1.Bundle.Dir
-	(*Bundle_File)(nil),          // 120: pillarbox.osd.v1.Bundle.File
-	(*Bundle_Body)(nil),          // 121: pillarbox.osd.v1.Bundle.Body
-	(*raftpb.ConfState)(nil),     // 122: raftpb.ConfState
-	(*raftpb.Message)(nil),       // 123: raftpb.Message
+	(*ActivityRequest)(nil),      // 118: pillarbox.osd.v1.ActivityRequest
+	(*ActivitySample)(nil),       // 119: pillarbox.osd.v1.ActivitySample
+	(*ActivityCounts)(nil),       // 120: pillarbox.osd.v1.ActivityCounts
+	nil,                          // 121: pillarbox.osd.v1.Scrubbed.FilesCheckedEntry
+	(*Bundle_Dir)(nil),           // 122: pillarbox.osd.v1.Bundle.Dir
+	(*Bundle_File)(nil),          // 123: pillarbox.osd.v1.Bundle.File
+	(*Bundle_Body)(nil),          // 124: pillarbox.osd.v1.Bundle.Body
+	nil,                          // 125: pillarbox.osd.v1.ActivitySample.AccountsEntry
+	nil,                          // 126: pillarbox.osd.v1.ActivitySample.ClientsEntry
+	(*raftpb.ConfState)(nil),     // 127: raftpb.ConfState
+	(*raftpb.Message)(nil),       // 128: raftpb.Message
 }
 var file_osd_osdrpc_osdv1_osd_proto_depIdxs = []int32{
 	2,   // 0: pillarbox.osd.v1.Scrubbed.replicas:type_name -> pillarbox.osd.v1.Differing
-	118, // 1: pillarbox.osd.v1.Scrubbed.files_checked:type_name -> pillarbox.osd.v1.Scrubbed.FilesCheckedEntry
+	121, // 1: pillarbox.osd.v1.Scrubbed.files_checked:type_name -> pillarbox.osd.v1.Scrubbed.FilesCheckedEntry
 	4,   // 2: pillarbox.osd.v1.Failure.leader:type_name -> pillarbox.osd.v1.Leader
 	10,  // 3: pillarbox.osd.v1.DirEntry.attr:type_name -> pillarbox.osd.v1.Attr
 	9,   // 4: pillarbox.osd.v1.ReadDirResponse.entries:type_name -> pillarbox.osd.v1.DirEntry
 	9,   // 5: pillarbox.osd.v1.ReadDirRangeResponse.entries:type_name -> pillarbox.osd.v1.DirEntry
 	21,  // 6: pillarbox.osd.v1.ExtentsResponse.extents:type_name -> pillarbox.osd.v1.Extent
 	22,  // 7: pillarbox.osd.v1.Extent.chunk:type_name -> pillarbox.osd.v1.ChunkID
-	119, // 8: pillarbox.osd.v1.Bundle.dirs:type_name -> pillarbox.osd.v1.Bundle.Dir
-	120, // 9: pillarbox.osd.v1.Bundle.files:type_name -> pillarbox.osd.v1.Bundle.File
+	122, // 8: pillarbox.osd.v1.Bundle.dirs:type_name -> pillarbox.osd.v1.Bundle.Dir
+	123, // 9: pillarbox.osd.v1.Bundle.files:type_name -> pillarbox.osd.v1.Bundle.File
 	10,  // 10: pillarbox.osd.v1.Bundle.attr:type_name -> pillarbox.osd.v1.Attr
 	22,  // 11: pillarbox.osd.v1.ReadChunkRequest.id:type_name -> pillarbox.osd.v1.ChunkID
 	22,  // 12: pillarbox.osd.v1.PutChunkRequest.id:type_name -> pillarbox.osd.v1.ChunkID
@@ -8863,7 +9068,7 @@ var file_osd_osdrpc_osdv1_osd_proto_depIdxs = []int32{
 	100, // 72: pillarbox.osd.v1.DigestResponse.keys:type_name -> pillarbox.osd.v1.KeySum
 	103, // 73: pillarbox.osd.v1.GroupPieces.pieces:type_name -> pillarbox.osd.v1.GroupPiece
 	104, // 74: pillarbox.osd.v1.GroupPiece.head:type_name -> pillarbox.osd.v1.GroupHead
-	122, // 75: pillarbox.osd.v1.GroupHead.members:type_name -> raftpb.ConfState
+	127, // 75: pillarbox.osd.v1.GroupHead.members:type_name -> raftpb.ConfState
 	6,   // 76: pillarbox.osd.v1.SnapshotRequest.open:type_name -> pillarbox.osd.v1.GroupRequest
 	106, // 77: pillarbox.osd.v1.SnapshotRequest.ranges:type_name -> pillarbox.osd.v1.ItemBounds
 	106, // 78: pillarbox.osd.v1.SnapshotRequest.items:type_name -> pillarbox.osd.v1.ItemBounds
@@ -8877,116 +9082,123 @@ var file_osd_osdrpc_osdv1_osd_proto_depIdxs = []int32{
 	108, // 86: pillarbox.osd.v1.SnapshotResponse.sums:type_name -> pillarbox.osd.v1.VolumeSum
 	22,  // 87: pillarbox.osd.v1.SnapshotResponse.ready:type_name -> pillarbox.osd.v1.ChunkID
 	112, // 88: pillarbox.osd.v1.RaftBatch.messages:type_name -> pillarbox.osd.v1.RaftMessage
-	123, // 89: pillarbox.osd.v1.RaftMessage.msg:type_name -> raftpb.Message
+	128, // 89: pillarbox.osd.v1.RaftMessage.msg:type_name -> raftpb.Message
 	21,  // 90: pillarbox.osd.v1.ColdFile.extents:type_name -> pillarbox.osd.v1.Extent
 	115, // 91: pillarbox.osd.v1.ColdFilesResponse.files:type_name -> pillarbox.osd.v1.ColdFile
 	40,  // 92: pillarbox.osd.v1.RelocateRequest.request:type_name -> pillarbox.osd.v1.Request
 	46,  // 93: pillarbox.osd.v1.RelocateRequest.change:type_name -> pillarbox.osd.v1.Change
-	9,   // 94: pillarbox.osd.v1.Bundle.Dir.entries:type_name -> pillarbox.osd.v1.DirEntry
-	21,  // 95: pillarbox.osd.v1.Bundle.File.extents:type_name -> pillarbox.osd.v1.Extent
-	121, // 96: pillarbox.osd.v1.Bundle.File.bodies:type_name -> pillarbox.osd.v1.Bundle.Body
-	22,  // 97: pillarbox.osd.v1.Bundle.Body.id:type_name -> pillarbox.osd.v1.ChunkID
-	8,   // 98: pillarbox.osd.v1.OSD.Lookup:input_type -> pillarbox.osd.v1.LookupRequest
-	7,   // 99: pillarbox.osd.v1.OSD.GetAttr:input_type -> pillarbox.osd.v1.InodeRequest
-	11,  // 100: pillarbox.osd.v1.OSD.ReadDir:input_type -> pillarbox.osd.v1.ReadDirRequest
-	13,  // 101: pillarbox.osd.v1.OSD.ReadDirRange:input_type -> pillarbox.osd.v1.ReadDirRangeRequest
-	7,   // 102: pillarbox.osd.v1.OSD.Readlink:input_type -> pillarbox.osd.v1.InodeRequest
-	16,  // 103: pillarbox.osd.v1.OSD.GetXattr:input_type -> pillarbox.osd.v1.GetXattrRequest
-	7,   // 104: pillarbox.osd.v1.OSD.ListXattr:input_type -> pillarbox.osd.v1.InodeRequest
-	19,  // 105: pillarbox.osd.v1.OSD.Extents:input_type -> pillarbox.osd.v1.ExtentsRequest
-	7,   // 106: pillarbox.osd.v1.OSD.Prefetch:input_type -> pillarbox.osd.v1.InodeRequest
-	6,   // 107: pillarbox.osd.v1.OSD.Pending:input_type -> pillarbox.osd.v1.GroupRequest
-	25,  // 108: pillarbox.osd.v1.OSD.Orphans:input_type -> pillarbox.osd.v1.OrphansRequest
-	70,  // 109: pillarbox.osd.v1.OSD.Trash:input_type -> pillarbox.osd.v1.TrashRequest
-	26,  // 110: pillarbox.osd.v1.OSD.Freed:input_type -> pillarbox.osd.v1.FreedRequest
-	39,  // 111: pillarbox.osd.v1.OSD.Apply:input_type -> pillarbox.osd.v1.ApplyRequest
-	42,  // 112: pillarbox.osd.v1.OSD.ApplyMade:input_type -> pillarbox.osd.v1.ApplyMadeRequest
-	114, // 113: pillarbox.osd.v1.OSD.ColdFiles:input_type -> pillarbox.osd.v1.ColdFilesRequest
-	117, // 114: pillarbox.osd.v1.OSD.Relocate:input_type -> pillarbox.osd.v1.RelocateRequest
-	6,   // 115: pillarbox.osd.v1.OSD.Sync:input_type -> pillarbox.osd.v1.GroupRequest
-	30,  // 116: pillarbox.osd.v1.OSD.ReadChunk:input_type -> pillarbox.osd.v1.ReadChunkRequest
-	32,  // 117: pillarbox.osd.v1.OSD.PutChunk:input_type -> pillarbox.osd.v1.PutChunkRequest
-	32,  // 118: pillarbox.osd.v1.OSD.PutBlocks:input_type -> pillarbox.osd.v1.PutChunkRequest
-	33,  // 119: pillarbox.osd.v1.OSD.Space:input_type -> pillarbox.osd.v1.SpaceRequest
-	35,  // 120: pillarbox.osd.v1.OSD.Usage:input_type -> pillarbox.osd.v1.UsageRequest
-	7,   // 121: pillarbox.osd.v1.OSD.Quotas:input_type -> pillarbox.osd.v1.InodeRequest
-	73,  // 122: pillarbox.osd.v1.OSD.Hold:input_type -> pillarbox.osd.v1.HoldRequest
-	74,  // 123: pillarbox.osd.v1.OSD.Forget:input_type -> pillarbox.osd.v1.ForgetRequest
-	75,  // 124: pillarbox.osd.v1.OSD.Release:input_type -> pillarbox.osd.v1.ReleaseRequest
-	76,  // 125: pillarbox.osd.v1.OSD.Acquire:input_type -> pillarbox.osd.v1.AcquireRequest
-	80,  // 126: pillarbox.osd.v1.OSD.Lock:input_type -> pillarbox.osd.v1.LockRequest
-	81,  // 127: pillarbox.osd.v1.OSD.Waits:input_type -> pillarbox.osd.v1.WaitsRequest
-	27,  // 128: pillarbox.osd.v1.OSD.Changes:input_type -> pillarbox.osd.v1.ChangesRequest
-	6,   // 129: pillarbox.osd.v1.OSD.State:input_type -> pillarbox.osd.v1.GroupRequest
-	87,  // 130: pillarbox.osd.v1.OSD.Watch:input_type -> pillarbox.osd.v1.FromWatcher
-	92,  // 131: pillarbox.osd.v1.Peer.HasChunks:input_type -> pillarbox.osd.v1.ChunkList
-	92,  // 132: pillarbox.osd.v1.Peer.HeldShards:input_type -> pillarbox.osd.v1.ChunkList
-	22,  // 133: pillarbox.osd.v1.Peer.FetchChunk:input_type -> pillarbox.osd.v1.ChunkID
-	92,  // 134: pillarbox.osd.v1.Peer.DropChunks:input_type -> pillarbox.osd.v1.ChunkList
-	93,  // 135: pillarbox.osd.v1.Peer.WantedChunks:input_type -> pillarbox.osd.v1.WantedChunksRequest
-	93,  // 136: pillarbox.osd.v1.Peer.Leftovers:input_type -> pillarbox.osd.v1.WantedChunksRequest
-	6,   // 137: pillarbox.osd.v1.Peer.Members:input_type -> pillarbox.osd.v1.GroupRequest
-	6,   // 138: pillarbox.osd.v1.Peer.PullGroup:input_type -> pillarbox.osd.v1.GroupRequest
-	105, // 139: pillarbox.osd.v1.Peer.Snapshot:input_type -> pillarbox.osd.v1.SnapshotRequest
-	98,  // 140: pillarbox.osd.v1.Peer.Digest:input_type -> pillarbox.osd.v1.DigestRequest
-	101, // 141: pillarbox.osd.v1.Peer.Replace:input_type -> pillarbox.osd.v1.ReplaceRequest
-	6,   // 142: pillarbox.osd.v1.Peer.Advance:input_type -> pillarbox.osd.v1.GroupRequest
-	111, // 143: pillarbox.osd.v1.Peer.Raft:input_type -> pillarbox.osd.v1.RaftBatch
-	105, // 144: pillarbox.osd.v1.Follower.Snapshot:input_type -> pillarbox.osd.v1.SnapshotRequest
-	0,   // 145: pillarbox.osd.v1.Admin.Scrub:input_type -> pillarbox.osd.v1.ScrubRequest
-	9,   // 146: pillarbox.osd.v1.OSD.Lookup:output_type -> pillarbox.osd.v1.DirEntry
-	10,  // 147: pillarbox.osd.v1.OSD.GetAttr:output_type -> pillarbox.osd.v1.Attr
-	12,  // 148: pillarbox.osd.v1.OSD.ReadDir:output_type -> pillarbox.osd.v1.ReadDirResponse
-	14,  // 149: pillarbox.osd.v1.OSD.ReadDirRange:output_type -> pillarbox.osd.v1.ReadDirRangeResponse
-	15,  // 150: pillarbox.osd.v1.OSD.Readlink:output_type -> pillarbox.osd.v1.ReadlinkResponse
-	17,  // 151: pillarbox.osd.v1.OSD.GetXattr:output_type -> pillarbox.osd.v1.GetXattrResponse
-	18,  // 152: pillarbox.osd.v1.OSD.ListXattr:output_type -> pillarbox.osd.v1.ListXattrResponse
-	20,  // 153: pillarbox.osd.v1.OSD.Extents:output_type -> pillarbox.osd.v1.ExtentsResponse
-	23,  // 154: pillarbox.osd.v1.OSD.Prefetch:output_type -> pillarbox.osd.v1.Bundle
-	24,  // 155: pillarbox.osd.v1.OSD.Pending:output_type -> pillarbox.osd.v1.PendingResponse
-	29,  // 156: pillarbox.osd.v1.OSD.Orphans:output_type -> pillarbox.osd.v1.OrphansResponse
-	72,  // 157: pillarbox.osd.v1.OSD.Trash:output_type -> pillarbox.osd.v1.TrashResponse
-	92,  // 158: pillarbox.osd.v1.OSD.Freed:output_type -> pillarbox.osd.v1.ChunkList
-	41,  // 159: pillarbox.osd.v1.OSD.Apply:output_type -> pillarbox.osd.v1.Result
-	44,  // 160: pillarbox.osd.v1.OSD.ApplyMade:output_type -> pillarbox.osd.v1.Outcomes
-	116, // 161: pillarbox.osd.v1.OSD.ColdFiles:output_type -> pillarbox.osd.v1.ColdFilesResponse
-	41,  // 162: pillarbox.osd.v1.OSD.Relocate:output_type -> pillarbox.osd.v1.Result
-	5,   // 163: pillarbox.osd.v1.OSD.Sync:output_type -> pillarbox.osd.v1.Done
-	31,  // 164: pillarbox.osd.v1.OSD.ReadChunk:output_type -> pillarbox.osd.v1.ReadChunkResponse
-	5,   // 165: pillarbox.osd.v1.OSD.PutChunk:output_type -> pillarbox.osd.v1.Done
-	5,   // 166: pillarbox.osd.v1.OSD.PutBlocks:output_type -> pillarbox.osd.v1.Done
-	34,  // 167: pillarbox.osd.v1.OSD.Space:output_type -> pillarbox.osd.v1.SpaceResponse
-	36,  // 168: pillarbox.osd.v1.OSD.Usage:output_type -> pillarbox.osd.v1.UsageResponse
-	37,  // 169: pillarbox.osd.v1.OSD.Quotas:output_type -> pillarbox.osd.v1.QuotasResponse
-	86,  // 170: pillarbox.osd.v1.OSD.Hold:output_type -> pillarbox.osd.v1.HoldResponse
-	5,   // 171: pillarbox.osd.v1.OSD.Forget:output_type -> pillarbox.osd.v1.Done
-	5,   // 172: pillarbox.osd.v1.OSD.Release:output_type -> pillarbox.osd.v1.Done
-	77,  // 173: pillarbox.osd.v1.OSD.Acquire:output_type -> pillarbox.osd.v1.Grant
-	85,  // 174: pillarbox.osd.v1.OSD.Lock:output_type -> pillarbox.osd.v1.LockAnswer
-	82,  // 175: pillarbox.osd.v1.OSD.Waits:output_type -> pillarbox.osd.v1.WaitsResponse
-	28,  // 176: pillarbox.osd.v1.OSD.Changes:output_type -> pillarbox.osd.v1.ChangesResponse
-	102, // 177: pillarbox.osd.v1.OSD.State:output_type -> pillarbox.osd.v1.GroupPieces
-	89,  // 178: pillarbox.osd.v1.OSD.Watch:output_type -> pillarbox.osd.v1.ToWatcher
-	95,  // 179: pillarbox.osd.v1.Peer.HasChunks:output_type -> pillarbox.osd.v1.Answers
-	94,  // 180: pillarbox.osd.v1.Peer.HeldShards:output_type -> pillarbox.osd.v1.Shards
-	96,  // 181: pillarbox.osd.v1.Peer.FetchChunk:output_type -> pillarbox.osd.v1.FetchChunkResponse
-	5,   // 182: pillarbox.osd.v1.Peer.DropChunks:output_type -> pillarbox.osd.v1.Done
-	95,  // 183: pillarbox.osd.v1.Peer.WantedChunks:output_type -> pillarbox.osd.v1.Answers
-	95,  // 184: pillarbox.osd.v1.Peer.Leftovers:output_type -> pillarbox.osd.v1.Answers
-	97,  // 185: pillarbox.osd.v1.Peer.Members:output_type -> pillarbox.osd.v1.MembersResponse
-	102, // 186: pillarbox.osd.v1.Peer.PullGroup:output_type -> pillarbox.osd.v1.GroupPieces
-	107, // 187: pillarbox.osd.v1.Peer.Snapshot:output_type -> pillarbox.osd.v1.SnapshotResponse
-	99,  // 188: pillarbox.osd.v1.Peer.Digest:output_type -> pillarbox.osd.v1.DigestResponse
-	5,   // 189: pillarbox.osd.v1.Peer.Replace:output_type -> pillarbox.osd.v1.Done
-	5,   // 190: pillarbox.osd.v1.Peer.Advance:output_type -> pillarbox.osd.v1.Done
-	113, // 191: pillarbox.osd.v1.Peer.Raft:output_type -> pillarbox.osd.v1.Beat
-	107, // 192: pillarbox.osd.v1.Follower.Snapshot:output_type -> pillarbox.osd.v1.SnapshotResponse
-	1,   // 193: pillarbox.osd.v1.Admin.Scrub:output_type -> pillarbox.osd.v1.Scrubbed
-	146, // [146:194] is the sub-list for method output_type
-	98,  // [98:146] is the sub-list for method input_type
-	98,  // [98:98] is the sub-list for extension type_name
-	98,  // [98:98] is the sub-list for extension extendee
-	0,   // [0:98] is the sub-list for field type_name
+	120, // 94: pillarbox.osd.v1.ActivitySample.total:type_name -> pillarbox.osd.v1.ActivityCounts
+	125, // 95: pillarbox.osd.v1.ActivitySample.accounts:type_name -> pillarbox.osd.v1.ActivitySample.AccountsEntry
+	126, // 96: pillarbox.osd.v1.ActivitySample.clients:type_name -> pillarbox.osd.v1.ActivitySample.ClientsEntry
+	9,   // 97: pillarbox.osd.v1.Bundle.Dir.entries:type_name -> pillarbox.osd.v1.DirEntry
+	21,  // 98: pillarbox.osd.v1.Bundle.File.extents:type_name -> pillarbox.osd.v1.Extent
+	124, // 99: pillarbox.osd.v1.Bundle.File.bodies:type_name -> pillarbox.osd.v1.Bundle.Body
+	22,  // 100: pillarbox.osd.v1.Bundle.Body.id:type_name -> pillarbox.osd.v1.ChunkID
+	120, // 101: pillarbox.osd.v1.ActivitySample.AccountsEntry.value:type_name -> pillarbox.osd.v1.ActivityCounts
+	120, // 102: pillarbox.osd.v1.ActivitySample.ClientsEntry.value:type_name -> pillarbox.osd.v1.ActivityCounts
+	8,   // 103: pillarbox.osd.v1.OSD.Lookup:input_type -> pillarbox.osd.v1.LookupRequest
+	7,   // 104: pillarbox.osd.v1.OSD.GetAttr:input_type -> pillarbox.osd.v1.InodeRequest
+	11,  // 105: pillarbox.osd.v1.OSD.ReadDir:input_type -> pillarbox.osd.v1.ReadDirRequest
+	13,  // 106: pillarbox.osd.v1.OSD.ReadDirRange:input_type -> pillarbox.osd.v1.ReadDirRangeRequest
+	7,   // 107: pillarbox.osd.v1.OSD.Readlink:input_type -> pillarbox.osd.v1.InodeRequest
+	16,  // 108: pillarbox.osd.v1.OSD.GetXattr:input_type -> pillarbox.osd.v1.GetXattrRequest
+	7,   // 109: pillarbox.osd.v1.OSD.ListXattr:input_type -> pillarbox.osd.v1.InodeRequest
+	19,  // 110: pillarbox.osd.v1.OSD.Extents:input_type -> pillarbox.osd.v1.ExtentsRequest
+	7,   // 111: pillarbox.osd.v1.OSD.Prefetch:input_type -> pillarbox.osd.v1.InodeRequest
+	6,   // 112: pillarbox.osd.v1.OSD.Pending:input_type -> pillarbox.osd.v1.GroupRequest
+	25,  // 113: pillarbox.osd.v1.OSD.Orphans:input_type -> pillarbox.osd.v1.OrphansRequest
+	70,  // 114: pillarbox.osd.v1.OSD.Trash:input_type -> pillarbox.osd.v1.TrashRequest
+	26,  // 115: pillarbox.osd.v1.OSD.Freed:input_type -> pillarbox.osd.v1.FreedRequest
+	39,  // 116: pillarbox.osd.v1.OSD.Apply:input_type -> pillarbox.osd.v1.ApplyRequest
+	42,  // 117: pillarbox.osd.v1.OSD.ApplyMade:input_type -> pillarbox.osd.v1.ApplyMadeRequest
+	114, // 118: pillarbox.osd.v1.OSD.ColdFiles:input_type -> pillarbox.osd.v1.ColdFilesRequest
+	117, // 119: pillarbox.osd.v1.OSD.Relocate:input_type -> pillarbox.osd.v1.RelocateRequest
+	6,   // 120: pillarbox.osd.v1.OSD.Sync:input_type -> pillarbox.osd.v1.GroupRequest
+	30,  // 121: pillarbox.osd.v1.OSD.ReadChunk:input_type -> pillarbox.osd.v1.ReadChunkRequest
+	32,  // 122: pillarbox.osd.v1.OSD.PutChunk:input_type -> pillarbox.osd.v1.PutChunkRequest
+	32,  // 123: pillarbox.osd.v1.OSD.PutBlocks:input_type -> pillarbox.osd.v1.PutChunkRequest
+	33,  // 124: pillarbox.osd.v1.OSD.Space:input_type -> pillarbox.osd.v1.SpaceRequest
+	118, // 125: pillarbox.osd.v1.OSD.Activity:input_type -> pillarbox.osd.v1.ActivityRequest
+	35,  // 126: pillarbox.osd.v1.OSD.Usage:input_type -> pillarbox.osd.v1.UsageRequest
+	7,   // 127: pillarbox.osd.v1.OSD.Quotas:input_type -> pillarbox.osd.v1.InodeRequest
+	73,  // 128: pillarbox.osd.v1.OSD.Hold:input_type -> pillarbox.osd.v1.HoldRequest
+	74,  // 129: pillarbox.osd.v1.OSD.Forget:input_type -> pillarbox.osd.v1.ForgetRequest
+	75,  // 130: pillarbox.osd.v1.OSD.Release:input_type -> pillarbox.osd.v1.ReleaseRequest
+	76,  // 131: pillarbox.osd.v1.OSD.Acquire:input_type -> pillarbox.osd.v1.AcquireRequest
+	80,  // 132: pillarbox.osd.v1.OSD.Lock:input_type -> pillarbox.osd.v1.LockRequest
+	81,  // 133: pillarbox.osd.v1.OSD.Waits:input_type -> pillarbox.osd.v1.WaitsRequest
+	27,  // 134: pillarbox.osd.v1.OSD.Changes:input_type -> pillarbox.osd.v1.ChangesRequest
+	6,   // 135: pillarbox.osd.v1.OSD.State:input_type -> pillarbox.osd.v1.GroupRequest
+	87,  // 136: pillarbox.osd.v1.OSD.Watch:input_type -> pillarbox.osd.v1.FromWatcher
+	92,  // 137: pillarbox.osd.v1.Peer.HasChunks:input_type -> pillarbox.osd.v1.ChunkList
+	92,  // 138: pillarbox.osd.v1.Peer.HeldShards:input_type -> pillarbox.osd.v1.ChunkList
+	22,  // 139: pillarbox.osd.v1.Peer.FetchChunk:input_type -> pillarbox.osd.v1.ChunkID
+	92,  // 140: pillarbox.osd.v1.Peer.DropChunks:input_type -> pillarbox.osd.v1.ChunkList
+	93,  // 141: pillarbox.osd.v1.Peer.WantedChunks:input_type -> pillarbox.osd.v1.WantedChunksRequest
+	93,  // 142: pillarbox.osd.v1.Peer.Leftovers:input_type -> pillarbox.osd.v1.WantedChunksRequest
+	6,   // 143: pillarbox.osd.v1.Peer.Members:input_type -> pillarbox.osd.v1.GroupRequest
+	6,   // 144: pillarbox.osd.v1.Peer.PullGroup:input_type -> pillarbox.osd.v1.GroupRequest
+	105, // 145: pillarbox.osd.v1.Peer.Snapshot:input_type -> pillarbox.osd.v1.SnapshotRequest
+	98,  // 146: pillarbox.osd.v1.Peer.Digest:input_type -> pillarbox.osd.v1.DigestRequest
+	101, // 147: pillarbox.osd.v1.Peer.Replace:input_type -> pillarbox.osd.v1.ReplaceRequest
+	6,   // 148: pillarbox.osd.v1.Peer.Advance:input_type -> pillarbox.osd.v1.GroupRequest
+	111, // 149: pillarbox.osd.v1.Peer.Raft:input_type -> pillarbox.osd.v1.RaftBatch
+	105, // 150: pillarbox.osd.v1.Follower.Snapshot:input_type -> pillarbox.osd.v1.SnapshotRequest
+	0,   // 151: pillarbox.osd.v1.Admin.Scrub:input_type -> pillarbox.osd.v1.ScrubRequest
+	9,   // 152: pillarbox.osd.v1.OSD.Lookup:output_type -> pillarbox.osd.v1.DirEntry
+	10,  // 153: pillarbox.osd.v1.OSD.GetAttr:output_type -> pillarbox.osd.v1.Attr
+	12,  // 154: pillarbox.osd.v1.OSD.ReadDir:output_type -> pillarbox.osd.v1.ReadDirResponse
+	14,  // 155: pillarbox.osd.v1.OSD.ReadDirRange:output_type -> pillarbox.osd.v1.ReadDirRangeResponse
+	15,  // 156: pillarbox.osd.v1.OSD.Readlink:output_type -> pillarbox.osd.v1.ReadlinkResponse
+	17,  // 157: pillarbox.osd.v1.OSD.GetXattr:output_type -> pillarbox.osd.v1.GetXattrResponse
+	18,  // 158: pillarbox.osd.v1.OSD.ListXattr:output_type -> pillarbox.osd.v1.ListXattrResponse
+	20,  // 159: pillarbox.osd.v1.OSD.Extents:output_type -> pillarbox.osd.v1.ExtentsResponse
+	23,  // 160: pillarbox.osd.v1.OSD.Prefetch:output_type -> pillarbox.osd.v1.Bundle
+	24,  // 161: pillarbox.osd.v1.OSD.Pending:output_type -> pillarbox.osd.v1.PendingResponse
+	29,  // 162: pillarbox.osd.v1.OSD.Orphans:output_type -> pillarbox.osd.v1.OrphansResponse
+	72,  // 163: pillarbox.osd.v1.OSD.Trash:output_type -> pillarbox.osd.v1.TrashResponse
+	92,  // 164: pillarbox.osd.v1.OSD.Freed:output_type -> pillarbox.osd.v1.ChunkList
+	41,  // 165: pillarbox.osd.v1.OSD.Apply:output_type -> pillarbox.osd.v1.Result
+	44,  // 166: pillarbox.osd.v1.OSD.ApplyMade:output_type -> pillarbox.osd.v1.Outcomes
+	116, // 167: pillarbox.osd.v1.OSD.ColdFiles:output_type -> pillarbox.osd.v1.ColdFilesResponse
+	41,  // 168: pillarbox.osd.v1.OSD.Relocate:output_type -> pillarbox.osd.v1.Result
+	5,   // 169: pillarbox.osd.v1.OSD.Sync:output_type -> pillarbox.osd.v1.Done
+	31,  // 170: pillarbox.osd.v1.OSD.ReadChunk:output_type -> pillarbox.osd.v1.ReadChunkResponse
+	5,   // 171: pillarbox.osd.v1.OSD.PutChunk:output_type -> pillarbox.osd.v1.Done
+	5,   // 172: pillarbox.osd.v1.OSD.PutBlocks:output_type -> pillarbox.osd.v1.Done
+	34,  // 173: pillarbox.osd.v1.OSD.Space:output_type -> pillarbox.osd.v1.SpaceResponse
+	119, // 174: pillarbox.osd.v1.OSD.Activity:output_type -> pillarbox.osd.v1.ActivitySample
+	36,  // 175: pillarbox.osd.v1.OSD.Usage:output_type -> pillarbox.osd.v1.UsageResponse
+	37,  // 176: pillarbox.osd.v1.OSD.Quotas:output_type -> pillarbox.osd.v1.QuotasResponse
+	86,  // 177: pillarbox.osd.v1.OSD.Hold:output_type -> pillarbox.osd.v1.HoldResponse
+	5,   // 178: pillarbox.osd.v1.OSD.Forget:output_type -> pillarbox.osd.v1.Done
+	5,   // 179: pillarbox.osd.v1.OSD.Release:output_type -> pillarbox.osd.v1.Done
+	77,  // 180: pillarbox.osd.v1.OSD.Acquire:output_type -> pillarbox.osd.v1.Grant
+	85,  // 181: pillarbox.osd.v1.OSD.Lock:output_type -> pillarbox.osd.v1.LockAnswer
+	82,  // 182: pillarbox.osd.v1.OSD.Waits:output_type -> pillarbox.osd.v1.WaitsResponse
+	28,  // 183: pillarbox.osd.v1.OSD.Changes:output_type -> pillarbox.osd.v1.ChangesResponse
+	102, // 184: pillarbox.osd.v1.OSD.State:output_type -> pillarbox.osd.v1.GroupPieces
+	89,  // 185: pillarbox.osd.v1.OSD.Watch:output_type -> pillarbox.osd.v1.ToWatcher
+	95,  // 186: pillarbox.osd.v1.Peer.HasChunks:output_type -> pillarbox.osd.v1.Answers
+	94,  // 187: pillarbox.osd.v1.Peer.HeldShards:output_type -> pillarbox.osd.v1.Shards
+	96,  // 188: pillarbox.osd.v1.Peer.FetchChunk:output_type -> pillarbox.osd.v1.FetchChunkResponse
+	5,   // 189: pillarbox.osd.v1.Peer.DropChunks:output_type -> pillarbox.osd.v1.Done
+	95,  // 190: pillarbox.osd.v1.Peer.WantedChunks:output_type -> pillarbox.osd.v1.Answers
+	95,  // 191: pillarbox.osd.v1.Peer.Leftovers:output_type -> pillarbox.osd.v1.Answers
+	97,  // 192: pillarbox.osd.v1.Peer.Members:output_type -> pillarbox.osd.v1.MembersResponse
+	102, // 193: pillarbox.osd.v1.Peer.PullGroup:output_type -> pillarbox.osd.v1.GroupPieces
+	107, // 194: pillarbox.osd.v1.Peer.Snapshot:output_type -> pillarbox.osd.v1.SnapshotResponse
+	99,  // 195: pillarbox.osd.v1.Peer.Digest:output_type -> pillarbox.osd.v1.DigestResponse
+	5,   // 196: pillarbox.osd.v1.Peer.Replace:output_type -> pillarbox.osd.v1.Done
+	5,   // 197: pillarbox.osd.v1.Peer.Advance:output_type -> pillarbox.osd.v1.Done
+	113, // 198: pillarbox.osd.v1.Peer.Raft:output_type -> pillarbox.osd.v1.Beat
+	107, // 199: pillarbox.osd.v1.Follower.Snapshot:output_type -> pillarbox.osd.v1.SnapshotResponse
+	1,   // 200: pillarbox.osd.v1.Admin.Scrub:output_type -> pillarbox.osd.v1.Scrubbed
+	152, // [152:201] is the sub-list for method output_type
+	103, // [103:152] is the sub-list for method input_type
+	103, // [103:103] is the sub-list for extension type_name
+	103, // [103:103] is the sub-list for extension extendee
+	0,   // [0:103] is the sub-list for field type_name
 }
 
 func init() { file_osd_osdrpc_osdv1_osd_proto_init() }
@@ -9033,7 +9245,7 @@ func file_osd_osdrpc_osdv1_osd_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_osd_osdrpc_osdv1_osd_proto_rawDesc), len(file_osd_osdrpc_osdv1_osd_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   122,
+			NumMessages:   127,
 			NumExtensions: 0,
 			NumServices:   4,
 		},

@@ -46,6 +46,7 @@ const (
 	OSD_PutChunk_FullMethodName     = "/pillarbox.osd.v1.OSD/PutChunk"
 	OSD_PutBlocks_FullMethodName    = "/pillarbox.osd.v1.OSD/PutBlocks"
 	OSD_Space_FullMethodName        = "/pillarbox.osd.v1.OSD/Space"
+	OSD_Activity_FullMethodName     = "/pillarbox.osd.v1.OSD/Activity"
 	OSD_Usage_FullMethodName        = "/pillarbox.osd.v1.OSD/Usage"
 	OSD_Quotas_FullMethodName       = "/pillarbox.osd.v1.OSD/Quotas"
 	OSD_Hold_FullMethodName         = "/pillarbox.osd.v1.OSD/Hold"
@@ -90,6 +91,7 @@ type OSDClient interface {
 	// PutBlocks is PutChunk with the data as a list of compressed blocks; see internal/blocklist.
 	PutBlocks(ctx context.Context, in *PutChunkRequest, opts ...grpc.CallOption) (*Done, error)
 	Space(ctx context.Context, in *SpaceRequest, opts ...grpc.CallOption) (*SpaceResponse, error)
+	Activity(ctx context.Context, in *ActivityRequest, opts ...grpc.CallOption) (*ActivitySample, error)
 	Usage(ctx context.Context, in *UsageRequest, opts ...grpc.CallOption) (*UsageResponse, error)
 	Quotas(ctx context.Context, in *InodeRequest, opts ...grpc.CallOption) (*QuotasResponse, error)
 	// Hold is made under the lease that the metadata names.
@@ -345,6 +347,16 @@ func (c *oSDClient) Space(ctx context.Context, in *SpaceRequest, opts ...grpc.Ca
 	return out, nil
 }
 
+func (c *oSDClient) Activity(ctx context.Context, in *ActivityRequest, opts ...grpc.CallOption) (*ActivitySample, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ActivitySample)
+	err := c.cc.Invoke(ctx, OSD_Activity_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *oSDClient) Usage(ctx context.Context, in *UsageRequest, opts ...grpc.CallOption) (*UsageResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(UsageResponse)
@@ -498,6 +510,7 @@ type OSDServer interface {
 	// PutBlocks is PutChunk with the data as a list of compressed blocks; see internal/blocklist.
 	PutBlocks(context.Context, *PutChunkRequest) (*Done, error)
 	Space(context.Context, *SpaceRequest) (*SpaceResponse, error)
+	Activity(context.Context, *ActivityRequest) (*ActivitySample, error)
 	Usage(context.Context, *UsageRequest) (*UsageResponse, error)
 	Quotas(context.Context, *InodeRequest) (*QuotasResponse, error)
 	// Hold is made under the lease that the metadata names.
@@ -589,6 +602,9 @@ func (UnimplementedOSDServer) PutBlocks(context.Context, *PutChunkRequest) (*Don
 }
 func (UnimplementedOSDServer) Space(context.Context, *SpaceRequest) (*SpaceResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Space not implemented")
+}
+func (UnimplementedOSDServer) Activity(context.Context, *ActivityRequest) (*ActivitySample, error) {
+	return nil, status.Error(codes.Unimplemented, "method Activity not implemented")
 }
 func (UnimplementedOSDServer) Usage(context.Context, *UsageRequest) (*UsageResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Usage not implemented")
@@ -1033,6 +1049,24 @@ func _OSD_Space_Handler(srv interface{}, ctx context.Context, dec func(interface
 	return interceptor(ctx, in, info, handler)
 }
 
+func _OSD_Activity_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ActivityRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(OSDServer).Activity(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: OSD_Activity_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(OSDServer).Activity(ctx, req.(*ActivityRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _OSD_Usage_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(UsageRequest)
 	if err := dec(in); err != nil {
@@ -1303,6 +1337,10 @@ var OSD_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Space",
 			Handler:    _OSD_Space_Handler,
+		},
+		{
+			MethodName: "Activity",
+			Handler:    _OSD_Activity_Handler,
 		},
 		{
 			MethodName: "Usage",
