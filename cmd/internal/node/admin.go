@@ -12,6 +12,7 @@ import (
 	"pillarbox/internal/gateway"
 	"pillarbox/internal/image"
 	"pillarbox/internal/offsite/shipping"
+	"pillarbox/internal/top"
 	"pillarbox/mon"
 	"pillarbox/objstore"
 )
@@ -47,6 +48,10 @@ func (m *mount) adminServer() *adminapi.Server {
 		adminapi.Convert.Serve(s, m.convert)
 		adminapi.Scrub.Serve(s, m.scrub)
 		adminapi.Backup.Serve(s, m.backup)
+		collector := top.NewCollector(func(int) (top.Daemon, error) { return m.Local.OSD, nil })
+		adminapi.Top.Serve(s, func(ctx context.Context, q top.Query) (*top.Report, error) {
+			return collector.Collect(ctx, m.Client.Map(), q)
+		})
 	}
 	return s
 }

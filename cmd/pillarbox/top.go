@@ -1,0 +1,144 @@
+package main
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"os"
+	"os/signal"
+	"strings"
+	"time"
+
+	"github.com/urfave/cli/v2"
+	"golang.org/x/sys/unix"
+	"golang.org/x/term"
+
+	"pillarbox/cmd/internal/admin"
+	"pillarbox/internal/terminal"
+	"pillarbox/internal/top"
+	"pillarbox/internal/units"
+	"pillarbox/internal/wait"
+)
+
+func topCommand() *cli.Command {
+	return onStore(&cli.Command{
+		Name:  "top",
+		Usage: "show the busiest accounts, clients and OSDs of the whole store",
+		Description: "Shows the operations that the OSDs completed for all hosts in the last 5 seconds. " +
+			"On a terminal, the text refreshes until Ctrl-C. Otherwise, the command prints one report.\n\n" +
+			"    OPS/S            reads, changes, syncs and lock requests\n" +
+			"    READ/S, WRITE/S  file data; large files count per replica or shard\n" +
+			"    MEAN, P99        latency in the OSD, with replication, without lock waits\n\n" +
+			"Write-behind changes count when they reach an OSD. Cache hits, delegated locks, recovery and " +
+			"transfers to external pools do not count. A restricted client sees only itself and its accounts.",
+		Flags: []cli.Flag{
+			&cli.StringFlag{Name: "sort", Value: string(top.ByOps), Usage: "sort by `KEY`: ops, read, write or latency"},
+			&cli.IntFlag{Name: "rows", Value: 10, Usage: "show `N` rows in each table"},
+			&cli.DurationFlag{Name: "interval", Value: 2 * time.Second, Usage: "`TIME` between reports"},
+			&cli.IntFlag{Name: "count", Usage: "print `N` reports; 0 continues until Ctrl-C"},
+			formatFlagFor("output `FORMAT`: text, or json (one object per line)"),
+		},
+		Action: runTop,
+	})
+}
+
+func runTop(c *cli.Context) error {
+	if _, err := operands(c); err != nil {
+		return err
+	}
+	q := top.Query{Order: top.Order(c.String("sort")), Rows: c.Int("rows")}
+	switch err := q.Check(); {
+	case q.Rows < 1 || q.Rows > top.MaxRows:
+		return usageError("--rows must be between 1 and %d", top.MaxRows)
+	case err != nil:
+		return usageError("%v", err)
+	case c.Duration("interval") < 100*time.Millisecond:
+		return usageError("--interval must be 100ms or more")
+	case c.Int("count") < 0:
+		return usageError("--count must not be negative")
+	}
+	return withAdmin(c, func(s *admin.Store) error {
+		source, err := s.OpenTop()
+		if err != nil {
+			return err
+		}
+		return errors.Join(followTop(c, source, q), source.Close())
+	})
+}
+
+func followTop(c *cli.Context, source admin.Top, q top.Query) error {
+	ctx, stop := signal.NotifyContext(c.Context, unix.SIGINT, unix.SIGTERM)
+	defer stop()
+	w, count, asJSON := c.App.Writer, c.Int("count"), c.String("format") == "json"
+	live := !asJSON && count == 0 && isTerminal(w)
+	if !live && !c.IsSet("count") {
+		count = 1
+	}
+	tick := time.NewTicker(c.Duration("interval"))
+	defer tick.Stop()
+	for n := 1; ; n++ {
+		r, err := source.Read(ctx, q)
+		switch {
+		case ctx.Err() != nil:
+			return nil
+		case err != nil:
+			return err
+		case asJSON:
+			err = json.NewEncoder(w).Encode(r)
+		case live:
+			_, err = fmt.Fprint(w, "\x1b[H\x1b[2J", topScreen(r, q.Rows))
+		default:
+			_, err = fmt.Fprintln(w, topText(r, q.Rows))
+		}
+		if err == nil && n == count && r.Total == nil {
+			return errors.New("no OSD has reported its activity; check 'pillarbox health detail'")
+		}
+		if err != nil || n == count || wait.For(ctx, tick.C) != nil {
+			return err
+		}
+	}
+}
+
+// topScreen shortens the tables until they fit the terminal.
+func topScreen(r *top.Report, rows int) string {
+	_, height, err := term.GetSize(int(os.Stdout.Fd()))
+	for err == nil && height > 0 && rows > 1 && strings.Count(topText(r, rows), "\n") >= height {
+		rows--
+	}
+	return topText(r, rows)
+}
+
+// topText puts names last, so that a long one cannot shift the numbers.
+func topText(r *top.Report, rows int) string {
+	const format = "%9s %9s %9s %8s %8s  %s\n"
+	var b strings.Builder
+	fmt.Fprintf(&b, "%s, last %d seconds\n", r.Time.Local().Format(time.TimeOnly), r.Seconds)
+	for _, note := range r.Notes() {
+		fmt.Fprintln(&b, note)
+	}
+	if r.Total == nil {
+		return b.String()
+	}
+	head := func(name string) { fmt.Fprintf(&b, "\n"+format, "OPS/S", "READ/S", "WRITE/S", "MEAN", "P99", name) }
+	row := func(l top.Load, name string) {
+		mean, p99 := "-", "-"
+		if l.P99 > 0 {
+			mean, p99 = units.ShortTime(l.Mean), units.ShortTime(l.P99)
+		}
+		fmt.Fprintf(&b, format, fmt.Sprintf("%.1f", l.Ops), shortBytes(float64(l.Read)), shortBytes(float64(l.Written)), mean, p99, name)
+	}
+	head("ACCOUNT")
+	row(*r.Total, "(total)")
+	for _, a := range r.Accounts[:min(rows, len(r.Accounts))] {
+		row(a.Load, a.Label())
+	}
+	head("CLIENT")
+	for _, client := range r.Clients[:min(rows, len(r.Clients))] {
+		row(client.Load, terminal.Quote(client.Name))
+	}
+	head("OSD")
+	for _, o := range r.OSDs[:min(rows, len(r.OSDs))] {
+		row(o.Load, fmt.Sprintf("osd.%d on %s", o.ID, terminal.Quote(o.Host)))
+	}
+	return b.String()
+}
