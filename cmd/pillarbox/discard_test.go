@@ -13,7 +13,7 @@ import (
 
 // harmless lists the commands that need no guard, by the reason.
 var harmless = map[string]string{
-	"it only reads": `status, health, df, usage, stats, where, pg dump, trash ls, trash rules, hold ls, tier ls, compression status,
+	"it only reads": `status, health, df, usage, top, stats, where, pg dump, trash ls, trash rules, hold ls, tier ls, compression status,
 		quota get, quota ls, s3 user ls, image ls, mon stat, osd tree, osd df, osd export, pool ls, pool rules, pool get,
 		balancer status, token ls, auth ls, client ls, audit ls, backup ls, backup verify, key ls, cache stats, profile, settings check,
 		help, version`,

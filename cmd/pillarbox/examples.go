@@ -96,6 +96,7 @@ var examples = map[string][]string{
 	},
 	"pillarbox health": {"pillarbox health detail", "pillarbox health detail --data /var/lib/pillarbox/store"},
 	"pillarbox df":     {"pillarbox df /mail"},
+	"pillarbox top":    {"pillarbox top", "pillarbox top --sort latency --format json"},
 	"pillarbox stats":  {"pillarbox stats --interval 5s /mail"},
 	"pillarbox where":  {"pillarbox where /mail/example.org/alice/Maildir/dovecot.index"},
 	"pillarbox pg":     {"pillarbox pg dump"},

@@ -21,7 +21,7 @@ type category struct {
 // categories lists every visible top-level command in display order.
 func categories() []category {
 	return []category{
-		{"Common commands", []string{"setup", "doctor", "status", "health", "migrate", "backup", "restore", "trash", "quota"}},
+		{"Common commands", []string{"setup", "doctor", "status", "health", "top", "migrate", "backup", "restore", "trash", "quota"}},
 		{"Mounts and mail", []string{"mount", "umount", "up", "reload", "import", "hold", "tier", "compression", "s3", "image"}},
 		{"Monitoring", []string{"dashboard", "df", "usage", "stats", "where", "pg"}},
 		{"Cluster administration", []string{"retire", "init", "mon", "osd", "pool", "balancer", "set", "unset", "failover", "failback", "upgrade"}},

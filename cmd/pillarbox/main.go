@@ -53,7 +53,7 @@ func newApp(stdout, stderr io.Writer) *cli.App {
 		HideHelpCommand: true,
 		HideVersion:     true,
 		Commands: append([]*cli.Command{
-			withSettings(mountTable, upCommand()), helperCmd(), withSettings(mountTable, mountCommand()), umountCommand(), reloadCommand(), statusCommand(), statsCommand(), profileCommand(), warmupCommand(), skipUIDsCommand(), cacheCommand(), dfCommand(),
+			withSettings(mountTable, upCommand()), helperCmd(), withSettings(mountTable, mountCommand()), umountCommand(), reloadCommand(), statusCommand(), statsCommand(), topCommand(), profileCommand(), warmupCommand(), skipUIDsCommand(), cacheCommand(), dfCommand(),
 			quotaCommand(), usageCommand(),
 			setupCommand(), retireCommand(), importCommand(), migrationCommand(), benchCommand(), fsckCommand(), helpCommand(), versionCommand(),
 			handingOver("data", initCommand()), withSettings("mon", unprivileged("data", monCommand())), withSettings("osd", unprivileged("data", osdCommand())),
