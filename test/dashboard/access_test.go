@@ -72,7 +72,7 @@ func TestAccess(t *testing.T) {
 
 	loggedOut := func() {
 		t.Helper()
-		for _, path := range []string{"/", "/charts.json", "/hosts", "/pools", "/clients", "/accounts", "/account?name=example.org/alice", "/?token=" + d.token} {
+		for _, path := range []string{"/", "/charts.json", "/top", "/hosts", "/pools", "/clients", "/accounts", "/account?name=example.org/alice", "/?token=" + d.token} {
 			c.expect(http.StatusSeeOther, "GET", path, "", nil)
 		}
 		c.expect(http.StatusSeeOther, "POST", setQuota, form, nil)

@@ -64,6 +64,8 @@ func TestCluster(t *testing.T) {
 	b.expect("#osd-2", "down, in")
 	b.expect("#osd-0", "up, in", "%")
 	b.screenshot("hosts")
+	b.click(`nav [href="/top"]`)
+	b.await("#content", "osd.2 is unknown (down)", "osd.0 on h0")
 
 	b.click(`nav [href="/"]`)
 	c.Mon.Kill()

@@ -6,6 +6,7 @@ import (
 	"os"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/chromedp/chromedp"
 	"github.com/ncw/swift/v2"
@@ -71,6 +72,9 @@ func hostileNames(t *testing.T, b *browser, d *dashboard, mount string) {
 		injected := b.count(".injected")
 		b.clickInRow("#accounts", shown)
 		b.expect("h1", shown)
+		awaitInTop(t, b, d, account, shown)
+		injected += b.count(".injected")
+		b.open(d.url + "/account?name=" + url.QueryEscape("hostile.example/"+name))
 		b.expect("#messages", subject+` \u202e\x1b`, markup)
 		b.fill("#size", markup)
 		b.click("#save")
@@ -142,4 +146,15 @@ func openBucket(t *testing.T, b *browser, d *dashboard, data, gateway string) {
 	}
 	b.clickInRow("#accounts", "photos")
 	b.expect("h1", "photos")
+}
+
+// awaitInTop keeps an account busy until the Top page shows it.
+func awaitInTop(t *testing.T, b *browser, d *dashboard, account, shown string) {
+	t.Helper()
+	harness.Eventually(t, "the Top page shows "+shown, func() bool {
+		check(t, os.Chtimes(account, time.Now(), time.Now()))
+		b.open(d.url + "/top")
+		return strings.Contains(b.text("#top-accounts"), shown)
+	})
+	b.screenshot("top")
 }

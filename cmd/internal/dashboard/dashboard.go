@@ -2,7 +2,7 @@
 //
 // One goroutine polls the store through the calls that the command line uses, and
 // publishes immutable snapshots. Handlers render pages from the latest snapshot. Only
-// the account pages and the list of clients send requests of their own.
+// the account pages, the Top page and the list of clients send requests of their own.
 package dashboard
 
 import (
@@ -81,7 +81,7 @@ func Run(ctx context.Context, opt Options) (err error) {
 	if err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, st.admin.Close()) }()
+	defer func() { err = errors.Join(err, st.top.Close(), st.admin.Close()) }()
 	dir := &datadir.Dir{Path: opt.StateDir}
 	if err := dir.Create(); err != nil {
 		return err

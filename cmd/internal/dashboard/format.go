@@ -13,6 +13,7 @@ import (
 
 	words "pillarbox/internal/plural"
 	"pillarbox/internal/terminal"
+	"pillarbox/internal/units"
 )
 
 func templateFuncs() template.FuncMap {
@@ -29,6 +30,7 @@ func templateFuncs() template.FuncMap {
 		"sentence":  sentence,
 		"spans":     spans,
 		"timestamp": timestamp,
+		"latency":   units.ShortTime,
 		"roughly":   roughly,
 		"ago":       func(t time.Time) string { return ago(t, time.Now()) },
 		"ratio":     func(r float64) string { return strconv.FormatFloat(r, 'f', 2, 64) },

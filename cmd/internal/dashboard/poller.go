@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"pillarbox/cmd/internal/summary"
+	"pillarbox/internal/top"
 	"pillarbox/internal/wait"
 )
 
@@ -22,10 +23,8 @@ type snapshot struct {
 }
 
 type activityPoint struct {
-	time      time.Time
-	known     bool // false while the mount does not respond
-	ops       float64
-	mean, p99 time.Duration
+	time         time.Time
+	store, mount *top.Load // nil if unknown
 }
 
 type recoveryState struct {
@@ -84,10 +83,10 @@ func (s *snapshot) advance(r *reading) *snapshot {
 	for len(next.activity) > 0 && r.time.Sub(next.activity[0].time) > activitySpan {
 		next.activity = next.activity[1:]
 	}
-	point := activityPoint{time: r.time}
+	point := activityPoint{time: r.time, store: r.load}
 	if s.stats != nil && r.stats != nil {
 		a := summary.Between(s.stats, r.stats)
-		point = activityPoint{r.time, true, a.OpsRate, a.Mean, a.P99}
+		point.mount = &top.Load{Ops: a.OpsRate, Mean: a.Mean, P99: a.P99}
 	}
 	next.activity = append(next.activity, point) // writes only beyond the end of earlier snapshots
 	if r.status != nil {

@@ -42,6 +42,7 @@ func (s *server) handler() http.Handler {
 	private := http.NewServeMux()
 	private.HandleFunc("GET /{$}", s.overview)
 	private.HandleFunc("GET /charts.json", s.charts)
+	private.HandleFunc("GET /top", s.top)
 	private.HandleFunc("GET /hosts", s.hosts)
 	private.HandleFunc("GET /pools", s.pools)
 	private.HandleFunc("GET /clients", s.clients)

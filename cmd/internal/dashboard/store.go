@@ -12,6 +12,7 @@ import (
 	"pillarbox/internal/moncmd"
 	"pillarbox/internal/monop"
 	"pillarbox/internal/mountpoint"
+	"pillarbox/internal/top"
 	"pillarbox/mon"
 	"pillarbox/objstore"
 	"pillarbox/objstore/fault"
@@ -25,6 +26,7 @@ type store struct {
 	point string // resolved
 	mount adminapi.Target
 	admin *admin.Store
+	top   admin.Top
 	fsid  string
 	depth int // of accounts below the mount point
 }
@@ -44,6 +46,9 @@ func openStore(ctx context.Context, opt Options) (*store, error) {
 		return nil, err
 	}
 	if err := s.checkCredentials(ctx); err != nil {
+		return nil, errors.Join(err, s.admin.Close())
+	}
+	if s.top, err = s.admin.OpenTop(); err != nil {
 		return nil, errors.Join(err, s.admin.Close())
 	}
 	return s, nil
@@ -74,6 +79,7 @@ type reading struct {
 
 	status    *mon.Status // of the whole store
 	statusErr error
+	load      *top.Load // of all OSDs that are up
 
 	mount       *adminapi.StatusReport
 	mountChecks []mon.HealthCheck // of a cluster's mount; those of a single-node store are in status
@@ -95,6 +101,11 @@ func (s *store) read(ctx context.Context) *reading {
 	calls.Go(func() { own, healthErr = adminapi.Health.Call(ctx, s.mount, none) })
 	calls.Go(func() { r.stats, _ = adminapi.Stats.Call(ctx, s.mount, none) }) // the charts show a gap
 	calls.Go(func() { r.backup, r.backupErr = adminapi.Unpack(adminapi.LastBackup.Call(ctx, s.mount, none)) })
+	calls.Go(func() {
+		if report, err := s.top.Read(ctx, top.Query{Order: top.ByOps}); err == nil && report.Complete() {
+			r.load = report.Total // otherwise the charts show a gap, and the Top page gives the cause
+		}
+	})
 	if !s.admin.SingleNode() {
 		var status *mon.Status
 		if status, r.statusErr = s.admin.Status(ctx); r.statusErr == nil {
