@@ -20,8 +20,8 @@
 
   const powersOfTwo = Array.from({ length: 60 }, (_, i) => 2 ** i);
   const charts = {
-    operations: { format: digits, time: clock, series: [["Operations", "--accent"], ["This mount", "--muted"]] },
-    latency: { format: milliseconds, time: clock, series: [["Mean", "--accent"], ["P99", "--second"], ["This mount's P99", "--muted"]] },
+    operations: { format: digits, time: clock, series: [["Operations", "--accent"], ["Local FUSE requests", "--muted"]] },
+    latency: { format: milliseconds, time: clock, series: [["Mean", "--accent"], ["P99", "--second"], ["Local FUSE P99", "--muted"]] },
     usage: { format: bytes, time: moment, series: [["Used", "--accent"]], axis: { incrs: powersOfTwo } },
   };
 
