@@ -24,41 +24,43 @@ const (
 	httpReadAhead = 4096 // net/http may read this far into the next request
 )
 
-// boundedListener serves HTTP/1.1. With HTTP/2, one connection could hold hundreds of requests.
+// boundedListener refuses the connections that do not fit in memory.
 type boundedListener struct {
 	net.Listener
-	tls     *tls.Config // nil for plain HTTP
 	memory  *semaphore.Weighted
 	refused func()
 }
 
-func newBoundedListener(l net.Listener, cfg *tls.Config, refused func()) *boundedListener {
-	return &boundedListener{l, cfg, semaphore.NewWeighted(connectionsMemory), refused}
+// limitMemory prepares a server for l, and returns the listener to serve. cfg is nil for plain HTTP.
+func limitMemory(server *http.Server, l net.Listener, cfg *tls.Config, refused func()) net.Listener {
+	plain := &boundedListener{l, semaphore.NewWeighted(connectionsMemory), refused}
+	server.ConnState = trackConn
+	if cfg == nil {
+		return plain
+	}
+	return newSecureListener(server, plain, cfg)
 }
 
 func (l *boundedListener) Accept() (net.Conn, error) {
 	for {
 		conn, err := l.Listener.Accept()
-		switch {
-		case err != nil:
+		if err != nil {
 			return nil, err
-		case l.tls == nil && l.memory.TryAcquire(plainMemory):
-			return &boundedConn{Conn: conn, listener: l, base: plainMemory}, nil
-		case l.tls == nil:
-			slowDown(conn)
-		case l.memory.TryAcquire(tlsMemory):
-			secure := tls.Server(conn, l.tls)
-			return secureConn{&boundedConn{Conn: secure, listener: l, base: tlsMemory}, secure}, nil
 		}
+		if l.memory.TryAcquire(plainMemory) {
+			return &boundedConn{Conn: conn, listener: l, base: plainMemory}, nil
+		}
+		slowDown(conn)
 		l.refused()
 		_ = conn.Close()
 	}
 }
 
+const slowDownBody = "<Error><Code>SlowDown</Code><Message>Reduce your request rate.</Message></Error>"
+
 func slowDown(conn net.Conn) {
-	const body = "<Error><Code>SlowDown</Code><Message>Reduce your request rate.</Message></Error>"
 	_ = conn.SetWriteDeadline(time.Now().Add(time.Second)) // the connection is closed next
-	_, _ = fmt.Fprintf(conn, "HTTP/1.1 503 Service Unavailable\r\nConnection: close\r\nContent-Type: application/xml\r\nContent-Length: %d\r\n\r\n%s", len(body), body)
+	_, _ = fmt.Fprintf(conn, "HTTP/1.1 503 Service Unavailable\r\nConnection: close\r\nContent-Type: application/xml\r\nContent-Length: %d\r\n\r\n%s", len(slowDownBody), slowDownBody)
 }
 
 // boundedConn reserves memory for the bytes that arrive while no handler runs.
@@ -72,14 +74,6 @@ type boundedConn struct {
 	headers int64 // reserved for the current request
 	tail    int64 // what the end of the last read costs if it begins another request
 }
-
-// secureConn makes net/http set Request.TLS.
-type secureConn struct {
-	*boundedConn
-	tls *tls.Conn
-}
-
-func (c secureConn) ConnectionState() tls.ConnectionState { return c.tls.ConnectionState() }
 
 func fieldsMemory(p []byte) int64 {
 	return int64(fieldMemory * (bytes.Count(p, []byte("\n")) + bytes.Count(p, []byte("&"))))
@@ -137,5 +131,7 @@ func (c *boundedConn) setState(state http.ConnState) {
 
 // trackConn is the server's ConnState hook.
 func trackConn(conn net.Conn, state http.ConnState) {
-	conn.(interface{ setState(http.ConnState) }).setState(state)
+	if http1, ok := conn.(interface{ setState(http.ConnState) }); ok {
+		http1.setState(state)
+	}
 }

@@ -114,11 +114,12 @@ func Serve(ctx context.Context, opt Options, b Backend) (_ *Server, err error) {
 	bound := b.bind(ctx, g, bindWait)
 	detached := context.WithoutCancel(ctx)
 	s.http = &http.Server{
-		Handler: s.withHealthCheck(g), ConnState: trackConn, ReadHeaderTimeout: 20 * time.Second, IdleTimeout: 2 * time.Minute, MaxHeaderBytes: 64 << 10,
+		Handler: s.withHealthCheck(g), ReadHeaderTimeout: 20 * time.Second, IdleTimeout: 2 * time.Minute, MaxHeaderBytes: 64 << 10,
 		ErrorLog: slog.NewLogLogger(b.Log.Handler(), slog.LevelDebug), BaseContext: func(net.Listener) context.Context { return detached },
 	}
 	refused := func() { s.metrics.record(s3.Access{Operation: "Unknown", Status: http.StatusServiceUnavailable}) }
-	go func() { s.served <- s.http.Serve(newBoundedListener(s.listener, cfg, refused)) }()
+	limited := limitMemory(s.http, s.listener, cfg, refused)
+	go func() { s.served <- s.http.Serve(limited) }()
 	ctx, s.stop = context.WithCancel(detached)
 	lifecycle := &s3.Lifecycle{Gateway: g, Every: min(time.Hour, max(opt.LifecycleDay/4, time.Second)), Day: opt.LifecycleDay}
 	s.tasks.Go(func() { lifecycle.Run(ctx) })

@@ -373,6 +373,18 @@ func TestSwiftObjectLock(t *testing.T) {
 	}
 }
 
+func TestSwiftLimitsOnlyTotalMetadata(t *testing.T) {
+	s := newSwiftSite(t)
+	for kind, request := range map[string]string{"Object": "PUT /c/many", "Container": "PUT /many"} {
+		items := []string{"X-" + kind + "-Meta-" + strings.Repeat("n", 2000) + ": v"}
+		for n := range 500 {
+			items = append(items, fmt.Sprintf("X-%s-Meta-%d: v", kind, n))
+		}
+		s.as("alice", 201, request, "", items...)
+		s.as("alice", map[string]int{"Object": 200, "Container": 204}[kind], "HEAD"+request[3:], "").is("", items...)
+	}
+}
+
 func TestSwiftMetadataAndTempURL(t *testing.T) {
 	s := newSwiftSite(t)
 	const object = "/v1/AUTH_alice/c/o"

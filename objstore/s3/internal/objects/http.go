@@ -116,7 +116,7 @@ func ParseRange(s string, size uint64) (off, n uint64, ok bool, err error) {
 		return 0, 0, false, e
 	}
 	if from == "" {
-		n, err := strconv.ParseUint(to, 10, 63)
+		n, err := parsePosition(to)
 		if err != nil {
 			return 0, size, false, nil
 		}
@@ -126,12 +126,12 @@ func ParseRange(s string, size uint64) (off, n uint64, ok bool, err error) {
 		n = min(n, size)
 		return size - n, n, true, nil
 	}
-	if off, err = strconv.ParseUint(from, 10, 63); err != nil {
+	if off, err = parsePosition(from); err != nil {
 		return 0, size, false, nil
 	}
 	end := size - 1
 	if to != "" {
-		last, err := strconv.ParseUint(to, 10, 63)
+		last, err := parsePosition(to)
 		if err != nil || last < off {
 			return 0, size, false, nil
 		}
@@ -141,6 +141,15 @@ func ParseRange(s string, size uint64) (off, n uint64, ok bool, err error) {
 		return bad()
 	}
 	return off, end - off + 1, true, nil
+}
+
+// parsePosition reads a number of a Range header, which may have any length.
+func parsePosition(s string) (uint64, error) {
+	n, err := strconv.ParseUint(s, 10, 63)
+	if errors.Is(err, strconv.ErrRange) && strings.Trim(s, "0123456789") == "" {
+		return n, nil
+	}
+	return n, err
 }
 
 // isConnectionError reports whether a failed write of a response is the client's doing.

@@ -18,9 +18,6 @@ const AccountPrefix = "/v1/AUTH_"
 const (
 	MaxContainerName = 255
 	MaxObjectName    = 1024
-	MaxMetaName      = 1024
-	MaxMetaValue     = 15000
-	MaxMetaCount     = 90
 	MaxListing       = 10000
 	MaxBulkDelete    = 10000
 	MaxSegments      = 1000    // of a static large object

@@ -191,7 +191,7 @@ func (s *request) info() error {
 	i.Swift.MaxFileSize, i.Swift.MaxMetadata = objects.MaxPut, objects.MaxMetadata
 	i.Swift.MaxContainerName, i.Swift.MaxObjectName = swift.MaxContainerName, swift.MaxObjectName
 	i.Swift.AccountListing, i.Swift.ContainerListing = swift.MaxListing, swift.MaxListing
-	i.Swift.MaxMetaName, i.Swift.MaxMetaValue, i.Swift.MaxMetaCount = swift.MaxMetaName, swift.MaxMetaValue, swift.MaxMetaCount
+	i.Swift.MaxMetaName, i.Swift.MaxMetaValue, i.Swift.MaxMetaCount = objects.MaxMetadata, objects.MaxMetadata, objects.MaxMetadata // only the total is limited
 	i.BulkDelete.MaxDeletes = swift.MaxBulkDelete
 	i.SLO.MaxSegments, i.SLO.MaxManifest, i.SLO.MinSegmentSize = swift.MaxSegments, swift.MaxManifest, 1
 	i.DLO.MaxSegments = objects.MaxParts

@@ -3,7 +3,6 @@ package swiftapi
 import (
 	"cmp"
 	"errors"
-	"fmt"
 	"io"
 	"net/http"
 	"net/url"
@@ -221,16 +220,9 @@ func (s *request) refuseUnsupported(at level) error {
 	return nil
 }
 
-// checkMetadataHeaders applies the limits of single items, which /info publishes.
 func checkMetadataHeaders(h http.Header, at level) error {
-	count := 0
-	for header := range h {
-		if name, ok := strings.CutPrefix(header, "X-"+string(at)+"-Meta-"); ok {
-			if count++; count > swift.MaxMetaCount || name == "" || len(name) > swift.MaxMetaName || len(h.Get(header)) > swift.MaxMetaValue {
-				return objects.FailWith("MetadataTooLarge", fmt.Sprintf("A request has at most %d metadata items, with names of 1 to %d bytes and values of at most %d.",
-					swift.MaxMetaCount, swift.MaxMetaName, swift.MaxMetaValue))
-			}
-		}
+	if _, nameless := h["X-"+string(at)+"-Meta-"]; nameless {
+		return objects.FailWith("InvalidArgument", "A metadata item needs a name.")
 	}
 	return nil
 }
