@@ -32,6 +32,8 @@ spec:
         - name: join
           image: localhost/pillarbox
           imagePullPolicy: IfNotPresent
+          resources:
+            requests: {cpu: 50m, memory: 256Mi}
           command: [sh, /config/member.sh, join-mon]
           env:
             - {name: POD, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
@@ -50,6 +52,8 @@ spec:
         - name: mon
           image: localhost/pillarbox
           imagePullPolicy: IfNotPresent
+          resources:
+            requests: {cpu: 50m, memory: 256Mi}
           args: [mon, --settings, /config/pillarbox.toml, --addr, "$(ADDRESS):7100"]
           env:
             - {name: POD, valueFrom: {fieldRef: {fieldPath: metadata.name}}}

@@ -18,6 +18,8 @@ spec:
         - name: join
           image: localhost/pillarbox
           imagePullPolicy: IfNotPresent
+          resources:
+            requests: {cpu: 100m, memory: 512Mi}
           command: [sh, /config/member.sh, join-client, $(NODE)]
           env:
             - {name: NODE, valueFrom: {fieldRef: {fieldPath: spec.nodeName}}}
@@ -34,6 +36,8 @@ spec:
         - name: mount
           image: localhost/pillarbox
           imagePullPolicy: IfNotPresent
+          resources:
+            requests: {cpu: 100m, memory: 512Mi}
           command: [sh, /config/member.sh, mount]
           readinessProbe:
             exec: {command: [sh, -c, "pillarbox status /store/mail | grep -q ^running"]}

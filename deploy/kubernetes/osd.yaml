@@ -35,6 +35,8 @@ spec:
         - name: join
           image: localhost/pillarbox
           imagePullPolicy: IfNotPresent
+          resources:
+            requests: {cpu: 200m, memory: 1Gi}
           command: [sh, /config/member.sh, join-osd]
           securityContext:
             allowPrivilegeEscalation: false
@@ -49,6 +51,8 @@ spec:
         - name: osd
           image: localhost/pillarbox
           imagePullPolicy: IfNotPresent
+          resources:
+            requests: {cpu: 200m, memory: 1Gi}
           args: [osd, --settings, /config/pillarbox.toml, --addr, "$(ADDRESS):7110"]
           env:
             - {name: POD, valueFrom: {fieldRef: {fieldPath: metadata.name}}}

@@ -23,6 +23,8 @@ spec:
         - name: join
           image: localhost/pillarbox
           imagePullPolicy: IfNotPresent
+          resources:
+            requests: {cpu: 50m, memory: 512Mi}
           command: [sh, /config/member.sh, join-client, s3]
           securityContext:
             allowPrivilegeEscalation: false
@@ -37,6 +39,8 @@ spec:
         - name: s3
           image: localhost/pillarbox
           imagePullPolicy: IfNotPresent
+          resources:
+            requests: {cpu: 50m, memory: 512Mi}
           args: [s3, --settings, /config/pillarbox.toml]
           readinessProbe:
             httpGet: {path: /healthz, port: 7480}
