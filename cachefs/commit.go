@@ -84,7 +84,7 @@ func (f *file) flushLocked(ctx context.Context, p objstore.Promise) (did bool, e
 	f.csize = csize
 	if err != nil {
 		refused := errors.Is(err, objstore.NotPermitted) // readers must not see what a hold refused
-		if refused {
+		if refused && f.fs.forgets.Load() {
 			f.fs.refused.Store(f.ino, true)
 		}
 		if refused || errors.Is(err, objstore.Fenced) {

@@ -259,6 +259,7 @@ func (fs *FS) ExpectForget() { fs.forgets.Store(true) }
 
 // Forget ends what ExpectForget promised to one inode.
 func (fs *FS) Forget(ino objstore.Ino) {
+	fs.refused.Delete(ino) // its pages are gone
 	if fs.table.forget(ino) {
 		fs.purger.add(ino)
 	}

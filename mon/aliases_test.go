@@ -106,6 +106,8 @@ var (
 		Bookmark       uint64
 		LogEnds        map[uint32]uint64
 		BadChunks      []objstore.ChunkID
+		HighVolume     objstore.VolumeID
+		HighInode      objstore.Ino
 	}{})
 	_ = ScrubReport(struct {
 		Ended       time.Time

@@ -54,6 +54,11 @@ func (m *Monitor) Status(ctx context.Context) (*Status, error) {
 	if err := noteSite(ctx, m, st, cm.Site); err != nil {
 		return nil, err
 	}
+	session, _, err := m.lastSession(ctx)
+	if err != nil {
+		return nil, err
+	}
+	NoteSession(st, session)
 	m.NoteBackups(ctx, st)
 	if err := errors.Join(noteReservation(ctx, m, st), noteOldReports(ctx, m, st), m.noteUncheckedBackups(ctx, st), m.noteShipping(ctx, st), m.noteCoverage(ctx, st, cm)); err != nil {
 		return nil, err
@@ -79,3 +84,6 @@ func (m *Monitor) watchLeaders(ctx context.Context) {
 	m.outage.Observe(time.Now(), status.Leaderless(cm, reports) > 0)
 	m.down.Observe(time.Now(), cm)
 }
+
+// NoteSession raises IDS_LOW long before the session IDs end. last is the newest one.
+func NoteSession(st *Status, last uint64) { status.CheckSessions(st, last, sessionFloor(time.Now())) }

@@ -149,3 +149,6 @@ func (s *Stats) addGroup(m *objstore.Map, osd int, g *replica.Group) {
 		}
 	}
 }
+
+// HighIDs returns an account ID and an inode from the upper half of their ranges, or 0.
+func (o *OSD) HighIDs() (objstore.VolumeID, objstore.Ino) { return o.replicas.HighIDs() }

@@ -67,24 +67,28 @@ func TestSeparateModule(t *testing.T) {
 	ok(t, os.Chmod(filepath.Dir(dir), 0o755))
 	program := buildManualProgram(t, dir)
 	ok(t, os.Rename(join(t, admin, "app", "--dir", "/example.org"), dir+"/conf"))
+	ok(t, os.WriteFile(dir+"/message", []byte(noise(100_000)), 0o600))
 	run(t, exec.Command("chown", "-R", fmt.Sprint(nobody), dir))
 	deliver := func(conf, maildir string) (stdout, stderr string, code int) {
 		var out, errs strings.Builder
 		cmd := exec.Command(program, conf, maildir)
 		cmd.Dir, cmd.Env = dir, []string{}
 		cmd.SysProcAttr = &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: nobody, Gid: nobody}}
-		cmd.Stdin, cmd.Stdout, cmd.Stderr = strings.NewReader(noise(100_000)), &out, &errs
+		cmd.Stdin, cmd.Stdout, cmd.Stderr = strings.NewReader("message\nmessage\n"), &out, &errs
 		if err := cmd.Run(); cmd.ProcessState == nil {
 			t.Fatal(err)
 		}
 		return strings.TrimSpace(out.String()), errs.String(), cmd.ProcessState.ExitCode()
 	}
 
-	name, stderr, code := deliver("conf", "example.org/alice/Maildir")
+	delivered, stderr, code := deliver("conf", "example.org/alice/Maildir")
 	if code != 0 || stderr != "" {
 		t.Fatalf("exit code %d, standard error %q", code, stderr)
 	}
-	holds(t, s.FS(t.Context()), name, noise(100_000))
+	equal(t, len(strings.Fields(delivered)), 2)
+	for name := range strings.FieldsSeq(delivered) {
+		holds(t, s.FS(t.Context()), name, noise(100_000))
+	}
 	_, _, code = deliver("conf", "example.org/nobody/Maildir")
 	equal(t, code, 67)
 	_, _, code = deliver("missing", "example.org/alice/Maildir")

@@ -18,6 +18,9 @@ import (
 	"pillarbox/osd"
 )
 
+// IDsLow is the code for a range of IDs that is half used.
+const IDsLow objstore.HealthCode = "IDS_LOW"
+
 // ClusterUnknown is the code of a report that covers a cluster's mount, but not the cluster.
 const ClusterUnknown objstore.HealthCode = "CLUSTER_UNKNOWN"
 
@@ -26,6 +29,7 @@ type rule struct{ severity, summary string }
 var rules = map[objstore.HealthCode]rule{
 	objstore.CacheDisabled:     {mon.HealthWarn, "the mount runs without its disk cache"},
 	objstore.CertEnding:        {mon.HealthWarn, "the mount's certificate is expiring and cannot be renewed"},
+	IDsLow:                     {mon.HealthWarn, "over half of a range of IDs is used"},
 	ClusterUnknown:             {mon.HealthWarn, "only this mount was checked; add --conf DIR with an admin's credentials to check the cluster"},
 	objstore.ImageFailed:       {mon.HealthErr, "block devices of images fail every request"},
 	objstore.KeyMissing:        {mon.HealthErr, "encrypted mail can be neither read nor delivered"},
@@ -101,6 +105,7 @@ func Report(ctx context.Context, o *osd.OSD) mon.Report {
 	for _, pg := range last.Skipped {
 		r.SkippedAt[pg] = cmp.Or(last.Started, last.Ended).Unix()
 	}
+	r.HighVolume, r.HighInode = o.HighIDs()
 	r.ScrubOverdue, r.Version = p.Overdue(time.Now()), version.String()
 	if s := r.Scrub; p != nil {
 		s.Started, s.Running, s.Groups, s.TotalGroups, s.Chunks, s.TotalChunks = p.Started, p.Running, p.Groups, p.TotalGroups, p.Chunks, p.TotalChunks

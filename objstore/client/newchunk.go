@@ -41,6 +41,9 @@ func (c *Client) NewChunkIn(pool int, ino objstore.Ino, index uint32) (objstore.
 	return c.chunkID(pool, ino, index, c.chunks.Add(1))
 }
 
+// ChunkNumbersLow reports whether the session has used half of its chunk numbers.
+func (c *Client) ChunkNumbersLow() bool { return c.chunks.Load() > objstore.CompressionOnVersion/2 }
+
 // chunkID returns the ID with the session's chunk number n.
 func (c *Client) chunkID(pool int, ino objstore.Ino, index uint32, n uint64) (objstore.ChunkID, error) {
 	if n >= objstore.CompressionOnVersion {

@@ -24,7 +24,7 @@ var layers = [][]string{
 	},
 	{"internal/adminapi", "internal/datadir", "internal/failover", "internal/metrics", "internal/service", "internal/offsite", "cmd/internal"},
 	{"cmd/internal/node", "internal/daemon"},
-	{"cmd/internal/admin", "cmd/internal/bench", "cmd/internal/dashboard", "cmd/internal/doctor", "cmd/internal/verify", "internal/sim"},
+	{"cmd/internal/admin", "cmd/internal/bench", "cmd/internal/dashboard", "cmd/internal/doctor", "cmd/internal/setup", "cmd/internal/verify", "internal/sim"},
 	{"cmd/pillarbox"},
 	{"test"},
 }
@@ -110,7 +110,7 @@ func TestFeaturesAreNotFiledUnderOwners(t *testing.T) {
 			t.Errorf("internal/%s exists; use %[1]s/internal or internal/FEATURE", owner)
 		}
 	}
-	wiring := strings.Fields("admin background bench dashboard doctor node serviceuser settings summary supervisor verify")
+	wiring := strings.Fields("admin background bench dashboard doctor node serviceuser settings setup summary supervisor verify")
 	entries, err := os.ReadDir("../../cmd/internal")
 	if err != nil {
 		t.Fatal(err)

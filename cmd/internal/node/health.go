@@ -20,6 +20,7 @@ func (s *Store) health(ctx context.Context) *mon.Status {
 		st = mon.SingleNodeStatus(m, health.Report(ctx, s.Local.OSD))
 		s.Local.mon.NoteBackups(ctx, st)
 		s.Local.mon.NoteDamage(st)
+		mon.NoteSession(st, s.Client.Session().ID)
 		health.Raise(st, s.Local.Shipping.Problems()...)
 		health.Raise(st, s.refusedUploads(ctx))
 		health.Raise(st, s.missingCredentials(m)...)
@@ -52,6 +53,9 @@ func (s *Store) health(ctx context.Context) *mon.Status {
 func (s *Store) hostProblems() (errs []error) {
 	if err := s.serverFailure(); err != nil {
 		errs = append(errs, objstore.ServiceDown.Errorf("%s", terminal.OneLine(err)))
+	}
+	if s.Client.ChunkNumbersLow() {
+		errs = append(errs, health.IDsLow.Errorf("this mount has used half of its chunk numbers; unmount and mount it"))
 	}
 	if s.images != nil {
 		for _, d := range s.images.Failed() {

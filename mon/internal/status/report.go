@@ -77,6 +77,10 @@ type Report struct {
 	Bookmark     uint64             `json:"bookmark,omitempty"`   // grows while the OSD writes
 	LogEnds      map[uint32]uint64  `json:"log_ends,omitempty"`   // while a server is fenced; see osd.Stats
 	BadChunks    []objstore.ChunkID `json:"bad_chunks,omitempty"` // at most MaxDamaged of Bad
+
+	// These are 0 until half of their range is used.
+	HighVolume objstore.VolumeID `json:"high_volume,omitempty"`
+	HighInode  objstore.Ino      `json:"high_inode,omitempty"`
 }
 
 // MaxDamaged is the most files that a Report lists.

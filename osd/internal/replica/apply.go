@@ -74,6 +74,7 @@ func (g *Group) Apply(ctx context.Context, lease *objstore.Lease, r objstore.Req
 	if err != nil || len(delta) == 0 {
 		return nil, res, g.position(g.executed), err
 	}
+	g.set.high.note(res.Attr.Ino)
 	logged := delta
 	if r.Session != 0 {
 		logged = g.results.keep(delta, r, res, g.set.ticks.Load())

@@ -65,6 +65,7 @@ type Set struct {
 	readers   *engine.Readers
 	hung      atomic.Bool // see watchReads
 	stopping  atomic.Bool // see HandOver
+	high      highIDs
 
 	makeMu simsync.Mutex      // guards the fields of this block
 	terms  map[uint32]uint64  // lowest allowed term of each group that has no state here

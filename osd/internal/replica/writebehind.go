@@ -93,6 +93,7 @@ func (g *Group) applyOne(all *overlay, r objstore.Request, m objstore.Made) objs
 			return objstore.Outcome{Err: err}
 		}
 	}
+	g.set.high.note(res.Attr.Ino)
 	all.add(g.results.keep(delta, r, res, g.set.ticks.Load()))
 	all.events[vol] = append(all.events[vol], objstore.EventsOf(m.Change, res)...)
 	next, err := volume.Next(all, vol)

@@ -1,0 +1,35 @@
+package status
+
+import (
+	"fmt"
+
+	"pillarbox/objstore"
+)
+
+func (st *Status) noteIDs(detail string) {
+	st.Add(HealthCheck{Code: "IDS_LOW", Severity: HealthWarn, Summary: "over half of a range of IDs is used", Detail: []string{detail}})
+}
+
+func (st *Status) checkIDs() {
+	var highest objstore.VolumeID
+	for _, o := range st.OSDs {
+		if o.Report == nil {
+			continue
+		}
+		highest = max(highest, o.Report.HighVolume)
+		if ino := o.Report.HighInode; ino != 0 {
+			st.noteIDs(fmt.Sprintf("the account whose directory has inode %d has %d inode numbers left; import it into a new account",
+				uint64(objstore.VolumeRoot(ino.Volume())), objstore.MaxLocal-ino.Local()))
+		}
+	}
+	if highest != 0 {
+		st.noteIDs(fmt.Sprintf("%d account IDs are left; look for a program that keeps creating accounts or buckets", objstore.MaxVolume-highest))
+	}
+}
+
+// CheckSessions warns when half of the session IDs above floor are used.
+func CheckSessions(st *Status, last, floor uint64) {
+	if last > (floor+objstore.MaxSession)/2 {
+		st.noteIDs(fmt.Sprintf("%d session IDs are left, and each mount needs one to start; look for a program that connects for every message", objstore.MaxSession-last))
+	}
+}
