@@ -62,6 +62,12 @@ func (h *host) awaitOSDDown(host string) {
 	})
 }
 
+// retireOnceGone waits until the monitors no longer list a host's mount.
+func (h *host) retireOnceGone(args string) {
+	h.t.Helper()
+	h.change("for try in $(seq 60); do pillarbox retire --dry-run " + args + " 2>&1 | grep -q 'still connected' || break; sleep 2; done; timeout 600 pillarbox retire " + args)
+}
+
 // swapDisk destroys /srv/disk0, and mounts an empty disk there.
 func (h *host) swapDisk() {
 	h.run("systemctl kill -s KILL pillarbox-osd@disk0; systemctl stop pillarbox-osd@disk0; umount /srv/disk0")
@@ -81,7 +87,11 @@ func TestSetupCluster(t *testing.T) {
 	mail.deliverDuring(s1, func() {
 		s2.change(next)
 		s3.refuses(next, "unknown, used or expired")
-		s3.change(g.take("Set up", "TOKEN", s2.token(), "/mail", "/mail"+withKeys))
+		join := strings.TrimSpace(g.take("Set up", "TOKEN", s2.token()))
+		if out, err := s3.try(join + " --force"); err == nil || !strings.Contains(out, "add --key-file") {
+			t.Fatalf("setup without the key file returned %v:\n%s", err, out)
+		}
+		s3.change(join + withKeys)
 		s3.expectCluster(3, 3)
 		s3.refuses("pillarbox retire s3", "two servers without a witness")
 		s3.change(secondDisk + g.take("Add and replace"))
@@ -112,7 +122,7 @@ func TestSetupCluster(t *testing.T) {
 	})
 	s1.init.Kill() // the remaining servers received all mail through recovery
 	s2.awaitOSDDown("s1")
-	s2.change("timeout 600 pillarbox retire --force s1")
+	s2.retireOnceGone("--force s1")
 	s2.expectCluster(2, 2)
 	s2.startMailServers()
 	mail.check(s2)
@@ -240,11 +250,7 @@ func TestSetupChecksAndResumes(t *testing.T) {
 	s1.run("pillarbox audit ls | grep 'admin.s2.*token create host'; pillarbox audit ls | grep client.mx1")
 	s1.refuses("pillarbox retire mx1", "still connected")
 	mx.run("systemctl disable --now pillarbox-mount; ! touch /mail/lost")
-	harness.Eventually(t, "the monitors have noted the unmount", func() bool {
-		_, err := s1.try("pillarbox retire --dry-run mx1")
-		return err == nil
-	})
-	s1.change("pillarbox retire mx1")
+	s1.retireOnceGone("mx1")
 	s1.run("pillarbox auth ls | grep 'client.mx1 .*revoked'")
 }
 

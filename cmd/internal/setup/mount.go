@@ -3,12 +3,16 @@ package setup
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
+	"log/slog"
 	"os"
 	"strings"
 
+	"pillarbox/cmd/internal/admin"
 	"pillarbox/internal/mountpoint"
 	"pillarbox/mon/pki"
+	"pillarbox/objstore"
 	"pillarbox/objstore/fault"
 	"pillarbox/objstore/seal"
 )
@@ -61,11 +65,27 @@ func (m *machine) addMount(ctx context.Context) {
 	point, unit := m.opt.Mount, mountService.unit()
 	switch {
 	case point == "":
+		return
 	case m.store.dir != "" || !inService(ctx, unit):
 		m.add("mount the store on "+point, m.mount)
 	case m.opt.KeyFile != "":
 		m.add("reload the mount", func(ctx context.Context) error { return systemctl(ctx, "reload", unit) })
 	}
+	m.add("check the mount", m.checkMount)
+}
+
+// checkMount finds a missing key file, which the monitors cannot see.
+func (m *machine) checkMount(ctx context.Context) error {
+	store, err := admin.Open(admin.Selector{Point: m.opt.Mount, Conf: adminDir, Log: slog.New(slog.DiscardHandler)})
+	if err != nil {
+		return err
+	}
+	defer func() { _ = store.Close() }() // nothing was written
+	st, err := store.Health(ctx)
+	if err == nil && problems(st, string(objstore.KeyMissing)) != "" {
+		return errors.New("the store is encrypted; copy its key file to this host, and add --key-file FILE")
+	}
+	return err
 }
 
 func (m *machine) mount(ctx context.Context) error {

@@ -76,7 +76,7 @@ func (r *removal) checkTarget(ctx context.Context, target string, cm *objstore.M
 	clients, err := call(ctx, r.cluster, monop.ClientList, moncmd.None{})
 	for _, c := range clients {
 		if c.Connected && slices.Contains(names, c.Name) {
-			return fmt.Errorf("%s is still connected, and would lose its unsynced changes; stop the Pillarbox services on %s first", c.Name, target)
+			return fmt.Errorf("%s is still connected, and would lose its unsynced changes; stop the Pillarbox services on %s or, if it has just died, wait two minutes", c.Name, target)
 		}
 	}
 	return err
