@@ -86,6 +86,7 @@ func TestSetupCluster(t *testing.T) {
 	s1.startMailServers()
 	mail.deliverDuring(s1, func() {
 		s2.change(next)
+		s2.run("grep s2:7100 /etc/pillarbox/cluster.json")
 		s3.refuses(next, "unknown, used or expired")
 		join := strings.TrimSpace(g.take("Set up", "TOKEN", s2.token()))
 		if out, err := s3.try(join + " --force"); err == nil || !strings.Contains(out, "add --key-file") {

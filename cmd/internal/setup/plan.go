@@ -16,6 +16,7 @@ import (
 	"pillarbox/cmd/internal/settings"
 	"pillarbox/internal/moncmd"
 	"pillarbox/mon"
+	"pillarbox/objstore"
 	"pillarbox/objstore/fault"
 )
 
@@ -88,10 +89,14 @@ func (p *Plan) Run(ctx context.Context) error {
 func (p *Plan) addHealth() {
 	p.add("wait until the cluster is healthy", func(ctx context.Context) error {
 		st, err := p.cluster.settle(ctx)
-		if err == nil {
-			p.Health, p.Checks = st.Health, st.Checks
+		if err != nil {
+			return err
 		}
-		return err
+		p.Health, p.Checks = st.Health, st.Checks
+		if self := p.cluster.self; self.Dir == adminDir { // it has joined before this host's monitor
+			self.Learn(&objstore.Map{Mons: st.Mons})
+		}
+		return nil
 	})
 }
 

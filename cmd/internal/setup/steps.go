@@ -3,6 +3,8 @@ package setup
 import (
 	"cmp"
 	"context"
+	"fmt"
+	"slices"
 
 	"pillarbox/cmd/internal/serviceuser"
 	"pillarbox/internal/moncmd"
@@ -84,7 +86,17 @@ func (m *machine) addJoin() {
 func (m *machine) addMonitor() {
 	m.monitor = false
 	m.add("start a monitor at "+cmp.Or(confOf(m.host.monDir()).Addr, withPort(m.addr, monPort)), func(ctx context.Context) error {
-		return m.startDaemon(ctx, monUnit, "mon", m.host.monDir(), moncmd.NewToken{Role: pki.Mon, Name: "mon." + m.host.name})
+		name := cmp.Or(confOf(m.host.monDir()).Name, "mon."+m.host.name)
+		if err := m.startDaemon(ctx, monUnit, "mon", m.host.monDir(), moncmd.NewToken{Role: pki.Mon, Name: name}); err != nil {
+			return err
+		}
+		return retry(ctx, objstore.Unavailable, func() error {
+			cm, err := m.cluster.readMap(ctx)
+			if err == nil && !slices.ContainsFunc(cm.Mons, func(info objstore.MonInfo) bool { return info.Name == name }) {
+				return fmt.Errorf("%s has not entered the quorum: %w", name, objstore.Unavailable)
+			}
+			return err
+		})
 	})
 }
 
