@@ -25,6 +25,8 @@ var (
 		LastComplete *BackupRun
 		AgeSeconds   *int64
 		Unknown      string
+
+		DefaultMaxAgeSeconds int64
 	}{})
 	_ = ShippingStatus(struct {
 		AsOf       time.Time

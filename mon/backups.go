@@ -30,6 +30,9 @@ const (
 // featureBackupAge is announced by a monitor that checks the age of backups.
 const featureBackupAge = "backup-age"
 
+// defaultBackupAge allows for weekly backups.
+const defaultBackupAge = 8 * 24 * time.Hour
+
 // IsProtectionCommand reports whether words report a backup or the shipping lag, or
 // request the BackupStatus. Unrestricted clients may send these commands.
 func IsProtectionCommand(words []string) bool {
@@ -78,7 +81,7 @@ func reportForkedBackup(m *Monitor, ctx context.Context, _ moncmd.None) (none mo
 
 // AdoptBackups takes over the policy and the backups of the store that this cluster continues.
 func (m *Monitor) AdoptBackups(ctx context.Context, b *BackupStatus) error {
-	if b.MaxAgeSeconds == 0 {
+	if off := b.LastComplete != nil && b.DefaultMaxAgeSeconds == 0; b.MaxAgeSeconds == 0 && !off {
 		return m.saveBackups(ctx, nil, b)
 	}
 	return m.saveBackups(ctx, &b.BackupPolicy, b)
@@ -135,6 +138,9 @@ func (m *Monitor) readBackups(ctx context.Context, opts ...clientv3.OpOption) (*
 	if err != nil || b.LastComplete == nil {
 		return b, err
 	}
+	if policy == nil {
+		b.DefaultMaxAgeSeconds = int64(defaultBackupAge / time.Second)
+	}
 	if b.AgeSeconds = m.backupAge.seconds(b.LastComplete.Began, m.now()); b.AgeSeconds == nil {
 		b.Unknown = fmt.Sprintf("the last complete backup is dated %s, which is in the future; check the clock", b.LastComplete.Began.Format(time.RFC3339))
 	}
@@ -152,7 +158,7 @@ func (m *Monitor) NoteBackups(ctx context.Context, st *Status) {
 	}
 	if err = cmp.Or(err, unreadable); err != nil {
 		b.Unknown = "cannot read the record of backups: " + err.Error()
-	} else if b.MaxAgeSeconds == 0 || st.Site != nil && (objstore.Site{Role: st.Site.Role}).Receives() {
+	} else if cmp.Or(b.MaxAgeSeconds, b.DefaultMaxAgeSeconds) == 0 || st.Site != nil && (objstore.Site{Role: st.Site.Role}).Receives() {
 		return
 	}
 	status.CheckBackups(st, b)

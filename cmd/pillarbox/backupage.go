@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -23,7 +24,7 @@ func backupMaxAgeCommand() *cli.Command {
 		Name: "max-age", Usage: "show or set the age of the last backup beyond which health warns", ArgsUsage: "[DURATION|off]",
 		Description: "DURATION is a time such as 36h or 8d. The age counts from the start of the last complete backup, so allow for " +
 			"the interval between backups and the time that one takes. While a maximum age is set, health also warns if no backup " +
-			"is recorded or the last one lacks damaged mail. The default is off.",
+			"is recorded or the last one lacks damaged mail. The default is 8d, from the first complete backup on.",
 		Flags: reportFlags(), Action: backupMaxAge,
 	})
 }
@@ -31,7 +32,7 @@ func backupMaxAgeCommand() *cli.Command {
 func backupMaxAge(c *cli.Context) error {
 	run := func(s *admin.Store, ctx context.Context) (mon.BackupPolicy, error) {
 		st, err := monop.BackupStatus.Call(ctx, s.Command, moncmd.None{})
-		return st.BackupPolicy, err
+		return mon.BackupPolicy{MaxAgeSeconds: cmp.Or(st.MaxAgeSeconds, st.DefaultMaxAgeSeconds)}, err
 	}
 	if c.Args().Present() {
 		given, err := operands(c, "DURATION")
@@ -68,8 +69,8 @@ func backupRows(b *mon.BackupStatus) string {
 	default:
 		text += "no complete backup is recorded"
 	}
-	if b.MaxAgeSeconds > 0 {
-		text += "; maximum age " + units.Retention(wholeSeconds(b.MaxAgeSeconds))
+	if limit := cmp.Or(b.MaxAgeSeconds, b.DefaultMaxAgeSeconds); limit > 0 {
+		text += "; maximum age " + units.Retention(wholeSeconds(limit))
 	}
 	if b.Last != nil && b.Last.Unreadable > 0 {
 		text += fmt.Sprintf("\n\tthe last backup (%s) is incomplete: it lacks %s", formatTime(b.Last.Time), plural.Count(b.Last.Unreadable, "damaged chunk", "damaged chunks"))

@@ -37,7 +37,7 @@ func (h *Host) checkBackups(ctx context.Context, r *Result) {
 			s.reportCodes("BACKUP_", r)
 		}
 		if b.MaxAgeSeconds == 0 {
-			f := Finding{Problem: "Health will not warn when backups stop.", Fix: "pillarbox backup max-age 36h " + s.argument}
+			f := Finding{Problem: "Health will not warn promptly when backups stop.", Fix: "pillarbox backup max-age 36h " + s.argument}
 			if h.credentials() != "" {
 				f.Advice = "In a cluster, run the command on a host with an admin's credentials."
 			}

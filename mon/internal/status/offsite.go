@@ -1,6 +1,7 @@
 package status
 
 import (
+	"cmp"
 	"fmt"
 	"time"
 
@@ -11,7 +12,7 @@ import (
 
 // BackupPolicy is what the admin requires of backups.
 type BackupPolicy struct {
-	MaxAgeSeconds int64 `json:"max_age_seconds"` // 0 if health ignores backups
+	MaxAgeSeconds int64 `json:"max_age_seconds"` // 0 if it is off or was never set
 }
 
 // BackupRun describes a backup that has ended.
@@ -30,17 +31,21 @@ type BackupStatus struct {
 	LastComplete *BackupRun `json:"last_complete,omitempty"`
 	AgeSeconds   *int64     `json:"age_seconds,omitempty"` // of LastComplete; nil if there is none or Unknown is set
 	Unknown      string     `json:"unknown,omitempty"`     // why the age is unknown
+
+	// DefaultMaxAgeSeconds applies from the first complete backup until the admin sets a policy.
+	DefaultMaxAgeSeconds int64 `json:"default_max_age_seconds,omitempty"`
 }
 
 // CheckBackups adds the checks of the last backup.
 func CheckBackups(st *Status, b *BackupStatus) {
-	limit := time.Duration(b.MaxAgeSeconds) * time.Second
+	seconds := cmp.Or(b.MaxAgeSeconds, b.DefaultMaxAgeSeconds)
+	limit := time.Duration(seconds) * time.Second
 	switch {
 	case b.Unknown != "":
 		BackupUnknown(st, b.Unknown)
 	case b.LastComplete == nil:
 		st.Add(HealthCheck{"BACKUP_OLD", HealthWarn, "no complete backup is recorded", []string{fmt.Sprintf("no complete backup is recorded; the maximum age is %v", limit)}})
-	case *b.AgeSeconds > b.MaxAgeSeconds:
+	case *b.AgeSeconds > seconds:
 		detail := fmt.Sprintf("the last complete backup began %v ago; the maximum age is %v", time.Duration(*b.AgeSeconds)*time.Second, limit)
 		st.Add(HealthCheck{"BACKUP_OLD", HealthWarn, "the last complete backup is too old", []string{detail}})
 	}
