@@ -87,7 +87,8 @@ func promotionText(p site.Promotion, began time.Time) (text string) {
 	default:
 		text += "It has all changes up to " + formatTime(p.CompleteUntil) + ", and may have later ones.\n"
 	}
-	return text + "Keep 'pillarbox replicate' running: it makes the old primary read-only when that returns.\n" + skipUIDsAdvice(began)
+	return text + "Keep 'pillarbox replicate' running: it makes the old primary read-only when that returns.\n" +
+		"If the replicator cannot reach it, it still accepts mail; then run 'pillarbox demote --force' there.\n" + skipUIDsAdvice(began)
 }
 
 func detachCommand() *cli.Command {

@@ -19,10 +19,11 @@ var (
 // SiteChange replaces the parts of the map that concern another site. It fails with Stale
 // unless the map has the given epoch. The monitor sets Site.Since and Site.FirstSession.
 type SiteChange struct {
-	Epoch    uint64        `json:"epoch"`
-	Site     objstore.Site `json:"site"`
-	Settings *SiteSettings `json:"settings,omitempty"`
-	Session  uint64        `json:"session,omitempty"` // new session IDs must exceed it
+	Epoch    uint64          `json:"epoch"`
+	Site     objstore.Site   `json:"site"`
+	Settings *SiteSettings   `json:"settings,omitempty"`
+	Session  uint64          `json:"session,omitempty"` // new session IDs must exceed it
+	Ratios   objstore.Ratios `json:"ratios,omitzero"`   // with Settings: for a cluster that has set none
 }
 
 // SiteSettings are the settings that belong to the mail, and not to the machines.

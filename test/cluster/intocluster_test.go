@@ -28,6 +28,7 @@ func (r *restoreTest) backupBodies() (names []string) {
 // TestRestoreIntoCluster kills a restore, and repeats it after a newer backup.
 func TestRestoreIntoCluster(t *testing.T) {
 	r := richStore(t)
+	r.asAdmin("osd", "set-full-ratio", "0.99")
 	r.asAdmin("pool", "set", "meta", "pgs", "6")
 	harness.Eventually(t, "the split", func() bool { return r.fullStatus().Pools[0].PGs == 6 })
 	backup := slices.Concat(r.with("backup", "--to", r.path("backups"), "--work-dir", r.path("work")), r.pool)
@@ -58,6 +59,9 @@ func TestRestoreIntoCluster(t *testing.T) {
 
 	if out := c.asAdmin(append(restore, "--format", "json")...); !strings.Contains(out, `"resumed": true`) {
 		t.Errorf("the second run has not resumed: %s", out)
+	}
+	if got := c.fullStatus().Ratios; got.Full != 0.99 {
+		t.Errorf("the restored ratios: %+v", got)
 	}
 	cm := &objstore.Map{Pools: c.fullStatus().Pools}
 	if cold := cm.PoolNamed("cold"); cm.Meta().PGs != 6 || cold.Coding == nil || cold.PGs != 16 || cm.PoolNamed("cloud").Outside == nil || len(c.fullStatus().Rules) != 1 {

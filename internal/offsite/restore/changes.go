@@ -76,10 +76,13 @@ func ratiosText(r objstore.Ratios) string {
 	return fmt.Sprintf("nearfull %g, backfillfull %g, full %g", r.NearFull, r.BackfillFull, r.Full)
 }
 
-// originalMap returns the store's map with the pools as its cluster had them. Those of a
+// originalMap returns the store's map with the ratios and pools of its cluster. The pools of a
 // single-node store get the size of a new cluster's.
 func originalMap(about *shipping.About) *objstore.Map {
 	cm := about.Map.Clone()
+	if about.Layout != nil {
+		cm.Ratios = about.Layout.Ratios
+	}
 	for i := range cm.Pools {
 		if p := &cm.Pools[i]; p.Outside == nil {
 			was := recordedLayout(about, p.Name)

@@ -104,6 +104,9 @@ func Run(ctx context.Context, opt Options) (_ Result, err error) {
 	if opt.Account == "" {
 		r.result.Changes = changesOf(s.about, s.found == nil)
 	}
+	if opt.leavesOriginalWritable(s) {
+		opt.Log.Warn("the original store can still accept mail, which the restored one will lack; stop any surviving mail hosts, unless this is a drill")
+	}
 	switch {
 	case opt.Account != "":
 		err = r.restoreAccount(ctx, s)
@@ -115,4 +118,11 @@ func Run(ctx context.Context, opt Options) (_ Result, err error) {
 		err = r.dryRun(ctx, s, location, open)
 	}
 	return r.result, err
+}
+
+// leavesOriginalWritable reports whether the restore creates a second store that accepts mail.
+// A takeover stops a single-node store, but only the shipper of a cluster.
+func (o Options) leavesOriginalWritable(s *source) bool {
+	stops := s.found != nil && s.about.Layout != nil && s.about.Layout.OSDs == 0
+	return o.Cluster != nil || o.Dir != "" && o.MirrorOf == "" && !stops
 }

@@ -75,6 +75,7 @@ func (c *Cluster) BeginRestore(ctx context.Context, o Origin, layouts Layouts) (
 		}
 		plan := poolPlan{layouts: layouts, external: c.access.Pools, filled: req.Site.Role == objstore.SiteRestoring}
 		req.Site, req.Session = objstore.Site{Role: objstore.SiteRestoring, Peer: o.Map.FSID, Source: o.Source}, o.Session+sessionMargin
+		req.Ratios = o.Map.Ratios
 		req.Settings, err = plan.settings(ctx, o.Map, s.Map)
 		return err
 	})
