@@ -205,6 +205,7 @@ func (w *backupWriter) write(ctx context.Context, l *lock, fill backupFiller) (*
 		return nil, err
 	}
 	if w.opt.Bookmarks != nil { // covers the changes during the backup
+		w.mark.Latest = b.Time
 		if err := w.advanceMark(ctx, w.opt); err != nil {
 			return nil, err
 		}

@@ -4,8 +4,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
+	"time"
 
 	"pillarbox/internal/bookmark"
+	"pillarbox/objstore"
 )
 
 // Bookmark is a point in a store's history.
@@ -39,4 +42,17 @@ func (bs *Backups) advanceMark(ctx context.Context, opt BackupOptions) error {
 		}
 	}
 	return putMark(ctx, bs.store, bs.sealer, opt.Keys, bs.mark)
+}
+
+// checkListed fails if the last backup exists but is not among the listed times.
+// A prune would then delete objects that it needs.
+func (bs *Backups) checkListed(ctx context.Context, times []time.Time) error {
+	last := bs.mark.Latest
+	if last.IsZero() || slices.ContainsFunc(times, last.Equal) {
+		return nil
+	}
+	if size, err := bs.storedSize(ctx, backupName(last)); err != nil || size == 0 { // an interrupted backup has no manifest
+		return err
+	}
+	return fmt.Errorf("nothing was pruned, because the provider's listing lacks the backup of %s; try again when its replicas have caught up: %w", last.Format(time.RFC3339), objstore.Unavailable)
 }

@@ -30,7 +30,8 @@ type Mark struct {
 	Host    string    `json:"host"`
 	Created time.Time `json:"created"`
 
-	Bookmark Bookmark `json:"bookmark,omitzero"` // of a backup location
+	Bookmark Bookmark  `json:"bookmark,omitzero"` // of a backup location
+	Latest   time.Time `json:"latest,omitzero"`   // likewise: the Time of the last backup, stored before its manifest
 }
 
 // NewID makes an identity for an owner.

@@ -103,6 +103,9 @@ func (bs *Backups) prune(ctx context.Context, retention time.Duration, writer st
 				return err
 			}
 		}
+		if err := bs.checkListed(ctx, times); err != nil && len(unused) > 0 {
+			return err
+		}
 		if p.Bytes, err = bs.deleteObjects(ctx, l, unused); err != nil {
 			return err
 		}
