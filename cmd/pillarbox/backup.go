@@ -93,6 +93,7 @@ func backUp(c *cli.Context, s *admin.Store, opt admin.BackupOptions) (*adminapi.
 	defer progress.close()
 	progress.logStep()
 	return s.Backup(c.Context, opt, admin.BackupProgress{
+		Warn:       func(text string) { progress.close(); _ = warn(c.App.ErrWriter, terminal.Escape(text)) },
 		Connecting: func() { progress.show("connecting to the cluster", 0, 0) },
 		Copying: func(p mirror.Progress) {
 			progress.show("copying the cluster: "+p.String(), int64(p.Copied), int64(p.Groups))

@@ -61,7 +61,7 @@ func keyRotate(c *cli.Context) error {
 	if err := seal.WriteKeys(c.String("key-file"), keys.With(m)); err != nil {
 		return err
 	}
-	_, err = fmt.Fprintf(c.App.Writer, "added master key %s; copy the key file to all mail hosts, then run 'pillarbox key rewrap'\n", m)
+	_, err = fmt.Fprintf(c.App.Writer, "added master key %s; copy the key file to all mail hosts and off site, then run 'pillarbox key check-copy' and 'pillarbox key rewrap'\n", m)
 	return err
 }
 

@@ -56,6 +56,8 @@ type BackupReport struct {
 	Added      int64     `json:"added_bytes"`
 	Unreadable int       `json:"unreadable"` // chunks that were damaged in the store
 
+	UncopiedKey string `json:"uncopied_key,omitempty"` // the ID of its master key, unless the store knows of a copy
+
 	Pruned      int   `json:"pruned,omitempty"` // backups
 	PrunedBytes int64 `json:"pruned_bytes,omitempty"`
 	Held        int   `json:"held,omitempty"` // see ship.Pruned

@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"context"
 
+	"golang.org/x/sys/unix"
+
 	"pillarbox/cachefs/stack"
 	"pillarbox/internal/adminapi"
 	"pillarbox/internal/daemon"
@@ -24,6 +26,7 @@ type BackupProgress struct {
 	Connecting func()                  // only for a cluster
 	Copying    func(mirror.Progress)   // only for a cluster
 	Writing    func(done, total int64) // see ship.BackupOptions.Progress
+	Warn       func(string)            // the backup is written, but may not survive a disaster
 }
 
 // Check fails if the options do not suit the kind of store.
@@ -42,7 +45,20 @@ func (s *Store) Backup(ctx context.Context, opt BackupOptions, progress BackupPr
 	if err := cmp.Or(opt.Check(s.SingleNode()), mountpoint.ResolveIfSet(&opt.To), mountpoint.ResolveIfSet(&opt.WorkDir)); err != nil {
 		return nil, err
 	}
-	return s.backup(ctx, opt, progress)
+	r, err := s.backup(ctx, opt, progress)
+	if r != nil && onOverlay(opt.To) {
+		progress.Warn(opt.To + " is on an overlay file system, so replacing a container deletes these backups; put them on a volume")
+	}
+	if r != nil && r.UncopiedKey != "" {
+		progress.Warn("a restore needs master key " + r.UncopiedKey + ", and no copy of it is recorded; copy the key file off site, and run 'pillarbox key check-copy'")
+	}
+	return r, err
+}
+
+// onOverlay reports whether path is a directory on the kind of file system that a container has as its root.
+func onOverlay(path string) bool {
+	var st unix.Statfs_t
+	return unix.Statfs(path+"/.", &st) == nil && st.Type == unix.OVERLAYFS_SUPER_MAGIC
 }
 
 func (n singleNode) backup(ctx context.Context, opt BackupOptions, progress BackupProgress) (*adminapi.BackupReport, error) {

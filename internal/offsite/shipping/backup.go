@@ -114,6 +114,7 @@ func Backup(ctx context.Context, store BackupStore, req adminapi.BackupRequest, 
 	if err := recordBackup(ctx, store.Client, report); err != nil {
 		store.Log.Error("the backup is complete, but the dashboard will not show it", "err", err)
 	}
+	report.UncopiedKey = uncopiedKey(ctx, store.Client, keys.Newest().String())
 	if err := reportBackup(ctx, store.About.Users, report, began); err != nil {
 		store.Log.Error("the backup is written, but status and health will not count it", "err", err)
 	}
