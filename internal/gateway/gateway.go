@@ -126,6 +126,7 @@ func Serve(ctx context.Context, opt Options, b Backend) (_ *Server, err error) {
 	if !bound {
 		s.tasks.Go(func() { b.keepBinding(ctx, g) })
 	}
+	opt.warnOfPlainHTTP(s.listener.Addr(), b.Log)
 	b.Log.Info("serving S3", "addr", s.Addr())
 	return s, nil
 }
