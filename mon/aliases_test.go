@@ -104,6 +104,7 @@ var (
 		FilesChecked   map[uint32]uint64
 		Inconsistent   []string
 		ScrubOverdue   bool
+		TierStalled    string
 		Version        string
 		Bookmark       uint64
 		LogEnds        map[uint32]uint64

@@ -70,7 +70,7 @@ func (m *Monitor) change(ctx context.Context, forced bool, fn func(*objstore.Map
 		if err := fn(cm); err != nil {
 			return err
 		}
-		same, warning = reflect.DeepEqual(was, cm), warnOfNoSpare(was, cm)
+		same, warning = reflect.DeepEqual(was, cm), cmp.Or(warnOfTwoServerCoding(was, cm), warnOfNoSpare(was, cm))
 		if forced {
 			return nil
 		}

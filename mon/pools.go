@@ -281,3 +281,13 @@ func warnOfNoSpare(was, cm *objstore.Map) string {
 	}
 	return ""
 }
+
+// warnOfTwoServerCoding returns a warning if a change combines erasure coding with the two-server layout.
+func warnOfTwoServerCoding(was, cm *objstore.Map) string {
+	for _, p := range cm.Pools {
+		if p.Coding != nil && cm.TwoServers() && (was.Pool(p.ID) == nil || !was.TwoServers()) {
+			return fmt.Sprintf("warning: pool %q is erasure-coded, so its mail may not survive the loss of one of the two servers; use a replicated pool", p.Name)
+		}
+	}
+	return ""
+}

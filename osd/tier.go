@@ -36,6 +36,11 @@ func (o *OSD) ColdFiles(ctx context.Context, pg uint32, q objstore.ColdQuery) (o
 	return page, nil
 }
 
+// TierStalled returns why no worker can apply the tier rules, or "". It takes the OSD's current Stats.
+func (o *OSD) TierStalled(st Stats) string {
+	return o.tiers.Stalled(st.Leads > 0 && !o.readOnlySite())
+}
+
 // Relocate commits a Pack or a MoveChunk for files that ColdFiles has listed.
 func (o *OSD) Relocate(ctx context.Context, pg uint32, r objstore.Request, c objstore.Relocation) (objstore.Result, error) {
 	g, err := o.replicas.Group(pg)

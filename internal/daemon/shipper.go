@@ -290,7 +290,9 @@ func (s *shipper) gather(ctx context.Context, sink metrics.Sink) error {
 }
 
 func (s *shipper) health(ctx context.Context) *mon.Status {
-	st := mon.SingleNodeStatus(s.osd.Map(), health.Report(ctx, s.osd))
+	report := health.Report(ctx, s.osd)
+	report.TierStalled = "" // no worker asks a mirror
+	st := mon.SingleNodeStatus(s.osd.Map(), report)
 	if !s.mirror.Map().HasFlag(objstore.FlagShipped) {
 		health.Raise(st, objstore.PoolBehind.Errorf("the flag 'shipped' is not set: mail hosts remove bodies that a rebuild would need; run 'pillarbox set shipped'"))
 	}

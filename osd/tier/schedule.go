@@ -59,8 +59,10 @@ type Scheduler struct {
 	clock clockwork.Clock
 	log   *slog.Logger
 
-	mu     sync.Mutex // a leaf
-	groups map[uint32]*group
+	mu      sync.Mutex // a leaf
+	groups  map[uint32]*group
+	asked   time.Time // when a worker last asked, or had no reason to
+	stalled time.Time // when a request last skipped a volume that had waited for stallTime
 }
 
 type group struct {
@@ -86,6 +88,8 @@ type scan struct {
 	due   bool      // the search has found something
 	next  time.Time // when the cutoff advances
 
+	waiting time.Time // since then, only workers without the keys or the pool have asked
+
 	listing  bool // the search has ended
 	worker   uint64
 	reserved time.Time // until then
@@ -99,6 +103,7 @@ func New(store Store, clock clockwork.Clock, log *slog.Logger) *Scheduler {
 // Page returns the next work in a group. It may reflect uncommitted changes.
 func (s *Scheduler) Page(pg uint32, q objstore.ColdQuery) (objstore.ColdPage, error) {
 	s.mu.Lock()
+	s.asked = s.clock.Now()
 	g := s.groups[pg]
 	if g == nil {
 		g = &group{accounts: map[objstore.VolumeID]*account{}}
@@ -193,6 +198,7 @@ func (r *request) visit(vol objstore.VolumeID, a *account, page *objstore.ColdPa
 		return false, err
 	}
 	s := a.scan
+	r.noteWaiting(s)
 	if s == nil || !r.capable(s) || r.query.SkipHeld && r.held(vol, a) || s.worker != r.query.Worker && r.now.Before(s.reserved) {
 		return false, nil
 	}

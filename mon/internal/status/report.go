@@ -73,6 +73,7 @@ type Report struct {
 	FilesChecked map[uint32]uint64  `json:"files_checked,omitempty"` // by group, the epoch at which the last scrub checked its files
 	Inconsistent []string           `json:"inconsistent,omitempty"`  // volumes in which that scrub found errors
 	ScrubOverdue bool               `json:"scrub_overdue,omitempty"`
+	TierStalled  string             `json:"tier_stalled,omitempty"`
 	Version      string             `json:"version,omitempty"`    // absent before release 0.4
 	Bookmark     uint64             `json:"bookmark,omitempty"`   // grows while the OSD writes
 	LogEnds      map[uint32]uint64  `json:"log_ends,omitempty"`   // while a server is fenced; see osd.Stats

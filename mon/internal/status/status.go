@@ -207,6 +207,7 @@ func CheckOSDs(st *Status, cm *objstore.Map, outage time.Duration, balancing boo
 		}
 	}
 	Note(st, "POOL_TOO_FEW_OSDS", HealthWarn, plural.Word(len(few), "%d pool has too few OSDs", "%d pools have too few OSDs"), few)
+	checkPlacement(st, cm)
 	fragile := fragilePools(cm)
 	Note(st, "POOL_NO_REDUNDANCY", HealthWarn, plural.Word(len(fragile), "%d pool cannot survive the failure of an OSD", "%d pools cannot survive the failure of an OSD"), fragile)
 }

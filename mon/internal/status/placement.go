@@ -1,0 +1,27 @@
+package status
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+
+	"pillarbox/objstore"
+)
+
+// checkPlacement reports OSDs that receive no data, and tier rules that move none.
+func checkPlacement(st *Status, cm *objstore.Map) {
+	var unused, stalled []string
+	for _, o := range cm.OSDs {
+		accepts := func(p objstore.Pool) bool { return p.Outside == nil && p.Accepts(&o) }
+		if o.In && o.Weight > 0 && !o.Witness && !slices.ContainsFunc(cm.Pools, accepts) {
+			unused = append(unused, fmt.Sprintf("no pool uses the device class of osd.%d (%s)", o.ID, cmp.Or(o.Class, "none")))
+		}
+	}
+	for _, o := range st.OSDs {
+		if o.Report != nil && o.Report.TierStalled != "" {
+			stalled = append(stalled, fmt.Sprintf("osd.%d: %s", o.ID, o.Report.TierStalled))
+		}
+	}
+	Note(st, "OSD_UNUSED", HealthWarn, "no pool can use some OSDs (OSDs: %d)", unused)
+	Note(st, "TIER_STALLED", HealthWarn, "tiering has stalled for over a day (OSDs: %d)", stalled)
+}
