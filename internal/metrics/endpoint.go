@@ -1,11 +1,14 @@
 package metrics
 
 import (
+	"bytes"
 	"errors"
 	"log/slog"
 	"net"
 	"net/http"
+	"os"
 	"regexp"
+	"sync/atomic"
 
 	"github.com/prometheus/exporter-toolkit/web"
 
@@ -68,10 +71,35 @@ func (e Endpoint) serve(server *http.Server, l net.Listener, log *slog.Logger) e
 		return server.Serve(l)
 	}
 	log = log.With("file", e.Config)
+	server.Handler = e.refuseWhileEmptied(server.Handler, log)
 	err := web.Serve(l, server, &web.FlagConfig{WebConfigFile: &e.Config}, log)
 	if !errors.Is(err, http.ErrServerClosed) { // the file has changed since it was checked
 		log.Error("cannot serve metrics", "err", err)
 		_ = l.Close() // the server may have closed it
 	}
 	return err
+}
+
+// refuseWhileEmptied refuses requests while a file that had settings is empty, as during
+// a rewrite. Package web reads it for each request, and would require no password.
+func (e Endpoint) refuseWhileEmptied(next http.Handler, log *slog.Logger) http.Handler {
+	var hadSettings atomic.Bool
+	empty := func() bool {
+		text, err := os.ReadFile(e.Config)
+		if err != nil || len(bytes.TrimSpace(text)) == 0 {
+			return true
+		}
+		hadSettings.Store(true)
+		return false
+	}
+	if empty() {
+		log.Warn("the web configuration is empty; serving metrics without TLS or authentication")
+	}
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if empty() && hadSettings.Load() {
+			http.Error(w, "the file of --metrics-config is empty", http.StatusServiceUnavailable)
+			return
+		}
+		next.ServeHTTP(w, r)
+	})
 }
