@@ -91,8 +91,11 @@ func (m *mount) sampleAccounts() (homes []string, _ error) {
 	return homes, nil
 }
 
+// mailMarkers are the subdirectories that identify a home.
+var mailMarkers = append([]string{"cur", "mailboxes", "mail/cur", "mail/mailboxes", "maildir/cur"}, mailDirectories...)
+
 func holdsMail(dir string) bool {
-	return slices.ContainsFunc(append([]string{"cur", "mailboxes", "mail/cur", "mail/mailboxes", "maildir/cur"}, mailDirectories...), func(name string) bool {
+	return slices.ContainsFunc(mailMarkers, func(name string) bool {
 		info, err := os.Lstat(filepath.Join(dir, name))
 		return err == nil && info.IsDir()
 	})
@@ -133,6 +136,7 @@ func (h *Host) checkLayout(ctx context.Context, r *Result) {
 		accounts, err := m.accounts()
 		r.failed(err)
 		accounts = slices.DeleteFunc(slices.Clone(accounts), func(dir string) bool { return !holdsMail(dir) }) // an empty one proves nothing
+		m.checkBuckets(accounts, r)
 		compared := false
 		for _, source := range append(h.mailServers(ctx, m, r), mailServer{Name: "The store", Homes: accounts}) {
 			for _, path := range source.Homes {

@@ -14,12 +14,14 @@ import (
 	"pillarbox/mon"
 	"pillarbox/mon/member"
 	"pillarbox/mon/pki"
+	"pillarbox/objstore"
 )
 
 // store is the state of a store that this host mounts or serves.
 type store struct {
 	argument string // names it in a command
 	status   *mon.Status
+	tier     objstore.TierRules // read only if the cluster has a witness
 	err      error
 }
 
@@ -76,7 +78,13 @@ func (h *Host) readStores(ctx context.Context) (stores []store) {
 			if err := requireRole(opened, pki.Admin, pki.Mon, pki.Client); err != nil {
 				return err
 			}
-			s.status, err = opened.Overview(ctx)
+			if s.status, err = opened.Overview(ctx); err != nil || !s.hasWitness() {
+				return err
+			}
+			cm, err := opened.Map(ctx)
+			if err == nil {
+				s.tier = cm.Tier
+			}
 			return err
 		}); err != nil {
 			s.err = fmt.Errorf("read the store's status: %w", err)
@@ -151,6 +159,7 @@ func (h *Host) checkRedundancy(_ context.Context, r *Result) {
 		if !r.failed(s.err) && len(s.status.OSDs) > 1 {
 			h.checkHostNames(s.status, r)
 			checkSpareSpace(s.status, r)
+			s.checkWitnessTier(r)
 		}
 	}
 }
@@ -204,5 +213,16 @@ func checkSpareSpace(st *mon.Status, r *Result) {
 	left := total - slices.Max(slices.Collect(maps.Values(capacity)))
 	if share := float64(used) / float64(left); share > st.Ratios.NearFull {
 		r.advise("Add disks.", "After the loss of the largest host, the others would be %.0f%% full.", 100*share)
+	}
+}
+
+func (s store) hasWitness() bool {
+	return slices.ContainsFunc(s.status.OSDs, func(o mon.OSDStatus) bool { return o.Witness && o.In })
+}
+
+func (s store) checkWitnessTier(r *Result) {
+	if s.hasWitness() && s.tier.Nearest().Off() {
+		r.advise("Run 'pillarbox tier set MOUNTPOINT data 1d'. Log shipping then needs --ship-bodies on.",
+			"The store has no tier rule, so the witness keeps all small messages and can fill up.")
 	}
 }
