@@ -34,12 +34,30 @@ func revokeName(c *cli.Context, args []string) error {
 	if err != nil {
 		return err
 	}
+	if strings.Contains(done.Note, "never seen") {
+		known, _ := askCluster(c, monop.AuthList, moncmd.None{}) // the warning stands without a suggestion
+		done.Note += suggestMember(args[0], known)
+	}
 	return show(c, done, func(w io.Writer) error {
 		if _, err := fmt.Fprintf(w, "revoked %s; epoch %d\n", args[0], done.Epoch); err != nil || done.Note == "" {
 			return err
 		}
 		return warn(c.App.ErrWriter, done.Note)
 	})
+}
+
+// suggestMember returns a hint at a similar name that still has access, or "".
+func suggestMember(typed string, known []mon.Credential) string {
+	var names []string
+	for _, c := range known {
+		if c.State != mon.CredentialRevoked {
+			names = append(names, c.Name)
+		}
+	}
+	if name := closestName(typed, names); name != "" {
+		return "; did you mean " + name + "?"
+	}
+	return ""
 }
 
 func credentialRow(c mon.Credential) []string {

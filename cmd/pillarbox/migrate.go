@@ -59,6 +59,10 @@ func migrate(c *cli.Context, pool string) (*poolmove.Report, error) {
 	bar := newBar("moving")
 	defer bar.close()
 	return query(c, atDirectory(c), func(s *admin.Store, ctx context.Context) (*poolmove.Report, error) {
+		rules, _ := s.TierRulesAgainst(ctx, pool) // a stopped store cannot tell; Migrate reports other failures
+		for _, r := range rules {
+			_ = warn(c.App.ErrWriter, fmt.Sprintf("the tier rule of %s will move old mail to pool %s again; change it with 'pillarbox tier set'", terminal.Quote(r.Path), r.Pool))
+		}
 		return s.Migrate(ctx, pool, opt, func(done, total int64) { bar.show("moving", done, total) })
 	})
 }

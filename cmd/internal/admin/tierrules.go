@@ -100,3 +100,17 @@ func (s *Store) RemoveTier(ctx context.Context) error {
 	}
 	return err
 }
+
+// TierRulesAgainst returns the rules that move large bodies of the selected directory out of a pool.
+func (s *Store) TierRulesAgainst(ctx context.Context, pool string) ([]TierRule, error) {
+	t, err := askProcess(ctx, s, adminapi.TierRules, adminapi.TierSettingsOf)
+	if err != nil || len(t.Rules) == 0 {
+		return nil, err
+	}
+	at, err := s.poolPlace(ctx)
+	if err != nil {
+		return nil, err
+	}
+	rules, err := s.tierRulesAt(ctx, at)
+	return slices.DeleteFunc(rules, func(r TierRule) bool { return r.Seconds == 0 || r.SmallOnly || r.Removed || r.Pool == pool }), err
+}
