@@ -54,11 +54,12 @@ func mountCommand() *cli.Command {
 			}
 			_, missing := os.Stat(filepath.Join(opt.Data, datadir.StoreFile))
 			creates := opt.Data != "" && missing != nil && datadir.CheckStoreMounted(opt.Data) == nil
+			last := mountpoint.LastStore(opt.Point)
 			if err := mountInBackground(c, opt); err != nil {
 				return err
 			}
 			if creates {
-				fmt.Fprintf(c.App.ErrWriter, "pillarbox: created a new, empty store in %s\n", terminal.Quote(opt.Data))
+				announceNewStore(c, opt, last)
 			}
 			return errors.Join(noteMissingFlags(c, opt.Point), noteCache(c, opt))
 		},
@@ -137,4 +138,12 @@ func upInBackground(ctx context.Context, opt *upOptions, readyFD int, wait bool)
 		return &exitError{code: exitCode(err), err: errors.New("")}
 	}
 	return err
+}
+
+// announceNewStore also names the store that the mount point last served, if there was one.
+func announceNewStore(c *cli.Context, opt *upOptions, last string) {
+	_, _ = fmt.Fprintf(c.App.ErrWriter, "pillarbox: created a new, empty store in %s\n", terminal.Quote(opt.Data))
+	if last != "" {
+		_ = warn(c.App.ErrWriter, terminal.Escape(opt.Point+" last served "+last)+"; if you expected mail, unmount and check the path")
+	}
 }

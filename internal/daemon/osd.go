@@ -19,6 +19,7 @@ import (
 	"pillarbox/internal/datadir"
 	"pillarbox/internal/dbdir"
 	"pillarbox/internal/health"
+	"pillarbox/internal/image"
 	"pillarbox/internal/latency"
 	"pillarbox/internal/links"
 	"pillarbox/internal/metrics"
@@ -105,6 +106,7 @@ func RunOSD(ctx context.Context, opt OSDOptions) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, dir.Unlock()) }()
+	image.WarnIfOnImage(opt.Log, opt.Dir, opt.DBDir)
 	if err := datadir.CheckMounted(opt.DBDir); err != nil {
 		return err
 	}

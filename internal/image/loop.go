@@ -39,7 +39,7 @@ type Mapping struct {
 type MapOptions struct {
 	ReadOnly bool
 	Wait     time.Duration // for a conflicting mapping to end
-	Warn     func(error)   // gets the reason why health cannot watch the device; may be nil
+	Warn     func(error)   // gets the problems that do not prevent the mapping; may be nil
 }
 
 // Map attaches an image to a free loop device. An image has either one writable mapping
@@ -70,6 +70,9 @@ func (h Host) Map(ctx context.Context, path string, o MapOptions) (Mapping, erro
 	}
 	if err := f.track(ctx, device); err != nil && o.Warn != nil {
 		o.Warn(fmt.Errorf("health may not report a failure of %s: %w", device, err))
+	}
+	if err := checkLocalOSDs("/proc"); err != nil && o.Warn != nil {
+		o.Warn(err)
 	}
 	return Mapping{device, l.path, o.ReadOnly}, nil
 }

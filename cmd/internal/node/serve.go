@@ -9,6 +9,7 @@ import (
 	"pillarbox/cmd/internal/supervisor"
 	"pillarbox/internal/datadir"
 	"pillarbox/internal/gateway"
+	"pillarbox/internal/image"
 	"pillarbox/internal/metrics"
 	"pillarbox/internal/mountpoint"
 	"pillarbox/internal/service"
@@ -68,6 +69,8 @@ func Serve(ctx context.Context, opt MountOptions, hooks Hooks) (err error) {
 	if opt.Data != "" {
 		d.RecordLocation(opt.Stack.Log)
 	}
+	markMountPoint(d, opt)
+	image.WarnIfOnImage(opt.Stack.Log, opt.Data, opt.DBDir, opt.Stack.Cache.Dir)
 	takeover := datadir.FlushTimeout
 	if opt.Data == "" {
 		takeover = objstore.LeaseTime / 2 // the old binary needs the rest of the lease
