@@ -32,7 +32,7 @@ func (p *patient) cureNewHost() {
 	p.setTable("[backup]\nto = \"/backup\"" + store)
 	p.cure(mistake{`systemctl start pillarbox-mount
 		mkdir -p /mail/example.org/alice/Maildir/cur; echo Subject: private words >/mail/example.org/alice/Maildir/cur/1
-		unshare -m sh -c 'umount -il /mail; touch /mail/lost'`, copyKeys + "; test -e /mail.hidden/lost", []string{
+		unshare -m sh -c 'umount -il /mail; ! touch /mail/lost && chattr -i /mail && touch /mail/lost'`, copyKeys + "; test -e /mail.hidden/lost", []string{
 		"will not start after a reboot", "/mail contains lost", "can be written to the bare directory", "updatedb lists",
 		"virtual_delivery_status_filter", "local_delivery_status_filter", "before the router mailbox", "after the router mailbox",
 		"postfix@-.service can run", "dovecot.service can run", "exim4.service can run", "alice belongs to UID 0",
