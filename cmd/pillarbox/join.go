@@ -84,6 +84,9 @@ func tokenCreateCommand() *cli.Command {
 }
 
 func parseTokenRequest(c *cli.Context) (req moncmd.NewToken, err error) {
+	if c.NArg() == 0 {
+		return req, usageError("pillarbox token create needs a role: %s", c.Command.ArgsUsage)
+	}
 	if c.IsSet("dir") && c.Args().First() != string(pki.Client) {
 		return req, usageError("--dir applies only to client tokens")
 	}

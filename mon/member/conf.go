@@ -56,7 +56,7 @@ func ReadConf(dir string) (*Conf, error) {
 	name := filepath.Join(dir, ConfFile)
 	b, err := os.ReadFile(name)
 	if errors.Is(err, fs.ErrNotExist) {
-		return nil, fault.Foreign.Errorf("%s is not configured for a cluster: %s is missing; run 'pillarbox join' or 'pillarbox init', or use --data for a single-node store", dir, ConfFile)
+		return nil, fault.Foreign.Errorf("%s is not configured for a cluster: %s is missing; run 'pillarbox setup' or 'pillarbox join', or use --data for a single-node store", dir, ConfFile)
 	}
 	if err != nil {
 		return nil, err

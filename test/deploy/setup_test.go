@@ -99,7 +99,7 @@ func TestSetupCluster(t *testing.T) {
 
 		s2.swapDisk()
 		s2.refuses("pillarbox setup --disk /srv/disk0", "--replace osd.1")
-		s2.refuses("pillarbox setup --disk /srv/disk0 --replace osd.0", "osd.0 is running on s1")
+		s2.refuses("pillarbox setup --disk /srv/disk0 --replace osd.0", "osd.0 belongs to s1")
 		s2.refuses("pillarbox setup --disk /srv/disk0 --replace osd.11", "no such host or OSD")
 		replace := g.take("Add and replace")
 		s2.change(replace)
@@ -151,7 +151,7 @@ func TestSetupTwoServers(t *testing.T) {
 		s1.expectCluster(2, 2)
 
 		// A reinstalled server keeps its disk.
-		s2.run("systemctl disable --now pillarbox-mount pillarbox-osd@disk0 pillarbox-mon; rm -r /var/lib/pillarbox/* /etc/pillarbox/cluster.json; cp /usr/share/pillarbox/examples/pillarbox.toml /etc/pillarbox")
+		s2.openGuide("cluster.md").run("Start over")
 		s1.run("pillarbox failover --yes s2")
 		s2.change(join(server + " --replace s2"))
 		s1.expectCluster(2, 2)
@@ -246,6 +246,7 @@ func TestSetupChecksAndResumes(t *testing.T) {
 	s2.change(join)
 	s2.expectCluster(2, 4)
 
+	mx.setTable("[osd.disk0]\ndata = \"/srv/disk0\"") // does not make it a server
 	mx.run("echo " + s2.token() + " | pillarbox setup --join - --mount /mail; pillarbox status; test -d /mail/example.org/alice")
 	mx.refuses("pillarbox token create host", "admin")
 	s1.run("pillarbox audit ls | grep 'admin.s2.*token create host'; pillarbox audit ls | grep client.mx1")

@@ -13,6 +13,7 @@ import (
 	"pillarbox/internal/monop"
 	"pillarbox/mon"
 	"pillarbox/mon/member"
+	"pillarbox/mon/monrpc"
 	"pillarbox/mon/pki"
 	"pillarbox/objstore"
 )
@@ -147,7 +148,10 @@ func (s store) reportCodes(prefix string, r *Result) {
 
 func (h *Host) checkHealth(_ context.Context, r *Result) {
 	for _, s := range h.stores() {
-		if !r.failed(s.err) {
+		if errors.Is(s.err, objstore.Unavailable) || errors.Is(s.err, monrpc.ErrAway) || errors.Is(s.err, context.DeadlineExceeded) {
+			r.advise("Start the servers that are down. On two servers without a witness, see 'pillarbox help failover'.",
+				"The store does not respond, or its monitors have no quorum: %v", s.err)
+		} else if !r.failed(s.err) {
 			r.examined("%s", s.status.Health)
 			s.reportCodes("", r)
 		}
@@ -170,6 +174,10 @@ func (h *Host) checkHostNames(st *mon.Status, r *Result) {
 		if s.Table != "osd" {
 			continue
 		}
+		if member.CheckUnused(s.get("data")) == nil {
+			r.advise(shell("Mount its disk or, if that is new, run: pillarbox setup --disk %s", s.get("data")), "%s holds no OSD.", s.get("data"))
+			continue
+		}
 		conf, err := member.ReadConf(s.get("data"))
 		if r.failed(err) || conf.FSID != st.FSID || conf.OSD == nil {
 			continue
@@ -177,7 +185,7 @@ func (h *Host) checkHostNames(st *mon.Status, r *Result) {
 		for _, o := range st.OSDs {
 			if o.ID == *conf.OSD {
 				names = appendNew(names, o.Host)
-				r.examined("the host name of local OSDs")
+				r.examined("the local OSDs count as one host")
 			}
 		}
 	}

@@ -40,8 +40,10 @@ func openHost(schema settings.Schema) (*host, error) {
 		return nil, errors.New("run this command as root")
 	case !exists("/run/systemd/system"):
 		return nil, errors.New("this command needs systemd; without it, use 'pillarbox up' for a single-node store, or 'pillarbox init' for a cluster")
-	case noUser != nil || !exists(settingsFile):
-		return nil, errors.New("the user pillarbox or " + settingsFile + " is missing; install the package, or run 'make install'")
+	case noUser != nil:
+		return nil, errors.New("the user pillarbox is missing; install the package, or run 'make install'")
+	case !exists(settingsFile):
+		return nil, errors.New("the settings file is missing; run 'install -D -m 644 /usr/share/pillarbox/examples/pillarbox.toml " + settingsFile + "'")
 	}
 	h := &host{}
 	var err error

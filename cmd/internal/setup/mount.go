@@ -58,7 +58,13 @@ func (m *machine) chooseMount(ctx context.Context) error {
 	if !exists(point) {
 		return mountpoint.CheckFUSE()
 	}
-	return cmp.Or(mountpoint.Check(point, s.Get("mount", "nonempty") == "true"), mountpoint.CheckFUSE())
+	if err := cmp.Or(mountpoint.Check(point, true), mountpoint.CheckFUSE()); err != nil {
+		return err
+	}
+	if mountpoint.Check(point, s.Get("mount", "nonempty") == "true") != nil {
+		return fault.Mountpoint.Errorf("the mount point %s is not empty; choose another, and move existing mail with 'pillarbox migrate'", point)
+	}
+	return nil
 }
 
 func (m *machine) addMount(ctx context.Context) {

@@ -39,12 +39,14 @@ func (m *machine) chooseRemoval(ctx context.Context) error {
 		return fault.Usage.Errorf("--replace needs --disk or --witness; to remove %s without a successor, run 'pillarbox retire'", target)
 	case m.old.empty() && !osdGone && !hostGone && target != h.name:
 		return fault.Usage.Errorf("--replace %s: the cluster has no such host or OSD apart from the given disks; see 'pillarbox osd tree'", target)
+	case m.old.machine == "" && len(m.old.osds) > 0 && m.old.osds[0].Host != h.name:
+		return fault.Usage.Errorf("%s belongs to %s; run this command there, or check the number with 'pillarbox osd tree'", target, m.old.osds[0].Host)
 	case running != "":
 		return fault.Usage.Errorf("--replace %s: %s; add this one without --replace, and then run 'pillarbox retire %[1]s' there", target, running)
 	}
 	for _, o := range m.old.osds {
-		if o.Witness != m.opt.Witness || m.old.machine == "" && o.Host != h.name {
-			return fault.Usage.Errorf("--replace %s: osd.%d on %s has another host or role; add this one without --replace, and then run 'pillarbox retire %[1]s'", target, o.ID, o.Host)
+		if o.Witness != m.opt.Witness {
+			return fault.Usage.Errorf("--replace %s: osd.%d on %s has another role; add this one without --replace, and then run 'pillarbox retire %[1]s'", target, o.ID, o.Host)
 		}
 	}
 	return nil

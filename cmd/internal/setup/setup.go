@@ -68,7 +68,7 @@ func Prepare(ctx context.Context, env Env, opt Options) (*Plan, error) {
 
 func (m *machine) findCluster(ctx context.Context) (err error) {
 	h, token := m.host, m.opt.Token
-	m.server = len(m.opt.Disks) > 0 || m.opt.Witness || joined(h.monDir()) || len(h.disks()) > 0
+	m.server = len(m.opt.Disks) > 0 || m.opt.Witness || joined(h.monDir()) || h.isAdmin() && len(h.disks()) > 0
 	isMember := h.isAdmin() || !m.server && h.credentials() != ""
 	if err := m.checkMembership(); err != nil {
 		return err
@@ -92,7 +92,8 @@ func (m *machine) findCluster(ctx context.Context) (err error) {
 		if m.cm = preview.Map; preview.Skew > maxSkew {
 			return fmt.Errorf("this host's clock differs from the cluster's by %v; synchronize it, for example with 'timedatectl set-ntp true'", preview.Skew.Round(time.Second))
 		}
-	case h.credentials() != "" || m.opt.Witness || m.opt.Replace != "":
+	case h.credentials() != "" || m.store.dir == "" && slices.ContainsFunc(h.disks(), func(d disk) bool { return joined(d.dir) }) ||
+		m.opt.Witness || m.opt.Replace != "":
 		return fault.Usage.Errorf("this needs --join TOKEN; run 'pillarbox token create host' on a server")
 	case len(m.opt.Disks) == 0:
 		return fault.Usage.Errorf("give --disk DIR to create a cluster, or --join TOKEN to join one; see 'pillarbox setup --help'")
@@ -141,7 +142,7 @@ func (m *machine) chooseDisks(context.Context) error {
 	if m.store.dir != "" {
 		m.store = h.diskAt(m.store.dir)
 		m.disks = []disk{m.store}
-	} else if len(dirs) == 0 {
+	} else if len(dirs) == 0 && m.server {
 		m.disks = h.disks()
 	}
 	for _, dir := range dirs {
@@ -170,7 +171,7 @@ func (m *machine) checkDisks(ctx context.Context) error {
 		case err != nil || d == m.store || d.in(m.cm) != nil:
 		case m.founding && joined(d.dir) && confOf(d.dir).FSID == confOf(h.monDir()).FSID:
 		case joined(d.dir):
-			err = fault.Foreign.Errorf("%s holds an OSD that is unreadable, was removed or belongs to another cluster; give --join TOKEN for its cluster, or use an empty directory", d.dir)
+			err = fault.Foreign.Errorf("%s holds an OSD that is unreadable, was removed or belongs to another cluster; use an empty directory, or join the cluster that it belongs to", d.dir)
 		case former != nil && !m.old.has(former):
 			err = fault.Usage.Errorf("%s held osd.%d, and no longer does; mount its disk or, if this is a new one, run 'pillarbox setup --disk %[1]s --replace osd.%[2]d'", d.dir, former.ID)
 		case m.opt.Witness:

@@ -74,7 +74,9 @@ func (m *machine) addSteps(ctx context.Context) {
 
 func (m *machine) addJoin() {
 	dir, name, role := adminDir, "admin."+m.host.name, "a server"
-	if !m.server {
+	if m.opt.Witness {
+		role = "its witness"
+	} else if !m.server {
 		dir, name, role = m.host.confDir(mountService), mountService.clientName(m.host.name), "a mail host"
 	}
 	m.add("join the cluster as "+role, func(ctx context.Context) error {

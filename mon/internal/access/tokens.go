@@ -165,6 +165,8 @@ func (m *Service) NewToken(ctx context.Context, role pki.Role, name string, ttl 
 		return pki.Token{}, fmt.Errorf("an OSD token takes no name; the OSD receives its ID when it joins: %w", objstore.Invalid)
 	case role == pki.Host && name != "":
 		return pki.Token{}, fmt.Errorf("a host token takes no name; the machine uses its host name: %w", objstore.Invalid)
+	case !role.Valid() && role != pki.Host:
+		return pki.Token{}, fmt.Errorf("role %q: must be host, mon, osd, client or admin: %w", role, objstore.Invalid)
 	case role != pki.OSD && role != pki.Host:
 		if role == pki.Admin && name == "" {
 			name = "admin"
@@ -221,7 +223,7 @@ func (m *Service) LookToken(ctx context.Context, hash string) (Token, error) {
 	return found[0].Value, nil
 }
 
-var errNoToken = fmt.Errorf("the token is unknown, used or expired; create another with 'pillarbox token create': %w", objstore.NotPermitted)
+var errNoToken = fmt.Errorf("the token is unknown, used or expired; create another with 'pillarbox token create' (for setup: 'pillarbox token create host'): %w", objstore.NotPermitted)
 
 // SpendToken ends a token: of several that try, one succeeds.
 func (m *Service) SpendToken(ctx context.Context, hash string) error {
