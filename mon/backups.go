@@ -156,7 +156,7 @@ func (m *Monitor) NoteBackups(ctx context.Context, st *Status) {
 		st.Add(HealthCheck{Code: "BACKUP_FORKED", Severity: HealthErr, Summary: "the store has gone back in time since its last backup", Detail: []string{
 			"the backup job that started at " + refused.Began.Format(time.RFC3339) + " was refused; its log names the location"}})
 	}
-	if err = cmp.Or(err, unreadable); err != nil {
+	if err = cmp.Or(err, unreadable, notePending(ctx, m, st)); err != nil {
 		b.Unknown = "cannot read the record of backups: " + err.Error()
 	} else if cmp.Or(b.MaxAgeSeconds, b.DefaultMaxAgeSeconds) == 0 || st.Site != nil && (objstore.Site{Role: st.Site.Role}).Receives() {
 		return

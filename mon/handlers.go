@@ -140,6 +140,8 @@ var handlers = []handler{
 
 	handle(moncmd.BackupStatus, (*Monitor).cmdBackupStatus),
 	handle(moncmd.BackupMaxAge, (*Monitor).cmdBackupMaxAge),
+	handle(moncmd.BackupPending, reportPending(objstore.RetentionBackups)),
+	handle(moncmd.ShipPending, reportPending(objstore.RetentionHistory)),
 	handle(moncmd.BackupVerified, reportVerifiedBackup),
 	handle(moncmd.BackupForked, reportForkedBackup), // before BackupReport
 	handle(moncmd.BackupReport, (*Monitor).cmdBackupReport),

@@ -59,6 +59,7 @@ func (m *Monitor) Status(ctx context.Context) (*Status, error) {
 		return nil, err
 	}
 	NoteSession(st, session)
+	st.Pending = cm.Shortenings
 	m.NoteBackups(ctx, st)
 	if err := errors.Join(noteReservation(ctx, m, st), noteOldReports(ctx, m, st), m.noteUncheckedBackups(ctx, st), m.noteShipping(ctx, st), m.noteCoverage(ctx, st, cm)); err != nil {
 		return nil, err

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"pillarbox/internal/grace"
 	"pillarbox/internal/moncmd"
 	"pillarbox/objstore"
 )
@@ -41,6 +42,17 @@ func setHold(cm *objstore.Map, req moncmd.Hold) error {
 		return lockedHold(old)
 	}
 	cm.Holds.Set(h)
+	cm.Enable(objstore.FeatureHolds)
+	if err := cm.Validate(); err != nil { // also for a value that applies later
+		return err
+	}
+	if req.Seconds != 0 {
+		h.Seconds = requestRetention(cm, objstore.Shortening{Kind: objstore.RetentionHold, Dir: h.Dir, Name: h.Path, From: old.Seconds, To: h.Seconds}, req.Defer)
+	}
+	if req.Until != 0 {
+		h.Until = requestRetention(cm, objstore.Shortening{Kind: objstore.RetentionHoldEnd, Dir: h.Dir, Name: h.Path, From: old.Until, To: h.Until}, req.Defer)
+	}
+	cm.Holds.Set(h)
 	return nil
 }
 
@@ -48,6 +60,9 @@ func lockHold(cm *objstore.Map, req moncmd.RuleDir) error {
 	i := holdIndex(cm, req.Dir)
 	if i < 0 {
 		return fmt.Errorf("directory %v has no hold: %w", req.Dir, objstore.NotFound)
+	}
+	if slices.ContainsFunc(cm.Shortenings, shorteningOf(req.Dir, objstore.RetentionHold, objstore.RetentionHoldEnd)) {
+		return fmt.Errorf("the hold on %q was not locked, because a shorter value is pending; %s: %w", cm.Holds[i].Path, grace.Advice, objstore.NotPermitted)
 	}
 	cm.Holds[i].Locked = true
 	return nil
@@ -59,6 +74,7 @@ func removeHold(cm *objstore.Map, req moncmd.RuleDir) error {
 			return lockedHold(cm.Holds[i])
 		}
 		cm.Holds = slices.Delete(cm.Holds, i, i+1)
+		cancelShortenings(cm, req.Dir, objstore.RetentionHold, objstore.RetentionHoldEnd)
 	}
 	return nil
 }

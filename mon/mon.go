@@ -108,6 +108,7 @@ func Open(ctx context.Context, opt Options) (*Monitor, error) {
 		return nil, errors.Join(fmt.Errorf("open the monitor in %s: %w", opt.Dir, err), m.Close())
 	}
 	m.watches.Go(m.maintain)
+	m.watches.Go(func() { runCountdown(m) })
 	m.watches.Go(m.keepVerifying)
 	m.watches.Go(func() { m.access.KeepContacts(m.run) })
 	if opt.Peer != nil {
@@ -134,6 +135,8 @@ func (m *Monitor) bootstrap(ctx context.Context, opt Options) error {
 	if opt.Seed != nil {
 		fresh, session = opt.Seed.Map.Clone(), opt.Seed.Session
 		fresh.Revoked = nil // they concern another certificate authority
+
+		fresh.Shortenings = nil // they may have been canceled since
 		if err := fresh.Validate(); err != nil {
 			return err
 		}

@@ -57,6 +57,9 @@ func applySite(cm *objstore.Map, req moncmd.SiteChange) error {
 	}
 	cm.Site = req.Site
 	cm.Enable(objstore.FeatureSites)
+	if cm.Site.Receives() {
+		cm.Shortenings = nil // the primary decides
+	}
 	s := req.Settings
 	if s == nil {
 		return nil

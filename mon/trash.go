@@ -18,6 +18,12 @@ func startTrash(cm *objstore.Map, retention time.Duration) {
 
 func setTrashRule(cm *objstore.Map, req moncmd.TrashRule) error {
 	rule := objstore.TrashRule{Dir: req.Dir, Path: req.Path, Seconds: req.Seconds}
+	cancelShortenings(cm, req.Dir, objstore.RetentionTrashRemoval)
+	if req.Seconds >= 0 { // otherwise the map's validation refuses the rule
+		// A new rule starts with the inherited value, so later changes above it do not affect it.
+		from := cm.Trash.Nearest(req.Dir, req.Parent).Seconds
+		rule.Seconds = requestRetention(cm, objstore.Shortening{Kind: objstore.RetentionTrash, Dir: req.Dir, Name: req.Path, From: from, To: req.Seconds}, req.Defer)
+	}
 	// Turning off a trash that was never on must not raise the format.
 	if req.Seconds > 0 || len(cm.Trash) > 0 || rule.Path != "/" {
 		cm.Trash.Set(rule)
@@ -25,7 +31,22 @@ func setTrashRule(cm *objstore.Map, req moncmd.TrashRule) error {
 	return nil
 }
 
-func unsetTrashRule(cm *objstore.Map, req moncmd.RuleDir) error {
-	cm.Trash = slices.DeleteFunc(cm.Trash, func(r objstore.TrashRule) bool { return r.Dir == req.Dir })
+func unsetTrashRule(cm *objstore.Map, req moncmd.TrashRuleDir) error {
+	own, above := cm.Trash.Nearest(req.Dir), cm.Trash.Nearest(req.Parent)
+	if own.Dir != req.Dir {
+		return nil
+	}
+	s := objstore.Shortening{Kind: objstore.RetentionTrashRemoval, Dir: own.Dir, Name: own.Path, From: own.Seconds, To: above.Seconds}
+	if i := slices.IndexFunc(cm.Shortenings, shorteningOf(above.Dir, objstore.RetentionTrash, objstore.RetentionTrashRemoval)); i >= 0 {
+		s.To = cm.Shortenings[i].To // it may be about to apply
+	}
+	cancelShortenings(cm, req.Dir, objstore.RetentionTrash)
+	if requestRetention(cm, s, req.Defer) == s.To {
+		deleteTrashRule(cm, req.Dir)
+	}
 	return nil
+}
+
+func deleteTrashRule(cm *objstore.Map, dir objstore.Ino) {
+	cm.Trash = slices.DeleteFunc(cm.Trash, func(r objstore.TrashRule) bool { return r.Dir == dir })
 }

@@ -173,6 +173,8 @@ type Map struct {
 	Revoked     Revocations `json:"revoked,omitempty"`
 	Site        Site        `json:"site,omitzero"`
 
+	// Shortenings are the pending changes of Trash and Holds.
+	Shortenings []Shortening `json:"shortenings,omitempty"`
 	// DaemonFormat is the format that monitors and OSDs must support. Clients need only Format.
 	DaemonFormat int `json:"daemon_format,omitempty"`
 	// BackgroundRatio is 0 for the default; see BackgroundShare.
@@ -190,6 +192,7 @@ func (m *Map) Clone() *Map {
 	c.Rules, c.Ratios, c.Balancer = slices.Clone(m.Rules), m.Ratios, m.Balancer
 	c.Holds, c.DaemonFormat, c.Autoscale = slices.Clone(m.Holds), m.DaemonFormat, m.Autoscale
 	c.Trash, c.Compression, c.BackgroundRatio = slices.Clone(m.Trash), m.Compression, m.BackgroundRatio
+	c.Shortenings = slices.Clone(m.Shortenings)
 	c.Tier, c.Revoked = slices.Clone(m.Tier), maps.Clone(m.Revoked)
 	for i := range c.Pools {
 		p := &c.Pools[i]

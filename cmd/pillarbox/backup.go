@@ -38,7 +38,7 @@ func backupCommand() *cli.Command {
 			"LOCATION lacks are uploaded, so an interrupted backup resumes. Restore with 'pillarbox restore'.",
 		Flags: []cli.Flag{
 			&cli.StringFlag{Name: "to", Usage: "`LOCATION` for the backups: an existing directory, or a pool configuration file with its own prefix"},
-			keyFile(), retention(),
+			keyFile(), retention(), shortenNowFlag(),
 			&cli.BoolFlag{Name: "adopt", Usage: "start over in an emptied LOCATION, or continue the original's backups after a restore"},
 			&cli.BoolFlag{Name: "full", Usage: "also read the unchanged accounts, and upload every object that is missing from LOCATION"},
 			&cli.StringFlag{Name: "data", Usage: "data `DIR` of a running single-node store (instead of --conf)"}, confFlag(),
@@ -78,7 +78,7 @@ func parseBackup(c *cli.Context) (opt admin.BackupOptions, _ error) {
 	}
 	opt = admin.BackupOptions{WorkDir: c.String("work-dir"), Access: store.Stack}
 	opt.To, opt.KeyFile, opt.Retention, opt.Full = c.String("to"), store.Stack.KeyFile, *retention, c.Bool("full")
-	opt.Adopt = c.Bool("adopt")
+	opt.Adopt, opt.Defer = c.Bool("adopt"), !c.Bool("yes")
 	if store.Data != "" {
 		err = opt.Check(true)
 	}
@@ -124,6 +124,9 @@ func runBackup(c *cli.Context) error {
 	text := fmt.Sprintf("backup %s: %s, of which %s is new\n", formatTime(r.Time), formatSize(r.Bytes), formatSize(r.Added))
 	if opt.Retention > 0 {
 		text += prunedText(r.Pruned, r.PrunedBytes, r.Held)
+	}
+	if r.Pending != nil {
+		err = errors.Join(err, warnPending(c, *r.Pending))
 	}
 	return errors.Join(err, showText(c, r, text))
 }

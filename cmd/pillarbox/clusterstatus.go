@@ -75,7 +75,7 @@ func writeCluster(w io.Writer, st *mon.Status) error {
 		fmt.Fprintf(tw, "recovery\t%v\n", p)
 	}
 	fmt.Fprintf(tw, "space\t%s, %s used, %s free (raw)\n", humanize.IBytes(st.Total), humanize.IBytes(st.Total-st.Free), humanize.IBytes(st.Free))
-	fmt.Fprint(tw, upkeepRows(st), protectionRows(st), siteRow(st.Site))
+	fmt.Fprint(tw, upkeepRows(st), protectionRows(st), pendingRows(st.Pending), siteRow(st.Site))
 	return tw.Flush()
 }
 

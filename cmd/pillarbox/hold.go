@@ -23,11 +23,11 @@ func holdCommand() *cli.Command {
 		Subcommands: []*cli.Command{
 			{
 				Name: "set", Usage: "set or change the hold of a domain or an account", ArgsUsage: "PATH",
-				Flags: adminFlags(forceFlag(),
+				Flags: adminFlags(forceFlag(), shortenNowFlag(),
 					&cli.StringFlag{Name: "keep", Usage: "keep mail for this `DURATION` after its deletion, such as 90d or 7y"},
 					&cli.StringFlag{Name: "until", Usage: "keep all mail until `TIME`, such as 2040-01-31"},
 					&cli.BoolFlag{Name: "lock", Usage: "allow only extensions of the hold; this is irreversible"}),
-				Action: withRules(setHold, "PATH"),
+				Action: withRules(namingPending(setHold), "PATH"),
 			},
 			{Name: "ls", Usage: "list the holds above, at and below a path", ArgsUsage: "[PATH]", Flags: reportFlags(), Action: withRules(listHolds)},
 			{
@@ -81,7 +81,7 @@ func setHold(c *cli.Context, s *admin.Store) error {
 		return err
 	}
 	notice := func(text string) error { return warn(c.App.ErrWriter, text) }
-	if err := countingFiles("protecting", func(visited func()) error { return s.SetHold(c.Context, h, c.Bool("force"), visited, notice) }); err != nil {
+	if err := countingFiles("protecting", func(visited func()) error { return s.SetHold(c.Context, h, ruleOptions(c), visited, notice) }); err != nil {
 		return err
 	}
 	return showHolds(c, s.HoldsInMap)

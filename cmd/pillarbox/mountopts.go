@@ -224,6 +224,7 @@ func shipOptions() []option {
 			flag:     &cli.StringFlag{Name: "ship", Usage: "with --data: `NAME` of the external pool for log shipping and 'pillarbox restore', or off (default: the first --pool)"},
 			flagWins: true, set: text(func(o *upOptions) *string { return &o.Ship.Pool }),
 		},
+		{flag: shortenNowFlag(), set: boolean(func(o *upOptions) *bool { return &o.Ship.Confirmed })},
 		{flag: shipBodiesFlag(), flagWins: true, set: text(func(o *upOptions) *string { return &o.Text.ShipBodies })},
 		{flag: retentionFlag(), flagWins: true, set: text(func(o *upOptions) *string { return &o.Text.Retention })},
 		{

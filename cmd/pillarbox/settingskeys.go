@@ -51,6 +51,7 @@ var refusedKeys = map[string]string{
 	"db-lost":  oneStartOnly,
 	"lost":     oneStartOnly,
 	"restored": oneStartOnly,
+	"yes":      oneStartOnly,
 }
 
 const oneStartOnly = "it is meant for one start and can lose data; pass it on the command line"
@@ -151,8 +152,8 @@ func checkOptionList(list string) error {
 }
 
 func checkOption(s setting) error {
-	if s.key() == "remount" {
-		return errors.New("remount is not allowed in the settings file")
+	if s.key() == "remount" || s.key() == "yes" {
+		return errors.New(s.key() + " is not allowed in the settings file")
 	}
 	if check := pathCheck(s.flag); check != nil {
 		if err := check(s.value); err != nil {

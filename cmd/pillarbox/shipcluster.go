@@ -24,7 +24,7 @@ func shipCommand() *cli.Command {
 			&cli.StringFlag{Name: "ship", Usage: "`NAME` of the pool for log shipping (default: the first --pool)"},
 			&cli.StringFlag{Name: "pack-after", Value: off, Usage: "pack small messages unmodified for `TIME` into larger objects and move them from the OSDs to the external pool, or off"},
 			&cli.BoolFlag{Name: "take-over", Usage: "if DIR is empty, continue the shipped data of another host, and fence that host"},
-			shipBodiesFlag(), retentionFlag(), metricsFlag(), metricsConfigFlag(),
+			shipBodiesFlag(), retentionFlag(), shortenNowFlag(), metricsFlag(), metricsConfigFlag(),
 		}, logFlags()...),
 		Before: needs("data", "key-file"),
 		Action: noOperands(func(c *cli.Context) error {
@@ -48,6 +48,7 @@ func parseShipper(c *cli.Context) (opt daemon.ShipperOptions, _ error) {
 		return opt, err
 	}
 	opt = daemon.ShipperOptions{Conf: store.Conf, Dir: store.Data, KeyFile: store.Stack.KeyFile, Pools: store.Stack.Pools, Pool: c.String("ship"), TakeOver: c.Bool("take-over")}
+	opt.Confirmed = c.Bool("yes")
 	if err := mountpoint.ResolveIfSet(&opt.Dir); err != nil {
 		return opt, err
 	}

@@ -160,6 +160,10 @@ func writeStatus(w io.Writer, st mountStatus) error {
 	if st.Backup != nil {
 		fmt.Fprint(tw, backupRows(st.Backup))
 	}
+	fmt.Fprint(tw, pendingRows(st.Pending))
+	if st.Cluster != nil {
+		fmt.Fprint(tw, pendingRows(st.Cluster.Pending))
+	}
 	if st.Files != nil {
 		row("files", "%d", *st.Files)
 	}

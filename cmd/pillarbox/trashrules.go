@@ -13,9 +13,6 @@ import (
 
 func trashRuleCommands() []*cli.Command {
 	const cluster = " In a cluster, this needs an admin's credentials: the mount's, or those of --conf."
-	yes := func() cli.Flag {
-		return &cli.BoolFlag{Name: "yes", Usage: "confirm that a shorter retention removes mail from the trash"}
-	}
 	return []*cli.Command{
 		{
 			Name: "rules", Aliases: []string{"get"}, Usage: "show the retention that applies at a path, and the rules below it", ArgsUsage: "[PATH]",
@@ -24,12 +21,12 @@ func trashRuleCommands() []*cli.Command {
 		{
 			Name: "set", Usage: "set how long the store, a domain or an account keeps deleted mail", ArgsUsage: "PATH RETENTION",
 			Description: "RETENTION is a duration such as 36h or 30d, or off. It also applies to mail that is already in the trash." + cluster,
-			Flags:       adminFlags(yes(), forceFlag()), Action: withRules(setRetention, "PATH", "RETENTION"),
+			Flags:       adminFlags(shortenNowFlag(), forceFlag()), Action: withRules(namingPending(setRetention), "PATH", "RETENTION"),
 		},
 		{
 			Name: "rm", Aliases: []string{"unset"}, Usage: "remove the retention rule of a path, so that the rule above it applies", ArgsUsage: "PATH",
 			Description: "The rule above also applies to mail that is already in the trash." + cluster,
-			Flags:       adminFlags(yes()), Action: withRules(unsetRetention, "PATH"),
+			Flags:       adminFlags(shortenNowFlag()), Action: withRules(namingPending(unsetRetention), "PATH"),
 		},
 	}
 }

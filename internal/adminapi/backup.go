@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"pillarbox/internal/accountkeys"
+	"pillarbox/objstore"
 	"pillarbox/objstore/fault"
 )
 
@@ -20,6 +21,7 @@ type BackupRequest struct {
 	To        string // a directory or a pool configuration file
 	KeyFile   string
 	Retention time.Duration // 0 prunes nothing
+	Defer     bool          `json:",omitempty"` // a shorter Retention than before waits for grace.Period
 	Full      bool          `json:",omitempty"` // see ship.BackupOptions
 	Adopt     bool          `json:",omitempty"` // accept a location that was emptied, or that the original of this store has used
 
@@ -61,4 +63,6 @@ type BackupReport struct {
 	Pruned      int   `json:"pruned,omitempty"` // backups
 	PrunedBytes int64 `json:"pruned_bytes,omitempty"`
 	Held        int   `json:"held,omitempty"` // see ship.Pruned
+
+	Pending *objstore.Shortening `json:"pending_retention,omitempty"`
 }

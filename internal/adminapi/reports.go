@@ -45,6 +45,8 @@ type StatusReport struct {
 
 	Backup *mon.BackupStatus `json:"backup,omitempty"` // nil for a cluster's mount
 
+	Pending []objstore.Shortening `json:"pending_retentions,omitempty"`
+
 	PoolUsage map[string]mon.PoolUsage `json:"pool_usage,omitempty"` // of a single-node store, by pool name
 
 	BackgroundRatio float64   `json:"background_ratio,omitempty"` // of a single-node store
@@ -70,7 +72,7 @@ func DatabaseOf(r *mon.Report) *Database {
 func NewStatusReport(m *objstore.Map, started time.Time, checks *mon.Status) *StatusReport {
 	st := &StatusReport{
 		FSID: m.FSID, Version: version.String(), Pid: os.Getpid(), Uptime: time.Since(started).Seconds(),
-		Health: "ok", Severity: checks.Health, Problems: health.Lines(checks), Backup: checks.Backup,
+		Health: "ok", Severity: checks.Health, Problems: health.Lines(checks), Backup: checks.Backup, Pending: checks.Pending,
 		Epoch: m.Epoch, Depth: m.VolumeDepth, PGs: m.Meta().PGs, Pools: m.Pools, OSDs: OSDCounts{Total: len(m.OSDs)},
 	}
 	if checks.Health != mon.HealthOK {

@@ -47,6 +47,7 @@ type ShipperOptions struct {
 	Pool      string         // the destination; see shipping.Options
 	PackAfter time.Duration  // 0 leaves small messages on the OSDs
 	Retention *time.Duration // see shipping.Options
+	Confirmed bool           // see shipping.Options
 	Bodies    *bool          // see shipping.Options
 	TakeOver  bool           // an empty Dir continues what another host shipped, and fences that host
 	Metrics   metrics.Endpoint
@@ -109,7 +110,7 @@ func RunShipper(ctx context.Context, opt ShipperOptions) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, dir.Unlock()) }()
-	if s.ship, err = shipping.Plan(dir.Path, shipping.Options{Pool: opt.Pool, Retention: opt.Retention, Bodies: opt.Bodies}, opt.Pools, cm, opt.Log); err != nil {
+	if s.ship, err = shipping.Plan(dir.Path, shipping.Options{Pool: opt.Pool, Retention: opt.Retention, Confirmed: opt.Confirmed, Bodies: opt.Bodies}, opt.Pools, cm, opt.Log); err != nil {
 		return err
 	}
 	if !s.ship.Enabled() {
@@ -184,6 +185,7 @@ func (s *shipper) run(ctx context.Context) (err error) {
 	tasks.Go(func() { s.deleteFreed(ctx) })
 	tasks.Go(func() { s.ship.ReportLag(ctx, s.cluster.Member.Mons.Command, log) })
 	tasks.Go(func() { s.ship.ReportCoverage(ctx, s.cluster.Member.Mons.Command, log) })
+	tasks.Go(func() { s.ship.ReportShortenings(ctx, s.cluster.Member.Mons.Command) })
 	if s.opt.PackAfter > 0 {
 		// While this host holds a lease on an account, its mail host gets no delegation.
 		client, connectErr := stack.Connect(ctx, s.opt.Conf, stack.Options{KeyFile: s.opt.KeyFile, Pools: s.opt.Pools, Idle: time.Minute, Log: log})
@@ -273,6 +275,7 @@ func (s *shipper) describe(ctx context.Context) (shipping.About, error) {
 func (s *shipper) status(ctx context.Context, _ adminapi.None) (*adminapi.StatusReport, error) {
 	st := adminapi.NewStatusReport(s.mirror.Map(), s.started, s.health(ctx))
 	st.Data, st.Conf, st.Outside = s.opt.Dir, s.opt.Conf, s.pools.Pools()
+	st.Pending = s.ship.Shortenings()
 	st.Shipped, st.Packed = s.ship.Report(), shipping.Packed(s.packer.Load())
 	if disk, err := s.osd.Space(ctx); err == nil {
 		st.Bytes = adminapi.ByteCounts{Total: disk.Total, Used: disk.Total - disk.Free, Avail: disk.Free} // of the local copy

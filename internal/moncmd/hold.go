@@ -20,10 +20,11 @@ type Hold struct {
 	Seconds, Until int64
 	Above          []objstore.Ino
 	Force          bool
+	Defer          bool // a shorter value waits for grace.Period
 }
 
 func (h *Hold) params() []param {
-	return []param{arg(&h.Dir, inode), arg(&h.Path, text), arg(&h.Seconds, seconds), arg(&h.Until, seconds), list(&h.Above, inode), force(&h.Force)}
+	return []param{arg(&h.Dir, inode), arg(&h.Path, text), arg(&h.Seconds, seconds), arg(&h.Until, seconds), list(&h.Above, inode), force(&h.Force), deferred(&h.Defer)}
 }
 
 func checkHold(h *Hold, args []string, err error) error {

@@ -19,7 +19,7 @@ var (
 	PoolRuleSet    = declare[PoolRule](Spec{Name: "pool rule set", Feature: objstore.FeatureDataPools}).checked(checkPoolRule)
 	PoolRuleRemove = declare[PoolRuleDir](Spec{Name: "pool rule rm"})
 	TrashSet       = declare[TrashRule](Spec{Name: "trash set"}).checked(checkTrashRule)
-	TrashUnset     = declare[RuleDir](Spec{Name: "trash unset"})
+	TrashUnset     = declare[TrashRuleDir](Spec{Name: "trash unset"})
 	TierSet        = declare[TierRule](Spec{Name: "tier set"}).checked(checkTierRule)
 	TierUnset      = declare[RuleDir](Spec{Name: "tier unset"})
 )
@@ -123,10 +123,23 @@ type TrashRule struct {
 	Path    string
 	Seconds int64 // 0 turns the trash off
 	Force   bool
+
+	Defer  bool         // a shorter retention waits for grace.Period
+	Parent objstore.Ino // of Dir; needed with Defer
 }
 
 func (r *TrashRule) params() []param {
-	return []param{arg(&r.Dir, inode), arg(&r.Path, text), arg(&r.Seconds, seconds), force(&r.Force)}
+	return []param{arg(&r.Dir, inode), arg(&r.Path, text), arg(&r.Seconds, seconds), force(&r.Force), deferred(&r.Defer), option("parent", &r.Parent, inode)}
+}
+
+// TrashRuleDir identifies a trash rule; see TrashRule.
+type TrashRuleDir struct {
+	Dir, Parent  objstore.Ino
+	Force, Defer bool
+}
+
+func (r *TrashRuleDir) params() []param {
+	return []param{arg(&r.Dir, inode), force(&r.Force), deferred(&r.Defer), option("parent", &r.Parent, inode)}
 }
 
 func checkTrashRule(r *TrashRule, args []string, err error) error {
@@ -157,7 +170,7 @@ func checkTierRule(r *TierRule, args []string, err error) error {
 	return nil
 }
 
-// RuleDir identifies a trash rule or a tier rule.
+// RuleDir identifies a hold or a tier rule.
 type RuleDir struct {
 	Dir   objstore.Ino
 	Force bool

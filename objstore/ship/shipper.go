@@ -104,6 +104,8 @@ type Shipper struct {
 	creates bool      // the store heeds what Create asks of it
 	stamped time.Time // the latest time on an object that this process added to the current generation
 
+	countedDown time.Time // when State.Shorter last advanced
+
 	nextScan time.Time // no scan for missing copies starts earlier
 	offered  CopyState // in the last manifest that was sent; it may have arrived despite an error
 
@@ -166,7 +168,7 @@ func Start(ctx context.Context, src Source, opt Options) *Shipper {
 	s := &Shipper{
 		opt: opt, log: opt.Log, src: src, pos: opt.State.Pos.To, changed: make(chan struct{}), waiting: map[*uint64]struct{}{},
 		now: make(chan struct{}, 1), tried: make(chan struct{}), fenced: make(chan struct{}), ending: make(chan struct{}),
-		ledger: newCopyLedger(),
+		ledger: newCopyLedger(), countedDown: time.Now(),
 	}
 	if s.pos == 0 { // all that was logged before is for the first checkpoint
 		s.pos = src.LoggedTo()
@@ -483,7 +485,7 @@ func (s *Shipper) once(ctx context.Context, last bool) error {
 		}
 		s.counted = n
 	}
-	return s.refresh(ctx)
+	return errors.Join(s.countDown(), s.refresh(ctx))
 }
 
 // confirm looks for who waits whether anybody has taken over since what is outside

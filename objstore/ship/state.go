@@ -28,6 +28,8 @@ type State struct {
 
 	Retention time.Duration `json:"retention,omitempty"` // of history; 0 keeps only the newest state
 
+	Shorter PendingRetention `json:"shorter,omitzero"` // see RequestRetention
+
 	CopyBodies bool `json:"copy_bodies,omitempty"` // the chunks of OSD pools are shipped too
 
 	Forked bool `json:"forked,omitempty"` // see ErrAhead

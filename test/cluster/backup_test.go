@@ -320,7 +320,7 @@ func TestRetainedBodiesExpire(t *testing.T) {
 	if len(bodies()) != 1 || !strings.Contains(out, " 0 orphaned") {
 		t.Fatalf("bodies %q after verify: %s", bodies(), out)
 	}
-	_, d = r.up("node", append(args, "--retention", "1s")...)
+	_, d = r.up("node", append(args, "--retention", "1s", "--yes")...)
 	harness.Eventually(t, "the body expires", func() bool { return len(bodies()) == 0 })
 	r.stop(d)
 }

@@ -84,7 +84,7 @@ func TestKeyOfBackupsIsNotForgotten(t *testing.T) {
 		backUp(location)
 		r.wantFailure(r.path(location), forget...)
 		time.Sleep(time.Second)
-		backUp(location, "--retention", "1s")
+		backUp(location, "--retention", "1s", "--yes")
 	}
 	r.run(forget...)
 	for _, location := range []string{"backups", "second"} {

@@ -52,7 +52,7 @@ func TestTwoServers(t *testing.T) {
 		t.Errorf("the witness has brought no tier rule:\n%s", rules)
 	}
 	c.Run("a", "tier", "set", mail, "data", "20s")
-	c.Run("a", "trash", "set", mail, "1h")
+	c.Run("a", "trash", "set", "--yes", mail, "1h")
 	c.AwaitHealth("a")
 	harness.Eventually(t, "ok-to-stop to warn of single copies", func() bool {
 		out, err := c.Try("a", "osd", "ok-to-stop", "1")

@@ -16,7 +16,7 @@ func TestTrashInExternalPool(t *testing.T) {
 	harness.Long(t)
 	settings, bucket := provider.Pillarbox(t)
 	h := newHost(t, "s3", settings, "--pack-after", "1s")
-	h.run("trash", "set", h.node.Mount, "1d")
+	h.run("trash", "set", "--yes", h.node.Mount, "1d")
 	const account = "example.org/alice"
 	dir, mail, r := h.maildir("alice"), map[string][]byte{}, harness.Rand(t)
 	for i := range 4 * packLeast {

@@ -11,6 +11,7 @@ import (
 	"pillarbox/internal/terminal"
 	"pillarbox/mon"
 	"pillarbox/mon/pki"
+	"pillarbox/objstore"
 )
 
 // Overview is Status. For a cluster that was named by a mount, it adds the problems of that mount.
@@ -58,6 +59,8 @@ type ClusterHealth struct {
 	Health  string            `json:"health,omitempty"` // as in mon.Status; "" if it is unknown
 	Checks  []mon.HealthCheck `json:"checks,omitempty"`
 	Unknown string            `json:"unknown,omitempty"` // why Health is missing
+
+	Pending []objstore.Shortening `json:"pending_retentions,omitempty"`
 }
 
 // ClusterHealth asks the monitors briefly. It returns nil for a single-node store.
@@ -74,7 +77,7 @@ func (s *Store) ClusterHealth(ctx context.Context) *ClusterHealth {
 	if err != nil {
 		return &ClusterHealth{Unknown: terminal.Escape(terminal.OneLine(err))}
 	}
-	return &ClusterHealth{Health: st.Health, Checks: st.Checks}
+	return &ClusterHealth{Health: st.Health, Checks: st.Checks, Pending: st.Pending}
 }
 
 // NameDamage adds the paths of damaged files to a result of Health.

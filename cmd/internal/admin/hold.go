@@ -67,7 +67,7 @@ func (at place) locateHolds(ctx context.Context, holds objstore.Holds) (_ []Hold
 }
 
 // SetHold holds the selected path. It returns when every leader enforces the hold.
-func (s *Store) SetHold(ctx context.Context, h Hold, force bool, progress func(), warn func(string) error) error {
+func (s *Store) SetHold(ctx context.Context, h Hold, opt RuleOptions, progress func(), warn func(string) error) error {
 	cm, err := s.Map(ctx)
 	if err != nil {
 		return err
@@ -84,7 +84,7 @@ func (s *Store) SetHold(ctx context.Context, h Hold, force bool, progress func()
 		return err
 	}
 	defer m.Close()
-	req := moncmd.Hold{Dir: at.dirs[0], Path: at.inStore(), Above: at.dirs[1:], Seconds: h.Seconds, Until: max(0, h.Until.Unix()), Force: force}
+	req := moncmd.Hold{Dir: at.dirs[0], Path: at.inStore(), Above: at.dirs[1:], Seconds: h.Seconds, Until: max(0, h.Until.Unix()), Force: opt.Force, Defer: !opt.Confirmed}
 	done, err := monop.HoldSet.Call(ctx, s.Command, req)
 	if err != nil {
 		return err

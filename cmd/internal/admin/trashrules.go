@@ -47,6 +47,27 @@ func (s *Store) trashView(ctx context.Context) (v trashView, err error) {
 	return v, err
 }
 
+// parent returns the directory above the place, or 0.
+func (v trashView) parent() objstore.Ino {
+	if len(v.at.dirs) < 2 {
+		return 0
+	}
+	return v.at.dirs[1]
+}
+
+// Shortenings returns the pending changes of the selected path's trash rule and hold.
+func (s *Store) Shortenings(ctx context.Context) ([]objstore.Shortening, error) {
+	at, err := s.place()
+	if err != nil {
+		return nil, err
+	}
+	cm, err := s.Map(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return slices.DeleteFunc(slices.Clone(cm.Shortenings), func(p objstore.Shortening) bool { return p.Dir != at.dirs[0] && p.Name != at.inStore() }), nil
+}
+
 // askProcess calls a route of the process that names the store. Without one, it derives
 // the response from the cluster map.
 func askProcess[Res any](ctx context.Context, s *Store, route adminapi.Route[adminapi.None, Res], derive func(*objstore.Map) Res) (none Res, _ error) {
@@ -84,7 +105,9 @@ func (s *Store) SetRetention(ctx context.Context, retention time.Duration, opt R
 	if err := v.checkShortening(ctx, v.applicable[0].Retention(), retention, opt); err != nil {
 		return err
 	}
-	_, err = monop.TrashSet.Call(ctx, s.Command, moncmd.TrashRule{Dir: v.at.dirs[0], Path: v.at.inStore(), Seconds: int64(retention / time.Second), Force: opt.Force})
+	_, err = monop.TrashSet.Call(ctx, s.Command, moncmd.TrashRule{
+		Dir: v.at.dirs[0], Path: v.at.inStore(), Seconds: int64(retention / time.Second), Force: opt.Force, Defer: !opt.Confirmed, Parent: v.parent(),
+	})
 	return err
 }
 
@@ -106,7 +129,7 @@ func (s *Store) RemoveRetention(ctx context.Context, opt RuleOptions) error {
 	if err := v.checkShortening(ctx, rule.Retention(), inherited.Retention(), opt); err != nil {
 		return err
 	}
-	_, err = monop.TrashUnset.Call(ctx, s.Command, moncmd.RuleDir{Dir: rule.Dir, Force: opt.Force})
+	_, err = monop.TrashUnset.Call(ctx, s.Command, moncmd.TrashRuleDir{Dir: rule.Dir, Force: opt.Force, Defer: !opt.Confirmed, Parent: v.parent()})
 	return err
 }
 

@@ -189,7 +189,8 @@ func (m *mount) reopen(ctx context.Context, h handover, signals <-chan os.Signal
 		return err
 	}
 	opt := m.opt
-	opt.Encrypt = false // see enableEncryption
+	opt.Encrypt = false        // see enableEncryption
+	opt.Ship.Confirmed = false // the --yes of the start does not cover settings that were edited since
 	if opt.openInodes, err = m.link.Connection.OpenInodes(); err != nil {
 		return err
 	}

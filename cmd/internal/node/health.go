@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 
 	"pillarbox/internal/health"
 	"pillarbox/internal/plural"
@@ -18,6 +19,7 @@ func (s *Store) health(ctx context.Context) *mon.Status {
 	st := &mon.Status{FSID: m.FSID, Epoch: m.Epoch, Health: mon.HealthOK, Checks: []mon.HealthCheck{}}
 	if s.Local != nil {
 		st = mon.SingleNodeStatus(m, health.Report(ctx, s.Local.OSD))
+		st.Pending = slices.Concat(m.Shortenings, s.Local.Shipping.Shortenings())
 		s.Local.mon.NoteBackups(ctx, st)
 		s.Local.mon.NoteDamage(st)
 		mon.NoteSession(st, s.Client.Session().ID)

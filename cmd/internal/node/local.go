@@ -45,6 +45,8 @@ type Local struct {
 
 	about     *shipping.AboutCache
 	backingUp sync.Mutex
+
+	stopFollowing func() // see followShortenings
 }
 
 // openLocal opens the monitor and the OSD, creating them in a new store.

@@ -98,6 +98,7 @@ func open(ctx context.Context, d *datadir.Dir, opt StoreOptions) (s *Store, err 
 		return nil, errors.Join(err, s.Local.close(false))
 	}
 	s.keepPoolDamage(d)
+	s.Local.stopFollowing = s.followShortenings(ctx)
 	// Shipping starts after the key check, because it writes with the master key.
 	if err := s.Local.start(ctx, s.Stack, backend.Session, opt); err != nil {
 		return nil, errors.Join(err, s.Close())
@@ -121,6 +122,7 @@ func (s *Store) close(closeStack func() error) error {
 	if s.Local == nil {
 		return closeStack()
 	}
+	s.Local.stopFollowing()
 	if s.Local.packer != nil {
 		s.Local.packer.Close()
 	}

@@ -121,10 +121,9 @@ func Backup(ctx context.Context, store BackupStore, req adminapi.BackupRequest, 
 	if err := reportVerified(ctx, store.About.Users, verified); err != nil {
 		store.Log.Warn("status will not show when the backup was verified", "err", err)
 	}
-	if req.Retention != 0 {
-		var p ship.Pruned
-		p, err = backups.Expire(ctx, req.Retention, store.Dir)
-		report.Pruned, report.PrunedBytes, report.Held = p.Backups, p.Bytes, p.Held
+	err = store.expire(ctx, book, backups, req, report)
+	if err := store.reportShortenings(ctx); err != nil {
+		store.Log.Warn("status will not show whether a shorter retention is pending", "err", err)
 	}
 	if err := book.noteOldest(ctx, backups, keys.Newest().String(), verified); err != nil {
 		store.Log.Warn("cannot record the oldest backup; 'key forget' may refuse until the next backup", "err", err)

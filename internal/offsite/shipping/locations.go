@@ -27,6 +27,8 @@ type locationRecord struct {
 	Bookmark ship.Bookmark `json:"bookmark"`
 	Store    string        `json:"store,omitempty"` // the FSID of the last writer
 	Verified verification  `json:"verified,omitzero"`
+
+	Retention backupRetention `json:"retention,omitzero"`
 }
 
 // locationBook maintains the record of one location during a backup. It implements ship.Bookmarks.
@@ -60,6 +62,7 @@ func (l *locationBook) admit(ctx context.Context, location pool.Store, keys *sea
 	case l.record.Store == cm.FSID || l.record.Store == cm.Site.Peer:
 		return mark.FSID, nil
 	case adopt:
+		l.record.Retention = backupRetention{} // the original may have extended it since
 		return mark.FSID, l.Save(ctx, mark.ID, mark.Bookmark)
 	}
 	return "", fmt.Errorf("the location belongs to another store, of which this one is a copy; if that store is gone, add --adopt to continue its backups: %w", objstore.NotPermitted)

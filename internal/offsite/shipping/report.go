@@ -48,11 +48,12 @@ func (s *Shipping) Report() *adminapi.ShipReport {
 		return nil
 	}
 	n, staged, local := shipper.Stats(), s.osd.KeptUse(), s.osd.InsideUse()
+	retention, _ := shipper.Retention()
 	r := &adminapi.ShipReport{
 		Pool: s.Pool.Name, Objects: n.Objects, Bytes: n.Bytes, Checkpoints: n.Checkpoints, Whole: shipper.Whole(),
 		Behind: s.pending(), Bodies: staged.Chunks, BodyBytes: staged.Bytes, Inside: local.Chunks, InsideBytes: local.Bytes,
 		Uncovered: s.covered.report(),
-		Retention: int64(s.retention.Seconds()), Oldest: shipper.Oldest(),
+		Retention: int64(retention.Seconds()), Oldest: shipper.Oldest(),
 	}
 	if asOf := s.shippedAsOf(); !asOf.IsZero() {
 		r.AsOf, r.Lag = &asOf, new(int64(time.Since(asOf)/time.Second))

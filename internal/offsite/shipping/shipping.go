@@ -15,6 +15,7 @@ import (
 
 	"github.com/dustin/go-humanize"
 
+	"pillarbox/internal/grace"
 	"pillarbox/objstore"
 	"pillarbox/objstore/fault"
 	"pillarbox/objstore/keep"
@@ -44,6 +45,7 @@ type Options struct {
 
 	// Retention is how long earlier states stay restorable: 0 for not at all, nil for the saved setting.
 	Retention *time.Duration
+	Confirmed bool // a shorter Retention applies at once
 
 	// Bodies says whether the bodies in OSD pools are shipped. Nil keeps the saved
 	// setting, which is on for a directory that is shipped for the first time.
@@ -59,7 +61,7 @@ type Shipping struct {
 	log       *slog.Logger
 	state     *ship.State
 	suspended error         // why a directory that was shipped before is not shipped now
-	retention time.Duration // applies even while shipping is off or suspended
+	retention time.Duration // at the start; applies even while shipping is off or suspended
 
 	osd     *osd.OSD // set before shipper, like the next four
 	covered *coverage
@@ -83,7 +85,7 @@ func Plan(dir string, opt Options, files poolconf.Files, cm *objstore.Map, log *
 	switch {
 	case opt.Pool == Off:
 		if s.retention > 0 {
-			log.Warn("deleted bodies stay in external pools to protect the retained history; end this with --retention off")
+			log.Warn("deleted bodies stay in external pools to protect the retained history; end this with --retention off --yes")
 		}
 		return s, nil
 	case errors.Is(err, objstore.NotFound):
@@ -126,17 +128,19 @@ func Plan(dir string, opt Options, files poolconf.Files, cm *objstore.Map, log *
 // configure applies the Options that a directory's state saves. They are saved so that
 // commands that open a stopped store respect them too.
 func (s *Shipping) configure(st *ship.State, bodies bool) error {
+	was := *st
+	st.RequestRetention(s.opt.Retention, s.opt.Confirmed)
 	s.retention = st.Retention
-	if s.opt.Retention != nil {
-		s.retention = *s.opt.Retention
+	if s.opt.Retention != nil && st.Shorter.Set {
+		s.log.Warn(grace.Describe(historyShortening(st.Pool, st.Retention, st.Shorter)) + "; " + grace.Advice)
 	}
 	if s.opt.Bodies != nil {
 		bodies = *s.opt.Bodies
 	}
-	if s.retention == st.Retention && bodies == st.CopyBodies {
+	if st.Retention == was.Retention && st.Shorter == was.Shorter && bodies == st.CopyBodies {
 		return nil
 	}
-	st.Retention, st.CopyBodies = s.retention, bodies
+	st.CopyBodies = bodies
 	return st.Save()
 }
 

@@ -31,6 +31,8 @@ type Status struct {
 	Shipping *ShippingStatus `json:"shipping,omitempty"` // of a cluster with the flag "shipped"
 	Site     *SiteStatus     `json:"site,omitempty"`     // of a cluster with a site role
 
+	Pending []objstore.Shortening `json:"pending_retentions,omitempty"`
+
 	Stop *StopReservation `json:"stop_reservation,omitempty"`
 
 	Uncovered *int64 `json:"uncovered_files,omitempty"` // that log shipping leaves out; nil while unknown

@@ -1,0 +1,56 @@
+package shipping
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"pillarbox/internal/moncmd"
+	"pillarbox/internal/wait"
+	"pillarbox/mon"
+	"pillarbox/objstore"
+	"pillarbox/objstore/ship"
+)
+
+func shortening(kind objstore.RetentionKind, name string, from, to, left time.Duration) objstore.Shortening {
+	return objstore.Shortening{Kind: kind, Name: name, From: int64(from.Seconds()), To: int64(to.Seconds()), LeftSeconds: int64(left.Seconds())}
+}
+
+func historyShortening(pool string, from time.Duration, p ship.PendingRetention) objstore.Shortening {
+	return shortening(objstore.RetentionHistory, pool, from, p.Retention, p.Left)
+}
+
+// Shortenings returns the pending retention of the shipped history, if there is one.
+func (s *Shipping) Shortenings() []objstore.Shortening {
+	if shipper := s.Shipper(); shipper != nil {
+		if from, p := shipper.Retention(); p.Set {
+			return []objstore.Shortening{historyShortening(s.Pool.Name, from, p)}
+		}
+	}
+	return nil
+}
+
+// ReportShortenings keeps a cluster's monitors informed until nothing is pending or ctx ends.
+func (s *Shipping) ReportShortenings(ctx context.Context, mons mon.S3Client) {
+	for {
+		list := s.Shortenings()
+		if err := reportPending(ctx, mons, moncmd.ShipPending, list); err != nil {
+			s.log.Debug("cannot report the pending retention; retrying", "err", err)
+		} else if len(list) == 0 {
+			return
+		}
+		if wait.Sleep(ctx, lagRetryInterval) != nil {
+			return
+		}
+	}
+}
+
+func reportPending(ctx context.Context, mons mon.S3Client, c moncmd.Command[moncmd.Pending], list []objstore.Shortening) error {
+	ctx, cancel := context.WithTimeout(ctx, recordTimeout)
+	defer cancel()
+	err := c.Send(ctx, mons, moncmd.Pending{List: list}, &moncmd.None{})
+	if errors.Is(err, objstore.Invalid) { // the monitor runs an older release
+		return nil
+	}
+	return err
+}
