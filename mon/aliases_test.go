@@ -153,6 +153,7 @@ var (
 		Backup    *BackupStatus
 		Shipping  *ShippingStatus
 		Site      *SiteStatus
+		Pending   []objstore.Shortening
 		Stop      *StopReservation
 		Uncovered *int64
 

@@ -1,6 +1,8 @@
 package cluster
 
 import (
+	"fmt"
+	"os"
 	"slices"
 	"strings"
 	"testing"
@@ -35,11 +37,22 @@ func TestShorteningIsPending(t *testing.T) {
 	r := newRestoreTest(bareCluster(t))
 	point, d := r.up("node", append([]string{"--encrypt", "--retention", "30d"}, r.pool...)...)
 	r.shortenEach(point, nil, "--data", r.path("node"))
-	for i, flags := range []string{"--retention off", "--retention off --yes"} {
-		r.stop(d)
-		point, d = r.up("node", append(strings.Fields(flags), r.pool...)...)
+	r.stop(d)
+
+	settings := func(retention string) string {
+		text := fmt.Appendf(nil, "[mount]\nmountpoint = %q\ndata = %q\ns3 = 'off'\nretention = %q\n", point, r.path("node"), retention)
+		r.must(os.WriteFile(r.path("settings.toml"), text, 0o600))
+		return r.path("settings.toml")
+	}
+	d = r.start("node", append(r.with("up", "--yes", "--settings", settings("20d")), r.pool...)...)
+	awaitMount(d, point)
+	r.awaitPending(0, point)
+	for i, retention := range []string{"off", "20d"} { // --yes does not cover a reload
+		settings(retention)
+		r.run("reload", point)
 		r.awaitPending(1-i, point)
 	}
+	r.stop(d)
 }
 
 func TestShorteningIsPendingInCluster(t *testing.T) {
