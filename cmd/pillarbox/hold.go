@@ -5,7 +5,6 @@ import (
 	"errors"
 	"io"
 	"strconv"
-	"strings"
 	"time"
 
 	"github.com/urfave/cli/v2"
@@ -49,9 +48,6 @@ func parseHold(c *cli.Context) (h admin.Hold, err error) {
 	}
 	if value := c.String("keep"); c.IsSet("keep") {
 		keep, ok := units.ParseSpan(value)
-		if years, err := strconv.ParseUint(strings.TrimSuffix(value, "y"), 10, 8); err == nil && strings.HasSuffix(value, "y") {
-			keep, ok = time.Duration(years*365+(years+3)/4)*24*time.Hour, true // with every possible leap day
-		}
 		if !ok || keep < time.Second || keep > objstore.MaxTrashRetention {
 			return h, usageError("--keep %q: must be a duration from 1s to 99y, such as 90d or 7y", value)
 		}
@@ -60,10 +56,9 @@ func parseHold(c *cli.Context) (h admin.Hold, err error) {
 	if !c.IsSet("until") {
 		return h, nil
 	}
-	for _, layout := range timeLayouts {
-		if h.Until, err = time.ParseInLocation(layout, strings.Replace(c.String("until"), " ", "T", 1), time.Local); err == nil && h.Until.After(time.Now()) {
-			return h, nil
-		}
+	if until, ok := units.ParseTime(c.String("until"), time.Now()); ok && until.After(time.Now()) {
+		h.Until = until
+		return h, nil
 	}
 	return h, usageError("--until %q: must be a future time, such as 2040-01-31", c.String("until"))
 }

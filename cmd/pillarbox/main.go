@@ -100,6 +100,7 @@ func finishCommands(parent string, list []*cli.Command) {
 				return usageError("%s needs a command; see '%[1]s --help'", c.Command.HelpName)
 			})
 		}
+		addValueChecks(cmd)
 		addHostDefault(cmd)
 		finishCommands(cmd.HelpName, cmd.Subcommands)
 	}
@@ -164,12 +165,15 @@ func arrange(app *cli.App, args []string) []string {
 		case len(a) < 2 || a[0] != '-':
 			operands = append(operands, a)
 		default:
+			if name, value, ok := strings.Cut(a, "="); ok {
+				a = name + "=" + flagValue(cmd, name, value)
+			}
 			flags = append(flags, a)
 			if takesValue(cmd, a) {
 				if len(rest) == 1 {
 					return append(slices.Clone(args[:words]), flags...) // the parser says what is missing
 				}
-				flags = append(flags, rest[1])
+				flags = append(flags, flagValue(cmd, a, rest[1]))
 				rest = rest[1:]
 			}
 		}

@@ -14,6 +14,7 @@ import (
 	"pillarbox/fusefs"
 	"pillarbox/internal/metrics"
 	"pillarbox/internal/mountpoint"
+	"pillarbox/internal/units"
 	"pillarbox/objstore"
 )
 
@@ -81,7 +82,7 @@ func storeMountOptions() []option {
 		{
 			name: "timeout",
 			set: func(o *upOptions, v string) (err error) {
-				if o.Stack.Timeout, err = time.ParseDuration(v); err != nil || o.Stack.Timeout < time.Second {
+				if o.Stack.Timeout, err = units.ParseDuration(v); err != nil || o.Stack.Timeout < time.Second {
 					return usageError("mount option timeout=%s: must be a duration of 1s or more, such as 30s", v)
 				}
 				return nil
@@ -186,7 +187,7 @@ func s3Options() []option {
 		{
 			flag: &cli.DurationFlag{Name: "s3-lifecycle-day", Value: 24 * time.Hour, Hidden: true, Usage: "length of a day in lifecycle rules, for tests"},
 			set: func(o *upOptions, v string) (err error) {
-				if o.S3.LifecycleDay, err = time.ParseDuration(v); err != nil {
+				if o.S3.LifecycleDay, err = units.ParseDuration(v); err != nil {
 					return usageError("mount option s3-lifecycle-day=%s: %w", v, err)
 				}
 				return nil

@@ -1,12 +1,14 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
 	"math"
 	"slices"
 	"strconv"
+	"strings"
 	"text/tabwriter"
 
 	"github.com/dustin/go-humanize"
@@ -24,8 +26,8 @@ func quotaCommand() *cli.Command {
 	return &cli.Command{Name: "quota", Usage: "limit the bytes and files of accounts and domains", Subcommands: []*cli.Command{
 		{
 			Name: "set", Usage: "set the quota of an account or domain on a mount", ArgsUsage: "PATH [SIZE]",
-			Description: "SIZE is a number of bytes or a size such as 5GiB. A limit of 0 means unlimited. A limit that is not given stays as it is.",
-			Flags:       []cli.Flag{&cli.Uint64Flag{Name: "files", Usage: "allow `N` files and directories", DefaultText: "unchanged"}, formatFlag()},
+			Description: "SIZE is a number of bytes or a size such as 5GiB. A limit of 0 or 'unlimited' means no limit. A limit that is not given stays as it is.",
+			Flags:       []cli.Flag{&cli.Uint64Flag{Name: "files", Usage: "allow `N` files and directories", DefaultText: "unchanged"}, &cli.BoolFlag{Name: "yes", Usage: "confirm a quota that is below the usage or has no unit"}, formatFlag()},
 			Action:      runQuotaSet,
 		},
 		{Name: "get", Usage: "show the quota and usage of an account or domain on a mount", ArgsUsage: "PATH", Flags: []cli.Flag{formatFlag()}, Action: withRules(runQuotaGet, "PATH")},
@@ -57,7 +59,7 @@ func runQuotaSet(c *cli.Context) error {
 		return err
 	}
 	if len(args) > 1 {
-		n, err := units.ParseSize(args[1])
+		n, err := units.ParseLimit(args[1])
 		if err != nil || n > math.MaxInt64 {
 			return usageError("size %q: must be a number of bytes or a size such as 5GiB", args[1])
 		}
@@ -74,12 +76,40 @@ func changeQuota(c *cli.Context, change adminapi.QuotaChange) error {
 	sel := selector(c)
 	sel.Path = c.Args().First()
 	e, err := query(c, sel, func(s *admin.Store, ctx context.Context) (quota.Entry, error) {
+		if err := confirmQuota(c, s, change); err != nil {
+			return quota.Entry{}, err
+		}
 		return s.SetQuota(ctx, change.Bytes, change.Files)
 	})
 	if err != nil {
 		return err
 	}
 	return show(c, e, func(w io.Writer) error { return writeUsage(w, e) })
+}
+
+// confirmQuota questions a limit that would probably refuse new mail.
+func confirmQuota(c *cli.Context, s *admin.Store, change adminapi.QuotaChange) error {
+	bytes, files := *cmp.Or(change.Bytes, new(uint64)), *cmp.Or(change.Files, new(uint64))
+	if bytes == 0 && files == 0 || c.Bool("yes") {
+		return nil
+	}
+	var doubts []string
+	if size := c.Args().Get(1); bytes > 0 && bytes < humanize.MiByte && units.LacksUnit(size) {
+		doubts = append(doubts, fmt.Sprintf("%s has no unit, so it means %d bytes", size, bytes))
+	}
+	// Unknown usage must not prevent the change. SetQuota reports a wrong path or an outage.
+	if e, err := s.Quota(c.Context); err == nil {
+		if bytes > 0 && bytes < e.Used.Bytes {
+			doubts = append(doubts, fmt.Sprintf("the quota of %s is below the usage of %s, so new mail will be refused", humanize.IBytes(bytes), humanize.IBytes(e.Used.Bytes)))
+		}
+		if files > 0 && files < e.Used.Files {
+			doubts = append(doubts, fmt.Sprintf("the file limit of %d is below the usage of %d, so new mail will be refused", files, e.Used.Files))
+		}
+	}
+	if len(doubts) == 0 {
+		return nil
+	}
+	return askOrWarn(c, strings.Join(doubts, "; "))
 }
 
 func runQuotaGet(c *cli.Context, s *admin.Store) error {

@@ -185,7 +185,7 @@ func s3IssueKey[Req any](c *cli.Context, op monop.Op[Req, mon.S3Key], req Req) e
 }
 
 func s3SetQuota(c *cli.Context, args []string) error {
-	n, err := units.ParseSize(args[1])
+	n, err := units.ParseLimit(args[1])
 	if err != nil {
 		return usageError("size %q: must be a number of bytes or a size such as 10GiB", args[1])
 	}

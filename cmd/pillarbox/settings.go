@@ -30,6 +30,9 @@ func withSettings(table string, cmd *cli.Command) *cli.Command {
 		}
 		c.Context = context.WithValue(c.Context, overriddenKey{}, overriddenKeys(c))
 		c, origins, err := applySettings(c, list)
+		if err == nil {
+			err = reviewFlags(c)
+		}
 		if err == nil && before != nil {
 			err = before(c)
 		}
@@ -99,7 +102,7 @@ func applySettings(c *cli.Context, list []settings.Setting) (*cli.Context, origi
 		case !overridden[s.Key]:
 			from[s.Key] = s.Place
 			for _, value := range s.Values {
-				err = errors.Join(err, c.Set(s.Key, value))
+				err = errors.Join(err, c.Set(s.Key, flagValue(c.Command, s.Key, value)))
 			}
 		}
 		if err != nil {

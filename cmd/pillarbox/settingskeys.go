@@ -6,11 +6,11 @@ import (
 	"fmt"
 	"path/filepath"
 	"strings"
-	"time"
 
 	"github.com/urfave/cli/v2"
 
 	"pillarbox/cmd/internal/settings"
+	"pillarbox/internal/units"
 )
 
 // The table of the mount, and its two keys that are not long flags.
@@ -130,12 +130,7 @@ func checkAbsolute(path string) error {
 	return nil
 }
 
-func checkDuration(value string) error {
-	if _, err := time.ParseDuration(value); err != nil {
-		return fmt.Errorf("%q must be a duration with its unit, such as 10s or 2h", value)
-	}
-	return nil
-}
+func checkDuration(value string) error { return errorOf(units.ParseDuration(value)) }
 
 func checkOptionList(list string) error {
 	options := allMountOptions()

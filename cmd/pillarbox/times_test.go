@@ -15,7 +15,7 @@ func TestParseAt(t *testing.T) {
 			t.Errorf("%q: got %v, %v; want %v ago", text, got, err, ago)
 		}
 	}
-	for _, text := range []string{"yesterday", "-1h", "0d", "2026-03-02 12:01", "0001-01-01T00:00:00Z", "12"} {
+	for _, text := range []string{"tomorrow", "-1h", "0d", "2026-03-02 12:01", "0001-01-01T00:00:00Z", "12"} {
 		if got, err := parseTime("at", text, now); exitCode(err) != exitUsage {
 			t.Errorf("%q: got %v, %v", text, got, err)
 		}

@@ -49,6 +49,9 @@ func setRetention(c *cli.Context, s *admin.Store) error {
 	if value != off && (!ok || retention < time.Second || retention > objstore.MaxTrashRetention) {
 		return usageError("retention %q: must be a duration from 1s to %s, such as 36h or 30d, or off", value, units.Retention(objstore.MaxTrashRetention))
 	}
+	if err := confirmRetention(c, "retention", value); err != nil {
+		return err
+	}
 	if err := s.SetRetention(c.Context, retention, ruleOptions(c)); err != nil {
 		return err
 	}

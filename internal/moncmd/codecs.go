@@ -5,6 +5,7 @@ import (
 	"strings"
 	"time"
 
+	"pillarbox/internal/units"
 	"pillarbox/objstore"
 )
 
@@ -64,7 +65,7 @@ func duration(valid func(time.Duration) bool, problem string) codec[time.Duratio
 	return codec[time.Duration]{
 		time.Duration.String,
 		func(s string) (time.Duration, error) {
-			d, err := time.ParseDuration(s)
+			d, err := units.ParseDuration(s)
 			if err != nil || !valid(d) {
 				return 0, invalid(problem, s)
 			}

@@ -20,12 +20,32 @@ func ParseSize(text string) (uint64, error) {
 	if strings.Contains(text, ",") && !groupedDigits.MatchString(text) {
 		return 0, errors.New("use a decimal point")
 	}
-	size, err := humanize.ParseBytes(text)
+	size, err := humanize.ParseBytes(strings.TrimSpace(text))
+	if err == nil && size == 0 && strings.ContainsAny(text, "123456789") {
+		return 0, errors.New("it is less than one byte")
+	}
 	if errors.Is(err, strconv.ErrSyntax) {
 		err = errors.New("it does not begin with an unsigned number")
 	}
 	return size, err
 }
+
+// Unlimited reports whether text is a word for "no limit".
+func Unlimited(text string) bool {
+	text = strings.ToLower(strings.TrimSpace(text))
+	return text == "unlimited" || text == "none" || text == "off"
+}
+
+// ParseLimit is ParseSize for a limit. It returns 0 for "unlimited".
+func ParseLimit(text string) (uint64, error) {
+	if Unlimited(text) {
+		return 0, nil
+	}
+	return ParseSize(text)
+}
+
+// LacksUnit reports whether a size is a bare number.
+func LacksUnit(text string) bool { return strings.Trim(text, "0123456789., ") == "" }
 
 // ShortTime prints a duration with about three digits.
 func ShortTime(d time.Duration) string {
@@ -42,19 +62,8 @@ func ShortTime(d time.Duration) string {
 	return d.Round(100 * time.Nanosecond).String()
 }
 
-// ParseSpan parses a positive Go duration, or a number of days such as 30d.
-func ParseSpan(value string) (time.Duration, bool) {
-	if days, ok := strings.CutSuffix(value, "d"); ok {
-		n, err := strconv.ParseUint(days, 10, 16)
-		return time.Duration(n) * 24 * time.Hour, err == nil && n > 0
-	}
-	d, err := time.ParseDuration(value)
-	return d, err == nil && d > 0
-}
-
 // Retention prints a time that ParseSpan accepts, or "off" for 0.
 func Retention(d time.Duration) string {
-	const day = 24 * time.Hour
 	switch {
 	case d == 0:
 		return "off"

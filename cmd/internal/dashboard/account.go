@@ -129,7 +129,7 @@ func (f quotaForm) parse() (limit quota.Amount, err error) {
 	size, files := limitText(f.Size), limitText(f.Files)
 	limit.Bytes, err = units.ParseSize(size)
 	// A forgotten unit would leave a quota of a few bytes, and the account's mail would be refused.
-	if err != nil || limit.Bytes > math.MaxInt64 || limit.Bytes > 0 && strings.TrimRight(size, "0123456789") != size {
+	if err != nil || limit.Bytes > math.MaxInt64 || limit.Bytes > 0 && units.LacksUnit(size) {
 		return limit, fmt.Errorf("size %q: must be a number with a unit, such as 5 GiB", f.Size)
 	}
 	if limit.Files, err = strconv.ParseUint(files, 10, 63); err != nil {
@@ -139,7 +139,7 @@ func (f quotaForm) parse() (limit quota.Amount, err error) {
 }
 
 func limitText(field string) string {
-	if field = strings.TrimSpace(field); field == "" || strings.EqualFold(field, "unlimited") {
+	if field = strings.TrimSpace(field); field == "" || units.Unlimited(field) {
 		return "0"
 	}
 	return field

@@ -36,7 +36,7 @@ func ParsePackAfter(value string) (time.Duration, error) {
 	if value == Off {
 		return 0, nil
 	}
-	d, err := time.ParseDuration(value)
+	d, err := units.ParseDuration(value)
 	if err != nil || d < time.Second {
 		return 0, fault.Usage.Errorf("--pack-after %s: must be off, or a duration of 1s or more, such as 720h", value)
 	}
