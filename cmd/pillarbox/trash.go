@@ -37,9 +37,10 @@ func trashCommand() *cli.Command {
 			{
 				Name: "restore", Usage: "restore the deleted files and folders at or below a path", ArgsUsage: "PATH",
 				Description: "Restored files keep their flags, keywords, owners and times. Existing files are never replaced, " +
-					"so the command can be repeated.",
+					"so the command can be repeated. An account that exists gets only mail and folders back; other files are listed.",
 				Flags: flags(dryRun(),
 					&cli.StringFlag{Name: "to", Usage: "restore only messages, into this `FOLDER` of their account or the folder at an absolute path"},
+					&cli.BoolFlag{Name: "all-files", Usage: "also restore files that are not mail, such as Sieve scripts, into an account that exists"},
 					&cli.BoolFlag{Name: "keep-deleted-flag", Usage: `keep the \Deleted flag that IMAP clients set before an expunge`}),
 				Action: withTrash(restoreTrash),
 			},
@@ -106,7 +107,7 @@ func listTrash(c *cli.Context, m *trash.Mount, p trash.Period) error {
 func restoreTrash(c *cli.Context, m *trash.Mount, p trash.Period) (err error) {
 	bar := newBar("restoring")
 	opt := trash.RestoreOptions{
-		Period: p, KeepDeleted: c.Bool("keep-deleted-flag"), DryRun: c.Bool("dry-run"),
+		Period: p, KeepDeleted: c.Bool("keep-deleted-flag"), AllFiles: c.Bool("all-files"), DryRun: c.Bool("dry-run"),
 		Progress: func(done, total int64) { bar.show("restoring", done, total) },
 	}
 	if c.IsSet("to") {
@@ -144,6 +145,12 @@ func writeRestored(w io.Writer, r trash.Restored, dryRun bool) error {
 	}
 	for _, it := range r.Failed {
 		_, _ = fmt.Fprintf(w, "failed %s: %s\n", terminal.Quote(it.Path), terminal.Escape(it.Error))
+	}
+	for _, it := range r.Other {
+		_, _ = fmt.Fprintf(w, "left %s in the trash: it is not mail\n", terminal.Quote(it.Path))
+	}
+	if len(r.Other) > 0 {
+		_, _ = fmt.Fprintln(w, "note: other files can redirect mail or damage a database; to restore them, give a file's path or add --all-files")
 	}
 	for _, note := range r.Notes {
 		_, _ = fmt.Fprintln(w, "note:", note)

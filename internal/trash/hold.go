@@ -3,42 +3,13 @@ package trash
 import (
 	"context"
 	"errors"
-	"io"
 	"os"
-	"path/filepath"
-	"strings"
 
 	"golang.org/x/sys/unix"
 
 	"pillarbox/internal/mountpoint"
 	"pillarbox/objstore"
 )
-
-// MarkHeld write-protects the existing messages below a held path. It returns the files
-// that a hold cannot protect: mbox and mdbox files, and messages outside accounts.
-func (m *Mount) MarkHeld(ctx context.Context, progress func()) (uncovered []string, _ error) {
-	w := liveWalk{Mount: m}
-	// The mark on an account's top fails unless its leader enforces the hold.
-	w.account = func(top *os.File) error { return errors.Join(markHeld(top), top.Sync()) }
-	w.file = func(f *os.File) error {
-		progress()
-		if isMessagePath(f.Name()) {
-			if ino, _, err := lstat(f.Name()); err == nil && ino.Volume() == objstore.RootVolume {
-				uncovered = append(uncovered, f.Name())
-				return nil
-			}
-			return markHeld(f)
-		}
-		head, err := io.ReadAll(io.LimitReader(f, 5))
-		dir := filepath.Base(filepath.Dir(f.Name()))
-		if string(head) == "From " && dir != "tmp" || dir == "storage" && strings.HasPrefix(filepath.Base(f.Name()), "m.") {
-			uncovered = append(uncovered, f.Name())
-		}
-		return err
-	}
-	err := w.run(ctx, m.Path)
-	return uncovered, err
-}
 
 func markHeld(f *os.File) error {
 	if err := unix.Fsetxattr(int(f.Fd()), objstore.HeldAttr, []byte{1}, 0); err != nil {

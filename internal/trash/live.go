@@ -22,8 +22,10 @@ const maxPasses = 20
 // that exists throughout the walk, once for each folder that it is found in.
 type liveWalk struct {
 	*Mount
-	file    func(*os.File) error
-	account func(top *os.File) error // optional; called after an account's files
+	file     func(*os.File) error
+	unopened func(path string, err error) error // called instead of file
+	link     func(path string)                  // optional; called for each symbolic link
+	account  func(top *os.File) error           // optional; called after an account's files
 }
 
 // listing is the state of a liveWalk in one account, or above the accounts.
@@ -82,15 +84,20 @@ func (l *listing) visit(ctx context.Context, path string, e fs.DirEntry) error {
 		return context.Cause(ctx)
 	case e.IsDir() && path != l.top:
 		return l.visitDir(ctx, path)
+	case e.Type() == fs.ModeSymlink && l.link != nil && !l.paths[path]:
+		l.paths[path] = true
+		l.link(path)
+		return nil
 	case !e.Type().IsRegular() || l.paths[path]:
 		return nil
 	}
 	return l.inDir(filepath.Dir(path), func(dir *os.File) error {
 		f, err := openAt(dir, e.Name(), unix.O_RDONLY, 0)
-		if err != nil {
-			return err
+		if err == nil {
+			err = errors.Join(l.visitFile(f), f.Close())
+		} else if !isMissing(err) {
+			err = l.unopened(path, err)
 		}
-		err = errors.Join(l.visitFile(f), f.Close())
 		l.paths[path] = err == nil
 		return err
 	})

@@ -31,6 +31,7 @@ type RestoreOptions struct {
 	To          Folder // the zero value restores each file to its own directory
 	KeepDeleted bool   // keep the Maildir flag T, which an IMAP expunge leaves behind
 	Shallow     bool   // restore only the files whose Item.Folder is the path, without subfolders
+	AllFiles    bool   // also restore the files of a live account that are not mail
 	DryRun      bool
 	Progress    func(done, total int64) // files, of the accounts reached so far
 }
@@ -40,6 +41,7 @@ type Restored struct {
 	Restored []Item `json:"restored"`
 	Existing []Item `json:"existing"` // left in the trash, because the name is taken
 	Failed   []Item `json:"failed"`   // left in the trash
+	Other    []Item `json:"other"`    // left in the trash, because they are not mail
 
 	Directories int      `json:"directories"`     // created
 	Notes       []string `json:"notes,omitempty"` // what the admin still has to know or do
@@ -66,7 +68,7 @@ type restore struct {
 // from it. It replaces nothing. Of several entries with one name, it takes the newest.
 func (m *Mount) Restore(ctx context.Context, opt RestoreOptions) (Restored, error) {
 	r := &restore{
-		Mount: m, RestoreOptions: opt, result: Restored{Restored: []Item{}, Existing: []Item{}, Failed: []Item{}}, gone: removal{}, ready: map[*directory]error{},
+		Mount: m, RestoreOptions: opt, result: Restored{Restored: []Item{}, Existing: []Item{}, Failed: []Item{}, Other: []Item{}}, gone: removal{}, ready: map[*directory]error{},
 		encrypted: map[objstore.VolumeID]bool{}, nested: map[*directory]bool{},
 	}
 	if err := opt.To.check(m); err != nil {
@@ -105,6 +107,7 @@ func (r *restore) tree(ctx context.Context, t *tree) error {
 	if err != nil {
 		return err
 	}
+	files, unneeded := r.withoutOthers(ctx, t, files)
 	r.total += int64(len(files))
 	var batch []*job
 	if slices.ContainsFunc(files, (*file).conflicts) { // a part of the mail would not match its indexes
@@ -125,7 +128,7 @@ func (r *restore) tree(ctx context.Context, t *tree) error {
 	}
 	for _, d := range t.dirs {
 		// The directories of S3 uploads are of no use without their parts.
-		if r.To.isSet() || r.Shallow || d.finished || !r.selects(r.Period, d.path, d.deleted) || strings.Contains(d.path, "/.s3/uploads/") {
+		if r.To.isSet() || r.Shallow || d.finished || unneeded[d] || !r.selects(r.Period, d.path, d.deleted) || strings.Contains(d.path, "/.s3/uploads/") {
 			continue
 		}
 		if err := r.ensure(ctx, d); err != nil {

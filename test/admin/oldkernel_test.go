@@ -61,7 +61,7 @@ func TestRestoreAndImagesWithoutTmpfile(t *testing.T) {
 		t.Fatalf("temporary files: %q", left)
 	}
 
-	harness.Run(t, "trash", "restore", "--since", "1h", account)
+	harness.Run(t, "trash", "restore", "--all-files", "--since", "1h", account)
 	harness.Run(t, "image", "create", account+"/disk", "16MiB")
 	harness.Run(t, "image", "clone", account+"/disk", account+"/clone")
 

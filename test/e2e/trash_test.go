@@ -205,14 +205,14 @@ func TestTrashCommands(t *testing.T) {
 	remove(home+"/note", "second")
 	ok(t, "creating a link", os.Symlink("note", home+"/link"))
 	ok(t, "removing the link", os.Remove(home+"/link"))
-	wantOutput(t, false, "skipped: 1", "trash", "restore", home)
+	wantOutput(t, false, "skipped: 1", "trash", "restore", "--all-files", home)
 	holds(home+"/link", "second")
 
 	// A link in place of a removed directory must not lead the restore to another account.
 	remove(home+"/docs/file", "text")
 	ok(t, "removing a directory", os.Remove(home+"/docs"))
 	ok(t, "creating a link", os.Symlink(other, home+"/docs"))
-	wantOutput(t, true, "failed "+home+"/docs/file", "trash", "restore", home)
+	wantOutput(t, true, "failed "+home+"/docs/file", "trash", "restore", "--all-files", home)
 	if exists(other + "/file") {
 		t.Error("the restore followed a symbolic link")
 	}
@@ -228,7 +228,7 @@ func TestTrashCommands(t *testing.T) {
 	}
 	harness.Run(t, "key", "encrypt", filepath.Dir(home))
 	remove(s.account(t, "trash.test", "user", vmailID)+"/later", "new account")
-	wantOutput(t, false, "skipped: 0", "trash", "restore", home)
+	wantOutput(t, false, "skipped: 0", "trash", "restore", "--all-files", home)
 	holds(home+"/note", "second")
 	holds(home+"/later", "new account")
 

@@ -3,6 +3,8 @@ package admin
 import (
 	"context"
 	"fmt"
+	"maps"
+	"path/filepath"
 	"slices"
 	"time"
 
@@ -85,6 +87,14 @@ func (s *Store) SetHold(ctx context.Context, h Hold, opt RuleOptions, progress f
 	}
 	defer m.Close()
 	req := moncmd.Hold{Dir: at.dirs[0], Path: at.inStore(), Above: at.dirs[1:], Seconds: h.Seconds, Until: max(0, h.Until.Unix()), Force: opt.Force, Defer: !opt.Confirmed}
+	// Leaders retain the trash of every directory in Above.
+	removed, err := m.Predecessors(ctx)
+	if err != nil {
+		return err
+	}
+	if req.Above = slices.Concat(req.Above, removed); len(req.Above) == 0 {
+		req.Above = at.dirs // monitors refuse an empty list, and the root is its own parent
+	}
 	done, err := monop.HoldSet.Call(ctx, s.Command, req)
 	if err != nil {
 		return err
@@ -94,11 +104,14 @@ func (s *Store) SetHold(ctx context.Context, h Hold, opt RuleOptions, progress f
 			return err
 		}
 	}
-	var uncovered []string
+	var gaps trash.Gaps
 	if err = s.awaitOSDEpoch(ctx, done.Epoch); err == nil {
-		uncovered, err = m.MarkHeld(ctx, progress)
+		gaps, err = m.MarkHeld(ctx, progress)
 	}
-	switch {
+	if err := warnOfGaps(gaps, warn); err != nil {
+		return err
+	}
+	switch uncovered := gaps.Uncovered; {
 	case err != nil:
 		return fmt.Errorf("the hold is set, but does not protect all mail yet; repeat the command: %w", err)
 	case len(uncovered) > 0:
@@ -110,6 +123,20 @@ func (s *Store) SetHold(ctx context.Context, h Hold, opt RuleOptions, progress f
 		_, err = monop.HoldLock.Call(ctx, s.Command, moncmd.RuleDir{Dir: req.Dir})
 	}
 	return err
+}
+
+// warnOfGaps names one unprotected file of each directory.
+func warnOfGaps(gaps trash.Gaps, warn func(string) error) error {
+	byDir := map[string][]string{}
+	for _, path := range slices.Concat(gaps.Uncovered, gaps.Suspected) {
+		byDir[filepath.Dir(path)] = append(byDir[filepath.Dir(path)], path)
+	}
+	for _, dir := range slices.Sorted(maps.Keys(byDir)) {
+		if err := warn(fmt.Sprintf("the hold does not protect any mail in %q (such files in its directory: %d)", byDir[dir][0], len(byDir[dir]))); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // formatNotice describes the side effects of the first hold on a store with the given map.

@@ -9,10 +9,12 @@ import (
 	"net/http"
 	"net/url"
 	"strconv"
+	"strings"
 	"sync"
 	"time"
 
 	"pillarbox/internal/adminapi"
+	"pillarbox/internal/terminal"
 	"pillarbox/internal/trash"
 )
 
@@ -133,7 +135,7 @@ func (r *restores) start(m *trash.Mount, sel selection, actor string) (<-chan st
 		defer r.mu.Unlock()
 		*status = restoreStatus{
 			Ended: time.Now(), Restored: len(result.Restored), Existing: len(result.Existing), Failed: len(result.Failed),
-			Failures: result.Failed[:min(len(result.Failed), maxFailures)], Notes: result.Notes, Err: err,
+			Failures: result.Failed[:min(len(result.Failed), maxFailures)], Notes: append(result.Notes, otherFileNotes(result.Other)...), Err: err,
 		}
 	})
 	return done, nil
@@ -148,4 +150,16 @@ func (r *restores) status(name accountName) *restoreStatus {
 		return new(*s)
 	}
 	return nil
+}
+
+// otherFileNotes names the first files that a restore left out because they are not mail.
+func otherFileNotes(files []trash.Item) []string {
+	if len(files) == 0 {
+		return nil
+	}
+	var names []string
+	for _, it := range files[:min(len(files), maxFailures)] {
+		names = append(names, terminal.Quote(it.Name))
+	}
+	return []string{fmt.Sprintf("Files that are not mail stay in the trash (%d), including %s. Restore each with its own button.", len(files), strings.Join(names, ", "))}
 }

@@ -4,10 +4,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"path/filepath"
 	"slices"
 	"strings"
+	"syscall"
 
 	"pillarbox/cachefs/stack"
+	"pillarbox/internal/mountpoint"
 	"pillarbox/internal/offsite/export"
 	"pillarbox/objstore"
 	"pillarbox/objstore/client"
@@ -38,7 +41,17 @@ func (r *driver) restoreAccount(ctx context.Context, s *source) (err error) {
 	if s, err = only(objstore.RootVolume, top.Volume()); err != nil {
 		return err
 	}
-	return r.export(ctx, s, top)
+	err = r.export(ctx, s, top)
+	if isAccount(r.opt.To) {
+		r.opt.Log.Warn("the copy is a separate account, and erasing the original does not reach it; after use, remove it and run 'pillarbox trash purge' on it", "path", r.opt.To)
+	}
+	return err
+}
+
+// isAccount reports whether a directory is the top of an account on a mount.
+func isAccount(dir string) bool {
+	var st syscall.Stat_t
+	return mountpoint.RequireMounted(dir) == nil && syscall.Stat(dir, &st) == nil && objstore.Ino(st.Ino).IsVolumeRoot()
 }
 
 func (r *driver) export(ctx context.Context, s *source, top objstore.Ino) error {
@@ -65,7 +78,7 @@ func (r *driver) findAccount(ctx context.Context, s *source) (objstore.Ino, erro
 		return 0, err
 	}
 	ino, path := objstore.VolumeRoot(objstore.RootVolume), ""
-	for name := range strings.FieldsFuncSeq(r.opt.Account, func(c rune) bool { return c == '/' }) {
+	for name := range strings.FieldsFuncSeq(filepath.Clean("/"+r.opt.Account), func(c rune) bool { return c == '/' }) {
 		if ino.Volume() != objstore.RootVolume {
 			return 0, fault.Usage.Errorf("%q is inside an account; restore the account %q", r.opt.Account, path)
 		}
