@@ -38,6 +38,9 @@ func setHold(cm *objstore.Map, req moncmd.Hold) error {
 	}
 	h := old
 	h.Path, h.Above, h.Seconds, h.Until = req.Path, req.Above, cmp.Or(req.Seconds, old.Seconds), cmp.Or(req.Until, old.Until)
+	if old.Locked { // an older command omits the removed accounts that the hold covers
+		h.Above = slices.Compact(slices.Sorted(slices.Values(slices.Concat(old.Above, req.Above))))
+	}
 	if old.Locked && !h.Includes(old) {
 		return lockedHold(old)
 	}
