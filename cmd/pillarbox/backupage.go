@@ -40,7 +40,7 @@ func backupMaxAge(c *cli.Context) error {
 			return err
 		}
 		age, ok := units.ParseSpan(given[0])
-		if given[0] != off && (!ok || age < time.Second) {
+		if !units.Unlimited(given[0]) && (!ok || age < time.Second) {
 			return usageError("maximum age %q: must be a duration such as 36h or 8d, or off", given[0])
 		}
 		run = func(s *admin.Store, ctx context.Context) (mon.BackupPolicy, error) {

@@ -47,7 +47,7 @@ func parseHold(c *cli.Context) (h admin.Hold, err error) {
 		return h, usageError("give --keep or --until")
 	}
 	if value := c.String("keep"); c.IsSet("keep") {
-		keep, ok := units.ParseSpan(value)
+		keep, ok := units.ParseRetention(value)
 		if !ok || keep < time.Second || keep > objstore.MaxTrashRetention {
 			return h, usageError("--keep %q: must be a duration from 1s to 99y, such as 90d or 7y", value)
 		}

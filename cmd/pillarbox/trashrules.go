@@ -45,7 +45,7 @@ func getRetention(c *cli.Context, s *admin.Store) error {
 
 func setRetention(c *cli.Context, s *admin.Store) error {
 	value := c.Args().Get(1)
-	retention, ok := units.ParseSpan(value)
+	retention, ok := units.ParseRetention(value)
 	if value != off && (!ok || retention < time.Second || retention > objstore.MaxTrashRetention) {
 		return usageError("retention %q: must be a duration from 1s to %s, such as 36h or 30d, or off", value, units.Retention(objstore.MaxTrashRetention))
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/urfave/cli/v2"
 	"golang.org/x/term"
 
+	"pillarbox/internal/discard"
 	"pillarbox/internal/units"
 )
 
@@ -49,10 +50,17 @@ func addValueChecks(cmd *cli.Command) {
 	}
 }
 
-var (
-	settingsCommands = []string{"up", "mount", "mon", "osd", "s3", "ship", "backup", "replicate", "dashboard"}
-	deletingCommands = []string{"purge", "prune", "rm", "clear", "destroy-keys", "retire"}
-)
+// deletes reports whether a command, without one of its flags, could delete more or something else.
+func deletes(cmd *cli.Command, flag string) bool {
+	name := strings.TrimPrefix(cmd.HelpName, "pillarbox ")
+	if name == "restore" {
+		return flag == "account" // a whole restore takes over the shipped data
+	}
+	return slices.Contains([]string{"prune", "rm", "drop"}, cmd.Name) ||
+		slices.ContainsFunc(discard.All, func(g discard.Guard) bool { return slices.Contains(g.Commands, name) })
+}
+
+var settingsCommands = []string{"up", "mount", "mon", "osd", "s3", "ship", "backup", "replicate", "dashboard"}
 
 // reviewFlags refuses an empty flag in a command that deletes, and explains retentions and times.
 func reviewFlags(c *cli.Context) error {
@@ -69,7 +77,7 @@ func reviewFlags(c *cli.Context) error {
 }
 
 func reviewFlag(c *cli.Context, f *cli.StringFlag, value string) error {
-	if value == "" && len(f.EnvVars) == 0 && slices.Contains(deletingCommands, c.Command.Name) {
+	if value == "" && len(f.EnvVars) == 0 && deletes(c.Command, f.Name) {
 		return usageError("%s: --%s is empty; give a value, or omit the option", c.Command.HelpName, f.Name)
 	}
 	switch f.Name {
@@ -91,7 +99,7 @@ func reviewFlag(c *cli.Context, f *cli.StringFlag, value string) error {
 
 // confirmRetention repeats a retention in words, and questions minutes that look like months.
 func confirmRetention(c *cli.Context, name, value string) error {
-	d, ok := units.ParseSpan(value)
+	d, ok := units.ParseRetention(value)
 	meaning := fmt.Sprintf("%s %s means %s", name, value, units.Words(d))
 	switch {
 	case ok && units.MayMeanMonths(value):
@@ -115,8 +123,9 @@ func askOrWarn(c *cli.Context, doubt string) error {
 	return nil
 }
 
-// attended reports whether a person can see a question and answer it.
+// attended reports whether a person can see a question and answer it. A worker repeats
+// its supervisor's command line, and must not wait for an answer after a crash.
 func attended(c *cli.Context) bool {
 	f, ok := c.App.ErrWriter.(*os.File)
-	return ok && term.IsTerminal(int(f.Fd())) && term.IsTerminal(int(os.Stdin.Fd()))
+	return ok && c.Context.Value(linkKey{}) == nil && term.IsTerminal(int(f.Fd())) && term.IsTerminal(int(os.Stdin.Fd()))
 }

@@ -80,6 +80,14 @@ func ParseSpan(text string) (time.Duration, bool) {
 	return d, err == nil && d > 0
 }
 
+// ParseRetention is ParseSpan that also takes "unlimited", as the longest retention of 36,500 days.
+func ParseRetention(text string) (time.Duration, bool) {
+	if strings.EqualFold(text, "unlimited") {
+		return 36500 * day, true
+	}
+	return ParseSpan(text)
+}
+
 // MayMeanMonths reports whether text has minutes that look like months, as in 6m or 1y6m.
 func MayMeanMonths(text string) bool { return bareMinutes.MatchString(strings.TrimSpace(text)) }
 

@@ -9,7 +9,7 @@ import (
 
 // ParseRetention parses --retention. It returns nil for "", and 0 for off.
 func ParseRetention(value string) (*time.Duration, error) {
-	switch d, ok := units.ParseSpan(value); {
+	switch d, ok := units.ParseRetention(value); {
 	case value == "":
 		return nil, nil
 	case value == Off:

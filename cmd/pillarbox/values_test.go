@@ -1,0 +1,39 @@
+package main
+
+import (
+	"os"
+	"strings"
+	"testing"
+)
+
+func TestTypedValues(t *testing.T) {
+	data, point := place(t)
+	startUp(t, data, point)
+	account := point + "/example.org/alice"
+	if err := os.MkdirAll(account, 0o700); err != nil {
+		t.Fatal(err)
+	}
+	write(t, account+"/mail", strings.Repeat("x", 5000))
+	for _, c := range []struct {
+		line           string
+		code           int
+		stdout, stderr string
+	}{
+		{"trash set --yes PATH 6m", exitOK, "6m", "not months"},
+		{"trash set PATH 6min", exitOK, "6m", ""},
+		{"trash set PATH 2w", exitOK, "14d", ""},
+		{"trash set PATH 6mo", exitOK, "183d", ""},
+		{"trash set PATH unlimited", exitOK, "36500d", ""},
+		{"trash purge --yes --until= PATH", exitUsage, "", "--until is empty"},
+		{"restore --account= --from PATH --key-file PATH --data PATH", exitUsage, "", "--account is empty"},
+		{"quota set PATH 2048", exitOK, "", "has no unit"},
+		{"quota set PATH 1KiB", exitOK, "", "below the usage"},
+		{"quota set PATH 0.5", exitUsage, "", "0.5"},
+		{"quota set --files 0100 PATH unlimited", exitOK, "100", ""},
+	} {
+		stdout, stderr := expect(t, c.code, strings.Fields(strings.ReplaceAll(c.line, "PATH", account))...)
+		if !strings.Contains(strings.ReplaceAll(stdout, account, ""), c.stdout) || !strings.Contains(stderr, c.stderr) || c.stderr == "" && stderr != "" {
+			t.Errorf("%s printed %q and %q, want %q and %q", c.line, stdout, stderr, c.stdout, c.stderr)
+		}
+	}
+}
