@@ -14,7 +14,9 @@ import (
 // holdsOn returns the holds that protect all mail below a directory and have not ended.
 func (s Store) holdsOn(dir, parent objstore.Ino) objstore.Holds {
 	return slices.DeleteFunc(s.Client.Map().Holds.Covering(dir, parent), func(h objstore.Hold) bool {
-		return slices.Contains(h.Above, dir) || !objstore.Holds{h}.Active(wallclock.Ago)
+		// Above also lists removed accounts, and the root for its own hold.
+		ancestor := dir != h.Dir && dir.Volume() == objstore.RootVolume && slices.Contains(h.Above, dir)
+		return ancestor || !objstore.Holds{h}.Active(wallclock.Ago)
 	})
 }
 
