@@ -124,6 +124,7 @@ var handlers = []handler{
 	editHolds(moncmd.HoldSet, setHold),
 	handle(moncmd.HoldList, (*Monitor).cmdHolds),
 	handle(moncmd.HoldExport, (*Monitor).cmdHolds),
+	handle(moncmd.HoldReleaseLost, releaseLost),
 	editHolds(moncmd.HoldLock, lockHold),
 	editHolds(moncmd.HoldRemove, removeHold),
 	editMap(moncmd.TierSet, setTierRule),

@@ -89,3 +89,28 @@ func (m *Monitor) cmdHolds(ctx context.Context, _ moncmd.HoldPath) (objstore.Hol
 	}
 	return cm.Holds, nil
 }
+
+// releaseLost lets a purge remove held files that an OSD reports as lost. The monitor of a
+// single-node store gets no reports, and takes the word of its host's root.
+func releaseLost(m *Monitor, ctx context.Context, req moncmd.Files) (Changed, error) {
+	reports, err := m.reports(ctx)
+	if err != nil {
+		return Changed{}, err
+	}
+	var lost []objstore.Ino
+	for _, r := range reports {
+		if r.LostChunks() > 0 {
+			lost = append(lost, r.Damaged...)
+		}
+	}
+	return m.change(ctx, false, func(cm *objstore.Map) error {
+		singleNode := len(cm.OSDs) == 1 && cm.OSDs[0].UUID == ""
+		for _, ino := range req.Inodes {
+			if !singleNode && !slices.Contains(lost, ino) {
+				return fmt.Errorf("no OSD reports inode %v as lost: %w", ino, objstore.NotPermitted)
+			}
+		}
+		cm.LostFiles = req.Inodes
+		return nil
+	})
+}

@@ -137,6 +137,7 @@ func (m *Monitor) bootstrap(ctx context.Context, opt Options) error {
 		fresh.Revoked = nil // they concern another certificate authority
 
 		fresh.Shortenings = nil // they may have been canceled since
+		fresh.LostFiles = nil   // a restored store may have their data
 		if err := fresh.Validate(); err != nil {
 			return err
 		}

@@ -78,3 +78,12 @@ func TestShorteningWaitsThreeDays(t *testing.T) {
 	trash(bob, 1, false)
 	want("alice 0s, bob 1s, keep 7, end -9, pending 0")
 }
+
+func TestIntactFileStaysHeld(t *testing.T) {
+	m := open(t, t.TempDir())
+	_, err := m.Update(t.Context(), func(cm *objstore.Map) error { cm.OSDs[0].UUID = NewFSID(); return nil }) // as in a cluster
+	must(t, err)
+	if _, err := releaseLost(m, t.Context(), moncmd.Files{Inodes: []objstore.Ino{5}}); !errors.Is(err, objstore.NotPermitted) {
+		t.Errorf("the release of a file that no OSD reports returned %v", err)
+	}
+}

@@ -175,6 +175,8 @@ type Map struct {
 
 	// Shortenings are the pending changes of Trash and Holds.
 	Shortenings []Shortening `json:"shortenings,omitempty"`
+	// LostFiles have lost their data, and the admin has released them from Holds.
+	LostFiles []Ino `json:"lost_files,omitempty"`
 	// DaemonFormat is the format that monitors and OSDs must support. Clients need only Format.
 	DaemonFormat int `json:"daemon_format,omitempty"`
 	// BackgroundRatio is 0 for the default; see BackgroundShare.
@@ -192,7 +194,7 @@ func (m *Map) Clone() *Map {
 	c.Rules, c.Ratios, c.Balancer = slices.Clone(m.Rules), m.Ratios, m.Balancer
 	c.Holds, c.DaemonFormat, c.Autoscale = slices.Clone(m.Holds), m.DaemonFormat, m.Autoscale
 	c.Trash, c.Compression, c.BackgroundRatio = slices.Clone(m.Trash), m.Compression, m.BackgroundRatio
-	c.Shortenings = slices.Clone(m.Shortenings)
+	c.Shortenings, c.LostFiles = slices.Clone(m.Shortenings), slices.Clone(m.LostFiles)
 	c.Tier, c.Revoked = slices.Clone(m.Tier), maps.Clone(m.Revoked)
 	for i := range c.Pools {
 		p := &c.Pools[i]

@@ -34,6 +34,12 @@ func holdCommand() *cli.Command {
 				Flags:  adminFlags(&cli.BoolFlag{Name: "yes", Usage: "confirm that deleted mail may expire at once"}),
 				Action: withRules(removeHold, "PATH"),
 			},
+			onStore(&cli.Command{
+				Name: "release-lost", Usage: "allow the purge of held files whose data is lost",
+				Description: "It covers the files that 'pillarbox health detail' lists under OSD_SCRUB_ERRORS, even with a locked hold. The audit log records their inodes.",
+				Flags:       append(reportFlags(), &cli.BoolFlag{Name: "yes", Usage: "confirm that the readable rest of these files may be purged"}),
+				Action:      noOperands(releaseLost),
+			}),
 			{
 				Name: "export", Usage: "copy live and deleted mail into a new directory, with hashes", ArgsUsage: "PATH DIR",
 				Flags: adminFlags(), Action: withRules(exportHold, "PATH", "DIR"),
@@ -116,4 +122,15 @@ func exportHold(c *cli.Context, s *admin.Store) error {
 		return err
 	}
 	return showf(c, done, "live files: %d; deleted files: %d\n", done.Live, done.Deleted)
+}
+
+func releaseLost(c *cli.Context) error {
+	if err := discard.RemoveHold.Check(errors.New("first restore the lost files, or save their readable parts"), c.Bool("yes")); err != nil {
+		return err
+	}
+	lost, err := query(c, selector(c), (*admin.Store).ReleaseLost)
+	if err != nil {
+		return err
+	}
+	return showf(c, lost, "released files: %d; now delete and purge them\n", len(lost))
 }

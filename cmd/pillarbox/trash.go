@@ -37,7 +37,7 @@ func trashCommand() *cli.Command {
 			{
 				Name: "restore", Usage: "restore the deleted files and folders at or below a path", ArgsUsage: "PATH",
 				Description: "Restored files keep their flags, keywords, owners and times. Existing files are never replaced, " +
-					"so the command can be repeated. An account that exists gets only mail and folders back; other files are listed.",
+					"so the command can be repeated. A mail account that exists gets only mail and folders back; other files are listed.",
 				Flags: flags(dryRun(),
 					&cli.StringFlag{Name: "to", Usage: "restore only messages, into this `FOLDER` of their account or the folder at an absolute path"},
 					&cli.BoolFlag{Name: "all-files", Usage: "also restore files that are not mail, such as Sieve scripts, into an account that exists"},

@@ -31,7 +31,7 @@ func TestTypedValues(t *testing.T) {
 		{"quota set PATH 0.5", exitUsage, "", "0.5"},
 		{"quota set --files 0100 PATH unlimited", exitOK, "100", ""},
 	} {
-		stdout, stderr := expect(t, c.code, strings.Fields(strings.ReplaceAll(c.line, "PATH", account))...)
+		stdout, stderr := expect(t, c.code, strings.Split(strings.NewReplacer("PATH", account, " ", "\n").Replace(c.line), "\n")...)
 		if !strings.Contains(strings.ReplaceAll(stdout, account, ""), c.stdout) || !strings.Contains(stderr, c.stderr) || c.stderr == "" && stderr != "" {
 			t.Errorf("%s printed %q and %q, want %q and %q", c.line, stdout, stderr, c.stdout, c.stderr)
 		}

@@ -34,7 +34,7 @@ var (
 	ShrinkImage  = declare("allow-shrink", "image resize")
 	DestroyKeys  = declare(confirm, "destroy-keys")
 	PurgeTrash   = declare(confirm, "trash purge", "trash set", "trash rm")
-	RemoveHold   = declare(confirm, "hold rm")
+	RemoveHold   = declare(confirm, "hold rm", "hold release-lost")
 	Detach       = declare(confirm, "detach")
 )
 

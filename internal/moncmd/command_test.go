@@ -76,6 +76,7 @@ var released = []sample{
 	pin(ShipPending, "ship report pending null"),
 	pin(HoldList, "hold ls /a"),
 	pin(HoldExport, "hold export /a"),
+	pin(HoldReleaseLost, "hold release-lost 5 6"),
 	pin(HoldLock, "hold lock 5"),
 	pin(HoldRemove, "hold rm 5"),
 	pin(TierSet, "tier set 5 /a 60 p"),

@@ -8,6 +8,8 @@ var (
 	HoldLock   = declare[RuleDir](Spec{Name: "hold lock"})
 	HoldRemove = declare[RuleDir](Spec{Name: "hold rm"})
 
+	HoldReleaseLost = declare[Files](Spec{Name: "hold release-lost"})
+
 	// These change nothing, but the audit log records them.
 	HoldList   = declare[HoldPath](Spec{Name: "hold ls"})
 	HoldExport = declare[HoldPath](Spec{Name: "hold export"})
@@ -38,3 +40,8 @@ func checkHold(h *Hold, args []string, err error) error {
 type HoldPath struct{ Path string }
 
 func (h *HoldPath) params() []param { return []param{arg(&h.Path, text)} }
+
+// Files names files by their inodes.
+type Files struct{ Inodes []objstore.Ino }
+
+func (f *Files) params() []param { return []param{list(&f.Inodes, inode)} }

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"fmt"
+	"os"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -25,7 +26,7 @@ var folderFiles = []string{"maildirfolder", "subscriptions", ".subscriptions", "
 // redirect mail, and an old journal can damage a database. It also returns the directories
 // that only those files need.
 func (r *restore) withoutOthers(ctx context.Context, t *tree, files []*file) (rest []*file, unneeded map[*directory]bool) {
-	if r.AllFiles || !exists(t.top.path, ".") {
+	if r.AllFiles || !exists(t.top.path, ".") || !t.isMailAccount() {
 		return files, nil
 	}
 	unneeded = map[*directory]bool{}
@@ -51,6 +52,23 @@ func (r *restore) withoutOthers(ctx context.Context, t *tree, files []*file) (re
 		}
 	}
 	return rest, unneeded
+}
+
+// mailNames are files and directories that only a mail user's home has.
+var mailNames = regexp.MustCompile(`(?i)^(cur|\.?maildir|mail|mbox|inbox|[ms]dbox|mailboxes|\.imap|.*sieve|\.(forward|procmailrc|mailfilter|qmail|courier).*)$`)
+
+// isMailAccount tells a mail user's home from a bucket or a directory of images.
+func (t *tree) isMailAccount() bool {
+	if slices.ContainsFunc(t.files, func(f *file) bool { return f.isMessage() || mailNames.MatchString(f.Name) }) {
+		return true
+	}
+	top, err := os.Open(t.top.path)
+	if err != nil {
+		return true
+	}
+	defer func() { _ = top.Close() }()
+	names, _ := top.Readdirnames(10_000) // a home has fewer
+	return slices.ContainsFunc(names, mailNames.MatchString)
 }
 
 // isMail reports whether a file holds mail or describes a folder.

@@ -199,7 +199,7 @@ func mapFor(id pki.Identity, m *objstore.Map) *objstore.Map {
 	for i := range m.Rules {
 		m.Rules[i].Path = ""
 	}
-	m.Holds, m.Shortenings = nil, nil
+	m.Holds, m.Shortenings, m.LostFiles = nil, nil, nil
 	for i := range m.Trash {
 		m.Trash[i].Path = ""
 	}

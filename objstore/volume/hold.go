@@ -252,7 +252,7 @@ func (t *tx) retained(key, val []byte) (bool, error) {
 		return false, nil
 	}
 	e, err := decodeTrash(key, val)
-	if err != nil || t.id == objstore.RootVolume && !e.Attr.IsDir() {
+	if err != nil || t.id == objstore.RootVolume && !e.Attr.IsDir() || slices.Contains(t.policy.Lost, e.Ino) {
 		return false, err
 	}
 	dir := objstore.Attr{Ino: e.Ino, Parent: e.Parent}

@@ -11,6 +11,7 @@ type TrashPolicy struct {
 
 	Holds  objstore.Holds
 	Cutoff objstore.Cutoff // measures the age of holds and entries
+	Lost   []objstore.Ino  // see Map.LostFiles
 }
 
 // trashName records the removal of a name if the policy keeps it. It must precede unname.

@@ -2,12 +2,14 @@ package admin
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"path/filepath"
 	"slices"
 	"time"
 
+	"pillarbox/internal/health"
 	"pillarbox/internal/moncmd"
 	"pillarbox/internal/monop"
 	"pillarbox/internal/mountpoint"
@@ -209,4 +211,18 @@ func (s *Store) ExportHold(ctx context.Context, dir string, progress func()) (tr
 	}
 	defer m.Close()
 	return m.Export(ctx, dir, progress)
+}
+
+// ReleaseLost releases the files that health lists as lost from all holds, and returns their inodes.
+func (s *Store) ReleaseLost(ctx context.Context) ([]objstore.Ino, error) {
+	st, err := s.Health(ctx)
+	if err != nil {
+		return nil, err
+	}
+	lost := health.DamagedInodes(st)
+	if len(lost) == 0 {
+		return nil, errors.New("no OSD reports a lost file; run 'pillarbox scrub' first")
+	}
+	_, err = monop.HoldReleaseLost.Call(ctx, s.Command, moncmd.Files{Inodes: lost})
+	return lost, err
 }
