@@ -1,6 +1,7 @@
 package s3
 
 import (
+	"cmp"
 	"context"
 	"crypto/hmac"
 	"crypto/sha256"
@@ -152,6 +153,10 @@ func signedHeader(r *http.Request, name string) string {
 		return strconv.FormatInt(max(r.ContentLength, 0), 10)
 	case "Transfer-Encoding":
 		return strings.Join(r.TransferEncoding, ",")
+	case "Expect":
+		if r.ProtoMajor == 2 {
+			return cmp.Or(r.Header.Get(name), "100-continue")
+		}
 	}
 	var values []string
 	for _, v := range r.Header[name] {
