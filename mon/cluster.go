@@ -98,28 +98,45 @@ func (m *Monitor) Join(ctx context.Context, r JoinRequest) (*Joined, error) {
 			return nil, err
 		}
 	}
+	// The caller cannot retry with a spent token, so the rest outlasts the call's deadline and an election.
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), redeemTime)
+	defer cancel()
 	if err := m.access.SpendToken(ctx, r.TokenHash); err != nil {
 		return nil, err
 	}
-	if t.Role == pki.OSD && !r.rejoins() {
-		if _, err = m.allotOSD(ctx, r.OSD); err != nil {
+	for {
+		if err = m.completeJoin(ctx, r, j); err == nil {
+			m.access.AuditJoin(ctx, j.Identity, r.TokenHash)
+			return j, nil
+		}
+		if !errors.Is(err, objstore.Unavailable) || wait.Sleep(ctx, time.Second) != nil {
 			return nil, err
+		}
+	}
+}
+
+// redeemTime is less than a caller waits for the response to a join.
+const redeemTime = 50 * time.Second
+
+// completeJoin adds an OSD to the map, and fills in j. It can be repeated.
+func (m *Monitor) completeJoin(ctx context.Context, r JoinRequest, j *Joined) (err error) {
+	isOSD := j.Identity.Role == pki.OSD
+	if isOSD && !r.rejoins() {
+		if _, err = m.allotOSD(ctx, r.OSD); err != nil {
+			return err
 		}
 	}
 	if j.Map, err = m.Map(ctx); err != nil {
-		return nil, err
+		return err
 	}
-	if t.Role == pki.OSD {
+	if isOSD {
 		if j.OSD, err = osdWithUUID(j.Map, r.OSD.UUID); err != nil {
-			return nil, err
+			return err
 		}
 		j.Identity.Name = "osd." + strconv.Itoa(j.OSD)
 	}
-	if j.Cert, j.CA, err = m.access.Sign(ctx, r.Request, j.Identity, j.Map.Epoch); err != nil {
-		return nil, err
-	}
-	m.access.AuditJoin(ctx, j.Identity, r.TokenHash)
-	return j, nil
+	j.Cert, j.CA, err = m.access.Sign(ctx, r.Request, j.Identity, j.Map.Epoch)
+	return err
 }
 
 // checkOSD refuses what an OSD may not say of itself.
