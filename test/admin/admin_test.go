@@ -138,7 +138,14 @@ func testRules(t *testing.T, domain string) {
 		if harness.Run(t, rule.kind, "set", domain, rule.value); !listed() {
 			t.Errorf("%s: the new rule is not listed", rule.kind)
 		}
-		if harness.Run(t, rule.kind, "rm", domain); listed() {
+		harness.Run(t, rule.kind, "rm", domain)
+		if rule.kind == "trash" { // the rule above is shorter
+			if !listed() {
+				t.Error("trash: the retention was shortened at once without --yes")
+			}
+			harness.Run(t, rule.kind, "rm", "--yes", domain)
+		}
+		if listed() {
 			t.Errorf("%s: the removed rule is still listed", rule.kind)
 		}
 	}
