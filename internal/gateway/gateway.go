@@ -19,6 +19,7 @@ import (
 
 	"pillarbox/cachefs"
 	"pillarbox/fusefs"
+	"pillarbox/internal/httplog"
 	"pillarbox/internal/moncmd"
 	"pillarbox/internal/monop"
 	"pillarbox/mon"
@@ -115,7 +116,7 @@ func Serve(ctx context.Context, opt Options, b Backend) (_ *Server, err error) {
 	detached := context.WithoutCancel(ctx)
 	s.http = &http.Server{
 		Handler: s.withHealthCheck(g), ReadHeaderTimeout: 20 * time.Second, IdleTimeout: 2 * time.Minute, MaxHeaderBytes: 64 << 10,
-		ErrorLog: slog.NewLogLogger(b.Log.Handler(), slog.LevelDebug), BaseContext: func(net.Listener) context.Context { return detached },
+		ErrorLog: httplog.New(b.Log), BaseContext: func(net.Listener) context.Context { return detached },
 	}
 	refused := func() { s.metrics.record(s3.Access{Operation: "Unknown", Status: http.StatusServiceUnavailable}) }
 	limited := limitMemory(s.http, s.listener, cfg, refused)

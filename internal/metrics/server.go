@@ -16,6 +16,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/collectors"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
+	"pillarbox/internal/httplog"
 	"pillarbox/internal/version"
 )
 
@@ -71,7 +72,7 @@ func listen(what string, at Endpoint, h http.Handler, log *slog.Logger) (*Server
 	}
 	s := &Server{served: make(chan error, 1), http: &http.Server{
 		Handler: h, ReadHeaderTimeout: 10 * time.Second, IdleTimeout: time.Minute,
-		ErrorLog: slog.NewLogLogger(log.Handler(), slog.LevelDebug), // any host can cause a failed handshake
+		ErrorLog: httplog.New(log),
 	}}
 	go func() { s.served <- at.serve(s.http, l, log) }()
 	log.Info("serving "+what, "addr", l.Addr().String())

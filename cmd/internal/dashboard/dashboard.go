@@ -20,6 +20,7 @@ import (
 	"time"
 
 	"pillarbox/internal/datadir"
+	"pillarbox/internal/httplog"
 	"pillarbox/internal/service"
 	"pillarbox/objstore/fault"
 )
@@ -148,7 +149,7 @@ func serve(ctx context.Context, opt Options, l net.Listener, h http.Handler) err
 	server := &http.Server{
 		Handler: h, ReadTimeout: 30 * time.Second, IdleTimeout: time.Minute, MaxHeaderBytes: 64 << 10,
 		BaseContext: func(net.Listener) context.Context { return ctx },
-		ErrorLog:    slog.NewLogLogger(opt.Log.Handler(), slog.LevelDebug), // any host can cause a failed handshake
+		ErrorLog:    httplog.New(opt.Log),
 	}
 	defer context.AfterFunc(ctx, func() { _ = server.Close() })() // Serve reports the outcome
 	scheme := "http"
