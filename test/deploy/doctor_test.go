@@ -22,6 +22,7 @@ func TestDoctor(t *testing.T) {
 	p.cureNewHost()
 	p.cureSingleNode()
 	p.cureMailServers()
+	p.cureUserdb()
 	p.checkBundle()
 	p.cureCluster()
 }
@@ -77,6 +78,21 @@ func (p *patient) cureMailServers() {
 		edited(eximFile, "/directory =/s|/mail|&/vhosts|", "Exim has a home at depth 3"),
 		edited(eximFile, "1i nonsense", "exim unknown"),
 	)
+}
+
+// cureUserdb uses a userdb whose entries only the running Dovecot can report.
+func (p *patient) cureUserdb() {
+	const users, restart = "/etc/dovecot/homes", "; systemctl restart dovecot"
+	p.run("echo alice@example.org::5000:5000::/mail/example.org/alice:: >" + users)
+	p.run("sed -i.static '/^userdb/,/^}/{s/static/passwd-file/; s|args = .*|args = " + users + "|}' " + dovecotFile)
+	for _, m := range []mistake{
+		edited(users, "s|/mail/|/srv/|", "Dovecot keeps mail in /srv/example.org/alice"),
+		edited(users, "s/$/userdb_mail_fsync=never/", "mail_fsync in userdb is never"),
+		edited(users, "s/alice@/bob@/", "dovecot unknown"),
+	} {
+		p.cure(mistake{m.make + restart, m.undo + restart + "; systemctl reset-failed", m.want})
+	}
+	p.run("systemctl stop dovecot; mv " + dovecotFile + ".static " + dovecotFile)
 }
 
 // cureDovecot takes a local index, a local inbox and a user name without its domain, in the syntax of the installed version.

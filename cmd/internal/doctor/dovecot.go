@@ -216,7 +216,7 @@ func (h *Host) checkDovecot(ctx context.Context, r *Result) {
 		return
 	}
 	if r.examined("version %s", d.version); len(d.lookups()) > 0 {
-		r.unknown("the userdb %s can override paths; check with 'doveadm user NAME' that mail and indexes are in the store", d.lookups()[0])
+		d = h.sampleUser(ctx, d, r)
 	}
 	paths := d.paths()
 	needsDomain := slices.ContainsFunc(paths, func(p dovecotPath) bool { return domainVariable.MatchString(p.path) })

@@ -1,0 +1,38 @@
+package doctor
+
+import (
+	"context"
+	"strings"
+	"testing"
+
+	"pillarbox/mon"
+	"pillarbox/objstore"
+)
+
+func TestWitnessNeedsTierRule(t *testing.T) {
+	s := store{status: &mon.Status{OSDs: []mon.OSDStatus{{OSDInfo: objstore.OSDInfo{Witness: true, In: true}}}}}
+	var without, with Result
+	s.checkWitnessTier(&without)
+	s.tier.Set(objstore.TierRule{Dir: objstore.VolumeRoot(objstore.RootVolume), Pool: 1, Seconds: 1})
+	s.checkWitnessTier(&with)
+	if len(without.Findings) != 1 || len(with.Findings) != 0 {
+		t.Errorf("without a rule: %+v; with one: %+v", without, with)
+	}
+}
+
+func TestOutageIsAFinding(t *testing.T) {
+	h := &Host{stores: func() []store { return []store{{err: context.DeadlineExceeded}} }}
+	var r Result
+	if h.checkHealth(t.Context(), &r); len(r.Findings) != 1 || !strings.Contains(r.Findings[0].Advice, "failover") {
+		t.Errorf("result: %+v", r)
+	}
+}
+
+func TestEmptyOSDDirectory(t *testing.T) {
+	dir := t.TempDir()
+	h := &Host{services: []*service{{Table: "osd", Settings: map[string][]string{"data": {dir}}}}}
+	var r Result
+	if h.checkHostNames(&mon.Status{}, &r); len(r.Findings) != 1 || !strings.HasSuffix(r.Findings[0].Advice, "setup --disk "+dir) {
+		t.Errorf("result: %+v", r)
+	}
+}
