@@ -8,7 +8,6 @@ import (
 	"math"
 	"slices"
 	"strconv"
-	"strings"
 	"text/tabwriter"
 
 	"github.com/dustin/go-humanize"
@@ -93,10 +92,7 @@ func confirmQuota(c *cli.Context, s *admin.Store, change adminapi.QuotaChange) e
 	if bytes == 0 && files == 0 || c.Bool("yes") {
 		return nil
 	}
-	var doubts []string
-	if size := c.Args().Get(1); bytes > 0 && bytes < humanize.MiByte && units.LacksUnit(size) {
-		doubts = append(doubts, fmt.Sprintf("%s has no unit, so it means %d bytes", size, bytes))
-	}
+	doubts := missingUnit(c.Args().Get(1), bytes)
 	// Unknown usage must not prevent the change. SetQuota reports a wrong path or an outage.
 	if e, err := s.Quota(c.Context); err == nil {
 		if bytes > 0 && bytes < e.Used.Bytes {
@@ -106,10 +102,15 @@ func confirmQuota(c *cli.Context, s *admin.Store, change adminapi.QuotaChange) e
 			doubts = append(doubts, fmt.Sprintf("the file limit of %d is below the usage of %d, so new mail will be refused", files, e.Used.Files))
 		}
 	}
-	if len(doubts) == 0 {
+	return askOrWarn(c, doubts...)
+}
+
+// missingUnit returns a warning if a quota is so small that its unit was probably forgotten.
+func missingUnit(size string, bytes uint64) []string {
+	if bytes == 0 || bytes >= humanize.MiByte || !units.LacksUnit(size) {
 		return nil
 	}
-	return askOrWarn(c, strings.Join(doubts, "; "))
+	return []string{fmt.Sprintf("%s has no unit, so it means %d bytes", size, bytes)}
 }
 
 func runQuotaGet(c *cli.Context, s *admin.Store) error {
@@ -122,10 +123,10 @@ func runQuotaGet(c *cli.Context, s *admin.Store) error {
 
 func runQuotaList(c *cli.Context, s *admin.Store) error {
 	list, err := s.Quotas(c.Context)
-	if err != nil {
+	if err != nil && len(list) == 0 {
 		return err
 	}
-	return show(c, list, func(w io.Writer) error { return writeUsage(w, list...) })
+	return cmp.Or(show(c, list, func(w io.Writer) error { return writeUsage(w, list...) }), err)
 }
 
 func runUsage(c *cli.Context) error {
@@ -138,11 +139,11 @@ func runUsage(c *cli.Context) error {
 		return err
 	}
 	r, err := query(c, sel, func(s *admin.Store, ctx context.Context) (quota.Report, error) { return s.Usage(ctx, top) })
-	if err != nil {
+	if err != nil && r.Count == 0 {
 		return err
 	}
 	total := quota.Entry{Dir: quota.Dir{Path: fmt.Sprintf("total (accounts: %d)", r.Count)}, Usage: quota.Usage{Used: r.Total}}
-	return show(c, r, func(w io.Writer) error { return writeUsage(w, append(r.Accounts, total)...) })
+	return cmp.Or(show(c, r, func(w io.Writer) error { return writeUsage(w, append(r.Accounts, total)...) }), err)
 }
 
 func encryptionOf(e quota.Entry) string {

@@ -189,5 +189,8 @@ func s3SetQuota(c *cli.Context, args []string) error {
 	if err != nil {
 		return usageError("size %q: must be a number of bytes or a size such as 10GiB", args[1])
 	}
+	if err := askOrWarn(c, missingUnit(args[1], n)...); err != nil {
+		return err
+	}
 	return s3Change(c, monop.S3QuotaSet, moncmd.S3Quota{User: args[0], Bytes: n})
 }

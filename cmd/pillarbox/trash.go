@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"fmt"
 	"io"
 	"text/tabwriter"
@@ -79,10 +80,10 @@ func withTrash(run func(*cli.Context, *trash.Mount, trash.Period) error) cli.Act
 
 func listTrash(c *cli.Context, m *trash.Mount, p trash.Period) error {
 	items, err := m.List(c.Context, p, c.Bool("headers"))
-	if err != nil {
+	if err != nil && len(items) == 0 {
 		return err
 	}
-	return show(c, items, func(w io.Writer) error {
+	return cmp.Or(show(c, items, func(w io.Writer) error {
 		t := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
 		last := "NAME"
 		if c.Bool("headers") {
@@ -101,7 +102,7 @@ func listTrash(c *cli.Context, m *trash.Mount, p trash.Period) error {
 			_, _ = fmt.Fprintf(t, "%s\t%s\t%s\t%s\n", it.Deleted.Format(time.DateTime), humanize.IBytes(it.Size), terminal.Quote(it.Folder), last)
 		}
 		return t.Flush()
-	})
+	}), err)
 }
 
 func restoreTrash(c *cli.Context, m *trash.Mount, p trash.Period) (err error) {

@@ -110,9 +110,12 @@ func confirmRetention(c *cli.Context, name, value string) error {
 	return nil
 }
 
-// askOrWarn prints a warning. On a terminal and without --yes, it also asks whether to continue.
-func askOrWarn(c *cli.Context, doubt string) error {
-	if err := warn(c.App.ErrWriter, doubt); err != nil || c.Bool("yes") || !attended(c) {
+// askOrWarn prints any warnings. On a terminal and without --yes, it also asks whether to continue.
+func askOrWarn(c *cli.Context, doubts ...string) error {
+	if len(doubts) == 0 {
+		return nil
+	}
+	if err := warn(c.App.ErrWriter, strings.Join(doubts, "; ")); err != nil || c.Bool("yes") || !attended(c) {
 		return err
 	}
 	_, _ = fmt.Fprint(c.App.ErrWriter, "Continue? [y/N] ")

@@ -14,6 +14,8 @@ import (
 	"strings"
 	"time"
 
+	fusedir "github.com/hanwen/go-fuse/v2/fs"
+	"github.com/hanwen/go-fuse/v2/fuse"
 	"golang.org/x/sys/unix"
 
 	"pillarbox/internal/audit"
@@ -79,8 +81,31 @@ func lstat(path string) (ino objstore.Ino, dirLinks uint64, err error) {
 	return objstore.Ino(st.Ino), dirLinks, nil
 }
 
+// subdirectories lists the directories in a directory with their inode numbers, which os.ReadDir omits.
+func subdirectories(path string) (list []fuse.DirEntry, _ error) {
+	dir, errno := fusedir.NewLoopbackDirStream(path)
+	if errno != 0 {
+		return nil, &os.PathError{Op: "open", Path: path, Err: errno}
+	}
+	defer dir.Close()
+	for dir.HasNext() {
+		e, errno := dir.Next()
+		if errno != 0 {
+			return nil, &os.PathError{Op: "list", Path: path, Err: errno}
+		}
+		if e.Mode&unix.S_IFMT == unix.S_IFDIR && e.Name != "." && e.Name != ".." {
+			list = append(list, e)
+		}
+	}
+	return list, nil
+}
+
 func isMissing(err error) bool {
 	return errors.Is(err, unix.ENOENT) || errors.Is(err, unix.ENOTDIR) || errors.Is(err, unix.ESTALE)
+}
+
+func isOutage(err error) bool {
+	return errors.Is(err, objstore.Unavailable) || errors.Is(err, unix.EAGAIN)
 }
 
 func (m *Mount) entries(ctx context.Context, vol objstore.VolumeID) (all []objstore.TrashEntry, _ error) {

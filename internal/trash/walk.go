@@ -3,13 +3,14 @@ package trash
 import (
 	"context"
 	"errors"
+	"fmt"
 	"maps"
-	"os"
 	"path/filepath"
 	"slices"
 	"strings"
 	"time"
 
+	"github.com/hanwen/go-fuse/v2/fuse"
 	"golang.org/x/text/unicode/norm"
 
 	"pillarbox/internal/maildir"
@@ -33,6 +34,7 @@ func (m *Mount) concerns(dir string) bool {
 
 // eachTree calls fn for each volume that may have trash at the path, the root volume last.
 // It fails with objstore.NotFound if the path neither exists nor is in the trash, under any spelling.
+// If accounts are unavailable, it visits the others and then fails.
 func (m *Mount) eachTree(ctx context.Context, fn func(*tree) error) error {
 	given := m.Path
 	for _, m.Path = range spellings(given) {
@@ -74,14 +76,22 @@ func (m *Mount) eachTreeAtPath(ctx context.Context, fn func(*tree) error) error 
 		}
 		return fn(t)
 	}
+	var unavailable []error
 	for _, a := range accounts {
 		t, err := m.accountTree(ctx, a)
+		if isOutage(err) && ctx.Err() == nil {
+			unavailable = append(unavailable, fmt.Errorf("%q: %w", a.top.path, err))
+			continue
+		}
 		if err == nil && t != nil {
 			err = visit(t)
 		}
 		if err != nil {
 			return err
 		}
+	}
+	if len(unavailable) > 0 { // the root volume's entries must stay, because they lead to removed accounts
+		return fmt.Errorf("unavailable accounts were skipped (%d), such as %w", len(unavailable), unavailable[0])
 	}
 	if err := visit(root); err != nil || missing == nil {
 		return err
@@ -133,7 +143,7 @@ func (m *Mount) rootTree(ctx context.Context) (*tree, []account, error) {
 func (m *Mount) accountTree(ctx context.Context, a account) (*tree, error) {
 	entries, err := m.entries(ctx, a.volume)
 	if err != nil || len(entries) == 0 {
-		a.top.finished = true // an empty account is not restored
+		a.top.finished = err == nil // an empty account is not restored
 		return nil, err
 	}
 	root := objstore.VolumeRoot(a.volume)
@@ -160,22 +170,17 @@ func (m *Mount) findLive(ctx context.Context, d *directory, vol objstore.VolumeI
 	if live[ino] = d; ino.Volume() != vol || links == 2 { // 2: no subdirectories
 		return ctx.Err()
 	}
-	var names []string
+	var children []fuse.DirEntry
 	if below, _ := filepath.Rel(d.path, m.Path); vol == objstore.RootVolume && !mountpoint.Within(d.path, m.Path) {
-		names = strings.Split(below, "/")[:1]
-	} else {
-		list, err := os.ReadDir(d.path)
-		if err != nil && !isMissing(err) {
-			return err
-		}
-		for _, e := range list {
-			if e.IsDir() {
-				names = append(names, e.Name())
-			}
-		}
+		children = []fuse.DirEntry{{Name: strings.Split(below, "/")[0]}}
+	} else if children, err = subdirectories(d.path); err != nil && !isMissing(err) {
+		return err
 	}
-	for _, name := range names {
-		if err := m.findLive(ctx, &directory{path: filepath.Join(d.path, name), parent: d}, vol, live); err != nil {
+	for _, e := range children {
+		child := &directory{path: filepath.Join(d.path, e.Name), parent: d}
+		if ino := objstore.Ino(e.Ino); ino.IsVolumeRoot() { // without a stat, because the account may be unavailable
+			live[ino] = child
+		} else if err := m.findLive(ctx, child, vol, live); err != nil {
 			return err
 		}
 	}

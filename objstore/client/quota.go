@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"pillarbox/objstore"
@@ -43,10 +44,23 @@ func (c *Client) Quotas(ctx context.Context, ino objstore.Ino) quota.Status {
 	return s
 }
 
-// Usage returns the usage and quota of each account.
+// Usage returns the usage and quota of each account. With objstore.Unavailable, it still returns
+// those of the available accounts.
 func (c *Client) Usage(ctx context.Context, accounts []objstore.VolumeID) (map[objstore.VolumeID]quota.Usage, error) {
 	for {
-		if all, err := quota.ReadAll(ctx, accounts, c.group, c.groupUsage); !errors.Is(err, errMoved) {
+		var outage atomic.Pointer[error]
+		all, err := quota.ReadAll(ctx, accounts, c.group, func(ctx context.Context, pg uint32, batch []objstore.VolumeID) ([]quota.Usage, error) {
+			list, err := c.groupUsage(ctx, pg, batch)
+			if errors.Is(err, objstore.Unavailable) {
+				outage.Store(&err)
+				return nil, nil
+			}
+			return list, err
+		})
+		if err == nil && outage.Load() != nil {
+			return all, *outage.Load()
+		}
+		if !errors.Is(err, errMoved) {
 			return all, err
 		}
 	}

@@ -46,10 +46,11 @@ type Report struct {
 }
 
 // Largest lists the n largest accounts at or below top. If n is 0, it lists all.
+// If some accounts are unavailable, it reports the others and returns an error too.
 func Largest(ctx context.Context, s Store, top Dir, n int) (Report, error) {
-	accounts, _, err := survey(ctx, s, top)
-	if err != nil {
-		return Report{}, err
+	accounts, _, incomplete := survey(ctx, s, top)
+	if accounts == nil {
+		return Report{}, incomplete
 	}
 	if top.Ino == objstore.VolumeRoot(objstore.RootVolume) {
 		internal := path.Join(top.Path, objstore.SwiftAccountsDir)
@@ -65,7 +66,7 @@ func Largest(ctx context.Context, s Store, top Dir, n int) (Report, error) {
 	if n > 0 && n < len(accounts) {
 		r.Accounts = accounts[:n]
 	}
-	return r, markEncrypted(ctx, s, r.Accounts)
+	return r, cmp.Or(incomplete, markEncrypted(ctx, s, r.Accounts))
 }
 
 // markEncrypted sets Encrypted, except for accounts that have been removed meanwhile.
@@ -88,12 +89,13 @@ func markEncrypted(ctx context.Context, s Store, accounts []Entry) error {
 }
 
 // List returns the accounts and domains at or below top that have a quota, by path.
+// If some accounts are unavailable, it lists the others and returns an error too.
 func List(ctx context.Context, s Store, top Dir) ([]Entry, error) {
-	accounts, dirs, err := survey(ctx, s, top)
-	if err != nil {
-		return nil, err
+	accounts, dirs, incomplete := survey(ctx, s, top)
+	if accounts == nil {
+		return nil, incomplete
 	}
-	err = each(ctx, dirs, func(ctx context.Context, d *directory) (err error) {
+	err := each(ctx, dirs, func(ctx context.Context, d *directory) (err error) {
 		d.Limit, err = Get(ctx, s, d.Ino)
 		return err
 	})
@@ -105,7 +107,7 @@ func List(ctx context.Context, s Store, top Dir) ([]Entry, error) {
 	}
 	list := slices.DeleteFunc(accounts, func(e Entry) bool { return e.Limit == Amount{} })
 	slices.SortFunc(list, func(a, b Entry) int { return strings.Compare(a.Path, b.Path) })
-	return list, nil
+	return list, incomplete
 }
 
 // Describe returns the usage and quota of one account or domain.
@@ -129,6 +131,7 @@ type directory struct {
 }
 
 // survey finds the accounts and the other directories at or below top, and their usage.
+// After an error, accounts is nil or holds the available ones.
 func survey(ctx context.Context, s Store, top Dir) (accounts []Entry, dirs []*directory, err error) {
 	if !top.IsAccount() && top.Ino.Volume() != objstore.RootVolume {
 		return nil, nil, fmt.Errorf("%s is inside an account; give the account's top directory: %w", top.Path, objstore.Invalid)
@@ -153,7 +156,11 @@ func survey(ctx context.Context, s Store, top Dir) (accounts []Entry, dirs []*di
 		}
 	}
 	usage, err := s.Usage(ctx, vols)
-	if err != nil {
+	if errors.Is(err, objstore.Unavailable) && len(usage) > 0 {
+		unknown := func(e Entry) bool { _, ok := usage[e.Ino.Volume()]; return !ok }
+		accounts = slices.DeleteFunc(accounts, unknown)
+		err = fmt.Errorf("the usage of %s is incomplete (unavailable accounts: %d); see 'pillarbox health detail': %w", top.Path, len(vols)-len(accounts), err)
+	} else if err != nil {
 		return nil, nil, fmt.Errorf("read the usage of %s: %w", top.Path, err)
 	}
 	for i := range accounts {
@@ -164,7 +171,7 @@ func survey(ctx context.Context, s Store, top Dir) (accounts []Entry, dirs []*di
 			d.Used.Add(usage[child.Ino.Volume()].Used) // the root volume is not in the map
 		}
 	}
-	return accounts, dirs, nil
+	return accounts, dirs, err
 }
 
 func (d *directory) list(ctx context.Context, s Store) error {

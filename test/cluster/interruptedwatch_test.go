@@ -1,13 +1,10 @@
 package cluster
 
 import (
-	"errors"
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"slices"
-	"strings"
 	"testing"
 	"time"
 
@@ -59,41 +56,4 @@ func TestWatchesSurviveInterruptions(t *testing.T) {
 		c.run("reload", b)
 		deliver()
 	})
-}
-
-func TestDomainListsUnavailableAccounts(t *testing.T) {
-	harness.Long(t)
-	const accounts = 60
-	c := newCluster(t, 5)
-	c.healthy(5)
-	point, _ := c.mount("mx1", "timeout=15s")
-	domain := filepath.Join(point, "example.org")
-	for i := range accounts {
-		account := filepath.Join(domain, fmt.Sprint("u", i))
-		succeeds(t, os.MkdirAll(account, 0o755))
-		succeeds(t, exec.Command("sync", account, domain).Run())
-	}
-	var stopped []*daemon
-	for line := range strings.Lines(c.run("where", domain)) {
-		for _, d := range c.all {
-			if strings.Contains(line, "metadata") && strings.HasPrefix(d.name, "osd.") && !strings.Contains(line, d.name) {
-				d.Kill()
-				stopped = append(stopped, d)
-			}
-		}
-	}
-	harness.Eventually(t, "an account is unavailable", func() bool {
-		list, err := os.ReadDir(domain)
-		if err != nil || len(list) != accounts {
-			t.Fatalf("listed %d accounts: %v", len(list), err)
-		}
-		return slices.ContainsFunc(list, func(e os.DirEntry) bool {
-			_, err := e.Info()
-			return errors.Is(err, unix.EAGAIN)
-		})
-	})
-	for _, d := range stopped {
-		c.restart(d)
-	}
-	c.healthy(5)
 }

@@ -82,6 +82,7 @@ func (p Page) Group(key string) (string, bool) {
 // with a nil version. It ends before the first key for which stop is true, and reports
 // whether there was such a key.
 func (w *Walker) List(stop func(key string) bool, add func(name string, v *Version)) (stopped bool, _ error) {
+	w.namesAccounts = w.Bucket.showMail
 	for f := range w.Keys() {
 		if !w.hit(f.Key) { // skipped after the walker looked ahead
 			continue
@@ -90,7 +91,11 @@ func (w *Walker) List(stop func(key string) bool, add func(name string, v *Versi
 			return true, w.Err
 		}
 		group, grouped := w.Page.Group(f.Key)
-		v, err := w.Bucket.LoadFound(w.Ctx, f) // also for a group, which hidden mail must not reveal
+		v := new(Version)
+		var err error
+		if f.place.exists() {
+			v, err = w.Bucket.LoadFound(w.Ctx, f) // also for a group, which hidden mail must not reveal
+		}
 		if err == nil && !grouped {
 			_, err = w.Bucket.ETag(w.Ctx, v)
 		}

@@ -29,6 +29,8 @@ type Walker struct {
 	Skip   string // nor those that begin with this; empty: none
 	Page   Page   // groups the keys and sizes the reads; may be zero
 	Err    error
+
+	namesAccounts bool // an unavailable account may be yielded as a key without a place
 }
 
 // wanted says whether any key that begins with p can be.
@@ -228,6 +230,12 @@ func (w *Walker) walkPaths(dir objstore.Ino, path string, yield func(found) bool
 		if path == "" && e.Name == SysDir || len(e.key) > MaxKey {
 			continue
 		}
+		if w.isUnavailablePrefix(e) {
+			if !yield(found{Key: e.key}) {
+				return false
+			}
+			continue
+		}
 		isDir := e.Type == objstore.ModeDir
 		if w.hit(e.key) && (!isDir || w.isObject(e)) && !w.offer(dir, e, yield) {
 			return false
@@ -237,6 +245,15 @@ func (w *Walker) walkPaths(dir objstore.Ino, path string, yield func(found) bool
 		}
 	}
 	return w.Err == nil
+}
+
+// isUnavailablePrefix reports whether e is an unavailable account of which the listing needs only the name.
+func (w *Walker) isUnavailablePrefix(e entry) bool {
+	if _, grouped := w.Page.Group(e.key); !grouped || !w.namesAccounts || !e.Ino.IsVolumeRoot() || !w.hit(e.key) {
+		return false
+	}
+	_, err := w.Bucket.NS.GetAttr(w.Ctx, e.Ino)
+	return errors.Is(err, objstore.Unavailable)
 }
 
 // isObject reports whether a directory was uploaded as an object.
