@@ -3,6 +3,8 @@ package mon
 import (
 	"errors"
 	"fmt"
+	"os"
+	"slices"
 	"testing"
 	"time"
 
@@ -85,5 +87,29 @@ func TestIntactFileStaysHeld(t *testing.T) {
 	must(t, err)
 	if _, err := releaseLost(m, t.Context(), moncmd.Files{Inodes: []objstore.Ino{5}}); !errors.Is(err, objstore.NotPermitted) {
 		t.Errorf("the release of a file that no OSD reports returned %v", err)
+	}
+}
+
+// TestShorteningFixture also checks that copies of a store keep the longer retention.
+func TestShorteningFixture(t *testing.T) {
+	b, err := os.ReadFile("testdata/shortenings.json")
+	must(t, err)
+	cm, err := objstore.ParseMap(b)
+	must(t, err)
+	want := objstore.Shortening{Kind: objstore.RetentionTrash, Name: "/", From: 604800, To: 60, LeftSeconds: 3600, Dir: 1, Epoch: 2}
+	if !slices.Equal(cm.Shortenings, []objstore.Shortening{want}) || !slices.Equal(cm.LostFiles, []objstore.Ino{4294967303}) {
+		t.Fatalf("shortenings %+v, lost files %v", cm.Shortenings, cm.LostFiles)
+	}
+
+	m, err := Open(t.Context(), Options{Dir: t.TempDir(), Log: quiet(), Seed: &Seed{Map: cm}})
+	must(t, err)
+	restored, err := m.Map(t.Context())
+	must(t, errors.Join(err, m.Close()))
+	standby := cm.Clone()
+	must(t, applySite(standby, moncmd.SiteChange{Epoch: cm.Epoch, Site: objstore.Site{Role: objstore.SiteStandby}}))
+	for name, copied := range map[string]*objstore.Map{"restored": restored, "standby": standby} {
+		if len(copied.Shortenings) > 0 || copied.Trash.Nearest().Seconds != want.From {
+			t.Errorf("%s: shortenings %+v, trash %+v", name, copied.Shortenings, copied.Trash)
+		}
 	}
 }

@@ -2,6 +2,7 @@ package e2e
 
 import (
 	"fmt"
+	"os"
 	"regexp"
 	"slices"
 	"testing"
@@ -39,10 +40,7 @@ func skipsUIDs(t *testing.T, serve func(*site) (login func() *imapclient.Client,
 	base := newBase(t)
 	restored := &site{base: base, mail: base + "/mail", data: base + "/data", args: s.args}
 	out := harness.Run(t, "restore", "--key-file", s.keys, "--from", s.base+"/backup", "--data", restored.data)
-	advice := regexp.MustCompile(`pillarbox skip-uids --since (\S+) MOUNTPOINT`).FindStringSubmatch(out)
-	if advice == nil {
-		t.Fatalf("the restore names no command:\n%s", out)
-	}
+	since := skipAdvice(t, out)
 	mkdir(t, restored.mail, 0, 0o755)
 	mountStore(t, restored)
 	login, conf := serve(restored)
@@ -50,7 +48,7 @@ func skipsUIDs(t *testing.T, serve func(*site) (login func() *imapclient.Client,
 		t.Fatalf("the UIDs are %v before skip-uids, want %v", reused, known)
 	}
 	for _, want := range []string{"renumbered 2 messages", "renumbered 0 messages"} {
-		wantOutput(t, false, want, "skip-uids", "--since", advice[1], "--dovecot-conf", conf, restored.mail)
+		wantOutput(t, false, want, "skip-uids", "--since", since, "--dovecot-conf", conf, restored.mail)
 		c := login()
 		selectBox(t, c, "INBOX")
 		if uids := search(t, c, &imap.SearchCriteria{}); len(uids) != 4 || uids[2] < 100_000 {
@@ -85,4 +83,42 @@ func TestSkipUIDsInOtherLayouts(t *testing.T) {
 			return func() *imapclient.Client { return courier(t, s, home) }, ""
 		})
 	})
+}
+
+func TestSkipUIDsAfterForcedPromotion(t *testing.T) {
+	harness.Long(t)
+	s := startSites(t, newBase(t), newBase(t))
+	s.replicate()
+	primary, standby := &site{base: newBase(t), mail: s.mail["a"]}, &site{base: newBase(t), mail: s.mail["b"]}
+	primary.account(t, "example.org", "a", vmailID)
+	first := startDovecot(t, primary).login(t, "a@example.org", nil)
+	old := appendTwo(t, first)
+	time.Sleep(2 * time.Second) // delivery times are whole seconds
+	s.awaitCurrent("b")
+	s.sites["a"].Net.Part("b")
+	known := appendTwo(t, first)
+	ok(t, "LOGOUT", first.Logout().Wait())
+	for _, machine := range primaryMachines {
+		s.sites["a"].PowerOff(machine)
+	}
+	since := skipAdvice(t, s.run("b", "promote"))
+	harness.Eventually(t, "the standby accepts changes", func() bool { return os.Mkdir(standby.mail+"/example.net", 0o755) == nil })
+	d := startDovecot(t, standby)
+	if reused := appendTwo(t, d.login(t, "a@example.org", nil)); !slices.Equal(reused, known) {
+		t.Fatalf("the UIDs are %v before skip-uids, want %v", reused, known)
+	}
+	s.run("b", "skip-uids", "--since", since, "--dovecot-conf", d.conf, standby.mail)
+	if uids := appendTwo(t, d.login(t, "a@example.org", nil)); len(uids) != 6 || !slices.Equal(uids[:2], old) || uids[2] < 100_000 {
+		t.Errorf("the UIDs are %v, want %v and four that are far above %v", uids, old, known)
+	}
+}
+
+// skipAdvice returns the time in the skip-uids command that another command has printed.
+func skipAdvice(t *testing.T, out string) string {
+	t.Helper()
+	advice := regexp.MustCompile(`pillarbox skip-uids --since (\S+) MOUNTPOINT`).FindStringSubmatch(out)
+	if advice == nil {
+		t.Fatalf("the output names no command:\n%s", out)
+	}
+	return advice[1]
 }
