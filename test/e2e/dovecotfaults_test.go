@@ -33,9 +33,13 @@ func deadMountCrashes(log string) []string {
 }
 
 // discardedAppends returns the complaints of processes that lost their lock on an index log, and with
-// it their uncommitted append. Such a process can no longer write, so the stored log stays intact.
+// it their append. Such a process can no longer write, so the stored log stays intact. If the append
+// was refused, Dovecot keeps the tail offset that it had already advanced in memory.
 func discardedAppends(log string) []string {
-	return linesAfter(log, regexp.MustCompile(`pwrite\(\) failed with file \S+/dovecot.index.log: Input/output error`), regexp.MustCompile(`file size shrank`))
+	const failed = `\(\) failed with file \S+/dovecot.index.log: Input/output error`
+	return slices.Concat(
+		linesAfter(log, regexp.MustCompile(`pwrite`+failed), regexp.MustCompile(`file size shrank`)),
+		linesAfter(log, regexp.MustCompile(`write_full`+failed), regexp.MustCompile(`Invalid offset: .*min_file_offset`)))
 }
 
 // linesAfter returns the lines that match effect, if the same process has logged cause before.
