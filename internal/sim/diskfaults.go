@@ -14,6 +14,11 @@ import (
 // diskReserve is osd.Options.Reserve, at its smallest default.
 const diskReserve = 96 << 20
 
+const diskCapacity = 4 << 30
+
+// barelyFull is a little less free space than the full ratio requires, so that evicting trash helps.
+const barelyFull = diskReserve + diskCapacity/20 - 1
+
 // diskFault applies a fault to the target's disk. If the OSD has failed when the disk works
 // again, it is restarted, as an admin would do.
 func (in *injection) diskFault(apply func(*faulty.Disk)) {
@@ -47,7 +52,7 @@ func (in *injection) fillDisk() {
 			d.Inject(faulty.Fault{Op: disk.Write, Area: faulty.Segments, Err: syscall.ENOSPC, Skip: in.rng.IntN(4)})
 			return
 		}
-		free := pick[int64](in.rng, 0, 30<<20, diskReserve+100<<10)
+		free := pick[int64](in.rng, 0, 30<<20, diskReserve+100<<10, barelyFull)
 		in.begin("%s, %d bytes free", in.node.name, free)
 		in.must("fill the disk", d.SetFree(free))
 	})

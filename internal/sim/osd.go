@@ -67,7 +67,7 @@ func (n *osdNode) saveConf(conf *member.Conf) { n.sim.must("configure "+n.name, 
 
 func (n *osdNode) mountDisk() {
 	var err error
-	n.disk, err = faulty.New(faulty.Options{Dir: n.data, Seed: stream(n.sim.opt.Seed, n.name).Uint64(), Capacity: 4 << 30, DurableFrees: true})
+	n.disk, err = faulty.New(faulty.Options{Dir: n.data, Seed: stream(n.sim.opt.Seed, n.name).Uint64(), Capacity: diskCapacity, DurableFrees: true})
 	n.sim.must("create the disk of "+n.name, err)
 	n.healDisk()
 }
