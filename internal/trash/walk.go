@@ -77,10 +77,15 @@ func (m *Mount) eachTreeAtPath(ctx context.Context, fn func(*tree) error) error 
 		return fn(t)
 	}
 	var unavailable []error
+	var skipped string
 	for _, a := range accounts {
+		if a.top.path == skipped { // a restore would put this older account in the place of the newer one
+			continue
+		}
 		t, err := m.accountTree(ctx, a)
 		if isOutage(err) && ctx.Err() == nil {
 			unavailable = append(unavailable, fmt.Errorf("%q: %w", a.top.path, err))
+			skipped = a.top.path
 			continue
 		}
 		if err == nil && t != nil {

@@ -1,0 +1,56 @@
+package trash
+
+import (
+	"context"
+	"errors"
+	"os"
+	"slices"
+	"testing"
+
+	"pillarbox/objstore"
+)
+
+// removedAccounts is a Source with one removed account per name, oldest first. Their volumes count from 1.
+type removedAccounts struct {
+	Source
+	parent      objstore.Ino
+	names       []string
+	unavailable objstore.VolumeID
+}
+
+func (s removedAccounts) List(_ context.Context, vol objstore.VolumeID, _ objstore.TrashID) (list []objstore.TrashEntry, _ error) {
+	if vol == s.unavailable {
+		return nil, objstore.Unavailable
+	}
+	if vol != objstore.RootVolume {
+		return []objstore.TrashEntry{{Parent: objstore.VolumeRoot(vol), Name: ".forward"}}, nil
+	}
+	for i, name := range s.names {
+		top := objstore.Attr{Ino: objstore.VolumeRoot(objstore.VolumeID(i + 1)), Mode: objstore.ModeDir}
+		list = append(list, objstore.TrashEntry{TrashID: objstore.TrashID{Deleted: int64(i + 1), Ino: top.Ino}, Parent: s.parent, Name: name, Attr: top})
+	}
+	return list, nil
+}
+
+func (removedAccounts) Stat(_ context.Context, ino objstore.Ino) (Inode, error) {
+	return Inode{Attr: objstore.Attr{Ino: ino, Mode: objstore.ModeDir}}, nil
+}
+
+func TestOlderAccountWaitsForUnavailableOne(t *testing.T) {
+	dir := t.TempDir()
+	parent, _, statErr := lstat(dir)
+	top, err := os.Open(dir)
+	if err = errors.Join(statErr, err); err != nil {
+		t.Fatal(err)
+	}
+	m := &Mount{Path: dir, top: top, source: removedAccounts{parent: parent, names: []string{"alice", "alice", "bob"}, unavailable: 2}}
+	defer m.Close()
+	var visited []objstore.VolumeID
+	err = m.eachTree(t.Context(), func(found *tree) error {
+		visited = append(visited, found.volume)
+		return nil
+	})
+	if !errors.Is(err, objstore.Unavailable) || !slices.Equal(visited, []objstore.VolumeID{3}) {
+		t.Errorf("visited the volumes %v, want only 3 and an error: %v", visited, err)
+	}
+}
