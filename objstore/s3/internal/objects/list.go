@@ -91,10 +91,12 @@ func (w *Walker) List(stop func(key string) bool, add func(name string, v *Versi
 			return true, w.Err
 		}
 		group, grouped := w.Page.Group(f.Key)
-		v := new(Version)
+		var v *Version
 		var err error
 		if f.place.exists() {
 			v, err = w.Bucket.LoadFound(w.Ctx, f) // also for a group, which hidden mail must not reveal
+		} else {
+			v = new(Version) // an unavailable account
 		}
 		if err == nil && !grouped {
 			_, err = w.Bucket.ETag(w.Ctx, v)

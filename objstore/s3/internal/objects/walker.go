@@ -249,7 +249,10 @@ func (w *Walker) walkPaths(dir objstore.Ino, path string, yield func(found) bool
 
 // isUnavailablePrefix reports whether e is an unavailable account of which the listing needs only the name.
 func (w *Walker) isUnavailablePrefix(e entry) bool {
-	if _, grouped := w.Page.Group(e.key); !grouped || !w.namesAccounts || !e.Ino.IsVolumeRoot() || !w.hit(e.key) {
+	if !w.namesAccounts || !e.Ino.IsVolumeRoot() {
+		return false
+	}
+	if _, grouped := w.Page.Group(e.key); !grouped || !w.hit(e.key) {
 		return false
 	}
 	_, err := w.Bucket.NS.GetAttr(w.Ctx, e.Ino)
