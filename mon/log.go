@@ -7,6 +7,7 @@ import (
 	"maps"
 	"net"
 	"slices"
+	"strings"
 
 	"go.uber.org/zap/zapcore"
 )
@@ -20,7 +21,8 @@ func noise(msg string) bool {
 		"Failed to detect storage schema version. Please wait till wal snapshot before upgrading cluster.":
 		return true // of every young store: its database names no version before the first snapshot
 	}
-	return false
+	// The election timer can fire while a start replays the log. Raft retries at the next timeout.
+	return strings.HasSuffix(msg, " since there are still pending configuration changes to apply")
 }
 
 // slogCore sends what etcd logs at warn and above to a slog.Logger.
