@@ -12,7 +12,7 @@ func startCompression(cm *objstore.Map, opt Options) {
 		return
 	}
 	cm.Compression.Mode = objstore.CompressionOn
-	cm.Enable(objstore.FeatureHistory)
+	cm.Enable(objstore.FeatureLosses)
 	if cm.Format = cm.NeededFormat(); !opt.Cluster {
 		cm.Enable(objstore.FeatureBase64)
 	}

@@ -146,7 +146,7 @@ func (m *Monitor) cmdUpgradeStatus(ctx context.Context, _ moncmd.None) (st moncm
 	if err != nil {
 		return st, err
 	}
-	st = moncmd.Upgrade{Enabled: cm.Allows(objstore.FeatureHistory), Daemons: []string{}, Clients: []string{}}
+	st = moncmd.Upgrade{Enabled: cm.Allows(objstore.FeatureLosses), Daemons: []string{}, Clients: []string{}}
 	daemons, daemonErr := daemonsWithout(ctx, m, cm, objstore.MapFormat)
 	clients, err := m.clientsWithout(ctx, objstore.MapFormat)
 	st.Daemons, st.Clients = append(st.Daemons, daemons...), append(st.Clients, clients...)
@@ -155,7 +155,7 @@ func (m *Monitor) cmdUpgradeStatus(ctx context.Context, _ moncmd.None) (st moncm
 
 func (m *Monitor) cmdUpgradeEnable(ctx context.Context, _ moncmd.None) (Changed, error) {
 	return m.change(ctx, false, func(cm *objstore.Map) error {
-		cm.Enable(objstore.FeatureHistory)
+		cm.Enable(objstore.FeatureLosses)
 		return checkDaemons(ctx, m, cm, cm.DaemonFormat)
 	})
 }

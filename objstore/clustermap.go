@@ -26,7 +26,8 @@ const (
 	WitnessFormat  = 10 // the two-server layout; base64 frames
 	SiteFormat     = 11 // a standby, or a restore into a cluster
 	HistoryFormat  = 12 // only for Map.DaemonFormat; see FeatureHistory
-	MapFormat      = HistoryFormat
+	LossesFormat   = 13 // only for Map.DaemonFormat; see FeatureLosses
+	MapFormat      = LossesFormat
 )
 
 // PoolKind says what a pool holds.

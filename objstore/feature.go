@@ -28,6 +28,8 @@ const (
 	// FeatureHistory salts segment records and the IDs of small bodies, and logs commit
 	// indexes and the bookmarks of log shippers. It does not concern older clients.
 	FeatureHistory
+	// FeatureLosses records lost bodies and placement groups. It does not concern older clients.
+	FeatureLosses
 )
 
 // features maps each feature to its map format. A feature without usedBy leaves no
@@ -56,6 +58,7 @@ var features = [...]struct {
 	FeatureBase64:        {format: WitnessFormat},
 	FeatureHolds:         {SiteFormat, func(m *Map) bool { return len(m.Holds) > 0 }},
 	FeatureHistory:       {format: HistoryFormat},
+	FeatureLosses:        {format: LossesFormat},
 }
 
 func somePool(match func(Pool) bool) func(*Map) bool {
@@ -85,7 +88,7 @@ func (m *Map) Allows(f Feature) bool { return f.In(*m.formatFor(f)) }
 func (m *Map) Enable(f Feature) { *m.formatFor(f) = max(*m.formatFor(f), f.Format()) }
 
 func (m *Map) formatFor(f Feature) *int {
-	if f == FeatureHistory {
+	if f == FeatureHistory || f == FeatureLosses {
 		return &m.DaemonFormat
 	}
 	return &m.Format
