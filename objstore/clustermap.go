@@ -178,6 +178,8 @@ type Map struct {
 	Shortenings []Shortening `json:"shortenings,omitempty"`
 	// LostFiles have lost their data, and the admin has released them from Holds.
 	LostFiles []Ino `json:"lost_files,omitempty"`
+	// LostGroups lists the metadata groups that were given up, oldest first.
+	LostGroups []LostGroup `json:"lost_groups,omitempty"`
 	// DaemonFormat is the format that monitors and OSDs must support. Clients need only Format.
 	DaemonFormat int `json:"daemon_format,omitempty"`
 	// BackgroundRatio is 0 for the default; see BackgroundShare.
@@ -196,6 +198,7 @@ func (m *Map) Clone() *Map {
 	c.Holds, c.DaemonFormat, c.Autoscale = slices.Clone(m.Holds), m.DaemonFormat, m.Autoscale
 	c.Trash, c.Compression, c.BackgroundRatio = slices.Clone(m.Trash), m.Compression, m.BackgroundRatio
 	c.Shortenings, c.LostFiles = slices.Clone(m.Shortenings), slices.Clone(m.LostFiles)
+	c.LostGroups = slices.Clone(m.LostGroups)
 	c.Tier, c.Revoked = slices.Clone(m.Tier), maps.Clone(m.Revoked)
 	for i := range c.Pools {
 		p := &c.Pools[i]
