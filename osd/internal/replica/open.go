@@ -82,6 +82,10 @@ func (rs *Set) ReplayReadOnly(all bool) error {
 			return fmt.Errorf("group %d: read back the log: %w", g.id, err)
 		}
 		for _, e := range entries {
+			if s, _ := splitOf(e); s != nil && all { // only a flush creates the child, so the parent keeps its volumes
+				g.executed = e.GetIndex()
+				continue
+			}
 			if err := g.execute(e); err != nil {
 				return fmt.Errorf("group %d: %w", g.id, err)
 			}
