@@ -54,7 +54,8 @@ type Options struct {
 	ReadOnly bool // for checking: nothing is changed, nothing can be
 	Log      *slog.Logger
 
-	// WholeLog, with ReadOnly, also shows the changes that are not known to be committed.
+	// WholeLog, with ReadOnly, also shows the changes that are not known to be committed. It
+	// accepts a db-dir and a data directory from different times.
 	WholeLog bool
 
 	// Peers reaches the other OSDs; nil when there are none, ever.
@@ -198,7 +199,7 @@ func assemble(opt Options) *OSD {
 		Dir: opt.Dir, ID: opt.ID, Map: opt.Map, ReadOnly: opt.ReadOnly, Log: o.log, Reserve: opt.Reserve, Keep: opt.Keep, Observer: events{o},
 		Lazy:   opt.Follows && opt.Keep == nil, // a backup opens its mirror on every run, and reads little of it
 		Memory: opt.Memory, Salvaging: opt.salvaging, Unclean: opt.Unclean, OmitBodies: opt.OmitBodies && opt.Follows,
-		KeepNewerMap: policy.keepNewerMap, UseRatios: policy.useRatios, TrackUnnamed: policy.trackUnnamed,
+		Rescuing: opt.ReadOnly && opt.WholeLog, KeepNewerMap: policy.keepNewerMap, UseRatios: policy.useRatios, TrackUnnamed: policy.trackUnnamed,
 	})
 	o.replicas = replica.New(o.eng, replica.Options{
 		Network: o.topology, Host: events{o}, Log: o.log, Hook: hook, ReadOnly: opt.ReadOnly,

@@ -34,6 +34,7 @@ func fsckCommand() *cli.Command {
 		Flags: []cli.Flag{
 			&cli.StringFlag{Name: "data", Usage: "the store's data `DIR`"},
 			&cli.BoolFlag{Name: "repair", Usage: "repair directory entries and counts, remove orphaned chunks, and salvage a damaged database"},
+			&cli.BoolFlag{Name: "accept-rollback", Usage: "with --repair: continue although the db-dir or the data directory is an older copy; loses newer mail"},
 			&cli.BoolFlag{Name: "quick", Usage: "do not read the chunks to verify their checksums"},
 			&cli.StringFlag{Name: "format", Value: "text", Usage: "output `FORMAT`: text or json"},
 		},
@@ -49,6 +50,9 @@ func fsckCommand() *cli.Command {
 			}
 			if f := c.String("format"); f != "text" && f != "json" {
 				return failure(fsckFailed, "format %q: must be text or json", f)
+			}
+			if c.Bool("accept-rollback") && !c.Bool("repair") {
+				return failure(fsckFailed, "--accept-rollback needs --repair")
 			}
 			rep, err := runFsck(c)
 			if err != nil {
@@ -71,7 +75,7 @@ func runFsck(c *cli.Context) (*osd.CheckReport, error) {
 			bar.Set(done)
 		}
 	}
-	return node.Check(c.Context, c.String("data"), opt, errorLog(c))
+	return node.Check(c.Context, c.String("data"), node.CheckOptions{CheckOptions: opt, AcceptRollback: c.Bool("accept-rollback")}, errorLog(c))
 }
 
 func printFsck(w io.Writer, format string, rep *osd.CheckReport) error {

@@ -35,7 +35,7 @@ func osdCommand() *cli.Command {
 			&cli.DurationFlag{Name: "leftover-after", Value: time.Hour, Usage: "remove a dead client's orphaned chunks this `TIME` after scrub finds them"},
 			&cli.IntSliceFlag{Name: "lost", Usage: "force placement groups that lost quorum to continue without these OSD `IDS`. May lose acknowledged writes. Remove the OSDs with 'osd rm' first"},
 			&cli.BoolFlag{Name: "restored", Usage: "accept a directory restored from a backup; use for one start, only if no newer copy exists. May lose acknowledged writes"},
-			&cli.BoolFlag{Name: "db-lost", Usage: "recover the metadata from other OSDs after the device of --db-dir was lost; use for one start"},
+			&cli.BoolFlag{Name: "db-lost", Usage: "recover the metadata from other OSDs after the device of --db-dir was lost or rolled back; use for one start"},
 			metricsFlag(),
 			metricsConfigFlag(),
 			pprofFlag(),

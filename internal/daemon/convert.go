@@ -8,6 +8,7 @@ import (
 	"os"
 
 	"pillarbox/internal/datadir"
+	"pillarbox/internal/dbdir"
 	"pillarbox/mon"
 	"pillarbox/mon/member"
 	"pillarbox/mon/pki"
@@ -43,6 +44,9 @@ func beginConversion(ctx context.Context, opt InitOptions) (*conversion, error) 
 	}
 	if err := d.Lock(); err != nil {
 		return nil, err
+	}
+	if err := dbdir.Verify(d.File(datadir.OSDDir)); dbdir.OlderHalf(err) != "" {
+		return nil, errors.Join(err, d.Unlock())
 	}
 	c := &conversion{dir: d}
 	if c.seed, err = c.readSeed(ctx, opt.Log); err != nil {

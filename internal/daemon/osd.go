@@ -41,7 +41,7 @@ type OSDOptions struct {
 	Dir, Addr string
 
 	DBDir  string // see dbdir.Attach
-	DBLost bool   // recover the metadata from other OSDs if its device is missing
+	DBLost bool   // recover the metadata from other OSDs if its device is missing or older than the data
 	Memory int64  // see osd.Options
 
 	// For the first start. Host defaults to the host name, Weight to the disk size in TiB.
@@ -121,12 +121,7 @@ func RunOSD(ctx context.Context, opt OSDOptions) (err error) {
 	if self.Conf.OSD == nil {
 		return fault.Foreign.Errorf("%s belongs to %s, which is not an OSD; check --data", opt.Dir, self.Conf.Name)
 	}
-	if opt.Addr != "" && opt.Addr != self.Conf.Addr {
-		self.Conf.Addr = opt.Addr
-		if err := self.Save(); err != nil {
-			return err
-		}
-	}
+	self.Conf.Addr = cmp.Or(opt.Addr, self.Conf.Addr) // register saves it
 	if err := checkAddr("addr", self.Conf.Addr); err != nil {
 		return err
 	}
@@ -143,7 +138,7 @@ func RunOSD(ctx context.Context, opt OSDOptions) (err error) {
 		}
 		damage := osd.MetadataDamage(err)
 		if d.lostDatabase(err) {
-			damage = errors.New("the database device is lost")
+			damage = errors.New("the database device is lost or has gone back in time")
 		}
 		if damage == nil || ctx.Err() != nil || opt.Machine != nil {
 			return err
@@ -156,14 +151,14 @@ func RunOSD(ctx context.Context, opt OSDOptions) (err error) {
 }
 
 func (d *osdDaemon) lostDatabase(err error) bool {
-	return d.opt.DBLost && errors.Is(err, dbdir.ErrMissing)
+	return d.opt.DBLost && (errors.Is(err, dbdir.ErrMissing) || dbdir.OlderHalf(err) == dbdir.Database)
 }
 
 // open announces the OSD, opens it and serves.
 func (d *osdDaemon) open(ctx context.Context) (err error) {
 	conf, log := d.self.Conf, d.opt.Log
-	// This precedes boot, so that an OSD without its database is not marked up at every attempt.
-	if err := dbdir.Attach(ctx, filepath.Join(d.opt.Dir, osdData), d.opt.DBDir, log); err != nil && !d.lostDatabase(err) {
+	// The devices and then the monitors can refuse the start. Neither may count it before both have checked.
+	if err := dbdir.Check(filepath.Join(d.opt.Dir, osdData), d.opt.DBDir); err != nil && !d.lostDatabase(err) {
 		return err
 	}
 	l, err := d.opt.Machine.listen(conf.Addr)
@@ -178,8 +173,8 @@ func (d *osdDaemon) open(ctx context.Context) (err error) {
 	if me := m.OSD(d.info.ID); me != nil && d.opt.Class != objstore.NoClass && me.Class != d.opt.Class {
 		log.Warn("--class was not applied; upgrade the monitors if needed, and run 'pillarbox osd crush set-device-class'", "flag", d.opt.Class, "class", me.Class)
 	}
-	if d.opt.Witness && !m.IsWitness(d.info.ID) {
-		return fault.Usage.Errorf("osd.%d holds data and cannot become a witness; start a witness with an empty directory", d.info.ID)
+	if err := dbdir.Attach(ctx, filepath.Join(d.opt.Dir, osdData), d.opt.DBDir, log); err != nil {
+		return err
 	}
 	d.info.Class = objstore.NoClass // registering again must not undo rm-device-class
 	var opened atomic.Pointer[osd.OSD]

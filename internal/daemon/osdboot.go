@@ -119,7 +119,8 @@ func (d *osdDaemon) announce(ctx context.Context) (m *objstore.Map, err error) {
 	if conf.Run == "" { // otherwise the last start never learned whether it was counted
 		conf.Run = conf.History + "." + mon.NewFSID()
 	}
-	if err := d.self.Save(); err != nil {
+	before, err := member.ReadConf(d.opt.Dir)
+	if err != nil {
 		return nil, err
 	}
 	d.info = objstore.OSDInfo{ID: *conf.OSD, UUID: conf.UUID, Addr: conf.Addr, Starts: conf.Starts + 1, Run: conf.Run, Class: d.opt.Class}
@@ -130,13 +131,27 @@ func (d *osdDaemon) announce(ctx context.Context) (m *objstore.Map, err error) {
 		m, err = d.register(ctx)
 		return service.Unreachable("", err) // only the monitors
 	})
+	if errors.Is(err, objstore.NotPermitted) { // the monitors have not counted the start
+		err = errors.Join(err, before.Save(d.opt.Dir))
+	}
 	return m, err
+}
+
+// prepareBoot saves the run, so that a start that crashes after the monitors have counted it can be repeated.
+func (d *osdDaemon) prepareBoot(m *objstore.Map) error {
+	if id := d.info.ID; d.opt.Witness && m.OSD(id) != nil && !m.IsWitness(id) {
+		return fault.Usage.Errorf("osd.%d holds data and cannot become a witness; start a witness with an empty directory", id)
+	}
+	return d.self.Save()
 }
 
 // register is one attempt of announce.
 func (d *osdDaemon) register(ctx context.Context) (*objstore.Map, error) {
 	conf := d.self.Conf
 	m, err := d.self.Mons.Map(ctx)
+	if err == nil {
+		err = d.prepareBoot(m)
+	}
 	if err == nil && m.Epoch < conf.Epoch {
 		// The monitors accept no boot until heartbeats have brought them the newer
 		// map. They then mark the OSD down, and followMap boots it.

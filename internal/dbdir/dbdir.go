@@ -2,7 +2,10 @@
 //
 // The entry db of the OSD's directory is then a file that names that directory, so
 // offline tools find it and older programs refuse the OSD. The directory holds a copy
-// of the file, which shows that it is mounted, current and this OSD's.
+// of the file, which shows that it is mounted and this OSD's.
+//
+// The two directories are the OSD's halves. Either can return to a snapshot alone, so each
+// records how far the other has come (Pair), and a start compares them (Verify).
 package dbdir
 
 import (
@@ -23,6 +26,7 @@ import (
 const (
 	DB          = "db"
 	WAL         = "wal"
+	Chunks      = "chunks"
 	SalvageFile = "salvage.json"
 )
 
@@ -68,6 +72,7 @@ func (l link) save(dir, name string) error {
 }
 
 // Resolve returns the directory that holds an OSD's DB and WAL, which may be osdDir itself.
+// It does not compare the halves, so the OSD may be running.
 func Resolve(osdDir string) (string, error) {
 	l, err := readLink(osdDir, DB)
 	if err != nil || l.ID == "" {
@@ -76,7 +81,7 @@ func Resolve(osdDir string) (string, error) {
 	return l.DBDir, l.check(osdDir, l.DBDir)
 }
 
-// check verifies that dir holds the current database of the OSD that has this link.
+// check verifies that dir holds the database of the OSD that has this link.
 func (l link) check(osdDir, dir string) error {
 	owner, err := readLink(dir, ownerFile)
 	switch {
@@ -86,8 +91,6 @@ func (l link) check(osdDir, dir string) error {
 		return fmt.Errorf("the database of %s is missing from %s: %w", osdDir, dir, ErrMissing)
 	case owner.ID != l.ID:
 		return foreign(dir, owner)
-	case owner.Starts < l.Starts || owner.Starts > l.Starts+1:
-		return fault.Foreign.Errorf("%s and its database in %s are from different times; use the current copy of both", osdDir, dir)
 	case sameFile(owner.OSDDir, osdDir):
 		return nil
 	}

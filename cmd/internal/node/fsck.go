@@ -7,14 +7,21 @@ import (
 	"log/slog"
 
 	"pillarbox/internal/datadir"
+	"pillarbox/internal/dbdir"
 	"pillarbox/mon"
 	"pillarbox/objstore"
 	"pillarbox/osd"
 )
 
+// CheckOptions configure Check.
+type CheckOptions struct {
+	osd.CheckOptions
+	AcceptRollback bool // with Repair, salvage a store whose db-dir and data are from different times
+}
+
 // Check verifies a stopped single-node store. It opens the store for writing
 // only if there is something to repair.
-func Check(ctx context.Context, data string, opt osd.CheckOptions, log *slog.Logger) (_ *osd.CheckReport, err error) {
+func Check(ctx context.Context, data string, opt CheckOptions, log *slog.Logger) (_ *osd.CheckReport, err error) {
 	d, err := datadir.FindStore(data)
 	if err != nil {
 		return nil, err
@@ -37,11 +44,14 @@ func Check(ctx context.Context, data string, opt osd.CheckOptions, log *slog.Log
 		return report, errors.Join(err, o.Close())
 	}
 	report, err := pass(false)
+	if dbdir.OlderHalf(err) != "" && opt.Repair && opt.AcceptRollback {
+		return salvage(ctx, d, opt.CheckOptions, err, log)
+	}
 	if damage, ok := errors.AsType[*osd.DatabaseError](osd.MetadataDamage(err)); ok {
 		if !opt.Repair {
 			return nil, adviseRepair(err)
 		}
-		return salvage(ctx, d, opt, damage, log)
+		return salvage(ctx, d, opt.CheckOptions, damage, log)
 	}
 	if err != nil || len(report.Problems) == 0 || !opt.Repair {
 		return report, err

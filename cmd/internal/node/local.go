@@ -60,7 +60,7 @@ func openLocal(ctx context.Context, d *datadir.Dir, opt StoreOptions) (_ *Local,
 			err = fault.Opening(errors.Join(err, l.close(false)))
 		}
 	}()
-	if err := dbdir.Attach(ctx, d.File(datadir.OSDDir), opt.DBDir, log); err != nil {
+	if err := dbdir.Check(d.File(datadir.OSDDir), opt.DBDir); err != nil {
 		return nil, b, err
 	}
 	if l.mon, err = openMonitor(ctx, d, log); err != nil {
@@ -70,6 +70,9 @@ func openLocal(ctx context.Context, d *datadir.Dir, opt StoreOptions) (_ *Local,
 		return nil, b, err
 	}
 	if l.Shipping, err = shipping.Plan(d.Path, opt.Ship, opt.Stack.Pools, b.Map, log); err != nil {
+		return nil, b, err
+	}
+	if err := dbdir.Attach(ctx, d.File(datadir.OSDDir), opt.DBDir, log); err != nil {
 		return nil, b, err
 	}
 	l.staged.Store(d.Info.Staged())

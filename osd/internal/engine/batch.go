@@ -155,6 +155,9 @@ func (b *batch) next() {
 	if b.err = errors.Join(b.writeTotals(), b.writeZones(), b.writeErasure(), b.volumes.write(b.txn, b.eng.generation)); b.err != nil {
 		return
 	}
+	if b.err = b.eng.pair.BeforeCommit(); b.err != nil {
+		return
+	}
 	b.ts++
 	if b.err = b.txn.Commit(); b.err != nil {
 		return
@@ -173,7 +176,7 @@ func (b *batch) commit() error {
 	b.eng.advance()
 	b.adoptTotals()
 	b.eng.zones.update(b.changedZones)
-	return nil
+	return b.eng.pair.AfterCommit()
 }
 
 // table records the stored and the removed pooled chunks, and deletes the garbage records

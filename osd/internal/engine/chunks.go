@@ -123,6 +123,7 @@ func (eng *Engine) StoreBlocks(id objstore.ChunkID, c blocklist.Chunk, tag uint8
 		return err
 	}
 	loc.Tag = tag
+	eng.pair.ChunkStored(loc)
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	was, err := t.locateLocked(id)
@@ -229,7 +230,14 @@ func (eng *Engine) LocatePooled(id objstore.ChunkID) (chunkstore.Loc, error) {
 func (eng *Engine) DropChunks(ids []objstore.ChunkID) error { return eng.table.dropEach(ids) }
 
 // SyncChunks makes all stored pooled chunks durable.
-func (eng *Engine) SyncChunks() error { return eng.chunks.Sync(chunkstore.Pooled) }
+func (eng *Engine) SyncChunks() error {
+	last := eng.pair.LastChunk()
+	err := eng.chunks.Sync(chunkstore.Pooled)
+	if err == nil {
+		eng.pair.NoteChunk(last)
+	}
+	return err
+}
 
 // NoteNamed records the chunks that a change references; see Options.TrackUnnamed.
 func (eng *Engine) NoteNamed(c objstore.Change) { eng.table.named(c) }

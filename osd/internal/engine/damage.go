@@ -22,7 +22,7 @@ import (
 const (
 	dbDir     = dbdir.DB
 	walDir    = dbdir.WAL
-	chunksDir = "chunks"
+	chunksDir = dbdir.Chunks
 
 	// quarantinePrefix starts the name of a directory with the files of a damaged
 	// database. Only the admin removes it.
@@ -119,8 +119,9 @@ const maxQuarantined = 3
 // DiscardMetadata moves the database and the log of a stopped OSD into a new directory,
 // which it returns. Call ConfirmReplicated first. The next Open finds the pooled chunks
 // in their segments, and frees the small bodies.
-func DiscardMetadata(dir string, damage error) (string, error) {
-	if home, err := dbdir.Resolve(dir); err == nil {
+func DiscardMetadata(osdDir string, damage error) (string, error) {
+	dir := osdDir
+	if home, err := dbdir.Resolve(osdDir); err == nil {
 		dir = home
 	} else if !errors.Is(err, dbdir.ErrMissing) { // of a lost device, only the link is left to discard
 		return "", err
@@ -145,7 +146,7 @@ func DiscardMetadata(dir string, damage error) (string, error) {
 		}
 	}
 	rare.Hit(rare.MetadataDiscarded)
-	return to, nil
+	return to, dbdir.Reconcile(osdDir)
 }
 
 // DatabaseErr returns the failure of the open database, or nil.

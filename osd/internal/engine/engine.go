@@ -24,6 +24,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"pillarbox/internal/dbdir"
 	"pillarbox/internal/simhook"
 	"pillarbox/internal/simsync"
 	"pillarbox/objstore"
@@ -50,6 +51,7 @@ type Options struct {
 	OmitBodies   bool // create a directory without small bodies, or accept one; see omitted.go
 	Unclean      bool // treat the last run as crashed
 	Salvaging    bool // accept a directory whose salvage is unfinished
+	Rescuing     bool // with ReadOnly, accept a database and segments from different times
 	KeepNewerMap bool // prefer the saved map if it is newer than Map
 	UseRatios    bool // stop growing at the map's full ratio, not only at the reserve
 	TrackUnnamed bool // remember the pooled chunks that no change has referenced yet
@@ -74,7 +76,8 @@ type Engine struct {
 	cmap    atomic.Pointer[objstore.Map]
 	started bool // see Start
 
-	dbHome     string // holds dbDir and walDir
+	dbHome     string      // holds dbDir and walDir
+	pair       *dbdir.Pair // nil without a db-dir, and if read-only
 	db         *kvdb.DB
 	wal        *wal.Log
 	chunks     *chunkstore.Store

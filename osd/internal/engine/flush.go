@@ -53,11 +53,16 @@ func (eng *Engine) RunFlush(ctx context.Context) {
 }
 
 // FlushAll flushes twice, so that the garbage records of the first flush are deleted too.
+// It then outdates the snapshots that were taken of either device during this run.
 func (eng *Engine) FlushAll() error {
-	if err := eng.Flush(context.Background()); err != nil {
-		return err
+	for range 2 {
+		if err := eng.Flush(context.Background()); err != nil {
+			return err
+		}
 	}
-	return eng.Flush(context.Background())
+	eng.flushMu.Lock()
+	defer eng.flushMu.Unlock()
+	return eng.pair.Advance()
 }
 
 // Flush writes all changes since the last flush to the database, and releases the log before
@@ -124,7 +129,7 @@ func (eng *Engine) flushLocked(ctx context.Context) error {
 	frozen, cut := eng.owner.Freeze(cut)
 	m, pooled, replaced := eng.freezeChunks()
 	if len(frozen) == 0 && len(pooled[0])+len(pooled[1])+len(replaced)+len(eng.garbage) == 0 && !eng.erasure.wantsFlush(eng.released, cut) {
-		return nil
+		return eng.pair.Sync()
 	}
 	frozen, whole, err := awaitFrozen(ctx, frozen)
 	if err != nil {

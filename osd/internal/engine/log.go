@@ -28,7 +28,13 @@ func (eng *Engine) AppendLog(recs ...wal.Record) (from, to wal.LSN, err error) {
 }
 
 // SyncLog makes the log durable at least up to lsn, and returns how far it is durable.
-func (eng *Engine) SyncLog(lsn wal.LSN) (wal.LSN, error) { return eng.wal.Sync(lsn) }
+func (eng *Engine) SyncLog(lsn wal.LSN) (wal.LSN, error) {
+	synced, err := eng.wal.Sync(lsn)
+	if err == nil {
+		eng.pair.NoteWAL(synced)
+	}
+	return synced, err
+}
 
 // LogEnd returns the position of the next record.
 func (eng *Engine) LogEnd() wal.LSN { return eng.wal.End() }

@@ -57,6 +57,9 @@ func (eng *Engine) Open(groups Groups) error {
 	if err := eng.loadGroups(); err != nil {
 		return err
 	}
+	if err := eng.pair.Advance(); err != nil { // before this run logs or frees anything
+		return err
+	}
 	eng.released = m.lsn
 	replayed := 0
 	eng.wal, err = wal.Open(wal.Options{Dir: filepath.Join(eng.dbHome, walDir), ReadOnly: eng.opt.ReadOnly, Keep: (*wal.LSN)(eng.opt.Keep), Log: eng.log}, m.lsn,
@@ -121,6 +124,11 @@ func (eng *Engine) openDB(lazy bool) (err error) {
 	if eng.dbHome, err = dbdir.Resolve(eng.opt.Dir); err != nil {
 		return err
 	}
+	if err := dbdir.Verify(eng.opt.Dir); dbdir.OlderHalf(err) != "" && eng.opt.Rescuing {
+		eng.log.Warn("mail from after the older device's snapshot may be missing or unreadable", "err", err)
+	} else if err != nil {
+		return err
+	}
 	if !eng.opt.ReadOnly {
 		if err := os.MkdirAll(eng.opt.Dir, 0o700); err != nil {
 			return fmt.Errorf("create database: %w", err)
@@ -151,7 +159,10 @@ func (eng *Engine) openDB(lazy bool) (err error) {
 		return publicError(err)
 	}
 	eng.db, eng.ts, eng.unclean = db, db.Version(), db.Unclean()
-	return nil
+	if !eng.opt.ReadOnly {
+		eng.pair, err = dbdir.OpenPair(eng.opt.Dir, eng.log)
+	}
+	return err
 }
 
 // checkStore verifies that the directory belongs to this OSD, or initializes a new one. It
@@ -308,8 +319,12 @@ func (eng *Engine) Close() error {
 	eng.budget.Close()
 	eng.files.Lock()
 	defer eng.files.Unlock()
+	wasClosed := eng.filesClosed
 	eng.filesClosed = true
 	var errs []error
+	if !wasClosed {
+		errs = append(errs, eng.pair.Close())
+	}
 	if eng.wal != nil {
 		errs = append(errs, eng.wal.Close())
 	}

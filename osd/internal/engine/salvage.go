@@ -39,9 +39,13 @@ func refuseUnfinishedSalvage(dir string) error {
 }
 
 // ReplaceDatabase exchanges the damaged database for a salvaged one, unless an earlier run has.
+// It accepts halves from different times only if damage is their dbdir.RollbackError.
 func ReplaceDatabase(ctx context.Context, opt Options, groups GroupRepair, damage error) (state SalvageState, err error) {
 	home, err := dbdir.Resolve(opt.Dir)
 	if err != nil {
+		return state, err
+	}
+	if err := dbdir.Verify(opt.Dir); err != nil && dbdir.OlderHalf(damage) == "" {
 		return state, err
 	}
 	state, err = loadSalvage(opt.Dir)
@@ -64,7 +68,7 @@ func ReplaceDatabase(ctx context.Context, opt Options, groups GroupRepair, damag
 			return state, err
 		}
 	}
-	return state, nil
+	return state, dbdir.Reconcile(opt.Dir)
 }
 
 func loadSalvage(dir string) (state SalvageState, err error) {
@@ -83,7 +87,7 @@ func beginSalvage(ctx context.Context, opt Options, home string, groups GroupRep
 		return state, err
 	}
 	state.Quarantine = filepath.Base(quarantine)
-	if state.Salvaged, err = salvageDatabase(ctx, opt, home, groups, filepath.Join(quarantine, "new")); err != nil {
+	if state.Salvaged, err = salvageDatabase(ctx, opt, home, groups, damage, filepath.Join(quarantine, "new")); err != nil {
 		return state, errors.Join(err, os.RemoveAll(quarantine))
 	}
 	saved, err := json.Marshal(state)

@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"slices"
 
+	"pillarbox/internal/dbdir"
 	"pillarbox/objstore"
 	"pillarbox/osd/chunkstore"
 	"pillarbox/osd/internal/kvdb"
@@ -25,6 +26,8 @@ type dbSalvage struct {
 	db   *kvdb.DB
 	base Snapshot // what was left
 
+	rolledBack bool // the database and the segments are from different times
+
 	mark    mark
 	groups  GroupRepair
 	flushed uint64 // the latest transaction that the log records
@@ -33,8 +36,8 @@ type dbSalvage struct {
 }
 
 // salvageDatabase writes the new database to a directory. It changes nothing else.
-func salvageDatabase(ctx context.Context, opt Options, home string, groups GroupRepair, to string) (_ *kvdb.Salvaged, err error) {
-	s := &dbSalvage{opt: opt, home: home, groups: groups}
+func salvageDatabase(ctx context.Context, opt Options, home string, groups GroupRepair, damage error, to string) (_ *kvdb.Salvaged, err error) {
+	s := &dbSalvage{opt: opt, home: home, groups: groups, rolledBack: dbdir.OlderHalf(damage) != ""}
 	if s.Salvaged, err = kvdb.Salvage(ctx, filepath.Join(home, dbDir), to); err != nil {
 		return nil, err
 	}
@@ -80,7 +83,8 @@ func (s *dbSalvage) readLog() error {
 	if err != nil {
 		return err
 	}
-	if s.flushed > s.Version || outdated && !inGap(s.Gaps, keyMark) { // the last transactions are missing
+	lacksTransactions := s.flushed > s.Version || outdated && !inGap(s.Gaps, keyMark)
+	if lacksTransactions || s.rolledBack {
 		s.Gaps = append(s.Gaps, kvdb.Gap{File: filepath.Join(s.home, dbDir), Offset: -1, Newest: math.MaxUint64})
 	}
 	if inGap(s.Gaps, keyChunk) {
@@ -135,22 +139,26 @@ func (s *dbSalvage) restoreBodies() (err error) {
 	if err := cmp.Or(chunks.Scan(chunkstore.Resident, chunkstore.Position{}, note), chunks.ScanZones(note)); err != nil {
 		return err
 	}
-	err = s.base.scanChunks(objstore.ChunkID{}, func(id objstore.ChunkID, value []byte) error {
-		loc, err := decodeLoc(value)
-		if _, replaced := found[id]; err == nil && !replaced {
-			count(loc, loc.Size)
-		}
-		return err
-	})
+	if s.rolledBack {
+		err = s.forgetLocations(chunks)
+	} else {
+		err = s.base.scanChunks(objstore.ChunkID{}, func(id objstore.ChunkID, value []byte) error {
+			loc, err := decodeLoc(value)
+			if _, replaced := found[id]; err == nil && !replaced {
+				count(loc, loc.Size)
+			}
+			return err
+		})
+		err = cmp.Or(err, s.base.db.Scan([]byte{keyZone}, nil, func(key, value []byte) error {
+			z, u, err := decodeZone(key, value)
+			zones[z] = zoneUse{max(zones[z].used, u.used), zones[z].live}
+			return err
+		}))
+	}
 	for id, loc := range found {
 		count(loc, loc.Size)
 		s.writes = append(s.writes, Write{chunkKey(id), encodeLoc(nil, loc)})
 	}
-	err = cmp.Or(err, s.base.db.Scan([]byte{keyZone}, nil, func(key, value []byte) error {
-		z, u, err := decodeZone(key, value)
-		zones[z] = zoneUse{max(zones[z].used, u.used), zones[z].live}
-		return err
-	}))
 	for z, u := range zones {
 		s.writes = append(s.writes, Write{zoneKey(z), zoneUse{max(u.used, u.live), u.live}.encode()})
 	}

@@ -20,6 +20,9 @@ func Inspect(dir string, log *slog.Logger, scan func(Stored) error) (m *objstore
 	if err != nil {
 		return nil, 0, err
 	}
+	if err := dbdir.Verify(dir); err != nil && dbdir.OlderHalf(err) != dbdir.Data { // only the database is read
+		return nil, 0, err
+	}
 	empty := fmt.Errorf("%s holds no OSD: %w", dir, objstore.NotFound)
 	if _, err := os.Stat(filepath.Join(home, dbDir)); errors.Is(err, fs.ErrNotExist) {
 		return nil, 0, empty
