@@ -1,53 +1,61 @@
 package rescue
 
 import (
+	"cmp"
 	"context"
 	"errors"
-	"fmt"
-	"path"
 	"slices"
 	"strings"
 
 	"pillarbox/internal/maildir"
 	"pillarbox/objstore"
+	"pillarbox/objstore/volume"
 )
 
-// account rescues the files of one volume.
+// account rescues the files of one replica of a volume.
 type account struct {
 	*rescuer
-	top     *node
-	holds   objstore.Holds // that cover it in the former primary
-	deleted bool           // only its trash is left there
+	top      *node
+	holds    objstore.Holds // that cover it in the former primary
+	deleted  bool           // only its trash is left there
+	unnamed  bool           // no source has its name, so that of top is a placeholder
+	borrowed bool           // its name is from another source, which may be from after a fork
+	nodes    []*node        // top and all below it, by inode number
+	earlier  []replica      // of the same account, from other sources
 
-	target   *node                // its place in the new primary, once needed
-	removed  bool                 // its name may belong to another person, so target has a new one
-	messages map[string][]version // that target and its trash have, by uniqueName
+	target   *node                      // its place in the new primary, once needed
+	past     commonPast                 // with the new primary, if the stores have diverged
+	shared   bool                       // its volume ID means this account in the new primary
+	removed  bool                       // its name may belong to another person, so target has a new one
+	prepared bool                       // see prepareTarget
+	messages map[string][]objstore.Attr // that target and its trash have, by uniqueName
+
+	unsaved  []*node          // files that cannot be merged
+	settled  map[version]bool // false after a failure
+	failures []failure
 }
 
-func (r *rescuer) newAccount(top *node) *account {
-	a := &account{rescuer: r, top: top}
-	if top.parent != nil {
-		a.holds = r.from.holdsOn(top.attr.Ino, top.parent.attr.Ino)
-	}
-	return a
+// replica is another source's copy of an account.
+type replica struct {
+	account *account
+	past    commonPast
 }
 
-// twin returns the new primary's attributes of an unchanged file, or nil.
-func (r *rescuer) twin(ctx context.Context, n *node) (*objstore.Attr, error) {
-	switch same, err := r.to.GetAttr(ctx, n.attr.Ino); {
-	case err == nil && same.Size == n.attr.Size && same.Mtime == n.attr.Mtime:
-		return &same, nil
-	case objstore.Gone(err):
-		return nil, nil
-	default:
-		return nil, err
-	}
+type failure struct {
+	file *node
+	err  error
 }
 
-// version tells apart messages that have the same name.
+// version identifies a file across replicas, in any folder and with any flags.
 type version struct {
+	ino   objstore.Ino
+	name  string
 	size  uint64
 	mtime int64
+}
+
+func (n *node) version() version {
+	return version{n.attr.Ino, uniqueName(n.name), n.attr.Size, n.attr.Mtime}
 }
 
 // uniqueName identifies a message in any folder and with any flags.
@@ -56,45 +64,156 @@ func uniqueName(name string) string {
 	return unique
 }
 
-func (a *account) rescue(ctx context.Context, n *node) error {
-	if a.disposable(ctx, n) {
+func (n *node) isFile() bool {
+	kind := n.attr.Mode & objstore.ModeType
+	return kind == objstore.ModeRegular || kind == objstore.ModeSymlink
+}
+
+func (r *rescuer) newAccount(top *node, deleted bool) *account {
+	a := &account{rescuer: r, top: top, deleted: deleted, shared: !r.opt.Diverged || top.parent == nil, settled: map[version]bool{}}
+	if top.parent != nil {
+		a.holds = r.from.holdsOn(top.attr.Ino, cmp.Or(top.parent.attr.Ino, top.attr.Parent))
+	}
+	return a
+}
+
+// listVolume returns the readable nodes of a volume by inode number, also after an error.
+func listVolume(ctx context.Context, s Store, top *node) (nodes []*node, failed error) {
+	nodes = []*node{top}
+	for n, err := range walk(ctx, s, top) {
+		if err != nil {
+			failed = errors.Join(failed, err)
+		} else if !n.attr.Ino.IsVolumeRoot() {
+			nodes = append(nodes, n)
+		}
+	}
+	slices.SortStableFunc(nodes, func(a, b *node) int { return cmp.Compare(a.attr.Ino, b.attr.Ino) })
+	return nodes, failed
+}
+
+// run rescues all readable files. Before are the replicas of the volume ID that have already run.
+func (a *account) run(ctx context.Context, before ...*account) (unlisted error) {
+	if a.deleted && len(a.holds) == 0 {
 		return nil
 	}
+	a.nodes, unlisted = listVolume(ctx, a.from, a.top)
+	if a.opt.Diverged {
+		if err := a.relate(ctx, before); err != nil {
+			return errors.Join(unlisted, err)
+		}
+	}
+	for _, n := range a.nodes {
+		a.opt.Progress(a.seen.Add(1))
+		switch {
+		case ctx.Err() != nil:
+			return context.Cause(ctx)
+		case !n.isFile() || a.disposable(ctx, n):
+		case slices.ContainsFunc(a.earlier, func(r replica) bool { return r.account.settled[n.version()] }):
+		case a.isNew(n) || n.attr.Ctime >= a.opt.Since.UnixNano():
+			a.settle(n, a.rescue(ctx, n))
+		case len(a.holds) > 0 && volume.IsMessage(n.parent.name, n.name): // the new primary may have purged it
+			a.settle(n, a.keepHeld(ctx, n))
+		}
+	}
+	return errors.Join(unlisted, a.saveFiles(ctx), a.rescueHeld(ctx))
+}
+
+// relate compares the account's history with those of the new primary and of other replicas.
+func (a *account) relate(ctx context.Context, before []*account) error {
+	if err := a.locate(ctx); err != nil {
+		return err
+	}
+	for _, other := range before {
+		if a.sameTarget(other) {
+			past, _ := compareHistory(ctx, a.nodes, other.from) // the other replica has reported its damage
+			a.earlier = append(a.earlier, replica{other, past})
+		}
+	}
+	return nil
+}
+
+func (a *account) sameTarget(b *account) bool {
+	return a.target != nil && b.target != nil && a.target.path() == b.target.path()
+}
+
+func (a *account) settle(n *node, err error) {
+	if a.settled[n.version()] = err == nil; err != nil {
+		a.failures = append(a.failures, failure{n, err})
+	}
+}
+
+// reportFailures reports the files that no other replica has supplied.
+func (a *account) reportFailures(replicas []*account) {
+	locked := slices.ContainsFunc(a.holds, func(h objstore.Hold) bool { return h.Locked })
+	for _, f := range a.failures {
+		supplies := func(b *account) bool { return b != a && a.sameTarget(b) && b.settled[f.file.version()] }
+		if !slices.ContainsFunc(replicas, supplies) {
+			a.fail(f.file.path(), f.err, locked && !errors.Is(f.err, errDamaged))
+		}
+	}
+}
+
+// twin returns the new primary's attributes of an unchanged file, or nil.
+func (a *account) twin(ctx context.Context, n *node) (*objstore.Attr, error) {
+	if !a.shared {
+		return nil, nil
+	}
+	same, err := a.to.inode(ctx, n.attr.Ino)
+	if same == nil || !isTwin(*same, n.attr) {
+		return nil, err
+	}
+	if a.opt.Diverged && a.removed && same.Nlink > 0 { // in a volume that has lost its name
+		return nil, nil
+	}
+	return same, nil
+}
+
+func (a *account) rescue(ctx context.Context, n *node) error {
 	isMessage := n.isMessage() && a.isFolder(ctx, n.parent.parent)
 	same, err := a.twin(ctx, n)
 	if err != nil {
 		return err
 	}
 	damaged, err := a.damagedTwin(ctx, same)
-	if err != nil || same != nil && !damaged && (!isMessage || same.Nlink == 0) {
-		return err // unchanged, or deleted there and in the trash
+	if err != nil || same != nil && !damaged && (!isMessage || same.Nlink == 0 || a.past.had(n)) {
+		return err // unchanged, moved, or deleted there and in the trash
 	}
-	if err := a.listMessages(ctx); err != nil {
-		return err
-	}
-	namesakes := a.messages[uniqueName(n.name)]
-	switch {
-	case a.removed:
-		return a.place(ctx, n, a.moved(n, a.target), &a.report.Saved)
-	case isMessage && !damaged && slices.Contains(namesakes, version{n.attr.Size, n.attr.Mtime}):
-		return nil
-	case !isMessage || len(namesakes) > 0:
-		saved := &node{parent: a.target, name: a.opt.Dir, attr: a.top.attr}
-		if saved.attr.Ino = 0; a.top.parent == nil { // such a name never becomes an account
-			saved.name = "." + saved.name
+	if isMessage {
+		if has, err := a.hasMessage(ctx, n); err != nil || has {
+			return err
 		}
-		return a.place(ctx, n, a.moved(n, saved), &a.report.Saved)
+	}
+	switch deleted, err := a.deletedLater(ctx, n); {
+	case err != nil:
+		return err
+	case deleted && len(a.holds) > 0:
+		return a.keepHeld(ctx, n)
+	case deleted:
+		a.note(&a.report.Deleted, a.moved(n, a.target).path())
+		return nil
+	case !isMessage || a.removed || len(a.messages[uniqueName(n.name)]) > 0:
+		a.unsaved = append(a.unsaved, n)
+		return nil
 	}
 	dst := a.moved(n, a.target)
 	if unique, flags, ok := strings.Cut(dst.name, maildir.FlagsMark); ok { // each site has numbered new keywords by itself
 		dst.name = unique + maildir.FlagsMark + strings.TrimRight(flags, "abcdefghijklmnopqrstuvwxyz")
 	}
-	for _, name := range []string{"cur", "new", "tmp"} {
-		if _, err := a.resolve(ctx, &node{dst.parent.parent, name, dst.parent.attr}, !a.opt.DryRun); err != nil && !a.opt.DryRun {
-			return err
-		}
-	}
 	return a.place(ctx, n, dst, &a.report.Delivered)
+}
+
+// deletedLater reports whether the new primary or another replica has provably deleted a message.
+func (a *account) deletedLater(ctx context.Context, n *node) (bool, error) {
+	if !a.skipDeleted || !volume.IsMessage(n.parent.name, n.name) {
+		return false, nil
+	}
+	if a.past.had(n) {
+		return a.past.deletedIn(ctx, a.to, n)
+	}
+	return slices.ContainsFunc(a.earlier, func(r replica) bool {
+		deleted, _ := r.past.deletedIn(ctx, r.account.from, n) // a damaged record proves nothing
+		return deleted
+	}), nil
 }
 
 // moved returns a node's place below another top directory.
@@ -102,131 +221,73 @@ func (a *account) moved(n, top *node) *node {
 	if n == a.top {
 		return top
 	}
-	return &node{a.moved(n.parent, top), n.name, n.attr}
+	return a.moved(n.parent, top).child(n.name, n.attr)
 }
 
 func (a *account) place(ctx context.Context, src, dst *node, list *[]string) error {
-	if !a.opt.DryRun {
-		if err := a.copy(ctx, src, dst); err != nil {
-			return err
+	if err := a.prepareTarget(ctx); err != nil {
+		return err
+	}
+	if a.opt.DryRun {
+		a.note(list, dst.path())
+		return nil
+	}
+	if src.isMessage() && a.isFolder(ctx, src.parent.parent) {
+		for _, name := range []string{"cur", "new", "tmp"} {
+			if _, err := a.resolve(ctx, dst.parent.parent.child(name, dst.parent.attr), true); err != nil {
+				return err
+			}
 		}
+	}
+	if err := a.copy(ctx, src, dst); err != nil {
+		return err
 	}
 	a.note(list, dst.path())
 	return nil
 }
 
-// locate finds the account in the new primary, where it may have another name. An equal
-// name alone does not prove that two accounts belong to the same person.
-func (a *account) locate(ctx context.Context) (err error) {
-	if a.top.parent == nil {
-		a.target = a.top
+// hasMessage reports whether the target or its trash has a readable copy of a message.
+func (a *account) hasMessage(ctx context.Context, n *node) (_ bool, err error) {
+	if err = a.locate(ctx); err == nil && a.messages == nil {
+		a.messages, err = a.listMessages(ctx, a.target)
 	}
-	if a.target != nil {
-		return nil
-	}
-	shared := true
-	if a.opt.Diverged {
-		shared, err = a.sharesFile(ctx, a.top)
-	}
-	if err != nil {
-		return err
-	}
-	if a.removed = a.deleted; shared {
-		switch now, err := a.to.PathOf(ctx, a.top.attr.Ino); {
-		case objstore.Gone(err):
-			_, had := a.opt.Forks[a.top.attr.Ino.Volume()]
-			a.removed = a.removed || had || a.opt.Diverged
-		case err != nil:
-			return err
-		case path.Dir(now) != "/lost+found" || now == a.top.path():
-			a.target, a.removed = &node{}, false
-			for name := range strings.SplitSeq(now[1:], "/") {
-				a.target = &node{a.target, name, a.top.attr}
+	for _, namesake := range a.messages[uniqueName(n.name)] {
+		if isTwin(namesake, n.attr) {
+			if damaged, err := a.damagedTwin(ctx, &namesake); !damaged {
+				return err == nil, err
 			}
-			return nil
 		}
 	}
-	if !a.removed {
-		if a.removed, err = a.nameTaken(ctx); err != nil {
-			return err
-		}
-	}
-	name := a.top.name
-	if a.removed {
-		name += "." + a.opt.Dir
-	}
-	if a.deleted { // several accounts can have had its name
-		name += fmt.Sprint(".", a.top.attr.Ino.Volume())
-	}
-	a.target = &node{a.top.parent, name, a.top.attr}
-	return nil
+	return false, err
 }
 
-// sharesFile reports whether both stores have a file below a directory. In diverged stores, only
-// that proves that a volume ID means the same account.
-func (r *rescuer) sharesFile(ctx context.Context, top *node) (shares bool, _ error) {
-	for n, err := range walk(ctx, r.from, top) {
-		var same *objstore.Attr
-		if err == nil && n.attr.Ino.IsVolumeRoot() {
-			shares, err = r.sharesFile(ctx, n)
-		} else if err == nil && !n.attr.IsDir() && n.attr.Size > 0 {
-			same, err = r.twin(ctx, n)
-		}
-		if err != nil || shares || same != nil {
-			return err == nil, err
-		}
-	}
-	return false, nil
-}
-
-// nameTaken reports whether another account has the account's name in the new primary.
-func (a *account) nameTaken(ctx context.Context) (bool, error) {
-	ino, err := a.resolve(ctx, a.top, false)
-	if objstore.Gone(err) {
-		return false, nil
-	}
-	if err != nil {
-		return false, err
-	}
-	origin, err := a.to.GetXattr(ctx, ino, originAttr)
-	if errors.Is(err, objstore.NoAttr) {
-		err = nil
-	}
-	return string(origin) != a.origin(a.top), err
-}
-
-// listMessages sets target and messages, unless they are set.
-func (a *account) listMessages(ctx context.Context) error {
-	if err := a.locate(ctx); err != nil || a.messages != nil {
-		return err
-	}
-	messages := map[string][]version{}
+// listMessages returns the messages of an account in the new primary and of its trash, by uniqueName.
+func (r *rescuer) listMessages(ctx context.Context, account *node) (map[string][]objstore.Attr, error) {
+	messages := map[string][]objstore.Attr{}
 	add := func(name string, attr objstore.Attr) {
-		messages[uniqueName(name)] = append(messages[uniqueName(name)], version{attr.Size, attr.Mtime})
+		messages[uniqueName(name)] = append(messages[uniqueName(name)], attr)
 	}
-	top, err := a.resolve(ctx, a.target, false)
+	top, err := r.resolve(ctx, account, false)
 	if objstore.Gone(err) {
-		a.messages = messages
-		return nil
+		return messages, nil
 	}
 	if err != nil {
-		return err
+		return nil, err
 	}
-	for n, err := range walk(ctx, a.to, &node{attr: objstore.Attr{Ino: top}}) {
+	for n, err := range walk(ctx, r.to, &node{attr: objstore.Attr{Ino: top}}) {
 		if err != nil {
-			return err
+			return nil, err
 		}
 		if n.isMessage() {
 			add(n.name, n.attr)
 		}
 	}
-	trash, err := a.to.trash(ctx, top.Volume())
+	trash, err := r.to.trash(ctx, top.Volume())
 	if err != nil {
-		return err
+		return nil, err
 	}
 	for _, e := range trash {
 		add(e.Name, e.Attr)
 	}
-	a.messages = messages
-	return nil
+	return messages, nil
 }

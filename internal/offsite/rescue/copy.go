@@ -15,7 +15,7 @@ import (
 // resolve finds a directory in the new primary by its names. It follows no symbolic link.
 func (r *rescuer) resolve(ctx context.Context, dir *node, create bool) (objstore.Ino, error) {
 	if dir.parent == nil {
-		return objstore.VolumeRoot(objstore.RootVolume), nil
+		return rootDir, nil
 	}
 	parent, err := r.resolve(ctx, dir.parent, create)
 	if err != nil {
@@ -34,8 +34,8 @@ func (r *rescuer) resolve(ctx context.Context, dir *node, create bool) (objstore
 	if err == nil && !a.IsDir() {
 		return 0, fmt.Errorf("%q: %w", dir.path(), objstore.NotDir)
 	}
-	if err == nil && create && dir.attr.Ino != 0 && dir.attr.Ino.Volume() == objstore.RootVolume && r.isNew(dir) {
-		err = r.keepEncrypted(ctx, dir.attr.Ino, a.Ino)
+	if err == nil && create && dir.encrypts && r.isNew(dir) {
+		err = r.keepEncrypted(ctx, a.Ino)
 	}
 	return a.Ino, err
 }
@@ -43,23 +43,21 @@ func (r *rescuer) resolve(ctx context.Context, dir *node, create bool) (objstore
 // originAttr marks an account that a rescue has created, so that a repeated run recognizes it.
 const originAttr = "pillarbox.rescued"
 
-func (r *rescuer) origin(top *node) string { return fmt.Sprint(r.opt.Dir, " ", top.attr.Ino.Volume()) }
+// origin tells apart the accounts that have had one volume ID. Reads do not change an atime.
+func origin(top *node) string { return fmt.Sprint(top.attr.Ino.Volume(), " ", top.attr.Atime) }
 
 func (r *rescuer) makeAccount(ctx context.Context, c objstore.Create, top *node) (objstore.Attr, error) {
 	a, err := r.to.MakeAccount(ctx, c)
 	if err == nil {
-		err = r.to.SetXattr(ctx, objstore.SetXattr{Ino: a.Ino, Name: originAttr, Value: []byte(r.origin(top))})
+		err = r.to.SetXattr(ctx, objstore.SetXattr{Ino: a.Ino, Name: originAttr, Value: []byte(origin(top))})
 	}
 	return a, err
 }
 
 // keepEncrypted carries over the encryption policy of a new domain, before its accounts are created.
-func (r *rescuer) keepEncrypted(ctx context.Context, src, dst objstore.Ino) error {
-	policy, err := r.from.GetXattr(ctx, src, seal.PolicyAttr)
-	if string(policy) == "1" {
-		err = r.to.SetXattr(ctx, objstore.SetXattr{Ino: dst, Name: seal.PolicyAttr, Value: policy, CreateOnly: true})
-	}
-	if errors.Is(err, objstore.NoAttr) || errors.Is(err, objstore.Exist) {
+func (r *rescuer) keepEncrypted(ctx context.Context, dst objstore.Ino) error {
+	err := r.to.SetXattr(ctx, objstore.SetXattr{Ino: dst, Name: seal.PolicyAttr, Value: []byte("1"), CreateOnly: true})
+	if errors.Is(err, objstore.Exist) {
 		return nil
 	}
 	return err
@@ -69,6 +67,11 @@ func creation(parent objstore.Ino, name string, like objstore.Attr) objstore.Cre
 	return objstore.Create{Parent: parent, Name: name, Mode: like.Mode, Uid: like.Uid, Gid: like.Gid}
 }
 
+// isCopy reports whether a file has the attributes that copy preserves.
+func isCopy(a, of objstore.Attr) bool {
+	return a.Size == of.Size && (a.Mtime == of.Mtime || of.Mode&objstore.ModeType == objstore.ModeSymlink)
+}
+
 // copy creates a file in the new primary, unless an earlier run has done so.
 func (r *rescuer) copy(ctx context.Context, src, dst *node) error {
 	dir, err := r.resolve(ctx, dst.parent, true)
@@ -76,7 +79,7 @@ func (r *rescuer) copy(ctx context.Context, src, dst *node) error {
 		return err
 	}
 	link := src.attr.Mode&objstore.ModeType == objstore.ModeSymlink
-	if a, err := r.to.Lookup(ctx, dir, dst.name); err == nil && a.Size == src.attr.Size && (link || a.Mtime == src.attr.Mtime) {
+	if a, err := r.to.Lookup(ctx, dir, dst.name); err == nil && isCopy(a, src.attr) {
 		return nil
 	}
 	if link {

@@ -1,10 +1,13 @@
 package rescue
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"log/slog"
+	"maps"
+	"slices"
 
 	"pillarbox/cachefs/stack"
 	"pillarbox/objstore"
@@ -14,149 +17,178 @@ import (
 	"pillarbox/osd"
 )
 
-// Disks reads the directories of stopped OSDs as one store, without a quorum. Each volume
-// comes from the replica with the longest log. The zero value has no directory.
-type Disks struct {
-	osds map[int]*osd.OSD
-	Map  *objstore.Map // the newest that they have saved
-}
+// Disks are the directories of stopped OSDs or single-node stores. Logs cannot be compared across
+// a fork, so Rescue reads every replica of every volume. The zero value has no directory.
+type Disks struct{ all []*disk }
 
 // Add opens the data of an OSD, which the caller has locked.
 func (d *Disks) Add(ctx context.Context, id int, dir string, log *slog.Logger) error {
-	o, err := osd.Open(ctx, osd.Options{Dir: dir, ID: id, ReadOnly: true, WholeLog: true, Log: log})
+	added := &disk{id: id, dir: dir}
+	emptyRoot, _, err := volume.Apply(&added.absent, objstore.InitVolume{Vol: objstore.RootVolume}, 0)
 	if err != nil {
+		return err
+	}
+	added.absent.Apply(emptyRoot)
+	if added.osd, err = osd.Open(ctx, osd.Options{Dir: dir, ID: id, ReadOnly: true, WholeLog: true, Log: log}); err != nil {
 		return fault.Opening(err)
 	}
-	switch m := o.Map(); {
-	case d.Map == nil:
-		d.Map, d.osds = m, map[int]*osd.OSD{}
-	case m.FSID != d.Map.FSID || d.osds[id] != nil:
-		return errors.Join(fault.Usage.Errorf("%s belongs to another store, or is a second copy of an OSD; rescue it separately", dir), o.Close())
-	case m.Epoch > d.Map.Epoch:
-		d.Map = m
-	}
-	d.osds[id] = o
+	added.Contents = osd.ContentsOf(added.osd)
+	d.all = append(d.all, added)
 	return nil
 }
 
 // Close closes the directories.
 func (d *Disks) Close() (err error) {
-	for _, o := range d.osds {
-		err = errors.Join(err, o.Close())
+	for _, disk := range d.all {
+		err = errors.Join(err, disk.osd.Close())
 	}
 	return err
 }
 
+// source is a disk during a rescue. Each has its own caches, because IDs repeat across a fork.
+type source struct {
+	*rescuer
+	disk    *disk
+	cm      *objstore.Map // the last one that the disk has saved
+	stack   *stack.Stack
+	catalog catalog
+}
+
+type sources []*source
+
 // Rescue copies the mail that another store lacks into it. Access has the keys and external pools of d.
 func (d *Disks) Rescue(ctx context.Context, access stack.Options, to *stack.Stack, opt Options) (_ *Report, err error) {
-	cm := d.Map.Clone()
-	for i := range cm.OSDs {
-		cm.OSDs[i].Up = true
+	var all sources
+	defer func() {
+		for _, s := range all {
+			err = errors.Join(err, s.stack.Close(), s.disk.bodies.Close())
+		}
+	}()
+	opt.Diverged = true
+	common := rescuer{findings: newFindings(), to: Store{to.FS, to.Client}, opt: opt, names: &reservations{}}
+	for _, disk := range d.all {
+		s, err := d.open(ctx, disk, access, to, common)
+		if err != nil {
+			return nil, err
+		}
+		all = append(all, s)
+		keyed := s.stack
+		if !disk.has(objstore.RootVolume) {
+			keyed = to
+		}
+		if err := checkKeyFile(ctx, keyed); err != nil {
+			return nil, err
+		}
 	}
-	from, err := stack.Open(ctx, stack.Backend{Map: cm, Session: 1, OSDs: d}, access)
-	if err != nil {
+	for _, store := range all.byStore() {
+		if err := store.checkRelated(ctx); err != nil {
+			return nil, err
+		}
+		if groups := store.lackingGroups(); len(groups) > 0 {
+			common.report.Lacking = append(common.report.Lacking, Lack{store[0].cm.FSID, groups})
+		}
+	}
+	err = all.rescue(ctx)
+	return common.finish(), err
+}
+
+func (d *Disks) open(ctx context.Context, disk *disk, access stack.Options, to *stack.Stack, r rescuer) (_ *source, err error) {
+	s := &source{rescuer: &r, disk: disk, cm: disk.osd.Map()}
+	if disk.bodies, err = openBodies(ctx, disk, d.all, access, to); err != nil {
 		return nil, err
 	}
-	defer func() { err = errors.Join(err, from.Close()) }()
-	opt.Diverged, opt.Dir = true, fmt.Sprint("rescued-", cm.Epoch)
-	return Run(ctx, from, to, opt)
+	local := s.cm.Clone() // with this map, the client sends every request to the disk
+	local.OSDs = []objstore.OSDInfo{{Weight: 1, Up: true, In: true}}
+	for i := range local.Pools {
+		local.Pools[i].Outside = nil
+	}
+	if s.stack, err = stack.Open(ctx, stack.Backend{Map: local, Session: 1, OSDs: client.Embedded(disk)}, access); err != nil {
+		return nil, errors.Join(fmt.Errorf("%s: %w", disk.dir, err), disk.bodies.Close())
+	}
+	s.from, s.opt.Dir = Store{s.stack.FS, s.stack.Client}, fmt.Sprint("rescued-", s.cm.Epoch)
+	// A restored backup is a single-node store, and may be given for its deleted mail.
+	s.skipDeleted = len(s.cm.Mons) > 0 && !s.opt.Deleted
+	s.catalog, err = readCatalog(ctx, s.from)
+	s.unread(err)
+	for _, err := range disk.Errors {
+		s.unread(err)
+	}
+	return s, nil
 }
 
-// OSD implements client.Router.
-func (d *Disks) OSD(id int) (client.OSD, error) { return disk{d, id}, nil }
+// unread reports a part of the disk that may have mail. It ignores nil.
+func (s *source) unread(err error) {
+	if err != nil {
+		s.fail(s.disk.dir, err, false)
+	}
+}
 
-func (d *Disks) replica(vol objstore.VolumeID) (best *osd.OSD, group uint32, _ error) {
-	var longest uint64
-	for _, o := range d.osds {
-		if pg, index := o.ReplicaOf(vol); index > longest {
-			best, group, longest = o, pg, index
+// byStore groups the sources by their FSID.
+func (all sources) byStore() (stores []sources) {
+	for _, s := range all {
+		if i := slices.IndexFunc(stores, func(store sources) bool { return store[0].cm.FSID == s.cm.FSID }); i >= 0 {
+			stores[i] = append(stores[i], s)
+		} else {
+			stores = append(stores, sources{s})
 		}
 	}
-	if best == nil {
-		return nil, 0, fmt.Errorf("these directories lack placement group %d; give those of more OSDs", d.Map.Group(vol))
+	return stores
+}
+
+// lackingGroups returns the placement groups that no source of one store has.
+func (all sources) lackingGroups() (groups []uint32) {
+	finest := slices.MaxFunc(all, func(a, b *source) int { return a.cm.Meta().PGs - b.cm.Meta().PGs }).cm.Meta()
+	for pg := range uint32(finest.PGs) {
+		has := func(s *source) bool { return slices.Contains(s.disk.Groups, s.cm.Meta().Ancestor(pg, s.cm.Meta().PGs)) }
+		if !slices.ContainsFunc(all, has) {
+			groups = append(groups, pg)
+		}
 	}
-	return best, group, nil
+	return groups
 }
 
-// disk stands for an OSD of the map. It serves whatever any of the directories has.
-type disk struct {
-	all *Disks
-	id  int
-}
-
-func read[T any](d disk, vol objstore.VolumeID, fn func(volume.View) (T, error)) (result T, _ error) {
-	o, pg, err := d.all.replica(vol)
-	if err == nil {
-		err = o.View(pg, func(v volume.View) (err error) { result, err = fn(v); return err })
-	}
-	return result, err
-}
-
-func (d disk) Lookup(_ context.Context, _ uint32, dir objstore.Ino, name string) (objstore.DirEntry, error) {
-	return read(d, dir.Volume(), func(v volume.View) (objstore.DirEntry, error) { return volume.Lookup(v, dir, name) })
-}
-
-func (d disk) GetAttr(_ context.Context, _ uint32, ino objstore.Ino) (objstore.Attr, error) {
-	return read(d, ino.Volume(), func(v volume.View) (objstore.Attr, error) { return volume.GetAttr(v, ino) })
-}
-
-func (d disk) ReadDir(_ context.Context, _ uint32, dir objstore.Ino, after uint64, limit int, attrs bool) ([]objstore.DirEntry, uint64, error) {
-	list, err := read(d, dir.Volume(), func(v volume.View) ([]objstore.DirEntry, error) { return volume.ReadDir(v, dir, after, limit, attrs) })
-	return list, 0, err
-}
-
-func (d disk) Readlink(_ context.Context, _ uint32, ino objstore.Ino) (string, error) {
-	return read(d, ino.Volume(), func(v volume.View) (string, error) { return volume.Readlink(v, ino) })
-}
-
-func (d disk) GetXattr(_ context.Context, _ uint32, ino objstore.Ino, name string) ([]byte, error) {
-	return read(d, ino.Volume(), func(v volume.View) ([]byte, error) { return volume.GetXattr(v, ino, name) })
-}
-
-func (d disk) ListXattr(_ context.Context, _ uint32, ino objstore.Ino) ([]string, error) {
-	return read(d, ino.Volume(), func(v volume.View) ([]string, error) { return volume.ListXattr(v, ino) })
-}
-
-func (d disk) Extents(_ context.Context, _ uint32, ino objstore.Ino, off, n uint64) ([]objstore.Extent, error) {
-	return read(d, ino.Volume(), func(v volume.View) ([]objstore.Extent, error) { return volume.Extents(v, ino, off, n) })
-}
-
-func (d disk) Trash(_ context.Context, _ uint32, vol objstore.VolumeID, after objstore.TrashID, limit int) ([]objstore.TrashEntry, error) {
-	return read(d, vol, func(v volume.View) ([]objstore.TrashEntry, error) { return volume.Trash(v, vol, after, limit) })
-}
-
-func (d disk) ReadChunk(ctx context.Context, pg uint32, id objstore.ChunkID, off uint32, p []byte) error {
-	if id.Resident() {
-		o, group, err := d.all.replica(id.Ino.Volume())
-		if err != nil {
+func (all sources) rescue(ctx context.Context) error {
+	for _, store := range all.byStore() { // first, so that a repaired file needs no copy
+		if err := store.returnBodies(ctx); err != nil {
 			return err
 		}
-		return o.ReadChunk(ctx, group, id, off, p)
 	}
-	pool := d.all.Map.PoolOf(id)
-	for holder, o := range d.all.osds {
-		if (holder == d.id || pool != nil && pool.Coding == nil) && o.ReadChunk(ctx, pg, id, off, p) == nil {
-			return nil
+	holders := map[objstore.VolumeID]sources{}
+	for _, s := range all {
+		for vol := range s.disk.Volumes {
+			holders[vol] = append(holders[vol], s)
 		}
 	}
-	return fmt.Errorf("these directories have no good copy of chunk %v: %w", id, objstore.Corrupt)
+	err := each(ctx, slices.Sorted(maps.Keys(holders)), func(ctx context.Context, vol objstore.VolumeID) error {
+		all.rescueVolume(ctx, vol, holders[vol])
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+	for _, s := range all {
+		s.unread(s.holdsAboveAccounts(ctx, s.catalog.dirs))
+	}
+	return nil
 }
 
-// A read-only store has no work for a client, and accepts none.
-
-func (disk) Pending(context.Context, uint32) ([]objstore.VolumeID, error)   { return nil, nil }
-func (disk) Freed(context.Context, uint32, int) ([]objstore.ChunkID, error) { return nil, nil }
-func (disk) Sync(context.Context, uint32) error                             { return nil }
-func (disk) Space(context.Context) (objstore.Disk, error)                   { return objstore.Disk{}, nil }
-
-func (disk) Orphans(context.Context, uint32, objstore.VolumeID, int) ([]objstore.Ino, error) {
-	return nil, nil
-}
-
-func (disk) PutChunk(context.Context, objstore.ChunkID, []byte) error {
-	return objstore.ErrReadOnlySite
-}
-
-func (disk) Apply(context.Context, uint32, objstore.Request, objstore.Change, objstore.Promise) (objstore.Result, error) {
-	return objstore.Result{}, objstore.ErrReadOnlySite
+// rescueVolume reads all replicas of a volume. The longest log comes first, because it
+// probably has the latest folder and flags of a message.
+func (all sources) rescueVolume(ctx context.Context, vol objstore.VolumeID, holders sources) {
+	logEnd := func(s *source) uint64 { _, index := s.disk.osd.ReplicaOf(vol); return index }
+	slices.SortStableFunc(holders, func(a, b *source) int { return cmp.Compare(logEnd(b), logEnd(a)) })
+	var replicas []*account
+	for _, s := range holders {
+		a, err := all.accountOn(ctx, s, vol)
+		if a != nil {
+			err = a.run(ctx, replicas...)
+			replicas = append(replicas, a)
+		}
+		if err != nil {
+			s.unread(fmt.Errorf("volume %d: %w", vol, err))
+		}
+	}
+	for _, a := range replicas {
+		a.reportFailures(replicas)
+	}
 }

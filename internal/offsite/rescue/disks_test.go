@@ -25,7 +25,7 @@ func TestSaltedFixture(t *testing.T) {
 	var disks Disks
 	must(disks.Add(ctx, 0, dir+"/osd", slog.New(slog.DiscardHandler)))
 	defer func() { must(disks.Close()) }()
-	d := disk{all: &disks}
+	d := disks.all[0]
 	for _, word := range []string{"flushed", "pending"} {
 		for _, size := range []int{3000, 300_000} {
 			ino := objstore.VolumeRoot(objstore.RootVolume)

@@ -55,35 +55,15 @@ func (r *rescuer) requireHold(ctx context.Context, dir *node, h objstore.Hold) e
 	if h.Locked {
 		command += " --lock"
 	}
-	r.fail(dir, fmt.Errorf("the destination lacks its hold; run '%s' on this directory there", command), h.Locked)
+	r.fail(dir.path(), fmt.Errorf("the destination lacks its hold; run '%s' on this directory there", command), h.Locked)
 	return nil
 }
 
-// holdsAboveAccounts checks the holds on the root volume's directories, and rescues the held
-// mail of removed accounts.
+// holdsAboveAccounts checks the holds on the root volume's directories.
 func (r *rescuer) holdsAboveAccounts(ctx context.Context, dirs map[objstore.Ino]*node) error {
 	for _, h := range r.from.Client.Map().Holds {
 		if dir := dirs[h.Dir]; dir != nil && (objstore.Holds{h}).Active(wallclock.Ago) {
 			if err := r.requireHold(ctx, dir, h); err != nil {
-				return err
-			}
-		}
-	}
-	trash, err := r.from.trash(ctx, objstore.RootVolume)
-	if err != nil {
-		return err
-	}
-	for _, e := range slices.Backward(trash) { // a directory is removed after its contents
-		n := &node{dirs[e.Parent], e.Name, e.Attr}
-		if n.parent == nil {
-			n.parent = dirs[objstore.VolumeRoot(objstore.RootVolume)]
-		}
-		dirs[e.Ino] = n
-		if a := r.newAccount(n); e.Ino.IsVolumeRoot() && len(a.holds) > 0 {
-			if n.attr, err = r.from.GetAttr(ctx, e.Ino); err == nil {
-				a.deleted = true
-				r.accounts.Go(func() error { return a.rescueHeld(ctx) })
-			} else if !objstore.Gone(err) {
 				return err
 			}
 		}
@@ -103,8 +83,8 @@ func (a *account) rescueHeld(ctx context.Context) error {
 	released := a.holds.Released(wallclock.Ago)
 	for _, e := range trash {
 		if e.Name != "" && e.Attr.Mode&objstore.ModeType == objstore.ModeRegular && e.Deleted > released {
-			n := &node{a.top, e.Name, e.Attr}
-			a.noteFailure(n, a.keepHeld(ctx, n))
+			n := a.top.child(e.Name, e.Attr)
+			a.settle(n, a.keepHeld(ctx, n))
 		}
 	}
 	top, err := a.resolve(ctx, a.target, false)
@@ -117,7 +97,8 @@ func (a *account) rescueHeld(ctx context.Context) error {
 	}
 	for _, h := range a.holds {
 		// holdsAboveAccounts checks the other holds, but the account may have left their directories.
-		if h.Dir == a.top.attr.Ino || exists && a.target.parent.path() != a.top.parent.path() {
+		elsewhere := a.unnamed || a.target.parent.path() != a.top.parent.path()
+		if h.Dir == a.top.attr.Ino || exists && elsewhere {
 			if err := a.requireHold(ctx, a.target, h); err != nil {
 				return err
 			}
@@ -128,7 +109,7 @@ func (a *account) rescueHeld(ctx context.Context) error {
 
 // heldDir is the directory through which held files pass into the new primary's trash.
 func (a *account) heldDir() *node {
-	return &node{a.target, a.opt.Dir + ".deleted", objstore.Attr{Mode: a.top.attr.Mode, Uid: a.top.attr.Uid, Gid: a.top.attr.Gid}}
+	return a.target.child(a.opt.Dir+".deleted", objstore.Attr{Mode: a.top.attr.Mode, Uid: a.top.attr.Uid, Gid: a.top.attr.Gid})
 }
 
 // keepHeld puts a file into the new primary's trash, unless the new primary has it.
@@ -146,10 +127,10 @@ func (a *account) keepHeld(ctx context.Context, n *node) error {
 	if err != nil || same != nil && !damaged {
 		return err
 	}
-	if err := a.listMessages(ctx); err != nil || !damaged && slices.Contains(a.messages[uniqueName(n.name)], version{n.attr.Size, n.attr.Mtime}) {
+	if has, err := a.hasMessage(ctx, n); err != nil || has {
 		return err
 	}
-	dst := &node{a.heldDir(), n.name, n.attr}
+	dst := a.heldDir().child(n.name, n.attr)
 	if !a.opt.DryRun {
 		if err := a.copyToTrash(ctx, n, dst); err != nil {
 			return err
@@ -160,6 +141,9 @@ func (a *account) keepHeld(ctx context.Context, n *node) error {
 }
 
 func (a *account) copyToTrash(ctx context.Context, src, dst *node) error {
+	if err := a.prepareTarget(ctx); err != nil {
+		return err
+	}
 	dir, err := a.resolve(ctx, dst.parent, true)
 	if err != nil {
 		return err

@@ -1,5 +1,5 @@
 // Package rescue copies the files that a former primary accepted after its standby was promoted.
-// A copy of a store that has gone back in time counts as a former primary.
+// A copy of a store that has gone back in time counts as a former primary, and so does each of Disks.
 //
 // Maildir messages go into their folders. Other files cannot be merged, and are saved in a
 // directory of their account. Deletions and changed flags are not carried over, but deleted
@@ -11,11 +11,10 @@ import (
 	"errors"
 	"fmt"
 	"iter"
+	"maps"
 	"path"
 	"slices"
 	"strings"
-	"sync"
-	"sync/atomic"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -25,7 +24,6 @@ import (
 	"pillarbox/objstore"
 	"pillarbox/objstore/client"
 	"pillarbox/objstore/fault"
-	"pillarbox/objstore/volume"
 )
 
 const workers = 8 // accounts
@@ -41,6 +39,8 @@ type Options struct {
 	Progress func(files int64)
 	// Diverged means that both stores may have issued the same volume IDs and inode numbers.
 	Diverged bool
+	// Deleted makes Disks.Rescue deliver the messages that it would list in Report.Deleted.
+	Deleted bool
 }
 
 // Store is one of the two stores.
@@ -59,20 +59,20 @@ func (s Store) trash(ctx context.Context, vol objstore.VolumeID) (all []objstore
 	}
 }
 
-// Report lists paths in the new primary.
-type Report struct {
-	Delivered []string `json:"delivered"`
-	Saved     []string `json:"saved"`
-	Held      []string `json:"held"`   // in the trash
-	Failed    []string `json:"failed"` // each with its cause
-	Locked    int      `json:"locked"` // those of Failed that a locked hold protects
-}
-
 // node is a name in the former primary.
 type node struct {
 	parent *node
 	name   string
 	attr   objstore.Attr
+	cookie uint64 // of its directory entry; the volume takes cookies and inode numbers from one counter
+
+	encrypts bool // new accounts below this directory are encrypted
+}
+
+var rootDir = objstore.VolumeRoot(objstore.RootVolume)
+
+func (n *node) child(name string, attr objstore.Attr) *node {
+	return &node{parent: n, name: name, attr: attr}
 }
 
 func (n *node) path() string {
@@ -86,57 +86,90 @@ func (n *node) isMessage() bool {
 	return n.attr.Mode&objstore.ModeType == objstore.ModeRegular && (n.parent.name == "new" || n.parent.name == "cur")
 }
 
+// rescuer copies from one source.
 type rescuer struct {
-	from, to Store
-	opt      Options
-	accounts *errgroup.Group
-	seen     atomic.Int64
-
-	mu     sync.Mutex
-	report Report
+	*findings
+	from, to    Store
+	opt         Options
+	names       *reservations
+	skipDeleted bool // the source may be merely outdated
 }
 
 // Run compares all files. Every change of to must be durable when it returns.
 func Run(ctx context.Context, from, to *stack.Stack, opt Options) (*Report, error) {
-	if lacks, _ := from.Store.LacksKeyFile(ctx); lacks { // after an error, each encrypted file fails by itself
-		return nil, fault.Usage.Errorf("the store has encrypted accounts; give --key-file")
+	if err := checkKeyFile(ctx, from); err != nil {
+		return nil, err
 	}
-	r := &rescuer{from: Store{from.FS, from.Client}, to: Store{to.FS, to.Client}, opt: opt, report: Report{Delivered: []string{}, Saved: []string{}, Held: []string{}, Failed: []string{}}}
-	root, err := r.from.GetAttr(ctx, objstore.VolumeRoot(objstore.RootVolume))
-	if cm, id := to.Client.Map(), from.Client.Map().FSID; err == nil && id != cm.FSID && id != cm.Site.Peer {
-		err = r.checkRelated(ctx, &node{attr: root})
-	}
+	r := &rescuer{findings: newFindings(), from: Store{from.FS, from.Client}, to: Store{to.FS, to.Client}, opt: opt, names: &reservations{}}
+	names, err := readCatalog(ctx, r.from)
 	if err != nil {
 		return nil, err
 	}
-	r.accounts, ctx = errgroup.WithContext(ctx)
-	r.accounts.SetLimit(workers + 1)
-	r.accounts.Go(func() error { return r.volume(ctx, &node{attr: root}) })
-	err = r.accounts.Wait()
-	for _, list := range [][]string{r.report.Delivered, r.report.Saved, r.report.Held, r.report.Failed} {
-		slices.Sort(list)
+	err = each(ctx, slices.Sorted(maps.Keys(names.accounts)), func(ctx context.Context, vol objstore.VolumeID) error {
+		attr, err := r.from.GetAttr(ctx, objstore.VolumeRoot(vol))
+		if objstore.Gone(err) {
+			return nil
+		} else if err != nil {
+			return err
+		}
+		name := names.accounts[vol]
+		a := r.newAccount(name.parent.child(name.name, attr), names.deleted[vol])
+		defer a.reportFailures(nil)
+		return a.run(ctx)
+	})
+	if err == nil {
+		err = r.holdsAboveAccounts(ctx, names.dirs)
 	}
-	return &r.report, err
+	return r.finish(), err
 }
 
-// walk yields the names below a directory, with their attributes. It does not enter other volumes.
+func checkKeyFile(ctx context.Context, s *stack.Stack) error {
+	if lacks, _ := s.Store.LacksKeyFile(ctx); lacks { // after an error, each encrypted file fails by itself
+		return fault.Usage.Errorf("the store has encrypted accounts; give --key-file")
+	}
+	return nil
+}
+
+// each calls fn for several items at a time, until one call fails.
+func each[T comparable](ctx context.Context, items []T, fn func(context.Context, T) error) error {
+	calls, running := errgroup.WithContext(ctx)
+	calls.SetLimit(workers)
+	for _, item := range items {
+		if running.Err() == nil {
+			calls.Go(func() error { return fn(running, item) })
+		}
+	}
+	if err := calls.Wait(); err != nil {
+		return err
+	}
+	return context.Cause(ctx)
+}
+
+// walk yields the names below a directory, with their attributes, and continues after damaged
+// records. Of another volume, it yields only the name and the inode number.
 func walk(ctx context.Context, fs Store, dir *node) iter.Seq2[*node, error] {
 	const pageSize = 1000
 	return func(yield func(*node, error) bool) {
 		for queue := []*node{dir}; len(queue) > 0; queue = queue[1:] {
 			for after, more := uint64(0), true; more; {
 				page, err := fs.ReadDir(ctx, queue[0].attr.Ino, after, pageSize, true)
+				damaged := errors.Is(err, objstore.Corrupt)
+				if damaged { // perhaps only one inode
+					page, err = fs.ReadDir(ctx, queue[0].attr.Ino, after, pageSize, false)
+				}
 				if err != nil && !objstore.Gone(err) {
-					yield(nil, fmt.Errorf("list %q: %w", queue[0].path(), err))
-					return
+					if !yield(nil, fmt.Errorf("list %q: %w", queue[0].path(), err)) || !damaged {
+						return
+					}
 				}
 				more = len(page) == pageSize
 				for _, e := range page {
-					n := &node{parent: queue[0], name: e.Name}
-					if after, err = e.Cookie, nil; e.Attr != nil {
-						n.attr = *e.Attr
-					} else if n.attr, err = fs.GetAttr(ctx, e.Ino); objstore.Gone(err) {
+					n := &node{parent: queue[0], name: e.Name, cookie: e.Cookie}
+					after = e.Cookie
+					if n.attr, err = fs.attrOf(ctx, e); objstore.Gone(err) && !damaged {
 						continue
+					} else if err != nil {
+						err = fmt.Errorf("read %q: %w", n.path(), err)
 					}
 					if !yield(n, err) {
 						return
@@ -150,59 +183,20 @@ func walk(ctx context.Context, fs Store, dir *node) iter.Seq2[*node, error] {
 	}
 }
 
-func (r *rescuer) volume(ctx context.Context, top *node) error {
-	a := r.newAccount(top)
-	above := map[objstore.Ino]*node{top.attr.Ino: top} // in the root volume: all directories
-	for n, err := range walk(ctx, r.from, top) {
-		if err != nil {
-			return err
-		}
-		r.opt.Progress(r.seen.Add(1))
-		switch kind := n.attr.Mode & objstore.ModeType; {
-		case n.attr.Ino.IsVolumeRoot():
-			r.accounts.Go(func() error { return r.volume(ctx, n) })
-		case kind == objstore.ModeDir && top.parent == nil:
-			above[n.attr.Ino] = n
-		case kind != objstore.ModeRegular && kind != objstore.ModeSymlink:
-		case r.isNew(n) || n.attr.Ctime >= r.opt.Since.UnixNano():
-			a.noteFailure(n, a.rescue(ctx, n))
-		case len(a.holds) > 0 && volume.IsMessage(n.parent.name, n.name): // the new primary may have purged it
-			a.noteFailure(n, a.keepHeld(ctx, n))
-		}
-		if ctx.Err() != nil {
-			return context.Cause(ctx)
-		}
+func (s Store) attrOf(ctx context.Context, e objstore.DirEntry) (objstore.Attr, error) {
+	switch {
+	case e.Ino.IsVolumeRoot():
+		return objstore.Attr{Ino: e.Ino, Mode: objstore.ModeDir}, nil
+	case e.Attr != nil:
+		return *e.Attr, nil
 	}
-	if top.parent == nil {
-		return r.holdsAboveAccounts(ctx, above)
-	}
-	return a.rescueHeld(ctx)
+	return s.GetAttr(ctx, e.Ino)
 }
 
 // errDamaged marks the failure of a file that nobody can read any more.
 var errDamaged = errors.New("it is damaged")
 
-func (a *account) noteFailure(n *node, err error) {
-	if err != nil {
-		a.fail(n, err, !errors.Is(err, errDamaged) && slices.ContainsFunc(a.holds, func(h objstore.Hold) bool { return h.Locked }))
-	}
-}
-
-func (r *rescuer) fail(n *node, err error, locked bool) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if r.report.Failed = append(r.report.Failed, fmt.Sprintf("%s: %v", n.path(), err)); locked {
-		r.report.Locked++
-	}
-}
-
 func (r *rescuer) isNew(n *node) bool { return n.attr.Ino.Local() >= r.opt.Forks[n.attr.Ino.Volume()] }
-
-func (r *rescuer) note(list *[]string, entry string) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	*list = append(*list, entry)
-}
 
 // isFolder reports whether a directory is a Maildir folder.
 func (r *rescuer) isFolder(ctx context.Context, dir *node) bool {
@@ -220,16 +214,4 @@ func (r *rescuer) disposable(ctx context.Context, n *node) bool {
 	}
 	return slices.ContainsFunc([]string{"dovecot-uid", "dovecot.index", "dovecot.list.index", "dovecot.mailbox.log", "courierimapuiddb", "maildirsize", "maildirfolder"},
 		func(prefix string) bool { return strings.HasPrefix(n.name, prefix) }) && r.isFolder(ctx, n.parent)
-}
-
-// checkRelated requires a common past of stores with different IDs, as after a restore. The
-// atime of the root directory is the time of the store's creation, unless a program has set it.
-func (r *rescuer) checkRelated(ctx context.Context, root *node) error {
-	if same, err := r.to.GetAttr(ctx, root.attr.Ino); err != nil || same.Atime == root.attr.Atime {
-		return err
-	}
-	if shares, err := r.sharesFile(ctx, root); err != nil || shares {
-		return err
-	}
-	return fault.Foreign.Errorf("the source is not a copy of this store; check its path, or mount it and use 'pillarbox import'")
 }

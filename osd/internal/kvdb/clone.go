@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"syscall"
 )
 
 const clonePrefix = "check-"
@@ -21,6 +22,9 @@ func cloneDB(osdDir, db string) (clone string, err error) {
 		return "", fmt.Errorf("read database %s: %w", db, err)
 	}
 	clone, err = os.MkdirTemp(osdDir, clonePrefix)
+	if errors.Is(err, syscall.EROFS) {
+		clone, err = os.MkdirTemp("", "pillarbox-"+clonePrefix)
+	}
 	if err != nil {
 		return "", fmt.Errorf("copy the database to look at it: %w", err)
 	}

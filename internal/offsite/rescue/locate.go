@@ -1,0 +1,238 @@
+package rescue
+
+import (
+	"context"
+	"fmt"
+	"path"
+	"slices"
+	"strings"
+
+	"pillarbox/cachefs"
+	"pillarbox/internal/lostgroup"
+	"pillarbox/internal/simsync"
+	"pillarbox/objstore"
+)
+
+// reservations keeps two accounts from choosing one new name.
+type reservations struct {
+	mu      simsync.Mutex
+	origins map[string]string // by path
+	targets map[string]*node  // by origin and former path
+}
+
+// locate finds the account in the new primary, where it may have another name. Neither an equal
+// name nor an equal volume ID alone proves that two accounts belong to the same person.
+func (a *account) locate(ctx context.Context) error {
+	if a.top.parent == nil {
+		a.target = a.top
+	}
+	if a.target != nil {
+		return nil
+	}
+	now, err := a.to.PathOf(ctx, a.top.attr.Ino)
+	if err != nil && !objstore.Gone(err) {
+		return err
+	}
+	if a.opt.Diverged {
+		if err := a.identify(ctx, now); err != nil {
+			return err
+		}
+	}
+	a.removed = a.deleted
+	switch {
+	case a.shared && now == "":
+		_, had := a.opt.Forks[a.top.attr.Ino.Volume()]
+		a.removed = a.removed || had || a.opt.Diverged
+	case a.shared && (path.Dir(now) != "/lost+found" || now == a.top.path()):
+		if a.target, a.removed = nodeAt(now, a.top.attr), false; a.unnamed {
+			*a.top = *a.target
+		}
+		return nil
+	}
+	if restored, err := a.restoredAsNamesake(ctx, now); err != nil {
+		return err
+	} else if restored {
+		a.target, a.shared, a.removed, a.past = a.top, false, false, commonPast{}
+		return nil
+	}
+	return a.chooseName(ctx)
+}
+
+// nodeAt returns the node of an existing directory of the new primary.
+func nodeAt(dir string, attr objstore.Attr) *node {
+	n := &node{}
+	for name := range strings.FieldsFuncSeq(dir, func(r rune) bool { return r == '/' }) {
+		n = n.child(name, attr)
+	}
+	return n
+}
+
+// identify sets shared and past. Now is the path of the new primary's volume with the account's ID, or "".
+func (a *account) identify(ctx context.Context, now string) error {
+	there, err := a.to.inode(ctx, a.top.attr.Ino)
+	if there == nil {
+		return err
+	}
+	past, err := compareHistory(ctx, a.nodes, a.to)
+	if err != nil {
+		return err
+	}
+	mark, err := a.to.xattr(ctx, a.top.attr.Ino, a.proofAttr())
+	if err != nil {
+		return err
+	}
+	sameName := !a.unnamed && now == a.top.path()
+	if a.shared = past.proven || mark != "" || past.likely && sameName && !a.borrowed; a.shared {
+		a.past = past
+		return nil
+	}
+	// When a placement group is given up, its accounts keep only their names and volume IDs.
+	losses := func(s Store) uint64 { return lostgroup.OfVolume(s.Client.Map(), there.Ino.Volume()).Count }
+	switch {
+	case losses(a.to) <= losses(a.from) || now == "":
+	case sameName || a.unnamed && lostgroup.Closed(*there):
+		a.shared = true
+	case a.unnamed:
+		a.shared, err = a.sharesMessage(ctx, nodeAt(now, *there))
+	}
+	return err
+}
+
+// proofAttr names the attribute that replaces the proof of a common past, because a rescue changes ctimes.
+func (a *account) proofAttr() string { return fmt.Sprint(originAttr, ".", a.top.attr.Ctime) }
+
+// restoredAsNamesake reports whether the account of the same name has one of the messages, as it
+// does after the restore of one account.
+func (a *account) restoredAsNamesake(ctx context.Context, now string) (bool, error) {
+	reusedID := a.borrowed && now == a.top.path()
+	if !a.opt.Diverged || a.unnamed || a.deleted || reusedID {
+		return false, nil
+	}
+	return a.sharesMessage(ctx, a.top)
+}
+
+func (a *account) sharesMessage(ctx context.Context, other *node) (bool, error) {
+	messages, err := a.listMessages(ctx, other)
+	return slices.ContainsFunc(a.nodes, func(n *node) bool {
+		return n.isMessage() && slices.ContainsFunc(messages[uniqueName(n.name)], func(m objstore.Attr) bool { return isTwin(m, n.attr) })
+	}), err
+}
+
+// chooseName sets the target to the account that a rescue has created for this one, or else to a free name.
+func (a *account) chooseName(ctx context.Context) error {
+	a.names.mu.Lock()
+	defer a.names.mu.Unlock()
+	if a.names.origins == nil {
+		a.names.origins, a.names.targets = map[string]string{}, map[string]*node{}
+	}
+	key := fmt.Sprint(origin(a.top), a.top.path(), a.deleted)
+	if a.names.targets[key] == nil {
+		name, err := a.freeName(ctx)
+		if err != nil {
+			return err
+		}
+		target := a.top.parent.child(name, a.top.attr)
+		a.names.targets[key], a.names.origins[target.path()] = target, origin(a.top)
+	}
+	a.target = a.names.targets[key]
+	a.removed = a.unnamed || a.target.name != a.top.name
+	return nil
+}
+
+func (a *account) freeName(ctx context.Context) (string, error) {
+	siblings, err := a.namesLike(ctx, a.top)
+	if err != nil {
+		return "", err
+	}
+	taken := map[string]bool{}
+	for _, e := range siblings {
+		there, err := a.to.inode(ctx, e.Ino)
+		if err != nil {
+			return "", err
+		}
+		taken[e.Name] = there != nil || e.Ino != a.top.attr.Ino // only the account's own name may be left of it
+		mark, err := a.to.xattr(ctx, e.Ino, originAttr)
+		markOfOlderRelease := fmt.Sprint(a.opt.Dir, " ", a.top.attr.Ino.Volume())
+		if err != nil || mark == origin(a.top) || mark == markOfOlderRelease {
+			return e.Name, err
+		}
+	}
+	free := func(name string) bool {
+		return !taken[name] && a.names.origins[path.Join(a.top.parent.path(), name)] == ""
+	}
+	if (!a.removed || a.unnamed) && free(a.top.name) {
+		return a.top.name, nil
+	}
+	name := a.top.name + "." + a.opt.Dir
+	if a.deleted { // several accounts can have had its name
+		name += fmt.Sprint(".", a.top.attr.Ino.Volume())
+	}
+	for i := 1; ; i++ {
+		if free(numbered(name, i)) {
+			return numbered(name, i), nil
+		}
+	}
+}
+
+func numbered(name string, i int) string {
+	if i == 1 {
+		return name
+	}
+	return fmt.Sprint(name, ".", i)
+}
+
+// namesLike returns the new primary's entries with an account's name, with or without a suffix.
+func (r *rescuer) namesLike(ctx context.Context, top *node) (found []objstore.DirEntry, _ error) {
+	dir, err := r.resolve(ctx, top.parent, false)
+	if objstore.Gone(err) {
+		return nil, nil
+	} else if err != nil {
+		return nil, err
+	}
+	for e, err := range objstore.Entries(ctx, r.to, dir) {
+		if err != nil {
+			return nil, err
+		}
+		if e.Name == top.name || strings.HasPrefix(e.Name, top.name+".") {
+			found = append(found, e)
+		}
+	}
+	return found, nil
+}
+
+// claimTarget records that the target is this account, and opens it if it had been given up.
+func (a *account) claimTarget(ctx context.Context) error {
+	top := a.top.attr
+	if err := a.to.SetXattr(ctx, objstore.SetXattr{Ino: top.Ino, Name: a.proofAttr(), Value: []byte("1")}); err != nil {
+		return err
+	}
+	there, err := a.to.GetAttr(ctx, top.Ino)
+	if err == nil && lostgroup.Closed(there) {
+		owner := objstore.SetAttr{Ino: top.Ino, Set: objstore.SetMode | objstore.SetUid | objstore.SetGid, Mode: top.Mode &^ objstore.ModeType, Uid: top.Uid, Gid: top.Gid}
+		_, err = a.to.SetAttr(ctx, owner, false, cachefs.Caller{})
+	}
+	return err
+}
+
+// prepareTarget precedes each change of the target.
+func (a *account) prepareTarget(ctx context.Context) error {
+	if a.prepared {
+		return nil
+	}
+	_, err := a.resolve(ctx, a.target, false)
+	switch {
+	case err != nil && !objstore.Gone(err):
+		return err
+	case a.deleted:
+	case a.removed:
+		a.note(&a.report.Separate, a.target.path())
+	case err != nil:
+		a.note(&a.report.Created, a.target.path())
+	case a.shared && a.opt.Diverged && a.top.parent != nil && !a.opt.DryRun:
+		if err := a.claimTarget(ctx); err != nil {
+			return err
+		}
+	}
+	a.prepared = true
+	return nil
+}

@@ -1,0 +1,152 @@
+package rescue
+
+import (
+	"context"
+	"crypto/sha256"
+	"errors"
+	"slices"
+	"strings"
+
+	"pillarbox/objstore"
+	"pillarbox/objstore/volume"
+)
+
+// saveFiles copies the files that cannot be merged into one directory. Dovecot can import an
+// mdbox or sdbox only with all its files, so those are saved whole, or not at all.
+func (a *account) saveFiles(ctx context.Context) error {
+	if len(a.unsaved) == 0 {
+		return nil
+	}
+	if err := a.locate(ctx); err != nil {
+		return err
+	}
+	all, changed, wanted := findDboxes(a.nodes), dboxes{}, map[*node]bool{}
+	for _, n := range a.unsaved {
+		switch box := all.around(n); {
+		case box == nil:
+			wanted[n] = true
+		case !recordsMail(n):
+			wanted[n] = !strings.HasPrefix(n.name, "dovecot")
+		case changed[box] == "" && !a.outdated(ctx, n):
+			changed[box] = all[box]
+		}
+	}
+	files := slices.DeleteFunc(slices.Clone(a.nodes), func(n *node) bool {
+		inChangedBox := n.isFile() && changed.around(n) != nil && !strings.HasSuffix(n.name, ".lock")
+		return !wanted[n] && !inChangedBox
+	})
+	dir, err := a.saveDir(ctx, files)
+	if err != nil {
+		return err
+	}
+	for _, n := range files {
+		if ctx.Err() != nil {
+			return context.Cause(ctx)
+		}
+		a.settle(n, a.place(ctx, n, a.moved(n, dir), &a.report.Saved))
+	}
+	for box, format := range changed {
+		a.noteImport(Mailbox{format, a.moved(box, dir).path()})
+	}
+	return nil
+}
+
+// saveDir returns the first directory that has no other version of the files.
+func (a *account) saveDir(ctx context.Context, files []*node) (*node, error) {
+	if a.removed {
+		if fits, err := a.fits(ctx, files, a.target); err != nil || fits {
+			return a.target, err
+		}
+	}
+	for i := 1; ; i++ {
+		dir := a.target.child(numbered(a.opt.Dir, i), a.top.attr)
+		if dir.attr.Ino = 0; a.top.parent == nil { // such a name never becomes an account
+			dir.name = "." + dir.name
+		}
+		if fits, err := a.fits(ctx, files, dir); err != nil || fits {
+			return dir, err
+		}
+	}
+}
+
+func (a *account) fits(ctx context.Context, files []*node, dir *node) (bool, error) {
+	for _, n := range files {
+		var there objstore.Attr
+		parent, err := a.resolve(ctx, a.moved(n.parent, dir), false)
+		if err == nil {
+			there, err = a.to.Lookup(ctx, parent, n.name)
+		}
+		if objstore.Gone(err) || errors.Is(err, objstore.NotDir) { // the copy reports the latter
+			continue
+		}
+		if err != nil || !isCopy(there, n.attr) {
+			return false, err
+		}
+	}
+	return true, nil
+}
+
+// dboxes has the format of each top directory of an mdbox or sdbox.
+type dboxes map[*node]string
+
+func findDboxes(nodes []*node) dboxes {
+	found := dboxes{}
+	for _, n := range nodes {
+		if n.name != "dbox-Mails" {
+			continue
+		}
+		var top *node
+		for dir := n; dir != nil && !dir.attr.Ino.IsVolumeRoot(); dir = dir.parent {
+			if dir.name == "mailboxes" {
+				top = dir.parent
+			}
+		}
+		if top != nil {
+			found[top] = "sdbox"
+		}
+	}
+	for _, n := range nodes {
+		if n.name == "storage" && found[n.parent] != "" {
+			found[n.parent] = "mdbox"
+		}
+	}
+	return found
+}
+
+// around returns the top directory of a file's mailbox, or nil.
+func (d dboxes) around(n *node) *node {
+	for n != nil && d[n] == "" {
+		n = n.parent
+	}
+	return n
+}
+
+// recordsMail reports whether a delivery to a dbox creates or extends a file.
+func recordsMail(n *node) bool {
+	isLog := n.name == "dovecot.index.log" || n.name == "dovecot.map.index.log"
+	return isLog || n.parent.name == "storage" && strings.HasPrefix(n.name, "m.") || volume.IsMessage(n.parent.name, n.name)
+}
+
+// outdated reports whether the new primary or a rescued replica has only appended to a file.
+func (a *account) outdated(ctx context.Context, n *node) bool {
+	own, err := a.from.digest(ctx, n.attr)
+	if err != nil {
+		return false
+	}
+	beginsWithFile := func(s Store) bool {
+		sum, err := s.digest(ctx, n.attr)
+		return err == nil && sum == own
+	}
+	return a.shared && !a.removed && beginsWithFile(a.to) ||
+		slices.ContainsFunc(a.earlier, func(r replica) bool { return len(r.account.failures) == 0 && beginsWithFile(r.account.from) })
+}
+
+// digest hashes the first file.Size bytes of a file.
+func (s Store) digest(ctx context.Context, file objstore.Attr) (string, error) {
+	sum := sha256.New()
+	err := s.read(ctx, file, func(data []byte, _ uint64) error {
+		_, err := sum.Write(data)
+		return err
+	})
+	return string(sum.Sum(nil)), err
+}
