@@ -167,3 +167,35 @@ func TestStandbyIsRepairedFromPrimary(t *testing.T) {
 	a.sameText(point, files)
 	b.healthy(1)
 }
+
+// TestPrimaryGoesBackUnderReplicator loses a map in which the only OSD is down. A replicator
+// that kept that map would never ask the OSD again.
+func TestPrimaryGoesBackUnderReplicator(t *testing.T) {
+	a, b, mount, _ := sitePair(t)
+	files := map[string]string{}
+	restartPrimary := func(fn func()) {
+		b.awaitReplicated()
+		a.stop(mount)
+		fn()
+		a.awaitUp()
+		a.restart(mount)
+		awaitMount(mount, a.point)
+	}
+	a.sameSizes(a.point, "common", files)
+	var rollBack func()
+	restartPrimary(func() { rollBack = a.snapshot(a.all[1], a.all[0]) })
+	for range 10 {
+		a.asAdmin("set", "noout")
+		a.asAdmin("unset", "noout")
+	}
+	a.sameSizes(a.point, "lost", files)
+	restartPrimary(rollBack)
+
+	b.awaitCode("STANDBY_AHEAD")
+	b.asAdmin(a.with("rejoin", "--peer", a.admin)...)
+	a.sameSizes(a.point, "new", files)
+	b.awaitReplicated()
+	b.healthy(1)
+	point, _ := b.mount("mx", "key-file="+a.path("keys"))
+	a.sameText(point, files)
+}

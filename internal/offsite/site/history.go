@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/binary"
 	"errors"
+	"reflect"
 	"slices"
 
 	"pillarbox/internal/offsite"
@@ -13,6 +14,14 @@ import (
 )
 
 var errForked = errors.New("the primary has lost changes that the standby has; see 'pillarbox health detail' at the standby")
+
+// continues reports whether a map can follow one that was known before it was read.
+func continues(read, known *objstore.Map) bool {
+	if read.Epoch == known.Epoch {
+		return reflect.DeepEqual(read.Clone(), known.Clone()) // without the cached placement
+	}
+	return read.Epoch > known.Epoch && read.Meta().PGs >= known.Meta().PGs
+}
 
 // mapWentBack reports whether the primary's map lacks groups or locked holds that the standby
 // has seen. No command removes either.

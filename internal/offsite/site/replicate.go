@@ -42,6 +42,8 @@ type Replicator struct {
 type side struct {
 	*Cluster
 	read mon.SiteState // without a Map if the monitors did not respond
+
+	outdated bool // Cluster has used a map that the site has lost
 }
 
 func (s side) site() objstore.Site { return s.read.Map.Site }
@@ -57,6 +59,30 @@ func (s *side) refresh(ctx context.Context, access Access, log *slog.Logger) (er
 		return fmt.Errorf("the monitors of %s: %w", access.Conf, err)
 	}
 	return nil
+}
+
+// refresh reads a site's state. Connections and clients accept only newer maps, so it replaces
+// them if the site has gone back in time.
+func (r *Replicator) refresh(ctx context.Context, s *side, access Access) error {
+	if s.Cluster == nil {
+		return s.refresh(ctx, access, r.Log)
+	}
+	known := s.Map()
+	if err := s.refresh(ctx, access, r.Log); err != nil {
+		return err
+	}
+	if s.outdated = s.outdated || !continues(s.read.Map, known); !s.outdated {
+		return nil
+	}
+	r.Log.Warn("a site has gone back in time; reconnecting", "conf", access.Conf, "epoch", s.read.Map.Epoch)
+	r.stopStream()
+	var fresh side
+	err := fresh.refresh(ctx, access, r.Log)
+	if fresh.Cluster != nil {
+		err = errors.Join(err, s.Close())
+		*s = fresh
+	}
+	return err
 }
 
 // Run works until ctx ends. It fails only for a cause that needs the admin.
@@ -99,7 +125,7 @@ var errNotPaired = errors.New("the clusters are not paired with each other")
 func (r *Replicator) step(ctx context.Context) error {
 	r.asOf = time.Time{}
 	began := time.Now()
-	if err := errors.Join(r.local.refresh(ctx, r.Local, r.Log), r.peer.refresh(ctx, r.Peer, r.Log)); err != nil {
+	if err := errors.Join(r.refresh(ctx, &r.local, r.Local), r.refresh(ctx, &r.peer, r.Peer)); err != nil {
 		if s := r.stream; s != nil && s.to.Map().Site.Since != s.toMap.Site.Since {
 			r.stopStream()
 		}
