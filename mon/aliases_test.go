@@ -27,6 +27,7 @@ var (
 		Unknown      string
 
 		DefaultMaxAgeSeconds int64
+		ExpectedSince        time.Time
 	}{})
 	_ = ShippingStatus(struct {
 		AsOf       time.Time

@@ -30,9 +30,6 @@ const (
 // featureBackupAge is announced by a monitor that checks the age of backups.
 const featureBackupAge = "backup-age"
 
-// defaultBackupAge allows for weekly backups.
-const defaultBackupAge = 8 * 24 * time.Hour
-
 // IsProtectionCommand reports whether words report a backup or the shipping lag, or
 // request the BackupStatus. Unrestricted clients may send these commands.
 func IsProtectionCommand(words []string) bool {
@@ -81,6 +78,11 @@ func reportForkedBackup(m *Monitor, ctx context.Context, _ moncmd.None) (none mo
 
 // AdoptBackups takes over the policy and the backups of the store that this cluster continues.
 func (m *Monitor) AdoptBackups(ctx context.Context, b *BackupStatus) error {
+	if b.DefaultMaxAgeSeconds > 0 {
+		if _, err := expectBackups(m, ctx, moncmd.None{}); err != nil {
+			return err
+		}
+	}
 	if off := b.LastComplete != nil && b.DefaultMaxAgeSeconds == 0; b.MaxAgeSeconds == 0 && !off {
 		return m.saveBackups(ctx, nil, b)
 	}
@@ -97,6 +99,9 @@ func (m *Monitor) saveBackups(ctx context.Context, policy *BackupPolicy, b *Back
 	}
 	if b.Last != nil {
 		ops = append(ops, clientv3.OpDelete(keyForkedBackup))
+	}
+	if policy != nil && policy.MaxAgeSeconds == 0 { // the admin has given backups up
+		ops = append(ops, clientv3.OpDelete(keyFailedBackups))
 	}
 	return m.write(ctx, ops...)
 }
@@ -135,11 +140,17 @@ func (m *Monitor) readBackups(ctx context.Context, opts ...clientv3.OpOption) (*
 	if err == nil {
 		b.LastComplete, err = db.ReadRecord[BackupRun](ctx, database{m}, keyCompleteBackup, clientv3.WithSerializable())
 	}
-	if err != nil || b.LastComplete == nil {
+	if err == nil && b.Last == nil {
+		b.ExpectedSince, err = backupsExpectedSince(ctx, m)
+	}
+	if err != nil {
 		return b, err
 	}
-	if policy == nil {
-		b.DefaultMaxAgeSeconds = int64(defaultBackupAge / time.Second)
+	if inUse := b.Last != nil || !b.ExpectedSince.IsZero(); inUse && policy == nil {
+		b.DefaultMaxAgeSeconds = int64(status.DefaultBackupAge / time.Second)
+	}
+	if b.LastComplete == nil {
+		return b, nil
 	}
 	if b.AgeSeconds = m.backupAge.seconds(b.LastComplete.Began, m.now()); b.AgeSeconds == nil {
 		b.Unknown = fmt.Sprintf("the last complete backup is dated %s, which is in the future; check the clock", b.LastComplete.Began.Format(time.RFC3339))
@@ -156,12 +167,18 @@ func (m *Monitor) NoteBackups(ctx context.Context, st *Status) {
 		st.Add(HealthCheck{Code: "BACKUP_FORKED", Severity: HealthErr, Summary: "the store has gone back in time since its last backup", Detail: []string{
 			"the backup job that started at " + refused.Began.Format(time.RFC3339) + " was refused; its log names the location"}})
 	}
-	if err = cmp.Or(err, unreadable, notePending(ctx, m, st)); err != nil {
+	failures, failuresErr := readBackupFailures(ctx, m, clientv3.WithSerializable())
+	if err = cmp.Or(err, unreadable, failuresErr, notePending(ctx, m, st)); err != nil {
 		b.Unknown = "cannot read the record of backups: " + err.Error()
-	} else if cmp.Or(b.MaxAgeSeconds, b.DefaultMaxAgeSeconds) == 0 || st.Site != nil && (objstore.Site{Role: st.Site.Role}).Receives() {
+	} else if st.Site != nil && (objstore.Site{Role: st.Site.Role}).Receives() {
 		return
 	}
-	status.CheckBackups(st, b)
+	if refused == nil {
+		failures.Check(st)
+	}
+	if err != nil || cmp.Or(b.MaxAgeSeconds, b.DefaultMaxAgeSeconds) > 0 {
+		status.CheckBackups(st, b, m.now())
+	}
 }
 
 // noteUncheckedBackups names the monitors that were downgraded after the maximum age was set.

@@ -144,6 +144,8 @@ var handlers = []handler{
 	handle(moncmd.BackupPending, reportPending(objstore.RetentionBackups)),
 	handle(moncmd.ShipPending, reportPending(objstore.RetentionHistory)),
 	handle(moncmd.BackupVerified, reportVerifiedBackup),
+	handle(moncmd.BackupResult, reportBackupResult),
+	handle(moncmd.BackupExpected, expectBackups),
 	handle(moncmd.BackupForked, reportForkedBackup), // before BackupReport
 	handle(moncmd.BackupReport, (*Monitor).cmdBackupReport),
 	handle(moncmd.UncoveredReport, (*Monitor).cmdCoverageReport), // before ShipReport

@@ -9,6 +9,7 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"pillarbox/internal/moncmd"
 	"pillarbox/mon/internal/access"
 	"pillarbox/mon/internal/db"
 )
@@ -18,8 +19,9 @@ const inheritBatch = 500
 
 // Contents is what a monitor passes on to a successor with another certificate authority.
 type Contents struct {
-	Seed                  // the secrets of its S3 users are in clear
-	Backups *BackupPolicy // from a backup, if there is no old monitor
+	Seed                   // the secrets of its S3 users are in clear
+	Backups  *BackupPolicy // from a backup, if there is no old monitor
+	BackedUp bool          // likewise: health expects backups even without a policy
 
 	records []clientv3.Op
 }
@@ -55,6 +57,11 @@ func (m *Monitor) Inherit(ctx context.Context, c *Contents, command string) erro
 	rest, err := db.AppendRecord(c.records, keyBackupPolicy, c.Backups)
 	if err != nil {
 		return err
+	}
+	if c.BackedUp {
+		if _, err := expectBackups(m, ctx, moncmd.None{}); err != nil {
+			return err
+		}
 	}
 	for batch := range slices.Chunk(rest, inheritBatch) {
 		if err := m.write(ctx, batch...); err != nil {

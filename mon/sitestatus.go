@@ -5,6 +5,8 @@ import (
 	"context"
 	"time"
 
+	clientv3 "go.etcd.io/etcd/client/v3"
+
 	"pillarbox/internal/moncmd"
 	"pillarbox/mon/internal/db"
 	"pillarbox/mon/internal/status"
@@ -20,6 +22,9 @@ type SiteState struct {
 	Session uint64        `json:"session"` // the last ID that is used up
 	Now     time.Time     `json:"now"`
 	Backups *BackupPolicy `json:"backups,omitempty"`
+
+	// DefaultBackupAge means that health expects backups although Backups is nil.
+	DefaultBackupAge bool `json:"default_backup_age,omitempty"`
 
 	Damaged map[int][]objstore.ChunkID `json:"damaged,omitempty"` // Report.BadChunks, by OSD
 	Lost    int                        `json:"lost,omitempty"`    // the most chunks that an OSD reports as lost
@@ -43,6 +48,8 @@ func getSite(m *Monitor, ctx context.Context, _ moncmd.None) (s SiteState, err e
 	if s.Backups, err = db.ReadRecord[BackupPolicy](ctx, database{m}, keyBackupPolicy); err != nil {
 		return s, err
 	}
+	backups, err := m.readBackups(ctx, clientv3.WithSerializable())
+	s.DefaultBackupAge = err == nil && backups.DefaultMaxAgeSeconds > 0 // health reports a damaged record
 	if s.Session, _, err = m.lastSession(ctx); err != nil {
 		return s, err
 	}

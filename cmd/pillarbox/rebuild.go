@@ -100,6 +100,9 @@ func runRebuild(c *cli.Context) error {
 	if opt.Cluster != nil || opt.Dir != "" {
 		text += skipUIDsAdvice(began)
 	}
+	if newStore := opt.Cluster != nil || opt.Dir != "" && r.Pool == ""; newStore {
+		text += "The original's backup location refuses this store. If the original is gone, run the backup once with --adopt.\n"
+	}
 	return errors.Join(rebuiltError(opt, r), showText(c, r, text))
 }
 
@@ -161,7 +164,7 @@ func rebuiltText(opt restore.Options, r restore.Result) (text string) {
 		}
 		return text + fmt.Sprintf("restored %s, %s, in %s\n", plural.Count(r.Account.Files, "file", "files"), formatSize(r.Account.Bytes), terminal.Quote(opt.To))
 	case opt.Cluster != nil:
-		return text + fmt.Sprintf("restored store %s into cluster %s, which now accepts mail.\nMount it with --key-file %s, and give it new locations for backups and log shipping.\n", r.FSID, r.Cluster, shellQuote(opt.KeyFile))
+		return text + fmt.Sprintf("restored store %s into cluster %s, which now accepts mail.\nMount it with --key-file %s, and give it a new location for log shipping.\n", r.FSID, r.Cluster, shellQuote(opt.KeyFile))
 	case opt.Dir == "" && backup:
 		return text + fmt.Sprintf("store %s of host %s: %s\n", r.FSID, r.Host, size)
 	case opt.Dir == "":

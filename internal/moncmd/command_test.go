@@ -96,6 +96,8 @@ var released = []sample{
 	pin(UpgradeStatus, "upgrade status"),
 	pin(UpgradeEnable, "upgrade enable"),
 	pin(ShipForked, "ship report forked"),
+	pin(BackupResult, "backup report result /backup full"),
+	pin(BackupExpected, "backup report expected"),
 	pin(BackupVerified, "backup report verified 3s"),
 	pin(ShipReport, "ship report 3s"),
 	pin(UncoveredReport, "ship report uncovered unknown"),

@@ -93,6 +93,7 @@ func Combine(s Sources) (*Plan, error) {
 		return nil, err
 	}
 	p.Lost = []Item{Certificates, Tokens}
+	p.Contents.BackedUp = s.Backup != nil && s.Backup.BackedUp
 	switch {
 	case s.Monitor != nil:
 		*p.Contents = *s.Monitor
@@ -259,4 +260,6 @@ type Backup struct {
 	Map     *objstore.Map
 	S3      []mon.S3User
 	Policy  mon.BackupPolicy
+
+	BackedUp bool // false for shipped data of a store without backups
 }

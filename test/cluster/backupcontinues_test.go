@@ -42,10 +42,26 @@ func TestBackupsContinueAfterSwitchAndRestore(t *testing.T) {
 	a.sameText(point, files)
 	a.awaitText(a.printed("health", point), "BACKUP_OLD")
 	a.wantFailure("add --adopt", append(backup, point)...)
+	a.awaitText(a.printed("health", "detail", point), "BACKUP_FAILED", "add --adopt")
 	a.run(append(backup, "--adopt", point)...)
 	a.must(os.Mkdir(point+"/example.org/new", 0o700))
 	a.run(append(backup, point)...)
 	a.run("health", point)
 	a.run(a.with("backup", "verify", "--from", a.path("backups"))...)
 	b.wantRefusal("was cloned", append(backup, "--work-dir", b.path("work"))...)
+}
+
+func TestDefaultBackupAgeSurvivesSwitchAndRestore(t *testing.T) {
+	a, b, _, _ := sitePair(t)
+	a.asAdmin(a.with("backup", "--to", a.path("backups"), "--work-dir", a.path("work"))...)
+	b.awaitReplicated()
+	a.asAdmin("demote")
+	b.asAdmin("promote")
+	a.run(a.with("restore", "--from", a.path("backups"), "--data", a.path("restored"))...)
+	point, _ := a.up("restored")
+	c := smallCluster(t, 1)
+	c.asAdmin(a.with("restore", "--from", a.path("backups"))...)
+	for _, store := range []string{"--conf=" + b.admin, "--conf=" + c.admin, point} {
+		a.awaitText(a.printed("status", store), "no complete backup is recorded; maximum age 8d")
+	}
 }

@@ -3,16 +3,24 @@ package admin
 import (
 	"cmp"
 	"context"
+	"errors"
+	"strings"
+	"time"
 
 	"golang.org/x/sys/unix"
 
 	"pillarbox/cachefs/stack"
 	"pillarbox/internal/adminapi"
 	"pillarbox/internal/daemon"
+	"pillarbox/internal/moncmd"
 	"pillarbox/internal/mountpoint"
 	"pillarbox/internal/offsite/mirror"
+	"pillarbox/internal/terminal"
+	"pillarbox/objstore"
 	"pillarbox/objstore/fault"
 )
+
+const resultTimeout = 10 * time.Second
 
 // BackupOptions configure a backup. To and WorkDir may be relative.
 type BackupOptions struct {
@@ -46,6 +54,9 @@ func (s *Store) Backup(ctx context.Context, opt BackupOptions, progress BackupPr
 		return nil, err
 	}
 	r, err := s.backup(ctx, opt, progress)
+	if reportErr := s.reportResult(ctx, opt.To, err); reportErr != nil {
+		progress.Warn("health will not show the result of this job: " + reportErr.Error())
+	}
 	if r != nil && onOverlay(opt.To) {
 		progress.Warn(opt.To + " is on an overlay file system, so replacing a container deletes these backups; put them on a volume")
 	}
@@ -53,6 +64,24 @@ func (s *Store) Backup(ctx context.Context, opt BackupOptions, progress BackupPr
 		progress.Warn("a restore needs master key " + r.UncopiedKey + ", and no copy of it is recorded; copy the key file off site, and run 'pillarbox key check-copy'")
 	}
 	return r, err
+}
+
+// reportResult tells the monitors how a job has ended, unless it was cancelled or another one is running.
+func (s *Store) reportResult(ctx context.Context, location string, failure error) error {
+	if cancelled := ctx.Err() != nil; cancelled || fault.Of(failure) == fault.Locked {
+		return nil
+	}
+	result := moncmd.JobResult{Location: strings.ToValidUTF8(location, "?")}
+	if failure != nil {
+		result.Failure = terminal.OneLine(failure)
+	}
+	ctx, cancel := context.WithTimeout(ctx, resultTimeout)
+	defer cancel()
+	err := moncmd.BackupResult.Send(ctx, s.Command, result, &moncmd.None{})
+	if errors.Is(err, objstore.Invalid) { // the monitor runs an older release
+		return nil
+	}
+	return err
 }
 
 // onOverlay reports whether path is a directory on the kind of file system that a container has as its root.

@@ -48,7 +48,7 @@ func (r *driver) restoreCluster(ctx context.Context, s *source) (err error) {
 			return fault.Usage.Errorf("the bodies in external pool %s need --pool %[1]s=FILE", p.Name)
 		}
 	}
-	origin := site.Origin{Source: s.id, Bytes: s.bytes, Map: originalMap(s.about), Session: s.about.Session, Users: s.about.S3, Backups: s.about.Backups}
+	origin := site.Origin{Source: s.id, Bytes: s.bytes, Map: originalMap(s.about), Session: s.about.Session, Users: s.about.S3, Backups: s.about.Backups, BackedUp: s.about.BackedUp}
 	if c.Restore, err = c.BeginRestore(ctx, origin, r.opt.Cluster.Layouts); err != nil {
 		return err
 	}

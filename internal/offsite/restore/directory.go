@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"pillarbox/internal/datadir"
+	"pillarbox/internal/moncmd"
 	"pillarbox/mon"
 	"pillarbox/objstore"
 	"pillarbox/objstore/durable"
@@ -156,7 +157,10 @@ func (r *driver) fill(ctx context.Context, d *datadir.Dir, s *source) (err error
 	if err != nil {
 		return err
 	}
-	if err := errors.Join(m.KeepS3(ctx, about.S3), m.AdoptBackups(ctx, &mon.BackupStatus{BackupPolicy: about.Backups}), m.Close()); err != nil {
+	if about.BackedUp {
+		err = moncmd.BackupExpected.Send(ctx, m.S3Client(), moncmd.None{}, &moncmd.None{})
+	}
+	if err := errors.Join(err, m.KeepS3(ctx, about.S3), m.AdoptBackups(ctx, &mon.BackupStatus{BackupPolicy: about.Backups}), m.Close()); err != nil {
 		return err
 	}
 	mirror := r.opt.MirrorOf != ""

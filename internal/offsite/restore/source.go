@@ -101,7 +101,7 @@ func openBackup(ctx context.Context, backups *ship.Backups, b *ship.Backup, prog
 	s.chunk = func(ctx context.Context, index chunkIndex, id objstore.ChunkID) ([]byte, error) {
 		return backups.Body(ctx, index(id), id)
 	}
-	s.about, err = shipping.ParseAbout(b.About)
+	s.about, err = shipping.AboutBackup(b)
 	return s, err
 }
 

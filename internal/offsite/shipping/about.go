@@ -29,6 +29,8 @@ type About struct {
 	Layout      *Layout       `json:"layout,omitempty"` // nil in the copies of earlier releases
 
 	Backups mon.BackupPolicy `json:"backups,omitzero"`
+	// BackedUp makes the health of a restored store expect backups, even without a policy.
+	BackedUp bool `json:"backed_up,omitempty"`
 }
 
 // AboutCache encodes About for the manifest. The shipper asks every few seconds,
@@ -44,7 +46,7 @@ type AboutCache struct {
 	mu      simsync.Mutex
 	version string // of users
 	users   []mon.S3User
-	backups mon.BackupPolicy
+	backups mon.BackupStatus
 	rest    []byte // the description without users
 	encoded json.RawMessage
 }
@@ -65,9 +67,9 @@ func (c *AboutCache) refresh(ctx context.Context) error {
 		return err
 	}
 	if b := c.Users.Backups(ctx); b.Unknown == "" || b.MaxAgeSeconds > 0 { // older monitors have no policy
-		c.backups = b.BackupPolicy
+		c.backups = *b
 	}
-	about.Backups = c.backups
+	about.Backups, about.BackedUp = c.backups.BackupPolicy, c.backups.DefaultMaxAgeSeconds > 0
 	rest, err := json.Marshal(about)
 	if err != nil {
 		return err
@@ -110,6 +112,15 @@ func ParseAbout(b json.RawMessage) (*About, error) {
 		return nil, fmt.Errorf("cannot identify the store from the shipped data: %w", errors.Join(objstore.Corrupt, err))
 	}
 	return about, about.Map.Validate()
+}
+
+// AboutBackup decodes the description in a backup.
+func AboutBackup(b *ship.Backup) (*About, error) {
+	about, err := ParseAbout(b.About)
+	if err == nil {
+		about.BackedUp = true // a first backup does not say so
+	}
+	return about, err
 }
 
 // Layout holds the settings of a cluster that About.Map, the map of a single-node
@@ -166,5 +177,5 @@ func LatestAbout(ctx context.Context, location, keyFile string) (about *About, e
 	if err != nil {
 		return nil, err
 	}
-	return ParseAbout(b.About)
+	return AboutBackup(b)
 }

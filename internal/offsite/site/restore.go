@@ -27,7 +27,9 @@ type Origin struct {
 	Session uint64        // at least the highest ID that its chunks use
 	Users   []mon.S3User
 	Backups mon.BackupPolicy
-	Bytes   int64 // a lower bound of its size
+
+	BackedUp bool  // see shipping.About
+	Bytes    int64 // a lower bound of its size
 }
 
 // Restore fills a cluster. The caller loads the metadata in numbered steps, visits the
@@ -84,6 +86,11 @@ func (c *Cluster) BeginRestore(ctx context.Context, o Origin, layouts Layouts) (
 	}
 	if o.Backups.MaxAgeSeconds > 0 {
 		if err := c.setBackupPolicy(ctx, o.Backups); err != nil {
+			return nil, err
+		}
+	}
+	if o.BackedUp {
+		if err := c.expectBackups(ctx); err != nil {
 			return nil, err
 		}
 	}

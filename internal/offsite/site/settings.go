@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
+	"errors"
 	"maps"
 	"slices"
 	"time"
@@ -46,13 +47,34 @@ func (c *settingsCopier) copy(ctx context.Context, from, to side, asOf time.Time
 		}
 		c.epochs[1] = to.read.Map.Epoch
 	}
-	if want, have := from.read.Backups, to.read.Backups; want != nil && (have == nil || *have != *want) && time.Since(c.refused) > time.Minute {
-		if err := to.setBackupPolicy(ctx, *want); err != nil { // it needs every monitor, and replication does not
+	if time.Since(c.refused) > time.Minute {
+		if err := copyBackupPolicy(ctx, from, to); err != nil { // it needs every monitor, and replication does not
 			c.refused = time.Now()
 			to.Log.Warn("cannot copy the maximum age of backups; retrying", "err", err)
 		}
 	}
 	return c.copyUsers(ctx, from, to)
+}
+
+// copyBackupPolicy makes the standby's health expect backups after a promotion, as the primary's does.
+func copyBackupPolicy(ctx context.Context, from, to side) error {
+	switch want, have := from.read.Backups, to.read.Backups; {
+	case want != nil && (have == nil || *have != *want):
+		return to.setBackupPolicy(ctx, *want)
+	case have == nil && from.read.DefaultBackupAge && !to.read.DefaultBackupAge:
+		return to.expectBackups(ctx)
+	}
+	return nil
+}
+
+func (c *Cluster) expectBackups(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, monitorTime)
+	defer cancel()
+	err := moncmd.BackupExpected.Send(ctx, c.conn.Member.Mons.Command, moncmd.None{}, &moncmd.None{})
+	if errors.Is(err, objstore.Invalid) { // the monitor runs an older release
+		return nil
+	}
+	return err
 }
 
 func (c *Cluster) setBackupPolicy(ctx context.Context, p mon.BackupPolicy) error {

@@ -32,17 +32,20 @@ type BackupStatus struct {
 	AgeSeconds   *int64     `json:"age_seconds,omitempty"` // of LastComplete; nil if there is none or Unknown is set
 	Unknown      string     `json:"unknown,omitempty"`     // why the age is unknown
 
-	// DefaultMaxAgeSeconds applies from the first complete backup until the admin sets a policy.
+	// DefaultMaxAgeSeconds applies from the first backup, or from ExpectedSince, until the admin sets a policy.
 	DefaultMaxAgeSeconds int64 `json:"default_max_age_seconds,omitempty"`
+	// ExpectedSince is when a store without a backup began to continue one that had backups.
+	ExpectedSince time.Time `json:"expected_since,omitzero"`
 }
 
 // CheckBackups adds the checks of the last backup.
-func CheckBackups(st *Status, b *BackupStatus) {
+func CheckBackups(st *Status, b *BackupStatus, now time.Time) {
 	seconds := cmp.Or(b.MaxAgeSeconds, b.DefaultMaxAgeSeconds)
 	limit := time.Duration(seconds) * time.Second
 	switch {
 	case b.Unknown != "":
 		BackupUnknown(st, b.Unknown)
+	case b.MaxAgeSeconds == 0 && now.Sub(b.ExpectedSince).Abs() <= limit: // the first backup is not due yet
 	case b.LastComplete == nil:
 		st.Add(HealthCheck{"BACKUP_OLD", HealthWarn, "no complete backup is recorded", []string{fmt.Sprintf("no complete backup is recorded; the maximum age is %v", limit)}})
 	case *b.AgeSeconds > seconds:

@@ -1,0 +1,50 @@
+package mon
+
+import (
+	"context"
+	"time"
+
+	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"pillarbox/internal/moncmd"
+	"pillarbox/mon/internal/db"
+	"pillarbox/mon/internal/status"
+)
+
+const (
+	keyFailedBackups  = db.PrefixRecord + "backup/failed"
+	keyExpectedBackup = db.PrefixRecord + "backup/expected"
+)
+
+// reportBackupResult records how a backup job has ended.
+func reportBackupResult(m *Monitor, ctx context.Context, req moncmd.JobResult) (none moncmd.None, _ error) {
+	failures, err := readBackupFailures(ctx, m)
+	if err != nil {
+		return none, err
+	}
+	return none, db.WriteRecord(ctx, database{m}, keyFailedBackups, failures.With(req, m.now().UTC()))
+}
+
+func readBackupFailures(ctx context.Context, m *Monitor, opts ...clientv3.OpOption) (status.BackupFailures, error) {
+	failures, err := db.ReadRecord[status.BackupFailures](ctx, database{m}, keyFailedBackups, opts...)
+	if failures == nil {
+		return nil, err
+	}
+	return *failures, nil
+}
+
+// expectBackups starts the default maximum age, unless it has started before.
+func expectBackups(m *Monitor, ctx context.Context, _ moncmd.None) (none moncmd.None, _ error) {
+	if since, err := backupsExpectedSince(ctx, m); err != nil || !since.IsZero() {
+		return none, err
+	}
+	return none, db.WriteRecord(ctx, database{m}, keyExpectedBackup, BackupRun{Began: m.now().UTC()})
+}
+
+func backupsExpectedSince(ctx context.Context, m *Monitor) (time.Time, error) {
+	run, err := db.ReadRecord[BackupRun](ctx, database{m}, keyExpectedBackup, clientv3.WithSerializable())
+	if run == nil {
+		return time.Time{}, err
+	}
+	return run.Began, nil
+}

@@ -1,0 +1,45 @@
+package mon
+
+import (
+	"testing"
+	"time"
+
+	"pillarbox/internal/moncmd"
+)
+
+func TestFailedBackupJobs(t *testing.T) {
+	m := open(t, t.TempDir())
+	job := func(location, failure string, want ...string) {
+		t.Helper()
+		must(t, moncmd.BackupResult.Send(t.Context(), m.S3Client(), moncmd.JobResult{Location: location, Failure: failure}, &moncmd.None{}))
+		wantChecks(t, m, "after the job for "+location, want...)
+	}
+	job("/mistyped", "no such directory", "BACKUP_FAILED")
+	job("/near", "")
+	job("/far", "full", "BACKUP_FAILED")
+	job("/near", "")
+	job("/far", "full", "BACKUP_FAILED")
+	job("/near", "", "BACKUP_FAILED")
+	job("/far", "")
+	job("/far", "full", "BACKUP_FAILED")
+	must(t, setMaxAge(t, m, "0"))
+	wantChecks(t, m, "turned off")
+}
+
+func TestBackupJobThatNeverRuns(t *testing.T) {
+	m := open(t, t.TempDir())
+	expect := func() { must(t, moncmd.BackupExpected.Send(t.Context(), m.S3Client(), moncmd.None{}, &moncmd.None{})) }
+	expect()
+	wantChecks(t, m, "just after a restore")
+	defer outvote(m, 9*24*time.Hour)()
+	expect()
+	wantChecks(t, m, "nine days later", "BACKUP_OLD")
+	must(t, m.S3Client().ReportBackup(t.Context(), time.Now(), 0, 0))
+	wantChecks(t, m, "after a backup")
+}
+
+func TestOnlyIncompleteBackups(t *testing.T) {
+	m := open(t, t.TempDir())
+	must(t, m.S3Client().ReportBackup(t.Context(), time.Now(), 0, 1))
+	wantChecks(t, m, "without a policy", "BACKUP_OLD", "BACKUP_INCOMPLETE")
+}

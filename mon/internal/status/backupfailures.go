@@ -1,0 +1,60 @@
+package status
+
+import (
+	"fmt"
+	"time"
+
+	"pillarbox/internal/moncmd"
+	"pillarbox/internal/terminal"
+)
+
+// DefaultBackupAge allows for weekly backups.
+const DefaultBackupAge = 8 * 24 * time.Hour
+
+const maxBackupFailures = 16
+
+// BackupFailures lists the locations whose last backup job has failed, newest first.
+//
+// A success elsewhere hides a failure, because the admin may have corrected or changed the
+// location. If it then fails again, it has a job of its own, and other successes do not hide it.
+type BackupFailures []backupFailure
+
+type backupFailure struct {
+	Location   string    `json:"location"`
+	Cause      string    `json:"cause"`
+	Time       time.Time `json:"time"`
+	Superseded bool      `json:"superseded,omitempty"` // another location has had a success since
+	OwnJob     bool      `json:"own_job,omitempty"`
+}
+
+// With returns the list after a job has ended.
+func (list BackupFailures) With(result moncmd.JobResult, now time.Time) BackupFailures {
+	failed := result.Failure != ""
+	next := BackupFailures{}
+	if failed {
+		next = append(next, backupFailure{Location: result.Location, Cause: result.Failure, Time: now})
+	}
+	for _, f := range list {
+		switch same := f.Location == result.Location; {
+		case same && failed:
+			next[0].OwnJob = f.OwnJob || f.Superseded
+		case !same && now.Sub(f.Time) <= DefaultBackupAge:
+			f.Superseded = f.Superseded || !failed
+			next = append(next, f)
+		}
+	}
+	return next[:min(len(next), maxBackupFailures)]
+}
+
+// Check adds BACKUP_FAILED.
+func (list BackupFailures) Check(st *Status) {
+	var detail []string
+	for _, f := range list {
+		if f.OwnJob || !f.Superseded {
+			detail = append(detail, terminal.Escape(fmt.Sprintf("the job for %s failed at %s: %s", f.Location, f.Time.Format(time.RFC3339), f.Cause)))
+		}
+	}
+	if len(detail) > 0 {
+		st.Add(HealthCheck{"BACKUP_FAILED", HealthWarn, "the last backup job has failed", detail})
+	}
+}
