@@ -40,6 +40,7 @@ func backupCommand() *cli.Command {
 			&cli.StringFlag{Name: "to", Usage: "`LOCATION` for the backups: an existing directory, or a pool configuration file with its own prefix"},
 			keyFile(), retention(), shortenNowFlag(),
 			&cli.BoolFlag{Name: "adopt", Usage: "start over in an emptied LOCATION, or continue the original's backups after a restore"},
+			&cli.BoolFlag{Name: "accept-loss", Usage: "for a cluster: continue in LOCATION after a placement group has lost mail; the backups with that mail then expire as usual"},
 			&cli.BoolFlag{Name: "full", Usage: "also read the unchanged accounts, and upload every object that is missing from LOCATION"},
 			&cli.StringFlag{Name: "data", Usage: "data `DIR` of a running single-node store (instead of --conf)"}, confFlag(),
 			&cli.StringFlag{Name: "work-dir", Usage: "for a cluster: `DIR` for the backup's lock and journal; created if missing"},
@@ -78,7 +79,7 @@ func parseBackup(c *cli.Context) (opt admin.BackupOptions, _ error) {
 	}
 	opt = admin.BackupOptions{WorkDir: c.String("work-dir"), Access: store.Stack}
 	opt.To, opt.KeyFile, opt.Retention, opt.Full = c.String("to"), store.Stack.KeyFile, *retention, c.Bool("full")
-	opt.Adopt, opt.Defer = c.Bool("adopt"), !c.Bool("yes")
+	opt.Adopt, opt.AcceptLoss, opt.Defer = c.Bool("adopt"), c.Bool("accept-loss"), !c.Bool("yes")
 	if store.Data != "" {
 		err = opt.Check(true)
 	}
@@ -150,7 +151,11 @@ func listBackups(c *cli.Context) error {
 		t := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
 		text := "TIME\tHOST\tSIZE\tADDED\tUNREADABLE\n"
 		for _, b := range list {
-			text += fmt.Sprintf("%s\t%s\t%s\t%s\t%d\n", formatTime(b.Time), terminal.Escape(b.Host), formatSize(b.Bytes), formatSize(b.Added), b.Unreadable)
+			text += fmt.Sprintf("%s\t%s\t%s\t%s\t%d", formatTime(b.Time), terminal.Escape(b.Host), formatSize(b.Bytes), formatSize(b.Added), b.Unreadable)
+			if b.SkippedGroups > 0 {
+				text += " (skipped " + plural.Count(b.SkippedGroups, "placement group", "placement groups") + ")"
+			}
+			text += "\n"
 		}
 		_, err := io.WriteString(t, text)
 		return cmp.Or(err, t.Flush())

@@ -49,6 +49,9 @@ func verifiedText(v restore.VerifiedBackup) string {
 	if len(v.Damaged)+v.Unreadable > 0 {
 		parts = append(parts, fmt.Sprintf("%s missing or damaged, %s unreadable in the store", plural.Count(len(v.Damaged), "object", "objects"), plural.Count(v.Unreadable, "chunk was", "chunks were")))
 	}
+	if v.SkippedGroups > 0 {
+		parts = append(parts, plural.Count(v.SkippedGroups, "placement group was", "placement groups were")+" unavailable")
+	}
 	text := fmt.Sprintf("backup %s: %s\n", formatTime(v.Time), strings.Join(parts, "; "))
 	for _, name := range v.Damaged {
 		text += "  " + name + "\n"

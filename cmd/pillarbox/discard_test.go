@@ -29,7 +29,7 @@ var harmless = map[string]string{
 	"it removes only caches, its own files or unreferenced chunks":       `cache drop, warmup, bench, pool check, verify, fsck`,
 	"the other server or site keeps its mail until a guarded command":    `failover, promote, demote, replicate, osd`,
 	"it deletes as a user does, subject to the trash and to holds":       `up, mount, s3, import, image rm, dashboard`,
-	"it expires only deleted mail, after the retention that it is given": `backup, backup prune, ship, hold set`,
+	"it expires only deleted mail, after the retention that it is given": `backup prune, ship, hold set`,
 }
 
 func TestEveryCommandIsGuardedOrHarmless(t *testing.T) {

@@ -52,6 +52,8 @@ var refusedKeys = map[string]string{
 	"lost":     oneStartOnly,
 	"restored": oneStartOnly,
 	"yes":      oneStartOnly,
+
+	"accept-loss": oneStartOnly,
 }
 
 const oneStartOnly = "it is meant for one start and can lose data; pass it on the command line"

@@ -56,6 +56,9 @@ func deletes(cmd *cli.Command, flag string) bool {
 	if name == "restore" {
 		return flag == "account" // a whole restore takes over the shipped data
 	}
+	if name == "backup" {
+		return false // without a retention it prunes nothing
+	}
 	return slices.Contains([]string{"prune", "rm", "drop"}, cmd.Name) ||
 		slices.ContainsFunc(discard.All, func(g discard.Guard) bool { return slices.Contains(g.Commands, name) })
 }

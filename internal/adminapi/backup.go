@@ -25,6 +25,9 @@ type BackupRequest struct {
 	Full      bool          `json:",omitempty"` // see ship.BackupOptions
 	Adopt     bool          `json:",omitempty"` // accept a location that was emptied, or that the original of this store has used
 
+	// AcceptLoss continues in a location although a placement group has lost mail that it has.
+	AcceptLoss bool `json:",omitempty"`
+
 	// ToDir is the directory that the caller sees at To, if any.
 	ToDir DirectoryID `json:",omitzero"`
 }
@@ -57,6 +60,8 @@ type BackupReport struct {
 	Bytes      int64     `json:"bytes"`
 	Added      int64     `json:"added_bytes"`
 	Unreadable int       `json:"unreadable"` // chunks that were damaged in the store
+
+	SkippedGroups int `json:"skipped_groups,omitempty"` // see ship.Groups
 
 	UncopiedKey string `json:"uncopied_key,omitempty"` // the ID of its master key, unless the store knows of a copy
 

@@ -69,7 +69,7 @@ func BackUp(ctx context.Context, opt BackupOptions) (_ *adminapi.BackupReport, e
 		return describeCluster(direct.Map(), session, time.Now())
 	}
 	store := shipping.BackupStore{
-		Dir: dir.Path, Client: st.Client, Log: log,
+		Dir: dir.Path, Client: st.Client, Log: log, Groups: direct.TrackGroups(opt.AcceptLoss),
 		About: &shipping.AboutCache{Describe: describe, Users: cluster.Member.Mons.Command},
 		Walk:  func(ctx context.Context, sink ship.VolumeSink) error { return direct.Walk(ctx, sink, opt.Copying) },
 	}

@@ -36,6 +36,8 @@ var (
 	PurgeTrash   = declare(confirm, "trash purge", "trash set", "trash rm")
 	RemoveHold   = declare(confirm, "hold rm", "hold release-lost")
 	Detach       = declare(confirm, "detach")
+
+	ContinueBackups = declare("accept-loss", "backup")
 )
 
 // All lists the guards.

@@ -29,6 +29,8 @@ type Driver struct {
 	Received  *atomic.Int64 // bytes
 	GiveUp    time.Duration // how long a command lets a group fail without progress
 	ForkError error         // explains ErrForked to the admin
+	SweepLane uint32        // the lane of the bookmarks that sweeps check and advance; 0 for none
+	CopiedAt  time.Time     // when an earlier run last had every group; zero for a new copy
 
 	workers              int
 	resyncing, following *semaphore.Weighted

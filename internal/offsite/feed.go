@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"pillarbox/internal/siteapi"
@@ -131,12 +132,20 @@ func (f Feed) Confirm(ctx context.Context, pg uint32, read osd.Entry) error {
 		err = fmt.Errorf("the leader of placement group %d at the primary runs an older release, which cannot confirm its history; upgrade it", pg)
 	case errors.Is(err, objstore.Stale):
 		err = ErrLogLost
-	case err == nil && count < have:
+	case err == nil && count < have, err == nil && have == 0 && f.givenUp(pg):
 		f.forked.Store(true)
 	case err == nil && read != (osd.Entry{}):
 		f.Mark.Store(count)
 	}
 	return cmp.Or(f.Forked(), err)
+}
+
+// givenUp reports whether a group was replaced by an empty one after it was last copied. It
+// protects a copy that has no bookmark there, as in a group that has split off meanwhile.
+func (d *Driver) givenUp(pg uint32) bool {
+	return !d.CopiedAt.IsZero() && slices.ContainsFunc(d.Map().LostGroups, func(lost objstore.LostGroup) bool {
+		return pg%lost.Stride == lost.PG && lost.Time >= d.CopiedAt.Unix()
+	})
 }
 
 // Forked returns ForkError once any group has failed the history check. All groups then stop.

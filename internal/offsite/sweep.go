@@ -32,9 +32,18 @@ type Visitor func(context.Context, *Volume) error
 // Sweep visits the volumes with from <= ID < end in all groups. A group's volumes come one at
 // a time, and in order unless it splits.
 func (d *Driver) Sweep(ctx context.Context, cm *objstore.Map, from, end objstore.VolumeID, visit Visitor) error {
+	return d.SweepPast(ctx, cm, from, end, visit, func(_ uint32, cause error) error { return cause })
+}
+
+// SweepPast is Sweep, but calls unreadable for each group that it gives up on. If that returns
+// nil, the other groups continue. The calls may be concurrent.
+func (d *Driver) SweepPast(ctx context.Context, cm *objstore.Map, from, end objstore.VolumeID, visit Visitor, unreadable func(pg uint32, cause error) error) error {
 	return d.Each(ctx, GroupsOf(cm), func(ctx context.Context, pg uint32) error {
 		err := d.sweep(ctx, volumeRange{pg, cm.Meta().Stride(pg), from, end}, visit)
 		d.State(pg).Copied.Store(err == nil)
+		if ctx.Err() == nil && retryable(err) {
+			return unreadable(pg, err)
+		}
 		return err
 	})
 }
@@ -65,7 +74,7 @@ func (d *Driver) sweep(ctx context.Context, r volumeRange, visit Visitor) error 
 			return context.Cause(ctx)
 		case err == nil:
 			continue
-		case errors.Is(err, ErrNoVolumes) || !errors.As(err, new(ReadError)):
+		case !retryable(err):
 			return err
 		}
 		if failures.Note(time.Now(), err) {
@@ -91,6 +100,9 @@ func (d *Driver) sweepSnapshot(ctx context.Context, cm *objstore.Map, r *volumeR
 	}
 	rare.Hit(rare.GroupMirrored)
 	defer snap.Close()
+	if err := d.confirmSweep(ctx, cm, r.pg, Head(snap)); err != nil {
+		return err
+	}
 	for opened, more := time.Now(), true; more; {
 		var sums []osd.VolumeSum
 		if sums, more, err = snap.VolumeSums(ctx, r.from); err != nil {
@@ -104,7 +116,7 @@ func (d *Driver) sweepSnapshot(ctx context.Context, cm *objstore.Map, r *volumeR
 				more = false
 				break
 			}
-			v := &Volume{VolumeReader: snap.Volume(s.Volume), source: d.Source, Snapshot: snap, Layout: cm, ID: s.Volume, Stamp: volume.Stamp(s.Sum[:]), at: Head(snap)}
+			v := &Volume{VolumeReader: snap.Volume(s.Volume), source: d, Snapshot: snap, Layout: cm, ID: s.Volume, Stamp: volume.Stamp(s.Sum[:]), at: Head(snap)}
 			if err := visit(ctx, v); err != nil {
 				return err
 			}
@@ -115,4 +127,25 @@ func (d *Driver) sweepSnapshot(ctx context.Context, cm *objstore.Map, r *volumeR
 	}
 	r.from = r.end
 	return nil
+}
+
+func retryable(err error) bool {
+	return errors.As(err, new(ReadError)) && !errors.Is(err, ErrNoVolumes)
+}
+
+// confirmSweep is Feed.Confirm for a sweep that is about to use a group's state as of an entry.
+func (d *Driver) confirmSweep(ctx context.Context, cm *objstore.Map, pg uint32, read osd.Entry) error {
+	if d.SweepLane == 0 {
+		return nil
+	}
+	f := Feed{Driver: d, Group: d.State(pg), Layout: cm, Lane: d.SweepLane, Unmarked: !cm.Allows(objstore.FeatureHistory)}
+	err := f.Confirm(ctx, pg, read)
+	if errors.Is(err, objstore.NoSpace) { // a full store still needs its backup
+		d.Log.Warn("cannot note this backup in a placement group; the next backup may not detect a rollback", "pg", pg, "err", err)
+		err = f.Confirm(ctx, pg, osd.Entry{})
+	}
+	if forked := d.Forked(); err == nil || forked != nil {
+		return forked
+	}
+	return ReadError{err}
 }

@@ -14,7 +14,7 @@ import (
 type Volume struct {
 	ship.VolumeReader
 	Snapshot osd.SnapshotReader
-	source   *Source
+	source   *Driver
 	Layout   *objstore.Map
 	ID       objstore.VolumeID
 	Stamp    volume.Stamp
@@ -42,6 +42,11 @@ func (v *Volume) Log(ctx context.Context, fn func(volume.Delta) error) error {
 			if vol, ok := volume.KeyVolume(w.Key); ok && vol == v.ID {
 				v.Observe(w)
 				own = append(own, volume.Write{Key: bytes.Clone(w.Key), Value: bytes.Clone(w.Value)}) // releases the rest of the response
+			}
+		}
+		if len(own) > 0 {
+			if err := v.source.confirmSweep(ctx, v.Layout, v.Layout.Group(v.ID), c.Last); err != nil {
+				return err
 			}
 		}
 		v.at = c.Last

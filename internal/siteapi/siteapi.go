@@ -96,5 +96,5 @@ type Volume struct {
 	Empty   bool // its top directory has no entries
 }
 
-// FirstShipperLane begins the lanes of log shippers. A client may use only their bookmarks.
+// FirstShipperLane begins the lanes of log shippers and backups. A client may use only their bookmarks.
 const FirstShipperLane = 1 << 31

@@ -20,6 +20,8 @@ type ClusterSource struct {
 	ReadChunk func(ctx context.Context, id objstore.ChunkID, off uint32, p []byte) error
 	// Journal is the path of a local file that lets an interrupted backup resume.
 	Journal string
+	// Groups may be nil.
+	Groups GroupTracker
 }
 
 // VolumeSink collects the volumes of a backup. Calls for different volumes may be concurrent.
@@ -62,10 +64,11 @@ func WriteClusterBackup(ctx context.Context, src ClusterSource, opt BackupOption
 			w: w, journal: journal, base: map[objstore.VolumeID]*volumeEntry{},
 			done: map[objstore.VolumeID]*volumeEntry{}, tried: map[objstore.VolumeID]*volumeEntry{},
 		}
-		if err := c.loadBase(ctx, times); err != nil {
+		base, err := c.loadBase(ctx, times)
+		if err != nil {
 			return err
 		}
-		if err := src.Walk(ctx, c); err != nil {
+		if err := c.walk(ctx, src, base, times); err != nil {
 			return err
 		}
 		for _, id := range slices.Sorted(maps.Keys(c.done)) {
@@ -91,10 +94,10 @@ type clusterWriter struct {
 	tried map[objstore.VolumeID]*volumeEntry // stored, but without the log that they need
 }
 
-func (c *clusterWriter) loadBase(ctx context.Context, times []time.Time) error {
+func (c *clusterWriter) loadBase(ctx context.Context, times []time.Time) (*Backup, error) {
 	base, err := c.w.findBase(ctx, times, time.Now())
 	if err != nil {
-		return err
+		return nil, err
 	}
 	pages, err := fetchAll(ctx, base.pageNames(), c.w.basePage)
 	for _, page := range pages {
@@ -102,7 +105,7 @@ func (c *clusterWriter) loadBase(ctx context.Context, times []time.Time) error {
 			c.base[page[i].ID] = &page[i]
 		}
 	}
-	return err
+	return base, err
 }
 
 func (c *clusterWriter) Reuse(id objstore.VolumeID, stamp volume.Stamp) bool {

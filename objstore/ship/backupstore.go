@@ -48,6 +48,9 @@ type Backup struct {
 	// Catalog describes the pages with which Parts begins.
 	Catalog []CatalogPage `json:"catalog,omitempty"`
 
+	// Groups is zero for a single-node store.
+	Groups Groups `json:"groups,omitzero"`
+
 	Bytes      int64 `json:"bytes"`      // of all its objects
 	Added      int64 `json:"added"`      // bytes that were uploaded for it
 	Unreadable int   `json:"unreadable"` // chunks that were damaged in the store

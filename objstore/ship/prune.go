@@ -86,6 +86,7 @@ func (bs *Backups) prune(ctx context.Context, retention time.Duration, writer st
 			return err
 		}
 		expired, held := expiredBackups(times, time.Now(), retention)
+		expired = bs.keepWhole(ctx, times, expired)
 		var unused inventory
 		var missing []string
 		if sweep = sweep || todo.sweep; !sweep {

@@ -34,7 +34,7 @@ type site struct {
 	names                       atomic.Int64
 }
 
-func newSite(t *testing.T) *site {
+func newSite(t *testing.T, features ...objstore.Feature) *site {
 	none := func(uint32) error { return nil }
 	s := &site{t: t, onChanges: none, onOpen: none, onBodies: none, cm: &objstore.Map{
 		FSID: "test", Epoch: 1, Format: objstore.FirstMapFormat, VolumeDepth: 1, OSDs: []objstore.OSDInfo{{ID: 0, Weight: 1, Up: true, In: true}},
@@ -43,6 +43,9 @@ func newSite(t *testing.T) *site {
 			{ID: 1, Name: "data", Kind: objstore.DataPool, Size: 1, MinSize: 1, PGs: 4, ChunkSize: objstore.ChunkSize},
 		},
 	}}
+	for _, f := range features {
+		s.cm.Enable(f)
+	}
 	open := func(follows bool) *osd.OSD {
 		o, err := osd.Open(t.Context(), osd.Options{Dir: t.TempDir(), Map: s.cm, Follows: follows, Reserve: 1 << 20})
 		s.must(err)

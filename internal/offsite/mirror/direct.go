@@ -19,7 +19,10 @@ import (
 var ErrNeedsCopy = offsite.ErrNoVolumes
 
 // Direct reads a cluster's volumes from their leaders, without a local copy.
-type Direct struct{ *offsite.Driver }
+type Direct struct {
+	*offsite.Driver
+	tracker *groupTracker // see TrackGroups
+}
 
 // NewDirect returns a reader of a cluster.
 func NewDirect(conns *osdrpc.Conns, cm *objstore.Map, log *slog.Logger) *Direct {
@@ -53,7 +56,8 @@ func (d *Direct) Walk(ctx context.Context, sink ship.VolumeSink, progress func(P
 	if err != nil {
 		return err
 	}
-	if err := d.Sweep(ctx, cm, objstore.RootVolume+1, w.accounts.Next, w.putAccount); err != nil {
+	skip := func(pg uint32, cause error) error { return w.skipGroup(cm, pg, cause) }
+	if err := d.SweepPast(ctx, cm, objstore.RootVolume+1, w.accounts.Next, w.putAccount, skip); err != nil {
 		return err
 	}
 	for _, p := range cm.Pools { // the backup records the newest map, and its volumes may use the pool
@@ -109,6 +113,25 @@ func (w *walk) putAccount(ctx context.Context, v *offsite.Volume) error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.agreed[v.ID] = agreed
+	return nil
+}
+
+// skipGroup leaves the accounts of an unreadable group as the previous backup has them.
+func (w *walk) skipGroup(cm *objstore.Map, pg uint32, cause error) error {
+	t := w.tracker
+	if t == nil {
+		return cause
+	}
+	w.Log.Warn("the backup continues without a placement group", "pg", pg, "err", cause)
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	t.skipped = append(t.skipped, pg)
+	slices.Sort(t.skipped)
+	for id := range w.accounts.Named {
+		if _, stored := w.agreed[id]; !stored && cm.Group(id) == pg {
+			t.unread, w.agreed[id] = append(t.unread, id), true
+		}
+	}
 	return nil
 }
 

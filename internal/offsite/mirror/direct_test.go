@@ -27,10 +27,12 @@ type backupSite struct {
 	journal  string
 	onChunk  func() error
 	received int64 // by the last backup
+
+	track func(*Direct) ship.GroupTracker // may be nil
 }
 
-func newBackupSite(t *testing.T) *backupSite {
-	return &backupSite{site: newSite(t), journal: filepath.Join(t.TempDir(), "journal"), onChunk: func() error { return nil }, opt: ship.BackupOptions{
+func newBackupSite(t *testing.T, features ...objstore.Feature) *backupSite {
+	return &backupSite{site: newSite(t, features...), journal: filepath.Join(t.TempDir(), "journal"), onChunk: func() error { return nil }, opt: ship.BackupOptions{
 		Store: pooltest.NewMemory(), Keys: new(seal.MasterKeys).With(seal.NewMasterKey()), FSID: "test", Writer: "test", Log: slog.New(slog.DiscardHandler),
 		About: func(context.Context) (json.RawMessage, error) { return []byte("{}"), nil },
 	}}
@@ -40,9 +42,13 @@ func (s *backupSite) backUp() (*ship.Backup, error) {
 	d := NewDirect(nil, s.cm, s.opt.Log)
 	d.Dial = func(int) (offsite.OSD, error) { return s, nil }
 	defer func() { s.received = d.Received.Load() }()
+	var groups ship.GroupTracker
+	if s.track != nil {
+		groups = s.track(d)
+	}
 	return ship.WriteClusterBackup(s.t.Context(), ship.ClusterSource{
-		Journal: s.journal,
-		Walk:    func(ctx context.Context, sink ship.VolumeSink) error { return d.Walk(ctx, sink, nil) },
+		Journal: s.journal, Groups: groups,
+		Walk: func(ctx context.Context, sink ship.VolumeSink) error { return d.Walk(ctx, sink, nil) },
 		ReadChunk: func(ctx context.Context, id objstore.ChunkID, off uint32, p []byte) error {
 			if err := s.onChunk(); err != nil {
 				return err

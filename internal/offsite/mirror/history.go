@@ -35,6 +35,9 @@ func (m *Mirror) CheckHistory(path string) error {
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("read %s: %w; delete the file, unless the cluster has gone back in time", path, err)
 	}
+	if saved, err := os.Stat(path); err == nil {
+		m.CopiedAt = saved.ModTime()
+	}
 	for pg, count := range m.history.Counts {
 		m.State(pg).Mark.Store(count)
 	}

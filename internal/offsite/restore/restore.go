@@ -100,6 +100,8 @@ func Run(ctx context.Context, opt Options) (_ Result, err error) {
 	r.result.FSID, r.result.Host = s.about.FSID, s.host
 	if s.found != nil {
 		r.result.Pool, r.result.Oldest = s.about.Pool, s.found.Manifest.Oldest()
+	} else if skipped := shipping.SkippedGroups(s.backup); skipped != nil {
+		opt.Log.Warn(skipped.Error())
 	}
 	if opt.Account == "" {
 		r.result.Changes = changesOf(s.about, s.found == nil)

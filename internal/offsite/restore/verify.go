@@ -22,10 +22,13 @@ type VerifiedBackup struct {
 
 	// RepairRequested means that the next backup uploads the damaged objects again, if the store still has their contents.
 	RepairRequested bool `json:"repair_requested,omitempty"`
+	SkippedGroups   int  `json:"skipped_groups,omitempty"` // see ship.Groups
 }
 
 // Complete reports whether a restore of the backup would bring everything back.
-func (v VerifiedBackup) Complete() bool { return len(v.Damaged)+v.Unreadable == 0 && !v.Incomplete() }
+func (v VerifiedBackup) Complete() bool {
+	return len(v.Damaged)+v.Unreadable+v.SkippedGroups == 0 && !v.Incomplete()
+}
 
 // VerifyBackups checks the latest backup that is not after a time, or all backups if that is zero.
 func VerifyBackups(ctx context.Context, location, keyFile string, at time.Time, progress func(done, total int64)) (results []VerifiedBackup, err error) {
@@ -109,7 +112,7 @@ func (v *verifier) check(ctx context.Context, result *VerifiedBackup) error {
 	if err != nil {
 		return err
 	}
-	result.Unreadable = b.Unreadable
+	result.Unreadable, result.SkippedGroups = b.Unreadable, len(b.Groups.Skipped)
 	s, err := openBackup(ctx, v.backups, b, v.opt.Progress)
 	if err != nil {
 		return err

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"pillarbox/internal/adminapi"
+	"pillarbox/internal/plural"
 	"pillarbox/objstore"
 	"pillarbox/objstore/client"
 	"pillarbox/objstore/fault"
@@ -29,7 +30,8 @@ type BackupStore struct {
 	Update func(context.Context) error
 
 	// Walk reads a cluster without a copy; see ship.ClusterSource. It replaces OSD and Update.
-	Walk func(context.Context, ship.VolumeSink) error
+	Walk   func(context.Context, ship.VolumeSink) error
+	Groups ship.GroupTracker
 }
 
 // journalFile is the name of ship.ClusterSource.Journal in BackupStore.Dir.
@@ -40,7 +42,7 @@ func (s BackupStore) write(ctx context.Context, opt ship.BackupOptions) (*ship.B
 	if s.Walk == nil {
 		return ship.WriteBackup(ctx, src, opt)
 	}
-	return ship.WriteClusterBackup(ctx, ship.ClusterSource{Walk: s.Walk, ReadChunk: src.ReadChunk, Journal: filepath.Join(s.Dir, journalFile)}, opt)
+	return ship.WriteClusterBackup(ctx, ship.ClusterSource{Walk: s.Walk, Groups: s.Groups, ReadChunk: src.ReadChunk, Journal: filepath.Join(s.Dir, journalFile)}, opt)
 }
 
 // backupSource implements ship.VolumeSource.
@@ -80,7 +82,7 @@ func (s *backupSource) ReadChunk(ctx context.Context, id objstore.ChunkID, off u
 }
 
 // Backup writes a backup, and then prunes if the request has a retention. If only
-// the prune fails, it returns both the report and the error.
+// the prune fails or a placement group was skipped, it returns both the report and the error.
 func Backup(ctx context.Context, store BackupStore, req adminapi.BackupRequest, progress func(done, total int64)) (*adminapi.BackupReport, error) {
 	began := time.Now()
 	keys, err := seal.ReadKeys(req.KeyFile)
@@ -111,6 +113,9 @@ func Backup(ctx context.Context, store BackupStore, req adminapi.BackupRequest, 
 		return nil, classify(fmt.Errorf("back up to %s: %w", req.To, err))
 	}
 	report := reportOf(b)
+	if skipped := SkippedGroups(b); skipped != nil { // it does not count as a backup for health or pruning
+		return report, fault.Damaged.Errorf("%w; all other mail is backed up; see 'pillarbox health detail'", skipped)
+	}
 	if err := recordBackup(ctx, store.Client, report); err != nil {
 		store.Log.Error("the backup is complete, but the dashboard will not show it", "err", err)
 	}
@@ -137,6 +142,18 @@ func Backup(ctx context.Context, store BackupStore, req adminapi.BackupRequest, 
 	return report, nil
 }
 
+// SkippedGroups describes the placement groups that a backup could not read. It is nil if there are none.
+func SkippedGroups(b *ship.Backup) error {
+	if len(b.Groups.Skipped) == 0 {
+		return nil
+	}
+	effect := "lacks the accounts there"
+	if since := b.Groups.SkippedSince; !since.IsZero() {
+		effect = "may lack the changes there since " + since.Format(time.RFC3339)
+	}
+	return fmt.Errorf("the backup of %s could not read %s, and %s", b.Time.Format(time.RFC3339), plural.Count(len(b.Groups.Skipped), "placement group", "placement groups"), effect)
+}
+
 func classify(err error) error {
 	if errors.Is(err, ship.ErrLocked) {
 		return fault.Locked.Errorf("%w", err)
@@ -145,7 +162,7 @@ func classify(err error) error {
 }
 
 func reportOf(b *ship.Backup) *adminapi.BackupReport {
-	return &adminapi.BackupReport{Time: b.Time, Host: b.Host, Bytes: b.Bytes, Added: b.Added, Unreadable: b.Unreadable}
+	return &adminapi.BackupReport{Time: b.Time, Host: b.Host, Bytes: b.Bytes, Added: b.Added, Unreadable: b.Unreadable, SkippedGroups: len(b.Groups.Skipped)}
 }
 
 // ListBackups describes the complete backups in a location, oldest first.

@@ -62,6 +62,9 @@ func startStream(ctx context.Context, from, to side, received *atomic.Int64, bat
 		driver: offsite.NewDriver(from.Source, groupWorkers, from.Log), missing: current.Status.Missing,
 	}
 	s.driver.Received, s.driver.ForkError = received, errForked
+	if s.toMap.Site.Seeded {
+		s.driver.CopiedAt = current.Status.AsOf
+	}
 	s.copier = copier{s.from, s.to, semaphore.NewWeighted(chunkWorkers), received, s.addMissing}
 	ctx, s.cancel = context.WithCancel(ctx)
 	finer := s.fromMap

@@ -27,7 +27,7 @@ func (r *Receiver) Bookmark(ctx context.Context, pg uint32, b siteapi.Bookmark) 
 		return 0, fmt.Errorf("placement group %d: entry %d is not in the log: %w", pg, b.Index, objstore.Stale)
 	}
 	key := be.AppendUint32([]byte(bookmarks), b.Lane)
-	at, err := g.Rewrite(func(st *engine.State) (volume.Delta, error) {
+	advance := func(st volume.View) (volume.Delta, error) {
 		value, err := st.Get(key)
 		if len(value) == 8 {
 			count = be.Uint64(value)
@@ -37,7 +37,13 @@ func (r *Receiver) Bookmark(ctx context.Context, pg uint32, b siteapi.Bookmark) 
 		}
 		count++
 		return volume.Delta{{Key: key, Value: be.AppendUint64(nil, count)}}, nil
-	})
+	}
+	var at replica.Position
+	if b.Index == 0 { // a check needs no free space
+		at, err = g.Edit(advance)
+	} else {
+		at, err = g.Rewrite(func(st *engine.State) (volume.Delta, error) { return advance(st) })
+	}
 	if err != nil {
 		return 0, err
 	}
