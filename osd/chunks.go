@@ -57,7 +57,7 @@ func (o *OSD) ReadChunk(ctx context.Context, pg uint32, id objstore.ChunkID, off
 		}
 		body, loc, err := g.LocateBody(id)
 		if err != nil {
-			return err
+			return o.missing(pg, id, err)
 		}
 		if body != nil {
 			if uint64(off)+uint64(len(p)) > uint64(len(body)) {

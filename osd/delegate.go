@@ -61,6 +61,11 @@ func (o *OSD) PeerLost(id int) {
 // Members returns a group's term, and its voters and learners. Only a confirmed leader
 // responds.
 func (o *OSD) Members(ctx context.Context, pg uint32) (term uint64, osds []int, err error) {
+	// The caller may delete its replica next, and that may have the last good copy of a body.
+	inGroup := func(id objstore.ChunkID) bool { return id.Resident() && o.Map().Group(id.Ino.Volume()) == pg }
+	if err := o.scrubber.RetryRepairs(ctx, inGroup); err != nil {
+		return 0, nil, err
+	}
 	return o.replicas.Members(ctx, pg)
 }
 
@@ -146,13 +151,14 @@ func (o *OSD) ReadLog(from, upTo uint64, room int) (deltas []volume.Delta, next 
 // Picture streams a full snapshot. It calls begin with a log position, from which begin may
 // retain the log. It then calls fn with every key and small body as of that position or
 // later. It may omit items that the log deletes afterwards.
+// A damaged small body has a nil value.
 func (o *OSD) Picture(ctx context.Context, begin func(from uint64) error, fn func(volume.Write) error) error {
 	return o.PictureExcept(ctx, begin, fn, func(objstore.ChunkID) bool { return false })
 }
 
 // PictureExcept is Picture without the small bodies that skip selects.
 func (o *OSD) PictureExcept(ctx context.Context, begin func(from uint64) error, fn func(volume.Write) error, skip func(objstore.ChunkID) bool) error {
-	return o.transfers.Picture(ctx, begin, fn, skip)
+	return o.transfers.Picture(ctx, o.opt.Follows, begin, fn, skip)
 }
 
 // Outline is Picture without the bytes of small bodies. It calls body with each of them instead.
@@ -173,7 +179,7 @@ func (o *OSD) BodyGone(id objstore.ChunkID) bool {
 // ReadVolumes is Picture for a reader that chooses the volumes to read. The OSD must
 // hold all placement groups. The catalog is valid until fn returns.
 func (o *OSD) ReadVolumes(ctx context.Context, begin func(from uint64) error, fn func(volume.Catalog) error) error {
-	return o.transfers.ReadVolumes(ctx, begin, fn)
+	return o.transfers.ReadVolumes(ctx, o.opt.Follows, begin, fn)
 }
 
 // Digest returns the digest of a range of the local replica. It covers the group's keys and

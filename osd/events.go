@@ -13,7 +13,10 @@ import (
 // implements engine.Observer and replica.Host.
 type events struct{ o *OSD }
 
-func (e events) ChunkStored(id objstore.ChunkID, position uint64) { e.o.recovery.Stored(id, position) }
+func (e events) ChunkStored(id objstore.ChunkID, position uint64) {
+	e.o.recovery.Stored(id, position)
+	e.o.scrubber.Recovered(id)
+}
 
 func (e events) ChunkDamaged(id objstore.ChunkID) { e.o.scrubber.Report(id) }
 

@@ -42,10 +42,8 @@ func confirmChunks[T bool | int](ctx context.Context, eng *engine.Engine, ids []
 func (o *OSD) FetchChunk(ctx context.Context, id objstore.ChunkID) ([]byte, error) {
 	var data []byte
 	err := o.eng.Pace(ctx, func() (err error) { data, err = o.fetchChunk(id); return err })
-	if errors.Is(err, objstore.Corrupt) && !id.Resident() {
-		if pool := o.Map().PoolOf(id); pool != nil && pool.Coding != nil {
-			o.scrubber.Report(id) // recovery cannot move the other shards until this one is repaired
-		}
+	if errors.Is(err, objstore.Corrupt) {
+		o.scrubber.Report(id)
 	}
 	if err != nil && o.eng.Failure() != nil {
 		return nil, fmt.Errorf("%w: osd.%d has failed: %w", objstore.Unavailable, o.opt.ID, err)

@@ -78,6 +78,7 @@ func (s recoveryStore) Replace(id objstore.ChunkID, data []byte, shard int) erro
 }
 
 func (s recoveryStore) ReplaceBody(id objstore.ChunkID, data []byte) error {
+	defer s.o.scrubber.Recovered(id)
 	return s.o.eng.ReplaceBodies([]engine.Body{{ID: id, Data: data}})
 }
 

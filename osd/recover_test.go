@@ -190,7 +190,7 @@ func TestResidentBodiesHeal(t *testing.T) {
 			return err == nil && loc.Len > 0
 		})
 		rot(t, o, loc, 1000)
-		if _, err := o.FetchChunk(t.Context(), id); !errors.Is(err, objstore.Corrupt) {
+		if _, err := o.fetchChunk(id); !errors.Is(err, objstore.Corrupt) {
 			t.Fatalf("osd.%d: the damage does not show: %v", o.opt.ID, err)
 		}
 		if o == leader {
@@ -226,7 +226,7 @@ func TestScrubHeals(t *testing.T) {
 		t.Fatal(err)
 	}
 	rot(t, o, loc, 5000)
-	if _, err := o.FetchChunk(t.Context(), id); err == nil {
+	if _, err := o.fetchChunk(id); err == nil {
 		t.Fatal("the damage does not show")
 	}
 	s, err := o.Scrub(t.Context())

@@ -160,14 +160,15 @@ type backupWriter struct {
 	damaged map[string]bool // objects to upload even if they exist
 	wanted  Lengths         // chunks that are yet to be copied
 	copied  map[objstore.ChunkID]heldChunk
-	read    int64 // bytes of metadata
+	lost    map[objstore.ChunkID]error // small bodies that the backup lacks
+	read    int64                      // bytes of metadata
 	backup  Backup
 }
 
 func newBackupWriter(bs *Backups, read chunkReader, opt BackupOptions, damaged map[string]bool) *backupWriter {
 	return &backupWriter{
 		Backups: bs, readStored: read, mu: new(sync.Mutex), opt: opt, slots: make(chan struct{}, transfers), damaged: damaged,
-		wanted: Lengths{}, copied: map[objstore.ChunkID]heldChunk{}, freed: map[objstore.ChunkID]bool{},
+		wanted: Lengths{}, copied: map[objstore.ChunkID]heldChunk{}, freed: map[objstore.ChunkID]bool{}, lost: map[objstore.ChunkID]error{},
 	}
 }
 
@@ -239,7 +240,7 @@ func (w *backupWriter) putState(ctx context.Context, produce producer) error {
 func (w *backupWriter) putCheckpoint(ctx context.Context, src BackupSource, times []time.Time, begin func(from uint64) error) error {
 	volumes, ok := src.(VolumeSource)
 	if !ok {
-		return w.putState(ctx, func(add func(volume.Write) error) error { return src.Picture(ctx, begin, add) })
+		return w.putState(ctx, func(add func(volume.Write) error) error { return src.Picture(ctx, begin, divertLost(add, w.noteLost)) })
 	}
 	_, now := src.Position()
 	base, err := w.findBase(ctx, times, now)

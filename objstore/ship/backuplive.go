@@ -30,7 +30,7 @@ func (w *backupWriter) putLive(ctx context.Context, v LiveVolume, e volumeEntry,
 	if e, err = w.finishVolume(ctx, d); err != nil {
 		return nil, err
 	}
-	if len(d.lacking)+len(failed) == 0 {
+	if len(d.lacking)+len(w.lost)+len(failed) == 0 {
 		return &e, nil
 	}
 	return &e, w.advance(ctx, d.lacking, failed, func(_ map[objstore.ChunkID]error, fn func(volume.Delta) error) error { return v.Log(ctx, fn) })
@@ -42,7 +42,7 @@ type logReader func(failed map[objstore.ChunkID]error, fn func(volume.Delta) err
 // advance follows a log until the backup has all the bodies of one state, except
 // damaged ones. Lacking are small bodies and failed are pooled chunks that could not be read.
 func (w *backupWriter) advance(ctx context.Context, lacking []objstore.ChunkID, failed map[objstore.ChunkID]error, log logReader) error {
-	damaged := map[objstore.ChunkID]error{}
+	damaged := maps.Clone(w.lost)
 	for range maxPasses {
 		if err := w.putLog(ctx, log, failed); err != nil {
 			return err

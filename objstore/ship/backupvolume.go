@@ -45,11 +45,11 @@ func (w *backupWriter) putVolume(ctx context.Context, v VolumeReader, d *volumeD
 	for _, o := range keys {
 		parts = append(parts, volumePart{storedObject: o})
 	}
-	bodies := &bodyPacker{w: w, volume: v, tags: files.tags}
+	bodies := &bodyPacker{w: w, volume: v, tags: files.tags, absent: map[objstore.ChunkID]bool{}}
 	if err := bodies.put(ctx, oldParts); err != nil {
 		return err
 	}
-	if d.lacking = bodies.lacking; len(d.lacking) > 0 {
+	if d.lacking = bodies.lacking; len(d.lacking) > 0 || bodies.incomplete {
 		d.Stamp = nil
 	}
 	var index volume.Delta
@@ -165,9 +165,12 @@ type bodyPacker struct {
 	w      *backupWriter
 	volume VolumeReader
 	tags   map[objstore.ChunkID]uint32
+	base   []volumePart
+	absent map[objstore.ChunkID]bool // referenced, but lost before the store was restored or replicated
 
-	parts   []volumePart
-	lacking []objstore.ChunkID
+	parts      []volumePart
+	lacking    []objstore.ChunkID
+	incomplete bool // a body is lost
 }
 
 func (p *bodyPacker) put(ctx context.Context, old []volumePart) error {
@@ -179,7 +182,13 @@ func (p *bodyPacker) put(ctx context.Context, old []volumePart) error {
 	if err != nil {
 		return err
 	}
+	for id, tag := range p.tags {
+		if b := (smallBody{id, tag}); !unpacked[b] {
+			unpacked[b], p.absent[id] = true, true
+		}
+	}
 	old = slices.DeleteFunc(old, func(part volumePart) bool { return len(part.bodies) == 0 })
+	p.base = old
 	short := 0
 	for _, part := range old {
 		if part.raw < bodyParts.minSize {
@@ -218,7 +227,12 @@ func (p *bodyPacker) pack(ctx context.Context, kind partKind, bodies []smallBody
 	}
 	stored, err := p.w.putParts(ctx, kind, func(add func(volume.Write) error) error {
 		for len(ids) > 0 {
-			read, err := p.volume.Bodies(ctx, ids)
+			read, err := p.read(ctx, ids)
+			if errors.Is(err, bodycopy.ErrLost) {
+				p.w.noteLost(ids[0])
+				p.incomplete, ids = true, ids[1:]
+				continue
+			}
 			if err != nil {
 				return err
 			}

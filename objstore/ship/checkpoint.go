@@ -25,8 +25,9 @@ type picture struct {
 	first  uint64 // position where the present run began
 	cancel context.CancelFunc
 
-	published uint32   // the number of the manifest's checkpoint, if that is of this epoch
-	unnoted   []string // parts that no later checkpoint can adopt
+	previous  *Manifest // a copy from the start; nil before the first checkpoint
+	published uint32    // the number of the manifest's checkpoint, if that is of this epoch
+	unnoted   []string  // parts that no later checkpoint can adopt
 
 	started chan struct{} // from is known
 	from    uint64
@@ -78,6 +79,9 @@ func (s *Shipper) startPicture(ctx context.Context) {
 	}
 	ctx, p.cancel = context.WithCancel(ctx)
 	s.picture = p
+	if s.man != nil {
+		p.previous = new(*s.man)
+	}
 	if s.man != nil && s.man.Checkpoint.Epoch == s.opt.State.Epoch {
 		p.published = s.man.Checkpoint.Number
 	}

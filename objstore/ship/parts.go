@@ -9,6 +9,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"pillarbox/objstore"
 	"pillarbox/objstore/volume"
 )
 
@@ -28,6 +29,7 @@ type partWriter struct {
 	ctx     context.Context
 	uploads *errgroup.Group
 	resumes bool
+	lost    map[objstore.ChunkID]bool // small bodies that the source cannot read
 
 	parts       []*part
 	next        volume.Delta
@@ -37,7 +39,7 @@ type partWriter struct {
 
 // take reads the whole state and uploads it.
 func (s *Shipper) take(ctx context.Context, p *picture) error {
-	w := &partWriter{s: s, p: p}
+	w := &partWriter{s: s, p: p, lost: map[objstore.ChunkID]bool{}}
 	w.uploads, w.ctx = errgroup.WithContext(ctx)
 	w.uploads.SetLimit(partsAtOnce)
 	err := w.read(func(from uint64) error {
@@ -51,6 +53,9 @@ func (s *Shipper) take(ctx context.Context, p *picture) error {
 		close(p.started)
 		return nil
 	})
+	if err == nil {
+		err = w.keepLost()
+	}
 	if err == nil {
 		w.flush()
 	}
@@ -67,7 +72,7 @@ func (s *Shipper) take(ctx context.Context, p *picture) error {
 }
 
 func (w *partWriter) read(begin func(from uint64) error) error {
-	add := func(write volume.Write) error { w.add(write); return nil }
+	add := divertLost(func(write volume.Write) error { w.add(write); return nil }, func(id objstore.ChunkID) { w.lost[id] = true })
 	src, ok := w.s.src.(selective)
 	if w.resumes = ok && w.s.opt.Resume != nil && w.s.opt.Resume(); !w.resumes {
 		return w.s.src.Picture(w.ctx, begin, add)

@@ -28,7 +28,7 @@ type Source interface {
 	// LoggedTo is how far the log is durable.
 	LoggedTo() uint64
 	// Picture calls begin with a position, then fn with every key of the state as
-	// of then or somewhat later.
+	// of then or somewhat later. A small body that is damaged beyond repair has a nil value.
 	Picture(ctx context.Context, begin func(from uint64) error, fn func(volume.Write) error) error
 }
 

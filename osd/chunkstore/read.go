@@ -21,6 +21,9 @@ func (s *Store) Read(loc Loc, id objstore.ChunkID, off uint32, p []byte) error {
 	if uint64(off)+uint64(len(p)) > uint64(loc.Len) {
 		return fmt.Errorf("read %d bytes at %d of chunk %v, which has %d: %w", len(p), off, id, loc.Len, objstore.Invalid)
 	}
+	if loc.Seg == 0 { // no segment has this ID
+		return fmt.Errorf("chunk %v was already damaged when this replica was copied: %w", id, objstore.Corrupt)
+	}
 	seg, err := s.segment(loc.Seg)
 	if err != nil {
 		return err

@@ -3,10 +3,13 @@ package osdrpc
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io"
 
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/metadata"
 
+	"pillarbox/internal/bodycopy"
 	"pillarbox/objstore"
 	"pillarbox/osd"
 	"pillarbox/osd/internal/pace"
@@ -75,7 +78,7 @@ func (c *Conn) openSnapshot(ctx context.Context, pg uint32, service snapshotClie
 
 func (s *remoteSnapshot) open(ctx, life context.Context, pg uint32, service snapshotClient) (err error) {
 	defer context.AfterFunc(ctx, s.cancel)()
-	if s.stream, err = service.Snapshot(life); err != nil {
+	if s.stream, err = service.Snapshot(metadata.AppendToOutgoingContext(life, lostBodiesKey, "1")); err != nil {
 		return s.c.fail(ctx, err)
 	}
 	resp, err := s.call(ctx, &osdv1.SnapshotRequest{Request: &osdv1.SnapshotRequest_Open{Open: &osdv1.GroupRequest{Pg: pg}}})
@@ -168,5 +171,8 @@ func (s *remoteSnapshot) Items(ctx context.Context, after, last []byte) ([]osd.I
 
 func (s *remoteSnapshot) Bodies(ctx context.Context, ids []objstore.ChunkID) ([][]byte, error) {
 	resp, err := s.call(ctx, &osdv1.SnapshotRequest{Request: &osdv1.SnapshotRequest_Bodies{Bodies: &osdv1.ChunkList{Ids: chunksToWire(ids)}}})
+	if err == nil && len(ids) > 0 && len(resp.GetBodies()) == 0 {
+		return nil, fmt.Errorf("chunk %v is damaged, and %w", ids[0], bodycopy.ErrLost)
+	}
 	return resp.GetBodies(), err
 }

@@ -9,6 +9,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/metadata"
 
+	"pillarbox/internal/bodycopy"
 	"pillarbox/objstore"
 	"pillarbox/osd"
 	"pillarbox/osd/internal/pace"
@@ -35,6 +36,10 @@ var (
 )
 
 var errNoSnapshots = fmt.Errorf("this OSD sends only whole placement groups: %w", objstore.Unsupported)
+
+// lostBodiesKey, in a stream's metadata, says that the caller takes a response without bodies
+// as bodycopy.ErrLost. For an older caller, that error ends the stream.
+const lostBodiesKey = "pillarbox-lost-bodies"
 
 type snapshotStream = grpc.BidiStreamingServer[osdv1.SnapshotRequest, osdv1.SnapshotResponse]
 
@@ -156,6 +161,9 @@ func answerSnapshot(ctx context.Context, snap osd.Snapshot, req *osdv1.SnapshotR
 			return nil, d.err
 		}
 		bodies, err := snap.Bodies(ctx, ids)
+		if errors.Is(err, bodycopy.ErrLost) && len(metadata.ValueFromIncomingContext(ctx, lostBodiesKey)) > 0 {
+			return resp, nil
+		}
 		resp.Bodies = bodies
 		return resp, err
 	}

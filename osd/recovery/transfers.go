@@ -3,6 +3,7 @@ package recovery
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 
 	"golang.org/x/sync/errgroup"
@@ -48,7 +49,10 @@ func (r *Recoverer) transferInOrder(ctx context.Context, batch []*inspection) (e
 		g.Go(func() error {
 			defer room.Release(weight)
 			err := c.transfer(ctx)
-			if c.data = nil; err != nil {
+			if c.data = nil; errors.Is(err, errNoGoodCopy) && !errors.Is(err, objstore.Unavailable) {
+				// Health reports the chunk as lost. A repair stores it again, which starts a new check.
+				c.verdict, err = verdict{state: parked}, nil
+			} else if err != nil {
 				c.state, err = failed, fmt.Errorf("chunk %v: %w", c.ID, err)
 			}
 			return err

@@ -69,8 +69,32 @@ func (s *Scrubber) Recheck(ctx context.Context, id objstore.ChunkID) error {
 	return err
 }
 
+// RetryRepairs rechecks the matching damaged chunks, except those that are known to be lost.
+func (s *Scrubber) RetryRepairs(ctx context.Context, match func(objstore.ChunkID) bool) error {
+	for id, c := range s.damage.snapshot() {
+		if c.lost || !match(id) {
+			continue
+		}
+		if err := s.Recheck(ctx, id); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 // Report records that a read found a chunk damaged or missing. It does not block.
 func (s *Scrubber) Report(id objstore.ChunkID) { s.damage.add(id) }
+
+// Recovered records that a chunk was stored again. If it is listed, the next review checks it. It does not block.
+func (s *Scrubber) Recovered(id objstore.ChunkID) {
+	l := s.damage
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if c, listed := l.chunks[id]; listed {
+		c.retryAt = time.Time{}
+		l.chunks[id] = c
+	}
+}
 
 // RunRepairs repairs reported chunks, forgets deleted ones and saves the damage
 // list, until ctx ends.

@@ -45,6 +45,9 @@ func (d *digest) apply(delta volume.Delta) error {
 func (d *digest) differences(ctx context.Context, o *osd.OSD) (n int, err error) {
 	unseen := maps.Clone(d.keys)
 	err = o.Picture(ctx, func(uint64) error { return nil }, func(w volume.Write) error {
+		if id, body := volume.ParseBodyKey(w.Key); body && w.Value == nil {
+			return fmt.Errorf("cannot compare chunk %v, which is damaged in the store; see 'pillarbox health detail': %w", id, objstore.Corrupt)
+		}
 		key := hashKey(w.Key)
 		if value, ok := unseen[key]; !ok || value != maphash.Bytes(d.seed, w.Value) {
 			n++

@@ -29,12 +29,13 @@ type omittedBody struct {
 	id     objstore.ChunkID
 	length uint32
 
-	data []byte // of the last read, unless err is set
+	data []byte // of the last read, unless err is set; nil if the body is lost
 	err  error
 }
 
 // bodyFetcher reads the small bodies of a checkpoint from the cluster. It leaves a body out
 // only if the copy's log has its deletion, and waits for any other as long as necessary.
+// It emits a nil value for a body that the leader can neither read nor repair.
 type bodyFetcher struct {
 	m    *Mirror
 	emit func(volume.Write) error
@@ -142,6 +143,9 @@ func readBodies(ctx context.Context, leader offsite.OSD, pg uint32, bodies []*om
 			b.data = make([]byte, b.length)
 			if b.err = leader.ReadChunk(ctx, pg, b.id, 0, b.data); errors.Is(b.err, objstore.Unavailable) || ctx.Err() != nil {
 				return b.err
+			}
+			if errors.Is(b.err, objstore.Corrupt) {
+				b.data, b.err = nil, nil
 			}
 			return nil
 		})

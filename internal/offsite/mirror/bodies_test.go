@@ -109,3 +109,29 @@ func TestOmittedBodiesFixture(t *testing.T) {
 		t.Errorf("bodies by length: %v", lengths)
 	}
 }
+
+func TestCheckpointPassesLostBody(t *testing.T) {
+	s := newSite(t)
+	s.omitBodies(t.TempDir())
+	damaged, _ := s.deliver(s.fill(3), bodySize)
+	s.onChanges = logLost
+	m := s.mirror()
+	s.must(m.Seed(t.Context()))
+	hooked := hookedChunks{s, func(id objstore.ChunkID) error {
+		if id.Ino == damaged {
+			return objstore.Corrupt
+		}
+		return nil
+	}}
+	m.Dial = func(int) (offsite.OSD, error) { return hooked, nil }
+	lost := map[objstore.Ino]bool{}
+	s.must(m.Picture(t.Context(), func(uint64) error { return nil }, func(w volume.Write) error {
+		if id, body := volume.ParseBodyKey(w.Key); body && w.Value == nil {
+			lost[id.Ino] = true
+		}
+		return nil
+	}))
+	if len(lost) != 1 || !lost[damaged] {
+		t.Errorf("lost files: %v, want %v", lost, damaged)
+	}
+}

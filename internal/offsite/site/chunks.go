@@ -77,18 +77,42 @@ func (c *copier) copyNamed(ctx context.Context, d volume.Delta, cache *chunkCach
 var (
 	errFreed      = errors.New("the primary has freed the chunk")
 	errUnreadable = errors.New("the primary has no good copy")
+	errCopyable   = errors.New("only the primary has a good copy")
 )
 
+// copy gives the standby a pooled chunk. Small bodies travel with the keys, so for one
+// of those it only checks, and fails with errCopyable if the primary alone can read it.
 func (c *copier) copy(ctx context.Context, id objstore.ChunkID) error {
 	if err := c.slots.Acquire(ctx, 1); err != nil {
 		return err
 	}
 	defer c.slots.Release(1)
+	if id.Resident() {
+		return c.checkBody(ctx, id)
+	}
 	data, cause := c.from.readChunk(ctx, id)
 	if cause == nil {
 		c.received.Add(int64(len(data)))
 		return c.to.PutChunk(ctx, id, data)
 	}
+	return c.explain(ctx, id, cause)
+}
+
+func (c *copier) checkBody(ctx context.Context, id objstore.ChunkID) error {
+	read := func(site *Cluster) error {
+		return site.client.Load().ReadChunk(client.Untracked(ctx), id, 0, make([]byte, 1))
+	}
+	if read(c.to) == nil {
+		return nil
+	}
+	if cause := read(c.from); cause != nil {
+		return c.explain(ctx, id, cause)
+	}
+	return errCopyable
+}
+
+// explain converts the error of a read at the primary to errFreed or errUnreadable, if one applies.
+func (c *copier) explain(ctx context.Context, id objstore.ChunkID, cause error) error {
 	switch unused, err := c.from.unreferenced(ctx, []objstore.ChunkID{id}); {
 	case err != nil:
 		return err

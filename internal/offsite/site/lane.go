@@ -30,6 +30,8 @@ type lane struct {
 	// only be committed together with the log up to the present.
 	gap bool
 
+	recompare atomic.Bool // the primary has a small body again that the standby lacks
+
 	diverged bool // the standby's volumes may be of another history
 	// children start after the first check of the bookmark. They have split off this lane, so
 	// that bookmark may cover their volumes, and their claim would delete it.
@@ -44,7 +46,7 @@ func (l *lane) Position(ctx context.Context) (_ osd.Entry, err error) {
 	if l.w == nil {
 		err = l.reset(ctx)
 	}
-	if err == nil && l.at == (osd.Entry{}) {
+	if err == nil && (l.recompare.Swap(false) || l.at == (osd.Entry{})) {
 		err = offsite.ErrLogLost
 	}
 	return l.at, err
@@ -211,7 +213,7 @@ func (l *lane) eachDifference(ctx context.Context, end func() error) (head osd.E
 		case !l.id.Holds(vol):
 			return nil
 		case exists && !l.diverged:
-			complete, err = from.Diff(ctx, to, vol, func(d volume.Delta) error { return l.add(ctx, d) })
+			complete, err = from.DiffPastLosses(ctx, to, vol, func(d volume.Delta) error { return l.add(ctx, d) }, l.addMissing)
 		default:
 			err = to.Keys(ctx, vol, func(w volume.Write) error { return l.add(ctx, volume.Delta{{Key: w.Key}}) })
 		}

@@ -15,9 +15,9 @@ import (
 
 // catalog implements volume.Catalog.
 type catalog struct {
-	ctx  context.Context
-	base Snapshot
-	gone func(objstore.ChunkID) bool
+	ctx     context.Context
+	base    Snapshot
+	explain func(objstore.ChunkID, error) error
 }
 
 func volumePrefix(vol objstore.VolumeID) []byte {
@@ -96,12 +96,11 @@ func (c catalog) BodyIDs(vol objstore.VolumeID, fn func(objstore.ChunkID) error)
 }
 
 func (c catalog) Body(id objstore.ChunkID) ([]byte, error) {
-
 	b, err := c.base.Body(id)
 	switch {
-	case err != nil && c.gone(id):
-		err = volume.ErrBodyFreed
-	case err == nil && b == nil:
+	case err != nil:
+		err = c.explain(id, err)
+	case b == nil:
 		err = objstore.NotFound
 	}
 	if err != nil {
@@ -110,7 +109,7 @@ func (c catalog) Body(id objstore.ChunkID) ([]byte, error) {
 	return b, nil
 }
 
-// Catalog returns the volumes of the snapshot. Gone reports whether a body has been removed since.
-func (s Snapshot) Catalog(ctx context.Context, gone func(objstore.ChunkID) bool) volume.Catalog {
-	return catalog{ctx, s, gone}
+// Catalog returns the volumes of the snapshot. Explain converts the error of a body that cannot be read.
+func (s Snapshot) Catalog(ctx context.Context, explain func(objstore.ChunkID, error) error) volume.Catalog {
+	return catalog{ctx, s, explain}
 }

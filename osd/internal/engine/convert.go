@@ -113,7 +113,7 @@ func (eng *Engine) findUnconverted(from []byte) (ids []objstore.ChunkID, next []
 		if err != nil {
 			return fmt.Errorf("location of chunk %v: %w", id, err)
 		}
-		if unconverted(id, loc) {
+		if loc.Seg != noSegment && unconverted(id, loc) {
 			ids, size = append(ids, id), size+int(loc.Len)
 		}
 		return nil

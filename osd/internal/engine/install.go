@@ -59,6 +59,9 @@ func (b *batch) applyItem(sp Span, item StagedItem) (writes []Write, err error) 
 		return nil, fmt.Errorf("the snapshot of placement group %d lacks chunk %v: %w", sp.PG, id, objstore.Corrupt)
 	}
 	old, had, err := b.eng.base.locate(id)
+	if had && item.lost() && old.Len == item.loc.Len { // the local copy may be the last good one
+		return nil, nil
+	}
 	if had {
 		writes = b.free(old)
 	}

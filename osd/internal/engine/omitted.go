@@ -16,7 +16,7 @@ import (
 // omittingFormat is the disk format of such a directory, and of no other.
 const omittingFormat = 4
 
-// noSegment is the segment in the location of an omitted body.
+// noSegment is the segment in the location of an omitted or lost body.
 const noSegment = 0
 
 // OmitsBodies reports whether the directory was created with Options.OmitBodies.

@@ -45,6 +45,8 @@ type Stage struct {
 	bodies [][]byte // data of the StagedBody items, in order
 	freed  []chunkstore.Loc
 	size   int
+
+	lost []objstore.ChunkID // staged by this transfer or an earlier one; see LostBody
 }
 
 // View calls fn in order with the items within bounds, as they would be if the staged
@@ -83,7 +85,7 @@ func (s *Stage) View(b ItemBounds, fn func(StagedItem) bool) error {
 }
 
 // Put stages an item in place of old, which is the zero value if the view lacks the key.
-// Body is the data of a StagedBody.
+// Body is the data of a StagedBody, unless that is a LostBody.
 func (s *Stage) Put(old, item StagedItem, body []byte) error {
 	switch old.Op {
 	case StagedWant:
@@ -95,7 +97,9 @@ func (s *Stage) Put(old, item StagedItem, body []byte) error {
 	case StagedWant:
 		s.missing.Add(item.Length())
 	case StagedBody:
-		s.bodies = append(s.bodies, body)
+		if s.noteLost(item); !item.lost() {
+			s.bodies = append(s.bodies, body)
+		}
 	}
 	s.items = append(s.items, item)
 	limit := stageBytes
@@ -169,7 +173,7 @@ func (s *Stage) appendBodies() (err error) {
 	start, bodies := chunks.Position(chunkstore.Resident), s.bodies
 	for i := range s.items {
 		item := &s.items[i]
-		if item.Op != StagedBody {
+		if item.Op != StagedBody || item.lost() {
 			continue
 		}
 		id, _ := BodyOfItem(item.Key)
@@ -254,12 +258,12 @@ func (s *Stage) Volumes() (vols []objstore.VolumeID, _ error) {
 	return vols, nil
 }
 
-// wantedBytes adds up the staged bodies that are yet to be fetched.
-func (s *Stage) wantedBytes() (n int64, err error) {
+// loadBodies notes the staged bodies that are lost, and adds up those that are yet to be fetched.
+func (s *Stage) loadBodies() (n int64, err error) {
 	c := s.base.staged(s.record.Span.PG, s.since, BeforeBodies)
 	defer c.close()
 	for ; c.ok; c.next() {
-		if c.item.Op == StagedWant {
+		if s.noteLost(c.item); c.item.Op == StagedWant {
 			n += c.item.Length()
 		}
 	}
@@ -274,7 +278,7 @@ func (eng *Engine) OpenStage(r TransferRecord, missing *atomic.Int64, onSave fun
 	base, release := x.Hold()
 	s.base, s.release, s.since = base, sync.OnceFunc(release), eng.stagedSince(r.Span.PG)
 	x.Unlock()
-	left, err := s.wantedBytes()
+	left, err := s.loadBodies()
 	missing.Store(left)
 	if err == nil && r.LostLog {
 		err = s.save()

@@ -32,7 +32,8 @@ type Snapshot interface {
 	// last means no limit. More reports that the response holds only the first ones.
 	Items(ctx context.Context, after, last []byte) (items []engine.Item, more bool, err error)
 	// Bodies returns the small bodies for a non-empty prefix of ids. A body is empty
-	// if a later, committed log entry removed it.
+	// if a later, committed log entry removed it. It fails with bodycopy.ErrLost if the first
+	// body is damaged on every running OSD; the snapshot then remains usable.
 	Bodies(ctx context.Context, ids []objstore.ChunkID) ([][]byte, error)
 	// Close releases the snapshot.
 	Close()

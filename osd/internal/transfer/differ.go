@@ -3,8 +3,10 @@ package transfer
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 
+	"pillarbox/internal/bodycopy"
 	"pillarbox/objstore"
 	"pillarbox/objstore/volume"
 	"pillarbox/osd/internal/engine"
@@ -17,6 +19,8 @@ type differ struct {
 	emit  func(volume.Write) error
 	// outline, if set, gets the items of the missing bodies, which are then not read.
 	outline func([]engine.Item) error
+	// lost, if set, gets the items of the bodies that the source has lost. No write stands for them.
+	lost func(engine.Item) error
 
 	last        []byte        // where the items under comparison end; empty means no limit
 	wanted      []engine.Item // bodies to fetch
@@ -51,6 +55,13 @@ func (d *differ) compare(ctx context.Context, snap Snapshot, b engine.ItemBounds
 
 func (d *differ) fetch(ctx context.Context, snap Snapshot) error {
 	bodies, err := fetchBodies(ctx, snap, d.wanted)
+	if errors.Is(err, bodycopy.ErrLost) {
+		lost := d.wanted[0]
+		if d.wanted = d.wanted[1:]; d.lost == nil {
+			return nil
+		}
+		return d.lost(lost)
+	}
 	for i, body := range bodies {
 		if len(body) == 0 {
 			d.lacksBodies = true

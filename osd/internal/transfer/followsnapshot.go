@@ -80,6 +80,9 @@ func (mgr *Manager) replaceCopy(ctx context.Context, pg uint32, compare func(*fo
 	f, first := &follower{mgr: mgr, pg: pg, group: g, base: base}, uint32(mgr.replicas.Groups())
 	f.span, f.emit = engine.Span{PG: pg, First: first, Stride: first << objstore.SplitsOf(ctx)}, f.add
 	f.local = func(b engine.ItemBounds, fn func(engine.Item) bool) error { return base.VolumeItems(f.span, b, fn) }
+	if mgr.eng.OmitsBodies() { // each checkpoint then asks the cluster again
+		f.lost = func(body engine.Item) error { return f.noteBodies(ctx, []engine.Item{body}) }
+	}
 	if err := compare(f); err != nil {
 		if len(f.delta) > 0 {
 			err = errors.Join(err, f.log(replica.Entry{}))

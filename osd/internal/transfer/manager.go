@@ -7,10 +7,13 @@ package transfer
 
 import (
 	"context"
+	"fmt"
 	"log/slog"
 
+	"pillarbox/internal/bodycopy"
 	"pillarbox/internal/simhook"
 	"pillarbox/objstore"
+	"pillarbox/objstore/volume"
 	"pillarbox/osd/internal/engine"
 	"pillarbox/osd/internal/replica"
 )
@@ -51,7 +54,21 @@ func New(eng *engine.Engine, replicas *replica.Set, opt Options) *Manager {
 // Enqueue schedules a transfer. It never blocks, because a group has at most one.
 func (mgr *Manager) Enqueue(p *replica.Pull) { mgr.pulls.jobs <- p }
 
-// bodyGone reports whether a small body has been removed from its group.
-func (mgr *Manager) bodyGone(id objstore.ChunkID) bool {
-	return mgr.replicas.BodyGone(mgr.eng.Map().Group(id.Ino.Volume()), id)
+// explainRead converts the error of a small body on an OSD without peers to volume.ErrBodyFreed or
+// bodycopy.ErrLost, if one applies. Damage to a mirror is no loss, because its cluster has the body.
+func (mgr *Manager) explainRead(id objstore.ChunkID, err error, mirror bool) error {
+	switch {
+	case mgr.replicas.BodyGone(mgr.eng.Map().Group(id.Ino.Volume()), id):
+		return volume.ErrBodyFreed
+	case mirror || !mgr.eng.OnlyBodyDamaged(err):
+		return err
+	}
+	return mgr.reportLoss(id, err)
+}
+
+// reportLoss reports a body that a copy must do without, and returns bodycopy.ErrLost.
+func (mgr *Manager) reportLoss(id objstore.ChunkID, cause error) error {
+	mgr.log.Error("cannot copy a damaged small body", "chunk", id.String(), "err", cause)
+	mgr.eng.ReportDamage(id)
+	return fmt.Errorf("chunk %v is damaged, and %w", id, bodycopy.ErrLost)
 }

@@ -116,6 +116,7 @@ func (mgr *Manager) pull(ctx context.Context, job *replica.Pull) error {
 		return err
 	}
 	rare.Hit(rare.TransferInstalled)
+	t.stage.ReportLost()
 	mgr.log.Debug("pulled a placement group", "pg", g.ID(), "from", t.from, "index", t.head.Index, "keys", t.keys, "bodies", t.bodies, "took", time.Since(start).Round(time.Millisecond))
 	return job.Resume(g, *t.head)
 }

@@ -6,6 +6,7 @@ import (
 	"context"
 	"fmt"
 
+	"pillarbox/internal/bodycopy"
 	"pillarbox/objstore"
 	"pillarbox/objstore/volume"
 	"pillarbox/osd/internal/engine"
@@ -65,9 +66,17 @@ func (r Reader) Differing(ctx context.Context, to Reader, fn func(vol objstore.V
 }
 
 // Diff calls fn with the writes that make a volume's copy equal to the snapshot. Complete is
-// false if they lack small bodies that a later log entry has removed.
+// false if they lack small bodies that a later log entry has removed. It fails at a lost body.
 func (r Reader) Diff(ctx context.Context, to Reader, vol objstore.VolumeID, fn func(volume.Delta) error) (complete bool, err error) {
+	return r.DiffPastLosses(ctx, to, vol, fn, func(_ context.Context, id objstore.ChunkID) error {
+		return fmt.Errorf("chunk %v: %w", id, bodycopy.ErrLost)
+	})
+}
+
+// DiffPastLosses is Diff, but calls lost with each small body that the copy lacks and the source cannot read.
+func (r Reader) DiffPastLosses(ctx context.Context, to Reader, vol objstore.VolumeID, fn func(volume.Delta) error, lost func(context.Context, objstore.ChunkID) error) (complete bool, err error) {
 	d := &differ{
+		lost: func(body engine.Item) error { id, _ := engine.BodyOfItem(body.Key); return lost(ctx, id) },
 		span: anyGroup, emit: func(w volume.Write) error { return fn(volume.Delta{w}) },
 		local: func(b engine.ItemBounds, fn func(engine.Item) bool) error { return eachItem(ctx, to, b, fn) },
 	}

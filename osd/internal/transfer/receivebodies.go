@@ -2,7 +2,9 @@ package transfer
 
 import (
 	"context"
+	"errors"
 
+	"pillarbox/internal/bodycopy"
 	"pillarbox/objstore"
 	"pillarbox/osd/internal/engine"
 )
@@ -34,6 +36,9 @@ func (t *reception) fetchBodies(ctx context.Context, wanted []engine.StagedItem)
 		items[i] = w.Item
 	}
 	bodies, err := fetchBodies(ctx, t.snap, items)
+	if errors.Is(err, bodycopy.ErrLost) {
+		return 1, t.step(ctx, func() error { return t.stage.Put(wanted[0], engine.LostBody(wanted[0]), nil) })
+	}
 	if err != nil {
 		return 0, err
 	}

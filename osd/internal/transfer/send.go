@@ -191,8 +191,11 @@ func (s *leaderSnapshot) Bodies(ctx context.Context, ids []objstore.ChunkID) (bo
 		return nil
 	})
 	if errors.Is(err, objstore.Corrupt) { // outside the step, because a repair waits for other OSDs
+		if len(bodies) > 0 { // the next request begins with the damaged body
+			return bodies, nil
+		}
 		var b []byte
-		b, err = s.repair(ctx, ids[len(bodies)])
+		b, err = s.repair(ctx, ids[0], err)
 		bodies = append(bodies, b)
 	}
 	if err != nil {
@@ -201,13 +204,25 @@ func (s *leaderSnapshot) Bodies(ctx context.Context, ids []objstore.ChunkID) (bo
 	return bodies, nil
 }
 
-func (s *leaderSnapshot) repair(ctx context.Context, id objstore.ChunkID) ([]byte, error) {
+// repair returns another OSD's copy of a damaged body. It does not wait for an OSD that is down:
+// the group's other mail needs a new copy most at that time.
+func (s *leaderSnapshot) repair(ctx context.Context, id objstore.ChunkID, damage error) ([]byte, error) {
 	unlock, err := s.mgr.eng.KeepOpenFor(ctx)
 	if err != nil {
 		return nil, err
 	}
 	defer unlock()
-	return s.mgr.opt.Repair(ctx, id)
+	body, err := s.mgr.opt.Repair(ctx, id)
+	if err == nil {
+		return body, nil
+	}
+	if body == nil && ctx.Err() == nil && s.mgr.eng.OnlyBodyDamaged(damage) {
+		return nil, s.mgr.reportLoss(id, err)
+	}
+	if s.mgr.eng.ReportDamage(id); body != nil { // the good copy could not be stored
+		return body, nil
+	}
+	return nil, err
 }
 
 func (s *leaderSnapshot) checkBody(id objstore.ChunkID) error {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 
+	"pillarbox/internal/bodycopy"
 	"pillarbox/objstore"
 	"pillarbox/objstore/volume"
 	"pillarbox/osd/internal/engine"
@@ -39,12 +40,13 @@ func (mgr *Manager) ReadLog(from, upTo uint64, room int) (deltas []volume.Delta,
 // Picture streams a full snapshot. It calls begin with a log position, from which begin may
 // retain the log. It then calls fn with every key and small body as of that position or
 // later. It may omit items that the log deletes afterwards, and omits the bodies that skip selects.
-func (mgr *Manager) Picture(ctx context.Context, begin func(from uint64) error, fn func(volume.Write) error, skip func(objstore.ChunkID) bool) error {
+// A damaged body has a nil value, unless the OSD is the mirror of a cluster.
+func (mgr *Manager) Picture(ctx context.Context, mirror bool, begin func(from uint64) error, fn func(volume.Write) error, skip func(objstore.ChunkID) bool) error {
 	return mgr.eng.WithFlushed(ctx, begin, func(base engine.Snapshot) error {
 		if err := mgr.keysOf(ctx, base, fn); err != nil {
 			return err
 		}
-		return mgr.bodiesOf(ctx, base, fn, skip)
+		return mgr.bodiesOf(ctx, base, mirror, fn, skip)
 	})
 }
 
@@ -74,16 +76,19 @@ func (mgr *Manager) keysOf(ctx context.Context, base engine.Snapshot, fn func(vo
 	return nil
 }
 
-func (mgr *Manager) bodiesOf(ctx context.Context, base engine.Snapshot, fn func(volume.Write) error, skip func(objstore.ChunkID) bool) error {
+func (mgr *Manager) bodiesOf(ctx context.Context, base engine.Snapshot, mirror bool, fn func(volume.Write) error, skip func(objstore.ChunkID) bool) error {
 	return base.ChunkIDs(objstore.ChunkID{}, func(id objstore.ChunkID) (bool, error) {
 		if !id.Resident() || ctx.Err() != nil || skip(id) {
 			return true, ctx.Err()
 		}
 		b, err := base.Body(id)
-		if err != nil && mgr.bodyGone(id) {
-			return true, nil
-		}
 		if err != nil {
+			err = mgr.explainRead(id, err, mirror)
+		}
+		switch {
+		case errors.Is(err, volume.ErrBodyFreed):
+			return true, nil
+		case err != nil && !errors.Is(err, bodycopy.ErrLost):
 			return false, err
 		}
 		return true, fn(volume.Write{Key: volume.BodyKey(id), Value: b})
@@ -92,6 +97,7 @@ func (mgr *Manager) bodiesOf(ctx context.Context, base engine.Snapshot, fn func(
 
 // ReadVolumes is Picture for a reader that chooses the volumes to read. The OSD must
 // hold all placement groups. The catalog is valid until fn returns.
-func (mgr *Manager) ReadVolumes(ctx context.Context, begin func(from uint64) error, fn func(volume.Catalog) error) error {
-	return mgr.eng.WithFlushed(ctx, begin, func(base engine.Snapshot) error { return fn(base.Catalog(ctx, mgr.bodyGone)) })
+func (mgr *Manager) ReadVolumes(ctx context.Context, mirror bool, begin func(from uint64) error, fn func(volume.Catalog) error) error {
+	explain := func(id objstore.ChunkID, err error) error { return mgr.explainRead(id, err, mirror) }
+	return mgr.eng.WithFlushed(ctx, begin, func(base engine.Snapshot) error { return fn(base.Catalog(ctx, explain)) })
 }

@@ -1,0 +1,101 @@
+package cluster
+
+import (
+	"bytes"
+	"errors"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"golang.org/x/sys/unix"
+
+	"pillarbox/test/harness"
+)
+
+const rottenFile = "/" + plainAccount + "/cur/rotten"
+
+// rotOneMessage stores some small messages, and damages one while a daemon is stopped. It returns
+// the others, and a function that undoes the damage.
+func (r *restoreTest) rotOneMessage(point string, osd *daemon) (intact map[string]string, undo func()) {
+	intact = map[string]string{}
+	r.write(point, map[string]string{plainAccount + "/cur/before": noise(3000)}, intact)
+	mark := writeRandom(r.t, harness.Rand(r.t), point+rottenFile, 5000)
+	r.write(point, map[string]string{plainAccount + "/cur/after": noise(3000), "example.org/other/cur/mail": noise(3000)}, intact)
+	r.stop(osd)
+	defer r.restart(osd)
+	segments, err := filepath.Glob(r.path(osd.name + "/osd*/chunks/*"))
+	r.must(err)
+	for _, name := range segments {
+		content, err := os.ReadFile(name)
+		r.must(err)
+		if at := bytes.Index(content, mark); at >= 0 {
+			put := func(b []byte) {
+				f, err := os.OpenFile(name, os.O_WRONLY, 0)
+				r.must(err)
+				_, err = f.WriteAt(b, int64(at))
+				r.must(errors.Join(err, f.Close()))
+			}
+			put(make([]byte, len(mark)))
+			return intact, func() { put(mark) }
+		}
+	}
+	r.t.Fatal("no segment has the message")
+	return nil, nil
+}
+
+func (r *restoreTest) wantOnlyOneLost(point string, intact map[string]string) {
+	r.t.Helper()
+	r.sameText(point, intact)
+	if _, err := os.ReadFile(point + rottenFile); !errors.Is(err, unix.EIO) {
+		r.t.Errorf("read of the lost message: %v, want EIO", err)
+	}
+}
+
+func TestLostBodyOnSingleNode(t *testing.T) {
+	r := localRestoreTest(bareCluster(t))
+	point, d := r.up("node")
+	harness.NoTrash(t, point)
+	intact, _ := r.rotOneMessage(point, d)
+	awaitMount(d, point)
+	backUpIncomplete := func(to string) {
+		r.refused(9, "lacks 1 chunk", "backup", "--to", r.path(to), point)
+		r.awaitText(r.printed("health", "detail", point), "damaged file "+rottenFile)
+	}
+	backUpIncomplete("backups")
+	r.rebuild(9, []string{rottenFile}, "--from", r.path("backups"), "--data", r.path("restored"))
+	r.refused(9, "", "restore", "--from", r.path("backups"), "--account", plainAccount, "--to", r.path("account"))
+	r.sameText(r.path("account"), map[string]string{"cur/after": intact[plainAccount+"/cur/after"]})
+
+	point, _ = r.up("restored")
+	backUpIncomplete("second")
+	r.wantOnlyOneLost(point, intact)
+	r.must(os.Remove(point + rottenFile))
+	harness.Eventually(t, "a complete backup", func() bool { _, err := r.try(r.with("backup", "--to", r.path("second"), point)...); return err == nil })
+	harness.Eventually(t, "health clears", func() bool { return !strings.Contains(r.printed("health", "detail", point)(), "damaged") })
+}
+
+func TestLostBodyInCluster(t *testing.T) {
+	harness.Long(t)
+	a, b := localRestoreTest(oneOSDCluster(t)), smallCluster(t, 1)
+	point, _ := a.mount("mx")
+	intact, undo := a.rotOneMessage(point, a.osdDaemons()[0])
+	backup := []string{"backup", "--to", a.path("backups"), "--work-dir", a.path("work"), "--conf", a.admin}
+	a.refused(9, "lacks 1 chunk", backup...)
+	clusterHealth(a.cluster).await("damaged file " + rottenFile)
+	a.rebuild(9, []string{rottenFile}, "--from", a.path("backups"), "--dry-run")
+
+	b.start("replicate", "replicate", "--conf", b.admin, "--peer", a.admin)
+	b.awaitReplicated()
+	b.awaitCode("STANDBY_INCOMPLETE")
+	standby, _ := b.mount("mx")
+	a.wantOnlyOneLost(standby, intact)
+
+	undo()
+	a.asAdmin("scrub")
+	a.run(a.with(backup...)...)
+	harness.Eventually(t, "the standby has the message", func() bool { _, err := os.ReadFile(standby + rottenFile); return err == nil })
+	b.healthy(1)
+	a.sameText(point, intact)
+	clusterHealth(a.cluster).await("HEALTH_OK")
+}
