@@ -56,12 +56,18 @@ func (l *locationBook) admit(ctx context.Context, location pool.Store, keys *sea
 		return cm.FSID, nil //nolint:nilerr // the backup meets the cause again, after it has checked the owner
 	}
 	mark := backups.Mark()
-	switch _, err := l.Load(ctx, mark.ID); {
-	case err != nil || l.record.Store == "":
-		return cm.FSID, err
-	case l.record.Store == cm.FSID || l.record.Store == cm.Site.Peer:
+	if _, err := l.Load(ctx, mark.ID); err != nil {
+		return "", err
+	}
+	if writer := cmp.Or(l.record.Store, mark.FSID); writer == cm.FSID || writer == cm.Site.Peer {
 		return mark.FSID, nil
-	case adopt:
+	}
+	if l.record.Store == "" {
+		if related, err := descendsFrom(ctx, l.client, backups); !related {
+			return cm.FSID, err // the backup then refuses the location's owner
+		}
+	}
+	if adopt {
 		l.record.Retention = backupRetention{} // the original may have extended it since
 		return mark.FSID, l.Save(ctx, mark.ID, mark.Bookmark)
 	}
