@@ -118,10 +118,10 @@ func followStoreRestore(h *host, g *guide) {
 		h.run("pillarbox umount /mail")
 	}
 	restoreAndMount("Restore a backup", "/srv/from-backup")
-	g.run("Rebuild from shipped data")
+	g.run("Restore from shipped data")
 	h.run("cd /etc/pillarbox\n" + g.take("Take missing bodies from a backup", "DIR", "/srv/from-both"))
 	h.run("rm -r /var/lib/pillarbox/store")
-	restoreAndMount("Rebuild from shipped data", "/var/lib/pillarbox/store")
+	restoreAndMount("Restore from shipped data", "/var/lib/pillarbox/store")
 }
 
 func followClusterBackup(h *host, g *guide) {
