@@ -9,6 +9,7 @@ import (
 
 	"pillarbox/internal/datadir"
 	"pillarbox/internal/dbdir"
+	"pillarbox/internal/lostgroup"
 	"pillarbox/mon"
 	"pillarbox/mon/member"
 	"pillarbox/mon/pki"
@@ -75,6 +76,7 @@ func (c *conversion) readSeed(ctx context.Context, log *slog.Logger) (_ *mon.See
 	o := &seed.Map.OSDs[0]
 	o.UUID, o.Up, o.In = mon.NewFSID(), false, true
 	seed.Map.Epoch, seed.Map.Founder = cm.Epoch+1, o.UUID
+	lostgroup.ForgetLogs(seed.Map)
 	if o.Weight, err = diskWeight(d.Path); err != nil {
 		return nil, err
 	}
