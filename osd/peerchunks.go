@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 
+	"pillarbox/internal/lostgroup"
 	"pillarbox/objstore"
 	"pillarbox/objstore/volume"
 	"pillarbox/osd/internal/engine"
@@ -112,7 +113,7 @@ func (o *OSD) Leftovers(ctx context.Context, pg uint32, ids []objstore.ChunkID) 
 	}
 	left := make([]bool, len(ids))
 	for i, id := range ids {
-		left[i] = !wanted[i] && !g.Clients().MayChange(id.Session())
+		left[i] = !wanted[i] && !g.Clients().MayChange(id.Session()) && !lostgroup.Keeps(o.Map(), id, o.clock.Cutoff)
 	}
 
 	return left, g.Status().Refusal // the sessions were a leader's all the while
