@@ -59,6 +59,7 @@ func TestLostBodyOnSingleNode(t *testing.T) {
 	intact, _ := r.rotOneMessage(point, d)
 	awaitMount(d, point)
 	backUpIncomplete := func(to string) {
+		r.must(os.MkdirAll(r.path(to), 0o700))
 		r.refused(9, "lacks 1 chunk", "backup", "--to", r.path(to), point)
 		r.awaitText(r.printed("health", "detail", point), "damaged file "+rottenFile)
 	}
