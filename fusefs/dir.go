@@ -7,6 +7,7 @@ import (
 	"github.com/hanwen/go-fuse/v2/fuse"
 	"golang.org/x/sys/unix"
 
+	"pillarbox/internal/lostgroup"
 	"pillarbox/objstore"
 )
 
@@ -38,9 +39,15 @@ func (r *raw) Lookup(_ <-chan struct{}, in *fuse.InHeader, name string, out *fus
 		r.dotlocks.StatFailed(in.Pid, dir, err)
 		return r.status("lookup", in.NodeId, err)
 	}
+	closed := lostgroup.Closed(a)
+	if closed && in.Uid != 0 {
+		return fuse.EAGAIN // some delivery agents bounce mail at the kernel's EACCES
+	}
 	r.publish(ctx, in.Pid, &a)
 	r.fillEntry(l, &a, before.unchanged(), out)
-	if keep && a.IsDir() && r.fs.Leased(dir.Volume()) {
+	if closed {
+		out.SetEntryTimeout(0) // the next caller may not be root
+	} else if keep && a.IsDir() && r.fs.Leased(dir.Volume()) {
 		out.SetEntryTimeout(r.dirTimeout)
 	}
 	return fuse.OK

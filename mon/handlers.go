@@ -114,6 +114,11 @@ var handlers = []handler{
 	handle(moncmd.SetBackgroundRatio, (*Monitor).cmdSetBackgroundRatio),
 	editMap(moncmd.SetFullRatio, ratio(func(r *objstore.Ratios) *float64 { return &r.Full })),
 
+	handle(moncmd.PGLost, listLostGroups),
+	handle(moncmd.PGCheckLost, checkLostGroups),
+	handle(moncmd.PGGiveUp, giveUpGroups),
+	editMap(moncmd.PGFinishGiveUp, finishGiveUp),
+
 	handle(moncmd.PoolCreate, (*Monitor).cmdPoolCreate),
 	handle(moncmd.PoolRemove, (*Monitor).cmdPoolRemove),
 	handle(moncmd.PoolSet, (*Monitor).cmdPoolSet),

@@ -93,7 +93,7 @@ func readyToSplit(cm *objstore.Map, reports map[int]Report) bool {
 			return false
 		}
 	}
-	return len(reports) > 0 && status.Leaderless(cm, reports) == 0
+	return len(reports) > 0 && status.Leaderless(cm, reports) == 0 && !givingUp(cm)
 }
 
 // splitNext splits the next batch of metadata groups, if one is due.

@@ -45,7 +45,7 @@ func (o *OSD) Lookup(ctx context.Context, pg uint32, dir objstore.Ino, name stri
 
 // GetAttr is as in objstore.Store.
 func (o *OSD) GetAttr(ctx context.Context, pg uint32, ino objstore.Ino) (objstore.Attr, error) {
-	return read(ctx, o, pg, ino.Volume(), func(v volume.View) (objstore.Attr, error) { return volume.GetAttr(v, ino) })
+	return read(ctx, o, pg, ino.Volume(), func(v volume.View) (objstore.Attr, error) { return getAttr(o, v, ino) })
 }
 
 // ReadDir is as in objstore.Store, and tells the index of the last change that the list knows of.

@@ -53,7 +53,7 @@ func (clusterNode) crashSuspects() (none reap.Suspects, _ error) { return none, 
 
 func (n clusterNode) loops() []func(context.Context) {
 	o := n.o
-	return []func(context.Context){o.replicas.RunTicks, o.transfers.Run, o.replicas.RunRemovals, o.recovery.Run, o.orphans.Run, o.runAccounts}
+	return []func(context.Context){o.replicas.RunTicks, o.transfers.Run, o.replicas.RunRemovals, o.recovery.Run, o.orphans.Run, o.runAccounts, o.replicas.Recreator().Run}
 }
 
 // notifyContext outlives the request: other clients must learn of a change even if its author has died.

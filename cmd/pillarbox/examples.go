@@ -99,7 +99,7 @@ var examples = map[string][]string{
 	"pillarbox top":    {"pillarbox top", "pillarbox top --sort latency --format json"},
 	"pillarbox stats":  {"pillarbox stats --interval 5s /mail"},
 	"pillarbox where":  {"pillarbox where /mail/example.org/alice/Maildir/dovecot.index"},
-	"pillarbox pg":     {"pillarbox pg dump"},
+	"pillarbox pg":     {"pillarbox pg dump", "pillarbox pg give-up --dry-run", "pillarbox pg give-up --key-file /etc/pillarbox/mail.keys --yes meta.5", "pillarbox pg name-accounts"},
 	"pillarbox init": {
 		"pillarbox init --data /srv/mon --addr s1:7100",
 		"pillarbox init --data /srv/mon --addr s1:7100 --from /var/lib/pillarbox/store --osd-addr s1:7110",

@@ -50,9 +50,9 @@ func writeWhere(w io.Writer, a *adminapi.FileLocation) error {
 }
 
 func pgCommand() *cli.Command {
-	return &cli.Command{Name: "pg", Usage: "inspect placement groups", Subcommands: []*cli.Command{onStore(&cli.Command{
+	return &cli.Command{Name: "pg", Usage: "inspect and repair placement groups", Subcommands: []*cli.Command{onStore(&cli.Command{
 		Name: "dump", Usage: "list all placement groups and their OSDs", Flags: adminFlags(), Action: noOperands(runPGDump),
-	})}}
+	}), pgGiveUpCommand(), pgNameAccountsCommand()}}
 }
 
 func runPGDump(c *cli.Context) error {

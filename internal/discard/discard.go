@@ -35,6 +35,7 @@ var (
 	DestroyKeys  = declare(confirm, "destroy-keys")
 	PurgeTrash   = declare(confirm, "trash purge", "trash set", "trash rm")
 	RemoveHold   = declare(confirm, "hold rm", "hold release-lost")
+	GiveUpGroup  = declare(confirm, "pg give-up")
 	Detach       = declare(confirm, "detach")
 
 	ContinueBackups = declare("accept-loss", "backup")

@@ -56,6 +56,11 @@ var (
 	TierSet         = returning[mon.Changed](moncmd.TierSet)
 	TierUnset       = returning[mon.Changed](moncmd.TierUnset)
 
+	PGLost         = returning[[]uint32](moncmd.PGLost)
+	PGCheckLost    = returning[[]uint32](moncmd.PGCheckLost)
+	PGGiveUp       = returning[mon.Changed](moncmd.PGGiveUp)
+	PGFinishGiveUp = returning[mon.Changed](moncmd.PGFinishGiveUp)
+
 	AuthList    = returning[[]mon.Credential](moncmd.AuthList)
 	AuthRevoke  = returning[mon.Changed](moncmd.AuthRevoke)
 	TokenCreate = returning[moncmd.Token](moncmd.TokenCreate)

@@ -3,6 +3,7 @@ package client
 import (
 	"context"
 	"fmt"
+	"path"
 	"slices"
 
 	"pillarbox/objstore"
@@ -46,15 +47,55 @@ func removeLostAccount(ctx context.Context, c *Client, dir objstore.Ino, name st
 func wasUsed(top objstore.Attr) bool { return top.Nlink > 2 || top.HasXattr || top.Ctime != top.Atime }
 
 // nameFoundAccount gives a reserved volume that already exists the name that a salvage would give it.
-// An account of a held domain stays in that domain, so that the hold's export includes it.
 func nameFoundAccount(ctx context.Context, c *Client, top objstore.Attr) error {
+	attach := foundAccountName(ctx, c, top)
+	c.opt.Log.Warn("naming an account that had lost its name", "name", attach.Name)
+	_, err := c.apply(ctx, attach, objstore.Committed)
+	return err
+}
+
+// foundAccountName leaves an account of a held domain in that domain, so that the hold's export includes it.
+func foundAccountName(ctx context.Context, c *Client, top objstore.Attr) objstore.AttachVolume {
 	attach := objstore.AttachVolume{Vol: top.Ino.Volume(), Parent: objstore.VolumeRoot(objstore.RootVolume), Name: fmt.Sprint("lost-account-", top.Ino.Volume())}
 	if slices.ContainsFunc(c.Map().Holds, func(h objstore.Hold) bool { return h.Dir == top.Parent }) {
 		if domain, err := c.GetAttr(ctx, top.Parent); err == nil && domain.IsDir() {
 			attach.Parent = top.Parent
 		}
 	}
-	c.opt.Log.Warn("naming an account that had lost its name", "name", attach.Name)
-	_, err := c.apply(ctx, attach, objstore.Committed)
-	return err
+	return attach
+}
+
+// NameLostAccounts names the accounts whose creation the root volume has lost, and returns their
+// paths. Their volumes follow the last ID that the root volume has issued.
+func NameLostAccounts(ctx context.Context, c *Client) ([]string, error) {
+	const maxGap = 256 // consecutive IDs of accounts that were removed again
+	c.accounts.RLock()
+	defer c.accounts.RUnlock()
+	reserve := objstore.ReserveVolume{Parent: objstore.VolumeRoot(objstore.RootVolume), Name: fmt.Sprint(".lost-account-", c.session.ID)}
+	paths := []string{}
+	for gap := 0; gap < maxGap; gap++ {
+		res, err := c.apply(ctx, reserve, objstore.Committed)
+		if err != nil {
+			return paths, err
+		}
+		top, err := c.GetAttr(ctx, res.Attr.Ino)
+		if objstore.Gone(err) {
+			if err = c.discard(ctx, res.Attr.Ino.Volume()); err == nil {
+				continue
+			}
+		}
+		if err != nil {
+			return paths, err
+		}
+		name := foundAccountName(ctx, c, top)
+		if _, err := c.apply(ctx, name, objstore.Committed); err != nil {
+			return paths, err
+		}
+		dir, err := objstore.DirPath(ctx, c, name.Parent)
+		if err != nil {
+			return paths, err
+		}
+		paths, gap = append(paths, path.Join("/", dir, name.Name)), 0
+	}
+	return paths, c.Sync(ctx, objstore.RootVolume)
 }

@@ -77,5 +77,17 @@ func TestAccountsAfterOneGroupLosesChanges(t *testing.T) {
 		if found, err := cl.Lookup(t.Context(), domain, fmt.Sprint("lost-account-", bob.Volume())); found.Ino != bob {
 			t.Errorf("the found account has left its held domain: %v", err)
 		}
+
+		before = c.keys(objstore.RootVolume)
+		c.rollBack(mkdir(domain, "removed").Volume(), nil)
+		dave := mkdir(domain, "dave")
+		c.rollBack(objstore.RootVolume, before)
+		name := fmt.Sprint("lost-account-", dave.Volume())
+		if paths, err := client.NameLostAccounts(t.Context(), cl); err != nil || len(paths) != 1 || paths[0] != "/example.org/"+name {
+			t.Errorf("named %q: %v", paths, err)
+		}
+		if found, err := cl.Lookup(t.Context(), domain, name); found.Ino != dave {
+			t.Errorf("%s is %v, want %v: %v", name, found.Ino, dave, err)
+		}
 	})
 }

@@ -58,12 +58,14 @@ func (st *Status) whyLeaderless(cm *objstore.Map, n int) (causes []string) {
 			broken[o.ID] = fmt.Sprintf("osd.%d has failed", o.ID)
 		}
 	}
-	noQuorum := 0
+	noQuorum, noReplica, silent := 0, 0, Silent(st)
 	for pg := range uint32(cm.Meta().PGs) {
 		acting := cm.Acting(cm.Meta(), pg)
 		working := slices.DeleteFunc(slices.Clone(acting), func(id int) bool { return broken[id] != "" })
-		if 2*len(working) <= len(acting) {
+		if 2*len(working) <= len(acting) && len(broken) > 0 {
 			noQuorum++
+		} else if len(Holders(st, pg)) == 0 {
+			noReplica++
 		}
 	}
 	var names []string
@@ -76,9 +78,13 @@ func (st *Status) whyLeaderless(cm *objstore.Map, n int) (causes []string) {
 	if host := st.serverToFence(cm); host != "" {
 		return append(causes, fmt.Sprintf("mail waits for server %s: restart its down or failed OSDs, or %s", host, failoverAdvice(host)))
 	}
-	if n > noQuorum {
+	if noReplica > 0 && len(silent) > 0 { // otherwise PG_LOST names them
+		causes = append(causes, fmt.Sprintf("%s no replica on a running OSD: %s", plural.Count(noReplica, "placement group has", "placement groups have"), SilentAdvice(silent)))
+	}
+	if n -= noReplica; n > noQuorum {
 		causes = append(causes, fmt.Sprintf("%s cannot elect a leader although most of %s OSDs are up: "+
-			"check the network between the OSDs, and start any OSD that was marked out before its data had moved",
+			"check the network between the OSDs, and start any OSD that was marked out before its data had moved; "+
+			"after 'pillarbox osd rm --force', restart the remaining OSDs with --lost",
 			plural.Count(n-noQuorum, "placement group", "placement groups"), plural.Word(n-noQuorum, "its", "their")))
 	}
 	return causes

@@ -31,6 +31,8 @@ type Report struct {
 
 	Quorums []objstore.Quorum `json:"quorums,omitempty"` // of the groups that it leads
 
+	Absent []byte `json:"absent_groups,omitempty"` // a bitmap of the metadata groups of which it has no replica
+
 	MapFormat int    `json:"map_format,omitempty"` // the newest that it reads; 0 from the first release
 	Run       string `json:"run,omitempty"`        // OSDInfo.Run of the process that reports
 

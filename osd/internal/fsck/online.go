@@ -133,7 +133,7 @@ func (st *Store) findNamelessAccount(ctx context.Context, root volume.View, stat
 			err = nil
 		} else if err == nil {
 			if next, err = query(st, 0, volume.NextVolume); err == nil && next <= vol {
-				return fmt.Sprintf("an account has lost its name; create and remove accounts until it appears as lost-account-%d", vol), nil
+				return fmt.Sprintf("an account has lost its name; run 'pillarbox pg name-accounts' to name it lost-account-%d", vol), nil
 			}
 		}
 	}

@@ -65,6 +65,9 @@ func (g *Group) Apply(ctx context.Context, lease *objstore.Lease, r objstore.Req
 		if err != nil || len(delta) == 0 {
 			return err
 		}
+		if delta, err = skipLostNumbers(g.set.store.Map(), c, delta); err != nil {
+			return err
+		}
 		err = cmp.Or(siteRefusal(g.set.store.Map().Site, st, r.Session, r.Made != 0), refusal)
 		if invariant.Enabled && err == nil {
 			err = checkChange(st, r, c, delta, res)

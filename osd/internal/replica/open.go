@@ -109,6 +109,9 @@ func (rs *Set) replayed(id uint32) (*Group, error) {
 
 // Elect starts the members, and waits until the sole voters serve.
 func (rs *Set) Elect(ctx context.Context) error {
+	if err := rs.recreator.refuseOldReplicas(); err != nil {
+		return err
+	}
 	groups := rs.Hosted()
 	for _, g := range groups {
 		if err := g.start(); err != nil {

@@ -66,6 +66,7 @@ type Set struct {
 	hung      atomic.Bool // see watchReads
 	stopping  atomic.Bool // see HandOver
 	high      highIDs
+	recreator Recreator
 
 	makeMu simsync.Mutex      // guards the fields of this block
 	terms  map[uint32]uint64  // lowest allowed term of each group that has no state here
@@ -90,6 +91,7 @@ func New(store Storage, opt Options) *Set {
 		syncNow: make(chan struct{}, 1), pending: map[*Group]struct{}{},
 		lazyTimer: time.NewTimer(lazySync), lazyArmed: true,
 	}
+	rs.recreator.set = rs
 	rs.sessions = coherence.NewSessions(store.ID(), coherenceHost{rs}, clockwork.NewRealClock(), rs.log)
 	return rs
 }

@@ -74,6 +74,9 @@ func (rs *Set) stepOne(ctx context.Context, from int, m RaftMessage) error {
 	if len(m.Msg.GetEntries()) > 0 && rs.store.ReserveLog(engine.LogRoom) != nil {
 		return nil // the disk is full; the leader sends the entries again
 	}
+	if mapLacksLoss(rs.store.Map(), m) {
+		return nil // the sender retries
+	}
 	g, err := rs.groupFor(m.PG, m.Msg)
 	if g != nil {
 		g.step(ctx, m.Msg)
