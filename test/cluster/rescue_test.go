@@ -29,7 +29,7 @@ func TestRescueFromAncestor(t *testing.T) {
 	r.run("key", "encrypt", point+"/secret.org")
 	files := map[string]string{}
 	r.sameSizes(point, "early", files)
-	r.asAdmin(r.with("backup", "--data", r.path("mirror"), "--to", r.path("backups"))...)
+	r.asAdmin(r.with("backup", "--work-dir", r.path("work"), "--to", r.path("backups"))...)
 	r.sameSizes(point, "late", files)
 	r.write(point, map[string]string{"secret.org/newcomer/cur/1": oldText(1, 300_000)}, files)
 	r.stop(mount)

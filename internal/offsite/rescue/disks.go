@@ -10,6 +10,7 @@ import (
 	"slices"
 
 	"pillarbox/cachefs/stack"
+	"pillarbox/internal/dbdir"
 	"pillarbox/objstore"
 	"pillarbox/objstore/client"
 	"pillarbox/objstore/fault"
@@ -33,6 +34,9 @@ func (d *Disks) Add(ctx context.Context, id int, dir string, log *slog.Logger) e
 		return fault.Opening(err)
 	}
 	added.Contents = osd.ContentsOf(added.osd)
+	if err := dbdir.Verify(dir); err != nil { // the newer device has data that the older one cannot locate
+		added.Errors = append(added.Errors, err)
+	}
 	d.all = append(d.all, added)
 	return nil
 }
