@@ -19,7 +19,7 @@ func rescueCommand() *cli.Command {
 	return &cli.Command{
 		Name: "rescue", Usage: "deliver the mail that only stopped OSDs, or another copy of the store, still have", ArgsUsage: "SOURCE...",
 		Description: "SOURCE is the directory of each stopped OSD, or that of a stopped single-node store, such as a restored backup. It is not changed. " +
-			"Any OSDs of this store or of its ancestors will do, even one alone. Exit code 0 means that the sources can be emptied. " +
+			"Any OSDs of this store or of its ancestors will do, even one alone. Exit code 0 means that the sources can be emptied, except in a dry run. " +
 			"The mail goes into the cluster of --conf, or the stopped store of --data.",
 		Flags: append(reportFlags(),
 			&cli.StringFlag{Name: "key-file", Usage: "`FILE` with the master keys"},
