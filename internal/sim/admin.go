@@ -24,39 +24,46 @@ type admin struct {
 	*simulation
 	rng     *rand.Rand
 	standby *standby // may be nil
+	nightly *nightly // may be nil
 
 	stopped    map[*osdNode]bool
 	mounts     int
-	mail       ledger // acknowledged
-	replicated ledger // known to be at the standby
-	overridden bool   // the admin has accepted a loss after a refusal
-	rolledBack bool   // the whole site, and the standby has not rejoined yet
-	held       bool   // the domain has a locked hold
-	backedUp   bool
-	unusable   *osdNode // its disk was rolled back
+	mail       ledger                // acknowledged; each path is USER/NAME
+	files      map[digest]storedFile // where the deliveries have put that mail
+	replicated ledger                // known to be at the standby
+	overridden bool                  // the admin has accepted a loss after a refusal
+	rolledBack bool                  // the whole site, and the standby has not rejoined yet
+	unusable   *osdNode              // its disk was rolled back
 }
 
 func (s *simulation) runAdmin() {
-	a := &admin{simulation: s, rng: stream(s.opt.Seed, "admin"), stopped: map[*osdNode]bool{}, mail: ledger{}}
-	if chance(a.rng, 0.7) {
+	a := &admin{simulation: s, rng: stream(s.opt.Seed, "admin"), stopped: map[*osdNode]bool{}, mail: ledger{}, files: map[digest]storedFile{}}
+	plan := s.cfg.Admin
+	if plan.Standby {
 		s.cfg.StandbyOSDs = 1
 		a.standby = s.newStandby()
 	}
-	if a.backedUp, a.held = chance(a.rng, 0.6), chance(a.rng, 0.5); a.held {
+	if plan.Backups {
+		a.nightly = &nightly{admin: a}
+	}
+	if plan.Hold {
 		a.must(command(s, moncmd.HoldSet, moncmd.Hold{Dir: s.model.domain, Path: "/" + domainName, Above: []objstore.Ino{rootDir}, Seconds: 86400}))
 		a.must(command(s, moncmd.HoldLock, moncmd.RuleDir{Dir: s.model.domain}))
 		a.await("enforce the hold", time.Second, a.healthy)
 	}
 	a.deliver()
 	a.protect()
-	if chance(a.rng, 0.35) {
+	if plan.SiteGoesBack {
 		s.phase("all machines are rolled back")
 		a.rollBackSite()
 	}
 	s.phase("one OSD misses mail, and others fail for good")
-	failed := a.failTwice()
+	stale, failed := a.chooseVictims()
+	a.failTwice(stale, failed)
 	s.phase("the admin replaces the failed OSDs")
 	a.replace(failed)
+	s.phase("the admin rescues mail from the other copies")
+	a.rescueMail(stale, failed)
 	s.phase("check the mail")
 	a.checkMail()
 }
@@ -85,26 +92,32 @@ func (a *admin) deliverLike(shape uint64) {
 		if err == nil {
 			err = p.store(entry{dir, name}, body)
 		}
+		var file storedFile
+		if err == nil {
+			file, err = p.locate(entry{dir, name})
+			a.must("find the delivered message "+name, err)
+		}
 		if err == nil && deleted {
 			err = p.remove(entry{dir, name}, false)
 		}
-		if a.trace.add(faultEvent, "delivery of %s to %s, deleted %v: error %v", name, user, deleted, err); err == nil && (a.held || !deleted) {
-			a.mail[sha256.Sum256(body)] = user
+		if a.trace.add(faultEvent, "delivery of %s to %s, deleted %v: error %v", name, user, deleted, err); err == nil && (a.cfg.Admin.Hold || !deleted) {
+			d := sha256.Sum256(body)
+			a.mail[d], a.files[d] = user+"/"+name, file
 		}
 	}
 }
 
 // protect brings the backup and the standby up to date.
 func (a *admin) protect() {
-	if a.backedUp {
-		a.await("back up", time.Second, a.writeBackup)
+	if a.nightly != nil {
+		a.await("back up", time.Second, a.nightly.run)
 	}
 	a.awaitStandby()
 }
 
 func (a *admin) stop(n *osdNode) {
 	a.trace.add(faultEvent, "%s stops", n.name)
-	n.kill(false)
+	n.kill(a.cfg.Admin.PowerLoss)
 	a.stopped[n] = true
 }
 
@@ -114,23 +127,25 @@ func (a *admin) start(n *osdNode) {
 	delete(a.stopped, n)
 }
 
-// failTwice returns the one or two OSDs that have failed before another could catch up.
-func (a *admin) failTwice() (failed []*osdNode) {
-	nodes := slices.DeleteFunc(slices.Clone(a.osds), func(n *osdNode) bool { return a.first.IsWitness(n.id) })
-	a.rng.Shuffle(len(nodes), func(i, j int) { nodes[i], nodes[j] = nodes[j], nodes[i] })
-	stale, failed := nodes[0], nodes[1:min(len(nodes), pick(a.rng, 2, 3, 3))]
-	if chance(a.rng, 0.25) {
-		a.unusable = failed[0]
-		a.stop(a.unusable)
-		rollBack := a.unusable.snapshot()
-		defer a.startRolledBack(a.unusable, rollBack)
-		a.start(a.unusable)
-		time.Sleep(10 * time.Second) // it advances its bookmark
+// chooseVictims returns an OSD that will miss mail, and the one or two that will fail.
+func (a *admin) chooseVictims() (stale *osdNode, failed []*osdNode) {
+	ids := a.cfg.Admin.victims(a.clusterMap())
+	for _, id := range ids[1:] {
+		failed = append(failed, a.osdNode(id))
 	}
+	return a.osdNode(ids[0]), failed
+}
+
+// failTwice stops some OSDs before a stale one can catch up.
+func (a *admin) failTwice(stale *osdNode, failed []*osdNode) {
 	a.stop(stale)
-	a.deliver()
-	a.awaitStandby()
-	if chance(a.rng, 0.3) {
+	if a.cfg.Admin.GoesBack != noDevice {
+		defer a.prepareRollback(failed[0])()
+	} else {
+		a.deliver()
+	}
+	a.protect()
+	if a.cfg.Admin.CatchesUp {
 		a.start(stale)
 		time.Sleep(upTo(a.rng, time.Second, 5*time.Second))
 	}
@@ -141,7 +156,6 @@ func (a *admin) failTwice() (failed []*osdNode) {
 		a.start(stale)
 	}
 	time.Sleep(15 * time.Second) // the monitor marks them down
-	return failed
 }
 
 func (a *admin) awaitStandby() {
@@ -154,7 +168,6 @@ func (a *admin) awaitStandby() {
 // replace follows "Replace an OSD". If a removal is refused, the admin starts the OSD if its disk
 // is intact, and otherwise follows "Permanent loss of quorum".
 func (a *admin) replace(failed []*osdNode) {
-	intact := chance(a.rng, 0.3)
 	for _, n := range failed {
 		a.addOSD(a.first.OSD(n.id).Host)
 		a.must(command(a.simulation, moncmd.OSDOut, moncmd.OSDs{OSDs: []moncmd.OSD{moncmd.OSD(n.name)}}))
@@ -169,7 +182,7 @@ func (a *admin) replace(failed []*osdNode) {
 		case !errors.Is(err, objstore.NotPermitted):
 			a.must(line, err)
 			a.trace.count("admin: removals")
-		case intact && n != a.unusable:
+		case a.cfg.Admin.Intact && n != a.unusable:
 			a.start(n)
 			a.trace.count("admin: heeded refusals")
 		default:
@@ -198,15 +211,46 @@ func (a *admin) addOSD(host string) {
 	a.start(a.osds[id])
 }
 
-// checkMail requires that no message is destroyed without an override, that health is not OK
-// with an unreadable file, and that no message is destroyed which the standby had. No message
-// may turn up in another person's account.
-func (a *admin) checkMail() {
-	time.Sleep(recoveryTime)
-	a.deliver() // may reuse the IDs of lost mail
-	if a.standby != nil {
-		a.rejoinIfAhead()
+// rescueMail turns to the backups, the standby and the disks that reappear, in any order.
+func (a *admin) rescueMail(stale *osdNode, failed []*osdNode) {
+	var steps []func()
+	if a.nightly != nil {
+		steps = append(steps, func() { a.nightly.resume() })
 	}
+	if a.standby != nil {
+		steps = append(steps, a.rejoinIfAhead)
+	}
+	removed := slices.DeleteFunc(slices.Clone(failed), func(n *osdNode) bool { return !a.stopped[n] || n == a.unusable })
+	if returned := removed[:min(len(removed), a.cfg.Admin.Returned)]; len(returned) > 0 {
+		files := maps.Clone(a.files)
+		steps = append(steps, func() { a.rescueDisks(returned, stale, files) })
+	}
+	time.Sleep(recoveryTime)
+	for range a.cfg.Admin.LaterDeliveries {
+		a.deliver() // may reuse the IDs of lost mail
+	}
+	for _, i := range stream(a.opt.Seed, "remedies").Perm(len(steps)) {
+		steps[i]()
+	}
+}
+
+// readMail returns the readable messages of the store. Its error names the others. No message
+// may turn up in another person's account.
+func (a *admin) readMail() (ledger, error) {
+	p, found := a.mount(a.simulation), ledger{}
+	err := p.readTree(a.model.domain, "", found)
+	for d, now := range found {
+		user, _, known := strings.Cut(a.mail[d], "/")
+		if known && !strings.HasPrefix(now, "/"+user+"/") && !strings.HasPrefix(now, "/"+user+".rescued-") {
+			a.fail("", "a message of %s is now %s", user, now)
+		}
+	}
+	return found, errors.Join(err, p.close())
+}
+
+// checkMail requires that no message is destroyed without an override, that health is not OK
+// with an unreadable file, and that no message is destroyed which the standby had.
+func (a *admin) checkMail() {
 	for _, n := range a.osds {
 		if !a.stopped[n] {
 			_, err := n.osd().Scrub(a.ctx)
@@ -214,16 +258,12 @@ func (a *admin) checkMail() {
 		}
 	}
 	time.Sleep(5 * time.Second) // for the reports
-	found, unhealthy := ledger{}, a.healthy()
-	if err := a.mount(a.simulation).readTree(a.model.domain, "", found); err != nil && unhealthy == nil {
+	unhealthy := a.healthy()
+	found, err := a.readMail()
+	if err != nil && unhealthy == nil {
 		a.fail("", "health is OK after a scrub, but: %v", err)
 	} else if err != nil {
 		a.trace.count("admin: losses that health reports")
-	}
-	for digest, path := range found {
-		if user, ok := a.mail[digest]; ok && !strings.HasPrefix(path, "/"+user+"/") && !strings.HasPrefix(path, "/"+user+".rescued-") {
-			a.fail("", "a message of %s is now %s", user, path)
-		}
 	}
 	if !a.overridden {
 		a.wantMail(a.mail, found, "without an override")
@@ -235,10 +275,8 @@ func (a *admin) checkMail() {
 }
 
 func (a *admin) wantMail(want, found ledger, how string) {
-	for digest, user := range want {
-		if _, ok := found[digest]; !ok {
-			a.fail("", "a message of %s was destroyed %s", user, how)
-		}
+	if lost := want.without(found); len(lost) > 0 {
+		a.fail("", "the messages %v were destroyed %s", slices.Sorted(maps.Values(lost)), how)
 	}
 }
 

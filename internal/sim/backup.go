@@ -34,7 +34,7 @@ type backups struct {
 func (s *simulation) backUp(r *rand.Rand) error {
 	a := pick(r, s.model.accounts...)
 	expected := s.model.expect(a)
-	if err := s.writeBackup(); err != nil {
+	if err := complete(s.runBackup(adminapi.BackupRequest{To: s.mkdir("backups"), Adopt: true})); err != nil {
 		return err
 	}
 	to := s.restoreAccount(s.path("backups"), a.name)
@@ -43,28 +43,31 @@ func (s *simulation) backUp(r *rand.Rand) error {
 	return nil
 }
 
-func (s *simulation) writeBackup() error {
-	b, log, location := &s.backups, s.trace.logger(backupName), s.mkdir("backups")
+// runBackup does what 'pillarbox backup' does.
+func (s *simulation) runBackup(req adminapi.BackupRequest) (*adminapi.BackupReport, error) {
+	b, log := &s.backups, s.trace.logger(backupName)
+	req.KeyFile = s.keyFile()
 	if b.conf == "" {
 		b.conf = s.enroll(pki.Client, backupName)
 	}
 	ctx, cancel := context.WithTimeout(s.ctx, patience)
 	defer cancel()
 	report, err := daemon.BackUp(ctx, daemon.BackupOptions{
-		BackupRequest: adminapi.BackupRequest{To: location, KeyFile: s.keyFile(), Adopt: true},
-		Conf:          b.conf, Dir: s.path("mirror"), Stack: stack.Options{KeyFile: s.keyFile(), Log: log},
+		BackupRequest: req, Conf: b.conf, Dir: s.path("mirror"), Stack: stack.Options{KeyFile: s.keyFile(), Log: log},
 		Progress: ignoreProgress,
 	})
 	if ctx.Err() != nil {
 		s.fail("", "the backup has not ended after %v: %v", patience, err)
 	}
-	if err != nil {
-		return err
-	}
-	if report.Unreadable > 0 {
+	return report, err
+}
+
+// complete returns an error unless a backup has succeeded and has read every chunk.
+func complete(report *adminapi.BackupReport, err error) error {
+	if err == nil && report.Unreadable > 0 {
 		return fmt.Errorf("the backup lacks %d chunks", report.Unreadable)
 	}
-	return nil
+	return err
 }
 
 // restoreAccount returns a directory with an account of the newest backup or of shipped data.

@@ -2,7 +2,6 @@ package sim
 
 import (
 	"fmt"
-	"math/rand/v2"
 	"time"
 
 	"pillarbox/internal/simhook"
@@ -15,7 +14,7 @@ type config struct {
 	MetaPGs, DataPGs, ChunkSize    int
 	StandbyOSDs                    int // 0 without a second site
 
-	Encrypt, Compress, Quota, DirSync, DiskCache, TwoServers, History, Shipped bool
+	Encrypt, Compress, Quota, DirSync, DiskCache, TwoServers, History, Losses, Shipped bool
 
 	Coding         objstore.Coding // zero for replication
 	Trash, TierAge time.Duration   // zero for off
@@ -25,9 +24,12 @@ type config struct {
 	Limits simhook.Limits
 
 	Affinity float64 // the probability that a worker uses its host's own account
+
+	Admin adminPlan // zero in a run whose faults all heal
 }
 
-func drawConfig(r *rand.Rand) config {
+func drawConfig(seed uint64) config {
+	r := stream(seed, "config")
 	c := config{
 		OSDs: pick(r, 3, 3, 4, 4, 5), Hosts: pick(r, 2, 3), Workers: pick(r, 1, 2, 3), Accounts: pick(r, 1, 2, 3, 3, 4, 4),
 		MetaPGs: pick(r, 1, 2, 3, 4), DataPGs: pick(r, 1, 4, 8), ChunkSize: pick(r, objstore.MinChunkSize, objstore.ChunkSize),
@@ -55,6 +57,10 @@ func drawConfig(r *rand.Rand) config {
 	c.Limits.EraseEvery = pick[time.Duration](r, 0, 0, 0, 15) * time.Second
 	c.History = chance(r, 0.8)
 	c.Shipped = c.StandbyOSDs == 0 && chance(r, 0.3)
+	c.Losses = c.History && chance(r, 0.9)
+	if seed%adminEvery == 0 {
+		c.planAdmin(stream(seed, "plan"))
+	}
 	return c
 }
 
@@ -76,6 +82,9 @@ func (c config) clusterMap() *objstore.Map {
 	for id := range c.OSDs {
 		m.OSDs = append(m.OSDs, objstore.OSDInfo{ID: id, UUID: uuid(id + 1), Host: fmt.Sprint("storage", id), Weight: 1, In: true})
 	}
+	for id, server := range c.Admin.Servers {
+		m.OSDs[id].Host = fmt.Sprint("storage", server)
+	}
 	if c.TwoServers {
 		placeOnTwoServers(m)
 	}
@@ -96,6 +105,9 @@ func (c config) clusterMap() *objstore.Map {
 	}
 	if c.History {
 		m.Enable(objstore.FeatureHistory)
+	}
+	if c.Losses {
+		m.Enable(objstore.FeatureLosses)
 	}
 	if m.Format = m.NeededFormat(); c.Quota {
 		m.Enable(objstore.FeatureQuotas)

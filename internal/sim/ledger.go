@@ -5,6 +5,7 @@ import (
 	"crypto/sha256"
 	"errors"
 	"fmt"
+	"maps"
 	"math/rand/v2"
 	"path/filepath"
 	"time"
@@ -16,7 +17,16 @@ import (
 
 // ledger maps the digests of message bodies to their paths. Unlike the model, it does not
 // depend on inode numbers, which a rescue changes.
-type ledger map[[sha256.Size]byte]string
+type ledger map[digest]string
+
+type digest = [sha256.Size]byte
+
+// without returns the messages that another ledger lacks.
+func (l ledger) without(other ledger) ledger {
+	rest := maps.Clone(l)
+	maps.DeleteFunc(rest, func(d digest, _ string) bool { return other[d] != "" })
+	return rest
+}
 
 // store writes a file and makes its name durable.
 func (p *process) store(e entry, body []byte) error {

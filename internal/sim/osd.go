@@ -24,7 +24,7 @@ import (
 // orphanGrace replaces the hour for which an OSD keeps an orphaned chunk.
 const orphanGrace = 20 * time.Second
 
-// osdNode is a storage host with one disk.
+// osdNode is an OSD with its disk, and optionally a second device for its database and WAL.
 type osdNode struct {
 	sim  *simulation
 	id   int
@@ -34,6 +34,9 @@ type osdNode struct {
 	log  *slog.Logger
 	disk *faulty.Disk
 	hook *simhook.OSD
+
+	dbDir  string       // empty without a second device
+	dbDisk *faulty.Disk // of dbDir
 
 	damaged atomic.Bool
 	current atomic.Pointer[osd.OSD] // the last one that was opened
@@ -53,7 +56,11 @@ func newOSDNode(s *simulation, id int) *osdNode {
 	conf.OSD, conf.UUID, conf.Addr = &id, uuid(id+1), address(n.name)
 	n.saveConf(conf)
 	n.hook = simhook.Register(n.data, s.cfg.Limits)
-	n.mountDisk()
+	if chance(stream(s.opt.Seed, "devices of "+n.name), s.cfg.Admin.DBDirs) {
+		n.dbDir = s.path(n.name + ".db")
+		simhook.Register(n.dbDir, s.cfg.Limits) // for the WAL
+	}
+	n.mountDisks()
 	return n
 }
 
@@ -65,18 +72,32 @@ func (n *osdNode) readConf() *member.Conf {
 
 func (n *osdNode) saveConf(conf *member.Conf) { n.sim.must("configure "+n.name, conf.Save(n.conf)) }
 
-func (n *osdNode) mountDisk() {
-	var err error
-	n.disk, err = faulty.New(faulty.Options{Dir: n.data, Seed: stream(n.sim.opt.Seed, n.name).Uint64(), Capacity: diskCapacity, DurableFrees: true})
-	n.sim.must("create the disk of "+n.name, err)
+func (n *osdNode) mountDisks() {
+	mount := func(dir string) *faulty.Disk {
+		d, err := faulty.New(faulty.Options{Dir: dir, Seed: stream(n.sim.opt.Seed, n.name).Uint64(), Capacity: diskCapacity, DurableFrees: true})
+		n.sim.must("create a disk of "+n.name, err)
+		return d
+	}
+	if n.disk = mount(n.data); n.dbDir != "" {
+		n.dbDisk = mount(n.dbDir)
+	}
 	n.healDisk()
+}
+
+func (n *osdNode) disks() []*faulty.Disk {
+	if n.dbDisk == nil {
+		return []*faulty.Disk{n.disk}
+	}
+	return []*faulty.Disk{n.disk, n.dbDisk}
 }
 
 func (n *osdNode) osd() *osd.OSD { return n.current.Load() }
 
 func (n *osdNode) healDisk() {
-	n.disk.Heal()
-	n.disk.SetSyncDelay(n.sim.cfg.SyncDelay)
+	for _, d := range n.disks() {
+		d.Heal()
+		d.SetSyncDelay(n.sim.cfg.SyncDelay)
+	}
 }
 
 // start waits for the monitor and starts the OSD, which must succeed after any crash.
@@ -91,7 +112,7 @@ func (n *osdNode) tryStart() error {
 	go func() {
 		defer close(ended)
 		err = daemon.RunOSD(ctx, daemon.OSDOptions{
-			Common: daemon.Common{Log: n.log, Ready: func() { close(ready) }}, Dir: n.conf, LeftoverAfter: orphanGrace, Lost: n.lost,
+			Common: daemon.Common{Log: n.log, Ready: func() { close(ready) }}, Dir: n.conf, DBDir: n.dbDir, LeftoverAfter: orphanGrace, Lost: n.lost,
 			Machine: &daemon.Machine{
 				BootID: fmt.Sprint(n.boots), Reserve: diskReserve,
 				Listen: func() net.Listener { return s.net.Listen(n.name) },
@@ -120,14 +141,20 @@ func (p skewedPeers) ObserveClock(peer int, sent time.Time) {
 // kill ends the process at once. A power loss also drops the unsynced writes.
 func (n *osdNode) kill(powerLoss bool) {
 	defer n.saveConf(n.readConf()) // the daemon would record a clean shutdown
-	n.disk.Stop()
+	for _, d := range n.disks() {
+		d.Stop()
+	}
 	// The network goes last, because the daemon closes the OSD when its listener fails.
 	n.sim.must("kill "+n.name, n.hook.Kill(func() { n.sim.net.Kill(n.name, powerLoss); _ = n.stop() }))
 	if powerLoss {
 		n.boots++
-		n.sim.must("cut the power of "+n.name, n.disk.PowerCut())
-	} else {
-		n.disk.Resume()
+	}
+	for _, d := range n.disks() {
+		if powerLoss {
+			n.sim.must("cut the power of "+n.name, d.PowerCut())
+		} else {
+			d.Resume()
+		}
 	}
 	n.healDisk()
 }

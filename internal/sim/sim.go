@@ -76,7 +76,7 @@ func Run(t *testing.T, opt Options) {
 	simhook.Prepare()
 	cryptotest.SetGlobalRandom(t, opt.Seed) // for Raft's election timeouts
 	s := &simulation{
-		opt: opt, cfg: drawConfig(stream(opt.Seed, "config")), ctx: context.Background(),
+		opt: opt, cfg: drawConfig(opt.Seed), ctx: context.Background(),
 		trace: &trace{live: opt.Trace, counts: map[string]int{}},
 	}
 	inBubble(t, s.run, func() {

@@ -26,7 +26,8 @@ import (
 
 var (
 	firstSeed = flag.String("seed", "", "the first seed, or 'random'; without it, the fixed seeds run")
-	seedCount = flag.Int("seeds", 1, "how many consecutive seeds to run")
+	seedCount = flag.Int("seeds", 1, "how many seeds to run")
+	seedStep  = flag.Uint64("step", 1, "the distance between the seeds")
 	repeats   = flag.Int("repeat", 1, "how often to run each seed")
 	jobs      = flag.Int("jobs", runtime.NumCPU(), "how many seeds run at a time")
 	traces    = flag.String("traces", "", "a directory for the whole trace of each failed run")
@@ -45,6 +46,8 @@ var rarePaths string
 type result struct {
 	Failure string
 	Counts  map[string]int
+
+	cpu time.Duration
 }
 
 // TestSchedules runs each seed in a process of its own.
@@ -108,7 +111,7 @@ func seeds(t *testing.T) (list []uint64) {
 		t.Fatalf("-seed %q -seeds %d: give a number or 'random', and a positive count", *firstSeed, *seedCount)
 	}
 	for i := range uint64(*seedCount) {
-		list = append(list, first+i)
+		list = append(list, first+i*(*seedStep))
 	}
 	return list
 }
@@ -128,6 +131,9 @@ func runSeed(t *testing.T, seed uint64) (r result, _ error) {
 	if b, err := os.ReadFile(filepath.Join(dir, "result.json")); err != nil || json.Unmarshal(b, &r) != nil {
 		r.Failure = fmt.Sprintf("the process ended without a result: %v\n%s", ended, out)
 	}
+	if st := cmd.ProcessState; st != nil {
+		r.cpu = st.UserTime() + st.SystemTime()
+	}
 	if r.Failure == "" || *traces == "" {
 		return r, nil
 	}
@@ -141,11 +147,13 @@ func runSeed(t *testing.T, seed uint64) (r result, _ error) {
 // summary adds up the counts of many runs.
 type summary struct {
 	began          time.Time
+	cpu            time.Duration
 	runs, failed   int
 	total, reached map[string]int
 }
 
 func (s *summary) add(r result) {
+	s.cpu += r.cpu
 	if s.runs++; r.Failure != "" {
 		s.failed++
 	}
@@ -157,7 +165,7 @@ func (s *summary) add(r result) {
 
 func (s *summary) String() string {
 	var b bytes.Buffer
-	fmt.Fprintf(&b, "%d runs, %d failed, %.0f per hour\n%8s %6s\n", s.runs, s.failed, float64(s.runs)/time.Since(s.began).Hours(), "times", "runs")
+	fmt.Fprintf(&b, "%d runs, %d failed, %.0f per hour, %.1f CPU seconds each\n%8s %6s\n", s.runs, s.failed, float64(s.runs)/time.Since(s.began).Hours(), s.cpu.Seconds()/float64(s.runs), "times", "runs")
 	for _, what := range slices.Sorted(maps.Keys(s.total)) {
 		fmt.Fprintf(&b, "%8d %6d  %s\n", s.total[what], s.reached[what], what)
 	}
