@@ -1,11 +1,13 @@
 package sim
 
 import (
+	"cmp"
 	"crypto/sha256"
 	"errors"
 	"fmt"
 	"maps"
 	"math/rand/v2"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -226,6 +228,7 @@ func (a *admin) rescueMail(stale *osdNode, failed []*osdNode) {
 		steps = append(steps, func() { a.rescueDisks(returned, stale, files) })
 	}
 	time.Sleep(recoveryTime)
+	a.checkOneLeader()
 	for range a.cfg.Admin.LaterDeliveries {
 		a.deliver() // may reuse the IDs of lost mail
 	}
@@ -234,18 +237,55 @@ func (a *admin) rescueMail(stale *osdNode, failed []*osdNode) {
 	}
 }
 
-// readMail returns the readable messages of the store. Its error names the others. No message
-// may turn up in another person's account.
-func (a *admin) readMail() (ledger, error) {
-	p, found := a.mount(a.simulation), ledger{}
-	err := p.readTree(a.model.domain, "", found)
-	for d, now := range found {
-		user, _, known := strings.Cut(a.mail[d], "/")
-		if known && !strings.HasPrefix(now, "/"+user+"/") && !strings.HasPrefix(now, "/"+user+".rescued-") {
-			a.fail("", "a message of %s is now %s", user, now)
+// checkOneLeader requires that no group continues under two leaders.
+func (a *admin) checkOneLeader() {
+	running := slices.DeleteFunc(slices.Clone(a.osds), func(n *osdNode) bool { return a.stopped[n] })
+	stillLeads := func(n *osdNode, pg uint32) bool {
+		time.Sleep(5 * time.Second) // a deposed leader learns of its successor
+		_, _, err := n.osd().Members(a.ctx, pg)
+		return err == nil
+	}
+	for pg := range uint32(a.clusterMap().Meta().PGs) {
+		var leader *osdNode
+		var first []int // its members
+		for _, n := range running {
+			_, members, err := n.osd().Members(a.ctx, pg)
+			if err != nil { // it does not lead
+				continue
+			}
+			if leader != nil && stillLeads(leader, pg) && stillLeads(n, pg) {
+				a.fail("", "group %d has two leaders: %s with the members %v, and %s with %v", pg, leader.name, first, n.name, members)
+			}
+			leader, first = n, members
 		}
 	}
+}
+
+// readMail returns the readable messages of the store. Its error names the others.
+func (a *admin) readMail() (ledger, error) {
+	p, found := a.mount(a.simulation), ledger{}
+	err := p.readTree(rootDir, "", found)
+	a.checkOwners(found)
 	return found, errors.Join(err, p.close())
+}
+
+// namelessAccount matches the start of a path in an account whose name is lost.
+var namelessAccount = regexp.MustCompile(`^(/\.rescued)?/(lost|rescued)-account-[^/]+`)
+
+// checkOwners requires that each message is in its owner's account, or in a nameless one with no other person's mail.
+func (a *admin) checkOwners(found ledger) {
+	owners := map[string]string{} // of the nameless accounts
+	for d, path := range found {
+		user, _, known := strings.Cut(a.mail[d], "/")
+		path = strings.TrimPrefix(path, "/"+domainName)
+		if !known || strings.HasPrefix(path, "/"+user+"/") || strings.HasPrefix(path, "/"+user+".rescued-") {
+			continue
+		}
+		account := namelessAccount.FindString(path)
+		if owners[account] = cmp.Or(owners[account], user); account == "" || owners[account] != user {
+			a.fail("", "a message of %s is now %s", user, path)
+		}
+	}
 }
 
 // checkMail requires that no message is destroyed without an override, that health is not OK
@@ -269,7 +309,7 @@ func (a *admin) checkMail() {
 		a.wantMail(a.mail, found, "without an override")
 	}
 	if a.standby != nil {
-		err := a.mount(a.standby.simulation).readTree(a.model.domain, "", found)
+		err := a.mount(a.standby.simulation).readTree(rootDir, "", found)
 		a.wantMail(a.replicated, found, fmt.Sprint("at both sites; reading the standby: error ", err))
 	}
 }

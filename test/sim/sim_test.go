@@ -2,7 +2,7 @@ package sim
 
 import (
 	"bytes"
-	_ "embed" // for rarePaths
+	_ "embed" // for rarePaths and adminSteps
 	"encoding/json"
 	"flag"
 	"fmt"
@@ -35,12 +35,26 @@ var (
 )
 
 // fixedSeeds run in 'make test'.
-var fixedSeeds = []uint64{1, 2, 3, 4, 5, 6, 14, 28, 84, 161, 224, 5278}
+var fixedSeeds = []uint64{
+	1, 2, 3, 4, 5, 6,
+	112,  // an OSD's data device goes back
+	308,  // a site with a standby goes back
+	1092, // a returned disk has a shorter log than the survivor that is rescued with it
+	3171, // a returned disk lacks the root's group
+	5278, // a group other than the root's loses held mail that a backup has
+	5467, // an OSD's database device goes back, and its peer is stale
+	5495, // only the root's group goes back, under a hold and with a standby
+}
 
 // rarePaths lists the paths that the fixed seeds must reach, one on each line.
 //
 //go:embed testdata/rare-paths
 var rarePaths string
+
+// adminSteps lists what the admin must meet in the fixed seeds.
+//
+//go:embed testdata/admin-steps
+var adminSteps string
 
 // result is what the simulator writes to result.json.
 type result struct {
@@ -77,9 +91,11 @@ func TestSchedules(t *testing.T) {
 	if err := running.Wait(); err != nil {
 		t.Error(err)
 	}
-	for path := range strings.Lines(rarePaths) {
-		if path = strings.TrimSpace(path); *firstSeed == "" && summary.reached["rare path: "+path] == 0 {
-			t.Errorf("no fixed seed reaches this rare path any more: %s", path)
+	for prefix, required := range map[string]string{"rare path: ": rarePaths, "admin: ": adminSteps} {
+		for line := range strings.Lines(required) {
+			if what := prefix + strings.TrimSpace(line); *firstSeed == "" && summary.reached[what] == 0 {
+				t.Errorf("no fixed seed reaches this any more: %s", what)
+			}
 		}
 	}
 	t.Log(summary.String())
