@@ -10,6 +10,10 @@ CLUSTER ?= /var/lib/pillarbox-trial
 PORT    ?= 7100
 LAYOUT  ?= three
 
+# How long `make run-site` runs, and its optional parts: WITH=bucket,standby,last-release.
+FOR  ?= 2h
+WITH ?=
+
 # TAGS=rados builds pools in Ceph without its gateway, which need librados-dev.
 TAGS ?=
 
@@ -37,7 +41,7 @@ VS  ?=
 
 # The released commits. Files added after the first are linted.
 RELEASE = 4c32eff
-RELEASES = $(RELEASE) 5f49252 843da94d
+RELEASES = $(RELEASE) 5f49252 843da94d f99e9d65
 RELEASED = $(foreach commit,$(RELEASES),.cache/release/$(commit)/pillarbox)
 
 LINT_VERSION = v2.15.0
@@ -102,6 +106,13 @@ run: install-deps build
 run-cluster: install-deps build
 	@exec deploy/run-cluster.sh bin/pillarbox "$(CLUSTER)" "$(PORT)" "$(LAYOUT)"
 
+.PHONY: run-site
+run-site: build $(if $(findstring last-release,$(WITH)),$(lastword $(RELEASED)))
+	@test/install.sh site
+	go test -c -vet=off -ldflags=-w -o bin/test/site ./test/e2e
+	@cd test/e2e && PILLARBOX_TEST_BINARY="$(CURDIR)/bin/pillarbox" exec ../../bin/test/site \
+		-test.v -test.run '^TestGrownSite$$' -site-for "$(FOR)" -site-with "$(WITH)"
+
 runner: test-deps
 	go build -o bin/test/runner ./test/runner
 
@@ -163,7 +174,7 @@ apidiff: $(APIDIFF) modules
 	test/apidiff.sh $(APIDIFF) $(RELEASES)
 
 test-upgrade: runner test-suites-deps $(RELEASED)
-	$(RUNNER) -run '^TestUpgrade' ./test/cluster ./test/s3
+	$(RUNNER) -run '^TestUpgrade' ./test/e2e ./test/cluster ./test/s3
 
 .PHONY: test-deploy
 test-deploy: runner test-full-deps

@@ -3,6 +3,7 @@
 #
 #   test/install.sh run      for `pillarbox up`
 #   test/install.sh test     for `make test`
+#   test/install.sh site     also for `make run-site`
 #   test/install.sh suites   also for `make test-suites`
 #   test/install.sh full     also for `make test-full`
 #   test/install.sh kernels  for `make test-kernels`
@@ -130,11 +131,16 @@ test_deps() {
 	mail_set
 }
 
-suite_deps() {
+site_deps() {
 	test_deps
+	apt_install dovecot-sieve dovecot-fts-xapian iproute2 nftables
+}
+
+suite_deps() {
+	site_deps
 	install_service haproxy haproxy.service
 	install_service prometheus prometheus.service
-	apt_install mutt isync rsync attr inotify-tools ed tar e2fsprogs fio iproute2 nftables \
+	apt_install mutt isync rsync attr inotify-tools ed tar e2fsprogs fio \
 		s3cmd rclone s3fs python3-boto3 python3-swift python3-swiftclient restic systemd groff-base chromium fonts-liberation
 	unpack exim4-base exim4-daemon-light courier-imap courier-base courier-authlib libcourier-unicode4 maildrop
 	add_user Debian-exim any /nonexistent
@@ -215,8 +221,9 @@ fi
 case ${1:-} in
 run) run_deps ;;
 test) test_deps ;;
+site) site_deps ;;
 suites) suite_deps ;;
 kernels) kernel_deps ;;
 full) suite_deps; apt_install man-db rpm; dovecot24; host_root; containers ;;
-*) die "usage: test/install.sh run|test|suites|full|kernels" ;;
+*) die "usage: test/install.sh run|test|site|suites|full|kernels" ;;
 esac

@@ -25,6 +25,7 @@ const (
 	firstRelease  = "4c32eff"
 	secondRelease = "5f49252"
 	thirdRelease  = "843da94d"
+	fourthRelease = "f99e9d65"
 )
 
 // releasedCluster runs the first release until upgrade is called.
@@ -97,10 +98,15 @@ func (c *cluster) upgradeNode(args ...string) (*mail, *daemon) {
 }
 
 func TestUpgradePlainStore(t *testing.T) {
-	for _, release := range []string{firstRelease, secondRelease, thirdRelease} {
+	for _, release := range []string{firstRelease, secondRelease, thirdRelease, fourthRelease} {
 		t.Run(release, func(t *testing.T) {
 			c := clusterOfRelease(t, release)
-			_, d := c.upgradeNode()
+			all, d := c.upgradeNode()
+			c.run("upgrade", "--enable", c.path("mnt"))
+			c.stop(d)
+			c.restart(d)
+			awaitMount(d, c.path("mnt"))
+			all.verify(c.path("mnt"))
 			c.stop(d)
 			c.run("fsck", "--data", c.path("node"))
 		})
@@ -443,6 +449,37 @@ func TestUpgradeNodeMapFormat(t *testing.T) {
 	if _, err := c.try("fsck", "--repair", "--data", c.path("node")); err == nil || !strings.Contains(err.Error(), "has format 7") {
 		t.Errorf("the released fsck does not refuse the store: %v", err)
 	}
+}
+
+// TestUpgradeDaemonFormat checks that release 0.4 can run an upgraded single-node store
+// until daemon format 13 is enabled. It must then refuse the store and leave it intact.
+func TestUpgradeDaemonFormat(t *testing.T) {
+	c := clusterOfRelease(t, fourthRelease)
+	released, point := c.bin, c.path("mnt")
+	all, d := c.upgradeNode("--db-dir", t.TempDir())
+	continueWith := func(bin, message string) {
+		c.bin = bin
+		c.restart(d)
+		awaitMount(d, point)
+		succeeds(t, all.deliver(point, "example.org/user0/Maildir", message, []byte(oldText(len(message), 5000))))
+		all.verify(point)
+	}
+	c.stop(d)
+	continueWith(released, "downgraded")
+	c.stop(d)
+	continueWith(harness.Binary(t), "upgraded")
+	c.run("upgrade", "--enable", point)
+	c.stop(d)
+
+	c.bin = released
+	c.restart(d)
+	harness.Eventually(t, "release 0.4 exits or mounts", func() bool { return d.Exited() || harness.Mounted(point) })
+	if !d.Exited() || d.Cmd.ProcessState.ExitCode() != 6 {
+		t.Fatalf("release 0.4 does not refuse the format:\n%s", d.Log())
+	}
+	continueWith(harness.Binary(t), "enabled")
+	c.stop(d)
+	c.run("fsck", "--data", c.path("node"))
 }
 
 // TestUpgradeUnfinishedTransfer checks that the released program refuses an OSD that

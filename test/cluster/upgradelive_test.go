@@ -28,7 +28,7 @@ type liveUpgrade struct {
 
 func fromReloadableReleases(t *testing.T, test func(*restoreTest)) {
 	harness.Long(t)
-	for _, release := range []string{secondRelease, thirdRelease} {
+	for _, release := range []string{secondRelease, thirdRelease, fourthRelease} {
 		t.Run(release, func(t *testing.T) { test(newRestoreTest(clusterOfRelease(t, release))) })
 	}
 }

@@ -61,11 +61,18 @@ func (c *transfer) ask(code int, format string, args ...any) error {
 
 // send transmits one message, which ends in CRLF; the server has taken responsibility on return.
 func (c *transfer) send(from, to string, wire []byte) error {
+	return c.sendToAll(from, []string{to}, wire)
+}
+
+// sendToAll is send for several recipients. It reads one response, so LMTP allows only one.
+func (c *transfer) sendToAll(from string, recipients []string, wire []byte) error {
 	if err := c.ask(250, "MAIL FROM:<%s>", from); err != nil {
 		return fmt.Errorf("sender %s: %w", from, err)
 	}
-	if err := c.ask(250, "RCPT TO:<%s>", to); err != nil {
-		return fmt.Errorf("recipient %s: %w", to, err)
+	for _, to := range recipients {
+		if err := c.ask(250, "RCPT TO:<%s>", to); err != nil {
+			return fmt.Errorf("recipient %s: %w", to, err)
+		}
 	}
 	if err := c.ask(354, "DATA"); err != nil {
 		return err

@@ -19,6 +19,7 @@ const dovecotPassword = "secret"
 type dovecot struct {
 	expected *regexp.Regexp // replaces slow in checkLog
 
+	master           *daemon
 	imap, pop3, lmtp int
 	conf, log        string
 }
@@ -86,8 +87,8 @@ service stats {
     mode = 0666
   }
 }
-`, strings.Replace(s.sample(t, "`/etc/dovecot/dovecot.conf`"), "%d/%n", cmp.Or(s.homes, "%d/%n"), 1)+"\n"+s.dovecotSettings, base, d.log, dovecotPassword, d.imap, d.pop3, d.lmtp), 0o644)
-	start(t, s, "dovecot-server", nil, "/usr/sbin/dovecot", "-F", "-c", d.conf)
+`, s.dovecotUserdb+strings.Replace(s.sample(t, "`/etc/dovecot/dovecot.conf`"), "%d/%n", cmp.Or(s.homes, "%d/%n"), 1)+"\n"+s.dovecotSettings, base, d.log, dovecotPassword, d.imap, d.pop3, d.lmtp), 0o644)
+	d.master = start(t, s, "dovecot-server", nil, "/usr/sbin/dovecot", "-F", "-c", d.conf)
 	t.Cleanup(func() {
 		if text, err := os.ReadFile(d.log); t.Failed() && err == nil {
 			for _, line := range crashLine.FindAll(text, 10) {

@@ -1,6 +1,7 @@
 package e2e
 
 import (
+	"flag"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -29,12 +30,16 @@ func basePrefix() string { return fmt.Sprintf("%s/e2e-%d-", os.TempDir(), os.Get
 // and fails when a test left a process or a mount behind.
 func TestMain(m *testing.M) {
 	os.Exit(harness.Suite(func() int { return run(m) }, harness.RealMail, harness.Azurite,
-		serversRoot+"/usr/sbin/exim4", "/usr/lib/dovecot/pop3", "mutt", "mbsync", "rsync", "nft", "inotifywait"))
+		serversRoot+"/usr/sbin/exim4", "/usr/lib/dovecot/pop3", "/usr/lib/dovecot/modules/lib21_fts_xapian_plugin.so", "sievec",
+		"mutt", "mbsync", "rsync", "nft", "inotifywait"))
 }
 
 func run(m *testing.M) int {
+	if *siteSocket != "" {
+		return callSiteConsole(*siteSocket, flag.Args())
+	}
 	lock, err := os.Open(filepath.Dir(localHomes)) // each sandbox has its own
-	if err == nil {
+	if err == nil && *siteLifetime == 0 {          // the grown site has no local users
 		err = syscall.Flock(int(lock.Fd()), syscall.LOCK_EX)
 	}
 	if err != nil {

@@ -1,6 +1,7 @@
 package e2e
 
 import (
+	"cmp"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -48,7 +49,7 @@ func startPostfix(t *testing.T, s *site, virtual []string) *postfix {
 		fmt.Fprintf(&users, "%s@example.org example.org/%s/Maildir/\n", user, user)
 	}
 	write(t, p.base+"/conf/users", users.String(), 0o644)
-	settings := s.sample(t, "`/etc/postfix/main.cf`")
+	settings := cmp.Or(s.postfixSettings, s.sample(t, "`/etc/postfix/main.cf`"))
 	if !s.stockPostfix {
 		settings += s.sample(t, "these filters")
 	}
@@ -93,6 +94,7 @@ verify    unix - - n - 1 verify
 flush     unix n - n 1000? 0 flush
 proxymap  unix - - n - - proxymap
 smtp      unix - - n - - smtp
+lmtp      unix - - n - - lmtp
 relay     unix - - n - - smtp
 showq     unix n - n - - showq
 error     unix - - n - - error
@@ -118,24 +120,26 @@ postlog   unix-dgram n - n - 1 postlogd
 // delivered waits until Postfix has nothing left in its queue.
 func (p *postfix) delivered(t *testing.T) {
 	t.Helper()
-	harness.Eventually(t, "Postfix to deliver what it has queued", func() bool {
-		// Mail that is tried again goes back to active, perhaps between two looks.
-		for _, dir := range []string{"incoming", "active", "deferred", "active"} {
-			left := 0
-			// Hashed queue directories are directories of directories; a file
-			// that goes away meanwhile is being delivered.
-			_ = filepath.WalkDir(filepath.Join(p.base, "queue", dir), func(_ string, e os.DirEntry, err error) error {
-				if err == nil && !e.IsDir() {
-					left++
-				}
-				return nil
-			})
-			if left > 0 {
-				return false
+	harness.Eventually(t, "Postfix to deliver what it has queued", p.queueEmpty)
+}
+
+func (p *postfix) queueEmpty() bool {
+	// Mail that is tried again goes back to active, perhaps between two looks.
+	for _, dir := range []string{"incoming", "active", "deferred", "active"} {
+		left := 0
+		// Hashed queue directories are directories of directories; a file
+		// that goes away meanwhile is being delivered.
+		_ = filepath.WalkDir(filepath.Join(p.base, "queue", dir), func(_ string, e os.DirEntry, err error) error {
+			if err == nil && !e.IsDir() {
+				left++
 			}
+			return nil
+		})
+		if left > 0 {
+			return false
 		}
-		return true
-	})
+	}
+	return true
 }
 
 // queueClock are warnings on Postfix's queue, which is not on the mount. Newer kernels stamp files by

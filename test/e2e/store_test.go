@@ -27,6 +27,10 @@ type site struct {
 	stockPostfix bool
 	// dovecotSettings follow those of the manual.
 	dovecotSettings string
+	// dovecotUserdb is consulted before the manual's user database.
+	dovecotUserdb string
+	// postfixSettings replace the manual's settings for virtual users.
+	postfixSettings string
 	// homes replaces the manual's pattern for Dovecot's home directories below the mount point.
 	homes string
 	// net is the namespace of the site's servers, or nil for the test's own.

@@ -51,6 +51,9 @@ func Binary(t testing.TB) string {
 	return bin
 }
 
+// LastRelease is the commit of the newest release.
+const LastRelease = "f99e9d65"
+
 // ReleasedBinary is the path of the program built from a released commit.
 func ReleasedBinary(t testing.TB, commit string) string {
 	t.Helper()

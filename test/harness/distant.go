@@ -2,6 +2,7 @@ package harness
 
 import (
 	"bytes"
+	"math/rand/v2"
 	"os"
 	"sync"
 	"sync/atomic"
@@ -10,8 +11,11 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// DelayLine delays the packets of one host. It needs no netem, which many kernels lack.
-type DelayLine struct{ oneWay atomic.Int64 }
+// DelayLine delays and drops the packets of one host. It needs no netem, which many kernels lack.
+type DelayLine struct{ oneWay, lostPerMillion atomic.Int64 }
+
+// SetLoss sets the percentage of packets that the line drops in each direction.
+func (l *DelayLine) SetLoss(percent float64) { l.lostPerMillion.Store(int64(percent * 1e4)) }
 
 // SetRoundTrip sets the time that the line adds to a request and its response.
 func (l *DelayLine) SetRoundTrip(d time.Duration) { l.oneWay.Store(int64(d / 2)) }
@@ -65,6 +69,9 @@ func (l *DelayLine) relay(from, to *os.File) {
 			n, err := from.Read(buf)
 			if err != nil {
 				return
+			}
+			if rand.Int64N(1e6) < l.lostPerMillion.Load() {
+				continue
 			}
 			line <- frame{bytes.Clone(buf[:n]), time.Now().Add(time.Duration(l.oneWay.Load()))}
 		}

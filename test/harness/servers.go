@@ -22,13 +22,15 @@ type Servers struct {
 	Admin string // the admin's credentials
 	Dir   string // has a subdirectory for each machine
 
+	Program string // runs all daemons and commands; the current build by default
+
 	t       testing.TB
 	daemons map[string][]*Process // by machine, in the order of their start
 }
 
 // NewServers prepares a cluster in dir, which must outlive the test's cleanups.
 func NewServers(t testing.TB, dir string) *Servers {
-	s := &Servers{Net: NewNetwork(t), Admin: filepath.Join(dir, "admin"), Dir: dir, t: t, daemons: map[string][]*Process{}}
+	s := &Servers{Net: NewNetwork(t), Admin: filepath.Join(dir, "admin"), Dir: dir, Program: Binary(t), t: t, daemons: map[string][]*Process{}}
 	t.Cleanup(s.showLogs)
 	return s
 }
@@ -45,7 +47,7 @@ func (s *Servers) mkdir(dir string) {
 }
 
 func (s *Servers) command(machine string, args ...string) *exec.Cmd {
-	cmd := s.Net.Host(machine).Command(append([]string{Binary(s.t)}, args...)...)
+	cmd := s.Net.Host(machine).Command(append([]string{s.Program}, args...)...)
 	cmd.Env = append(os.Environ(), "PILLARBOX_CONF="+s.Admin)
 	return cmd
 }
@@ -223,7 +225,7 @@ func (s *Servers) Restart(machine string) {
 	old := s.daemons[machine]
 	s.daemons[machine] = nil
 	for _, p := range old {
-		s.Start(machine, p.Cmd.Args[slices.Index(p.Cmd.Args, Binary(s.t))+1:]...)
+		s.Start(machine, p.Cmd.Args[slices.Index(p.Cmd.Args, s.Program)+1:]...)
 	}
 }
 
