@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"pillarbox/internal/rare"
+	"pillarbox/internal/siteapi"
 	"pillarbox/internal/wait"
 	"pillarbox/objstore"
 	"pillarbox/objstore/volume"
@@ -138,7 +139,7 @@ func (d *Driver) confirmSweep(ctx context.Context, cm *objstore.Map, pg uint32, 
 	if d.SweepLane == 0 {
 		return nil
 	}
-	f := Feed{Driver: d, Group: d.State(pg), Layout: cm, Lane: d.SweepLane, Unmarked: !cm.Allows(objstore.FeatureHistory)}
+	f := Feed{Driver: d, Group: d.State(pg), Layout: cm, Lane: d.SweepLane, Unmarked: !siteapi.HasBookmarks(cm)}
 	err := f.Confirm(ctx, pg, read)
 	if errors.Is(err, objstore.NoSpace) { // a full store still needs its backup
 		d.Log.Warn("cannot note this backup in a placement group; the next backup may not detect a rollback", "pg", pg, "err", err)
