@@ -22,6 +22,9 @@ type Item = engine.Item
 // VolumeSum is the digest of a volume's items, computed like that of an ItemRange.
 type VolumeSum = engine.VolumeSum
 
+// Claim says with which voters a replica would continue after some OSDs are lost.
+type Claim = replica.Claim
+
 // ErrNewer means that a newer program has written the directory.
 var ErrNewer = engine.ErrNewer
 

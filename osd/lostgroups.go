@@ -12,6 +12,9 @@ import (
 // Group n is bit n%8 of byte n/8.
 func (o *OSD) AbsentGroups() []byte { return o.replicas.Recreator().Absent(o.Map()) }
 
+// Claims returns a claim for each group in which the OSD would remain a voter; see Options.Outdated.
+func (o *OSD) Claims(lost []int) []Claim { return o.replicas.Claims(lost) }
+
 // getAttr hides lost accounts until their group is completely given up. Otherwise a delivery
 // would replace the account and drop its holds, or a restore would begin before it has a key.
 func getAttr(o *OSD, v volume.View, ino objstore.Ino) (objstore.Attr, error) {

@@ -69,6 +69,8 @@ type Options struct {
 	// that cannot decide without them go on with the members that are left. All those
 	// must be told.
 	Lost []int
+	// Outdated lists the groups that Lost must not force, because other OSDs continue them.
+	Outdated []uint32
 
 	// Reserve is how much of the disk stays free, in bytes: when less is free,
 	// what would grow the store fails with NoSpace. Default: a sixteenth of the
@@ -250,7 +252,7 @@ func (o *OSD) start(ctx context.Context, removing []engine.Span) error {
 	o.run = &errgroup.Group{}
 	o.eng.Start()
 	o.replicas.Bind(o.life, o.run)
-	if err := o.replicas.ForgetLost(o.opt.Lost); err != nil {
+	if err := o.replicas.ForgetLost(o.opt.Lost, o.opt.Outdated); err != nil {
 		return err
 	}
 	o.spawn(o.replicas.RunSync, o.eng.WatchDatabase)

@@ -82,8 +82,8 @@ func (m *Machine) listen(addr string) (net.Listener, error) {
 }
 
 // forgetOneStart clears the options that apply to one start.
-func (o *OSDOptions) forgetOneStart() {
-	o.Class, o.Lost, o.Restored, o.DBLost = objstore.NoClass, nil, false, false
+func (d *osdDaemon) forgetOneStart() {
+	d.opt.Class, d.opt.Restored, d.opt.DBLost = objstore.NoClass, false, false
 }
 
 type osdDaemon struct {
@@ -91,6 +91,7 @@ type osdDaemon struct {
 	self *member.Member
 	info objstore.OSDInfo // as announced to the monitors
 
+	force    forcedStart
 	bookmark *bookmark.Counter
 	ready    func()      // calls opt.Ready once
 	stopping atomic.Bool // see withdraw
@@ -125,15 +126,20 @@ func RunOSD(ctx context.Context, opt OSDOptions) (err error) {
 	if err := checkAddr("addr", self.Conf.Addr); err != nil {
 		return err
 	}
-	d := &osdDaemon{opt: opt, self: self, ready: sync.OnceFunc(opt.Ready)}
+	d := &osdDaemon{opt: opt, self: self, force: forcedStart{lost: opt.Lost, log: opt.Log}, ready: sync.OnceFunc(opt.Ready)}
 	if d.bookmark, err = bookmark.OpenCounter(opt.Dir); err != nil {
 		return err
 	}
 	for {
 		err := d.open(ctx)
+		if errors.Is(err, errCompared) {
+			d.forgetOneStart()
+			continue
+		}
+		d.force.lost = nil
 		if errors.Is(err, errFailover) && ctx.Err() == nil {
 			opt.Log.Warn("reopening the OSD to continue without the fenced server")
-			d.opt.forgetOneStart()
+			d.forgetOneStart()
 			continue
 		}
 		damage := osd.MetadataDamage(err)
@@ -146,7 +152,7 @@ func RunOSD(ctx context.Context, opt OSDOptions) (err error) {
 		if err := d.discardDamaged(ctx, damage); err != nil {
 			return err
 		}
-		d.opt.forgetOneStart()
+		d.forgetOneStart()
 	}
 }
 
@@ -185,11 +191,11 @@ func (d *osdDaemon) open(ctx context.Context) (err error) {
 	}})
 	defer func() { err = errors.Join(err, conns.Close()) }()
 	founder := m.Founder == conf.UUID && !conf.Founded
-	o, err := osd.Open(ctx, osd.Options{
+	o, err := osd.Open(ctx, d.force.apply(osd.Options{
 		ExpireTrash: true, Memory: d.opt.Memory,
 		Dir: filepath.Join(d.opt.Dir, osdData), ID: d.info.ID, Map: m, Log: log, Peers: conns,
-		Founder: founder, LeftoverAfter: d.opt.LeftoverAfter, Lost: d.opt.Lost, Reserve: cmp.Or(d.opt.Machine, &Machine{}).Reserve,
-	})
+		Founder: founder, LeftoverAfter: d.opt.LeftoverAfter, Reserve: cmp.Or(d.opt.Machine, &Machine{}).Reserve,
+	}))
 	if errors.Is(err, osd.ErrForeign) {
 		err = fault.Foreign.Errorf("%w", err)
 	}
@@ -260,7 +266,6 @@ func (d *osdDaemon) serve(ctx context.Context, o *osd.OSD, conns *osdrpc.Conns, 
 		}
 		return r
 	}
-	log.Info("serving", "osd", d.info.ID, "addr", d.self.Conf.Addr, "fsid", d.self.Conf.FSID)
 	g.Go(func() error { return server.Serve(l) })
 	g.Go(func() error { return d.followMap(ctx, o, conns, &server.Gate) })
 	g.Go(func() error {
@@ -287,6 +292,11 @@ func (d *osdDaemon) serve(ctx context.Context, o *osd.OSD, conns *osdrpc.Conns, 
 	g.Go(func() error { d.self.Mons.Beat(ctx, report); return nil })
 	g.Go(func() error { <-ctx.Done(); server.Stop(); return nil })
 	g.Go(func() error { return stopOnDamage(ctx, o) })
+	if d.force.due(o) {
+		g.Go(func() error { return d.force.compare(ctx, d.info.ID, o, conns) })
+		return g.Wait()
+	}
+	log.Info("serving", "osd", d.info.ID, "addr", d.self.Conf.Addr, "fsid", d.self.Conf.FSID)
 	d.ready()
 	return g.Wait()
 }

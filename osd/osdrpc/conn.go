@@ -329,7 +329,7 @@ func (c *Conn) Members(ctx context.Context, pg uint32) (term uint64, osds []int,
 		return 0, nil, c.fail(ctx, err)
 	}
 	var d decoder
-	osds = bounded(&d, "members", m.GetOsds(), maxMembers, func(id uint32) int { return d.osd(int64(id)) })
+	osds = d.osdList("members", m.GetOsds())
 	if d.err != nil {
 		return 0, nil, c.bad("%v", d.err)
 	}

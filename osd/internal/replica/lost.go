@@ -13,19 +13,18 @@ import (
 
 // ForgetLost forces the groups that have lost their quorum to continue without these OSDs
 // and the fenced ones. Changes that only those OSDs had are lost. It must precede Elect.
-func (rs *Set) ForgetLost(lost []int) error {
+// It leaves the outdated groups as they are; see Claim.
+func (rs *Set) ForgetLost(lost []int, outdated []uint32) error {
 	for _, id := range lost {
 		if id == rs.store.ID() || rs.store.Map().OSD(id) != nil {
 			return fmt.Errorf("osd.%d is in the cluster map; remove it with 'pillarbox osd rm' before using --lost: %w", id, objstore.NotPermitted)
 		}
 	}
-	if m := rs.store.Map(); m.Hold(rs.store.ID()) != objstore.HeldForFailover {
-		lost = slices.Concat(lost, m.FencedOSDs())
-	}
+	lost = rs.withFenced(lost)
 	var end wal.LSN
 	for _, g := range rs.Hosted() {
 		m := g.withoutLost(lost)
-		if m == nil {
+		if m == nil || slices.Contains(outdated, g.id) {
 			continue
 		}
 		// A new leader begins with an empty entry, so no membership change can have this index.
@@ -45,6 +44,14 @@ func (rs *Set) ForgetLost(lost []int) error {
 	}
 	_, err := rs.store.SyncLog(end)
 	return err
+}
+
+// withFenced adds the other server's fenced OSDs to the lost ones.
+func (rs *Set) withFenced(lost []int) []int {
+	if m := rs.store.Map(); m.Hold(rs.store.ID()) != objstore.HeldForFailover {
+		return slices.Concat(lost, m.FencedOSDs())
+	}
+	return lost
 }
 
 // logCommit lets LogEnds know the commits since the last flush after a crash. The record needs
@@ -76,12 +83,18 @@ func (rs *Set) LogEnds() map[uint32]uint64 {
 	return ends
 }
 
-// withoutLost returns the remaining voters, or else the learners. It returns nil if the group
+// withoutLost returns the survivors as voters. It returns nil if the group
 // still has a quorum, or this OSD is not among them.
 func (g *Group) withoutLost(lost []int) *raftpb.ConfState {
+	if left, stuck := g.survivors(lost); stuck && slices.Contains(left, g.set.member()) {
+		return &raftpb.ConfState{Voters: left}
+	}
+	return nil
+}
+
+// survivors returns the remaining voters, or else the learners, and whether they lack a quorum.
+func (g *Group) survivors(lost []int) (left []uint64, stuck bool) {
 	isLost := func(id uint64) bool { return slices.Contains(lost, osdID(id)) }
-	stuck := false
-	var left []uint64
 	for _, voters := range [][]uint64{g.members.GetVoters(), g.members.GetVotersOutgoing()} {
 		live := slices.DeleteFunc(slices.Clone(voters), isLost)
 		stuck = stuck || len(voters) > 0 && len(live) <= len(voters)/2
@@ -91,10 +104,7 @@ func (g *Group) withoutLost(lost []int) *raftpb.ConfState {
 		left = slices.DeleteFunc(slices.Clone(g.members.GetLearners()), isLost)
 	}
 	slices.Sort(left)
-	if left = slices.Compact(left); !stuck || !slices.Contains(left, g.set.member()) {
-		return nil
-	}
-	return &raftpb.ConfState{Voters: left}
+	return slices.Compact(left), stuck
 }
 
 // logSpansForcedChange reports whether a former member could catch up from the log. It must

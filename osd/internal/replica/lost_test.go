@@ -20,3 +20,22 @@ func TestLearnerContinuesOnlyAfterAllVotersAreLost(t *testing.T) {
 		t.Errorf("without any voter, the learner chooses %v", m)
 	}
 }
+
+func TestClaimYieldsOnlyToOtherNewerVoters(t *testing.T) {
+	own := Claim{PG: 1, Stride: 4, Index: 10, Voters: []int{0, 1}}
+	for _, c := range []struct {
+		name  string
+		other Claim
+		want  bool
+	}{
+		{"the group has moved", Claim{PG: 1, Index: 20, Voters: []int{4}}, true},
+		{"a child has moved", Claim{PG: 5, Index: 20, Voters: []int{4}}, true},
+		{"the other survivor was forced first", Claim{PG: 1, Index: 20, Voters: []int{0, 1}}, false},
+		{"a former member", Claim{PG: 1, Index: 5, Voters: []int{4}}, false},
+		{"another group", Claim{PG: 2, Index: 20, Voters: []int{4}}, false},
+	} {
+		if got := own.YieldsTo(c.other); got != c.want {
+			t.Errorf("%s: yields is %t", c.name, got)
+		}
+	}
+}

@@ -1408,6 +1408,7 @@ const (
 	Peer_WantedChunks_FullMethodName = "/pillarbox.osd.v1.Peer/WantedChunks"
 	Peer_Leftovers_FullMethodName    = "/pillarbox.osd.v1.Peer/Leftovers"
 	Peer_Members_FullMethodName      = "/pillarbox.osd.v1.Peer/Members"
+	Peer_Claims_FullMethodName       = "/pillarbox.osd.v1.Peer/Claims"
 	Peer_PullGroup_FullMethodName    = "/pillarbox.osd.v1.Peer/PullGroup"
 	Peer_Snapshot_FullMethodName     = "/pillarbox.osd.v1.Peer/Snapshot"
 	Peer_Digest_FullMethodName       = "/pillarbox.osd.v1.Peer/Digest"
@@ -1430,6 +1431,8 @@ type PeerClient interface {
 	// Leftovers tells which chunks nothing names, and nobody is left who could.
 	Leftovers(ctx context.Context, in *WantedChunksRequest, opts ...grpc.CallOption) (*Answers, error)
 	Members(ctx context.Context, in *GroupRequest, opts ...grpc.CallOption) (*MembersResponse, error)
+	// Claims tells how the OSD's replicas would continue without some OSDs.
+	Claims(ctx context.Context, in *ClaimsRequest, opts ...grpc.CallOption) (*ClaimList, error)
 	PullGroup(ctx context.Context, in *GroupRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[GroupPieces], error)
 	// Snapshot answers each request with one response. The first request opens a
 	// snapshot of a group, which lasts as long as the stream.
@@ -1516,6 +1519,16 @@ func (c *peerClient) Members(ctx context.Context, in *GroupRequest, opts ...grpc
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(MembersResponse)
 	err := c.cc.Invoke(ctx, Peer_Members_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *peerClient) Claims(ctx context.Context, in *ClaimsRequest, opts ...grpc.CallOption) (*ClaimList, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ClaimList)
+	err := c.cc.Invoke(ctx, Peer_Claims_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -1611,6 +1624,8 @@ type PeerServer interface {
 	// Leftovers tells which chunks nothing names, and nobody is left who could.
 	Leftovers(context.Context, *WantedChunksRequest) (*Answers, error)
 	Members(context.Context, *GroupRequest) (*MembersResponse, error)
+	// Claims tells how the OSD's replicas would continue without some OSDs.
+	Claims(context.Context, *ClaimsRequest) (*ClaimList, error)
 	PullGroup(*GroupRequest, grpc.ServerStreamingServer[GroupPieces]) error
 	// Snapshot answers each request with one response. The first request opens a
 	// snapshot of a group, which lasts as long as the stream.
@@ -1653,6 +1668,9 @@ func (UnimplementedPeerServer) Leftovers(context.Context, *WantedChunksRequest) 
 }
 func (UnimplementedPeerServer) Members(context.Context, *GroupRequest) (*MembersResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Members not implemented")
+}
+func (UnimplementedPeerServer) Claims(context.Context, *ClaimsRequest) (*ClaimList, error) {
+	return nil, status.Error(codes.Unimplemented, "method Claims not implemented")
 }
 func (UnimplementedPeerServer) PullGroup(*GroupRequest, grpc.ServerStreamingServer[GroupPieces]) error {
 	return status.Error(codes.Unimplemented, "method PullGroup not implemented")
@@ -1819,6 +1837,24 @@ func _Peer_Members_Handler(srv interface{}, ctx context.Context, dec func(interf
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Peer_Claims_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ClaimsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(PeerServer).Claims(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Peer_Claims_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(PeerServer).Claims(ctx, req.(*ClaimsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _Peer_PullGroup_Handler(srv interface{}, stream grpc.ServerStream) error {
 	m := new(GroupRequest)
 	if err := stream.RecvMsg(m); err != nil {
@@ -1932,6 +1968,10 @@ var Peer_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Members",
 			Handler:    _Peer_Members_Handler,
+		},
+		{
+			MethodName: "Claims",
+			Handler:    _Peer_Claims_Handler,
 		},
 		{
 			MethodName: "Digest",
