@@ -42,10 +42,17 @@ func CheckEmpty(dir string) error {
 }
 
 // Tree durably copies a directory with its owners, modes, times, extended attributes and links.
+// A copy that replaces a lost account also gets its quota.
 func Tree(ctx context.Context, from *cachefs.FS, top objstore.Ino, dir string) (*Report, error) {
 	e := &exporter{fs: from, linked: map[objstore.Ino]string{}, buf: make([]byte, objstore.ChunkSize), Report: Report{Damaged: []string{}}}
+	replaces := isLostAccount(dir)
 	if err := e.copy(ctx, top, dir); err != nil {
 		return nil, err
+	}
+	if replaces { // last, because the account may be over its quota
+		if err := copyQuota(ctx, from, top, dir); err != nil {
+			return nil, fmt.Errorf("%s is restored without its quota; run 'pillarbox quota set': %w", dir, err)
+		}
 	}
 	return &e.Report, durable.SyncDir(filepath.Dir(dir))
 }

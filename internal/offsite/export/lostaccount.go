@@ -1,0 +1,40 @@
+package export
+
+import (
+	"context"
+	"errors"
+	"syscall"
+
+	"pillarbox/cachefs"
+	"pillarbox/internal/adminapi"
+	"pillarbox/internal/lostgroup"
+	"pillarbox/objstore"
+	"pillarbox/objstore/quota"
+)
+
+// isLostAccount reports whether 'pg give-up' has left a directory in the place of an account.
+func isLostAccount(dir string) bool {
+	var st syscall.Stat_t
+	return syscall.Stat(dir, &st) == nil && lostgroup.Closed(objstore.Attr{Ino: objstore.Ino(st.Ino), Mode: st.Mode, Uid: st.Uid})
+}
+
+// copyQuota gives an account on a mount the quota of top.
+func copyQuota(ctx context.Context, from *cachefs.FS, top objstore.Ino, dir string) error {
+	value, err := from.GetXattr(ctx, top, quota.Attr)
+	if errors.Is(err, objstore.NoAttr) {
+		return nil
+	} else if err != nil {
+		return err
+	}
+	limit, err := quota.Decode(value)
+	if err != nil {
+		return err
+	}
+	files, err := adminapi.GroupByMount([]string{dir})
+	if err != nil {
+		return err
+	}
+	change := adminapi.QuotaChange{Dir: quota.Dir{Ino: files[0].Inos[0], Path: dir}, Bytes: &limit.Bytes, Files: &limit.Files}
+	_, err = adminapi.SetQuota.Call(ctx, files[0].Mount, change)
+	return err
+}
