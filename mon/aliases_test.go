@@ -79,6 +79,7 @@ var (
 		Damaged        []objstore.Ino
 		Failure        string
 		Quorums        []objstore.Quorum
+		Absent         []byte
 		MapFormat      int
 		Run            string
 		Revocation     bool

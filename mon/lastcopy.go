@@ -2,7 +2,6 @@ package mon
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
 	"maps"
 	"reflect"
@@ -44,18 +43,18 @@ func commitHolders(ctx context.Context, m *Monitor, rev int64, list holders.List
 
 // storeMap replaces the map prev of revision rev, and records the sets of OSDs that end with it.
 func storeMap(ctx context.Context, m *Monitor, prev, next *objstore.Map, rev int64) (bool, error) {
-	b, err := json.Marshal(next)
+	sealed, err := db.SealMap(next)
 	if err != nil {
-		return false, fmt.Errorf("encode the cluster map: %w", err)
+		return false, err
 	}
 	was, err := readHolders(ctx, m)
 	if err != nil {
 		return false, err
 	}
 	if list := was.After(prev, next); !reflect.DeepEqual(list, was) {
-		return commitHolders(ctx, m, rev, list, clientv3.OpPut(keyMap, db.Seal(keyMap, b)))
+		return commitHolders(ctx, m, rev, list, clientv3.OpPut(keyMap, sealed))
 	}
-	return m.swap(ctx, keyMap, rev, b)
+	return m.commit(ctx, keyMap, rev, clientv3.OpPut(keyMap, sealed))
 }
 
 // settleHolders forgets the sets whose chunks have been recovered. The map has revision rev.

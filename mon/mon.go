@@ -3,7 +3,6 @@ package mon
 import (
 	"context"
 	"crypto/rand"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -23,11 +22,12 @@ import (
 	"pillarbox/mon/internal/failure"
 	"pillarbox/mon/internal/s3users"
 	"pillarbox/mon/internal/status"
+	"pillarbox/mon/pki"
 	"pillarbox/objstore"
 )
 
 const (
-	keyMap     = "pillarbox/map"
+	keyMap     = db.KeyMap
 	keySession = "pillarbox/session"
 
 	maxSession = objstore.MaxSession
@@ -142,13 +142,13 @@ func (m *Monitor) bootstrap(ctx context.Context, opt Options) error {
 			return err
 		}
 	}
-	b, err := json.Marshal(fresh)
+	sealed, err := db.SealMap(fresh)
 	if err != nil {
-		return fmt.Errorf("encode the cluster map: %w", err)
+		return err
 	}
 	res, err := m.client.Txn(ctx).
 		If(clientv3.Compare(clientv3.CreateRevision(keyMap), "=", 0), clientv3.Compare(clientv3.CreateRevision(keySession), "=", 0)).
-		Then(clientv3.OpPut(keyMap, db.Seal(keyMap, b)), clientv3.OpPut(keySession, db.Seal(keySession, strconv.AppendUint(nil, session, 10)))).Commit()
+		Then(clientv3.OpPut(keyMap, sealed), clientv3.OpPut(keySession, db.Seal(keySession, strconv.AppendUint(nil, session, 10)))).Commit()
 	if err != nil {
 		return fmt.Errorf("make the cluster map: %w", err)
 	}
@@ -222,7 +222,11 @@ func parseMap(sealed []byte) (*objstore.Map, error) {
 	if err != nil {
 		return nil, fmt.Errorf("read the cluster map: %w", err)
 	}
-	return objstore.ParseMap(b)
+	cm, err := objstore.ParseMap(b)
+	if err != nil {
+		return nil, err
+	}
+	return cm, admit(cm, pki.Mon, objstore.MapFormat)
 }
 
 // Update changes the map with fn and gives it the next epoch; it returns the

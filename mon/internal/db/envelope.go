@@ -14,6 +14,7 @@ import (
 const (
 	ValueFormat   = 1
 	IndexedFormat = 2 // of KeyS3 only: the users are in the indexed layout
+	LossesFormat  = 3 // of KeyMap only: the map has objstore.FeatureLosses
 	SealSize      = 5
 )
 
@@ -43,11 +44,37 @@ func Unseal(key string, b []byte) ([]byte, error) {
 		}
 		return nil, fmt.Errorf("checksum of the value of %s: %w", key, objstore.Corrupt)
 	}
-	if b[0] != ValueFormat && (key != KeyS3 || b[0] != IndexedFormat) {
-		return nil, fmt.Errorf("value of %s has format %d, this Pillarbox reads %d: %w", key, b[0], ValueFormat, objstore.Unsupported)
+	if b[0] != ValueFormat && b[0] != newestFormat(key) {
+		return nil, fmt.Errorf("value of %s has format %d, this Pillarbox reads %d: %w", key, b[0], newestFormat(key), objstore.Unsupported)
 	}
 	return b[SealSize:], nil
 }
 
-// KeyS3 is the only key whose value has two formats.
-const KeyS3 = "pillarbox/s3"
+// The keys whose values have two formats.
+const (
+	KeyS3  = "pillarbox/s3"
+	KeyMap = "pillarbox/map"
+)
+
+func newestFormat(key string) byte {
+	switch key {
+	case KeyS3:
+		return IndexedFormat
+	case KeyMap:
+		return LossesFormat
+	}
+	return ValueFormat
+}
+
+// SealMap encodes a cluster map. A monitor of 0.4 does not check the daemon format of its own map,
+// and would drop the fields that it does not know. The envelope's format stops it.
+func SealMap(cm *objstore.Map) (string, error) {
+	b, err := json.Marshal(cm)
+	if err != nil {
+		return "", fmt.Errorf("encode the cluster map: %w", err)
+	}
+	if cm.Allows(objstore.FeatureLosses) {
+		return SealAs(LossesFormat, KeyMap, b), nil
+	}
+	return Seal(KeyMap, b), nil
+}
