@@ -129,6 +129,7 @@ func (g *grownSite) createAccounts() {
 	}
 	for _, user := range busyUsers { // enough for the first round of the load
 		g.deliver("s1", user, smallLetter, smallLetter)
+		s.dovecot.doveadm(t, "mailbox", "create", "-u", user, s.filedFolder(), g.servers["s2"].filedFolder())
 	}
 	ok(t, "creating the public folder", s.dovecot.session(g.ctx, publicUser, nil, func(c *imapclient.Client) error {
 		if err := c.Create(publicFolder, nil).Wait(); err != nil {

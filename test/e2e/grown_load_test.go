@@ -58,7 +58,7 @@ func newGrownLoad(ctx context.Context, ledger *siteLedger, hosts []*grownServer)
 		}
 		mine := func(m letter) bool { return m.number%len(hosts) == i }
 		for _, user := range busyUsers {
-			addIMAP(user, user, func(c *imapclient.Client) error { return l.tidy(c, user, "Filed-"+s.name, mine) })
+			addIMAP(user, user, func(c *imapclient.Client) error { return l.tidy(c, user, s.filedFolder(), mine) })
 		}
 	}
 	return l
@@ -177,7 +177,7 @@ func (l *grownLoad) tidy(c *imapclient.Client, user, folder string, mine func(le
 	if len(letters) < 2 || letters[0].letter == letters[1].letter {
 		return errNoMail
 	}
-	name, err := findOrCreateFolder(c, folder)
+	name, err := findFolder(c, folder)
 	if err != nil {
 		return fmt.Errorf("folder %s: %w", folder, err)
 	}
@@ -201,14 +201,17 @@ func (l *grownLoad) tidy(c *imapclient.Client, user, folder string, mine func(le
 	return err
 }
 
-// findOrCreateFolder returns the current name of a folder that the load renames.
-func findOrCreateFolder(c *imapclient.Client, folder string) (string, error) {
+// filedFolder is where the clients of a mail host move mail.
+func (s *grownServer) filedFolder() string { return "Filed-" + s.name }
+
+// findFolder returns the current name of a folder that the load renames.
+func findFolder(c *imapclient.Client, folder string) (string, error) {
 	list, err := c.List("", folder+"*", nil).Collect()
 	if err != nil {
 		return "", err
 	}
-	if len(list) > 0 {
-		return list[0].Mailbox, nil
+	if len(list) != 1 {
+		return "", fmt.Errorf("LIST finds %d folders", len(list))
 	}
-	return folder, c.Create(folder, nil).Wait()
+	return list[0].Mailbox, nil
 }
