@@ -185,13 +185,38 @@ func TestMissingBytesCoverTheBacklog(t *testing.T) {
 		for n := range uint64(chunks) {
 			id, _, _ := c.chunk(n)
 			c.put(id, body, 0)
-			c.osds[0].damaged[id] = true // no transfer succeeds
 		}
+		c.putErr = objstore.Unavailable // no transfer succeeds
 		c.start(c.osds[0].Run)
 		c.advance(settleDelay)
 		if p := c.osds[0].Progress(); p.Missing != 2*chunks || p.MissingBytes != int64(2*chunks*len(body)) || p.CleanEpoch != 0 {
 			t.Errorf("progress: %+v", p)
 		}
+	})
+}
+
+// Scrub's damage list reports such a chunk. Recovery must not retry it for ever.
+func TestLostChunkLeavesTheBacklogUntilItIsRepaired(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 3, nil)
+		id, _, _ := c.chunk(0)
+		c.put(id, body, 0)
+		c.osds[0].damaged[id], c.osds[1].unreachable = true, true
+		c.start(c.osds[0].Run)
+		c.advance(settleDelay)
+		if p := c.osds[0].Progress(); !p.Degraded || p.CleanEpoch != 0 {
+			t.Errorf("progress while an OSD may have a good copy: %+v", p)
+		}
+		c.with(func() { c.osds[1].unreachable = false })
+		c.wait(3 * retryInterval)
+		if p := c.osds[0].Progress(); p.Missing != 0 || p.Degraded || p.CleanEpoch != 1 {
+			t.Errorf("progress without a good copy: %+v", p)
+		}
+		if err := c.osds[0].Replace(id, body, -1); err != nil {
+			t.Fatal(err)
+		}
+		c.wait(3 * retryInterval)
+		c.expect("after the repair", id, 0, 1, 2)
 	})
 }
 

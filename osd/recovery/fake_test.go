@@ -29,6 +29,7 @@ type fakeCluster struct {
 	unreferenced map[objstore.ChunkID]bool
 	unlinked     map[objstore.Ino]bool
 	purgeErr     error
+	putErr       error
 	asked        int // chunks in HasChunks and HeldShards requests
 }
 
@@ -267,7 +268,10 @@ func (o *fakeOSD) LoadCheckpoint() (data []byte, err error) {
 	return data, nil
 }
 
-func (o *fakeOSD) PutChunk(_ context.Context, id objstore.ChunkID, data []byte) error {
+func (o *fakeOSD) PutChunk(_ context.Context, id objstore.ChunkID, data []byte) (err error) {
+	if o.with(func() { err = o.putErr }); err != nil {
+		return err
+	}
 	return o.ReplaceBody(id, data)
 }
 
