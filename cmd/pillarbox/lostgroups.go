@@ -8,7 +8,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"pillarbox/cmd/internal/admin"
-	"pillarbox/cmd/internal/giveup"
+	"pillarbox/internal/giveup"
 	"pillarbox/internal/plural"
 	"pillarbox/internal/terminal"
 )

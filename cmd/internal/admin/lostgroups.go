@@ -5,7 +5,7 @@ import (
 	"errors"
 
 	"pillarbox/cachefs/stack"
-	"pillarbox/cmd/internal/giveup"
+	"pillarbox/internal/giveup"
 	"pillarbox/objstore/client"
 )
 
