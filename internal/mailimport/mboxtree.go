@@ -8,6 +8,8 @@ import (
 	"slices"
 	"strings"
 
+	"pillarbox/internal/uncached"
+
 	"golang.org/x/sys/unix"
 )
 
@@ -173,7 +175,7 @@ func (t *mailTree) levelsOf(l *listing, file string, parent []string) []string {
 
 func (w *walker) collectDir(t *mailTree, path string, parent []string) (whole bool) {
 	var st unix.Stat_t
-	entries, err := os.ReadDir(path)
+	entries, err := uncached.ReadDir(path)
 	if err != nil || unix.Lstat(path, &st) != nil {
 		return false // the walk reports the error
 	}
@@ -232,7 +234,7 @@ func (w *walker) convertTree(dir *entry, l *listing, t *mailTree) error {
 	owners := map[uint32]bool{}
 	for _, f := range t.folders {
 		var st unix.Stat_t
-		if unix.Lstat(f.src, &st) == nil {
+		if uncached.Lstat(f.src, &st) == nil {
 			owners[st.Uid] = true
 		}
 		to := folderDir(f.levels)
@@ -279,7 +281,7 @@ func (w *walker) visitMbox(dir *entry, src, to string, taken map[string]string) 
 	}
 	taken[to] = src
 	e := &entry{kind: mboxKind, src: src, rel: filepath.Join(dir.rel, to), folder: displayName(to)}
-	if err := unix.Lstat(e.src, &e.st); err != nil {
+	if err := uncached.Lstat(e.src, &e.st); err != nil {
 		w.fail(fmt.Errorf("lstat %s: %w", e.src, err))
 		return nil
 	}

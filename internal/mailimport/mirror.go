@@ -16,16 +16,18 @@ import (
 	"golang.org/x/sys/unix"
 
 	"pillarbox/internal/maildir"
+	"pillarbox/internal/uncached"
 )
 
 // Mirror makes a directory that nothing else uses equal to an account. It needs no journal,
-// because a file gets its name only after it is synced and verified.
+// because a file gets its name only after it is synced and verified. It trusts no cache of the
+// source's filesystem, because other hosts may write there.
 type Mirror struct {
 	Src, Dst string
 	Workers  int
 	// Closed is nil while the account is in use. Files that change meanwhile are then left to the
-	// next pass. Otherwise it has the original modes, by relative path, of what the caller has locked.
-	Closed map[string]uint32
+	// next pass. Otherwise it has the original modes, by inode number, of the files that the caller has closed.
+	Closed map[uint64]uint32
 	// Quick trusts that a Maildir message has not changed since the last pass if its name has not.
 	Quick bool
 	// Visit is called before a file is examined or copied, with the bytes to copy. It may wait.
@@ -39,13 +41,19 @@ type mirrorPass struct {
 	buffers chan *buffers // unused ones
 
 	mu    sync.Mutex
-	links map[inode]string // the copies of files that have several names
+	links map[inode]*linkedFile
+}
+
+// linkedFile is a file that has several names.
+type linkedFile struct {
+	sync.Mutex        // held while one of its names is updated
+	copy       string // the first name that this pass has updated
 }
 
 // Run makes one pass. Only root can enter Dst afterwards.
 func (m Mirror) Run(ctx context.Context) error {
 	top := &entry{src: m.Src, rel: "."}
-	if err := unix.Lstat(m.Src, &top.st); err != nil {
+	if err := uncached.Lstat(m.Src, &top.st); err != nil {
 		return at("lstat", m.Src, err)
 	}
 	if err := os.Mkdir(m.Dst, 0o700); err != nil && !errors.Is(err, fs.ErrExist) {
@@ -58,7 +66,7 @@ func (m Mirror) Run(ctx context.Context) error {
 	if err := errors.Join(dst.Chown(0, 0), dst.Chmod(0o700), dst.Close()); err != nil {
 		return err
 	}
-	return (&mirrorPass{Mirror: m, buffers: make(chan *buffers, m.Workers), links: map[inode]string{}}).dir(ctx, top)
+	return (&mirrorPass{Mirror: m, buffers: make(chan *buffers, m.Workers), links: map[inode]*linkedFile{}}).dir(ctx, top)
 }
 
 func (p *mirrorPass) dst(rel string) string { return filepath.Join(p.Dst, rel) }
@@ -72,11 +80,13 @@ func (p *mirrorPass) excuse(err error) error {
 }
 
 // transient reports whether a file belongs to an operation that cannot end in the copy. A mail
-// server could otherwise deliver the part of a message that was copied.
+// server could otherwise deliver the part of a message that was copied. Snapshots are left out too.
 func transient(dir *entry, d fs.DirEntry) bool {
 	name := d.Name()
 	switch {
-	case d.IsDir() || d.Type() == fs.ModeSymlink:
+	case d.IsDir():
+		return IsSnapshotDir(filepath.Join(dir.src, name))
+	case d.Type() == fs.ModeSymlink:
 		return false
 	case dir.besideCur && slices.Contains(maildirParts, filepath.Base(dir.src)):
 		return filepath.Base(dir.src) == "tmp" || !d.Type().IsRegular()
@@ -87,7 +97,7 @@ func transient(dir *entry, d fs.DirEntry) bool {
 }
 
 func (p *mirrorPass) dir(ctx context.Context, e *entry) error {
-	list, err := os.ReadDir(e.src)
+	list, err := uncached.ReadDir(e.src)
 	if err != nil {
 		return err
 	}
@@ -156,8 +166,8 @@ func (p *mirrorPass) child(ctx context.Context, parent *entry, d fs.DirEntry, me
 	if err := errors.Join(err, p.Visit(ctx, 0)); err != nil {
 		return err
 	}
-	e.rel, e.besideCur = filepath.Join(parent.rel, d.Name()), parent.isMaildir
-	if mode, ok := p.Closed[e.rel]; ok {
+	e.rel, e.besideCur, e.cold = filepath.Join(parent.rel, d.Name()), parent.isMaildir, p.Closed != nil
+	if mode, ok := p.Closed[e.st.Ino]; ok && e.st.Mode&0o7777 == mode&^0o222 {
 		e.st.Mode = e.st.Mode&unix.S_IFMT | mode
 	}
 	switch {
@@ -169,17 +179,31 @@ func (p *mirrorPass) child(ctx context.Context, parent *entry, d fs.DirEntry, me
 		}
 		return p.dir(ctx, e)
 	}
-	if err := p.file(ctx, e, message || maildir.IsDboxFile(e.src)); err != nil || e.st.Nlink < 2 {
+	if e.st.Nlink < 2 {
+		return p.file(ctx, e, message, "")
+	}
+	linked := p.linked(e)
+	linked.Lock()
+	defer linked.Unlock()
+	if err := p.file(ctx, e, message, linked.copy); err != nil {
 		return err
 	}
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	p.links[inodeOf(&e.st)] = p.dst(e.rel)
+	linked.copy = cmp.Or(linked.copy, p.dst(e.rel))
 	return nil
 }
 
-// file updates one file or symlink. Mail never changes in place, but an index can do so within one tick of the clock.
-func (p *mirrorPass) file(ctx context.Context, e *entry, mail bool) error {
+func (p *mirrorPass) linked(e *entry) *linkedFile {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.links[inodeOf(&e.st)] == nil {
+		p.links[inodeOf(&e.st)] = &linkedFile{}
+	}
+	return p.links[inodeOf(&e.st)]
+}
+
+// file updates one file or symlink. First is the copy of another of its names, or "". A Maildir
+// message never changes in place, but other files can do so within one tick of the clock.
+func (p *mirrorPass) file(ctx context.Context, e *entry, message bool, first string) error {
 	const clockSkew = 60 // seconds
 	dst := p.dst(e.rel)
 	var st unix.Stat_t
@@ -187,13 +211,14 @@ func (p *mirrorPass) file(ctx context.Context, e *entry, mail bool) error {
 		return unix.Lstat(path, &st) == nil && st.Size == e.st.Size && st.Mtim == e.st.Mtim && st.Uid == e.st.Uid && st.Gid == e.st.Gid && st.Mode&^0o077 == e.st.Mode&^0o077
 	}
 	similar := resembles(dst)
-	if similar && (mail || p.Closed == nil || e.st.Ctim.Sec+clockSkew < st.Ctim.Sec) {
+	if similar && (message || p.Closed == nil || e.st.Ctim.Sec+clockSkew < st.Ctim.Sec) {
 		return nil
 	}
 	it, err := e.item()
 	if err != nil {
 		return err
 	}
+	it.anchorLink(p.Src)
 	var b *buffers
 	select {
 	case b = <-p.buffers:
@@ -206,10 +231,7 @@ func (p *mirrorPass) file(ctx context.Context, e *entry, mail bool) error {
 			return err
 		}
 	}
-	p.mu.Lock()
-	first := p.links[inodeOf(&e.st)]
-	p.mu.Unlock()
-	if first != "" && mail && resembles(first) && os.Link(first, dst) == nil {
+	if first != "" && resembles(first) && os.Link(first, dst) == nil {
 		return nil
 	}
 	if err := p.Visit(ctx, it.size); err != nil {
@@ -220,7 +242,7 @@ func (p *mirrorPass) file(ctx context.Context, e *entry, mail bool) error {
 
 func entryAt(path string) (*entry, error) {
 	e := &entry{src: path, kind: fileKind}
-	err := unix.Lstat(path, &e.st)
+	err := uncached.Lstat(path, &e.st)
 	switch e.st.Mode & unix.S_IFMT {
 	case unix.S_IFDIR:
 		e.kind = dirKind
@@ -228,6 +250,16 @@ func entryAt(path string) (*entry, error) {
 		e.kind = symlinkKind
 	}
 	return e, at("lstat", path, err)
+}
+
+// anchorLink makes a relative link absolute if it leaves a directory. Its target may not be beside the copy.
+func (it *item) anchorLink(top string) {
+	if it.target == "" || filepath.IsAbs(it.target) {
+		return
+	}
+	if target := filepath.Join(filepath.Dir(it.from), it.target); !within(top, target) {
+		it.target = target
+	}
 }
 
 // writeVerified gives a copy its name only after reading it back.

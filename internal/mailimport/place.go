@@ -13,6 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"pillarbox/internal/plural"
+	"pillarbox/internal/uncached"
 )
 
 // Names of files being written: a dot keeps mail software away from them, and
@@ -64,6 +65,9 @@ func (e *entry) item() (*item, error) {
 			return at("stat", e.src, err)
 		} else if st.Uid != e.st.Uid || st.Mode&unix.S_IFMT != unix.S_IFREG {
 			return fmt.Errorf("%s %w", e.src, errChanged)
+		}
+		if e.cold {
+			uncached.DropPages(f)
 		}
 		n, err := io.CopyBuffer(onlyWriter{w}, onlyReader{f}, buf)
 		if err == nil && n != e.st.Size {
@@ -215,8 +219,7 @@ func (it *item) equals(path string, st *unix.Stat_t, b *buffers, cold bool) (boo
 	}
 	defer func() { _ = f.Close() }()
 	if cold {
-		// Advice: a filesystem may do without.
-		_ = unix.Fadvise(int(f.Fd()), 0, 0, unix.FADV_DONTNEED)
+		uncached.DropPages(f)
 	}
 	c := &comparer{r: bufio.NewReaderSize(f, 64<<10), buf: b.compare}
 	b.w.Reset(c)

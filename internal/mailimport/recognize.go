@@ -34,6 +34,12 @@ func isMaildir(path string, list []fs.DirEntry) bool {
 	return parts == len(maildirParts) || parts > 0 && (parts == len(list) && filepath.Base(path)[0] == '.' || holdsMessages(path+"/cur") || holdsMessages(path+"/new"))
 }
 
+// IsSnapshotDir reports whether a directory shows the snapshots of a filer or a filesystem.
+// A Maildir++ folder can have the same name.
+func IsSnapshotDir(path string) bool {
+	return slices.Contains([]string{".snapshot", ".snapshots", "~snapshot", "#snapshot", ".zfs"}, filepath.Base(path)) && !HasMaildirParts(path)
+}
+
 func isDbox(path string) bool {
 	_, err := os.Lstat(path + "/mailboxes/INBOX/dbox-Mails")
 	return err == nil

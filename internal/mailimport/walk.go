@@ -3,11 +3,12 @@ package mailimport
 import (
 	"context"
 	"fmt"
-	"os"
 	"path/filepath"
 	"strings"
 
 	"golang.org/x/sys/unix"
+
+	"pillarbox/internal/uncached"
 )
 
 type kind uint8
@@ -36,6 +37,7 @@ type entry struct {
 	isMaildir, besideCur bool     // it is a Maildir, or directly in one
 	isHome               bool     // see listing.isHome
 	private              bool     // in a home, and outside its mail directory
+	cold                 bool     // its contents must not come from a cache
 	folder               string   // of an mbox: its name in IMAP
 	subscriptions        []string // of inboxKind
 }
@@ -89,7 +91,7 @@ func (r *run) walk(ctx context.Context, fail func(error), visit func(*entry) err
 func (w *walker) run() error {
 	o := w.opt
 	e := &entry{src: filepath.Join(o.Src, w.only), rel: filepath.Clean(w.only)}
-	if err := unix.Lstat(e.src, &e.st); err != nil {
+	if err := uncached.Lstat(e.src, &e.st); err != nil {
 		return fmt.Errorf("source: lstat %s: %w", e.src, err)
 	}
 	switch e.st.Mode & unix.S_IFMT {
@@ -108,7 +110,7 @@ func (w *walker) dir(e *entry, inMaildir bool) error {
 	if w.ctx.Err() != nil {
 		return context.Cause(w.ctx)
 	}
-	list, err := os.ReadDir(e.src)
+	list, err := uncached.ReadDir(e.src)
 	if err != nil {
 		w.fail(fmt.Errorf("read a directory: %w", err))
 	}
@@ -132,6 +134,8 @@ func (w *walker) dir(e *entry, inMaildir bool) error {
 		}
 		if !w.opt.NoConvert && isClutter(d.Name()) && (!d.IsDir() || d.Name() == "__MACOSX") {
 			w.note(Notice{Kind: Skipped, Path: path, Reason: "metadata of another system, not mail"})
+		} else if d.IsDir() && IsSnapshotDir(path) {
+			w.note(Notice{Kind: Skipped, Path: path, Reason: "snapshots of the filesystem"})
 		} else if err := w.child(e, d.Name(), inMaildir); err != nil {
 			return err
 		}
@@ -142,7 +146,7 @@ func (w *walker) dir(e *entry, inMaildir bool) error {
 func (w *walker) child(parent *entry, name string, inMaildir bool) error {
 	e := &entry{src: filepath.Join(parent.src, name), rel: filepath.Join(parent.rel, name), inMaildir: inMaildir, besideCur: parent.isMaildir}
 	e.private = parent.private || parent.isHome && !isMailName(name)
-	if err := unix.Lstat(e.src, &e.st); err != nil {
+	if err := uncached.Lstat(e.src, &e.st); err != nil {
 		w.fail(fmt.Errorf("lstat %s: %w", e.src, err))
 		return nil
 	}

@@ -4,78 +4,90 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io/fs"
 	"os"
 	"path/filepath"
 	"slices"
-	"strings"
 	"time"
 
 	"golang.org/x/sys/unix"
 
-	"pillarbox/internal/mailimport"
 	"pillarbox/internal/wait"
 )
 
 const (
-	writeBits = 0o222
 	// closeTimeout limits the wait for an account's users. The account is opened again after it.
 	closeTimeout = 20 * time.Second
 	pollInterval = 10 * time.Millisecond
 )
 
-func isMaildirPart(path string) bool {
-	return slices.Contains([]string{"cur", "new", "tmp"}, filepath.Base(path)) && mailimport.HasMaildirParts(filepath.Dir(path))
-}
-
-func isIndexLog(path string) bool {
-	return strings.HasPrefix(filepath.Base(path), "dovecot.") && strings.HasSuffix(path, ".index.log")
-}
-
-// listModes lists an account's directories and Dovecot's transaction logs. Closing only the top would
-// not stop a process that works below it, or an NFS client that has cached the path.
-func listModes(account string) (modes []savedMode, _ error) {
-	err := filepath.WalkDir(account, func(path string, d fs.DirEntry, err error) error {
-		var st unix.Stat_t
-		if err == nil && !d.IsDir() && (!d.Type().IsRegular() || !isIndexLog(path)) {
-			return nil
-		}
-		if err = errors.Join(err, unix.Lstat(path, &st)); errors.Is(err, fs.ErrNotExist) && path != account {
-			return nil
-		}
-		modes = append(modes, savedMode{[]byte(filepath.Clean("." + path[len(account):])), st.Mode & 0o7777})
-		if err == nil && isMaildirPart(path) {
-			return fs.SkipDir
-		}
-		return err
-	})
-	return modes, err
-}
-
 // closeAccount makes every change fail with EACCES, which mail servers take for a temporary error.
 // A delivery that failed after storing its message would be repeated. So new Maildir deliveries are
 // stopped first, and the rest is closed while Dovecot commits nothing.
-func closeAccount(ctx context.Context, dir string, modes []savedMode, users sessions) error {
+func (s *switchover) closeAccount(ctx context.Context, users sessions) error {
 	ctx, cancel := context.WithTimeout(ctx, closeTimeout)
 	defer cancel()
-	tmps := slices.DeleteFunc(slices.Clone(modes), func(m savedMode) bool { return filepath.Base(string(m.Path)) != "tmp" })
-	if err := setModes(dir, tmps, writeBits); err != nil {
+	tmps := slices.DeleteFunc(slices.Clone(s.Modes[1:]), func(m savedMode) bool { return filepath.Base(string(m.Path)) != "tmp" || m.Mode&writeBits == 0 })
+	if err := setModes(s.from, tmps, writeBits); err != nil {
 		return err
 	}
 	if err := users.end(ctx); err != nil {
 		return err
 	}
-	logs := slices.DeleteFunc(slices.Clone(modes), func(m savedMode) bool { return !isIndexLog(string(m.Path)) })
-	err := whileLocked(ctx, dir, logs, func() error {
+	open, err := s.saveOpenFiles()
+	if err != nil {
+		return err
+	}
+	logs := slices.DeleteFunc(slices.Clone(open), func(m savedMode) bool { return !isIndexLog(string(m.Path)) })
+	err = whileLocked(ctx, s.from, logs, func() error {
 		if err := users.requireNone(); err != nil { // a delivery can still fail after its commit
 			return err
 		}
-		return errors.Join(chmodDir(dir, 0), setModes(dir, modes[1:], writeBits))
+		return errors.Join(chmodDir(s.from, 0), s.closeAll(ctx, open))
 	})
 	if err != nil {
 		return err
 	}
 	return users.end(ctx)
+}
+
+// closeAll closes some files, and then those that other hosts have created or renamed meanwhile.
+func (s *switchover) closeAll(ctx context.Context, open []savedMode) (err error) {
+	for len(open) > 0 && err == nil {
+		if ctx.Err() != nil {
+			return fmt.Errorf("cannot make %s read-only: %w", filepath.Join(s.from, string(open[0].Path)), ctx.Err())
+		}
+		if err = setModes(s.from, open, writeBits); err == nil {
+			open, err = s.saveOpenFiles()
+		}
+	}
+	return err
+}
+
+// saveOpenFiles returns the writable files below the account's top. Their modes are then in the stored record.
+func (s *switchover) saveOpenFiles() (open []savedMode, _ error) {
+	current, err := listModes(s.from)
+	if err != nil {
+		return nil, err
+	}
+	index, changed := map[uint64]int{}, false
+	for i, m := range s.Modes {
+		index[m.Ino] = i
+	}
+	for _, m := range current[1:] {
+		if m.Mode&writeBits == 0 {
+			continue
+		}
+		open = append(open, m)
+		if i, known := index[m.Ino]; !known {
+			s.Modes, changed = append(s.Modes, m), true
+		} else if s.Modes[i].Mode != m.Mode {
+			s.Modes[i], changed = m, true
+		}
+	}
+	if changed {
+		err = s.save()
+	}
+	return open, err
 }
 
 // whileLocked calls fn with a lock on each file, and again after EAGAIN. It never waits while it
@@ -100,39 +112,4 @@ func whileLocked(ctx context.Context, dir string, files []savedMode, fn func() e
 			return fmt.Errorf("the account stays busy: %w", err)
 		}
 	}
-}
-
-// eachFile opens those of the files that exist, without leaving dir. Fn must close each.
-func eachFile(dir string, files []savedMode, fn func(*os.File, savedMode) error) (errs error) {
-	root, err := os.OpenRoot(dir)
-	if err != nil {
-		return err
-	}
-	for _, m := range files {
-		f, err := root.OpenFile(string(m.Path), unix.O_RDONLY|unix.O_NONBLOCK, 0)
-		if err == nil {
-			err = fn(f, m)
-		}
-		if err != nil && !errors.Is(err, fs.ErrNotExist) && errs == nil {
-			errs = fmt.Errorf("%s: %w", filepath.Join(dir, string(m.Path)), err)
-		}
-	}
-	return errors.Join(errs, root.Close())
-}
-
-// setModes sets the saved modes without some bits. The top directory comes last.
-func setModes(dir string, modes []savedMode, without uint32) error {
-	modes = slices.Clone(modes)
-	slices.Reverse(modes)
-	return eachFile(dir, modes, func(f *os.File, m savedMode) error {
-		return errors.Join(unix.Fchmod(int(f.Fd()), m.Mode&^without), f.Close())
-	})
-}
-
-func chmodDir(dir string, mode uint32) error {
-	f, err := os.OpenFile(dir, unix.O_DIRECTORY|unix.O_NOFOLLOW, 0)
-	if err != nil {
-		return err
-	}
-	return errors.Join(os.NewSyscallError("chmod "+dir, unix.Fchmod(int(f.Fd()), mode)), f.Close())
 }

@@ -10,6 +10,8 @@ import (
 	"testing"
 	"time"
 
+	"golang.org/x/sys/unix"
+
 	"pillarbox/internal/mailimport"
 	"pillarbox/test/harness"
 )
@@ -168,4 +170,31 @@ func TestLongAndRenamedAccounts(t *testing.T) {
 	wantMoved(t, o, 2)
 	must(t, os.Rename(o.Src+"/"+alice, o.Src+"/example.org/carol"))
 	wantRefusal(t, o, "only its link was renamed")
+}
+
+func TestFolderRenamedDuringTheSwitchIsWritable(t *testing.T) {
+	for _, fails := range []bool{false, true} {
+		o := newSite(t)
+		o.Kick = `cd ` + o.Src + `/"$2"/Maildir; if [ -d .Old ]; then mv .Old .New; mkdir -p .Late/tmp; exit; fi; ! ` + fmt.Sprint(fails)
+		if fails {
+			wantRefusal(t, o, "--kick command failed")
+		} else {
+			wantMoved(t, o, 1)
+		}
+		if closed := shell(t, o.Src+"/"+alice, `ls -d Maildir/.New/tmp >/dev/null; find . ! -perm -200`); closed != "" {
+			t.Errorf("after a switch that fails (%v), these are read-only:\n%s", fails, closed)
+		}
+	}
+}
+
+func TestSnapshotsStayBehind(t *testing.T) {
+	o := newSite(t)
+	home := o.Src + "/" + alice
+	shell(t, home, `mkdir -p .snapshot Maildir/.snapshot/{cur,new,tmp}; echo mail >Maildir/.snapshot/new/1`)
+	must(t, unix.Mount("tmpfs", home+"/.snapshot", "tmpfs", unix.MS_RDONLY, ""))
+	defer shell(t, o.Src, `find . -path '*/Maildir' -prune -o -name .snapshot -exec umount {} +`)
+	wantMoved(t, o, 1)
+	if exists(home+"/.snapshot") || !exists(home+"/Maildir/.snapshot/new/1") {
+		t.Error("the copy has the snapshots, or lacks the folder of that name")
+	}
 }

@@ -32,11 +32,6 @@ type record struct {
 	Switched time.Time   `json:"switched,omitzero"`
 }
 
-type savedMode struct {
-	Path []byte `json:"path"`
-	Mode uint32 `json:"mode"`
-}
-
 // records is a directory on the old storage, so that any host can continue.
 type records struct {
 	src, dst, dir string

@@ -72,19 +72,21 @@ func (s *switchover) run(ctx context.Context, mirror mailimport.Mirror, kick str
 }
 
 func (s *switchover) steps(ctx context.Context, mirror mailimport.Mirror, kick string) []func() error {
-	mirror.Closed = map[string]uint32{}
-	for _, m := range s.Modes {
-		mirror.Closed[string(m.Path)] = m.Mode
-	}
 	return []func() error{
-		func() error { return closeAccount(ctx, s.from, s.Modes, sessions{s.from, string(s.Account), kick}) },
+		func() error { return s.closeAccount(ctx, sessions{s.from, string(s.Account), kick}) },
 		func() error {
-			var st unix.Stat_t
-			err := errors.Join(chmodDir(s.from, 0), unix.Lstat(s.from, &st)) // this reads the filesystem's clock
+			err := chmodDir(s.from, 0) // this reads the filesystem's clock
+			st, statErr := currentStat(s.from)
 			s.Closed = st.Ctim.Nano()
-			return errors.Join(err, s.save())
+			return errors.Join(err, statErr, s.save())
 		},
-		func() error { return mirror.Run(ctx) },
+		func() error {
+			mirror.Closed = map[uint64]uint32{}
+			for _, m := range s.Modes {
+				mirror.Closed[m.Ino] = m.Mode
+			}
+			return mirror.Run(ctx)
+		},
 		s.install,
 		func() error { return s.replaceByLink(s.from, s.old, s.to) },
 	}
@@ -130,7 +132,7 @@ func (s *switchover) exchange(a, b string, inSteps func() error) error {
 		return &fs.PathError{Op: "stat", Path: parent, Err: err}
 	}
 	if st.Mode&writeBits != 0 {
-		s.Parents = append(s.Parents, savedMode{[]byte(parent), st.Mode & 0o7777})
+		s.Parents = append(s.Parents, savedMode{Path: []byte(parent), Mode: st.Mode & 0o7777})
 	}
 	if err := s.save(); err != nil {
 		return err
@@ -187,7 +189,7 @@ func wakeWatchers(f *os.File, _ savedMode) error {
 
 // undo opens the account first, because the other side may be unavailable.
 func (s *switchover) undo() error {
-	if err := errors.Join(setModes(s.from, s.Modes, 0), disk.SyncDir(s.from)); err != nil {
+	if err := errors.Join(reopen(s.from, s.Modes), chmodDir(s.from, s.Modes[0].Mode), disk.SyncDir(s.from)); err != nil {
 		return err
 	}
 	to, err := os.Lstat(s.to)
@@ -228,10 +230,10 @@ func (s *switchover) checkOld() error {
 		return s.forget()
 	}
 	var late []string
-	err := filepath.WalkDir(s.old, func(path string, d fs.DirEntry, err error) error {
-		var st unix.Stat_t
-		if err := errors.Join(err, unix.Lstat(path, &st)); err != nil {
-			return fmt.Errorf("check %s: %w", path, err)
+	err := walkCurrent(s.old, func(path string, d fs.DirEntry) error {
+		st, err := currentStat(path)
+		if err != nil {
+			return err
 		}
 		changed, dir := st.Ctim.Nano() > s.Closed, filepath.Dir(path)
 		switch {
@@ -251,7 +253,7 @@ func (s *switchover) checkOld() error {
 	if err != nil {
 		return err
 	}
-	if err := setModes(s.old, s.Modes[1:], 0); err != nil {
+	if err := reopen(s.old, s.Modes); err != nil {
 		return err
 	}
 	return s.forget()
