@@ -26,7 +26,7 @@ const (
 	WitnessFormat  = 10 // the two-server layout; base64 frames
 	SiteFormat     = 11 // a standby, or a restore into a cluster
 	HistoryFormat  = 12 // only for Map.DaemonFormat; see FeatureHistory
-	LossesFormat   = 13 // only for Map.DaemonFormat; see FeatureLosses
+	LossesFormat   = 13 // as Map.DaemonFormat, FeatureLosses; as Map.Format, nested rules and hashed homes
 	MapFormat      = LossesFormat
 )
 
@@ -186,6 +186,8 @@ type Map struct {
 	BackgroundRatio float64 `json:"background_ratio,omitempty"`
 	// Autoscale makes AutoscaleOn the default of all pools. It is set when a cluster is created.
 	Autoscale bool `json:"pg_autoscale,omitempty"`
+	// HashedHomes exempts the names of IsHashName from VolumeDepth. It is never turned off.
+	HashedHomes bool `json:"hashed_homes,omitempty"`
 
 	placed atomic.Pointer[placement]
 }
@@ -198,7 +200,7 @@ func (m *Map) Clone() *Map {
 	c.Holds, c.DaemonFormat, c.Autoscale = slices.Clone(m.Holds), m.DaemonFormat, m.Autoscale
 	c.Trash, c.Compression, c.BackgroundRatio = slices.Clone(m.Trash), m.Compression, m.BackgroundRatio
 	c.Shortenings, c.LostFiles = slices.Clone(m.Shortenings), slices.Clone(m.LostFiles)
-	c.LostGroups = slices.Clone(m.LostGroups)
+	c.LostGroups, c.HashedHomes = slices.Clone(m.LostGroups), m.HashedHomes
 	c.Tier, c.Revoked = slices.Clone(m.Tier), maps.Clone(m.Revoked)
 	for i := range c.Pools {
 		p := &c.Pools[i]

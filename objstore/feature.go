@@ -30,6 +30,9 @@ const (
 	FeatureHistory
 	// FeatureLosses records lost bodies and placement groups. It does not concern older clients.
 	FeatureLosses
+	// FeatureNestedRules stores an account's Ancestors, so that their quotas, holds and rules apply to it.
+	FeatureNestedRules
+	FeatureHashedHomes // see Map.HashedHomes
 )
 
 // features maps each feature to its map format. A feature without usedBy leaves no
@@ -59,6 +62,8 @@ var features = [...]struct {
 	FeatureHolds:         {SiteFormat, func(m *Map) bool { return len(m.Holds) > 0 }},
 	FeatureHistory:       {format: HistoryFormat},
 	FeatureLosses:        {format: LossesFormat},
+	FeatureNestedRules:   {format: LossesFormat},
+	FeatureHashedHomes:   {LossesFormat, func(m *Map) bool { return m.HashedHomes }},
 }
 
 func somePool(match func(Pool) bool) func(*Map) bool {

@@ -20,28 +20,31 @@ import (
 
 // StatusReport is the state of a running process and its store.
 type StatusReport struct {
-	FSID       string          `json:"fsid"`
-	Version    string          `json:"version"`
-	Pid        int             `json:"pid"`
-	WorkerPid  int             `json:"worker_pid,omitempty"` // of a mount, whose Pid is the supervisor's
-	Crashes    uint32          `json:"crashes,omitempty"`    // of its workers, since it was mounted
-	Uptime     float64         `json:"uptime_seconds"`
-	Health     string          `json:"health"`             // "ok" or "error"
-	Severity   string          `json:"severity,omitempty"` // as in mon.Status.Health; absent before release 0.4
-	Problems   []string        `json:"problems"`
-	Mountpoint string          `json:"mountpoint"`
-	Data       string          `json:"data,omitempty"`
-	Conf       string          `json:"conf,omitempty"` // in a cluster
-	Epoch      uint64          `json:"map_epoch"`
-	Depth      int             `json:"volume_depth"`
-	OSDs       OSDCounts       `json:"osds"`
-	PGs        int             `json:"pgs"`
-	Pools      []objstore.Pool `json:"pools"`
-	Bytes      ByteCounts      `json:"bytes"`
-	Files      *uint64         `json:"files,omitempty"`         // nil if not counted yet
-	Outside    []layer.Stats   `json:"outside_pools,omitempty"` // since their first use
-	Shipped    *ShipReport     `json:"shipped,omitempty"`
-	Packed     *pack.Stats     `json:"packed,omitempty"` // since the start
+	FSID       string   `json:"fsid"`
+	Version    string   `json:"version"`
+	Pid        int      `json:"pid"`
+	WorkerPid  int      `json:"worker_pid,omitempty"` // of a mount, whose Pid is the supervisor's
+	Crashes    uint32   `json:"crashes,omitempty"`    // of its workers, since it was mounted
+	Uptime     float64  `json:"uptime_seconds"`
+	Health     string   `json:"health"`             // "ok" or "error"
+	Severity   string   `json:"severity,omitempty"` // as in mon.Status.Health; absent before release 0.4
+	Problems   []string `json:"problems"`
+	Mountpoint string   `json:"mountpoint"`
+	Data       string   `json:"data,omitempty"`
+	Conf       string   `json:"conf,omitempty"` // in a cluster
+	Epoch      uint64   `json:"map_epoch"`
+	Depth      int      `json:"volume_depth"`
+
+	HashedHomes bool `json:"hashed_homes,omitempty"` // see objstore.Map
+
+	OSDs    OSDCounts       `json:"osds"`
+	PGs     int             `json:"pgs"`
+	Pools   []objstore.Pool `json:"pools"`
+	Bytes   ByteCounts      `json:"bytes"`
+	Files   *uint64         `json:"files,omitempty"`         // nil if not counted yet
+	Outside []layer.Stats   `json:"outside_pools,omitempty"` // since their first use
+	Shipped *ShipReport     `json:"shipped,omitempty"`
+	Packed  *pack.Stats     `json:"packed,omitempty"` // since the start
 
 	Backup *mon.BackupStatus `json:"backup,omitempty"` // nil for a cluster's mount
 
@@ -73,7 +76,7 @@ func NewStatusReport(m *objstore.Map, started time.Time, checks *mon.Status) *St
 	st := &StatusReport{
 		FSID: m.FSID, Version: version.String(), Pid: os.Getpid(), Uptime: time.Since(started).Seconds(),
 		Health: "ok", Severity: checks.Health, Problems: health.Lines(checks), Backup: checks.Backup, Pending: checks.Pending,
-		Epoch: m.Epoch, Depth: m.VolumeDepth, PGs: m.Meta().PGs, Pools: m.Pools, OSDs: OSDCounts{Total: len(m.OSDs)},
+		Epoch: m.Epoch, Depth: m.VolumeDepth, HashedHomes: m.HashedHomes, PGs: m.Meta().PGs, Pools: m.Pools, OSDs: OSDCounts{Total: len(m.OSDs)},
 	}
 	if checks.Health != mon.HealthOK {
 		st.Health = "error"
