@@ -8,6 +8,7 @@ import (
 
 	"pillarbox/internal/accountkeys"
 	"pillarbox/internal/adminapi"
+	"pillarbox/internal/program"
 	"pillarbox/objstore/seal"
 )
 
@@ -78,7 +79,7 @@ func (h *Host) checkKeyCopies(_ context.Context, r *Result) {
 		}
 		missing, err := accountkeys.Uncopied(h.mounts[i].point, keys)
 		if r.examined("%s", file); !r.failed(err) && len(missing) > 0 {
-			r.advise(shell("Copy the file off site, then run: ssh HOST cat COPY | pillarbox key check-copy --key-file %s - %s", file, h.mounts[i].point),
+			r.advise(program.Line("Copy the file off site, then run: ssh HOST cat COPY | pillarbox key check-copy --key-file %s - %s", file, h.mounts[i].point),
 				"No copy of %s with master key %s has been checked. Without the file, encrypted mail and backups are lost.", file, strings.Join(missing, ", "))
 		}
 	}

@@ -11,6 +11,7 @@ import (
 	"regexp"
 	"time"
 
+	"pillarbox/internal/program"
 	"pillarbox/internal/version"
 	"pillarbox/mon"
 )
@@ -38,10 +39,10 @@ func (h *Host) bundleFiles(report Report) []bundleFile {
 		{"os-release.txt", file("/etc/os-release")},
 		{"meminfo.txt", file("/proc/meminfo")},
 		{"mounts.txt", func(ctx context.Context) (string, error) {
-			return output(ctx, "findmnt", "--list", "--output=TARGET,FSTYPE,VFS-OPTIONS,PROPAGATION")
+			return program.Output(ctx, "findmnt", "--list", "--output=TARGET,FSTYPE,VFS-OPTIONS,PROPAGATION")
 		}},
 		{"journal.txt", func(ctx context.Context) (string, error) {
-			return output(ctx, "journalctl", "--no-pager", "--output=short-iso", "--lines=5000", "--unit=pillarbox*")
+			return program.Output(ctx, "journalctl", "--no-pager", "--output=short-iso", "--lines=5000", "--unit=pillarbox*")
 		}},
 	}
 }

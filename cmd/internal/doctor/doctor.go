@@ -7,8 +7,8 @@ import (
 	"fmt"
 	"slices"
 	"sync"
-	"time"
 
+	"pillarbox/internal/program"
 	"pillarbox/internal/terminal"
 )
 
@@ -133,7 +133,7 @@ func Names() (names []string) {
 }
 
 // timeLimit bounds a check, because a mount or a disk may hang.
-const timeLimit = 30 * time.Second
+const timeLimit = program.TimeLimit
 
 // Check runs all checks except those named in skip.
 func (h *Host) Check(ctx context.Context, skip []string) Report {

@@ -8,6 +8,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"pillarbox/internal/mailserver/dovecot"
 	"pillarbox/mon"
 	"pillarbox/mon/pki"
 	"pillarbox/objstore"
@@ -85,11 +86,11 @@ func TestNoFixDiscardsState(t *testing.T) {
 	for _, text := range []string{
 		"mail_location = mdbox:~/m:INDEX=/i", "mail_location = maildir:~/m:CONTROL=/i", "mail_driver = sdbox\nmail_path = ~/m\nmail_index_path = /i",
 	} {
-		d, err := parseDovecot("# 2.3.19 (1): /d.conf\n" + text)
+		d, err := dovecot.Parse("# 2.3.19 (1): /d.conf\n" + text)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if f := d.localIndex(d.paths()[1]); f.Fix != "" || f.Advice == "" {
+		if f := localIndex(d, d.Paths()[1]); f.Fix != "" || f.Advice == "" {
 			t.Errorf("%s: got %+v", text, f)
 		}
 	}

@@ -14,6 +14,8 @@ import (
 	"sync"
 
 	"pillarbox/cmd/internal/settings"
+	"pillarbox/internal/mailserver/dovecot"
+	"pillarbox/internal/mailserver/postfix"
 	"pillarbox/internal/mountpoint"
 )
 
@@ -37,8 +39,8 @@ type Host struct {
 	mounts      []*mount
 
 	stores  func() []store
-	postfix func() (postfixSettings, error)
-	dovecot func() (*dovecotSettings, error)
+	postfix func() (postfix.Settings, error)
+	dovecot func() (*dovecot.Settings, error)
 	exim    func() (*eximSettings, error)
 	users   func() ([]home, error)
 }
@@ -102,8 +104,8 @@ func Inspect(ctx context.Context, opt Options) (*Host, error) {
 	}
 	h := &Host{opt: opt}
 	h.stores = sync.OnceValue(func() []store { return h.readStores(ctx) })
-	h.postfix = sync.OnceValues(func() (postfixSettings, error) { return readPostfix(ctx) })
-	h.dovecot = sync.OnceValues(func() (*dovecotSettings, error) { return readDovecot(ctx) })
+	h.postfix = sync.OnceValues(func() (postfix.Settings, error) { return postfix.ReadSettings(ctx) })
+	h.dovecot = sync.OnceValues(func() (*dovecot.Settings, error) { return dovecot.ReadSettings(ctx, "") })
 	h.exim = sync.OnceValues(func() (*eximSettings, error) { return readExim(ctx) })
 	h.users = sync.OnceValues(func() ([]home, error) { return h.readSystemUsers(ctx) })
 	_, err := bounded(ctx, func(limited context.Context) (*Host, error) {

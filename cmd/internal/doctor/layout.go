@@ -12,6 +12,7 @@ import (
 	"strings"
 
 	"pillarbox/internal/adminapi"
+	"pillarbox/internal/program"
 	"pillarbox/objstore"
 )
 
@@ -38,7 +39,7 @@ type home struct{ path, uid string }
 
 // readSystemUsers returns the users whose home is in a store.
 func (h *Host) readSystemUsers(ctx context.Context) (homes []home, _ error) {
-	out, err := output(ctx, "getent", "passwd")
+	out, err := program.Output(ctx, "getent", "passwd")
 	parents := map[string]bool{}
 	for line := range strings.Lines(out) {
 		f := strings.Split(line, ":")

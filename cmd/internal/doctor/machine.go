@@ -14,6 +14,7 @@ import (
 	"github.com/dustin/go-humanize"
 	"golang.org/x/sys/unix"
 
+	"pillarbox/internal/program"
 	"pillarbox/internal/tuning"
 	"pillarbox/internal/units"
 )
@@ -65,7 +66,7 @@ func (h *Host) checkMemory(_ context.Context, r *Result) {
 		r.failed(err)
 		total += need
 		if limit, err := strconv.ParseUint(s.Unit["MemoryMax"], 10, 64); err == nil && limit < need {
-			r.fix(shell("systemctl set-property %s MemoryMax=infinity", s.Unit.name()), "%s needs %s, but is limited to %s.", s.Unit.name(), humanize.IBytes(need), humanize.IBytes(limit))
+			r.fix(program.Line("systemctl set-property %s MemoryMax=infinity", s.Unit.name()), "%s needs %s, but is limited to %s.", s.Unit.name(), humanize.IBytes(need), humanize.IBytes(limit))
 		}
 	}
 	var host unix.Sysinfo_t

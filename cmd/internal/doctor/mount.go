@@ -15,6 +15,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"pillarbox/internal/mountpoint"
+	"pillarbox/internal/program"
 )
 
 // mount is a mount point that is configured or in use.
@@ -76,13 +77,13 @@ func (h *Host) inStore(path string) bool {
 // onBare makes a command act on the bare directory, whether or not the store is mounted. Other processes
 // keep the mount. The command must begin with chattr, which fails on the store if umount has failed.
 func (m *mount) onBare(command string) string {
-	return shell("unshare --mount sh -c %s", shell("umount -cinlq %s; ", m.point)+command)
+	return program.Line("unshare --mount sh -c %s", program.Line("umount -cinlq %s; ", m.point)+command)
 }
 
 func (h *Host) checkMountPoints(_ context.Context, r *Result) {
 	for _, m := range h.mounts {
 		if err := m.checkBare(r); errors.Is(err, fs.ErrNotExist) {
-			r.fix(shell("mkdir -p %s && chattr +i %[1]s", m.point), "The mount point %s does not exist.", m.point)
+			r.fix(program.Line("mkdir -p %s && chattr +i %[1]s", m.point), "The mount point %s does not exist.", m.point)
 		} else if err != nil {
 			r.unknown("cannot examine the directory below the mount %s: %v", m.point, err)
 		}
@@ -110,7 +111,7 @@ func (m *mount) checkBare(r *Result) error {
 		r.add(Finding{
 			Problem: fmt.Sprintf("The bare directory %s contains %s, which is not in the store. Mail may have been delivered there.", m.point, hidden[0].Name()),
 			Advice:  "Move the files away with this command, then add any mail with 'pillarbox import'.",
-			Fix:     m.onBare(shell("chattr -i %[1]s && mkdir %[2]s && find %[1]s -mindepth 1 -maxdepth 1 -exec mv -t %[2]s {} + && chattr +i %[1]s", m.point, m.point+".hidden")),
+			Fix:     m.onBare(program.Line("chattr -i %[1]s && mkdir %[2]s && find %[1]s -mindepth 1 -maxdepth 1 -exec mv -t %[2]s {} + && chattr +i %[1]s", m.point, m.point+".hidden")),
 		})
 	}
 	flags, err := unix.IoctlGetUint32(int(dir.Fd()), unix.FS_IOC_GETFLAGS)
@@ -118,7 +119,7 @@ func (m *mount) checkBare(r *Result) error {
 		return fmt.Errorf("read the immutable flag: %w", err)
 	}
 	if flags&immutable == 0 {
-		r.fix(m.onBare(shell("chattr +i %s", m.point)), "Mail can be written to the bare directory %s while the store is unmounted.", m.point)
+		r.fix(m.onBare(program.Line("chattr +i %s", m.point)), "Mail can be written to the bare directory %s while the store is unmounted.", m.point)
 	}
 	return nil
 }
@@ -167,10 +168,10 @@ func (h *Host) checkNamespace(pid int, r *Result) error {
 			r.advise(fmt.Sprintf("Restart its container or service; 'systemctl status %d' names it. Bind the mount point's parent with rslave propagation (docs/mail-servers.md).", pid),
 				"Process %d has a dead mount on %s.", pid, e.Point)
 		case m != nil && m.Unit.loaded():
-			r.fix(shell("systemctl restart %s", m.Unit.name()), "The mount %s is dead.", e.Point)
+			r.fix(program.Line("systemctl restart %s", m.Unit.name()), "The mount %s is dead.", e.Point)
 		default:
 			r.add(Finding{
-				Problem: "The mount " + e.Point + " is dead.", Fix: shell("umount -l %s", e.Point),
+				Problem: "The mount " + e.Point + " is dead.", Fix: program.Line("umount -l %s", e.Point),
 				Advice: "A bind mount breaks whenever the store restarts. Replace it with a symbolic link.",
 			})
 		}

@@ -13,6 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"pillarbox/cmd/internal/serviceuser"
+	"pillarbox/internal/program"
 )
 
 func stat(path string) (st unix.Stat_t, _ error) {
@@ -60,7 +61,7 @@ func checkDaemonOwner(dir string, r *Result) {
 	}
 	other, err := foreignFile(dir, account.Uid, 3)
 	if r.examined("%s", dir); !r.failed(err) && other != "" {
-		r.fix(shell("chown -R %s: %s", serviceuser.Name, dir+"/"), "%s does not belong to the user %s, which runs its service.", other, serviceuser.Name)
+		r.fix(program.Line("chown -R %s: %s", serviceuser.Name, dir+"/"), "%s does not belong to the user %s, which runs its service.", other, serviceuser.Name)
 	}
 }
 
@@ -120,9 +121,9 @@ func checkAccountOwner(account string, uids []string, r *Result) {
 		case errors.Is(err, fs.ErrNotExist), r.failed(err), slices.Contains(uids, owner), len(uids) == 0 && st.Uid != 0:
 			continue
 		case len(uids) == 1:
-			r.fix(shell("chown -R %s %s", uids[0], account), "%s belongs to UID %s, but its mail is delivered as UID %s.", path, owner, uids[0])
+			r.fix(program.Line("chown -R %s %s", uids[0], account), "%s belongs to UID %s, but its mail is delivered as UID %s.", path, owner, uids[0])
 		default:
-			r.advise(shell("Run 'chown -R USER %s' with the user that delivers its mail.", account), "%s belongs to UID %s, which no mail server uses.", path, owner)
+			r.advise(program.Line("Run 'chown -R USER %s' with the user that delivers its mail.", account), "%s belongs to UID %s, which no mail server uses.", path, owner)
 		}
 		return
 	}

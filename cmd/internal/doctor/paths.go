@@ -17,6 +17,7 @@ import (
 	"pillarbox/cmd/internal/serviceuser"
 	"pillarbox/internal/datadir"
 	"pillarbox/internal/mountpoint"
+	"pillarbox/internal/program"
 )
 
 // Kinds of paths in the settings file, by their key.
@@ -91,14 +92,14 @@ func (h *Host) checkPath(ctx context.Context, s *service, key, path string, r *R
 	switch missing := errors.Is(err, fs.ErrNotExist); {
 	case missing && slices.Contains(optionalKeys, key):
 	case missing && key == "cache-dir" && s.runsAsRoot():
-		r.fix(shell("install -d -m 0700 %s", path), "%s does not exist.", subject)
+		r.fix(program.Line("install -d -m 0700 %s", path), "%s does not exist.", subject)
 	case missing:
 		r.advise("Correct the setting, mount the disk, or put the file back.", "%s does not exist.", subject)
 	case r.failed(err):
 	case slices.Contains(directoryKeys, key) && !info.IsDir():
 		r.advise("Correct the setting.", "%s is not a directory.", subject)
 	case slices.Contains(secretKeys, key) && !info.IsDir() && info.Mode().Perm()&0o077 != 0:
-		r.fix(shell("chmod 600 %s", path), "%s holds a secret, but other users have access to it.", subject)
+		r.fix(program.Line("chmod 600 %s", path), "%s holds a secret, but other users have access to it.", subject)
 	case !s.runsAsRoot() && key != "token-file": // a token is read only once
 		checkReadable(ctx, subject, path, r)
 	}
@@ -123,9 +124,9 @@ func checkReadable(ctx context.Context, subject, path string, r *Result) {
 	if !denied("-r", path) {
 		return
 	}
-	command := shell("chown %s: %s && chmod u+rX %[2]s", serviceuser.Name, path)
+	command := program.Line("chown %s: %s && chmod u+rX %[2]s", serviceuser.Name, path)
 	for dir := filepath.Dir(path); dir != "/" && denied("-x", dir); dir = filepath.Dir(dir) {
-		command = shell("chgrp %s %s && chmod g+x %[2]s", serviceuser.Name, dir)
+		command = program.Line("chgrp %s %s && chmod g+x %[2]s", serviceuser.Name, dir)
 	}
 	r.fix(command, "The user %s cannot read %s.", serviceuser.Name, subject)
 }

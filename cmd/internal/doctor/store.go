@@ -11,6 +11,7 @@ import (
 	"pillarbox/cmd/internal/admin"
 	"pillarbox/internal/moncmd"
 	"pillarbox/internal/monop"
+	"pillarbox/internal/program"
 	"pillarbox/mon"
 	"pillarbox/mon/member"
 	"pillarbox/mon/monrpc"
@@ -94,7 +95,7 @@ func (h *Host) readStores(ctx context.Context) (stores []store) {
 	}
 	for _, m := range h.mounts {
 		if m.mounted {
-			read(shell("%s", m.point), admin.Selector{Point: m.point, Conf: h.opt.Conf})
+			read(program.Line("%s", m.point), admin.Selector{Point: m.point, Conf: h.opt.Conf})
 		} else {
 			stores = append(stores, store{err: m.requireMounted()})
 		}
@@ -103,7 +104,7 @@ func (h *Host) readStores(ctx context.Context) (stores []store) {
 		return stores
 	}
 	if conf := h.credentials(); conf != "" {
-		read(shell("--conf %s", conf), admin.Selector{Conf: conf, ConfGiven: true})
+		read(program.Line("--conf %s", conf), admin.Selector{Conf: conf, ConfGiven: true})
 	} else if len(stores) == 0 {
 		return []store{{err: errors.New("this host has no credentials that may read the store's status; run doctor on a monitor's host too")}}
 	}
@@ -175,7 +176,7 @@ func (h *Host) checkHostNames(st *mon.Status, r *Result) {
 			continue
 		}
 		if member.CheckUnused(s.get("data")) == nil {
-			r.advise(shell("Mount its disk or, if that is new, run: pillarbox setup --disk %s", s.get("data")), "%s holds no OSD.", s.get("data"))
+			r.advise(program.Line("Mount its disk or, if that is new, run: pillarbox setup --disk %s", s.get("data")), "%s holds no OSD.", s.get("data"))
 			continue
 		}
 		conf, err := member.ReadConf(s.get("data"))

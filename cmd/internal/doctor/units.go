@@ -6,6 +6,8 @@ import (
 	"os"
 	"slices"
 	"strings"
+
+	"pillarbox/internal/program"
 )
 
 // unit holds properties of a systemd unit.
@@ -15,8 +17,8 @@ func readUnit(ctx context.Context, name string) (unit, error) {
 	if _, err := os.Stat("/run/systemd/system"); err != nil {
 		return nil, errors.New("systemd is not running")
 	}
-	out, err := output(ctx, "systemctl", "show", "--property=Id,Type,LoadState,ActiveState,UnitFileState,Requires,BindsTo,After,MemoryMax,NRestarts", name)
-	return assignments(out), err
+	out, err := program.Output(ctx, "systemctl", "show", "--property=Id,Type,LoadState,ActiveState,UnitFileState,Requires,BindsTo,After,MemoryMax,NRestarts", name)
+	return program.Assignments(out), err
 }
 
 func (u unit) name() string  { return u["Id"] }
@@ -43,11 +45,11 @@ func (h *Host) checkServices(_ context.Context, r *Result) {
 		case !s.Unit.loaded():
 			r.advise("Install or unmask the unit, and run 'systemctl daemon-reload'.", "%s is %s.", name, s.Unit["LoadState"])
 		case s.Origin != inFstab && !s.Unit.enabled():
-			r.fix(shell("systemctl enable --now %s", name), "%s will not start after a reboot.", name)
+			r.fix(program.Line("systemctl enable --now %s", name), "%s will not start after a reboot.", name)
 		case !s.Unit.started():
-			r.fix(shell("systemctl start %s", name), "%s is stopped.", name)
+			r.fix(program.Line("systemctl start %s", name), "%s is stopped.", name)
 		case s.Unit.state() != "active" && s.Unit.state() != "reloading":
-			r.advise(shell("Find the cause with 'journalctl -e -u %s'.", name), "%s is not running: its state is %q.", name, s.Unit.state())
+			r.advise(program.Line("Find the cause with 'journalctl -e -u %s'.", name), "%s is not running: its state is %q.", name, s.Unit.state())
 		default:
 			r.examined("%s", strings.TrimSuffix(name, ".service"))
 		}
@@ -82,7 +84,7 @@ func checkWaits(ctx context.Context, server mailServer, mountUnit string, r *Res
 		}
 		if r.examined("%s", name); !u.waitsFor(mountUnit) {
 			dir := "/etc/systemd/system/" + strings.Replace(u.name(), "@-", "@", 1) + ".d"
-			r.fix(shell("mkdir -p %s && ", dir)+printLines("", "[Unit]", "Requires="+mountUnit, "After="+mountUnit)+shell(" >>%s && systemctl daemon-reload", dir+"/pillarbox.conf"),
+			r.fix(program.Line("mkdir -p %s && ", dir)+program.PrintLines("", "[Unit]", "Requires="+mountUnit, "After="+mountUnit)+program.Line(" >>%s && systemctl daemon-reload", dir+"/pillarbox.conf"),
 				"%s can run without %s.", u.name(), mountUnit)
 		}
 		return

@@ -9,14 +9,15 @@ import (
 	"strings"
 
 	"pillarbox/internal/mountpoint"
+	"pillarbox/internal/program"
 )
 
 func (h *Host) checkUpdatedb(_ context.Context, r *Result) {
-	program := findProgram("updatedb")
-	if program == "" || len(h.mounts) == 0 {
+	updatedb := program.Find("updatedb")
+	if updatedb == "" || len(h.mounts) == 0 {
 		return
 	}
-	file, gnu := "/etc/updatedb.conf", strings.HasSuffix(resolve(program), ".findutils")
+	file, gnu := "/etc/updatedb.conf", strings.HasSuffix(resolve(updatedb), ".findutils")
 	if gnu {
 		file = "/etc/updatedb.findutils.cron.local"
 	}
@@ -24,14 +25,14 @@ func (h *Host) checkUpdatedb(_ context.Context, r *Result) {
 	if !errors.Is(err, fs.ErrNotExist) && r.failed(err) {
 		return
 	}
-	values := assignments(string(text))
+	values := program.Assignments(string(text))
 	list := func(name string) []string {
 		value, _, _ := strings.Cut(strings.TrimPrefix(values[name], `"`), `"`)
 		return strings.Fields(value)
 	}
-	command := printLines("", `PRUNEFS="fuse.pillarbox"`) + " >>" + file
+	command := program.PrintLines("", `PRUNEFS="fuse.pillarbox"`) + " >>" + file
 	if gnu {
-		command = printLines("", `PRUNEFS="$PRUNEFS fuse.pillarbox"`) + " >>" + file
+		command = program.PrintLines("", `PRUNEFS="$PRUNEFS fuse.pillarbox"`) + " >>" + file
 	} else if values["PRUNEFS"] != "" {
 		command = `sed -i 's/^\s*PRUNEFS\s*=\s*"/&fuse.pillarbox /' ` + file
 	}

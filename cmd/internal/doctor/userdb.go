@@ -4,15 +4,17 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"strings"
+
+	"pillarbox/internal/mailserver/dovecot"
+	"pillarbox/internal/program"
 )
 
 // userLookups bounds the names that are tried, because some accounts may have no user.
 const userLookups = 5
 
 // sampleUser returns the settings that apply to the user of some account, according to the running Dovecot.
-func (h *Host) sampleUser(ctx context.Context, d *dovecotSettings, r *Result) *dovecotSettings {
+func (h *Host) sampleUser(ctx context.Context, d *dovecot.Settings, r *Result) *dovecot.Settings {
 	cause := errors.New("the store has no account to look up")
 	for _, m := range h.mounts {
 		accounts, err := m.accounts()
@@ -20,41 +22,17 @@ func (h *Host) sampleUser(ctx context.Context, d *dovecotSettings, r *Result) *d
 			cause = err
 		}
 		for _, account := range accounts[:min(userLookups, len(accounts))] {
-			name := userOf(strings.TrimPrefix(account, m.point+"/"))
+			name := dovecot.GuessUser(strings.TrimPrefix(account, m.point+"/"))
 			if strings.ContainsAny(name, "*?") { // doveadm would list all matching users
 				continue
 			}
 			var entry string
-			if entry, cause = output(ctx, "doveadm", "user", "-u", "--", name); cause == nil {
+			if entry, cause = program.Output(ctx, "doveadm", "user", "-u", "--", name); cause == nil {
 				r.examined("the userdb entry of %s", name)
-				return d.withUser(entry)
+				return d.WithUser(entry)
 			}
 		}
 	}
-	r.failed(fmt.Errorf("the userdb %s can override paths, but %w", d.lookups()[0], cause))
+	r.failed(fmt.Errorf("the userdb %s can override paths, but %w", d.Lookups()[0], cause))
 	return d
-}
-
-// userOf guesses a login name from the path of a home in the store.
-func userOf(home string) string {
-	names := strings.Split(home, "/")
-	user, above := names[len(names)-1], names[:len(names)-1]
-	if i := slices.IndexFunc(above, func(name string) bool { return strings.Contains(name, ".") }); i >= 0 && !strings.Contains(user, "@") {
-		return user + "@" + above[i]
-	}
-	return user
-}
-
-// withUser replaces the userdbs by the output of doveadm user -u.
-func (d *dovecotSettings) withUser(entry string) *dovecotSettings {
-	list := slices.DeleteFunc(slices.Clone(d.list), func(s dovecotSetting) bool { return s.inside("userdb") })
-	for line := range strings.Lines(entry) {
-		name, value, _ := strings.Cut(line, ":")
-		field := dovecotSetting{[]string{"userdb"}, strings.TrimSpace(name), strings.TrimSpace(value)}
-		overridden := func(s dovecotSetting) bool {
-			return !s.inside("namespace") && (s.name == field.name || s.name == "mail_location" && field.name == "mail")
-		}
-		list = append(slices.DeleteFunc(list, overridden), field)
-	}
-	return &dovecotSettings{version: d.version, file: d.file, list: list}
 }

@@ -1,0 +1,108 @@
+package dovecot
+
+import (
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+)
+
+// Kind says what a directory holds. Most values are options of mail_location.
+type Kind string
+
+// Some kinds of paths.
+const (
+	Mail        Kind = ""
+	Inbox       Kind = "INBOX"
+	Alt         Kind = "ALT"
+	Attachments Kind = "attachments"
+	Sieve       Kind = "Sieve"
+	Home        Kind = "home" // Paths does not return it
+)
+
+// Rebuildable are the kinds of files that Dovecot creates again for a Maildir.
+var Rebuildable = []Kind{"INDEX", "INDEXCACHE", "VOLATILEDIR"}
+
+// Path is a directory for mail or indexes.
+type Path struct {
+	Setting
+	Kind Kind
+	Path string // relative if the home is unknown
+}
+
+var (
+	pathKinds = map[string]Kind{
+		"mail_path": Mail, "mail_inbox_path": Inbox, "mail_index_path": "INDEX", "mail_index_private_path": "INDEXPVT",
+		"mail_cache_path": "INDEXCACHE", "mail_control_path": "CONTROL", "mail_volatile_path": "VOLATILEDIR",
+		"mail_alt_path": Alt, "mail_attachment_dir": Attachments, "mail_ext_attachment_path": Attachments, "sieve_dir": Sieve,
+	}
+	homeVariable = regexp.MustCompile(`^(~|%h|%\{home\})`)
+)
+
+// Paths returns the directories that the settings name.
+func (d *Settings) Paths() (paths []Path) {
+	home := d.Value("home")
+	if len(d.Lookups()) > 0 || home == "" {
+		home = "~"
+	}
+	for _, s := range d.List {
+		add := func(kind Kind, path string) {
+			paths = append(paths, Path{s, kind, homeVariable.ReplaceAllLiteralString(path, home)})
+		}
+		if kind, ok := pathKinds[s.Name]; ok && s.Value != "" {
+			add(kind, s.Value)
+		}
+		if s.Name == "sieve" && s.Inside("plugin") || s.Name == "path" && s.Inside("sieve_script personal") {
+			script, _, _ := strings.Cut(strings.TrimPrefix(s.Value, "file:"), ";")
+			add(Sieve, script)
+		}
+		parts := strings.Split(s.Value, ":")
+		if !s.isLocation() || len(parts) < 2 {
+			continue
+		}
+		add(Mail, parts[1])
+		for _, option := range parts[2:] {
+			kind, path, _ := strings.Cut(option, "=")
+			add(Kind(kind), path)
+		}
+	}
+	return paths
+}
+
+func (s Setting) isLocation() bool {
+	switch s.Name {
+	case "location":
+		return s.Inside("namespace")
+	case "mail":
+		return s.Inside("userdb")
+	}
+	return s.Name == "mail_location"
+}
+
+// Directories returns the absolute paths among Paths, and the home.
+func (d *Settings) Directories() []Path {
+	all := append(d.Paths(), Path{Setting{Name: "the home"}, Home, d.Value("home")})
+	return slices.DeleteFunc(all, func(p Path) bool { return !filepath.IsAbs(p.Path) })
+}
+
+// Personal excludes public, shared and virtual folders.
+func (p Path) Personal() bool { return !p.Inside("namespace") || p.Inside("namespace inbox") }
+
+// Fixed returns the directory above the path's first variable.
+func (p Path) Fixed() string {
+	if before, _, varies := strings.Cut(p.Path, "%"); varies {
+		return filepath.Dir(before)
+	}
+	return filepath.Clean(p.Path)
+}
+
+// Without returns the value of the path's setting without some kinds of paths.
+func (p Path) Without(kinds ...Kind) string {
+	if _, own := pathKinds[p.Name]; own {
+		return ""
+	}
+	return strings.Join(slices.DeleteFunc(strings.Split(p.Value, ":"), func(option string) bool {
+		kind, _, _ := strings.Cut(option, "=")
+		return slices.Contains(kinds, Kind(kind))
+	}), ":")
+}

@@ -1,0 +1,76 @@
+// Package postfix reads the settings of this host's Postfix.
+package postfix
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"os/exec"
+	"strings"
+
+	"pillarbox/internal/program"
+)
+
+// Settings holds main.cf, and the overrides of master.cf as SERVICE/TYPE/NAME. It is nil without Postfix.
+type Settings map[string]string
+
+// ReadSettings runs postconf.
+func ReadSettings(ctx context.Context) (Settings, error) {
+	if program.Find("postconf") == "" {
+		return nil, nil
+	}
+	main, err := program.Output(ctx, "postconf", "-x")
+	if err != nil {
+		return nil, err
+	}
+	master, err := program.Output(ctx, "postconf", "-Px")
+	return program.Assignments(main + master), err
+}
+
+// VirtualBase returns the directory below which virtual(8) delivers, or "" if it is unused.
+func (p Settings) VirtualBase() string {
+	if transport, _, _ := strings.Cut(p["virtual_transport"], ":"); transport != "virtual" && p["transport_maps"] == "" {
+		return ""
+	}
+	return p["virtual_mailbox_base"]
+}
+
+// Tables splits a list at the commas and spaces outside braces.
+func Tables(list string) (tables []string) {
+	depth, start := 0, 0
+	for i, c := range list + " " {
+		switch {
+		case c == '{':
+			depth++
+		case c == '}':
+			depth--
+		case depth == 0 && strings.ContainsRune(", \t", c):
+			if i > start {
+				tables = append(tables, list[start:i])
+			}
+			start = i + 1
+		}
+	}
+	return tables
+}
+
+// DefersOutages has Postfix apply a filter to the errors of an absent mount.
+func DefersOutages(ctx context.Context, filter string) (bool, error) {
+	for _, code := range []string{".2.0", ".3.0"} {
+		var result string
+		for _, table := range Tables(filter) {
+			out, err := program.Output(ctx, "postmap", "-q", "5"+code+" maildir delivery failed: create maildir file: Transport endpoint is not connected", table)
+			if exit, ok := errors.AsType[*exec.ExitError](err); ok && exit.ExitCode() == 1 && !bytes.Contains(exit.Stderr, []byte("fatal:")) {
+				continue // no match
+			} else if err != nil {
+				return false, err
+			}
+			result = out
+			break
+		}
+		if !strings.HasPrefix(result, "4.") || len(strings.Fields(result)) < 2 { // Postfix ignores a result without a code and a text
+			return false, nil
+		}
+	}
+	return true, nil
+}
