@@ -14,6 +14,7 @@ import (
 const (
 	keyFailedBackups  = db.PrefixRecord + "backup/failed"
 	keyExpectedBackup = db.PrefixRecord + "backup/expected"
+	keyNeededBackup   = db.PrefixRecord + "backup/needed"
 )
 
 // reportBackupResult records how a backup job has ended.
@@ -47,4 +48,14 @@ func backupsExpectedSince(ctx context.Context, m *Monitor) (time.Time, error) {
 		return time.Time{}, err
 	}
 	return run.Began, nil
+}
+
+// needBackup makes health warn until the first complete backup.
+func needBackup(m *Monitor, ctx context.Context, _ moncmd.None) (none moncmd.None, _ error) {
+	return none, db.WriteRecord(ctx, database{m}, keyNeededBackup, BackupRun{Began: m.now().UTC()})
+}
+
+func backupNeeded(ctx context.Context, m *Monitor) (bool, error) {
+	run, err := db.ReadRecord[BackupRun](ctx, database{m}, keyNeededBackup, clientv3.WithSerializable())
+	return run != nil, err
 }

@@ -43,3 +43,16 @@ func TestOnlyIncompleteBackups(t *testing.T) {
 	must(t, m.S3Client().ReportBackup(t.Context(), time.Now(), 0, 1))
 	wantChecks(t, m, "without a policy", "BACKUP_OLD", "BACKUP_INCOMPLETE")
 }
+
+func TestMigratedMailNeedsABackup(t *testing.T) {
+	for _, remedy := range []func(*Monitor) error{
+		func(m *Monitor) error { return m.S3Client().ReportBackup(t.Context(), time.Now(), 0, 0) },
+		func(m *Monitor) error { return setMaxAge(t, m, "0") },
+	} {
+		m := open(t, t.TempDir())
+		must(t, moncmd.BackupNeeded.Send(t.Context(), m.S3Client(), moncmd.None{}, &moncmd.None{}))
+		wantChecks(t, m, "after a migration", "BACKUP_MISSING")
+		must(t, remedy(m))
+		wantChecks(t, m, "after the remedy")
+	}
+}

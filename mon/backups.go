@@ -83,6 +83,11 @@ func (m *Monitor) AdoptBackups(ctx context.Context, b *BackupStatus) error {
 			return err
 		}
 	}
+	if b.Needed {
+		if _, err := needBackup(m, ctx, moncmd.None{}); err != nil {
+			return err
+		}
+	}
 	if off := b.LastComplete != nil && b.DefaultMaxAgeSeconds == 0; b.MaxAgeSeconds == 0 && !off {
 		return m.saveBackups(ctx, nil, b)
 	}
@@ -143,6 +148,9 @@ func (m *Monitor) readBackups(ctx context.Context, opts ...clientv3.OpOption) (*
 	if err == nil && b.Last == nil {
 		b.ExpectedSince, err = backupsExpectedSince(ctx, m)
 	}
+	if err == nil && b.LastComplete == nil && policy == nil {
+		b.Needed, err = backupNeeded(ctx, m)
+	}
 	if err != nil {
 		return b, err
 	}
@@ -175,6 +183,10 @@ func (m *Monitor) NoteBackups(ctx context.Context, st *Status) {
 	}
 	if refused == nil {
 		failures.Check(st)
+	}
+	if b.Needed {
+		st.Add(HealthCheck{Code: "BACKUP_MISSING", Severity: HealthWarn, Summary: "migrated mail has no backup", Detail: []string{
+			"the backups of the old storage no longer cover the moved accounts, and the store has no complete backup"}})
 	}
 	if err != nil || cmp.Or(b.MaxAgeSeconds, b.DefaultMaxAgeSeconds) > 0 {
 		status.CheckBackups(st, b, m.now())

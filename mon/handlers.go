@@ -151,6 +151,7 @@ var handlers = []handler{
 	handle(moncmd.BackupVerified, reportVerifiedBackup),
 	handle(moncmd.BackupResult, reportBackupResult),
 	handle(moncmd.BackupExpected, expectBackups),
+	handle(moncmd.BackupNeeded, needBackup),
 	handle(moncmd.BackupForked, reportForkedBackup), // before BackupReport
 	handle(moncmd.BackupReport, (*Monitor).cmdBackupReport),
 	handle(moncmd.UncoveredReport, (*Monitor).cmdCoverageReport), // before ShipReport

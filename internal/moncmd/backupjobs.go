@@ -7,6 +7,8 @@ var (
 	BackupResult = declare[JobResult](Spec{Name: "backup report result", Access: AnyClient})
 	// BackupExpected says that the store continues one that was backed up.
 	BackupExpected = declareBare(Spec{Name: "backup report expected", Access: AnyClient})
+	// BackupNeeded says that mail has left other backups for this store.
+	BackupNeeded = declareBare(Spec{Name: "backup report needed", Access: AnyClient})
 )
 
 const maxResultBytes = 1000

@@ -102,6 +102,7 @@ var released = []sample{
 	pin(ShipForked, "ship report forked"),
 	pin(BackupResult, "backup report result /backup full"),
 	pin(BackupExpected, "backup report expected"),
+	pin(BackupNeeded, "backup report needed"),
 	pin(BackupVerified, "backup report verified 3s"),
 	pin(ShipReport, "ship report 3s"),
 	pin(UncoveredReport, "ship report uncovered unknown"),

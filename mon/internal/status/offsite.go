@@ -36,6 +36,8 @@ type BackupStatus struct {
 	DefaultMaxAgeSeconds int64 `json:"default_max_age_seconds,omitempty"`
 	// ExpectedSince is when a store without a backup began to continue one that had backups.
 	ExpectedSince time.Time `json:"expected_since,omitzero"`
+	// Needed means that the store has migrated mail, but neither a complete backup nor a policy.
+	Needed bool `json:"needed,omitempty"`
 }
 
 // CheckBackups adds the checks of the last backup.
