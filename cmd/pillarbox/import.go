@@ -112,6 +112,9 @@ func printImport(w io.Writer, format string, rep *mailimport.Report, o *mailimpo
 	}
 	line("found: %s, %s, %s, %s, %s in %s, %s",
 		plural.Count(rep.Directories, "directory", "directories"), plural.Count(rep.Files, "file", "files"), plural.Count(rep.HardLinks, "hard link", "hard links"), plural.Count(rep.Symlinks, "symlink", "symlinks"), plural.Count(rep.Messages, "message", "messages"), plural.Count(rep.Mboxes, "mbox file", "mbox files"), humanize.IBytes(uint64(rep.Bytes)))
+	if rep.SplitBytes > 0 {
+		line("hard links across accounts need %s more as copies, so %s in all", humanize.IBytes(uint64(rep.SplitBytes)), humanize.IBytes(uint64(rep.Bytes+rep.SplitBytes)))
+	}
 	if rep.LocksLeft+rep.Special+rep.Internal > 0 {
 		line("skipped: %s, %s, %s in mbox files", plural.Count(rep.LocksLeft, "lock file", "lock files"), plural.Count(rep.Special, "socket, pipe or device", "sockets, pipes and devices"), plural.Count(rep.Internal, "mail reader pseudo-message", "mail reader pseudo-messages"))
 	}

@@ -20,7 +20,7 @@ const removedSize = -1
 
 // inSource notes a path of the destination that the source still has.
 func (r *run) inSource(rel string) {
-	if r.j == nil || !r.j.resumed {
+	if r.j == nil {
 		return
 	}
 	r.mu.Lock()

@@ -8,6 +8,9 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"unicode/utf8"
+
+	"pillarbox/objstore"
 
 	"golang.org/x/sys/unix"
 )
@@ -15,22 +18,30 @@ import (
 // Store is a Pillarbox mount. The zero value stands for another filesystem.
 type Store struct {
 	Point   string
-	Depth   int // of the accounts
+	Depth   int  // of the accounts
+	Hashed  bool // see objstore.Map.HashedHomes
 	Cluster bool
 }
 
-func (s Store) names(path string) []string {
-	return strings.FieldsFunc(strings.TrimPrefix(path, s.Point), func(r rune) bool { return r == '/' })
+// IsHashDir reports whether the store takes a directory for a hash, which is never an account.
+func (s Store) IsHashDir(path string) bool {
+	return s.Hashed && objstore.IsHashName(filepath.Base(path))
+}
+
+func (s Store) depth(path string) int {
+	names := strings.FieldsFunc(strings.TrimPrefix(path, s.Point), func(r rune) bool { return r == '/' })
+	return len(slices.DeleteFunc(names, s.IsHashDir))
 }
 
 // Levels returns how far below a directory the accounts are.
-func (s Store) Levels(dir string) int { return s.Depth - len(s.names(dir)) }
+func (s Store) Levels(dir string) int { return s.Depth - s.depth(dir) }
 
-func (s Store) accountOf(path string) string {
-	if names := s.names(path); len(names) > s.Depth {
-		return filepath.Join(names[:s.Depth]...)
+// accountOf returns the account that a path lies in, or "".
+func (s Store) accountOf(path string) (account string) {
+	for dir := filepath.Dir(path); s.Point != "" && s.Levels(dir) <= 0; dir = filepath.Dir(dir) {
+		account = dir
 	}
-	return ""
+	return account
 }
 
 // Misfits describes why mail servers could not use dst as they use src.
@@ -38,14 +49,32 @@ func (s Store) Misfits(src, dst string) (list []Notice) {
 	if s.Point == "" {
 		return nil
 	}
-	if depth := s.fittingDepth(src, dst); depth != s.Depth {
-		list = append(list, Notice{Kind: Warning, Path: dst, Reason: fmt.Sprintf("the users would be at depth %d, but the accounts of this store are at depth %d; "+
-			"choose another destination, or create a store with --volume-depth %[1]d", depth, s.Depth)})
+	if reason := s.DepthMisfit(src, dst); reason != "" {
+		list = append(list, Notice{Kind: Warning, Path: dst, Reason: reason})
 	}
 	if reason := OwnerMisfit(src, dst); reason != "" && dst == s.Point {
 		list = append(list, Notice{Kind: Warning, Path: dst, Reason: reason})
 	}
 	return list
+}
+
+// DepthMisfit says how to give each user of src an account of its own. It is empty if they would have one.
+// The directories in whole become one account each, whatever their depth.
+func (s Store) DepthMisfit(src, dst string, whole ...string) string {
+	const otherDepth = "choose another destination, or create a store with --volume-depth %d"
+	if home := s.homeBelowHash(src, dst, false); home != "" {
+		hashed := s
+		hashed.Hashed = true
+		advice := fmt.Sprintf(otherDepth, s.depth(home))
+		if hashed.depth(home) == s.Depth {
+			advice = "run 'pillarbox hashed-homes enable' first"
+		}
+		return fmt.Sprintf("users would share accounts, because homes such as %s lie below hash directories and the accounts of this store are at depth %d; %s", home, s.Depth, advice)
+	}
+	if depth := s.fittingDepth(src, dst, whole); depth != s.Depth {
+		return fmt.Sprintf("the users would be at depth %d, but the accounts of this store are at depth %d; "+otherDepth, depth, s.Depth, depth)
+	}
+	return ""
 }
 
 // OwnerMisfit says how to give an existing directory the rights that users have to src. It is empty if they have them.
@@ -70,19 +99,78 @@ func OwnerMisfit(src, dst string) string {
 // mailRootNames are the usual names of the mail directory in a home.
 var mailRootNames = []string{"Maildir", "maildir", ".maildir", "mail", "sdbox", "mdbox", "dbox"}
 
+// IsMailRootName reports whether a directory has one of the usual names of the mail in a home.
+func IsMailRootName(path string) bool { return slices.Contains(mailRootNames, filepath.Base(path)) }
+
+func isMailRoot(dir string) bool { return HasMaildirParts(dir) || isDbox(dir) }
+
+// IsHome reports whether a directory is a Maildir or a dbox, or has one under a usual name.
+func IsHome(dir string) bool {
+	return isMailRoot(dir) || slices.ContainsFunc(mailRootNames, func(name string) bool { return isMailRoot(filepath.Join(dir, name)) })
+}
+
+// IsFolderTree reports whether a directory holds folders and no homes, as that of a public namespace does.
+func IsFolderTree(dir string) bool {
+	list, _ := os.ReadDir(dir) // the copy reports errors
+	hasFolders := isMailRoot(dir) || slices.ContainsFunc(list, func(d fs.DirEntry) bool {
+		return d.Name()[0] == '.' && HasMaildirParts(filepath.Join(dir, d.Name()))
+	})
+	return hasFolders && !slices.ContainsFunc(list, func(d fs.DirEntry) bool {
+		return d.Name()[0] != '.' && HoldsMail(filepath.Join(dir, d.Name()))
+	})
+}
+
+// homeOf returns the place in dst of the home that has a mail root of src.
+func (s Store) homeOf(root, src, dst string) string {
+	home := dst + strings.TrimPrefix(root, src)
+	if IsMailRootName(home) && home != s.Point {
+		return filepath.Dir(home)
+	}
+	return home
+}
+
+// looksLikeHash reports whether a name may be an initial, a digit or a short hash.
+func looksLikeHash(name string) bool { return utf8.RuneCountInString(name) <= 2 }
+
+// homeBelowHash returns a home that would be inside an account because of a hash directory, or "".
+// Unlike fittingDepth, it finds a minority of such homes, as vpopmail has.
+func (s Store) homeBelowHash(src, dst string, belowHash bool) string {
+	if s.Levels(dst) <= 0 {
+		return ""
+	}
+	list, _ := os.ReadDir(src) // the copy reports errors
+	for _, d := range list {
+		if !d.IsDir() || d.Name()[0] == '.' {
+			continue
+		}
+		from, to, isHash := filepath.Join(src, d.Name()), filepath.Join(dst, d.Name()), looksLikeHash(d.Name())
+		var homes []string
+		if s.Levels(to) == 0 && (isHash || belowHash) && !IsHome(from) && !IsFolderTree(from) {
+			eachMailRoot(from, 3, func(root string) bool { homes = append(homes, s.homeOf(root, from, to)); return len(homes) < 2 })
+		}
+		if len(homes) > 1 || len(homes) == 1 && isHash {
+			return homes[0]
+		}
+		if home := s.homeBelowHash(from, to, belowHash || isHash); home != "" {
+			return home
+		}
+	}
+	return ""
+}
+
 // fittingDepth returns the depth at which most of the first users would have their homes.
-func (s Store) fittingDepth(src, dst string) int {
+func (s Store) fittingDepth(src, dst string, whole []string) int {
 	const sample = 200
 	homes, seen, best := map[int]int{}, map[string]bool{}, s.Depth
 	if s.Levels(dst) <= 0 {
 		return best
 	}
 	eachMailRoot(src, s.Levels(dst)+3, func(root string) bool {
-		home := dst + strings.TrimPrefix(root, src)
-		if slices.Contains(mailRootNames, filepath.Base(home)) && home != s.Point {
-			home = filepath.Dir(home)
+		if slices.ContainsFunc(whole, func(dir string) bool { return within(dir, root) }) {
+			return true
 		}
-		depth, account := len(s.names(home)), s.accountOf(home)
+		home := s.homeOf(root, src, dst)
+		depth, account := s.depth(home), s.accountOf(home)
 		if depth > s.Depth && !seen[account] { // a deeper home fits while it is alone in its account
 			depth = s.Depth
 		}
@@ -99,8 +187,9 @@ func (s Store) fittingDepth(src, dst string) int {
 func HoldsMail(dir string) bool { return !eachMailRoot(dir, 3, func(string) bool { return false }) }
 
 // eachMailRoot yields the outermost Maildirs and dboxes. It returns false if yield did.
+// Hash directories do not count as levels.
 func eachMailRoot(dir string, levels int, yield func(string) bool) bool {
-	if HasMaildirParts(dir) || isDbox(dir) {
+	if isMailRoot(dir) {
 		return yield(dir)
 	}
 	if levels == 0 {
@@ -108,8 +197,12 @@ func eachMailRoot(dir string, levels int, yield func(string) bool) bool {
 	}
 	list, _ := os.ReadDir(dir) // the copy reports errors
 	return !slices.ContainsFunc(list, func(d fs.DirEntry) bool {
-		hidden := d.Name()[0] == '.' && !slices.Contains(mailRootNames, d.Name())
-		return d.IsDir() && !hidden && !eachMailRoot(filepath.Join(dir, d.Name()), levels-1, yield)
+		below := levels - 1
+		if looksLikeHash(d.Name()) {
+			below = levels
+		}
+		hidden := d.Name()[0] == '.' && !IsMailRootName(d.Name())
+		return d.IsDir() && !hidden && !eachMailRoot(filepath.Join(dir, d.Name()), below, yield)
 	})
 }
 

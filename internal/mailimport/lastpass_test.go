@@ -86,3 +86,38 @@ func TestMHFolderGetsANotice(t *testing.T) {
 		t.Errorf("notices: %v", rep.Notices)
 	}
 }
+
+func TestOlderCopyInTheDestinationIsReported(t *testing.T) {
+	src, dst := t.TempDir(), t.TempDir()
+	for _, name := range []string{"cur/1:2,S", "new/3", "tmp/x"} {
+		put(t, src+"/a/Maildir/"+name, "text")
+	}
+	for _, name := range []string{"new/1", "new/2", ".Gone/cur/4", ".Gone/new/5"} {
+		put(t, dst+"/a/Maildir/"+name, "text")
+	}
+	o := options(t, src, dst)
+	o.Delete = true
+	rep, err := Run(t.Context(), o)
+	notices := fmt.Sprint(rep.Notices)
+	if !errors.Is(err, ErrMismatch) || rep.Mismatches != 1 || !strings.Contains(rep.Errors[0], "new/1") {
+		t.Errorf("the duplicate is no difference: %v, %+v", err, rep)
+	}
+	if !strings.Contains(notices, "1 extra message") || !strings.Contains(notices, ".Gone") {
+		t.Errorf("the notices omit deleted mail: %s", notices)
+	}
+	must(t, unix.Access(dst+"/a/Maildir/new/2", unix.F_OK))
+}
+
+func TestHashedHomesGetAWarning(t *testing.T) {
+	src, dst := t.TempDir(), t.TempDir()
+	for _, home := range []string{"ann", "ben", "cay", "0/dan"} {
+		put(t, src+"/example.org/"+home+"/Maildir/cur/1", "text")
+		put(t, src+"/example.org/"+home+"/Maildir/new/2", "text")
+	}
+	for _, hashed := range []bool{false, true} {
+		list := Store{Point: dst, Depth: 2, Hashed: hashed}.Misfits(src, dst)
+		if strings.Contains(fmt.Sprint(list), "hashed-homes enable") == hashed || hashed && len(list) > 0 {
+			t.Errorf("with hashed homes %v: %v", hashed, list)
+		}
+	}
+}

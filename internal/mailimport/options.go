@@ -148,6 +148,8 @@ type Report struct {
 	Mismatches  int64          `json:"mismatches"`
 	Errors      []string       `json:"errors"` // the first ones
 
+	SplitBytes int64 `json:"split_bytes"` // that hard links across accounts take as copies, beyond Bytes
+
 	Renamed   int64     `json:"renamed"` // Maildir messages whose colon was restored
 	Extra     int64     `json:"extra"`   // imported earlier and no longer in the source
 	Deleted   int64     `json:"deleted"` // the same, with Options.Delete

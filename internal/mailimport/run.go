@@ -23,15 +23,14 @@ type run struct {
 	isMount bool            // the destination is a mount point: its attributes are not ours
 	split   map[string]bool // rel of hard links that became copies; written between the pools
 
-	only       string // the part of the source to import; see joinEarlier
-	splitBytes int64  // of the hard links that will become copies
+	only string // the part of the source to import; see joinEarlier
 
 	keywords map[string]string // the keywords file of each mbox that needs one, by rel; from the scan
 	swept    map[pathKey]bool  // destination directories; used only by the goroutine that walks
 
 	mu          sync.Mutex // guards what follows
 	rep         Report
-	current     map[pathKey]bool // paths that the source has; only if there was an earlier run
+	current     map[pathKey]bool // paths that the source has
 	stage       string
 	done, total int64 // bytes
 }
@@ -91,7 +90,7 @@ func (r *run) all(ctx context.Context) (err error) {
 }
 
 func (r *run) checkSpace() error {
-	need := r.rep.Bytes + r.splitBytes
+	need := r.rep.Bytes + r.rep.SplitBytes
 	if r.j != nil {
 		for _, rec := range r.j.known {
 			if rec.kind == 'F' || rec.kind == 'X' {

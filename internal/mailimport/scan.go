@@ -82,7 +82,7 @@ func (r *run) countEntry(e *entry) {
 	case linkKind:
 		c.HardLinks++
 		if r.opt.Store.accountOf(r.dst(e.rel)) != r.opt.Store.accountOf(r.dst(e.first)) {
-			r.splitBytes += e.st.Size
+			c.SplitBytes += e.st.Size
 		}
 	case symlinkKind:
 		c.Symlinks++

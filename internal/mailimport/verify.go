@@ -18,6 +18,7 @@ func (r *run) verify(ctx context.Context) error {
 	return p.wait(r.newWalker(p.ctx, r.failed, func(e *entry) error {
 		switch e.kind {
 		case dirKind:
+			r.checkStrangers(e)
 			return r.soft(r.checkDir(e))
 		case fileKind, symlinkKind, linkKind:
 			return p.do(func(b *buffers) error { return r.count(e.bytes(), r.checkEntry(e, b)) })

@@ -1,0 +1,67 @@
+package mailimport
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+
+	"pillarbox/internal/maildir"
+	"pillarbox/internal/plural"
+)
+
+// checkStrangers reports mail in a directory of the destination that no import has put there, as when
+// the destination is an older copy of the source. Such mail is never removed.
+func (r *run) checkStrangers(dir *entry) {
+	if HasMaildirParts(dir.src) {
+		r.checkMessages(dir)
+	}
+	if !r.opt.Delete {
+		return
+	}
+	list, _ := os.ReadDir(r.dst(dir.rel)) // checkDir reports errors
+	for _, d := range list {
+		rel := filepath.Join(dir.rel, d.Name())
+		if !r.isStranger(rel) || d.Name() == "lost+found" {
+			continue
+		}
+		if d.IsDir() && HoldsMail(r.dst(rel)) || !d.IsDir() && maildir.IsDboxFile(r.dst(rel)) {
+			r.note(Notice{Kind: Warning, Path: r.dst(rel), Reason: "extra mail that the source does not have; it was kept, because this import has not created it"})
+		}
+	}
+}
+
+func (r *run) isStranger(rel string) bool {
+	rec, imported := r.j.file(rel)
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return !r.current[keyOf(rel)] && (!imported || rec.size == removedSize)
+}
+
+// checkMessages finds the strangers in a Maildir folder. One with the unique name of an imported
+// message is a duplicate, which is a difference.
+func (r *run) checkMessages(folder *entry) {
+	imported := map[string]bool{}
+	var strangers []string
+	for _, part := range []string{"cur", "new"} {
+		list, _ := os.ReadDir(r.dst(filepath.Join(folder.rel, part))) // checkDir reports errors
+		for _, d := range list {
+			if rel := filepath.Join(folder.rel, part, d.Name()); !r.isStranger(rel) {
+				imported[uniqueName(rel)] = true
+			} else if !d.IsDir() && d.Name()[0] != '.' {
+				strangers = append(strangers, rel)
+			}
+		}
+	}
+	others := 0
+	for _, rel := range strangers {
+		if imported[uniqueName(rel)] {
+			r.mismatch(r.dst(rel), "is an extra copy of an imported message; remove it, or import into an empty directory")
+		} else {
+			others++
+		}
+	}
+	if others > 0 && r.opt.Delete {
+		r.note(Notice{Kind: Warning, Path: r.dst(folder.rel), Reason: fmt.Sprintf("%s that the source does not have; if this is an older copy of the source, deleted mail is back",
+			plural.Count(others, "extra message", "extra messages"))})
+	}
+}
