@@ -2,6 +2,7 @@ package main
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"os/signal"
@@ -10,6 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"pillarbox/cmd/internal/admin"
+	"pillarbox/internal/mailserver/dovecot"
 	"pillarbox/internal/migration"
 	"pillarbox/internal/mountpoint"
 	"pillarbox/internal/plural"
@@ -22,10 +24,13 @@ func migrationCommand() *cli.Command {
 		Name: "migrate", Usage: "move Maildir or dbox accounts into the store, or back, while mail servers run", ArgsUsage: "SRC DST",
 		Description: "SRC is the old mail directory and DST the mount, also with --back. Each account is copied, verified, and replaced by a " +
 			"symbolic link to the copy. Its IMAP and POP3 sessions on this host are ended, and its deliveries are deferred for a moment. " +
-			"The old directory stays, as .pillarbox-old.NAME.TIME. After an interruption, repeat the command.",
+			"The old directory stays, as .pillarbox-old.NAME.TIME. After an interruption, repeat the command.\n\n" +
+			"A running Dovecot is asked for its users and directories, and must open the first moved account. A run without --only ends by " +
+			"saying whether the old disks can be retired, and exits with 1 while mail remains on them.",
 		Flags: []cli.Flag{
-			&cli.StringSliceFlag{Name: "only", Usage: "move only the account or domain at `PATH`, such as example.org/alice"},
+			&cli.StringSliceFlag{Name: "only", Usage: "move only the account or domain at `PATH`, such as example.org/alice or '*/Maildir'"},
 			&cli.BoolFlag{Name: "back", Usage: "move the accounts from DST to SRC"},
+			&cli.BoolFlag{Name: "delete", Usage: "set aside the moved accounts whose links were removed from SRC, as .pillarbox-deleted.NAME.TIME"},
 			&cli.StringFlag{Name: "bwlimit", Usage: "copy at most `SIZE` per second, such as 20MB; examining a file counts as 4 KiB"},
 			&cli.IntFlag{Name: "workers", Value: 8, Usage: "copy `N` files in parallel"},
 			&cli.StringFlag{Name: "kick", Usage: "shell `COMMAND` that ends a user's sessions on other hosts; $1 is user@domain, and $2 the account's path"},
@@ -41,7 +46,10 @@ func migrationCommand() *cli.Command {
 func migrationOptions(c *cli.Context, args []string) (opt migration.Options, err error) {
 	opt = migration.Options{
 		Src: args[0], Dst: args[1], Only: c.StringSlice("only"), Back: c.Bool("back"), Workers: c.Int("workers"),
-		Kick: c.String("kick"), Settle: c.Duration("settle"), DryRun: c.Bool("dry-run"), Force: c.Bool("force"),
+		Kick: c.String("kick"), Settle: c.Duration("settle"), DryRun: c.Bool("dry-run"), Force: c.Bool("force"), Delete: c.Bool("delete"),
+	}
+	if opt.Delete && opt.Back {
+		return opt, usageError("--delete has no effect with --back; give one of them")
 	}
 	if c.IsSet("bwlimit") {
 		if opt.Rate, err = units.ParseSize(c.String("bwlimit")); err != nil || opt.Rate < 100_000 {
@@ -56,6 +64,9 @@ func migrationOptions(c *cli.Context, args []string) (opt migration.Options, err
 	}
 	if opt.Store, err = admin.ImportTarget(c.Context, opt.Dst); err != nil {
 		return opt, fmt.Errorf("DST must be in the store, also with --back: %w", err)
+	}
+	if opt.Dovecots, err = dovecot.Running(c.Context); err != nil {
+		return opt, fmt.Errorf("look for a running Dovecot: %w", err)
 	}
 	if opt.Back {
 		opt.Held, err = query(c, admin.Selector{Path: opt.Dst, Log: errorLog(c)}, (*admin.Store).HeldPaths)
@@ -73,14 +84,46 @@ func runMigration(c *cli.Context, args []string) error {
 	defer stop()
 	progress := startProgress(c.App.ErrWriter, "checking")
 	opt.Progress = progress.show
+	opt.BeforeMove = func(context.Context) { warnOfBackups(c, opt) }
 	r, err := migration.Run(ctx, opt)
 	switch progress.close(); {
 	case err != nil && ctx.Err() != nil:
 		err = fmt.Errorf("the migration was interrupted; repeat the command to continue: %w", err)
 	case err == nil && len(r.Failures) > 0:
 		err = failure(exitFailure, "%s; fix the cause, and repeat the command", plural.Count(len(r.Failures), "account has failed", "accounts have failed"))
+	case err == nil && r.Retire == migration.Needed:
+		err = failure(exitFailure, "mail remains on the old disks; follow the listed advice, and repeat the command")
 	}
-	return errors.Join(showText(c, r, migrationText(r, opt.DryRun)), err)
+	return errors.Join(showText(c, r, migrationText(r, opt.DryRun)+retirementText(r, opt)), err)
+}
+
+// warnOfBackups says that the moved mail leaves the backups of its old place, and lets health watch the store's.
+func warnOfBackups(c *cli.Context, opt migration.Options) {
+	text := fmt.Sprintf("backups of the store will not cover the users who move to %s; back that directory up", opt.Src)
+	if !opt.Back {
+		text = fmt.Sprintf("backups of %s will copy only the links of moved users, and none of their new mail", opt.Src)
+		backedUp, err := query(c, admin.Selector{Path: opt.Dst, Log: errorLog(c)}, func(s *admin.Store, ctx context.Context) (bool, error) {
+			return s.RequireBackup(ctx, opt.DryRun)
+		})
+		if err != nil {
+			text += "; check that the store is backed up, because health cannot be told to warn: " + terminal.OneLine(err)
+		} else if !backedUp {
+			text += "; the store has no backup yet, so set up 'pillarbox backup'"
+		}
+	}
+	_ = warn(c.App.ErrWriter, terminal.Escape(text)) // the migration does not depend on it
+}
+
+func retirementText(r *migration.Report, opt migration.Options) string {
+	switch r.Retire {
+	case migration.Needed:
+		return "The old disks are still needed.\n"
+	case migration.AfterRepointing:
+		return terminal.Escape(fmt.Sprintf("Every account has moved. Keep the old disks until no mail server uses %s: point the servers at %s, and repeat the command.", opt.Src, opt.Dst)) + "\n"
+	case migration.Retirable:
+		return terminal.Escape(fmt.Sprintf("The old disks can be retired, if every other mail host also uses only %s.", opt.Dst)) + "\n"
+	}
+	return ""
 }
 
 func migrationText(r *migration.Report, dryRun bool) (text string) {
@@ -92,6 +135,8 @@ func migrationText(r *migration.Report, dryRun bool) (text string) {
 	list("note", r.Notices)
 	list("obstacle", r.Obstacles)
 	list("failed", r.Failures)
+	list("remains", r.Remaining)
+	list("old path", r.OldPaths)
 	switch {
 	case r.Accounts+r.MovedBefore == 0:
 		return text

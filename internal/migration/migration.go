@@ -1,16 +1,20 @@
 // Package migration moves accounts between another filesystem and a store while mail servers use them.
 //
 // Each account is copied to a hidden directory, closed, brought up to date, and replaced by a
-// symbolic link to the copy. Both directions work alike. The links show what has moved, so the
-// only state is a record for each switch that is unfinished or unchecked.
+// symbolic link to the copy (switchover.go). Both directions work alike. The links show what has
+// moved, so the only state is a record for each switch that is unfinished or unchecked, and each
+// account's old path (panel.go).
+//
+// A run concludes the interrupted switches, checks the site, follows the old side's renames and
+// deletions, moves the accounts and then the directories that they link to, and finally judges
+// whether the old disks are still needed (retire.go).
 package migration
 
 import (
+	"cmp"
 	"context"
 	"errors"
-	"fmt"
-	"os"
-	"path/filepath"
+	"io/fs"
 	"slices"
 	"strings"
 	"sync"
@@ -20,8 +24,7 @@ import (
 	"golang.org/x/time/rate"
 
 	"pillarbox/internal/mailimport"
-	"pillarbox/internal/mountpoint"
-	"pillarbox/internal/wait"
+	"pillarbox/internal/mailserver/dovecot"
 )
 
 const (
@@ -38,7 +41,7 @@ const (
 type Options struct {
 	Src, Dst string           // the old storage, and a directory of the store; without symbolic links
 	Store    mailimport.Store // that holds Dst
-	Only     []string         // accounts and domains, relative to Src; empty: all
+	Only     []string         // accounts and domains, as paths or patterns relative to Src; empty: all
 	Back     bool
 	Held     []string // directories under a hold, whose accounts may not leave
 	Workers  int
@@ -47,7 +50,11 @@ type Options struct {
 	Settle   time.Duration // on a shared filesystem, from a switch to the check of the old directory
 	DryRun   bool
 	Force    bool // despite Report.Obstacles
+	Delete   bool // set aside the moved accounts whose links were removed
+	Dovecots []*dovecot.Server
 	Progress func(step string, done, total int64)
+	// BeforeMove is called once the checks have passed, and before any account moves. It may be nil.
+	BeforeMove func(context.Context)
 }
 
 // Report is the result of Run.
@@ -60,6 +67,12 @@ type Report struct {
 	Obstacles    []string `json:"obstacles,omitempty"`
 	Failures     []string `json:"failures,omitempty"`
 	Notices      []string `json:"notices,omitempty"`
+
+	Renamed   int      `json:"renamed,omitempty"`
+	Deleted   int      `json:"deleted,omitempty"`
+	Remaining []string `json:"remaining,omitempty"` // on the old disks, each with its remedy
+	OldPaths  []string `json:"old_paths,omitempty"` // settings of mail servers that must still be changed
+	Retire    Verdict  `json:"retire,omitempty"`
 }
 
 type migration struct {
@@ -70,7 +83,12 @@ type migration struct {
 	failed  map[string]bool // by account
 	began   time.Time       // of the copy
 
-	mu     sync.Mutex // guards copied and report.Notices
+	servers    []*server
+	unexamined bool // see unsure
+	local      localDelivery
+	users      systemUsers
+
+	mu     sync.Mutex // guards copied and the report's lists
 	copied int64
 	report Report
 }
@@ -78,7 +96,7 @@ type migration struct {
 // Run moves the selected accounts. It first finishes or undoes a switch that was interrupted.
 // The run has failed if the report lists failures.
 func Run(ctx context.Context, opt Options) (_ *Report, err error) {
-	m := &migration{Options: opt, failed: map[string]bool{}, limiter: rate.NewLimiter(rate.Inf, rateBurst)}
+	m := &migration{Options: opt, failed: map[string]bool{}, users: systemUsers{}, limiter: rate.NewLimiter(rate.Inf, rateBurst)}
 	if opt.Rate > 0 {
 		m.limiter.SetLimit(rate.Limit(opt.Rate))
 	}
@@ -90,27 +108,64 @@ func Run(ctx context.Context, opt Options) (_ *Report, err error) {
 			return &m.report, err
 		}
 		defer func() { err = errors.Join(err, m.records.close()) }()
-		if err := m.records.each(func(s *switchover) error { return s.conclude() }); err != nil {
-			return &m.report, err
+	}
+	return &m.report, m.run(ctx)
+}
+
+func (m *migration) run(ctx context.Context) error {
+	steps := []func(context.Context) error{m.concludeSwitches, m.checkSite, m.reconcile, m.survey, m.moveAll, m.followLinks, m.checkOldDirectories, m.judge}
+	if m.DryRun {
+		steps = []func(context.Context) error{m.checkSite, m.reconcile, m.survey, m.announce, m.judge}
+	}
+	for _, step := range steps {
+		err := step(ctx)
+		if err := cmp.Or(m.records.checkMounts(), err); err != nil { // an empty mount point causes other errors, or none
+			m.report.Retire = ""
+			return err
 		}
 	}
-	if err := m.survey(ctx); err != nil || opt.DryRun {
-		return &m.report, err
+	return nil
+}
+
+// concludeSwitches continues after a switch that it cannot conclude, so that one account does not block all others.
+func (m *migration) concludeSwitches(ctx context.Context) error {
+	return m.records.each(func(s *switchover) error { return m.note(ctx, string(s.Account), s.conclude()) })
+}
+
+func (m *migration) reconcile(context.Context) error {
+	if err := m.requireAccounts(); err != nil && len(m.failed) == 0 {
+		return err
 	}
+	return m.followPanel()
+}
+
+func (m *migration) announce(ctx context.Context) error {
+	if m.BeforeMove != nil {
+		m.BeforeMove(ctx)
+	}
+	return nil
+}
+
+func (m *migration) moveAll(ctx context.Context) error {
+	err := m.announce(ctx)
 	m.began = time.Now()
 	for before := -1; before < m.report.Moved && err == nil; { // accounts may appear meanwhile
 		before = m.report.Moved
 		err = m.walk(func(n node) error { return m.visit(ctx, n) })
 	}
-	if err == nil {
-		err = m.records.each(func(s *switchover) error { return m.checkOld(ctx, s) })
-	}
-	return &m.report, err
+	return err
 }
 
 func (m *migration) visit(ctx context.Context, n node) (err error) {
-	switch {
-	case m.failed[n.rel]:
+	if m.failed[n.rel] {
+		return fs.SkipDir
+	}
+	if n.kind == movedNode || n.kind == skippedNode {
+		return ctx.Err()
+	}
+	switch err = m.records.checkMounts(); {
+	case err != nil:
+		return err
 	case n.kind == accountNode:
 		err = m.move(ctx, n.rel)
 	case n.kind == domainNode && !m.Back:
@@ -118,118 +173,35 @@ func (m *migration) visit(ctx context.Context, n node) (err error) {
 	case n.kind == fileNode:
 		err = m.copyFile(n.rel)
 	}
+	return m.note(ctx, n.rel, err)
+}
+
+// note passes an error to fail, unless it is nil or the run was cancelled.
+func (m *migration) note(ctx context.Context, account string, err error) error {
 	if err == nil || ctx.Err() != nil {
 		return ctx.Err()
 	}
-	return m.fail(n.rel, err)
+	return m.fail(account, err)
 }
 
 // fail lists a failure, and returns an error if the run should end.
 func (m *migration) fail(account string, err error) error {
 	m.failed[account] = true
-	m.report.Failures = append(m.report.Failures, account+": "+strings.ReplaceAll(err.Error(), "\n", "; "))
-	if len(m.failed) >= maxListed || errors.Is(err, unix.ENOSPC) || errors.Is(err, unix.ENOTCONN) {
+	m.list(&m.report.Failures, account+": "+strings.ReplaceAll(err.Error(), "\n", "; "))
+	hopeless := slices.ContainsFunc([]error{unix.ENOSPC, unix.ENOTCONN, errUnmounted, errLockedOut}, func(e error) bool { return errors.Is(err, e) })
+	if hopeless || len(m.failed) >= maxListed {
 		return errors.New("the migration has stopped; fix the listed failures, and repeat the command")
 	}
 	return nil
 }
 
-func (m *migration) notice(text string) {
+// list adds an entry to a list of the report, unless that has it or is full.
+func (m *migration) list(list *[]string, text string) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if len(m.report.Notices) < maxListed && !slices.Contains(m.report.Notices, text) {
-		m.report.Notices = append(m.report.Notices, text)
+	if len(*list) < maxListed && !slices.Contains(*list, text) {
+		*list = append(*list, text)
 	}
 }
 
-func (m *migration) refused(name string) {
-	m.notice("the destination does not accept the attribute " + name)
-}
-
-// makeParents creates a directory above the accounts, and those above it.
-func (m *migration) makeParents(rel string) error {
-	if _, err := os.Stat(m.to(rel)); !errors.Is(err, os.ErrNotExist) || rel == "." {
-		return err
-	}
-	if err := m.makeParents(filepath.Dir(rel)); err != nil {
-		return err
-	}
-	return mailimport.CopyOne(m.from(rel), m.to(rel), m.refused)
-}
-
-// copyFile copies a file or link that is outside the accounts, unless the destination has a newer one.
-func (m *migration) copyFile(rel string) error {
-	from, err := os.Lstat(m.from(rel))
-	if err != nil || !isDir(filepath.Dir(m.to(rel))) { // such as the objects of a bucket
-		return err
-	}
-	if to, err := os.Lstat(m.to(rel)); err == nil && (to.IsDir() || !from.ModTime().After(to.ModTime())) {
-		return nil
-	}
-	m.notice(rel + " is not an account, so it was copied but not switched")
-	return mailimport.CopyOne(m.from(rel), m.to(rel), m.refused)
-}
-
-func (m *migration) move(ctx context.Context, account string) error {
-	s := m.records.begin(account, m.Back)
-	if err := errors.Join(s.checkTarget(), m.makeParents(filepath.Dir(account))); err != nil {
-		return err
-	}
-	if err := s.makeStage(); err != nil {
-		return err
-	}
-	mirror := mailimport.Mirror{Src: s.from, Dst: s.stage, Workers: m.Workers, Visit: m.pace, Refused: m.refused}
-	// Further passes copy what has changed during a long one.
-	for range 4 {
-		began := time.Now()
-		if err := mirror.Run(ctx); err != nil {
-			return err
-		}
-		if mirror.Quick = true; time.Since(began) < time.Second {
-			break
-		}
-	}
-	mirror.Visit = func(context.Context, int64) error { return nil }
-	pause, err := s.run(ctx, mirror, m.Kick)
-	if m.report.LongestPause = max(m.report.LongestPause, pause.Seconds()); err == nil {
-		m.report.Moved++
-	}
-	return err
-}
-
-// pace keeps to the rate, and shows the progress.
-func (m *migration) pace(ctx context.Context, bytes int64) error {
-	for left := max(bytes, fileCost); left > 0; left -= rateBurst {
-		if err := m.limiter.WaitN(ctx, int(min(left, rateBurst))); err != nil {
-			return err
-		}
-	}
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	if m.copied += bytes; bytes > 0 {
-		total := max(m.report.Bytes, m.copied)
-		left := time.Duration(min(float64(time.Since(m.began))*float64(total-m.copied)/float64(m.copied), 1<<62))
-		m.Progress(fmt.Sprintf("moved %d of %d accounts, about %v left", m.report.Moved, m.report.Accounts, left.Round(time.Second)), m.copied, total)
-	}
-	return nil
-}
-
-func (m *migration) checkOld(ctx context.Context, s *switchover) error {
-	if s.Switched.IsZero() {
-		return s.conclude()
-	}
-	if m.otherHostsMayUse(s.old) {
-		m.Progress("waiting for other hosts to leave the old directories", 0, 0)
-		if err := wait.Sleep(ctx, min(m.Settle, time.Until(s.Switched.Add(m.Settle)))); err != nil {
-			return err
-		}
-	}
-	if err := s.checkOld(); err != nil {
-		return m.fail(string(s.Account), err)
-	}
-	return ctx.Err()
-}
-
-func (m *migration) otherHostsMayUse(path string) bool {
-	return isShared(path) && (m.Store.Cluster || !mountpoint.Within(path, m.Store.Point))
-}
+func (m *migration) notice(text string) { m.list(&m.report.Notices, text) }

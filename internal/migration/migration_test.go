@@ -2,6 +2,8 @@ package migration
 
 import (
 	"context"
+	"encoding/base64"
+	"errors"
 	"fmt"
 	"os"
 	"os/exec"
@@ -67,14 +69,18 @@ func wantRefusal(t *testing.T, o Options, text string) {
 func crashAfter(t *testing.T, o Options, steps int) *switchover {
 	records, err := openRecords(o.Src, o.Dst)
 	must(t, err)
-	s := records.begin(alice, o.Back)
+	from, to := o.Src+"/"+alice, o.Dst+"/"+alice
+	if o.Back {
+		from, to = to, from
+	}
+	s := records.begin(alice, o.Back, from, to, stageOf(to))
 	must(t, os.MkdirAll(filepath.Dir(s.to), 0o755))
 	must(t, s.checkTarget())
 	s.Modes, err = listModes(s.from)
 	must(t, err)
 	must(t, s.save())
 	mirror := mailimport.Mirror{Src: s.from, Dst: s.stage, Workers: 1, Visit: func(context.Context, int64) error { return nil }}
-	for _, step := range s.steps(t.Context(), mirror, "")[:steps] {
+	for _, step := range s.steps(t.Context(), mirror, kickCommand{})[:steps] {
 		must(t, step())
 	}
 	must(t, records.close())
@@ -119,12 +125,13 @@ func TestLateMailIsReported(t *testing.T) {
 	wantRefusal(t, o, "Maildir/new/9")
 }
 
+func fake(t *testing.T, program, script string) {
+	dir := t.TempDir()
+	must(t, os.WriteFile(dir+"/"+program, []byte("#!/bin/sh\n"+script), 0o700))
+	t.Setenv("PATH", dir+":"+os.Getenv("PATH"))
+}
+
 func TestRefusalsLeaveTheAccountOpen(t *testing.T) {
-	fake := func(program, script string) {
-		dir := t.TempDir()
-		must(t, os.WriteFile(dir+"/"+program, []byte("#!/bin/sh\n"+script), 0o700))
-		t.Setenv("PATH", dir+":"+os.Getenv("PATH"))
-	}
 	for _, c := range []struct {
 		want  string
 		spoil func(*Options)
@@ -136,8 +143,7 @@ func TestRefusalsLeaveTheAccountOpen(t *testing.T) {
 		{"exists already", func(o *Options) { shell(t, o.Dst, `mkdir -p `+alice) }},
 		{"no such account", func(o *Options) { o.Only = []string{""} }},
 		{"--kick command failed", func(o *Options) { o.Kick = "false" }},
-		{"filter=dir", func(*Options) { fake("exim", `echo 'local_parts = dsearch,filter=dir;/mail/$domain_data'`) }},
-		{"local(8)", func(*Options) { fake("postconf", `echo '$default_delivery_status_filter'`) }},
+		{"filter=dir", func(*Options) { fake(t, "exim", `echo 'local_parts = dsearch,filter=dir;/mail/$domain_data'`) }},
 	} {
 		o := newSite(t)
 		before := contents(t, o.Src+"/"+alice)
@@ -153,7 +159,7 @@ func TestStoredRecordOpensTheAccount(t *testing.T) {
 	o := newSite(t)
 	records, err := openRecords(o.Src, "/")
 	must(t, err)
-	s := records.switchover(record{Account: []byte(alice), Began: 1})
+	s := records.switchover(record{Format: 1, Account: []byte(alice), Began: 1})
 	must(t, os.WriteFile(s.file, []byte(`{"format":1,"dst":"Lw==","account":"ZXhhbXBsZS5vcmcvYWxpY2U=","back":false,"began":1,"linked":false,
 		"modes":[{"path":"Lg==","mode":448}],"parents":null,"closed":0}`), 0o600))
 	must(t, os.Chmod(s.from, 0))
@@ -164,12 +170,56 @@ func TestStoredRecordOpensTheAccount(t *testing.T) {
 	}
 }
 
-func TestLongAndRenamedAccounts(t *testing.T) {
+// The record is a fixture of format 2. Its folder was renamed after it had been closed.
+func TestStoredRecordFindsRenamedFolders(t *testing.T) {
+	o := newSite(t)
+	home := o.Src + "/" + alice
+	encode := func(path string) string { return base64.StdEncoding.EncodeToString([]byte(path)) }
+	inode := strings.TrimSpace(shell(t, home, "chmod 500 Maildir/.Old; chmod 0 .; stat -c %i Maildir/.Old"))
+	record := fmt.Sprintf(`{"format":2,"dst":%q,"account":"ZXhhbXBsZS5vcmcvYWxpY2U=","back":false,"began":1,"linked":false,"from":%q,"to":%q,"stage":%q,
+		"modes":[{"path":"Lg==","mode":448,"ino":1},{"path":"Z29uZQ==","mode":448,"ino":%s}],"parents":null,"closed":0}`,
+		encode(o.Dst), encode(home), encode(o.Dst+"/alice"), encode(o.Dst+"/stage"), inode)
+	records, err := openRecords(o.Src, o.Dst)
+	must(t, err)
+	rec := records.begin(alice, false, home, "", "").record
+	rec.Began = 1
+	must(t, os.WriteFile(records.switchover(rec).file, []byte(record), 0o600))
+	must(t, errors.Join(records.each((*switchover).conclude), records.close()))
+	if modes := shell(t, home, "stat -c %a . Maildir/.Old"); modes != "700\n700\n" {
+		t.Errorf("the modes are %q", modes)
+	}
+}
+
+func TestLongName(t *testing.T) {
 	o := newSite(t)
 	must(t, os.Mkdir(o.Src+"/example.org/"+strings.Repeat("x", 255), 0o700))
 	wantMoved(t, o, 2)
-	must(t, os.Rename(o.Src+"/"+alice, o.Src+"/example.org/carol"))
-	wantRefusal(t, o, "only its link was renamed")
+}
+
+func TestStoppedStoreEndsTheRun(t *testing.T) {
+	o := newSite(t)
+	shell(t, o.Src, `mkdir -p example.net/bob/Maildir/{cur,new,tmp}`)
+	must(t, unix.Mount("tmpfs", o.Dst, "tmpfs", 0, "mode=755"))
+	before := shell(t, o.Src, "find example.*/ -printf '%p %y %m\n' | sort")
+	o.Kick = "umount -l " + o.Dst + "; true"
+	wantRefusal(t, o, "stopped or was unmounted")
+	if left := shell(t, o.Dst, "ls -A"); left != "" || shell(t, o.Src, "find example.*/ -printf '%p %y %m\n' | sort") != before {
+		t.Errorf("the source has changed, or the mount point has %q", left)
+	}
+}
+
+func TestDryRunCountsWhatTheCopyTakes(t *testing.T) {
+	o := newSite(t)
+	shell(t, o.Src+"/example.org", `head -c 1M /dev/zero >alice/attachment; mkdir bob; for i in {1..20}; do ln alice/attachment alice/$i; done; ln alice/attachment bob`)
+	o.DryRun = true
+	r, err := Run(t.Context(), o)
+	must(t, err)
+	o.DryRun = false
+	wantMoved(t, o, 2)
+	used := shell(t, o.Dst, `find . -type f -printf '%i %s\n' | sort -u | awk '{ n += $2 } END { print n }'`)
+	if r.Bytes < 2<<20 || used != fmt.Sprintln(r.Bytes) {
+		t.Errorf("the dry run says %d bytes, and the copy has %s", r.Bytes, used)
+	}
 }
 
 func TestFolderRenamedDuringTheSwitchIsWritable(t *testing.T) {

@@ -8,6 +8,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -15,7 +16,8 @@ import (
 	"pillarbox/internal/disk"
 )
 
-const recordFormat = 1
+// recordFormat 2 has added the inode numbers of Modes, and From, To and Stage.
+const recordFormat = 2
 
 // record is the stored part of a switchover. Names are bytes, because they need not be UTF-8.
 type record struct {
@@ -25,6 +27,11 @@ type record struct {
 	Back    bool   `json:"back"`
 	Began   int64  `json:"began"`  // Unix milliseconds; part of the old directory's name
 	Linked  bool   `json:"linked"` // the destination was a link to the account
+
+	// The directory, its new place and its copy. They differ from the account's usual ones if a link leads elsewhere.
+	From  []byte `json:"from,omitempty"`
+	To    []byte `json:"to,omitempty"`
+	Stage []byte `json:"stage,omitempty"`
 
 	Modes    []savedMode `json:"modes"`   // of what is closed; the account's directory is first
 	Parents  []savedMode `json:"parents"` // of the directories that were made read-only
@@ -36,10 +43,11 @@ type record struct {
 type records struct {
 	src, dst, dir string
 	lock          *os.File
+	devices       map[string]uint64 // of src and dst
 }
 
 func openRecords(src, dst string) (r records, err error) {
-	r = records{src: src, dst: dst, dir: filepath.Join(src, ownPrefix+"migration")}
+	r = records{src: src, dst: dst, dir: filepath.Join(src, ownPrefix+"migration"), devices: map[string]uint64{src: deviceOf(src), dst: deviceOf(dst)}}
 	if err := os.Mkdir(r.dir, 0o700); err != nil && !errors.Is(err, fs.ErrExist) {
 		return r, fmt.Errorf("%w; root must be able to write there, so NFS needs no_root_squash", err)
 	}
@@ -58,19 +66,50 @@ func openRecords(src, dst string) (r records, err error) {
 
 func (r records) close() error { return r.lock.Close() }
 
-func (r records) begin(account string, back bool) *switchover {
-	return r.switchover(record{Format: recordFormat, Dst: []byte(r.dst), Account: []byte(account), Back: back, Began: time.Now().UnixMilli()})
+// errUnmounted ends a run. Otherwise it would move accounts into a bare mount point.
+var errUnmounted = errors.New("its filesystem has stopped or was unmounted")
+
+// checkMounts fails unless both sides are the filesystems that they were at the start.
+func (r records) checkMounts() error {
+	for dir, device := range r.devices {
+		if deviceOf(dir) != device {
+			return fmt.Errorf("%s: %w", dir, errUnmounted)
+		}
+	}
+	return nil
+}
+
+// deviceOf returns 0 after an error.
+func deviceOf(path string) uint64 {
+	st, _ := currentStat(path)
+	return st.Dev
+}
+
+// begin prepares the switch of an account, or of a directory that it links to.
+func (r records) begin(account string, back bool, from, to, stage string) *switchover {
+	return r.switchover(record{
+		Format: recordFormat, Dst: []byte(r.dst), Account: []byte(account), Back: back, Began: time.Now().UnixMilli(),
+		From: []byte(from), To: []byte(to), Stage: []byte(stage),
+	})
 }
 
 func (r records) switchover(rec record) *switchover {
-	s := &switchover{record: rec, from: filepath.Join(r.src, string(rec.Account)), to: filepath.Join(r.dst, string(rec.Account))}
-	if rec.Back {
-		s.from, s.to = s.to, s.from
+	s := &switchover{record: rec, from: string(rec.From), to: string(rec.To), stage: string(rec.Stage), checkMounts: r.checkMounts}
+	if rec.Format < 2 {
+		if s.from, s.to = filepath.Join(r.src, string(rec.Account)), filepath.Join(r.dst, string(rec.Account)); rec.Back {
+			s.from, s.to = s.to, s.from
+		}
+		s.stage = stageOf(s.to)
 	}
-	s.stage = stageOf(s.to)
 	s.old = filepath.Join(filepath.Dir(s.from), fmt.Sprintf("%sold.%s.%d", ownPrefix, shortName(s.from), rec.Began))
-	s.file = filepath.Join(r.dir, fmt.Sprintf("%d-%.8x.json", rec.Began, sha256.Sum256(rec.Account)))
+	s.file = filepath.Join(r.dir, fmt.Sprintf("%d-%.8x.json", rec.Began, sha256.Sum256(slices.Concat(rec.Account, rec.From))))
 	return s
+}
+
+func (rec record) valid() bool {
+	hasPaths := filepath.IsAbs(string(rec.From)) && filepath.IsAbs(string(rec.To)) && filepath.IsAbs(string(rec.Stage))
+	known := rec.Format == 1 || rec.Format == recordFormat && hasPaths
+	return known && len(rec.Modes) > 0 && filepath.IsLocal(string(rec.Account))
 }
 
 // stageOf is beside the account's future place, so the copy gets the domain's pool, encryption and quota.
@@ -102,7 +141,7 @@ func (r records) each(fn func(*switchover) error) error {
 		switch {
 		case err != nil:
 			return fmt.Errorf("read %s: %w", path, err)
-		case rec.Format != recordFormat || len(rec.Modes) == 0 || !filepath.IsLocal(string(rec.Account)):
+		case !rec.valid():
 			return fmt.Errorf("%s is damaged, or from a newer release", path)
 		case string(rec.Dst) != r.dst:
 			return fmt.Errorf("a migration between %s and %s is unfinished; repeat its command first", r.src, rec.Dst)

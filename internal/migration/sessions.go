@@ -24,15 +24,18 @@ var deliveryPrograms = []string{"lmtp", "dovecot-lda", "deliver"}
 
 // sessions are the processes that use an account.
 type sessions struct {
-	dir, account string
-	kick         string // see Options.Kick
+	dir  string
+	kick kickCommand
 }
+
+// kickCommand is Options.Kick with its arguments.
+type kickCommand struct{ script, user, account string }
 
 // end terminates the IMAP and POP3 sessions, as "doveadm kick" does. It waits for them, and for
 // other local processes that have a file open for writing.
 func (s sessions) end(ctx context.Context) error {
 	top, err := os.Stat(s.dir)
-	if err := errors.Join(err, s.runKick(ctx)); err != nil {
+	if err := errors.Join(err, s.kick.run(ctx)); err != nil {
 		return err
 	}
 	users, err := stopUsers(top, func(process) bool { return true })
@@ -77,15 +80,11 @@ func stopUsers(account os.FileInfo, selected func(process) bool) (users []proces
 	return users, err
 }
 
-func (s sessions) runKick(ctx context.Context) error {
-	if s.kick == "" {
+func (k kickCommand) run(ctx context.Context) error {
+	if k.script == "" {
 		return nil
 	}
-	user := filepath.Base(s.account)
-	if level(s.account) > 1 && !strings.Contains(user, "@") {
-		user += "@" + filepath.Base(filepath.Dir(s.account))
-	}
-	cmd := exec.CommandContext(ctx, "/bin/sh", "-c", s.kick, "kick", user, s.account)
+	cmd := exec.CommandContext(ctx, "/bin/sh", "-c", k.script, "kick", k.user, k.account)
 	cmd.WaitDelay = time.Second
 	const noSessions = 68 // the exit code of "doveadm kick"
 	if out, err := cmd.CombinedOutput(); err != nil && cmd.ProcessState.ExitCode() != noSessions {

@@ -1,16 +1,15 @@
 package migration
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io/fs"
+	"maps"
 	"os"
-	"os/exec"
 	"path/filepath"
-	"regexp"
 	"slices"
-	"strings"
 
 	"golang.org/x/sys/unix"
 
@@ -18,57 +17,161 @@ import (
 	"pillarbox/internal/mountpoint"
 )
 
-// survey counts what is left to move, and fails if the migration would harm the site.
+// checkSite fails if the migration would harm the site. It reads little, so that a refusal comes early.
+func (m *migration) checkSite(ctx context.Context) error {
+	r := &m.report
+	m.local = readLocalDelivery(ctx)
+	if m.findServers(ctx); !m.Back {
+		if err := m.findLinkedDomains(); err != nil {
+			return err
+		}
+		m.checkDepth()
+	}
+	m.checkOwner(".")
+	if r.Obstacles = append(r.Obstacles, eximObstacles(ctx, m.Src)...); m.DryRun {
+		return nil
+	}
+	return m.refusal()
+}
+
+func (m *migration) checkOwner(rel string) {
+	if m.to(rel) == m.Store.Point && (m.Back || len(m.only) > 0 && isSearchable(m.Store.Point)) { // no account is created there yet
+		return
+	}
+	if reason := mailimport.OwnerMisfit(m.from(rel), m.to(rel)); reason != "" {
+		m.list(&m.report.Obstacles, m.to(rel)+": "+reason)
+	}
+}
+
+func isSearchable(dir string) bool {
+	info, err := os.Stat(dir)
+	return err == nil && info.Mode()&0o001 != 0
+}
+
+// checkDepth examines the source, or each selected directory and account.
+func (m *migration) checkDepth() {
+	const sample = 200
+	tops := slices.Sorted(maps.Keys(m.only))
+	if len(tops) == 0 {
+		tops = []string{"."}
+	}
+	for _, d := range m.linked {
+		if m.selects(d.rel) {
+			tops = append(tops, d.rel)
+		}
+	}
+	var whole []string
+	_ = m.walk(func(n node) error { // the survey reports errors
+		if n.kind != accountNode || !m.aboveAccounts(n.rel) {
+			return nil
+		}
+		if m.shared[n.rel] || m.store.IsHashDir(n.rel) || !mailimport.IsHome(m.from(n.rel)) {
+			whole = append(whole, m.from(n.rel))
+		}
+		return nil
+	})
+	for i, rel := range tops {
+		if !m.aboveAccounts(rel) && !mailimport.IsMailRootName(rel) { // an account is judged with its neighbors
+			tops[i] = filepath.Dir(rel)
+		}
+	}
+	tops = slices.Compact(tops)
+	for _, rel := range tops[:min(len(tops), sample)] {
+		if reason := m.Store.DepthMisfit(m.from(rel), m.to(rel), whole...); reason != "" {
+			m.list(&m.report.Obstacles, m.to(rel)+": "+cmp.Or(m.layoutAdvice(), reason))
+			return
+		}
+	}
+}
+
+// layoutAdvice says how to move a known layout that keeps other files beside the mail. It is "" for others.
+func (m *migration) layoutAdvice() string {
+	has := func(pattern string) bool {
+		found, _ := fs.Glob(os.DirFS(m.source), pattern) // the patterns are well-formed
+		return len(found) > 0
+	}
+	const problem = "the users would not be at the depth of the store's accounts, "
+	switch {
+	case m.levels(".") != 2:
+	case mailimport.HasMaildirParts(m.source) && has("*.*/*/cur"):
+		return fmt.Sprintf(problem+"because this is the mail of a cPanel account; move each domain with 'pillarbox migrate --only DOMAIN %s %s'", m.source, m.target)
+	case has("*/mail/*.*/*/cur"):
+		return fmt.Sprintf(problem+"because these are cPanel accounts; move each domain with 'pillarbox migrate --only DOMAIN %s/USER/mail %s'", m.source, m.target)
+	case has("*/Maildir/cur"):
+		return fmt.Sprintf(problem+"because these are homes; move only their mail with \"pillarbox migrate --only '*/Maildir' %s %s\", "+
+			"or whole homes into a store with --volume-depth 1", m.source, m.target)
+	}
+	return ""
+}
+
+// survey counts what is left to move, and fails the accounts that must stay.
 func (m *migration) survey(ctx context.Context) error {
 	r := &m.report
-	checkOwner := func(rel string) {
-		if reason := mailimport.OwnerMisfit(m.from(rel), m.to(rel)); reason != "" && m.to(rel) != m.Store.Point && len(r.Obstacles) < maxListed {
-			r.Obstacles = append(r.Obstacles, m.to(rel)+": "+reason)
-		}
-	}
-	if checkOwner("."); !m.Back {
-		for _, n := range m.Store.Misfits(m.Src, m.Dst) {
-			r.Obstacles = append(r.Obstacles, n.Path+": "+n.Reason)
-		}
-	}
-	r.Obstacles = append(r.Obstacles, serverObstacles(ctx, m.Src)...)
-	if err := m.refusal(); err != nil && !m.DryRun { // before the long walk
-		return err
-	}
 	if m.Kick == "" && m.otherHostsMayUse(m.source) {
 		m.notice("if other hosts serve this mail, end their sessions with --kick")
 	}
-	err := m.walk(func(n node) error {
+	err := m.walk(func(n node) (err error) {
 		switch n.kind {
 		case domainNode:
-			checkOwner(n.rel)
-		case accountNode:
-			if slices.ContainsFunc(m.Held, func(dir string) bool { return mountpoint.Within(m.from(n.rel), dir) }) {
-				return m.fail(n.rel, errors.New("a hold refuses the move; see 'pillarbox hold ls', or select other accounts with --only"))
+			if m.checkOwner(n.rel); isLink(m.to(n.rel)) {
+				err = fmt.Errorf("%s is a link, so its users are not in the store; remove it while the mail servers use %s", m.to(n.rel), m.source)
+				return cmp.Or(m.fail(n.rel, err), fs.SkipDir)
 			}
-			r.Accounts++
-			r.Bytes += max(0, m.sizeOf(ctx, m.from(n.rel))-m.sizeOf(ctx, stageOf(m.to(n.rel))))
-			m.Progress(fmt.Sprintf("counting the mail (accounts: %d)", r.Accounts), 0, 0)
+		case accountNode:
+			err = m.surveyAccount(ctx, n.rel)
 		case movedNode:
 			if r.MovedBefore++; !isDir(m.to(n.rel)) {
-				return m.fail(n.rel, fmt.Errorf("it links to %s, which is missing; if the account was deleted, remove the link", m.to(n.rel)))
+				err = fmt.Errorf("it links to %s, which is missing; if the account was deleted, remove the link", m.to(n.rel))
 			}
 		case skippedNode:
 			m.notice(n.rel + " stays: it is hidden, or holds no Maildir or dbox")
 		case renamedNode:
-			target, _ := os.Readlink(m.from(n.rel)) // the walk has just read it
-			return m.fail(n.rel, fmt.Errorf("only its link was renamed; move %s to %s, and point the link there", target, m.to(n.rel)))
+			r.MovedBefore++
 		case fileNode:
 		}
-		return ctx.Err()
+		return m.note(ctx, n.rel, err)
 	})
 	if err := mailimport.CheckSpace(m.target, r.Bytes); err != nil {
 		r.Obstacles = append(r.Obstacles, err.Error())
 	}
-	if err == nil && r.Accounts+r.MovedBefore+len(r.Failures) == 0 {
-		err = fmt.Errorf("found no account at depth %d in %s; check --only, and that it is mounted", m.levels, m.source)
-	}
 	return errors.Join(err, m.refusal())
+}
+
+// requireAccounts fails for an empty source, in which all moved accounts would seem deleted.
+func (m *migration) requireAccounts() error {
+	errFound := errors.New("found")
+	whole := m.tree
+	if m.Delete {
+		whole.selection = selection{}
+	}
+	err := whole.walk(func(n node) error {
+		if n.kind == accountNode || n.kind == movedNode || n.kind == renamedNode {
+			return errFound
+		}
+		return nil
+	})
+	if err == errFound {
+		return nil
+	}
+	return cmp.Or(err, fmt.Errorf("found no account at depth %d in %s; check --only, and that it is mounted", m.levels("."), m.source))
+}
+
+func (m *migration) surveyAccount(ctx context.Context, account string) error {
+	if m.failed[account] {
+		return nil
+	}
+	dir := resolve(m.from(account))
+	if slices.ContainsFunc(m.Held, func(held string) bool { return mountpoint.Within(dir, held) }) {
+		return errors.New("a hold refuses the move; see 'pillarbox hold ls', or select other accounts with --only")
+	}
+	if err := m.local.check(m.users.lookup(ctx, ownerOf(dir)), dir); err != nil {
+		return err
+	}
+	r := &m.report
+	r.Accounts++
+	r.Bytes += max(0, m.sizeOf(ctx, account, dir)-m.sizeOf(ctx, "", stageOf(m.to(account))))
+	m.Progress(fmt.Sprintf("counting the mail (accounts: %d)", r.Accounts), 0, 0)
+	return nil
 }
 
 func (m *migration) refusal() error {
@@ -78,38 +181,23 @@ func (m *migration) refusal() error {
 	return errors.New("nothing was moved; remove the listed obstacles, or add --force")
 }
 
-// sizeOf counts each file of an account once. It ignores errors, which the copy reports.
-func (m *migration) sizeOf(ctx context.Context, account string) (bytes int64) {
-	linked := map[uint64]bool{}
-	_ = filepath.WalkDir(account, func(path string, d fs.DirEntry, err error) error {
+// sizeOf counts each file of a directory once, and the directories that will move into an account.
+// It ignores errors, which the copy reports.
+func (m *migration) sizeOf(ctx context.Context, account, dir string) (bytes int64) {
+	counted := map[uint64]bool{}
+	_ = walkCurrent(dir, func(path string, d fs.DirEntry) error {
 		var st unix.Stat_t
-		if err == nil && d.Type().IsRegular() && unix.Lstat(path, &st) == nil && !linked[st.Ino] {
+		if d.Type().IsRegular() && unix.Lstat(path, &st) == nil && !counted[st.Ino] {
 			if bytes += st.Size; st.Nlink > 1 {
-				linked[st.Ino] = true
+				counted[st.Ino] = true
+			}
+		}
+		if d.Type() == fs.ModeSymlink && account != "" && d.Name() != altRootLink && !m.Back {
+			if linked := resolve(path); m.mayFollow(ctx, account, linked) {
+				bytes += m.sizeOf(ctx, "", linked)
 			}
 		}
 		return m.pace(ctx, 0)
 	})
 	return bytes
-}
-
-var eximDirFilter = regexp.MustCompile(`dsearch[^;\s]*filter=(sub)?dir\b[^\n]*\$`)
-
-// serverObstacles describes the settings of this host's mail servers that would bounce mail.
-func serverObstacles(ctx context.Context, src string) (list []string) {
-	setting := func(argv ...string) string {
-		out, _ := exec.CommandContext(ctx, argv[0], argv[1:]...).Output() // the server need not be installed
-		return strings.TrimSpace(string(out))
-	}
-	exim := setting("exim", "-bP", "config")
-	if eximDirFilter.MatchString(exim) {
-		list = append(list, "Exim's dsearch with filter=dir would reject the moved users, because it follows no links; remove that filter from the lookup of users")
-	}
-	if strings.Contains(exim, "dsearch") && isShared(src) {
-		list = append(list, "on a shared filesystem, Exim's dsearch can miss an account while it is switched; migrate on the file server, or look users up in a list")
-	}
-	if setting("postconf", "-h", "home_mailbox") != "" && setting("postconf", "-h", "local_delivery_status_filter") == "$default_delivery_status_filter" {
-		list = append(list, "Postfix's local(8) would bounce mail for a closed home; set local_delivery_status_filter as the manual shows")
-	}
-	return list
 }

@@ -24,6 +24,7 @@ type switchover struct {
 	record
 	from, to, stage, old string
 	file                 string // of the record
+	checkMounts          func() error
 }
 
 func (s *switchover) checkTarget() error {
@@ -34,15 +35,25 @@ func (s *switchover) checkTarget() error {
 	return errors.Join(fmt.Errorf("%s exists already and may hold other mail; move it away", s.to), err)
 }
 
-// makeStage creates the copy's directory under a visible name, because the store makes no account of a hidden one.
-func (s *switchover) makeStage() error {
+// makeAccount creates the copy's directory in the store. The store makes accounts only of visible
+// directories at one depth, so it begins under such a name, below as many temporary levels as it lacks.
+func (s *switchover) makeAccount(store mailimport.Store) error {
 	if !exists(s.stage) {
-		visible := filepath.Join(filepath.Dir(s.stage), filepath.Base(s.stage)[1:])
-		if err := os.Mkdir(visible, 0o700); err != nil && !errors.Is(err, fs.ErrExist) {
-			return err
+		parent := filepath.Dir(s.stage)
+		dir := parent
+		for store.Levels(dir) > 1 {
+			dir = filepath.Join(dir, ownPrefix+"level")
 		}
-		if err := os.Rename(visible, s.stage); err != nil {
-			return errors.Join(err, os.Remove(visible))
+		visible := filepath.Join(dir, filepath.Base(s.stage)[1:])
+		err := os.MkdirAll(visible, 0o700)
+		if err == nil {
+			err = os.Rename(visible, s.stage)
+		}
+		for left := visible; left != parent; left = filepath.Dir(left) {
+			_ = unix.Rmdir(left) // it may be gone, and the next attempt can use it otherwise
+		}
+		if err != nil {
+			return err
 		}
 	}
 	var st unix.Stat_t
@@ -53,7 +64,7 @@ func (s *switchover) makeStage() error {
 }
 
 // run returns for how long the account was unavailable.
-func (s *switchover) run(ctx context.Context, mirror mailimport.Mirror, kick string) (pause time.Duration, err error) {
+func (s *switchover) run(ctx context.Context, mirror mailimport.Mirror, kick kickCommand) (pause time.Duration, err error) {
 	s.Modes, err = listModes(s.from)
 	if err := errors.Join(err, s.checkTarget()); err != nil {
 		return 0, err
@@ -63,7 +74,10 @@ func (s *switchover) run(ctx context.Context, mirror mailimport.Mirror, kick str
 	}
 	began := time.Now()
 	for _, step := range s.steps(ctx, mirror, kick) {
-		if err = step(); err != nil {
+		if err = s.checkMounts(); err == nil {
+			err = step()
+		}
+		if err != nil {
 			break
 		}
 	}
@@ -71,9 +85,9 @@ func (s *switchover) run(ctx context.Context, mirror mailimport.Mirror, kick str
 	return time.Since(began), err
 }
 
-func (s *switchover) steps(ctx context.Context, mirror mailimport.Mirror, kick string) []func() error {
+func (s *switchover) steps(ctx context.Context, mirror mailimport.Mirror, kick kickCommand) []func() error {
 	return []func() error{
-		func() error { return s.closeAccount(ctx, sessions{s.from, string(s.Account), kick}) },
+		func() error { return s.closeAccount(ctx, sessions{s.from, kick}) },
 		func() error {
 			err := chmodDir(s.from, 0) // this reads the filesystem's clock
 			st, statErr := currentStat(s.from)
@@ -192,6 +206,9 @@ func (s *switchover) undo() error {
 	if err := errors.Join(reopen(s.from, s.Modes), chmodDir(s.from, s.Modes[0].Mode), disk.SyncDir(s.from)); err != nil {
 		return err
 	}
+	if err := s.checkMounts(); err != nil {
+		return err
+	}
 	to, err := os.Lstat(s.to)
 	installed := err == nil && to.IsDir() && to.Mode().Perm() == 0
 	switch {
@@ -227,6 +244,9 @@ func (s *switchover) tidy() (err error) {
 // it restores the modes below that directory, and forgets the switch.
 func (s *switchover) checkOld() error {
 	if _, err := os.Lstat(s.old); errors.Is(err, fs.ErrNotExist) {
+		if err := s.checkMounts(); err != nil {
+			return err
+		}
 		return s.forget()
 	}
 	var late []string

@@ -9,6 +9,8 @@ import (
 
 	"pillarbox/internal/adminapi"
 	"pillarbox/internal/mailimport"
+	"pillarbox/internal/moncmd"
+	"pillarbox/internal/monop"
 	"pillarbox/internal/mountpoint"
 )
 
@@ -25,7 +27,7 @@ func ImportTarget(ctx context.Context, dir string) (mailimport.Store, error) {
 	if err != nil {
 		return mailimport.Store{}, err
 	}
-	return mailimport.Store{Point: mount.Point, Depth: st.Depth, Cluster: st.Conf != ""}, nil
+	return mailimport.Store{Point: mount.Point, Depth: st.Depth, Hashed: st.HashedHomes, Cluster: st.Conf != ""}, nil
 }
 
 // HeldPaths returns the directories of the holds above, at and below the selected path.
@@ -35,4 +37,17 @@ func (s *Store) HeldPaths(ctx context.Context) (paths []string, _ error) {
 		paths = append(paths, h.Path)
 	}
 	return paths, err
+}
+
+// RequireBackup reports whether the store has a complete backup. If not, health warns until it has one,
+// except after a dry run.
+func (s *Store) RequireBackup(ctx context.Context, dryRun bool) (bool, error) {
+	status, err := monop.BackupStatus.Call(ctx, s.Command, moncmd.None{})
+	if err != nil || status.LastComplete != nil {
+		return err == nil, err
+	}
+	if dryRun {
+		return false, nil
+	}
+	return false, moncmd.BackupNeeded.Send(ctx, s.Command, moncmd.None{}, &moncmd.None{})
 }

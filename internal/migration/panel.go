@@ -1,0 +1,200 @@
+package migration
+
+// A control panel deletes and renames homes during a migration, and so changes only their links.
+// The store therefore notes on each account under which old path it was last seen.
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"pillarbox/internal/disk"
+	"pillarbox/internal/plural"
+	"pillarbox/objstore"
+)
+
+const originAttr = objstore.LocalAttrPrefix + "migrated"
+
+// originOf returns "" unless a migration has moved the directory.
+func originOf(dir string) string {
+	buf := make([]byte, unix.PathMax)
+	n, _ := unix.Lgetxattr(dir, originAttr, buf)
+	return string(buf[:max(n, 0)])
+}
+
+func setOrigin(dir, origin string) error {
+	if err := unix.Lsetxattr(dir, originAttr, []byte(origin), 0); err != nil {
+		return fmt.Errorf("note the old path of %s: %w", dir, err)
+	}
+	return nil
+}
+
+// followPanel repeats the old side's renames in the store, and finds the accounts that were deleted there.
+func (m *migration) followPanel() error {
+	causes := map[string]error{}
+	for again := true; again; { // a rename can free the name for another
+		again = false
+		clear(causes)
+		err := m.walk(func(n node) error {
+			var err error
+			switch {
+			case n.kind == renamedNode:
+				if err = m.rename(n.rel); err == nil {
+					again = !m.DryRun
+				}
+			case n.kind == movedNode && !m.DryRun && isDir(m.to(n.rel)):
+				err = m.confirmLink(n.rel)
+			}
+			if err != nil {
+				causes[n.rel] = err
+			}
+			return nil
+		})
+		if err != nil {
+			return err
+		}
+	}
+	for _, rel := range slices.Sorted(maps.Keys(causes)) {
+		if err := m.fail(rel, causes[rel]); err != nil {
+			return err
+		}
+	}
+	if m.Back {
+		return nil
+	}
+	return m.findDeleted()
+}
+
+// rename gives an account the name that its link has now. The link leads to the account at every moment.
+func (m *migration) rename(rel string) error {
+	was := m.linkedAccount(rel)
+	from, to := m.to(was), m.to(rel)
+	if m.Back || originOf(from) != m.from(was) || exists(to) && !linksTo(to, to) {
+		return fmt.Errorf("only its link was renamed; move %s to %s, and point the link there", from, to)
+	}
+	if m.DryRun {
+		m.notice(fmt.Sprintf("%s was renamed to %s, and will be renamed in the store", was, rel))
+		return nil
+	}
+	if err := m.makeParents(filepath.Dir(rel)); err != nil {
+		return err
+	}
+	if err := os.Symlink(to, to); err != nil && !errors.Is(err, fs.ErrExist) {
+		return err
+	}
+	if err := unix.Renameat2(unix.AT_FDCWD, from, unix.AT_FDCWD, to, unix.RENAME_EXCHANGE); err != nil {
+		return errors.Join(fmt.Errorf("its link was renamed, but %s cannot become %s: %w", from, to, err), os.Remove(to))
+	}
+	m.report.Renamed++
+	m.notice(fmt.Sprintf("%s was renamed to %s, so its account is renamed too", was, rel))
+	return errors.Join(disk.SyncDir(filepath.Dir(to)), m.confirmLink(rel))
+}
+
+// confirmLink makes the old path of a moved account a direct link, and notes that path. It also finishes a rename.
+func (m *migration) confirmLink(rel string) error {
+	from, to := m.from(rel), m.to(rel)
+	if !linksTo(from, to) {
+		if err := retarget(filepath.Dir(from), from, to); err != nil {
+			return err
+		}
+	}
+	origin := originOf(to)
+	if m.Back || origin == from {
+		return nil
+	}
+	if before, ok := m.counterpart(origin); ok && linksTo(before, to) {
+		if err := os.Remove(before); err != nil {
+			return err
+		}
+	}
+	return setOrigin(to, from)
+}
+
+// findDeleted reports the moved accounts that the old side no longer leads to, or sets them aside.
+func (m *migration) findDeleted() error {
+	var deleted, native []string
+	err := m.walkStore(".", func(rel string) {
+		switch {
+		case m.hasMoved(rel):
+		case originOf(m.to(rel)) == m.from(rel):
+			deleted = append(deleted, rel)
+		case !exists(m.from(rel)) && exists(m.from(filepath.Dir(rel))):
+			native = append(native, rel)
+		}
+	})
+	if len(native) > 0 {
+		m.notice(fmt.Sprintf("%s only in the store, such as %s; remove any that belongs to a deleted user", plural.Count(len(native), "account or alias exists", "accounts or aliases exist"), native[0]))
+	}
+	if err != nil || len(deleted) == 0 {
+		return err
+	}
+	renamed, whole := map[string]bool{}, m.tree
+	whole.selection = selection{}
+	if err := whole.walk(func(n node) error { renamed[m.linkedAccount(n.rel)] = true; return nil }); err != nil {
+		return err
+	}
+	for _, rel := range deleted {
+		if renamed[rel] {
+			continue
+		}
+		if err := m.setAside(rel); err != nil {
+			if err := m.fail(rel, err); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// walkStore visits the selected accounts and aliases of the store.
+func (m *migration) walkStore(dir string, visit func(rel string)) error {
+	return eachEntry(m.to(dir), func(name string) error {
+		switch rel := filepath.Join(dir, name); {
+		case strings.HasPrefix(name, ownPrefix) || !m.selects(rel):
+		case isLink(m.to(rel)):
+			visit(rel)
+		case !isDir(m.to(rel)):
+		case !m.aboveAccounts(rel) || originOf(m.to(rel)) != "":
+			visit(rel)
+		default:
+			return m.walkStore(rel, visit)
+		}
+		return nil
+	})
+}
+
+// setAside takes a deleted user's account out of the way of the next user with that address.
+func (m *migration) setAside(rel string) error {
+	for dir := filepath.Dir(rel); dir != "."; dir = filepath.Dir(dir) {
+		if _, err := os.Stat(m.from(dir)); err != nil && exists(m.from(dir)) {
+			return fmt.Errorf("its old path cannot be checked; mount the disk that %s links to: %w", m.from(dir), err)
+		}
+	}
+	if _, err := currentStat(m.from(rel)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	if !m.Delete {
+		return fmt.Errorf("its link %s was removed, but %s still has the mail, which a new user of that name would get; "+
+			"if the user was deleted, repeat the command with --delete, and otherwise restore the link", m.from(rel), m.to(rel))
+	}
+	to := m.to(rel)
+	aside := filepath.Join(filepath.Dir(to), fmt.Sprintf("%sdeleted.%s.%d", ownPrefix, shortName(to), time.Now().UnixMilli()))
+	if m.DryRun {
+		m.notice(rel + " was deleted, and its account will be set aside")
+		return nil
+	}
+	if err := os.Rename(to, aside); err != nil {
+		return fmt.Errorf("it was deleted, but its account cannot be set aside; see 'pillarbox hold ls': %w", err)
+	}
+	m.report.Deleted++
+	m.notice(fmt.Sprintf("%s was deleted; its mail stays in %s until you remove that", rel, aside))
+	return disk.SyncDir(filepath.Dir(to))
+}

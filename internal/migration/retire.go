@@ -1,0 +1,185 @@
+package migration
+
+import (
+	"context"
+	"fmt"
+	"path/filepath"
+	"slices"
+
+	"pillarbox/internal/mailimport"
+	"pillarbox/internal/mailserver/dovecot"
+	"pillarbox/internal/mountpoint"
+)
+
+// Verdict says whether the old disks can be retired.
+type Verdict string
+
+// The verdicts. There is none after a dry run, a run with Only or a move back.
+const (
+	// Needed means that the report has failures, or lists what remains on the old disks.
+	Needed Verdict = "no"
+	// AfterRepointing means that all mail has moved, but that mail servers may still use the old paths.
+	AfterRepointing Verdict = "after-repointing"
+	// Retirable means that this host's Dovecot also uses only the store.
+	Retirable Verdict = "yes"
+)
+
+const altAdvice = "run 'doveadm altmove -r -A all' to bring that mail into the accounts, and then remove ALT from the settings"
+
+func (m *migration) isLastRun() bool { return len(m.only) == 0 && len(m.failed) == 0 }
+
+func (m *migration) remains(text string) { m.list(&m.report.Remaining, text) }
+
+// unsure notes a part of the site that could not be examined.
+func (m *migration) unsure(text string) {
+	m.notice(text)
+	m.unexamined = true
+}
+
+// judge finds what still needs the old side, beyond the links that followLinks has listed.
+func (m *migration) judge(ctx context.Context) error {
+	if m.Back || len(m.only) > 0 {
+		return nil
+	}
+	var names []string
+	err := m.walk(func(n node) error {
+		from := m.from(n.rel)
+		switch {
+		case n.kind == movedNode || n.kind == accountNode:
+			names = append(names, guessUser(n.rel))
+		case n.kind != skippedNode || mailimport.IsSnapshotDir(from):
+		case isMaildirPart(from) && filepath.Base(from) != "tmp" && hasFiles(from):
+			m.remains(fmt.Sprintf("%s is a Maildir beside other users' homes; move its mail to a home of its own", filepath.Dir(from)))
+		case holdsMail(from):
+			m.remains(fmt.Sprintf("%s is hidden, and holds mail; move it with --only %s, or remove it", from, n.rel))
+		}
+		return ctx.Err()
+	})
+	asked := false
+	for _, s := range m.servers {
+		asked = m.judgeServer(ctx, s, names) || asked
+	}
+	if !asked {
+		m.unsure("no running Dovecot on this host serves this mail, so check yourself for indexes, attachments and public folders outside " + m.source)
+	}
+	if base := m.local.settings.VirtualBase(); base != "" {
+		if _, isOld := m.counterpart(resolve(base)); isOld {
+			m.list(&m.report.OldPaths, "Postfix: virtual_mailbox_base = "+base)
+		}
+	}
+	switch r := &m.report; {
+	case m.DryRun:
+	case err != nil || len(r.Failures)+len(r.Remaining) > 0:
+		r.Retire = Needed
+	case m.unexamined || len(r.OldPaths) > 0:
+		r.Retire = AfterRepointing
+	default:
+		r.Retire = Retirable
+	}
+	return err
+}
+
+// judgeServer checks a Dovecot's directories, and reports whether it serves the migration's mail.
+// Names are looked up if it cannot list its users.
+func (m *migration) judgeServer(ctx context.Context, s *server, names []string) bool {
+	j := &pathJudge{migration: m}
+	for _, p := range s.Settings.Directories() {
+		j.judge(p, "")
+	}
+	user := func(u dovecot.User) {
+		m.Progress("checking Dovecot's users", 0, 0)
+		for _, p := range u.Directories {
+			j.judge(p, u.Name)
+		}
+	}
+	listErr := s.EachUser(ctx, user)
+	for batch := range slices.Chunk(names, dovecot.BatchSize) {
+		if listErr == nil {
+			break
+		}
+		users, _ := s.Lookup(ctx, batch...) // listErr is reported
+		for _, u := range users {
+			user(u)
+		}
+	}
+	if listErr != nil {
+		m.unsure(fmt.Sprintf("%v cannot list its users, so some may have mail elsewhere: %v", s, listErr))
+	}
+	if j.serves {
+		for _, text := range j.remaining {
+			m.remains(text)
+		}
+	}
+	return j.serves
+}
+
+// pathJudge sorts the directories of one Dovecot.
+type pathJudge struct {
+	*migration
+	serves    bool
+	remaining []string
+	settled   []string // directories that a setting names for all users
+	oldKinds  []dovecot.Kind
+}
+
+// judge takes a path of a user, or of the settings for "".
+func (j *pathJudge) judge(p dovecot.Path, user string) {
+	dir := resolve(p.Fixed())
+	counterpart, inSource := j.counterpart(dir)
+	aboveSource := p.Fixed() != filepath.Clean(p.Path) && mountpoint.Within(j.source, dir)
+	subject := p.Setting.String()
+	if user != "" {
+		subject += " of " + user
+	}
+	switch {
+	case mountpoint.Within(p.Fixed(), j.Store.Point):
+		j.serves = true
+	case mountpoint.Within(dir, j.Store.Point) && !j.passesOldSide(p.Fixed()):
+		j.serves = true
+	case inSource || aboveSource || mountpoint.Within(dir, j.Store.Point):
+		if j.serves = true; !slices.Contains(j.oldKinds, p.Kind) { // one example of each kind
+			j.oldKinds = append(j.oldKinds, p.Kind)
+			j.list(&j.report.OldPaths, fmt.Sprintf("Dovecot: %s has %s", subject, p.Path))
+		}
+		if inSource && !j.DryRun && !exists(counterpart) && hasFiles(dir) {
+			j.remain(p, subject, dir, user)
+		}
+	case p.Kind == dovecot.Home || slices.ContainsFunc(j.settled, func(done string) bool { return mountpoint.Within(dir, done) }):
+	case !holdsMessages(p.Kind) && deviceOf(dir) != deviceOf(j.source): // it stays on a local disk
+	case hasFiles(dir):
+		j.remain(p, subject, dir, user)
+	}
+}
+
+// passesOldSide reports whether a path reaches the store through a link that the migration has left.
+func (j *pathJudge) passesOldSide(path string) bool {
+	for ; path != "/"; path = filepath.Dir(path) {
+		if dir := resolve(path); dir == j.Store.Point || dir == j.target {
+			return false
+		}
+	}
+	return true
+}
+
+func holdsMessages(kind dovecot.Kind) bool {
+	return slices.Contains([]dovecot.Kind{dovecot.Mail, dovecot.Inbox, dovecot.Alt, dovecot.Attachments}, kind)
+}
+
+func (j *pathJudge) remain(p dovecot.Path, subject, dir, user string) {
+	if user == "" {
+		j.settled = append(j.settled, dir)
+	}
+	advice := fmt.Sprintf("stop Dovecot, copy it with 'pillarbox import --no-convert %s DIR', and change the setting", dir)
+	switch {
+	case mountpoint.Within(dir, "/var/mail") || mountpoint.Within(dir, "/var/spool/mail"):
+		j.notice(fmt.Sprintf("the system's mail spool %s stays; 'pillarbox import --mbox maildirs' converts it", dir))
+		return
+	case p.Kind == dovecot.Alt:
+		advice = altAdvice
+	case p.Kind == dovecot.Mail || p.Kind == dovecot.Attachments:
+		advice = fmt.Sprintf("link it into %s, and repeat the command", j.source)
+	}
+	if len(j.remaining) < maxListed {
+		j.remaining = append(j.remaining, fmt.Sprintf("Dovecot keeps files in %s (%s), which is not in the store; %s", dir, subject, advice))
+	}
+}

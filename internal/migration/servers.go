@@ -1,0 +1,169 @@
+package migration
+
+import (
+	"context"
+	"fmt"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"pillarbox/internal/mailimport"
+	"pillarbox/internal/mailserver/dovecot"
+	"pillarbox/internal/mountpoint"
+)
+
+// server is a running Dovecot whose settings are known. It may serve other mail than the migration's.
+type server struct {
+	*dovecot.Server
+	names  map[string]string // of the users that it lists, by directory; nil until needed
+	proven bool              // it has opened a moved account
+}
+
+// findServers takes the shared directories from Dovecot, and checks that it can reach the new side.
+func (m *migration) findServers(ctx context.Context) {
+	for _, running := range m.Dovecots {
+		s := &server{Server: running}
+		if s.Settings != nil {
+			m.servers = append(m.servers, s)
+			m.findShared(s)
+		} else if m.hasMountOfSource(s) {
+			m.unsure(fmt.Sprintf("%v was not asked for its users and directories: %v", s, s.Err))
+		} else {
+			continue
+		}
+		if !s.Sees(m.target) && (s.Settings == nil || m.servesSource(ctx, s)) {
+			m.report.Obstacles = append(m.report.Obstacles, fmt.Sprintf(
+				"%v does not see %s, so the moved users would be locked out; give its container or service that directory under the same path, and restart it", s, m.target))
+		}
+	}
+}
+
+func (m *migration) findShared(s *server) {
+	for _, p := range s.Settings.Directories() {
+		isPublic := p.Kind == dovecot.Mail && !p.Personal() && p.Fixed() == filepath.Clean(p.Path)
+		rel, err := filepath.Rel(m.source, resolve(p.Fixed()))
+		if err == nil && filepath.IsLocal(rel) && (isPublic || p.Kind == dovecot.Attachments) {
+			m.shared[rel] = rel != "."
+		}
+	}
+}
+
+// hasMountOfSource reports whether a server has the source, or a directory near it, mounted somewhere.
+func (m *migration) hasMountOfSource(s *server) bool {
+	mounts, _ := mountpoint.Table(s.PID) // it may have ended
+	for dir := m.source; dir != "/"; dir = filepath.Dir(dir) {
+		if slices.ContainsFunc(mounts, func(e mountpoint.Entry) bool { return s.SeesAt(dir, e.Point) }) {
+			return true
+		}
+	}
+	return s.Sees(m.source)
+}
+
+func (m *migration) servesSource(ctx context.Context, s *server) bool {
+	inSource := func(dir string) bool { _, ok := m.counterpart(dir); return ok }
+	if slices.ContainsFunc(s.Settings.Directories(), func(p dovecot.Path) bool { return inSource(resolve(p.Fixed())) }) {
+		return true
+	}
+	for dir := range s.listUsers(ctx) {
+		if inSource(dir) {
+			return true
+		}
+	}
+	return len(s.names) == 0 && len(s.Settings.Lookups()) > 0 // it cannot list them
+}
+
+func (s *server) listUsers(ctx context.Context) map[string]string {
+	if s.names == nil {
+		s.names = map[string]string{}
+		_ = s.EachUser(ctx, func(u dovecot.User) { // without a list, the names are guessed
+			for _, p := range u.Directories {
+				if !p.OwnedByUser() || p.Fixed() != p.Path {
+					continue
+				}
+				dir := resolve(p.Path)
+				if s.names[dir] = u.Name; mailimport.IsMailRootName(dir) {
+					s.names[filepath.Dir(dir)] = u.Name
+				}
+			}
+		})
+	}
+	return s.names
+}
+
+// userOf returns the name under which the server has an account's directory, or "".
+func (s *server) userOf(ctx context.Context, account, dir string) string {
+	users, _ := s.Lookup(ctx, guessUser(account)) // the list may have it
+	if len(users) == 1 && users[0].Uses(dir) {
+		return users[0].Name
+	}
+	return s.listUsers(ctx)[dir]
+}
+
+// guessUser also takes a directory without a dot for a domain, if it is directly above the account.
+func guessUser(account string) string {
+	user, parent := dovecot.GuessUser(account), filepath.Base(filepath.Dir(account))
+	if user != filepath.Base(account) || strings.Contains(user, "@") || len(parent) <= 2 {
+		return user
+	}
+	return user + "@" + parent
+}
+
+func (m *migration) kickFor(ctx context.Context, account, dir string) kickCommand {
+	kick := kickCommand{m.Kick, guessUser(account), account}
+	for i := 0; i < len(m.servers) && m.Kick != ""; i++ {
+		if user := m.servers[i].userOf(ctx, account, dir); user != "" {
+			kick.user = user
+			break
+		}
+	}
+	return kick
+}
+
+// proof is what a server has shown of an inbox before the switch.
+type proof struct {
+	*server
+	user, validity string
+}
+
+// beginProofs opens the account through each server that has not opened a moved one yet.
+func (m *migration) beginProofs(ctx context.Context, account, dir string) (proofs []proof) {
+	const maxAttempts = 20 // then the servers are taken to serve other mail
+	if m.report.Moved >= maxAttempts {
+		return nil
+	}
+	for _, s := range m.servers {
+		if s.proven {
+			continue
+		}
+		user := s.userOf(ctx, account, dir)
+		if user == "" {
+			continue
+		}
+		if validity, err := s.OpenInbox(ctx, user); err != nil {
+			m.notice(fmt.Sprintf("%v cannot open the inbox of %s, which has not moved yet: %v", s, user, err))
+		} else {
+			proofs = append(proofs, proof{s, user, validity})
+		}
+	}
+	return proofs
+}
+
+// finish opens the inbox again. A server that does not see the copy may create an empty one instead.
+func (p proof) finish(ctx context.Context) error {
+	validity, err := p.OpenInbox(ctx, p.user)
+	if err == nil && validity != p.validity {
+		err = fmt.Errorf("its UIDVALIDITY has changed from %s to %s", p.validity, validity)
+	}
+	if p.proven = err == nil; err != nil {
+		return fmt.Errorf("%v cannot open the moved inbox of %s: %w", p.server, p.user, err)
+	}
+	return nil
+}
+
+// resolve follows the links in the part of a path that exists.
+func resolve(path string) string {
+	if resolved, err := mountpoint.Resolve(path); err == nil {
+		return resolved
+	}
+	return path
+}
