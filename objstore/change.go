@@ -185,6 +185,8 @@ type InitVolume struct {
 	Parent   Ino
 	Mode     uint32
 	Uid, Gid uint32
+
+	Above Ancestors // of Parent; the leader fills it in
 }
 
 // AttachVolume, in the root volume, gives a reserved volume its name and ends
@@ -214,10 +216,13 @@ type PendVolume struct {
 
 // Reparent tells a volume which directory of the root volume its name is in, since
 // the name can move there and the volume not hear of it. Nothing happens if it takes
-// another than From for its parent by now; the result says which.
+// another than From for its parent by now; the result says which. With From equal
+// to To, it only refreshes the volume's Ancestors, and needs FeatureNestedRules.
 type Reparent struct {
 	Vol      VolumeID
 	From, To Ino
+
+	Above Ancestors // of To; the leader fills it in
 }
 
 // FreeChunks ends the note of data-pool chunks that were removed from the pool.

@@ -53,8 +53,14 @@ func (holds *Holds) Set(h Hold) { *holds = withRule(*holds, h) }
 // Covering returns the holds of an account or directory with the given parent. It includes
 // the holds below the directory, which need it for their paths.
 func (holds Holds) Covering(dir, parent Ino) (found Holds) {
+	return holds.CoveringNested(dir, parent, Ancestors{})
+}
+
+// CoveringNested is Covering that also returns the holds of the directories above the parent.
+func (holds Holds) CoveringNested(dir, parent Ino, above Ancestors) (found Holds) {
 	for _, h := range holds {
-		if h.Dir == dir || h.Dir == parent || h.Dir == VolumeRoot(RootVolume) || slices.Contains(h.Above, dir) {
+		inherited := h.Dir == parent || h.Dir == VolumeRoot(RootVolume) || above.Contains(h.Dir)
+		if h.Dir == dir || inherited || slices.Contains(h.Above, dir) {
 			found = append(found, h)
 		}
 	}

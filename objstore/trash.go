@@ -38,8 +38,13 @@ func (rules TrashRules) Nearest(dirs ...Ino) TrashRule {
 // Retention returns how long a volume in a domain keeps its trash entries. The root
 // volume records removed accounts, so its entries must outlast all others.
 func (rules TrashRules) Retention(vol VolumeID, domain Ino) (longest time.Duration) {
+	return rules.RetentionNested(vol, domain, Ancestors{})
+}
+
+// RetentionNested is Retention that also considers the directories above the volume's parent.
+func (rules TrashRules) RetentionNested(vol VolumeID, parent Ino, above Ancestors) (longest time.Duration) {
 	if vol != RootVolume {
-		return rules.Nearest(VolumeRoot(vol), domain).Retention()
+		return rules.Nearest(above.After(VolumeRoot(vol), parent)...).Retention()
 	}
 	for _, r := range rules {
 		longest = max(longest, r.Retention())

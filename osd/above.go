@@ -17,13 +17,7 @@ const aboveTime = 2 * time.Second
 // in itself, what is none in 0. The leader of its volume is asked for it, wherever that
 // is. Stale: it was removed.
 func (o *OSD) Above(ctx context.Context, dir objstore.Ino) (objstore.Ino, error) {
-	pg := o.Map().Group(dir.Volume())
-	var a objstore.Attr
-	// A restricted client's replay needs this answer, so it must not wait for that replay.
-	err := o.askLeader(objstore.WithPeek(ctx), pg, func(ctx context.Context, peer Peer) (err error) {
-		a, err = peer.GetAttr(ctx, pg, dir)
-		return err
-	})
+	a, err := o.peekAttr(ctx, dir)
 	switch {
 	case err != nil:
 		return 0, fmt.Errorf("where directory %v is: %w", dir, err)
@@ -33,6 +27,17 @@ func (o *OSD) Above(ctx context.Context, dir objstore.Ino) (objstore.Ino, error)
 		return 0, fmt.Errorf("directory %v: %w", dir, objstore.Stale)
 	}
 	return a.Parent, nil
+}
+
+// peekAttr asks the leader of an inode's volume for its attributes.
+func (o *OSD) peekAttr(ctx context.Context, ino objstore.Ino) (a objstore.Attr, err error) {
+	pg := o.Map().Group(ino.Volume())
+	// A restricted client's replay needs this answer, so it must not wait for that replay.
+	err = o.askLeader(objstore.WithPeek(ctx), pg, func(ctx context.Context, peer Peer) (err error) {
+		a, err = peer.GetAttr(ctx, pg, ino)
+		return err
+	})
+	return a, err
 }
 
 // askLeader sends a request to the replicas of a group until it succeeds or fails with Stale.

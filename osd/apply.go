@@ -28,6 +28,9 @@ func (o *OSD) Apply(ctx context.Context, pg uint32, r objstore.Request, c objsto
 	if err := cmp.Or(g.CheckHolds(c.Volume()), o.checkMover(pg, r, c)); err != nil {
 		return objstore.Result{}, err
 	}
+	if c, err = withAncestors(ctx, o, c); err != nil {
+		return objstore.Result{}, err
+	}
 	var noRoom error // must not fail the retry of a change that was made
 	switch c.(type) {
 	case objstore.Purge, objstore.FreeChunks, objstore.EmptyTrash: // of which whoever decides about the volume need not know

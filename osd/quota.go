@@ -3,6 +3,7 @@ package osd
 import (
 	"context"
 	"fmt"
+	"slices"
 
 	"pillarbox/objstore"
 	"pillarbox/objstore/quota"
@@ -19,30 +20,37 @@ const (
 
 // Quotas implements quota.Reader.
 func (o *OSD) Quotas(ctx context.Context, pg uint32, ino objstore.Ino) (s quota.Status, err error) {
-	domain := ino
+	dirs := []objstore.Ino{ino}
 	if ino.Volume() == objstore.RootVolume {
 		limit, err := view(o, pg, func(v volume.View) (quota.Amount, error) { return volume.Quota(v, ino) })
 		if err != nil || limit == (quota.Amount{}) {
 			return s, err
 		}
-	} else if s.Account, domain, err = o.accountQuota(pg, ino.Volume()); err != nil {
+	} else if s.Account, dirs, err = o.accountQuota(pg, ino.Volume()); err != nil {
 		return s, err
 	}
-	s.Domain = o.domains.Get(ctx, domain)
+	s.Domain = o.domains.Tightest(ctx, dirs)
 	return s, nil
 }
 
-// accountQuota returns an account's usage and its domain.
-func (o *OSD) accountQuota(pg uint32, vol objstore.VolumeID) (u quota.Usage, domain objstore.Ino, err error) {
+// accountQuota returns an account's usage and the directories whose quotas apply to it.
+func (o *OSD) accountQuota(pg uint32, vol objstore.VolumeID) (u quota.Usage, dirs []objstore.Ino, err error) {
 	err = o.View(pg, func(v volume.View) error {
 		root, err := volume.GetAttr(v, objstore.VolumeRoot(vol))
-		if err == nil {
+		if err != nil {
+			return err
+		}
+		above, err := volume.AncestorsOf(v, vol)
+		if dirs = above.After(root.Parent); err == nil {
 			u, err = replica.ReadUsage(v, vol)
 		}
-		domain = root.Parent
 		return err
 	})
-	return u, domain, err
+	// At depth 1 the root can have a quota, and no account lists it as an ancestor.
+	if m, root := o.Map(), objstore.VolumeRoot(objstore.RootVolume); m.HashedHomes && m.VolumeDepth == 1 && !slices.Contains(dirs, root) {
+		dirs = append(dirs, root)
+	}
+	return u, dirs, err
 }
 
 func (o *OSD) quotasApply(vol objstore.VolumeID) bool {
@@ -68,11 +76,11 @@ func (o *OSD) nearQuota(pg uint32, vol objstore.VolumeID) bool {
 	if !o.quotasApply(vol) {
 		return false
 	}
-	account, domain, err := o.accountQuota(pg, vol)
+	account, dirs, err := o.accountQuota(pg, vol)
 	if err != nil {
 		return false
 	}
-	room := quota.Status{Account: account, Domain: o.domains.Last(domain)}.Room()
+	room := quota.Status{Account: account, Domain: o.domains.LastTightest(dirs)}.Room()
 	return room.Bytes < delegationBytes || room.Files < delegationFiles
 }
 

@@ -104,6 +104,13 @@ func (s tierStore) Domain(pg uint32, vol objstore.VolumeID) (objstore.Ino, error
 	return a.Domain, err
 }
 
+var _ tier.AncestorHints = tierStore{}
+
+func (s tierStore) Ancestors(pg uint32, vol objstore.VolumeID) (objstore.Ancestors, error) {
+	a, err := s.replicas.Account(pg, vol)
+	return a.Above, err
+}
+
 func (s tierStore) Predecessor(pg uint32) (time.Time, objstore.TierRules) {
 	g, err := s.replicas.Group(pg)
 	if err != nil {

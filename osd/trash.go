@@ -43,7 +43,8 @@ func (o *OSD) underHold(pg uint32, vol objstore.VolumeID) (held bool) {
 
 // afterTrashChange does what the change's delta does not show to be due.
 func (o *OSD) afterTrashChange(pg uint32, c objstore.Change) error {
-	if _, ok := c.(objstore.DropVolume); ok {
+	_, dropped := c.(objstore.DropVolume)
+	if _, moved := c.(objstore.Reparent); moved || dropped {
 		o.expirer.Changed(c.Volume())
 	}
 	emptied, ok := c.(objstore.EmptyTrash)

@@ -49,11 +49,7 @@ func (o *OSD) loadDomain(ctx context.Context, domain objstore.Ino) (u quota.Usag
 	if err != nil || u.Limit == (quota.Amount{}) {
 		return u, domains.Refresh, err
 	}
-	dir, err := view(o, pg, func(v volume.View) (objstore.Attr, error) { return volume.GetAttr(v, domain) })
-	if err != nil {
-		return u, 0, err
-	}
-	accounts, err := o.domains.Accounts(dir, func() ([]objstore.VolumeID, error) { return o.accountsIn(pg, domain) })
+	accounts, dirs, err := o.accountsBelow(pg, domain)
 	if err != nil {
 		return u, 0, err
 	}
@@ -61,22 +57,50 @@ func (o *OSD) loadDomain(ctx context.Context, domain objstore.Ino) (u quota.Usag
 	for _, account := range all {
 		u.Used.Add(account.Used)
 	}
-	return u, max(domains.Refresh, time.Duration(len(accounts))*refreshPerAccount), err
+	return u, max(domains.Refresh, time.Duration(len(accounts)+dirs)*refreshPerAccount), err
 }
 
-func (o *OSD) accountsIn(pg uint32, domain objstore.Ino) (accounts []objstore.VolumeID, _ error) {
+// accountsBelow returns the accounts that count towards a directory's quota, and the number
+// of subdirectories in which it has searched.
+func (o *OSD) accountsBelow(pg uint32, top objstore.Ino) (accounts []objstore.VolumeID, subdirs int, _ error) {
+	nested := o.Map().Allows(objstore.FeatureNestedRules)
+	seen := map[objstore.Ino]bool{} // a concurrent rename can show a directory twice
+	for pending := []objstore.Ino{top}; len(pending) > 0; pending = pending[1:] {
+		ino := pending[0]
+		if seen[ino] {
+			continue
+		}
+		seen[ino] = true
+		var found domains.Listing
+		dir, err := view(o, pg, func(v volume.View) (objstore.Attr, error) { return volume.GetAttr(v, ino) })
+		if err == nil {
+			found, err = o.domains.List(dir, func() (domains.Listing, error) { return listDomain(o, pg, ino) })
+		}
+		if removedMeanwhile := ino != top && objstore.Gone(err); err != nil && !removedMeanwhile {
+			return nil, 0, err
+		}
+		if accounts = append(accounts, found.Accounts...); nested {
+			pending = append(pending, found.Dirs...)
+		}
+	}
+	return accounts, len(seen) - 1, nil
+}
+
+func listDomain(o *OSD, pg uint32, dir objstore.Ino) (found domains.Listing, _ error) {
 	const pageSize = 1000
 	for after := uint64(0); ; {
 		page, err := view(o, pg, func(v volume.View) ([]objstore.DirEntry, error) {
-			return volume.ReadDir(v, domain, after, pageSize, false)
+			return volume.ReadDir(v, dir, after, pageSize, false)
 		})
 		for _, e := range page {
 			if after = e.Cookie; e.Ino.Volume() != objstore.RootVolume {
-				accounts = append(accounts, e.Ino.Volume())
+				found.Accounts = append(found.Accounts, e.Ino.Volume())
+			} else if e.Type == objstore.ModeDir {
+				found.Dirs = append(found.Dirs, e.Ino)
 			}
 		}
 		if err != nil || len(page) < pageSize {
-			return accounts, err
+			return found, err
 		}
 	}
 }

@@ -52,6 +52,21 @@ func (s Status) Room() Amount {
 	}
 }
 
+// Tighter combines two quotas above an account. For bytes and for files, it takes the one
+// with less room.
+func Tighter(a, b Usage) Usage {
+	if a == (Usage{}) {
+		return b
+	}
+	if room(b.Limit.Bytes, b.Used.Bytes) < room(a.Limit.Bytes, a.Used.Bytes) {
+		a.Limit.Bytes, a.Used.Bytes = b.Limit.Bytes, b.Used.Bytes
+	}
+	if room(b.Limit.Files, b.Used.Files) < room(a.Limit.Files, a.Used.Files) {
+		a.Limit.Files, a.Used.Files = b.Limit.Files, b.Used.Files
+	}
+	return a
+}
+
 func room(limit, used uint64) uint64 {
 	if limit == 0 {
 		return math.MaxUint64

@@ -124,7 +124,7 @@ func Describe(ctx context.Context, s Store, dir Dir) (e Entry, err error) {
 	return e, err
 }
 
-// directory is a directory of the root volume. Used is the sum of its own accounts.
+// directory is a directory of the root volume. Used is the sum of the accounts that its quota counts.
 type directory struct {
 	Entry
 	children []Dir
@@ -166,12 +166,30 @@ func survey(ctx context.Context, s Store, top Dir) (accounts []Entry, dirs []*di
 	for i := range accounts {
 		accounts[i].Usage = usage[accounts[i].Ino.Volume()]
 	}
-	for _, d := range dirs {
-		for _, child := range d.children {
-			d.Used.Add(usage[child.Ino.Volume()].Used) // the root volume is not in the map
-		}
-	}
+	sumDirectories(dirs, usage, hasNestedRules(s))
 	return accounts, dirs, err
+}
+
+func hasNestedRules(s Store) bool {
+	c, ok := s.(interface{ Map() *objstore.Map })
+	return ok && c.Map().Allows(objstore.FeatureNestedRules)
+}
+
+// sumDirectories takes parents before their children. Without nested rules, a directory
+// that has accounts counts only those, as its leader does.
+func sumDirectories(dirs []*directory, usage map[objstore.VolumeID]Usage, nested bool) {
+	sums := map[objstore.Ino]Amount{}
+	for _, d := range slices.Backward(dirs) {
+		descend := nested || !slices.ContainsFunc(d.children, Dir.IsAccount)
+		for _, child := range d.children {
+			if child.IsAccount() {
+				d.Used.Add(usage[child.Ino.Volume()].Used)
+			} else if descend {
+				d.Used.Add(sums[child.Ino])
+			}
+		}
+		sums[d.Ino] = d.Used
+	}
 }
 
 func (d *directory) list(ctx context.Context, s Store) error {

@@ -34,11 +34,32 @@ func (p TrashPolicy) Held(v View, vol objstore.VolumeID) (bool, error) {
 	if objstore.Gone(err) {
 		return false, nil
 	}
-	return p.covers(root.Ino, root.Parent), err
+	if err != nil {
+		return false, err
+	}
+	above, err := AncestorsOf(v, vol)
+	return p.covers(root.Ino, root.Parent, above), err
 }
 
-func (p TrashPolicy) covers(dir, parent objstore.Ino) bool {
-	return p.Holds.Covering(dir, parent).Active(p.Cutoff)
+func (p TrashPolicy) covers(dir, parent objstore.Ino, above objstore.Ancestors) bool {
+	return p.Holds.CoveringNested(dir, parent, above).Active(p.Cutoff)
+}
+
+// loses reports whether an active hold of from is missing in to.
+func (p TrashPolicy) loses(from, to objstore.Holds) bool {
+	return slices.ContainsFunc(from, func(h objstore.Hold) bool {
+		kept := slices.ContainsFunc(to, func(other objstore.Hold) bool { return other.Dir == h.Dir })
+		return !kept && objstore.Holds{h}.Active(p.Cutoff)
+	})
+}
+
+// holdsInRoot returns the holds that cover an entry of one of the root volume's directories.
+func (t *tx) holdsInRoot(ino, parent objstore.Ino) (objstore.Holds, error) {
+	if !t.policy.Nested || len(t.policy.Holds) == 0 {
+		return t.policy.Holds.Covering(ino, parent), nil
+	}
+	above, err := FindAncestors(t.v, parent)
+	return t.policy.Holds.CoveringNested(ino, parent, above), err
 }
 
 // pins reports whether a hold is set on a directory or below it. Such a directory keeps
@@ -70,16 +91,25 @@ func (t *tx) enforceHolds(c objstore.Change) (err error) {
 			return t.refuseMessage(c.Ino)
 		}
 	case objstore.Reparent:
-		if c.From != c.To && slices.ContainsFunc(t.policy.Holds, func(h objstore.Hold) bool {
-			return h.Dir == c.From && objstore.Holds{h}.Active(t.policy.Cutoff)
-		}) {
-			return errHeld
-		}
+		return t.holdReparent(c)
 	case objstore.Link, objstore.Remove, objstore.Rename, objstore.EmptyTrash, objstore.SetXattr, objstore.RemoveXattr:
 		// These consult the holds once they have found their inodes.
 	case objstore.MoveChunk, objstore.Pack, objstore.Purge, objstore.FreeChunks, objstore.InitVolume,
 		objstore.ReserveVolume, objstore.AttachVolume, objstore.PendVolume, objstore.DropVolume:
 		// These preserve every file that has a name or a trash entry.
+	}
+	return nil
+}
+
+// holdReparent refuses to take an account out of a hold.
+func (t *tx) holdReparent(c objstore.Reparent) error {
+	root, err := t.live(objstore.VolumeRoot(t.id))
+	if err != nil || root.Parent != c.From { // then the change has no effect
+		return err
+	}
+	holds := t.policy.Holds
+	if t.policy.loses(holds.CoveringNested(root.Ino, c.From, t.vol.above), holds.CoveringNested(root.Ino, c.To, c.Above)) {
+		return errHeld
 	}
 	return nil
 }
@@ -216,10 +246,7 @@ func (t *tx) holdRename(m moving) error {
 // one, where its messages would have no mark.
 func (t *tx) holdMoved(m moving, e dirent, oldName, newName string) error {
 	if t.id == objstore.RootVolume && e.isDir() {
-		if t.policy.pins(e.ino) || m.from != m.to && (t.policy.covers(e.ino, m.from.Ino) || t.policy.covers(e.ino, m.to.Ino)) {
-			return errHeld
-		}
-		return nil
+		return t.holdMovedInRoot(e.ino, m.from.Ino, m.to.Ino)
 	}
 	if e.isDir() {
 		return t.refuseNewMessages(e.ino, oldName, newName)
@@ -229,6 +256,28 @@ func (t *tx) holdMoved(m moving, e dirent, oldName, newName string) error {
 		_, err = t.holdName(m.to, m.c.NewName, e.ino)
 	}
 	return err
+}
+
+// holdMovedInRoot lets a directory or an account move between two directories with the same
+// holds. Without nested rules, it refuses every move under a hold.
+func (t *tx) holdMovedInRoot(ino, from, to objstore.Ino) error {
+	p := t.policy
+	if p.pins(ino) {
+		return errHeld
+	}
+	if from == to {
+		return nil
+	}
+	here, errHere := t.holdsInRoot(ino, from)
+	there, errThere := t.holdsInRoot(ino, to)
+	if err := cmp.Or(errHere, errThere); err != nil {
+		return err
+	}
+	sameHolds := !p.loses(here, there) && !p.loses(there, here)
+	if !sameHolds || !p.Nested && here.Active(p.Cutoff) {
+		return errHeld
+	}
+	return nil
 }
 
 // refuseNewMessages refuses to rename a directory if that turns its files into messages.
@@ -255,9 +304,10 @@ func (t *tx) retained(key, val []byte) (bool, error) {
 	if err != nil || t.id == objstore.RootVolume && !e.Attr.IsDir() || slices.Contains(t.policy.Lost, e.Ino) {
 		return false, err
 	}
-	dir := objstore.Attr{Ino: e.Ino, Parent: e.Parent}
-	if t.id != objstore.RootVolume {
-		dir, err = GetAttr(t.v, objstore.VolumeRoot(t.id))
+	if t.id == objstore.RootVolume {
+		holds, err := t.holdsInRoot(e.Ino, e.Parent)
+		return e.Deleted > holds.Released(t.policy.Cutoff), err
 	}
-	return e.Deleted > t.policy.Holds.Covering(dir.Ino, dir.Parent).Released(t.policy.Cutoff), err
+	top, err := GetAttr(t.v, objstore.VolumeRoot(t.id))
+	return e.Deleted > t.policy.Holds.CoveringNested(top.Ino, top.Parent, t.vol.above).Released(t.policy.Cutoff), err
 }

@@ -47,7 +47,7 @@ func TestHoldKeepsMessages(t *testing.T) {
 func TestHoldEndsByConfirmedAge(t *testing.T) {
 	p := TrashPolicy{Holds: objstore.Holds{{Dir: accountRoot, Since: 100, Until: 200}}}
 	for cutoff, want := range map[time.Time]bool{{}: true, time.Unix(99, 0): true, time.Unix(100, 0): false} {
-		if p.Cutoff = func(time.Duration) time.Time { return cutoff }; p.covers(accountRoot, 0) != want {
+		if p.Cutoff = func(time.Duration) time.Time { return cutoff }; p.covers(accountRoot, 0, objstore.Ancestors{}) != want {
 			t.Errorf("with the cutoff %v, want held = %t", cutoff, want)
 		}
 	}

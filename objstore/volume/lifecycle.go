@@ -27,6 +27,8 @@ func initVolume(v View, c objstore.InitVolume, now int64) (*tx, objstore.Result,
 	if c.Vol == objstore.RootVolume {
 		t.vol.nextVol = 1
 		c.Parent = root
+	} else {
+		t.vol.above = c.Above
 	}
 	in := t.newSlot()
 	*in = inode{dirty: true}
@@ -148,6 +150,9 @@ func (t *tx) reparent(c objstore.Reparent) (res objstore.Result, err error) {
 	root, err := t.live(objstore.VolumeRoot(c.Vol))
 	if err != nil {
 		return res, err
+	}
+	if root.Parent == c.From && t.vol.above != c.Above {
+		t.vol.above, t.volDirty = c.Above, true
 	}
 	if root.Parent == c.From && root.Parent != c.To {
 		root.Parent = c.To

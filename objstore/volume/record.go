@@ -22,6 +22,8 @@ type volRecord struct {
 
 	trash   trashCounters // inodes and bytes include the trash
 	dropped bool          // the account was removed, and the volume stays for its trash
+
+	above objstore.Ancestors // of an account
 }
 
 // Flags of a volume's record.
@@ -29,6 +31,7 @@ const (
 	volSealed  = 1
 	volTrash   = 2 // the trash counters follow
 	volDropped = 4
+	volAbove   = 8 // the ancestors follow
 )
 
 // firstNumber keeps real cookies above those of "." and "..", and real inodes
@@ -48,6 +51,9 @@ func (r *volRecord) appendTo(b []byte) []byte {
 	if r.dropped {
 		flags |= volDropped
 	}
+	if r.above.Len() > 0 {
+		flags |= volAbove
+	}
 	b = append(b, recordV1, flags)
 	b = binary.AppendUvarint(b, r.next)
 	b = binary.AppendUvarint(b, r.inodes)
@@ -57,6 +63,9 @@ func (r *volRecord) appendTo(b []byte) []byte {
 		b = binary.AppendUvarint(b, r.trash.entries)
 		b = binary.AppendUvarint(b, r.trash.inodes)
 		b = binary.AppendUvarint(b, r.trash.bytes)
+	}
+	if flags&volAbove != 0 {
+		b = appendAncestors(b, r.above)
 	}
 	return b
 }
@@ -69,7 +78,10 @@ func decodeVolume(key, val []byte) (volRecord, error) {
 	if flags&volTrash != 0 {
 		rec.trash = trashCounters{entries: r.uvarint(), inodes: r.uvarint(), bytes: r.uvarint()}
 	}
-	if r.bad || ver != recordV1 || flags > volSealed|volTrash|volDropped || len(r.b) != 0 || rec.next < firstNumber {
+	if flags&volAbove != 0 {
+		rec.above = readAncestors(&r)
+	}
+	if r.bad || ver != recordV1 || flags > volSealed|volTrash|volDropped|volAbove || len(r.b) != 0 || rec.next < firstNumber {
 		return volRecord{}, corrupt(key, "bad volume record")
 	}
 	return rec, nil

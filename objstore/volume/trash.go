@@ -12,11 +12,22 @@ type TrashPolicy struct {
 	Holds  objstore.Holds
 	Cutoff objstore.Cutoff // measures the age of holds and entries
 	Lost   []objstore.Ino  // see Map.LostFiles
+
+	// Nested is set with objstore.FeatureNestedRules. The root volume then applies a hold at
+	// any depth below its directory, as the accounts' leaders do.
+	Nested bool
 }
 
 // trashName records the removal of a name if the policy keeps it. It must precede unname.
 func (t *tx) trashName(dir *inode, name string, e dirent) error {
-	held := t.held || t.id == objstore.RootVolume && e.isDir() && t.policy.covers(e.ino, dir.Ino)
+	held := t.held
+	if t.id == objstore.RootVolume && e.isDir() {
+		holds, err := t.holdsInRoot(e.ino, dir.Ino)
+		if err != nil {
+			return err
+		}
+		held = holds.Active(t.policy.Cutoff)
+	}
 	if len(t.policy.Rules) == 0 && !held {
 		return nil
 	}
@@ -67,7 +78,7 @@ func (t *tx) trashEnabled(forDir bool) (bool, error) {
 	if err != nil {
 		return false, err
 	}
-	return rules.Retention(t.id, root.Parent) > 0, nil
+	return rules.RetentionNested(t.id, root.Parent, t.vol.above) > 0, nil
 }
 
 // trashRename records the directories that lose their name in a rename: one that is

@@ -106,9 +106,10 @@ type TrashSummary struct {
 	Dropped bool
 
 	// These are set if there are entries.
-	Domain     objstore.Ino // the directory that contains the account
-	Oldest     int64        // deletion time
-	OldestFile int64        // the same without directories; 0 if Bytes is 0
+	Domain     objstore.Ino       // the directory that contains the account
+	Above      objstore.Ancestors // of Domain
+	Oldest     int64              // deletion time
+	OldestFile int64              // the same without directories; 0 if Bytes is 0
 }
 
 // SummarizeTrash describes a volume's trash. It is empty if the volume does not exist.
@@ -122,7 +123,7 @@ func SummarizeTrash(v View, vol objstore.VolumeID) (TrashSummary, error) {
 	if err != nil {
 		return s, err
 	}
-	s.Domain = root.Parent
+	s.Domain, s.Above = root.Parent, rec.above
 	err = scanTrash(v, vol, objstore.TrashID{}, func(e objstore.TrashEntry) bool {
 		if s.Oldest == 0 {
 			s.Oldest = e.Deleted

@@ -260,7 +260,7 @@ func (t *tx) finish() (Delta, error) {
 		}
 	}
 	if t.volDirty {
-		t.put(appendPrefix(t.grab(prefixLen), t.id, kVolume), t.vol.appendTo(t.grab(volRecordMax)))
+		t.put(appendPrefix(t.grab(prefixLen), t.id, kVolume), t.vol.appendTo(t.grab(volRecordMax+ancestorsMaxLen(t.vol.above))))
 	}
 	return t.delta, nil
 }

@@ -19,8 +19,9 @@ type store struct {
 	cut []int // where the log's entries end
 	now int64
 
-	trash objstore.TrashRules
-	holds objstore.Holds
+	trash  objstore.TrashRules
+	holds  objstore.Holds
+	nested bool
 }
 
 const startTime = 1_000_000
@@ -36,7 +37,7 @@ func newStore(t testing.TB, vols ...objstore.VolumeID) *store {
 func (s *store) apply(c objstore.Change) (objstore.Result, error) {
 	s.t.Helper()
 	foreseen := s.foresee(c)
-	d, res, err := ApplyWithTrash(&s.v, c, s.now, TrashPolicy{Rules: s.trash, Now: s.now, Holds: s.holds})
+	d, res, err := ApplyWithTrash(&s.v, c, s.now, TrashPolicy{Rules: s.trash, Now: s.now, Holds: s.holds, Nested: s.nested})
 	defer func() { foreseen.compare(s.t, &s.v, c, res, err) }()
 	if err != nil {
 		if d != nil || !reflect.DeepEqual(res, objstore.Result{}) {

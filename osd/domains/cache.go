@@ -39,14 +39,26 @@ type Cache struct {
 	listings  map[objstore.Ino]listing
 }
 
-// listing holds the accounts of a domain that has a quota.
+// Listing holds the entries of a directory that count towards a quota.
+type Listing struct {
+	Accounts []objstore.VolumeID
+	Dirs     []objstore.Ino // of the root volume
+}
+
+// listing is the Listing of a directory at or below a quota.
 type listing struct {
-	dir      objstore.Attr
-	accounts []objstore.VolumeID
+	Listing
+	dir objstore.Attr
+}
+
+// state is the outcome of a load.
+type state struct {
+	usage  quota.Usage
+	failed bool
 }
 
 type entry struct {
-	usage            quota.Usage
+	state
 	refresh, expires time.Time
 	loading          chan struct{} // closed when the load ends; nil if none runs
 }
@@ -68,24 +80,55 @@ func (c *Cache) Close() {
 
 // Get returns a domain's state. If that has expired, Get waits briefly for a load.
 func (c *Cache) Get(ctx context.Context, domain objstore.Ino) quota.Usage {
-	u, loaded := c.lookup(domain)
-	if loaded == nil {
-		return u
+	return c.Tightest(ctx, []objstore.Ino{domain})
+}
+
+// Tightest combines the states of the directories above an account with quota.Tighter. It
+// loads them in parallel, and waits no longer than Get. It does not wait at all if the last
+// load of one of them has failed: each rarely used hash directory would repeat that delay.
+func (c *Cache) Tightest(ctx context.Context, dirs []objstore.Ino) (tightest quota.Usage) {
+	type load struct {
+		dir  objstore.Ino
+		done <-chan struct{}
 	}
-	select {
-	case <-loaded:
-		u, _ = c.lookup(domain)
-		return u
-	case <-time.After(maxWait):
-	case <-ctx.Done():
+	var loads []load
+	outage := false
+	for _, dir := range dirs {
+		if s, loaded := c.lookup(dir); loaded != nil {
+			loads = append(loads, load{dir, loaded})
+		} else {
+			tightest, outage = quota.Tighter(tightest, s.usage), outage || s.failed
+		}
 	}
-	return quota.Usage{}
+	if len(loads) == 0 || outage {
+		return tightest
+	}
+	ctx, cancel := context.WithTimeout(ctx, maxWait)
+	defer cancel()
+	for _, l := range loads {
+		select {
+		case <-l.done:
+		case <-ctx.Done():
+		}
+		if s, loaded := c.lookup(l.dir); loaded == nil {
+			tightest = quota.Tighter(tightest, s.usage)
+		}
+	}
+	return tightest
+}
+
+// LastTightest is Tightest for the states that Last returns.
+func (c *Cache) LastTightest(dirs []objstore.Ino) (tightest quota.Usage) {
+	for _, dir := range dirs {
+		tightest = quota.Tighter(tightest, c.Last(dir))
+	}
+	return tightest
 }
 
 // Last returns a domain's latest known state without waiting, even if it has expired.
 func (c *Cache) Last(domain objstore.Ino) quota.Usage {
-	u, _ := c.lookup(domain)
-	return u
+	s, _ := c.lookup(domain)
+	return s.usage
 }
 
 // Forget drops a domain whose quota has changed.
@@ -99,28 +142,37 @@ func (c *Cache) Forget(domain objstore.Ino) {
 // Accounts returns a domain's accounts, which the caller must not change. It calls list only if
 // the attributes of the domain's directory have changed.
 func (c *Cache) Accounts(dir objstore.Attr, list func() ([]objstore.VolumeID, error)) ([]objstore.VolumeID, error) {
+	found, err := c.List(dir, func() (Listing, error) {
+		accounts, err := list()
+		return Listing{Accounts: accounts}, err
+	})
+	return found.Accounts, err
+}
+
+// List is Accounts for a caller that also needs the subdirectories.
+func (c *Cache) List(dir objstore.Attr, list func() (Listing, error)) (Listing, error) {
 	c.mu.Lock()
 	known := c.listings[dir.Ino]
 	c.mu.Unlock()
 	if known.dir == dir {
-		return known.accounts, nil
+		return known.Listing, nil
 	}
-	accounts, err := list()
+	found, err := list()
 	if err != nil {
-		return nil, err
+		return Listing{}, err
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.listings[dir.Ino] = listing{dir, accounts}
-	return accounts, nil
+	c.listings[dir.Ino] = listing{found, dir}
+	return found, nil
 }
 
-// lookup starts a load if one is due. If u has expired, loaded is closed when it is replaced.
-func (c *Cache) lookup(domain objstore.Ino) (u quota.Usage, loaded <-chan struct{}) {
+// lookup starts a load if one is due. If s has expired, loaded is closed when it is replaced.
+func (c *Cache) lookup(domain objstore.Ino) (s state, loaded <-chan struct{}) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.life.Err() != nil {
-		return u, nil
+		return s, nil
 	}
 	now := time.Now()
 	if now.After(c.nextSweep) {
@@ -137,9 +189,9 @@ func (c *Cache) lookup(domain objstore.Ino) (u quota.Usage, loaded <-chan struct
 		c.loads.Go(func() { c.fill(domain, e) })
 	}
 	if now.Before(e.expires) {
-		return e.usage, nil
+		return e.state, nil
 	}
-	return e.usage, e.loading
+	return e.state, e.loading
 }
 
 func (c *Cache) fill(domain objstore.Ino, e *entry) {
@@ -155,5 +207,5 @@ func (c *Cache) fill(domain objstore.Ino, e *entry) {
 	defer c.mu.Unlock()
 	close(e.loading)
 	now := time.Now()
-	*e = entry{usage: u, refresh: now.Add(refresh), expires: now.Add(expiry)}
+	*e = entry{state: state{u, err != nil}, refresh: now.Add(refresh), expires: now.Add(expiry)}
 }

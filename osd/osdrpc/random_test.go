@@ -39,6 +39,8 @@ func (f filler) fill(v reflect.Value) {
 	case *objstore.AttrMask:
 		*p = objstore.AttrMask(f.Uint32()) & (2*objstore.SetCtime - 1)
 		return
+	case *objstore.Ancestors: // the leader fills it in
+		return
 	case *objstore.Promise:
 		*p = objstore.Promise(f.IntN(2))
 		return

@@ -53,6 +53,12 @@ type Hints interface {
 	Predecessor(pg uint32) (time.Time, objstore.TierRules)
 }
 
+// AncestorHints extends Hints for a store with objstore.FeatureNestedRules.
+type AncestorHints interface {
+	// Ancestors returns the directories above an account's Domain.
+	Ancestors(pg uint32, vol objstore.VolumeID) (objstore.Ancestors, error)
+}
+
 // Scheduler hands out tiering work. Its methods are safe for concurrent use.
 type Scheduler struct {
 	store Store
@@ -69,16 +75,23 @@ type group struct {
 	mu       simsync.Mutex // held during a request; before the Store's locks
 	volumes  []objstore.VolumeID
 	listed   time.Time
+	rules    objstore.TierRules // at the last request
 	accounts map[objstore.VolumeID]*account
 }
 
 // account is the schedule of one volume.
 type account struct {
 	domain    objstore.Ino
+	above     objstore.Ancestors
 	rule      objstore.TierRule // at the last scan
 	notBefore time.Time         // of the next scan under that rule
 	scan      *scan             // nil between scans
 	erased    time.Time         // when a scan last found no deleted file in an unencrypted pack
+}
+
+// ruleIn returns the rule for the place where the account was last seen.
+func (a *account) ruleIn(rules objstore.TierRules, vol objstore.VolumeID) objstore.TierRule {
+	return rules.Nearest(a.above.After(objstore.VolumeRoot(vol), a.domain)...)
 }
 
 type scan struct {
@@ -136,6 +149,12 @@ func (r *request) run(g *group) (page objstore.ColdPage, err error) {
 	if err := r.refresh(g); err != nil {
 		return page, err
 	}
+	if r.cm.Allows(objstore.FeatureNestedRules) && !slices.Equal(g.rules, r.cm.Tier) {
+		g.rules = r.cm.Tier
+		for _, a := range g.accounts { // it may have stored its ancestors for the new rule
+			a.notBefore = time.Time{}
+		}
+	}
 	i, _ := slices.BinarySearch(g.volumes, max(r.query.From, objstore.RootVolume+1))
 	for ; i < len(g.volumes) && r.budget > 0 && len(page.Files) == 0; i++ {
 		vol := g.volumes[i]
@@ -156,7 +175,7 @@ func (r *request) run(g *group) (page objstore.ColdPage, err error) {
 				r.log.Warn("cannot scan an account for tiering", "volume", vol, "err", err)
 			}
 			a.scan, a.notBefore = nil, r.now.Add(objstore.MaxTierPoll)
-			a.rule = r.cm.Tier.Nearest(objstore.VolumeRoot(vol), a.domain)
+			a.rule = a.ruleIn(r.cm.Tier, vol)
 		case unfinished:
 			page.Next = vol
 			return page, nil
@@ -186,7 +205,7 @@ func (r *request) refresh(g *group) (err error) {
 
 // visit advances a volume's scan, if one is due and the worker can act on it.
 func (r *request) visit(vol objstore.VolumeID, a *account, page *objstore.ColdPage) (unfinished bool, err error) {
-	if a.rule != r.cm.Tier.Nearest(objstore.VolumeRoot(vol), a.domain) {
+	if a.rule != a.ruleIn(r.cm.Tier, vol) {
 		a.scan, a.notBefore = nil, time.Time{}
 	}
 	if r.now.Before(a.notBefore) || r.postpone(vol, a) {
@@ -244,14 +263,18 @@ func (r *request) postpone(vol objstore.VolumeID, a *account) bool {
 		return false
 	}
 	domain, err := hints.Domain(r.pg, vol)
+	if nested, ok := hints.(AncestorHints); ok && err == nil {
+		a.above, err = nested.Ancestors(r.pg, vol)
+	}
 	if err != nil {
 		return false // prepare reports it, if it concerns tiering
 	}
-	root, poll := objstore.VolumeRoot(vol), r.cm.Tier.Poll()
-	a.domain, a.rule = domain, r.cm.Tier.Nearest(root, domain)
+	poll := r.cm.Tier.Poll()
+	a.domain = domain
+	a.rule = a.ruleIn(r.cm.Tier, vol)
 	if until, rules := hints.Predecessor(r.pg); a.rule.Off() {
 		a.notBefore = r.now.Add(poll)
-	} else if a.rule == rules.Nearest(root, domain) {
+	} else if a.rule == a.ruleIn(rules, vol) {
 		a.notBefore = cutoffAt(until.Add(-2*poll), a.rule, vol).Add(a.rule.Age() + a.rule.Interval())
 	}
 	return r.now.Before(a.notBefore)
@@ -268,11 +291,15 @@ func (r *request) prepare(v volume.View, vol objstore.VolumeID, a *account) erro
 	if err != nil && !errors.Is(err, objstore.NoAttr) {
 		return err
 	}
-	rule := r.cm.Tier.Nearest(root.Ino, root.Parent)
+	if a.above, err = volume.AncestorsOf(v, vol); err != nil {
+		return err
+	}
+	a.domain = root.Parent
+	rule := a.ruleIn(r.cm.Tier, vol)
 	if a.scan != nil && rule == a.rule && bytes.Equal(key, a.scan.key) {
 		return nil
 	}
-	a.domain, a.rule, a.scan = root.Parent, rule, nil
+	a.rule, a.scan = rule, nil
 	removed := root.Nlink == 0 || root.Parent == root.Ino
 	if rule.Off() || removed || bytes.Equal(key, seal.Destroyed()) || len(key) == 0 && r.cm.Pool(rule.Pool).Outside != nil {
 		a.notBefore = r.now.Add(r.cm.Tier.Poll()) // the account may move to another domain
@@ -287,7 +314,7 @@ func (r *request) prepare(v volume.View, vol objstore.VolumeID, a *account) erro
 }
 
 func (r *request) held(vol objstore.VolumeID, a *account) bool {
-	return r.cm.Holds.Covering(objstore.VolumeRoot(vol), a.domain).Active(func(age time.Duration) time.Time { return r.now.Add(-age) })
+	return r.cm.Holds.CoveringNested(objstore.VolumeRoot(vol), a.domain, a.above).Active(func(age time.Duration) time.Time { return r.now.Add(-age) })
 }
 
 func (r *request) capable(s *scan) bool {

@@ -139,7 +139,7 @@ func (e *Expirer) Run(ctx context.Context) {
 // expire removes the entries whose retention has ended. It returns the size of the index.
 func (e *Expirer) expire(ctx context.Context) int {
 	rules, now := e.store.Map().Trash, e.ages.Now()
-	retention := func(l located) time.Duration { return rules.Retention(l.vol, l.Domain) }
+	retention := func(l located) time.Duration { return rules.RetentionNested(l.vol, l.Domain, l.Above) }
 	cutoffs := map[time.Duration]int64{}
 	cutoff := func(l located) int64 {
 		r := retention(l)
@@ -191,7 +191,7 @@ func (e *Expirer) released(holds objstore.Holds, l located) int64 {
 	if l.vol == objstore.RootVolume {
 		return math.MaxInt64 // EmptyTrash leaves the entries of held directories
 	}
-	return holds.Covering(objstore.VolumeRoot(l.vol), l.Domain).Released(e.ages.Cutoff)
+	return holds.CoveringNested(objstore.VolumeRoot(l.vol), l.Domain, l.Above).Released(e.ages.Cutoff)
 }
 
 // cutoff returns the latest deletion time that has expired.

@@ -146,7 +146,7 @@ func (w *walk) amendRoot(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	policy := volume.TrashPolicy{Rules: w.Map().Trash, Holds: w.Map().Holds, Now: time.Now().UnixNano()}
+	policy := volume.TrashPolicy{Rules: w.Map().Trash, Holds: w.Map().Holds, Nested: w.Map().Allows(objstore.FeatureNestedRules), Now: time.Now().UnixNano()}
 	var all volume.Delta
 	for _, id := range removed {
 		var pend, remove volume.Delta

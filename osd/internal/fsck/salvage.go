@@ -137,8 +137,24 @@ func (s *volumeSalvage) nameAccounts(ctx context.Context, volumes []objstore.Vol
 			break
 		}
 		err = s.change(ctx, vol, func(v volume.View) (volume.Delta, error) { return volume.SetParent(v, vol, parents[vol]) })
+		if err == nil {
+			err = s.restoreAncestors(ctx, vol, parents[vol])
+		}
 	}
 	return err
+}
+
+// restoreAncestors puts an account whose record or parent was lost back under its rules.
+func (s *volumeSalvage) restoreAncestors(ctx context.Context, vol objstore.VolumeID, parent objstore.Ino) error {
+	cm := s.st.eng.Map()
+	if !cm.Allows(objstore.FeatureNestedRules) {
+		return nil
+	}
+	above, err := query(s.st, cm.Group(objstore.RootVolume), func(v volume.View) (objstore.Ancestors, error) { return volume.FindAncestors(v, parent) })
+	if err != nil {
+		return err
+	}
+	return s.change(ctx, vol, func(v volume.View) (volume.Delta, error) { return volume.SetAncestors(v, vol, above) })
 }
 
 func (s *volumeSalvage) note(found []volume.Problem) {

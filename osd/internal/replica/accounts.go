@@ -15,6 +15,7 @@ type Account struct {
 	Usage  quota.Usage
 	Trash  volume.TrashSummary
 	Domain objstore.Ino
+	Above  objstore.Ancestors // of Domain
 }
 
 // accountTable caches the summaries of a group's volumes. Followers have one too, so that a new
@@ -91,12 +92,13 @@ func ReadUsage(v volume.View, vol objstore.VolumeID) (u quota.Usage, err error) 
 }
 
 func readAccount(v volume.View, vol objstore.VolumeID) (a Account, _ error) {
-	var errs [3]error
+	var errs [4]error
 	var root objstore.Attr
 	a.Usage, errs[0] = ReadUsage(v, vol)
 	a.Trash, errs[1] = volume.SummarizeTrash(v, vol)
 	root, errs[2] = volume.GetAttr(v, objstore.VolumeRoot(vol))
 	a.Domain = root.Parent
+	a.Above, errs[3] = volume.AncestorsOf(v, vol)
 	return a, errors.Join(slices.DeleteFunc(errs[:], objstore.Gone)...)
 }
 
