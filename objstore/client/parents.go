@@ -24,17 +24,25 @@ func (c *Client) moved(ctx context.Context, ch objstore.Rename, res objstore.Res
 	}
 	ctx, cancel := context.WithTimeout(ctx, reparentTime)
 	defer cancel()
-	find := func(dir objstore.Ino, name string) {
-		if _, err := c.Lookup(ctx, dir, name); err != nil {
+	find := func(dir objstore.Ino, name string) objstore.Attr {
+		a, err := c.Lookup(ctx, dir, name)
+		if err != nil {
 			c.opt.Log.Debug("could not tell an account that it was moved", "name", name, "err", err)
+		}
+		return a
+	}
+	refresh := func(a objstore.Attr) {
+		if a.IsDir() && a.Ino.Volume() == objstore.RootVolume && c.Map().Allows(objstore.FeatureNestedRules) {
+			refreshMoved(ctx, c, a.Ino)
 		}
 	}
 	if ch.Exchange || res.Attr.Ino.Volume() != objstore.RootVolume {
 		find(ch.NewParent, ch.NewName)
 	}
 	if ch.Exchange {
-		find(ch.OldParent, ch.OldName)
+		refresh(find(ch.OldParent, ch.OldName))
 	}
+	refresh(res.Attr)
 }
 
 // reparent tells the account that was found as name in dir, with attributes a, that it is

@@ -24,8 +24,13 @@ func accountName(name string) bool {
 
 // isAccountPlace says whether a new directory parent/name is to be a volume.
 func (c *Client) isAccountPlace(ctx context.Context, parent objstore.Ino, name string) (bool, error) {
-	if !accountName(name) {
+	layout := c.Map().AccountLayout()
+	if !accountName(name) || !layout.Counts(name) {
 		return false, nil
+	}
+	if layout.HashedHomes { // the depth depends on the names above
+		dir, err := objstore.DirPath(ctx, c, parent)
+		return err == nil && layout.DepthOf(dir)+1 == layout.Depth, err
 	}
 	depth, top := 1, c.now.Load().VolumeDepth
 	for dir := parent; dir != objstore.VolumeRoot(objstore.RootVolume); depth++ {

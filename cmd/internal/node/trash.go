@@ -68,7 +68,13 @@ func (s *Store) statTrashed(ctx context.Context, ino objstore.Ino) (inode trash.
 	if inode.Attr, err = s.Client.GetAttr(ctx, ino); err != nil {
 		return inode, err
 	}
-	inode.Held = ino.IsVolumeRoot() && len(s.Client.Map().Holds.Covering(ino, inode.Attr.Parent)) > 0
+	if ino.IsVolumeRoot() {
+		holds, err := objstore.ReadHolds(ctx, s.Client.Map(), s.Client, inode.Attr)
+		if err != nil {
+			return inode, err
+		}
+		inode.Held = len(holds) > 0
+	}
 	if inode.Key, err = s.FS.GetXattr(ctx, ino, seal.KeyAttr); errors.Is(err, objstore.NoAttr) {
 		err = nil
 	}

@@ -72,7 +72,7 @@ func (n *node) isFile() bool {
 func (r *rescuer) newAccount(top *node, deleted bool) *account {
 	a := &account{rescuer: r, top: top, deleted: deleted, shared: !r.opt.Diverged || top.parent == nil, settled: map[version]bool{}}
 	if top.parent != nil {
-		a.holds = r.from.holdsOn(top.attr.Ino, cmp.Or(top.parent.attr.Ino, top.attr.Parent))
+		a.holds = r.from.holdsOn(top.attr.Ino, cmp.Or(top.parent.attr.Ino, top.attr.Parent), r.from.ancestorsOfNode(top.parent))
 	}
 	return a
 }

@@ -12,12 +12,29 @@ import (
 )
 
 // holdsOn returns the holds that protect all mail below a directory and have not ended.
-func (s Store) holdsOn(dir, parent objstore.Ino) objstore.Holds {
-	return slices.DeleteFunc(s.Client.Map().Holds.Covering(dir, parent), func(h objstore.Hold) bool {
+func (s Store) holdsOn(dir, parent objstore.Ino, above objstore.Ancestors) objstore.Holds {
+	return slices.DeleteFunc(s.Client.Map().Holds.CoveringNested(dir, parent, above), func(h objstore.Hold) bool {
 		// Above also lists removed accounts, and the root for its own hold.
 		ancestor := dir != h.Dir && dir.Volume() == objstore.RootVolume && slices.Contains(h.Above, dir)
 		return ancestor || !objstore.Holds{h}.Active(wallclock.Ago)
 	})
+}
+
+// ancestors returns the directories above a parent whose holds apply below it.
+func (s Store) ancestors(ctx context.Context, parent objstore.Ino) (objstore.Ancestors, error) {
+	return objstore.ReadAncestors(ctx, s.Client.Map(), s.Client, parent)
+}
+
+// ancestorsOfNode is ancestors for a directory that a catalog has listed.
+func (s Store) ancestorsOfNode(parent *node) objstore.Ancestors {
+	if !s.Client.Map().Allows(objstore.FeatureNestedRules) {
+		return objstore.Ancestors{}
+	}
+	var dirs []objstore.Ino
+	for n := parent.parent; n != nil && n.parent != nil; n = n.parent {
+		dirs = append(dirs, n.attr.Ino)
+	}
+	return objstore.NewAncestors(dirs...)
 }
 
 // lacksHold reports whether a directory of the new primary is absent, or less protected than a hold demands.
@@ -30,10 +47,14 @@ func (r *rescuer) lacksHold(ctx context.Context, dir *node, want objstore.Hold) 
 	if objstore.Gone(err) {
 		return true, nil
 	}
+	var above objstore.Ancestors
+	if err == nil {
+		above, err = r.to.ancestors(ctx, attr.Parent)
+	}
 	if want.Until <= time.Now().Unix() { // nobody can set an end that has passed
 		want.Until = 0
 	}
-	return !slices.ContainsFunc(r.to.holdsOn(ino, attr.Parent), func(h objstore.Hold) bool { return h.Includes(want) }), err
+	return !slices.ContainsFunc(r.to.holdsOn(ino, attr.Parent, above), func(h objstore.Hold) bool { return h.Includes(want) }), err
 }
 
 // requireHold reports a hold that the new primary lacks. The admin must set it, because a

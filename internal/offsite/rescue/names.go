@@ -31,20 +31,24 @@ func (all sources) accountOn(ctx context.Context, s *source, vol objstore.Volume
 		a.borrowed = s.catalog.accounts[vol] == nil
 		return a, nil
 	}
-	top, err := s.placeholder(ctx, attr)
+	above, err := s.to.ancestors(ctx, attr.Parent) // the source may lack the root volume
+	if err != nil {
+		return nil, err
+	}
+	top, err := s.placeholder(ctx, attr, above)
 	if err != nil {
 		return nil, err
 	}
 	a := s.newAccount(top, !inUse)
-	a.unnamed = true
+	a.unnamed, a.holds = true, s.from.holdsOn(attr.Ino, attr.Parent, above)
 	return a, nil
 }
 
 // placeholder names an account that no source has a name for. It stays in its domain if that has
 // a hold, or has a name that has lost this volume. Such a name is probably the right one.
-func (s *source) placeholder(ctx context.Context, top objstore.Attr) (*node, error) {
+func (s *source) placeholder(ctx context.Context, top objstore.Attr, above objstore.Ancestors) (*node, error) {
 	vol, dirAttr := top.Ino.Volume(), objstore.Attr{Mode: objstore.ModeDir | 0o755}
-	name, inDomain := fmt.Sprint("rescued-account-", vol), len(s.to.holdsOn(top.Ino, top.Parent)) > 0
+	name, inDomain := fmt.Sprint("rescued-account-", vol), len(s.to.holdsOn(top.Ino, top.Parent, above)) > 0
 	there, err := s.to.inode(ctx, top.Ino)
 	if err != nil {
 		return nil, err

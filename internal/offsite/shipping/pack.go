@@ -20,12 +20,16 @@ func StartPacking(ctx context.Context, s *stack.Stack, src pack.Source, after ti
 		Store: s.Store, After: after, Log: log,
 		Outside: func(id objstore.ChunkID) bool { return s.Client.Map().OutsideOf(id) != nil },
 		Skip: func(ctx context.Context, vol objstore.VolumeID) bool { // a client's credentials cannot move held mail
-			holds := s.Client.Map().Holds
-			if s.Cluster() == nil || len(holds) == 0 {
+			cm := s.Client.Map()
+			if s.Cluster() == nil || len(cm.Holds) == 0 {
 				return false
 			}
 			top, err := s.Client.GetAttr(ctx, objstore.VolumeRoot(vol))
-			return err == nil && holds.Covering(top.Ino, top.Parent).Active(wallclock.Ago)
+			if err != nil {
+				return false
+			}
+			holds, err := objstore.ReadHolds(ctx, cm, s.Client, top)
+			return err != nil || holds.Active(wallclock.Ago)
 		},
 	})
 }
