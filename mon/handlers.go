@@ -96,6 +96,8 @@ var handlers = []handler{
 	handle(moncmd.UpgradeEnable, (*Monitor).cmdUpgradeEnable),
 	editMap(moncmd.CompressionBase64, enableBase64),
 	editMap(moncmd.QuotaEnable, enableQuotas),
+	editMap(moncmd.NestedRulesEnable, enableNestedRules),
+	editMap(moncmd.HashedHomesEnable, enableHashedHomes),
 
 	handle(moncmd.OSDOKToStop, (*Monitor).cmdOKToStop),
 	handle(moncmd.StopReserve, reserveStop),

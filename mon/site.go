@@ -68,7 +68,10 @@ func applySite(cm *objstore.Map, req moncmd.SiteChange) error {
 		return fmt.Errorf("only a standby or a cluster that is being restored takes another's settings: %w", objstore.NotPermitted)
 	}
 	cm.Ratios = cmp.Or(cm.Ratios, req.Ratios)
-	cm.Holds = s.Holds
+	cm.Holds, cm.HashedHomes = s.Holds, s.HashedHomes
+	if s.NestedRules || s.HashedHomes {
+		cm.Enable(objstore.FeatureNestedRules)
+	}
 	cm.Pools, cm.Rules, cm.Trash, cm.Tier, cm.Compression = s.Pools, s.Rules, s.Trash, append(objstore.TierRules{}, s.Tier...), s.Compression
 	if err := cm.Validate(); err != nil {
 		return err

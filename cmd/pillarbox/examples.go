@@ -54,6 +54,7 @@ var examples = map[string][]string{
 		"pillarbox image map /mail/images/vms/disk0",
 		"pillarbox image unmap /dev/loop0",
 	},
+	"pillarbox hashed-homes": {"pillarbox hashed-homes enable /mail"},
 	"pillarbox hold": {
 		"pillarbox hold set --keep 7y /mail/example.org",
 		"pillarbox hold export /mail/example.org/alice /srv/export",

@@ -22,7 +22,7 @@ type category struct {
 func categories() []category {
 	return []category{
 		{"Common commands", []string{"setup", "doctor", "status", "health", "top", "migrate", "backup", "restore", "trash", "quota"}},
-		{"Mounts and mail", []string{"mount", "umount", "up", "reload", "import", "hold", "tier", "compression", "s3", "image"}},
+		{"Mounts and mail", []string{"mount", "umount", "up", "reload", "import", "hashed-homes", "hold", "tier", "compression", "s3", "image"}},
 		{"Monitoring", []string{"dashboard", "df", "usage", "stats", "where", "pg"}},
 		{"Cluster administration", []string{"retire", "init", "mon", "osd", "pool", "balancer", "set", "unset", "failover", "failback", "upgrade"}},
 		{"Access control", []string{"token", "join", "auth", "client", "audit"}},

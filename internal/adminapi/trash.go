@@ -45,11 +45,22 @@ type TrashSettings struct {
 	FSID        string
 	VolumeDepth int
 	SingleNode  bool // for older commands
+
+	HashedHomes bool `json:",omitempty"`
+	NestedRules bool `json:",omitempty"` // the map allows objstore.FeatureNestedRules
+}
+
+// Layout returns the store's account layout.
+func (s TrashSettings) Layout() objstore.AccountLayout {
+	return objstore.AccountLayout{Depth: s.VolumeDepth, HashedHomes: s.HashedHomes}
 }
 
 // TrashSettingsOf returns what a cluster map says about the trash.
 func TrashSettingsOf(cm *objstore.Map) TrashSettings {
-	return TrashSettings{Rules: cm.Trash, FSID: cm.FSID, VolumeDepth: cm.VolumeDepth}
+	return TrashSettings{
+		Rules: cm.Trash, FSID: cm.FSID, VolumeDepth: cm.VolumeDepth,
+		HashedHomes: cm.HashedHomes, NestedRules: cm.Allows(objstore.FeatureNestedRules),
+	}
 }
 
 // TrashRequest asks for the page of a volume's trash that follows an entry.

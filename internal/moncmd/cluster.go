@@ -23,6 +23,8 @@ var (
 	UpgradeStatus     = declareBare(Spec{Name: "upgrade status", Access: AdminQuery})
 	UpgradeEnable     = declareBare(Spec{Name: "upgrade enable"})
 	QuotaEnable       = declare[Switch](Spec{Name: "quota enable", Feature: objstore.FeatureQuotas})
+	NestedRulesEnable = declare[Switch](Spec{Name: "nested-rules enable", Feature: objstore.FeatureNestedRules})
+	HashedHomesEnable = declare[Switch](Spec{Name: "hashed-homes enable", Feature: objstore.FeatureHashedHomes})
 )
 
 // Commands for OSDs.

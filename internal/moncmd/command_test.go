@@ -47,6 +47,8 @@ var released = []sample{
 	pin(CompressionBase64, "compression enable-base64"),
 	pin(CompressionOff, "compression off"),
 	pin(QuotaEnable, "quota enable"),
+	pin(NestedRulesEnable, "nested-rules enable"),
+	pin(HashedHomesEnable, "hashed-homes enable"),
 	pin(OSDOKToStop, "osd ok-to-stop 1 osd.2"),
 	pin(OSDIn, "osd in 1"),
 	pin(OSDOut, "osd out osd.1 2 --force=true"),

@@ -34,6 +34,9 @@ type SiteSettings struct {
 	Holds       objstore.Holds       `json:"holds,omitempty"`
 	Tier        objstore.TierRules   `json:"tier"`
 	Compression objstore.Compression `json:"compression"`
+
+	NestedRules bool `json:"nested_rules,omitempty"` // the volumes may list their ancestors
+	HashedHomes bool `json:"hashed_homes,omitempty"`
 }
 
 // SiteProgress is a report of 'pillarbox replicate'.

@@ -23,6 +23,8 @@ var (
 	CompressionBase64    = returning[mon.Changed](moncmd.CompressionBase64)
 	CompressionOff       = returning[mon.Changed](moncmd.CompressionOff)
 	QuotaEnable          = returning[mon.Changed](moncmd.QuotaEnable)
+	NestedRulesEnable    = returning[mon.Changed](moncmd.NestedRulesEnable)
+	HashedHomesEnable    = returning[mon.Changed](moncmd.HashedHomesEnable)
 	OSDOKToStop          = returning[mon.StopVerdict](moncmd.OSDOKToStop)
 	StopReserve          = returning[mon.StopVerdict](moncmd.StopReserve)
 	StopRelease          = returning[mon.Changed](moncmd.StopRelease)

@@ -235,6 +235,9 @@ func lacks(cm, other *objstore.Map) string {
 	if cm.Format < other.Format {
 		return fmt.Sprint("format ", other.Format)
 	}
+	if other.HashedHomes && !cm.HashedHomes {
+		return "hashed homes"
+	}
 	return ""
 }
 

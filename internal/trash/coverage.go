@@ -20,7 +20,8 @@ import (
 
 // Predecessors returns the removed accounts and domains that an export of the path shows,
 // but that a hold on its present directory does not cover by itself.
-func (m *Mount) Predecessors(ctx context.Context) (dirs []objstore.Ino, _ error) {
+// With nested, the hold itself covers those that were removed at any depth below its directory.
+func (m *Mount) Predecessors(ctx context.Context, nested bool) (dirs []objstore.Ino, _ error) {
 	if m.Path == m.top.Name() {
 		return nil, nil
 	}
@@ -29,7 +30,11 @@ func (m *Mount) Predecessors(ctx context.Context) (dirs []objstore.Ino, _ error)
 		return nil, err
 	}
 	for _, d := range root.dirs {
-		if m.concerns(d.path) && (d.parent.removed() || d.parent.path != m.Path) {
+		covered := !d.parent.removed() && d.parent.path == m.Path
+		if nested {
+			covered = mountpoint.Within(d.liveAncestor().path, m.Path)
+		}
+		if m.concerns(d.path) && !covered {
 			dirs = append(dirs, d.attr.Ino)
 		}
 	}

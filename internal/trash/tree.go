@@ -38,6 +38,14 @@ type directory struct {
 
 func (d *directory) removed() bool { return d.attr.Ino != 0 }
 
+// liveAncestor returns the nearest directory at or above d that is not removed.
+func (d *directory) liveAncestor() *directory {
+	for d.removed() {
+		d = d.parent
+	}
+	return d
+}
+
 // isMaildir reports whether a removed directory was a Maildir folder.
 func (d *directory) isMaildir() bool {
 	return slices.ContainsFunc(d.children, func(c *directory) bool { return filepath.Base(c.path) == "cur" })

@@ -80,7 +80,7 @@ func (s *Store) SetHold(ctx context.Context, h Hold, opt RuleOptions, progress f
 	if err != nil {
 		return err
 	}
-	if err := at.checkRuleTarget(cm.VolumeDepth); err != nil {
+	if err := at.checkRuleTarget(cm.AccountLayout()); err != nil {
 		return err
 	}
 	m, err := OpenTrash(at.path)
@@ -88,9 +88,16 @@ func (s *Store) SetHold(ctx context.Context, h Hold, opt RuleOptions, progress f
 		return err
 	}
 	defer m.Close()
+	if err := s.prepareRule(ctx, at, cm.AccountLayout(), opt); err != nil {
+		return err
+	}
+	feature := objstore.FeatureHolds
+	if at.needsNestedRules(cm.AccountLayout()) {
+		feature = objstore.FeatureNestedRules
+	}
 	req := moncmd.Hold{Dir: at.dirs[0], Path: at.inStore(), Above: at.dirs[1:], Seconds: h.Seconds, Until: max(0, h.Until.Unix()), Force: opt.Force, Defer: !opt.Confirmed}
 	// Leaders retain the trash of every directory in Above.
-	removed, err := m.Predecessors(ctx)
+	removed, err := m.Predecessors(ctx, feature == objstore.FeatureNestedRules)
 	if err != nil {
 		return err
 	}
@@ -101,8 +108,8 @@ func (s *Store) SetHold(ctx context.Context, h Hold, opt RuleOptions, progress f
 	if err != nil {
 		return err
 	}
-	if !cm.Allows(objstore.FeatureHolds) {
-		if err := warn(formatNotice(cm)); err != nil {
+	if !cm.Allows(feature) {
+		if err := warn(formatNotice(cm, feature)); err != nil {
 			return err
 		}
 	}
@@ -142,8 +149,8 @@ func warnOfGaps(gaps trash.Gaps, warn func(string) error) error {
 }
 
 // formatNotice describes the side effects of the first hold on a store with the given map.
-func formatNotice(before *objstore.Map) string {
-	text := fmt.Sprintf("the cluster map now has format %d, which earlier releases cannot read", objstore.FeatureHolds.Format())
+func formatNotice(before *objstore.Map, f objstore.Feature) string {
+	text := fmt.Sprintf("the cluster map now has format %d, which earlier releases cannot read", f.Format())
 	if !before.Allows(objstore.FeatureBase64) {
 		text += "; compression now uses the base64 codec"
 	}

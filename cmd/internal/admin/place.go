@@ -120,12 +120,12 @@ func applicable[R any](ctx context.Context, at place, rules []R, placeOf func(*R
 }
 
 // checkRuleTarget fails unless the place can have a trash rule or a tier rule.
-func (at place) checkRuleTarget(accountDepth int) error {
+func (at place) checkRuleTarget(layout objstore.AccountLayout) error {
 	dir := at.dirs[0]
-	isDomain := dir != 0 && dir.Volume() == objstore.RootVolume && strings.Count(at.inStore(), "/") == accountDepth-1
+	isDomain := dir != 0 && dir.Volume() == objstore.RootVolume && layout.AboveAccounts(at.inStore())
 	if !dir.IsVolumeRoot() && !isDomain {
 		return fault.Usage.Errorf("%s is not the mount point, an existing domain or an existing account; accounts are the directories at depth %d",
-			at.path, accountDepth)
+			at.path, layout.Depth)
 	}
 	return nil
 }

@@ -2,6 +2,7 @@ package admin
 
 import (
 	"context"
+	"fmt"
 	"slices"
 	"time"
 
@@ -56,11 +57,11 @@ func (s *Store) SetTier(ctx context.Context, pool string, age time.Duration, opt
 	if err != nil {
 		return err
 	}
-	layout, err := askProcess(ctx, s, adminapi.TrashRules, adminapi.TrashSettingsOf)
+	settings, err := askProcess(ctx, s, adminapi.TrashRules, adminapi.TrashSettingsOf)
 	if err != nil {
 		return err
 	}
-	if err := at.checkRuleTarget(layout.VolumeDepth); err != nil {
+	if err := at.checkRuleTarget(settings.Layout()); err != nil {
 		return err
 	}
 	rule := moncmd.TierRule{Dir: at.dirs[0], Path: at.inStore(), Seconds: int64(age / time.Second), Force: opt.Force}
@@ -72,8 +73,27 @@ func (s *Store) SetTier(ctx context.Context, pool string, age time.Duration, opt
 			return err
 		}
 	}
+	if at.needsNestedRules(settings.Layout()) && age > 0 { // a wrong name must not raise the format
+		if err := s.checkDataPool(ctx, pool); err != nil {
+			return err
+		}
+	}
+	if err := s.prepareRule(ctx, at, settings.Layout(), opt); err != nil {
+		return err
+	}
 	_, err = monop.TierSet.Call(ctx, s.Command, rule)
 	return err
+}
+
+func (s *Store) checkDataPool(ctx context.Context, name string) error {
+	cm, err := s.Map(ctx)
+	if err != nil {
+		return err
+	}
+	if p := cm.PoolNamed(name); p == nil || p.Kind != objstore.DataPool {
+		return fmt.Errorf("there is no data pool %q; see 'pillarbox pool ls': %w", name, objstore.NotFound)
+	}
+	return nil
 }
 
 // checkShipped fails if mail that moves to the pool may leave the off-site copy of log shipping.

@@ -47,10 +47,13 @@ func (s *Store) trashView(ctx context.Context) (v trashView, err error) {
 	return v, err
 }
 
-// parent returns the directory above the place, or 0.
+// parent returns the directory from which the place inherits its rule, or 0.
 func (v trashView) parent() objstore.Ino {
 	if len(v.at.dirs) < 2 {
 		return 0
+	}
+	if inherited := v.Rules.Nearest(v.at.dirs[1:]...); inherited.Dir != root {
+		return inherited.Dir
 	}
 	return v.at.dirs[1]
 }
@@ -99,10 +102,13 @@ func (s *Store) SetRetention(ctx context.Context, retention time.Duration, opt R
 	if err != nil {
 		return err
 	}
-	if err := v.at.checkRuleTarget(v.VolumeDepth); err != nil {
+	if err := v.at.checkRuleTarget(v.Layout()); err != nil {
 		return err
 	}
 	if err := v.checkShortening(ctx, v.applicable[0].Retention(), retention, opt); err != nil {
+		return err
+	}
+	if err := s.prepareRule(ctx, v.at, v.Layout(), opt); err != nil {
 		return err
 	}
 	_, err = monop.TrashSet.Call(ctx, s.Command, moncmd.TrashRule{

@@ -36,6 +36,7 @@ func (m *mount) adminServer() *adminapi.Server {
 	store := adminapi.Enforcer{Require: m.requireFeature, Audit: m.audit}
 	m.serveQuotas(s, store)
 	m.serveTrash(s, store)
+	adminapi.ServeResult(s, adminapi.RefreshAncestors, m.refreshAncestors)
 	adminapi.ShareRange.Serve(s, store, func(ctx context.Context, c objstore.Share) (none, error) { return none{}, m.FS.Share(ctx, c) })
 	adminapi.TrackDevice.Serve(s, func(_ context.Context, d image.Attached) (none, error) { return none{}, m.images.Add(d) })
 	adminapi.FailedDevices.Serve(s, func(context.Context, none) ([]image.Attached, error) { return m.images.Failed(), nil })

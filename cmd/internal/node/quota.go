@@ -26,7 +26,7 @@ func (m *mount) serveQuotas(s *adminapi.Server, store adminapi.Enforcer) {
 }
 
 func (s *Store) getQuota(ctx context.Context, dir quota.Dir) (quota.Entry, error) {
-	if err := s.checkQuotaDir(ctx, dir); err != nil {
+	if _, err := s.checkQuotaDir(ctx, dir); err != nil {
 		return quota.Entry{}, err
 	}
 	return quota.Describe(ctx, s.Client, dir)
@@ -46,7 +46,13 @@ func (s *Store) planQuota(ctx context.Context, c adminapi.QuotaChange) (plan adm
 	if c.Files != nil {
 		limit.Files = *c.Files
 	}
+	nested := false
 	plan.Apply = func() (quota.Entry, error) {
+		if nested {
+			if err := s.prepareNestedQuota(ctx, c.Dir.Ino); err != nil {
+				return quota.Entry{}, fmt.Errorf("%s: %w", plan.Action, err)
+			}
+		}
 		if err := quota.Set(ctx, s.Client, c.Dir.Ino, limit); err != nil {
 			return quota.Entry{}, fmt.Errorf("%s: %w", plan.Action, err)
 		}
@@ -56,9 +62,10 @@ func (s *Store) planQuota(ctx context.Context, c adminapi.QuotaChange) (plan adm
 		plan.SkipFeature = true
 		return plan, nil
 	}
-	if err := s.checkQuotaDir(ctx, c.Dir); err != nil || c.Dir.IsAccount() {
+	if nested, err = s.checkQuotaDir(ctx, c.Dir); err != nil || c.Dir.IsAccount() {
 		return plan, err
 	}
+	plan.SkipFeature = nested // nested rules include quotas
 	return plan, s.checkDomainMail(ctx, c.Dir)
 }
 
@@ -83,28 +90,31 @@ func (s *Store) checkDomainMail(ctx context.Context, dir quota.Dir) error {
 		"keep the mail in a subdirectory such as Maildir, or use the mail server's quota: %w", dir.Path, s.Client.Map().VolumeDepth, objstore.Invalid)
 }
 
-// checkQuotaDir fails unless dir is an account, or a directory one level above the accounts.
-func (s *Store) checkQuotaDir(ctx context.Context, dir quota.Dir) error {
+// checkQuotaDir fails unless dir is an account or a directory above accounts. The mount point
+// qualifies only at depth 1. It reports whether a quota on dir needs nested rules.
+func (s *Store) checkQuotaDir(ctx context.Context, dir quota.Dir) (nested bool, _ error) {
 	if dir.IsAccount() {
-		return nil
+		return false, nil
 	}
-	accountDepth, depth := s.Client.Map().VolumeDepth, 0
+	layout := s.Client.Map().AccountLayout()
 	refusal := fmt.Errorf("%s is neither an account nor a domain; accounts are the directories at depth %d below the mount point: %w",
-		dir.Path, accountDepth, objstore.Invalid)
-	for ino := dir.Ino; ino != objstore.VolumeRoot(objstore.RootVolume); depth++ {
-		a, err := s.Client.GetAttr(ctx, ino)
-		if err != nil {
-			return fmt.Errorf("%s: %w", dir.Path, err)
-		}
-		if !a.IsDir() || ino.Volume() != objstore.RootVolume || depth >= accountDepth {
-			return refusal
-		}
-		ino = a.Parent
+		dir.Path, layout.Depth, objstore.Invalid)
+	a, err := s.Client.GetAttr(ctx, dir.Ino)
+	if err != nil {
+		return false, fmt.Errorf("%s: %w", dir.Path, err)
 	}
-	if depth != accountDepth-1 {
-		return refusal
+	isRoot := dir.Ino == objstore.VolumeRoot(objstore.RootVolume)
+	if !a.IsDir() || dir.Ino.Volume() != objstore.RootVolume || isRoot && layout.Depth > 1 {
+		return false, refusal
 	}
-	return nil
+	inStore, err := objstore.DirPath(ctx, s.Client, dir.Ino)
+	if err != nil {
+		return false, fmt.Errorf("%s: %w", dir.Path, err)
+	}
+	if !layout.AboveAccounts(inStore) {
+		return false, refusal
+	}
+	return layout.Nests(inStore), nil
 }
 
 // enableQuotas raises the format of a single-node store. A cluster's needs an admin.

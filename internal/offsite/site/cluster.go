@@ -141,6 +141,9 @@ func (c *Cluster) change(ctx context.Context, edit func(mon.SiteState, *moncmd.S
 		cm, err := call(ctx, c, monop.SiteSet, req)
 		if err == nil {
 			c.setMap(cm)
+			if req.Settings != nil && req.Settings.NestedRules && !cm.Allows(objstore.FeatureNestedRules) { // an older monitor ignores the field
+				return fmt.Errorf("the mail needs cluster map format %d; upgrade the cluster of %s: %w", objstore.FeatureNestedRules.Format(), c.access.Conf, objstore.Unsupported)
+			}
 		}
 		if !errors.Is(err, objstore.Stale) {
 			return err

@@ -35,6 +35,7 @@ type poolPlan struct {
 
 func (plan poolPlan) settings(ctx context.Context, from, to *objstore.Map) (*moncmd.SiteSettings, error) {
 	s := &moncmd.SiteSettings{Rules: from.Rules, Trash: from.Trash, Holds: from.Holds, Tier: from.Tier, Compression: from.Compression}
+	s.NestedRules, s.HashedHomes = from.Allows(objstore.FeatureNestedRules), from.HashedHomes
 	var errs []error
 	for _, source := range from.Pools {
 		p, err := plan.pool(ctx, source, to)
