@@ -31,21 +31,29 @@ func (a accountName) URL() string { return "/account?name=" + url.QueryEscape(st
 // QuotaURL receives the quota form. Unlike a form field, a URL preserves every byte of the name.
 func (a accountName) QuotaURL() string { return "/account/quota?name=" + url.QueryEscape(string(a)) }
 
-func parseAccountName(s string, depth int) (accountName, error) {
-	if !isRelativePath(s) || strings.Count(s, "/") != depth-1 {
-		return "", fmt.Errorf("%q is not an account; accounts are the directories at depth %d below the mount point", s, depth)
+func parseAccountName(s string, layout objstore.AccountLayout) (accountName, error) {
+	if !isRelativePath(s) || !layout.AtAccountDepth(s) {
+		return "", fmt.Errorf("%q is not an account; accounts are the directories at depth %d below the mount point", s, layout.Depth)
 	}
 	return accountName(s), nil
 }
 
-// parseName also accepts a bucket, which has a quota and a trash as an account does.
+// parseName also accepts an existing account at another depth, such as a bucket.
 func (s *store) parseName(text string) (accountName, error) {
-	if objstore.CheckName(text) == nil {
-		if ino, err := inodeOf(filepath.Join(s.point, text)); err == nil && (quota.Dir{Ino: ino}).IsAccount() {
-			return accountName(text), nil
-		}
+	name, err := parseAccountName(text, s.layout)
+	if err != nil && isRelativePath(text) && isAccount(filepath.Join(s.point, text)) {
+		return accountName(text), nil
 	}
-	return parseAccountName(text, s.depth)
+	return name, err
+}
+
+// isAccount reports whether a path leads to an account without a symbolic link.
+func isAccount(path string) bool {
+	if resolved, err := filepath.EvalSymlinks(path); err != nil || resolved != path {
+		return false
+	}
+	ino, err := inodeOf(path)
+	return err == nil && quota.Dir{Ino: ino}.IsAccount()
 }
 
 // isRelativePath reports whether a path consists of file names, without "." and "..".
@@ -81,23 +89,21 @@ func inodeOf(path string) (objstore.Ino, error) {
 
 // exactNames maps inodes to the accounts whose names are not UTF-8. JSON replaces such bytes.
 func (s *store) exactNames() map[objstore.Ino]accountName {
-	level := []string{""}
-	for range s.depth {
-		var below []string
-		for _, dir := range level {
-			entries, _ := os.ReadDir(filepath.Join(s.point, dir)) // its accounts keep their inexact names
-			for _, e := range entries {
-				if e.IsDir() {
-					below = append(below, filepath.Join(dir, e.Name()))
-				}
-			}
-		}
-		level = below
-	}
 	names := map[objstore.Ino]accountName{}
-	for _, name := range slices.DeleteFunc(level, utf8.ValidString) {
-		if ino, err := inodeOf(filepath.Join(s.point, name)); err == nil {
-			names[ino] = accountName(name)
+	for dirs := []string{""}; len(dirs) > 0; dirs = dirs[1:] {
+		entries, _ := os.ReadDir(filepath.Join(s.point, dirs[0])) // its accounts keep their inexact names
+		for _, e := range entries {
+			name := filepath.Join(dirs[0], e.Name())
+			above := s.layout.AboveAccounts(name)
+			if !e.IsDir() || !above && utf8.ValidString(name) {
+				continue
+			}
+			ino, err := inodeOf(filepath.Join(s.point, name))
+			if err == nil && ino.IsVolumeRoot() {
+				names[ino] = accountName(name)
+			} else if above {
+				dirs = append(dirs, name)
+			}
 		}
 	}
 	return names

@@ -34,7 +34,7 @@ func (s *server) accounts(w http.ResponseWriter, r *http.Request) {
 	}
 	found := search(all.rows, page.Query, page.Order)
 	page.Rows, page.Pager = paginate(found, r.URL)
-	name, err := parseAccountName(page.Query, s.store.depth)
+	name, err := parseAccountName(page.Query, s.store.layout)
 	if err == nil && !slices.ContainsFunc(found, func(a accountRow) bool { return a.Name == name }) {
 		page.Unlisted = name
 	}

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"pillarbox/internal/trash"
+	"pillarbox/objstore"
 	"pillarbox/objstore/quota"
 )
 
@@ -89,7 +90,7 @@ func FuzzAccountName(f *testing.F) {
 		f.Add(s)
 	}
 	f.Fuzz(func(t *testing.T, s string) {
-		name, err := parseAccountName(s, 2)
+		name, err := parseAccountName(s, objstore.AccountLayout{Depth: 2})
 		if err != nil {
 			return
 		}

@@ -28,7 +28,8 @@ type store struct {
 	admin *admin.Store
 	top   admin.Top
 	fsid  string
-	depth int // of accounts below the mount point
+
+	layout objstore.AccountLayout // when the dashboard started
 }
 
 func openStore(ctx context.Context, opt Options) (*store, error) {
@@ -41,7 +42,7 @@ func openStore(ctx context.Context, opt Options) (*store, error) {
 	if err != nil {
 		return nil, err
 	}
-	s.fsid, s.depth = status.FSID, status.Depth
+	s.fsid, s.layout = status.FSID, objstore.AccountLayout{Depth: status.Depth, HashedHomes: status.HashedHomes}
 	if s.admin, err = admin.Open(admin.Selector{Point: point, Conf: opt.Conf, ConfGiven: opt.ConfGiven, Log: opt.Log}); err != nil {
 		return nil, err
 	}

@@ -84,7 +84,7 @@ func (m *mount) sampleAccounts() (homes []string, _ error) {
 			continue
 		}
 		for _, e := range entries {
-			if e.IsDir() && e.Name()[0] != '.' && m.depthOf(dir) < objstore.MaxVolumeDepth {
+			if e.IsDir() && e.Name()[0] != '.' && m.hashedDepthOf(dir) < objstore.MaxVolumeDepth {
 				pending = append(pending, filepath.Join(dir, e.Name()))
 			}
 		}
@@ -105,24 +105,39 @@ func holdsMail(dir string) bool {
 // userVariable matches the user's name in the paths of Dovecot 2.3, Dovecot 2.4 and Exim.
 var userVariable = regexp.MustCompile(`%[-\d.A-Z]*[un]|%\{(owner_)?user|\$\{?local_part(_data)?\b`)
 
-// depthOf returns the depth of the user's own directory in a path. It is 0 if the path is not below the mount point.
-func (m *mount) depthOf(path string) int {
+// hashVariable matches a name that Dovecot 2.3, Dovecot 2.4 or Exim expands to one character.
+var hashVariable = regexp.MustCompile(`^(%(-?\d+\.)?1[A-Z]*[und]|%\{[^}]*substr\(-?\d+, *1\)[^}]*\}|\$\{(length_1|substr_-?\d+_1):.*\})$`)
+
+func isHashDirectory(name string) bool {
+	return objstore.IsHashName(name) || hashVariable.MatchString(name)
+}
+
+// homeOf returns the names that lead to the user's own directory in a path. It is empty if the path is not below the mount point.
+func (m *mount) homeOf(path string) []string {
 	rest, ok := strings.CutPrefix(path, m.point+"/")
 	if !ok {
-		return 0
+		return nil
 	}
 	names := strings.Split(rest, "/")
 	for i, name := range slices.Backward(names) {
 		if userVariable.MatchString(name) {
-			return i + 1
+			return names[:i+1]
 		}
 	}
 	for i, name := range names {
 		if slices.Contains(mailDirectories, name) || strings.HasPrefix(name, ".") {
-			return i
+			return names[:i]
 		}
 	}
-	return len(names)
+	return names
+}
+
+// depthOf returns the depth of the user's own directory in a path. It is 0 if the path is not below the mount point.
+func (m *mount) depthOf(path string) int { return len(m.homeOf(path)) }
+
+// hashedDepthOf is depthOf without the directories that hashed homes do not count.
+func (m *mount) hashedDepthOf(path string) int {
+	return len(slices.DeleteFunc(m.homeOf(path), isHashDirectory))
 }
 
 func (h *Host) checkLayout(ctx context.Context, r *Result) {
@@ -141,9 +156,9 @@ func (h *Host) checkLayout(ctx context.Context, r *Result) {
 		compared := false
 		for _, source := range append(h.mailServers(ctx, m, r), mailServer{Name: "The store", Homes: accounts}) {
 			for _, path := range source.Homes {
-				depth := m.depthOf(resolve(path))
-				if compared = compared || depth > 0; depth > 0 && depth != st.VolumeDepth {
-					r.add(wrongDepth(source.Name, path, depth, st.VolumeDepth))
+				compared = compared || m.depthOf(resolve(path)) > 0
+				if f, found := m.misplaced(source.Name, path, st.Layout()); found {
+					r.add(f)
 					break
 				}
 			}
@@ -152,6 +167,35 @@ func (h *Host) checkLayout(ctx context.Context, r *Result) {
 			r.unknown("found no home in %s or in the mail servers' settings; deliver a message and run doctor again", m.point)
 		}
 	}
+}
+
+// misplaced returns a finding if a home is not an account, or would not become one.
+func (m *mount) misplaced(source, path string, layout objstore.AccountLayout) (_ Finding, found bool) {
+	resolved := resolve(path)
+	depth, hashedDepth := m.depthOf(resolved), m.hashedDepthOf(resolved)
+	if depth == 0 {
+		return Finding{}, false
+	}
+	if !layout.HashedHomes {
+		f := wrongDepth(source, path, depth, layout.Depth)
+		if hashedDepth == layout.Depth {
+			f.Advice = fmt.Sprintf("Run 'pillarbox hashed-homes enable %s', so that one-character directories do not count. "+
+				"Existing accounts stay as they are (docs/planning.md#hashed-homes).", m.point)
+		}
+		return f, depth != layout.Depth
+	}
+	// An existing home may be older than the setting.
+	st, err := stat(filepath.Join(m.point, filepath.Join(m.homeOf(resolved)...)))
+	switch exists := err == nil; {
+	case exists && objstore.Ino(st.Ino).IsVolumeRoot():
+		return Finding{}, false
+	case exists && hashedDepth == layout.Depth:
+		return Finding{
+			Problem: fmt.Sprintf("%s has a home (%s) that is not an account, because it or a directory above it was created before hashed homes were enabled.", source, path),
+			Advice:  "Rename the account above the home, copy the homes back to their paths, and remove the renamed account (docs/planning.md#hashed-homes).",
+		}, true
+	}
+	return wrongDepth(source, path, hashedDepth, layout.Depth), hashedDepth != layout.Depth
 }
 
 func wrongDepth(source, path string, depth, want int) Finding {
