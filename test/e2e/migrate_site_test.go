@@ -119,9 +119,9 @@ func TestMigrateHomesOfSystemUsers(t *testing.T) {
 	closed, delivered := old.base+"/closed", old.base+"/delivered"
 	kick := fmt.Sprintf("--kick=[ $(stat -c %%a %s) != 0 ] || { touch %s; until [ -e %s ]; do sleep .1; done; }", home, closed, delivered)
 	migrate := []string{"migrate", "--force", kick, old.mail, s.mail}
-	must(t, 0, "postconf", "-e", "mailbox_command = procmail")
+	ok(t, "postconf", exec.Command("postconf", "-e", "mailbox_command = procmail").Run())
 	wantOutput(t, true, "procmail would deliver to /var/mail", migrate...)
-	must(t, 0, "postconf", "-X", "mailbox_command")
+	ok(t, "postconf", exec.Command("postconf", "-X", "mailbox_command").Run())
 	wantOutput(t, true, "set local_delivery_status_filter", migrate...)
 
 	_ = p.master.stop(t) // Postfix ends by the signal
@@ -140,7 +140,7 @@ func TestMigrateHomesOfSystemUsers(t *testing.T) {
 	c.complete(t, 1)
 }
 
-// TestGrownSiteMigrates moves a domain of the busy site out of the store and back in. Both mail hosts serve it meanwhile.
+// TestGrownSiteMigrates moves accounts of the busy site out of the store and back in. Both mail hosts serve them meanwhile.
 func TestGrownSiteMigrates(t *testing.T) {
 	harness.Long(t)
 	g := startGrownSite(t.Context(), t, grownOptions{directLinks: true})
@@ -150,7 +150,11 @@ func TestGrownSiteMigrates(t *testing.T) {
 	kick := fmt.Sprintf(`--kick=doveadm -c %s kick "$1"`, g.servers["s2"].dovecot.conf)
 	g.load.start()
 	g.awaitLoad()
-	t.Log(g.admin("migrate", "--back", "--settle=1s", kick, "--only=example.org", old, s1.mail))
+	back := []string{"migrate", "--back", "--settle=1s", kick, old, s1.mail}
+	for _, user := range []string{sieveUser, mdboxUser, searchUser, publicUser} {
+		back = append(back, "--only="+homeOf(user))
+	}
+	t.Log(g.admin(back...))
 	g.awaitLoad()
 	out := g.admin("migrate", "--settle=1s", kick, old, s1.mail)
 	if t.Log(out); !strings.Contains(out, "The old disks can be retired") {
