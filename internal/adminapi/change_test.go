@@ -29,6 +29,8 @@ var unaudited = map[string]string{
 
 	"Drop": "maintenance", "Warmup": "maintenance", "Convert": "maintenance", "Backup": "maintenance",
 	"Scrub": "maintenance", "Rewrapped": "maintenance", "TrackDevice": "maintenance",
+
+	"RefreshAncestors": "maintenance", // the monitors record the rule that follows
 }
 
 // declaration is a route as it is written in the source.

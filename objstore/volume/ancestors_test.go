@@ -83,9 +83,11 @@ func TestRootVolumeAppliesNestedHold(t *testing.T) {
 		return objstore.Rename{OldParent: from, OldName: name, NewParent: to, NewName: name}
 	}
 	s.dir(s.other, "x")
-	s.fails(move("alice", s.l, s.other), objstore.NotPermitted)
-	s.fails(move("l", s.a, s.other), objstore.NotPermitted)
-	s.fails(move("x", s.other, s.l), objstore.NotPermitted)
+	for _, c := range []objstore.Change{move("alice", s.l, s.other), move("l", s.a, s.other), move("x", s.other, s.l)} {
+		if _, _, err := ApplyWithTrash(&s.v, c, s.now, TrashPolicy{Holds: s.holds, Nested: true}); !errors.Is(err, errHeld) {
+			t.Errorf("%+v: %v, want a refusal", c, err)
+		}
+	}
 	s.must(move("alice", s.l, s.b))
 	s.must(move("alice", s.b, s.l))
 
