@@ -101,6 +101,19 @@ func TestHashedHomes(t *testing.T) {
 	s.backUpAndRestore(t).checkRestored(t)
 }
 
+func TestHashedHomesRestoredIntoCluster(t *testing.T) {
+	harness.Long(t)
+	s := newHashedSite(t, harness.Options{})
+	harness.Run(t, "hashed-homes", "enable", s.mail)
+	s.setRules(t)
+	keys, backups := s.backUp(t)
+	c := harness.StartCluster(t)
+	harness.Run(t, "restore", "--key-file", keys, "--from", backups, "--conf", c.Conf)
+	c.Join("mx", s.base+"/client")
+	newHashedSite(t, harness.Options{Conf: s.base + "/client", Args: []string{"--key-file", keys}}).checkRestored(t)
+	wantOutput(t, false, "done", "quota", "enable", "--nested", "--conf", c.Conf)
+}
+
 // setRules gives each of three domains a rule, with accounts from before and after it.
 func (s hashedSite) setRules(t *testing.T) {
 	s.addUsers(t, "alice@quota.test", "bob@quota.test", "alice@hold.test", "gone@hold.test", "alice@trash.test", "alice@other.test")
@@ -144,11 +157,18 @@ func (s hashedSite) setRules(t *testing.T) {
 	ok(t, "delivering to another domain", s.deliver(t, "alice@other.test"))
 }
 
-func (s hashedSite) backUpAndRestore(t *testing.T) hashedSite {
-	keys, backups, data := s.base+"/keys", s.base+"/backups", s.base+"/restored"
+// backUp returns the key file and the location.
+func (s hashedSite) backUp(t *testing.T) (keys, backups string) {
+	keys, backups = s.base+"/keys", s.base+"/backups"
 	harness.Run(t, "key", "create", "--key-file", keys)
 	mkdir(t, backups, 0, 0o700)
 	harness.Run(t, "backup", "--key-file", keys, "--to", backups, s.mail)
+	return keys, backups
+}
+
+func (s hashedSite) backUpAndRestore(t *testing.T) hashedSite {
+	keys, backups := s.backUp(t)
+	data := s.base + "/restored"
 	harness.Run(t, "restore", "--key-file", keys, "--from", backups, "--data", data)
 	return newHashedSite(t, harness.Options{Data: data, Args: []string{"--key-file", keys}})
 }
