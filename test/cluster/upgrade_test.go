@@ -482,6 +482,28 @@ func TestUpgradeDaemonFormat(t *testing.T) {
 	c.run("fsck", "--data", c.path("node"))
 }
 
+// TestUpgradeHashedHomes checks that release 0.4 refuses a store with map format 13, whose
+// volume records it cannot read, and leaves it intact.
+func TestUpgradeHashedHomes(t *testing.T) {
+	c := clusterOfRelease(t, fourthRelease)
+	released, point := c.bin, c.path("mnt")
+	all, d := c.upgradeNode()
+	c.run("hashed-homes", "enable", point)
+	succeeds(t, os.MkdirAll(point+"/example.org/a/l/alice", 0o700))
+	c.stop(d)
+
+	c.bin = released
+	_, err := c.try(d.args...)
+	if exit := (*exec.ExitError)(nil); !errors.As(err, &exit) || exit.ExitCode() != 6 || !strings.Contains(err.Error(), "has format 13") {
+		t.Errorf("release 0.4 does not refuse the store: %v", err)
+	}
+	c.upgrade(d)
+	awaitMount(d, point)
+	all.verify(point)
+	c.stop(d)
+	c.run("fsck", "--data", c.path("node"))
+}
+
 // TestUpgradeUnfinishedTransfer checks that the released program refuses an OSD that
 // was stopped during a snapshot transfer.
 func TestUpgradeUnfinishedTransfer(t *testing.T) {
