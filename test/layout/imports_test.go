@@ -15,7 +15,7 @@ import (
 var layers = [][]string{
 	{"objstore", "guard", "mon/pki", "internal", "docs"},
 	{"objstore/client", "objstore/seal", "objstore/pool", "objstore/s3", "objstore/ship", "objstore/keep", "objstore/pack", "objstore/tier", "objstore/internal/upload", "internal/simpool", "internal/bodycopy"},
-	{"osd", "internal/dbdir", "internal/siteapi", "mon", "cachefs"},
+	{"osd", "internal/dbdir", "internal/siteapi", "mon", "cachefs", "internal/filecopy"},
 	{"osd/osdrpc", "mon/monrpc", "mon/member", "fusefs"},
 	{"cachefs/stack"},
 	{

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"pillarbox/internal/filecopy"
 	"pillarbox/internal/maildir"
 	"pillarbox/objstore"
 	"pillarbox/objstore/volume"
@@ -148,7 +149,7 @@ func (a *account) reportFailures(replicas []*account) {
 	for _, f := range a.failures {
 		supplies := func(b *account) bool { return b != a && a.sameTarget(b) && b.settled[f.file.version()] }
 		if !slices.ContainsFunc(replicas, supplies) {
-			a.fail(f.file.path(), f.err, locked && !errors.Is(f.err, errDamaged))
+			a.fail(f.file.path(), f.err, locked && !errors.Is(f.err, filecopy.ErrDamaged))
 		}
 	}
 }

@@ -4,10 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
-	"strings"
 
-	"pillarbox/cachefs"
+	"pillarbox/internal/filecopy"
 	"pillarbox/objstore"
 	"pillarbox/objstore/seal"
 )
@@ -93,17 +91,11 @@ func (r *rescuer) copy(ctx context.Context, src, dst *node) error {
 		return err
 	}
 	losses := r.to.OpenDir(dir)
-	_, out, err := r.to.Create(ctx, creation(dir, "", src.attr))
+	out, err := filecopy.Unnamed(ctx, r.from.FS, src.attr, r.to.FS, dir)
 	if err != nil {
 		return err
 	}
 	defer out.Release()
-	if err := r.copyContents(ctx, src.attr, out); err != nil {
-		return err
-	}
-	if err := r.copyAttrs(ctx, src.attr, out.Ino()); err != nil {
-		return err
-	}
 	if _, err := r.to.Link(ctx, objstore.Link{Ino: out.Ino(), Parent: dir, Name: dst.name}); err != nil {
 		return err
 	}
@@ -120,74 +112,15 @@ func (r *rescuer) checkEncryption(ctx context.Context, from, to objstore.VolumeI
 	return errors.New("the file is encrypted, and its account at the new primary is not")
 }
 
-func (r *rescuer) copyContents(ctx context.Context, src objstore.Attr, out *cachefs.Handle) error {
-	err := r.from.read(ctx, src, func(data []byte, off uint64) error {
-		_, err := out.Write(ctx, data, off, cachefs.WriteOptions{})
-		return err
-	})
-	if err != nil {
-		return err
-	}
-	return out.Fsync(ctx)
-}
-
 // damagedTwin reports whether the new primary has a file but not its contents. That matters
 // in diverged stores, because the old one then gives up its copy.
 func (r *rescuer) damagedTwin(ctx context.Context, twin *objstore.Attr) (bool, error) {
 	if twin == nil || !r.opt.Diverged || twin.Mode&objstore.ModeType != objstore.ModeRegular {
 		return false, nil
 	}
-	err := r.to.read(ctx, *twin, func([]byte, uint64) error { return nil })
-	if errors.Is(err, errDamaged) || objstore.Gone(err) {
+	err := filecopy.Read(ctx, r.to.FS, *twin, func([]byte, uint64) error { return nil })
+	if errors.Is(err, filecopy.ErrDamaged) || objstore.Gone(err) {
 		return true, nil
 	}
 	return false, err
-}
-
-// read passes the contents of a file to fn.
-func (s Store) read(ctx context.Context, src objstore.Attr, fn func(data []byte, off uint64) error) error {
-	in, err := s.Open(ctx, src.Ino)
-	if err != nil {
-		return err
-	}
-	defer in.Release()
-	buf := make([]byte, min(src.Size, objstore.ChunkSize))
-	for off := uint64(0); off < src.Size; off += uint64(len(buf)) {
-		buf = buf[:min(uint64(len(buf)), src.Size-off)]
-		n, err := in.Read(ctx, buf, off)
-		if errors.Is(err, objstore.Corrupt) && !errors.Is(err, objstore.Unavailable) {
-			return fmt.Errorf("%w: %w", errDamaged, err)
-		}
-		if err == nil && n < len(buf) {
-			err = io.ErrUnexpectedEOF
-		}
-		if err == nil {
-			err = fn(buf, off)
-		}
-		if err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-func (r *rescuer) copyAttrs(ctx context.Context, src objstore.Attr, dst objstore.Ino) error {
-	names, err := r.from.ListXattr(ctx, src.Ino)
-	if err != nil {
-		return err
-	}
-	for _, name := range names {
-		if !strings.HasPrefix(name, "user.") {
-			continue
-		}
-		value, err := r.from.GetXattr(ctx, src.Ino, name)
-		if err == nil {
-			err = r.to.SetXattr(ctx, objstore.SetXattr{Ino: dst, Name: name, Value: value})
-		}
-		if err != nil {
-			return err
-		}
-	}
-	_, err = r.to.SetAttr(ctx, objstore.SetAttr{Ino: dst, Set: objstore.SetMtime, Mtime: src.Mtime}, false, cachefs.Caller{})
-	return err
 }

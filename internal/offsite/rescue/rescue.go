@@ -193,9 +193,6 @@ func (s Store) attrOf(ctx context.Context, e objstore.DirEntry) (objstore.Attr, 
 	return s.GetAttr(ctx, e.Ino)
 }
 
-// errDamaged marks the failure of a file that nobody can read any more.
-var errDamaged = errors.New("it is damaged")
-
 func (r *rescuer) isNew(n *node) bool { return n.attr.Ino.Local() >= r.opt.Forks[n.attr.Ino.Volume()] }
 
 // isFolder reports whether a directory is a Maildir folder.

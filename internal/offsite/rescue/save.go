@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"pillarbox/internal/filecopy"
 	"pillarbox/objstore"
 	"pillarbox/objstore/volume"
 )
@@ -144,7 +145,7 @@ func (a *account) outdated(ctx context.Context, n *node) bool {
 // digest hashes the first file.Size bytes of a file.
 func (s Store) digest(ctx context.Context, file objstore.Attr) (string, error) {
 	sum := sha256.New()
-	err := s.read(ctx, file, func(data []byte, _ uint64) error {
+	err := filecopy.Read(ctx, s.FS, file, func(data []byte, _ uint64) error {
 		_, err := sum.Write(data)
 		return err
 	})
