@@ -92,14 +92,22 @@ func (r *raw) Readlink(_ <-chan struct{}, in *fuse.InHeader) ([]byte, fuse.Statu
 
 // Link implements fuse.RawFileSystem.
 func (r *raw) Link(_ <-chan struct{}, in *fuse.LinkIn, name string, out *fuse.EntryOut) fuse.Status {
+	c := objstore.Link{Ino: objstore.Ino(in.Oldnodeid), Parent: objstore.Ino(in.NodeId), Name: name}
+	if c.Ino.Volume() != c.Parent.Volume() {
+		copied, err := r.copyForLink(c)
+		if err != nil {
+			return r.status("link", in.NodeId, err)
+		}
+		defer copied.Release()
+		c.Ino = copied.Ino()
+	}
 	defer r.dirs.change(in.NodeId, in.NodeId)()
 	l := r.lent(objstore.Ino(in.NodeId), name)
-	c := objstore.Link{Ino: objstore.Ino(in.Oldnodeid), Parent: objstore.Ino(in.NodeId), Name: name}
 	a, err := r.forceReply(&in.InHeader, c.Ino, false, func() (objstore.Attr, error) { return r.dotlocks.Link(r.ctx, in.Pid, c) })
 	if errors.Is(err, objstore.Unavailable) && !r.shared {
 		// The link was applied but not shipped, and a retry would duplicate the message.
 		// In a cluster the name might be another host's, so it stays.
-		undo := r.fs.Remove(r.ctx, objstore.Remove{Parent: objstore.Ino(in.NodeId), Name: name, Only: objstore.Ino(in.Oldnodeid)})
+		undo := r.fs.Remove(r.ctx, objstore.Remove{Parent: objstore.Ino(in.NodeId), Name: name, Only: c.Ino})
 		if undo != nil && !objstore.Gone(undo) {
 			r.log.Warn("cannot remove the name of a failed link", "name", name, "err", undo)
 		}

@@ -31,7 +31,7 @@ func basePrefix() string { return fmt.Sprintf("%s/e2e-%d-", os.TempDir(), os.Get
 func TestMain(m *testing.M) {
 	os.Exit(harness.Suite(func() int { return run(m) }, harness.RealMail, harness.Azurite,
 		serversRoot+"/usr/sbin/exim4", "/usr/lib/dovecot/pop3", "/usr/lib/dovecot/modules/lib21_fts_xapian_plugin.so", "sievec",
-		"mutt", "mbsync", "rsync", "nft", "inotifywait"))
+		"mutt", "mbsync", "rsync", "restic", "nft", "inotifywait"))
 }
 
 func run(m *testing.M) int {

@@ -16,7 +16,7 @@ var clusterConf string
 // TestOnCluster repeats the cases on mounts of one three-OSD cluster.
 func TestOnCluster(t *testing.T) {
 	onCluster(t,
-		TestPosixtest, TestLink, TestFcntlLocks, TestOFDLocks, TestFlock,
+		TestPosixtest, TestLink, TestLinkAcrossAccounts, TestFcntlLocks, TestOFDLocks, TestFlock,
 		TestUnlinkedButOpen, TestRemovedButHeld, TestTmpfile, TestOpen, TestSync, TestSplice,
 		TestAccess, TestDirectoryRights, TestOwnership, TestSetID, TestRun,
 		TestReaddir, TestReaddirEnds, TestRename, TestNames, TestSymlinks,
