@@ -3,7 +3,7 @@ version: "2"
 run:
   tests: true
   allow-serial-runners: true
-  build-tags: [beside, ceph, crushtool, scale]
+  build-tags: [beside, ceph, crushtool, guest, scale]
 linters:
   default: standard
 issues:

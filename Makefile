@@ -149,10 +149,12 @@ test-ci: lint test-suites
 
 # The Debian releases whose kernels `make test-kernels` boots: Linux 6.1 and 5.10.
 KERNELS ?= bookworm bullseye
+# A regular expression that selects among the tests in test/kernels/guest.sh.
+TESTS ?=
 
 .PHONY: test-kernels kernel-deps
 test-kernels: $(KERNELS:%=.cache/kernel/%) | kernel-deps
-	test/kernels/run.sh $^
+	TESTS='$(value TESTS)' test/kernels/run.sh $^
 
 kernel-deps: modules
 	@test/install.sh kernels

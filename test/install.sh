@@ -149,7 +149,8 @@ suite_deps() {
 
 kernel_deps() {
 	install_service dovecot-core dovecot.service dovecot.socket
-	apt_install qemu-system-x86 kmod cpio xz-utils e2fsprogs iproute2 debian-archive-keyring
+	apt_install qemu-system-x86 kmod cpio xz-utils e2fsprogs iproute2 debian-archive-keyring netbase
+	unpack nfs-kernel-server nfs-common rpcbind # only the guest runs them
 }
 
 # Azurite, which is Azure's storage on one machine, with all it needs at the versions

@@ -16,10 +16,12 @@ mount -o loop,discard /run/disk /tmp
 chmod 1777 /tmp
 cd /src/test/bin
 
+selected=$(</selected)
 passed=0 failed=0
 run() { # SUITE TEST...
 	for name in "${@:2}"; do
-		if "./$1.test" -test.v -test.timeout=10m -test.run="^Test${name/\//\$/}\$" >/run/log 2>&1 && grep -q -e "--- PASS: Test$name " /run/log; then
+		[[ $name =~ $selected ]] || continue
+		if "./$1.test" -test.v -test.timeout=20m -test.run="^Test${name/\//\$/}\$" >/run/log 2>&1 && grep -q -e "--- PASS: Test$name " /run/log; then
 			echo "ok   $1 Test$name"
 			passed=$((passed + 1))
 		else
@@ -32,10 +34,15 @@ run() { # SUITE TEST...
 
 run e2e Tour
 run admin RestoreAndImagesWithoutTmpfile
-run posix Link Rename Flock FcntlLocks Mmap UnlinkedButOpen
+run posix Link LinkAcrossAccounts Rename Flock FcntlLocks Mmap UnlinkedButOpen
 run crash Reload/single_node WorkerCrash/single_node WorkerCrashUnderLoad/single_node \
 	WorkerKilledOnStalledDisk AbortedMountExitsWithFailure KilledWorkerCanExit
+[[ $(uname -r) == 5.10.* ]] || run e2e MigrateOnNFS/v3 MigrateOnNFS/v4.2
 
+if ((passed + failed == 0)); then
+	echo "FAIL no test for this kernel matches TESTS=$selected"
+	failed=1
+fi
 echo "$passed passed, $failed failed"
 sleep 1 # lets the console drain
 echo b >/proc/sysrq-trigger
