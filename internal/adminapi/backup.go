@@ -25,7 +25,7 @@ type BackupRequest struct {
 	Full      bool          `json:",omitempty"` // see ship.BackupOptions
 	Adopt     bool          `json:",omitempty"` // accept a location that was emptied, or that the original of this store has used
 
-	// AcceptLoss continues in a location although a placement group has lost mail that it has.
+	// AcceptLoss continues in a location although it may have mail that the store lacks.
 	AcceptLoss bool `json:",omitempty"`
 
 	// ToDir is the directory that the caller sees at To, if any.

@@ -24,6 +24,9 @@ type Bookmarks interface {
 // ErrForked refuses a backup of a store that may have reused the chunk IDs of earlier backups.
 var ErrForked = errors.New("the store has gone back in time or was cloned since the last backup there, and that backup may have mail that the store has lost; restore that backup into a new directory, deliver its mail with 'pillarbox rescue', and then back up to a new location")
 
+// ErrRolledBack is the ErrForked of a whole store, as opposed to that of a placement group.
+var ErrRolledBack = fmt.Errorf("%w", ErrForked)
+
 // advanceMark checks the store's history, and writes the owner marker with a new bookmark.
 func (bs *Backups) advanceMark(ctx context.Context, opt BackupOptions) error {
 	if opt.Bookmarks != nil {
@@ -32,7 +35,7 @@ func (bs *Backups) advanceMark(ctx context.Context, opt BackupOptions) error {
 			return fmt.Errorf("check the store's history: %w", err)
 		}
 		if !b.Includes(bs.mark.Bookmark) {
-			return ErrForked
+			return ErrRolledBack
 		}
 		b = b.Next()
 		if err := opt.Bookmarks.Save(ctx, bs.mark.ID, b); err == nil {

@@ -67,7 +67,21 @@ func (r *driver) find(ctx context.Context, location pool.Store, open shipping.Op
 	if err != nil {
 		return nil, err
 	}
+	if !r.opt.At.IsZero() {
+		r.warnOfNewer(ctx, backups, b)
+	}
 	return openBackup(ctx, backups, b, r.opt.Progress)
+}
+
+// warnOfNewer says if a backup is not the last one in its location.
+func (r *driver) warnOfNewer(ctx context.Context, backups *ship.Backups, b *ship.Backup) {
+	times, err := backups.Times(ctx)
+	if err != nil {
+		r.opt.Log.Warn("cannot check for newer backups", "err", err)
+	} else if i := slices.IndexFunc(times, b.Time.Equal); i < len(times)-1 {
+		r.opt.Log.Warn("the location has newer backups, whose mail this restore lacks; to add it, restore the newest into a new directory and run 'pillarbox rescue'",
+			"newer", len(times)-1-i, "newest", times[len(times)-1].Format(time.RFC3339))
+	}
 }
 
 // openBackup returns a backup as a source. If vols are given, only they are complete.

@@ -94,7 +94,7 @@ func Backup(ctx context.Context, store BackupStore, req adminapi.BackupRequest, 
 		return nil, err
 	}
 	book := &locationBook{client: store.Client, path: req.To}
-	owner, err := book.admit(ctx, location, keys, req.Adopt)
+	owner, err := book.admit(ctx, location, keys, req)
 	if err != nil {
 		return nil, classify(fmt.Errorf("back up to %s: %w", req.To, err))
 	}
@@ -104,7 +104,7 @@ func Backup(ctx context.Context, store BackupStore, req adminapi.BackupRequest, 
 		Bookmarks: book, Full: req.Full, Progress: progress, Log: store.Log,
 	}, &verified)
 	if errors.Is(err, ship.ErrForked) {
-		err = fault.Foreign.Errorf("%w", errors.Join(err, reportFork(ctx, store.About.Users)))
+		err = fault.Foreign.Errorf("%w", errors.Join(explainFork(err, store.Client.Map(), req.AcceptLoss), reportFork(ctx, store.About.Users)))
 	}
 	if errors.Is(err, objstore.NoSpace) {
 		err = fmt.Errorf("%w; free some space, for example with 'pillarbox backup prune', and run the backup again", err)
@@ -140,6 +140,17 @@ func Backup(ctx context.Context, store BackupStore, req adminapi.BackupRequest, 
 		return report, classify(fmt.Errorf("the backup is complete, but pruning failed: %w", err))
 	}
 	return report, nil
+}
+
+// explainFork adds to the advice of a ship.ErrForked.
+func explainFork(err error, cm *objstore.Map, acceptLoss bool) error {
+	if acceptLoss && errors.Is(err, ship.ErrRolledBack) {
+		err = fmt.Errorf("%w; --accept-loss does not apply, because the store may have reused the chunk IDs of those backups", err)
+	}
+	if len(cm.LostGroups) > 0 {
+		err = fmt.Errorf("first restore any account that 'pg give-up' has emptied, with 'pillarbox restore --account', which refuses after a rescue; then deal with this: %w", err)
+	}
+	return err
 }
 
 // SkippedGroups describes the placement groups that a backup could not read. It is nil if there are none.

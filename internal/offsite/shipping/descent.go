@@ -24,18 +24,23 @@ func descendsFrom(ctx context.Context, c *client.Client, backups *ship.Backups) 
 	if err != nil {
 		return false, err
 	}
-	theirs, err := backedUpRoot(ctx, backups)
+	newest, err := backups.At(ctx, time.Time{})
+	if err != nil {
+		return false, err
+	}
+	view, err := backedUpRoot(ctx, backups, newest)
+	if err != nil {
+		return false, err
+	}
+	theirs, err := volume.GetAttr(view, objstore.VolumeRoot(objstore.RootVolume))
 	return err == nil && theirs.Atime == ours.Atime, err
 }
 
-// backedUpRoot returns the root directory's attributes in the newest backup.
-func backedUpRoot(ctx context.Context, backups *ship.Backups) (objstore.Attr, error) {
-	b, err := backups.At(ctx, time.Time{})
-	if err == nil {
-		b, err = backups.Select(ctx, b, objstore.RootVolume)
-	}
+// backedUpRoot returns the root directory's records in a backup.
+func backedUpRoot(ctx context.Context, backups *ship.Backups, b *ship.Backup) (*volume.MapView, error) {
+	b, err := backups.Select(ctx, b, objstore.RootVolume)
 	if err != nil {
-		return objstore.Attr{}, err
+		return nil, err
 	}
 	root := objstore.VolumeRoot(objstore.RootVolume)
 	var view volume.MapView
@@ -43,8 +48,5 @@ func backedUpRoot(ctx context.Context, backups *ship.Backups) (objstore.Attr, er
 		view.Apply(slices.DeleteFunc(d, func(w volume.Write) bool { ino, _ := volume.KeyInode(w.Key); return ino != root }))
 		return nil
 	}, func(_, _ int64) {})
-	if err != nil {
-		return objstore.Attr{}, err
-	}
-	return volume.GetAttr(&view, root)
+	return &view, err
 }

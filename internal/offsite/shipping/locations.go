@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"pillarbox/internal/accountkeys"
+	"pillarbox/internal/adminapi"
 	"pillarbox/objstore"
 	"pillarbox/objstore/client"
 	"pillarbox/objstore/fault"
@@ -42,10 +43,10 @@ type locationBook struct {
 
 // admit checks that a location is the one that the store, or its other site, has written
 // to before. It returns the FSID that the location belongs to.
-func (l *locationBook) admit(ctx context.Context, location pool.Store, keys *seal.MasterKeys, adopt bool) (owner string, _ error) {
+func (l *locationBook) admit(ctx context.Context, location pool.Store, keys *seal.MasterKeys, req adminapi.BackupRequest) (owner string, _ error) {
 	cm := l.client.Map()
 	backups, err := ship.OpenBackups(ctx, location, keys)
-	if errors.Is(err, objstore.NotFound) && !adopt {
+	if errors.Is(err, objstore.NotFound) && !req.Adopt {
 		known, err := locationRecords(ctx, l.client)
 		if slices.ContainsFunc(known, func(r locationRecord) bool { return r.Path == l.path && r.Store == cm.FSID }) {
 			err = fault.Foreign.Errorf("the earlier backups are no longer there; check that the right disk or bucket is attached, or add --adopt to start over")
@@ -67,7 +68,10 @@ func (l *locationBook) admit(ctx context.Context, location pool.Store, keys *sea
 			return cm.FSID, err // the backup then refuses the location's owner
 		}
 	}
-	if adopt {
+	if req.Adopt {
+		if err := l.checkAdoption(ctx, backups, req.AcceptLoss); err != nil {
+			return "", err
+		}
 		l.record.Retention = backupRetention{} // the original may have extended it since
 		return mark.FSID, l.Save(ctx, mark.ID, mark.Bookmark)
 	}
