@@ -40,7 +40,7 @@ func backupCommand() *cli.Command {
 			&cli.StringFlag{Name: "to", Usage: "`LOCATION` for the backups: an existing directory, or a pool configuration file with its own prefix"},
 			keyFile(), retention(), shortenNowFlag(),
 			&cli.BoolFlag{Name: "adopt", Usage: "start over in an emptied LOCATION, or continue the original's backups after a restore"},
-			&cli.BoolFlag{Name: "accept-loss", Usage: "for a cluster: continue in LOCATION after a placement group has lost mail; the backups with that mail then expire as usual"},
+			&cli.BoolFlag{Name: "accept-loss", Usage: "continue in LOCATION after a placement group has lost mail, or with --adopt after restoring an older backup; the backups with that mail then expire as usual"},
 			&cli.BoolFlag{Name: "full", Usage: "also read the unchanged accounts, and upload every object that is missing from LOCATION"},
 			&cli.StringFlag{Name: "data", Usage: "data `DIR` of a running single-node store (instead of --conf)"}, confFlag(),
 			&cli.StringFlag{Name: "work-dir", Usage: "for a cluster: `DIR` for the backup's lock and journal; created if missing"},
@@ -87,12 +87,11 @@ func parseBackup(c *cli.Context) (opt admin.BackupOptions, _ error) {
 }
 
 func backUp(c *cli.Context, s *admin.Store, opt admin.BackupOptions) (*adminapi.BackupReport, error) {
-	if err := opt.Check(s.SingleNode()); err != nil { // before the log says that a backup starts
-		return nil, err
-	}
 	progress := startProgress(c.App.ErrWriter, "starting the backup")
 	defer progress.close()
-	progress.logStep()
+	if opt.Check(s.SingleNode()) == nil { // Backup reports the error
+		progress.logStep()
+	}
 	return s.Backup(c.Context, opt, admin.BackupProgress{
 		Warn:       func(text string) { progress.close(); _ = warn(c.App.ErrWriter, terminal.Escape(text)) },
 		Connecting: func() { progress.show("connecting to the cluster", 0, 0) },
@@ -114,7 +113,9 @@ func runBackup(c *cli.Context) error {
 	if err != nil {
 		return err
 	}
-	defer interruptible(c)()
+	var stop func()
+	c.Context, stop = admin.JobContext(c.Context)
+	defer stop()
 	r, err := query(c, selector(c), func(s *admin.Store, _ context.Context) (*adminapi.BackupReport, error) { return backUp(c, s, opt) })
 	if r == nil {
 		return err

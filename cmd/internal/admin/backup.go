@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"os"
+	"os/signal"
 	"strings"
 	"time"
 
@@ -50,10 +52,11 @@ func (o BackupOptions) Check(singleNode bool) error {
 
 // Backup writes a backup of a running store. If only the prune fails, it returns both results.
 func (s *Store) Backup(ctx context.Context, opt BackupOptions, progress BackupProgress) (*adminapi.BackupReport, error) {
-	if err := cmp.Or(opt.Check(s.SingleNode()), mountpoint.ResolveIfSet(&opt.To), mountpoint.ResolveIfSet(&opt.WorkDir)); err != nil {
-		return nil, err
+	var r *adminapi.BackupReport
+	err := cmp.Or(opt.Check(s.SingleNode()), mountpoint.ResolveIfSet(&opt.To), mountpoint.ResolveIfSet(&opt.WorkDir))
+	if err == nil {
+		r, err = s.backup(ctx, opt, progress)
 	}
-	r, err := s.backup(ctx, opt, progress)
 	if reportErr := s.reportResult(ctx, opt.To, err); reportErr != nil {
 		progress.Warn("health will not show the result of this job: " + reportErr.Error())
 	}
@@ -66,16 +69,44 @@ func (s *Store) Backup(ctx context.Context, opt BackupOptions, progress BackupPr
 	return r, err
 }
 
-// reportResult tells the monitors how a job has ended, unless it was cancelled or another one is running.
+// errTerminated is the cause of a JobContext that SIGTERM has ended.
+var errTerminated = errors.New("the job was stopped by SIGTERM, for example at a systemd timeout")
+
+// JobContext returns a context that SIGINT and SIGTERM cancel. Backup counts SIGTERM as a
+// failure, and Ctrl-C as the admin's choice. A second signal kills the process.
+func JobContext(parent context.Context) (_ context.Context, stop func()) {
+	ctx, cancel := context.WithCancelCause(parent)
+	signals := make(chan os.Signal, 1)
+	signal.Notify(signals, unix.SIGINT, unix.SIGTERM)
+	go func() {
+		defer signal.Stop(signals)
+		select {
+		case sig := <-signals:
+			if sig == unix.SIGTERM {
+				cancel(errTerminated)
+			} else {
+				cancel(errors.New("interrupt signal received"))
+			}
+		case <-ctx.Done():
+		}
+	}()
+	return ctx, func() { cancel(nil) }
+}
+
+// reportResult tells the monitors how a job has ended, unless the admin has cancelled it or another one is running.
 func (s *Store) reportResult(ctx context.Context, location string, failure error) error {
-	if cancelled := ctx.Err() != nil; cancelled || fault.Of(failure) == fault.Locked {
+	terminated := errors.Is(context.Cause(ctx), errTerminated)
+	if cancelled := ctx.Err() != nil && !terminated; cancelled || fault.Of(failure) == fault.Locked {
 		return nil
 	}
 	result := moncmd.JobResult{Location: strings.ToValidUTF8(location, "?")}
+	if failure != nil && terminated {
+		failure = errTerminated
+	}
 	if failure != nil {
 		result.Failure = terminal.OneLine(failure)
 	}
-	ctx, cancel := context.WithTimeout(ctx, resultTimeout)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), resultTimeout)
 	defer cancel()
 	err := moncmd.BackupResult.Send(ctx, s.Command, result, &moncmd.None{})
 	if errors.Is(err, objstore.Invalid) { // the monitor runs an older release
