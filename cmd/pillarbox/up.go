@@ -26,7 +26,8 @@ func upCommand() *cli.Command {
 		Name:      "up",
 		Usage:     "mount a store in the foreground, until Ctrl-C",
 		ArgsUsage: "MOUNTPOINT",
-		Flags:     append(flagsOf(options), optionListFlag(), &cli.IntFlag{Name: "ready-fd", Hidden: true, Value: -1}, &cli.BoolFlag{Name: waitFlag, Hidden: true}, &cli.BoolFlag{Name: workerFlag, Hidden: true}),
+		Flags: append(flagsOf(options), optionListFlag(), &cli.IntFlag{Name: "ready-fd", Hidden: true, Value: -1}, &cli.BoolFlag{Name: waitFlag, Hidden: true}, &cli.BoolFlag{Name: workerFlag, Hidden: true},
+			&cli.BoolFlag{Name: expectBackupsFlag, Hidden: true}),
 		Action: func(c *cli.Context) error {
 			if link, ok := c.Context.Value(linkKey{}).(*supervisor.Link); ok {
 				return work(c, options, link)

@@ -8,12 +8,16 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"pillarbox/cmd/internal/node"
+	"pillarbox/cmd/internal/settings"
 	"pillarbox/cmd/internal/supervisor"
 	"pillarbox/internal/tuning"
 )
 
 // workerFlag follows "up" in the command line of a mount's worker.
 const workerFlag = "worker"
+
+// expectBackupsFlag tells a worker that does not read the settings file that it configures a backup job.
+const expectBackupsFlag = "expect-backups"
 
 // linkKey is the context key of a worker's link to its supervisor.
 type linkKey struct{}
@@ -55,4 +59,13 @@ func (o *upOptions) setWorkerArgs(c *cli.Context) {
 	if o.ReloadArgs = o.WorkerArgs; c.IsSet("settings") {
 		o.ReloadArgs = slices.Insert(slices.Clone(os.Args[1:]), 1, "--"+workerFlag)
 	}
+	if o.ExpectBackups = c.Bool(expectBackupsFlag) || hasBackupJob(c); o.ExpectBackups {
+		o.WorkerArgs = slices.Insert(slices.Clone(o.WorkerArgs), 2, "--"+expectBackupsFlag)
+	}
+}
+
+// hasBackupJob reports whether the settings file names a backup location.
+func hasBackupJob(c *cli.Context) bool {
+	list, err := readSettings(c, "backup")
+	return err == nil && slices.ContainsFunc(list, func(s settings.Setting) bool { return s.Key == "to" })
 }

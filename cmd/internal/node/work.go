@@ -56,7 +56,9 @@ func Work(ctx context.Context, opt MountOptions, link *supervisor.Link) (err err
 	}
 	for {
 		stopTiering := m.startTiering(ctx)
+		stopExpecting := m.expectBackups(ctx)
 		reload, err := m.wait(ctx, signals)
+		stopExpecting()
 		stopTiering()
 		if !reload {
 			return errors.Join(err, m.closeServers(), m.shutdown())
