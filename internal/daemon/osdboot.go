@@ -31,7 +31,7 @@ func joinOSD(ctx context.Context, opt OSDOptions) error {
 		return fault.Usage.Errorf("%s has not joined a cluster: pass --token with a token from 'pillarbox token create osd', or name a file that holds it with --token-file", opt.Dir)
 	}
 	if _, err := os.Stat(filepath.Join(opt.Dir, osdData)); !errors.Is(err, fs.ErrNotExist) {
-		return fault.Foreign.Errorf("%s holds another OSD's data but no %s; start a new OSD with an empty directory", opt.Dir, member.ConfFile)
+		return fault.Foreign.Errorf("%s holds another OSD's data but no %s; start a new OSD in another directory, or run 'pillarbox rescue %[1]s' before you empty this one", opt.Dir, member.ConfFile)
 	}
 	token, err := opt.Token.read()
 	if err != nil {
@@ -163,7 +163,8 @@ func (d *osdDaemon) register(ctx context.Context) (*objstore.Map, error) {
 	}
 	switch {
 	case errors.Is(err, objstore.NotPermitted):
-		return nil, fault.Foreign.Errorf("%s cannot be used: %w; replace the OSD using an empty directory and a new token", d.opt.Dir, err)
+		return nil, fault.Foreign.Errorf("%s cannot be used: %w; it may have the last copy of some mail, so run 'pillarbox rescue %[1]s' before you empty it; "+
+			"then replace the OSD using an empty directory and a new token", d.opt.Dir, err)
 	case err != nil:
 		return nil, err
 	}

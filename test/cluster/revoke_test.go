@@ -208,6 +208,8 @@ func TestRemovalRevokes(t *testing.T) {
 	}
 	if _, err := c.try("osd", "--data", c.path("old.osd.3"), "--addr", c.addr("old")); err == nil || !strings.Contains(err.Error(), "were revoked at") {
 		t.Errorf("the removed osd.3 starts with: %v", err)
+	} else if !strings.Contains(err.Error(), "pillarbox rescue "+c.path("old.osd.3")) {
+		t.Errorf("the refusal does not advise a rescue: %v", err)
 	}
 }
 

@@ -171,7 +171,8 @@ func (m *machine) checkDisks(ctx context.Context) error {
 		case err != nil || d == m.store || d.in(m.cm) != nil:
 		case m.founding && joined(d.dir) && confOf(d.dir).FSID == confOf(h.monDir()).FSID:
 		case joined(d.dir):
-			err = fault.Foreign.Errorf("%s holds an OSD that is unreadable, was removed or belongs to another cluster; use an empty directory, or join the cluster that it belongs to", d.dir)
+			err = fault.Foreign.Errorf("%s holds an OSD that is unreadable, was removed or belongs to another cluster; use an empty directory, or join the cluster that it belongs to; "+
+				"it may have the last copy of some mail, so run 'pillarbox rescue %[1]s' before you empty it", d.dir)
 		case former != nil && !m.old.has(former):
 			err = fault.Usage.Errorf("%s held osd.%d, and no longer does; mount its disk or, if this is a new one, run 'pillarbox setup --disk %[1]s --replace osd.%[2]d'", d.dir, former.ID)
 		case m.opt.Witness:
