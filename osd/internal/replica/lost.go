@@ -16,6 +16,10 @@ import (
 // It leaves the outdated groups as they are; see Claim.
 func (rs *Set) ForgetLost(lost []int, outdated []uint32) error {
 	for _, id := range lost {
+		if o := rs.store.Map().OSD(id); o != nil && o.Up {
+			return fmt.Errorf("osd.%d is in the cluster map and running; new OSDs reuse the IDs of removed ones, so start without --lost, "+
+				"unless this is the lost OSD and still needs 'pillarbox osd rm': %w", id, objstore.NotPermitted)
+		}
 		if id == rs.store.ID() || rs.store.Map().OSD(id) != nil {
 			return fmt.Errorf("osd.%d is in the cluster map; remove it with 'pillarbox osd rm' before using --lost: %w", id, objstore.NotPermitted)
 		}
