@@ -143,7 +143,8 @@ func TestGiveUpLostGroups(t *testing.T) {
 		t.Errorf("a delivery before the restore: %q, want EAGAIN", out)
 	}
 	backUp("after")
-	t.Log(c.run("restore", "--key-file", keys, "--from", c.path("before"), "--account", held, "--to", point+held))
+	inPlace := &restoreTest{cluster: c, keys: []string{"--key-file", keys}}
+	inPlace.wantWarning(false, "separate account", "restore", "--from", c.path("before"), "--account", held, "--to", point+held)
 	succeeds(t, os.Remove(point+removed))
 	if out := touchAsMailUser(t, point, held+"/new"); out != "" {
 		t.Errorf("a delivery after the restore: %s", out)

@@ -45,7 +45,7 @@ func CheckEmpty(dir string) error {
 // A copy that replaces a lost account also gets its quota.
 func Tree(ctx context.Context, from *cachefs.FS, top objstore.Ino, dir string) (*Report, error) {
 	e := &exporter{fs: from, linked: map[objstore.Ino]string{}, buf: make([]byte, objstore.ChunkSize), Report: Report{Damaged: []string{}}}
-	replaces := isLostAccount(dir)
+	replaces := IsLostAccount(dir)
 	if err := e.copy(ctx, top, dir); err != nil {
 		return nil, err
 	}

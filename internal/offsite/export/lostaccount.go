@@ -12,8 +12,8 @@ import (
 	"pillarbox/objstore/quota"
 )
 
-// isLostAccount reports whether 'pg give-up' has left a directory in the place of an account.
-func isLostAccount(dir string) bool {
+// IsLostAccount reports whether 'pg give-up' has left a directory in the place of an account.
+func IsLostAccount(dir string) bool {
 	var st syscall.Stat_t
 	return syscall.Stat(dir, &st) == nil && lostgroup.Closed(objstore.Attr{Ino: objstore.Ino(st.Ino), Mode: st.Mode, Uid: st.Uid})
 }

@@ -41,8 +41,9 @@ func (r *driver) restoreAccount(ctx context.Context, s *source) (err error) {
 	if s, err = only(objstore.RootVolume, top.Volume()); err != nil {
 		return err
 	}
+	inPlace := export.IsLostAccount(r.opt.To)
 	err = r.export(ctx, s, top)
-	if isAccount(r.opt.To) {
+	if !inPlace && isAccount(r.opt.To) {
 		r.opt.Log.Warn("the copy is a separate account, and erasing the original does not reach it; after use, remove it and run 'pillarbox trash purge' on it", "path", r.opt.To)
 	}
 	return err
