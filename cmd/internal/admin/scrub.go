@@ -13,6 +13,7 @@ import (
 	"pillarbox/cachefs/stack"
 	"pillarbox/internal/adminapi"
 	"pillarbox/internal/wait"
+	"pillarbox/mon"
 	"pillarbox/mon/pki"
 	"pillarbox/objstore"
 	"pillarbox/objstore/fault"
@@ -46,7 +47,40 @@ func (s *Store) FindOSDs(ctx context.Context, names []string) (ids []int, _ erro
 // Scrub scrubs the given OSDs, or else all that are up, and waits for the results. With
 // resume, it continues unfinished scrubs.
 func (s *Store) Scrub(ctx context.Context, osds []int, resume bool) ([]adminapi.ScrubResult, error) {
-	return s.scrub(ctx, osds, resume)
+	results, err := s.scrub(ctx, osds, resume)
+	if err == nil && !s.SingleNode() {
+		s.awaitScrubHealth(ctx, results)
+	}
+	return results, err
+}
+
+const (
+	scrubHealthTimeout = 15 * time.Second
+	scrubHealthPoll    = 500 * time.Millisecond
+)
+
+// awaitScrubHealth waits for health to agree with a scrub, because the admin reads it next.
+// It gives up silently: damage that may still be repaired never counts as lost mail.
+func (s *Store) awaitScrubHealth(ctx context.Context, results []adminapi.ScrubResult) {
+	ctx, cancel := context.WithTimeout(ctx, scrubHealthTimeout)
+	defer cancel()
+	damaged := slices.ContainsFunc(results, func(r adminapi.ScrubResult) bool { return r.Bad > 0 })
+	for {
+		st, err := s.Status(ctx)
+		if err != nil {
+			return
+		}
+		shows := func(code string) bool {
+			return slices.ContainsFunc(st.Checks, func(c mon.HealthCheck) bool { return c.Code == code })
+		}
+		agrees := !shows("CHUNKS_UNFOUND")
+		if damaged {
+			agrees = shows("OSD_SCRUB_ERRORS")
+		}
+		if agrees || wait.Sleep(ctx, scrubHealthPoll) != nil {
+			return
+		}
+	}
 }
 
 func (n singleNode) scrub(ctx context.Context, _ []int, resume bool) (results []adminapi.ScrubResult, err error) {
