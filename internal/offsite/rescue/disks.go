@@ -35,10 +35,21 @@ func (d *Disks) Add(ctx context.Context, id int, dir string, log *slog.Logger) e
 	}
 	added.Contents = osd.ContentsOf(added.osd)
 	if err := dbdir.Verify(dir); err != nil { // the newer device has data that the older one cannot locate
-		added.Errors = append(added.Errors, err)
+		added.Errors = append(added.Errors, explainRollback(err))
 	}
 	d.all = append(d.all, added)
 	return nil
+}
+
+// explainRollback replaces the advice of a dbdir.RollbackError, which leads to a rescue.
+func explainRollback(err error) error {
+	e, ok := errors.AsType[*dbdir.RollbackError](err)
+	if !ok {
+		return err
+	}
+	return fmt.Errorf("%s and its db-dir %s are from different times: %s, so only the mail that still has both its name and its body can be rescued; "+
+		"if you have the current copy, put it back and repeat the command; otherwise this result is final, "+
+		"and you can reuse the disk once no other failure can be fixed and you have checked the accounts", e.OSDDir, e.DBDir, e.Older)
 }
 
 // Close closes the directories.

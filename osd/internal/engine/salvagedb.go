@@ -85,7 +85,7 @@ func (s *dbSalvage) readLog() error {
 	}
 	lacksTransactions := s.flushed > s.Version || outdated && !inGap(s.Gaps, keyMark)
 	if lacksTransactions || s.rolledBack {
-		s.Gaps = append(s.Gaps, kvdb.Gap{File: filepath.Join(s.home, dbDir), Offset: -1, Newest: math.MaxUint64})
+		s.Gaps = append(s.Gaps, kvdb.Gap{File: filepath.Join(s.home, dbDir), Offset: -1, Newest: math.MaxUint64, RolledBack: s.rolledBack})
 	}
 	if inGap(s.Gaps, keyChunk) {
 		s.mark.pooled = chunkstore.Position{} // Open finds all pooled chunks again

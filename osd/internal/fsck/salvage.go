@@ -81,13 +81,16 @@ func (s *volumeSalvage) salvage(ctx context.Context, vol, highest objstore.Volum
 	if i < 0 {
 		return nil
 	}
-	where := s.Gaps[i].File
+	cause := "of damage in " + s.Gaps[i].File
 	if at := s.Gaps[i].Offset; at >= 0 {
-		where += fmt.Sprintf(" at offset %d", at)
+		cause += fmt.Sprintf(" at offset %d", at)
+	}
+	if s.Gaps[i].RolledBack {
+		cause = "the db-dir and the data directory are from different times"
 	}
 	s.problems = append(s.problems, CheckProblem{
 		Volume: vol, Kind: RecordsLost, Ino: objstore.VolumeRoot(vol),
-		Detail: "files may be missing or outdated because of damage in " + where + "; compare with a backup",
+		Detail: "files may be missing or outdated because " + cause + "; compare with a backup",
 	})
 	return s.change(ctx, vol, func(v volume.View) (volume.Delta, error) {
 		delta, found, err := volume.Salvage(v, vol, highest, time.Now().UnixNano())

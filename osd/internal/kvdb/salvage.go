@@ -25,6 +25,8 @@ type Gap struct {
 	Offset   int64  // negative: unknown
 	From, To []byte // inclusive; nil: no limit
 	Newest   uint64 // no later transaction is affected
+
+	RolledBack bool // File is intact, but is from another time than the OSD's other device
 }
 
 // Overlaps reports whether the gap includes a key with a prefix.
