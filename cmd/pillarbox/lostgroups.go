@@ -40,13 +40,17 @@ func givenUpText(r *giveup.Report) string {
 		return "no placement group is lost\n"
 	}
 	var text strings.Builder
+	var empty []string
 	for _, g := range r.Groups {
 		if len(g.Accounts) == 0 {
-			fmt.Fprintf(&text, "%s: no accounts\n", g.Name)
+			empty = append(empty, g.Name)
 		}
 		for _, path := range g.Accounts {
 			fmt.Fprintf(&text, "%s: %s\n", g.Name, terminal.Escape(path))
 		}
+	}
+	if len(empty) > 0 {
+		fmt.Fprintf(&text, "%s: no accounts\n", strings.Join(empty, ", "))
 	}
 	if r.DryRun {
 		return text.String() + "would give up " + r.Summary() + "\n"
@@ -54,6 +58,11 @@ func givenUpText(r *giveup.Report) string {
 	return text.String() + "gave up " + r.Summary() + "\n" +
 		"Each account defers mail until you remove it with rmdir, or restore it from before the loss:\n" +
 		"  pillarbox restore --from LOCATION --key-file KEYS --at TIME --account ACCOUNT --to MOUNTPOINT/ACCOUNT\n"
+}
+
+// namedAccounts is the JSON result of 'pg name-accounts'.
+type namedAccounts struct {
+	Accounts []string `json:"accounts"`
 }
 
 func pgNameAccountsCommand() *cli.Command {
@@ -70,7 +79,7 @@ func pgNameAccountsCommand() *cli.Command {
 					fmt.Fprintln(&text, terminal.Escape(path))
 				}
 				fmt.Fprintln(&text, "named", plural.Count(len(paths), "account", "accounts"))
-				return errors.Join(err, showText(c, map[string][]string{"accounts": paths}, text.String()))
+				return errors.Join(err, showText(c, namedAccounts{paths}, text.String()))
 			})
 		}),
 	}

@@ -38,7 +38,8 @@ func (d doveadm) run(ctx context.Context, args ...string) (rows []row, err error
 		err = json.Unmarshal(out, &rows)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("doveadm %s: %w: %s", strings.Join(args, " "), err, strings.TrimSpace(stderr.String()))
+		return nil, fmt.Errorf("doveadm %s: %w: %s; if Dovecot's configuration is not in its default place, give --dovecot-conf",
+			strings.Join(args, " "), err, strings.Join(strings.Fields(stderr.String()), " "))
 	}
 	return rows, nil
 }

@@ -42,7 +42,7 @@ func locate(path string) (_ Opener, listsDirectories bool, _ error) {
 	if st, err := os.Stat(path); err != nil || !st.IsDir() {
 		l, err := poolconf.Load(path)
 		if errors.Is(err, fs.ErrNotExist) {
-			err = fmt.Errorf("%w; give a pool configuration file or an existing backup directory", err)
+			err = fmt.Errorf("%s: %w; give a pool configuration file or an existing backup directory", path, fs.ErrNotExist)
 		}
 		open := func(ctx context.Context, dir string) (pool.Store, error) { return l.Open(ctx, dir, layer.NewMetrics()) }
 		return open, err == nil && l.ListsDirectories(), err

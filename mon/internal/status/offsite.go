@@ -7,6 +7,7 @@ import (
 
 	"pillarbox/internal/moncmd"
 	"pillarbox/internal/plural"
+	"pillarbox/internal/units"
 	"pillarbox/objstore"
 )
 
@@ -49,9 +50,9 @@ func CheckBackups(st *Status, b *BackupStatus, now time.Time) {
 		BackupUnknown(st, b.Unknown)
 	case b.MaxAgeSeconds == 0 && now.Sub(b.ExpectedSince).Abs() <= limit: // the first backup is not due yet
 	case b.LastComplete == nil:
-		st.Add(HealthCheck{"BACKUP_OLD", HealthWarn, "no complete backup is recorded", []string{fmt.Sprintf("no complete backup is recorded; the maximum age is %v", limit)}})
+		st.Add(HealthCheck{"BACKUP_OLD", HealthWarn, "no complete backup is recorded", []string{fmt.Sprintf("no complete backup is recorded; the maximum age is %s", units.Retention(limit))}})
 	case *b.AgeSeconds > seconds:
-		detail := fmt.Sprintf("the last complete backup began %v ago; the maximum age is %v", time.Duration(*b.AgeSeconds)*time.Second, limit)
+		detail := fmt.Sprintf("the last complete backup began %v ago; the maximum age is %s", time.Duration(*b.AgeSeconds)*time.Second, units.Retention(limit))
 		st.Add(HealthCheck{"BACKUP_OLD", HealthWarn, "the last complete backup is too old", []string{detail}})
 	}
 	// A round counts from its start, and until the next one has ended.
