@@ -149,6 +149,7 @@ type idleMeter struct {
 }
 
 // idleCPUs is the mean number of idle CPUs since the last call, or 0 if unknown.
+// Programs under nice yield to the tests, so their time counts as idle.
 func (m *idleMeter) idleCPUs() float64 {
 	fs, err := procfs.NewDefaultFS()
 	if err != nil {
@@ -159,6 +160,6 @@ func (m *idleMeter) idleCPUs() float64 {
 		return 0
 	}
 	last := *m
-	*m = idleMeter{time.Now(), st.CPUTotal.Idle}
+	*m = idleMeter{time.Now(), st.CPUTotal.Idle + st.CPUTotal.Nice}
 	return (m.idle - last.idle) / m.at.Sub(last.at).Seconds()
 }
