@@ -25,13 +25,14 @@ type Store struct {
 
 // IsHashDir reports whether the store takes a directory for a hash, which is never an account.
 func (s Store) IsHashDir(path string) bool {
-	return s.Hashed && objstore.IsHashName(filepath.Base(path))
+	return !s.layout().Counts(filepath.Base(path))
 }
 
-func (s Store) depth(path string) int {
-	names := strings.FieldsFunc(strings.TrimPrefix(path, s.Point), func(r rune) bool { return r == '/' })
-	return len(slices.DeleteFunc(names, s.IsHashDir))
+func (s Store) layout() objstore.AccountLayout {
+	return objstore.AccountLayout{Depth: s.Depth, HashedHomes: s.Hashed}
 }
+
+func (s Store) depth(path string) int { return s.layout().DepthOf(strings.TrimPrefix(path, s.Point)) }
 
 // Levels returns how far below a directory the accounts are.
 func (s Store) Levels(dir string) int { return s.Depth - s.depth(dir) }
