@@ -7,11 +7,14 @@ import (
 	"fmt"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
 
+	"pillarbox/internal/mailserver/dovecot"
 	"pillarbox/internal/mountpoint"
+	"pillarbox/objstore"
 )
 
 // doveadm changes the folders whose UIDs are in Dovecot's indexes.
@@ -44,15 +47,29 @@ func (d doveadm) run(ctx context.Context, args ...string) (rows []row, err error
 	return rows, nil
 }
 
+// userNames lists the names that an account's path suggests.
+func userNames(account string) []string {
+	name := filepath.Base(account)
+	if strings.Contains(name, "@") {
+		return []string{name}
+	}
+	domain := filepath.Dir(account)
+	for objstore.IsHashName(filepath.Base(domain)) && domain != filepath.Dir(domain) {
+		domain = filepath.Dir(domain)
+	}
+	domain = filepath.Base(domain)
+	names := []string{name + "@" + domain, name}
+	if guess := dovecot.GuessUser(domain + "/" + name); !slices.Contains(names, guess) {
+		names = append(names, guess)
+	}
+	return names
+}
+
 // userOf finds the name under which Dovecot serves an account's directory.
 func (d doveadm) userOf(ctx context.Context, account string) (string, error) {
-	name := filepath.Base(account)
-	if strings.ContainsAny(name, "*?") {
+	names := userNames(account)
+	if strings.ContainsAny(strings.Join(names, ""), "*?") {
 		return "", errors.New("doveadm would take the account's name for a pattern")
-	}
-	names := []string{name}
-	if !strings.Contains(name, "@") {
-		names = []string{name + "@" + filepath.Base(filepath.Dir(account)), name}
 	}
 	var errs error
 	for _, user := range names {

@@ -1,0 +1,20 @@
+package uidskip
+
+import (
+	"slices"
+	"testing"
+)
+
+func TestUserNames(t *testing.T) {
+	for account, want := range map[string]string{
+		"/mail/example.org/bob":                           "bob@example.org",
+		"/mail/bob@example.org":                           "bob@example.org",
+		"/mail/bob":                                       "bob",
+		"/mail/example.org/b/o/bob":                       "bob@example.org",
+		"/mail/example.org/b/o/b/bob-2021.03.04.05.06.07": "bob@example.org",
+	} {
+		if got := userNames(account); !slices.Contains(got, want) {
+			t.Errorf("%s: got %q, want %q among them", account, got, want)
+		}
+	}
+}
