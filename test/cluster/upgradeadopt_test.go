@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"slices"
 	"testing"
 
 	"pillarbox/test/harness"
@@ -9,7 +10,7 @@ import (
 // TestUpgradeAdoptsBackups restores the first backup of an earlier release, and continues in its location.
 func TestUpgradeAdoptsBackups(t *testing.T) {
 	fromReloadableReleases(t, func(r *restoreTest) {
-		files, backup := map[string]string{}, r.with("backup", "--to", r.path("backups"), "--data")
+		files, backup := map[string]string{}, slices.Clip(append(r.with("backup", "--to", r.path("backups")), "--data"))
 		point, original := r.up("node", "--encrypt")
 		r.sameSizes(point, "old", files)
 		r.run(append(backup, r.path("node"))...)
