@@ -28,6 +28,7 @@ var (
 
 		DefaultMaxAgeSeconds int64
 		ExpectedSince        time.Time
+		Needed               bool
 	}{})
 	_ = ShippingStatus(struct {
 		AsOf       time.Time
