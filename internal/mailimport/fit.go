@@ -162,7 +162,7 @@ func (s Store) homeBelowHash(src, dst string, belowHash bool) string {
 // fittingDepth returns the depth at which most of the first users would have their homes.
 func (s Store) fittingDepth(src, dst string, whole []string) int {
 	const sample = 200
-	homes, seen, best := map[int]int{}, map[string]bool{}, s.Depth
+	homes, seen, best := map[int]int{}, map[string]int{}, s.Depth
 	if s.Levels(dst) <= 0 {
 		return best
 	}
@@ -172,10 +172,12 @@ func (s Store) fittingDepth(src, dst string, whole []string) int {
 		}
 		home := s.homeOf(root, src, dst)
 		depth, account := s.depth(home), s.accountOf(home)
-		if depth > s.Depth && !seen[account] { // a deeper home fits while it is alone in its account
+		if seen[account]++; depth > s.Depth && seen[account] == 1 { // a deeper home fits while it is alone in its account
 			depth = s.Depth
+		} else if depth > s.Depth && seen[account] == 2 { // the first is no longer alone
+			homes[s.Depth]--
+			homes[depth]++
 		}
-		seen[account] = true
 		if homes[depth]++; homes[depth] >= homes[best] {
 			best = depth
 		}

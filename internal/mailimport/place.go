@@ -136,7 +136,7 @@ func (r *run) adopt(it *item, st *unix.Stat_t, b *buffers, kind byte) error {
 		return err
 	}
 	if !equal {
-		return fmt.Errorf("%s exists and is not a copy of %s: not overwritten", dst, it.from)
+		return fmt.Errorf("%s exists and is not a copy of %s: not overwritten; remove it if it is outdated, or import into an empty directory", dst, it.from)
 	}
 	if err := it.attrs.apply(dst, it.target != "", r.refused); err != nil {
 		return err
