@@ -63,6 +63,9 @@ func migrationOptions(c *cli.Context, args []string) (opt migration.Options, err
 		return opt, err
 	}
 	if opt.Store, err = admin.ImportTarget(c.Context, opt.Dst); err != nil {
+		if errors.Is(err, unix.ENOTCONN) {
+			return opt, fmt.Errorf("the store has stopped; start it, and repeat the command: %w", err)
+		}
 		return opt, fmt.Errorf("DST must be in the store, also with --back: %w", err)
 	}
 	if opt.Dovecots, err = dovecot.Running(c.Context); err != nil {

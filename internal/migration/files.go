@@ -47,6 +47,10 @@ func isDir(path string) bool {
 	return err == nil && info.IsDir()
 }
 
+func isEmptyDir(path string) bool {
+	return eachEntry(path, func(string) error { return fs.ErrExist }) == nil
+}
+
 func linksTo(path, target string) bool {
 	got, err := os.Readlink(path)
 	return err == nil && got == target

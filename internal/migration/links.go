@@ -107,7 +107,7 @@ func (m *migration) followLink(ctx context.Context, account, link string) error 
 	switch {
 	case filepath.Base(link) == altRootLink:
 		if !arrived && hasFiles(dir) {
-			m.remains(fmt.Sprintf("%s has ALT storage in %s; %s", account, dir, altAdvice))
+			m.remains(fmt.Sprintf("%s has ALT storage in %s; %s", account, dir, altAdvice(dir, filepath.Dir(link))))
 		}
 	case arrived:
 		return makeRelative(top, link, dir)

@@ -4,13 +4,17 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"time"
 
+	"golang.org/x/sys/unix"
+
 	"pillarbox/internal/mailimport"
 	"pillarbox/internal/mountpoint"
 	"pillarbox/internal/wait"
+	"pillarbox/objstore"
 )
 
 func (m *migration) refused(name string) {
@@ -34,20 +38,42 @@ func (m *migration) copyFile(rel string) error {
 	if err != nil || !isDir(filepath.Dir(m.to(rel))) { // such as the objects of a bucket
 		return err
 	}
-	if to, err := os.Lstat(m.to(rel)); err == nil && (to.IsDir() || !from.ModTime().After(to.ModTime())) {
-		return nil
-	}
-	if !isLink(m.from(rel)) {
-		m.notice(rel + " is not an account, so it was copied but not switched")
+	if to, err := os.Lstat(m.to(rel)); err == nil {
+		copied := readAttr(m.to(rel), copiedAttr)
+		if copied != "" && copied != stamp(from) && copied != stamp(to) {
+			return fmt.Errorf("it has changed on both sides; merge the changes into %s, and remove %s", m.from(rel), m.to(rel))
+		}
+		if to.IsDir() || !from.ModTime().After(to.ModTime()) {
+			return nil
+		}
 	}
 	if err := mailimport.CopyOne(m.from(rel), m.to(rel), m.refused); err != nil {
 		return err
+	}
+	if from.Mode().IsRegular() {
+		m.notice(rel + " is not an account, so it was copied but not switched")
+		return m.noteCopy(m.to(rel))
 	}
 	// A relative link that leaves the source would lead elsewhere in the copy.
 	if written, _, _ := resolveLink(filepath.Join(resolve(filepath.Dir(m.from(rel))), filepath.Base(rel))); written != "" && m.isElsewhere(written) {
 		return retarget(filepath.Dir(m.to(rel)), m.to(rel), written)
 	}
 	return nil
+}
+
+// copiedAttr has the stamp that a file above the accounts had when it was copied into the store.
+const copiedAttr = objstore.LocalAttrPrefix + "migrated-file"
+
+func stamp(info fs.FileInfo) string {
+	return fmt.Sprintf("%d %d", info.ModTime().UnixNano(), info.Size())
+}
+
+func (m *migration) noteCopy(file string) error {
+	info, err := os.Lstat(file)
+	if err != nil || m.Back {
+		return err
+	}
+	return unix.Lsetxattr(file, copiedAttr, []byte(stamp(info)), 0)
 }
 
 // errLockedOut ends a run, because the other accounts would fail alike.

@@ -24,9 +24,11 @@ import (
 const originAttr = objstore.LocalAttrPrefix + "migrated"
 
 // originOf returns "" unless a migration has moved the directory.
-func originOf(dir string) string {
+func originOf(dir string) string { return readAttr(dir, originAttr) }
+
+func readAttr(path, name string) string {
 	buf := make([]byte, unix.PathMax)
-	n, _ := unix.Lgetxattr(dir, originAttr, buf)
+	n, _ := unix.Lgetxattr(path, name, buf)
 	return string(buf[:max(n, 0)])
 }
 
@@ -77,7 +79,10 @@ func (m *migration) followPanel() error {
 func (m *migration) rename(rel string) error {
 	was := m.linkedAccount(rel)
 	from, to := m.to(was), m.to(rel)
-	if m.Back || originOf(from) != m.from(was) || exists(to) && !linksTo(to, to) {
+	if exists(to) && !linksTo(to, to) {
+		return fmt.Errorf("its link was renamed, but %s is another user's; give the link an unused name, repeat the command, and then rename it again", to)
+	}
+	if m.Back || originOf(from) != m.from(was) {
 		return fmt.Errorf("only its link was renamed; move %s to %s, and point the link there", from, to)
 	}
 	if m.DryRun {
@@ -91,7 +96,7 @@ func (m *migration) rename(rel string) error {
 		return err
 	}
 	if err := unix.Renameat2(unix.AT_FDCWD, from, unix.AT_FDCWD, to, unix.RENAME_EXCHANGE); err != nil {
-		return errors.Join(fmt.Errorf("its link was renamed, but %s cannot become %s: %w", from, to, err), os.Remove(to))
+		return errors.Join(fmt.Errorf("its link was renamed, but %s cannot become %s: %w", from, to, err), removeOwnLink(to))
 	}
 	m.report.Renamed++
 	m.notice(fmt.Sprintf("%s was renamed to %s, so its account is renamed too", was, rel))
@@ -111,11 +116,20 @@ func (m *migration) confirmLink(rel string) error {
 		return nil
 	}
 	if before, ok := m.counterpart(origin); ok && linksTo(before, to) {
-		if err := os.Remove(before); err != nil {
+		if err := removeOwnLink(before); err != nil {
 			return err
 		}
 	}
 	return setOrigin(to, from)
+}
+
+// removeOwnLink hides a link first, so that a restore from the trash cannot turn it into an alias.
+func removeOwnLink(link string) error {
+	hidden := filepath.Join(filepath.Dir(link), ownPrefix+"link")
+	if err := os.Rename(link, hidden); err != nil {
+		return err
+	}
+	return os.Remove(hidden)
 }
 
 // findDeleted reports the moved accounts that the old side no longer leads to, or sets them aside.

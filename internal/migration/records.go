@@ -14,6 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"pillarbox/internal/disk"
+	"pillarbox/internal/mailimport"
 )
 
 // recordFormat 2 has added the inode numbers of Modes, and From, To and Stage.
@@ -46,8 +47,19 @@ type records struct {
 	devices       map[string]uint64 // of src and dst
 }
 
+// plainRecordsName is used within a Maildir, in which a name with a dot would be a folder.
+const plainRecordsName = "pillarbox-migration"
+
+func recordsDir(src string) string {
+	hidden, plain := filepath.Join(src, "."+plainRecordsName), filepath.Join(src, plainRecordsName)
+	if exists(plain) || mailimport.HasMaildirParts(src) && !exists(hidden) {
+		return plain
+	}
+	return hidden
+}
+
 func openRecords(src, dst string) (r records, err error) {
-	r = records{src: src, dst: dst, dir: filepath.Join(src, ownPrefix+"migration"), devices: map[string]uint64{src: deviceOf(src), dst: deviceOf(dst)}}
+	r = records{src: src, dst: dst, dir: recordsDir(src), devices: map[string]uint64{src: deviceOf(src), dst: deviceOf(dst)}}
 	if err := os.Mkdir(r.dir, 0o700); err != nil && !errors.Is(err, fs.ErrExist) {
 		return r, fmt.Errorf("%w; root must be able to write there, so NFS needs no_root_squash", err)
 	}

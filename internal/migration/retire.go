@@ -24,7 +24,10 @@ const (
 	Retirable Verdict = "yes"
 )
 
-const altAdvice = "run 'doveadm altmove -r -A all' to bring that mail into the accounts, and then remove ALT from the settings"
+// altAdvice does not use "doveadm altmove -r", with which Dovecot 2.3.19 leaves mdbox files in ALT storage.
+func altAdvice(alt, root string) string {
+	return fmt.Sprintf("stop Dovecot, run 'rsync -a --remove-source-files %s/ %s/', and remove ALT from the settings", alt, root)
+}
 
 func (m *migration) isLastRun() bool { return len(m.only) == 0 && len(m.failed) == 0 }
 
@@ -41,23 +44,10 @@ func (m *migration) judge(ctx context.Context) error {
 	if m.Back || len(m.only) > 0 {
 		return nil
 	}
-	var names []string
-	err := m.walk(func(n node) error {
-		from := m.from(n.rel)
-		switch {
-		case n.kind == movedNode || n.kind == accountNode:
-			names = append(names, guessUser(n.rel))
-		case n.kind != skippedNode || mailimport.IsSnapshotDir(from):
-		case isMaildirPart(from) && filepath.Base(from) != "tmp" && hasFiles(from):
-			m.remains(fmt.Sprintf("%s is a Maildir beside other users' homes; move its mail to a home of its own", filepath.Dir(from)))
-		case holdsMail(from):
-			m.remains(fmt.Sprintf("%s is hidden, and holds mail; move it with --only %s, or remove it", from, n.rel))
-		}
-		return ctx.Err()
-	})
+	found, err := m.judgeSource(ctx)
 	asked := false
 	for _, s := range m.servers {
-		asked = m.judgeServer(ctx, s, names) || asked
+		asked = m.judgeServer(ctx, s, found) || asked
 	}
 	if !asked {
 		m.unsure("no running Dovecot on this host serves this mail, so check yourself for indexes, attachments and public folders outside " + m.source)
@@ -79,10 +69,40 @@ func (m *migration) judge(ctx context.Context) error {
 	return err
 }
 
+// findings are what the source shows without a mail server.
+type findings struct {
+	names   []string // guessed, for a server that cannot list its users
+	settled []string // directories that need no further entry in the report
+	empty   []string // domains, whose disks may not be mounted
+}
+
+func (m *migration) judgeSource(ctx context.Context) (found findings, err error) {
+	err = m.walk(func(n node) error {
+		from := m.from(n.rel)
+		switch {
+		case n.kind == movedNode || n.kind == accountNode:
+			if found.names = append(found.names, guessUser(n.rel)); m.DryRun && n.kind == accountNode && isLink(from) {
+				found.settled = append(found.settled, resolve(from))
+			}
+		case n.kind == domainNode && !m.store.IsHashDir(n.rel) && isEmptyDir(from):
+			found.empty = append(found.empty, n.rel)
+			m.notice(from + " is empty; if it is a mount point, mount its disk and repeat the command")
+		case n.kind != skippedNode || mailimport.IsSnapshotDir(from):
+		case isMaildirPart(from) && filepath.Base(from) != "tmp" && hasFiles(from):
+			m.remains(fmt.Sprintf("%s is a Maildir beside other users' homes; move its mail to a home of its own", filepath.Dir(from)))
+		case holdsMail(from):
+			found.settled = append(found.settled, from)
+			m.remains(fmt.Sprintf("%s is hidden, and holds mail; move it with --only %s, or remove it", from, n.rel))
+		}
+		return ctx.Err()
+	})
+	return found, err
+}
+
 // judgeServer checks a Dovecot's directories, and reports whether it serves the migration's mail.
-// Names are looked up if it cannot list its users.
-func (m *migration) judgeServer(ctx context.Context, s *server, names []string) bool {
-	j := &pathJudge{migration: m}
+func (m *migration) judgeServer(ctx context.Context, s *server, found findings) bool {
+	j := &pathJudge{migration: m, findings: found}
+	j.settled = slices.Clone(found.settled)
 	for _, p := range s.Settings.Directories() {
 		j.judge(p, "")
 	}
@@ -90,10 +110,11 @@ func (m *migration) judgeServer(ctx context.Context, s *server, names []string) 
 		m.Progress("checking Dovecot's users", 0, 0)
 		for _, p := range u.Directories {
 			j.judge(p, u.Name)
+			j.checkMounted(p)
 		}
 	}
 	listErr := s.EachUser(ctx, user)
-	for batch := range slices.Chunk(names, dovecot.BatchSize) {
+	for batch := range slices.Chunk(found.names, dovecot.BatchSize) {
 		if listErr == nil {
 			break
 		}
@@ -116,10 +137,11 @@ func (m *migration) judgeServer(ctx context.Context, s *server, names []string) 
 // pathJudge sorts the directories of one Dovecot.
 type pathJudge struct {
 	*migration
+	findings
 	serves    bool
 	remaining []string
-	settled   []string // directories that a setting names for all users
-	oldKinds  []dovecot.Kind
+
+	oldKinds, stayingKinds []dovecot.Kind // of which the report has an example
 }
 
 // judge takes a path of a user, or of the settings for "".
@@ -141,13 +163,37 @@ func (j *pathJudge) judge(p dovecot.Path, user string) {
 			j.oldKinds = append(j.oldKinds, p.Kind)
 			j.list(&j.report.OldPaths, fmt.Sprintf("Dovecot: %s has %s", subject, p.Path))
 		}
-		if inSource && !j.DryRun && !exists(counterpart) && hasFiles(dir) {
+		if inSource && !j.DryRun && !j.isSettled(dir) && !exists(counterpart) && hasFiles(dir) {
 			j.remain(p, subject, dir, user)
 		}
-	case p.Kind == dovecot.Home || slices.ContainsFunc(j.settled, func(done string) bool { return mountpoint.Within(dir, done) }):
-	case !holdsMessages(p.Kind) && deviceOf(dir) != deviceOf(j.source): // it stays on a local disk
-	case hasFiles(dir):
+	case p.Kind == dovecot.Home || j.isSettled(dir):
+	case j.DryRun && p.OwnedByUser() && mountpoint.Within(p.Fixed(), j.source): // the run follows the link, or lists it
+	case !hasFiles(dir):
+	case mayStay(p, deviceOf(dir), deviceOf(j.source)):
+		if !slices.Contains(j.stayingKinds, p.Kind) {
+			j.stayingKinds = append(j.stayingKinds, p.Kind)
+			j.notice(fmt.Sprintf("Dovecot still needs %s (%s), which holds no messages; keep its disk, or change the setting", dir, subject))
+		}
+	default:
 		j.remain(p, subject, dir, user)
+	}
+}
+
+func (j *pathJudge) isSettled(dir string) bool {
+	return slices.ContainsFunc(j.settled, func(done string) bool { return mountpoint.Within(dir, done) })
+}
+
+// mayStay allows caches on any disk but the source's, and other files without messages on the system's disk.
+func mayStay(p dovecot.Path, device, sourceDevice uint64) bool {
+	return device != sourceDevice && (p.IsCache() || !holdsMessages(p.Kind) && device == deviceOf("/"))
+}
+
+// checkMounted lists an empty domain in which a user has a path, under the old name or the new one.
+func (j *pathJudge) checkMounted(p dovecot.Path) {
+	for _, rel := range j.empty {
+		if mountpoint.Within(p.Fixed(), j.from(rel)) || mountpoint.Within(p.Fixed(), j.to(rel)) {
+			j.remains(j.from(rel) + " is empty, but Dovecot has users there; mount its disk, or remove the directory if they had no mail")
+		}
 	}
 }
 
@@ -169,15 +215,15 @@ func (j *pathJudge) remain(p dovecot.Path, subject, dir, user string) {
 	if user == "" {
 		j.settled = append(j.settled, dir)
 	}
-	advice := fmt.Sprintf("stop Dovecot, copy it with 'pillarbox import --no-convert %s DIR', and change the setting", dir)
+	advice := fmt.Sprintf("stop Dovecot, copy it with 'pillarbox import --no-convert %s %s', and change the setting", dir, j.to(filepath.Base(dir)))
 	switch {
 	case mountpoint.Within(dir, "/var/mail") || mountpoint.Within(dir, "/var/spool/mail"):
 		j.notice(fmt.Sprintf("the system's mail spool %s stays; 'pillarbox import --mbox maildirs' converts it", dir))
 		return
 	case p.Kind == dovecot.Alt:
-		advice = altAdvice
+		advice = "for each user, " + altAdvice("ALT_DIR", "MAIL_DIR")
 	case p.Kind == dovecot.Mail || p.Kind == dovecot.Attachments:
-		advice = fmt.Sprintf("link it into %s, and repeat the command", j.source)
+		advice = fmt.Sprintf("run 'ln -s %s %s', and repeat the command", dir, j.from(filepath.Base(dir)))
 	}
 	if len(j.remaining) < maxListed {
 		j.remaining = append(j.remaining, fmt.Sprintf("Dovecot keeps files in %s (%s), which is not in the store; %s", dir, subject, advice))

@@ -41,9 +41,11 @@ func (m *migration) findServers(ctx context.Context) {
 func (m *migration) findShared(s *server) {
 	for _, p := range s.Settings.Directories() {
 		isPublic := p.Kind == dovecot.Mail && !p.Personal() && p.Fixed() == filepath.Clean(p.Path)
-		rel, err := filepath.Rel(m.source, resolve(p.Fixed()))
-		if err == nil && filepath.IsLocal(rel) && (isPublic || p.Kind == dovecot.Attachments) {
-			m.shared[rel] = rel != "."
+		dir, isShared := resolve(p.Fixed()), isPublic || p.Kind == dovecot.Attachments
+		if isShared {
+			m.shared[dir] = dir != m.source
+		} else if p.Kind == dovecot.Mail {
+			m.mailTops[dir] = true
 		}
 	}
 }

@@ -207,3 +207,55 @@ func TestLocalDeliveryMustDefer(t *testing.T) {
 		must(t, l.check(u, home+"/other"))
 	}
 }
+
+func TestPanelSwapsNames(t *testing.T) {
+	o := newSite(t)
+	shell(t, o.Src, maildirs+"box example.org/bob/Maildir")
+	wantMoved(t, o, 2)
+	shell(t, o.Src+"/example.org", "mv alice t; mv bob alice; mv t bob")
+	const read = "cat example.org/{alice,bob}/Maildir/new/1"
+	want := shell(t, o.Src, read)
+	wantRefusal(t, o, "an unused name")
+	for _, rename := range []string{"mv alice unused", "mv unused alice"} {
+		shell(t, o.Src+"/example.org", rename)
+		run(t, o)
+	}
+	if got := shell(t, o.Dst, read); got != want {
+		t.Errorf("the store has\n%s\nwant\n%s", got, want)
+	}
+}
+
+func TestPatternFindsDeletedUser(t *testing.T) {
+	o := newSite(t)
+	shell(t, o.Src, maildirs+"rm -r example.org; box {ann,ben}/Maildir")
+	o.Only = []string{"*/Maildir"}
+	wantMoved(t, o, 2)
+	shell(t, o.Src, "rm -r ann")
+	wantRefusal(t, o, "ann/Maildir: its link")
+}
+
+func TestFileChangedOnBothSidesIsKept(t *testing.T) {
+	o := newSite(t)
+	edit := func(side, line string) { shell(t, side, "sleep .02; echo "+line+" >>example.org/passwd") }
+	for _, line := range []string{"first", "second"} {
+		edit(o.Src, line)
+		run(t, o)
+	}
+	edit(o.Dst, "store")
+	run(t, o)
+	edit(o.Src, "source")
+	wantRefusal(t, o, "both sides")
+	if got := shell(t, o.Dst, "xargs <example.org/passwd"); got != "first second store\n" {
+		t.Errorf("the store has %q", got)
+	}
+}
+
+func TestRecordsAreNoFolderOfAMaildir(t *testing.T) {
+	o := newSite(t)
+	shell(t, o.Src, maildirs+"box .")
+	o.Only = []string{"example.org"}
+	wantMoved(t, o, 1)
+	if folders := shell(t, o.Src, "find . -maxdepth 1 -name '.?*'"); folders != "" {
+		t.Errorf("the Maildir has the folders %s", folders)
+	}
+}

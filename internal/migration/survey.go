@@ -38,6 +38,9 @@ func (m *migration) checkOwner(rel string) {
 	if m.to(rel) == m.Store.Point && (m.Back || len(m.only) > 0 && isSearchable(m.Store.Point)) { // no account is created there yet
 		return
 	}
+	if rel == "." && m.Back && len(m.only) > 0 && isSearchable(m.target) { // such as /home
+		return
+	}
 	if reason := mailimport.OwnerMisfit(m.from(rel), m.to(rel)); reason != "" {
 		m.list(&m.report.Obstacles, m.to(rel)+": "+reason)
 	}
@@ -65,7 +68,7 @@ func (m *migration) checkDepth() {
 		if n.kind != accountNode || !m.aboveAccounts(n.rel) {
 			return nil
 		}
-		if m.shared[n.rel] || m.store.IsHashDir(n.rel) || !mailimport.IsHome(m.from(n.rel)) {
+		if m.isSharedDir(n.rel) || m.store.IsHashDir(n.rel) || !mailimport.IsHome(m.from(n.rel)) {
 			whole = append(whole, m.from(n.rel))
 		}
 		return nil

@@ -32,7 +32,7 @@ func (s *switchover) checkTarget() error {
 	if s.Linked = linksTo(s.to, s.from); s.Linked || errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
-	return errors.Join(fmt.Errorf("%s exists already and may hold other mail; move it away", s.to), err)
+	return errors.Join(fmt.Errorf("%s exists already and may hold other mail; move it away, repeat the command, and add any mail from it with 'doveadm import'", s.to), err)
 }
 
 // makeAccount creates the copy's directory in the store. The store makes accounts only of visible

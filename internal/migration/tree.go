@@ -40,7 +40,10 @@ type tree struct {
 	back           bool
 	selection
 
-	shared map[string]bool // public namespaces and attachment directories, which become one account each
+	// These have the directories in Dovecot's settings, without links.
+	shared   map[string]bool // public namespaces and attachments, which become one account each
+	mailTops map[string]bool // above the users' own mail
+
 	linked []linkedDomain
 }
 
@@ -48,7 +51,7 @@ type tree struct {
 type linkedDomain struct{ rel, dir string }
 
 func newTree(opt Options) (t tree, err error) {
-	t = tree{source: opt.Src, target: opt.Dst, store: opt.Store, dst: opt.Dst, back: opt.Back, shared: map[string]bool{}}
+	t = tree{source: opt.Src, target: opt.Dst, store: opt.Store, dst: opt.Dst, back: opt.Back, shared: map[string]bool{}, mailTops: map[string]bool{}}
 	if opt.Back {
 		t.source, t.target = opt.Dst, opt.Src
 	}
@@ -111,7 +114,7 @@ func (t *tree) findLinkedDomains() error {
 	begun := slices.DeleteFunc(slices.Clone(links), func(rel string) bool { return !isDir(t.to(rel)) })
 	for _, rel := range slices.Concat(begun, links) {
 		dir, err := filepath.EvalSymlinks(t.from(rel))
-		if err == nil && isDir(dir) && t.isElsewhere(dir) && (isDir(t.to(rel)) || mailimport.HoldsMail(dir)) {
+		if err == nil && isDir(dir) && t.isElsewhere(dir) && (isDir(t.to(rel)) || t.mailTops[dir] || mailimport.HoldsMail(dir)) {
 			t.linked = append(t.linked, linkedDomain{rel, dir})
 		}
 	}
@@ -124,7 +127,7 @@ func (t *tree) walk(visit func(node) error) error { return t.walkBelow(".", visi
 func (t *tree) walkBelow(dir string, visit func(node) error) error {
 	return eachEntry(t.from(dir), func(name string) error {
 		rel := filepath.Join(dir, name)
-		if strings.HasPrefix(name, ownPrefix) || !t.selects(rel) {
+		if strings.HasPrefix(name, ownPrefix) || rel == plainRecordsName || !t.selects(rel) {
 			return nil
 		}
 		info, err := os.Lstat(t.from(rel))
@@ -161,6 +164,8 @@ func (t *tree) classify(rel string, info fs.FileInfo) nodeKind {
 
 func holdsMail(dir string) bool { return mailimport.HoldsMail(dir) || mailimport.IsFolderTree(dir) }
 
+func (t *tree) isSharedDir(rel string) bool { return t.shared[resolve(t.from(rel))] }
+
 func (t *tree) isIgnored(rel string) bool {
 	name := filepath.Base(rel)
 	if name == "lost+found" || mailimport.IsSnapshotDir(t.from(rel)) || isMaildirPart(t.from(rel)) {
@@ -176,7 +181,7 @@ func (t *tree) isAboveHomes(rel string) bool {
 		return false
 	case t.above[rel] || isDir(t.to(rel)):
 		return true
-	case t.shared[rel] || filepath.Base(rel)[0] == '.' || linksTo(t.to(rel), t.from(rel)):
+	case t.isSharedDir(rel) || filepath.Base(rel)[0] == '.' || linksTo(t.to(rel), t.from(rel)):
 		return false
 	case t.store.IsHashDir(rel) && mailimport.IsHome(t.from(rel)):
 		return false
@@ -198,7 +203,7 @@ func (t *tree) classifyLink(rel string) nodeKind {
 	if t.back || err != nil || !isDir(dir) {
 		return fileNode
 	}
-	if t.isElsewhere(dir) && !t.isAboveHomes(rel) && holdsMail(dir) {
+	if t.isElsewhere(dir) && !t.isAboveHomes(rel) && (t.shared[dir] || holdsMail(dir)) {
 		return accountNode
 	}
 	return fileNode

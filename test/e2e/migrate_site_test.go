@@ -62,14 +62,14 @@ func TestMigrateSaysWhenToRetire(t *testing.T) {
 	harness.Run(t, "hashed-homes", "enable", s.mail)
 	wantOutput(t, false, "the store has no backup yet", append(migrate, "--dry-run")...)
 	wantOutput(t, false, "HEALTH_OK", "health", s.mail)
-	wantOutput(t, true, "doveadm altmove -r", migrate...)
+	wantOutput(t, true, "rsync -a --remove-source-files", migrate...)
 	wantOutput(t, true, "BACKUP_MISSING", "health", "detail", s.mail)
 	wantOutput(t, false, "accounts: 4", "usage", s.mail)
 	if users := must(t, 0, "cat", kicked); !strings.Contains(users, carol) || !strings.Contains(users, dave) {
 		t.Errorf("--kick got these users:\n%s", users)
 	}
 
-	d.doveadm(t, "altmove", "-r", "-u", carol, "all")
+	must(t, 0, "rsync", "-a", "--remove-source-files", alt+"/", s.mail+"/example.org/c/a/u17/dbox/")
 	wantOutput(t, false, "old path: Dovecot: the home", migrate...)
 	ok(t, "stopping Dovecot", d.master.stop(t))
 	d = start(s.mail, "")
@@ -165,4 +165,47 @@ func TestGrownSiteMigrates(t *testing.T) {
 	g.wantAllMail("after both moves")
 	g.wantBackup()
 	g.AwaitHealth("s1")
+}
+
+// TestMigrateFindsOtherDisks has attachments, an archive, an index and a domain on other disks.
+func TestMigrateFindsOtherDisks(t *testing.T) {
+	const ann = "ann@example.org"
+	s, old := newSite(t), newOldSite(t)
+	ok(t, "chown", os.Chown(s.mail, vmailID, vmailID))
+	src, disk := old.mail, old.base+"/disk2"
+	mkdir(t, disk, vmailID, 0o755)
+	must(t, 0, "mount", "-t", "tmpfs", "-o", "uid=5000,gid=5000", "tmpfs", disk)
+	t.Cleanup(func() { must(t, 0, "umount", "-l", disk) })
+	mkdir(t, src+"/unmounted.example", vmailID, 0o755)
+	start := func(homes, others string) *dovecot {
+		users := fmt.Sprintf("%s::5000:5000::%s/example.org/ann::userdb_mail=mdbox:~/mdbox:INDEX=%s/index/%%u\nben@unmounted.example::5000:5000::%[2]s/unmounted.example/ben::\n", ann, homes, others)
+		old.dovecotUserdb = fmt.Sprintf("userdb {\n  driver = passwd-file\n  args = %s\n}\n", write(t, old.base+"/users", users, 0o644))
+		old.dovecotSettings = fmt.Sprintf("mail_attachment_dir = %s/attachments\nmail_attachment_min_size = 1k\nnamespace inbox {\nseparator = /\n}\n"+
+			"namespace archive {\nseparator = /\nprefix = Archive/\nlocation = maildir:%[1]s/archive/%%u\n}\n", others)
+		old.mail = homes
+		return startDovecot(t, old)
+	}
+	d := start(src, disk)
+	d.doveadm(t, "mailbox", "create", "-u", ann, "Archive/2020")
+	d.save(t, ann, "Archive/2020", "Subject: old\n\n")
+	d.save(t, ann, "INBOX", "Content-Type: application/x-test\n\n"+strings.Repeat("attached text\n", 500))
+
+	migrate := []string{"migrate", src, s.mail}
+	for _, name := range []string{"attachments", "archive"} {
+		wantOutput(t, true, fmt.Sprintf("ln -s %s/%s %s/%[2]s", disk, name, src), migrate...)
+		ok(t, "symlink", os.Symlink(disk+"/"+name, src+"/"+name))
+	}
+	wantOutput(t, true, "unmounted.example is empty, but Dovecot has users there", migrate...)
+	ok(t, "rmdir", os.Remove(src+"/unmounted.example"))
+	wantOutput(t, true, "import --no-convert "+disk+"/index", migrate...)
+	ok(t, "stopping Dovecot", d.master.stop(t))
+	harness.Run(t, "import", "--no-convert", "--state", old.base+"/journal", disk+"/index", s.mail+"/index")
+	d = start(s.mail, s.mail)
+	wantOutput(t, false, "The old disks can be retired", migrate...)
+
+	must(t, 0, "rm", "-r", src, disk+"/index", disk+"/attachments", disk+"/archive")
+	d.wantMessages(t, ann, "Archive/2020", 1)
+	if text := d.doveadm(t, "fetch", "-u", ann, "body", "mailbox", "INBOX"); strings.Count(text, "attached text") != 500 {
+		t.Errorf("the attachment is incomplete:\n%s", tail([]byte(text)))
+	}
 }

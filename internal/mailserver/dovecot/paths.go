@@ -28,6 +28,7 @@ type Path struct {
 	Setting
 	Kind Kind
 	Path string // relative if the home is unknown
+	dbox bool
 }
 
 var (
@@ -47,7 +48,7 @@ func (d *Settings) Paths() (paths []Path) {
 	}
 	for _, s := range d.List {
 		add := func(kind Kind, path string) {
-			paths = append(paths, Path{s, kind, homeVariable.ReplaceAllLiteralString(path, home)})
+			paths = append(paths, Path{s, kind, homeVariable.ReplaceAllLiteralString(path, home), d.usesDbox(s)})
 		}
 		if kind, ok := pathKinds[s.Name]; ok && s.Value != "" {
 			add(kind, s.Value)
@@ -69,6 +70,20 @@ func (d *Settings) Paths() (paths []Path) {
 	return paths
 }
 
+// usesDbox errs towards true for version 2.4, in which the driver is a setting of its own.
+func (d *Settings) usesDbox(location Setting) bool {
+	isDbox := func(s Setting) bool {
+		driver, _, _ := strings.Cut(s.Value, ":")
+		return strings.HasSuffix(driver, "dbox")
+	}
+	return isDbox(location) || slices.ContainsFunc(d.List, func(s Setting) bool { return s.Name == "mail_driver" && isDbox(s) })
+}
+
+// IsCache reports whether Dovecot can rebuild the directory without loss. The index of a dbox has the only copy of its flags.
+func (p Path) IsCache() bool {
+	return slices.Contains(Rebuildable, p.Kind) && (p.Kind != "INDEX" || !p.dbox)
+}
+
 func (s Setting) isLocation() bool {
 	switch s.Name {
 	case "location":
@@ -81,7 +96,7 @@ func (s Setting) isLocation() bool {
 
 // Directories returns the absolute paths among Paths, and the home.
 func (d *Settings) Directories() []Path {
-	all := append(d.Paths(), Path{Setting{Name: "the home"}, Home, d.Value("home")})
+	all := append(d.Paths(), Path{Setting: Setting{Name: "the home"}, Kind: Home, Path: d.Value("home")})
 	return slices.DeleteFunc(all, func(p Path) bool { return !filepath.IsAbs(p.Path) })
 }
 
