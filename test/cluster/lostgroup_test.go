@@ -177,7 +177,7 @@ func TestGiveUpLostGroups(t *testing.T) {
 		t.Error("the restored mail is not encrypted")
 	}
 	c.asAdmin("scrub")
-	time.Sleep(3 * time.Second)                               // the grace period of orphans
+	time.Sleep(3 * time.Second) // the grace period of orphans
 	for _, d := range c.all {
 		if strings.Contains(d.Log(), "removing orphaned chunks") {
 			t.Errorf("%s has removed the bodies of lost mail", d.name)
