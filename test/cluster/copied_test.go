@@ -47,7 +47,7 @@ func TestOldAndCopiedDirectories(t *testing.T) {
 		t.Fatal(err)
 	}
 	token := c.run("token", "create", "osd", "--conf", c.admin)
-	if out, err := c.try("osd", "--data", joined, "--addr", c.addr(osd.name), "--host", "host9", "--token", token); err == nil || !strings.Contains(err.Error(), "start a new OSD with an empty directory") {
+	if out, err := c.try("osd", "--data", joined, "--addr", c.addr(osd.name), "--host", "host9", "--token", token); err == nil || !strings.Contains(err.Error(), "start a new OSD in another directory") {
 		t.Errorf("an old directory with a new token: %q, %v; want it refused", out, err)
 	}
 
