@@ -149,7 +149,7 @@ func (j *pathJudge) judge(p dovecot.Path, user string) {
 	dir := resolve(p.Fixed())
 	counterpart, inSource := j.counterpart(dir)
 	aboveSource := p.Fixed() != filepath.Clean(p.Path) && mountpoint.Within(j.source, dir)
-	subject := p.Setting.String()
+	subject := p.String()
 	if user != "" {
 		subject += " of " + user
 	}

@@ -132,7 +132,7 @@ func TestGiveUpLostGroups(t *testing.T) {
 	case <-time.After(5 * time.Second):
 	}
 	t.Log(c.asAdmin("pg", "give-up", "--yes", "--key-file", keys))
-	<-early
+	t.Log("the early delivery has ended with:", <-early)
 	c.awaitSoleReplicas(8)
 	if out := c.asAdmin("pg", "give-up", "--yes"); out != "no placement group is lost" {
 		t.Errorf("a further run prints %q", out)
