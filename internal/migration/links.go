@@ -107,7 +107,11 @@ func (m *migration) followLink(ctx context.Context, account, link string) error 
 	switch {
 	case filepath.Base(link) == altRootLink:
 		if !arrived && hasFiles(dir) {
-			m.remains(fmt.Sprintf("%s has ALT storage in %s; %s", account, dir, altAdvice(dir, filepath.Dir(link))))
+			advice := altAdvice(dir, filepath.Dir(link))
+			if ownerOf(dir) != ownerOf(filepath.Dir(link)) { // a user can point the link anywhere
+				advice = "that has another owner, so check Dovecot's settings, and remove the link if they do not name it"
+			}
+			m.remains(fmt.Sprintf("%s has ALT storage in %s; %s", account, dir, advice))
 		}
 	case arrived:
 		return makeRelative(top, link, dir)

@@ -9,6 +9,7 @@ import (
 	"pillarbox/internal/mailimport"
 	"pillarbox/internal/mailserver/dovecot"
 	"pillarbox/internal/mountpoint"
+	"pillarbox/internal/program"
 )
 
 // Verdict says whether the old disks can be retired.
@@ -26,7 +27,7 @@ const (
 
 // altAdvice does not use "doveadm altmove -r", with which Dovecot 2.3.19 leaves mdbox files in ALT storage.
 func altAdvice(alt, root string) string {
-	return fmt.Sprintf("stop Dovecot, run 'rsync -a --remove-source-files %s/ %s/', and remove ALT from the settings", alt, root)
+	return program.Line("stop Dovecot, remove ALT from its settings, and run: rsync -a --remove-source-files %s %s", alt+"/", root+"/")
 }
 
 func (m *migration) isLastRun() bool { return len(m.only) == 0 && len(m.failed) == 0 }
@@ -215,15 +216,17 @@ func (j *pathJudge) remain(p dovecot.Path, subject, dir, user string) {
 	if user == "" {
 		j.settled = append(j.settled, dir)
 	}
-	advice := fmt.Sprintf("stop Dovecot, copy it with 'pillarbox import --no-convert %s %s', and change the setting", dir, j.to(filepath.Base(dir)))
+	advice := program.Line("stop Dovecot, change the setting, and run: pillarbox import --no-convert %s %s", dir, j.to(filepath.Base(dir)))
 	switch {
 	case mountpoint.Within(dir, "/var/mail") || mountpoint.Within(dir, "/var/spool/mail"):
 		j.notice(fmt.Sprintf("the system's mail spool %s stays; 'pillarbox import --mbox maildirs' converts it", dir))
 		return
 	case p.Kind == dovecot.Alt:
 		advice = "for each user, " + altAdvice("ALT_DIR", "MAIL_DIR")
+	case p.OwnedByUser() && user != "":
+		advice = fmt.Sprintf("link the user's home into %s, beside the other homes, and repeat the command", j.source)
 	case p.Kind == dovecot.Mail || p.Kind == dovecot.Attachments:
-		advice = fmt.Sprintf("run 'ln -s %s %s', and repeat the command", dir, j.from(filepath.Base(dir)))
+		advice = program.Line("repeat the command after: ln -s %s %s", dir, j.from(filepath.Base(dir)))
 	}
 	if len(j.remaining) < maxListed {
 		j.remaining = append(j.remaining, fmt.Sprintf("Dovecot keeps files in %s (%s), which is not in the store; %s", dir, subject, advice))

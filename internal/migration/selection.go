@@ -54,7 +54,8 @@ func (t *tree) match(pattern string) (matches []string) {
 		return []string{pattern}
 	}
 	found, _ := fs.Glob(os.DirFS(t.source), pattern) // a malformed pattern matches nothing
-	if !t.back {                                     // an account whose link was removed
+
+	if !t.back { // an account whose link was removed
 		moved, _ := fs.Glob(os.DirFS(t.target), pattern)
 		found = append(found, slices.DeleteFunc(moved, func(rel string) bool { return originOf(t.to(rel)) != t.from(rel) })...)
 	}

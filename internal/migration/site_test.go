@@ -57,6 +57,8 @@ func TestLinkedDirectoriesMove(t *testing.T) {
 func TestLastRunNamesWhatRemains(t *testing.T) {
 	for want, script := range map[string]string{
 		"ALT storage":       `mkdir -p example.org/carol/sdbox $D/alt; echo mail >$D/alt/u.1; ln -s $D/alt example.org/carol/sdbox/dbox-alt-root`,
+		"another owner":     `ln -s /etc example.org/alice/Maildir/dbox-alt-root`,
+		"a;b/' ":            `mkdir -p example.org/carol/sdbox "$D/a;b"; echo mail >"$D/a;b/u.1"; ln -s "$D/a;b" example.org/carol/sdbox/dbox-alt-root`,
 		"--only .archive":   `box .archive/old/Maildir`,
 		"mount its disk":    `ln -s $D/unmounted example.net`,
 		"not in the store":  `box $D/foreign; ln -s $D/foreign example.org/alice/Maildir/.Foreign`, // it belongs to root

@@ -15,6 +15,7 @@ import (
 
 	"pillarbox/internal/mailimport"
 	"pillarbox/internal/mountpoint"
+	"pillarbox/internal/program"
 )
 
 // checkSite fails if the migration would harm the site. It reads little, so that a refusal comes early.
@@ -97,12 +98,12 @@ func (m *migration) layoutAdvice() string {
 	switch {
 	case m.levels(".") != 2:
 	case mailimport.HasMaildirParts(m.source) && has("*.*/*/cur"):
-		return fmt.Sprintf(problem+"because this is the mail of a cPanel account; move each domain with 'pillarbox migrate --only DOMAIN %s %s'", m.source, m.target)
+		return program.Line(problem+"because this is the mail of a cPanel account; move each domain with: pillarbox migrate --only DOMAIN %s %s", m.source, m.target)
 	case has("*/mail/*.*/*/cur"):
-		return fmt.Sprintf(problem+"because these are cPanel accounts; move each domain with 'pillarbox migrate --only DOMAIN %s/USER/mail %s'", m.source, m.target)
+		return program.Line(problem+"because these are cPanel accounts; move each domain with: pillarbox migrate --only DOMAIN %s/USER/mail %s", m.source, m.target)
 	case has("*/Maildir/cur"):
-		return fmt.Sprintf(problem+"because these are homes; move only their mail with \"pillarbox migrate --only '*/Maildir' %s %s\", "+
-			"or whole homes into a store with --volume-depth 1", m.source, m.target)
+		return program.Line(problem+"because these are homes; move them whole into a store with --volume-depth 1, "+
+			"or only their mail with: pillarbox migrate --only '*/Maildir' %s %s", m.source, m.target)
 	}
 	return ""
 }
