@@ -169,7 +169,7 @@ func reloadUnderLoad(t *testing.T, s *service) {
 	for i := range delivered.Load() {
 		wantFile(t, fmt.Sprint(s.elsewhere(), "/../bob/", i), string(body(i)))
 	}
-	if counted.Load() == 0 || delivered.Load() == 0 || strings.Contains(s.Log(), "level=ERROR") || strings.Contains(s.Log(), "level=WARN") {
+	if counted.Load() == 0 || delivered.Load() == 0 || harness.LogsProblem(s.Log()) {
 		t.Errorf("%d increments, %d deliveries; log:\n%s", counted.Load(), delivered.Load(), s.Log())
 	}
 }

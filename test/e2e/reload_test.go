@@ -93,7 +93,7 @@ func reloadUnderLoad(t *testing.T, s, other *site) {
 	ok(t, "IDLE", idle.Wait())
 	checkDelivered(t, p, d, virtual, byPostfix, byDovecot)
 	log, err := os.ReadFile(s.base + "/pillarbox.out")
-	if err != nil || strings.Count(string(log), "msg=reloaded") != reloads || strings.Contains(string(log), "level=ERROR") || strings.Contains(string(log), "level=WARN") {
+	if err != nil || strings.Count(string(log), "msg=reloaded") != reloads || harness.LogsProblem(string(log)) {
 		t.Errorf("the mount's log (%v):\n%s", err, tail(log))
 	}
 }
