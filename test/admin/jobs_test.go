@@ -70,6 +70,7 @@ func testClusterJobs(t *testing.T, c *harness.Cluster, mount string) {
 	expect(t, "1.0 MiB moved to pool archive", "pool", "migrate", domain, "archive")
 	expect(t, "1.0 MiB moved to pool data", "pool", "migrate", "--conf", c.Conf, "/example.org", "data")
 
-	testBackups(t, []string{"backup", "--work-dir", filepath.Join(t.TempDir(), "work")}, []string{mount}, []string{"--conf", c.Conf})
 	fails(t, 2, "needs --work-dir DIR for a cluster", "backup", "--key-file=keys", "--to=backups", mount)
+	fails(t, 1, "BACKUP_FAILED", "health", "detail", mount) // until the next backup succeeds
+	testBackups(t, []string{"backup", "--work-dir", filepath.Join(t.TempDir(), "work")}, []string{mount}, []string{"--conf", c.Conf})
 }
