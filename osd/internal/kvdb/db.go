@@ -101,6 +101,9 @@ func Open(opt Options) (_ *DB, err error) {
 	d.unclean = len(logs) > 0
 	d.compactions.init(d.found.lastTable + 1)
 	settings := badgerOptions(opt.Dir).WithLogger(logger{d}).WithReadOnly(opt.ReadOnly).WithBlockCacheSize(cacheSize(opt.Memory))
+	// Badger's Open queues all recovered memtables for flushing. If level 0 is full, only a
+	// compaction shortens that queue, and guardCompaction waits until Open has returned.
+	settings = settings.WithNumMemtables(max(settings.NumMemtables, len(logs)))
 	if opt.MemTable > 0 {
 		settings = settings.WithMemTableSize(opt.MemTable).WithValueThreshold(opt.MemTable / 8).
 			WithBaseTableSize(opt.MemTable).WithBlockCacheSize(opt.MemTable).WithIndexCacheSize(opt.MemTable)
