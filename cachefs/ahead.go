@@ -8,7 +8,7 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"pillarbox/internal/prefetch"
+	"pillarbox/internal/core/prefetch"
 	"pillarbox/objstore"
 )
 

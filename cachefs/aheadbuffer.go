@@ -6,8 +6,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"pillarbox/internal/prefetch"
-	"pillarbox/internal/rare"
+	"pillarbox/internal/core/prefetch"
+	"pillarbox/internal/core/rare"
 	"pillarbox/objstore"
 )
 

@@ -3,7 +3,7 @@ package cachefs
 import (
 	"slices"
 
-	"pillarbox/internal/prefetch"
+	"pillarbox/internal/core/prefetch"
 	"pillarbox/objstore"
 )
 

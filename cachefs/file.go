@@ -7,7 +7,7 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"pillarbox/internal/simsync"
+	"pillarbox/internal/core/simsync"
 	"pillarbox/objstore"
 )
 

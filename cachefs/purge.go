@@ -7,8 +7,8 @@ import (
 	"sync"
 	"time"
 
-	"pillarbox/internal/plural"
-	"pillarbox/internal/wait"
+	"pillarbox/internal/core/plural"
+	"pillarbox/internal/core/wait"
 	"pillarbox/objstore"
 )
 

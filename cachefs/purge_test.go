@@ -7,7 +7,7 @@ import (
 	"testing/synctest"
 
 	"pillarbox/cachefs/storetest"
-	"pillarbox/internal/wait"
+	"pillarbox/internal/core/wait"
 	"pillarbox/objstore"
 )
 

@@ -8,7 +8,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"pillarbox/internal/prefetch"
+	"pillarbox/internal/core/prefetch"
 	"pillarbox/objstore"
 )
 

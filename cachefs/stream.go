@@ -7,7 +7,7 @@ import (
 	"sort"
 	"sync"
 
-	"pillarbox/internal/prefetch"
+	"pillarbox/internal/core/prefetch"
 	"pillarbox/objstore"
 )
 

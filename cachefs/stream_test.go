@@ -10,7 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"pillarbox/internal/prefetch"
+	"pillarbox/internal/core/prefetch"
 	"pillarbox/objstore"
 )
 

@@ -17,7 +17,7 @@ import (
 
 	"github.com/hanwen/go-fuse/v2/fuse"
 
-	"pillarbox/internal/wait"
+	"pillarbox/internal/core/wait"
 	"pillarbox/objstore"
 )
 

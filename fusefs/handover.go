@@ -10,7 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"pillarbox/cachefs"
-	"pillarbox/internal/wait"
+	"pillarbox/internal/core/wait"
 	"pillarbox/objstore"
 	"pillarbox/objstore/locks"
 )

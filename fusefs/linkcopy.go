@@ -5,7 +5,7 @@ import (
 	"regexp"
 
 	"pillarbox/cachefs"
-	"pillarbox/internal/filecopy"
+	"pillarbox/internal/core/filecopy"
 	"pillarbox/objstore"
 	"pillarbox/objstore/volume"
 )

@@ -10,7 +10,7 @@ import (
 	"golang.org/x/sync/semaphore"
 
 	"pillarbox/cachefs"
-	"pillarbox/internal/wait"
+	"pillarbox/internal/core/wait"
 	"pillarbox/objstore"
 )
 

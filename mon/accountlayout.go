@@ -3,7 +3,7 @@ package mon
 import (
 	"fmt"
 
-	"pillarbox/internal/moncmd"
+	"pillarbox/internal/core/moncmd"
 	"pillarbox/objstore"
 )
 

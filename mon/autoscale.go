@@ -4,7 +4,7 @@ import (
 	"context"
 	"fmt"
 
-	"pillarbox/internal/moncmd"
+	"pillarbox/internal/core/moncmd"
 	"pillarbox/mon/balance"
 	"pillarbox/objstore"
 )

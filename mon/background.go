@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"pillarbox/internal/moncmd"
+	"pillarbox/internal/core/moncmd"
 	"pillarbox/objstore"
 )
 

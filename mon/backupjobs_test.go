@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"pillarbox/internal/moncmd"
+	"pillarbox/internal/core/moncmd"
 )
 
 func TestFailedBackupJobs(t *testing.T) {

@@ -10,7 +10,7 @@ import (
 	"sync"
 	"time"
 
-	"pillarbox/internal/wait"
+	"pillarbox/internal/core/wait"
 	"pillarbox/mon/balance"
 	"pillarbox/mon/internal/status"
 	"pillarbox/objstore"

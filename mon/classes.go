@@ -3,8 +3,8 @@ package mon
 import (
 	"fmt"
 
-	"pillarbox/internal/moncmd"
-	"pillarbox/internal/plural"
+	"pillarbox/internal/core/moncmd"
+	"pillarbox/internal/core/plural"
 	"pillarbox/objstore"
 )
 

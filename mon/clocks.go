@@ -7,7 +7,7 @@ import (
 	"sync"
 	"time"
 
-	"pillarbox/internal/plural"
+	"pillarbox/internal/core/plural"
 	"pillarbox/mon/internal/status"
 )
 

@@ -11,9 +11,9 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
-	"pillarbox/internal/moncmd"
-	"pillarbox/internal/plural"
-	"pillarbox/internal/wait"
+	"pillarbox/internal/core/moncmd"
+	"pillarbox/internal/core/plural"
+	"pillarbox/internal/core/wait"
 	"pillarbox/mon/internal/db"
 	"pillarbox/mon/internal/failure"
 	"pillarbox/mon/pki"

@@ -10,9 +10,9 @@ import (
 	"strings"
 	"time"
 
-	"pillarbox/internal/discard"
-	"pillarbox/internal/moncmd"
-	"pillarbox/internal/plural"
+	"pillarbox/internal/core/discard"
+	"pillarbox/internal/core/moncmd"
+	"pillarbox/internal/core/plural"
 	"pillarbox/mon/internal/access"
 	"pillarbox/mon/internal/failure"
 	"pillarbox/objstore"

@@ -1,7 +1,7 @@
 package mon
 
 import (
-	"pillarbox/internal/moncmd"
+	"pillarbox/internal/core/moncmd"
 	"pillarbox/objstore"
 )
 

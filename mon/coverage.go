@@ -8,8 +8,8 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
-	"pillarbox/internal/moncmd"
-	"pillarbox/internal/plural"
+	"pillarbox/internal/core/moncmd"
+	"pillarbox/internal/core/plural"
 	"pillarbox/mon/internal/db"
 	"pillarbox/mon/internal/status"
 	"pillarbox/objstore"

@@ -9,7 +9,7 @@ import (
 	"path/filepath"
 	"slices"
 
-	"pillarbox/internal/plural"
+	"pillarbox/internal/core/plural"
 	"pillarbox/mon/internal/status"
 	"pillarbox/objstore/durable"
 )

@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"pillarbox/internal/moncmd"
+	"pillarbox/internal/core/moncmd"
 	"pillarbox/objstore"
 )
 

@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"pillarbox/internal/moncmd"
+	"pillarbox/internal/core/moncmd"
 	"pillarbox/mon/internal/access"
 	"pillarbox/mon/internal/s3users"
 	"pillarbox/objstore"

@@ -7,8 +7,8 @@ import (
 	"slices"
 	"time"
 
-	"pillarbox/internal/grace"
-	"pillarbox/internal/moncmd"
+	"pillarbox/internal/core/grace"
+	"pillarbox/internal/core/moncmd"
 	"pillarbox/objstore"
 )
 

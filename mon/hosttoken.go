@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"strings"
 
-	"pillarbox/internal/moncmd"
+	"pillarbox/internal/core/moncmd"
 	"pillarbox/mon/pki"
 	"pillarbox/objstore"
 )

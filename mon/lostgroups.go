@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"slices"
 
-	"pillarbox/internal/moncmd"
+	"pillarbox/internal/core/moncmd"
 	"pillarbox/mon/internal/failure"
 	"pillarbox/objstore"
 )

@@ -11,7 +11,7 @@ import (
 	"strings"
 	"sync"
 
-	"pillarbox/internal/moncmd"
+	"pillarbox/internal/core/moncmd"
 	"pillarbox/mon/pki"
 	"pillarbox/objstore"
 )

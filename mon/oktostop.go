@@ -7,8 +7,8 @@ import (
 	"strings"
 	"time"
 
-	"pillarbox/internal/moncmd"
-	"pillarbox/internal/plural"
+	"pillarbox/internal/core/moncmd"
+	"pillarbox/internal/core/plural"
 	"pillarbox/mon/internal/status"
 	"pillarbox/objstore"
 )

@@ -5,7 +5,7 @@ import (
 	"context"
 	"fmt"
 
-	"pillarbox/internal/moncmd"
+	"pillarbox/internal/core/moncmd"
 	"pillarbox/mon/internal/status"
 	"pillarbox/objstore"
 )

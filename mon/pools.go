@@ -9,9 +9,9 @@ import (
 	"slices"
 	"strings"
 
-	"pillarbox/internal/discard"
-	"pillarbox/internal/moncmd"
-	"pillarbox/internal/plural"
+	"pillarbox/internal/core/discard"
+	"pillarbox/internal/core/moncmd"
+	"pillarbox/internal/core/plural"
 	"pillarbox/objstore"
 )
 

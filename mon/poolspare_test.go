@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"pillarbox/internal/moncmd"
+	"pillarbox/internal/core/moncmd"
 )
 
 func TestPoolWithoutSpareWarns(t *testing.T) {

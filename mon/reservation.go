@@ -9,7 +9,7 @@ import (
 	"slices"
 	"strings"
 
-	"pillarbox/internal/moncmd"
+	"pillarbox/internal/core/moncmd"
 	"pillarbox/mon/internal/db"
 	"pillarbox/objstore"
 )

@@ -8,7 +8,7 @@ import (
 	"time"
 	"unicode/utf8"
 
-	"pillarbox/internal/moncmd"
+	"pillarbox/internal/core/moncmd"
 	"pillarbox/mon/internal/access"
 	"pillarbox/mon/internal/s3users"
 	"pillarbox/objstore"

@@ -7,9 +7,9 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
-	"pillarbox/internal/grace"
-	"pillarbox/internal/moncmd"
-	"pillarbox/internal/wait"
+	"pillarbox/internal/core/grace"
+	"pillarbox/internal/core/moncmd"
+	"pillarbox/internal/core/wait"
 	"pillarbox/mon/internal/db"
 	"pillarbox/objstore"
 )

@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"pillarbox/internal/moncmd"
+	"pillarbox/internal/core/moncmd"
 	"pillarbox/objstore"
 )
 

@@ -8,7 +8,7 @@ import (
 	"fmt"
 	"strconv"
 
-	"pillarbox/internal/moncmd"
+	"pillarbox/internal/core/moncmd"
 	"pillarbox/mon/internal/access"
 	"pillarbox/objstore"
 )

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"pillarbox/internal/moncmd"
+	"pillarbox/internal/core/moncmd"
 	"pillarbox/objstore"
 )
 

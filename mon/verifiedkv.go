@@ -16,7 +16,7 @@ import (
 	"go.etcd.io/etcd/server/v3/storage/mvcc"
 	"google.golang.org/grpc"
 
-	"pillarbox/internal/wait"
+	"pillarbox/internal/core/wait"
 	"pillarbox/mon/internal/access"
 	"pillarbox/mon/internal/db"
 	"pillarbox/mon/internal/s3users"

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"pillarbox/internal/moncmd"
+	"pillarbox/internal/core/moncmd"
 	"pillarbox/mon/internal/failure"
 	"pillarbox/objstore"
 )

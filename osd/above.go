@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"time"
 
-	"pillarbox/internal/leader"
+	"pillarbox/internal/core/leader"
 	"pillarbox/objstore"
 )
 

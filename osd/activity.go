@@ -3,7 +3,7 @@ package osd
 import (
 	"context"
 
-	"pillarbox/internal/activity"
+	"pillarbox/internal/core/activity"
 	"pillarbox/objstore"
 )
 

@@ -4,8 +4,8 @@ import (
 	"cmp"
 	"context"
 
-	"pillarbox/internal/activity"
-	"pillarbox/internal/rare"
+	"pillarbox/internal/core/activity"
+	"pillarbox/internal/core/rare"
 	"pillarbox/objstore"
 	"pillarbox/objstore/quota"
 	"pillarbox/objstore/volume"

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"testing"
 
-	"pillarbox/internal/simhook"
+	"pillarbox/internal/core/simhook"
 	"pillarbox/objstore"
 	"pillarbox/objstore/volume"
 	"pillarbox/osd/internal/transfer"

@@ -8,7 +8,7 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"pillarbox/internal/blocklist"
+	"pillarbox/internal/core/blocklist"
 	"pillarbox/objstore"
 	"pillarbox/objstore/ec"
 )

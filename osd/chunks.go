@@ -5,8 +5,8 @@ import (
 	"errors"
 	"fmt"
 
-	"pillarbox/internal/activity"
-	"pillarbox/internal/blocklist"
+	"pillarbox/internal/core/activity"
+	"pillarbox/internal/core/blocklist"
 	"pillarbox/objstore"
 	"pillarbox/objstore/volume"
 	"pillarbox/osd/chunkstore"

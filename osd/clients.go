@@ -4,7 +4,7 @@ import (
 	"context"
 	"fmt"
 
-	"pillarbox/internal/activity"
+	"pillarbox/internal/core/activity"
 	"pillarbox/objstore"
 	"pillarbox/objstore/locks"
 	"pillarbox/osd/coherence"

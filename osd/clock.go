@@ -5,8 +5,8 @@ import (
 	"path/filepath"
 	"time"
 
-	"pillarbox/internal/simhook"
-	"pillarbox/internal/wallclock"
+	"pillarbox/internal/core/simhook"
+	"pillarbox/internal/core/wallclock"
 	"pillarbox/osd/internal/engine"
 	"pillarbox/osd/trash"
 )

@@ -12,8 +12,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"pillarbox/internal/disk/faulty"
-	"pillarbox/internal/simhook"
+	"pillarbox/internal/core/disk/faulty"
+	"pillarbox/internal/core/simhook"
 	"pillarbox/objstore"
 	"pillarbox/objstore/volume"
 	"pillarbox/test/harness"

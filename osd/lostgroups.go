@@ -3,7 +3,7 @@ package osd
 import (
 	"fmt"
 
-	"pillarbox/internal/lostgroup"
+	"pillarbox/internal/core/lostgroup"
 	"pillarbox/objstore"
 	"pillarbox/objstore/volume"
 )

@@ -5,7 +5,7 @@ import (
 	"path/filepath"
 	"testing"
 
-	"pillarbox/internal/lostgroup"
+	"pillarbox/internal/core/lostgroup"
 	"pillarbox/objstore"
 	"pillarbox/test/harness"
 )

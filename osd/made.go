@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"slices"
 
-	"pillarbox/internal/rare"
+	"pillarbox/internal/core/rare"
 	"pillarbox/objstore"
 )
 

@@ -12,10 +12,10 @@ import (
 	"testing/synctest"
 	"time"
 
-	"pillarbox/internal/disk"
-	"pillarbox/internal/disk/faulty"
-	"pillarbox/internal/invariant"
-	"pillarbox/internal/simhook"
+	"pillarbox/internal/core/disk"
+	"pillarbox/internal/core/disk/faulty"
+	"pillarbox/internal/core/invariant"
+	"pillarbox/internal/core/simhook"
 	"pillarbox/objstore"
 )
 

@@ -10,9 +10,9 @@ import (
 	"testing/synctest"
 	"time"
 
-	"pillarbox/internal/disk/faulty"
-	"pillarbox/internal/rare"
-	"pillarbox/internal/simhook"
+	"pillarbox/internal/core/disk/faulty"
+	"pillarbox/internal/core/rare"
+	"pillarbox/internal/core/simhook"
 	"pillarbox/objstore"
 	"pillarbox/osd/internal/engine"
 	"pillarbox/test/harness"

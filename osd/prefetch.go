@@ -3,8 +3,8 @@ package osd
 import (
 	"context"
 
-	"pillarbox/internal/activity"
-	"pillarbox/internal/prefetch"
+	"pillarbox/internal/core/activity"
+	"pillarbox/internal/core/prefetch"
 	"pillarbox/objstore"
 	"pillarbox/objstore/volume"
 )

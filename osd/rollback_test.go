@@ -14,7 +14,7 @@ import (
 	"slices"
 	"testing"
 
-	"pillarbox/internal/dbdir"
+	"pillarbox/internal/core/dbdir"
 	"pillarbox/objstore"
 )
 

@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"path/filepath"
 
-	"pillarbox/internal/rare"
+	"pillarbox/internal/core/rare"
 	"pillarbox/osd/internal/engine"
 	"pillarbox/osd/internal/fsck"
 	"pillarbox/osd/internal/replica"

@@ -6,7 +6,7 @@ import (
 	"errors"
 	"fmt"
 
-	"pillarbox/internal/siteapi"
+	"pillarbox/internal/core/siteapi"
 	"pillarbox/objstore"
 	"pillarbox/objstore/ec"
 	"pillarbox/objstore/volume"

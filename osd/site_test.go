@@ -7,7 +7,7 @@ import (
 	"log/slog"
 	"testing"
 
-	"pillarbox/internal/siteapi"
+	"pillarbox/internal/core/siteapi"
 	"pillarbox/objstore"
 	"pillarbox/objstore/volume"
 	"pillarbox/test/harness"

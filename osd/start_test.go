@@ -11,7 +11,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"pillarbox/internal/dbdir"
+	"pillarbox/internal/core/dbdir"
 	"pillarbox/objstore"
 	"pillarbox/objstore/volume"
 	"pillarbox/test/harness"

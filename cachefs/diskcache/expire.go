@@ -5,7 +5,7 @@ import (
 	"strings"
 	"time"
 
-	"pillarbox/internal/erasure"
+	"pillarbox/internal/core/erasure"
 	"pillarbox/objstore"
 )
 

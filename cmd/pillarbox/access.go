@@ -9,9 +9,9 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"pillarbox/internal/moncmd"
+	"pillarbox/internal/core/moncmd"
+	"pillarbox/internal/core/terminal"
 	"pillarbox/internal/monop"
-	"pillarbox/internal/terminal"
 	"pillarbox/mon"
 )
 

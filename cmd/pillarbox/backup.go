@@ -15,10 +15,10 @@ import (
 
 	"pillarbox/cmd/internal/admin"
 	"pillarbox/internal/adminapi"
+	"pillarbox/internal/core/plural"
+	"pillarbox/internal/core/terminal"
 	"pillarbox/internal/offsite/mirror"
 	"pillarbox/internal/offsite/shipping"
-	"pillarbox/internal/plural"
-	"pillarbox/internal/terminal"
 )
 
 func backupCommand() *cli.Command {

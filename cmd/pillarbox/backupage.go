@@ -10,11 +10,11 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"pillarbox/cmd/internal/admin"
-	"pillarbox/internal/moncmd"
+	"pillarbox/internal/core/moncmd"
+	"pillarbox/internal/core/plural"
+	"pillarbox/internal/core/terminal"
+	"pillarbox/internal/core/units"
 	"pillarbox/internal/monop"
-	"pillarbox/internal/plural"
-	"pillarbox/internal/terminal"
-	"pillarbox/internal/units"
 	"pillarbox/mon"
 	"pillarbox/objstore"
 )

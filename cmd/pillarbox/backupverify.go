@@ -8,8 +8,8 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"pillarbox/internal/core/plural"
 	"pillarbox/internal/offsite/restore"
-	"pillarbox/internal/plural"
 )
 
 func verifyBackups(c *cli.Context) error {

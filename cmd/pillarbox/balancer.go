@@ -8,8 +8,8 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"pillarbox/internal/core/plural"
 	"pillarbox/internal/monop"
-	"pillarbox/internal/plural"
 	"pillarbox/mon"
 	"pillarbox/objstore"
 )

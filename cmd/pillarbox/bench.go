@@ -15,7 +15,7 @@ import (
 	"golang.org/x/term"
 
 	"pillarbox/cmd/internal/bench"
-	"pillarbox/internal/units"
+	"pillarbox/internal/core/units"
 )
 
 func benchCommand() *cli.Command {

@@ -13,8 +13,8 @@ import (
 	"pillarbox/cmd/internal/admin"
 	"pillarbox/cmd/internal/summary"
 	"pillarbox/internal/adminapi"
-	"pillarbox/internal/plural"
-	"pillarbox/internal/terminal"
+	"pillarbox/internal/core/plural"
+	"pillarbox/internal/core/terminal"
 	"pillarbox/objstore/client"
 )
 

@@ -13,9 +13,9 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"pillarbox/cmd/internal/admin"
+	"pillarbox/internal/core/terminal"
 	"pillarbox/internal/health"
 	"pillarbox/internal/monop"
-	"pillarbox/internal/terminal"
 	"pillarbox/mon"
 	"pillarbox/objstore"
 )

@@ -19,9 +19,9 @@ import (
 
 	"pillarbox/cmd/internal/admin"
 	"pillarbox/cmd/internal/summary"
-	"pillarbox/internal/plural"
-	"pillarbox/internal/terminal"
-	"pillarbox/internal/wait"
+	"pillarbox/internal/core/plural"
+	"pillarbox/internal/core/terminal"
+	"pillarbox/internal/core/wait"
 	"pillarbox/mon"
 	"pillarbox/objstore"
 )

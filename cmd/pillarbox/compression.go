@@ -6,7 +6,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"pillarbox/cmd/internal/admin"
-	"pillarbox/internal/moncmd"
+	"pillarbox/internal/core/moncmd"
 	"pillarbox/internal/monop"
 	"pillarbox/mon"
 	"pillarbox/objstore"

@@ -10,7 +10,7 @@ import (
 
 	"pillarbox/cmd/internal/admin"
 	"pillarbox/internal/adminapi"
-	"pillarbox/internal/terminal"
+	"pillarbox/internal/core/terminal"
 	"pillarbox/mon"
 )
 

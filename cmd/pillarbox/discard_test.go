@@ -8,7 +8,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"pillarbox/internal/discard"
+	"pillarbox/internal/core/discard"
 )
 
 // harmless lists the commands that need no guard, by the reason.

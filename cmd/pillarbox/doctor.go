@@ -12,8 +12,8 @@ import (
 
 	"pillarbox/cmd/internal/doctor"
 	"pillarbox/cmd/internal/settings"
-	"pillarbox/internal/plural"
-	"pillarbox/internal/terminal"
+	"pillarbox/internal/core/plural"
+	"pillarbox/internal/core/terminal"
 )
 
 func doctorCommand() *cli.Command {

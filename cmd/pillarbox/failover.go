@@ -11,8 +11,8 @@ import (
 	"golang.org/x/term"
 
 	"pillarbox/cmd/internal/admin"
+	"pillarbox/internal/core/terminal"
 	"pillarbox/internal/failover"
-	"pillarbox/internal/terminal"
 )
 
 func failoverCommand() *cli.Command {

@@ -4,9 +4,9 @@ import (
 	"fmt"
 	"strings"
 
+	"pillarbox/internal/core/plural"
+	"pillarbox/internal/core/terminal"
 	"pillarbox/internal/offsite/restore"
-	"pillarbox/internal/plural"
-	"pillarbox/internal/terminal"
 )
 
 // findingsText has one line for each thing that a restore cannot bring back.

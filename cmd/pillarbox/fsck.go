@@ -10,8 +10,8 @@ import (
 	"golang.org/x/term"
 
 	"pillarbox/cmd/internal/node"
-	"pillarbox/internal/plural"
-	"pillarbox/internal/terminal"
+	"pillarbox/internal/core/plural"
+	"pillarbox/internal/core/terminal"
 	"pillarbox/osd"
 )
 

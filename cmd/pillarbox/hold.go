@@ -10,9 +10,9 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"pillarbox/cmd/internal/admin"
-	"pillarbox/internal/discard"
+	"pillarbox/internal/core/discard"
+	"pillarbox/internal/core/units"
 	"pillarbox/internal/trash"
-	"pillarbox/internal/units"
 	"pillarbox/objstore"
 )
 

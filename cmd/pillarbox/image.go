@@ -10,9 +10,9 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"pillarbox/cmd/internal/admin"
+	"pillarbox/internal/core/terminal"
+	"pillarbox/internal/core/units"
 	"pillarbox/internal/image"
-	"pillarbox/internal/terminal"
-	"pillarbox/internal/units"
 )
 
 func imageCommand() *cli.Command {

@@ -16,10 +16,10 @@ import (
 	"golang.org/x/sys/unix"
 
 	"pillarbox/cmd/internal/admin"
+	"pillarbox/internal/core/plural"
+	"pillarbox/internal/core/terminal"
 	"pillarbox/internal/mailimport"
 	"pillarbox/internal/mountpoint"
-	"pillarbox/internal/plural"
-	"pillarbox/internal/terminal"
 )
 
 // exitMismatch is import's own: the copy is not what the source is.

@@ -5,8 +5,8 @@ import (
 	"io"
 	"text/tabwriter"
 
+	"pillarbox/internal/core/terminal"
 	"pillarbox/internal/mailimport"
-	"pillarbox/internal/terminal"
 )
 
 // writeImportDetails lists the folders of a dry run, and all notices.

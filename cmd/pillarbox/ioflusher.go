@@ -4,7 +4,7 @@ import (
 	"os"
 	"strings"
 
-	"pillarbox/internal/tuning"
+	"pillarbox/internal/core/tuning"
 )
 
 // The writes of a block image pass through the mount's worker and the OSDs.

@@ -10,8 +10,8 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"pillarbox/cmd/internal/admin"
+	"pillarbox/internal/core/moncmd"
 	"pillarbox/internal/daemon"
-	"pillarbox/internal/moncmd"
 	"pillarbox/internal/monop"
 	"pillarbox/internal/poolmove"
 	"pillarbox/mon/member"

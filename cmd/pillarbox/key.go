@@ -11,7 +11,7 @@ import (
 	"pillarbox/cmd/internal/admin"
 	"pillarbox/internal/accountkeys"
 	"pillarbox/internal/audit"
-	"pillarbox/internal/plural"
+	"pillarbox/internal/core/plural"
 	"pillarbox/objstore/seal"
 )
 

@@ -8,7 +8,7 @@ import (
 
 	"pillarbox/internal/accountkeys"
 	"pillarbox/internal/audit"
-	"pillarbox/internal/plural"
+	"pillarbox/internal/core/plural"
 )
 
 func keyCheckCopyCommand(flags []cli.Flag) *cli.Command {

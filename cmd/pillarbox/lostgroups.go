@@ -8,9 +8,9 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"pillarbox/cmd/internal/admin"
+	"pillarbox/internal/core/plural"
+	"pillarbox/internal/core/terminal"
 	"pillarbox/internal/giveup"
-	"pillarbox/internal/plural"
-	"pillarbox/internal/terminal"
 )
 
 func pgGiveUpCommand() *cli.Command {

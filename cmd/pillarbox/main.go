@@ -18,8 +18,8 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"pillarbox/internal/adminapi"
-	"pillarbox/internal/terminal"
-	"pillarbox/internal/tuning"
+	"pillarbox/internal/core/terminal"
+	"pillarbox/internal/core/tuning"
 	"pillarbox/internal/version"
 )
 

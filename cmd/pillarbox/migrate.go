@@ -10,9 +10,9 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"pillarbox/cmd/internal/admin"
-	"pillarbox/internal/plural"
+	"pillarbox/internal/core/plural"
+	"pillarbox/internal/core/terminal"
 	"pillarbox/internal/poolmove"
-	"pillarbox/internal/terminal"
 )
 
 func poolMigrateCommand() *cli.Command {

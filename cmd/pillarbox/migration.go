@@ -11,12 +11,12 @@ import (
 	"golang.org/x/sys/unix"
 
 	"pillarbox/cmd/internal/admin"
+	"pillarbox/internal/core/plural"
+	"pillarbox/internal/core/terminal"
+	"pillarbox/internal/core/units"
 	"pillarbox/internal/mailserver/dovecot"
 	"pillarbox/internal/migration"
 	"pillarbox/internal/mountpoint"
-	"pillarbox/internal/plural"
-	"pillarbox/internal/terminal"
-	"pillarbox/internal/units"
 )
 
 func migrationCommand() *cli.Command {

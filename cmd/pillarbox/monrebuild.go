@@ -10,10 +10,10 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"pillarbox/internal/core/plural"
+	"pillarbox/internal/core/terminal"
 	"pillarbox/internal/daemon"
 	"pillarbox/internal/monrebuild"
-	"pillarbox/internal/plural"
-	"pillarbox/internal/terminal"
 )
 
 func warningLog(c *cli.Context) *slog.Logger {

@@ -13,11 +13,11 @@ import (
 	"pillarbox/cmd/internal/background"
 	"pillarbox/cmd/internal/node"
 	"pillarbox/internal/adminapi"
+	"pillarbox/internal/core/terminal"
 	"pillarbox/internal/datadir"
 	"pillarbox/internal/health"
 	"pillarbox/internal/mountpoint"
 	"pillarbox/internal/service"
-	"pillarbox/internal/terminal"
 	"pillarbox/mon"
 	"pillarbox/objstore"
 )

@@ -12,9 +12,9 @@ import (
 
 	"pillarbox/cmd/internal/node"
 	"pillarbox/fusefs"
+	"pillarbox/internal/core/units"
 	"pillarbox/internal/metrics"
 	"pillarbox/internal/mountpoint"
-	"pillarbox/internal/units"
 	"pillarbox/objstore"
 )
 

@@ -4,8 +4,8 @@ import (
 	"github.com/dustin/go-humanize"
 	"golang.org/x/sys/unix"
 
-	"pillarbox/internal/tuning"
-	"pillarbox/internal/units"
+	"pillarbox/internal/core/tuning"
+	"pillarbox/internal/core/units"
 )
 
 // parseOSDMemory returns 0 for an empty value.

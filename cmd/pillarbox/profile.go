@@ -12,9 +12,9 @@ import (
 
 	"pillarbox/fusefs"
 	"pillarbox/internal/adminapi"
-	"pillarbox/internal/plural"
-	"pillarbox/internal/terminal"
-	"pillarbox/internal/units"
+	"pillarbox/internal/core/plural"
+	"pillarbox/internal/core/terminal"
+	"pillarbox/internal/core/units"
 )
 
 func profileCommand() *cli.Command {

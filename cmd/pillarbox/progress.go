@@ -7,7 +7,7 @@ import (
 	"sync"
 	"time"
 
-	"pillarbox/internal/wait"
+	"pillarbox/internal/core/wait"
 )
 
 // progressInterval is the time between two log entries about a long command.

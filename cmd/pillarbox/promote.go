@@ -8,10 +8,10 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"pillarbox/cmd/internal/admin"
-	"pillarbox/internal/discard"
+	"pillarbox/internal/core/discard"
+	"pillarbox/internal/core/plural"
+	"pillarbox/internal/core/terminal"
 	"pillarbox/internal/offsite/site"
-	"pillarbox/internal/plural"
-	"pillarbox/internal/terminal"
 	"pillarbox/mon"
 	"pillarbox/objstore"
 )

@@ -15,9 +15,9 @@ import (
 
 	"pillarbox/cmd/internal/admin"
 	"pillarbox/internal/adminapi"
+	"pillarbox/internal/core/terminal"
+	"pillarbox/internal/core/units"
 	"pillarbox/internal/monop"
-	"pillarbox/internal/terminal"
-	"pillarbox/internal/units"
 	"pillarbox/objstore/quota"
 )
 

@@ -9,11 +9,11 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"pillarbox/internal/core/plural"
+	"pillarbox/internal/core/terminal"
 	"pillarbox/internal/mountpoint"
 	"pillarbox/internal/offsite/restore"
 	"pillarbox/internal/offsite/site"
-	"pillarbox/internal/plural"
-	"pillarbox/internal/terminal"
 )
 
 func rebuildCommand() *cli.Command {

@@ -11,8 +11,8 @@ import (
 	"pillarbox/cmd/internal/settings"
 	"pillarbox/internal/adminapi"
 	"pillarbox/internal/audit"
+	"pillarbox/internal/core/terminal"
 	"pillarbox/internal/mountpoint"
-	"pillarbox/internal/terminal"
 	"pillarbox/objstore/fault"
 )
 

@@ -10,9 +10,9 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"pillarbox/cmd/internal/admin"
+	"pillarbox/internal/core/plural"
+	"pillarbox/internal/core/terminal"
 	"pillarbox/internal/offsite/rescue"
-	"pillarbox/internal/plural"
-	"pillarbox/internal/terminal"
 )
 
 func rescueCommand() *cli.Command {

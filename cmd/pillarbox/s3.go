@@ -10,10 +10,10 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"pillarbox/cmd/internal/admin"
+	"pillarbox/internal/core/moncmd"
+	"pillarbox/internal/core/units"
 	"pillarbox/internal/daemon"
-	"pillarbox/internal/moncmd"
 	"pillarbox/internal/monop"
-	"pillarbox/internal/units"
 	"pillarbox/mon"
 )
 

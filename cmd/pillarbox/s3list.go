@@ -13,8 +13,8 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"pillarbox/cmd/internal/admin"
+	"pillarbox/internal/core/terminal"
 	"pillarbox/internal/gateway"
-	"pillarbox/internal/terminal"
 	"pillarbox/mon"
 	"pillarbox/objstore/s3"
 )

@@ -10,7 +10,7 @@ import (
 
 	"pillarbox/cmd/internal/admin"
 	"pillarbox/internal/adminapi"
-	"pillarbox/internal/plural"
+	"pillarbox/internal/core/plural"
 )
 
 func scrubCommand() *cli.Command {

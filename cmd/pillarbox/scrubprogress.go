@@ -12,8 +12,8 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"pillarbox/cmd/internal/admin"
-	"pillarbox/internal/plural"
-	"pillarbox/internal/wait"
+	"pillarbox/internal/core/plural"
+	"pillarbox/internal/core/wait"
 	"pillarbox/mon"
 )
 

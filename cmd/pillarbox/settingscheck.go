@@ -7,7 +7,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"pillarbox/cmd/internal/settings"
-	"pillarbox/internal/dbdir"
+	"pillarbox/internal/core/dbdir"
 )
 
 func settingsCommand() *cli.Command {

@@ -10,7 +10,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"pillarbox/cmd/internal/settings"
-	"pillarbox/internal/units"
+	"pillarbox/internal/core/units"
 )
 
 // The table of the mount, and its two keys that are not long flags.

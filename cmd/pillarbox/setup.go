@@ -10,8 +10,8 @@ import (
 
 	"pillarbox/cmd/internal/node"
 	"pillarbox/cmd/internal/setup"
+	"pillarbox/internal/core/terminal"
 	"pillarbox/internal/mountpoint"
-	"pillarbox/internal/terminal"
 	"pillarbox/mon"
 )
 

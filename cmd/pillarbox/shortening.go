@@ -6,7 +6,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"pillarbox/cmd/internal/admin"
-	"pillarbox/internal/grace"
+	"pillarbox/internal/core/grace"
 	"pillarbox/objstore"
 )
 

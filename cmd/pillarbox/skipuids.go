@@ -7,8 +7,8 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"pillarbox/internal/plural"
-	"pillarbox/internal/terminal"
+	"pillarbox/internal/core/plural"
+	"pillarbox/internal/core/terminal"
 	"pillarbox/internal/uidskip"
 )
 

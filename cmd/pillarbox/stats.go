@@ -16,8 +16,8 @@ import (
 
 	"pillarbox/cmd/internal/summary"
 	"pillarbox/internal/adminapi"
-	"pillarbox/internal/units"
-	"pillarbox/internal/wait"
+	"pillarbox/internal/core/units"
+	"pillarbox/internal/core/wait"
 )
 
 func statsCommand() *cli.Command {

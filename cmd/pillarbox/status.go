@@ -13,8 +13,8 @@ import (
 
 	"pillarbox/cmd/internal/admin"
 	"pillarbox/internal/adminapi"
-	"pillarbox/internal/plural"
-	"pillarbox/internal/units"
+	"pillarbox/internal/core/plural"
+	"pillarbox/internal/core/units"
 	"pillarbox/mon"
 )
 

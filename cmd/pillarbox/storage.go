@@ -6,8 +6,8 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"pillarbox/internal/core/tuning"
 	"pillarbox/internal/daemon"
-	"pillarbox/internal/tuning"
 	"pillarbox/objstore"
 )
 

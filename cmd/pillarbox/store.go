@@ -10,8 +10,8 @@ import (
 
 	"pillarbox/cmd/internal/admin"
 	"pillarbox/internal/adminapi"
+	"pillarbox/internal/core/terminal"
 	"pillarbox/internal/mountpoint"
-	"pillarbox/internal/terminal"
 )
 
 // How a command names its store: by a mount point, --data or --conf.

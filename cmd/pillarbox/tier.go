@@ -9,8 +9,8 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"pillarbox/cmd/internal/admin"
-	"pillarbox/internal/terminal"
-	"pillarbox/internal/units"
+	"pillarbox/internal/core/terminal"
+	"pillarbox/internal/core/units"
 	"pillarbox/objstore"
 )
 

@@ -3,7 +3,7 @@ package main
 import (
 	"time"
 
-	"pillarbox/internal/units"
+	"pillarbox/internal/core/units"
 )
 
 // parseTime parses a flag such as --at: a time in the past, or how long ago it was. It returns zero for "".

@@ -14,10 +14,10 @@ import (
 	"golang.org/x/term"
 
 	"pillarbox/cmd/internal/admin"
-	"pillarbox/internal/terminal"
+	"pillarbox/internal/core/terminal"
+	"pillarbox/internal/core/units"
+	"pillarbox/internal/core/wait"
 	"pillarbox/internal/top"
-	"pillarbox/internal/units"
-	"pillarbox/internal/wait"
 )
 
 func topCommand() *cli.Command {

@@ -11,8 +11,8 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"pillarbox/cmd/internal/admin"
-	"pillarbox/internal/discard"
-	"pillarbox/internal/terminal"
+	"pillarbox/internal/core/discard"
+	"pillarbox/internal/core/terminal"
 	"pillarbox/internal/trash"
 )
 

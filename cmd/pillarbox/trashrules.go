@@ -7,7 +7,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"pillarbox/cmd/internal/admin"
-	"pillarbox/internal/units"
+	"pillarbox/internal/core/units"
 	"pillarbox/objstore"
 )
 

@@ -11,8 +11,8 @@ import (
 
 	"pillarbox/cmd/internal/node"
 	"pillarbox/cmd/internal/supervisor"
+	"pillarbox/internal/core/plural"
 	"pillarbox/internal/datadir"
-	"pillarbox/internal/plural"
 	"pillarbox/internal/service"
 )
 

@@ -6,8 +6,8 @@ import (
 	"github.com/dustin/go-humanize"
 
 	"pillarbox/internal/adminapi"
-	"pillarbox/internal/plural"
-	"pillarbox/internal/terminal"
+	"pillarbox/internal/core/plural"
+	"pillarbox/internal/core/terminal"
 	"pillarbox/mon"
 )
 

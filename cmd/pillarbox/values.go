@@ -12,8 +12,8 @@ import (
 	"github.com/urfave/cli/v2"
 	"golang.org/x/term"
 
-	"pillarbox/internal/discard"
-	"pillarbox/internal/units"
+	"pillarbox/internal/core/discard"
+	"pillarbox/internal/core/units"
 )
 
 // flagValue translates a value for the flag parser, which knows no days and reads 0100 as octal.

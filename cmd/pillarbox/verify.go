@@ -10,8 +10,8 @@ import (
 	"pillarbox/cmd/internal/admin"
 	"pillarbox/cmd/internal/node"
 	"pillarbox/cmd/internal/verify"
-	"pillarbox/internal/plural"
-	"pillarbox/internal/terminal"
+	"pillarbox/internal/core/plural"
+	"pillarbox/internal/core/terminal"
 )
 
 func verifyCommand() *cli.Command {

@@ -15,8 +15,8 @@ import (
 
 	"pillarbox/cachefs"
 	"pillarbox/internal/adminapi"
-	"pillarbox/internal/plural"
-	"pillarbox/internal/units"
+	"pillarbox/internal/core/plural"
+	"pillarbox/internal/core/units"
 )
 
 func warmupCommand() *cli.Command {

@@ -10,7 +10,7 @@ import (
 	"pillarbox/cmd/internal/node"
 	"pillarbox/cmd/internal/settings"
 	"pillarbox/cmd/internal/supervisor"
-	"pillarbox/internal/tuning"
+	"pillarbox/internal/core/tuning"
 )
 
 // workerFlag follows "up" in the command line of a mount's worker.

@@ -9,10 +9,10 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"pillarbox/internal/discard"
+	"pillarbox/internal/core/discard"
+	"pillarbox/internal/core/plural"
+	"pillarbox/internal/core/terminal"
 	"pillarbox/internal/mountpoint"
-	"pillarbox/internal/plural"
-	"pillarbox/internal/terminal"
 	"pillarbox/internal/trash"
 	"pillarbox/objstore"
 	"pillarbox/objstore/fault"

@@ -10,7 +10,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"pillarbox/internal/terminal"
+	"pillarbox/internal/core/terminal"
 	"pillarbox/objstore"
 	"pillarbox/objstore/seal"
 )

@@ -11,7 +11,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"pillarbox/internal/discard"
+	"pillarbox/internal/core/discard"
 	"pillarbox/internal/mountpoint"
 	"pillarbox/internal/trash"
 	"pillarbox/objstore"

@@ -7,7 +7,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"pillarbox/internal/terminal"
+	"pillarbox/internal/core/terminal"
 )
 
 // NeedsRoot replaces an error that an unprivileged user gets from a store's files with

@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"pillarbox/cachefs"
+	"pillarbox/internal/core/terminal"
 	"pillarbox/internal/poolmove"
-	"pillarbox/internal/terminal"
 	"pillarbox/mon"
 	"pillarbox/objstore"
 	"pillarbox/osd"

@@ -16,8 +16,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"pillarbox/internal/core/terminal"
 	"pillarbox/internal/datadir"
-	"pillarbox/internal/terminal"
 	"pillarbox/objstore"
 	"pillarbox/objstore/fault"
 )

@@ -7,9 +7,9 @@ import (
 	"log/slog"
 	"os"
 
+	"pillarbox/internal/core/dbdir"
+	"pillarbox/internal/core/lostgroup"
 	"pillarbox/internal/datadir"
-	"pillarbox/internal/dbdir"
-	"pillarbox/internal/lostgroup"
 	"pillarbox/mon"
 	"pillarbox/mon/member"
 	"pillarbox/mon/pki"

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"pillarbox/cachefs/stack"
-	"pillarbox/internal/wait"
+	"pillarbox/internal/core/wait"
 	"pillarbox/objstore"
 )
 

@@ -11,10 +11,10 @@ import (
 	"golang.org/x/sys/unix"
 
 	"pillarbox/cachefs/stack"
+	"pillarbox/internal/core/tuning"
 	"pillarbox/internal/gateway"
 	"pillarbox/internal/metrics"
 	"pillarbox/internal/service"
-	"pillarbox/internal/tuning"
 	"pillarbox/internal/version"
 	"pillarbox/mon"
 	"pillarbox/objstore"

@@ -9,7 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"pillarbox/internal/terminal"
+	"pillarbox/internal/core/terminal"
 	"pillarbox/mon"
 	"pillarbox/objstore"
 	"pillarbox/objstore/fault"

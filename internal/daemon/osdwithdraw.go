@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"pillarbox/internal/wait"
+	"pillarbox/internal/core/wait"
 	"pillarbox/objstore"
 	"pillarbox/osd"
 )

@@ -12,9 +12,9 @@ import (
 	"slices"
 	"time"
 
-	"pillarbox/internal/moncmd"
+	"pillarbox/internal/core/moncmd"
+	"pillarbox/internal/core/wait"
 	"pillarbox/internal/monop"
-	"pillarbox/internal/wait"
 	"pillarbox/mon/member"
 	"pillarbox/mon/monrpc"
 	"pillarbox/mon/pki"

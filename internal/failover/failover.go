@@ -14,7 +14,7 @@ import (
 	"strings"
 	"time"
 
-	"pillarbox/internal/moncmd"
+	"pillarbox/internal/core/moncmd"
 	"pillarbox/internal/monop"
 	"pillarbox/mon"
 	"pillarbox/mon/member"

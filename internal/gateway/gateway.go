@@ -19,8 +19,8 @@ import (
 
 	"pillarbox/cachefs"
 	"pillarbox/fusefs"
+	"pillarbox/internal/core/moncmd"
 	"pillarbox/internal/httplog"
-	"pillarbox/internal/moncmd"
 	"pillarbox/internal/monop"
 	"pillarbox/mon"
 	"pillarbox/objstore"

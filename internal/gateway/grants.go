@@ -8,8 +8,8 @@ import (
 	"strings"
 	"time"
 
-	"pillarbox/internal/moncmd"
-	"pillarbox/internal/wait"
+	"pillarbox/internal/core/moncmd"
+	"pillarbox/internal/core/wait"
 	"pillarbox/mon"
 	"pillarbox/objstore"
 	"pillarbox/objstore/s3"

@@ -10,8 +10,8 @@ import (
 	"slices"
 	"time"
 
+	"pillarbox/internal/core/terminal"
 	"pillarbox/internal/mountpoint"
-	"pillarbox/internal/terminal"
 	"pillarbox/internal/version"
 	"pillarbox/mon"
 	"pillarbox/objstore"

@@ -12,7 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"pillarbox/internal/audit"
-	"pillarbox/internal/discard"
+	"pillarbox/internal/core/discard"
 	"pillarbox/internal/newfile"
 	"pillarbox/objstore"
 	"pillarbox/objstore/fault"

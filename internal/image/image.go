@@ -18,8 +18,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"pillarbox/internal/audit"
+	"pillarbox/internal/core/wait"
 	"pillarbox/internal/mountpoint"
-	"pillarbox/internal/wait"
 	"pillarbox/objstore"
 	"pillarbox/objstore/fault"
 )

@@ -12,7 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"pillarbox/fusefs"
-	"pillarbox/internal/discard"
+	"pillarbox/internal/core/discard"
 	"pillarbox/internal/mountpoint"
 	"pillarbox/objstore"
 	"pillarbox/objstore/fault"

@@ -7,7 +7,7 @@ import (
 	"sync"
 	"time"
 
-	"pillarbox/internal/wait"
+	"pillarbox/internal/core/wait"
 )
 
 const (

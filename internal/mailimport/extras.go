@@ -12,7 +12,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"pillarbox/internal/maildir"
+	"pillarbox/internal/core/maildir"
 )
 
 // removedSize marks a journal record whose file --delete has removed.

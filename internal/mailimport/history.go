@@ -9,7 +9,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"pillarbox/internal/bookmark"
+	"pillarbox/internal/core/bookmark"
 	"pillarbox/internal/mountpoint"
 	"pillarbox/objstore"
 )

@@ -14,7 +14,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"pillarbox/internal/maildir"
+	"pillarbox/internal/core/maildir"
 )
 
 // makeMaildir makes the Maildir of an mbox, for the mbox's owner.

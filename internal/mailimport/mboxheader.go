@@ -10,7 +10,7 @@ import (
 	"strconv"
 	"strings"
 
-	"pillarbox/internal/maildir"
+	"pillarbox/internal/core/maildir"
 )
 
 const maxField = 64 << 10

@@ -12,7 +12,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"pillarbox/internal/plural"
+	"pillarbox/internal/core/plural"
 	"pillarbox/internal/uncached"
 )
 

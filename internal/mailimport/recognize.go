@@ -8,7 +8,7 @@ import (
 	"slices"
 	"strings"
 
-	"pillarbox/internal/maildir"
+	"pillarbox/internal/core/maildir"
 )
 
 var (

@@ -7,7 +7,7 @@ import (
 	"path/filepath"
 	"strings"
 
-	"pillarbox/internal/maildir"
+	"pillarbox/internal/core/maildir"
 )
 
 // NoticeKind says what happened to the file of a Notice.

@@ -5,8 +5,8 @@ import (
 	"os"
 	"path/filepath"
 
-	"pillarbox/internal/maildir"
-	"pillarbox/internal/plural"
+	"pillarbox/internal/core/maildir"
+	"pillarbox/internal/core/plural"
 )
 
 // checkStrangers reports mail in a directory of the destination that no import has put there, as when

@@ -11,7 +11,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"pillarbox/internal/wait"
+	"pillarbox/internal/core/wait"
 )
 
 const (

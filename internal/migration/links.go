@@ -11,7 +11,7 @@ import (
 	"slices"
 	"strings"
 
-	"pillarbox/internal/disk"
+	"pillarbox/internal/core/disk"
 	"pillarbox/internal/mailimport"
 	"pillarbox/internal/mountpoint"
 )

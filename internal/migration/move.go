@@ -11,9 +11,9 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"pillarbox/internal/core/wait"
 	"pillarbox/internal/mailimport"
 	"pillarbox/internal/mountpoint"
-	"pillarbox/internal/wait"
 	"pillarbox/objstore"
 )
 

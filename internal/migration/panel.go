@@ -16,8 +16,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"pillarbox/internal/disk"
-	"pillarbox/internal/plural"
+	"pillarbox/internal/core/disk"
+	"pillarbox/internal/core/plural"
 	"pillarbox/objstore"
 )
 

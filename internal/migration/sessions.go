@@ -14,7 +14,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"pillarbox/internal/wait"
+	"pillarbox/internal/core/wait"
 )
 
 // sessionPrograms serve a client that reconnects by itself.

@@ -12,7 +12,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"pillarbox/internal/disk"
+	"pillarbox/internal/core/disk"
 	"pillarbox/internal/mailimport"
 	"pillarbox/internal/mountpoint"
 	"pillarbox/objstore"

@@ -7,7 +7,7 @@ package monop
 import (
 	"context"
 
-	"pillarbox/internal/moncmd"
+	"pillarbox/internal/core/moncmd"
 )
 
 // Sender delivers an encoded command.

@@ -1,7 +1,7 @@
 package monop
 
 import (
-	"pillarbox/internal/moncmd"
+	"pillarbox/internal/core/moncmd"
 	"pillarbox/mon"
 	"pillarbox/objstore"
 )

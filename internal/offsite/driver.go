@@ -12,8 +12,8 @@ import (
 	"golang.org/x/sync/errgroup"
 	"golang.org/x/sync/semaphore"
 
-	"pillarbox/internal/plural"
-	"pillarbox/internal/wait"
+	"pillarbox/internal/core/plural"
+	"pillarbox/internal/core/wait"
 	"pillarbox/objstore"
 )
 

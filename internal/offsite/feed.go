@@ -8,8 +8,8 @@ import (
 	"slices"
 	"time"
 
-	"pillarbox/internal/siteapi"
-	"pillarbox/internal/wait"
+	"pillarbox/internal/core/siteapi"
+	"pillarbox/internal/core/wait"
 	"pillarbox/objstore"
 	"pillarbox/osd"
 )

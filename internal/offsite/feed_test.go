@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"pillarbox/internal/siteapi"
+	"pillarbox/internal/core/siteapi"
 	"pillarbox/objstore"
 	"pillarbox/objstore/volume"
 	"pillarbox/osd"

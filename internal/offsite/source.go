@@ -6,9 +6,9 @@ import (
 	"sync/atomic"
 	"time"
 
-	"pillarbox/internal/leader"
-	"pillarbox/internal/siteapi"
-	"pillarbox/internal/wait"
+	"pillarbox/internal/core/leader"
+	"pillarbox/internal/core/siteapi"
+	"pillarbox/internal/core/wait"
 	"pillarbox/objstore"
 	"pillarbox/osd"
 	"pillarbox/osd/osdrpc"

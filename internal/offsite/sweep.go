@@ -6,9 +6,9 @@ import (
 	"fmt"
 	"time"
 
-	"pillarbox/internal/rare"
-	"pillarbox/internal/siteapi"
-	"pillarbox/internal/wait"
+	"pillarbox/internal/core/rare"
+	"pillarbox/internal/core/siteapi"
+	"pillarbox/internal/core/wait"
 	"pillarbox/objstore"
 	"pillarbox/objstore/volume"
 	"pillarbox/osd"

@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"strings"
 
-	"pillarbox/internal/moncmd"
+	"pillarbox/internal/core/moncmd"
 	"pillarbox/objstore"
 	"pillarbox/objstore/fault"
 )

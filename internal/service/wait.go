@@ -8,7 +8,7 @@ import (
 	"sync"
 	"time"
 
-	"pillarbox/internal/terminal"
+	"pillarbox/internal/core/terminal"
 	"pillarbox/mon/monrpc"
 	"pillarbox/objstore"
 	"pillarbox/objstore/fault"

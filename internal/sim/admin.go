@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"pillarbox/cachefs/stack"
-	"pillarbox/internal/moncmd"
+	"pillarbox/internal/core/moncmd"
 	"pillarbox/internal/offsite/site"
 	"pillarbox/objstore"
 )

@@ -11,11 +11,11 @@ import (
 
 	"pillarbox/cachefs/stack"
 	"pillarbox/internal/adminapi"
+	"pillarbox/internal/core/rare"
+	"pillarbox/internal/core/simsync"
 	"pillarbox/internal/daemon"
 	"pillarbox/internal/offsite/restore"
-	"pillarbox/internal/rare"
 	"pillarbox/internal/sim/simnet"
-	"pillarbox/internal/simsync"
 	"pillarbox/mon/pki"
 	"pillarbox/objstore"
 )

@@ -11,8 +11,8 @@ import (
 	"sync"
 	"time"
 
-	"pillarbox/internal/dialhook"
-	"pillarbox/internal/moncmd"
+	"pillarbox/internal/core/dialhook"
+	"pillarbox/internal/core/moncmd"
 	"pillarbox/internal/sim/simnet"
 	"pillarbox/mon"
 	"pillarbox/mon/member"

@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"time"
 
-	"pillarbox/internal/simhook"
+	"pillarbox/internal/core/simhook"
 	"pillarbox/objstore"
 )
 

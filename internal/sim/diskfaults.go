@@ -6,8 +6,8 @@ import (
 	"syscall"
 	"time"
 
-	"pillarbox/internal/disk"
-	"pillarbox/internal/disk/faulty"
+	"pillarbox/internal/core/disk"
+	"pillarbox/internal/core/disk/faulty"
 	"pillarbox/osd"
 )
 

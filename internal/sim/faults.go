@@ -9,7 +9,7 @@ import (
 	"sync"
 	"time"
 
-	"pillarbox/internal/moncmd"
+	"pillarbox/internal/core/moncmd"
 	"pillarbox/internal/sim/simnet"
 	"pillarbox/objstore"
 )

@@ -11,10 +11,10 @@ import (
 	"time"
 
 	"pillarbox/internal/adminapi"
+	"pillarbox/internal/core/simhook"
 	"pillarbox/internal/datadir"
 	"pillarbox/internal/offsite/restore"
 	"pillarbox/internal/offsite/shipping"
-	"pillarbox/internal/simhook"
 	"pillarbox/objstore/ship"
 )
 

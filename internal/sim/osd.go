@@ -12,9 +12,9 @@ import (
 	"sync/atomic"
 	"time"
 
+	"pillarbox/internal/core/disk/faulty"
+	"pillarbox/internal/core/simhook"
 	"pillarbox/internal/daemon"
-	"pillarbox/internal/disk/faulty"
-	"pillarbox/internal/simhook"
 	"pillarbox/mon/member"
 	"pillarbox/mon/pki"
 	"pillarbox/osd"

@@ -10,7 +10,7 @@ import (
 
 	"pillarbox/cachefs"
 	"pillarbox/cachefs/stack"
-	"pillarbox/internal/simsync"
+	"pillarbox/internal/core/simsync"
 	"pillarbox/mon/pki"
 	"pillarbox/objstore"
 	"pillarbox/objstore/locks"

@@ -7,10 +7,10 @@ import (
 	"os"
 	"time"
 
+	"pillarbox/internal/core/moncmd"
+	"pillarbox/internal/core/simpool"
 	"pillarbox/internal/daemon"
-	"pillarbox/internal/moncmd"
 	"pillarbox/internal/sim/simnet"
-	"pillarbox/internal/simpool"
 	"pillarbox/mon/pki"
 	"pillarbox/objstore"
 	"pillarbox/objstore/pool"

@@ -17,9 +17,9 @@ import (
 	"testing/cryptotest"
 	"time"
 
-	"pillarbox/internal/rare"
+	"pillarbox/internal/core/rare"
+	"pillarbox/internal/core/simhook"
 	"pillarbox/internal/sim/simnet"
-	"pillarbox/internal/simhook"
 	"pillarbox/mon"
 	"pillarbox/objstore"
 )

@@ -8,8 +8,8 @@ import (
 	"sync"
 	"time"
 
-	"pillarbox/internal/activity"
-	"pillarbox/internal/terminal"
+	"pillarbox/internal/core/activity"
+	"pillarbox/internal/core/terminal"
 	"pillarbox/objstore"
 )
 

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"testing/synctest"
 
-	"pillarbox/internal/activity"
+	"pillarbox/internal/core/activity"
 	"pillarbox/objstore"
 )
 

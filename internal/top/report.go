@@ -7,8 +7,8 @@ import (
 	"strings"
 	"time"
 
-	"pillarbox/internal/activity"
-	"pillarbox/internal/terminal"
+	"pillarbox/internal/core/activity"
+	"pillarbox/internal/core/terminal"
 	"pillarbox/objstore"
 )
 

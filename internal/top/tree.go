@@ -4,7 +4,7 @@ import (
 	"context"
 	"slices"
 
-	"pillarbox/internal/leader"
+	"pillarbox/internal/core/leader"
 	"pillarbox/objstore"
 )
 

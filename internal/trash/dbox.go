@@ -6,7 +6,7 @@ import (
 	"path/filepath"
 	"slices"
 
-	"pillarbox/internal/maildir"
+	"pillarbox/internal/core/maildir"
 )
 
 // Dovecot's dbox formats number their files from 1, and show only the messages in their index.

@@ -15,8 +15,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"pillarbox/internal/audit"
+	"pillarbox/internal/core/terminal"
 	"pillarbox/internal/mountpoint"
-	"pillarbox/internal/terminal"
 	"pillarbox/objstore"
 	"pillarbox/objstore/fault"
 )

@@ -12,7 +12,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"pillarbox/internal/maildir"
+	"pillarbox/internal/core/maildir"
 	"pillarbox/internal/mountpoint"
 	"pillarbox/objstore"
 	"pillarbox/objstore/fault"

@@ -19,8 +19,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"pillarbox/internal/audit"
+	"pillarbox/internal/core/plural"
 	"pillarbox/internal/mountpoint"
-	"pillarbox/internal/plural"
 	"pillarbox/objstore"
 	"pillarbox/objstore/fault"
 )

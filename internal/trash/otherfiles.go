@@ -9,7 +9,7 @@ import (
 	"regexp"
 	"slices"
 
-	"pillarbox/internal/maildir"
+	"pillarbox/internal/core/maildir"
 	"pillarbox/objstore"
 )
 

@@ -13,7 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"pillarbox/internal/audit"
-	"pillarbox/internal/maildir"
+	"pillarbox/internal/core/maildir"
 	"pillarbox/objstore"
 )
 

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"pillarbox/internal/maildir"
+	"pillarbox/internal/core/maildir"
 	"pillarbox/objstore"
 	"pillarbox/objstore/volume"
 )

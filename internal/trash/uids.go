@@ -15,7 +15,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"pillarbox/internal/maildir"
+	"pillarbox/internal/core/maildir"
 )
 
 // Dovecot's UID list keeps expunged messages for a while. If several return under their old UIDs,

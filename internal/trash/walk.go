@@ -13,7 +13,7 @@ import (
 	"github.com/hanwen/go-fuse/v2/fuse"
 	"golang.org/x/text/unicode/norm"
 
-	"pillarbox/internal/maildir"
+	"pillarbox/internal/core/maildir"
 	"pillarbox/internal/mountpoint"
 	"pillarbox/objstore"
 )

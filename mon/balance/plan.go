@@ -9,7 +9,7 @@ package balance
 import (
 	"strings"
 
-	"pillarbox/internal/plural"
+	"pillarbox/internal/core/plural"
 	"pillarbox/objstore"
 )
 

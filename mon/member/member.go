@@ -12,7 +12,7 @@ import (
 	"slices"
 	"time"
 
-	"pillarbox/internal/wait"
+	"pillarbox/internal/core/wait"
 	"pillarbox/mon/monrpc"
 	"pillarbox/mon/pki"
 	"pillarbox/objstore"

@@ -5,7 +5,7 @@ import (
 	"errors"
 	"time"
 
-	"pillarbox/internal/wait"
+	"pillarbox/internal/core/wait"
 	"pillarbox/mon/monrpc"
 	"pillarbox/objstore"
 )

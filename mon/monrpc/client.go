@@ -19,8 +19,8 @@ import (
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/keepalive"
 
-	"pillarbox/internal/dialhook"
-	"pillarbox/internal/wait"
+	"pillarbox/internal/core/dialhook"
+	"pillarbox/internal/core/wait"
 	"pillarbox/mon"
 	"pillarbox/mon/monrpc/monv1"
 	"pillarbox/mon/pki"

@@ -8,7 +8,7 @@ import (
 	"errors"
 	"sync"
 
-	"pillarbox/internal/simsync"
+	"pillarbox/internal/core/simsync"
 	"pillarbox/objstore"
 )
 

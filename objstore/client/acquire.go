@@ -3,7 +3,7 @@ package client
 import (
 	"context"
 
-	"pillarbox/internal/rare"
+	"pillarbox/internal/core/rare"
 	"pillarbox/objstore"
 	"pillarbox/objstore/locks"
 )

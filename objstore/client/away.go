@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"time"
 
-	"pillarbox/internal/plural"
+	"pillarbox/internal/core/plural"
 	"pillarbox/objstore"
 )
 

@@ -5,8 +5,8 @@ import (
 	"context"
 	"slices"
 
-	"pillarbox/internal/prefetch"
-	"pillarbox/internal/rare"
+	"pillarbox/internal/core/prefetch"
+	"pillarbox/internal/core/rare"
 	"pillarbox/objstore"
 )
 

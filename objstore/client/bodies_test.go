@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"pillarbox/internal/prefetch"
+	"pillarbox/internal/core/prefetch"
 	"pillarbox/objstore"
 )
 

@@ -22,7 +22,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"pillarbox/internal/simsync"
+	"pillarbox/internal/core/simsync"
 	"pillarbox/objstore"
 	"pillarbox/objstore/client/internal/writebehind"
 	"pillarbox/objstore/ec"

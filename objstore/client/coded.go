@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"slices"
 
-	"pillarbox/internal/rare"
+	"pillarbox/internal/core/rare"
 	"pillarbox/objstore"
 	"pillarbox/objstore/ec"
 )

@@ -5,7 +5,7 @@ import (
 	"encoding/base64"
 	"testing"
 
-	"pillarbox/internal/simhook"
+	"pillarbox/internal/core/simhook"
 	"pillarbox/objstore"
 	"pillarbox/objstore/client"
 	"pillarbox/objstore/compress"

@@ -3,7 +3,7 @@ package client
 import (
 	"slices"
 
-	"pillarbox/internal/rare"
+	"pillarbox/internal/core/rare"
 	"pillarbox/objstore"
 	"pillarbox/objstore/volume"
 )

@@ -7,7 +7,7 @@ import (
 	"sync"
 	"time"
 
-	"pillarbox/internal/rare"
+	"pillarbox/internal/core/rare"
 	"pillarbox/objstore"
 	"pillarbox/objstore/locks"
 )

@@ -8,8 +8,8 @@ import (
 	"sync"
 	"time"
 
-	"pillarbox/internal/plural"
-	"pillarbox/internal/wait"
+	"pillarbox/internal/core/plural"
+	"pillarbox/internal/core/wait"
 	"pillarbox/objstore"
 	"pillarbox/objstore/pool"
 )

@@ -4,7 +4,7 @@ import (
 	"bytes"
 	"context"
 
-	"pillarbox/internal/blocklist"
+	"pillarbox/internal/core/blocklist"
 	"pillarbox/objstore"
 	"pillarbox/objstore/compress"
 )

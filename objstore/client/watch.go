@@ -9,7 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"pillarbox/internal/wait"
+	"pillarbox/internal/core/wait"
 	"pillarbox/objstore"
 	"pillarbox/objstore/client/internal/writebehind"
 	"pillarbox/objstore/locks"

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"sync"
 
-	"pillarbox/internal/base64run"
+	"pillarbox/internal/core/base64run"
 	"pillarbox/objstore"
 )
 

@@ -5,7 +5,7 @@ import (
 
 	"github.com/klauspost/compress/zstd"
 
-	"pillarbox/internal/base64run"
+	"pillarbox/internal/core/base64run"
 	"pillarbox/objstore"
 )
 

@@ -11,8 +11,8 @@ import (
 	"strings"
 	"time"
 
-	"pillarbox/internal/wait"
-	"pillarbox/internal/wallclock"
+	"pillarbox/internal/core/wait"
+	"pillarbox/internal/core/wallclock"
 	"pillarbox/objstore"
 	"pillarbox/objstore/s3/internal/objects"
 )

@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"time"
 
-	"pillarbox/internal/wallclock"
+	"pillarbox/internal/core/wallclock"
 	"pillarbox/objstore"
 	"pillarbox/objstore/s3/internal/objects"
 )

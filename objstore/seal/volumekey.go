@@ -5,7 +5,7 @@ import (
 	"encoding/binary"
 	"fmt"
 
-	"pillarbox/internal/prefetch"
+	"pillarbox/internal/core/prefetch"
 	"pillarbox/objstore"
 )
 

@@ -14,7 +14,7 @@ import (
 	"sync"
 	"time"
 
-	"pillarbox/internal/bodycopy"
+	"pillarbox/internal/core/bodycopy"
 	"pillarbox/objstore"
 	"pillarbox/objstore/pool"
 	"pillarbox/objstore/seal"

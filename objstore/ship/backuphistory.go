@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"pillarbox/internal/bookmark"
+	"pillarbox/internal/core/bookmark"
 	"pillarbox/objstore"
 )
 

@@ -11,7 +11,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"pillarbox/internal/wait"
+	"pillarbox/internal/core/wait"
 	"pillarbox/objstore"
 	"pillarbox/objstore/pool"
 )

@@ -7,7 +7,7 @@ import (
 	"errors"
 	"slices"
 
-	"pillarbox/internal/bodycopy"
+	"pillarbox/internal/core/bodycopy"
 	"pillarbox/objstore"
 	"pillarbox/objstore/volume"
 )

@@ -9,7 +9,7 @@ import (
 	"path/filepath"
 	"time"
 
-	"pillarbox/internal/wait"
+	"pillarbox/internal/core/wait"
 )
 
 const (

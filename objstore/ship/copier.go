@@ -9,9 +9,9 @@ import (
 	"sync/atomic"
 	"time"
 
-	"pillarbox/internal/bodycopy"
-	"pillarbox/internal/plural"
-	"pillarbox/internal/simsync"
+	"pillarbox/internal/core/bodycopy"
+	"pillarbox/internal/core/plural"
+	"pillarbox/internal/core/simsync"
 	"pillarbox/objstore"
 	"pillarbox/objstore/internal/upload"
 	"pillarbox/objstore/pool"

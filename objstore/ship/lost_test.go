@@ -7,7 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"pillarbox/internal/bodycopy"
+	"pillarbox/internal/core/bodycopy"
 	"pillarbox/objstore"
 	"pillarbox/objstore/volume"
 )

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"pillarbox/internal/plural"
+	"pillarbox/internal/core/plural"
 	"pillarbox/objstore"
 )
 

@@ -3,7 +3,7 @@ package ship
 import (
 	"time"
 
-	"pillarbox/internal/grace"
+	"pillarbox/internal/core/grace"
 )
 
 const (

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"slices"
 
-	"pillarbox/internal/plural"
+	"pillarbox/internal/core/plural"
 	"pillarbox/objstore"
 )
 

@@ -3,7 +3,7 @@ package volume
 import (
 	"fmt"
 
-	"pillarbox/internal/plural"
+	"pillarbox/internal/core/plural"
 	"pillarbox/objstore"
 )
 

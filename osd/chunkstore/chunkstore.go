@@ -28,10 +28,10 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"pillarbox/internal/blocklist"
-	"pillarbox/internal/disk"
-	"pillarbox/internal/simhook"
-	"pillarbox/internal/simsync"
+	"pillarbox/internal/core/blocklist"
+	"pillarbox/internal/core/disk"
+	"pillarbox/internal/core/simhook"
+	"pillarbox/internal/core/simsync"
 	"pillarbox/objstore"
 )
 

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"sync"
 
-	"pillarbox/internal/blocklist"
+	"pillarbox/internal/core/blocklist"
 	"pillarbox/objstore"
 	"pillarbox/objstore/compress"
 )

@@ -9,7 +9,7 @@ import (
 	"slices"
 	"testing"
 
-	"pillarbox/internal/blocklist"
+	"pillarbox/internal/core/blocklist"
 	"pillarbox/objstore"
 	"pillarbox/objstore/compress"
 )

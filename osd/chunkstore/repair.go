@@ -4,7 +4,7 @@ import (
 	"context"
 	"slices"
 
-	"pillarbox/internal/disk"
+	"pillarbox/internal/core/disk"
 )
 
 // RepairHeaders rewrites the damaged headers of open segments. They are read once, so their

@@ -11,7 +11,7 @@ import (
 	"path/filepath"
 	"slices"
 
-	"pillarbox/internal/disk"
+	"pillarbox/internal/core/disk"
 	"pillarbox/objstore"
 )
 

@@ -3,7 +3,7 @@ package coherence
 import (
 	"context"
 
-	"pillarbox/internal/rare"
+	"pillarbox/internal/core/rare"
 	"pillarbox/objstore"
 	"pillarbox/objstore/locks"
 )

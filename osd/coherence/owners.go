@@ -5,7 +5,7 @@ import (
 	"encoding/binary"
 	"slices"
 
-	"pillarbox/internal/rare"
+	"pillarbox/internal/core/rare"
 	"pillarbox/objstore"
 	"pillarbox/objstore/volume"
 )

@@ -5,7 +5,7 @@ import (
 	"reflect"
 	"testing"
 
-	"pillarbox/internal/activity"
+	"pillarbox/internal/core/activity"
 	"pillarbox/mon/pki"
 	"pillarbox/objstore"
 )

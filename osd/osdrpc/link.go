@@ -13,7 +13,7 @@ import (
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/keepalive"
 
-	"pillarbox/internal/dialhook"
+	"pillarbox/internal/core/dialhook"
 )
 
 // link is one connection to an OSD, made when it is first used and made again

@@ -4,7 +4,7 @@ import (
 	"context"
 	"fmt"
 
-	"pillarbox/internal/prefetch"
+	"pillarbox/internal/core/prefetch"
 	"pillarbox/objstore"
 	"pillarbox/osd"
 	"pillarbox/osd/osdrpc/osdv1"

@@ -5,7 +5,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"pillarbox/internal/prefetch"
+	"pillarbox/internal/core/prefetch"
 	"pillarbox/objstore"
 	"pillarbox/osd/osdrpc/osdv1"
 )

@@ -4,7 +4,7 @@ import (
 	"context"
 	"errors"
 
-	"pillarbox/internal/blocklist"
+	"pillarbox/internal/core/blocklist"
 	"pillarbox/objstore"
 	"pillarbox/osd"
 	"pillarbox/osd/osdrpc/osdv1"

@@ -10,7 +10,7 @@ import (
 
 	"google.golang.org/grpc"
 
-	"pillarbox/internal/wait"
+	"pillarbox/internal/core/wait"
 	"pillarbox/osd"
 	"pillarbox/osd/osdrpc/osdv1"
 )

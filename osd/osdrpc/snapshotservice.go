@@ -9,7 +9,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/metadata"
 
-	"pillarbox/internal/bodycopy"
+	"pillarbox/internal/core/bodycopy"
 	"pillarbox/objstore"
 	"pillarbox/osd"
 	"pillarbox/osd/internal/pace"

@@ -4,7 +4,7 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"pillarbox/internal/wait"
+	"pillarbox/internal/core/wait"
 	"pillarbox/objstore"
 )
 

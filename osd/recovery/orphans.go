@@ -9,8 +9,8 @@ import (
 	"sync"
 	"time"
 
-	"pillarbox/internal/rare"
-	"pillarbox/internal/wait"
+	"pillarbox/internal/core/rare"
+	"pillarbox/internal/core/wait"
 	"pillarbox/objstore"
 )
 

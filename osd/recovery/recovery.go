@@ -6,8 +6,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"pillarbox/internal/simsync"
-	"pillarbox/internal/wait"
+	"pillarbox/internal/core/simsync"
+	"pillarbox/internal/core/wait"
 	"pillarbox/objstore"
 	"pillarbox/objstore/ec"
 	"pillarbox/osd/internal/pace"

@@ -6,8 +6,8 @@ import (
 	"fmt"
 	"slices"
 
-	"pillarbox/internal/plural"
-	"pillarbox/internal/rare"
+	"pillarbox/internal/core/plural"
+	"pillarbox/internal/core/rare"
 	"pillarbox/objstore"
 	"pillarbox/objstore/ec"
 )

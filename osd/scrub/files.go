@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"os"
 
-	"pillarbox/internal/disk"
+	"pillarbox/internal/core/disk"
 	"pillarbox/objstore/durable"
 )
 

@@ -19,8 +19,8 @@ import (
 
 	"github.com/jonboulle/clockwork"
 
-	"pillarbox/internal/simsync"
-	"pillarbox/internal/wait"
+	"pillarbox/internal/core/simsync"
+	"pillarbox/internal/core/wait"
 	"pillarbox/objstore"
 )
 

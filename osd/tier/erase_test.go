@@ -3,7 +3,7 @@ package tier
 import (
 	"testing"
 
-	"pillarbox/internal/erasure"
+	"pillarbox/internal/core/erasure"
 )
 
 func TestUnencryptedPackIsRewrittenAfterAPurge(t *testing.T) {

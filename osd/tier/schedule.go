@@ -18,8 +18,8 @@ import (
 
 	"github.com/jonboulle/clockwork"
 
-	"pillarbox/internal/erasure"
-	"pillarbox/internal/simsync"
+	"pillarbox/internal/core/erasure"
+	"pillarbox/internal/core/simsync"
 	"pillarbox/objstore"
 	"pillarbox/objstore/seal"
 	"pillarbox/objstore/volume"

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"pillarbox/internal/rare"
+	"pillarbox/internal/core/rare"
 	"pillarbox/objstore"
 )
 

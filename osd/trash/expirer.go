@@ -13,7 +13,7 @@ import (
 
 	"github.com/jonboulle/clockwork"
 
-	"pillarbox/internal/simsync"
+	"pillarbox/internal/core/simsync"
 	"pillarbox/objstore"
 	"pillarbox/objstore/volume"
 )

@@ -7,8 +7,8 @@ import (
 	"syscall"
 	"testing"
 
-	"pillarbox/internal/disk"
-	"pillarbox/internal/disk/faulty"
+	"pillarbox/internal/core/disk"
+	"pillarbox/internal/core/disk/faulty"
 )
 
 // writeRun opens the log, appends one record and closes the log.

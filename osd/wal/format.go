@@ -14,8 +14,8 @@ import (
 	"strconv"
 	"strings"
 
-	"pillarbox/internal/disk"
-	"pillarbox/internal/rare"
+	"pillarbox/internal/core/disk"
+	"pillarbox/internal/core/rare"
 	"pillarbox/objstore"
 )
 

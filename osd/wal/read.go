@@ -8,7 +8,7 @@ import (
 	"os"
 	"slices"
 
-	"pillarbox/internal/disk"
+	"pillarbox/internal/core/disk"
 )
 
 // noKeep is the position that nobody reads from.

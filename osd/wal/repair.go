@@ -1,6 +1,6 @@
 package wal
 
-import "pillarbox/internal/disk"
+import "pillarbox/internal/core/disk"
 
 // RepairHeaders rewrites damaged headers of the segments in use. Open needs a
 // segment's header even if it needs none of its records.

@@ -5,7 +5,7 @@ import (
 	"path/filepath"
 	"slices"
 
-	"pillarbox/internal/disk"
+	"pillarbox/internal/core/disk"
 )
 
 // Retire continues the log in a zero-filled segment, and returns the position of its first

@@ -26,9 +26,9 @@ import (
 	"sync/atomic"
 	"time"
 
-	"pillarbox/internal/disk"
-	"pillarbox/internal/rare"
-	"pillarbox/internal/simhook"
+	"pillarbox/internal/core/disk"
+	"pillarbox/internal/core/rare"
+	"pillarbox/internal/core/simhook"
 	"pillarbox/objstore"
 )
 

@@ -13,7 +13,7 @@ import (
 	"testing"
 	"time"
 
-	"pillarbox/internal/moncmd"
+	"pillarbox/internal/core/moncmd"
 	"pillarbox/internal/monop"
 	"pillarbox/mon/member"
 	"pillarbox/test/harness"

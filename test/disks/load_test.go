@@ -14,7 +14,7 @@ import (
 	"testing"
 	"time"
 
-	"pillarbox/internal/wait"
+	"pillarbox/internal/core/wait"
 	"pillarbox/test/harness"
 )
 

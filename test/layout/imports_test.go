@@ -14,8 +14,8 @@ import (
 // unless a longer entry does.
 var layers = [][]string{
 	{"objstore", "guard", "mon/pki", "internal", "docs"},
-	{"objstore/client", "objstore/seal", "objstore/pool", "objstore/s3", "objstore/ship", "objstore/keep", "objstore/pack", "objstore/tier", "objstore/internal/upload", "internal/simpool", "internal/bodycopy"},
-	{"osd", "internal/dbdir", "internal/siteapi", "mon", "cachefs", "internal/filecopy"},
+	{"objstore/client", "objstore/seal", "objstore/pool", "objstore/s3", "objstore/ship", "objstore/keep", "objstore/pack", "objstore/tier", "objstore/internal/upload", "internal/core/simpool", "internal/core/bodycopy"},
+	{"osd", "internal/core/dbdir", "internal/core/siteapi", "mon", "cachefs", "internal/core/filecopy"},
 	{"osd/osdrpc", "mon/monrpc", "mon/member", "fusefs"},
 	{"cachefs/stack"},
 	{
@@ -90,6 +90,36 @@ func TestImportsPointDownwards(t *testing.T) {
 			if domain, _, _ := strings.Cut(path, "/"); pkg == "objstore" && (strings.Contains(domain, ".") || ours && imported != "objstore/crush") {
 				t.Errorf("objstore may import only objstore/crush and the standard library, not %s", path)
 			}
+		}
+	}
+}
+
+// core lists the packages that make up the store.
+var core = []string{"cachefs", "fusefs", "guard", "mon", "objstore", "osd"}
+
+// internal/core has exactly the packages that the store depends on. The rest of internal is built on the store.
+func TestCoreFolder(t *testing.T) {
+	const folder = "pillarbox/internal/core"
+	list := func(args ...string) []string {
+		out, err := exec.Command("go", append([]string{"list"}, args...)...).Output()
+		if err != nil || len(out) == 0 {
+			t.Fatalf("go list %v: %v", args, err)
+		}
+		return strings.Fields(string(out))
+	}
+	args := []string{"-deps"}
+	for _, dir := range core {
+		args = append(args, "pillarbox/"+dir+"/...")
+	}
+	needed := list(args...)
+	for _, pkg := range needed {
+		if within(pkg, "pillarbox/internal") && !within(pkg, folder) {
+			t.Errorf("the store depends on %s; move it to internal/core, or remove the import", pkg)
+		}
+	}
+	for _, pkg := range list("-find", folder+"/...") {
+		if !slices.ContainsFunc(needed, func(dir string) bool { return within(dir, folder) && within(pkg, dir) }) {
+			t.Errorf("the store does not depend on %s; move it to internal", pkg)
 		}
 	}
 }

@@ -7,9 +7,9 @@ import (
 	"time"
 
 	"pillarbox/internal/adminapi"
-	"pillarbox/internal/moncmd"
+	"pillarbox/internal/core/moncmd"
+	"pillarbox/internal/core/wait"
 	"pillarbox/internal/monop"
-	"pillarbox/internal/wait"
 	"pillarbox/mon"
 	"pillarbox/objstore"
 	"pillarbox/objstore/fault"

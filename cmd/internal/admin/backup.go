@@ -13,11 +13,11 @@ import (
 
 	"pillarbox/cachefs/stack"
 	"pillarbox/internal/adminapi"
+	"pillarbox/internal/core/moncmd"
+	"pillarbox/internal/core/terminal"
 	"pillarbox/internal/daemon"
-	"pillarbox/internal/moncmd"
 	"pillarbox/internal/mountpoint"
 	"pillarbox/internal/offsite/mirror"
-	"pillarbox/internal/terminal"
 	"pillarbox/objstore"
 	"pillarbox/objstore/fault"
 )

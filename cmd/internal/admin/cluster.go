@@ -9,8 +9,8 @@ import (
 
 	"pillarbox/cachefs/stack"
 	"pillarbox/internal/adminapi"
+	"pillarbox/internal/core/moncmd"
 	"pillarbox/internal/gateway"
-	"pillarbox/internal/moncmd"
 	"pillarbox/internal/monop"
 	"pillarbox/internal/poolmove"
 	"pillarbox/mon"

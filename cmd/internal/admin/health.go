@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"pillarbox/internal/adminapi"
+	"pillarbox/internal/core/terminal"
 	"pillarbox/internal/health"
-	"pillarbox/internal/terminal"
 	"pillarbox/mon"
 	"pillarbox/mon/pki"
 	"pillarbox/objstore"

@@ -9,12 +9,12 @@ import (
 	"slices"
 	"time"
 
+	"pillarbox/internal/core/moncmd"
+	"pillarbox/internal/core/wait"
 	"pillarbox/internal/health"
-	"pillarbox/internal/moncmd"
 	"pillarbox/internal/monop"
 	"pillarbox/internal/mountpoint"
 	"pillarbox/internal/trash"
-	"pillarbox/internal/wait"
 	"pillarbox/mon"
 	"pillarbox/objstore"
 )

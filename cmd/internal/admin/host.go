@@ -6,9 +6,9 @@ import (
 	"os"
 	"path/filepath"
 
+	"pillarbox/internal/core/terminal"
 	"pillarbox/internal/datadir"
 	"pillarbox/internal/mountpoint"
-	"pillarbox/internal/terminal"
 	"pillarbox/mon/member"
 	"pillarbox/objstore/fault"
 )

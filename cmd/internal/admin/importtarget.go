@@ -8,8 +8,8 @@ import (
 	"path/filepath"
 
 	"pillarbox/internal/adminapi"
+	"pillarbox/internal/core/moncmd"
 	"pillarbox/internal/mailimport"
-	"pillarbox/internal/moncmd"
 	"pillarbox/internal/monop"
 	"pillarbox/internal/mountpoint"
 )

@@ -4,9 +4,9 @@ import (
 	"context"
 
 	"pillarbox/internal/adminapi"
+	"pillarbox/internal/core/terminal"
 	"pillarbox/internal/datadir"
 	"pillarbox/internal/mountpoint"
-	"pillarbox/internal/terminal"
 	"pillarbox/mon/member"
 	"pillarbox/objstore/fault"
 )

@@ -7,9 +7,9 @@ import (
 	"strings"
 	"time"
 
-	"pillarbox/internal/moncmd"
+	"pillarbox/internal/core/moncmd"
+	"pillarbox/internal/core/wait"
 	"pillarbox/internal/monop"
-	"pillarbox/internal/wait"
 	"pillarbox/mon"
 )
 

@@ -6,7 +6,7 @@ import (
 	"fmt"
 
 	"pillarbox/internal/adminapi"
-	"pillarbox/internal/moncmd"
+	"pillarbox/internal/core/moncmd"
 	"pillarbox/internal/monop"
 	"pillarbox/internal/poolmove"
 	"pillarbox/mon"

@@ -12,7 +12,7 @@ import (
 
 	"pillarbox/cachefs/stack"
 	"pillarbox/internal/adminapi"
-	"pillarbox/internal/wait"
+	"pillarbox/internal/core/wait"
 	"pillarbox/mon"
 	"pillarbox/mon/pki"
 	"pillarbox/objstore"

@@ -7,7 +7,7 @@ import (
 	"path/filepath"
 
 	"pillarbox/internal/adminapi"
-	"pillarbox/internal/moncmd"
+	"pillarbox/internal/core/moncmd"
 	"pillarbox/internal/monop"
 	"pillarbox/internal/poolmove"
 	"pillarbox/mon"

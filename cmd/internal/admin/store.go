@@ -16,10 +16,10 @@ import (
 	"path/filepath"
 
 	"pillarbox/internal/adminapi"
+	"pillarbox/internal/core/terminal"
 	"pillarbox/internal/datadir"
 	"pillarbox/internal/mountpoint"
 	"pillarbox/internal/poolmove"
-	"pillarbox/internal/terminal"
 	"pillarbox/mon"
 	"pillarbox/objstore"
 	"pillarbox/objstore/fault"

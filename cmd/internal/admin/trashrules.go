@@ -7,11 +7,11 @@ import (
 	"time"
 
 	"pillarbox/internal/adminapi"
-	"pillarbox/internal/discard"
-	"pillarbox/internal/moncmd"
+	"pillarbox/internal/core/discard"
+	"pillarbox/internal/core/moncmd"
+	"pillarbox/internal/core/units"
 	"pillarbox/internal/monop"
 	"pillarbox/internal/trash"
-	"pillarbox/internal/units"
 	"pillarbox/objstore"
 	"pillarbox/objstore/fault"
 )

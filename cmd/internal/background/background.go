@@ -16,7 +16,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"pillarbox/internal/terminal"
+	"pillarbox/internal/core/terminal"
 )
 
 // ReadyFD is the child's descriptor of the pipe.

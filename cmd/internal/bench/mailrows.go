@@ -6,7 +6,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"pillarbox/internal/plural"
+	"pillarbox/internal/core/plural"
 )
 
 // deliverLink delivers as Postfix virtual(8) does.

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"pillarbox/internal/plural"
+	"pillarbox/internal/core/plural"
 )
 
 // Options say what to measure. Start from Defaults.

@@ -8,8 +8,8 @@ import (
 	"text/tabwriter"
 	"time"
 
-	"pillarbox/internal/plural"
-	"pillarbox/internal/terminal"
+	"pillarbox/internal/core/plural"
+	"pillarbox/internal/core/terminal"
 )
 
 // Report is what a run found.

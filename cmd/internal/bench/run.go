@@ -12,7 +12,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"pillarbox/internal/plural"
+	"pillarbox/internal/core/plural"
 )
 
 // tally is what was measured of one row in one directory by one number of

@@ -15,7 +15,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"pillarbox/internal/plural"
+	"pillarbox/internal/core/plural"
 )
 
 // site is one of the directories measured, with the accounts made in it.

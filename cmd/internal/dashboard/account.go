@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"pillarbox/internal/adminapi"
-	"pillarbox/internal/units"
+	"pillarbox/internal/core/units"
 	"pillarbox/objstore/quota"
 )
 

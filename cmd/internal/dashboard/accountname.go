@@ -12,7 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"pillarbox/cmd/internal/admin"
-	"pillarbox/internal/terminal"
+	"pillarbox/internal/core/terminal"
 	"pillarbox/internal/trash"
 	"pillarbox/objstore"
 	"pillarbox/objstore/quota"

@@ -6,7 +6,7 @@ import (
 	"os"
 	"time"
 
-	"pillarbox/internal/moncmd"
+	"pillarbox/internal/core/moncmd"
 	"pillarbox/internal/monop"
 	"pillarbox/mon"
 )

@@ -11,9 +11,9 @@ import (
 
 	"github.com/dustin/go-humanize"
 
-	words "pillarbox/internal/plural"
-	"pillarbox/internal/terminal"
-	"pillarbox/internal/units"
+	words "pillarbox/internal/core/plural"
+	"pillarbox/internal/core/terminal"
+	"pillarbox/internal/core/units"
 )
 
 func templateFuncs() template.FuncMap {

@@ -5,8 +5,8 @@ import (
 	"errors"
 	"slices"
 
+	"pillarbox/internal/core/terminal"
 	"pillarbox/internal/health"
-	"pillarbox/internal/terminal"
 	"pillarbox/mon"
 	"pillarbox/objstore"
 )

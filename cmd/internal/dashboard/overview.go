@@ -10,7 +10,7 @@ import (
 	"github.com/dustin/go-humanize"
 
 	"pillarbox/cmd/internal/summary"
-	"pillarbox/internal/terminal"
+	"pillarbox/internal/core/terminal"
 	"pillarbox/mon"
 	"pillarbox/objstore"
 )

@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"pillarbox/cmd/internal/summary"
+	"pillarbox/internal/core/wait"
 	"pillarbox/internal/top"
-	"pillarbox/internal/wait"
 )
 
 // activitySpan is the period that the charts of operations and latency cover.

@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"pillarbox/internal/adminapi"
-	"pillarbox/internal/terminal"
+	"pillarbox/internal/core/terminal"
 	"pillarbox/internal/trash"
 )
 

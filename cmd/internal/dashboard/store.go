@@ -9,7 +9,7 @@ import (
 
 	"pillarbox/cmd/internal/admin"
 	"pillarbox/internal/adminapi"
-	"pillarbox/internal/moncmd"
+	"pillarbox/internal/core/moncmd"
 	"pillarbox/internal/monop"
 	"pillarbox/internal/mountpoint"
 	"pillarbox/internal/top"

@@ -12,8 +12,8 @@ import (
 	"time"
 
 	"pillarbox/cmd/internal/admin"
-	"pillarbox/internal/maildir"
-	"pillarbox/internal/terminal"
+	"pillarbox/internal/core/maildir"
+	"pillarbox/internal/core/terminal"
 	"pillarbox/internal/trash"
 	"pillarbox/objstore"
 )

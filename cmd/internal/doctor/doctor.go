@@ -8,8 +8,8 @@ import (
 	"slices"
 	"sync"
 
+	"pillarbox/internal/core/terminal"
 	"pillarbox/internal/program"
-	"pillarbox/internal/terminal"
 )
 
 // Status is the outcome of a check.

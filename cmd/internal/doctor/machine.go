@@ -14,9 +14,9 @@ import (
 	"github.com/dustin/go-humanize"
 	"golang.org/x/sys/unix"
 
+	"pillarbox/internal/core/tuning"
+	"pillarbox/internal/core/units"
 	"pillarbox/internal/program"
-	"pillarbox/internal/tuning"
-	"pillarbox/internal/units"
 )
 
 func (h *Host) checkClock(_ context.Context, r *Result) {

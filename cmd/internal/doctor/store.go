@@ -9,7 +9,7 @@ import (
 	"strings"
 
 	"pillarbox/cmd/internal/admin"
-	"pillarbox/internal/moncmd"
+	"pillarbox/internal/core/moncmd"
 	"pillarbox/internal/monop"
 	"pillarbox/internal/program"
 	"pillarbox/mon"

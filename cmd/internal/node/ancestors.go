@@ -4,7 +4,7 @@ import (
 	"context"
 	"fmt"
 
-	"pillarbox/internal/moncmd"
+	"pillarbox/internal/core/moncmd"
 	"pillarbox/internal/monop"
 	"pillarbox/objstore"
 	"pillarbox/objstore/client"

@@ -5,7 +5,7 @@ import (
 
 	"pillarbox/cachefs"
 	"pillarbox/internal/adminapi"
-	"pillarbox/internal/terminal"
+	"pillarbox/internal/core/terminal"
 	"pillarbox/objstore"
 	"pillarbox/objstore/fault"
 )

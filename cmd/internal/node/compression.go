@@ -9,11 +9,11 @@ import (
 	"time"
 
 	"pillarbox/internal/adminapi"
+	"pillarbox/internal/core/moncmd"
+	"pillarbox/internal/core/wait"
 	"pillarbox/internal/health"
-	"pillarbox/internal/moncmd"
 	"pillarbox/internal/monop"
 	"pillarbox/internal/poolmove"
-	"pillarbox/internal/wait"
 	"pillarbox/mon"
 	"pillarbox/objstore"
 )

@@ -6,8 +6,8 @@ import (
 	"sync"
 	"time"
 
-	"pillarbox/internal/moncmd"
-	"pillarbox/internal/wait"
+	"pillarbox/internal/core/moncmd"
+	"pillarbox/internal/core/wait"
 	"pillarbox/objstore"
 )
 

@@ -6,8 +6,8 @@ import (
 	"fmt"
 	"log/slog"
 
+	"pillarbox/internal/core/dbdir"
 	"pillarbox/internal/datadir"
-	"pillarbox/internal/dbdir"
 	"pillarbox/mon"
 	"pillarbox/objstore"
 	"pillarbox/osd"

@@ -6,9 +6,9 @@ import (
 	"fmt"
 	"slices"
 
+	"pillarbox/internal/core/plural"
+	"pillarbox/internal/core/terminal"
 	"pillarbox/internal/health"
-	"pillarbox/internal/plural"
-	"pillarbox/internal/terminal"
 	"pillarbox/mon"
 	"pillarbox/objstore"
 )

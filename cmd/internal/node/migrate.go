@@ -8,8 +8,8 @@ import (
 
 	"pillarbox/cachefs"
 	"pillarbox/internal/adminapi"
+	"pillarbox/internal/core/plural"
 	"pillarbox/internal/monop"
-	"pillarbox/internal/plural"
 	"pillarbox/internal/poolmove"
 	"pillarbox/objstore"
 	"pillarbox/objstore/fault"

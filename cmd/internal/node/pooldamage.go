@@ -9,9 +9,9 @@ import (
 	"os"
 	"slices"
 
+	"pillarbox/internal/core/plural"
 	"pillarbox/internal/datadir"
 	"pillarbox/internal/health"
-	"pillarbox/internal/plural"
 	"pillarbox/mon"
 	"pillarbox/objstore"
 	"pillarbox/objstore/durable"

@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"pillarbox/internal/adminapi"
-	"pillarbox/internal/moncmd"
+	"pillarbox/internal/core/moncmd"
 	"pillarbox/internal/monop"
 	"pillarbox/objstore"
 	"pillarbox/objstore/quota"

@@ -13,9 +13,9 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"golang.org/x/sys/unix"
 
+	"pillarbox/internal/core/terminal"
 	"pillarbox/internal/gateway"
 	"pillarbox/internal/metrics"
-	"pillarbox/internal/terminal"
 	"pillarbox/objstore/durable"
 )
 

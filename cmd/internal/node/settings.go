@@ -5,9 +5,9 @@ import (
 	"math"
 	"time"
 
+	"pillarbox/internal/core/units"
 	"pillarbox/internal/mountpoint"
 	"pillarbox/internal/offsite/shipping"
-	"pillarbox/internal/units"
 	"pillarbox/objstore"
 	"pillarbox/objstore/fault"
 )

@@ -5,7 +5,7 @@ import (
 	"sync"
 	"time"
 
-	"pillarbox/internal/wait"
+	"pillarbox/internal/core/wait"
 )
 
 // followShortenings adopts the maps in which a single-node store's monitor has advanced pending

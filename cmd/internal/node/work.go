@@ -15,11 +15,11 @@ import (
 
 	"pillarbox/cmd/internal/supervisor"
 	"pillarbox/fusefs"
+	"pillarbox/internal/core/tuning"
 	"pillarbox/internal/datadir"
 	"pillarbox/internal/health"
 	"pillarbox/internal/image"
 	"pillarbox/internal/mountpoint"
-	"pillarbox/internal/tuning"
 	"pillarbox/internal/version"
 	"pillarbox/mon"
 	"pillarbox/objstore/fault"

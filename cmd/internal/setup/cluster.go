@@ -11,9 +11,9 @@ import (
 	"time"
 
 	"pillarbox/cmd/internal/summary"
-	"pillarbox/internal/moncmd"
+	"pillarbox/internal/core/moncmd"
+	"pillarbox/internal/core/wait"
 	"pillarbox/internal/monop"
-	"pillarbox/internal/wait"
 	"pillarbox/mon"
 	"pillarbox/mon/member"
 	"pillarbox/mon/monrpc"

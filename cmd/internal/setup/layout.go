@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strconv"
 
-	"pillarbox/internal/moncmd"
+	"pillarbox/internal/core/moncmd"
 	"pillarbox/internal/monop"
 	"pillarbox/objstore"
 	"pillarbox/objstore/crush"

@@ -14,7 +14,7 @@ import (
 	"regexp"
 
 	"pillarbox/cmd/internal/settings"
-	"pillarbox/internal/moncmd"
+	"pillarbox/internal/core/moncmd"
 	"pillarbox/mon"
 	"pillarbox/objstore"
 	"pillarbox/objstore/fault"

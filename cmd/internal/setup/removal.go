@@ -11,7 +11,7 @@ import (
 	"strconv"
 	"strings"
 
-	"pillarbox/internal/moncmd"
+	"pillarbox/internal/core/moncmd"
 	"pillarbox/internal/monop"
 	"pillarbox/mon"
 	"pillarbox/objstore"

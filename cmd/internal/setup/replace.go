@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"pillarbox/internal/moncmd"
+	"pillarbox/internal/core/moncmd"
 	"pillarbox/internal/monop"
 	"pillarbox/objstore"
 	"pillarbox/objstore/fault"

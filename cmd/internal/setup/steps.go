@@ -7,7 +7,7 @@ import (
 	"slices"
 
 	"pillarbox/cmd/internal/serviceuser"
-	"pillarbox/internal/moncmd"
+	"pillarbox/internal/core/moncmd"
 	"pillarbox/internal/monop"
 	"pillarbox/mon/member"
 	"pillarbox/mon/pki"

@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"pillarbox/cmd/internal/serviceuser"
-	"pillarbox/internal/moncmd"
+	"pillarbox/internal/core/moncmd"
 	"pillarbox/internal/monop"
 )
 

@@ -11,9 +11,9 @@ import (
 	"golang.org/x/sys/unix"
 
 	"pillarbox/fusefs"
+	"pillarbox/internal/core/terminal"
 	"pillarbox/internal/mountpoint"
 	"pillarbox/internal/service"
-	"pillarbox/internal/terminal"
 	"pillarbox/objstore/fault"
 )
 

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"pillarbox/internal/adminapi"
-	"pillarbox/internal/terminal"
+	"pillarbox/internal/core/terminal"
 )
 
 // prepareTimeout bounds a worker's checks, which may have to reach a cluster.

@@ -8,8 +8,8 @@ import (
 	"hash/maphash"
 	"maps"
 
+	"pillarbox/internal/core/plural"
 	"pillarbox/internal/offsite/shipping"
-	"pillarbox/internal/plural"
 	"pillarbox/objstore"
 	"pillarbox/objstore/pool"
 	"pillarbox/objstore/volume"

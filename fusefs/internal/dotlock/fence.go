@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"pillarbox/cachefs"
-	"pillarbox/internal/maildir"
+	"pillarbox/internal/core/maildir"
 	"pillarbox/objstore"
 )
 

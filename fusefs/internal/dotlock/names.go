@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"strings"
 
-	"pillarbox/internal/maildir"
+	"pillarbox/internal/core/maildir"
 	"pillarbox/objstore"
 )
 

@@ -13,7 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"pillarbox/cachefs"
-	"pillarbox/internal/maildir"
+	"pillarbox/internal/core/maildir"
 	"pillarbox/objstore"
 	"pillarbox/objstore/durable"
 	"pillarbox/objstore/fault"

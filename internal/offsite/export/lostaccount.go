@@ -7,7 +7,7 @@ import (
 
 	"pillarbox/cachefs"
 	"pillarbox/internal/adminapi"
-	"pillarbox/internal/lostgroup"
+	"pillarbox/internal/core/lostgroup"
 	"pillarbox/objstore"
 	"pillarbox/objstore/quota"
 )

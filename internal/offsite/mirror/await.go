@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"time"
 
-	"pillarbox/internal/wait"
+	"pillarbox/internal/core/wait"
 )
 
 const awaitPoll = 50 * time.Millisecond

@@ -6,9 +6,9 @@ import (
 	"hash/crc32"
 	"time"
 
-	"pillarbox/internal/discard"
+	"pillarbox/internal/core/discard"
+	"pillarbox/internal/core/siteapi"
 	"pillarbox/internal/offsite"
-	"pillarbox/internal/siteapi"
 	"pillarbox/objstore"
 	"pillarbox/objstore/ship"
 )

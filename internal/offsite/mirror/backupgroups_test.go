@@ -7,8 +7,8 @@ import (
 	"testing"
 	"time"
 
+	"pillarbox/internal/core/siteapi"
 	"pillarbox/internal/offsite"
-	"pillarbox/internal/siteapi"
 	"pillarbox/objstore"
 	"pillarbox/objstore/ship"
 )

@@ -6,8 +6,8 @@ import (
 	"fmt"
 	"time"
 
+	"pillarbox/internal/core/wait"
 	"pillarbox/internal/offsite"
-	"pillarbox/internal/wait"
 	"pillarbox/objstore"
 	"pillarbox/osd"
 )

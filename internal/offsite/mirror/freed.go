@@ -6,8 +6,8 @@ import (
 	"fmt"
 	"slices"
 
+	"pillarbox/internal/core/plural"
 	"pillarbox/internal/offsite"
-	"pillarbox/internal/plural"
 	"pillarbox/objstore"
 	"pillarbox/objstore/pool"
 	"pillarbox/objstore/volume"

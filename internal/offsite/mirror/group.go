@@ -8,9 +8,9 @@ import (
 	"sync/atomic"
 	"time"
 
+	"pillarbox/internal/core/rare"
+	"pillarbox/internal/core/simsync"
 	"pillarbox/internal/offsite"
-	"pillarbox/internal/rare"
-	"pillarbox/internal/simsync"
 	"pillarbox/objstore"
 	"pillarbox/objstore/volume"
 	"pillarbox/osd"

@@ -9,8 +9,8 @@ import (
 	"math/rand/v2"
 	"os"
 
+	"pillarbox/internal/core/siteapi"
 	"pillarbox/internal/offsite"
-	"pillarbox/internal/siteapi"
 	"pillarbox/objstore/durable"
 	"pillarbox/objstore/ship"
 )

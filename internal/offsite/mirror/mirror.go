@@ -21,9 +21,9 @@ import (
 	"sync/atomic"
 	"time"
 
+	"pillarbox/internal/core/simsync"
+	"pillarbox/internal/core/wait"
 	"pillarbox/internal/offsite"
-	"pillarbox/internal/simsync"
-	"pillarbox/internal/wait"
 	"pillarbox/objstore"
 	"pillarbox/osd"
 )

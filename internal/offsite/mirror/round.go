@@ -10,8 +10,8 @@ import (
 	"slices"
 	"time"
 
+	"pillarbox/internal/core/plural"
 	"pillarbox/internal/offsite"
-	"pillarbox/internal/plural"
 	"pillarbox/objstore"
 	"pillarbox/objstore/volume"
 )

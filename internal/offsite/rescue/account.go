@@ -7,8 +7,8 @@ import (
 	"slices"
 	"strings"
 
-	"pillarbox/internal/filecopy"
-	"pillarbox/internal/maildir"
+	"pillarbox/internal/core/filecopy"
+	"pillarbox/internal/core/maildir"
 	"pillarbox/objstore"
 	"pillarbox/objstore/volume"
 )

@@ -5,7 +5,7 @@ import (
 	"errors"
 	"fmt"
 
-	"pillarbox/internal/filecopy"
+	"pillarbox/internal/core/filecopy"
 	"pillarbox/objstore"
 	"pillarbox/objstore/seal"
 )

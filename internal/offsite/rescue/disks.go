@@ -10,7 +10,7 @@ import (
 	"slices"
 
 	"pillarbox/cachefs/stack"
-	"pillarbox/internal/dbdir"
+	"pillarbox/internal/core/dbdir"
 	"pillarbox/objstore"
 	"pillarbox/objstore/client"
 	"pillarbox/objstore/fault"

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"pillarbox/internal/wallclock"
+	"pillarbox/internal/core/wallclock"
 	"pillarbox/objstore"
 )
 

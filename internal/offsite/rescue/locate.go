@@ -8,8 +8,8 @@ import (
 	"strings"
 
 	"pillarbox/cachefs"
-	"pillarbox/internal/lostgroup"
-	"pillarbox/internal/simsync"
+	"pillarbox/internal/core/lostgroup"
+	"pillarbox/internal/core/simsync"
 	"pillarbox/objstore"
 )
 

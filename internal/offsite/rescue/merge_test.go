@@ -12,7 +12,7 @@ import (
 
 	"pillarbox/cachefs"
 	"pillarbox/cachefs/stack"
-	"pillarbox/internal/lostgroup"
+	"pillarbox/internal/core/lostgroup"
 	"pillarbox/objstore"
 	"pillarbox/objstore/client"
 	"pillarbox/objstore/fault"

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"sync"
 
-	"pillarbox/internal/plural"
+	"pillarbox/internal/core/plural"
 	"pillarbox/objstore"
 	"pillarbox/objstore/client"
 	"pillarbox/objstore/volume"

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"pillarbox/internal/filecopy"
+	"pillarbox/internal/core/filecopy"
 	"pillarbox/objstore"
 	"pillarbox/objstore/volume"
 )

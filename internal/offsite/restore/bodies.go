@@ -8,7 +8,7 @@ import (
 	"maps"
 	"slices"
 
-	"pillarbox/internal/bodycopy"
+	"pillarbox/internal/core/bodycopy"
 	"pillarbox/objstore"
 	"pillarbox/objstore/pool"
 )

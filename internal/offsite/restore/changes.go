@@ -6,9 +6,9 @@ import (
 	"strconv"
 	"strings"
 
+	"pillarbox/internal/core/plural"
 	"pillarbox/internal/offsite/shipping"
 	"pillarbox/internal/offsite/site"
-	"pillarbox/internal/plural"
 	"pillarbox/objstore"
 )
 

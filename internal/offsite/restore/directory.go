@@ -8,8 +8,8 @@ import (
 	"os"
 	"strings"
 
+	"pillarbox/internal/core/moncmd"
 	"pillarbox/internal/datadir"
-	"pillarbox/internal/moncmd"
 	"pillarbox/mon"
 	"pillarbox/objstore"
 	"pillarbox/objstore/durable"

@@ -9,7 +9,7 @@ import (
 	"log/slog"
 	"time"
 
-	"pillarbox/internal/discard"
+	"pillarbox/internal/core/discard"
 	"pillarbox/internal/offsite/export"
 	"pillarbox/internal/offsite/shipping"
 	"pillarbox/objstore"

@@ -8,7 +8,7 @@ import (
 	"fmt"
 	"time"
 
-	"pillarbox/internal/simsync"
+	"pillarbox/internal/core/simsync"
 	"pillarbox/mon"
 	"pillarbox/objstore"
 	"pillarbox/objstore/fault"

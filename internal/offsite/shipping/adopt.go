@@ -8,7 +8,7 @@ import (
 	"slices"
 	"time"
 
-	"pillarbox/internal/discard"
+	"pillarbox/internal/core/discard"
 	"pillarbox/objstore"
 	"pillarbox/objstore/fault"
 	"pillarbox/objstore/ship"

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"pillarbox/internal/adminapi"
-	"pillarbox/internal/plural"
+	"pillarbox/internal/core/plural"
 	"pillarbox/objstore"
 	"pillarbox/objstore/client"
 	"pillarbox/objstore/fault"

@@ -5,8 +5,8 @@ import (
 	"time"
 
 	"pillarbox/internal/adminapi"
-	"pillarbox/internal/grace"
-	"pillarbox/internal/moncmd"
+	"pillarbox/internal/core/grace"
+	"pillarbox/internal/core/moncmd"
 	"pillarbox/objstore"
 	"pillarbox/objstore/ship"
 )

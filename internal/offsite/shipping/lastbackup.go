@@ -7,7 +7,7 @@ import (
 
 	"pillarbox/internal/accountkeys"
 	"pillarbox/internal/adminapi"
-	"pillarbox/internal/moncmd"
+	"pillarbox/internal/core/moncmd"
 	"pillarbox/mon"
 	"pillarbox/objstore"
 	"pillarbox/objstore/client"

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"pillarbox/cachefs/stack"
-	"pillarbox/internal/wallclock"
+	"pillarbox/internal/core/wallclock"
 	"pillarbox/objstore"
 	"pillarbox/objstore/pack"
 )

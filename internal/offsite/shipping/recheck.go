@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"time"
 
-	"pillarbox/internal/moncmd"
+	"pillarbox/internal/core/moncmd"
 	"pillarbox/objstore"
 	"pillarbox/objstore/ship"
 )

@@ -15,7 +15,7 @@ import (
 
 	"github.com/dustin/go-humanize"
 
-	"pillarbox/internal/grace"
+	"pillarbox/internal/core/grace"
 	"pillarbox/objstore"
 	"pillarbox/objstore/fault"
 	"pillarbox/objstore/keep"

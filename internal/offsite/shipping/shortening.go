@@ -5,8 +5,8 @@ import (
 	"errors"
 	"time"
 
-	"pillarbox/internal/moncmd"
-	"pillarbox/internal/wait"
+	"pillarbox/internal/core/moncmd"
+	"pillarbox/internal/core/wait"
 	"pillarbox/mon"
 	"pillarbox/objstore"
 	"pillarbox/objstore/ship"

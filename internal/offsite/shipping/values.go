@@ -3,7 +3,7 @@ package shipping
 import (
 	"time"
 
-	"pillarbox/internal/units"
+	"pillarbox/internal/core/units"
 	"pillarbox/objstore/fault"
 )
 

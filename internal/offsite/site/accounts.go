@@ -8,8 +8,8 @@ import (
 	"slices"
 	"time"
 
+	"pillarbox/internal/core/siteapi"
 	"pillarbox/internal/offsite"
-	"pillarbox/internal/siteapi"
 	"pillarbox/objstore"
 	"pillarbox/objstore/volume"
 )

@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"pillarbox/cachefs/stack"
-	"pillarbox/internal/moncmd"
+	"pillarbox/internal/core/moncmd"
 	"pillarbox/internal/monop"
 	"pillarbox/internal/offsite"
 	"pillarbox/mon"

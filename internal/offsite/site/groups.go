@@ -5,8 +5,8 @@ import (
 	"maps"
 	"sync"
 
+	"pillarbox/internal/core/siteapi"
 	"pillarbox/internal/offsite"
-	"pillarbox/internal/siteapi"
 	"pillarbox/objstore"
 )
 

@@ -7,8 +7,8 @@ import (
 	"reflect"
 	"slices"
 
+	"pillarbox/internal/core/siteapi"
 	"pillarbox/internal/offsite"
-	"pillarbox/internal/siteapi"
 	"pillarbox/objstore"
 	"pillarbox/osd"
 )

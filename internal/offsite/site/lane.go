@@ -8,9 +8,9 @@ import (
 	"sync/atomic"
 	"time"
 
+	"pillarbox/internal/core/rare"
+	"pillarbox/internal/core/siteapi"
 	"pillarbox/internal/offsite"
-	"pillarbox/internal/rare"
-	"pillarbox/internal/siteapi"
 	"pillarbox/objstore"
 	"pillarbox/objstore/volume"
 	"pillarbox/osd"

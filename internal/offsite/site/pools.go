@@ -7,8 +7,8 @@ import (
 	"fmt"
 	"slices"
 
-	"pillarbox/internal/moncmd"
-	"pillarbox/internal/plural"
+	"pillarbox/internal/core/moncmd"
+	"pillarbox/internal/core/plural"
 	"pillarbox/objstore"
 	"pillarbox/objstore/crush"
 	"pillarbox/objstore/fault"

@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"pillarbox/cachefs/stack"
-	"pillarbox/internal/discard"
-	"pillarbox/internal/moncmd"
+	"pillarbox/internal/core/discard"
+	"pillarbox/internal/core/moncmd"
 	"pillarbox/internal/offsite/rescue"
 	"pillarbox/mon"
 	"pillarbox/objstore"

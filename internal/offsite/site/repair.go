@@ -8,8 +8,8 @@ import (
 	"slices"
 	"time"
 
+	"pillarbox/internal/core/wait"
 	"pillarbox/internal/offsite"
-	"pillarbox/internal/wait"
 	"pillarbox/mon"
 	"pillarbox/objstore"
 )

@@ -9,11 +9,11 @@ import (
 
 	"github.com/dustin/go-humanize"
 
-	"pillarbox/internal/leader"
-	"pillarbox/internal/moncmd"
+	"pillarbox/internal/core/leader"
+	"pillarbox/internal/core/moncmd"
+	"pillarbox/internal/core/siteapi"
 	"pillarbox/internal/monop"
 	"pillarbox/internal/offsite"
-	"pillarbox/internal/siteapi"
 	"pillarbox/mon"
 	"pillarbox/objstore"
 	"pillarbox/objstore/fault"

@@ -6,8 +6,8 @@ import (
 	"fmt"
 	"slices"
 
-	"pillarbox/internal/moncmd"
-	"pillarbox/internal/siteapi"
+	"pillarbox/internal/core/moncmd"
+	"pillarbox/internal/core/siteapi"
 	"pillarbox/mon"
 	"pillarbox/objstore"
 	"pillarbox/objstore/fault"

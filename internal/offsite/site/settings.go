@@ -9,7 +9,7 @@ import (
 	"slices"
 	"time"
 
-	"pillarbox/internal/moncmd"
+	"pillarbox/internal/core/moncmd"
 	"pillarbox/internal/monop"
 	"pillarbox/mon"
 	"pillarbox/objstore"

@@ -5,7 +5,7 @@ import (
 	"maps"
 	"testing"
 
-	"pillarbox/internal/siteapi"
+	"pillarbox/internal/core/siteapi"
 	"pillarbox/objstore"
 	"pillarbox/objstore/volume"
 )

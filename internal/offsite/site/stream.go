@@ -12,11 +12,11 @@ import (
 
 	"golang.org/x/sync/semaphore"
 
-	"pillarbox/internal/moncmd"
+	"pillarbox/internal/core/moncmd"
+	"pillarbox/internal/core/simsync"
+	"pillarbox/internal/core/wait"
 	"pillarbox/internal/monop"
 	"pillarbox/internal/offsite"
-	"pillarbox/internal/simsync"
-	"pillarbox/internal/wait"
 	"pillarbox/mon"
 	"pillarbox/objstore"
 )

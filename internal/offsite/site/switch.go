@@ -7,10 +7,10 @@ import (
 	"fmt"
 	"time"
 
-	"pillarbox/internal/leader"
-	"pillarbox/internal/moncmd"
+	"pillarbox/internal/core/leader"
+	"pillarbox/internal/core/moncmd"
+	"pillarbox/internal/core/wait"
 	"pillarbox/internal/offsite"
-	"pillarbox/internal/wait"
 	"pillarbox/mon"
 	"pillarbox/objstore"
 )

@@ -4,8 +4,8 @@ import (
 	"context"
 	"math/rand/v2"
 
+	"pillarbox/internal/core/siteapi"
 	"pillarbox/internal/offsite"
-	"pillarbox/internal/siteapi"
 	"pillarbox/objstore"
 	"pillarbox/objstore/pool"
 	"pillarbox/objstore/volume"

@@ -8,7 +8,7 @@ import (
 	"slices"
 	"time"
 
-	"pillarbox/internal/wait"
+	"pillarbox/internal/core/wait"
 )
 
 // segment is one write on its way, or the end of the stream.

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"pillarbox/internal/lostgroup"
+	"pillarbox/internal/core/lostgroup"
 	"pillarbox/mon/internal/status"
 	"pillarbox/objstore"
 )

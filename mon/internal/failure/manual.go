@@ -6,8 +6,8 @@ import (
 	"strings"
 	"time"
 
-	"pillarbox/internal/discard"
-	"pillarbox/internal/plural"
+	"pillarbox/internal/core/discard"
+	"pillarbox/internal/core/plural"
 	"pillarbox/mon/internal/status"
 	"pillarbox/objstore"
 )

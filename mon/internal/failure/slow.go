@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"pillarbox/internal/plural"
+	"pillarbox/internal/core/plural"
 	"pillarbox/mon/internal/status"
 	"pillarbox/objstore"
 )

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"pillarbox/internal/moncmd"
+	"pillarbox/internal/core/moncmd"
 	"pillarbox/mon/internal/status"
 	"pillarbox/objstore"
 )

@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"slices"
 
-	"pillarbox/internal/moncmd"
+	"pillarbox/internal/core/moncmd"
 	"pillarbox/objstore"
 )
 

@@ -11,7 +11,7 @@ import (
 	"fmt"
 	"maps"
 
-	"pillarbox/internal/moncmd"
+	"pillarbox/internal/core/moncmd"
 	"pillarbox/mon/internal/status"
 	"pillarbox/objstore"
 )

@@ -14,7 +14,7 @@ import (
 
 	"golang.org/x/sync/semaphore"
 
-	"pillarbox/internal/moncmd"
+	"pillarbox/internal/core/moncmd"
 	"pillarbox/mon/internal/db"
 	"pillarbox/mon/internal/status"
 	"pillarbox/mon/pki"

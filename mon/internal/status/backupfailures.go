@@ -4,8 +4,8 @@ import (
 	"fmt"
 	"time"
 
-	"pillarbox/internal/moncmd"
-	"pillarbox/internal/terminal"
+	"pillarbox/internal/core/moncmd"
+	"pillarbox/internal/core/terminal"
 )
 
 // DefaultBackupAge allows for weekly backups.

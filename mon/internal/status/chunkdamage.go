@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"fmt"
 
-	"pillarbox/internal/plural"
+	"pillarbox/internal/core/plural"
 )
 
 // CodeUnrepaired is the health code for damaged chunks that may have a good copy.

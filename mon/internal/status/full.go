@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"slices"
 
-	"pillarbox/internal/plural"
+	"pillarbox/internal/core/plural"
 	"pillarbox/objstore"
 )
 

@@ -3,7 +3,7 @@ package status
 import (
 	"fmt"
 
-	"pillarbox/internal/plural"
+	"pillarbox/internal/core/plural"
 	"pillarbox/objstore"
 )
 

@@ -5,8 +5,8 @@ import (
 	"slices"
 	"strings"
 
-	"pillarbox/internal/lostgroup"
-	"pillarbox/internal/plural"
+	"pillarbox/internal/core/lostgroup"
+	"pillarbox/internal/core/plural"
 	"pillarbox/objstore"
 )
 

@@ -5,9 +5,9 @@ import (
 	"fmt"
 	"time"
 
-	"pillarbox/internal/moncmd"
-	"pillarbox/internal/plural"
-	"pillarbox/internal/units"
+	"pillarbox/internal/core/moncmd"
+	"pillarbox/internal/core/plural"
+	"pillarbox/internal/core/units"
 	"pillarbox/objstore"
 )
 

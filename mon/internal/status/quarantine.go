@@ -3,7 +3,7 @@ package status
 import (
 	"fmt"
 
-	"pillarbox/internal/plural"
+	"pillarbox/internal/core/plural"
 )
 
 // checkQuarantine names the OSDs that have replaced a damaged database. Recovery can be

@@ -5,7 +5,7 @@ import (
 	"maps"
 	"slices"
 
-	"pillarbox/internal/plural"
+	"pillarbox/internal/core/plural"
 	"pillarbox/objstore"
 )
 

@@ -17,7 +17,7 @@ import (
 
 	"github.com/ncw/swift/v2"
 
-	"pillarbox/internal/plural"
+	"pillarbox/internal/core/plural"
 	"pillarbox/objstore"
 	"pillarbox/objstore/pool"
 )

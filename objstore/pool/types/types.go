@@ -4,7 +4,7 @@ package types
 import (
 	"maps"
 
-	"pillarbox/internal/simpool"
+	"pillarbox/internal/core/simpool"
 	"pillarbox/objstore/pool"
 	"pillarbox/objstore/pool/azurepool"
 	"pillarbox/objstore/pool/dropboxpool"

@@ -12,7 +12,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"pillarbox/internal/wait"
+	"pillarbox/internal/core/wait"
 	"pillarbox/objstore"
 )
 

@@ -7,8 +7,8 @@ import (
 	"fmt"
 	"time"
 
-	"pillarbox/internal/rare"
-	"pillarbox/internal/wait"
+	"pillarbox/internal/core/rare"
+	"pillarbox/internal/core/wait"
 	"pillarbox/objstore"
 	"pillarbox/objstore/volume"
 	"pillarbox/osd/chunkstore"

@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"sync"
 
-	"pillarbox/internal/blocklist"
-	"pillarbox/internal/rare"
+	"pillarbox/internal/core/blocklist"
+	"pillarbox/internal/core/rare"
 	"pillarbox/objstore"
 	"pillarbox/osd/chunkstore"
 )

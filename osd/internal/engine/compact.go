@@ -6,8 +6,8 @@ import (
 	"errors"
 	"time"
 
-	"pillarbox/internal/rare"
-	"pillarbox/internal/wait"
+	"pillarbox/internal/core/rare"
+	"pillarbox/internal/core/wait"
 	"pillarbox/objstore"
 	"pillarbox/osd/chunkstore"
 )

@@ -13,8 +13,8 @@ import (
 	"syscall"
 	"testing"
 
-	"pillarbox/internal/disk"
-	"pillarbox/internal/disk/faulty"
+	"pillarbox/internal/core/disk"
+	"pillarbox/internal/core/disk/faulty"
 	"pillarbox/objstore"
 	"pillarbox/objstore/volume"
 	"pillarbox/osd/chunkstore"

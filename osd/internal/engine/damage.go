@@ -9,9 +9,9 @@ import (
 	"path/filepath"
 	"strings"
 
-	"pillarbox/internal/dbdir"
-	"pillarbox/internal/disk"
-	"pillarbox/internal/rare"
+	"pillarbox/internal/core/dbdir"
+	"pillarbox/internal/core/disk"
+	"pillarbox/internal/core/rare"
 	"pillarbox/objstore"
 	"pillarbox/objstore/durable"
 	"pillarbox/osd/internal/kvdb"

@@ -9,7 +9,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"pillarbox/internal/disk"
+	"pillarbox/internal/core/disk"
 	"pillarbox/objstore"
 	"pillarbox/osd/chunkstore"
 )

@@ -24,9 +24,9 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"pillarbox/internal/dbdir"
-	"pillarbox/internal/simhook"
-	"pillarbox/internal/simsync"
+	"pillarbox/internal/core/dbdir"
+	"pillarbox/internal/core/simhook"
+	"pillarbox/internal/core/simsync"
 	"pillarbox/objstore"
 	"pillarbox/osd/chunkstore"
 	"pillarbox/osd/internal/budget"

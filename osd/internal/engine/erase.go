@@ -6,9 +6,9 @@ import (
 	"errors"
 	"time"
 
-	"pillarbox/internal/erasure"
-	"pillarbox/internal/rare"
-	"pillarbox/internal/wait"
+	"pillarbox/internal/core/erasure"
+	"pillarbox/internal/core/rare"
+	"pillarbox/internal/core/wait"
 	"pillarbox/osd/chunkstore"
 	"pillarbox/osd/wal"
 )

@@ -6,7 +6,7 @@ import (
 	"maps"
 	"testing"
 
-	"pillarbox/internal/disk/faulty"
+	"pillarbox/internal/core/disk/faulty"
 	"pillarbox/objstore/volume"
 )
 

@@ -8,9 +8,9 @@ import (
 	"fmt"
 	"time"
 
-	"pillarbox/internal/invariant"
-	"pillarbox/internal/rare"
-	"pillarbox/internal/wait"
+	"pillarbox/internal/core/invariant"
+	"pillarbox/internal/core/rare"
+	"pillarbox/internal/core/wait"
 	"pillarbox/objstore"
 	"pillarbox/osd/chunkstore"
 	"pillarbox/osd/wal"

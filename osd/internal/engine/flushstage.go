@@ -4,7 +4,7 @@ import (
 	"errors"
 	"fmt"
 
-	"pillarbox/internal/rare"
+	"pillarbox/internal/core/rare"
 	"pillarbox/objstore"
 	"pillarbox/osd/chunkstore"
 )

@@ -6,8 +6,8 @@ import (
 	"slices"
 	"time"
 
-	"pillarbox/internal/dbdir"
-	"pillarbox/internal/wait"
+	"pillarbox/internal/core/dbdir"
+	"pillarbox/internal/core/wait"
 	"pillarbox/osd/wal"
 )
 

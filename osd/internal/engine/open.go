@@ -9,8 +9,8 @@ import (
 	"os"
 	"path/filepath"
 
-	"pillarbox/internal/dbdir"
-	"pillarbox/internal/rare"
+	"pillarbox/internal/core/dbdir"
+	"pillarbox/internal/core/rare"
 	"pillarbox/objstore"
 	"pillarbox/osd/chunkstore"
 	"pillarbox/osd/internal/kvdb"

@@ -12,7 +12,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"pillarbox/internal/dbdir"
+	"pillarbox/internal/core/dbdir"
 	"pillarbox/objstore"
 	"pillarbox/objstore/durable"
 	"pillarbox/osd/internal/kvdb"

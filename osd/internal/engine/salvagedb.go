@@ -10,7 +10,7 @@ import (
 	"path/filepath"
 	"slices"
 
-	"pillarbox/internal/dbdir"
+	"pillarbox/internal/core/dbdir"
 	"pillarbox/objstore"
 	"pillarbox/osd/chunkstore"
 	"pillarbox/osd/internal/kvdb"

@@ -10,8 +10,8 @@ import (
 	"path/filepath"
 	"testing"
 
-	"pillarbox/internal/disk/faulty"
-	"pillarbox/internal/simhook"
+	"pillarbox/internal/core/disk/faulty"
+	"pillarbox/internal/core/simhook"
 	"pillarbox/objstore"
 	"pillarbox/objstore/volume"
 	"pillarbox/osd/wal"

@@ -8,7 +8,7 @@ import (
 	"os"
 	"path/filepath"
 
-	"pillarbox/internal/dbdir"
+	"pillarbox/internal/core/dbdir"
 	"pillarbox/objstore"
 	"pillarbox/osd/internal/kvdb"
 )

@@ -7,8 +7,8 @@ import (
 	"path/filepath"
 	"testing"
 
-	"pillarbox/internal/dbdir"
-	"pillarbox/internal/disk/faulty"
+	"pillarbox/internal/core/dbdir"
+	"pillarbox/internal/core/disk/faulty"
 	"pillarbox/objstore"
 )
 

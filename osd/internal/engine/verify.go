@@ -8,7 +8,7 @@ import (
 	"path/filepath"
 	"time"
 
-	"pillarbox/internal/wait"
+	"pillarbox/internal/core/wait"
 	"pillarbox/objstore"
 	"pillarbox/objstore/durable"
 	"pillarbox/osd/internal/kvdb"

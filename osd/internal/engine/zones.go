@@ -8,7 +8,7 @@ import (
 	"slices"
 	"sync"
 
-	"pillarbox/internal/simsync"
+	"pillarbox/internal/core/simsync"
 	"pillarbox/objstore"
 	"pillarbox/osd/chunkstore"
 )

@@ -5,7 +5,7 @@ import (
 	"errors"
 	"fmt"
 
-	"pillarbox/internal/plural"
+	"pillarbox/internal/core/plural"
 	"pillarbox/objstore"
 	"pillarbox/objstore/volume"
 	"pillarbox/osd/internal/engine"

@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"slices"
 
-	"pillarbox/internal/siteapi"
+	"pillarbox/internal/core/siteapi"
 	"pillarbox/objstore"
 	"pillarbox/objstore/volume"
 	"pillarbox/osd/internal/engine"

@@ -4,7 +4,7 @@ import (
 	"bytes"
 	"encoding/binary"
 
-	"pillarbox/internal/siteapi"
+	"pillarbox/internal/core/siteapi"
 	"pillarbox/objstore"
 	"pillarbox/objstore/volume"
 	"pillarbox/osd/internal/replica"

@@ -3,7 +3,7 @@ package kvdb
 import (
 	"github.com/dgraph-io/badger/v4"
 
-	"pillarbox/internal/tuning"
+	"pillarbox/internal/core/tuning"
 )
 
 const minCache = 32 << 20

@@ -6,7 +6,7 @@ import (
 
 	"github.com/dgraph-io/badger/v4"
 
-	"pillarbox/internal/disk"
+	"pillarbox/internal/core/disk"
 )
 
 // Snapshot is the database at one version. It may be used from several goroutines.

@@ -5,7 +5,7 @@ import (
 	"context"
 	"fmt"
 
-	"pillarbox/internal/invariant"
+	"pillarbox/internal/core/invariant"
 	"pillarbox/objstore"
 	"pillarbox/objstore/volume"
 	"pillarbox/osd/internal/engine"

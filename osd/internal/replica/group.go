@@ -12,9 +12,9 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 	"google.golang.org/protobuf/proto"
 
-	"pillarbox/internal/invariant"
-	"pillarbox/internal/rare"
-	"pillarbox/internal/simsync"
+	"pillarbox/internal/core/invariant"
+	"pillarbox/internal/core/rare"
+	"pillarbox/internal/core/simsync"
 	"pillarbox/objstore"
 	"pillarbox/objstore/volume"
 	"pillarbox/osd/coherence"

@@ -3,7 +3,7 @@ package replica
 import (
 	"go.etcd.io/raft/v3/raftpb"
 
-	"pillarbox/internal/rare"
+	"pillarbox/internal/core/rare"
 	"pillarbox/objstore"
 	"pillarbox/osd/internal/engine"
 )

@@ -9,7 +9,7 @@ import (
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
 
-	"pillarbox/internal/invariant"
+	"pillarbox/internal/core/invariant"
 	"pillarbox/objstore"
 	"pillarbox/objstore/volume"
 )

@@ -7,8 +7,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"pillarbox/internal/lostgroup"
-	"pillarbox/internal/wait"
+	"pillarbox/internal/core/lostgroup"
+	"pillarbox/internal/core/wait"
 	"pillarbox/objstore"
 	"pillarbox/objstore/volume"
 	"pillarbox/osd/internal/engine"

@@ -5,7 +5,7 @@ import (
 	"errors"
 	"fmt"
 
-	"pillarbox/internal/rare"
+	"pillarbox/internal/core/rare"
 	"pillarbox/objstore"
 	"pillarbox/objstore/volume"
 )

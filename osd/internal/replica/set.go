@@ -26,8 +26,8 @@ import (
 	"github.com/jonboulle/clockwork"
 	"golang.org/x/sync/errgroup"
 
-	"pillarbox/internal/simhook"
-	"pillarbox/internal/simsync"
+	"pillarbox/internal/core/simhook"
+	"pillarbox/internal/core/simsync"
 	"pillarbox/objstore"
 	"pillarbox/osd/coherence"
 	"pillarbox/osd/internal/engine"

@@ -8,8 +8,8 @@ import (
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
 
-	"pillarbox/internal/rare"
-	"pillarbox/internal/wait"
+	"pillarbox/internal/core/rare"
+	"pillarbox/internal/core/wait"
 	"pillarbox/objstore"
 	"pillarbox/osd/coherence"
 	"pillarbox/osd/internal/engine"

@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"pillarbox/internal/wait"
+	"pillarbox/internal/core/wait"
 )
 
 // lazySync is the longest delay of a sync without waiters, and of entries for a member that

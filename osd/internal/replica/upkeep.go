@@ -7,7 +7,7 @@ import (
 
 	"go.etcd.io/raft/v3"
 
-	"pillarbox/internal/wait"
+	"pillarbox/internal/core/wait"
 	"pillarbox/objstore/volume"
 	"pillarbox/osd/coherence"
 	"pillarbox/osd/internal/engine"

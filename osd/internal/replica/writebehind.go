@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"pillarbox/internal/invariant"
+	"pillarbox/internal/core/invariant"
 	"pillarbox/objstore"
 	"pillarbox/objstore/volume"
 	"pillarbox/osd/internal/engine"

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"pillarbox/internal/simsync"
+	"pillarbox/internal/core/simsync"
 	"pillarbox/objstore"
 	"pillarbox/osd/internal/diskorder"
 	"pillarbox/osd/internal/engine"

@@ -10,8 +10,8 @@ import (
 	"fmt"
 	"log/slog"
 
-	"pillarbox/internal/bodycopy"
-	"pillarbox/internal/simhook"
+	"pillarbox/internal/core/bodycopy"
+	"pillarbox/internal/core/simhook"
 	"pillarbox/objstore"
 	"pillarbox/objstore/volume"
 	"pillarbox/osd/internal/engine"

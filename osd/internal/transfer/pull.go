@@ -6,8 +6,8 @@ import (
 	"sync"
 	"time"
 
-	"pillarbox/internal/rare"
-	"pillarbox/internal/wait"
+	"pillarbox/internal/core/rare"
+	"pillarbox/internal/core/wait"
 	"pillarbox/osd/internal/pace"
 	"pillarbox/osd/internal/replica"
 )

@@ -6,7 +6,7 @@ import (
 	"context"
 	"fmt"
 
-	"pillarbox/internal/bodycopy"
+	"pillarbox/internal/core/bodycopy"
 	"pillarbox/objstore"
 	"pillarbox/objstore/volume"
 	"pillarbox/osd/internal/engine"

@@ -4,7 +4,7 @@ import (
 	"context"
 	"errors"
 
-	"pillarbox/internal/bodycopy"
+	"pillarbox/internal/core/bodycopy"
 	"pillarbox/objstore"
 	"pillarbox/osd/internal/engine"
 )

@@ -7876,7 +7876,7 @@ func (*ActivityRequest) Descriptor() ([]byte, []int) {
 	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{118}
 }
 
-// Package internal/activity describes the fields.
+// Package internal/core/activity describes the fields.
 type ActivitySample struct {
 	state         protoimpl.MessageState     `protogen:"open.v1"`
 	Total         *ActivityCounts            `protobuf:"bytes,1,opt,name=total,proto3" json:"total,omitempty"`

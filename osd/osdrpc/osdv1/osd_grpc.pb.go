@@ -88,7 +88,7 @@ type OSDClient interface {
 	Sync(ctx context.Context, in *GroupRequest, opts ...grpc.CallOption) (*Done, error)
 	ReadChunk(ctx context.Context, in *ReadChunkRequest, opts ...grpc.CallOption) (*ReadChunkResponse, error)
 	PutChunk(ctx context.Context, in *PutChunkRequest, opts ...grpc.CallOption) (*Done, error)
-	// PutBlocks is PutChunk with the data as a list of compressed blocks; see internal/blocklist.
+	// PutBlocks is PutChunk with the data as a list of compressed blocks; see internal/core/blocklist.
 	PutBlocks(ctx context.Context, in *PutChunkRequest, opts ...grpc.CallOption) (*Done, error)
 	Space(ctx context.Context, in *SpaceRequest, opts ...grpc.CallOption) (*SpaceResponse, error)
 	Activity(ctx context.Context, in *ActivityRequest, opts ...grpc.CallOption) (*ActivitySample, error)
@@ -507,7 +507,7 @@ type OSDServer interface {
 	Sync(context.Context, *GroupRequest) (*Done, error)
 	ReadChunk(context.Context, *ReadChunkRequest) (*ReadChunkResponse, error)
 	PutChunk(context.Context, *PutChunkRequest) (*Done, error)
-	// PutBlocks is PutChunk with the data as a list of compressed blocks; see internal/blocklist.
+	// PutBlocks is PutChunk with the data as a list of compressed blocks; see internal/core/blocklist.
 	PutBlocks(context.Context, *PutChunkRequest) (*Done, error)
 	Space(context.Context, *SpaceRequest) (*SpaceResponse, error)
 	Activity(context.Context, *ActivityRequest) (*ActivitySample, error)

@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"time"
 
-	"pillarbox/internal/rare"
+	"pillarbox/internal/core/rare"
 	"pillarbox/objstore"
 )
 

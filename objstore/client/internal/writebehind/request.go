@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"time"
 
-	"pillarbox/internal/prefetch"
+	"pillarbox/internal/core/prefetch"
 	"pillarbox/objstore"
 )
 

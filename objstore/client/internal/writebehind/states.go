@@ -1,7 +1,7 @@
 package writebehind
 
 import (
-	"pillarbox/internal/invariant"
+	"pillarbox/internal/core/invariant"
 	"pillarbox/objstore"
 )
 

@@ -11,7 +11,7 @@ import (
 	"hash/crc32"
 	"hash/crc64"
 
-	"pillarbox/internal/prefetch"
+	"pillarbox/internal/core/prefetch"
 	"pillarbox/objstore"
 	"pillarbox/objstore/s3/internal/budget"
 )

@@ -6,7 +6,7 @@ import (
 	"encoding/binary"
 	"sync"
 
-	"pillarbox/internal/wait"
+	"pillarbox/internal/core/wait"
 	"pillarbox/objstore"
 )
 

@@ -8,7 +8,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"pillarbox/internal/disk"
+	"pillarbox/internal/core/disk"
 )
 
 // Used returns the space that the files in the OSD's directory take.

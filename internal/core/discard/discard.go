@@ -8,7 +8,7 @@ import (
 	"fmt"
 	"slices"
 
-	"pillarbox/internal/wallclock"
+	"pillarbox/internal/core/wallclock"
 	"pillarbox/objstore"
 	"pillarbox/objstore/fault"
 )

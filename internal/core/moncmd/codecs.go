@@ -5,7 +5,7 @@ import (
 	"strings"
 	"time"
 
-	"pillarbox/internal/units"
+	"pillarbox/internal/core/units"
 	"pillarbox/objstore"
 )
 

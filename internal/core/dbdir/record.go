@@ -8,7 +8,7 @@ import (
 	"os"
 	"path/filepath"
 
-	"pillarbox/internal/bookmark"
+	"pillarbox/internal/core/bookmark"
 	"pillarbox/objstore/durable"
 	"pillarbox/objstore/fault"
 	"pillarbox/osd/wal"

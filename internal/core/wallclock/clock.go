@@ -15,7 +15,7 @@ import (
 	"sync"
 	"time"
 
-	"pillarbox/internal/disk"
+	"pillarbox/internal/core/disk"
 )
 
 const (

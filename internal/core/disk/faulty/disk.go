@@ -23,7 +23,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"pillarbox/internal/disk"
+	"pillarbox/internal/core/disk"
 )
 
 // ErrStopped is the error of every operation on a stopped disk.

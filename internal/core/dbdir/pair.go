@@ -9,7 +9,7 @@ import (
 	"path/filepath"
 	"sync"
 
-	"pillarbox/internal/disk"
+	"pillarbox/internal/core/disk"
 	"pillarbox/osd/chunkstore"
 	"pillarbox/osd/wal"
 )

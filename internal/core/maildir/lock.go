@@ -9,7 +9,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"pillarbox/internal/wait"
+	"pillarbox/internal/core/wait"
 )
 
 // UIDListLock is the file that Dovecot holds to change the UID list or the keywords.

@@ -15,7 +15,7 @@ import (
 	"strconv"
 	"strings"
 
-	"pillarbox/internal/plural"
+	"pillarbox/internal/core/plural"
 	"pillarbox/objstore"
 )
 
