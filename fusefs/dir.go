@@ -7,12 +7,18 @@ import (
 	"github.com/hanwen/go-fuse/v2/fuse"
 	"golang.org/x/sys/unix"
 
+	"pillarbox/fusefs/internal/restart"
 	"pillarbox/internal/core/lostgroup"
 	"pillarbox/objstore"
 )
 
 // Lookup implements fuse.RawFileSystem. The kernel keeps that a name is absent, too.
 func (r *raw) Lookup(_ <-chan struct{}, in *fuse.InHeader, name string, out *fuse.EntryOut) fuse.Status {
+	return r.lookup(r.ctx, in, name, out)
+}
+
+// lookup returns restart.Stale if wait ends with restart.ErrRestart first.
+func (r *raw) lookup(wait context.Context, in *fuse.InHeader, name string, out *fuse.EntryOut) fuse.Status {
 	if ev := r.events.repeated(in); ev != nil {
 		if st, ok := r.lookupAgain(ev, in, name, out); ok {
 			return st
@@ -24,7 +30,13 @@ func (r *raw) Lookup(_ <-chan struct{}, in *fuse.InHeader, name string, out *fus
 	dir := objstore.Ino(in.NodeId)
 	before := r.dirs.any.now()
 	ctx, l := r.beginRead(in, name)
-	a, err := r.lookupLive(ctx, dir, name)
+	if l.peek {
+		wait = ctx
+	}
+	a, err := r.lookupLive(wait, dir, name)
+	if err != nil && errors.Is(context.Cause(wait), restart.ErrRestart) {
+		return restart.Stale
+	}
 	keep := r.shared && !l.peek && err == nil && a.IsDir()
 	if keep {
 		// Who takes the name away after this waits for it, and who did before is seen.
@@ -233,7 +245,7 @@ func (r *raw) ReadDirPlus(_ <-chan struct{}, in *fuse.ReadIn, out *fuse.DirEntry
 	err := r.list(ctx, in, out, entryPlusGuess, true, func(e *objstore.DirEntry) bool {
 		// An account has no attributes here. Its placement group may be unavailable, so only its name goes out.
 		reply := out.AddDirLookupEntry(fuse.DirEntry{Name: e.Name, Ino: uint64(e.Ino), Mode: e.Type, Off: e.Cookie})
-		if reply != nil && e.Attr != nil {
+		if reply != nil && e.Attr != nil && (!e.Attr.IsDir() || !r.restarts.Moving(restart.Name{Dir: in.NodeId, Name: e.Name})) {
 			l.name.name = e.Name
 			r.publish(ctx, in.Pid, e.Attr)
 			r.fillEntry(l, e.Attr, before.unchanged(), reply)

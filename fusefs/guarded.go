@@ -11,7 +11,7 @@ import (
 //   - A call of the crashed process's inotify helper must never be executed.
 //
 // Reads, flushes, releases and locks can be repeated, and pass.
-type guarded struct{ measured }
+type guarded struct{ restarting }
 
 // resentBit marks the ID of a request that the kernel sends again.
 const resentBit = 1 << 63
@@ -34,7 +34,7 @@ func (g guarded) Mknod(c <-chan struct{}, in *fuse.MknodIn, name string, out *fu
 	if g.refusesName(&in.InHeader, in.NodeId, name) {
 		return fuse.EAGAIN
 	}
-	return g.measured.Mknod(c, in, name, out)
+	return g.restarting.Mknod(c, in, name, out)
 }
 
 // Mkdir implements fuse.RawFileSystem.
@@ -42,7 +42,7 @@ func (g guarded) Mkdir(c <-chan struct{}, in *fuse.MkdirIn, name string, out *fu
 	if g.refusesName(&in.InHeader, in.NodeId, name) {
 		return fuse.EAGAIN
 	}
-	return g.measured.Mkdir(c, in, name, out)
+	return g.restarting.Mkdir(c, in, name, out)
 }
 
 // Symlink implements fuse.RawFileSystem.
@@ -50,7 +50,7 @@ func (g guarded) Symlink(c <-chan struct{}, in *fuse.InHeader, target, name stri
 	if g.refusesName(in, in.NodeId, name) {
 		return fuse.EAGAIN
 	}
-	return g.measured.Symlink(c, in, target, name, out)
+	return g.restarting.Symlink(c, in, target, name, out)
 }
 
 // Link implements fuse.RawFileSystem.
@@ -59,7 +59,7 @@ func (g guarded) Link(c <-chan struct{}, in *fuse.LinkIn, name string, out *fuse
 		g.notifier.InodeNotify(in.Oldnodeid, -1, 0)
 		return fuse.EAGAIN
 	}
-	return g.measured.Link(c, in, name, out)
+	return g.restarting.Link(c, in, name, out)
 }
 
 // Create implements fuse.RawFileSystem.
@@ -67,7 +67,7 @@ func (g guarded) Create(c <-chan struct{}, in *fuse.CreateIn, name string, out *
 	if g.refusesName(&in.InHeader, in.NodeId, name) {
 		return fuse.EAGAIN
 	}
-	return g.measured.Create(c, in, name, out)
+	return g.restarting.Create(c, in, name, out)
 }
 
 // Unlink implements fuse.RawFileSystem.
@@ -75,7 +75,7 @@ func (g guarded) Unlink(c <-chan struct{}, in *fuse.InHeader, name string) fuse.
 	if g.refusesName(in, in.NodeId, name) {
 		return fuse.EAGAIN
 	}
-	return g.measured.Unlink(c, in, name)
+	return g.restarting.Unlink(c, in, name)
 }
 
 // Rmdir implements fuse.RawFileSystem.
@@ -83,7 +83,7 @@ func (g guarded) Rmdir(c <-chan struct{}, in *fuse.InHeader, name string) fuse.S
 	if g.refusesName(in, in.NodeId, name) {
 		return fuse.EAGAIN
 	}
-	return g.measured.Rmdir(c, in, name)
+	return g.restarting.Rmdir(c, in, name)
 }
 
 // Rename implements fuse.RawFileSystem.
@@ -92,7 +92,7 @@ func (g guarded) Rename(c <-chan struct{}, in *fuse.RenameIn, oldName, newName s
 		go g.notifier.EntryNotify(in.Newdir, newName)
 		return fuse.EAGAIN
 	}
-	return g.measured.Rename(c, in, oldName, newName)
+	return g.restarting.Rename(c, in, oldName, newName)
 }
 
 // SetAttr implements fuse.RawFileSystem.
@@ -101,7 +101,7 @@ func (g guarded) SetAttr(c <-chan struct{}, in *fuse.SetAttrIn, out *fuse.AttrOu
 		go g.notifier.InodeNotify(in.NodeId, 0, 0)
 		return fuse.EAGAIN
 	}
-	return g.measured.SetAttr(c, in, out)
+	return g.restarting.SetAttr(c, in, out)
 }
 
 // SetXAttr implements fuse.RawFileSystem.
@@ -109,7 +109,7 @@ func (g guarded) SetXAttr(c <-chan struct{}, in *fuse.SetXAttrIn, name string, d
 	if g.refuses(&in.InHeader) {
 		return fuse.EAGAIN
 	}
-	return g.measured.SetXAttr(c, in, name, data)
+	return g.restarting.SetXAttr(c, in, name, data)
 }
 
 // RemoveXAttr implements fuse.RawFileSystem.
@@ -117,7 +117,7 @@ func (g guarded) RemoveXAttr(c <-chan struct{}, in *fuse.InHeader, name string) 
 	if g.refuses(in) {
 		return fuse.EAGAIN
 	}
-	return g.measured.RemoveXAttr(c, in, name)
+	return g.restarting.RemoveXAttr(c, in, name)
 }
 
 // Write implements fuse.RawFileSystem. Other data changes name their offsets and can be
@@ -126,5 +126,5 @@ func (g guarded) Write(c <-chan struct{}, in *fuse.WriteIn, data []byte) (uint32
 	if in.Flags&unix.O_APPEND != 0 && g.refuses(&in.InHeader) {
 		return 0, fuse.Status(unix.ESTALE)
 	}
-	return g.measured.Write(c, in, data)
+	return g.restarting.Write(c, in, data)
 }

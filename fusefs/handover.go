@@ -263,6 +263,9 @@ func (m *Mounted) awaitIdle(ctx context.Context, limit time.Duration, committing
 			return err
 		}
 	}
+	if !m.raw.restarts.Idle() { // its thread must receive the result from this process
+		return errBusy
+	}
 	// A commit is not cancelled, because its outcome would be unknown.
 	var failed error
 	committed := make(chan struct{})

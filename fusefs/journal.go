@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"pillarbox/fusefs/internal/dotlock"
+	"pillarbox/fusefs/internal/restart"
 	"pillarbox/objstore"
 )
 
@@ -37,6 +38,7 @@ type journalFile struct {
 	records    [maxRecords]record
 	lockFiles  dotlock.Journal // older releases map the file without it
 	watches    watchRecord     // releases before 0.4 neither map nor update it
+	restarts   restart.Journal // nor do releases before 0.5
 }
 
 // record describes a handle, or with handle 0 what a crash would lose of a file.

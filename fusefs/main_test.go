@@ -25,6 +25,10 @@ const serveEnv = "FUSEFS_TEST_SERVE"
 
 func TestMain(m *testing.M) {
 	if point := os.Getenv(serveEnv); point != "" {
+		serve := serve
+		if os.Getenv(stallingEnv) != "" {
+			serve = serveStalling
+		}
 		if err := serve(point); err != nil {
 			fmt.Fprintln(os.Stderr, "serve:", err)
 			os.Exit(1)

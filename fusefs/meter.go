@@ -171,6 +171,10 @@ type Stats struct {
 	Ops          map[string]Times `json:"ops"` // by kind of request; those that there were
 	ReadBytes    uint64           `json:"read_bytes"`
 	WrittenBytes uint64           `json:"written_bytes"`
+
+	RenameLock Times  `json:"rename_lock"` // for which renames between directories held the mount's lock
+	ParentLock Times  `json:"parent_lock"` // for which changes held the lock of a directory above the accounts
+	Restarts   uint64 `json:"restarts"`    // system calls that were restarted to wait outside a lock
 }
 
 // Stats tells what the mount was asked so far. What the kernel answers from its
@@ -178,6 +182,8 @@ type Stats struct {
 func (m *Mounted) Stats() Stats {
 	me := &m.raw.meter
 	s := Stats{Ops: map[string]Times{}, ReadBytes: me.read.Load(), WrittenBytes: me.written.Load()}
+	locks := &m.raw.lockMeter
+	s.RenameLock, s.ParentLock, s.Restarts = locks.rename.times(), locks.parent.times(), locks.restarts.Load()
 	for i := range me.ops {
 		if t := me.ops[i].times(); t.Count > 0 {
 			s.Ops[opNames[i]] = t

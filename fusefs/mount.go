@@ -160,6 +160,7 @@ func newMounted(point string, fs *cachefs.FS, o Options, c *Connection) (_ *Moun
 	if r.notifier, err = newNotifier(c, o); err != nil {
 		return nil, errors.Join(err, r.handles.journal.unmap())
 	}
+	r.startRestarts()
 	fs.ExpectForget()
 	if len(o.Helper) > 0 {
 		r.events = newEvents(o.Helper, point, c.Dev, o.Log)
@@ -182,6 +183,7 @@ func (m *Mounted) unmounted() {
 			m.events.close()
 		}
 		m.raw.notifier.resume()
+		m.raw.restarts.Close()
 		m.raw.notifier.server.discard()
 		_ = m.conn.Close() // nothing is written through it
 		runtime.AddCleanup(m.raw, func(j *journal) { _ = j.unmap() }, m.raw.handles.journal)

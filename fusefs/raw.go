@@ -10,6 +10,7 @@ import (
 
 	"pillarbox/cachefs"
 	"pillarbox/fusefs/internal/dotlock"
+	"pillarbox/fusefs/internal/restart"
 	"pillarbox/objstore"
 )
 
@@ -32,6 +33,9 @@ type raw struct {
 	kept               kept  // of volumes that are lent to this host
 	keptDirs           keptDirs
 	dotlocks           dotlock.Table
+	restarts           *restart.Table
+	gates              *restart.Gates
+	lockMeter          lockMeter
 	readOnly           bool
 	owners             lockOwners
 	events             *events // nil: nobody else changes the store

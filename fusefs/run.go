@@ -35,7 +35,7 @@ type parkedLock struct {
 // startRun serves the device, beginning with requests that an earlier run has read.
 // It calls unmounted if the kernel ends the connection.
 func startRun(r *raw, c *Connection, o Options, requests [][]byte, unmounted func()) (_ *run, err error) {
-	n := &run{guarded: guarded{measured{r}}, device: c.Device, stopped: make(chan struct{}), parked: map[uint64]parkedLock{}}
+	n := &run{guarded: guarded{restarting{measured{r}}}, device: c.Device, stopped: make(chan struct{}), parked: map[uint64]parkedLock{}}
 	if n.server, err = newServer(n, c.Init, o); err != nil {
 		return nil, err
 	}

@@ -51,6 +51,10 @@ func gatherStats(sink metrics.Sink, st *adminapi.MountStats) {
 		sink.With("op", op).Counter("pillarbox_mount_op_failed_total", "FUSE requests that failed with an I/O error", t.Failed)
 		sink.With("op", op).Histogram("pillarbox_mount_op_seconds", "FUSE request duration by operation", t.Count, t.Total, buckets(&t))
 	}
+	for lock, t := range map[string]*fusefs.Times{"rename": &st.RenameLock, "parent": &st.ParentLock} {
+		sink.With("lock", lock).Histogram("pillarbox_mount_shared_lock_seconds", "time for which requests held a kernel lock that accounts share", t.Count, t.Total, buckets(t))
+	}
+	sink.Counter("pillarbox_mount_restarts_total", "system calls that were restarted to wait outside a kernel lock", st.Restarts)
 	sink.Counter("pillarbox_mount_read_bytes_total", "bytes of files that the kernel read", st.ReadBytes)
 	sink.Counter("pillarbox_mount_written_bytes_total", "bytes of files that the kernel wrote", st.WrittenBytes)
 	sink.Gauge("pillarbox_mount_dirty_bytes", "bytes written and not yet committed", float64(st.Files.Dirty))

@@ -117,7 +117,7 @@ func (t *Table) finish(l *lock, ino objstore.Ino, err error) {
 	})
 }
 
-// release relies on the kernel, which runs one change of a directory at a time.
+// release relies on the kernel and package restart, which run one change of a name at a time.
 func (t *Table) release(at Name, err error) {
 	for _, l := range t.in(at.Dir.Volume()) {
 		switch {

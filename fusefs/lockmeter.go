@@ -1,0 +1,82 @@
+package fusefs
+
+import (
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"pillarbox/fusefs/internal/restart"
+	"pillarbox/objstore"
+)
+
+// lockMeter measures for how long requests hold the kernel locks that accounts share.
+type lockMeter struct {
+	rename   counter // the mount's lock
+	parent   counter // the locks of directories in the root volume
+	restarts atomic.Uint64
+
+	// A change looks up its names under the lock. Threads share these slots, and a collision
+	// loses a measurement.
+	slots [256]slowLookups
+}
+
+// slowLookups are the last two lookups of a thread that took longer than quickLookup.
+type slowLookups struct {
+	mu   sync.Mutex
+	last [2]slowLookup
+}
+
+type slowLookup struct {
+	thread       uint32
+	name         restart.Name
+	began, ended time.Time
+}
+
+const (
+	quickLookup = time.Millisecond
+	// sameCall is the longest gap between a lookup and a change that count as one system call.
+	sameCall = 10 * time.Millisecond
+)
+
+func isAboveAccounts(dir uint64) bool { return objstore.Ino(dir).Volume() == objstore.RootVolume }
+
+// lockOf returns the counter of the shared lock that a change holds, or nil.
+func (m *lockMeter) lockOf(k restart.Key) *counter {
+	switch from, to := k.Names[0].Dir, k.Names[1].Dir; {
+	case to != 0 && to != from:
+		return &m.rename
+	case isAboveAccounts(from):
+		return &m.parent
+	}
+	return nil
+}
+
+// lookedUp records a lookup that ends now.
+func (m *lockMeter) lookedUp(thread uint32, name restart.Name, began time.Time) {
+	if time.Since(began) < quickLookup {
+		return
+	}
+	s := &m.slots[spread(uint64(thread))]
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.last = [2]slowLookup{s.last[1], {thread, name, began, time.Now()}}
+}
+
+// changed records a change whose request ends now.
+func (m *lockMeter) changed(thread uint32, k restart.Key, began time.Time) {
+	lock := m.lockOf(k)
+	if lock == nil {
+		return
+	}
+	s := &m.slots[spread(uint64(thread))]
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, l := range slices.Backward(s.last[:]) {
+		if l.thread == thread && slices.Contains(k.Names[:], l.name) && began.Sub(l.ended) < sameCall {
+			began = l.began
+		}
+	}
+	s.last = [2]slowLookup{}
+	lock.add(time.Since(began), false)
+}

@@ -1,0 +1,169 @@
+package fusefs
+
+import (
+	"sync/atomic"
+	"time"
+
+	"github.com/hanwen/go-fuse/v2/fuse"
+	"golang.org/x/sys/unix"
+
+	"pillarbox/fusefs/internal/restart"
+	"pillarbox/objstore"
+)
+
+// A detached change outlives its request, whose memory go-fuse reuses. Each method here therefore
+// works on a copy.
+
+func keyOf(in *fuse.InHeader, name string) restart.Key {
+	return restart.Key{Op: in.Opcode, Names: [2]restart.Name{{Dir: in.NodeId, Name: name}}}
+}
+
+// change runs a change of names, and restarts its system call if it is slow.
+func (r restarting) change(in *fuse.InHeader, ch restart.Change) (restart.Result, restart.Outcome) {
+	defer r.lockMeter.changed(in.Pid, ch.Key, time.Now())
+	if r.exempt(in) {
+		return ch.Execute(), restart.Executed
+	}
+	for _, n := range ch.Changed() {
+		defer r.hold(in, n.Dir, gateLimit)()
+	}
+	if ch.Limit = stallLimit; r.lockMeter.lockOf(ch.Key) != nil {
+		ch.Limit = sharedLockLimit
+	}
+	res, outcome := r.restarts.Run(in.Pid, ch)
+	switch {
+	case outcome == restart.Detached:
+		r.lockMeter.restarts.Add(1)
+	case res.Status == restart.Stale:
+		r.restarts.Stale(in.Pid)
+	default:
+		r.restarts.Finished(in.Pid)
+	}
+	return res, outcome
+}
+
+// create runs a change that makes a name, and fills in its entry.
+func (r restarting) create(in *fuse.InHeader, name string, execute func(*fuse.CreateOut) fuse.Status, abandon func(restart.Result)) restart.Result {
+	res, outcome := r.change(in, restart.Change{Key: keyOf(in, name), Abandon: abandon, Execute: func() (res restart.Result) {
+		res.Status = execute(&res.Out)
+		return res
+	}})
+	if outcome == restart.Repeated && res.Status.Ok() {
+		r.refresh(in, &res.Out.EntryOut)
+	}
+	return res
+}
+
+// refresh updates the entry of a detached change, because others may have used the name since.
+func (r restarting) refresh(in *fuse.InHeader, out *fuse.EntryOut) {
+	out.SetEntryTimeout(0)
+	out.SetAttrTimeout(0)
+	ino := objstore.Ino(out.NodeId)
+	if r.handles.size(ino) == nil {
+		return
+	}
+	// The change has succeeded. If the file has become unreadable, its next use reports that.
+	if a, err := r.forceReply(in, ino, false, func() (objstore.Attr, error) { return r.fs.GetAttr(r.ctx, ino) }); err == nil {
+		fillAttr(&a, &out.Attr)
+	}
+}
+
+// read returns the function that looks up the names of a change. It sets isFile if the first one
+// is no directory.
+func (r restarting) read(o op, in *fuse.InHeader, k restart.Key, isFile *atomic.Bool) func() (restart.Entries, fuse.Status) {
+	return func() (before restart.Entries, _ fuse.Status) {
+		began := time.Now()
+		for i, n := range k.Changed() {
+			switch a, err := r.fs.Lookup(r.ctx, objstore.Ino(n.Dir), n.Name); {
+			case err == nil:
+				before[i] = a
+			case !objstore.Gone(err):
+				r.dotlocks.StatFailed(in.Pid, objstore.Ino(n.Dir), err)
+				return before, r.meter.done(o, in, began, r.status(opNames[o], n.Dir, err))
+			}
+		}
+		isFile.Store(!before[0].IsDir())
+		return before, fuse.OK
+	}
+}
+
+// remove runs a change that takes away its first name.
+func (r restarting) remove(o op, in *fuse.InHeader, k restart.Key, execute func() fuse.Status) fuse.Status {
+	var isFile atomic.Bool
+	res, outcome := r.change(in, restart.Change{
+		Key: k, Read: r.read(o, in, k, &isFile),
+		Execute: func() restart.Result { return restart.Result{Status: execute()} },
+	})
+	to := k.Names[1]
+	if outcome == restart.Detached && o == opRename && isFile.Load() && time.Now().Before(r.kept.expiry(objstore.Ino(to.Dir).Volume())) {
+		// The kernel has just cached that the new name is absent. Others would find neither name.
+		go r.notifier.EntryNotify(to.Dir, to.Name)
+	}
+	return res.Status
+}
+
+// Rename implements fuse.RawFileSystem.
+func (r restarting) Rename(_ <-chan struct{}, request *fuse.RenameIn, oldName, newName string) fuse.Status {
+	in := *request
+	k := keyOf(&in.InHeader, oldName)
+	k.Names[1] = restart.Name{Dir: in.Newdir, Name: newName}
+	if r.shared && in.Flags&unix.RENAME_EXCHANGE != 0 {
+		r.restarts.Stale(in.Pid) // it may move two directories, and the table tracks only one
+	}
+	return r.remove(opRename, &in.InHeader, k, func() fuse.Status { return r.measured.Rename(nil, &in, oldName, newName) })
+}
+
+// Unlink implements fuse.RawFileSystem.
+func (r restarting) Unlink(_ <-chan struct{}, request *fuse.InHeader, name string) fuse.Status {
+	in := *request
+	return r.remove(opUnlink, &in, keyOf(&in, name), func() fuse.Status { return r.measured.Unlink(nil, &in, name) })
+}
+
+// Rmdir implements fuse.RawFileSystem.
+func (r restarting) Rmdir(_ <-chan struct{}, request *fuse.InHeader, name string) fuse.Status {
+	in := *request
+	return r.remove(opRmdir, &in, keyOf(&in, name), func() fuse.Status { return r.measured.Rmdir(nil, &in, name) })
+}
+
+// createEntry is create for a change that opens no file.
+func (r restarting) createEntry(in *fuse.InHeader, name string, out *fuse.EntryOut, execute func(*fuse.EntryOut) fuse.Status) fuse.Status {
+	res := r.create(in, name, func(out *fuse.CreateOut) fuse.Status { return execute(&out.EntryOut) }, nil)
+	*out = res.Out.EntryOut
+	return res.Status
+}
+
+// Mkdir implements fuse.RawFileSystem.
+func (r restarting) Mkdir(_ <-chan struct{}, request *fuse.MkdirIn, name string, out *fuse.EntryOut) fuse.Status {
+	in := *request
+	return r.createEntry(&in.InHeader, name, out, func(out *fuse.EntryOut) fuse.Status { return r.measured.Mkdir(nil, &in, name, out) })
+}
+
+// Mknod implements fuse.RawFileSystem.
+func (r restarting) Mknod(_ <-chan struct{}, request *fuse.MknodIn, name string, out *fuse.EntryOut) fuse.Status {
+	in := *request
+	return r.createEntry(&in.InHeader, name, out, func(out *fuse.EntryOut) fuse.Status { return r.measured.Mknod(nil, &in, name, out) })
+}
+
+// Symlink implements fuse.RawFileSystem.
+func (r restarting) Symlink(_ <-chan struct{}, request *fuse.InHeader, target, name string, out *fuse.EntryOut) fuse.Status {
+	in := *request
+	return r.createEntry(&in, name, out, func(out *fuse.EntryOut) fuse.Status { return r.measured.Symlink(nil, &in, target, name, out) })
+}
+
+// Link implements fuse.RawFileSystem.
+func (r restarting) Link(_ <-chan struct{}, request *fuse.LinkIn, name string, out *fuse.EntryOut) fuse.Status {
+	in := *request
+	return r.createEntry(&in.InHeader, name, out, func(out *fuse.EntryOut) fuse.Status { return r.measured.Link(nil, &in, name, out) })
+}
+
+// Create implements fuse.RawFileSystem.
+func (r restarting) Create(_ <-chan struct{}, request *fuse.CreateIn, name string, out *fuse.CreateOut) fuse.Status {
+	in := *request
+	res := r.create(&in.InHeader, name,
+		func(out *fuse.CreateOut) fuse.Status { return r.measured.Create(nil, &in, name, out) },
+		func(res restart.Result) {
+			r.raw.Release(nil, &fuse.ReleaseIn{InHeader: fuse.InHeader{NodeId: res.Out.NodeId}, Fh: res.Out.Fh, Flags: in.Flags})
+		})
+	*out = res.Out
+	return res.Status
+}

@@ -1,0 +1,168 @@
+package fusefs
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/hanwen/go-fuse/v2/fuse"
+
+	"pillarbox/fusefs/internal/restart"
+	"pillarbox/internal/core/maildir"
+	"pillarbox/objstore"
+)
+
+// restarting keeps a cluster's slow requests from holding the kernel locks that accounts share.
+// Package restart explains how. This file has the requests that read, and restartchange.go the changes.
+type restarting struct{ measured }
+
+const (
+	// sharedLockLimit is how long a change may hold a lock that accounts share.
+	sharedLockLimit = 2 * time.Millisecond
+	// gateLimit is how long a request holds a directory of an account before renames wait for it
+	// outside the mount's lock.
+	gateLimit = 10 * time.Millisecond
+	// stallLimit is the time after which a request is stalled, and not just on a slow link. A
+	// system call has only one restart, so a lookup must not use it up for a round trip.
+	stallLimit = 250 * time.Millisecond
+)
+
+func (r *raw) startRestarts() {
+	cfg := restart.Config{Syscall: restart.SyscallOf, Paused: r.leaving.Load, Uncache: func(dir uint64) func() {
+		end := r.dirs.change(dir, dir)
+		r.notifier.InodeNotify(dir, -1, 0)
+		return end
+	}}
+	r.restarts, r.gates = restart.NewTable(cfg, &r.handles.journal.restarts), restart.NewGates(cfg)
+}
+
+// stalled reports whether a slow request holds the lock of a directory in a volume.
+func (r *raw) stalled(vol objstore.VolumeID) bool {
+	return r.gates.AnyClosed(func(dir uint64) bool { return objstore.Ino(dir).Volume() == vol })
+}
+
+// exempt reports whether a request never waits for the network under a lock.
+func (r restarting) exempt(in *fuse.InHeader) bool { return !r.shared || r.events.repeated(in) != nil }
+
+// hold notes that a request holds a directory's lock. The directories above the accounts have no
+// gates, because the paths of all accounts lead through them.
+func (r restarting) hold(in *fuse.InHeader, dir uint64, limit time.Duration) (release func()) {
+	if r.exempt(in) || isAboveAccounts(dir) {
+		return func() {}
+	}
+	return r.gates.Hold(dir, limit)
+}
+
+// noteStale passes on the status of a request that can precede a change in the same system call.
+func (r restarting) noteStale(in *fuse.InHeader, st fuse.Status) fuse.Status {
+	if st == restart.Stale && r.shared {
+		r.restarts.Stale(in.Pid)
+	}
+	return st
+}
+
+// Lookup implements fuse.RawFileSystem.
+func (r restarting) Lookup(c <-chan struct{}, in *fuse.InHeader, name string, out *fuse.EntryOut) fuse.Status {
+	if r.exempt(in) {
+		return r.measured.Lookup(c, in, name, out)
+	}
+	at := restart.Name{Dir: in.NodeId, Name: name}
+	defer r.lockMeter.lookedUp(in.Pid, at, time.Now())
+	switch {
+	case r.restarts.Interrupted(in.Pid, at):
+		return fuse.EAGAIN
+	case r.restarts.StillStale(in.Pid, at):
+		return restart.Stale
+	}
+	r.restarts.Await(in.Pid)
+	if a, st, ok := r.restarts.Before(in.Pid, at); ok {
+		r.fillFormerEntry(in, &a, out)
+		return st
+	}
+	st := r.lookupOrRestart(in, at, out)
+	switch {
+	case st.Ok() && out.NodeId == 0:
+		r.restarts.Abandon(in.Pid) // the path of its change no longer exists
+	case st.Ok() && out.IsDir():
+		st = r.restarts.AwaitMove(in.Pid, at)
+	}
+	return r.noteStale(in, st)
+}
+
+func (r restarting) lookupOrRestart(in *fuse.InHeader, at restart.Name, out *fuse.EntryOut) fuse.Status {
+	began, dir := time.Now(), objstore.Ino(at.Dir)
+	defer r.hold(in, at.Dir, stallLimit)()
+	ctx := r.ctx
+	// The kernel would unlink a directory from its tree, and the lookup of a lock file may remove it.
+	if !isAboveAccounts(at.Dir) && r.shown.until(dirName{dir, at.Name}).IsZero() && !maildir.IsLockName(at.Name) {
+		var end func()
+		ctx, end = r.restarts.BeginLookup(ctx, in.Pid, stallLimit)
+		defer end()
+	}
+	st := r.meter.done(opLookup, in, began, r.lookup(ctx, in, at.Name, out))
+	if st != restart.Stale || !errors.Is(context.Cause(ctx), restart.ErrRestart) {
+		return st
+	}
+	r.lockMeter.restarts.Add(1)
+	r.lockMeter.rename.add(time.Since(began), false)
+	return r.restarts.RestartLookup(in.Pid, at, func() {
+		_, _ = r.fs.Lookup(r.ctx, dir, at.Name) // the next LOOKUP reports the result
+	})
+}
+
+// fillFormerEntry describes the inode that a name had before a detached change. The kernel caches
+// nothing of it.
+func (r restarting) fillFormerEntry(in *fuse.InHeader, a *objstore.Attr, out *fuse.EntryOut) {
+	if a.Ino != 0 {
+		r.publish(r.ctx, in.Pid, a)
+		r.fillEntry(lent{}, a, false, out)
+	}
+}
+
+// GetAttr implements fuse.RawFileSystem.
+func (r restarting) GetAttr(c <-chan struct{}, in *fuse.GetAttrIn, out *fuse.AttrOut) fuse.Status {
+	if !r.exempt(&in.InHeader) {
+		r.restarts.Await(in.Pid)
+		r.gates.Pass(in.Pid, in.NodeId)
+	}
+	return r.noteStale(&in.InHeader, r.measured.GetAttr(c, in, out))
+}
+
+// Readlink implements fuse.RawFileSystem.
+func (r restarting) Readlink(c <-chan struct{}, in *fuse.InHeader) ([]byte, fuse.Status) {
+	target, st := r.measured.Readlink(c, in)
+	return target, r.noteStale(in, st)
+}
+
+// Open implements fuse.RawFileSystem.
+func (r restarting) Open(c <-chan struct{}, in *fuse.OpenIn, out *fuse.OpenOut) fuse.Status {
+	st := r.noteStale(&in.InHeader, r.measured.Open(c, in, out))
+	if st != restart.Stale && r.shared {
+		r.restarts.Finished(in.Pid)
+	}
+	return st
+}
+
+// SetAttr implements fuse.RawFileSystem. An open with O_TRUNC sends it.
+func (r restarting) SetAttr(c <-chan struct{}, in *fuse.SetAttrIn, out *fuse.AttrOut) fuse.Status {
+	defer r.hold(&in.InHeader, in.NodeId, gateLimit)()
+	return r.noteStale(&in.InHeader, r.measured.SetAttr(c, in, out))
+}
+
+// ReadDir implements fuse.RawFileSystem.
+func (r restarting) ReadDir(c <-chan struct{}, in *fuse.ReadIn, out *fuse.DirEntryList) fuse.Status {
+	defer r.hold(&in.InHeader, in.NodeId, gateLimit)()
+	return r.measured.ReadDir(c, in, out)
+}
+
+// ReadDirPlus implements fuse.RawFileSystem.
+func (r restarting) ReadDirPlus(c <-chan struct{}, in *fuse.ReadIn, out *fuse.DirEntryList) fuse.Status {
+	defer r.hold(&in.InHeader, in.NodeId, gateLimit)()
+	return r.measured.ReadDirPlus(c, in, out)
+}
+
+// FsyncDir implements fuse.RawFileSystem.
+func (r restarting) FsyncDir(c <-chan struct{}, in *fuse.FsyncIn) fuse.Status {
+	defer r.hold(&in.InHeader, in.NodeId, gateLimit)()
+	return r.measured.FsyncDir(c, in)
+}

@@ -1,0 +1,148 @@
+package fusefs
+
+import (
+	"bufio"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"strings"
+	"sync"
+
+	"pillarbox/cachefs"
+	"pillarbox/cachefs/storetest"
+	"pillarbox/objstore"
+)
+
+// stallingEnv makes the test's file server a cluster's mount of a stallingStore.
+const stallingEnv = "FUSEFS_TEST_STALLING"
+
+// stallingStore has the accounts alice and bob. On command, it blocks one kind of call outside bob.
+type stallingStore struct {
+	*storetest.Store
+	bob objstore.VolumeID
+
+	mu       sync.Mutex
+	kind     string        // of the calls that block
+	released chan struct{} // closed when err is set
+	err      error
+	blocked  int // calls since the last command to stall
+}
+
+func newStallingStore(ctx context.Context) (*stallingStore, error) {
+	s, root := &stallingStore{Store: storetest.New()}, objstore.VolumeRoot(objstore.RootVolume)
+	for _, name := range []string{"alice", "bob"} {
+		res, err := s.Store.Apply(ctx, objstore.ReserveVolume{Parent: root, Name: name}, objstore.Committed)
+		if err != nil {
+			return nil, err
+		}
+		s.bob = res.Attr.Ino.Volume()
+		for _, c := range []objstore.Change{
+			objstore.InitVolume{Vol: s.bob, Parent: root, Mode: objstore.ModeDir | 0o755},
+			objstore.AttachVolume{Vol: s.bob, Parent: root, Name: name},
+		} {
+			if _, err := s.Store.Apply(ctx, c, objstore.Committed); err != nil {
+				return nil, err
+			}
+		}
+	}
+	return s, nil
+}
+
+func (s *stallingStore) block(ctx context.Context, kind string, vol objstore.VolumeID) error {
+	s.mu.Lock()
+	released, blocks := s.released, kind == s.kind && vol != s.bob
+	if blocks {
+		s.blocked++
+	}
+	s.mu.Unlock()
+	if !blocks {
+		return nil
+	}
+	select {
+	case <-released:
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		return s.err
+	case <-ctx.Done():
+		return errors.Join(objstore.Unavailable, context.Cause(ctx))
+	}
+}
+
+// Apply blocks after the change, as a leader does that waits for another host. A failure changes nothing.
+func (s *stallingStore) Apply(ctx context.Context, c objstore.Change, p objstore.Promise) (objstore.Result, error) {
+	if err := s.block(ctx, "before change", c.Volume()); err != nil {
+		return objstore.Result{}, err
+	}
+	res, err := s.Store.Apply(ctx, c, p)
+	kind := strings.TrimPrefix(fmt.Sprintf("%T", c), "objstore.")
+	return res, errors.Join(err, s.block(ctx, kind, c.Volume()))
+}
+
+func (s *stallingStore) Lookup(ctx context.Context, dir objstore.Ino, name string) (objstore.Attr, error) {
+	if err := s.block(ctx, "Lookup "+name, dir.Volume()); err != nil {
+		return objstore.Attr{}, err
+	}
+	return s.Store.Lookup(ctx, dir, name)
+}
+
+func (s *stallingStore) ReadDir(ctx context.Context, dir objstore.Ino, after uint64, most int, attrs bool) ([]objstore.DirEntry, error) {
+	if err := s.block(ctx, "ReadDir", dir.Volume()); err != nil {
+		return nil, err
+	}
+	return s.Store.ReadDir(ctx, dir, after, most, attrs)
+}
+
+func (s *stallingStore) Sync(ctx context.Context, vol objstore.VolumeID) error {
+	return s.block(ctx, "Sync", vol)
+}
+
+// answer executes a command of the test.
+func (s *stallingStore) answer(m *Mounted, command string) string {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	switch verb, kind, _ := strings.Cut(command, " "); verb {
+	case "stall":
+		s.kind, s.released, s.err, s.blocked = kind, make(chan struct{}), nil, 0
+	case "fail":
+		s.err = objstore.NoSpace
+		fallthrough
+	case "release":
+		if s.kind != "" {
+			s.kind = ""
+			close(s.released)
+		}
+	case "blocked":
+		return fmt.Sprint(s.blocked)
+	case "restarts":
+		return fmt.Sprint(m.Stats().Restarts)
+	case "gated":
+		return fmt.Sprint(m.raw.gates.AnyClosed(func(uint64) bool { return true }))
+	case "idle":
+		return fmt.Sprint(m.raw.restarts.Idle() && m.raw.fs.Stats().OpenFiles == 0)
+	}
+	return "done"
+}
+
+// serveStalling is serve for a stallingStore.
+func serveStalling(point string) error {
+	ctx := context.Background()
+	store, err := newStallingStore(ctx)
+	if err != nil {
+		return err
+	}
+	fs, err := cachefs.New(store, cachefs.Options{Base: ctx})
+	if err != nil {
+		return err
+	}
+	m, err := Mount(point, fs, Options{Source: "test-store", Base: ctx, Shared: true, ServeOnly: true})
+	if err != nil {
+		return err
+	}
+	fmt.Println("mounted")
+	for in := bufio.NewScanner(os.Stdin); in.Scan(); {
+		fmt.Println(store.answer(m, in.Text()))
+	}
+	store.answer(m, "release")
+	return errors.Join(m.Disconnect(), fs.Close())
+}
