@@ -297,10 +297,10 @@ bench-witness: test-suites-deps
 bench-recovery: test-suites-deps
 	go test -tags scale -p 1 -count=1 -timeout 30m -v -run '^TestBench(Standby|Restore)$$' ./test/e2e ./test/cluster
 
-# The round trips that Dovecot's users wait for in a cold account.
+# The round trips that Dovecot's users wait for in a cold account, and many users at once over a delayed link.
 .PHONY: bench-latency
 bench-latency: test-suites-deps cephfs-deps
-	go test -tags beside -count=1 -timeout 30m -v -run '^TestBenchLatency$$' ./test/e2e $(LATENCY)
+	go test -tags beside -count=1 -timeout 30m -v -run '^TestBench(Latency|Parallel)$$' ./test/e2e $(LATENCY)
 
 # Runs the conformance suite of outside pools, and mail servers over a store with one,
 # against Ceph's gateway and Ceph itself, which it sets up and takes away again.

@@ -8,6 +8,7 @@ import (
 
 	"pillarbox/cachefs"
 	"pillarbox/fusefs/internal/dotlock"
+	"pillarbox/internal/core/lostgroup"
 	"pillarbox/objstore"
 )
 
@@ -124,6 +125,9 @@ func (r *raw) GetAttr(_ <-chan struct{}, in *fuse.GetAttrIn, out *fuse.AttrOut) 
 	if err != nil {
 		r.dotlocks.StatFailed(in.Pid, objstore.Ino(in.NodeId), err)
 		return r.status("getattr", in.NodeId, err)
+	}
+	if lostgroup.Closed(a) && in.Uid != 0 {
+		return fuse.EAGAIN // as in Lookup, which may not have read the attributes
 	}
 	r.publish(ctx, in.Pid, &a)
 	fillAttr(&a, &out.Attr)

@@ -17,7 +17,7 @@ func (r *raw) Lookup(_ <-chan struct{}, in *fuse.InHeader, name string, out *fus
 	return r.lookup(r.ctx, in, name, out)
 }
 
-// lookup returns restart.Stale if wait ends with restart.ErrRestart first.
+// lookup returns EINTR, which must not reach the kernel, if wait ends first.
 func (r *raw) lookup(wait context.Context, in *fuse.InHeader, name string, out *fuse.EntryOut) fuse.Status {
 	if ev := r.events.repeated(in); ev != nil {
 		if st, ok := r.lookupAgain(ev, in, name, out); ok {
@@ -34,8 +34,8 @@ func (r *raw) lookup(wait context.Context, in *fuse.InHeader, name string, out *
 		wait = ctx
 	}
 	a, err := r.lookupLive(wait, dir, name)
-	if err != nil && errors.Is(context.Cause(wait), restart.ErrRestart) {
-		return restart.Stale
+	if err != nil && wait.Err() != nil {
+		return fuse.EINTR
 	}
 	keep := r.shared && !l.peek && err == nil && a.IsDir()
 	if keep {

@@ -2,7 +2,6 @@ package fusefs
 
 import (
 	"context"
-	"errors"
 	"time"
 
 	"github.com/hanwen/go-fuse/v2/fuse"
@@ -25,6 +24,8 @@ const (
 	// stallLimit is the time after which a request is stalled, and not just on a slow link. A
 	// system call has only one restart, so a lookup must not use it up for a round trip.
 	stallLimit = 250 * time.Millisecond
+	// accountLimit is stallLimit for the lookup of an account, which takes two round trips.
+	accountLimit = 2 * stallLimit
 )
 
 func (r *raw) startRestarts() {
@@ -79,7 +80,11 @@ func (r restarting) Lookup(c <-chan struct{}, in *fuse.InHeader, name string, ou
 		r.fillFormerEntry(in, &a, out)
 		return st
 	}
-	st := r.lookupOrRestart(in, at, out)
+	lookup := r.lookupInAccount
+	if isAboveAccounts(at.Dir) {
+		lookup = r.lookupAboveAccounts
+	}
+	st := lookup(in, at, out)
 	switch {
 	case st.Ok() && out.NodeId == 0:
 		r.restarts.Abandon(in.Pid) // the path of its change no longer exists
@@ -89,18 +94,18 @@ func (r restarting) Lookup(c <-chan struct{}, in *fuse.InHeader, name string, ou
 	return r.noteStale(in, st)
 }
 
-func (r restarting) lookupOrRestart(in *fuse.InHeader, at restart.Name, out *fuse.EntryOut) fuse.Status {
+// lookupInAccount restarts a rename whose lookup stalls.
+func (r restarting) lookupInAccount(in *fuse.InHeader, at restart.Name, out *fuse.EntryOut) fuse.Status {
 	began, dir := time.Now(), objstore.Ino(at.Dir)
 	defer r.hold(in, at.Dir, stallLimit)()
 	ctx := r.ctx
 	// The kernel would unlink a directory from its tree, and the lookup of a lock file may remove it.
-	if !isAboveAccounts(at.Dir) && r.shown.until(dirName{dir, at.Name}).IsZero() && !maildir.IsLockName(at.Name) {
+	if r.shown.until(dirName{dir, at.Name}).IsZero() && !maildir.IsLockName(at.Name) {
 		var end func()
 		ctx, end = r.restarts.BeginLookup(ctx, in.Pid, stallLimit)
 		defer end()
 	}
-	st := r.meter.done(opLookup, in, began, r.lookup(ctx, in, at.Name, out))
-	if st != restart.Stale || !errors.Is(context.Cause(ctx), restart.ErrRestart) {
+	if st := r.meter.done(opLookup, in, began, r.lookup(ctx, in, at.Name, out)); st != fuse.EINTR {
 		return st
 	}
 	r.lockMeter.restarts.Add(1)
@@ -108,6 +113,36 @@ func (r restarting) lookupOrRestart(in *fuse.InHeader, at restart.Name, out *fus
 	return r.restarts.RestartLookup(in.Pid, at, func() {
 		_, _ = r.fs.Lookup(r.ctx, dir, at.Name) // the next LOOKUP reports the result
 	})
+}
+
+// lookupAboveAccounts does not wait for a stalled account. The lookup may hold the domain's lock,
+// and after a mkdir has queued for that, all other lookups would queue too.
+func (r restarting) lookupAboveAccounts(in *fuse.InHeader, at restart.Name, out *fuse.EntryOut) fuse.Status {
+	if maildir.IsLockName(at.Name) {
+		return r.measured.Lookup(nil, in, at.Name, out)
+	}
+	began := time.Now()
+	ctx, cancel := context.WithCancel(r.ctx)
+	defer cancel()
+	defer time.AfterFunc(accountLimit, cancel).Stop()
+	st := r.lookup(ctx, in, at.Name, out)
+	if st == fuse.EINTR {
+		if st = fuse.OK; !r.fillAccountEntry(at, out) {
+			st = r.lookup(r.ctx, in, at.Name, out)
+		}
+	}
+	return r.meter.done(opLookup, in, began, st)
+}
+
+// fillAccountEntry describes an account without asking its placement group, and reports whether
+// the name is an account. The kernel requests the true attributes before it uses them, without a lock.
+func (r restarting) fillAccountEntry(at restart.Name, out *fuse.EntryOut) bool {
+	page, err := r.fs.ReadDirRange(r.ctx, objstore.DirRange{Dir: objstore.Ino(at.Dir), From: at.Name, Prefix: at.Name, Limit: 1})
+	if err != nil || len(page.Entries) == 0 || page.Entries[0].Name != at.Name || !page.Entries[0].Ino.IsVolumeRoot() {
+		return false
+	}
+	r.fillEntry(lent{}, &objstore.Attr{Ino: page.Entries[0].Ino, Mode: objstore.ModeDir | 0o700, Nlink: 2}, false, out)
+	return true
 }
 
 // fillFormerEntry describes the inode that a name had before a detached change. The kernel caches

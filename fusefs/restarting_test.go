@@ -277,10 +277,26 @@ func TestRenameDoesNotQueueBehindStalledDirectory(t *testing.T) {
 
 func TestStalledMkdirAboveAccounts(t *testing.T) {
 	m := mountStalling(t)
-	p := m.stall("Create", func() error { return unix.Mkdir(m.at("carol"), 0o755) })
+	p := m.stall("Create", func() error { return unix.Mkdir(m.at("dave"), 0o755) })
 	m.othersContinue()
 	m.ask("release")
 	m.check(m.result("mkdir", p))
+}
+
+// A lookup that waited under the parent's lock would stop the mkdir, and all lookups behind it.
+func TestStalledAccountHoldsNoParent(t *testing.T) {
+	m := mountStalling(t)
+	var st unix.Stat_t
+	p := m.stall("account", func() error { return unix.Stat(m.at("carol"), &st) })
+	m.check(m.result("mkdir", start(func() error { return unix.Mkdir(m.at("dave"), 0o755) })))
+	m.othersContinue()
+	if p.returned() {
+		t.Fatalf("stat has returned before the store: %v", p.err)
+	}
+	m.ask("release")
+	if err := m.result("stat", p); err != nil || st.Mode != unix.S_IFDIR|0o755 {
+		t.Errorf("got mode %o, %v", st.Mode, err)
+	}
 }
 
 // The kernel would move its entry of the directory, and then refuse the restarted rename.

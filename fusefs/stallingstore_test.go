@@ -17,7 +17,7 @@ import (
 // stallingEnv makes the test's file server a cluster's mount of a stallingStore.
 const stallingEnv = "FUSEFS_TEST_STALLING"
 
-// stallingStore has the accounts alice and bob. On command, it blocks one kind of call outside bob.
+// stallingStore has the accounts alice, carol and bob. On command, it blocks one kind of call outside bob.
 type stallingStore struct {
 	*storetest.Store
 	bob objstore.VolumeID
@@ -31,7 +31,7 @@ type stallingStore struct {
 
 func newStallingStore(ctx context.Context) (*stallingStore, error) {
 	s, root := &stallingStore{Store: storetest.New()}, objstore.VolumeRoot(objstore.RootVolume)
-	for _, name := range []string{"alice", "bob"} {
+	for _, name := range []string{"alice", "carol", "bob"} {
 		res, err := s.Store.Apply(ctx, objstore.ReserveVolume{Parent: root, Name: name}, objstore.Committed)
 		if err != nil {
 			return nil, err
@@ -83,7 +83,20 @@ func (s *stallingStore) Lookup(ctx context.Context, dir objstore.Ino, name strin
 	if err := s.block(ctx, "Lookup "+name, dir.Volume()); err != nil {
 		return objstore.Attr{}, err
 	}
-	return s.Store.Lookup(ctx, dir, name)
+	a, err := s.Store.Lookup(ctx, dir, name)
+	if err != nil {
+		return a, err
+	}
+	return s.GetAttr(ctx, a.Ino)
+}
+
+func (s *stallingStore) GetAttr(ctx context.Context, ino objstore.Ino) (objstore.Attr, error) {
+	if ino.Volume() != objstore.RootVolume {
+		if err := s.block(ctx, "account", ino.Volume()); err != nil {
+			return objstore.Attr{}, err
+		}
+	}
+	return s.Store.GetAttr(ctx, ino)
 }
 
 func (s *stallingStore) ReadDir(ctx context.Context, dir objstore.Ino, after uint64, most int, attrs bool) ([]objstore.DirEntry, error) {

@@ -34,6 +34,8 @@ run() { # SUITE TEST...
 
 run e2e Tour
 run admin RestoreAndImagesWithoutTmpfile
+run fusefs StalledCallHoldsNoSharedLock RestartedChangeReportsItsError RenameDoesNotQueueBehindStalledDirectory \
+	StalledAccountHoldsNoParent NewNameOfMovingDirectory FileWrittenBeforeItsCreateReturns
 run posix Link LinkAcrossAccounts Rename Flock FcntlLocks Mmap UnlinkedButOpen
 run crash Reload/single_node WorkerCrash/single_node WorkerCrashUnderLoad/single_node \
 	WorkerKilledOnStalledDisk AbortedMountExitsWithFailure KilledWorkerCanExit

@@ -13,7 +13,7 @@ root=$work/root
 mkdir -p "$root"/{usr/{bin,sbin,lib,lib64},dev,etc,proc,run,sys,tmp,src/test/bin,var/lib/pillarbox-test}
 ln -s -t "$root" usr/{bin,sbin,lib,lib64}
 go build -ldflags=-w -o "$root/usr/bin/" ./cmd/pillarbox
-go test -c -tags guest -vet=off -ldflags=-w -o "$root/src/test/bin/" ./test/{admin,crash,e2e,posix}
+go test -c -tags guest -vet=off -ldflags=-w -o "$root/src/test/bin/" ./fusefs ./test/{admin,crash,e2e,posix}
 install test/kernels/guest.sh "$root/init"
 cp README.md "$root/src"
 printf '%s\n' "${TESTS:-.}" >"$root/selected"

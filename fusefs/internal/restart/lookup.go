@@ -2,7 +2,6 @@ package restart
 
 import (
 	"context"
-	"errors"
 	"syscall"
 	"time"
 
@@ -11,9 +10,6 @@ import (
 
 // Stale is the response that restarts a system call.
 const Stale = fuse.Status(syscall.ESTALE)
-
-// ErrRestart is the cause with which BeginLookup cancels a lookup.
-var ErrRestart = errors.New("the system call will restart")
 
 // lookup is a LOOKUP that has received Stale.
 type lookup struct {
@@ -24,20 +20,20 @@ type lookup struct {
 }
 
 // BeginLookup returns the context for a LOOKUP. If the lookup takes longer than limit in a rename,
-// the context ends with ErrRestart, and the caller must call RestartLookup unless it has a result.
+// the context ends, and the caller must call RestartLookup unless it has a result.
 func (t *Table) BeginLookup(ctx context.Context, thread uint32, limit time.Duration) (_ context.Context, end func()) {
-	ctx, cancel := context.WithCancelCause(ctx)
+	ctx, cancel := context.WithCancel(ctx)
 	timer := time.AfterFunc(limit, func() {
 		t.mu.Lock()
 		mayRestart := t.mayRestart(thread)
 		t.mu.Unlock()
 		if mayRestart && t.cfg.Syscall(thread).Kind == Rename {
-			cancel(ErrRestart)
+			cancel()
 		}
 	})
 	return ctx, func() {
 		timer.Stop()
-		cancel(nil)
+		cancel()
 	}
 }
 

@@ -1,8 +1,6 @@
 package restart
 
 import (
-	"context"
-	"errors"
 	"fmt"
 	"sync"
 	"sync/atomic"
@@ -199,7 +197,7 @@ func TestOnlyRenameRestartsLookup(t *testing.T) {
 		for thread, want := range map[uint32]bool{0: false, 1: true, 2: false, 3: false} {
 			ctx, end := m.BeginLookup(t.Context(), thread, limit)
 			time.Sleep(time.Second)
-			if got := errors.Is(context.Cause(ctx), ErrRestart); got != want {
+			if got := ctx.Err() != nil; got != want {
 				t.Errorf("thread %d restarts: %v", thread, got)
 			}
 			end()
