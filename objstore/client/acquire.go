@@ -5,6 +5,7 @@ import (
 
 	"pillarbox/internal/core/rare"
 	"pillarbox/objstore"
+	"pillarbox/objstore/client/internal/routing"
 	"pillarbox/objstore/locks"
 )
 
@@ -65,7 +66,7 @@ func (c *Client) acquire(ctx context.Context, v objstore.VolumeID) error {
 }
 
 func onlyUnavailable(err error) error {
-	if kindOf(err) == objstore.Unavailable {
+	if routing.KindOf(err) == objstore.Unavailable {
 		return err
 	}
 	return nil

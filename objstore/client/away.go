@@ -113,27 +113,3 @@ func (c *Client) groupAway(e *epoch, pg uint32) error {
 	}
 	return nil
 }
-
-// allAway says that no OSD answers.
-func (c *Client) allAway(e *epoch) error {
-	ids := make([]int, len(e.OSDs))
-	for i := range e.OSDs {
-		ids[i] = e.OSDs[i].ID
-	}
-	if c.gone(ids) < len(ids) {
-		return nil
-	}
-	return fmt.Errorf("no OSD has answered for %v: %w", c.opt.Timeout, objstore.Unavailable)
-}
-
-// tooFew says that a chunk cannot reach as many OSDs as it must.
-func (c *Client) tooFew(need int, places []place) error {
-	ids := make([]int, len(places))
-	for i, p := range places {
-		ids[i] = p.osd
-	}
-	if gone := c.gone(ids); len(places)-gone < need && gone > 0 {
-		return fmt.Errorf("%s %s not answered for %v: %w", plural.Of(gone, len(places), "OSD", "OSDs"), plural.Word(gone, "has", "have"), c.opt.Timeout, objstore.Unavailable)
-	}
-	return nil
-}

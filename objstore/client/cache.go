@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"pillarbox/objstore"
+	"pillarbox/objstore/client/internal/routing"
 )
 
 // What a client knows of names and attributes stays true until it is told of a
@@ -365,7 +366,7 @@ func (c *cache) changed(q question, from *stream, ch objstore.Change, r objstore
 	known := err == nil && q.gen > q.of.answered && c.present(q, from)
 	ordered := err == nil && !known && from != nil && q.of.from == from && r.Index != 0
 	q.of.gen++
-	if err != nil && kindOf(err) == objstore.Unavailable {
+	if err != nil && routing.KindOf(err) == objstore.Unavailable {
 		c.drop(q.vol) // it may have been made
 		return
 	}

@@ -24,8 +24,9 @@ import (
 
 	"pillarbox/internal/core/simsync"
 	"pillarbox/objstore"
+	"pillarbox/objstore/client/internal/chunkio"
+	"pillarbox/objstore/client/internal/routing"
 	"pillarbox/objstore/client/internal/writebehind"
-	"pillarbox/objstore/ec"
 )
 
 // OSD is what a client asks of an object storage daemon, by placement group. In
@@ -64,20 +65,16 @@ type Client struct {
 	peersMu sync.Mutex // before a peer's
 	peers   map[int]*peer
 	queue   *writebehind.Queue
-	outside outsides
-	chunks  atomic.Uint64 // named so far
 	awaited atomic.Uint64 // see Stats.Waits
 
 	reclaimed chan struct{} // closed by Reclaim; nil in a new session
 
-	watch watches
-	cache cache
-	locks heldLocks
-	reads readState
-	spare spareNumbers
-	codes ec.Codes
-	late  chan struct{}
-	space space
+	watch    watches
+	cache    cache
+	locks    heldLocks
+	chunks   *chunkio.Store
+	chunkIDs *chunkio.Allocator
+	space    space
 
 	accounts simsync.RWMutex // held shared while an account is made or removed, alone to settle what was left
 
@@ -108,7 +105,7 @@ func New(ctx context.Context, m *objstore.Map, session uint64, osds Router, opt 
 	opt.setDefaults()
 	c := &Client{
 		opt: opt, osds: osds, session: objstore.Session{ID: session}, doomed: make(map[objstore.VolumeID]struct{}),
-		peers: make(map[int]*peer), late: make(chan struct{}, lateWrites),
+		peers: make(map[int]*peer),
 	}
 	c.cache.max = opt.Cache
 	c.life, c.end = context.WithCancelCause(context.WithoutCancel(ctx))
@@ -116,12 +113,13 @@ func New(ctx context.Context, m *objstore.Map, session uint64, osds Router, opt 
 	c.streaming, c.endStreams = context.WithCancel(c.writing)
 	c.active, c.endSession = context.WithCancel(context.WithoutCancel(ctx))
 	c.queue = newQueue(c, m.Meta())
+	c.chunks = newChunkStore(c)
 	c.SetMap(m)
 	if opt.Resume != nil {
 		c.restore(opt.Resume)
 		return c, nil
 	}
-	c.chunks.Store(randomBits() % firstChunkRange)
+	c.chunkIDs = newChunkAllocator(c, chunkio.RandomCounter())
 	if opt.Follow != nil {
 		opt.Follow(c)
 	}
@@ -152,9 +150,6 @@ func (c *Client) start(fn func()) bool {
 	return true
 }
 
-// errClosed is the cause of the end of what a client did in the background.
-var errClosed = fmt.Errorf("client closed: %w", objstore.Unavailable)
-
 // Close commits what is not committed yet, gives chunks that are on their way to slow
 // replicas a moment more and ends the client. Calls must have returned.
 func (c *Client) Close() error { return c.close(false) }
@@ -164,16 +159,16 @@ func (c *Client) close(keepSession bool) error {
 	c.runMu.Lock()
 	c.closed = true
 	c.runMu.Unlock()
-	c.end(errClosed)
+	c.end(routing.ErrClosed)
 	if keepSession {
 		c.endStreams()
 	} else {
 		c.endSession()
 	}
-	grace := time.AfterFunc(c.opt.Slow, func() { c.endPuts(errClosed) })
+	grace := time.AfterFunc(c.opt.Slow, func() { c.endPuts(routing.ErrClosed) })
 	defer grace.Stop()
 	c.run.Wait()
-	c.endPuts(errClosed)
+	c.endPuts(routing.ErrClosed)
 	return err
 }
 
@@ -377,7 +372,7 @@ func (c *Client) Apply(ctx context.Context, ch objstore.Change, p objstore.Promi
 		}
 	}
 	if w, ok := ch.(objstore.Write); ok && c.Map().Allows(objstore.FeatureHistory) {
-		ch = saltBodies(w)
+		ch = chunkio.SaltBodies(w)
 	}
 	res, err := c.apply(ctx, ch, p)
 	if create, ok := ch.(objstore.Create); ok && create.Parent.IsVolumeRoot() && errors.Is(err, objstore.NotFound) {

@@ -6,11 +6,11 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"slices"
 	"sync"
 	"time"
 
 	"pillarbox/objstore"
+	"pillarbox/objstore/client/internal/routing"
 	"pillarbox/objstore/pool"
 )
 
@@ -87,21 +87,8 @@ func (o *Options) setDefaults() {
 
 // epoch is one cluster map in use.
 type epoch struct {
-	*objstore.Map
-	only  OSD             // the embedded store's OSD; nil in a cluster
-	past  []*objstore.Map // some before, newest first: what is not in its place yet may be in an earlier one
-	ended chan struct{}   // closed when there is a newer one
-
-	stripes stripeTables
-}
-
-// pastEpochs is how many earlier maps are kept.
-const pastEpochs = 8
-
-// up says whether an OSD is there to be asked.
-func (e *epoch) up(id int) bool {
-	o := e.OSD(id)
-	return o != nil && o.Up
+	*routing.View
+	only OSD // the embedded store's OSD; nil in a cluster
 }
 
 // SetMap makes the client go by a newer map; an older one, or another store's,
@@ -113,14 +100,15 @@ func (c *Client) SetMap(m *objstore.Map) {
 	if was != nil && (m.Epoch <= was.Epoch || m.FSID != was.FSID) {
 		return
 	}
-	e := &epoch{Map: m, ended: make(chan struct{})}
+	var previous *routing.View
+	if was != nil {
+		previous = was.View
+	}
+	e := &epoch{View: routing.NewView(m, previous)}
 	if len(m.OSDs) == 1 && m.OSDs[0].Addr == "" {
 		if osd, err := c.osds.OSD(m.OSDs[0].ID); err == nil {
 			e.only = osd
 		}
-	}
-	if was != nil {
-		e.past = append([]*objstore.Map{was.Map}, was.past[:min(len(was.past), pastEpochs-1)]...)
 	}
 	if was == nil {
 		c.layout.Store(layoutOf(m.Meta()))
@@ -130,14 +118,14 @@ func (c *Client) SetMap(m *objstore.Map) {
 	}
 	c.now.Store(e)
 	if was != nil {
-		close(was.ended)
+		was.Supersede()
 		c.followSplits(m.Meta())
 	}
 	var silent []*peer
 	c.peersMu.Lock()
 	for id, p := range c.peers {
-		p.setUp(c.writing, e.up(id))
-		if !e.up(id) {
+		p.setUp(c.writing, e.IsUp(id))
+		if !e.IsUp(id) {
 			silent = append(silent, p)
 		}
 	}
@@ -150,20 +138,15 @@ func (c *Client) SetMap(m *objstore.Map) {
 // errMarkedDown ends calls of an OSD that the map no longer has as up.
 var errMarkedDown = errors.New("marked down in the cluster map")
 
-// bulkCalls is how many chunks may be on their way to or from one OSD at a time.
-const bulkCalls = 32
-
 // peer is what a client knows of one OSD. Its mutex is a leaf.
 type peer struct {
-	id   int
-	bulk chan struct{}
+	id int
 
-	mu      sync.Mutex
-	up      context.Context // ends when the map has the OSD as down
-	down    context.CancelCauseFunc
-	trouble time.Time // it failed a read, so others are preferred until then
-	since   time.Time // it has not answered since then; zero: it does
-	probed  bool      // somebody asks until it answers
+	mu     sync.Mutex
+	up     context.Context // ends when the map has the OSD as down
+	down   context.CancelCauseFunc
+	since  time.Time // it has not answered since then; zero: it does
+	probed bool      // somebody asks until it answers
 }
 
 func (c *Client) peer(id int) *peer {
@@ -173,8 +156,8 @@ func (c *Client) peer(id int) *peer {
 		c.peersMu.Unlock()
 		return p
 	}
-	up := c.now.Load().up(id)
-	p = &peer{id: id, bulk: make(chan struct{}, bulkCalls)}
+	up := c.now.Load().IsUp(id)
+	p = &peer{id: id}
 	p.setUp(c.writing, up)
 	c.peers[id] = p
 	c.peersMu.Unlock()
@@ -195,21 +178,6 @@ func (p *peer) setUp(parent context.Context, up bool) {
 	case up && p.up == nil:
 		p.up, p.down = context.WithCancelCause(parent)
 	}
-}
-
-// troubleFor is how long an OSD that failed a read is not the first choice.
-const troubleFor = time.Second
-
-func (p *peer) failed() {
-	p.mu.Lock()
-	p.trouble = time.Now().Add(troubleFor)
-	p.mu.Unlock()
-}
-
-func (p *peer) healthy() bool {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	return p.trouble.IsZero() || time.Now().After(p.trouble)
 }
 
 // call asks one OSD once, within a time limit and until the map has it as down. An OSD that is down in the map all the time may be asked, too: the
@@ -237,69 +205,16 @@ func (c *Client) call(ctx context.Context, id int, limit time.Duration, ask func
 		p.heard()
 		return nil
 	}
-	switch k := kindOf(err); {
+	switch k := routing.KindOf(err); {
 	case k != 0 && k != objstore.Unavailable, errors.Is(err, objstore.ErrReadOnlySite):
 		p.heard()
 	case caller.Err() == nil || errors.Is(context.Cause(caller), errTimeout):
 		c.silent(p, began)
 	}
-	if ctx.Err() != nil && kindOf(err) == 0 {
+	if ctx.Err() != nil && routing.KindOf(err) == 0 {
 		err = fmt.Errorf("%w: %w", objstore.Unavailable, context.Cause(ctx))
 	}
 	return fmt.Errorf("osd.%d: %w", id, err)
-}
-
-// bulk is call for a chunk's bytes: as many at a time as an OSD can use.
-func (c *Client) bulk(ctx context.Context, id int, ask func(context.Context, OSD) error) error {
-	p := c.peer(id)
-	select {
-	case p.bulk <- struct{}{}:
-	case <-ctx.Done():
-		return fmt.Errorf("osd.%d: %w: %w", id, objstore.Unavailable, context.Cause(ctx))
-	}
-	defer func() { <-p.bulk }()
-	return c.call(ctx, id, 2*c.opt.Attempt, ask)
-}
-
-// kindOf is the kind of an error, 0 if it has none.
-func kindOf(err error) objstore.Kind {
-	var k objstore.Kind
-	errors.As(err, &k)
-	return k
-}
-
-// pause is the time between two rounds of asking.
-type pause struct{ next time.Duration }
-
-const (
-	minPause = 20 * time.Millisecond
-	maxPause = 500 * time.Millisecond
-)
-
-// wait sleeps, longer every time, unless the map changes or ctx ends. False: it ended.
-func (p *pause) wait(ctx context.Context, e *epoch) bool {
-	d := min(max(2*p.next, minPause), maxPause)
-	p.next = d
-	t := time.NewTimer(d/2 + jitter(d/2))
-	defer t.Stop()
-	select {
-	case <-t.C:
-	case <-e.ended:
-		p.next = 0
-	case <-ctx.Done():
-	}
-	return ctx.Err() == nil
-}
-
-// gaveUp is the failure of an operation whose time is over, ctx's, after the
-// last round of asking failed with last.
-func gaveUp(ctx context.Context, last []error) error {
-	err := errors.Join(last...)
-	if err == nil {
-		return fmt.Errorf("%w: no OSD is up: %w", objstore.Unavailable, context.Cause(ctx))
-	}
-	// As text: what the kinds of the single failures are is not for callers.
-	return fmt.Errorf("%w: %w: %v", objstore.Unavailable, context.Cause(ctx), err)
 }
 
 // errTimeout is the cause of an operation's end by its time limit.
@@ -307,14 +222,4 @@ var errTimeout = errors.New("operation timed out")
 
 func (c *Client) limited(ctx context.Context) (context.Context, context.CancelFunc) {
 	return context.WithTimeoutCause(ctx, c.opt.Timeout, errTimeout)
-}
-
-// appendNew appends those ids that are not in the list yet.
-func appendNew(list []int, ids ...int) []int {
-	for _, id := range ids {
-		if id >= 0 && !slices.Contains(list, id) {
-			list = append(list, id)
-		}
-	}
-	return list
 }

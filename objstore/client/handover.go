@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"pillarbox/objstore"
+	"pillarbox/objstore/client/internal/routing"
 	"pillarbox/objstore/client/internal/writebehind"
 	"pillarbox/objstore/locks"
 )
@@ -44,7 +45,7 @@ func (c *Client) Suspend() (*State, error) {
 	}
 	queue := c.queue.Export()
 	s := &State{
-		Strides: c.layout.Load().strides, Chunks: c.chunks.Load(), Turn: c.locks.turn,
+		Strides: c.layout.Load().strides, Chunks: c.chunkIDs.Counter(), Turn: c.locks.turn,
 		Locks: c.locks.queue.All(func(objstore.Ino) bool { return true }), Doomed: slices.Collect(maps.Keys(c.doomed)),
 		Sequences: queue.Sequences, Leases: map[uint32]bool{}, Losses: map[objstore.VolumeID]Loss{},
 	}
@@ -63,7 +64,7 @@ func (c *Client) Suspend() (*State, error) {
 func (c *Client) restore(s *State) {
 	c.layout.Store(&layout{first: c.layout.Load().first, strides: s.Strides})
 	c.reclaimed = make(chan struct{})
-	c.chunks.Store(s.Chunks)
+	c.chunkIDs = newChunkAllocator(c, s.Chunks)
 	c.locks.turn = s.Turn
 	for _, l := range s.Locks {
 		c.locks.queue.Set(l.Ino, l.Lock)
@@ -119,7 +120,7 @@ func (c *Client) awaitReclaim(ctx context.Context) error {
 	case <-c.reclaimed:
 		return nil
 	case <-c.life.Done():
-		return errClosed
+		return routing.ErrClosed
 	case <-ctx.Done():
 		return fmt.Errorf("wait for the reload to finish: %w: %w", objstore.Unavailable, context.Cause(ctx))
 	}

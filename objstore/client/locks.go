@@ -9,6 +9,7 @@ import (
 
 	"pillarbox/internal/core/rare"
 	"pillarbox/objstore"
+	"pillarbox/objstore/client/internal/routing"
 	"pillarbox/objstore/locks"
 )
 
@@ -296,7 +297,7 @@ func (c *Client) tryLock(ctx context.Context, r locks.Request) (_ locks.Answer, 
 		lease, _ := objstore.LeaseOf(ctx)
 		at = c.locks.now(lease.Turn)
 		a, err := w.Lock(ctx, pg, r)
-		unsure = unsure || err != nil && kindOf(err) == objstore.Unavailable
+		unsure = unsure || err != nil && routing.KindOf(err) == objstore.Unavailable
 		return a, err
 	})
 	switch {
@@ -304,7 +305,7 @@ func (c *Client) tryLock(ctx context.Context, r locks.Request) (_ locks.Answer, 
 		c.sayLocksAgain(pg)
 		return locks.Answer{}, false, context.Cause(ctx)
 	case err != nil:
-		if kindOf(err) == objstore.Unavailable && r.Op != locks.Test {
+		if routing.KindOf(err) == objstore.Unavailable && r.Op != locks.Test {
 			c.sayLocksAgain(pg)
 		}
 		return a, false, err

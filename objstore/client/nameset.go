@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"pillarbox/objstore"
+	"pillarbox/objstore/client/internal/routing"
 )
 
 // Before a name is made the kernel asks whether there is one, and holds the directory
@@ -218,7 +219,7 @@ func (c *Client) lacks(ctx context.Context, dir objstore.Ino, name string) (bool
 		index = 0
 	}
 	absent := c.cache.gotNames(q, s, dir, c.under(c.pg(dir)), list, index, name)
-	if kindOf(err) == objstore.Unavailable {
+	if routing.KindOf(err) == objstore.Unavailable {
 		return false, err // to ask for the name would mean to wait once more
 	}
 	return absent, nil

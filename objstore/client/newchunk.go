@@ -2,100 +2,87 @@ package client
 
 import (
 	"context"
-	"crypto/rand"
-	"encoding/binary"
 	"fmt"
-	"slices"
-	"sync"
 
 	"pillarbox/objstore"
 )
 
-// A store that goes back in time repeats its session IDs and counters. Caches, backups and
-// external pools take equal chunk IDs for equal bytes, so every ID has a random part.
-
-// firstChunkRange bounds the random start of a session's chunk counter.
-const firstChunkRange = 1 << 26
-
-// randomBits uses the generator that the simulator seeds.
-func randomBits() uint64 {
-	var b [8]byte
-	_, _ = rand.Read(b[:]) // never fails
-	return binary.LittleEndian.Uint64(b[:])
+// NewChunk implements objstore.Store. The count is not used up in practice: at a
+// hundred chunks per second it lasts for eight months.
+func (c *Client) NewChunk(ctx context.Context, ino objstore.Ino, index uint32) (objstore.ChunkID, error) {
+	pool, err := c.poolFor(ctx, ino)
+	if err != nil {
+		return objstore.ChunkID{}, err
+	}
+	return c.chunkIDs.NextStriped(ctx, pool, ino, index)
 }
 
-// saltBodies chooses the random part for the unencrypted small bodies of a write.
-func saltBodies(w objstore.Write) objstore.Write {
-	w.Extents = slices.Clone(w.Extents)
-	for i, e := range w.Extents {
-		if e.Kind == objstore.Resident && !e.Chunk.Sealed() {
-			w.Extents[i].Chunk = objstore.ChunkID{Version: randomBits() & objstore.BodySalt}
+// ChunkSize implements objstore.Store.
+func (c *Client) ChunkSize(ctx context.Context, ino objstore.Ino) (uint32, error) {
+	id, err := c.poolFor(ctx, ino)
+	if err != nil {
+		return 0, err
+	}
+	if p := c.now.Load().Pool(id); p != nil {
+		return uint32(p.ChunkSize), nil
+	}
+	return objstore.ChunkSize, nil // the pool was removed just now
+}
+
+// poolFor is the data pool that the new chunks of an inode's volume go to.
+func (c *Client) poolFor(ctx context.Context, ino objstore.Ino) (int, error) {
+	pool, err := c.chosenPool(ctx, ino)
+	if err != nil {
+		return 0, fmt.Errorf("choose a pool for inode %v: %w", ino, err)
+	}
+	return c.inside(ctx, pool, ino.Volume())
+}
+
+// chosenPool is the data pool that the nearest rule above an inode chooses.
+func (c *Client) chosenPool(ctx context.Context, ino objstore.Ino) (int, error) {
+	e := c.now.Load()
+	for dir := objstore.VolumeRoot(ino.Volume()); len(e.Rules) > 0 && dir != objstore.VolumeRoot(objstore.RootVolume); {
+		if r := e.Rule(dir); r != nil {
+			return r.Pool, nil
+		}
+		a, err := c.GetAttr(ctx, dir)
+		if err != nil {
+			return 0, err
+		}
+		if a.Parent == dir { // an account that lost its name
+			break
+		}
+		dir = a.Parent
+	}
+	return e.Data().ID, nil
+}
+
+// inside is the pool for a volume's bodies where a rule chose one: the store's own
+// first data pool, if that is outside and the bodies are not sealed.
+func (c *Client) inside(ctx context.Context, chosen int, vol objstore.VolumeID) (int, error) {
+	e := c.now.Load()
+	if p := e.Pool(chosen); p == nil || p.Outside == nil {
+		return chosen, nil
+	}
+	if c.opt.Sealed != nil {
+		sealed, err := c.opt.Sealed(ctx, vol)
+		if sealed || err != nil {
+			return chosen, err
 		}
 	}
-	return w
+	for _, p := range e.Pools {
+		if p.Kind == objstore.DataPool && p.Outside == nil {
+			return p.ID, nil
+		}
+	}
+	return 0, fmt.Errorf("volume %d is not encrypted, and all data pools are external: %w", vol, objstore.NotPermitted)
 }
 
 // NewChunkIn names a new chunk in the given data pool, whatever pool the inode's
 // directory is assigned to.
 func (c *Client) NewChunkIn(pool int, ino objstore.Ino, index uint32) (objstore.ChunkID, error) {
-	return c.chunkID(pool, ino, index, c.chunks.Add(1))
+	return c.chunkIDs.Next(pool, ino, index)
 }
 
 // ChunkNumbersLow reports whether the session has used half of its chunk numbers.
-func (c *Client) ChunkNumbersLow() bool { return c.chunks.Load() > objstore.CompressionOnVersion/2 }
-
-// chunkID returns the ID with the session's chunk number n.
-func (c *Client) chunkID(pool int, ino objstore.Ino, index uint32, n uint64) (objstore.ChunkID, error) {
-	if n >= objstore.CompressionOnVersion {
-		return objstore.ChunkID{}, fmt.Errorf("session %d has used up its chunk numbers; mount again: %w", c.session.ID, objstore.NoSpace)
-	}
-	// A count that has reached Base64Version gets no flags, because it would repeat an earlier version.
-	if m := c.Map(); m.Compression.Mode == objstore.CompressionOn && n < objstore.Base64Version {
-		if n |= objstore.CompressionOnVersion; m.Allows(objstore.FeatureBase64) {
-			n |= objstore.Base64Version
-		}
-	}
-	return objstore.ChunkID{Ino: ino, Index: index, Version: objstore.PooledVersion(pool, c.session.ID, n)}, nil
-}
-
-// triesPerGroup times a pool's groups is how many numbers a chunk tries. One search in 3,000 fails.
-const triesPerGroup = 8
-
-// spareNumbers are the chunk numbers that a search has skipped. Later chunks use them, so that
-// searching does not exhaust the session's numbers.
-type spareNumbers struct {
-	mu   sync.Mutex // a leaf
-	list []uint64
-}
-
-// newStripedChunk names a new chunk, if possible with an ID that hashes to the group of stripeGroup.
-func (c *Client) newStripedChunk(ctx context.Context, poolID int, ino objstore.Ino, index uint32) (objstore.ChunkID, error) {
-	e := c.now.Load()
-	pool := e.Pool(poolID)
-	pg, ok := e.stripeGroup(pool, ino, index)
-	if !ok {
-		return c.NewChunkIn(poolID, ino, index)
-	}
-	var flags uint64 // encryption adds them to the ID later
-	if c.opt.Sealed != nil {
-		if sealed, err := c.opt.Sealed(ctx, ino.Volume()); err != nil {
-			return objstore.ChunkID{}, err
-		} else if sealed {
-			flags = objstore.SealedVersion
-		}
-	}
-	s := &c.spare
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	for i := 0; ; i++ {
-		if i == len(s.list) {
-			s.list = append(s.list, c.chunks.Add(1))
-		}
-		id, err := c.chunkID(poolID, ino, index, s.list[i])
-		stored := objstore.ChunkID{Ino: ino, Index: index, Version: id.Version | flags}
-		if err != nil || pool.ChunkPG(stored) == pg || i == triesPerGroup*pool.PGs {
-			s.list = slices.Delete(s.list, i, i+1)
-			return id, err
-		}
-	}
-}
+func (c *Client) ChunkNumbersLow() bool { return c.chunkIDs.Low() }

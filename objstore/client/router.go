@@ -9,10 +9,9 @@ import (
 	"time"
 
 	"pillarbox/objstore"
+	"pillarbox/objstore/client/internal/routing"
 	"pillarbox/objstore/client/internal/writebehind"
 )
-
-func jitter(d time.Duration) time.Duration { return time.Duration(rand.Int64N(int64(d) + 1)) }
 
 // ask puts a question to the leader of a meta placement group.
 func ask[T any](ctx context.Context, c *Client, pg uint32, question func(context.Context, OSD) (T, error)) (T, error) {
@@ -42,7 +41,7 @@ func (c *Client) seekLeader(ctx context.Context, pg uint32, patient bool, op fun
 	began := time.Now()
 	ctx, cancel := c.limited(ctx)
 	defer cancel()
-	var wait pause
+	var backoff routing.Backoff
 	for round := 0; ; round++ {
 		e := c.now.Load()
 		if err := c.groupAway(e, pg); err != nil && !patient {
@@ -52,7 +51,7 @@ func (c *Client) seekLeader(ctx context.Context, pg uint32, patient bool, op fun
 		order, all := c.lastLeader(e, pg), false
 		for i := 0; ctx.Err() == nil; i++ {
 			if i == len(order) && !all {
-				order, all = appendNew(order, c.members(e, pg, round)...), true
+				order, all = routing.AppendNew(order, c.members(e, pg, round)...), true
 			}
 			if i == len(order) {
 				break
@@ -71,7 +70,7 @@ func (c *Client) seekLeader(ctx context.Context, pg uint32, patient bool, op fun
 				c.leaders.Store(pg, id)
 				return nil
 			}
-			if k := kindOf(err); k != objstore.Unavailable && k != objstore.Elsewhere || errors.Is(err, objstore.ErrChunkConflict) || errors.Is(err, objstore.ErrReadOnlySite) {
+			if k := routing.KindOf(err); k != objstore.Unavailable && k != objstore.Elsewhere || errors.Is(err, objstore.ErrChunkConflict) || errors.Is(err, objstore.ErrReadOnlySite) {
 				return err
 			}
 			c.leaders.CompareAndDelete(pg, id)
@@ -85,9 +84,9 @@ func (c *Client) seekLeader(ctx context.Context, pg uint32, patient bool, op fun
 				break // maybe it was asked in vain because of that
 			}
 		}
-		if ctx.Err() != nil || !wait.wait(ctx, e) {
+		if ctx.Err() != nil || !backoff.Wait(ctx, e.View) {
 			c.waited(ctx, order, began)
-			return fmt.Errorf("placement group %d: %w", pg, gaveUp(ctx, failed))
+			return fmt.Errorf("placement group %d: %w", pg, routing.GaveUp(ctx, failed))
 		}
 	}
 }
@@ -99,7 +98,7 @@ const strangers = 4
 // lastLeader is who led a placement group when it was last asked, if that is
 // known and may still be so.
 func (c *Client) lastLeader(e *epoch, pg uint32) []int {
-	if id, ok := c.leaders.Load(pg); ok && e.up(id.(int)) {
+	if id, ok := c.leaders.Load(pg); ok && e.IsUp(id.(int)) {
 		return []int{id.(int)}
 	}
 	return nil
@@ -109,18 +108,18 @@ func (c *Client) lastLeader(e *epoch, pg uint32) []int {
 // should be on, those it was on, and after some rounds in vain anybody, for a
 // group moves later than the map says.
 func (c *Client) members(e *epoch, pg uint32, round int) []int {
-	order := appendNew(nil, e.Acting(e.Meta(), pg)...)
-	for _, m := range e.past {
-		order = appendNew(order, m.Acting(m.Meta(), pg)...)
+	order := routing.AppendNew(nil, e.Acting(e.Meta(), pg)...)
+	for _, m := range e.Past {
+		order = routing.AppendNew(order, m.Acting(m.Meta(), pg)...)
 	}
-	order = slices.DeleteFunc(order, func(id int) bool { return !e.up(id) })
+	order = slices.DeleteFunc(order, func(id int) bool { return !e.IsUp(id) })
 	if round < 2 {
 		return order
 	}
 	n := len(order)
 	for _, i := range rand.Perm(len(e.OSDs)) {
 		if o := e.OSDs[i]; o.Up && len(order) < n+strangers {
-			order = appendNew(order, o.ID)
+			order = routing.AppendNew(order, o.ID)
 		}
 	}
 	return order

@@ -11,6 +11,7 @@ import (
 
 	"pillarbox/internal/core/wait"
 	"pillarbox/objstore"
+	"pillarbox/objstore/client/internal/routing"
 	"pillarbox/objstore/client/internal/writebehind"
 	"pillarbox/objstore/locks"
 )
@@ -401,7 +402,7 @@ func (c *Client) stream(ctx context.Context, id int, w Watchable) (*stream, erro
 		s = &stream{osd: id, begun: make(chan struct{}), ended: make(chan struct{}), lost: map[uint32]int{}}
 		if !c.start(func() { c.follow(s, w) }) {
 			c.watch.mu.Unlock()
-			return nil, errClosed
+			return nil, routing.ErrClosed
 		}
 		if c.watch.streams == nil {
 			c.watch.streams = map[int]*stream{}

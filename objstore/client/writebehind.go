@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"pillarbox/objstore"
+	"pillarbox/objstore/client/internal/routing"
 	"pillarbox/objstore/client/internal/writebehind"
 	"pillarbox/objstore/locks"
 	"pillarbox/objstore/volume"
@@ -62,13 +63,13 @@ func (c *Client) returnDelegation(v objstore.VolumeID, l loan, back func([]locks
 	}
 	c.queue.Revoke(v)
 	c.cache.recalled(v)
-	for wait := (pause{}); ; {
+	for backoff := (routing.Backoff{}); ; {
 		e := c.now.Load()
 		if c.queue.Flush(c.life, v) == nil {
 			back(c.locks.giveBack(v, l))
 			return
 		}
-		if l.under.over() || !wait.wait(c.life, e) {
+		if l.under.over() || !backoff.Wait(c.life, e.View) {
 			return // the reclaim on the next stream returns the delegation
 		}
 	}

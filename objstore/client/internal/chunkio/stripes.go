@@ -1,10 +1,11 @@
-package client
+package chunkio
 
 import (
 	"slices"
 	"sync"
 
 	"pillarbox/objstore"
+	"pillarbox/objstore/client/internal/routing"
 )
 
 // A stripe is a set of placement groups that share few OSDs. Consecutive chunks of a file go to the
@@ -16,36 +17,37 @@ const (
 	stripeSteps   = 4096 // limits the search for one stripe
 )
 
-// stripeTables caches the stripes of one epoch.
-type stripeTables struct {
+// stripeCache holds the stripes of the map that was used last.
+type stripeCache struct {
 	mu     sync.Mutex
+	m      *objstore.Map
 	byPool map[int][][]uint32
 }
 
 // of returns the stripe of each group of a pool.
-func (t *stripeTables) of(m *objstore.Map, pool *objstore.Pool) [][]uint32 {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if t.byPool == nil {
-		t.byPool = map[int][][]uint32{}
+func (c *stripeCache) of(m *objstore.Map, pool *objstore.Pool) [][]uint32 {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.m != m {
+		c.m, c.byPool = m, map[int][][]uint32{}
 	}
-	if t.byPool[pool.ID] == nil {
-		t.byPool[pool.ID] = findStripes(m, pool)
+	if c.byPool[pool.ID] == nil {
+		c.byPool[pool.ID] = findStripes(m, pool)
 	}
-	return t.byPool[pool.ID]
+	return c.byPool[pool.ID]
 }
 
-// stripeGroup returns the best group for a chunk, or false if any group will do.
-func (e *epoch) stripeGroup(pool *objstore.Pool, ino objstore.Ino, index uint32) (uint32, bool) {
+// bestGroup returns the best group for a chunk, or false if any group will do.
+func (c *stripeCache) bestGroup(v *routing.View, pool *objstore.Pool, ino objstore.Ino, index uint32) (uint32, bool) {
 	// Smaller chunks share an index, and would all go to one group.
-	if pool == nil || pool.Outside != nil || pool.ChunkSize != objstore.ChunkSize || pool.PGs > maxStripedPGs || len(e.OSDs) <= pool.Size {
+	if pool == nil || pool.Outside != nil || pool.ChunkSize != objstore.ChunkSize || pool.PGs > maxStripedPGs || len(v.OSDs) <= pool.Size {
 		return 0, false
 	}
 	first := pool.ChunkPG(objstore.ChunkID{Ino: ino, Index: index / stripeWidth})
-	stripe := e.stripes.of(e.Map, pool)[first]
+	stripe := c.of(v.Map, pool)[first]
 	pg := stripe[(slices.Index(stripe, first)+int(index%stripeWidth))%len(stripe)]
 	// The retry of a failed upload must not be bound to the same group.
-	return pg, !slices.ContainsFunc(e.Acting(pool, pg), func(osd int) bool { return !e.up(osd) || e.FullOSD(osd) })
+	return pg, !slices.ContainsFunc(v.Acting(pool, pg), func(osd int) bool { return !v.IsUp(osd) || v.FullOSD(osd) })
 }
 
 // findStripes forms the stripes that use each OSD once, then those that use one twice, and so on.

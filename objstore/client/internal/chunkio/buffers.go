@@ -1,0 +1,21 @@
+package chunkio
+
+import "sync"
+
+// bufferPool serves reads that may lose to another source, and so cannot use the caller's buffer.
+// Returning a buffer is optional.
+type bufferPool struct {
+	free sync.Pool // of *[]byte
+}
+
+func (p *bufferPool) get(n int) []byte {
+	if b, ok := p.free.Get().(*[]byte); ok && cap(*b) >= n {
+		return (*b)[:n]
+	}
+	return make([]byte, n)
+}
+
+func (p *bufferPool) put(b []byte) {
+	b = b[:0]
+	p.free.Put(&b)
+}

@@ -1,0 +1,51 @@
+package chunkio
+
+import (
+	"bytes"
+	"context"
+
+	"pillarbox/internal/core/blocklist"
+	"pillarbox/objstore"
+	"pillarbox/objstore/compress"
+)
+
+// encodedChunk is a chunk in the form that its OSDs receive.
+type encodedChunk struct {
+	shards    [][]byte // only one in a replicated pool
+	blockList bool     // that one is a list of compressed blocks
+}
+
+// encode shares no memory with data, because late writes continue after Put has returned.
+func (s *Store) encode(m *objstore.Map, pool *objstore.Pool, id objstore.ChunkID, data []byte) (encodedChunk, error) {
+	switch {
+	case pool.Coding != nil:
+		code, err := s.codes.Of(pool)
+		if err != nil {
+			return encodedChunk{}, err
+		}
+		shards, err := code.EncodeWith(shardCodec(m, id), data)
+		return encodedChunk{shards: shards}, err
+	case m.Compression.Mode == objstore.CompressionOn && !id.Sealed() && len(data) > 0 && len(data) <= objstore.ChunkSize:
+		return encodedChunk{shards: [][]byte{blocklist.Encode(compress.For(m), data)}, blockList: true}, nil
+	}
+	return encodedChunk{shards: [][]byte{bytes.Clone(data)}}, nil
+}
+
+// shardCodec lets the ID decide, so that a repeated put yields the same shards.
+func shardCodec(m *objstore.Map, id objstore.ChunkID) compress.Codec {
+	switch {
+	case !id.CompressionOn() || id.Sealed():
+		return compress.None
+	case id.Version&objstore.Base64Version != 0:
+		return compress.For(m) // in an ID from an older release, the bit is part of the count
+	}
+	return compress.Zstd
+}
+
+// send stores one shard on an OSD.
+func (c encodedChunk) send(ctx context.Context, osd OSD, id objstore.ChunkID, shard int) error {
+	if c.blockList {
+		return blocklist.Put(ctx, osd, id, c.shards[shard])
+	}
+	return osd.PutChunk(ctx, id, c.shards[shard])
+}
