@@ -21,22 +21,22 @@ import (
 // safeDefault lists the switches that treat an unnamed kind safely, and how.
 var safeDefault = map[string]string{
 	"cachefs.mayName": "assumes that the change names the inode",
-	"objstore/client/internal/writebehind.Independent": "orders the change with all others",
-	"objstore/client.cache.became":                     "caches nothing; EventsOf has invalidated the old data",
-	"objstore/client.cache.place":                      "caches no names; EventsOf invalidates the old ones",
-	"objstore/client.follows":                          "assumes that the resulting names are unknown",
-	"objstore/client/internal/writebehind.replayable":  "waits for the commit",
-	"objstore/volume.Foresee":                          "leaves the change to the leader",
-	"objstore/volume.describe":                         "uses a generic error message",
-	"osd.OSD.Apply":                                    "makes all admission checks",
-	"osd/osdrpc.subtree.mayChange":                     "refuses the change",
+	"objstore/client/internal/writebehind.Independent":     "orders the change with all others",
+	"objstore/client/internal/metacache.Cache.storeResult": "caches nothing; EventsOf has invalidated the old data",
+	"objstore/client/internal/metacache.Cache.mergeResult": "caches no names; EventsOf invalidates the old ones",
+	"objstore/client/internal/metacache.namesKnown":        "assumes that the resulting names are unknown",
+	"objstore/client/internal/writebehind.replayable":      "waits for the commit",
+	"objstore/volume.Foresee":                              "leaves the change to the leader",
+	"objstore/volume.describe":                             "uses a generic error message",
+	"osd.OSD.Apply":                                        "makes all admission checks",
+	"osd/osdrpc.subtree.mayChange":                         "refuses the change",
 }
 
 // filteredBy lists the switches that see only the kinds that another switch names.
 // They must name all of those.
 var filteredBy = map[string]string{
 	"objstore/client/internal/writebehind.clone":          "objstore/client/internal/writebehind.replayable",
-	"objstore/client.cache.foresee":                       "objstore/volume.Foresee",
+	"objstore/client/internal/metacache.Cache.Execute":    "objstore/volume.Foresee",
 	"objstore/client/internal/writebehind.newFiles.track": "objstore/volume.Foresee",
 }
 

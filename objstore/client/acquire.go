@@ -16,27 +16,6 @@ type Delegator interface {
 	Acquire(ctx context.Context, pg uint32, vol objstore.VolumeID) (objstore.Grant, error)
 }
 
-// startAcquire reports whether the client should ask for a volume's delegation. It does so once
-// after it has prefetched the volume, and once after each recall.
-func (c *cache) startAcquire(v objstore.VolumeID) bool {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	vc := c.vols[v]
-	if vc == nil || !vc.bundled || vc.acquired {
-		return false
-	}
-	vc.acquired = true
-	return true
-}
-
-func (c *cache) recalled(v objstore.VolumeID) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if vc := c.vols[v]; vc != nil {
-		vc.acquired = false
-	}
-}
-
 // acquire precedes a change or a lock. Like prefetch, it fails only with Unavailable.
 func (c *Client) acquire(ctx context.Context, v objstore.VolumeID) error {
 	if c.Loan(v) != 0 || c.Map().Site.ReadOnly() {

@@ -62,7 +62,7 @@ func (e chunkEnv) Call(ctx context.Context, id int, op func(context.Context, chu
 // References reads the file's extents again. A pack belongs to no single file and counts as in
 // use: its reader finds out when it repeats the failed read with fresh extents.
 func (e chunkEnv) References(ctx context.Context, id objstore.ChunkID) (bool, error) {
-	e.c.cache.forgetExtents(id)
+	e.c.cache.InvalidateChunk(id)
 	if _, _, pack := id.Pack(); pack || ctx.Value(untrackedKey{}) != nil {
 		return true, nil
 	}

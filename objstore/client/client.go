@@ -25,6 +25,7 @@ import (
 	"pillarbox/internal/core/simsync"
 	"pillarbox/objstore"
 	"pillarbox/objstore/client/internal/chunkio"
+	"pillarbox/objstore/client/internal/metacache"
 	"pillarbox/objstore/client/internal/routing"
 	"pillarbox/objstore/client/internal/writebehind"
 )
@@ -70,7 +71,7 @@ type Client struct {
 	reclaimed chan struct{} // closed by Reclaim; nil in a new session
 
 	watch    watches
-	cache    cache
+	cache    *metacache.Cache
 	locks    heldLocks
 	chunks   *chunkio.Store
 	chunkIDs *chunkio.Allocator
@@ -107,7 +108,7 @@ func New(ctx context.Context, m *objstore.Map, session uint64, osds Router, opt 
 		opt: opt, osds: osds, session: objstore.Session{ID: session}, doomed: make(map[objstore.VolumeID]struct{}),
 		peers: make(map[int]*peer),
 	}
-	c.cache.max = opt.Cache
+	c.cache = metacache.New(opt.Cache)
 	c.life, c.end = context.WithCancelCause(context.WithoutCancel(ctx))
 	c.writing, c.endPuts = context.WithCancelCause(context.WithoutCancel(ctx))
 	c.streaming, c.endStreams = context.WithCancel(c.writing)
@@ -178,7 +179,7 @@ func (c *Client) pg(ino objstore.Ino) uint32 { return c.group(ino.Volume()) }
 func (c *Client) Map() *objstore.Map { return c.now.Load().Map }
 
 // Forget drops what is known of names, attributes and extents in the volumes that in says.
-func (c *Client) Forget(in func(objstore.VolumeID) bool) { c.cache.void(in) }
+func (c *Client) Forget(in func(objstore.VolumeID) bool) { c.cache.InvalidateFunc(in) }
 
 // Local says whether the bytes of a chunk are on this host: those of the embedded
 // store are that lie in no pool outside.
@@ -191,11 +192,11 @@ func (c *Client) Local(id objstore.ChunkID) bool {
 func (c *Client) Session() objstore.Session { return c.session }
 
 // question begins one that the leader of a volume is to answer, who has to know first what was changed here.
-func (c *Client) question(ctx context.Context, ino objstore.Ino) (q question, err error) {
-	if objstore.Peeks(ctx) { // the zero question is never cached
+func (c *Client) question(ctx context.Context, ino objstore.Ino) (q metacache.Ticket, err error) {
+	if objstore.Peeks(ctx) { // the zero ticket is never cached
 		return q, c.queue.Flush(ctx, ino.Volume())
 	}
-	q = c.cache.ask(ino.Volume()) // before: of what is changed here from now on the leader may not know when it answers
+	q = c.cache.BeginRead(ino.Volume()) // before: of what is changed here from now on the leader may not know when it answers
 	return q, c.queue.Flush(ctx, ino.Volume())
 }
 
@@ -203,12 +204,12 @@ func (c *Client) lookup(ctx context.Context, dir objstore.Ino, name string) (obj
 	if objstore.Peeks(ctx) {
 		return c.lookupThere(ctx, dir, name)
 	}
-	e, absent, ok := c.cache.lookup(dir, name)
-	if !ok && c.cache.startPrefetch(dir) {
+	e, absent, ok := c.cache.Lookup(dir, name)
+	if !ok && c.cache.StartPrefetch(dir) {
 		if err := c.prefetch(ctx, dir); err != nil {
 			return objstore.DirEntry{}, err
 		}
-		e, absent, ok = c.cache.lookup(dir, name)
+		e, absent, ok = c.cache.Lookup(dir, name)
 	}
 	if ok {
 		if absent {
@@ -235,7 +236,7 @@ func (c *Client) lookupThere(ctx context.Context, dir objstore.Ino, name string)
 		e = found[0]
 	}
 	if absent := errors.Is(err, objstore.NotFound); err == nil || absent {
-		c.cache.looked(q, c.under(c.pg(dir)), dir, name, e, absent)
+		c.cache.StoreLookup(q, c.under(c.pg(dir)), dir, name, e, absent)
 	}
 	return e, err
 }
@@ -265,12 +266,12 @@ func (c *Client) Lookup(ctx context.Context, dir objstore.Ino, name string) (obj
 // GetAttr implements objstore.Store.
 func (c *Client) GetAttr(ctx context.Context, ino objstore.Ino) (objstore.Attr, error) {
 	if !objstore.Peeks(ctx) { // a cache hit would count as a use of the volume
-		if ino.IsVolumeRoot() && c.present.released(ino.Volume()) && c.cache.startPrefetch(ino) {
+		if ino.IsVolumeRoot() && c.present.released(ino.Volume()) && c.cache.StartPrefetch(ino) {
 			if err := c.prefetch(ctx, ino); err != nil { // the host has worked there before
 				return objstore.Attr{}, err
 			}
 		}
-		if a, ok := c.cache.attr(ino); ok {
+		if a, ok := c.cache.Attr(ino); ok {
 			return a, nil
 		}
 	}
@@ -280,7 +281,7 @@ func (c *Client) GetAttr(ctx context.Context, ino objstore.Ino) (objstore.Attr, 
 	}
 	a, err := askVolume(ctx, c, ino.Volume(), func(ctx context.Context, osd OSD, pg uint32) (objstore.Attr, error) { return osd.GetAttr(ctx, pg, ino) })
 	if err == nil {
-		c.cache.gotAttr(q, c.under(c.pg(ino)), a)
+		c.cache.StoreAttr(q, c.under(c.pg(ino)), a)
 	}
 	return a, err
 }
@@ -288,11 +289,11 @@ func (c *Client) GetAttr(ctx context.Context, ino objstore.Ino) (objstore.Attr, 
 // ReadDir implements objstore.Store.
 func (c *Client) ReadDir(ctx context.Context, dir objstore.Ino, after uint64, max int, attrs bool) ([]objstore.DirEntry, error) {
 	if !objstore.Peeks(ctx) {
-		if list, ok := c.cache.list(dir, after, max, attrs); ok {
+		if list, ok := c.cache.ReadDir(dir, after, max, attrs); ok {
 			return list, nil
 		}
 	}
-	list, err := c.readDirThere(ctx, dir, after, c.cache.asking(c.under(c.pg(dir)), dir, max), attrs)
+	list, err := c.readDirThere(ctx, dir, after, c.cache.PageSize(c.under(c.pg(dir)), dir, max), attrs)
 	return list[:min(max, len(list))], err
 }
 
@@ -303,7 +304,7 @@ func (c *Client) readDirThere(ctx context.Context, dir objstore.Ino, after uint6
 		return list, err
 	})
 	if err == nil {
-		c.cache.listed(q, c.under(c.pg(dir)), dir, listing{after, list, len(list) < n})
+		c.cache.StoreListing(q, c.under(c.pg(dir)), dir, metacache.Listing{After: after, Entries: list, Last: len(list) < n})
 	}
 	return list, err
 }
@@ -319,10 +320,10 @@ func (c *Client) Readlink(ctx context.Context, ino objstore.Ino) (string, error)
 
 // GetXattr implements objstore.Store.
 func (c *Client) GetXattr(ctx context.Context, ino objstore.Ino, name string) ([]byte, error) {
-	if a, ok := c.cache.attr(ino); ok && !a.HasXattr {
+	if a, ok := c.cache.Attr(ino); ok && !a.HasXattr {
 		return nil, fmt.Errorf("attribute %q of inode %v: %w", name, ino, objstore.NoAttr)
 	}
-	if key := c.cache.wrappedKey(ino, name); key != nil {
+	if key := c.cache.WrappedKey(ino, name); key != nil {
 		return key, nil
 	}
 	_, err := c.question(ctx, ino)
@@ -334,7 +335,7 @@ func (c *Client) GetXattr(ctx context.Context, ino objstore.Ino, name string) ([
 
 // ListXattr implements objstore.Store.
 func (c *Client) ListXattr(ctx context.Context, ino objstore.Ino) ([]string, error) {
-	if a, ok := c.cache.attr(ino); ok && !a.HasXattr {
+	if a, ok := c.cache.Attr(ino); ok && !a.HasXattr {
 		return nil, nil
 	}
 	_, err := c.question(ctx, ino)

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"pillarbox/objstore"
+	"pillarbox/objstore/client/internal/metacache"
 )
 
 // entryRequest reads entries of a directory from its leader.
@@ -12,9 +13,9 @@ type entryRequest func(ctx context.Context, osd OSD, pg uint32) ([]objstore.DirE
 
 // askEntries sends a request without waiting for the unsent changes of other directories, such as
 // a lock file's. It repeats the request if one of them has changed an inode in the response.
-func (c *Client) askEntries(ctx context.Context, dir objstore.Ino, request entryRequest) (question, []objstore.DirEntry, error) {
-	if vol := dir.Volume(); c.cache.on.Load() && !objstore.Peeks(ctx) {
-		q := c.cache.ask(vol)
+func (c *Client) askEntries(ctx context.Context, dir objstore.Ino, request entryRequest) (metacache.Ticket, []objstore.DirEntry, error) {
+	if vol := dir.Volume(); c.cache.Enabled() && !objstore.Peeks(ctx) {
+		q := c.cache.BeginRead(vol)
 		if unsent := c.queue.UnsentInodes(vol); !unsent[dir] {
 			list, err := askVolume(ctx, c, vol, request)
 			if !slices.ContainsFunc(list, func(e objstore.DirEntry) bool { return unsent[e.Ino] }) {
@@ -24,7 +25,7 @@ func (c *Client) askEntries(ctx context.Context, dir objstore.Ino, request entry
 	}
 	q, err := c.question(ctx, dir)
 	if err != nil {
-		return question{}, nil, err
+		return metacache.Ticket{}, nil, err
 	}
 	list, err := askVolume(ctx, c, dir.Volume(), request)
 	return q, list, err

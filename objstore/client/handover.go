@@ -72,8 +72,8 @@ func (c *Client) restore(s *State) {
 	for _, vol := range s.Doomed {
 		c.doomed[vol] = struct{}{}
 	}
-	previous := &stream{osd: -1, ended: make(chan struct{}), lost: map[uint32]int{}}
-	close(previous.ended)
+	previous := &stream{osd: -1, lost: map[uint32]int{}}
+	previous.End()
 	for pg, learned := range s.Leases {
 		h := c.watch.holding(pg)
 		h.from, h.learned = previous, learned

@@ -74,7 +74,7 @@ func askVolume[T any](ctx context.Context, c *Client, v objstore.VolumeID, reque
 		return none, err
 	}
 	defer done()
-	if c.cache.on.Load() && !prefetch.IsBackground(ctx) && !objstore.Peeks(ctx) {
+	if c.cache.Enabled() && !prefetch.IsBackground(ctx) && !objstore.Peeks(ctx) {
 		c.awaited.Add(1)
 	}
 	return askGroupOf(ctx, c, v, request)

@@ -9,6 +9,7 @@ import (
 
 	"pillarbox/internal/core/rare"
 	"pillarbox/objstore"
+	"pillarbox/objstore/client/internal/lease"
 	"pillarbox/objstore/client/internal/routing"
 	"pillarbox/objstore/locks"
 )
@@ -32,7 +33,7 @@ type heldLocks struct {
 
 // loan is of a volume's locks, by a leader.
 type loan struct {
-	under  *stream // while what is known of the volume is, too
+	under  *lease.Stream // while what is known of the volume is, too
 	number uint64
 }
 
@@ -67,7 +68,7 @@ func (h *heldLocks) giveBack(v objstore.VolumeID, l loan) []locks.Held {
 // try decides a request if the locks of its volume are lent to this client: from is the stream
 // that its placement group is known under now. Else the leader is to be asked; stale: after it was
 // told what there is. One that waits is counted among those afar then, until back.
-func (h *heldLocks) try(r *locks.Request, from *stream, tooLong bool) (a locks.Answer, changed <-chan struct{}, here, stale bool, err error) {
+func (h *heldLocks) try(r *locks.Request, from *lease.Stream, tooLong bool) (a locks.Answer, changed <-chan struct{}, here, stale bool, err error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	v := r.Ino.Volume()
@@ -119,7 +120,7 @@ func (h *heldLocks) now(turn uint64) asked {
 
 // note takes in a leader's answer. False: what it granted is to be asked for again, for it has been
 // told since what there is, or need not know.
-func (h *heldLocks) note(pg uint32, at asked, r locks.Request, a locks.Answer, from *stream) bool {
+func (h *heldLocks) note(pg uint32, at asked, r locks.Request, a locks.Answer, from *lease.Stream) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	v := r.Ino.Volume()
@@ -209,7 +210,7 @@ func (c *Client) Lock(ctx context.Context, r locks.Request) (locks.Answer, error
 	if r.Op == locks.Wait {
 		r.Wait = c.locks.nextWait()
 	}
-	if v := r.Ino.Volume(); (r.Op == locks.Try || r.Op == locks.Wait) && c.cache.startAcquire(v) {
+	if v := r.Ino.Volume(); (r.Op == locks.Try || r.Op == locks.Wait) && c.cache.StartAcquire(v) {
 		if err := c.acquire(context.WithoutCancel(ctx), v); err != nil {
 			return locks.Answer{}, err
 		}

@@ -4,13 +4,14 @@ import (
 	"testing"
 
 	"pillarbox/objstore"
+	"pillarbox/objstore/client/internal/lease"
 	"pillarbox/objstore/locks"
 )
 
 // TestLoans has what a leader says of a loan come in unlucky orders.
 func TestLoans(t *testing.T) {
 	const pg, vol = 0, objstore.VolumeID(7)
-	s := &stream{}
+	s := &lease.Stream{}
 	request := func(op locks.Op, owner uint64) locks.Request {
 		return locks.Request{Op: op, Ino: objstore.VolumeRoot(vol), Lock: locks.Lock{Owner: locks.Owner{ID: owner}, Write: true}}
 	}

@@ -114,7 +114,7 @@ func (all *presences) prune(unused time.Duration) {
 
 // beginUse precedes each request that makes the leader track a volume.
 func (c *Client) beginUse(ctx context.Context, v objstore.VolumeID) (done func(), _ error) {
-	if v == objstore.RootVolume || !c.cache.on.Load() || objstore.Peeks(ctx) {
+	if v == objstore.RootVolume || !c.cache.Enabled() || objstore.Peeks(ctx) {
 		return func() {}, nil
 	}
 	all := &c.present
@@ -155,7 +155,7 @@ func (c *Client) releaseIfIdle(push *objstore.Push, from *stream, to Watcher) bo
 	}
 	// Only the leader's invalidations show that it tracks the volume, for example after a failover.
 	tracked := !push.Notice && (len(push.Events) == 0 || push.Events[0].Kind != objstore.Purged)
-	cacheUse := c.cache.usedAt(v)
+	cacheUse := c.cache.LastUse(v)
 	all.mu.Lock()
 	p, now := all.of(v), time.Now()
 	idle := p.inFlight == 0 && !p.releasing && (p.releasedAt.IsZero() || tracked) &&
@@ -184,7 +184,7 @@ func (c *Client) release(v objstore.VolumeID, p *presence, requests uint64, to W
 		return false
 	}
 	only := func(other objstore.VolumeID) bool { return other == v }
-	c.cache.void(only)
+	c.cache.Invalidate(v)
 	to.Void(only, false)
 	if dropper.DropCaches(c.life, v) != nil || c.locks.usedIn(v) {
 		return false
@@ -214,7 +214,7 @@ func (c *Client) release(v objstore.VolumeID, p *presence, requests uint64, to W
 // its next request, which makes the leader refuse a release that arrives late.
 func (c *Client) sendRelease(v objstore.VolumeID) error {
 	pg := c.group(v)
-	turn, from := c.locks.turnOf(pg), c.under(pg)
+	turn, from := c.locks.turnOf(pg), c.current(pg)
 	if from == nil {
 		return objstore.Unavailable
 	}
@@ -232,16 +232,6 @@ func (c *Client) sendRelease(v objstore.VolumeID) error {
 		c.sayLocksAgain(pg)
 	}
 	return err
-}
-
-// usedAt returns when a volume's cache was last used, or the zero time.
-func (c *cache) usedAt(v objstore.VolumeID) time.Time {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if vc := c.vols[v]; vc != nil {
-		return vc.usedAt
-	}
-	return time.Time{}
 }
 
 // usedIn reports whether this client holds or grants locks in a volume.

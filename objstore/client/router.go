@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"pillarbox/objstore"
+	"pillarbox/objstore/client/internal/metacache"
 	"pillarbox/objstore/client/internal/routing"
 	"pillarbox/objstore/client/internal/writebehind"
 )
@@ -139,7 +140,7 @@ func (c *Client) apply(ctx context.Context, ch objstore.Change, p objstore.Promi
 	if err := c.awaitReclaim(ctx); err != nil {
 		return objstore.Result{}, err
 	}
-	if writebehind.Local(ch, p) && c.cache.startAcquire(vol) {
+	if writebehind.Local(ch, p) && c.cache.StartAcquire(vol) {
 		ctx = context.WithValue(ctx, pinKey{}, c.pinned(ctx, c.group(vol))) // the lease may expire meanwhile
 		if err := c.acquire(ctx, vol); err != nil {
 			return objstore.Result{}, err
@@ -152,11 +153,11 @@ func (c *Client) apply(ctx context.Context, ch objstore.Change, p objstore.Promi
 	if err != nil {
 		return objstore.Result{}, err
 	}
-	var q question
+	var q metacache.Ticket
 	if purge, ok := ch.(objstore.Purge); ok {
-		defer c.cache.purged(purge)
+		defer c.cache.Purged(purge)
 	} else {
-		q = c.cache.begin(vol)
+		q = c.cache.BeginChange(vol)
 	}
 	fences, term := c.pinned(ctx, req.Group()), c.Map().Site.Term
 	askLeader := askVolume[objstore.Result]
@@ -183,6 +184,6 @@ func (c *Client) apply(ctx context.Context, ch objstore.Change, p objstore.Promi
 		req.RequireCommit()
 		r, err = askLeader(ctx, c, vol, attempt)
 	}
-	c.cache.changed(q, c.under(req.Group()), ch, r, err)
+	c.cache.EndChange(q, c.under(req.Group()), ch, r, err)
 	return req.Finish(r, err), err
 }

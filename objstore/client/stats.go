@@ -1,25 +1,9 @@
 package client
 
-// Kinds of what the cache keeps.
-const (
-	cachedNames = iota
-	cachedAttrs
-	cachedExtents
-	cachedKinds
-)
-
 // Found counts questions that the cache could answer, and those that it could not.
 type Found struct {
 	Hits   uint64 `json:"hits"`
 	Misses uint64 `json:"misses"`
-}
-
-func (f *Found) add(hit bool) {
-	if hit {
-		f.Hits++
-	} else {
-		f.Misses++
-	}
 }
 
 // Stats are how a client of a cluster is doing. The counts began with it; those of
@@ -47,10 +31,9 @@ func (c *Client) Stats() Stats {
 	q := c.queue.Stats()
 	s := Stats{Pushes: c.watch.pushes.Load(), LeasesLost: c.watch.lost.Load(), Made: q.Local, Asked: q.Remote, Recalls: q.Recalls}
 	s.Releases, s.Waits = c.present.releases.Load(), c.awaited.Load()+q.Waits
-	c.cache.mu.Lock()
-	s.Names, s.Attrs, s.Extents = c.cache.found[cachedNames], c.cache.found[cachedAttrs], c.cache.found[cachedExtents]
-	s.Bytes, s.MaxBytes = c.cache.size+c.cache.bodies.size, c.cache.max
-	c.cache.mu.Unlock()
+	cache := c.cache.Stats()
+	s.Names, s.Attrs, s.Extents = Found(cache.Names), Found(cache.Attrs), Found(cache.Extents)
+	s.Bytes, s.MaxBytes = cache.Bytes, cache.MaxBytes
 	e := c.now.Load()
 	s.Groups = e.Meta().PGs
 	if e.only != nil {

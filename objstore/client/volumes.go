@@ -192,9 +192,13 @@ func (c *Client) renameInRoot(ctx context.Context, ch objstore.Rename, p objstor
 // volume cannot do. The ctime is committed first: a cleanup job that found the new name with the
 // old ctime would delete the account too early.
 func (c *Client) touchAndRename(ctx context.Context, ch objstore.Rename, p objstore.Promise) (objstore.Result, error) {
-	names := []nameKey{{ch.OldParent, ch.OldName}}
+	type dirName struct {
+		dir  objstore.Ino
+		name string
+	}
+	names := []dirName{{ch.OldParent, ch.OldName}}
 	if ch.Exchange {
-		names = append(names, nameKey{ch.NewParent, ch.NewName})
+		names = append(names, dirName{ch.NewParent, ch.NewName})
 	}
 	for _, n := range names {
 		vol, err := c.volumeAt(ctx, n.dir, n.name)

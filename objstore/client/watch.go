@@ -11,8 +11,8 @@ import (
 
 	"pillarbox/internal/core/wait"
 	"pillarbox/objstore"
+	"pillarbox/objstore/client/internal/lease"
 	"pillarbox/objstore/client/internal/routing"
-	"pillarbox/objstore/client/internal/writebehind"
 	"pillarbox/objstore/locks"
 )
 
@@ -77,7 +77,7 @@ func (c *Client) SetWatcher(w Watcher) {
 	c.watch.mu.Lock()
 	defer c.watch.mu.Unlock()
 	c.watch.to = w
-	c.cache.on.Store(w != nil)
+	c.cache.SetEnabled(w != nil)
 	if w != nil {
 		c.start(func() { c.forgetIdle(w) })
 	}
@@ -96,7 +96,9 @@ func (c *Client) forgetIdle(to Watcher) {
 			continue
 		}
 		in := func(v objstore.VolumeID) bool { return idle[v] }
-		c.cache.void(in)
+		for v := range idle {
+			c.cache.Invalidate(v)
+		}
 		to.Void(in, false)
 		for pg, vols := range byPG {
 			err := c.toLeader(c.life, pg, func(ctx context.Context, osd OSD) error {
@@ -146,32 +148,13 @@ func (w *watches) holding(pg uint32) *holding {
 
 // stream is one with one OSD.
 type stream struct {
+	lease.Stream
 	osd   int
 	id    uint64
-	begun chan struct{} // closed when id is known, or it has ended
-	ended chan struct{}
+	begun chan struct{}  // closed when id is known, or it has ended
 	lost  map[uint32]int // under watches.mu: placement groups that it must be told anew what is known of, or another, and how often that came up
-	until atomic.Int64   // what it told is good, in nanoseconds since started
 
-	noRelease atomic.Bool        // the OSD is of a release that has no observers
-	noBundles atomic.Bool        // or no Prefetch
-	token     writebehind.Stream // see identity
-}
-
-// started is the zero of streams' times, which must not jump as the clock may.
-var started = time.Now()
-
-// leaseLeft is how long a client believes in its lease: less than the OSD does,
-// which counts from when it heard of it.
-const leaseLeft = objstore.LeaseTime * 8 / 10
-
-func (s *stream) beat(sent time.Time) { s.until.Store(int64(sent.Sub(started) + leaseLeft)) }
-
-// live says that the OSD tells of every change before others can know of it.
-func (s *stream) live() bool { return !s.over() && int64(time.Since(started)) < s.until.Load() }
-
-func (s *stream) over() bool {
-	return wait.Closed(s.ended)
+	noRelease atomic.Bool // the OSD is of a release that has no observers
 }
 
 // leased makes a question to the leader of a placement group one under a lease.
@@ -226,18 +209,26 @@ func (c *Client) learned(pg uint32, s *stream) {
 		return
 	}
 	h.learned = true
-	if h.from != s || s.over() || s.lost[pg] > 0 {
+	if h.from != s || s.Ended() || s.lost[pg] > 0 {
 		c.resumeLater([]uint32{pg})
 	}
 }
 
 // under is the stream that what a placement group's leader answers is good by;
 // nil: there is none.
-func (c *Client) under(pg uint32) *stream {
+func (c *Client) under(pg uint32) *lease.Stream {
+	if s := c.current(pg); s != nil {
+		return &s.Stream
+	}
+	return nil
+}
+
+// current is under, with the state that belongs to the session.
+func (c *Client) current(pg uint32) *stream {
 	c.watch.mu.Lock()
 	defer c.watch.mu.Unlock()
 	h := c.watch.held[pg]
-	if h == nil || h.from == nil || !h.learned || h.from.lost[pg] > 0 || !h.from.live() {
+	if h == nil || h.from == nil || !h.learned || h.from.lost[pg] > 0 || !h.from.Live() {
 		return nil
 	}
 	return h.from
@@ -247,7 +238,7 @@ func (c *Client) under(pg uint32) *stream {
 // have changed it without this client knowing.
 func (c *Client) Leased(v objstore.VolumeID) bool {
 	e := c.now.Load()
-	return e.only != nil || !c.cache.on.Load() || c.under(c.group(v)) != nil
+	return e.only != nil || !c.cache.Enabled() || c.under(c.group(v)) != nil
 }
 
 // Loan is the number of the loan by which this client alone knows a volume; 0: there is none. Others learn
@@ -334,7 +325,7 @@ func (c *Client) resume(ctx context.Context, pg uint32, s *stream, w Watchable, 
 		if len(vols) == said {
 			break
 		}
-		c.cache.void(in)
+		c.cache.InvalidateFunc(in)
 		to.Void(in, false)
 		if err := c.unseen(ctx, vols...); err != nil { // no volume has a loan without h.from
 			return err
@@ -365,7 +356,7 @@ func (c *Client) resume(ctx context.Context, pg uint32, s *stream, w Watchable, 
 		c.locks.found(in)
 	}
 	defer reportInterruption(to, in)
-	defer c.cache.void(in) // of what was kept under the stream of before
+	defer c.cache.InvalidateFunc(in) // of what was kept under the stream of before
 	c.watch.mu.Lock()
 	defer c.watch.mu.Unlock()
 	if !known && learned {
@@ -399,7 +390,7 @@ func (c *Client) stream(ctx context.Context, id int, w Watchable) (*stream, erro
 	c.watch.mu.Lock()
 	s := c.watch.streams[id]
 	if s == nil {
-		s = &stream{osd: id, begun: make(chan struct{}), ended: make(chan struct{}), lost: map[uint32]int{}}
+		s = &stream{osd: id, begun: make(chan struct{}), lost: map[uint32]int{}}
 		if !c.start(func() { c.follow(s, w) }) {
 			c.watch.mu.Unlock()
 			return nil, routing.ErrClosed
@@ -413,7 +404,7 @@ func (c *Client) stream(ctx context.Context, id int, w Watchable) (*stream, erro
 	if err := wait.For(ctx, s.begun); err != nil {
 		return nil, fmt.Errorf("%w: %w", objstore.Unavailable, err)
 	}
-	if s.over() {
+	if s.Ended() {
 		return nil, fmt.Errorf("osd.%d does not send invalidations: %w", id, objstore.Unavailable)
 	}
 	return s, nil
@@ -425,7 +416,7 @@ func (c *Client) follow(s *stream, w Watchable) {
 	c.watch.mu.Lock()
 	to := c.watch.to
 	c.watch.mu.Unlock()
-	s.beat(time.Now())
+	s.Renew(time.Now())
 	err := w.Watch(c.streaming, c.session.ID, Watching{
 		End: c.active,
 		Begun: func(id uint64) {
@@ -435,11 +426,11 @@ func (c *Client) follow(s *stream, w Watchable) {
 			s.id = id
 			begun()
 		},
-		Beat: s.beat,
+		Beat: s.Renew,
 		Push: func(p objstore.Push, ack func(objstore.Ack)) {
 			c.watch.pushes.Add(1)
 			if !p.Notice {
-				c.cache.told(&p, s)
+				c.cache.Notify(&p, &s.Stream)
 			}
 			if len(p.Events) == 0 { // another client wants the delegation
 				releasing := c.releaseIfIdle(&p, s, to)
@@ -450,7 +441,7 @@ func (c *Client) follow(s *stream, w Watchable) {
 			c.releaseIfIdle(&p, s, to)
 		},
 		Recall: func(v objstore.VolumeID, number uint64, back func([]locks.Held)) {
-			c.start(func() { c.returnDelegation(v, loan{s, number}, back) })
+			c.start(func() { c.returnDelegation(v, loan{&s.Stream, number}, back) })
 		},
 		Lost: func(pgs []uint32) {
 			c.watch.mu.Lock()
@@ -464,7 +455,7 @@ func (c *Client) follow(s *stream, w Watchable) {
 		},
 	})
 	c.watch.mu.Lock()
-	close(s.ended)
+	s.End()
 	if c.watch.streams[s.osd] == s {
 		delete(c.watch.streams, s.osd)
 	}
@@ -498,7 +489,7 @@ func (c *Client) void(to Watcher, pgs []uint32) {
 		return
 	}
 	in := func(v objstore.VolumeID) bool { return slices.Contains(pgs, c.group(v)) }
-	c.cache.void(in)
+	c.cache.InvalidateFunc(in)
 	to.Void(in, false)
 	reportInterruption(to, in)
 }

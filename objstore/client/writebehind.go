@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"pillarbox/objstore"
+	"pillarbox/objstore/client/internal/lease"
 	"pillarbox/objstore/client/internal/routing"
 	"pillarbox/objstore/client/internal/writebehind"
 	"pillarbox/objstore/locks"
@@ -24,32 +25,24 @@ func newQueue(c *Client, meta *objstore.Pool) *writebehind.Queue {
 // queueEnv implements the interfaces through which the write-behind queue sees the client.
 type queueEnv struct{ c *Client }
 
-func (e queueEnv) Group(v objstore.VolumeID) uint32     { return e.c.group(v) }
-func (e queueEnv) Turn(pg uint32) uint64                { return e.c.locks.turnOf(pg) }
-func (e queueEnv) Stream(pg uint32) *writebehind.Stream { return e.c.under(pg).identity() }
+func (e queueEnv) Group(v objstore.VolumeID) uint32 { return e.c.group(v) }
+func (e queueEnv) Turn(pg uint32) uint64            { return e.c.locks.turnOf(pg) }
+func (e queueEnv) Stream(pg uint32) *lease.Stream   { return e.c.under(pg) }
 
 func (e queueEnv) Fenced(ctx context.Context, pg uint32) bool {
 	return e.c.pinned(ctx, pg) != e.c.fences(pg)
 }
 
-func (e queueEnv) Execute(s *writebehind.Stream, nextID uint64, ch objstore.Change, now int64) (volume.Foreseen, error) {
-	return e.c.cache.foresee(s, nextID, ch, now)
+func (e queueEnv) Execute(s *lease.Stream, nextID uint64, ch objstore.Change, now int64) (volume.Foreseen, error) {
+	return e.c.cache.Execute(s, nextID, ch, now)
 }
 
 func (e queueEnv) Invalidate(vol objstore.VolumeID) {
-	e.c.cache.void(func(v objstore.VolumeID) bool { return v == vol })
+	e.c.cache.Invalidate(vol)
 }
 
 func (e queueEnv) ToLeader(ctx context.Context, pg uint32, op func(context.Context, writebehind.Leader) error) error {
 	return e.c.toLeader(ctx, pg, func(ctx context.Context, osd OSD) error { return op(ctx, osd) })
-}
-
-// identity returns the queue's name for a stream, or nil for nil.
-func (s *stream) identity() *writebehind.Stream {
-	if s == nil {
-		return nil
-	}
-	return &s.token
 }
 
 // returnDelegation handles a recall. When the leader has all changes of the volume, it passes
@@ -62,14 +55,14 @@ func (c *Client) returnDelegation(v objstore.VolumeID, l loan, back func([]locks
 		return
 	}
 	c.queue.Revoke(v)
-	c.cache.recalled(v)
+	c.cache.Recalled(v)
 	for backoff := (routing.Backoff{}); ; {
 		e := c.now.Load()
 		if c.queue.Flush(c.life, v) == nil {
 			back(c.locks.giveBack(v, l))
 			return
 		}
-		if l.under.over() || !backoff.Wait(c.life, e.View) {
+		if l.under.Ended() || !backoff.Wait(c.life, e.View) {
 			return // the reclaim on the next stream returns the delegation
 		}
 	}

@@ -5,8 +5,11 @@ import (
 	"log/slog"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"pillarbox/objstore"
+	"pillarbox/objstore/client/internal/lease"
+	"pillarbox/objstore/client/internal/metacache"
 	"pillarbox/objstore/client/internal/writebehind"
 	"pillarbox/objstore/volume"
 )
@@ -14,14 +17,14 @@ import (
 // stalledLeader surrounds a queue. It receives a batch only when proceed is closed.
 type stalledLeader struct {
 	queueEnv
-	stream  writebehind.Stream
+	stream  lease.Stream
 	proceed chan struct{}
 }
 
-func (l *stalledLeader) Stream(uint32) *writebehind.Stream  { return &l.stream }
+func (l *stalledLeader) Stream(uint32) *lease.Stream        { return &l.stream }
 func (l *stalledLeader) Sync(context.Context, uint32) error { return nil }
 
-func (l *stalledLeader) Execute(*writebehind.Stream, uint64, objstore.Change, int64) (volume.Foreseen, error) {
+func (l *stalledLeader) Execute(*lease.Stream, uint64, objstore.Change, int64) (volume.Foreseen, error) {
 	return volume.Foreseen{}, nil
 }
 
@@ -41,9 +44,9 @@ func TestReadBesideAChangeIsNotCached(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const vol = 7
 		ctx, ch := t.Context(), objstore.SetAttr{Ino: objstore.VolumeRoot(vol)}
-		c := &Client{}
+		c := &Client{cache: metacache.New(1 << 20)}
 		c.layout.Store(layoutOf(&objstore.Pool{PGs: 1}))
-		c.cache.on.Store(true)
+		c.cache.SetEnabled(true)
 		leader := &stalledLeader{queueEnv: queueEnv{c}, proceed: make(chan struct{})}
 		c.queue = writebehind.New(ctx, writebehind.Config{
 			InitialGroups: 1, Session: leader, Cache: leader, Router: leader, Log: slog.New(slog.DiscardHandler),
@@ -59,7 +62,7 @@ func TestReadBesideAChangeIsNotCached(t *testing.T) {
 			t.Fatalf("the change was not executed locally: %v", err)
 		}
 
-		asked := make(chan question, 1)
+		asked := make(chan metacache.Ticket, 1)
 		go func() {
 			q, err := c.question(ctx, ch.Ino)
 			if err != nil {
@@ -71,10 +74,12 @@ func TestReadBesideAChangeIsNotCached(t *testing.T) {
 		if len(asked) > 0 {
 			t.Error("the read did not wait for the unsent change")
 		}
-		c.cache.begin(vol)
+		c.cache.BeginChange(vol)
 		close(leader.proceed)
-		if q := <-asked; q.gen == q.of.gen {
-			t.Error("the leader's response would be cached")
+		leader.stream.Renew(time.Now())
+		c.cache.StoreAttr(<-asked, &leader.stream, objstore.Attr{Ino: ch.Ino})
+		if _, cached := c.cache.Attr(ch.Ino); cached {
+			t.Error("the leader's response is cached")
 		}
 	})
 }

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"pillarbox/objstore"
+	"pillarbox/objstore/client/internal/lease"
 	"pillarbox/objstore/volume"
 )
 
@@ -37,7 +38,7 @@ const modelVolumes = 3 // numbered from 1
 
 type modelGroup struct {
 	turn    uint64
-	stream  *Stream
+	stream  *lease.Stream
 	fences  int
 	leaders int  // failovers so far
 	serving bool // the client has reclaimed from the current leader
@@ -114,13 +115,13 @@ func (m *model) Group(v objstore.VolumeID) uint32 {
 	return locked(m, func() uint32 { return m.groupOf(v) })
 }
 func (m *model) Turn(pg uint32) uint64 { return locked(m, func() uint64 { return m.groups[pg].turn }) }
-func (m *model) Stream(pg uint32) *Stream {
-	return locked(m, func() *Stream { return m.groups[pg].stream })
+func (m *model) Stream(pg uint32) *lease.Stream {
+	return locked(m, func() *lease.Stream { return m.groups[pg].stream })
 }
 func (m *model) Fenced(context.Context, uint32) bool { return false }
 func (m *model) Invalidate(objstore.VolumeID)        {}
 
-func (m *model) Execute(_ *Stream, nextID uint64, ch objstore.Change, _ int64) (f volume.Foreseen, _ error) {
+func (m *model) Execute(_ *lease.Stream, nextID uint64, ch objstore.Change, _ int64) (f volume.Foreseen, _ error) {
 	if m.intN(8) == 0 {
 		return f, volume.ErrUnknown
 	}
@@ -195,7 +196,7 @@ func (m *model) reclaim(ctx context.Context, pg uint32) (leased context.Context,
 		if err != nil {
 			return objstore.Elsewhere
 		}
-		g.serving, g.stream = true, &Stream{}
+		g.serving, g.stream = true, &lease.Stream{}
 		return nil
 	})
 }

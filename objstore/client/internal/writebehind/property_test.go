@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"pillarbox/objstore"
+	"pillarbox/objstore/client/internal/lease"
 )
 
 // TestQueueUnderFaults runs concurrent writers through failovers, recalls, splits, lost responses
@@ -183,7 +184,7 @@ func TestDelegationStates(t *testing.T) {
 			inFlight          []*request
 			abandoned         []*request // the leader may still execute these
 			nextID, leaderAck = uint64(2), uint64(0)
-			stream            = &Stream{}
+			stream            = &lease.Stream{}
 		)
 		execute := func(req *request) {
 			leaderAck, req.executed = max(leaderAck, req.ack), true

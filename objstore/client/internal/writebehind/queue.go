@@ -8,14 +8,9 @@ import (
 	"sync/atomic"
 
 	"pillarbox/objstore"
+	"pillarbox/objstore/client/internal/lease"
 	"pillarbox/objstore/volume"
 )
-
-// Stream identifies a notification stream by its address. A delegation is valid only on the
-// stream under which it was granted.
-type Stream struct {
-	_ byte // zero-size values can share an address
-}
 
 // Session is the client's view of its leases. The Queue may call it with its mutex held.
 type Session interface {
@@ -24,7 +19,7 @@ type Session interface {
 	// Turn returns a group's current turn.
 	Turn(pg uint32) uint64
 	// Stream returns the live stream of a group's leader, or nil.
-	Stream(pg uint32) *Stream
+	Stream(pg uint32) *lease.Stream
 	// Fenced reports whether ctx belongs to a lease that has expired.
 	Fenced(ctx context.Context, pg uint32) bool
 }
@@ -33,7 +28,7 @@ type Session interface {
 type Cache interface {
 	// Execute applies a change to metadata that was cached under a stream. It returns
 	// volume.ErrUnknown if only the leader can execute the change.
-	Execute(s *Stream, nextID uint64, ch objstore.Change, now int64) (volume.Foreseen, error)
+	Execute(s *lease.Stream, nextID uint64, ch objstore.Change, now int64) (volume.Foreseen, error)
 	// Invalidate drops the metadata of a volume.
 	Invalidate(objstore.VolumeID)
 }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"pillarbox/objstore"
+	"pillarbox/objstore/client/internal/lease"
 	"pillarbox/objstore/volume"
 )
 
@@ -19,7 +20,7 @@ const distantFile, distantNext = objstore.Ino(2), 3
 
 func (distantLeader) Invalidate(objstore.VolumeID) {}
 
-func (distantLeader) Execute(*Stream, uint64, objstore.Change, int64) (f volume.Foreseen, _ error) {
+func (distantLeader) Execute(*lease.Stream, uint64, objstore.Change, int64) (f volume.Foreseen, _ error) {
 	f.Attr.Ino, f.Next = distantFile, distantNext
 	return f, nil
 }
@@ -44,7 +45,7 @@ func (distantLeader) ApplyMade(_ context.Context, _ uint32, _ objstore.Request, 
 }
 
 func acquire(m *model) {
-	m.groups[0].stream = &Stream{}
+	m.groups[0].stream = &lease.Stream{}
 	r, err := m.q.BeginAcquire(m.t.Context(), 1)
 	if err != nil {
 		m.t.Fatal(err)

@@ -3,6 +3,7 @@ package writebehind
 import (
 	"pillarbox/internal/core/invariant"
 	"pillarbox/objstore"
+	"pillarbox/objstore/client/internal/lease"
 )
 
 // This file has the transitions of both state machines in the package comment.
@@ -87,9 +88,9 @@ var delegationTransitions = [delegationStates][events]delegationState{
 // delegation is the client's right to execute the changes of one volume.
 type delegation struct {
 	state     delegationState
-	stream    *Stream // on which it is valid, in the state delegated
-	number    uint64  // see Queue.Delegation; 0 before the first confirm
-	nextID    uint64  // the volume's next free ID, in the states offered and delegated
+	stream    *lease.Stream // on which it is valid, in the state delegated
+	number    uint64        // see Queue.Delegation; 0 before the first confirm
+	nextID    uint64        // the volume's next free ID, in the states offered and delegated
 	recalling bool
 	inFlight  int    // requests that the leader executes
 	inDoubt   uint64 // the highest request number with an unknown outcome
@@ -103,7 +104,7 @@ func (d *delegation) fire(e event) {
 }
 
 // heldOn reports whether the delegation is valid on a stream.
-func (d *delegation) heldOn(s *Stream) bool { return d.state == delegated && d.stream == s }
+func (d *delegation) heldOn(s *lease.Stream) bool { return d.state == delegated && d.stream == s }
 
 // beginRequest counts a request that the leader is to execute.
 func (d *delegation) beginRequest() {
@@ -121,7 +122,7 @@ type response struct {
 	seq, ack uint64 // as last sent
 	nextID   uint64 // objstore.Result.Next
 	err      error
-	stream   *Stream // nil if none is live
+	stream   *lease.Stream // nil if none is live
 }
 
 // endRequest derives the events from a response.

@@ -1,4 +1,4 @@
-package client
+package metacache
 
 import (
 	"fmt"
@@ -7,13 +7,13 @@ import (
 	"time"
 
 	"pillarbox/objstore"
+	"pillarbox/objstore/client/internal/lease"
 )
 
-func newCache(max int64) (*cache, *stream) {
-	c := &cache{max: max}
-	c.on.Store(true)
-	s := &stream{begun: make(chan struct{}), ended: make(chan struct{})}
-	s.beat(time.Now().Add(time.Hour))
+func newCache(max int64) (*Cache, *lease.Stream) {
+	c, s := New(max), &lease.Stream{}
+	c.SetEnabled(true)
+	s.Renew(time.Now().Add(time.Hour))
 	return c, s
 }
 
@@ -22,13 +22,13 @@ func mailName(i int) string {
 	return fmt.Sprintf("1732826400.M%06dP1234.mx1.example.org,S=12345,W=12543:2,S", i)
 }
 
-// look puts what a look at one message leaves into the cache.
-func look(c *cache, s *stream, vol objstore.VolumeID, i int) {
+// look caches the responses to a stat and a read of one message.
+func look(c *Cache, s *lease.Stream, vol objstore.VolumeID, i int) {
 	dir, ino := objstore.VolumeRoot(vol), objstore.MakeIno(vol, uint64(i+2))
-	q := c.ask(vol)
-	c.looked(q, s, dir, mailName(i), objstore.DirEntry{Ino: ino, Attr: &objstore.Attr{Ino: ino}}, false)
-	c.keepExtents(q, s, ino, span{hi: 1 << 20, list: []objstore.Extent{{Kind: objstore.Resident}}})
-	c.looked(q, s, dir, mailName(i)+"T", objstore.DirEntry{}, true)
+	q := c.BeginRead(vol)
+	c.StoreLookup(q, s, dir, mailName(i), objstore.DirEntry{Ino: ino, Attr: &objstore.Attr{Ino: ino}}, false)
+	c.storeExtents(q, s, ino, Span{hi: 1 << 20, list: []objstore.Extent{{Kind: objstore.Resident}}})
+	c.StoreLookup(q, s, dir, mailName(i)+"T", objstore.DirEntry{}, true)
 }
 
 func heapInUse() int64 {
@@ -39,8 +39,7 @@ func heapInUse() int64 {
 	return int64(m.HeapAlloc)
 }
 
-// TestCacheMemory looks at more than may be kept, in few accounts and in many:
-// memory stays below the bound.
+// Memory stays within the limit, with few large accounts and with many small ones.
 func TestCacheMemory(t *testing.T) {
 	const max = 8 << 20
 	for _, perVolume := range []int{1, 20, 10_000} {
@@ -57,7 +56,7 @@ func TestCacheMemory(t *testing.T) {
 			t.Errorf("%d messages an account: %d bytes are counted", perVolume, c.size)
 		}
 		sum := int64(0)
-		for _, vc := range c.vols {
+		for _, vc := range c.volumes {
 			sum += vc.size
 		}
 		if sum != c.size {
@@ -68,18 +67,17 @@ func TestCacheMemory(t *testing.T) {
 	}
 }
 
-// TestForgottenDuringChange: an account is forgotten while a change in it is under
-// way, and an answer from before the change comes since.
-func TestForgottenDuringChange(t *testing.T) {
+// An account is dropped while a change is in flight, and then a response from before the change arrives.
+func TestInvalidationDuringChange(t *testing.T) {
 	const vol = 7
 	c, s := newCache(1 << 20)
 	dir, ino := objstore.VolumeRoot(vol), objstore.MakeIno(vol, 2)
-	change := c.begin(vol)
-	c.void(func(objstore.VolumeID) bool { return true })
-	q := c.ask(vol)
-	c.looked(q, s, dir, "mail", objstore.DirEntry{Ino: ino, Attr: &objstore.Attr{Ino: ino}}, false)
-	c.changed(change, s, objstore.Remove{Parent: dir, Name: "mail"}, objstore.Result{Attr: objstore.Attr{Ino: ino}}, nil)
-	if e, _, ok := c.lookup(dir, "mail"); ok && e.Ino == ino {
+	change := c.BeginChange(vol)
+	c.InvalidateFunc(func(objstore.VolumeID) bool { return true })
+	q := c.BeginRead(vol)
+	c.StoreLookup(q, s, dir, "mail", objstore.DirEntry{Ino: ino, Attr: &objstore.Attr{Ino: ino}}, false)
+	c.EndChange(change, s, objstore.Remove{Parent: dir, Name: "mail"}, objstore.Result{Attr: objstore.Attr{Ino: ino}}, nil)
+	if e, _, ok := c.Lookup(dir, "mail"); ok && e.Ino == ino {
 		t.Error("a name that was removed is known")
 	}
 }
@@ -90,13 +88,13 @@ func TestRefusedRemoval(t *testing.T) {
 	c, s := newCache(1 << 20)
 	dir, ino := objstore.VolumeRoot(vol), objstore.MakeIno(vol, 2)
 	entry := objstore.DirEntry{Name: "box", Ino: ino, Type: objstore.ModeDir, Attr: &objstore.Attr{Ino: ino, Mode: objstore.ModeDir}}
-	c.listed(c.ask(vol), s, dir, listing{names: []objstore.DirEntry{entry}, ends: true})
-	if _, absent, ok := c.lookup(dir, "none"); !absent || !ok {
+	c.StoreListing(c.BeginRead(vol), s, dir, Listing{Entries: []objstore.DirEntry{entry}, Last: true})
+	if _, absent, ok := c.Lookup(dir, "none"); !absent || !ok {
 		t.Fatalf("a name that is not in a whole listing: absent %v, known %v", absent, ok)
 	}
 	change := objstore.Remove{Parent: dir, Name: "box", Dir: true}
-	c.changed(c.begin(vol), s, change, objstore.Result{}, objstore.NotEmpty)
-	if _, absent, _ := c.lookup(dir, "box"); absent {
+	c.EndChange(c.BeginChange(vol), s, change, objstore.Result{}, objstore.NotEmpty)
+	if _, absent, _ := c.Lookup(dir, "box"); absent {
 		t.Error("a directory that could not be removed is taken to be gone")
 	}
 }

@@ -1,57 +1,57 @@
-package client
+package metacache
 
 import (
 	"math"
 	"slices"
 
 	"pillarbox/objstore"
-	"pillarbox/objstore/client/internal/writebehind"
+	"pillarbox/objstore/client/internal/lease"
 	"pillarbox/objstore/volume"
 )
 
-// known is what is kept of a volume, for those who work changes out. Under the cache's mu.
-type known struct{ *cachedVolume }
+// cachedState presents a volume's cache to volume.Foresee. It needs the mutex.
+type cachedState struct{ *volumeCache }
 
 // Attr implements volume.Known.
-func (k known) Attr(ino objstore.Ino) (objstore.Attr, bool) {
+func (k cachedState) Attr(ino objstore.Ino) (objstore.Attr, bool) {
 	a, ok := k.attrs[ino]
 	return a.Attr, ok
 }
 
 // Entry implements volume.Known.
-func (k known) Entry(dir objstore.Ino, name string) (ino objstore.Ino, typ uint32, ok bool) {
+func (k cachedState) Entry(dir objstore.Ino, name string) (ino objstore.Ino, typ uint32, ok bool) {
 	key := nameKey{dir, name}
 	if e, ok := k.names[key]; ok {
 		return e.Ino, e.Type, true
 	}
 	if _, ok = k.absent[key]; !ok {
-		_, ok = k.whole[dir]
+		_, ok = k.complete[dir]
 	}
-	return 0, 0, ok || k.sets[dir].lacks(name)
+	return 0, 0, ok || k.nameSets[dir].excludes(name)
 }
 
 // Cookie implements volume.KnownCookies.
-func (k known) Cookie(dir objstore.Ino, name string) uint64 {
+func (k cachedState) Cookie(dir objstore.Ino, name string) uint64 {
 	return k.names[nameKey{dir, name}].Cookie
 }
 
 // Extents implements volume.Known.
-func (k known) Extents(ino objstore.Ino) ([]objstore.Extent, bool) {
+func (k cachedState) Extents(ino objstore.Ino) ([]objstore.Extent, bool) {
 	size := k.attrs[ino].Size
 	s, ok := k.spans[ino]
 	return s.list, size == 0 || ok && s.lo == 0 && s.hi >= size
 }
 
-// foresee works out a change of a volume that is lent to this client, and takes it in. ErrUnknown: only
-// the leader can.
-func (c *cache) foresee(from *writebehind.Stream, next uint64, ch objstore.Change, now int64) (f volume.Foreseen, err error) {
+// Execute applies a change to a delegated volume that was cached under a stream. The volume's next
+// free ID is nextID. Execute fails with volume.ErrUnknown if only the leader can apply the change.
+func (c *Cache) Execute(stream *lease.Stream, nextID uint64, ch objstore.Change, now int64) (f volume.Foreseen, err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	vc := c.good(ch.Volume())
-	if vc == nil || vc.from.identity() != from {
+	vc := c.leased(ch.Volume())
+	if vc == nil || vc.stream != stream {
 		return f, volume.ErrUnknown
 	}
-	if f, err = volume.Foresee(known{vc}, next, ch, now); err != nil {
+	if f, err = volume.Foresee(cachedState{vc}, nextID, ch, now); err != nil {
 		return f, err
 	}
 	events := objstore.EventsOf(ch, f.Result)
@@ -59,13 +59,13 @@ func (c *cache) foresee(from *writebehind.Stream, next uint64, ch objstore.Chang
 		return f, volume.ErrUnknown
 	}
 	vc.gen++
-	vc.tracked++
-	lists, before := vc.completeLists(ch), vc.spans[f.Attr.Ino]
-	c.touched(vc, events, 0, follows(ch, f.Result))
-	c.madeHere(vc, events)
-	c.became(vc, ch, f.Result)
-	if follows(ch, f.Result) {
-		c.editLists(vc, lists, f.Listings)
+	vc.trackedSteps++
+	lists, before := vc.completeListings(ch), vc.spans[f.Attr.Ino]
+	c.invalidateEvents(vc, events, 0, namesKnown(ch, f.Result))
+	c.addLocalNames(vc, events)
+	c.storeResult(vc, ch, f.Result)
+	if namesKnown(ch, f.Result) {
+		c.editListings(vc, lists, f.Listings)
 	}
 	if f.OrphanAttr.Ino != 0 { // it may still be open
 		c.setAttr(vc, f.OrphanAttr, 0)
@@ -73,7 +73,7 @@ func (c *cache) foresee(from *writebehind.Stream, next uint64, ch objstore.Chang
 	rewritten := func(ino objstore.Ino, written []objstore.Extent) {
 		bodies := before.bodies.afterWrite(written, f.Chunks, f.Extents)
 		c.bodies.remove(before.bodies)
-		c.setSpan(vc, ino, span{0, math.MaxUint64, f.Extents, bodies})
+		c.setSpan(vc, ino, Span{0, math.MaxUint64, f.Extents, bodies})
 		c.outdateLoad(ino)
 	}
 	switch ch := ch.(type) {
@@ -88,6 +88,6 @@ func (c *cache) foresee(from *writebehind.Stream, next uint64, ch objstore.Chang
 	case objstore.Create, objstore.Link, objstore.Remove, objstore.Rename, objstore.SetXattr:
 		// These change no extents.
 	}
-	c.bound()
+	c.evict()
 	return f, nil
 }

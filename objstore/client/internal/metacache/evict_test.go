@@ -1,40 +1,41 @@
-package client
+package metacache
 
 import (
 	"fmt"
 	"testing"
 
 	"pillarbox/objstore"
+	"pillarbox/objstore/client/internal/lease"
 	"pillarbox/test/harness"
 )
 
 // resolve looks up domain/account as Client.Lookup does, and counts the requests it would send.
-func resolve(c *cache, s *stream, account int) (requests int) {
+func resolve(c *Cache, s *lease.Stream, account int) (requests int) {
 	root := objstore.VolumeRoot(objstore.RootVolume)
 	domain := objstore.MakeIno(objstore.RootVolume, uint64(2+account%50))
 	home := objstore.VolumeRoot(objstore.RootVolume + 1 + objstore.VolumeID(account))
 	step := func(dir objstore.Ino, name string, e objstore.DirEntry) {
-		if _, _, ok := c.lookup(dir, name); !ok {
+		if _, _, ok := c.Lookup(dir, name); !ok {
 			requests++
-			c.looked(c.ask(objstore.RootVolume), s, dir, name, e, false)
+			c.StoreLookup(c.BeginRead(objstore.RootVolume), s, dir, name, e, false)
 		}
 	}
 	step(root, fmt.Sprint("domain", account%50), objstore.DirEntry{Ino: domain, Attr: &objstore.Attr{Ino: domain}})
 	step(domain, fmt.Sprint("user", account), objstore.DirEntry{Ino: home})
-	if _, ok := c.attr(home); !ok {
+	if _, ok := c.Attr(home); !ok {
 		requests++
-		c.gotAttr(c.ask(home.Volume()), s, objstore.Attr{Ino: home})
+		c.StoreAttr(c.BeginRead(home.Volume()), s, objstore.Attr{Ino: home})
 	}
 	return requests
 }
 
 func TestActiveAccountsStayCached(t *testing.T) {
 	const limit, active, others = 4 << 20, 200, 40_000
-	for name, disturb := range map[string]func(c *cache, s *stream, i int){
-		"a scan of all accounts": func(c *cache, s *stream, i int) { resolve(c, s, active+i) },
-		"one growing account":    func(c *cache, s *stream, i int) { look(c, s, 1_000_000, i) },
-		"unknown recipients": func(c *cache, s *stream, i int) {
-			c.looked(c.ask(objstore.RootVolume), s, objstore.MakeIno(objstore.RootVolume, 2), mailName(i), objstore.DirEntry{}, true)
+	for name, disturb := range map[string]func(c *Cache, s *lease.Stream, i int){
+		"a scan of all accounts": func(c *Cache, s *lease.Stream, i int) { resolve(c, s, active+i) },
+		"one growing account":    func(c *Cache, s *lease.Stream, i int) { look(c, s, 1_000_000, i) },
+		"unknown recipients": func(c *Cache, s *lease.Stream, i int) {
+			c.StoreLookup(c.BeginRead(objstore.RootVolume), s, objstore.MakeIno(objstore.RootVolume, 2), mailName(i), objstore.DirEntry{}, true)
 		},
 	} {
 		c, s := newCache(limit)
@@ -54,7 +55,7 @@ func TestActiveAccountsStayCached(t *testing.T) {
 			t.Errorf("%s: active accounts were evicted", name)
 		}
 		var sum int64
-		for _, vc := range c.vols {
+		for _, vc := range c.volumes {
 			sum += vc.size
 		}
 		if sum != c.size {
@@ -67,24 +68,24 @@ func TestActiveAccountsStayCached(t *testing.T) {
 func TestEvictedAccountIsNotAbsent(t *testing.T) {
 	c, s := newCache(1 << 20)
 	root := objstore.VolumeRoot(objstore.RootVolume)
-	l := listing{ends: true}
+	l := Listing{Last: true}
 	for i := range 500 {
 		home := objstore.VolumeRoot(objstore.RootVolume + 1 + objstore.VolumeID(i))
-		l.names = append(l.names, objstore.DirEntry{Name: fmt.Sprint("listed", i), Ino: home, Cookie: uint64(10 + i)})
+		l.Entries = append(l.Entries, objstore.DirEntry{Name: fmt.Sprint("listed", i), Ino: home, Cookie: uint64(10 + i)})
 	}
-	c.listed(c.ask(objstore.RootVolume), s, root, l)
-	if _, absent, _ := c.lookup(root, "nobody"); !absent {
+	c.StoreListing(c.BeginRead(objstore.RootVolume), s, root, l)
+	if _, absent, _ := c.Lookup(root, "nobody"); !absent {
 		t.Fatal("the listing was not cached")
 	}
 	r := harness.Rand(t)
 	for i := range 10_000 {
 		resolve(c, s, 1000+i)
-		name := l.names[r.IntN(len(l.names))].Name
-		if _, absent, _ := c.lookup(root, name); absent {
+		name := l.Entries[r.IntN(len(l.Entries))].Name
+		if _, absent, _ := c.Lookup(root, name); absent {
 			t.Fatalf("after %d other accounts, %s is absent", i, name)
 		}
 	}
-	if _, _, ok := c.lookup(root, "listed0"); ok {
+	if _, _, ok := c.Lookup(root, "listed0"); ok {
 		t.Error("an unused account's name was never evicted")
 	}
 }

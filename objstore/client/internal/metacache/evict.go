@@ -1,4 +1,4 @@
-package client
+package metacache
 
 import (
 	"time"
@@ -15,17 +15,17 @@ const (
 	rootShare      = 8  // a full cache trims the root volume above 1/rootShare of its size
 )
 
-// use marks a volume as used now. The caller holds mu.
-func (c *cache) use(v objstore.VolumeID, vc *cachedVolume) {
+// use marks a volume as used now.
+func (c *Cache) use(v objstore.VolumeID, vc *volumeCache) {
 	c.uses++
 	vc.lastUse, vc.usedAt, c.latest = c.uses, time.Now(), v
 }
 
-// bound evicts until the cache is within its limit. The caller holds mu.
-func (c *cache) bound() {
-	for c.size+c.bodies.size > c.max && len(c.vols) > 0 {
+// evict drops entries until the cache is within its limit.
+func (c *Cache) evict() {
+	for c.size+c.bodies.size > c.max && len(c.volumes) > 0 {
 		// A trim walks the whole volume, so it waits until the volume has doubled.
-		if root := c.vols[objstore.RootVolume]; root != nil && root.size > max(c.max/rootShare, 2*root.trimmedSize) {
+		if root := c.volumes[objstore.RootVolume]; root != nil && root.size > max(c.max/rootShare, 2*root.trimmedSize) {
 			c.retain(root, c.activePaths(root))
 		} else {
 			c.drop(c.victim())
@@ -36,9 +36,9 @@ func (c *cache) bound() {
 // victim returns the volume of a random sample with the largest product of size and
 // idle time. The size matters because a busy account's cache grows without limit, and
 // would otherwise displace all quieter accounts. The root volume is the last resort.
-func (c *cache) victim() objstore.VolumeID {
+func (c *Cache) victim() objstore.VolumeID {
 	victim, worst, sampled := objstore.RootVolume, 0.0, 0
-	consider := func(v objstore.VolumeID, vc *cachedVolume) {
+	consider := func(v objstore.VolumeID, vc *volumeCache) {
 		if v == objstore.RootVolume || vc == nil {
 			return
 		}
@@ -46,8 +46,8 @@ func (c *cache) victim() objstore.VolumeID {
 			victim, worst = v, waste
 		}
 	}
-	consider(c.latest, c.vols[c.latest]) // it has probably just grown
-	for v, vc := range c.vols {
+	consider(c.latest, c.volumes[c.latest]) // it has probably just grown
+	for v, vc := range c.volumes {
 		consider(v, vc)
 		if sampled++; sampled == evictionSample {
 			break
@@ -57,14 +57,14 @@ func (c *cache) victim() objstore.VolumeID {
 }
 
 // activePaths returns the names in the root volume that lead to cached accounts.
-func (c *cache) activePaths(root *cachedVolume) map[nameKey]objstore.DirEntry {
+func (c *Cache) activePaths(root *volumeCache) map[nameKey]objstore.DirEntry {
 	paths := map[nameKey]objstore.DirEntry{}
 	nameOf := map[objstore.Ino]nameKey{}
 	var dirs []objstore.Ino
 	for k, e := range root.names {
 		if v := e.Ino.Volume(); v == objstore.RootVolume {
 			nameOf[e.Ino] = k
-		} else if c.vols[v] != nil {
+		} else if c.volumes[v] != nil {
 			paths[k], dirs = e, append(dirs, k.dir)
 		}
 	}
@@ -78,17 +78,17 @@ func (c *cache) activePaths(root *cachedVolume) map[nameKey]objstore.DirEntry {
 }
 
 // retain reduces a volume to some of its names, with the attributes of their inodes
-// and directories. It builds new maps, because maps do not shrink. The caller holds mu.
-func (c *cache) retain(vc *cachedVolume, names map[nameKey]objstore.DirEntry) {
+// and directories. It builds new maps, because maps do not shrink.
+func (c *Cache) retain(vc *volumeCache, names map[nameKey]objstore.DirEntry) {
 	// Results that are in flight may be older than the discarded entries.
 	vc.gen++
-	vc.answered = vc.gen
+	vc.lastStored = vc.gen
 
 	size := volumeCost
 	if vc.order.last != nil {
 		size += orderCost
 	}
-	attrs := map[objstore.Ino]knownAttr{}
+	attrs := map[objstore.Ino]versionedAttr{}
 	for k, e := range names {
 		size += nameCost + len(k.name)
 		for _, ino := range [...]objstore.Ino{k.dir, e.Ino} {
@@ -98,8 +98,18 @@ func (c *cache) retain(vc *cachedVolume, names map[nameKey]objstore.DirEntry) {
 		}
 	}
 	vc.names, vc.attrs = names, attrs
-	vc.absent, vc.spans, vc.whole = map[nameKey]struct{}{}, map[objstore.Ino]span{}, map[objstore.Ino]struct{}{}
-	vc.lists, vc.sets, vc.prefetched = nil, nil, nil
+	vc.absent, vc.spans, vc.complete = map[nameKey]struct{}{}, map[objstore.Ino]Span{}, map[objstore.Ino]struct{}{}
+	vc.listings, vc.nameSets, vc.prefetched = nil, nil, nil
 	c.grow(vc, size+attrCost*len(attrs)-int(vc.size))
 	vc.trimmedSize = vc.size
+}
+
+// LastUse returns when a volume's cache was last used, or the zero time.
+func (c *Cache) LastUse(v objstore.VolumeID) time.Time {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if vc := c.volumes[v]; vc != nil {
+		return vc.usedAt
+	}
+	return time.Time{}
 }

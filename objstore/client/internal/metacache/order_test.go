@@ -1,4 +1,4 @@
-package client
+package metacache
 
 import (
 	"fmt"
@@ -10,20 +10,20 @@ import (
 	"pillarbox/objstore"
 )
 
-// moment is the truth of a directory after a change.
+// moment is the leader's state of a directory after a change.
 type moment struct {
 	names map[string]objstore.Ino
 	attrs map[objstore.Ino]objstore.Attr
 }
 
-// history is a leader's: what it made of each change, by index.
+// history has the leader's state after each change, by log index.
 type history struct {
 	t    *testing.T
 	dir  objstore.Ino
 	text string
 	past []moment
 	next uint64          // inode
-	seen map[nameKey]int // how old what the client serves of a name, or of an inode, may be
+	seen map[nameKey]int // the oldest state of each name and inode that the cache may serve
 }
 
 func (h *history) now() moment { return h.past[len(h.past)-1] }
@@ -91,7 +91,7 @@ func (h *history) change(r *rand.Rand) (objstore.Change, objstore.Result, bool) 
 	return c, res, true
 }
 
-// check says that something served was true no earlier than the client may know.
+// check fails unless a served entry matches a state that the cache may still serve.
 func (h *history) check(what nameKey, same func(moment) bool) {
 	h.t.Helper()
 	for i := h.seen[what]; i < len(h.past); i++ {
@@ -100,10 +100,10 @@ func (h *history) check(what nameKey, same func(moment) bool) {
 			return
 		}
 	}
-	h.t.Fatalf("of %v was served what was not true since change %d of %d\n%s", what, h.seen[what], len(h.past)-1, h.text)
+	h.t.Fatalf("the served state of %v predates change %d of %d\n%s", what, h.seen[what], len(h.past)-1, h.text)
 }
 
-// heard notes that the client has heard of a change.
+// heard records that a change has reached the client.
 func (h *history) heard(index uint64) {
 	before, after := h.past[index-1], h.past[index]
 	for i := range 3 {
@@ -121,32 +121,31 @@ func (h *history) heard(index uint64) {
 func (h *history) see(what nameKey, index int) { h.seen[what] = max(h.seen[what], index) }
 
 // look checks all that the cache serves.
-func (h *history) look(c *cache) {
+func (h *history) look(c *Cache) {
 	h.t.Helper()
 	for i := range 3 {
 		k := nameKey{h.dir, fmt.Sprint("n", i)}
-		e, absent, ok := c.lookup(k.dir, k.name)
+		e, absent, ok := c.Lookup(k.dir, k.name)
 		if ok {
 			h.check(k, func(m moment) bool { return absent && m.names[k.name] == 0 || !absent && m.names[k.name] == e.Ino })
 		}
 	}
 	for i := uint64(1); i <= h.next; i++ {
 		ino := objstore.MakeIno(h.dir.Volume(), i)
-		if a, ok := c.attr(ino); ok {
+		if a, ok := c.Attr(ino); ok {
 			h.check(nameKey{dir: ino}, func(m moment) bool { return m.attrs[ino] == a })
 		}
 	}
 }
 
-// TestCacheOrder has changes of this client and of others, and answers to questions,
-// come in any order: what the cache serves is never older than a change that was
-// heard of, nor than what it served before.
-func TestCacheOrder(t *testing.T) { checkCacheOrder(t, func(*cache, *rand.Rand) {}) }
+// Results, invalidations and responses to reads arrive in any order. A served entry is never older
+// than a change that has reached the client, or than an entry that was served before.
+func TestCacheOrder(t *testing.T) { checkCacheOrder(t, func(*Cache, *rand.Rand) {}) }
 
 // The same holds when eviction discards part of a volume at any moment.
 func TestCacheOrderWithEviction(t *testing.T) {
-	checkCacheOrder(t, func(c *cache, r *rand.Rand) {
-		if vc := c.vols[7]; vc != nil && r.IntN(40) == 0 {
+	checkCacheOrder(t, func(c *Cache, r *rand.Rand) {
+		if vc := c.volumes[7]; vc != nil && r.IntN(40) == 0 {
 			names := maps.Clone(vc.names)
 			delete(names, nameKey{objstore.VolumeRoot(7), fmt.Sprint("n", r.IntN(3))})
 			c.retain(vc, names)
@@ -154,7 +153,7 @@ func TestCacheOrderWithEviction(t *testing.T) {
 	})
 }
 
-func checkCacheOrder(t *testing.T, evict func(*cache, *rand.Rand)) {
+func checkCacheOrder(t *testing.T, evict func(*Cache, *rand.Rand)) {
 	const runs = 1000
 	kept, listed := 0, 0
 	for seed := range uint64(runs) {
@@ -164,52 +163,55 @@ func checkCacheOrder(t *testing.T, evict func(*cache, *rand.Rand)) {
 		root := objstore.Attr{Ino: dir, Nlink: 2, Mode: objstore.ModeDir}
 		h := &history{t: t, dir: dir, next: 1, seen: map[nameKey]int{}, past: []moment{{map[string]objstore.Ino{}, map[objstore.Ino]objstore.Attr{dir: root}}}}
 		var coming []func()
-		asking := false // one question at a time: of two, the older answer may come later
+		asking := false // one read at a time, because the older of two responses may arrive later
 		answered := func(take func()) func() { asking = true; return func() { take(); asking = false } }
 		for range 60 {
 			switch what := r.IntN(9); {
-			case what < 2: // somebody else's
+			case what < 2: // another client's change
 				if ch, res, ok := h.change(r); ok {
 					p := objstore.Push{Volume: 7, Events: objstore.EventsOf(ch, res), Index: res.Index, Attrs: objstore.AttrsOf(res)}
 					coming = append(coming, func() {
-						c.told(&p, s)
-						h.text += fmt.Sprintf("told %d\n", p.Index)
+						c.Notify(&p, s)
+						h.text += fmt.Sprintf("invalidation %d\n", p.Index)
 						h.heard(p.Index)
 					})
 				}
-			case what < 4: // its own
-				q := c.begin(7)
+			case what < 4: // this client's change
+				q := c.BeginChange(7)
 				if ch, res, ok := h.change(r); ok {
 					coming = append(coming, func() {
-						c.changed(q, s, ch, res, nil)
+						c.EndChange(q, s, ch, res, nil)
 						h.text += fmt.Sprintf("result %d\n", res.Index)
 						h.heard(res.Index)
 					})
 				} else {
-					c.changed(q, s, objstore.Create{Parent: dir, Name: "n0"}, objstore.Result{}, objstore.Exist)
+					c.EndChange(q, s, objstore.Create{Parent: dir, Name: "n0"}, objstore.Result{}, objstore.Exist)
 				}
 			case what == 4 && !asking:
-				name, q := fmt.Sprint("n", r.IntN(3)), c.ask(7)
+				name, q := fmt.Sprint("n", r.IntN(3)), c.BeginRead(7)
 				m := h.now()
 				e := objstore.DirEntry{Ino: m.names[name]}
 				if a, ok := m.attrs[e.Ino]; ok {
 					e.Attr = &a
 				}
-				coming = append(coming, answered(func() { c.looked(q, s, dir, name, e, e.Ino == 0); h.text += fmt.Sprintf("looked %s %v\n", name, e) }))
+				coming = append(coming, answered(func() {
+					c.StoreLookup(q, s, dir, name, e, e.Ino == 0)
+					h.text += fmt.Sprintf("looked %s %v\n", name, e)
+				}))
 			case what == 5 && !asking:
-				q, a := c.ask(7), h.now().attrs[dir]
-				coming = append(coming, answered(func() { c.gotAttr(q, s, a); h.text += fmt.Sprintf("got %v\n", a) }))
+				q, a := c.BeginRead(7), h.now().attrs[dir]
+				coming = append(coming, answered(func() { c.StoreAttr(q, s, a); h.text += fmt.Sprintf("got %v\n", a) }))
 			case what == 6 && !asking:
-				q := c.ask(7)
-				q.of.sets = map[objstore.Ino]*nameSet{dir: {missed: missedMax}}
-				set, index := c.toList(q, dir), uint64(len(h.past)-1)
+				q := c.BeginRead(7)
+				q.vc.nameSets = map[objstore.Ino]*NameSet{dir: {misses: missesBeforeLoad}}
+				set, index := c.BeginNameSet(q, dir), uint64(len(h.past)-1)
 				var list []objstore.DirEntry
 				for name := range h.now().names {
 					list = append(list, objstore.DirEntry{Name: name})
 				}
 				coming = append(coming, answered(func() {
 					h.text += fmt.Sprintf("listed as of %d\n", index)
-					if c.gotNames(q, set, dir, s, list, index, "n0") {
+					if c.EndNameSet(q, set, dir, s, list, index, "n0") {
 						h.check(nameKey{dir, "n0"}, func(m moment) bool { return m.names["n0"] == 0 })
 					}
 				}))
@@ -221,10 +223,10 @@ func checkCacheOrder(t *testing.T, evict func(*cache, *rand.Rand)) {
 			evict(c, r)
 			h.look(c)
 		}
-		if a, ok := c.attr(dir); ok && a.Mtime > 0 {
+		if a, ok := c.Attr(dir); ok && a.Mtime > 0 {
 			kept++
 		}
-		if set := c.vols[7].sets[dir]; set != nil && set.listed {
+		if set := c.volumes[7].nameSets[dir]; set != nil && set.loaded {
 			listed++
 		}
 	}

@@ -1,0 +1,76 @@
+package metacache
+
+import (
+	"errors"
+	"fmt"
+	"testing"
+
+	"pillarbox/objstore"
+	"pillarbox/objstore/client/internal/lease"
+	"pillarbox/objstore/volume"
+)
+
+func cacheRoot(c *Cache, s *lease.Stream, v objstore.VolumeID) {
+	c.StoreAttr(c.BeginRead(v), s, objstore.Attr{Ino: objstore.VolumeRoot(v), Mode: objstore.ModeDir, Nlink: 2})
+}
+
+func rootCached(c *Cache, v objstore.VolumeID) bool {
+	_, ok := c.Attr(objstore.VolumeRoot(v))
+	return ok
+}
+
+func TestInvalidateDropsOneVolume(t *testing.T) {
+	c, s := newCache(1 << 20)
+	cacheRoot(c, s, 1)
+	size := c.Stats().Bytes
+	cacheRoot(c, s, 2)
+	inFlight := c.BeginRead(2)
+	c.Invalidate(2)
+	c.StoreAttr(inFlight, s, objstore.Attr{Ino: objstore.VolumeRoot(2)})
+	if !rootCached(c, 1) || rootCached(c, 2) || c.Stats().Bytes != size {
+		t.Errorf("cached: %v and %v, in %d bytes; want only the first volume, in %d", rootCached(c, 1), rootCached(c, 2), c.Stats().Bytes, size)
+	}
+}
+
+func TestEntriesBelongToTheirStream(t *testing.T) {
+	c, s := newCache(1 << 20)
+	_, other := newCache(0)
+	if cacheRoot(c, nil, 1); rootCached(c, 1) {
+		t.Error("a response without a lease is served")
+	}
+	cacheRoot(c, s, 1)
+	if _, err := c.Execute(other, 2, objstore.SetAttr{Ino: objstore.VolumeRoot(1)}, 1); !errors.Is(err, volume.ErrUnknown) {
+		t.Errorf("a change under another stream's delegation: %v", err)
+	}
+	if s.End(); rootCached(c, 1) {
+		t.Error("an entry is served after its stream has ended")
+	}
+	if cacheRoot(c, other, 1); rootCached(c, 1) {
+		t.Error("a response on a new stream revived the volume")
+	}
+}
+
+func TestUnknownOutcomeDropsTheVolume(t *testing.T) {
+	c, s := newCache(1 << 20)
+	cacheRoot(c, s, 1)
+	c.EndChange(c.BeginChange(1), s, objstore.Write{Ino: objstore.MakeIno(1, 2)}, objstore.Result{}, objstore.Unavailable)
+	if rootCached(c, 1) {
+		t.Error("the volume is still cached")
+	}
+}
+
+// The time must not grow with the number of volumes.
+func BenchmarkInvalidate(b *testing.B) {
+	for _, volumes := range []objstore.VolumeID{10, 30_000} {
+		b.Run(fmt.Sprint(volumes), func(b *testing.B) {
+			c, s := newCache(1 << 30)
+			for v := range volumes {
+				cacheRoot(c, s, v)
+			}
+			for b.Loop() {
+				c.Invalidate(1)
+				cacheRoot(c, s, 1)
+			}
+		})
+	}
+}
