@@ -5,8 +5,8 @@ import (
 
 	"pillarbox/internal/core/rare"
 	"pillarbox/objstore"
+	"pillarbox/objstore/client/internal/lockmgr"
 	"pillarbox/objstore/client/internal/routing"
-	"pillarbox/objstore/locks"
 )
 
 // Delegator is an OSD that grants a delegation on request. Ordinary changes and locks receive
@@ -25,19 +25,18 @@ func (c *Client) acquire(ctx context.Context, v objstore.VolumeID) error {
 	if req == nil {
 		return onlyUnavailable(err)
 	}
-	var at asked
-	grant, err := askVolume(ctx, c, v, func(ctx context.Context, osd OSD, pg uint32) (objstore.Grant, error) {
-		d, ok := osd.(Delegator)
+	var sent lockmgr.Stamp
+	grant, err := useVolume(ctx, c, v, underLease, func(ctx context.Context, to route) (objstore.Grant, error) {
+		d, ok := to.osd.(Delegator)
 		if !ok {
 			return objstore.Grant{}, objstore.Unsupported
 		}
-		lease, _ := objstore.LeaseOf(ctx)
-		req.Prepare(pg, lease.Turn)
-		at = c.locks.now(lease.Turn)
-		return d.Acquire(ctx, pg, v)
+		req.Prepare(to.pg, to.turn)
+		sent = c.locks.Stamp(to.turn)
+		return d.Acquire(ctx, to.pg, v)
 	})
-	if pg := req.Group(); err == nil {
-		c.locks.note(pg, at, locks.Request{Op: locks.Test, Ino: objstore.VolumeRoot(v)}, locks.Answer{Loan: grant.Delegation}, c.under(pg))
+	if err == nil {
+		c.locks.RecordDelegation(req.Group(), sent, v, grant.Delegation)
 	}
 	req.FinishAcquire(grant.NextID, err)
 	rare.HitIf(rare.DelegationAcquired, grant.NextID != 0)

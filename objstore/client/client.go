@@ -25,6 +25,7 @@ import (
 	"pillarbox/internal/core/simsync"
 	"pillarbox/objstore"
 	"pillarbox/objstore/client/internal/chunkio"
+	"pillarbox/objstore/client/internal/lockmgr"
 	"pillarbox/objstore/client/internal/metacache"
 	"pillarbox/objstore/client/internal/routing"
 	"pillarbox/objstore/client/internal/writebehind"
@@ -72,7 +73,7 @@ type Client struct {
 
 	watch    watches
 	cache    *metacache.Cache
-	locks    heldLocks
+	locks    *lockmgr.Manager
 	chunks   *chunkio.Store
 	chunkIDs *chunkio.Allocator
 	space    space
@@ -114,6 +115,7 @@ func New(ctx context.Context, m *objstore.Map, session uint64, osds Router, opt 
 	c.streaming, c.endStreams = context.WithCancel(c.writing)
 	c.active, c.endSession = context.WithCancel(context.WithoutCancel(ctx))
 	c.queue = newQueue(c, m.Meta())
+	c.locks = newLockManager(c)
 	c.chunks = newChunkStore(c)
 	c.SetMap(m)
 	if opt.Resume != nil {

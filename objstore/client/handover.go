@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"pillarbox/objstore"
+	"pillarbox/objstore/client/internal/lockmgr"
 	"pillarbox/objstore/client/internal/routing"
 	"pillarbox/objstore/client/internal/writebehind"
 	"pillarbox/objstore/locks"
@@ -43,10 +44,10 @@ func (c *Client) Suspend() (*State, error) {
 	if err := c.close(true); err != nil {
 		return nil, err
 	}
-	queue := c.queue.Export()
+	queue, held := c.queue.Export(), c.locks.Export()
 	s := &State{
-		Strides: c.layout.Load().strides, Chunks: c.chunkIDs.Counter(), Turn: c.locks.turn,
-		Locks: c.locks.queue.All(func(objstore.Ino) bool { return true }), Doomed: slices.Collect(maps.Keys(c.doomed)),
+		Strides: c.layout.Load().strides, Chunks: c.chunkIDs.Counter(), Turn: held.LastTurn,
+		Locks: held.Held, Doomed: slices.Collect(maps.Keys(c.doomed)),
 		Sequences: queue.Sequences, Leases: map[uint32]bool{}, Losses: map[objstore.VolumeID]Loss{},
 	}
 	for pg, h := range c.watch.held {
@@ -65,10 +66,7 @@ func (c *Client) restore(s *State) {
 	c.layout.Store(&layout{first: c.layout.Load().first, strides: s.Strides})
 	c.reclaimed = make(chan struct{})
 	c.chunkIDs = newChunkAllocator(c, s.Chunks)
-	c.locks.turn = s.Turn
-	for _, l := range s.Locks {
-		c.locks.queue.Set(l.Ino, l.Lock)
-	}
+	c.locks.Restore(lockmgr.State{LastTurn: s.Turn, Held: s.Locks})
 	for _, vol := range s.Doomed {
 		c.doomed[vol] = struct{}{}
 	}

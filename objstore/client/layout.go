@@ -1,13 +1,6 @@
 package client
 
-import (
-	"context"
-	"errors"
-	"fmt"
-
-	"pillarbox/internal/core/prefetch"
-	"pillarbox/objstore"
-)
+import "pillarbox/objstore"
 
 // layout assigns volumes to metadata groups. The client's layout follows the cluster
 // map one split at a time, because each split divides the client's state for that
@@ -62,36 +55,3 @@ func (l *layout) groups() []uint32 {
 // group returns the metadata group of a volume. The result stays valid while the
 // caller holds the queue's mutex, watch.mu or the group's holding.turn.
 func (c *Client) group(v objstore.VolumeID) uint32 { return c.layout.Load().group(v) }
-
-// errMoved means that a split moved a request's volume before the request was sent.
-var errMoved = fmt.Errorf("the volume has moved to another placement group: %w", objstore.Stale)
-
-// askVolume is ask for the group that holds a volume. It follows the volume
-// through splits.
-func askVolume[T any](ctx context.Context, c *Client, v objstore.VolumeID, request func(context.Context, OSD, uint32) (T, error)) (none T, _ error) {
-	done, err := c.beginUse(ctx, v)
-	if err != nil {
-		return none, err
-	}
-	defer done()
-	if c.cache.Enabled() && !prefetch.IsBackground(ctx) && !objstore.Peeks(ctx) {
-		c.awaited.Add(1)
-	}
-	return askGroupOf(ctx, c, v, request)
-}
-
-// askGroupOf is askVolume for a request that does not count as a use of the volume.
-func askGroupOf[T any](ctx context.Context, c *Client, v objstore.VolumeID, request func(context.Context, OSD, uint32) (T, error)) (T, error) {
-	for {
-		pg := c.group(v)
-		response, err := ask(ctx, c, pg, func(ctx context.Context, osd OSD) (none T, _ error) {
-			if c.group(v) != pg { // after the lease's turn was read, so a later split invalidates the response
-				return none, errMoved
-			}
-			return request(ctx, osd, pg)
-		})
-		if !errors.Is(err, errMoved) {
-			return response, err
-		}
-	}
-}

@@ -14,28 +14,20 @@ import (
 // quotaTimeout bounds the delay of a write or statfs during an outage.
 const quotaTimeout = 2 * time.Second
 
-type unleasedKey struct{}
-
-// unleased marks requests for which the leader records no lease. The client must not
-// record one either, or it would take that lease for expired after a leader change.
-func unleased(ctx context.Context) context.Context {
-	return context.WithValue(ctx, unleasedKey{}, true)
-}
-
 // Quotas returns the quotas that apply to an inode. It returns none if the leader does
 // not respond, because an outage must not look like an exceeded quota.
 func (c *Client) Quotas(ctx context.Context, ino objstore.Ino) quota.Status {
 	if !c.Map().Allows(objstore.FeatureQuotas) {
 		return quota.Status{}
 	}
-	ctx, cancel := context.WithTimeout(unleased(ctx), quotaTimeout)
+	ctx, cancel := context.WithTimeout(ctx, quotaTimeout)
 	defer cancel()
-	s, err := askVolume(ctx, c, ino.Volume(), func(ctx context.Context, osd OSD, pg uint32) (quota.Status, error) {
-		r, err := quota.ReaderOf(osd)
+	s, err := useVolume(ctx, c, ino.Volume(), withoutLease, func(ctx context.Context, to route) (quota.Status, error) {
+		r, err := quota.ReaderOf(to.osd)
 		if err != nil {
 			return quota.Status{}, err
 		}
-		return r.Quotas(ctx, pg, ino)
+		return r.Quotas(ctx, to.pg, ino)
 	})
 	if err != nil {
 		c.opt.Log.Debug("cannot read the quotas", "inode", ino.String(), "err", err)
@@ -67,11 +59,11 @@ func (c *Client) Usage(ctx context.Context, accounts []objstore.VolumeID) (map[o
 }
 
 func (c *Client) groupUsage(ctx context.Context, pg uint32, batch []objstore.VolumeID) ([]quota.Usage, error) {
-	return ask(unleased(ctx), c, pg, func(ctx context.Context, osd OSD) ([]quota.Usage, error) {
+	return askGroup(ctx, c, pg, withoutLease, func(ctx context.Context, to route) ([]quota.Usage, error) {
 		if slices.ContainsFunc(batch, func(v objstore.VolumeID) bool { return c.group(v) != pg }) {
 			return nil, errMoved
 		}
-		r, err := quota.ReaderOf(osd)
+		r, err := quota.ReaderOf(to.osd)
 		if err != nil {
 			return nil, err
 		}

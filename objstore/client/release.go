@@ -150,7 +150,7 @@ func (c *Client) beginUse(ctx context.Context, v objstore.VolumeID) (done func()
 func (c *Client) releaseIfIdle(push *objstore.Push, from *stream, to Watcher) bool {
 	v, all := push.Volume, &c.present
 	dropper, ok := to.(CacheDropper)
-	if !ok || v == objstore.RootVolume || from.noRelease.Load() || len(push.Events) == 0 && c.locks.usedIn(v) {
+	if !ok || v == objstore.RootVolume || from.noRelease.Load() || len(push.Events) == 0 && c.locks.InUse(v) {
 		return false
 	}
 	// Only the leader's invalidations show that it tracks the volume, for example after a failover.
@@ -180,13 +180,13 @@ func (c *Client) releaseIfIdle(push *objstore.Push, from *stream, to Watcher) bo
 // release reports whether the volume was released. It fails if p has begun more than so
 // many requests.
 func (c *Client) release(v objstore.VolumeID, p *presence, requests uint64, to Watcher, dropper CacheDropper) bool {
-	if c.Loan(v) != 0 || c.locks.usedIn(v) { // the push was of tiering or a cleanup, or the leader needs the locks
+	if c.Loan(v) != 0 || c.locks.InUse(v) { // the push was of tiering or a cleanup, or the leader needs the locks
 		return false
 	}
 	only := func(other objstore.VolumeID) bool { return other == v }
 	c.cache.Invalidate(v)
 	to.Void(only, false)
-	if dropper.DropCaches(c.life, v) != nil || c.locks.usedIn(v) {
+	if dropper.DropCaches(c.life, v) != nil || c.locks.InUse(v) {
 		return false
 	}
 	all, gate := &c.present, make(chan struct{})
@@ -214,7 +214,7 @@ func (c *Client) release(v objstore.VolumeID, p *presence, requests uint64, to W
 // its next request, which makes the leader refuse a release that arrives late.
 func (c *Client) sendRelease(v objstore.VolumeID) error {
 	pg := c.group(v)
-	turn, from := c.locks.turnOf(pg), c.current(pg)
+	turn, from := c.locks.Turn(pg), c.current(pg)
 	if from == nil {
 		return objstore.Unavailable
 	}
@@ -232,12 +232,4 @@ func (c *Client) sendRelease(v objstore.VolumeID) error {
 		c.sayLocksAgain(pg)
 	}
 	return err
-}
-
-// usedIn reports whether this client holds or grants locks in a volume.
-func (h *heldLocks) usedIn(v objstore.VolumeID) bool {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	_, lent := h.lent[v]
-	return lent || len(h.queue.All(func(ino objstore.Ino) bool { return ino.Volume() == v })) > 0
 }

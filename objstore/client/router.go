@@ -14,38 +14,15 @@ import (
 	"pillarbox/objstore/client/internal/writebehind"
 )
 
-// ask puts a question to the leader of a meta placement group.
-func ask[T any](ctx context.Context, c *Client, pg uint32, question func(context.Context, OSD) (T, error)) (T, error) {
-	if e := c.now.Load(); e.only != nil {
-		return question(ctx, e.only)
-	}
-	var answer T
-	err := c.toLeader(ctx, pg, func(ctx context.Context, osd OSD) error {
-		a, err := question(ctx, osd)
-		if err == nil {
-			answer = a
-		}
-		return err
-	})
-	return answer, err
-}
-
-// toLeader finds the leader of a meta placement group and has it carry out op,
-// which may be carried out several times.
-func (c *Client) toLeader(ctx context.Context, pg uint32, op func(context.Context, OSD) error) error {
-	return c.seekLeader(ctx, pg, false, op)
-}
-
-// seekLeader is toLeader that, if it is patient, asks also OSDs that did not
-// answer for long. A nil op only reclaims, which does not begin a lease.
-func (c *Client) seekLeader(ctx context.Context, pg uint32, patient bool, op func(context.Context, OSD) error) error {
+// seekLeader finds the leader of a metadata group and calls op with it, possibly several times.
+func (c *Client) seekLeader(ctx context.Context, pg uint32, mode leaseMode, op func(context.Context, route) error) error {
 	began := time.Now()
 	ctx, cancel := c.limited(ctx)
 	defer cancel()
 	var backoff routing.Backoff
 	for round := 0; ; round++ {
 		e := c.now.Load()
-		if err := c.groupAway(e, pg); err != nil && !patient {
+		if err := c.groupAway(e, pg); err != nil && mode != reclaimOnly {
 			return fmt.Errorf("placement group %d: %w", pg, err)
 		}
 		var failed []error
@@ -59,9 +36,12 @@ func (c *Client) seekLeader(ctx context.Context, pg uint32, patient bool, op fun
 			}
 			id := order[i]
 			err := c.call(ctx, id, c.opt.Attempt, func(ctx context.Context, osd OSD) error {
-				ctx, learned, err := c.leased(ctx, pg, id, osd)
-				if err == nil && op != nil {
-					if err = op(ctx, osd); err == nil {
+				if mode == withoutLease {
+					return op(ctx, route{osd: osd, pg: pg})
+				}
+				ctx, turn, learned, err := c.leased(ctx, pg, id, osd)
+				if err == nil && mode != reclaimOnly {
+					if err = op(ctx, route{osd, pg, turn}); err == nil {
 						learned()
 					}
 				}
@@ -160,29 +140,28 @@ func (c *Client) apply(ctx context.Context, ch objstore.Change, p objstore.Promi
 		q = c.cache.BeginChange(vol)
 	}
 	fences, term := c.pinned(ctx, req.Group()), c.Map().Site.Term
-	askLeader := askVolume[objstore.Result]
+	askLeader := useVolume[objstore.Result]
 	if writebehind.Independent(ch) { // it runs in the background, and caches nothing
 		askLeader = askGroupOf
 	}
-	attempt := func(ctx context.Context, osd OSD, pg uint32) (objstore.Result, error) {
-		lease, _ := objstore.LeaseOf(ctx)
-		header := req.Prepare(pg, lease.Turn)
-		if c.fences(pg) != fences {
+	attempt := func(ctx context.Context, to route) (objstore.Result, error) {
+		header := req.Prepare(to.pg, to.turn)
+		if c.fences(to.pg) != fences {
 			return objstore.Result{}, fmt.Errorf("the lease expired before the change was applied: %w", objstore.Fenced)
 		}
 		if now := c.Map().Site; now.ReadOnly() || now.Term != term {
 			return objstore.Result{}, objstore.ErrReadOnlySite
 		}
-		r, err := osd.Apply(ctx, pg, header, ch, req.Level())
+		r, err := to.osd.Apply(ctx, to.pg, header, ch, req.Level())
 		if err == nil {
 			err = req.Record(r)
 		}
 		return r, err
 	}
-	r, err := askLeader(ctx, c, vol, attempt)
+	r, err := askLeader(ctx, c, vol, underLease, attempt)
 	if errors.Is(err, objstore.Shared) {
 		req.RequireCommit()
-		r, err = askLeader(ctx, c, vol, attempt)
+		r, err = askLeader(ctx, c, vol, underLease, attempt)
 	}
 	c.cache.EndChange(q, c.under(req.Group()), ch, r, err)
 	return req.Finish(r, err), err

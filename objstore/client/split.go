@@ -68,7 +68,7 @@ func (c *Client) divide(pg uint32) (leased bool) {
 	c.watch.mu.Unlock()
 
 	// A new turn discards the responses to requests of the old layout.
-	c.locks.say(pg, func(v objstore.VolumeID) bool { return before.group(v) == pg })
+	c.locks.BeginTurn(pg, func(v objstore.VolumeID) bool { return before.group(v) == pg })
 	if leader, ok := c.leaders.Load(pg); ok {
 		c.leaders.Store(child, leader)
 	}

@@ -47,18 +47,18 @@ func (c *Client) Relocate(ctx context.Context, fence Fence, ch objstore.Relocati
 		defer done()
 		r = objstore.Request{Session: c.session.ID, Seq: seq}
 	}
-	return askGroupOf(ctx, c, vol, func(ctx context.Context, osd OSD, pg uint32) (objstore.Result, error) {
-		relocator, ok := osd.(Relocator)
+	return askGroupOf(ctx, c, vol, underLease, func(ctx context.Context, to route) (objstore.Result, error) {
+		relocator, ok := to.osd.(Relocator)
 		if !ok {
 			return objstore.Result{}, errNoTiering
 		}
-		if Fence(c.fences(pg)) != fence {
+		if Fence(c.fences(to.pg)) != fence {
 			return objstore.Result{}, fmt.Errorf("the lease expired before the change was applied: %w", objstore.Fenced)
 		}
 		if r.Session != 0 {
-			r.Ack = c.queue.Ack(pg)
+			r.Ack = c.queue.Ack(to.pg)
 		}
-		return relocator.Relocate(ctx, pg, r, ch)
+		return relocator.Relocate(ctx, to.pg, r, ch)
 	})
 }
 

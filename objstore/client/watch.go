@@ -101,8 +101,8 @@ func (c *Client) forgetIdle(to Watcher) {
 		}
 		to.Void(in, false)
 		for pg, vols := range byPG {
-			err := c.toLeader(c.life, pg, func(ctx context.Context, osd OSD) error {
-				if w, ok := osd.(Watchable); ok {
+			err := c.seekLeader(c.life, pg, underLease, func(ctx context.Context, to route) error {
+				if w, ok := to.osd.(Watchable); ok {
 					return w.Forget(ctx, pg, vols)
 				}
 				return nil
@@ -159,33 +159,33 @@ type stream struct {
 
 // leased makes a question to the leader of a placement group one under a lease.
 // learned is to be called when it was answered.
-func (c *Client) leased(ctx context.Context, pg uint32, id int, osd OSD) (_ context.Context, learned func(), err error) {
+func (c *Client) leased(ctx context.Context, pg uint32, id int, osd OSD) (_ context.Context, turn uint64, learned func(), err error) {
 	w, ok := osd.(Watchable)
 	c.watch.mu.Lock()
 	to := c.watch.to
 	c.watch.mu.Unlock()
-	if !ok || to == nil || ctx.Value(unleasedKey{}) != nil {
-		return ctx, func() {}, nil
+	if !ok || to == nil {
+		return ctx, 0, func() {}, nil
 	}
 	s, err := c.stream(ctx, id, w)
 	if err != nil {
-		return nil, nil, err
+		return nil, 0, nil, err
 	}
 	lease := objstore.Lease{Session: c.session.ID, Stream: s.id}
 	for {
 		// The turn comes first: were it one that begins only now, the leader could take
 		// the request before what is said in that turn, and then forget it.
-		lease.Turn = c.locks.turnOf(pg)
+		lease.Turn = c.locks.Turn(pg)
 		splits := c.layout.Load().splits(pg)
 		if c.goesBy(pg, s) && splits == c.layout.Load().splits(pg) {
 			ctx = objstore.WithSplits(ctx, splits)
 			break
 		}
 		if err := c.resume(objstore.WithLease(ctx, lease), pg, s, w, to); err != nil {
-			return nil, nil, err
+			return nil, 0, nil, err
 		}
 	}
-	return objstore.WithLease(ctx, lease), func() { c.learned(pg, s) }, nil
+	return objstore.WithLease(ctx, lease), lease.Turn, func() { c.learned(pg, s) }, nil
 }
 
 // goesBy says whether the volumes of a placement group are known under a stream.
@@ -330,7 +330,7 @@ func (c *Client) resume(ctx context.Context, pg uint32, s *stream, w Watchable, 
 		if err := c.unseen(ctx, vols...); err != nil { // no volume has a loan without h.from
 			return err
 		}
-		turn, held := c.locks.say(pg, in)
+		turn, held := c.locks.BeginTurn(pg, in)
 		under := objstore.WithLease(ctx, objstore.Lease{Session: c.session.ID, Stream: s.id, Turn: turn})
 		unsaid := c.queue.Replay(under, pg, w)
 		if unsaid != nil && !errors.Is(unsaid, objstore.Fenced) {
@@ -350,10 +350,10 @@ func (c *Client) resume(ctx context.Context, pg uint32, s *stream, w Watchable, 
 			c.watch.lost.Add(1)
 			c.opt.Log.Warn("the lease expired; discarding uncommitted changes", "pg", pg, "osd", s.osd)
 		}
-		c.locks.lose(in)
+		c.locks.Expire(in)
 		c.queue.Discard(pg)
 		to.Void(in, true)
-		c.locks.found(in)
+		c.locks.ClearLost(in)
 	}
 	defer reportInterruption(to, in)
 	defer c.cache.InvalidateFunc(in) // of what was kept under the stream of before
@@ -377,7 +377,7 @@ func (c *Client) resume(ctx context.Context, pg uint32, s *stream, w Watchable, 
 func (c *Client) resumeLater(pgs []uint32) {
 	c.start(func() {
 		for _, pg := range pgs {
-			err := c.seekLeader(c.life, pg, true, nil)
+			err := c.seekLeader(c.life, pg, reclaimOnly, nil)
 			if err != nil && c.life.Err() == nil {
 				c.opt.Log.Warn("find the leader of a placement group again", "pg", pg, "err", err)
 			}
@@ -441,7 +441,7 @@ func (c *Client) follow(s *stream, w Watchable) {
 			c.releaseIfIdle(&p, s, to)
 		},
 		Recall: func(v objstore.VolumeID, number uint64, back func([]locks.Held)) {
-			c.start(func() { c.returnDelegation(v, loan{&s.Stream, number}, back) })
+			c.start(func() { c.returnDelegation(v, &s.Stream, number, back) })
 		},
 		Lost: func(pgs []uint32) {
 			c.watch.mu.Lock()
@@ -492,4 +492,15 @@ func (c *Client) void(to Watcher, pgs []uint32) {
 	c.cache.InvalidateFunc(in)
 	to.Void(in, false)
 	reportInterruption(to, in)
+}
+
+// sayLocksAgain has the leader of a placement group told which locks there are
+// before it is asked anything else.
+func (c *Client) sayLocksAgain(pg uint32) {
+	c.watch.mu.Lock()
+	defer c.watch.mu.Unlock()
+	if s := c.watch.holding(pg).from; s != nil {
+		s.lost[pg]++
+		c.resumeLater([]uint32{pg})
+	}
 }

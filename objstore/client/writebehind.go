@@ -26,7 +26,7 @@ func newQueue(c *Client, meta *objstore.Pool) *writebehind.Queue {
 type queueEnv struct{ c *Client }
 
 func (e queueEnv) Group(v objstore.VolumeID) uint32 { return e.c.group(v) }
-func (e queueEnv) Turn(pg uint32) uint64            { return e.c.locks.turnOf(pg) }
+func (e queueEnv) Turn(pg uint32) uint64            { return e.c.locks.Turn(pg) }
 func (e queueEnv) Stream(pg uint32) *lease.Stream   { return e.c.under(pg) }
 
 func (e queueEnv) Fenced(ctx context.Context, pg uint32) bool {
@@ -41,13 +41,13 @@ func (e queueEnv) Invalidate(vol objstore.VolumeID) {
 	e.c.cache.Invalidate(vol)
 }
 
-func (e queueEnv) ToLeader(ctx context.Context, pg uint32, op func(context.Context, writebehind.Leader) error) error {
-	return e.c.toLeader(ctx, pg, func(ctx context.Context, osd OSD) error { return op(ctx, osd) })
+func (e queueEnv) ToLeader(ctx context.Context, pg uint32, op func(context.Context, writebehind.Leader, uint64) error) error {
+	return e.c.seekLeader(ctx, pg, underLease, func(ctx context.Context, to route) error { return op(ctx, to.osd, to.turn) })
 }
 
 // returnDelegation handles a recall. When the leader has all changes of the volume, it passes
 // the volume's locks to back.
-func (c *Client) returnDelegation(v objstore.VolumeID, l loan, back func([]locks.Held)) {
+func (c *Client) returnDelegation(v objstore.VolumeID, stream *lease.Stream, number uint64, back func([]locks.Held)) {
 	// Local execution continues while the kernel's caches are invalidated, because that needs
 	// directory locks that running operations hold.
 	c.queue.BeginRecall(v)
@@ -59,10 +59,10 @@ func (c *Client) returnDelegation(v objstore.VolumeID, l loan, back func([]locks
 	for backoff := (routing.Backoff{}); ; {
 		e := c.now.Load()
 		if c.queue.Flush(c.life, v) == nil {
-			back(c.locks.giveBack(v, l))
+			back(c.locks.ReturnDelegation(v, stream, number))
 			return
 		}
-		if l.under.Ended() || !backoff.Wait(c.life, e.View) {
+		if stream.Ended() || !backoff.Wait(c.life, e.View) {
 			return // the reclaim on the next stream returns the delegation
 		}
 	}

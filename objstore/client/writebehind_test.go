@@ -9,6 +9,7 @@ import (
 
 	"pillarbox/objstore"
 	"pillarbox/objstore/client/internal/lease"
+	"pillarbox/objstore/client/internal/lockmgr"
 	"pillarbox/objstore/client/internal/metacache"
 	"pillarbox/objstore/client/internal/writebehind"
 	"pillarbox/objstore/volume"
@@ -28,9 +29,9 @@ func (l *stalledLeader) Execute(*lease.Stream, uint64, objstore.Change, int64) (
 	return volume.Foreseen{}, nil
 }
 
-func (l *stalledLeader) ToLeader(ctx context.Context, _ uint32, op func(context.Context, writebehind.Leader) error) error {
+func (l *stalledLeader) ToLeader(ctx context.Context, _ uint32, op func(context.Context, writebehind.Leader, uint64) error) error {
 	<-l.proceed
-	return op(ctx, l)
+	return op(ctx, l, 0)
 }
 
 func (l *stalledLeader) ApplyMade(_ context.Context, _ uint32, _ objstore.Request, list []objstore.Made, _ objstore.Promise, ordered func([]objstore.Outcome)) error {
@@ -44,7 +45,7 @@ func TestReadBesideAChangeIsNotCached(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const vol = 7
 		ctx, ch := t.Context(), objstore.SetAttr{Ino: objstore.VolumeRoot(vol)}
-		c := &Client{cache: metacache.New(1 << 20)}
+		c := &Client{cache: metacache.New(1 << 20), locks: lockmgr.New(lockmgr.Config{})}
 		c.layout.Store(layoutOf(&objstore.Pool{PGs: 1}))
 		c.cache.SetEnabled(true)
 		leader := &stalledLeader{queueEnv: queueEnv{c}, proceed: make(chan struct{})}

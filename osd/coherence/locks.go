@@ -14,7 +14,7 @@ import (
 // File locks exist only in the leader's memory. A new leader grants none until every
 // session of the previous leader has reclaimed its locks or lost its lease. The leader
 // detects a deadlock within its group at once. The clients detect deadlocks that span
-// groups (objstore/client/deadlock.go).
+// groups (objstore/client/internal/lockmgr/deadlock.go).
 
 // lockWait is how long one request waits for a lock before the client must repeat it.
 const lockWait = 2 * time.Second

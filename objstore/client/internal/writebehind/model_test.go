@@ -152,11 +152,12 @@ func (m *model) admit(ctx context.Context, pg uint32, replay bool) error {
 	return nil
 }
 
-func (m *model) ToLeader(ctx context.Context, pg uint32, op func(context.Context, Leader) error) error {
+func (m *model) ToLeader(ctx context.Context, pg uint32, op func(context.Context, Leader, uint64) error) error {
 	for ctx.Err() == nil {
 		leased, err := m.reclaim(ctx, pg)
 		if err == nil {
-			err = op(leased, m)
+			lease, _ := objstore.LeaseOf(leased)
+			err = op(leased, m, lease.Turn)
 		}
 		if k := kindOf(err); k != objstore.Unavailable && k != objstore.Elsewhere {
 			return err
@@ -318,12 +319,11 @@ func (m *model) apply(ctx context.Context, ch objstore.Create, level objstore.Pr
 	for {
 		var res objstore.Result
 		pg := m.Group(ch.Volume())
-		err := m.ToLeader(ctx, pg, func(ctx context.Context, _ Leader) (err error) {
+		err := m.ToLeader(ctx, pg, func(ctx context.Context, _ Leader, turn uint64) (err error) {
 			if m.Group(ch.Volume()) != pg {
 				return errMoved
 			}
-			lease, _ := objstore.LeaseOf(ctx)
-			if req.Prepare(pg, lease.Turn); fencesOf(pg) != fences {
+			if req.Prepare(pg, turn); fencesOf(pg) != fences {
 				return objstore.Fenced
 			}
 			if res, err = m.execute(ctx, pg, ch, req.Level()); err != nil {

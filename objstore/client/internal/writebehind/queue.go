@@ -35,9 +35,9 @@ type Cache interface {
 
 // Router finds leaders.
 type Router interface {
-	// ToLeader calls op with a group's leader and a lease, and retries it on Unavailable and
+	// ToLeader calls op with a group's leader and turn, and retries it on Unavailable and
 	// Elsewhere. It calls Queue.Replay before the first op of each turn.
-	ToLeader(ctx context.Context, pg uint32, op func(context.Context, Leader) error) error
+	ToLeader(ctx context.Context, pg uint32, op func(ctx context.Context, leader Leader, turn uint64) error) error
 }
 
 // Leader is the OSD that leads a group. One that grants delegations is also a BatchLeader.

@@ -166,9 +166,8 @@ func (q *Queue) awaitReceiptOrCaller(g *group, received <-chan error) error {
 // sendBatch sends the next batch, and calls received when the leader has it. With commit, it
 // returns when all changes up to the returned position are committed.
 func (q *Queue) sendBatch(g *group, commit bool, received func()) (upTo uint64, err error) {
-	err = q.cfg.Router.ToLeader(q.background, g.pg, func(ctx context.Context, leader Leader) error {
-		lease, _ := objstore.LeaseOf(ctx)
-		batch, pos, err := q.nextBatch(g, lease.Turn, commit)
+	err = q.cfg.Router.ToLeader(q.background, g.pg, func(ctx context.Context, leader Leader, turn uint64) error {
+		batch, pos, err := q.nextBatch(g, turn, commit)
 		if err != nil {
 			return err
 		}
@@ -192,7 +191,7 @@ func (q *Queue) sendBatch(g *group, commit bool, received func()) (upTo uint64, 
 			} else {
 				q.slowBatches.Add(1)
 			}
-			q.verifyBatch(g, lease.Turn, batch, outcomes)
+			q.verifyBatch(g, turn, batch, outcomes)
 			received()
 		})
 	})

@@ -25,8 +25,8 @@ func (distantLeader) Execute(*lease.Stream, uint64, objstore.Change, int64) (f v
 	return f, nil
 }
 
-func (l distantLeader) ToLeader(ctx context.Context, _ uint32, op func(context.Context, Leader) error) error {
-	return op(ctx, l)
+func (l distantLeader) ToLeader(ctx context.Context, _ uint32, op func(context.Context, Leader, uint64) error) error {
+	return op(ctx, l, 0)
 }
 
 func (distantLeader) Sync(context.Context, uint32) error {

@@ -1,4 +1,4 @@
-package client
+package lockmgr
 
 import (
 	"testing"
@@ -8,15 +8,15 @@ import (
 )
 
 func TestLockLimit(t *testing.T) {
-	var h heldLocks
+	m := New(Config{})
 	for i := range objstore.Ino(maxGroupLocks) {
-		h.queue.Set(i, locks.Lock{End: 4})
-		h.queue.Set(i, locks.Lock{Start: 5, End: 9}) // merges
+		m.table.Set(i, locks.Lock{End: 4})
+		m.table.Set(i, locks.Lock{Start: 5, End: 9}) // merges
 	}
 	check := func(what string, op locks.Op, start, end uint64, fullGroup, want bool) {
 		t.Helper()
 		r := locks.Request{Op: op, Ino: 1, Lock: locks.Lock{Start: start, End: end}}
-		if got := h.admits(r, func(objstore.Ino) bool { return fullGroup }); got != want {
+		if got := m.admits(r, func(objstore.Ino) bool { return fullGroup }); got != want {
 			t.Errorf("%s is admitted: %v, want %v", what, got, want)
 		}
 	}
@@ -25,6 +25,6 @@ func TestLockLimit(t *testing.T) {
 	check("an unlock", locks.Unlock, 0, 5, true, true)
 	check("a test", locks.Test, 20, 20, true, true)
 	check("a lock in another group", locks.Wait, 20, 20, false, true)
-	h.queue.Clear(0, locks.Owner{}, 0, 9)
+	m.table.Clear(0, locks.Owner{}, 0, 9)
 	check("a lock after an unlock", locks.Try, 20, 20, true, true)
 }

@@ -1,4 +1,4 @@
-package client
+package lockmgr
 
 import (
 	"testing"
@@ -8,10 +8,9 @@ import (
 
 func waiter(n uint64) locks.Owner { return locks.Owner{Session: n, ID: 1} }
 
-// TestVictim: of all that are in a cycle one gives up, and who only waits for
-// them does not.
+// One request of a cycle gives up. A request that only waits for the cycle does not.
 func TestVictim(t *testing.T) {
-	w := waitsFor{
+	w := waitGraph{
 		waiter(1): {5: {waiter(2)}},
 		waiter(2): {6: {waiter(3)}},
 		waiter(3): {7: {waiter(1)}, 8: {waiter(9)}},
@@ -23,13 +22,13 @@ func TestVictim(t *testing.T) {
 			t.Errorf("session %d: wait %d gives up, not %d", n, got, want)
 		}
 	}
-	// One that went on between two answers is no cycle.
-	later := waitsFor{
+	// An owner that made progress between the two graphs is in no cycle.
+	later := waitGraph{
 		waiter(1): {5: {waiter(2)}},
 		waiter(2): {6: {waiter(3)}},
 		waiter(3): {10: {waiter(1)}},
 	}
-	if got := w.and(later).victim(waiter(3)); got != 0 {
+	if got := w.intersect(later).victim(waiter(3)); got != 0 {
 		t.Errorf("wait %d gives up where there was no cycle", got)
 	}
 }

@@ -1,4 +1,4 @@
-package client
+package lockmgr
 
 import (
 	"slices"
@@ -14,15 +14,15 @@ const maxGroupLocks = 50_000
 
 // admits reports whether r keeps the locks of a placement group within the limit.
 // An unlock adds a lock only if it splits one.
-func (h *heldLocks) admits(r locks.Request, inGroup func(objstore.Ino) bool) bool {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	if h.queue.Len() < maxGroupLocks || r.Op == locks.Test {
+func (m *Manager) admits(r locks.Request, inGroup func(objstore.Ino) bool) bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.table.Len() < maxGroupLocks || r.Op == locks.Test {
 		return true
 	}
 	splits := func(l locks.Lock) bool { return l.Start < r.Lock.Start && l.End > r.Lock.End }
-	if r.Op == locks.Unlock && !slices.ContainsFunc(h.queue.Of(r.Ino, r.Lock.Owner), splits) {
+	if r.Op == locks.Unlock && !slices.ContainsFunc(m.table.Of(r.Ino, r.Lock.Owner), splits) {
 		return true
 	}
-	return len(h.queue.All(inGroup)) < maxGroupLocks
+	return len(m.table.All(inGroup)) < maxGroupLocks
 }
