@@ -1,17 +1,23 @@
-// Package client is an objstore.Store over a cluster map and the OSDs that
-// serve it. It finds each volume's placement group and its leader (router.go),
-// writes and reads the chunks of data pools (poolwrite.go, poolread.go, and
-// coded.go where they are erasure-coded), and carries out what spans two
-// volumes, the making and removal of accounts (volumes.go).
-// Package internal/writebehind holds the changes that are acknowledged before commit.
+// Package client is an objstore.Store over a cluster map and the OSDs that serve it.
 //
-// In the embedded store, whose map has one OSD without an address, every call
-// is a call of that OSD and nothing else: no copies, no retries, no request
-// numbers.
+// A Client routes: it finds each volume's placement group and its leader (router.go, requests.go),
+// and serves reads from its cache or from that leader. It also carries out the creation and
+// removal of accounts, which span two volumes (volumes.go).
 //
-// A Client keeps no state of its own but the map, its session, what it learned
-// of the OSDs, and the accounts it removed whose files are still open; every
-// method may be called from any goroutine.
+// The rest of its state is in five components under internal. None imports another. Each declares
+// the interfaces that it needs, and the listed file connects it to the Client:
+//
+//	Package      Owns                                        Connected in
+//	session      notification streams, leases, group splits  session.go
+//	metacache    cached metadata                             client.go
+//	lockmgr      file locks                                  locks.go
+//	writebehind  changes acknowledged before commit          writebehind.go
+//	chunkio      chunk IDs, reads and writes of data pools   chunks.go
+//
+// In a single-node store, whose map has one OSD without an address, each request is a direct
+// call of that OSD, without copies, retries or request numbers.
+//
+// Any goroutine may call a Client.
 package client
 
 import (
@@ -28,6 +34,7 @@ import (
 	"pillarbox/objstore/client/internal/lockmgr"
 	"pillarbox/objstore/client/internal/metacache"
 	"pillarbox/objstore/client/internal/routing"
+	"pillarbox/objstore/client/internal/session"
 	"pillarbox/objstore/client/internal/writebehind"
 )
 
@@ -61,17 +68,15 @@ type Client struct {
 
 	mapMu   sync.Mutex // held while the map is replaced; before peersMu
 	now     atomic.Pointer[epoch]
-	present presences
-	layout  atomic.Pointer[layout]
 	leaders sync.Map   // meta placement group (uint32) -> OSD that last was its leader (int)
 	peersMu sync.Mutex // before a peer's
 	peers   map[int]*peer
-	queue   *writebehind.Queue
 	awaited atomic.Uint64 // see Stats.Waits
 
 	reclaimed chan struct{} // closed by Reclaim; nil in a new session
 
-	watch    watches
+	leases   *session.Manager
+	queue    *writebehind.Queue
 	cache    *metacache.Cache
 	locks    *lockmgr.Manager
 	chunks   *chunkio.Store
@@ -87,11 +92,6 @@ type Client struct {
 	end     context.CancelCauseFunc
 	writing context.Context // of chunks on their way; ends later
 	endPuts context.CancelCauseFunc
-
-	streaming  context.Context // of the streams; ends with writing, or at Suspend
-	endStreams context.CancelFunc
-	active     context.Context // of the session; Suspend does not end it
-	endSession context.CancelFunc
 
 	runMu  sync.Mutex // a leaf
 	closed bool
@@ -112,10 +112,9 @@ func New(ctx context.Context, m *objstore.Map, session uint64, osds Router, opt 
 	c.cache = metacache.New(opt.Cache)
 	c.life, c.end = context.WithCancelCause(context.WithoutCancel(ctx))
 	c.writing, c.endPuts = context.WithCancelCause(context.WithoutCancel(ctx))
-	c.streaming, c.endStreams = context.WithCancel(c.writing)
-	c.active, c.endSession = context.WithCancel(context.WithoutCancel(ctx))
 	c.queue = newQueue(c, m.Meta())
 	c.locks = newLockManager(c)
+	c.leases = newSession(c, m.Meta())
 	c.chunks = newChunkStore(c)
 	c.SetMap(m)
 	if opt.Resume != nil {
@@ -164,9 +163,9 @@ func (c *Client) close(keepSession bool) error {
 	c.runMu.Unlock()
 	c.end(routing.ErrClosed)
 	if keepSession {
-		c.endStreams()
+		c.leases.Disconnect()
 	} else {
-		c.endSession()
+		c.leases.End()
 	}
 	grace := time.AfterFunc(c.opt.Slow, func() { c.endPuts(routing.ErrClosed) })
 	defer grace.Stop()
@@ -174,6 +173,8 @@ func (c *Client) close(keepSession bool) error {
 	c.endPuts(routing.ErrClosed)
 	return err
 }
+
+func (c *Client) group(v objstore.VolumeID) uint32 { return c.leases.Group(v) }
 
 func (c *Client) pg(ino objstore.Ino) uint32 { return c.group(ino.Volume()) }
 
@@ -238,7 +239,7 @@ func (c *Client) lookupThere(ctx context.Context, dir objstore.Ino, name string)
 		e = found[0]
 	}
 	if absent := errors.Is(err, objstore.NotFound); err == nil || absent {
-		c.cache.StoreLookup(q, c.under(c.pg(dir)), dir, name, e, absent)
+		c.cache.StoreLookup(q, c.leases.Stream(c.pg(dir)), dir, name, e, absent)
 	}
 	return e, err
 }
@@ -268,7 +269,7 @@ func (c *Client) Lookup(ctx context.Context, dir objstore.Ino, name string) (obj
 // GetAttr implements objstore.Store.
 func (c *Client) GetAttr(ctx context.Context, ino objstore.Ino) (objstore.Attr, error) {
 	if !objstore.Peeks(ctx) { // a cache hit would count as a use of the volume
-		if ino.IsVolumeRoot() && c.present.released(ino.Volume()) && c.cache.StartPrefetch(ino) {
+		if ino.IsVolumeRoot() && c.leases.Released(ino.Volume()) && c.cache.StartPrefetch(ino) {
 			if err := c.prefetch(ctx, ino); err != nil { // the host has worked there before
 				return objstore.Attr{}, err
 			}
@@ -283,7 +284,7 @@ func (c *Client) GetAttr(ctx context.Context, ino objstore.Ino) (objstore.Attr, 
 	}
 	a, err := askVolume(ctx, c, ino.Volume(), func(ctx context.Context, osd OSD, pg uint32) (objstore.Attr, error) { return osd.GetAttr(ctx, pg, ino) })
 	if err == nil {
-		c.cache.StoreAttr(q, c.under(c.pg(ino)), a)
+		c.cache.StoreAttr(q, c.leases.Stream(c.pg(ino)), a)
 	}
 	return a, err
 }
@@ -295,7 +296,7 @@ func (c *Client) ReadDir(ctx context.Context, dir objstore.Ino, after uint64, ma
 			return list, nil
 		}
 	}
-	list, err := c.readDirThere(ctx, dir, after, c.cache.PageSize(c.under(c.pg(dir)), dir, max), attrs)
+	list, err := c.readDirThere(ctx, dir, after, c.cache.PageSize(c.leases.Stream(c.pg(dir)), dir, max), attrs)
 	return list[:min(max, len(list))], err
 }
 
@@ -306,7 +307,7 @@ func (c *Client) readDirThere(ctx context.Context, dir objstore.Ino, after uint6
 		return list, err
 	})
 	if err == nil {
-		c.cache.StoreListing(q, c.under(c.pg(dir)), dir, metacache.Listing{After: after, Entries: list, Last: len(list) < n})
+		c.cache.StoreListing(q, c.leases.Stream(c.pg(dir)), dir, metacache.Listing{After: after, Entries: list, Last: len(list) < n})
 	}
 	return list, err
 }

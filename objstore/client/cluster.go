@@ -110,16 +110,14 @@ func (c *Client) SetMap(m *objstore.Map) {
 			e.only = osd
 		}
 	}
-	if was == nil {
-		c.layout.Store(layoutOf(m.Meta()))
-	}
 	if was != nil && was.Site.Term != m.Site.Term {
-		c.discardBuffers()
+		// A site was promoted. Files may have changed at the other one, whatever locks this client holds.
+		c.leases.DiscardBuffers()
 	}
 	c.now.Store(e)
 	if was != nil {
 		was.Supersede()
-		c.followSplits(m.Meta())
+		c.leases.FollowSplits(m.Meta())
 	}
 	var silent []*peer
 	c.peersMu.Lock()

@@ -34,7 +34,7 @@ func (c *Client) Extents(ctx context.Context, ino objstore.Ino, off, n uint64) (
 	}
 	load := c.cache.BeginLoad(ino)
 	s, err := c.fetchExtents(ctx, ino, off, n, prefetch.WantsBodies(ctx))
-	c.cache.EndLoad(load, c.under(c.pg(ino)), s, err)
+	c.cache.EndLoad(load, c.leases.Stream(c.pg(ino)), s, err)
 	return s.Extents(), err
 }
 

@@ -10,6 +10,7 @@ import (
 	"pillarbox/objstore"
 	"pillarbox/objstore/client/internal/lockmgr"
 	"pillarbox/objstore/client/internal/routing"
+	"pillarbox/objstore/client/internal/session"
 	"pillarbox/objstore/client/internal/writebehind"
 	"pillarbox/objstore/locks"
 )
@@ -44,16 +45,11 @@ func (c *Client) Suspend() (*State, error) {
 	if err := c.close(true); err != nil {
 		return nil, err
 	}
-	queue, held := c.queue.Export(), c.locks.Export()
+	leases, queue, held := c.leases.Export(), c.queue.Export(), c.locks.Export()
 	s := &State{
-		Strides: c.layout.Load().strides, Chunks: c.chunkIDs.Counter(), Turn: held.LastTurn,
+		Strides: leases.Strides, Chunks: c.chunkIDs.Counter(), Turn: held.LastTurn,
 		Locks: held.Held, Doomed: slices.Collect(maps.Keys(c.doomed)),
-		Sequences: queue.Sequences, Leases: map[uint32]bool{}, Losses: map[objstore.VolumeID]Loss{},
-	}
-	for pg, h := range c.watch.held {
-		if h.from != nil {
-			s.Leases[pg] = h.learned
-		}
+		Sequences: queue.Sequences, Leases: leases.Leases, Losses: map[objstore.VolumeID]Loss{},
 	}
 	for vol, l := range queue.Losses {
 		s.Losses[vol] = Loss(l)
@@ -63,18 +59,12 @@ func (c *Client) Suspend() (*State, error) {
 
 // restore loads the state of a suspended client. It sends no request.
 func (c *Client) restore(s *State) {
-	c.layout.Store(&layout{first: c.layout.Load().first, strides: s.Strides})
+	c.leases.Restore(session.State{Strides: s.Strides, Leases: s.Leases})
 	c.reclaimed = make(chan struct{})
 	c.chunkIDs = newChunkAllocator(c, s.Chunks)
 	c.locks.Restore(lockmgr.State{LastTurn: s.Turn, Held: s.Locks})
 	for _, vol := range s.Doomed {
 		c.doomed[vol] = struct{}{}
-	}
-	previous := &stream{osd: -1, lost: map[uint32]int{}}
-	previous.End()
-	for pg, learned := range s.Leases {
-		h := c.watch.holding(pg)
-		h.from, h.learned = previous, learned
 	}
 	losses := map[objstore.VolumeID]writebehind.Loss{}
 	for vol, l := range s.Losses {
@@ -91,7 +81,7 @@ func (c *Client) Reclaim() {
 		return
 	}
 	defer close(c.reclaimed)
-	c.followSplits(c.Map().Meta())
+	c.leases.FollowSplits(c.Map().Meta())
 	if c.opt.Follow != nil {
 		c.opt.Follow(c)
 	}
@@ -99,7 +89,7 @@ func (c *Client) Reclaim() {
 		c.start(c.emptyOutside)
 	}
 	for pg := range c.opt.Resume.Leases {
-		c.resumeLater([]uint32{pg})
+		c.leases.ReclaimLater(pg)
 	}
 }
 

@@ -8,9 +8,3 @@ type InterruptionWatcher interface {
 	// read from a volume to be sure of its later events.
 	Interrupted(in func(objstore.VolumeID) bool)
 }
-
-func reportInterruption(to Watcher, in func(objstore.VolumeID) bool) {
-	if w, ok := to.(InterruptionWatcher); ok {
-		w.Interrupted(in)
-	}
-}

@@ -42,8 +42,8 @@ func (c *Client) LostLock(ino objstore.Ino) bool { return c.locks.Lost(ino) }
 type lockEnv struct{ c *Client }
 
 func (e lockEnv) Group(v objstore.VolumeID) uint32 { return e.c.group(v) }
-func (e lockEnv) Stream(pg uint32) *lease.Stream   { return e.c.under(pg) }
-func (e lockEnv) RequireReclaim(pg uint32)         { e.c.sayLocksAgain(pg) }
+func (e lockEnv) Stream(pg uint32) *lease.Stream   { return e.c.leases.Stream(pg) }
+func (e lockEnv) RequireReclaim(pg uint32)         { e.c.leases.RequireReclaim(pg) }
 
 func (e lockEnv) ToLeader(ctx context.Context, v objstore.VolumeID, op func(context.Context, lockmgr.Route) (locks.Answer, error)) (locks.Answer, error) {
 	return useVolume(ctx, e.c, v, underLease, func(ctx context.Context, to route) (locks.Answer, error) {

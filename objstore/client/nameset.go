@@ -32,7 +32,7 @@ func (c *Client) lacks(ctx context.Context, dir objstore.Ino, name string) (bool
 	if err != nil {
 		index = 0
 	}
-	absent := c.cache.EndNameSet(q, s, dir, c.under(c.pg(dir)), list, index, name)
+	absent := c.cache.EndNameSet(q, s, dir, c.leases.Stream(c.pg(dir)), list, index, name)
 	if routing.KindOf(err) == objstore.Unavailable {
 		return false, err // to ask for the name would mean to wait once more
 	}

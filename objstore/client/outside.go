@@ -28,7 +28,7 @@ func (c *Client) EmptyOutside(ctx context.Context) error {
 	if !e.HasOutside() {
 		return nil
 	}
-	for _, pg := range c.layout.Load().groups() {
+	for _, pg := range c.leases.Groups() {
 		for {
 			ids, err := ask(ctx, c, pg, func(ctx context.Context, osd OSD) ([]objstore.ChunkID, error) { return osd.Freed(ctx, pg, freedBatch) })
 			if err != nil {

@@ -26,14 +26,14 @@ func (c *Client) prefetch(ctx context.Context, dir objstore.Ino) error {
 	if errors.Is(err, objstore.Unsupported) {
 		_, err = c.readDirThere(ctx, dir, 0, prefetchEntries, true)
 	} else if err == nil {
-		c.cache.StoreBundle(q, c.under(c.pg(dir)), b)
+		c.cache.StoreBundle(q, c.leases.Stream(c.pg(dir)), b)
 	}
 	return onlyUnavailable(err)
 }
 
 // fetchBundle fails with Unsupported if the leader is of an older release.
 func (c *Client) fetchBundle(ctx context.Context, ino objstore.Ino) (prefetch.Bundle, error) {
-	s := c.under(c.pg(ino))
+	s := c.leases.Stream(c.pg(ino))
 	if s != nil && s.NoPrefetch.Load() {
 		return prefetch.Bundle{}, objstore.Unsupported
 	}
@@ -43,7 +43,7 @@ func (c *Client) fetchBundle(ctx context.Context, ino objstore.Ino) (prefetch.Bu
 		}
 		return prefetch.Bundle{}, objstore.Unsupported
 	})
-	if s != nil && s == c.under(c.pg(ino)) && errors.Is(err, objstore.Unsupported) {
+	if s != nil && s == c.leases.Stream(c.pg(ino)) && errors.Is(err, objstore.Unsupported) {
 		s.NoPrefetch.Store(true)
 	}
 	return b, err

@@ -25,7 +25,7 @@ const (
 	// withoutLease is for requests for which the leader records no lease. The client must not
 	// record one either, or it would take that lease for expired after a leader change.
 	withoutLease
-	// reclaimOnly sends no request and begins no lease. It also tries groups that are unreachable.
+	// reclaimOnly reclaims a lease if necessary, but begins none. It also tries unreachable groups.
 	reclaimOnly
 )
 
@@ -65,13 +65,15 @@ func askGroupOf[T any](ctx context.Context, c *Client, v objstore.VolumeID, mode
 
 // useVolume is askGroupOf for a request that counts as a use of the volume, and so ends its release.
 func useVolume[T any](ctx context.Context, c *Client, v objstore.VolumeID, mode leaseMode, request func(context.Context, route) (T, error)) (none T, _ error) {
-	done, err := c.beginUse(ctx, v)
-	if err != nil {
-		return none, err
-	}
-	defer done()
-	if c.cache.Enabled() && !prefetch.IsBackground(ctx) && !objstore.Peeks(ctx) {
-		c.awaited.Add(1)
+	if c.cache.Enabled() && !objstore.Peeks(ctx) {
+		done, err := c.leases.BeginUse(ctx, v)
+		if err != nil {
+			return none, err
+		}
+		defer done()
+		if !prefetch.IsBackground(ctx) {
+			c.awaited.Add(1)
+		}
 	}
 	return askGroupOf(ctx, c, v, mode, request)
 }

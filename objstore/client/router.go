@@ -9,8 +9,10 @@ import (
 	"time"
 
 	"pillarbox/objstore"
+	"pillarbox/objstore/client/internal/lease"
 	"pillarbox/objstore/client/internal/metacache"
 	"pillarbox/objstore/client/internal/routing"
+	"pillarbox/objstore/client/internal/session"
 	"pillarbox/objstore/client/internal/writebehind"
 )
 
@@ -35,18 +37,7 @@ func (c *Client) seekLeader(ctx context.Context, pg uint32, mode leaseMode, op f
 				break
 			}
 			id := order[i]
-			err := c.call(ctx, id, c.opt.Attempt, func(ctx context.Context, osd OSD) error {
-				if mode == withoutLease {
-					return op(ctx, route{osd: osd, pg: pg})
-				}
-				ctx, turn, learned, err := c.leased(ctx, pg, id, osd)
-				if err == nil && mode != reclaimOnly {
-					if err = op(ctx, route{osd, pg, turn}); err == nil {
-						learned()
-					}
-				}
-				return err
-			})
+			err := c.call(ctx, id, c.opt.Attempt, func(ctx context.Context, osd OSD) error { return c.attempt(ctx, id, osd, pg, mode, op) })
 			if err == nil {
 				c.leaders.Store(pg, id)
 				return nil
@@ -70,6 +61,23 @@ func (c *Client) seekLeader(ctx context.Context, pg uint32, mode leaseMode, op f
 			return fmt.Errorf("placement group %d: %w", pg, routing.GaveUp(ctx, failed))
 		}
 	}
+}
+
+// attempt calls op once with an OSD, under the group's lease if the mode and the OSD allow one.
+func (c *Client) attempt(ctx context.Context, id int, osd OSD, pg uint32, mode leaseMode, op func(context.Context, route) error) (err error) {
+	var b session.Binding
+	if w, ok := osd.(Watchable); ok && mode != withoutLease {
+		if b, err = c.leases.Bind(ctx, pg, id, sessionOSD{w, c.queue}); err != nil {
+			return err
+		}
+	}
+	if b.Leased() {
+		ctx = withToken(ctx, b.Token)
+	}
+	if err = op(ctx, route{osd, pg, b.Turn}); err == nil && mode != reclaimOnly {
+		c.leases.Confirm(b)
+	}
+	return err
 }
 
 // strangers is how many OSDs that should not know a placement group are asked
@@ -120,13 +128,14 @@ func (c *Client) apply(ctx context.Context, ch objstore.Change, p objstore.Promi
 	if err := c.awaitReclaim(ctx); err != nil {
 		return objstore.Result{}, err
 	}
+	pin, _ := ctx.Value(pinKey{}).(lease.Pin)
 	if writebehind.Local(ch, p) && c.cache.StartAcquire(vol) {
-		ctx = context.WithValue(ctx, pinKey{}, c.pinned(ctx, c.group(vol))) // the lease may expire meanwhile
+		pin = pin.Or(c.leases.Generation(c.group(vol))) // the lease may expire meanwhile
 		if err := c.acquire(ctx, vol); err != nil {
 			return objstore.Result{}, err
 		}
 	}
-	if r, handled, err := c.queue.Execute(ctx, ch, p); handled {
+	if r, handled, err := c.queue.Execute(ctx, ch, p, pin); handled {
 		return r, err
 	}
 	req, err := c.queue.Begin(ctx, ch, p)
@@ -139,14 +148,15 @@ func (c *Client) apply(ctx context.Context, ch objstore.Change, p objstore.Promi
 	} else {
 		q = c.cache.BeginChange(vol)
 	}
-	fences, term := c.pinned(ctx, req.Group()), c.Map().Site.Term
+	pin = pin.Or(c.leases.Generation(req.Group()))
+	term := c.Map().Site.Term
 	askLeader := useVolume[objstore.Result]
 	if writebehind.Independent(ch) { // it runs in the background, and caches nothing
 		askLeader = askGroupOf
 	}
 	attempt := func(ctx context.Context, to route) (objstore.Result, error) {
 		header := req.Prepare(to.pg, to.turn)
-		if c.fences(to.pg) != fences {
+		if pin.Expired(c.leases.Generation(to.pg)) {
 			return objstore.Result{}, fmt.Errorf("the lease expired before the change was applied: %w", objstore.Fenced)
 		}
 		if now := c.Map().Site; now.ReadOnly() || now.Term != term {
@@ -163,6 +173,6 @@ func (c *Client) apply(ctx context.Context, ch objstore.Change, p objstore.Promi
 		req.RequireCommit()
 		r, err = askLeader(ctx, c, vol, underLease, attempt)
 	}
-	c.cache.EndChange(q, c.under(req.Group()), ch, r, err)
+	c.cache.EndChange(q, c.leases.Stream(req.Group()), ch, r, err)
 	return req.Finish(r, err), err
 }

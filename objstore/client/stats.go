@@ -28,9 +28,9 @@ type Stats struct {
 
 // Stats tells how the client is doing.
 func (c *Client) Stats() Stats {
-	q := c.queue.Stats()
-	s := Stats{Pushes: c.watch.pushes.Load(), LeasesLost: c.watch.lost.Load(), Made: q.Local, Asked: q.Remote, Recalls: q.Recalls}
-	s.Releases, s.Waits = c.present.releases.Load(), c.awaited.Load()+q.Waits
+	q, leases := c.queue.Stats(), c.leases.Stats()
+	s := Stats{Pushes: leases.Notifications, LeasesLost: leases.Expiries, Made: q.Local, Asked: q.Remote, Recalls: q.Recalls}
+	s.Releases, s.Waits = leases.Releases, c.awaited.Load()+q.Waits
 	cache := c.cache.Stats()
 	s.Names, s.Attrs, s.Extents = Found(cache.Names), Found(cache.Attrs), Found(cache.Extents)
 	s.Bytes, s.MaxBytes = cache.Bytes, cache.MaxBytes

@@ -19,7 +19,7 @@ type Fence uint64
 var errNoTiering = fmt.Errorf("tiering: %w", objstore.Unsupported)
 
 // Groups lists the placement groups of the metadata pool.
-func (c *Client) Groups() []uint32 { return c.layout.Load().groups() }
+func (c *Client) Groups() []uint32 { return c.leases.Groups() }
 
 // ColdFiles asks a group's leader for files that a tier rule wants moved. The client
 // caches nothing of the response, and no other host loses a delegation.
@@ -30,7 +30,7 @@ func (c *Client) ColdFiles(ctx context.Context, pg uint32, q objstore.ColdQuery)
 		if !ok {
 			return objstore.ColdPage{}, errNoTiering
 		}
-		fence = Fence(c.fences(pg))
+		fence = Fence(c.leases.Generation(pg))
 		return relocator.ColdFiles(ctx, pg, q)
 	})
 	return page, fence, err
@@ -52,7 +52,7 @@ func (c *Client) Relocate(ctx context.Context, fence Fence, ch objstore.Relocati
 		if !ok {
 			return objstore.Result{}, errNoTiering
 		}
-		if Fence(c.fences(to.pg)) != fence {
+		if Fence(c.leases.Generation(to.pg)) != fence {
 			return objstore.Result{}, fmt.Errorf("the lease expired before the change was applied: %w", objstore.Fenced)
 		}
 		if r.Session != 0 {

@@ -6,9 +6,7 @@ import (
 
 	"pillarbox/objstore"
 	"pillarbox/objstore/client/internal/lease"
-	"pillarbox/objstore/client/internal/routing"
 	"pillarbox/objstore/client/internal/writebehind"
-	"pillarbox/objstore/locks"
 	"pillarbox/objstore/volume"
 )
 
@@ -27,11 +25,8 @@ type queueEnv struct{ c *Client }
 
 func (e queueEnv) Group(v objstore.VolumeID) uint32 { return e.c.group(v) }
 func (e queueEnv) Turn(pg uint32) uint64            { return e.c.locks.Turn(pg) }
-func (e queueEnv) Stream(pg uint32) *lease.Stream   { return e.c.under(pg) }
-
-func (e queueEnv) Fenced(ctx context.Context, pg uint32) bool {
-	return e.c.pinned(ctx, pg) != e.c.fences(pg)
-}
+func (e queueEnv) Stream(pg uint32) *lease.Stream   { return e.c.leases.Stream(pg) }
+func (e queueEnv) Generation(pg uint32) uint64      { return e.c.leases.Generation(pg) }
 
 func (e queueEnv) Execute(s *lease.Stream, nextID uint64, ch objstore.Change, now int64) (volume.Foreseen, error) {
 	return e.c.cache.Execute(s, nextID, ch, now)
@@ -43,29 +38,6 @@ func (e queueEnv) Invalidate(vol objstore.VolumeID) {
 
 func (e queueEnv) ToLeader(ctx context.Context, pg uint32, op func(context.Context, writebehind.Leader, uint64) error) error {
 	return e.c.seekLeader(ctx, pg, underLease, func(ctx context.Context, to route) error { return op(ctx, to.osd, to.turn) })
-}
-
-// returnDelegation handles a recall. When the leader has all changes of the volume, it passes
-// the volume's locks to back.
-func (c *Client) returnDelegation(v objstore.VolumeID, stream *lease.Stream, number uint64, back func([]locks.Held)) {
-	// Local execution continues while the kernel's caches are invalidated, because that needs
-	// directory locks that running operations hold.
-	c.queue.BeginRecall(v)
-	if c.unseen(c.life, v) != nil {
-		return
-	}
-	c.queue.Revoke(v)
-	c.cache.Recalled(v)
-	for backoff := (routing.Backoff{}); ; {
-		e := c.now.Load()
-		if c.queue.Flush(c.life, v) == nil {
-			back(c.locks.ReturnDelegation(v, stream, number))
-			return
-		}
-		if stream.Ended() || !backoff.Wait(c.life, e.View) {
-			return // the reclaim on the next stream returns the delegation
-		}
-	}
 }
 
 // Sync implements objstore.Store. It does not report changes that are already lost; Lost does.

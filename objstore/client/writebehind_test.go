@@ -46,7 +46,8 @@ func TestReadBesideAChangeIsNotCached(t *testing.T) {
 		const vol = 7
 		ctx, ch := t.Context(), objstore.SetAttr{Ino: objstore.VolumeRoot(vol)}
 		c := &Client{cache: metacache.New(1 << 20), locks: lockmgr.New(lockmgr.Config{})}
-		c.layout.Store(layoutOf(&objstore.Pool{PGs: 1}))
+		c.life, c.writing = ctx, ctx
+		c.leases = newSession(c, &objstore.Pool{PGs: 1})
 		c.cache.SetEnabled(true)
 		leader := &stalledLeader{queueEnv: queueEnv{c}, proceed: make(chan struct{})}
 		c.queue = writebehind.New(ctx, writebehind.Config{
@@ -59,7 +60,7 @@ func TestReadBesideAChangeIsNotCached(t *testing.T) {
 		}
 		req.Prepare(0, 0)
 		req.Finish(objstore.Result{Next: 2}, nil) // grants the delegation
-		if _, handled, err := c.queue.Execute(ctx, ch, objstore.Ordered); !handled || err != nil {
+		if _, handled, err := c.queue.Execute(ctx, ch, objstore.Ordered, lease.Pin{}); !handled || err != nil {
 			t.Fatalf("the change was not executed locally: %v", err)
 		}
 

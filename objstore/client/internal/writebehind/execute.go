@@ -6,19 +6,21 @@ import (
 	"time"
 
 	"pillarbox/objstore"
+	"pillarbox/objstore/client/internal/lease"
 	"pillarbox/objstore/volume"
 )
 
 // Execute applies a change locally if the client has the volume's delegation and the necessary
 // metadata. If handled is false, nothing has happened, and the caller continues with Begin.
+// That includes a change whose pinned lease has expired.
 //
 // A Committed change returns after its commit. A change that publishes a new file or affects a
 // directory inode returns when the leader has received it. Others return at once.
-func (q *Queue) Execute(ctx context.Context, ch objstore.Change, level objstore.Promise) (_ objstore.Result, handled bool, _ error) {
+func (q *Queue) Execute(ctx context.Context, ch objstore.Change, level objstore.Promise, pin lease.Pin) (_ objstore.Result, handled bool, _ error) {
 	session, id := q.cfg.Session, ch.Volume()
 	pg := session.Group(id)
 	stream := session.Stream(pg)
-	if stream == nil || !Local(ch, level) || session.Fenced(ctx, pg) {
+	if stream == nil || !Local(ch, level) || pin.Expired(session.Generation(pg)) {
 		return objstore.Result{}, false, nil
 	}
 	q.mu.Lock()

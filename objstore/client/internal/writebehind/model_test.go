@@ -118,8 +118,8 @@ func (m *model) Turn(pg uint32) uint64 { return locked(m, func() uint64 { return
 func (m *model) Stream(pg uint32) *lease.Stream {
 	return locked(m, func() *lease.Stream { return m.groups[pg].stream })
 }
-func (m *model) Fenced(context.Context, uint32) bool { return false }
-func (m *model) Invalidate(objstore.VolumeID)        {}
+func (m *model) Generation(uint32) uint64     { return 0 }
+func (m *model) Invalidate(objstore.VolumeID) {}
 
 func (m *model) Execute(_ *lease.Stream, nextID uint64, ch objstore.Change, _ int64) (f volume.Foreseen, _ error) {
 	if m.intN(8) == 0 {
@@ -305,7 +305,7 @@ var errMoved = errors.New("the volume has moved")
 // apply makes a change as Client.apply does.
 func (m *model) apply(ctx context.Context, ch objstore.Create, level objstore.Promise) (objstore.Result, error) {
 	if ch.Name != existingName {
-		if res, handled, err := m.q.Execute(ctx, ch, level); handled {
+		if res, handled, err := m.q.Execute(ctx, ch, level, lease.Pin{}); handled {
 			m.reach("local execution")
 			return res, err
 		}

@@ -20,8 +20,8 @@ type Session interface {
 	Turn(pg uint32) uint64
 	// Stream returns the live stream of a group's leader, or nil.
 	Stream(pg uint32) *lease.Stream
-	// Fenced reports whether ctx belongs to a lease that has expired.
-	Fenced(ctx context.Context, pg uint32) bool
+	// Generation returns the generation of a group's lease; see lease.Pin.
+	Generation(pg uint32) uint64
 }
 
 // Cache is the client's metadata cache. The Queue calls it with its mutex held.

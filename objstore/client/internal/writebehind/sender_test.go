@@ -62,7 +62,7 @@ func TestSyncTakesOneRoundTrip(t *testing.T) {
 		m.q.cfg.Cache, m.q.cfg.Router = distantLeader{}, distantLeader{}
 		acquire(m)
 		execute := func(ch objstore.Change) {
-			if _, handled, err := m.q.Execute(t.Context(), ch, objstore.Ordered); !handled || err != nil {
+			if _, handled, err := m.q.Execute(t.Context(), ch, objstore.Ordered, lease.Pin{}); !handled || err != nil {
 				t.Fatalf("%+v was not executed locally: %v", ch, err)
 			}
 		}

@@ -1,4 +1,4 @@
-package client
+package session
 
 import "pillarbox/objstore"
 
@@ -51,7 +51,3 @@ func (l *layout) groups() []uint32 {
 	}
 	return pgs
 }
-
-// group returns the metadata group of a volume. The result stays valid while the
-// caller holds the queue's mutex, watch.mu or the group's holding.turn.
-func (c *Client) group(v objstore.VolumeID) uint32 { return c.layout.Load().group(v) }
