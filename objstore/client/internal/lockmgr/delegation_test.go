@@ -43,6 +43,7 @@ func TestLocalWait(t *testing.T) {
 		c := newDelegatedClient(t)
 		time.AfterFunc(deadlockInterval/2, func() { c.expect(writeLock(locks.Unlock, 1), true, 0) })
 		c.expect(writeLock(locks.Wait, 2), true, 0)
+		synctest.Wait()
 
 		began := time.Now()
 		c.expect(writeLock(locks.Wait, 3), true, 1)

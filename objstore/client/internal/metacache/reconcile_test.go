@@ -84,7 +84,7 @@ func TestLongerExtentsDropSize(t *testing.T) {
 			c.storeExtents(c.BeginRead(vol), s, ino, grown)
 			c.StoreAttr(late, s, old)
 		},
-		"the size arrives late, and the extents are not kept": func(c *Cache, s *lease.Stream) {
+		"the size arrives late, and the extents are not cached": func(c *Cache, s *lease.Stream) {
 			early := c.BeginRead(vol)
 			c.Notify(&objstore.Push{Volume: vol}, s)
 			late := c.BeginRead(vol)
