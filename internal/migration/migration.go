@@ -2,8 +2,8 @@
 //
 // Each account is copied to a hidden directory, closed, brought up to date, and replaced by a
 // symbolic link to the copy (switchover.go). Both directions work alike. The links show what has
-// moved, so the only state is a record for each switch that is unfinished or unchecked, and each
-// account's old path (panel.go).
+// moved, so the only state is a record for each switch that is unfinished or unchecked, each
+// account's old path (panel.go), and a short history (history.go).
 //
 // A run concludes the interrupted switches, checks the site, follows the old side's renames and
 // deletions, moves the accounts and then the directories that they link to, and finally judges
@@ -79,6 +79,7 @@ type migration struct {
 	Options
 	tree
 	records records
+	history history
 	limiter *rate.Limiter
 	failed  map[string]bool // by account
 	began   time.Time       // of the copy
@@ -109,11 +110,15 @@ func Run(ctx context.Context, opt Options) (_ *Report, err error) {
 		}
 		defer func() { err = errors.Join(err, m.records.close()) }()
 	}
-	return &m.report, m.run(ctx)
+	if m.history, err = readHistory(opt.Src); err != nil {
+		return &m.report, err
+	}
+	err = m.run(ctx)
+	return &m.report, errors.Join(err, m.saveHistory())
 }
 
 func (m *migration) run(ctx context.Context) error {
-	steps := []func(context.Context) error{m.concludeSwitches, m.checkSite, m.reconcile, m.survey, m.moveAll, m.followLinks, m.checkOldDirectories, m.judge}
+	steps := []func(context.Context) error{m.concludeSwitches, m.checkSite, m.recordPlaces, m.reconcile, m.survey, m.moveAll, m.followLinks, m.checkOldDirectories, m.judge}
 	if m.DryRun {
 		steps = []func(context.Context) error{m.checkSite, m.reconcile, m.survey, m.announce, m.judge}
 	}

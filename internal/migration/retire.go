@@ -1,6 +1,7 @@
 package migration
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"path/filepath"
@@ -46,11 +47,13 @@ func (m *migration) judge(ctx context.Context) error {
 		return nil
 	}
 	found, err := m.judgeSource(ctx)
-	asked := false
+	asked, former, current := false, m.history.Places, newCurrentDirs(m.history.Places)
 	for _, s := range m.servers {
-		asked = m.judgeServer(ctx, s, found) || asked
+		asked = m.judgeServer(ctx, s, found, current) || asked
 	}
-	if !asked {
+	if asked {
+		err = cmp.Or(err, m.judgeFormerPlaces(ctx, former, current))
+	} else {
 		m.unsure("no running Dovecot on this host serves this mail, so check yourself for indexes, attachments and public folders outside " + m.source)
 	}
 	if base := m.local.settings.VirtualBase(); base != "" {
@@ -101,11 +104,12 @@ func (m *migration) judgeSource(ctx context.Context) (found findings, err error)
 }
 
 // judgeServer checks a Dovecot's directories, and reports whether it serves the migration's mail.
-func (m *migration) judgeServer(ctx context.Context, s *server, found findings) bool {
-	j := &pathJudge{migration: m, findings: found}
+func (m *migration) judgeServer(ctx context.Context, s *server, found findings, current currentDirs) bool {
+	j := &pathJudge{migration: m, findings: found, current: current}
 	j.settled = slices.Clone(found.settled)
 	for _, p := range s.Settings.Directories() {
 		j.judge(p, "")
+		j.judgeOrigin(ctx, p)
 	}
 	user := func(u dovecot.User) {
 		m.Progress("checking Dovecot's users", 0, 0)
@@ -128,6 +132,7 @@ func (m *migration) judgeServer(ctx context.Context, s *server, found findings) 
 		m.unsure(fmt.Sprintf("%v cannot list its users, so some may have mail elsewhere: %v", s, listErr))
 	}
 	if j.serves {
+		m.history.addPlaces(j.places)
 		for _, text := range j.remaining {
 			m.remains(text)
 		}
@@ -141,6 +146,8 @@ type pathJudge struct {
 	findings
 	serves    bool
 	remaining []string
+	places    []place
+	current   currentDirs
 
 	oldKinds, stayingKinds []dovecot.Kind // of which the report has an example
 }
@@ -150,10 +157,8 @@ func (j *pathJudge) judge(p dovecot.Path, user string) {
 	dir := resolve(p.Fixed())
 	counterpart, inSource := j.counterpart(dir)
 	aboveSource := p.Fixed() != filepath.Clean(p.Path) && mountpoint.Within(j.source, dir)
-	subject := p.String()
-	if user != "" {
-		subject += " of " + user
-	}
+	subject := subjectOf(p, user)
+	j.current.add(subject, dir)
 	switch {
 	case mountpoint.Within(p.Fixed(), j.Store.Point):
 		j.serves = true
@@ -218,7 +223,7 @@ func (j *pathJudge) remain(p dovecot.Path, subject, dir, user string) {
 	}
 	advice := program.Line("stop Dovecot, change the setting, and run: pillarbox import --no-convert %s %s", dir, j.to(filepath.Base(dir)))
 	switch {
-	case mountpoint.Within(dir, "/var/mail") || mountpoint.Within(dir, "/var/spool/mail"):
+	case isSystemSpool(dir):
 		j.notice(fmt.Sprintf("the system's mail spool %s stays; 'pillarbox import --mbox maildirs' converts it", dir))
 		return
 	case p.Kind == dovecot.Alt:
@@ -227,6 +232,9 @@ func (j *pathJudge) remain(p dovecot.Path, subject, dir, user string) {
 		advice = fmt.Sprintf("link the user's home into %s, beside the other homes, and repeat the command", j.source)
 	case p.Kind == dovecot.Mail || p.Kind == dovecot.Attachments:
 		advice = program.Line("repeat the command after: ln -s %s %s", dir, j.from(filepath.Base(dir)))
+	}
+	if holdsMessages(p.Kind) {
+		j.places = append(j.places, place{subject, []byte(dir)})
 	}
 	if len(j.remaining) < maxListed {
 		j.remaining = append(j.remaining, fmt.Sprintf("Dovecot keeps files in %s (%s), which is not in the store; %s", dir, subject, advice))
