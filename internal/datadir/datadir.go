@@ -32,6 +32,9 @@ const (
 
 	SupervisorSocketFile = "supervisor.sock"
 
+	// PoolDamageFile lists the damaged bodies that reads or a restore have found in external pools.
+	PoolDamageFile = "pool-damage.json"
+
 	mountsDir = "mounts" // in a cluster's configuration directory
 )
 

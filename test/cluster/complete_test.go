@@ -100,6 +100,7 @@ func TestUncoveredMailOnNode(t *testing.T) {
 		t.Errorf("%d lost chunks, want 2", report.LostChunks)
 	}
 	point, d := r.up("rebuilt", r.pool...)
+	r.awaitText(r.printed("health", "detail", point), "POOL_DAMAGED", "damaged file "+plain, "damaged file "+sealed)
 	delete(files, plain[1:])
 	delete(files, sealed[1:])
 	r.sameText(point, files)

@@ -22,6 +22,11 @@ func (r *restoreTest) rotOneMessage(point string, osd *daemon) (intact map[strin
 	r.write(point, map[string]string{plainAccount + "/cur/before": noise(3000)}, intact)
 	mark := writeRandom(r.t, harness.Rand(r.t), point+rottenFile, 5000)
 	r.write(point, map[string]string{plainAccount + "/cur/after": noise(3000), "example.org/other/cur/mail": noise(3000)}, intact)
+	return intact, r.rot(mark, osd)
+}
+
+// rot overwrites some stored bytes while a daemon is stopped.
+func (r *restoreTest) rot(mark []byte, osd *daemon) (undo func()) {
 	r.stop(osd)
 	defer r.restart(osd)
 	segments, err := filepath.Glob(r.path(osd.name + "/osd*/chunks/*"))
@@ -37,11 +42,11 @@ func (r *restoreTest) rotOneMessage(point string, osd *daemon) (intact map[strin
 				r.must(errors.Join(err, f.Close()))
 			}
 			put(make([]byte, len(mark)))
-			return intact, func() { put(mark) }
+			return func() { put(mark) }
 		}
 	}
 	r.t.Fatal("no segment has the message")
-	return nil, nil
+	return nil
 }
 
 func (r *restoreTest) wantOnlyOneLost(point string, intact map[string]string) {
@@ -69,11 +74,32 @@ func TestLostBodyOnSingleNode(t *testing.T) {
 	r.sameText(r.path("account"), map[string]string{"cur/after": intact[plainAccount+"/cur/after"]})
 
 	point, _ = r.up("restored")
+	r.wantFailure("HEALTH_ERR", "health", point)
+	r.awaitText(r.printed("health", "detail", point), "damaged file "+rottenFile)
 	backUpIncomplete("second")
 	r.wantOnlyOneLost(point, intact)
 	r.must(os.Remove(point + rottenFile))
 	harness.Eventually(t, "a complete backup", func() bool { _, err := r.try(r.with("backup", "--to", r.path("second"), point)...); return err == nil })
 	harness.Eventually(t, "health clears", func() bool { return !strings.Contains(r.printed("health", "detail", point)(), "damaged") })
+}
+
+func TestRestoredStoresNameLostFiles(t *testing.T) {
+	c := smallCluster(t, 1)
+	r := localRestoreTest(bareCluster(t))
+	point, d := r.up("node")
+	const large = "/" + plainAccount + "/cur/large"
+	r.rotOneMessage(point, d)
+	awaitMount(d, point)
+	r.rot(writeRandom(t, harness.Rand(t), point+large, 200_000), d)
+	awaitMount(d, point)
+	r.refused(9, "lacks 2 chunks", "backup", "--to", r.path("backups"), point)
+
+	r.rebuild(9, []string{large, rottenFile}, "--from", r.path("backups"), "--data", r.path("restored"))
+	r.rebuild(9, []string{large, rottenFile}, "--from", r.path("backups"), "--conf", c.admin, "--map-pool", "meta=1", "--map-pool", "data=1")
+	point, _ = r.up("restored")
+	for _, store := range []string{point, "--conf=" + c.admin} {
+		r.awaitText(r.printed("health", "detail", store), "damaged file "+large, "damaged file "+rottenFile)
+	}
 }
 
 func TestLostBodyInCluster(t *testing.T) {

@@ -18,12 +18,8 @@ import (
 	"pillarbox/objstore/seal"
 )
 
-const (
-	// poolDamageFile lists the damaged bodies that reads have found in external pools.
-	poolDamageFile = "pool-damage.json"
-	// unreadableSuffix marks such a list that could not be read. Health reports it until it is removed.
-	unreadableSuffix = ".unreadable"
-)
+// unreadableSuffix marks a datadir.PoolDamageFile that could not be read. Health reports it until it is removed.
+const unreadableSuffix = ".unreadable"
 
 func parsePoolDamage(b []byte) (reads []seal.FailedRead, err error) {
 	if err := json.Unmarshal(b, &reads); err != nil {
@@ -34,7 +30,7 @@ func parsePoolDamage(b []byte) (reads []seal.FailedRead, err error) {
 
 // keepPoolDamage loads the list of damaged bodies from d, and saves each change there.
 func (s *Store) keepPoolDamage(d *datadir.Dir) {
-	log, name := s.opt.Stack.Log, d.File(poolDamageFile)
+	log, name := s.opt.Stack.Log, d.File(datadir.PoolDamageFile)
 	s.poolDamageFile = name
 	var known []seal.FailedRead
 	b, err := os.ReadFile(name)

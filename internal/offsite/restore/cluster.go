@@ -60,6 +60,12 @@ func (r *driver) restoreCluster(ctx context.Context, s *source) (err error) {
 	if err != nil {
 		return fmt.Errorf("%w; the cluster stays read-only until the same command has completed", err)
 	}
+	if r.result.hasDamage() {
+		c.step("reporting the damaged files to the OSDs")
+		if err := c.CheckFiles(ctx); err != nil {
+			r.opt.Log.Error("health may not show the damaged files; run 'pillarbox scrub'", "err", err)
+		}
+	}
 	return nil
 }
 

@@ -111,7 +111,7 @@ func prepareDir(path string) (d *datadir.Dir, err error) {
 	if !d.Has(datadir.RebuildMark) {
 		err = durable.Write(d.File(datadir.RebuildMark), nil)
 	}
-	if err := errors.Join(err, d.Remove(datadir.StoreFile, datadir.MonDir, ship.StateFile, ship.PosFile)); err != nil {
+	if err := errors.Join(err, d.Remove(datadir.StoreFile, datadir.MonDir, datadir.PoolDamageFile, ship.StateFile, ship.PosFile)); err != nil {
 		return nil, errors.Join(err, d.Unlock())
 	}
 	return d, nil
@@ -177,11 +177,15 @@ func (r *driver) fill(ctx context.Context, d *datadir.Dir, s *source) (err error
 	if mirror {
 		return r.load(ctx, s, dst)
 	}
-	return r.copy(ctx, s, dst, func(ctx context.Context, b *batch) error {
+	err = r.copy(ctx, s, dst, func(ctx context.Context, b *batch) error {
 		if err := b.locate(ctx); err != nil {
 			return err
 		}
 		// A shipped store leaves the bodies of external pools where they are.
 		return b.fetch(ctx, func(id objstore.ChunkID) bool { return s.found == nil || s.isCopied(id) })
 	})
+	if err != nil {
+		return err
+	}
+	return r.saveDamage(ctx, d, dst)
 }

@@ -40,8 +40,9 @@ type driver struct {
 	fallback *fallback    // may be nil
 	staged   bool         // the new store holds bodies of external pools that await upload
 
-	mu     sync.Mutex // guards result during a visit
-	result Result
+	mu         sync.Mutex // guards the following during a visit
+	result     Result
+	poolDamage []seal.FailedRead
 }
 
 // load passes on the metadata and small bodies that the sink lacks.
@@ -102,6 +103,7 @@ func (r *driver) note(b *batch, f Findings) {
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
+	r.notePoolDamage(b)
 	all := &r.result
 	all.Lost, all.FromBackup = all.Lost+len(b.lost), all.FromBackup+b.fromBackup
 	all.LostFiles, all.UncheckedFiles = all.LostFiles+f.LostFiles, all.UncheckedFiles+f.UncheckedFiles
