@@ -26,6 +26,38 @@ func TestFailedBackupJobs(t *testing.T) {
 	wantChecks(t, m, "turned off")
 }
 
+func TestBackupJobThatNeverEnds(t *testing.T) {
+	m := open(t, t.TempDir())
+	running := func(job string, within time.Duration) {
+		must(t, moncmd.BackupRunning.Send(t.Context(), m.S3Client(), moncmd.RunningJob{Location: "/b", Job: job, Within: within}, &moncmd.None{}))
+	}
+	succeed := func(location string) {
+		must(t, moncmd.BackupResult.Send(t.Context(), m.S3Client(), moncmd.JobResult{Location: location}, &moncmd.None{}))
+	}
+	later := func(when string, want ...string) {
+		t.Helper()
+		defer outvote(m, time.Hour)()
+		wantChecks(t, m, when, want...)
+	}
+	running("first", time.Minute)
+	wantChecks(t, m, "while a job runs")
+	succeed("/elsewhere")
+	later("after its silence", "BACKUP_FAILED")
+	running("first", 2*time.Hour)
+	later("after another report")
+	running("first", 0)
+	later("after Ctrl-C")
+
+	running("killed", time.Nanosecond)
+	running("next", time.Minute)
+	wantChecks(t, m, "while the next job runs", "BACKUP_FAILED")
+	running("next", 0)
+	wantChecks(t, m, "after Ctrl-C of the next job", "BACKUP_FAILED")
+	running("last", time.Minute)
+	succeed("/b")
+	later("after a success")
+}
+
 func TestBackupJobThatNeverRuns(t *testing.T) {
 	m := open(t, t.TempDir())
 	expect := func() { must(t, moncmd.BackupExpected.Send(t.Context(), m.S3Client(), moncmd.None{}, &moncmd.None{})) }

@@ -182,7 +182,7 @@ func (m *Monitor) NoteBackups(ctx context.Context, st *Status) {
 		return
 	}
 	if refused == nil {
-		failures.Check(st)
+		failures.Check(st, m.now())
 	}
 	if b.Needed {
 		st.Add(HealthCheck{Code: "BACKUP_MISSING", Severity: HealthWarn, Summary: "migrated mail has no backup", Detail: []string{

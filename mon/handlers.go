@@ -152,6 +152,7 @@ var handlers = []handler{
 	handle(moncmd.ShipPending, reportPending(objstore.RetentionHistory)),
 	handle(moncmd.BackupVerified, reportVerifiedBackup),
 	handle(moncmd.BackupResult, reportBackupResult),
+	handle(moncmd.BackupRunning, reportRunningBackup),
 	handle(moncmd.BackupExpected, expectBackups),
 	handle(moncmd.BackupNeeded, needBackup),
 	handle(moncmd.BackupForked, reportForkedBackup), // before BackupReport

@@ -111,6 +111,11 @@ func backUp(c *cli.Context, s *admin.Store, opt admin.BackupOptions) (*adminapi.
 func runBackup(c *cli.Context) error {
 	opt, err := parseBackup(c)
 	if err != nil {
+		if c.IsSet("settings") { // nobody watches the timer's job
+			_ = admin.With(c.Context, selector(c), func(s *admin.Store) error { // the settings may name no store
+				return s.ReportBackupFailure(c.Context, c.String("to"), err)
+			})
+		}
 		return err
 	}
 	var stop func()

@@ -117,6 +117,7 @@ func parseMonitor(c *cli.Context) (opt daemon.MonitorOptions, _ error) {
 	opt = daemon.MonitorOptions{
 		Common: common, Dir: c.String("data"), Token: joinToken(c), Addr: c.String("addr"), PeerAddr: c.String("peer-addr"),
 		OutAfter: c.Duration("out-after"), Alone: c.Bool("alone"), Restored: c.Bool("restored"),
+		HasBackupJob: backupJobIn(c.String("settings")),
 	}
 	return opt, nil
 }

@@ -27,7 +27,7 @@ func upCommand() *cli.Command {
 		Usage:     "mount a store in the foreground, until Ctrl-C",
 		ArgsUsage: "MOUNTPOINT",
 		Flags: append(flagsOf(options), optionListFlag(), &cli.IntFlag{Name: "ready-fd", Hidden: true, Value: -1}, &cli.BoolFlag{Name: waitFlag, Hidden: true}, &cli.BoolFlag{Name: workerFlag, Hidden: true},
-			&cli.BoolFlag{Name: expectBackupsFlag, Hidden: true}),
+			&cli.StringFlag{Name: backupSettingsFlag, Hidden: true}),
 		Action: func(c *cli.Context) error {
 			if link, ok := c.Context.Value(linkKey{}).(*supervisor.Link); ok {
 				return work(c, options, link)

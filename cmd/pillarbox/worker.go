@@ -1,8 +1,10 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"os"
+	"path/filepath"
 	"slices"
 
 	"github.com/urfave/cli/v2"
@@ -16,8 +18,8 @@ import (
 // workerFlag follows "up" in the command line of a mount's worker.
 const workerFlag = "worker"
 
-// expectBackupsFlag tells a worker that does not read the settings file that it configures a backup job.
-const expectBackupsFlag = "expect-backups"
+// backupSettingsFlag names the settings file for a worker that reads only its table [backup].
+const backupSettingsFlag = "backup-settings"
 
 // linkKey is the context key of a worker's link to its supervisor.
 type linkKey struct{}
@@ -59,13 +61,21 @@ func (o *upOptions) setWorkerArgs(c *cli.Context) {
 	if o.ReloadArgs = o.WorkerArgs; c.IsSet("settings") {
 		o.ReloadArgs = slices.Insert(slices.Clone(os.Args[1:]), 1, "--"+workerFlag)
 	}
-	if o.ExpectBackups = c.Bool(expectBackupsFlag) || hasBackupJob(c); o.ExpectBackups {
-		o.WorkerArgs = slices.Insert(slices.Clone(o.WorkerArgs), 2, "--"+expectBackupsFlag)
+	file := cmp.Or(c.String("settings"), c.String(backupSettingsFlag))
+	if abs, err := filepath.Abs(file); file != "" && err == nil {
+		o.HasBackupJob = backupJobIn(abs)
+		o.WorkerArgs = slices.Insert(slices.Clone(o.WorkerArgs), 2, "--"+backupSettingsFlag+"="+abs)
 	}
 }
 
-// hasBackupJob reports whether the settings file names a backup location.
-func hasBackupJob(c *cli.Context) bool {
-	list, err := readSettings(c, "backup")
-	return err == nil && slices.ContainsFunc(list, func(s settings.Setting) bool { return s.Key == "to" })
+// backupJobIn returns a function that reports whether a settings file now names a backup location. It is nil for "".
+func backupJobIn(name string) func() bool {
+	if name == "" {
+		return nil
+	}
+	schema := settingsSchema()
+	return func() bool {
+		file, err := settings.Load(name, schema)
+		return err == nil && hostSettings{file}.value("backup", "to") != ""
+	}
 }

@@ -15,6 +15,7 @@ import (
 	"pillarbox/internal/datadir"
 	"pillarbox/internal/failover"
 	"pillarbox/internal/metrics"
+	"pillarbox/internal/offsite/shipping"
 	"pillarbox/mon"
 	"pillarbox/mon/member"
 	"pillarbox/mon/monrpc"
@@ -35,6 +36,8 @@ type MonitorOptions struct {
 	OutAfter time.Duration
 	Alone    bool // all other monitors are permanently lost
 	Restored bool // the directory comes from a backup
+
+	HasBackupJob func() bool // see shipping.ExpectBackups; may be nil
 }
 
 // RunMonitor joins the cluster if necessary, and serves.
@@ -112,6 +115,9 @@ func (d *monitorDaemon) serve(ctx context.Context) (err error) {
 		})
 		return nil
 	})
+	if opt.HasBackupJob != nil {
+		g.Go(func() error { shipping.ExpectBackups(ctx, m.S3Client(), opt.HasBackupJob, opt.Log); return nil })
+	}
 	g.Go(func() error { <-ctx.Done(); server.Stop(); return nil })
 	opt.Log.Info("serving", "name", conf.Name, "addr", conf.Addr, "fsid", conf.FSID)
 	d.ready()

@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"fmt"
 	"os"
 	"syscall"
 	"testing"
@@ -59,4 +60,23 @@ func TestMountExpectsConfiguredBackups(t *testing.T) {
 	r.must(os.WriteFile(r.path("settings.toml"), []byte("[backup]\nto = \"/backup/mail\"\n"), 0o600))
 	point, _ := r.up("node", "--settings", r.path("settings.toml"))
 	r.awaitText(r.printed("status", point), "no complete backup is recorded; maximum age 8d")
+}
+
+func TestMonitorExpectsConfiguredBackups(t *testing.T) {
+	r := localRestoreTest(bareCluster(t))
+	r.must(os.WriteFile(r.path("settings.toml"), []byte("[backup]\nto = \"/backup/mail\"\n"), 0o600))
+	r.run("init", "--data", r.path("mon"), "--addr", harness.FreePort(t), "--peer-addr", harness.FreePort(t), "--conf", r.path("conf"))
+	r.start("mon", "mon", "--data", r.path("mon"), "--settings", r.path("settings.toml"))
+	r.awaitText(r.printed("status", "--conf", r.path("conf")), "no complete backup is recorded; maximum age 8d")
+}
+
+func TestBadBackupSettingShowsInHealth(t *testing.T) {
+	r := localRestoreTest(bareCluster(t))
+	point, _ := r.up("node")
+	text := fmt.Sprintf("[backup]\ndata = %q\nto = %q\nretention = \"a month\"\n", r.path("node"), r.path("backups"))
+	r.must(os.WriteFile(r.path("settings.toml"), []byte(text), 0o600))
+	r.refused(2, "a month", "backup", "--settings", r.path("settings.toml"))
+	r.awaitText(r.printed("health", "detail", point), "BACKUP_FAILED", "a month")
+	r.run(r.with("backup", "--settings", r.path("settings.toml"), "--retention", "30d")...)
+	r.run("health", point)
 }

@@ -55,7 +55,9 @@ func (s *Store) Backup(ctx context.Context, opt BackupOptions, progress BackupPr
 	var r *adminapi.BackupReport
 	err := cmp.Or(opt.Check(s.SingleNode()), mountpoint.ResolveIfSet(&opt.To), mountpoint.ResolveIfSet(&opt.WorkDir))
 	if err == nil {
+		stop := s.reportRunning(ctx, opt.To)
 		r, err = s.backup(ctx, opt, progress)
+		stop(hasResult(ctx, err))
 	}
 	if reportErr := s.reportResult(ctx, opt.To, err); reportErr != nil {
 		progress.Warn("health will not show the result of this job: " + reportErr.Error())
@@ -93,14 +95,27 @@ func JobContext(parent context.Context) (_ context.Context, stop func()) {
 	return ctx, func() { cancel(nil) }
 }
 
-// reportResult tells the monitors how a job has ended, unless the admin has cancelled it or another one is running.
+// hasResult is false if the admin has cancelled a job, or if another one is running.
+func hasResult(ctx context.Context, failure error) bool {
+	cancelled := ctx.Err() != nil && !errors.Is(context.Cause(ctx), errTerminated)
+	return !cancelled && fault.Of(failure) != fault.Locked
+}
+
+// ReportBackupFailure makes health show a job that has failed before it could call Backup.
+func (s *Store) ReportBackupFailure(ctx context.Context, location string, failure error) error {
+	if err := mountpoint.ResolveIfSet(&location); err != nil {
+		return err
+	}
+	return s.reportResult(ctx, cmp.Or(location, "an unknown location"), failure)
+}
+
+// reportResult tells the monitors how a job has ended.
 func (s *Store) reportResult(ctx context.Context, location string, failure error) error {
-	terminated := errors.Is(context.Cause(ctx), errTerminated)
-	if cancelled := ctx.Err() != nil && !terminated; cancelled || fault.Of(failure) == fault.Locked {
+	if !hasResult(ctx, failure) {
 		return nil
 	}
 	result := moncmd.JobResult{Location: strings.ToValidUTF8(location, "?")}
-	if failure != nil && terminated {
+	if failure != nil && errors.Is(context.Cause(ctx), errTerminated) {
 		failure = errTerminated
 	}
 	if failure != nil {

@@ -27,7 +27,7 @@ type MountOptions struct {
 	VolumeDepth int  // of a new single-node store; 0 for the default
 	Encrypt     bool // new accounts
 
-	ExpectBackups bool // the host has a backup job, so health must notice if it never runs
+	HasBackupJob func() bool // see shipping.ExpectBackups; may be nil
 
 	S3         gateway.Options // of a single-node store; an empty Addr turns it off
 	S3Required bool            // fail if its port is in use

@@ -103,6 +103,7 @@ var released = []sample{
 	pin(UpgradeEnable, "upgrade enable"),
 	pin(ShipForked, "ship report forked"),
 	pin(BackupResult, "backup report result /backup full"),
+	pin(BackupRunning, "backup report running /backup mx1 5m0s"),
 	pin(BackupExpected, "backup report expected"),
 	pin(BackupNeeded, "backup report needed"),
 	pin(BackupVerified, "backup report verified 3s"),

@@ -2,6 +2,8 @@ package status
 
 import (
 	"fmt"
+	"slices"
+	"strings"
 	"time"
 
 	"pillarbox/internal/core/moncmd"
@@ -17,6 +19,8 @@ const maxBackupFailures = 16
 //
 // A success elsewhere hides a failure, because the admin may have corrected or changed the
 // location. If it then fails again, it has a job of its own, and other successes do not hide it.
+//
+// A running job has an entry too. Its time is in the future, and each report of the job postpones it.
 type BackupFailures []backupFailure
 
 type backupFailure struct {
@@ -25,6 +29,34 @@ type backupFailure struct {
 	Time       time.Time `json:"time"`
 	Superseded bool      `json:"superseded,omitempty"` // another location has had a success since
 	OwnJob     bool      `json:"own_job,omitempty"`
+}
+
+// silence begins the cause of a job that has stopped reporting.
+const silence = "no result from the run "
+
+func (f backupFailure) running(now time.Time) bool {
+	return strings.HasPrefix(f.Cause, silence) && f.Time.After(now)
+}
+
+// WithRunning returns the list after a job has reported that it runs, or that it has ended without a result.
+func (list BackupFailures) WithRunning(job moncmd.RunningJob, now time.Time) BackupFailures {
+	own := backupFailure{Location: job.Location, Time: now.Add(job.Within),
+		Cause: silence + job.Job + "; it was killed, or has lost contact with the store"}
+	next, hasFailure := BackupFailures{}, false
+	for _, f := range list {
+		if f.Location == job.Location {
+			own.OwnJob = own.OwnJob || f.OwnJob || f.Superseded
+			if f.Cause == own.Cause || hasFailure && !f.running(now) { // the newest failure is enough
+				continue
+			}
+			hasFailure = hasFailure || !f.running(now)
+		}
+		next = append(next, f)
+	}
+	if job.Within > 0 {
+		next = slices.Insert(next, 0, own)
+	}
+	return next[:min(len(next), maxBackupFailures)]
 }
 
 // With returns the list after a job has ended.
@@ -37,9 +69,9 @@ func (list BackupFailures) With(result moncmd.JobResult, now time.Time) BackupFa
 	for _, f := range list {
 		switch same := f.Location == result.Location; {
 		case same && failed:
-			next[0].OwnJob = f.OwnJob || f.Superseded
+			next[0].OwnJob = next[0].OwnJob || f.OwnJob || f.Superseded
 		case !same && now.Sub(f.Time) <= DefaultBackupAge:
-			f.Superseded = f.Superseded || !failed
+			f.Superseded = f.Superseded || !failed && !f.running(now)
 			next = append(next, f)
 		}
 	}
@@ -47,10 +79,10 @@ func (list BackupFailures) With(result moncmd.JobResult, now time.Time) BackupFa
 }
 
 // Check adds BACKUP_FAILED.
-func (list BackupFailures) Check(st *Status) {
+func (list BackupFailures) Check(st *Status, now time.Time) {
 	var detail []string
 	for _, f := range list {
-		if f.OwnJob || !f.Superseded {
+		if shown := f.OwnJob || !f.Superseded; shown && !f.running(now) {
 			detail = append(detail, terminal.Escape(fmt.Sprintf("the job for %s failed at %s: %s", f.Location, f.Time.Format(time.RFC3339), f.Cause)))
 		}
 	}

@@ -1,0 +1,33 @@
+package shipping
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"time"
+
+	"pillarbox/internal/core/moncmd"
+	"pillarbox/internal/core/wait"
+	"pillarbox/mon"
+	"pillarbox/objstore"
+)
+
+const expectInterval = time.Minute
+
+// ExpectBackups waits until this host has a backup job, and then tells the monitors, so that health
+// notices if the job never runs. It returns at once if configured is nil.
+func ExpectBackups(ctx context.Context, mons mon.S3Client, configured func() bool, log *slog.Logger) {
+	for again := configured != nil; again; again = wait.Sleep(ctx, expectInterval) == nil {
+		if !configured() {
+			continue
+		}
+		err := moncmd.BackupExpected.Send(ctx, mons, moncmd.None{}, &moncmd.None{})
+		if olderMonitor := errors.Is(err, objstore.Invalid); err == nil || olderMonitor || ctx.Err() != nil {
+			return
+		}
+		log.Warn("health cannot report a backup job that never runs", "err", err)
+		if errors.Is(err, objstore.NotPermitted) {
+			return
+		}
+	}
+}
