@@ -1,8 +1,10 @@
 package cluster
 
 import (
+	"os"
 	"slices"
 	"testing"
+	"time"
 
 	"pillarbox/test/harness"
 )
@@ -27,5 +29,26 @@ func TestUpgradeAdoptsBackups(t *testing.T) {
 		r.run(append(backup, r.path("restored"))...)
 		r.run("health", point)
 		r.inspectBackup("newest", func(point string) { r.sameText(point, files) })
+	})
+}
+
+// TestUpgradeAdoptKeepsNewerBackup restores an older backup of an earlier release, and backs it up elsewhere first.
+func TestUpgradeAdoptKeepsNewerBackup(t *testing.T) {
+	fromReloadableReleases(t, func(r *restoreTest) {
+		backup := slices.Clip(append(r.with("backup", "--to", r.path("backups")), "--data"))
+		point, original := r.up("node")
+		r.run(append(backup, r.path("node"))...)
+		between := time.Now().Format(time.RFC3339Nano)
+		r.sameSizes(point, "newer", map[string]string{})
+		r.run(append(backup, r.path("node"))...)
+		r.stop(original)
+
+		r.bin = harness.Binary(r.t)
+		r.run(r.with("restore", "--from", r.path("backups"), "--at", between, "--data", r.path("older"))...)
+		r.up("older")
+		r.must(os.Mkdir(r.path("elsewhere"), 0o700))
+		r.run(r.with("backup", "--to", r.path("elsewhere"), "--data", r.path("older"))...)
+		r.wantFailure("the last copy of some mail", append(backup, r.path("older"), "--adopt")...)
+		r.run(append(backup, r.path("older"), "--adopt", "--accept-loss")...)
 	})
 }

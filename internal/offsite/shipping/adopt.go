@@ -27,10 +27,11 @@ func (l *locationBook) checkAdoption(ctx context.Context, backups *ship.Backups,
 	if err == nil {
 		included, err = l.includes(ctx, backups, newest)
 	}
+	uncertain := errors.Is(err, errRecordReplaced)
 	switch {
 	case errors.Is(err, objstore.Corrupt), errors.Is(err, objstore.NotFound):
 		loss = fmt.Errorf("the newest backup is damaged, and may have the last copy of some mail (%w); back up to a new location", err)
-	case err != nil:
+	case err != nil && !uncertain:
 		return fmt.Errorf("compare the store with the newest backup: %w", err)
 	case included:
 		return nil
@@ -40,8 +41,12 @@ func (l *locationBook) checkAdoption(ctx context.Context, backups *ship.Backups,
 			return err
 		}
 		holds = slices.Concat(holds, about.Map.Holds) // the store lacks the holds that were set later
-		loss = fmt.Errorf("the backup of %s is newer than this store, and may have the last copy of some mail; "+
-			"restore that backup into a new directory, deliver its mail with 'pillarbox rescue', and then back up to a new location", newest.Time.Format(time.RFC3339))
+		relation := "is newer than this store,"
+		if uncertain {
+			relation = "cannot be compared with this store, because it is from a release before 0.4 and the store has since been backed up elsewhere; it may be newer,"
+		}
+		loss = fmt.Errorf("the backup of %s %s and may have the last copy of some mail; "+
+			"restore that backup into a new directory, deliver its mail with 'pillarbox rescue', and then back up to a new location", newest.Time.Format(time.RFC3339), relation)
 	}
 	if refusal := discard.ContinueBackups.CheckReadable(loss, holds, acceptLoss); refusal != nil {
 		return fault.Foreign.Errorf("%w", refusal)
@@ -65,8 +70,25 @@ func (l *locationBook) includes(ctx context.Context, backups *ship.Backups, b *s
 	}
 	// A backup of a release before 0.4 contains only the time of the backup before it.
 	var ours, theirs backupRecord
-	err = errors.Join(readRootAttr(ctx, l.client, backupAttr, &ours), readBackedUpAttr(root, backupAttr, &theirs))
-	return !ours.Time.Before(theirs.Time), err
+	if err := errors.Join(readRootAttr(ctx, l.client, backupAttr, &ours), readBackedUpAttr(root, backupAttr, &theirs)); err != nil {
+		return false, err
+	}
+	return ours.reaches(theirs, backups.Mark().FSID)
+}
+
+// errRecordReplaced means that a copy's own backup has replaced the record that it had inherited.
+var errRecordReplaced = errors.New("the store no longer has the original's record of its backups")
+
+// reaches reports whether a store with record r is as new as a backup of the original that contains another.
+func (r backupRecord) reaches(backedUp backupRecord, original string) (bool, error) {
+	inherited := r.FSID == original || r.FSID == backedUp.FSID
+	switch {
+	case r.Time.Before(backedUp.Time):
+		return false, nil
+	case inherited || backedUp.Time.IsZero(): // no restore is older than the first backup
+		return true, nil
+	}
+	return false, errRecordReplaced
 }
 
 // readBackedUpAttr is readRootAttr for the result of backedUpRoot.
