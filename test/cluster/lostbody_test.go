@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -99,6 +100,29 @@ func TestRestoredStoresNameLostFiles(t *testing.T) {
 	point, _ = r.up("restored")
 	for _, store := range []string{point, "--conf=" + c.admin} {
 		r.awaitText(r.printed("health", "detail", store), "damaged file "+large, "damaged file "+rottenFile)
+	}
+}
+
+func TestRescueOfLostBodiesLogsNoError(t *testing.T) {
+	r := localRestoreTest(bareCluster(t))
+	point, d := r.up("node")
+	for _, dir := range []string{"cur", "new", "tmp"} {
+		r.must(os.MkdirAll(filepath.Join(point, plainAccount, dir), 0o700))
+	}
+	small := writeRandom(t, harness.Rand(t), point+rottenFile, 5000)
+	large := writeRandom(t, harness.Rand(t), point+rottenFile+"2", 200_000)
+	r.run(r.with("backup", "--to", r.path("backups"), point)...)
+	r.run(r.with("restore", "--from", r.path("backups"), "--data", r.path("source"))...)
+	for _, mark := range [][]byte{small, large} {
+		r.rot(mark, d)
+		awaitMount(d, point)
+	}
+	r.stop(d)
+	for _, want := range []string{"1 other file saved, 0 failed", "0 messages delivered, 0 other files saved, 0 failed"} {
+		out, err := exec.Command(r.bin, r.with("rescue", "--data", r.path("node"), r.path("source"))...).CombinedOutput()
+		if err != nil || !strings.Contains(string(out), want) || harness.LogsProblem(string(out)) {
+			t.Errorf("%v; want %q and no error:\n%s", err, want, out)
+		}
 	}
 }
 

@@ -102,7 +102,7 @@ func (s *Store) Rescue(ctx context.Context, dirs []string, access stack.Options,
 	if slices.ContainsFunc(dirs, func(dir string) bool { return sameDir(dir, s.sel.Data) }) {
 		return nil, fault.Usage.Errorf("%s is both a source and the destination", s.sel.Data)
 	}
-	access.DirSync = true
+	access.DirSync, access.Log = true, rescue.Log(access.Log)
 	store, err := s.OpenData(ctx, access)
 	if errors.Is(err, fault.Locked) {
 		return nil, fmt.Errorf("%w; stop the store first", err)

@@ -226,7 +226,7 @@ func (a *account) moved(n, top *node) *node {
 }
 
 func (a *account) place(ctx context.Context, src, dst *node, list *[]string) error {
-	if err := a.prepareTarget(ctx); err != nil {
+	if err := a.prepareTarget(ctx); err != nil || a.hasCopy(ctx, src, dst) {
 		return err
 	}
 	if a.opt.DryRun {

@@ -70,6 +70,16 @@ func isCopy(a, of objstore.Attr) bool {
 	return a.Size == of.Size && (a.Mtime == of.Mtime || of.Mode&objstore.ModeType == objstore.ModeSymlink)
 }
 
+// hasCopy reports whether an earlier run has created a file in the new primary. The copy reports errors.
+func (r *rescuer) hasCopy(ctx context.Context, src, dst *node) bool {
+	dir, err := r.resolve(ctx, dst.parent, false)
+	if err != nil {
+		return false
+	}
+	a, err := r.to.Lookup(ctx, dir, dst.name)
+	return err == nil && isCopy(a, src.attr)
+}
+
 // copy creates a file in the new primary, unless an earlier run has done so.
 func (r *rescuer) copy(ctx context.Context, src, dst *node) error {
 	dir, err := r.resolve(ctx, dst.parent, true)

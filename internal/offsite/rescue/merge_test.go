@@ -149,7 +149,7 @@ func (s *testStore) rescue(from ...*testStore) *Report {
 	after := s.files(&node{attr: objstore.Attr{Ino: rootDir}})
 	again, err := s.try(Options{}, from...)
 	s.must(err)
-	s.want("repeated", slices.Concat(again.Failed, again.Delivered, again.Repaired))
+	s.want("repeated", slices.Concat(again.Failed, again.Delivered, again.Repaired, again.Saved, again.Held))
 	s.wantFiles(after...)
 	return report
 }
