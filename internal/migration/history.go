@@ -1,6 +1,8 @@
 package migration
 
 import (
+	"crypto/rand"
+	"crypto/sha256"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -8,15 +10,26 @@ import (
 	"os"
 	"path/filepath"
 
+	"golang.org/x/sys/unix"
+
 	"pillarbox/internal/core/disk"
+	"pillarbox/objstore"
 )
 
 // historyName does not end in .json, because every release takes such a file for the record of a switch.
 const historyName = "history"
 
+// storeAttr has a random ID of the destination. It tells a new store from one whose files were deleted.
+const storeAttr = objstore.LocalAttrPrefix + "migration"
+
 // history has the facts that earlier runs have seen, and that neither side shows any longer.
 type history struct {
 	Places []place `json:"places,omitempty"`
+
+	// Copied has, by the hash of its path, the stamp that each file above the accounts had in the source
+	// when the store last had it too. It applies to the directory whose storeAttr is Store.
+	Copied map[string]string `json:"copied,omitempty"`
+	Store  string            `json:"store,omitempty"`
 
 	changed bool
 }
@@ -45,4 +58,30 @@ func (m *migration) saveHistory() error {
 	}
 	m.history.changed = false
 	return disk.Replace(filepath.Join(m.records.dir, historyName), text)
+}
+
+func pathHash(rel string) string { return fmt.Sprintf("%.16x", sha256.Sum256([]byte(rel))) }
+
+// wasCopied reports whether the store has had this version of a file above the accounts.
+func (m *migration) wasCopied(rel string, from fs.FileInfo) bool {
+	return !m.Back && m.history.Copied[pathHash(rel)] == stamp(from) && m.history.Store == readAttr(m.Dst, storeAttr)
+}
+
+func (m *migration) recordCopy(rel string, from fs.FileInfo) error {
+	if m.Back || m.wasCopied(rel, from) {
+		return nil
+	}
+	id := readAttr(m.Dst, storeAttr)
+	if id == "" {
+		id = rand.Text()
+		if err := unix.Lsetxattr(m.Dst, storeAttr, []byte(id), 0); err != nil {
+			return fmt.Errorf("mark %s as the destination: %w", m.Dst, err)
+		}
+	}
+	h := &m.history
+	if h.Store != id || h.Copied == nil {
+		h.Store, h.Copied = id, map[string]string{}
+	}
+	h.Copied[pathHash(rel)], h.changed = stamp(from), true
+	return nil
 }

@@ -32,12 +32,32 @@ func (m *migration) makeParents(rel string) error {
 	return mailimport.CopyOne(resolve(m.from(rel)), m.to(rel), m.refused)
 }
 
-// copyFile copies a file or link that is outside the accounts, unless the destination has a newer one.
+// copyFile copies a file or link that is outside the accounts, unless the store has deleted it.
 func (m *migration) copyFile(rel string) error {
 	from, err := os.Lstat(m.from(rel))
 	if err != nil || !isDir(filepath.Dir(m.to(rel))) { // such as the objects of a bucket
 		return err
 	}
+	if _, err := os.Lstat(m.to(rel)); errors.Is(err, fs.ErrNotExist) && m.wasCopied(rel, from) && m.outsideTarget(rel) == "" {
+		m.notice(fmt.Sprintf("%s was deleted in the store, and is not copied again unless it changes in %s", rel, m.source))
+		return nil
+	}
+	if err := m.updateFile(rel, from); err != nil {
+		return err
+	}
+	return m.recordCopy(rel, from)
+}
+
+// outsideTarget returns the target of a link that leaves both sides, or "". Such a link may lead to mail that has not moved.
+func (m *migration) outsideTarget(rel string) string {
+	if written, _, _ := resolveLink(filepath.Join(resolve(filepath.Dir(m.from(rel))), filepath.Base(rel))); written != "" && m.isElsewhere(written) {
+		return written
+	}
+	return ""
+}
+
+// updateFile copies a file or link, unless the destination has a newer one.
+func (m *migration) updateFile(rel string, from fs.FileInfo) error {
 	if to, err := os.Lstat(m.to(rel)); err == nil {
 		copied := readAttr(m.to(rel), copiedAttr)
 		if copied != "" && copied != stamp(from) && copied != stamp(to) {
@@ -55,8 +75,8 @@ func (m *migration) copyFile(rel string) error {
 		return m.noteCopy(m.to(rel))
 	}
 	// A relative link that leaves the source would lead elsewhere in the copy.
-	if written, _, _ := resolveLink(filepath.Join(resolve(filepath.Dir(m.from(rel))), filepath.Base(rel))); written != "" && m.isElsewhere(written) {
-		return retarget(filepath.Dir(m.to(rel)), m.to(rel), written)
+	if target := m.outsideTarget(rel); target != "" {
+		return retarget(filepath.Dir(m.to(rel)), m.to(rel), target)
 	}
 	return nil
 }

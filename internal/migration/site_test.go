@@ -6,6 +6,8 @@ import (
 	"strings"
 	"testing"
 
+	"golang.org/x/sys/unix"
+
 	"pillarbox/internal/mailserver/postfix"
 )
 
@@ -249,6 +251,44 @@ func TestFileChangedOnBothSidesIsKept(t *testing.T) {
 	wantRefusal(t, o, "both sides")
 	if got := shell(t, o.Dst, "xargs <example.org/passwd"); got != "first second store\n" {
 		t.Errorf("the store has %q", got)
+	}
+}
+
+func TestFileDeletedInTheStoreStaysDeleted(t *testing.T) {
+	o := newSite(t)
+	wantNames := func(when, want string) {
+		t.Helper()
+		run(t, o)
+		if got := shell(t, o.Dst, "ls example.org | xargs"); got != want+"\n" {
+			t.Errorf("%s: the store has %q, want %q", when, got, want)
+		}
+	}
+	shell(t, o.Src, "echo first >example.org/passwd")
+	wantNames("at first", "alias alice passwd")
+	shell(t, o.Dst, "rm example.org/{alias,passwd}")
+	wantNames("after the deletion", "alice")
+	shell(t, o.Src, "echo second >>example.org/passwd")
+	wantNames("after a change of the source", "alice passwd")
+	shell(t, "/", fmt.Sprintf("mv %s %[1]s.old; mkdir %[1]s; cp -a %[1]s.old/example.org %[1]s; rm %[1]s/example.org/passwd", o.Dst))
+	wantNames("in another store", "alias alice passwd")
+}
+
+// The trash keeps a file under the name that it had at its deletion.
+func TestOwnLinkIsDeletedUnderAHiddenName(t *testing.T) {
+	dir := t.TempDir()
+	must(t, os.Symlink("alicia", dir+"/alice"))
+	fd, err := unix.InotifyInit1(unix.IN_NONBLOCK | unix.IN_CLOEXEC)
+	must(t, err)
+	defer func() { must(t, unix.Close(fd)) }()
+	_, err = unix.InotifyAddWatch(fd, dir, unix.IN_DELETE)
+	must(t, err)
+
+	must(t, removeOwnLink(dir+"/alice"))
+	event := make([]byte, 4096)
+	n, err := unix.Read(fd, event)
+	must(t, err)
+	if deleted := strings.TrimRight(string(event[unix.SizeofInotifyEvent:n]), "\x00"); deleted != ownPrefix+"link" || !isEmptyDir(dir) {
+		t.Errorf("deleted %q, and left %q", deleted, shell(t, dir, "ls -A"))
 	}
 }
 
