@@ -97,7 +97,11 @@ func runMigration(c *cli.Context, args []string) error {
 	case err == nil && r.Retire == migration.Needed:
 		err = failure(exitFailure, "mail remains on the old disks; follow the listed advice, and repeat the command")
 	}
-	return errors.Join(showText(c, r, migrationText(r, opt.DryRun)+retirementText(r, opt)), err)
+	text := migrationText(r, opt.DryRun) + retirementText(r, opt)
+	if err == nil {
+		text += movedBackText(r, opt)
+	}
+	return errors.Join(showText(c, r, text), err)
 }
 
 // warnOfBackups says that the moved mail leaves the backups of its old place, and lets health watch the store's.
@@ -127,6 +131,19 @@ func retirementText(r *migration.Report, opt migration.Options) string {
 		return terminal.Escape(fmt.Sprintf("The old disks can be retired, if every other mail host also uses only %s.", opt.Dst)) + "\n"
 	}
 	return ""
+}
+
+// movedBackText says what follows a successful move of all accounts out of the store.
+func movedBackText(r *migration.Report, opt migration.Options) string {
+	if !opt.Back || opt.DryRun || len(opt.Only) > 0 {
+		return ""
+	}
+	text := fmt.Sprintf("Keep the store mounted until no mail server uses %s: point the servers at %s, and repeat the command. "+
+		"The trash, S3 buckets and the directories in the notes stay in the store.", opt.Dst, opt.Src)
+	if len(r.Remaining) > 0 {
+		return terminal.Escape(fmt.Sprintf("Some mail is not in %s; follow the listed advice. %s", opt.Src, text)) + "\n"
+	}
+	return terminal.Escape("Every account has moved back. "+text) + "\n"
 }
 
 func migrationText(r *migration.Report, dryRun bool) (text string) {
