@@ -84,7 +84,8 @@ func TestDepthOfHomes(t *testing.T) {
 // Indexes of dbox hold flags, and the control files of a Maildir hold UIDs.
 func TestNoFixDiscardsState(t *testing.T) {
 	for _, text := range []string{
-		"mail_location = mdbox:~/m:INDEX=/i", "mail_location = maildir:~/m:CONTROL=/i", "mail_driver = sdbox\nmail_path = ~/m\nmail_index_path = /i",
+		"mail_location = mdbox:~/m:INDEX=/i", "mail_location = auto:~/m:INDEX=/i", "mail_location = maildir:~/m:CONTROL=/i",
+		"mail_driver = sdbox\nmail_path = ~/m\nmail_index_path = /i",
 	} {
 		d, err := dovecot.Parse("# 2.3.19 (1): /d.conf\n" + text)
 		if err != nil {
@@ -93,6 +94,16 @@ func TestNoFixDiscardsState(t *testing.T) {
 		if f := localIndex(d, d.Paths()[1]); f.Fix != "" || f.Advice == "" {
 			t.Errorf("%s: got %+v", text, f)
 		}
+	}
+}
+
+func TestFixKeepsTheIndexOfADbox(t *testing.T) {
+	d, err := dovecot.Parse("# 2.3.19 (1): /d.conf\nmail_location = mdbox:~/m:INDEXCACHE=/c:INDEX=/i")
+	if err != nil {
+		t.Fatal(err)
+	}
+	if f := localIndex(d, d.Paths()[1]); !strings.Contains(f.Fix+f.Advice, "mdbox:~/m:INDEX=/i") {
+		t.Errorf("got %+v", f)
 	}
 }
 

@@ -1,7 +1,6 @@
 package doctor
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"path/filepath"
@@ -116,10 +115,8 @@ func (h *Host) checkLocalPath(ctx context.Context, d *dovecot.Settings, p doveco
 
 func localIndex(d *dovecot.Settings, p dovecot.Path) Finding {
 	problem := fmt.Sprintf("Several hosts mount the store, but Dovecot keeps indexes or locks in the local directory %s (%s).", p.Path, p.Setting)
-	driver, _, _ := strings.Cut(cmp.Or(d.Value("driver"), p.Value), ":")
-	otherDriver := slices.ContainsFunc(d.List, func(s dovecot.Setting) bool { return s.Name == "mail_driver" && s.Value != "maildir" })
-	if driver != "maildir" || otherDriver || !slices.Contains(dovecot.Rebuildable, p.Kind) {
+	if !p.IsCache() {
 		return Finding{Problem: problem, Advice: "These files may hold flags or UIDs. Stop Dovecot, move them into each user's home, and change the path on all hosts."}
 	}
-	return changeSetting(d, p.Setting, p.Without(dovecot.Rebuildable...), problem)
+	return changeSetting(d, p.Setting, p.Without(p.CacheKinds()...), problem)
 }

@@ -20,15 +20,12 @@ const (
 	Home        Kind = "home" // Paths does not return it
 )
 
-// Rebuildable are the kinds of files that Dovecot creates again for a Maildir.
-var Rebuildable = []Kind{"INDEX", "INDEXCACHE", "VOLATILEDIR"}
-
 // Path is a directory for mail or indexes.
 type Path struct {
 	Setting
-	Kind Kind
-	Path string // relative if the home is unknown
-	dbox bool
+	Kind    Kind
+	Path    string // relative if the home is unknown
+	maildir bool
 }
 
 var (
@@ -48,7 +45,7 @@ func (d *Settings) Paths() (paths []Path) {
 	}
 	for _, s := range d.List {
 		add := func(kind Kind, path string) {
-			paths = append(paths, Path{s, kind, homeVariable.ReplaceAllLiteralString(path, home), d.usesDbox(s)})
+			paths = append(paths, Path{s, kind, homeVariable.ReplaceAllLiteralString(path, home), d.usesMaildir(s)})
 		}
 		if kind, ok := pathKinds[s.Name]; ok && s.Value != "" {
 			add(kind, s.Value)
@@ -70,19 +67,32 @@ func (d *Settings) Paths() (paths []Path) {
 	return paths
 }
 
-// usesDbox errs towards true for version 2.4, in which the driver is a setting of its own.
-func (d *Settings) usesDbox(location Setting) bool {
-	isDbox := func(s Setting) bool {
-		driver, _, _ := strings.Cut(s.Value, ":")
-		return strings.HasSuffix(driver, "dbox")
+// usesMaildir errs towards false for version 2.4, in which the driver is a setting of its own.
+func (d *Settings) usesMaildir(location Setting) bool {
+	driver, _, _ := strings.Cut(location.Value, ":")
+	for _, s := range d.List {
+		switch {
+		case s.Name != "mail_driver" || s.Value == "virtual":
+		case s.Value != "maildir":
+			return false
+		default:
+			driver = s.Value
+		}
 	}
-	return isDbox(location) || slices.ContainsFunc(d.List, func(s Setting) bool { return s.Name == "mail_driver" && isDbox(s) })
+	return driver == "maildir"
 }
 
-// IsCache reports whether Dovecot can rebuild the directory without loss. The index of a dbox has the only copy of its flags.
-func (p Path) IsCache() bool {
-	return slices.Contains(Rebuildable, p.Kind) && (p.Kind != "INDEX" || !p.dbox)
+// CacheKinds returns the kinds of files that Dovecot can rebuild without loss for the path's mail format.
+// The index of a format other than Maildir may have the only copy of the flags.
+func (p Path) CacheKinds() []Kind {
+	if p.maildir {
+		return []Kind{"INDEX", "INDEXCACHE", "VOLATILEDIR"}
+	}
+	return []Kind{"INDEXCACHE", "VOLATILEDIR"}
 }
+
+// IsCache reports whether Dovecot can rebuild the directory without loss.
+func (p Path) IsCache() bool { return slices.Contains(p.CacheKinds(), p.Kind) }
 
 func (s Setting) isLocation() bool {
 	switch s.Name {
