@@ -85,7 +85,7 @@ func (m *migration) judgeSource(ctx context.Context) (found findings, err error)
 		from := m.from(n.rel)
 		switch {
 		case n.kind == movedNode || n.kind == accountNode:
-			if found.names = append(found.names, guessUser(n.rel)); m.DryRun && n.kind == accountNode && isLink(from) {
+			if found.names = append(found.names, dovecot.GuessUser(n.rel)); m.DryRun && n.kind == accountNode && isLink(from) {
 				found.settled = append(found.settled, resolve(from))
 			}
 		case n.kind == domainNode && !m.store.IsHashDir(n.rel) && isEmptyDir(from):

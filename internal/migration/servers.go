@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"path/filepath"
 	"slices"
-	"strings"
 
 	"pillarbox/internal/mailimport"
 	"pillarbox/internal/mailserver/dovecot"
@@ -94,24 +93,15 @@ func (s *server) listUsers(ctx context.Context) map[string]string {
 
 // userOf returns the name under which the server has an account's directory, or "".
 func (s *server) userOf(ctx context.Context, account, dir string) string {
-	users, _ := s.Lookup(ctx, guessUser(account)) // the list may have it
+	users, _ := s.Lookup(ctx, dovecot.GuessUser(account)) // the list may have it
 	if len(users) == 1 && users[0].Uses(dir) {
 		return users[0].Name
 	}
 	return s.listUsers(ctx)[dir]
 }
 
-// guessUser also takes a directory without a dot for a domain, if it is directly above the account.
-func guessUser(account string) string {
-	user, parent := dovecot.GuessUser(account), filepath.Base(filepath.Dir(account))
-	if user != filepath.Base(account) || strings.Contains(user, "@") || len(parent) <= 2 {
-		return user
-	}
-	return user + "@" + parent
-}
-
 func (m *migration) kickFor(ctx context.Context, account, dir string) kickCommand {
-	kick := kickCommand{m.Kick, guessUser(account), account}
+	kick := kickCommand{m.Kick, dovecot.GuessUser(account), account}
 	for i := 0; i < len(m.servers) && m.Kick != ""; i++ {
 		if user := m.servers[i].userOf(ctx, account, dir); user != "" {
 			kick.user = user

@@ -6,15 +6,12 @@ import (
 	"errors"
 	"fmt"
 	"os/exec"
-	"path/filepath"
-	"slices"
 	"strconv"
 	"strings"
 	"time"
 
 	"pillarbox/internal/mailserver/dovecot"
 	"pillarbox/internal/mountpoint"
-	"pillarbox/objstore"
 )
 
 // doveadm changes the folders whose UIDs are in Dovecot's indexes.
@@ -47,27 +44,9 @@ func (d doveadm) run(ctx context.Context, args ...string) (rows []row, err error
 	return rows, nil
 }
 
-// userNames lists the names that an account's path suggests.
-func userNames(account string) []string {
-	name := filepath.Base(account)
-	if strings.Contains(name, "@") {
-		return []string{name}
-	}
-	domain := filepath.Dir(account)
-	for objstore.IsHashName(filepath.Base(domain)) && domain != filepath.Dir(domain) {
-		domain = filepath.Dir(domain)
-	}
-	domain = filepath.Base(domain)
-	names := []string{name + "@" + domain, name}
-	if guess := dovecot.GuessUser(domain + "/" + name); !slices.Contains(names, guess) {
-		names = append(names, guess)
-	}
-	return names
-}
-
 // userOf finds the name under which Dovecot serves an account's directory.
 func (d doveadm) userOf(ctx context.Context, account string) (string, error) {
-	names := userNames(account)
+	names := dovecot.UserNames(account)
 	if strings.ContainsAny(strings.Join(names, ""), "*?") {
 		return "", errors.New("doveadm would take the account's name for a pattern")
 	}

@@ -5,6 +5,8 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+
+	"pillarbox/objstore"
 )
 
 // User is an entry of the userdb.
@@ -65,6 +67,7 @@ func (p Path) OwnedByUser() bool { return p.Kind == Home || p.Kind == Mail && p.
 var creationTime = regexp.MustCompile(`-\d{4}(\.\d\d){5}$`)
 
 // GuessUser guesses a login name from the path of a home or its Maildir, relative to the top of the mail.
+// The domain is the first directory with a dot, or else the home's parent, unless that may be a hash.
 func GuessUser(home string) string {
 	names := strings.Split(home, "/")
 	if len(names) > 1 && slices.Contains([]string{"Maildir", ".maildir", "mdbox", "sdbox"}, names[len(names)-1]) {
@@ -72,8 +75,29 @@ func GuessUser(home string) string {
 	}
 	user, above := creationTime.ReplaceAllString(names[len(names)-1], ""), names[:len(names)-1]
 	isDomain := func(name string) bool { return strings.Contains(strings.Trim(name, "."), ".") }
-	if i := slices.IndexFunc(above, isDomain); i >= 0 && !strings.Contains(user, "@") {
+	switch i := slices.IndexFunc(above, isDomain); {
+	case strings.Contains(user, "@"):
+	case i >= 0:
 		return user + "@" + above[i]
+	case user == filepath.Base(home) && len(above) > 0 && len(above[len(above)-1]) > 2:
+		return user + "@" + above[len(above)-1]
 	}
 	return user
+}
+
+// UserNames lists the login names that the absolute path of an account suggests.
+func UserNames(account string) []string {
+	name, domain := filepath.Base(account), filepath.Dir(account)
+	if strings.Contains(name, "@") {
+		return []string{name}
+	}
+	for objstore.IsHashName(filepath.Base(domain)) && domain != filepath.Dir(domain) {
+		domain = filepath.Dir(domain)
+	}
+	domain = filepath.Base(domain)
+	names := []string{name + "@" + domain, name}
+	if guess := GuessUser(domain + "/" + name); !slices.Contains(names, guess) {
+		names = append(names, guess)
+	}
+	return names
 }

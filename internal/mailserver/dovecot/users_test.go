@@ -1,4 +1,4 @@
-package uidskip
+package dovecot
 
 import (
 	"slices"
@@ -13,8 +13,16 @@ func TestUserNames(t *testing.T) {
 		"/mail/example.org/b/o/bob":                       "bob@example.org",
 		"/mail/example.org/b/o/b/bob-2021.03.04.05.06.07": "bob@example.org",
 	} {
-		if got := userNames(account); !slices.Contains(got, want) {
+		if got := UserNames(account); !slices.Contains(got, want) {
 			t.Errorf("%s: got %q, want %q among them", account, got, want)
+		}
+	}
+}
+
+func TestGuessUserWithoutADot(t *testing.T) {
+	for home, want := range map[string]string{"intranet/bob": "bob@intranet", "3f/bob": "bob", "bob": "bob", "bob/Maildir": "bob"} {
+		if got := GuessUser(home); got != want {
+			t.Errorf("%s: got %q, want %q", home, got, want)
 		}
 	}
 }
