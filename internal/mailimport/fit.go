@@ -133,6 +133,9 @@ func (s Store) homeOf(root, src, dst string) string {
 // looksLikeHash reports whether a name may be an initial, a digit or a short hash.
 func looksLikeHash(name string) bool { return utf8.RuneCountInString(name) <= 2 }
 
+// isOneMailbox reports whether a directory is one user's home or one tree of folders.
+func isOneMailbox(dir string) bool { return IsHome(dir) || IsFolderTree(dir) }
+
 // homeBelowHash returns a home that would be inside an account because of a hash directory, or "".
 // Unlike fittingDepth, it finds a minority of such homes, as vpopmail has.
 func (s Store) homeBelowHash(src, dst string, belowHash bool) string {
@@ -146,10 +149,12 @@ func (s Store) homeBelowHash(src, dst string, belowHash bool) string {
 		}
 		from, to, isHash := filepath.Join(src, d.Name()), filepath.Join(dst, d.Name()), looksLikeHash(d.Name())
 		var homes []string
-		if s.Levels(to) == 0 && (isHash || belowHash) && !IsHome(from) && !IsFolderTree(from) {
+		hashedAccount := s.Levels(to) == 0 && (isHash || belowHash)
+		if hashedAccount && !isOneMailbox(from) {
 			eachMailRoot(from, 3, func(root string) bool { homes = append(homes, s.homeOf(root, from, to)); return len(homes) < 2 })
 		}
-		if len(homes) > 1 || len(homes) == 1 && isHash {
+		sharedAccount, hashAsAccount := len(homes) > 1, len(homes) == 1 && isHash
+		if sharedAccount || hashAsAccount {
 			return homes[0]
 		}
 		if home := s.homeBelowHash(from, to, belowHash || isHash); home != "" {

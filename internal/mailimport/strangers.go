@@ -24,10 +24,18 @@ func (r *run) checkStrangers(dir *entry) {
 		if !r.isStranger(rel) || d.Name() == "lost+found" {
 			continue
 		}
-		if d.IsDir() && HoldsMail(r.dst(rel)) || !d.IsDir() && maildir.IsDboxFile(r.dst(rel)) {
+		if isMail(r.dst(rel), d) {
 			r.note(Notice{Kind: Warning, Path: r.dst(rel), Reason: "extra mail that the source does not have; it was kept, because this import has not created it"})
 		}
 	}
+}
+
+// isMail reports whether an entry is a directory with mail, or a message file of a dbox.
+func isMail(path string, d os.DirEntry) bool {
+	if d.IsDir() {
+		return HoldsMail(path)
+	}
+	return maildir.IsDboxFile(path)
 }
 
 func (r *run) isStranger(rel string) bool {

@@ -104,7 +104,8 @@ func (s *Store) checkQuotaDir(ctx context.Context, dir quota.Dir) (nested bool, 
 		return false, fmt.Errorf("%s: %w", dir.Path, err)
 	}
 	isRoot := dir.Ino == objstore.VolumeRoot(objstore.RootVolume)
-	if !a.IsDir() || dir.Ino.Volume() != objstore.RootVolume || isRoot && layout.Depth > 1 {
+	insideAccount, aboveDomains := dir.Ino.Volume() != objstore.RootVolume, isRoot && layout.Depth > 1
+	if !a.IsDir() || insideAccount || aboveDomains {
 		return false, refusal
 	}
 	inStore, err := objstore.DirPath(ctx, s.Client, dir.Ino)
