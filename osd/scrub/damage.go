@@ -20,6 +20,7 @@ const (
 	damageFile     = "damage.json"
 	maxListed      = 10000
 	reviewInterval = 5 * time.Second  // between checks for chunks that were deleted
+	firstRetry     = time.Second      // after a repair that has not reached every OSD
 	repairInterval = 10 * time.Minute // the longest time between attempts to repair one chunk
 )
 
@@ -102,8 +103,13 @@ func (s *Scrubber) RunRepairs(ctx context.Context) {
 	tick := s.clock.NewTicker(reviewInterval)
 	defer tick.Stop()
 	for ctx.Err() == nil {
+		var retry <-chan time.Time
+		if s.damage.retriesSoon() {
+			retry = s.clock.After(firstRetry)
+		}
 		select {
 		case <-tick.Chan():
+		case <-retry:
 		case <-s.damage.added:
 		case <-ctx.Done():
 		}
@@ -197,11 +203,25 @@ func (l *damageList) add(id objstore.ChunkID) {
 func (l *damageList) failed(id objstore.ChunkID, lost bool, cause error, now time.Time) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	delay := min(max(2*l.chunks[id].delay, reviewInterval), repairInterval)
+	delay := min(max(2*l.chunks[id].delay, firstRetry), repairInterval)
 	if lost {
 		delay = repairInterval
+	} else if delay == firstRetry {
+		wait.Kick(l.added) // RunRepairs must shorten its wait
 	}
 	return l.put(id, damagedChunk{lost: lost, cause: cause.Error(), delay: delay, retryAt: now.Add(delay)})
+}
+
+// retriesSoon reports whether a repair is due before the next regular review may come.
+func (l *damageList) retriesSoon() bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, c := range l.chunks {
+		if c.delay > 0 && c.delay < reviewInterval {
+			return true
+		}
+	}
+	return false
 }
 
 // put needs mu.

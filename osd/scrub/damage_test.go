@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/jonboulle/clockwork"
 
@@ -54,4 +56,33 @@ func TestOnlyConfirmedLossNamesFiles(t *testing.T) {
 	}
 	s = New(store, dir, clock, quiet)
 	expect(0, "in progress") // the disk may have been repaired meanwhile
+}
+
+// returningStore cannot reach another OSD until some time.
+type returningStore struct {
+	*failingStore
+	back time.Time
+}
+
+func (s returningStore) Repair(context.Context, objstore.ChunkID) (int, error) {
+	if time.Now().Before(s.back) {
+		return 0, objstore.Unavailable
+	}
+	return 0, objstore.Corrupt
+}
+
+func TestLossIsConfirmedSoonAfterAnOSDReturns(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		store := &failingStore{fakeStore: &fakeStore{chunks: map[objstore.ChunkID]health{chunk(1): lost}}, verify: objstore.Corrupt}
+		s := New(returningStore{store, time.Now().Add(3 * time.Second)}, t.TempDir(), clockwork.NewRealClock(), quiet)
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
+		go s.RunRepairs(ctx)
+		time.Sleep(time.Second / 2)
+		s.Report(chunk(1))
+		time.Sleep(4 * time.Second)
+		if d := s.Damage(); d.Lost != 1 {
+			t.Errorf("%+v, want a lost chunk", d)
+		}
+	})
 }
