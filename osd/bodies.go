@@ -3,6 +3,7 @@ package osd
 import (
 	"errors"
 	"fmt"
+	"slices"
 
 	"pillarbox/objstore"
 )
@@ -13,7 +14,13 @@ import (
 // fetchBody returns a resident chunk whole, after checking it, from this OSD's
 // replica of its group. NotFound, Corrupt.
 func (o *OSD) fetchBody(id objstore.ChunkID) ([]byte, error) {
-	g, err := o.replicas.Group(o.Map().Group(id.Ino.Volume()))
+	m := o.Map()
+	pg := m.Group(id.Ino.Volume())
+	g, err := o.replicas.Group(pg)
+	if err != nil && !slices.Contains(m.Acting(m.Meta(), pg), o.opt.ID) {
+		// The cause would reach a peer as Elsewhere, which leaves open whether this OSD has a copy.
+		return nil, fmt.Errorf("chunk %v: no replica of placement group %d: %w", id, pg, objstore.NotFound)
+	}
 	if err != nil {
 		return nil, fmt.Errorf("chunk %v: %w: %w", id, objstore.NotFound, err)
 	}

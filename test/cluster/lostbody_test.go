@@ -30,6 +30,14 @@ func (r *restoreTest) rotOneMessage(point string, osd *daemon) (intact map[strin
 func (r *restoreTest) rot(mark []byte, osd *daemon) (undo func()) {
 	r.stop(osd)
 	defer r.restart(osd)
+	if undo = r.overwrite(mark, osd); undo == nil {
+		r.t.Fatal("no segment has the message")
+	}
+	return undo
+}
+
+// overwrite returns nil if the stopped daemon does not have the bytes.
+func (r *restoreTest) overwrite(mark []byte, osd *daemon) (undo func()) {
 	segments, err := filepath.Glob(r.path(osd.name + "/osd*/chunks/*"))
 	r.must(err)
 	for _, name := range segments {
@@ -46,7 +54,6 @@ func (r *restoreTest) rot(mark []byte, osd *daemon) (undo func()) {
 			return func() { put(mark) }
 		}
 	}
-	r.t.Fatal("no segment has the message")
 	return nil
 }
 
@@ -124,6 +131,23 @@ func TestRescueOfLostBodiesLogsNoError(t *testing.T) {
 			t.Errorf("%v; want %q and no error:\n%s", err, want, out)
 		}
 	}
+}
+
+// TestLostBodyIsNamedWithMoreOSDsThanReplicas needs the denial of an OSD that has no replica of the group.
+func TestLostBodyIsNamedWithMoreOSDsThanReplicas(t *testing.T) {
+	r := localRestoreTest(smallCluster(t, 4))
+	r.healthy(4)
+	point, _ := r.mount("mx")
+	r.must(os.MkdirAll(filepath.Dir(point+rottenFile), 0o700))
+	mark := writeRandom(t, harness.Rand(t), point+rottenFile, 5000)
+	for _, d := range r.osdDaemons() {
+		r.stop(d)
+		r.overwrite(mark, d)
+		r.restart(d)
+	}
+	r.healthy(4)
+	r.wantFailure("could not be repaired", "scrub", "--conf", r.admin)
+	clusterHealth(r.cluster).await("damaged file " + rottenFile)
 }
 
 func TestLostBodyInCluster(t *testing.T) {
