@@ -250,8 +250,8 @@ func (fs *FS) Idle(since time.Duration) (idle []objstore.VolumeID) {
 	for v := range watched {
 		delete(old, v)
 	}
-	for _, f := range fs.table.all() {
-		delete(old, f.ino.Volume())
+	for _, v := range fs.table.volumes.list() {
+		delete(old, v)
 	}
 	for v, last := range old {
 		if !fs.lockFiles().HoldsIn(v) && fs.shared.vols.CompareAndDelete(v, last) {
@@ -366,10 +366,7 @@ func (fs *FS) Void(in func(objstore.VolumeID) bool, fenced bool) {
 		fs.lockFiles().Lose(func(ino objstore.Ino) bool { return in(ino.Volume()) })
 	}
 	var drop []objstore.Ino
-	for _, f := range fs.table.all() {
-		if !in(f.ino.Volume()) {
-			continue
-		}
+	for _, f := range fs.table.volumes.filesIn(in) {
 		f.changedElsewhere()
 		drop = append(drop, f.ino)
 		if fenced {

@@ -14,10 +14,13 @@ import (
 const tableShards = 64
 
 // table holds the file objects that somebody uses.
-type table struct{ shards [tableShards]shard }
+type table struct {
+	shards  [tableShards]shard
+	volumes volumeIndex
+}
 
 type shard struct {
-	mu      sync.Mutex // a leaf
+	mu      sync.Mutex // before volumeIndex.mu
 	files   map[objstore.Ino]*file
 	purging map[objstore.Ino]<-chan struct{} // being purged: must not be opened until the channel closes
 	held    map[objstore.Ino]struct{}        // orphans to be purged once forgotten
@@ -71,6 +74,7 @@ func (fs *FS) tryAcquire(ino objstore.Ino) (*file, <-chan struct{}) {
 	if f == nil {
 		f = &file{fs: fs, ino: ino}
 		s.files[ino] = f
+		fs.table.volumes.add(f)
 	}
 	f.users++
 	return f, nil
@@ -98,6 +102,7 @@ func (fs *FS) release(f *file) {
 	last, orphan := f.users == 0, f.orphan
 	if last {
 		delete(s.files, f.ino)
+		fs.table.volumes.remove(f.ino)
 	}
 	s.mu.Unlock()
 	if last {
@@ -191,6 +196,7 @@ func (t *table) closeOrphans() []*file {
 			if f.orphan {
 				out = append(out, f)
 				delete(s.files, ino)
+				t.volumes.remove(ino)
 			}
 		}
 		s.mu.Unlock()
