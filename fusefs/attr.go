@@ -60,6 +60,7 @@ func (r *raw) fillEntry(l lent, a *objstore.Attr, keep bool, out *fuse.EntryOut)
 }
 
 func (r *raw) attrTimeout(l lent, a *objstore.Attr, keep bool) time.Duration {
+	r.events.accessed(a.Ino)
 	switch {
 	case !a.IsDir():
 		return r.keeps(l, a.Ino)
@@ -119,6 +120,9 @@ func (r *raw) keep(l lent, vol objstore.VolumeID, note func(*keptVolume)) time.D
 
 // GetAttr implements fuse.RawFileSystem.
 func (r *raw) GetAttr(_ <-chan struct{}, in *fuse.GetAttrIn, out *fuse.AttrOut) fuse.Status {
+	if st, ok := r.getAttrAgain(in, out); ok {
+		return st
+	}
 	before := r.dirs.slot(in.NodeId).now()
 	ctx, l := r.beginRead(&in.InHeader, "")
 	a, err := r.fs.GetAttr(ctx, objstore.Ino(in.NodeId))
@@ -140,8 +144,8 @@ func (r *raw) GetAttr(_ <-chan struct{}, in *fuse.GetAttrIn, out *fuse.AttrOut) 
 
 // SetAttr implements fuse.RawFileSystem.
 func (r *raw) SetAttr(_ <-chan struct{}, in *fuse.SetAttrIn, out *fuse.AttrOut) fuse.Status {
-	if r.events.repeated(&in.InHeader) != nil {
-		return r.setAttrAgain(in, out)
+	if ev := r.events.repeated(&in.InHeader); ev != nil {
+		return r.setAttrAgain(ev, in, out)
 	}
 	ctx := r.ctx
 	if _, ok := in.GetSize(); ok {

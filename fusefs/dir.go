@@ -20,9 +20,7 @@ func (r *raw) Lookup(_ <-chan struct{}, in *fuse.InHeader, name string, out *fus
 // lookup returns EINTR, which must not reach the kernel, if wait ends first.
 func (r *raw) lookup(wait context.Context, in *fuse.InHeader, name string, out *fuse.EntryOut) fuse.Status {
 	if ev := r.events.repeated(in); ev != nil {
-		if st, ok := r.lookupAgain(ev, in, name, out); ok {
-			return st
-		}
+		return r.lookupAgain(ev, in, name, out)
 	}
 	if name == "." || name == ".." {
 		return r.lookupDot(in, name, out)
@@ -82,7 +80,7 @@ func (r *raw) Symlink(_ <-chan struct{}, in *fuse.InHeader, target, name string,
 
 func (r *raw) make(op string, in *fuse.InHeader, c objstore.Create, out *fuse.EntryOut) fuse.Status {
 	if ev := r.events.repeated(in); ev != nil {
-		return r.entryAgain(ev, in, out)
+		return r.createAgain(ev, out)
 	}
 	defer r.dirs.change(in.NodeId, in.NodeId)()
 	c.Parent = objstore.Ino(in.NodeId)
@@ -258,6 +256,10 @@ func (r *raw) ReadDirPlus(_ <-chan struct{}, in *fuse.ReadIn, out *fuse.DirEntry
 // list feeds add with the entries behind the request's offset until the reply is full.
 func (r *raw) list(ctx context.Context, in *fuse.ReadIn, out *fuse.DirEntryList, guess int, attrs bool, add func(*objstore.DirEntry) bool) error {
 	dir, after := objstore.Ino(in.NodeId), in.Offset
+	if ev := r.events.repeated(&in.InHeader); ev != nil && r.shared { // otherwise the kernel caches the listing
+		ev.list(dir, after, add)
+		return nil
+	}
 	if after < offsetDotDot {
 		a, err := r.fs.GetAttr(ctx, dir)
 		if err != nil {

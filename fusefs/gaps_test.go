@@ -37,15 +37,3 @@ func TestGapOutlastsSecondFailures(t *testing.T) {
 		t.Errorf("gaps remain: %v", left)
 	}
 }
-
-func TestDroppedEventLeavesGap(t *testing.T) {
-	e := newEvents(nil, "", 0, nil)
-	e.gaps = newGaps(new(watchRecord))
-	e.add(objstore.Event{Kind: objstore.Created, Dir: objstore.VolumeRoot(1)})
-	for i := range uint64(maxEvents) {
-		e.add(objstore.Event{Kind: objstore.Modified, Ino: objstore.MakeIno(2, i)})
-	}
-	if taken := e.gaps.take(ownGroup); len(taken[1]) != 1 {
-		t.Errorf("gaps: %v", taken)
-	}
-}

@@ -299,8 +299,8 @@ func (m *Mounted) Handover() *State {
 		}
 	}
 	if m.events != nil {
-		for _, e := range m.events.queue {
-			s.Events = append(s.Events, orderOf(m.conn.Dev, e.Event))
+		for _, e := range m.events.queue.Pending() {
+			s.Events = append(s.Events, orderOf(m.conn.Dev, e))
 		}
 	}
 	for _, h := range r.handles.m {

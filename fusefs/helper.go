@@ -1,108 +1,150 @@
 package fusefs
 
 import (
-	"bufio"
 	"encoding/binary"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
 	"runtime"
+	"sync"
 
 	"golang.org/x/sys/unix"
 
 	"pillarbox/objstore"
 )
 
-// helperGID is the file system group ID of the helper's thread. It identifies the helper of
-// a crashed process, whose thread ID the mount does not know.
+// helperGID is the file system group ID of the helper's threads. It identifies the helper of
+// a crashed process, whose thread IDs the mount does not know.
 const helperGID = 1<<31 - 3
 
-// Helper is the main function of the process that repeats other hosts' changes;
-// see events.go. It takes orders from in, a line each, and answers each with a
-// line, until in ends. A directory is opened by its number, which works for all
-// that the kernel has in memory, those that somebody watches among them, and
-// costs one failing call for others.
+// helperThreads is the number of system calls that the helper can make at a time.
+const helperThreads = 32
+
+// The helper first writes the list of its thread IDs, and then a helperResponse for each
+// helperRequest. All messages are JSON.
+type helperRequest struct {
+	Thread uint32
+	Order  order
+	Evict  bool // drop unused inodes from the kernel's cache instead of replaying an event
+}
+
+type helperResponse struct {
+	Thread uint32
+	Error  string // empty after success
+	Errno  unix.Errno
+}
+
+// Helper is the main function of the process that repeats other hosts' changes; see
+// events.go. It executes the requests from in until in ends. The process must then exit.
 func Helper(point string, in io.Reader, out io.Writer) error {
-	runtime.LockOSThread() // the mount knows us by the thread
-	defer runtime.UnlockOSThread()
-	if before, err := unix.SetfsgidRetGid(helperGID); err == nil {
-		defer unix.Setfsgid(before)
+	var writing sync.Mutex
+	respond := func(message any) {
+		writing.Lock()
+		defer writing.Unlock()
+		_ = json.NewEncoder(out).Encode(message) // if the mount has exited, in ends too
 	}
-	if _, err := fmt.Fprintln(out, unix.Gettid()); err != nil {
-		return err
+	threads, ids := map[uint32]chan helperRequest{}, []uint32{}
+	for range helperThreads {
+		requests := make(chan helperRequest, 1)
+		id, err := startHelperThread(point, requests, respond)
+		if err != nil {
+			return err
+		}
+		threads[id], ids = requests, append(ids, id)
 	}
-	lines := bufio.NewReader(in)
-	for {
-		line, err := lines.ReadBytes('\n')
-		if errors.Is(err, io.EOF) {
+	respond(ids)
+	for decoder := json.NewDecoder(in); ; {
+		var request helperRequest
+		if err := decoder.Decode(&request); errors.Is(err, io.EOF) {
 			return nil
-		}
-		if err != nil {
+		} else if err != nil {
 			return err
 		}
-		var o order
-		err = json.Unmarshal(line, &o)
-		if err == nil {
-			err = repeat(point, &o)
+		if threads[request.Thread] == nil {
+			return fmt.Errorf("request for unknown thread %d", request.Thread)
 		}
-		answer := "ok"
-		if err != nil {
-			answer = err.Error()
-		}
-		if _, err := fmt.Fprintf(out, "%q\n", answer); err != nil {
-			return err
-		}
+		threads[request.Thread] <- request
 	}
 }
 
-// repeat makes the system call of an event. The mount point is opened each
-// time and not before, so that it is not busy.
-func repeat(point string, o *order) error {
-	top, err := unix.Open(point, unix.O_RDONLY|unix.O_DIRECTORY|unix.O_CLOEXEC, 0)
+// startHelperThread starts a thread with its own working directory, and returns its ID.
+func startHelperThread(point string, requests <-chan helperRequest, respond func(any)) (id uint32, _ error) {
+	started := make(chan error)
+	go func() {
+		runtime.LockOSThread()
+		id = uint32(unix.Gettid())
+		started <- errors.Join(unix.Setfsgid(helperGID), unix.Unshare(unix.CLONE_FS))
+		for request := range requests {
+			var err error
+			if request.Evict {
+				err = dropUnusedNames(point, request.Order.Dev)
+			} else {
+				err = repeat(point, &request.Order)
+			}
+			response := helperResponse{Thread: id}
+			if err != nil {
+				response.Error = err.Error()
+				errors.As(err, &response.Errno)
+			}
+			respond(response)
+		}
+	}()
+	err := <-started
+	return id, err
+}
+
+// repeat makes the system call of an event. It opens inodes by handle, which works for all
+// that the kernel has in memory. The working directory selects the mount for that, because
+// opening the mount point would cost a request. It is reset so that the mount is not busy.
+func repeat(point string, o *order) (err error) {
+	if err := unix.Chdir(point); err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, unix.Chdir("/")) }()
+	if dev, err := Device("."); err != nil || dev != o.Dev {
+		return errors.Join(fmt.Errorf("the mount is no longer at %s", point), err)
+	}
+	if o.Kind == objstore.Modified || o.Kind == objstore.Touched {
+		return withInode(o.Ino, func(fd int) error { return touch(fd, o.Kind) })
+	}
+	return withInode(o.Dir, func(dir int) error {
+		switch o.Kind {
+		case objstore.Created:
+			return create(dir, string(o.Name), o.Type)
+		case objstore.Removed:
+			return remove(dir, string(o.Name), o.Type)
+		case objstore.Moved:
+			return withInode(o.NewDir, func(newDir int) error {
+				return unix.Renameat2(dir, string(o.Name), newDir, string(o.New), 0)
+			})
+		}
+		return fmt.Errorf("event of kind %d", o.Kind)
+	})
+}
+
+// withInode calls use with a path descriptor for an inode.
+func withInode(ino objstore.Ino, use func(fd int) error) error {
+	var fd int
+	var err error
+	if ino == mountRoot { // its generation is not ours
+		fd, err = unix.Open("/proc/thread-self/cwd", unix.O_PATH|unix.O_CLOEXEC, 0)
+	} else {
+		fd, err = unix.OpenByHandleAt(unix.AT_FDCWD, fileHandle(ino), unix.O_PATH|unix.O_CLOEXEC)
+	}
 	if err != nil {
 		return err
 	}
-	defer unix.Close(top)
-	var st unix.Stat_t
-	if err := unix.Fstat(top, &st); err != nil || st.Dev != o.Dev {
-		return fmt.Errorf("%s is another file system: %w", point, err)
+	return errors.Join(use(fd), unix.Close(fd))
+}
+
+// touch raises IN_MODIFY by setting one timestamp, or IN_ATTRIB by setting both.
+func touch(fd int, kind objstore.EventKind) error {
+	times := []unix.Timespec{{Nsec: unix.UTIME_OMIT}, {Nsec: unix.UTIME_NOW}}
+	if kind == objstore.Touched {
+		times[0].Nsec = unix.UTIME_NOW
 	}
-	open := func(ino objstore.Ino) (int, error) {
-		if ino == objstore.VolumeRoot(objstore.RootVolume) {
-			return unix.Dup(top)
-		}
-		return unix.OpenByHandleAt(top, fileHandle(ino), unix.O_PATH|unix.O_CLOEXEC)
-	}
-	if o.Kind == objstore.Modified || o.Kind == objstore.Touched {
-		fd, err := open(o.Ino)
-		if err != nil {
-			return err
-		}
-		defer unix.Close(fd)
-		times := []unix.Timespec{{Nsec: unix.UTIME_OMIT}, {Nsec: unix.UTIME_NOW}}
-		if o.Kind == objstore.Touched {
-			times[0].Nsec = unix.UTIME_NOW
-		}
-		return unix.UtimesNanoAt(unix.AT_FDCWD, fmt.Sprintf("/proc/self/fd/%d", fd), times, 0)
-	}
-	dir, err := open(o.Dir)
-	if err != nil && o.Kind != objstore.Moved {
-		return err
-	}
-	if err == nil {
-		defer unix.Close(dir)
-	}
-	name := string(o.Name)
-	switch o.Kind {
-	case objstore.Created:
-		return create(dir, name, o.Type)
-	case objstore.Removed:
-		return remove(dir, name, o.Type)
-	case objstore.Moved:
-		return move(dir, err, open, o)
-	}
-	return fmt.Errorf("event of kind %d", o.Kind)
+	return unix.UtimesNanoAt(unix.AT_FDCWD, fmt.Sprintf("/proc/self/fd/%d", fd), times, 0)
 }
 
 func create(dir int, name string, typ uint32) error {
@@ -121,24 +163,6 @@ func remove(dir int, name string, typ uint32) error {
 		flags = unix.AT_REMOVEDIR
 	}
 	return unix.Unlinkat(dir, name, flags)
-}
-
-// move repeats a rename. Where only one of the directories is known here, it is
-// as if something came or went.
-func move(from int, ferr error, open func(objstore.Ino) (int, error), o *order) error {
-	to, terr := open(o.NewDir)
-	if terr == nil {
-		defer unix.Close(to)
-	}
-	switch {
-	case ferr != nil && terr != nil:
-		return errors.Join(ferr, terr)
-	case ferr != nil:
-		return create(to, string(o.New), o.Type)
-	case terr != nil:
-		return remove(from, string(o.Name), o.Type)
-	}
-	return unix.Renameat2(from, string(o.Name), to, string(o.New), 0)
 }
 
 // fileHandle is the handle that the kernel's FUSE would give for an inode: type

@@ -2,7 +2,6 @@ package fusefs
 
 import (
 	"maps"
-	"math"
 	"slices"
 	"sync"
 	"time"
@@ -100,12 +99,12 @@ func (k kernel) Watched() (vols map[objstore.VolumeID]struct{}, ok bool) {
 	if k.events == nil {
 		return nil, true
 	}
-	w := lookForWatches(k.events.dev, math.MaxInt)
+	w := k.events.scanner.ScanTwice()
 	vols = map[objstore.VolumeID]struct{}{}
-	for vol := range w.vols {
+	for vol := range w.Inodes {
 		vols[vol] = struct{}{}
 	}
-	return vols, !w.all
+	return vols, w.Complete
 }
 
 // Interrupted implements cachefs.WatchKeeper.

@@ -12,7 +12,6 @@ import (
 	"time"
 
 	"github.com/hanwen/go-fuse/v2/fuse"
-	"golang.org/x/sync/semaphore"
 	"golang.org/x/sys/unix"
 
 	"pillarbox/cachefs"
@@ -163,11 +162,7 @@ func newMounted(point string, fs *cachefs.FS, o Options, c *Connection) (_ *Moun
 	r.startRestarts()
 	fs.ExpectForget()
 	if len(o.Helper) > 0 {
-		r.events = newEvents(o.Helper, point, c.Dev, o.Log)
-		r.events.prepare = r.prepareEvent
-		r.events.finish = r.repeatedEvent
-		r.events.gaps = newGaps(&r.handles.journal.watches)
-		r.events.rewatch = (&rewatcher{fs: fs, events: r.events, gaps: r.events.gaps, walks: semaphore.NewWeighted(maxWalks)}).run
+		r.events = newEvents(r, o.Helper, point, c.Dev)
 	}
 	if o.Shared {
 		fs.SetKernel(kernel{r.notifier, r.events, &r.shown, &r.kept, &r.keptDirs, r.resized})

@@ -41,7 +41,7 @@ func (r *raw) keepsDir(l lent, dir objstore.Ino) bool {
 
 // beginRead starts a request that reads the inode in the header, or a name in it.
 func (r *raw) beginRead(in *fuse.InHeader, name string) (context.Context, lent) {
-	if r.events.repeated(in) != nil {
+	if r.events.repeated(in) != nil && objstore.Ino(in.NodeId) != mountRoot { // the root volume is never released
 		return objstore.WithPeek(r.ctx), lent{peek: true}
 	}
 	return r.ctx, r.lent(objstore.Ino(in.NodeId), name)

@@ -3,13 +3,13 @@ package fusefs
 import (
 	"context"
 	"errors"
-	"math"
 	"sync"
 	"time"
 
 	"golang.org/x/sync/semaphore"
 
 	"pillarbox/cachefs"
+	"pillarbox/fusefs/internal/watch"
 	"pillarbox/internal/core/wait"
 	"pillarbox/objstore"
 )
@@ -35,7 +35,7 @@ func (r *rewatcher) run(ctx context.Context) {
 	defer r.tasks.Wait()
 	r.tasks.Go(func() {
 		for wait.Sleep(ctx, advanceEvery) == nil {
-			r.gaps.advance(r.events.deliveredUntil())
+			r.gaps.advance(r.events.queue.DeliveredUntil())
 		}
 	})
 	wait.Kick(r.gaps.more)
@@ -45,11 +45,9 @@ func (r *rewatcher) run(ctx context.Context) {
 		if len(groups) == 0 {
 			continue
 		}
-		w := lookForWatches(r.events.dev, math.MaxInt)
-		// One scan can miss a descriptor that moves between processes, as at Dovecot's hibernation.
-		w.all = w.all || w.find(math.MaxInt) != nil
-		nextScan = time.Now().Add(time.Since(w.seen)) // scans take at most half of the time
-		for pg, list := range groups {                // an unavailable group must not delay the others
+		w := r.events.scanner.ScanTwice()
+		nextScan = time.Now().Add(w.CPUTime) // scans take at most half of the time
+		for pg, list := range groups {       // an unavailable group must not delay the others
 			r.tasks.Go(func() {
 				defer r.gaps.release(pg)
 				r.closeGaps(ctx, list, &w)
@@ -58,7 +56,7 @@ func (r *rewatcher) run(ctx context.Context) {
 	}
 }
 
-func (r *rewatcher) closeGaps(ctx context.Context, list []gap, w *watches) {
+func (r *rewatcher) closeGaps(ctx context.Context, list []gap, w *watch.Result) {
 	for _, g := range list {
 		err := r.restore(ctx, g, w)
 		for (errors.Is(err, objstore.Unavailable) || errors.Is(err, objstore.Fenced)) && wait.Sleep(ctx, rewatchDelay) == nil {
@@ -75,8 +73,8 @@ func (r *rewatcher) closeGaps(ctx context.Context, list []gap, w *watches) {
 	}
 }
 
-func (r *rewatcher) restore(ctx context.Context, g gap, w *watches) error {
-	if !w.all && len(w.vols[g.vol]) == 0 {
+func (r *rewatcher) restore(ctx context.Context, g gap, w *watch.Result) error {
+	if w.Complete && len(w.Inodes[g.vol]) == 0 {
 		return nil
 	}
 	if _, err := r.fs.GetAttr(ctx, objstore.VolumeRoot(objstore.RootVolume)); err != nil { // the helper opens it
@@ -87,14 +85,14 @@ func (r *rewatcher) restore(ctx context.Context, g gap, w *watches) error {
 		return err
 	}
 	ctx = objstore.WithPeek(ctx)
-	if w.all {
+	if !w.Complete {
 		if err := r.walks.Acquire(ctx, 1); err != nil {
 			return err
 		}
 		defer r.walks.Release(1)
 		return r.wakeTree(ctx, g, "", &top)
 	}
-	for ino := range w.vols[g.vol] {
+	for _, ino := range w.Inodes[g.vol] {
 		a, err := r.fs.GetAttr(ctx, ino)
 		if err == nil {
 			err = r.wake(ctx, g, &a)

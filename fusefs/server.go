@@ -150,9 +150,9 @@ func (s *server) replay(requests [][]byte, device *os.File) error {
 
 // interruptReaders restarts the blocked system calls of all threads. Go ignores SIGURG.
 func interruptReaders() {
-	threads, _ := names("/proc/self/task") // callers repeat until the readers have moved
-	for _, name := range threads {
-		if tid, err := strconv.Atoi(name); err == nil {
+	threads, _ := os.ReadDir("/proc/self/task") // callers repeat until the readers have moved
+	for _, thread := range threads {
+		if tid, err := strconv.Atoi(thread.Name()); err == nil {
 			_ = unix.Tgkill(os.Getpid(), tid, unix.SIGURG) // the thread may have exited
 		}
 	}

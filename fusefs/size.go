@@ -261,17 +261,14 @@ func (r *raw) refreshSize(ino objstore.Ino) {
 	}
 }
 
-// forceReply runs an operation whose reply the kernel stores unconditionally: SETATTR, LINK
-// or the helper's MKNOD.
+// forceReply runs an operation whose reply the kernel stores unconditionally: SETATTR or LINK.
 func (r *raw) forceReply(in *fuse.InHeader, ino objstore.Ino, truncates bool, op func() (objstore.Attr, error)) (objstore.Attr, error) {
 	k := r.handles.size(ino)
 	if k == nil {
 		return op()
 	}
 	f := &forcedReply{thread: in.Pid, helper: r.events.repeated(in) != nil, applied: make(chan struct{})}
-	if !f.helper { // its MKNOD does not hold the inode's lock
-		k.settle(byProgram)
-	}
+	k.settle(byProgram)
 	var giveUp <-chan time.Time
 	if truncates { // the kernel suspends write-back, for which an announcement may be waiting
 		giveUp = time.After(kernelWait)

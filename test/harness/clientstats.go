@@ -23,8 +23,29 @@ type ClientCounters struct {
 // It waits for a mount that is starting. A reload resets the counters.
 func ClientStats(t testing.TB, conf string) ClientCounters {
 	t.Helper()
+	return *awaitStats(t, conf).Client
+}
+
+// MountRequests returns how many FUSE requests that mount has served.
+func MountRequests(t testing.TB, conf string) (n uint64) {
+	t.Helper()
+	for _, op := range awaitStats(t, conf).Ops {
+		n += op.Count
+	}
+	return n
+}
+
+type mountStats struct {
+	Client *ClientCounters `json:"client"`
+	Ops    map[string]struct {
+		Count uint64 `json:"count"`
+	} `json:"ops"`
+}
+
+func awaitStats(t testing.TB, conf string) mountStats {
+	t.Helper()
 	for expired := range Poll() {
-		stats, err := clientStats(t.Context(), conf)
+		stats, err := readStats(t.Context(), conf)
 		if err == nil {
 			return stats
 		}
@@ -32,10 +53,10 @@ func ClientStats(t testing.TB, conf string) ClientCounters {
 			t.Fatalf("read the counters of the mount of %s: %v", conf, err)
 		}
 	}
-	return ClientCounters{}
+	return mountStats{}
 }
 
-func clientStats(ctx context.Context, conf string) (none ClientCounters, _ error) {
+func readStats(ctx context.Context, conf string) (none mountStats, _ error) {
 	sockets, err := filepath.Glob(filepath.Join(conf, "mounts/*/admin.sock"))
 	if err != nil {
 		return none, err
@@ -60,14 +81,12 @@ func clientStats(ctx context.Context, conf string) (none ClientCounters, _ error
 		return none, err
 	}
 	defer func() { _ = response.Body.Close() }()
-	var body struct {
-		Client *ClientCounters `json:"client"`
-	}
+	var body mountStats
 	if err := json.NewDecoder(response.Body).Decode(&body); err != nil {
 		return none, err
 	}
 	if body.Client == nil {
 		return none, fmt.Errorf("the response (%s) has no client counters", response.Status)
 	}
-	return *body.Client, nil
+	return body, nil
 }
