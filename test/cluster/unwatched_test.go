@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"slices"
 	"testing"
 	"time"
@@ -31,12 +32,29 @@ func TestUnwatchedDeliveries(t *testing.T) {
 	t.Run("all processes visible", s.testUnwatched)
 
 	succeeds(t, s.b.daemon.Stop())
-	s.launch(s.b.daemon, func(cmd *exec.Cmd) *exec.Cmd {
-		cmd.SysProcAttr = &unix.SysProcAttr{Cloneflags: unix.CLONE_NEWPID}
-		return cmd
-	})
-	harness.Eventually(t, "the mount responds", func() bool { return mounted(s.b.point) })
+	s.mountInPIDNamespace(t, s.b)
 	t.Run("PID namespace", s.testUnwatched)
+}
+
+// mountInPIDNamespace restarts a host's mount as in a container: with its own /proc, and
+// below a shared mount, through which it appears outside.
+func (s *handoverSite) mountInPIDNamespace(t *testing.T, host *mailHost) {
+	t.Helper()
+	shared := s.path("shared")
+	succeeds(t, os.Mkdir(shared, 0o755))
+	succeeds(t, unix.Mount("tmpfs", shared, "tmpfs", 0, ""))
+	t.Cleanup(func() { succeeds(t, unix.Unmount(shared, unix.MNT_DETACH)) })
+	succeeds(t, unix.Mount("", shared, "", unix.MS_SHARED, ""))
+	host.point = filepath.Join(shared, "mail")
+	succeeds(t, os.Mkdir(host.point, 0o755))
+	host.daemon.args = []string{"up", "--conf", host.conf, host.point}
+	s.launch(host.daemon, func(cmd *exec.Cmd) *exec.Cmd {
+		wrapped := exec.Command("unshare", "--pid", "--fork", "--kill-child", "--mount-proc", "--propagation", "unchanged", cmd.Path)
+		wrapped.Args, wrapped.Env = append(wrapped.Args, cmd.Args[1:]...), cmd.Env
+		return wrapped
+	})
+	t.Cleanup(host.daemon.Kill)
+	host.daemon.Await("the mount responds", func() bool { return mounted(host.point) })
 }
 
 // holdFiles starts a process that keeps the files open.

@@ -23,8 +23,9 @@ const (
 
 const (
 	minScanPause = 300 * time.Millisecond
-	// pausePerCPUTime limits scans to 5% of one CPU.
-	pausePerCPUTime = 19
+	// Scans may use 1/cpuShare of one CPU, and save up that allowance for maxCredit.
+	cpuShare  = 20
+	maxCredit = 30 * time.Second
 
 	// Events in a watched account cause a background scan after refreshAfter, and wait for
 	// a scan after expireAfter. Both count from the time at which the next scan is allowed.
@@ -68,6 +69,7 @@ type Tracker struct {
 	discarded      map[objstore.VolumeID]time.Time // when each account was last reported as Unwatched
 	needsAudit     bool                            // discarded has changed since the last scan
 	last, previous scan
+	paidUntil      time.Time     // scans have used the allowance up to this time
 	nextScan       time.Time     // the earliest start
 	scanned        chan struct{} // closed and replaced after each scan
 }
@@ -192,7 +194,8 @@ func (t *Tracker) record(s scan) (missed []objstore.Ino) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.previous, t.last, t.needsAudit = t.last, s, false
-	t.nextScan = time.Now().Add(max(minScanPause, pausePerCPUTime*s.CPUTime))
+	debt := max(time.Until(t.paidUntil), -maxCredit) + cpuShare*s.CPUTime
+	t.paidUntil, t.nextScan = time.Now().Add(debt), time.Now().Add(max(minScanPause, debt))
 	if !s.Complete {
 		t.nextScan = time.Now().Add(minEvictPause)
 	}

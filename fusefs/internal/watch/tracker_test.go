@@ -156,7 +156,7 @@ func TestScansUseBoundedCPUTime(t *testing.T) {
 			h.Accessed(account)
 			h.Status(account, time.Now())
 		}
-		h.wantAtMost("scans", &h.scans, 11)
+		h.wantAtMost("scans", &h.scans, 10+3) // 5%, and the initial credit
 	})
 }
 
