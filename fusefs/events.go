@@ -25,11 +25,6 @@ import (
 //	helperpool.go        runs the helper, whose own code is in helper.go
 //	gaps.go, rewatch.go  wake the watches that may have missed events
 type events struct {
-	// postponed reports whether a volume's events must wait, because a stalled request may
-	// hold one of its directory locks. It runs before each of the helper's calls, except for
-	// forced ones, and every 50 ms while it returns true. It must not block. Set it before start.
-	postponed func(objstore.VolumeID) bool
-
 	log       *slog.Logger
 	scanner   *watch.Scanner
 	tracker   *watch.Tracker
@@ -49,11 +44,10 @@ type events struct {
 
 func newEvents(r *raw, command []string, point string, dev uint64) *events {
 	e := &events{
-		postponed: func(objstore.VolumeID) bool { return false },
-		log:       r.log,
-		scanner:   watch.NewScanner(dev),
-		helper:    newHelperPool(command, point, dev, r.log),
-		gaps:      newGaps(&r.handles.journal.watches),
+		log:     r.log,
+		scanner: watch.NewScanner(dev),
+		helper:  newHelperPool(command, point, dev, r.log),
+		gaps:    newGaps(&r.handles.journal.watches),
 	}
 	e.woken = sync.NewCond(&e.mu)
 	e.tracker = watch.NewTracker(watch.Config{

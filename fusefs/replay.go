@@ -130,7 +130,7 @@ func (r *raw) evictUnusedInodes(ctx context.Context) {
 // mustPostpone reports whether the event's system call could wait for a stalled request's lock.
 func (r *raw) mustPostpone(ev objstore.Event) bool {
 	locksAccount := ev.Ino.IsVolumeRoot() && ev.Kind != objstore.Created
-	return r.events.postponed(cmp.Or(ev.Dir, ev.Ino).Volume()) || locksAccount && r.events.postponed(ev.Ino.Volume())
+	return r.stalled(cmp.Or(ev.Dir, ev.Ino).Volume()) || locksAccount && r.stalled(ev.Ino.Volume())
 }
 
 // inodesToRead lists the inodes whose attributes the kernel will request. It may contain 0.
