@@ -2,12 +2,14 @@ package fusefs
 
 import (
 	"context"
+	"errors"
 	"time"
 
 	"github.com/hanwen/go-fuse/v2/fuse"
 
 	"pillarbox/fusefs/internal/restart"
 	"pillarbox/internal/core/maildir"
+	"pillarbox/internal/core/prefetch"
 	"pillarbox/objstore"
 )
 
@@ -104,8 +106,16 @@ func (r restarting) lookupInAccount(in *fuse.InHeader, at restart.Name, out *fus
 		var end func()
 		ctx, end = r.restarts.BeginLookup(ctx, in.Pid, stallLimit)
 		defer end()
+		if prefetch.IsMessageName(at.Name) {
+			ctx, end = r.skipSlowTarget(ctx, in.Pid, at)
+			defer end()
+		}
 	}
-	if st := r.meter.done(opLookup, in, began, r.lookup(ctx, in, at.Name, out)); st != fuse.EINTR {
+	st := r.lookup(ctx, in, at.Name, out)
+	if st == fuse.EINTR && errors.Is(context.Cause(ctx), errTargetSkipped) {
+		st = fuse.OK // out says that the name is absent
+	}
+	if r.meter.done(opLookup, in, began, st) != fuse.EINTR {
 		return st
 	}
 	r.lockMeter.restarts.Add(1)

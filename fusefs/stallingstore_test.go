@@ -116,6 +116,9 @@ func (s *stallingStore) answer(m *Mounted, command string) string {
 	defer s.mu.Unlock()
 	switch verb, kind, _ := strings.Cut(command, " "); verb {
 	case "stall":
+		if s.kind != "" {
+			close(s.released)
+		}
 		s.kind, s.released, s.err, s.blocked = kind, make(chan struct{}), nil, 0
 	case "fail":
 		s.err = objstore.NoSpace

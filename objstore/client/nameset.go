@@ -22,13 +22,17 @@ func (c *Client) lacks(ctx context.Context, dir objstore.Ino, name string) (bool
 	var index uint64
 	err := c.queue.Flush(ctx, dir.Volume())
 	if err != nil {
-		c.cache.EndNameSet(q, s, dir, nil, nil, 0, name)
+		c.cache.CancelNameSet(q, s, dir)
 		return false, err
 	}
 	list, err := askVolume(ctx, c, dir.Volume(), func(ctx context.Context, osd OSD, pg uint32) (list []objstore.DirEntry, err error) {
 		list, index, err = osd.ReadDir(ctx, pg, dir, 0, metacache.NameSetLimit+1, false)
 		return list, err
 	})
+	if err != nil && ctx.Err() != nil {
+		c.cache.CancelNameSet(q, s, dir)
+		return false, err
+	}
 	if err != nil {
 		index = 0
 	}

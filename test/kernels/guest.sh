@@ -34,6 +34,7 @@ run() { # SUITE TEST...
 
 run e2e Tour
 run admin RestoreAndImagesWithoutTmpfile
+run fusefs MoveWithSlowLookupAndSlowChange OnlyTheTargetOfAMoveIsSkipped
 run fusefs StalledCallHoldsNoSharedLock RestartedChangeReportsItsError RenameDoesNotQueueBehindStalledDirectory \
 	StalledAccountHoldsNoParent NewNameOfMovingDirectory FileWrittenBeforeItsCreateReturns
 run posix Link LinkAcrossAccounts Rename Flock FcntlLocks Mmap UnlinkedButOpen

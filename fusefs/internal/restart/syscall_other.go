@@ -3,3 +3,5 @@
 package restart
 
 var olderRenames, olderRestartables []int
+
+const plainRename = -1 // no such call

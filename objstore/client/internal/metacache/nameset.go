@@ -48,7 +48,7 @@ func (s *NameSet) excludes(name string) bool {
 }
 
 // BeginNameSet returns a directory's set if the client should list its names now, or else nil.
-// The caller must pass a set to EndNameSet.
+// The caller must pass a set to EndNameSet or CancelNameSet.
 func (c *Cache) BeginNameSet(t Ticket, dir objstore.Ino) *NameSet {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -89,6 +89,15 @@ func (c *Cache) EndNameSet(t Ticket, s *NameSet, dir objstore.Ino, stream *lease
 	defer c.evict()
 	_, cached := t.vc.names[nameKey{dir, name}] // stored while the listing was in flight
 	return !cached && s.excludes(name)
+}
+
+// CancelNameSet ends a listing that the client has given up. The next lookup starts another.
+func (c *Cache) CancelNameSet(t Ticket, s *NameSet, dir objstore.Ino) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if t.vc.nameSets[dir] == s {
+		t.vc.nameSets[dir] = &NameSet{misses: missesBeforeLoad}
+	}
 }
 
 // countLookup records the response to a lookup. It has no log index, so later lookups of that
