@@ -2,6 +2,7 @@ package writebehind
 
 import (
 	"slices"
+	"sync/atomic"
 	"time"
 )
 
@@ -12,7 +13,7 @@ const (
 	maxAge     = time.Second
 )
 
-// group is the queue of one placement group. Queue.mu guards it, except for pg, seqs and wakeup.
+// group is the queue of one placement group. Queue.mu guards it, except for pg, seqs, unanswered and wakeup.
 type group struct {
 	pg      uint32
 	seqs    sequence  // per group, so that an unreachable group delays no other
@@ -22,7 +23,8 @@ type group struct {
 	bytes   int
 	waiters []*waiter
 
-	sending         bool // the sender goroutine runs
+	sending         bool         // the sender goroutine runs
+	unanswered      atomic.Int32 // batches in flight that the leader has not confirmed
 	wakeup          chan struct{}
 	commitRequested uint64 // up to this position
 	sent            uint64 // the end of the last batch

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"sync"
 	"time"
 
 	"pillarbox/internal/core/rare"
@@ -28,6 +29,9 @@ const (
 	distantBatches = 2
 )
 
+// maxOverlaps limits the batches in flight to a distant leader, because each repeats the earlier ones.
+const maxOverlaps = 4
+
 // The limits of one batch.
 const (
 	batchChanges = 512
@@ -35,6 +39,8 @@ const (
 )
 
 var errClosed = fmt.Errorf("client closed: %w", objstore.Unavailable)
+
+func (q *Queue) distant() bool { return q.slowBatches.Load() >= distantBatches }
 
 // startSender starts a group's sender unless it runs. It needs mu.
 func (q *Queue) startSender(g *group) {
@@ -84,7 +90,7 @@ func (q *Queue) runSender(g *group) {
 		}
 		send, commit, sleep := g.due()
 		awaited := g.awaited()
-		commit = commit || awaited && q.slowBatches.Load() >= distantBatches
+		commit = commit || awaited && q.distant()
 		q.mu.Unlock()
 		if send || commit {
 			err := q.dispatch(g, commit, awaited)
@@ -110,16 +116,18 @@ func (q *Queue) runSender(g *group) {
 // dispatch returns when the leader has received the next batch. A commit continues in the
 // background, so that it does not delay the following batches.
 //
-// A batch that no program awaited must not cost a later fsync a second round trip. Dispatch then
+// A batch must not cost a later fsync, perhaps of another account, a second round trip. Dispatch then
 // returns early, and the next batch repeats these changes. The leader applies each only once.
 func (q *Queue) dispatch(g *group, commit, awaited bool) error {
 	received := make(chan error, 1)
-	report := func(err error) { // only the first call counts
-		select {
-		case received <- err:
-		default:
-		}
+	var first sync.Once
+	report := func(err error) {
+		first.Do(func() {
+			g.unanswered.Add(-1)
+			received <- err
+		})
 	}
+	mayOverlap := g.unanswered.Add(1) < maxOverlaps && q.distant()
 	started := q.cfg.Go(func() {
 		upTo, err := q.sendBatch(g, commit, func() { report(nil) })
 		q.mu.Lock()
@@ -135,7 +143,7 @@ func (q *Queue) dispatch(g *group, commit, awaited bool) error {
 	if !started {
 		return errClosed
 	}
-	if awaited {
+	if awaited && !mayOverlap {
 		return <-received
 	}
 	return q.awaitReceiptOrCaller(g, received)

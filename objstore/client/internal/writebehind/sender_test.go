@@ -2,6 +2,8 @@ package writebehind
 
 import (
 	"context"
+	"errors"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -75,6 +77,32 @@ func TestSyncTakesOneRoundTrip(t *testing.T) {
 				t.Errorf("%T and a sync took %v of simulated time: %v", ch, time.Since(began), err)
 			}
 		}
+	})
+}
+
+// Callers that share a placement group do not wait for each other's batches.
+func TestConcurrentSyncsTakeOneRoundTrip(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m := newModel(t, 0)
+		defer m.stop()
+		m.q.cfg.Cache, m.q.cfg.Router = distantLeader{}, distantLeader{}
+		acquire(m)
+		commit := func() {
+			began := time.Now()
+			_, handled, err := m.q.Execute(t.Context(), createIn1, objstore.Ordered, lease.Pin{})
+			if err = errors.Join(err, m.q.Sync(t.Context(), 1)); !handled || err != nil || time.Since(began) != testRoundTrip {
+				t.Errorf("a change and a sync took %v of simulated time: %v", time.Since(began), err)
+			}
+		}
+		for range distantBatches {
+			commit()
+		}
+		var callers sync.WaitGroup
+		for range maxOverlaps {
+			callers.Go(commit)
+			time.Sleep(testRoundTrip / (2 * maxOverlaps))
+		}
+		callers.Wait()
 	})
 }
 
