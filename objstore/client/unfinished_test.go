@@ -2,6 +2,7 @@ package client_test
 
 import (
 	"context"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -75,4 +76,32 @@ func TestRmdirWithoutOrphanListIsSettledLater(t *testing.T) {
 			t.Errorf("the volumes %v are pending: %v", pending, err)
 		}
 	})
+}
+
+// The recovery of an unavailable account does not delay the creation of another.
+func TestStalledRecoveryBlocksNoMkdir(t *testing.T) {
+	c := newCluster(t, 3, replicated(3, 2))
+	cl := c.client(client.Options{Timeout: 2 * time.Second})
+	domain := mustMkdir(t, cl, root, "example.org")
+	mustMkdir(t, cl, domain, "alice")
+	c.giveUp = true
+	var calls atomic.Int32
+	stalled, resume := make(chan struct{}), make(chan struct{})
+	defer close(resume)
+	for _, o := range c.osds {
+		o.set(only("Orphans", func(context.Context, string) error {
+			if calls.Add(1) == 2 {
+				close(stalled)
+				select {
+				case <-resume:
+				case <-time.After(time.Minute):
+					t.Error("mkdir has waited for the recovery")
+				}
+			}
+			return objstore.Fenced
+		}))
+	}
+	want(t, rmdir(cl, domain, "alice"), objstore.Fenced)
+	<-stalled
+	mustMkdir(t, cl, domain, "bob")
 }

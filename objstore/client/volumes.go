@@ -361,26 +361,38 @@ func (c *Client) settleLater(delay time.Duration, vols []objstore.VolumeID) {
 // settleOld settles those of some pending volumes that still are pending, but
 // for removed ones that somebody has files open of.
 func (c *Client) settleOld(ctx context.Context, old []objstore.VolumeID) error {
+	// New accounts wait for the lock, so an unavailable volume must fail without it.
+	if left, err := c.unsettled(ctx, old); err != nil || len(left) == 0 {
+		return err
+	}
 	c.accounts.Lock()
 	defer c.accounts.Unlock()
-	now, err := c.pending(ctx)
+	left, err := c.unsettled(ctx, old)
 	if err != nil {
 		return err
 	}
-	var left []objstore.VolumeID
+	return c.settle(ctx, left)
+}
+
+// unsettled returns those of the volumes that are pending and have no open file.
+func (c *Client) unsettled(ctx context.Context, old []objstore.VolumeID) (left []objstore.VolumeID, _ error) {
+	now, err := c.pending(ctx)
+	if err != nil {
+		return nil, err
+	}
 	for _, vol := range old {
 		if !slices.Contains(now, vol) {
 			continue
 		}
 		open, err := c.orphans(ctx, vol)
 		if err != nil && !errors.Is(err, objstore.NotFound) && !errors.Is(err, objstore.Stale) { // those: it was never made
-			return err
+			return nil, err
 		}
 		if len(open) == 0 {
 			left = append(left, vol)
 		}
 	}
-	return c.settle(ctx, left)
+	return left, nil
 }
 
 // settle ends notes of pending volumes: one that has a name stays, one that has
