@@ -10,16 +10,12 @@ import (
 type budget struct {
 	mu      sync.Mutex // a leaf
 	cond    sync.Cond  // used fell, or a reclaimer is done
-	max     int64
 	used    int64
 	peak    int64
 	reclaim bool // somebody is flushing files to make room
 }
 
-func (b *budget) init(max int64) {
-	b.max = max
-	b.cond.L = &b.mu
-}
+func (b *budget) init() { b.cond.L = &b.mu }
 
 func (b *budget) release(n int64) {
 	if n == 0 {
@@ -31,13 +27,25 @@ func (b *budget) release(n int64) {
 	b.mu.Unlock()
 }
 
+// smallBuffer is the most that a file may buffer while it uses the reserve.
+const smallBuffer = 256 << 10
+
+// memLimit returns the part of the budget that is open to a file with so many buffered bytes. The rest is a reserve, so
+// that the attachments of stalled accounts do not stop the indexes and ordinary mail of the others.
+func (o *Options) memLimit(buffered int64) int64 {
+	if buffered <= smallBuffer {
+		return o.DirtyMax
+	}
+	return min(o.DirtyMax, max(o.DirtyMax-o.DirtyMax/8, o.DirtyPerFile))
+}
+
 // acquire reserves n bytes, waiting while buffers go out. One waiter at a time
 // flushes files; when it cannot make room its error is returned.
-func (fs *FS) acquireMem(ctx context.Context, n int64) error {
+func (fs *FS) acquireMem(ctx context.Context, n, limit int64) error {
 	b := &fs.budget
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	for b.used > 0 && b.used+n > b.max {
+	for b.used > 0 && b.used+n > limit {
 		if b.reclaim {
 			b.cond.Wait()
 			continue

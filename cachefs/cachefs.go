@@ -58,7 +58,7 @@ func New(store objstore.Store, o Options) (*FS, error) {
 	fs.shared.locks, _ = store.(Locker)
 	fs.shared.leases, _ = store.(Leaser)
 	fs.table.init()
-	fs.budget.init(o.DirtyMax)
+	fs.budget.init()
 	fs.purger.start(fs)
 	fs.buffer = &aheadBuffer{fs: fs, extents: map[extentEnd]*bufferedExtent{}}
 	fs.ahead = newAhead(fs)

@@ -287,7 +287,7 @@ func (h *Handle) Place(ctx context.Context, p []byte, off uint64, o WriteOptions
 	if err := f.dropPrivileges(ctx, o); err != nil {
 		return 0, err
 	}
-	if err := f.fs.acquireMem(ctx, int64(len(p))); err != nil {
+	if err := f.fs.acquireMem(ctx, int64(len(p)), f.fs.opt.memLimit(f.mem.Load()+int64(len(p)))); err != nil {
 		return 0, err
 	}
 	off, added, due, err := h.accept(ctx, p, off, o)
