@@ -249,7 +249,11 @@ func (c *Client) Lookup(ctx context.Context, dir objstore.Ino, name string) (obj
 	if len(name) > objstore.MaxName { // the cache would answer NotFound
 		return objstore.Attr{}, fmt.Errorf("look up a name of %d bytes: %w", len(name), objstore.NameTooLong)
 	}
+	unlisted := dir.Volume() == objstore.RootVolume && !objstore.Peeks(ctx) && !c.cache.HasName(dir, name)
 	e, err := c.lookup(ctx, dir, name)
+	if err == nil && unlisted && c.cache.StartPrefetch(e.Ino) { // the account's bundle has its attributes
+		err = c.prefetch(ctx, e.Ino)
+	}
 	if err != nil {
 		return objstore.Attr{}, err
 	}

@@ -33,6 +33,16 @@ func (c *Cache) Lookup(dir objstore.Ino, name string) (e objstore.DirEntry, abse
 	return e, ok, ok
 }
 
+// HasName reports whether an entry is cached. It counts as no use of the cache.
+func (c *Cache) HasName(dir objstore.Ino, name string) (cached bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if vc := c.volumes[dir.Volume()]; vc != nil {
+		_, cached = vc.names[nameKey{dir, name}]
+	}
+	return cached
+}
+
 // StoreLookup offers the response to a lookup. The stream is the live one of the volume's
 // leader, or nil.
 func (c *Cache) StoreLookup(t Ticket, stream *lease.Stream, dir objstore.Ino, name string, e objstore.DirEntry, absent bool) {
