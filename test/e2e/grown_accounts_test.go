@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -108,6 +109,27 @@ func (g *grownSite) deliver(host, user string, sizes ...int) (delivered []letter
 		delivered = append(delivered, m)
 	}
 	return delivered
+}
+
+// diskWithoutRoot returns the disk of s3 that has no replica of the root directory.
+func (g *grownSite) diskWithoutRoot() int {
+	if slices.Contains(g.where(g.servers["s1"].mail).Meta.OSDs, 2) {
+		return 3
+	}
+	return 2
+}
+
+// addAccountOn creates accounts with mail until one has a replica on a disk, and returns that one.
+func (g *grownSite) addAccountOn(disk int, domain string) string {
+	for i := range 64 {
+		user := fmt.Sprintf("user%d@%s", i, domain)
+		home := g.addAccount(user)
+		if g.deliver("s1", user, smallLetter, largeLetter); slices.Contains(g.where(home).Meta.OSDs, disk) {
+			return user
+		}
+	}
+	g.t.Fatalf("no account is placed on osd.%d", disk)
+	return ""
 }
 
 func (g *grownSite) createAccounts() {

@@ -261,27 +261,6 @@ func (d lossDrill) diskOf(id int) string {
 	return ""
 }
 
-// diskWithoutRoot returns the disk of s3 that has no replica of the root directory.
-func (d lossDrill) diskWithoutRoot() int {
-	if slices.Contains(d.where(d.servers["s1"].mail).Meta.OSDs, 2) {
-		return 3
-	}
-	return 2
-}
-
-// addAccountOn creates accounts with mail until one has a replica on a disk, and returns that one.
-func (d lossDrill) addAccountOn(disk int, domain string) string {
-	for i := range 64 {
-		user := fmt.Sprintf("user%d@%s", i, domain)
-		home := d.addAccount(user)
-		if d.deliver("s1", user, smallLetter, largeLetter); slices.Contains(d.where(home).Meta.OSDs, disk) {
-			return user
-		}
-	}
-	d.t.Fatalf("no account is placed on osd.%d", disk)
-	return ""
-}
-
 var mailDaemons = []string{"mount.s1", "mount.s2", "dovecot.s1", "dovecot.s2", "postfix.s1", "postfix.s2"}
 
 func (d lossDrill) stopMail()  { d.stop(mailDaemons...) }
