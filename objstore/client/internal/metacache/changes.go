@@ -55,7 +55,7 @@ func (c *Cache) EndChange(t Ticket, stream *lease.Stream, ch objstore.Change, r 
 		// The events of these cover everything that they make stale.
 	}
 	if known {
-		c.storeResult(t.vc, ch, r)
+		c.storeResult(t.vc, ch, r, namesKnown(ch, r))
 		c.evict()
 	}
 }
@@ -80,7 +80,8 @@ func (c *Cache) Purged(ch objstore.Purge) {
 }
 
 // storeResult caches the state after a change. No other change may have come between.
-func (c *Cache) storeResult(vc *volumeCache, ch objstore.Change, r objstore.Result) {
+// It stores the result of a rename only withNames.
+func (c *Cache) storeResult(vc *volumeCache, ch objstore.Change, r objstore.Result, withNames bool) {
 	delete(vc.attrs, r.Orphan)
 	delete(vc.spans, r.Orphan)
 	for _, dir := range r.Dirs {
@@ -106,7 +107,7 @@ func (c *Cache) storeResult(vc *volumeCache, ch objstore.Change, r objstore.Resu
 			c.setAttr(vc, r.Attr, r.Index)
 		}
 	case objstore.Rename:
-		if namesKnown(ch, r) {
+		if withNames {
 			c.setAbsent(vc, ch.OldParent, ch.OldName)
 			c.setName(vc, ch.NewParent, objstore.DirEntry{Name: ch.NewName, Ino: r.Attr.Ino, Type: r.Attr.Mode & objstore.ModeType})
 			c.setAttr(vc, r.Attr, r.Index)

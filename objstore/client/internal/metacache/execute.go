@@ -42,6 +42,17 @@ func (k cachedState) Extents(ino objstore.Ino) ([]objstore.Extent, bool) {
 	return s.list, size == 0 || ok && s.lo == 0 && s.hi >= size
 }
 
+// movesLink reports whether a local change renames one of a file's links, as after an IMAP COPY.
+// Unlike a result, the cache before the change shows that the target is not another of them.
+func (vc *volumeCache) movesLink(ch objstore.Change, file objstore.Attr) bool {
+	r, ok := ch.(objstore.Rename)
+	if !ok || r.Exchange || file.Mode&objstore.ModeType != objstore.ModeRegular {
+		return false
+	}
+	target, _, known := cachedState{vc}.Entry(r.NewParent, r.NewName)
+	return known && target != file.Ino
+}
+
 // Execute applies a change to a delegated volume that was cached under a stream. The volume's next
 // free ID is nextID. Execute fails with volume.ErrUnknown if only the leader can apply the change.
 func (c *Cache) Execute(stream *lease.Stream, nextID uint64, ch objstore.Change, now int64) (f volume.Foreseen, err error) {
@@ -61,10 +72,11 @@ func (c *Cache) Execute(stream *lease.Stream, nextID uint64, ch objstore.Change,
 	vc.gen++
 	vc.trackedSteps++
 	lists, before := vc.completeListings(ch), vc.spans[f.Attr.Ino]
-	c.invalidateEvents(vc, events, 0, namesKnown(ch, f.Result))
+	withNames := namesKnown(ch, f.Result) || vc.movesLink(ch, f.Attr)
+	c.invalidateEvents(vc, events, 0, withNames)
 	c.addLocalNames(vc, events)
-	c.storeResult(vc, ch, f.Result)
-	if namesKnown(ch, f.Result) {
+	c.storeResult(vc, ch, f.Result, withNames)
+	if withNames {
 		c.editListings(vc, lists, f.Listings)
 	}
 	if f.OrphanAttr.Ino != 0 { // it may still be open
