@@ -79,8 +79,10 @@ func (d stallDrill) hangHost(bystanders *userLoad) {
 // loseQuorum stops two of the four disks. The groups on both stall, and the others continue.
 func (d stallDrill) loseQuorum() {
 	s, disk := d.servers["s1"], d.diskWithoutRoot()
-	maildir := filepath.Join(s.home(d.addAccountOn(disk, "stalled.test")), "Maildir")
-	draft := write(d.t, maildir+"/tmp/draft", "text", 0o600)
+	user := d.addAccountOn(disk, "stalled.test")
+	maildir := filepath.Join(s.home(user), "Maildir")
+	// This ends the delegation of s1, whose rename then needs a commit.
+	ok(d.t, "writing on s2", writeSynced(d.servers["s2"].home(user)+"/Maildir/tmp/draft", []byte("text")))
 	spared := slices.DeleteFunc(slices.Clone(d.boxes), func(box *mailboxLedger) bool {
 		// A large body can belong to any group of the data pool.
 		return box.size == "large" || slices.Contains(d.where(s.home(box.user)).Meta.OSDs, disk)
@@ -91,7 +93,7 @@ func (d stallDrill) loseQuorum() {
 	d.stop("osd.1", osdName(disk))
 	var renamed <-chan error
 	d.observe("other groups have no quorum", spared, func(bystanders *userLoad) {
-		renamed = d.overtake(bystanders, func() error { return os.Rename(draft, maildir+"/draft") })
+		renamed = d.overtake(bystanders, func() error { return os.Rename(maildir+"/tmp/draft", maildir+"/draft") })
 	})
 	d.start("osd.1", osdName(disk))
 	ok(d.t, "the stalled rename", <-renamed)
