@@ -142,6 +142,21 @@ func (c *cluster) awaitClean() {
 	}
 }
 
+// balance runs the balancer until it is idle, as it would a minute after the last OSD joined.
+func (c *cluster) balance() {
+	c.run("balancer", "on")
+	var st mon.BalancerStatus
+	idle := func() bool {
+		check(c.t, json.Unmarshal([]byte(c.run("balancer", "status", "--format", "json")), &st))
+		return st.State == mon.BalancerIdle
+	}
+	if !within(5*time.Minute, idle) {
+		c.t.Fatalf("the balancer is %s: %s", st.State, st.Reason)
+	}
+	c.run("balancer", "off")
+	c.awaitClean()
+}
+
 // within polls until done returns true or the time is over.
 func within(d time.Duration, done func() bool) bool {
 	end := time.Now().Add(d)
