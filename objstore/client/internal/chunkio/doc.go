@@ -25,6 +25,8 @@
 //   - If not, the chunk was freed, and the read fails with Stale.
 //   - Otherwise the chunk may not have moved yet, so the read tries all other OSDs.
 //
+// A long read is divided among the best replicas, if they have no other large read of this client.
+//
 // A read fails with Corrupt only when every OSD that could have the chunk has responded.
 //
 // # IDs

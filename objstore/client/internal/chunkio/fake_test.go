@@ -132,6 +132,7 @@ type fakeOSD struct {
 	err      error
 	chunks   map[objstore.ChunkID][]byte
 	listSize int // of the last block list
+	served   int // bytes of all reads
 }
 
 func (o *fakeOSD) set(delay time.Duration, err error) {
@@ -171,7 +172,7 @@ func (o *fakeOSD) ReadChunk(ctx context.Context, _ uint32, id objstore.ChunkID, 
 		if o.chunks[id] == nil {
 			return objstore.NotFound
 		}
-		copy(p, o.chunks[id][off:])
+		o.served += copy(p, o.chunks[id][off:])
 		return nil
 	})
 }

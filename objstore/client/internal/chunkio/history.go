@@ -12,6 +12,8 @@ const (
 	largeRead = 128 << 10 // bytes from which a read's time depends on its length
 	hedgeUnit = 64 << 10  // a large read gets Config.Hedge for each of these
 
+	minReadPart = 1 << 20 // of a divided read; a hard disk transfers this much in the time of a seek
+
 	avoidCopyFor = time.Minute // after a copy was absent or corrupt
 	maxBadCopies = 4096
 	maxLayouts   = 1 << 16
@@ -65,9 +67,10 @@ func (h *readHistory) hedgeDelay(size int, least time.Duration) time.Duration {
 	return max(least, 3*times[n/2]) * time.Duration(factor)
 }
 
-// claim moves the replica with the fewest large reads to the front, and counts one more for it
-// until done is called. A replica that is reading the same chunk wins, because its kernel reads ahead.
-func (h *readHistory) claim(id objstore.ChunkID, replicas []target) (done func()) {
+// claim sorts replicas by their large reads in flight, and chooses the first for another read. A replica
+// that is reading the same chunk wins, because it needs no seek. Idle replicas join it, up to a total
+// of limit. The caller must release the result.
+func (h *readHistory) claim(id objstore.ChunkID, replicas []target, limit int) []chunkCopy {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	load := func(t target) (n int) {
@@ -81,11 +84,20 @@ func (h *readHistory) claim(id objstore.ChunkID, replicas []target) (done func()
 		return n
 	}
 	slices.SortStableFunc(replicas, func(a, b target) int { return load(a) - load(b) })
-	read := chunkCopy{id, replicas[0].osd}
-	h.active = append(h.active, read)
-	return func() {
-		h.mu.Lock()
-		defer h.mu.Unlock()
+	claimed := []chunkCopy{{id, replicas[0].osd}}
+	for _, t := range replicas[1:] {
+		if len(claimed) < limit && load(t) <= 0 {
+			claimed = append(claimed, chunkCopy{id, t.osd})
+		}
+	}
+	h.active = append(h.active, claimed...)
+	return claimed
+}
+
+func (h *readHistory) release(claimed []chunkCopy) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	for _, read := range claimed {
 		i := slices.Index(h.active, read)
 		h.active = slices.Delete(h.active, i, i+1)
 	}

@@ -7,6 +7,8 @@ import (
 	"slices"
 	"time"
 
+	"golang.org/x/sync/errgroup"
+
 	"pillarbox/objstore"
 	"pillarbox/objstore/client/internal/routing"
 )
@@ -51,10 +53,13 @@ func (s *Store) readRound(ctx context.Context, v *routing.View, r chunkRange) (d
 	targets := targetsOf(v.Map, pool, r.id)
 	someDown := slices.ContainsFunc(targets, func(t target) bool { return !v.IsUp(t.osd) })
 	order, equal := s.readOrder(v, r.id, targets)
+	parts := 1
 	if pool.Coding == nil && equal > 0 && len(r.buf) >= largeRead {
-		defer s.reads.claim(r.id, order[:equal])()
+		claimed := s.reads.claim(r.id, order[:equal], len(r.buf)/minReadPart)
+		defer s.reads.release(claimed)
+		parts = len(claimed)
 	}
-	err := s.readFrom(ctx, pool, r, order)
+	err := s.readParts(ctx, pool, r, order, parts)
 	if err == nil {
 		return true, &readErrors{}
 	}
@@ -88,6 +93,22 @@ func (s *Store) readRound(ctx context.Context, v *routing.View, r chunkRange) (d
 		errs.final = fmt.Errorf("no OSD has a good copy: %w: %v", objstore.Corrupt, errs)
 	}
 	return errs.final != nil, errs
+}
+
+// readParts divides a read among the first n targets. Each part falls back to the other targets.
+// The error is the *readErrors of one part.
+func (s *Store) readParts(ctx context.Context, pool *objstore.Pool, r chunkRange, targets []target, n int) error {
+	if n == 1 {
+		return s.readFrom(ctx, pool, r, targets)
+	}
+	var parts errgroup.Group
+	for i := range n {
+		from, to := len(r.buf)*i/n, len(r.buf)*(i+1)/n
+		part := chunkRange{r.id, r.pg, r.off + uint32(from), r.buf[from:to]}
+		order := slices.Concat(targets[i:n], targets[:i], targets[n:])
+		parts.Go(func() error { return s.readFrom(ctx, pool, part, order) })
+	}
+	return parts.Wait()
 }
 
 // readFrom tries the targets in their order. The error is a *readErrors.

@@ -1,6 +1,7 @@
 package chunkio
 
 import (
+	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -71,4 +72,55 @@ func TestCodedReadSurvivesTwoFailures(t *testing.T) {
 			}
 		}
 	})
+}
+
+func TestLongReadIsDivided(t *testing.T) {
+	for name, tc := range map[string]struct {
+		size, busy int
+		host       string
+		want       []int // bytes from each OSD, ascending
+	}{
+		"short":         {size: 2<<20 - 1, want: []int{0, 0, 2<<20 - 1}},
+		"two parts":     {size: 2<<20 + 1, want: []int{0, 1 << 20, 1<<20 + 1}},
+		"three parts":   {size: 3 << 20, want: []int{1 << 20, 1 << 20, 1 << 20}},
+		"one busy":      {size: 3 << 20, busy: 1, want: []int{0, 3 << 19, 3 << 19}},
+		"all busy":      {size: 3 << 20, busy: 3, want: []int{0, 0, 3 << 20}},
+		"local replica": {size: 3 << 20, host: "h1", want: []int{0, 0, 3 << 20}},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			c, data := newFakeCluster(t, 3, replicated), randomData(objstore.ChunkSize)
+			c.store.cfg.Host = tc.host
+			expect(t, nil, 0, func() error { return c.put(data) })
+			for osd := range tc.busy {
+				c.store.reads.claim(objstore.ChunkID{}, []target{{osd: osd}}, 1)
+			}
+			for _, o := range c.osds {
+				o.set(testHedge, nil)
+			}
+			expect(t, nil, testHedge, func() error { return c.read(data, 7, tc.size) })
+			got := []int{c.osds[0].served, c.osds[1].served, c.osds[2].served}
+			if slices.Sort(got); !slices.Equal(got, tc.want) {
+				t.Errorf("%s: the OSDs served %v bytes, want %v", name, got, tc.want)
+			}
+			if n := len(c.store.reads.active); n != tc.busy {
+				t.Errorf("%s: %d reads remain in flight, want %d", name, n, tc.busy)
+			}
+		})
+	}
+}
+
+func TestDividedReadNeedsOneGoodReplica(t *testing.T) {
+	for _, failure := range []error{objstore.Unavailable, objstore.Corrupt, objstore.NotFound} {
+		synctest.Test(t, func(t *testing.T) {
+			c, data := newFakeCluster(t, 3, replicated), randomData(objstore.ChunkSize)
+			read := func() error { return c.read(data, 0, len(data)) }
+			expect(t, objstore.Corrupt, 0, read)
+			expect(t, nil, 0, func() error { return c.put(data) })
+			c.osds[0].set(0, failure)
+			c.osds[1].set(time.Hour, nil)
+			if err := read(); err != nil {
+				t.Errorf("beside a replica that fails with %v: %v", failure, err)
+			}
+		})
+	}
 }
