@@ -71,8 +71,8 @@ func (d stallDrill) moveAccounts(*userLoad) {
 func (d stallDrill) hangHost(bystanders *userLoad) {
 	mount := d.find("mount.s2")
 	mount.Freeze()
-	defer mount.Thaw()
 	created := d.overtake(bystanders, func() error { return os.Mkdir(d.servers["s1"].home("newcomer@example.org"), 0o700) })
+	mount.Thaw()
 	ok(d.t, "creating an account", <-created)
 }
 
