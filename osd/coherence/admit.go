@@ -23,7 +23,10 @@ func (g *Group) BeginRead(ctx context.Context, vol objstore.VolumeID) error {
 
 // BeginPeek is BeginRead for objstore.WithPeek. It neither tracks the volume, nor waits for
 // a recall or for the owner's replay.
-func (g *Group) BeginPeek(ctx context.Context, _ objstore.VolumeID) error { return g.confirm(ctx) }
+func (g *Group) BeginPeek(ctx context.Context, vol objstore.VolumeID) error {
+	g.notePeek(ctx, vol)
+	return g.confirm(ctx)
+}
 
 // confirm returns when the replica's state is current for the session in ctx. A
 // recent confirmation suffices for a session with a committed record, even if
@@ -98,8 +101,10 @@ func (g *Group) trackIfActive(session uint64, vols []objstore.VolumeID, now int6
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	state := g.state(session, now)
-	if state == active {
-		g.clients[session].use(now, vols...)
+	if state == active && g.clients[session].use(now, vols...) {
+		if s := g.sessions.Stream(session); s != nil {
+			s.flush() // a new watch should not receive old events
+		}
 	}
 	return state
 }

@@ -71,7 +71,7 @@ func (g *Group) Invalidate(ctx context.Context, self uint64, p objstore.Push) (o
 	if slices.ContainsFunc(p.Events, concernsObservers) {
 		sessions, observers = append(sessions, observers...), nil
 	}
-	g.sessions.notify(observers, p.Volume, p.Events)
+	g.notify(observers, p.Volume, p.Events)
 	if err != nil || len(sessions) == 0 {
 		return nil, err
 	}

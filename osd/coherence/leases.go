@@ -41,15 +41,22 @@ type volumeUse struct {
 	last     int64 // tick
 	released bool  // the session is an observer; see release.go
 	nextAsk  int64 // the first tick for another askToRelease
+
+	watchedUntil int64 // the tick until which notices leave at once; see notices.go
 }
 
-func (c *client) use(now int64, vols ...objstore.VolumeID) {
+// use reports whether it has ended a release.
+func (c *client) use(now int64, vols ...objstore.VolumeID) (returned bool) {
 	if c.volumes == nil {
 		c.volumes = map[objstore.VolumeID]volumeUse{}
 	}
 	for _, v := range vols {
-		c.volumes[v] = volumeUse{last: now, nextAsk: c.volumes[v].nextAsk}
+		u := c.volumes[v]
+		returned = returned || u.released
+		u.last, u.released = now, false
+		c.volumes[v] = u
 	}
+	return returned
 }
 
 // loadClients is a part of Lead. It needs mu.

@@ -100,15 +100,7 @@ func (t *Sessions) predatesObservers(session uint64) bool {
 // Notify sends notices of changes that were acknowledged without an invalidation, and does
 // not wait.
 func (g *Group) Notify(self uint64, vol objstore.VolumeID, events []objstore.Event) {
-	g.sessions.notify(g.otherUsers(vol, self), vol, events)
-}
-
-func (t *Sessions) notify(sessions []uint64, vol objstore.VolumeID, events []objstore.Event) {
-	for _, session := range sessions {
-		if s := t.Stream(session); s != nil && len(events) > 0 {
-			s.invalidate(objstore.Push{Volume: vol, Events: events, Notice: true})
-		}
-	}
+	g.notify(g.otherUsers(vol, self), vol, events)
 }
 
 // askToRelease sends an empty invalidation to the other sessions that cache a volume, at

@@ -65,7 +65,7 @@ func (t *Sessions) Subscribe(session uint64) (*Subscription, error) {
 	}
 	s := &Subscription{
 		table: t, session: session, gone: make(chan struct{}), lastSeen: t.host.Ticks(),
-		more: make(chan struct{}, 1), unacked: map[uint64]unacked{},
+		more: make(chan struct{}, 1), unacked: map[uint64]unacked{}, foreignLocks: foreignLocks{},
 	}
 	t.mu.Lock()
 	previous := t.streams[session]
@@ -112,7 +112,7 @@ func (t *Sessions) remove(s *Subscription) bool {
 }
 
 // Expire ends the streams of clients that have timed out. Each Group then notices
-// that their sessions are no longer connected.
+// that their sessions are no longer connected. The other streams send their waiting notices.
 func (t *Sessions) Expire(now int64) {
 	var expired []*Subscription
 	t.mu.Lock()
@@ -120,6 +120,8 @@ func (t *Sessions) Expire(now int64) {
 		if s.timedOut(now) {
 			delete(t.streams, session)
 			expired = append(expired, s)
+		} else {
+			s.flush()
 		}
 	}
 	t.mu.Unlock()
@@ -133,7 +135,7 @@ func (t *Sessions) Expire(now int64) {
 // Message is one message on a client's stream.
 type Message struct {
 	Beat uint64         // if not 0, the response to this heartbeat
-	Push *objstore.Push // an invalidation or a recall, which the client must acknowledge
+	Push *objstore.Push // an invalidation or a recall, which the client must acknowledge, or a notice
 	Lost []uint32       // placement groups that the OSD no longer leads
 }
 
@@ -155,6 +157,8 @@ type Subscription struct {
 	more     chan struct{}
 	unacked  map[uint64]unacked // by sequence number
 	ended    bool
+
+	foreignLocks foreignLocks // under mu
 }
 
 // unacked is an invalidation or a recall that awaits its acknowledgement.
