@@ -69,7 +69,7 @@ func (g *Group) Invalidate(ctx context.Context, self uint64, p objstore.Push) (o
 	}
 	sessions, observers, err := g.awaitOthers(ctx, p.Volume, self)
 	if slices.ContainsFunc(p.Events, concernsObservers) {
-		sessions, observers = append(sessions, observers...), nil
+		sessions, observers = append(sessions, g.omitUnconcerned(observers, p)...), nil
 	}
 	g.notify(observers, p.Volume, p.Events)
 	if err != nil || len(sessions) == 0 {
@@ -88,6 +88,7 @@ func (g *Group) ExcludeOpen(ctx context.Context, self uint64, c objstore.Purge) 
 	for i, ino := range c.Inos {
 		events[i] = objstore.Event{Kind: objstore.Purged, Ino: ino}
 	}
+	g.markUnseen(c.Vol, self)
 	open, err := g.Invalidate(ctx, self, objstore.Push{Volume: c.Vol, Events: events})
 	if err != nil || len(open) == 0 {
 		return c, err

@@ -12,6 +12,7 @@
 //	delegation.go  which session grants locks and executes changes locally, and recall
 //	release.go     sessions that have dropped their cache of a volume and only observe it
 //	notices.go     the events that observers receive, and their batching
+//	unseen.go      the purges that need not ask an observer
 //	locks.go       the lock table
 //
 // The OSD serves a read after BeginRead. A change passes Admit, is logged by

@@ -42,7 +42,8 @@ type volumeUse struct {
 	released bool  // the session is an observer; see release.go
 	nextAsk  int64 // the first tick for another askToRelease
 
-	watchedUntil int64 // the tick until which notices leave at once; see notices.go
+	watchedUntil int64  // the tick until which notices leave at once; see notices.go
+	firstUnseen  uint64 // if not 0, inodes from this number on were created during the release; see unseen.go
 }
 
 // use reports whether it has ended a release.
@@ -53,7 +54,7 @@ func (c *client) use(now int64, vols ...objstore.VolumeID) (returned bool) {
 	for _, v := range vols {
 		u := c.volumes[v]
 		returned = returned || u.released
-		u.last, u.released = now, false
+		u.last, u.released, u.firstUnseen = now, false, 0
 		c.volumes[v] = u
 	}
 	return returned
