@@ -257,7 +257,7 @@ bench-beside: test-suites-deps cephfs-deps
 
 # Measures real Dovecot servers: on one host beside ext4, and with LMTP and IMAP on two hosts
 # beside ceph-fuse. MAIL_BENCH selects a part, and LOAD="-load-rounds 10" measures longer.
-MAIL_BENCH ?= TwoHosts|Beside|Requests
+MAIL_BENCH ?= TwoHosts|TenHosts|Beside|Requests
 bench-mail: test-suites-deps cephfs-deps
 	go test -tags beside -count=1 -timeout 120m -v -run '^TestMail($(MAIL_BENCH))$$' ./test/e2e $(LOAD)
 
