@@ -118,7 +118,7 @@ func TestSlowScanCausesOneWakeUpPerDirectory(t *testing.T) {
 			m.add(half...)
 			time.Sleep(wakeUpDelay - 1)
 			m.expect()
-			time.Sleep(1)
+			time.Sleep(time.Nanosecond)
 			m.expect(modification(folder(1)))
 		}
 		time.Sleep(time.Minute)
