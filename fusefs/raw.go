@@ -35,6 +35,7 @@ type raw struct {
 	dotlocks           dotlock.Table
 	restarts           *restart.Table
 	gates              *restart.Gates
+	unread             unreadAccounts
 	lockMeter          lockMeter
 	readOnly           bool
 	owners             lockOwners

@@ -10,7 +10,6 @@ import (
 	"golang.org/x/sys/unix"
 
 	"pillarbox/fusefs/internal/restart"
-	"pillarbox/internal/core/wait"
 	"pillarbox/objstore"
 )
 
@@ -41,15 +40,11 @@ func (r restarting) skipSlowTarget(ctx context.Context, thread uint32, at restar
 }
 
 func (r restarting) isMoveTarget(ctx context.Context, thread uint32, at restart.Name) bool {
-	call := restart.SyscallOf(thread)
-	for call.Kind == restart.Running && wait.Sleep(ctx, sharedLockLimit) == nil {
-		call = restart.SyscallOf(thread)
-	}
-	from, to, ok := restart.RenamePaths(thread, call)
-	if !ok || path.Base(to) != at.Name {
+	call, ok := restart.RenameOf(ctx, thread)
+	if !ok || call.Flags != 0 || path.Base(call.To) != at.Name { // with flags, the kernel's checks need the target
 		return false
 	}
-	source, target := maildirPart(from), maildirPart(to)
+	source, target := maildirPart(call.From), maildirPart(call.To)
 	if source == "" || target == "" || source == target {
 		return false
 	}

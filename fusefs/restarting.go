@@ -79,7 +79,9 @@ func (r restarting) Lookup(c <-chan struct{}, in *fuse.InHeader, name string, ou
 	}
 	r.restarts.Await(in.Pid)
 	if a, st, ok := r.restarts.Before(in.Pid, at); ok {
-		r.fillFormerEntry(in, &a, out)
+		if r.fillFormerEntry(in, &a, out); a.Ino.IsVolumeRoot() {
+			r.unread.add(unreadAccount{thread: in.Pid, at: at, attr: a})
+		}
 		return st
 	}
 	lookup := r.lookupInAccount
@@ -137,7 +139,7 @@ func (r restarting) lookupAboveAccounts(in *fuse.InHeader, at restart.Name, out 
 	defer time.AfterFunc(accountLimit, cancel).Stop()
 	st := r.lookup(ctx, in, at.Name, out)
 	if st == fuse.EINTR {
-		if st = fuse.OK; !r.fillAccountEntry(at, out) {
+		if st = fuse.OK; !r.fillAccountEntry(in.Pid, at, out) {
 			st = r.lookup(r.ctx, in, at.Name, out)
 		}
 	}
@@ -145,13 +147,17 @@ func (r restarting) lookupAboveAccounts(in *fuse.InHeader, at restart.Name, out 
 }
 
 // fillAccountEntry describes an account without asking its placement group, and reports whether
-// the name is an account. The kernel requests the true attributes before it uses them, without a lock.
-func (r restarting) fillAccountEntry(at restart.Name, out *fuse.EntryOut) bool {
+// the name is an account. The kernel requests the true attributes before it uses them. Only a
+// move holds a lock then; see accountmove.go.
+func (r restarting) fillAccountEntry(thread uint32, at restart.Name, out *fuse.EntryOut) bool {
 	page, err := r.fs.ReadDirRange(r.ctx, objstore.DirRange{Dir: objstore.Ino(at.Dir), From: at.Name, Prefix: at.Name, Limit: 1})
 	if err != nil || len(page.Entries) == 0 || page.Entries[0].Name != at.Name || !page.Entries[0].Ino.IsVolumeRoot() {
 		return false
 	}
-	r.fillEntry(lent{}, &objstore.Attr{Ino: page.Entries[0].Ino, Mode: objstore.ModeDir | 0o700, Nlink: 2}, false, out)
+	a := objstore.Attr{Ino: page.Entries[0].Ino, Mode: objstore.ModeDir | 0o700, Nlink: 2}
+	r.unread.add(unreadAccount{thread: thread, at: at, attr: a, guessed: true})
+	r.keepKernelAttrs(a.Ino)
+	r.fillEntry(lent{}, &a, false, out)
 	return true
 }
 
@@ -168,6 +174,9 @@ func (r restarting) fillFormerEntry(in *fuse.InHeader, a *objstore.Attr, out *fu
 func (r restarting) GetAttr(c <-chan struct{}, in *fuse.GetAttrIn, out *fuse.AttrOut) fuse.Status {
 	if !r.exempt(&in.InHeader) {
 		r.restarts.Await(in.Pid)
+		if st, ok := r.getMovingAccount(in, out); ok {
+			return st
+		}
 		r.gates.Pass(in.Pid, in.NodeId)
 	}
 	return r.noteStale(&in.InHeader, r.measured.GetAttr(c, in, out))

@@ -128,6 +128,8 @@ func (s *stallingStore) answer(m *Mounted, command string) string {
 			s.kind = ""
 			close(s.released)
 		}
+	case "forget":
+		m.raw.notifier.EntryNotify(uint64(mountRoot), kind)
 	case "blocked":
 		return fmt.Sprint(s.blocked)
 	case "restarts":

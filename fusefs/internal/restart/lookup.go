@@ -24,10 +24,7 @@ type lookup struct {
 func (t *Table) BeginLookup(ctx context.Context, thread uint32, limit time.Duration) (_ context.Context, end func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	timer := time.AfterFunc(limit, func() {
-		t.mu.Lock()
-		mayRestart := t.mayRestart(thread)
-		t.mu.Unlock()
-		if mayRestart && t.cfg.Syscall(thread).Kind == Rename {
+		if t.MayRestart(thread) && t.cfg.Syscall(thread).Kind == Rename {
 			cancel()
 		}
 	})

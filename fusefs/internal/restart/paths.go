@@ -2,42 +2,58 @@ package restart
 
 import (
 	"bytes"
+	"context"
 	"strconv"
 	"strings"
 
 	"golang.org/x/sys/unix"
 )
 
-// RenamePaths reads the two paths of a rename from the memory of its blocked thread. It fails for
-// a rename with flags, whose checks in the kernel depend on the target.
-func RenamePaths(thread uint32, call Syscall) (from, to string, ok bool) {
-	fromAt, toAt, ok := pathAddresses(call)
-	if !ok {
-		return "", "", false
-	}
-	from, to = readPath(thread, fromAt), readPath(thread, toAt)
-	return from, to, from != "" && to != ""
+// RenameCall has the arguments of a rename.
+type RenameCall struct {
+	From, To string
+	Flags    uint32
 }
 
-func pathAddresses(call Syscall) (from, to uint64, ok bool) {
+// RenameOf reads the arguments of a thread that waits for the mount in a rename. The paths come
+// from the thread's memory.
+func RenameOf(ctx context.Context, thread uint32) (_ RenameCall, ok bool) {
+	call := SyscallOf(thread)
+	for call.Kind == Running && ctx.Err() == nil { // it has been preempted
+		call = SyscallOf(thread)
+	}
+	args, ok := parseRename(call)
+	if !ok {
+		return RenameCall{}, false
+	}
+	r := RenameCall{readPath(thread, args.from), readPath(thread, args.to), args.flags}
+	return r, r.From != "" && r.To != ""
+}
+
+type renameRegisters struct {
+	from, to uint64 // addresses
+	flags    uint32
+}
+
+func parseRename(call Syscall) (none renameRegisters, ok bool) {
 	var words [6]uint64 // the call's number and five arguments
 	fields := strings.Fields(call.Args)
 	if call.Kind != Rename || len(fields) < len(words) {
-		return 0, 0, false
+		return none, false
 	}
 	for i := range words {
 		var err error
 		if words[i], err = strconv.ParseUint(fields[i], 0, 64); err != nil {
-			return 0, 0, false
+			return none, false
 		}
 	}
 	switch int(words[0]) {
 	case plainRename:
-		return words[1], words[2], true
+		return renameRegisters{words[1], words[2], 0}, true
 	case unix.SYS_RENAMEAT2:
-		return words[2], words[4], uint32(words[5]) == 0
+		return renameRegisters{words[2], words[4], uint32(words[5])}, true
 	}
-	return words[2], words[4], true
+	return renameRegisters{words[2], words[4], 0}, true
 }
 
 // readPath returns "" if it fails. It touches only the path's own pages, which the kernel has

@@ -72,6 +72,13 @@ func (t *Table) Finished(thread uint32) {
 	delete(t.spent, thread)
 }
 
+// MayRestart reports whether a thread's call still has its restart.
+func (t *Table) MayRestart(thread uint32) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.mayRestart(thread)
+}
+
 // mayRestart needs mu.
 func (t *Table) mayRestart(thread uint32) bool {
 	_, spent := t.spent[thread]

@@ -1,0 +1,46 @@
+package fusefs
+
+import (
+	"errors"
+	"os"
+	"testing"
+
+	"golang.org/x/sys/unix"
+
+	"pillarbox/test/harness"
+)
+
+func TestMoveOfStalledAccount(t *testing.T) {
+	const owner = 5000
+	for name, c := range map[string]struct {
+		uid  int
+		want error
+	}{"root": {0, nil}, "owner": {owner, nil}, "stranger": {owner + 1, unix.EACCES}} {
+		t.Run(name, func(t *testing.T) {
+			m := mountStalling(t)
+			m.check(errors.Join(os.Mkdir(m.at("domain"), 0), os.Chmod(m.at("domain"), 0o777), os.Chmod(m.dir, 0o777), os.Chown(m.at("carol"), owner, owner)))
+			top, err := os.Open(m.dir)
+			m.check(err)
+			defer func() { m.check(top.Close()) }()
+			m.ask("forget carol")
+			before := m.ask("restarts")
+			p := m.stall("account", func() error {
+				return errors.Join(unix.Setfsuid(c.uid), unix.Renameat2(int(top.Fd()), "carol", int(top.Fd()), "domain/carol", unix.RENAME_NOREPLACE))
+			})
+			harness.Eventually(t, "the move restarts", func() bool { return m.ask("restarts") != before })
+			m.othersContinue()
+			m.ask("release")
+			if err := m.result("the move", p); !errors.Is(err, c.want) {
+				t.Fatalf("got %v, want %v", err, c.want)
+			}
+			home := m.at("domain/carol")
+			if c.want != nil {
+				home = m.at("carol")
+			}
+			var st unix.Stat_t
+			if err := unix.Stat(home, &st); err != nil || st.Uid != owner || st.Mode != unix.S_IFDIR|0o755 {
+				t.Errorf("%s has owner %d and mode %o: %v", home, st.Uid, st.Mode, err)
+			}
+		})
+	}
+}
