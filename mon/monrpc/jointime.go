@@ -11,6 +11,10 @@ import (
 // joinTime is how long a monitor that has accepted the connection has for a join.
 const joinTime = time.Minute
 
+// joinGrace is how long a daemon that is asked to stop still waits for the response. Without
+// it, the map could keep a member that no directory belongs to.
+const joinGrace = 10 * time.Second
+
 // joinContext limits one attempt to join. A busy monitor gets more time than an
 // unreachable one: it may have redeemed the token already, so a retry would be refused.
 func joinContext(ctx context.Context, conn *grpc.ClientConn) (context.Context, context.CancelFunc) {
@@ -22,5 +26,7 @@ func joinContext(ctx context.Context, conn *grpc.ClientConn) (context.Context, c
 		}
 	}
 	cancel()
-	return context.WithTimeout(ctx, joinTime)
+	attempt, end := context.WithTimeout(context.WithoutCancel(ctx), joinTime)
+	stop := context.AfterFunc(ctx, func() { time.AfterFunc(joinGrace, end) })
+	return attempt, func() { stop(); end() }
 }
