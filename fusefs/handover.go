@@ -238,9 +238,26 @@ func (m *Mounted) Pause(ctx context.Context, commit func(context.Context) error)
 			return since, err
 		}
 		time.Sleep(pauseInterval)
+		m.awaitStalledRequests(ctx)
 		if m.events != nil {
 			m.events.pause()
 		}
+	}
+}
+
+// awaitStalledRequests serves as usual until the requests that outlasted an attempt to pause have
+// ended, or ctx has. An earlier attempt would only stop the other accounts.
+func (m *Mounted) awaitStalledRequests(ctx context.Context) {
+	for _, n := range m.runs[:len(m.runs)-1] {
+		select {
+		case <-n.stopped:
+			continue
+		default:
+		}
+		m.raw.leaving.Store(false)
+		_ = wait.For(ctx, n.stopped) // the last attempt reports the cause
+		m.raw.leaving.Store(true)
+		time.Sleep(time.Until(m.raw.kept.until()))
 	}
 }
 
