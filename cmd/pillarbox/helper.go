@@ -2,6 +2,8 @@ package main
 
 import (
 	"os"
+	"os/signal"
+	"syscall"
 
 	"github.com/urfave/cli/v2"
 
@@ -15,6 +17,8 @@ func helperCmd() *cli.Command {
 	return &cli.Command{
 		Name: helperCommand, Hidden: true, HideHelp: true,
 		Action: func(c *cli.Context) error {
+			// A container engine signals all processes. The helper must last until its mount has stopped.
+			signal.Ignore(syscall.SIGTERM)
 			return fusefs.Helper(c.Args().First(), os.Stdin, c.App.Writer)
 		},
 	}
