@@ -109,9 +109,11 @@ func DirsOf(c Change) (dirs [2]Ino) {
 		if c.NewParent != c.OldParent {
 			dirs[1] = c.NewParent
 		}
-	case SetAttr, Write, Share, MoveChunk, Pack, SetXattr, RemoveXattr, Purge, ReserveVolume, InitVolume, AttachVolume,
+	case AttachVolume:
+		dirs[0] = c.Parent
+	case SetAttr, Write, Share, MoveChunk, Pack, SetXattr, RemoveXattr, Purge, ReserveVolume, InitVolume,
 		SealVolume, DropVolume, PendVolume, Reparent, FreeChunks, EmptyTrash:
-		// These change no name, except for AttachVolume, whose result omits the directory.
+		// These change no name.
 	}
 	return dirs
 }

@@ -3,9 +3,11 @@
 package e2e
 
 import (
+	"context"
 	"errors"
 	"flag"
 	"fmt"
+	"os"
 	"sync"
 	"testing"
 	"time"
@@ -63,9 +65,31 @@ func TestBenchParallel(t *testing.T) {
 		one, many := messageRate(t, users[:1], work), messageRate(t, users[1:], work)
 		t.Logf("%s: %.1f messages a second with one user, %.1f with %d: ratio %.1f", load, one, many, parallelUsers, many/one)
 	}
-	compare("LMTP", func(user string) error { return deliver(user, parallelMessages) })
+	lmtp := func(user string) error { return deliver(user, parallelMessages) }
+	compare("LMTP", lmtp)
 	compare("IMAP fetch, flag and move", func(user string) error { return sessions[user]() })
+
+	quiet := messageRate(t, users[:1], lmtp)
+	stop := churnAccounts(t.Context(), servers.Path("imap", "mail/example.org"))
+	busy := messageRate(t, users[:1], lmtp)
+	ok(t, "creating and removing accounts", stop())
+	t.Logf("LMTP to one user while another host creates and removes accounts in the domain: ratio %.2f", busy/quiet)
 	d.checkLog(t)
+}
+
+// churnAccounts acts as a busy control panel until stop is called.
+func churnAccounts(ctx context.Context, domain string) (stop func() error) {
+	ctx, cancel := context.WithCancel(ctx)
+	result := make(chan error, 1)
+	go func() {
+		var err error
+		for i := 0; err == nil && ctx.Err() == nil; i++ {
+			home := fmt.Sprint(domain, "/guest", i)
+			err = errors.Join(os.Mkdir(home, 0o700), os.Remove(home))
+		}
+		result <- err
+	}()
+	return func() error { cancel(); return <-result }
 }
 
 // messageRate runs work for all users at once.

@@ -74,3 +74,21 @@ func BenchmarkInvalidate(b *testing.B) {
 		})
 	}
 }
+
+func TestNewAccountKeepsItsDomainCached(t *testing.T) {
+	read := objstore.Attr{Ino: objstore.MakeIno(objstore.RootVolume, 5), Mode: objstore.ModeDir, Nlink: 2, Ctime: 100}
+	attach := objstore.AttachVolume{Vol: 7, Parent: read.Ino, Name: "alice"}
+	if dirs := objstore.DirsOf(attach); dirs[0] != read.Ino {
+		t.Fatalf("the leader reports the directories %v", dirs)
+	}
+	for ctime, want := range map[int64]bool{99: false, 100: true, 101: true} {
+		c, s := newCache(1 << 20)
+		c.StoreAttr(c.BeginRead(objstore.RootVolume), s, read)
+		changed := read
+		changed.Ctime = ctime
+		c.Notify(&objstore.Push{Events: objstore.EventsOf(attach, objstore.Result{}), Index: 9, Attrs: []objstore.Attr{changed}}, s)
+		if got, cached := c.Attr(read.Ino); cached != want || cached && got != changed {
+			t.Errorf("after a change at %d, the cache has %+v, %v", ctime, got, cached)
+		}
+	}
+}

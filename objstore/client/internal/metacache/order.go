@@ -60,7 +60,7 @@ func (c *Cache) mergeAttrs(vc *volumeCache, events []objstore.Event, attrs []obj
 		case index == 0:
 		case known && k.index >= index:
 			kept = append(kept, k)
-		case known && k.index > 0:
+		case known && (k.index > 0 || vc.updatesDomain(k.Attr, a, index)):
 			kept = append(kept, versionedAttr{a, index})
 		case insert && vc.order.isLatest(nameKey{dir: a.Ino}, index):
 			added = append(added, versionedAttr{a, index})
@@ -73,6 +73,16 @@ func (c *Cache) mergeAttrs(vc *volumeCache, events []objstore.Event, attrs []obj
 	for _, k := range added {
 		c.setAttr(vc, k.Attr, k.index)
 	}
+}
+
+// updatesDomain reports whether a change has left a directory above the accounts with attributes
+// that are no older than those from a read. A read has no log index, but each change advances the
+// ctime. Dropping them would cost all accounts below a round trip for each account that comes or goes.
+func (vc *volumeCache) updatesDomain(read, changed objstore.Attr, index uint64) bool {
+	if !read.IsDir() || read.Ino.Volume() != objstore.RootVolume {
+		return false
+	}
+	return (changed == read || changed.Ctime > read.Ctime) && vc.order.isLatest(nameKey{dir: read.Ino}, index)
 }
 
 // mergeResult records a change of this client that was concurrent with others. It caches each
