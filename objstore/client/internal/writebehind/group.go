@@ -4,6 +4,8 @@ import (
 	"slices"
 	"sync/atomic"
 	"time"
+
+	"pillarbox/objstore"
 )
 
 // Write-behind pauses in a group whose uncommitted changes reach one of these limits.
@@ -84,6 +86,19 @@ func (q *Queue) retire(g *group, n int, state changeState) {
 	g.unsent = slices.Delete(g.unsent, 0, countUpTo(g.unsent, pos))
 	g.changes = slices.Delete(g.changes, 0, n)
 	g.release(nil, func(w *waiter) bool { return w.pos <= pos })
+}
+
+// lastPosOf returns the position of a volume's last change, or 0 if it has none or g is nil. It needs mu.
+func (g *group) lastPosOf(vol objstore.VolumeID) uint64 {
+	if g == nil {
+		return 0
+	}
+	for _, c := range slices.Backward(g.changes) {
+		if c.op.Volume() == vol {
+			return c.pos
+		}
+	}
+	return 0
 }
 
 // countUpTo returns the number of changes at or before a position.

@@ -106,6 +106,22 @@ func TestConcurrentSyncsTakeOneRoundTrip(t *testing.T) {
 	})
 }
 
+func TestSyncIgnoresOtherVolumes(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m := newModel(t, 0)
+		defer m.stop()
+		m.q.cfg.Cache, m.q.cfg.Router = distantLeader{}, distantLeader{}
+		acquire(m)
+		if _, handled, err := m.q.Execute(t.Context(), createIn1, objstore.Ordered, lease.Pin{}); !handled || err != nil || m.Group(1) != m.Group(2) {
+			t.Fatalf("the group of volume 2 has no uncommitted change: %v", err)
+		}
+		began := time.Now()
+		if err := m.q.Sync(t.Context(), 2); err != nil || time.Since(began) != 0 {
+			t.Errorf("the sync of an unchanged volume took %v of simulated time: %v", time.Since(began), err)
+		}
+	})
+}
+
 // A request with an unknown outcome could still take the next free ID.
 func TestAcquireAfterUnknownOutcome(t *testing.T) {
 	m := newIdleModel(t)

@@ -153,15 +153,16 @@ func (q *Queue) CommitBodies(ctx context.Context, vol objstore.VolumeID) error {
 	return q.commit(ctx, vol)
 }
 
-// commit returns when all changes now queued in a volume's group are committed.
+// commit returns when all changes now queued for a volume are committed.
 func (q *Queue) commit(ctx context.Context, vol objstore.VolumeID) error {
 	q.mu.Lock()
 	g := q.groups[q.cfg.Session.Group(vol)]
-	if g == nil || len(g.changes) == 0 {
+	pos := g.lastPosOf(vol)
+	if pos == 0 {
 		q.mu.Unlock()
 		return nil
 	}
-	w := g.addWaiter(vol, g.changes[len(g.changes)-1].pos, committed)
+	w := g.addWaiter(vol, pos, committed)
 	q.mu.Unlock()
 	return q.wait(ctx, g, w)
 }
