@@ -5,6 +5,7 @@ import (
 	"maps"
 	"os"
 	"slices"
+	"strings"
 	"testing"
 
 	"pillarbox/test/harness"
@@ -45,6 +46,7 @@ func TestLoseForGood(t *testing.T) {
 	usual := left.args
 	left.args = append(slices.Clone(usual), "--lost", "0,1")
 	c.restart(left)
+	left.Await("the survivor serves again", func() bool { return strings.Count(left.Log(), "msg=serving osd=") == 2 })
 	for i := range 2 { // they get the ids of the lost ones
 		name := fmt.Sprint("osd.new", i)
 		c.start(name, "osd", "--data", c.path(name), "--addr", c.addr(name), "--host", name, "--weight", "1", "--token", c.run("token", "create", "osd", "--conf", c.admin))

@@ -55,7 +55,8 @@ func TestStandbyOutlivesLostDisks(t *testing.T) {
 		harness.Eventually(t, "the removal of an OSD", func() bool { _, err := a.Try("a", "osd", "rm", "--force", id); return err == nil })
 	}
 	mount := a.Kill("a", "up")
-	a.Start("a3", append(survivor, "--lost", "0,1")...)
+	forced := a.Start("a3", append(survivor, "--lost", "0,1")...)
+	forced.Await("the survivor serves again", func() bool { return strings.Count(forced.Log(), "msg=serving osd=") >= 2 })
 	a.AddOSD("a4")
 	a.AddOSD("a5")
 	a.Start("a", mount...)
