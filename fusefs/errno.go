@@ -85,7 +85,7 @@ func (r *raw) status(op string, node uint64, err error) fuse.Status {
 	later := k == objstore.Unavailable || errors.Is(err, cachefs.ErrLost) ||
 		k == objstore.NoKey && !errors.Is(err, objstore.ErrKeyDestroyed)
 	switch op {
-	case "create", "tmpfile", "mkdir", "link", "rename", "unlink": // a retry runs under the next lease
+	case "lookup", "getattr", "getxattr", "readlink", "create", "tmpfile", "mkdir", "link", "rename", "unlink": // a retry runs under the next lease
 		later = later || k == objstore.Fenced
 	}
 	if errno == syscall.EIO {

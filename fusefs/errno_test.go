@@ -32,6 +32,8 @@ func TestStatus(t *testing.T) {
 		{"lookup", away, syscall.EAGAIN},
 		{"create", away, syscall.EAGAIN},
 		{"create", objstore.Fenced, syscall.EAGAIN},
+		{"lookup", objstore.Fenced, syscall.EAGAIN},
+		{"getattr", objstore.Fenced, syscall.EAGAIN},
 		{"setattr", away, syscall.EAGAIN},
 		{"setlk", away, syscall.EIO}, // EAGAIN would mean that the file is locked
 		{"fsync", objstore.NoKey, syscall.EAGAIN},
