@@ -178,8 +178,17 @@ func (r restarting) GetAttr(c <-chan struct{}, in *fuse.GetAttrIn, out *fuse.Att
 			return st
 		}
 		r.gates.Pass(in.Pid, in.NodeId)
+		defer r.showFormerAccess(in, out)
 	}
 	return r.noteStale(&in.InHeader, r.measured.GetAttr(c, in, out))
+}
+
+// showFormerAccess hides a later chmod or chown from a restarted call.
+func (r restarting) showFormerAccess(in *fuse.GetAttrIn, out *fuse.AttrOut) {
+	if a, ok := r.restarts.FormerAccess(in.Pid, objstore.Ino(in.NodeId)); ok {
+		out.Mode, out.Uid, out.Gid = a.Mode, a.Uid, a.Gid
+		out.SetTimeout(0)
+	}
 }
 
 // Readlink implements fuse.RawFileSystem.
@@ -200,6 +209,13 @@ func (r restarting) Open(c <-chan struct{}, in *fuse.OpenIn, out *fuse.OpenOut) 
 // SetAttr implements fuse.RawFileSystem. An open with O_TRUNC sends it.
 func (r restarting) SetAttr(c <-chan struct{}, in *fuse.SetAttrIn, out *fuse.AttrOut) fuse.Status {
 	defer r.hold(&in.InHeader, in.NodeId, gateLimit)()
+	if in.Valid&(fuse.FATTR_MODE|fuse.FATTR_UID|fuse.FATTR_GID) != 0 && !r.restarts.Idle() {
+		if a, err := r.fs.GetAttr(r.ctx, objstore.Ino(in.NodeId)); err != nil {
+			return r.noteStale(&in.InHeader, r.status("setattr", in.NodeId, err))
+		} else if a.IsDir() {
+			r.restarts.KeepAccess(a)
+		}
+	}
 	return r.noteStale(&in.InHeader, r.measured.SetAttr(c, in, out))
 }
 

@@ -351,3 +351,24 @@ func TestKilledCallerLeavesNoOpenFile(t *testing.T) {
 	}
 	m.awaitAnswer("idle", "true")
 }
+
+// A migration closes tmp in this way. A delivery that failed after its rename would be repeated.
+func TestChmodDuringRestartedRename(t *testing.T) {
+	m := mountStalling(t)
+	m.check(errors.Join(os.Chmod(m.at("alice/tmp"), 0o777), os.Chmod(m.at("alice/new"), 0o777)))
+	home, err := os.Open(m.at("alice"))
+	m.check(err)
+	defer func() { m.check(home.Close()) }()
+	deliver := func(name string) func() error {
+		return func() error {
+			return errors.Join(unix.Setfsuid(5000), unix.Renameat(int(home.Fd()), "tmp/"+name, int(home.Fd()), "new/"+name))
+		}
+	}
+	p := m.stall("Rename", deliver("a"))
+	m.check(os.Chmod(m.at("alice/tmp"), 0o555))
+	m.ask("release")
+	m.check(m.result("the earlier rename", p))
+	if err := m.result("a later rename", start(deliver("b"))); !errors.Is(err, unix.EACCES) {
+		t.Errorf("a rename after the chmod: got %v, want EACCES", err)
+	}
+}

@@ -34,7 +34,7 @@ run() { # SUITE TEST...
 
 run e2e Tour
 run admin RestoreAndImagesWithoutTmpfile
-run fusefs MoveWithSlowLookupAndSlowChange OnlyTheTargetOfAMoveIsSkipped MoveOfStalledAccount
+run fusefs MoveWithSlowLookupAndSlowChange OnlyTheTargetOfAMoveIsSkipped MoveOfStalledAccount ChmodDuringRestartedRename
 run fusefs StalledCallHoldsNoSharedLock RestartedChangeReportsItsError RenameDoesNotQueueBehindStalledDirectory \
 	StalledAccountHoldsNoParent NewNameOfMovingDirectory FileWrittenBeforeItsCreateReturns
 run posix Link LinkAcrossAccounts Rename Flock FcntlLocks Mmap UnlinkedButOpen

@@ -68,7 +68,8 @@ type call struct {
 	// Of a detached call.
 	record  *record
 	uncache []func()
-	ended   chan struct{} // closed when it is repeated or abandoned
+	access  map[objstore.Ino]objstore.Attr // see KeepAccess; under Table.mu
+	ended   chan struct{}                  // closed when it is repeated or abandoned
 }
 
 // Run executes a change, or returns the result of the detached change that it repeats.
@@ -164,7 +165,7 @@ func (t *Table) detach(thread uint32, c *call, in Syscall) bool {
 	for _, n := range c.Changed() { // even a call with bare names then begins with a GETATTR
 		c.uncache = append(c.uncache, t.cfg.Uncache(n.Dir))
 	}
-	c.ended = make(chan struct{})
+	c.ended, c.access = make(chan struct{}), map[objstore.Ino]objstore.Attr{}
 	t.calls[thread] = c
 	t.spend(thread)
 	go t.supervise(thread, c, in)
