@@ -180,7 +180,7 @@ func (g *grownSite) startCluster() {
 // mount runs 'pillarbox up' on a server.
 func (g *grownSite) mount(s *grownServer, name string, args ...string) {
 	mkdir(g.t, s.mail, 0, 0o755)
-	g.t.Cleanup(func() { _ = syscall.Unmount(s.mail, syscall.MNT_DETACH) }) // the mount's helper may have done it
+	g.t.Cleanup(func() { _ = syscall.Unmount(s.mail, syscall.MNT_FORCE|syscall.MNT_DETACH) }) // it may be unmounted
 	g.spawn(s.name, name, append(args, s.mail)...).Await(name, func() bool { return harness.Mounted(s.mail) })
 }
 
