@@ -118,8 +118,12 @@ func (m *migration) move(ctx context.Context, account string) error {
 		return err
 	}
 	ctx = context.WithoutCancel(ctx) // an interruption must not leave the user locked out
+	var cachedFor time.Duration
+	if len(proofs) > 0 && m.otherHostsMayUse(m.source) {
+		cachedFor = m.Settle
+	}
 	for _, p := range proofs {
-		if err := p.finish(ctx); err != nil {
+		if err := p.finish(ctx, cachedFor); err != nil {
 			return fmt.Errorf("%w; %s; %w", err, m.moveBack(ctx, s, kick), errLockedOut)
 		}
 	}

@@ -5,7 +5,9 @@ import (
 	"fmt"
 	"path/filepath"
 	"slices"
+	"time"
 
+	"pillarbox/internal/core/wait"
 	"pillarbox/internal/mailimport"
 	"pillarbox/internal/mailserver/dovecot"
 	"pillarbox/internal/mountpoint"
@@ -141,8 +143,14 @@ func (m *migration) beginProofs(ctx context.Context, account, dir string) (proof
 }
 
 // finish opens the inbox again. A server that does not see the copy may create an empty one instead.
-func (p proof) finish(ctx context.Context) error {
+// It retries a failure for the time in which the server's own mount may cache the old name.
+func (p proof) finish(ctx context.Context, cachedFor time.Duration) error {
+	deadline := time.Now().Add(cachedFor)
 	validity, err := p.OpenInbox(ctx, p.user)
+	for last := cachedFor == 0; err != nil && !last && wait.Sleep(ctx, time.Second) == nil; {
+		last = time.Now().After(deadline)
+		validity, err = p.OpenInbox(ctx, p.user)
+	}
 	if err == nil && validity != p.validity {
 		err = fmt.Errorf("its UIDVALIDITY has changed from %s to %s", p.validity, validity)
 	}

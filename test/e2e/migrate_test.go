@@ -74,11 +74,12 @@ func migrateUnderLoad(t *testing.T, store trashSite, old *site, src string) {
 		}
 	}
 	for round := range harness.Scale(2, 4) {
-		kick := "--kick=true"
+		kick, settle := "--kick=true", "--settle=1s"
 		if src != old.mail {
 			kick = "--kick=doveadm -c " + d.conf + ` kick "$1"`
+			settle = "--settle=2s" // as long as mountLikeNFS caches a name
 		}
-		args := []string{"migrate", "--settle=1s", fmt.Sprint("--back=", round%2 == 1), src, store.mail}
+		args := []string{"migrate", settle, fmt.Sprint("--back=", round%2 == 1), src, store.mail}
 		works()
 		// The hook's second call finds the account closed.
 		wantOutput(t, true, "", append(args, "--only=example.org/a", fmt.Sprintf("--kick=mkdir %s/killed%d || kill -9 $PPID", old.base, round))...)
