@@ -119,7 +119,7 @@ func (m *migration) move(ctx context.Context, account string) error {
 	}
 	ctx = context.WithoutCancel(ctx) // an interruption must not leave the user locked out
 	var cachedFor time.Duration
-	if len(proofs) > 0 && m.otherHostsMayUse(m.source) {
+	if len(proofs) > 0 && m.otherHostsMayUse(m.Src) {
 		cachedFor = m.Settle
 	}
 	for _, p := range proofs {
