@@ -27,7 +27,7 @@ accepted=(
 	"- \./[^ ]+: changed from (\[\]|\*|map\[int\])?(pillarbox/mon\.)?($monitor) to (\[\]|\*|map\[int\])?pillarbox/mon/internal/[a-z0-9]+\.\3"
 	"- \./[^ ]+: changed from (.*($monitor).*) to \1"
 	# These internal packages have moved. Programs could not name their types.
-	'- \./osd[^ ]+: changed from (.*pillarbox/internal)/(objstore|osd)(/(prefetch|siteapi)\..*) to \1\3'
+	'- \./[^ ]+: changed from (.*pillarbox/internal)(/objstore|/osd)?(/(activity|blocklist|bookmark|prefetch|siteapi)\..*) to \1/core\3'
 	# The gateway's types are aliases too. Their check is objstore/s3/aliases_test.go.
 	"- \./objstore/s3(\.Options)?\.($gateway): changed from \2 to pillarbox/objstore/s3/internal/objects\.\2"
 	# Programs could not name this type, and it has the same fields.
