@@ -28,6 +28,8 @@ accepted=(
 	"- \./[^ ]+: changed from (.*($monitor).*) to \1"
 	# These internal packages have moved. Programs could not name their types.
 	'- \./[^ ]+: changed from (.*pillarbox/internal)(/objstore|/osd)?(/(activity|blocklist|bookmark|prefetch|siteapi)\..*) to \1/core\3'
+	# Programs name one of them through the alias ship.Bookmark, which has followed it.
+	'- \./objstore/ship\.Bookmarks\.(Load|Save): changed from (.*Bookmark.*) to \2'
 	# The gateway's types are aliases too. Their check is objstore/s3/aliases_test.go.
 	"- \./objstore/s3(\.Options)?\.($gateway): changed from \2 to pillarbox/objstore/s3/internal/objects\.\2"
 	# Programs could not name this type, and it has the same fields.
