@@ -357,8 +357,8 @@ func (c *stopCheck) checkRecovery() {
 			c.refuse(StopRecovering, "osd.%d has %s to recover or rebalance", o.ID, plural.Count(r.Missing, "chunk", "chunks"))
 		case r.Unchecked:
 			c.refuse(StopRecovering, "osd.%d has not finished checking for missing or misplaced chunks", o.ID)
-		case r.Bad > 0 && !slices.Contains(c.stop, o.ID):
-			c.refuse(StopRecovering, "osd.%d has %s; see 'pillarbox health detail'", o.ID, plural.Count(r.Bad, "damaged chunk", "damaged chunks"))
+		case r.Bad > r.LostChunks() && !slices.Contains(c.stop, o.ID): // no stop endangers a chunk that is lost everywhere
+			c.refuse(StopRecovering, "osd.%d has %s; see 'pillarbox health detail'", o.ID, plural.Count(r.Bad-r.LostChunks(), "damaged chunk", "damaged chunks"))
 		}
 	}
 }

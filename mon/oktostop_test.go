@@ -87,6 +87,8 @@ func TestOKToStop(t *testing.T) {
 		{name: "joint configuration", prepare: quorum(objstore.Quorum{Voters: []int{0, 1, 2}, Outgoing: []int{0}, Current: []int{0, 1, 2}}), stop: []int{0}, want: "quorum"},
 		{name: "missing chunks", prepare: report(0, func(r *Report) { r.Missing = 5 }), stop: []int{0}, want: "recovering: osd.0 has 5"},
 		{name: "unchecked chunks", prepare: report(1, func(r *Report) { r.Unchecked = true }), stop: []int{0}, want: "recovering: osd.1"},
+		{name: "a lost chunk", prepare: report(1, func(r *Report) { r.Bad, r.Scrub = 1, &ScrubReport{Lost: 1} }), stop: []int{0}},
+		{name: "a lost and a repairable chunk", prepare: report(1, func(r *Report) { r.Bad, r.Scrub = 2, &ScrubReport{Lost: 1} }), stop: []int{0}, want: "recovering: osd.1"},
 		{name: "damaged chunks", prepare: report(1, func(r *Report) { r.Bad = 1 }), stop: []int{0}, want: "recovering: osd.1"},
 		{name: "norecover", prepare: func(c *stopCheck) { c.cm.Flags = []string{objstore.FlagNoRecover} }, stop: []int{0}, want: "unknown: the norecover"},
 		{name: "another is full", prepare: func(c *stopCheck) { c.cm.OSD(1).Full = objstore.Full }, stop: []int{0}, want: "with free space"},

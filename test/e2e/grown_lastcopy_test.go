@@ -214,6 +214,7 @@ func (d lossDrill) rotBody() {
 	leaving, peer := ids[onS3], ids[(onS3+1)%len(ids)]
 	for _, pool := range []string{"data", coldPool} {
 		d.admin("pool", "set", pool, "size", "3", "--force")
+		d.admin("pool", "set", pool, "min_size", "2", "--force") // the fourth replica has raised it
 	}
 	d.admin("osd", "out", osdName(leaving))
 	d.admin("osd", "ok-to-stop", "--wait", harness.Timeout.String(), osdName(leaving), osdName(peer))
