@@ -250,6 +250,8 @@ func TestSetupChecksAndResumes(t *testing.T) {
 	mx.run("echo " + s2.token() + " | pillarbox setup --join - --mount /mail; pillarbox status; test -d /mail/example.org/alice")
 	mx.refuses("pillarbox token create host", "admin")
 	s1.run("pillarbox audit ls | grep 'admin.s2.*token create host'; pillarbox audit ls | grep client.mx1")
+	// A monitor records a new connection in the background, and retire may ask the other one.
+	s1.run("until pillarbox client ls | grep client.mx1; do sleep 0.2; done; sleep 2")
 	s1.refuses("pillarbox retire mx1", "still connected")
 	mx.run("systemctl disable --now pillarbox-mount; ! touch /mail/lost")
 	s1.retireOnceGone("mx1")
