@@ -4,6 +4,7 @@ import (
 	"errors"
 	"os"
 	"testing"
+	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -42,5 +43,30 @@ func TestMoveOfStalledAccount(t *testing.T) {
 				t.Errorf("%s has owner %d and mode %o: %v", home, st.Uid, st.Mode, err)
 			}
 		})
+	}
+}
+
+// The second lookup outdates the permission check of the first caller.
+func TestOwnerMayEnterStalledAccount(t *testing.T) {
+	const owner = 5000
+	m := mountStalling(t)
+	m.check(errors.Join(os.Chmod(m.dir, 0o777), os.Chown(m.at("carol"), owner, owner)))
+	top, err := os.Open(m.dir)
+	m.check(err)
+	defer func() { m.check(top.Close()) }()
+	m.ask("forget carol")
+	enter := func() error {
+		return errors.Join(unix.Setfsuid(owner), unix.Fstatat(int(top.Fd()), "carol/absent", &unix.Stat_t{}, 0))
+	}
+	callers := []*pending{m.stall("account", enter)}
+	for range 3 {
+		callers = append(callers, start(enter))
+		time.Sleep(2 * accountLimit)
+	}
+	m.ask("release")
+	for _, p := range callers {
+		if err := m.result("the stat", p); !errors.Is(err, unix.ENOENT) {
+			t.Errorf("got %v, want ENOENT", err)
+		}
 	}
 }

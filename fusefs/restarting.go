@@ -174,7 +174,7 @@ func (r restarting) fillFormerEntry(in *fuse.InHeader, a *objstore.Attr, out *fu
 func (r restarting) GetAttr(c <-chan struct{}, in *fuse.GetAttrIn, out *fuse.AttrOut) fuse.Status {
 	if !r.exempt(&in.InHeader) {
 		r.restarts.Await(in.Pid)
-		if st, ok := r.getMovingAccount(in, out); ok {
+		if st, ok := r.getUnreadAccount(in, out); ok {
 			return st
 		}
 		r.gates.Pass(in.Pid, in.NodeId)
