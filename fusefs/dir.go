@@ -7,6 +7,7 @@ import (
 	"github.com/hanwen/go-fuse/v2/fuse"
 	"golang.org/x/sys/unix"
 
+	"pillarbox/cachefs"
 	"pillarbox/fusefs/internal/restart"
 	"pillarbox/internal/core/lostgroup"
 	"pillarbox/objstore"
@@ -192,7 +193,7 @@ func (r *raw) OpenDir(_ <-chan struct{}, in *fuse.OpenIn, out *fuse.OpenOut) fus
 	if r.shared { // the kernel keeps no listing
 		// The handle counts the known losses: by crashes in its upper half, by expired leases in its lower.
 		dir := objstore.Ino(in.NodeId)
-		out.Fh = uint64(r.handles.journal.volume(dir.Volume()).knownLosses())<<32 | r.fs.OpenDir(dir)
+		out.Fh = uint64(r.handles.journal.volume(dir.Volume()).knownLosses())<<32 | max(r.fs.OpenDir(dir), r.lossReports.known(in.Pid, dir.Volume()))
 		return fuse.OK
 	}
 	if r.skipOpenDir.Load() {
@@ -211,7 +212,12 @@ func (r *raw) FsyncDir(_ <-chan struct{}, in *fuse.FsyncIn) fuse.Status {
 	if r.shared && uint32(in.Fh>>32) != r.handles.journal.volume(dir.Volume()).losses {
 		return fuse.EAGAIN
 	}
-	return r.status("fsyncdir", in.NodeId, r.fs.SyncDir(r.ctx, dir, uint64(uint32(in.Fh))))
+	known := uint64(uint32(in.Fh))
+	err := r.fs.SyncDir(r.ctx, dir, known)
+	if errors.Is(err, cachefs.ErrLost) {
+		r.lossReports.add(in.Pid, dir.Volume(), known+1)
+	}
+	return r.status("fsyncdir", in.NodeId, err)
 }
 
 // A listing's offsets are the entries' cookies; these two come before them all.

@@ -36,6 +36,7 @@ type raw struct {
 	restarts           *restart.Table
 	gates              *restart.Gates
 	unread             unreadAccounts
+	lossReports        lossReports
 	lockMeter          lockMeter
 	readOnly           bool
 	owners             lockOwners

@@ -1,0 +1,42 @@
+package fusefs
+
+import (
+	"sync"
+
+	"pillarbox/objstore"
+)
+
+// maxLossReports limits lossReports. A forgotten entry only repeats a temporary error.
+const maxLossReports = 4096
+
+// lossReports remembers which threads have learned of a volume's lost changes. A program may open
+// a directory only after its change, so fsync also reports a recent loss on new handles. Each
+// thread needs that report once; otherwise all its deliveries would fail for a while.
+type lossReports struct {
+	mu   sync.Mutex
+	told map[lossReport]uint64 // the number of losses that the thread knows of
+}
+
+type lossReport struct {
+	thread uint32
+	vol    objstore.VolumeID
+}
+
+// add ignores callers outside the mount's PID namespace, which all have thread 0.
+func (l *lossReports) add(thread uint32, vol objstore.VolumeID, losses uint64) {
+	if thread == 0 {
+		return
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.told == nil || len(l.told) >= maxLossReports {
+		l.told = map[lossReport]uint64{}
+	}
+	l.told[lossReport{thread, vol}] = losses
+}
+
+func (l *lossReports) known(thread uint32, vol objstore.VolumeID) uint64 {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.told[lossReport{thread, vol}]
+}
