@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"strings"
 	"sync"
 	"time"
 
@@ -211,6 +212,9 @@ func (c *Client) call(ctx context.Context, id int, limit time.Duration, ask func
 	}
 	if ctx.Err() != nil && routing.KindOf(err) == 0 {
 		err = fmt.Errorf("%w: %w", objstore.Unavailable, context.Cause(ctx))
+	}
+	if name := fmt.Sprintf("osd.%d", id); strings.HasPrefix(err.Error(), name+":") || strings.HasPrefix(err.Error(), name+" ") {
+		return err
 	}
 	return fmt.Errorf("osd.%d: %w", id, err)
 }

@@ -33,7 +33,11 @@ type answer struct {
 	kind error // a Kind, a LeaderError, ErrChunkConflict, or nil
 }
 
-func (e *answer) Error() string { return fmt.Sprintf("osd.%d: %s", e.osd, e.text) }
+func (e *answer) Error() string {
+	prefix := osdName(e.osd) + ": "
+	return prefix + strings.TrimPrefix(e.text, prefix)
+}
+
 func (e *answer) Unwrap() error { return e.kind }
 
 // grpcCodes are for those who look at the traffic with other tools; a Conn goes
