@@ -3,6 +3,7 @@ package client
 import (
 	"context"
 	"slices"
+	"time"
 
 	"pillarbox/objstore"
 	"pillarbox/objstore/client/internal/chunkio"
@@ -54,6 +55,10 @@ type chunkEnv struct{ c *Client }
 
 func (e chunkEnv) View() *routing.View        { return e.c.now.Load().View }
 func (e chunkEnv) Unreachable(osds []int) int { return e.c.gone(osds) }
+
+func (e chunkEnv) Responds(ctx context.Context, id int, within time.Duration) bool {
+	return e.c.call(ctx, id, within, reach) == nil
+}
 
 func (e chunkEnv) Call(ctx context.Context, id int, op func(context.Context, chunkio.OSD) error) error {
 	return e.c.call(ctx, id, 2*e.c.opt.Attempt, func(ctx context.Context, osd OSD) error { return op(ctx, osd) })

@@ -104,7 +104,7 @@ func TestPutDoesNotWaitForSlowOnes(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		c := newCluster(t, 3, replicated(3, 2))
 		cl := c.client(client.Options{})
-		c.osds[1].set(takes(3 * time.Second))
+		c.osds[1].set(only("PutChunk", takes(3*time.Second)))
 		data := content(1000)
 		sent := bytes.Clone(data)
 		took(t, 2*time.Second, 2*time.Second, func() { mustPut(t, cl, chunk(1), sent) })

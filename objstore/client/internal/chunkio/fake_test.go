@@ -36,6 +36,7 @@ type fakeCluster struct {
 	osds  []*fakeOSD
 
 	freed       bool // no file references any chunk
+	frozen      bool // slow OSDs do not respond to probes either
 	unreachable bool // all OSDs
 }
 
@@ -71,6 +72,13 @@ func (c *fakeCluster) View() *routing.View { return c.view.Load() }
 
 func (c *fakeCluster) Call(ctx context.Context, id int, op func(context.Context, OSD) error) error {
 	return op(ctx, c.osds[id])
+}
+
+func (c *fakeCluster) Responds(_ context.Context, _ int, within time.Duration) bool {
+	if c.frozen {
+		time.Sleep(within)
+	}
+	return !c.frozen
 }
 
 func (c *fakeCluster) Unreachable(osds []int) int {

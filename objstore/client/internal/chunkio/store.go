@@ -25,6 +25,8 @@ type Cluster interface {
 	View() *routing.View
 	// Call runs op on an OSD once, with a time limit.
 	Call(ctx context.Context, osd int, op func(context.Context, OSD) error) error
+	// Responds reports whether an OSD responds to a request that needs no disk access.
+	Responds(ctx context.Context, osd int, within time.Duration) bool
 	// Unreachable counts the OSDs that have not responded for Config.Timeout.
 	Unreachable(osds []int) int
 }

@@ -15,6 +15,13 @@ import (
 // maxLateWrites is how many chunks may still be on their way to slow OSDs after Put has returned.
 const maxLateWrites = 16
 
+// A write that has its quorum waits for a busy OSD until Config.Slow, but not for a frozen one.
+// A probe tells them apart.
+const (
+	probeAfter   = 100 * time.Millisecond
+	probeTimeout = 400 * time.Millisecond
+)
+
 // write is one Put to a pool on OSDs. Each target has a sender goroutine, which retries until it
 // succeeds. The caller's goroutine collects their reports and decides when the write is complete.
 type write struct {
@@ -23,7 +30,8 @@ type write struct {
 	chunk    encodedChunk
 	targets  map[target]*targetState // only the caller's goroutine uses it
 	reports  chan report
-	returned chan struct{} // closed when the caller no longer receives reports
+	returned chan struct{}    // closed when the caller no longer receives reports
+	probeDue <-chan time.Time // nil until the write has its quorum
 
 	refs atomic.Int32 // running senders
 	late atomic.Bool  // the write holds a slot of Store.lateWrites
@@ -33,6 +41,7 @@ type write struct {
 type targetState struct {
 	durable bool
 	sending bool
+	silent  bool  // the OSD has not responded to a probe
 	err     error // the last failure under the current map
 	cancel  context.CancelFunc
 }
@@ -55,6 +64,7 @@ func (w *write) run(ctx context.Context) error {
 	defer cancel()
 	slow := time.NewTimer(cfg.Slow)
 	defer slow.Stop()
+	var silent <-chan target
 	waitForAll := true
 	v := cfg.Cluster.View()
 	for {
@@ -71,6 +81,10 @@ func (w *write) run(ctx context.Context) error {
 		select {
 		case r := <-w.reports:
 			w.record(r)
+		case <-w.probeDue:
+			silent = w.probeTargets(ctx)
+		case t := <-silent:
+			w.targets[t].silent = true
 		case <-slow.C:
 			waitForAll = false
 		case <-v.Superseded():
@@ -80,6 +94,21 @@ func (w *write) run(ctx context.Context) error {
 			return err
 		}
 	}
+}
+
+// probeTargets returns a channel for the unfinished targets whose OSDs do not respond.
+func (w *write) probeTargets(ctx context.Context) <-chan target {
+	silent := make(chan target, len(w.targets))
+	for t, s := range w.targets {
+		if s.sending {
+			w.store.cfg.Go(func() {
+				if !w.store.cfg.Cluster.Responds(ctx, t.osd, probeTimeout) {
+					silent <- t
+				}
+			})
+		}
+	}
+	return silent
 }
 
 func (w *write) record(r report) {
@@ -131,7 +160,7 @@ func (w *write) advance(v *routing.View, waitForAll bool) (done bool, err error)
 		if !s.sending && !w.startSender(t, s) {
 			return true, routing.ErrClosed
 		}
-		if s.err == nil {
+		if s.err == nil && !s.silent {
 			pending++
 		}
 	}
@@ -145,6 +174,8 @@ func (w *write) advance(v *routing.View, waitForAll bool) (done bool, err error)
 		if err := w.store.checkQuorumReachable(quorum, targets); err != nil {
 			return true, err
 		}
+	case w.probeDue == nil:
+		w.probeDue = time.After(probeAfter)
 	}
 	return false, nil
 }

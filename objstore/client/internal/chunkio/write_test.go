@@ -51,6 +51,17 @@ func TestLateWriteHasItsOwnCopy(t *testing.T) {
 	})
 }
 
+func TestPutLeavesOutAFrozenOSD(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newFakeCluster(t, 3, replicated)
+		c.frozen = true
+		c.osds[0].set(2*testSlow, nil)
+		expect(t, nil, probeAfter+probeTimeout, func() error { return c.put(randomData(100)) })
+		c.osds[1].set(2*testSlow, nil)
+		expect(t, nil, 2*testSlow, func() error { return c.put(randomData(100)) }) // the quorum needs one of them
+	})
+}
+
 func TestPutFollowsTheMap(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newFakeCluster(t, 6, replicated)
