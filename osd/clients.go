@@ -32,6 +32,15 @@ func (o *OSD) Hold(ctx context.Context, pg uint32, vols []objstore.VolumeID, hel
 	return g.Clients().Reclaim(ctx, vols, held)
 }
 
+// Resume restores the suspended session in ctx; see coherence.Group.Resume.
+func (o *OSD) Resume(ctx context.Context, pg uint32, vols []objstore.VolumeID) (conflicts []objstore.VolumeID, err error) {
+	g, err := o.replicas.Group(pg)
+	if err != nil {
+		return nil, err
+	}
+	return g.Clients().Resume(ctx, vols)
+}
+
 // Forget stops the invalidations for volumes that the session in ctx has dropped
 // from its cache, except for volumes that it has used recently.
 func (o *OSD) Forget(ctx context.Context, pg uint32, vols []objstore.VolumeID) error {

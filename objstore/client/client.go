@@ -68,10 +68,12 @@ type Client struct {
 
 	mapMu   sync.Mutex // held while the map is replaced; before peersMu
 	now     atomic.Pointer[epoch]
-	leaders sync.Map   // meta placement group (uint32) -> OSD that last was its leader (int)
-	peersMu sync.Mutex // before a peer's
-	peers   map[int]*peer
-	awaited atomic.Uint64 // see Stats.Waits
+	leaders sync.Map // meta placement group (uint32) -> OSD that last was its leader (int)
+
+	elections routing.Elections
+	peersMu   sync.Mutex // before a peer's
+	peers     map[int]*peer
+	awaited   atomic.Uint64 // see Stats.Waits
 
 	reclaimed chan struct{} // closed by Reclaim; nil in a new session
 

@@ -23,7 +23,7 @@ func (c *Client) seekLeader(ctx context.Context, pg uint32, mode leaseMode, op f
 	defer cancel()
 	var backoff routing.Backoff
 	for round := 0; ; round++ {
-		e := c.now.Load()
+		e, election := c.now.Load(), c.elections.Next(pg)
 		if err := c.groupAway(e, pg); err != nil && mode != reclaimOnly {
 			return fmt.Errorf("placement group %d: %w", pg, err)
 		}
@@ -37,16 +37,24 @@ func (c *Client) seekLeader(ctx context.Context, pg uint32, mode leaseMode, op f
 				break
 			}
 			id := order[i]
-			err := c.call(ctx, id, c.opt.Attempt, func(ctx context.Context, osd OSD) error { return c.attempt(ctx, id, osd, pg, mode, op) })
+			var err error
+			election.UnlessLost(ctx, id, func(ctx context.Context) {
+				err = c.call(ctx, id, c.opt.Attempt, func(ctx context.Context, osd OSD) error { return c.attempt(ctx, id, osd, pg, mode, op) })
+			})
 			if err == nil {
-				c.leaders.Store(pg, id)
+				if !election.Decided() {
+					c.leaders.Store(pg, id)
+				}
 				return nil
 			}
 			if k := routing.KindOf(err); k != objstore.Unavailable && k != objstore.Elsewhere || errors.Is(err, objstore.ErrChunkConflict) || errors.Is(err, objstore.ErrReadOnlySite) {
 				return err
 			}
-			c.leaders.CompareAndDelete(pg, id)
 			failed = append(failed, err)
+			if election.Decided() {
+				break
+			}
+			c.leaders.CompareAndDelete(pg, id)
 			var hint *objstore.LeaderError
 			if errors.As(err, &hint) && hint.Leader >= 0 && !slices.Contains(order[:i+1], hint.Leader) {
 				rest := slices.DeleteFunc(slices.Clone(order[i+1:]), func(id int) bool { return id == hint.Leader })
@@ -56,7 +64,8 @@ func (c *Client) seekLeader(ctx context.Context, pg uint32, mode leaseMode, op f
 				break // maybe it was asked in vain because of that
 			}
 		}
-		if ctx.Err() != nil || !backoff.Wait(ctx, e.View) {
+		election.UnlessLost(ctx, -1, func(ctx context.Context) { backoff.Wait(ctx, e.View) })
+		if ctx.Err() != nil {
 			c.waited(ctx, order, began)
 			return fmt.Errorf("placement group %d: %w", pg, routing.GaveUp(ctx, failed))
 		}
@@ -130,7 +139,7 @@ func (c *Client) apply(ctx context.Context, ch objstore.Change, p objstore.Promi
 	}
 	pin, _ := ctx.Value(pinKey{}).(lease.Pin)
 	if writebehind.Local(ch, p) && c.cache.StartAcquire(vol) {
-		pin = pin.Or(c.leases.Generation(c.group(vol))) // the lease may expire meanwhile
+		pin = pin.Or(c.leases.Generation(vol)) // the lease may expire meanwhile
 		if err := c.acquire(ctx, vol); err != nil {
 			return objstore.Result{}, err
 		}
@@ -148,7 +157,7 @@ func (c *Client) apply(ctx context.Context, ch objstore.Change, p objstore.Promi
 	} else {
 		q = c.cache.BeginChange(vol)
 	}
-	pin = pin.Or(c.leases.Generation(req.Group()))
+	pin = pin.Or(c.leases.Generation(vol))
 	term := c.Map().Site.Term
 	askLeader := useVolume[objstore.Result]
 	if writebehind.Independent(ch) { // it runs in the background, and caches nothing
@@ -156,7 +165,7 @@ func (c *Client) apply(ctx context.Context, ch objstore.Change, p objstore.Promi
 	}
 	attempt := func(ctx context.Context, to route) (objstore.Result, error) {
 		header := req.Prepare(to.pg, to.turn)
-		if pin.Expired(c.leases.Generation(to.pg)) {
+		if pin.Expired(c.leases.Generation(vol)) {
 			return objstore.Result{}, fmt.Errorf("the lease expired before the change was applied: %w", objstore.Fenced)
 		}
 		if now := c.Map().Site; now.ReadOnly() || now.Term != term {

@@ -34,6 +34,17 @@ func (r sessionRouter) FindLeader(ctx context.Context, pg uint32) error {
 	return r.c.seekLeader(ctx, pg, reclaimOnly, func(context.Context, route) error { return nil })
 }
 
+func (r sessionRouter) OSD(id int) (session.OSD, bool) {
+	osd, err := r.c.osds.OSD(id)
+	w, ok := osd.(Watchable)
+	return sessionOSD{w, r.c.queue}, ok && err == nil
+}
+
+func (r sessionRouter) SetLeader(pg uint32, osd int) {
+	r.c.leaders.Store(pg, osd)
+	r.c.elections.Announce(pg, osd)
+}
+
 func (r sessionRouter) InheritLeader(parent, child uint32) {
 	if leader, ok := r.c.leaders.Load(parent); ok {
 		r.c.leaders.Store(child, leader)
@@ -65,7 +76,10 @@ type sessionOSD struct {
 }
 
 func (o sessionOSD) Subscribe(ctx context.Context, id uint64, h session.Handlers) error {
-	return o.osd.Watch(ctx, id, Watching{Begun: h.Opened, Beat: h.Heartbeat, Push: h.Notify, Recall: h.Recall, Lost: h.LeaderLost, End: h.Session})
+	return o.osd.Watch(ctx, id, Watching{
+		Begun: h.Opened, Beat: h.Heartbeat, Renew: h.Renewed, Push: h.Notify, Recall: h.Recall,
+		Lost: h.LeaderLost, Leads: h.Elected, End: h.Session, Handover: h.Process,
+	})
 }
 
 func (o sessionOSD) Replay(ctx context.Context, t session.Token, pg uint32) error {
@@ -74,6 +88,13 @@ func (o sessionOSD) Replay(ctx context.Context, t session.Token, pg uint32) erro
 
 func (o sessionOSD) Reclaim(ctx context.Context, t session.Token, pg uint32, vols []objstore.VolumeID, held []locks.Held) (bool, error) {
 	return o.osd.Hold(withToken(ctx, t), pg, vols, held)
+}
+
+func (o sessionOSD) Resume(ctx context.Context, t session.Token, pg uint32, vols []objstore.VolumeID) ([]objstore.VolumeID, error) {
+	if r, ok := o.osd.(Resumer); ok {
+		return r.Resume(withToken(ctx, t), pg, vols)
+	}
+	return nil, objstore.Unsupported
 }
 
 // sessionWatcher implements session.Watcher.

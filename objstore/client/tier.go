@@ -30,7 +30,7 @@ func (c *Client) ColdFiles(ctx context.Context, pg uint32, q objstore.ColdQuery)
 		if !ok {
 			return objstore.ColdPage{}, errNoTiering
 		}
-		fence = Fence(c.leases.Generation(pg))
+		fence = Fence(c.leases.GroupGeneration(pg))
 		return relocator.ColdFiles(ctx, pg, q)
 	})
 	return page, fence, err
@@ -52,7 +52,7 @@ func (c *Client) Relocate(ctx context.Context, fence Fence, ch objstore.Relocati
 		if !ok {
 			return objstore.Result{}, errNoTiering
 		}
-		if Fence(c.leases.Generation(to.pg)) != fence {
+		if Fence(c.leases.GroupGeneration(to.pg)) != fence {
 			return objstore.Result{}, fmt.Errorf("the lease expired before the change was applied: %w", objstore.Fenced)
 		}
 		if r.Session != 0 {

@@ -44,6 +44,20 @@ type Watching struct {
 	Recall func(v objstore.VolumeID, loan uint64, back func([]locks.Held))
 	Lost   func(pgs []uint32) // the OSD leads them no more
 	End    context.Context    // with its end the session ends in good order
+
+	// The other fields are optional. With Renew, the stream asks for a short lease. If the OSD
+	// grants one, Renew replaces Beat, and its first call precedes Begun.
+	Renew    func(until time.Time)
+	Leads    func(pgs []uint32) // the OSD has become their leader
+	Handover context.Context    // ends when the session moves to another process
+}
+
+// Resumer is an OSD at which a session can continue after its lease has expired.
+type Resumer interface {
+	// Resume restores the lease in ctx for some volumes of a placement group. The session has
+	// discarded its locks and changes in all others, and must then call Hold. If other clients have
+	// needed some of the volumes, Resume only returns those. Fenced means that the OSD cannot tell.
+	Resume(ctx context.Context, pg uint32, vols []objstore.VolumeID) (conflicts []objstore.VolumeID, err error)
 }
 
 // Watcher hears of what others change. Its methods must not wait for the Store.
@@ -100,5 +114,5 @@ func (c *Client) Pin(ctx context.Context, v objstore.VolumeID) context.Context {
 	if e.only != nil {
 		return ctx
 	}
-	return context.WithValue(ctx, pinKey{}, lease.PinTo(c.leases.Generation(c.group(v))))
+	return context.WithValue(ctx, pinKey{}, lease.PinTo(c.leases.Generation(v)))
 }

@@ -23,10 +23,10 @@ func newQueue(c *Client, meta *objstore.Pool) *writebehind.Queue {
 // queueEnv implements the interfaces through which the write-behind queue sees the client.
 type queueEnv struct{ c *Client }
 
-func (e queueEnv) Group(v objstore.VolumeID) uint32 { return e.c.group(v) }
-func (e queueEnv) Turn(pg uint32) uint64            { return e.c.locks.Turn(pg) }
-func (e queueEnv) Stream(pg uint32) *lease.Stream   { return e.c.leases.Stream(pg) }
-func (e queueEnv) Generation(pg uint32) uint64      { return e.c.leases.Generation(pg) }
+func (e queueEnv) Group(v objstore.VolumeID) uint32      { return e.c.group(v) }
+func (e queueEnv) Turn(pg uint32) uint64                 { return e.c.locks.Turn(pg) }
+func (e queueEnv) Stream(pg uint32) *lease.Stream        { return e.c.leases.Stream(pg) }
+func (e queueEnv) Generation(v objstore.VolumeID) uint64 { return e.c.leases.Generation(v) }
 
 func (e queueEnv) Execute(s *lease.Stream, nextID uint64, ch objstore.Change, now int64) (volume.Foreseen, error) {
 	return e.c.cache.Execute(s, nextID, ch, now)

@@ -9,9 +9,8 @@ import (
 )
 
 // confirmationTime is how long a leader serves a client with a lease without
-// confirming its leadership again. It is half the time for which a new leader
-// waits for that client to reclaim.
-const confirmationTime = objstore.LeaseTime / 2
+// confirming its leadership again. A new leader waits longer for that client to reclaim.
+const confirmationTime = shortTrust / 2
 
 // BeginRead returns when the replica may serve a read of a volume.
 func (g *Group) BeginRead(ctx context.Context, vol objstore.VolumeID) error {
@@ -46,13 +45,17 @@ func (g *Group) confirm(ctx context.Context) error {
 }
 
 // Admit is Track, and then recalls another session's delegation of the volume and
-// waits until it has ended.
+// waits until it has ended. A suspended session loses the volume.
 func (g *Group) Admit(ctx context.Context, vol objstore.VolumeID) error {
+	lease, _ := objstore.LeaseOf(ctx)
+	defer g.endNeed(g.beginNeed(lease.Session, vol))
 	if err := g.Track(ctx, vol); err != nil {
 		return err
 	}
-	lease, _ := objstore.LeaseOf(ctx)
-	return g.awaitDelegation(ctx, vol, lease.Session)
+	if err := g.awaitDelegation(ctx, vol, lease.Session); err != nil {
+		return err
+	}
+	return g.revokeSuspendedOwner(vol)
 }
 
 // Track waits for the volume's owner to replay its changes, and records that the
@@ -112,13 +115,21 @@ func (g *Group) trackIfActive(session uint64, vols []objstore.VolumeID, now int6
 // addSession logs the record of a new session. Every later response waits for this
 // entry too. It needs the replica's exclusive lock.
 func (g *Group) addSession(session uint64, vols []objstore.VolumeID, now int64) error {
+	if err := g.endSuspensions(func(suspended uint64, _ suspension) bool { return suspended == session }); err != nil {
+		return err
+	}
 	added := &client{reclaimed: true}
 	added.use(now, vols...)
 	g.mu.Lock()
 	g.clients[session] = added
 	g.wake()
 	g.mu.Unlock()
+	return g.logRecord(session)
+}
 
+// logRecord logs the record of a session that was just added to clients, or removes it again.
+// It needs the replica's exclusive lock.
+func (g *Group) logRecord(session uint64) error {
 	index, err := g.replica.Propose(volume.Delta{{Key: SessionKey(session), Value: []byte{1}}})
 
 	g.mu.Lock()
@@ -149,7 +160,7 @@ func (g *Group) AdmitReplay(ctx context.Context, session uint64) error {
 		return fmt.Errorf("osd.%d: %w", g.sessions.osd, &objstore.LeaderError{PG: g.pg, Leader: -1})
 	}
 	if state := g.state(session, g.now()); state != unreclaimed && state != active {
-		return fmt.Errorf("osd.%d: the lease of session %d in placement group %d has expired: %w", g.sessions.osd, session, g.pg, objstore.Fenced)
+		return g.expired(session)
 	}
 	return nil
 }

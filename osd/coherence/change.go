@@ -67,6 +67,7 @@ func (g *Group) Invalidate(ctx context.Context, self uint64, p objstore.Push) (o
 	if len(p.Events) == 0 {
 		return nil, nil
 	}
+	defer g.endNeed(g.beginNeed(self, p.Volume))
 	sessions, observers, err := g.awaitOthers(ctx, p.Volume, self)
 	if slices.ContainsFunc(p.Events, concernsObservers) {
 		sessions, observers = append(sessions, g.omitUnconcerned(observers, p)...), nil

@@ -45,6 +45,7 @@ func (g *Group) delegate(vol objstore.VolumeID, lease objstore.Lease) uint64 {
 		}
 		d = &delegation{holder: s, seq: s.nextSeq()}
 		g.delegations[vol] = d
+		g.takeFromSuspended(need{lease.Session, vol})
 	}
 	if d.holder != s || d.recalled {
 		return 0

@@ -2,10 +2,12 @@
 // metadata that an OSD serves (Gray and Cheriton, Leases, 1989).
 //
 // An OSD has one Sessions, which holds the invalidation stream and the lease of
-// each client (sessions.go). Each replica of a placement group has one Group,
+// each client (sessions.go, renewal.go). Each replica of a placement group has one Group,
 // which is active while the replica leads:
 //
-//	leases.go      which sessions use the group, their expiry, and reclaim after a leader change
+//	leases.go      which sessions use the group, and reclaim after a leader change
+//	expiry.go      the removal of sessions whose lease has ended
+//	suspension.go  expired sessions that may resume in the volumes that no other client has needed
 //	admit.go       the checks that a request passes before it reads or changes a volume
 //	change.go      logging a change, and invalidating the caches of other sessions
 //	owners.go      which session may have its changes acknowledged before commit
@@ -19,7 +21,7 @@
 // Propose, and ends with Invalidate and Responded.
 //
 // The package reaches the OSD through Host and the Raft group through Replica. It
-// starts no goroutines: the OSD calls Sessions.Expire and Group.ExpiryDue every Tick.
+// starts no goroutines: the OSD calls Sessions.Expire, Sessions.EndSurvey and Group.ExpiryDue every Tick.
 //
 // The lock order is the Replica's lock, Group.mu, the lock table's mu, Sessions.mu,
 // Subscription.mu. Methods that need the Replica's lock say so. Methods that take a

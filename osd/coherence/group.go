@@ -50,6 +50,7 @@ type Status struct {
 	Generation uint64    // how often the replica has lost the leadership
 	SoleVoter  bool      // no other member takes part in commits
 	Confirmed  time.Time // a majority confirmed the leadership at this time or later
+	LeasesEnd  time.Time // the short leases of earlier leaders have ended by then
 	Splits     int       // how often the group's volumes have been divided
 }
 
@@ -67,6 +68,9 @@ type Group struct {
 	mu          sync.Mutex
 	clients     map[uint64]*client // every session in the replicated state; nil unless leading
 	splits      int                // Status.Splits, which does not change while leading
+	silentUntil int64              // the tick until which a silent session may rely on an earlier leader
+	suspended   map[uint64]suspension
+	needs       map[need]int // requests in progress
 	owners      map[objstore.VolumeID]owner
 	delegations map[objstore.VolumeID]*delegation
 	inFlight    map[objstore.VolumeID]int // logged changes that await their response
@@ -75,22 +79,28 @@ type Group struct {
 
 // NewGroup returns the client state of a replica that does not lead yet.
 func (t *Sessions) NewGroup(pg uint32, replica Replica) *Group {
-	return &Group{pg: pg, sessions: t, replica: replica}
+	return &Group{pg: pg, sessions: t, replica: replica, needs: map[need]int{}}
 }
 
 // Lead loads the sessions and owners from the state of a new leader. Each session
-// has one lease period to Reclaim. Lead needs the replica's exclusive lock.
+// has one lease period to Reclaim, and a silent one less. Lead needs the replica's exclusive lock.
 func (g *Group) Lead(v volume.View) error {
 	now := g.now()
-	splits := g.replica.Status().Splits
+	st := g.replica.Status()
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	g.clients, g.delegations, g.splits = map[uint64]*client{}, nil, splits
+	g.clients, g.delegations, g.splits = map[uint64]*client{}, nil, st.Splits
+	g.silentUntil = now + g.sessions.silentWait(st.LeasesEnd)
 	g.wake()
 	if err := g.loadOwners(v); err != nil {
 		return err
 	}
-	return g.loadClients(v, now)
+	if err := g.loadClients(v, now); err != nil {
+		return err
+	}
+	g.loadSuspensions(now)
+	g.sessions.announce(g.pg)
+	return nil
 }
 
 // StepDown discards the leader's state and tells the clients to find the new
@@ -104,7 +114,7 @@ func (g *Group) StepDown() {
 			notify = append(notify, session)
 		}
 	}
-	g.clients, g.owners, g.delegations = nil, nil, nil
+	g.clients, g.owners, g.delegations, g.suspended = nil, nil, nil, nil
 	g.wake()
 	g.mu.Unlock()
 	for _, session := range notify {

@@ -5,7 +5,6 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"maps"
 	"time"
 
 	"pillarbox/objstore"
@@ -31,6 +30,7 @@ func SessionKey(session uint64) []byte {
 type client struct {
 	reclaimed bool                            // it has called Reclaim, or first used the group under this leader
 	closed    bool                            // it ended cleanly, and has no cache and no locks
+	final     bool                            // it has ended and cannot resume
 	record    uint64                          // index of the entry that added its record; 0 under an earlier leader
 	removal   uint64                          // index of the entry that removes its record, or 0; others wait for that commit
 	deadline  int64                           // the tick at which its lease expires unless it reclaims
@@ -107,12 +107,16 @@ func (g *Group) notReclaimed(session uint64) error {
 	return fmt.Errorf("osd.%d: session %d has not reclaimed its state in placement group %d: %w", g.sessions.osd, session, g.pg, objstore.Unavailable)
 }
 
+func (g *Group) expired(session uint64) error {
+	return fmt.Errorf("osd.%d: the lease of session %d in placement group %d has expired: %w", g.sessions.osd, session, g.pg, objstore.Fenced)
+}
+
 // MayChange reports whether a session could still change the group. A replica that
 // does not lead cannot tell, and returns true.
 func (g *Group) MayChange(session uint64) bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	return g.clients == nil || g.clients[session] != nil
+	return g.clients == nil || g.clients[session] != nil || g.isSuspended(session)
 }
 
 // recordIndex returns the index of the entry that added a session's record. It
@@ -184,7 +188,7 @@ func (g *Group) awaitOthers(ctx context.Context, vol objstore.VolumeID, self uin
 // cached from other OSDs, wants invalidations for vols, and holds the locks in held.
 //
 // Known is false if the lease had already ended. Other clients may then have changed
-// anything, and the session starts as a new one. Unavailable means that the leader
+// anything, and the session must Resume or start as a new one. Unavailable means that the leader
 // cannot decide yet.
 func (g *Group) Reclaim(ctx context.Context, vols []objstore.VolumeID, held []locks.Held) (known bool, err error) {
 	if err := g.replica.Confirm(ctx); err != nil {
@@ -285,106 +289,6 @@ func (g *Group) closeSession(session uint64) {
 	defer g.mu.Unlock()
 	if c := g.clients[session]; c != nil {
 		c.volumes, c.closed, c.reclaimed = nil, true, true
-		g.wake()
-	}
-}
-
-// AwaitsReclaim reports whether a session of an earlier leader has neither reclaimed nor been removed.
-func (g *Group) AwaitsReclaim() bool {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	for _, c := range g.clients {
-		if !c.reclaimed {
-			return true
-		}
-	}
-	return false
-}
-
-// ExpiryDue reports whether Expire may have work. It does not read the state.
-func (g *Group) ExpiryDue(now int64) bool {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	for session, c := range g.clients {
-		if c.removal != 0 || g.hasEnded(session, c, now) {
-			return true
-		}
-	}
-	return false
-}
-
-// hasEnded needs mu.
-func (g *Group) hasEnded(session uint64, c *client, now int64) bool {
-	return c.closed || c.reclaimed && !g.sessions.connected(session) || !c.reclaimed && now > c.deadline
-}
-
-// Expire logs the removal of ended sessions, and releases their state once that
-// removal has committed. The leader calls it when ExpiryDue, with the replica's
-// exclusive lock. An error is from Replica.Propose; the next tick retries.
-func (g *Group) Expire(now int64) error {
-	g.releaseRemoved(g.replica.Status().Committed)
-	sessions := g.endedSessions(now)
-	if len(sessions) == 0 {
-		return nil
-	}
-	delta, complete := g.revocations(sessions)
-	delta = append(delta, g.skipLostNumbers(delta)...)
-	if complete { // otherwise the next tick continues
-		for _, session := range sessions {
-			delta = append(delta, volume.Write{Key: SessionKey(session)})
-		}
-	}
-	index, err := g.replica.Propose(delta)
-	if err != nil {
-		return err
-	}
-	g.markRevoked(delta)
-	if complete {
-		g.markRemoved(sessions, index)
-	}
-	g.replica.StartSync()
-	return nil
-}
-
-// endedSessions lists the sessions whose removal must be logged.
-func (g *Group) endedSessions(now int64) (sessions []uint64) {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	for session, c := range g.clients {
-		if c.removal == 0 && g.hasEnded(session, c, now) {
-			sessions = append(sessions, session)
-		}
-	}
-	return sessions
-}
-
-func (g *Group) markRemoved(sessions []uint64, index uint64) {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	for _, session := range sessions {
-		if c := g.clients[session]; c != nil {
-			c.removal = index
-		}
-	}
-}
-
-// releaseRemoved drops the locks, delegations and volumes of the sessions whose
-// removal has committed, before other requests can proceed.
-func (g *Group) releaseRemoved(committed uint64) {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	released := false
-	for session, c := range g.clients {
-		if c.removal != 0 && c.removal <= committed {
-			g.locks.release(session)
-			g.replica.SessionRemoved()
-			delete(g.clients, session)
-			g.endDelegations(session)
-			maps.DeleteFunc(g.owners, func(_ objstore.VolumeID, o owner) bool { return o.session == session })
-			released = true
-		}
-	}
-	if released {
 		g.wake()
 	}
 }

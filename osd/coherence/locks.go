@@ -26,6 +26,7 @@ func (g *Group) Lock(ctx context.Context, lease objstore.Lease, r locks.Request)
 	if r.Op == locks.Probe {
 		return g.probeLockFile(ctx, lease.Session, r.Ino)
 	}
+	defer g.endNeed(g.beginNeed(lease.Session, r.Ino.Volume()))
 	r.Lock.Owner.Session = lease.Session
 	valid := func() error {
 		if ctx.Err() != nil {

@@ -109,10 +109,11 @@ func (g *Group) nextOwner(c objstore.Change, session uint64) (next owner, change
 	}
 	g.mu.Lock()
 	current, d := g.owners[vol], g.delegations[vol]
+	mayHaveChanges := d != nil && d.holder.session == current.session || g.isSuspended(current.session)
 	g.mu.Unlock()
 	// An owner with a delegation stays the owner after other sessions arrive,
-	// because it may have executed changes that it has not sent yet.
-	if current.session == next.session || !drop && d != nil && d.holder.session == current.session {
+	// because it may have executed changes that it has not sent yet. So does a suspended one, until Admit.
+	if current.session == next.session || !drop && mayHaveChanges {
 		return current, false
 	}
 	return next, true

@@ -2,7 +2,6 @@ package coherence
 
 import (
 	"context"
-	"fmt"
 
 	"pillarbox/objstore"
 )
@@ -30,7 +29,7 @@ func (g *Group) AdmitRelocation(ctx context.Context, vol objstore.VolumeID) erro
 		return err
 	}
 	if !g.MayChange(lease.Session) {
-		return fmt.Errorf("osd.%d: the lease of session %d in placement group %d has expired: %w", g.sessions.osd, lease.Session, g.pg, objstore.Fenced)
+		return g.expired(lease.Session)
 	}
 	return g.CheckActive(lease.Session)
 }

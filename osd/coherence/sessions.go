@@ -47,15 +47,18 @@ type Sessions struct {
 	clock clockwork.Clock
 	log   *slog.Logger
 
-	mu      sync.Mutex
-	streams map[uint64]*Subscription // by session
-	lastID  uint64
+	leaderships atomic.Pointer[Leaderships]
+
+	mu          sync.Mutex
+	streams     map[uint64]*Subscription // by session
+	silentSince map[uint64]int64         // by session: the tick at which its short lease lapsed
+	lastID      uint64
 }
 
 // NewSessions returns the session table of an OSD. Leases are timed by the host's
 // ticks; the clock times the waits of requests.
 func NewSessions(osd int, host Host, clock clockwork.Clock, log *slog.Logger) *Sessions {
-	return &Sessions{osd: osd, host: host, clock: clock, log: log}
+	return &Sessions{osd: osd, host: host, clock: clock, log: log, silentSince: map[uint64]int64{}}
 }
 
 // Subscribe opens a session's stream and ends its previous one.
@@ -76,6 +79,7 @@ func (t *Sessions) Subscribe(session uint64) (*Subscription, error) {
 	t.lastID++
 	s.id = t.lastID
 	t.streams[session] = s
+	delete(t.silentSince, session)
 	t.mu.Unlock()
 	if previous != nil {
 		previous.end()
@@ -116,8 +120,13 @@ func (t *Sessions) remove(s *Subscription) bool {
 func (t *Sessions) Expire(now int64) {
 	var expired []*Subscription
 	t.mu.Lock()
+	t.forgetSilent(now)
 	for session, s := range t.streams {
-		if s.timedOut(now) {
+		lapsed := s.lapsed(now)
+		if lapsed {
+			t.silentSince[session] = now
+		}
+		if lapsed || s.timedOut(now) {
 			delete(t.streams, session)
 			expired = append(expired, s)
 		} else {
@@ -136,7 +145,11 @@ func (t *Sessions) Expire(now int64) {
 type Message struct {
 	Beat uint64         // if not 0, the response to this heartbeat
 	Push *objstore.Push // an invalidation or a recall, which the client must acknowledge, or a notice
-	Lost []uint32       // placement groups that the OSD no longer leads
+	Lost []uint32       // placement groups that the OSD no longer leads, or cannot confirm; precedes Beat
+
+	// Only for a client with a short lease.
+	Valid time.Duration // for how long the client may rely on its lease, from when it sent Beat
+	Leads []uint32      // placement groups that the OSD has begun to lead
 }
 
 // Subscription is a client's stream of invalidations. The OSD assumes that the
@@ -149,6 +162,7 @@ type Subscription struct {
 	gone    chan struct{} // closed when the stream ends
 
 	predatesObservers atomic.Bool
+	short             atomic.Bool // see renewal.go
 
 	mu       sync.Mutex // a leaf
 	lastSeen int64      // tick
@@ -180,7 +194,7 @@ func (s *Subscription) Heard(beat uint64) {
 	s.lastSeen = s.table.host.Ticks()
 	s.mu.Unlock()
 	if !s.table.host.Stalled() {
-		s.send(Message{Beat: beat})
+		s.renew(beat)
 	}
 }
 

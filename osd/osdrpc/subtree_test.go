@@ -132,6 +132,7 @@ var foreign = map[string]func(context.Context, *Conn) error{
 	"Pending": nil, "Freed": nil, "Hold": nil, "Forget": nil, "Space": nil, "Waits": nil, // TestBoundAnswers
 	"Activity": nil, // TestActivityByRole
 	"Sync":     nil, // it tells nothing
+	"Resume":   nil, // it grants nothing before Hold
 	"Release":  nil, // as Forget, it changes only the session whose lease the caller owns
 }
 

@@ -103,22 +103,26 @@ func (c *Conn) Watch(ctx context.Context, session uint64, w client.Watching) err
 		defer sending.Unlock()
 		stream.Send(m) // receiving tells what is wrong
 	}
-	send(&osdv1.FromWatcher{Session: session, Signature: c.signature, KnowsObservers: true})
+	opened := time.Now()
+	send(&osdv1.FromWatcher{Session: session, Signature: c.signature, KnowsObservers: true, ShortLease: w.Renew != nil})
 	m, err := stream.Recv()
 	if err != nil {
 		return c.fail(ctx, err)
 	}
+	lease := newRenewals(opened, m, w)
 	w.Begun(m.GetStream())
-	beats := &beats{send: send, answer: time.Now()}
 	ended := make(chan struct{})
 	go func() {
 		defer close(ended)
-		beats.run(ctx)
+		lease.run(ctx, send)
 		cancel()
 	}()
 	defer func() { cancel(); <-ended }()
 	bye := context.AfterFunc(w.End, func() { send(&osdv1.FromWatcher{Bye: true}) })
 	defer bye()
+	if w.Handover != nil {
+		defer context.AfterFunc(w.Handover, func() { send(&osdv1.FromWatcher{Handover: true}) })()
+	}
 	for {
 		m, err := stream.Recv()
 		if err == io.EOF {
@@ -127,11 +131,14 @@ func (c *Conn) Watch(ctx context.Context, session uint64, w client.Watching) err
 		if err != nil {
 			return c.fail(ctx, err)
 		}
-		if sent := beats.answered(m.GetBeat()); !sent.IsZero() {
-			w.Beat(sent)
-		}
-		if pgs := m.GetLost(); len(pgs) > 0 {
+		if pgs := m.GetLost(); len(pgs) > 0 { // first, because the renewal does not cover them
 			w.Lost(pgs)
+		}
+		if m.GetBeat() != 0 {
+			lease.renew(m)
+		}
+		if pgs := m.GetLeads(); len(pgs) > 0 && w.Leads != nil {
+			w.Leads(pgs)
 		}
 		if p := m.GetPush(); p != nil {
 			var d decoder
@@ -153,72 +160,6 @@ func (c *Conn) Watch(ctx context.Context, session uint64, w client.Watching) err
 			})
 		}
 	}
-}
-
-// Signs of life of a client. Its lease is over for the OSD no earlier than for
-// itself: the OSD counts from when a beat came, the client from when it was sent.
-const (
-	watchBeat = 2 * time.Second
-	leaseLeft = objstore.LeaseTime - watchBeat
-)
-
-type beats struct {
-	send func(*osdv1.FromWatcher)
-
-	mu     sync.Mutex // a leaf
-	last   uint64
-	sent   time.Time // the last one
-	answer time.Time // when the last one was sent that was answered
-}
-
-// run sends beats until ctx ends, or the lease.
-func (b *beats) run(ctx context.Context) {
-	tick := time.NewTicker(watchBeat)
-	defer tick.Stop()
-	end := time.NewTimer(leaseLeft)
-	defer end.Stop()
-	b.beat()
-	for {
-		select {
-		case <-tick.C:
-			b.beat()
-		case <-end.C:
-			left := b.left()
-			if left <= 0 {
-				return
-			}
-			end.Reset(left)
-		case <-ctx.Done():
-			return
-		}
-	}
-}
-
-func (b *beats) beat() {
-	b.mu.Lock()
-	b.last++
-	b.sent = time.Now()
-	n := b.last
-	b.mu.Unlock()
-	b.send(&osdv1.FromWatcher{Beat: n})
-}
-
-// left is how long the lease lasts if nothing more is answered.
-func (b *beats) left() time.Duration {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return time.Until(b.answer.Add(leaseLeft))
-}
-
-// answered is when the beat was sent that is answered; zero: it is not the last.
-func (b *beats) answered(n uint64) time.Time {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	if n == 0 || n != b.last {
-		return time.Time{}
-	}
-	b.answer = b.sent
-	return b.sent
 }
 
 // Hold implements the service.
@@ -269,6 +210,10 @@ func (o *osdService) Watch(stream grpc.BidiStreamingServer[osdv1.FromWatcher, os
 	if !first.GetKnowsObservers() {
 		sub.PredatesObservers()
 	}
+	greeting := &osdv1.ToWatcher{Stream: sub.ID()}
+	if first.GetShortLease() {
+		greeting.ValidNs = int64(sub.ShortenLease())
+	}
 	if bound {
 		defer o.s.streams.begin(sub.ID(), ownStream{first.GetSession(), state.PeerCertificates[0]})()
 	}
@@ -277,6 +222,11 @@ func (o *osdService) Watch(stream grpc.BidiStreamingServer[osdv1.FromWatcher, os
 			m, err := stream.Recv()
 			if err != nil {
 				cancel(err)
+				return
+			}
+			if m.GetHandover() {
+				sub.LengthenLease()
+				cancel(nil)
 				return
 			}
 			if m.GetBye() {
@@ -297,13 +247,13 @@ func (o *osdService) Watch(stream grpc.BidiStreamingServer[osdv1.FromWatcher, os
 			}
 		}
 	}()
-	if err := stream.Send(&osdv1.ToWatcher{Stream: sub.ID()}); err != nil {
+	if err := stream.Send(greeting); err != nil {
 		return err
 	}
 	for {
 		list, err := sub.Next(ctx)
 		for _, p := range list {
-			m := &osdv1.ToWatcher{Beat: p.Beat, Lost: p.Lost}
+			m := &osdv1.ToWatcher{Beat: p.Beat, Lost: p.Lost, ValidNs: int64(p.Valid), Leads: p.Leads}
 			if t, ok := see.(*subtree); ok && p.Push != nil && err == nil {
 				p.Push, err = t.shown(ctx, p.Push)
 			}

@@ -50,6 +50,8 @@ const (
 	MetadataDiscarded
 	DatabaseSalvaged
 	SessionTimedOut
+	SessionResumed
+	ResumeConflict
 	DelegationRecalled
 	ReplayAwaited
 	InodeNumbersSkipped
@@ -110,6 +112,8 @@ var names = [paths]string{
 	MetadataDiscarded:       "an OSD discards damaged metadata and rejoins",
 	DatabaseSalvaged:        "a damaged database is salvaged",
 	SessionTimedOut:         "a leader ends the stream of a silent client",
+	SessionResumed:          "a suspended session resumes",
+	ResumeConflict:          "a resuming session finds that another client has needed its volume",
 	DelegationRecalled:      "a delegation is recalled",
 	ReplayAwaited:           "a request waits for the owner's replay",
 	InodeNumbersSkipped:     "the inode numbers of an expired owner are retired",

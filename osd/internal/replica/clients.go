@@ -43,7 +43,7 @@ func (r coherenceReplica) SessionRemoved() { r.g.set.opt.Host.SessionRemoved(r.g
 
 func (r coherenceReplica) Status() coherence.Status {
 	g := r.g
-	return coherence.Status{Logged: g.executed, Committed: g.committed, Generation: g.generation, SoleVoter: g.soleVoter(), Confirmed: g.reads.led, Splits: g.st.Span().Splits()}
+	return coherence.Status{Logged: g.executed, Committed: g.committed, Generation: g.generation, SoleVoter: g.soleVoter(), Confirmed: g.reads.led, LeasesEnd: g.leaseBound.end, Splits: g.st.Span().Splits()}
 }
 
 func (r coherenceReplica) State() volume.View { return unlockingView(r) }

@@ -82,6 +82,7 @@ type Group struct {
 	deferred   map[uint64]*raftpb.Message // for followers, to be sent at the next tick (post)
 	unawaited  bool                       // the current proposal has no waiter
 	reads      readQueue
+	leaseBound leaseBound
 	inUpkeep   bool             // see startUpkeep
 	clients    *coherence.Group // has its own locks, which come after mu
 	heard      map[uint64]int64 // tick of each member's last message; for this member, of its creation
@@ -123,6 +124,7 @@ type unsynced struct {
 func newGroup(rs *Set, id uint32, rec groupRecord) (*Group, error) {
 	g := &Group{id: id, set: rs, led: make(chan struct{}), pinned: map[*pin]struct{}{}, deferred: map[uint64]*raftpb.Message{}, heard: map[uint64]int64{rs.member(): rs.ticks.Load()}}
 	g.clients = rs.sessions.NewGroup(id, coherenceReplica{g})
+	g.leaseBound = newLeaseBound()
 	g.room = sync.NewCond(changeLock{g})
 	g.accounts.byVolume = map[objstore.VolumeID]*accountEntry{}
 	g.hard, g.members = rec, rec.members

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
@@ -12,6 +13,7 @@ import (
 
 	"pillarbox/internal/core/rare"
 	"pillarbox/objstore"
+	"pillarbox/osd/coherence"
 	"pillarbox/osd/wal"
 )
 
@@ -134,6 +136,7 @@ func (g *Group) send(m *raftpb.Message) {
 	if g.set.hung.Load() {
 		return
 	}
+	g.leaseBound.annotate(m)
 	g.set.opt.Network.Send(osdID(m.GetTo()), []RaftMessage{{PG: g.id, Msg: m}})
 }
 
@@ -146,7 +149,8 @@ func (g *Group) noteRole(s *raft.SoftState) {
 	}
 	switch {
 	case g.role == raft.StateLeader && was != raft.StateLeader:
-		g.barrier = g.last + 1 // the entry a new leader begins with
+		g.barrier = g.last + 1            // the entry a new leader begins with
+		g.reads.noteConfirmed(time.Now()) // it serves only after a majority has that entry
 	case g.role != raft.StateLeader && was == raft.StateLeader:
 		g.stepDown()
 	}
@@ -170,6 +174,7 @@ func (g *Group) stepDown() {
 func (g *Group) stopServing() {
 	g.leads = false
 	g.generation++
+	g.leaseBound.extend(coherence.ShortLease)
 	g.clients.StepDown()
 	for _, w := range g.waiters {
 		w.done <- g.notLeader()

@@ -94,7 +94,15 @@ func (q *readQueue) confirmed(request []byte) {
 	for _, done := range q.waiting {
 		done <- nil
 	}
-	q.asking, q.waiting, q.led = false, nil, q.sent
+	q.asking, q.waiting = false, nil
+	q.noteConfirmed(q.sent)
+}
+
+// noteConfirmed records that a majority has followed this member at some time, or later.
+func (q *readQueue) noteConfirmed(at time.Time) {
+	if at.After(q.led) {
+		q.led = at
+	}
 }
 
 func (q *readQueue) fail(err error) {

@@ -36,9 +36,13 @@ func (rs *Set) RunTicks(ctx context.Context) {
 		now, m := rs.ticks.Add(1), rs.store.Map()
 		rs.watchReads()
 		rs.sessions.Expire(now)
+		led := rs.sessions.BeginSurvey()
 		for _, g := range rs.Hosted() {
 			g.mu.Lock()
 			err := g.tick(m, now)
+			if g.leads && !g.soleVoter() {
+				led.Add(g.id, g.reads.led)
+			}
 			g.mu.Unlock()
 			if err != nil {
 				continue // the failure has stopped the group
@@ -46,6 +50,7 @@ func (rs *Set) RunTicks(ctx context.Context) {
 			rs.leaveIfGone(ctx, g, m, now)
 			rs.discardObsoleteStage(ctx, g)
 		}
+		rs.sessions.EndSurvey(led)
 	}
 }
 
@@ -127,6 +132,7 @@ func (g *Group) step(ctx context.Context, m *raftpb.Message) {
 		return
 	}
 	g.heard[m.GetFrom()] = g.set.ticks.Load()
+	m = g.readAnnotation(m)
 	switch m.GetType() {
 	case raftpb.MsgSnap:
 		g.set.startPull(g, m)

@@ -5042,6 +5042,102 @@ func (x *HoldRequest) GetLocks() []*HeldLock {
 	return nil
 }
 
+type ResumeRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Pg            uint32                 `protobuf:"varint,1,opt,name=pg,proto3" json:"pg,omitempty"`
+	Volumes       []uint32               `protobuf:"varint,2,rep,packed,name=volumes,proto3" json:"volumes,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ResumeRequest) Reset() {
+	*x = ResumeRequest{}
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[74]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ResumeRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ResumeRequest) ProtoMessage() {}
+
+func (x *ResumeRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[74]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ResumeRequest.ProtoReflect.Descriptor instead.
+func (*ResumeRequest) Descriptor() ([]byte, []int) {
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{74}
+}
+
+func (x *ResumeRequest) GetPg() uint32 {
+	if x != nil {
+		return x.Pg
+	}
+	return 0
+}
+
+func (x *ResumeRequest) GetVolumes() []uint32 {
+	if x != nil {
+		return x.Volumes
+	}
+	return nil
+}
+
+type ResumeResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Conflicts     []uint32               `protobuf:"varint,1,rep,packed,name=conflicts,proto3" json:"conflicts,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ResumeResponse) Reset() {
+	*x = ResumeResponse{}
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[75]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ResumeResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ResumeResponse) ProtoMessage() {}
+
+func (x *ResumeResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[75]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ResumeResponse.ProtoReflect.Descriptor instead.
+func (*ResumeResponse) Descriptor() ([]byte, []int) {
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{75}
+}
+
+func (x *ResumeResponse) GetConflicts() []uint32 {
+	if x != nil {
+		return x.Conflicts
+	}
+	return nil
+}
+
 type ForgetRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Pg            uint32                 `protobuf:"varint,1,opt,name=pg,proto3" json:"pg,omitempty"`
@@ -5052,7 +5148,7 @@ type ForgetRequest struct {
 
 func (x *ForgetRequest) Reset() {
 	*x = ForgetRequest{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[74]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5064,7 +5160,7 @@ func (x *ForgetRequest) String() string {
 func (*ForgetRequest) ProtoMessage() {}
 
 func (x *ForgetRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[74]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5077,7 +5173,7 @@ func (x *ForgetRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForgetRequest.ProtoReflect.Descriptor instead.
 func (*ForgetRequest) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{74}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *ForgetRequest) GetPg() uint32 {
@@ -5104,7 +5200,7 @@ type ReleaseRequest struct {
 
 func (x *ReleaseRequest) Reset() {
 	*x = ReleaseRequest{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[75]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5116,7 +5212,7 @@ func (x *ReleaseRequest) String() string {
 func (*ReleaseRequest) ProtoMessage() {}
 
 func (x *ReleaseRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[75]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5129,7 +5225,7 @@ func (x *ReleaseRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseRequest.ProtoReflect.Descriptor instead.
 func (*ReleaseRequest) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{75}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *ReleaseRequest) GetPg() uint32 {
@@ -5156,7 +5252,7 @@ type AcquireRequest struct {
 
 func (x *AcquireRequest) Reset() {
 	*x = AcquireRequest{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[76]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5168,7 +5264,7 @@ func (x *AcquireRequest) String() string {
 func (*AcquireRequest) ProtoMessage() {}
 
 func (x *AcquireRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[76]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5181,7 +5277,7 @@ func (x *AcquireRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AcquireRequest.ProtoReflect.Descriptor instead.
 func (*AcquireRequest) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{76}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *AcquireRequest) GetPg() uint32 {
@@ -5208,7 +5304,7 @@ type Grant struct {
 
 func (x *Grant) Reset() {
 	*x = Grant{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[77]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5220,7 +5316,7 @@ func (x *Grant) String() string {
 func (*Grant) ProtoMessage() {}
 
 func (x *Grant) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[77]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5233,7 +5329,7 @@ func (x *Grant) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Grant.ProtoReflect.Descriptor instead.
 func (*Grant) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{77}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *Grant) GetDelegation() uint64 {
@@ -5260,7 +5356,7 @@ type HeldLock struct {
 
 func (x *HeldLock) Reset() {
 	*x = HeldLock{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[78]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5272,7 +5368,7 @@ func (x *HeldLock) String() string {
 func (*HeldLock) ProtoMessage() {}
 
 func (x *HeldLock) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[78]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5285,7 +5381,7 @@ func (x *HeldLock) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HeldLock.ProtoReflect.Descriptor instead.
 func (*HeldLock) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{78}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *HeldLock) GetIno() uint64 {
@@ -5317,7 +5413,7 @@ type FileLock struct {
 
 func (x *FileLock) Reset() {
 	*x = FileLock{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[79]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5329,7 +5425,7 @@ func (x *FileLock) String() string {
 func (*FileLock) ProtoMessage() {}
 
 func (x *FileLock) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[79]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5342,7 +5438,7 @@ func (x *FileLock) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FileLock.ProtoReflect.Descriptor instead.
 func (*FileLock) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{79}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *FileLock) GetSession() uint64 {
@@ -5408,7 +5504,7 @@ type LockRequest struct {
 
 func (x *LockRequest) Reset() {
 	*x = LockRequest{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[80]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5420,7 +5516,7 @@ func (x *LockRequest) String() string {
 func (*LockRequest) ProtoMessage() {}
 
 func (x *LockRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[80]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5433,7 +5529,7 @@ func (x *LockRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockRequest.ProtoReflect.Descriptor instead.
 func (*LockRequest) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{80}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *LockRequest) GetPg() uint32 {
@@ -5486,7 +5582,7 @@ type WaitsRequest struct {
 
 func (x *WaitsRequest) Reset() {
 	*x = WaitsRequest{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[81]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5498,7 +5594,7 @@ func (x *WaitsRequest) String() string {
 func (*WaitsRequest) ProtoMessage() {}
 
 func (x *WaitsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[81]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5511,7 +5607,7 @@ func (x *WaitsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WaitsRequest.ProtoReflect.Descriptor instead.
 func (*WaitsRequest) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{81}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{83}
 }
 
 type WaitsResponse struct {
@@ -5523,7 +5619,7 @@ type WaitsResponse struct {
 
 func (x *WaitsResponse) Reset() {
 	*x = WaitsResponse{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[82]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5535,7 +5631,7 @@ func (x *WaitsResponse) String() string {
 func (*WaitsResponse) ProtoMessage() {}
 
 func (x *WaitsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[82]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5548,7 +5644,7 @@ func (x *WaitsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WaitsResponse.ProtoReflect.Descriptor instead.
 func (*WaitsResponse) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{82}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *WaitsResponse) GetWaiting() []*Waiting {
@@ -5569,7 +5665,7 @@ type Waiting struct {
 
 func (x *Waiting) Reset() {
 	*x = Waiting{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[83]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5581,7 +5677,7 @@ func (x *Waiting) String() string {
 func (*Waiting) ProtoMessage() {}
 
 func (x *Waiting) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[83]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5594,7 +5690,7 @@ func (x *Waiting) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Waiting.ProtoReflect.Descriptor instead.
 func (*Waiting) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{83}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *Waiting) GetOwner() *LockOwner {
@@ -5629,7 +5725,7 @@ type LockOwner struct {
 
 func (x *LockOwner) Reset() {
 	*x = LockOwner{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[84]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5641,7 +5737,7 @@ func (x *LockOwner) String() string {
 func (*LockOwner) ProtoMessage() {}
 
 func (x *LockOwner) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[84]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5654,7 +5750,7 @@ func (x *LockOwner) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockOwner.ProtoReflect.Descriptor instead.
 func (*LockOwner) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{84}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *LockOwner) GetSession() uint64 {
@@ -5689,7 +5785,7 @@ type LockAnswer struct {
 
 func (x *LockAnswer) Reset() {
 	*x = LockAnswer{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[85]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5701,7 +5797,7 @@ func (x *LockAnswer) String() string {
 func (*LockAnswer) ProtoMessage() {}
 
 func (x *LockAnswer) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[85]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5714,7 +5810,7 @@ func (x *LockAnswer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockAnswer.ProtoReflect.Descriptor instead.
 func (*LockAnswer) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{85}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *LockAnswer) GetGranted() bool {
@@ -5747,7 +5843,7 @@ type HoldResponse struct {
 
 func (x *HoldResponse) Reset() {
 	*x = HoldResponse{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[86]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5759,7 +5855,7 @@ func (x *HoldResponse) String() string {
 func (*HoldResponse) ProtoMessage() {}
 
 func (x *HoldResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[86]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5772,7 +5868,7 @@ func (x *HoldResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HoldResponse.ProtoReflect.Descriptor instead.
 func (*HoldResponse) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{86}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *HoldResponse) GetKnown() bool {
@@ -5782,7 +5878,7 @@ func (x *HoldResponse) GetKnown() bool {
 	return false
 }
 
-// FromWatcher: the first one has only session, signature and knows_observers.
+// FromWatcher: the first one has only session, signature, knows_observers and short_lease.
 type FromWatcher struct {
 	state          protoimpl.MessageState `protogen:"open.v1"`
 	Session        uint64                 `protobuf:"varint,1,opt,name=session,proto3" json:"session,omitempty"`
@@ -5791,13 +5887,15 @@ type FromWatcher struct {
 	Bye            bool                   `protobuf:"varint,4,opt,name=bye,proto3" json:"bye,omitempty"`
 	Signature      []byte                 `protobuf:"bytes,5,opt,name=signature,proto3" json:"signature,omitempty"`                                  // of the monitors, that the session is the caller's
 	KnowsObservers bool                   `protobuf:"varint,6,opt,name=knows_observers,json=knowsObservers,proto3" json:"knows_observers,omitempty"` // the client leaves changes of directory names to the leader
+	ShortLease     bool                   `protobuf:"varint,7,opt,name=short_lease,json=shortLease,proto3" json:"short_lease,omitempty"`
+	Handover       bool                   `protobuf:"varint,8,opt,name=handover,proto3" json:"handover,omitempty"` // the last message: the session moves to another process
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
 
 func (x *FromWatcher) Reset() {
 	*x = FromWatcher{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[87]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5809,7 +5907,7 @@ func (x *FromWatcher) String() string {
 func (*FromWatcher) ProtoMessage() {}
 
 func (x *FromWatcher) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[87]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5822,7 +5920,7 @@ func (x *FromWatcher) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FromWatcher.ProtoReflect.Descriptor instead.
 func (*FromWatcher) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{87}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *FromWatcher) GetSession() uint64 {
@@ -5867,6 +5965,20 @@ func (x *FromWatcher) GetKnowsObservers() bool {
 	return false
 }
 
+func (x *FromWatcher) GetShortLease() bool {
+	if x != nil {
+		return x.ShortLease
+	}
+	return false
+}
+
+func (x *FromWatcher) GetHandover() bool {
+	if x != nil {
+		return x.Handover
+	}
+	return false
+}
+
 type Ack struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Seq           uint64                 `protobuf:"varint,1,opt,name=seq,proto3" json:"seq,omitempty"`
@@ -5879,7 +5991,7 @@ type Ack struct {
 
 func (x *Ack) Reset() {
 	*x = Ack{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[88]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5891,7 +6003,7 @@ func (x *Ack) String() string {
 func (*Ack) ProtoMessage() {}
 
 func (x *Ack) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[88]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5904,7 +6016,7 @@ func (x *Ack) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Ack.ProtoReflect.Descriptor instead.
 func (*Ack) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{88}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *Ack) GetSeq() uint64 {
@@ -5935,20 +6047,22 @@ func (x *Ack) GetReleasing() bool {
 	return false
 }
 
-// ToWatcher: the first one has only stream.
+// ToWatcher: the first one has only stream and valid_ns.
 type ToWatcher struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Stream        uint64                 `protobuf:"varint,1,opt,name=stream,proto3" json:"stream,omitempty"`
 	Beat          uint64                 `protobuf:"varint,2,opt,name=beat,proto3" json:"beat,omitempty"`
 	Push          *Push                  `protobuf:"bytes,3,opt,name=push,proto3" json:"push,omitempty"`
 	Lost          []uint32               `protobuf:"varint,4,rep,packed,name=lost,proto3" json:"lost,omitempty"`
+	ValidNs       int64                  `protobuf:"varint,5,opt,name=valid_ns,json=validNs,proto3" json:"valid_ns,omitempty"` // of a short lease, from when the client sent the beat or its first message
+	Leads         []uint32               `protobuf:"varint,6,rep,packed,name=leads,proto3" json:"leads,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ToWatcher) Reset() {
 	*x = ToWatcher{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[89]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5960,7 +6074,7 @@ func (x *ToWatcher) String() string {
 func (*ToWatcher) ProtoMessage() {}
 
 func (x *ToWatcher) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[89]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5973,7 +6087,7 @@ func (x *ToWatcher) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ToWatcher.ProtoReflect.Descriptor instead.
 func (*ToWatcher) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{89}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *ToWatcher) GetStream() uint64 {
@@ -6004,6 +6118,20 @@ func (x *ToWatcher) GetLost() []uint32 {
 	return nil
 }
 
+func (x *ToWatcher) GetValidNs() int64 {
+	if x != nil {
+		return x.ValidNs
+	}
+	return 0
+}
+
+func (x *ToWatcher) GetLeads() []uint32 {
+	if x != nil {
+		return x.Leads
+	}
+	return nil
+}
+
 type Push struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Seq           uint64                 `protobuf:"varint,1,opt,name=seq,proto3" json:"seq,omitempty"`
@@ -6019,7 +6147,7 @@ type Push struct {
 
 func (x *Push) Reset() {
 	*x = Push{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[90]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6031,7 +6159,7 @@ func (x *Push) String() string {
 func (*Push) ProtoMessage() {}
 
 func (x *Push) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[90]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6044,7 +6172,7 @@ func (x *Push) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Push.ProtoReflect.Descriptor instead.
 func (*Push) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{90}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *Push) GetSeq() uint64 {
@@ -6111,7 +6239,7 @@ type Event struct {
 
 func (x *Event) Reset() {
 	*x = Event{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[91]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6123,7 +6251,7 @@ func (x *Event) String() string {
 func (*Event) ProtoMessage() {}
 
 func (x *Event) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[91]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6136,7 +6264,7 @@ func (x *Event) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Event.ProtoReflect.Descriptor instead.
 func (*Event) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{91}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *Event) GetKind() uint32 {
@@ -6197,7 +6325,7 @@ type ChunkList struct {
 
 func (x *ChunkList) Reset() {
 	*x = ChunkList{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[92]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6209,7 +6337,7 @@ func (x *ChunkList) String() string {
 func (*ChunkList) ProtoMessage() {}
 
 func (x *ChunkList) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[92]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6222,7 +6350,7 @@ func (x *ChunkList) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChunkList.ProtoReflect.Descriptor instead.
 func (*ChunkList) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{92}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *ChunkList) GetIds() []*ChunkID {
@@ -6242,7 +6370,7 @@ type WantedChunksRequest struct {
 
 func (x *WantedChunksRequest) Reset() {
 	*x = WantedChunksRequest{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[93]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6254,7 +6382,7 @@ func (x *WantedChunksRequest) String() string {
 func (*WantedChunksRequest) ProtoMessage() {}
 
 func (x *WantedChunksRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[93]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6267,7 +6395,7 @@ func (x *WantedChunksRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WantedChunksRequest.ProtoReflect.Descriptor instead.
 func (*WantedChunksRequest) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{93}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *WantedChunksRequest) GetPg() uint32 {
@@ -6295,7 +6423,7 @@ type Shards struct {
 
 func (x *Shards) Reset() {
 	*x = Shards{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[94]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6307,7 +6435,7 @@ func (x *Shards) String() string {
 func (*Shards) ProtoMessage() {}
 
 func (x *Shards) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[94]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6320,7 +6448,7 @@ func (x *Shards) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Shards.ProtoReflect.Descriptor instead.
 func (*Shards) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{94}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *Shards) GetHeld() []byte {
@@ -6340,7 +6468,7 @@ type Answers struct {
 
 func (x *Answers) Reset() {
 	*x = Answers{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[95]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6352,7 +6480,7 @@ func (x *Answers) String() string {
 func (*Answers) ProtoMessage() {}
 
 func (x *Answers) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[95]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6365,7 +6493,7 @@ func (x *Answers) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Answers.ProtoReflect.Descriptor instead.
 func (*Answers) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{95}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *Answers) GetYes() []bool {
@@ -6384,7 +6512,7 @@ type FetchChunkResponse struct {
 
 func (x *FetchChunkResponse) Reset() {
 	*x = FetchChunkResponse{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[96]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6396,7 +6524,7 @@ func (x *FetchChunkResponse) String() string {
 func (*FetchChunkResponse) ProtoMessage() {}
 
 func (x *FetchChunkResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[96]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6409,7 +6537,7 @@ func (x *FetchChunkResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FetchChunkResponse.ProtoReflect.Descriptor instead.
 func (*FetchChunkResponse) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{96}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *FetchChunkResponse) GetData() []byte {
@@ -6429,7 +6557,7 @@ type MembersResponse struct {
 
 func (x *MembersResponse) Reset() {
 	*x = MembersResponse{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[97]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6441,7 +6569,7 @@ func (x *MembersResponse) String() string {
 func (*MembersResponse) ProtoMessage() {}
 
 func (x *MembersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[97]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6454,7 +6582,7 @@ func (x *MembersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MembersResponse.ProtoReflect.Descriptor instead.
 func (*MembersResponse) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{97}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{99}
 }
 
 func (x *MembersResponse) GetTerm() uint64 {
@@ -6483,7 +6611,7 @@ type DigestRequest struct {
 
 func (x *DigestRequest) Reset() {
 	*x = DigestRequest{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[98]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6495,7 +6623,7 @@ func (x *DigestRequest) String() string {
 func (*DigestRequest) ProtoMessage() {}
 
 func (x *DigestRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[98]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6508,7 +6636,7 @@ func (x *DigestRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DigestRequest.ProtoReflect.Descriptor instead.
 func (*DigestRequest) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{98}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{100}
 }
 
 func (x *DigestRequest) GetPg() uint32 {
@@ -6550,7 +6678,7 @@ type DigestResponse struct {
 
 func (x *DigestResponse) Reset() {
 	*x = DigestResponse{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[99]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6562,7 +6690,7 @@ func (x *DigestResponse) String() string {
 func (*DigestResponse) ProtoMessage() {}
 
 func (x *DigestResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[99]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6575,7 +6703,7 @@ func (x *DigestResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DigestResponse.ProtoReflect.Descriptor instead.
 func (*DigestResponse) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{99}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{101}
 }
 
 func (x *DigestResponse) GetSum() []byte {
@@ -6609,7 +6737,7 @@ type KeySum struct {
 
 func (x *KeySum) Reset() {
 	*x = KeySum{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[100]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6621,7 +6749,7 @@ func (x *KeySum) String() string {
 func (*KeySum) ProtoMessage() {}
 
 func (x *KeySum) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[100]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6634,7 +6762,7 @@ func (x *KeySum) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeySum.ProtoReflect.Descriptor instead.
 func (*KeySum) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{100}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{102}
 }
 
 func (x *KeySum) GetKey() []byte {
@@ -6661,7 +6789,7 @@ type ReplaceRequest struct {
 
 func (x *ReplaceRequest) Reset() {
 	*x = ReplaceRequest{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[101]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[103]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6673,7 +6801,7 @@ func (x *ReplaceRequest) String() string {
 func (*ReplaceRequest) ProtoMessage() {}
 
 func (x *ReplaceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[101]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[103]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6686,7 +6814,7 @@ func (x *ReplaceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplaceRequest.ProtoReflect.Descriptor instead.
 func (*ReplaceRequest) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{101}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{103}
 }
 
 func (x *ReplaceRequest) GetPg() uint32 {
@@ -6712,7 +6840,7 @@ type GroupPieces struct {
 
 func (x *GroupPieces) Reset() {
 	*x = GroupPieces{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[102]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[104]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6724,7 +6852,7 @@ func (x *GroupPieces) String() string {
 func (*GroupPieces) ProtoMessage() {}
 
 func (x *GroupPieces) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[102]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[104]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6737,7 +6865,7 @@ func (x *GroupPieces) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupPieces.ProtoReflect.Descriptor instead.
 func (*GroupPieces) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{102}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{104}
 }
 
 func (x *GroupPieces) GetPieces() []*GroupPiece {
@@ -6758,7 +6886,7 @@ type GroupPiece struct {
 
 func (x *GroupPiece) Reset() {
 	*x = GroupPiece{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[103]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[105]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6770,7 +6898,7 @@ func (x *GroupPiece) String() string {
 func (*GroupPiece) ProtoMessage() {}
 
 func (x *GroupPiece) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[103]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[105]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6783,7 +6911,7 @@ func (x *GroupPiece) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupPiece.ProtoReflect.Descriptor instead.
 func (*GroupPiece) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{103}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{105}
 }
 
 func (x *GroupPiece) GetHead() *GroupHead {
@@ -6820,7 +6948,7 @@ type GroupHead struct {
 
 func (x *GroupHead) Reset() {
 	*x = GroupHead{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[104]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[106]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6832,7 +6960,7 @@ func (x *GroupHead) String() string {
 func (*GroupHead) ProtoMessage() {}
 
 func (x *GroupHead) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[104]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[106]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6845,7 +6973,7 @@ func (x *GroupHead) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupHead.ProtoReflect.Descriptor instead.
 func (*GroupHead) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{104}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{106}
 }
 
 func (x *GroupHead) GetIndex() uint64 {
@@ -6903,7 +7031,7 @@ type SnapshotRequest struct {
 
 func (x *SnapshotRequest) Reset() {
 	*x = SnapshotRequest{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[105]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[107]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6915,7 +7043,7 @@ func (x *SnapshotRequest) String() string {
 func (*SnapshotRequest) ProtoMessage() {}
 
 func (x *SnapshotRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[105]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[107]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6928,7 +7056,7 @@ func (x *SnapshotRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotRequest.ProtoReflect.Descriptor instead.
 func (*SnapshotRequest) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{105}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{107}
 }
 
 func (x *SnapshotRequest) GetRequest() isSnapshotRequest_Request {
@@ -7079,7 +7207,7 @@ type ItemBounds struct {
 
 func (x *ItemBounds) Reset() {
 	*x = ItemBounds{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[106]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[108]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7091,7 +7219,7 @@ func (x *ItemBounds) String() string {
 func (*ItemBounds) ProtoMessage() {}
 
 func (x *ItemBounds) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[106]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[108]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7104,7 +7232,7 @@ func (x *ItemBounds) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ItemBounds.ProtoReflect.Descriptor instead.
 func (*ItemBounds) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{106}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{108}
 }
 
 func (x *ItemBounds) GetAfter() []byte {
@@ -7145,7 +7273,7 @@ type SnapshotResponse struct {
 
 func (x *SnapshotResponse) Reset() {
 	*x = SnapshotResponse{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[107]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[109]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7157,7 +7285,7 @@ func (x *SnapshotResponse) String() string {
 func (*SnapshotResponse) ProtoMessage() {}
 
 func (x *SnapshotResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[107]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[109]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7170,7 +7298,7 @@ func (x *SnapshotResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotResponse.ProtoReflect.Descriptor instead.
 func (*SnapshotResponse) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{107}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{109}
 }
 
 func (x *SnapshotResponse) GetHead() *GroupPiece {
@@ -7281,7 +7409,7 @@ type VolumeSum struct {
 
 func (x *VolumeSum) Reset() {
 	*x = VolumeSum{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[108]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[110]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7293,7 +7421,7 @@ func (x *VolumeSum) String() string {
 func (*VolumeSum) ProtoMessage() {}
 
 func (x *VolumeSum) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[108]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[110]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7306,7 +7434,7 @@ func (x *VolumeSum) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VolumeSum.ProtoReflect.Descriptor instead.
 func (*VolumeSum) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{108}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{110}
 }
 
 func (x *VolumeSum) GetVolume() uint32 {
@@ -7333,7 +7461,7 @@ type ItemRange struct {
 
 func (x *ItemRange) Reset() {
 	*x = ItemRange{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[109]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[111]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7345,7 +7473,7 @@ func (x *ItemRange) String() string {
 func (*ItemRange) ProtoMessage() {}
 
 func (x *ItemRange) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[109]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[111]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7358,7 +7486,7 @@ func (x *ItemRange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ItemRange.ProtoReflect.Descriptor instead.
 func (*ItemRange) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{109}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{111}
 }
 
 func (x *ItemRange) GetLast() []byte {
@@ -7386,7 +7514,7 @@ type Item struct {
 
 func (x *Item) Reset() {
 	*x = Item{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[110]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[112]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7398,7 +7526,7 @@ func (x *Item) String() string {
 func (*Item) ProtoMessage() {}
 
 func (x *Item) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[110]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[112]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7411,7 +7539,7 @@ func (x *Item) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Item.ProtoReflect.Descriptor instead.
 func (*Item) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{110}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{112}
 }
 
 func (x *Item) GetKey() []byte {
@@ -7446,7 +7574,7 @@ type RaftBatch struct {
 
 func (x *RaftBatch) Reset() {
 	*x = RaftBatch{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[111]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[113]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7458,7 +7586,7 @@ func (x *RaftBatch) String() string {
 func (*RaftBatch) ProtoMessage() {}
 
 func (x *RaftBatch) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[111]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[113]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7471,7 +7599,7 @@ func (x *RaftBatch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaftBatch.ProtoReflect.Descriptor instead.
 func (*RaftBatch) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{111}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{113}
 }
 
 func (x *RaftBatch) GetMessages() []*RaftMessage {
@@ -7498,7 +7626,7 @@ type RaftMessage struct {
 
 func (x *RaftMessage) Reset() {
 	*x = RaftMessage{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[112]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[114]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7510,7 +7638,7 @@ func (x *RaftMessage) String() string {
 func (*RaftMessage) ProtoMessage() {}
 
 func (x *RaftMessage) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[112]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[114]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7523,7 +7651,7 @@ func (x *RaftMessage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaftMessage.ProtoReflect.Descriptor instead.
 func (*RaftMessage) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{112}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{114}
 }
 
 func (x *RaftMessage) GetPg() uint32 {
@@ -7548,7 +7676,7 @@ type Beat struct {
 
 func (x *Beat) Reset() {
 	*x = Beat{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[113]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[115]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7560,7 +7688,7 @@ func (x *Beat) String() string {
 func (*Beat) ProtoMessage() {}
 
 func (x *Beat) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[113]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[115]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7573,7 +7701,7 @@ func (x *Beat) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Beat.ProtoReflect.Descriptor instead.
 func (*Beat) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{113}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{115}
 }
 
 type ColdFilesRequest struct {
@@ -7589,7 +7717,7 @@ type ColdFilesRequest struct {
 
 func (x *ColdFilesRequest) Reset() {
 	*x = ColdFilesRequest{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[114]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[116]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7601,7 +7729,7 @@ func (x *ColdFilesRequest) String() string {
 func (*ColdFilesRequest) ProtoMessage() {}
 
 func (x *ColdFilesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[114]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[116]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7614,7 +7742,7 @@ func (x *ColdFilesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ColdFilesRequest.ProtoReflect.Descriptor instead.
 func (*ColdFilesRequest) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{114}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{116}
 }
 
 func (x *ColdFilesRequest) GetPg() uint32 {
@@ -7662,7 +7790,7 @@ type ColdFile struct {
 
 func (x *ColdFile) Reset() {
 	*x = ColdFile{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[115]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[117]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7674,7 +7802,7 @@ func (x *ColdFile) String() string {
 func (*ColdFile) ProtoMessage() {}
 
 func (x *ColdFile) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[115]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[117]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7687,7 +7815,7 @@ func (x *ColdFile) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ColdFile.ProtoReflect.Descriptor instead.
 func (*ColdFile) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{115}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{117}
 }
 
 func (x *ColdFile) GetIno() uint64 {
@@ -7717,7 +7845,7 @@ type ColdFilesResponse struct {
 
 func (x *ColdFilesResponse) Reset() {
 	*x = ColdFilesResponse{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[116]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[118]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7729,7 +7857,7 @@ func (x *ColdFilesResponse) String() string {
 func (*ColdFilesResponse) ProtoMessage() {}
 
 func (x *ColdFilesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[116]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[118]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7742,7 +7870,7 @@ func (x *ColdFilesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ColdFilesResponse.ProtoReflect.Descriptor instead.
 func (*ColdFilesResponse) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{116}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{118}
 }
 
 func (x *ColdFilesResponse) GetVolume() uint32 {
@@ -7791,7 +7919,7 @@ type RelocateRequest struct {
 
 func (x *RelocateRequest) Reset() {
 	*x = RelocateRequest{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[117]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[119]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7803,7 +7931,7 @@ func (x *RelocateRequest) String() string {
 func (*RelocateRequest) ProtoMessage() {}
 
 func (x *RelocateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[117]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[119]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7816,7 +7944,7 @@ func (x *RelocateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RelocateRequest.ProtoReflect.Descriptor instead.
 func (*RelocateRequest) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{117}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{119}
 }
 
 func (x *RelocateRequest) GetPg() uint32 {
@@ -7848,7 +7976,7 @@ type ActivityRequest struct {
 
 func (x *ActivityRequest) Reset() {
 	*x = ActivityRequest{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[118]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[120]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7860,7 +7988,7 @@ func (x *ActivityRequest) String() string {
 func (*ActivityRequest) ProtoMessage() {}
 
 func (x *ActivityRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[118]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[120]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7873,7 +8001,7 @@ func (x *ActivityRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ActivityRequest.ProtoReflect.Descriptor instead.
 func (*ActivityRequest) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{118}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{120}
 }
 
 // Package internal/core/activity describes the fields.
@@ -7889,7 +8017,7 @@ type ActivitySample struct {
 
 func (x *ActivitySample) Reset() {
 	*x = ActivitySample{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[119]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[121]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7901,7 +8029,7 @@ func (x *ActivitySample) String() string {
 func (*ActivitySample) ProtoMessage() {}
 
 func (x *ActivitySample) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[119]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[121]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7914,7 +8042,7 @@ func (x *ActivitySample) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ActivitySample.ProtoReflect.Descriptor instead.
 func (*ActivitySample) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{119}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{121}
 }
 
 func (x *ActivitySample) GetTotal() *ActivityCounts {
@@ -7958,7 +8086,7 @@ type ActivityCounts struct {
 
 func (x *ActivityCounts) Reset() {
 	*x = ActivityCounts{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[120]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[122]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7970,7 +8098,7 @@ func (x *ActivityCounts) String() string {
 func (*ActivityCounts) ProtoMessage() {}
 
 func (x *ActivityCounts) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[120]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[122]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7983,7 +8111,7 @@ func (x *ActivityCounts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ActivityCounts.ProtoReflect.Descriptor instead.
 func (*ActivityCounts) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{120}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{122}
 }
 
 func (x *ActivityCounts) GetOps() uint64 {
@@ -8030,7 +8158,7 @@ type ClaimsRequest struct {
 
 func (x *ClaimsRequest) Reset() {
 	*x = ClaimsRequest{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[121]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[123]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8042,7 +8170,7 @@ func (x *ClaimsRequest) String() string {
 func (*ClaimsRequest) ProtoMessage() {}
 
 func (x *ClaimsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[121]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[123]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8055,7 +8183,7 @@ func (x *ClaimsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClaimsRequest.ProtoReflect.Descriptor instead.
 func (*ClaimsRequest) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{121}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{123}
 }
 
 func (x *ClaimsRequest) GetLost() []uint32 {
@@ -8078,7 +8206,7 @@ type Claim struct {
 
 func (x *Claim) Reset() {
 	*x = Claim{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[122]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[124]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8090,7 +8218,7 @@ func (x *Claim) String() string {
 func (*Claim) ProtoMessage() {}
 
 func (x *Claim) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[122]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[124]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8103,7 +8231,7 @@ func (x *Claim) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Claim.ProtoReflect.Descriptor instead.
 func (*Claim) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{122}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{124}
 }
 
 func (x *Claim) GetPg() uint32 {
@@ -8150,7 +8278,7 @@ type ClaimList struct {
 
 func (x *ClaimList) Reset() {
 	*x = ClaimList{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[123]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[125]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8162,7 +8290,7 @@ func (x *ClaimList) String() string {
 func (*ClaimList) ProtoMessage() {}
 
 func (x *ClaimList) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[123]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[125]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8175,7 +8303,7 @@ func (x *ClaimList) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClaimList.ProtoReflect.Descriptor instead.
 func (*ClaimList) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{123}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{125}
 }
 
 func (x *ClaimList) GetClaims() []*Claim {
@@ -8196,7 +8324,7 @@ type Bundle_Dir struct {
 
 func (x *Bundle_Dir) Reset() {
 	*x = Bundle_Dir{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[125]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[127]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8208,7 +8336,7 @@ func (x *Bundle_Dir) String() string {
 func (*Bundle_Dir) ProtoMessage() {}
 
 func (x *Bundle_Dir) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[125]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[127]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8256,7 +8384,7 @@ type Bundle_File struct {
 
 func (x *Bundle_File) Reset() {
 	*x = Bundle_File{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[126]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[128]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8268,7 +8396,7 @@ func (x *Bundle_File) String() string {
 func (*Bundle_File) ProtoMessage() {}
 
 func (x *Bundle_File) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[126]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[128]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8315,7 +8443,7 @@ type Bundle_Body struct {
 
 func (x *Bundle_Body) Reset() {
 	*x = Bundle_Body{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[127]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[129]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8327,7 +8455,7 @@ func (x *Bundle_Body) String() string {
 func (*Bundle_Body) ProtoMessage() {}
 
 func (x *Bundle_Body) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[127]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[129]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8745,6 +8873,11 @@ const file_osd_osdrpc_osdv1_osd_proto_rawDesc = "" +
 	"\x02pg\x18\x01 \x01(\rR\x02pg\x12\x18\n" +
 	"\avolumes\x18\x02 \x03(\rR\avolumes\x120\n" +
 	"\x05locks\x18\x03 \x03(\v2\x1a.pillarbox.osd.v1.HeldLockR\x05locks\"9\n" +
+	"\rResumeRequest\x12\x0e\n" +
+	"\x02pg\x18\x01 \x01(\rR\x02pg\x12\x18\n" +
+	"\avolumes\x18\x02 \x03(\rR\avolumes\".\n" +
+	"\x0eResumeResponse\x12\x1c\n" +
+	"\tconflicts\x18\x01 \x03(\rR\tconflicts\"9\n" +
 	"\rForgetRequest\x12\x0e\n" +
 	"\x02pg\x18\x01 \x01(\rR\x02pg\x12\x18\n" +
 	"\avolumes\x18\x02 \x03(\rR\avolumes\"8\n" +
@@ -8794,24 +8927,29 @@ const file_osd_osdrpc_osdv1_osd_proto_rawDesc = "" +
 	"\x06holder\x18\x02 \x01(\v2\x1a.pillarbox.osd.v1.FileLockR\x06holder\x12\x12\n" +
 	"\x04loan\x18\x03 \x01(\x04R\x04loan\"$\n" +
 	"\fHoldResponse\x12\x14\n" +
-	"\x05known\x18\x01 \x01(\bR\x05known\"\xbd\x01\n" +
+	"\x05known\x18\x01 \x01(\bR\x05known\"\xfa\x01\n" +
 	"\vFromWatcher\x12\x18\n" +
 	"\asession\x18\x01 \x01(\x04R\asession\x12\x12\n" +
 	"\x04beat\x18\x02 \x01(\x04R\x04beat\x12'\n" +
 	"\x03ack\x18\x03 \x01(\v2\x15.pillarbox.osd.v1.AckR\x03ack\x12\x10\n" +
 	"\x03bye\x18\x04 \x01(\bR\x03bye\x12\x1c\n" +
 	"\tsignature\x18\x05 \x01(\fR\tsignature\x12'\n" +
-	"\x0fknows_observers\x18\x06 \x01(\bR\x0eknowsObservers\"{\n" +
+	"\x0fknows_observers\x18\x06 \x01(\bR\x0eknowsObservers\x12\x1f\n" +
+	"\vshort_lease\x18\a \x01(\bR\n" +
+	"shortLease\x12\x1a\n" +
+	"\bhandover\x18\b \x01(\bR\bhandover\"{\n" +
 	"\x03Ack\x12\x10\n" +
 	"\x03seq\x18\x01 \x01(\x04R\x03seq\x12\x12\n" +
 	"\x04busy\x18\x02 \x03(\x04R\x04busy\x120\n" +
 	"\x05locks\x18\x03 \x03(\v2\x1a.pillarbox.osd.v1.HeldLockR\x05locks\x12\x1c\n" +
-	"\treleasing\x18\x04 \x01(\bR\treleasing\"w\n" +
+	"\treleasing\x18\x04 \x01(\bR\treleasing\"\xa8\x01\n" +
 	"\tToWatcher\x12\x16\n" +
 	"\x06stream\x18\x01 \x01(\x04R\x06stream\x12\x12\n" +
 	"\x04beat\x18\x02 \x01(\x04R\x04beat\x12*\n" +
 	"\x04push\x18\x03 \x01(\v2\x16.pillarbox.osd.v1.PushR\x04push\x12\x12\n" +
-	"\x04lost\x18\x04 \x03(\rR\x04lost\"\xd5\x01\n" +
+	"\x04lost\x18\x04 \x03(\rR\x04lost\x12\x19\n" +
+	"\bvalid_ns\x18\x05 \x01(\x03R\avalidNs\x12\x14\n" +
+	"\x05leads\x18\x06 \x03(\rR\x05leads\"\xd5\x01\n" +
 	"\x04Push\x12\x10\n" +
 	"\x03seq\x18\x01 \x01(\x04R\x03seq\x12\x16\n" +
 	"\x06volume\x18\x02 \x01(\rR\x06volume\x12/\n" +
@@ -8964,7 +9102,7 @@ const file_osd_osdrpc_osdv1_osd_proto_rawDesc = "" +
 	"\x06voters\x18\x04 \x03(\rR\x06voters\x12\x14\n" +
 	"\x05stuck\x18\x05 \x01(\bR\x05stuck\"<\n" +
 	"\tClaimList\x12/\n" +
-	"\x06claims\x18\x01 \x03(\v2\x17.pillarbox.osd.v1.ClaimR\x06claims2\x85\x14\n" +
+	"\x06claims\x18\x01 \x03(\v2\x17.pillarbox.osd.v1.ClaimR\x06claims2\xd2\x14\n" +
 	"\x03OSD\x12E\n" +
 	"\x06Lookup\x12\x1f.pillarbox.osd.v1.LookupRequest\x1a\x1a.pillarbox.osd.v1.DirEntry\x12A\n" +
 	"\aGetAttr\x12\x1e.pillarbox.osd.v1.InodeRequest\x1a\x16.pillarbox.osd.v1.Attr\x12N\n" +
@@ -8991,7 +9129,8 @@ const file_osd_osdrpc_osdv1_osd_proto_rawDesc = "" +
 	"\bActivity\x12!.pillarbox.osd.v1.ActivityRequest\x1a .pillarbox.osd.v1.ActivitySample\x12H\n" +
 	"\x05Usage\x12\x1e.pillarbox.osd.v1.UsageRequest\x1a\x1f.pillarbox.osd.v1.UsageResponse\x12J\n" +
 	"\x06Quotas\x12\x1e.pillarbox.osd.v1.InodeRequest\x1a .pillarbox.osd.v1.QuotasResponse\x12E\n" +
-	"\x04Hold\x12\x1d.pillarbox.osd.v1.HoldRequest\x1a\x1e.pillarbox.osd.v1.HoldResponse\x12A\n" +
+	"\x04Hold\x12\x1d.pillarbox.osd.v1.HoldRequest\x1a\x1e.pillarbox.osd.v1.HoldResponse\x12K\n" +
+	"\x06Resume\x12\x1f.pillarbox.osd.v1.ResumeRequest\x1a .pillarbox.osd.v1.ResumeResponse\x12A\n" +
 	"\x06Forget\x12\x1f.pillarbox.osd.v1.ForgetRequest\x1a\x16.pillarbox.osd.v1.Done\x12C\n" +
 	"\aRelease\x12 .pillarbox.osd.v1.ReleaseRequest\x1a\x16.pillarbox.osd.v1.Done\x12D\n" +
 	"\aAcquire\x12 .pillarbox.osd.v1.AcquireRequest\x1a\x17.pillarbox.osd.v1.Grant\x12C\n" +
@@ -9035,7 +9174,7 @@ func file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP() []byte {
 	return file_osd_osdrpc_osdv1_osd_proto_rawDescData
 }
 
-var file_osd_osdrpc_osdv1_osd_proto_msgTypes = make([]protoimpl.MessageInfo, 130)
+var file_osd_osdrpc_osdv1_osd_proto_msgTypes = make([]protoimpl.MessageInfo, 132)
 var file_osd_osdrpc_osdv1_osd_proto_goTypes = []any{
 	(*ScrubRequest)(nil),         // 0: pillarbox.osd.v1.ScrubRequest
 	(*Scrubbed)(nil),             // 1: pillarbox.osd.v1.Scrubbed
@@ -9111,76 +9250,78 @@ var file_osd_osdrpc_osdv1_osd_proto_goTypes = []any{
 	(*TrashEntry)(nil),           // 71: pillarbox.osd.v1.TrashEntry
 	(*TrashResponse)(nil),        // 72: pillarbox.osd.v1.TrashResponse
 	(*HoldRequest)(nil),          // 73: pillarbox.osd.v1.HoldRequest
-	(*ForgetRequest)(nil),        // 74: pillarbox.osd.v1.ForgetRequest
-	(*ReleaseRequest)(nil),       // 75: pillarbox.osd.v1.ReleaseRequest
-	(*AcquireRequest)(nil),       // 76: pillarbox.osd.v1.AcquireRequest
-	(*Grant)(nil),                // 77: pillarbox.osd.v1.Grant
-	(*HeldLock)(nil),             // 78: pillarbox.osd.v1.HeldLock
-	(*FileLock)(nil),             // 79: pillarbox.osd.v1.FileLock
-	(*LockRequest)(nil),          // 80: pillarbox.osd.v1.LockRequest
-	(*WaitsRequest)(nil),         // 81: pillarbox.osd.v1.WaitsRequest
-	(*WaitsResponse)(nil),        // 82: pillarbox.osd.v1.WaitsResponse
-	(*Waiting)(nil),              // 83: pillarbox.osd.v1.Waiting
-	(*LockOwner)(nil),            // 84: pillarbox.osd.v1.LockOwner
-	(*LockAnswer)(nil),           // 85: pillarbox.osd.v1.LockAnswer
-	(*HoldResponse)(nil),         // 86: pillarbox.osd.v1.HoldResponse
-	(*FromWatcher)(nil),          // 87: pillarbox.osd.v1.FromWatcher
-	(*Ack)(nil),                  // 88: pillarbox.osd.v1.Ack
-	(*ToWatcher)(nil),            // 89: pillarbox.osd.v1.ToWatcher
-	(*Push)(nil),                 // 90: pillarbox.osd.v1.Push
-	(*Event)(nil),                // 91: pillarbox.osd.v1.Event
-	(*ChunkList)(nil),            // 92: pillarbox.osd.v1.ChunkList
-	(*WantedChunksRequest)(nil),  // 93: pillarbox.osd.v1.WantedChunksRequest
-	(*Shards)(nil),               // 94: pillarbox.osd.v1.Shards
-	(*Answers)(nil),              // 95: pillarbox.osd.v1.Answers
-	(*FetchChunkResponse)(nil),   // 96: pillarbox.osd.v1.FetchChunkResponse
-	(*MembersResponse)(nil),      // 97: pillarbox.osd.v1.MembersResponse
-	(*DigestRequest)(nil),        // 98: pillarbox.osd.v1.DigestRequest
-	(*DigestResponse)(nil),       // 99: pillarbox.osd.v1.DigestResponse
-	(*KeySum)(nil),               // 100: pillarbox.osd.v1.KeySum
-	(*ReplaceRequest)(nil),       // 101: pillarbox.osd.v1.ReplaceRequest
-	(*GroupPieces)(nil),          // 102: pillarbox.osd.v1.GroupPieces
-	(*GroupPiece)(nil),           // 103: pillarbox.osd.v1.GroupPiece
-	(*GroupHead)(nil),            // 104: pillarbox.osd.v1.GroupHead
-	(*SnapshotRequest)(nil),      // 105: pillarbox.osd.v1.SnapshotRequest
-	(*ItemBounds)(nil),           // 106: pillarbox.osd.v1.ItemBounds
-	(*SnapshotResponse)(nil),     // 107: pillarbox.osd.v1.SnapshotResponse
-	(*VolumeSum)(nil),            // 108: pillarbox.osd.v1.VolumeSum
-	(*ItemRange)(nil),            // 109: pillarbox.osd.v1.ItemRange
-	(*Item)(nil),                 // 110: pillarbox.osd.v1.Item
-	(*RaftBatch)(nil),            // 111: pillarbox.osd.v1.RaftBatch
-	(*RaftMessage)(nil),          // 112: pillarbox.osd.v1.RaftMessage
-	(*Beat)(nil),                 // 113: pillarbox.osd.v1.Beat
-	(*ColdFilesRequest)(nil),     // 114: pillarbox.osd.v1.ColdFilesRequest
-	(*ColdFile)(nil),             // 115: pillarbox.osd.v1.ColdFile
-	(*ColdFilesResponse)(nil),    // 116: pillarbox.osd.v1.ColdFilesResponse
-	(*RelocateRequest)(nil),      // 117: pillarbox.osd.v1.RelocateRequest
-	(*ActivityRequest)(nil),      // 118: pillarbox.osd.v1.ActivityRequest
-	(*ActivitySample)(nil),       // 119: pillarbox.osd.v1.ActivitySample
-	(*ActivityCounts)(nil),       // 120: pillarbox.osd.v1.ActivityCounts
-	(*ClaimsRequest)(nil),        // 121: pillarbox.osd.v1.ClaimsRequest
-	(*Claim)(nil),                // 122: pillarbox.osd.v1.Claim
-	(*ClaimList)(nil),            // 123: pillarbox.osd.v1.ClaimList
-	nil,                          // 124: pillarbox.osd.v1.Scrubbed.FilesCheckedEntry
-	(*Bundle_Dir)(nil),           // 125: pillarbox.osd.v1.Bundle.Dir
-	(*Bundle_File)(nil),          // 126: pillarbox.osd.v1.Bundle.File
-	(*Bundle_Body)(nil),          // 127: pillarbox.osd.v1.Bundle.Body
-	nil,                          // 128: pillarbox.osd.v1.ActivitySample.AccountsEntry
-	nil,                          // 129: pillarbox.osd.v1.ActivitySample.ClientsEntry
-	(*raftpb.ConfState)(nil),     // 130: raftpb.ConfState
-	(*raftpb.Message)(nil),       // 131: raftpb.Message
+	(*ResumeRequest)(nil),        // 74: pillarbox.osd.v1.ResumeRequest
+	(*ResumeResponse)(nil),       // 75: pillarbox.osd.v1.ResumeResponse
+	(*ForgetRequest)(nil),        // 76: pillarbox.osd.v1.ForgetRequest
+	(*ReleaseRequest)(nil),       // 77: pillarbox.osd.v1.ReleaseRequest
+	(*AcquireRequest)(nil),       // 78: pillarbox.osd.v1.AcquireRequest
+	(*Grant)(nil),                // 79: pillarbox.osd.v1.Grant
+	(*HeldLock)(nil),             // 80: pillarbox.osd.v1.HeldLock
+	(*FileLock)(nil),             // 81: pillarbox.osd.v1.FileLock
+	(*LockRequest)(nil),          // 82: pillarbox.osd.v1.LockRequest
+	(*WaitsRequest)(nil),         // 83: pillarbox.osd.v1.WaitsRequest
+	(*WaitsResponse)(nil),        // 84: pillarbox.osd.v1.WaitsResponse
+	(*Waiting)(nil),              // 85: pillarbox.osd.v1.Waiting
+	(*LockOwner)(nil),            // 86: pillarbox.osd.v1.LockOwner
+	(*LockAnswer)(nil),           // 87: pillarbox.osd.v1.LockAnswer
+	(*HoldResponse)(nil),         // 88: pillarbox.osd.v1.HoldResponse
+	(*FromWatcher)(nil),          // 89: pillarbox.osd.v1.FromWatcher
+	(*Ack)(nil),                  // 90: pillarbox.osd.v1.Ack
+	(*ToWatcher)(nil),            // 91: pillarbox.osd.v1.ToWatcher
+	(*Push)(nil),                 // 92: pillarbox.osd.v1.Push
+	(*Event)(nil),                // 93: pillarbox.osd.v1.Event
+	(*ChunkList)(nil),            // 94: pillarbox.osd.v1.ChunkList
+	(*WantedChunksRequest)(nil),  // 95: pillarbox.osd.v1.WantedChunksRequest
+	(*Shards)(nil),               // 96: pillarbox.osd.v1.Shards
+	(*Answers)(nil),              // 97: pillarbox.osd.v1.Answers
+	(*FetchChunkResponse)(nil),   // 98: pillarbox.osd.v1.FetchChunkResponse
+	(*MembersResponse)(nil),      // 99: pillarbox.osd.v1.MembersResponse
+	(*DigestRequest)(nil),        // 100: pillarbox.osd.v1.DigestRequest
+	(*DigestResponse)(nil),       // 101: pillarbox.osd.v1.DigestResponse
+	(*KeySum)(nil),               // 102: pillarbox.osd.v1.KeySum
+	(*ReplaceRequest)(nil),       // 103: pillarbox.osd.v1.ReplaceRequest
+	(*GroupPieces)(nil),          // 104: pillarbox.osd.v1.GroupPieces
+	(*GroupPiece)(nil),           // 105: pillarbox.osd.v1.GroupPiece
+	(*GroupHead)(nil),            // 106: pillarbox.osd.v1.GroupHead
+	(*SnapshotRequest)(nil),      // 107: pillarbox.osd.v1.SnapshotRequest
+	(*ItemBounds)(nil),           // 108: pillarbox.osd.v1.ItemBounds
+	(*SnapshotResponse)(nil),     // 109: pillarbox.osd.v1.SnapshotResponse
+	(*VolumeSum)(nil),            // 110: pillarbox.osd.v1.VolumeSum
+	(*ItemRange)(nil),            // 111: pillarbox.osd.v1.ItemRange
+	(*Item)(nil),                 // 112: pillarbox.osd.v1.Item
+	(*RaftBatch)(nil),            // 113: pillarbox.osd.v1.RaftBatch
+	(*RaftMessage)(nil),          // 114: pillarbox.osd.v1.RaftMessage
+	(*Beat)(nil),                 // 115: pillarbox.osd.v1.Beat
+	(*ColdFilesRequest)(nil),     // 116: pillarbox.osd.v1.ColdFilesRequest
+	(*ColdFile)(nil),             // 117: pillarbox.osd.v1.ColdFile
+	(*ColdFilesResponse)(nil),    // 118: pillarbox.osd.v1.ColdFilesResponse
+	(*RelocateRequest)(nil),      // 119: pillarbox.osd.v1.RelocateRequest
+	(*ActivityRequest)(nil),      // 120: pillarbox.osd.v1.ActivityRequest
+	(*ActivitySample)(nil),       // 121: pillarbox.osd.v1.ActivitySample
+	(*ActivityCounts)(nil),       // 122: pillarbox.osd.v1.ActivityCounts
+	(*ClaimsRequest)(nil),        // 123: pillarbox.osd.v1.ClaimsRequest
+	(*Claim)(nil),                // 124: pillarbox.osd.v1.Claim
+	(*ClaimList)(nil),            // 125: pillarbox.osd.v1.ClaimList
+	nil,                          // 126: pillarbox.osd.v1.Scrubbed.FilesCheckedEntry
+	(*Bundle_Dir)(nil),           // 127: pillarbox.osd.v1.Bundle.Dir
+	(*Bundle_File)(nil),          // 128: pillarbox.osd.v1.Bundle.File
+	(*Bundle_Body)(nil),          // 129: pillarbox.osd.v1.Bundle.Body
+	nil,                          // 130: pillarbox.osd.v1.ActivitySample.AccountsEntry
+	nil,                          // 131: pillarbox.osd.v1.ActivitySample.ClientsEntry
+	(*raftpb.ConfState)(nil),     // 132: raftpb.ConfState
+	(*raftpb.Message)(nil),       // 133: raftpb.Message
 }
 var file_osd_osdrpc_osdv1_osd_proto_depIdxs = []int32{
 	2,   // 0: pillarbox.osd.v1.Scrubbed.replicas:type_name -> pillarbox.osd.v1.Differing
-	124, // 1: pillarbox.osd.v1.Scrubbed.files_checked:type_name -> pillarbox.osd.v1.Scrubbed.FilesCheckedEntry
+	126, // 1: pillarbox.osd.v1.Scrubbed.files_checked:type_name -> pillarbox.osd.v1.Scrubbed.FilesCheckedEntry
 	4,   // 2: pillarbox.osd.v1.Failure.leader:type_name -> pillarbox.osd.v1.Leader
 	10,  // 3: pillarbox.osd.v1.DirEntry.attr:type_name -> pillarbox.osd.v1.Attr
 	9,   // 4: pillarbox.osd.v1.ReadDirResponse.entries:type_name -> pillarbox.osd.v1.DirEntry
 	9,   // 5: pillarbox.osd.v1.ReadDirRangeResponse.entries:type_name -> pillarbox.osd.v1.DirEntry
 	21,  // 6: pillarbox.osd.v1.ExtentsResponse.extents:type_name -> pillarbox.osd.v1.Extent
 	22,  // 7: pillarbox.osd.v1.Extent.chunk:type_name -> pillarbox.osd.v1.ChunkID
-	125, // 8: pillarbox.osd.v1.Bundle.dirs:type_name -> pillarbox.osd.v1.Bundle.Dir
-	126, // 9: pillarbox.osd.v1.Bundle.files:type_name -> pillarbox.osd.v1.Bundle.File
+	127, // 8: pillarbox.osd.v1.Bundle.dirs:type_name -> pillarbox.osd.v1.Bundle.Dir
+	128, // 9: pillarbox.osd.v1.Bundle.files:type_name -> pillarbox.osd.v1.Bundle.File
 	10,  // 10: pillarbox.osd.v1.Bundle.attr:type_name -> pillarbox.osd.v1.Attr
 	22,  // 11: pillarbox.osd.v1.ReadChunkRequest.id:type_name -> pillarbox.osd.v1.ChunkID
 	22,  // 12: pillarbox.osd.v1.PutChunkRequest.id:type_name -> pillarbox.osd.v1.ChunkID
@@ -9229,52 +9370,52 @@ var file_osd_osdrpc_osdv1_osd_proto_depIdxs = []int32{
 	68,  // 55: pillarbox.osd.v1.TrashEntry.id:type_name -> pillarbox.osd.v1.TrashID
 	10,  // 56: pillarbox.osd.v1.TrashEntry.attr:type_name -> pillarbox.osd.v1.Attr
 	71,  // 57: pillarbox.osd.v1.TrashResponse.entries:type_name -> pillarbox.osd.v1.TrashEntry
-	78,  // 58: pillarbox.osd.v1.HoldRequest.locks:type_name -> pillarbox.osd.v1.HeldLock
-	79,  // 59: pillarbox.osd.v1.HeldLock.lock:type_name -> pillarbox.osd.v1.FileLock
-	79,  // 60: pillarbox.osd.v1.LockRequest.lock:type_name -> pillarbox.osd.v1.FileLock
-	83,  // 61: pillarbox.osd.v1.WaitsResponse.waiting:type_name -> pillarbox.osd.v1.Waiting
-	84,  // 62: pillarbox.osd.v1.Waiting.owner:type_name -> pillarbox.osd.v1.LockOwner
-	84,  // 63: pillarbox.osd.v1.Waiting.blockers:type_name -> pillarbox.osd.v1.LockOwner
-	79,  // 64: pillarbox.osd.v1.LockAnswer.holder:type_name -> pillarbox.osd.v1.FileLock
-	88,  // 65: pillarbox.osd.v1.FromWatcher.ack:type_name -> pillarbox.osd.v1.Ack
-	78,  // 66: pillarbox.osd.v1.Ack.locks:type_name -> pillarbox.osd.v1.HeldLock
-	90,  // 67: pillarbox.osd.v1.ToWatcher.push:type_name -> pillarbox.osd.v1.Push
-	91,  // 68: pillarbox.osd.v1.Push.events:type_name -> pillarbox.osd.v1.Event
+	80,  // 58: pillarbox.osd.v1.HoldRequest.locks:type_name -> pillarbox.osd.v1.HeldLock
+	81,  // 59: pillarbox.osd.v1.HeldLock.lock:type_name -> pillarbox.osd.v1.FileLock
+	81,  // 60: pillarbox.osd.v1.LockRequest.lock:type_name -> pillarbox.osd.v1.FileLock
+	85,  // 61: pillarbox.osd.v1.WaitsResponse.waiting:type_name -> pillarbox.osd.v1.Waiting
+	86,  // 62: pillarbox.osd.v1.Waiting.owner:type_name -> pillarbox.osd.v1.LockOwner
+	86,  // 63: pillarbox.osd.v1.Waiting.blockers:type_name -> pillarbox.osd.v1.LockOwner
+	81,  // 64: pillarbox.osd.v1.LockAnswer.holder:type_name -> pillarbox.osd.v1.FileLock
+	90,  // 65: pillarbox.osd.v1.FromWatcher.ack:type_name -> pillarbox.osd.v1.Ack
+	80,  // 66: pillarbox.osd.v1.Ack.locks:type_name -> pillarbox.osd.v1.HeldLock
+	92,  // 67: pillarbox.osd.v1.ToWatcher.push:type_name -> pillarbox.osd.v1.Push
+	93,  // 68: pillarbox.osd.v1.Push.events:type_name -> pillarbox.osd.v1.Event
 	10,  // 69: pillarbox.osd.v1.Push.attrs:type_name -> pillarbox.osd.v1.Attr
 	22,  // 70: pillarbox.osd.v1.ChunkList.ids:type_name -> pillarbox.osd.v1.ChunkID
 	22,  // 71: pillarbox.osd.v1.WantedChunksRequest.ids:type_name -> pillarbox.osd.v1.ChunkID
-	100, // 72: pillarbox.osd.v1.DigestResponse.keys:type_name -> pillarbox.osd.v1.KeySum
-	103, // 73: pillarbox.osd.v1.GroupPieces.pieces:type_name -> pillarbox.osd.v1.GroupPiece
-	104, // 74: pillarbox.osd.v1.GroupPiece.head:type_name -> pillarbox.osd.v1.GroupHead
-	130, // 75: pillarbox.osd.v1.GroupHead.members:type_name -> raftpb.ConfState
+	102, // 72: pillarbox.osd.v1.DigestResponse.keys:type_name -> pillarbox.osd.v1.KeySum
+	105, // 73: pillarbox.osd.v1.GroupPieces.pieces:type_name -> pillarbox.osd.v1.GroupPiece
+	106, // 74: pillarbox.osd.v1.GroupPiece.head:type_name -> pillarbox.osd.v1.GroupHead
+	132, // 75: pillarbox.osd.v1.GroupHead.members:type_name -> raftpb.ConfState
 	6,   // 76: pillarbox.osd.v1.SnapshotRequest.open:type_name -> pillarbox.osd.v1.GroupRequest
-	106, // 77: pillarbox.osd.v1.SnapshotRequest.ranges:type_name -> pillarbox.osd.v1.ItemBounds
-	106, // 78: pillarbox.osd.v1.SnapshotRequest.items:type_name -> pillarbox.osd.v1.ItemBounds
-	92,  // 79: pillarbox.osd.v1.SnapshotRequest.bodies:type_name -> pillarbox.osd.v1.ChunkList
+	108, // 77: pillarbox.osd.v1.SnapshotRequest.ranges:type_name -> pillarbox.osd.v1.ItemBounds
+	108, // 78: pillarbox.osd.v1.SnapshotRequest.items:type_name -> pillarbox.osd.v1.ItemBounds
+	94,  // 79: pillarbox.osd.v1.SnapshotRequest.bodies:type_name -> pillarbox.osd.v1.ChunkList
 	27,  // 80: pillarbox.osd.v1.SnapshotRequest.changed:type_name -> pillarbox.osd.v1.ChangesRequest
-	92,  // 81: pillarbox.osd.v1.SnapshotRequest.plan:type_name -> pillarbox.osd.v1.ChunkList
+	94,  // 81: pillarbox.osd.v1.SnapshotRequest.plan:type_name -> pillarbox.osd.v1.ChunkList
 	5,   // 82: pillarbox.osd.v1.SnapshotRequest.ready:type_name -> pillarbox.osd.v1.Done
-	103, // 83: pillarbox.osd.v1.SnapshotResponse.head:type_name -> pillarbox.osd.v1.GroupPiece
-	109, // 84: pillarbox.osd.v1.SnapshotResponse.ranges:type_name -> pillarbox.osd.v1.ItemRange
-	110, // 85: pillarbox.osd.v1.SnapshotResponse.items:type_name -> pillarbox.osd.v1.Item
-	108, // 86: pillarbox.osd.v1.SnapshotResponse.sums:type_name -> pillarbox.osd.v1.VolumeSum
+	105, // 83: pillarbox.osd.v1.SnapshotResponse.head:type_name -> pillarbox.osd.v1.GroupPiece
+	111, // 84: pillarbox.osd.v1.SnapshotResponse.ranges:type_name -> pillarbox.osd.v1.ItemRange
+	112, // 85: pillarbox.osd.v1.SnapshotResponse.items:type_name -> pillarbox.osd.v1.Item
+	110, // 86: pillarbox.osd.v1.SnapshotResponse.sums:type_name -> pillarbox.osd.v1.VolumeSum
 	22,  // 87: pillarbox.osd.v1.SnapshotResponse.ready:type_name -> pillarbox.osd.v1.ChunkID
-	112, // 88: pillarbox.osd.v1.RaftBatch.messages:type_name -> pillarbox.osd.v1.RaftMessage
-	131, // 89: pillarbox.osd.v1.RaftMessage.msg:type_name -> raftpb.Message
+	114, // 88: pillarbox.osd.v1.RaftBatch.messages:type_name -> pillarbox.osd.v1.RaftMessage
+	133, // 89: pillarbox.osd.v1.RaftMessage.msg:type_name -> raftpb.Message
 	21,  // 90: pillarbox.osd.v1.ColdFile.extents:type_name -> pillarbox.osd.v1.Extent
-	115, // 91: pillarbox.osd.v1.ColdFilesResponse.files:type_name -> pillarbox.osd.v1.ColdFile
+	117, // 91: pillarbox.osd.v1.ColdFilesResponse.files:type_name -> pillarbox.osd.v1.ColdFile
 	40,  // 92: pillarbox.osd.v1.RelocateRequest.request:type_name -> pillarbox.osd.v1.Request
 	46,  // 93: pillarbox.osd.v1.RelocateRequest.change:type_name -> pillarbox.osd.v1.Change
-	120, // 94: pillarbox.osd.v1.ActivitySample.total:type_name -> pillarbox.osd.v1.ActivityCounts
-	128, // 95: pillarbox.osd.v1.ActivitySample.accounts:type_name -> pillarbox.osd.v1.ActivitySample.AccountsEntry
-	129, // 96: pillarbox.osd.v1.ActivitySample.clients:type_name -> pillarbox.osd.v1.ActivitySample.ClientsEntry
-	122, // 97: pillarbox.osd.v1.ClaimList.claims:type_name -> pillarbox.osd.v1.Claim
+	122, // 94: pillarbox.osd.v1.ActivitySample.total:type_name -> pillarbox.osd.v1.ActivityCounts
+	130, // 95: pillarbox.osd.v1.ActivitySample.accounts:type_name -> pillarbox.osd.v1.ActivitySample.AccountsEntry
+	131, // 96: pillarbox.osd.v1.ActivitySample.clients:type_name -> pillarbox.osd.v1.ActivitySample.ClientsEntry
+	124, // 97: pillarbox.osd.v1.ClaimList.claims:type_name -> pillarbox.osd.v1.Claim
 	9,   // 98: pillarbox.osd.v1.Bundle.Dir.entries:type_name -> pillarbox.osd.v1.DirEntry
 	21,  // 99: pillarbox.osd.v1.Bundle.File.extents:type_name -> pillarbox.osd.v1.Extent
-	127, // 100: pillarbox.osd.v1.Bundle.File.bodies:type_name -> pillarbox.osd.v1.Bundle.Body
+	129, // 100: pillarbox.osd.v1.Bundle.File.bodies:type_name -> pillarbox.osd.v1.Bundle.Body
 	22,  // 101: pillarbox.osd.v1.Bundle.Body.id:type_name -> pillarbox.osd.v1.ChunkID
-	120, // 102: pillarbox.osd.v1.ActivitySample.AccountsEntry.value:type_name -> pillarbox.osd.v1.ActivityCounts
-	120, // 103: pillarbox.osd.v1.ActivitySample.ClientsEntry.value:type_name -> pillarbox.osd.v1.ActivityCounts
+	122, // 102: pillarbox.osd.v1.ActivitySample.AccountsEntry.value:type_name -> pillarbox.osd.v1.ActivityCounts
+	122, // 103: pillarbox.osd.v1.ActivitySample.ClientsEntry.value:type_name -> pillarbox.osd.v1.ActivityCounts
 	8,   // 104: pillarbox.osd.v1.OSD.Lookup:input_type -> pillarbox.osd.v1.LookupRequest
 	7,   // 105: pillarbox.osd.v1.OSD.GetAttr:input_type -> pillarbox.osd.v1.InodeRequest
 	11,  // 106: pillarbox.osd.v1.OSD.ReadDir:input_type -> pillarbox.osd.v1.ReadDirRequest
@@ -9290,93 +9431,95 @@ var file_osd_osdrpc_osdv1_osd_proto_depIdxs = []int32{
 	26,  // 116: pillarbox.osd.v1.OSD.Freed:input_type -> pillarbox.osd.v1.FreedRequest
 	39,  // 117: pillarbox.osd.v1.OSD.Apply:input_type -> pillarbox.osd.v1.ApplyRequest
 	42,  // 118: pillarbox.osd.v1.OSD.ApplyMade:input_type -> pillarbox.osd.v1.ApplyMadeRequest
-	114, // 119: pillarbox.osd.v1.OSD.ColdFiles:input_type -> pillarbox.osd.v1.ColdFilesRequest
-	117, // 120: pillarbox.osd.v1.OSD.Relocate:input_type -> pillarbox.osd.v1.RelocateRequest
+	116, // 119: pillarbox.osd.v1.OSD.ColdFiles:input_type -> pillarbox.osd.v1.ColdFilesRequest
+	119, // 120: pillarbox.osd.v1.OSD.Relocate:input_type -> pillarbox.osd.v1.RelocateRequest
 	6,   // 121: pillarbox.osd.v1.OSD.Sync:input_type -> pillarbox.osd.v1.GroupRequest
 	30,  // 122: pillarbox.osd.v1.OSD.ReadChunk:input_type -> pillarbox.osd.v1.ReadChunkRequest
 	32,  // 123: pillarbox.osd.v1.OSD.PutChunk:input_type -> pillarbox.osd.v1.PutChunkRequest
 	32,  // 124: pillarbox.osd.v1.OSD.PutBlocks:input_type -> pillarbox.osd.v1.PutChunkRequest
 	33,  // 125: pillarbox.osd.v1.OSD.Space:input_type -> pillarbox.osd.v1.SpaceRequest
-	118, // 126: pillarbox.osd.v1.OSD.Activity:input_type -> pillarbox.osd.v1.ActivityRequest
+	120, // 126: pillarbox.osd.v1.OSD.Activity:input_type -> pillarbox.osd.v1.ActivityRequest
 	35,  // 127: pillarbox.osd.v1.OSD.Usage:input_type -> pillarbox.osd.v1.UsageRequest
 	7,   // 128: pillarbox.osd.v1.OSD.Quotas:input_type -> pillarbox.osd.v1.InodeRequest
 	73,  // 129: pillarbox.osd.v1.OSD.Hold:input_type -> pillarbox.osd.v1.HoldRequest
-	74,  // 130: pillarbox.osd.v1.OSD.Forget:input_type -> pillarbox.osd.v1.ForgetRequest
-	75,  // 131: pillarbox.osd.v1.OSD.Release:input_type -> pillarbox.osd.v1.ReleaseRequest
-	76,  // 132: pillarbox.osd.v1.OSD.Acquire:input_type -> pillarbox.osd.v1.AcquireRequest
-	80,  // 133: pillarbox.osd.v1.OSD.Lock:input_type -> pillarbox.osd.v1.LockRequest
-	81,  // 134: pillarbox.osd.v1.OSD.Waits:input_type -> pillarbox.osd.v1.WaitsRequest
-	27,  // 135: pillarbox.osd.v1.OSD.Changes:input_type -> pillarbox.osd.v1.ChangesRequest
-	6,   // 136: pillarbox.osd.v1.OSD.State:input_type -> pillarbox.osd.v1.GroupRequest
-	87,  // 137: pillarbox.osd.v1.OSD.Watch:input_type -> pillarbox.osd.v1.FromWatcher
-	92,  // 138: pillarbox.osd.v1.Peer.HasChunks:input_type -> pillarbox.osd.v1.ChunkList
-	92,  // 139: pillarbox.osd.v1.Peer.HeldShards:input_type -> pillarbox.osd.v1.ChunkList
-	22,  // 140: pillarbox.osd.v1.Peer.FetchChunk:input_type -> pillarbox.osd.v1.ChunkID
-	92,  // 141: pillarbox.osd.v1.Peer.DropChunks:input_type -> pillarbox.osd.v1.ChunkList
-	93,  // 142: pillarbox.osd.v1.Peer.WantedChunks:input_type -> pillarbox.osd.v1.WantedChunksRequest
-	93,  // 143: pillarbox.osd.v1.Peer.Leftovers:input_type -> pillarbox.osd.v1.WantedChunksRequest
-	6,   // 144: pillarbox.osd.v1.Peer.Members:input_type -> pillarbox.osd.v1.GroupRequest
-	121, // 145: pillarbox.osd.v1.Peer.Claims:input_type -> pillarbox.osd.v1.ClaimsRequest
-	6,   // 146: pillarbox.osd.v1.Peer.PullGroup:input_type -> pillarbox.osd.v1.GroupRequest
-	105, // 147: pillarbox.osd.v1.Peer.Snapshot:input_type -> pillarbox.osd.v1.SnapshotRequest
-	98,  // 148: pillarbox.osd.v1.Peer.Digest:input_type -> pillarbox.osd.v1.DigestRequest
-	101, // 149: pillarbox.osd.v1.Peer.Replace:input_type -> pillarbox.osd.v1.ReplaceRequest
-	6,   // 150: pillarbox.osd.v1.Peer.Advance:input_type -> pillarbox.osd.v1.GroupRequest
-	111, // 151: pillarbox.osd.v1.Peer.Raft:input_type -> pillarbox.osd.v1.RaftBatch
-	105, // 152: pillarbox.osd.v1.Follower.Snapshot:input_type -> pillarbox.osd.v1.SnapshotRequest
-	0,   // 153: pillarbox.osd.v1.Admin.Scrub:input_type -> pillarbox.osd.v1.ScrubRequest
-	9,   // 154: pillarbox.osd.v1.OSD.Lookup:output_type -> pillarbox.osd.v1.DirEntry
-	10,  // 155: pillarbox.osd.v1.OSD.GetAttr:output_type -> pillarbox.osd.v1.Attr
-	12,  // 156: pillarbox.osd.v1.OSD.ReadDir:output_type -> pillarbox.osd.v1.ReadDirResponse
-	14,  // 157: pillarbox.osd.v1.OSD.ReadDirRange:output_type -> pillarbox.osd.v1.ReadDirRangeResponse
-	15,  // 158: pillarbox.osd.v1.OSD.Readlink:output_type -> pillarbox.osd.v1.ReadlinkResponse
-	17,  // 159: pillarbox.osd.v1.OSD.GetXattr:output_type -> pillarbox.osd.v1.GetXattrResponse
-	18,  // 160: pillarbox.osd.v1.OSD.ListXattr:output_type -> pillarbox.osd.v1.ListXattrResponse
-	20,  // 161: pillarbox.osd.v1.OSD.Extents:output_type -> pillarbox.osd.v1.ExtentsResponse
-	23,  // 162: pillarbox.osd.v1.OSD.Prefetch:output_type -> pillarbox.osd.v1.Bundle
-	24,  // 163: pillarbox.osd.v1.OSD.Pending:output_type -> pillarbox.osd.v1.PendingResponse
-	29,  // 164: pillarbox.osd.v1.OSD.Orphans:output_type -> pillarbox.osd.v1.OrphansResponse
-	72,  // 165: pillarbox.osd.v1.OSD.Trash:output_type -> pillarbox.osd.v1.TrashResponse
-	92,  // 166: pillarbox.osd.v1.OSD.Freed:output_type -> pillarbox.osd.v1.ChunkList
-	41,  // 167: pillarbox.osd.v1.OSD.Apply:output_type -> pillarbox.osd.v1.Result
-	44,  // 168: pillarbox.osd.v1.OSD.ApplyMade:output_type -> pillarbox.osd.v1.Outcomes
-	116, // 169: pillarbox.osd.v1.OSD.ColdFiles:output_type -> pillarbox.osd.v1.ColdFilesResponse
-	41,  // 170: pillarbox.osd.v1.OSD.Relocate:output_type -> pillarbox.osd.v1.Result
-	5,   // 171: pillarbox.osd.v1.OSD.Sync:output_type -> pillarbox.osd.v1.Done
-	31,  // 172: pillarbox.osd.v1.OSD.ReadChunk:output_type -> pillarbox.osd.v1.ReadChunkResponse
-	5,   // 173: pillarbox.osd.v1.OSD.PutChunk:output_type -> pillarbox.osd.v1.Done
-	5,   // 174: pillarbox.osd.v1.OSD.PutBlocks:output_type -> pillarbox.osd.v1.Done
-	34,  // 175: pillarbox.osd.v1.OSD.Space:output_type -> pillarbox.osd.v1.SpaceResponse
-	119, // 176: pillarbox.osd.v1.OSD.Activity:output_type -> pillarbox.osd.v1.ActivitySample
-	36,  // 177: pillarbox.osd.v1.OSD.Usage:output_type -> pillarbox.osd.v1.UsageResponse
-	37,  // 178: pillarbox.osd.v1.OSD.Quotas:output_type -> pillarbox.osd.v1.QuotasResponse
-	86,  // 179: pillarbox.osd.v1.OSD.Hold:output_type -> pillarbox.osd.v1.HoldResponse
-	5,   // 180: pillarbox.osd.v1.OSD.Forget:output_type -> pillarbox.osd.v1.Done
-	5,   // 181: pillarbox.osd.v1.OSD.Release:output_type -> pillarbox.osd.v1.Done
-	77,  // 182: pillarbox.osd.v1.OSD.Acquire:output_type -> pillarbox.osd.v1.Grant
-	85,  // 183: pillarbox.osd.v1.OSD.Lock:output_type -> pillarbox.osd.v1.LockAnswer
-	82,  // 184: pillarbox.osd.v1.OSD.Waits:output_type -> pillarbox.osd.v1.WaitsResponse
-	28,  // 185: pillarbox.osd.v1.OSD.Changes:output_type -> pillarbox.osd.v1.ChangesResponse
-	102, // 186: pillarbox.osd.v1.OSD.State:output_type -> pillarbox.osd.v1.GroupPieces
-	89,  // 187: pillarbox.osd.v1.OSD.Watch:output_type -> pillarbox.osd.v1.ToWatcher
-	95,  // 188: pillarbox.osd.v1.Peer.HasChunks:output_type -> pillarbox.osd.v1.Answers
-	94,  // 189: pillarbox.osd.v1.Peer.HeldShards:output_type -> pillarbox.osd.v1.Shards
-	96,  // 190: pillarbox.osd.v1.Peer.FetchChunk:output_type -> pillarbox.osd.v1.FetchChunkResponse
-	5,   // 191: pillarbox.osd.v1.Peer.DropChunks:output_type -> pillarbox.osd.v1.Done
-	95,  // 192: pillarbox.osd.v1.Peer.WantedChunks:output_type -> pillarbox.osd.v1.Answers
-	95,  // 193: pillarbox.osd.v1.Peer.Leftovers:output_type -> pillarbox.osd.v1.Answers
-	97,  // 194: pillarbox.osd.v1.Peer.Members:output_type -> pillarbox.osd.v1.MembersResponse
-	123, // 195: pillarbox.osd.v1.Peer.Claims:output_type -> pillarbox.osd.v1.ClaimList
-	102, // 196: pillarbox.osd.v1.Peer.PullGroup:output_type -> pillarbox.osd.v1.GroupPieces
-	107, // 197: pillarbox.osd.v1.Peer.Snapshot:output_type -> pillarbox.osd.v1.SnapshotResponse
-	99,  // 198: pillarbox.osd.v1.Peer.Digest:output_type -> pillarbox.osd.v1.DigestResponse
-	5,   // 199: pillarbox.osd.v1.Peer.Replace:output_type -> pillarbox.osd.v1.Done
-	5,   // 200: pillarbox.osd.v1.Peer.Advance:output_type -> pillarbox.osd.v1.Done
-	113, // 201: pillarbox.osd.v1.Peer.Raft:output_type -> pillarbox.osd.v1.Beat
-	107, // 202: pillarbox.osd.v1.Follower.Snapshot:output_type -> pillarbox.osd.v1.SnapshotResponse
-	1,   // 203: pillarbox.osd.v1.Admin.Scrub:output_type -> pillarbox.osd.v1.Scrubbed
-	154, // [154:204] is the sub-list for method output_type
-	104, // [104:154] is the sub-list for method input_type
+	74,  // 130: pillarbox.osd.v1.OSD.Resume:input_type -> pillarbox.osd.v1.ResumeRequest
+	76,  // 131: pillarbox.osd.v1.OSD.Forget:input_type -> pillarbox.osd.v1.ForgetRequest
+	77,  // 132: pillarbox.osd.v1.OSD.Release:input_type -> pillarbox.osd.v1.ReleaseRequest
+	78,  // 133: pillarbox.osd.v1.OSD.Acquire:input_type -> pillarbox.osd.v1.AcquireRequest
+	82,  // 134: pillarbox.osd.v1.OSD.Lock:input_type -> pillarbox.osd.v1.LockRequest
+	83,  // 135: pillarbox.osd.v1.OSD.Waits:input_type -> pillarbox.osd.v1.WaitsRequest
+	27,  // 136: pillarbox.osd.v1.OSD.Changes:input_type -> pillarbox.osd.v1.ChangesRequest
+	6,   // 137: pillarbox.osd.v1.OSD.State:input_type -> pillarbox.osd.v1.GroupRequest
+	89,  // 138: pillarbox.osd.v1.OSD.Watch:input_type -> pillarbox.osd.v1.FromWatcher
+	94,  // 139: pillarbox.osd.v1.Peer.HasChunks:input_type -> pillarbox.osd.v1.ChunkList
+	94,  // 140: pillarbox.osd.v1.Peer.HeldShards:input_type -> pillarbox.osd.v1.ChunkList
+	22,  // 141: pillarbox.osd.v1.Peer.FetchChunk:input_type -> pillarbox.osd.v1.ChunkID
+	94,  // 142: pillarbox.osd.v1.Peer.DropChunks:input_type -> pillarbox.osd.v1.ChunkList
+	95,  // 143: pillarbox.osd.v1.Peer.WantedChunks:input_type -> pillarbox.osd.v1.WantedChunksRequest
+	95,  // 144: pillarbox.osd.v1.Peer.Leftovers:input_type -> pillarbox.osd.v1.WantedChunksRequest
+	6,   // 145: pillarbox.osd.v1.Peer.Members:input_type -> pillarbox.osd.v1.GroupRequest
+	123, // 146: pillarbox.osd.v1.Peer.Claims:input_type -> pillarbox.osd.v1.ClaimsRequest
+	6,   // 147: pillarbox.osd.v1.Peer.PullGroup:input_type -> pillarbox.osd.v1.GroupRequest
+	107, // 148: pillarbox.osd.v1.Peer.Snapshot:input_type -> pillarbox.osd.v1.SnapshotRequest
+	100, // 149: pillarbox.osd.v1.Peer.Digest:input_type -> pillarbox.osd.v1.DigestRequest
+	103, // 150: pillarbox.osd.v1.Peer.Replace:input_type -> pillarbox.osd.v1.ReplaceRequest
+	6,   // 151: pillarbox.osd.v1.Peer.Advance:input_type -> pillarbox.osd.v1.GroupRequest
+	113, // 152: pillarbox.osd.v1.Peer.Raft:input_type -> pillarbox.osd.v1.RaftBatch
+	107, // 153: pillarbox.osd.v1.Follower.Snapshot:input_type -> pillarbox.osd.v1.SnapshotRequest
+	0,   // 154: pillarbox.osd.v1.Admin.Scrub:input_type -> pillarbox.osd.v1.ScrubRequest
+	9,   // 155: pillarbox.osd.v1.OSD.Lookup:output_type -> pillarbox.osd.v1.DirEntry
+	10,  // 156: pillarbox.osd.v1.OSD.GetAttr:output_type -> pillarbox.osd.v1.Attr
+	12,  // 157: pillarbox.osd.v1.OSD.ReadDir:output_type -> pillarbox.osd.v1.ReadDirResponse
+	14,  // 158: pillarbox.osd.v1.OSD.ReadDirRange:output_type -> pillarbox.osd.v1.ReadDirRangeResponse
+	15,  // 159: pillarbox.osd.v1.OSD.Readlink:output_type -> pillarbox.osd.v1.ReadlinkResponse
+	17,  // 160: pillarbox.osd.v1.OSD.GetXattr:output_type -> pillarbox.osd.v1.GetXattrResponse
+	18,  // 161: pillarbox.osd.v1.OSD.ListXattr:output_type -> pillarbox.osd.v1.ListXattrResponse
+	20,  // 162: pillarbox.osd.v1.OSD.Extents:output_type -> pillarbox.osd.v1.ExtentsResponse
+	23,  // 163: pillarbox.osd.v1.OSD.Prefetch:output_type -> pillarbox.osd.v1.Bundle
+	24,  // 164: pillarbox.osd.v1.OSD.Pending:output_type -> pillarbox.osd.v1.PendingResponse
+	29,  // 165: pillarbox.osd.v1.OSD.Orphans:output_type -> pillarbox.osd.v1.OrphansResponse
+	72,  // 166: pillarbox.osd.v1.OSD.Trash:output_type -> pillarbox.osd.v1.TrashResponse
+	94,  // 167: pillarbox.osd.v1.OSD.Freed:output_type -> pillarbox.osd.v1.ChunkList
+	41,  // 168: pillarbox.osd.v1.OSD.Apply:output_type -> pillarbox.osd.v1.Result
+	44,  // 169: pillarbox.osd.v1.OSD.ApplyMade:output_type -> pillarbox.osd.v1.Outcomes
+	118, // 170: pillarbox.osd.v1.OSD.ColdFiles:output_type -> pillarbox.osd.v1.ColdFilesResponse
+	41,  // 171: pillarbox.osd.v1.OSD.Relocate:output_type -> pillarbox.osd.v1.Result
+	5,   // 172: pillarbox.osd.v1.OSD.Sync:output_type -> pillarbox.osd.v1.Done
+	31,  // 173: pillarbox.osd.v1.OSD.ReadChunk:output_type -> pillarbox.osd.v1.ReadChunkResponse
+	5,   // 174: pillarbox.osd.v1.OSD.PutChunk:output_type -> pillarbox.osd.v1.Done
+	5,   // 175: pillarbox.osd.v1.OSD.PutBlocks:output_type -> pillarbox.osd.v1.Done
+	34,  // 176: pillarbox.osd.v1.OSD.Space:output_type -> pillarbox.osd.v1.SpaceResponse
+	121, // 177: pillarbox.osd.v1.OSD.Activity:output_type -> pillarbox.osd.v1.ActivitySample
+	36,  // 178: pillarbox.osd.v1.OSD.Usage:output_type -> pillarbox.osd.v1.UsageResponse
+	37,  // 179: pillarbox.osd.v1.OSD.Quotas:output_type -> pillarbox.osd.v1.QuotasResponse
+	88,  // 180: pillarbox.osd.v1.OSD.Hold:output_type -> pillarbox.osd.v1.HoldResponse
+	75,  // 181: pillarbox.osd.v1.OSD.Resume:output_type -> pillarbox.osd.v1.ResumeResponse
+	5,   // 182: pillarbox.osd.v1.OSD.Forget:output_type -> pillarbox.osd.v1.Done
+	5,   // 183: pillarbox.osd.v1.OSD.Release:output_type -> pillarbox.osd.v1.Done
+	79,  // 184: pillarbox.osd.v1.OSD.Acquire:output_type -> pillarbox.osd.v1.Grant
+	87,  // 185: pillarbox.osd.v1.OSD.Lock:output_type -> pillarbox.osd.v1.LockAnswer
+	84,  // 186: pillarbox.osd.v1.OSD.Waits:output_type -> pillarbox.osd.v1.WaitsResponse
+	28,  // 187: pillarbox.osd.v1.OSD.Changes:output_type -> pillarbox.osd.v1.ChangesResponse
+	104, // 188: pillarbox.osd.v1.OSD.State:output_type -> pillarbox.osd.v1.GroupPieces
+	91,  // 189: pillarbox.osd.v1.OSD.Watch:output_type -> pillarbox.osd.v1.ToWatcher
+	97,  // 190: pillarbox.osd.v1.Peer.HasChunks:output_type -> pillarbox.osd.v1.Answers
+	96,  // 191: pillarbox.osd.v1.Peer.HeldShards:output_type -> pillarbox.osd.v1.Shards
+	98,  // 192: pillarbox.osd.v1.Peer.FetchChunk:output_type -> pillarbox.osd.v1.FetchChunkResponse
+	5,   // 193: pillarbox.osd.v1.Peer.DropChunks:output_type -> pillarbox.osd.v1.Done
+	97,  // 194: pillarbox.osd.v1.Peer.WantedChunks:output_type -> pillarbox.osd.v1.Answers
+	97,  // 195: pillarbox.osd.v1.Peer.Leftovers:output_type -> pillarbox.osd.v1.Answers
+	99,  // 196: pillarbox.osd.v1.Peer.Members:output_type -> pillarbox.osd.v1.MembersResponse
+	125, // 197: pillarbox.osd.v1.Peer.Claims:output_type -> pillarbox.osd.v1.ClaimList
+	104, // 198: pillarbox.osd.v1.Peer.PullGroup:output_type -> pillarbox.osd.v1.GroupPieces
+	109, // 199: pillarbox.osd.v1.Peer.Snapshot:output_type -> pillarbox.osd.v1.SnapshotResponse
+	101, // 200: pillarbox.osd.v1.Peer.Digest:output_type -> pillarbox.osd.v1.DigestResponse
+	5,   // 201: pillarbox.osd.v1.Peer.Replace:output_type -> pillarbox.osd.v1.Done
+	5,   // 202: pillarbox.osd.v1.Peer.Advance:output_type -> pillarbox.osd.v1.Done
+	115, // 203: pillarbox.osd.v1.Peer.Raft:output_type -> pillarbox.osd.v1.Beat
+	109, // 204: pillarbox.osd.v1.Follower.Snapshot:output_type -> pillarbox.osd.v1.SnapshotResponse
+	1,   // 205: pillarbox.osd.v1.Admin.Scrub:output_type -> pillarbox.osd.v1.Scrubbed
+	155, // [155:206] is the sub-list for method output_type
+	104, // [104:155] is the sub-list for method input_type
 	104, // [104:104] is the sub-list for extension type_name
 	104, // [104:104] is the sub-list for extension extendee
 	0,   // [0:104] is the sub-list for field type_name
@@ -9410,7 +9553,7 @@ func file_osd_osdrpc_osdv1_osd_proto_init() {
 		(*Change_Pack)(nil),
 		(*Change_EmptyTrash)(nil),
 	}
-	file_osd_osdrpc_osdv1_osd_proto_msgTypes[105].OneofWrappers = []any{
+	file_osd_osdrpc_osdv1_osd_proto_msgTypes[107].OneofWrappers = []any{
 		(*SnapshotRequest_Open)(nil),
 		(*SnapshotRequest_Ranges)(nil),
 		(*SnapshotRequest_Items)(nil),
@@ -9426,7 +9569,7 @@ func file_osd_osdrpc_osdv1_osd_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_osd_osdrpc_osdv1_osd_proto_rawDesc), len(file_osd_osdrpc_osdv1_osd_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   130,
+			NumMessages:   132,
 			NumExtensions: 0,
 			NumServices:   4,
 		},

@@ -50,6 +50,7 @@ const (
 	OSD_Usage_FullMethodName        = "/pillarbox.osd.v1.OSD/Usage"
 	OSD_Quotas_FullMethodName       = "/pillarbox.osd.v1.OSD/Quotas"
 	OSD_Hold_FullMethodName         = "/pillarbox.osd.v1.OSD/Hold"
+	OSD_Resume_FullMethodName       = "/pillarbox.osd.v1.OSD/Resume"
 	OSD_Forget_FullMethodName       = "/pillarbox.osd.v1.OSD/Forget"
 	OSD_Release_FullMethodName      = "/pillarbox.osd.v1.OSD/Release"
 	OSD_Acquire_FullMethodName      = "/pillarbox.osd.v1.OSD/Acquire"
@@ -96,6 +97,7 @@ type OSDClient interface {
 	Quotas(ctx context.Context, in *InodeRequest, opts ...grpc.CallOption) (*QuotasResponse, error)
 	// Hold is made under the lease that the metadata names.
 	Hold(ctx context.Context, in *HoldRequest, opts ...grpc.CallOption) (*HoldResponse, error)
+	Resume(ctx context.Context, in *ResumeRequest, opts ...grpc.CallOption) (*ResumeResponse, error)
 	Forget(ctx context.Context, in *ForgetRequest, opts ...grpc.CallOption) (*Done, error)
 	Release(ctx context.Context, in *ReleaseRequest, opts ...grpc.CallOption) (*Done, error)
 	Acquire(ctx context.Context, in *AcquireRequest, opts ...grpc.CallOption) (*Grant, error)
@@ -387,6 +389,16 @@ func (c *oSDClient) Hold(ctx context.Context, in *HoldRequest, opts ...grpc.Call
 	return out, nil
 }
 
+func (c *oSDClient) Resume(ctx context.Context, in *ResumeRequest, opts ...grpc.CallOption) (*ResumeResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ResumeResponse)
+	err := c.cc.Invoke(ctx, OSD_Resume_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *oSDClient) Forget(ctx context.Context, in *ForgetRequest, opts ...grpc.CallOption) (*Done, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(Done)
@@ -515,6 +527,7 @@ type OSDServer interface {
 	Quotas(context.Context, *InodeRequest) (*QuotasResponse, error)
 	// Hold is made under the lease that the metadata names.
 	Hold(context.Context, *HoldRequest) (*HoldResponse, error)
+	Resume(context.Context, *ResumeRequest) (*ResumeResponse, error)
 	Forget(context.Context, *ForgetRequest) (*Done, error)
 	Release(context.Context, *ReleaseRequest) (*Done, error)
 	Acquire(context.Context, *AcquireRequest) (*Grant, error)
@@ -614,6 +627,9 @@ func (UnimplementedOSDServer) Quotas(context.Context, *InodeRequest) (*QuotasRes
 }
 func (UnimplementedOSDServer) Hold(context.Context, *HoldRequest) (*HoldResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Hold not implemented")
+}
+func (UnimplementedOSDServer) Resume(context.Context, *ResumeRequest) (*ResumeResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method Resume not implemented")
 }
 func (UnimplementedOSDServer) Forget(context.Context, *ForgetRequest) (*Done, error) {
 	return nil, status.Error(codes.Unimplemented, "method Forget not implemented")
@@ -1121,6 +1137,24 @@ func _OSD_Hold_Handler(srv interface{}, ctx context.Context, dec func(interface{
 	return interceptor(ctx, in, info, handler)
 }
 
+func _OSD_Resume_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ResumeRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(OSDServer).Resume(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: OSD_Resume_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(OSDServer).Resume(ctx, req.(*ResumeRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _OSD_Forget_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(ForgetRequest)
 	if err := dec(in); err != nil {
@@ -1353,6 +1387,10 @@ var OSD_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Hold",
 			Handler:    _OSD_Hold_Handler,
+		},
+		{
+			MethodName: "Resume",
+			Handler:    _OSD_Resume_Handler,
 		},
 		{
 			MethodName: "Forget",

@@ -1,7 +1,7 @@
 package lease
 
 // Pin ties a change to the lease under which its data was written or its lock was held. A lease
-// is identified by its generation in its placement group. The zero Pin ties a change to none.
+// is identified by its generation in the volume. The zero Pin ties a change to none.
 type Pin struct {
 	generation uint64
 	set        bool
@@ -18,5 +18,5 @@ func (p Pin) Or(generation uint64) Pin {
 	return PinTo(generation)
 }
 
-// Expired reports whether the pinned lease has ended, given the group's current generation.
+// Expired reports whether the pinned lease has ended, given the volume's current generation.
 func (p Pin) Expired(current uint64) bool { return p.set && p.generation != current }

@@ -7,7 +7,7 @@ import (
 	"pillarbox/objstore"
 )
 
-// Trust is how long the client relies on a lease after a renewal. The OSD honors it for longer.
+// Trust is how long the client relies on a long lease after a renewal. The OSD honors it for longer.
 const Trust = objstore.LeaseTime * 8 / 10
 
 // origin is the zero of a Stream's times, which must not jump with the wall clock.
@@ -23,7 +23,10 @@ type Stream struct {
 }
 
 // Renew extends the lease, because the OSD has received a heartbeat that was sent at the given time.
-func (s *Stream) Renew(sent time.Time) { s.expiry.Store(int64(sent.Sub(origin) + Trust)) }
+func (s *Stream) Renew(sent time.Time) { s.SetExpiry(sent.Add(Trust)) }
+
+// SetExpiry sets the end of the lease.
+func (s *Stream) SetExpiry(t time.Time) { s.expiry.Store(int64(t.Sub(origin))) }
 
 // Live reports whether the OSD still sends an invalidation before any change becomes visible.
 func (s *Stream) Live() bool { return !s.Ended() && int64(time.Since(origin)) < s.expiry.Load() }

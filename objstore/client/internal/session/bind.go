@@ -3,6 +3,7 @@ package session
 import (
 	"context"
 
+	"pillarbox/internal/core/wait"
 	"pillarbox/objstore"
 )
 
@@ -74,6 +75,7 @@ func (m *Manager) Confirm(b Binding) {
 		return
 	}
 	g.used = true
+	wait.Kick(m.streamsChanged)
 	if g.stream != b.stream || b.stream.Ended() || b.stream.stale[b.pg] > 0 {
 		m.ReclaimLater(b.pg)
 	}

@@ -37,6 +37,10 @@ type Router interface {
 	View() *routing.View
 	// FindLeader calls Bind with a group's OSDs until it succeeds for the leader.
 	FindLeader(ctx context.Context, pg uint32) error
+	// OSD returns an OSD of the map, if it grants leases.
+	OSD(id int) (OSD, bool)
+	// SetLeader directs a group's requests to an OSD, including those that wait for another.
+	SetLeader(pg uint32, osd int)
 	// InheritLeader notes that a new group begins with the leader of its parent.
 	InheritLeader(parent, child uint32)
 	// Forget asks a group's leader to stop sending invalidations for some volumes.
@@ -53,18 +57,24 @@ type OSD interface {
 	Replay(ctx context.Context, t Token, pg uint32) error
 	// Reclaim reports the volumes in use and the locks. It returns false if the OSD has no valid lease for the session.
 	Reclaim(ctx context.Context, t Token, pg uint32, vols []objstore.VolumeID, held []locks.Held) (valid bool, err error)
+	// Resume restores an expired lease for some volumes, or returns those that other clients have needed.
+	Resume(ctx context.Context, t Token, pg uint32, vols []objstore.VolumeID) (conflicts []objstore.VolumeID, err error)
 }
 
 // Handlers receive the messages of a stream, one at a time.
 type Handlers struct {
 	Opened     func(streamID uint64)
 	Heartbeat  func(sent time.Time)                                               // the OSD has received the heartbeat sent then
+	Renewed    func(until time.Time)                                              // replaces Heartbeat for a short lease
+	Elected    func(pgs []uint32)                                                 // the OSD has become the leader of these groups
 	Notify     func(n objstore.Push, ack func(objstore.Ack))                      // ack may be called later
 	Recall     func(v objstore.VolumeID, number uint64, reply func([]locks.Held)) // reply may be called later
 	LeaderLost func(pgs []uint32)                                                 // the OSD no longer leads these groups
 
 	// Session ends when the OSD should end the session, and not only the stream.
 	Session context.Context
+	// Process ends when the session moves to another process.
+	Process context.Context
 }
 
 // Cache is the client's metadata cache.
@@ -93,7 +103,7 @@ type Queue interface {
 	BeginRecall(objstore.VolumeID)
 	Revoke(objstore.VolumeID)
 	Flush(context.Context, objstore.VolumeID) error
-	Discard(pg uint32)
+	Discard(pg uint32, in Selector)
 	Split(pg uint32, divide func() (child uint32))
 }
 

@@ -29,8 +29,11 @@
 // # Fencing
 //
 // If step 4 finds that the lease has expired, other clients may have changed the volumes. The
-// Manager then drops the locks, the uncommitted changes and the Watcher's buffered writes. Only
-// afterwards does it advance the group's Generation. A change that is pinned to an earlier
+// Manager asks the leader to resume the lease, and learns which volumes other clients have needed.
+// It fences those, and repeats the reclaim. If the leader cannot tell, it fences all volumes.
+//
+// A fence drops the locks, the uncommitted changes and the Watcher's buffered writes. Only
+// afterwards does it advance the volume's Generation. A change that is pinned to an earlier
 // generation fails with Fenced (see lease.Pin).
 //
 // # Splits
@@ -52,6 +55,6 @@
 // Under Manager.mu, the Manager calls only Config.Go and Cache.SetEnabled. The mutex of the
 // activity table is a leaf.
 //
-// Each stream has one goroutine, and one more finds idle volumes. Each recall, release, split
-// and background reclaim runs in its own.
+// Each stream has one goroutine, one more finds idle volumes, and one opens streams to followers.
+// Each recall, release, split and background reclaim runs in its own.
 package session

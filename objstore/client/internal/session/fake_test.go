@@ -37,6 +37,7 @@ type world struct {
 	locked   bool // the client holds a lock
 	turn     uint64
 	volumes  []objstore.VolumeID // in use
+	needed   []objstore.VolumeID // by other clients, since the lease expired
 	idle     []objstore.VolumeID
 	handlers map[int]Handlers
 	hangUp   chan struct{} // ends one stream
@@ -168,7 +169,19 @@ func (o fakeOSD) Reclaim(context.Context, Token, uint32, []objstore.VolumeID, []
 	return !get(o.w, &o.w.expired), o.w.step("reclaim")
 }
 
+func (o fakeOSD) Resume(_ context.Context, _ Token, _ uint32, vols []objstore.VolumeID) ([]objstore.VolumeID, error) {
+	if err := o.w.step("resume"); err != nil {
+		return nil, err
+	}
+	conflicts := slices.DeleteFunc(vols, func(v objstore.VolumeID) bool { return !slices.Contains(get(o.w, &o.w.needed), v) })
+	set(o.w, &o.w.expired, len(conflicts) > 0)
+	return conflicts, nil
+}
+
 type fakeRouter struct{ w *world }
+
+func (r fakeRouter) OSD(id int) (OSD, bool)      { return fakeOSD{r.w, id}, true }
+func (r fakeRouter) SetLeader(_ uint32, osd int) { set(r.w, &r.w.leader, osd) }
 
 func (r fakeRouter) View() *routing.View          { return get(r.w, &r.w.view) }
 func (r fakeRouter) InheritLeader(uint32, uint32) {}
@@ -221,7 +234,7 @@ func (fakeQueue) Delegation(objstore.VolumeID) uint64              { return 0 }
 func (fakeQueue) Split(_ uint32, divide func() uint32)             { divide() }
 func (q fakeQueue) BeginRecall(objstore.VolumeID)                  { q.w.note("begin recall") }
 func (q fakeQueue) Revoke(objstore.VolumeID)                       { q.w.note("revoke") }
-func (q fakeQueue) Discard(uint32)                                 { q.w.note("discard changes") }
+func (q fakeQueue) Discard(uint32, Selector)                       { q.w.note("discard changes") }
 func (q fakeQueue) Flush(context.Context, objstore.VolumeID) error { return q.w.step("flush") }
 
 type fakeWatcher struct{ w *world }

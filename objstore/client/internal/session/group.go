@@ -1,12 +1,18 @@
 package session
 
-import "pillarbox/objstore/client/internal/lease"
+import (
+	"pillarbox/objstore"
+	"pillarbox/objstore/client/internal/lease"
+)
 
 // group is the lease in one placement group. Manager.mu guards its fields.
 type group struct {
 	stream     *stream // to which the lease is bound; nil before the first request
 	used       bool    // a request has succeeded, so the client may depend on the lease
-	generation uint64  // how often a used lease has expired
+	generation uint64  // advances when a used lease has expired
+
+	// resumed has the earlier generations of the volumes that survived the last expiry. It is never modified.
+	resumed map[objstore.VolumeID]uint64
 
 	reclaimLock chan struct{} // held during a reclaim or a split; a channel, so that a wait can be cancelled
 }
@@ -45,8 +51,22 @@ func (m *Manager) liveStream(pg uint32) *stream {
 	return g.stream
 }
 
-// Generation returns the generation of a group's lease. It advances when the lease is found expired.
-func (m *Manager) Generation(pg uint32) uint64 {
+// Generation returns the generation of a volume's lease. It advances when the volume is fenced.
+func (m *Manager) Generation(v objstore.VolumeID) uint64 {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	g := m.groups[m.Group(v)]
+	if g == nil {
+		return 0
+	}
+	if generation, ok := g.resumed[v]; ok {
+		return generation
+	}
+	return g.generation
+}
+
+// GroupGeneration advances whenever a group's lease is found expired.
+func (m *Manager) GroupGeneration(pg uint32) uint64 {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if g := m.groups[pg]; g != nil {

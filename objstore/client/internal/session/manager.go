@@ -5,6 +5,7 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"pillarbox/objstore"
 )
@@ -18,6 +19,10 @@ type Manager struct {
 	disconnect context.CancelFunc
 	active     context.Context // see Handlers.Session
 	end        context.CancelFunc
+	owned      context.Context // see Handlers.Process
+	handOver   context.CancelFunc
+
+	streamsChanged chan struct{} // wakes connectFollowers
 
 	layout   atomic.Pointer[layout] // changes only under mu
 	activity activityTable
@@ -37,6 +42,8 @@ func New(life, network context.Context, cfg Config) *Manager {
 	m := &Manager{cfg: cfg, life: life, streams: map[int]*stream{}, groups: map[uint32]*group{}, endLogged: map[int]bool{}}
 	m.connected, m.disconnect = context.WithCancel(network)
 	m.active, m.end = context.WithCancel(context.WithoutCancel(life))
+	m.owned, m.handOver = context.WithCancel(context.WithoutCancel(life))
+	m.streamsChanged = make(chan struct{}, 1)
 	m.layout.Store(layoutOf(cfg.Meta))
 	return m
 }
@@ -44,8 +51,14 @@ func New(life, network context.Context, cfg Config) *Manager {
 // End ends the session on all OSDs, which then drop its leases and locks.
 func (m *Manager) End() { m.end() }
 
+// handoverTime is how long Disconnect leaves the streams open, so that the OSDs learn of the handover.
+const handoverTime = 100 * time.Millisecond
+
 // Disconnect closes the streams, but leaves the leases and locks to another process.
-func (m *Manager) Disconnect() { m.disconnect() }
+func (m *Manager) Disconnect() {
+	m.handOver()
+	time.AfterFunc(handoverTime, m.disconnect)
+}
 
 // SetWatcher enables leases and caching for the following requests. A nil Watcher disables them.
 func (m *Manager) SetWatcher(w Watcher) {
@@ -55,6 +68,7 @@ func (m *Manager) SetWatcher(w Watcher) {
 	m.cfg.Cache.SetEnabled(w != nil)
 	if w != nil {
 		m.cfg.Go(func() { m.forgetIdle(w) })
+		m.cfg.Go(m.connectFollowers)
 	}
 }
 

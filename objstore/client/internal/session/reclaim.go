@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 
+	"pillarbox/internal/core/wait"
 	"pillarbox/objstore"
 )
 
@@ -54,18 +55,21 @@ func (m *Manager) reclaim(ctx context.Context, pg uint32, s *stream, osd OSD, w 
 
 	in := func(v objstore.VolumeID) bool { return m.Group(v) == pg }
 	valid, err := m.report(ctx, pg, in, s, osd, w)
+	for err == nil && used && !valid {
+		var resumed bool
+		if resumed, err = m.resume(ctx, pg, in, s, osd, w); !resumed {
+			break
+		}
+		valid, err = m.report(ctx, pg, in, s, osd, w)
+	}
 	if err != nil {
 		return err
 	}
-	expired := used && !valid
-	if expired {
-		m.fence(pg, in, s.osd, w)
+	if used && !valid {
+		m.expire(pg, in, s.osd, w)
 	}
 
 	m.mu.Lock()
-	if expired {
-		g.generation++ // only now, when the uncommitted changes are gone
-	}
 	if !valid {
 		g.used = false
 	}
@@ -76,6 +80,7 @@ func (m *Manager) reclaim(ctx context.Context, pg uint32, s *stream, osd OSD, w 
 	m.mu.Unlock()
 	m.cfg.Cache.InvalidateFunc(in) // of entries that were cached under the previous stream
 	w.Interrupted(in)
+	wait.Kick(m.streamsChanged)
 	return nil
 }
 
@@ -107,16 +112,4 @@ func (m *Manager) report(ctx context.Context, pg uint32, in Selector, s *stream,
 		}
 		reported = len(vols)
 	}
-}
-
-// fence discards everything that depended on a group's expired lease.
-func (m *Manager) fence(pg uint32, in Selector, osd int, w Watcher) {
-	if len(w.Volumes(in)) > 0 { // a request about no volume, such as a probe, takes no lease
-		m.expiries.Add(1)
-		m.cfg.Log.Warn("the lease expired; discarding uncommitted changes", "pg", pg, "osd", osd)
-	}
-	m.cfg.Locks.Expire(in)
-	m.cfg.Queue.Discard(pg)
-	w.Invalidate(in, true) // it asks which files have lost locks
-	m.cfg.Locks.ClearLost(in)
 }

@@ -115,8 +115,8 @@ func TestSplitReclaimsInBothGroups(t *testing.T) {
 		w.FollowSplits(m.Meta())
 		w.expectCount("reclaim", 2)
 		for pg := range uint32(2) {
-			if w.Stream(pg) == nil || w.Generation(pg) != 1 || w.request(pg).Splits != 1 {
-				t.Errorf("group %d: stream %p, generation %d, %+v", pg, w.Stream(pg), w.Generation(pg), w.request(pg))
+			if w.Stream(pg) == nil || w.GroupGeneration(pg) != 1 || w.request(pg).Splits != 1 {
+				t.Errorf("group %d: stream %p, generation %d, %+v", pg, w.Stream(pg), w.GroupGeneration(pg), w.request(pg))
 			}
 		}
 		for v := range objstore.VolumeID(100) {

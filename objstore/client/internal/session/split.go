@@ -63,7 +63,7 @@ func (m *Manager) divide(pg uint32) (leased bool) {
 
 	m.mu.Lock()
 	parent, child := m.group(pg), m.group(childPG)
-	child.stream, child.used, child.generation = parent.stream, parent.used, parent.generation
+	child.stream, child.used, child.generation, child.resumed = parent.stream, parent.used, parent.generation, parent.resumed
 	if leased = parent.stream != nil; leased {
 		parent.stream.stale[pg]++
 		parent.stream.stale[childPG]++

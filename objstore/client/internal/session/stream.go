@@ -26,6 +26,7 @@ type stream struct {
 	// so that a reclaim notices a new one. Manager.mu guards it.
 	stale map[uint32]int
 
+	short     atomic.Bool // the OSD grants a short lease
 	noRelease atomic.Bool // the OSD is of a release that has no observers
 }
 
@@ -33,19 +34,27 @@ func newStream(osd int) *stream {
 	return &stream{osd: osd, ready: make(chan struct{}), stale: map[uint32]int{}}
 }
 
-// openStream returns the stream from an OSD, and opens it if necessary.
-func (m *Manager) openStream(ctx context.Context, id int, osd OSD) (*stream, error) {
+// startStream returns the stream from an OSD, which may still be opening, or nil if the client is closed.
+func (m *Manager) startStream(id int, osd OSD) *stream {
 	m.mu.Lock()
+	defer m.mu.Unlock()
 	s := m.streams[id]
 	if s == nil {
 		s = newStream(id)
 		if !m.cfg.Go(func() { m.runStream(s, osd) }) {
-			m.mu.Unlock()
-			return nil, routing.ErrClosed
+			return nil
 		}
 		m.streams[id] = s
 	}
-	m.mu.Unlock()
+	return s
+}
+
+// openStream returns the stream from an OSD, and opens it if necessary.
+func (m *Manager) openStream(ctx context.Context, id int, osd OSD) (*stream, error) {
+	s := m.startStream(id, osd)
+	if s == nil {
+		return nil, routing.ErrClosed
+	}
 	if err := wait.For(ctx, s.ready); err != nil {
 		return nil, fmt.Errorf("%w: %w", objstore.Unavailable, err)
 	}
@@ -62,6 +71,7 @@ func (m *Manager) runStream(s *stream, osd OSD) {
 	s.Renew(time.Now())
 	err := osd.Subscribe(m.connected, m.cfg.ID, Handlers{
 		Session: m.active,
+		Process: m.owned,
 		Opened: func(id uint64) {
 			m.mu.Lock()
 			delete(m.endLogged, s.osd)
@@ -69,6 +79,11 @@ func (m *Manager) runStream(s *stream, osd OSD) {
 			s.id = id
 			ready()
 		},
+		Renewed: func(until time.Time) {
+			s.short.Store(true)
+			s.SetExpiry(until)
+		},
+		Elected:   func(pgs []uint32) { m.leaderAnnounced(s, pgs) },
 		Heartbeat: s.Renew,
 		Notify:    func(n objstore.Push, ack func(objstore.Ack)) { m.notify(s, w, n, ack) },
 		Recall: func(v objstore.VolumeID, number uint64, reply func([]locks.Held)) {
@@ -84,6 +99,7 @@ func (m *Manager) runStream(s *stream, osd OSD) {
 	if !logged { // every retry of an operation opens another stream
 		m.cfg.Log.Info("the stream with an OSD has ended", "osd", s.osd, "err", err)
 	}
+	wait.Kick(m.streamsChanged)
 	m.interrupt(w, pgs)
 	slices.Sort(pgs)
 	m.ReclaimLater(pgs...)

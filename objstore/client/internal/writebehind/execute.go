@@ -20,7 +20,7 @@ func (q *Queue) Execute(ctx context.Context, ch objstore.Change, level objstore.
 	session, id := q.cfg.Session, ch.Volume()
 	pg := session.Group(id)
 	stream := session.Stream(pg)
-	if stream == nil || !Local(ch, level) || pin.Expired(session.Generation(pg)) {
+	if stream == nil || !Local(ch, level) || pin.Expired(session.Generation(id)) {
 		return objstore.Result{}, false, nil
 	}
 	q.mu.Lock()

@@ -74,13 +74,13 @@ func (q *Queue) markReceived(g *group, pos uint64) {
 	g.release(nil, func(w *waiter) bool { return w.until == ordered && w.pos <= pos })
 }
 
-// retire removes the first n changes, as committed or lost. It needs mu.
-func (q *Queue) retire(g *group, n int, state changeState) {
+// retire removes the first n changes, which are committed. It needs mu.
+func (q *Queue) retire(g *group, n int) {
 	if n == 0 {
 		return
 	}
 	for _, c := range g.changes[:n] {
-		q.move(g, c, state)
+		q.move(g, c, committed)
 	}
 	pos := g.changes[n-1].pos
 	g.unsent = slices.Delete(g.unsent, 0, countUpTo(g.unsent, pos))

@@ -2,6 +2,7 @@ package writebehind
 
 import (
 	"fmt"
+	"slices"
 	"time"
 
 	"pillarbox/internal/core/rare"
@@ -27,19 +28,23 @@ func (q *Queue) countLoss(c *change) {
 	q.losses[vol] = Loss{Times: q.losses[vol].Times + 1, Last: time.Now()}
 }
 
-// Discard drops a group's uncommitted changes after its lease has expired. Waiting callers
-// receive Fenced.
-func (q *Queue) Discard(pg uint32) {
+// Discard drops the uncommitted changes of some volumes of a group, after their lease has
+// expired. Waiting callers receive Fenced.
+func (q *Queue) Discard(pg uint32, in func(objstore.VolumeID) bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	g := q.group(pg)
-	n := len(g.changes)
-	for _, c := range g.changes {
+	selected := func(c *change) bool { return in(c.op.Volume()) }
+	var dropped []*change
+	g.changes, dropped = partition(g.changes, selected)
+	g.unsent = slices.DeleteFunc(g.unsent, selected)
+	for _, c := range dropped {
 		q.countLoss(c)
+		q.move(g, c, lost)
 	}
-	g.release(fmt.Errorf("the lease expired before the change was committed: %w", objstore.Fenced), everyWaiter)
-	q.retire(g, n, lost)
-	if n > 0 {
+	g.release(fmt.Errorf("the lease expired before the change was committed: %w", objstore.Fenced), func(w *waiter) bool { return in(w.vol) })
+	g.retargetWaiters()
+	if n := len(dropped); n > 0 {
 		rare.Hit(rare.ChangesDiscarded)
 		q.cfg.Log.Error("uncommitted changes were lost", "pg", pg, "changes", n)
 	}

@@ -118,8 +118,8 @@ func (m *model) Turn(pg uint32) uint64 { return locked(m, func() uint64 { return
 func (m *model) Stream(pg uint32) *lease.Stream {
 	return locked(m, func() *lease.Stream { return m.groups[pg].stream })
 }
-func (m *model) Generation(uint32) uint64     { return 0 }
-func (m *model) Invalidate(objstore.VolumeID) {}
+func (m *model) Generation(objstore.VolumeID) uint64 { return 0 }
+func (m *model) Invalidate(objstore.VolumeID)        {}
 
 func (m *model) Execute(_ *lease.Stream, nextID uint64, ch objstore.Change, _ int64) (f volume.Foreseen, _ error) {
 	if m.intN(8) == 0 {
@@ -187,7 +187,7 @@ func (m *model) reclaim(ctx context.Context, pg uint32) (leased context.Context,
 		err = locked(m, func() error { return m.admit(leased, pg, true) })
 	}
 	if errors.Is(err, objstore.Fenced) {
-		m.q.Discard(pg)
+		m.q.Discard(pg, func(objstore.VolumeID) bool { return true })
 		m.do(func() { g.expired, g.fences = false, g.fences+1 })
 	} else if err != nil {
 		return nil, err

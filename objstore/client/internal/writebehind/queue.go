@@ -20,8 +20,8 @@ type Session interface {
 	Turn(pg uint32) uint64
 	// Stream returns the live stream of a group's leader, or nil.
 	Stream(pg uint32) *lease.Stream
-	// Generation returns the generation of a group's lease; see lease.Pin.
-	Generation(pg uint32) uint64
+	// Generation returns the generation of a volume's lease; see lease.Pin.
+	Generation(objstore.VolumeID) uint64
 }
 
 // Cache is the client's metadata cache. The Queue calls it with its mutex held.

@@ -100,7 +100,7 @@ func (r *Request) Record(res objstore.Result) error {
 		for sameTurn && n < len(g.changes) && g.changes[n].index <= res.Index {
 			n++
 		}
-		q.retire(g, n, committed)
+		q.retire(g, n)
 		return nil
 	}
 	if !sameTurn {

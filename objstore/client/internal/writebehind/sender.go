@@ -135,7 +135,7 @@ func (q *Queue) dispatch(g *group, commit, awaited bool) error {
 			g.commitRequested = 0
 			g.release(err, everyWaiter)
 		} else if commit {
-			q.retire(g, countUpTo(g.changes, upTo), committed)
+			q.retire(g, countUpTo(g.changes, upTo))
 		}
 		q.mu.Unlock()
 		report(err)
