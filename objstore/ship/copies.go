@@ -6,6 +6,7 @@ import (
 	"maps"
 	"time"
 
+	"pillarbox/internal/core/wait"
 	"pillarbox/objstore"
 	"pillarbox/objstore/volume"
 )
@@ -102,6 +103,9 @@ func (c *copier) report(failures copyFailures) {
 // advance extends a record by the changes that were made until now.
 func (s *Shipper) advance(ctx context.Context, rec *record) error {
 	if err := s.copier.catchUp(ctx); err != nil {
+		if wait.Closed(s.ending) { // the source has stopped, so the record waits for the next start
+			return err
+		}
 		s.log.Debug("cannot read the newest changes", "err", err) // the log has some of them
 	}
 	deltas := []volume.Delta{rec.delta}

@@ -25,6 +25,8 @@ type pooledStore struct {
 	files  int
 	reads  int
 	onRead func() // runs once, before the next chunk is read
+
+	catchUpErr error
 }
 
 func newPooledStore(t *testing.T) *pooledStore {
@@ -83,8 +85,12 @@ func (p *pooledStore) failWrites(fn func(name string) error) {
 	p.store.fail = fn
 }
 
-func (p *pooledStore) OnOSDs(objstore.ChunkID) bool  { return true }
-func (p *pooledStore) CatchUp(context.Context) error { return nil }
+func (p *pooledStore) OnOSDs(objstore.ChunkID) bool { return true }
+func (p *pooledStore) CatchUp(context.Context) error {
+	p.src.mu.Lock()
+	defer p.src.mu.Unlock()
+	return p.catchUpErr
+}
 
 func (p *pooledStore) References(id objstore.ChunkID) (bool, error) {
 	p.src.mu.Lock()
@@ -194,6 +200,18 @@ func TestChunksDeletedBeforeTheirCopy(t *testing.T) {
 		p.want(CopiesComplete, 0, 1)
 		p.end()
 		p.wantHonest(true)
+	})
+}
+
+func TestStopShipsNoChangeWithoutItsChunk(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := newPooledStore(t)
+		p.catchUpErr = objstore.Unavailable
+		first := p.add()
+		p.begin(true, 0)
+		p.setChunk(p.rewrite(first), nil) // by a change that the source will not receive
+		p.end()
+		p.want(CopiesComplete, 0, 1)
 	})
 }
 
