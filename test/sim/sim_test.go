@@ -37,14 +37,15 @@ var (
 // fixedSeeds run in 'make test'.
 var fixedSeeds = []uint64{
 	1, 2, 3, 4, 5, 6,
-	84,   // a former member of a group survives beside a current one
-	112,  // an OSD's data device goes back
-	308,  // a site with a standby goes back
-	1092, // a returned disk has a shorter log than the survivor that is rescued with it
-	3171, // a returned disk lacks the root's group
-	5278, // a group other than the root's loses held mail that a backup has
-	5467, // an OSD's database device goes back, and its peer is stale
-	5495, // only the root's group goes back, under a hold and with a standby
+	84,    // a former member of a group survives beside a current one
+	112,   // an OSD's data device goes back
+	308,   // a site with a standby goes back
+	1092,  // a returned disk has a shorter log than the survivor that is rescued with it
+	3171,  // a returned disk lacks the root's group
+	5278,  // a group other than the root's loses held mail that a backup has
+	5467,  // an OSD's database device goes back, and its peer is stale
+	5495,  // only the root's group goes back, under a hold and with a standby
+	70091, // a group changes its disk on both servers, so only the witness remains
 }
 
 // rarePaths lists the paths that the fixed seeds must reach, one on each line.

@@ -36,8 +36,13 @@ func (g *Group) handingOver() bool {
 // mustYield reports whether the leader hands over without waiting for its next reconfigure, or
 // for clients to reclaim. Called with mu held.
 func (g *Group) mustYield(m *objstore.Map) bool {
-	self := m.OSD(g.set.store.ID())
-	return g.set.stopping.Load() || self != nil && (self.Witness || self.AvoidLeading) && g.set.ticks.Load() >= g.stays
+	return g.set.stopping.Load() || avoidsLeading(m, g.set.member()) && g.set.ticks.Load() >= g.stays
+}
+
+// avoidsLeading reports whether a member leads only if no other can.
+func avoidsLeading(m *objstore.Map, member uint64) bool {
+	o := m.OSD(osdID(member))
+	return o != nil && (o.Witness || o.AvoidLeading)
 }
 
 // successors lists the voters that may lead next, in the order of the map. Called with mu held.

@@ -425,8 +425,9 @@ func (g *Group) reconfigure(m *objstore.Map) {
 	if !slices.Contains(want, g.set.member()) && slices.ContainsFunc(cc.Changes, func(c *raftpb.ConfChangeSingle) bool {
 		return c.GetType() == raftpb.ConfChangeRemoveNode && c.GetNodeId() == g.set.member()
 	}) {
-		// The leader leaves last. If possible, a remaining voter makes the change.
-		if g.handOver(m, slices.DeleteFunc(slices.Clone(want), func(id uint64) bool { return !slices.Contains(voters, id) })) {
+		// The leader leaves last. If possible, a remaining voter makes the change. One that
+		// avoids leading would hand the group straight back.
+		if g.handOver(m, slices.DeleteFunc(slices.Clone(want), func(id uint64) bool { return !slices.Contains(voters, id) || avoidsLeading(m, id) })) {
 			return
 		}
 	}
@@ -500,7 +501,7 @@ func (g *Group) handOver(m *objstore.Map, want []uint64) bool {
 func (g *Group) nextLeader(m *objstore.Map, want []uint64) uint64 {
 	var preferred, avoided []uint64
 	for _, id := range want {
-		if o := m.OSD(osdID(id)); o != nil && (o.AvoidLeading || o.Witness) {
+		if avoidsLeading(m, id) {
 			avoided = append(avoided, id)
 		} else {
 			preferred = append(preferred, id)
