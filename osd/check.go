@@ -17,7 +17,11 @@ func (o *OSD) Check(ctx context.Context, opt CheckOptions) (*CheckReport, error)
 			return nil, ctx.Err()
 		}
 	}
-	return o.checks.Check(ctx, opt)
+	report, err := o.checks.Check(ctx, opt)
+	if err == nil && opt.Repair {
+		err = o.scrubber.SaveDamage()
+	}
+	return report, err
 }
 
 // LocalTree returns the directories of an OSD that has every placement group.

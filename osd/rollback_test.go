@@ -16,6 +16,7 @@ import (
 
 	"pillarbox/internal/core/dbdir"
 	"pillarbox/objstore"
+	"pillarbox/test/harness"
 )
 
 // twoDevices is an OSD with a db-dir and three messages, one half of which will go back.
@@ -162,6 +163,7 @@ func TestSalvageAfterRollback(t *testing.T) {
 			if len(missing) != 4 {
 				d.Fatalf("want 4 missing bodies: %v", missing)
 			}
+			harness.Eventually(d, "health has the 4 files without a read", func() bool { return len(d.o.Stats().Damaged) == 4 })
 			for name, parent := range map[string]objstore.Ino{"3": d.inbox, "4": d.inbox, "5": d.inbox, "large": objstore.VolumeRoot(objstore.RootVolume)} {
 				apply(d, d.o, objstore.Remove{Parent: parent, Name: name}, objstore.Committed)
 			}

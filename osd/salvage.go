@@ -38,7 +38,7 @@ func Salvage(ctx context.Context, opt Options, check CheckOptions, damage error)
 		report.Quarantine = quarantine
 		err = fsck.AppendReport(filepath.Join(quarantine, "report.txt"), report)
 	}
-	if err = errors.Join(err, o.Close()); err != nil {
+	if err = errors.Join(err, o.scrubber.SaveDamage(), o.Close()); err != nil {
 		return nil, err
 	}
 	return report, engine.FinishSalvage(opt.Dir)

@@ -86,6 +86,9 @@ func (s *Scrubber) RetryRepairs(ctx context.Context, match func(objstore.ChunkID
 // Report records that a read found a chunk damaged or missing. It does not block.
 func (s *Scrubber) Report(id objstore.ChunkID) { s.damage.add(id) }
 
+// SaveDamage makes the reported damage durable, without waiting for RunRepairs.
+func (s *Scrubber) SaveDamage() error { return s.damage.save() }
+
 // Recovered records that a chunk was stored again. If it is listed, the next review checks it. It does not block.
 func (s *Scrubber) Recovered(id objstore.ChunkID) {
 	l := s.damage

@@ -227,7 +227,7 @@ func (c *checker) chunk(v volume.View, vol objstore.VolumeID, id objstore.ChunkI
 	}
 	switch {
 	case errors.Is(err, objstore.NotFound), errors.Is(err, objstore.Stale):
-		c.problem(CheckProblem{Volume: vol, Kind: ChunkMissing, Ino: id.Ino, Detail: "chunk " + id.String() + " is nowhere"})
+		c.unreadable(id, CheckProblem{Volume: vol, Kind: ChunkMissing, Ino: id.Ino, Detail: "chunk " + id.String() + " is nowhere"})
 		return nil
 	case err != nil:
 		return err
@@ -235,11 +235,18 @@ func (c *checker) chunk(v volume.View, vol objstore.VolumeID, id objstore.ChunkI
 		return nil
 	}
 	if err := c.st.eng.ReadChunk(loc, id, 0, make([]byte, loc.Len)); errors.Is(err, objstore.Corrupt) {
-		c.problem(CheckProblem{Volume: vol, Kind: ChunkDamaged, Ino: id.Ino, Detail: err.Error()})
+		c.unreadable(id, CheckProblem{Volume: vol, Kind: ChunkDamaged, Ino: id.Ino, Detail: err.Error()})
 	} else if err != nil {
 		return err
 	}
 	return nil
+}
+
+// unreadable reports a chunk. A repair also lists it for health.
+func (c *checker) unreadable(id objstore.ChunkID, p CheckProblem) {
+	if c.problem(p); c.opt.Repair {
+		c.st.eng.ReportDamage(id)
+	}
 }
 
 // orphanChunks finds the chunks that no extent references.
