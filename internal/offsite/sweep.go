@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"time"
 
+	"golang.org/x/sync/errgroup"
+
 	"pillarbox/internal/core/rare"
 	"pillarbox/internal/core/siteapi"
 	"pillarbox/internal/core/wait"
@@ -39,28 +41,40 @@ func (d *Driver) Sweep(ctx context.Context, cm *objstore.Map, from, end objstore
 // SweepPast is Sweep, but calls unreadable for each group that it gives up on. If that returns
 // nil, the other groups continue. The calls may be concurrent.
 func (d *Driver) SweepPast(ctx context.Context, cm *objstore.Map, from, end objstore.VolumeID, visit Visitor, unreadable func(pg uint32, cause error) error) error {
-	return d.Each(ctx, GroupsOf(cm), func(ctx context.Context, pg uint32) error {
-		err := d.sweep(ctx, volumeRange{pg, cm.Meta().Stride(pg), from, end}, visit)
-		d.State(pg).Copied.Store(err == nil)
-		if ctx.Err() == nil && retryable(err) {
-			return unreadable(pg, err)
-		}
-		return err
-	})
+	tasks, ctx := errgroup.WithContext(ctx)
+	workers := make(chan struct{}, d.workers)
+	pause := func(ctx context.Context, delay time.Duration) error { // frees the worker, so that all failing groups wait at once
+		<-workers
+		defer func() { workers <- struct{}{} }()
+		return wait.Sleep(ctx, delay)
+	}
+	for _, pg := range GroupsOf(cm) {
+		workers <- struct{}{}
+		tasks.Go(func() error {
+			defer func() { <-workers }()
+			err := d.sweep(ctx, volumeRange{pg, cm.Meta().Stride(pg), from, end}, visit, pause)
+			d.State(pg).Copied.Store(err == nil)
+			if ctx.Err() == nil && retryable(err) {
+				return unreadable(pg, err)
+			}
+			return err
+		})
+	}
+	return tasks.Wait()
 }
 
 // SweepRoot visits the root volume.
 func (d *Driver) SweepRoot(ctx context.Context, visit Visitor) error {
-	return d.sweep(ctx, volumeRange{0, d.Map().Meta().Stride(0), objstore.RootVolume, objstore.RootVolume + 1}, visit)
+	return d.sweep(ctx, volumeRange{0, d.Map().Meta().Stride(0), objstore.RootVolume, objstore.RootVolume + 1}, visit, wait.Sleep)
 }
 
-func (d *Driver) sweep(ctx context.Context, r volumeRange, visit Visitor) error {
+func (d *Driver) sweep(ctx context.Context, r volumeRange, visit Visitor, pause func(context.Context, time.Duration) error) error {
 	var failures Failures
 	for r.from < r.end {
 		cm, from := d.Map(), r.from
 		if cm.Meta().Stride(r.pg) > r.stride { // continue in the groups into which it has split
 			for pg := r.pg; pg < uint32(cm.Meta().PGs); pg += r.stride {
-				if err := d.sweep(ctx, volumeRange{pg, cm.Meta().Stride(pg), r.from, r.end}, visit); err != nil {
+				if err := d.sweep(ctx, volumeRange{pg, cm.Meta().Stride(pg), r.from, r.end}, visit, pause); err != nil {
 					return err
 				}
 			}
@@ -84,7 +98,7 @@ func (d *Driver) sweep(ctx context.Context, r volumeRange, visit Visitor) error 
 		if failures.Stalled(d.GiveUp) {
 			return fmt.Errorf("copy placement group %d: %w; check 'pillarbox health' and run the command again", r.pg, err)
 		}
-		if err := wait.Sleep(ctx, pollEvery); err != nil {
+		if err := pause(ctx, pollEvery); err != nil {
 			return err
 		}
 	}
