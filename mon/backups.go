@@ -171,11 +171,10 @@ func (m *Monitor) NoteBackups(ctx context.Context, st *Status) {
 	b, err := m.readBackups(ctx, clientv3.WithSerializable())
 	st.Backup = b
 	refused, unreadable := db.ReadRecord[BackupRun](ctx, database{m}, keyForkedBackup, clientv3.WithSerializable())
-	if refused != nil {
-		st.Add(HealthCheck{Code: "BACKUP_FORKED", Severity: HealthErr, Summary: "the store has gone back in time since its last backup", Detail: []string{
-			"the backup job that started at " + refused.Began.Format(time.RFC3339) + " was refused; its log names the location"}})
-	}
 	failures, failuresErr := readBackupFailures(ctx, m, clientv3.WithSerializable())
+	if refused != nil {
+		failures.CheckFork(st, refused.Began, m.now())
+	}
 	if err = cmp.Or(err, unreadable, failuresErr, notePending(ctx, m, st)); err != nil {
 		b.Unknown = "cannot read the record of backups: " + err.Error()
 	} else if st.Site != nil && (objstore.Site{Role: st.Site.Role}).Receives() {

@@ -50,7 +50,7 @@ func TestBackupAndImportAfterRollback(t *testing.T) {
 		r.refused(7, "gone back in time", backup...)
 		r.wantFailure("delete the journal", load...)
 	}
-	if out, err := r.try("health", "detail", point); err == nil || !strings.Contains(out+err.Error(), "BACKUP_FORKED") {
+	if out, err := r.try("health", "detail", point); err == nil || !strings.Contains(out+err.Error(), "BACKUP_FORKED") || !strings.Contains(out+err.Error(), "the job for /") {
 		t.Errorf("health after a refused backup: %s, %v", out, err)
 	}
 	r.run(r.with("rebuild", "--from", r.path("backups"), "--account", plainAccount, "--to", r.path("restored"))...)

@@ -75,12 +75,19 @@ func (s *Store) awaitScrubHealth(ctx context.Context, results []adminapi.ScrubRe
 		}
 		agrees := !shows("CHUNKS_UNFOUND")
 		if damaged {
-			agrees = shows("OSD_SCRUB_ERRORS")
+			agrees = shows("OSD_SCRUB_ERRORS") && hasAllDamage(st, results)
 		}
 		if agrees || wait.Sleep(ctx, scrubHealthPoll) != nil {
 			return
 		}
 	}
+}
+
+// hasAllDamage reports whether each running OSD has reported the damage that its scrub has found.
+func hasAllDamage(st *mon.Status, results []adminapi.ScrubResult) bool {
+	return !slices.ContainsFunc(st.OSDs, func(o mon.OSDStatus) bool {
+		return o.Report != nil && slices.ContainsFunc(results, func(r adminapi.ScrubResult) bool { return r.OSD == o.ID && r.Bad > o.Report.Bad })
+	})
 }
 
 func (n singleNode) scrub(ctx context.Context, _ []int, resume bool) (results []adminapi.ScrubResult, err error) {

@@ -80,13 +80,25 @@ func (list BackupFailures) With(result moncmd.JobResult, now time.Time) BackupFa
 
 // Check adds BACKUP_FAILED.
 func (list BackupFailures) Check(st *Status, now time.Time) {
-	var detail []string
+	if detail := list.describe(now); len(detail) > 0 {
+		st.Add(HealthCheck{"BACKUP_FAILED", HealthWarn, "the last backup job has failed", detail})
+	}
+}
+
+// CheckFork adds BACKUP_FORKED, with the locations of the jobs that have failed since the refusal.
+func (list BackupFailures) CheckFork(st *Status, refused, now time.Time) {
+	detail := slices.DeleteFunc(slices.Clone(list), func(f backupFailure) bool { return f.Time.Before(refused) }).describe(now)
+	if len(detail) == 0 { // an older release reports no result
+		detail = []string{"the backup job that started at " + refused.Format(time.RFC3339) + " was refused; its log names the location"}
+	}
+	st.Add(HealthCheck{"BACKUP_FORKED", HealthErr, "the store has gone back in time since its last backup", detail})
+}
+
+func (list BackupFailures) describe(now time.Time) (detail []string) {
 	for _, f := range list {
 		if shown := f.OwnJob || !f.Superseded; shown && !f.running(now) {
 			detail = append(detail, terminal.Escape(fmt.Sprintf("the job for %s failed at %s: %s", f.Location, f.Time.Format(time.RFC3339), f.Cause)))
 		}
 	}
-	if len(detail) > 0 {
-		st.Add(HealthCheck{"BACKUP_FAILED", HealthWarn, "the last backup job has failed", detail})
-	}
+	return detail
 }

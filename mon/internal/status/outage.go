@@ -83,8 +83,8 @@ func (st *Status) whyLeaderless(cm *objstore.Map, n int) (causes []string) {
 	}
 	if n -= noReplica; n > noQuorum {
 		causes = append(causes, fmt.Sprintf("%s cannot elect a leader although most of %s OSDs are up: "+
-			"check the network between the OSDs, and start any OSD that was marked out before its data had moved; "+
-			"after 'pillarbox osd rm --force', restart the remaining OSDs with --lost",
+			"after 'pillarbox osd rm --force', restart the remaining OSDs with --lost; "+
+			"otherwise check the network between the OSDs, and start any OSD that was marked out before its data had moved",
 			plural.Count(n-noQuorum, "placement group", "placement groups"), plural.Word(n-noQuorum, "its", "their")))
 	}
 	return causes
