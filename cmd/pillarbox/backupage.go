@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"time"
 
 	"github.com/urfave/cli/v2"
@@ -39,9 +40,11 @@ func backupMaxAge(c *cli.Context) error {
 		if err != nil {
 			return err
 		}
-		age, ok := units.ParseSpan(given[0])
-		if !units.Unlimited(given[0]) && (!ok || age < time.Second) {
-			return usageError("maximum age %q: must be a duration such as 36h or 8d, or off", given[0])
+		var age time.Duration
+		if !units.Unlimited(given[0]) {
+			if age, err = parseLong(c, "maximum age", given[0], math.MaxInt64); err != nil {
+				return err
+			}
 		}
 		run = func(s *admin.Store, ctx context.Context) (mon.BackupPolicy, error) {
 			return monop.BackupMaxAge.Call(ctx, s.Command, moncmd.MaxAge{Age: age})

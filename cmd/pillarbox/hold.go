@@ -55,7 +55,7 @@ func parseHold(c *cli.Context) (h admin.Hold, err error) {
 	if value := c.String("keep"); c.IsSet("keep") {
 		keep, ok := units.ParseRetention(value)
 		if !ok || keep < time.Second || keep > objstore.MaxTrashRetention {
-			return h, usageError("--keep %q: must be a duration from 1s to 99y, such as 90d or 7y", value)
+			return h, usageError("--keep %q: must be a duration from 1s to 100y, such as 90d or 7y, or forever", value)
 		}
 		h.Seconds = int64(keep / time.Second)
 	}
@@ -66,7 +66,7 @@ func parseHold(c *cli.Context) (h admin.Hold, err error) {
 		h.Until = until
 		return h, nil
 	}
-	return h, usageError("--until %q: must be a future time, such as 2040-01-31", c.String("until"))
+	return h, usageError("--until %q: must be a future time, such as 2040-01-31; for a duration or forever, use --keep", c.String("until"))
 }
 
 // countingFiles shows how many files run has visited.

@@ -149,7 +149,9 @@ func arrange(app *cli.App, args []string) []string {
 		return args
 	}
 	words := 2 // the subcommand, and its own
-	for len(args) > words && cmd.Command(args[words]) != nil {
+	args = slices.Clone(args)
+	for len(args) > words && cmd.Command(lowerSwitch(args[words])) != nil {
+		args[words] = lowerSwitch(args[words])
 		cmd = cmd.Command(args[words])
 		words++
 	}

@@ -157,13 +157,13 @@ func parseOptionList(list string, options []option) (settings []setting, _ error
 
 // listedValue checks the value that follows a switch after -o. It returns other options' values unchanged.
 func (p *option) listedValue(value string) (string, error) {
-	on := slices.Contains([]string{"", "true", "on", "yes", "1"}, value)
+	on := slices.Contains([]string{"", "true", "on", "yes", "1"}, strings.ToLower(value))
 	switch {
 	case p.bare && !on:
 		return "", usageError("mount option %s=%s: %[1]s takes no value", p.key(), value)
 	case !p.isBool():
-		return value, nil
-	case on || slices.Contains([]string{"false", off, "no", "0"}, value):
+		return switchValue(p.key(), value), nil
+	case on || slices.Contains([]string{"false", off, "no", "0"}, strings.ToLower(value)):
 		return strconv.FormatBool(on), nil
 	}
 	return "", usageError("mount option %s=%s: must be on or off", p.key(), value)

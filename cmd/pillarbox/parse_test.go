@@ -58,6 +58,7 @@ func TestPackAfter(t *testing.T) {
 		{args: slices.Concat(pool, cache), want: 720 * time.Hour},
 		{args: slices.Concat(pool, cache, []string{"--pack-after", "off"})},
 		{args: slices.Concat(pool, cache, []string{"-o", "pack-after=off"})},
+		{args: slices.Concat(pool, cache, []string{"-o", "pack-after=OFF"})},
 		{args: slices.Concat(pool, []string{"--pack-after", "1h"}), want: time.Hour},
 		{args: slices.Concat(pool, []string{"-o", "pack-after=1h"}), want: time.Hour},
 		{args: slices.Concat(pool, []string{"--pack-after", "1ms"}), bad: true},

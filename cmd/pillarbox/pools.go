@@ -146,7 +146,7 @@ func setPool(c *cli.Context) error {
 			}
 			args[2] = strconv.Itoa(size)
 		}
-		return change(c, monop.PoolSet, moncmd.PoolChange{Pool: args[0], Setting: moncmd.PoolSetting(args[1]), Value: args[2], Force: c.Bool("force")})
+		return change(c, monop.PoolSet, moncmd.PoolChange{Pool: args[0], Setting: moncmd.PoolSetting(args[1]), Value: lowerSwitch(args[2]), Force: c.Bool("force")})
 	}
 	if _, err := operands(c, "PATH", "POOL"); err != nil {
 		return err

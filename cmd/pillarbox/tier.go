@@ -30,7 +30,7 @@ func tierCommand() *cli.Command {
 					"Only encrypted accounts move to an external pool. With off, files stay where they are." + cluster,
 				Flags: adminFlags(forceFlag(), &cli.BoolFlag{Name: "yes", Usage: "confirm that log shipping covers mail in a pool on OSDs only with --ship-bodies on"}),
 				Action: func(c *cli.Context) error {
-					if c.NArg() == 2 && c.Args().Get(1) == off {
+					if c.NArg() == 2 && units.IsOff(c.Args().Get(1)) {
 						return withRules(setTierRule, "PATH", off)(c)
 					}
 					return withRules(setTierRule, "PATH", "POOL", "AGE")(c)
@@ -68,10 +68,9 @@ func listTierRules(c *cli.Context, s *admin.Store) error {
 }
 
 func setTierRule(c *cli.Context, s *admin.Store) error {
-	value := c.Args().Get(c.NArg() - 1)
-	age, ok := units.ParseSpan(value)
-	if value != off && (!ok || age < time.Second || age > objstore.MaxTierAge) {
-		return usageError("age %q: must be a duration from 1s to %s, such as 36h or 30d, or off", value, units.Retention(objstore.MaxTierAge))
+	age, err := parseLong(c, "age", c.Args().Get(c.NArg()-1), objstore.MaxTierAge)
+	if err != nil {
+		return err
 	}
 	if err := s.SetTier(c.Context, c.Args().Get(1), age, ruleOptions(c)); err != nil {
 		return err

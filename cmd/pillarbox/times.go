@@ -1,7 +1,10 @@
 package main
 
 import (
+	"fmt"
 	"time"
+
+	"github.com/urfave/cli/v2"
 
 	"pillarbox/internal/core/units"
 )
@@ -12,12 +15,42 @@ func parseTime(flag, value string, now time.Time) (time.Time, error) {
 		return time.Time{}, nil
 	}
 	switch t, ok := units.ParseTime(value, now); {
+	case ok && t.After(now) && flag != "since" && endsToday(t, now):
+		return now, nil
 	case ok && t.After(now):
 		return time.Time{}, usageError("--%s %q is in the future; it is now %s", flag, value, formatTime(now))
 	case ok:
 		return t, nil
 	}
-	return time.Time{}, usageError("--%s %q: must be a time such as \"2026-03-01 14:30\" or 2026-03-01T14:30:00Z, or an age such as 90m", flag, value)
+	return time.Time{}, usageError("--%s %q: must be a time such as 09:30, \"2026-03-01 14:30\" or \"Mar 1 14:30:00\", or an age such as 2h; "+
+		"a time zone must be UTC, this host's, or an offset such as +01:00", flag, value)
+}
+
+// endsToday reports whether t is in the last minute of today. Any other time in the future is
+// probably a mistake, with which a purge would remove everything.
+func endsToday(t, now time.Time) bool {
+	return t.Format("2006-01-02 15:04") == now.In(t.Location()).Format(time.DateOnly)+" 23:59"
+}
+
+// reviewTime explains the value of --since, --until or --at where it may select something else than intended.
+func reviewTime(c *cli.Context, flag, value string) error {
+	now := time.Now()
+	t, ok := units.ParseTime(value, now)
+	_, bareDay := units.ParseDay(value, now)
+	switch name := "--" + flag; {
+	case !ok: // the command reports it
+	case bareDay && flag != "since":
+		return warn(c.App.ErrWriter, fmt.Sprintf("%s %s means 00:00, the start of that day; to include the whole day, write %[1]s '%[3]s 23:59:59'",
+			name, value, t.Format(time.DateOnly)))
+	case units.MayMeanMonths(value) && c.Command.Name == "purge":
+		// Every purge needs --yes, so that flag does not confirm the unit.
+		return warnAndAsk(c, notMonths(name, value, now.Sub(t)), c.Bool("yes") && !c.Bool("dry-run"))
+	case units.MayMeanMonths(value):
+		return warn(c.App.ErrWriter, notMonths(name, value, now.Sub(t)))
+	case attended(c):
+		_, _ = fmt.Fprintf(c.App.ErrWriter, "%s %s means %s\n", name, value, t.Local().Format("Monday, 2 January 2006, 15:04:05 MST"))
+	}
+	return nil
 }
 
 // formatTime prints a time so that --at accepts it.

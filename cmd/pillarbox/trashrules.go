@@ -2,7 +2,6 @@ package main
 
 import (
 	"io"
-	"time"
 
 	"github.com/urfave/cli/v2"
 
@@ -20,7 +19,7 @@ func trashRuleCommands() []*cli.Command {
 		},
 		{
 			Name: "set", Usage: "set how long the store, a domain or an account keeps deleted mail", ArgsUsage: "PATH RETENTION",
-			Description: "RETENTION is a duration such as 36h or 30d, or off. It also applies to mail that is already in the trash." + cluster,
+			Description: "RETENTION is a duration such as 36h or 30d, forever, or off. It also applies to mail that is already in the trash." + cluster,
 			Flags:       adminFlags(shortenNowFlag(), forceFlag()), Action: withRules(namingPending(setRetention), "PATH", "RETENTION"),
 		},
 		{
@@ -44,12 +43,8 @@ func getRetention(c *cli.Context, s *admin.Store) error {
 }
 
 func setRetention(c *cli.Context, s *admin.Store) error {
-	value := c.Args().Get(1)
-	retention, ok := units.ParseRetention(value)
-	if value != off && (!ok || retention < time.Second || retention > objstore.MaxTrashRetention) {
-		return usageError("retention %q: must be a duration from 1s to %s, such as 36h or 30d, or off", value, units.Retention(objstore.MaxTrashRetention))
-	}
-	if err := confirmRetention(c, "retention", value); err != nil {
+	retention, err := parseLong(c, "retention", c.Args().Get(1), objstore.MaxTrashRetention)
+	if err != nil {
 		return err
 	}
 	if err := s.SetRetention(c.Context, retention, ruleOptions(c)); err != nil {

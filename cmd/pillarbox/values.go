@@ -29,11 +29,30 @@ func flagValue(cmd *cli.Command, name, value string) string {
 		if name == "files" && units.Unlimited(value) {
 			return "0"
 		}
+		if n, err := units.ParseCount(value); name == "files" && err == nil {
+			return strconv.FormatUint(n, 10)
+		}
 		if n, err := strconv.ParseUint(value, 10, 64); err == nil {
 			return strconv.FormatUint(n, 10)
 		}
 	}
+	return switchValue(name, value)
+}
+
+// switchValue writes ON and OFF in lower case, for the options that take these words.
+// For --ship, they could name a pool.
+func switchValue(option, value string) string {
+	if slices.Contains([]string{"s3", "backlog", "ship-bodies", "retention", "pack-after", "suid", "dev"}, option) {
+		return lowerSwitch(value)
+	}
 	return value
+}
+
+func lowerSwitch(word string) string {
+	if lower := strings.ToLower(word); lower == "on" || lower == off {
+		return lower
+	}
+	return word
 }
 
 // addValueChecks runs reviewFlags before a command. withSettings does so itself, after reading the file.
@@ -83,34 +102,65 @@ func reviewFlag(c *cli.Context, f *cli.StringFlag, value string) error {
 	if value == "" && len(f.EnvVars) == 0 && deletes(c.Command, f.Name) {
 		return usageError("%s: --%s is empty; give a value, or omit the option", c.Command.HelpName, f.Name)
 	}
-	switch f.Name {
-	case "retention", "keep":
-		return confirmRetention(c, "--"+f.Name, value)
-	case "o":
-		for _, item := range slices.Backward(splitOptions(value)) {
-			if retention, ok := strings.CutPrefix(item, "retention="); ok {
-				return confirmRetention(c, "retention", retention)
+	switch {
+	case slices.Contains(longFlags, f.Name):
+		return confirmLong(c, "--"+f.Name, value)
+	case slices.Contains([]string{"since", "until", "at"}, f.Name):
+		return reviewTime(c, f.Name, value)
+	case f.Name == "o":
+		return reviewOptions(c, value)
+	}
+	return nil
+}
+
+// longFlags take a duration that is normally days or longer.
+var longFlags = []string{"retention", "keep", "pack-after"}
+
+// reviewOptions is reviewFlag for the argument of -o, in which the last value of an option applies.
+func reviewOptions(c *cli.Context, list string) error {
+	seen := map[string]bool{}
+	for _, item := range slices.Backward(splitOptions(list)) {
+		if key := optionKey(item); slices.Contains(longFlags, key) && !seen[key] {
+			seen[key] = true
+			_, value, _ := strings.Cut(item, "=")
+			if err := confirmLong(c, key, value); err != nil {
+				return err
 			}
-		}
-	case "since", "until", "at":
-		if t, ok := units.ParseTime(value, time.Now()); ok && attended(c) {
-			_, _ = fmt.Fprintf(c.App.ErrWriter, "--%s %s means %s\n", f.Name, value, t.Local().Format("Monday, 2 January 2006, 15:04:05 MST"))
 		}
 	}
 	return nil
 }
 
-// confirmRetention repeats a retention in words, and questions minutes that look like months.
-func confirmRetention(c *cli.Context, name, value string) error {
+// parseLong parses and confirms an operand that is normally days or longer. It returns 0 for off.
+func parseLong(c *cli.Context, name, value string, longest time.Duration) (time.Duration, error) {
+	if units.IsOff(value) {
+		return 0, nil
+	}
 	d, ok := units.ParseRetention(value)
-	meaning := fmt.Sprintf("%s %s means %s", name, value, units.Words(d))
-	switch {
+	if !ok || d < time.Second {
+		return 0, usageError("%s %q: must be a duration such as 36h or 30d, of at least 1s, or off", name, value)
+	}
+	if d > longest {
+		return 0, usageError("%s %q: must be at most %s", name, value, units.Retention(longest))
+	}
+	return d, confirmLong(c, name, value)
+}
+
+// confirmLong repeats a duration in words, and questions minutes that look like months.
+func confirmLong(c *cli.Context, name, value string) error {
+	switch d, ok := units.ParseRetention(value); {
 	case ok && units.MayMeanMonths(value):
-		return askOrWarn(c, fmt.Sprintf("%s, not months; write %so for months or %[2]sin for minutes", meaning, strings.TrimSpace(value)))
+		return askOrWarn(c, notMonths(name, value, d))
 	case ok && attended(c):
-		_, _ = fmt.Fprintln(c.App.ErrWriter, meaning)
+		_, _ = fmt.Fprintf(c.App.ErrWriter, "%s %s means %s\n", name, value, units.Words(d))
 	}
 	return nil
+}
+
+// notMonths returns the warning for a value that satisfies units.MayMeanMonths.
+func notMonths(name, value string, d time.Duration) string {
+	number := strings.TrimSpace(value[:strings.LastIndex(value, "m")])
+	return fmt.Sprintf("%s %s means %s, not months; write %smo for months or %[4]smin for minutes", name, value, units.Words(d), number)
 }
 
 // askOrWarn prints any warnings. On a terminal and without --yes, it also asks whether to continue.
@@ -118,7 +168,12 @@ func askOrWarn(c *cli.Context, doubts ...string) error {
 	if len(doubts) == 0 {
 		return nil
 	}
-	if err := warn(c.App.ErrWriter, strings.Join(doubts, "; ")); err != nil || c.Bool("yes") || !attended(c) {
+	return warnAndAsk(c, strings.Join(doubts, "; "), !c.Bool("yes"))
+}
+
+// warnAndAsk prints a warning. With ask, and on a terminal, it also asks whether to continue.
+func warnAndAsk(c *cli.Context, warning string, ask bool) error {
+	if err := warn(c.App.ErrWriter, warning); err != nil || !ask || !attended(c) {
 		return err
 	}
 	_, _ = fmt.Fprint(c.App.ErrWriter, "Continue? [y/N] ")

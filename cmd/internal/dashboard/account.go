@@ -132,8 +132,8 @@ func (f quotaForm) parse() (limit quota.Amount, err error) {
 	if err != nil || limit.Bytes > math.MaxInt64 || limit.Bytes > 0 && units.LacksUnit(size) {
 		return limit, fmt.Errorf("size %q: must be a number with a unit, such as 5 GiB", f.Size)
 	}
-	if limit.Files, err = strconv.ParseUint(files, 10, 63); err != nil {
-		return limit, fmt.Errorf("files %q: must be a whole number", f.Files)
+	if limit.Files, err = units.ParseCount(files); err != nil {
+		return limit, fmt.Errorf("files %q: must be a whole number, such as 5000 or 100k", f.Files)
 	}
 	return limit, nil
 }

@@ -87,7 +87,7 @@ func (m *machine) moveStoreSettings() {
 	}
 	move("db-dir", m.store.table(), "db-dir")
 	move("osd-memory", m.store.table(), "memory")
-	if s.Get("mount", "s3") != "off" {
+	if !strings.EqualFold(s.Get("mount", "s3"), "off") {
 		handOver(s3Service, "s3-domain", "s3-region", "s3-access-log", "s3-tls-cert", "s3-tls-key")
 		move("s3", "s3", "addr")
 	}

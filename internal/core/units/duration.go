@@ -16,7 +16,7 @@ const (
 
 var (
 	durationTerm = regexp.MustCompile(`^(\d+(?:\.\d+)?) *([a-zA-Z]+) *`)
-	bareMinutes  = regexp.MustCompile(`^\+?([\d.]+ *[yY][a-z]* *)?[\d.]+ *m$`)
+	bareMinutes  = regexp.MustCompile(`^\+?([\d.]+ *[yY][a-z]* *)?[\d.]+ *m( +(?i:ago))?$`)
 )
 
 // ParseDuration parses a Go duration, or one such as 2w, 6mo, 30D, 1d12h or "7 years".
@@ -80,12 +80,16 @@ func ParseSpan(text string) (time.Duration, bool) {
 	return d, err == nil && d > 0
 }
 
-// ParseRetention is ParseSpan that also takes "unlimited", as the longest retention of 36,500 days.
+// longestRetention is the most that a cluster map can hold: 100 years without their leap days.
+const longestRetention = 36500 * day
+
+// ParseRetention is ParseSpan that takes "unlimited", "forever" and 100y as the longest retention.
 func ParseRetention(text string) (time.Duration, bool) {
-	if strings.EqualFold(text, "unlimited") {
-		return 36500 * day, true
+	d, ok := ParseSpan(text)
+	if isWord(text, "unlimited", "forever") || d > longestRetention && d <= 100*year {
+		return longestRetention, true
 	}
-	return ParseSpan(text)
+	return d, ok
 }
 
 // MayMeanMonths reports whether text has minutes that look like months, as in 6m or 1y6m.

@@ -1,6 +1,7 @@
 package units
 
 import (
+	"strings"
 	"testing"
 	"time"
 )
@@ -43,6 +44,44 @@ func FuzzParseSize(f *testing.F) {
 	f.Fuzz(func(t *testing.T, suffix string) {
 		if n, err := ParseLimit("0.5" + suffix); err == nil && n == 0 {
 			t.Errorf("0.5%s means unlimited", suffix)
+		}
+	})
+}
+
+func TestTimesAsTyped(t *testing.T) {
+	now := time.Date(2027, 1, 2, 12, 0, 0, 0, time.FixedZone("CET", 3600))
+	for want, texts := range map[string][]string{
+		"2027-01-02 08:30:00": {"09:30", "9:30", "today 09:30", "9:30 am", "08:30 UTC", "Jan  2 09:30:00", "2h30m ago"},
+		"2026-12-29 13:30:00": {
+			"Dec 29 14:30:00", "Tue Dec 29 14:30:00 CET 2026", "Tue Dec 29 01:30:00 PM UTC 2026", "Tue 29 Dec 2026 02:30:00 PM CET",
+			"Tue 29 Dec 13:30:00 GMT 2026", "Tue, 29 Dec 2026 14:30:00 +0100", "Tue Dec 29 16:30:00 +03 2026", "Tue Dec 29 14:30:00 2026",
+			"2026-12-29 13:30 UTC", "2026-12-29 13:30 utc", "Tue 2026-12-29 14:30:00 CET", "2026-12-29T14:30:00.123456+01:00",
+		},
+		"": {"2026-12-29 14:30 PST", "2026-12-29 14:30 GMT+3", "2026-03-01-14:30", "25:00", "Feb 30 10:00:00", "Dec 29", "12", "6M"},
+	} {
+		for _, text := range texts {
+			if got, ok := ParseTime(text, now); ok != (want != "") || ok && got.UTC().Format(time.DateTime) != want {
+				t.Errorf("%q: got %v, %v; want %q", text, got.UTC(), ok, want)
+			}
+		}
+	}
+}
+
+func TestParseCount(t *testing.T) {
+	for text, want := range map[string]uint64{
+		"100k": 100_000, "1.5M": 1_500_000, "100,000": 100_000, "0100": 100, "100.000": 0, "1,5k": 0, "k": 0, "99999999999999999M": 0,
+	} {
+		if got, err := ParseCount(text); (err != nil) != (want == 0) || err == nil && got != want {
+			t.Errorf("%q: got %d, %v; want %d", text, got, err, want)
+		}
+	}
+}
+
+func FuzzParseCount(f *testing.F) {
+	f.Add("0.5k")
+	f.Fuzz(func(t *testing.T, text string) {
+		if n, err := ParseCount(text); err == nil && n == 0 && strings.ContainsAny(text, "123456789") {
+			t.Errorf("%q means unlimited", text)
 		}
 	})
 }

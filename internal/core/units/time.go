@@ -1,33 +1,86 @@
 package units
 
 import (
+	"regexp"
+	"strconv"
 	"strings"
 	"time"
 )
 
-// ParseTime parses a date with an optional time and zone, an age such as 2d or "2 days ago",
-// or "now". The words yesterday, today and tomorrow mean the start of that day.
+var (
+	agoSuffix = regexp.MustCompile(`(?i) ago$`)
+	weekday   = regexp.MustCompile(`^(MON|TUE|WED|THU|FRI|SAT|SUN),? `)
+	bareClock = regexp.MustCompile(`^\d\d?:\d\d`)
+)
+
+// dateLayouts have @ in the place of the time and its zone. Those with a month's
+// name are what date(1) prints in English locales.
+var (
+	dateLayouts  = []string{"2006-01-02T@", "2006-01-02 @", "Jan 2 @ 2006", "2 Jan @ 2006", "2 Jan 2006 @"}
+	clockLayouts = []string{"15:04:05", "15:04", "15", "3:04:05 PM", "3:04 PM"}
+	zoneLayouts  = []string{"", "Z07:00", "Z0700", " Z07:00", " Z0700", " Z07", namedZone}
+)
+
+const namedZone = " MST"
+
+// ParseTime parses a point in time:
+//   - a date, or yesterday, today or tomorrow, with an optional time and zone
+//   - a time alone, which is today's
+//   - the output of date(1), or a mail log's timestamp without a year
+//   - an age such as 2d or "2 days ago", or "now"
 func ParseTime(text string, now time.Time) (time.Time, bool) {
-	text = strings.TrimSpace(text)
-	if strings.EqualFold(text, "now") {
+	text = strings.Join(strings.Fields(text), " ")
+	if isWord(text, "now") {
 		return now, true
 	}
-	for i, word := range []string{"yesterday", "today", "tomorrow"} {
-		if first, _, _ := strings.Cut(text, " "); strings.EqualFold(first, word) {
-			text = now.AddDate(0, 0, i-1).Format(time.DateOnly) + text[len(first):]
-		}
-	}
-	if age, ok := ParseSpan(strings.TrimSuffix(text, " ago")); ok {
+	if age, ok := ParseSpan(agoSuffix.ReplaceAllString(text, "")); ok {
 		return now.Add(-age), true
 	}
-	text = strings.Replace(text, " ", "T", 1)
-	for _, clock := range []string{"T15:04:05", "T15:04", "T15", ""} {
-		for _, zone := range []string{"", "Z07:00", "Z0700", " Z07:00", " Z0700"} {
-			if clock == "" && zone != "" {
-				break // in 2026-03-01-14:30, the suffix is no zone
-			}
-			if t, err := time.ParseInLocation(time.DateOnly+clock+zone, text, now.Location()); err == nil {
-				return t, t.Unix() > 0
+	if t, ok := ParseDay(text, now); ok {
+		return t, true
+	}
+	text = withDate(text, now)
+	if t, ok := parseDateTime(text, now.Location()); ok {
+		return t, t.Unix() > 0
+	}
+	// A log's timestamp is from the last twelve months.
+	for _, year := range []int{now.Year(), now.Year() - 1} {
+		if t, ok := parseDateTime(text+" "+strconv.Itoa(year), now.Location()); ok && t.Before(now.Add(day)) {
+			return t, true
+		}
+	}
+	return time.Time{}, false
+}
+
+// ParseDay parses a day without a time, and returns its start.
+func ParseDay(text string, now time.Time) (time.Time, bool) {
+	t, err := time.ParseInLocation(time.DateOnly, withDate(text, now), now.Location())
+	return t, err == nil && t.Unix() > 0
+}
+
+// withDate returns text in upper case, without a weekday, and with a date for a day that is named or implied.
+func withDate(text string, now time.Time) string {
+	text = strings.ToUpper(strings.TrimSpace(text))
+	if bareClock.MatchString(text) {
+		text = "TODAY " + text
+	}
+	for i, word := range []string{"YESTERDAY", "TODAY", "TOMORROW"} {
+		if first, _, _ := strings.Cut(text, " "); first == word {
+			return now.AddDate(0, 0, i-1).Format(time.DateOnly) + text[len(first):]
+		}
+	}
+	return weekday.ReplaceAllString(text, "")
+}
+
+func parseDateTime(text string, local *time.Location) (time.Time, bool) {
+	for _, date := range dateLayouts {
+		for _, clock := range clockLayouts {
+			for _, zone := range zoneLayouts {
+				if t, err := time.ParseInLocation(strings.Replace(date, "@", clock+zone, 1), text, local); err == nil {
+					// Package time gives the offset 0 to a zone name that it does not know.
+					name, _ := t.Zone()
+					return t, zone != namedZone || t.Location() == local || name == "UTC" || name == "GMT"
+				}
 			}
 		}
 	}

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -31,9 +32,26 @@ func ParseSize(text string) (uint64, error) {
 }
 
 // Unlimited reports whether text is a word for "no limit".
-func Unlimited(text string) bool {
-	text = strings.ToLower(strings.TrimSpace(text))
-	return text == "unlimited" || text == "none" || text == "off"
+func Unlimited(text string) bool { return isWord(text, "unlimited", "none", "off") }
+
+// IsOff reports whether text is "off", in any case.
+func IsOff(text string) bool { return isWord(text, "off") }
+
+func isWord(text string, words ...string) bool {
+	return slices.Contains(words, strings.ToLower(strings.TrimSpace(text)))
+}
+
+var countText = regexp.MustCompile(`^((?:\d+|[1-9]\d{0,2}(?:,\d{3})+)|\d+\.\d+) *([km]?)$`)
+
+// ParseCount parses a whole number such as 5000, 100k, 1.5M or 100,000.
+func ParseCount(text string) (uint64, error) {
+	if m := countText.FindStringSubmatch(strings.ToLower(strings.TrimSpace(text))); m != nil {
+		whole, fraction, _ := strings.Cut(strings.ReplaceAll(m[1], ",", ""), ".")
+		if zeros := map[string]int{"k": 3, "m": 6}[m[2]] - len(fraction); zeros >= 0 {
+			return strconv.ParseUint(whole+fraction+strings.Repeat("0", zeros), 10, 63)
+		}
+	}
+	return 0, fmt.Errorf("%q must be a whole number, such as 5000 or 100k", text)
 }
 
 // ParseLimit is ParseSize for a limit. It returns 0 for "unlimited".
