@@ -33,6 +33,8 @@ const (
 	// FeatureNestedRules stores an account's Ancestors, so that their quotas, holds and rules apply to it.
 	FeatureNestedRules
 	FeatureHashedHomes // see Map.HashedHomes
+	// FeatureSearchIndexes counts search indexes apart from mail. It does not concern older clients.
+	FeatureSearchIndexes
 )
 
 // features maps each feature to its map format. A feature without usedBy leaves no
@@ -64,6 +66,7 @@ var features = [...]struct {
 	FeatureLosses:        {format: LossesFormat},
 	FeatureNestedRules:   {format: LossesFormat},
 	FeatureHashedHomes:   {LossesFormat, func(m *Map) bool { return m.HashedHomes }},
+	FeatureSearchIndexes: {format: LossesFormat},
 }
 
 func somePool(match func(Pool) bool) func(*Map) bool {
@@ -93,7 +96,7 @@ func (m *Map) Allows(f Feature) bool { return f.In(*m.formatFor(f)) }
 func (m *Map) Enable(f Feature) { *m.formatFor(f) = max(*m.formatFor(f), f.Format()) }
 
 func (m *Map) formatFor(f Feature) *int {
-	if f == FeatureHistory || f == FeatureLosses {
+	if f == FeatureHistory || f == FeatureLosses || f == FeatureSearchIndexes {
 		return &m.DaemonFormat
 	}
 	return &m.Format

@@ -9,7 +9,7 @@ func TestFeatureFormats(t *testing.T) {
 		FeatureBackfillRatio: 6, FeatureSplits: 7, FeatureDeviceClasses: 7, FeatureBalancer: 7,
 		FeatureTrash: 8, FeatureQuotas: 8, FeatureDenseStorage: 9, FeatureCompression: 9, FeatureTiering: 9,
 		FeatureTwoServers: 10, FeatureSites: 11, FeatureBase64: 10, FeatureHolds: 11, FeatureHistory: 12, FeatureLosses: 13,
-		FeatureNestedRules: 13, FeatureHashedHomes: 13,
+		FeatureNestedRules: 13, FeatureHashedHomes: 13, FeatureSearchIndexes: 13,
 	}
 	for f := Feature(1); int(f) < len(features); f++ {
 		m := &Map{}

@@ -5,10 +5,10 @@ import (
 	"fmt"
 	"slices"
 
+	"pillarbox/internal/core/maildir"
 	"pillarbox/objstore"
 	"pillarbox/objstore/quota"
 	"pillarbox/objstore/volume"
-	"pillarbox/osd/internal/replica"
 )
 
 // A client with a delegation creates files without asking, so an account keeps its
@@ -19,7 +19,20 @@ const (
 )
 
 // Quotas implements quota.Reader.
-func (o *OSD) Quotas(ctx context.Context, pg uint32, ino objstore.Ino) (s quota.Status, err error) {
+func (o *OSD) Quotas(ctx context.Context, pg uint32, ino objstore.Ino) (quota.Status, error) {
+	s, err := o.mailQuotas(ctx, pg, ino)
+	if err != nil || s == s.ForSearchIndexes() {
+		return s, err
+	}
+	index, err := view(o, pg, func(v volume.View) (bool, error) { return volume.IsSearchIndex(v, ino) })
+	if index {
+		s = s.ForSearchIndexes()
+	}
+	return s, err
+}
+
+// mailQuotas is Quotas for an inode that is not a search index.
+func (o *OSD) mailQuotas(ctx context.Context, pg uint32, ino objstore.Ino) (s quota.Status, err error) {
 	dirs := []objstore.Ino{ino}
 	if ino.Volume() == objstore.RootVolume {
 		limit, err := view(o, pg, func(v volume.View) (quota.Amount, error) { return volume.Quota(v, ino) })
@@ -42,7 +55,7 @@ func (o *OSD) accountQuota(pg uint32, vol objstore.VolumeID) (u quota.Usage, dir
 		}
 		above, err := volume.AncestorsOf(v, vol)
 		if dirs = above.After(root.Parent); err == nil {
-			u, err = replica.ReadUsage(v, vol)
+			u, err = volume.QuotaUsage(v, vol)
 		}
 		return err
 	})
@@ -64,7 +77,10 @@ func (o *OSD) quotaRefusal(ctx context.Context, pg uint32, r objstore.Request, c
 	if !ok || r.Made != 0 || !o.quotasApply(c.Volume()) || quota.Exempt(create) {
 		return nil
 	}
-	s, err := o.Quotas(ctx, pg, create.Parent)
+	s, err := o.mailQuotas(ctx, pg, create.Parent)
+	if maildir.IsSearchIndex(create.Name) && o.Map().Allows(objstore.FeatureSearchIndexes) {
+		s = s.ForSearchIndexes()
+	}
 	if room := s.Room(); err == nil && (room.Bytes == 0 || room.Files == 0) {
 		return fmt.Errorf("create %q in %v: %w", create.Name, create.Parent, objstore.Quota)
 	}
@@ -80,8 +96,9 @@ func (o *OSD) nearQuota(pg uint32, vol objstore.VolumeID) bool {
 	if err != nil {
 		return false
 	}
-	room := quota.Status{Account: account, Domain: o.domains.LastTightest(dirs)}.Room()
-	return room.Bytes < delegationBytes || room.Files < delegationFiles
+	s := quota.Status{Account: account, Domain: o.domains.LastTightest(dirs)}
+	room := s.Room()
+	return min(room.Bytes, s.ForSearchIndexes().Room().Bytes) < delegationBytes || room.Files < delegationFiles
 }
 
 // farFromQuota is the opposite of nearQuota for an account whose domain this OSD may not have read yet.
@@ -89,7 +106,7 @@ func (o *OSD) farFromQuota(ctx context.Context, pg uint32, vol objstore.VolumeID
 	if !o.quotasApply(vol) {
 		return true
 	}
-	_, err := o.Quotas(ctx, pg, objstore.VolumeRoot(vol))
+	_, err := o.mailQuotas(ctx, pg, objstore.VolumeRoot(vol))
 	return err == nil && !o.nearQuota(pg, vol)
 }
 

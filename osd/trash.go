@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"pillarbox/objstore"
+	"pillarbox/objstore/quota"
 	"pillarbox/objstore/volume"
 	"pillarbox/osd/trash"
 )
@@ -29,6 +30,9 @@ func (o *OSD) Trash(ctx context.Context, pg uint32, vol objstore.VolumeID, after
 // TrashStatus describes the trash of the groups that the OSD leads.
 func (o *OSD) TrashStatus() trash.Status { return o.expirer.Status() }
 
+// TrashWeight implements trash.Weigher.
+func (o *OSD) TrashWeight(context.Context) (trash.Weight, error) { return o.expirer.Weight(), nil }
+
 // underHold reports whether a hold may refuse changes to a volume.
 func (o *OSD) underHold(pg uint32, vol objstore.VolumeID) (held bool) {
 	if len(o.Map().Holds) == 0 {
@@ -44,7 +48,7 @@ func (o *OSD) underHold(pg uint32, vol objstore.VolumeID) (held bool) {
 // afterTrashChange does what the change's delta does not show to be due.
 func (o *OSD) afterTrashChange(pg uint32, c objstore.Change) error {
 	_, dropped := c.(objstore.DropVolume)
-	if _, moved := c.(objstore.Reparent); moved || dropped {
+	if _, moved := c.(objstore.Reparent); moved || dropped || quota.ChangedBy(c) != 0 {
 		o.expirer.Changed(c.Volume())
 	}
 	emptied, ok := c.(objstore.EmptyTrash)
@@ -117,4 +121,27 @@ func (s trashStore) Summary(pg uint32, vol objstore.VolumeID) (volume.TrashSumma
 func (s trashStore) EvictionStep() uint64 {
 	disk, _ := s.o.Space(s.o.life) // an unknown size gives the smallest step
 	return min(max(disk.Total/evictionShare, minEvictionStep), maxEvictionStep)
+}
+
+var _ trash.Cluster = trashStore{}
+
+func (s trashStore) Others() (ids []int) {
+	for _, o := range s.Map().OSDs {
+		if o.Up && o.ID != s.o.opt.ID {
+			ids = append(ids, o.ID)
+		}
+	}
+	return ids
+}
+
+func (s trashStore) WeightOf(ctx context.Context, osd int) (trash.Weight, error) {
+	peer, err := s.o.peer(osd)
+	if err != nil {
+		return trash.Weight{}, err
+	}
+	weigher, ok := peer.(trash.Weigher)
+	if !ok {
+		return trash.Weight{}, objstore.Unsupported
+	}
+	return weigher.TrashWeight(ctx)
 }

@@ -9,7 +9,6 @@ import (
 	"pillarbox/objstore/quota"
 	"pillarbox/objstore/volume"
 	"pillarbox/osd/domains"
-	"pillarbox/osd/internal/replica"
 )
 
 var _ quota.Reader = (*OSD)(nil)
@@ -23,7 +22,7 @@ func (o *OSD) Usage(_ context.Context, pg uint32, accounts []objstore.VolumeID) 
 	for i, vol := range accounts {
 		a, err := o.replicas.Account(pg, vol)
 		if errors.Is(err, objstore.Corrupt) { // the damage may be in another part of the summary
-			a.Usage, err = view(o, pg, func(v volume.View) (quota.Usage, error) { return replica.ReadUsage(v, vol) })
+			a.Usage, err = view(o, pg, func(v volume.View) (quota.Usage, error) { return volume.QuotaUsage(v, vol) })
 		}
 		if err != nil && !objstore.Gone(err) {
 			return nil, err

@@ -26,7 +26,7 @@ func quotaCommand() *cli.Command {
 		{
 			Name: "set", Usage: "set the quota of an account or domain on a mount", ArgsUsage: "PATH [SIZE]",
 			Description: "SIZE is a number of bytes or a size such as 5GiB. A limit of 0 or 'unlimited' means no limit. A limit that is not given stays as it is.",
-			Flags:       []cli.Flag{&cli.Uint64Flag{Name: "files", Usage: "allow `N` files and directories", DefaultText: "unchanged"}, &cli.BoolFlag{Name: "yes", Usage: "confirm a quota that is below the usage or has no unit"}, formatFlag()},
+			Flags:       []cli.Flag{&cli.Uint64Flag{Name: "files", Usage: "allow `N` files and directories, such as 5000 or 100k", DefaultText: "unchanged"}, &cli.BoolFlag{Name: "yes", Usage: "confirm a quota that is below the usage or has no unit"}, formatFlag()},
 			Action:      runQuotaSet,
 		},
 		{Name: "get", Usage: "show the quota and usage of an account or domain on a mount", ArgsUsage: "PATH", Flags: []cli.Flag{formatFlag()}, Action: withRules(runQuotaGet, "PATH")},
@@ -165,8 +165,27 @@ func runUsage(c *cli.Context) error {
 	if err != nil && r.Count == 0 {
 		return err
 	}
-	total := quota.Entry{Dir: quota.Dir{Path: fmt.Sprintf("total (accounts: %d)", r.Count)}, Usage: quota.Usage{Used: r.Total}}
-	return cmp.Or(show(c, r, func(w io.Writer) error { return writeUsage(w, append(r.Accounts, total)...) }), err)
+	total := quota.Entry{Dir: quota.Dir{Path: fmt.Sprintf("total (accounts: %d)", r.Count)}, Usage: quota.Usage{Used: r.Total, Uncounted: r.TotalUncounted}}
+	return cmp.Or(show(c, r, func(w io.Writer) error {
+		return cmp.Or(writeUsage(w, append(r.Accounts, total)...), writeMostTrash(w, r))
+	}), err)
+}
+
+// writeMostTrash names the account with the largest trash, if the list leaves it out.
+func writeMostTrash(w io.Writer, r quota.Report) error {
+	most := r.MostTrash
+	if most.TrashBytes == 0 || slices.ContainsFunc(r.Accounts, func(e quota.Entry) bool { return e.Ino == most.Ino }) {
+		return nil
+	}
+	_, err := fmt.Fprintf(w, "largest trash: %s in %s\n", humanize.IBytes(most.TrashBytes), terminal.Quote(most.Path))
+	return err
+}
+
+func sizeOrDash(bytes uint64) string {
+	if bytes == 0 {
+		return "-"
+	}
+	return humanize.IBytes(bytes)
 }
 
 func encryptionOf(e quota.Entry) string {
@@ -181,7 +200,7 @@ func encryptionOf(e quota.Entry) string {
 
 func writeUsage(w io.Writer, list ...quota.Entry) error {
 	t := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
-	header := "USED\tQUOTA\tUSE%\tFILES\tMAX FILES"
+	header := "USED\tQUOTA\tUSE%\tFILES\tMAX FILES\tTRASH\tSEARCH INDEX"
 	withEncryption := slices.ContainsFunc(list, func(e quota.Entry) bool { return e.Encrypted != nil })
 	if withEncryption {
 		header += "\tENCRYPTED"
@@ -196,6 +215,7 @@ func writeUsage(w io.Writer, list ...quota.Entry) error {
 			files = strconv.FormatUint(e.Limit.Files, 10)
 		}
 		_, _ = fmt.Fprintf(t, "%s\t%s\t%s\t%d\t%s\t", humanize.IBytes(e.Used.Bytes), bytes, percent, e.Used.Files, files)
+		_, _ = fmt.Fprintf(t, "%s\t%s\t", sizeOrDash(e.TrashBytes), sizeOrDash(e.SearchIndexBytes))
 		if withEncryption {
 			_, _ = fmt.Fprint(t, encryptionOf(e), "\t")
 		}

@@ -24,6 +24,18 @@ func TestTypedValues(t *testing.T) {
 		{"trash set PATH 2w", exitOK, "14d", ""},
 		{"trash set PATH 6mo", exitOK, "183d", ""},
 		{"trash set PATH unlimited", exitOK, "36500d", ""},
+		{"trash set PATH forever", exitOK, "36500d", ""},
+		{"trash set PATH 100y", exitOK, "36500d", ""},
+		{"trash set PATH 101y", exitUsage, "", "at most 36500d"},
+		{"trash set --yes PATH OFF", exitOK, "off", ""},
+		{"tier set PATH OFF", exitOK, "off", ""},
+		{"tier set PATH data 6m", exitOK, "6m", "not months"},
+		{"backup max-age --data " + data + " 1m", exitOK, "1m", "not months"},
+		{"trash purge --yes --until 1m PATH", exitOK, "purged", "write 1mo for months"},
+		{"trash purge --yes --until 1min PATH", exitOK, "purged", ""},
+		{"trash ls --since 2020-03-01 --until 2020-03-01 PATH", exitOK, "", "--until '2020-03-01 23:59:59'"},
+		{"trash ls --since today --until 23:59 PATH", exitOK, "", ""},
+		{"quota set --files 100k PATH", exitOK, "100000", ""},
 		{"trash purge --yes --until= PATH", exitUsage, "", "--until is empty"},
 		{"restore --account= --from PATH --key-file PATH --data PATH", exitUsage, "", "--account is empty"},
 		{"quota set PATH 2048", exitOK, "", "has no unit"},
@@ -34,6 +46,21 @@ func TestTypedValues(t *testing.T) {
 		stdout, stderr := expect(t, c.code, strings.Split(strings.NewReplacer("PATH", account, " ", "\n").Replace(c.line), "\n")...)
 		if !strings.Contains(strings.ReplaceAll(stdout, account, ""), c.stdout) || !strings.Contains(stderr, c.stderr) || c.stderr == "" && stderr != "" {
 			t.Errorf("%s printed %q and %q, want %q and %q", c.line, stdout, stderr, c.stdout, c.stderr)
+		}
+	}
+}
+
+func TestHoldNamesCyrus(t *testing.T) {
+	data, point := place(t)
+	startUp(t, data, point)
+	for account, file := range map[string]string{"/example.org/alice": "1.", "/example.org/empty": "cyrus.header"} {
+		if err := os.MkdirAll(point+account, 0o700); err != nil {
+			t.Fatal(err)
+		}
+		write(t, point+account+"/"+file, "text")
+		_, stderr := expect(t, exitFailure, "hold", "set", "--keep", "7y", "--lock", point+account)
+		if !strings.Contains(stderr, "mdbox, Cyrus") || !strings.Contains(stderr, "--lock was not applied") {
+			t.Errorf("with the file %s, hold set printed %q", file, stderr)
 		}
 	}
 }

@@ -93,6 +93,9 @@ func Report(ctx context.Context, o *osd.OSD) mon.Report {
 	}
 	trash := o.TrashStatus()
 	r.Trash = mon.TrashReport{Counting: !trash.Counted, Bytes: trash.Bytes, Evicted: trash.Eviction.Time, EvictedThrough: trash.Eviction.Deleted}
+	if e := trash.Eviction; !e.Time.IsZero() {
+		r.Trash.EvictedAccount, r.Trash.EvictedAccountBytes = objstore.VolumeRoot(e.Account), e.AccountBytes
+	}
 	r.Trash.HeldBytes = trash.HeldBytes
 	r.Trash.DelaySeconds = int64(trash.Delay.Seconds())
 	if st.ErasureFailure != nil {

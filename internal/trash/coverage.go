@@ -14,6 +14,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"pillarbox/internal/core/maildir"
 	"pillarbox/internal/mountpoint"
 	"pillarbox/objstore"
 )
@@ -43,7 +44,7 @@ func (m *Mount) Predecessors(ctx context.Context, nested bool) (dirs []objstore.
 
 // Gaps are the files below a held path that the hold does not protect.
 type Gaps struct {
-	Uncovered []string // mbox and mdbox files, and messages outside accounts
+	Uncovered []string // files of mbox, mdbox and Cyrus, and messages outside accounts
 	Suspected []string // may be mail: other formats, unreadable files, and links that leave the path
 }
 
@@ -88,7 +89,11 @@ func (g *Gaps) mark(f *os.File) error {
 		g.Uncovered = append(g.Uncovered, path)
 		return nil
 	}
-	if dir == "tmp" || strings.HasPrefix(name, "dovecot.index") { // the cache contains headers
+	if isCyrusFile(name) {
+		g.Uncovered = append(g.Uncovered, path)
+		return nil
+	}
+	if dir == "tmp" || maildir.IsSearchIndex(name) || strings.HasPrefix(name, "dovecot.index") { // the cache contains headers
 		return nil
 	}
 	switch head, compressed, err := readHead(f); {
@@ -102,9 +107,17 @@ func (g *Gaps) mark(f *os.File) error {
 	return nil
 }
 
+// isCyrusFile also recognizes an empty folder. Cyrus may write its messages in place, so a
+// leader cannot tell when one is complete.
+func isCyrusFile(name string) bool {
+	return name == maildir.CyrusHeader || maildir.IsCyrusMessage(name)
+}
+
 // markUnopened is mark for a file that cannot be opened, such as one without a key.
 func (g *Gaps) markUnopened(path string, _ error) error {
-	if !isMessagePath(path) {
+	if !isMessagePath(path) && isCyrusFile(filepath.Base(path)) {
+		g.Uncovered = append(g.Uncovered, path)
+	} else if !isMessagePath(path) {
 		g.Suspected = append(g.Suspected, path)
 	} else if err := unix.Lsetxattr(path, objstore.HeldAttr, []byte{1}, 0); err != nil {
 		return fmt.Errorf("protect %s: %w", path, err)

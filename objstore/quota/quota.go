@@ -8,6 +8,7 @@
 package quota
 
 import (
+	"cmp"
 	"context"
 	"encoding/binary"
 	"errors"
@@ -35,8 +36,22 @@ func (a *Amount) Add(b Amount) {
 
 // Usage is the state of an account or a domain.
 type Usage struct {
-	Used  Amount `json:"used"` // without the trash
+	Used  Amount `json:"used"` // without the trash, and without the bytes of search indexes
 	Limit Amount `json:"quota"`
+	Uncounted
+}
+
+// Uncounted is the data that does not count towards quotas. Older OSDs do not report it.
+type Uncounted struct {
+	TrashBytes       uint64 `json:"trash_bytes,omitempty"`
+	SearchIndexBytes uint64 `json:"search_index_bytes,omitempty"`
+}
+
+// add adds the usage of b, but not its limit.
+func (u *Usage) add(b Usage) {
+	u.Used.Add(b.Used)
+	u.TrashBytes += b.TrashBytes
+	u.SearchIndexBytes += b.SearchIndexBytes
 }
 
 // Status holds the quotas that apply to a directory. Parts that do not apply, or
@@ -50,6 +65,25 @@ func (s Status) Room() Amount {
 		Bytes: min(room(a.Limit.Bytes, a.Used.Bytes), room(d.Limit.Bytes, d.Used.Bytes)),
 		Files: min(room(a.Limit.Files, a.Used.Files), room(d.Limit.Files, d.Used.Files)),
 	}
+}
+
+// A full-text index with substrings can be several times as large as its mail.
+const (
+	searchIndexFactor = 10
+	searchIndexBase   = 64 << 20
+)
+
+// ForSearchIndexes returns the quotas that apply to an account's search indexes. Their bytes
+// have a separate limit, which grows with the account's quota. If only the domain has a
+// quota, it grows with the account's usage.
+func (s Status) ForSearchIndexes() Status {
+	if s.Account.Limit.Bytes == 0 && s.Domain.Limit.Bytes == 0 {
+		return s
+	}
+	mail := min(cmp.Or(s.Account.Limit.Bytes, s.Account.Used.Bytes), math.MaxInt64/searchIndexFactor)
+	s.Account.Used.Bytes, s.Account.Limit.Bytes = s.Account.SearchIndexBytes, searchIndexBase+searchIndexFactor*mail
+	s.Domain.Limit.Bytes = 0
+	return s
 }
 
 // Tighter combines two quotas above an account. For bytes and for files, it takes the one

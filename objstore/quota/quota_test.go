@@ -30,13 +30,13 @@ func TestRestrict(t *testing.T) {
 		want   objstore.StatFS
 	}{
 		{"no quota", Status{Account: Usage{Used: Amount{5, 5}}}, store},
-		{"exceeded", Status{Account: Usage{Amount{70, 7}, Amount{50, 5}}}, objstore.StatFS{Total: 50, Files: 5}},
+		{"exceeded", Status{Account: Usage{Used: Amount{70, 7}, Limit: Amount{50, 5}}}, objstore.StatFS{Total: 50, Files: 5}},
 		{
-			"larger than the store", Status{Account: Usage{Amount{70, 7}, Amount{Bytes: 5000}}},
+			"larger than the store", Status{Account: Usage{Used: Amount{70, 7}, Limit: Amount{Bytes: 5000}}},
 			objstore.StatFS{Total: 5000, Free: 4930, Avail: 800, Files: 100, FilesFree: 90},
 		},
 		{
-			"fuller domain", Status{Usage{Amount{10, 1}, Amount{Bytes: 50}}, Usage{Amount{195, 8}, Amount{200, 20}}},
+			"fuller domain", Status{Usage{Used: Amount{10, 1}, Limit: Amount{Bytes: 50}}, Usage{Used: Amount{195, 8}, Limit: Amount{200, 20}}},
 			objstore.StatFS{Total: 50, Free: 40, Avail: 5, Files: 20, FilesFree: 12},
 		},
 	} {
@@ -63,4 +63,16 @@ func FuzzDecode(f *testing.F) {
 			t.Errorf("%x: %+v, %v", value, limit, err)
 		}
 	})
+}
+
+func TestSearchIndexesHaveTheirOwnLimit(t *testing.T) {
+	full := Usage{Used: Amount{Bytes: 100}, Limit: Amount{Bytes: 100}, Uncounted: Uncounted{SearchIndexBytes: 700}}
+	unlimited := Usage{Used: Amount{Bytes: 5}}
+	for s, want := range map[Status]uint64{
+		{Account: full}: 64<<20 + 300, {Account: unlimited, Domain: full}: 64<<20 + 50, {Account: unlimited}: 1<<64 - 1,
+	} {
+		if got := s.ForSearchIndexes().Room().Bytes; got != want {
+			t.Errorf("%+v leaves %d bytes, want %d", s, got, want)
+		}
+	}
 }

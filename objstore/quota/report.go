@@ -43,6 +43,9 @@ type Report struct {
 	Accounts []Entry `json:"accounts"`
 	Count    int     `json:"total_accounts"` // including those that are not listed
 	Total    Amount  `json:"total_used"`
+
+	TotalUncounted Uncounted `json:"total_uncounted,omitzero"`
+	MostTrash      Entry     `json:"most_trash,omitzero"` // the account with the largest trash, listed or not
 }
 
 // Largest lists the n largest accounts at or below top. If n is 0, it lists all.
@@ -60,9 +63,13 @@ func Largest(ctx context.Context, s Store, top Dir, n int) (Report, error) {
 		return cmp.Or(cmp.Compare(b.Used.Bytes, a.Used.Bytes), strings.Compare(a.Path, b.Path))
 	})
 	r := Report{Accounts: accounts, Count: len(accounts)}
+	var total Usage
 	for _, a := range accounts {
-		r.Total.Add(a.Used)
+		if total.add(a.Usage); a.TrashBytes > r.MostTrash.TrashBytes {
+			r.MostTrash = a
+		}
 	}
+	r.Total, r.TotalUncounted = total.Used, total.Uncounted
 	if n > 0 && n < len(accounts) {
 		r.Accounts = accounts[:n]
 	}
@@ -178,17 +185,17 @@ func hasNestedRules(s Store) bool {
 // sumDirectories takes parents before their children. Without nested rules, a directory
 // that has accounts counts only those, as its leader does.
 func sumDirectories(dirs []*directory, usage map[objstore.VolumeID]Usage, nested bool) {
-	sums := map[objstore.Ino]Amount{}
+	sums := map[objstore.Ino]Usage{}
 	for _, d := range slices.Backward(dirs) {
 		descend := nested || !slices.ContainsFunc(d.children, Dir.IsAccount)
 		for _, child := range d.children {
 			if child.IsAccount() {
-				d.Used.Add(usage[child.Ino.Volume()].Used)
+				d.add(usage[child.Ino.Volume()])
 			} else if descend {
-				d.Used.Add(sums[child.Ino])
+				d.add(sums[child.Ino])
 			}
 		}
-		sums[d.Ino] = d.Used
+		sums[d.Ino] = d.Usage
 	}
 }
 

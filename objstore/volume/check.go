@@ -106,6 +106,7 @@ type auditor struct {
 	trash    trashAudit
 
 	count, blocks, highest uint64
+	indexBlocks            uint32
 	unread                 bool // some record could not be read, so blocks is not to be trusted
 }
 
@@ -124,7 +125,7 @@ var errFull = errors.New("enough writes for one repair")
 func (a *auditor) run() error {
 	steps := []func() error{
 		a.readSharers, a.readRegions, a.readXattrs, a.readOrphans, a.readTrash, a.readInodes, a.strays,
-		a.readNames, a.readListing, a.links, a.loops, a.sharers, a.freedNotes, a.counters, a.checkTrashCounters,
+		a.readNames, a.readListing, a.links, a.loops, a.sharers, a.freedNotes, a.counters, a.checkTrashCounters, a.checkIndexBlocks,
 	}
 	for _, step := range steps {
 		if err := step(); err != nil {
@@ -250,6 +251,7 @@ func (a *auditor) readInodes() error {
 		if err := a.extents(&in); err != nil {
 			return err
 		}
+		a.indexBlocks += in.indexShare()
 		if err := a.checkTrashRefs(in); err != nil {
 			return err
 		}

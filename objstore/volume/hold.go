@@ -221,14 +221,6 @@ func (t *tx) isMessageName(dir *inode, name string) (bool, error) {
 	return false, nil
 }
 
-// holdReplaced moves a held message to the trash before another file takes its name.
-func (t *tx) holdReplaced(dir *inode, name string, e dirent) error {
-	if held, err := t.holdName(dir, name, e.ino); err != nil || !held {
-		return err
-	}
-	return t.trashName(dir, name, e)
-}
-
 func (t *tx) holdRename(m moving) error {
 	if err := t.holdMoved(m, m.old, m.c.OldName, m.c.NewName); err != nil || !m.over {
 		return err
@@ -239,7 +231,7 @@ func (t *tx) holdRename(m moving) error {
 	if t.policy.pins(m.new.ino) {
 		return errHeld
 	}
-	return t.holdReplaced(m.to, m.c.NewName, m.new)
+	return nil
 }
 
 // holdMoved marks a renamed message. It refuses to move an account out of a hold, or into

@@ -48,6 +48,7 @@ func (t *tx) create(c objstore.Create) (res objstore.Result, err error) {
 		in.Parent = parent.Ino
 		parent.Nlink++
 	}
+	t.markSearchIndex(in, c.Name)
 	t.addEntry(parent.Ino, c.Name, in.Ino, c.Mode&objstore.ModeType)
 	t.touch(parent)
 	return objstore.Result{Attr: in.Attr}, nil
@@ -111,11 +112,12 @@ func (t *tx) link(c objstore.Link) (res objstore.Result, err error) {
 		return res, err
 	}
 	in.Nlink++
+	in.searchIndex = false // S3 links its objects, which count towards quotas under any name
 	t.changed(in)
 	if c.Over == 0 {
 		t.addEntry(parent.Ino, c.Name, in.Ino, in.Mode&objstore.ModeType)
 	} else {
-		if err = t.holdReplaced(parent, c.Name, old); err != nil {
+		if err = t.trashReplaced(parent, c.Name, old); err != nil {
 			return res, err
 		}
 		if res, err = t.unname(old, 0); err != nil {

@@ -24,3 +24,18 @@ func Quota(v View, dir objstore.Ino) (limit quota.Amount, _ error) {
 	}
 	return limit, nil
 }
+
+// QuotaUsage returns an account's usage as quotas count it, and its limit. NotFound.
+func QuotaUsage(v View, vol objstore.VolumeID) (u quota.Usage, err error) {
+	rec, err := loadUsage(v, vol)
+	if err != nil {
+		return u, err
+	}
+	u.Used.Files, u.Used.Bytes = rec.withoutTrash()
+	u.TrashBytes = rec.trash.bytes
+	if index := uint64(rec.indexBlocks) * blockSize; index <= u.Used.Bytes { // fsck repairs a larger sum
+		u.Used.Bytes, u.SearchIndexBytes = u.Used.Bytes-index, index
+	}
+	u.Limit, err = Quota(v, objstore.VolumeRoot(vol))
+	return u, err
+}

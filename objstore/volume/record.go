@@ -24,6 +24,9 @@ type volRecord struct {
 	dropped bool          // the account was removed, and the volume stays for its trash
 
 	above objstore.Ancestors // of an account
+
+	// indexBlocks sums an account's search indexes, modulo 2 TiB. It is stored in the place of nextVol.
+	indexBlocks uint32
 }
 
 // Flags of a volume's record.
@@ -58,7 +61,7 @@ func (r *volRecord) appendTo(b []byte) []byte {
 	b = binary.AppendUvarint(b, r.next)
 	b = binary.AppendUvarint(b, r.inodes)
 	b = binary.AppendUvarint(b, r.bytes)
-	b = binary.AppendUvarint(b, uint64(r.nextVol))
+	b = binary.AppendUvarint(b, uint64(r.nextVol)|uint64(r.indexBlocks))
 	if flags&volTrash != 0 {
 		b = binary.AppendUvarint(b, r.trash.entries)
 		b = binary.AppendUvarint(b, r.trash.inodes)
@@ -74,7 +77,11 @@ func decodeVolume(key, val []byte) (volRecord, error) {
 	r := reader{b: val}
 	ver, flags := r.byte(), r.byte()
 	rec := volRecord{sealed: flags&volSealed != 0, dropped: flags&volDropped != 0, next: r.uvarint(), inodes: r.uvarint(), bytes: r.uvarint()}
-	rec.nextVol = objstore.VolumeID(r.uvarint32())
+	if len(key) >= prefixLen && objstore.VolumeID(binary.BigEndian.Uint32(key)) != objstore.RootVolume {
+		rec.indexBlocks = r.uvarint32()
+	} else {
+		rec.nextVol = objstore.VolumeID(r.uvarint32())
+	}
 	if flags&volTrash != 0 {
 		rec.trash = trashCounters{entries: r.uvarint(), inodes: r.uvarint(), bytes: r.uvarint()}
 	}
@@ -101,6 +108,9 @@ type inode struct {
 	message   bool          // a hold on its account protects it, under any name
 	trashRefs uint32        // trash entries that refer to it
 	counted   trashCounters // its trashShare when it was read
+
+	searchIndex  bool
+	countedIndex uint32 // its indexShare when it was read
 }
 
 const (
@@ -139,7 +149,11 @@ func (in *inode) appendTo(b []byte) []byte {
 	b = binary.AppendUvarint(b, uint64(in.Nlink))
 	b = binary.AppendUvarint(b, uint64(in.Uid))
 	b = binary.AppendUvarint(b, uint64(in.Gid))
-	b = binary.AppendUvarint(b, uint64(in.Rdev))
+	device := in.Rdev
+	if in.searchIndex {
+		device = deviceSearchIndex
+	}
+	b = binary.AppendUvarint(b, uint64(device))
 	b = binary.AppendUvarint(b, in.Size)
 	b = binary.AppendUvarint(b, in.Blocks)
 	b = binary.BigEndian.AppendUint64(b, uint64(in.Atime))
@@ -185,7 +199,10 @@ func decodeInode(in *inode, ino objstore.Ino, key, val []byte) error {
 	if r.bad || ver != recordV1 || flags > flagXattr|flagShared|flagTrash|flagMessage || len(r.b) != 0 || !validType(in.Mode) || in.Size > objstore.MaxFileSize {
 		return corrupt(key, "bad inode record")
 	}
-	in.counted = in.trashShare()
+	if in.Rdev == deviceSearchIndex && in.canBeSearchIndex() {
+		in.searchIndex, in.Rdev = true, 0
+	}
+	in.counted, in.countedIndex = in.trashShare(), in.indexShare()
 	return nil
 }
 

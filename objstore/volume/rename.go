@@ -37,6 +37,9 @@ func (t *tx) rename(c objstore.Rename) (res objstore.Result, err error) {
 	if err = t.trashRename(m); err != nil {
 		return res, err
 	}
+	if err = t.markXapianTables(c); err != nil {
+		return res, err
+	}
 	if m.over {
 		switch {
 		case m.old.isDir() && !m.new.isDir():
@@ -174,6 +177,7 @@ func (t *tx) move(e dirent, from, to *inode, name string, cookie uint64) (objsto
 	if in.IsDir() {
 		in.Parent = to.Ino
 	}
+	t.markSearchIndex(in, name)
 	t.changed(in)
 	return in.Attr, nil
 }

@@ -16,6 +16,8 @@ type TrashPolicy struct {
 	// Nested is set with objstore.FeatureNestedRules. The root volume then applies a hold at
 	// any depth below its directory, as the accounts' leaders do.
 	Nested bool
+
+	SearchIndexes bool // set with objstore.FeatureSearchIndexes
 }
 
 // trashName records the removal of a name if the policy keeps it. It must precede unname.
@@ -38,11 +40,14 @@ func (t *tx) trashName(dir *inode, name string, e dirent) error {
 			return err
 		}
 	}
-	// Directories are always kept, because they give the other entries their paths.
+	// Directories give the other entries their paths. Those of a search index would be
+	// restored as empty databases.
 	if !e.isDir() {
 		if keep, err := t.worthKeeping(dir, name, in); err != nil || !keep {
 			return err
 		}
+	} else if index, err := t.isSearchIndexDir(dir, name); err != nil || index && !held {
+		return err
 	}
 	if on, err := t.trashEnabled(e.isDir()); err != nil || !on && !held {
 		return err
@@ -81,10 +86,29 @@ func (t *tx) trashEnabled(forDir bool) (bool, error) {
 	return rules.RetentionNested(t.id, root.Parent, t.vol.above) > 0, nil
 }
 
-// trashRename records the directories that lose their name in a rename: one that is
-// replaced, and one that Dovecot is about to delete.
+// trashReplaced moves mail to the trash before another file takes its name. It leaves
+// out other files, because mail servers replace their lists and indexes all the time.
+func (t *tx) trashReplaced(dir *inode, name string, e dirent) error {
+	if e.isDir() || len(t.policy.Rules) == 0 && !t.held {
+		return nil
+	}
+	keep, err := t.holdName(dir, name, e.ino)
+	if err == nil && !keep {
+		keep, err = t.isMailName(dir, name)
+	}
+	if err != nil || !keep {
+		return err
+	}
+	return t.trashName(dir, name, e)
+}
+
+// trashRename records the names that a rename removes: of replaced mail, of a replaced
+// directory, and of a directory that Dovecot is about to delete.
 func (t *tx) trashRename(m moving) error {
 	if !m.old.isDir() {
+		if m.over {
+			return t.trashReplaced(m.to, m.c.NewName, m.new)
+		}
 		return nil
 	}
 	if m.over {

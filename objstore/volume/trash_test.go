@@ -96,6 +96,24 @@ func TestTrashKeepsOnlyWhatUsersDelete(t *testing.T) {
 	}
 }
 
+func TestTrashKeepsReplacedMail(t *testing.T) {
+	for path, kept := range map[string]bool{
+		"cur/1700000000.M1P2.mx:2,S": true, "dbox-Mails/u.12": true, "storage/m.3": true, "Sent/12.": true,
+		"Maildir/dovecot-uidlist": false, "cur/dovecot.index": false, "tmp/1700000000.M1P2.mx": false, "other/m.3": false,
+	} {
+		s := newTrashStore(t)
+		folder, name, _ := strings.Cut(path, "/")
+		dir := s.dir(accountRoot, folder)
+		first, second := s.file(dir, name), s.file(accountRoot, "second")
+		s.must(objstore.Rename{OldParent: accountRoot, OldName: "second", NewParent: dir, NewName: name})
+		s.must(objstore.Link{Ino: s.file(accountRoot, "third"), Parent: dir, Name: name, Over: second})
+		s.must(objstore.Purge{Vol: account, Inos: []objstore.Ino{first, second}})
+		if s.check(account); s.exists(first) != kept || s.exists(second) != kept {
+			t.Errorf("%s: kept after a rename: %v, after a link: %v; want %v", path, s.exists(first), s.exists(second), kept)
+		}
+	}
+}
+
 func TestTrashTellsMovesFromDeletions(t *testing.T) {
 	s := newTrashStore(t)
 	link := func(ino objstore.Ino, name string) { s.must(objstore.Link{Ino: ino, Parent: accountRoot, Name: name}) }
@@ -214,8 +232,11 @@ func TestRepairOfTrash(t *testing.T) {
 func TestTrashUnderRandomChanges(t *testing.T) {
 	for seed := range uint64(20) {
 		r, s := rand.New(rand.NewPCG(seed, 1)), newTrashStore(t)
+		s.searchIndexes = true
 		dirs, inos := []objstore.Ino{accountRoot}, []objstore.Ino{accountRoot}
-		name := func() string { return []string{"a", "b", "c", "tmp", "x.lock", "..DOVECOT-TRASHED"}[r.IntN(6)] }
+		name := func() string {
+			return []string{"a", "1.", "cur", "tmp", "x.lock", "..DOVECOT-TRASHED", "iamglass", "postlist.glass"}[r.IntN(8)]
+		}
 		dir := func() objstore.Ino { return dirs[r.IntN(len(dirs))] }
 		for step := range 600 {
 			s.now += r.Int64N(2) * int64(moveTime)

@@ -4,6 +4,7 @@ import (
 	"strings"
 	"time"
 
+	"pillarbox/internal/core/maildir"
 	"pillarbox/objstore"
 )
 
@@ -19,7 +20,7 @@ func (t *tx) worthKeeping(dir *inode, name string, in *inode) (bool, error) {
 		return true, err
 	}
 	typ := in.Mode & objstore.ModeType
-	if typ != objstore.ModeRegular && typ != objstore.ModeSymlink || t.wasMoved(name, in) || isTemporaryName(name) {
+	if typ != objstore.ModeRegular && typ != objstore.ModeSymlink || t.wasMoved(name, in) || isTemporaryName(name) || maildir.IsSearchIndex(name) {
 		return false, nil
 	}
 	temporary, err := t.hasPath(dir, "tmp")
@@ -27,6 +28,17 @@ func (t *tx) worthKeeping(dir *inode, name string, in *inode) (bool, error) {
 		temporary, err = t.hasPath(dir, ".s3", "uploads", "")
 	}
 	return !temporary, err
+}
+
+// isMailName reports whether a name is that of mail in Maildir, sdbox, mdbox or Cyrus.
+func (t *tx) isMailName(dir *inode, name string) (bool, error) {
+	if is, err := t.isMessageName(dir, name); err != nil || is {
+		return is, err
+	}
+	if number, ok := strings.CutPrefix(name, "m."); ok && isNumber(number) {
+		return t.hasPath(dir, "storage")
+	}
+	return maildir.IsCyrusMessage(name), nil
 }
 
 // wasMoved reports whether an unlink is the last step of moving a message: another

@@ -2,6 +2,7 @@ package volume
 
 import (
 	"encoding/binary"
+	"errors"
 	"fmt"
 
 	"pillarbox/objstore"
@@ -110,6 +111,7 @@ type TrashSummary struct {
 	Above      objstore.Ancestors // of Domain
 	Oldest     int64              // deletion time
 	OldestFile int64              // the same without directories; 0 if Bytes is 0
+	QuotaBytes uint64             // the account's own limit, or 0
 }
 
 // SummarizeTrash describes a volume's trash. It is empty if the volume does not exist.
@@ -124,6 +126,13 @@ func SummarizeTrash(v View, vol objstore.VolumeID) (TrashSummary, error) {
 		return s, err
 	}
 	s.Domain, s.Above = root.Parent, rec.above
+	if root.HasXattr {
+		limit, err := Quota(v, root.Ino)
+		if err != nil && !errors.Is(err, objstore.Corrupt) { // a damaged quota must not stop expiry
+			return s, err
+		}
+		s.QuotaBytes = limit.Bytes
+	}
 	err = scanTrash(v, vol, objstore.TrashID{}, func(e objstore.TrashEntry) bool {
 		if s.Oldest == 0 {
 			s.Oldest = e.Deleted

@@ -251,6 +251,7 @@ func (t *tx) finish() (Delta, error) {
 	}
 	t.finishShares()
 	t.countTrash()
+	t.countSearchIndexes()
 	for _, in := range t.inodes {
 		switch {
 		case in.gone:

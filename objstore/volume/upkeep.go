@@ -167,14 +167,24 @@ func Volumes(v View) ([]objstore.VolumeID, error) {
 // Usage is how many inodes a volume has, orphans included, and how many bytes
 // their extents take in whole blocks. It leaves out the trash. NotFound.
 func Usage(v View, vol objstore.VolumeID) (files, bytes uint64, err error) {
+	rec, err := loadUsage(v, vol)
+	files, bytes = rec.withoutTrash()
+	return files, bytes, err
+}
+
+func loadUsage(v View, vol objstore.VolumeID) (volRecord, error) {
 	rec, ok, err := loadVolume(v, vol, nil)
 	if err == nil && !ok {
 		err = objstore.NotFound
 	}
 	if err != nil {
-		return 0, 0, fmt.Errorf("get usage of volume %d: %w", vol, err)
+		return volRecord{}, fmt.Errorf("get usage of volume %d: %w", vol, err)
 	}
-	return rec.inodes - min(rec.inodes, rec.trash.inodes), rec.bytes - min(rec.bytes, rec.trash.bytes), nil
+	return rec, nil
+}
+
+func (r *volRecord) withoutTrash() (files, bytes uint64) {
+	return r.inodes - min(r.inodes, r.trash.inodes), r.bytes - min(r.bytes, r.trash.bytes)
 }
 
 // RecordKey is the key of the record of the volume that a key is of, and a prefix behind

@@ -84,12 +84,16 @@ func (t *subtree) Quotas(ctx context.Context, pg uint32, ino objstore.Ino) (quot
 }
 
 func usageToWire(u quota.Usage) *osdv1.DirUsage {
-	return &osdv1.DirUsage{Bytes: u.Used.Bytes, Files: u.Used.Files, MaxBytes: u.Limit.Bytes, MaxFiles: u.Limit.Files}
+	return &osdv1.DirUsage{
+		Bytes: u.Used.Bytes, Files: u.Used.Files, MaxBytes: u.Limit.Bytes, MaxFiles: u.Limit.Files,
+		TrashBytes: u.TrashBytes, SearchIndexBytes: u.SearchIndexBytes,
+	}
 }
 
 func usageFromWire(m *osdv1.DirUsage) quota.Usage {
 	return quota.Usage{
-		Used:  quota.Amount{Bytes: m.GetBytes(), Files: m.GetFiles()},
-		Limit: quota.Amount{Bytes: m.GetMaxBytes(), Files: m.GetMaxFiles()},
+		Used:      quota.Amount{Bytes: m.GetBytes(), Files: m.GetFiles()},
+		Limit:     quota.Amount{Bytes: m.GetMaxBytes(), Files: m.GetMaxFiles()},
+		Uncounted: quota.Uncounted{TrashBytes: m.GetTrashBytes(), SearchIndexBytes: m.GetSearchIndexBytes()},
 	}
 }

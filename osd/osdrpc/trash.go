@@ -7,6 +7,7 @@ import (
 	"pillarbox/objstore"
 	"pillarbox/objstore/client"
 	"pillarbox/osd/osdrpc/osdv1"
+	"pillarbox/osd/trash"
 )
 
 func trashIDToWire(id objstore.TrashID) *osdv1.TrashID {
@@ -69,4 +70,21 @@ func (o *osdService) Trash(ctx context.Context, m *osdv1.TrashRequest) (*osdv1.T
 		})
 	}
 	return res, nil
+}
+
+var _ trash.Weigher = (*Conn)(nil)
+
+// TrashWeight implements trash.Weigher.
+func (c *Conn) TrashWeight(ctx context.Context) (trash.Weight, error) {
+	m, err := c.peer().TrashWeight(ctx, &osdv1.TrashWeightRequest{})
+	return trash.Weight{Heaviest: m.GetHeaviest(), Groups: int(m.GetGroups())}, c.fail(ctx, err)
+}
+
+func (p *peerService) TrashWeight(ctx context.Context, _ *osdv1.TrashWeightRequest) (*osdv1.TrashWeightResponse, error) {
+	weigher, ok := p.s.backend.(trash.Weigher)
+	if !ok {
+		return nil, fmt.Errorf("weigh the trash: %w", objstore.Unsupported)
+	}
+	w, err := weigher.TrashWeight(ctx)
+	return &osdv1.TrashWeightResponse{Heaviest: w.Heaviest, Groups: uint32(w.Groups)}, err
 }

@@ -1,6 +1,7 @@
 // Package trash removes trash entries from the volumes that an OSD leads: when their
-// retention ends (expirer.go), and early when disks fill up (evict.go). It keeps an
-// index of the volumes with trash in memory (index.go).
+// retention ends (expirer.go), and early when disks fill up (evict.go), first from
+// the accounts with the most trash (weight.go). It keeps an index of the volumes
+// with trash in memory (index.go).
 package trash
 
 import (
@@ -71,6 +72,11 @@ type Expirer struct {
 	eviction  Eviction
 	delay     time.Duration // see Status
 	heldBytes uint64
+
+	reported       timedWeight // of eviction.Account
+	beforeEviction timedWeight // the highest on this OSD when the last eviction began
+	survey         survey
+	failed         map[objstore.VolumeID]time.Time // when an eviction met damage
 }
 
 // New returns an Expirer that trusts clock. It starts its work with Run.
@@ -80,7 +86,10 @@ func New(store Store, clock clockwork.Clock, log *slog.Logger) *Expirer {
 
 // NewWithRetentionClock is New with another clock for the age of entries.
 func NewWithRetentionClock(store Store, clock clockwork.Clock, ages RetentionClock, log *slog.Logger) *Expirer {
-	return &Expirer{store: store, clock: clock, ages: ages, log: log, groups: map[uint32]*group{}, changed: map[objstore.VolumeID]struct{}{}}
+	return &Expirer{
+		store: store, clock: clock, ages: ages, log: log,
+		groups: map[uint32]*group{}, changed: map[objstore.VolumeID]struct{}{}, failed: map[objstore.VolumeID]time.Time{},
+	}
 }
 
 // Status describes the trash of the groups that an OSD leads.
@@ -125,7 +134,7 @@ func (e *Expirer) Run(ctx context.Context) {
 				nextPass = now.Add(time.Duration(e.expire(ctx)) * passCost)
 			}
 			if evictionHelps(e.store.Map()) {
-				e.Evict(ctx)
+				e.evict(ctx, e.unsettledWeight())
 			}
 		}
 		select {

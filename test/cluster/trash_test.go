@@ -81,8 +81,11 @@ func TestTrash(t *testing.T) {
 	harness.Eventually(t, "the trash gives way", func() bool {
 		health, _ := c.try("health", "detail", "--conf", c.admin)
 		n := c.trashBytes()
-		return strings.Contains(health, "TRASH_EVICTED") && n != nil && *n == 0
+		return strings.Contains(health, "evicted from /example.org/bob") && n != nil && *n < 128<<20
 	})
+	if n := c.trashBytes(); n != nil && *n == 0 {
+		t.Error("the older and smaller trash of the other account was evicted too")
+	}
 }
 
 // clusterWithoutTrash is newCluster for tests in which a deletion must free space at once.

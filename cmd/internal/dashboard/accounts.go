@@ -54,6 +54,8 @@ func search(rows []accountRow, query, order string) (found []accountRow) {
 	switch order {
 	case "name":
 		slices.SortFunc(found, func(a, b accountRow) int { return cmp.Or(cmp.Compare(a.key, b.key), cmp.Compare(a.Name, b.Name)) })
+	case "trash":
+		slices.SortStableFunc(found, func(a, b accountRow) int { return cmp.Compare(b.TrashBytes, a.TrashBytes) })
 	case "quota":
 		slices.SortFunc(found, func(a, b accountRow) int {
 			return cmp.Or(cmp.Compare(b.Fill().Percent, a.Fill().Percent), cmp.Compare(a.Name, b.Name))

@@ -126,3 +126,10 @@ func FuzzQuotaForm(f *testing.F) {
 		}
 	})
 }
+
+func TestOrderByTrash(t *testing.T) {
+	loop := newAccountRow("example.net/tickets", quota.Usage{Uncounted: quota.Uncounted{TrashBytes: 1}})
+	if found := search([]accountRow{newAccountRow("example.org/alice", quota.Usage{}), loop}, "", "trash"); found[0] != loop {
+		t.Errorf("the order is %v", found)
+	}
+}

@@ -30,6 +30,8 @@ type store struct {
 	fsid  string
 
 	layout objstore.AccountLayout // when the dashboard started
+
+	evicted evictedNames
 }
 
 func openStore(ctx context.Context, opt Options) (*store, error) {
@@ -110,6 +112,7 @@ func (s *store) read(ctx context.Context) *reading {
 	if !s.admin.SingleNode() {
 		var status *mon.Status
 		if status, r.statusErr = s.admin.Status(ctx); r.statusErr == nil {
+			s.evicted.addTo(ctx, status, s.admin)
 			r.status = status
 		}
 	}

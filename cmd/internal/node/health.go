@@ -84,10 +84,11 @@ func (s *Store) serverFailure() error {
 	return nil
 }
 
-// healthDetail is health with the paths of damaged files.
+// healthDetail is health with the paths of damaged files and of accounts that have lost trash.
 func (s *Store) healthDetail(ctx context.Context) *mon.Status {
 	st := s.health(ctx)
 	health.NameDamage(ctx, st, s.FS)
+	health.AddEvicted(st, health.EvictedAccounts(st).Describe(ctx, s.FS))
 	return st
 }
 

@@ -23,6 +23,15 @@ var dboxFile = regexp.MustCompile(`/(dbox-Mails/u|storage/m)\.\d+$`)
 // IsDboxFile reports whether a path is that of mail in sdbox or mdbox, Dovecot's alternatives to Maildir.
 func IsDboxFile(path string) bool { return dboxFile.MatchString(path) }
 
+// CyrusHeader is the file that identifies a folder of Cyrus.
+const CyrusHeader = "cyrus.header"
+
+// IsCyrusMessage reports whether a file name is a UID and a dot, as Cyrus names its messages.
+func IsCyrusMessage(name string) bool {
+	uid, ok := strings.CutSuffix(name, ".")
+	return ok && uid != "" && strings.Trim(uid, "0123456789") == ""
+}
+
 // EncodeName converts a folder's name from UTF-8 to modified UTF-7.
 func EncodeName(name string) string {
 	encoded, _ := utf7.Encoding.NewEncoder().String(name) // the encoder accepts any bytes

@@ -20,6 +20,9 @@ type TrashReport struct {
 	// After a recent eviction: its time, and when the newest evicted file was deleted.
 	Evicted        time.Time `json:"evicted,omitzero"`
 	EvictedThrough time.Time `json:"evicted_through,omitzero"`
+	// The top directory of the account with the largest excess, and the size that its trash had.
+	EvictedAccount      objstore.Ino `json:"evicted_account,omitempty"`
+	EvictedAccountBytes uint64       `json:"evicted_account_bytes,omitempty"`
 
 	// DelaySeconds is how much longer than its retention some trash is kept, if that is a day or more.
 	DelaySeconds int64 `json:"delay_seconds,omitempty"`

@@ -82,19 +82,10 @@ func (g *Group) account(vol objstore.VolumeID) (a Account, err error) {
 	return a, err
 }
 
-// ReadUsage reads a volume's usage and quota.
-func ReadUsage(v volume.View, vol objstore.VolumeID) (u quota.Usage, err error) {
-	if u.Used.Files, u.Used.Bytes, err = volume.Usage(v, vol); err != nil {
-		return u, err
-	}
-	u.Limit, err = volume.Quota(v, objstore.VolumeRoot(vol))
-	return u, err
-}
-
 func readAccount(v volume.View, vol objstore.VolumeID) (a Account, _ error) {
 	var errs [4]error
 	var root objstore.Attr
-	a.Usage, errs[0] = ReadUsage(v, vol)
+	a.Usage, errs[0] = volume.QuotaUsage(v, vol)
 	a.Trash, errs[1] = volume.SummarizeTrash(v, vol)
 	root, errs[2] = volume.GetAttr(v, objstore.VolumeRoot(vol))
 	a.Domain = root.Parent

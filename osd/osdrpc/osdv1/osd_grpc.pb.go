@@ -1452,6 +1452,7 @@ const (
 	Peer_Digest_FullMethodName       = "/pillarbox.osd.v1.Peer/Digest"
 	Peer_Replace_FullMethodName      = "/pillarbox.osd.v1.Peer/Replace"
 	Peer_Advance_FullMethodName      = "/pillarbox.osd.v1.Peer/Advance"
+	Peer_TrashWeight_FullMethodName  = "/pillarbox.osd.v1.Peer/TrashWeight"
 	Peer_Raft_FullMethodName         = "/pillarbox.osd.v1.Peer/Raft"
 )
 
@@ -1481,6 +1482,8 @@ type PeerClient interface {
 	Replace(ctx context.Context, in *ReplaceRequest, opts ...grpc.CallOption) (*Done, error)
 	// Advance has the leader commit an entry of its log.
 	Advance(ctx context.Context, in *GroupRequest, opts ...grpc.CallOption) (*Done, error)
+	// TrashWeight lets the leaders agree on the accounts whose trash is evicted first.
+	TrashWeight(ctx context.Context, in *TrashWeightRequest, opts ...grpc.CallOption) (*TrashWeightResponse, error)
 	// Raft carries raft's messages one way, and beats as a sign of life the other.
 	Raft(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[RaftBatch, Beat], error)
 }
@@ -1635,6 +1638,16 @@ func (c *peerClient) Advance(ctx context.Context, in *GroupRequest, opts ...grpc
 	return out, nil
 }
 
+func (c *peerClient) TrashWeight(ctx context.Context, in *TrashWeightRequest, opts ...grpc.CallOption) (*TrashWeightResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(TrashWeightResponse)
+	err := c.cc.Invoke(ctx, Peer_TrashWeight_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *peerClient) Raft(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[RaftBatch, Beat], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	stream, err := c.cc.NewStream(ctx, &Peer_ServiceDesc.Streams[2], Peer_Raft_FullMethodName, cOpts...)
@@ -1674,6 +1687,8 @@ type PeerServer interface {
 	Replace(context.Context, *ReplaceRequest) (*Done, error)
 	// Advance has the leader commit an entry of its log.
 	Advance(context.Context, *GroupRequest) (*Done, error)
+	// TrashWeight lets the leaders agree on the accounts whose trash is evicted first.
+	TrashWeight(context.Context, *TrashWeightRequest) (*TrashWeightResponse, error)
 	// Raft carries raft's messages one way, and beats as a sign of life the other.
 	Raft(grpc.BidiStreamingServer[RaftBatch, Beat]) error
 	mustEmbedUnimplementedPeerServer()
@@ -1724,6 +1739,9 @@ func (UnimplementedPeerServer) Replace(context.Context, *ReplaceRequest) (*Done,
 }
 func (UnimplementedPeerServer) Advance(context.Context, *GroupRequest) (*Done, error) {
 	return nil, status.Error(codes.Unimplemented, "method Advance not implemented")
+}
+func (UnimplementedPeerServer) TrashWeight(context.Context, *TrashWeightRequest) (*TrashWeightResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method TrashWeight not implemented")
 }
 func (UnimplementedPeerServer) Raft(grpc.BidiStreamingServer[RaftBatch, Beat]) error {
 	return status.Error(codes.Unimplemented, "method Raft not implemented")
@@ -1965,6 +1983,24 @@ func _Peer_Advance_Handler(srv interface{}, ctx context.Context, dec func(interf
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Peer_TrashWeight_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(TrashWeightRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(PeerServer).TrashWeight(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Peer_TrashWeight_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(PeerServer).TrashWeight(ctx, req.(*TrashWeightRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _Peer_Raft_Handler(srv interface{}, stream grpc.ServerStream) error {
 	return srv.(PeerServer).Raft(&grpc.GenericServerStream[RaftBatch, Beat]{ServerStream: stream})
 }
@@ -2022,6 +2058,10 @@ var Peer_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Advance",
 			Handler:    _Peer_Advance_Handler,
+		},
+		{
+			MethodName: "TrashWeight",
+			Handler:    _Peer_TrashWeight_Handler,
 		},
 	},
 	Streams: []grpc.StreamDesc{

@@ -1,0 +1,27 @@
+package admin
+
+import (
+	"context"
+
+	"pillarbox/internal/adminapi"
+	"pillarbox/internal/core/terminal"
+	"pillarbox/internal/health"
+	"pillarbox/mon"
+)
+
+// DescribeEvicted returns the lines for health.AddEvicted that a cluster's status lacks.
+// A single-node store adds them itself.
+func (s *Store) DescribeEvicted(ctx context.Context, st *mon.Status) []string {
+	accounts := health.EvictedAccounts(st)
+	if s.cluster == nil || len(accounts) == 0 {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, adminapi.HealthTimeout)
+	defer cancel()
+	tree, err := s.cluster.connect(ctx)
+	if err != nil {
+		return []string{"cannot look up the accounts: " + terminal.Escape(terminal.OneLine(err))}
+	}
+	defer func() { _ = tree.Close() }() // nothing was written
+	return accounts.Describe(ctx, tree.Client)
+}
