@@ -49,18 +49,3 @@ func TestTypedValues(t *testing.T) {
 		}
 	}
 }
-
-func TestHoldNamesCyrus(t *testing.T) {
-	data, point := place(t)
-	startUp(t, data, point)
-	for account, file := range map[string]string{"/example.org/alice": "1.", "/example.org/empty": "cyrus.header"} {
-		if err := os.MkdirAll(point+account, 0o700); err != nil {
-			t.Fatal(err)
-		}
-		write(t, point+account+"/"+file, "text")
-		_, stderr := expect(t, exitFailure, "hold", "set", "--keep", "7y", "--lock", point+account)
-		if !strings.Contains(stderr, "mdbox, Cyrus") || !strings.Contains(stderr, "--lock was not applied") {
-			t.Errorf("with the file %s, hold set printed %q", file, stderr)
-		}
-	}
-}

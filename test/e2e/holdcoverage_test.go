@@ -34,3 +34,13 @@ mkdir -p example.org/a/cur example.org/b; echo lost >example.org/a/cur/1; echo '
 	wantOutput(t, true, "all files (2) except", "hold", "export", s.mail, s.base+"/out")
 	must(t, 0, "sh", "-ec", `cd "$0"; sha256sum -c SHA256SUMS.partial; grep a/cur/1 UNREADABLE; test ! -e SHA256SUMS`, s.base+"/out")
 }
+
+func TestHoldNamesCyrus(t *testing.T) {
+	s := newTrashSite(t, false).site
+	for user, file := range map[string]string{"full": "1.", "empty": "cyrus.header"} {
+		home := s.account(t, "cyrus.test", user, vmailID)
+		write(t, home+"/"+file, "text", 0o600)
+		wantOutput(t, true, "cannot protect mbox, mdbox, Cyrus", "hold", "set", "--keep", "7y", "--lock", home)
+		wantOutput(t, false, `"locked": false`, "hold", "ls", "--format", "json", home)
+	}
+}
