@@ -33,7 +33,7 @@ func rescueCommand() *cli.Command {
 			}
 			sel := selector(c)
 			sel.Host = nil // the settings may still name the store that is being rescued
-			return showRescue(c, "The sources can be emptied.\n", "; keep the sources, remove the listed causes and repeat the command", func(progress func(int64)) (*rescue.Report, error) {
+			return showRescue(c, "The sources can be emptied.\n", "; keep the sources until you have dealt with each 'failed' line", func(progress func(int64)) (*rescue.Report, error) {
 				return query(c, sel, func(s *admin.Store, ctx context.Context) (*rescue.Report, error) {
 					return s.Rescue(ctx, c.Args().Slice(), store.Stack, rescue.Options{DryRun: c.Bool("dry-run"), Deleted: c.Bool("deleted"), Progress: progress})
 				})

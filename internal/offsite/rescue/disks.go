@@ -10,7 +10,6 @@ import (
 	"slices"
 
 	"pillarbox/cachefs/stack"
-	"pillarbox/internal/core/dbdir"
 	"pillarbox/objstore"
 	"pillarbox/objstore/client"
 	"pillarbox/objstore/fault"
@@ -34,22 +33,9 @@ func (d *Disks) Add(ctx context.Context, id int, dir string, log *slog.Logger) e
 		return fault.Opening(err)
 	}
 	added.Contents = osd.ContentsOf(added.osd)
-	if err := dbdir.Verify(dir); err != nil { // the newer device has data that the older one cannot locate
-		added.Errors = append(added.Errors, explainRollback(err))
-	}
+	added.Errors = append(added.Errors, added.checkDevices(), added.checkSalvagedBodies())
 	d.all = append(d.all, added)
 	return nil
-}
-
-// explainRollback replaces the advice of a dbdir.RollbackError, which leads to a rescue.
-func explainRollback(err error) error {
-	e, ok := errors.AsType[*dbdir.RollbackError](err)
-	if !ok {
-		return err
-	}
-	return fmt.Errorf("%s and its db-dir %s are from different times: %s, so only the mail that still has both its name and its body can be rescued; "+
-		"if you have the current copy, put it back and repeat the command; otherwise this result is final, "+
-		"and you can reuse the disk once no other failure can be fixed and you have checked the accounts", e.OSDDir, e.DBDir, e.Older)
 }
 
 // Close closes the directories.

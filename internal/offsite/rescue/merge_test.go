@@ -256,6 +256,27 @@ func TestMdboxIsSavedWholeOrNotAtAll(t *testing.T) {
 	if live.want("saved", report.Saved, saved...); !slices.Equal(report.Imports, []Mailbox{{"mdbox", "/bob/rescued-1/mdbox"}}) {
 		t.Errorf("to import: %v", report.Imports)
 	}
+	live.appendTo(saved[2], "import")
+	live.want("saved after the import", live.rescue(lost).Saved)
+	lost.start()
+	lost.appendTo("/bob"+files[2], "copy")
+	if report = live.rescue(lost); !slices.Equal(report.Imports, []Mailbox{{"mdbox", "/bob/rescued-1.2/mdbox"}}) {
+		t.Errorf("to import from a source with a newer index: %v", report.Imports)
+	}
+}
+
+func TestRestoredFilesAreNotSaved(t *testing.T) {
+	files := []string{"/bob/mdbox/storage/m.1", "/bob/mdbox/mailboxes/INBOX/dbox-Mails/dovecot.index.log", "/bob/same", "/bob/longer"}
+	live := newStore(t, "a")
+	live.put(files...)
+	backup := live.fork()
+	for _, name := range files {
+		live.remove(name)
+		live.put(name)
+	}
+	live.put(files[0], files[1], files[3])
+	live.restart() // purges the old inodes
+	live.want("saved", live.rescue(backup).Saved, "/bob/rescued-1/longer")
 }
 
 func (s *testStore) loseBody(ino objstore.Ino) {

@@ -49,7 +49,8 @@ func (all sources) returnBodies(ctx context.Context) error {
 	all[0].reportRepairs(ctx, results)
 	for s, count := range ownerless {
 		if absent := all.absentOSDs(s); len(absent) > 0 {
-			s.unread(fmt.Errorf("no source has the metadata of %s, which may belong to deleted files or to lost mail; also give %s, unless destroyed",
+			s.unread(fmt.Errorf("no source has the metadata of %s, which may belong to deleted files or to lost mail; "+
+				"also give %s in the same command; if each of those is destroyed or was rescued with exit code 0, these bodies are of no further use",
 				plural.Count(count, "large body", "large bodies"), strings.Join(absent, ", ")))
 		}
 	}

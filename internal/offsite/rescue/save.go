@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/sha256"
 	"errors"
+	"fmt"
 	"slices"
 	"strings"
 
@@ -24,6 +25,7 @@ func (a *account) saveFiles(ctx context.Context) error {
 	all, changed, wanted := findDboxes(a.nodes), dboxes{}, map[*node]bool{}
 	for _, n := range a.unsaved {
 		switch box := all.around(n); {
+		case a.hasAtSamePath(ctx, n, box != nil && recordsMail(n)):
 		case box == nil:
 			wanted[n] = true
 		case !recordsMail(n):
@@ -36,27 +38,58 @@ func (a *account) saveFiles(ctx context.Context) error {
 		inChangedBox := n.isFile() && changed.around(n) != nil && !strings.HasSuffix(n.name, ".lock")
 		return !wanted[n] && !inChangedBox
 	})
-	dir, err := a.saveDir(ctx, files)
+	set := newSaveSet(files, changed)
+	dir, files, err := a.saveDir(ctx, set)
 	if err != nil {
 		return err
 	}
+	complete := true
 	for _, n := range files {
 		if ctx.Err() != nil {
 			return context.Cause(ctx)
 		}
-		a.settle(n, a.place(ctx, n, a.moved(n, dir), &a.report.Saved))
+		err := a.place(ctx, n, a.moved(n, dir), &a.report.Saved)
+		a.settle(n, err)
+		complete = complete && err == nil
 	}
 	for box, format := range changed {
 		a.noteImport(Mailbox{format, a.moved(box, dir).path()})
 	}
-	return nil
+	if !complete || len(changed) == 0 || a.opt.DryRun {
+		return nil
+	}
+	ino, err := a.resolve(ctx, dir, false)
+	if err != nil {
+		return err
+	}
+	return a.to.SetXattr(ctx, objstore.SetXattr{Ino: ino, Name: set.mark, Value: []byte("1")})
 }
 
-// saveDir returns the first directory that has no other version of the files.
-func (a *account) saveDir(ctx context.Context, files []*node) (*node, error) {
+// saveSet has the files for one directory. An import changes the indexes of a saved dbox,
+// so an attribute of the directory records which indexes it has received.
+type saveSet struct {
+	files, withoutIndexes []*node
+	mark                  string // the attribute's name
+}
+
+func newSaveSet(files []*node, boxes dboxes) saveSet {
+	set, sum := saveSet{files: files}, sha256.New()
+	for _, n := range files {
+		if boxes.around(n) != nil && strings.HasPrefix(n.name, "dovecot") {
+			sum.Write(fmt.Appendln(nil, uint64(n.attr.Ino), n.attr.Size, n.attr.Mtime))
+		} else {
+			set.withoutIndexes = append(set.withoutIndexes, n)
+		}
+	}
+	set.mark = fmt.Sprintf("%s.%.16x", originAttr, sum.Sum(nil))
+	return set
+}
+
+// saveDir returns the first directory that has no other version of the files, and the files that it may lack.
+func (a *account) saveDir(ctx context.Context, set saveSet) (*node, []*node, error) {
 	if a.removed {
-		if fits, err := a.fits(ctx, files, a.target); err != nil || fits {
-			return a.target, err
+		if files, fits, err := a.fitsSet(ctx, set, a.target); err != nil || fits {
+			return a.target, files, err
 		}
 	}
 	for i := 1; ; i++ {
@@ -64,10 +97,24 @@ func (a *account) saveDir(ctx context.Context, files []*node) (*node, error) {
 		if dir.attr.Ino = 0; a.top.parent == nil { // such a name never becomes an account
 			dir.name = "." + dir.name
 		}
-		if fits, err := a.fits(ctx, files, dir); err != nil || fits {
-			return dir, err
+		if files, fits, err := a.fitsSet(ctx, set, dir); err != nil || fits {
+			return dir, files, err
 		}
 	}
+}
+
+// fitsSet leaves out the indexes if the directory has received them, and still has all other files.
+func (a *account) fitsSet(ctx context.Context, set saveSet, dir *node) (files []*node, fits bool, err error) {
+	if fits, err = a.fits(ctx, set.files, dir); err != nil || fits {
+		return set.files, fits, err
+	}
+	ino, err := a.resolve(ctx, dir, false)
+	if err != nil {
+		return nil, false, err
+	}
+	mark, err := a.to.xattr(ctx, ino, set.mark)
+	lacks := func(n *node) bool { return !a.hasCopy(ctx, n, a.moved(n, dir)) }
+	return set.withoutIndexes, mark != "" && !slices.ContainsFunc(set.withoutIndexes, lacks), err
 }
 
 func (a *account) fits(ctx context.Context, files []*node, dir *node) (bool, error) {
@@ -126,6 +173,31 @@ func (d dboxes) around(n *node) *node {
 func recordsMail(n *node) bool {
 	isLog := n.name == "dovecot.index.log" || n.name == "dovecot.map.index.log"
 	return isLog || n.parent.name == "storage" && strings.HasPrefix(n.name, "m.") || volume.IsMessage(n.parent.name, n.name)
+}
+
+// hasAtSamePath reports whether the target has a file's contents under any inode number, as
+// it does after a restore of the account. After an error, the file is saved.
+func (a *account) hasAtSamePath(ctx context.Context, n *node, mayGrow bool) bool {
+	if a.removed || n.attr.Mode&objstore.ModeType != objstore.ModeRegular {
+		return false
+	}
+	dir, err := a.resolve(ctx, a.moved(n.parent, a.target), false)
+	if err != nil {
+		return false
+	}
+	there, err := a.to.Lookup(ctx, dir, n.name)
+	if err != nil || there.Mode&objstore.ModeType != objstore.ModeRegular {
+		return false
+	}
+	if mayGrow {
+		there.Size = min(there.Size, n.attr.Size)
+	}
+	if there.Size != n.attr.Size {
+		return false
+	}
+	own, ownErr := a.from.digest(ctx, n.attr)
+	other, err := a.to.digest(ctx, there)
+	return ownErr == nil && err == nil && own == other
 }
 
 // outdated reports whether the new primary or a rescued replica has only appended to a file.
