@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"strconv"
 
+	clientv3 "go.etcd.io/etcd/client/v3"
+
 	"pillarbox/mon/internal/db"
 	"pillarbox/objstore"
 )
@@ -28,11 +30,12 @@ func (b *Beats) saveBookmark(ctx context.Context, r Report) {
 }
 
 // checkBookmark refuses a start from a disk snapshot that was taken during the OSD's last run.
+// It must follow a read of the map, which makes this monitor's copy current.
 func checkBookmark(ctx context.Context, m *Monitor, last *objstore.OSDInfo, boot objstore.OSDInfo) error {
 	if boot.Bookmark == 0 || boot.Run == last.Run {
 		return nil
 	}
-	known, err := db.ReadRecord[osdBookmark](ctx, database{m}, bookmarkKey(boot.ID))
+	known, err := db.ReadRecord[osdBookmark](ctx, database{m}, bookmarkKey(boot.ID), clientv3.WithSerializable())
 	if known != nil && known.Run == last.Run && boot.Bookmark < known.Value {
 		return fmt.Errorf("the disk of osd.%d has gone back in time, and lacks acknowledged writes; use --restored only if no other OSD has them: %w", boot.ID, objstore.NotPermitted)
 	}

@@ -5,8 +5,8 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"reflect"
 	"strconv"
-	"strings"
 	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
@@ -164,11 +164,11 @@ func (m *Monitor) Boot(ctx context.Context, b objstore.OSDInfo) (*objstore.Map, 
 // BootWithFormat is Boot for an OSD that reads maps up to the given format, which
 // is 0 for the first release. Unsupported: the map is newer.
 func (m *Monitor) BootWithFormat(ctx context.Context, b objstore.OSDInfo, format int) (*objstore.Map, error) {
-	there, err := m.reports(ctx)
+	beat, err := m.client.Get(ctx, prefixBeat+strconv.Itoa(b.ID), clientv3.WithCountOnly())
 	if err != nil {
-		return nil, err
+		return nil, fmt.Errorf("look for osd.%d: %w", b.ID, m.cause(err))
 	}
-	return m.Update(ctx, func(cm *objstore.Map) error {
+	return m.updateTogether(ctx, func(cm *objstore.Map) error {
 		if err := admit(cm, pki.OSD, format); err != nil {
 			return err
 		}
@@ -183,7 +183,7 @@ func (m *Monitor) BootWithFormat(ctx context.Context, b objstore.OSDInfo, format
 			return fmt.Errorf("osd.%d was started %s, but its directory is at start %d: it is a copy or from a backup and lacks acknowledged writes: %w",
 				b.ID, plural.Count(o.Starts, "time", "times"), b.Starts, objstore.NotPermitted)
 		case o.Run != "" && (b.Addr != o.Addr || BindAddr(b.Addr) != b.Addr): // who has the IP address of the last start and its port has outlived it
-			if _, ok := there[b.ID]; ok {
+			if beat.Count > 0 {
 				return fmt.Errorf("osd.%d is still running at %s; stop it first: %w", b.ID, o.Addr, objstore.Unavailable)
 			}
 		}
@@ -218,6 +218,9 @@ type Beats struct {
 	lease clientv3.LeaseID
 	last  string
 
+	state  Report // last, without its counters
+	stored time.Time
+
 	osd      int
 	bookmark uint64 // as saved
 }
@@ -231,7 +234,7 @@ func (m *Monitor) BeginBeats(ctx context.Context, id int) (*Beats, error) {
 	return &Beats{m: m, key: prefixBeat + strconv.Itoa(id), lease: lease.ID, osd: id}, nil
 }
 
-// Beat passes on a sign of life.
+// Beat passes on a sign of life. It retains the maps and slices of the report.
 func (b *Beats) Beat(ctx context.Context, r Report) error {
 	if _, err := b.m.client.KeepAliveOnce(ctx, b.lease); err != nil {
 		return fmt.Errorf("%s: %w", b.key, b.m.cause(err))
@@ -242,6 +245,10 @@ func (b *Beats) Beat(ctx context.Context, r Report) error {
 		}
 	}
 	defer b.saveBookmark(ctx, r)
+	state := withoutCounters(r)
+	if time.Since(b.stored) < b.m.decoded.counterDelay() && reflect.DeepEqual(state, b.state) {
+		return nil
+	}
 	v, err := json.Marshal(r)
 	if err != nil || string(v) == b.last {
 		return err
@@ -249,7 +256,7 @@ func (b *Beats) Beat(ctx context.Context, r Report) error {
 	if _, err := b.m.client.Put(ctx, b.key, db.Seal(b.key, v), clientv3.WithLease(b.lease)); err != nil {
 		return fmt.Errorf("%s: %w", b.key, b.m.cause(err))
 	}
-	b.last = string(v)
+	b.last, b.state, b.stored = string(v), state, time.Now()
 	return nil
 }
 
@@ -257,22 +264,6 @@ func (b *Beats) Beat(ctx context.Context, r Report) error {
 // may be coming back, or be with another monitor by now.
 func (b *Beats) End(ctx context.Context) {
 	b.m.client.Revoke(ctx, b.lease) // else it ends by itself
-}
-
-// reports are the last reports of those OSDs that are there.
-func (m *Monitor) reports(ctx context.Context) (map[int]Report, error) {
-	res, err := m.client.Get(ctx, prefixBeat, clientv3.WithPrefix())
-	if err != nil {
-		return nil, fmt.Errorf("look for OSDs: %w", m.cause(err))
-	}
-	out := map[int]Report{}
-	for _, kv := range res.Kvs {
-		id, err := strconv.Atoi(strings.TrimPrefix(string(kv.Key), prefixBeat))
-		if r, decodeErr := db.Decode[Report](string(kv.Key), kv.Value); err == nil && decodeErr == nil {
-			out[id] = r
-		}
-	}
-	return out, nil
 }
 
 // Judge marks OSDs down and out, as long as this monitor leads, until ctx ends.

@@ -72,8 +72,10 @@ func evidence(cm *objstore.Map, reports map[int]Report) holders.Evidence {
 	for id, r := range reports {
 		if o := cm.OSD(id); o != nil && o.Up {
 			e.Clean[id] = r.Epoch == cm.Epoch && !r.Unchecked && r.Missing == 0 && r.Failure == "" && r.Bad == r.LostChunks()
-			for pg := range scrubbed {
-				scrubbed[pg] = max(scrubbed[pg], r.FilesChecked[uint32(pg)])
+			for pg, epoch := range r.FilesChecked {
+				if int(pg) < len(scrubbed) {
+					scrubbed[pg] = max(scrubbed[pg], epoch)
+				}
 			}
 		}
 	}

@@ -12,6 +12,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"go.etcd.io/etcd/api/v3/mvccpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.etcd.io/etcd/server/v3/embed"
 	"golang.org/x/sync/semaphore"
@@ -53,6 +54,11 @@ type Monitor struct {
 	outdated  outdatedClients
 	access    *access.Service
 	users     *s3users.Service
+
+	maps     mapCache
+	decoded  reportCache
+	edits    chan *osdEdit
+	sessions *semaphore.Weighted // concurrent writes of the counter would make each other retry
 
 	clocks clockTable
 	down   failure.DownTimer
@@ -99,6 +105,7 @@ func Open(ctx context.Context, opt Options) (*Monitor, error) {
 	m.run, m.cancel = context.WithCancelCause(context.WithoutCancel(ctx))
 	m.startRev = e.Server.KV().Rev()
 	m.reclaiming, m.s3Budget = semaphore.NewWeighted(1), maxS3Bytes
+	m.edits, m.sessions = make(chan *osdEdit), semaphore.NewWeighted(1)
 	m.access = &access.Service{DB: database{m}, Map: m.Map, Now: m.now, Log: log, Member: e.Server.MemberID().String(), AuditLimit: access.MaxAuditEntries, Saving: semaphore.NewWeighted(1)}
 	m.users = &s3users.Service{
 		DB: database{m}, CA: m.CA, Changing: semaphore.NewWeighted(1), MarkIndexed: m.markIndexed, CheckSpace: m.checkS3Space,
@@ -108,6 +115,7 @@ func Open(ctx context.Context, opt Options) (*Monitor, error) {
 		return nil, errors.Join(fmt.Errorf("open the monitor in %s: %w", opt.Dir, err), m.Close())
 	}
 	m.watches.Go(m.maintain)
+	m.watches.Go(m.runEdits)
 	m.watches.Go(func() { runCountdown(m) })
 	m.watches.Go(m.keepVerifying)
 	m.watches.Go(func() { m.access.KeepContacts(m.run) })
@@ -199,22 +207,25 @@ func (m *Monitor) Map(ctx context.Context) (*objstore.Map, error) {
 
 // get returns the map and the revision of the last change of its key.
 func (m *Monitor) get(ctx context.Context) (*objstore.Map, int64, error) {
-	cm, changed, _, err := m.read(ctx)
-	return cm, changed, err
+	kv, _, err := m.read(ctx)
+	if err != nil {
+		return nil, 0, err
+	}
+	cm, err := parseMap(kv.Value)
+	return cm, kv.ModRevision, err
 }
 
-// read also returns the database's current revision. A watch starts there,
+// read returns the map's record and the database's current revision. A watch starts there,
 // because the revision of the last change may have been compacted.
-func (m *Monitor) read(ctx context.Context) (cm *objstore.Map, changed, now int64, err error) {
+func (m *Monitor) read(ctx context.Context) (kv *mvccpb.KeyValue, now int64, err error) {
 	res, err := m.client.Get(ctx, keyMap)
 	if err != nil {
-		return nil, 0, 0, fmt.Errorf("read the cluster map: %w", m.cause(err))
+		return nil, 0, fmt.Errorf("read the cluster map: %w", m.cause(err))
 	}
 	if len(res.Kvs) == 0 {
-		return nil, 0, 0, fmt.Errorf("read the cluster map: it is missing: %w", objstore.Corrupt)
+		return nil, 0, fmt.Errorf("read the cluster map: it is missing: %w", objstore.Corrupt)
 	}
-	cm, err = parseMap(res.Kvs[0].Value)
-	return cm, res.Kvs[0].ModRevision, res.Header.Revision, err
+	return res.Kvs[0], res.Header.Revision, nil
 }
 
 func parseMap(sealed []byte) (*objstore.Map, error) {
@@ -317,6 +328,10 @@ func (m *Monitor) lastSession(ctx context.Context) (last uint64, rev int64, _ er
 
 // session gives out an id after leaving some out.
 func (m *Monitor) session(ctx context.Context, skip uint64) (uint64, error) {
+	if err := m.sessions.Acquire(ctx, 1); err != nil {
+		return 0, fmt.Errorf("new session: %w", err)
+	}
+	defer m.sessions.Release(1)
 	for {
 		last, rev, err := m.lastSession(ctx)
 		if err != nil {

@@ -11,7 +11,7 @@ import (
 // markDown marks a stopping OSD down, unless it has started again since.
 func (b *Beats) markDown(ctx context.Context, run string) error {
 	unchanged := errors.New("the map needs no change")
-	_, err := b.m.Update(ctx, func(cm *objstore.Map) error {
+	_, err := b.m.updateTogether(ctx, func(cm *objstore.Map) error {
 		o := cm.OSD(b.osd)
 		if o == nil || !o.Up || o.Run != run || cm.HasFlag(objstore.FlagNoDown) {
 			return unchanged

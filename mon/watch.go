@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 
+	"go.etcd.io/etcd/api/v3/mvccpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"pillarbox/objstore"
@@ -14,26 +15,49 @@ import (
 // newest. The channel closes when ctx or the monitor ends, or, told in the log,
 // when the map cannot be followed any more, for example without a quorum.
 func (m *Monitor) Watch(ctx context.Context) (<-chan *objstore.Map, error) {
+	return watch(ctx, m, func(kv *mvccpb.KeyValue) (*objstore.Map, error) { return parseMap(kv.Value) })
+}
+
+// watched is a form in which watches deliver the map.
+type watched interface{ objstore.Map | SharedMap }
+
+// mapDecoder converts the map's record.
+type mapDecoder[T watched] func(*mvccpb.KeyValue) (*T, error)
+
+// read returns the current map and the database's revision.
+func (decode mapDecoder[T]) read(ctx context.Context, m *Monitor) (*T, int64, error) {
+	kv, rev, err := m.read(ctx)
+	if err != nil {
+		return nil, 0, err
+	}
+	cm, err := decode(kv)
+	return cm, rev, err
+}
+
+func watch[T watched](ctx context.Context, m *Monitor, decode mapDecoder[T]) (<-chan *T, error) {
 	m.mu.Lock()
-	defer m.mu.Unlock()
 	if m.closed {
+		m.mu.Unlock()
 		return nil, fmt.Errorf("watch the cluster map: %w", ErrClosed)
 	}
+	m.watches.Add(1)
+	defer m.watches.Done()
+	m.mu.Unlock()
 	ctx, cancel := context.WithCancelCause(ctx)
 	unlink := context.AfterFunc(m.run, func() { cancel(ErrClosed) })
-	cm, _, rev, err := m.read(ctx)
+	cm, rev, err := decode.read(ctx, m)
 	if err != nil {
 		unlink()
 		cancel(nil)
 		return nil, fmt.Errorf("watch: %w", err)
 	}
-	out := make(chan *objstore.Map)
+	out := make(chan *T)
 	m.watches.Go(func() {
 		defer close(out)
 		defer cancel(nil)
 		defer unlink()
 		defer context.AfterFunc(m.quorum.untilLost(), func() { cancel(objstore.Unavailable) })()
-		m.follow(ctx, cm, rev, out)
+		follow(ctx, m, decode, cm, rev, out)
 	})
 	return out, nil
 }
@@ -44,24 +68,25 @@ func (m *Monitor) confirmQuorum(ctx context.Context) error {
 }
 
 // follow keeps the newest map at hand while the reader is busy.
-func (m *Monitor) follow(ctx context.Context, next *objstore.Map, rev int64, out chan<- *objstore.Map) {
+func follow[T watched](ctx context.Context, m *Monitor, decode mapDecoder[T], next *T, rev int64, out chan<- *T) {
+	var sent *T
 	events := m.client.Watch(ctx, keyMap, clientv3.WithRev(rev+1))
 	for {
 		send := out
-		if next == nil {
+		if next == sent {
 			send = nil
 		}
 		select {
 		case <-ctx.Done():
 			return
 		case send <- next:
-			next = nil
+			sent = next
 		case res, ok := <-events:
 			switch {
 			case ctx.Err() != nil:
 				return
 			case res.CompactRevision > 0: // fell so far behind that history is gone
-				cm, _, at, err := m.read(ctx)
+				cm, at, err := decode.read(ctx, m)
 				if err != nil {
 					m.log.Error("cannot follow the cluster map", "err", err)
 					return
@@ -76,7 +101,7 @@ func (m *Monitor) follow(ctx context.Context, next *objstore.Map, rev int64, out
 					continue
 				}
 				kv := res.Events[len(res.Events)-1].Kv
-				cm, err := parseMap(kv.Value)
+				cm, err := decode(kv)
 				if err != nil {
 					m.log.Error("cannot follow the cluster map", "err", err)
 					return

@@ -73,11 +73,11 @@ func (s clockServer) clockOwner(ctx context.Context, host string) (mon.ClockOwne
 	if err != nil {
 		return owner, err
 	}
-	cm, err := s.mon.Map(ctx)
+	shared, err := s.mon.SharedMap(ctx)
 	if err != nil {
 		return owner, err
 	}
-	o := cm.OSD(n)
+	o := shared.Map.OSD(n)
 	if o == nil {
 		return owner, fmt.Errorf("%s is not in the map: %w", id.Name, objstore.NotFound)
 	}

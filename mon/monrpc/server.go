@@ -31,7 +31,9 @@ import (
 
 // Limits of what comes in, and times after which silence ends a connection.
 const (
-	maxMessage   = 4 << 20
+	maxRequest   = 4 << 20
+	maxMessage   = 64 << 20 // of a response; the status has several kilobytes per OSD
+	window       = 256 << 10
 	maxWords     = 64
 	maxWord      = 1 << 12
 	pingEvery    = 2 * time.Second
@@ -59,8 +61,10 @@ func NewServer(m *mon.Monitor, cfg *tls.Config, log *slog.Logger) *Server {
 	s.Server = grpc.NewServer(append(s.Dropped.Options(),
 		// A revoked caller may connect, so that authorize can tell it the reason.
 		grpc.Creds(s.gate.Creds(s.Dropped.Creds(cfg), func(net.Addr, error) error { return nil })),
-		grpc.MaxRecvMsgSize(maxMessage), grpc.MaxSendMsgSize(maxMessage), grpc.MaxConcurrentStreams(256),
+		grpc.MaxRecvMsgSize(maxRequest), grpc.MaxSendMsgSize(maxMessage), grpc.MaxConcurrentStreams(256),
 		grpc.ConnectionTimeout(handshakeMax),
+		// With adaptive windows, gRPC follows each heartbeat with a ping.
+		grpc.StaticStreamWindowSize(window), grpc.StaticConnWindowSize(window),
 		grpc.KeepaliveParams(keepalive.ServerParameters{Time: pingEvery, Timeout: silence - pingEvery}),
 		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: time.Second, PermitWithoutStream: true}),
 		grpc.ChainUnaryInterceptor(s.unary), grpc.ChainStreamInterceptor(s.stream),
@@ -210,6 +214,14 @@ func mapFor(id pki.Identity, m *objstore.Map) *objstore.Map {
 	return m
 }
 
+// encodeFor returns the encoding of mapFor.
+func encodeFor(id pki.Identity, m *mon.SharedMap) ([]byte, error) {
+	if visible := mapFor(id, m.Map); visible != m.Map {
+		return json.Marshal(visible)
+	}
+	return m.JSON, nil
+}
+
 // Renew implements monv1.MonServer.
 func (s *Server) Renew(ctx context.Context, r *monv1.RenewRequest) (*monv1.RenewReply, error) {
 	id, _ := ctx.Value(callerKey{}).(pki.Identity)
@@ -230,21 +242,32 @@ func (s *Server) Watch(r *monv1.WatchRequest, out grpc.ServerStreamingServer[mon
 	if err := out.SetHeader(metadata.Pairs(clockHeader, "1")); err != nil {
 		return err
 	}
-	maps, err := s.mon.Watch(out.Context())
+	maps, err := s.mon.WatchShared(out.Context())
 	if err != nil {
 		return err
 	}
 	var heartbeat <-chan time.Time // starts after the first map
+	var rested <-chan time.Time    // set while the next map must wait
 	for {
+		next := maps
+		if rested != nil {
+			next = nil
+		}
 		reply := &monv1.MapReply{Heartbeats: r.Heartbeats}
 		select {
 		case <-heartbeat:
-		case m, ok := <-maps:
+		case <-rested:
+			rested = nil
+			continue
+		case m, ok := <-next:
 			if !ok {
 				return fmt.Errorf("watch the cluster map: %w", objstore.Unavailable)
 			}
-			if reply.Map, err = json.Marshal(mapFor(id, m)); err != nil {
+			if reply.Map, err = encodeFor(id, m); err != nil {
 				return err
+			}
+			if pause := mapPause(len(m.JSON), len(m.Map.OSDs)); pause > 0 {
+				rested = time.After(pause)
 			}
 		}
 		if err := out.Send(reply); err != nil {
@@ -254,6 +277,17 @@ func (s *Server) Watch(r *monv1.WatchRequest, out grpc.ServerStreamingServer[mon
 			heartbeat = time.After(time.Second)
 		}
 	}
+}
+
+const (
+	mapRate     = 100e6 // bytes per second that all monitors together send to the OSDs
+	maxMapPause = 3 * time.Second
+)
+
+// mapPause is the least time between two maps of one watch, which skips the maps in between.
+// It keeps a series of changes from crowding out the heartbeats, and is 0 in a small cluster.
+func mapPause(mapBytes, osds int) time.Duration {
+	return min(time.Second/mapRate*time.Duration(mapBytes*osds), maxMapPause).Truncate(100 * time.Millisecond)
 }
 
 // clientName includes the address, because several hosts can share credentials.

@@ -1,0 +1,114 @@
+package mon
+
+import (
+	"context"
+	"fmt"
+	"strconv"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"go.etcd.io/etcd/api/v3/mvccpb"
+	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"pillarbox/mon/internal/db"
+)
+
+const (
+	// counterWrites is how many reports per second the monitors store for their counters alone.
+	counterWrites = 100
+	// countersAtOnce is the number of OSDs up to which every changed report is stored.
+	countersAtOnce = 64
+
+	spaceSteps  = 1000 // of a disk's size
+	latencyStep = 64   // milliseconds; less than makes an OSD slow
+)
+
+// reports returns the last report of each OSD that sends heartbeats. Callers share the
+// reports' maps and slices.
+func (m *Monitor) reports(ctx context.Context) (map[int]Report, error) {
+	res, err := m.client.Get(ctx, prefixBeat, clientv3.WithPrefix())
+	if err != nil {
+		return nil, fmt.Errorf("look for OSDs: %w", m.cause(err))
+	}
+	return m.decoded.decode(res.Kvs), nil
+}
+
+// reportCache decodes each stored report once.
+type reportCache struct {
+	count atomic.Int64 // of the latest records
+
+	mu   sync.Mutex // a leaf
+	byID map[int]*storedReport
+}
+
+type storedReport struct {
+	Report
+	revision int64
+}
+
+func (c *reportCache) decode(records []*mvccpb.KeyValue) map[int]Report {
+	c.count.Store(int64(len(records)))
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	reports, current := make(map[int]Report, len(records)), make(map[int]*storedReport, len(records))
+	for _, kv := range records {
+		id, err := strconv.Atoi(strings.TrimPrefix(string(kv.Key), prefixBeat))
+		r := c.byID[id]
+		if err == nil && (r == nil || r.revision != kv.ModRevision) {
+			r = &storedReport{revision: kv.ModRevision}
+			r.Report, err = db.Decode[Report](string(kv.Key), kv.Value)
+		}
+		if err == nil {
+			reports[id], current[id] = r.Report, r
+		}
+	}
+	c.byID = current
+	return reports
+}
+
+// counterDelay returns how long the stored counters of an OSD may be out of date.
+func (c *reportCache) counterDelay() time.Duration {
+	if n := c.count.Load(); n > countersAtOnce {
+		return time.Duration(n) * time.Second / counterWrites
+	}
+	return 0
+}
+
+// withoutCounters reduces the values that change with each heartbeat of a busy OSD to the
+// part that health and failure handling need at once.
+func withoutCounters(r Report) Report {
+	r.Free, r.DBFree = r.Free/(r.Total/spaceSteps+1), r.DBFree/(r.DBTotal/spaceSteps+1)
+	r.Missing, r.Lost = min(r.Missing, 1), min(r.Lost, 1)
+	r.Seen, r.Moved, r.MissingBytes, r.ReceivingBytes, r.Bookmark = 0, 0, 0, 0, 0
+	r.Trash.Bytes, r.Trash.HeldBytes = 0, 0
+	r.Space, r.Files, r.Dropped = nil, nil, nil
+	used := map[int]PoolUse{}
+	for pool, use := range r.Pools {
+		used[pool] = PoolUse{Chunks: min(use.Chunks, 1)}
+	}
+	r.Pools = used
+	if r.Scrub != nil {
+		r.Scrub = new(*r.Scrub)
+		r.Scrub.Groups, r.Scrub.Chunks = 0, 0
+	}
+	if r.Latency != nil {
+		r.Latency = coarseLatency(*r.Latency)
+	}
+	return r
+}
+
+func coarseLatency(l LatencyReport) *LatencyReport {
+	if l.Disk != nil {
+		l.Disk = new(*l.Disk / latencyStep)
+	}
+	slow := map[int]int64{}
+	for id, ms := range l.Peers {
+		if ms >= latencyStep {
+			slow[id] = ms / latencyStep
+		}
+	}
+	l.Peers = slow
+	return &l
+}
