@@ -26,7 +26,7 @@ const (
 
 	maxTasks      = 1 << 17 // chunks that are tracked individually
 	transferBatch = 256
-	maxTransfers  = 16      // concurrent
+	maxTransfers  = 128     // concurrent; more than one step reads, so that reading overlaps sending
 	transferBytes = 8 << 20 // of the concurrent transfers
 	readBytes     = 4 << 20 // in one step
 	sweepRest     = 4       // the least pause before a sweep is repeated, in multiples of its duration

@@ -25,6 +25,12 @@ func (c cost) String() string {
 		c.Seeks, c.Flushes, mb(c.Read), mb(c.Written), 100*c.busy)
 }
 
+// diskSeconds returns how long the work occupies one hard disk.
+func (c cost) diskSeconds() float64 {
+	waits := time.Duration(c.Seeks)*hardDisk.Seek + time.Duration(c.Flushes)*hardDisk.Flush
+	return waits.Seconds() + float64(c.Read+c.Written)/float64(hardDisk.Rate)
+}
+
 // rate returns MB/s.
 func (c cost) rate(bytes int64) float64 { return mb(bytes) / c.seconds }
 

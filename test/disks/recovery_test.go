@@ -29,6 +29,7 @@ func prepareRecovery(t *testing.T, messages int) (*cluster, func()) {
 		var o outcome
 		received := measure(t, func() { o = measureJob(t, func() { c.addOSD(target.Dir) }, c.clean, source) }, target)
 		share := min(1, float64(target.Used(".seg"))/float64(stored))
-		report("%s; source %v; target %v", o.progress(mail{messages}, share, sequential), o.cost, received)
+		report("%s; source busy for %.1f s %v; target busy for %.1f s %v",
+			o.progress(mail{messages}, share, sequential), o.diskSeconds(), o.cost, received.diskSeconds(), received)
 	}
 }

@@ -231,9 +231,17 @@ func fetchBodies(ctx context.Context, snap Snapshot, wanted []engine.Item) ([][]
 	}
 	bodies, err := VolumeReader{snap: snap}.Bodies(ctx, ids)
 	for i, body := range bodies {
-		if len(body) > 0 && len(body) != length(i) {
-			return nil, invalid(fmt.Sprintf("%d bytes for chunk %v of %d bytes", len(body), ids[i], length(i)))
+		if err := checkLength(ids[i], body, length(i)); err != nil {
+			return nil, err
 		}
 	}
 	return bodies, err
+}
+
+// checkLength accepts a body of the expected length, or an empty one, which has been freed.
+func checkLength(id objstore.ChunkID, body []byte, want int) error {
+	if len(body) > 0 && len(body) != want {
+		return invalid(fmt.Sprintf("%d bytes for chunk %v of %d bytes", len(body), id, want))
+	}
+	return nil
 }

@@ -6,6 +6,8 @@ import (
 	"sync"
 	"time"
 
+	"golang.org/x/sync/semaphore"
+
 	"pillarbox/internal/core/rare"
 	"pillarbox/internal/core/wait"
 	"pillarbox/osd/internal/pace"
@@ -25,7 +27,6 @@ import (
 const (
 	maxTransfers = 256 // open snapshots
 	maxSteps     = 4   // steps of transfers; each buffers a few responses
-	maxFetches   = 16  // batches of planned bodies
 	maxStreams   = 2   // transfers through PullGroup, which cannot pause between steps
 
 	transferTries = 3 // when a flush changes the replica during a transfer
@@ -50,11 +51,12 @@ type pullQueue struct {
 	jobs                      chan *replica.Pull
 	transfers, steps, streams limiter
 	urgent                    limiter // for the steps that must not wait behind paced ones
-	fetches                   limiter
+
+	fetches *semaphore.Weighted // bytes of planned bodies that are not committed yet
 }
 
 func newPullQueue(groups int) pullQueue {
-	return pullQueue{make(chan *replica.Pull, groups), make(limiter, maxTransfers), make(limiter, maxSteps), make(limiter, maxStreams), make(limiter, maxSteps), make(limiter, maxFetches)}
+	return pullQueue{make(chan *replica.Pull, groups), make(limiter, maxTransfers), make(limiter, maxSteps), make(limiter, maxStreams), make(limiter, maxSteps), semaphore.NewWeighted(bufferBytes)}
 }
 
 // Run runs the snapshot transfers, each in its own goroutine.

@@ -98,7 +98,7 @@ func (t *reception) step(ctx context.Context, fn func() error) error {
 func (t *reception) compare(ctx context.Context, bounds []engine.ItemBounds) (err error) {
 	c := rangeComparison{snap: t.snap, local: t, span: t.stage.Span(), distrust: t.rewrite}
 	for err == nil && len(bounds) > 0 {
-		err = t.turn(ctx, t.mgr.pulls.steps, func() (err error) {
+		err = t.turn(ctx, func() (err error) {
 			for late := pace.Timer(); err == nil && len(bounds) > 0 && !late(); {
 				b := &bounds[0]
 				t.last = b.Last
@@ -117,7 +117,8 @@ func (t *reception) compare(ctx context.Context, bounds []engine.ItemBounds) (er
 
 // turn runs fn and commits the stage. Transfers take turns and buffer nothing in between.
 // This bounds the OSD's memory and keeps a large group from delaying small ones.
-func (t *reception) turn(ctx context.Context, turns limiter, fn func() error) error {
+func (t *reception) turn(ctx context.Context, fn func() error) error {
+	turns := t.mgr.pulls.steps
 	if t.urgent() {
 		turns = t.mgr.pulls.urgent
 	}

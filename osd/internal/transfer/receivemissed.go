@@ -21,7 +21,7 @@ func (t *reception) stageMissed(ctx context.Context) ([]engine.ItemBounds, error
 	slices.Sort(staged)
 	c := Changes{More: true}
 	for c.More && err == nil {
-		err = t.turn(ctx, t.mgr.pulls.steps, func() error {
+		err = t.turn(ctx, func() error {
 			err := request(ctx, func(ctx context.Context) (err error) { c, err = planner.Changed(ctx, t.in.Since()); return err })
 			if err == nil {
 				err = t.stageItems(ctx, c.Items, staged)
