@@ -7,7 +7,7 @@ package holders
 
 import (
 	"cmp"
-	"fmt"
+	"encoding/binary"
 	"maps"
 	"slices"
 
@@ -29,7 +29,13 @@ type Set struct {
 	Ended  uint64 `json:"ended"`  // the first map epoch without the set
 }
 
-func (s Set) key() string { return fmt.Sprint(s.Pool, s.OSDs) }
+func (s Set) key() string {
+	b := binary.AppendVarint(make([]byte, 0, 32), int64(s.Pool))
+	for _, id := range s.OSDs {
+		b = binary.AppendVarint(b, int64(id))
+	}
+	return string(b)
+}
 
 func (s Set) count(match func(id int) bool) (n int) {
 	for _, id := range s.OSDs {
@@ -54,16 +60,16 @@ func isUp(cm *objstore.Map) func(int) bool {
 func current(cm *objstore.Map) (sets map[string]Set, blocked map[int]bool) {
 	sets, blocked = map[string]Set{}, map[int]bool{}
 	up, needsAll := isUp(cm), cm.HasFlag(objstore.FlagManualFailover) && len(cm.FencedOSDs()) == 0
-	for i := range cm.Pools {
-		p := &cm.Pools[i]
-		if p.Kind != objstore.DataPool || p.Outside != nil {
-			continue
+	for pool, groups := range placementOf(cm).acting {
+		p := cm.Pool(pool)
+		quorums := make([]int, p.Size+1) // by the number of OSDs that are up
+		for n := range quorums {
+			quorums[n] = cm.WriteQuorum(p, n)
 		}
-		for pg := range uint32(p.PGs) {
-			acting := slices.Sorted(slices.Values(cm.Acting(p, pg)))
+		for _, acting := range groups {
 			down := slices.ContainsFunc(acting, func(id int) bool { return !up(id) })
-			s := Set{Pool: p.ID, Needed: 1, OSDs: slices.DeleteFunc(acting, func(id int) bool { return !up(id) || cm.Bypassed(id) })}
-			quorum := cm.WriteQuorum(p, len(s.OSDs))
+			s := Set{Pool: p.ID, Needed: 1, OSDs: slices.DeleteFunc(slices.Clone(acting), func(id int) bool { return !up(id) || cm.Bypassed(id) })}
+			quorum := quorums[len(s.OSDs)]
 			if len(s.OSDs) < quorum || needsAll && len(cm.OSDs) == 2 && down { // no file can commit then
 				blocked[p.ID] = true
 				continue
