@@ -269,7 +269,12 @@ cephfs-deps:
 # SCALE="-accounts 400 -messages 4000 -operations 200 -rounds 1" is a quick run.
 bench-scale: test-suites-deps
 	@command -v ss >/dev/null || apt-get install -y --no-install-recommends iproute2
-	go test -tags scale -count=1 -timeout 0 -v ./test/scale $(SCALE)
+	go test -tags scale -count=1 -timeout 0 -v -skip '^TestMonitors$$' ./test/scale $(SCALE)
+
+# Runs three monitors against simulated OSDs and mounts. MONITORS="-osds 200 -mounts 20" is a smaller run.
+.PHONY: bench-monitors
+bench-monitors: test-deps
+	go test -tags scale -count=1 -timeout 30m -v -run '^TestMonitors$$' ./test/scale $(MONITORS)
 
 # Measures aged stores on modelled hard disks. docs/design/benchmarks.md lists the options,
 # such as DISKS="-rows scrub,striping -messages 100000". BINARY measures another build.

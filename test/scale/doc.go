@@ -1,3 +1,3 @@
-// Package scale is the benchmark behind `make bench-scale`. It compares the costs
-// of a small and a large cluster. docs/performance.md has the method and the results.
+// Package scale holds the benchmarks behind `make bench-scale` and `make bench-monitors`. They
+// measure how costs grow with the mail and with the OSDs. docs/performance.md has the results.
 package scale

@@ -31,13 +31,10 @@ func (u usage) minus(v usage) usage {
 var bytesReceived = regexp.MustCompile(`\bbytes_received:(\d+)`)
 
 func usageOf(t *testing.T, procs ...*harness.Process) (u usage) {
-	u.cpu = cpuOf(t, procs...)
+	u.cpu, u.written = cpuOf(t, procs...), writtenBy(t, procs...)
 	sockets, err := exec.Command("ss", "--tcp", "--info", "--processes", "--numeric", "--oneline").Output()
 	check(t, err)
 	for _, p := range procs {
-		io, err := proc(t, p).IO()
-		check(t, err)
-		u.written += int64(io.WriteBytes)
 		for line := range strings.Lines(string(sockets)) {
 			if m := bytesReceived.FindStringSubmatch(line); m != nil && strings.Contains(line, fmt.Sprintf(",pid=%d,", p.WorkerPid())) {
 				n, err := strconv.ParseInt(m[1], 10, 64)
@@ -47,6 +44,15 @@ func usageOf(t *testing.T, procs ...*harness.Process) (u usage) {
 		}
 	}
 	return u
+}
+
+func writtenBy(t *testing.T, procs ...*harness.Process) (bytes int64) {
+	for _, p := range procs {
+		io, err := proc(t, p).IO()
+		check(t, err)
+		bytes += int64(io.WriteBytes)
+	}
+	return bytes
 }
 
 // cpuOf reads the CPU clocks of processes, which are finer than the ticks in /proc.
