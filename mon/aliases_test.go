@@ -173,13 +173,15 @@ var (
 		Report *Report
 	}{})
 	_ = TrashReport(struct {
-		Counting       bool
-		Bytes          uint64
-		HeldBytes      uint64
-		Evicted        time.Time
-		EvictedThrough time.Time
-		DelaySeconds   int64
-		ErasureFailure string
+		Counting            bool
+		Bytes               uint64
+		HeldBytes           uint64
+		Evicted             time.Time
+		EvictedThrough      time.Time
+		EvictedAccount      objstore.Ino
+		EvictedAccountBytes uint64
+		DelaySeconds        int64
+		ErasureFailure      string
 	}{})
 	_ = S3User(struct {
 		ID        string
