@@ -90,6 +90,9 @@ func (f *file) flushLocked(ctx context.Context, p objstore.Promise) (did bool, e
 		if refused || errors.Is(err, objstore.Fenced) {
 			rare.Hit(rare.WritesDiscarded)
 			f.giveUp()
+			if !refused {
+				f.reportFence()
+			}
 		} else {
 			f.restore()
 		}

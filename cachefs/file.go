@@ -59,6 +59,8 @@ type file struct {
 
 	smallChunks bool // under mu: the last upload was cut into several chunks
 	oldPages    bool // under mu: the first open found the kernel's pages outdated, and no I/O has followed
+
+	guards map[*Handle]guard // under mu
 }
 
 // Handle is an open file. Its methods may be called from any goroutine.
@@ -116,6 +118,7 @@ func (h *Handle) Ino() objstore.Ino { return h.f.ino }
 // Release ends the handle, which must not be used again. A flush came before,
 // so that errors could be told; what a mapping wrote since is committed here.
 func (h *Handle) Release() {
+	h.endGuard()
 	h.stream.close(h.f.fs)
 	h.f.fs.release(h.f)
 }

@@ -70,10 +70,15 @@ type lockCheckKey struct{}
 // UnderLockFile returns the context for a change that needs a lock file. The change fails if the
 // current lease ends first. A buffered write also fails if held does, which must not wait.
 func (fs *FS) UnderLockFile(ctx context.Context, v objstore.VolumeID, held func() error) context.Context {
+	return context.WithValue(fs.Pin(ctx, v), lockCheckKey{}, held)
+}
+
+// Pin returns the context for a change that must fail if the volume's current lease ends first.
+func (fs *FS) Pin(ctx context.Context, v objstore.VolumeID) context.Context {
 	if l := fs.shared.leases; l != nil {
-		ctx = l.Pin(ctx, v)
+		return l.Pin(ctx, v)
 	}
-	return context.WithValue(ctx, lockCheckKey{}, held)
+	return ctx
 }
 
 // checkLockFile runs the check of UnderLockFile. Void loses the lock files before it discards the

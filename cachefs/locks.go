@@ -51,7 +51,10 @@ func (h *Handle) Lock(ctx context.Context, r locks.Request) (locks.Answer, error
 	a, err := l.Lock(ctx, r)
 	if err == nil && failed == nil && r.Op != locks.Unlock {
 		h.f.fs.shared.awaitDrop(h.f.ino)
-		err = h.fenced()
+		if err = h.fenced(); err != nil && a.Granted && r.Op != locks.Test {
+			r.Op = locks.Unlock // the caller sees a failure, so it would never release the lock
+			_, failed = l.Lock(context.WithoutCancel(ctx), r)
+		}
 	}
 	return a, errors.Join(failed, err)
 }
@@ -69,6 +72,10 @@ func (f *file) flushOrGiveUp(ctx context.Context, p objstore.Promise) error {
 	f.mu.Lock()
 	f.losses++
 	f.lossErr = fmt.Errorf("writes lost before a lock was released: %w", err)
+	if len(f.guards) > 0 {
+		f.fences.Add(1)
+		f.reportFence()
+	}
 	f.mu.Unlock()
 	f.changes.Add(1) // for the size
 	f.fs.dropPages(f.ino)
@@ -140,12 +147,14 @@ func (h *Handle) gone(matters bool) error {
 // The bytes of a commit under way leave the file at once, for who opens it anew may
 // have the lock by rights; their memory is the commit's until it ends (flushLocked).
 func (f *file) fence(locked bool) {
+	losses, _ := f.fs.lost(f.ino.Volume())
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if !locked && len(f.dirty)+len(f.flushing) == 0 {
+	if !locked && len(f.dirty)+len(f.flushing) == 0 && !f.rolledBack(losses) {
 		return
 	}
 	f.fences.Add(1)
+	f.reportFence()
 	f.lockless = f.lockless || locked
 	f.free(f.dirty.cutOut(0, ^uint64(0)))
 	f.flushing = nil

@@ -58,3 +58,6 @@ func (s *shared) awaitDrop(ino objstore.Ino) {
 		<-done
 	}
 }
+
+// DropPages invalidates the kernel's pages of the file, in the background. New locks wait for that.
+func (h *Handle) DropPages() { h.f.fs.dropPages(h.f.ino) }

@@ -62,6 +62,8 @@ func (r *raw) fillEntry(l lent, a *objstore.Attr, keep bool, out *fuse.EntryOut)
 func (r *raw) attrTimeout(l lent, a *objstore.Attr, keep bool) time.Duration {
 	r.events.accessed(a.Ino)
 	switch {
+	case r.fences.covers(a.Ino): // guardStat must see every call
+		return 0
 	case !a.IsDir():
 		return r.keeps(l, a.Ino)
 	case keep:
@@ -132,6 +134,9 @@ func (r *raw) GetAttr(_ <-chan struct{}, in *fuse.GetAttrIn, out *fuse.AttrOut) 
 	}
 	if lostgroup.Closed(a) && in.Uid != 0 {
 		return fuse.EAGAIN // as in Lookup, which may not have read the attributes
+	}
+	if st := r.guardStat(in); !st.Ok() {
+		return st
 	}
 	r.publish(ctx, in.Pid, &a)
 	fillAttr(&a, &out.Attr)

@@ -8,6 +8,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"pillarbox/cachefs"
+	"pillarbox/fusefs/internal/dotlock"
 	"pillarbox/fusefs/internal/restart"
 	"pillarbox/internal/core/lostgroup"
 	"pillarbox/objstore"
@@ -136,7 +137,11 @@ func (r *raw) Unlink(_ <-chan struct{}, in *fuse.InHeader, name string) fuse.Sta
 		return fuse.OK
 	}
 	defer r.dirs.change(in.NodeId, in.NodeId)()
-	return r.status("unlink", in.NodeId, r.dotlocks.Remove(r.ctx, in.Pid, objstore.Remove{Parent: objstore.Ino(in.NodeId), Name: name}))
+	ctx, err := r.guardName(in.Pid, objstore.Ino(in.NodeId), name)
+	if err != nil {
+		return r.status("unlink", in.NodeId, err)
+	}
+	return r.status("unlink", in.NodeId, r.dotlocks.Remove(ctx, in.Pid, objstore.Remove{Parent: objstore.Ino(in.NodeId), Name: name}))
 }
 
 // Rmdir implements fuse.RawFileSystem.
@@ -171,7 +176,12 @@ func (r *raw) Rename(_ <-chan struct{}, in *fuse.RenameIn, oldName, newName stri
 		defer r.dropListing(objstore.Ino(in.NodeId), oldName) // after an exchange
 		defer r.dropListing(objstore.Ino(in.Newdir), newName)
 	}
-	return r.status("rename", in.NodeId, r.dotlocks.Rename(r.ctx, in.Pid, objstore.Rename{
+	ctx, err := r.guardName(in.Pid, objstore.Ino(in.Newdir), newName)
+	if err != nil {
+		r.dotlocks.RenameRefused(in.Pid, dotlock.Name{Dir: objstore.Ino(in.NodeId), Name: oldName})
+		return r.status("rename", in.NodeId, err)
+	}
+	return r.status("rename", in.NodeId, r.dotlocks.Rename(ctx, in.Pid, objstore.Rename{
 		OldParent: objstore.Ino(in.NodeId), OldName: oldName,
 		NewParent: objstore.Ino(in.Newdir), NewName: newName,
 		NoReplace: in.Flags&unix.RENAME_NOREPLACE != 0,

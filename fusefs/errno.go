@@ -82,12 +82,8 @@ func (r *raw) status(op string, node uint64, err error) fuse.Status {
 	case errors.Is(err, locks.ErrTooMany):
 		errno = syscall.ENOLCK
 	}
-	later := k == objstore.Unavailable || errors.Is(err, cachefs.ErrLost) ||
-		k == objstore.NoKey && !errors.Is(err, objstore.ErrKeyDestroyed)
-	switch op {
-	case "lookup", "getattr", "getxattr", "readlink", "create", "tmpfile", "mkdir", "link", "rename", "unlink": // a retry runs under the next lease
-		later = later || k == objstore.Fenced
-	}
+	outage := k == objstore.Unavailable || k == objstore.Fenced || errors.Is(err, cachefs.ErrLost)
+	later := outage || k == objstore.NoKey && !errors.Is(err, objstore.ErrKeyDestroyed)
 	if errno == syscall.EIO {
 		if silent, tell := r.away.tell(k, time.Now()); tell {
 			r.log.Error("input/output error", "op", op, "inode", objstore.Ino(node).String(), "err", err, "suppressed", silent)
@@ -103,6 +99,16 @@ func (r *raw) status(op string, node uint64, err error) fuse.Status {
 			"create", "tmpfile", "mkdir", "link", "rename", "unlink":
 			errno = syscall.EAGAIN
 		case "write":
+			errno = syscall.ESTALE
+		}
+	}
+	if outage {
+		// A delivery to an mbox also opens and locks. Reads keep EIO, because Dovecot takes
+		// ESTALE for a deleted file.
+		switch op {
+		case "open", "mknod", "symlink", "rmdir":
+			errno = syscall.EAGAIN
+		case "setlk", "getlk", "fallocate", "copy_file_range": // EAGAIN would mean that the file is locked
 			errno = syscall.ESTALE
 		}
 	}

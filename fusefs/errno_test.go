@@ -35,7 +35,7 @@ func TestStatus(t *testing.T) {
 		{"lookup", objstore.Fenced, syscall.EAGAIN},
 		{"getattr", objstore.Fenced, syscall.EAGAIN},
 		{"setattr", away, syscall.EAGAIN},
-		{"setlk", away, syscall.EIO}, // EAGAIN would mean that the file is locked
+		{"setlk", away, syscall.ESTALE}, // EAGAIN would mean that the file is locked
 		{"fsync", objstore.NoKey, syscall.EAGAIN},
 		{"read", objstore.NoKey, syscall.EACCES},
 		{"fsync", objstore.ErrKeyDestroyed, syscall.EACCES},
@@ -46,8 +46,13 @@ func TestStatus(t *testing.T) {
 		{"write", lost, syscall.ESTALE},
 		{"flush", lost, syscall.EAGAIN},
 		{"fsyncdir", lost, syscall.EAGAIN},
-		{"write", objstore.Fenced, syscall.EIO}, // it had locks
-		{"fsync", objstore.Fenced, syscall.EIO},
+		{"write", objstore.Fenced, syscall.ESTALE}, // it had locks
+		{"fsync", objstore.Fenced, syscall.EAGAIN},
+		{"fsyncdir", objstore.Fenced, syscall.EAGAIN},
+		{"flush", objstore.Fenced, syscall.EAGAIN},
+		{"setattr", objstore.Fenced, syscall.EAGAIN},
+		{"open", objstore.Fenced, syscall.EAGAIN},
+		{"setlk", objstore.Fenced, syscall.ESTALE},
 		{"write", errors.New("unheard of"), syscall.EIO},
 	} {
 		if st := r.status(c.op, 7, c.err); st != fuse.Status(c.want) {

@@ -46,7 +46,11 @@ func (r *raw) opened(h *cachefs.Handle, thread, flags uint32, out *fuse.OpenOut)
 		r.writers.closed(flags, false)
 		return fuse.Status(unix.ENFILE)
 	}
-	r.track(r.handles.find(out.Fh), thread, flags)
+	added := r.handles.find(out.Fh)
+	r.track(added, thread, flags)
+	if r.shared && writable(flags) {
+		r.fences.track(added, thread)
+	}
 	return fuse.OK
 }
 
@@ -68,7 +72,7 @@ func (r *raw) create(op string, in *fuse.CreateIn, name string, out *fuse.Create
 	}
 	l := r.lent(objstore.Ino(in.NodeId), name)
 	var h *cachefs.Handle
-	a, err := r.dotlocks.Create(r.ctx, in.Pid, objstore.Create{
+	a, err := r.dotlocks.Create(r.ctx, in.Pid, in.Flags, objstore.Create{
 		Parent: objstore.Ino(in.NodeId), Name: name,
 		Mode: objstore.ModeRegular | in.Mode&0o7777, Uid: in.Uid, Gid: in.Gid,
 	}, func(ctx context.Context, c objstore.Create) (a objstore.Attr, err error) {
@@ -103,6 +107,19 @@ func (r *raw) Read(_ <-chan struct{}, in *fuse.ReadIn, buf []byte) (fuse.ReadRes
 // Write implements fuse.RawFileSystem. Pages that the kernel writes back go
 // where they belong even if the handle they come by appends.
 func (r *raw) Write(_ <-chan struct{}, in *fuse.WriteIn, data []byte) (uint32, fuse.Status) {
+	if in.WriteFlags&fuse.WRITE_CACHE != 0 {
+		r.noteWriter(objstore.Ino(in.NodeId), localMapping)
+	}
+	n, st := r.write(in, data)
+	if st == fuse.Status(unix.ESTALE) {
+		if h := r.handles.find(in.Fh); h != nil {
+			h.DropPages() // the kernel has already copied the refused bytes, and mappings show them
+		}
+	}
+	return n, st
+}
+
+func (r *raw) write(in *fuse.WriteIn, data []byte) (uint32, fuse.Status) {
 	h, st := r.handles.get(in.Fh, unix.ESTALE)
 	if h == nil {
 		return 0, st
@@ -127,6 +144,9 @@ func (r *raw) Write(_ <-chan struct{}, in *fuse.WriteIn, data []byte) (uint32, f
 
 // Flush implements fuse.RawFileSystem.
 func (r *raw) Flush(_ <-chan struct{}, in *fuse.FlushIn) fuse.Status {
+	if h := r.handles.find(in.Fh); h != nil {
+		defer r.fences.closed(h, in.Pid)
+	}
 	h, st := r.handles.get(in.Fh, unix.EAGAIN)
 	if h == nil {
 		r.unlockFailed(in)
@@ -164,6 +184,7 @@ func (r *raw) Release(_ <-chan struct{}, in *fuse.ReleaseIn) {
 	if h := r.handles.remove(in.Fh); h != nil {
 		r.freeLocks(in, h)
 		h.Release()
+		r.fences.released(h)
 		r.handles.released(h)
 		r.writers.closed(in.Flags, true)
 	}

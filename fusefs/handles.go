@@ -2,6 +2,7 @@ package fusefs
 
 import (
 	"sync"
+	"sync/atomic"
 
 	"github.com/hanwen/go-fuse/v2/fuse"
 	"golang.org/x/sys/unix"
@@ -24,7 +25,12 @@ type handle struct {
 	file   *openFile
 	record *record
 	failed bool // an earlier process lost its data or its lock
+
+	tracked atomic.Bool // by the fenceTable
+	thread  uint32      // its user; set when the fenceTable lists it as fenced
 }
+
+func (h *handle) unusable() bool { return h.failed || h.Fenced() }
 
 // openFile tracks what a crash would lose of a file. A flag is set in the journal before
 // the operation that could cause the loss.
@@ -32,6 +38,8 @@ type openFile struct {
 	handles int // under handles.mu
 	record  *record
 	size    *kernelSize
+
+	writeSources atomic.Uint32
 
 	mu      sync.Mutex // before the client's lock table
 	writes  uint64     // begun
@@ -94,11 +102,16 @@ func (t *handles) find(fh uint64) *handle {
 	return t.m[fh]
 }
 
-// size returns nil if the inode is not an open file.
-func (t *handles) size(ino objstore.Ino) *kernelSize {
+// file returns nil if the inode is not an open file.
+func (t *handles) file(ino objstore.Ino) *openFile {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
-	if f := t.files[ino]; f != nil {
+	return t.files[ino]
+}
+
+// size returns nil if the inode is not an open file.
+func (t *handles) size(ino objstore.Ino) *kernelSize {
+	if f := t.file(ino); f != nil {
 		return f.size
 	}
 	return nil

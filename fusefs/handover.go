@@ -108,6 +108,9 @@ func (r *raw) reopenFiles() error {
 			return errors.New("too many files are open")
 		}
 		t.files[rec.inode()].size.inherit()
+		if r.shared && (rec.has(flagWritable) || rec.thread() != 0) {
+			r.fences.track(t.m[rec.handle], rec.thread())
+		}
 		if rec.has(flagWritable) {
 			r.writers.opened(unix.O_WRONLY)
 		}

@@ -54,6 +54,8 @@ const (
 	flagWritable
 	flagUntold // see cachefs.HandleState
 	flagNew
+
+	threadShift = 32 // the upper half holds the thread that the fenceTable has recorded
 )
 
 // Flags of a file's record.
@@ -136,18 +138,20 @@ func (j *journal) list() (handles []*record, files map[objstore.Ino]*record) {
 	return handles, files
 }
 
-// recordCrash fails the handles of all files that had unsynced data or locks.
+// recordCrash fails the handles of all files that had unsynced data or locks, and the
+// writable handles in volumes that had uncommitted changes.
 func (j *journal) recordCrash() {
 	j.crashes++
 	j.lockFiles.RecordCrash()
-	for i := range j.volumes {
-		j.volumes[i].recordCrash(time.Now())
-	}
 	handles, files := j.list()
 	for _, h := range handles {
-		if f := files[h.inode()]; f != nil && f.flags.Load() != 0 {
+		rolledBack := h.has(flagWritable) && j.volume(h.inode().Volume()).uncommitted.Load() != 0
+		if f := files[h.inode()]; rolledBack || f != nil && f.flags.Load() != 0 {
 			h.flags.Or(flagFailed)
 		}
+	}
+	for i := range j.volumes {
+		j.volumes[i].recordCrash(time.Now())
 	}
 	for _, f := range files {
 		f.flags.Store(0)
@@ -157,3 +161,7 @@ func (j *journal) recordCrash() {
 func (r *record) inode() objstore.Ino { return objstore.Ino(r.ino.Load()) }
 
 func (r *record) has(flag uint64) bool { return r.flags.Load()&flag != 0 }
+
+func (r *record) thread() uint32 { return uint32(r.flags.Load() >> threadShift) }
+
+func (r *record) setThread(thread uint32) { r.flags.Or(uint64(thread) << threadShift) }

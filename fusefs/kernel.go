@@ -18,6 +18,7 @@ type kernel struct {
 	dirs   *keptDirs
 
 	resized func(objstore.Ino, uint64)
+	written func(objstore.Ino, writeSource)
 }
 
 // Resized implements cachefs.SizeKeeper.
@@ -116,6 +117,9 @@ func (k kernel) Interrupted(vols []objstore.VolumeID) {
 
 // Happened implements cachefs.Kernel.
 func (k kernel) Happened(e objstore.Event) {
+	if e.Kind == objstore.Modified {
+		k.written(e.Ino, otherHost)
+	}
 	if k.events != nil {
 		k.events.add(e)
 	}

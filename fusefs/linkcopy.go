@@ -47,21 +47,27 @@ func (r *raw) namesMaildirMessage(dir objstore.Ino, name string) (bool, error) {
 	if match := rsyncTemporary.FindStringSubmatch(name); match != nil {
 		name = match[1]
 	}
-	if dir.IsVolumeRoot() { // "cur" and "new" never become accounts
-		return false, nil
+	dirName, err := r.nameAmong(dir, "cur", "new")
+	return dirName != "" && volume.IsMessage(dirName, name), err
+}
+
+// nameAmong returns the name of a directory within an account if it is one of these, or else "".
+func (r *raw) nameAmong(dir objstore.Ino, names ...string) (string, error) {
+	if dir.IsVolumeRoot() {
+		return "", nil
 	}
 	attr, err := r.fs.GetAttr(r.ctx, dir)
 	if err != nil {
-		return false, err
+		return "", err
 	}
-	for _, dirName := range [...]string{"cur", "new"} {
-		found, err := r.fs.Lookup(r.ctx, attr.Parent, dirName)
+	for _, name := range names {
+		found, err := r.fs.Lookup(r.ctx, attr.Parent, name)
 		if err != nil && !errors.Is(err, objstore.NotFound) {
-			return false, err
+			return "", err
 		}
 		if err == nil && found.Ino == dir {
-			return volume.IsMessage(dirName, name), nil
+			return name, nil
 		}
 	}
-	return false, nil
+	return "", nil
 }

@@ -214,6 +214,7 @@ func (r *raw) setLk(ctx context.Context, cancel <-chan struct{}, op locks.Op, in
 		return fuse.EAGAIN
 	}
 	if req.Op != locks.Unlock {
+		r.fences.track(h, in.Pid)
 		r.catchUp(h, in.Pid)
 	}
 	return fuse.OK

@@ -33,6 +33,7 @@ type raw struct {
 	kept               kept  // of volumes that are lent to this host
 	keptDirs           keptDirs
 	dotlocks           dotlock.Table
+	fences             fenceTable
 	restarts           *restart.Table
 	gates              *restart.Gates
 	unread             unreadAccounts

@@ -27,6 +27,8 @@ var dotlocks = map[string]string{
 	"dovecot.index.log.newlock": ".temp.mx.42.9f",
 	"tmp/courier.lock":          "tmp/1700000000.M1P2_courierlock.mx",
 	"mbox.lock":                 "mbox.lock.mx.65a0c3f1.00001092",
+	"tmp/.lock":                 "tmp/_T8E.KgeNrB.mx",
+	"tmp/inbox.lock":            "",
 }
 
 func (f lockedFolder) want(what string, got, want error) {
@@ -37,7 +39,7 @@ func (f lockedFolder) want(what string, got, want error) {
 }
 
 func (f lockedFolder) write(name string, flags int) error {
-	file, err := os.OpenFile(f.dir+name, os.O_WRONLY|flags, 0o600)
+	file, err := os.OpenFile(f.dir+name, os.O_RDWR|flags, 0o444) // Dovecot's flag and procmail's mode
 	if err != nil {
 		return err
 	}
@@ -49,6 +51,10 @@ func (f lockedFolder) write(name string, flags int) error {
 func (f lockedFolder) acquire(when string, want error) {
 	f.t.Helper()
 	f.want("mkdir", os.MkdirAll(f.dir+"tmp", 0o755), nil)
+	f.want("mkdir", os.MkdirAll(f.dir+"cur", 0o755), nil)
+	if _, err := os.Stat(f.dir + "tmp/inbox"); err != nil {
+		f.want("create an mbox", os.WriteFile(f.dir+"tmp/inbox", []byte("From alice\n"), 0o600), nil)
+	}
 	for name, temp := range dotlocks {
 		if temp == "" {
 			f.want(when+": "+name, f.write(name, os.O_CREATE|os.O_EXCL), want)
@@ -120,6 +126,33 @@ func TestLockFilesOnSingleNode(t *testing.T) {
 	harness.Run(t, "restore", "--from", backup, "--key-file", keys, "--data", dir+"/store")
 	restored := harness.Start(t, harness.Options{Data: dir + "/store"})
 	lockedFolder{t, restored.Mount + lockedHome}.acquire("after a restore", nil)
+}
+
+func TestLockFilesSpareUserFiles(t *testing.T) {
+	n := harness.Start(t, harness.Options{})
+	home := n.Mount + lockedHome
+	files := []struct {
+		name string
+		size int
+	}{
+		{"courier.lock", 50_000}, {"tmp/courier.lock", 10}, {"subscriptions.lock", 10},
+		{"Maildir/cur/courier.lock", 10}, {"Maildir/tmp/courier.lock", 50_000},
+		{"yarn", 10}, {"yarn.lock", 10}, {"empty", 0}, {"empty.lock", 50_000}, {".lock", 0}, {"_my.recipe.lock", 1},
+	}
+	for _, file := range files {
+		succeeds(t, os.MkdirAll(filepath.Dir(home+file.name), 0o755))
+		f, err := os.OpenFile(home+file.name, os.O_RDWR|os.O_CREATE|os.O_EXCL, 0o444)
+		succeeds(t, err)
+		_, err = f.Write(make([]byte, file.size))
+		succeeds(t, errors.Join(err, f.Sync(), f.Close()))
+	}
+	n.Kill9()
+	n.Restart()
+	for _, file := range files {
+		if data, err := os.ReadFile(home + file.name); err != nil || len(data) != file.size {
+			t.Errorf("%s has %d bytes (%v), want %d", file.name, len(data), err, file.size)
+		}
+	}
 }
 
 func TestLockFilesInCluster(t *testing.T) {

@@ -9,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"sync"
 	"syscall"
 	"testing"
@@ -182,7 +183,9 @@ func (p *post) did(err error) bool {
 	errno := syscall.Errno(0)
 	call, _ := errors.AsType[*os.PathError](err)
 	deferredWrite := call != nil && call.Op == "write" && call.Err == syscall.ESTALE // write's result in an outage
-	if !errors.As(err, &errno) || errno != syscall.EIO && errno != syscall.EAGAIN && errno != syscall.ENOSPC && !deferredWrite {
+	lock, _ := errors.AsType[*os.SyscallError](err)
+	deferredLock := lock != nil && strings.Contains(lock.Syscall, "lock ") && lock.Err == syscall.ESTALE
+	if !errors.As(err, &errno) || errno != syscall.EIO && errno != syscall.EAGAIN && errno != syscall.ENOSPC && !deferredWrite && !deferredLock {
 		p.t.Error(err)
 	}
 	p.note(func() { p.failed[errno]++ })

@@ -36,7 +36,7 @@ func deadMountCrashes(log string) []string {
 // it their append. Such a process can no longer write, so the stored log stays intact. If the append
 // was refused, Dovecot keeps the tail offset that it had already advanced in memory.
 func discardedAppends(log string) []string {
-	const failed = `\(\) failed with file \S+/dovecot.index.log: Input/output error`
+	const failed = `\(\) failed with file \S+/dovecot.index.log: Stale file handle`
 	return slices.Concat(
 		linesAfter(log, regexp.MustCompile(`pwrite`+failed), regexp.MustCompile(`file size shrank`)),
 		linesAfter(log, regexp.MustCompile(`write_full`+failed), regexp.MustCompile(`Invalid offset: .*min_file_offset`)))

@@ -23,7 +23,7 @@ func (t *Table) protected(ctx context.Context, at Name) ([]Name, error) {
 	case at.Name == maildir.CourierLock:
 		tmp, err := t.fs.GetAttr(ctx, at.Dir)
 		return append(names, Name{tmp.Parent, "courierimapuiddb"}), err
-	case ok && target != "maildirsize": // deliveries append to that file without the lock
+	case ok && target != "" && target != "maildirsize": // deliveries append to that file without the lock
 		names = append(names, Name{at.Dir, target})
 	}
 	return names, nil
@@ -77,7 +77,7 @@ func (t *Table) guard(ctx context.Context, thread uint32, v objstore.VolumeID, a
 
 // fence fails if a change relies on the lost lock l.
 func (t *Table) fence(ctx context.Context, l *lock, thread uint32, affects func(Name) (bool, error)) error {
-	if !actsFor(thread, l.thread) {
+	if !ActsFor(thread, l.thread) {
 		return nil
 	}
 	names, err := t.protected(ctx, l.at)

@@ -10,16 +10,14 @@ import (
 	"pillarbox/objstore"
 )
 
-// IsLock reports whether a file is a lock whose owner a mount tracks.
-func IsLock(name string, a *objstore.Attr) bool {
-	return a.Mode&objstore.ModeType == objstore.ModeRegular && maildir.IsMarkedLock(name, a.Rdev)
-}
-
 // Create marks a new regular file if it may become a lock, and calls create.
-func (t *Table) Create(ctx context.Context, thread uint32, c objstore.Create, create func(context.Context, objstore.Create) (objstore.Attr, error)) (objstore.Attr, error) {
+func (t *Table) Create(ctx context.Context, thread, flags uint32, c objstore.Create, create func(context.Context, objstore.Create) (objstore.Attr, error)) (objstore.Attr, error) {
 	at := Name{c.Parent, c.Name}
-	c.Rdev = maildir.LockMark(c.Name)
-	if !maildir.IsLockName(c.Name) {
+	var err error
+	if c.Rdev, err = t.markFor(ctx, c, flags); err != nil {
+		return objstore.Attr{}, err
+	}
+	if !maildir.IsMarkedLock(c.Name, c.Rdev) {
 		ctx, err := t.guardNames(ctx, thread, at)
 		if err != nil {
 			return objstore.Attr{}, err
@@ -105,7 +103,7 @@ func (t *Table) finish(l *lock, ino objstore.Ino, err error) {
 	for _, old := range t.in(ino.Volume()) {
 		switch {
 		case old == l || old.at != l.at:
-		case actsFor(l.thread, old.thread):
+		case ActsFor(l.thread, old.thread):
 			t.drop(old)
 		default:
 			t.lose(old)
@@ -148,6 +146,15 @@ func (t *Table) StatFailed(thread uint32, ino objstore.Ino, err error) {
 func (t *Table) CloseFailed(thread uint32, ino objstore.Ino) {
 	for _, l := range t.in(ino.Volume()) {
 		if l.thread == thread && l.inode() == ino {
+			t.lose(l)
+		}
+	}
+}
+
+// RenameRefused gives up a lock whose owner may not rename it, as a failure of Rename does.
+func (t *Table) RenameRefused(thread uint32, at Name) {
+	for _, l := range t.in(at.Dir.Volume()) {
+		if l.thread == thread && l.at == at {
 			t.lose(l)
 		}
 	}

@@ -7,9 +7,9 @@ import (
 	"strings"
 )
 
-// actsFor reports whether a thread belongs to the owner's process or to a descendant. All
+// ActsFor reports whether a thread belongs to the owner's process or to a descendant. All
 // threads outside the mount's PID namespace have the ID 0, and count as one process.
-func actsFor(thread, owner uint32) bool {
+func ActsFor(thread, owner uint32) bool {
 	if thread == owner {
 		return true
 	}

@@ -20,15 +20,16 @@ func IsLockName(name string) bool {
 }
 
 var (
-	indexLock = regexp.MustCompile(`^dovecot\.(list\.|map\.)?index(\.pvt)?\.(log\.newlock|log\.lock|cache\.lock|thread\.lock)$`)
-	eximPost  = regexp.MustCompile(`\.lock\..+\.[0-9a-f]{8}\.[0-9a-f]{8}$`)
+	indexLock         = regexp.MustCompile(`^dovecot\.(list\.|map\.)?index(\.pvt)?\.(log\.newlock|log\.lock|cache\.lock|thread\.lock)$`)
+	eximPost          = regexp.MustCompile(`\.lock\..+\.[0-9a-f]{8}\.[0-9a-f]{8}$`)
+	procmailTemporary = regexp.MustCompile(`^_[\w-]+[.,+%][\w-]{6}\.`) // process, time and host
 )
 
 // A mount stores a mark in the device number of a regular file that may become a lock. The mark
 // says that the mount tracks the lock's owner.
 const (
 	markKnownName = 1 // a lock while its name satisfies IsLockName
-	markMbox      = 2 // a lock while its name ends in .lock
+	MarkMbox      = 2 // a lock while its name ends in .lock
 )
 
 // LockMark returns the mark for a new file, or 0. Besides locks it covers the temporary files
@@ -38,12 +39,26 @@ func LockMark(name string) uint32 {
 	case IsLockName(name), strings.HasPrefix(strings.TrimPrefix(name, "."), "temp."), strings.Contains(name, "_courierlock"):
 		return markKnownName
 	case strings.Contains(name, ".lock.") && eximPost.MatchString(name):
-		return markMbox
+		return MarkMbox
 	}
 	return 0
 }
 
 // IsMarkedLock reports whether a regular file with this name and mark is a lock.
 func IsMarkedLock(name string, mark uint32) bool {
-	return mark == markKnownName && IsLockName(name) || mark == markMbox && strings.HasSuffix(name, ".lock")
+	return mark == markKnownName && IsLockName(name) || mark == MarkMbox && strings.HasSuffix(name, ".lock")
+}
+
+// IsProcmailTemporary reports whether procmail or lockfile(1) may link a new file to a lock's name.
+func IsProcmailTemporary(name string, mode uint32) bool {
+	return mode&0o333 == 0 && !strings.HasSuffix(name, ".lock") && procmailTemporary.MatchString(name)
+}
+
+// maxOwnerSize is enough for a process ID and a host name.
+const maxOwnerSize = 512
+
+// FitsLock reports whether a lock of this name can have this size. Dovecot writes a file's next
+// version into its lock. The other locks contain at most their owner.
+func FitsLock(name string, size uint64) bool {
+	return size <= maxOwnerSize || name != CourierLock && IsLockName(name)
 }

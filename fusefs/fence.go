@@ -1,0 +1,150 @@
+package fusefs
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+
+	"github.com/hanwen/go-fuse/v2/fuse"
+
+	"pillarbox/fusefs/internal/dotlock"
+	"pillarbox/fusefs/internal/restart"
+	"pillarbox/objstore"
+)
+
+// A process with a fenced handle has an outdated view of the file, and may believe that it holds a
+// lock. cachefs refuses the handle's operations. This file covers the requests that carry no
+// handle. See "Fenced processes" in docs/design/fuse.md.
+
+// fenceTable tracks the handles of a cluster's mount that can write or have taken a lock.
+type fenceTable struct {
+	mu      sync.RWMutex // a leaf
+	tracked map[objstore.VolumeID]int
+	fenced  map[objstore.VolumeID][]*handle // a slice is replaced, never changed
+}
+
+func newFenceTable() fenceTable {
+	return fenceTable{tracked: map[objstore.VolumeID]int{}, fenced: map[objstore.VolumeID][]*handle{}}
+}
+
+// track attributes a handle to a thread's process. Only the first call for a handle counts.
+func (t *fenceTable) track(h *handle, thread uint32) {
+	if h.tracked.Swap(true) {
+		return
+	}
+	h.record.setThread(thread)
+	v := h.Ino().Volume()
+	t.mu.Lock()
+	t.tracked[v]++
+	t.mu.Unlock()
+	fence := func() {
+		t.mu.Lock()
+		defer t.mu.Unlock()
+		h.thread = thread
+		t.fenced[v] = append(slices.Clip(t.fenced[v]), h)
+	}
+	if h.failed {
+		fence()
+	} else {
+		h.FenceOnRollback(fence)
+	}
+}
+
+// in returns a volume's fenced handles, and whether it has any tracked ones.
+func (t *fenceTable) in(v objstore.VolumeID) (fenced []*handle, tracked bool) {
+	t.mu.RLock()
+	defer t.mu.RUnlock()
+	return t.fenced[v], t.tracked[v] > 0
+}
+
+// covers reports whether a file has a fenced handle.
+func (t *fenceTable) covers(ino objstore.Ino) bool {
+	fenced, _ := t.in(ino.Volume())
+	return slices.ContainsFunc(fenced, func(h *handle) bool { return h.Ino() == ino })
+}
+
+// closed lifts the fence of a process at its close(2), because RELEASE may follow its next call.
+// The close of a child's copy does not count.
+func (t *fenceTable) closed(h *handle, thread uint32) {
+	if fenced, _ := t.in(h.Ino().Volume()); slices.Contains(fenced, h) && dotlock.ActsFor(h.thread, thread) {
+		t.mu.Lock()
+		defer t.mu.Unlock()
+		t.lift(h)
+	}
+}
+
+// released must follow h.Release.
+func (t *fenceTable) released(h *handle) {
+	if !h.tracked.Load() {
+		return
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.lift(h)
+	v := h.Ino().Volume()
+	if t.tracked[v]--; t.tracked[v] == 0 {
+		delete(t.tracked, v)
+	}
+}
+
+// lift needs mu.
+func (t *fenceTable) lift(h *handle) {
+	v := h.Ino().Volume()
+	if rest := slices.DeleteFunc(slices.Clone(t.fenced[v]), func(other *handle) bool { return other == h }); len(rest) > 0 {
+		t.fenced[v] = rest
+	} else {
+		delete(t.fenced, v)
+	}
+}
+
+// check fails if the thread's process has a fenced handle of a matching file in the volume. It
+// lets threads outside the mount's PID namespace pass, or one idle process would stop them all.
+func (t *fenceTable) check(thread uint32, v objstore.VolumeID, match func(objstore.Ino) bool) error {
+	fenced, _ := t.in(v)
+	for _, h := range fenced {
+		if thread != 0 && match(h.Ino()) && dotlock.ActsFor(thread, h.thread) {
+			return fmt.Errorf("process %d must close inode %v, whose locks or changes were lost: %w", h.thread, h.Ino(), objstore.Fenced)
+		}
+	}
+	return nil
+}
+
+// guardName returns the context for removing or replacing a name. A fenced process may do that
+// only to lock files and to Maildir messages, which need no lock.
+func (r *raw) guardName(thread uint32, dir objstore.Ino, name string) (context.Context, error) {
+	v := dir.Volume()
+	if _, tracked := r.fences.in(v); !tracked || strings.HasSuffix(name, "lock") {
+		return r.ctx, nil
+	}
+	pinned := r.fs.Pin(r.ctx, v) // first, because only this change may reveal that the lease has ended
+	fenced := r.fences.check(thread, v, func(objstore.Ino) bool { return true })
+	if fenced == nil {
+		return pinned, nil
+	}
+	if part, err := r.nameAmong(dir, "tmp", "new", "cur"); err != nil || part != "" {
+		return r.ctx, err
+	}
+	return nil, fenced
+}
+
+// guardStat hides a file's new size from a fenced process. The kernel would serve it the pages
+// that other processes have read, and it would take them for damaged.
+func (r *raw) guardStat(in *fuse.GetAttrIn) fuse.Status {
+	ino := objstore.Ino(in.NodeId)
+	if !r.fences.covers(ino) {
+		return fuse.OK
+	}
+	if in.Flags()&fuse.FUSE_GETATTR_FH != 0 { // a read or a seek has reached the end
+		if h := r.handles.find(in.Fh()); h != nil && h.unusable() {
+			return r.status("read", in.NodeId, objstore.Fenced)
+		}
+		return fuse.OK
+	}
+	err := r.fences.check(in.Pid, ino.Volume(), func(other objstore.Ino) bool { return other == ino })
+	if err == nil || restart.SyscallOf(in.Pid).Kind != restart.Other { // such as the permission check of an open
+		return fuse.OK
+	}
+	return r.status("getattr", in.NodeId, err)
+}

@@ -1,0 +1,248 @@
+package e2e
+
+import (
+	"context"
+	"errors"
+	"flag"
+	"fmt"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/emersion/go-imap/v2"
+	"github.com/emersion/go-imap/v2/imapclient"
+
+	"pillarbox/internal/core/wait"
+	"pillarbox/test/harness"
+)
+
+var freezes = flag.Int("freezes", harness.Soak(3, 50), "how often TestGrownSiteFreezes freezes a mail host")
+
+// indexDamage matches what Dovecot logs when it finds or repairs a damaged index.
+var indexDamage = regexp.MustCompile(`(?im)^.*(corrupt|garbage|fsck|rebuilding|broken file|shrank|indexid|Inconsistency in map).*$`)
+
+// After a refused append, a process continues with a copy of the log in its memory. It has already
+// advanced an offset, and complains about that copy.
+var (
+	refusedAppend    = regexp.MustCompile(`(write_full|fdatasync)\(\) failed with file \S+\.log: `)
+	privateLogDamage = regexp.MustCompile(`Invalid offset: .*min_file_offset|corrupted, indexid=0`)
+)
+
+var dovecotErrors = regexp.MustCompile(`(?m)^.*(Error|Panic|Fatal): .*$`)
+
+// TestGrownSiteFreezes freezes a busy mail host until the other one has worked in its accounts.
+// In every second round the host first has the accounts to itself, so that it loses write-behind changes.
+func TestGrownSiteFreezes(t *testing.T) {
+	harness.Long(t)
+	g := startGrownSite(t.Context(), t, grownOptions{directLinks: true})
+	defer func() {
+		for _, s := range g.mailHosts() {
+			log, err := os.ReadFile(s.dovecot.log)
+			ok(t, "reading Dovecot's log", err)
+			lines := dovecotErrors.FindAllString(strings.ReplaceAll(string(log), s.mail, ""), -1)
+			t.Logf("the last errors of dovecot.%s:\n%s", s.name, strings.Join(lines[max(0, len(lines)-200):], "\n"))
+		}
+	}()
+	var folders []*flaggedFolder
+	for _, user := range []string{largeUser, mdboxUser} {
+		folders = append(folders, newFlaggedFolder(g, user))
+	}
+	for round := range *freezes {
+		g.step(fmt.Sprint("freeze ", round+1), func() { g.freezeUnderLoad(folders, round) })
+		for _, s := range g.mailHosts() {
+			g.wantIntactIndexes(s)
+			for _, f := range folders {
+				f.wantFlags(s)
+			}
+		}
+	}
+	g.wantAllMail("after the freezes")
+	for _, s := range g.mailHosts() {
+		g.wantIntactIndexes(s)
+		if strings.Contains(g.find("mount."+s.name).Log(), "mapped for writing") {
+			t.Errorf("mount.%s warns of Dovecot's mappings", s.name)
+		}
+	}
+	t.Logf("rollbacks: %d; the load:\n%v", strings.Count(g.find("mount.s2").Log(), "uncommitted changes were lost"), g.load)
+}
+
+func (g *grownSite) freezeUnderLoad(folders []*flaggedFolder, round int) {
+	healthy, paused := g.servers["s1"], g.servers["s2"]
+	mark := func(s *grownServer, uid imap.UID) {
+		for _, f := range folders {
+			f.mark(s, uid, round)
+		}
+	}
+	alone := round%2 == 0
+	if alone {
+		g.load.stop()
+	}
+	ctx, cancel := context.WithCancel(g.ctx)
+	var togglers sync.WaitGroup
+	defer togglers.Wait()
+	defer cancel()
+	mark(paused, markedBefore)
+	for _, f := range folders {
+		togglers.Go(func() { f.toggle(ctx, paused) })
+	}
+	time.Sleep(4 * time.Second) // the healthy host releases the accounts that it does not use
+	for _, f := range folders {
+		g.deliver(paused.name, f.user, smallLetter) // commits the marks, and leaves the index open in LMTP
+	}
+	if alone {
+		g.Net.Part(paused.name) // or the kernel would still send the last changes
+		time.Sleep(100 * time.Millisecond)
+	}
+	func() {
+		defer g.freeze(paused.name)()
+		defer g.Net.Heal()
+		g.load.start()
+		mark(healthy, markedDuring)
+		for _, f := range folders {
+			g.deliver(healthy.name, f.user, smallLetter)
+		}
+	}()
+	g.awaitLoad()
+	mark(paused, markedAfter)
+}
+
+// freeze stops every process of a server, as the pause of a virtual machine does.
+func (g *grownSite) freeze(server string) (thaw func()) {
+	var pids []int
+	signal := func(pid int, sig syscall.Signal) {
+		if err := syscall.Kill(pid, sig); err != nil && !errors.Is(err, syscall.ESRCH) {
+			g.t.Errorf("%v for process %d: %v", sig, pid, err)
+		}
+	}
+	for _, d := range g.findAll(server) {
+		pids = append(pids, d.Pid())
+	}
+	for i := 0; i < len(pids); i++ {
+		signal(pids[i], syscall.SIGSTOP)
+		pids = append(pids, childProcesses(pids[i])...)
+	}
+	return func() {
+		for _, pid := range slices.Backward(pids) {
+			signal(pid, syscall.SIGCONT)
+		}
+	}
+}
+
+func childProcesses(parent int) (pids []int) {
+	lists, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/children", parent)) // the pattern is valid
+	for _, list := range lists {
+		text, _ := os.ReadFile(list) // the thread may have ended
+		for field := range strings.FieldsSeq(string(text)) {
+			if pid, err := strconv.Atoi(field); err == nil {
+				pids = append(pids, pid)
+			}
+		}
+	}
+	return pids
+}
+
+func (g *grownSite) wantIntactIndexes(s *grownServer) {
+	g.t.Helper()
+	log, err := os.ReadFile(s.dovecot.log)
+	ok(g.t, "reading Dovecot's log", err)
+	private := linesAfter(string(log), refusedAppend, privateLogDamage)
+	lines := slices.DeleteFunc(indexDamage.FindAllString(string(log), -1), func(line string) bool { return slices.Contains(private, line) })
+	if len(lines) > 0 {
+		g.t.Fatalf("Dovecot on %s reports a damaged index:\n%s", s.name, strings.Join(lines, "\n"))
+	}
+}
+
+// The messages of a flaggedFolder, counted from its first UID.
+const (
+	markedBefore imap.UID = iota // by the paused host
+	markedDuring                 // by the healthy host
+	markedAfter                  // by the paused host
+	toggled                      // all the time, so its last change may be lost
+)
+
+// flaggedFolder is an inbox with messages that the load leaves alone, and their acknowledged flags.
+type flaggedFolder struct {
+	g     *grownSite
+	user  string
+	first imap.UID
+	flags map[imap.UID][]imap.Flag
+}
+
+func newFlaggedFolder(g *grownSite, user string) *flaggedFolder {
+	f := &flaggedFolder{g: g, user: user, flags: map[imap.UID][]imap.Flag{}}
+	letters := g.deliver("s1", user, slices.Repeat([]int{smallLetter}, int(toggled)+1)...)
+	for _, m := range letters {
+		g.ledger.expect(user, m, expectation{least: 1, most: 1}) // the load takes only letters with a folder
+	}
+	ok(g.t, "reading the UIDs", f.session(g.ctx, g.servers["s1"], func(c *imapclient.Client) error {
+		inbox, err := readFolder(c, "INBOX", uint32(len(letters)))
+		if err == nil {
+			f.first = inbox.letters[0].uid
+		}
+		return err
+	}))
+	return f
+}
+
+func (f *flaggedFolder) session(ctx context.Context, s *grownServer, fn func(*imapclient.Client) error) error {
+	return s.dovecot.session(ctx, f.user, nil, func(c *imapclient.Client) error {
+		if _, err := c.Select("INBOX", nil).Wait(); err != nil {
+			return err
+		}
+		return fn(c)
+	})
+}
+
+// mark gives a message the flags that spell the round's number in binary.
+func (f *flaggedFolder) mark(s *grownServer, message imap.UID, round int) {
+	flags := []imap.Flag{imap.FlagSeen}
+	for bit, name := range []imap.Flag{imap.FlagFlagged, "work", imap.FlagAnswered, imap.FlagDraft} {
+		if (round+1)>>bit&1 == 1 {
+			flags = append(flags, name)
+		}
+	}
+	ok(f.g.t, "STORE for "+f.user+" on "+s.name, f.session(f.g.ctx, s, func(c *imapclient.Client) error {
+		return storeFlags(c, imap.UIDSetNum(f.first+message), imap.StoreFlagsSet, flags...)
+	}))
+	slices.Sort(flags)
+	f.flags[f.first+message] = flags
+}
+
+// toggle changes a flag until ctx ends. Like a mail program, it keeps its session after a few errors.
+func (f *flaggedFolder) toggle(ctx context.Context, s *grownServer) {
+	const pause = 50 * time.Millisecond
+	ops := []imap.StoreFlagsOp{imap.StoreFlagsAdd, imap.StoreFlagsDel}
+	for wait.Sleep(ctx, pause) == nil {
+		_ = f.session(ctx, s, func(c *imapclient.Client) error { // a freeze may end the session
+			for n, failures := 0, 0; failures < 5 && wait.Sleep(ctx, pause) == nil; n++ {
+				if storeFlags(c, imap.UIDSetNum(f.first+toggled), ops[n%2], imap.FlagFlagged) != nil {
+					failures++
+				}
+			}
+			return nil
+		})
+	}
+}
+
+func (f *flaggedFolder) wantFlags(s *grownServer) {
+	ok(f.g.t, "the flags of "+f.user+" on "+s.name, f.session(f.g.ctx, s, func(c *imapclient.Client) error {
+		for uid, want := range f.flags {
+			found, err := c.Fetch(imap.UIDSetNum(uid), &imap.FetchOptions{UID: true, Flags: true}).Collect()
+			if err != nil || len(found) != 1 {
+				return errors.Join(err, fmt.Errorf("UID %d matches %d messages", uid, len(found)))
+			}
+			got := slices.DeleteFunc(found[0].Flags, func(name imap.Flag) bool { return name == `\Recent` })
+			if slices.Sort(got); !slices.Equal(got, want) {
+				return fmt.Errorf("UID %d has %v, want %v", uid, got, want)
+			}
+		}
+		return nil
+	}))
+}
