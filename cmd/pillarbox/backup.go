@@ -49,7 +49,12 @@ func backupCommand() *cli.Command {
 		},
 		Action: noOperands(runBackup),
 		Subcommands: []*cli.Command{
-			{Name: "ls", Usage: "list the backups in a location", ArgsUsage: " ", Flags: reading(), Before: needs("from", "key-file"), Action: noOperands(listBackups)},
+			{
+				Name: "ls", Usage: "list the backups in a location, or the mail that each has at a path", ArgsUsage: "[PATH]",
+				Description: "PATH is a folder, an account or a domain on a mount, and need not exist any more. For each backup, the " +
+					"command counts the Maildir messages there, and those that 'pillarbox restore' would add.",
+				Flags: reading(), Before: needs("from", "key-file"), Action: withOptionalPath(listBackupsOfPath, listBackups),
+			},
 			{
 				Name: "verify", Usage: "check the keys, bodies and metadata that a restore needs", ArgsUsage: " ", Before: needs("from", "key-file"), Action: noOperands(verifyBackups),
 				Flags: reading(&cli.StringFlag{Name: "at", Usage: "check only the latest backup that is not after `TIME`"}),

@@ -181,7 +181,10 @@ var examples = map[string][]string{
 		"pillarbox backup verify --from /backup --key-file mail.keys",
 		"pillarbox backup max-age 36h",
 	},
+	"pillarbox backup ls": {"pillarbox backup ls /mail/example.org/alice/Maildir/Invoices"},
 	"pillarbox restore": {
+		"pillarbox restore --at 2d --dry-run /mail/example.org/alice",
+		"pillarbox restore --at 2d --to Restored /mail/example.org/alice/Maildir/Invoices",
 		"pillarbox restore --from cloud.json --key-file mail.keys --dry-run",
 		"pillarbox restore --from cloud.json --key-file mail.keys --data /var/lib/pillarbox/store",
 		"pillarbox restore --from /backup --key-file mail.keys --at 2d --account example.org/alice --to /srv/alice",

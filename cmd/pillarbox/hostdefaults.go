@@ -10,6 +10,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"pillarbox/cmd/internal/admin"
+	"pillarbox/internal/mountpoint"
 	"pillarbox/mon/member"
 )
 
@@ -43,7 +44,8 @@ func hostDefaults() map[string]hostDefault {
 		"key import":     {lacksFlag("key-file"), defaultKeys},
 		"key check-copy": {lacksFlag("key-file"), defaultKeys},
 		"backup":         {lacksFlag("to", "key-file"), defaultBackup},
-		"backup ls":      {lacksFlag("from", "key-file"), defaultBackupSource},
+		"backup ls":      {lacksFlag("from", "key-file"), defaultBackupsOfPath},
+		"restore":        {lacksRestoreSource, defaultRestore},
 		"backup verify":  {lacksFlag("from", "key-file"), defaultBackupSource},
 		"verify":         {lacksPools, defaultPools},
 		"fsck":           {lacksFlag("data"), defaultFsck},
@@ -117,6 +119,11 @@ func lacksPools(c *cli.Context) bool {
 	return c.NArg() == 1 && !c.IsSet("pool") && !c.Bool("overwritten")
 }
 
+// lacksRestoreSource is false without PATH, because the admin must name the source of a new store.
+func lacksRestoreSource(c *cli.Context) bool {
+	return c.NArg() > 0 && lacksFlag("from", "key-file")(c)
+}
+
 func lacksMonitor(c *cli.Context) bool { return admin.LacksCredentials(c.String("data")) }
 
 // namesOtherMount reports whether the operand is a mount that the settings do not describe.
@@ -151,6 +158,26 @@ func defaultPools(_ *cli.Context, h hostSettings) defaultArgs {
 
 func defaultBackupSource(_ *cli.Context, h hostSettings) defaultArgs {
 	return defaultArgs{from: h.value("backup", "to"), keyFile: cmp.Or(h.value("backup", "key-file"), h.value(mountTable, "key-file"))}
+}
+
+// defaultBackupsOfPath never pairs this host's backups with a path outside its mount.
+func defaultBackupsOfPath(c *cli.Context, h hostSettings) defaultArgs {
+	if c.NArg() > 0 && h.mountPoint() != "" {
+		path, pathErr := mountpoint.Resolve(c.Args().First())
+		point, err := mountpoint.Resolve(h.mountPoint())
+		if pathErr != nil || err != nil || !mountpoint.Within(path, point) {
+			return defaultArgs{}
+		}
+	}
+	return defaultBackupSource(c, h)
+}
+
+func defaultRestore(c *cli.Context, h hostSettings) defaultArgs {
+	args := defaultBackupsOfPath(c, h)
+	if c.IsSet("from") && args.keyFile != "" { // shipped data leaves bodies in the external pools
+		args.pools = h.values(mountTable, "pool")
+	}
+	return args
 }
 
 // defaultBackup runs the backup of the timer. It never applies the file's retention to another

@@ -14,14 +14,18 @@ import (
 	"pillarbox/internal/mountpoint"
 	"pillarbox/internal/offsite/restore"
 	"pillarbox/internal/offsite/site"
+	"pillarbox/internal/trash"
 )
 
 func rebuildCommand() *cli.Command {
 	return &cli.Command{
-		Name: "restore", Aliases: []string{"rebuild"}, Usage: "restore a single-node store, a cluster or one account from shipped data or a backup", ArgsUsage: " ",
-		Description: "DIR must be empty or hold an interrupted restore, which then resumes. Afterwards, run " +
+		Name: "restore", Aliases: []string{"rebuild"}, Usage: "restore missing mail, a single-node store or a cluster from a backup or shipped data", ArgsUsage: "[PATH]",
+		Description: "PATH is a folder, an account or a domain on a mount, and need not exist any more. The command adds the messages that " +
+			"are missing there, while the mail server runs. It replaces nothing, so you can repeat it. With PATH, --from and " +
+			"--key-file default to this host's backup settings.\n\n" +
+			"Without PATH, it restores a whole store or a copy of one account. DIR must be empty or hold an interrupted restore, which then resumes. Afterwards, run " +
 			"'pillarbox up' with the usual options. Restoring the store from shipped data fences the old host: it stops if it " +
-			"is running and cannot serve the store again. Restoring a backup or one account does not affect the live store. " +
+			"is running and cannot serve the store again. Restoring a backup does not affect the live store. " +
 			"Nor does a restore into a cluster, which continues where it was interrupted.",
 		Flags: []cli.Flag{
 			&cli.StringFlag{Name: "from", Usage: "pool configuration `FILE`, as passed to --pool, or the location of backups"},
@@ -32,16 +36,20 @@ func rebuildCommand() *cli.Command {
 			&cli.StringFlag{Name: "conf", Usage: "restore into the new, empty cluster whose admin credentials are in `DIR` (instead of --data)"},
 			mapPoolFlag(),
 			&cli.StringSliceFlag{Name: "new-pool", Usage: "with --conf: the new, empty location of an external pool, as `NAME=FILE`"},
-			&cli.BoolFlag{Name: "dry-run", Usage: "check the keys, metadata and every body that a restore needs, without fencing the old host (instead of --data)"},
+			&cli.BoolFlag{Name: "dry-run", Usage: "with PATH: list the missing messages; otherwise check the keys, metadata and every body that a restore needs, without fencing the old host (instead of --data)"},
 			&cli.BoolFlag{Name: "allow-stale", Usage: "use the shipped state even if the pool has signs of a newer one; may lose acknowledged mail"},
-			&cli.StringFlag{Name: "account", Usage: "restore only the account at `PATH` below the mount point, as plain files (instead of --data)"},
-			&cli.StringFlag{Name: "to", Usage: "with --account: new or empty `DIR` for the files"},
+			&cli.StringFlag{Name: "account", Usage: "restore only the account at `PATH` below the mount point, as plain files (instead of --data); when merging, the account's earlier path"},
+			&cli.StringFlag{Name: "to", Usage: "with PATH: put the messages into the folder `NAME`, such as Restored; otherwise a new or empty directory for --account"},
+			&cli.BoolFlag{Name: "all-files", Usage: "with PATH: also restore missing files that are not mail, such as Sieve scripts"},
+			&cli.StringFlag{Name: "dovecot-conf", Usage: "with PATH: configuration `FILE` for doveadm, which merges sdbox and mdbox"},
 			&cli.StringSliceFlag{Name: "pool", Usage: "with shipped data: another external pool that holds bodies, as `NAME=FILE`"},
 			formatFlag(),
 		},
 		Before: needs("from", "key-file"),
-		Action: noOperands(func(c *cli.Context) error {
+		Action: withOptionalPath(restoreMail, func(c *cli.Context) error {
 			switch account, data, dry := c.String("account") != "", c.String("data") != "", c.Bool("dry-run"); {
+			case c.IsSet("all-files") || c.IsSet("dovecot-conf"):
+				return usageError("--all-files and --dovecot-conf need PATH")
 			case account != (c.String("to") != ""):
 				return usageError("--account PATH and --to DIR must be used together")
 			case c.String("conf") != "":
@@ -53,23 +61,33 @@ func rebuildCommand() *cli.Command {
 			case account && (data || dry):
 				return usageError("--account cannot be combined with --data or --dry-run")
 			case !account && data == dry:
-				return usageError("restore needs --data DIR, or --dry-run, or --account PATH with --to DIR, or --conf DIR")
+				return usageError("restore needs the PATH of missing mail, or --data DIR, or --dry-run, or --account PATH with --to DIR, or --conf DIR")
 			}
 			return runRebuild(c)
 		}),
 	}
 }
 
-func runRebuild(c *cli.Context) error {
+func restoreOptions(c *cli.Context) (restore.Options, error) {
 	store, err := storeOptions(c)
 	if err != nil {
-		return err
+		return restore.Options{}, err
 	}
 	opt := restore.Options{
-		From: c.String("from"), KeyFile: c.String("key-file"), Dir: store.Data, Account: c.String("account"), To: c.String("to"), Pools: store.Stack.Pools,
+		From: c.String("from"), KeyFile: c.String("key-file"), Dir: store.Data, Account: c.String("account"), Pools: store.Stack.Pools,
 		Backup: c.String("backup"), AllowStale: c.Bool("allow-stale"), Log: warningLog(c),
 	}
 	opt.At, err = parseTime("at", c.String("at"), time.Now())
+	return opt, err
+}
+
+func errInterruptedRestore(c *cli.Context) error {
+	return fmt.Errorf("the restore was interrupted; repeat the command to continue: %w", c.Err())
+}
+
+func runRebuild(c *cli.Context) error {
+	opt, err := restoreOptions(c)
+	opt.To = c.String("to")
 	if err := cmp.Or(err, mountpoint.ResolveIfSet(&opt.Dir), mountpoint.ResolveIfSet(&opt.To)); err != nil {
 		return err
 	}
@@ -91,8 +109,10 @@ func runRebuild(c *cli.Context) error {
 	opt.Progress = func(done, total int64) { progress.show(activity, done, total) }
 	began := time.Now()
 	r, err := restore.Run(c.Context, opt)
-	if progress.close(); err != nil && (opt.Cluster != nil || opt.Dir != "") && c.Err() != nil {
-		return fmt.Errorf("the restore was interrupted; repeat the command to continue: %w", c.Err())
+	if progress.close(); errors.Is(err, restore.ErrLiveAccount) {
+		return mergeMail(c, opt, opt.To, trash.Folder{})
+	} else if err != nil && !c.Bool("dry-run") && c.Err() != nil {
+		return errInterruptedRestore(c)
 	} else if err != nil {
 		return err
 	}
@@ -143,9 +163,8 @@ func changesText(changes []restore.Change) (text string) {
 	return text
 }
 
-func rebuiltText(opt restore.Options, r restore.Result) (text string) {
-	backup, size := r.Pool == "", formatSize(r.Bytes)
-	if backup {
+func sourceText(r restore.Result) (text string) {
+	if r.Pool == "" {
 		text = "read the backup of " + formatTime(r.AsOf) + "\n"
 	} else if !r.AsOf.IsZero() {
 		text = "the last change included was shipped at " + formatTime(r.AsOf) + "\n"
@@ -156,6 +175,11 @@ func rebuiltText(opt restore.Options, r restore.Result) (text string) {
 	if r.UncheckedFiles > 0 {
 		text += fmt.Sprintf("not checked: %s in external pools that could not be read\n", plural.Count(r.UncheckedFiles, "file", "files"))
 	}
+	return text
+}
+
+func rebuiltText(opt restore.Options, r restore.Result) string {
+	text, backup, size := sourceText(r), r.Pool == "", formatSize(r.Bytes)
 	up := fmt.Sprintf("Start it with: pillarbox up --data %s --key-file %s", shellQuote(opt.Dir), shellQuote(opt.KeyFile))
 	switch {
 	case r.Account != nil:

@@ -34,7 +34,7 @@ func (m *Mount) copyData(ctx context.Context, out *os.File, f *file) error {
 		return m.read(ctx, out, f, f.Attr.Size)
 	}
 	for off := uint64(0); ; {
-		start, length, err := m.source.NextData(ctx, f.Ino, off)
+		start, length, err := m.contents().NextData(ctx, f.Ino, off)
 		if err != nil {
 			return err
 		}
@@ -78,6 +78,9 @@ func (m *Mount) copyMetadata(ctx context.Context, to *os.File, from objstore.Att
 	}
 	if err := unix.Fchmod(int(to.Fd()), from.Mode&0o7777); err != nil || !from.HasXattr {
 		return os.NewSyscallError("chmod", err)
+	}
+	if m.snapshot != nil {
+		return m.snapshot.copyXattrs(ctx, from.Ino, to)
 	}
 	var st unix.Stat_t
 	if err := unix.Fstat(int(to.Fd()), &st); err != nil {

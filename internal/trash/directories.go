@@ -99,10 +99,11 @@ func (r *restore) restoreControl(ctx context.Context, d *directory) error {
 // makeDir creates a directory with the owner, mode and extended attributes of another.
 func (r *restore) makeDir(ctx context.Context, parent, name string, like objstore.Attr) (made bool, _ error) {
 	err := r.inDir(parent, func(dir *os.File) error {
-		if err := unix.Mkdirat(int(dir.Fd()), name, 0o700); errors.Is(err, unix.EEXIST) {
+		path := filepath.Join(parent, name)
+		if err := unix.Mkdirat(int(dir.Fd()), name, 0o700); err != nil && !errors.Is(err, unix.EEXIST) {
+			return &os.PathError{Op: "mkdir", Path: path, Err: err}
+		} else if err != nil && !isUnfinished(path, like) {
 			return nil
-		} else if err != nil {
-			return &os.PathError{Op: "mkdir", Path: filepath.Join(parent, name), Err: err}
 		}
 		made = true
 		sub, err := openAt(dir, name, unix.O_DIRECTORY, 0)
@@ -112,6 +113,15 @@ func (r *restore) makeDir(ctx context.Context, parent, name string, like objstor
 		return errors.Join(r.copyMetadata(ctx, sub, like), sub.Close())
 	})
 	return made, err
+}
+
+// isUnfinished reports whether makeDir was killed before it gave a directory its owner.
+func isUnfinished(path string, like objstore.Attr) bool {
+	if a, err := attrOf(path); err != nil || like.Uid == 0 || a.Uid != 0 || a.Mode&^unix.S_ISGID != objstore.ModeDir|0o700 {
+		return false
+	}
+	entries, err := os.ReadDir(path)
+	return err == nil && len(entries) == 0
 }
 
 // makeLike creates nested directories with the owner and mode of the existing one.
@@ -144,10 +154,14 @@ func (r *restore) checkEncryption(ctx context.Context, from objstore.VolumeID, d
 		return nil
 	}
 	ino, _, err := lstat(dir)
-	if err != nil || ino.Volume() == from {
+	if err != nil || ino.Volume() == from && r.snapshot == nil {
 		return err
 	}
-	source, err := r.isEncrypted(ctx, from)
+	wasEncrypted := r.isEncrypted
+	if r.snapshot != nil {
+		wasEncrypted = r.snapshot.FS.Encrypted
+	}
+	source, err := wasEncrypted(ctx, from)
 	if err != nil || !source {
 		return err
 	}

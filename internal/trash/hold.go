@@ -22,8 +22,8 @@ const noteRestored = "skipped held files that were restored before; to restore o
 
 // withoutRestored leaves out the entries that a hold has kept after their restore.
 func (r *restore) withoutRestored(ctx context.Context, vol objstore.VolumeID, files []*file) (rest []*file, _ error) {
-	if len(files) == 0 {
-		return nil, nil
+	if len(files) == 0 || r.snapshot != nil {
+		return files, nil
 	}
 	top, err := r.source.Stat(ctx, objstore.VolumeRoot(vol))
 	if err != nil {

@@ -89,7 +89,7 @@ func (r *restore) translateKeywords(ctx context.Context, flags string, from keyw
 			if err != nil {
 				return "", fmt.Errorf("copy the keywords of %s: %w", from.folder.path, err)
 			}
-			if names[letter-'a'] == "" && (r.To.isSet() || mountpoint.Within(r.Path, from.folder.path)) {
+			if names[letter-'a'] == "" && (r.To.IsSet() || mountpoint.Within(r.Path, from.folder.path)) {
 				r.note(noteKeywords)
 			}
 		}

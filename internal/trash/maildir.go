@@ -22,6 +22,7 @@ import (
 type Folder struct {
 	path string // of a folder's directory
 	name string // of a Maildir++ folder's directory in each message's own Maildir; "." for INBOX
+	imap string // the name as it was given
 }
 
 // ParseFolder takes a folder's name as an IMAP client shows it, or an absolute path.
@@ -31,17 +32,21 @@ func ParseFolder(s string) (Folder, error) {
 		return Folder{path: path}, err
 	}
 	if strings.EqualFold(s, "INBOX") {
-		return Folder{name: "."}, nil
+		return Folder{name: ".", imap: s}, nil
 	}
 	levels := strings.ReplaceAll(strings.TrimPrefix(s, "."), "/", ".")
 	name := maildir.EncodeName("." + levels)
 	if objstore.CheckName(name) != nil || strings.ContainsFunc(s, unicode.IsControl) || slices.Contains(strings.Split(levels, "."), "") {
 		return Folder{}, fault.Usage.Errorf("folder %q: must be a name such as Restored or Archive/2026, or an absolute path", s)
 	}
-	return Folder{name: name}, nil
+	return Folder{name: name, imap: s}, nil
 }
 
-func (f Folder) isSet() bool { return f != Folder{} }
+// Name returns the folder's IMAP name, or "" for a path.
+func (f Folder) Name() string { return f.imap }
+
+// IsSet reports whether the value names a folder.
+func (f Folder) IsSet() bool { return f != Folder{} }
 
 func (f Folder) check(m *Mount) error {
 	if f.path == "" {
@@ -72,7 +77,7 @@ const noteMoved = "skipped messages that are still in another folder; to restore
 // exists, and its keyword letters are valid only in its old folder.
 func (r *restore) planMessage(ctx context.Context, j *job) error {
 	// The leader takes the unlink of a slow move for a deletion.
-	if j.Attr.Nlink > 0 && !j.file.dir.removed() && !r.To.isSet() && r.Path != j.path() {
+	if j.Attr.Nlink > 0 && !j.file.dir.removed() && !r.To.IsSet() && r.Path != j.path() {
 		r.note(noteMoved)
 		return unix.EEXIST
 	}
@@ -114,7 +119,7 @@ func (r *restore) planMessage(ctx context.Context, j *job) error {
 // prepareFolder creates the folder for the messages of a cur or new directory, and returns its path.
 func (r *restore) prepareFolder(ctx context.Context, dir *directory) (path string, err error) {
 	top := dir.parent
-	if !r.To.isSet() {
+	if !r.To.IsSet() {
 		return top.path, r.ensure(ctx, dir)
 	}
 	parent, levels := filepath.Dir(r.To.path), []string{filepath.Base(r.To.path)}

@@ -1,6 +1,7 @@
 // Package trash lists, restores and purges deleted files. The mount's process supplies
 // the entries and their contents. Everything else goes through the kernel, as a mail server's own
-// calls do, so caches, quotas and inotify need no special case.
+// calls do, so caches, quotas and inotify need no special case. The same code merges a Snapshot
+// from a backup into live mail.
 package trash
 
 import (
@@ -29,8 +30,16 @@ import (
 type Mount struct {
 	Path string // absolute, without symbolic links
 
-	source Source
-	top    *os.File // the root of the store
+	source   Source
+	top      *os.File  // the root of the store
+	snapshot *Snapshot // replaces the trash during a merge
+}
+
+func (m *Mount) contents() Contents {
+	if m.snapshot != nil {
+		return m.snapshot
+	}
+	return m.source
 }
 
 // Open finds the mount of a path.
@@ -138,7 +147,7 @@ func (m *Mount) read(ctx context.Context, w io.Writer, f *file, limit uint64) er
 
 func (m *Mount) readRange(ctx context.Context, w io.Writer, f *file, off, end uint64) error {
 	for off < end {
-		data, err := m.source.Read(ctx, f.Ino, off, end-off)
+		data, err := m.contents().Read(ctx, f.Ino, off, end-off)
 		switch {
 		case errors.Is(err, objstore.Stale):
 			return errors.New("the file is no longer in the trash")

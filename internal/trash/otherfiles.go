@@ -16,6 +16,8 @@ import (
 // mboxStart begins every mbox file.
 const mboxStart = "From "
 
+const courierKeywords = "courierimapkeywords"
+
 // attachmentName matches the files in Dovecot's mail_attachment_dir: a hash and a GUID.
 var attachmentName = regexp.MustCompile(`^[0-9a-f]{16,}-[0-9a-f]{32}`)
 
@@ -74,7 +76,7 @@ func (t *tree) isMailAccount() bool {
 // isMail reports whether a file holds mail or describes a folder.
 func (m *Mount) isMail(ctx context.Context, f *file) (bool, error) {
 	if f.isMessage() || maildir.IsDboxFile(f.path()) || attachmentName.MatchString(f.Name) || slices.Contains(folderFiles, f.Name) ||
-		filepath.Base(f.dir.path) == "courierimapkeywords" {
+		filepath.Base(f.dir.path) == courierKeywords {
 		return true, nil
 	}
 	// A .forward file may begin like an mbox file.

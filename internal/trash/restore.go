@@ -64,13 +64,21 @@ type restore struct {
 	encrypted map[objstore.VolumeID]bool
 }
 
-// Restore copies the entries at or below the path out of the trash, and removes them
-// from it. It replaces nothing. Of several entries with one name, it takes the newest.
-func (m *Mount) Restore(ctx context.Context, opt RestoreOptions) (Restored, error) {
-	r := &restore{
+// newRestore reads a snapshot, or the trash for nil.
+func (m *Mount) newRestore(opt RestoreOptions, from *Snapshot) *restore {
+	if from != nil {
+		m = &Mount{Path: m.Path, source: m.source, top: m.top, snapshot: from}
+	}
+	return &restore{
 		Mount: m, RestoreOptions: opt, result: Restored{Restored: []Item{}, Existing: []Item{}, Failed: []Item{}, Other: []Item{}}, gone: removal{}, ready: map[*directory]error{},
 		encrypted: map[objstore.VolumeID]bool{}, nested: map[*directory]bool{},
 	}
+}
+
+// Restore copies the entries at or below the path out of the trash, and removes them
+// from it. It replaces nothing. Of several entries with one name, it takes the newest.
+func (m *Mount) Restore(ctx context.Context, opt RestoreOptions) (Restored, error) {
+	r := m.newRestore(opt, nil)
 	if err := opt.To.check(m); err != nil {
 		return r.result, err
 	}
@@ -100,7 +108,7 @@ type job struct {
 func (r *restore) tree(ctx context.Context, t *tree) error {
 	r.folders, r.claimed, r.made, r.account = map[string]*folder{}, map[string]bool{}, map[string]bool{}, t.top
 	files := slices.DeleteFunc(slices.Clone(t.files), func(f *file) bool {
-		return f.isControl() || !r.selects(r.Period, f.path(), f.Deleted) || r.To.isSet() && !f.isMessage() ||
+		return f.isControl() || !r.selects(r.Period, f.path(), f.Deleted) || r.To.IsSet() && !f.isMessage() ||
 			r.Shallow && f.item().Folder != r.Path
 	})
 	files, err := r.withoutRestored(ctx, t.volume, files)
@@ -128,7 +136,7 @@ func (r *restore) tree(ctx context.Context, t *tree) error {
 	}
 	for _, d := range t.dirs {
 		// The directories of S3 uploads are of no use without their parts.
-		if r.To.isSet() || r.Shallow || d.finished || unneeded[d] || !r.selects(r.Period, d.path, d.deleted) || strings.Contains(d.path, "/.s3/uploads/") {
+		if r.To.IsSet() || r.Shallow || d.finished || unneeded[d] || !r.selects(r.Period, d.path, d.deleted) || strings.Contains(d.path, "/.s3/uploads/") {
 			continue
 		}
 		if err := r.ensure(ctx, d); err != nil {
@@ -208,6 +216,10 @@ func (r *restore) run(ctx context.Context, batch []*job) error {
 		}
 		switch j.err {
 		case nil:
+			if r.DryRun && r.snapshot != nil {
+				it.file = j.file
+				r.ReadHeaders(ctx, &it)
+			}
 			r.result.Restored, written[j.dir] = append(r.result.Restored, it), true
 			r.gone.file(j.file)
 		case unix.EEXIST: // a wrapped EEXIST is about another name
@@ -225,7 +237,7 @@ func (r *restore) run(ctx context.Context, batch []*job) error {
 	for dir := range written {
 		failed = errors.Join(failed, r.inDir(dir, (*os.File).Sync))
 	}
-	if failed != nil {
+	if failed != nil || r.snapshot != nil {
 		return failed
 	}
 	if err := r.markRestored(ctx, batch); err != nil {

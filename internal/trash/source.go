@@ -14,10 +14,7 @@ type Source interface {
 	// List returns up to objstore.MaxTrashBatch entries that follow after.
 	List(ctx context.Context, vol objstore.VolumeID, after objstore.TrashID) ([]objstore.TrashEntry, error)
 	Stat(ctx context.Context, ino objstore.Ino) (Inode, error)
-	// Read returns a part of a file or of a link's target. The result may be shorter than length.
-	Read(ctx context.Context, ino objstore.Ino, off, length uint64) ([]byte, error)
-	// NextData returns a file's first run of data at or after off. Its length is 0 if there is none.
-	NextData(ctx context.Context, ino objstore.Ino, off uint64) (start, length uint64, err error)
+	Contents
 	// CopyXattrs copies all extended attributes except an account's key.
 	CopyXattrs(ctx context.Context, from, to objstore.Ino) error
 	// Remove deletes up to objstore.MaxTrashBatch entries permanently.
@@ -29,6 +26,14 @@ type Source interface {
 	SetKey(ctx context.Context, vol objstore.VolumeID, key []byte) error
 	// Record adds a change and its outcome to the audit log.
 	Record(ctx context.Context, outcome error, c audit.Command, args ...string)
+}
+
+// Contents reads the files that a restore copies.
+type Contents interface {
+	// Read returns a part of a file or of a link's target. The result may be shorter than length.
+	Read(ctx context.Context, ino objstore.Ino, off, length uint64) ([]byte, error)
+	// NextData returns a file's first run of data at or after off. Its length is 0 if there is none.
+	NextData(ctx context.Context, ino objstore.Ino, off uint64) (start, length uint64, err error)
 }
 
 // Connect returns the Source of a mount.

@@ -48,7 +48,9 @@ func (m *Mount) eachTree(ctx context.Context, fn func(*tree) error) error {
 
 // spellings returns a path, and the directories that its missing part names as an IMAP folder:
 // in modified UTF-7, and as Maildir++ joins its levels.
-func spellings(path string) []string {
+func spellings(path string) []string { return spellingsIn(path, exists) }
+
+func spellingsIn(path string, exists func(dir, name string) bool) []string {
 	dir := path
 	for !exists(dir, ".") && dir != filepath.Dir(dir) {
 		dir = filepath.Dir(dir)

@@ -81,6 +81,10 @@ func TestLostBodyOnSingleNode(t *testing.T) {
 	r.refused(9, "", "restore", "--from", r.path("backups"), "--account", plainAccount, "--to", r.path("account"))
 	r.sameText(r.path("account"), map[string]string{"cur/after": intact[plainAccount+"/cur/after"]})
 
+	r.must(os.RemoveAll(point + "/" + plainAccount + "/cur"))
+	r.refused(9, "1 file cannot be restored", "restore", "--from", r.path("backups"), point+"/"+plainAccount)
+	r.sameText(point, intact)
+
 	point, _ = r.up("restored")
 	r.wantFailure("HEALTH_ERR", "health", point)
 	r.awaitText(r.printed("health", "detail", point), "damaged file "+rottenFile)

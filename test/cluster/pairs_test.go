@@ -154,12 +154,11 @@ func (p *pairs) restoreFrom(name, from, objects string, pool ...string) {
 		p.must(os.Rename(object+".lost", object))
 	}
 
-	for i, args := range [][]string{dryRun, account} { // these keep no state, and start again
+	for i, args := range [][]string{dryRun, account} { // these read the source again
 		d := p.start(fmt.Sprint(name, ".reader", i), args...)
 		d.FreezeWhen("the restore has begun", func() bool { return d.IO().Read > 50_000 })
 		d.Kill()
 	}
-	p.must(os.RemoveAll(p.path(name + ".account")))
 	p.run(dryRun...)
 	p.run(account...)
 	p.sameText(p.path(name+".account"), map[string]string{"cur/late100000": p.files[sealedAccount+"/cur/late100000"]})

@@ -2,6 +2,7 @@ package deploy
 
 import (
 	"os"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -54,6 +55,20 @@ func (g *guide) take(heading string, replacements ...string) string {
 func (g *guide) run(heading string, replacements ...string) string {
 	g.host.t.Helper()
 	return g.host.run(g.take(heading, replacements...))
+}
+
+var guideTime = regexp.MustCompile(`\d{4}-\d\d-\d\dT[\d:.]+Z`)
+
+// replay executes the next example of a section, which is a prompt and its output, with another
+// time in the command. The output may differ only in its times.
+func (g *guide) replay(heading, time string) string {
+	g.host.t.Helper()
+	command, want, _ := strings.Cut(strings.TrimPrefix(g.take(heading), "# "), "\n")
+	got := g.host.run("TZ=UTC " + guideTime.ReplaceAllString(command, time) + " 2>/dev/null")
+	if guideTime.ReplaceAllString(got, "") != guideTime.ReplaceAllString(strings.TrimSpace(want), "") {
+		g.host.t.Fatalf("%s prints\n%s\nbut %s shows\n%s", command, got, g.page, want)
+	}
+	return got
 }
 
 // requireAllUsed fails if the page has an example that the test has not taken.

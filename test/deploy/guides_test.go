@@ -86,12 +86,33 @@ func followBackup(h *host, g *guide) {
 	})
 }
 
+// guideInvoices writes a backup with three invoices, and one after two of them were deleted.
+const guideInvoices = `
+mkdir /mail/example.org/alice/Maildir/.Invoices; cd /mail/example.org/alice/Maildir/.Invoices; mkdir cur new tmp
+for i in 1 2 3; do printf 'From: billing@example.com\nSubject: Invoice %d\n\nPlease remit\n' $i >cur/170000001$i.M1P1.s1:2,S; done
+cp -a . /srv/invoices
+pillarbox backup
+rm cur/170000001[12].*
+pillarbox backup
+`
+
+func followMerge(h *host, g *guide) {
+	const heading, folder = "Restore mail from a backup", "/mail/example.org/alice/Maildir/.Invoices"
+	h.run(guideInvoices)
+	third := guideTime.FindAllString(g.replay(heading, ""), -1)[2]
+	g.replay(heading, third)
+	g.replay(heading, third)
+	h.run("diff -r /srv/invoices " + folder + "\nrm -r " + folder + "\npillarbox backup")
+}
+
 func followMailRestore(h *host, g *guide) {
 	h.run("rm /mail/example.org/alice/Maildir/cur/*")
 	if out := g.run("Restore from the trash"); !strings.Contains(out, "Large") {
 		h.t.Errorf("the list of the trash lacks a subject:\n%s", out)
 	}
 	expectMail(h, "/mail/example.org/alice")
+
+	followMerge(h, g)
 
 	g.run("Restore one account", "--at 2d", "--at $(sleep 1; date -u +%FT%TZ)") // no backup is older than the test
 	expectMail(h, "/mail/example.org/alice.restored")

@@ -16,7 +16,6 @@ import (
 	"pillarbox/internal/core/maildir"
 	"pillarbox/objstore"
 	"pillarbox/objstore/durable"
-	"pillarbox/objstore/fault"
 )
 
 // internalXattrs begins the attributes that belong to the store, such as an account's key.
@@ -29,51 +28,76 @@ type Report struct {
 	Damaged []string `json:"damaged"` // files that were left out because their data is missing
 }
 
-// CheckEmpty refuses a destination unless it is an empty directory or can be created.
-func CheckEmpty(dir string) error {
-	entries, err := os.ReadDir(dir)
-	if errors.Is(err, fs.ErrNotExist) {
-		_, err = os.Stat(filepath.Dir(dir))
-	}
-	if err == nil && len(entries) > 0 {
-		err = fault.Usage.Errorf("%s is not empty; restore into a new directory", dir)
-	}
-	return err
+// Options configure Tree.
+type Options struct {
+	Quota    bool              // the copy replaces an account, and gets its quota
+	Progress func(files int64) // may be nil
 }
 
 // Tree durably copies a directory with its owners, modes, times, extended attributes and links.
-// A copy that replaces a lost account also gets its quota.
-func Tree(ctx context.Context, from *cachefs.FS, top objstore.Ino, dir string) (*Report, error) {
-	e := &exporter{fs: from, linked: map[objstore.Ino]string{}, buf: make([]byte, objstore.ChunkSize), Report: Report{Damaged: []string{}}}
-	replaces := IsLostAccount(dir)
-	if err := e.copy(ctx, top, dir); err != nil {
+// It continues an interrupted copy.
+func Tree(ctx context.Context, from *cachefs.FS, to Target, opt Options) (*Report, error) {
+	top, err := from.GetAttr(ctx, to.Top)
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", to.Dir, err)
+	}
+	if err := to.Check(); err != nil {
 		return nil, err
 	}
-	if replaces { // last, because the account may be over its quota
-		if err := copyQuota(ctx, from, top, dir); err != nil {
-			return nil, fmt.Errorf("%s is restored without its quota; run 'pillarbox quota set': %w", dir, err)
+	if err := to.begin(); err != nil {
+		return nil, err
+	}
+	e := newExporter(from)
+	e.progress = opt.Progress
+	if e.earlier, err = findEarlier(to.Dir); err != nil {
+		return nil, err
+	}
+	if err := e.dir(ctx, top, to.Dir); err != nil {
+		return nil, err
+	}
+	if err := errors.Join(to.end(top), setTimes(top, to.Dir), durable.SyncDir(to.Dir)); err != nil {
+		return nil, err
+	}
+	if opt.Quota { // last, because the account may be over its quota
+		if err := copyQuota(context.WithoutCancel(ctx), from, to.Top, to.Dir); err != nil {
+			return nil, fmt.Errorf("%s is restored without its quota; run 'pillarbox quota set': %w", to.Dir, err)
 		}
 	}
-	return &e.Report, durable.SyncDir(filepath.Dir(dir))
+	return &e.Report, durable.SyncDir(filepath.Dir(to.Dir))
+}
+
+func newExporter(from *cachefs.FS) *exporter {
+	return &exporter{fs: from, linked: map[objstore.Ino]string{}, buf: make([]byte, objstore.ChunkSize), Report: Report{Damaged: []string{}}}
 }
 
 type exporter struct {
 	Report
-	fs     *cachefs.FS
-	linked map[objstore.Ino]string // the first path of each file that has several
-	buf    []byte
+	fs       *cachefs.FS
+	linked   map[objstore.Ino]string // the first path of each file that has several
+	buf      []byte
+	earlier  earlier
+	progress func(files int64)
 }
 
 func (e *exporter) copy(ctx context.Context, ino objstore.Ino, path string) error {
 	if err := context.Cause(ctx); err != nil {
 		return err
 	}
-	if first, ok := e.linked[ino]; ok {
-		return os.Link(first, path)
+	if strings.HasPrefix(filepath.Base(path), markPrefix) { // the backup was written during a restore
+		return nil
 	}
 	a, err := e.fs.GetAttr(ctx, ino)
 	if err != nil {
 		return fmt.Errorf("%s: %w", path, err)
+	}
+	reused, err := e.earlier.reuse(path, a)
+	if err != nil {
+		return err
+	}
+	if first, ok := e.linked[ino]; ok && reused {
+		return nil
+	} else if ok {
+		return os.Link(first, path)
 	}
 	switch a.Mode & objstore.ModeType {
 	case objstore.ModeDir:
@@ -82,7 +106,9 @@ func (e *exporter) copy(ctx context.Context, ino objstore.Ino, path string) erro
 		if name := filepath.Base(path); maildir.IsLockName(name) || maildir.IsMarkedLock(name, a.Rdev) {
 			return nil // its owner does not hold the copy
 		}
-		if err = e.file(ctx, a, path); errors.Is(err, objstore.Corrupt) {
+		if reused {
+			e.Bytes += int64(a.Size)
+		} else if err = e.file(ctx, a, path); errors.Is(err, objstore.Corrupt) {
 			e.Damaged = append(e.Damaged, path)
 			return nil
 		}
@@ -94,7 +120,7 @@ func (e *exporter) copy(ctx context.Context, ino objstore.Ino, path string) erro
 	default:
 		err = unix.Mknod(path, a.Mode, int(a.Rdev))
 	}
-	if err == nil {
+	if err == nil && !reused { // the time, which reuse compares, is set last
 		err = e.setAttrs(ctx, a, path)
 	}
 	if err != nil {
@@ -102,6 +128,9 @@ func (e *exporter) copy(ctx context.Context, ino objstore.Ino, path string) erro
 	}
 	if e.Files++; a.Nlink > 1 {
 		e.linked[ino] = path
+	}
+	if e.progress != nil {
+		e.progress(e.Files)
 	}
 	return nil
 }
@@ -130,7 +159,7 @@ func (e *exporter) file(ctx context.Context, a objstore.Attr, path string) (err 
 		return fs.ErrExist
 	}
 	// A partial file could pass for the message, and a hold refuses to create one in place.
-	f, err := os.CreateTemp(filepath.Dir(path), ".temp.")
+	f, err := os.CreateTemp(filepath.Dir(path), partialPrefix)
 	if err != nil {
 		return err
 	}
@@ -189,6 +218,10 @@ func (e *exporter) setAttrs(ctx context.Context, a objstore.Attr, path string) e
 			return fmt.Errorf("extended attribute %q: %w", name, err)
 		}
 	}
+	return setTimes(a, path)
+}
+
+func setTimes(a objstore.Attr, path string) error {
 	times := []unix.Timespec{unix.NsecToTimespec(a.Atime), unix.NsecToTimespec(a.Mtime)}
 	return unix.UtimesNanoAt(unix.AT_FDCWD, path, times, unix.AT_SYMLINK_NOFOLLOW)
 }

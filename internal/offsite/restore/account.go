@@ -6,45 +6,44 @@ import (
 	"fmt"
 	"path/filepath"
 	"slices"
-	"strings"
 	"syscall"
 
-	"pillarbox/cachefs/stack"
 	"pillarbox/internal/mountpoint"
 	"pillarbox/internal/offsite/export"
+	"pillarbox/internal/offsite/shipping"
 	"pillarbox/objstore"
-	"pillarbox/objstore/client"
 	"pillarbox/objstore/fault"
 	"pillarbox/objstore/volume"
 )
 
-// restoreAccount writes the files of one account into a directory. It decrypts them
-// through a temporary store that holds only the root volume and that account.
-func (r *driver) restoreAccount(ctx context.Context, s *source) (err error) {
-	if err := export.CheckEmpty(r.opt.To); err != nil {
+// ErrLiveAccount means that Options.To is the account itself, and has mail to merge with.
+var ErrLiveAccount = errors.New("the account is in use")
+
+// restoreAccount writes the files of one account into a directory.
+func (r *driver) restoreAccount(ctx context.Context, s *source) error {
+	account, err := r.findAccount(ctx, s)
+	if err != nil {
 		return err
 	}
-	only := func(vols ...objstore.VolumeID) (*source, error) {
-		if s.backups == nil {
-			return s, nil
+	to := export.Target{Dir: r.opt.To, FSID: s.about.FSID, Top: account.ino}
+	mount, err := mountpoint.OfStore(to.Dir) // it may be on another file system
+	lost, inPlace := export.IsLostAccount(to.Dir), err == nil && filepath.Join(mount.Point, account.path) == to.Dir
+	if err := to.Check(); errors.Is(err, export.ErrNotEmpty) && inPlace && !lost {
+		return ErrLiveAccount
+	} else if err != nil {
+		return err
+	}
+	err = r.eachEntry(ctx, s, []rootEntry{account}, func(rd *reader, _ rootEntry) (err error) {
+		if err := rd.check(account); err != nil {
+			return err
 		}
-		return openBackup(ctx, s.backups, s.backup, r.opt.Progress, vols...)
-	}
-	root, err := only(objstore.RootVolume)
-	if err != nil {
+		if r.result.Account, err = rd.export(ctx, to, lost); err == nil {
+			r.result.LostFiles = len(r.result.Account.Damaged)
+		}
 		return err
-	}
-	top, err := r.findAccount(ctx, root)
-	if err != nil {
-		return err
-	}
-	if s, err = only(objstore.RootVolume, top.Volume()); err != nil {
-		return err
-	}
-	inPlace := export.IsLostAccount(r.opt.To)
-	err = r.export(ctx, s, top)
-	if !inPlace && isAccount(r.opt.To) {
-		r.opt.Log.Warn("the copy is a separate account, and erasing the original does not reach it; after use, remove it and run 'pillarbox trash purge' on it", "path", r.opt.To)
+	})
+	if !lost && isAccount(to.Dir) {
+		r.opt.Log.Warn("the copy is a separate account, and erasing the original does not reach it; after use, remove it and run 'pillarbox trash purge' on it", "path", to.Dir)
 	}
 	return err
 }
@@ -55,47 +54,40 @@ func isAccount(dir string) bool {
 	return mountpoint.RequireMounted(dir) == nil && syscall.Stat(dir, &st) == nil && objstore.Ino(st.Ino).IsVolumeRoot()
 }
 
-func (r *driver) export(ctx context.Context, s *source, top objstore.Ino) error {
-	filter := func(d volume.Delta) volume.Delta { return ofVolumes(d, objstore.RootVolume, top.Volume()) }
-	return withTempSink(ctx, s, filter, func(dst *osdSink) error {
-		if err := r.copy(ctx, s, dst, fetchAll); err != nil {
-			return err
-		}
-		st, err := stack.Open(ctx, stack.Backend{Map: dst.opt.Map, Session: s.about.Session + 1, OSDs: client.Embedded(dst.OSD)}, stack.Options{KeyFile: r.opt.KeyFile, Log: dst.opt.Log})
-		if err != nil {
-			return err
-		}
-		if r.result.Account, err = export.Tree(ctx, st.FS, top, r.opt.To); err == nil {
-			r.result.Findings = Findings{LostFiles: len(r.result.Account.Damaged), MetadataErrors: r.result.MetadataErrors}
-		}
-		return errors.Join(err, st.Close())
-	})
+func (rd *reader) target(top objstore.Ino, dir string) export.Target {
+	return export.Target{Dir: dir, FSID: rd.from.about.FSID, Top: top}
 }
 
-// findAccount reads the root volume, and returns the account's top directory.
-func (r *driver) findAccount(ctx context.Context, s *source) (objstore.Ino, error) {
-	var root volume.MapView
-	if _, err := s.read(ctx, 0, func(_ int, d volume.Delta) error { root.Apply(ofVolumes(d, objstore.RootVolume)); return nil }); err != nil {
-		return 0, err
+// export copies a whole account.
+func (rd *reader) export(ctx context.Context, to export.Target, withQuota bool) (*export.Report, error) {
+	rd.r.result.Resumed = rd.r.result.Resumed || to.Interrupted()
+	vol, total := to.Top.Volume(), uint64(0)
+	if err := rd.fetchVolume(ctx, vol, fetchAll); err != nil {
+		return nil, err
 	}
-	ino, path := objstore.VolumeRoot(objstore.RootVolume), ""
-	for name := range strings.FieldsFuncSeq(filepath.Clean("/"+r.opt.Account), func(c rune) bool { return c == '/' }) {
-		if ino.Volume() != objstore.RootVolume {
-			return 0, fault.Usage.Errorf("%q is inside an account; restore the account %q", r.opt.Account, path)
-		}
-		e, err := volume.Lookup(&root, ino, name)
-		if path += "/" + name; errors.Is(err, objstore.NotFound) {
-			return 0, fmt.Errorf("%q did not exist at that time; give the path below the mount point, such as example.org/alice: %w", path, objstore.NotFound)
-		}
-		if err != nil {
-			return 0, err
-		}
-		ino = e.Ino
+	_ = shipping.ViewerOf(rd.sink.OSD)(vol, func(v volume.View) (err error) { // only the progress needs it
+		total, _, err = volume.Usage(v, vol)
+		return err
+	})
+	return export.Tree(ctx, rd.fs, to, export.Options{Quota: withQuota, Progress: func(files int64) { rd.r.opt.Progress(files, max(files, int64(total))) }})
+}
+
+// findAccount looks up Options.Account.
+func (r *driver) findAccount(ctx context.Context, s *source) (rootEntry, error) {
+	path := filepath.Clean("/" + r.opt.Account)
+	entries, err := r.entriesAround(ctx, s, path)
+	if errors.Is(err, errNoSuchPath) {
+		err = fmt.Errorf("%w; give the path below the mount point, such as example.org/alice: %w", err, objstore.NotFound)
 	}
-	if ino.Volume() == objstore.RootVolume {
-		return 0, fault.Usage.Errorf("%q is not an account", r.opt.Account)
+	if err != nil {
+		return rootEntry{}, err
 	}
-	return ino, nil
+	for _, e := range entries {
+		if e.path == path && e.ino.IsVolumeRoot() {
+			return e, nil
+		}
+	}
+	return rootEntry{}, fault.Usage.Errorf("%q is not an account; to restore a folder or a domain, give its path on the mount instead of --account and --to", r.opt.Account)
 }
 
 // ofVolumes removes the writes of other volumes from a delta. That includes the root volume's

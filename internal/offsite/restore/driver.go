@@ -48,7 +48,7 @@ type driver struct {
 // load passes on the metadata and small bodies that the sink lacks.
 func (r *driver) load(ctx context.Context, s *source, dst sink) error {
 	steps, all, asOf := dst.Loaded()
-	if r.result.Resumed = steps > 0 || all; !all {
+	if r.result.Resumed = r.result.Resumed || steps > 0 || all; !all {
 		at, err := s.read(ctx, steps, func(steps int, d volume.Delta) error { return dst.Load(ctx, steps, d) })
 		if err != nil {
 			return err
@@ -78,9 +78,7 @@ func (r *driver) copy(ctx context.Context, s *source, dst sink, fetch func(conte
 	if err != nil {
 		return err
 	}
-	if r.result.Findings = (Findings{}); r.opt.Account == "" { // otherwise the other accounts are missing on purpose
-		r.result.MetadataErrors = root.metadataErrors
-	}
+	r.result.Findings = Findings{MetadataErrors: root.metadataErrors}
 	defer r.result.sort()
 	return dst.visit(ctx, r.opt.Progress, func(ctx context.Context, view shipping.Viewer, vols []objstore.VolumeID, progress progressFunc) (bool, error) {
 		b := &batch{inventory: newInventory(view), r: r, from: s, to: dst, progress: progress}

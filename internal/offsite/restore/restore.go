@@ -1,5 +1,5 @@
 // Package restore copies a source, which is a backup or shipped data, into a sink: a data
-// directory, a cluster, the files of one account, or nothing. One driver serves all pairs.
+// directory, a cluster, the files of one account, live mail, or nothing. One driver serves all pairs.
 package restore
 
 import (
@@ -19,7 +19,7 @@ import (
 	"pillarbox/objstore/ship"
 )
 
-// Options configure Run. Without Dir, Cluster and Account, it only reads.
+// Options configure Run. Without Dir, Cluster, Merge and Account, it only reads.
 type Options struct {
 	From    string // a pool configuration file, or a backup directory
 	KeyFile string
@@ -32,6 +32,7 @@ type Options struct {
 	Dir string // resolved: the data directory to create
 
 	Cluster *ClusterTarget
+	Merge   *MergeTarget // with Account, that is the earlier path of the target
 
 	// MirrorOf is the FSID of a running cluster whose shipper takes over in Dir. The
 	// directory then gets no bodies of OSD pools, and cannot be mounted.
@@ -56,6 +57,7 @@ type Result struct {
 	Lost    int            `json:"lost_chunks"`
 	Stale   bool           `json:"stale,omitempty"` // AllowStale was needed
 	Account *export.Report `json:"account,omitempty"`
+	Merged  *Merged        `json:"merged,omitempty"`
 	Changes []Change       `json:"changes,omitempty"` // of a store's settings
 
 	FromBackup int `json:"chunks_from_backup,omitempty"` // see Options.Backup
@@ -65,7 +67,7 @@ type Result struct {
 	Findings
 }
 
-// Run restores a single-node store, a cluster or one account. Only the rebuild of a
+// Run restores a single-node store, a cluster, one account or missing mail. Only the rebuild of a
 // single-node store from shipped data fences the old host; all others leave the source unchanged.
 func Run(ctx context.Context, opt Options) (_ Result, err error) {
 	defer func() {
@@ -103,13 +105,15 @@ func Run(ctx context.Context, opt Options) (_ Result, err error) {
 	} else if skipped := shipping.SkippedGroups(s.backup); skipped != nil {
 		opt.Log.Warn(skipped.Error())
 	}
-	if opt.Account == "" {
+	if opt.Account == "" && opt.Merge == nil {
 		r.result.Changes = changesOf(s.about, s.found == nil)
 	}
 	if opt.leavesOriginalWritable(s) {
 		opt.Log.Warn("the original store can still accept mail, which the restored one will lack; stop any surviving mail hosts, unless this is a drill")
 	}
 	switch {
+	case opt.Merge != nil:
+		err = r.merge(ctx, s)
 	case opt.Account != "":
 		err = r.restoreAccount(ctx, s)
 	case opt.Cluster != nil:

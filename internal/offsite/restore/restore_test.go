@@ -183,8 +183,8 @@ func TestRestoreTruncatedPack(t *testing.T) {
 		b, err := read(ctx, index, id)
 		return b[:max(len(b)-1, 0)], err
 	}
-	r.opt.To = t.TempDir()
-	must(t, r.export(t.Context(), snap, alice))
+	r.opt.Account, r.opt.To = "alice", t.TempDir()
+	must(t, r.restoreAccount(t.Context(), snap))
 	damaged := filepath.Join(r.opt.To, "1")
 	if _, err := os.Stat(damaged); !errors.Is(err, os.ErrNotExist) || r.result.Lost != 1 || !slices.Equal(r.result.Account.Damaged, []string{damaged}) {
 		t.Errorf("%d lost chunks, damaged files %q, stat: %v", r.result.Lost, r.result.Account.Damaged, err)

@@ -67,7 +67,7 @@ func (r *driver) find(ctx context.Context, location pool.Store, open shipping.Op
 	if err != nil {
 		return nil, err
 	}
-	if !r.opt.At.IsZero() {
+	if !r.opt.At.IsZero() && r.opt.Merge == nil {
 		r.warnOfNewer(ctx, backups, b)
 	}
 	return openBackup(ctx, backups, b, r.opt.Progress)

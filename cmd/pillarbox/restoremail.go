@@ -1,0 +1,186 @@
+package main
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"path/filepath"
+	"slices"
+	"strings"
+	"text/tabwriter"
+	"time"
+
+	"github.com/urfave/cli/v2"
+
+	"pillarbox/cmd/internal/admin"
+	"pillarbox/internal/core/plural"
+	"pillarbox/internal/core/terminal"
+	"pillarbox/internal/offsite/restore"
+	"pillarbox/internal/trash"
+)
+
+// restoreMail is 'restore PATH'.
+func restoreMail(c *cli.Context, args []string) error {
+	for _, name := range []string{"data", "conf", "map-pool", "new-pool"} {
+		if c.IsSet(name) {
+			return usageError("--%s is for restoring a whole store, and cannot be combined with PATH", name)
+		}
+	}
+	var folder trash.Folder
+	opt, err := restoreOptions(c)
+	if err == nil && c.IsSet("to") {
+		folder, err = trash.ParseFolder(c.String("to"))
+	}
+	if err != nil {
+		return err
+	}
+	defer interruptible(c)()
+	return mergeMail(c, opt, args[0], folder)
+}
+
+func mergeMail(c *cli.Context, opt restore.Options, path string, folder trash.Folder) error {
+	m, err := admin.OpenTrash(path)
+	if err != nil {
+		return err
+	}
+	defer m.Close()
+	activity, began := "fetching", time.Now()
+	progress := startProgress(c.App.ErrWriter, activity)
+	opt.Progress = func(done, total int64) { progress.show(activity, done, total) }
+	opt.Merge = &restore.MergeTarget{
+		Mount: m, Folder: folder, AllFiles: c.Bool("all-files"), DryRun: c.Bool("dry-run"), DovecotConf: c.String("dovecot-conf"),
+		Step: func(step string) { activity = terminal.Escape(step); opt.Progress(0, 0) },
+	}
+	r, err := restore.Run(c.Context, opt)
+	if progress.close(); err != nil && c.Err() != nil {
+		err = errInterruptedRestore(c)
+	}
+	if err != nil && (r.Merged == nil || len(r.Merged.Messages)+len(r.Merged.Accounts)+len(r.Merged.Failed) == 0) {
+		return err
+	}
+	text := findingsText(r.Findings, "") + sourceText(r) + mergedText(r.Merged, opt.Merge.DryRun, began)
+	if len(r.Merged.Messages)+len(r.Merged.Files)+len(r.Merged.Accounts)+len(r.Merged.Failed) == 0 && r.Pool == "" {
+		text += "To look for missing mail in the other backups, run: pillarbox backup ls " + terminal.Escape(shellQuote(m.Path)) + "\n"
+	}
+	return errors.Join(cmp.Or(err, rebuiltError(opt, r), r.Merged.Err()), showText(c, r, text))
+}
+
+func mergedText(m *restore.Merged, dryRun bool, began time.Time) string {
+	var text strings.Builder
+	verb := "restored"
+	if dryRun {
+		verb = "would restore"
+		writeMessages(&text, m.Messages)
+		for _, f := range m.Files {
+			fmt.Fprintf(&text, "would restore %s\n", terminal.Quote(f.Path))
+		}
+	}
+	for _, a := range m.Accounts {
+		fmt.Fprintf(&text, "%s the whole account %s\n", verb, terminal.Quote(a.Path))
+		if !dryRun {
+			fmt.Fprintf(&text, "  To keep new mail from reusing UIDs, run: pillarbox skip-uids --since %s %s\n", formatTime(began), terminal.Escape(shellQuote(a.Path)))
+		}
+	}
+	for _, folder := range slices.Sorted(maps.Keys(m.Moved)) {
+		fmt.Fprintf(&text, "skipped %s now in %s\n", plural.Count(m.Moved[folder], "message that is", "messages that are"), terminal.Quote(folder))
+	}
+	for _, f := range m.Other {
+		fmt.Fprintf(&text, "skipped %s: it is not mail; give its path or add --all-files\n", terminal.Quote(f.Path))
+	}
+	for _, f := range m.Failed {
+		fmt.Fprintf(&text, "failed %s: %s\n", terminal.Quote(f.Path), terminal.Escape(f.Error))
+	}
+	for _, note := range m.Notes {
+		fmt.Fprintln(&text, "note:", note)
+	}
+	fmt.Fprintf(&text, "%s %s; already present: %d\n", verb, mergedAmount(m), m.Present)
+	return text.String()
+}
+
+func mergedAmount(m *restore.Merged) string {
+	var parts []string
+	if len(m.Accounts) > 0 {
+		parts = append(parts, plural.Count(len(m.Accounts), "account", "accounts"))
+	}
+	if len(m.Messages) > 0 || len(m.Accounts) == 0 {
+		parts = append(parts, plural.Count(len(m.Messages), "message", "messages"))
+	}
+	if len(m.Files) > 0 {
+		parts = append(parts, plural.Count(len(m.Files), "other file", "other files"))
+	}
+	if m.Directories > 0 {
+		parts = append(parts, plural.Count(m.Directories, "directory", "directories"))
+	}
+	return strings.Join(parts, ", ")
+}
+
+func writeMessages(text *strings.Builder, messages []restore.File) {
+	if len(messages) == 0 {
+		return
+	}
+	t := tabwriter.NewWriter(text, 0, 0, 2, ' ', 0)
+	_, _ = fmt.Fprintln(t, "FOLDER\tSIZE\tFROM\tSUBJECT")
+	for _, f := range messages {
+		subject := cmp.Or(f.Error, f.Subject, "-")
+		if f.Error != "" && f.Path != "" {
+			subject = filepath.Base(f.Path) + ": " + f.Error
+		}
+		_, _ = fmt.Fprintf(t, "%s\t%s\t%s\t%s\n", terminal.Quote(f.Folder), formatSize(int64(f.Size)), terminal.Escape(cmp.Or(f.From, "-")), terminal.Escape(subject))
+	}
+	_ = t.Flush() // a Builder never fails
+}
+
+// listBackupsOfPath is 'backup ls PATH'.
+func listBackupsOfPath(c *cli.Context, args []string) error {
+	m, err := admin.OpenTrash(args[0])
+	if err != nil {
+		return err
+	}
+	defer m.Close()
+	defer interruptible(c)()
+	const activity = "comparing the backups"
+	progress := startProgress(c.App.ErrWriter, activity)
+	versions, err := restore.History(c.Context, restore.Options{
+		From: c.String("from"), KeyFile: c.String("key-file"), Log: warningLog(c),
+		Progress: func(done, total int64) { progress.show(activity, done, total) },
+	}, m)
+	if progress.close(); err != nil {
+		return err
+	}
+	if slices.ContainsFunc(versions, func(v restore.Version) bool { return v.Error != "" }) {
+		err = failure(exitFailure, "some backups could not be compared")
+	} else if !slices.ContainsFunc(versions, func(v restore.Version) bool { return v.Exists }) {
+		err = failure(exitFailure, "no backup has %s; check the name", terminal.Quote(m.Path))
+	}
+	return errors.Join(err, show(c, versions, func(w io.Writer) error { return writeVersions(w, versions) }))
+}
+
+func writeVersions(w io.Writer, versions []restore.Version) error {
+	t := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
+	_, _ = fmt.Fprintln(t, "TIME\tMESSAGES\tMISSING NOW")
+	for _, v := range versions {
+		counts := fmt.Sprintf("%d\t%d", v.Messages, v.Missing)
+		switch {
+		case v.Error != "":
+			counts = "?\t? (" + terminal.Escape(v.Error) + ")"
+		case !v.Exists:
+			counts = "-\t- (did not exist)"
+		case v.Dbox:
+			counts += " (without dbox mail; 'restore --dry-run' lists that)"
+		}
+		_, _ = fmt.Fprintf(t, "%s\t%s\n", formatTime(v.Time), counts)
+	}
+	return t.Flush()
+}
+
+// withOptionalPath selects one of two actions.
+func withOptionalPath(with func(*cli.Context, []string) error, without cli.ActionFunc) cli.ActionFunc {
+	return func(c *cli.Context) error {
+		if c.NArg() == 0 {
+			return without(c)
+		}
+		return withOperands(with)(c)
+	}
+}

@@ -1,0 +1,194 @@
+package restore
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"syscall"
+
+	"pillarbox/internal/core/maildir"
+	"pillarbox/internal/core/plural"
+	"pillarbox/internal/mountpoint"
+	"pillarbox/internal/offsite/export"
+	"pillarbox/internal/trash"
+)
+
+// uidsPerImport keeps doveadm's arguments short.
+const uidsPerImport = 1000
+
+// dboxMerge adds the missing messages of an sdbox or mdbox with 'doveadm import'. Only Dovecot
+// can read and update the indexes of those formats.
+type dboxMerge struct {
+	*merger
+	box      trash.Dbox
+	snapshot *trash.Snapshot
+	selected string // the path to restore
+	doubt    error  // why nothing may be added
+
+	dir          string // a temporary copy of the box
+	live, staged doveadm
+}
+
+func (d *dboxMerge) run(ctx context.Context, rd *reader) (err error) {
+	if d.box.Partial {
+		return d.byHand(errors.New("its indexes or its alternative storage are in another directory"))
+	}
+	folders := filepath.Join(d.box.Path, "mailboxes")
+	if !mountpoint.Within(folders, d.selected) && (!mountpoint.Within(d.selected, folders) || strings.Contains(d.selected, "/dbox-Mails")) {
+		return fmt.Errorf("%q is not a folder; give the account, or a directory in %q", d.selected, folders)
+	}
+	if d.Folder.IsSet() && d.Folder.Name() == "" {
+		return fmt.Errorf("for the %s in %q, --to must be a folder's name", d.box.Format, d.box.Path)
+	}
+	if d.live, err = liveDoveadm(ctx, d.DovecotConf, d.snapshot.Path, d.box.Path); err != nil {
+		return d.byHand(fmt.Errorf("%w; Dovecot must run on this host, and may need --dovecot-conf", err))
+	}
+	temp, err := os.MkdirTemp("", "pillarbox-restore-")
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, os.RemoveAll(temp)) }()
+	if err := d.stage(ctx, rd, temp); err != nil {
+		return err
+	}
+	return d.merge(ctx)
+}
+
+func (d *dboxMerge) byHand(cause error) error {
+	return fmt.Errorf("cannot merge the %s in %q: %w. To merge it by hand, restore a copy of the account with --account and --to DIR, and run: "+
+		"doveadm import -u USER %[1]s:DIR%[4]s Restored all", d.box.Format, d.box.Path, cause, strings.TrimPrefix(d.box.Path, d.snapshot.Path))
+}
+
+// stage copies the box into a directory that only its present owner can read.
+func (d *dboxMerge) stage(ctx context.Context, rd *reader, temp string) error {
+	var live syscall.Stat_t
+	if syscall.Stat(d.box.Path, &live) != nil {
+		if err := syscall.Stat(d.snapshot.Path, &live); err != nil {
+			return &fs.PathError{Op: "stat", Path: d.snapshot.Path, Err: err}
+		}
+	}
+	if err := rd.fetch(ctx, d.box.Files); err != nil {
+		return err
+	}
+	d.dir = filepath.Join(temp, d.box.Format)
+	copied, err := export.Tree(ctx, rd.fs, rd.target(d.box.Top, d.dir), export.Options{})
+	if err != nil {
+		return err
+	}
+	for i, path := range copied.Damaged {
+		copied.Damaged[i] = d.box.Path + strings.TrimPrefix(path, d.dir)
+	}
+	d.noteDamage(copied)
+	err = filepath.WalkDir(d.dir, func(path string, _ fs.DirEntry, err error) error {
+		return errors.Join(err, os.Lchown(path, int(live.Uid), int(live.Gid)))
+	})
+	if err := errors.Join(err, os.Chmod(d.dir, 0o700), os.Chmod(temp, 0o711), mountpoint.ResolveIfSet(&d.dir)); err != nil {
+		return err
+	}
+	if d.staged, err = copyDoveadm(ctx, d.box.Format, d.dir, &syscall.Credential{Uid: live.Uid, Gid: live.Gid}); err != nil {
+		return d.byHand(fmt.Errorf("%w; the account's owner must be able to enter $TMPDIR", err))
+	}
+	return nil
+}
+
+func (d *dboxMerge) pathOf(folder string) string {
+	return filepath.Join(d.box.Path, "mailboxes", maildir.EncodeName(folder))
+}
+
+func (d *dboxMerge) merge(ctx context.Context) error {
+	old, err := d.staged.run(ctx, "fetch", "mailbox mailbox-guid uid guid size.virtual", "all")
+	if err != nil {
+		return d.byHand(err)
+	}
+	missing, present, err := d.compare(ctx, old)
+	if d.report.Present += present; err != nil || len(missing) == 0 {
+		return err
+	}
+	if d.doubt != nil {
+		return d.doubt
+	}
+	if err := d.Mount.CheckEncryption(ctx, d.snapshot, d.snapshot.Path); err != nil {
+		return err
+	}
+	for _, folder := range slices.Sorted(maps.Keys(missing)) {
+		for batch := range slices.Chunk(missing[folder], uidsPerImport) {
+			if err := d.add(ctx, batch); err != nil {
+				return err
+			}
+		}
+	}
+	if d.DryRun {
+		return nil
+	}
+	if missing, _, err = d.compare(ctx, old); err == nil && len(missing) > 0 {
+		err = fmt.Errorf("after 'doveadm import', %q still lacks mail of %s; repeat the command", d.box.Path, plural.Count(len(missing), "folder", "folders"))
+	}
+	return err
+}
+
+// compare returns the selected messages that the live account lacks, by folder. As with Maildir,
+// each live copy in another folder stands for one message.
+func (d *dboxMerge) compare(ctx context.Context, old []doveadmRow) (missing map[string][]doveadmRow, present int, _ error) {
+	live, err := d.live.run(ctx, "fetch", "mailbox-guid guid", "all")
+	if err != nil {
+		return nil, 0, err
+	}
+	type place struct{ folder, message string }
+	inPlace, spare := map[place]int{}, map[string]int{}
+	for _, m := range live {
+		inPlace[place{m.FolderGUID, m.GUID}]++
+		spare[m.GUID]++
+	}
+	var displaced []doveadmRow
+	for _, m := range old {
+		selected := mountpoint.Within(d.pathOf(m.Folder), d.selected)
+		if selected {
+			present++
+		}
+		if p := (place{m.FolderGUID, m.GUID}); inPlace[p] > 0 {
+			inPlace[p]--
+			spare[m.GUID]--
+		} else if selected {
+			displaced = append(displaced, m)
+		}
+	}
+	missing = map[string][]doveadmRow{}
+	for _, m := range displaced {
+		if spare[m.GUID]--; spare[m.GUID] < 0 {
+			missing[m.Folder] = append(missing[m.Folder], m)
+			present--
+		}
+	}
+	return missing, present, nil
+}
+
+// add imports messages of one folder.
+func (d *dboxMerge) add(ctx context.Context, messages []doveadmRow) error {
+	var uids []string
+	for _, m := range messages {
+		uids = append(uids, m.UID.String())
+	}
+	query := []string{"mailbox-guid", messages[0].FolderGUID, "uid", strings.Join(uids, ",")}
+	file := File{Folder: d.pathOf(filepath.Join(d.Folder.Name(), messages[0].Folder))}
+	if !d.DryRun {
+		if _, err := d.live.run(ctx, "import", append([]string{d.box.Format + ":" + d.dir, d.Folder.Name()}, query...)...); err != nil {
+			return err
+		}
+	} else if described, err := d.staged.run(ctx, "fetch", append([]string{"size.virtual hdr.from.utf8 hdr.subject.utf8"}, query...)...); err != nil {
+		file.Error = "the message has no readable header" // a plugin may have encrypted it
+	} else {
+		messages = described
+	}
+	for _, m := range messages {
+		size, _ := m.Size.Int64() // it is only shown
+		file.Size, file.From, file.Subject = uint64(size), m.From, m.Subject
+		d.report.Messages = append(d.report.Messages, file)
+	}
+	return context.Cause(ctx)
+}

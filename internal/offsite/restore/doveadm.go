@@ -1,0 +1,103 @@
+package restore
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"os/exec"
+	"slices"
+	"strings"
+	"syscall"
+
+	"pillarbox/internal/mailserver/dovecot"
+	"pillarbox/internal/mountpoint"
+)
+
+// doveadm runs commands on one mail location.
+type doveadm struct {
+	options []string            // precede the command
+	user    []string            // follow it
+	owner   *syscall.Credential // nil for the caller
+	env     []string            // nil for the caller's
+}
+
+// doveadmRow has the fields of doveadm's output that are used.
+type doveadmRow struct {
+	Path       string      `json:"path"`
+	Folder     string      `json:"mailbox"`
+	FolderGUID string      `json:"mailbox-guid"`
+	GUID       string      `json:"guid"`
+	UID        json.Number `json:"uid"`
+	Size       json.Number `json:"size.virtual"`
+	From       string      `json:"hdr.from.utf8"`
+	Subject    string      `json:"hdr.subject.utf8"`
+}
+
+func (d doveadm) run(ctx context.Context, command string, args ...string) (rows []doveadmRow, _ error) {
+	var stderr strings.Builder
+	cmd := exec.CommandContext(ctx, "doveadm", slices.Concat(d.options, []string{"-f", "json"}, strings.Fields(command), d.user, []string{"--"}, args)...)
+	cmd.Stderr, cmd.Env, cmd.SysProcAttr = &stderr, d.env, &syscall.SysProcAttr{Credential: d.owner}
+	if d.owner != nil {
+		cmd.Dir = "/"
+	}
+	out, err := cmd.Output()
+	if err == nil && len(out) > 0 {
+		err = json.Unmarshal(out, &rows)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("doveadm %s: %w: %.500s", command, err, strings.Join(strings.Fields(stderr.String()), " "))
+	}
+	return rows, nil
+}
+
+// firstServing returns the first candidate whose inbox is in a directory.
+func firstServing(ctx context.Context, dir string, candidates []doveadm) (doveadm, error) {
+	var first error
+	for _, d := range candidates {
+		rows, err := d.run(ctx, "mailbox path", "INBOX")
+		if len(rows) == 1 {
+			if inbox, err := mountpoint.Resolve(rows[0].Path); err == nil && mountpoint.Within(inbox, dir) {
+				return d, nil
+			}
+		}
+		if first == nil {
+			first = err
+		}
+	}
+	if first == nil {
+		first = errors.New("it is not the location of a Dovecot user's inbox")
+	}
+	return doveadm{}, first
+}
+
+// liveDoveadm finds the user of the running Dovecot whose mail location is dir.
+func liveDoveadm(ctx context.Context, conf, account, dir string) (doveadm, error) {
+	var options []string
+	if conf != "" {
+		options = []string{"-c", conf}
+	}
+	var candidates []doveadm
+	for _, user := range dovecot.UserNames(account) {
+		if !strings.ContainsAny(user, "*?") { // doveadm would take it for a pattern
+			candidates = append(candidates, doveadm{options: options, user: []string{"-u", user}})
+		}
+	}
+	return firstServing(ctx, dir, candidates)
+}
+
+// copyDoveadm reads a copy as its owner. It ignores the site's configuration, in which the user
+// database could replace the location.
+func copyDoveadm(ctx context.Context, format, dir string, owner *syscall.Credential) (doveadm, error) {
+	with := func(user []string, settings ...string) doveadm {
+		d := doveadm{options: []string{"-O"}, user: user, owner: owner, env: []string{"USER=restore", "HOME=" + dir}}
+		for _, setting := range append(settings, "stats_writer_socket_path=", "first_valid_uid=1") {
+			d.options = append(d.options, "-o", setting)
+		}
+		return d
+	}
+	return firstServing(ctx, dir, []doveadm{
+		with(nil, "mail_location="+format+":"+dir, "mail_plugins=zlib"),                                             // Dovecot 2.3
+		with([]string{"--no-userdb-lookup"}, "mail_driver="+format, "mail_path="+dir, "mail_plugins=mail_compress"), // 2.4
+	})
+}

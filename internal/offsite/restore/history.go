@@ -1,0 +1,73 @@
+package restore
+
+import (
+	"context"
+	"errors"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"pillarbox/internal/offsite/shipping"
+	"pillarbox/internal/trash"
+	"pillarbox/objstore/fault"
+	"pillarbox/objstore/ship"
+)
+
+// Version describes the Maildir mail that one backup has at a path.
+type Version struct {
+	Time     time.Time `json:"time"`
+	Exists   bool      `json:"exists"`
+	Messages int       `json:"messages"`
+	Missing  int       `json:"missing"`         // from the live accounts
+	Dbox     bool      `json:"dbox,omitempty"`  // it also has dbox mail, which is not counted
+	Error    string    `json:"error,omitempty"` // the counts are incomplete
+}
+
+// History compares a mount's path with each backup in Options.From, oldest first.
+func History(ctx context.Context, opt Options, m *trash.Mount) ([]Version, error) {
+	backups, err := shipping.BackupsIn(ctx, opt.From, opt.KeyFile)
+	if err != nil {
+		return nil, err
+	}
+	times, err := backups.Times(ctx)
+	if err != nil {
+		return nil, fault.Opening(err)
+	}
+	r, versions := &driver{opt: opt}, make([]Version, len(times))
+	r.opt.Progress = noProgress
+	for i, t := range times {
+		opt.Progress(int64(i), int64(len(times)))
+		versions[i].Time = t
+		if err := r.compare(ctx, backups, m, &versions[i]); ctx.Err() != nil {
+			return nil, context.Cause(ctx)
+		} else if err != nil && !errors.Is(err, errNoSuchPath) && !errors.Is(err, trash.ErrNotInSnapshot) {
+			versions[i].Error = err.Error()
+		} else {
+			versions[i].Exists = err == nil
+		}
+	}
+	return versions, nil
+}
+
+func (r *driver) compare(ctx context.Context, backups *ship.Backups, m *trash.Mount, v *Version) error {
+	b, err := backups.Get(ctx, v.Time)
+	if err != nil {
+		return err
+	}
+	s, err := openBackup(ctx, backups, b, noProgress)
+	if err != nil {
+		return err
+	}
+	entries, err := r.entriesAround(ctx, s, storePath(m))
+	if err != nil {
+		return err
+	}
+	accounts := slices.DeleteFunc(entries, func(e rootEntry) bool { return !e.ino.IsVolumeRoot() })
+	return r.eachEntry(ctx, s, accounts, func(rd *reader, e rootEntry) error {
+		c, err := m.Compare(ctx, &trash.Snapshot{FS: rd.fs, Top: e.ino, Path: filepath.Join(m.Root(), e.path)})
+		if err == nil {
+			v.Messages, v.Missing, v.Dbox = v.Messages+c.Messages(), v.Missing+c.Missing(), v.Dbox || len(c.Dboxes) > 0
+		}
+		return err
+	})
+}

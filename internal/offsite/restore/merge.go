@@ -1,0 +1,206 @@
+package restore
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+
+	"pillarbox/internal/mountpoint"
+	"pillarbox/internal/offsite/export"
+	"pillarbox/internal/trash"
+	"pillarbox/objstore"
+	"pillarbox/objstore/fault"
+	"pillarbox/objstore/volume"
+)
+
+// MergeTarget is live mail that gets its missing messages back.
+type MergeTarget struct {
+	Mount       *trash.Mount // its path is a folder, an account or a directory above the accounts
+	Folder      trash.Folder // the zero value restores each message in place
+	AllFiles    bool
+	DryRun      bool
+	DovecotConf string
+	Step        func(activity string)
+}
+
+// storePath returns the target's path from the root of the store.
+func storePath(m *trash.Mount) string {
+	return filepath.Join("/", strings.TrimPrefix(m.Path, m.Root()))
+}
+
+// merger is one run of a merge.
+type merger struct {
+	*MergeTarget
+	r       *driver
+	report  *Merged
+	created map[string]bool // directories above the accounts
+}
+
+func (r *driver) merge(ctx context.Context, s *source) error {
+	m := &merger{MergeTarget: r.opt.Merge, r: r, report: newMerged(), created: map[string]bool{}}
+	entries, err := m.entries(ctx, s)
+	if err != nil {
+		return err
+	}
+	r.result.Merged = m.report
+	err = r.eachEntry(ctx, s, entries, func(rd *reader, e rootEntry) error {
+		path := filepath.Join(m.Mount.Root(), e.path)
+		err := m.entry(ctx, rd, e, path)
+		if err == nil || ctx.Err() != nil || mountpoint.Within(m.Mount.Path, path) {
+			return cmp.Or(context.Cause(ctx), err)
+		}
+		m.report.fail(path, err) // the other accounts do not depend on it
+		return nil
+	})
+	if !m.DryRun {
+		m.Mount.RecordMerge(ctx, m.report.files(), cmp.Or(err, m.report.Err()))
+	}
+	return err
+}
+
+func (m *merger) entries(ctx context.Context, s *source) ([]rootEntry, error) {
+	if m.r.opt.Account == "" {
+		entries, err := m.r.entriesAround(ctx, s, storePath(m.Mount))
+		if errors.Is(err, errNoSuchPath) {
+			err = m.notFound()
+		}
+		return entries, err
+	}
+	if !isAccount(m.Mount.Path) || m.Mount.Path == m.Mount.Root() {
+		return nil, fault.Usage.Errorf("with --account, %q must be an existing account", m.Mount.Path)
+	}
+	account, err := m.r.findAccount(ctx, s)
+	return []rootEntry{{storePath(m.Mount), account.ino}}, err
+}
+
+func (m *merger) notFound() error {
+	return fmt.Errorf("%q %w; check the name, or find a backup that has it with 'pillarbox backup ls PATH'", m.Mount.Path, errNoSuchPath)
+}
+
+func (m *merger) entry(ctx context.Context, rd *reader, e rootEntry, path string) error {
+	if parent, err := mountpoint.Resolve(filepath.Dir(path)); err != nil || parent != filepath.Dir(path) {
+		return cmp.Or(err, fmt.Errorf("%q is a symbolic link now", filepath.Dir(path)))
+	}
+	_, err := os.Lstat(path)
+	switch missing := errors.Is(err, fs.ErrNotExist); {
+	case err != nil && !missing:
+		return err
+	case e.ino.IsVolumeRoot():
+		return m.account(ctx, rd, e, path, missing)
+	case missing && !m.Folder.IsSet():
+		return m.aboveAccounts(ctx, rd, e.ino, path)
+	}
+	return nil
+}
+
+// aboveAccounts restores a missing domain, or a file such as an alias link.
+func (m *merger) aboveAccounts(ctx context.Context, rd *reader, ino objstore.Ino, path string) error {
+	a, err := rd.fs.GetAttr(ctx, ino)
+	file := File{Path: path, Size: a.Size}
+	switch {
+	case err != nil:
+		return err
+	case a.IsDir():
+		m.report.Directories++
+		if m.created[path] = true; m.DryRun {
+			return nil
+		}
+		return export.Domain(ctx, rd.fs, ino, path)
+	case volume.IsMessage(filepath.Base(filepath.Dir(path)), filepath.Base(path)) && !m.created[filepath.Dir(path)]:
+		return errors.New("mail outside an account cannot be merged; restore the store into a new directory with --data")
+	case !m.AllFiles && !m.created[filepath.Dir(path)] && path != m.Mount.Path:
+		m.report.Other = append(m.report.Other, file)
+		return nil
+	case !m.DryRun:
+		if err := rd.fetch(ctx, []objstore.Ino{ino}); err != nil {
+			return err
+		}
+		if copied, err := export.File(ctx, rd.fs, ino, path); err != nil || m.noteDamage(copied) {
+			return err
+		}
+	}
+	m.report.Files = append(m.report.Files, file)
+	return nil
+}
+
+var errDataMissing = errors.New("its data is missing or damaged")
+
+// noteDamage records the files that a copy lacks, and reports whether there are any.
+func (m *merger) noteDamage(copied *export.Report) bool {
+	for _, path := range copied.Damaged {
+		m.report.fail(path, errDataMissing)
+		m.r.result.LostFiles++
+	}
+	return len(copied.Damaged) > 0
+}
+
+func (m *merger) account(ctx context.Context, rd *reader, e rootEntry, path string, missing bool) error {
+	m.Step("comparing " + e.path)
+	if err := rd.check(e); err != nil {
+		return err
+	}
+	s := &trash.Snapshot{FS: rd.fs, Top: e.ino, Path: path, Fetch: rd.fetch}
+	c, err := m.Mount.Compare(ctx, s)
+	if errors.Is(err, trash.ErrNotInSnapshot) {
+		return m.notFound()
+	} else if err != nil {
+		return err
+	}
+	m.Step("restoring " + e.path)
+	target := rd.target(e.ino, path)
+	if target.Unfinished() {
+		return m.wholeAccount(ctx, rd, s, c)
+	}
+	doubt := m.Mount.CheckOwner(s)
+	switch {
+	case missing && doubt == nil:
+		return m.wholeAccount(ctx, rd, s, c)
+	case missing:
+		return doubt
+	}
+	// In doubt, only an account that lacks nothing passes, as one does after its restore.
+	restored, err := m.Mount.Merge(ctx, c, trash.RestoreOptions{To: m.Folder, AllFiles: m.AllFiles, DryRun: m.DryRun || doubt != nil, Progress: m.r.opt.Progress})
+	if doubt != nil && len(restored.Restored)+restored.Directories > 0 {
+		return doubt
+	}
+	m.report.add(c, restored)
+	m.r.result.LostFiles += s.Damaged()
+	for _, box := range c.Dboxes {
+		if err == nil {
+			err = (&dboxMerge{merger: m, box: box, snapshot: s, selected: c.Path, doubt: doubt}).run(ctx, rd)
+		}
+	}
+	return err
+}
+
+// wholeAccount copies an account that has no live mail, with all its files and its quota.
+func (m *merger) wholeAccount(ctx context.Context, rd *reader, s *trash.Snapshot, c *trash.Comparison) error {
+	if !mountpoint.Within(s.Path, m.Mount.Path) || m.Folder.IsSet() {
+		return fault.Usage.Errorf("the account %q is missing; restore that path, without --to", s.Path)
+	}
+	account := WholeAccount{Path: s.Path, Messages: c.Messages()}
+	if !m.DryRun {
+		err := os.Mkdir(s.Path, 0o700)
+		if err != nil && !errors.Is(err, fs.ErrExist) {
+			return err
+		}
+		if refusal := m.Mount.CheckEncryption(ctx, s, s.Path); refusal != nil && err == nil {
+			return errors.Join(refusal, os.Remove(s.Path))
+		} else if refusal != nil {
+			return refusal
+		}
+		copied, err := rd.export(ctx, rd.target(s.Top, s.Path), true)
+		if err != nil {
+			return err
+		}
+		m.noteDamage(copied)
+		account.Files = int(copied.Files)
+	}
+	m.report.Accounts = append(m.report.Accounts, account)
+	return nil
+}

@@ -1,0 +1,93 @@
+package restore
+
+import (
+	"fmt"
+	"slices"
+
+	"pillarbox/internal/core/plural"
+	"pillarbox/internal/trash"
+)
+
+// Merged is the outcome of a merge, or the plan of a dry run.
+type Merged struct {
+	Messages    []File         `json:"messages"`    // added to existing accounts
+	Files       []File         `json:"files"`       // likewise, but not messages
+	Directories int            `json:"directories"` // created
+	Accounts    []WholeAccount `json:"accounts"`
+	Present     int            `json:"present"` // messages that were not missing
+	Moved       map[string]int `json:"moved"`   // those of Present that are in another folder, by that folder
+	Other       []File         `json:"other"`   // missing, but not mail
+	Failed      []File         `json:"failed"`
+	Notes       []string       `json:"notes,omitempty"`
+}
+
+// File is a file or a message on the mount. A dbox message has no path.
+type File struct {
+	Path    string `json:"path,omitempty"`
+	Folder  string `json:"folder,omitempty"`
+	Size    uint64 `json:"size"`
+	From    string `json:"from,omitempty"` // only a dry run reads the header
+	Subject string `json:"subject,omitempty"`
+	Error   string `json:"error,omitempty"`
+}
+
+// WholeAccount is an account that was missing.
+type WholeAccount struct {
+	Path     string `json:"path"`
+	Messages int    `json:"maildir_messages"`
+	Files    int    `json:"files"` // 0 in a dry run
+}
+
+func newMerged() *Merged {
+	return &Merged{Messages: []File{}, Files: []File{}, Accounts: []WholeAccount{}, Moved: map[string]int{}, Other: []File{}, Failed: []File{}}
+}
+
+// Err summarizes the failures, or is nil.
+func (m *Merged) Err() error {
+	if len(m.Failed) == 0 {
+		return nil
+	}
+	return fmt.Errorf("%s could not be restored; fix the cause and repeat the command", plural.Count(len(m.Failed), "path", "paths"))
+}
+
+func (m *Merged) files() int {
+	n := len(m.Messages) + len(m.Files)
+	for _, a := range m.Accounts {
+		n += a.Files
+	}
+	return n
+}
+
+func (m *Merged) fail(path string, cause error) {
+	m.Failed = append(m.Failed, File{Path: path, Error: cause.Error()})
+}
+
+func fileOf(it trash.Item) File {
+	return File{Path: it.Path, Folder: it.Folder, Size: it.Size, From: it.From, Subject: it.Subject, Error: it.Error}
+}
+
+func (m *Merged) add(c *trash.Comparison, r trash.Restored) {
+	m.Present += c.Messages() - c.Missing() + len(r.Existing)
+	m.Directories += r.Directories
+	for folder, n := range c.Moved {
+		m.Moved[folder] += n
+	}
+	for _, it := range r.Restored {
+		if it.IsMessage() {
+			m.Messages = append(m.Messages, fileOf(it))
+		} else {
+			m.Files = append(m.Files, fileOf(it))
+		}
+	}
+	for _, it := range r.Other {
+		m.Other = append(m.Other, fileOf(it))
+	}
+	for _, it := range r.Failed {
+		m.Failed = append(m.Failed, fileOf(it))
+	}
+	for _, note := range r.Notes {
+		if !slices.Contains(m.Notes, note) {
+			m.Notes = append(m.Notes, note)
+		}
+	}
+}

@@ -1,0 +1,189 @@
+package trash
+
+import (
+	"context"
+	"fmt"
+	"io/fs"
+	"maps"
+	"path/filepath"
+	"slices"
+
+	"golang.org/x/sys/unix"
+
+	"pillarbox/internal/core/maildir"
+	"pillarbox/internal/mountpoint"
+	"pillarbox/objstore"
+	"pillarbox/objstore/volume"
+)
+
+// Comparison describes the Maildir messages that a snapshot has at or below a path.
+type Comparison struct {
+	Path    string         // as the snapshot spells it
+	Present int            // in the same folder of the live account
+	Moved   map[string]int // by their live folder
+	Dboxes  []Dbox         // not compared
+
+	tree      *snapshotTree
+	missing   []*file
+	inboxOnly bool
+}
+
+// Missing counts the messages that the live account lacks.
+func (c *Comparison) Missing() int { return len(c.missing) }
+
+// Messages counts all messages.
+func (c *Comparison) Messages() int {
+	n := c.Present + c.Missing()
+	for _, moved := range c.Moved {
+		n += moved
+	}
+	return n
+}
+
+// ErrNotInSnapshot means that a snapshot lacks the path under any spelling.
+var ErrNotInSnapshot = fmt.Errorf("it did not exist at that time: %w", objstore.NotFound)
+
+// Compare finds the messages of a snapshot that the live account lacks. It reads no bodies.
+func (m *Mount) Compare(ctx context.Context, s *Snapshot) (*Comparison, error) {
+	t, err := readSnapshot(ctx, s)
+	if err != nil {
+		return nil, err
+	}
+	c := &Comparison{tree: t, Moved: map[string]int{}}
+	if !c.locate(m.Path) {
+		return nil, ErrNotInSnapshot
+	}
+	c.Dboxes = slices.DeleteFunc(slices.Clone(t.dboxes), func(b Dbox) bool {
+		return !mountpoint.Within(b.Path, c.Path) && !mountpoint.Within(c.Path, b.Path)
+	})
+	live := &liveMessages{expected: map[placedName]bool{}, found: map[placedName]bool{}, others: map[fingerprint][]*placedName{}}
+	messages := slices.DeleteFunc(slices.Clone(t.files), func(f *file) bool { return !f.isMessage() })
+	for _, f := range messages {
+		live.expected[placeOf(f.path())] = true
+	}
+	if err := live.list(ctx, s.Path); err != nil {
+		return nil, err
+	}
+	for _, f := range messages {
+		if !c.selects(f) {
+			continue
+		}
+		switch folder := live.take(f); folder {
+		case "":
+			c.missing = append(c.missing, f)
+		case f.dir.parent.path:
+			c.Present++
+		default:
+			c.Moved[folder]++
+		}
+	}
+	return c, nil
+}
+
+// locate sets the path, whose end may be a folder's name as an IMAP client shows it.
+func (c *Comparison) locate(path string) bool {
+	if c.Path = c.tree.top.path; mountpoint.Within(c.Path, path) {
+		return true
+	}
+	has := func(dir, name string) bool { return c.tree.paths[filepath.Join(dir, name)] }
+	for _, c.Path = range spellingsIn(path, has) {
+		if has(c.Path, ".") {
+			return true
+		}
+	}
+	c.Path, c.inboxOnly = filepath.Dir(path), true
+	return filepath.Base(path) == "INBOX" && has(c.Path, "cur")
+}
+
+func (c *Comparison) selects(f *file) bool {
+	if c.inboxOnly {
+		return f.isMessage() && f.dir.parent.path == c.Path
+	}
+	return mountpoint.Within(f.path(), c.Path)
+}
+
+// placedName identifies a message in a folder, with any flags.
+type placedName struct{ folder, name string }
+
+func placeOf(path string) placedName {
+	return placedName{filepath.Dir(filepath.Dir(path)), unmarkedName(maildir.UniqueName(filepath.Base(path)))}
+}
+
+// fingerprint identifies a message in any folder. A move keeps its name, its inode, or both.
+type fingerprint struct {
+	name  string
+	ino   objstore.Ino
+	size  uint64
+	mtime int64
+}
+
+func fingerprints(name string, a objstore.Attr) []fingerprint {
+	return []fingerprint{{name: name, size: a.Size}, {ino: a.Ino, size: a.Size, mtime: a.Mtime}}
+}
+
+// liveMessages lists the messages of an account while its user works.
+type liveMessages struct {
+	expected map[placedName]bool // by the snapshot
+	found    map[placedName]bool
+	others   map[fingerprint][]*placedName // found but not expected
+}
+
+// list makes at least two passes, because a message or a folder can move behind one.
+func (l *liveMessages) list(ctx context.Context, account string) error {
+	var before map[string]bool
+	for range maxPasses {
+		dirs, settled := map[string]bool{}, before != nil
+		err := filepath.WalkDir(account, func(path string, e fs.DirEntry, err error) error {
+			switch {
+			case err != nil:
+			case e.IsDir() && volume.IsDeletionName(e.Name()):
+				return filepath.SkipDir
+			case e.IsDir():
+				dirs[path], err = true, context.Cause(ctx)
+			case isMessagePath(path) && !maildir.IsDboxFile(path):
+				err = l.add(path)
+			}
+			if isMissing(err) {
+				settled, err = settled && path == account, nil
+			}
+			return err
+		})
+		if err != nil || settled && maps.Equal(dirs, before) {
+			return err
+		}
+		before = dirs
+	}
+	return fmt.Errorf("the folders in %q keep changing; repeat the command", account)
+}
+
+func (l *liveMessages) add(path string) error {
+	place := placeOf(path)
+	if !l.found[place] && !l.expected[place] {
+		var st unix.Stat_t
+		if err := unix.Lstat(path, &st); err != nil {
+			return &fs.PathError{Op: "stat", Path: path, Err: err}
+		}
+		for _, key := range fingerprints(place.name, objstore.Attr{Ino: objstore.Ino(st.Ino), Size: uint64(st.Size), Mtime: st.Mtim.Nano()}) {
+			l.others[key] = append(l.others[key], &place)
+		}
+	}
+	l.found[place] = true
+	return nil
+}
+
+// take returns the live folder of a snapshot's message, or "". Each live copy stands for one
+// message, so a message that was in two folders returns to the one that lost it.
+func (l *liveMessages) take(f *file) (folder string) {
+	place := placeOf(f.path())
+	if l.found[place] {
+		return place.folder
+	}
+	for _, key := range fingerprints(place.name, f.Attr) {
+		for _, other := range l.others[key] {
+			if folder, other.folder = other.folder, ""; folder != "" {
+				return folder
+			}
+		}
+	}
+	return ""
+}

@@ -1,0 +1,136 @@
+package trash
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+
+	"pillarbox/internal/audit"
+	"pillarbox/internal/mountpoint"
+	"pillarbox/objstore"
+)
+
+const auditMerge audit.Command = "restore"
+
+const changedFile = "the file has changed and cannot be merged; restore a copy of the account with --account and --to"
+
+// IsMessage reports whether a restored item is a Maildir message.
+func (it Item) IsMessage() bool { return isMessagePath(it.Path) }
+
+// Root returns the mount point.
+func (m *Mount) Root() string { return m.top.Name() }
+
+// RecordMerge adds a restore from snapshots to the audit log.
+func (m *Mount) RecordMerge(ctx context.Context, files int, outcome error) {
+	m.record(ctx, auditMerge, Period{}, files, outcome)
+}
+
+// CheckEncryption fails if the snapshot is encrypted and the account of a live directory is not.
+func (m *Mount) CheckEncryption(ctx context.Context, s *Snapshot, dir string) error {
+	return m.newRestore(RestoreOptions{}, s).checkEncryption(ctx, s.Top.Volume(), dir)
+}
+
+// Merge restores the missing files of a comparison as Restore does, and leaves the trash alone.
+// The account must exist. A dry run also reads the sender and subject of each message.
+func (m *Mount) Merge(ctx context.Context, c *Comparison, opt RestoreOptions) (Restored, error) {
+	r := m.newRestore(opt, c.tree.from)
+	r.Path = c.Path
+	if err := opt.To.check(m); err != nil {
+		return r.result, err
+	}
+	t := c.tree.tree
+	if t.files, t.dirs = c.missing, nil; !opt.To.IsSet() && !c.inboxOnly {
+		t.files, t.dirs = append(r.missingOthers(c), c.missing...), c.missingDirs()
+	}
+	if err := r.snapshot.Fetch(ctx, bodiesOf(&t)); err != nil {
+		return r.result, err
+	}
+	err := r.tree(ctx, &t)
+	return r.result, err
+}
+
+// missingOthers returns the missing files that are not messages. It reports a changed file as
+// failed if the admin has named it, or if it may hold mail.
+func (r *restore) missingOthers(c *Comparison) (missing []*file) {
+	refilled := map[*directory]bool{}
+	for _, f := range c.missing {
+		refilled[f.dir.parent] = true
+	}
+	for _, f := range c.tree.files {
+		if f.isMessage() || !c.selects(f) {
+			continue
+		}
+		it := f.item()
+		switch st, err := os.Lstat(it.Path); {
+		case isMissing(err):
+			folder := f.dir
+			if filepath.Base(folder.path) == courierKeywords {
+				folder = folder.parent
+			}
+			if !folder.removed() || refilled[folder] || !c.tree.filled[folder] || it.Path == c.Path { // else it was renamed
+				missing = append(missing, f)
+			}
+		case err != nil:
+			it.Error = err.Error()
+		case !st.Mode().IsRegular() || uint64(st.Size()) == f.Attr.Size && st.ModTime().UnixNano() == f.Attr.Mtime:
+		case it.Path == c.Path || c.tree.maildirs+len(c.tree.dboxes) == 0 && f.Name[0] != '.':
+			it.Error = changedFile
+		}
+		if it.Error != "" {
+			r.result.Failed = append(r.result.Failed, it)
+			r.total++
+		}
+	}
+	return missing
+}
+
+// missingDirs returns the directories to create although no file needs them: empty folders, the
+// parts of existing folders, and the places of keywords with Dovecot's CONTROL option.
+func (c *Comparison) missingDirs() []*directory {
+	return slices.DeleteFunc(slices.Clone(c.tree.dirs), func(d *directory) bool {
+		if d.isMaildir() {
+			return c.tree.filled[d]
+		}
+		isPart := d.parent.isMaildir() && slices.Contains(maildirParts, filepath.Base(d.path))
+		return len(d.keywords) == 0 && (!isPart || d.parent.removed())
+	})
+}
+
+// bodiesOf returns the files that a restore of a tree may read.
+func bodiesOf(t *tree) (files []objstore.Ino) {
+	for _, f := range t.files {
+		files = append(files, f.Ino)
+	}
+	for _, d := range t.known {
+		for _, f := range d.keywords {
+			files = append(files, f.Ino)
+		}
+	}
+	return files
+}
+
+// CheckOwner refuses a snapshot whose account may be another person's by now, unless the path
+// names that account.
+func (m *Mount) CheckOwner(s *Snapshot) error {
+	if mountpoint.Within(m.Path, s.Path) {
+		return nil
+	}
+	ino, _, err := lstat(s.Path)
+	if err == nil && ino != s.Top {
+		return fmt.Errorf("the account was created again and may belong to another person; to merge it, restore %q by itself", s.Path)
+	} else if !isMissing(err) {
+		return err
+	}
+	siblings, err := subdirectories(filepath.Dir(s.Path))
+	for _, e := range siblings {
+		if objstore.Ino(e.Ino) == s.Top {
+			return fmt.Errorf("the account was renamed to %q; restore that path, and give the old one with --account", e.Name)
+		}
+	}
+	if isMissing(err) {
+		return nil
+	}
+	return err
+}
