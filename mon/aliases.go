@@ -26,6 +26,7 @@ type (
 	Report          = status.Report
 	ScrubReport     = status.ScrubReport
 	LatencyReport   = status.LatencyReport
+	PeerFaults      = status.PeerFaults
 	PoolUse         = status.PoolUse
 	Changed         = status.Changed
 	Status          = status.Status

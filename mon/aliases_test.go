@@ -89,6 +89,8 @@ var (
 		MissingBytes   uint64
 		Trash          TrashReport
 		Latency        *LatencyReport
+		PeerFaults     map[int]PeerFaults
+		Reachable      []int
 		Unreachable    []int
 		Stopping       bool
 		Unrenewed      string

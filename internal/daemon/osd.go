@@ -19,10 +19,9 @@ import (
 	"pillarbox/internal/core/dbdir"
 	"pillarbox/internal/core/wait"
 	"pillarbox/internal/datadir"
+	"pillarbox/internal/detector"
 	"pillarbox/internal/health"
 	"pillarbox/internal/image"
-	"pillarbox/internal/latency"
-	"pillarbox/internal/links"
 	"pillarbox/internal/metrics"
 	"pillarbox/mon"
 	"pillarbox/mon/member"
@@ -59,7 +58,7 @@ type OSDOptions struct {
 	Machine *Machine // nil outside the simulator
 }
 
-// Machine is a simulated host. Its OSD exits on damaged metadata, and does not measure latencies.
+// Machine is a simulated host. Its OSD exits on damaged metadata, and does not time its disk.
 type Machine struct {
 	BootID  string
 	Reserve uint64 // see osd.Options
@@ -232,7 +231,7 @@ func (d *osdDaemon) serve(ctx context.Context, o *osd.OSD, conns *osdrpc.Conns, 
 	if d.opt.Machine != nil {
 		backend = d.opt.Machine.Opened(o)
 	}
-	server, err := osdrpc.NewServer(backend, osdrpc.ServerOptions{TLS: d.self.TLS, Log: log, Heard: conns.Retry})
+	server, err := osdrpc.NewServer(backend, osdrpc.ServerOptions{TLS: d.self.TLS, Log: log, Heard: conns.Retry, Conns: conns})
 	if err != nil {
 		return err
 	}
@@ -253,11 +252,11 @@ func (d *osdDaemon) serve(ctx context.Context, o *osd.OSD, conns *osdrpc.Conns, 
 	ctx, stop := context.WithCancel(context.WithoutCancel(ctx))
 	defer stop()
 	g, ctx := errgroup.WithContext(ctx)
-	meter := &latency.Meter{Self: d.info.ID, Dir: d.opt.Dir, Map: o.Map, Peers: conns}
-	prober := &links.Prober{Self: d.info.ID, Map: o.Map, Ping: func(ctx context.Context, id int) error { return links.Ping(ctx, conns, id) }}
+	failures := &detector.Detector{Self: d.info.ID, Map: o.Map, Heartbeat: conns.Heartbeat}
 	report := func() mon.Report {
 		r := health.Report(ctx, o)
-		r.Latency, r.Unreachable, r.Bookmark = meter.Report(), prober.Unreachable(), d.bookmark.Value()
+		failures.Fill(&r)
+		r.Bookmark = d.bookmark.Value()
 		r.Dropped, r.Unrenewed = server.Dropped.Counts(), *renewalFailure.Load()
 		r.MapFormat, r.Run, r.Revocation = objstore.MapFormat, d.info.Run, true
 		r.Stopping = d.stopping.Load()
@@ -282,10 +281,11 @@ func (d *osdDaemon) serve(ctx context.Context, o *osd.OSD, conns *osdrpc.Conns, 
 		return nil
 	})
 	g.Go(func() error { d.preferWitnessMonitor(ctx, o); return nil })
-	g.Go(func() error { prober.Run(ctx); return nil })
+	g.Go(func() error { conns.ReceiveResponses(ctx, backend); return nil })
+	g.Go(func() error { failures.Run(ctx); return nil })
 	g.Go(func() error { d.bookmark.Run(ctx, o.LoggedTo, log); return nil })
 	if d.opt.Machine == nil {
-		g.Go(func() error { meter.Run(ctx); return nil })
+		g.Go(func() error { failures.ProbeDisk(ctx, d.opt.Dir); return nil })
 	} else {
 		defer server.GracefulStop() // waits for the handlers, which no exit of a process will end
 	}

@@ -254,9 +254,11 @@ func (c *Client) follow(ctx context.Context, mc monv1.MonClient, epoch *uint64, 
 	watchdog := time.AfterFunc(silence, func() { cancel(errSilent) })
 	defer watchdog.Stop()
 	w, err := mc.Watch(ctx, &monv1.WatchRequest{MapFormat: objstore.MapFormat, Program: c.program.Load(), Heartbeats: true})
+	stopSearch := func() {}
 	for err == nil {
 		var r *monv1.MapReply
-		if r, err = w.Recv(); err != nil {
+		r, err = w.Recv()
+		if stopSearch(); err != nil {
 			break
 		}
 		watchdog.Stop()
@@ -265,6 +267,7 @@ func (c *Client) follow(ctx context.Context, mc monv1.MonClient, epoch *uint64, 
 		}
 		if r.Heartbeats {
 			watchdog.Reset(silence)
+			stopSearch = c.searchAfter(ctx, overdue)
 		}
 	}
 	return cmp.Or(context.Cause(ctx), err)

@@ -38,6 +38,17 @@ func (c *Client) search(ctx context.Context) {
 	}
 }
 
+// overdue is the silence after which a client looks for another monitor. Monitors send a heartbeat
+// every second, and an OSD's report expires after three.
+const overdue = 2 * time.Second
+
+// searchAfter starts a search after a delay. The current monitor stays in use until another responds.
+func (c *Client) searchAfter(ctx context.Context, delay time.Duration) (stop func()) {
+	ctx, cancel := context.WithCancel(ctx)
+	timer := time.AfterFunc(delay, func() { c.search(ctx) })
+	return func() { timer.Stop(); cancel() }
+}
+
 // switchToFirst switches to the monitor that first sends a map.
 func (c *Client) switchToFirst(ctx context.Context, addrs []string) error {
 	ctx, cancel := context.WithTimeout(ctx, probeTime)

@@ -8,6 +8,7 @@ import (
 	"io"
 	"math"
 	"sync/atomic"
+	"time"
 	"unsafe"
 
 	"google.golang.org/grpc"
@@ -40,19 +41,19 @@ var (
 // Dial makes a Conn to OSD id at addr, host:port. It connects when it is first
 // used. cfg has the caller's certificate, and the cluster's authority in RootCAs.
 func Dial(addr string, id int, cfg *tls.Config) (*Conn, error) {
-	return dial(addr, id, cfg, func(error) {})
+	return dial(addr, id, cfg, clientIdleTime, func(error) {})
 }
 
-func dial(addr string, id int, cfg *tls.Config, dialed func(error)) (*Conn, error) {
+func dial(addr string, id int, cfg *tls.Config, idle time.Duration, dialed func(error)) (*Conn, error) {
 	cfg, err := clientTLS(cfg, id)
 	if err != nil {
 		return nil, err
 	}
 	c := &Conn{id: id, addr: addr}
-	if c.short, err = newLink(addr, cfg, dialed); err != nil {
+	if c.short, err = newLink(addr, cfg, idle, dialed); err != nil {
 		return nil, err
 	}
-	if c.bulk, err = newLink(addr, cfg, func(error) {}); err != nil {
+	if c.bulk, err = newLink(addr, cfg, idle, func(error) {}); err != nil {
 		c.short.Close()
 		return nil, err
 	}

@@ -27,7 +27,7 @@ type Options struct {
 	Signature []byte
 	// OnLost, if set, is called when another OSD's process is gone: the stream of
 	// raft's messages broke, and its host refuses connections. Only OSDs that
-	// messages were sent to are watched that way.
+	// messages were recently exchanged with are watched that way.
 	OnLost func(id int)
 }
 
@@ -42,6 +42,9 @@ type Conns struct {
 	conns atomic.Pointer[map[int]*Conn] // never nil; what it points to is never changed
 
 	revoked atomic.Pointer[objstore.Revocations] // set before the first dial
+
+	receiving atomic.Bool // ReceiveResponses is running
+	responses chan response
 
 	life   sync.RWMutex // a leaf; for what starts goroutines
 	closed bool
@@ -58,7 +61,7 @@ func NewConns(opt Options) *Conns {
 	if opt.Log == nil {
 		opt.Log = slog.Default()
 	}
-	c := &Conns{opt: opt}
+	c := &Conns{opt: opt, responses: make(chan response, maxResponses)}
 	c.conns.Store(&map[int]*Conn{})
 	c.ctx, c.cancel = context.WithCancel(context.Background())
 	return c
@@ -113,7 +116,12 @@ func closeExcept(conns, others map[int]*Conn) error {
 
 func (c *Conns) dial(id int, addr string) (*Conn, error) {
 	s := newSender(c.ctx, c.opt.Log, func() { c.lost(id) })
-	conn, err := dial(addr, id, c.refusingRevoked(), s.dialed)
+	s.conns = c
+	idle := idleTime
+	if c.opt.Self < 0 {
+		idle = clientIdleTime
+	}
+	conn, err := dial(addr, id, c.refusingRevoked(), idle, s.dialed)
 	if err != nil {
 		return nil, err
 	}
@@ -184,10 +192,21 @@ func (c *Conns) Peer(id int) (osd.Peer, error) {
 
 // Send implements osd.Peers. The messages must not change any more.
 func (c *Conns) Send(to int, ms []osd.RaftMessage) {
-	if conn := (*c.conns.Load())[to]; conn != nil {
-		conn.sender.start(c.spawn)
-		conn.sender.send(ms)
+	if s := c.senderTo(to); s != nil {
+		s.start(c.spawn)
+		s.send(ms)
 	}
+}
+
+// senderTo returns nil if c is nil or does not know the OSD.
+func (c *Conns) senderTo(id int) *sender {
+	if c == nil {
+		return nil
+	}
+	if conn := (*c.conns.Load())[id]; conn != nil {
+		return conn.sender
+	}
+	return nil
 }
 
 // PullGroup implements osd.Peers.

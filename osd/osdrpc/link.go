@@ -23,8 +23,9 @@ type link struct {
 	dialed func(error) // after each attempt to connect
 	tls    *tls.Config
 
-	mu  sync.Mutex
-	raw net.Conn // the newest
+	mu      sync.Mutex
+	raw     net.Conn      // the newest
+	counted segmentCounts // of raw
 }
 
 // Delays between attempts to connect.
@@ -33,8 +34,15 @@ const (
 	maxDelay   = 2 * time.Second
 )
 
+// Unused streams and connections are closed, because their pings would grow with the cluster.
+// A client keeps its connections longer, since a user would wait for the next handshake.
+const (
+	idleTime       = 10 * time.Second
+	clientIdleTime = 5 * time.Minute
+)
+
 // newLink does not connect yet. cfg is the result of clientTLS.
-func newLink(addr string, cfg *tls.Config, dialed func(error)) (*link, error) {
+func newLink(addr string, cfg *tls.Config, idle time.Duration, dialed func(error)) (*link, error) {
 	l := &link{dialed: dialed, tls: cfg}
 	cc, err := grpc.NewClient("passthrough:///"+addr,
 		grpc.WithTransportCredentials(credentials.NewTLS(cfg)),
@@ -42,7 +50,7 @@ func newLink(addr string, cfg *tls.Config, dialed func(error)) (*link, error) {
 		grpc.WithNoProxy(),
 		grpc.WithDisableServiceConfig(),
 		grpc.WithDisableRetry(),
-		grpc.WithIdleTimeout(0),
+		grpc.WithIdleTimeout(idle),
 		grpc.WithUnaryInterceptor(sendLease),
 		grpc.WithDefaultCallOptions(grpc.ForceCodecV2(newCodec()), grpc.MaxCallRecvMsgSize(maxMessage), grpc.MaxCallSendMsgSize(maxMessage)),
 		grpc.WithConnectParams(grpc.ConnectParams{
@@ -69,8 +77,9 @@ func (l *link) connect(ctx context.Context, addr string) (net.Conn, error) {
 	if dialhook.Dial != nil {
 		return dialhook.Dial(ctx, l.tls, addr)
 	}
+	// TCP sends a probe only if the server's ping is overdue.
 	d := net.Dialer{Timeout: dialMax, KeepAliveConfig: net.KeepAliveConfig{
-		Enable: true, Idle: silence / 2, Interval: time.Second, Count: 2,
+		Enable: true, Idle: pingEvery + time.Second, Interval: time.Second, Count: 2,
 	}}
 	return d.DialContext(ctx, "tcp", addr)
 }
@@ -79,7 +88,7 @@ func (l *link) dial(ctx context.Context, addr string) (net.Conn, error) {
 	c, err := l.connect(ctx, addr)
 	if err == nil {
 		l.mu.Lock()
-		l.raw = c
+		l.raw, l.counted = c, segmentCounts{}
 		l.mu.Unlock()
 	}
 	l.dialed(err)

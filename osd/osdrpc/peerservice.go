@@ -4,12 +4,10 @@ import (
 	"bytes"
 	"context"
 	"fmt"
-	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/protobuf/proto"
 
-	"pillarbox/internal/core/wait"
 	"pillarbox/objstore"
 	"pillarbox/osd"
 	"pillarbox/osd/osdrpc/osdv1"
@@ -141,64 +139,4 @@ func sendGroup(pg uint32, stream grpc.ServerStreamingServer[osdv1.GroupPieces], 
 		return err
 	}
 	return flush()
-}
-
-// clockObserver is a Backend that compares its peers' clocks with its own.
-type clockObserver interface {
-	ObserveClock(peer int, t time.Time)
-}
-
-// Raft hands another OSD's messages on. What a group makes of them does not end
-// the stream, for all groups share it.
-func (p *peerService) Raft(stream grpc.BidiStreamingServer[osdv1.RaftBatch, osdv1.Beat]) error {
-	ctx := stream.Context()
-	_, name, err := caller(ctx)
-	if err != nil {
-		return err
-	}
-	from, err := osdOf(name)
-	if err != nil {
-		return err
-	}
-	p.s.heard(from)
-	defer p.s.heard(from)
-	ctx, cancel := context.WithCancel(ctx)
-	beats := make(chan struct{})
-	defer func() { cancel(); <-beats }()
-	go func() {
-		defer close(beats)
-		p.sendBeats(ctx, stream)
-	}()
-	var complained time.Time
-	clocks, _ := p.s.backend.(clockObserver)
-	for {
-		m, err := stream.Recv()
-		if err != nil {
-			return err
-		}
-		var d decoder
-		ms := d.raft(m)
-		if d.err != nil {
-			return d.err
-		}
-		// Before Step, so that a new leader knows the clocks of its voters.
-		if clocks != nil && m.GetSentAt() != 0 {
-			clocks.ObserveClock(from, time.Unix(0, m.GetSentAt()))
-		}
-		if err := p.s.backend.Step(ctx, from, ms); err != nil && time.Since(complained) > time.Minute {
-			complained = time.Now()
-			p.s.log.Warn("raft messages were not accepted", "from", osdName(from), "err", err)
-		}
-	}
-}
-
-// sendBeats lets the sender know that this OSD is alive.
-func (p *peerService) sendBeats(ctx context.Context, stream grpc.BidiStreamingServer[osdv1.RaftBatch, osdv1.Beat]) {
-	tick := time.NewTicker(p.s.beat)
-	defer tick.Stop()
-	for stream.Send(&osdv1.Beat{}) == nil {
-		if wait.For(ctx, tick.C) != nil {
-			return
-		}
-	}
 }

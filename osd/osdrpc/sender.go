@@ -23,6 +23,7 @@ const (
 
 // sender passes raft's messages to one OSD over one long-lived stream.
 type sender struct {
+	conns  *Conns
 	conn   *Conn
 	log    *slog.Logger
 	onLost func()
@@ -37,6 +38,7 @@ type sender struct {
 	off     bool // the last attempt to connect failed: messages are dropped
 	broke   bool // the stream ended, and that is not explained yet
 	stopped bool
+	beats   heartbeats
 }
 
 func newSender(ctx context.Context, log *slog.Logger, onLost func()) *sender {
@@ -48,7 +50,12 @@ func newSender(ctx context.Context, log *slog.Logger, onLost func()) *sender {
 // send queues messages or drops them.
 func (s *sender) send(ms []osd.RaftMessage) {
 	s.mu.Lock()
+	wake := len(ms) == 0
 	for _, m := range ms {
+		if s.beats.intercept(m) {
+			continue
+		}
+		wake = true
 		n := messageSize(m)
 		if s.off || s.stopped || len(s.queue) >= maxQueued || s.bytes+n > maxQueuedBytes {
 			break
@@ -61,7 +68,9 @@ func (s *sender) send(ms []osd.RaftMessage) {
 		s.bytes += n
 	}
 	s.mu.Unlock()
-	wait.Kick(s.wake)
+	if wake {
+		wait.Kick(s.wake)
+	}
 }
 
 // messageSize is about what a message takes up on the wire, and no less.
@@ -75,10 +84,8 @@ func messageSize(m osd.RaftMessage) int {
 	return n
 }
 
-// take removes a batch from the queue.
+// take removes a batch from the queue. It needs mu.
 func (s *sender) take() []osd.RaftMessage {
-	s.mu.Lock()
-	defer s.mu.Unlock()
 	n, size := 0, 0
 	for n < len(s.queue) {
 		size += messageSize(s.queue[n])
@@ -94,6 +101,28 @@ func (s *sender) take() []osd.RaftMessage {
 	return batch
 }
 
+// nextBatch returns nil if there is nothing to send.
+func (s *sender) nextBatch() *osdv1.RaftBatch {
+	s.mu.Lock()
+	ms, heartbeat := s.take(), s.nextHeartbeat()
+	s.mu.Unlock()
+	if len(ms) == 0 && heartbeat == 0 {
+		return nil
+	}
+	m := raftToWire(ms)
+	m.SentAt, m.Heartbeat = time.Now().UnixNano(), heartbeat
+	return m
+}
+
+// checkAlive connects to a peer whose own stream has broken, to find out whether its process is gone.
+func (s *sender) checkAlive() {
+	s.mu.Lock()
+	s.broke = s.broke || !s.off
+	s.mu.Unlock()
+	s.start(s.conns.spawn)
+	wait.Kick(s.wake)
+}
+
 // dialed is told of each attempt to connect.
 func (s *sender) dialed(err error) {
 	if err == nil {
@@ -101,7 +130,8 @@ func (s *sender) dialed(err error) {
 	}
 	s.mu.Lock()
 	s.off, s.queue, s.bytes = true, nil, 0
-	lost := s.broke && !s.stopped && errors.Is(err, syscall.ECONNREFUSED)
+	s.beats.sample.Refused = errors.Is(err, syscall.ECONNREFUSED)
+	lost := s.broke && !s.stopped && s.beats.sample.Refused
 	if lost {
 		s.broke = false
 	}
@@ -116,12 +146,28 @@ func (s *sender) start(spawn func(func())) {
 	s.once.Do(func() { spawn(s.run) })
 }
 
-// run keeps the stream up until the sender is stopped.
+// run opens the stream whenever it is needed, until the sender is stopped.
 func (s *sender) run() {
+	setHeard := func(t time.Time) {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		s.beats.heard = t
+	}
+	for wait.For(s.ctx, s.wake) == nil {
+		setHeard(time.Now())
+		s.keepStream()
+		setHeard(time.Time{})
+	}
+}
+
+var errUnused = errors.New("the stream is unused")
+
+// keepStream keeps the stream up until it is unused or the sender is stopped.
+func (s *sender) keepStream() {
 	delay := firstDelay
 	for s.ctx.Err() == nil {
 		lasted, err := s.stream()
-		if s.ctx.Err() != nil {
+		if s.ctx.Err() != nil || errors.Is(err, errUnused) {
 			return
 		}
 		s.log.Debug("raft stream ended", "peer", osdName(s.conn.id), "after", lasted, "err", err)
@@ -147,7 +193,7 @@ func (s *sender) stream() (lasted time.Duration, err error) {
 	}
 	up := time.Now()
 	s.mu.Lock()
-	s.off, s.broke = false, false
+	s.off, s.broke, s.beats.timed = false, false, 0
 	if up.Sub(waiting) > time.Second {
 		s.queue, s.bytes = nil, 0 // out of date
 	}
@@ -158,24 +204,32 @@ func (s *sender) stream() (lasted time.Duration, err error) {
 		defer cancel()
 		err = s.listen(stream)
 	}()
-	s.pump(ctx, stream)
+	unused := s.pump(ctx, stream)
 	cancel()
 	<-done
+	if unused {
+		err = errUnused
+	}
 	return time.Since(up), err
 }
 
-// pump sends what is queued, batch by batch.
-func (s *sender) pump(ctx context.Context, stream grpc.BidiStreamingClient[osdv1.RaftBatch, osdv1.Beat]) {
+// pump sends what is queued, batch by batch. It returns true if there was nothing for idleTime.
+func (s *sender) pump(ctx context.Context, stream grpc.BidiStreamingClient[osdv1.RaftBatch, osdv1.Beat]) (unused bool) {
+	idle := time.NewTimer(idleTime)
+	defer idle.Stop()
 	for {
-		for batch := s.take(); len(batch) > 0; batch = s.take() {
-			m := raftToWire(batch)
-			m.SentAt = time.Now().UnixNano()
+		for m := s.nextBatch(); m != nil; m = s.nextBatch() {
 			if stream.Send(m) != nil {
-				return // listen has the reason
+				return false // listen has the reason
 			}
 		}
-		if wait.For(ctx, s.wake) != nil {
-			return
+		idle.Reset(idleTime)
+		select {
+		case <-s.wake:
+		case <-idle.C:
+			return true
+		case <-ctx.Done():
+			return false
 		}
 	}
 }
@@ -186,13 +240,15 @@ func (s *sender) listen(stream grpc.BidiStreamingClient[osdv1.RaftBatch, osdv1.B
 	watch := time.AfterFunc(silence, s.conn.short.sever)
 	defer watch.Stop()
 	for {
-		if _, err := stream.Recv(); err != nil {
+		beat, err := stream.Recv()
+		if err != nil {
 			s.mu.Lock()
 			s.broke = true
 			s.mu.Unlock()
 			return err
 		}
 		watch.Reset(silence)
+		s.receive(beat)
 	}
 }
 

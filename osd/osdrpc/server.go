@@ -56,6 +56,9 @@ type ServerOptions struct {
 	// Heard, if set, is called when another OSD's stream of raft messages begins
 	// or ends. Conns.Retry is made for it.
 	Heard func(from int)
+	// Conns, if set, are those through which the backend sends. The server then returns the
+	// responses to a heartbeat in one packet.
+	Conns *Conns
 }
 
 // Server serves an OSD. Other services may be registered with its grpc.Server;
@@ -67,6 +70,7 @@ type Server struct {
 	backend Backend
 	log     *slog.Logger
 	heard   func(from int)
+	conns   *Conns
 	beat    time.Duration
 	streams streams
 	places  places
@@ -114,7 +118,7 @@ func NewServer(b Backend, opt ServerOptions) (*Server, error) {
 	if err != nil {
 		return nil, err
 	}
-	s := &Server{backend: b, log: opt.Log, heard: opt.Heard, beat: beatEvery}
+	s := &Server{backend: b, log: opt.Log, heard: opt.Heard, conns: opt.Conns, beat: beatEvery}
 	if s.log == nil {
 		s.log = slog.Default()
 	}

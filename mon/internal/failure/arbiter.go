@@ -48,6 +48,8 @@ type arbiter struct {
 	now     time.Time
 	since   map[symptom]time.Time
 	links   linkFailures
+
+	contacts map[int]*contact // of the reports; nil until needed
 }
 
 // observe notes the current symptoms, and forgets the others.
@@ -107,10 +109,13 @@ func (a *arbiter) lasted(s symptom, d time.Duration) bool {
 
 // excuses reports whether an OSD without heartbeats stays up for now, because an OSD of
 // another host can reach it. It may only have lost its monitor, and marking it down would
-// let clients write single copies. If no other host reports, they have all lost theirs.
+// let clients write fewer copies. If no other host reports, they have all lost theirs.
 func (a *arbiter) excuses(o objstore.OSDInfo) bool {
-	if !a.cm.TwoServers() || a.lasted(symptom{kind: noHeartbeat, osd: o.ID}, beatGrace) {
+	if a.lasted(symptom{kind: noHeartbeat, osd: o.ID}, beatGrace) {
 		return false
+	}
+	if !a.cm.TwoServers() {
+		return a.mayHaveLostMonitor(o.ID)
 	}
 	missed := false
 	for id, r := range a.reports {

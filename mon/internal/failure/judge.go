@@ -1,5 +1,5 @@
 // Package failure decides from the cluster map and the OSDs' reports which OSDs are down, out,
-// full, slow or held down.
+// full, slow or held down, and which hosts are suspect.
 package failure
 
 import (
@@ -16,6 +16,10 @@ const (
 	BeatTTL = 3
 	// JudgeEvery is how often the leading monitor looks who is there.
 	JudgeEvery = 500 * time.Millisecond
+
+	// After a gap of pauseTime between two rounds, the OSDs have resumeTime to report again.
+	pauseTime  = 2 * time.Second
+	resumeTime = 3 * time.Second
 )
 
 // minIn is the share of the OSDs that are never marked out automatically.
@@ -26,6 +30,9 @@ type Judge struct {
 	missing map[int]bool
 	arbiter arbiter
 	slow    slowTimers
+	early   []int // OSDs that DecideEarly has marked down
+
+	last, resumed time.Time // the last round, and the first after a pause
 }
 
 // Verdict lists changes to the OSDs of a map.
@@ -44,6 +51,7 @@ func (j *Judge) Decide(now time.Time, cm *objstore.Map, reports map[int]status.R
 	if j.missing == nil {
 		j.missing, j.slow = map[int]bool{}, slowTimers{}
 	}
+	j.notePause(now)
 	j.arbiter.observe(now, cm, reports)
 	v := &Verdict{Full: fullness(cm, reports), epoch: cm.Epoch}
 	v.KeepTrash = keepTrash(cm, reports, v.Full)
@@ -63,6 +71,7 @@ func (j *Judge) Decide(now time.Time, cm *objstore.Map, reports map[int]status.R
 }
 
 func (j *Judge) absent(cm *objstore.Map, reports map[int]status.Report, overdue func(osd int) bool) (down, out []int) {
+	mayMark := !cm.HasFlag(objstore.FlagNoDown) && j.last.Sub(j.resumed) >= resumeTime
 	in := 0
 	for _, o := range cm.OSDs {
 		if o.In {
@@ -73,7 +82,7 @@ func (j *Judge) absent(cm *objstore.Map, reports map[int]status.Report, overdue 
 		switch _, ok := reports[o.ID]; {
 		case ok && o.HeldDown == "" || o.Addr == "":
 			delete(j.missing, o.ID)
-		case o.Up && j.missing[o.ID] && !cm.HasFlag(objstore.FlagNoDown) && !j.arbiter.excuses(o):
+		case o.Up && j.missing[o.ID] && mayMark && !j.arbiter.excuses(o):
 			down = append(down, o.ID) // missed twice
 		case o.Up:
 			j.missing[o.ID] = true

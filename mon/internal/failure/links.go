@@ -36,7 +36,7 @@ func (a *arbiter) observeLinks() {
 	}
 	failed := map[[2]string]bool{} // true if the report needs no confirmation from the other end
 	for s := range a.since {
-		if s.kind == cannotReach {
+		if s.kind == cannotReach && !a.expected(s) {
 			ends := [2]string{a.cm.OSD(s.osd).Host, a.cm.OSD(s.peer).Host}
 			failed[ends] = failed[ends] || a.lasted(s, oneWayLinkTime)
 		}
@@ -47,6 +47,12 @@ func (a *arbiter) observeLinks() {
 			a.links.note(ends[1], a.now)
 		}
 	}
+}
+
+// expected reports whether a link has failed briefly, and one end is known to be unreliable.
+// Blaming the other end too would leave no better host to lead.
+func (a *arbiter) expected(s symptom) bool {
+	return (a.cm.OSD(s.osd).Slow || a.cm.OSD(s.peer).Slow) && !a.lasted(s, oneWayLinkTime) && !a.cm.TwoServers()
 }
 
 // partlyReachable returns the OSDs that should not lead, because the mounts at the other end of a

@@ -99,7 +99,8 @@ func slowOSDs(cm *objstore.Map, reports map[int]status.Report) map[int]string {
 	return slow
 }
 
-// slowTimers delay the marking and unmarking of slow OSDs. Only Judge uses them.
+// slowTimers delay the marking and unmarking of slow OSDs, and of those on suspect hosts.
+// Only Judge uses them.
 type slowTimers map[int]*slowTimer
 
 type slowTimer struct {
@@ -146,12 +147,12 @@ func (timers slowTimers) changes(now time.Time, cm *objstore.Map, reports map[in
 	for _, r := range reports {
 		understood = understood && r.Latency != nil
 	}
-	slow, changes := slowOSDs(cm, reports), map[int]slowMark{}
+	slow, suspects, changes := slowOSDs(cm, reports), suspectHosts(cm, reports, false), map[int]slowMark{}
 	for _, o := range cm.OSDs {
 		if timers[o.ID] == nil {
 			timers[o.ID] = &slowTimer{}
 		}
-		marked := o.Slow != timers[o.ID].due(now, o.Slow, slow[o.ID] != "")
+		marked := o.Slow != timers[o.ID].due(now, o.Slow, slow[o.ID] != "" || suspects[o.Host] != "")
 		if next := (slowMark{marked, understood && avoidsLeading(cm, o, marked || partlyReachable[o.ID])}); next != (slowMark{o.Slow, o.AvoidLeading}) {
 			changes[o.ID] = next
 		}
@@ -159,19 +160,25 @@ func (timers slowTimers) changes(now time.Time, cm *objstore.Map, reports map[in
 	return changes
 }
 
-// CheckSlow adds the health check for slow OSDs.
+// CheckSlow adds the health checks for slow OSDs, suspect hosts and packet loss.
 func CheckSlow(st *status.Status, cm *objstore.Map, reports map[int]status.Report) {
-	slow := slowOSDs(cm, reports)
+	slow, suspects := slowOSDs(cm, reports), checkSuspects(st, cm, reports)
+	checkLoss(st, cm, reports, suspects)
 	var detail []string
 	for _, o := range st.OSDs {
-		if !o.Up || !o.Slow {
+		if !o.Up || !o.Slow || slow[o.ID] == "" && suspects[o.Host] != "" {
 			continue
 		}
-		line := fmt.Sprintf("osd.%d on host %s %s", o.ID, o.Host, cmp.Or(slow[o.ID], "was slow until recently"))
-		if !o.AvoidLeading && avoidsLeading(cm, o.OSDInfo, true) {
-			line += "; it keeps leading placement groups until all OSDs are upgraded"
-		}
-		detail = append(detail, line)
+		line := fmt.Sprintf("osd.%d on host %s %s", o.ID, o.Host, cmp.Or(slow[o.ID], "was slow or unreliable until recently"))
+		detail = append(detail, line+upgradeHint(cm, o.OSDInfo))
 	}
 	status.Note(st, "OSD_SLOW", status.HealthWarn, plural.Word(len(detail), "%d OSD is much slower than its peers", "%d OSDs are much slower than their peers"), detail)
+}
+
+// upgradeHint explains why a marked OSD still leads, or returns "".
+func upgradeHint(cm *objstore.Map, o objstore.OSDInfo) string {
+	if o.Slow && !o.AvoidLeading && avoidsLeading(cm, o, true) {
+		return "; it keeps leading placement groups until all OSDs are upgraded"
+	}
+	return ""
 }

@@ -46,6 +46,9 @@ type Report struct {
 
 	Latency *LatencyReport `json:"latency,omitempty"` // nil from OSDs of earlier releases
 
+	PeerFaults map[int]PeerFaults `json:"peer_faults,omitempty"` // by OSD
+
+	Reachable   []int `json:"reachable,omitempty"`   // probed OSDs of other hosts that respond; absent up to release 0.4
 	Unreachable []int `json:"unreachable,omitempty"` // probed OSDs of other hosts that do not respond
 	Stopping    bool  `json:"stopping,omitempty"`    // it asks to be marked down
 
@@ -111,6 +114,13 @@ type ScrubReport struct {
 type LatencyReport struct {
 	Disk  *int64        `json:"disk_ms,omitempty"`  // to write and sync one block
 	Peers map[int]int64 `json:"peers_ms,omitempty"` // for another OSD to respond, by its ID
+}
+
+// PeerFaults is the latest series of faults in an OSD's heartbeats to a peer.
+type PeerFaults struct {
+	Outages     int  `json:"outages,omitempty"`      // how often the peer fell silent without a planned stop
+	LossPercent int  `json:"loss_percent,omitempty"` // the highest persistent packet loss
+	Ended       bool `json:"ended,omitempty"`        // the last fault is over a minute old
 }
 
 // PoolUse is what an OSD holds of a data pool.

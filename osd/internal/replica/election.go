@@ -46,6 +46,9 @@ func (g *Group) replaceLeader(lost uint64) error {
 		if m.IsWitness(osdID(id)) {
 			return math.MaxUint64
 		}
+		if avoidsLeading(m, id) {
+			return 1<<63 | id
+		}
 		return id ^ uint64(g.id)
 	}
 	rank := 0

@@ -80,6 +80,7 @@ type Group struct {
 	pinned     map[*pin]struct{}
 	hasPins    atomic.Bool                // needs no lock
 	deferred   map[uint64]*raftpb.Message // for followers, to be sent at the next tick (post)
+	heartbeats heartbeatBatch             // set during a tick
 	unawaited  bool                       // the current proposal has no waiter
 	reads      readQueue
 	leaseBound leaseBound

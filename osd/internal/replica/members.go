@@ -137,7 +137,9 @@ func (g *Group) send(m *raftpb.Message) {
 		return
 	}
 	g.leaseBound.annotate(m)
-	g.set.opt.Network.Send(osdID(m.GetTo()), []RaftMessage{{PG: g.id, Msg: m}})
+	if !g.heartbeats.add(g.id, m) {
+		g.set.opt.Network.Send(osdID(m.GetTo()), []RaftMessage{{PG: g.id, Msg: m}})
+	}
 }
 
 // noteRole handles a change of the Raft role. Called with mu held.

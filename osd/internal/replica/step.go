@@ -31,6 +31,7 @@ func (rs *Set) stalled() bool { return int64(time.Since(started))-rs.ticked.Load
 
 // RunTicks drives time in all groups.
 func (rs *Set) RunTicks(ctx context.Context) {
+	heartbeats := heartbeatBatch{}
 	for range wait.Ticks(ctx, tickEvery) {
 		rs.ticked.Store(int64(time.Since(started)))
 		now, m := rs.ticks.Add(1), rs.store.Map()
@@ -38,8 +39,13 @@ func (rs *Set) RunTicks(ctx context.Context) {
 		rs.sessions.Expire(now)
 		led := rs.sessions.BeginSurvey()
 		for _, g := range rs.Hosted() {
-			g.mu.Lock()
+			if !g.mu.TryLock() { // a busy group must not delay the heartbeats of the others
+				heartbeats.send(rs.opt.Network)
+				g.mu.Lock()
+			}
+			g.heartbeats = heartbeats
 			err := g.tick(m, now)
+			g.heartbeats = nil
 			if g.leads && !g.soleVoter() {
 				led.Add(g.id, g.reads.led)
 			}
@@ -50,6 +56,7 @@ func (rs *Set) RunTicks(ctx context.Context) {
 			rs.leaveIfGone(ctx, g, m, now)
 			rs.discardObsoleteStage(ctx, g)
 		}
+		heartbeats.send(rs.opt.Network)
 		rs.sessions.EndSurvey(led)
 	}
 }

@@ -7671,7 +7671,9 @@ type RaftBatch struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	Messages []*RaftMessage         `protobuf:"bytes,1,rep,name=messages,proto3" json:"messages,omitempty"`
 	// The wall clock of the sender, in nanoseconds since 1970. Older releases send 0.
-	SentAt        int64 `protobuf:"varint,2,opt,name=sent_at,json=sentAt,proto3" json:"sent_at,omitempty"`
+	SentAt int64 `protobuf:"varint,2,opt,name=sent_at,json=sentAt,proto3" json:"sent_at,omitempty"`
+	// If not 0, the batch is a heartbeat, and the receiver responds with a Beat. Releases up to 0.4 ignore it.
+	Heartbeat     uint64 `protobuf:"varint,3,opt,name=heartbeat,proto3" json:"heartbeat,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -7716,6 +7718,13 @@ func (x *RaftBatch) GetMessages() []*RaftMessage {
 func (x *RaftBatch) GetSentAt() int64 {
 	if x != nil {
 		return x.SentAt
+	}
+	return 0
+}
+
+func (x *RaftBatch) GetHeartbeat() uint64 {
+	if x != nil {
+		return x.Heartbeat
 	}
 	return 0
 }
@@ -7774,6 +7783,8 @@ func (x *RaftMessage) GetMsg() *raftpb.Message {
 
 type Beat struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
+	Heartbeat     uint64                 `protobuf:"varint,1,opt,name=heartbeat,proto3" json:"heartbeat,omitempty"` // the number of the heartbeat that has been processed, or 0
+	Responses     *RaftBatch             `protobuf:"bytes,2,opt,name=responses,proto3" json:"responses,omitempty"`  // to the Raft heartbeats in it
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -7806,6 +7817,20 @@ func (x *Beat) ProtoReflect() protoreflect.Message {
 // Deprecated: Use Beat.ProtoReflect.Descriptor instead.
 func (*Beat) Descriptor() ([]byte, []int) {
 	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{117}
+}
+
+func (x *Beat) GetHeartbeat() uint64 {
+	if x != nil {
+		return x.Heartbeat
+	}
+	return 0
+}
+
+func (x *Beat) GetResponses() *RaftBatch {
+	if x != nil {
+		return x.Responses
+	}
+	return nil
 }
 
 type ColdFilesRequest struct {
@@ -9159,14 +9184,17 @@ const file_osd_osdrpc_osdv1_osd_proto_rawDesc = "" +
 	"\x04Item\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\fR\x05value\x12\x18\n" +
-	"\adeleted\x18\x03 \x01(\bR\adeleted\"_\n" +
+	"\adeleted\x18\x03 \x01(\bR\adeleted\"}\n" +
 	"\tRaftBatch\x129\n" +
 	"\bmessages\x18\x01 \x03(\v2\x1d.pillarbox.osd.v1.RaftMessageR\bmessages\x12\x17\n" +
-	"\asent_at\x18\x02 \x01(\x03R\x06sentAt\"@\n" +
+	"\asent_at\x18\x02 \x01(\x03R\x06sentAt\x12\x1c\n" +
+	"\theartbeat\x18\x03 \x01(\x04R\theartbeat\"@\n" +
 	"\vRaftMessage\x12\x0e\n" +
 	"\x02pg\x18\x01 \x01(\rR\x02pg\x12!\n" +
-	"\x03msg\x18\x02 \x01(\v2\x0f.raftpb.MessageR\x03msg\"\x06\n" +
-	"\x04Beat\"\x85\x01\n" +
+	"\x03msg\x18\x02 \x01(\v2\x0f.raftpb.MessageR\x03msg\"_\n" +
+	"\x04Beat\x12\x1c\n" +
+	"\theartbeat\x18\x01 \x01(\x04R\theartbeat\x129\n" +
+	"\tresponses\x18\x02 \x01(\v2\x1b.pillarbox.osd.v1.RaftBatchR\tresponses\"\x85\x01\n" +
 	"\x10ColdFilesRequest\x12\x0e\n" +
 	"\x02pg\x18\x01 \x01(\rR\x02pg\x12\x16\n" +
 	"\x06worker\x18\x02 \x01(\x04R\x06worker\x12\x12\n" +
@@ -9516,129 +9544,130 @@ var file_osd_osdrpc_osdv1_osd_proto_depIdxs = []int32{
 	22,  // 87: pillarbox.osd.v1.SnapshotResponse.ready:type_name -> pillarbox.osd.v1.ChunkID
 	116, // 88: pillarbox.osd.v1.RaftBatch.messages:type_name -> pillarbox.osd.v1.RaftMessage
 	135, // 89: pillarbox.osd.v1.RaftMessage.msg:type_name -> raftpb.Message
-	21,  // 90: pillarbox.osd.v1.ColdFile.extents:type_name -> pillarbox.osd.v1.Extent
-	119, // 91: pillarbox.osd.v1.ColdFilesResponse.files:type_name -> pillarbox.osd.v1.ColdFile
-	42,  // 92: pillarbox.osd.v1.RelocateRequest.request:type_name -> pillarbox.osd.v1.Request
-	48,  // 93: pillarbox.osd.v1.RelocateRequest.change:type_name -> pillarbox.osd.v1.Change
-	124, // 94: pillarbox.osd.v1.ActivitySample.total:type_name -> pillarbox.osd.v1.ActivityCounts
-	132, // 95: pillarbox.osd.v1.ActivitySample.accounts:type_name -> pillarbox.osd.v1.ActivitySample.AccountsEntry
-	133, // 96: pillarbox.osd.v1.ActivitySample.clients:type_name -> pillarbox.osd.v1.ActivitySample.ClientsEntry
-	126, // 97: pillarbox.osd.v1.ClaimList.claims:type_name -> pillarbox.osd.v1.Claim
-	9,   // 98: pillarbox.osd.v1.Bundle.Dir.entries:type_name -> pillarbox.osd.v1.DirEntry
-	21,  // 99: pillarbox.osd.v1.Bundle.File.extents:type_name -> pillarbox.osd.v1.Extent
-	131, // 100: pillarbox.osd.v1.Bundle.File.bodies:type_name -> pillarbox.osd.v1.Bundle.Body
-	22,  // 101: pillarbox.osd.v1.Bundle.Body.id:type_name -> pillarbox.osd.v1.ChunkID
-	124, // 102: pillarbox.osd.v1.ActivitySample.AccountsEntry.value:type_name -> pillarbox.osd.v1.ActivityCounts
-	124, // 103: pillarbox.osd.v1.ActivitySample.ClientsEntry.value:type_name -> pillarbox.osd.v1.ActivityCounts
-	8,   // 104: pillarbox.osd.v1.OSD.Lookup:input_type -> pillarbox.osd.v1.LookupRequest
-	7,   // 105: pillarbox.osd.v1.OSD.GetAttr:input_type -> pillarbox.osd.v1.InodeRequest
-	11,  // 106: pillarbox.osd.v1.OSD.ReadDir:input_type -> pillarbox.osd.v1.ReadDirRequest
-	13,  // 107: pillarbox.osd.v1.OSD.ReadDirRange:input_type -> pillarbox.osd.v1.ReadDirRangeRequest
-	7,   // 108: pillarbox.osd.v1.OSD.Readlink:input_type -> pillarbox.osd.v1.InodeRequest
-	16,  // 109: pillarbox.osd.v1.OSD.GetXattr:input_type -> pillarbox.osd.v1.GetXattrRequest
-	7,   // 110: pillarbox.osd.v1.OSD.ListXattr:input_type -> pillarbox.osd.v1.InodeRequest
-	19,  // 111: pillarbox.osd.v1.OSD.Extents:input_type -> pillarbox.osd.v1.ExtentsRequest
-	7,   // 112: pillarbox.osd.v1.OSD.Prefetch:input_type -> pillarbox.osd.v1.InodeRequest
-	6,   // 113: pillarbox.osd.v1.OSD.Pending:input_type -> pillarbox.osd.v1.GroupRequest
-	25,  // 114: pillarbox.osd.v1.OSD.Orphans:input_type -> pillarbox.osd.v1.OrphansRequest
-	72,  // 115: pillarbox.osd.v1.OSD.Trash:input_type -> pillarbox.osd.v1.TrashRequest
-	26,  // 116: pillarbox.osd.v1.OSD.Freed:input_type -> pillarbox.osd.v1.FreedRequest
-	41,  // 117: pillarbox.osd.v1.OSD.Apply:input_type -> pillarbox.osd.v1.ApplyRequest
-	44,  // 118: pillarbox.osd.v1.OSD.ApplyMade:input_type -> pillarbox.osd.v1.ApplyMadeRequest
-	118, // 119: pillarbox.osd.v1.OSD.ColdFiles:input_type -> pillarbox.osd.v1.ColdFilesRequest
-	121, // 120: pillarbox.osd.v1.OSD.Relocate:input_type -> pillarbox.osd.v1.RelocateRequest
-	6,   // 121: pillarbox.osd.v1.OSD.Sync:input_type -> pillarbox.osd.v1.GroupRequest
-	30,  // 122: pillarbox.osd.v1.OSD.ReadChunk:input_type -> pillarbox.osd.v1.ReadChunkRequest
-	32,  // 123: pillarbox.osd.v1.OSD.PutChunk:input_type -> pillarbox.osd.v1.PutChunkRequest
-	32,  // 124: pillarbox.osd.v1.OSD.PutBlocks:input_type -> pillarbox.osd.v1.PutChunkRequest
-	33,  // 125: pillarbox.osd.v1.OSD.Space:input_type -> pillarbox.osd.v1.SpaceRequest
-	122, // 126: pillarbox.osd.v1.OSD.Activity:input_type -> pillarbox.osd.v1.ActivityRequest
-	35,  // 127: pillarbox.osd.v1.OSD.Usage:input_type -> pillarbox.osd.v1.UsageRequest
-	7,   // 128: pillarbox.osd.v1.OSD.Quotas:input_type -> pillarbox.osd.v1.InodeRequest
-	75,  // 129: pillarbox.osd.v1.OSD.Hold:input_type -> pillarbox.osd.v1.HoldRequest
-	76,  // 130: pillarbox.osd.v1.OSD.Resume:input_type -> pillarbox.osd.v1.ResumeRequest
-	78,  // 131: pillarbox.osd.v1.OSD.Forget:input_type -> pillarbox.osd.v1.ForgetRequest
-	79,  // 132: pillarbox.osd.v1.OSD.Release:input_type -> pillarbox.osd.v1.ReleaseRequest
-	80,  // 133: pillarbox.osd.v1.OSD.Acquire:input_type -> pillarbox.osd.v1.AcquireRequest
-	84,  // 134: pillarbox.osd.v1.OSD.Lock:input_type -> pillarbox.osd.v1.LockRequest
-	85,  // 135: pillarbox.osd.v1.OSD.Waits:input_type -> pillarbox.osd.v1.WaitsRequest
-	27,  // 136: pillarbox.osd.v1.OSD.Changes:input_type -> pillarbox.osd.v1.ChangesRequest
-	6,   // 137: pillarbox.osd.v1.OSD.State:input_type -> pillarbox.osd.v1.GroupRequest
-	91,  // 138: pillarbox.osd.v1.OSD.Watch:input_type -> pillarbox.osd.v1.FromWatcher
-	96,  // 139: pillarbox.osd.v1.Peer.HasChunks:input_type -> pillarbox.osd.v1.ChunkList
-	96,  // 140: pillarbox.osd.v1.Peer.HeldShards:input_type -> pillarbox.osd.v1.ChunkList
-	22,  // 141: pillarbox.osd.v1.Peer.FetchChunk:input_type -> pillarbox.osd.v1.ChunkID
-	96,  // 142: pillarbox.osd.v1.Peer.DropChunks:input_type -> pillarbox.osd.v1.ChunkList
-	97,  // 143: pillarbox.osd.v1.Peer.WantedChunks:input_type -> pillarbox.osd.v1.WantedChunksRequest
-	97,  // 144: pillarbox.osd.v1.Peer.Leftovers:input_type -> pillarbox.osd.v1.WantedChunksRequest
-	6,   // 145: pillarbox.osd.v1.Peer.Members:input_type -> pillarbox.osd.v1.GroupRequest
-	125, // 146: pillarbox.osd.v1.Peer.Claims:input_type -> pillarbox.osd.v1.ClaimsRequest
-	6,   // 147: pillarbox.osd.v1.Peer.PullGroup:input_type -> pillarbox.osd.v1.GroupRequest
-	109, // 148: pillarbox.osd.v1.Peer.Snapshot:input_type -> pillarbox.osd.v1.SnapshotRequest
-	102, // 149: pillarbox.osd.v1.Peer.Digest:input_type -> pillarbox.osd.v1.DigestRequest
-	105, // 150: pillarbox.osd.v1.Peer.Replace:input_type -> pillarbox.osd.v1.ReplaceRequest
-	6,   // 151: pillarbox.osd.v1.Peer.Advance:input_type -> pillarbox.osd.v1.GroupRequest
-	39,  // 152: pillarbox.osd.v1.Peer.TrashWeight:input_type -> pillarbox.osd.v1.TrashWeightRequest
-	115, // 153: pillarbox.osd.v1.Peer.Raft:input_type -> pillarbox.osd.v1.RaftBatch
-	109, // 154: pillarbox.osd.v1.Follower.Snapshot:input_type -> pillarbox.osd.v1.SnapshotRequest
-	0,   // 155: pillarbox.osd.v1.Admin.Scrub:input_type -> pillarbox.osd.v1.ScrubRequest
-	9,   // 156: pillarbox.osd.v1.OSD.Lookup:output_type -> pillarbox.osd.v1.DirEntry
-	10,  // 157: pillarbox.osd.v1.OSD.GetAttr:output_type -> pillarbox.osd.v1.Attr
-	12,  // 158: pillarbox.osd.v1.OSD.ReadDir:output_type -> pillarbox.osd.v1.ReadDirResponse
-	14,  // 159: pillarbox.osd.v1.OSD.ReadDirRange:output_type -> pillarbox.osd.v1.ReadDirRangeResponse
-	15,  // 160: pillarbox.osd.v1.OSD.Readlink:output_type -> pillarbox.osd.v1.ReadlinkResponse
-	17,  // 161: pillarbox.osd.v1.OSD.GetXattr:output_type -> pillarbox.osd.v1.GetXattrResponse
-	18,  // 162: pillarbox.osd.v1.OSD.ListXattr:output_type -> pillarbox.osd.v1.ListXattrResponse
-	20,  // 163: pillarbox.osd.v1.OSD.Extents:output_type -> pillarbox.osd.v1.ExtentsResponse
-	23,  // 164: pillarbox.osd.v1.OSD.Prefetch:output_type -> pillarbox.osd.v1.Bundle
-	24,  // 165: pillarbox.osd.v1.OSD.Pending:output_type -> pillarbox.osd.v1.PendingResponse
-	29,  // 166: pillarbox.osd.v1.OSD.Orphans:output_type -> pillarbox.osd.v1.OrphansResponse
-	74,  // 167: pillarbox.osd.v1.OSD.Trash:output_type -> pillarbox.osd.v1.TrashResponse
-	96,  // 168: pillarbox.osd.v1.OSD.Freed:output_type -> pillarbox.osd.v1.ChunkList
-	43,  // 169: pillarbox.osd.v1.OSD.Apply:output_type -> pillarbox.osd.v1.Result
-	46,  // 170: pillarbox.osd.v1.OSD.ApplyMade:output_type -> pillarbox.osd.v1.Outcomes
-	120, // 171: pillarbox.osd.v1.OSD.ColdFiles:output_type -> pillarbox.osd.v1.ColdFilesResponse
-	43,  // 172: pillarbox.osd.v1.OSD.Relocate:output_type -> pillarbox.osd.v1.Result
-	5,   // 173: pillarbox.osd.v1.OSD.Sync:output_type -> pillarbox.osd.v1.Done
-	31,  // 174: pillarbox.osd.v1.OSD.ReadChunk:output_type -> pillarbox.osd.v1.ReadChunkResponse
-	5,   // 175: pillarbox.osd.v1.OSD.PutChunk:output_type -> pillarbox.osd.v1.Done
-	5,   // 176: pillarbox.osd.v1.OSD.PutBlocks:output_type -> pillarbox.osd.v1.Done
-	34,  // 177: pillarbox.osd.v1.OSD.Space:output_type -> pillarbox.osd.v1.SpaceResponse
-	123, // 178: pillarbox.osd.v1.OSD.Activity:output_type -> pillarbox.osd.v1.ActivitySample
-	36,  // 179: pillarbox.osd.v1.OSD.Usage:output_type -> pillarbox.osd.v1.UsageResponse
-	37,  // 180: pillarbox.osd.v1.OSD.Quotas:output_type -> pillarbox.osd.v1.QuotasResponse
-	90,  // 181: pillarbox.osd.v1.OSD.Hold:output_type -> pillarbox.osd.v1.HoldResponse
-	77,  // 182: pillarbox.osd.v1.OSD.Resume:output_type -> pillarbox.osd.v1.ResumeResponse
-	5,   // 183: pillarbox.osd.v1.OSD.Forget:output_type -> pillarbox.osd.v1.Done
-	5,   // 184: pillarbox.osd.v1.OSD.Release:output_type -> pillarbox.osd.v1.Done
-	81,  // 185: pillarbox.osd.v1.OSD.Acquire:output_type -> pillarbox.osd.v1.Grant
-	89,  // 186: pillarbox.osd.v1.OSD.Lock:output_type -> pillarbox.osd.v1.LockAnswer
-	86,  // 187: pillarbox.osd.v1.OSD.Waits:output_type -> pillarbox.osd.v1.WaitsResponse
-	28,  // 188: pillarbox.osd.v1.OSD.Changes:output_type -> pillarbox.osd.v1.ChangesResponse
-	106, // 189: pillarbox.osd.v1.OSD.State:output_type -> pillarbox.osd.v1.GroupPieces
-	93,  // 190: pillarbox.osd.v1.OSD.Watch:output_type -> pillarbox.osd.v1.ToWatcher
-	99,  // 191: pillarbox.osd.v1.Peer.HasChunks:output_type -> pillarbox.osd.v1.Answers
-	98,  // 192: pillarbox.osd.v1.Peer.HeldShards:output_type -> pillarbox.osd.v1.Shards
-	100, // 193: pillarbox.osd.v1.Peer.FetchChunk:output_type -> pillarbox.osd.v1.FetchChunkResponse
-	5,   // 194: pillarbox.osd.v1.Peer.DropChunks:output_type -> pillarbox.osd.v1.Done
-	99,  // 195: pillarbox.osd.v1.Peer.WantedChunks:output_type -> pillarbox.osd.v1.Answers
-	99,  // 196: pillarbox.osd.v1.Peer.Leftovers:output_type -> pillarbox.osd.v1.Answers
-	101, // 197: pillarbox.osd.v1.Peer.Members:output_type -> pillarbox.osd.v1.MembersResponse
-	127, // 198: pillarbox.osd.v1.Peer.Claims:output_type -> pillarbox.osd.v1.ClaimList
-	106, // 199: pillarbox.osd.v1.Peer.PullGroup:output_type -> pillarbox.osd.v1.GroupPieces
-	111, // 200: pillarbox.osd.v1.Peer.Snapshot:output_type -> pillarbox.osd.v1.SnapshotResponse
-	103, // 201: pillarbox.osd.v1.Peer.Digest:output_type -> pillarbox.osd.v1.DigestResponse
-	5,   // 202: pillarbox.osd.v1.Peer.Replace:output_type -> pillarbox.osd.v1.Done
-	5,   // 203: pillarbox.osd.v1.Peer.Advance:output_type -> pillarbox.osd.v1.Done
-	40,  // 204: pillarbox.osd.v1.Peer.TrashWeight:output_type -> pillarbox.osd.v1.TrashWeightResponse
-	117, // 205: pillarbox.osd.v1.Peer.Raft:output_type -> pillarbox.osd.v1.Beat
-	111, // 206: pillarbox.osd.v1.Follower.Snapshot:output_type -> pillarbox.osd.v1.SnapshotResponse
-	1,   // 207: pillarbox.osd.v1.Admin.Scrub:output_type -> pillarbox.osd.v1.Scrubbed
-	156, // [156:208] is the sub-list for method output_type
-	104, // [104:156] is the sub-list for method input_type
-	104, // [104:104] is the sub-list for extension type_name
-	104, // [104:104] is the sub-list for extension extendee
-	0,   // [0:104] is the sub-list for field type_name
+	115, // 90: pillarbox.osd.v1.Beat.responses:type_name -> pillarbox.osd.v1.RaftBatch
+	21,  // 91: pillarbox.osd.v1.ColdFile.extents:type_name -> pillarbox.osd.v1.Extent
+	119, // 92: pillarbox.osd.v1.ColdFilesResponse.files:type_name -> pillarbox.osd.v1.ColdFile
+	42,  // 93: pillarbox.osd.v1.RelocateRequest.request:type_name -> pillarbox.osd.v1.Request
+	48,  // 94: pillarbox.osd.v1.RelocateRequest.change:type_name -> pillarbox.osd.v1.Change
+	124, // 95: pillarbox.osd.v1.ActivitySample.total:type_name -> pillarbox.osd.v1.ActivityCounts
+	132, // 96: pillarbox.osd.v1.ActivitySample.accounts:type_name -> pillarbox.osd.v1.ActivitySample.AccountsEntry
+	133, // 97: pillarbox.osd.v1.ActivitySample.clients:type_name -> pillarbox.osd.v1.ActivitySample.ClientsEntry
+	126, // 98: pillarbox.osd.v1.ClaimList.claims:type_name -> pillarbox.osd.v1.Claim
+	9,   // 99: pillarbox.osd.v1.Bundle.Dir.entries:type_name -> pillarbox.osd.v1.DirEntry
+	21,  // 100: pillarbox.osd.v1.Bundle.File.extents:type_name -> pillarbox.osd.v1.Extent
+	131, // 101: pillarbox.osd.v1.Bundle.File.bodies:type_name -> pillarbox.osd.v1.Bundle.Body
+	22,  // 102: pillarbox.osd.v1.Bundle.Body.id:type_name -> pillarbox.osd.v1.ChunkID
+	124, // 103: pillarbox.osd.v1.ActivitySample.AccountsEntry.value:type_name -> pillarbox.osd.v1.ActivityCounts
+	124, // 104: pillarbox.osd.v1.ActivitySample.ClientsEntry.value:type_name -> pillarbox.osd.v1.ActivityCounts
+	8,   // 105: pillarbox.osd.v1.OSD.Lookup:input_type -> pillarbox.osd.v1.LookupRequest
+	7,   // 106: pillarbox.osd.v1.OSD.GetAttr:input_type -> pillarbox.osd.v1.InodeRequest
+	11,  // 107: pillarbox.osd.v1.OSD.ReadDir:input_type -> pillarbox.osd.v1.ReadDirRequest
+	13,  // 108: pillarbox.osd.v1.OSD.ReadDirRange:input_type -> pillarbox.osd.v1.ReadDirRangeRequest
+	7,   // 109: pillarbox.osd.v1.OSD.Readlink:input_type -> pillarbox.osd.v1.InodeRequest
+	16,  // 110: pillarbox.osd.v1.OSD.GetXattr:input_type -> pillarbox.osd.v1.GetXattrRequest
+	7,   // 111: pillarbox.osd.v1.OSD.ListXattr:input_type -> pillarbox.osd.v1.InodeRequest
+	19,  // 112: pillarbox.osd.v1.OSD.Extents:input_type -> pillarbox.osd.v1.ExtentsRequest
+	7,   // 113: pillarbox.osd.v1.OSD.Prefetch:input_type -> pillarbox.osd.v1.InodeRequest
+	6,   // 114: pillarbox.osd.v1.OSD.Pending:input_type -> pillarbox.osd.v1.GroupRequest
+	25,  // 115: pillarbox.osd.v1.OSD.Orphans:input_type -> pillarbox.osd.v1.OrphansRequest
+	72,  // 116: pillarbox.osd.v1.OSD.Trash:input_type -> pillarbox.osd.v1.TrashRequest
+	26,  // 117: pillarbox.osd.v1.OSD.Freed:input_type -> pillarbox.osd.v1.FreedRequest
+	41,  // 118: pillarbox.osd.v1.OSD.Apply:input_type -> pillarbox.osd.v1.ApplyRequest
+	44,  // 119: pillarbox.osd.v1.OSD.ApplyMade:input_type -> pillarbox.osd.v1.ApplyMadeRequest
+	118, // 120: pillarbox.osd.v1.OSD.ColdFiles:input_type -> pillarbox.osd.v1.ColdFilesRequest
+	121, // 121: pillarbox.osd.v1.OSD.Relocate:input_type -> pillarbox.osd.v1.RelocateRequest
+	6,   // 122: pillarbox.osd.v1.OSD.Sync:input_type -> pillarbox.osd.v1.GroupRequest
+	30,  // 123: pillarbox.osd.v1.OSD.ReadChunk:input_type -> pillarbox.osd.v1.ReadChunkRequest
+	32,  // 124: pillarbox.osd.v1.OSD.PutChunk:input_type -> pillarbox.osd.v1.PutChunkRequest
+	32,  // 125: pillarbox.osd.v1.OSD.PutBlocks:input_type -> pillarbox.osd.v1.PutChunkRequest
+	33,  // 126: pillarbox.osd.v1.OSD.Space:input_type -> pillarbox.osd.v1.SpaceRequest
+	122, // 127: pillarbox.osd.v1.OSD.Activity:input_type -> pillarbox.osd.v1.ActivityRequest
+	35,  // 128: pillarbox.osd.v1.OSD.Usage:input_type -> pillarbox.osd.v1.UsageRequest
+	7,   // 129: pillarbox.osd.v1.OSD.Quotas:input_type -> pillarbox.osd.v1.InodeRequest
+	75,  // 130: pillarbox.osd.v1.OSD.Hold:input_type -> pillarbox.osd.v1.HoldRequest
+	76,  // 131: pillarbox.osd.v1.OSD.Resume:input_type -> pillarbox.osd.v1.ResumeRequest
+	78,  // 132: pillarbox.osd.v1.OSD.Forget:input_type -> pillarbox.osd.v1.ForgetRequest
+	79,  // 133: pillarbox.osd.v1.OSD.Release:input_type -> pillarbox.osd.v1.ReleaseRequest
+	80,  // 134: pillarbox.osd.v1.OSD.Acquire:input_type -> pillarbox.osd.v1.AcquireRequest
+	84,  // 135: pillarbox.osd.v1.OSD.Lock:input_type -> pillarbox.osd.v1.LockRequest
+	85,  // 136: pillarbox.osd.v1.OSD.Waits:input_type -> pillarbox.osd.v1.WaitsRequest
+	27,  // 137: pillarbox.osd.v1.OSD.Changes:input_type -> pillarbox.osd.v1.ChangesRequest
+	6,   // 138: pillarbox.osd.v1.OSD.State:input_type -> pillarbox.osd.v1.GroupRequest
+	91,  // 139: pillarbox.osd.v1.OSD.Watch:input_type -> pillarbox.osd.v1.FromWatcher
+	96,  // 140: pillarbox.osd.v1.Peer.HasChunks:input_type -> pillarbox.osd.v1.ChunkList
+	96,  // 141: pillarbox.osd.v1.Peer.HeldShards:input_type -> pillarbox.osd.v1.ChunkList
+	22,  // 142: pillarbox.osd.v1.Peer.FetchChunk:input_type -> pillarbox.osd.v1.ChunkID
+	96,  // 143: pillarbox.osd.v1.Peer.DropChunks:input_type -> pillarbox.osd.v1.ChunkList
+	97,  // 144: pillarbox.osd.v1.Peer.WantedChunks:input_type -> pillarbox.osd.v1.WantedChunksRequest
+	97,  // 145: pillarbox.osd.v1.Peer.Leftovers:input_type -> pillarbox.osd.v1.WantedChunksRequest
+	6,   // 146: pillarbox.osd.v1.Peer.Members:input_type -> pillarbox.osd.v1.GroupRequest
+	125, // 147: pillarbox.osd.v1.Peer.Claims:input_type -> pillarbox.osd.v1.ClaimsRequest
+	6,   // 148: pillarbox.osd.v1.Peer.PullGroup:input_type -> pillarbox.osd.v1.GroupRequest
+	109, // 149: pillarbox.osd.v1.Peer.Snapshot:input_type -> pillarbox.osd.v1.SnapshotRequest
+	102, // 150: pillarbox.osd.v1.Peer.Digest:input_type -> pillarbox.osd.v1.DigestRequest
+	105, // 151: pillarbox.osd.v1.Peer.Replace:input_type -> pillarbox.osd.v1.ReplaceRequest
+	6,   // 152: pillarbox.osd.v1.Peer.Advance:input_type -> pillarbox.osd.v1.GroupRequest
+	39,  // 153: pillarbox.osd.v1.Peer.TrashWeight:input_type -> pillarbox.osd.v1.TrashWeightRequest
+	115, // 154: pillarbox.osd.v1.Peer.Raft:input_type -> pillarbox.osd.v1.RaftBatch
+	109, // 155: pillarbox.osd.v1.Follower.Snapshot:input_type -> pillarbox.osd.v1.SnapshotRequest
+	0,   // 156: pillarbox.osd.v1.Admin.Scrub:input_type -> pillarbox.osd.v1.ScrubRequest
+	9,   // 157: pillarbox.osd.v1.OSD.Lookup:output_type -> pillarbox.osd.v1.DirEntry
+	10,  // 158: pillarbox.osd.v1.OSD.GetAttr:output_type -> pillarbox.osd.v1.Attr
+	12,  // 159: pillarbox.osd.v1.OSD.ReadDir:output_type -> pillarbox.osd.v1.ReadDirResponse
+	14,  // 160: pillarbox.osd.v1.OSD.ReadDirRange:output_type -> pillarbox.osd.v1.ReadDirRangeResponse
+	15,  // 161: pillarbox.osd.v1.OSD.Readlink:output_type -> pillarbox.osd.v1.ReadlinkResponse
+	17,  // 162: pillarbox.osd.v1.OSD.GetXattr:output_type -> pillarbox.osd.v1.GetXattrResponse
+	18,  // 163: pillarbox.osd.v1.OSD.ListXattr:output_type -> pillarbox.osd.v1.ListXattrResponse
+	20,  // 164: pillarbox.osd.v1.OSD.Extents:output_type -> pillarbox.osd.v1.ExtentsResponse
+	23,  // 165: pillarbox.osd.v1.OSD.Prefetch:output_type -> pillarbox.osd.v1.Bundle
+	24,  // 166: pillarbox.osd.v1.OSD.Pending:output_type -> pillarbox.osd.v1.PendingResponse
+	29,  // 167: pillarbox.osd.v1.OSD.Orphans:output_type -> pillarbox.osd.v1.OrphansResponse
+	74,  // 168: pillarbox.osd.v1.OSD.Trash:output_type -> pillarbox.osd.v1.TrashResponse
+	96,  // 169: pillarbox.osd.v1.OSD.Freed:output_type -> pillarbox.osd.v1.ChunkList
+	43,  // 170: pillarbox.osd.v1.OSD.Apply:output_type -> pillarbox.osd.v1.Result
+	46,  // 171: pillarbox.osd.v1.OSD.ApplyMade:output_type -> pillarbox.osd.v1.Outcomes
+	120, // 172: pillarbox.osd.v1.OSD.ColdFiles:output_type -> pillarbox.osd.v1.ColdFilesResponse
+	43,  // 173: pillarbox.osd.v1.OSD.Relocate:output_type -> pillarbox.osd.v1.Result
+	5,   // 174: pillarbox.osd.v1.OSD.Sync:output_type -> pillarbox.osd.v1.Done
+	31,  // 175: pillarbox.osd.v1.OSD.ReadChunk:output_type -> pillarbox.osd.v1.ReadChunkResponse
+	5,   // 176: pillarbox.osd.v1.OSD.PutChunk:output_type -> pillarbox.osd.v1.Done
+	5,   // 177: pillarbox.osd.v1.OSD.PutBlocks:output_type -> pillarbox.osd.v1.Done
+	34,  // 178: pillarbox.osd.v1.OSD.Space:output_type -> pillarbox.osd.v1.SpaceResponse
+	123, // 179: pillarbox.osd.v1.OSD.Activity:output_type -> pillarbox.osd.v1.ActivitySample
+	36,  // 180: pillarbox.osd.v1.OSD.Usage:output_type -> pillarbox.osd.v1.UsageResponse
+	37,  // 181: pillarbox.osd.v1.OSD.Quotas:output_type -> pillarbox.osd.v1.QuotasResponse
+	90,  // 182: pillarbox.osd.v1.OSD.Hold:output_type -> pillarbox.osd.v1.HoldResponse
+	77,  // 183: pillarbox.osd.v1.OSD.Resume:output_type -> pillarbox.osd.v1.ResumeResponse
+	5,   // 184: pillarbox.osd.v1.OSD.Forget:output_type -> pillarbox.osd.v1.Done
+	5,   // 185: pillarbox.osd.v1.OSD.Release:output_type -> pillarbox.osd.v1.Done
+	81,  // 186: pillarbox.osd.v1.OSD.Acquire:output_type -> pillarbox.osd.v1.Grant
+	89,  // 187: pillarbox.osd.v1.OSD.Lock:output_type -> pillarbox.osd.v1.LockAnswer
+	86,  // 188: pillarbox.osd.v1.OSD.Waits:output_type -> pillarbox.osd.v1.WaitsResponse
+	28,  // 189: pillarbox.osd.v1.OSD.Changes:output_type -> pillarbox.osd.v1.ChangesResponse
+	106, // 190: pillarbox.osd.v1.OSD.State:output_type -> pillarbox.osd.v1.GroupPieces
+	93,  // 191: pillarbox.osd.v1.OSD.Watch:output_type -> pillarbox.osd.v1.ToWatcher
+	99,  // 192: pillarbox.osd.v1.Peer.HasChunks:output_type -> pillarbox.osd.v1.Answers
+	98,  // 193: pillarbox.osd.v1.Peer.HeldShards:output_type -> pillarbox.osd.v1.Shards
+	100, // 194: pillarbox.osd.v1.Peer.FetchChunk:output_type -> pillarbox.osd.v1.FetchChunkResponse
+	5,   // 195: pillarbox.osd.v1.Peer.DropChunks:output_type -> pillarbox.osd.v1.Done
+	99,  // 196: pillarbox.osd.v1.Peer.WantedChunks:output_type -> pillarbox.osd.v1.Answers
+	99,  // 197: pillarbox.osd.v1.Peer.Leftovers:output_type -> pillarbox.osd.v1.Answers
+	101, // 198: pillarbox.osd.v1.Peer.Members:output_type -> pillarbox.osd.v1.MembersResponse
+	127, // 199: pillarbox.osd.v1.Peer.Claims:output_type -> pillarbox.osd.v1.ClaimList
+	106, // 200: pillarbox.osd.v1.Peer.PullGroup:output_type -> pillarbox.osd.v1.GroupPieces
+	111, // 201: pillarbox.osd.v1.Peer.Snapshot:output_type -> pillarbox.osd.v1.SnapshotResponse
+	103, // 202: pillarbox.osd.v1.Peer.Digest:output_type -> pillarbox.osd.v1.DigestResponse
+	5,   // 203: pillarbox.osd.v1.Peer.Replace:output_type -> pillarbox.osd.v1.Done
+	5,   // 204: pillarbox.osd.v1.Peer.Advance:output_type -> pillarbox.osd.v1.Done
+	40,  // 205: pillarbox.osd.v1.Peer.TrashWeight:output_type -> pillarbox.osd.v1.TrashWeightResponse
+	117, // 206: pillarbox.osd.v1.Peer.Raft:output_type -> pillarbox.osd.v1.Beat
+	111, // 207: pillarbox.osd.v1.Follower.Snapshot:output_type -> pillarbox.osd.v1.SnapshotResponse
+	1,   // 208: pillarbox.osd.v1.Admin.Scrub:output_type -> pillarbox.osd.v1.Scrubbed
+	157, // [157:209] is the sub-list for method output_type
+	105, // [105:157] is the sub-list for method input_type
+	105, // [105:105] is the sub-list for extension type_name
+	105, // [105:105] is the sub-list for extension extendee
+	0,   // [0:105] is the sub-list for field type_name
 }
 
 func init() { file_osd_osdrpc_osdv1_osd_proto_init() }

@@ -1,4 +1,4 @@
-package latency
+package detector
 
 import (
 	"context"
@@ -33,11 +33,10 @@ type window struct {
 	samples []sample
 }
 
-func (w *window) add(began time.Time) {
+func (w *window) add(took time.Duration) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	now := time.Now()
-	w.samples = append(w.samples, sample{now, now.Sub(began)})
+	w.samples = append(w.samples, sample{time.Now(), took})
 	w.samples = w.samples[max(0, len(w.samples)-windowSize):]
 }
 
@@ -75,10 +74,10 @@ func (w *window) measure(ctx context.Context, probe func(context.Context) error)
 	for {
 		select {
 		case <-overdue.C:
-			w.add(began)
+			w.add(time.Since(began))
 		case err := <-done:
 			if err == nil {
-				w.add(began)
+				w.add(time.Since(began))
 			}
 			return
 		}

@@ -1,4 +1,4 @@
-package latency
+package detector
 
 import (
 	"context"
