@@ -17,7 +17,7 @@ import (
 
 const (
 	// round is longer than Raft's heartbeat interval, so a follower needs no extra heartbeat.
-	round     = 500 * time.Millisecond
+	round     = 600 * time.Millisecond
 	diskPause = time.Second
 )
 

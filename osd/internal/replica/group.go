@@ -214,7 +214,7 @@ func (g *Group) replayRecord(lsn wal.LSN, r wal.Record) error {
 // message from its leader. Set.PeerLost reports a killed leader at once.
 const (
 	electionTicks  = 20
-	heartbeatTicks = 4
+	heartbeatTicks = 5
 )
 
 // start creates the Raft node. A sole voter starts an election at once.
