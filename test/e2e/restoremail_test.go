@@ -81,7 +81,12 @@ func (s backedUpSite) restoresFolder(t *testing.T, l mailLayout) {
 	ok(t, "STORE", storeFlags(c, all(), imap.StoreFlagsAdd, imap.FlagAnswered))
 	ok(t, "STORE", storeFlags(c, imap.SeqSetNum(1, 2, 3, 4), imap.StoreFlagsAdd, imap.FlagDeleted))
 	ok(t, "EXPUNGE", c.Expunge().Close())
-	s.restore(t, "invoice 3\nwould restore 4 messages; already present: 6", conf, "--dry-run", path)
+	plan := harness.Run(t, s.command("restore", conf, "--dry-run", path)...)
+	for _, want := range []string{"invoice 0", "invoice 1", "invoice 2", "invoice 3", "would restore 4 messages; already present: 6"} {
+		if !strings.Contains(plan, want) {
+			t.Errorf("the dry run lacks %q:\n%s", want, plan)
+		}
+	}
 	s.restore(t, "restored 0 messages", conf, filepath.Join(u.home, l.folders, "INBOX"))
 	s.restore(t, "restored 4 messages; already present: 6", conf, path)
 	harness.Eventually(t, "an open session shows four new messages", func() bool {
