@@ -87,7 +87,8 @@ func requestPreflight(ctx context.Context, monitor string, t pki.Token, addrs []
 		return nil, err
 	}
 	defer func() { _ = conn.Close() }() // the response has arrived
-	ctx, cancel := joinContext(ctx, conn)
+	attempt, cancel := joinContext(ctx, conn)
 	defer cancel()
-	return monv1.NewPreflightClient(conn).Check(ctx, &monv1.PreflightRequest{Secret: t.Secret, Addrs: addrs})
+	defer context.AfterFunc(ctx, cancel)() // the check changes nothing, so it needs no joinGrace
+	return monv1.NewPreflightClient(conn).Check(attempt, &monv1.PreflightRequest{Secret: t.Secret, Addrs: addrs})
 }
