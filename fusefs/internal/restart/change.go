@@ -7,6 +7,7 @@ import (
 
 	"github.com/hanwen/go-fuse/v2/fuse"
 
+	"pillarbox/internal/core/wait"
 	"pillarbox/objstore"
 )
 
@@ -156,7 +157,7 @@ func (t *Table) detachWhenSlow(thread uint32, c *call) bool {
 func (t *Table) detach(thread uint32, c *call, in Syscall) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if isClosed(c.done) || !t.mayRestart(thread) {
+	if wait.Closed(c.done) || !t.mayRestart(thread) {
 		return false
 	}
 	if c.record = t.journal.add(thread, c.Names[0]); c.record == nil {
@@ -249,13 +250,4 @@ func (t *Table) Before(thread uint32, name Name) (a objstore.Attr, st fuse.Statu
 		return a, c.result.Status, true
 	}
 	return c.before[i], fuse.OK, true
-}
-
-func isClosed(c <-chan struct{}) bool {
-	select {
-	case <-c:
-		return true
-	default:
-		return false
-	}
 }

@@ -4,6 +4,8 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"pillarbox/internal/core/wait"
 )
 
 // Gates keeps renames from queueing for a directory that a slow request has locked.
@@ -70,7 +72,7 @@ func (g *Gates) Pass(thread uint32, dir uint64) {
 		return
 	}
 	kind := g.cfg.Syscall(thread).Kind
-	for kind == Running && slices.ContainsFunc(holders, func(h *holder) bool { return !isClosed(h.done) }) {
+	for kind == Running && slices.ContainsFunc(holders, func(h *holder) bool { return !wait.Closed(h.done) }) {
 		time.Sleep(blockPoll)
 		kind = g.cfg.Syscall(thread).Kind
 	}
