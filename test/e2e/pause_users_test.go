@@ -32,18 +32,23 @@ type mailboxLedger struct {
 // newLedgers creates mailboxes with one message each. Half of them get mail for the data pool.
 func newLedgers(t *testing.T, s *site, d *dovecot) (boxes []*mailboxLedger) {
 	for i := range 8 {
-		name, size, lines := fmt.Sprint("user", i), "small", 100
-		if i%2 == 1 {
-			size, lines = "large", 5000
-		}
+		name := fmt.Sprint("user", i)
 		s.account(t, "example.org", name, vmailID)
-		box := &mailboxLedger{user: name + "@example.org", size: size, body: strings.Repeat("a line of the body\r\n", lines)}
-		u := &mailUser{server: d, box: box, command: "LMTP"}
-		ok(t, "the first delivery", u.try())
-		u.disconnect()
-		boxes = append(boxes, box)
+		boxes = append(boxes, newMailboxLedger(t, d, name+"@example.org", i%2 == 1))
 	}
 	return boxes
+}
+
+func newMailboxLedger(t *testing.T, d *dovecot, user string, large bool) *mailboxLedger {
+	size, lines := "small", 100
+	if large {
+		size, lines = "large", 5000
+	}
+	box := &mailboxLedger{user: user, size: size, body: strings.Repeat("a line of the body\r\n", lines)}
+	u := &mailUser{server: d, box: box, command: "LMTP"}
+	ok(t, "the first delivery", u.try())
+	u.disconnect()
+	return box
 }
 
 func (l *mailboxLedger) message(n int64) []byte {
