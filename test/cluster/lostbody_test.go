@@ -129,7 +129,7 @@ func TestRescueOfLostBodiesLogsNoError(t *testing.T) {
 		awaitMount(d, point)
 	}
 	r.stop(d)
-	for _, want := range []string{"1 other file saved, 0 failed", "0 messages delivered, 0 other files saved, 0 failed"} {
+	for _, want := range []string{"repaired: " + rottenFile + "\n", "0 messages delivered, 0 other files saved, 0 failed"} {
 		out, err := exec.Command(r.bin, r.with("rescue", "--data", r.path("node"), r.path("source"))...).CombinedOutput()
 		if err != nil || !strings.Contains(string(out), want) || harness.LogsProblem(string(out)) {
 			t.Errorf("%v; want %q and no error:\n%s", err, want, out)

@@ -24,14 +24,15 @@ type account struct {
 	nodes    []*node        // top and all below it, by inode number
 	earlier  []replica      // of the same account, from other sources
 
-	target   *node                      // its place in the new primary, once needed
-	past     commonPast                 // with the new primary, if the stores have diverged
-	shared   bool                       // its volume ID means this account in the new primary
-	removed  bool                       // its name may belong to another person, so target has a new one
-	prepared bool                       // see prepareTarget
-	messages map[string][]objstore.Attr // that target and its trash have, by uniqueName
+	target   *node              // its place in the new primary, once needed
+	past     commonPast         // with the new primary, if the stores have diverged
+	shared   bool               // its volume ID means this account in the new primary
+	removed  bool               // its name may belong to another person, so target has a new one
+	prepared bool               // see prepareTarget
+	messages map[string][]*node // that target and its trash have, by uniqueName
 
 	unsaved  []*node          // files that cannot be merged
+	damaged  map[*node]bool   // those of unsaved that the target has, but cannot read
 	settled  map[version]bool // false after a failure
 	failures []failure
 }
@@ -71,7 +72,7 @@ func (n *node) isFile() bool {
 }
 
 func (r *rescuer) newAccount(top *node, deleted bool) *account {
-	a := &account{rescuer: r, top: top, deleted: deleted, shared: !r.opt.Diverged || top.parent == nil, settled: map[version]bool{}}
+	a := &account{rescuer: r, top: top, deleted: deleted, shared: !r.opt.Diverged || top.parent == nil, damaged: map[*node]bool{}, settled: map[version]bool{}}
 	if top.parent != nil {
 		a.holds = r.from.holdsOn(top.attr.Ino, cmp.Or(top.parent.attr.Ino, top.attr.Parent), r.from.ancestorsOfNode(top.parent))
 	}
@@ -193,7 +194,7 @@ func (a *account) rescue(ctx context.Context, n *node) error {
 		a.note(&a.report.Deleted, a.moved(n, a.target).path())
 		return nil
 	case !isMessage || a.removed || len(a.messages[uniqueName(n.name)]) > 0:
-		a.unsaved = append(a.unsaved, n)
+		a.unsaved, a.damaged[n] = append(a.unsaved, n), damaged && same.Nlink > 0
 		return nil
 	}
 	dst := a.moved(n, a.target)
@@ -248,26 +249,31 @@ func (a *account) place(ctx context.Context, src, dst *node, list *[]string) err
 }
 
 // hasMessage reports whether the target or its trash has a readable copy of a message.
-func (a *account) hasMessage(ctx context.Context, n *node) (_ bool, err error) {
+// It first replaces the damaged copies in the target's folders.
+func (a *account) hasMessage(ctx context.Context, n *node) (has bool, err error) {
 	if err = a.locate(ctx); err == nil && a.messages == nil {
 		a.messages, err = a.listMessages(ctx, a.target)
 	}
 	for _, namesake := range a.messages[uniqueName(n.name)] {
-		if isTwin(namesake, n.attr) {
-			if damaged, err := a.damagedTwin(ctx, &namesake); !damaged {
-				return err == nil, err
-			}
+		if !isTwin(namesake.attr, n.attr) {
+			continue
 		}
+		damaged, err := a.damagedTwin(ctx, &namesake.attr)
+		if damaged && namesake.parent != nil {
+			damaged, err = false, a.replaceMessage(ctx, n, namesake)
+		}
+		if err != nil {
+			return false, err
+		}
+		has = has || !damaged
 	}
-	return false, err
+	return has, err
 }
 
-// listMessages returns the messages of an account in the new primary and of its trash, by uniqueName.
-func (r *rescuer) listMessages(ctx context.Context, account *node) (map[string][]objstore.Attr, error) {
-	messages := map[string][]objstore.Attr{}
-	add := func(name string, attr objstore.Attr) {
-		messages[uniqueName(name)] = append(messages[uniqueName(name)], attr)
-	}
+// listMessages returns the messages of an account in the new primary, by uniqueName. Those in its trash have no parent.
+func (r *rescuer) listMessages(ctx context.Context, account *node) (map[string][]*node, error) {
+	messages := map[string][]*node{}
+	add := func(n *node) { messages[uniqueName(n.name)] = append(messages[uniqueName(n.name)], n) }
 	top, err := r.resolve(ctx, account, false)
 	if objstore.Gone(err) {
 		return messages, nil
@@ -275,12 +281,12 @@ func (r *rescuer) listMessages(ctx context.Context, account *node) (map[string][
 	if err != nil {
 		return nil, err
 	}
-	for n, err := range walk(ctx, r.to, &node{attr: objstore.Attr{Ino: top}}) {
+	for n, err := range walk(ctx, r.to, account.parent.child(account.name, objstore.Attr{Ino: top})) {
 		if err != nil {
 			return nil, err
 		}
 		if n.isMessage() {
-			add(n.name, n.attr)
+			add(n)
 		}
 	}
 	trash, err := r.to.trash(ctx, top.Volume())
@@ -288,7 +294,7 @@ func (r *rescuer) listMessages(ctx context.Context, account *node) (map[string][
 		return nil, err
 	}
 	for _, e := range trash {
-		add(e.Name, e.Attr)
+		add(&node{name: e.Name, attr: e.Attr})
 	}
 	return messages, nil
 }

@@ -16,7 +16,7 @@ type Report struct {
 	Failed    []string `json:"failed"` // each with its cause
 	Locked    int      `json:"locked"` // those of Failed that a locked hold protects
 
-	Repaired []string  `json:"repaired,omitempty"` // files that got a large body back
+	Repaired []string  `json:"repaired,omitempty"` // files that are readable again
 	Deleted  []string  `json:"deleted,omitempty"`  // skipped messages that a newer state has deleted
 	Created  []string  `json:"created,omitempty"`  // accounts, under their own names
 	Separate []string  `json:"separate,omitempty"` // accounts for mail whose owner is not certain

@@ -52,6 +52,11 @@ func (a *account) saveFiles(ctx context.Context) error {
 		a.settle(n, err)
 		complete = complete && err == nil
 	}
+	for _, n := range set.files {
+		if a.damaged[n] && a.settled[n.version()] { // a mail server may be writing to it
+			a.fail(a.moved(n, a.target).path(), fmt.Errorf("it is damaged in the store; stop the user's sessions and deliveries, and replace it with a copy of %q", a.moved(n, dir).path()), false)
+		}
+	}
 	for box, format := range changed {
 		a.noteImport(Mailbox{format, a.moved(box, dir).path()})
 	}
