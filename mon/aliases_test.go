@@ -81,6 +81,8 @@ var (
 		Failure        string
 		Quorums        []objstore.Quorum
 		Absent         []byte
+		Closed         int
+		ClosedUnknown  int
 		MapFormat      int
 		Run            string
 		Revocation     bool

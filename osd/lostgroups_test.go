@@ -43,3 +43,32 @@ func TestLostGroupIsReplacedWithoutItsOldReplica(t *testing.T) {
 		t.Errorf("start with a replica of the lost group: %v, want NotPermitted", err)
 	}
 }
+
+func TestClosedAccountsAreCounted(t *testing.T) {
+	t.Parallel()
+	f := newFabric(t, 1)
+	f.makeVolumes(0, 1)
+	change := func(c objstore.Change) {
+		if _, err := f.apply(objstore.Request{}, c); err != nil {
+			t.Fatal(err)
+		}
+	}
+	await := func(what string, want int) {
+		harness.Eventually(t, what, func() bool {
+			accounts, unchecked := f.all()[0].ClosedAccounts()
+			return accounts == want && unchecked == 0
+		})
+	}
+	for _, vol := range []objstore.VolumeID{2, 3} {
+		change(objstore.InitVolume{Vol: vol, Parent: objstore.VolumeRoot(0), Mode: lostgroup.ClosedMode})
+	}
+	f.setMap(func(m *objstore.Map) { m.LostGroups = []objstore.LostGroup{{Stride: 1, Count: 1}} })
+	if accounts, unchecked := f.all()[0].ClosedAccounts(); accounts+unchecked == 0 {
+		t.Error("the OSD reports no closed account before it has looked")
+	}
+	await("two accounts wait", 2)
+	change(objstore.SetAttr{Ino: objstore.VolumeRoot(2), Set: objstore.SetMode, Mode: 0o700})
+	await("one is restored", 1)
+	change(objstore.SealVolume{Vol: 3})
+	await("the other is removed", 0)
+}

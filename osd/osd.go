@@ -153,6 +153,7 @@ type OSD struct {
 	orphans  *recovery.Collector
 	recovery *recovery.Recoverer
 	scrubber *scrub.Scrubber
+	lost     *closedAccounts
 	domains  *domains.Cache
 	clock    *wallclock.Clock
 	meter    *activity.Meter
@@ -216,6 +217,7 @@ func assemble(opt Options) *OSD {
 
 	clock, alone := clockwork.NewRealClock(), !o.topology.distributed()
 	o.domains = domains.New(o.loadDomain)
+	o.lost = &closedAccounts{o: o}
 	o.scrubber = scrub.New(scrubStore{o}, opt.Dir, clock, o.log)
 	o.reaper = reap.New(reapStore{o}, reap.Options{ID: opt.ID, SingleNode: alone, Linger: hook.Limits().Linger, Clock: clock, Log: o.log})
 	o.clock = openClock(opt.Dir, o.log)
@@ -280,7 +282,7 @@ func (o *OSD) start(ctx context.Context, removing []engine.Span) error {
 				close(o.settled)
 				o.reaper.Run(ctx)
 			}
-		}, o.scrubber.RunSchedule, o.scrubber.RunRepairs)
+		}, o.scrubber.RunSchedule, o.scrubber.RunRepairs, o.lost.run)
 	} else {
 		close(o.settled)
 	}

@@ -109,6 +109,7 @@ func Report(ctx context.Context, o *osd.OSD) mon.Report {
 		r.SkippedAt[pg] = cmp.Or(last.Started, last.Ended).Unix()
 	}
 	r.Absent = o.AbsentGroups() // after Stats, so that it is no older than Epoch
+	r.Closed, r.ClosedUnknown = o.ClosedAccounts()
 	r.HighVolume, r.HighInode = o.HighIDs()
 	r.ScrubOverdue, r.Version = p.Overdue(time.Now()), version.String()
 	r.TierStalled = o.TierStalled(st)

@@ -142,10 +142,14 @@ func TestGiveUpLostGroups(t *testing.T) {
 	if out := touchAsMailUser(t, point, held+"/new"); !strings.Contains(out, "temporarily unavailable") {
 		t.Errorf("a delivery before the restore: %q, want EAGAIN", out)
 	}
+	c.awaitHealthDetail("ACCOUNTS_LOST", "2 lost accounts await a restore")
 	backUp("after")
 	inPlace := &restoreTest{cluster: c, keys: []string{"--key-file", keys}}
 	inPlace.wantWarning(false, "separate account", "restore", "--from", c.path("before"), "--account", held, "--to", point+held)
 	succeeds(t, os.Remove(point+removed))
+	harness.Eventually(t, "no account waits", func() bool {
+		return !strings.Contains(c.printed("health", "--conf", c.admin)(), "ACCOUNTS_LOST")
+	})
 	if out := touchAsMailUser(t, point, held+"/new"); out != "" {
 		t.Errorf("a delivery after the restore: %s", out)
 	}

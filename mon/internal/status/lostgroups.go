@@ -92,3 +92,24 @@ func (st *Status) checkLostGroups(cm *objstore.Map, lastingOutage bool) {
 		st.Add(HealthCheck{"PG_LOST", HealthErr, plural.Count(len(lost), "placement group has", "placement groups have") + " lost all replicas", detail})
 	}
 }
+
+// checkClosedAccounts raises ACCOUNTS_LOST until each account of a replaced group is restored or removed.
+func (st *Status) checkClosedAccounts() {
+	closed, unknown := 0, 0
+	for _, o := range st.OSDs {
+		if works(o) {
+			closed, unknown = closed+o.Report.Closed, unknown+o.Report.ClosedUnknown
+		}
+	}
+	check := HealthCheck{"ACCOUNTS_LOST", HealthWarn, "lost accounts may await a restore", nil}
+	if closed > 0 {
+		check.Severity, check.Summary = HealthErr, plural.Count(closed, "lost account awaits", "lost accounts await")+" a restore"
+		check.Detail = []string{"'pillarbox pg give-up' has emptied " + plural.Count(closed, "account", "accounts") + ", whose mail is deferred"}
+	}
+	if unknown > 0 {
+		check.Detail = append(check.Detail, "the OSDs have yet to check the accounts of "+plural.Count(unknown, "replaced placement group", "replaced placement groups"))
+	}
+	if len(check.Detail) > 0 {
+		st.Add(check)
+	}
+}

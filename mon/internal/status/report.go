@@ -33,6 +33,11 @@ type Report struct {
 
 	Absent []byte `json:"absent_groups,omitempty"` // a bitmap of the metadata groups of which it has no replica
 
+	// Of the groups that it leads and that were given up: the accounts that await their restore,
+	// and the groups that it has yet to check for them.
+	Closed        int `json:"closed_accounts,omitempty"`
+	ClosedUnknown int `json:"closed_unknown_groups,omitempty"`
+
 	MapFormat int    `json:"map_format,omitempty"` // the newest that it reads; 0 from the first release
 	Run       string `json:"run,omitempty"`        // OSDInfo.Run of the process that reports
 

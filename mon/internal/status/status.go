@@ -171,6 +171,7 @@ func CheckOSDs(st *Status, cm *objstore.Map, outage time.Duration, balancing boo
 	st.checkDamage()
 	st.checkTrash()
 	st.checkIDs()
+	st.checkClosedAccounts()
 	st.checkLostGroups(cm, availability == HealthErr)
 	Note(st, "PG_INCONSISTENT", HealthErr, plural.Word(len(differ), "%d placement group with replicas that differ", "%d placement groups with replicas that differ"), differ)
 	Note(st, "PG_AVAILABILITY", availability, plural.Word(len(unknown), "volume availability is reduced or unknown (%d reason)", "volume availability is reduced or unknown (%d reasons)"), unknown)
