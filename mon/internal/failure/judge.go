@@ -79,6 +79,9 @@ func (j *Judge) absent(cm *objstore.Map, reports map[int]status.Report, overdue 
 		}
 	}
 	for _, o := range cm.OSDs {
+		if !o.Up {
+			delete(j.missing, o.ID) // its next run has missed nothing yet
+		}
 		switch _, ok := reports[o.ID]; {
 		case ok && o.HeldDown == "" || o.Addr == "":
 			delete(j.missing, o.ID)
