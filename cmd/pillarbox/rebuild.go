@@ -31,7 +31,7 @@ func rebuildCommand() *cli.Command {
 			&cli.StringFlag{Name: "from", Usage: "pool configuration `FILE`, as passed to --pool, or the location of backups"},
 			&cli.StringFlag{Name: "key-file", Usage: "`FILE` with the master keys"},
 			&cli.StringFlag{Name: "backup", Usage: "with shipped data: take missing bodies from the backups in `LOCATION`"},
-			&cli.StringFlag{Name: "at", Usage: "restore the state at `TIME`, such as \"2026-03-01 14:30\" (local time) or 90m (ago); from backups, the latest that is not after it"},
+			&cli.StringFlag{Name: "at", Usage: "restore the state at `TIME`, such as \"2026-03-01 14:30\" (local time) or 90min (ago); from backups, the latest that is not after it"},
 			&cli.StringFlag{Name: "data", Usage: "data `DIR` to create"},
 			&cli.StringFlag{Name: "conf", Usage: "restore into the new, empty cluster whose admin credentials are in `DIR` (instead of --data)"},
 			mapPoolFlag(),
