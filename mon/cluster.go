@@ -24,7 +24,7 @@ const (
 	prefixBeat = "pillarbox/beat/"
 
 	// settleTime is how long a monitor that has just begun to lead waits before it
-	// judges: OSDs have to find their way to the monitors first.
+	// judges by missing reports: OSDs have to find their way to the monitors first.
 	settleTime = 5 * time.Second
 	// OutAfter is how long an OSD is down before its data are brought elsewhere.
 	OutAfter = 10 * time.Minute
@@ -281,12 +281,26 @@ func (m *Monitor) Judge(ctx context.Context) error {
 			since = time.Now()
 			judge = failure.Judge{}
 		}
+		round := m.judge
 		if time.Since(since) < settleTime {
-			continue
+			round = m.judgeEarly
 		}
-		if err := m.judge(ctx, &judge); err != nil && ctx.Err() == nil {
+		if err := round(ctx, &judge); err != nil && ctx.Err() == nil {
 			m.log.Warn("cannot update OSD states", "err", err)
 		}
+	}
+	return nil
+}
+
+func (m *Monitor) judgeEarly(ctx context.Context, j *failure.Judge) error {
+	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
+	defer cancel()
+	cm, _, there, err := m.state(ctx)
+	if err != nil {
+		return err
+	}
+	if v := j.DecideEarly(cm, there); v != nil {
+		return m.applyVerdict(ctx, v)
 	}
 	return nil
 }
@@ -306,6 +320,10 @@ func (m *Monitor) judge(ctx context.Context, j *failure.Judge) error {
 	if v == nil {
 		return errors.Join(settleHolders(ctx, m, cm, rev, there), m.splitNext(ctx, cm, there))
 	}
+	return m.applyVerdict(ctx, v)
+}
+
+func (m *Monitor) applyVerdict(ctx context.Context, v *failure.Verdict) (err error) {
 	if _, err = m.Update(ctx, func(cm *objstore.Map) error { return v.Apply(cm, m.now()) }); err == nil {
 		m.log.Warn("OSDs marked", "down", v.Down, "out", v.Out, "full", v.Full, "held", v.Held, "slow", fmt.Sprintf("%+v", v.Slow))
 	}
