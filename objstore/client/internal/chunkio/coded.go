@@ -131,7 +131,7 @@ func (cr *codedRead) targetOf(shard int) (target, bool) {
 func (cr *codedRead) dataShardsHealthy() bool {
 	return !slices.ContainsFunc(cr.parts, func(part ec.Part) bool {
 		t, ok := cr.targetOf(part.Shard)
-		return !ok || cr.store.reads.isBad(cr.r.id, t.osd) || cr.store.osds.avoided(t.osd)
+		return !ok || cr.store.reads.isBad(cr.r.id, t.osd) || cr.store.avoids(t.osd)
 	})
 }
 

@@ -61,6 +61,12 @@ func (t *osdTable) avoided(id int) bool {
 	return !until.IsZero() && !time.Now().After(until)
 }
 
+// avoids reports whether reads prefer other OSDs, after a failed read or because the map marks this one slow.
+func (s *Store) avoids(id int) bool {
+	o := s.cfg.Cluster.View().OSD(id)
+	return o != nil && o.Slow || s.osds.avoided(id)
+}
+
 // transfer calls an OSD when it has fewer than maxTransfers requests in flight.
 func (s *Store) transfer(ctx context.Context, id int, op func(context.Context, OSD) error) error {
 	slots := s.osds.semaphore(id)

@@ -62,7 +62,7 @@ func (s *Store) readOrder(v *routing.View, id objstore.ChunkID, targets []target
 		if s.cfg.Host == "" || v.OSD(t.osd).Host != s.cfg.Host {
 			n++
 		}
-		if s.osds.avoided(t.osd) {
+		if s.avoids(t.osd) {
 			n += 2
 		}
 		if s.reads.isBad(id, t.osd) {

@@ -21,6 +21,9 @@ func TestHedgedReadAvoidsTheSlowOSD(t *testing.T) {
 		expect(t, nil, 0, read)
 		time.Sleep(2 * avoidOSDFor)
 		expect(t, nil, testHedge, read)
+		time.Sleep(2 * avoidOSDFor)
+		c.changeMap(func(m *objstore.Map) { m.OSD(1).Slow = true })
+		expect(t, nil, 0, read)
 	})
 }
 
