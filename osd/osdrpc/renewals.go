@@ -2,6 +2,7 @@ package osdrpc
 
 import (
 	"context"
+	"errors"
 	"sync/atomic"
 	"time"
 
@@ -17,6 +18,8 @@ const (
 	longLeaseBeat  = 2 * time.Second
 	longLeaseTrust = objstore.LeaseTime - longLeaseBeat
 )
+
+var errNotRenewed = errors.New("the lease was not renewed in time")
 
 // renewals sends the heartbeats of a client's stream, and tracks its lease. A heartbeat's number
 // is the time at which it was sent. All times count from origin.

@@ -128,6 +128,9 @@ func (c *Conn) Watch(ctx context.Context, session uint64, w client.Watching) err
 		if err == io.EOF {
 			return nil
 		}
+		if err != nil && lease.left() <= 0 {
+			return &NoAnswer{OSD: c.id, Err: errNotRenewed}
+		}
 		if err != nil {
 			return c.fail(ctx, err)
 		}
