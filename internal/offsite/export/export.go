@@ -103,7 +103,7 @@ func (e *exporter) copy(ctx context.Context, ino objstore.Ino, path string) erro
 	case objstore.ModeDir:
 		return e.dir(ctx, a, path)
 	case objstore.ModeRegular:
-		if name := filepath.Base(path); maildir.IsLockName(name) || maildir.IsMarkedLock(name, a.Rdev) {
+		if name := filepath.Base(path); (maildir.IsLockName(name) || maildir.IsMarkedLock(name, a.Rdev)) && maildir.FitsLock(name, a.Size) {
 			return nil // its owner does not hold the copy
 		}
 		if reused {
