@@ -46,6 +46,7 @@ var fixedSeeds = []uint64{
 	5467,  // an OSD's database device goes back, and its peer is stale
 	5495,  // only the root's group goes back, under a hold and with a standby
 	70091, // a group changes its disk on both servers, so only the witness remains
+	83314, // a standby follows a forced group, which must gain members
 }
 
 // rarePaths lists the paths that the fixed seeds must reach, one on each line.

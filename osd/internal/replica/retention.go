@@ -33,7 +33,8 @@ func (g *Group) compact() {
 		})
 		to = keep
 	}
-	to = g.keepFollowed(g.keepPinned(to))
+	// A follower must not keep a forced group from gaining members; see logSpansForcedChange.
+	to = max(g.keepFollowed(g.keepPinned(to)), min(g.forcedAt, g.hard.applied))
 	if first, err := g.storage.FirstIndex(); err != nil || to < first {
 		return
 	}
