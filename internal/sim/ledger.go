@@ -8,6 +8,7 @@ import (
 	"maps"
 	"math/rand/v2"
 	"path/filepath"
+	"strings"
 	"time"
 
 	"pillarbox/cachefs"
@@ -82,9 +83,10 @@ func (p *process) readTree(dir objstore.Ino, path string, found ledger) error {
 	return err
 }
 
-// checkText requires that a message of the admin's runs begins with its name.
+// checkText requires that a message of the admin's runs begins with its unique name.
 func (s *simulation) checkText(name string, body []byte) {
-	if len(body) > 0 && !bytes.HasPrefix(body, []byte(filepath.Base(name)+"\n")) {
+	unique, _, _ := strings.Cut(filepath.Base(name), ":")
+	if len(body) > 0 && !bytes.HasPrefix(body, []byte(unique+"\n")) {
 		s.fail("", "%s has the text of another message", name)
 	}
 }

@@ -47,7 +47,9 @@ func (a *account) exchange(ctx context.Context, src, dst *node) error {
 	}
 	good := *src
 	good.attr.Mode, good.attr.Uid, good.attr.Gid = dst.attr.Mode, dst.attr.Uid, dst.attr.Gid
-	staged := dst.parent.parent.child("tmp", dst.parent.attr).child(fmt.Sprint("rescued-", dst.attr.Ino.Local(), ".", dst.cookie), good.attr)
+	// Under a hold, the damaged file enters the trash with this name.
+	name := fmt.Sprintf("%.200s:damaged-%d.%d", uniqueName(dst.name), dst.attr.Ino.Local(), dst.cookie)
+	staged := dst.parent.parent.child("tmp", dst.parent.attr).child(name, good.attr)
 	tmp, err := a.resolve(ctx, staged.parent, true)
 	if err != nil {
 		return err
