@@ -168,7 +168,7 @@ func (d *Dir) LockForMount(log *slog.Logger) error {
 	}
 	pid, exiting := d.exitingHolder()
 	if !exiting {
-		return err
+		return d.Lock() // the holder may have exited since the first attempt
 	}
 	log.Info("waiting for the previous mount process to finish flushing", "data", d.Path, "pid", pid)
 	if werr := awaitProcess(pid, FlushTimeout, func(int) error { return nil }); werr != nil && !errors.Is(werr, unix.ESRCH) {
