@@ -25,3 +25,7 @@ func getAttr(o *OSD, v volume.View, ino objstore.Ino) (objstore.Attr, error) {
 	}
 	return a, err
 }
+
+// ClosedAccounts counts the accounts that await their restore in the groups that the OSD leads,
+// and the groups that it has yet to check for them.
+func (o *OSD) ClosedAccounts() (accounts, uncheckedGroups int) { return o.lost.Count() }

@@ -31,6 +31,7 @@ import (
 	"pillarbox/internal/core/wallclock"
 	"pillarbox/objstore"
 	"pillarbox/osd/domains"
+	"pillarbox/osd/internal/closed"
 	"pillarbox/osd/internal/compare"
 	"pillarbox/osd/internal/engine"
 	"pillarbox/osd/internal/fsck"
@@ -153,7 +154,7 @@ type OSD struct {
 	orphans  *recovery.Collector
 	recovery *recovery.Recoverer
 	scrubber *scrub.Scrubber
-	lost     *closedAccounts
+	lost     *closed.Counter
 	domains  *domains.Cache
 	clock    *wallclock.Clock
 	meter    *activity.Meter
@@ -217,7 +218,9 @@ func assemble(opt Options) *OSD {
 
 	clock, alone := clockwork.NewRealClock(), !o.topology.distributed()
 	o.domains = domains.New(o.loadDomain)
-	o.lost = &closedAccounts{o: o}
+	o.lost = &closed.Counter{Replicas: o.replicas, Map: o.Map, Log: o.log, Accounts: func(pg uint32) ([]objstore.VolumeID, error) {
+		return o.ledAccounts(pg, o.inBackground)
+	}}
 	o.scrubber = scrub.New(scrubStore{o}, opt.Dir, clock, o.log)
 	o.reaper = reap.New(reapStore{o}, reap.Options{ID: opt.ID, SingleNode: alone, Linger: hook.Limits().Linger, Clock: clock, Log: o.log})
 	o.clock = openClock(opt.Dir, o.log)
@@ -282,7 +285,7 @@ func (o *OSD) start(ctx context.Context, removing []engine.Span) error {
 				close(o.settled)
 				o.reaper.Run(ctx)
 			}
-		}, o.scrubber.RunSchedule, o.scrubber.RunRepairs, o.lost.run)
+		}, o.scrubber.RunSchedule, o.scrubber.RunRepairs, o.lost.Run)
 	} else {
 		close(o.settled)
 	}

@@ -1,7 +1,10 @@
-package osd
+// Package closed finds the accounts that await their restore after 'pg give-up'. No account
+// closes after that command, so a leader reads all accounts once, and then only the closed ones.
+package closed
 
 import (
 	"context"
+	"log/slog"
 	"sync/atomic"
 	"time"
 
@@ -9,12 +12,16 @@ import (
 	"pillarbox/internal/core/wait"
 	"pillarbox/objstore"
 	"pillarbox/objstore/volume"
+	"pillarbox/osd/internal/replica"
 )
 
-// closedAccounts finds the accounts that await their restore after 'pg give-up'. No account
-// closes after that command, so a leader reads all accounts once, and then only the closed ones.
-type closedAccounts struct {
-	o     *OSD
+// Counter counts the closed accounts of one OSD. Set the exported fields before any call.
+type Counter struct {
+	Replicas *replica.Set
+	Map      func() *objstore.Map
+	Accounts func(pg uint32) ([]objstore.VolumeID, error)
+	Log      *slog.Logger
+
 	found atomic.Pointer[map[replacedGroup][]objstore.VolumeID]
 }
 
@@ -24,11 +31,11 @@ type replacedGroup struct {
 	generation, losses uint64
 }
 
-// ClosedAccounts counts the accounts that await their restore in the groups that the OSD leads,
+// Count counts the accounts that await their restore in the groups that the OSD leads,
 // and the groups that it has yet to check for them. It does not read the disk.
-func (o *OSD) ClosedAccounts() (accounts, uncheckedGroups int) {
-	for _, g := range o.lost.groups() {
-		vols, checked := o.lost.last(g)
+func (c *Counter) Count() (accounts, uncheckedGroups int) {
+	for _, g := range c.groups() {
+		vols, checked := c.last(g)
 		if accounts += len(vols); !checked {
 			uncheckedGroups++
 		}
@@ -36,12 +43,12 @@ func (o *OSD) ClosedAccounts() (accounts, uncheckedGroups int) {
 	return accounts, uncheckedGroups
 }
 
-func (c *closedAccounts) groups() (led []replacedGroup) {
-	m := c.o.Map()
+func (c *Counter) groups() (led []replacedGroup) {
+	m := c.Map()
 	if len(m.LostGroups) == 0 || m.Site.ReadOnly() {
 		return nil
 	}
-	for _, g := range c.o.replicas.Hosted() {
+	for _, g := range c.Replicas.Hosted() {
 		if loss, st := lostgroup.OfGroup(m, g.ID()), g.Status(); loss.Count > 0 && !loss.Unfinished() && st.Refusal == nil {
 			led = append(led, replacedGroup{g.ID(), st.Span.Stride, st.Generation, loss.Count})
 		}
@@ -49,36 +56,41 @@ func (c *closedAccounts) groups() (led []replacedGroup) {
 	return led
 }
 
-func (c *closedAccounts) last(g replacedGroup) (vols []objstore.VolumeID, checked bool) {
+func (c *Counter) last(g replacedGroup) (vols []objstore.VolumeID, checked bool) {
 	if found := c.found.Load(); found != nil {
 		vols, checked = (*found)[g]
 	}
 	return vols, checked
 }
 
-func (c *closedAccounts) run(ctx context.Context) {
+// Run updates the counts until ctx ends.
+func (c *Counter) Run(ctx context.Context) {
 	for range wait.Ticks(ctx, time.Second) {
 		found := map[replacedGroup][]objstore.VolumeID{}
 		for _, g := range c.groups() {
 			if vols, err := c.check(g); err == nil {
 				found[g] = vols
 			} else {
-				c.o.log.Debug("cannot look for accounts that await a restore; retrying", "pg", g.pg, "err", err)
+				c.Log.Debug("cannot look for accounts that await a restore; retrying", "pg", g.pg, "err", err)
 			}
 		}
 		c.found.Store(&found)
 	}
 }
 
-func (c *closedAccounts) check(g replacedGroup) (closed []objstore.VolumeID, err error) {
+func (c *Counter) check(g replacedGroup) (closed []objstore.VolumeID, err error) {
 	vols, checked := c.last(g)
 	if !checked {
-		if vols, err = c.o.ledAccounts(g.pg, c.o.inBackground); err != nil {
+		if vols, err = c.Accounts(g.pg); err != nil {
 			return nil, err
 		}
 	}
 	for _, vol := range vols {
-		waits, err := view(c.o, g.pg, func(v volume.View) (bool, error) { return awaitsRestore(v, vol) })
+		var waits bool
+		err := c.Replicas.View(g.pg, func(v volume.View) (err error) {
+			waits, err = awaitsRestore(v, vol)
+			return err
+		})
 		if err != nil && !objstore.Gone(err) {
 			return nil, err
 		}
