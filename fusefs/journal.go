@@ -138,20 +138,18 @@ func (j *journal) list() (handles []*record, files map[objstore.Ino]*record) {
 	return handles, files
 }
 
-// recordCrash fails the handles of all files that had unsynced data or locks, and the
-// writable handles in volumes that had uncommitted changes.
+// recordCrash fails the handles of all files that had unsynced data or locks.
 func (j *journal) recordCrash() {
 	j.crashes++
 	j.lockFiles.RecordCrash()
-	handles, files := j.list()
-	for _, h := range handles {
-		rolledBack := h.has(flagWritable) && j.volume(h.inode().Volume()).uncommitted.Load() != 0
-		if f := files[h.inode()]; rolledBack || f != nil && f.flags.Load() != 0 {
-			h.flags.Or(flagFailed)
-		}
-	}
 	for i := range j.volumes {
 		j.volumes[i].recordCrash(time.Now())
+	}
+	handles, files := j.list()
+	for _, h := range handles {
+		if f := files[h.inode()]; f != nil && f.flags.Load() != 0 {
+			h.flags.Or(flagFailed)
+		}
 	}
 	for _, f := range files {
 		f.flags.Store(0)
