@@ -300,9 +300,9 @@ func TestLocksOutliveTheLeader(t *testing.T) {
 	pb.do("ok", "put fresh 0 0")
 	pb.do("ok", "sync")
 	frozen.Thaw()
-	pa.do("EIO", "sync")
-	pa.do("EIO", "read posix-try 50 1")
-	pa.do("EIO", "put stale 0 0")
+	pa.do("EAGAIN", "sync")
+	pa.do("ESTALE", "read posix-try 50 1")
+	pa.do("ESTALE", "put stale 0 0")
 	pb.do("ok", "unlock posix 0 0")
 	pa.kill()
 	pa = startLocker(t, filepath.Join(a, "f"))
@@ -367,7 +367,7 @@ func TestLocksOfOneHost(t *testing.T) {
 	pb := startLocker(t, filepath.Join(b, account, "f"))
 	pb.do("ok", "write posix 0 0")
 	c.all[4].Thaw()
-	pa.do("EIO", "read posix-try 50 1")
+	pa.do("ESTALE", "read posix-try 50 1")
 }
 
 // TestDeadlocks: a cycle is found wherever the files of it lie, by one of those in
