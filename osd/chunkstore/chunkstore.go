@@ -155,6 +155,8 @@ type stream struct {
 
 // Store is an open chunk store. Lock order: stream.mu or opening before segMu.
 type Store struct {
+	syncFailure atomic.Pointer[error]
+
 	dir      string
 	readOnly bool
 	log      *slog.Logger
@@ -439,12 +441,21 @@ func (s *Store) Sync(kind Stream) error {
 		st.syncing = false
 		if err != nil {
 			st.err = err
+			s.syncFailure.CompareAndSwap(nil, new(err))
 		} else {
 			st.synced = max(st.synced, target)
 		}
 		st.cond.Broadcast()
 	}
 	return st.err
+}
+
+// SyncFailure returns the error of the first sync that has failed, or nil. It never waits.
+func (s *Store) SyncFailure() error {
+	if err := s.syncFailure.Load(); err != nil {
+		return *err
+	}
+	return nil
 }
 
 func (s *Store) syncSegments(dirty map[*segment]struct{}) error {

@@ -259,6 +259,9 @@ func TestFailedSyncIsFinal(t *testing.T) {
 		t.Fatalf("got %v", err)
 	}
 	s.SyncHook = nil
+	if err := s.SyncFailure(); !errors.Is(err, broken) {
+		t.Errorf("the store reports the failure %v", err)
+	}
 	if _, err := s.Append(Pooled, chunk(2), []byte("x")); !errors.Is(err, broken) {
 		t.Fatalf("append after a failed sync: %v", err)
 	}

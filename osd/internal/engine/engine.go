@@ -162,7 +162,7 @@ func (eng *Engine) Failure() error {
 	if err := eng.flushFailure.Load(); err != nil {
 		return *err
 	}
-	return nil
+	return eng.chunks.SyncFailure() // the next flush will fail, but an idle OSD has none
 }
 
 // AdvanceMap puts a map into use, and reports whether it is newer than the current one.
