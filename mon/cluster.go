@@ -218,7 +218,7 @@ type Beats struct {
 	lease clientv3.LeaseID
 	last  string
 
-	state  Report // last, without its counters
+	state  *Report // last, without its counters; a pointer keeps Beats comparable
 	stored time.Time
 
 	osd      int
@@ -245,7 +245,7 @@ func (b *Beats) Beat(ctx context.Context, r Report) error {
 		}
 	}
 	defer b.saveBookmark(ctx, r)
-	state := withoutCounters(r)
+	state := new(withoutCounters(r))
 	if time.Since(b.stored) < b.m.decoded.counterDelay() && reflect.DeepEqual(state, b.state) {
 		return nil
 	}
