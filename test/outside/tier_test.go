@@ -81,7 +81,7 @@ func TestTierToExternalPool(t *testing.T) {
 		"--yes":          {mount, "data", "1s"},
 		"metadata pool":  {mount, "meta", "1s", "--yes"},
 		`"nowhere"`:      {mount, "nowhere", "1s"},
-		"at least 1s":        {mount, "cloud", "10ms"},
+		"at least 1s":    {mount, "cloud", "10ms"},
 		"AGE":            {mount, "cloud"},
 		"existing accou": {mount + "/example.org/alice/0", "cloud", "1s"},
 	} {
