@@ -119,6 +119,7 @@ func (eng *Engine) StoreBlocks(id objstore.ChunkID, c blocklist.Chunk, tag uint8
 	t.moving.RLock()
 	defer t.moving.RUnlock()
 	loc, err := eng.chunks.AppendChunk(chunkstore.Pooled, id, c)
+	eng.full.noteStored(len(c.Data))
 	if err != nil {
 		return err
 	}

@@ -14,9 +14,13 @@ import (
 	"pillarbox/osd/chunkstore"
 )
 
-// statEvery is how long a measurement of the free space is used. Far less than the smallest
-// reserve can be written in that time.
-const statEvery = 50 * time.Millisecond
+// A measurement of the free space is used for statEvery, or until statBytes of chunks are stored.
+// Without the second limit, a fast writer would get further into the reserve than the eviction of
+// a small trash can make up for.
+const (
+	statEvery = 50 * time.Millisecond
+	statBytes = 1 << 20
+)
 
 const (
 	minReserve = 96 << 20
@@ -44,6 +48,8 @@ type fullness struct {
 	avail uint64
 	total uint64
 	err   error
+
+	stored int // bytes of chunks since the measurement
 }
 
 func (f *fullness) init(dir string, reserve uint64) error {
@@ -70,7 +76,16 @@ func (f *fullness) refresh() {
 	}
 	// What is reserved for root counts neither as used nor as the disk's, as in df(1).
 	f.avail, f.total = st.Bavail*uint64(st.Bsize), (st.Blocks-st.Bfree+st.Bavail)*uint64(st.Bsize)
-	f.until = time.Now().Add(statEvery)
+	f.until, f.stored = time.Now().Add(statEvery), 0
+}
+
+// noteStored follows the write of a chunk.
+func (f *fullness) noteStored(bytes int) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.stored += bytes; f.stored >= statBytes {
+		f.until = time.Time{}
+	}
 }
 
 // check returns nil while the store may grow. Pending is the number of unflushed bytes.
