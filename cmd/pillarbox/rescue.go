@@ -91,6 +91,9 @@ func rescueNotes(r *rescue.Report) (notes []string) {
 	if len(r.Deleted) > 0 {
 		notes = append(notes, fmt.Sprintf("skipped %s that had been deleted later; if the store has lost mail through damage, repeat with --deleted", plural.Count(len(r.Deleted), "message", "messages")))
 	}
+	if len(r.LostKeywords) > 0 {
+		notes = append(notes, fmt.Sprintf("some keywords of %s could not be kept: the folder has no readable names for them, or no free letter", plural.Count(len(r.LostKeywords), "message", "messages")))
+	}
 	for _, account := range r.Created {
 		notes = append(notes, account+" did not exist in the store; remove it again if it had been deleted on purpose")
 	}

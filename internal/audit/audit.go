@@ -11,6 +11,7 @@ type Command string
 const (
 	QuotaSet     Command = "quota set"
 	Reload       Command = "reload"
+	Restore      Command = "restore"
 	TrashRestore Command = "trash restore"
 	TrashPurge   Command = "trash purge"
 	HoldExport   Command = "hold export"

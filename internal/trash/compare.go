@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"pillarbox/internal/core/maildir"
+	"pillarbox/internal/mailmerge"
 	"pillarbox/internal/mountpoint"
 	"pillarbox/objstore"
 	"pillarbox/objstore/volume"
@@ -106,7 +107,7 @@ func (c *Comparison) selects(f *file) bool {
 type placedName struct{ folder, name string }
 
 func placeOf(path string) placedName {
-	return placedName{filepath.Dir(filepath.Dir(path)), unmarkedName(maildir.UniqueName(filepath.Base(path)))}
+	return placedName{filepath.Dir(filepath.Dir(path)), mailmerge.Identity(filepath.Base(path))}
 }
 
 // fingerprint identifies a message in any folder. A move keeps its name, its inode, or both.

@@ -136,13 +136,13 @@ func (r *restore) makeLike(ctx context.Context, existing string, names ...string
 	return err
 }
 
-// attrOf returns a live file's owner and mode.
+// attrOf returns a live file's owner, mode and mtime.
 func attrOf(path string) (objstore.Attr, error) {
 	var st unix.Stat_t
 	if err := unix.Lstat(path, &st); err != nil {
 		return objstore.Attr{}, &os.PathError{Op: "stat", Path: path, Err: err}
 	}
-	return objstore.Attr{Mode: st.Mode, Uid: st.Uid, Gid: st.Gid}, nil
+	return objstore.Attr{Mode: st.Mode, Uid: st.Uid, Gid: st.Gid, Mtime: st.Mtim.Nano()}, nil
 }
 
 var errNotEncrypted = errors.New("the mail is encrypted, but the account to restore it to is not; " +

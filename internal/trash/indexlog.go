@@ -5,17 +5,16 @@ import (
 	"context"
 	"encoding/binary"
 	"slices"
+
+	"pillarbox/internal/mailmerge"
 )
 
-const (
-	indexLog    = "dovecot.index.log"
-	maxIndexLog = 64 << 20
-)
+const maxIndexLog = 64 << 20
 
 // indexDeleted reports whether Dovecot has marked the index in a removed directory as deleted.
 // It would never open that folder again.
 func (m *Mount) indexDeleted(ctx context.Context, d *directory) (bool, error) {
-	i := slices.IndexFunc(d.control, func(f *file) bool { return f.Name == indexLog })
+	i := slices.IndexFunc(d.control, func(f *file) bool { return f.Name == mailmerge.IndexLog })
 	if i < 0 {
 		return false, nil
 	}

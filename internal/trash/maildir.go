@@ -7,12 +7,12 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
-	"time"
 	"unicode"
 
 	"golang.org/x/sys/unix"
 
 	"pillarbox/internal/core/maildir"
+	"pillarbox/internal/mailmerge"
 	"pillarbox/internal/mountpoint"
 	"pillarbox/objstore"
 	"pillarbox/objstore/fault"
@@ -65,9 +65,10 @@ func (f Folder) check(m *Mount) error {
 
 // folder is a live Maildir folder that receives messages.
 type folder struct {
+	*mailmerge.Folder
 	path     string
 	messages map[string]bool // names without flags
-	letters  map[keywordSource]letterMap
+	sources  map[keywordSource]maildir.Keywords
 	err      error
 }
 
@@ -89,23 +90,28 @@ func (r *restore) planMessage(ctx context.Context, j *job) error {
 	j.dir = filepath.Join(path, filepath.Base(j.dir))
 	to := r.folders[path]
 	if to == nil {
-		to = &folder{path: path, messages: map[string]bool{}, letters: map[keywordSource]letterMap{}}
+		to = &folder{
+			Folder: mailmerge.NewFolder(destination{r.Mount}, path, r.DryRun),
+			path:   path, messages: map[string]bool{}, sources: map[keywordSource]maildir.Keywords{},
+		}
 		r.folders[path], to.err = to, r.readFolder(to)
 	}
 	base, flags, hasFlags := strings.Cut(j.name, maildir.FlagsMark)
 	if to.err != nil {
 		return to.err
-	} else if to.messages[unmarkedName(base)] {
+	} else if to.messages[mailmerge.Identity(base)] {
 		return unix.EEXIST
 	}
-	to.messages[unmarkedName(base)] = true
-	if source.path == path && hasHiddenUID(j.file) {
-		base = markedName(base, j.file)
+	to.messages[mailmerge.Identity(base)] = true
+	if source.path == path && !j.file.dir.removed() {
+		if base, err = to.ReturningName(ctx, filepath.Base(j.dir), base, j.Attr); err != nil {
+			return err
+		}
 	}
 	if !r.KeepDeleted {
 		flags = strings.ReplaceAll(flags, "T", "")
 	}
-	if strings.ContainsFunc(flags, isKeywordLetter) && !r.DryRun && (source.removed() || source.path != path || len(source.keywords) > 0) {
+	if mailmerge.HasKeywords(flags) && !r.DryRun && (source.removed() || source.path != path || len(source.keywords) > 0) {
 		if flags, err = r.translateKeywords(ctx, flags, keywordSourceOf(j.file), to); err != nil {
 			return err
 		}
@@ -182,12 +188,12 @@ func (r *restore) nestsFolders(top *directory) bool {
 
 // markFolder creates the empty file that identifies a Maildir++ folder.
 func (r *restore) markFolder(ctx context.Context, path string) error {
-	like, err := fileAttrIn(path)
+	like, err := attrOf(path)
 	if err != nil {
 		return err
 	}
 	err = r.inDir(path, func(dir *os.File) error {
-		return r.createFile(ctx, dir, "maildirfolder", like, func(*os.File) error { return nil })
+		return r.createFile(ctx, dir, "maildirfolder", mailmerge.FileAttrIn(like), func(*os.File) error { return nil })
 	})
 	if errors.Is(err, unix.EEXIST) {
 		return nil
@@ -195,21 +201,12 @@ func (r *restore) markFolder(ctx context.Context, path string) error {
 	return err
 }
 
-// fileAttrIn returns the attributes for a new file in a directory.
-func fileAttrIn(dir string) (objstore.Attr, error) {
-	a, err := attrOf(dir)
-	a.Mode, a.Mtime = a.Mode&0o666, time.Now().UnixNano()
-	a.Atime = a.Mtime
-	return a, err
-}
-
 func (r *restore) readFolder(f *folder) error {
 	for _, part := range []string{"new", "cur"} { // messages move in this order
 		err := r.inDir(filepath.Join(f.path, part), func(dir *os.File) error {
 			names, err := dir.Readdirnames(-1)
 			for _, name := range names {
-				base, _, _ := strings.Cut(name, maildir.FlagsMark)
-				f.messages[unmarkedName(base)] = true
+				f.messages[mailmerge.Identity(name)] = true
 			}
 			return err
 		})

@@ -12,8 +12,6 @@ import (
 	"pillarbox/objstore"
 )
 
-const auditMerge audit.Command = "restore"
-
 const changedFile = "the file has changed and cannot be merged; restore a copy of the account with --account and --to"
 
 // IsMessage reports whether a restored item is a Maildir message.
@@ -24,7 +22,7 @@ func (m *Mount) Root() string { return m.top.Name() }
 
 // RecordMerge adds a restore from snapshots to the audit log.
 func (m *Mount) RecordMerge(ctx context.Context, files int, outcome error) {
-	m.record(ctx, auditMerge, Period{}, files, outcome)
+	m.record(ctx, audit.Restore, Period{}, files, outcome)
 }
 
 // CheckEncryption fails if the snapshot is encrypted and the account of a live directory is not.

@@ -90,6 +90,11 @@ func lstat(path string) (ino objstore.Ino, dirLinks uint64, err error) {
 	return objstore.Ino(st.Ino), dirLinks, nil
 }
 
+func exists(dir, name string) bool {
+	_, _, err := lstat(filepath.Join(dir, name))
+	return err == nil
+}
+
 // subdirectories lists the directories in a directory with their inode numbers, which os.ReadDir omits.
 func subdirectories(path string) (list []fuse.DirEntry, _ error) {
 	dir, errno := fusedir.NewLoopbackDirStream(path)

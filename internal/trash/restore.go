@@ -8,12 +8,14 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"time"
 
 	"golang.org/x/sync/errgroup"
 	"golang.org/x/sys/unix"
 
 	"pillarbox/internal/audit"
 	"pillarbox/internal/core/maildir"
+	"pillarbox/internal/mailmerge"
 	"pillarbox/objstore"
 )
 
@@ -171,7 +173,7 @@ func (r *restore) plan(ctx context.Context, f *file) *job {
 
 // copyFolder copies the messages of one folder, or other files if folder is empty.
 func (r *restore) copyFolder(ctx context.Context, folder string, jobs []*job) {
-	err := r.withNewUIDs(ctx, folder, jobs, func() {
+	copyAll := func() {
 		var copies errgroup.Group
 		copies.SetLimit(copyWorkers)
 		for _, j := range jobs {
@@ -181,10 +183,20 @@ func (r *restore) copyFolder(ctx context.Context, folder string, jobs []*job) {
 			})
 		}
 		_ = copies.Wait() // the jobs hold the errors
-	})
-	if err == nil && folder != "" {
-		err = r.requestRecount(folder)
 	}
+	if folder == "" {
+		copyAll()
+		return
+	}
+	// A message keeps its UID only if it returns together with its folder.
+	var renumber []string
+	unopened := r.made[folder] && !exists(folder, mailmerge.IndexLog)
+	for _, j := range jobs {
+		if !unopened || time.Duration(j.file.dir.deleted-j.Deleted) > removalTime {
+			renumber = append(renumber, j.name)
+		}
+	}
+	err := r.folders[folder].Add(ctx, renumber, copyAll)
 	for _, j := range jobs {
 		j.err = cmp.Or(j.err, err)
 	}

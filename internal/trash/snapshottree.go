@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"pillarbox/internal/core/maildir"
+	"pillarbox/internal/mailmerge"
 	"pillarbox/objstore"
 	"pillarbox/objstore/volume"
 )
@@ -103,7 +104,7 @@ func (t *snapshotTree) readDir(ctx context.Context, d *directory, ino objstore.I
 		case box != nil && f.Attr.IsDir():
 			err = t.readDir(ctx, &directory{path: f.path()}, f.Ino, box)
 		case box != nil:
-			box.Files, box.Partial = append(box.Files, f.Ino), box.Partial && f.Name != indexLog
+			box.Files, box.Partial = append(box.Files, f.Ino), box.Partial && f.Name != mailmerge.IndexLog
 		case f.isDisposable():
 		case f.Attr.IsDir():
 			var sub *directory
@@ -155,5 +156,5 @@ func (f *file) isDisposable() bool {
 	case f.isMessage():
 		return !isMessagePath(f.path())
 	}
-	return maildir.LockMark(f.Name) != 0 || strings.HasSuffix(f.Name, ".lock") || f.Name == quotaFile
+	return maildir.LockMark(f.Name) != 0 || strings.HasSuffix(f.Name, ".lock") || f.Name == mailmerge.QuotaFile
 }

@@ -7,14 +7,13 @@ import (
 	"strings"
 
 	"pillarbox/internal/core/maildir"
+	"pillarbox/internal/mailmerge"
 	"pillarbox/objstore"
 	"pillarbox/objstore/volume"
 )
 
 // lostDir receives the entries whose directory is unknown, below the account's top.
 const lostDir = "lost+found"
-
-const courierUIDs = "courierimapuiddb"
 
 // directory is a live or a removed directory.
 type directory struct {
@@ -68,7 +67,7 @@ func (f *file) isMessage() bool {
 // isControl reports whether a mail server derives the file from a folder's contents.
 // Such a file is valid only in the directory that it was made for.
 func (f *file) isControl() bool {
-	return f.isIndex() || slices.ContainsFunc([]string{maildir.UIDListFile, maildir.KeywordsFile, "dovecot-uidvalidity", courierUIDs},
+	return f.isIndex() || slices.ContainsFunc([]string{maildir.UIDListFile, maildir.KeywordsFile, "dovecot-uidvalidity", mailmerge.CourierUIDs},
 		func(prefix string) bool { return strings.HasPrefix(f.Name, prefix) })
 }
 

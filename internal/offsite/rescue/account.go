@@ -5,10 +5,9 @@ import (
 	"context"
 	"errors"
 	"slices"
-	"strings"
 
 	"pillarbox/internal/core/filecopy"
-	"pillarbox/internal/core/maildir"
+	"pillarbox/internal/mailmerge"
 	"pillarbox/objstore"
 	"pillarbox/objstore/volume"
 )
@@ -29,8 +28,9 @@ type account struct {
 	shared   bool               // its volume ID means this account in the new primary
 	removed  bool               // its name may belong to another person, so target has a new one
 	prepared bool               // see prepareTarget
-	messages map[string][]*node // that target and its trash have, by uniqueName
+	messages map[string][]*node // that target and its trash have, by mailmerge.Identity
 
+	missing  []*node          // messages to deliver
 	unsaved  []*node          // files that cannot be merged
 	damaged  map[*node]bool   // those of unsaved that the target has, but cannot read
 	settled  map[version]bool // false after a failure
@@ -57,13 +57,7 @@ type version struct {
 }
 
 func (n *node) version() version {
-	return version{n.attr.Ino, uniqueName(n.name), n.attr.Size, n.attr.Mtime}
-}
-
-// uniqueName identifies a message in any folder and with any flags.
-func uniqueName(name string) string {
-	unique, _, _ := strings.Cut(name, ":")
-	return unique
+	return version{n.attr.Ino, mailmerge.Identity(n.name), n.attr.Size, n.attr.Mtime}
 }
 
 func (n *node) isFile() bool {
@@ -117,7 +111,7 @@ func (a *account) run(ctx context.Context, before ...*account) (unlisted error) 
 			a.settle(n, a.keepHeld(ctx, n))
 		}
 	}
-	return errors.Join(unlisted, a.saveFiles(ctx), a.rescueHeld(ctx))
+	return errors.Join(unlisted, a.deliverMissing(ctx), a.saveFiles(ctx), a.rescueHeld(ctx))
 }
 
 // relate compares the account's history with those of the new primary and of other replicas.
@@ -193,15 +187,12 @@ func (a *account) rescue(ctx context.Context, n *node) error {
 	case deleted:
 		a.note(&a.report.Deleted, a.moved(n, a.target).path())
 		return nil
-	case !isMessage || a.removed || len(a.messages[uniqueName(n.name)]) > 0:
+	case !isMessage || a.removed || len(a.messages[mailmerge.Identity(n.name)]) > 0:
 		a.unsaved, a.damaged[n] = append(a.unsaved, n), damaged && same.Nlink > 0
 		return nil
 	}
-	dst := a.moved(n, a.target)
-	if unique, flags, ok := strings.Cut(dst.name, maildir.FlagsMark); ok { // each site has numbered new keywords by itself
-		dst.name = unique + maildir.FlagsMark + strings.TrimRight(flags, "abcdefghijklmnopqrstuvwxyz")
-	}
-	return a.place(ctx, n, dst, &a.report.Delivered)
+	a.missing = append(a.missing, n)
+	return nil
 }
 
 // deletedLater reports whether the new primary or another replica has provably deleted a message.
@@ -226,35 +217,13 @@ func (a *account) moved(n, top *node) *node {
 	return a.moved(n.parent, top).child(n.name, n.attr)
 }
 
-func (a *account) place(ctx context.Context, src, dst *node, list *[]string) error {
-	if err := a.prepareTarget(ctx); err != nil || a.hasCopy(ctx, src, dst) {
-		return err
-	}
-	if a.opt.DryRun {
-		a.note(list, dst.path())
-		return nil
-	}
-	if src.isMessage() && a.isFolder(ctx, src.parent.parent) {
-		for _, name := range []string{"cur", "new", "tmp"} {
-			if _, err := a.resolve(ctx, dst.parent.parent.child(name, dst.parent.attr), true); err != nil {
-				return err
-			}
-		}
-	}
-	if err := a.copy(ctx, src, dst); err != nil {
-		return err
-	}
-	a.note(list, dst.path())
-	return nil
-}
-
 // hasMessage reports whether the target or its trash has a readable copy of a message.
 // It first replaces the damaged copies in the target's folders.
 func (a *account) hasMessage(ctx context.Context, n *node) (has bool, err error) {
 	if err = a.locate(ctx); err == nil && a.messages == nil {
 		a.messages, err = a.listMessages(ctx, a.target)
 	}
-	for _, namesake := range a.messages[uniqueName(n.name)] {
+	for _, namesake := range a.messages[mailmerge.Identity(n.name)] {
 		if !isTwin(namesake.attr, n.attr) {
 			continue
 		}
@@ -270,10 +239,10 @@ func (a *account) hasMessage(ctx context.Context, n *node) (has bool, err error)
 	return has, err
 }
 
-// listMessages returns the messages of an account in the new primary, by uniqueName. Those in its trash have no parent.
+// listMessages returns the messages of an account in the new primary, by mailmerge.Identity. Those in its trash have no parent.
 func (r *rescuer) listMessages(ctx context.Context, account *node) (map[string][]*node, error) {
 	messages := map[string][]*node{}
-	add := func(n *node) { messages[uniqueName(n.name)] = append(messages[uniqueName(n.name)], n) }
+	add := func(n *node) { messages[mailmerge.Identity(n.name)] = append(messages[mailmerge.Identity(n.name)], n) }
 	top, err := r.resolve(ctx, account, false)
 	if objstore.Gone(err) {
 		return messages, nil

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 
+	"pillarbox/cachefs"
 	"pillarbox/internal/core/filecopy"
 	"pillarbox/objstore"
 	"pillarbox/objstore/seal"
@@ -97,16 +98,25 @@ func (r *rescuer) copy(ctx context.Context, src, dst *node) error {
 		}
 		return err
 	}
-	if err := r.checkEncryption(ctx, src.attr.Ino.Volume(), dir.Volume()); err != nil {
-		return err
-	}
-	losses := r.to.OpenDir(dir)
-	out, err := filecopy.Unnamed(ctx, r.from.FS, src.attr, r.to.FS, dir)
+	out, err := r.stage(ctx, src, dir)
 	if err != nil {
 		return err
 	}
 	defer out.Release()
-	if _, err := r.to.Link(ctx, objstore.Link{Ino: out.Ino(), Parent: dir, Name: dst.name}); err != nil {
+	return r.link(ctx, out, dir, dst.name)
+}
+
+// stage stores a durable copy of a regular file, without a name.
+func (r *rescuer) stage(ctx context.Context, src *node, dir objstore.Ino) (*cachefs.Handle, error) {
+	if err := r.checkEncryption(ctx, src.attr.Ino.Volume(), dir.Volume()); err != nil {
+		return nil, err
+	}
+	return filecopy.Unnamed(ctx, r.from.FS, src.attr, r.to.FS, dir)
+}
+
+func (r *rescuer) link(ctx context.Context, staged *cachefs.Handle, dir objstore.Ino, name string) error {
+	losses := r.to.OpenDir(dir)
+	if _, err := r.to.Link(ctx, objstore.Link{Ino: staged.Ino(), Parent: dir, Name: name}); err != nil {
 		return err
 	}
 	return r.to.SyncDir(ctx, dir, losses)

@@ -53,6 +53,8 @@ type source struct {
 	cm      *objstore.Map // the last one that the disk has saved
 	stack   *stack.Stack
 	catalog catalog
+
+	ownerless int // large bodies whose metadata neither the sources nor the destination have
 }
 
 type sources []*source
@@ -169,6 +171,16 @@ func (all sources) rescue(ctx context.Context) error {
 	}
 	for _, s := range all {
 		s.unread(s.holdsAboveAccounts(ctx, s.catalog.dirs))
+	}
+	for _, s := range all {
+		if len(s.report.Failed) == 0 {
+			s.unread(s.recordRescued(ctx))
+		}
+	}
+	for _, store := range all.byStore() {
+		for _, s := range store {
+			s.unread(store.checkOwnerless(ctx, s))
+		}
 	}
 	return nil
 }

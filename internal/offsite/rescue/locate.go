@@ -10,6 +10,7 @@ import (
 	"pillarbox/cachefs"
 	"pillarbox/internal/core/lostgroup"
 	"pillarbox/internal/core/simsync"
+	"pillarbox/internal/mailmerge"
 	"pillarbox/objstore"
 )
 
@@ -114,7 +115,7 @@ func (a *account) restoredAsNamesake(ctx context.Context, now string) (bool, err
 func (a *account) sharesMessage(ctx context.Context, other *node) (bool, error) {
 	messages, err := a.listMessages(ctx, other)
 	return slices.ContainsFunc(a.nodes, func(n *node) bool {
-		return n.isMessage() && slices.ContainsFunc(messages[uniqueName(n.name)], func(m *node) bool { return isTwin(m.attr, n.attr) })
+		return n.isMessage() && slices.ContainsFunc(messages[mailmerge.Identity(n.name)], func(m *node) bool { return isTwin(m.attr, n.attr) })
 	}), err
 }
 

@@ -6,10 +6,8 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strings"
 	"sync"
 
-	"pillarbox/internal/core/plural"
 	"pillarbox/objstore"
 	"pillarbox/objstore/client"
 	"pillarbox/objstore/volume"
@@ -27,7 +25,7 @@ func (all sources) returnBodies(ctx context.Context) error {
 		}
 	}
 	var mu sync.Mutex
-	results, ownerless := map[objstore.Ino]error{}, map[*source]int{}
+	results := map[objstore.Ino]error{}
 	err := each(ctx, ids, func(ctx context.Context, id objstore.ChunkID) error {
 		s := holders[id]
 		s.opt.Progress(s.seen.Add(1))
@@ -42,18 +40,11 @@ func (all sources) returnBodies(ctx context.Context) error {
 		if lost || err != nil {
 			results[id.Ino] = errors.Join(results[id.Ino], err)
 		} else if !used && !described {
-			ownerless[s]++
+			s.ownerless++
 		}
 		return nil
 	})
 	all[0].reportRepairs(ctx, results)
-	for s, count := range ownerless {
-		if absent := all.absentOSDs(s); len(absent) > 0 {
-			s.unread(fmt.Errorf("no source has the metadata of %s, which may belong to deleted files or to lost mail; "+
-				"also give %s in the same command; if each of those is destroyed or was rescued with exit code 0, these bodies are of no further use",
-				plural.Count(count, "large body", "large bodies"), strings.Join(absent, ", ")))
-		}
-	}
 	return err
 }
 
@@ -115,20 +106,4 @@ func (r *rescuer) reportRepairs(ctx context.Context, results map[objstore.Ino]er
 			r.note(&r.report.Repaired, name)
 		}
 	}
-}
-
-// absentOSDs names the OSDs of a source's map that are neither sources nor in the destination.
-func (all sources) absentOSDs(s *source) (names []string) {
-	live := s.to.Client.Map()
-	for _, o := range s.cm.OSDs {
-		given := slices.ContainsFunc(all, func(other *source) bool {
-			self := other.cm.OSD(o.ID)
-			return other.disk.id == o.ID && (self == nil || self.UUID == o.UUID)
-		})
-		inDestination := live.FSID == s.cm.FSID && isMember(live, o)
-		if !given && !inDestination && !o.Witness {
-			names = append(names, fmt.Sprint("osd.", o.ID))
-		}
-	}
-	return names
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 
+	"pillarbox/internal/mailmerge"
 	"pillarbox/objstore"
 )
 
@@ -48,7 +49,7 @@ func (a *account) exchange(ctx context.Context, src, dst *node) error {
 	good := *src
 	good.attr.Mode, good.attr.Uid, good.attr.Gid = dst.attr.Mode, dst.attr.Uid, dst.attr.Gid
 	// Under a hold, the damaged file enters the trash with this name.
-	name := fmt.Sprintf("%.200s:damaged-%d.%d", uniqueName(dst.name), dst.attr.Ino.Local(), dst.cookie)
+	name := fmt.Sprintf("%.200s:damaged-%d.%d", mailmerge.Identity(dst.name), dst.attr.Ino.Local(), dst.cookie)
 	staged := dst.parent.parent.child("tmp", dst.parent.attr).child(name, good.attr)
 	tmp, err := a.resolve(ctx, staged.parent, true)
 	if err != nil {

@@ -22,6 +22,8 @@ type Report struct {
 	Separate []string  `json:"separate,omitempty"` // accounts for mail whose owner is not certain
 	Imports  []Mailbox `json:"imports,omitempty"`  // saved mailboxes that the admin must merge
 	Lacking  []Lack    `json:"lacking,omitempty"`
+
+	LostKeywords []string `json:"lost_keywords,omitempty"` // those of Delivered that lack a keyword
 }
 
 // Mailbox is a mail location of Dovecot.
@@ -73,7 +75,7 @@ func (f *findings) fail(subject string, err error, locked bool) {
 // finish sorts the lists, and removes the entries that several sources have added.
 func (f *findings) finish() *Report {
 	r := &f.report
-	for _, list := range []*[]string{&r.Delivered, &r.Saved, &r.Held, &r.Failed, &r.Repaired, &r.Deleted, &r.Created, &r.Separate} {
+	for _, list := range []*[]string{&r.Delivered, &r.Saved, &r.Held, &r.Failed, &r.Repaired, &r.Deleted, &r.Created, &r.Separate, &r.LostKeywords} {
 		slices.Sort(*list)
 		*list = slices.Compact(*list)
 	}

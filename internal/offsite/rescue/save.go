@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"pillarbox/internal/core/filecopy"
+	"pillarbox/internal/core/maildir"
 	"pillarbox/objstore"
 	"pillarbox/objstore/volume"
 )
@@ -25,6 +26,7 @@ func (a *account) saveFiles(ctx context.Context) error {
 	all, changed, wanted := findDboxes(a.nodes), dboxes{}, map[*node]bool{}
 	for _, n := range a.unsaved {
 		switch box := all.around(n); {
+		case n.name == maildir.KeywordsFile && !a.removed && !a.damaged[n] && a.isFolder(ctx, n.parent): // merged with the messages
 		case a.hasAtSamePath(ctx, n, box != nil && recordsMail(n)):
 		case box == nil:
 			wanted[n] = true
@@ -48,7 +50,7 @@ func (a *account) saveFiles(ctx context.Context) error {
 		if ctx.Err() != nil {
 			return context.Cause(ctx)
 		}
-		err := a.place(ctx, n, a.moved(n, dir), &a.report.Saved)
+		err := a.save(ctx, n, a.moved(n, dir))
 		a.settle(n, err)
 		complete = complete && err == nil
 	}
@@ -68,6 +70,26 @@ func (a *account) saveFiles(ctx context.Context) error {
 		return err
 	}
 	return a.to.SetXattr(ctx, objstore.SetXattr{Ino: ino, Name: set.mark, Value: []byte("1")})
+}
+
+func (a *account) save(ctx context.Context, src, dst *node) error {
+	if err := a.prepareTarget(ctx); err != nil || a.hasCopy(ctx, src, dst) {
+		return err
+	}
+	if a.opt.DryRun {
+		a.note(&a.report.Saved, dst.path())
+		return nil
+	}
+	if src.isMessage() && a.isFolder(ctx, src.parent.parent) {
+		if err := a.makeFolder(ctx, dst.parent.parent, dst.parent.attr); err != nil {
+			return err
+		}
+	}
+	if err := a.copy(ctx, src, dst); err != nil {
+		return err
+	}
+	a.note(&a.report.Saved, dst.path())
+	return nil
 }
 
 // saveSet has the files for one directory. An import changes the indexes of a saved dbox,

@@ -1,0 +1,45 @@
+package mailmerge
+
+import (
+	"context"
+	"fmt"
+	"regexp"
+	"strconv"
+	"strings"
+	"time"
+
+	"pillarbox/internal/core/maildir"
+	"pillarbox/objstore"
+)
+
+var (
+	deliveryName = regexp.MustCompile(`^\d{9,}\.[^,]*`)
+	restoreMark  = regexp.MustCompile(`_restored\d+`)
+)
+
+// Identity returns the part of a message's name that neither its flags nor ReturningName change.
+func Identity(name string) string { return restoreMark.ReplaceAllString(maildir.UniqueName(name), "") }
+
+// ReturningName returns the unique name for a message that has been in this folder before.
+// Part is cur or new. A UID list outside the folder may still name the message, as with
+// Dovecot's CONTROL option. Only a new name then gives it a new UID.
+func (f *Folder) ReturningName(ctx context.Context, part, unique string, a objstore.Attr) (string, error) {
+	for _, list := range []string{maildir.UIDListFile, CourierUIDs} {
+		if found, err := f.to.Stat(ctx, f.file(list)); err != nil || found != nil {
+			return unique, err
+		}
+	}
+	index, err := f.to.Stat(ctx, f.file(IndexLog))
+	if indexed := strings.Contains(unique, ",W=") || part == "cur" && (index != nil || wasDelivered(unique, a)); err != nil || !indexed {
+		return unique, err
+	}
+	return deliveryName.ReplaceAllString(Identity(unique), fmt.Sprint("${0}_restored", a.Ino.Local())), nil
+}
+
+// wasDelivered reports whether a file's name begins with the time at which it was written, as
+// delivery agents name messages. A tree that no mail server uses keeps its names.
+func wasDelivered(name string, a objstore.Attr) bool {
+	prefix, _, _ := strings.Cut(name, ".")
+	seconds, err := strconv.ParseInt(prefix, 10, 64)
+	return err == nil && time.Unix(seconds, 0).Sub(time.Unix(0, a.Mtime)).Abs() < time.Hour
+}

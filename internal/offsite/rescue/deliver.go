@@ -1,0 +1,163 @@
+package rescue
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+	"strings"
+
+	"pillarbox/cachefs"
+	"pillarbox/internal/core/filecopy"
+	"pillarbox/internal/core/maildir"
+	"pillarbox/internal/mailmerge"
+	"pillarbox/objstore"
+)
+
+// deliveryBatch is how many messages get their names while the mail server waits for a folder's lock.
+const deliveryBatch = 64
+
+// folderMerge delivers the missing messages of one Maildir folder.
+type folderMerge struct {
+	*account
+	folder    *mailmerge.Folder
+	keywords  maildir.Keywords // of the source
+	returning bool             // a UID list outside the folder may name the messages
+}
+
+// delivery is one message of a folderMerge.
+type delivery struct {
+	src, dst     *node
+	dir          objstore.Ino    // of dst
+	staged       *cachefs.Handle // the copy, which has no name at first
+	lostKeywords bool
+	err          error
+}
+
+// deliverMissing delivers and settles the missing messages.
+func (a *account) deliverMissing(ctx context.Context) error {
+	byFolder := map[*node][]*node{}
+	for _, n := range a.missing {
+		byFolder[n.parent.parent] = append(byFolder[n.parent.parent], n)
+	}
+	for _, dir := range a.nodes {
+		if len(byFolder[dir]) == 0 {
+			continue
+		}
+		m, err := a.openFolder(ctx, dir)
+		if err != nil {
+			for _, n := range byFolder[dir] {
+				a.settle(n, err)
+			}
+			continue
+		}
+		for batch := range slices.Chunk(byFolder[dir], deliveryBatch) {
+			if m.deliver(ctx, batch); ctx.Err() != nil {
+				return context.Cause(ctx)
+			}
+		}
+	}
+	return nil
+}
+
+// openFolder reads a folder of the source, and creates it in the target.
+func (a *account) openFolder(ctx context.Context, src *node) (*folderMerge, error) {
+	if err := a.prepareTarget(ctx); err != nil {
+		return nil, err
+	}
+	dst := a.moved(src, a.target)
+	m := &folderMerge{account: a, folder: mailmerge.NewFolder(destination{a.to.FS}, dst.path(), a.opt.DryRun)}
+	if _, err := a.from.Lookup(ctx, src.attr.Ino, maildir.UIDListFile); err != nil {
+		_, err = a.resolve(ctx, dst, false)
+		m.returning = err == nil
+	}
+	var text string
+	file, err := a.from.Lookup(ctx, src.attr.Ino, maildir.KeywordsFile)
+	if err == nil {
+		text, err = readText(ctx, a.from.FS, file, mailmerge.MaxKeywordsSize)
+	}
+	if err != nil && !objstore.Gone(err) && !errors.Is(err, objstore.Corrupt) && !errors.Is(err, filecopy.ErrDamaged) {
+		return nil, err
+	}
+	if m.keywords = maildir.ParseKeywords(text); a.opt.DryRun {
+		return m, nil
+	}
+	cur, err := a.from.Lookup(ctx, src.attr.Ino, "cur")
+	if err != nil {
+		return nil, err
+	}
+	return m, a.makeFolder(ctx, dst, cur)
+}
+
+// makeFolder creates cur last, because Dovecot then takes the folder to be complete.
+func (r *rescuer) makeFolder(ctx context.Context, dir *node, like objstore.Attr) error {
+	for _, name := range []string{"tmp", "new", "cur"} {
+		if _, err := r.resolve(ctx, dir.child(name, like), true); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// deliver copies the messages before it locks the folder, because a failing disk can be slow.
+func (m *folderMerge) deliver(ctx context.Context, messages []*node) {
+	var ready []*delivery
+	var names []string
+	for _, n := range messages {
+		m.opt.Progress(m.seen.Add(1))
+		d := &delivery{src: n, dst: m.moved(n, m.target)}
+		if err := m.prepare(ctx, d); err != nil {
+			m.settle(n, err)
+		} else {
+			ready, names = append(ready, d), append(names, d.dst.name)
+		}
+	}
+	var err error
+	if len(ready) > 0 && !m.opt.DryRun {
+		err = m.folder.Add(ctx, names, func() {
+			for _, d := range ready {
+				d.err = m.link(ctx, d.staged, d.dir, d.dst.name)
+			}
+		})
+		for _, d := range ready {
+			d.staged.Release()
+		}
+	}
+	for _, d := range ready {
+		d.err = cmp.Or(d.err, err)
+		if m.settle(d.src, d.err); d.err != nil {
+			continue
+		}
+		if m.note(&m.report.Delivered, d.dst.path()); d.lostKeywords {
+			m.note(&m.report.LostKeywords, d.dst.path())
+		}
+	}
+}
+
+// prepare chooses a message's name and copies its contents. A keyword that cannot be kept does not stop it.
+func (m *folderMerge) prepare(ctx context.Context, d *delivery) (err error) {
+	name, flags, hasFlags := strings.Cut(d.src.name, maildir.FlagsMark)
+	if m.returning {
+		if name, err = m.folder.ReturningName(ctx, d.src.parent.name, name, d.src.attr); err != nil {
+			return err
+		}
+	}
+	if mailmerge.HasKeywords(flags) {
+		named := mailmerge.WithoutUnnamed(flags, m.keywords) // the target may use the other letters differently
+		translated, err := m.folder.TranslateKeywords(ctx, named, m.keywords)
+		if err != nil && !errors.Is(err, mailmerge.ErrTooManyKeywords) && !errors.Is(err, filecopy.ErrDamaged) {
+			return err
+		}
+		flags, d.lostKeywords = translated, err != nil || named != flags
+	}
+	if hasFlags {
+		name += maildir.FlagsMark + flags
+	}
+	if d.dst.name = name; m.opt.DryRun {
+		return nil
+	}
+	if d.dir, err = m.resolve(ctx, d.dst.parent, true); err == nil {
+		d.staged, err = m.stage(ctx, d.src, d.dir)
+	}
+	return err
+}

@@ -1,0 +1,68 @@
+package rescue
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"testing"
+
+	"pillarbox/internal/core/maildir"
+	"pillarbox/objstore"
+)
+
+func TestKeywordsAndUIDs(t *testing.T) {
+	const uids = "3 V1 N8\n7 :late\n"
+	live := newStore(t, "a")
+	live.put("/alice/cur/old", "/alice/.Full/cur/old")
+	lost := live.fork()
+	for _, folder := range []string{"/alice", "/alice/.New", "/alice/.Full"} {
+		lost.appendTo(folder+"/dovecot-keywords", "0 Tax\n1 Junk\n")
+	}
+	lost.put("/alice/cur/late:2,STa", "/alice/cur/unnamed:2,bz", "/alice/.New/cur/1:2,b", "/alice/.Full/cur/2:2,Fab")
+	live.appendTo("/alice/dovecot-keywords", "0 Junk\n")
+	for i := range 25 {
+		live.appendTo("/alice/.Full/dovecot-keywords", fmt.Sprintf("%d k%[1]d\n", i))
+	}
+	live.appendTo("/alice/dovecot-uidlist", uids)
+	live.appendTo("/alice/maildirsize", "100S\n")
+	// A crashed mount has left its lock.
+	live.apply(objstore.Create{Parent: live.dirAt("/alice"), Name: maildir.UIDListLock, Mode: objstore.ModeRegular, Rdev: maildir.LockMark(maildir.UIDListLock)})
+	report, err := live.try(Options{DryRun: true}, lost)
+	live.must(err)
+	live.wantText("/alice/dovecot-keywords", "0 Junk\n")
+	live.want("lost keywords", report.LostKeywords, "/alice/cur/unnamed:2,a", "/alice/.Full/cur/2:2,Fz")
+
+	report = live.rescue(lost)
+	live.want("delivered", report.Delivered, "/alice/cur/late:2,STb", "/alice/cur/unnamed:2,a", "/alice/.New/cur/1:2,b", "/alice/.Full/cur/2:2,Fz")
+	live.want("saved", report.Saved)
+	live.wantText("/alice/dovecot-keywords", "0 Junk\n1 Tax\n")
+	live.wantText("/alice/.New/dovecot-keywords", "1 Junk\n")
+	live.wantText("/alice/dovecot-uidlist", uids+"8 :late\n9 :unnamed\n")
+	live.wantText("/alice/maildirsize", "100S\n"+strings.Repeat("0 0\n", 1279))
+}
+
+func TestDamagedServerFilesStopNoMail(t *testing.T) {
+	live := newStore(t, "a")
+	live.put("/alice/cur/old")
+	lost := live.fork()
+	lost.appendTo("/alice/dovecot-keywords", "0 Tax\n")
+	lost.put("/alice/cur/late:2,Sa")
+	for _, name := range []string{maildir.UIDListFile, maildir.KeywordsFile} {
+		live.loseBody(live.appendTo("/alice/"+name, strings.Repeat("text", 50_000)))
+	}
+	live.restart()
+	live.want("lost keywords", live.rescue(lost).LostKeywords, "/alice/cur/late:2,S")
+}
+
+func TestHeldLockIsRespected(t *testing.T) {
+	const lock = "/alice/" + maildir.UIDListLock
+	live := newStore(t, "a")
+	live.put(lock)
+	ctx, cancel := context.WithTimeout(t.Context(), 3*lockPoll)
+	defer cancel()
+	if err := (destination{live.FS}).WithLock(ctx, lock, func() error { return nil }); !errors.Is(err, context.DeadlineExceeded) {
+		t.Errorf("got %v, want a timeout", err)
+	}
+	live.wantFiles(lock)
+}
