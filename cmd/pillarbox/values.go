@@ -40,7 +40,7 @@ func flagValue(cmd *cli.Command, name, value string) string {
 }
 
 // switchValue writes ON and OFF in lower case, for the options that take these words.
-// For --ship, they could name a pool.
+// The mount does so for --ship, unless a pool has that name.
 func switchValue(option, value string) string {
 	if slices.Contains([]string{"s3", "backlog", "ship-bodies", "retention", "pack-after", "suid", "dev"}, option) {
 		return lowerSwitch(value)

@@ -49,3 +49,15 @@ func TestTypedValues(t *testing.T) {
 		}
 	}
 }
+
+func TestShipOff(t *testing.T) {
+	for pool, want := range map[string]string{"cloud": "off", "OFF": "OFF"} {
+		for _, option := range []string{"--ship=OFF", "-o=ship=OFF"} {
+			if opt, err := parsed("--key-file", "/keys", "--pool", pool+"=/pool.json", option); err != nil {
+				t.Errorf("%s with pool %s: %v", option, pool, err)
+			} else if opt.Ship.Pool != want {
+				t.Errorf("%s with pool %s selects %q, want %q", option, pool, opt.Ship.Pool, want)
+			}
+		}
+	}
+}

@@ -76,6 +76,9 @@ func (o *MountSettings) checkKeys() error {
 }
 
 func (o *MountSettings) checkShipping() (err error) {
+	if units.IsOff(o.Ship.Pool) && o.Stack.Pools[o.Ship.Pool] == "" { // a pool can be named OFF
+		o.Ship.Pool = shipping.Off
+	}
 	if o.Text.Backlog != shipping.Off {
 		if o.Ship.Backlog, err = units.ParseSize(cmp.Or(o.Text.Backlog, DefaultBacklog)); err != nil || o.Ship.Backlog == 0 {
 			return fault.Usage.Errorf("--backlog %q: must be a size such as %s, or off", o.Text.Backlog, DefaultBacklog)
