@@ -142,7 +142,7 @@ func TestGiveUpLostGroups(t *testing.T) {
 	if out := touchAsMailUser(t, point, held+"/new"); !strings.Contains(out, "temporarily unavailable") {
 		t.Errorf("a delivery before the restore: %q, want EAGAIN", out)
 	}
-	c.awaitHealthDetail("ACCOUNTS_LOST", "2 lost accounts await a restore")
+	c.awaitHealthDetail("ACCOUNTS_LOST", "2 lost accounts await a restore", "find MOUNTPOINT -maxdepth 2 -perm 1000")
 	backUp("after")
 	inPlace := &restoreTest{cluster: c, keys: []string{"--key-file", keys}}
 	inPlace.wantWarning(false, "separate account", "restore", "--from", c.path("before"), "--account", held, "--to", point+held)

@@ -104,7 +104,10 @@ func (st *Status) checkClosedAccounts() {
 	check := HealthCheck{"ACCOUNTS_LOST", HealthWarn, "lost accounts may await a restore", nil}
 	if closed > 0 {
 		check.Severity, check.Summary = HealthErr, plural.Count(closed, "lost account awaits", "lost accounts await")+" a restore"
-		check.Detail = []string{"'pillarbox pg give-up' has emptied " + plural.Count(closed, "account", "accounts") + ", whose mail is deferred"}
+		check.Detail = []string{
+			"'pillarbox pg give-up' has emptied " + plural.Count(closed, "account", "accounts") + ", whose mail is deferred",
+			"list them as root with 'find MOUNTPOINT -maxdepth 2 -perm 1000'; raise the depth if your accounts lie deeper, as with hashed homes",
+		}
 	}
 	if unknown > 0 {
 		check.Detail = append(check.Detail, "the OSDs have yet to check the accounts of "+plural.Count(unknown, "replaced placement group", "replaced placement groups"))
