@@ -53,7 +53,10 @@ func backupCommand() *cli.Command {
 				Name: "ls", Usage: "list the backups in a location, or the mail that each has at a path", ArgsUsage: "[PATH]",
 				Description: "PATH is a folder, an account or a domain on a mount, and need not exist any more. For each backup, the " +
 					"command counts the Maildir messages there, and those that 'pillarbox restore' would add.",
-				Flags: reading(), Before: needs("from", "key-file"), Action: withOptionalPath(listBackupsOfPath, listBackups),
+				Flags: reading(
+					&cli.BoolFlag{Name: "dbox", Usage: "with PATH: also count sdbox and mdbox messages; this downloads the whole mailbox from each backup"},
+					&cli.StringFlag{Name: "dovecot-conf", Usage: "with --dbox: configuration `FILE` for doveadm"}),
+				Before: needs("from", "key-file"), Action: withOptionalPath(listBackupsOfPath, listBackups),
 			},
 			{
 				Name: "verify", Usage: "check the keys, bodies and metadata that a restore needs", ArgsUsage: " ", Before: needs("from", "key-file"), Action: noOperands(verifyBackups),
@@ -154,6 +157,9 @@ func prunedText(backups int, bytes int64, held int) string {
 }
 
 func listBackups(c *cli.Context) error {
+	if c.IsSet("dbox") || c.IsSet("dovecot-conf") {
+		return usageError("--dbox and --dovecot-conf need PATH")
+	}
 	list, err := shipping.ListBackups(c.Context, c.String("from"), c.String("key-file"))
 	if err != nil {
 		return err

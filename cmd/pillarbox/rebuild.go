@@ -85,15 +85,23 @@ func errInterruptedRestore(c *cli.Context) error {
 	return fmt.Errorf("the restore was interrupted; repeat the command to continue: %w", c.Err())
 }
 
+// restoreProgress shows each step of a restore with its own counts.
+func restoreProgress(c *cli.Context, opt *restore.Options) *progress {
+	activity := "opening the source"
+	p := startProgress(c.App.ErrWriter, activity)
+	opt.Progress = func(done, total int64) { p.show(activity, done, total) }
+	opt.Step = func(step string) {
+		activity = terminal.Escape(step)
+		p.show(activity, 0, 0)
+	}
+	return p
+}
+
 func runRebuild(c *cli.Context) error {
 	opt, err := restoreOptions(c)
 	opt.To = c.String("to")
 	if err := cmp.Or(err, mountpoint.ResolveIfSet(&opt.Dir), mountpoint.ResolveIfSet(&opt.To)); err != nil {
 		return err
-	}
-	activity := "fetching"
-	if c.Bool("dry-run") {
-		activity = "reading"
 	}
 	if c.String("conf") != "" {
 		access, err := siteAccess(c, "conf", "new-pool")
@@ -101,13 +109,10 @@ func runRebuild(c *cli.Context) error {
 		if err := cmp.Or(err, layoutErr); err != nil {
 			return err
 		}
-		activity = "preparing the cluster"
-		opt.Cluster = &restore.ClusterTarget{Access: access, Layouts: layouts, Step: func(step string) { activity = step; opt.Progress(0, 0) }}
+		opt.Cluster = &restore.ClusterTarget{Access: access, Layouts: layouts}
 	}
 	defer interruptible(c)()
-	progress := startProgress(c.App.ErrWriter, activity)
-	opt.Progress = func(done, total int64) { progress.show(activity, done, total) }
-	began := time.Now()
+	progress, began := restoreProgress(c, &opt), time.Now()
 	r, err := restore.Run(c.Context, opt)
 	if progress.close(); errors.Is(err, restore.ErrLiveAccount) {
 		return mergeMail(c, opt, opt.To, trash.Folder{})

@@ -46,12 +46,9 @@ func mergeMail(c *cli.Context, opt restore.Options, path string, folder trash.Fo
 		return err
 	}
 	defer m.Close()
-	activity, began := "fetching", time.Now()
-	progress := startProgress(c.App.ErrWriter, activity)
-	opt.Progress = func(done, total int64) { progress.show(activity, done, total) }
+	progress, began := restoreProgress(c, &opt), time.Now()
 	opt.Merge = &restore.MergeTarget{
 		Mount: m, Folder: folder, AllFiles: c.Bool("all-files"), DryRun: c.Bool("dry-run"), DovecotConf: c.String("dovecot-conf"),
-		Step: func(step string) { activity = terminal.Escape(step); opt.Progress(0, 0) },
 	}
 	r, err := restore.Run(c.Context, opt)
 	if progress.close(); err != nil && c.Err() != nil {
@@ -142,10 +139,11 @@ func listBackupsOfPath(c *cli.Context, args []string) error {
 	defer interruptible(c)()
 	const activity = "comparing the backups"
 	progress := startProgress(c.App.ErrWriter, activity)
-	versions, err := restore.History(c.Context, restore.Options{
+	opt := restore.Options{
 		From: c.String("from"), KeyFile: c.String("key-file"), Log: warningLog(c),
 		Progress: func(done, total int64) { progress.show(activity, done, total) },
-	}, m)
+	}
+	versions, err := restore.History(c.Context, restore.HistoryOptions{Options: opt, Dbox: c.Bool("dbox"), DovecotConf: c.String("dovecot-conf")}, m)
 	if progress.close(); err != nil {
 		return err
 	}
@@ -167,8 +165,10 @@ func writeVersions(w io.Writer, versions []restore.Version) error {
 			counts = "?\t? (" + terminal.Escape(v.Error) + ")"
 		case !v.Exists:
 			counts = "-\t- (did not exist)"
+		case v.Dbox && v.Messages == 0:
+			counts = "?\t? (add --dbox to count dbox mail)"
 		case v.Dbox:
-			counts += " (without dbox mail; 'restore --dry-run' lists that)"
+			counts += " (Maildir only; add --dbox to count dbox mail)"
 		}
 		_, _ = fmt.Fprintf(t, "%s\t%s\n", formatTime(v.Time), counts)
 	}

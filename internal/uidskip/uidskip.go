@@ -124,7 +124,7 @@ func skipAccount(ctx context.Context, dir string, opt Options) (r Result, errs e
 		return ctx.Err()
 	})
 	if indexed {
-		more, err := doveadm{opt.DovecotConf}.skip(ctx, dir, opt.Since)
+		more, err := skipWithDoveadm(ctx, opt.DovecotConf, dir, opt.Since)
 		r.Folders, r.Renumbered, errs = r.Folders+more.Folders, r.Renumbered+more.Renumbered, errors.Join(errs, err)
 	}
 	return r, errors.Join(errs, err, account.Close())

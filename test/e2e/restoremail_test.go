@@ -42,6 +42,16 @@ func (s backedUpSite) refuse(t *testing.T, want string, args ...string) {
 	wantOutput(t, true, want, s.command("restore", args...)...)
 }
 
+// wantVersion checks what 'backup ls' counts in the newest backup.
+func (s backedUpSite) wantVersion(t *testing.T, messages, missing int, args ...string) {
+	t.Helper()
+	type version struct{ Messages, Missing int }
+	all := decode[[]version](t, harness.Run(t, s.command("backup ls --format json", args...)...))
+	if want := (version{messages, missing}); len(all) == 0 || all[len(all)-1] != want {
+		t.Errorf("backup ls reports %+v, want %+v last", all, want)
+	}
+}
+
 // mailLayout is a mail location, the directory of its folders, and the folder that --to Restored fills.
 type mailLayout struct{ location, folders, restored string }
 
@@ -81,6 +91,7 @@ func (s backedUpSite) restoresFolder(t *testing.T, l mailLayout) {
 	ok(t, "STORE", storeFlags(c, all(), imap.StoreFlagsAdd, imap.FlagAnswered))
 	ok(t, "STORE", storeFlags(c, imap.SeqSetNum(1, 2, 3, 4), imap.StoreFlagsAdd, imap.FlagDeleted))
 	ok(t, "EXPUNGE", c.Expunge().Close())
+	s.wantVersion(t, 10, 4, conf, "--dbox", path)
 	plan := harness.Run(t, s.command("restore", conf, "--dry-run", path)...)
 	for _, want := range []string{"invoice 0", "invoice 1", "invoice 2", "invoice 3", "would restore 4 messages; already present: 6"} {
 		if !strings.Contains(plan, want) {
@@ -118,6 +129,12 @@ func (s backedUpSite) restoresFolder(t *testing.T, l mailLayout) {
 	cleanLog(t, u.log, newUIDWarning, "Error:", "Corrupted", "Panic:", "Fatal:")
 	if strings.Contains(l.location, "dbox") {
 		s.refuse(t, "doveadm import -u USER", "--dovecot-conf", s.base+"/missing.conf", u.home)
+		wantOutput(t, false, "? (add --dbox", s.command("backup ls", path)...)
+		ok(t, "LOGOUT", c.Logout().Wait())
+		ok(t, "renaming the account", os.Rename(u.home, u.home+".old"))
+		if s.wantVersion(t, 10, 10, conf, "--dbox", path); exists(u.home) {
+			t.Error("backup ls has created the account")
+		}
 	}
 }
 
@@ -149,10 +166,7 @@ func TestRestoreDomain(t *testing.T) {
 	must(t, 0, "rm", "-r", inboxFile(alice, 0), inboxFile(carol, 0), forward, bob)
 	ok(t, "renaming an account", os.Rename(carol, domain+"/caroline"))
 	s.writeInbox(t, "bob", 0)
-	versions := decode[[]struct{ Messages, Missing int }](t, harness.Run(t, s.command("backup ls", "--format", "json", alice)...))
-	if len(versions) != 1 || versions[0].Messages != 3 || versions[0].Missing != 1 {
-		t.Errorf("backup ls reports %+v", versions)
-	}
+	s.wantVersion(t, 3, 1, alice)
 	s.refuse(t, "did not exist at that time", alice+"/Maildir/Typo")
 	s.refuse(t, "may belong to another person", domain)
 	s.refuse(t, `renamed to "caroline"`, domain)

@@ -62,6 +62,7 @@ func (rd *reader) target(top objstore.Ino, dir string) export.Target {
 func (rd *reader) export(ctx context.Context, to export.Target, withQuota bool) (*export.Report, error) {
 	rd.r.result.Resumed = rd.r.result.Resumed || to.Interrupted()
 	vol, total := to.Top.Volume(), uint64(0)
+	rd.r.step("reading large bodies for " + to.Dir)
 	if err := rd.fetchVolume(ctx, vol, fetchAll); err != nil {
 		return nil, err
 	}
@@ -69,6 +70,7 @@ func (rd *reader) export(ctx context.Context, to export.Target, withQuota bool) 
 		total, _, err = volume.Usage(v, vol)
 		return err
 	})
+	rd.r.step("writing the files of " + to.Dir)
 	return export.Tree(ctx, rd.fs, to, export.Options{Quota: withQuota, Progress: func(files int64) { rd.r.opt.Progress(files, max(files, int64(total))) }})
 }
 

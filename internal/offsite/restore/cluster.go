@@ -18,7 +18,6 @@ import (
 type ClusterTarget struct {
 	site.Access
 	Layouts site.Layouts
-	Step    func(string) // is told what Options.Progress counts next
 }
 
 // clusterSink holds the metadata of a few accounts at a time.
@@ -30,7 +29,8 @@ type clusterSink struct {
 }
 
 func (r *driver) restoreCluster(ctx context.Context, s *source) (err error) {
-	c := &clusterSink{step: r.opt.Cluster.Step}
+	r.step("preparing the cluster")
+	c := &clusterSink{step: r.step}
 	if c.Cluster, err = site.Open(ctx, r.opt.Cluster.Access, r.opt.Log); err != nil {
 		return err
 	}
@@ -53,7 +53,6 @@ func (r *driver) restoreCluster(ctx context.Context, s *source) (err error) {
 		return err
 	}
 	r.result.Cluster, r.result.Changes = c.Map().FSID, clusterChanges(s.about, c.Map())
-	c.step("restoring metadata")
 	if err = r.copy(ctx, s, c, fetchAll); err == nil {
 		err = c.Finish(ctx)
 	}

@@ -14,6 +14,7 @@ import (
 
 	"pillarbox/internal/core/maildir"
 	"pillarbox/internal/core/plural"
+	"pillarbox/internal/doveadm"
 	"pillarbox/internal/mountpoint"
 	"pillarbox/internal/offsite/export"
 	"pillarbox/internal/trash"
@@ -30,12 +31,35 @@ type dboxMerge struct {
 	snapshot *trash.Snapshot
 	selected string // the path to restore
 	doubt    error  // why nothing may be added
+	gone     bool   // there is no live box, and doveadm must not create one
 
 	dir          string // a temporary copy of the box
-	live, staged doveadm
+	live, staged doveadm.Runner
 }
 
-func (d *dboxMerge) run(ctx context.Context, rd *reader) (err error) {
+func (d *dboxMerge) run(ctx context.Context, rd *reader) error {
+	return d.withMessages(ctx, rd, func(old []doveadm.Row) error { return d.merge(ctx, old) })
+}
+
+// count adds the selected messages to v.
+func (d *dboxMerge) count(ctx context.Context, rd *reader, v *Version) error {
+	_, err := os.Lstat(d.box.Path)
+	d.gone = errors.Is(err, fs.ErrNotExist)
+	return d.withMessages(ctx, rd, func(old []doveadm.Row) error {
+		if len(d.report.Failed) > 0 {
+			return fmt.Errorf("%q: %w", d.report.Failed[0].Path, errDataMissing)
+		}
+		missing, present, err := d.compare(ctx, old)
+		v.Messages += present
+		for _, messages := range missing {
+			v.Messages, v.Missing = v.Messages+len(messages), v.Missing+len(messages)
+		}
+		return err
+	})
+}
+
+// withMessages calls fn with the messages of a temporary copy of the box.
+func (d *dboxMerge) withMessages(ctx context.Context, rd *reader, fn func([]doveadm.Row) error) (err error) {
 	if d.box.Partial {
 		return d.byHand(errors.New("its indexes or its alternative storage are in another directory"))
 	}
@@ -46,7 +70,10 @@ func (d *dboxMerge) run(ctx context.Context, rd *reader) (err error) {
 	if d.Folder.IsSet() && d.Folder.Name() == "" {
 		return fmt.Errorf("for the %s in %q, --to must be a folder's name", d.box.Format, d.box.Path)
 	}
-	if d.live, err = liveDoveadm(ctx, d.DovecotConf, d.snapshot.Path, d.box.Path); err != nil {
+	if !d.gone {
+		d.live, err = doveadm.Live(ctx, d.DovecotConf, d.snapshot.Path, d.box.Path)
+	}
+	if err != nil {
 		return d.byHand(fmt.Errorf("%w; Dovecot must run on this host, and may need --dovecot-conf", err))
 	}
 	temp, err := os.MkdirTemp("", "pillarbox-restore-")
@@ -57,7 +84,11 @@ func (d *dboxMerge) run(ctx context.Context, rd *reader) (err error) {
 	if err := d.stage(ctx, rd, temp); err != nil {
 		return err
 	}
-	return d.merge(ctx)
+	old, err := d.staged.Run(ctx, "fetch", "mailbox mailbox-guid uid guid size.virtual", "all")
+	if err != nil {
+		return d.byHand(err)
+	}
+	return fn(old)
 }
 
 func (d *dboxMerge) byHand(cause error) error {
@@ -68,14 +99,18 @@ func (d *dboxMerge) byHand(cause error) error {
 // stage copies the box into a directory that only its present owner can read.
 func (d *dboxMerge) stage(ctx context.Context, rd *reader, temp string) error {
 	var live syscall.Stat_t
-	if syscall.Stat(d.box.Path, &live) != nil {
-		if err := syscall.Stat(d.snapshot.Path, &live); err != nil {
-			return &fs.PathError{Op: "stat", Path: d.snapshot.Path, Err: err}
+	if syscall.Stat(d.box.Path, &live) != nil && syscall.Stat(d.snapshot.Path, &live) != nil { // a removed account
+		former, err := rd.fs.GetAttr(ctx, d.box.Top)
+		if err != nil {
+			return err
 		}
+		live.Uid, live.Gid = former.Uid, former.Gid
 	}
+	d.r.step("reading large bodies for " + d.box.Path)
 	if err := rd.fetch(ctx, d.box.Files); err != nil {
 		return err
 	}
+	d.r.step("merging " + d.box.Path)
 	d.dir = filepath.Join(temp, d.box.Format)
 	copied, err := export.Tree(ctx, rd.fs, rd.target(d.box.Top, d.dir), export.Options{})
 	if err != nil {
@@ -91,7 +126,7 @@ func (d *dboxMerge) stage(ctx context.Context, rd *reader, temp string) error {
 	if err := errors.Join(err, os.Chmod(d.dir, 0o700), os.Chmod(temp, 0o711), mountpoint.ResolveIfSet(&d.dir)); err != nil {
 		return err
 	}
-	if d.staged, err = copyDoveadm(ctx, d.box.Format, d.dir, &syscall.Credential{Uid: live.Uid, Gid: live.Gid}); err != nil {
+	if d.staged, err = doveadm.OnCopy(ctx, d.box.Format, d.dir, &syscall.Credential{Uid: live.Uid, Gid: live.Gid}); err != nil {
 		return d.byHand(fmt.Errorf("%w; the account's owner must be able to enter $TMPDIR", err))
 	}
 	return nil
@@ -101,11 +136,7 @@ func (d *dboxMerge) pathOf(folder string) string {
 	return filepath.Join(d.box.Path, "mailboxes", maildir.EncodeName(folder))
 }
 
-func (d *dboxMerge) merge(ctx context.Context) error {
-	old, err := d.staged.run(ctx, "fetch", "mailbox mailbox-guid uid guid size.virtual", "all")
-	if err != nil {
-		return d.byHand(err)
-	}
+func (d *dboxMerge) merge(ctx context.Context, old []doveadm.Row) error {
 	missing, present, err := d.compare(ctx, old)
 	if d.report.Present += present; err != nil || len(missing) == 0 {
 		return err
@@ -134,8 +165,11 @@ func (d *dboxMerge) merge(ctx context.Context) error {
 
 // compare returns the selected messages that the live account lacks, by folder. As with Maildir,
 // each live copy in another folder stands for one message.
-func (d *dboxMerge) compare(ctx context.Context, old []doveadmRow) (missing map[string][]doveadmRow, present int, _ error) {
-	live, err := d.live.run(ctx, "fetch", "mailbox-guid guid", "all")
+func (d *dboxMerge) compare(ctx context.Context, old []doveadm.Row) (missing map[string][]doveadm.Row, present int, err error) {
+	var live []doveadm.Row
+	if !d.gone {
+		live, err = d.live.Run(ctx, "fetch", "mailbox-guid guid", "all")
+	}
 	if err != nil {
 		return nil, 0, err
 	}
@@ -145,7 +179,7 @@ func (d *dboxMerge) compare(ctx context.Context, old []doveadmRow) (missing map[
 		inPlace[place{m.FolderGUID, m.GUID}]++
 		spare[m.GUID]++
 	}
-	var displaced []doveadmRow
+	var displaced []doveadm.Row
 	for _, m := range old {
 		selected := mountpoint.Within(d.pathOf(m.Folder), d.selected)
 		if selected {
@@ -158,7 +192,7 @@ func (d *dboxMerge) compare(ctx context.Context, old []doveadmRow) (missing map[
 			displaced = append(displaced, m)
 		}
 	}
-	missing = map[string][]doveadmRow{}
+	missing = map[string][]doveadm.Row{}
 	for _, m := range displaced {
 		if spare[m.GUID]--; spare[m.GUID] < 0 {
 			missing[m.Folder] = append(missing[m.Folder], m)
@@ -169,7 +203,7 @@ func (d *dboxMerge) compare(ctx context.Context, old []doveadmRow) (missing map[
 }
 
 // add imports messages of one folder.
-func (d *dboxMerge) add(ctx context.Context, messages []doveadmRow) error {
+func (d *dboxMerge) add(ctx context.Context, messages []doveadm.Row) error {
 	var uids []string
 	for _, m := range messages {
 		uids = append(uids, m.UID.String())
@@ -177,10 +211,10 @@ func (d *dboxMerge) add(ctx context.Context, messages []doveadmRow) error {
 	query := []string{"mailbox-guid", messages[0].FolderGUID, "uid", strings.Join(uids, ",")}
 	file := File{Folder: d.pathOf(filepath.Join(d.Folder.Name(), messages[0].Folder))}
 	if !d.DryRun {
-		if _, err := d.live.run(ctx, "import", append([]string{d.box.Format + ":" + d.dir, d.Folder.Name()}, query...)...); err != nil {
+		if _, err := d.live.Run(ctx, "import", append([]string{d.box.Format + ":" + d.dir, d.Folder.Name()}, query...)...); err != nil {
 			return err
 		}
-	} else if described, err := d.staged.run(ctx, "fetch", append([]string{"size.virtual hdr.from.utf8 hdr.subject.utf8"}, query...)...); err != nil {
+	} else if described, err := d.staged.Run(ctx, "fetch", append([]string{"size.virtual hdr.from.utf8 hdr.subject.utf8"}, query...)...); err != nil {
 		file.Error = "the message has no readable header" // a plugin may have encrypted it
 	} else {
 		messages = described

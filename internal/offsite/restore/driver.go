@@ -45,8 +45,15 @@ type driver struct {
 	poolDamage []seal.FailedRead
 }
 
+func (r *driver) step(activity string) {
+	if r.opt.Step != nil {
+		r.opt.Step(activity)
+	}
+}
+
 // load passes on the metadata and small bodies that the sink lacks.
 func (r *driver) load(ctx context.Context, s *source, dst sink) error {
+	r.step("reading metadata and small messages")
 	steps, all, asOf := dst.Loaded()
 	if r.result.Resumed = r.result.Resumed || steps > 0 || all; !all {
 		at, err := s.read(ctx, steps, func(steps int, d volume.Delta) error { return dst.Load(ctx, steps, d) })
@@ -70,6 +77,7 @@ func (r *driver) copy(ctx context.Context, s *source, dst sink, fetch func(conte
 	if err := r.load(ctx, s, dst); err != nil {
 		return err
 	}
+	r.step("reading large bodies")
 	root, needsName, err := dst.survey(ctx)
 	if err != nil {
 		return err
@@ -80,10 +88,14 @@ func (r *driver) copy(ctx context.Context, s *source, dst sink, fetch func(conte
 	}
 	r.result.Findings = Findings{MetadataErrors: root.metadataErrors}
 	defer r.result.sort()
+	defer r.step("finishing")
 	return dst.visit(ctx, r.opt.Progress, func(ctx context.Context, view shipping.Viewer, vols []objstore.VolumeID, progress progressFunc) (bool, error) {
 		b := &batch{inventory: newInventory(view), r: r, from: s, to: dst, progress: progress}
 		if err := b.restore(ctx, vols, fetch); err != nil {
 			return false, err
+		}
+		if r.opt.Cluster == nil { // a cluster has many batches, and counts those
+			r.step("checking the accounts")
 		}
 		f, err := b.checkVolumes(ctx, accounts)
 		if err == nil {

@@ -13,18 +13,25 @@ import (
 	"pillarbox/objstore/ship"
 )
 
-// Version describes the Maildir mail that one backup has at a path.
+// Version describes the mail that one backup has at a path.
 type Version struct {
 	Time     time.Time `json:"time"`
 	Exists   bool      `json:"exists"`
 	Messages int       `json:"messages"`
 	Missing  int       `json:"missing"`         // from the live accounts
-	Dbox     bool      `json:"dbox,omitempty"`  // it also has dbox mail, which is not counted
+	Dbox     bool      `json:"dbox,omitempty"`  // it also has dbox mail, which was not counted
 	Error    string    `json:"error,omitempty"` // the counts are incomplete
 }
 
+// HistoryOptions configure History.
+type HistoryOptions struct {
+	Options
+	Dbox        bool // also count dbox mail, which must be read from each backup
+	DovecotConf string
+}
+
 // History compares a mount's path with each backup in Options.From, oldest first.
-func History(ctx context.Context, opt Options, m *trash.Mount) ([]Version, error) {
+func History(ctx context.Context, opt HistoryOptions, m *trash.Mount) ([]Version, error) {
 	backups, err := shipping.BackupsIn(ctx, opt.From, opt.KeyFile)
 	if err != nil {
 		return nil, err
@@ -33,7 +40,7 @@ func History(ctx context.Context, opt Options, m *trash.Mount) ([]Version, error
 	if err != nil {
 		return nil, fault.Opening(err)
 	}
-	r, versions := &driver{opt: opt}, make([]Version, len(times))
+	r, versions := &history{driver{opt: opt.Options}, opt.Dbox, opt.DovecotConf}, make([]Version, len(times))
 	r.opt.Progress = noProgress
 	for i, t := range times {
 		opt.Progress(int64(i), int64(len(times)))
@@ -49,7 +56,14 @@ func History(ctx context.Context, opt Options, m *trash.Mount) ([]Version, error
 	return versions, nil
 }
 
-func (r *driver) compare(ctx context.Context, backups *ship.Backups, m *trash.Mount, v *Version) error {
+// history is one run of History.
+type history struct {
+	driver
+	dbox        bool
+	dovecotConf string
+}
+
+func (r *history) compare(ctx context.Context, backups *ship.Backups, m *trash.Mount, v *Version) error {
 	b, err := backups.Get(ctx, v.Time)
 	if err != nil {
 		return err
@@ -64,10 +78,22 @@ func (r *driver) compare(ctx context.Context, backups *ship.Backups, m *trash.Mo
 	}
 	accounts := slices.DeleteFunc(entries, func(e rootEntry) bool { return !e.ino.IsVolumeRoot() })
 	return r.eachEntry(ctx, s, accounts, func(rd *reader, e rootEntry) error {
-		c, err := m.Compare(ctx, &trash.Snapshot{FS: rd.fs, Top: e.ino, Path: filepath.Join(m.Root(), e.path)})
-		if err == nil {
-			v.Messages, v.Missing, v.Dbox = v.Messages+c.Messages(), v.Missing+c.Missing(), v.Dbox || len(c.Dboxes) > 0
+		snapshot := &trash.Snapshot{FS: rd.fs, Top: e.ino, Path: filepath.Join(m.Root(), e.path)}
+		c, err := m.Compare(ctx, snapshot)
+		if err != nil {
+			return err
 		}
-		return err
+		v.Messages, v.Missing = v.Messages+c.Messages(), v.Missing+c.Missing()
+		if !r.dbox {
+			v.Dbox = v.Dbox || len(c.Dboxes) > 0
+			return nil
+		}
+		plan := &merger{MergeTarget: &MergeTarget{Mount: m, DryRun: true, DovecotConf: r.dovecotConf}, r: &r.driver, report: newMerged()}
+		for _, box := range c.Dboxes {
+			if err := (&dboxMerge{merger: plan, box: box, snapshot: snapshot, selected: c.Path}).count(ctx, rd, v); err != nil {
+				return err
+			}
+		}
+		return nil
 	})
 }

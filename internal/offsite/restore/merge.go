@@ -25,7 +25,6 @@ type MergeTarget struct {
 	AllFiles    bool
 	DryRun      bool
 	DovecotConf string
-	Step        func(activity string)
 }
 
 // storePath returns the target's path from the root of the store.
@@ -140,18 +139,21 @@ func (m *merger) noteDamage(copied *export.Report) bool {
 }
 
 func (m *merger) account(ctx context.Context, rd *reader, e rootEntry, path string, missing bool) error {
-	m.Step("comparing " + e.path)
+	m.r.step("comparing " + e.path)
 	if err := rd.check(e); err != nil {
 		return err
 	}
-	s := &trash.Snapshot{FS: rd.fs, Top: e.ino, Path: path, Fetch: rd.fetch}
+	s := &trash.Snapshot{FS: rd.fs, Top: e.ino, Path: path, Fetch: func(ctx context.Context, files []objstore.Ino) error {
+		m.r.step("reading large bodies for " + e.path)
+		defer m.r.step("restoring " + e.path)
+		return rd.fetch(ctx, files)
+	}}
 	c, err := m.Mount.Compare(ctx, s)
 	if errors.Is(err, trash.ErrNotInSnapshot) {
 		return m.notFound()
 	} else if err != nil {
 		return err
 	}
-	m.Step("restoring " + e.path)
 	target := rd.target(e.ino, path)
 	if target.Unfinished() {
 		return m.wholeAccount(ctx, rd, s, c)

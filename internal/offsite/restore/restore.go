@@ -42,6 +42,7 @@ type Options struct {
 	To      string         // resolved: the directory for the account's files
 	Pools   poolconf.Files // further external pools that hold bodies
 
+	Step     func(activity string) // optional; is told what Progress counts next
 	Progress func(done, total int64)
 	Log      *slog.Logger
 }

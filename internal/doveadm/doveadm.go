@@ -1,6 +1,8 @@
-package restore
+// Package doveadm runs Dovecot's doveadm on a live account, or on a copy of one.
+package doveadm
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -14,27 +16,29 @@ import (
 	"pillarbox/internal/mountpoint"
 )
 
-// doveadm runs commands on one mail location.
-type doveadm struct {
+// Runner runs commands on one mail location.
+type Runner struct {
 	options []string            // precede the command
 	user    []string            // follow it
 	owner   *syscall.Credential // nil for the caller
 	env     []string            // nil for the caller's
 }
 
-// doveadmRow has the fields of doveadm's output that are used.
-type doveadmRow struct {
+// Row has the fields of doveadm's output that are used.
+type Row struct {
 	Path       string      `json:"path"`
 	Folder     string      `json:"mailbox"`
 	FolderGUID string      `json:"mailbox-guid"`
 	GUID       string      `json:"guid"`
 	UID        json.Number `json:"uid"`
+	UIDNext    json.Number `json:"uidnext"`
 	Size       json.Number `json:"size.virtual"`
 	From       string      `json:"hdr.from.utf8"`
 	Subject    string      `json:"hdr.subject.utf8"`
 }
 
-func (d doveadm) run(ctx context.Context, command string, args ...string) (rows []doveadmRow, _ error) {
+// Run runs a command, which may include options, and returns its output.
+func (d Runner) Run(ctx context.Context, command string, args ...string) (rows []Row, _ error) {
 	var stderr strings.Builder
 	cmd := exec.CommandContext(ctx, "doveadm", slices.Concat(d.options, []string{"-f", "json"}, strings.Fields(command), d.user, []string{"--"}, args)...)
 	cmd.Stderr, cmd.Env, cmd.SysProcAttr = &stderr, d.env, &syscall.SysProcAttr{Credential: d.owner}
@@ -52,51 +56,47 @@ func (d doveadm) run(ctx context.Context, command string, args ...string) (rows 
 }
 
 // firstServing returns the first candidate whose inbox is in a directory.
-func firstServing(ctx context.Context, dir string, candidates []doveadm) (doveadm, error) {
+func firstServing(ctx context.Context, dir string, candidates []Runner) (Runner, error) {
 	var first error
 	for _, d := range candidates {
-		rows, err := d.run(ctx, "mailbox path", "INBOX")
+		rows, err := d.Run(ctx, "mailbox path", "INBOX")
 		if len(rows) == 1 {
 			if inbox, err := mountpoint.Resolve(rows[0].Path); err == nil && mountpoint.Within(inbox, dir) {
 				return d, nil
 			}
 		}
-		if first == nil {
-			first = err
-		}
+		first = cmp.Or(first, err)
 	}
-	if first == nil {
-		first = errors.New("it is not the location of a Dovecot user's inbox")
-	}
-	return doveadm{}, first
+	return Runner{}, cmp.Or(first, errors.New("it is not the location of a Dovecot user's inbox"))
 }
 
-// liveDoveadm finds the user of the running Dovecot whose mail location is dir.
-func liveDoveadm(ctx context.Context, conf, account, dir string) (doveadm, error) {
+// Live finds the user of the running Dovecot whose inbox is in dir, which is at or below an account.
+func Live(ctx context.Context, conf, account, dir string) (Runner, error) {
 	var options []string
 	if conf != "" {
 		options = []string{"-c", conf}
 	}
-	var candidates []doveadm
+	var candidates []Runner
 	for _, user := range dovecot.UserNames(account) {
-		if !strings.ContainsAny(user, "*?") { // doveadm would take it for a pattern
-			candidates = append(candidates, doveadm{options: options, user: []string{"-u", user}})
+		if strings.ContainsAny(user, "*?") {
+			return Runner{}, errors.New("doveadm would take the account's name for a pattern")
 		}
+		candidates = append(candidates, Runner{options: options, user: []string{"-u", user}})
 	}
 	return firstServing(ctx, dir, candidates)
 }
 
-// copyDoveadm reads a copy as its owner. It ignores the site's configuration, in which the user
+// OnCopy reads a copy as its owner. It ignores the site's configuration, in which the user
 // database could replace the location.
-func copyDoveadm(ctx context.Context, format, dir string, owner *syscall.Credential) (doveadm, error) {
-	with := func(user []string, settings ...string) doveadm {
-		d := doveadm{options: []string{"-O"}, user: user, owner: owner, env: []string{"USER=restore", "HOME=" + dir}}
+func OnCopy(ctx context.Context, format, dir string, owner *syscall.Credential) (Runner, error) {
+	with := func(user []string, settings ...string) Runner {
+		d := Runner{options: []string{"-O"}, user: user, owner: owner, env: []string{"USER=restore", "HOME=" + dir}}
 		for _, setting := range append(settings, "stats_writer_socket_path=", "first_valid_uid=1") {
 			d.options = append(d.options, "-o", setting)
 		}
 		return d
 	}
-	return firstServing(ctx, dir, []doveadm{
+	return firstServing(ctx, dir, []Runner{
 		with(nil, "mail_location="+format+":"+dir, "mail_plugins=zlib"),                                             // Dovecot 2.3
 		with([]string{"--no-userdb-lookup"}, "mail_driver="+format, "mail_path="+dir, "mail_plugins=mail_compress"), // 2.4
 	})
