@@ -13,7 +13,7 @@ func (g *Group) AwaitsReclaim() bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	for session, s := range g.suspended {
-		if g.now()-s.since < expectedPauseTicks || g.sessions.connected(session) {
+		if s.likelyToResume(g.now()) || g.sessions.connected(session) {
 			return true
 		}
 	}

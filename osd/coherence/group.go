@@ -98,7 +98,7 @@ func (g *Group) Lead(v volume.View) error {
 	if err := g.loadClients(v, now); err != nil {
 		return err
 	}
-	g.loadSuspensions(now)
+	g.loadSuspensions()
 	g.sessions.announce(g.pg)
 	return nil
 }

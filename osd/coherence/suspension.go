@@ -29,11 +29,16 @@ const (
 )
 
 type suspension struct {
-	since  int64                      // tick
-	needed map[objstore.VolumeID]bool // by other clients
+	since      int64                      // tick
+	needed     map[objstore.VolumeID]bool // by other clients
+	incomplete bool                       // needed may lack volumes
 }
 
-func (s suspension) over(now int64) bool { return now-s.since > suspensionTicks }
+func (s suspension) over(now int64) bool { return s.incomplete || now-s.since > suspensionTicks }
+
+func (s suspension) likelyToResume(now int64) bool {
+	return !s.incomplete && now-s.since < expectedPauseTicks
+}
 
 // need is a session's request for a volume.
 type need struct {
@@ -84,11 +89,11 @@ func (g *Group) isSuspended(session uint64) bool {
 
 // loadSuspensions finds the owners that an earlier leader had suspended. This leader does not know
 // what they have missed, so their suspensions are over. It is a part of Lead, and needs mu.
-func (g *Group) loadSuspensions(now int64) {
+func (g *Group) loadSuspensions() {
 	g.suspended = map[uint64]suspension{}
 	for _, o := range g.owners {
 		if g.clients[o.session] == nil && !g.isSuspended(o.session) {
-			g.suspended[o.session] = suspension{since: now - suspensionTicks - 1, needed: map[objstore.VolumeID]bool{}}
+			g.suspended[o.session] = suspension{incomplete: true, needed: map[objstore.VolumeID]bool{}}
 		}
 	}
 }
@@ -237,7 +242,7 @@ func (g *Group) abandonResume(session uint64, s suspension) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if g.clients != nil {
-		s.since -= suspensionTicks + 1
+		s.incomplete = true
 		g.suspended[session] = s
 	}
 }

@@ -3,6 +3,7 @@ package osdrpc
 import (
 	"context"
 	"fmt"
+	"slices"
 
 	"pillarbox/objstore"
 	"pillarbox/objstore/client"
@@ -18,13 +19,20 @@ func (c *Conn) Resume(ctx context.Context, pg uint32, vols []objstore.VolumeID) 
 	return numbers[objstore.VolumeID](m.GetConflicts()), nil
 }
 
-// Resume implements the service. It grants nothing before the next Hold, so a restricted client
-// may send it too.
+// Resume implements the service.
 func (o *osdService) Resume(ctx context.Context, m *osdv1.ResumeRequest) (*osdv1.ResumeResponse, error) {
 	var d decoder
 	vols := d.volumes(m.GetVolumes())
 	if d.err != nil {
 		return nil, d.err
+	}
+	// Every foreign volume is a conflict, so that a restricted client cannot learn which ones are in use.
+	if t, restricted := o.of(ctx).(*subtree); restricted {
+		own, err := t.ownVolumes(ctx, vols)
+		foreign := slices.DeleteFunc(slices.Clone(vols), func(v objstore.VolumeID) bool { return own[v] })
+		if err != nil || len(foreign) > 0 {
+			return &osdv1.ResumeResponse{Conflicts: numbers[uint32](foreign)}, err
+		}
 	}
 	r, ok := o.s.backend.(client.Resumer)
 	if !ok {

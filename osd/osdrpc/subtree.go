@@ -348,8 +348,8 @@ func (t *subtree) Space(ctx context.Context) (objstore.Disk, error) { return t.s
 // holdChecks is how many volumes are looked for at a time.
 const holdChecks = 64
 
-// Hold passes over what the client does not see any more.
-func (t *subtree) Hold(ctx context.Context, pg uint32, vols []objstore.VolumeID, held []locks.Held) (bool, error) {
+// ownVolumes reports for each volume whether the client may use it.
+func (t *subtree) ownVolumes(ctx context.Context, vols []objstore.VolumeID) (map[objstore.VolumeID]bool, error) {
 	var mu sync.Mutex
 	mine := map[objstore.VolumeID]bool{objstore.RootVolume: true}
 	g, gctx := errgroup.WithContext(ctx)
@@ -366,7 +366,13 @@ func (t *subtree) Hold(ctx context.Context, pg uint32, vols []objstore.VolumeID,
 			return err
 		})
 	}
-	if err := g.Wait(); err != nil {
+	return mine, g.Wait()
+}
+
+// Hold passes over what the client does not see any more.
+func (t *subtree) Hold(ctx context.Context, pg uint32, vols []objstore.VolumeID, held []locks.Held) (bool, error) {
+	mine, err := t.ownVolumes(ctx, vols)
+	if err != nil {
 		return false, err
 	}
 	seen := slices.DeleteFunc(slices.Clone(vols), func(v objstore.VolumeID) bool { return !mine[v] })

@@ -132,7 +132,7 @@ var foreign = map[string]func(context.Context, *Conn) error{
 	"Pending": nil, "Freed": nil, "Hold": nil, "Forget": nil, "Space": nil, "Waits": nil, // TestBoundAnswers
 	"Activity": nil, // TestActivityByRole
 	"Sync":     nil, // it tells nothing
-	"Resume":   nil, // it grants nothing before Hold
+	"Resume":   nil, // TestBoundResume
 	"Release":  nil, // as Forget, it changes only the session whose lease the caller owns
 }
 
@@ -359,5 +359,13 @@ func TestBoundPushes(t *testing.T) {
 	inAlice := &objstore.Push{Volume: alice, Events: []objstore.Event{{Kind: objstore.Created, Ino: file(alice), Dir: objstore.VolumeRoot(alice), Name: "mail"}}}
 	if got, err = see.shown(t.Context(), inAlice); err != nil || got != inAlice {
 		t.Errorf("in its own account: %+v, %v", got, err)
+	}
+}
+
+func TestBoundResume(t *testing.T) {
+	_, c, _, _ := boundTo(t, mine, nil)
+	conflicts, err := c.Resume(t.Context(), 1, []objstore.VolumeID{objstore.RootVolume, alice, bob})
+	if err != nil || !slices.Equal(conflicts, []objstore.VolumeID{bob}) {
+		t.Errorf("got the conflicts %v, %v; want only the foreign volume", conflicts, err)
 	}
 }
