@@ -276,6 +276,16 @@ bench-scale: test-suites-deps
 bench-monitors: test-deps
 	go test -tags scale -count=1 -timeout 30m -v -run '^TestMonitors$$' ./test/scale $(MONITORS)
 
+# Counts false failovers on an overloaded machine, beside the last release.
+.PHONY: bench-overload
+bench-overload: test-suites-deps $(lastword $(RELEASED))
+	go test -tags scale -count=1 -timeout 30m -v -run '^TestBenchOverload$$' ./test/e2e $(OVERLOAD)
+
+# Counts the packets and the CPU time of idle clusters.
+.PHONY: bench-idle
+bench-idle: test-suites-deps
+	go test ./test/e2e -count=1 -timeout 30m -run '^$$' -bench IdleCluster -benchtime 2x
+
 # Measures aged stores on modelled hard disks. docs/design/benchmarks.md lists the options,
 # such as DISKS="-rows scrub,striping -messages 100000". BINARY measures another build.
 .PHONY: bench-disks
