@@ -58,7 +58,7 @@ type balancerView struct {
 }
 
 func (m *Monitor) balancerView(ctx context.Context) (v balancerView, err error) {
-	if v.cm, _, v.reports, err = m.state(ctx); err != nil {
+	if v.cm, _, v.reports, err = m.sharedState(ctx); err != nil {
 		return v, err
 	}
 	if v.stop, _, err = readReservation(ctx, m); err != nil {
@@ -182,7 +182,7 @@ func (m *Monitor) runBalancer(ctx context.Context) {
 var errPlanOutdated = errors.New("the cluster changed while the step was planned")
 
 func (m *Monitor) balanceOnce(ctx context.Context, idle *emptyPlan) error {
-	v, err := m.balancerView(ctx)
+	v, err := m.balancerView(withLocalReads(ctx)) // a step needs a quorum, and checks the epoch
 	if err != nil {
 		return err
 	}

@@ -19,14 +19,15 @@ type osdBookmark struct {
 
 func bookmarkKey(osd int) string { return db.PrefixRecord + "bookmark/" + strconv.Itoa(osd) }
 
-// saveBookmark does not fail a heartbeat. The next one tries again.
-func (b *Beats) saveBookmark(ctx context.Context, r Report) {
-	if r.Bookmark == b.bookmark {
-		return
+// bookmarkWrites returns the write of a report's bookmark, if that is new.
+func (b *Beats) bookmarkWrites(ctx context.Context, r Report) ([]clientv3.Op, error) {
+	if r.Bookmark == 0 || b.last != nil && r.Bookmark == b.last.Bookmark {
+		return nil, nil
 	}
-	if db.WriteRecord(ctx, database{b.m}, bookmarkKey(b.osd), osdBookmark{r.Run, r.Bookmark}) == nil {
-		b.bookmark = r.Bookmark
+	if err := b.m.grantRecordLease(ctx); err != nil {
+		return nil, err
 	}
+	return db.AppendRecord(nil, bookmarkKey(b.osd), &osdBookmark{r.Run, r.Bookmark})
 }
 
 // checkBookmark refuses a start from a disk snapshot that was taken during the OSD's last run.

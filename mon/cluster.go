@@ -2,10 +2,8 @@ package mon
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"reflect"
 	"strconv"
 	"time"
 
@@ -14,7 +12,6 @@ import (
 	"pillarbox/internal/core/moncmd"
 	"pillarbox/internal/core/plural"
 	"pillarbox/internal/core/wait"
-	"pillarbox/mon/internal/db"
 	"pillarbox/mon/internal/failure"
 	"pillarbox/mon/pki"
 	"pillarbox/objstore"
@@ -168,6 +165,10 @@ func (m *Monitor) BootWithFormat(ctx context.Context, b objstore.OSDInfo, format
 	if err != nil {
 		return nil, fmt.Errorf("look for osd.%d: %w", b.ID, m.cause(err))
 	}
+	// The retry of a boot whose response came too late needs no epoch.
+	if shared, err := m.SharedMap(withLocalReads(ctx)); err == nil && hasBooted(shared.Map, b) {
+		return shared.Map.Clone(), nil
+	}
 	return m.updateTogether(ctx, func(cm *objstore.Map) error {
 		if err := admit(cm, pki.OSD, format); err != nil {
 			return err
@@ -211,59 +212,10 @@ func (m *Monitor) BootWithFormat(ctx context.Context, b objstore.OSDInfo, format
 	})
 }
 
-// Beats is an OSD's presence: it is up while somebody beats.
-type Beats struct {
-	m     *Monitor
-	key   string
-	lease clientv3.LeaseID
-	last  string
-
-	state  *Report // last, without its counters; a pointer keeps Beats comparable
-	stored time.Time
-
-	osd      int
-	bookmark uint64 // as saved
-}
-
-// BeginBeats notes that an OSD is there.
-func (m *Monitor) BeginBeats(ctx context.Context, id int) (*Beats, error) {
-	lease, err := m.client.Grant(ctx, failure.BeatTTL)
-	if err != nil {
-		return nil, fmt.Errorf("heartbeat of osd.%d: %w", id, m.cause(err))
-	}
-	return &Beats{m: m, key: prefixBeat + strconv.Itoa(id), lease: lease.ID, osd: id}, nil
-}
-
-// Beat passes on a sign of life. It retains the maps and slices of the report.
-func (b *Beats) Beat(ctx context.Context, r Report) error {
-	if _, err := b.m.client.KeepAliveOnce(ctx, b.lease); err != nil {
-		return fmt.Errorf("%s: %w", b.key, b.m.cause(err))
-	}
-	if r.Stopping {
-		if err := b.markDown(ctx, r.Run); err != nil {
-			return err
-		}
-	}
-	defer b.saveBookmark(ctx, r)
-	state := new(withoutCounters(r))
-	if time.Since(b.stored) < b.m.decoded.counterDelay() && reflect.DeepEqual(state, b.state) {
-		return nil
-	}
-	v, err := json.Marshal(r)
-	if err != nil || string(v) == b.last {
-		return err
-	}
-	if _, err := b.m.client.Put(ctx, b.key, db.Seal(b.key, v), clientv3.WithLease(b.lease)); err != nil {
-		return fmt.Errorf("%s: %w", b.key, b.m.cause(err))
-	}
-	b.last, b.state, b.stored = string(v), state, time.Now()
-	return nil
-}
-
-// End says that the OSD's connection broke. It is not down for that alone: it
-// may be coming back, or be with another monitor by now.
-func (b *Beats) End(ctx context.Context) {
-	b.m.client.Revoke(ctx, b.lease) // else it ends by itself
+// hasBooted reports whether a map has this run of an OSD as up.
+func hasBooted(cm *objstore.Map, b objstore.OSDInfo) bool {
+	o := cm.OSD(b.ID)
+	return o != nil && o.Up && b.Run != "" && o.Run == b.Run && o.UUID == b.UUID && o.Addr == b.Addr
 }
 
 // Judge marks OSDs down and out, as long as this monitor leads, until ctx ends.
@@ -281,26 +233,10 @@ func (m *Monitor) Judge(ctx context.Context) error {
 			since = time.Now()
 			judge = failure.Judge{}
 		}
-		round := m.judge
-		if time.Since(since) < settleTime {
-			round = m.judgeEarly
-		}
-		if err := round(ctx, &judge); err != nil && ctx.Err() == nil {
+		judge.Early = time.Since(since) < settleTime
+		if err := m.judge(ctx, &judge); err != nil && ctx.Err() == nil {
 			m.log.Warn("cannot update OSD states", "err", err)
 		}
-	}
-	return nil
-}
-
-func (m *Monitor) judgeEarly(ctx context.Context, j *failure.Judge) error {
-	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
-	defer cancel()
-	cm, _, there, err := m.state(ctx)
-	if err != nil {
-		return err
-	}
-	if v := j.DecideEarly(cm, there); v != nil {
-		return m.applyVerdict(ctx, v)
 	}
 	return nil
 }
@@ -308,9 +244,12 @@ func (m *Monitor) judgeEarly(ctx context.Context, j *failure.Judge) error {
 func (m *Monitor) judge(ctx context.Context, j *failure.Judge) error {
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
 	defer cancel()
-	cm, rev, there, err := m.state(ctx)
+	cm, rev, there, err := m.sharedState(ctx)
 	if err != nil {
 		return err
+	}
+	if j.Early {
+		return m.applyVerdict(ctx, j.DecideEarly(cm, there))
 	}
 	if newest := newerMap(cm, there); newest != nil {
 		return m.adopt(ctx, newest)
@@ -324,6 +263,9 @@ func (m *Monitor) judge(ctx context.Context, j *failure.Judge) error {
 }
 
 func (m *Monitor) applyVerdict(ctx context.Context, v *failure.Verdict) (err error) {
+	if v == nil {
+		return nil
+	}
 	if _, err = m.Update(ctx, func(cm *objstore.Map) error { return v.Apply(cm, m.now()) }); err == nil {
 		m.log.Warn("OSDs marked", "down", v.Down, "out", v.Out, "full", v.Full, "held", v.Held, "slow", fmt.Sprintf("%+v", v.Slow))
 	}

@@ -76,10 +76,8 @@ func (m *Monitor) Status(ctx context.Context) (*Status, error) {
 // watchLeaders updates the outage and down timers. Every monitor keeps its own, because
 // any of them may be asked for the status, or become the leader.
 func (m *Monitor) watchLeaders(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, failure.JudgeEvery)
-	defer cancel()
-	cm, _, reports, err := m.state(ctx)
-	if err != nil {
+	cm, _, reports, err := m.sharedState(withLocalReads(ctx))
+	if err != nil || m.quorum.failing.Load() {
 		return // no quorum, so Status fails as well
 	}
 	m.outage.Observe(time.Now(), status.Leaderless(cm, reports) > 0)

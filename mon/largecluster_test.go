@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"reflect"
 	"sync"
 	"testing"
 	"time"
@@ -98,6 +99,7 @@ func TestLargeClusterDelaysOnlyCounters(t *testing.T) {
 		stored bool
 	}{
 		{"small cluster", countersAtOnce, 0, func(*Report) {}, true},
+		{"jitter", countersAtOnce, 0, func(r *Report) { r.Moved = 1; r.Free--; r.Latency.Disk = new(int64(12)) }, false},
 		{"counters", large, 0, func(r *Report) { r.Free--; r.Missing--; r.Latency.Disk = new(int64(12)) }, false},
 		{"old counters", large, time.Hour, func(*Report) {}, true},
 		{"epoch", large, 0, func(r *Report) { r.Epoch++ }, true},
@@ -123,7 +125,7 @@ func TestLargeClusterDelaysOnlyCounters(t *testing.T) {
 		if err := errors.Join(first, second, err); err != nil {
 			t.Fatal(err)
 		}
-		if stored := reports[0].Moved == 2; stored != c.stored {
+		if stored := reflect.DeepEqual(reports[0], changed); stored != c.stored {
 			t.Errorf("%s: stored is %v, want %v", c.name, stored, c.stored)
 		}
 	}

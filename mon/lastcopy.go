@@ -7,6 +7,7 @@ import (
 	"reflect"
 	"slices"
 	"strings"
+	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
@@ -57,9 +58,21 @@ func storeMap(ctx context.Context, m *Monitor, prev, next *objstore.Map, rev int
 	return m.commit(ctx, keyMap, rev, clientv3.OpPut(keyMap, sealed))
 }
 
+// A long list is settled less often, because each step rewrites all of it.
+const (
+	manyHolders = 1000
+	settlePause = 5 * time.Second
+)
+
 // settleHolders forgets the sets whose chunks have been recovered. The map has revision rev.
 func settleHolders(ctx context.Context, m *Monitor, cm *objstore.Map, rev int64, reports map[int]Report) error {
+	if due := m.settleAfter.Load(); due != nil && time.Now().Before(*due) {
+		return nil
+	}
 	was, err := readHolders(ctx, m)
+	if len(was) > manyHolders {
+		m.settleAfter.Store(new(time.Now().Add(settlePause)))
+	}
 	if list := was.Pending(cm, evidence(cm, reports)); len(list) < len(was) {
 		_, err = commitHolders(ctx, m, rev, list)
 	}

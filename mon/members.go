@@ -227,13 +227,13 @@ func (m *Monitor) monsWithout(ctx context.Context, feature string) (names []stri
 // peerWords returns the words that each other monitor announces; none if it is down.
 func (m *Monitor) peerWords(ctx context.Context) (map[string][]string, error) {
 	peers := map[string][]string{}
-	list, err := m.client.MemberList(ctx)
-	if err != nil {
-		return nil, fmt.Errorf("list the monitors: %w", m.cause(err))
-	}
 	there, err := m.monsThere(ctx)
 	if err != nil {
 		return nil, err
+	}
+	list, err := m.client.MemberList(ctx, clientv3.WithSerializable()) // as current as the first read
+	if err != nil {
+		return nil, fmt.Errorf("list the monitors: %w", m.cause(err))
 	}
 	for _, mem := range list.Members {
 		if mem.ID != uint64(m.etcd.Server.MemberID()) {

@@ -20,6 +20,7 @@ import (
 	"pillarbox/mon/balance"
 	"pillarbox/mon/internal/access"
 	"pillarbox/mon/internal/db"
+	"pillarbox/mon/internal/expiring"
 	"pillarbox/mon/internal/failure"
 	"pillarbox/mon/internal/s3users"
 	"pillarbox/mon/internal/status"
@@ -48,14 +49,16 @@ type Monitor struct {
 	started  time.Time
 	startRev int64 // of the database; see noteOldReports
 
-	unrenewed atomic.Pointer[string] // see Unrenewed
-	outage    status.OutageTimer
-	mapAge    epochTimer
-	outdated  outdatedClients
-	access    *access.Service
-	users     *s3users.Service
+	unrenewed   atomic.Pointer[string] // see Unrenewed
+	outage      status.OutageTimer
+	mapAge      epochTimer
+	settleAfter atomic.Pointer[time.Time] // see settleHolders
+	outdated    outdatedClients
+	access      *access.Service
+	users       *s3users.Service
 
 	maps     mapCache
+	beats    *expiring.Table
 	decoded  reportCache
 	edits    chan *osdEdit
 	sessions *semaphore.Weighted // concurrent writes of the counter would make each other retry
@@ -114,6 +117,8 @@ func Open(ctx context.Context, opt Options) (*Monitor, error) {
 	if err := m.bootstrap(ctx, opt); err != nil {
 		return nil, errors.Join(fmt.Errorf("open the monitor in %s: %w", opt.Dir, err), m.Close())
 	}
+	m.beats = expiring.New(m.client, failure.BeatTTL*time.Second)
+	m.watches.Go(func() { m.beats.Run(m.run) })
 	m.watches.Go(m.maintain)
 	m.watches.Go(m.runEdits)
 	m.watches.Go(func() { runCountdown(m) })

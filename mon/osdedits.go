@@ -9,11 +9,11 @@ import (
 	"pillarbox/objstore"
 )
 
-// Every member receives each new map in full. OSDs that start or stop together therefore
+// Every member processes each new map. OSDs that start or stop together therefore
 // share one epoch, and a larger cluster waits longer between two such epochs.
 const (
-	editPausePerOSD = time.Millisecond
-	maxEditPause    = time.Second // well below the time limit of a call
+	editPausePerOSD = 2 * time.Millisecond
+	maxEditPause    = 2 * time.Second // well below the time limit of a call
 )
 
 // osdEdit is a change of the map that an OSD has requested.

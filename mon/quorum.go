@@ -4,6 +4,7 @@ import (
 	"context"
 	"log/slog"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"pillarbox/internal/core/wait"
@@ -19,6 +20,8 @@ const (
 // current. etcd's watch only falls silent in that case. Knowing a leader is not enough,
 // because a link can fail in one direction.
 type quorumProbe struct {
+	failing atomic.Bool // the last probe
+
 	mu   sync.Mutex // a leaf
 	held context.Context
 	lose context.CancelFunc
@@ -41,6 +44,7 @@ func (q *quorumProbe) run(ctx context.Context, log *slog.Logger, read func(conte
 		probe, cancel := context.WithTimeout(ctx, quorumProbeTime)
 		err := read(probe)
 		cancel()
+		q.failing.Store(err != nil)
 		if err == nil || ctx.Err() != nil {
 			misses = 0
 		} else if misses++; misses >= quorumProbeMisses && q.endWatches() {

@@ -18,16 +18,23 @@ import (
 const (
 	// counterWrites is how many reports per second the monitors store for their counters alone.
 	counterWrites = 100
-	// countersAtOnce is the number of OSDs up to which every changed report is stored.
+	// countersAtOnce is the number of OSDs up to which every changed counter is stored.
 	countersAtOnce = 64
+	// readsPerDelay is how often the periodic checks read all reports within one counterDelay.
+	readsPerDelay = 4
+	// jitterDelay is how long changes below the following steps may wait.
+	jitterDelay = 5 * time.Second
 
 	spaceSteps  = 1000 // of a disk's size
 	latencyStep = 64   // milliseconds; less than makes an OSD slow
 )
 
 // reports returns the last report of each OSD that sends heartbeats. Callers share the
-// reports' maps and slices.
+// result, and must not change it.
 func (m *Monitor) reports(ctx context.Context) (map[int]Report, error) {
+	if recent := m.decoded.recent(); recent != nil && readsLocally(ctx) {
+		return recent, nil
+	}
 	res, err := m.client.Get(ctx, prefixBeat, clientv3.WithPrefix())
 	if err != nil {
 		return nil, fmt.Errorf("look for OSDs: %w", m.cause(err))
@@ -39,8 +46,10 @@ func (m *Monitor) reports(ctx context.Context) (map[int]Report, error) {
 type reportCache struct {
 	count atomic.Int64 // of the latest records
 
-	mu   sync.Mutex // a leaf
-	byID map[int]*storedReport
+	mu     sync.Mutex // a leaf
+	byID   map[int]*storedReport
+	last   map[int]Report
+	readAt time.Time // of last
 }
 
 type storedReport struct {
@@ -64,8 +73,18 @@ func (c *reportCache) decode(records []*mvccpb.KeyValue) map[int]Report {
 			reports[id], current[id] = r.Report, r
 		}
 	}
-	c.byID = current
+	c.byID, c.last, c.readAt = current, reports, time.Now()
 	return reports
+}
+
+// recent returns the last result of decode, or nil if another read is affordable.
+func (c *reportCache) recent() map[int]Report {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if time.Since(c.readAt) >= c.counterDelay()/readsPerDelay {
+		return nil
+	}
+	return c.last
 }
 
 // counterDelay returns how long the stored counters of an OSD may be out of date.
@@ -79,7 +98,6 @@ func (c *reportCache) counterDelay() time.Duration {
 // withoutCounters reduces the values that change with each heartbeat of a busy OSD to the
 // part that health and failure handling need at once.
 func withoutCounters(r Report) Report {
-	r.Free, r.DBFree = r.Free/(r.Total/spaceSteps+1), r.DBFree/(r.DBTotal/spaceSteps+1)
 	r.Missing, r.Lost = min(r.Missing, 1), min(r.Lost, 1)
 	r.Seen, r.Moved, r.MissingBytes, r.ReceivingBytes, r.Bookmark = 0, 0, 0, 0, 0
 	r.Trash.Bytes, r.Trash.HeldBytes = 0, 0
@@ -93,6 +111,12 @@ func withoutCounters(r Report) Report {
 		r.Scrub = new(*r.Scrub)
 		r.Scrub.Groups, r.Scrub.Chunks = 0, 0
 	}
+	return withoutJitter(r)
+}
+
+// withoutJitter rounds the values that change even on an idle OSD.
+func withoutJitter(r Report) Report {
+	r.Free, r.DBFree = r.Free/(r.Total/spaceSteps+1), r.DBFree/(r.DBTotal/spaceSteps+1)
 	if r.Latency != nil {
 		r.Latency = coarseLatency(*r.Latency)
 	}

@@ -29,7 +29,7 @@ func (m *Monitor) state(ctx context.Context) (cm *objstore.Map, rev int64, repor
 	if reports, err = m.reports(ctx); err != nil {
 		return nil, 0, nil, err
 	}
-	cm, rev, err = m.get(ctx)
+	cm, rev, err = m.get(withLocalReads(ctx)) // the first read has made the local copy current
 	return cm, rev, reports, err
 }
 

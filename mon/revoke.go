@@ -142,10 +142,10 @@ func (m *Monitor) FollowLocalMap(fn func(*objstore.Map)) {
 			return
 		}
 		revision = res.Kvs[0].ModRevision
-		if cm, err := parseMap(res.Kvs[0].Value); err != nil {
+		if shared, err := m.maps.decode(res.Kvs[0]); err != nil {
 			m.log.Error("cannot read the revocations in the cluster map", "err", err)
 		} else {
-			fn(cm)
+			fn(shared.Map.Clone())
 		}
 	}
 	m.mu.Lock()

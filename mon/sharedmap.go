@@ -7,6 +7,7 @@ import (
 	"sync"
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
+	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"pillarbox/objstore"
 )
@@ -19,11 +20,40 @@ type SharedMap struct {
 
 // SharedMap is Map without the cost of a private copy.
 func (m *Monitor) SharedMap(ctx context.Context) (*SharedMap, error) {
-	kv, _, err := m.read(ctx)
+	shared, _, err := m.getShared(ctx)
+	return shared, err
+}
+
+// getShared is get for a shared map. It reads the record only if that has changed.
+func (m *Monitor) getShared(ctx context.Context) (*SharedMap, int64, error) {
+	res, err := m.client.Get(ctx, keyMap, clientv3.WithKeysOnly())
 	if err != nil {
-		return nil, err
+		return nil, 0, fmt.Errorf("read the cluster map: %w", m.cause(err))
 	}
-	return m.maps.decode(kv)
+	for _, kv := range res.Kvs {
+		if shared := m.maps.at(kv.ModRevision); shared != nil {
+			return shared, kv.ModRevision, nil
+		}
+	}
+	kv, _, err := m.read(withLocalReads(ctx))
+	if err != nil {
+		return nil, 0, err
+	}
+	shared, err := m.maps.decode(kv)
+	return shared, kv.ModRevision, err
+}
+
+// sharedState is state for the periodic checks, which do not change the map.
+func (m *Monitor) sharedState(ctx context.Context) (*objstore.Map, int64, map[int]Report, error) {
+	reports, err := m.reports(ctx)
+	if err != nil {
+		return nil, 0, nil, err
+	}
+	shared, rev, err := m.getShared(withLocalReads(ctx))
+	if err != nil {
+		return nil, 0, nil, err
+	}
+	return shared.Map, rev, reports, nil
 }
 
 // WatchShared is Watch without the cost of private copies.
@@ -36,6 +66,16 @@ type mapCache struct {
 	mu       sync.Mutex // a leaf
 	revision int64
 	newest   *SharedMap
+}
+
+// at returns the map of a revision, or nil.
+func (c *mapCache) at(revision int64) *SharedMap {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if revision != c.revision {
+		return nil
+	}
+	return c.newest
 }
 
 // decode returns the map in a record, or a newer one.

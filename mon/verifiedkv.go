@@ -47,6 +47,7 @@ type verifiedKV struct {
 }
 
 func (c verifiedKV) Range(ctx context.Context, req *etcdserverpb.RangeRequest, opts ...grpc.CallOption) (res *etcdserverpb.RangeResponse, err error) {
+	req.Serializable = req.Serializable || readsLocally(ctx)
 	err = c.v.read(func() error {
 		if res, err = c.KVClient.Range(ctx, req, opts...); err != nil {
 			return err

@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"pillarbox/guard"
+	"pillarbox/internal/core/tuning"
 	"pillarbox/internal/datadir"
 	"pillarbox/internal/failover"
 	"pillarbox/internal/metrics"
@@ -42,6 +43,7 @@ type MonitorOptions struct {
 
 // RunMonitor joins the cluster if necessary, and serves.
 func RunMonitor(ctx context.Context, opt MonitorOptions) (err error) {
+	tuning.ForMonitor()
 	conf, err := joinMonitor(ctx, opt)
 	if err != nil {
 		return err

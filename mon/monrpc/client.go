@@ -19,6 +19,7 @@ import (
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/keepalive"
 
+	"pillarbox/internal/core/delta"
 	"pillarbox/internal/core/dialhook"
 	"pillarbox/internal/core/wait"
 	"pillarbox/mon"
@@ -34,6 +35,7 @@ type Client struct {
 
 	told    atomic.Uint64                 // see Told
 	program atomic.Pointer[monv1.Program] // see Describe
+	osd     atomic.Pointer[int]           // set by Boot
 
 	replaced atomic.Pointer[grpc.ClientConn] // closed by switchTo
 
@@ -90,6 +92,7 @@ func dial(addr string, cfg *tls.Config) (*grpc.ClientConn, error) {
 	opts := []grpc.DialOption{
 		grpc.WithTransportCredentials(credentials.NewTLS(cfg)),
 		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(maxMessage)),
+		grpc.WithStaticStreamWindowSize(clientWindow), grpc.WithStaticConnWindowSize(clientWindow), // see NewServer
 		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: 10 * time.Second, Timeout: silence, PermitWithoutStream: true}),
 	}
 	if dialhook.Dial != nil {
@@ -253,7 +256,8 @@ func (c *Client) follow(ctx context.Context, mc monv1.MonClient, epoch *uint64, 
 	defer cancel(nil)
 	watchdog := time.AfterFunc(silence, func() { cancel(errSilent) })
 	defer watchdog.Stop()
-	w, err := mc.Watch(ctx, &monv1.WatchRequest{MapFormat: objstore.MapFormat, Program: c.program.Load(), Heartbeats: true})
+	w, err := mc.Watch(ctx, &monv1.WatchRequest{MapFormat: objstore.MapFormat, Program: c.program.Load(), Heartbeats: true, Deltas: true})
+	var previous []byte
 	stopSearch := func() {}
 	for err == nil {
 		var r *monv1.MapReply
@@ -262,8 +266,11 @@ func (c *Client) follow(ctx context.Context, mc monv1.MonClient, epoch *uint64, 
 			break
 		}
 		watchdog.Stop()
+		if len(r.Delta) > 0 {
+			r.Map, err = delta.Apply(previous, r.Delta, maxMessage)
+		}
 		if len(r.Map) > 0 {
-			err = c.deliver(r.Map, epoch, fn)
+			previous, err = r.Map, c.deliver(r.Map, epoch, fn)
 		}
 		if r.Heartbeats {
 			watchdog.Reset(silence)
@@ -312,6 +319,7 @@ func (c *Client) Renew(ctx context.Context, request []byte) (cert []byte, err er
 
 // Boot says that an OSD is up at an address, and returns the map that says so.
 func (c *Client) Boot(ctx context.Context, o objstore.OSDInfo) (m *objstore.Map, err error) {
+	c.osd.Store(&o.ID)
 	err = c.call(ctx, "announce the OSD", func(ctx context.Context, mc monv1.MonClient) error {
 		r, err := mc.Boot(ctx, &monv1.BootRequest{Id: int32(o.ID), Uuid: o.UUID, Addr: o.Addr, Starts: o.Starts, Run: o.Run, Bookmark: o.Bookmark, DeviceClass: string(o.Class), MapFormat: objstore.MapFormat})
 		if err == nil {
@@ -320,48 +328,6 @@ func (c *Client) Boot(ctx context.Context, o objstore.OSDInfo) (m *objstore.Map,
 		return err
 	})
 	return m, err
-}
-
-// beatEvery is how often an OSD shows that it is there.
-const beatEvery = 700 * time.Millisecond
-
-// Beat shows that an OSD is there until ctx ends. report is asked each time.
-func (c *Client) Beat(ctx context.Context, report func() mon.Report) {
-	for ctx.Err() == nil {
-		mc, conn, err := c.current()
-		if err == nil {
-			err = beatWith(ctx, mc, report)
-		}
-		if ctx.Err() != nil {
-			return
-		}
-		err, _ = fromWire(err)
-		c.log.Debug("the monitor is not accepting heartbeats", "err", err)
-		c.next(conn)
-		pause(ctx, retryDelay(err))
-	}
-}
-
-func beatWith(ctx context.Context, mc monv1.MonClient, report func() mon.Report) error {
-	s, err := mc.Beat(ctx)
-	if err != nil {
-		return err
-	}
-	tick := time.NewTicker(beatEvery)
-	defer tick.Stop()
-	for {
-		b, err := json.Marshal(report())
-		if err != nil {
-			return err
-		}
-		if err := s.Send(&monv1.BeatRequest{Report: b}); err != nil {
-			_, rerr := s.CloseAndRecv() // says why
-			return errors.Join(rerr, err)
-		}
-		if err := wait.For(s.Context(), tick.C); err != nil {
-			return err
-		}
-	}
 }
 
 // Command gives a command; the answer is decoded into answer unless that is nil.

@@ -22,6 +22,7 @@ const (
 	// An older monitor would log a call of it as rejected traffic.
 	clockHeader = "pillarbox-clock"
 
+	allClocksUpTo  = 64 // OSDs
 	readClockEvery = 3 * time.Second
 	// clockRetry is the first and the longest pause before a member connects again.
 	clockRetry, maxClockRetry = time.Second, 15 * time.Second
@@ -94,13 +95,17 @@ type clockSharer struct {
 
 // setMap connects to new monitors until ctx ends, and disconnects from removed ones.
 func (s *clockSharer) setMap(ctx context.Context, m *objstore.Map) {
+	mons := m.Mons
+	if id := s.client.osd.Load(); id != nil && !sharesClock(m, *id) {
+		mons = nil
+	}
 	for addr, stop := range s.stop {
-		if !slices.ContainsFunc(m.Mons, func(info objstore.MonInfo) bool { return info.Addr == addr }) {
+		if !slices.ContainsFunc(mons, func(info objstore.MonInfo) bool { return info.Addr == addr }) {
 			stop()
 			delete(s.stop, addr)
 		}
 	}
-	for _, info := range m.Mons {
+	for _, info := range mons {
 		if info.Addr == "" || s.stop[info.Addr] != nil {
 			continue
 		}
@@ -108,6 +113,14 @@ func (s *clockSharer) setMap(ctx context.Context, m *objstore.Map) {
 		s.stop[info.Addr] = stop
 		s.running.Go(func() { s.keepSharing(ctx, info.Addr) })
 	}
+}
+
+// sharesClock reports whether an OSD shares its clock, which takes a connection to each monitor.
+// In a large cluster only the first OSD of each host that is up does.
+func sharesClock(m *objstore.Map, id int) bool {
+	self := m.OSD(id)
+	return len(m.OSDs) <= allClocksUpTo || self == nil ||
+		!slices.ContainsFunc(m.OSDs, func(o objstore.OSDInfo) bool { return o.Up && o.Host == self.Host && o.ID < id })
 }
 
 func (s *clockSharer) keepSharing(ctx context.Context, addr string) {
@@ -149,7 +162,7 @@ func (s *clockSharer) share(ctx context.Context, addr string) error {
 func checkClockService(ctx context.Context, mc monv1.MonClient) error {
 	ctx, cancel := context.WithTimeout(ctx, attemptTime)
 	defer cancel()
-	w, err := mc.Watch(ctx, &monv1.WatchRequest{MapFormat: objstore.MapFormat})
+	w, err := mc.Watch(ctx, &monv1.WatchRequest{MapFormat: objstore.MapFormat, Probe: true})
 	if err != nil {
 		return err
 	}

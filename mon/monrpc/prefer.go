@@ -49,7 +49,7 @@ func (c *Client) searchAfter(ctx context.Context, delay time.Duration) (stop fun
 	return func() { timer.Stop(); cancel() }
 }
 
-// switchToFirst switches to the monitor that first sends a map.
+// switchToFirst switches to the monitor that first confirms its quorum.
 func (c *Client) switchToFirst(ctx context.Context, addrs []string) error {
 	ctx, cancel := context.WithTimeout(ctx, probeTime)
 	defer cancel()
@@ -75,7 +75,7 @@ func (c *Client) probe(ctx context.Context, addr string) error {
 	if err != nil {
 		return err
 	}
-	w, err := monv1.NewMonClient(conn).Watch(ctx, &monv1.WatchRequest{MapFormat: objstore.MapFormat})
+	w, err := monv1.NewMonClient(conn).Watch(ctx, &monv1.WatchRequest{MapFormat: objstore.MapFormat, Probe: true})
 	if err == nil {
 		_, err = w.Recv()
 	}

@@ -7,7 +7,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"log/slog"
 	"maps"
 	"net"
@@ -34,11 +33,13 @@ const (
 	maxRequest   = 4 << 20
 	maxMessage   = 64 << 20 // of a response; the status has several kilobytes per OSD
 	window       = 256 << 10
+	clientWindow = 1 << 20
 	maxWords     = 64
 	maxWord      = 1 << 12
 	pingEvery    = 2 * time.Second
 	silence      = 4 * time.Second
-	callTime     = 3 * time.Second // the longest that a monitor works on a call
+	callTime     = 3 * time.Second         // the longest that a monitor works on a call
+	bootTime     = 4500 * time.Millisecond // a boot also waits for other boots; below attemptTime
 	handshakeMax = 5 * time.Second
 )
 
@@ -50,13 +51,14 @@ type Server struct {
 	mon     *mon.Monitor
 	log     *slog.Logger
 	gate    *guard.Gate
+	deltas  *mapDeltas
 }
 
 // NewServer makes a server; Serve starts it and Stop ends it.
 func NewServer(m *mon.Monitor, cfg *tls.Config, log *slog.Logger) *Server {
 	cfg = cfg.Clone()
 	cfg.ClientAuth = tls.VerifyClientCertIfGiven // who joins has none yet
-	s := &Server{mon: m, log: log, Dropped: guard.New(log), gate: &guard.Gate{}}
+	s := &Server{mon: m, log: log, Dropped: guard.New(log), gate: &guard.Gate{}, deltas: &mapDeltas{}}
 	m.FollowLocalMap(s.gate.SetMap)
 	s.Server = grpc.NewServer(append(s.Dropped.Options(),
 		// A revoked caller may connect, so that authorize can tell it the reason.
@@ -136,7 +138,11 @@ func (s *Server) unary(ctx context.Context, req any, info *grpc.UnaryServerInfo,
 	}
 	defer s.trackCaller(ctx)()
 	id, _ := ctx.Value(callerKey{}).(pki.Identity)
-	ctx, cancel := context.WithTimeout(mon.WithActor(ctx, mon.Actor{Name: id.Name, Addr: addressOf(ctx)}), callTime)
+	limit := callTime
+	if info.FullMethod == monv1.Mon_Boot_FullMethodName {
+		limit = bootTime
+	}
+	ctx, cancel := context.WithTimeout(mon.WithActor(ctx, mon.Actor{Name: id.Name, Addr: addressOf(ctx)}), limit)
 	defer cancel()
 	res, err := next(ctx, req)
 	s.Dropped.Refuse(ctx, err)
@@ -242,11 +248,18 @@ func (s *Server) Watch(r *monv1.WatchRequest, out grpc.ServerStreamingServer[mon
 	if err := out.SetHeader(metadata.Pairs(clockHeader, "1")); err != nil {
 		return err
 	}
+	if r.Probe {
+		if _, err := s.mon.SharedMap(out.Context()); err != nil {
+			return err
+		}
+		return out.Send(&monv1.MapReply{})
+	}
 	maps, err := s.mon.WatchShared(out.Context())
 	if err != nil {
 		return err
 	}
 	var heartbeat <-chan time.Time // starts after the first map
+	var base *mon.SharedMap        // of the next delta
 	var rested <-chan time.Time    // set while the next map must wait
 	for {
 		next := maps
@@ -263,8 +276,16 @@ func (s *Server) Watch(r *monv1.WatchRequest, out grpc.ServerStreamingServer[mon
 			if !ok {
 				return fmt.Errorf("watch the cluster map: %w", objstore.Unavailable)
 			}
-			if reply.Map, err = encodeFor(id, m); err != nil {
+			if base == nil {
+				reply.Map, err = encodeFor(id, m)
+			} else {
+				reply.Delta, err = s.deltas.between(base, m)
+			}
+			if err != nil {
 				return err
+			}
+			if base = nil; r.Deltas && id.Role.Dir() == 0 && len(m.JSON) >= minDeltaBytes {
+				base = m
 			}
 			if pause := mapPause(len(m.JSON), len(m.Map.OSDs)); pause > 0 {
 				rested = time.After(pause)
@@ -280,7 +301,7 @@ func (s *Server) Watch(r *monv1.WatchRequest, out grpc.ServerStreamingServer[mon
 }
 
 const (
-	mapRate     = 100e6 // bytes per second that all monitors together send to the OSDs
+	mapRate     = 100e6 // bytes per second of maps that all OSDs together process
 	maxMapPause = 3 * time.Second
 )
 
@@ -331,43 +352,6 @@ func (s *Server) Boot(ctx context.Context, r *monv1.BootRequest) (*monv1.MapRepl
 	}
 	b, err := json.Marshal(m)
 	return &monv1.MapReply{Map: b}, err
-}
-
-// Beat implements monv1.MonServer.
-func (s *Server) Beat(in grpc.ClientStreamingServer[monv1.BeatRequest, monv1.BeatReply]) error {
-	ctx := in.Context()
-	id, err := callerOSD(ctx)
-	if err != nil {
-		return err
-	}
-	beats, err := s.mon.BeginBeats(ctx, id)
-	if err != nil {
-		return err
-	}
-	defer func() {
-		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Second)
-		defer cancel()
-		beats.End(ctx)
-	}()
-	for {
-		msg, err := in.Recv()
-		if errors.Is(err, io.EOF) {
-			return in.SendAndClose(&monv1.BeatReply{})
-		}
-		if err != nil {
-			return err
-		}
-		var r mon.Report
-		if err := json.Unmarshal(msg.Report, &r); err != nil {
-			return bad(fmt.Errorf("report of osd.%d: %w: %w", id, objstore.Invalid, err))
-		}
-		beat, cancel := context.WithTimeout(ctx, callTime) // without a quorum, the OSD must try another monitor
-		err = beats.Beat(beat, r)
-		cancel()
-		if err != nil {
-			return err
-		}
-	}
 }
 
 // Command implements monv1.MonServer.

@@ -6,7 +6,9 @@ import (
 	"encoding/json"
 	"flag"
 	"fmt"
+	"hash/maphash"
 	"slices"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -28,7 +30,7 @@ const (
 	racks       = 10
 	osdsPerHost = 10
 	steadyTime  = 10 * time.Second
-	startEvery  = 40 * time.Millisecond // one machine makes all TLS handshakes
+	startEvery  = 60 * time.Millisecond // one machine makes all TLS handshakes
 )
 
 // controlPlane is three real monitors and their simulated members.
@@ -44,7 +46,7 @@ func TestMonitors(t *testing.T) {
 	if *osdCount < racks || *mountCount < 1 {
 		t.Fatalf("-osds must be at least %d, and -mounts at least 1", racks)
 	}
-	c := &controlPlane{fleet: &fleet{t: t}, cluster: &cluster{t: t, dir: t.TempDir()}, members: make([]*process, *osdCount+*mountCount)}
+	c := &controlPlane{fleet: &fleet{t: t, seed: maphash.MakeSeed(), alive: make([]atomic.Bool, *osdCount)}, cluster: &cluster{t: t, dir: t.TempDir()}, members: make([]*process, *osdCount+*mountCount)}
 	cm, rack := c.startMonitors(), *osdCount/racks
 	fmt.Print("| Phase | Seconds | CPU seconds | Written, MB | New maps | Maps sent, MB | Running OSDs marked down |\n|---|--:|--:|--:|--:|--:|--:|\n")
 	c.phase("All OSDs and mounts start", func() {
@@ -176,11 +178,10 @@ func (c *controlPlane) await(what string, done func() bool) {
 
 // phase prints the cost of an event until the cluster has settled, or until the time limit.
 func (c *controlPlane) phase(name string, event func()) {
-	maps := func() int { c.mu.Lock(); defer c.mu.Unlock(); return len(c.views) }
-	began, cpu, written, known := time.Now(), cpuOf(c.t, c.monitors...), writtenBy(c.t, c.monitors...), maps()
+	began, cpu, written := time.Now(), cpuOf(c.t, c.monitors...), writtenBy(c.t, c.monitors...)
 	defer func() {
 		fmt.Printf("| %s | %.1f | %.1f | %d | %d | %d | %d |\n", name, time.Since(began).Seconds(), (cpuOf(c.t, c.monitors...) - cpu).Seconds(),
-			(writtenBy(c.t, c.monitors...)-written)/1e6, maps()-known, c.mapBytes.Swap(0)/1e6, c.falseDown.Swap(0))
+			(writtenBy(c.t, c.monitors...)-written)/1e6, c.views.Swap(0), c.mapBytes.Swap(0)/1e6, c.falseDown.Swap(0))
 	}()
 	c.ready = make(chan struct{})
 	event()

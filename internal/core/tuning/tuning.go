@@ -3,6 +3,7 @@
 package tuning
 
 import (
+	"math"
 	"os"
 	"runtime"
 	"runtime/debug"
@@ -33,5 +34,13 @@ func ForMount() {
 func ForGateway() {
 	if os.Getenv("GOGC") == "" {
 		debug.SetGCPercent(25)
+	}
+}
+
+// ForMonitor removes the memory limit. A monitor's memory grows with its connections, and
+// with a few hundred OSDs the garbage collector would run all the time.
+func ForMonitor() {
+	if os.Getenv("GOMEMLIMIT") == "" {
+		debug.SetMemoryLimit(math.MaxInt64)
 	}
 }

@@ -175,7 +175,7 @@ func (m *Service) KeepContacts(ctx context.Context) {
 func (m *Service) trimRecords(ctx context.Context, prefixes []string, keep int) error {
 	var ops []clientv3.Op
 	for _, prefix := range prefixes {
-		res, err := m.DB.Get(ctx, prefix, clientv3.WithPrefix(), clientv3.WithKeysOnly(), clientv3.WithSort(clientv3.SortByModRevision, clientv3.SortDescend))
+		res, err := m.DB.Get(ctx, prefix, clientv3.WithPrefix(), clientv3.WithKeysOnly(), clientv3.WithSerializable(), clientv3.WithSort(clientv3.SortByModRevision, clientv3.SortDescend))
 		if err != nil {
 			return fmt.Errorf("read %s: %w", prefix, err)
 		}

@@ -24,6 +24,8 @@ const (
 	releaseTime = 10 * time.Second
 	// beatGrace is how long an OSD that its peers can reach may look for another monitor.
 	beatGrace = 12 * time.Second
+	// beatGracePerOSD extends it in a large cluster, where marking OSDs down adds to the load of slow monitors.
+	beatGracePerOSD = 60 * time.Millisecond
 )
 
 // symptom is something that the reports say about an OSD.
@@ -60,7 +62,7 @@ func (a *arbiter) observe(now time.Time, cm *objstore.Map, reports map[int]statu
 	troubled := map[int]bool{}
 	for _, o := range cm.OSDs {
 		r, reporting := reports[o.ID]
-		if !reporting {
+		if !reporting && o.Up { // its grace period starts with its boot
 			note(symptom{kind: noHeartbeat, osd: o.ID})
 		}
 		if !a.candidate(o.ID) || !a.reporting(o.ID) {
@@ -111,7 +113,7 @@ func (a *arbiter) lasted(s symptom, d time.Duration) bool {
 // another host can reach it. It may only have lost its monitor, and marking it down would
 // let clients write fewer copies. If no other host reports, they have all lost theirs.
 func (a *arbiter) excuses(o objstore.OSDInfo) bool {
-	if a.lasted(symptom{kind: noHeartbeat, osd: o.ID}, beatGrace) {
+	if a.lasted(symptom{kind: noHeartbeat, osd: o.ID}, max(beatGrace, time.Duration(len(a.cm.OSDs))*beatGracePerOSD)) {
 		return false
 	}
 	if !a.cm.TwoServers() {

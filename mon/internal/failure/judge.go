@@ -27,6 +27,8 @@ const minIn = 0.5
 
 // Judge holds what the leading monitor has observed. A new leader starts with the zero value.
 type Judge struct {
+	Early bool // the monitor has just been elected; see DecideEarly
+
 	missing map[int]bool
 	arbiter arbiter
 	slow    slowTimers

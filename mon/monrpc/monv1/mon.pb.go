@@ -445,6 +445,8 @@ type WatchRequest struct {
 	MapFormat     uint32                 `protobuf:"varint,1,opt,name=map_format,json=mapFormat,proto3" json:"map_format,omitempty"` // as in JoinRequest
 	Program       *Program               `protobuf:"bytes,2,opt,name=program,proto3" json:"program,omitempty"`                       // of a client that is to be listed
 	Heartbeats    bool                   `protobuf:"varint,3,opt,name=heartbeats,proto3" json:"heartbeats,omitempty"`                // the caller accepts replies without a map
+	Deltas        bool                   `protobuf:"varint,4,opt,name=deltas,proto3" json:"deltas,omitempty"`                        // the caller accepts MapReply.delta
+	Probe         bool                   `protobuf:"varint,5,opt,name=probe,proto3" json:"probe,omitempty"`                          // the caller needs no map, only one reply from a monitor with a quorum
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -496,6 +498,20 @@ func (x *WatchRequest) GetProgram() *Program {
 func (x *WatchRequest) GetHeartbeats() bool {
 	if x != nil {
 		return x.Heartbeats
+	}
+	return false
+}
+
+func (x *WatchRequest) GetDeltas() bool {
+	if x != nil {
+		return x.Deltas
+	}
+	return false
+}
+
+func (x *WatchRequest) GetProbe() bool {
+	if x != nil {
+		return x.Probe
 	}
 	return false
 }
@@ -572,6 +588,7 @@ type MapReply struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Map           []byte                 `protobuf:"bytes,1,opt,name=map,proto3" json:"map,omitempty"`                // JSON; empty in a heartbeat
 	Heartbeats    bool                   `protobuf:"varint,2,opt,name=heartbeats,proto3" json:"heartbeats,omitempty"` // of Watch: another reply follows within a second
+	Delta         []byte                 `protobuf:"bytes,3,opt,name=delta,proto3" json:"delta,omitempty"`            // of Watch, instead of map: the difference from the previous map of the stream
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -618,6 +635,13 @@ func (x *MapReply) GetHeartbeats() bool {
 		return x.Heartbeats
 	}
 	return false
+}
+
+func (x *MapReply) GetDelta() []byte {
+	if x != nil {
+		return x.Delta
+	}
+	return nil
 }
 
 type SessionRequest struct {
@@ -834,7 +858,7 @@ func (x *BootRequest) GetBookmark() uint64 {
 
 type BeatRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Report        []byte                 `protobuf:"bytes,1,opt,name=report,proto3" json:"report,omitempty"` // JSON
+	Report        []byte                 `protobuf:"bytes,1,opt,name=report,proto3" json:"report,omitempty"` // JSON; may be empty if the monitor allows that
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1142,24 +1166,27 @@ const file_mon_monrpc_monv1_mon_proto_rawDesc = "" +
 	"\arequest\x18\x01 \x01(\fR\arequest\".\n" +
 	"\n" +
 	"RenewReply\x12 \n" +
-	"\vcertificate\x18\x01 \x01(\fR\vcertificate\"\x82\x01\n" +
+	"\vcertificate\x18\x01 \x01(\fR\vcertificate\"\xb0\x01\n" +
 	"\fWatchRequest\x12\x1d\n" +
 	"\n" +
 	"map_format\x18\x01 \x01(\rR\tmapFormat\x123\n" +
 	"\aprogram\x18\x02 \x01(\v2\x19.pillarbox.mon.v1.ProgramR\aprogram\x12\x1e\n" +
 	"\n" +
 	"heartbeats\x18\x03 \x01(\bR\n" +
-	"heartbeats\"a\n" +
+	"heartbeats\x12\x16\n" +
+	"\x06deltas\x18\x04 \x01(\bR\x06deltas\x12\x14\n" +
+	"\x05probe\x18\x05 \x01(\bR\x05probe\"a\n" +
 	"\aProgram\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x12\n" +
 	"\x04host\x18\x02 \x01(\tR\x04host\x12\x14\n" +
 	"\x05place\x18\x03 \x01(\tR\x05place\x12\x18\n" +
-	"\aversion\x18\x04 \x01(\tR\aversion\"<\n" +
+	"\aversion\x18\x04 \x01(\tR\aversion\"R\n" +
 	"\bMapReply\x12\x10\n" +
 	"\x03map\x18\x01 \x01(\fR\x03map\x12\x1e\n" +
 	"\n" +
 	"heartbeats\x18\x02 \x01(\bR\n" +
-	"heartbeats\"\x10\n" +
+	"heartbeats\x12\x14\n" +
+	"\x05delta\x18\x03 \x01(\fR\x05delta\"\x10\n" +
 	"\x0eSessionRequest\"<\n" +
 	"\fSessionReply\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x1c\n" +
