@@ -4,11 +4,9 @@ import (
 	"context"
 	"errors"
 
+	"pillarbox/internal/core/maildir"
 	"pillarbox/objstore"
 )
-
-// decisionByte is the byte of a directory that a mount locks to remove or confirm a lock file.
-const decisionByte = 1<<62 + 1
 
 // RemoveStale removes a lock file unless a mount holds it. It reports whether the caller must
 // look the name up again. A lock stays in case of doubt, and the mail server's next poll retries.
@@ -31,7 +29,7 @@ func (t *Table) removeUnheld(ctx context.Context, at Name, a objstore.Attr) erro
 	if yes, err := t.inPlace(ctx, at); !yes { // it was moved here, or an older release has marked it
 		return err
 	}
-	return t.fs.Exclusive(ctx, at.Dir, decisionByte, func(ctx context.Context) error {
+	return t.fs.Exclusive(ctx, at.Dir, maildir.LockDecisionByte, func(ctx context.Context) error {
 		// The owner's mount may have returned from a crash since the first probe.
 		if held, err := t.fs.LockFileHeld(ctx, a.Ino); err != nil || held {
 			return err
@@ -62,7 +60,7 @@ func (t *Table) confirm(ctx context.Context, l *lock) error {
 		return nil
 	}
 	var a objstore.Attr
-	err := t.fs.Exclusive(ctx, l.at.Dir, decisionByte, func(ctx context.Context) (err error) {
+	err := t.fs.Exclusive(ctx, l.at.Dir, maildir.LockDecisionByte, func(ctx context.Context) (err error) {
 		if a, err = t.fs.Lookup(ctx, l.at.Dir, l.at.Name); objstore.Gone(err) {
 			return nil
 		}

@@ -44,6 +44,9 @@ func LockMark(name string) uint32 {
 	return 0
 }
 
+// LockDecisionByte is the byte of a directory that a client locks to remove or confirm a lock file.
+const LockDecisionByte = 1<<62 + 1
+
 // IsMarkedLock reports whether a regular file with this name and mark is a lock.
 func IsMarkedLock(name string, mark uint32) bool {
 	return mark == markKnownName && IsLockName(name) || mark == MarkMbox && strings.HasSuffix(name, ".lock")

@@ -20,8 +20,6 @@ const (
 	staleLockAge = 2 * time.Minute
 	lockTimeout  = staleLockAge + time.Minute
 	lockPoll     = 50 * time.Millisecond
-	// lockDecisionByte is the byte of a directory that mounts lock to remove or confirm a lock file.
-	lockDecisionByte = 1<<62 + 1
 )
 
 // destination implements mailmerge.Destination without a mount.
@@ -137,7 +135,7 @@ func (d destination) WithLock(ctx context.Context, file string, fn func() error)
 
 // removeStaleLock removes a lock file that is old, or whose mount no longer holds it.
 func (d destination) removeStaleLock(ctx context.Context, dir objstore.Ino, name string) error {
-	err := d.fs.Exclusive(ctx, dir, lockDecisionByte, func(ctx context.Context) error {
+	err := d.fs.Exclusive(ctx, dir, maildir.LockDecisionByte, func(ctx context.Context) error {
 		lock, err := d.fs.Lookup(ctx, dir, name)
 		if err != nil {
 			return err
