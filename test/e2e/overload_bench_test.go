@@ -83,8 +83,8 @@ func (g *grownSite) sumOfTerms() (sum int) {
 	cfg, err := pki.Open(g.find("osd.0").dataDir())
 	ok(g.t, "the credentials of osd.0", err)
 	var conns []*osdrpc.Conn
-	for _, o := range g.Status("s1").OSDs {
-		conn, err := osdrpc.Dial(o.Addr, o.ID, cfg)
+	for id, o := range g.Status("s1").OSDs {
+		conn, err := osdrpc.Dial(o.Addr, id, cfg)
 		ok(g.t, "connecting to an OSD", err)
 		defer func() { ok(g.t, "disconnecting", conn.Close()) }()
 		conns = append(conns, conn)
