@@ -1,6 +1,7 @@
 package mon
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -166,7 +167,7 @@ func (m *Monitor) BootWithFormat(ctx context.Context, b objstore.OSDInfo, format
 		return nil, fmt.Errorf("look for osd.%d: %w", b.ID, m.cause(err))
 	}
 	// The retry of a boot whose response came too late needs no epoch.
-	if shared, err := m.SharedMap(withLocalReads(ctx)); err == nil && hasBooted(shared.Map, b) {
+	if shared, err := m.SharedMap(withLocalReads(ctx)); err == nil && hasBooted(shared.Map, b) && admit(shared.Map, pki.OSD, format) == nil {
 		return shared.Map.Clone(), nil
 	}
 	return m.updateTogether(ctx, func(cm *objstore.Map) error {
@@ -215,7 +216,8 @@ func (m *Monitor) BootWithFormat(ctx context.Context, b objstore.OSDInfo, format
 // hasBooted reports whether a map has this run of an OSD as up.
 func hasBooted(cm *objstore.Map, b objstore.OSDInfo) bool {
 	o := cm.OSD(b.ID)
-	return o != nil && o.Up && b.Run != "" && o.Run == b.Run && o.UUID == b.UUID && o.Addr == b.Addr
+	sameRun := o != nil && b.Run != "" && o.Run == b.Run && o.UUID == b.UUID
+	return sameRun && o.Up && o.Addr == b.Addr && cmp.Or(o.Class, b.Class) == o.Class
 }
 
 // Judge marks OSDs down and out, as long as this monitor leads, until ctx ends.

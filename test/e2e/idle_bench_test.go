@@ -14,7 +14,7 @@ import (
 // BenchmarkIdleCluster counts the packets and the CPU time of a cluster without requests. It has
 // three monitors and two mounts, and each daemon has its own machine. A round takes ten seconds.
 func BenchmarkIdleCluster(b *testing.B) {
-	for _, osds := range []int{3, 10, 20, 30} {
+	for _, osds := range []int{3, 10, 30} {
 		b.Run(fmt.Sprintf("osds=%d", osds), func(b *testing.B) { measureIdle(b, osds) })
 	}
 }
