@@ -138,6 +138,7 @@ func TestLockFilesSpareUserFiles(t *testing.T) {
 		{"courier.lock", 50_000}, {"tmp/courier.lock", 10}, {"subscriptions.lock", 10},
 		{"Maildir/cur/courier.lock", 10}, {"Maildir/tmp/courier.lock", 50_000},
 		{"yarn", 10}, {"yarn.lock", 10}, {"empty", 0}, {"empty.lock", 50_000}, {".lock", 0}, {"_my.recipe.lock", 1},
+		{"Gemfile", 0}, {"Gemfile.lock", 4},
 	}
 	for _, file := range files {
 		succeeds(t, os.MkdirAll(filepath.Dir(home+file.name), 0o755))

@@ -47,17 +47,32 @@ func (t *Table) isMbox(ctx context.Context, at Name) bool {
 	if err != nil || a.Mode&objstore.ModeType != objstore.ModeRegular {
 		return false
 	}
-	h, err := t.fs.Open(ctx, a.Ino)
+	start, err := t.readStart(ctx, a.Ino, len(separator))
+	return err == nil && (start == "" || start == separator)
+}
+
+// hasLockContents reports whether the lock of an mbox is empty or begins with a process ID.
+// Other locks can contain anything.
+func (t *Table) hasLockContents(ctx context.Context, a objstore.Attr) (bool, error) {
+	if a.Rdev != maildir.MarkMbox || a.Size == 0 {
+		return true, nil
+	}
+	start, err := t.readStart(ctx, a.Ino, 1)
+	return err == nil && strings.ContainsAny(start, "0123456789"), err
+}
+
+func (t *Table) readStart(ctx context.Context, ino objstore.Ino, size int) (string, error) {
+	h, err := t.fs.Open(ctx, ino)
 	if err != nil {
-		return false
+		return "", err
 	}
 	defer h.Release()
 	if !h.Unchanged() { // the kernel does not see this open, which would have dropped its outdated pages
 		h.DropPages()
 	}
-	start := make([]byte, len(separator))
+	start := make([]byte, size)
 	n, err := h.Read(ctx, start, 0)
-	return err == nil && (n == 0 || string(start) == separator)
+	return string(start[:n]), err
 }
 
 // inPlace reports whether a mail server would use a lock's name in that directory. It matters for

@@ -29,6 +29,9 @@ func (t *Table) removeUnheld(ctx context.Context, at Name, a objstore.Attr) erro
 	if yes, err := t.inPlace(ctx, at); !yes { // it was moved here, or an older release has marked it
 		return err
 	}
+	if yes, err := t.hasLockContents(ctx, a); !yes {
+		return err
+	}
 	return t.fs.Exclusive(ctx, at.Dir, maildir.LockDecisionByte, func(ctx context.Context) error {
 		// The owner's mount may have returned from a crash since the first probe.
 		if held, err := t.fs.LockFileHeld(ctx, a.Ino); err != nil || held {
