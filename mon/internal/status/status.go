@@ -98,7 +98,7 @@ func New(cm *objstore.Map, there map[int]Report) *Status {
 func CheckOSDs(st *Status, cm *objstore.Map, outage time.Duration, balancing bool) {
 	var down, failed, near, tooFull, full, moving, unknown, differ, unasked []string
 	degraded, misplaced := st.incompleteGroups(balancing)
-	led := 0
+	led, lacks := 0, "no leader"
 	for _, o := range st.OSDs {
 		name := fmt.Sprintf("osd.%d", o.ID)
 		if !o.Up && o.In {
@@ -108,6 +108,7 @@ func CheckOSDs(st *Status, cm *objstore.Map, outage time.Duration, balancing boo
 		if r == nil {
 			if o.Up {
 				unknown = append(unknown, name+" is marked up but sends no heartbeats")
+				lacks = "no known leader"
 			}
 			continue
 		}
@@ -153,7 +154,7 @@ func CheckOSDs(st *Status, cm *objstore.Map, outage time.Duration, balancing boo
 	}
 	availability := HealthWarn
 	if n := cm.Meta().PGs - led; n > 0 && len(st.OSDs) > 0 {
-		unknown = append(unknown, fmt.Sprintf("%s %s no leader", plural.Of(n, cm.Meta().PGs, "placement group", "placement groups"), plural.Word(n, "has", "have")))
+		unknown = append(unknown, fmt.Sprintf("%s %s %s", plural.Of(n, cm.Meta().PGs, "placement group", "placement groups"), plural.Word(n, "has", "have"), lacks))
 		if outage >= leaderlessLimit {
 			availability = HealthErr
 			unknown = append(unknown, st.whyLeaderless(cm, n)...)
