@@ -19,7 +19,7 @@ const (
 	otherHost
 )
 
-// accountPathWait bounds the search for the account's name in a warning.
+// accountPathWait bounds the search for the names in a warning.
 const accountPathWait = 5 * time.Second
 
 // noteWriter warns once if both a local mapping and another host write an open file. It does not wait.
@@ -39,7 +39,8 @@ func (r *raw) noteWriter(ino objstore.Ino, source writeSource) {
 		if err != nil {
 			account = "unknown"
 		}
+		paths, _ := objstore.Paths(ctx, r.fs, []objstore.Ino{ino}) // the inode number remains
 		r.log.Warn("another host writes a file that is mapped for writing here, so changes can be lost; "+
-			"use the file on one host only, or turn off SQLite's WAL mode", "account", account, "inum", uint64(ino))
+			"use the file on one host only, or turn off SQLite's WAL mode", "account", account, "inum", uint64(ino), "paths", paths[ino])
 	}()
 }

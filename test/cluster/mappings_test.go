@@ -42,7 +42,7 @@ func TestWritableMappingOnTwoHostsWarns(t *testing.T) {
 	var st unix.Stat_t
 	succeeds(t, unix.Stat(a+"shared-shm", &st))
 	harness.Eventually(t, "the warning names the file", func() bool {
-		return strings.Contains(mountA.Log(), fmt.Sprintf("example.org/alice inum=%d", st.Ino))
+		return strings.Contains(mountA.Log(), fmt.Sprintf("example.org/alice inum=%d paths=[%sshared-shm]", st.Ino, lockedHome))
 	})
 	if logs := mountA.Log() + mountB.Log(); strings.Count(logs, "mapped for writing") != 1 {
 		t.Errorf("want exactly one warning:\n%s", logs)
