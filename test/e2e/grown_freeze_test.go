@@ -26,7 +26,13 @@ import (
 var freezes = flag.Int("freezes", harness.Soak(3, 50), "how often TestGrownSiteFreezes freezes a mail host")
 
 // indexDamage matches what Dovecot logs when it finds or repairs a damaged index.
-var indexDamage = regexp.MustCompile(`(?im)^.*(corrupt|garbage|fsck|rebuilding|broken file|shrank|indexid|Inconsistency in map).*$`)
+var indexDamage = regexp.MustCompile(`(?im)^.*(corrupt|garbage|fsck|rebuilding|broken file|shrank|indexid).*$`)
+
+// An mdbox delivery that stops between its writes to two indexes makes Dovecot rebuild them from
+// their intact contents. That also happens on a local disk, if the process is killed there.
+const interruptedDelivery = "Inconsistency in map index"
+
+var mdboxRebuild = regexp.MustCompile(`Warning: (fscking index file \S+/dovecot\.map\.index|mdbox \S+: rebuilding indexes)$`)
 
 // After a refused append, a process continues with a copy of the log in its memory. It has already
 // advanced an offset, and complains about that copy.
@@ -70,7 +76,7 @@ func TestGrownSiteFreezes(t *testing.T) {
 			t.Errorf("mount.%s warns of Dovecot's mappings", s.name)
 		}
 	}
-	t.Logf("rollbacks: %d; the load:\n%v", strings.Count(g.find("mount.s2").Log(), "uncommitted changes were lost"), g.load)
+	t.Logf("rollbacks: %d; interrupted mdbox deliveries: %d; the load:\n%v", strings.Count(g.find("mount.s2").Log(), "uncommitted changes were lost"), g.interruptedDeliveries(), g.load)
 }
 
 func (g *grownSite) freezeUnderLoad(folders []*flaggedFolder, round int) {
@@ -154,9 +160,21 @@ func (g *grownSite) wantIntactIndexes(s *grownServer) {
 	ok(g.t, "reading Dovecot's log", err)
 	private := linesAfter(string(log), refusedAppend, privateLogDamage)
 	lines := slices.DeleteFunc(indexDamage.FindAllString(string(log), -1), func(line string) bool { return slices.Contains(private, line) })
+	if g.interruptedDeliveries() > 0 {
+		lines = slices.DeleteFunc(lines, mdboxRebuild.MatchString)
+	}
 	if len(lines) > 0 {
 		g.t.Fatalf("Dovecot on %s reports a damaged index:\n%s", s.name, strings.Join(lines, "\n"))
 	}
+}
+
+func (g *grownSite) interruptedDeliveries() (n int) {
+	for _, s := range g.mailHosts() {
+		log, err := os.ReadFile(s.dovecot.log)
+		ok(g.t, "reading Dovecot's log", err)
+		n += strings.Count(string(log), interruptedDelivery)
+	}
+	return n
 }
 
 // The messages of a flaggedFolder, counted from its first UID.
