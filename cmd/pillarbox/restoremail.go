@@ -59,9 +59,23 @@ func mergeMail(c *cli.Context, opt restore.Options, path string, folder trash.Fo
 	}
 	text := findingsText(r.Findings, "") + sourceText(r) + mergedText(r.Merged, opt.Merge.DryRun, began)
 	if len(r.Merged.Messages)+len(r.Merged.Files)+len(r.Merged.Accounts)+len(r.Merged.Failed) == 0 && r.Pool == "" {
-		text += "To look for missing mail in the other backups, run: pillarbox backup ls " + terminal.Escape(shellQuote(m.Path)) + "\n"
+		text += "To look for missing mail in the other backups, run: " + backupListCommand(c, m.Path, r.Merged.Dbox) + "\n"
 	}
 	return errors.Join(cmp.Or(err, rebuiltError(opt, r), r.Merged.Err()), showText(c, r, text))
+}
+
+// backupListCommand returns the 'backup ls' that reads the same backups as this restore.
+func backupListCommand(c *cli.Context, path string, dbox bool) string {
+	words := []string{"pillarbox backup ls"}
+	for _, name := range []string{"from", "key-file", "dovecot-conf"} {
+		if value := c.String(name); value != "" {
+			words = append(words, "--"+name, shellQuote(value))
+		}
+	}
+	if dbox {
+		words = append(words, "--dbox")
+	}
+	return terminal.Escape(strings.Join(append(words, shellQuote(path)), " "))
 }
 
 func mergedText(m *restore.Merged, dryRun bool, began time.Time) string {
@@ -78,11 +92,17 @@ func mergedText(m *restore.Merged, dryRun bool, began time.Time) string {
 		fmt.Fprintf(&text, "%s the whole account %s\n", verb, terminal.Quote(a.Path))
 		if !dryRun {
 			fmt.Fprintf(&text, "  To keep new mail from reusing UIDs, run: pillarbox skip-uids --since %s %s\n", formatTime(began), terminal.Escape(shellQuote(a.Path)))
+		} else if a.Messages > 0 {
+			fmt.Fprintf(&text, "  It has %s.\n", plural.Count(a.Messages, "Maildir message", "Maildir messages"))
 		}
 	}
 	for _, folder := range slices.Sorted(maps.Keys(m.Moved)) {
 		fmt.Fprintf(&text, "skipped %s now in %s\n", plural.Count(m.Moved[folder], "message that is", "messages that are"), terminal.Quote(folder))
 	}
+	for _, path := range m.Resized[:min(len(m.Resized), maxSkippedLines)] {
+		fmt.Fprintf(&text, "skipped %s: it exists with another size; if it is damaged, move it out of the account and repeat the command\n", terminal.Quote(path))
+	}
+	writeMoreSkipped(&text, len(m.Resized))
 	for _, f := range m.Other {
 		fmt.Fprintf(&text, "skipped %s: it is not mail; give its path or add --all-files\n", terminal.Quote(f.Path))
 	}
@@ -160,6 +180,9 @@ func writeVersions(w io.Writer, versions []restore.Version) error {
 	_, _ = fmt.Fprintln(t, "TIME\tMESSAGES\tMISSING NOW")
 	for _, v := range versions {
 		counts := fmt.Sprintf("%d\t%d", v.Messages, v.Missing)
+		if v.Resized > 0 {
+			counts += fmt.Sprintf(" (and %d with another size)", v.Resized)
+		}
 		switch {
 		case v.Error != "":
 			counts = "?\t? (" + terminal.Escape(v.Error) + ")"

@@ -37,8 +37,8 @@ func trashCommand() *cli.Command {
 			},
 			{
 				Name: "restore", Usage: "restore the deleted files and folders at or below a path", ArgsUsage: "PATH",
-				Description: "Restored files keep their flags, keywords, owners and times. Existing files are never replaced, " +
-					"so the command can be repeated. A mail account that exists gets only mail and folders back; other files are listed.",
+				Description: "Restored files keep their flags, keywords, owners and times, but expunged sdbox messages lose their flags and keywords. " +
+					"Existing files are never replaced, so the command can be repeated. A mail account that exists gets only mail and folders back; other files are listed.",
 				Flags: flags(dryRun(),
 					&cli.StringFlag{Name: "to", Usage: "restore only messages, into this `FOLDER` of their account or the folder at an absolute path"},
 					&cli.BoolFlag{Name: "all-files", Usage: "also restore files that are not mail, such as Sieve scripts, into an account that exists"},
@@ -130,6 +130,14 @@ func restoreTrash(c *cli.Context, m *trash.Mount, p trash.Period) (err error) {
 	return failure(exitFailure, "some files could not be restored and are still in the trash (failed: %d)", len(r.Failed))
 }
 
+const maxSkippedLines = 10
+
+func writeMoreSkipped(w io.Writer, total int) {
+	if total > maxSkippedLines {
+		_, _ = fmt.Fprintf(w, "skipped %d more; --format json lists them all\n", total-maxSkippedLines)
+	}
+}
+
 func writeRestored(w io.Writer, r trash.Restored, dryRun bool) error {
 	var size uint64
 	verb := "restored"
@@ -141,9 +149,10 @@ func writeRestored(w io.Writer, r trash.Restored, dryRun bool) error {
 	if dryRun {
 		verb = "to restore"
 	}
-	for _, it := range r.Existing {
+	for _, it := range r.Existing[:min(len(r.Existing), maxSkippedLines)] {
 		_, _ = fmt.Fprintf(w, "skipped %s: it exists\n", terminal.Quote(it.Path))
 	}
+	writeMoreSkipped(w, len(r.Existing))
 	for _, it := range r.Failed {
 		_, _ = fmt.Fprintf(w, "failed %s: %s\n", terminal.Quote(it.Path), terminal.Escape(it.Error))
 	}

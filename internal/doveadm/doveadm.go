@@ -7,6 +7,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"os"
 	"os/exec"
 	"slices"
 	"strings"
@@ -18,6 +19,10 @@ import (
 
 // Runner runs commands on one mail location.
 type Runner struct {
+	// Locks stay open in doveadm, which outlives a killed caller: it changes its user, and that
+	// cancels a parent-death signal.
+	Locks []*os.File
+
 	options []string            // precede the command
 	user    []string            // follow it
 	owner   *syscall.Credential // nil for the caller
@@ -42,6 +47,7 @@ func (d Runner) Run(ctx context.Context, command string, args ...string) (rows [
 	var stderr strings.Builder
 	cmd := exec.CommandContext(ctx, "doveadm", slices.Concat(d.options, []string{"-f", "json"}, strings.Fields(command), d.user, []string{"--"}, args)...)
 	cmd.Stderr, cmd.Env, cmd.SysProcAttr = &stderr, d.env, &syscall.SysProcAttr{Credential: d.owner}
+	cmd.ExtraFiles = d.Locks
 	if d.owner != nil {
 		cmd.Dir = "/"
 	}

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io/fs"
 	"maps"
+	"os"
 	"path/filepath"
 	"slices"
 
@@ -21,6 +22,7 @@ import (
 type Comparison struct {
 	Path    string         // as the snapshot spells it
 	Present int            // in the same folder of the live account
+	Resized []string       // the live paths of those of Present that have another size
 	Moved   map[string]int // by their live folder
 	Dboxes  []Dbox         // not compared
 
@@ -57,7 +59,7 @@ func (m *Mount) Compare(ctx context.Context, s *Snapshot) (*Comparison, error) {
 	c.Dboxes = slices.DeleteFunc(slices.Clone(t.dboxes), func(b Dbox) bool {
 		return !mountpoint.Within(b.Path, c.Path) && !mountpoint.Within(c.Path, b.Path)
 	})
-	live := &liveMessages{expected: map[placedName]bool{}, found: map[placedName]bool{}, others: map[fingerprint][]*placedName{}}
+	live := &liveMessages{expected: map[placedName]bool{}, found: map[placedName]string{}, others: map[fingerprint][]*placedName{}}
 	messages := slices.DeleteFunc(slices.Clone(t.files), func(f *file) bool { return !f.isMessage() })
 	for _, f := range messages {
 		live.expected[placeOf(f.path())] = true
@@ -67,6 +69,13 @@ func (m *Mount) Compare(ctx context.Context, s *Snapshot) (*Comparison, error) {
 	}
 	for _, f := range messages {
 		if !c.selects(f) {
+			continue
+		}
+		path := live.found[placeOf(f.path())]
+		if resized, emptied := f.compareSize(path); path != "" && !emptied {
+			if c.Present++; resized {
+				c.Resized = append(c.Resized, path)
+			}
 			continue
 		}
 		switch folder := live.take(f); folder {
@@ -93,7 +102,7 @@ func (c *Comparison) locate(path string) bool {
 		}
 	}
 	c.Path, c.inboxOnly = filepath.Dir(path), true
-	return filepath.Base(path) == "INBOX" && has(c.Path, "cur")
+	return namesInbox(path) && has(c.Path, "cur")
 }
 
 func (c *Comparison) selects(f *file) bool {
@@ -101,6 +110,14 @@ func (c *Comparison) selects(f *file) bool {
 		return f.isMessage() && f.dir.parent.path == c.Path
 	}
 	return mountpoint.Within(f.path(), c.Path)
+}
+
+// compareSize compares a message with the live file that has its name, if that is still there.
+// Compression also changes the size, so only an empty file is certain to be damaged.
+func (f *file) compareSize(live string) (resized, emptied bool) {
+	st, err := os.Lstat(live)
+	resized = err == nil && uint64(st.Size()) != f.Attr.Size
+	return resized, resized && st.Size() == 0
 }
 
 // placedName identifies a message in a folder, with any flags.
@@ -124,8 +141,8 @@ func fingerprints(name string, a objstore.Attr) []fingerprint {
 
 // liveMessages lists the messages of an account while its user works.
 type liveMessages struct {
-	expected map[placedName]bool // by the snapshot
-	found    map[placedName]bool
+	expected map[placedName]bool           // by the snapshot
+	found    map[placedName]string         // the path
 	others   map[fingerprint][]*placedName // found but not expected
 }
 
@@ -159,7 +176,7 @@ func (l *liveMessages) list(ctx context.Context, account string) error {
 
 func (l *liveMessages) add(path string) error {
 	place := placeOf(path)
-	if !l.found[place] && !l.expected[place] {
+	if l.found[place] == "" && !l.expected[place] {
 		var st unix.Stat_t
 		if err := unix.Lstat(path, &st); err != nil {
 			return &fs.PathError{Op: "stat", Path: path, Err: err}
@@ -168,17 +185,14 @@ func (l *liveMessages) add(path string) error {
 			l.others[key] = append(l.others[key], &place)
 		}
 	}
-	l.found[place] = true
+	l.found[place] = path
 	return nil
 }
 
-// take returns the live folder of a snapshot's message, or "". Each live copy stands for one
+// take returns the live folder of a message that has moved, or "". Each live copy stands for one
 // message, so a message that was in two folders returns to the one that lost it.
 func (l *liveMessages) take(f *file) (folder string) {
 	place := placeOf(f.path())
-	if l.found[place] {
-		return place.folder
-	}
 	for _, key := range fingerprints(place.name, f.Attr) {
 		for _, other := range l.others[key] {
 			if folder, other.folder = other.folder, ""; folder != "" {

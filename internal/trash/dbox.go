@@ -11,12 +11,13 @@ import (
 
 // Dovecot's dbox formats number their files from 1, and show only the messages in their index.
 
-var errDboxConflict = errors.New("newer dbox mail has taken the file names; move the new account or folder aside, " +
-	"repeat the restore, and then merge the new mail with 'doveadm import'")
+var errDboxConflict = errors.New("newer dbox mail has taken the file names; unless a backup has already restored this mail, " +
+	"move the new account or folder aside, repeat the restore, and then merge the new mail with 'doveadm import'")
 
 const (
-	noteResync = "Dovecot does not show the restored dbox messages yet; run: doveadm force-resync -u USER '*'"
-	noteMdbox  = "mdbox keeps expunged mail in its own files, not in the trash; until 'doveadm purge', 'doveadm import' can read it as mdbox_deleted"
+	noteResync     = "Dovecot does not show the restored dbox messages yet; run: doveadm force-resync -u USER '*'"
+	noteSdboxFlags = "sdbox messages return from the trash without flags and keywords, because Dovecot has removed those from its index"
+	noteMdbox      = "mdbox keeps expunged mail in its own files, not in the trash; until 'doveadm purge', 'doveadm import' can read it as mdbox_deleted"
 )
 
 // conflicts reports whether other dbox mail has a file's name. An interrupted restore may have
@@ -27,6 +28,19 @@ func (f *file) conflicts() bool {
 	}
 	st, err := os.Lstat(f.path())
 	return err == nil && (uint64(st.Size()) != f.Attr.Size || st.ModTime().UnixNano() != f.Attr.Mtime)
+}
+
+// dboxConflicts tells which directories must stay in the trash, because a part of their mail would
+// not match its indexes. Each sdbox folder has its own index, but mdbox folders share their storage.
+func dboxConflicts(files []*file) (blocked func(*directory) bool) {
+	tops, mdbox := map[*directory]bool{}, false
+	for _, f := range files {
+		if f.conflicts() {
+			tops[f.dir.removedTop()] = true
+			mdbox = mdbox || !isMessagePath(f.path())
+		}
+	}
+	return func(d *directory) bool { return mdbox || tops[d.removedTop()] }
 }
 
 // hasMdbox reports whether the path is a home or a mail directory with mdbox storage.

@@ -34,7 +34,7 @@ func (f *file) item() Item {
 // server's indexes. With headers, it reads the sender and subject of each message.
 func (m *Mount) List(ctx context.Context, p Period, headers bool) ([]Item, error) {
 	items := []Item{}
-	err := m.eachTree(ctx, func(t *tree) error {
+	err := m.eachSelectedTree(ctx, func(t *tree) error {
 		for _, f := range t.files {
 			if f.isControl() || !m.selects(p, f.path(), f.Deleted) {
 				continue

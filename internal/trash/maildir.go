@@ -48,6 +48,14 @@ func (f Folder) Name() string { return f.imap }
 // IsSet reports whether the value names a folder.
 func (f Folder) IsSet() bool { return f != Folder{} }
 
+// levels returns the folder's directories with LAYOUT=fs. In a name with slashes, dots separate nothing.
+func (f Folder) levels() []string {
+	if strings.Contains(f.imap, "/") {
+		return strings.Split(maildir.EncodeName(strings.TrimPrefix(f.imap, ".")), "/")
+	}
+	return strings.Split(f.name[1:], ".")
+}
+
 func (f Folder) check(m *Mount) error {
 	if f.path == "" {
 		return nil
@@ -67,12 +75,17 @@ func (f Folder) check(m *Mount) error {
 type folder struct {
 	*mailmerge.Folder
 	path     string
-	messages map[string]bool // names without flags
+	messages map[string]string // paths by mailmerge.Identity; "" for a message that this restore adds
 	sources  map[keywordSource]maildir.Keywords
 	err      error
 }
 
-const noteMoved = "skipped messages that are still in another folder; to restore them too, use --to"
+const (
+	noteMoved   = "skipped messages that are still in another folder; to restore them too, use --to"
+	noteResized = "some skipped messages exist with another size, so they were compressed or damaged; to restore the earlier files, use --to with another folder"
+)
+
+var errEmptied = errors.New("an empty file has replaced the message; restore it into another folder with --to")
 
 // planMessage is plan for a message. Its flags may differ from those of a message that
 // exists, and its keyword letters are valid only in its old folder.
@@ -92,17 +105,22 @@ func (r *restore) planMessage(ctx context.Context, j *job) error {
 	if to == nil {
 		to = &folder{
 			Folder: mailmerge.NewFolder(destination{r.Mount}, path, r.DryRun),
-			path:   path, messages: map[string]bool{}, sources: map[keywordSource]maildir.Keywords{},
+			path:   path, messages: map[string]string{}, sources: map[keywordSource]maildir.Keywords{},
 		}
 		r.folders[path], to.err = to, r.readFolder(to)
 	}
 	base, flags, hasFlags := strings.Cut(j.name, maildir.FlagsMark)
 	if to.err != nil {
 		return to.err
-	} else if to.messages[mailmerge.Identity(base)] {
+	} else if live, taken := to.messages[mailmerge.Identity(base)]; taken {
+		if resized, emptied := j.compareSize(live); emptied {
+			return errEmptied
+		} else if resized {
+			r.note(noteResized)
+		}
 		return unix.EEXIST
 	}
-	to.messages[mailmerge.Identity(base)] = true
+	to.messages[mailmerge.Identity(base)] = ""
 	if source.path == path && !j.file.dir.removed() {
 		if base, err = to.ReturningName(ctx, filepath.Base(j.dir), base, j.Attr); err != nil {
 			return err
@@ -133,7 +151,7 @@ func (r *restore) prepareFolder(ctx context.Context, dir *directory) (path strin
 		top = r.inboxOf(top)
 		parent, levels, err = top.path, []string{r.To.name}, r.ensure(ctx, top)
 		if r.To.name != "." && r.nestsFolders(top) {
-			levels = strings.Split(r.To.name[1:], ".")
+			levels = r.To.levels()
 		}
 	}
 	if path = filepath.Join(parent, filepath.Join(levels...)); err != nil || r.DryRun || r.folders[path] != nil {
@@ -206,7 +224,7 @@ func (r *restore) readFolder(f *folder) error {
 		err := r.inDir(filepath.Join(f.path, part), func(dir *os.File) error {
 			names, err := dir.Readdirnames(-1)
 			for _, name := range names {
-				f.messages[mailmerge.Identity(name)] = true
+				f.messages[mailmerge.Identity(name)] = filepath.Join(dir.Name(), name)
 			}
 			return err
 		})

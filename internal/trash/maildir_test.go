@@ -19,3 +19,15 @@ func TestParseFolder(t *testing.T) {
 		}
 	}
 }
+
+func TestFolderLevels(t *testing.T) {
+	for given, want := range map[string]string{"Zurück/31.12.2026": "Zur&APw-ck 31.12.2026", "Archive.2026": "Archive 2026", ".a/b": "a b"} {
+		f, err := ParseFolder(given)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got := strings.Join(f.levels(), " "); got != want {
+			t.Errorf("%q: got %q, want %q", given, got, want)
+		}
+	}
+}

@@ -121,14 +121,23 @@ func (m *Mount) CheckOwner(s *Snapshot) error {
 	} else if !isMissing(err) {
 		return err
 	}
+	name, err := s.RenamedTo()
+	if name != "" {
+		return fmt.Errorf("the account was renamed to %q; restore that path, and give the old one with --account", name)
+	}
+	return err
+}
+
+// RenamedTo returns the account's new name in its domain, or "".
+func (s *Snapshot) RenamedTo() (string, error) {
 	siblings, err := subdirectories(filepath.Dir(s.Path))
 	for _, e := range siblings {
-		if objstore.Ino(e.Ino) == s.Top {
-			return fmt.Errorf("the account was renamed to %q; restore that path, and give the old one with --account", e.Name)
+		if objstore.Ino(e.Ino) == s.Top && e.Name != filepath.Base(s.Path) {
+			return e.Name, nil
 		}
 	}
 	if isMissing(err) {
-		return nil
+		return "", nil
 	}
-	return err
+	return "", err
 }

@@ -19,7 +19,7 @@ type Purged struct {
 // goes with its last entry, and so does its key.
 func (m *Mount) Purge(ctx context.Context, p Period, dryRun bool) (total Purged, _ error) {
 	held := 0
-	err := m.eachTree(ctx, func(t *tree) error {
+	err := m.eachSelectedTree(ctx, func(t *tree) error {
 		gone := removal{}
 		var counted []*file
 		for _, f := range t.files {

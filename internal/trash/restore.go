@@ -84,7 +84,7 @@ func (m *Mount) Restore(ctx context.Context, opt RestoreOptions) (Restored, erro
 	if err := opt.To.check(m); err != nil {
 		return r.result, err
 	}
-	err := m.eachTree(ctx, func(t *tree) error { return r.tree(ctx, t) })
+	err := m.eachSelectedTree(ctx, func(t *tree) error { return r.tree(ctx, t) })
 	if len(r.result.Restored)+len(r.result.Failed) == 0 && m.hasMdbox() {
 		r.note(noteMdbox)
 	}
@@ -120,14 +120,13 @@ func (r *restore) tree(ctx context.Context, t *tree) error {
 	files, unneeded := r.withoutOthers(ctx, t, files)
 	r.total += int64(len(files))
 	var batch []*job
-	if slices.ContainsFunc(files, (*file).conflicts) { // a part of the mail would not match its indexes
-		for _, f := range files {
-			batch = append(batch, &job{f, f.dir.path, f.Name, errDboxConflict})
-		}
-		return r.run(ctx, batch)
-	}
 	var size uint64
+	blocked := dboxConflicts(files)
 	for _, f := range files {
+		if blocked(f.dir) {
+			batch = append(batch, &job{f, f.dir.path, f.Name, errDboxConflict})
+			continue
+		}
 		batch, size = append(batch, r.plan(ctx, f)), size+f.Attr.Size
 		if len(batch) == batchFiles || size >= batchBytes {
 			if err := r.run(ctx, batch); err != nil {
@@ -138,7 +137,7 @@ func (r *restore) tree(ctx context.Context, t *tree) error {
 	}
 	for _, d := range t.dirs {
 		// The directories of S3 uploads are of no use without their parts.
-		if r.To.IsSet() || r.Shallow || d.finished || unneeded[d] || !r.selects(r.Period, d.path, d.deleted) || strings.Contains(d.path, "/.s3/uploads/") {
+		if r.To.IsSet() || r.Shallow || d.finished || unneeded[d] || blocked(d) || !r.selects(r.Period, d.path, d.deleted) || strings.Contains(d.path, "/.s3/uploads/") {
 			continue
 		}
 		if err := r.ensure(ctx, d); err != nil {
@@ -162,6 +161,9 @@ func (r *restore) plan(ctx context.Context, f *file) *job {
 			j.err = errDboxConflict
 		case dbox && !r.DryRun && (!r.made[j.dir] || f.dir.unindexed):
 			r.note(noteResync)
+		}
+		if j.err == nil && isMessagePath(f.path()) && (!f.dir.removed() || f.dir.byServer || f.dir.unindexed) {
+			r.note(noteSdboxFlags)
 		}
 		r.claimed[f.path()] = true
 	}

@@ -45,6 +45,14 @@ func (d *directory) liveAncestor() *directory {
 	return d
 }
 
+// removedTop returns the highest removed directory above d, or d itself.
+func (d *directory) removedTop() *directory {
+	for d.parent != nil && d.parent.removed() {
+		d = d.parent
+	}
+	return d
+}
+
 // isMaildir reports whether a removed directory was a Maildir folder.
 func (d *directory) isMaildir() bool {
 	return slices.ContainsFunc(d.children, func(c *directory) bool { return filepath.Base(c.path) == "cur" })

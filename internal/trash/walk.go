@@ -46,6 +46,27 @@ func (m *Mount) eachTree(ctx context.Context, fn func(*tree) error) error {
 	return &notFoundError{given}
 }
 
+// eachSelectedTree is eachTree, but also takes INBOX below a Maildir for its cur and new directories.
+func (m *Mount) eachSelectedTree(ctx context.Context, fn func(*tree) error) error {
+	given := m.Path
+	result := m.eachTree(ctx, fn)
+	if !namesInbox(given) || !errors.As(result, new(*notFoundError)) {
+		return result
+	}
+	defer func() { m.Path = given }()
+	for _, part := range []string{"cur", "new"} {
+		m.Path = filepath.Join(filepath.Dir(given), part)
+		if err := m.eachTreeAtPath(ctx, fn); err == nil {
+			result = nil
+		} else if !errors.Is(err, errNoSuchPath) {
+			return err
+		}
+	}
+	return result
+}
+
+func namesInbox(path string) bool { return strings.EqualFold(filepath.Base(path), "INBOX") }
+
 // spellings returns a path, and the directories that its missing part names as an IMAP folder:
 // in modified UTF-7, and as Maildir++ joins its levels.
 func spellings(path string) []string { return spellingsIn(path, exists) }
@@ -57,8 +78,13 @@ func spellingsIn(path string, exists func(dir, name string) bool) []string {
 	}
 	missing := maildir.EncodeName(norm.NFC.String(strings.TrimPrefix(path[len(dir):], "/")))
 	all := []string{path, filepath.Join(dir, missing)}
-	if missing != "" && exists(dir, "cur") {
-		all = append(all, filepath.Join(dir, "."+strings.ReplaceAll(strings.TrimPrefix(missing, "."), "/", ".")))
+	// The top of a public namespace has no inbox, and therefore no cur.
+	dotted := filepath.Join(dir, "."+strings.ReplaceAll(strings.TrimPrefix(missing, "."), "/", "."))
+	if missing != "" && (exists(dir, "cur") || exists(dotted, "cur") || exists(dir, "dovecot-uidvalidity")) {
+		all = append(all, dotted)
+	}
+	if strings.EqualFold(missing, "INBOX") && exists(dir, "INBOX/dbox-Mails") {
+		all = append(all, filepath.Join(dir, "INBOX"))
 	}
 	return slices.Compact(all)
 }

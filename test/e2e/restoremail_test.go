@@ -85,6 +85,7 @@ func (s backedUpSite) restoresFolder(t *testing.T, l mailLayout) {
 	c, open := u.login(t, u.name, nil), u.login(t, u.name, nil)
 	fillFolder(t, c, folder)
 	u.doveadm(t, "flags", "add", "-u", u.name, `\Flagged`, "mailbox", folder, "all") // an IMAP session leaves flags unsynced
+	u.doveadm(t, "flags", "add", "-u", u.name, `\Deleted`, "mailbox", folder, "1")
 	s.backUp(t)
 
 	selectBox(t, open, folder)
@@ -99,6 +100,7 @@ func (s backedUpSite) restoresFolder(t *testing.T, l mailLayout) {
 		}
 	}
 	s.restore(t, "restored 0 messages", conf, filepath.Join(u.home, l.folders, "INBOX"))
+	s.restore(t, "backup ls --from "+s.base+"/backups --key-file "+s.keys, conf, filepath.Join(u.home, l.folders, "inbox"))
 	s.restore(t, "restored 4 messages; already present: 6", conf, path)
 	harness.Eventually(t, "an open session shows four new messages", func() bool {
 		ok(t, "NOOP", open.Noop().Wait())
@@ -106,6 +108,8 @@ func (s backedUpSite) restoresFolder(t *testing.T, l mailLayout) {
 		return len(uids) == 10 && uids[5] == 10
 	})
 	ok(t, "LOGOUT", open.Logout().Wait())
+	ok(t, "NOOP", c.Noop().Wait())
+	ok(t, "EXPUNGE", c.Expunge().Close()) // no restored message has \Deleted
 	u.wantTen(t, folder, "an expunge", "Tax", imap.FlagFlagged)
 
 	ok(t, "UNSELECT", c.Unselect().Wait())
@@ -170,6 +174,10 @@ func TestRestoreDomain(t *testing.T) {
 	s.refuse(t, "did not exist at that time", alice+"/Maildir/Typo")
 	s.refuse(t, "may belong to another person", domain)
 	s.refuse(t, `renamed to "caroline"`, domain)
+	s.refuse(t, "--account example.org/old", domain+"/caroline")
+	s.refuse(t, "give that path to restore the whole account", carol+"/Maildir")
+	s.restore(t, domain+"/caroline", "--dry-run", carol)
+	s.restore(t, "It has 2 Maildir messages", "--dry-run", carol)
 	if !exists(inboxFile(alice, 0)) || exists(forward) || exists(inboxFile(bob, 0)) || exists(carol) {
 		t.Fatalf("after the domain's restore:\n%s", must(t, 0, "find", domain))
 	}

@@ -150,6 +150,7 @@ func (u layoutUser) restoresDbox(t *testing.T, format string) {
 		wantOutput(t, false, "note: mdbox keeps expunged mail", "trash", "restore", u.home)
 		return
 	}
+	wantOutput(t, false, "without flags and keywords", "trash", "restore", "--dry-run", u.home)
 	wantOutput(t, false, "doveadm force-resync", "trash", "restore", u.home)
 	u.doveadm(t, "force-resync", "-u", u.name, "*")
 	u.wantTen(t, "Work", "an expunge")

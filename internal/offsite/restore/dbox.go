@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 	"syscall"
 
 	"pillarbox/internal/core/maildir"
@@ -35,10 +36,23 @@ type dboxMerge struct {
 
 	dir          string // a temporary copy of the box
 	live, staged doveadm.Runner
+	locks        []*os.File // for doveadm
 }
 
+// run locks the account from the comparison to the last import, because doveadm imports duplicates.
 func (d *dboxMerge) run(ctx context.Context, rd *reader) error {
-	return d.withMessages(ctx, rd, func(old []doveadm.Row) error { return d.merge(ctx, old) })
+	d.report.Dbox = true
+	merge := func(old []doveadm.Row) error { return d.merge(ctx, old) }
+	if d.DryRun || d.doubt != nil {
+		return d.withMessages(ctx, rd, merge)
+	}
+	waiting := sync.OnceFunc(func() {
+		d.r.opt.Log.Warn("waiting for another restore of this account, or for its 'doveadm import'", "account", d.snapshot.Path)
+	})
+	return d.Mount.WithAccountLock(ctx, d.snapshot.Path, waiting, func(lock *os.File) error {
+		d.locks = []*os.File{lock}
+		return d.withMessages(ctx, rd, merge)
+	})
 }
 
 // count adds the selected messages to v.
@@ -76,19 +90,17 @@ func (d *dboxMerge) withMessages(ctx context.Context, rd *reader, fn func([]dove
 	if err != nil {
 		return d.byHand(fmt.Errorf("%w; Dovecot must run on this host, and may need --dovecot-conf", err))
 	}
-	temp, err := os.MkdirTemp("", "pillarbox-restore-")
-	if err != nil {
-		return err
-	}
-	defer func() { err = errors.Join(err, os.RemoveAll(temp)) }()
-	if err := d.stage(ctx, rd, temp); err != nil {
-		return err
-	}
-	old, err := d.staged.Run(ctx, "fetch", "mailbox mailbox-guid uid guid size.virtual", "all")
-	if err != nil {
-		return d.byHand(err)
-	}
-	return fn(old)
+	return withTempDir(d.r.opt.Log, func(temp string, lock *os.File) error {
+		d.live.Locks = append(d.locks, lock)
+		if err := d.stage(ctx, rd, temp); err != nil {
+			return err
+		}
+		old, err := d.staged.Run(ctx, "fetch", "mailbox mailbox-guid uid guid size.virtual", "all")
+		if err != nil {
+			return d.byHand(err)
+		}
+		return fn(old)
+	})
 }
 
 func (d *dboxMerge) byHand(cause error) error {
@@ -147,6 +159,16 @@ func (d *dboxMerge) merge(ctx context.Context, old []doveadm.Row) error {
 	if err := d.Mount.CheckEncryption(ctx, d.snapshot, d.snapshot.Path); err != nil {
 		return err
 	}
+	for _, messages := range missing {
+		if slices.ContainsFunc(messages, d.isUnindexed) {
+			return fmt.Errorf("%q has message files that Dovecot does not show, as after 'trash restore'; "+
+				"run \"doveadm force-resync -u USER '*'\" and repeat the command", d.pathOf(messages[0].Folder))
+		}
+	}
+	// With this flag, the user's next expunge would remove a restored message again.
+	if _, err := d.staged.Run(ctx, "flags remove", `\Deleted`, "deleted"); err != nil {
+		return err
+	}
 	for _, folder := range slices.Sorted(maps.Keys(missing)) {
 		for batch := range slices.Chunk(missing[folder], uidsPerImport) {
 			if err := d.add(ctx, batch); err != nil {
@@ -161,6 +183,18 @@ func (d *dboxMerge) merge(ctx context.Context, old []doveadm.Row) error {
 		err = fmt.Errorf("after 'doveadm import', %q still lacks mail of %s; repeat the command", d.box.Path, plural.Count(len(missing), "folder", "folders"))
 	}
 	return err
+}
+
+// isUnindexed reports whether a live sdbox has the file of a missing message. After an import,
+// the next rebuild of the index would show the message twice.
+func (d *dboxMerge) isUnindexed(m doveadm.Row) bool {
+	path := filepath.Join(d.pathOf(m.Folder), "dbox-Mails", "u."+m.UID.String())
+	old, err := os.Lstat(d.dir + strings.TrimPrefix(path, d.box.Path))
+	if err != nil {
+		return false
+	}
+	live, err := os.Lstat(path)
+	return err == nil && live.Size() == old.Size() && live.ModTime().Equal(old.ModTime())
 }
 
 // compare returns the selected messages that the live account lacks, by folder. As with Maildir,

@@ -19,7 +19,7 @@ func (discardSink) PutChunk(context.Context, objstore.ChunkID, []byte) error { r
 
 // rehearse is copy without a lasting sink.
 func (r *driver) rehearse(ctx context.Context, s *source, fetch func(context.Context, *batch) error) error {
-	return withTempSink(ctx, s, withoutBodies, func(dst *osdSink) error { return r.copy(ctx, s, discardSink{dst}, fetch) })
+	return r.withTempSink(ctx, s, withoutBodies, func(dst *osdSink) error { return r.copy(ctx, s, discardSink{dst}, fetch) })
 }
 
 // withoutBodies replaces small bodies by one byte. The objects that held them are authenticated already.

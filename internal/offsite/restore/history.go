@@ -18,9 +18,10 @@ type Version struct {
 	Time     time.Time `json:"time"`
 	Exists   bool      `json:"exists"`
 	Messages int       `json:"messages"`
-	Missing  int       `json:"missing"`         // from the live accounts
-	Dbox     bool      `json:"dbox,omitempty"`  // it also has dbox mail, which was not counted
-	Error    string    `json:"error,omitempty"` // the counts are incomplete
+	Missing  int       `json:"missing"`           // from the live accounts
+	Resized  int       `json:"resized,omitempty"` // present, but with another size
+	Dbox     bool      `json:"dbox,omitempty"`    // it also has dbox mail, which was not counted
+	Error    string    `json:"error,omitempty"`   // the counts are incomplete
 }
 
 // HistoryOptions configure History.
@@ -84,6 +85,7 @@ func (r *history) compare(ctx context.Context, backups *ship.Backups, m *trash.M
 			return err
 		}
 		v.Messages, v.Missing = v.Messages+c.Messages(), v.Missing+c.Missing()
+		v.Resized += len(c.Resized)
 		if !r.dbox {
 			v.Dbox = v.Dbox || len(c.Dboxes) > 0
 			return nil

@@ -66,7 +66,7 @@ func (m *merger) entries(ctx context.Context, s *source) ([]rootEntry, error) {
 	if m.r.opt.Account == "" {
 		entries, err := m.r.entriesAround(ctx, s, storePath(m.Mount))
 		if errors.Is(err, errNoSuchPath) {
-			err = m.notFound()
+			err = fmt.Errorf("%w; for a renamed account, add its earlier path, such as --account example.org/old", m.notFound())
 		}
 		return entries, err
 	}
@@ -182,8 +182,18 @@ func (m *merger) account(ctx context.Context, rd *reader, e rootEntry, path stri
 
 // wholeAccount copies an account that has no live mail, with all its files and its quota.
 func (m *merger) wholeAccount(ctx context.Context, rd *reader, s *trash.Snapshot, c *trash.Comparison) error {
-	if !mountpoint.Within(s.Path, m.Mount.Path) || m.Folder.IsSet() {
+	renamed, err := s.RenamedTo()
+	if err != nil {
+		return err
+	}
+	if renamed != "" {
+		m.r.opt.Log.Warn("the account was renamed, so restoring its old path creates a second account; "+
+			"to merge the mail, restore the new path and give the old one with --account", "old", s.Path, "new", filepath.Join(filepath.Dir(s.Path), renamed))
+	}
+	if m.Folder.IsSet() {
 		return fault.Usage.Errorf("the account %q is missing; restore that path, without --to", s.Path)
+	} else if !mountpoint.Within(s.Path, m.Mount.Path) {
+		return fault.Usage.Errorf("the account %q is missing; give that path to restore the whole account", s.Path)
 	}
 	account := WholeAccount{Path: s.Path, Messages: c.Messages()}
 	if !m.DryRun {

@@ -14,11 +14,13 @@ type Merged struct {
 	Files       []File         `json:"files"`       // likewise, but not messages
 	Directories int            `json:"directories"` // created
 	Accounts    []WholeAccount `json:"accounts"`
-	Present     int            `json:"present"` // messages that were not missing
-	Moved       map[string]int `json:"moved"`   // those of Present that are in another folder, by that folder
-	Other       []File         `json:"other"`   // missing, but not mail
+	Present     int            `json:"present"`           // messages that were not missing
+	Moved       map[string]int `json:"moved"`             // those of Present that are in another folder, by that folder
+	Resized     []string       `json:"resized,omitempty"` // the paths of those of Present that have another size now
+	Other       []File         `json:"other"`             // missing, but not mail
 	Failed      []File         `json:"failed"`
 	Notes       []string       `json:"notes,omitempty"`
+	Dbox        bool           `json:"-"` // the path has sdbox or mdbox mail
 }
 
 // File is a file or a message on the mount. A dbox message has no path.
@@ -68,6 +70,7 @@ func fileOf(it trash.Item) File {
 
 func (m *Merged) add(c *trash.Comparison, r trash.Restored) {
 	m.Present += c.Messages() - c.Missing() + len(r.Existing)
+	m.Resized = append(m.Resized, c.Resized...)
 	m.Directories += r.Directories
 	for folder, n := range c.Moved {
 		m.Moved[folder] += n

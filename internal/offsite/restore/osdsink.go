@@ -6,6 +6,7 @@ import (
 	"errors"
 	"log/slog"
 	"os"
+	"path/filepath"
 
 	"pillarbox/internal/offsite/shipping"
 	"pillarbox/objstore"
@@ -34,16 +35,19 @@ type osdSink struct {
 }
 
 // withTempSink calls fn with a sink that keeps the filtered writes until fn returns.
-func withTempSink(ctx context.Context, s *source, filter func(volume.Delta) volume.Delta, fn func(*osdSink) error) (err error) {
+func (r *driver) withTempSink(ctx context.Context, s *source, filter func(volume.Delta) volume.Delta, fn func(*osdSink) error) error {
 	dst := &osdSink{opt: osd.Options{Map: detachedMap(s.about.Map), Log: slog.New(slog.DiscardHandler)}, filter: filter, save: func(cursor) error { return nil }}
-	if dst.opt.Dir, err = os.MkdirTemp("", "pillarbox-restore-"); err != nil {
-		return err
-	}
-	if err = dst.open(ctx); err == nil {
-		err = fn(dst)
-		err = errors.Join(err, dst.Close())
-	}
-	return errors.Join(err, os.RemoveAll(dst.opt.Dir))
+	return withTempDir(r.opt.Log, func(dir string, _ *os.File) error {
+		dst.opt.Dir = filepath.Join(dir, "osd")
+		if err := os.Mkdir(dst.opt.Dir, 0o700); err != nil {
+			return err
+		}
+		if err := dst.open(ctx); err != nil {
+			return err
+		}
+		err := fn(dst) // it may reopen the OSD
+		return errors.Join(err, dst.Close())
+	})
 }
 
 // open lets the OSD free nothing while it has only a part of the state. Afterwards, an unclean

@@ -109,7 +109,7 @@ func (r *driver) withReader(ctx context.Context, s *source, vols []objstore.Volu
 		return err
 	}
 	vols = append(vols, objstore.RootVolume)
-	return withTempSink(ctx, part, func(d volume.Delta) volume.Delta { return ofVolumes(d, vols...) }, func(dst *osdSink) error {
+	return r.withTempSink(ctx, part, func(d volume.Delta) volume.Delta { return ofVolumes(d, vols...) }, func(dst *osdSink) error {
 		if err := r.load(ctx, part, dst); err != nil {
 			return err
 		}

@@ -67,18 +67,27 @@ func (r *driver) find(ctx context.Context, location pool.Store, open shipping.Op
 	if err != nil {
 		return nil, err
 	}
-	if !r.opt.At.IsZero() && r.opt.Merge == nil {
+	if !r.opt.At.IsZero() {
 		r.warnOfNewer(ctx, backups, b)
 	}
 	return openBackup(ctx, backups, b, r.opt.Progress)
 }
 
-// warnOfNewer says if a backup is not the last one in its location.
+// warnOfNewer says if a backup is not the last one in its location. A merge loses no newer
+// mail, so it only warns of a backup that a shortened time has missed.
 func (r *driver) warnOfNewer(ctx context.Context, backups *ship.Backups, b *ship.Backup) {
 	times, err := backups.Times(ctx)
 	if err != nil {
 		r.opt.Log.Warn("cannot check for newer backups", "err", err)
-	} else if i := slices.IndexFunc(times, b.Time.Equal); i < len(times)-1 {
+		return
+	}
+	switch i := slices.IndexFunc(times, b.Time.Equal); {
+	case i == len(times)-1:
+	case r.opt.Merge != nil:
+		if next := times[i+1]; !b.Time.Equal(r.opt.At) && next.Sub(r.opt.At) < time.Minute {
+			r.opt.Log.Warn("the next backup is less than a minute after --at; to use it, give its exact time", "next", next.Format(time.RFC3339Nano))
+		}
+	default:
 		r.opt.Log.Warn("the location has newer backups, whose mail this restore lacks; to add it, restore the newest into a new directory and run 'pillarbox rescue'",
 			"newer", len(times)-1-i, "newest", times[len(times)-1].Format(time.RFC3339))
 	}

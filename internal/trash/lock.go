@@ -1,0 +1,56 @@
+package trash
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"pillarbox/internal/core/wait"
+)
+
+// accountLock is a file, because other hosts do not see the lock of a directory.
+const accountLock = ".pillarbox-restore.lock"
+
+// WithAccountLock calls fn while no other caller on any host has the account's lock. If this process
+// is killed, a child that has inherited the file keeps the lock. Waiting is called before each retry.
+func (m *Mount) WithAccountLock(ctx context.Context, account string, waiting func(), fn func(lock *os.File) error) error {
+	return m.inDir(account, func(dir *os.File) error {
+		for {
+			lock, err := tryLock(dir)
+			if err != nil {
+				return fmt.Errorf("lock the account: %w", err)
+			}
+			if lock != nil {
+				return errors.Join(fn(lock), os.NewSyscallError("remove "+lock.Name(), unix.Unlinkat(int(dir.Fd()), accountLock, 0)), lock.Close())
+			}
+			waiting()
+			if err := wait.Sleep(ctx, 200*time.Millisecond); err != nil {
+				return err
+			}
+		}
+	})
+}
+
+// tryLock returns nil if another process holds the lock, or has just removed its file.
+func tryLock(dir *os.File) (*os.File, error) {
+	lock, err := openAt(dir, accountLock, unix.O_CREAT|unix.O_RDONLY, 0o600)
+	if err != nil {
+		return nil, err
+	}
+	var held, named unix.Stat_t
+	if err = unix.Flock(int(lock.Fd()), unix.LOCK_EX|unix.LOCK_NB); err == nil {
+		err = errors.Join(unix.Fstat(int(lock.Fd()), &held), unix.Fstatat(int(dir.Fd()), accountLock, &named, unix.AT_SYMLINK_NOFOLLOW))
+	}
+	if err == nil && held.Ino == named.Ino {
+		return lock, nil
+	}
+	if errors.Is(err, unix.EWOULDBLOCK) || isMissing(err) {
+		err = nil
+	}
+	_ = lock.Close() // it was not written
+	return nil, err
+}

@@ -1,0 +1,158 @@
+package e2e
+
+import (
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/emersion/go-imap/v2"
+
+	"pillarbox/test/harness"
+)
+
+func newBackedUpSiteWithTrash(t *testing.T) backedUpSite {
+	s := backedUpSite{newTrashSite(t, false)}
+	mkdir(t, s.base+"/backups", 0, 0o700)
+	return s
+}
+
+// TestDboxRestoresTakeTurns starts a second restore while the first one's import is pending.
+func TestDboxRestoresTakeTurns(t *testing.T) {
+	s := newBackedUpSiteWithTrash(t)
+	u := newLayoutUser(t, s.site, "mail_location = mdbox:~/mdbox")
+	c := u.login(t, u.name, nil)
+	fillFolder(t, c, "Work")
+	s.backUp(t)
+
+	program, err := exec.LookPath("doveadm")
+	ok(t, "finding doveadm", err)
+	bin, temp, paused := s.base+"/bin", s.base+"/temp", s.base+"/paused"
+	mkdir(t, bin, 0, 0o755)
+	mkdir(t, temp, 0, 0o755)
+	write(t, bin+"/doveadm", fmt.Sprintf(`#!/bin/sh
+case "$*" in *" import "*) touch %[1]s; while [ -e %[1]s ]; do sleep 0.1; done; esac
+exec %[2]s "$@"
+`, paused, program), 0o755)
+	start := func(path string) *harness.Process {
+		cmd := exec.Command(harness.Binary(t), s.command("restore", "--dovecot-conf", u.conf, u.home)...)
+		cmd.Env = append(os.Environ(), "TMPDIR="+temp, "PATH="+path)
+		return harness.Daemon(t, cmd)
+	}
+	for _, kill := range []bool{false, true} {
+		expungeAll(t, c, "Work", 10)
+		first := start(bin + ":" + os.Getenv("PATH"))
+		harness.Eventually(t, "the import begins", func() bool { return exists(paused) })
+		if kill {
+			ok(t, "killing the restore, but not its child", first.Cmd.Process.Kill())
+			_ = first.Wait() // reports the signal
+		}
+		second := start(os.Getenv("PATH"))
+		harness.Eventually(t, "the second restore waits", func() bool { return strings.Contains(second.Log(), "waiting for another restore") })
+		ok(t, "continuing the import", os.Remove(paused))
+		ok(t, "the second restore", second.Wait())
+		if !kill {
+			ok(t, "the first restore", first.Wait())
+		}
+		u.wantTen(t, "Work", "two restores", "Tax")
+		if log := second.Log(); !strings.Contains(log, "restored 0 messages; already present: 10") || strings.Contains(log, "removed the temporary files") != kill {
+			t.Errorf("with kill=%v, the second restore prints:\n%s", kill, log)
+		}
+		if left := must(t, 0, "find", temp, u.home, "-name", "*pillarbox-restore*"); left != "" {
+			t.Errorf("with kill=%v, the restores leave:\n%s", kill, left)
+		}
+	}
+	harness.Run(t, "quota", "set", u.home, "1KiB") // a full account can be locked
+	s.restore(t, "already present: 10", "--dovecot-conf", u.conf, u.home)
+	if items := listTrash(t, u.home); len(items) > 0 {
+		t.Errorf("the trash has %+v", items)
+	}
+}
+
+func TestSdboxFromTrashAndBackup(t *testing.T) {
+	s := newBackedUpSiteWithTrash(t)
+	u := newLayoutUser(t, s.site, "mail_location = sdbox:~/sdbox")
+	c, conf := u.login(t, u.name, nil), "--dovecot-conf="+u.conf
+	fillFolder(t, c, "Old")
+	fillFolder(t, c, "Work")
+	s.backUp(t)
+	ok(t, "DELETE", c.Delete("Old").Wait())
+	s.restore(t, "restored 10 messages", conf, u.home)
+	expungeAll(t, c, "Work", 10)
+	ok(t, "LOGOUT", c.Logout().Wait())
+
+	wantOutput(t, true, "files restored: 10", "trash", "restore", u.home) // only Old has a conflict
+	s.refuse(t, "doveadm force-resync", conf, u.home)
+	u.doveadm(t, "force-resync", "-u", u.name, "*")
+	s.restore(t, "restored 0 messages; already present: 20", conf, u.home)
+	u.wantTen(t, "Work", "both restores")
+	u.wantTen(t, "Old", "both restores", "Tax")
+}
+
+func TestRestoreReplacedMessages(t *testing.T) {
+	s := newBackedUpSiteWithTrash(t)
+	u := newLayoutUser(t, s.site, "")
+	c := u.login(t, u.name, nil)
+	replace := func(folder, text string) (files []string) {
+		files, _ = filepath.Glob(u.home + "/Maildir/." + folder + "/cur/*") // the pattern is valid
+		for _, path := range files {
+			ok(t, "replacing a message", os.Rename(write(t, u.home+"/Maildir/tmp/x", text, 0o644), path))
+		}
+		return files
+	}
+	for _, folder := range []string{"Empty", "Short", "Short2"} {
+		fillFolder(t, c, folder)
+	}
+	ok(t, "LOGOUT", c.Logout().Wait())
+	s.backUp(t)
+
+	damaged := append(replace("Short", "x"), replace("Short2", "x")...)
+	wantOutput(t, false, "0 (and 20 with another size)", s.command("backup ls", u.home)...)
+	wantOutput(t, false, "skipped 10 more; --format json lists them all\nnote: some skipped messages exist with another size", "trash", "restore", u.home)
+	s.restore(t, "it exists with another size", u.home)
+	must(t, 0, append([]string{"mv", "-t", t.TempDir()}, damaged...)...)
+	s.restore(t, "restored 20 messages", u.home)
+	u.wantTen(t, "Short", "moving the damaged files away", "Tax")
+
+	replace("Empty", "")
+	s.wantVersion(t, 30, 10, u.home)
+	wantOutput(t, true, "an empty file has replaced the message", "trash", "restore", u.home)
+	s.refuse(t, "an empty file has replaced the message", u.home)
+	s.restore(t, "restored 10 messages", "--to", "Restored", u.home)
+	s.restore(t, "restored 0 messages; already present: 30", u.home)
+	u.wantTen(t, "Restored", "a restore to another folder", "Tax")
+}
+
+func TestRestoreByIMAPName(t *testing.T) {
+	s := newBackedUpSiteWithTrash(t)
+	u := newLayoutUser(t, s.site, "namespace inbox {\ninbox = yes\n}\nnamespace public {\ntype = public\nprefix = Public.\nlocation = maildir:~/Public\n}")
+	c := u.login(t, u.name, nil)
+	fillFolder(t, c, "Public.News")
+	fillFolder(t, c, "Work")
+	s.backUp(t)
+	news, between := u.home+"/Public/News", time.Now()
+	s.backUp(t)
+	s.restore(t, "the next backup is less than a minute after --at", "--at", between.Format(time.RFC3339Nano), news)
+	ok(t, "DELETE", c.Delete("Public.News").Wait())
+	s.wantVersion(t, 10, 10, news)
+	harness.Run(t, "trash", "restore", news)
+	u.wantTen(t, "Public.News", "deleting the folder", "Tax")
+
+	_, err := c.Move(imap.SeqSetNum(1, 2), "INBOX").Wait()
+	ok(t, "MOVE", err)
+	expungeAll(t, c, "Work", 8)
+	expungeAll(t, c, "INBOX", 2)
+	ok(t, "removing new mail", os.Remove(write(t, u.home+"/Maildir/new/1.mx", "Subject: new\n\n", 0o644)))
+	if items := listTrash(t, u.home+"/Maildir/inbox"); len(items) != 3 {
+		t.Errorf("the inbox's trash has %+v, want 3 messages", items)
+	}
+	wantOutput(t, true, "is not in the trash", "trash", "restore", u.home+"/INBOX")
+	wantOutput(t, false, "files restored: 3", "trash", "restore", u.home+"/Maildir/INBOX")
+	wantOutput(t, false, "files purged: 0", "trash", "purge", "--yes", u.home+"/Maildir/INBOX")
+	if inbox, work := selectBox(t, c, "INBOX"), selectBox(t, c, "Work"); inbox != 3 || work != 0 {
+		t.Errorf("INBOX has %d messages and Work has %d, want 3 and 0", inbox, work)
+	}
+}
