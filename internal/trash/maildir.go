@@ -18,6 +18,9 @@ import (
 	"pillarbox/objstore/fault"
 )
 
+// uidValidityFile is at the top of each Dovecot namespace, unless the CONTROL option moves it.
+const uidValidityFile = "dovecot-uidvalidity"
+
 // Folder is the Maildir folder that restored messages go to.
 type Folder struct {
 	path string // of a folder's directory
@@ -149,6 +152,11 @@ func (r *restore) prepareFolder(ctx context.Context, dir *directory) (path strin
 	parent, levels := filepath.Dir(r.To.path), []string{filepath.Base(r.To.path)}
 	if r.To.path == "" {
 		top = r.inboxOf(top)
+		if public := r.publicTopOf(top); public != nil {
+			if top = public; r.To.name == "." {
+				return "", errors.New("its namespace has no INBOX; give --to another name, or the absolute path of a folder")
+			}
+		}
 		parent, levels, err = top.path, []string{r.To.name}, r.ensure(ctx, top)
 		if r.To.name != "." && r.nestsFolders(top) {
 			levels = r.To.levels()
@@ -180,6 +188,23 @@ func (r *restore) inboxOf(folder *directory) *directory {
 		}
 	}
 	return folder
+}
+
+// publicTopOf returns the top of a namespace without an inbox, or nil. No folder lies above the given one.
+func (r *restore) publicTopOf(folder *directory) *directory {
+	name := filepath.Base(folder.path)
+	if folder == r.account || strings.EqualFold(strings.TrimPrefix(name, "."), "Maildir") || exists(folder.path, uidValidityFile) {
+		return nil
+	}
+	if name[0] == '.' && folder.parent != r.account { // in a home, it may be a hidden Maildir
+		return folder.parent
+	}
+	for d := folder; d.parent != nil && d != r.account; d = d.parent {
+		if exists(d.parent.path, uidValidityFile) {
+			return d.parent
+		}
+	}
+	return nil
 }
 
 // nestsFolders reports whether a Maildir has Dovecot's LAYOUT=fs: its folders' names begin with no dot.

@@ -89,7 +89,7 @@ func (t *snapshotTree) readDir(ctx context.Context, d *directory, ino objstore.I
 	isFolder := has("cur")
 	if isFolder {
 		t.maildirs++
-	} else if box == nil && has("mailboxes") && (has("storage") || t.hasDboxInbox(ctx, ino) || has("dovecot-uidvalidity")) {
+	} else if box == nil && has("mailboxes") && (has("storage") || t.hasDboxInbox(ctx, ino) || has(uidValidityFile)) {
 		box = &Dbox{Format: "sdbox", Path: d.path, Top: ino, Partial: true}
 		if has("storage") {
 			box.Format = "mdbox"

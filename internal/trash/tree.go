@@ -75,7 +75,7 @@ func (f *file) isMessage() bool {
 // isControl reports whether a mail server derives the file from a folder's contents.
 // Such a file is valid only in the directory that it was made for.
 func (f *file) isControl() bool {
-	return f.isIndex() || slices.ContainsFunc([]string{maildir.UIDListFile, maildir.KeywordsFile, "dovecot-uidvalidity", mailmerge.CourierUIDs},
+	return f.isIndex() || slices.ContainsFunc([]string{maildir.UIDListFile, maildir.KeywordsFile, uidValidityFile, mailmerge.CourierUIDs},
 		func(prefix string) bool { return strings.HasPrefix(f.Name, prefix) })
 }
 

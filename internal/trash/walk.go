@@ -80,7 +80,7 @@ func spellingsIn(path string, exists func(dir, name string) bool) []string {
 	all := []string{path, filepath.Join(dir, missing)}
 	// The top of a public namespace has no inbox, and therefore no cur.
 	dotted := filepath.Join(dir, "."+strings.ReplaceAll(strings.TrimPrefix(missing, "."), "/", "."))
-	if missing != "" && (exists(dir, "cur") || exists(dotted, "cur") || exists(dir, "dovecot-uidvalidity")) {
+	if missing != "" && (exists(dir, "cur") || exists(dotted, "cur") || exists(dir, uidValidityFile)) {
 		all = append(all, dotted)
 	}
 	if strings.EqualFold(missing, "INBOX") && exists(dir, "INBOX/dbox-Mails") {

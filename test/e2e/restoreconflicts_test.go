@@ -156,3 +156,40 @@ func TestRestoreByIMAPName(t *testing.T) {
 		t.Errorf("INBOX has %d messages and Work has %d, want 3 and 0", inbox, work)
 	}
 }
+
+func TestRestoreIntoPublicFolder(t *testing.T) {
+	s := newBackedUpSiteWithTrash(t)
+	for name, options := range map[string]string{"plain": "", "nested": ":LAYOUT=fs"} {
+		t.Run(name, func(t *testing.T) {
+			u := newLayoutUser(t, s.site, "namespace inbox {\ninbox = yes\nseparator = /\n}\n"+
+				"namespace public {\ntype = public\nseparator = /\nprefix = Public/\nlocation = maildir:~/Public"+options+"\n}")
+			c, news := u.login(t, u.name, nil), u.home+"/Public/News"
+			fillFolder(t, c, "Public/News")
+			s.backUp(t)
+			expungeAll(t, c, "Public/News", 10)
+			s.refuse(t, "its namespace has no INBOX", "--to", "INBOX", news)
+			s.restore(t, "restored 10 messages", "--to", "FromBackup", news)
+			u.wantTen(t, "Public/FromBackup", "a restore", "Tax")
+			harness.Run(t, "trash", "restore", "--to", "FromTrash", news)
+			u.wantTen(t, "Public/FromTrash", "a restore", "Tax")
+		})
+	}
+}
+
+func TestRestoredSearchIndexLeavesQuotaFree(t *testing.T) {
+	s := newBackedUpSite(t)
+	u := newLayoutUser(t, s.site, "")
+	harness.Run(t, "quota", "set", u.home, "1MiB")
+	mkdir(t, u.home+"/xapian-indexes", vmailID, 0o700)
+	table := strings.Repeat("x", 2<<20)
+	path := write(t, u.home+"/xapian-indexes/postlist.glass", table, 0o600)
+	s.backUp(t)
+	ok(t, "removing the account", os.RemoveAll(u.home))
+	s.restore(t, "restored 1 account", u.home)
+	if got, err := os.ReadFile(path); string(got) != table {
+		t.Errorf("the index has %d bytes, want %d: %v", len(got), len(table), err)
+	}
+	wantOutput(t, false, "1.0 MiB", "quota", "get", u.home)
+	fillFolder(t, u.login(t, u.name, nil), "Work")
+	u.wantTen(t, "Work", "restoring the account")
+}

@@ -154,17 +154,26 @@ func (e *exporter) dir(ctx context.Context, a objstore.Attr, path string) error 
 	return durable.SyncDir(path)
 }
 
+// createPartial creates the file that becomes path.
+func createPartial(path string) (*os.File, error) {
+	// A mount marks a temporary file as a possible lock, and quotas then never count it as a search index.
+	if maildir.IsSearchIndex(filepath.Base(path)) {
+		return os.OpenFile(path, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)
+	}
+	// A partial file could pass for the message, and a hold refuses to create one in place.
+	return os.CreateTemp(filepath.Dir(path), partialPrefix)
+}
+
 func (e *exporter) file(ctx context.Context, a objstore.Attr, path string) (err error) {
 	if _, err := os.Lstat(path); err == nil { // the file system may ignore case
 		return fs.ErrExist
 	}
-	// A partial file could pass for the message, and a hold refuses to create one in place.
-	f, err := os.CreateTemp(filepath.Dir(path), partialPrefix)
+	f, err := createPartial(path)
 	if err != nil {
 		return err
 	}
 	defer func() {
-		if err = errors.Join(err, f.Close()); err == nil {
+		if err = errors.Join(err, f.Close()); err == nil && f.Name() != path {
 			err = os.Rename(f.Name(), path)
 		}
 		if err != nil {
