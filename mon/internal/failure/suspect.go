@@ -76,26 +76,31 @@ func gatherEvidence(cm *objstore.Map, reports map[int]status.Report, withEnded b
 	return outages, loss
 }
 
-// suspectHosts describes the evidence against each unreliable host. If half of the hosts are
-// affected, the cause is one that they share, and none is suspect.
-func suspectHosts(cm *objstore.Map, reports map[int]status.Report, withEnded bool) map[string]string {
-	outages, loss := gatherEvidence(cm, reports, withEnded)
+// against describes the confirmed faults by host. If half of the hosts have them, the cause
+// is one that they share, and it returns none.
+func (e evidence) against(cm *objstore.Map, threshold int, format string) map[string]string {
 	suspects, all := map[string]string{}, map[string]bool{}
 	for _, o := range cm.OSDs {
 		all[o.Host] = true
-		var findings []string
-		if n, hosts := outages[o.ID].confirmed(minOutages); n > 0 {
-			findings = append(findings, fmt.Sprintf("stopped responding %d times (seen from %s)", n, strings.Join(hosts, ", ")))
-		}
-		if n, hosts := loss[o.ID].confirmed(1); n > 0 {
-			findings = append(findings, fmt.Sprintf("lost %d%% of the packets on its links (to %s)", n, strings.Join(hosts, ", ")))
-		}
-		if len(findings) > 0 && suspects[o.Host] == "" {
-			suspects[o.Host] = fmt.Sprintf("osd.%d %s", o.ID, strings.Join(findings, " and "))
+		if n, hosts := e[o.ID].confirmed(threshold); n > 0 && suspects[o.Host] == "" {
+			suspects[o.Host] = fmt.Sprintf(format, o.ID, n, strings.Join(hosts, ", "))
 		}
 	}
 	if 2*len(suspects) >= len(all) {
-		return nil
+		clear(suspects)
+	}
+	return suspects
+}
+
+// suspectHosts describes the evidence against each unreliable host.
+func suspectHosts(cm *objstore.Map, reports map[int]status.Report, withEnded bool) map[string]string {
+	outages, loss := gatherEvidence(cm, reports, withEnded)
+	suspects := outages.against(cm, minOutages, "osd.%d stopped responding %d times (seen from %s)")
+	for host, finding := range loss.against(cm, 1, "osd.%d lost %d%% of the packets on its links (to %s)") {
+		if suspects[host] != "" {
+			suspects[host] += ", and "
+		}
+		suspects[host] += finding
 	}
 	return suspects
 }

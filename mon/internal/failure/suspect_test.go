@@ -103,6 +103,14 @@ func TestSuspectHosts(t *testing.T) {
 	}
 }
 
+func TestDifferentFaultsOfTwoHosts(t *testing.T) {
+	c := newJudged(t, "abc")
+	c.reports[0].PeerFaults[1] = status.PeerFaults{Outages: 3}
+	c.reports[2].PeerFaults[0], c.reports[2].PeerFaults[1] = status.PeerFaults{LossPercent: 10}, status.PeerFaults{Outages: 3, LossPercent: 10}
+	c.run(2 * slowAfter)
+	c.expect("b flaps and c loses packets", "3 times (seen from a, c) host c: osd.2 lost 10%", 1, 2)
+}
+
 func TestSuspectIsNamedUntilSteady(t *testing.T) {
 	c := newJudged(t, "abc")
 	observe := func(f status.PeerFaults) { c.reports[0].PeerFaults[2], c.reports[1].PeerFaults[2] = f, f }
