@@ -152,10 +152,19 @@ func (r *raw) SetAttr(_ <-chan struct{}, in *fuse.SetAttrIn, out *fuse.AttrOut) 
 	if ev := r.events.repeated(&in.InHeader); ev != nil {
 		return r.setAttrAgain(ev, in, out)
 	}
+	st := r.setAttr(in, out)
+	// Dovecot truncates its log after any failed append, also in an outage or after a worker crash.
+	if _, truncates := in.GetSize(); truncates && st == fuse.EAGAIN {
+		r.kick(&in.InHeader)
+	}
+	return st
+}
+
+func (r *raw) setAttr(in *fuse.SetAttrIn, out *fuse.AttrOut) fuse.Status {
 	ctx := r.ctx
 	if _, ok := in.GetSize(); ok {
 		var err error
-		if ctx, err = r.dotlocks.GuardFile(ctx, in.Pid, objstore.Ino(in.NodeId)); err != nil {
+		if ctx, err = r.guardData(in.Pid, objstore.Ino(in.NodeId)); err != nil {
 			return r.status("setattr", in.NodeId, err)
 		}
 	}

@@ -1,7 +1,9 @@
 package fusefs
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -9,6 +11,7 @@ import (
 
 	"github.com/hanwen/go-fuse/v2/fuse"
 
+	"pillarbox/cachefs"
 	"pillarbox/fusefs/internal/dotlock"
 	"pillarbox/fusefs/internal/restart"
 	"pillarbox/objstore"
@@ -115,11 +118,12 @@ func (t *fenceTable) check(thread uint32, v objstore.VolumeID, match func(objsto
 // only to lock files and to Maildir messages, which need no lock.
 func (r *raw) guardName(thread uint32, dir objstore.Ino, name string) (context.Context, error) {
 	v := dir.Volume()
-	if _, tracked := r.fences.in(v); !tracked || strings.HasSuffix(name, "lock") {
+	kicked := r.kicked.Check(thread, v)
+	if _, tracked := r.fences.in(v); !tracked && kicked == nil || strings.HasSuffix(name, "lock") {
 		return r.ctx, nil
 	}
 	pinned := r.fs.Pin(r.ctx, v) // first, because only this change may reveal that the lease has ended
-	fenced := r.fences.check(thread, v, func(objstore.Ino) bool { return true })
+	fenced := cmp.Or(kicked, r.fences.check(thread, v, func(objstore.Ino) bool { return true }))
 	if fenced == nil {
 		return pinned, nil
 	}
@@ -127,6 +131,28 @@ func (r *raw) guardName(thread uint32, dir objstore.Ino, name string) (context.C
 		return r.ctx, err
 	}
 	return nil, fenced
+}
+
+// guardData returns the context for changing a file's data.
+func (r *raw) guardData(thread uint32, ino objstore.Ino) (context.Context, error) {
+	if err := r.kicked.Check(thread, ino.Volume()); err != nil {
+		return nil, err
+	}
+	return r.dotlocks.GuardFile(r.ctx, thread, ino)
+}
+
+// changeStatus is status for a change. It kicks a caller that has lost a lock or an earlier change.
+func (r *raw) changeStatus(op string, in *fuse.InHeader, err error) fuse.Status {
+	if errors.Is(err, objstore.Fenced) || errors.Is(err, cachefs.ErrLost) {
+		r.kick(in)
+	}
+	return r.status(op, in.NodeId, err)
+}
+
+func (r *raw) kick(in *fuse.InHeader) {
+	if r.kicked.Kick(r.log, in.Pid, objstore.Ino(in.NodeId).Volume()) {
+		r.dotlocks.Killed(in.Pid)
+	}
 }
 
 // guardStat hides a file's new size from a fenced process. The kernel would serve it the pages

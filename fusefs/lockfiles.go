@@ -15,7 +15,8 @@ func (r *raw) lookupLive(ctx context.Context, dir objstore.Ino, name string) (ob
 		return a, err
 	}
 	defer r.dirs.change(uint64(dir), uint64(dir))()
-	if !r.dotlocks.RemoveStale(ctx, dotlock.Name{Dir: dir, Name: name}, a) {
+	touched := func(ino objstore.Ino) { r.notifier.InodeNotify(uint64(ino), -1, 0) }
+	if !r.dotlocks.RemoveStale(ctx, dotlock.Name{Dir: dir, Name: name}, a, touched) {
 		return a, nil
 	}
 	r.notifier.InodeNotify(uint64(dir), -1, 0)

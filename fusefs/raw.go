@@ -10,6 +10,7 @@ import (
 
 	"pillarbox/cachefs"
 	"pillarbox/fusefs/internal/dotlock"
+	"pillarbox/fusefs/internal/kick"
 	"pillarbox/fusefs/internal/restart"
 	"pillarbox/objstore"
 )
@@ -34,6 +35,7 @@ type raw struct {
 	keptDirs           keptDirs
 	dotlocks           dotlock.Table
 	fences             fenceTable
+	kicked             kick.Table
 	restarts           *restart.Table
 	gates              *restart.Gates
 	unread             unreadAccounts

@@ -165,8 +165,14 @@ func TestLockFilesInCluster(t *testing.T) {
 	b.acquire("while held", unix.EEXIST)
 	c.run("reload", pointA)
 	b.acquire("after a reload", unix.EEXIST)
+	a.want("write under the lock", a.write("dovecot-uidlist", os.O_CREATE), nil)
 	c.stop(mountA)
+	var before, after unix.Stat_t
+	succeeds(t, unix.Stat(b.dir+"dovecot-uidlist", &before))
 	b.acquire("after an unmount", nil)
+	if succeeds(t, unix.Stat(b.dir+"dovecot-uidlist", &after)); after.Mtim.Sec == before.Mtim.Sec {
+		t.Error("the UID list has kept its mtime, so Dovecot may trust an index that lacks its last UIDs")
+	}
 }
 
 func TestLockFilesFenceOwner(t *testing.T) {

@@ -60,8 +60,10 @@ func TestGrownSiteFreezes(t *testing.T) {
 	for _, user := range []string{largeUser, mdboxUser} {
 		folders = append(folders, newFlaggedFolder(g, user))
 	}
+	appended := newAppendedFolder(g)
 	for round := range *freezes {
-		g.step(fmt.Sprint("freeze ", round+1), func() { g.freezeUnderLoad(folders, round) })
+		g.step(fmt.Sprint("freeze ", round+1), func() { g.freezeUnderLoad(folders, appended, round) })
+		appended.wantAppended(g.servers["s1"])
 		for _, s := range g.mailHosts() {
 			g.wantIntactIndexes(s)
 			for _, f := range folders {
@@ -76,10 +78,11 @@ func TestGrownSiteFreezes(t *testing.T) {
 			t.Errorf("mount.%s warns of Dovecot's mappings", s.name)
 		}
 	}
-	t.Logf("rollbacks: %d; interrupted mdbox deliveries: %d; the load:\n%v", strings.Count(g.find("mount.s2").Log(), "uncommitted changes were lost"), g.interruptedDeliveries(), g.load)
+	t.Logf("kicks: %d; rollbacks: %d; interrupted mdbox deliveries: %d; the load:\n%v",
+		strings.Count(g.find("mount.s2").Log(), "may no longer change"), strings.Count(g.find("mount.s2").Log(), "uncommitted changes were lost"), g.interruptedDeliveries(), g.load)
 }
 
-func (g *grownSite) freezeUnderLoad(folders []*flaggedFolder, round int) {
+func (g *grownSite) freezeUnderLoad(folders []*flaggedFolder, appended *appendedFolder, round int) {
 	healthy, paused := g.servers["s1"], g.servers["s2"]
 	mark := func(s *grownServer, uid imap.UID) {
 		for _, f := range folders {
@@ -102,6 +105,12 @@ func (g *grownSite) freezeUnderLoad(folders []*flaggedFolder, round int) {
 	for _, f := range folders {
 		g.deliver(paused.name, f.user, smallLetter) // commits the marks, and leaves the index open in LMTP
 	}
+	appending, stopAppending := context.WithCancel(ctx)
+	defer stopAppending()
+	for _, s := range g.mailHosts() {
+		togglers.Go(func() { appended.keepAppending(appending, s) })
+	}
+	time.Sleep(2 * time.Second)
 	if alone {
 		g.Net.Part(paused.name) // or the kernel would still send the last changes
 		time.Sleep(100 * time.Millisecond)
@@ -115,6 +124,8 @@ func (g *grownSite) freezeUnderLoad(folders []*flaggedFolder, round int) {
 			g.deliver(healthy.name, f.user, smallLetter)
 		}
 	}()
+	time.Sleep(3 * time.Second) // the woken sessions continue
+	stopAppending()
 	g.awaitLoad()
 	mark(paused, markedAfter)
 }

@@ -3,17 +3,20 @@ package dotlock
 import (
 	"context"
 	"errors"
+	"time"
 
+	"pillarbox/cachefs"
 	"pillarbox/internal/core/maildir"
 	"pillarbox/objstore"
 )
 
 // RemoveStale removes a lock file unless a mount holds it. It reports whether the caller must
 // look the name up again. A lock stays in case of doubt, and the mail server's next poll retries.
-func (t *Table) RemoveStale(ctx context.Context, at Name, a objstore.Attr) (changed bool) {
+// It calls touched if it changes the attributes of another file.
+func (t *Table) RemoveStale(ctx context.Context, at Name, a objstore.Attr, touched func(objstore.Ino)) (changed bool) {
 	held, err := t.fs.LockFileHeld(ctx, a.Ino)
 	if changed = err == nil && !held; changed {
-		err = t.removeUnheld(ctx, at, a)
+		err = t.removeUnheld(ctx, at, a, touched)
 	}
 	if err != nil && !objstore.Gone(err) && !errors.Is(err, objstore.Exist) {
 		t.log.Debug("cannot check or remove a lock file", "name", at.Name, "directory", at.Dir.String(), "err", err)
@@ -21,7 +24,7 @@ func (t *Table) RemoveStale(ctx context.Context, at Name, a objstore.Attr) (chan
 	return changed
 }
 
-func (t *Table) removeUnheld(ctx context.Context, at Name, a objstore.Attr) error {
+func (t *Table) removeUnheld(ctx context.Context, at Name, a objstore.Attr, touched func(objstore.Ino)) error {
 	// Usually the owner has just released the lock. It may also have linked the same file again.
 	if now, err := t.fs.Lookup(ctx, at.Dir, at.Name); err != nil || now.Ino != a.Ino || now.Ctime != a.Ctime {
 		return err
@@ -37,12 +40,40 @@ func (t *Table) removeUnheld(ctx context.Context, at Name, a objstore.Attr) erro
 		if held, err := t.fs.LockFileHeld(ctx, a.Ino); err != nil || held {
 			return err
 		}
+		if at.Name == maildir.UIDListLock {
+			if err := t.touchUIDList(ctx, at.Dir, touched); err != nil && !objstore.Gone(err) {
+				return err
+			}
+		}
 		if err := t.fs.Remove(ctx, objstore.Remove{Parent: at.Dir, Name: at.Name, Only: a.Ino}); err != nil {
 			return err
 		}
 		t.log.Info("removed a stale lock file", "name", at.Name, "directory", at.Dir.String())
 		return nil
 	})
+}
+
+// touchUIDList makes Dovecot read a folder's UID list again. Dovecot records the list's mtime in
+// its index before it adds the new UIDs there. If it stops in between, the next process takes the
+// index for current, and assigns the same UIDs to other messages.
+func (t *Table) touchUIDList(ctx context.Context, dir objstore.Ino, touched func(objstore.Ino)) error {
+	list, err := t.fs.Lookup(ctx, dir, maildir.UIDListFile)
+	if err != nil {
+		return err
+	}
+	defer touched(list.Ino)
+	later := objstore.SetAttr{Ino: list.Ino, Set: objstore.SetMtime, Mtime: list.Mtime + int64(time.Second)}
+	_, err = t.fs.SetAttr(ctx, later, false, cachefs.Caller{})
+	return err
+}
+
+// Killed gives up the locks of a thread that the mount has killed, so that other hosts need not wait.
+func (t *Table) Killed(thread uint32) {
+	for _, l := range t.all() {
+		if l.thread == thread {
+			t.lose(l)
+		}
+	}
 }
 
 // Recover confirms the inherited locks in the background. That also subscribes to their volumes,
