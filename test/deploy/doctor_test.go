@@ -52,15 +52,16 @@ func (p *patient) cureSingleNode() {
 		mistake{"pillarbox key rotate --key-file " + doctorKeys + "\n" + refused("/backup/keys", "lacks master key") + refused(doctorKeys, "same file system") + refused("-", "unusable"),
 			copyKeys, []string{"key-copies: No copy"}},
 		fixable("chmod 644 "+doctorKeys, "holds a secret", "key-copies unknown"),
-		fixable("systemctl stop pillarbox-mount; chattr -i /mail", "is stopped", "bare directory", "health unknown", "layout unknown", "owners unknown", "backups unknown"),
+		mistake{"systemctl stop pillarbox-mount; chattr -i /mail", "systemctl start postfix@- dovecot exim4",
+			[]string{"is stopped", "bare directory", "health unknown", "layout unknown", "owners unknown", "backups unknown", "mail-flow unknown"}},
 		mistake{container + "; mount --bind /mail/example.org /mnt; systemctl kill --signal KILL pillarbox-mount; systemctl restart pillarbox-mount",
-			"systemctl stop box", []string{"/mnt is dead", "dead mount on /inner"}},
+			"systemctl stop box; systemctl start postfix@- exim4" + restartDovecot, []string{"/mnt is dead", "dead mount on /inner"}},
 		fixable("systemctl set-property pillarbox-mount MemoryMax=500M", "limited to 500 MiB"),
 		fixable(`sed -i '/^encrypt/a cache-dir = "/var/cache/pillarbox"' `+settingsFile, "(cache-dir in [mount]) does not exist"),
 		edited(settingsFile, `/^encrypt/a cache-memory = "9TiB"`, "memory: The services need"),
 		edited(settingsFile, "s/^encrypt/encrpyt/", "unknown key", "postfix unknown"),
 		edited(settingsFile, "s|pillarbox/store|pillarbox/stroe|", "names another store"),
-		edited(settingsFile, `s|"/backup"|"/srv"|`, "same file system"),
+		edited(settingsFile, `s|"/backup"|"/srv"|`, "would be lost with"),
 		edited(settingsFile, `s|"/backup"|"/mail/backup"|`, "inside the store"),
 		mistake{"mkdir -p /mail/example.org/b/bob/Maildir", "rm -r /mail/example.org/b", []string{"The store has a home at depth 3"}},
 	)
@@ -76,13 +77,14 @@ func (p *patient) cureMailServers() {
 		edited("/etc/postfix/main.cf", "$a nonsense", "postfix unknown"),
 		fixable("sed -i 's| /mail fuse| /mail/ fuse|' "+eximFile, "defers all mail"),
 		edited(eximFile, "/directory =/s|/mail|&/vhosts|", "Exim has a home at depth 3"),
+		fixable("systemctl stop exim4", "Exim is not running"),
 		edited(eximFile, "1i nonsense", "exim unknown"),
 	)
 }
 
 // cureUserdb uses a userdb whose entries only the running Dovecot can report.
 func (p *patient) cureUserdb() {
-	const users, restart = "/etc/dovecot/homes", "; systemctl restart dovecot"
+	const users = "/etc/dovecot/homes"
 	p.run("echo alice@example.org::5000:5000::/mail/example.org/alice:: >" + users)
 	p.run("sed -i.static '/^userdb/,/^}/{s/static/passwd-file/; s|args = .*|args = " + users + "|}' " + dovecotFile)
 	for _, m := range []mistake{
@@ -90,17 +92,18 @@ func (p *patient) cureUserdb() {
 		edited(users, "s/$/userdb_mail_fsync=never/", "mail_fsync in userdb is never"),
 		edited(users, "s/alice@/bob@/", "dovecot unknown"),
 	} {
-		p.cure(mistake{m.make + restart, m.undo + restart + "; systemctl reset-failed", m.want})
+		p.cure(reloaded(m))
 	}
-	p.run("systemctl stop dovecot; mv " + dovecotFile + ".static " + dovecotFile)
+	p.run("mv " + dovecotFile + ".static " + dovecotFile + restartDovecot)
 }
 
 // cureDovecot takes a local index, a local inbox and a user name without its domain, in the syntax of the installed version.
 func (p *patient) cureDovecot(index, inbox, username string) {
 	add := func(text string) string { return "printf %b '" + text + `\n' >>` + dovecotFile }
 	p.cure(
-		edited(dovecotFile, "s|/mail/|&vhosts/|", "Dovecot has a home at depth 3"),
-		edited(dovecotFile, "s|/mail/|/srv/|", "Dovecot keeps mail in /srv/"),
+		reloaded(edited(dovecotFile, "s|/mail/|&vhosts/|", "Dovecot has a home at depth 3")),
+		reloaded(edited(dovecotFile, "s|/mail/|/srv/|", "Dovecot keeps mail in /srv/")),
+		reloaded(edited(dovecotFile, "s|~/Maildir|~/Other|", "but Dovecot opens /mail/example.org/alice/Other")),
 		edited(dovecotFile, "$a nonsense = 1", "dovecot unknown"),
 		fixable(add("mail_fsync = never"), "mail_fsync is never"),
 		fixable(add(`protocol lmtp {\nmail_fsync = never\nauth_username_format = `+username+`\n}`), "in protocol lmtp is never", "removes the domain"),
@@ -124,13 +127,14 @@ func (p *patient) checkBundle() {
 const doctorCluster = `
 install -d -o pillarbox -g pillarbox -m 0700 /var/lib/pillarbox/mon /srv/a /srv/b /srv/c
 pillarbox init --data /var/lib/pillarbox/mon --addr s1:7100; systemctl enable --now pillarbox-mon
+pillarbox balancer off # its moves would show in health
 pillarbox token create osd | install -o pillarbox -m 0600 /dev/stdin /etc/pillarbox/c.token
 for osd in 'a --host a --addr s1:7111' 'b --host b --addr s1:7112'; do
 	systemd-run --service-type notify pillarbox osd --token "$(pillarbox token create osd)" --data /srv/$osd
 done
 systemctl enable --now pillarbox-osd@c; rm /etc/pillarbox/c.token
 pillarbox token create client client.s1 | pillarbox join --conf /var/lib/pillarbox/client
-systemctl start pillarbox-mount
+systemctl start pillarbox-mount postfix@- dovecot exim4; install -d -o 5000 -g 5000 /mail/example.org/alice
 unshare --uts sh -c 'hostname mx2; pillarbox mount --conf /var/lib/pillarbox/client /mnt'; pillarbox umount /mnt
 mkdir /backup/cluster; pillarbox backup --work-dir /root/work --to /backup/cluster --key-file ` + doctorKeys + ` /mail
 `

@@ -20,7 +20,8 @@ ln -s /usr/bin/pillarbox $to/usr/sbin/mount.pillarbox
 cp systemd/* $to/usr/lib/systemd/system
 cp pillarbox.toml $to/etc/pillarbox
 cp examples/* package/postinstall.sh $to/root
-cp $servers/etc/init.d/exim4 $to/etc/init.d
+printf '[Service]\nExecStart=/usr/sbin/exim4 -bdf -oX 127.0.0.1.2525\n' >$to/usr/lib/systemd/system/exim4.service
+cp /usr/lib/dovecot/lmtp $to/usr/lib/dovecot
 cp $servers/usr/sbin/exim4 $to/usr/sbin
 ldd $servers/usr/sbin/exim4 | awk '$2 == "=>" { print $3 }' | xargs cp -t $to/usr/lib
 cp -a $cache/dovecot24 $to/opt
@@ -32,18 +33,29 @@ cd /root; echo 127.0.0.1 localhost s1 >/etc/hosts; sh postinstall.sh
 useradd --uid 5000 vmail; useradd --system Debian-exim
 grep -v status_filter postfix-main.cf >>/etc/postfix/main.cf
 echo alice@example.org example.org/alice/Maildir/ >/etc/postfix/users
+postconf myhostname=mx.example.net smtpd_peername_lookup=no default_transport=error; newaliases
+echo 'alice@example.org:{PLAIN}x' >/etc/dovecot/passwords
+sed -i '1i passdb {\ndriver = passwd-file\nargs = /etc/dovecot/passwords\n}' /etc/dovecot/dovecot.conf
 cat dovecot-2.3.conf >>/etc/dovecot/dovecot.conf
 install -d -o Debian-exim /var/log/exim4 /var/spool/exim4
 { printf 'keep_environment =\nbegin routers\n'; sed -n '/^mailbox:/,/^$/p' exim-routers.conf; echo begin transports; cat exim-transports.conf; } >/etc/exim4/exim4.conf
 ln -s true /usr/bin/updatedb; echo 'PRUNEFS="NFS fuse.sshfs"' >/etc/updatedb.conf
 mkdir /mail /backup; mount -t tmpfs backup /backup
 pillarbox key create --key-file /etc/pillarbox/mail.keys
+systemctl start postfix@- dovecot exim4
 `
 
 const useDovecot24 = `
-cp /root/dovecot-2.4.conf /etc/dovecot/dovecot.conf
-mount --bind /etc /opt/dovecot24/etc; mount --rbind /dev /opt/dovecot24/dev
-printf '#!/bin/sh\nexec chroot /opt/dovecot24 doveconf "$@"\n' >/usr/bin/doveconf
+systemctl stop dovecot
+{ cat /root/dovecot-2.4.conf; printf 'protocols = imap\nssl = no\npassdb passwd-file {\npasswd_file_path = /etc/dovecot/passwords\n}\n'; } >/etc/dovecot/dovecot.conf
+mkdir /opt/dovecot24/mail
+for program in bin/doveconf bin/doveadm sbin/dovecot; do cat >/usr/$program <<END
+#!/usr/bin/env -S unshare --mount sh
+for dir in etc dev run mail; do mount -n --rbind /\$dir /opt/dovecot24/\$dir; done
+exec chroot /opt/dovecot24 /usr/$program "\$@"
+END
+done
+systemctl start dovecot
 `
 
 // patient is a host on which a test runs doctor.

@@ -57,6 +57,12 @@ func (g *guide) run(heading string, replacements ...string) string {
 	return g.host.run(g.take(heading, replacements...))
 }
 
+// output returns the next example of a section, which shows what a command prints.
+func (g *guide) output(heading string) string {
+	g.host.t.Helper()
+	return strings.TrimSpace(g.take(heading))
+}
+
 var guideTime = regexp.MustCompile(`\d{4}-\d\d-\d\dT[\d:.]+Z`)
 
 // replay executes the next example of a section, which is a prompt and its output, with another

@@ -54,11 +54,8 @@ func (h *Host) checkBackupService(ctx context.Context, backup *service, r *Resul
 	if backup.Unit.state() == "failed" {
 		r.add(Finding{Problem: "The last backup failed.", Advice: "Find the cause with 'journalctl -e -u pillarbox-backup'.", Fix: "systemctl start pillarbox-backup"})
 	}
-	to := adminapi.DirectoryAt(backup.get("to")).Device // 0 for a pool file
-	for _, s := range h.services {
-		if (s.Table == "mount" || s.Table == "osd") && to != 0 && to == adminapi.DirectoryAt(s.get("data")).Device {
-			r.advise("Set 'to' in [backup] to another disk or to object storage.", "The backups in %s are on the same file system as %s.", backup.get("to"), s.get("data"))
-		}
+	if to := backup.get("to"); to != "" && adminapi.DirectoryAt(to).Device != 0 { // 0 for a pool file
+		h.checkBackupDisk(to, r)
 	}
 }
 

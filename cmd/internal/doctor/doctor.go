@@ -122,6 +122,7 @@ var checks = []check{
 	{"fsync", (*Host).checkFsync},
 	{"backups", (*Host).checkBackups},
 	{"key-copies", (*Host).checkKeyCopies},
+	{"mail-flow", (*Host).checkMailFlow},
 }
 
 // Names lists the checks.

@@ -1,6 +1,7 @@
 package doctor
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"path/filepath"
@@ -61,9 +62,16 @@ func (h *Host) checkDovecot(ctx context.Context, r *Result) {
 	if r.failed(err) || d == nil {
 		return
 	}
-	if r.examined("version %s", d.Version); len(d.Lookups()) > 0 {
-		d = h.sampleUser(ctx, d, r)
+	if r.examined("version %s", d.Version); len(d.Lookups()) == 0 {
+		h.checkDovecotSettings(ctx, d, r)
+		return
 	}
+	for _, user := range h.sampleUsers(ctx, d, r) {
+		h.checkDovecotSettings(ctx, user, r)
+	}
+}
+
+func (h *Host) checkDovecotSettings(ctx context.Context, d *dovecot.Settings, r *Result) {
 	paths := d.Paths()
 	needsDomain := slices.ContainsFunc(paths, func(p dovecot.Path) bool { return domainVariable.MatchString(p.Path) })
 	for _, s := range d.List {
@@ -80,7 +88,7 @@ func (h *Host) checkDovecot(ctx context.Context, r *Result) {
 		r.advise(pointDovecot, "No user of Dovecot has a home in the store.")
 	}
 	for _, p := range paths {
-		if filepath.IsAbs(p.Path) && !h.inStore(p.Path) && !slices.Contains(mayBeLocal, p.Kind) {
+		if filepath.IsAbs(p.Path) && !h.inStore(p.Path) {
 			h.checkLocalPath(ctx, d, p, r)
 		}
 	}
@@ -88,21 +96,33 @@ func (h *Host) checkDovecot(ctx context.Context, r *Result) {
 
 const pointDovecot = "Point Dovecot at the mount (docs/mail-servers.md)."
 
-// mayBeLocal are the kinds of paths that a site may keep on other storage.
-var mayBeLocal = []dovecot.Kind{dovecot.Alt, dovecot.Attachments, dovecot.Sieve}
+// unprotected reports files outside the store that Dovecot cannot rebuild.
+func unprotected(p dovecot.Path) Finding {
+	contents := map[dovecot.Kind]string{dovecot.Alt: "older mail", dovecot.Attachments: "attachments", dovecot.Sieve: "Sieve scripts"}
+	return Finding{
+		Problem: fmt.Sprintf("Dovecot keeps %s in %s (%s), outside the store and its backups.", cmp.Or(contents[p.Kind], "flags or UIDs"), p.Path, p.Setting),
+		Advice:  "Stop Dovecot, move the files into the store (docs/import.md), and change the path on all hosts.",
+	}
+}
 
 // checkLocalPath judges a path that is outside the store.
 func (h *Host) checkLocalPath(ctx context.Context, d *dovecot.Settings, p dovecot.Path, r *Result) {
 	switch p.Kind {
 	case dovecot.Mail:
-		if p.Personal() {
+		if !p.Virtual {
 			r.advise(pointDovecot+" "+importFirst, "Dovecot keeps mail in %s, which is outside the store.", p.Path)
 		}
 	case dovecot.Inbox:
 		f := changeSetting(d, p.Setting, p.Without(p.Kind), "Dovecot keeps the inbox in "+p.Path+", which is outside the store.")
 		f.Advice = strings.TrimSpace(importFirst + " " + f.Advice)
 		r.add(f)
+	case dovecot.Alt, dovecot.Attachments, dovecot.Sieve:
+		r.add(unprotected(p))
 	default:
+		if !p.IsCache() && !p.Virtual {
+			r.add(unprotected(p))
+			return
+		}
 		for _, m := range h.mounts {
 			if several, err := h.severalMailHosts(ctx, m); err != nil {
 				r.unknown("%s is local, which is wrong if the store has several mail hosts; they cannot be counted: %v", p.Path, err)

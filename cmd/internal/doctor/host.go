@@ -38,11 +38,12 @@ type Host struct {
 	services    []*service // those in use
 	mounts      []*mount
 
-	stores  func() []store
-	postfix func() (postfix.Settings, error)
-	dovecot func() (*dovecot.Settings, error)
-	exim    func() (*eximSettings, error)
-	users   func() ([]home, error)
+	stores    func() []store
+	postfix   func() (postfix.Settings, error)
+	mailboxes func() ([]postfix.Mailbox, error)
+	dovecot   func() (*dovecot.Settings, error)
+	exim      func() (*eximSettings, error)
+	users     func() ([]home, error)
 }
 
 // service is a table of the settings file, or a mount that is configured elsewhere.
@@ -105,6 +106,13 @@ func Inspect(ctx context.Context, opt Options) (*Host, error) {
 	h := &Host{opt: opt}
 	h.stores = sync.OnceValue(func() []store { return h.readStores(ctx) })
 	h.postfix = sync.OnceValues(func() (postfix.Settings, error) { return postfix.ReadSettings(ctx) })
+	h.mailboxes = sync.OnceValues(func() ([]postfix.Mailbox, error) {
+		p, err := h.postfix()
+		if err != nil {
+			return nil, err
+		}
+		return p.Mailboxes(ctx)
+	})
 	h.dovecot = sync.OnceValues(func() (*dovecot.Settings, error) { return dovecot.ReadSettings(ctx, "") })
 	h.exim = sync.OnceValues(func() (*eximSettings, error) { return readExim(ctx) })
 	h.users = sync.OnceValues(func() ([]home, error) { return h.readSystemUsers(ctx) })

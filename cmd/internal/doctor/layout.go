@@ -35,7 +35,7 @@ func (h *Host) mailServers(ctx context.Context, m *mount, r *Result) (servers []
 }
 
 // home belongs to a system user.
-type home struct{ path, uid string }
+type home struct{ name, path, uid string }
 
 // readSystemUsers returns the users whose home is in a store.
 func (h *Host) readSystemUsers(ctx context.Context) (homes []home, _ error) {
@@ -51,7 +51,7 @@ func (h *Host) readSystemUsers(ctx context.Context) (homes []home, _ error) {
 			parents[parent] = h.inStore(parent)
 		}
 		if parents[parent] {
-			homes = append(homes, home{resolve(f[5]), f[2]})
+			homes = append(homes, home{f[0], resolve(f[5]), f[2]})
 		}
 	}
 	return homes, err

@@ -55,7 +55,7 @@ func (h *Host) checkOwners(ctx context.Context, r *Result) {
 }
 
 func checkDaemonOwner(dir string, r *Result) {
-	account, err := serviceAccount()
+	account, err := accountOf(serviceuser.Name)
 	if r.failed(err) {
 		return
 	}

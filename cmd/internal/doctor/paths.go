@@ -105,40 +105,49 @@ func (h *Host) checkPath(ctx context.Context, s *service, key, path string, r *R
 	}
 }
 
-// checkReadable asks the kernel, so that groups and access control lists count.
+// denied runs test(1) as a user, so that groups and access control lists count.
+func denied(ctx context.Context, account *syscall.Credential, test, path string, r *Result) bool {
+	cmd := exec.CommandContext(ctx, "test", test, path)
+	cmd.SysProcAttr = &syscall.SysProcAttr{Credential: account}
+	err := cmd.Run()
+	if exit, ok := errors.AsType[*exec.ExitError](err); ok && exit.ExitCode() == 1 {
+		return true
+	}
+	r.failed(err)
+	return false
+}
+
 func checkReadable(ctx context.Context, subject, path string, r *Result) {
-	account, err := serviceAccount()
+	account, err := accountOf(serviceuser.Name)
 	if r.failed(err) {
 		return
 	}
-	denied := func(test, path string) bool {
-		cmd := exec.CommandContext(ctx, "test", test, path)
-		cmd.SysProcAttr = &syscall.SysProcAttr{Credential: account}
-		err := cmd.Run()
-		if exit, ok := errors.AsType[*exec.ExitError](err); ok && exit.ExitCode() == 1 {
-			return true
-		}
-		r.failed(err)
-		return false
-	}
-	if !denied("-r", path) {
+	if !denied(ctx, account, "-r", path, r) {
 		return
 	}
 	command := program.Line("chown %s: %s && chmod u+rX %[2]s", serviceuser.Name, path)
-	for dir := filepath.Dir(path); dir != "/" && denied("-x", dir); dir = filepath.Dir(dir) {
+	for dir := filepath.Dir(path); dir != "/" && denied(ctx, account, "-x", dir, r); dir = filepath.Dir(dir) {
 		command = program.Line("chgrp %s %s && chmod g+x %[2]s", serviceuser.Name, dir)
 	}
 	r.fix(command, "The user %s cannot read %s.", serviceuser.Name, subject)
 }
 
-func serviceAccount() (*syscall.Credential, error) {
-	u, err := user.Lookup(serviceuser.Name)
+func accountOf(name string) (*syscall.Credential, error) {
+	u, err := user.Lookup(name)
 	if err != nil {
 		return nil, err
 	}
 	groups, err := u.GroupIds()
+	if err != nil {
+		return nil, err
+	}
+	return credentialOf(append([]string{u.Uid, u.Gid}, groups...))
+}
+
+// credentialOf takes a UID, a GID and any further GIDs.
+func credentialOf(numbers []string) (_ *syscall.Credential, err error) {
 	var ids []uint32
-	for _, text := range append([]string{u.Uid, u.Gid}, groups...) {
+	for _, text := range numbers {
 		id, bad := strconv.ParseUint(text, 10, 32)
 		ids, err = append(ids, uint32(id)), errors.Join(err, bad)
 	}

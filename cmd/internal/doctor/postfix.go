@@ -34,31 +34,28 @@ func (h *Host) postfixUse(ctx context.Context, m *mount) (*mailServer, error) {
 	if pipes := p["mailbox_command"] != "" || !slices.Contains([]string{"virtual", "lmtp", "smtp", "relay", "error"}, transport); len(agents) == 0 && !pipes {
 		return nil, nil
 	}
-	server := &mailServer{Name: "Postfix", units: []string{"postfix@-", "postfix"}}
-	if u, err := readUnit(ctx, "postfix.service"); err == nil && u["Type"] != "oneshot" { // Debian 12 has a placeholder
-		server.units = server.units[1:]
-	}
+	server := postfixServer(ctx)
 	if !slices.Contains(agents, "virtual") {
 		return server, nil
 	}
 	if uid, ok := strings.CutPrefix(p["virtual_uid_maps"], "static:"); ok {
 		server.Users = []string{uid}
 	}
-	for _, table := range postfix.Tables(p["virtual_mailbox_maps"]) {
-		if kind, _, _ := strings.Cut(table, ":"); !slices.Contains([]string{"texthash", "hash", "btree", "lmdb", "inline"}, kind) {
-			continue // it cannot be listed, so only the existing accounts show the layout
-		}
-		out, err := program.Output(ctx, "postmap", "-s", table)
-		if err != nil {
-			return nil, err
-		}
-		for line := range strings.Lines(out) {
-			if f := strings.Fields(line); len(f) == 2 && strings.HasSuffix(f[1], "/") && len(server.Homes) < sampleSize {
-				server.Homes = append(server.Homes, filepath.Join(p.VirtualBase(), homeOf(f[0], f[1])))
-			}
+	mailboxes, err := h.mailboxes()
+	for _, box := range mailboxes {
+		if strings.HasSuffix(box.Path, "/") && len(server.Homes) < sampleSize {
+			server.Homes = append(server.Homes, filepath.Join(p.VirtualBase(), homeOf(box.Address, box.Path)))
 		}
 	}
-	return server, nil
+	return server, err
+}
+
+func postfixServer(ctx context.Context) *mailServer {
+	server := &mailServer{Name: "Postfix", units: []string{"postfix@-", "postfix"}}
+	if u, err := readUnit(ctx, "postfix.service"); err == nil && u["Type"] != "oneshot" { // Debian 12 has a placeholder
+		server.units = server.units[1:]
+	}
+	return server
 }
 
 // homeOf cuts the path of a mailbox after the directory that is named after its address, if there is one.

@@ -23,7 +23,8 @@ import (
 type store struct {
 	argument string // names it in a command
 	status   *mon.Status
-	tier     objstore.TierRules // read only if the cluster has a witness
+	tier     objstore.TierRules
+	readOnly bool // it is a standby
 	err      error
 }
 
@@ -80,12 +81,12 @@ func (h *Host) readStores(ctx context.Context) (stores []store) {
 			if err := requireRole(opened, pki.Admin, pki.Mon, pki.Client); err != nil {
 				return err
 			}
-			if s.status, err = opened.Overview(ctx); err != nil || !s.hasWitness() {
+			if s.status, err = opened.Overview(ctx); err != nil || opened.SingleNode() {
 				return err
 			}
 			cm, err := opened.Map(ctx)
 			if err == nil {
-				s.tier = cm.Tier
+				s.tier, s.readOnly = cm.Tier, cm.Site.ReadOnly()
 			}
 			return err
 		}); err != nil {
@@ -163,6 +164,7 @@ func (h *Host) checkRedundancy(_ context.Context, r *Result) {
 	for _, s := range h.stores() {
 		if !r.failed(s.err) && len(s.status.OSDs) > 1 {
 			h.checkHostNames(s.status, r)
+			h.checkReplicaDisks(s.status, r)
 			checkSpareSpace(s.status, r)
 			s.checkWitnessTier(r)
 		}

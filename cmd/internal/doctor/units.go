@@ -25,6 +25,7 @@ func (u unit) name() string  { return u["Id"] }
 func (u unit) state() string { return u["ActiveState"] }
 func (u unit) loaded() bool  { return u["LoadState"] == "loaded" }
 func (u unit) enabled() bool { return u["UnitFileState"] == "enabled" }
+func (u unit) running() bool { return u.state() == "active" || u.state() == "reloading" }
 func (u unit) started() bool { return u.state() != "" && u.state() != "inactive" }
 
 func (u unit) waitsFor(other string) bool {
@@ -48,7 +49,7 @@ func (h *Host) checkServices(_ context.Context, r *Result) {
 			r.fix(program.Line("systemctl enable --now %s", name), "%s will not start after a reboot.", name)
 		case !s.Unit.started():
 			r.fix(program.Line("systemctl start %s", name), "%s is stopped.", name)
-		case s.Unit.state() != "active" && s.Unit.state() != "reloading":
+		case !s.Unit.running():
 			r.advise(program.Line("Find the cause with 'journalctl -e -u %s'.", name), "%s is not running: its state is %q.", name, s.Unit.state())
 		default:
 			r.examined("%s", strings.TrimSuffix(name, ".service"))
@@ -72,22 +73,24 @@ func (h *Host) checkStartOrder(ctx context.Context, r *Result) {
 	}
 }
 
-// checkWaits examines the first of a server's possible units that exists.
+// unit returns the first of a server's possible units that exists.
+func (s mailServer) unit(ctx context.Context) (unit, error) {
+	for _, name := range s.units {
+		if u, err := readUnit(ctx, name+".service"); err != nil || u.loaded() {
+			return u, err
+		}
+	}
+	return nil, errors.New(s.Name + " has no known systemd unit")
+}
+
 func checkWaits(ctx context.Context, server mailServer, mountUnit string, r *Result) {
-	for _, name := range server.units {
-		u, err := readUnit(ctx, name+".service")
-		if r.failed(err) {
-			return
-		}
-		if !u.loaded() {
-			continue
-		}
-		if r.examined("%s", name); !u.waitsFor(mountUnit) {
-			dir := "/etc/systemd/system/" + strings.Replace(u.name(), "@-", "@", 1) + ".d"
-			r.fix(program.Line("mkdir -p %s && ", dir)+program.PrintLines("", "[Unit]", "Requires="+mountUnit, "After="+mountUnit)+program.Line(" >>%s && systemctl daemon-reload", dir+"/pillarbox.conf"),
-				"%s can run without %s.", u.name(), mountUnit)
-		}
+	u, err := server.unit(ctx)
+	if r.failed(err) {
 		return
 	}
-	r.unknown("%s has no known systemd unit", server.Name)
+	if r.examined("%s", strings.TrimSuffix(u.name(), ".service")); !u.waitsFor(mountUnit) {
+		dir := "/etc/systemd/system/" + strings.Replace(u.name(), "@-", "@", 1) + ".d"
+		r.fix(program.Line("mkdir -p %s && ", dir)+program.PrintLines("", "[Unit]", "Requires="+mountUnit, "After="+mountUnit)+program.Line(" >>%s && systemctl daemon-reload", dir+"/pillarbox.conf"),
+			"%s can run without %s.", u.name(), mountUnit)
+	}
 }

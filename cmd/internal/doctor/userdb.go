@@ -13,8 +13,8 @@ import (
 // userLookups bounds the names that are tried, because some accounts may have no user.
 const userLookups = 5
 
-// sampleUser returns the settings that apply to the user of some account, according to the running Dovecot.
-func (h *Host) sampleUser(ctx context.Context, d *dovecot.Settings, r *Result) *dovecot.Settings {
+// sampleUsers returns the settings that apply to the users of some accounts, according to the running Dovecot.
+func (h *Host) sampleUsers(ctx context.Context, d *dovecot.Settings, r *Result) (users []*dovecot.Settings) {
 	cause := errors.New("the store has no account to look up")
 	for _, m := range h.mounts {
 		accounts, err := m.accounts()
@@ -28,11 +28,14 @@ func (h *Host) sampleUser(ctx context.Context, d *dovecot.Settings, r *Result) *
 			}
 			var entry string
 			if entry, cause = program.Output(ctx, "doveadm", "user", "-u", "--", name); cause == nil {
-				r.examined("the userdb entry of %s", name)
-				return d.WithUser(entry)
+				users = append(users, d.WithUser(entry))
 			}
 		}
 	}
+	if len(users) > 0 {
+		r.examined("userdb entries sampled: %d", len(users))
+		return users
+	}
 	r.failed(fmt.Errorf("the userdb %s can override paths, but %w", d.Lookups()[0], cause))
-	return d
+	return []*dovecot.Settings{d}
 }

@@ -25,6 +25,7 @@ type Path struct {
 	Setting
 	Kind    Kind
 	Path    string // relative if the home is unknown
+	Virtual bool   // it belongs to virtual folders, which only refer to other mail
 	maildir bool
 }
 
@@ -45,7 +46,7 @@ func (d *Settings) Paths() (paths []Path) {
 	}
 	for _, s := range d.List {
 		add := func(kind Kind, path string) {
-			paths = append(paths, Path{s, kind, homeVariable.ReplaceAllLiteralString(path, home), d.usesMaildir(s)})
+			paths = append(paths, Path{s, kind, homeVariable.ReplaceAllLiteralString(path, home), d.isVirtual(s), d.usesMaildir(s)})
 		}
 		if kind, ok := pathKinds[s.Name]; ok && s.Value != "" {
 			add(kind, s.Value)
@@ -65,6 +66,12 @@ func (d *Settings) Paths() (paths []Path) {
 		}
 	}
 	return paths
+}
+
+func (d *Settings) isVirtual(location Setting) bool {
+	return strings.HasPrefix(location.Value, "virtual:") || slices.ContainsFunc(d.List, func(s Setting) bool {
+		return s.Name == "mail_driver" && s.Value == "virtual" && slices.Equal(s.Blocks, location.Blocks)
+	})
 }
 
 // usesMaildir errs towards false for version 2.4, in which the driver is a setting of its own.

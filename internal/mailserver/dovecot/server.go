@@ -79,7 +79,6 @@ const BatchSize = 500
 
 // Lookup returns the users that exist among some names.
 func (s *Server) Lookup(ctx context.Context, names ...string) ([]User, error) {
-	const noSuchUser = 67
 	names = slices.DeleteFunc(slices.Clone(names), func(name string) bool { return strings.ContainsAny(name, "*?") }) // doveadm would list the matches
 	if len(names) == 0 {
 		return nil, nil

@@ -13,9 +13,9 @@ import (
 
 // Settings is the output of doveconf -n.
 type Settings struct {
-	Version, File string
-	List          []Setting
-	userdbs       []string // their drivers
+	Version, File    string
+	List             []Setting
+	userdbs, passdbs []string // their drivers
 }
 
 // Setting is one line of the settings.
@@ -69,12 +69,16 @@ func Parse(text string) (*Settings, error) {
 		case strings.HasPrefix(line, "#"):
 		case assigns && s.Inside("userdb"):
 			d.addToUserdb(s)
+		case assigns && s.Inside("passdb") && strings.TrimPrefix(name, "passdb_") == "driver":
+			d.passdbs[len(d.passdbs)-1] = s.Value
 		case assigns:
 			d.List = append(d.List, s)
 		case strings.HasSuffix(line, " {"):
 			blocks = append(blocks, strings.TrimSuffix(line, " {"))
 			if f := strings.Fields(line); f[0] == "userdb" {
 				d.userdbs = append(d.userdbs, f[1]) // in 2.4, the name is the default driver
+			} else if f[0] == "passdb" {
+				d.passdbs = append(d.passdbs, f[1])
 			}
 		case line == "}" && len(blocks) > 0:
 			blocks = blocks[:len(blocks)-1]

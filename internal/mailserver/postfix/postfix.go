@@ -1,8 +1,7 @@
-// Package postfix reads the settings of this host's Postfix.
+// Package postfix reads the settings of this host's Postfix, and finds out where it delivers an address.
 package postfix
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"os/exec"
@@ -11,7 +10,7 @@ import (
 	"pillarbox/internal/program"
 )
 
-// Settings holds main.cf, and the overrides of master.cf as SERVICE/TYPE/NAME. It is nil without Postfix.
+// Settings holds main.cf, and the fields and overrides of master.cf as SERVICE/TYPE/NAME. It is nil without Postfix.
 type Settings map[string]string
 
 // ReadSettings runs postconf.
@@ -19,12 +18,24 @@ func ReadSettings(ctx context.Context) (Settings, error) {
 	if program.Find("postconf") == "" {
 		return nil, nil
 	}
-	main, err := program.Output(ctx, "postconf", "-x")
-	if err != nil {
-		return nil, err
+	var text string
+	for _, part := range []string{"-x", "-Px", "-F"} {
+		out, err := program.Output(ctx, "postconf", part)
+		if err != nil {
+			return nil, err
+		}
+		text += out
 	}
-	master, err := program.Output(ctx, "postconf", "-Px")
-	return program.Assignments(main + master), err
+	return program.Assignments(text), nil
+}
+
+// IsRunning reports whether Postfix's master process runs.
+func IsRunning(ctx context.Context) (bool, error) {
+	_, err := program.Output(ctx, "postfix", "status")
+	if exit, ok := errors.AsType[*exec.ExitError](err); ok && exit.ExitCode() == 1 {
+		return false, nil
+	}
+	return err == nil, err
 }
 
 // VirtualBase returns the directory below which virtual(8) delivers, or "" if it is unused.
@@ -57,16 +68,9 @@ func Tables(list string) (tables []string) {
 // DefersOutages has Postfix apply a filter to the errors of an absent mount.
 func DefersOutages(ctx context.Context, filter string) (bool, error) {
 	for _, code := range []string{".2.0", ".3.0"} {
-		var result string
-		for _, table := range Tables(filter) {
-			out, err := program.Output(ctx, "postmap", "-q", "5"+code+" maildir delivery failed: create maildir file: Transport endpoint is not connected", table)
-			if exit, ok := errors.AsType[*exec.ExitError](err); ok && exit.ExitCode() == 1 && !bytes.Contains(exit.Stderr, []byte("fatal:")) {
-				continue // no match
-			} else if err != nil {
-				return false, err
-			}
-			result = out
-			break
+		result, err := lookup(ctx, filter, "5"+code+" maildir delivery failed: create maildir file: Transport endpoint is not connected")
+		if err != nil {
+			return false, err
 		}
 		if !strings.HasPrefix(result, "4.") || len(strings.Fields(result)) < 2 { // Postfix ignores a result without a code and a text
 			return false, nil

@@ -1,0 +1,107 @@
+package doctor
+
+import (
+	"cmp"
+	"context"
+	"slices"
+
+	"pillarbox/internal/mailserver/dovecot"
+	"pillarbox/internal/mailserver/postfix"
+	"pillarbox/internal/program"
+)
+
+// checkMailFlow requires running mail servers, and traces sample addresses through them.
+func (h *Host) checkMailFlow(ctx context.Context, r *Result) {
+	if len(h.mounts) == 0 || h.isStandby() {
+		return
+	}
+	used := map[string]mailServer{}
+	for _, m := range h.mounts {
+		if r.failed(m.requireMounted()) {
+			return
+		}
+		for _, server := range h.mailServers(ctx, m, r) {
+			used[server.Name] = server
+		}
+	}
+	t := &tracer{host: h, result: r}
+	if server, ok := used["Dovecot"]; ok {
+		t.dovecot = h.runningDovecot(ctx, server, r)
+	}
+	exim, hasExim := used["Exim"]
+	if hasExim {
+		if u, err := exim.unit(ctx); !r.failed(err) && requireRunning(ctx, exim, u.running(), r) {
+			r.examined("Exim runs (its routes are not traced)")
+		}
+	}
+	samples := h.sampleStore(r)
+	_, hasPostfix := used["Postfix"]
+	if p, err := h.postfix(); !r.failed(err) && p != nil {
+		t.postfix = p
+		t.traceAll(ctx, samples)
+		hasPostfix = hasPostfix || t.routed > 0 // with LMTP, Postfix itself does not use the mount
+	}
+	switch {
+	case hasPostfix:
+		if running, err := postfix.IsRunning(ctx); !r.failed(err) {
+			requireRunning(ctx, *postfixServer(ctx), running, r)
+		}
+	case t.dovecot != nil:
+		t.traceInboxes(ctx, samples)
+		if !hasExim && !h.receivesFromOtherHosts(ctx, t.dovecot.Settings) {
+			r.unknown("no Postfix or Exim of this host delivers to the store: %s", cmp.Or(t.obstacle, "check the delivering server by hand"))
+		}
+	default:
+		return // start-order reports a mount without mail servers
+	}
+	if t.traced == 0 && len(r.Findings)+len(r.Unknown) == 0 {
+		r.unknown("no address could be traced: %s", cmp.Or(t.obstacle, "deliver a message, and run doctor again"))
+	} else if t.traced > 1 {
+		r.examined("and %d more", t.traced-1)
+	}
+}
+
+// isStandby reports whether the host only mounts stores that accept no mail until they are promoted.
+func (h *Host) isStandby() bool {
+	return !slices.ContainsFunc(h.stores(), func(s store) bool { return !s.readOnly })
+}
+
+// receivesFromOtherHosts reports whether mail can arrive without a delivering server on this host.
+func (h *Host) receivesFromOtherHosts(ctx context.Context, d *dovecot.Settings) bool {
+	return slices.ContainsFunc(d.List, func(s dovecot.Setting) bool { return s.Inside("service lmtp") && s.Inside("inet_listener") }) ||
+		slices.ContainsFunc(h.mounts, func(m *mount) bool {
+			_, readOnly := m.Settings["ro"]
+			several, err := h.severalMailHosts(ctx, m)
+			return readOnly || several || err != nil // a mail host may not count the others
+		})
+}
+
+// runningDovecot returns nil if Dovecot is stopped.
+func (h *Host) runningDovecot(ctx context.Context, server mailServer, r *Result) *dovecot.Instance {
+	d, err := h.dovecot()
+	if r.failed(err) {
+		return nil
+	}
+	instance, err := d.Instance(ctx)
+	if r.failed(err) || !requireRunning(ctx, server, instance != nil, r) {
+		return nil
+	}
+	for _, p := range d.Paths() {
+		if p.Kind == dovecot.Mail && p.Personal() && p.Inside("protocol") {
+			r.unknown("%s may name another inbox than the one that doveadm reports", p.Setting)
+		}
+	}
+	return instance
+}
+
+func requireRunning(ctx context.Context, server mailServer, running bool, r *Result) bool {
+	if running {
+		return true
+	}
+	if u, err := server.unit(ctx); err != nil {
+		r.advise("Start it.", "%s is not running.", server.Name)
+	} else { // the unit may be active although its process has ended
+		r.fix(program.Line("systemctl restart %s", u.name()), "%s is not running.", server.Name)
+	}
+	return false
+}
