@@ -19,12 +19,14 @@ import (
 func doctorCommand() *cli.Command {
 	return &cli.Command{
 		Name: "doctor", Usage: "check this host and its mail servers, and print how to fix each problem", ArgsUsage: " ",
-		Description: "Run it as root on every host. It changes nothing. The exit code is 1 if a check finds a problem or cannot run. The checks are " +
+		Description: "Run it as root on every host. Without --fix, it changes nothing. The exit code is 1 if a check finds a problem or cannot run. The checks are " +
 			strings.Join(doctor.Names(), ", ") + ".",
 		Flags: []cli.Flag{
 			&cli.StringFlag{Name: "settings", Value: hostSettingsFile, Usage: "the settings `FILE` of this host's services"},
 			&cli.StringSliceFlag{Name: "skip", Usage: "leave out a `CHECK`; may be repeated"},
 			&cli.StringFlag{Name: "bundle", Usage: "also write a new tar.gz `FILE` for a bug report; it names hosts and accounts, but has no keys, tokens or mail"},
+			&cli.BoolFlag{Name: "fix", Usage: "show the fixes that need no judgement, ask, apply them and check again; keeps the old files in " + doctor.OldFilesDir},
+			&cli.BoolFlag{Name: "yes", Usage: "with --fix, apply the changes without a prompt"},
 			confFlag(), formatFlag(),
 		},
 		Action: noOperands(runDoctor),
@@ -37,15 +39,20 @@ func runDoctor(c *cli.Context) error {
 			return usageError("--skip %q: the checks are %s", name, strings.Join(doctor.Names(), ", "))
 		}
 	}
-	host, err := doctor.Inspect(c.Context, doctor.Options{
-		SettingsPath: c.String("settings"), Conf: c.String("conf"), Log: errorLog(c),
-		Load:     func() (*settings.File, error) { return doctorSettings(c) },
-		Validate: func() error { return checkSettingsFile(c, c.String("settings")) },
-	})
+	if c.Bool("yes") && !c.Bool("fix") {
+		return usageError("--yes needs --fix")
+	}
+	host, report, err := examineHost(c)
+	if err == nil && c.Bool("fix") {
+		var repair *doctor.Repair
+		if repair, err = repairHost(c, report); err == nil && repair != nil {
+			host, report, err = examineHost(c)
+			report.Repair = repair
+		}
+	}
 	if err != nil {
 		return err
 	}
-	report := host.Check(c.Context, c.StringSlice("skip"))
 	if err := showText(c, report, doctorText(report)); err != nil {
 		return err
 	}
@@ -58,6 +65,18 @@ func runDoctor(c *cli.Context) error {
 		return failure(exitFailure, "%s found; %s could not run", plural.Count(report.Problems, "problem", "problems"), plural.Count(report.Unknown, "check", "checks"))
 	}
 	return nil
+}
+
+func examineHost(c *cli.Context) (*doctor.Host, doctor.Report, error) {
+	host, err := doctor.Inspect(c.Context, doctor.Options{
+		SettingsPath: c.String("settings"), Conf: c.String("conf"), Log: errorLog(c),
+		Load:     func() (*settings.File, error) { return doctorSettings(c) },
+		Validate: func() error { return checkSettingsFile(c, c.String("settings")) },
+	})
+	if err != nil {
+		return nil, doctor.Report{}, err
+	}
+	return host, host.Check(c.Context, c.StringSlice("skip")), nil
 }
 
 // doctorSettings accepts a missing default file, because a host may mount from fstab.
@@ -101,6 +120,9 @@ func doctorText(report doctor.Report) string {
 		for _, reason := range r.Unknown {
 			line("  - not checked: ", reason)
 		}
+	}
+	if n := report.Automatic(); n > 0 {
+		fmt.Fprintf(&text, "\n'pillarbox doctor --fix' can fix %d of the problems.\n", n)
 	}
 	return text.String()
 }

@@ -36,6 +36,7 @@ var examples = map[string][]string{
 	},
 	"pillarbox doctor": {
 		"pillarbox doctor",
+		"pillarbox doctor --fix",
 		"pillarbox doctor --skip clock --format json",
 		"pillarbox doctor --bundle report.tar.gz",
 	},

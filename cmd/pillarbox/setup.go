@@ -142,6 +142,6 @@ To add a server, %srun this on it within an hour:
 
 Leave out --disk for a mail host. For a witness, give only --join and --witness.
 The token works once; 'pillarbox token create host' makes another.
-Configure the mail servers, and then run 'pillarbox doctor'.
+Configure the mail servers, and then run 'pillarbox doctor --fix'.
 `, first, plan.Token.Token, args)
 }

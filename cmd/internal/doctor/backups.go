@@ -38,8 +38,12 @@ func (h *Host) checkBackups(ctx context.Context, r *Result) {
 			s.reportCodes("BACKUP_", r)
 		}
 		if b.MaxAgeSeconds == 0 {
-			f := Finding{Problem: "Health will not warn promptly when backups stop.", Fix: "pillarbox backup max-age 36h " + s.argument}
-			if h.credentials() != "" {
+			f := automatic("Health will not warn promptly when backups stop.", change{apply: "pillarbox backup max-age 36h " + s.argument})
+			if b.AgeSeconds == nil { // health would warn at once
+				f = f.manual()
+			}
+			if dir := h.credentials(); dir != "" && !isDefaultAdmin(dir) {
+				f = f.manual()
 				f.Advice = "In a cluster, run the command on a host with an admin's credentials."
 			}
 			r.add(f)
@@ -49,7 +53,11 @@ func (h *Host) checkBackups(ctx context.Context, r *Result) {
 
 func (h *Host) checkBackupService(ctx context.Context, backup *service, r *Result) {
 	if timer, err := readUnit(ctx, "pillarbox-backup.timer"); !r.failed(err) && (!timer.enabled() || timer.state() != "active") {
-		r.fix("systemctl enable --now pillarbox-backup.timer", "The backup timer is off.")
+		f := automatic("The backup timer is off.", change{apply: "systemctl enable --now pillarbox-backup.timer"})
+		if timer.enabled() { // the admin has stopped it, perhaps for a restore
+			f = f.manual()
+		}
+		r.add(f)
 	}
 	if backup.Unit.state() == "failed" {
 		r.add(Finding{Problem: "The last backup failed.", Advice: "Find the cause with 'journalctl -e -u pillarbox-backup'.", Fix: "systemctl start pillarbox-backup"})

@@ -1,5 +1,6 @@
 // Package doctor checks whether this host is ready for production mail. It reads the
 // settings file, systemd, the mail servers' settings and the store, and changes nothing.
+// Only Repair.Apply changes the host.
 package doctor
 
 import (
@@ -29,6 +30,9 @@ type Finding struct {
 	Problem string `json:"problem"`
 	Advice  string `json:"advice,omitempty"` // steps that need the admin's judgement
 	Fix     string `json:"fix,omitempty"`    // a shell command that runs as it is
+	// Automatic is set if a Repair includes the fix.
+	Automatic bool `json:"automatic,omitempty"`
+	changes   []change
 }
 
 // Result is the report of one check.
@@ -41,7 +45,7 @@ type Result struct {
 }
 
 func (r *Result) add(f Finding) {
-	if !slices.Contains(r.Findings, f) {
+	if !slices.ContainsFunc(r.Findings, func(o Finding) bool { return o.Problem == f.Problem && o.Fix == f.Fix }) {
 		r.Findings = append(r.Findings, f)
 	}
 }
@@ -94,6 +98,19 @@ type Report struct {
 	Problems int      `json:"problems"` // findings
 	Unknown  int      `json:"unknown"`  // checks that could not run completely
 	Checks   []Result `json:"checks"`
+	Repair   *Repair  `json:"repair,omitempty"` // applied before these checks
+}
+
+// Automatic counts the findings that a Repair would fix.
+func (r Report) Automatic() (n int) {
+	for _, check := range r.Checks {
+		for _, f := range check.Findings {
+			if f.Automatic {
+				n++
+			}
+		}
+	}
+	return n
 }
 
 type check struct {

@@ -10,7 +10,6 @@ import (
 	"strings"
 
 	"pillarbox/internal/mailserver/dovecot"
-	"pillarbox/internal/program"
 )
 
 func (h *Host) dovecotUse(_ context.Context, m *mount) (*mailServer, error) {
@@ -41,12 +40,12 @@ func changeSetting(d *dovecot.Settings, s dovecot.Setting, value, problem string
 	if s.Inside("userdb") { // a second block would add a userdb
 		return Finding{Problem: problem, Advice: fmt.Sprintf("Set the userdb field %s to %q.", s.Name, value)}
 	}
-	lines := []string{""}
+	var lines []string
 	for _, block := range s.Blocks {
 		lines = append(lines, block+" {")
 	}
 	lines = slices.Concat(lines, []string{s.Name + " = " + value}, slices.Repeat([]string{"}"}, len(s.Blocks)))
-	return Finding{Problem: problem, Fix: program.PrintLines(lines...) + program.Line(" >>%s && systemctl try-reload-or-restart dovecot", d.File)}
+	return automatic(problem, change{file: d.File, edit: appendLines(lines...), verify: "doveconf -n", apply: "systemctl try-reload-or-restart dovecot"})
 }
 
 var (
@@ -80,7 +79,7 @@ func (h *Host) checkDovecotSettings(ctx context.Context, d *dovecot.Settings, r 
 		}
 		if s.Name == "auth_username_format" && !s.Inside("passdb") && !s.Inside("userdb") && needsDomain && stripsDomain.MatchString(s.Value) {
 			format := map[string]string{"2.3": "%Lu", "2.4": "%{user | lower}"}[d.Version]
-			r.add(changeSetting(d, s, format, fmt.Sprintf("%s removes the domain, which the path of the mail needs.", s)))
+			r.add(changeSetting(d, s, format, fmt.Sprintf("%s removes the domain, which the path of the mail needs.", s)).manual())
 		}
 	}
 	if users, err := h.users(); !r.failed(err) && len(users)+len(d.Lookups()) == 0 && !h.inStore(d.Value("home")) &&
@@ -113,7 +112,7 @@ func (h *Host) checkLocalPath(ctx context.Context, d *dovecot.Settings, p doveco
 			r.advise(pointDovecot+" "+importFirst, "Dovecot keeps mail in %s, which is outside the store.", p.Path)
 		}
 	case dovecot.Inbox:
-		f := changeSetting(d, p.Setting, p.Without(p.Kind), "Dovecot keeps the inbox in "+p.Path+", which is outside the store.")
+		f := changeSetting(d, p.Setting, p.Without(p.Kind), "Dovecot keeps the inbox in "+p.Path+", which is outside the store.").manual()
 		f.Advice = strings.TrimSpace(importFirst + " " + f.Advice)
 		r.add(f)
 	case dovecot.Alt, dovecot.Attachments, dovecot.Sieve:
@@ -138,5 +137,5 @@ func localIndex(d *dovecot.Settings, p dovecot.Path) Finding {
 	if !p.IsCache() {
 		return Finding{Problem: problem, Advice: "These files may hold flags or UIDs. Stop Dovecot, move them into each user's home, and change the path on all hosts."}
 	}
-	return changeSetting(d, p.Setting, p.Without(p.CacheKinds()...), problem)
+	return changeSetting(d, p.Setting, p.Without(p.CacheKinds()...), problem).manual()
 }

@@ -119,7 +119,11 @@ func (m *mount) checkBare(r *Result) error {
 		return fmt.Errorf("read the immutable flag: %w", err)
 	}
 	if flags&immutable == 0 {
-		r.fix(m.onBare(program.Line("chattr +i %s", m.point)), "Mail can be written to the bare directory %s while the store is unmounted.", m.point)
+		f := automatic("Mail can be written to the bare directory "+m.point+" while the store is unmounted.", change{apply: m.onBare(program.Line("chattr +i %s", m.point))})
+		if len(hidden) > 0 { // a server may still use that mail
+			f = f.manual()
+		}
+		r.add(f)
 	}
 	return nil
 }

@@ -87,7 +87,7 @@ func (h *Host) checkPostfix(ctx context.Context, r *Result) {
 	if base := p.VirtualBase(); base != "" && p["virtual_transport"] == "virtual" && !slices.Contains(agents, "virtual") {
 		r.add(Finding{
 			Problem: "Postfix delivers to " + base + ", which is outside the store.", Advice: importFirst,
-			Fix: program.Line("postconf -e %s", "virtual_mailbox_base = "+h.mounts[0].point) + reloadPostfix,
+			Fix: program.Line("postconf -e %s", "virtual_mailbox_base = "+h.mounts[0].point) + " && " + reloadPostfix,
 		})
 	}
 	for _, agent := range agents {
@@ -97,7 +97,7 @@ func (h *Host) checkPostfix(ctx context.Context, r *Result) {
 				continue
 			}
 			if ok, err := postfix.DefersOutages(ctx, p[name]); !r.failed(err) && !ok {
-				r.fix(filterFix(p, name)+reloadPostfix, "Postfix bounces mail while the mount is dead or absent, because %s does not defer it.", name)
+				r.add(automatic("Postfix bounces mail while the mount is dead or absent, because "+name+" does not defer it.", filterFix(p, name)...))
 			}
 		}
 	}
@@ -105,20 +105,25 @@ func (h *Host) checkPostfix(ctx context.Context, r *Result) {
 
 const (
 	importFirst   = "First move any mail that is there into the store (docs/import.md)."
-	reloadPostfix = " && systemctl try-reload-or-restart postfix"
+	reloadPostfix = "if postfix status; then postfix reload; fi" // on Debian 12, postfix.service may be inactive while Postfix runs
 	outageRule    = `/^5(\.[23]\.0 maildir delivery failed.*)/ 4$1`
 )
 
 // filterFix puts the rule before any existing tables.
-func filterFix(p postfix.Settings, name string) (command string) {
+func filterFix(p postfix.Settings, name string) (changes []change) {
+	postconf := func(file, option, argument string) change {
+		return change{file: filepath.Join(p["config_directory"], file), verify: "postconf -nx", apply: reloadPostfix, edit: func(path string) string {
+			return program.Line("postconf -c %s %s %s", filepath.Dir(path), option, argument)
+		}}
+	}
 	if strings.Contains(name, "/") {
-		return program.Line("postconf -PX %s", name)
+		return []change{postconf("master.cf", "-PX", name)}
 	}
 	table := "regexp:{ {" + outageRule + "} }"
 	var major, minor int
 	if _, err := fmt.Sscanf(p["mail_version"], "%d.%d", &major, &minor); err != nil || 100*major+minor < 307 { // no inline tables
 		file := filepath.Join(p["config_directory"], "pillarbox-outage")
-		command, table = program.PrintLines(outageRule)+program.Line(" >%s && ", file), "regexp:"+file
+		changes, table = []change{{file: file, edit: appendLines(outageRule)}}, "regexp:"+file
 	}
-	return command + program.Line("postconf -e %s", name+" = "+strings.ReplaceAll(strings.TrimSpace(table+" "+p[name]), "$", "$$"))
+	return append(changes, postconf("main.cf", "-e", name+" = "+strings.ReplaceAll(strings.TrimSpace(table+" "+p[name]), "$", "$$")))
 }

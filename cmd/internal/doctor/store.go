@@ -57,6 +57,12 @@ func requireRole(s *admin.Store, roles ...pki.Role) error {
 	return err
 }
 
+// isDefaultAdmin reports whether dir has an admin's credentials that commands find without --conf.
+func isDefaultAdmin(dir string) bool {
+	conf, err := member.ReadConf(dir)
+	return err == nil && dir == member.DefaultDir && strings.HasPrefix(conf.Name, "admin")
+}
+
 // credentials returns the directory with the most rights in a cluster, or "".
 func (h *Host) credentials() string {
 	dirs := []string{h.opt.Conf}

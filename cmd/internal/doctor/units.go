@@ -45,6 +45,8 @@ func (h *Host) checkServices(_ context.Context, r *Result) {
 			r.advise("Unmount it, or configure it in [mount] and enable pillarbox-mount.", "%s was mounted by hand, and will be absent after a reboot.", s.get("mountpoint"))
 		case !s.Unit.loaded():
 			r.advise("Install or unmask the unit, and run 'systemctl daemon-reload'.", "%s is %s.", name, s.Unit["LoadState"])
+		case s.Origin != inFstab && !s.Unit.enabled() && s.Unit.running():
+			r.add(automatic(name+" will not start after a reboot.", change{apply: program.Line("systemctl enable %s", name)}))
 		case s.Origin != inFstab && !s.Unit.enabled():
 			r.fix(program.Line("systemctl enable --now %s", name), "%s will not start after a reboot.", name)
 		case !s.Unit.started():
@@ -90,7 +92,7 @@ func checkWaits(ctx context.Context, server mailServer, mountUnit string, r *Res
 	}
 	if r.examined("%s", strings.TrimSuffix(u.name(), ".service")); !u.waitsFor(mountUnit) {
 		dir := "/etc/systemd/system/" + strings.Replace(u.name(), "@-", "@", 1) + ".d"
-		r.fix(program.Line("mkdir -p %s && ", dir)+program.PrintLines("", "[Unit]", "Requires="+mountUnit, "After="+mountUnit)+program.Line(" >>%s && systemctl daemon-reload", dir+"/pillarbox.conf"),
-			"%s can run without %s.", u.name(), mountUnit)
+		r.add(automatic(u.name()+" can run without "+mountUnit+".",
+			change{file: dir + "/pillarbox.conf", edit: appendLines("[Unit]", "Requires="+mountUnit, "After="+mountUnit), apply: "systemctl daemon-reload"}))
 	}
 }

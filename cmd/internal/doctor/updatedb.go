@@ -30,17 +30,17 @@ func (h *Host) checkUpdatedb(_ context.Context, r *Result) {
 		value, _, _ := strings.Cut(strings.TrimPrefix(values[name], `"`), `"`)
 		return strings.Fields(value)
 	}
-	command := program.PrintLines("", `PRUNEFS="fuse.pillarbox"`) + " >>" + file
+	edit := appendLines(`PRUNEFS="fuse.pillarbox"`)
 	if gnu {
-		command = program.PrintLines("", `PRUNEFS="$PRUNEFS fuse.pillarbox"`) + " >>" + file
+		edit = appendLines(`PRUNEFS="$PRUNEFS fuse.pillarbox"`)
 	} else if values["PRUNEFS"] != "" {
-		command = `sed -i 's/^\s*PRUNEFS\s*=\s*"/&fuse.pillarbox /' ` + file
+		edit = sedScript(`s/^\s*PRUNEFS\s*=\s*"/&fuse.pillarbox /`)
 	}
 	r.examined("%s", file)
 	for _, m := range h.mounts {
 		if !slices.ContainsFunc(list("PRUNEFS"), func(t string) bool { return strings.EqualFold(t, "fuse.pillarbox") }) &&
 			!slices.ContainsFunc(list("PRUNEPATHS"), func(dir string) bool { return !strings.HasSuffix(dir, "/") && mountpoint.Within(m.point, dir) }) {
-			r.fix(command, "updatedb lists every message in %s each day, which loads the store and empties its caches.", m.point)
+			r.add(automatic("updatedb lists every message in "+m.point+" each day, which loads the store and empties its caches.", change{file: file, edit: edit}))
 		}
 	}
 }
