@@ -52,10 +52,10 @@ func (p *patient) cureSingleNode() {
 		mistake{"pillarbox key rotate --key-file " + doctorKeys + "\n" + refused("/backup/keys", "lacks master key") + refused(doctorKeys, "same file system") + refused("-", "unusable"),
 			copyKeys, []string{"key-copies: No copy"}},
 		fixable("chmod 644 "+doctorKeys, "holds a secret", "key-copies unknown"),
-		mistake{"systemctl stop pillarbox-mount; chattr -i /mail", "systemctl start postfix@- dovecot exim4",
+		mistake{"systemctl stop pillarbox-mount; chattr -i /mail", ":" + awaitJobs,
 			[]string{"is stopped", "bare directory", "health unknown", "layout unknown", "owners unknown", "backups unknown", "mail-flow unknown"}},
 		mistake{container + "; mount --bind /mail/example.org /mnt; systemctl kill --signal KILL pillarbox-mount; systemctl restart pillarbox-mount",
-			"systemctl stop box; systemctl start postfix@- exim4" + restartDovecot, []string{"/mnt is dead", "dead mount on /inner"}},
+			"systemctl stop box" + awaitJobs + restartDovecot, []string{"/mnt is dead", "dead mount on /inner"}},
 		fixable("systemctl set-property pillarbox-mount MemoryMax=500M", "limited to 500 MiB"),
 		fixable(`sed -i '/^encrypt/a cache-dir = "/var/cache/pillarbox"' `+settingsFile, "(cache-dir in [mount]) does not exist"),
 		edited(settingsFile, `/^encrypt/a cache-memory = "9TiB"`, "memory: The services need"),
@@ -134,7 +134,7 @@ for osd in 'a --host a --addr s1:7111' 'b --host b --addr s1:7112'; do
 done
 systemctl enable --now pillarbox-osd@c; rm /etc/pillarbox/c.token
 pillarbox token create client client.s1 | pillarbox join --conf /var/lib/pillarbox/client
-systemctl start pillarbox-mount postfix@- dovecot exim4; install -d -o 5000 -g 5000 /mail/example.org/alice
+systemctl start pillarbox-mount; install -d -o 5000 -g 5000 /mail/example.org/alice
 unshare --uts sh -c 'hostname mx2; pillarbox mount --conf /var/lib/pillarbox/client /mnt'; pillarbox umount /mnt
 mkdir /backup/cluster; pillarbox backup --work-dir /root/work --to /backup/cluster --key-file ` + doctorKeys + ` /mail
 `

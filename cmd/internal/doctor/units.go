@@ -17,7 +17,7 @@ func readUnit(ctx context.Context, name string) (unit, error) {
 	if _, err := os.Stat("/run/systemd/system"); err != nil {
 		return nil, errors.New("systemd is not running")
 	}
-	out, err := program.Output(ctx, "systemctl", "show", "--property=Id,Type,LoadState,ActiveState,UnitFileState,Requires,BindsTo,After,MemoryMax,NRestarts", name)
+	out, err := program.Output(ctx, "systemctl", "show", "--property=Id,Type,LoadState,ActiveState,UnitFileState,Requires,BindsTo,After,MemoryMax,NRestarts,Job", name)
 	return program.Assignments(out), err
 }
 
@@ -65,6 +65,9 @@ func (h *Host) checkStartOrder(ctx context.Context, r *Result) {
 		if len(servers) == 0 && len(r.Unknown) == 0 {
 			r.unknown("no Postfix, Dovecot or Exim of this host uses %s; check other servers and containers by hand", m.point)
 		}
+		if len(servers) > 0 && m.Origin != inFstab && m.Unit.running() {
+			checkResumes(ctx, r)
+		}
 		for _, server := range servers {
 			if m.Origin == byHand {
 				r.unknown("%s was mounted by hand, so %s has no unit to wait for", m.point, server.Name)
@@ -72,6 +75,18 @@ func (h *Host) checkStartOrder(ctx context.Context, r *Result) {
 				checkWaits(ctx, server, m.Unit.name(), r)
 			}
 		}
+	}
+}
+
+// checkResumes requires the unit that starts the mail servers again with pillarbox-mount.
+func checkResumes(ctx context.Context, r *Result) {
+	const name, problem = "pillarbox-resume.service", "The mail servers would stay stopped after a stop and start of the mount."
+	switch u, err := readUnit(ctx, name); {
+	case r.failed(err), u.running(), u["Job"] != "", u["LoadState"] == "masked":
+	case !u.loaded():
+		r.advise("Install "+name+" from the package, and start it.", problem)
+	default:
+		r.add(automatic(problem, change{apply: "rm -f /run/pillarbox-resume && systemctl start " + name}))
 	}
 }
 
