@@ -3,14 +3,18 @@ package main
 import (
 	"cmp"
 	"fmt"
+	"os"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/urfave/cli/v2"
+	"golang.org/x/term"
 
 	"pillarbox/cmd/internal/node"
 	"pillarbox/cmd/internal/setup"
 	"pillarbox/internal/core/terminal"
+	"pillarbox/internal/core/wait"
 	"pillarbox/internal/mountpoint"
 	"pillarbox/mon"
 )
@@ -22,7 +26,7 @@ func planFlags() []cli.Flag {
 func setupCommand() *cli.Command {
 	return &cli.Command{
 		Name: "setup", Usage: "set up this machine, or add or replace a disk or a server",
-		Description: "Without --join, the first run creates a cluster, or converts this host's single-node store. A machine without --disk becomes a mail host. " +
+		Description: "Without --join, the first run creates a cluster, or converts the single-node store that --disk names. A machine without --disk becomes a mail host. " +
 			"The command writes /etc/pillarbox/pillarbox.toml, starts the units and waits until all data is in place. It formats nothing. Repeat it after a failure.",
 		Flags: append([]cli.Flag{
 			&cli.StringFlag{Name: "join", Usage: "join a cluster with a one-time `TOKEN`; - reads it from standard input"},
@@ -103,10 +107,29 @@ func parseSetup(c *cli.Context) (setup.Options, error) {
 	return opt, err
 }
 
+// warnBeforeSteps gives an admin at a terminal time to cancel. A prompt would stop scripts that run on one.
+func warnBeforeSteps(c *cli.Context, warnings []string) error {
+	const seconds = 15
+	for _, warning := range warnings {
+		if err := warn(c.App.ErrWriter, terminal.Escape(warning)); err != nil {
+			return err
+		}
+	}
+	if len(warnings) == 0 || c.Bool("dry-run") || !term.IsTerminal(int(os.Stderr.Fd())) {
+		return nil
+	}
+	progressLines(c)(fmt.Sprintf("Nothing has changed yet. Starting in %d seconds; press Ctrl-C to cancel.", seconds))
+	return wait.Sleep(c.Context, seconds*time.Second)
+}
+
 func runPlan(c *cli.Context, plan *setup.Plan) error {
 	defer plan.Close()
 	var text strings.Builder
-	var err error
+	early := len(plan.Warnings)
+	err := warnBeforeSteps(c, plan.Warnings)
+	if err != nil {
+		return err
+	}
 	if c.Bool("dry-run") {
 		text.WriteString("The checks passed, and nothing has changed. The steps would be:\n")
 		for i, step := range plan.Steps {
@@ -115,7 +138,7 @@ func runPlan(c *cli.Context, plan *setup.Plan) error {
 	} else if err = plan.Run(c.Context); plan.Health != "" {
 		writeHealth(&text, &mon.Status{Health: plan.Health, Checks: plan.Checks}, true)
 	}
-	for _, warning := range plan.Warnings {
+	for _, warning := range plan.Warnings[early:] {
 		err = cmp.Or(err, warn(c.App.ErrWriter, terminal.Escape(warning)))
 	}
 	if err != nil {

@@ -53,12 +53,22 @@ func (m *machine) findStore(ctx context.Context) error {
 		return fault.Usage.Errorf("the single-node store in %s cannot join another cluster; remove it from the settings, and move its mail with 'pillarbox migrate'", dir)
 	case len(m.opt.Disks) == 0:
 		return fault.Usage.Errorf("this host has a single-node store; to convert it into a cluster, which cannot be undone, give --disk %s", dir)
+	case !slices.Contains(m.opt.Disks, dir) && !joined(dir):
+		return fault.Usage.Errorf("this host has a single-node store in %s, which was not given; to convert it with its mail, which cannot be undone, add --disk %[1]s; "+
+			"to start without its mail, unmount it and remove its line from %s", dir, settingsFile)
 	case m.opt.VolumeDepth != 0:
 		return fault.Usage.Errorf("the store in %s keeps its volume depth; omit --volume-depth", dir)
 	case pid != 0 && (i > 0 || !active(ctx, mountService.unit())):
 		return fmt.Errorf("process %d uses the store in %s; unmount it, and remove it from /etc/fstab", pid, dir)
 	default:
 		return err
+	}
+}
+
+func (m *machine) warnOfConversion() {
+	m.warn("the conversion of the store in " + m.store.dir + " cannot be undone")
+	if device(m.store.dir) == device("/") {
+		m.warn(m.store.dir + " is on the root file system, and will keep receiving mail as an OSD")
 	}
 }
 

@@ -140,14 +140,20 @@ func (p *Plan) checkNewDisk(d disk, others []disk, forced bool) error {
 		return fmt.Errorf("--disk %s has %s free, and needs at least 1 GiB", d.dir, humanize.IBytes(free))
 	}
 	for _, other := range others {
-		if other != d && device(other.dir) == device(d.dir) && !forced {
+		if other == d {
+			continue
+		}
+		if device(other.dir) == device(d.dir) && !forced {
 			return fault.Usage.Errorf("%s and %s are on the same file system, so they would fail together; mount the disk or, for a trial, add --force", d.dir, other.dir)
+		}
+		if shared, _ := mountpoint.SharedDisk(d.dir, other.dir); shared != "" { // the other disk may be dead
+			p.warn(min(d.dir, other.dir) + " and " + max(d.dir, other.dir) + " are both on " + shared + ", so they would fail together")
 		}
 	}
 	points, err := mountpoint.Configured()
 	switch {
 	case device(d.dir) == device("/"):
-		p.warn(d.dir + " is on the root file system")
+		p.warn(d.dir + " is on the root file system; if it has a disk of its own, mount that first")
 	case fs.Type == unix.TMPFS_MAGIC && !forced:
 		return fault.Usage.Errorf("%s is in memory (tmpfs), so a reboot would lose its mail; for a trial, add --force", d.dir)
 	case !slices.ContainsFunc(points, func(point string) bool { return point != "/" && mountpoint.Within(d.dir, point) }):

@@ -24,6 +24,9 @@ func (m *machine) chooseMount(ctx context.Context) error {
 	if m.opt.Mount == "" && (!m.server || running && (m.store.dir != "" || m.opt.KeyFile != "") || !running && enabled(ctx, mountService.unit())) {
 		m.opt.Mount = current
 	}
+	if running && m.founding && m.store.dir == "" {
+		return fault.Mountpoint.Errorf("another store is mounted on %s; run 'systemctl stop pillarbox-mount' first", current)
+	}
 	s.Set("mount", "data")
 	s.Set("mount", "conf", m.host.confDir(mountService))
 	if file := m.opt.KeyFile; file != "" {

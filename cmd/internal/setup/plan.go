@@ -12,6 +12,7 @@ import (
 	"fmt"
 	"os"
 	"regexp"
+	"slices"
 
 	"pillarbox/cmd/internal/settings"
 	"pillarbox/internal/core/moncmd"
@@ -31,7 +32,7 @@ type Env struct {
 // Plan is a checked list of steps.
 type Plan struct {
 	Steps    []string `json:"steps"`
-	Warnings []string `json:"warnings,omitempty"`
+	Warnings []string `json:"warnings,omitempty"` // Run may append more
 
 	// Run sets these.
 	Health string            `json:"health,omitempty"`
@@ -72,7 +73,11 @@ func (p *Plan) add(step string, run action) {
 	p.Steps, p.actions = append(p.Steps, step), append(p.actions, run)
 }
 
-func (p *Plan) warn(text string) { p.Warnings = append(p.Warnings, text) }
+func (p *Plan) warn(text string) {
+	if !slices.Contains(p.Warnings, text) {
+		p.Warnings = append(p.Warnings, text)
+	}
+}
 
 // Run executes the steps.
 func (p *Plan) Run(ctx context.Context) error {

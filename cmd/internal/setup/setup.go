@@ -59,6 +59,7 @@ func Prepare(ctx context.Context, env Env, opt Options) (*Plan, error) {
 			}
 		}
 		if m.store.dir != "" && !joined(m.store.dir) {
+			m.warnOfConversion()
 			m.moveStoreSettings()
 		}
 		m.addSteps(ctx)

@@ -1,0 +1,61 @@
+package deploy
+
+import (
+	"regexp"
+	"strings"
+	"testing"
+
+	"pillarbox/test/harness"
+)
+
+// bootServer returns a host with the package, an address and an empty disk.
+func bootServer(t *testing.T) *host {
+	h := bootHost(t, "s1")
+	h.upload(buildPackage(t), "/root/1.0.deb")
+	h.addAddress()
+	h.addDisk()
+	h.run(hostsFile() + "; dpkg -i /root/1.0.deb")
+	return h
+}
+
+// waitingLines are printed only if a step takes long.
+var waitingLines = regexp.MustCompile(`(?m)^  .*\n`)
+
+// transcript runs the next example of a section, which is a prompt and the start of its output.
+func (g *guide) transcript(heading string) error {
+	g.host.t.Helper()
+	command, want, _ := strings.Cut(strings.TrimPrefix(g.output(heading), "# "), "\n")
+	got, err := g.host.try("timeout 600 " + command)
+	if !strings.HasPrefix(waitingLines.ReplaceAllString(got, ""), want) {
+		g.host.t.Errorf("%s prints\n%s\nbut %s shows\n%s", command, got, g.page, want)
+	}
+	return err
+}
+
+func TestSetupAfterMistakes(t *testing.T) {
+	harness.Long(t)
+	h := bootServer(t)
+	g := h.openGuide("cluster.md")
+	const setup, trial = "pillarbox setup --disk /srv/disk0 --mount /mail", "find /var/lib/pillarbox/store -printf '%p %u %s %T@\n'"
+	h.run("mkdir /mail; pillarbox mount --data /var/lib/pillarbox/store --s3 off /mail; mkdir -p /mail/example.org/alice; pillarbox umount /mail")
+	before := h.run(trial)
+	h.refuses(setup+" --force", "was not given")
+	if g.transcript("After a trial") == nil {
+		t.Fatal("setup has accepted the trial store")
+	}
+	g.run("After a trial")
+
+	h.run("umount /srv/disk0")
+	h.refuses(`: >/root/screen; { timeout 60 sh -c 'until grep -q Ctrl-C /root/screen; do sleep 0.1; done'; printf '\3'; } | script -qefc '`+setup+"' /root/screen", "root file system")
+	must(t, g.transcript("Warnings"))
+	h.expectCluster(1, 1)
+	h.expect(trial, before)
+
+	h.startMailServers()
+	g.run("Start over")
+	h.run("rm -r /srv/disk0")
+	h.expect("systemctl start dovecot 2>/dev/null || echo refused; findmnt /mail || ls /var/lib/pillarbox", "refused")
+	h.addDisk()
+	h.change(setup)
+	h.expect("systemctl show --value -p ActiveState postfix@-", "inactive")
+}
