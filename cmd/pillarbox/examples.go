@@ -11,6 +11,7 @@ var examples = map[string][]string{
 		"pillarbox setup --disk /srv/disk0 --mount /mail",
 		"pillarbox setup --join TOKEN --disk /srv/disk0 --mount /mail",
 		"pillarbox setup --join TOKEN --witness",
+		"pillarbox setup --backup /backup/mail",
 		"pillarbox setup --disk /srv/disk1 --replace osd.3",
 	},
 	"pillarbox retire": {"pillarbox retire s3", "pillarbox retire --dry-run osd.3"},

@@ -35,6 +35,7 @@ func setupCommand() *cli.Command {
 			&cli.BoolFlag{Name: "witness", Usage: "join as the witness of two servers"},
 			&cli.StringFlag{Name: "replace", Usage: "take the place of `NAME`: an OSD of this host such as osd.3, or a dead host"},
 			&cli.StringFlag{Name: "key-file", Usage: "encrypt new accounts with the master keys in `FILE`, which every mount needs"},
+			&cli.StringFlag{Name: "backup", Usage: "back up now and every night to `LOCATION`, an existing directory or a pool file; give it on one server"},
 			&cli.StringFlag{Name: "addr", Usage: "name or IP `ADDRESS` at which other machines reach this one (default: detected)"},
 			&cli.IntFlag{Name: "volume-depth", Value: node.DefaultVolumeDepth, Usage: "for a new cluster: accounts are the directories `N` levels below the mount point"},
 			&cli.BoolFlag{Name: "force", Usage: "for a trial, accept disks that share a file system or are in memory"},
@@ -75,12 +76,12 @@ func setupEnv(c *cli.Context) setup.Env {
 func parseSetup(c *cli.Context) (setup.Options, error) {
 	opt := setup.Options{
 		Disks: c.StringSlice("disk"), Mount: c.String("mount"), Witness: c.Bool("witness"), Replace: c.String("replace"),
-		KeyFile: c.String("key-file"), Addr: c.String("addr"), Force: c.Bool("force"),
+		KeyFile: c.String("key-file"), Backup: c.String("backup"), Addr: c.String("addr"), Force: c.Bool("force"),
 	}
 	if _, err := operands(c); err != nil {
 		return opt, err
 	}
-	for _, name := range []string{"join", "mount", "replace", "key-file", "addr"} {
+	for _, name := range []string{"join", "mount", "replace", "key-file", "backup", "addr"} {
 		if c.IsSet(name) && c.String(name) == "" {
 			return opt, usageError("--%s is empty", name)
 		}
@@ -100,7 +101,7 @@ func parseSetup(c *cli.Context) (setup.Options, error) {
 		}
 		opt.Token = &token
 	}
-	err := cmp.Or(mountpoint.ResolveIfSet(&opt.Mount), mountpoint.ResolveIfSet(&opt.KeyFile))
+	err := cmp.Or(mountpoint.ResolveIfSet(&opt.Mount), mountpoint.ResolveIfSet(&opt.KeyFile), mountpoint.ResolveIfSet(&opt.Backup))
 	for i := range opt.Disks {
 		err = cmp.Or(err, mountpoint.ResolveIfSet(&opt.Disks[i]))
 	}

@@ -59,3 +59,35 @@ func TestSetupAfterMistakes(t *testing.T) {
 	h.change(setup)
 	h.expect("systemctl show --value -p ActiveState postfix@-", "inactive")
 }
+
+func TestSetupBackups(t *testing.T) {
+	harness.Long(t)
+	h, mail := bootServer(t), &ledger{}
+	const setup = "pillarbox setup --disk /srv/disk0 --mount /mail"
+	h.run("mkdir -p /backup/mail /srv/a /srv/b; mount -t tmpfs backup /backup/mail")
+	for args, message := range map[string]string{
+		"''": "--backup is empty", "/backup/typo": "existing backup directory", "/etc": "neither empty", "/mail/b": "inside the store",
+		"/srv/a": "belongs to an OSD", "/srv/b": "would fail together", "/backup/mail": "pillarbox key create",
+	} {
+		h.refuses("pillarbox setup --disk /srv/a --mount /mail --backup "+args, message)
+	}
+	h.run("pillarbox key create" + withKeys + guideProvider)
+	h.change(setup + withKeys + " --backup /etc/pillarbox/cloud.json")
+	h.expect("pillarbox backup ls --from /etc/pillarbox/cloud.json"+withKeys+" | grep -c s1", "1")
+	h.expect("systemctl is-enabled pillarbox-backup.timer; systemctl is-active pillarbox-backup.timer; pillarbox backup max-age /mail", "enabled\nactive\nmaximum age  36h0m0s")
+
+	h.startMailServers()
+	h.setTable("[backup]")
+	h.run("systemctl disable --now pillarbox-backup.timer; pillarbox backup max-age 3d /mail")
+	mail.deliverDuring(h, func() { must(t, h.openGuide("cluster.md").transcript("Nightly backups")) })
+	h.expect("pillarbox backup max-age /mail; grep ^retention "+settingsFile, "maximum age  3d\nretention = \"30d\"")
+
+	h.run("mount -o remount,ro /backup/mail")
+	if out, err := h.try("pillarbox setup --backup /backup/mail"); err == nil || !strings.Contains(out, "read-only file system") {
+		t.Errorf("setup with a failing backup returned %v:\n%s", err, out)
+	}
+	h.change("mount -o remount,rw /backup/mail; pillarbox setup --backup /backup/mail")
+	h.run("pillarbox restore --from /backup/mail" + withKeys + ` --account example.org/u0 --to /srv/u0
+		diff -r /srv/u0/Maildir/cur /mail/example.org/u0/Maildir/cur
+		pillarbox umount /provider; ` + copyKeys + "; pillarbox doctor --skip clock,fsync,bind-mounts") // the services keep a copy of the provider's mount
+}

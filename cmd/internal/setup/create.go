@@ -51,6 +51,8 @@ func (m *machine) findStore(ctx context.Context) error {
 	switch pid, err := datadir.Holder(dir); {
 	case m.opt.Token != nil || m.host.credentials() != "" && !joined(dir):
 		return fault.Usage.Errorf("the single-node store in %s cannot join another cluster; remove it from the settings, and move its mail with 'pillarbox migrate'", dir)
+	case len(m.opt.Disks) == 0 && m.opt.Backup != "":
+		return fault.Usage.Errorf("--backup is for a cluster; for the single-node store in %s, fill in [backup] in %s, and run 'pillarbox doctor --fix'", dir, settingsFile)
 	case len(m.opt.Disks) == 0:
 		return fault.Usage.Errorf("this host has a single-node store; to convert it into a cluster, which cannot be undone, give --disk %s", dir)
 	case !slices.Contains(m.opt.Disks, dir) && !joined(dir):

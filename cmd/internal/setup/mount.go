@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"log/slog"
 	"os"
-	"strings"
 
 	"pillarbox/cmd/internal/admin"
 	"pillarbox/internal/mountpoint"
@@ -51,10 +50,8 @@ func (m *machine) chooseMount(ctx context.Context) error {
 	if running {
 		return nil
 	}
-	for _, p := range m.cm.Pools {
-		if m.joining && p.Outside != nil && !strings.Contains(","+s.Get("mount", "pool"), ","+p.Name+"=") {
-			return fault.Usage.Errorf(`the mount needs the external pool %s; copy its pool file, and add pool = ["%[1]s=FILE"] to [mount] in %s`, p.Name, settingsFile)
-		}
+	if err := m.checkPoolFiles("mount"); err != nil && m.joining {
+		return err
 	}
 	s.Set("mount", "mountpoint", point)
 	s.Set("dashboard", "mountpoint", point)

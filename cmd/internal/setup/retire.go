@@ -66,7 +66,7 @@ func (r *removal) checkTarget(ctx context.Context, target string, cm *objstore.M
 		return fault.Usage.Errorf("%s; run this command there", running)
 	}
 	if r.isSelf() {
-		for _, unit := range []string{shipService.unit(), s3Service.unit(), "pillarbox-replicate", "pillarbox-backup.timer"} {
+		for _, unit := range []string{shipService.unit(), s3Service.unit(), "pillarbox-replicate", backupTimer} {
 			if enabled(ctx, unit) {
 				return fmt.Errorf("this host runs %s; set it up on another host, and run 'systemctl disable --now %[1]s'", unit)
 			}

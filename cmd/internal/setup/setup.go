@@ -24,6 +24,7 @@ type Options struct {
 	Witness     bool
 	Mount       string
 	KeyFile     string
+	Backup      string // a directory or a pool file for nightly backups
 	Addr        string
 	VolumeDepth int    // 0 if not given
 	Replace     string // a host or an OSD
@@ -53,7 +54,7 @@ type machine struct {
 func Prepare(ctx context.Context, env Env, opt Options) (*Plan, error) {
 	return newPlan(env, func(p *Plan) error {
 		m := &machine{Plan: p, opt: opt, cm: &objstore.Map{}, old: &removal{Plan: p}}
-		for _, stage := range []action{m.findStore, m.findCluster, m.chooseDisks, m.chooseRemoval, m.checkDisks, m.chooseAddresses, m.checkPorts, m.chooseMount} {
+		for _, stage := range []action{m.findStore, m.findCluster, m.chooseDisks, m.chooseRemoval, m.checkDisks, m.chooseAddresses, m.checkPorts, m.chooseMount, m.chooseBackup} {
 			if err := stage(ctx); err != nil {
 				return err
 			}
@@ -215,8 +216,8 @@ func (m *machine) chooseAddresses(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	onlyDisks := m.opt.Token == nil && len(m.opt.Disks) > 0
-	m.monitor = m.founding || joined(h.monDir()) || !onlyDisks && len(m.cm.Mons)-len(m.old.monitors) < maxMonitors
+	addition := m.opt.Token == nil && (len(m.opt.Disks) > 0 || m.opt.Backup != "")
+	m.monitor = m.founding || joined(h.monDir()) || !addition && len(m.cm.Mons)-len(m.old.monitors) < maxMonitors
 	if m.monitor && !joined(h.monDir()) {
 		if exists(h.monDir()) {
 			if m.founding && device(h.monDir()) != device(filepath.Dir(h.monDir())) {

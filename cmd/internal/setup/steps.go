@@ -62,8 +62,10 @@ func (m *machine) addSteps(ctx context.Context) {
 		m.addRecovery()
 		m.addMonitor()
 	}
+	m.addBackup()
 	m.addHealth()
-	if m.founding || m.opt.Token != nil || len(m.newDisks()) == 0 && m.opt.Replace == "" {
+	onlyBackup := m.opt.Backup != "" && len(m.opt.Disks) == 0
+	if m.founding || m.opt.Token != nil || len(m.newDisks()) == 0 && m.opt.Replace == "" && !onlyBackup {
 		m.add("create a token for the next machine", func(ctx context.Context) error {
 			token, err := call(ctx, m.cluster, monop.TokenCreate, moncmd.NewToken{Role: pki.Host})
 			m.Token, m.KeyFile = &token, h.settings.Get("mount", "key-file")

@@ -48,10 +48,15 @@ func inService(ctx context.Context, unit string) bool { return active(ctx, unit)
 
 func disable(ctx context.Context, unit string) error { return systemctl(ctx, "disable", "--now", unit) }
 
-// start enables a unit and waits until it is ready. The units have no time limit, so it shows their log meanwhile.
+// start enables a unit and waits until it is ready.
 func (p *Plan) start(ctx context.Context, unit string) error {
+	return p.await(ctx, unit, "enable", "--now")
+}
+
+// await runs a systemctl command that starts a unit. The units have no time limit, so it shows their log meanwhile.
+func (p *Plan) await(ctx context.Context, unit string, args ...string) error {
 	done := make(chan error, 1)
-	go func() { done <- systemctl(ctx, "enable", "--now", unit) }()
+	go func() { done <- systemctl(ctx, append(args, unit)...) }()
 	for {
 		select {
 		case err := <-done:

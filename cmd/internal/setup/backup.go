@@ -1,0 +1,128 @@
+package setup
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"os"
+	"strings"
+	"time"
+
+	"pillarbox/internal/core/moncmd"
+	"pillarbox/internal/datadir"
+	"pillarbox/internal/monop"
+	"pillarbox/internal/mountpoint"
+	"pillarbox/internal/offsite/shipping"
+	"pillarbox/objstore/fault"
+	"pillarbox/objstore/seal"
+)
+
+const (
+	backupTimer     = "pillarbox-backup.timer"
+	backupRetention = "30d"
+	backupMaxAge    = 36 * time.Hour // one missed night
+	usualKeyFile    = adminDir + "/mail.keys"
+)
+
+// chooseBackup checks the location, the key file and the external pools, and fills in [backup].
+func (m *machine) chooseBackup(ctx context.Context) error {
+	s, to := m.host.settings, m.opt.Backup
+	if to == "" {
+		return nil
+	}
+	if !m.server {
+		return fault.Usage.Errorf("--backup needs an admin's credentials; give it on a server or the witness")
+	}
+	if err := m.checkBackupLocation(ctx, to); err != nil {
+		return fmt.Errorf("--backup: %w", err)
+	}
+	keys := cmp.Or(s.Get("backup", "key-file"), s.Get("mount", "key-file"), usualKeyFile)
+	if _, err := seal.ReadKeys(keys); err != nil {
+		return fmt.Errorf("backups need a key file: %w; copy the cluster's there or, if it has none, run 'pillarbox key create --key-file %s'", err, keys)
+	}
+	if s.Get("backup", "pool") == "" {
+		s.Set("backup", "pool", s.List("mount", "pool")...)
+	}
+	if err := m.checkPoolFiles("backup"); err != nil {
+		return err
+	}
+	if old := s.Get("backup", "to"); old == "" {
+		s.Set("backup", "retention", cmp.Or(s.Get("backup", "retention"), backupRetention))
+	} else if resolved, _ := mountpoint.Resolve(old); resolved != to {
+		m.warn("the backups in " + old + " will no longer be updated or pruned")
+	}
+	s.Set("backup", "data")
+	s.Set("backup", "work-dir", cmp.Or(s.Get("backup", "work-dir"), stateDir+"/backup"))
+	s.Set("backup", "conf", m.host.confDir(backupService))
+	s.Set("backup", "key-file", keys)
+	s.Set("backup", "to", to)
+	return nil
+}
+
+// checkPoolFiles requires that a table names a file for each external pool.
+func (m *machine) checkPoolFiles(table string) error {
+	for _, p := range m.cm.Pools {
+		if p.Outside != nil && !strings.Contains(","+m.host.settings.Get(table, "pool"), ","+p.Name+"=") {
+			return fault.Usage.Errorf(`the %s needs the external pool %s; copy its pool file, and add pool = ["%[2]s=FILE"] to [%[1]s] in %[3]s`, table, p.Name, settingsFile)
+		}
+	}
+	return nil
+}
+
+func (m *machine) checkBackupLocation(ctx context.Context, to string) error {
+	if _, err := mountpoint.Of(to); err == nil || m.opt.Mount != "" && mountpoint.Within(to, m.opt.Mount) {
+		return fault.Usage.Errorf("%s is inside the store; choose another disk, or object storage", to)
+	}
+	if err := datadir.CheckMounted(to); err != nil {
+		return err
+	}
+	if _, _, err := shipping.OpenLocation(ctx, to); err != nil {
+		return err
+	}
+	if info, err := os.Stat(to); err != nil || !info.IsDir() {
+		return err
+	}
+	for _, d := range m.host.disks() {
+		for _, dir := range []string{d.dir, m.host.settings.Get(d.table(), "db-dir")} {
+			if !exists(dir) {
+				continue
+			}
+			switch shared, err := mountpoint.SharedDisk(to, dir); {
+			case err != nil:
+				return err
+			case mountpoint.Within(to, dir):
+				return fault.Usage.Errorf("%s belongs to an OSD; choose another disk, or object storage", dir)
+			case shared != "" && !m.opt.Force:
+				return fault.Usage.Errorf("%s and %s are both on %s, so they would fail together; choose another disk or, for a trial, add --force", to, dir, shared)
+			}
+		}
+	}
+	if device(to) == device("/") {
+		m.warn(to + " is on the root file system, which the backups can fill")
+	}
+	return nil
+}
+
+// addBackup runs the timer's own job once, so that a mistake shows now and not at night.
+func (m *machine) addBackup() {
+	if m.opt.Backup == "" {
+		return
+	}
+	m.add("write a backup to "+m.opt.Backup, func(ctx context.Context) error {
+		if err := m.enroll(ctx, backupService); err != nil {
+			return err
+		}
+		return m.await(ctx, backupService.unit(), "start")
+	})
+	m.add("turn on nightly backups, and the warning when they stop", func(ctx context.Context) error {
+		st, err := call(ctx, m.cluster, monop.BackupStatus, moncmd.None{})
+		if err == nil && st.MaxAgeSeconds == 0 {
+			_, err = call(ctx, m.cluster, monop.BackupMaxAge, moncmd.MaxAge{Age: backupMaxAge})
+		}
+		if err != nil {
+			return err
+		}
+		m.warn("a restore needs " + m.host.settings.Get("backup", "key-file") + "; keep a copy off site, and check it with 'pillarbox key check-copy'")
+		return m.start(ctx, backupTimer)
+	})
+}
