@@ -91,3 +91,39 @@ func TestSetupBackups(t *testing.T) {
 		diff -r /srv/u0/Maildir/cur /mail/example.org/u0/Maildir/cur
 		pillarbox umount /provider; ` + copyKeys + "; pillarbox doctor --skip clock,fsync,bind-mounts") // the services keep a copy of the provider's mount
 }
+
+// TestSetupReplacesOneOfTwoDisks loses each of the original disks while mail arrives.
+func TestSetupReplacesOneOfTwoDisks(t *testing.T) {
+	harness.Long(t)
+	h, mail := bootServer(t), &ledger{}
+	h.run(secondDisk + "mkdir /backup /srv/spare; echo disk /srv/disk1 tmpfs size=16g >/etc/fstab; pillarbox key create" + withKeys)
+	out := h.run("pillarbox setup --force --disk /srv/disk0 --disk /srv/disk1 --mount /mail --backup /backup" + withKeys)
+	if before, _, _ := strings.Cut(out, "[1/"); !strings.Contains(before, "two disks") {
+		t.Errorf("setup does not warn first:\n%s", out)
+	}
+	h.startMailServers()
+	lose := func(disk string) {
+		h.run("d=" + disk + "; systemctl start pillarbox-backup; systemctl kill -s KILL pillarbox-osd@$d; systemctl stop pillarbox-osd@$d; umount /srv/$d")
+		h.awaitOSDDown("s1")
+	}
+	mail.deliverDuring(h, func() {})
+	mail.deliverDuring(h, func() {
+		lose("disk1")
+		h.run("mount /srv/disk1")
+		must(t, h.openGuide("cluster.md").transcript("One of two disks has died"))
+	})
+	mail.deliverDuring(h, func() {
+		const replace = "pillarbox setup --disk /srv/spare --replace osd.0"
+		lose("disk0")
+		h.refuses(replace, "add --force")
+		h.refuses("pillarbox setup --disk /srv/spare --replace osd.1 --force", "lost quorum")
+		h.run("systemctl stop pillarbox-osd@disk1; until pillarbox health detail | grep 'osd.1 on host'; do sleep 0.5; done")
+		h.refuses(replace+" --force", "start it first")
+		h.run("systemctl start pillarbox-osd@disk1; while pillarbox health detail | grep 'osd.1.* is down'; do sleep 0.5; done")
+		h.interrupt(replace, "continue from the copy", "start an OSD")
+		h.run(":" + awaitJobs + "; timeout 600 " + replace + " --force")
+	})
+	h.run("systemctl restart pillarbox-mount; systemctl start pillarbox-backup" + awaitJobs)
+	mail.check(h)
+	h.expect("pillarbox health 2>/dev/null | grep -oE '[A-Z]+_[A-Z_]+'", "HEALTH_WARN\nPOOL_NO_REDUNDANCY")
+}

@@ -28,7 +28,7 @@ type Options struct {
 	Addr        string
 	VolumeDepth int    // 0 if not given
 	Replace     string // a host or an OSD
-	Force       bool   // accept disks that are unfit for production
+	Force       bool   // accept disks that are unfit for production, and give up the dead one of two disks
 }
 
 // machine plans the set-up of this host.
@@ -48,13 +48,14 @@ type machine struct {
 	addr    string
 	ports   []string // of new daemons
 	old     *removal
+	pair    *brokenPair // nil unless the replacement must restore the quorum
 }
 
 // Prepare checks the host and the cluster, and changes neither.
 func Prepare(ctx context.Context, env Env, opt Options) (*Plan, error) {
 	return newPlan(env, func(p *Plan) error {
 		m := &machine{Plan: p, opt: opt, cm: &objstore.Map{}, old: &removal{Plan: p}}
-		for _, stage := range []action{m.findStore, m.findCluster, m.chooseDisks, m.chooseRemoval, m.checkDisks, m.chooseAddresses, m.checkPorts, m.chooseMount, m.chooseBackup} {
+		for _, stage := range []action{m.findStore, m.findCluster, m.chooseDisks, m.chooseRemoval, m.checkDisks, m.findBrokenPair, m.chooseAddresses, m.checkPorts, m.chooseMount, m.chooseBackup} {
 			if err := stage(ctx); err != nil {
 				return err
 			}
@@ -63,6 +64,7 @@ func Prepare(ctx context.Context, env Env, opt Options) (*Plan, error) {
 			m.warnOfConversion()
 			m.moveStoreSettings()
 		}
+		m.warnOfPair()
 		m.addSteps(ctx)
 		return p.checkSettings()
 	})

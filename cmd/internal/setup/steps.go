@@ -19,6 +19,9 @@ func (m *machine) addSteps(ctx context.Context) {
 	if m.joining {
 		m.addJoin()
 	}
+	if m.pair != nil {
+		m.addPairRepair()
+	}
 	if !m.old.empty() {
 		m.add("check that all mail is available", m.old.checkQuorum)
 	}
