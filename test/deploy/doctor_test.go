@@ -108,7 +108,7 @@ func (p *patient) cureDovecot(index, inbox, username string) {
 		fixable(add("mail_fsync = never"), "mail_fsync is never"),
 		fixable(add(`protocol lmtp {\nmail_fsync = never\nauth_username_format = `+username+`\n}`), "in protocol lmtp is never", "removes the domain"),
 		fixable(add(index), "Several hosts"),
-		fixable(add(inbox), "keeps the inbox"),
+		mistake{add(inbox), "sed -i /^mail_inbox_path/d " + dovecotFile, []string{"keeps the inbox"}},
 	)
 }
 

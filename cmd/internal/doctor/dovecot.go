@@ -113,6 +113,9 @@ func (h *Host) checkLocalPath(ctx context.Context, d *dovecot.Settings, p doveco
 		}
 	case dovecot.Inbox:
 		f := changeSetting(d, p.Setting, p.Without(p.Kind), "Dovecot keeps the inbox in "+p.Path+", which is outside the store.").manual()
+		if p.Name == "mail_inbox_path" { // an empty value is not the default, and would hide the inbox
+			f.Fix, f.Advice = "", "Then remove mail_inbox_path from Dovecot's settings, and reload it."
+		}
 		f.Advice = strings.TrimSpace(importFirst + " " + f.Advice)
 		r.add(f)
 	case dovecot.Alt, dovecot.Attachments, dovecot.Sieve:
