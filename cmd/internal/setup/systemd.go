@@ -72,8 +72,9 @@ func (p *Plan) await(ctx context.Context, unit string, args ...string) error {
 
 func lastLogLine(ctx context.Context, unit string) string {
 	_, _ = command(ctx, "journalctl", "--sync") // the log is only a hint
-	line, _ := command(ctx, "journalctl", "--quiet", "--lines=1", "--output=cat", "--since=-1min", "--identifier=pillarbox", "--unit", unit)
-	return line
+	// Together with --since, --lines=1 would select the first line.
+	log, _ := command(ctx, "journalctl", "--quiet", "--output=cat", "--since=-1min", "--identifier=pillarbox", "--unit", unit)
+	return log[strings.LastIndex(log, "\n")+1:]
 }
 
 // startDaemon starts a monitor or an OSD, with a token if its directory has not joined.
