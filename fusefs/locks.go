@@ -10,6 +10,7 @@ import (
 	"github.com/hanwen/go-fuse/v2/fuse"
 	"golang.org/x/sys/unix"
 
+	"pillarbox/internal/core/maildir"
 	"pillarbox/objstore/locks"
 )
 
@@ -209,11 +210,15 @@ func (r *raw) setLk(ctx context.Context, cancel <-chan struct{}, op locks.Op, in
 	case errors.Is(err, context.Canceled):
 		return fuse.EINTR
 	case err != nil:
-		return r.status("setlk", in.NodeId, err)
+		return r.changeStatus("setlk", &in.InHeader, err)
 	case !a.Granted:
 		return fuse.EAGAIN
 	}
 	if req.Op != locks.Unlock {
+		// Under this new lock, Dovecot would enter the UIDs that it has chosen under the lost one.
+		if r.dotlocks.HasLost(in.Pid, h.Ino().Volume(), maildir.UIDListLock) {
+			r.kick(&in.InHeader)
+		}
 		r.fences.track(h, in.Pid)
 		r.catchUp(h, in.Pid)
 	}

@@ -49,6 +49,11 @@ func (t *Table) GuardFile(ctx context.Context, thread uint32, ino objstore.Ino) 
 	})
 }
 
+// HasLost reports whether a thread has lost a lock of this name in a volume, and has not acquired it again.
+func (t *Table) HasLost(thread uint32, v objstore.VolumeID, name string) bool {
+	return slices.ContainsFunc(t.in(v), func(l *lock) bool { return l.thread == thread && l.at.Name == name && l.lost.Load() })
+}
+
 // guard sends no request while all locks in the volume are held.
 func (t *Table) guard(ctx context.Context, thread uint32, v objstore.VolumeID, affects func(Name) (bool, error)) (context.Context, error) {
 	locks := t.in(v)

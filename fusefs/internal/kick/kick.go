@@ -1,8 +1,8 @@
-// Package kick stops a Dovecot process from changing an account once the mount has refused one of its changes.
+// Package kick stops a Dovecot process from changing an account in which it has lost a lock or a change.
 //
 // Dovecot recovers from a crash, but not from such an error. It closes the index log, continues with an
-// incomplete copy in memory, and later replaces the index and the UID list by what it remembers. After a
-// refused write to the UID list, it still enters the UIDs into the index.
+// incomplete copy in memory, and later replaces the index and the UID list by what it remembers. After
+// losing the lock of the UID list, it still enters its UIDs into the index.
 package kick
 
 import (
