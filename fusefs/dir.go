@@ -179,9 +179,9 @@ func (r *raw) Rename(_ <-chan struct{}, in *fuse.RenameIn, oldName, newName stri
 	ctx, err := r.guardName(in.Pid, objstore.Ino(in.Newdir), newName)
 	if err != nil {
 		r.dotlocks.RenameRefused(in.Pid, dotlock.Name{Dir: objstore.Ino(in.NodeId), Name: oldName})
-		return r.changeStatus("rename", &in.InHeader, err)
+		return r.fenceStatus("rename", &in.InHeader, err)
 	}
-	return r.changeStatus("rename", &in.InHeader, r.dotlocks.Rename(ctx, in.Pid, objstore.Rename{
+	return r.fenceStatus("rename", &in.InHeader, r.dotlocks.Rename(ctx, in.Pid, objstore.Rename{
 		OldParent: objstore.Ino(in.NodeId), OldName: oldName,
 		NewParent: objstore.Ino(in.Newdir), NewName: newName,
 		NoReplace: in.Flags&unix.RENAME_NOREPLACE != 0,

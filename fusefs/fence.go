@@ -141,8 +141,8 @@ func (r *raw) guardData(thread uint32, ino objstore.Ino) (context.Context, error
 	return r.dotlocks.GuardFile(r.ctx, thread, ino)
 }
 
-// changeStatus is status for a change. It kicks a caller that has lost a lock or an earlier change.
-func (r *raw) changeStatus(op string, in *fuse.InHeader, err error) fuse.Status {
+// fenceStatus is status, and kicks a caller that has lost a lock or a change.
+func (r *raw) fenceStatus(op string, in *fuse.InHeader, err error) fuse.Status {
 	if errors.Is(err, objstore.Fenced) || errors.Is(err, cachefs.ErrLost) {
 		r.kick(in)
 	}
@@ -164,7 +164,7 @@ func (r *raw) guardStat(in *fuse.GetAttrIn) fuse.Status {
 	}
 	if in.Flags()&fuse.FUSE_GETATTR_FH != 0 { // a read or a seek has reached the end
 		if h := r.handles.find(in.Fh()); h != nil && h.unusable() {
-			return r.status("read", in.NodeId, objstore.Fenced)
+			return r.fenceStatus("read", &in.InHeader, objstore.Fenced)
 		}
 		return fuse.OK
 	}
@@ -172,5 +172,5 @@ func (r *raw) guardStat(in *fuse.GetAttrIn) fuse.Status {
 	if err == nil || restart.SyscallOf(in.Pid).Kind != restart.Other { // such as the permission check of an open
 		return fuse.OK
 	}
-	return r.status("getattr", in.NodeId, err)
+	return r.fenceStatus("getattr", &in.InHeader, err)
 }

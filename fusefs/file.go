@@ -81,7 +81,7 @@ func (r *raw) create(op string, in *fuse.CreateIn, name string, out *fuse.Create
 	})
 	if err != nil {
 		r.writers.closed(in.Flags, false)
-		return r.changeStatus(op, &in.InHeader, err)
+		return r.fenceStatus(op, &in.InHeader, err)
 	}
 	r.fillEntry(l, &a, true, &out.EntryOut)
 	return r.opened(h, in.Pid, in.Flags, &out.OpenOut)
@@ -128,7 +128,7 @@ func (r *raw) write(in *fuse.WriteIn, data []byte) (uint32, fuse.Status) {
 	defer h.endWrite()
 	ctx, err := r.guardData(in.Pid, h.Ino())
 	if err != nil {
-		return 0, r.changeStatus("write", &in.InHeader, err)
+		return 0, r.fenceStatus("write", &in.InHeader, err)
 	}
 	at, err := h.Place(ctx, data, in.Offset, cachefs.WriteOptions{
 		Append:    in.Flags&syscall.O_APPEND != 0 && in.WriteFlags&fuse.WRITE_CACHE == 0,
@@ -136,7 +136,7 @@ func (r *raw) write(in *fuse.WriteIn, data []byte) (uint32, fuse.Status) {
 		By:        cachefs.Caller{Uid: in.Uid, Gid: in.Gid},
 	})
 	if err != nil {
-		return 0, r.changeStatus("write", &in.InHeader, err)
+		return 0, r.fenceStatus("write", &in.InHeader, err)
 	}
 	r.wrote(h, in, at)
 	return uint32(len(data)), fuse.OK
@@ -176,7 +176,7 @@ func (r *raw) Fsync(_ <-chan struct{}, in *fuse.FsyncIn) fuse.Status {
 	if h == nil {
 		return st
 	}
-	return r.changeStatus("fsync", &in.InHeader, h.sync(func() error { return h.Fsync(r.ctx) }))
+	return r.fenceStatus("fsync", &in.InHeader, h.sync(func() error { return h.Fsync(r.ctx) }))
 }
 
 // Release implements fuse.RawFileSystem.

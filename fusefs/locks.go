@@ -210,7 +210,7 @@ func (r *raw) setLk(ctx context.Context, cancel <-chan struct{}, op locks.Op, in
 	case errors.Is(err, context.Canceled):
 		return fuse.EINTR
 	case err != nil:
-		return r.changeStatus("setlk", &in.InHeader, err)
+		return r.fenceStatus("setlk", &in.InHeader, err)
 	case !a.Granted:
 		return fuse.EAGAIN
 	}
