@@ -62,11 +62,15 @@ func (m *machine) chooseBackup(ctx context.Context) error {
 // checkPoolFiles requires that a table names a file for each external pool.
 func (m *machine) checkPoolFiles(table string) error {
 	for _, p := range m.cm.Pools {
-		if p.Outside != nil && !strings.Contains(","+m.host.settings.Get(table, "pool"), ","+p.Name+"=") {
+		if p.Outside != nil && !m.hasPoolFile(table, p.Name) {
 			return fault.Usage.Errorf(`the %s needs the external pool %s; copy its pool file, and add pool = ["%[2]s=FILE"] to [%[1]s] in %[3]s`, table, p.Name, settingsFile)
 		}
 	}
 	return nil
+}
+
+func (m *machine) hasPoolFile(table, pool string) bool {
+	return strings.Contains(","+m.host.settings.Get(table, "pool"), ","+pool+"=")
 }
 
 func (m *machine) checkBackupLocation(ctx context.Context, to string) error {

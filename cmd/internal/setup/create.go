@@ -15,6 +15,7 @@ import (
 	"pillarbox/cmd/internal/serviceuser"
 	"pillarbox/cmd/internal/settings"
 	"pillarbox/internal/core/moncmd"
+	"pillarbox/internal/core/units"
 	"pillarbox/internal/daemon"
 	"pillarbox/internal/datadir"
 	"pillarbox/internal/monop"
@@ -104,8 +105,8 @@ func (m *machine) moveStoreSettings() {
 		move("s3", "s3", "addr")
 	}
 	if s.Get("mount", "pool") != "" {
-		s.Set("mount", "encrypt", cmp.Or(s.Get("mount", "encrypt"), "true")) // the default of a single node
-		if s.Get("mount", "ship") != "off" {
+		s.Set("mount", "encrypt", cmp.Or(s.Get("mount", "encrypt"), "true"))                             // the default of a single node
+		if to := s.Get("mount", "ship"); !units.IsOff(to) || to != "off" && m.hasPoolFile("mount", to) { // a pool can be named OFF
 			handOver(shipService, "ship", "ship-bodies", "retention", "pack-after")
 			s.Set("ship", "take-over", "true")
 			s.Set("ship", "data", cmp.Or(s.Get("ship", "data"), stateDir+"/ship"))
