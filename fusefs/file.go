@@ -66,6 +66,10 @@ func (r *raw) Tmpfile(_ <-chan struct{}, in *fuse.CreateIn, out *fuse.CreateOut)
 }
 
 func (r *raw) create(op string, in *fuse.CreateIn, name string, out *fuse.CreateOut) fuse.Status {
+	// Dovecot would leave a lock file behind that it cannot write, and others would wait two minutes for it.
+	if err := r.kicked.Check(in.Pid, objstore.Ino(in.NodeId).Volume()); err != nil {
+		return r.status(op, in.NodeId, err)
+	}
 	if draining := r.writers.opened(in.Flags); draining {
 		r.writers.closed(in.Flags, false)
 		return fuse.EAGAIN

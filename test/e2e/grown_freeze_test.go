@@ -71,6 +71,7 @@ func TestGrownSiteFreezes(t *testing.T) {
 			}
 		}
 	}
+	g.awaitLoad()
 	g.wantAllMail("after the freezes")
 	for _, s := range g.mailHosts() {
 		g.wantIntactIndexes(s)
@@ -105,10 +106,8 @@ func (g *grownSite) freezeUnderLoad(folders []*flaggedFolder, appended *appended
 	for _, f := range folders {
 		g.deliver(paused.name, f.user, smallLetter) // commits the marks, and leaves the index open in LMTP
 	}
-	appending, stopAppending := context.WithCancel(ctx)
-	defer stopAppending()
 	for _, s := range g.mailHosts() {
-		togglers.Go(func() { appended.keepAppending(appending, s) })
+		togglers.Go(func() { appended.keepAppending(ctx, s) })
 	}
 	time.Sleep(2 * time.Second)
 	if alone {
@@ -125,8 +124,6 @@ func (g *grownSite) freezeUnderLoad(folders []*flaggedFolder, appended *appended
 		}
 	}()
 	time.Sleep(3 * time.Second) // the woken sessions continue
-	stopAppending()
-	g.awaitLoad()
 	mark(paused, markedAfter)
 }
 
