@@ -1,8 +1,17 @@
 package cachefs
 
+import (
+	"time"
+
+	"pillarbox/objstore"
+)
+
 // A rollback discards writes that programs have already seen. A program may remember their
 // offsets and contents for as long as it has the file open, even without a lock. Dovecot would
 // resume reading its index log inside another host's record, and mark the log as corrupted.
+
+// Losses returns how often a volume has lost acknowledged changes, and when it last did.
+func (fs *FS) Losses(v objstore.VolumeID) (times uint64, last time.Time) { return fs.lost(v) }
 
 // guard is the state of a handle that must not outlive a rollback.
 type guard struct {

@@ -203,7 +203,7 @@ func (r *raw) OpenDir(_ <-chan struct{}, in *fuse.OpenIn, out *fuse.OpenOut) fus
 	if r.shared { // the kernel keeps no listing
 		// The handle counts the known losses: by crashes in its upper half, by expired leases in its lower.
 		dir := objstore.Ino(in.NodeId)
-		out.Fh = uint64(r.handles.journal.volume(dir.Volume()).knownLosses())<<32 | max(r.fs.OpenDir(dir), r.lossReports.known(in.Pid, dir.Volume()))
+		out.Fh = uint64(r.handles.journal.volume(dir.Volume()).knownLosses())<<32 | r.knownLosses(in.Pid, dir)
 		return fuse.OK
 	}
 	if r.skipOpenDir.Load() {

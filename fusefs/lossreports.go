@@ -3,6 +3,7 @@ package fusefs
 import (
 	"sync"
 
+	"pillarbox/fusefs/internal/kick"
 	"pillarbox/objstore"
 )
 
@@ -39,4 +40,14 @@ func (l *lossReports) known(thread uint32, vol objstore.VolumeID) uint64 {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.told[lossReport{thread, vol}]
+}
+
+// knownLosses returns how many of a volume's losses a new directory handle need not report.
+// A script may sync an earlier command's change. Dovecot syncs only its own, and 2.3 crashes on that error with mdbox.
+func (r *raw) knownLosses(thread uint32, dir objstore.Ino) uint64 {
+	known := max(r.fs.OpenDir(dir), r.lossReports.known(thread, dir.Volume()))
+	if all, last := r.fs.Losses(dir.Volume()); known < all && kick.IsDovecotSince(thread, last) {
+		return all
+	}
+	return known
 }

@@ -11,19 +11,11 @@ import (
 	"log/slog"
 	"maps"
 	"os"
-	"slices"
 	"sync"
 	"syscall"
 
-	"github.com/prometheus/procfs"
-
 	"pillarbox/objstore"
 )
-
-const master = "dovecot"
-
-// commands run without the master. They get no signal, because Exim bounces mail if its agent dies of one.
-var commands = []string{"dovecot-lda", "deliver", "doveadm", "dsync", "imap", "pop3"}
 
 // Table has the kicked processes. The zero value is empty.
 type Table struct {
@@ -41,20 +33,18 @@ type user struct {
 // It also ends a service, and reports whether that had no chance to release its lock files.
 // The process must be waiting for the mount, so that its ID is still its own.
 func (t *Table) Kick(log *slog.Logger, pid uint32, vol objstore.VolumeID) (killed bool) {
-	name, parent := describe(int(pid))
-	parentName, _ := describe(parent)
-	isService := parentName == master
-	if !isService && !slices.Contains(commands, name) || t.Check(pid, vol) != nil {
+	caller := identify(pid)
+	if caller == nil || t.Check(pid, vol) != nil {
 		return false
 	}
 	p, _ := os.FindProcess(int(pid)) // never fails on Linux
 	t.add(user{pid, vol}, p)
-	log.Warn("a Dovecot process has lost a lock or a change, and may no longer change this account", "pid", pid, "program", name, "volume", vol)
-	if !isService {
+	log.Warn("a Dovecot process has lost a lock or a change, and may no longer change this account", "pid", pid, "program", caller.Comm, "volume", vol)
+	if !caller.isService {
 		return false
 	}
 	signal := syscall.SIGKILL // an IMAP session would acknowledge the UIDs and flags that it could not store
-	if name == "lmtp" {
+	if caller.Comm == "lmtp" {
 		signal = syscall.SIGTERM // it first serves the other recipients of its message
 	}
 	err := p.Signal(signal)
@@ -87,13 +77,3 @@ func (t *Table) Check(pid uint32, vol objstore.VolumeID) error {
 
 // hasEnded is not misled by a reused ID, because p holds a pidfd.
 func hasEnded(p *os.Process) bool { return errors.Is(p.Signal(syscall.Signal(0)), os.ErrProcessDone) }
-
-// describe returns zero values for a process that has ended or is outside the mount's PID namespace.
-func describe(pid int) (name string, parent int) {
-	p, err := procfs.NewProc(pid)
-	if err != nil {
-		return "", 0
-	}
-	stat, _ := p.Stat()
-	return stat.Comm, stat.PPID
-}

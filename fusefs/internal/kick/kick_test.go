@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"os/exec"
 	"testing"
+	"time"
 
 	"pillarbox/objstore"
 )
@@ -25,6 +26,7 @@ func TestKick(t *testing.T) {
 		{"exim4", "dovecot-lda", true, 0},
 		{"master", "virtual", false, 0},
 	} {
+		before := time.Now().Add(-time.Minute)
 		cmd := exec.CommandContext(t.Context(), "sh", "-c", family, c.parent, c.child)
 		in, errIn := cmd.StdinPipe()
 		out, errOut := cmd.StdoutPipe()
@@ -34,6 +36,9 @@ func TestKick(t *testing.T) {
 		var pid uint32
 		if _, err := fmt.Fscan(out, &pid); err != nil {
 			t.Fatal(err)
+		}
+		if IsDovecotSince(pid, before) != c.barred || IsDovecotSince(pid, time.Now()) {
+			t.Errorf("%s has the wrong program or age", c.child)
 		}
 		var table Table
 		if got := table.Kick(slog.New(slog.DiscardHandler), pid, 7); got != (c.exit == killed) {
