@@ -14,6 +14,7 @@ import (
 	"pillarbox/cachefs"
 	"pillarbox/fusefs/internal/dotlock"
 	"pillarbox/fusefs/internal/restart"
+	"pillarbox/internal/core/maildir"
 	"pillarbox/objstore"
 )
 
@@ -123,7 +124,7 @@ func (r *raw) guardName(thread uint32, dir objstore.Ino, name string) (context.C
 		return r.ctx, nil
 	}
 	pinned := r.fs.Pin(r.ctx, v) // first, because only this change may reveal that the lease has ended
-	fenced := cmp.Or(kicked, r.fences.check(thread, v, func(objstore.Ino) bool { return true }))
+	fenced := cmp.Or(kicked, r.fences.check(thread, v, anyFile))
 	if fenced == nil {
 		return pinned, nil
 	}
@@ -148,6 +149,13 @@ func (r *raw) fenceStatus(op string, in *fuse.InHeader, err error) fuse.Status {
 	}
 	return r.status(op, in.NodeId, err)
 }
+
+// hasLostLock reports whether a process has a fenced handle in a volume, or has lost the lock of a UID list there.
+func (r *raw) hasLostLock(thread uint32, v objstore.VolumeID) bool {
+	return r.fences.check(thread, v, anyFile) != nil || r.dotlocks.HasLost(thread, v, maildir.UIDListLock)
+}
+
+func anyFile(objstore.Ino) bool { return true }
 
 func (r *raw) kick(in *fuse.InHeader) {
 	if r.kicked.Kick(r.log, in.Pid, objstore.Ino(in.NodeId).Volume()) {

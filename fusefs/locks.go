@@ -10,7 +10,6 @@ import (
 	"github.com/hanwen/go-fuse/v2/fuse"
 	"golang.org/x/sys/unix"
 
-	"pillarbox/internal/core/maildir"
 	"pillarbox/objstore/locks"
 )
 
@@ -215,8 +214,8 @@ func (r *raw) setLk(ctx context.Context, cancel <-chan struct{}, op locks.Op, in
 		return fuse.EAGAIN
 	}
 	if req.Op != locks.Unlock {
-		// Under this new lock, Dovecot would enter the UIDs that it has chosen under the lost one.
-		if r.dotlocks.HasLost(in.Pid, h.Ino().Volume(), maildir.UIDListLock) {
+		// Under this new lock, Dovecot would finish the transaction that it began under a lost one.
+		if r.hasLostLock(in.Pid, h.Ino().Volume()) {
 			r.kick(&in.InHeader)
 		}
 		r.fences.track(h, in.Pid)

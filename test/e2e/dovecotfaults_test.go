@@ -42,6 +42,14 @@ func discardedAppends(log string) []string {
 		linesAfter(log, regexp.MustCompile(`write_full`+failed), regexp.MustCompile(`Invalid offset: .*min_file_offset`)))
 }
 
+// kicks returns the text that Dovecot logs for each process that a mount says it has kicked.
+func kicks(mountLog string) (texts []string) {
+	for _, m := range regexp.MustCompile(`may no longer change this account" pid=(\d+)`).FindAllStringSubmatch(mountLog, -1) {
+		texts = append(texts, "child "+m[1]+" killed with signal 9")
+	}
+	return texts
+}
+
 // linesAfter returns the lines that match effect, if the same process has logged cause before.
 func linesAfter(log string, cause, effect *regexp.Regexp) (lines []string) {
 	affected := map[string]bool{}

@@ -3,9 +3,7 @@ package e2e
 import (
 	"context"
 	"encoding/json"
-	"fmt"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"sync"
 	"syscall"
@@ -17,8 +15,6 @@ import (
 
 	"pillarbox/test/harness"
 )
-
-var slowOrSIGBUS = regexp.MustCompile(fmt.Sprintf(`%s|child \d+ killed with signal %d `, slow, syscall.SIGBUS))
 
 // TestEncryptedHostsThroughReloadsAndFaults has Postfix and two Dovecots with default settings
 // deliver to one mailbox of an encrypted cluster, which IMAP clients on both hosts read and flag.
@@ -130,7 +126,7 @@ func TestEncryptedHostsThroughReloadsAndFaults(t *testing.T) {
 			}
 		}
 		shown[h] = search(t, c, &imap.SearchCriteria{})
-		cleanLog(t, d.log, slowOrSIGBUS, "Corrupted", "Broken", "Panic:", "Fatal:", "killed with signal")
+		cleanLog(t, d.log, slowOr(append(kicks(hosts[h].mount.Log()), "killed with signal 7 ")), "Corrupted", "Broken", "Panic:", "Fatal:", "killed with signal")
 	}
 	if !slices.Equal(shown[0], shown[1]) {
 		t.Errorf("the hosts show different UIDs:\n%v\n%v", shown[0], shown[1])

@@ -80,7 +80,7 @@ func TestGrownSiteFreezes(t *testing.T) {
 		}
 	}
 	t.Logf("kicks: %d; rollbacks: %d; interrupted mdbox deliveries: %d; the load:\n%v",
-		strings.Count(g.find("mount.s2").Log(), "may no longer change"), strings.Count(g.find("mount.s2").Log(), "uncommitted changes were lost"), g.interruptedDeliveries(), g.load)
+		len(kicks(g.find("mount.s2").Log())), strings.Count(g.find("mount.s2").Log(), "uncommitted changes were lost"), g.interruptedDeliveries(), g.load)
 }
 
 func (g *grownSite) freezeUnderLoad(folders []*flaggedFolder, appended *appendedFolder, round int) {

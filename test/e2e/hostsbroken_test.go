@@ -114,7 +114,7 @@ func TestTwoHostsThroughFaults(t *testing.T) {
 		if n := len(search(t, quiet, &imap.SearchCriteria{})); n != quietMail {
 			t.Errorf("host %d shows %d messages of %s, want %d", h, n, quietUser, quietMail)
 		}
-		cleanLog(t, d.log, slowOr(expected[h]), "Corrupted", "Panic:", "Fatal:")
+		cleanLog(t, d.log, slowOr(append(expected[h], kicks(hosts[h].mount.Log())...)), "Corrupted", "Panic:", "Fatal:")
 	}
 	if fmt.Sprint(shown[0]) != fmt.Sprint(shown[1]) {
 		t.Errorf("the hosts differ:\n%v\n%v", shown[0], shown[1])
