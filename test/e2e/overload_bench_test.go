@@ -53,6 +53,9 @@ func TestBenchOverload(t *testing.T) {
 		fmt.Printf("| %s | %d | %d | %d | %d |\n", name, b.elections-a.elections, b.markedDown-a.markedDown, b.expired-a.expired, b.fenced-a.fenced)
 	}
 	for _, g := range sites {
+		g.load.stop()
+	}
+	for _, g := range sites {
 		g.wantAllMail("after the overload")
 		t.Log(g.load)
 	}
