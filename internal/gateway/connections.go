@@ -16,6 +16,7 @@ import (
 // memory of connections and headers. Package s3 bounds the rest.
 const (
 	connectionsMemory = 64 << 20
+	maxHeaderBytes    = 64 << 10
 
 	plainMemory   = 24 << 10 // of a connection: buffers and stacks
 	tlsMemory     = 64 << 10

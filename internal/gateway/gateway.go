@@ -115,7 +115,7 @@ func Serve(ctx context.Context, opt Options, b Backend) (_ *Server, err error) {
 	bound := b.bind(ctx, g, bindWait)
 	detached := context.WithoutCancel(ctx)
 	s.http = &http.Server{
-		Handler: s.withHealthCheck(g), ReadHeaderTimeout: 20 * time.Second, IdleTimeout: 2 * time.Minute, MaxHeaderBytes: 64 << 10,
+		Handler: s.withHealthCheck(g), ReadHeaderTimeout: 20 * time.Second, IdleTimeout: 2 * time.Minute, MaxHeaderBytes: maxHeaderBytes,
 		ErrorLog: httplog.New(b.Log), BaseContext: func(net.Listener) context.Context { return detached },
 	}
 	refused := func() { s.metrics.record(s3.Access{Operation: "Unknown", Status: http.StatusServiceUnavailable}) }

@@ -3,11 +3,9 @@ package gateway
 import (
 	"context"
 	"crypto/tls"
-	"io"
 	"net"
 	"net/http"
 	"slices"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -16,11 +14,10 @@ import (
 const (
 	handshakeTimeout = 20 * time.Second
 
-	http2Streams = 8 // per connection; net/http also queues four times as many that the client has reset
-	http2Window  = 256 << 10
-	http2Memory  = http2Window + 256<<10 // with the header block that is being decoded
+	http2Memory = 256 << 10 // of a connection, with the header block that is being decoded
 	// preferHTTP2 is the number of HTTP/2 connections beyond which clients that can use HTTP/1.1 get that.
-	preferHTTP2 = 16
+	// Their windows can take half of the memory.
+	preferHTTP2 = connectionsMemory / 2 / connectionWindow
 )
 
 // secureListener completes the TLS handshake itself, because the protocol decides how a
@@ -46,10 +43,10 @@ func newSecureListener(server *http.Server, plain *boundedListener, cfg *tls.Con
 	cfg.GetConfigForClient = func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
 		return hello.Conn.(*reservedConn).negotiate(hello)
 	}
-	server.Handler = l.limitStreams(server.Handler)
+	l.limitStreams(server)
 	server.HTTP2 = &http.HTTP2Config{
 		MaxConcurrentStreams: http2Streams, MaxReadFrameSize: 16 << 10, WriteByteTimeout: time.Minute,
-		MaxReceiveBufferPerConnection: http2Window, MaxReceiveBufferPerStream: http2Window / 2,
+		MaxReceiveBufferPerConnection: connectionWindow, MaxReceiveBufferPerStream: streamWindow,
 	}
 	l.life, l.stop = context.WithCancel(context.Background())
 	l.tasks.Go(l.run)
@@ -108,34 +105,23 @@ func (l *secureListener) Close() error {
 	return l.Listener.Close()
 }
 
-// limitStreams reserves memory for each HTTP/2 request. Compression hides the size of its headers from the connection.
-func (l *secureListener) limitStreams(next http.Handler) http.Handler {
-	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if r.ProtoMajor == 2 {
-			n := streamMemory(r)
-			if !l.memory.TryAcquire(n) {
-				l.refused()
-				clear(r.Header) // the client may never read the response
-				_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(time.Second))
-				w.Header().Set("Content-Type", "application/xml")
-				w.WriteHeader(http.StatusServiceUnavailable)
-				_, _ = io.WriteString(w, slowDownBody)
-				return
-			}
-			defer l.memory.Release(n)
+// limitStreams makes the server reserve memory for each HTTP/2 request.
+func (l *secureListener) limitStreams(server *http.Server) {
+	type streamsKey struct{}
+	server.ConnContext = func(ctx context.Context, conn net.Conn) context.Context {
+		if secure, http2 := conn.(*tls.Conn); http2 {
+			return context.WithValue(ctx, streamsKey{}, &streams{memory: l.memory, conn: secure.NetConn()})
 		}
-		next.ServeHTTP(w, r)
-	})
-}
-
-func streamMemory(r *http.Request) int64 {
-	n := plainMemory + headerFactor*len(r.RequestURI) + fieldMemory*(strings.Count(r.RequestURI, "&")+len(r.Trailer))
-	for name, values := range r.Header {
-		for _, value := range values {
-			n += fieldMemory + headerFactor*(len(name)+len(value))
-		}
+		return ctx
 	}
-	return int64(n)
+	next := server.Handler
+	server.Handler = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if s, http2 := r.Context().Value(streamsKey{}).(*streams); !http2 {
+			next.ServeHTTP(w, r)
+		} else if !s.serve(next, w, r) {
+			l.refused()
+		}
+	})
 }
 
 // reservedConn holds the fixed memory of a TLS connection until it is closed.

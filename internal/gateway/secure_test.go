@@ -55,7 +55,7 @@ func TestHTTP2StaysWithinMemory(t *testing.T) {
 	only := client(false)
 	expect(only, "", "HTTP/2.0 true 1000000")
 
-	const taken = connectionsMemory - (preferHTTP2+3)*(tlsMemory+http2Memory)
+	const taken = connectionsMemory - (preferHTTP2+3)*(tlsMemory+http2Memory) - 1e6
 	if !l.memory.TryAcquire(taken) {
 		t.Fatal("the connections have reserved too much")
 	}

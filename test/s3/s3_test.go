@@ -27,7 +27,7 @@ import (
 )
 
 func TestMain(m *testing.M) {
-	os.Exit(harness.Suite(m.Run, "/usr/bin/aws", "rclone", "restic", "s3cmd", "s3fs", "swift"))
+	os.Exit(harness.Suite(m.Run, "/usr/bin/aws", "curl", "openssl", "rclone", "restic", "s3cmd", "s3fs", "swift"))
 }
 
 // site is a store that is mounted and serves S3, and one user's keys.
