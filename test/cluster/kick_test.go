@@ -48,3 +48,47 @@ func TestKickedAgentChangesNothing(t *testing.T) {
 	}
 	succeeds(t, writeSynced(a+"dovecot.index.log", "from another process"))
 }
+
+// mdboxAgent saves a message as mdbox does, and waits for the end of its input between the two locks.
+const mdboxAgent = `
+import fcntl, os, sys
+os.write(os.open("/proc/self/comm", os.O_WRONLY), b"dovecot-lda")
+mail = os.open("m.1", os.O_WRONLY | os.O_CREAT)
+fcntl.flock(mail, fcntl.LOCK_EX)
+os.write(mail, b"message")
+os.fsync(mail)
+print("locked", flush=True)
+sys.stdin.read()
+index = os.open("dovecot.map.index.log", os.O_WRONLY)
+fcntl.lockf(index, fcntl.LOCK_EX)
+os.write(index, b"entry")
+os.fsync(index)
+`
+
+// The other host may have indexed the message in a rebuild, and it would then appear twice.
+func TestAgentCannotIndexMessageAfterLosingItsLock(t *testing.T) {
+	harness.Long(t)
+	c := newCluster(t, 3)
+	pointA, mountA := c.mount("a")
+	pointB, _ := c.mount("b")
+	a, b := pointA+lockedHome, pointB+lockedHome
+	succeeds(t, errors.Join(os.MkdirAll(a, 0o755), writeSynced(a+"dovecot.map.index.log", "")))
+	agent := exec.CommandContext(t.Context(), "python3", "-c", mdboxAgent)
+	agent.Dir = a
+	in, errIn := agent.StdinPipe()
+	out, errOut := agent.StdoutPipe()
+	succeeds(t, errors.Join(errIn, errOut, agent.Start()))
+	_, err := fmt.Fscanf(out, "locked\n")
+	succeeds(t, err)
+
+	mountA.Freeze()
+	err = exec.CommandContext(t.Context(), "flock", "--wait", "60", b+"m.1", "true").Run()
+	mountA.Thaw()
+	succeeds(t, err)
+	harness.Eventually(t, "the host works again", func() bool { return writeSynced(a+"other", "text") == nil })
+	succeeds(t, in.Close())
+	result := agent.Wait()
+	if index, err := os.ReadFile(b + "dovecot.map.index.log"); result == nil || err != nil || len(index) > 0 {
+		t.Errorf("the agent has ended with %v; the index: %q, %v", result, index, err)
+	}
+}
