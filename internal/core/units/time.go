@@ -43,9 +43,13 @@ func ParseTime(text string, now time.Time) (time.Time, bool) {
 	if t, ok := parseDateTime(text, now.Location()); ok {
 		return t, t.Unix() > 0
 	}
-	// A log's timestamp is from the last twelve months.
+	return inLastYear(text, now, parseDateTime)
+}
+
+// inLastYear adds the year to a log's timestamp, which is from the last twelve months.
+func inLastYear(text string, now time.Time, parse func(string, *time.Location) (time.Time, bool)) (time.Time, bool) {
 	for _, year := range []int{now.Year(), now.Year() - 1} {
-		if t, ok := parseDateTime(text+" "+strconv.Itoa(year), now.Location()); ok && t.Before(now.Add(day)) {
+		if t, ok := parse(text+" "+strconv.Itoa(year), now.Location()); ok && t.Before(now.Add(day)) {
 			return t, true
 		}
 	}
@@ -54,8 +58,20 @@ func ParseTime(text string, now time.Time) (time.Time, bool) {
 
 // ParseDay parses a day without a time, and returns its start.
 func ParseDay(text string, now time.Time) (time.Time, bool) {
-	t, err := time.ParseInLocation(time.DateOnly, withDate(text, now), now.Location())
-	return t, err == nil && t.Unix() > 0
+	text = withDate(text, now)
+	if t, ok := parseDate(text, now.Location()); ok {
+		return t, true
+	}
+	return inLastYear(text, now, parseDate)
+}
+
+func parseDate(text string, local *time.Location) (time.Time, bool) {
+	for _, layout := range []string{time.DateOnly, "Jan 2 2006", "2 Jan 2006"} {
+		if t, err := time.ParseInLocation(layout, text, local); err == nil {
+			return t, t.Unix() > 0
+		}
+	}
+	return time.Time{}, false
 }
 
 // withDate returns text in upper case, without a weekday, and with a date for a day that is named or implied.
