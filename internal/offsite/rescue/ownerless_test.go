@@ -48,3 +48,12 @@ func TestDisksOneAtATime(t *testing.T) {
 	live.Client.SetMap(cm)
 	wantNeeded("after another loss")
 }
+
+func TestRescuedAttributeFormat(t *testing.T) {
+	rescued := objstore.OSDInfo{UUID: "old", Run: "run"}
+	live := &objstore.Map{FSID: "fsid", OSDs: []objstore.OSDInfo{{UUID: "new"}}, LostGroups: []objstore.LostGroup{{PG: 3, Stride: 64, Count: 1}}}
+	const want = "pillarbox.rescued.osd-old=694ac7c66edf12556f6e9b87c7c99287"
+	if got := rescuedAttr(rescued) + "=" + rescuedValue(rescued, live); got != want {
+		t.Errorf("the attribute is %s, want %s", got, want)
+	}
+}
