@@ -61,11 +61,12 @@ func TestGrownSiteFreezes(t *testing.T) {
 		folders = append(folders, newFlaggedFolder(g, user))
 	}
 	appended := newAppendedFolder(g)
+	indexes := indexWatch{g: g, checked: map[string]int{}}
 	for round := range *freezes {
 		g.step(fmt.Sprint("freeze ", round+1), func() { g.freezeUnderLoad(folders, appended, round) })
 		appended.wantAppended(g.servers["s1"])
+		indexes.wantIntact()
 		for _, s := range g.mailHosts() {
-			g.wantIntactIndexes(s)
 			for _, f := range folders {
 				f.wantFlags(s)
 			}
@@ -73,14 +74,14 @@ func TestGrownSiteFreezes(t *testing.T) {
 	}
 	g.awaitLoad()
 	g.wantAllMail("after the freezes")
+	indexes.wantIntact()
 	for _, s := range g.mailHosts() {
-		g.wantIntactIndexes(s)
 		if strings.Contains(g.find("mount."+s.name).Log(), "mapped for writing") {
 			t.Errorf("mount.%s warns of Dovecot's mappings", s.name)
 		}
 	}
 	t.Logf("kicks: %d; rollbacks: %d; interrupted mdbox deliveries: %d; the load:\n%v",
-		len(kicks(g.find("mount.s2").Log())), strings.Count(g.find("mount.s2").Log(), "uncommitted changes were lost"), g.interruptedDeliveries(), g.load)
+		len(kicks(g.find("mount.s2").Log())), strings.Count(g.find("mount.s2").Log(), "uncommitted changes were lost"), indexes.interrupted, g.load)
 }
 
 func (g *grownSite) freezeUnderLoad(folders []*flaggedFolder, appended *appendedFolder, round int) {
@@ -162,27 +163,40 @@ func childProcesses(parent int) (pids []int) {
 	return pids
 }
 
-func (g *grownSite) wantIntactIndexes(s *grownServer) {
-	g.t.Helper()
-	log, err := os.ReadFile(s.dovecot.log)
-	ok(g.t, "reading Dovecot's log", err)
-	private := linesAfter(string(log), refusedAppend, privateLogDamage)
-	lines := slices.DeleteFunc(indexDamage.FindAllString(string(log), -1), func(line string) bool { return slices.Contains(private, line) })
-	if g.interruptedDeliveries() > 0 {
-		lines = slices.DeleteFunc(lines, mdboxRebuild.MatchString)
-	}
-	if len(lines) > 0 {
-		g.t.Fatalf("Dovecot on %s reports a damaged index:\n%s", s.name, strings.Join(lines, "\n"))
-	}
+// indexWatch reads the logs of Dovecot on all mail hosts.
+type indexWatch struct {
+	g           *grownSite
+	checked     map[string]int // bytes of each host's log
+	interrupted int            // mdbox deliveries
+	rebuildDue  bool           // no rebuild has followed the last of them yet
 }
 
-func (g *grownSite) interruptedDeliveries() (n int) {
-	for _, s := range g.mailHosts() {
-		log, err := os.ReadFile(s.dovecot.log)
-		ok(g.t, "reading Dovecot's log", err)
-		n += strings.Count(string(log), interruptedDelivery)
+// wantIntact checks the lines that were logged since the last call.
+func (w *indexWatch) wantIntact() {
+	w.g.t.Helper()
+	var damage []string
+	for _, s := range w.g.mailHosts() {
+		text, err := os.ReadFile(s.dovecot.log)
+		ok(w.g.t, "reading Dovecot's log", err)
+		log := string(text)
+		recent := log[w.checked[s.name]:]
+		w.checked[s.name] = len(log)
+		if n := strings.Count(recent, interruptedDelivery); n > 0 {
+			w.interrupted, w.rebuildDue = w.interrupted+n, true
+		}
+		private := linesAfter(log, refusedAppend, privateLogDamage)
+		for _, line := range indexDamage.FindAllString(recent, -1) {
+			if !slices.Contains(private, line) {
+				damage = append(damage, s.name+": "+line)
+			}
+		}
 	}
-	return n
+	if w.rebuildDue && slices.ContainsFunc(damage, mdboxRebuild.MatchString) {
+		damage, w.rebuildDue = slices.DeleteFunc(damage, mdboxRebuild.MatchString), false
+	}
+	if len(damage) > 0 {
+		w.g.t.Fatalf("Dovecot reports a damaged index:\n%s", strings.Join(damage, "\n"))
+	}
 }
 
 // The messages of a flaggedFolder, counted from its first UID.

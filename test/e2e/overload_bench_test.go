@@ -11,6 +11,7 @@ import (
 	"os/exec"
 	"regexp"
 	"runtime"
+	"strings"
 	"testing"
 	"time"
 
@@ -58,22 +59,36 @@ func TestBenchOverload(t *testing.T) {
 	for _, g := range sites {
 		g.wantAllMail("after the overload")
 		t.Log(g.load)
+		g.wantFailoverCounted()
 	}
 }
 
 // failovers has the counts since the start of a site.
 type failovers struct{ elections, markedDown, expired, fenced int }
 
+var markedDownOSDs = regexp.MustCompile(`OSDs marked.* down="?\[([\d ]+)\]`)
+
 func (g *grownSite) countFailovers() failovers {
-	logged := func(pattern string) (n int) {
-		for _, d := range g.findAll("s1", "s2", "s3") {
-			n += len(regexp.MustCompile(pattern).FindAllString(d.Log(), -1))
+	counts := failovers{elections: g.sumOfTerms()}
+	for _, d := range g.findAll("s1", "s2", "s3") {
+		log := d.Log()
+		for _, verdict := range markedDownOSDs.FindAllStringSubmatch(log, -1) {
+			counts.markedDown += len(strings.Fields(verdict[1]))
 		}
-		return n
+		counts.expired += strings.Count(log, "before its lease expired")
+		counts.fenced += strings.Count(log, "the lease expired; discarding")
 	}
-	return failovers{
-		elections: g.sumOfTerms(), markedDown: logged(`OSDs marked.* down="?\[\d`),
-		expired: logged("before its lease expired"), fenced: logged("the lease expired; discarding"),
+	return counts
+}
+
+// wantFailoverCounted shows that the counters respond to a real failure.
+func (g *grownSite) wantFailoverCounted() {
+	before := g.countFailovers()
+	thaw := g.freeze("s3")
+	time.Sleep(20 * time.Second)
+	thaw()
+	if after := g.countFailovers(); after.elections <= before.elections || after.markedDown <= before.markedDown {
+		g.t.Errorf("a frozen server changed the counts from %+v to %+v", before, after)
 	}
 }
 
