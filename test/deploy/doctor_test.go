@@ -77,6 +77,9 @@ func (p *patient) cureMailServers() {
 		edited("/etc/postfix/main.cf", "$a nonsense", "postfix unknown"),
 		fixable("sed -i 's| /mail fuse| /mail/ fuse|' "+eximFile, "defers all mail"),
 		edited(eximFile, "/directory =/s|/mail|&/vhosts|", "Exim has a home at depth 3"),
+		edited(eximFile, "/directory =/s|Maildir|Other|", "Exim delivers alice@example.org to /mail/example.org/alice/Other, but"),
+		edited(eximFile, "/directory =/s|Maildir|${lc:M}|", "mail-flow unknown: the mailbox of Exim's transport maildir"),
+		edited(eximFile, "/local_parts =/s|=.*|= nobody|", "mail-flow unknown: no address could be traced: Exim"),
 		fixable("systemctl stop exim4", "Exim is not running"),
 		edited(eximFile, "1i nonsense", "exim unknown"),
 	)
@@ -127,7 +130,6 @@ func (p *patient) checkBundle() {
 const doctorCluster = `
 install -d -o pillarbox -g pillarbox -m 0700 /var/lib/pillarbox/mon /srv/a /srv/b /srv/c
 pillarbox init --data /var/lib/pillarbox/mon --addr s1:7100; systemctl enable --now pillarbox-mon
-pillarbox balancer off # its moves would show in health
 pillarbox token create osd | install -o pillarbox -m 0600 /dev/stdin /etc/pillarbox/c.token
 for osd in 'a --host a --addr s1:7111' 'b --host b --addr s1:7112'; do
 	systemd-run --service-type notify pillarbox osd --token "$(pillarbox token create osd)" --data /srv/$osd
@@ -144,11 +146,11 @@ func (p *patient) cureCluster() {
 	p.setTable("[backup]")
 	p.setTable("[mount]\nmountpoint = \"/mail\"\nconf = \"/var/lib/pillarbox/client\"")
 	p.setTable("[osd.c]\ndata = \"/srv/c\"\naddr = \"s1:7110\"\ntoken-file = \"/etc/pillarbox/c.token\"")
-	const settle = `timeout 120 sh -c 'n=0; while [ $n -lt 5 ]; do sleep 1; pillarbox health /mail | grep -qx HEALTH_OK && n=$((n+1)) || n=0; done'`
-	p.run(doctorCluster + settle) // after a change of the map, OSDs briefly report chunks to move
+	p.run(doctorCluster)
+	p.expectCluster(1, 3)
 	p.cure(
 		fixable("touch /srv/c/stray", "/srv/c/stray does not belong", "will not warn"),
-		mistake{"pillarbox set noout", "pillarbox unset noout; " + settle, []string{"health: OSDMAP_FLAGS"}},
+		mistake{"pillarbox set noout", "pillarbox unset noout", []string{"health: OSDMAP_FLAGS"}},
 		fixable(`install -d -m 0700 /private; touch /private/web.yml; sed -i '/^token-file/a metrics = "127.0.0.1:9311"\nmetrics-config = "/private/web.yml"' `+settingsFile, "cannot read /private/web.yml"),
 	)
 	p.cureDovecot("mail_location = maildir:~/Maildir:INDEX=/var/index/%u", "mail_location = maildir:~/Maildir:INBOX=/var/mail/%u", "%Ln")

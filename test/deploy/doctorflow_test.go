@@ -121,6 +121,17 @@ func (p *patient) traceSystemUser() {
 	)
 }
 
+// TestDoctorDoubtsPAM has a Dovecot that cannot look up its users.
+func TestDoctorDoubtsPAM(t *testing.T) {
+	harness.Long(t)
+	p := bootMailHost(t)
+	p.cure(
+		fixable("sed -i 1,4d "+dovecotFile+restartDovecot), // leaves Debian's passdb
+		mistake{"touch " + dovecotFile, "doveadm reload", []string{"has not read the changes in " + dovecotFile}},
+		mistake{"install -d -o 5000 /mail/example.org/alice/Maildir", "rmdir /mail/example.org/alice/Maildir", []string{"PAM may not know alice@example.org"}},
+	)
+}
+
 // TestDoctorFindsSharedDisks puts the databases of two replicas, and their backups, on one file system.
 func TestDoctorFindsSharedDisks(t *testing.T) {
 	harness.Long(t)
@@ -129,6 +140,7 @@ func TestDoctorFindsSharedDisks(t *testing.T) {
 	p.run(secondDisk + "mkdir /srv/db0 /srv/db1 /srv/backup")
 	p.setTable("[osd.disk0]\ndata = \"/srv/disk0\"\ndb-dir = \"/srv/db0\"")
 	p.run("pillarbox setup --force --addr " + p.addAddress() + " --disk /srv/disk0 --disk /srv/disk1; pillarbox doctor | grep '^ok.*its own disks'")
+	p.run("unshare -m sh -c 'mount -t tmpfs none /sys/dev; pillarbox doctor' | grep 'not checked: cannot tell whether /srv/disk0 and /srv/disk1 share'")
 	p.setTable("[backup]\nto = \"/srv/backup\"")
 	p.run(`sed -i '/^.osd.disk1/a db-dir = "/srv/db1"' ` + settingsFile + `
 		pillarbox doctor | grep '/srv/db0 and /srv/db1 hold replicas'; pillarbox doctor | grep 'lost with /srv/db0'`)

@@ -58,6 +58,9 @@ done
 systemctl start dovecot
 `
 
+// machineChecks are the checks of doctor that depend on the machine that runs the test.
+const machineChecks = "clock,fsync"
+
 // patient is a host on which a test runs doctor.
 type patient struct {
 	*host
@@ -72,7 +75,7 @@ func bootPatient(t *testing.T) *patient {
 		t.Fatalf("copy the programs: %v\n%s", err, out)
 	}
 	h.run(doctorSettings)
-	return &patient{h, "clock,fsync"} // these depend on the machine that runs the test
+	return &patient{h, machineChecks}
 }
 
 // diagnose returns a line for each finding and each check that could not run, and the fixes.

@@ -45,7 +45,7 @@ func changeSetting(d *dovecot.Settings, s dovecot.Setting, value, problem string
 		lines = append(lines, block+" {")
 	}
 	lines = slices.Concat(lines, []string{s.Name + " = " + value}, slices.Repeat([]string{"}"}, len(s.Blocks)))
-	return automatic(problem, change{file: d.File, edit: appendLines(lines...), verify: "doveconf -n", apply: "systemctl try-reload-or-restart dovecot"})
+	return automatic(problem, change{file: d.File, edit: appendLines(lines...), verify: "doveconf -n", apply: reloadDovecot})
 }
 
 var (

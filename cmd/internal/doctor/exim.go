@@ -24,6 +24,11 @@ type eximDriver struct {
 	options map[string]string // a switch has the value ""
 }
 
+func (d eximDriver) has(option string) bool {
+	_, ok := d.options[option]
+	return ok
+}
+
 func readExim(ctx context.Context) (*eximSettings, error) {
 	exim := program.Find("exim4", "exim")
 	if exim == "" {
@@ -59,8 +64,7 @@ var (
 
 // guarded returns the mount point whose absence makes a router defer mail, or "".
 func (d eximDriver) guarded() string {
-	_, mayDefer := d.options["allow_defer"]
-	if match := eximMountTest.FindStringSubmatch(d.options["condition"]); match != nil && mayDefer && strings.HasPrefix(d.options["data"], ":defer:") {
+	if match := eximMountTest.FindStringSubmatch(d.options["condition"]); match != nil && d.has("allow_defer") && strings.HasPrefix(d.options["data"], ":defer:") {
 		return match[1]
 	}
 	return ""
@@ -77,14 +81,8 @@ func (d eximDriver) mentions(m *mount) bool {
 	return false
 }
 
-// transportOf returns the zero value if a router has no transport.
 func (e *eximSettings) transportOf(router eximDriver) eximDriver {
-	for _, t := range e.transports {
-		if t.name == router.options["transport"] {
-			return t
-		}
-	}
-	return eximDriver{}
+	return eximNamed(e.transports, router.options["transport"])
 }
 
 // eximRouters returns the positions of the routers that may use a mount.
@@ -93,8 +91,7 @@ func (h *Host) eximRouters(e *eximSettings, m *mount) (positions []int, _ error)
 	for i, router := range e.routers {
 		transport := e.transportOf(router)
 		dir := transport.options["directory"]
-		_, systemUser := router.options["check_local_user"]
-		lookedUp := strings.HasPrefix(dir, "$") && (!systemUser || len(users) > 0)
+		lookedUp := strings.HasPrefix(dir, "$") && (!router.has("check_local_user") || len(users) > 0)
 		chosenLater := strings.Contains(router.options["transport"], "$") && slices.ContainsFunc(e.transports, func(t eximDriver) bool {
 			return strings.Contains(router.options["transport"], t.name) && t.mentions(m)
 		})
@@ -103,6 +100,19 @@ func (h *Host) eximRouters(e *eximSettings, m *mount) (positions []int, _ error)
 		}
 	}
 	return positions, err
+}
+
+func eximServer() *mailServer { return &mailServer{Name: "Exim", units: []string{"exim4", "exim"}} }
+
+func (d eximDriver) isLMTP() bool {
+	return d.options["driver"] == "lmtp" || d.options["protocol"] == "lmtp"
+}
+
+func (d eximDriver) isDovecotLDA() bool { return strings.Contains(d.options["command"], "dovecot-lda") }
+
+// passesToDovecot reports whether Exim may deliver to the store without using the mount itself.
+func (e *eximSettings) passesToDovecot() bool {
+	return slices.ContainsFunc(e.transports, func(t eximDriver) bool { return t.isLMTP() || t.isDovecotLDA() })
 }
 
 func (h *Host) eximUse(_ context.Context, m *mount) (*mailServer, error) {
@@ -114,7 +124,7 @@ func (h *Host) eximUse(_ context.Context, m *mount) (*mailServer, error) {
 	if len(positions) == 0 || err != nil {
 		return nil, err
 	}
-	server := &mailServer{Name: "Exim", units: []string{"exim4", "exim"}}
+	server := eximServer()
 	for _, i := range positions {
 		transport := e.transportOf(e.routers[i])
 		// A lookup may contain a password, and its result has an unknown depth.

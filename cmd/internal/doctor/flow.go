@@ -28,17 +28,20 @@ func (h *Host) checkMailFlow(ctx context.Context, r *Result) {
 	if server, ok := used["Dovecot"]; ok {
 		t.dovecot = h.runningDovecot(ctx, server, r)
 	}
-	exim, hasExim := used["Exim"]
-	if hasExim {
-		if u, err := exim.unit(ctx); !r.failed(err) && requireRunning(ctx, exim, u.running(), r) {
-			r.examined("Exim runs (its routes are not traced)")
-		}
-	}
 	samples := h.sampleStore(r)
+	exim, hasExim := used["Exim"]
+	if e, err := h.exim(); !r.failed(err) && e != nil && !hasExim && t.dovecot != nil && e.passesToDovecot() {
+		exim, hasExim = *eximServer(), true
+	}
+	if hasExim {
+		h.traceExim(ctx, exim, t.dovecot, samples, r)
+	}
 	_, hasPostfix := used["Postfix"]
 	if p, err := h.postfix(); !r.failed(err) && p != nil {
-		t.postfix = p
-		t.traceAll(ctx, samples)
+		mailboxes, err := h.mailboxes()
+		r.failed(err)
+		t.server, t.route, t.postfix = "Postfix", p.Route, p
+		t.traceAll(ctx, append(sampleMailboxes(mailboxes), samples...))
 		hasPostfix = hasPostfix || t.routed > 0 // with LMTP, Postfix itself does not use the mount
 	}
 	switch {
@@ -46,18 +49,28 @@ func (h *Host) checkMailFlow(ctx context.Context, r *Result) {
 		if running, err := postfix.IsRunning(ctx); !r.failed(err) {
 			requireRunning(ctx, *postfixServer(ctx), running, r)
 		}
+	case hasExim:
+		return
 	case t.dovecot != nil:
 		t.traceInboxes(ctx, samples)
-		if !hasExim && !h.receivesFromOtherHosts(ctx, t.dovecot.Settings) {
+		if !h.receivesFromOtherHosts(ctx, t.dovecot.Settings) {
 			r.unknown("no Postfix or Exim of this host delivers to the store: %s", cmp.Or(t.obstacle, "check the delivering server by hand"))
 		}
+		r.examined("reading only (this host delivers no mail)")
 	default:
 		return // start-order reports a mount without mail servers
 	}
-	if t.traced == 0 && len(r.Findings)+len(r.Unknown) == 0 {
-		r.unknown("no address could be traced: %s", cmp.Or(t.obstacle, "deliver a message, and run doctor again"))
-	} else if t.traced > 1 {
-		r.examined("and %d more", t.traced-1)
+	t.conclude()
+}
+
+func (h *Host) traceExim(ctx context.Context, server mailServer, d *dovecot.Instance, samples []sample, r *Result) {
+	if u, err := server.unit(ctx); !r.failed(err) {
+		requireRunning(ctx, server, u.running(), r)
+	}
+	if e, err := h.exim(); !r.failed(err) {
+		t := &tracer{host: h, result: r, dovecot: d, server: server.Name, route: e.route}
+		t.traceAll(ctx, samples)
+		t.conclude()
 	}
 }
 

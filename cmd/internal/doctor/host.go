@@ -104,7 +104,7 @@ func Inspect(ctx context.Context, opt Options) (*Host, error) {
 		return nil, errors.New("doctor reads files that only root can read; run it as root")
 	}
 	h := &Host{opt: opt}
-	h.stores = sync.OnceValue(func() []store { return h.readStores(ctx) })
+	h.stores = sync.OnceValue(func() []store { return h.readSettledStores(ctx) })
 	h.postfix = sync.OnceValues(func() (postfix.Settings, error) { return postfix.ReadSettings(ctx) })
 	h.mailboxes = sync.OnceValues(func() ([]postfix.Mailbox, error) {
 		p, err := h.postfix()

@@ -7,9 +7,11 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"time"
 
 	"pillarbox/cmd/internal/admin"
 	"pillarbox/internal/core/moncmd"
+	"pillarbox/internal/core/wait"
 	"pillarbox/internal/monop"
 	"pillarbox/internal/program"
 	"pillarbox/mon"
@@ -78,6 +80,23 @@ func (h *Host) credentials() string {
 		}
 	}
 	return ""
+}
+
+// readSettledStores waits briefly while availability is unknown, as it is after every change of the cluster map.
+func (h *Host) readSettledStores(ctx context.Context) []store {
+	deadline := time.Now().Add(timeLimit / 3)
+	for {
+		stores := h.readStores(ctx)
+		if !slices.ContainsFunc(stores, store.unsettled) || time.Now().After(deadline) || wait.Sleep(ctx, time.Second/2) != nil {
+			return stores
+		}
+	}
+}
+
+func (s store) unsettled() bool {
+	return s.err == nil && slices.ContainsFunc(s.status.Checks, func(c mon.HealthCheck) bool {
+		return c.Code == "PG_AVAILABILITY" && c.Severity == mon.HealthWarn
+	})
 }
 
 func (h *Host) readStores(ctx context.Context) (stores []store) {
@@ -160,9 +179,20 @@ func (h *Host) checkHealth(_ context.Context, r *Result) {
 			r.advise("Start the servers that are down. On two servers without a witness, see 'pillarbox help failover'.",
 				"The store does not respond, or its monitors have no quorum: %v", s.err)
 		} else if !r.failed(s.err) {
-			r.examined("%s", s.status.Health)
-			s.reportCodes("", r)
+			s.judgeHealth(r)
 		}
+	}
+}
+
+// judgeHealth accepts a cluster whose only warnings are about moving data, because every change of the
+// map causes them, including the balancer's. The faults that stop a move have codes of their own.
+func (s store) judgeHealth(r *Result) {
+	r.examined("%s", s.status.Health)
+	needsAdmin := func(c mon.HealthCheck) bool { return c.Code != "PG_MISPLACED" && c.Code != "CHUNKS_MISPLACED" }
+	if slices.ContainsFunc(s.status.Checks, needsAdmin) {
+		s.reportCodes("", r)
+	} else if len(s.status.Checks) > 0 {
+		r.examined("only because data is moving")
 	}
 }
 

@@ -36,3 +36,13 @@ func TestEmptyOSDDirectory(t *testing.T) {
 		t.Errorf("result: %+v", r)
 	}
 }
+
+func TestMovingDataIsNoProblem(t *testing.T) {
+	moving := []mon.HealthCheck{{Code: "PG_MISPLACED"}, {Code: "CHUNKS_MISPLACED"}}
+	for want, checks := range map[Status][]mon.HealthCheck{OK: moving, Problem: append(moving, mon.HealthCheck{Code: "OSD_DOWN"})} {
+		var r Result
+		if (store{status: &mon.Status{Health: mon.HealthWarn, Checks: checks}}).judgeHealth(&r); r.status() != want {
+			t.Errorf("%v: got %+v, want %s", checks, r, want)
+		}
+	}
+}

@@ -1,6 +1,7 @@
 package doctor
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -16,23 +17,23 @@ import (
 	"pillarbox/internal/program"
 )
 
-// tracer follows addresses from Postfix's tables to Dovecot's inboxes. It sends no mail.
+// tracer follows addresses from Postfix or Exim to Dovecot's inboxes. It sends no mail.
 type tracer struct {
 	host    *Host
 	result  *Result
-	postfix postfix.Settings
+	server  string // the name of the delivering server
+	route   func(ctx context.Context, address string) (postfix.Route, error)
+	postfix postfix.Settings  // nil for Exim
 	dovecot *dovecot.Instance // nil unless it runs and uses the store
 
-	routed   int    // addresses that Postfix accepts for delivery
+	routed   int    // addresses that the server accepts for delivery
 	traced   int    // addresses that reach their inbox
 	obstacle string // why the last address that is not a problem could not be traced
 }
 
-func (t *tracer) traceAll(ctx context.Context, guessed []sample) {
-	mailboxes, err := t.host.mailboxes()
-	t.result.failed(err)
+func (t *tracer) traceAll(ctx context.Context, samples []sample) {
 	seen := map[string]bool{}
-	for _, s := range append(sampleMailboxes(mailboxes), guessed...) {
+	for _, s := range samples {
 		if seen[s.address] {
 			continue
 		}
@@ -43,16 +44,25 @@ func (t *tracer) traceAll(ctx context.Context, guessed []sample) {
 	}
 }
 
+// conclude reports a trace that has followed no address to its inbox.
+func (t *tracer) conclude() {
+	if r := t.result; t.traced == 0 && len(r.Findings)+len(r.Unknown) == 0 {
+		r.unknown("no address could be traced: %s", cmp.Or(t.obstacle, "deliver a message, and run doctor again"))
+	} else if t.traced > 1 {
+		r.examined("and %d more", t.traced-1)
+	}
+}
+
 func (t *tracer) trace(ctx context.Context, s sample) error {
-	route, err := t.postfix.Route(ctx, s.address)
+	route, err := t.route(ctx, s.address)
 	switch {
 	case err != nil:
 		return err
 	case route.Delivery == postfix.Rejected:
-		t.noUser(s, "Correct Postfix's settings, or remove the address from virtual_mailbox_maps.", "Postfix does not deliver mail for %s, because %s", s.address, route.Reason)
+		t.noUser(s, "Correct Postfix's settings, or remove the address from virtual_mailbox_maps.", "%s does not deliver mail for %s, because %s", t.server, s.address, route.Reason)
 		return nil
 	case route.Delivery == postfix.Forwarded:
-		t.obstacle = "an alias or a transport of Postfix diverts " + s.address
+		t.obstacle = "an alias or a transport of " + t.server + " diverts " + s.address
 		return nil
 	}
 	switch t.routed++; route.Delivery {
@@ -112,11 +122,11 @@ func (t *tracer) traceLMTP(ctx context.Context, s sample, server string) error {
 // traceDovecot follows an address for which Dovecot chooses the mailbox.
 func (t *tracer) traceDovecot(ctx context.Context, s sample) error {
 	if t.dovecot == nil {
-		t.obstacle = "Postfix passes mail on, but no running Dovecot of this host uses the store"
+		t.obstacle = t.server + " passes mail on, but no running Dovecot of this host uses the store"
 		return nil
 	}
 	for _, user := range loginNames(s.address) {
-		if inbox, err := t.dovecot.InboxPath(ctx, user); err != nil {
+		if inbox, err := t.runningInbox(ctx, user); err != nil {
 			return err
 		} else if inbox != "" {
 			t.arrive(s, inbox)
@@ -127,7 +137,7 @@ func (t *tracer) traceDovecot(ctx context.Context, s sample) error {
 	return nil
 }
 
-// traceInboxes is the trace on a host whose Postfix delivers no mail.
+// traceInboxes is the trace on a host that delivers no mail.
 func (t *tracer) traceInboxes(ctx context.Context, samples []sample) {
 	for _, s := range samples {
 		inboxes, err := t.inboxes(ctx, loginNames(s.address), func(string) bool { return true })
@@ -148,12 +158,14 @@ func loginNames(address string) []string {
 // inboxes lists the inboxes that some users see after a login, up to the first one that is wanted.
 func (t *tracer) inboxes(ctx context.Context, users []string, wanted func(string) bool) (list []string, _ error) {
 	for _, user := range users {
-		inbox, err := t.dovecot.InboxPath(ctx, user)
+		inbox, err := t.runningInbox(ctx, user)
 		if err != nil {
 			if inbox = t.dovecot.InboxAtLogin(user); inbox == "" {
 				return nil, err
 			}
-			t.result.examined("by Dovecot's settings (PAM allows no lookups)")
+			if wanted(inbox) {
+				t.result.failed(t.checkDerivedInbox(ctx, user, inbox))
+			}
 		}
 		if inbox != "" {
 			if list = append(list, inbox); wanted(inbox) {
@@ -164,7 +176,7 @@ func (t *tracer) inboxes(ctx context.Context, users []string, wanted func(string
 	return list, nil
 }
 
-// traceFile follows an address whose mailbox Postfix writes itself.
+// traceFile follows an address whose mailbox the delivering server writes itself.
 func (t *tracer) traceFile(ctx context.Context, s sample, route postfix.Route) error {
 	if !t.host.inStore(route.Target) {
 		t.arrive(s, route.Target)
@@ -191,17 +203,17 @@ func (t *tracer) traceFile(ctx context.Context, s sample, route postfix.Route) e
 	case err != nil:
 		return err
 	case len(inboxes) == 0:
-		t.result.advise(addDovecotUser, "Dovecot has no user for %s.", s.address)
+		t.result.advise("Add the user to Dovecot, or remove the address from "+t.server+".", "Dovecot has no user for %s.", s.address)
 	case slices.ContainsFunc(inboxes, receives):
 		t.arrive(s, route.Target)
 	default:
 		t.result.advise("Correct the wrong path, reload that server, and move any mail that has arrived there.",
-			"Postfix delivers %s to %s, but Dovecot opens %s.", s.address, route.Target, inboxes[0])
+			"%s delivers %s to %s, but Dovecot opens %s.", t.server, s.address, route.Target, inboxes[0])
 	}
 	return nil
 }
 
-// checkMailbox requires that Postfix can write to a mailbox, or create it.
+// checkMailbox requires that the delivering server can write to a mailbox, or create it.
 func (t *tracer) checkMailbox(ctx context.Context, route postfix.Route) error {
 	if route.Delivery == postfix.Mbox {
 		if info, err := os.Stat(route.Target); err == nil && info.IsDir() || slices.Contains(mailDirectories, filepath.Base(route.Target)) {
@@ -219,7 +231,7 @@ func (t *tracer) checkMailbox(ctx context.Context, route postfix.Route) error {
 	}
 	if denied(ctx, owner, "-w", dir, t.result) {
 		t.result.advise(program.Line("Create the user's home with the owner %s, or correct the permissions.", route.UID+":"+route.GID),
-			"Postfix cannot deliver to %s, because UID %s may not write to %s.", route.Target, route.UID, dir)
+			"%s cannot deliver to %s, because UID %s may not write to %s.", t.server, route.Target, route.UID, dir)
 	}
 	return nil
 }

@@ -59,6 +59,16 @@ func (s *Instance) InboxPath(ctx context.Context, user string) (string, error) {
 	return rows[0].Path, nil
 }
 
+// MailDirectory returns the directory of a user's mail according to the settings, or "". A userdb may override it.
+func (d *Settings) MailDirectory(user string) (dir string) {
+	for _, p := range d.Directories() {
+		if p.Kind == Mail && p.Personal() && !p.Virtual {
+			dir = filepath.Clean(expand(p.Path, user))
+		}
+	}
+	return dir
+}
+
 // InboxAtLogin derives a user's Maildir from a static userdb behind PAM. Such a server
 // knows a user only during a login, so InboxPath fails. For other settings, it returns "".
 func (d *Settings) InboxAtLogin(user string) string {
