@@ -232,6 +232,11 @@ soak: runner kubernetes-deps fuzz sim
 docs:
 	go test -count=1 -run '^TestCommandReference$$' ./cmd/pillarbox -update
 
+# Runs the console blocks of the manual on test hosts, and rewrites the output that has changed.
+.PHONY: walkthroughs
+walkthroughs: runner test-full-deps
+	$(RUNNER) -only ' TestWalkthrough' ./test/deploy -- -update
+
 bench: build
 	bin/pillarbox bench $(if $(VS),--vs $(VS)) $(DIR)
 

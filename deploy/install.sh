@@ -36,7 +36,7 @@ fish=$to/share/fish/vendor_completions.d/pillarbox.fish
 copy() {
 	mkdir -p "$(dirname "$2")"
 	sed -e "s|/usr/bin/pillarbox|$prefix/bin/pillarbox|g" -e "s|/usr/share/doc/pillarbox|$prefix/share/doc/pillarbox|g" \
-		-e "s|/etc/pillarbox/pillarbox.toml|$etc/pillarbox.toml|g" "$1" >"$2"
+		-e "s|/usr/share/pillarbox|$prefix/share/pillarbox|g" -e "s|/etc/pillarbox/pillarbox.toml|$etc/pillarbox.toml|g" "$1" >"$2"
 }
 
 install_man_pages() {
@@ -64,6 +64,8 @@ install_files() {
 	copy "$deploy/completion/pillarbox.zsh" "$zsh"
 	copy "$deploy/completion/pillarbox.fish" "$fish"
 	install -D -m 0644 -t "$to/share/pillarbox/examples" "$deploy"/examples/* "$deploy/pillarbox.toml"
+	install -D -t "$to/share/pillarbox/keepalived" "$deploy/keepalived/check-mail-host"
+	copy "$deploy/keepalived/keepalived.conf" "$to/share/pillarbox/keepalived/keepalived.conf"
 	install -D -m 0644 -t "$to/share/doc/pillarbox" "$deploy"/../*.md
 	install -D -m 0644 -t "$to/share/doc/pillarbox/docs" "$deploy"/../docs/*.md "$deploy"/../docs/*.png "$deploy"/../docs/*.cfg
 	install -D -m 0644 -t "$to/share/doc/pillarbox/docs/design" "$deploy"/../docs/design/*.*

@@ -192,6 +192,19 @@ host_root() {
 	echo $packages >$dir/.done
 }
 
+# The packages that a test host needs for keepalived. Only one test installs them.
+host_keepalived() {
+	dir=/var/cache/pillarbox-test/host/keepalived
+	[ ! -e $dir/.done ] || return 0
+	apt_update
+	say "downloading keepalived into $dir"
+	rm -rf $dir
+	mkdir -p $dir/partial
+	apt-get install -y -q --download-only --no-install-recommends -o Dir::State::status=$dir/../root/var/lib/dpkg/status \
+		-o Dir::Cache=$dir -o Dir::Cache::archives=$dir keepalived >"$cache/apt.log" 2>&1 || { cat "$cache/apt.log" >&2; die "apt-get failed to download keepalived"; }
+	touch $dir/.done
+}
+
 # The tests start their own Podman service. Docker's packages bring a runc of their own.
 containers() {
 	command -v runc >/dev/null || apt_install runc
@@ -225,6 +238,6 @@ test) test_deps ;;
 site) site_deps ;;
 suites) suite_deps ;;
 kernels) kernel_deps ;;
-full) suite_deps; apt_install man-db rpm; dovecot24; host_root; containers ;;
+full) suite_deps; apt_install man-db rpm; dovecot24; host_root; host_keepalived; containers ;;
 *) die "usage: test/install.sh run|test|site|suites|full|kernels" ;;
 esac

@@ -32,7 +32,9 @@ func (h *host) openGuide(page string) *guide {
 		case blackfriday.Heading:
 			heading = string(n.FirstChild.Literal)
 		case blackfriday.CodeBlock:
-			g.unused = append(g.unused, codeBlock{heading, string(n.Literal)})
+			if string(n.Info) != "console" { // a walkthrough runs those
+				g.unused = append(g.unused, codeBlock{heading, string(n.Literal)})
+			}
 		}
 	}
 	return g

@@ -26,16 +26,17 @@ const mailClient = `import imaplib, random, select, smtplib, sys
 def body(n):
     return b"Subject: %d\r\n\r\n" % n + random.Random(n).randbytes(100000 if n % 3 == 0 else 1000).hex("\n", 35).replace("\n", "\r\n").encode() + b"\r\n"
 n = int(sys.argv[2])
+server = sys.argv[3] if len(sys.argv) > 3 else "127.0.0.1"
 if sys.argv[1] == "send":
     first = n
     while n < first + 12 or not select.select([sys.stdin], [], [], 0.5)[0]:
-        with smtplib.SMTP("127.0.0.1", local_hostname="test") as smtp:
+        with smtplib.SMTP(server, timeout=180, local_hostname="test") as smtp:
             smtp.sendmail("", f"u{n % 4}@example.org", body(n))
         n += 1
     print(n)
     sys.exit()
 for user in range(4):
-    imap = imaplib.IMAP4("127.0.0.1")
+    imap = imaplib.IMAP4(server, timeout=180)
     imap.login(f"u{user}@example.org", "x")
     imap.select()
     found = sorted(part[1] for part in imap.fetch("1:*", "BODY.PEEK[TEXT]")[1] if isinstance(part, tuple))

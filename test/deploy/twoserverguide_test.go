@@ -7,7 +7,7 @@ import (
 	"pillarbox/test/harness"
 )
 
-// TestTwoServerGuide runs every example of the two-server guide, on servers that were set up in single steps.
+// TestTwoServerGuide runs the examples for a site without a witness, on servers that were set up in single steps.
 func TestTwoServerGuide(t *testing.T) {
 	harness.Long(t)
 	s := newSite(t, "s1", "s2", "witness")
@@ -42,7 +42,7 @@ func TestTwoServerGuide(t *testing.T) {
 	g.run("Manual failover")
 	s1.expectCluster(2, 2)
 
-	witness.run(g.take("Set up", "TOKEN", s1.run("pillarbox token create host")))
+	witness.run(g.take("Without a witness", "TOKEN", s1.run("pillarbox token create host")))
 	s1.expectCluster(3, 3)
 	s1.run("systemctl stop" + daemons)
 	s2.run("pillarbox import /mail/example.org/bob /mail/example.org/carol")
