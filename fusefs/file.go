@@ -180,7 +180,7 @@ func (r *raw) Fsync(_ <-chan struct{}, in *fuse.FsyncIn) fuse.Status {
 	if h == nil {
 		return st
 	}
-	return r.fenceStatus("fsync", &in.InHeader, h.sync(func() error { return h.Fsync(r.ctx) }))
+	return r.fenceStatus("fsync", &in.InHeader, r.syncFile(in.Pid, h))
 }
 
 // Release implements fuse.RawFileSystem.

@@ -2,6 +2,7 @@ package fusefs
 
 import (
 	"sync"
+	"time"
 
 	"pillarbox/fusefs/internal/kick"
 	"pillarbox/objstore"
@@ -50,4 +51,16 @@ func (r *raw) knownLosses(thread uint32, dir objstore.Ino) uint64 {
 		return all
 	}
 	return known
+}
+
+// syncFile also spares a long-running Dovecot process the report of earlier losses. Dovecot syncs a
+// message before it names it, and the sync of a file that was open during a loss fails.
+func (r *raw) syncFile(thread uint32, h *handle) error {
+	v := h.Ino().Volume()
+	losses, last := r.fs.Losses(v)
+	err := h.sync(func() error { return h.Fsync(r.ctx) })
+	if err == nil && losses > 0 && time.Since(last) < objstore.LeaseTime && kick.IsDovecot(thread) {
+		r.lossReports.add(thread, v, losses)
+	}
+	return err
 }

@@ -3,6 +3,7 @@ package cluster
 import (
 	"errors"
 	"os"
+	"os/exec"
 	"strings"
 	"testing"
 
@@ -38,6 +39,9 @@ func TestLostAppendFencesProcess(t *testing.T) {
 		_, err := f.WriteAt([]byte(record), off)
 		succeeds(t, errors.Join(err, lockWithFcntl(f.Fd(), false)))
 	}
+	lastDelivery := startSyncingAgent(t, a, "dovecot-lda")
+	nextDelivery := startSyncingAgent(t, a, "dovecot-lda", "next")
+	script := startSyncingAgent(t, a, "script", "output")
 	log := open(a + "log")
 	for range 3 { // obtains the delegation
 		write(log, 0, "head")
@@ -65,6 +69,9 @@ func TestLostAppendFencesProcess(t *testing.T) {
 	if !strings.Contains(mountA.Log(), "uncommitted changes were lost") {
 		t.Fatal("the append was not lost")
 	}
+	want("a delivery that may have lost its rename", lastDelivery(), unix.EAGAIN)
+	want("another program", script(), unix.EAGAIN)
+	want("a delivery that begins after the loss", nextDelivery(), nil)
 	for _, when := range []string{"", " after a reload"} {
 		want("lock"+when, lockWithFcntl(log.Fd(), true), unix.ESTALE)
 		_, err := log.ReadAt(make([]byte, 100), int64(len("head,lost")))
@@ -83,5 +90,32 @@ func TestLostAppendFencesProcess(t *testing.T) {
 		if data, err := os.ReadFile(home + "log"); err != nil || string(data) != stored {
 			t.Errorf("the log in %s is %q (%v), want %q", home, data, err, stored)
 		}
+	}
+}
+
+// syncingAgent takes a program's name, and waits for the end of its input. It then syncs the files
+// in its other arguments, and their directory. Its exit code is the errno.
+const syncingAgent = `
+import os, sys
+os.write(os.open("/proc/self/comm", os.O_WRONLY), sys.argv[1].encode())
+sys.stdin.read()
+try:
+    for name in sys.argv[2:]:
+        os.fsync(os.open(name, os.O_WRONLY | os.O_CREAT))
+    os.fsync(os.open(".", os.O_RDONLY))
+except OSError as e:
+    sys.exit(e.errno)
+`
+
+func startSyncingAgent(t *testing.T, dir string, args ...string) (finish func() error) {
+	agent := exec.CommandContext(t.Context(), "python3", append([]string{"-I", "-c", syncingAgent}, args...)...)
+	agent.Dir = dir
+	in, err := agent.StdinPipe()
+	succeeds(t, errors.Join(err, agent.Start()))
+	return func() error {
+		if succeeds(t, in.Close()); agent.Wait() == nil {
+			return nil
+		}
+		return unix.Errno(agent.ProcessState.ExitCode())
 	}
 }

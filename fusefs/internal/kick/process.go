@@ -36,6 +36,9 @@ func statOf(pid int) (stat procfs.ProcStat) {
 	return stat
 }
 
+// IsDovecot reports whether a process belongs to Dovecot.
+func IsDovecot(pid uint32) bool { return identify(pid) != nil }
+
 // clockTick is the unit of a process's start time, which the kernel rounds down.
 const clockTick = 10 * time.Millisecond
 
