@@ -13,6 +13,7 @@ import (
 
 	"pillarbox/cachefs"
 	"pillarbox/fusefs/internal/dotlock"
+	"pillarbox/fusefs/internal/kick"
 	"pillarbox/fusefs/internal/restart"
 	"pillarbox/internal/core/maildir"
 	"pillarbox/objstore"
@@ -159,6 +160,15 @@ func anyFile(objstore.Ino) bool { return true }
 
 func (r *raw) kick(in *fuse.InHeader) {
 	if r.kicked.Kick(r.log, in.Pid, objstore.Ino(in.NodeId).Volume()) {
+		r.dotlocks.Killed(in.Pid)
+	}
+}
+
+// closeFailed gives up the lock files that the caller would leave behind. Dovecot can crash on a
+// fenced file, and other hosts cannot see that its process is gone.
+func (r *raw) closeFailed(in *fuse.InHeader) {
+	r.dotlocks.CloseFailed(in.Pid, objstore.Ino(in.NodeId))
+	if kick.IsExitingDovecot(in.Pid) {
 		r.dotlocks.Killed(in.Pid)
 	}
 }

@@ -154,7 +154,7 @@ func (r *raw) Flush(_ <-chan struct{}, in *fuse.FlushIn) fuse.Status {
 	h, st := r.handles.get(in.Fh, unix.EAGAIN)
 	if h == nil {
 		r.unlockFailed(in)
-		r.dotlocks.CloseFailed(in.Pid, objstore.Ino(in.NodeId))
+		r.closeFailed(&in.InHeader)
 		return st
 	}
 	var err error
@@ -169,7 +169,7 @@ func (r *raw) Flush(_ <-chan struct{}, in *fuse.FlushIn) fuse.Status {
 	}
 	r.owners.flushed(in.NodeId, owner)
 	if err != nil {
-		r.dotlocks.CloseFailed(in.Pid, objstore.Ino(in.NodeId))
+		r.closeFailed(&in.InHeader)
 	}
 	return r.status("flush", in.NodeId, err)
 }

@@ -49,8 +49,8 @@ func TestKickedAgentChangesNothing(t *testing.T) {
 	succeeds(t, writeSynced(a+"dovecot.index.log", "from another process"))
 }
 
-// mdboxAgent saves a message as mdbox does, and waits for the end of its input between the two locks.
-const mdboxAgent = `
+// lockingAgent writes a message under a lock, as mdbox does. It then runs the code from its input.
+const lockingAgent = `
 import fcntl, os, sys
 os.write(os.open("/proc/self/comm", os.O_WRONLY), b"dovecot-lda")
 mail = os.open("m.1", os.O_WRONLY | os.O_CREAT)
@@ -58,22 +58,19 @@ fcntl.flock(mail, fcntl.LOCK_EX)
 os.write(mail, b"message")
 os.fsync(mail)
 print("locked", flush=True)
-sys.stdin.read()
-index = os.open("dovecot.map.index.log", os.O_WRONLY)
-fcntl.lockf(index, fcntl.LOCK_EX)
-os.write(index, b"entry")
-os.fsync(index)
+exec(sys.stdin.read())
 `
 
-// The other host may have indexed the message in a rebuild, and it would then appear twice.
-func TestAgentCannotIndexMessageAfterLosingItsLock(t *testing.T) {
+// afterLostLock lets a lockingAgent run code after another host has taken its lock. It returns
+// the account's path on that host, and how the agent has ended.
+func afterLostLock(t *testing.T, code string) (home string, result error) {
 	harness.Long(t)
 	c := newCluster(t, 3)
 	pointA, mountA := c.mount("a")
 	pointB, _ := c.mount("b")
 	a, b := pointA+lockedHome, pointB+lockedHome
 	succeeds(t, errors.Join(os.MkdirAll(a, 0o755), writeSynced(a+"dovecot.map.index.log", "")))
-	agent := exec.CommandContext(t.Context(), "python3", "-c", mdboxAgent)
+	agent := exec.CommandContext(t.Context(), "python3", "-c", lockingAgent)
 	agent.Dir = a
 	in, errIn := agent.StdinPipe()
 	out, errOut := agent.StdoutPipe()
@@ -86,9 +83,30 @@ func TestAgentCannotIndexMessageAfterLosingItsLock(t *testing.T) {
 	mountA.Thaw()
 	succeeds(t, err)
 	harness.Eventually(t, "the host works again", func() bool { return writeSynced(a+"other", "text") == nil })
-	succeeds(t, in.Close())
-	result := agent.Wait()
-	if index, err := os.ReadFile(b + "dovecot.map.index.log"); result == nil || err != nil || len(index) > 0 {
+	_, err = io.WriteString(in, code)
+	succeeds(t, errors.Join(err, in.Close()))
+	return b, agent.Wait()
+}
+
+// The other host may have indexed the message in a rebuild, and it would then appear twice.
+func TestAgentCannotIndexMessageAfterLosingItsLock(t *testing.T) {
+	home, result := afterLostLock(t, `
+index = os.open("dovecot.map.index.log", os.O_WRONLY)
+fcntl.lockf(index, fcntl.LOCK_EX)
+os.write(index, b"entry")
+os.fsync(index)
+`)
+	if index, err := os.ReadFile(home + "dovecot.map.index.log"); result == nil || err != nil || len(index) > 0 {
 		t.Errorf("the agent has ended with %v; the index: %q, %v", result, index, err)
+	}
+}
+
+func TestCrashedAgentLeavesNoLockFile(t *testing.T) {
+	home, result := afterLostLock(t, `
+os.close(os.open("dovecot-uidlist.lock", os.O_RDWR | os.O_CREAT | os.O_EXCL))
+os.kill(os.getpid(), 9)
+`)
+	if _, err := os.Stat(home + "dovecot-uidlist.lock"); fmt.Sprint(result) != "signal: killed" || !errors.Is(err, os.ErrNotExist) {
+		t.Errorf("the agent has ended with %v; looking up its lock file: %v", result, err)
 	}
 }

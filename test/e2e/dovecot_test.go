@@ -88,7 +88,11 @@ service stats {
   }
 }
 `, s.dovecotUserdb+strings.Replace(s.sample(t, "`/etc/dovecot/dovecot.conf`"), "%d/%n", cmp.Or(s.homes, "%d/%n"), 1)+"\n"+s.dovecotSettings, base, d.log, dovecotPassword, d.imap, d.pop3, d.lmtp), 0o644)
-	d.master = start(t, s, "dovecot-server", nil, "/usr/sbin/dovecot", "-F", "-c", d.conf)
+	argv := []string{"/usr/sbin/dovecot", "-F", "-c", d.conf}
+	if s.dovecotHost != "" {
+		argv = append([]string{"/usr/bin/env", "DOVECOT_HOSTNAME=" + s.dovecotHost, "DOVECOT_HOSTDOMAIN=" + s.dovecotHost + ".test"}, argv...)
+	}
+	d.master = start(t, s, "dovecot-server", nil, argv...)
 	t.Cleanup(func() {
 		if text, err := os.ReadFile(d.log); t.Failed() && err == nil {
 			for _, line := range crashLine.FindAll(text, 10) {

@@ -81,6 +81,7 @@ plugin {
   sieve = file:~/sieve;active=~/.dovecot.sieve
 }
 `, publicPrefix, s.home(publicUser))
+	s.dovecotHost = s.name
 	s.dovecot = startDovecot(t, s.site)
 }
 

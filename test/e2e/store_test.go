@@ -27,6 +27,8 @@ type site struct {
 	stockPostfix bool
 	// dovecotSettings follow those of the manual.
 	dovecotSettings string
+	// dovecotHost replaces the machine's name. Dovecot overrides the lock of a dead process only on its own host.
+	dovecotHost string
 	// dovecotUserdb is consulted before the manual's user database.
 	dovecotUserdb string
 	// postfixSettings replace the manual's settings for virtual users.

@@ -67,7 +67,7 @@ func (t *Table) touchUIDList(ctx context.Context, dir objstore.Ino, touched func
 	return err
 }
 
-// Killed gives up the locks of a thread that the mount has killed, so that other hosts need not wait.
+// Killed gives up the locks of a thread that is about to die, so that other hosts need not wait.
 func (t *Table) Killed(thread uint32) {
 	for _, l := range t.all() {
 		if l.thread == thread {

@@ -39,6 +39,13 @@ func statOf(pid int) (stat procfs.ProcStat) {
 // IsDovecot reports whether a process belongs to Dovecot.
 func IsDovecot(pid uint32) bool { return identify(pid) != nil }
 
+// IsExitingDovecot reports whether the kernel is closing the files of a Dovecot process that has ended.
+func IsExitingDovecot(pid uint32) bool {
+	const exiting = 0x4 // PF_EXITING
+	p := identify(pid)
+	return p != nil && p.Flags&exiting != 0
+}
+
 // clockTick is the unit of a process's start time, which the kernel rounds down.
 const clockTick = 10 * time.Millisecond
 
