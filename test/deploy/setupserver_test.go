@@ -45,7 +45,9 @@ func TestSetupAfterMistakes(t *testing.T) {
 	}
 	g.run("After a trial")
 
-	h.run("umount /srv/disk0")
+	h.run("umount /srv/disk0; echo disk /srv/disk0 tmpfs nofail >/etc/fstab")
+	h.refuses(setup, "not mounted")
+	h.run(": >/etc/fstab")
 	h.refuses(`: >/root/screen; { timeout 60 sh -c 'until grep -q Ctrl-C /root/screen; do sleep 0.1; done'; printf '\3'; } | script -qefc '`+setup+"' /root/screen", "root file system")
 	must(t, g.transcript("Warnings"))
 	h.expectCluster(1, 1)
@@ -55,6 +57,9 @@ func TestSetupAfterMistakes(t *testing.T) {
 	g.run("Start over")
 	h.run("rm -r /srv/disk0")
 	h.expect("systemctl start dovecot 2>/dev/null || echo refused; findmnt /mail || ls /var/lib/pillarbox", "refused")
+	h.run("cp /usr/share/pillarbox/examples/pillarbox.toml " + settingsFile) // as after a purge of the package
+	h.expect("systemctl start dovecot 2>/dev/null || echo refused; findmnt /mail || ls /var/lib/pillarbox", "refused")
+	h.run("journalctl --sync; journalctl -t pillarbox | grep 'a cluster was last mounted on /mail'")
 	h.addDisk()
 	h.change(setup)
 	h.expect("systemctl show --value -p ActiveState postfix@-", "inactive")

@@ -2,14 +2,29 @@ package node
 
 import (
 	"os"
+	"strings"
 
 	"pillarbox/internal/datadir"
 	"pillarbox/internal/mountpoint"
+	"pillarbox/objstore/fault"
 )
 
 // protectVariable is set by pillarbox-mount.service. Other mounts do not make the mount
 // point immutable, because a script may remove it afterwards.
 const protectVariable = "PILLARBOX_PROTECT_MOUNTPOINT"
+
+// clusterMark begins the record on the mount point of a cluster.
+const clusterMark = "the cluster of "
+
+// checkReplacesCluster keeps the service from creating a store where a cluster was mounted. A mail
+// server starts the service, so after a reset of the settings it would serve empty mailboxes.
+func checkReplacesCluster(opt MountOptions) error {
+	if os.Getenv(protectVariable) != "1" || !strings.HasPrefix(mountpoint.LastStore(opt.Point), clusterMark) {
+		return nil
+	}
+	return fault.Usage.Errorf("a cluster was last mounted on %s, so the service does not create an empty store in %s; run 'pillarbox setup' or, "+
+		"for a new single-node store, run 'chattr -i' and 'rmdir' on the mount point and create it again", opt.Point, opt.Data)
+}
 
 // markMountPoint records the store on the bare mount point, and protects that of a service.
 // Neither is possible on every file system, so a failure does not stop the mount.
@@ -18,7 +33,7 @@ func markMountPoint(d *datadir.Dir, opt MountOptions) {
 		return
 	}
 	log := opt.Stack.Log.With("mountpoint", opt.Point)
-	store := "the cluster of " + opt.Conf
+	store := clusterMark + opt.Conf
 	if d.Info != nil {
 		store = "store " + d.Info.FSID + " in " + d.Path
 	}

@@ -73,6 +73,9 @@ func lockExisting(opt MountOptions) (*datadir.Dir, error) {
 }
 
 func createStore(d *datadir.Dir, opt MountOptions) error {
+	if err := checkReplacesCluster(opt); err != nil {
+		return err
+	}
 	for _, path := range opt.Stack.Pools {
 		if _, err := poolconf.Public("", path); err != nil {
 			return err
