@@ -20,3 +20,21 @@ func TestOutageNamesFailover(t *testing.T) {
 		}
 	}
 }
+
+func TestAdviceForTwoDisks(t *testing.T) {
+	for second, want := range map[string]string{"a": "add a third disk", "b": "size 3"} {
+		cm := &objstore.Map{Pools: []objstore.Pool{{Kind: objstore.MetaPool, Size: 2}}, OSDs: []objstore.OSDInfo{{Host: "a"}, {ID: 1, Host: second}}}
+		if got := fragilePools(cm); len(got) != 1 || !strings.Contains(got[0], want) {
+			t.Errorf("with the second disk on %s: %q", second, got)
+		}
+	}
+}
+
+func TestBrokenLinkNamesPort(t *testing.T) {
+	cm := &objstore.Map{OSDs: []objstore.OSDInfo{{Host: "a"}, {ID: 1, Host: "b", Addr: "b:7111"}}}
+	st := &Status{}
+	checkLinks(st, cm, map[int]Report{0: {Unreachable: []int{1}}, 1: {}})
+	if len(st.Checks) != 1 || st.Checks[0].Detail[0] != "osd.0 on a cannot reach osd.1 on b at b:7111" {
+		t.Errorf("the checks are %+v", st.Checks)
+	}
+}

@@ -12,7 +12,7 @@ func checkLinks(st *Status, cm *objstore.Map, reports map[int]Report) {
 	for _, o := range cm.OSDs {
 		for _, id := range reports[o.ID].Unreachable {
 			if _, running := reports[id]; running && cm.OSD(id) != nil {
-				broken = append(broken, fmt.Sprintf("osd.%d on %s cannot reach osd.%d on %s", o.ID, o.Host, id, cm.OSD(id).Host))
+				broken = append(broken, fmt.Sprintf("osd.%d on %s cannot reach osd.%d on %s at %s", o.ID, o.Host, id, cm.OSD(id).Host, cm.OSD(id).Addr))
 			}
 		}
 	}
