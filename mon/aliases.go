@@ -84,7 +84,12 @@ func (m *Monitor) S3Keys(ctx context.Context) ([]S3User, error) {
 
 // TrackCredential records that a certificate is in use from an address, until done is called.
 func (m *Monitor) TrackCredential(cert *x509.Certificate, addr string) (done func()) {
-	return m.access.TrackCredential(cert, addr)
+	return m.access.TrackCredential(cert, addr, "")
+}
+
+// TrackCredentialOn is TrackCredential for a caller that has stated its host name.
+func (m *Monitor) TrackCredentialOn(cert *x509.Certificate, addr, hostname string) (done func()) {
+	return m.access.TrackCredential(cert, addr, hostname)
 }
 
 // TrackConnection records that a client is connected, until done is called.

@@ -242,6 +242,7 @@ var (
 		Expires   time.Time
 		LastSeen  time.Time
 		Addr      string
+		Host      string
 		Revoked   time.Time
 	}{})
 	_ = TokenInfo(struct {

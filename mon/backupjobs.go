@@ -19,7 +19,11 @@ const (
 
 // reportBackupResult records how a backup job has ended.
 func reportBackupResult(m *Monitor, ctx context.Context, req moncmd.JobResult) (none moncmd.None, _ error) {
-	return none, editBackupFailures(ctx, m, func(list status.BackupFailures) status.BackupFailures { return list.With(req, m.now().UTC()) })
+	err := editBackupFailures(ctx, m, func(list status.BackupFailures) status.BackupFailures { return list.With(req, m.now().UTC()) })
+	if err != nil {
+		return none, err
+	}
+	return none, recordRun(ctx, m, moncmd.BackupJob, req.Location)
 }
 
 // reportRunningBackup records when a backup job will count as failed.
@@ -29,31 +33,10 @@ func reportRunningBackup(m *Monitor, ctx context.Context, req moncmd.RunningJob)
 
 // editBackupFailures calls edit again if another job has reported meanwhile.
 func editBackupFailures(ctx context.Context, m *Monitor, edit func(status.BackupFailures) status.BackupFailures) error {
-	if err := m.grantRecordLease(ctx); err != nil {
-		return m.cause(err)
-	}
-	store := database{m}
-	for {
-		res, err := store.Get(ctx, keyFailedBackups)
-		if err != nil {
-			return err
-		}
-		var list status.BackupFailures
-		var rev int64
-		if len(res.Kvs) > 0 {
-			rev = res.Kvs[0].ModRevision
-			if list, err = db.Decode[status.BackupFailures](keyFailedBackups, res.Kvs[0].Value); err != nil {
-				return err
-			}
-		}
-		put, err := db.PutRecord(keyFailedBackups, edit(list))
-		if err != nil {
-			return err
-		}
-		if done, err := store.Commit(ctx, keyFailedBackups, rev, put); done || err != nil {
-			return err
-		}
-	}
+	return editRecord(ctx, m, keyFailedBackups, func(list *status.BackupFailures) error {
+		*list = edit(*list)
+		return nil
+	})
 }
 
 func readBackupFailures(ctx context.Context, m *Monitor, opts ...clientv3.OpOption) (status.BackupFailures, error) {

@@ -46,8 +46,9 @@ type JoinRequest struct {
 	TokenHash string
 	Request   []byte // for a certificate; PEM
 	OSD       objstore.OSDInfo
-	PeerAddr  string // of a monitor
-	MapFormat int    // the newest that the program reads; 0 from the first release
+	PeerAddr  string    // of a monitor
+	MapFormat int       // the newest that the program reads; 0 from the first release
+	Claim     HostClaim // with a host token
 }
 
 // Joined answers it.
@@ -84,8 +85,8 @@ func (m *Monitor) Join(ctx context.Context, r JoinRequest) (*Joined, error) {
 		}
 	}
 	if t.Role == pki.Host {
-		if j.Identity, err = hostIdentity(r); err == nil && j.Identity.Role == pki.Admin {
-			err = revokePredecessor(ctx, m, j.Identity.Name)
+		if j.Identity, err = hostIdentity(r); err == nil {
+			err = admitHost(ctx, m, r, j.Identity)
 		}
 		if err != nil {
 			return nil, err

@@ -109,6 +109,12 @@ func startEtcd(ctx context.Context, files *verifier, peer *Peer) (_ *embed.Etcd,
 		return nil, fmt.Errorf("start the monitor in %s: %w", dir, err)
 	}
 	files.etcd.Store(e.Server)
+	stopSearch, err := searchPeers(ctx, e.Server, peer)
+	if err != nil {
+		e.Close()
+		return nil, fmt.Errorf("start the monitor in %s: %w", dir, err)
+	}
+	defer stopSearch()
 	select {
 	case <-e.Server.ReadyNotify():
 		return e, nil
@@ -120,6 +126,7 @@ func startEtcd(ctx context.Context, files *verifier, peer *Peer) (_ *embed.Etcd,
 	case <-ctx.Done():
 		err = context.Cause(ctx)
 	}
+	stopSearch()
 	e.Close()
 	return nil, fmt.Errorf("start the monitor in %s: %w", dir, err)
 }

@@ -137,6 +137,10 @@ var handlers = []handler{
 	editMap(moncmd.TierSet, setTierRule),
 	editMap(moncmd.TierUnset, unsetTierRule),
 
+	handle(moncmd.HostList, query(listHosts)),
+	handle(moncmd.HostSet, setHost),
+	handle(moncmd.HostProbe, probeHost),
+
 	handle(moncmd.AuthList, accessCommand((*access.Service).AuthList)),
 	handle(moncmd.AuthRevoke, (*Monitor).cmdAuthRevoke),
 	handle(moncmd.TokenCreate, (*Monitor).cmdToken),

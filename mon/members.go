@@ -160,6 +160,9 @@ func (m *Monitor) present(ctx context.Context, info objstore.MonInfo, p *presenc
 				return err
 			}
 		}
+		if err := updatePeerAddr(ctx, m); err != nil {
+			return err
+		}
 		if err := m.Announce(ctx, info); err != nil {
 			return err
 		}

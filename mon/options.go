@@ -45,6 +45,7 @@ type Peer struct {
 	TLS     string // directory of its credentials (package pki)
 	Initial string // the members as they were when it joined (Joined.Initial); empty: it is the first
 	Alone   bool   // all others are gone for good: they are members no more
+	Search  string // hosts to which other monitors may have moved, separated by commas
 }
 
 func peerURL(addr string) string { return "https://" + addr }

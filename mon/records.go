@@ -45,6 +45,38 @@ func (m *Monitor) grantRecordLease(ctx context.Context) error {
 	return nil
 }
 
+// editRecord changes a record, or the zero value if there is none. It calls edit again after a concurrent change.
+func editRecord[T any](ctx context.Context, m *Monitor, key string, edit func(*T) error) error {
+	if err := m.grantRecordLease(ctx); err != nil {
+		return m.cause(err)
+	}
+	store := database{m}
+	for {
+		res, err := store.Get(ctx, key)
+		if err != nil {
+			return err
+		}
+		var value T
+		var rev int64
+		if len(res.Kvs) > 0 {
+			rev = res.Kvs[0].ModRevision
+			if value, err = db.Decode[T](key, res.Kvs[0].Value); err != nil {
+				return err
+			}
+		}
+		if err := edit(&value); err != nil {
+			return err
+		}
+		put, err := db.PutRecord(key, value)
+		if err != nil {
+			return err
+		}
+		if done, err := store.Commit(ctx, key, rev, put); done || err != nil {
+			return err
+		}
+	}
+}
+
 // database implements db.Store.
 type database struct{ m *Monitor }
 

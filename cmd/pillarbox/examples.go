@@ -14,6 +14,7 @@ var examples = map[string][]string{
 		"pillarbox setup --backup /backup/mail",
 		"pillarbox setup --disk /srv/disk1 --replace osd.3",
 	},
+	"pillarbox host":   {"pillarbox host ls", "pillarbox host renumber s2=192.0.2.12", "pillarbox host renumber s1=192.0.2.11 s2=192.0.2.12 s3=192.0.2.13"},
 	"pillarbox retire": {"pillarbox retire s3", "pillarbox retire --dry-run osd.3"},
 	"pillarbox up": {
 		"pillarbox up --data /var/lib/pillarbox/store /mail",

@@ -24,7 +24,7 @@ func categories() []category {
 		{"Common commands", []string{"setup", "doctor", "status", "health", "top", "migrate", "backup", "restore", "trash", "quota"}},
 		{"Mounts and mail", []string{"mount", "umount", "up", "reload", "import", "hashed-homes", "hold", "tier", "compression", "s3", "image"}},
 		{"Monitoring", []string{"dashboard", "df", "usage", "stats", "where", "pg"}},
-		{"Cluster administration", []string{"retire", "init", "mon", "osd", "pool", "balancer", "set", "unset", "failover", "failback", "upgrade"}},
+		{"Cluster administration", []string{"host", "retire", "init", "mon", "osd", "pool", "balancer", "set", "unset", "failover", "failback", "upgrade"}},
 		{"Access control", []string{"token", "join", "auth", "client", "audit"}},
 		{"Integrity and disaster recovery", []string{"scrub", "fsck", "verify", "ship", "rescue", "skip-uids"}},
 		{"A second site", []string{"replicate", "demote", "promote", "rejoin", "detach"}},

@@ -33,7 +33,7 @@ func setupCommand() *cli.Command {
 			&cli.StringSliceFlag{Name: "disk", Usage: "store mail in the empty `DIR` on which a disk is mounted; repeat for each disk"},
 			&cli.StringFlag{Name: "mount", Usage: "mount the store on `DIR`"},
 			&cli.BoolFlag{Name: "witness", Usage: "join as the witness of two servers"},
-			&cli.StringFlag{Name: "replace", Usage: "take the place of `NAME`: an OSD of this host such as osd.3, or a dead host"},
+			&cli.StringFlag{Name: "replace", Usage: "take the place of `NAME`: an OSD of this host such as osd.3, or a dead or reinstalled host"},
 			&cli.StringFlag{Name: "key-file", Usage: "encrypt new accounts with the master keys in `FILE`, which every mount needs"},
 			&cli.StringFlag{Name: "backup", Usage: "back up now and every night to `LOCATION`, an existing directory or a pool file; give it on one server"},
 			&cli.StringFlag{Name: "addr", Usage: "name or IP `ADDRESS` at which other machines reach this one (default: detected)"},
@@ -57,7 +57,7 @@ func setupCommand() *cli.Command {
 func retireCommand() *cli.Command {
 	return &cli.Command{
 		Name: "retire", Usage: "move the data off a server or a disk, and remove it from the cluster", ArgsUsage: "HOST|OSD",
-		Description: "Run it on the server itself, or on another server if that one is dead. The data stays on the old disks. Repeat the command after a failure.",
+		Description: "Run it on the server itself, or on another server if that one is dead. It revokes the host's credentials, and names the jobs that end with it. The data stays on the old disks. Repeat the command after a failure.",
 		Flags:       append(planFlags(), &cli.BoolFlag{Name: "force", Usage: "accept that two servers remain without a witness"}),
 		Action: withOperands(func(c *cli.Context, args []string) error {
 			plan, err := setup.PrepareRetirement(c.Context, setupEnv(c), args[0], c.Bool("force"))
@@ -144,6 +144,12 @@ func runPlan(c *cli.Context, plan *setup.Plan) error {
 	}
 	if err != nil {
 		return err
+	}
+	if len(plan.Revoked) > 0 {
+		fmt.Fprintf(&text, "Revoked %s.\n", strings.Join(plan.Revoked, ", "))
+	}
+	if len(plan.Pending) > 0 {
+		fmt.Fprintf(&text, "This host is done. Mail may be deferred until you run the same command on %s.\n", strings.Join(plan.Pending, ", "))
 	}
 	if plan.Token != nil {
 		writeNextMachine(c, &text, plan)

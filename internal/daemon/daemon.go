@@ -6,6 +6,7 @@ package daemon
 import (
 	"context"
 	"errors"
+	"fmt"
 	"log/slog"
 	"net"
 	"os/signal"
@@ -40,6 +41,14 @@ func UntilSignal(ctx context.Context, opt Common, run func(context.Context) erro
 	if ctx.Err() != nil && (err == nil || errors.Is(err, context.Canceled)) {
 		opt.Log.Info("stopped by a signal")
 		return nil
+	}
+	return err
+}
+
+// explainLostAddress adds the remedy if a daemon cannot listen because the host lacks its address.
+func explainLostAddress(err error) error {
+	if errors.Is(err, unix.EADDRNOTAVAIL) {
+		return fmt.Errorf("%w; if this host's address has changed, run 'pillarbox host renumber'", err)
 	}
 	return err
 }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
+	"strings"
 	"sync"
 	"time"
 
@@ -75,11 +76,11 @@ func (d *monitorDaemon) serve(ctx context.Context) (err error) {
 	opt.Log.Info("starting; a majority of the monitors is needed", "name", conf.Name)
 	m, err := mon.Open(ctx, mon.Options{
 		Dir: d.dir.File(datadir.MonDir), FSID: conf.FSID, Cluster: true, OutAfter: opt.OutAfter, Restored: opt.Restored, Log: opt.Log,
-		Peer:   &mon.Peer{Name: conf.Name, Addr: conf.PeerAddr, TLS: opt.Dir, Initial: conf.Initial, Alone: opt.Alone || failed != ""},
+		Peer:   &mon.Peer{Name: conf.Name, Addr: conf.PeerAddr, TLS: opt.Dir, Initial: conf.Initial, Alone: opt.Alone || failed != "", Search: strings.Join(conf.PeerSearch, ",")},
 		Format: confFile{conf, opt.Dir},
 	})
 	if err != nil {
-		return fault.Opening(err)
+		return fault.Opening(explainLostAddress(err))
 	}
 	defer func() { err = errors.Join(err, m.Close()) }()
 	if failed != "" {
@@ -167,7 +168,7 @@ func joinMonitor(ctx context.Context, opt MonitorOptions) (*member.Conf, error) 
 	if member.CheckUnused(opt.Dir) != nil {
 		conf, err := member.ReadConf(opt.Dir)
 		if err == nil && opt.Addr != "" && opt.Addr != conf.Addr {
-			err = fault.Usage.Errorf("%s listens on %s and cannot change its address; remove it ('pillarbox mon rm %[1]s') and join a new monitor with an empty directory", conf.Name, conf.Addr)
+			err = fault.Usage.Errorf("%s listens on %s and cannot change its address with --addr; run 'pillarbox host renumber', or remove it ('pillarbox mon rm %[1]s') and join a new monitor with an empty directory", conf.Name, conf.Addr)
 		}
 		return conf, err
 	}

@@ -168,7 +168,7 @@ func (d *osdDaemon) open(ctx context.Context) (err error) {
 	}
 	l, err := d.opt.Machine.listen(conf.Addr)
 	if err != nil {
-		return fmt.Errorf("serve: %w", err)
+		return fmt.Errorf("serve: %w", explainLostAddress(err))
 	}
 	defer func() { _ = l.Close() }() // the server closes it too
 	m, err := d.boot(ctx)

@@ -100,3 +100,10 @@ var (
 	SiteReport = returning[moncmd.None](moncmd.SiteReport)
 	SiteUsers  = returning[moncmd.None](moncmd.SiteUsers)
 )
+
+// The commands for host records.
+var (
+	HostList  = returning[[]moncmd.HostInfo](moncmd.HostList)
+	HostSet   = returning[moncmd.None](moncmd.HostSet)
+	HostProbe = returning[string](moncmd.HostProbe)
+)

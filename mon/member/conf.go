@@ -49,6 +49,8 @@ type Conf struct {
 	// The fields of a monitor.
 	PeerAddr string `json:"peer_addr,omitempty"` // for traffic between monitors
 	Initial  string `json:"initial,omitempty"`   // the monitors at the time it joined
+	// PeerSearch lists the hosts on which a starting monitor also looks for the others.
+	PeerSearch []string `json:"peer_search,omitempty"`
 }
 
 // ReadConf reads the configuration in dir.

@@ -51,6 +51,14 @@ func Open(dir string, log *slog.Logger) (*Member, error) {
 	if err != nil {
 		return nil, fault.Damaged.Errorf("%s: %w", filepath.Join(dir, ConfFile), err)
 	}
+	if conf.Addr == "" && conf.OSD == nil { // 'host renumber' restarts daemons, but not mounts
+		mons.SetAddressSource(func() []string {
+			if current, err := ReadConf(dir); err == nil {
+				return current.Mons
+			}
+			return nil
+		})
+	}
 	return &Member{Dir: dir, Conf: conf, TLS: cfg, Mons: mons, log: log}, nil
 }
 

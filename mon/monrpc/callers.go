@@ -37,7 +37,7 @@ func addressOf(ctx context.Context) string {
 // trackCaller records the use of the caller's certificate, until done is called.
 func (s *Server) trackCaller(ctx context.Context) (done func()) {
 	if cert := certificateOf(ctx); cert != nil {
-		return s.mon.TrackCredential(cert, addressOf(ctx))
+		return s.mon.TrackCredentialOn(cert, addressOf(ctx), hostnameOf(ctx))
 	}
 	return func() {}
 }

@@ -33,15 +33,17 @@ type Client struct {
 	log *slog.Logger
 	tls *tls.Config
 
-	told    atomic.Uint64                 // see Told
-	program atomic.Pointer[monv1.Program] // see Describe
-	osd     atomic.Pointer[int]           // set by Boot
+	told    atomic.Uint64                   // see Told
+	program atomic.Pointer[monv1.Program]   // see Describe
+	osd     atomic.Pointer[int]             // set by Boot
+	source  atomic.Pointer[func() []string] // see SetAddressSource
 
 	replaced atomic.Pointer[grpc.ClientConn] // closed by switchTo
 
-	mu    sync.Mutex
-	addrs []string
-	conn  *grpc.ClientConn // to addrs[0]; nil: none
+	mu     sync.Mutex
+	addrs  []string
+	fenced []string         // removed from addrs after a failover
+	conn   *grpc.ClientConn // to addrs[0]; nil: none
 }
 
 // NewClient makes a client of the monitors at some addresses.
@@ -67,7 +69,11 @@ func (c *Client) SetMap(m *objstore.Map) {
 	if len(m.FencedOSDs()) > 0 && len(m.Mons) > 0 {
 		current := c.addrs[0]
 		c.addrs = slices.DeleteFunc(c.addrs, func(addr string) bool {
-			return !slices.ContainsFunc(m.Mons, func(mon objstore.MonInfo) bool { return mon.Addr == addr || mon.Addr == "" })
+			fenced := !slices.ContainsFunc(m.Mons, func(mon objstore.MonInfo) bool { return mon.Addr == addr || mon.Addr == "" })
+			if fenced {
+				c.fenced = append(c.fenced, addr)
+			}
+			return fenced
 		})
 		if c.conn != nil && c.addrs[0] != current {
 			c.conn.Close()
@@ -95,7 +101,9 @@ func dial(addr string, cfg *tls.Config) (*grpc.ClientConn, error) {
 		grpc.WithStaticStreamWindowSize(clientWindow), grpc.WithStaticConnWindowSize(clientWindow), // see NewServer
 		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: 10 * time.Second, Timeout: silence, PermitWithoutStream: true}),
 	}
-	if dialhook.Dial != nil {
+	if dialhook.Dial == nil { // a simulation must not depend on the real host name
+		opts = append(opts, grpc.WithUserAgent(userAgent()))
+	} else {
 		opts = append(opts, grpc.WithContextDialer(func(ctx context.Context, addr string) (net.Conn, error) {
 			return dialhook.Dial(ctx, cfg, addr)
 		}))
@@ -119,6 +127,7 @@ func (c *Client) current() (monv1.MonClient, *grpc.ClientConn, error) {
 
 // next goes to the next monitor, if that has not happened since.
 func (c *Client) next(failed *grpc.ClientConn) {
+	c.findMoved()
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.conn != failed {

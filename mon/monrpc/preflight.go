@@ -24,7 +24,11 @@ type preflightServer struct {
 
 // Check implements monv1.PreflightServer.
 func (s preflightServer) Check(ctx context.Context, r *monv1.PreflightRequest) (*monv1.PreflightReply, error) {
-	role, err := s.mon.TokenRole(ctx, pki.Token{Secret: r.GetSecret()}.Hash())
+	hash := pki.Token{Secret: r.GetSecret()}.Hash()
+	role, err := s.mon.TokenRole(ctx, hash)
+	if err == nil && role == pki.Host {
+		err = s.mon.CheckHostClaim(ctx, claimOf(ctx), hash)
+	}
 	if err != nil {
 		return nil, err
 	}

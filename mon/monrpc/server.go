@@ -23,6 +23,7 @@ import (
 
 	"pillarbox/guard"
 	"pillarbox/mon"
+	"pillarbox/mon/internal/access"
 	"pillarbox/mon/monrpc/monv1"
 	"pillarbox/mon/pki"
 	"pillarbox/objstore"
@@ -138,6 +139,7 @@ func (s *Server) unary(ctx context.Context, req any, info *grpc.UnaryServerInfo,
 	}
 	defer s.trackCaller(ctx)()
 	id, _ := ctx.Value(callerKey{}).(pki.Identity)
+	ctx = access.WithHostname(ctx, hostnameOf(ctx))
 	limit := callTime
 	if info.FullMethod == monv1.Mon_Boot_FullMethodName {
 		limit = bootTime
@@ -185,7 +187,7 @@ func (s *Server) Join(ctx context.Context, r *monv1.JoinRequest) (*monv1.JoinRep
 	}
 	j, err := s.mon.Join(ctx, mon.JoinRequest{
 		TokenHash: pki.Token{Secret: r.Secret}.Hash(), Request: r.Request,
-		PeerAddr: r.PeerUrl, MapFormat: int(r.MapFormat),
+		PeerAddr: r.PeerUrl, MapFormat: int(r.MapFormat), Claim: claimOf(ctx),
 		OSD: objstore.OSDInfo{UUID: r.Uuid, Host: r.Host, Rack: r.Rack, Weight: r.Weight, Witness: r.Witness, In: true},
 	})
 	if err != nil {

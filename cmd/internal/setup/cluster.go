@@ -78,6 +78,28 @@ func call[Req, Res any](ctx context.Context, c *cluster, op monop.Op[Req, Res], 
 	return res, err
 }
 
+// connect returns a client of the monitors at addrs, with the credentials in dir.
+func connect(dir string, addrs ...string) (*monrpc.Client, error) {
+	cfg, err := pki.Open(dir)
+	if err != nil {
+		return nil, err
+	}
+	return monrpc.NewClient(addrs, cfg, slog.New(slog.DiscardHandler))
+}
+
+// callMonitor sends a command to one monitor. It fails with objstore.Unavailable if that is down.
+func callMonitor[Req, Res any](ctx context.Context, c *cluster, addr string, op monop.Op[Req, Res], req Req) (res Res, _ error) {
+	if !accepts(ctx, addr) {
+		return res, fmt.Errorf("the monitor at %s is down: %w", addr, objstore.Unavailable)
+	}
+	mons, err := connect(c.host.credentials(), addr)
+	if err != nil {
+		return res, err
+	}
+	defer func() { _ = mons.Close() }() // the response has arrived
+	return op.Call(ctx, mons.Command, req)
+}
+
 // change also repeats a refused command, because the monitors refuse until every OSD has reported on the last change.
 func change[Req any](ctx context.Context, c *cluster, op monop.Op[Req, mon.Changed], req Req) error {
 	return retry(ctx, objstore.NotPermitted, func() error {

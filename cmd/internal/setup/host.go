@@ -13,6 +13,7 @@ import (
 
 	"pillarbox/cmd/internal/serviceuser"
 	"pillarbox/cmd/internal/settings"
+	"pillarbox/internal/core/moncmd"
 	"pillarbox/mon/member"
 	"pillarbox/objstore"
 )
@@ -72,6 +73,15 @@ func (h *host) adoptName(cm *objstore.Map) {
 	}
 }
 
+// joinedName returns the name that setup has given to the host's OSDs. Unlike adoptName, it needs no monitor.
+func (h *host) joinedName() string {
+	name := h.name
+	for _, d := range h.disks() {
+		name = cmp.Or(h.settings.Get(d.table(), "host"), name)
+	}
+	return name
+}
+
 func exists(path string) bool {
 	_, err := os.Stat(path)
 	return err == nil
@@ -114,9 +124,13 @@ var (
 	shipService   = service{"ship", "ship-conf", "-ship"}
 	backupService = service{"backup", "backup-conf", "-bak"}
 	services      = []service{mountService, s3Service, shipService, backupService}
+
+	replicateService = service{table: "replicate", dir: "replicate-conf"} // setup does not manage its credentials
 )
 
 func (s service) unit() string { return "pillarbox-" + s.table }
+
+func (s service) kind() moncmd.JobKind { return moncmd.JobKind(s.table) }
 
 func (s service) clientName(host string) string { return "client." + host + s.nameSuffix }
 

@@ -7,6 +7,7 @@ import (
 	"net"
 	"slices"
 	"strconv"
+	"sync"
 	"time"
 
 	"pillarbox/mon"
@@ -17,6 +18,11 @@ import (
 func hostOf(addr string) string {
 	host, _, _ := net.SplitHostPort(addr)
 	return host
+}
+
+func portOf(addr string) string {
+	_, port, _ := net.SplitHostPort(addr)
+	return port
 }
 
 func withPort(host string, port int) string { return net.JoinHostPort(host, strconv.Itoa(port)) }
@@ -51,6 +57,22 @@ func (h *host) address(ctx context.Context, cm *objstore.Map) (string, error) {
 	return own[0], nil
 }
 
+// daemonAddress returns the address of the host's monitor or else of its last OSD, or "".
+func (h *host) daemonAddress() string {
+	addr := confOf(h.monDir()).Addr
+	for _, d := range slices.Backward(h.disks()) {
+		addr = cmp.Or(addr, confOf(d.dir).Addr)
+	}
+	return hostOf(addr)
+}
+
+// isGone reports whether addr is an IP address that this host does not have.
+func isGone(addr string) bool {
+	ip := net.ParseIP(addr)
+	own, err := ownAddresses()
+	return err == nil && ip.IsGlobalUnicast() && !slices.Contains(own, ip.String())
+}
+
 func ownAddresses() (list []string, _ error) {
 	all, err := net.InterfaceAddrs()
 	for _, a := range all {
@@ -61,15 +83,15 @@ func ownAddresses() (list []string, _ error) {
 	return list, err
 }
 
-// checkOwnAddress refuses an address that does not lead to this host. A monitor's address cannot be corrected later.
-func checkOwnAddress(ctx context.Context, addr string) error {
+// checkOwnAddress refuses an address that does not lead to this host. In errors, option precedes it.
+func checkOwnAddress(ctx context.Context, option, addr string) error {
 	ips, err := net.DefaultResolver.LookupIP(ctx, "ip", addr)
 	if err != nil {
-		return fault.Usage.Errorf("--addr %q: must be a name or IP address of this host, without a port: %w", addr, err)
+		return fault.Usage.Errorf("%s%q: must be a name or IP address of this host, without a port: %w", option, addr, err)
 	}
 	own, err := ownAddresses()
 	if err == nil && !slices.ContainsFunc(ips, func(ip net.IP) bool { return ip.IsLoopback() || slices.Contains(own, ip.String()) }) {
-		return fault.Usage.Errorf("--addr %s is not one of this host's addresses %v", addr, own)
+		return fault.Usage.Errorf("%s%s is not one of this host's addresses %v", option, addr, own)
 	}
 	return err
 }
@@ -89,4 +111,19 @@ func whileListening(addrs []string, fn func() error) error {
 func accepts(ctx context.Context, addr string) bool {
 	conn, err := (&net.Dialer{Timeout: 3 * time.Second}).DialContext(ctx, "tcp", addr)
 	return err == nil && conn.Close() == nil
+}
+
+// listening returns the addresses that accept a connection.
+func listening(ctx context.Context, addrs []string) []string {
+	open := make([]string, len(addrs))
+	var dials sync.WaitGroup
+	for i, addr := range addrs {
+		dials.Go(func() {
+			if accepts(ctx, addr) {
+				open[i] = addr
+			}
+		})
+	}
+	dials.Wait()
+	return slices.DeleteFunc(open, func(addr string) bool { return addr == "" })
 }

@@ -39,7 +39,9 @@ type Plan struct {
 	Checks []mon.HealthCheck `json:"checks,omitempty"`
 	Token  *moncmd.Token     `json:"next_token,omitempty"`
 	// KeyFile is the file that the next machine needs a copy of, or "".
-	KeyFile string `json:"key_file,omitempty"`
+	KeyFile string   `json:"key_file,omitempty"`
+	Revoked []string `json:"revoked,omitempty"` // the credentials of a host that has left
+	Pending []string `json:"pending,omitempty"` // the servers that have yet to change their addresses
 
 	actions []action
 	env     Env
@@ -92,17 +94,22 @@ func (p *Plan) Run(ctx context.Context) error {
 
 // addHealth ends a change. Warnings that need the admin remain in the result.
 func (p *Plan) addHealth() {
-	p.add("wait until the cluster is healthy", func(ctx context.Context) error {
-		st, err := p.cluster.settle(ctx)
-		if err != nil {
-			return err
-		}
-		p.Health, p.Checks = st.Health, st.Checks
-		if self := p.cluster.self; self.Dir == adminDir { // it has joined before this host's monitor
-			self.Learn(&objstore.Map{Mons: st.Mons})
-		}
-		return nil
-	})
+	p.add("wait until the cluster is healthy", p.awaitHealth)
+}
+
+func (p *Plan) awaitHealth(ctx context.Context) error {
+	if err := p.recordHost(ctx); err != nil {
+		return err
+	}
+	st, err := p.cluster.settle(ctx)
+	if err != nil {
+		return err
+	}
+	p.Health, p.Checks = st.Health, st.Checks
+	if self := p.cluster.self; self.Dir == adminDir { // it has joined before this host's monitor
+		self.Learn(&objstore.Map{Mons: st.Mons})
+	}
+	return nil
 }
 
 // checkSettings validates the edited settings before they are saved.

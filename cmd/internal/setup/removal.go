@@ -13,7 +13,6 @@ import (
 
 	"pillarbox/internal/core/moncmd"
 	"pillarbox/internal/monop"
-	"pillarbox/mon"
 	"pillarbox/objstore"
 )
 
@@ -24,6 +23,11 @@ type removal struct {
 	osds     []objstore.OSDInfo
 	monitors []string
 	tables   []disk // of those OSDs that this host has run
+
+	leaving   bool            // the machine is this one, and not its predecessor
+	record    moncmd.HostInfo // empty if the monitors have none
+	foreign   []string        // the credentials of the other hosts
+	takenOver moncmd.JobKind  // by the successor
 }
 
 var osdName = regexp.MustCompile(`^(osd\.)?\d+$`)
@@ -147,37 +151,4 @@ func (r *removal) addMonitorRemoval() {
 			return change(ctx, r.cluster, monop.MonRemove, moncmd.Target{Name: name})
 		})
 	}
-}
-
-// credentials lists the valid names that setup has given to the machine, with its admin last.
-func (r *removal) credentials(ctx context.Context) ([]string, error) {
-	names := []string{"mon." + r.machine}
-	for _, s := range services {
-		names = append(names, s.clientName(r.machine))
-	}
-	all, err := call(ctx, r.cluster, monop.AuthList, moncmd.None{})
-	return slices.DeleteFunc(append(names, "admin."+r.machine), func(name string) bool {
-		return !slices.ContainsFunc(all, func(c mon.Credential) bool { return c.Name == name && c.State == mon.CredentialValid })
-	}), err
-}
-
-func (r *removal) addRevocation(keep func(name string) bool) {
-	if r.machine == "" {
-		return
-	}
-	r.add("revoke the old credentials of "+r.machine, func(ctx context.Context) error {
-		names, err := r.credentials(ctx)
-		for _, name := range slices.DeleteFunc(names, keep) {
-			if _, err := call(ctx, r.cluster, monop.AuthRevoke, moncmd.Target{Name: name, Force: true}); err != nil && !r.lostAccess(ctx) {
-				return err
-			}
-		}
-		return err
-	})
-}
-
-// lostAccess reports whether this host is revoked. That can close the connection before the response arrives.
-func (r *removal) lostAccess(ctx context.Context) bool {
-	_, err := r.cluster.readMap(ctx)
-	return r.isSelf() && errors.Is(err, objstore.NotPermitted)
 }

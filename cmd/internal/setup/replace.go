@@ -9,6 +9,7 @@ import (
 
 	"pillarbox/internal/core/moncmd"
 	"pillarbox/internal/monop"
+	"pillarbox/mon"
 	"pillarbox/objstore"
 	"pillarbox/objstore/fault"
 )
@@ -22,8 +23,11 @@ func (m *machine) chooseRemoval(ctx context.Context) error {
 			return fault.Usage.Errorf("the cluster already has a host %s; change this machine's name or, if it succeeds a dead one, add --replace %[1]s", h.name)
 		}
 	}
-	if target == "" {
+	if m.chooseClaim(); target == "" || target == h.name && !m.server {
 		return nil
+	}
+	if m.opt.Backup != "" {
+		m.old.takenOver = moncmd.BackupJob
 	}
 	stay := m.disks
 	if !osdName.MatchString(target) {
@@ -52,10 +56,25 @@ func (m *machine) chooseRemoval(ctx context.Context) error {
 	return nil
 }
 
+// chooseClaim has the monitors check the name of a machine that has nothing of the cluster yet.
+// They also replace a mail host, whose successor lacks the rights for that.
+func (m *machine) chooseClaim() {
+	h := m.host
+	known := slices.ContainsFunc(h.memberDirs(), joined) || slices.ContainsFunc(h.disks(), func(d disk) bool { return d.in(m.cm) != nil })
+	switch replace := m.opt.Replace == h.name; {
+	case !m.joining:
+	case replace && !m.server:
+		m.claim = mon.HostClaim{Name: h.name, Replace: true}
+		m.warn("this revokes the credentials of the earlier " + h.name + "; if it ran backups or other jobs, set them up again")
+	case !replace && !known:
+		m.claim = mon.HostClaim{Name: h.name}
+	}
+}
+
 // addBeforeJoin removes what is dead, and would keep a successor from joining.
 func (r *removal) addBeforeJoin() {
 	r.addMonitorRemoval()
-	r.addRevocation(r.host.holds)
+	r.addRevocation(r.readRecord)
 	r.addOut(func(o objstore.OSDInfo) bool { return !o.Up || o.Witness })
 	r.addOSDRemoval(fenced)
 }

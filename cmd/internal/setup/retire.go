@@ -34,6 +34,15 @@ func PrepareRetirement(ctx context.Context, env Env, target string, forced bool)
 		p.host.adoptName(cm)
 		r := &removal{Plan: p}
 		r.find(target, cm, nil)
+		r.leaving = r.isSelf()
+		if err := r.readRecord(ctx); err != nil {
+			return err
+		}
+		for _, m := range cm.Mons {
+			if slices.Contains(r.record.Daemons, m.Name) && !slices.Contains(r.monitors, m.Name) {
+				r.monitors = append(r.monitors, m.Name)
+			}
+		}
 		if err := r.checkTarget(ctx, target, cm); err != nil {
 			return err
 		}
@@ -59,27 +68,35 @@ func (r *removal) checkTarget(ctx context.Context, target string, cm *objstore.M
 	if err != nil {
 		return err
 	}
-	if r.empty() && len(names) == 0 && !r.isSelf() {
-		return fault.Usage.Errorf("the cluster has no host or OSD %q; see 'pillarbox osd tree' and 'pillarbox auth ls'", target)
+	if r.empty() && len(names)+len(r.record.Shared) == 0 && !r.isSelf() {
+		return fault.Usage.Errorf("the cluster has no host or OSD %q; see 'pillarbox host ls'", target)
 	}
 	if running := r.runningElsewhere(ctx, cm); running != "" {
 		return fault.Usage.Errorf("%s; run this command there", running)
 	}
 	if r.isSelf() {
-		for _, unit := range []string{shipService.unit(), s3Service.unit(), "pillarbox-replicate", backupTimer} {
-			if enabled(ctx, unit) {
-				return fmt.Errorf("this host runs %s; set it up on another host, and run 'systemctl disable --now %[1]s'", unit)
+		for _, j := range jobs {
+			if j.move != "" && enabled(ctx, j.starter) {
+				return fmt.Errorf("this host runs %s; first %s, and run 'systemctl disable --now %[1]s' here", j.starter, j.move)
 			}
 		}
 		return nil
 	}
-	clients, err := call(ctx, r.cluster, monop.ClientList, moncmd.None{})
-	for _, c := range clients {
-		if c.Connected && slices.Contains(names, c.Name) {
-			return fmt.Errorf("%s is still connected, and would lose its unsynced changes; stop the Pillarbox services on %s or, if it has just died, wait two minutes", c.Name, target)
-		}
+	r.warnOfJobs(names)
+	return r.checkDisconnected(ctx, cm, names)
+}
+
+// checkStillDisconnected finds a mount that has started while the data was moving.
+func (r *removal) checkStillDisconnected(ctx context.Context) error {
+	cm, err := r.cluster.readMap(ctx)
+	if err != nil || r.leaving {
+		return err
 	}
-	return err
+	names, err := r.credentials(ctx)
+	if err != nil {
+		return err
+	}
+	return r.checkDisconnected(ctx, cm, names)
 }
 
 // without returns the map after the removal.
@@ -174,7 +191,7 @@ func (r *removal) addRetirement() {
 		r.addMonitorRemoval()
 	}
 	r.addHealth()
-	r.addRevocation(func(string) bool { return false })
+	r.addRevocation(r.checkStillDisconnected)
 	if r.isSelf() {
 		r.add("delete this host's credentials and monitor directory", r.forget)
 	}

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"pillarbox/mon"
 	"pillarbox/mon/monrpc"
 	"pillarbox/mon/pki"
 	"pillarbox/objstore"
@@ -39,7 +40,8 @@ type machine struct {
 	cm       *objstore.Map // before the change; empty if the cluster is new
 	founding bool          // the cluster does not exist yet
 	joining  bool          // the token is still to be used
-	server   bool          // or a witness; otherwise a mail host
+	claim    mon.HostClaim
+	server   bool // or a witness; otherwise a mail host
 
 	store   disk     // a single-node store to convert
 	resumed []string // the units that take over its jobs
@@ -55,7 +57,10 @@ type machine struct {
 func Prepare(ctx context.Context, env Env, opt Options) (*Plan, error) {
 	return newPlan(env, func(p *Plan) error {
 		m := &machine{Plan: p, opt: opt, cm: &objstore.Map{}, old: &removal{Plan: p}}
-		for _, stage := range []action{m.findStore, m.findCluster, m.chooseDisks, m.chooseRemoval, m.checkDisks, m.findBrokenPair, m.chooseAddresses, m.checkPorts, m.chooseMount, m.chooseBackup} {
+		if p.host.isAdmin() && isGone(p.host.daemonAddress()) && (opt.Token == nil || opt.Replace == "") {
+			return m.followAddress(ctx)
+		}
+		for _, stage := range []action{m.awaitJoins, m.findStore, m.findCluster, m.chooseDisks, m.chooseRemoval, m.checkDisks, m.findBrokenPair, m.chooseAddresses, m.checkPorts, m.chooseMount, m.chooseBackup} {
 			if err := stage(ctx); err != nil {
 				return err
 			}
@@ -92,6 +97,9 @@ func (m *machine) findCluster(ctx context.Context) (err error) {
 		}
 		if preview.Role != pki.Host && (m.server || preview.Role.Kind() != pki.Client && preview.Role.Kind() != pki.BoundClient) {
 			return fault.Usage.Errorf("this token has the role %s; run 'pillarbox token create host' on a server", preview.Role.Kind())
+		}
+		if preview.Role != pki.Host && m.opt.Replace != "" {
+			return fault.Usage.Errorf("--replace needs a token from 'pillarbox token create host'")
 		}
 		if m.cm = preview.Map; preview.Skew > maxSkew {
 			return fmt.Errorf("this host's clock differs from the cluster's by %v; synchronize it, for example with 'timedatectl set-ntp true'", preview.Skew.Round(time.Second))
@@ -211,12 +219,15 @@ func (m *machine) chooseAddresses(ctx context.Context) (err error) {
 	}
 	h, s := m.host, m.host.settings
 	if m.addr = m.opt.Addr; m.addr != "" {
-		err = checkOwnAddress(ctx, m.addr)
+		err = checkOwnAddress(ctx, "--addr ", m.addr)
 	} else {
 		m.addr, err = h.address(ctx, m.cm)
 	}
 	if err != nil {
 		return err
+	}
+	if old := hostOf(confOf(h.monDir()).Addr); old != "" && old != m.addr {
+		m.warn(fmt.Sprintf("--addr applies only to new disks; to move this server from %s, run 'pillarbox host renumber %s=%s'", old, h.name, m.addr))
 	}
 	addition := m.opt.Token == nil && (len(m.opt.Disks) > 0 || m.opt.Backup != "")
 	m.monitor = m.founding || joined(h.monDir()) || !addition && len(m.cm.Mons)-len(m.old.monitors) < maxMonitors
@@ -229,9 +240,11 @@ func (m *machine) chooseAddresses(ctx context.Context) (err error) {
 				return err
 			}
 		}
-		m.ports = []string{withPort(m.addr, monPort), withPort(m.addr, monPort+1)}
+		if m.joining || !h.hasToken("mon") {
+			m.ports = []string{withPort(m.addr, monPort), withPort(m.addr, monPort+1)}
+		}
 		s.Set("mon", "data", h.monDir())
-		s.Set("mon", "addr", m.ports[0])
+		s.Set("mon", "addr", withPort(m.addr, monPort))
 		if !m.founding {
 			s.Set("mon", "token-file", adminDir+"/mon.token")
 		}
@@ -240,28 +253,15 @@ func (m *machine) chooseAddresses(ctx context.Context) (err error) {
 		if joined(d.dir) && s.Get(d.table(), "addr") != "" || active(ctx, d.unit()) && joined(d.dir) {
 			continue
 		}
-		m.ports = append(m.ports, h.freeAddress(m.addr, d, m.cm))
-		s.Set(d.table(), "addr", m.ports[len(m.ports)-1])
+		addr := h.freeAddress(m.addr, d, m.cm)
+		if m.joining || !h.hasToken(d.table()) || addr != s.Get(d.table(), "addr") {
+			m.ports = append(m.ports, addr)
+		}
+		s.Set(d.table(), "addr", addr)
 		if slices.Contains(m.newDisks(), d) {
 			s.Set(d.table(), "host", h.name)
 			s.Set(d.table(), "token-file", adminDir+"/osd-"+d.name+".token")
 		}
 	}
 	return nil
-}
-
-// checkPorts checks the connections between this host and the cluster, in both directions.
-func (m *machine) checkPorts(ctx context.Context) error {
-	return whileListening(m.ports, func() error {
-		if !m.joining {
-			return nil
-		}
-		for _, o := range m.cm.OSDs {
-			if o.Up && !accepts(ctx, o.Addr) {
-				return fmt.Errorf("this host cannot connect to osd.%d at %s; check the name and the firewall", o.ID, o.Addr)
-			}
-		}
-		_, err := monrpc.Preflight(ctx, *m.opt.Token, m.ports)
-		return err
-	})
 }

@@ -10,6 +10,7 @@ import (
 	"pillarbox/internal/core/moncmd"
 	"pillarbox/internal/monop"
 	"pillarbox/mon/member"
+	"pillarbox/mon/monrpc"
 	"pillarbox/mon/pki"
 	"pillarbox/objstore"
 )
@@ -85,7 +86,7 @@ func (m *machine) addJoin() {
 		dir, name, role = m.host.confDir(mountService), mountService.clientName(m.host.name), "a mail host"
 	}
 	m.add("join the cluster as "+role, func(ctx context.Context) error {
-		_, err := member.Join(ctx, dir, *m.opt.Token, objstore.OSDInfo{Host: name}, member.Conf{})
+		_, err := member.Join(monrpc.WithHostClaim(ctx, m.claim), dir, *m.opt.Token, objstore.OSDInfo{Host: name}, member.Conf{})
 		return err
 	})
 }

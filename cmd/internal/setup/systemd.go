@@ -44,6 +44,12 @@ func enabled(ctx context.Context, unit string) bool {
 	return systemctl(ctx, "is-enabled", "--", unit) == nil
 }
 
+// starting reports whether a unit's process runs, and is not ready yet.
+func starting(ctx context.Context, unit string) bool {
+	state, err := property(ctx, unit, "SubState")
+	return err == nil && state == "start"
+}
+
 func inService(ctx context.Context, unit string) bool { return active(ctx, unit) && enabled(ctx, unit) }
 
 func disable(ctx context.Context, unit string) error { return systemctl(ctx, "disable", "--now", unit) }

@@ -89,6 +89,8 @@ var released = []sample{
 	pin(TierSet, "tier set 5 /a 0"),
 	pin(TierUnset, "tier unset 5"),
 	pin(AuthList, "auth ls"),
+	pin(HostList, "host ls"),
+	pin(HostProbe, "host probe s2:7111"),
 	pin(AuthRevoke, "auth revoke client.a"),
 	pin(TokenCreate, "token create client client.a --ttl=1h"),
 	pin(TokenList, "token ls"),

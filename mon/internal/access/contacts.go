@@ -1,6 +1,7 @@
 package access
 
 import (
+	"cmp"
 	"context"
 	"crypto/x509"
 	"fmt"
@@ -52,7 +53,8 @@ func contactOf[T Credential | ClientInfo](table *map[string]*contact[T], key str
 }
 
 // TrackCredential records that a certificate is in use from an address, until done is called.
-func (m *Service) TrackCredential(cert *x509.Certificate, addr string) (done func()) {
+// The host name may be empty.
+func (m *Service) TrackCredential(cert *x509.Certificate, addr, hostname string) (done func()) {
 	credential, all := credentialOf(cert, addr), &m.contacts
 	all.mu.Lock()
 	defer all.mu.Unlock()
@@ -60,7 +62,8 @@ func (m *Service) TrackCredential(cert *x509.Certificate, addr string) (done fun
 	if c.value.Expires.After(credential.Expires) { // a connection from before the renewal
 		credential.Expires = c.value.Expires
 	}
-	if !c.value.Expires.Equal(credential.Expires) || time.Since(c.saved) > seenEvery {
+	credential.Host = cmp.Or(hostname, c.value.Host)
+	if !c.value.Expires.Equal(credential.Expires) || c.value.Host != credential.Host || time.Since(c.saved) > seenEvery {
 		c.changes++
 	}
 	c.value = credential

@@ -41,7 +41,21 @@ type Credential struct {
 	Expires   time.Time       `json:"expires,omitzero"`
 	LastSeen  time.Time       `json:"last_seen,omitzero"` // to within seenEvery
 	Addr      string          `json:"addr,omitempty"`     // at that time
+	Host      string          `json:"host,omitempty"`     // as the caller stated it; releases up to 0.4 do not
 	Revoked   time.Time       `json:"revoked,omitzero"`
+}
+
+type hostnameKey struct{}
+
+// WithHostname notes the host name that the caller of a request has stated.
+func WithHostname(ctx context.Context, name string) context.Context {
+	return context.WithValue(ctx, hostnameKey{}, name)
+}
+
+// HostnameOf returns the argument of WithHostname, or "".
+func HostnameOf(ctx context.Context) string {
+	name, _ := ctx.Value(hostnameKey{}).(string)
+	return name
 }
 
 func credentialOf(cert *x509.Certificate, addr string) Credential {
@@ -62,7 +76,7 @@ func (m *Service) noteIssued(ctx context.Context, certPEM []byte) error {
 		return err
 	}
 	actor, _ := ActorOf(ctx)
-	m.TrackCredential(cert, actor.Addr)()
+	m.TrackCredential(cert, actor.Addr, HostnameOf(ctx))()
 	if err := m.SaveContacts(ctx); err != nil {
 		m.Log.Warn("cannot record a new certificate yet", "name", cert.Subject.CommonName, "err", err)
 	}

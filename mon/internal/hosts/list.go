@@ -1,0 +1,201 @@
+package hosts
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"net"
+	"slices"
+	"strconv"
+	"strings"
+
+	"pillarbox/internal/core/moncmd"
+	"pillarbox/mon/internal/access"
+	"pillarbox/mon/pki"
+	"pillarbox/objstore"
+)
+
+// Sources is the monitors' data about hosts. A host needs no Record to be listed, so machines
+// that were set up by hand or by an older release appear too.
+type Sources struct {
+	Map         *objstore.Map
+	PeerAddrs   map[string]string // by the name of the monitor
+	Records     []Record
+	Runs        []Run
+	Credentials []access.Credential
+	Clients     []access.ClientInfo
+}
+
+// inventory collects the hosts.
+type inventory struct {
+	Sources
+	hosts   map[string]*moncmd.HostInfo
+	issued  map[string]string   // the host of each OSD, and of each name that setup gives out
+	aliases map[string][]string // the hosts whose operating system has a host name
+	owners  map[string][]string // the hosts that have a credential
+}
+
+// List returns the hosts that have a daemon or a valid credential, sorted by name.
+func (s Sources) List() []moncmd.HostInfo {
+	s.Credentials = slices.DeleteFunc(slices.Clone(s.Credentials), func(c access.Credential) bool { return c.State != access.CredentialValid })
+	slices.SortStableFunc(s.Credentials, func(a, b access.Credential) int { return b.LastSeen.Compare(a.LastSeen) })
+	s.Clients = slices.DeleteFunc(slices.Clone(s.Clients), func(c access.ClientInfo) bool { return c.Revoked })
+	slices.SortStableFunc(s.Clients, func(a, b access.ClientInfo) int { return b.LastContact.Compare(a.LastContact) })
+	v := &inventory{s, map[string]*moncmd.HostInfo{}, map[string]string{}, map[string][]string{}, map[string][]string{}}
+	v.addNamedHosts()
+	v.findAliases()
+	v.addMonitors()
+	v.addClients()
+	v.addCredentials()
+	v.addBackups()
+	list := []moncmd.HostInfo{}
+	for _, name := range slices.Sorted(maps.Keys(v.hosts)) {
+		h := v.hosts[name]
+		for _, credential := range h.Credentials {
+			if len(v.owners[credential]) > 1 || credential == "admin" { // admins copy the credentials from 'init'
+				h.Shared = append(h.Shared, credential)
+			}
+		}
+		if name != "" && len(h.Daemons)+len(h.Credentials) > 0 {
+			list = append(list, *h)
+		}
+	}
+	return list
+}
+
+// host returns the entry of a name. The empty name collects the credentials of unknown hosts.
+func (v *inventory) host(name string) *moncmd.HostInfo {
+	if v.hosts[name] == nil {
+		report := moncmd.HostReport{Name: name, Credentials: []string{}, Jobs: []moncmd.Job{}}
+		v.hosts[name] = &moncmd.HostInfo{HostReport: report, Ports: []int{}, Daemons: []string{}}
+	}
+	return v.hosts[name]
+}
+
+func (v *inventory) own(h *moncmd.HostInfo, credential string) {
+	h.Credentials, v.owners[credential] = union(h.Credentials, credential), union(v.owners[credential], h.Name)
+}
+
+// userOf returns the host that has used a credential under a host name, which may be empty.
+func (v *inventory) userOf(credential, hostname string) *moncmd.HostInfo {
+	switch aliases, owners := v.aliases[hostname], v.owners[credential]; {
+	case v.issued[credential] != "":
+		return v.host(v.issued[credential])
+	case len(aliases) == 1:
+		return v.host(aliases[0])
+	case len(aliases) == 0 && hostname != "":
+		return v.host(hostname)
+	case len(owners) == 1:
+		return v.host(owners[0])
+	}
+	return v.host("")
+}
+
+func (v *inventory) addNamedHosts() {
+	for _, o := range v.Map.OSDs {
+		name := fmt.Sprint("osd.", o.ID)
+		v.issued[name] = o.Host
+		addDaemon(v.host(o.Host), name, o.Addr)
+	}
+	for _, r := range v.Records {
+		r = r.Current(v.Map)
+		for _, credential := range r.Credentials {
+			v.own(v.host(r.Name), credential)
+		}
+		for _, job := range r.Jobs {
+			addJob(v.host(r.Name), job)
+		}
+	}
+	for _, c := range v.Clients {
+		if c.Name == "client."+c.Host {
+			v.host(c.Host)
+		}
+	}
+	for _, name := range slices.Sorted(maps.Keys(v.hosts)) { // client.mx-s3 belongs to a host mx-s3 rather than to mx
+		for _, credential := range append(moncmd.SetupCredentials(name), "mon."+name) {
+			v.issued[credential] = name
+		}
+	}
+}
+
+// findAliases recognizes machines that were renamed, or have another name in their settings.
+func (v *inventory) findAliases() {
+	for _, c := range v.Credentials {
+		if host := v.issued[c.Name]; host != "" && c.Host != "" {
+			v.aliases[c.Host] = union(v.aliases[c.Host], host)
+		}
+	}
+}
+
+func (v *inventory) addMonitors() {
+	for _, m := range v.Map.Mons {
+		var hostname string
+		if i := slices.IndexFunc(v.Credentials, func(c access.Credential) bool { return c.Name == m.Name }); i >= 0 {
+			hostname = v.Credentials[i].Host
+		}
+		name := v.userOf(m.Name, hostname).Name
+		addr, _, _ := net.SplitHostPort(m.Addr)
+		for _, o := range v.Map.OSDs {
+			if name == "" && v.host(o.Host).Addr == addr {
+				name = o.Host
+			}
+		}
+		addDaemon(v.host(cmp.Or(name, addr)), m.Name, m.Addr, v.PeerAddrs[m.Name])
+	}
+}
+
+var jobOfClient = map[access.ClientKind]moncmd.JobKind{
+	access.MountClient: moncmd.MountJob, access.GatewayClient: moncmd.GatewayJob, access.ShipperClient: moncmd.ShipJob,
+}
+
+func (v *inventory) addClients() {
+	for _, c := range v.Clients {
+		h := v.userOf(c.Name, c.Host)
+		v.own(h, c.Name)
+		h.Addr = cmp.Or(h.Addr, c.Addr)
+		if kind, ok := jobOfClient[c.Kind]; ok {
+			addJob(h, moncmd.Job{Kind: kind, Place: c.Place, Credential: c.Name})
+		}
+	}
+}
+
+func (v *inventory) addCredentials() {
+	for _, c := range v.Credentials {
+		if c.Role != pki.Mon && c.Role != pki.OSD {
+			h := v.userOf(c.Name, c.Host)
+			v.own(h, c.Name)
+			h.Addr = cmp.Or(h.Addr, c.Addr)
+		}
+	}
+}
+
+func (v *inventory) addBackups() {
+	for _, r := range v.Runs {
+		if v.Map.Revoked.Check(r.Credential, r.Epoch) == nil {
+			addJob(v.userOf(r.Credential, r.Hostname), r.Job)
+		}
+	}
+	for _, c := range v.Credentials { // release 0.4 left no other trace of the job
+		host := v.issued[c.Name]
+		recorded := slices.ContainsFunc(v.Records, func(r Record) bool { return r.Name == host && slices.Contains(r.Credentials, c.Name) })
+		if !recorded && strings.TrimPrefix(c.Name, "client."+host) == "-bak" {
+			addJob(v.host(host), moncmd.Job{Kind: moncmd.BackupJob, Credential: c.Name})
+		}
+	}
+}
+
+func addDaemon(h *moncmd.HostInfo, name string, addrs ...string) {
+	h.Daemons = union(h.Daemons, name)
+	for _, addr := range addrs {
+		host, port, _ := net.SplitHostPort(addr) // an OSD that has never started has no address
+		if n, err := strconv.Atoi(port); err == nil {
+			h.Addr, h.Ports = cmp.Or(h.Addr, host), union(h.Ports, n)
+		}
+	}
+}
+
+func addJob(h *moncmd.HostInfo, job moncmd.Job) {
+	if !slices.ContainsFunc(h.Jobs, func(j moncmd.Job) bool { return j.Kind == job.Kind && j.Credential == job.Credential }) {
+		h.Jobs = append(h.Jobs, job)
+	}
+}
