@@ -42,6 +42,11 @@ func (r *removal) credentials(ctx context.Context) (names []string, _ error) {
 		return nil, err
 	}
 	all = slices.DeleteFunc(all, func(c mon.Credential) bool { return c.State != mon.CredentialValid })
+	for _, name := range r.record.Credentials { // after a failed join, a name is taken without a certificate
+		if !slices.ContainsFunc(all, func(c mon.Credential) bool { return c.Name == name }) {
+			all = append(all, mon.Credential{Name: name})
+		}
+	}
 	own := slices.Concat(r.record.Credentials, moncmd.SetupCredentials(r.machine), []string{"mon." + r.machine})
 	if r.leaving {
 		own = append(own, r.host.report(ctx).Credentials...)
