@@ -118,7 +118,7 @@ func Run(ctx context.Context, opt Options) (_ *Report, err error) {
 }
 
 func (m *migration) run(ctx context.Context) error {
-	steps := []func(context.Context) error{m.concludeSwitches, m.checkSite, m.recordPlaces, m.reconcile, m.survey, m.moveAll, m.followLinks, m.checkOldDirectories, m.judge}
+	steps := []func(context.Context) error{m.concludeSwitches, m.checkSite, m.recordPlaces, m.reconcile, m.survey, m.adoptOwner, m.moveAll, m.followLinks, m.checkOldDirectories, m.judge}
 	if m.DryRun {
 		steps = []func(context.Context) error{m.checkSite, m.reconcile, m.survey, m.announce, m.judge}
 	}

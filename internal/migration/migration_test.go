@@ -138,7 +138,7 @@ func TestRefusalsLeaveTheAccountOpen(t *testing.T) {
 	}{
 		{"--volume-depth 2", func(o *Options) { o.Store.Depth = 3 }},
 		{"--volume-depth 2", func(o *Options) { o.Store.Depth = 1; shell(t, o.Src, `mkdir -p example.org/bob/{cur,new}`) }},
-		{"chown 5000:0", func(o *Options) { must(t, os.Chown(o.Src, 5000, 0)) }},
+		{"chown 5000:0", func(o *Options) { must(t, os.Chown(o.Src, 5000, 0)); shell(t, o.Dst, "mkdir example.net") }},
 		{"no space", func(o *Options) { shell(t, o.Src, `mkdir example.org/bob; truncate -s 15T example.org/bob/{1..99}`) }},
 		{"exists already", func(o *Options) { shell(t, o.Dst, `mkdir -p `+alice) }},
 		{"no such account", func(o *Options) { o.Only = []string{""} }},
@@ -246,5 +246,19 @@ func TestSnapshotsStayBehind(t *testing.T) {
 	wantMoved(t, o, 1)
 	if exists(home+"/.snapshot") || !exists(home+"/Maildir/.snapshot/new/1") {
 		t.Error("the copy has the snapshots, or lacks the folder of that name")
+	}
+}
+
+func TestEmptyStoreGetsTheOwnerOfTheSource(t *testing.T) {
+	o := newSite(t)
+	shell(t, o.Src, "chown 5000:5001 .; chmod 2770 .")
+	o.DryRun = true
+	if wantMoved(t, o, 0); shell(t, o.Dst, "stat -c %u .") != "0\n" {
+		t.Error("a dry run has changed the owner")
+	}
+	o.DryRun = false
+	wantMoved(t, o, 1)
+	if got := shell(t, o.Dst, "stat -c '%u:%g %a' ."); got != "5000:5001 2770\n" {
+		t.Errorf("the store has %s", got)
 	}
 }

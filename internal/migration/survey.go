@@ -35,23 +35,6 @@ func (m *migration) checkSite(ctx context.Context) error {
 	return m.refusal()
 }
 
-func (m *migration) checkOwner(rel string) {
-	if m.to(rel) == m.Store.Point && (m.Back || len(m.only) > 0 && isSearchable(m.Store.Point)) { // no account is created there yet
-		return
-	}
-	if rel == "." && m.Back && len(m.only) > 0 && isSearchable(m.target) { // such as /home
-		return
-	}
-	if reason := mailimport.OwnerMisfit(m.from(rel), m.to(rel)); reason != "" {
-		m.list(&m.report.Obstacles, m.to(rel)+": "+reason)
-	}
-}
-
-func isSearchable(dir string) bool {
-	info, err := os.Stat(dir)
-	return err == nil && info.Mode()&0o001 != 0
-}
-
 // checkDepth examines the source, or each selected directory and account.
 func (m *migration) checkDepth() {
 	const sample = 200
