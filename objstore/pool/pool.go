@@ -53,6 +53,7 @@ type Object struct {
 	Name     string
 	Size     int64
 	Modified time.Time
+	Checksum string // as the provider lists it, usually the MD5 in hexadecimal; it may be empty
 }
 
 // Each calls fn for every object, in no order, until fn fails.

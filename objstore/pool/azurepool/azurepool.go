@@ -6,6 +6,7 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"encoding/hex"
 	"errors"
 	"fmt"
 	"io"
@@ -223,7 +224,7 @@ func (s *Store) List(ctx context.Context, from string) ([]pool.Object, string, e
 		if b.Name == nil || b.Properties == nil || b.Properties.ContentLength == nil || b.Properties.LastModified == nil {
 			return nil, "", fmt.Errorf("list %s: an object without name, length or time: %w", s.name, objstore.Unavailable)
 		}
-		list = append(list, pool.Object{Name: strings.TrimPrefix(*b.Name, s.prefix), Size: *b.Properties.ContentLength, Modified: *b.Properties.LastModified})
+		list = append(list, pool.Object{Name: strings.TrimPrefix(*b.Name, s.prefix), Size: *b.Properties.ContentLength, Modified: *b.Properties.LastModified, Checksum: hex.EncodeToString(b.Properties.ContentMD5)})
 	}
 	if page.NextMarker == nil {
 		return list, "", nil

@@ -27,7 +27,8 @@ type retrying struct{ next pool.Store }
 // store wants to hear of us.
 func Retry(s pool.Store) pool.Store { return &retrying{s} }
 
-func (r *retrying) do(ctx context.Context, request func(context.Context) error) error {
+// RetryRequest applies the policy of Retry to one request.
+func RetryRequest(ctx context.Context, request func(context.Context) error) error {
 	for n := 0; ; n++ {
 		err := attempt(ctx, request)
 		if err == nil || n+1 == attempts || !errors.Is(err, objstore.Unavailable) {
@@ -61,17 +62,17 @@ func uploadError(err error) error {
 
 // Put implements pool.Store.
 func (r *retrying) Put(ctx context.Context, name string, data []byte) error {
-	return r.do(ctx, func(ctx context.Context) error { return uploadError(r.next.Put(ctx, name, data)) })
+	return RetryRequest(ctx, func(ctx context.Context) error { return uploadError(r.next.Put(ctx, name, data)) })
 }
 
 // Create implements pool.Store.
 func (r *retrying) Create(ctx context.Context, name string, data []byte) error {
-	return r.do(ctx, func(ctx context.Context) error { return uploadError(r.next.Create(ctx, name, data)) })
+	return RetryRequest(ctx, func(ctx context.Context) error { return uploadError(r.next.Create(ctx, name, data)) })
 }
 
 // Get implements pool.Store.
 func (r *retrying) Get(ctx context.Context, name string, off int64, p []byte) error {
-	return r.do(ctx, func(ctx context.Context) error { return r.next.Get(ctx, name, off, p) })
+	return RetryRequest(ctx, func(ctx context.Context) error { return r.next.Get(ctx, name, off, p) })
 }
 
 // Delete implements pool.Store. Each batch has its own attempts and time limit, and
@@ -79,7 +80,7 @@ func (r *retrying) Get(ctx context.Context, name string, off int64, p []byte) er
 func (r *retrying) Delete(ctx context.Context, names []string) error {
 	for size := deleteBatch; len(names) > 0; names = names[size:] {
 		size = min(size, len(names))
-		err := r.do(ctx, func(ctx context.Context) error {
+		err := RetryRequest(ctx, func(ctx context.Context) error {
 			err := r.next.Delete(ctx, names[:size])
 			if err != nil && ctx.Err() != nil {
 				size = max(1, size/4)
@@ -95,7 +96,7 @@ func (r *retrying) Delete(ctx context.Context, names []string) error {
 
 // List implements pool.Store.
 func (r *retrying) List(ctx context.Context, from string) (list []pool.Object, next string, err error) {
-	err = r.do(ctx, func(ctx context.Context) (err error) {
+	err = RetryRequest(ctx, func(ctx context.Context) (err error) {
 		list, next, err = r.next.List(ctx, from)
 		return err
 	})

@@ -2,7 +2,6 @@ package s3pool
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"net/http"
 	"slices"
@@ -30,7 +29,7 @@ func (p portableSigner) SignHTTP(ctx context.Context, c aws.Credentials, r *http
 	return p.HTTPSignerV4.SignHTTP(ctx, c, r, hash, service, region, at, opts...)
 }
 
-// withContentMD5 replaces the CRC32 of a batch delete with Content-MD5, which Dell
+// withContentMD5 replaces the CRC32 of a request with Content-MD5, which Dell
 // ECS and older MinIO releases require. Requests to Amazon S3 keep the SDK's default.
 func withContentMD5(o *s3.Options) {
 	if o.BaseEndpoint == nil {
@@ -44,10 +43,9 @@ func withContentMD5(o *s3.Options) {
 	})
 }
 
-// batchRejected reports whether a provider may lack batch deletes, as Google Cloud Storage does.
-func batchRejected(err error) bool {
-	var response *smithyhttp.ResponseError
-	return errors.As(err, &response) && slices.Contains([]int{http.StatusBadRequest, http.StatusMethodNotAllowed, http.StatusNotImplemented}, response.HTTPStatusCode())
+// requestRejected reports whether a provider may lack a request, as Google Cloud Storage lacks batch deletes.
+func requestRejected(err error) bool {
+	return slices.Contains([]int{http.StatusBadRequest, http.StatusMethodNotAllowed, http.StatusNotImplemented}, statusOf(err))
 }
 
 // readableClass is the Check for storage_class.

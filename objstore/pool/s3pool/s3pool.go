@@ -32,7 +32,8 @@ import (
 
 const (
 	deleteBatch = 1000 // objects in a request
-	listPage    = 250
+	firstPage   = 250  // of a listing; some callers need no more
+	laterPage   = 1000 // providers charge per page
 )
 
 // Store is a bucket, or what is below a prefix of it.
@@ -43,6 +44,7 @@ type Store struct {
 	prefix       string
 	storageClass types.StorageClass
 	encryption   types.ServerSideEncryption
+	versioning   bucketVersioning
 }
 
 var _ pool.Store = (*Store)(nil)
@@ -167,7 +169,7 @@ func (s *Store) put(ctx context.Context, name string, data []byte, unless *strin
 		StorageClass: class, ServerSideEncryption: s.encryption, IfNoneMatch: unless, ContentMD5: aws.String(base64.StdEncoding.EncodeToString(sum[:])),
 	})
 	if err == nil {
-		s.Uploaded(aws.ToString(out.VersionId))
+		s.noteUpload(ctx, out.VersionId)
 		return nil
 	}
 	var answer *smithyhttp.ResponseError
@@ -180,8 +182,12 @@ func (s *Store) put(ctx context.Context, name string, data []byte, unless *strin
 
 // Get implements pool.Store.
 func (s *Store) Get(ctx context.Context, name string, off int64, p []byte) error {
+	return s.get(ctx, name, nil, off, p)
+}
+
+func (s *Store) get(ctx context.Context, name string, version *string, off int64, p []byte) error {
 	out, err := s.client.GetObject(ctx, &s3.GetObjectInput{
-		Bucket: &s.bucket, Key: s.key(name), Range: aws.String(fmt.Sprintf("bytes=%d-%d", off, off+int64(len(p))-1)),
+		Bucket: &s.bucket, Key: s.key(name), VersionId: version, Range: aws.String(fmt.Sprintf("bytes=%d-%d", off, off+int64(len(p))-1)),
 	})
 	if err != nil {
 		return s.fail("get", name, err)
@@ -213,7 +219,7 @@ func (s *Store) deleteBatch(ctx context.Context, names []string) error {
 		list[i].Key = s.key(name)
 	}
 	out, err := s.client.DeleteObjects(ctx, &s3.DeleteObjectsInput{Bucket: &s.bucket, Delete: &types.Delete{Objects: list, Quiet: aws.Bool(true)}}, withContentMD5)
-	if batchRejected(err) {
+	if requestRejected(err) {
 		return pool.DeleteEach(ctx, names, func(ctx context.Context, name string) error {
 			if _, err := s.client.DeleteObject(ctx, &s3.DeleteObjectInput{Bucket: &s.bucket, Key: s.key(name)}); err != nil {
 				return s.fail("delete", name, err)
@@ -247,7 +253,7 @@ func deleteError(e types.Error) error {
 
 // List implements pool.Store.
 func (s *Store) List(ctx context.Context, from string) ([]pool.Object, string, error) {
-	in := &s3.ListObjectsV2Input{Bucket: &s.bucket, Prefix: &s.prefix, MaxKeys: aws.Int32(listPage)}
+	in := &s3.ListObjectsV2Input{Bucket: &s.bucket, Prefix: &s.prefix, MaxKeys: pageSize(from)}
 	if from != "" {
 		in.ContinuationToken = &from
 	}
@@ -257,7 +263,18 @@ func (s *Store) List(ctx context.Context, from string) ([]pool.Object, string, e
 	}
 	list := make([]pool.Object, len(page.Contents))
 	for i, o := range page.Contents {
-		list[i] = pool.Object{Name: strings.TrimPrefix(aws.ToString(o.Key), s.prefix), Size: aws.ToInt64(o.Size), Modified: aws.ToTime(o.LastModified)}
+		list[i] = s.object(o.Key, o.Size, o.LastModified, o.ETag)
 	}
 	return list, aws.ToString(page.NextContinuationToken), nil
+}
+
+func pageSize(from string) *int32 {
+	if from == "" {
+		return aws.Int32(firstPage)
+	}
+	return aws.Int32(laterPage)
+}
+
+func (s *Store) object(key *string, size *int64, modified *time.Time, etag *string) pool.Object {
+	return pool.Object{Name: strings.TrimPrefix(aws.ToString(key), s.prefix), Size: aws.ToInt64(size), Modified: aws.ToTime(modified), Checksum: strings.Trim(aws.ToString(etag), `"`)}
 }

@@ -204,7 +204,7 @@ func (s *Store) List(ctx context.Context, from string) (list []pool.Object, next
 		return nil, "", err
 	}
 	for _, o := range page {
-		list = append(list, pool.Object{Name: strings.TrimPrefix(o.Name, s.prefix), Size: o.Bytes, Modified: o.LastModified.In(time.UTC)})
+		list = append(list, pool.Object{Name: strings.TrimPrefix(o.Name, s.prefix), Size: o.Bytes, Modified: o.LastModified.In(time.UTC), Checksum: o.Hash})
 	}
 	if len(page) > 0 { // Ceph's gateway returns short pages before the end
 		next = page[len(page)-1].Name
