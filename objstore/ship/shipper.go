@@ -106,6 +106,9 @@ type Shipper struct {
 
 	countedDown time.Time // when State.Shorter last advanced
 
+	audit     *audit // running, or done and not yet evaluated
+	nextAudit time.Time
+
 	nextScan time.Time // no scan for missing copies starts earlier
 	offered  CopyState // in the last manifest that was sent; it may have arrived despite an error
 
@@ -168,7 +171,7 @@ func Start(ctx context.Context, src Source, opt Options) *Shipper {
 	s := &Shipper{
 		opt: opt, log: opt.Log, src: src, pos: opt.State.Pos.To, changed: make(chan struct{}), waiting: map[*uint64]struct{}{},
 		now: make(chan struct{}, 1), tried: make(chan struct{}), fenced: make(chan struct{}), ending: make(chan struct{}),
-		ledger: newCopyLedger(), countedDown: time.Now(),
+		ledger: newCopyLedger(), countedDown: time.Now(), nextAudit: time.Now().Add(firstAudit),
 	}
 	if s.pos == 0 { // all that was logged before is for the first checkpoint
 		s.pos = src.LoggedTo()
@@ -418,6 +421,9 @@ func (s *Shipper) loop(ctx context.Context) {
 		}
 		if connected {
 			err = s.once(ctx, last)
+		}
+		if err == nil && !last {
+			s.maintainAudit(upkeep)
 		}
 		if errors.Is(err, errCopied) { // which connecting finds, too, as long as it is so
 			connected = false
