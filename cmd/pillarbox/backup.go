@@ -42,6 +42,8 @@ func backupCommand() *cli.Command {
 			&cli.BoolFlag{Name: "adopt", Usage: "start over in an emptied LOCATION, or continue the original's backups after a restore"},
 			&cli.BoolFlag{Name: "accept-loss", Usage: "continue in LOCATION after a placement group has lost mail, or with --adopt after restoring an older backup; the backups with that mail then expire as usual"},
 			&cli.BoolFlag{Name: "full", Usage: "also read the unchanged accounts, and upload every object that is missing from LOCATION"},
+			&cli.StringFlag{Name: "verify-budget", Usage: "read at most `SIZE` back per 30 days to verify the backups, or unlimited; the weekly comparison with a bucket's listing always reads the indexes (default: 50GiB for object storage, unlimited for a directory)"},
+			&cli.BoolFlag{Name: "no-extend-locks", Usage: "let the Object Lock of an S3 bucket expire on objects that the backups still need"},
 			&cli.StringFlag{Name: "data", Usage: "data `DIR` of a running single-node store (instead of --conf)"}, confFlag(),
 			&cli.StringFlag{Name: "work-dir", Usage: "for a cluster: `DIR` for the backup's lock and journal; created if missing"},
 			&cli.StringSliceFlag{Name: "pool", Usage: "for a cluster: external pool and its credentials file, as `NAME=FILE`; repeat for each one"},
@@ -53,14 +55,15 @@ func backupCommand() *cli.Command {
 				Name: "ls", Usage: "list the backups in a location, or the mail that each has at a path", ArgsUsage: "[PATH]",
 				Description: "PATH is a folder, an account or a domain on a mount, and need not exist any more. For each backup, the " +
 					"command counts the Maildir messages there, and those that 'pillarbox restore' would add.",
-				Flags: reading(
+				Flags: reading(versionsAtFlag(),
 					&cli.BoolFlag{Name: "dbox", Usage: "with PATH: also count sdbox and mdbox messages; this downloads the whole mailbox from each backup"},
 					&cli.StringFlag{Name: "dovecot-conf", Usage: "with --dbox: configuration `FILE` for doveadm"}),
 				Before: needs("from", "key-file"), Action: withOptionalPath(listBackupsOfPath, listBackups),
 			},
 			{
 				Name: "verify", Usage: "check the keys, bodies and metadata that a restore needs", ArgsUsage: " ", Before: needs("from", "key-file"), Action: noOperands(verifyBackups),
-				Flags: reading(&cli.StringFlag{Name: "at", Usage: "check only the latest backup that is not after `TIME`"}),
+				Description: "The command downloads every object of the backups that it checks. No budget applies.",
+				Flags:       reading(&cli.StringFlag{Name: "at", Usage: "check only the latest backup that is not after `TIME`"}, versionsAtFlag()),
 			},
 			{
 				Name: "prune", Usage: "delete expired backups and the objects of interrupted ones", ArgsUsage: " ",
@@ -82,12 +85,14 @@ func interruptible(c *cli.Context) (stop func()) {
 func parseBackup(c *cli.Context) (opt admin.BackupOptions, _ error) {
 	store, storeErr := storeOptions(c)
 	retention, err := shipping.ParseRetention(cmp.Or(c.String("retention"), off))
-	if err := cmp.Or(storeErr, err); err != nil {
+	budget, budgetErr := shipping.ParseVerifyBudget(c.String("verify-budget"))
+	if err := cmp.Or(storeErr, err, budgetErr); err != nil {
 		return opt, err
 	}
 	opt = admin.BackupOptions{WorkDir: c.String("work-dir"), Access: store.Stack}
 	opt.To, opt.KeyFile, opt.Retention, opt.Full = c.String("to"), store.Stack.KeyFile, *retention, c.Bool("full")
 	opt.Adopt, opt.AcceptLoss, opt.Defer = c.Bool("adopt"), c.Bool("accept-loss"), !c.Bool("yes")
+	opt.VerifyBudget, opt.NoExtendLocks = budget, c.Bool("no-extend-locks")
 	if store.Data != "" {
 		err = opt.Check(true)
 	}
@@ -137,8 +142,15 @@ func runBackup(c *cli.Context) error {
 		err = errors.Join(failure(exitDamaged, "the backup lacks %s damaged in the store; find the files with 'pillarbox health detail' or 'pillarbox verify'", plural.Count(r.Unreadable, "chunk that is", "chunks that are")), err)
 	}
 	text := fmt.Sprintf("backup %s: %s, of which %s is new\n", formatTime(r.Time), formatSize(r.Bytes), formatSize(r.Added))
+	text += verificationText(r.Verification)
 	if opt.Retention > 0 {
 		text += prunedText(r.Pruned, r.PrunedBytes, r.Held)
+	}
+	if text += objectLockText(r.Locks); r.Locks.Warning != "" {
+		err = errors.Join(err, warn(c.App.ErrWriter, terminal.Escape(r.Locks.Warning)))
+	}
+	if r.Verification == nil && opt.VerifyBudget != nil {
+		err = errors.Join(err, warn(c.App.ErrWriter, "the store runs an older release, which ignores --verify-budget; run 'pillarbox reload'"))
 	}
 	if r.Pending != nil {
 		err = errors.Join(err, warnPending(c, *r.Pending))
@@ -160,11 +172,15 @@ func listBackups(c *cli.Context) error {
 	if c.IsSet("dbox") || c.IsSet("dovecot-conf") {
 		return usageError("--dbox and --dovecot-conf need PATH")
 	}
-	list, err := shipping.ListBackups(c.Context, c.String("from"), c.String("key-file"))
+	from, err := sourceLocation(c)
 	if err != nil {
 		return err
 	}
-	return show(c, list, func(w io.Writer) error {
+	list, err := shipping.ListBackups(c.Context, from, c.String("key-file"))
+	if list == nil {
+		return err
+	}
+	return errors.Join(err, show(c, list, func(w io.Writer) error {
 		t := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
 		text := "TIME\tHOST\tSIZE\tADDED\tUNREADABLE\n"
 		for _, b := range list {
@@ -176,7 +192,7 @@ func listBackups(c *cli.Context) error {
 		}
 		_, err := io.WriteString(t, text)
 		return cmp.Or(err, t.Flush())
-	})
+	}))
 }
 
 func pruneBackups(c *cli.Context) error {

@@ -17,9 +17,13 @@ func verifyBackups(c *cli.Context) error {
 	if err != nil {
 		return err
 	}
+	from, err := sourceLocation(c)
+	if err != nil {
+		return err
+	}
 	defer interruptible(c)()
 	progress := startProgress(c.App.ErrWriter, "verifying")
-	results, err := restore.VerifyBackups(c.Context, c.String("from"), c.String("key-file"), at, func(done, total int64) { progress.show("verifying", done, total) })
+	results, err := restore.VerifyBackups(c.Context, from, c.String("key-file"), at, func(done, total int64) { progress.show("verifying", done, total) })
 	if progress.close(); err != nil {
 		return err
 	}

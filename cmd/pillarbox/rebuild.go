@@ -32,6 +32,7 @@ func rebuildCommand() *cli.Command {
 			&cli.StringFlag{Name: "key-file", Usage: "`FILE` with the master keys"},
 			&cli.StringFlag{Name: "backup", Usage: "with shipped data: take missing bodies from the backups in `LOCATION`"},
 			&cli.StringFlag{Name: "at", Usage: "restore the state at `TIME`, such as \"2026-03-01 14:30\" (local time) or 90min (ago); from backups, the latest that is not after it"},
+			versionsAtFlag(),
 			&cli.StringFlag{Name: "data", Usage: "data `DIR` to create"},
 			&cli.StringFlag{Name: "conf", Usage: "restore into the new, empty cluster whose admin credentials are in `DIR` (instead of --data)"},
 			mapPoolFlag(),
@@ -74,8 +75,11 @@ func restoreOptions(c *cli.Context) (restore.Options, error) {
 		return restore.Options{}, err
 	}
 	opt := restore.Options{
-		From: c.String("from"), KeyFile: c.String("key-file"), Dir: store.Data, Account: c.String("account"), Pools: store.Stack.Pools,
+		KeyFile: c.String("key-file"), Dir: store.Data, Account: c.String("account"), Pools: store.Stack.Pools,
 		Backup: c.String("backup"), AllowStale: c.Bool("allow-stale"), Log: warningLog(c),
+	}
+	if opt.From, err = sourceLocation(c); err != nil {
+		return opt, err
 	}
 	opt.At, err = parseTime("at", c.String("at"), time.Now())
 	return opt, err

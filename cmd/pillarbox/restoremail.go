@@ -67,7 +67,7 @@ func mergeMail(c *cli.Context, opt restore.Options, path string, folder trash.Fo
 // backupListCommand returns the 'backup ls' that reads the same backups as this restore.
 func backupListCommand(c *cli.Context, path string, dbox bool) string {
 	words := []string{"pillarbox backup ls"}
-	for _, name := range []string{"from", "key-file", "dovecot-conf"} {
+	for _, name := range []string{"from", "versions-at", "key-file", "dovecot-conf"} {
 		if value := c.String(name); value != "" {
 			words = append(words, "--"+name, shellQuote(value))
 		}
@@ -151,6 +151,10 @@ func writeMessages(text *strings.Builder, messages []restore.File) {
 
 // listBackupsOfPath is 'backup ls PATH'.
 func listBackupsOfPath(c *cli.Context, args []string) error {
+	from, err := sourceLocation(c)
+	if err != nil {
+		return err
+	}
 	m, err := admin.OpenTrash(args[0])
 	if err != nil {
 		return err
@@ -160,7 +164,7 @@ func listBackupsOfPath(c *cli.Context, args []string) error {
 	const activity = "comparing the backups"
 	progress := startProgress(c.App.ErrWriter, activity)
 	opt := restore.Options{
-		From: c.String("from"), KeyFile: c.String("key-file"), Log: warningLog(c),
+		From: from, KeyFile: c.String("key-file"), Log: warningLog(c),
 		Progress: func(done, total int64) { progress.show(activity, done, total) },
 	}
 	versions, err := restore.History(c.Context, restore.HistoryOptions{Options: opt, Dbox: c.Bool("dbox"), DovecotConf: c.String("dovecot-conf")}, m)

@@ -105,7 +105,7 @@ func reviewFlag(c *cli.Context, f *cli.StringFlag, value string) error {
 	switch {
 	case slices.Contains(longFlags, f.Name):
 		return confirmLong(c, "--"+f.Name, value)
-	case slices.Contains([]string{"since", "until", "at"}, f.Name):
+	case slices.Contains([]string{"since", "until", "at", "versions-at"}, f.Name):
 		return reviewTime(c, f.Name, value)
 	case f.Name == "o":
 		return reviewOptions(c, value)

@@ -28,6 +28,10 @@ type BackupRequest struct {
 	// AcceptLoss continues in a location although it may have mail that the store lacks.
 	AcceptLoss bool `json:",omitempty"`
 
+	// VerifyBudget is how many bytes verification may read per 30 days. Nil selects the location's default.
+	VerifyBudget  *int64 `json:",omitempty"`
+	NoExtendLocks bool   `json:",omitempty"`
+
 	// ToDir is the directory that the caller sees at To, if any.
 	ToDir DirectoryID `json:",omitzero"`
 }
@@ -70,4 +74,29 @@ type BackupReport struct {
 	Held        int   `json:"held,omitempty"` // see ship.Pruned
 
 	Pending *objstore.Shortening `json:"pending_retention,omitempty"`
+
+	Verification *BackupVerification `json:"verification,omitempty"` // nil in a list, and from older releases
+	Locks        BackupLocks         `json:"object_lock,omitzero"`
+}
+
+// BackupVerification describes the checks after a backup.
+type BackupVerification struct {
+	Listed    time.Time `json:"last_listing,omitzero"`
+	Objects   int64     `json:"listed_objects"`     // 0 unless this backup was compared with a listing
+	Checksums int64     `json:"matching_checksums"` // among Objects
+
+	Read     int64     `json:"read_bytes"`
+	Full     time.Time `json:"last_full,omitzero"` // every object was read or written after it
+	Repaired bool      `json:"repaired,omitempty"`
+
+	Budget  *int64 `json:"budget_bytes,omitempty"` // per 30 days; nil for no limit
+	Spent   int64  `json:"spent_bytes,omitempty"`
+	Limited bool   `json:"limited,omitempty"` // more was due than the budget allowed
+}
+
+// BackupLocks describes the Object Lock of the retained backups.
+type BackupLocks struct {
+	Until    time.Time `json:"until,omitzero"` // no lock ends earlier
+	Extended int64     `json:"extended"`
+	Warning  string    `json:"warning,omitempty"`
 }

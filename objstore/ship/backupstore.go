@@ -88,11 +88,14 @@ type Backups struct {
 	mark   Mark
 }
 
+// ErrEmpty is the NotFound of a location that has nothing to restore.
+var ErrEmpty = fmt.Errorf("%w", objstore.NotFound)
+
 // OpenBackups opens a location. It fails with NotFound if no backup was ever started there.
 func OpenBackups(ctx context.Context, store pool.Store, keys *seal.MasterKeys) (*Backups, error) {
 	b, err := getMark(ctx, store, backupEpoch)
 	if errors.Is(err, objstore.NotFound) {
-		return nil, fmt.Errorf("the location holds no backups: %w", objstore.NotFound)
+		return nil, fmt.Errorf("the location holds no backups: %w", ErrEmpty)
 	}
 	if err != nil {
 		return nil, err
@@ -190,7 +193,7 @@ func (bs *Backups) until(ctx context.Context, t time.Time) ([]time.Time, error) 
 	case err != nil:
 		return nil, err
 	case len(times) == 0:
-		return nil, fmt.Errorf("the location holds no complete backup: %w", objstore.NotFound)
+		return nil, fmt.Errorf("the location holds no complete backup: %w", ErrEmpty)
 	case t.IsZero():
 		return bs.inOrder(ctx, times)
 	case t.Before(times[0]):

@@ -4,8 +4,11 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"maps"
+	"math"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -60,12 +63,17 @@ func (bs *Backups) check(ctx context.Context, names []string, damaged map[string
 	names = slices.DeleteFunc(slices.Clone(names), func(name string) bool { _, checked := damaged[name]; return checked })
 	total := int64(len(damaged) + len(names))
 	var mu sync.Mutex
-	g, ctx := errgroup.WithContext(ctx)
+	var failed atomic.Bool // running downloads still finish, because the provider charges for them
+	var g errgroup.Group
 	g.SetLimit(transfers)
 	for _, name := range names {
+		if failed.Load() {
+			break
+		}
 		g.Go(func() error {
 			_, err := bs.object(ctx, name)
 			if err != nil && !errors.Is(err, objstore.Corrupt) {
+				failed.Store(true)
 				return err
 			}
 			mu.Lock()
@@ -84,30 +92,121 @@ func (bs *Backups) Mark() Mark { return bs.mark }
 // VerifySome reads the objects of a backup's volumes, from one ID on, until it has read about
 // budget bytes. It returns the damaged objects, and the next ID, or 0 after the last volume.
 func (bs *Backups) VerifySome(ctx context.Context, b *Backup, from objstore.VolumeID, budget int64) (damaged []string, next objstore.VolumeID, _ error) {
-	var names []string
-	w := &walker{Backups: bs, only: map[objstore.VolumeID]bool{}, visit: func(o storedObject) { names = append(names, o.Name) }}
-	for i, _ := b.findPage(pageNumber(from)); i < len(b.Catalog) && next == 0; i++ {
+	next, err := bs.ShareEnd(ctx, b, from, budget)
+	if err == nil {
+		damaged, _, err = bs.VerifyShare(ctx, b, Share{From: from, End: next}, func() int64 { return math.MaxInt64 })
+	}
+	return damaged, next, err
+}
+
+// eachVolume calls fn for a backup's volumes from one ID on, until it returns false. It skips damaged pages.
+func (bs *Backups) eachVolume(ctx context.Context, b *Backup, from objstore.VolumeID, fn func(volumeEntry) bool) error {
+	for i, _ := b.findPage(pageNumber(from)); i < len(b.Catalog); i++ {
 		entries, err := bs.page(ctx, b.Parts[i])
-		if err := w.tolerate(err); err != nil {
-			return nil, 0, err
+		if err != nil && !errors.Is(err, objstore.Corrupt) {
+			return err
 		}
 		for _, e := range entries {
-			if e.ID > from && budget <= 0 {
-				next = cmp.Or(next, e.ID)
-			} else if e.ID >= from {
-				w.only[e.ID], budget = true, budget-e.Bytes
+			if e.ID >= from && !fn(e) {
+				return nil
 			}
 		}
 	}
-	invalid, checked := w.walk(ctx, b), map[string]bool{}
-	if err := w.tolerate(invalid); err != nil {
-		return nil, 0, err
+	return nil
+}
+
+// ShareEnd returns the volume that follows about size bytes of a backup from one ID on, or 0 if none follows.
+func (bs *Backups) ShareEnd(ctx context.Context, b *Backup, from objstore.VolumeID, size int64) (end objstore.VolumeID, err error) {
+	err = bs.eachVolume(ctx, b, from, func(e volumeEntry) bool {
+		if e.ID > from && size <= 0 {
+			end = e.ID
+		}
+		size -= e.Bytes
+		return end == 0
+	})
+	return end, err
+}
+
+// Share selects objects of a backup: its catalog, its log, and a range of volumes.
+type Share struct {
+	From, End objstore.VolumeID // see ShareEnd
+	After     string            // omits the names up to this one
+}
+
+// VerifyShare reads a share. Even with an error, it returns the damaged objects and the name after
+// which to continue. Left returns how many more bytes the location will serve.
+func (bs *Backups) VerifyShare(ctx context.Context, b *Backup, share Share, left func() int64) (damaged []string, after string, _ error) {
+	sizes := inventory{}
+	w := &walker{Backups: bs, only: map[objstore.VolumeID]bool{}, visit: func(o storedObject) {
+		if o.Name > share.After {
+			sizes[o.Name] = o.Size
+		}
+	}}
+	err := bs.eachVolume(ctx, b, share.From, func(e volumeEntry) bool {
+		if share.End == 0 || e.ID < share.End {
+			w.only[e.ID] = true
+		}
+		return w.only[e.ID]
+	})
+	if err == nil {
+		damaged, err = w.walkPastDamage(ctx, b)
 	}
-	if err := bs.check(ctx, names, checked, func(_, _ int64) {}); err != nil {
-		return nil, 0, err
+	// Objects are read concurrently only if they all fit. Otherwise later ones could use up the bytes of the first.
+	for names := slices.Sorted(maps.Keys(sizes)); len(names) > 0 && err == nil; {
+		more, read, failure := bs.ReadBack(ctx, names[:max(1, sizes.fitting(names, left()))])
+		if damaged, err = append(damaged, more...), failure; read > 0 {
+			share.After, names = names[read-1], names[read:]
+		}
 	}
-	if damaged = slices.DeleteFunc(names, func(name string) bool { return !checked[name] }); len(damaged) > 0 {
-		invalid = nil
+	slices.Sort(damaged)
+	return slices.Compact(damaged), share.After, err
+}
+
+// fitting returns how many of the first names can be read within a number of bytes.
+func (all inventory) fitting(names []string, bytes int64) int {
+	for i, name := range names {
+		if bytes -= int64(headSize) + cmp.Or(all[name], 2*PartSize); bytes < 0 {
+			return i
+		}
 	}
-	return damaged, next, invalid
+	return len(names)
+}
+
+// ReadBack downloads and authenticates objects. Even with an error, it returns the damaged
+// ones in the given order, and how many of the first names it has read.
+func (bs *Backups) ReadBack(ctx context.Context, names []string) (damaged []string, read int, _ error) {
+	checked := map[string]bool{}
+	err := bs.check(ctx, names, checked, func(_, _ int64) {})
+	for i, name := range names {
+		bad, ok := checked[name]
+		if ok && i == read {
+			read++
+		}
+		if bad {
+			damaged = append(damaged, name)
+		}
+	}
+	return damaged, read, err
+}
+
+// EachObject calls fn at least once for each object that a backup needs, with its size or 0.
+// It reads only the catalog and the indexes, and returns those that are damaged.
+func (bs *Backups) EachObject(ctx context.Context, b *Backup, fn func(name string, size int64)) (damaged []string, _ error) {
+	fn(backupName(b.Time), 0)
+	w := &walker{Backups: bs, visit: func(o storedObject) { fn(o.Name, o.Size) }}
+	return w.walkPastDamage(ctx, b)
+}
+
+// walkPastDamage is walk, but it names the damaged pages and indexes instead of failing.
+func (w *walker) walkPastDamage(ctx context.Context, b *Backup) (damaged []string, _ error) {
+	w.seen = map[string]bool{}
+	invalid := w.walk(ctx, b)
+	if !errors.Is(invalid, objstore.Corrupt) {
+		return nil, invalid
+	}
+	damaged, _, err := w.ReadBack(ctx, slices.Sorted(maps.Keys(w.seen)))
+	if err == nil && len(damaged) == 0 { // authentic, but invalid
+		err = invalid
+	}
+	return damaged, err
 }

@@ -50,3 +50,19 @@ func TestDriverOnS3Servers(t *testing.T) {
 		pooltest.Run(t, open("one"), open("one-more"))
 	})
 }
+
+func TestPlainBucketOnS3Servers(t *testing.T) {
+	onS3Servers(t, func(t *testing.T, _ *harness.S3Server, settings map[string]string) {
+		h := newHost(t, "s3", settings)
+		v := &vault{h, h.access[1], map[string][]byte{}}
+		v.receive(3)
+		h.shipped()
+		if s := h.status(); s.says("POOL_VERSIONED") {
+			t.Errorf("status reports %q", s.Problems)
+		}
+		checks(t, h.config, map[string]string{"Garage": "conditional write warning"}[path.Base(t.Name())])
+		refuses(t, "holds no backups", "backup", "ls", "--key-file", v.keys, "--from", poolFile(t, settings, "type", "s3", "prefix", "unused"))
+		h.burn()
+		h.holds(path.Join(h.maildir("alice"), "new"), v.mail)
+	})
+}

@@ -12,6 +12,7 @@ import (
 	"pillarbox/internal/offsite/shipping"
 	"pillarbox/mon"
 	"pillarbox/objstore"
+	"pillarbox/objstore/fault"
 	"pillarbox/objstore/pool"
 	"pillarbox/objstore/pool/layer"
 	"pillarbox/objstore/pool/poolconf"
@@ -51,8 +52,24 @@ const (
 	partsPerStep   = 32
 )
 
-// find selects the state for Options.At.
+// find selects the state for Options.At. Errors about lost objects name the bucket's old versions.
 func (r *driver) find(ctx context.Context, location pool.Store, open shipping.Opener) (*source, error) {
+	s, err := r.findState(ctx, location, open)
+	if err != nil {
+		return nil, shipping.ExplainVersions(ctx, location, err)
+	}
+	if s.found != nil && r.opt.Dir != "" && shipping.IsPast(location) {
+		return nil, fault.Usage.Errorf("a store cannot take over the old versions of shipped data, which are read-only; restore its mail with PATH or --account")
+	}
+	read := s.read
+	s.read = func(ctx context.Context, skip int, fn func(int, volume.Delta) error) (time.Time, error) {
+		at, err := read(ctx, skip, fn)
+		return at, shipping.ExplainVersions(ctx, location, err)
+	}
+	return s, nil
+}
+
+func (r *driver) findState(ctx context.Context, location pool.Store, open shipping.Opener) (*source, error) {
 	backups, err := shipping.OpenBackups(ctx, location, r.opt.KeyFile)
 	if errors.Is(err, objstore.NotFound) {
 		if r.survey, err = r.takeSurvey(ctx, open); err != nil {
@@ -69,6 +86,8 @@ func (r *driver) find(ctx context.Context, location pool.Store, open shipping.Op
 	}
 	if !r.opt.At.IsZero() {
 		r.warnOfNewer(ctx, backups, b)
+	} else if deleted := shipping.CheckNewest(ctx, location, backups, b.Time); deleted != nil {
+		r.opt.Log.Warn(deleted.Error())
 	}
 	return openBackup(ctx, backups, b, r.opt.Progress)
 }

@@ -168,14 +168,14 @@ func LatestAbout(ctx context.Context, location, keyFile string) (about *About, e
 	backups, err := OpenBackups(ctx, store, keyFile)
 	if errors.Is(err, objstore.NotFound) {
 		_, about, err = Find(ctx, store, keyFile)
-		return about, err
+		return about, ExplainVersions(ctx, store, err)
+	}
+	var b *ship.Backup
+	if err == nil {
+		b, err = backups.At(ctx, time.Time{})
 	}
 	if err != nil {
-		return nil, err
-	}
-	b, err := backups.At(ctx, time.Time{})
-	if err != nil {
-		return nil, err
+		return nil, ExplainVersions(ctx, store, err)
 	}
 	return AboutBackup(b)
 }

@@ -81,8 +81,8 @@ func (s *backupSource) ReadChunk(ctx context.Context, id objstore.ChunkID, off u
 	return err
 }
 
-// Backup writes a backup, and then prunes if the request has a retention. If only
-// the prune fails or a placement group was skipped, it returns both the report and the error.
+// Backup writes a backup, and then prunes if the request has a retention. If only a later
+// step fails or a placement group was skipped, it returns both the report and the error.
 func Backup(ctx context.Context, store BackupStore, req adminapi.BackupRequest, progress func(done, total int64)) (*adminapi.BackupReport, error) {
 	began := time.Now()
 	keys, err := seal.ReadKeys(req.KeyFile)
@@ -98,11 +98,20 @@ func Backup(ctx context.Context, store BackupStore, req adminapi.BackupRequest, 
 	if err != nil {
 		return nil, classify(fmt.Errorf("back up to %s: %w", req.To, err))
 	}
-	verified := book.record.Verified
+	before, locks := book.record, book.record.Locks
+	verifier, keeper := store.newVerifier(location, req, before.Verified), newLockKeeper(ctx, location, req, store.Log)
+	defer func() { // also after a failure, so that the next backup does not pay for the same requests
+		if verifier.verification == before.Verified && locks == before.Locks {
+			return
+		}
+		if err := book.noteUpkeep(ctx, verifier.verification, locks); err != nil {
+			store.Log.Warn("the next backup will repeat this one's checks and downloads", "err", err)
+		}
+	}()
 	backups, b, err := store.writeVerified(ctx, ship.BackupOptions{
 		Store: location, Keys: keys, FSID: owner, About: store.About.Encode, Writer: store.Dir,
 		Bookmarks: book, Full: req.Full, Progress: progress, Log: store.Log,
-	}, &verified)
+	}, verifier)
 	if errors.Is(err, ship.ErrForked) {
 		err = fault.Foreign.Errorf("%w", errors.Join(explainFork(err, store.Client.Map(), req.AcceptLoss), reportFork(ctx, store.About.Users)))
 	}
@@ -113,33 +122,46 @@ func Backup(ctx context.Context, store BackupStore, req adminapi.BackupRequest, 
 		return nil, classify(fmt.Errorf("back up to %s: %w", req.To, err))
 	}
 	report := reportOf(b)
+	report.Verification = &verifier.report
 	if skipped := SkippedGroups(b); skipped != nil { // it does not count as a backup for health or pruning
-		return report, fault.Damaged.Errorf("%w; all other mail is backed up; see 'pillarbox health detail'", skipped)
+		err = fault.Damaged.Errorf("%w; all other mail is backed up; see 'pillarbox health detail'", skipped)
+	} else {
+		key := keys.Newest().String()
+		store.announce(ctx, report, began, key, verifier.verification)
+		err = store.prune(ctx, book, backups, req, report, key)
 	}
-	if err := recordBackup(ctx, store.Client, report); err != nil {
-		store.Log.Error("the backup is complete, but the dashboard will not show it", "err", err)
+	var lockErr error
+	report.Locks, lockErr = keeper.maintain(ctx, &locks)
+	return report, errors.Join(err, lockErr)
+}
+
+// announce makes a complete backup known to the dashboard, status and health.
+func (s BackupStore) announce(ctx context.Context, report *adminapi.BackupReport, began time.Time, key string, verified verification) {
+	if err := recordBackup(ctx, s.Client, report); err != nil {
+		s.Log.Error("the backup is complete, but the dashboard will not show it", "err", err)
 	}
-	report.UncopiedKey = uncopiedKey(ctx, store.Client, keys.Newest().String())
-	if err := reportBackup(ctx, store.About.Users, report, began); err != nil {
-		store.Log.Error("the backup is written, but status and health will not count it", "err", err)
+	report.UncopiedKey = uncopiedKey(ctx, s.Client, key)
+	if err := reportBackup(ctx, s.About.Users, report, began); err != nil {
+		s.Log.Error("the backup is written, but status and health will not count it", "err", err)
 	}
-	if err := reportVerified(ctx, store.About.Users, verified); err != nil {
-		store.Log.Warn("status will not show when the backup was verified", "err", err)
+	if err := reportVerified(ctx, s.About.Users, verified); err != nil {
+		s.Log.Warn("status will not show when the backup was verified", "err", err)
 	}
-	err = store.expire(ctx, book, backups, req, report)
-	if err := store.reportShortenings(ctx); err != nil {
-		store.Log.Warn("status will not show whether a shorter retention is pending", "err", err)
+}
+
+// prune deletes the expired backups, and records which remain.
+func (s BackupStore) prune(ctx context.Context, book *locationBook, backups *ship.Backups, req adminapi.BackupRequest, report *adminapi.BackupReport, key string) error {
+	err := s.expire(ctx, book, backups, req, report)
+	if err := s.reportShortenings(ctx); err != nil {
+		s.Log.Warn("status will not show whether a shorter retention is pending", "err", err)
 	}
-	if err := book.noteOldest(ctx, backups, keys.Newest().String(), verified); err != nil {
-		store.Log.Warn("cannot record the oldest backup; 'key forget' may refuse until the next backup", "err", err)
+	if err := book.noteOldest(ctx, backups, key); err != nil {
+		s.Log.Warn("cannot record the oldest backup; 'key forget' may refuse until the next backup", "err", err)
 	}
-	if errors.Is(err, ship.ErrIncomplete) {
-		return report, classify(err)
+	if err != nil && !errors.Is(err, ship.ErrIncomplete) {
+		err = fmt.Errorf("the backup is complete, but pruning failed: %w", err)
 	}
-	if err != nil {
-		return report, classify(fmt.Errorf("the backup is complete, but pruning failed: %w", err))
-	}
-	return report, nil
+	return classify(err)
 }
 
 // explainFork adds to the advice of a ship.ErrForked.
@@ -176,9 +198,14 @@ func reportOf(b *ship.Backup) *adminapi.BackupReport {
 	return &adminapi.BackupReport{Time: b.Time, Host: b.Host, Bytes: b.Bytes, Added: b.Added, Unreadable: b.Unreadable, SkippedGroups: len(b.Groups.Skipped)}
 }
 
-// ListBackups describes the complete backups in a location, oldest first.
+// ListBackups describes the complete backups in a location, oldest first. If the newest
+// was deleted from a versioned bucket, it returns the others and an error.
 func ListBackups(ctx context.Context, location, keyFile string) ([]*adminapi.BackupReport, error) {
-	backups, err := BackupsIn(ctx, location, keyFile)
+	store, _, err := OpenLocation(ctx, location)
+	if err != nil {
+		return nil, err
+	}
+	backups, err := backupsOf(ctx, store, location, keyFile)
 	if err != nil {
 		return nil, err
 	}
@@ -190,11 +217,11 @@ func ListBackups(ctx context.Context, location, keyFile string) ([]*adminapi.Bac
 	for _, t := range times {
 		b, err := backups.Get(ctx, t)
 		if err != nil {
-			return nil, classify(err)
+			return nil, classify(ExplainVersions(ctx, store, err))
 		}
 		list = append(list, reportOf(b))
 	}
-	return list, nil
+	return list, CheckNewest(ctx, store, backups, times...)
 }
 
 // PruneBackups deletes the backups that are no longer within a retention.

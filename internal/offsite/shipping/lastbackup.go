@@ -17,7 +17,10 @@ import (
 // backup. Mounts do not expose its namespace.
 const backupAttr = "pillarbox.backup"
 
-const recordTimeout = 30 * time.Second
+const (
+	recordTimeout          = 30 * time.Second
+	cancelledRecordTimeout = 2 * time.Second // a reload or stop may be waiting
+)
 
 type backupRecord struct {
 	FSID string `json:"fsid"` // a restored store inherits the attribute, but has a new ID and no backup
@@ -35,9 +38,10 @@ func reportBackup(ctx context.Context, mons mon.S3Client, report *adminapi.Backu
 	return mons.ReportBackup(ctx, report.Time, time.Since(began), report.Unreadable)
 }
 
-// reportVerified tells the monitors when a location was last read in full.
+// reportVerified tells the monitors when a location was last read in full. It omits a time
+// that is old because of the budget, for which health would warn without end.
 func reportVerified(ctx context.Context, mons mon.S3Client, v verification) error {
-	if v.Whole.IsZero() {
+	if v.Whole.IsZero() || v.overdue(time.Now()) {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, recordTimeout)

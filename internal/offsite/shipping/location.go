@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"time"
 
 	"pillarbox/objstore"
 	"pillarbox/objstore/fault"
@@ -24,40 +25,70 @@ import (
 // Opener opens one directory of a location, or all of it if dir is empty.
 type Opener func(ctx context.Context, dir string) (pool.Store, error)
 
-// OpenLocation opens a backup directory, or the external pool that a configuration file describes.
-func OpenLocation(ctx context.Context, path string) (pool.Store, Opener, error) {
-	open, listsDirectories, err := locate(path)
+// bucket is a location in object storage.
+type bucket struct {
+	pool.Store
+	versions pool.VersionStore // nil unless the driver has them
+	past     bool              // see VersionsAt
+}
+
+// bucketOf returns the bucket behind a result of OpenLocation, or nil for a directory.
+func bucketOf(location pool.Store) *bucket {
+	if l, ok := location.(*ship.Location); ok {
+		location = l.Store
+	}
+	b, _ := location.(*bucket)
+	return b
+}
+
+// OpenLocation opens a backup directory, or the external pool that a configuration file describes. See also VersionsAt.
+func OpenLocation(ctx context.Context, location string) (pool.Store, Opener, error) {
+	path, at := splitVersionsAt(location)
+	if st, err := os.Stat(path); err != nil || !st.IsDir() {
+		return openBucket(ctx, path, at)
+	}
+	if !at.IsZero() {
+		return nil, nil, fault.Usage.Errorf("--versions-at needs a versioned S3 bucket, but %s is a directory", path)
+	}
+	return openDirectory(path)
+}
+
+// openBucket reads the configuration file only once, because it may be a pipe.
+func openBucket(ctx context.Context, path string, at time.Time) (pool.Store, Opener, error) {
+	l, err := poolconf.Load(path)
+	if errors.Is(err, fs.ErrNotExist) {
+		err = fmt.Errorf("%s: %w; give a pool configuration file or an existing backup directory", path, fs.ErrNotExist)
+	}
 	if err != nil {
 		return nil, nil, err
 	}
-	store, err := open(ctx, "")
-	if err != nil || !listsDirectories {
-		return store, open, err
+	b := &bucket{past: !at.IsZero()}
+	if b.versions, err = l.Versions(ctx); err != nil {
+		return nil, nil, err
 	}
-	return &ship.Location{Store: store, Open: open}, open, nil
+	if b.past {
+		l = l.At(at)
+	}
+	open := func(ctx context.Context, dir string) (pool.Store, error) { return l.Open(ctx, dir, layer.NewMetrics()) }
+	if b.Store, err = open(ctx, ""); err != nil || !l.ListsDirectories() {
+		return b, open, err
+	}
+	return &ship.Location{Store: b, Open: open}, open, nil
 }
 
-// locate reads a configuration file only once, because it may be a pipe.
-func locate(path string) (_ Opener, listsDirectories bool, _ error) {
-	if st, err := os.Stat(path); err != nil || !st.IsDir() {
-		l, err := poolconf.Load(path)
-		if errors.Is(err, fs.ErrNotExist) {
-			err = fmt.Errorf("%s: %w; give a pool configuration file or an existing backup directory", path, fs.ErrNotExist)
-		}
-		open := func(ctx context.Context, dir string) (pool.Store, error) { return l.Open(ctx, dir, layer.NewMetrics()) }
-		return open, err == nil && l.ListsDirectories(), err
-	}
+func openDirectory(path string) (pool.Store, Opener, error) {
 	entries, err := os.ReadDir(path)
 	if err != nil {
-		return nil, false, err
+		return nil, nil, err
 	}
 	marked := slices.ContainsFunc(entries, func(e fs.DirEntry) bool { return strings.HasPrefix(e.Name(), pool.OwnerName) })
 	if !marked && slices.ContainsFunc(entries, func(e fs.DirEntry) bool { return e.Name() != "lost+found" }) {
-		return nil, false, fault.Usage.Errorf("%s is neither empty nor a Pillarbox backup directory", path)
+		return nil, nil, fault.Usage.Errorf("%s is neither empty nor a Pillarbox backup directory", path)
 	}
-	return func(_ context.Context, dir string) (pool.Store, error) {
+	open := func(_ context.Context, dir string) (pool.Store, error) {
 		return dirpool.New(filepath.Join(path, dir)), nil
-	}, true, nil
+	}
+	return &ship.Location{Store: dirpool.New(path), Open: open}, open, nil
 }
 
 // BackupsIn opens the backups in a directory, or in the pool that a configuration file describes.
@@ -66,9 +97,19 @@ func BackupsIn(ctx context.Context, location, keyFile string) (*ship.Backups, er
 	if err != nil {
 		return nil, err
 	}
+	backups, err := backupsOf(ctx, store, location, keyFile)
+	if err == nil && bucketOf(store) != nil {
+		if _, absent := backups.At(ctx, time.Time{}); errors.Is(absent, ship.ErrEmpty) { // the caller meets other errors again
+			err = CheckNewest(ctx, store, backups)
+		}
+	}
+	return backups, err
+}
+
+func backupsOf(ctx context.Context, store pool.Store, location, keyFile string) (*ship.Backups, error) {
 	backups, err := OpenBackups(ctx, store, keyFile)
 	if err != nil {
-		return nil, fault.Opening(fmt.Errorf("%s: %w", location, err))
+		return nil, fault.Opening(fmt.Errorf("%s: %w", location, ExplainVersions(ctx, store, err)))
 	}
 	return backups, nil
 }

@@ -28,6 +28,7 @@ type locationRecord struct {
 	Bookmark ship.Bookmark `json:"bookmark"`
 	Store    string        `json:"store,omitempty"` // the FSID of the last writer
 	Verified verification  `json:"verified,omitzero"`
+	Locks    lockPass      `json:"locks,omitzero"`
 
 	Retention backupRetention `json:"retention,omitzero"`
 }
@@ -50,6 +51,9 @@ func (l *locationBook) admit(ctx context.Context, location pool.Store, keys *sea
 		known, err := locationRecords(ctx, l.client)
 		if slices.ContainsFunc(known, func(r locationRecord) bool { return r.Path == l.path && r.Store == cm.FSID }) {
 			err = fault.Foreign.Errorf("the earlier backups are no longer there; check that the right disk or bucket is attached, or add --adopt to start over")
+			if old, unknown := oldVersions(ctx, location); unknown == nil && old.Hidden {
+				err = fmt.Errorf("%w; %s", err, versionsAdvice(old))
+			}
 		}
 		return cm.FSID, err
 	}
@@ -91,7 +95,7 @@ func (l *locationBook) Save(ctx context.Context, id string, b ship.Bookmark) err
 }
 
 // noteOldest records how far back the location reaches after a backup.
-func (l *locationBook) noteOldest(ctx context.Context, backups *ship.Backups, key string, verified verification) error {
+func (l *locationBook) noteOldest(ctx context.Context, backups *ship.Backups, key string) error {
 	times, err := backups.Times(ctx)
 	if err != nil || len(times) == 0 {
 		return err
@@ -103,8 +107,22 @@ func (l *locationBook) noteOldest(ctx context.Context, backups *ship.Backups, ke
 	if _, err := l.Load(ctx, l.id); err != nil { // the location is unlocked, so another backup may have begun
 		return err
 	}
-	l.record.Oldest, l.record.Key, l.record.Verified = cmp.Or(oldest.Began, oldest.Time), key, verified
+	l.record.Oldest, l.record.Key = cmp.Or(oldest.Began, oldest.Time), key
 	return l.Save(ctx, l.id, l.record.Bookmark)
+}
+
+// noteUpkeep records how far the location is verified and locked, even if the job was cancelled.
+func (l *locationBook) noteUpkeep(ctx context.Context, verified verification, locks lockPass) error {
+	if ctx.Err() != nil {
+		var cancel func()
+		ctx, cancel = context.WithTimeout(context.WithoutCancel(ctx), cancelledRecordTimeout)
+		defer cancel()
+	}
+	if _, err := l.Load(ctx, l.id); err != nil {
+		return err
+	}
+	l.record.Verified, l.record.Locks = verified, locks
+	return writeRootAttr(ctx, l.client, locationPrefix+l.id, l.record)
 }
 
 // Location describes the keys that the shipped data needs. Unless ok, they are not known yet.

@@ -1,6 +1,7 @@
 package shipping
 
 import (
+	"strings"
 	"time"
 
 	"pillarbox/internal/core/units"
@@ -18,6 +19,20 @@ func ParseRetention(value string) (*time.Duration, error) {
 		return &d, nil
 	}
 	return nil, fault.Usage.Errorf("--retention %q: must be a duration such as 36h or 30d, or off", value)
+}
+
+// ParseVerifyBudget parses --verify-budget. It returns nil for "". It refuses "off" and "none",
+// which could mean either no limit or no downloads.
+func ParseVerifyBudget(value string) (*int64, error) {
+	switch size, err := units.ParseSize(value); {
+	case value == "":
+		return nil, nil
+	case strings.EqualFold(value, "unlimited"):
+		return new(int64(unlimited)), nil
+	case err == nil && (size == 0 || !units.LacksUnit(value)):
+		return new(int64(min(size, unlimited))), nil
+	}
+	return nil, fault.Usage.Errorf("--verify-budget %q: must be a size such as 200GiB, 0, or unlimited", value)
 }
 
 // ParseShipBodies parses --ship-bodies. It returns nil for "".
