@@ -2,6 +2,7 @@ package deploy
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 
@@ -74,6 +75,7 @@ func followInstall(h *host, g *guide) {
 }
 
 func followBackup(h *host, g *guide) {
+	g.unused = slices.DeleteFunc(g.unused, func(b codeBlock) bool { return inBackupWalkthrough(b) || inBucketWalkthrough(b) })
 	h.setTable(g.take("Backups"))
 	g.run("Backups")
 	h.expect("systemctl is-enabled pillarbox-backup.timer", "enabled")
