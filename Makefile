@@ -83,6 +83,7 @@ modules:
 
 test-full-deps: $(RELEASED) $(NFPM) $(IMAGE_PACKAGES)
 	@test/install.sh full
+	@test/install-s3.sh
 
 $(LINTER):
 	GOBIN=$(@D) go install github.com/golangci/golangci-lint/v2/cmd/golangci-lint@$(LINT_VERSION)
@@ -215,7 +216,7 @@ sim: modules
 	mkdir -p bin/sim
 	go test -C test/sim -count=1 -timeout 0 -v -run TestSchedules -args -seed $(SEED) -seeds $(SEEDS) -repeat $(REPEAT) -traces $(CURDIR)/bin/sim
 
-cluster e2e: test-full-deps
+cluster e2e outside: test-full-deps
 $(SUITES): runner test-suites-deps
 	$(RUNNER) ./test/$@
 
@@ -311,6 +312,12 @@ bench-image: test-suites-deps
 .PHONY: bench-witness
 bench-witness: test-suites-deps
 	go test ./test/e2e -count=1 -timeout 30m -run '^$$' -bench Witness -benchtime 5x
+
+# Counts the requests and bytes that a provider charges for.
+.PHONY: bench-bill
+bench-bill: test-suites-deps
+	@test/install-s3.sh
+	go test -tags scale -count=1 -timeout 30m -v -run '^TestBenchBill$$' ./test/outside
 
 # The lag and promotion of a standby, and the speed of restores.
 .PHONY: bench-recovery
